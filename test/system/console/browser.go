@@ -7,8 +7,8 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// browser starts a headless Chromium. stop ends it.
-func browser() (ctx context.Context, stop func()) {
+// startBrowser starts a headless Chromium. stop ends it.
+func startBrowser() (ctx context.Context, stop func()) {
 	options := append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath("chromium"),
 		chromedp.Flag("ignore-certificate-errors", true), // the CA of a new cluster is not trusted

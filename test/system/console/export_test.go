@@ -16,9 +16,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func (c *cluster) export(t *testing.T) {
+func (c *testCluster) testExportMatchesCLI(t *testing.T) {
 	c.t = t
-	c.namespace("shop")
+	c.createNamespace("shop")
 	sent := []string{"=1+1", "00123", "12345678901234567890", "1e5", "Dec-25", "TRUE", "'a", `a,"b";=c`, "é 7", "order-7", "ends "}
 	for i, key := range sent {
 		stored := idem.StoredKey(key, "alice")
@@ -30,9 +30,11 @@ func (c *cluster) export(t *testing.T) {
 			reserve["lease"], reserve["redriveFor"], reserve["operation"] = "5m", "1h", "POST /orders/bulk/pay"
 		}
 		var claim idem.Answer
-		nodetest.Eventually(t, "the key is claimed", func() bool { return c.call(0, "/v1/namespaces/shop/reserve", reserve, &claim) == http.StatusCreated })
+		nodetest.Eventually(t, "the key is claimed", func() bool {
+			return c.callAsAdmin(0, "/v1/namespaces/shop/reserve", reserve, &claim) == http.StatusCreated
+		})
 		if i == 0 {
-			c.call(0, "/v1/namespaces/shop/doubt", map[string]any{"key": stored, "token": claim.Token, "reason": "status 502"}, nil)
+			c.callAsAdmin(0, "/v1/namespaces/shop/doubt", map[string]any{"key": stored, "token": claim.Token, "reason": "status 502"}, nil)
 		}
 	}
 	var want []byte
@@ -43,13 +45,13 @@ func (c *cluster) export(t *testing.T) {
 		return strings.Count(string(want), "\n") == len(sent)+1
 	})
 
-	b := open(t, c.url(0), "#/uncertain?namespace=shop")
+	b := openTab(t, c.url(0), "#/uncertain?namespace=shop")
 	b.do(chromedp.EmulateViewport(1440, 900)) // a narrow page leaves out columns
-	b.tokenIs(c.Token)
-	b.shows(".groups tbody tr:nth-child(1)", "POST /orders/*/pay")
-	b.shows("main", "status 502")
+	b.signIn(c.Token)
+	b.waitForText(".groups tbody tr:nth-child(1)", "POST /orders/*/pay")
+	b.waitForText("main", "status 502")
 	b.do(click(".groups tbody tr:nth-child(1) input"))
-	b.shows(".tray", "10 keys selected")
+	b.waitForText(".tray", "10 keys selected")
 
 	downloads := t.TempDir()
 	allow := cdpbrowser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: downloads}
@@ -57,8 +59,8 @@ func (c *cluster) export(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.do(click("button.export"))
-	b.shows("main", "11 keys exported")
-	b.shows("main", "1 with a lease that still runs")
+	b.waitForText("main", "11 keys exported")
+	b.waitForText("main", "1 with a lease that still runs")
 	var got []byte
 	nodetest.Eventually(t, "the file is saved", func() bool {
 		got, _ = os.ReadFile(filepath.Join(downloads, "open.csv"))
@@ -68,12 +70,12 @@ func (c *cluster) export(t *testing.T) {
 		t.Errorf("the console exports\n%s\nwant the same as onced uncertain\n%s", got, want)
 	}
 
-	b.do(write("main [name=search]", "00123\r"))
-	b.shows("main h1", "1 uncertain key")
-	b.shows("main", "request-1")
-	b.do(write("main [name=search]", "x\r"))
-	b.shows("main", "No uncertain keys match. Without the filters, there are ")
-	get[string](b, `location.hash = '#/find/request-9'`)
-	b.at("#/key/shop/" + idem.StoredKey("order-7", "alice"))
-	b.shows("main .ids", "order-7")
+	b.do(typeInto("main [name=search]", "00123\r"))
+	b.waitForText("main h1", "1 uncertain key")
+	b.waitForText("main", "request-1")
+	b.do(typeInto("main [name=search]", "x\r"))
+	b.waitForText("main", "No uncertain keys match. Without the filters, there are ")
+	evalJS[string](b, `location.hash = '#/find/request-9'`)
+	b.waitForPage("#/key/shop/" + idem.StoredKey("order-7", "alice"))
+	b.waitForText("main .ids", "order-7")
 }

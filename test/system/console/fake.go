@@ -16,25 +16,25 @@ import (
 	"github.com/onced/onced/internal/triage"
 )
 
-// fake answers the console's calls like a node, from lists in memory. It can be in
+// fakeNode answers the console's calls like a node, from lists in memory. It can be in
 // states that are difficult to reach with a real cluster.
-type fake struct {
-	mu       sync.Mutex
-	cluster  idem.ClusterStatus
-	tokens   map[string]idem.Identity // nil: no credentials
-	records  []*record                // in the order of their creation
-	policies map[string]idem.Policy
-	audit    []auditEntry // oldest first
-	events   []idem.Event // oldest first
-	activity map[string]*idem.NamespaceActivity
-	held     []map[string]string // as in /v1/stats
-	news     chan struct{}       // closed at the next event
+type fakeNode struct {
+	mu         sync.Mutex
+	cluster    idem.ClusterStatus
+	tokens     map[string]idem.Identity // nil: no credentials
+	records    []*record                // in the order of their creation
+	policies   map[string]idem.Policy
+	audit      []auditEntry // oldest first
+	events     []idem.Event // oldest first
+	activity   map[string]*idem.NamespaceActivity
+	held       []map[string]string // as in /v1/stats
+	eventAdded chan struct{}       // closed at the next event
 }
 
 // record is a key with its history.
 type record struct {
 	idem.Record
-	story []idem.StoryEvent // oldest first
+	history []idem.StoryEvent // oldest first
 }
 
 type auditEntry struct {
@@ -55,16 +55,16 @@ type refusal struct {
 	detail string
 }
 
-func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
+func formatTimestamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
 
 // handler serves the console and the part of the API that it uses.
-func (f *fake) handler() http.Handler {
+func (f *fakeNode) handler() http.Handler {
 	mux := http.NewServeMux()
 	page := console.Handler()
 	mux.Handle("GET /{$}", page)
 	mux.Handle("GET /console/{file}", page)
 	route := func(pattern string, serve func(r *http.Request, by idem.Identity) any) {
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { f.answer(w, r, serve) })
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { f.respond(w, r, serve) })
 	}
 
 	route("GET /v1/whoami", func(_ *http.Request, by idem.Identity) any { return by })
@@ -73,25 +73,25 @@ func (f *fake) handler() http.Handler {
 		f.cluster.Health = f.cluster.Assess()
 		return f.cluster
 	})
-	route("GET /v1/stats", f.stats)
+	route("GET /v1/stats", f.serveStats)
 	route("GET /v1/activity", func(*http.Request, idem.Identity) any {
 		latest := slices.Clone(f.events[max(0, len(f.events)-50):])
 		slices.Reverse(latest)
-		return map[string]any{"until": stamp(time.Now()), "stepSeconds": 10, "namespaces": f.activity, "events": latest}
+		return map[string]any{"until": formatTimestamp(time.Now()), "stepSeconds": 10, "namespaces": f.activity, "events": latest}
 	})
 
-	route("GET /v1/uncertain", f.uncertain)
+	route("GET /v1/uncertain", f.serveUncertain)
 	route("GET /v1/find", func(r *http.Request, by idem.Identity) any {
-		return map[string]any{"records": f.matching(by, func(x *record) bool { return x.Key == r.FormValue("key") })}
+		return map[string]any{"records": f.matchingRecords(by, func(x *record) bool { return x.Key == r.FormValue("key") })}
 	})
-	route("GET /v1/search", f.search)
-	route("GET /v1/audit", f.trail)
+	route("GET /v1/search", f.serveSearch)
+	route("GET /v1/audit", f.serveAudit)
 
 	route("GET /v1/namespaces/{ns}", func(r *http.Request, _ idem.Identity) any {
 		return map[string]any{"name": r.PathValue("ns"), "policy": f.policies[r.PathValue("ns")]}
 	})
 	route("GET /v1/namespaces/{ns}/records", func(r *http.Request, by idem.Identity) any {
-		list := f.matching(by, func(x *record) bool {
+		list := f.matchingRecords(by, func(x *record) bool {
 			return x.Namespace == r.PathValue("ns") && strings.HasPrefix(x.Key, r.FormValue("prefix")) &&
 				(r.FormValue("status") == "" || r.FormValue("status") == x.Status)
 		})
@@ -100,22 +100,22 @@ func (f *fake) handler() http.Handler {
 		return map[string]any{"records": some, "nextCursor": next}
 	})
 
-	one := func(r *http.Request, by idem.Identity) *record {
+	findRecord := func(r *http.Request, by idem.Identity) *record {
 		isRequested := func(x *record) bool { return x.Namespace == r.PathValue("ns") && x.Key == r.PathValue("key") }
-		for _, x := range f.matching(by, isRequested) {
+		for _, x := range f.matchingRecords(by, isRequested) {
 			return x
 		}
 		return nil
 	}
 	route("GET /v1/namespaces/{ns}/records/{key}", func(r *http.Request, by idem.Identity) any {
-		if x := one(r, by); x != nil {
+		if x := findRecord(r, by); x != nil {
 			return x
 		}
 		return refusal{404, idem.CodeNotFound, "key: the namespace has no record of it"}
 	})
 	route("GET /v1/namespaces/{ns}/records/{key}/events", func(r *http.Request, by idem.Identity) any {
-		if x := one(r, by); x != nil {
-			return map[string]any{"events": x.story}
+		if x := findRecord(r, by); x != nil {
+			return map[string]any{"events": x.history}
 		}
 		return refusal{404, idem.CodeNotFound, "key: the namespace has no record of it"}
 	})
@@ -127,20 +127,20 @@ func (f *fake) handler() http.Handler {
 		}
 		return f.resolve(r.PathValue("ns"), &body, by)
 	})
-	route("POST /v1/namespaces/{ns}/batch", f.batch)
-	mux.HandleFunc("GET /v1/events", f.stream)
+	route("POST /v1/namespaces/{ns}/batch", f.serveBatch)
+	mux.HandleFunc("GET /v1/events", f.streamEvents)
 	return mux
 }
 
-// answer checks the credentials, and writes what serve returns.
-func (f *fake) answer(w http.ResponseWriter, r *http.Request, serve func(*http.Request, idem.Identity) any) {
+// respond checks the credentials, and writes what serve returns.
+func (f *fakeNode) respond(w http.ResponseWriter, r *http.Request, serve func(*http.Request, idem.Identity) any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w.Header().Set("Onced-Node", "n1")
 	if f.cluster.Leader != nil {
 		w.Header().Set("Onced-Leader", *f.cluster.Leader)
 	}
-	by, known := f.caller(r)
+	by, known := f.authenticate(r)
 	result := any(refusal{401, idem.CodeUnauthorized, "Authorization: send a token that this cluster knows"})
 	strong := r.Method == http.MethodPost || strings.Contains(r.URL.Path, "records") && r.FormValue("consistency") != "local"
 	switch {
@@ -153,10 +153,10 @@ func (f *fake) answer(w http.ResponseWriter, r *http.Request, serve func(*http.R
 		result = serve(r, by)
 	}
 	w.Header().Set("Content-Type", "application/json")
-	if no, refused := result.(refusal); refused {
+	if failure, refused := result.(refusal); refused {
 		w.Header().Set("Content-Type", "application/problem+json")
-		w.WriteHeader(no.status)
-		result = no.problem()
+		w.WriteHeader(failure.status)
+		result = failure.problem()
 	}
 	_ = json.NewEncoder(w).Encode(result)
 }
@@ -165,7 +165,7 @@ func (r refusal) problem() idem.Problem {
 	return idem.Problem{Title: http.StatusText(r.status), Status: r.status, Code: r.code, Detail: r.detail}
 }
 
-func (f *fake) caller(r *http.Request) (idem.Identity, bool) {
+func (f *fakeNode) authenticate(r *http.Request) (idem.Identity, bool) {
 	if f.tokens == nil {
 		return idem.Identity{Role: "admin", Namespaces: []string{"*"}}, true
 	}
@@ -174,23 +174,23 @@ func (f *fake) caller(r *http.Request) (idem.Identity, bool) {
 	return by, known
 }
 
-func sees(w idem.Identity, namespace string) bool {
-	return slices.Contains(w.Namespaces, "*") || slices.Contains(w.Namespaces, namespace)
+func canSeeNamespace(identity idem.Identity, namespace string) bool {
+	return slices.Contains(identity.Namespaces, "*") || slices.Contains(identity.Namespaces, namespace)
 }
 
-func (f *fake) matching(by idem.Identity, is func(*record) bool) []*record {
+func (f *fakeNode) matchingRecords(by idem.Identity, is func(*record) bool) []*record {
 	list := []*record{}
 	for _, x := range f.records {
-		if sees(by, x.Namespace) && is(x) {
+		if canSeeNamespace(by, x.Namespace) && is(x) {
 			list = append(list, x)
 		}
 	}
 	return list
 }
 
-// search scans 1,000 records for each page.
-func (f *fake) search(r *http.Request, by idem.Identity) any {
-	all := f.matching(by, func(*record) bool { return true })
+// serveSearch scans 1,000 records for each page.
+func (f *fakeNode) serveSearch(r *http.Request, by idem.Identity) any {
+	all := f.matchingRecords(by, func(*record) bool { return true })
 	at, _ := strconv.Atoi(r.FormValue("cursor"))
 	limit, _ := strconv.Atoi(r.FormValue("limit"))
 	found, from := []*record{}, at
@@ -218,17 +218,17 @@ func pageOf(r *http.Request, list []*record) (some []*record, next string) {
 	return list[from:to], next
 }
 
-func (f *fake) stats(_ *http.Request, by idem.Identity) any {
+func (f *fakeNode) serveStats(_ *http.Request, by idem.Identity) any {
 	spaces := map[string]map[string]int{}
 	for name := range f.policies {
-		if sees(by, name) {
+		if canSeeNamespace(by, name) {
 			spaces[name] = map[string]int{
 				"pending": 0, "uncertain": 0, "committed": 0, "failed": 0,
 				"released": 0, "cancelled": 0, "expired": 0, "bytes": 0,
 			}
 		}
 	}
-	for _, x := range f.matching(by, func(*record) bool { return true }) {
+	for _, x := range f.matchingRecords(by, func(*record) bool { return true }) {
 		spaces[x.Namespace][x.Status]++
 		spaces[x.Namespace]["bytes"] += 1100
 		if x.Redrivable {
@@ -238,14 +238,14 @@ func (f *fake) stats(_ *http.Request, by idem.Identity) any {
 	return map[string]any{"namespaces": spaces, "held": f.held, "appliedIndex": 48213}
 }
 
-func (f *fake) uncertain(r *http.Request, by idem.Identity) any {
-	like := func(member, value string) bool { return r.FormValue(member) == "" || r.FormValue(member) == value }
+func (f *fakeNode) serveUncertain(r *http.Request, by idem.Identity) any {
+	matchesFilter := func(member, value string) bool { return r.FormValue(member) == "" || r.FormValue(member) == value }
 	age, _ := idem.ParseDuration("olderThan", cmp.Or(r.FormValue("olderThan"), "1ms"), time.Millisecond, 1000*time.Hour)
-	before := stamp(time.Now().Add(-age))
+	before := formatTimestamp(time.Now().Add(-age))
 	filter := triage.Filter{Pattern: r.FormValue("pattern"), Search: r.FormValue("search")}
-	list := f.matching(by, func(x *record) bool {
-		return x.Status == "uncertain" && filter.Matches(&x.Record) && like("namespace", x.Namespace) &&
-			like("operation", x.Operation) && like("holder", x.Holder) && x.UncertainSince <= before
+	list := f.matchingRecords(by, func(x *record) bool {
+		return x.Status == "uncertain" && filter.Matches(&x.Record) && matchesFilter("namespace", x.Namespace) &&
+			matchesFilter("operation", x.Operation) && matchesFilter("holder", x.Holder) && x.UncertainSince <= before
 	})
 	slices.SortStableFunc(list, func(a, b *record) int { return cmp.Compare(a.UncertainSince, b.UncertainSince) })
 
@@ -267,27 +267,27 @@ func (f *fake) uncertain(r *http.Request, by idem.Identity) any {
 	slices.SortFunc(names, func(a, b *idem.UncertainNamespace) int { return cmp.Compare(b.Count, a.Count) })
 
 	some, next := pageOf(r, list)
-	answer := map[string]any{
+	response := map[string]any{
 		"total": len(list), "namespaces": names, "patterns": groups.Largest(), "grouped": len(list),
 		"records": some, "nextCursor": next,
 	}
 	if redrivable > 0 {
-		answer["redrivable"] = redrivable
+		response["redrivable"] = redrivable
 	}
 	if len(list) > 0 {
-		answer["oldest"] = list[0].UncertainSince
+		response["oldest"] = list[0].UncertainSince
 	}
-	return answer
+	return response
 }
 
-func (f *fake) trail(r *http.Request, by idem.Identity) any {
+func (f *fakeNode) serveAudit(r *http.Request, by idem.Identity) any {
 	if by.Role != "admin" {
 		return refusal{403, idem.CodeForbidden, "the token does not allow this call, or not in this namespace"}
 	}
 	list := []auditEntry{}
 	for _, e := range slices.Backward(f.audit) {
-		like := func(member, value string) bool { return r.FormValue(member) == "" || r.FormValue(member) == value }
-		if sees(by, e.Namespace) && like("namespace", e.Namespace) && like("key", e.Key) && like("action", e.Action) {
+		matchesFilter := func(member, value string) bool { return r.FormValue(member) == "" || r.FormValue(member) == value }
+		if canSeeNamespace(by, e.Namespace) && matchesFilter("namespace", e.Namespace) && matchesFilter("key", e.Key) && matchesFilter("action", e.Action) {
 			list = append(list, e)
 		}
 	}
@@ -295,8 +295,8 @@ func (f *fake) trail(r *http.Request, by idem.Identity) any {
 }
 
 // resolve settles an uncertain key with a person's verdict.
-func (f *fake) resolve(namespace string, body *idem.SettleRequest, by idem.Identity) any {
-	if by.Role != "admin" && by.Role != "operator" || !sees(by, namespace) {
+func (f *fakeNode) resolve(namespace string, body *idem.SettleRequest, by idem.Identity) any {
+	if by.Role != "admin" && by.Role != "operator" || !canSeeNamespace(by, namespace) {
 		return refusal{403, idem.CodeForbidden, "the token does not allow this call, or not in this namespace"}
 	}
 
@@ -315,20 +315,20 @@ func (f *fake) resolve(namespace string, body *idem.SettleRequest, by idem.Ident
 		return refusal{409, idem.CodeAlreadySettled, "the key has an outcome, shown in record; nothing was overwritten"}
 	}
 
-	x, at := f.records[i], stamp(time.Now())
+	x, at := f.records[i], formatTimestamp(time.Now())
 	x.Status = map[string]string{"not_applied": "released"}[body.Verdict]
 	x.Status = cmp.Or(x.Status, body.Verdict)
 	x.Response, x.ErrorCode, x.SettledAt, x.LeaseExpiresAt = body.Response, body.ErrorCode, at, ""
 	x.Resolution = &idem.Resolution{Actor: body.Actor, Reason: body.Reason, At: at, UncertainSince: x.UncertainSince}
 	x.Version++
-	x.story = append(x.story,
+	x.history = append(x.history,
 		idem.StoryEvent{Time: at, Kind: "resolved", Actor: body.Actor, Detail: body.Verdict + ": " + body.Reason})
 	f.audit = append(f.audit, auditEntry{len(f.audit) + 1, at, "resolve", namespace, x.Key, body.Actor, by.Name, body.Reason})
-	f.happens(idem.Event{Kind: "resolved", Namespace: namespace, Key: x.Key, Operation: x.Operation, Detail: body.Verdict})
+	f.publishEvent(idem.Event{Kind: "resolved", Namespace: namespace, Key: x.Key, Operation: x.Operation, Detail: body.Verdict})
 	return map[string]any{"outcome": "resolved", "record": x}
 }
 
-func (f *fake) batch(r *http.Request, by idem.Identity) any {
+func (f *fakeNode) serveBatch(r *http.Request, by idem.Identity) any {
 	var body struct {
 		Operations []json.RawMessage `json:"operations"`
 	}
@@ -347,25 +347,25 @@ func (f *fake) batch(r *http.Request, by idem.Identity) any {
 			results[i] = one{400, refusal{400, idem.CodeInvalidRequest, err.Error()}.problem()}
 			continue
 		}
-		answer := f.resolve(r.PathValue("ns"), &op, by)
-		results[i] = one{200, answer}
-		if no, refused := answer.(refusal); refused {
-			results[i] = one{no.status, no.problem()}
+		response := f.resolve(r.PathValue("ns"), &op, by)
+		results[i] = one{200, response}
+		if failure, refused := response.(refusal); refused {
+			results[i] = one{failure.status, failure.problem()}
 		}
 	}
 	return map[string]any{"results": results}
 }
 
-// happens adds an event. f.mu must be held.
-func (f *fake) happens(e idem.Event) {
-	e.ID, e.Time, e.Count = fmt.Sprintf("%d-0", len(f.events)+1), cmp.Or(e.Time, stamp(time.Now())), max(1, e.Count)
+// publishEvent adds an event. f.mu must be held.
+func (f *fakeNode) publishEvent(e idem.Event) {
+	e.ID, e.Time, e.Count = fmt.Sprintf("%d-0", len(f.events)+1), cmp.Or(e.Time, formatTimestamp(time.Now())), max(1, e.Count)
 	f.events = append(f.events, e)
-	close(f.news)
-	f.news = make(chan struct{})
+	close(f.eventAdded)
+	f.eventAdded = make(chan struct{})
 }
 
-// lead makes node the leader; "" means that there is none.
-func (f *fake) lead(node string) {
+// setLeader makes node the leader; "" means that there is none.
+func (f *fakeNode) setLeader(node string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.cluster.Leader = nil
@@ -380,16 +380,16 @@ func (f *fake) lead(node string) {
 	}
 	f.cluster.Term++
 	if node == "" {
-		f.happens(idem.Event{Kind: "no_leader"})
+		f.publishEvent(idem.Event{Kind: "no_leader"})
 		return
 	}
-	f.happens(idem.Event{Kind: "leader", Detail: node + " leads"})
+	f.publishEvent(idem.Event{Kind: "leader", Detail: node + " leads"})
 }
 
-// stream sends events from now on, or after the last one that the caller knows.
-func (f *fake) stream(w http.ResponseWriter, r *http.Request) {
+// streamEvents sends events from now on, or after the last one that the caller knows.
+func (f *fakeNode) streamEvents(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
-	by, known := f.caller(r)
+	by, known := f.authenticate(r)
 	at := len(f.events)
 	f.mu.Unlock()
 	if !known {
@@ -405,13 +405,13 @@ func (f *fake) stream(w http.ResponseWriter, r *http.Request) {
 
 	for {
 		f.mu.Lock()
-		list, news := f.events[min(at, len(f.events)):], f.news
+		list, news := f.events[min(at, len(f.events)):], f.eventAdded
 		at = len(f.events)
 		f.mu.Unlock()
 		for _, e := range list {
-			like := func(member, value string) bool { return r.FormValue(member) == "" || r.FormValue(member) == value }
-			if (e.Namespace == "" || sees(by, e.Namespace)) &&
-				like("namespace", e.Namespace) && like("kind", e.Kind) && like("key", e.Key) {
+			matchesFilter := func(member, value string) bool { return r.FormValue(member) == "" || r.FormValue(member) == value }
+			if (e.Namespace == "" || canSeeNamespace(by, e.Namespace)) &&
+				matchesFilter("namespace", e.Namespace) && matchesFilter("kind", e.Kind) && matchesFilter("key", e.Key) {
 				data, _ := json.Marshal(e)
 				fmt.Fprintf(w, "id: %s\nevent: %s\ndata: %s\n\n", e.ID, e.Kind, data)
 			}

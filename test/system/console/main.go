@@ -15,18 +15,18 @@ import (
 
 func main() {
 	log.SetFlags(0)
-	names := strings.Join(slices.Sorted(maps.Keys(states)), ", ")
+	names := strings.Join(slices.Sorted(maps.Keys(scenarios)), ", ")
 	state := flag.String("state", "healthy", "one of "+names)
 	address := flag.String("listen", "127.0.0.1:4700", "where to serve it")
 	pictures := flag.String("pictures", "", "do not serve: write pictures of all pages and states into this folder")
 	flag.Parse()
 	if *pictures != "" {
-		if err := takePictures(*pictures, flag.Args()); err != nil {
+		if err := takeScreenshots(*pictures, flag.Args()); err != nil {
 			log.Fatal(err)
 		}
 		return
 	}
-	situation, known := states[*state]
+	situation, known := scenarios[*state]
 	if !known {
 		log.Fatalf("there is no state %q: use one of %s", *state, names)
 	}

@@ -15,14 +15,14 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// through serves a state behind a handler that gets each call first. The handler
+// startInterceptedNode serves a state behind a handler that gets each call first. The handler
 // returns true if it has answered the call itself.
-func through(t testing.TB, state string, first func(http.ResponseWriter, *http.Request) bool) (*fake, string) {
+func startInterceptedNode(t testing.TB, state string, intercept func(http.ResponseWriter, *http.Request) bool) (*fakeNode, string) {
 	t.Helper()
-	f := states[state]()
+	f := scenarios[state]()
 	node := f.handler()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !first(w, r) {
+		if !intercept(w, r) {
 			node.ServeHTTP(w, r)
 		}
 	}))
@@ -38,25 +38,25 @@ func through(t testing.TB, state string, first func(http.ResponseWriter, *http.R
 func TestALateAnswerLeavesTheNextFormAlone(t *testing.T) {
 	t.Parallel()
 	arrived, answer := make(chan struct{}), make(chan struct{})
-	_, node := through(t, "healthy", func(_ http.ResponseWriter, r *http.Request) bool {
+	_, node := startInterceptedNode(t, "healthy", func(_ http.ResponseWriter, r *http.Request) bool {
 		if strings.HasSuffix(r.URL.Path, "/resolve") {
 			close(arrived)
 			<-answer
 		}
 		return false
 	})
-	b := open(t, node, "#/key/payments/charge-20391")
-	b.shows("form button", "Record this verdict")
-	b.do(click(".choice"), write("#reason", "in the statement"), write("#actor", "alice"), click("form [type=submit].main"))
+	b := openTab(t, node, "#/key/payments/charge-20391")
+	b.waitForText("form button", "Record this verdict")
+	b.do(click(".choice"), typeInto("#reason", "in the statement"), typeInto("#actor", "alice"), click("form [type=submit].main"))
 	<-arrived
-	get[string](b, `location.hash = '#/key/payments/charge-20392'`)
-	b.at("#/key/payments/charge-20392")
-	b.do(write("#reason", "half a sent"))
-	get[bool](b, `document.getElementById('reason').mine = true`)
+	evalJS[string](b, `location.hash = '#/key/payments/charge-20392'`)
+	b.waitForPage("#/key/payments/charge-20392")
+	b.do(typeInto("#reason", "half a sent"))
+	evalJS[bool](b, `document.getElementById('reason').mine = true`)
 	close(answer)
-	b.shows("nav", "Uncertain10")
+	b.waitForText("nav", "Uncertain10")
 	b.do(chromedp.Sleep(300 * time.Millisecond))
-	if !get[bool](b, `Boolean(document.getElementById('reason')?.mine)`) {
+	if !evalJS[bool](b, `Boolean(document.getElementById('reason')?.mine)`) {
 		t.Error("the form of the next key was drawn anew, and what was typed is lost")
 	}
 }
@@ -65,52 +65,52 @@ func TestALateAnswerLeavesTheNextFormAlone(t *testing.T) {
 // many are left, and still notices later changes.
 func TestWhatIsLeftIsCountedAnew(t *testing.T) {
 	t.Parallel()
-	f, node := serve(t, "healthy")
-	b := open(t, node, "#/uncertain")
-	b.shows("main h1", "11 uncertain keys")
+	f, node := startFakeNode(t, "healthy")
+	b := openTab(t, node, "#/uncertain")
+	b.waitForText("main h1", "11 uncertain keys")
 	for _, left := range []string{"4 uncertain keys", "Uncertain"} {
 		b.do(click(".groups tbody tr:nth-child(1) input"), click(".tray button"), click(".sheet .choice"),
-			write("#reason", "in the statement"))
-		get[string](b, `document.getElementById('actor').value = 'alice'`)
+			typeInto("#reason", "in the statement"))
+		evalJS[string](b, `document.getElementById('actor').value = 'alice'`)
 		b.do(click(".sheet .main"))
-		b.shows(".sheet h2", "settled")
-		b.shows("main h1", left)
+		b.waitForText(".sheet h2", "settled")
+		b.waitForText("main h1", left)
 		b.do(click(".sheet .foot button"))
 	}
 	f.mu.Lock()
-	f.add("payments", "charge-later", "charges.create", "uncertain", time.Minute)
+	f.addRecord("payments", "charge-later", "charges.create", "uncertain", time.Minute)
 	f.mu.Unlock()
-	b.shows("main button:not([hidden])", "The number has changed")
+	b.waitForText("main button:not([hidden])", "The number has changed")
 }
 
 // TestNothingIsLeftForTheNextPerson: the next user of the browser finds neither the
 // name nor the keys of the previous one.
 func TestNothingIsLeftForTheNextPerson(t *testing.T) {
 	t.Parallel()
-	f, node := serve(t, "credentials")
-	b := open(t, node, "#/key/payments/charge-20391")
-	b.tokenIs("an-admin")
-	b.shows("form button", "Record this verdict")
-	b.do(click(".choice"), write("#reason", "in the statement"), write("#actor", "alice"), click("form [type=submit].main"))
-	b.shows("main .title", "committed")
+	f, node := startFakeNode(t, "credentials")
+	b := openTab(t, node, "#/key/payments/charge-20391")
+	b.signIn("an-admin")
+	b.waitForText("form button", "Record this verdict")
+	b.do(click(".choice"), typeInto("#reason", "in the statement"), typeInto("#actor", "alice"), click("form [type=submit].main"))
+	b.waitForText("main .title", "committed")
 
 	b.do(click("#who button"))
-	b.tokenIs("an-operator")
-	get[string](b, `location.hash = '#/key/payments/charge-20392'`)
-	b.at("#/key/payments/charge-20392")
-	if name := get[string](b, `document.getElementById('actor').value`); name != "" {
+	b.signIn("an-operator")
+	evalJS[string](b, `location.hash = '#/key/payments/charge-20392'`)
+	b.waitForPage("#/key/payments/charge-20392")
+	if name := evalJS[string](b, `document.getElementById('actor').value`); name != "" {
 		t.Errorf("after another user signed in: actor field = %q, want it empty", name)
 	}
 
-	get[string](b, `location.hash = '#/uncertain'`)
-	b.at("#/uncertain")
+	evalJS[string](b, `location.hash = '#/uncertain'`)
+	b.waitForPage("#/uncertain")
 	b.do(click(".groups tbody input"), click(".tray button"))
-	b.shows(".sheet", "charge-20392")
+	b.waitForText(".sheet", "charge-20392")
 	f.mu.Lock()
 	delete(f.tokens, "an-operator")
 	f.mu.Unlock()
-	b.shows("main", "Sign in")
-	if text := get[string](b, `document.title + document.body.innerText`); strings.Contains(text, "charge-") || strings.Contains(text, "ncertain") {
+	b.waitForText("main", "Sign in")
+	if text := evalJS[string](b, `document.title + document.body.innerText`); strings.Contains(text, "charge-") || strings.Contains(text, "ncertain") {
 		t.Errorf("the page still shows keys after its API token was revoked:\n%s", text)
 	}
 }
@@ -119,10 +119,10 @@ func TestNothingIsLeftForTheNextPerson(t *testing.T) {
 // current one, and keeps what is typed.
 func TestAKeyThatChangesSaysSo(t *testing.T) {
 	t.Parallel()
-	f, node := serve(t, "healthy")
-	b := open(t, node, "#/key/payments/charge-20391")
-	b.shows("form button", "Record this verdict")
-	b.do(write("#reason", "half a sentence"))
+	f, node := startFakeNode(t, "healthy")
+	b := openTab(t, node, "#/key/payments/charge-20391")
+	b.waitForText("form button", "Record this verdict")
+	b.do(typeInto("#reason", "half a sentence"))
 
 	key, verdict := "charge-20391", idem.SettleRequest{Verdict: "committed", Reason: "in the statement", Actor: "bob"}
 	f.mu.Lock()
@@ -134,12 +134,12 @@ func TestAKeyThatChangesSaysSo(t *testing.T) {
 	f.resolve("payments", &verdict, idem.Identity{Role: "admin", Namespaces: []string{"*"}})
 	f.mu.Unlock()
 
-	b.shows("main button", "The key has changed since")
-	if got := get[string](b, `document.getElementById('reason').value`); got != "half a sentence" {
+	b.waitForText("main button", "The key has changed since")
+	if got := evalJS[string](b, `document.getElementById('reason').value`); got != "half a sentence" {
 		t.Errorf("after the key changed: reason field = %q, want the typed text", got)
 	}
 	b.do(click("main .run"))
-	b.shows("main .title", "committed")
+	b.waitForText("main .title", "committed")
 }
 
 // TestTicksLandWhereTheyAreMeant: rows do not move while somebody selects them, a click
@@ -147,34 +147,34 @@ func TestAKeyThatChangesSaysSo(t *testing.T) {
 // that.
 func TestTicksLandWhereTheyAreMeant(t *testing.T) {
 	t.Parallel()
-	f, node := serve(t, "healthy")
-	b := open(t, node, "#/uncertain")
+	f, node := startFakeNode(t, "healthy")
+	b := openTab(t, node, "#/uncertain")
 	b.do(chromedp.EmulateViewport(1440, 1400)) // so that the tray covers no row
-	b.shows("main h1", "11 uncertain keys")
+	b.waitForText("main h1", "11 uncertain keys")
 
 	place := `document.querySelector('[data-id="payments/charge-20391"]').getBoundingClientRect().top`
-	before := get[float64](b, place)
+	before := evalJS[float64](b, place)
 	f.mu.Lock()
-	f.add("payments", "charge-later", "charges.create", "uncertain", time.Minute)
+	f.addRecord("payments", "charge-later", "charges.create", "uncertain", time.Minute)
 	f.mu.Unlock()
-	b.shows("main button:not([hidden])", "The number has changed")
-	if after := get[float64](b, place); after != before {
+	b.waitForText("main button:not([hidden])", "The number has changed")
+	if after := evalJS[float64](b, place); after != before {
 		t.Errorf("the rows moved by %v pixels when another key became uncertain, want 0", after-before)
 	}
 
 	group := ".groups tbody tr:nth-child(1) input"
 	b.do(click(group))
-	b.shows(".tray", "7 keys selected") // those that the group has counted
+	b.waitForText(".tray", "7 keys selected") // those that the group has counted
 	b.do(click(`[data-id="payments/charge-20391"]`))
-	b.shows(".tray", "6 keys selected")
+	b.waitForText(".tray", "6 keys selected")
 	b.do(click(`[data-id="payments/charge-20392"]`))
-	b.shows(".tray", "5 keys selected")
-	if get[bool](b, `document.querySelector('`+group+`').checked`) {
+	b.waitForText(".tray", "5 keys selected")
+	if evalJS[bool](b, `document.querySelector('`+group+`').checked`) {
 		t.Error("the group looks as if all its keys were selected")
 	}
 
-	get[bool](b, `document.querySelector('[data-id="payments/charge-20393"]').closest('td').click() ?? true`)
-	if hash := get[string](b, `location.hash`); hash != "#/uncertain" {
+	evalJS[bool](b, `document.querySelector('[data-id="payments/charge-20393"]').closest('td').click() ?? true`)
+	if hash := evalJS[string](b, `location.hash`); hash != "#/uncertain" {
 		t.Errorf("a click beside a box leads to %s, and the selection is lost", hash)
 	}
 }
@@ -184,7 +184,7 @@ func TestTicksLandWhereTheyAreMeant(t *testing.T) {
 func TestOldFiguresAreNotShownAsNew(t *testing.T) {
 	t.Parallel()
 	var stuck atomic.Bool
-	f, node := through(t, "healthy", func(w http.ResponseWriter, r *http.Request) bool {
+	f, node := startInterceptedNode(t, "healthy", func(w http.ResponseWriter, r *http.Request) bool {
 		if !stuck.Load() || r.URL.Path != "/v1/stats" {
 			return false
 		}
@@ -193,63 +193,63 @@ func TestOldFiguresAreNotShownAsNew(t *testing.T) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return true
 	})
-	b := open(t, node, "#/")
-	b.shows("#health", "Healthy.")
+	b := openTab(t, node, "#/")
+	b.waitForText("#health", "Healthy.")
 	stuck.Store(true)
-	b.shows("#health", "some of its data is unavailable.")
+	b.waitForText("#health", "some of its data is unavailable.")
 	stuck.Store(false)
-	b.shows("#health", "Healthy.")
-	f.lead("")
-	b.shows("#health", "Electing a leader.")
-	get[string](b, `location.hash = '#/key/payments/charge-20391'`)
-	b.shows("main", "This is what n1 knows by itself")
+	b.waitForText("#health", "Healthy.")
+	f.setLeader("")
+	b.waitForText("#health", "Electing a leader.")
+	evalJS[string](b, `location.hash = '#/key/payments/charge-20391'`)
+	b.waitForText("main", "This is what n1 knows by itself")
 }
 
 // TestNamesThatMislead: no name of a namespace or key breaks a page or looks like
 // another one.
 func TestNamesThatMislead(t *testing.T) {
 	t.Parallel()
-	f, node := serve(t, "healthy")
+	f, node := startFakeNode(t, "healthy")
 	f.mu.Lock()
-	f.namespace("constructor")
-	f.add("constructor", "pay  1", "charges.create", "uncertain", time.Minute)
+	f.addNamespace("constructor")
+	f.addRecord("constructor", "pay  1", "charges.create", "uncertain", time.Minute)
 	f.mu.Unlock()
-	b := open(t, node, "#/")
-	b.shows("main", "constructor")
-	get[string](b, `location.hash = '#/constructor'`)
-	b.at("#/constructor")
-	b.shows("main", "Needs an operator")
-	get[string](b, `location.hash = '#/keys/constructor'`)
-	b.shows("main td", "pay  1")
+	b := openTab(t, node, "#/")
+	b.waitForText("main", "constructor")
+	evalJS[string](b, `location.hash = '#/constructor'`)
+	b.waitForPage("#/constructor")
+	b.waitForText("main", "Needs an operator")
+	evalJS[string](b, `location.hash = '#/keys/constructor'`)
+	b.waitForText("main td", "pay  1")
 }
 
 // TestATabThatIsOpenedAgainAsksAnew: the token survives a reload, but not a tab that
 // was closed and is restored later.
 func TestATabThatIsOpenedAgainAsksAnew(t *testing.T) {
 	t.Parallel()
-	_, node := serve(t, "credentials")
-	b := open(t, node, "#/")
-	b.tokenIs("an-admin")
-	b.shows("#who", "alice")
+	_, node := startFakeNode(t, "credentials")
+	b := openTab(t, node, "#/")
+	b.signIn("an-admin")
+	b.waitForText("#who", "alice")
 	b.do(chromedp.Reload())
-	b.shows("#who", "alice")
+	b.waitForText("#who", "alice")
 	later := page.AddScriptToEvaluateOnNewDocumentParams{Source: `Date.now = ((now) => () => now() + 600_000)(Date.now)`}
 	if _, err := chromedp.Call(b.ctx, page.AddScriptToEvaluateOnNewDocument, later); err != nil {
 		t.Fatal(err)
 	}
 	b.do(chromedp.Reload())
-	b.shows("main", "Sign in")
+	b.waitForText("main", "Sign in")
 }
 
 // TestTheButtonSaysWhatItRecords: arrow keys can change the choice while it is not
 // visible.
 func TestTheButtonSaysWhatItRecords(t *testing.T) {
 	t.Parallel()
-	_, node := serve(t, "healthy")
-	b := open(t, node, "#/key/payments/charge-20391")
+	_, node := startFakeNode(t, "healthy")
+	b := openTab(t, node, "#/key/payments/charge-20391")
 	for i, says := range []string{"it ran", "it must not run", "it may run again"} {
 		b.do(click(fmt.Sprintf("form .choice:nth-of-type(%d)", i+1)))
-		b.shows("form [type=submit]", "Record this verdict: "+says)
+		b.waitForText("form [type=submit]", "Record this verdict: "+says)
 	}
 }
 
@@ -258,7 +258,7 @@ func TestTheButtonSaysWhatItRecords(t *testing.T) {
 func TestABrokenRunIsNotARefusal(t *testing.T) {
 	t.Parallel()
 	var calls atomic.Int32
-	_, node := through(t, "healthy", func(w http.ResponseWriter, r *http.Request) bool {
+	_, node := startInterceptedNode(t, "healthy", func(w http.ResponseWriter, r *http.Request) bool {
 		if !strings.HasSuffix(r.URL.Path, "/batch") || calls.Add(1) > 1 {
 			return false
 		}
@@ -268,20 +268,20 @@ func TestABrokenRunIsNotARefusal(t *testing.T) {
 		fmt.Fprintf(w, `{"results":[%s]}`, strings.Repeat(one+",", 6)+one)
 		return true
 	})
-	b := open(t, node, "#/uncertain?namespace=payments")
+	b := openTab(t, node, "#/uncertain?namespace=payments")
 	b.do(click(".groups tbody input"), click(".tray button"), click(".sheet .choice"),
-		write("#reason", "in the statement"), write("#actor", "alice"), click(".sheet .main"))
-	b.shows(".sheet", "The verdict may have been recorded.")
+		typeInto("#reason", "in the statement"), typeInto("#actor", "alice"), click(".sheet .main"))
+	b.waitForText(".sheet", "The verdict may have been recorded.")
 	b.do(click(".sheet .main"))
-	b.shows(".sheet h2", "7 keys settled")
+	b.waitForText(".sheet h2", "7 keys settled")
 }
 
 // TestANodeAloneSpeaksForItself: a node that is cut off cannot know whether the others
 // have stopped, so the page has links to them.
 func TestANodeAloneSpeaksForItself(t *testing.T) {
 	t.Parallel()
-	_, node := serve(t, "no-majority")
-	b := open(t, node, "#/")
-	b.shows("#health", "bring back n2 or n3. If they run, ask one of them: this node may be cut off.")
-	b.until(`document.querySelector('#health a')?.textContent === 'n2'`)
+	_, node := startFakeNode(t, "no-majority")
+	b := openTab(t, node, "#/")
+	b.waitForText("#health", "bring back n2 or n3. If they run, ask one of them: this node may be cut off.")
+	b.waitUntil(`document.querySelector('#health a')?.textContent === 'n2'`)
 }

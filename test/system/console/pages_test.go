@@ -15,10 +15,10 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// serve answers like a node in the given state.
-func serve(t testing.TB, state string) (*fake, string) {
+// startFakeNode answers like a node in the given state.
+func startFakeNode(t testing.TB, state string) (*fakeNode, string) {
 	t.Helper()
-	f := states[state]()
+	f := scenarios[state]()
 	node := httptest.NewServer(f.handler())
 	t.Cleanup(func() {
 		node.CloseClientConnections()
@@ -28,16 +28,16 @@ func serve(t testing.TB, state string) (*fake, string) {
 }
 
 //go:embed readable.js
-var readable string
+var readabilityScript string
 
 // TestEverybodyCanRead: on each page, in each state and theme, text has enough
 // contrast, and every part has a name for screen readers.
 func TestEverybodyCanRead(t *testing.T) {
-	for _, p := range pictures {
+	for _, p := range screenshots {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
-			_, node := serve(t, p.state)
-			b := open(t, node, p.page)
+			_, node := startFakeNode(t, p.state)
+			b := openTab(t, node, p.page)
 			b.do(chromedp.WaitVisible(chromedp.CSS(`main .title, main form`)))
 			b.do(p.before...)
 
@@ -48,26 +48,26 @@ func TestEverybodyCanRead(t *testing.T) {
 				if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, media); err != nil {
 					t.Fatal(err)
 				}
-				for _, fault := range get[[]string](b, readable) {
+				for _, fault := range evalJS[[]string](b, readabilityScript) {
 					t.Errorf("the page is hard to read in the %s theme: %s", theme, fault)
 				}
 			}
 
 			b.do(chromedp.EmulateViewport(390, 844))
-			for _, fault := range get[[]string](b, readable) {
+			for _, fault := range evalJS[[]string](b, readabilityScript) {
 				t.Errorf("the page is hard to read on a phone: %s", fault)
 			}
 
-			b.named()
-			if get[bool](b, `document.title.includes('run') || Boolean(document.querySelector('img'))`) {
+			b.assertControlsHaveNames()
+			if evalJS[bool](b, `document.title.includes('run') || Boolean(document.querySelector('img'))`) {
 				t.Error("the text of a key was taken for HTML")
 			}
 		})
 	}
 }
 
-// named checks that every control has a name.
-func (b *tab) named() {
+// assertControlsHaveNames checks that every control has a name.
+func (b *browserTab) assertControlsHaveNames() {
 	b.t.Helper()
 	tree, err := chromedp.Call(b.ctx, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{})
 	if err != nil {
@@ -105,24 +105,24 @@ func TestTheFirstSentence(t *testing.T) {
 	} {
 		t.Run(state, func(t *testing.T) {
 			t.Parallel()
-			_, node := serve(t, state)
-			open(t, node, "#/").until(`document.getElementById('health').textContent.includes("` + want + `")`)
+			_, node := startFakeNode(t, state)
+			openTab(t, node, "#/").waitUntil(`document.getElementById('health').textContent.includes("` + want + `")`)
 		})
 	}
 }
 
 func TestWarningsHaveTheirRemedies(t *testing.T) {
 	t.Parallel()
-	_, node := serve(t, "warnings")
-	b := open(t, node, "#/")
-	b.shows(".warnings", "To do: do not restart the node")
-	b.shows(".warnings", "belongs to node <img")
+	_, node := startFakeNode(t, "warnings")
+	b := openTab(t, node, "#/")
+	b.waitForText(".warnings", "To do: do not restart the node")
+	b.waitForText(".warnings", "belongs to node <img")
 }
 
 func TestTheNodesPageShowsEncryption(t *testing.T) {
 	t.Parallel()
-	_, node := serve(t, "keyless")
-	open(t, node, "#/nodes").shows("dl", "on, with key 5d0c41e7a9b3f862; key 96a3e8e28f7fdc6b is needed until")
+	_, node := startFakeNode(t, "keyless")
+	openTab(t, node, "#/nodes").waitForText("dl", "on, with key 5d0c41e7a9b3f862; key 96a3e8e28f7fdc6b is needed until")
 }
 
 // The node that has archived the most says how far a restore reaches.
@@ -134,13 +134,13 @@ func TestTheReachOfARestoreIsShown(t *testing.T) {
 	} {
 		t.Run(state, func(t *testing.T) {
 			t.Parallel()
-			_, node := serve(t, state)
-			open(t, node, "#/").shows(".pair", want.reach)
-			b := open(t, node, "#/nodes")
+			_, node := startFakeNode(t, state)
+			openTab(t, node, "#/").waitForText(".pair", want.reach)
+			b := openTab(t, node, "#/nodes")
 			b.do(chromedp.EmulateViewport(1440, 900)) // a narrow page leaves out columns
-			b.shows("dl", want.reach)
-			b.shows("table", want.node)
-			if loses := get[bool](b, `document.querySelector('dl').textContent.includes('loses')`); loses != (state == "archive-lag") {
+			b.waitForText("dl", want.reach)
+			b.waitForText("table", want.node)
+			if loses := evalJS[bool](b, `document.querySelector('dl').textContent.includes('loses')`); loses != (state == "archive-lag") {
 				t.Errorf("the page says that a restore loses data: %v, want %v", loses, state == "archive-lag")
 			}
 		})
@@ -151,17 +151,17 @@ func TestTheReachOfARestoreIsShown(t *testing.T) {
 // text until there is one.
 func TestNothingCanBeRecorded(t *testing.T) {
 	t.Parallel()
-	f, node := serve(t, "no-majority")
-	b := open(t, node, "#/key/payments/charge-20391")
-	b.shows("form", "Nothing can be recorded now")
+	f, node := startFakeNode(t, "no-majority")
+	b := openTab(t, node, "#/key/payments/charge-20391")
+	b.waitForText("form", "Nothing can be recorded now")
 	b.do(chromedp.SendKeys(chromedp.CSS("#reason"), "in the statement"))
-	if get[bool](b, `Boolean(document.querySelector('form [type=submit].main'))`) {
+	if evalJS[bool](b, `Boolean(document.querySelector('form [type=submit].main'))`) {
 		t.Error("the form has a submit button, although there is no majority")
 	}
-	f.find("n2")
-	f.lead("n2")
-	b.shows("form button", "Record this verdict")
-	if got := get[string](b, `document.getElementById('reason').value`); got != "in the statement" {
+	f.markReachable("n2")
+	f.setLeader("n2")
+	b.waitForText("form button", "Record this verdict")
+	if got := evalJS[string](b, `document.getElementById('reason').value`); got != "in the statement" {
 		t.Errorf("after the majority came back: reason field = %q, want the typed text", got)
 	}
 }
@@ -170,33 +170,33 @@ func TestNothingCanBeRecorded(t *testing.T) {
 // trail.
 func TestRolesAreOfferedWhatTheyMay(t *testing.T) {
 	t.Parallel()
-	_, node := serve(t, "credentials")
-	b := open(t, node, "#/key/payments/charge-20391")
-	b.tokenIs("a-reader")
-	b.shows("main", "needs the role operator")
-	if text := b.text(); strings.Contains(text, "Audit") || strings.Contains(text, "orders") || get[bool](b, `Boolean(document.querySelector('main form'))`) {
+	_, node := startFakeNode(t, "credentials")
+	b := openTab(t, node, "#/key/payments/charge-20391")
+	b.signIn("a-reader")
+	b.waitForText("main", "needs the role operator")
+	if text := b.pageText(); strings.Contains(text, "Audit") || strings.Contains(text, "orders") || evalJS[bool](b, `Boolean(document.querySelector('main form'))`) {
 		t.Errorf("a reader of payments is offered more than it may:\n%s", text)
 	}
 	b.do(click("#who button"))
-	b.tokenIs("an-operator")
-	b.shows("form button", "Record this verdict")
+	b.signIn("an-operator")
+	b.waitForText("form button", "Record this verdict")
 	b.do(click("#who button"))
-	b.tokenIs("an-admin")
-	b.shows("nav", "Audit")
+	b.signIn("an-admin")
+	b.waitForText("nav", "Audit")
 }
 
 // TestWatchingIsCheap: while somebody looks at a page, it makes one call per second.
 func TestWatchingIsCheap(t *testing.T) {
 	t.Parallel()
-	_, node := serve(t, "calm")
-	b := open(t, node, "#/")
-	b.shows("main", "Recent events")
+	_, node := startFakeNode(t, "calm")
+	b := openTab(t, node, "#/")
+	b.waitForText("main", "Recent events")
 	calls := `performance.getEntriesByType('resource').filter((e) => e.name.includes('/v1/'))`
-	before := get[int](b, calls+".length")
-	b.until(calls + ".length >= " + string(rune('0'+before)) + " + 5")
+	before := evalJS[int](b, calls+".length")
+	b.waitUntil(calls + ".length >= " + string(rune('0'+before)) + " + 5")
 	// Measured with the page's own clock: a slow machine could only make the page look
 	// cheaper. From the first to the last of five calls there are four seconds.
-	if took := get[float64](b, "(() => { const c = "+calls+".slice(-5); return c[4].startTime - c[0].startTime })()"); took < 3500 {
+	if took := evalJS[float64](b, "(() => { const c = "+calls+".slice(-5); return c[4].startTime - c[0].startTime })()"); took < 3500 {
 		t.Errorf("an idle page made five calls in %.0f ms, want at least 3500 ms", took)
 	}
 }
@@ -204,47 +204,47 @@ func TestWatchingIsCheap(t *testing.T) {
 // TestKeyboard: each key in the list does what the list says.
 func TestKeyboard(t *testing.T) {
 	t.Parallel()
-	_, node := serve(t, "healthy")
-	b := open(t, node, "#/")
-	b.shows("main", "Recent events")
+	_, node := startFakeNode(t, "healthy")
+	b := openTab(t, node, "#/")
+	b.waitForText("main", "Recent events")
 
 	for letter, page := range map[string]string{"u": "#/uncertain", "k": "#/keys", "n": "#/nodes", "l": "#/live", "a": "#/audit", "o": "#/"} {
 		b.press("g", letter)
-		b.at(page)
+		b.waitForPage(page)
 	}
 
 	b.press("g", "u")
-	b.at("#/uncertain")
+	b.waitForPage("#/uncertain")
 	focused := func(text string) {
 		t.Helper()
-		b.until(`document.activeElement.closest('tr')?.innerText.includes("` + text + `")`)
+		b.waitUntil(`document.activeElement.closest('tr')?.innerText.includes("` + text + `")`)
 	}
 	b.press("j")
 	focused("charges.create")
 	b.press("j", "j", "j", "k")
 	focused("charge-20391")
 	b.press("x")
-	b.shows(".tray", "1 key selected")
+	b.waitForText(".tray", "1 key selected")
 	b.press("\r")
-	b.at("#/key/payments/charge-20391")
+	b.waitForPage("#/key/payments/charge-20391")
 
 	b.press("?")
-	b.until(`document.getElementById('keyboard').open`)
+	b.waitUntil(`document.getElementById('keyboard').open`)
 	b.press("Escape")
-	b.until(`!document.getElementById('keyboard').open`)
+	b.waitUntil(`!document.getElementById('keyboard').open`)
 
 	theme := `getComputedStyle(document.body).backgroundColor`
-	before := get[string](b, theme)
+	before := evalJS[string](b, theme)
 	b.press("t")
-	if get[string](b, theme) == before {
+	if evalJS[string](b, theme) == before {
 		t.Error("pressing t does not change the background colour")
 	}
 
 	b.press("/")
-	b.write("charge-2039")
+	b.typeText("charge-2039")
 	b.press("\r")
-	b.at("#/find/charge-2039")
-	b.shows("main", "7 keys")
+	b.waitForPage("#/find/charge-2039")
+	b.waitForText("main", "7 keys")
 }
 
 // TestOnlyWhatWasSelectedIsSettled: a group is settled as it was when it was counted,
@@ -252,7 +252,7 @@ func TestKeyboard(t *testing.T) {
 // number.
 func TestOnlyWhatWasSelectedIsSettled(t *testing.T) {
 	t.Parallel()
-	f, node := serve(t, "healthy")
+	f, node := startFakeNode(t, "healthy")
 	status := func(key string) string {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -264,23 +264,23 @@ func TestOnlyWhatWasSelectedIsSettled(t *testing.T) {
 		return ""
 	}
 
-	b := open(t, node, "#/uncertain?namespace=payments")
-	b.shows(".groups", "charges.create")
+	b := openTab(t, node, "#/uncertain?namespace=payments")
+	b.waitForText(".groups", "charges.create")
 	f.mu.Lock()
-	f.add("payments", "charge-later", "charges.create", "uncertain", time.Minute)
+	f.addRecord("payments", "charge-later", "charges.create", "uncertain", time.Minute)
 	f.mu.Unlock()
 	b.do(click(".groups tbody tr:nth-child(1) input"))
-	b.shows(".tray", "7 keys selected")
+	b.waitForText(".tray", "7 keys selected")
 
-	b.do(click(".tray button"), click(".sheet .risk"), write("#sure", "8"),
-		write("#reason", "the gateway was down"), write("#actor", "alice"), click(".sheet .danger"))
-	b.until(`!document.getElementById('sure').validity.valid`)
+	b.do(click(".tray button"), click(".sheet .risk"), typeInto("#sure", "8"),
+		typeInto("#reason", "the gateway was down"), typeInto("#actor", "alice"), click(".sheet .danger"))
+	b.waitUntil(`!document.getElementById('sure').validity.valid`)
 	if got := status("charge-20391"); got != "uncertain" {
 		t.Errorf("after confirming with the wrong number of keys: status = %s, want uncertain", got)
 	}
 
-	b.do(chromedp.Clear(chromedp.CSS("#sure")), write("#sure", "7"), click(".sheet .danger"))
-	b.shows(".sheet", "7 keys settled")
+	b.do(chromedp.Clear(chromedp.CSS("#sure")), typeInto("#sure", "7"), click(".sheet .danger"))
+	b.waitForText(".sheet", "7 keys settled")
 	if freed, later := status("charge-20391"), status("charge-later"); freed != "released" || later != "uncertain" {
 		t.Errorf("the selected key is %s and the later one %s, want released and uncertain", freed, later)
 	}
@@ -291,7 +291,7 @@ func TestOnlyWhatWasSelectedIsSettled(t *testing.T) {
 func TestNoNodeAnswers(t *testing.T) {
 	t.Parallel()
 	var down atomic.Bool
-	node := states["healthy"]().handler()
+	node := scenarios["healthy"]().handler()
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if down.Load() {
 			http.Error(w, "<h1>Bad Gateway</h1>", http.StatusBadGateway)
@@ -300,12 +300,12 @@ func TestNoNodeAnswers(t *testing.T) {
 		node.ServeHTTP(w, r)
 	}))
 	t.Cleanup(proxy.Close)
-	b := open(t, proxy.URL, "#/")
-	b.shows("#health", "Healthy.")
+	b := openTab(t, proxy.URL, "#/")
+	b.waitForText("#health", "Healthy.")
 	down.Store(true)
-	b.shows("#health", "No node responds.")
-	b.shows("#health", "This is the last known state, from")
-	b.shows("main", "Needs an operator")
+	b.waitForText("#health", "No node responds.")
+	b.waitForText("#health", "This is the last known state, from")
+	b.waitForText("main", "Needs an operator")
 	down.Store(false)
-	b.shows("#health", "Healthy.")
+	b.waitForText("#health", "Healthy.")
 }

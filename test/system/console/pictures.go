@@ -13,20 +13,20 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// step is an action in the browser.
-type step = chromedp.Action[chromedp.Void]
+// browserStep is an action in the browser.
+type browserStep = chromedp.Action[chromedp.Void]
 
-func click(css string) step { return chromedp.Click(chromedp.CSS(css)) }
+func click(css string) browserStep { return chromedp.Click(chromedp.CSS(css)) }
 
-func write(css, text string) step { return chromedp.SendKeys(chromedp.CSS(css), text) }
+func typeInto(css, text string) browserStep { return chromedp.SendKeys(chromedp.CSS(css), text) }
 
-// picture is a page in a state, with the steps before the picture is taken.
-type picture struct {
+// screenshot is a page in a state, with the steps before the picture is taken.
+type screenshot struct {
 	name, state, page string
-	before            []step
+	before            []browserStep
 }
 
-var pictures = []picture{
+var screenshots = []screenshot{
 	{"overview", "healthy", "#/", nil},
 	{"calm", "calm", "#/", nil},
 	{"empty", "empty", "#/", nil},
@@ -39,23 +39,23 @@ var pictures = []picture{
 	{"archive-lag", "archive-lag", "#/", nil},
 	{"keyless", "keyless", "#/nodes", nil},
 	{"thousands", "thousands", "#/", nil},
-	{"uncertain", "thousands", "#/uncertain", []step{
+	{"uncertain", "thousands", "#/uncertain", []browserStep{
 		click(`.groups tbody input`), chromedp.WaitVisible(chromedp.CSS(`.tray b`)),
 	}},
-	{"together", "thousands", "#/uncertain", []step{
+	{"together", "thousands", "#/uncertain", []browserStep{
 		click(`.groups tbody input`), click(`.tray button`), click(`dialog.sheet .risk`),
 	}},
-	{"key", "healthy", "#/key/payments/charge-20391", []step{
-		click(`.choice`), write("#response", `{"chargeId":"ch_81"}`),
-		write("#reason", "in the bank’s statement of 24 December"), write("#actor", "alice"),
+	{"key", "healthy", "#/key/payments/charge-20391", []browserStep{
+		click(`.choice`), typeInto("#response", `{"chargeId":"ch_81"}`),
+		typeInto("#reason", "in the bank’s statement of 24 December"), typeInto("#actor", "alice"),
 	}},
-	{"key-settled", "healthy", "#/key/payments/charge-20404", []step{click(`[aria-expanded]`)}},
+	{"key-settled", "healthy", "#/key/payments/charge-20404", []browserStep{click(`[aria-expanded]`)}},
 	{"key-no-majority", "no-majority", "#/key/payments/charge-20391", nil},
 	{"held", "held", "#/", nil},
 	{"redrive", "redrive", "#/", nil},
 	{"redrive-list", "redrive", "#/uncertain", nil},
 	{"redrive-key", "redrive", "#/key/payments/charge-20392", nil},
-	{"redrive-over", "redrive", "#/key/payments/charge-20391", []step{click(`.risk`)}},
+	{"redrive-over", "redrive", "#/key/payments/charge-20391", []browserStep{click(`.risk`)}},
 	{"keys", "healthy", "#/keys", nil},
 	{"keys-payments", "healthy", "#/keys/payments", nil},
 	{"found", "healthy", "#/find/2039", nil},
@@ -69,21 +69,21 @@ var pictures = []picture{
 	{"hostile-key", "hostile", "#/key/payments/charge-hostile", nil},
 }
 
-// takePictures takes all pictures, or the named ones, in both themes, for a desktop and
+// takeScreenshots takes all pictures, or the named ones, in both themes, for a desktop and
 // a phone.
-func takePictures(dir string, names []string) error {
+func takeScreenshots(dir string, names []string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	ctx, stop := browser()
+	ctx, stop := startBrowser()
 	defer stop()
 
-	for _, p := range pictures {
+	for _, p := range screenshots {
 		if len(names) > 0 && !slices.Contains(names, p.name) {
 			continue
 		}
 
-		node := httptest.NewServer(states[p.state]().handler())
+		node := httptest.NewServer(scenarios[p.state]().handler())
 		for _, theme := range []string{"light", "dark"} {
 			for _, width := range []int64{1440, 390} {
 				b, err := p.take(ctx, node.URL, theme, width)
@@ -102,7 +102,7 @@ func takePictures(dir string, names []string) error {
 	return nil
 }
 
-func (p *picture) take(ctx context.Context, node, theme string, width int64) (png []byte, err error) {
+func (s *screenshot) take(ctx context.Context, node, theme string, width int64) (png []byte, err error) {
 	tab, end := chromedp.NewContext(ctx)
 	defer end()
 	tab, cancel := context.WithTimeout(tab, 2*time.Minute)
@@ -117,16 +117,16 @@ func (p *picture) take(ctx context.Context, node, theme string, width int64) (pn
 	if width < height {
 		height = 844
 	}
-	steps := append([]step{
+	steps := append([]browserStep{
 		chromedp.EmulateViewport(width, height),
-		chromedp.Navigate(node + "/" + p.page),
+		chromedp.Navigate(node + "/" + s.page),
 		chromedp.WaitVisible(chromedp.CSS(`main .title, main form`)),
-	}, p.before...)
+	}, s.before...)
 	if err := chromedp.Do(tab, append(steps, chromedp.Sleep(400*time.Millisecond))...); err != nil {
 		return nil, err
 	}
 
-	if len(p.before) > 0 && p.state == "thousands" { // the whole page would be too long
+	if len(s.before) > 0 && s.state == "thousands" { // the whole page would be too long
 		return chromedp.Run(tab, chromedp.CaptureScreenshot())
 	}
 	return chromedp.Run(tab, chromedp.FullScreenshot(100))

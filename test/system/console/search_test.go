@@ -25,7 +25,7 @@ func TestAnUnfinishedSearchNeverSaysNotFound(t *testing.T) {
 	const hangs = -1
 	var laterPages atomic.Int32 // their status; 0: they are served
 	laterPages.Store(hangs)
-	f, node := through(t, "empty", func(w http.ResponseWriter, r *http.Request) bool {
+	f, node := startInterceptedNode(t, "empty", func(w http.ResponseWriter, r *http.Request) bool {
 		status := int(laterPages.Load())
 		if status == 0 || r.URL.Path != "/v1/search" || r.FormValue("cursor") == "" {
 			return false
@@ -43,23 +43,23 @@ func TestAnUnfinishedSearchNeverSaysNotFound(t *testing.T) {
 	})
 
 	f.mu.Lock()
-	f.namespace("shop")
+	f.addNamespace("shop")
 	for i := range 2500 {
-		f.add("shop", fmt.Sprintf("basket-%05d", i), "orders.place", "committed", time.Minute)
+		f.addRecord("shop", fmt.Sprintf("basket-%05d", i), "orders.place", "committed", time.Minute)
 	}
 	f.mu.Unlock()
 
-	b := open(t, node, "#/find/02499")
+	b := openTab(t, node, "#/find/02499")
 	unfinished := func(says string) {
 		t.Helper()
-		b.shows("main", says)
-		if text := b.text(); strings.Contains(text, "No such") || strings.Contains(text, "Not found") || strings.Contains(text, "None of") {
+		b.waitForText("main", says)
+		if text := b.pageText(); strings.Contains(text, "No such") || strings.Contains(text, "Not found") || strings.Contains(text, "None of") {
 			t.Errorf("the page says that nothing was found before the search is complete:\n%s", text)
 		}
 	}
 	unfinished("1,000 of 2,500 records")
 	// On a slow machine the page has given up by itself.
-	get[bool](b, `((button) => Boolean(button.textContent === 'Stop' && button.click()))(document.querySelector('.search button'))`)
+	evalJS[bool](b, `((button) => Boolean(button.textContent === 'Stop' && button.click()))(document.querySelector('.search button'))`)
 	unfinished("The search is not complete")
 
 	for status, says := range map[int32]string{404: "its version is too old", 500: "it went wrong"} {
@@ -70,21 +70,21 @@ func TestAnUnfinishedSearchNeverSaysNotFound(t *testing.T) {
 
 	laterPages.Store(0)
 	b.do(click(".search button"))
-	b.shows("main", "Searched all 2,500 records, and found 1 key.")
-	b.shows("main td", "basket-02499")
+	b.waitForText("main", "Searched all 2,500 records, and found 1 key.")
+	b.waitForText("main td", "basket-02499")
 
 	const hostile = `<img src=x>&text=basket#?%`
-	get[string](b, `location.hash = '#/find/`+url.QueryEscape(hostile)+`'.replaceAll('+', '%20')`)
-	b.shows("main", "None of the 2,500 records has "+hostile)
+	evalJS[string](b, `location.hash = '#/find/`+url.QueryEscape(hostile)+`'.replaceAll('+', '%20')`)
+	b.waitForText("main", "None of the 2,500 records has "+hostile)
 
-	get[string](b, `location.hash = '#/find/basket-'`)
-	b.shows("main", "Stopped after 100 of 2,500 records")
+	evalJS[string](b, `location.hash = '#/find/basket-'`)
+	b.waitForText("main", "Stopped after 100 of 2,500 records")
 	b.do(click(".search button"))
-	b.until(`document.querySelectorAll('.search tbody tr').length === 200`)
+	b.waitUntil(`document.querySelectorAll('.search tbody tr').length === 200`)
 }
 
-// findOrder: support has only the order's number, and a token for one namespace.
-func (c *cluster) findOrder(t *testing.T) {
+// testFindByOrderNumber: support has only the order's number, and a token for one namespace.
+func (c *testCluster) testFindByOrderNumber(t *testing.T) {
 	c.t = t
 	const receipt = `{"order":880077,"to":"Zoë","note":"<img src=x>"}`
 	var zipped bytes.Buffer
@@ -96,7 +96,7 @@ func (c *cluster) findOrder(t *testing.T) {
 		return s[:12] + " " + s[12:]
 	}
 
-	c.namespace("orders")
+	c.createNamespace("orders")
 	for key, response := range map[string]any{
 		"caller:plain":  map[string]any{"status": 201, "headersBase64": []string{coded("Location: /orders/880077")}, "bodyBase64": coded(receipt)},
 		"caller:zipped": map[string]any{"status": 402, "headersBase64": []string{coded("content-encoding: gzip")}, "bodyBase64": coded(zipped.String())},
@@ -104,38 +104,38 @@ func (c *cluster) findOrder(t *testing.T) {
 	} {
 		for _, namespace := range []string{"orders", "default"} {
 			var granted idem.Answer
-			c.call(0, "/v1/namespaces/"+namespace+"/reserve", map[string]any{"key": key, "operation": "POST /order-880077/pay"}, &granted)
-			c.call(0, "/v1/namespaces/"+namespace+"/commit", map[string]any{"key": key, "token": granted.Token, "response": response}, nil)
+			c.callAsAdmin(0, "/v1/namespaces/"+namespace+"/reserve", map[string]any{"key": key, "operation": "POST /order-880077/pay"}, &granted)
+			c.callAsAdmin(0, "/v1/namespaces/"+namespace+"/commit", map[string]any{"key": key, "token": granted.Token, "response": response}, nil)
 		}
 	}
 
 	var support idem.Credential
-	c.call(0, "/v1/tokens", map[string]any{"name": "order-support", "role": "read", "namespaces": []string{"orders"}}, &support)
-	c.call(0, "/v1/uncertain?limit=1", nil, nil) // a strong read waits until a follower has applied it
+	c.callAsAdmin(0, "/v1/tokens", map[string]any{"name": "order-support", "role": "read", "namespaces": []string{"orders"}}, &support)
+	c.callAsAdmin(0, "/v1/uncertain?limit=1", nil, nil) // a strong read waits until a follower has applied it
 
-	b := open(t, c.url(0), "#/find/880077")
-	b.tokenIs(support.Secret)
-	b.shows("main h1", "3 keys")
+	b := openTab(t, c.url(0), "#/find/880077")
+	b.signIn(support.Secret)
+	b.waitForText("main h1", "3 keys")
 	for key, status := range map[string]string{"caller:plain": "HTTP 201", "caller:zipped": "HTTP 402"} {
-		get[string](b, `location.hash = '#/key/orders/`+key+`'`)
-		b.shows("main h1", key)
-		b.shows("main h2 small", status)
+		evalJS[string](b, `location.hash = '#/key/orders/`+key+`'`)
+		b.waitForText("main h1", key)
+		b.waitForText("main h2 small", status)
 		b.do(click(`[aria-expanded]`))
-		b.shows("main pre", receipt)
+		b.waitForText("main pre", receipt)
 	}
 
-	get[string](b, `location.hash = '#/find/order-880077'`)
-	b.at("#/key/orders/order-880077")
-	b.shows("main h2 small", "HTTP 200")
+	evalJS[string](b, `location.hash = '#/find/order-880077'`)
+	b.waitForPage("#/key/orders/order-880077")
+	b.waitForText("main h2 small", "HTTP 200")
 	b.do(click(`main a[href$="all=1"]`))
-	b.shows("main h1", "3 keys")
+	b.waitForText("main h1", "3 keys")
 }
 
 func TestACommitWithoutAResponseSaysWhatCallersGet(t *testing.T) {
 	t.Parallel()
-	_, node := serve(t, "healthy")
-	b := open(t, node, "#/key/payments/charge-20391")
+	_, node := startFakeNode(t, "healthy")
+	b := openTab(t, node, "#/key/payments/charge-20391")
 	b.do(click(`.choice`))
-	b.shows("form .bare", "409 idempotency_duplicate")
-	b.do(write("#response", "1"), chromedp.WaitNotVisible(chromedp.CSS("form .bare")))
+	b.waitForText("form .bare", "409 idempotency_duplicate")
+	b.do(typeInto("#response", "1"), chromedp.WaitNotVisible(chromedp.CSS("form .bare")))
 }

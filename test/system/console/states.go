@@ -8,38 +8,52 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// hostile is text that would run a script if a page used it as HTML.
-const hostile = `<img src=x onerror="document.title='run'">`
+// hostileHTML is text that would run a script if a page used it as HTML.
+const hostileHTML = `<img src=x onerror="document.title='run'">`
 
-// states are the situations in which somebody may open the console.
-var states = map[string]func() *fake{
-	"healthy":     healthy,
-	"calm":        calm,
-	"empty":       empty,
-	"electing":    func() *fake { f := healthy(); f.lead(""); return f },
-	"no-writes":   func() *fake { f := healthy(); f.cluster.WritesStalled = "no write has been decided for 9s"; return f },
-	"no-new-keys": func() *fake { f := healthy(); f.cluster.NewKeysRefused = "the disk is nearly full on n2"; return f },
-	"one-down":    func() *fake { f := healthy(); f.lose("n3"); return f },
-	"disk-full":   func() *fake { f := healthy(); f.silence("n3", "diskFull"); return f },
-	"no-majority": func() *fake { f := healthy(); f.lose("n2"); f.lose("n3"); f.lead(""); return f },
-	"warnings":    warned,
-	"keyless":     keyless,
-	"nearly-full": nearlyFull,
-	"archive":     func() *fake { return archiving(0, 400*time.Millisecond, 3*time.Minute) },
-	"archive-lag": func() *fake { return archiving(12*time.Minute, 7*time.Minute, 9*time.Minute) },
-	"no-base":     noBase,
-	"held":        held,
-	"redrive":     redrive,
-	"thousands":   thousands,
-	"hostile":     hostileKeys,
-	"credentials": credentials,
+// scenarios are the situations in which somebody may open the console.
+var scenarios = map[string]func() *fakeNode{
+	"healthy":  healthyScenario,
+	"calm":     noUncertainKeysScenario,
+	"empty":    emptyScenario,
+	"electing": func() *fakeNode { f := healthyScenario(); f.setLeader(""); return f },
+	"no-writes": func() *fakeNode {
+		f := healthyScenario()
+		f.cluster.WritesStalled = "no write has been decided for 9s"
+		return f
+	},
+	"no-new-keys": func() *fakeNode {
+		f := healthyScenario()
+		f.cluster.NewKeysRefused = "the disk is nearly full on n2"
+		return f
+	},
+	"one-down":  func() *fakeNode { f := healthyScenario(); f.markUnreachable("n3"); return f },
+	"disk-full": func() *fakeNode { f := healthyScenario(); f.dropFromQuorum("n3", "diskFull"); return f },
+	"no-majority": func() *fakeNode {
+		f := healthyScenario()
+		f.markUnreachable("n2")
+		f.markUnreachable("n3")
+		f.setLeader("")
+		return f
+	},
+	"warnings":    warningsScenario,
+	"keyless":     missingEncryptionKeyScenario,
+	"nearly-full": diskNearlyFullScenario,
+	"archive":     func() *fakeNode { return archiveLagScenario(0, 400*time.Millisecond, 3*time.Minute) },
+	"archive-lag": func() *fakeNode { return archiveLagScenario(12*time.Minute, 7*time.Minute, 9*time.Minute) },
+	"no-base":     noArchiveBaseScenario,
+	"held":        heldNamespacesScenario,
+	"redrive":     redriveScenario,
+	"thousands":   manyUncertainKeysScenario,
+	"hostile":     hostileHTMLScenario,
+	"credentials": tokenRequiredScenario,
 }
 
-func ago(d time.Duration) string { return stamp(time.Now().Add(-d)) }
+func timestampAgo(d time.Duration) string { return formatTimestamp(time.Now().Add(-d)) }
 
-// empty has three nodes and no keys.
-func empty() *fake {
-	f := &fake{policies: map[string]idem.Policy{}, activity: map[string]*idem.NamespaceActivity{}, news: make(chan struct{})}
+// emptyScenario has three nodes and no keys.
+func emptyScenario() *fakeNode {
+	f := &fakeNode{policies: map[string]idem.Policy{}, activity: map[string]*idem.NamespaceActivity{}, eventAdded: make(chan struct{})}
 	f.cluster = idem.ClusterStatus{
 		ClusterID: "c-7f3a2b",
 		Term:      6,
@@ -52,15 +66,15 @@ func empty() *fake {
 			LastContactMs: int64(7 * i), Version: "v0.9.0", ClockOffsetMs: int64(2 - 3*i),
 		})
 	}
-	f.lead("n2")
-	f.events[0].Time = ago(3 * time.Hour)
-	f.namespace("default")
+	f.setLeader("n2")
+	f.events[0].Time = timestampAgo(3 * time.Hour)
+	f.addNamespace("default")
 	return f
 }
 
-// warned has failing backups on two nodes, and certificates that the third cannot use.
-func warned() *fake {
-	f := healthy()
+// warningsScenario has failing backups on two nodes, and certificates that the third cannot use.
+func warningsScenario() *fakeNode {
+	f := healthyScenario()
 	for _, id := range []string{"n1", "n2"} {
 		f.cluster.Warnings = append(f.cluster.Warnings, idem.Warning{
 			Node: id, Kind: "backups_fail", Summary: "backups fail", Detail: "mkdir /var/lib/onced-backups: permission denied",
@@ -69,19 +83,19 @@ func warned() *fake {
 	}
 	f.cluster.Warnings = append(f.cluster.Warnings, idem.Warning{
 		Node: "n3", Kind: "certificates_unusable", Summary: "unusable certificates",
-		Detail: "node.crt belongs to node " + hostile,
+		Detail: "node.crt belongs to node " + hostileHTML,
 		Remedy: "do not restart the node; put back its files or its Secret from the folder of this cluster",
 	})
 	return f
 }
 
-// keyless has rotated its encryption key, and no node has the new one.
-func keyless() *fake {
+// missingEncryptionKeyScenario has rotated its encryption key, and no node has the new one.
+func missingEncryptionKeyScenario() *fakeNode {
 	const old, current = "96a3e8e28f7fdc6b", "5d0c41e7a9b3f862"
-	f := healthy()
+	f := healthyScenario()
 	f.cluster.Encryption = &idem.Encryption{
 		CurrentKey: current,
-		Keys:       []idem.EncryptionKey{{ID: current}, {ID: old, NeededUntil: ago(-time.Hour)}},
+		Keys:       []idem.EncryptionKey{{ID: current}, {ID: old, NeededUntil: timestampAgo(-time.Hour)}},
 	}
 	f.cluster.NewKeysRefused = "no node has the current encryption key " + current
 	for i := range f.cluster.Nodes {
@@ -95,13 +109,13 @@ func keyless() *fake {
 	return f
 }
 
-// archiving has nodes whose archives lag by so much. That of the third fails.
-func archiving(lags ...time.Duration) *fake {
-	f := healthy()
+// archiveLagScenario has nodes whose archives lag by so much. That of the third fails.
+func archiveLagScenario(lags ...time.Duration) *fakeNode {
+	f := healthyScenario()
 	for i, lag := range lags {
 		f.cluster.Nodes[i].Archive = &idem.ArchiveStatus{
 			Index: 48213 - uint64(lag.Seconds()),
-			Time:  ago(lag),
+			Time:  timestampAgo(lag),
 			LagMs: lag.Milliseconds(),
 		}
 	}
@@ -109,15 +123,15 @@ func archiving(lags ...time.Duration) *fake {
 	return f
 }
 
-// noBase has just turned the archive on at one node.
-func noBase() *fake {
-	f := healthy()
+// noArchiveBaseScenario has just turned the archive on at one node.
+func noArchiveBaseScenario() *fakeNode {
+	f := healthyScenario()
 	f.cluster.Nodes[1].Archive = &idem.ArchiveStatus{LagMs: 3000}
 	return f
 }
 
-func nearlyFull() *fake {
-	f := healthy()
+func diskNearlyFullScenario() *fakeNode {
+	f := healthyScenario()
 	f.cluster.Nodes[2].NearlyFull, f.cluster.Nodes[2].Detail = true, "its disk is nearly full"
 	f.cluster.Warnings = []idem.Warning{{
 		Node: "n3", Kind: "little_room", Summary: "little disk space", Remedy: "free space on that disk, or enlarge it",
@@ -126,7 +140,7 @@ func nearlyFull() *fake {
 	return f
 }
 
-func (f *fake) namespace(name string) {
+func (f *fakeNode) addNamespace(name string) {
 	text := func(s string) *string { return &s }
 	f.policies[name] = idem.Policy{
 		TTL: text("24h"), Retention: text("168h"), Lease: text("30s"), MaxLease: text("1h"),
@@ -134,11 +148,11 @@ func (f *fake) namespace(name string) {
 	}
 }
 
-// lose makes a node stop answering.
-func (f *fake) lose(id string) { f.silence(id, "unreachable") }
+// markUnreachable makes a node stop answering.
+func (f *fakeNode) markUnreachable(id string) { f.dropFromQuorum(id, "unreachable") }
 
-// silence takes a node out of the quorum, for the reason that role names.
-func (f *fake) silence(id, role string) {
+// dropFromQuorum takes a node out of the quorum, for the reason that role names.
+func (f *fakeNode) dropFromQuorum(id, role string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range f.cluster.Nodes {
@@ -148,11 +162,11 @@ func (f *fake) silence(id, role string) {
 	}
 	q := &f.cluster.Quorum
 	q.Reachable--
-	f.happens(idem.Event{Kind: "node_lost", Detail: id + " does not respond"})
+	f.publishEvent(idem.Event{Kind: "node_lost", Detail: id + " does not respond"})
 }
 
-// find makes a lost node answer again.
-func (f *fake) find(id string) {
+// markReachable makes a lost node answer again.
+func (f *fakeNode) markReachable(id string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range f.cluster.Nodes {
@@ -162,61 +176,61 @@ func (f *fake) find(id string) {
 	}
 	q := &f.cluster.Quorum
 	q.Reachable++
-	f.happens(idem.Event{Kind: "node_back", Detail: id + " responds again"})
+	f.publishEvent(idem.Event{Kind: "node_back", Detail: id + " responds again"})
 }
 
-// add adds a key that was reserved some time ago.
-func (f *fake) add(namespace, key, operation, status string, since time.Duration) *record {
+// addRecord adds a key that was reserved some time ago.
+func (f *fakeNode) addRecord(namespace, key, operation, status string, since time.Duration) *record {
 	reserved := time.Now().Add(-since)
 	r := &record{Record: idem.Record{
-		Namespace: namespace, Key: key, Operation: operation, Status: status, Attempt: 1, Version: 2, CreatedAt: stamp(reserved),
+		Namespace: namespace, Key: key, Operation: operation, Status: status, Attempt: 1, Version: 2, CreatedAt: formatTimestamp(reserved),
 		RequestHash: "sha256-a8b88b82fe90a16048eb8851fe382405395cd395dafaa7ca9be90ec00f82a72b", Holder: "gw-1",
 		AttemptID: "CF2EB4JSFEQMY3XG3NNQHC2PDO", Token: fmt.Sprint(1797546074132684 + len(f.records)),
 		CorrelationID: "GCMH2ZGK4IWVKVESUPWFJSQ7FC",
 	}}
-	r.story = []idem.StoryEvent{{Time: r.CreatedAt, Kind: "claimed", Actor: r.Holder, Attempt: 1}}
+	r.history = []idem.StoryEvent{{Time: r.CreatedAt, Kind: "claimed", Actor: r.Holder, Attempt: 1}}
 
-	ended := stamp(reserved.Add(30 * time.Second))
+	ended := formatTimestamp(reserved.Add(30 * time.Second))
 	switch status {
 	case "uncertain":
 		r.UncertainSince, r.LeaseExpiresAt = ended, ended
-		r.story = append(r.story, idem.StoryEvent{Time: ended, Kind: "lapsed"})
+		r.history = append(r.history, idem.StoryEvent{Time: ended, Kind: "lapsed"})
 	case "pending":
-		r.LeaseExpiresAt = stamp(time.Now().Add(25 * time.Second))
+		r.LeaseExpiresAt = formatTimestamp(time.Now().Add(25 * time.Second))
 	case "committed":
 		done := reserved.Add(420 * time.Millisecond)
 		r.Response = []byte(`{"chargeId":"ch_81","customer":"Ada Lovelace","amount":1000}`)
-		r.SettledAt, r.ExpiresAt, r.RetainedUntil = stamp(done), stamp(done.Add(24*time.Hour)), stamp(done.Add(192*time.Hour))
+		r.SettledAt, r.ExpiresAt, r.RetainedUntil = formatTimestamp(done), formatTimestamp(done.Add(24*time.Hour)), formatTimestamp(done.Add(192*time.Hour))
 		r.Replays = 3
-		r.story = append(r.story, idem.StoryEvent{Time: r.SettledAt, Kind: "committed", Actor: r.Holder},
-			idem.StoryEvent{Time: stamp(done.Add(40 * time.Second)), Kind: "replayed", Count: 3})
+		r.history = append(r.history, idem.StoryEvent{Time: r.SettledAt, Kind: "committed", Actor: r.Holder},
+			idem.StoryEvent{Time: formatTimestamp(done.Add(40 * time.Second)), Kind: "replayed", Count: 3})
 	case "failed":
-		r.ErrorCode, r.SettledAt, r.ExpiresAt = "card_declined", ended, stamp(reserved.Add(24*time.Hour))
-		r.story = append(r.story, idem.StoryEvent{Time: ended, Kind: "failed", Actor: r.Holder, Detail: "card_declined"})
+		r.ErrorCode, r.SettledAt, r.ExpiresAt = "card_declined", ended, formatTimestamp(reserved.Add(24*time.Hour))
+		r.history = append(r.history, idem.StoryEvent{Time: ended, Kind: "failed", Actor: r.Holder, Detail: "card_declined"})
 	}
 
 	f.records = append(f.records, r)
 	return r
 }
 
-// calm is a busy cluster in which nobody has to do anything.
-func calm() *fake {
-	f := empty()
+// noUncertainKeysScenario is a busy cluster in which nobody has to do anything.
+func noUncertainKeysScenario() *fakeNode {
+	f := emptyScenario()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	chance := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	for name, load := range map[string]int{"payments": 240, "orders": 90, "mail": 700} {
-		f.namespace(name)
+		f.addNamespace(name)
 		a := &idem.NamespaceActivity{}
 		for i := range 60 {
-			n := int64(load*7/10 + chance.IntN(load/2) + load*i/200)
+			n := int64(load*7/10 + rng.IntN(load/2) + load*i/200)
 			a.Granted = append(a.Granted, n)
-			a.Duplicates = append(a.Duplicates, n/8+int64(chance.IntN(load/9)))
+			a.Duplicates = append(a.Duplicates, n/8+int64(rng.IntN(load/9)))
 			a.Settled, a.Uncertain = append(a.Settled, n), append(a.Uncertain, 0)
 			conflicts := int64(0)
 			if name == "orders" && i > 40 && i < 48 {
-				conflicts = 14 + int64(chance.IntN(9))
+				conflicts = 14 + int64(rng.IntN(9))
 			}
 			a.Conflicts = append(a.Conflicts, conflicts)
 		}
@@ -235,116 +249,116 @@ func calm() *fake {
 		}
 		prefix := map[string]string{"payments": "charge", "orders": "order", "mail": "receipt"}[name]
 		key := fmt.Sprintf("%s-%05d", prefix, 20400+i)
-		f.add(name, key, operations[name], status, time.Duration(1200-i)*4*time.Second)
+		f.addRecord(name, key, operations[name], status, time.Duration(1200-i)*4*time.Second)
 	}
 
 	f.audit = []auditEntry{
-		{1, ago(50 * time.Hour), "namespace_put", "payments", "", "alice", "ops", ""},
-		{2, ago(26 * time.Hour), "resolve", "payments", "charge-19807", "alice", "ops", "in the bank’s statement of 22 December"},
-		{3, ago(3 * time.Hour), "cancel", "orders", "order-20377", "bob", "support", "the customer left before the order was placed"},
+		{1, timestampAgo(50 * time.Hour), "namespace_put", "payments", "", "alice", "ops", ""},
+		{2, timestampAgo(26 * time.Hour), "resolve", "payments", "charge-19807", "alice", "ops", "in the bank’s statement of 22 December"},
+		{3, timestampAgo(3 * time.Hour), "cancel", "orders", "order-20377", "bob", "support", "the customer left before the order was placed"},
 	}
-	f.happens(idem.Event{Kind: "conflict", Namespace: "orders", Count: 117, Time: ago(2 * time.Minute)})
+	f.publishEvent(idem.Event{Kind: "conflict", Namespace: "orders", Count: 117, Time: timestampAgo(2 * time.Minute)})
 	return f
 }
 
-// healthy is calm, with some uncertain keys.
-func healthy() *fake {
-	f := calm()
+// healthyScenario is calm, with some uncertain keys.
+func healthyScenario() *fakeNode {
+	f := noUncertainKeysScenario()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range 7 {
-		f.add("payments", fmt.Sprintf("charge-%05d", 20391+i), "charges.create", "uncertain",
+		f.addRecord("payments", fmt.Sprintf("charge-%05d", 20391+i), "charges.create", "uncertain",
 			14*time.Minute-time.Duration(i)*20*time.Second)
 	}
 	for i := range 4 {
-		f.add("orders", fmt.Sprintf("order-%05d", 20310+i), "orders.place", "uncertain",
+		f.addRecord("orders", fmt.Sprintf("order-%05d", 20310+i), "orders.place", "uncertain",
 			6*time.Minute-time.Duration(i)*11*time.Second)
 	}
 	conflicts := f.events[len(f.events)-1]
 	f.events = f.events[:len(f.events)-1]
-	f.happens(idem.Event{Kind: "uncertain", Namespace: "payments", Count: 7, Time: ago(13 * time.Minute)})
-	f.happens(idem.Event{Kind: "uncertain", Namespace: "orders", Count: 4, Time: ago(5 * time.Minute)})
-	f.happens(idem.Event{
+	f.publishEvent(idem.Event{Kind: "uncertain", Namespace: "payments", Count: 7, Time: timestampAgo(13 * time.Minute)})
+	f.publishEvent(idem.Event{Kind: "uncertain", Namespace: "orders", Count: 4, Time: timestampAgo(5 * time.Minute)})
+	f.publishEvent(idem.Event{
 		Kind: "resolved", Namespace: "payments", Key: "charge-20390", Operation: "charges.create",
-		Detail: "committed", Time: ago(4 * time.Minute),
+		Detail: "committed", Time: timestampAgo(4 * time.Minute),
 	})
-	f.happens(conflicts)
+	f.publishEvent(conflicts)
 	return f
 }
 
-// held is the state after a restore.
-func held() *fake {
-	f := healthy()
+// heldNamespacesScenario is the state after a restore.
+func heldNamespacesScenario() *fakeNode {
+	f := healthyScenario()
 	for _, name := range []string{"orders", "payments"} {
 		f.held = append(f.held, map[string]string{
 			"namespace": name,
-			"since":     ago(22 * time.Minute),
-			"reason":    "restored, and what was decided after " + ago(time.Hour) + " is not known",
+			"since":     timestampAgo(22 * time.Minute),
+			"reason":    "restored, and what was decided after " + timestampAgo(time.Hour) + " is not known",
 		})
 	}
 	return f
 }
 
-// redrive is healthy, but charges have a window for retries. That of the first is over.
-func redrive() *fake {
-	f := healthy()
+// redriveScenario is healthy, but charges have a window for retries. That of the first is over.
+func redriveScenario() *fakeNode {
+	f := healthyScenario()
 	for i, r := range f.records {
 		if r.Status == "uncertain" && r.Namespace == "payments" {
 			r.EffectID, r.Redrives, r.Attempt = fmt.Sprintf("9f86d081884c7d659a2feaa0c55a%04x", i), 1, 2
-			r.RedriveUntil = ago(time.Minute)
+			r.RedriveUntil = timestampAgo(time.Minute)
 			if r.Redrivable = r.Key != "charge-20391"; r.Redrivable {
-				r.RedriveUntil = ago(-5 * time.Hour)
+				r.RedriveUntil = timestampAgo(-5 * time.Hour)
 			}
 		}
 	}
 	return f
 }
 
-// thousands is the state after many gateways have died.
-func thousands() *fake {
-	f := calm()
+// manyUncertainKeysScenario is the state after many gateways have died.
+func manyUncertainKeysScenario() *fakeNode {
+	f := noUncertainKeysScenario()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	left := func(n int, namespace, prefix, operation, holder string, since time.Duration) {
+	addUncertain := func(n int, namespace, prefix, operation, holder string, since time.Duration) {
 		for i := range n {
-			f.add(namespace, fmt.Sprintf("%s-%06d", prefix, 710000+i), operation, "uncertain",
+			f.addRecord(namespace, fmt.Sprintf("%s-%06d", prefix, 710000+i), operation, "uncertain",
 				since-time.Duration(i)*50*time.Millisecond).Holder = holder
 		}
 	}
-	left(3000, "mail", "receipt", "mail.send", "gw-1", 22*time.Minute)
-	left(443, "mail", "invoice", "mail.send", "gw-2", 21*time.Minute)
+	addUncertain(3000, "mail", "receipt", "mail.send", "gw-1", 22*time.Minute)
+	addUncertain(443, "mail", "invoice", "mail.send", "gw-2", 21*time.Minute)
 	for i := range 157 {
 		sent := fmt.Sprintf("pay-%d", 88100+i)
-		r := f.add("payments", idem.StoredKey(sent, "customer-7"), fmt.Sprintf("POST /orders/%d/pay", 4100+3*i), "uncertain",
+		r := f.addRecord("payments", idem.StoredKey(sent, "customer-7"), fmt.Sprintf("POST /orders/%d/pay", 4100+3*i), "uncertain",
 			25*time.Minute-time.Duration(i)*50*time.Millisecond)
 		r.Holder, r.SentKey, r.CorrelationID = "gw-2", sent, r.Key[len(r.Key)-32:]
 		r.DoubtedAt, r.DoubtReason = r.UncertainSince, "the service answered 502"
 	}
-	f.happens(idem.Event{Kind: "uncertain", Namespace: "mail", Count: 3443})
-	f.happens(idem.Event{Kind: "uncertain", Namespace: "payments", Count: 157})
+	f.publishEvent(idem.Event{Kind: "uncertain", Namespace: "mail", Count: 3443})
+	f.publishEvent(idem.Event{Kind: "uncertain", Namespace: "payments", Count: 157})
 	return f
 }
 
-// hostileKeys has hostile text in every field that others can choose.
-func hostileKeys() *fake {
-	f := healthy()
+// hostileHTMLScenario has hostile text in every field that others can choose.
+func hostileHTMLScenario() *fakeNode {
+	f := healthyScenario()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	open := f.add("payments", hostile, hostile, "uncertain", time.Hour)
-	open.Holder, open.SentKey, open.CorrelationID, open.DoubtReason = hostile, hostile, hostile, hostile
-	x := f.add("payments", "charge-hostile", hostile, "committed", time.Hour)
+	open := f.addRecord("payments", hostileHTML, hostileHTML, "uncertain", time.Hour)
+	open.Holder, open.SentKey, open.CorrelationID, open.DoubtReason = hostileHTML, hostileHTML, hostileHTML, hostileHTML
+	x := f.addRecord("payments", "charge-hostile", hostileHTML, "committed", time.Hour)
 	x.Response = []byte(`{"note":"<img src=x onerror=\"document.title='run'\">"}`)
-	x.Resolution = &idem.Resolution{Actor: hostile, Reason: hostile, At: x.SettledAt}
-	x.story = append(x.story, idem.StoryEvent{Time: x.SettledAt, Kind: "resolved", Actor: hostile, Detail: hostile})
-	f.audit = append(f.audit, auditEntry{4, x.SettledAt, hostile, "payments", hostile, hostile, hostile, hostile})
-	f.happens(idem.Event{Kind: "uncertain", Namespace: "payments", Key: hostile, Detail: hostile})
-	f.happens(idem.Event{Kind: "leader", Detail: hostile})
+	x.Resolution = &idem.Resolution{Actor: hostileHTML, Reason: hostileHTML, At: x.SettledAt}
+	x.history = append(x.history, idem.StoryEvent{Time: x.SettledAt, Kind: "resolved", Actor: hostileHTML, Detail: hostileHTML})
+	f.audit = append(f.audit, auditEntry{4, x.SettledAt, hostileHTML, "payments", hostileHTML, hostileHTML, hostileHTML, hostileHTML})
+	f.publishEvent(idem.Event{Kind: "uncertain", Namespace: "payments", Key: hostileHTML, Detail: hostileHTML})
+	f.publishEvent(idem.Event{Kind: "leader", Detail: hostileHTML})
 	return f
 }
 
-// credentials requires a token.
-func credentials() *fake {
-	f := healthy()
+// tokenRequiredScenario requires a token.
+func tokenRequiredScenario() *fakeNode {
+	f := healthyScenario()
 	f.tokens = map[string]idem.Identity{
 		"an-admin":    {Name: "alice", Role: "admin", Namespaces: []string{"*"}},
 		"an-operator": {Name: "on-call", Role: "operator", Namespaces: []string{"payments"}},

@@ -21,13 +21,13 @@ import (
 // The tests share one browser. Each test has its own tabs.
 var chromium context.Context
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
+func TestMain(m *testing.M) { os.Exit(runWithBrowser(m)) }
 
-func run(m *testing.M) int {
+func runWithBrowser(m *testing.M) int {
 	if err := os.Chdir("../../.."); err != nil { // the directory in which onced is built
 		panic(err)
 	}
-	ctx, stop := browser()
+	ctx, stop := startBrowser()
 	defer stop()
 	if err := chromedp.Do(ctx); err != nil {
 		fmt.Fprintf(os.Stderr, "chromium does not start: %v\nInstall it: apt-get install chromium\n", err)
@@ -37,33 +37,33 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// tab is a page of the console. The test fails if the page has an error, or calls
+// browserTab is a page of the console. The test fails if the page has an error, or calls
 // another host than its node.
-type tab struct {
+type browserTab struct {
 	t   testing.TB
 	ctx context.Context
 
-	mu     sync.Mutex
-	asked  []string // all URLs that it has requested
-	faults []string
+	mu            sync.Mutex
+	requestedURLs []string // all URLs that it has requested
+	pageErrors    []string
 }
 
-// open opens a page of the console at node, such as "#/uncertain".
-func open(t testing.TB, node, page string) *tab {
+// openTab opens a page of the console at node, such as "#/uncertain".
+func openTab(t testing.TB, node, page string) *browserTab {
 	t.Helper()
 	ctx, end := chromedp.NewContext(chromium)
-	b := &tab{t: t, ctx: ctx}
-	if err := chromedp.Listen(ctx, b.hear); err != nil {
+	b := &browserTab{t: t, ctx: ctx}
+	if err := chromedp.Listen(ctx, b.recordEvent); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
 		end()
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		for _, fault := range b.faults {
+		for _, fault := range b.pageErrors {
 			t.Errorf("the browser reported an error of the page: %s", fault)
 		}
-		for _, address := range b.asked {
+		for _, address := range b.requestedURLs {
 			if u, err := url.Parse(address); err != nil || u.Scheme != "data" && u.Scheme+"://"+u.Host != node {
 				t.Errorf("the page requested %s, want only addresses of its node %s", address, node)
 			}
@@ -73,39 +73,39 @@ func open(t testing.TB, node, page string) *tab {
 	return b
 }
 
-func (b *tab) hear(event any) {
+func (b *browserTab) recordEvent(event any) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch e := event.(type) {
 	case *network.EventRequestWillBeSent:
-		b.asked = append(b.asked, e.Request.URL)
+		b.requestedURLs = append(b.requestedURLs, e.Request.URL)
 	case *runtime.EventExceptionThrown:
-		b.faults = append(b.faults, e.ExceptionDetails.Text)
+		b.pageErrors = append(b.pageErrors, e.ExceptionDetails.Text)
 		if x := e.ExceptionDetails.Exception; x != nil {
-			b.faults = append(b.faults, x.Description)
+			b.pageErrors = append(b.pageErrors, x.Description)
 		}
 	case *runtime.EventConsoleAPICalled:
-		b.faults = append(b.faults, "console."+string(e.Type))
+		b.pageErrors = append(b.pageErrors, "console."+string(e.Type))
 	case *log.EventEntryAdded:
 		// The browser logs every refused call, however the page handles it.
 		if e.Entry.Level == log.EntryLevelError && e.Entry.Source != log.EntrySourceNetwork {
-			b.faults = append(b.faults, e.Entry.Text)
+			b.pageErrors = append(b.pageErrors, e.Entry.Text)
 		}
 	}
 }
 
 // do runs steps. Each of them waits for the elements that it needs.
-func (b *tab) do(steps ...step) {
+func (b *browserTab) do(steps ...browserStep) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, 30*time.Second)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
-		b.t.Fatalf("a step in the browser failed: %v\nThe page says:\n%s", err, b.text())
+		b.t.Fatalf("a step in the browser failed: %v\nThe page says:\n%s", err, b.pageText())
 	}
 }
 
-// get returns the value of an expression.
-func get[T any](b *tab, expression string) T {
+// evalJS returns the value of an expression.
+func evalJS[T any](b *browserTab, expression string) T {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, 30*time.Second)
 	defer cancel()
@@ -116,34 +116,34 @@ func get[T any](b *tab, expression string) T {
 	return v
 }
 
-func (b *tab) text() string {
+func (b *browserTab) pageText() string {
 	ctx, cancel := context.WithTimeout(b.ctx, 5*time.Second)
 	defer cancel()
 	s, _ := chromedp.Run(ctx, chromedp.Evaluate[string](`location.hash + '\n' + document.body.innerText.slice(0, 2000)`))
 	return s
 }
 
-// until waits until an expression is true.
-func (b *tab) until(expression string) {
+// waitUntil waits until an expression is true.
+func (b *browserTab) waitUntil(expression string) {
 	b.t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !get[bool](b, "Boolean("+expression+")"); {
+	for deadline := time.Now().Add(30 * time.Second); !evalJS[bool](b, "Boolean("+expression+")"); {
 		if time.Now().After(deadline) {
-			b.t.Fatalf("this did not become true within 30 s: %s\nThe page says:\n%s", expression, b.text())
+			b.t.Fatalf("this did not become true within 30 s: %s\nThe page says:\n%s", expression, b.pageText())
 		}
 		b.do(chromedp.Sleep(50 * time.Millisecond))
 	}
 }
 
-// shows waits until the page, or the element css, contains the text.
-func (b *tab) shows(css, text string) {
+// waitForText waits until the page, or the element css, contains the text.
+func (b *browserTab) waitForText(css, text string) {
 	b.t.Helper()
 	quoted, _ := json.Marshal(text)
-	b.until(fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%s))", css, quoted))
+	b.waitUntil(fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%s))", css, quoted))
 }
 
 // press presses keys one after the other, as with a keyboard, because the page may
 // handle a key before it becomes text.
-func (b *tab) press(keys ...string) {
+func (b *browserTab) press(keys ...string) {
 	b.t.Helper()
 	for _, k := range keys {
 		e := input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyDown, Key: k, Text: k}
@@ -165,22 +165,22 @@ func (b *tab) press(keys ...string) {
 	}
 }
 
-func (b *tab) write(text string) {
+func (b *browserTab) typeText(text string) {
 	b.t.Helper()
 	b.press(strings.Split(text, "")...)
 }
 
-// at waits until a page of the console is drawn.
-func (b *tab) at(hash string) {
+// waitForPage waits until a page of the console is drawn.
+func (b *browserTab) waitForPage(hash string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf("decodeURIComponent(location.hash).startsWith(%q) && document.querySelector('main').dataset.page === location.hash", hash))
+	b.waitUntil(fmt.Sprintf("decodeURIComponent(location.hash).startsWith(%q) && document.querySelector('main').dataset.page === location.hash", hash))
 }
 
-// tokenIs enters a token into the page.
-func (b *tab) tokenIs(token string) {
+// signIn enters a token into the page.
+func (b *browserTab) signIn(token string) {
 	b.t.Helper()
 	b.do(chromedp.WaitVisible(chromedp.CSS("#token")))
-	get[string](b, fmt.Sprintf("document.getElementById('token').value = %q", token))
+	evalJS[string](b, fmt.Sprintf("document.getElementById('token').value = %q", token))
 	b.press("\r")
-	b.until(`!document.body.classList.contains('stranger')`)
+	b.waitUntil(`!document.body.classList.contains('stranger')`)
 }

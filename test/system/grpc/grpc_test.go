@@ -26,14 +26,14 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-const method = "/pay.Payments/Charge"
+const chargeMethod = "/pay.Payments/Charge"
 
-type text = wrapperspb.StringValue
+type textMessage = wrapperspb.StringValue
 
-// bank sends as many receipts as a request says, and then its status.
-type bank struct{ runs atomic.Int64 }
+// fakeBank sends as many receipts as a request says, and then its status.
+type fakeBank struct{ runs atomic.Int64 }
 
-func (b *bank) charge(request *text, send func(*text) error) (code codes.Code, run string) {
+func (b *fakeBank) charge(request *textMessage, send func(*textMessage) error) (code codes.Code, run string) {
 	var receipts, size int
 	fmt.Sscan(request.Value, &receipts, &size, &code)
 	run = fmt.Sprint("run-", b.runs.Add(1))
@@ -45,20 +45,20 @@ func (b *bank) charge(request *text, send func(*text) error) (code codes.Code, r
 	return code, run
 }
 
-func (b *bank) grpcServer() http.Handler {
+func (b *fakeBank) grpcServer() http.Handler {
 	return grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
-		var request text
+		var request textMessage
 		if err := s.RecvMsg(&request); err != nil {
 			return err
 		}
-		code, run := b.charge(&request, func(m *text) error { return s.SendMsg(m) })
+		code, run := b.charge(&request, func(m *textMessage) error { return s.SendMsg(m) })
 		s.SetTrailer(metadata.Pairs("x-run", run))
 		return status.Error(code, run)
 	}))
 }
 
-func (b *bank) connectServer() http.Handler {
-	return connect.NewServerStreamHandler(method, func(_ context.Context, q *connect.Request[text], s *connect.ServerStream[text]) error {
+func (b *fakeBank) connectServer() http.Handler {
+	return connect.NewServerStreamHandler(chargeMethod, func(_ context.Context, q *connect.Request[textMessage], s *connect.ServerStream[textMessage]) error {
 		code, run := b.charge(q.Msg, s.Send)
 		if s.ResponseTrailer().Set("X-Run", run); code != codes.OK {
 			return connect.NewError(connect.Code(code), errors.New(run))
@@ -67,27 +67,27 @@ func (b *bank) connectServer() http.Handler {
 	})
 }
 
-// result is what a client sees of a call.
-type result struct {
+// callResult is what a client sees of a call.
+type callResult struct {
 	code                       codes.Code
 	message, receipts, trailer string
 }
 
-type caller func(key, request string) result
+type callFunc func(key, request string) callResult
 
-func grpcClient(t *testing.T, s *httptest.Server) caller {
+func grpcClient(t *testing.T, s *httptest.Server) callFunc {
 	conn, err := grpc.NewClient("passthrough:///"+s.Listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	return func(key, request string) (r result) {
-		stream, err := conn.NewStream(metadata.AppendToOutgoingContext(t.Context(), "idempotency-key", key), &grpc.StreamDesc{ServerStreams: true}, method)
+	return func(key, request string) (r callResult) {
+		stream, err := conn.NewStream(metadata.AppendToOutgoingContext(t.Context(), "idempotency-key", key), &grpc.StreamDesc{ServerStreams: true}, chargeMethod)
 		if err != nil {
 			t.Fatal(err)
 		}
 		stream.SendMsg(wrapperspb.String(request)) // RecvMsg returns its error
-		var receipt text
+		var receipt textMessage
 		for err = stream.RecvMsg(&receipt); err == nil; err = stream.RecvMsg(&receipt) {
 			r.receipts += receipt.Value
 		}
@@ -99,10 +99,10 @@ func grpcClient(t *testing.T, s *httptest.Server) caller {
 	}
 }
 
-func connectClient(options ...connect.ClientOption) func(*testing.T, *httptest.Server) caller {
-	return func(t *testing.T, s *httptest.Server) caller {
-		c := connect.NewClient[text, text](s.Client(), s.URL+method, options...) // HTTP/1.1
-		return func(key, request string) (r result) {
+func connectClient(options ...connect.ClientOption) func(*testing.T, *httptest.Server) callFunc {
+	return func(t *testing.T, s *httptest.Server) callFunc {
+		c := connect.NewClient[textMessage, textMessage](s.Client(), s.URL+chargeMethod, options...) // HTTP/1.1
+		return func(key, request string) (r callResult) {
 			q := connect.NewRequest(wrapperspb.String(request))
 			q.Header().Set("Idempotency-Key", key)
 			stream, err := c.CallServerStream(t.Context(), q)
@@ -122,16 +122,16 @@ func connectClient(options ...connect.ClientOption) func(*testing.T, *httptest.S
 	}
 }
 
-func serve(t *testing.T, rule gateway.Rule, service http.Handler) (*httptest.Server, *client.Client) {
+func startGuardedServer(t *testing.T, rule gateway.Rule, service http.Handler) (*httptest.Server, *client.Client) {
 	c := oncedtest.New(t).Client()
 	guard, err := gateway.New(gateway.Config{Client: c, Rules: []gateway.Rule{rule}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return listen(t, guard.Middleware(service)), c
+	return startH2CServer(t, guard.Middleware(service)), c
 }
 
-func listen(t *testing.T, h http.Handler) *httptest.Server {
+func startH2CServer(t *testing.T, h http.Handler) *httptest.Server {
 	s := httptest.NewUnstartedServer(h)
 	s.Config.Protocols = new(http.Protocols)
 	s.Config.Protocols.SetHTTP1(true)
@@ -141,22 +141,22 @@ func listen(t *testing.T, h http.Handler) *httptest.Server {
 	return s
 }
 
-var stacks = map[string]struct {
-	server func(*bank) http.Handler
-	client func(*testing.T, *httptest.Server) caller
+var rpcStacks = map[string]struct {
+	server func(*fakeBank) http.Handler
+	client func(*testing.T, *httptest.Server) callFunc
 }{
-	"grpc-go":                    {(*bank).grpcServer, grpcClient},
-	"grpc-go calls connect-go":   {(*bank).connectServer, grpcClient},
-	"connect-go, gRPC, HTTP/1.1": {(*bank).connectServer, connectClient(connect.WithGRPC())},
-	"connect-go, gRPC-Web":       {(*bank).connectServer, connectClient(connect.WithGRPCWeb())},
-	"connect-go, Connect":        {(*bank).connectServer, connectClient()},
+	"grpc-go":                    {(*fakeBank).grpcServer, grpcClient},
+	"grpc-go calls connect-go":   {(*fakeBank).connectServer, grpcClient},
+	"connect-go, gRPC, HTTP/1.1": {(*fakeBank).connectServer, connectClient(connect.WithGRPC())},
+	"connect-go, gRPC-Web":       {(*fakeBank).connectServer, connectClient(connect.WithGRPCWeb())},
+	"connect-go, Connect":        {(*fakeBank).connectServer, connectClient()},
 }
 
 func TestStatusSettlesTheKey(t *testing.T) {
-	for name, stack := range stacks {
+	for name, stack := range rpcStacks {
 		t.Run(name, func(t *testing.T) {
-			var b bank
-			s, cluster := serve(t, gateway.Rule{}, stack.server(&b))
+			var b fakeBank
+			s, cluster := startGuardedServer(t, gateway.Rule{}, stack.server(&b))
 			call := stack.client(t, s)
 
 			for i, c := range []struct {
@@ -199,10 +199,10 @@ func TestStatusSettlesTheKey(t *testing.T) {
 }
 
 func TestResponseWithoutItsBodyIsNotReplayed(t *testing.T) {
-	for name, stack := range stacks {
+	for name, stack := range rpcStacks {
 		t.Run(name, func(t *testing.T) {
-			var b bank
-			s, _ := serve(t, gateway.Rule{MaxBody: 20}, stack.server(&b))
+			var b fakeBank
+			s, _ := startGuardedServer(t, gateway.Rule{MaxBody: 20}, stack.server(&b))
 			call := stack.client(t, s)
 			first, again := call("charge-0001", "1 5000 0"), call("charge-0001", "1 5000 0")
 			if first.code != codes.OK || again.code == codes.OK || b.runs.Load() != 1 {
@@ -216,12 +216,12 @@ func TestResponseWithoutItsBodyIsNotReplayed(t *testing.T) {
 func TestResponseTooLargeForConnectDoesNotRunAgain(t *testing.T) {
 	for want, rule := range map[int64]gateway.Rule{1: {}, 2: {Statuses: []gateway.StatusRule{{Status: 429, Action: gateway.Release}}}} {
 		var runs atomic.Int64
-		s, _ := serve(t, rule, connect.NewUnaryHandler(method, func(context.Context, *connect.Request[text]) (*connect.Response[text], error) {
+		s, _ := startGuardedServer(t, rule, connect.NewUnaryHandler(chargeMethod, func(context.Context, *connect.Request[textMessage]) (*connect.Response[textMessage], error) {
 			return connect.NewResponse(wrapperspb.String(fmt.Sprint("receipt ", runs.Add(1)))), nil
 		}, connect.WithSendMaxBytes(5)))
 		q := connect.NewRequest(wrapperspb.String("pay"))
 		q.Header().Set("Idempotency-Key", "charge-0001")
-		c := connect.NewClient[text, text](s.Client(), s.URL+method)
+		c := connect.NewClient[textMessage, textMessage](s.Client(), s.URL+chargeMethod)
 		_, first := c.CallUnary(t.Context(), q)
 		if _, again := c.CallUnary(t.Context(), q); connect.CodeOf(first) != connect.CodeResourceExhausted || runs.Load() != want {
 			t.Errorf("response too large to send: got %v, then %v, and %d runs, want resource_exhausted and %d runs",
@@ -239,7 +239,7 @@ func TestGatewayRefusesGRPC(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := grpcClient(t, listen(t, guard.Proxy()))("charge-0001", ""); !strings.Contains(got.message, "does not proxy gRPC") || runs.Load() > 0 {
+	if got := grpcClient(t, startH2CServer(t, guard.Proxy()))("charge-0001", ""); !strings.Contains(got.message, "does not proxy gRPC") || runs.Load() > 0 {
 		t.Errorf("gRPC call to the proxy: got %+v and %d runs, want a refusal of gRPC and no run", got, runs.Load())
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // startS3 starts an S3 server that pods can reach, and sets the variables of the page.
-func startS3(o operator) {
+func startS3(o operatorShell) {
 	server := targettest.StartS3(o)
 	onLoopback, err := url.Parse(server.Endpoint)
 	o.must(err)
@@ -32,31 +32,31 @@ func startS3(o operator) {
 }
 
 // restoreFromTheArchive turns the archive on and the backups off, and loses all six volumes.
-func restoreFromTheArchive(o operator, s *shop) {
+func restoreFromTheArchive(o operatorShell, s *shopClient) {
 	startS3(o)
 	s.forgetOrders()
-	s.unnoticed(o, func() { o.run(commands(o, "Turn on the archive")...) })
-	o.until("no node has scheduled backups", func() bool { return series("onced_backup_last_success_seconds") == 0 })
-	o.until("all nodes archive", func() bool { return series("onced_archive_lag_seconds < 5") == 3 })
+	s.assertNoDowntime(o, func() { o.run(manualCommands(o, "Turn on the archive")...) })
+	o.waitUntil("no node has scheduled backups", func() bool { return countSeries("onced_backup_last_success_seconds") == 0 })
+	o.waitUntil("all nodes archive", func() bool { return countSeries("onced_archive_lag_seconds < 5") == 3 })
 	// OncedBackupsGiveWay fires for three hours after an earlier step.
 	for _, expr := range []string{
 		`ALERTS{alertname=~".*Archive.*"}`,
 		`ALERTS{alertname=~".*Backup.*",alertname!="OncedBackupsGiveWay"}`,
 		`onced_warning{kind=~"(backups|archive|witness).*"}`,
 	} {
-		if n := series(expr); n != 0 {
+		if n := countSeries(expr); n != 0 {
 			o.Errorf("with a working archive: %s has %d series, want 0", expr, n)
 		}
 	}
 	o.run(`bin/onced backup verify "$ARCHIVE"`)
 
-	s.during(o, func() {
+	s.runUnderTraffic(o, func() {
 		o.run("kubectl -n onced delete pvc --wait=false backups-onced-0 backups-onced-1 backups-onced-2")
 		loseVolumes(o, "onced-0", "onced-1", "onced-2")
-		o.says("kubectl -n onced logs onced-0", "onced backup restore")
-		rebuild(o, s, commands(o, "Or restore from the archive")...)
+		o.waitForOutput("kubectl -n onced logs onced-0", "onced backup restore")
+		rebuildCluster(o, s, manualCommands(o, "Or restore from the archive")...)
 	})
-	s.repeatAll(o)
+	s.repeatAllOrders(o)
 
 	// The server ends with this step.
 	o.run("helm upgrade onced deploy/chart -n onced --reset-then-reuse-values --set archive.url=,settings.backup-every=1h", "deploy/rollout.sh onced")

@@ -15,12 +15,12 @@ import (
 	"time"
 )
 
-// retries is how often a caller repeats a failed order, with the same key, a second later.
-const retries = 3
+// maxRetries is how often a caller repeats a failed order, with the same key, a second later.
+const maxRetries = 3
 
-// shop is the service behind its gateways, as callers see it.
-type shop struct {
-	*ledger
+// shopClient is the service behind its gateways, as callers see it.
+type shopClient struct {
+	*effectLedger
 	url    string
 	client *http.Client
 
@@ -29,20 +29,20 @@ type shop struct {
 	orders []string // those that callers repeat
 }
 
-func openShop(o operator, l *ledger, namespace string) *shop {
+func connectToShop(o operatorShell, l *effectLedger, namespace string) *shopClient {
 	o.Helper()
 	address := o.run("kubectl -n " + namespace + " get service shop -o jsonpath={.spec.clusterIP}")
-	s := &shop{
-		ledger: l,
-		url:    "http://" + address + "/orders",
-		client: &http.Client{Timeout: 2 * time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 8}},
+	s := &shopClient{
+		effectLedger: l,
+		url:          "http://" + address + "/orders",
+		client:       &http.Client{Timeout: 2 * time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 8}},
 	}
 	first := s.newOrder()
-	o.until("kube-proxy has the shop's address", func() bool { return s.send(first) == nil })
+	o.waitUntil("kube-proxy has the shop's address", func() bool { return s.send(first) == nil })
 	return s
 }
 
-func (s *shop) newOrder() string {
+func (s *shopClient) newOrder() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.orders = append(s.orders, fmt.Sprintf("order-%06d", s.placed))
@@ -52,19 +52,19 @@ func (s *shop) newOrder() string {
 
 // forgetOrders lets callers repeat only later orders. After a restore, earlier ones may have no
 // response, or wait for an operator.
-func (s *shop) forgetOrders() {
+func (s *shopClient) forgetOrders() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.orders = nil
 }
 
-func (s *shop) sent() []string {
+func (s *shopClient) sentOrders() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.orders
 }
 
-func (s *shop) send(order string) error {
+func (s *shopClient) send(order string) error {
 	req, _ := http.NewRequest(http.MethodPost, s.url, strings.NewReader(order))
 	req.Header.Set("Idempotency-Key", order)
 	req.GetBody = nil // or net/http would retry by itself, unseen
@@ -80,9 +80,9 @@ func (s *shop) send(order string) error {
 	return err
 }
 
-// place sends an order as a caller does, and returns the errors of all its tries.
-func (s *shop) place(order string) (errs []error) {
-	for range 1 + retries {
+// sendWithRetries sends an order as a caller does, and returns the errors of all its tries.
+func (s *shopClient) sendWithRetries(order string) (errs []error) {
+	for range 1 + maxRetries {
 		err := s.send(order)
 		if err == nil {
 			break
@@ -93,18 +93,18 @@ func (s *shop) place(order string) (errs []error) {
 	return errs
 }
 
-// traffic is what the callers saw.
-type traffic struct {
+// trafficStats is what the callers saw.
+type trafficStats struct {
 	mu      sync.Mutex
 	served  atomic.Int64
 	retried []error // the first error of each call that a retry fixed
 	failed  []error // the last error of each call that none did
 }
 
-// during lets callers place new orders, and repeat old ones, while f runs.
-func (s *shop) during(o operator, f func()) *traffic {
+// runUnderTraffic lets callers place new orders, and repeat old ones, while f runs.
+func (s *shopClient) runUnderTraffic(o operatorShell, f func()) *trafficStats {
 	o.Helper()
-	seen := &traffic{}
+	seen := &trafficStats{}
 	ctx, stop := context.WithCancel(context.Background())
 	var callers sync.WaitGroup
 	defer callers.Wait()
@@ -113,27 +113,27 @@ func (s *shop) during(o operator, f func()) *traffic {
 		callers.Go(func() {
 			for random := rand.New(rand.NewPCG(caller, 0)); ctx.Err() == nil; time.Sleep(400 * time.Millisecond) {
 				own := s.newOrder()
-				seen.add(s.place(own))
-				old := s.sent()
-				seen.add(s.place(old[random.IntN(len(old))]))
+				seen.add(s.sendWithRetries(own))
+				old := s.sentOrders()
+				seen.add(s.sendWithRetries(old[random.IntN(len(old))]))
 			}
 		})
 	}
-	flows := func() {
+	awaitServed := func() {
 		enough := seen.served.Load() + 6
-		o.until("orders are served", func() bool { return seen.served.Load() >= enough })
+		o.waitUntil("orders are served", func() bool { return seen.served.Load() >= enough })
 	}
-	flows()
+	awaitServed()
 	f()
-	flows()
+	awaitServed()
 	return seen
 }
 
-func (t *traffic) add(errs []error) {
+func (t *trafficStats) add(errs []error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(errs) > retries {
-		t.failed = append(t.failed, errs[retries])
+	if len(errs) > maxRetries {
+		t.failed = append(t.failed, errs[maxRetries])
 		return
 	}
 	t.served.Add(1)
@@ -143,16 +143,16 @@ func (t *traffic) add(errs []error) {
 	}
 }
 
-// unnoticed runs f under traffic. A majority must run all the time, no caller may be left
+// assertNoDowntime runs f under traffic. A majority must run all the time, no caller may be left
 // with an error, and each order must have one effect.
-func (s *shop) unnoticed(o operator, f func()) {
+func (s *shopClient) assertNoDowntime(o operatorShell, f func()) {
 	o.Helper()
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	var minority atomic.Value
 	go func() {
 		for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
-			running, pods := 0, o.nodes()
+			running, pods := 0, o.nodePods()
 			for _, p := range pods {
 				if p.Running {
 					running++
@@ -164,32 +164,32 @@ func (s *shop) unnoticed(o operator, f func()) {
 		}
 	}()
 
-	from := len(s.sent())
-	seen := s.during(o, f)
+	from := len(s.sentOrders())
+	seen := s.runUnderTraffic(o, f)
 
 	if pods := minority.Load(); pods != nil {
 		o.Errorf("the cluster lost its majority, with fewer than two nodes running: %+v", pods)
 	}
 	for _, err := range seen.failed {
-		o.Errorf("an order still fails after %d retries: %v", retries, err)
+		o.Errorf("an order still fails after %d retries: %v", maxRetries, err)
 	}
 	o.Logf("RESULT: %d new orders, %d calls served, %d of them after a retry %v",
-		len(s.sent())-from, seen.served.Load(), len(seen.retried), seen.retried[:min(2, len(seen.retried))])
-	s.eachRanOnce(o)
+		len(s.sentOrders())-from, seen.served.Load(), len(seen.retried), seen.retried[:min(2, len(seen.retried))])
+	s.assertEachRanOnce(o)
 }
 
-func (s *shop) eachRanOnce(o operator) {
+func (s *shopClient) assertEachRanOnce(o operatorShell) {
 	o.Helper()
-	for _, order := range s.sent() {
-		if n := s.count(order); n != 1 {
+	for _, order := range s.sentOrders() {
+		if n := s.effectCount(order); n != 1 {
 			o.Errorf("%s has %d effects in the ledger, want 1", order, n)
 		}
 	}
 }
 
-// repeatAll sends every order again. Those that never ran run now. A key that was in
+// repeatAllOrders sends every order again. Those that never ran run now. A key that was in
 // flight when the majority was lost may wait for an operator.
-func (s *shop) repeatAll(o operator) {
+func (s *shopClient) repeatAllOrders(o operatorShell) {
 	o.Helper()
 	orders := make(chan string)
 	var callers sync.WaitGroup
@@ -197,26 +197,26 @@ func (s *shop) repeatAll(o operator) {
 	for range 8 {
 		callers.Go(func() {
 			for order := range orders {
-				errs := s.place(order)
-				switch failed := len(errs) > retries; {
-				case s.count(order) > 1 || s.count(order) == 0 && !failed:
-					o.Errorf("%s has %d effects in the ledger after it was repeated, want 1", order, s.count(order))
-				case failed && s.count(order) == 1 && strings.Contains(errs[retries].Error(), "idempotency_duplicate"):
+				errs := s.sendWithRetries(order)
+				switch failed := len(errs) > maxRetries; {
+				case s.effectCount(order) > 1 || s.effectCount(order) == 0 && !failed:
+					o.Errorf("%s has %d effects in the ledger after it was repeated, want 1", order, s.effectCount(order))
+				case failed && s.effectCount(order) == 1 && strings.Contains(errs[maxRetries].Error(), "idempotency_duplicate"):
 					// onced import has recorded its verdict, and no response.
-				case failed && unsettled.MatchString(errs[retries].Error()):
+				case failed && unsettledErrorPattern.MatchString(errs[maxRetries].Error()):
 					waiting.Add(1)
 				case failed:
-					o.Errorf("a repeated order failed, want it served or waiting for an operator: %v", errs[retries])
+					o.Errorf("a repeated order failed, want it served or waiting for an operator: %v", errs[maxRetries])
 				}
 			}
 		})
 	}
-	for _, order := range s.sent() {
+	for _, order := range s.sentOrders() {
 		orders <- order
 	}
 	close(orders)
 	callers.Wait()
-	o.Logf("RESULT: %d orders repeated, %d of them wait for an operator", len(s.sent()), waiting.Load())
+	o.Logf("RESULT: %d orders repeated, %d of them wait for an operator", len(s.sentOrders()), waiting.Load())
 }
 
-var unsettled = regexp.MustCompile("idempotency_(in_flight|uncertain)")
+var unsettledErrorPattern = regexp.MustCompile("idempotency_(in_flight|uncertain)")

@@ -12,16 +12,16 @@ import (
 	"testing"
 )
 
-func inRepository(script string) (string, error) {
+func runInRepository(script string) (string, error) {
 	cmd := exec.Command("bash", "-c", script)
-	cmd.Dir = repository
+	cmd.Dir = repositoryRoot
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
 func TestTheManifestIsNotStale(t *testing.T) {
-	want, err := inRepository("deploy/manifest.sh")
-	if got, _ := os.ReadFile(filepath.Join(repository, "deploy/kubernetes/onced.yaml")); err != nil || string(got) != want {
+	want, err := runInRepository("deploy/manifest.sh")
+	if got, _ := os.ReadFile(filepath.Join(repositoryRoot, "deploy/kubernetes/onced.yaml")); err != nil || string(got) != want {
 		t.Errorf("the manifest differs from the chart; run: deploy/manifest.sh >deploy/kubernetes/onced.yaml (%v)", err)
 	}
 }
@@ -45,7 +45,7 @@ func TestWrongValuesAreNamed(t *testing.T) {
 		"onced --set archive.keep=48":                      "at '/archive/keep'",
 		"my.keys":                                          "the release name must",
 	} {
-		out, err := inRepository("helm template " + strings.Replace(flags+" ", " ", " deploy/chart --set image=onced:1 ", 1))
+		out, err := runInRepository("helm template " + strings.Replace(flags+" ", " ", " deploy/chart --set image=onced:1 ", 1))
 		if err == nil || !strings.Contains(out, says) {
 			t.Errorf("%s: want an error with %q:\n%.500s", flags, says, out)
 		}
@@ -53,7 +53,7 @@ func TestWrongValuesAreNamed(t *testing.T) {
 }
 
 func TestValuesReachTheObjects(t *testing.T) {
-	out, err := inRepository(`helm template keys deploy/chart -n pay --set image=onced:1,replicas=7,storage.className=fast,monitoring.tokenSecret=scrape,encryptionSecret=vault \
+	out, err := runInRepository(`helm template keys deploy/chart -n pay --set image=onced:1,replicas=7,storage.className=fast,monitoring.tokenSecret=scrape,encryptionSecret=vault \
 		--set-json 'settings={"snapshot-threshold":2000000,"log-format":"text"}' --set-file monitoring.alerts=deploy/monitoring/alerts.yaml`)
 	if err != nil {
 		t.Fatalf("helm template failed: %v\n%s", err, out)
@@ -67,7 +67,7 @@ func TestValuesReachTheObjects(t *testing.T) {
 			t.Errorf("the rendered chart lacks %s", want)
 		}
 	}
-	if out, err := inRepository("helm lint --strict deploy/chart --set image=onced:1"); err != nil {
+	if out, err := runInRepository("helm lint --strict deploy/chart --set image=onced:1"); err != nil {
 		t.Errorf("helm lint failed: %v\n%s", err, out)
 	}
 }
@@ -86,7 +86,7 @@ func TestIssuedCertificatesReachAllObjects(t *testing.T) {
 			"{name: certificate, projected:", `ca: {secret: {name: "roots"`,
 		},
 	} {
-		out, err := inRepository(render + flags)
+		out, err := runInRepository(render + flags)
 		if err != nil {
 			t.Fatalf("helm template with flags %q failed: %v\n%s", flags, err, out)
 		}
@@ -127,7 +127,7 @@ func TestTheArchiveReachesThePods(t *testing.T) {
 			"policyTypes: [Ingress, Egress]", "egress: - ports: [{port: 4747}, {port: 4748}] to:", "{port: 53, protocol: UDP}", `- {"ports":[{"port":443}]}`,
 		}},
 	} {
-		out, err := inRepository("helm template keys deploy/chart --set image=onced:1 " + flags)
+		out, err := runInRepository("helm template keys deploy/chart --set image=onced:1 " + flags)
 		if err != nil {
 			t.Fatalf("helm template with flags %q failed: %v\n%s", flags, err, out)
 		}
@@ -144,10 +144,10 @@ func TestTheArchiveReachesThePods(t *testing.T) {
 func TestAnUploadEndsOnlyWithoutProgress(t *testing.T) {
 	const render = "helm template keys deploy/chart -s templates/backupjob.yaml " +
 		"--set image=onced:1,backups.upload.enabled=true,backups.upload.image=x --set backups.upload.command="
-	if out, err := inRepository(render + "{/upload}"); err != nil || strings.Contains(out, "livenessProbe") || strings.Contains(out, "activeDeadlineSeconds") {
+	if out, err := runInRepository(render + "{/upload}"); err != nil || strings.Contains(out, "livenessProbe") || strings.Contains(out, "activeDeadlineSeconds") {
 		t.Errorf("an image that may lack a shell has a probe or a deadline: %s", out)
 	}
-	out, _ := inRepository(render + "{/bin/sh}")
+	out, _ := runInRepository(render + "{/bin/sh}")
 	found := regexp.MustCompile(`(?s)livenessProbe.*- \|\n(.*?)\n +securityContext`).FindStringSubmatch(out)
 	if found == nil {
 		t.Fatalf("the backup job has no liveness probe, although its command is a shell: %s", out)
@@ -163,7 +163,7 @@ done`, strings.ReplaceAll(found[1], "/tmp", t.TempDir()))
 }
 
 func TestTheUsualValues(t *testing.T) {
-	out, err := inRepository(`helm template my.keys deploy/chart -n pay --set image=onced:1,fullnameOverride=keys,serviceAccount.create=true,backups.upload.enabled=true,backups.upload.image=x,backups.upload.command={x} \
+	out, err := runInRepository(`helm template my.keys deploy/chart -n pay --set image=onced:1,fullnameOverride=keys,serviceAccount.create=true,backups.upload.enabled=true,backups.upload.image=x,backups.upload.command={x} \
 		--set-json 'affinity={"podAntiAffinity":{"requiredDuringSchedulingIgnoredDuringExecution":[{"topologyKey":"rack"}]}}' \
 		--set-json 'topologySpreadConstraints=[{"maxSkew":2}]' --set-json 'extraEnv=[{"name":"TZ","value":"UTC"}]' \
 		--set-json 'extraVolumes=[{"name":"more","emptyDir":{}}]' --set-json 'extraVolumeMounts=[{"name":"more","mountPath":"/more"}]'`)
@@ -184,7 +184,7 @@ func TestTheUsualValues(t *testing.T) {
 	missing := "tlsSecretSuffix=null,tlsCASecret=null,fullnameOverride=null,affinity=null," +
 		"topologySpreadConstraints=null,serviceAccount=null,extraEnv=null,extraVolumes=null,extraVolumeMounts=null," +
 		"archive=null,networkPolicy.egress=null,networkPolicy.enabled=true"
-	if out, err := inRepository("helm template onced deploy/chart --set image=onced:1," + missing); err != nil {
+	if out, err := runInRepository("helm template onced deploy/chart --set image=onced:1," + missing); err != nil {
 		t.Errorf("helm template without the values that old releases lack failed: %v\n%s", err, out)
 	}
 }
@@ -195,7 +195,7 @@ func TestNoCommandWaitsInSilence(t *testing.T) {
 	ends := regexp.MustCompile(`--timeout|--wait=false|--force|echo 'waiting for `)
 	seen := 0
 	var blocks []string
-	for _, page := range pages(t) {
+	for _, page := range kubernetesPages(t) {
 		blocks = append(blocks, page.Commands()...)
 	}
 	for _, block := range blocks {
@@ -227,11 +227,11 @@ func TestTheRunbooksFindTheirBlocks(t *testing.T) {
 		"A lost volume": 1, "A dead machine": 2, "Take the nodes offline": 1, recoverSection: 2, "Or restore from the archive": 4,
 		restoreSection: 4, "Then start again": 4,
 	} {
-		if got := len(commands(t, heading)); got != want {
+		if got := len(manualCommands(t, heading)); got != want {
 			t.Errorf("%q has %d blocks, and the tests expect %d", heading, got, want)
 		}
 	}
-	if commands(t, "Then start again")[1] != commands(t, "Connect from your machine")[0] {
+	if manualCommands(t, "Then start again")[1] != manualCommands(t, "Connect from your machine")[0] {
 		t.Error(`"Then start again" connects the shell with other commands than "Connect from your machine"`)
 	}
 }

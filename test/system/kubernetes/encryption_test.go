@@ -9,11 +9,11 @@ import (
 	"github.com/onced/onced/internal/lab/manual"
 )
 
-func encryptAndRotate(o operator, s *shop) {
-	page := manual.Read(o, filepath.Join(repository, "docs/security/encryption.md"))
+func encryptAndRotate(o operatorShell, s *shopClient) {
+	page := manual.Read(o, filepath.Join(repositoryRoot, "docs/security/encryption.md"))
 	s.forgetOrders()
 	for _, block := range page.Section("On Kubernetes").Commands() {
-		s.unnoticed(o, func() { o.run(block) })
+		s.assertNoDowntime(o, func() { o.run(block) })
 	}
 	out := o.run("kubectl -n onced exec onced-1 -- onced encryption status")
 	if !strings.Contains(out, "Encryption is on") || !strings.Contains(out, "needed until") {

@@ -20,15 +20,15 @@ import (
 	"github.com/onced/onced/test/system/kubernetes/rig"
 )
 
-// patience is how long any one step may take, on a very busy machine.
-const patience = 10 * time.Minute
+// stepTimeout is how long any one step may take, on a very busy machine.
+const stepTimeout = 10 * time.Minute
 
 const (
 	serviceImage = rig.Registry + "/shop:1"
-	machines     = 6
+	machineCount = 6
 )
 
-var long = os.Getenv("ONCED_LONG") == "1"
+var isLongRun = os.Getenv("ONCED_LONG") == "1"
 
 func TestMain(m *testing.M) {
 	if os.Args[0] == "/shop" {
@@ -38,49 +38,49 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-var repository, _ = filepath.Abs("../../..")
+var repositoryRoot, _ = filepath.Abs("../../..")
 
-// kubernetes is the one control plane of all tests.
-var kubernetes = sync.OnceValues(func() (*rig.Cluster, error) {
-	c, err := rig.Start(machines, filepath.Join(repository, "bin/kubernetes-logs"))
+// sharedCluster is the one control plane of all tests.
+var sharedCluster = sync.OnceValues(func() (*rig.Cluster, error) {
+	c, err := rig.Start(machineCount, filepath.Join(repositoryRoot, "bin/kubernetes-logs"))
 	if err != nil {
 		return nil, err
 	}
 	return c, rig.PushSelf(serviceImage, "shop")
 })
 
-// operator types commands in a folder that looks like a clone.
-type operator struct {
+// operatorShell types commands in a folder that looks like a clone.
+type operatorShell struct {
 	*testing.T
 	cluster *rig.Cluster
 	dir     string
 	env     map[string]string
 }
 
-func newOperator(t *testing.T) operator {
+func newOperatorShell(t *testing.T) operatorShell {
 	t.Helper()
-	c, err := kubernetes()
+	c, err := sharedCluster()
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := operator{t, c, filepath.Join(c.Dir, t.Name()), map[string]string{"IMAGE": rig.Registry + "/onced:1", "SERVICE_IMAGE": serviceImage, "GOPROXY": "off"}}
+	o := operatorShell{t, c, filepath.Join(c.Dir, t.Name()), map[string]string{"IMAGE": rig.Registry + "/onced:1", "SERVICE_IMAGE": serviceImage, "GOPROXY": "off"}}
 	err = os.MkdirAll(o.dir, 0o700)
 	for _, name := range []string{"bin", "deploy", "scripts"} {
-		err = errors.Join(err, os.Symlink(filepath.Join(repository, name), filepath.Join(o.dir, name)))
+		err = errors.Join(err, os.Symlink(filepath.Join(repositoryRoot, name), filepath.Join(o.dir, name)))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if long {
+		if isLongRun {
 			o.run("kubectl delete namespace shop onced --ignore-not-found")
 		}
 	})
 	return o
 }
 
-// step runs a subtest. The later ones are left out if it fails, because they need a healthy cluster.
-func (o operator) step(name string, f func(o operator)) {
+// runStep runs a subtest. The later ones are left out if it fails, because they need a healthy cluster.
+func (o operatorShell) runStep(name string, f func(o operatorShell)) {
 	o.Helper()
 	ok := o.Run(name, func(t *testing.T) {
 		inner := o
@@ -92,14 +92,14 @@ func (o operator) step(name string, f func(o operator)) {
 	}
 }
 
-// try runs a script, ends what it leaves in the background, and returns its output.
-func (o operator) try(script string) (string, error) {
+// tryRun runs a script, ends what it leaves in the background, and returns its output.
+func (o operatorShell) tryRun(script string) (string, error) {
 	out, err := os.CreateTemp(o.dir, "output-")
 	if err != nil {
 		return "", err
 	}
 	defer out.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", "trap 'kill $(jobs -p) 2>/dev/null && wait || true' EXIT\n"+script)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = o.dir, os.Environ(), out, out
@@ -114,53 +114,53 @@ func (o operator) try(script string) (string, error) {
 }
 
 // run runs scripts in one shell. They must succeed, and break no rule of Pod Security.
-func (o operator) run(scripts ...string) string {
+func (o operatorShell) run(scripts ...string) string {
 	o.Helper()
 	script, began := strings.Join(scripts, "\n"), time.Now()
-	out, err := o.try(script)
+	out, err := o.tryRun(script)
 	if err != nil || strings.Contains(out, "violate PodSecurity") {
-		o.fail("the script failed or violated Pod Security:\n%s\n%v:\n%s", script, err, out)
+		o.failWithPodStatus("the script failed or violated Pod Security:\n%s\n%v:\n%s", script, err, out)
 	}
 	o.Logf("%s\n(%.0f s) %s", script, time.Since(began).Seconds(), out[max(0, len(out)-1500):])
 	return out
 }
 
-func (o operator) fail(format string, args ...any) {
+func (o operatorShell) failWithPodStatus(format string, args ...any) {
 	o.Helper()
-	state, _ := o.try("kubectl get pods,pvc,pdb -A -o wide; kubectl get events -A --field-selector type=Warning | tail")
+	state, _ := o.tryRun("kubectl get pods,pvc,pdb -A -o wide; kubectl get events -A --field-selector type=Warning | tail")
 	o.Fatalf(format+"\n%s\nThe logs are in bin/kubernetes-logs.", append(args, state)...)
 }
 
-func (o operator) must(err error) {
+func (o operatorShell) must(err error) {
 	o.Helper()
 	if err != nil {
 		o.Fatal(err)
 	}
 }
 
-func (o operator) until(what string, ok func() bool) {
+func (o operatorShell) waitUntil(what string, ok func() bool) {
 	o.Helper()
 	for began := time.Now(); !ok(); time.Sleep(100 * time.Millisecond) {
-		if time.Since(began) > patience {
-			o.fail("timed out after %s waiting until %s", patience, what)
+		if time.Since(began) > stepTimeout {
+			o.failWithPodStatus("timed out after %s waiting until %s", stepTimeout, what)
 		}
 	}
 }
 
-func (o operator) write(name, content string) {
+func (o operatorShell) writeFile(name, content string) {
 	o.Helper()
 	if err := os.WriteFile(filepath.Join(o.dir, name), []byte(content), 0o600); err != nil {
 		o.Fatal(err)
 	}
 }
 
-func (o operator) nodes() map[string]rig.PodState { return o.cluster.Pods("onced", "onced") }
+func (o operatorShell) nodePods() map[string]rig.PodState { return o.cluster.Pods("onced", "onced") }
 
-// untilHealthy waits until the budget allows an eviction among so many nodes.
-func (o operator) untilHealthy(nodes int) {
+// waitUntilHealthy waits until the budget allows an eviction among so many nodes.
+func (o operatorShell) waitUntilHealthy(nodes int) {
 	o.Helper()
-	o.until("all nodes are ready", func() bool {
-		pods := o.nodes()
+	o.waitUntil("all nodes are ready", func() bool {
+		pods := o.nodePods()
 		for _, p := range pods {
 			if !p.Ready {
 				return false
@@ -170,10 +170,10 @@ func (o operator) untilHealthy(nodes int) {
 	})
 }
 
-// pages returns the pages about Kubernetes.
-func pages(t testing.TB) (all []manual.Page) {
+// kubernetesPages returns the pages about Kubernetes.
+func kubernetesPages(t testing.TB) (all []manual.Page) {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(repository, "docs/*/kubernetes*.md"))
+	files, err := filepath.Glob(filepath.Join(repositoryRoot, "docs/*/kubernetes*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,10 +183,10 @@ func pages(t testing.TB) (all []manual.Page) {
 	return all
 }
 
-// commands returns the sh blocks under a heading. Pages that share the heading must have the same blocks.
-func commands(t testing.TB, heading string) (blocks []string) {
+// manualCommands returns the sh blocks under a heading. Pages that share the heading must have the same blocks.
+func manualCommands(t testing.TB, heading string) (blocks []string) {
 	t.Helper()
-	for _, page := range pages(t) {
+	for _, page := range kubernetesPages(t) {
 		if !slices.Contains(page.Headings(), heading) {
 			continue
 		}
@@ -207,8 +207,8 @@ func commands(t testing.TB, heading string) (blocks []string) {
 	return blocks
 }
 
-// connected runs scripts in a shell that reaches the cluster from outside.
-func (o operator) connected(scripts ...string) string {
+// runConnected runs scripts in a shell that reaches the cluster from outside.
+func (o operatorShell) runConnected(scripts ...string) string {
 	o.Helper()
-	return o.run(append(commands(o, "Connect from your machine"), scripts...)...)
+	return o.run(append(manualCommands(o, "Connect from your machine"), scripts...)...)
 }

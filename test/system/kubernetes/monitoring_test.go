@@ -15,18 +15,18 @@ import (
 )
 
 // startMonitoring follows the page, and starts a Prometheus as its Operator would.
-func startMonitoring(o operator) {
+func startMonitoring(o operatorShell) {
 	o.must(o.cluster.AddOperatorKinds())
 	o.run("kubectl wait crd --all --for=condition=established --timeout=5m")
-	o.run(commands(o, "Monitoring and network policy")...)
+	o.run(manualCommands(o, "Monitoring and network policy")...)
 	stop, err := o.cluster.StartPrometheus("onced", "onced")
 	o.must(err)
 	o.Cleanup(stop)
-	o.until("Prometheus reads all nodes", func() bool { return series("onced_ready == 1") == 3 })
+	o.waitUntil("Prometheus reads all nodes", func() bool { return countSeries("onced_ready == 1") == 3 })
 }
 
-// series returns how many series an expression has, or -1 after an error.
-func series(expr string) int {
+// countSeries returns how many series an expression has, or -1 after an error.
+func countSeries(expr string) int {
 	res, err := http.Get(rig.PrometheusURL + "/api/v1/query?query=" + url.QueryEscape(expr))
 	if err != nil {
 		return -1
@@ -39,18 +39,18 @@ func series(expr string) int {
 	return len(response.Data.Result)
 }
 
-// alerts runs f, which breaks something, and waits until an alert fires that did not before.
+// expectAlert runs f, which breaks something, and waits until an alert fires that did not before.
 // Only the long run has a Prometheus.
-func (o operator) alerts(name string, f func()) {
+func (o operatorShell) expectAlert(name string, f func()) {
 	o.Helper()
 	firing := `ALERTS{alertstate="firing",alertname="` + name + `"}`
-	o.until(name+" is silent", func() bool { return !long || series(firing) == 0 })
+	o.waitUntil(name+" is silent", func() bool { return !isLongRun || countSeries(firing) == 0 })
 	f()
-	o.until(name+" fires", func() bool { return !long || series(firing) > 0 })
+	o.waitUntil(name+" fires", func() bool { return !isLongRun || countSeries(firing) > 0 })
 }
 
-// noRuleFails checks the last evaluation of every rule.
-func noRuleFails(o operator) {
+// assertAlertRulesEvaluate checks the last evaluation of every rule.
+func assertAlertRulesEvaluate(o operatorShell) {
 	res, err := http.Get(rig.PrometheusURL + "/api/v1/rules")
 	o.must(err)
 	defer res.Body.Close()
@@ -70,23 +70,23 @@ func noRuleFails(o operator) {
 }
 
 // fillAQuota needs onced's own label namespace, in an alert and in the dashboard.
-func fillAQuota(o operator, s *shop) {
+func fillAQuota(o operatorShell, s *shopClient) {
 	const onced = "kubectl -n onced exec onced-0 -- onced "
-	o.alerts("OncedQuotaNear", func() {
+	o.expectAlert("OncedQuotaNear", func() {
 		o.run(onced+"ns set roomy --max-records 1000 --max-bytes 1000000", onced+"ns set full --max-records 1", onced+"reserve -n full only-key --lease 1h")
 	})
-	if series(`ALERTS{alertname="OncedQuotaNear",namespace="full"}`) != 1 {
+	if countSeries(`ALERTS{alertname="OncedQuotaNear",namespace="full"}`) != 1 {
 		o.Error("the alert does not name the namespace")
 	}
 
-	text, err := os.ReadFile(filepath.Join(repository, "deploy/monitoring/dashboard.json"))
+	text, err := os.ReadFile(filepath.Join(repositoryRoot, "deploy/monitoring/dashboard.json"))
 	o.must(err)
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
 	o.must(json.Unmarshal(text, &dashboard))
 
-	s.unnoticed(o, func() {
+	s.assertNoDowntime(o, func() {
 		for _, panel := range dashboard.Panels {
 			for _, target := range panel.Targets {
 				if strings.Contains(target.Expr, "$gateways") {
@@ -96,7 +96,7 @@ func fillAQuota(o operator, s *shop) {
 				// These are about faults, which have not happened, and about the archive, which is off.
 				mayBeEmpty := strings.HasSuffix(expr, "> 0") ||
 					regexp.MustCompile("conflict|overloaded|uncertain_total|resolved_total|replayed|archive").MatchString(expr)
-				o.until("the dashboard has "+expr, func() bool { n := series(expr); return n > 0 || n == 0 && mayBeEmpty })
+				o.waitUntil("the dashboard has "+expr, func() bool { n := countSeries(expr); return n > 0 || n == 0 && mayBeEmpty })
 			}
 		}
 	})

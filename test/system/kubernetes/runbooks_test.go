@@ -17,65 +17,65 @@ import (
 // healthy nodes, so -run TestChart/NAME runs any one of them. Only "data volumes lost" needs
 // another before it, which leaves a backup that has the API tokens: "backup volume outgrown".
 func TestChart(t *testing.T) {
-	o := newOperator(t)
-	install(o)
+	o := newOperatorShell(t)
+	installChart(o)
 	l := startLedger(o)
-	o.run(commands(t, "Call from another namespace")...)
-	s := openShop(o, l, "shop")
-	if long {
+	o.run(manualCommands(t, "Call from another namespace")...)
+	s := connectToShop(o, l, "shop")
+	if isLongRun {
 		startMonitoring(o)
 	}
 
 	for _, step := range []struct {
 		name   string
 		always bool
-		run    func(operator, *shop)
+		run    func(operatorShell, *shopClient)
 	}{
 		{"quota", false, fillAQuota},
-		{"upgrade", false, upgrade},
+		{"upgrade", false, upgradeChart},
 		{"upgrade while a pod is down", false, upgradeWhileAPodIsDown},
 		{"rollout beside a full node", false, rollOutBesideAFullNode},
-		{"rollout of a repair", false, rollOutARepair},
-		{"pods vanish", false, podsVanish},
+		{"rollout of a repair", false, rollOutWithNoPodReady},
+		{"pods vanish", false, killPodsOneByOne},
 		{"drained machine", false, drainMachines},
 		{"lost volume", true, loseAVolume},
 		{"rollout of the service", false, rollOutTheService},
 		{"renewed certificates", false, renewCertificates},
-		{"five nodes and back", false, growAndShrink},
+		{"five nodes and back", false, scaleToFiveAndBack},
 		{"backup volume outgrown", false, outgrowTheBackupVolume},
 		{"dead machine", false, loseAMachine},
 		{"lost majority", false, loseTheMajority},
-		{"two snapshots", false, twoSnapshots},
-		{"three snapshots", false, threeSnapshots},
+		{"two snapshots", false, revertTwoVolumesAndRecover},
+		{"three snapshots", false, revertAllVolumesAndRecover},
 		{"data volumes lost", false, loseAllDataVolumes},
 		{"all volumes lost", false, loseAllVolumes},
 		{"archive", false, restoreFromTheArchive},
 		{"encryption", false, encryptAndRotate},
-		{"from nothing", false, startFromNothing}, // last, because the shop does not know the new cluster
+		{"from nothing", false, reinstallChart}, // last, because the shop does not know the new cluster
 	} {
-		if long || step.always {
-			o.step(step.name, func(o operator) {
+		if isLongRun || step.always {
+			o.runStep(step.name, func(o operatorShell) {
 				step.run(o, s)
-				o.untilHealthy(3)
-				if long {
-					noRuleFails(o)
+				o.waitUntilHealthy(3)
+				if isLongRun {
+					assertAlertRulesEvaluate(o)
 				}
 			})
 		}
 	}
 }
 
-func install(o operator) {
-	block := commands(o, "Install")[0]
+func installChart(o operatorShell) {
+	block := manualCommands(o, "Install")[0]
 	if n := strings.Count(block, "\n") + 1; n != 5 {
 		o.Errorf("the install in the manual takes %d commands, want 5", n)
 	}
 	o.run(block)
-	o.untilHealthy(3)
+	o.waitUntilHealthy(3)
 
 	machines := map[string]bool{}
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
-	for name, p := range o.nodes() {
+	for name, p := range o.nodePods() {
 		machines[p.Machine] = true
 		res, err := client.Get("https://" + p.IP + ":4747/v1/cluster")
 		if err != nil || res.StatusCode != http.StatusUnauthorized {
@@ -91,59 +91,59 @@ func install(o operator) {
 		"--set-json 'networkPolicy.callers=[{\"namespaceSelector\":{}}]'")
 }
 
-func allRun(o operator, image string) {
+func assertAllPodsRunImage(o operatorShell, image string) {
 	o.Helper()
-	for name, p := range o.nodes() {
+	for name, p := range o.nodePods() {
 		if p.Image != image || !p.Ready {
 			o.Errorf("pod %s = %+v, want it ready with the image %s", name, p, image)
 		}
 	}
 }
 
-func upgrade(o operator, s *shop) {
+func upgradeChart(o operatorShell, s *shopClient) {
 	o.env["IMAGE"] = rig.Registry + "/onced:2"
-	s.unnoticed(o, func() { o.run(commands(o, "Upgrade")...) })
-	allRun(o, o.env["IMAGE"])
+	s.assertNoDowntime(o, func() { o.run(manualCommands(o, "Upgrade")...) })
+	assertAllPodsRunImage(o, o.env["IMAGE"])
 }
 
-func upgradeWhileAPodIsDown(o operator, s *shop) {
+func upgradeWhileAPodIsDown(o operatorShell, s *shopClient) {
 	o.env["IMAGE"] = rig.Registry + "/onced:3"
-	s.unnoticed(o, func() {
-		before := o.nodes()
+	s.assertNoDowntime(o, func() {
+		before := o.nodePods()
 		// No machine is free for onced-1, but there is room for the others to come back.
 		o.run(fmt.Sprintf("kubectl cordon $(kubectl get nodes -o name | grep -v -e %s -e %s)",
 			before["onced-0"].Machine, before["onced-2"].Machine),
 			"kubectl -n onced delete pod onced-1")
-		out, err := o.try("export PATIENCE=15\n" + commands(o, "Upgrade")[0])
+		out, err := o.tryRun("export PATIENCE=15\n" + manualCommands(o, "Upgrade")[0])
 		if err == nil || !strings.Contains(out, "gave up waiting for onced-1") {
-			o.fail("the rollout did not wait: %v\n%s", err, out)
+			o.failWithPodStatus("the rollout did not wait: %v\n%s", err, out)
 		}
 		for _, name := range []string{"onced-0", "onced-2"} {
-			if o.nodes()[name].UID != before[name].UID {
+			if o.nodePods()[name].UID != before[name].UID {
 				o.Errorf("%s was replaced while onced-1 was down", name)
 			}
 		}
 		o.run("kubectl uncordon $(kubectl get nodes -o name)", "deploy/rollout.sh onced")
 	})
-	allRun(o, o.env["IMAGE"])
+	assertAllPodsRunImage(o, o.env["IMAGE"])
 }
 
 // drainMachines drains those of two nodes and of a gateway, all at once.
-func drainMachines(o operator, s *shop) {
-	drained := map[string]bool{o.nodes()["onced-0"].Machine: true, o.nodes()["onced-1"].Machine: true}
+func drainMachines(o operatorShell, s *shopClient) {
+	drained := map[string]bool{o.nodePods()["onced-0"].Machine: true, o.nodePods()["onced-1"].Machine: true}
 	for _, p := range o.cluster.Pods("shop", "shop") {
 		drained[p.Machine] = true
 		break
 	}
 	script := ""
 	for machine := range drained {
-		script += fmt.Sprintf("MACHINE=%s\n%s &\n", machine, commands(o, "Drain a machine")[0])
+		script += fmt.Sprintf("MACHINE=%s\n%s &\n", machine, manualCommands(o, "Drain a machine")[0])
 	}
-	s.unnoticed(o, func() {
+	s.assertNoDowntime(o, func() {
 		o.run(script + "for job in $(jobs -p); do wait $job; done")
-		o.untilHealthy(3)
+		o.waitUntilHealthy(3)
 	})
-	for name, p := range o.nodes() {
+	for name, p := range o.nodePods() {
 		if drained[p.Machine] {
 			o.Errorf("%s is still on the drained machine %s", name, p.Machine)
 		}
@@ -153,39 +153,39 @@ func drainMachines(o operator, s *shop) {
 
 // loseVolumes takes the data of pods away without a warning, and waits until they have
 // started again on empty volumes.
-func loseVolumes(o operator, pods ...string) {
+func loseVolumes(o operatorShell, pods ...string) {
 	o.Helper()
-	before := o.nodes()
+	before := o.nodePods()
 	o.run("kubectl -n onced delete pvc --wait=false data-"+strings.Join(pods, " data-"),
 		"kubectl -n onced delete pod --grace-period=0 --force "+strings.Join(pods, " "))
 	for _, name := range pods {
-		o.until(name+" starts again", func() bool { p := o.nodes()[name]; return p.UID != before[name].UID && p.Starts > 0 })
+		o.waitUntil(name+" starts again", func() bool { p := o.nodePods()[name]; return p.UID != before[name].UID && p.Starts > 0 })
 	}
 }
 
-func loseAVolume(o operator, s *shop) {
-	s.unnoticed(o, func() {
+func loseAVolume(o operatorShell, s *shopClient) {
+	s.assertNoDowntime(o, func() {
 		loseVolumes(o, "onced-2")
-		o.until("onced-2 refuses to start", func() bool { return o.nodes()["onced-2"].ExitCode == 78 })
+		o.waitUntil("onced-2 refuses to start", func() bool { return o.nodePods()["onced-2"].ExitCode == 78 })
 		o.run("kubectl -n onced logs onced-2 | grep 'onced node remove onced-2'")
-		o.connected(commands(o, "A lost volume")...)
+		o.runConnected(manualCommands(o, "A lost volume")...)
 	})
 }
 
 // rollOutTheService holds a request in the service until its pod is being stopped.
-func rollOutTheService(o operator, s *shop) {
+func rollOutTheService(o operatorShell, s *shopClient) {
 	stopPodsDuring := func(order string) error {
-		s.ledger.mu.Lock()
+		s.effectLedger.mu.Lock()
 		s.hold = make(chan struct{})
-		s.ledger.mu.Unlock()
+		s.effectLedger.mu.Unlock()
 		response := make(chan error, 1)
 		go func() { response <- s.send(order) }()
-		o.until("the service has the request", func() bool { return s.count(order) == 1 })
+		o.waitUntil("the service has the request", func() bool { return s.effectCount(order) == 1 })
 		old := o.run("kubectl -n shop get pods -o name")
 		o.run("kubectl -n shop delete --wait=false " + strings.Join(strings.Fields(old), " "))
 		for pod := range strings.FieldsSeq(old) {
-			o.until("the gateway is stopping", func() bool {
-				out, _ := o.try("kubectl -n shop logs -c gateway " + pod)
+			o.waitUntil("the gateway is stopping", func() bool {
+				out, _ := o.tryRun("kubectl -n shop logs -c gateway " + pod)
 				return strings.Contains(out, "stopping") || strings.Contains(out, "not found")
 			})
 		}
@@ -196,8 +196,8 @@ func rollOutTheService(o operator, s *shop) {
 	if err := stopPodsDuring("held-with-a-sidecar"); err != nil {
 		o.Errorf("the request was cut off: %v", err)
 	}
-	o.until("the shop is back", func() bool { return s.send("held-with-a-sidecar") == nil })
-	s.unnoticed(o, func() {
+	o.waitUntil("the shop is back", func() bool { return s.send("held-with-a-sidecar") == nil })
+	s.assertNoDowntime(o, func() {
 		o.run("kubectl -n shop rollout restart deployment/shop", "kubectl -n shop rollout status deployment/shop")
 	})
 	if out := o.run("kubectl -n onced exec onced-0 -- onced uncertain -o json"); strings.Contains(out, `"key"`) {
@@ -209,15 +209,15 @@ func rollOutTheService(o operator, s *shop) {
 		`jq '.spec.template.spec |= `+
 		`(.containers += [.initContainers[0] | del(.restartPolicy)] | del(.initContainers))' | kubectl replace -f -`,
 		"kubectl -n shop rollout status deployment/shop")
-	o.until("the old pods are gone", func() bool { return len(o.cluster.Pods("shop", "shop")) == 2 })
+	o.waitUntil("the old pods are gone", func() bool { return len(o.cluster.Pods("shop", "shop")) == 2 })
 	if err := stopPodsDuring("held-without-a-sidecar"); err == nil {
 		o.Error("a held request succeeded although the service is no sidecar, want it cut off")
 	}
 	o.run("kubectl -n shop rollout undo deployment/shop", "kubectl -n shop rollout status deployment/shop")
-	o.until("the old pods are gone", func() bool { return len(o.cluster.Pods("shop", "shop")) == 2 })
+	o.waitUntil("the old pods are gone", func() bool { return len(o.cluster.Pods("shop", "shop")) == 2 })
 }
 
-func renewCertificates(o operator, s *shop) {
+func renewCertificates(o operatorShell, s *shopClient) {
 	serial := func(p rig.PodState) string {
 		conn, err := tls.Dial("tcp", p.IP+":4747", &tls.Config{InsecureSkipVerify: true})
 		if err != nil {
@@ -226,27 +226,27 @@ func renewCertificates(o operator, s *shop) {
 		defer conn.Close()
 		return conn.ConnectionState().PeerCertificates[0].SerialNumber.String()
 	}
-	pods, old := o.nodes(), map[string]string{}
+	pods, old := o.nodePods(), map[string]string{}
 	for name, p := range pods {
 		old[name] = serial(p)
 	}
-	s.unnoticed(o, func() {
-		o.run(commands(o, "Renew the certificates")...)
+	s.assertNoDowntime(o, func() {
+		o.run(manualCommands(o, "Renew the certificates")...)
 		for name, p := range pods {
-			o.until(name+" shows a new certificate", func() bool { return serial(p) != old[name] })
+			o.waitUntil(name+" shows a new certificate", func() bool { return serial(p) != old[name] })
 		}
 	})
-	if !maps.EqualFunc(pods, o.nodes(), func(a, b rig.PodState) bool { return a.UID == b.UID && a.Starts == b.Starts }) {
-		o.Errorf("renewing the certificates restarted a node: pods were %v, and are %v", pods, o.nodes())
+	if !maps.EqualFunc(pods, o.nodePods(), func(a, b rig.PodState) bool { return a.UID == b.UID && a.Starts == b.Starts }) {
+		o.Errorf("renewing the certificates restarted a node: pods were %v, and are %v", pods, o.nodePods())
 	}
 }
 
-func growAndShrink(o operator, s *shop) {
-	blocks := commands(o, "From three nodes to five")
-	s.unnoticed(o, func() {
-		o.connected(blocks[0])
-		o.untilHealthy(5)
-		o.connected(blocks[1], "bin/onced node ls | grep '3 of 3 votes'")
+func scaleToFiveAndBack(o operatorShell, s *shopClient) {
+	blocks := manualCommands(o, "From three nodes to five")
+	s.assertNoDowntime(o, func() {
+		o.runConnected(blocks[0])
+		o.waitUntilHealthy(5)
+		o.runConnected(blocks[1], "bin/onced node ls | grep '3 of 3 votes'")
 	})
 }
 
@@ -255,66 +255,66 @@ const (
 	restoreSection = "Or restore a backup"
 )
 
-// rebuild runs the runbook for a lost majority, with the blocks that make the new cluster.
-func rebuild(o operator, s *shop, blocks ...string) {
-	again := commands(o, "Then start again")
-	o.run(commands(o, "Take the nodes offline")...)
+// rebuildCluster runs the runbook for a lost majority, with the blocks that make the new cluster.
+func rebuildCluster(o operatorShell, s *shopClient, blocks ...string) {
+	again := manualCommands(o, "Then start again")
+	o.run(manualCommands(o, "Take the nodes offline")...)
 	for _, block := range blocks {
 		o.run(block)
 	}
 	o.run(again[0])
 	o.run(again[1], again[2])
-	o.write("ran.csv", s.ran())
+	o.writeFile("ran.csv", s.importCSV())
 	o.run(again[1], strings.ReplaceAll(again[3], "payments", "default")) // the shop's namespace
 }
 
-func loseTheMajority(o operator, s *shop) {
-	s.during(o, func() {
+func loseTheMajority(o operatorShell, s *shopClient) {
+	s.runUnderTraffic(o, func() {
 		loseVolumes(o, "onced-1", "onced-2")
-		o.until("onced-0 is not ready", func() bool { return !o.nodes()["onced-0"].Ready })
-		if errs := s.place(s.sent()[0]); len(errs) > retries {
+		o.waitUntil("onced-0 is not ready", func() bool { return !o.nodePods()["onced-0"].Ready })
+		if errs := s.sendWithRetries(s.sentOrders()[0]); len(errs) > maxRetries {
 			o.Errorf("repeating an old order without a majority: got %v, want a replay", errs)
 		}
-		o.says("kubectl -n onced exec onced-0 -- onced status", "onced recover")
-		o.says("kubectl -n onced exec onced-0 -- onced node remove onced-1", "onced recover")
-		rebuild(o, s, commands(o, recoverSection)...)
+		o.waitForOutput("kubectl -n onced exec onced-0 -- onced status", "onced recover")
+		o.waitForOutput("kubectl -n onced exec onced-0 -- onced node remove onced-1", "onced recover")
+		rebuildCluster(o, s, manualCommands(o, recoverSection)...)
 	})
-	s.repeatAll(o)
+	s.repeatAllOrders(o)
 }
 
-func loseAllVolumes(o operator, s *shop) {
-	o.write("upload.yaml", fmt.Sprintf("backups: {upload: {enabled: true, image: %q, command: [/shop, upload]}}", serviceImage))
-	o.run(commands(o, "Upload backups")...)
-	s.ledger.mu.Lock()
-	o.write("uploaded", string(s.backup))
-	s.ledger.mu.Unlock()
+func loseAllVolumes(o operatorShell, s *shopClient) {
+	o.writeFile("upload.yaml", fmt.Sprintf("backups: {upload: {enabled: true, image: %q, command: [/shop, upload]}}", serviceImage))
+	o.run(manualCommands(o, "Upload backups")...)
+	s.effectLedger.mu.Lock()
+	o.writeFile("uploaded", string(s.backup))
+	s.effectLedger.mu.Unlock()
 	o.env["BACKUP"] = "uploaded"
 
 	forgotten := s.newOrder()
-	if errs := s.place(forgotten); len(errs) > retries {
+	if errs := s.sendWithRetries(forgotten); len(errs) > maxRetries {
 		o.Fatalf("all tries of an order after the backup failed: %v", errs)
 	}
 
-	s.during(o, func() {
+	s.runUnderTraffic(o, func() {
 		o.run("kubectl -n onced delete pvc --wait=false backups-onced-0 backups-onced-1 backups-onced-2")
 		loseVolumes(o, "onced-0", "onced-1", "onced-2")
-		o.until("the pods say what they wait for", func() bool {
-			out, _ := o.try("kubectl -n onced logs onced-0")
+		o.waitUntil("the pods say what they wait for", func() bool {
+			out, _ := o.tryRun("kubectl -n onced logs onced-0")
 			return strings.Contains(out, "waits for an operator")
 		})
 
-		o.until("callers are turned away", func() bool { return s.send(s.newOrder()) != nil })
+		o.waitUntil("callers are turned away", func() bool { return s.send(s.newOrder()) != nil })
 		if s.send(forgotten) == nil {
 			o.Error("pods with empty volumes served an old order, want it refused")
 		}
-		for name, p := range o.nodes() {
+		for name, p := range o.nodePods() {
 			if p.Starts != 1 || !p.Running || p.Ready {
 				o.Errorf("pod %s on an empty volume = %+v, want it started once, running and not ready", name, p)
 			}
 		}
 
-		page := commands(o, restoreSection)
-		rebuild(o, s, page[1], page[3])
+		page := manualCommands(o, restoreSection)
+		rebuildCluster(o, s, page[1], page[3])
 	})
-	s.repeatAll(o)
+	s.repeatAllOrders(o)
 }

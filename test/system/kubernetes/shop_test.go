@@ -25,12 +25,12 @@ func shopMain(args []string) int {
 	if len(args) > 0 {
 		var backup []byte
 		if backup, err = os.ReadFile(os.Getenv("BACKUP_FILE")); err == nil {
-			err = post("/backup", backup)
+			err = postToLedger("/backup", backup)
 		}
 	} else {
 		err = http.ListenAndServe(os.Getenv("LISTEN"), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			order, _ := io.ReadAll(r.Body)
-			if err := post("/book", order); err != nil {
+			if err := postToLedger("/book", order); err != nil {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 				return
 			}
@@ -44,7 +44,7 @@ func shopMain(args []string) int {
 	return 0
 }
 
-func post(path string, body []byte) error {
+func postToLedger(path string, body []byte) error {
 	res, err := http.Post("http://"+ledgerAddress+path, "text/plain", bytes.NewReader(body))
 	if err == nil {
 		res.Body.Close()
@@ -52,17 +52,17 @@ func post(path string, body []byte) error {
 	return err
 }
 
-// ledger counts the effects, outside of Kubernetes. It also stores the uploaded backup.
-type ledger struct {
+// effectLedger counts the effects, outside of Kubernetes. It also stores the uploaded backup.
+type effectLedger struct {
 	mu      sync.Mutex
 	effects map[string]int
 	backup  []byte
 	hold    chan struct{} // orders that begin with "held" get their response when it is closed
 }
 
-func startLedger(o operator) *ledger {
+func startLedger(o operatorShell) *effectLedger {
 	o.Helper()
-	l := &ledger{effects: map[string]int{}}
+	l := &effectLedger{effects: map[string]int{}}
 	listener, err := net.Listen("tcp", ledgerAddress)
 	if err != nil {
 		o.Fatal(err)
@@ -73,7 +73,7 @@ func startLedger(o operator) *ledger {
 	return l
 }
 
-func (l *ledger) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
+func (l *effectLedger) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	l.mu.Lock()
 	hold := l.hold
@@ -89,14 +89,14 @@ func (l *ledger) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	time.Sleep(100 * time.Millisecond) // the work: most of the time a request is under way
 }
 
-func (l *ledger) count(order string) int {
+func (l *effectLedger) effectCount(order string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.effects[order]
 }
 
-// ran returns the table of all effects, for onced import.
-func (l *ledger) ran() string {
+// importCSV returns the table of all effects, for onced import.
+func (l *effectLedger) importCSV() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	table := "key,verdict\n"

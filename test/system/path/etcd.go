@@ -30,7 +30,7 @@ func withEtcd(endpoints []string, use func(*etcd.Client) error) error {
 
 func runEtcdGuard(ctx context.Context, endpoints []string) error {
 	return withEtcd(endpoints, func(c *etcd.Client) error {
-		return runLockGuard(ctx, func(key, owner string) lock { return &etcdLock{Client: c, key: key, owner: owner} })
+		return runLockGuard(ctx, func(key, owner string) keyLock { return &etcdLock{Client: c, key: key, owner: owner} })
 	})
 }
 
@@ -59,7 +59,7 @@ func (l *etcdLock) renew(ctx context.Context) error {
 	return err
 }
 
-func (l *etcdLock) keep(ctx context.Context, value string) (bool, error) {
+func (l *etcdLock) storeOutcome(ctx context.Context, value string) (bool, error) {
 	put := etcd.OpPut(l.key, value)
 	res, err := l.Txn(etcd.WithRequireLeader(ctx)).If(etcd.Compare(etcd.Value(l.key), "=", l.owner)).Then(put).
 		Else(etcd.OpTxn([]etcd.Cmp{l.absent()}, []etcd.Op{put}, nil), etcd.OpGet(l.key)).Commit()
@@ -68,10 +68,10 @@ func (l *etcdLock) keep(ctx context.Context, value string) (bool, error) {
 
 func (l *etcdLock) release(ctx context.Context) error {
 	_, err := l.Revoke(etcd.WithRequireLeader(ctx), l.lease)
-	return except(err, rpctypes.ErrLeaseNotFound)
+	return ignoreError(err, rpctypes.ErrLeaseNotFound)
 }
 
-func except(err, harmless error) error {
+func ignoreError(err, harmless error) error {
 	if errors.Is(err, harmless) {
 		return nil
 	}
@@ -88,25 +88,25 @@ func peerURL(node *program) string { return "http://" + node.links[1].front }
 func (s etcdSystem) start(ctx context.Context) error {
 	var members []string
 	for range 3 {
-		p := s.add("node", 2)
+		p := s.addProgram("node", 2)
 		members = append(members, p.name+"="+peerURL(p))
 	}
-	for _, p := range s.tier("node") {
+	for _, p := range s.programsIn("node") {
 		p.args = []string{
 			"etcd", "--name", p.name, "--data-dir", p.name, "--logger", "zap", "--log-level", "error", "--pre-vote",
 			"--listen-client-urls", "http://" + p.links[0].back, "--advertise-client-urls", "http://" + p.links[0].front,
 			"--listen-peer-urls", "http://" + p.links[1].back, "--initial-advertise-peer-urls", peerURL(p),
 			"--initial-cluster", strings.Join(members, ","),
 		}
-		p.ready = answers(plainHTTP, "http://"+p.links[0].front+"/health")
+		p.ready = httpReadyCheck(plainHTTP, "http://"+p.links[0].front+"/health")
 	}
-	if err := start(ctx, s.tier("node")...); err != nil {
+	if err := startAndAwaitReady(ctx, s.programsIn("node")...); err != nil {
 		return err
 	}
 	return s.startLockGuards(ctx, "etcd-guard", s.urls("", "node"))
 }
 
-func (s etcdSystem) leads(ctx context.Context, node *program) (leads bool) {
+func (s etcdSystem) isLeader(ctx context.Context, node *program) (leads bool) {
 	_ = withEtcd([]string{node.links[0].back}, func(c *etcd.Client) error {
 		status, err := c.Status(ctx, node.links[0].back)
 		leads = err == nil && status.Leader == status.Header.MemberId
@@ -119,7 +119,7 @@ func (etcdSystem) handOver(context.Context, *program) error { return nil } // it
 
 func (s etcdSystem) replace(ctx context.Context, node *program) error {
 	err := withEtcd(s.urls("", "node"), func(c *etcd.Client) error {
-		return await(ctx, "etcd to replace "+node.name, func(ctx context.Context) error {
+		return awaitSuccess(ctx, "etcd to replace "+node.name, func(ctx context.Context) error {
 			list, err := c.MemberList(ctx)
 			if err != nil {
 				return err
@@ -141,18 +141,18 @@ func (s etcdSystem) replace(ctx context.Context, node *program) error {
 	}
 
 	// The new node asks any other for the members. A health check makes that one catch up.
-	err = errors.Join(awaitReady(ctx, without(s.tier("node"), node)...), os.RemoveAll(filepath.Join(s.dir, node.name)))
+	err = errors.Join(awaitReady(ctx, without(s.programsIn("node"), node)...), os.RemoveAll(filepath.Join(s.dir, node.name)))
 	if err != nil {
 		return err
 	}
 
 	node.env = []string{"ETCD_INITIAL_CLUSTER_STATE=existing"}
-	return start(ctx, node)
+	return startAndAwaitReady(ctx, node)
 }
 
-func (s etcdSystem) states(ctx context.Context, orders []*order) error {
+func (s etcdSystem) readKeyStates(ctx context.Context, orders []*order) error {
 	return withEtcd(s.urls("", "node"), func(c *etcd.Client) error {
-		ctx, cancel := context.WithTimeout(ctx, patience)
+		ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 		defer cancel()
 		all, err := c.Get(ctx, "", etcd.WithPrefix())
 		if err != nil {
@@ -163,7 +163,7 @@ func (s etcdSystem) states(ctx context.Context, orders []*order) error {
 			values[string(kv.Key)] = string(kv.Value)
 		}
 		for _, o := range orders {
-			o.State = stateOf(values[lockName(o.Customer, o.Key)])
+			o.State = stateOfLockValue(values[lockName(o.Customer, o.Key)])
 		}
 		return nil
 	})

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// farInode returns the inode of the other end of a local connection, or 0 if that is
+// peerSocketInode returns the inode of the other end of a local connection, or 0 if that is
 // closed. It asks sock_diag(7): reading /proc/net/tcp would hold up all traffic.
-func farInode(c *net.TCPConn) uint32 {
+func peerSocketInode(c *net.TCPConn) uint32 {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
 		return 0

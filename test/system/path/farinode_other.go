@@ -4,5 +4,5 @@ package main
 
 import "net"
 
-// farInode lets the program compile everywhere. Its faults need Linux.
-func farInode(*net.TCPConn) uint32 { return 0 }
+// peerSocketInode lets the program compile everywhere. Its faults need Linux.
+func peerSocketInode(*net.TCPConn) uint32 { return 0 }

@@ -8,51 +8,51 @@ import (
 	"syscall"
 )
 
-// strike is a fault with its victims. Each kind waits for a proof of its effect, and
+// faultInjection is a fault with its victims. Each kind waits for a proof of its effect, and
 // returns it once the fault is over.
-type strike struct {
+type faultInjection struct {
 	*rig
 	fault
 	victims []*program
 }
 
-var kinds = map[string]func(strike, context.Context) (proof string, err error){
-	"kill":    strike.kill,
-	"pause":   strike.pause,
-	"cut":     strike.cut,
-	"isolate": strike.cut,
-	"reset":   strike.cut,
-	"hangup":  strike.hangUp,
-	"outage":  strike.outage,
-	"deploy":  strike.deploy,
-	"replace": strike.replace,
-	"upgrade": strike.upgrade,
-	"finish":  strike.finish,
+var injectorsByKind = map[string]func(faultInjection, context.Context) (proof string, err error){
+	"kill":    faultInjection.kill,
+	"pause":   faultInjection.pause,
+	"cut":     faultInjection.cutNetwork,
+	"isolate": faultInjection.cutNetwork,
+	"reset":   faultInjection.cutNetwork,
+	"hangup":  faultInjection.hangUp,
+	"outage":  faultInjection.takeClusterDown,
+	"deploy":  faultInjection.restartGracefully,
+	"replace": faultInjection.replaceNode,
+	"upgrade": faultInjection.upgrade,
+	"finish":  faultInjection.finishUpgrade,
 }
 
-// inject runs a fault while its victim is being called, and waits until all is well again.
-func (r *rig) inject(ctx context.Context, f fault) (proof string, err error) {
-	victims, err := r.victims(ctx, f)
+// injectFault runs a fault while its victim is being called, and waits until all is well again.
+func (r *rig) injectFault(ctx context.Context, f fault) (proof string, err error) {
+	victims, err := r.chooseVictims(ctx, f)
 	if err != nil {
 		return "", err
 	}
-	if f.target == consumers || f.kind == "outage" {
+	if f.target == consumerTier || f.kind == "outage" {
 		if err := r.awaitConsumers(ctx); err != nil {
 			return "", err
 		}
 	}
 
-	flying := 0
-	err = await(ctx, "calls in flight", func(ctx context.Context) error {
-		front, p := r.tier("nginx")[0], victims[0]
+	inFlight := 0
+	err = awaitSuccess(ctx, "calls in flight", func(ctx context.Context) error {
+		front, p := r.programsIn("nginx")[0], victims[0]
 		placed, calls := front.calls.Load(), p.calls.Load()
-		if err := until(ctx, "a call to "+p.name, func() bool {
-			return front.calls.Load() > placed && p.calls.Load() > calls && r.callers.flying() >= len(r.callers.burst)/3
+		if err := waitUntil(ctx, "a call to "+p.name, func() bool {
+			return front.calls.Load() > placed && p.calls.Load() > calls && r.callers.countInFlight() >= len(r.callers.burst)/3
 		}); err != nil {
 			return err
 		}
 		sleep(ctx, f.delay)
-		if flying = r.callers.flying(); flying == 0 {
+		if inFlight = r.callers.countInFlight(); inFlight == 0 {
 			return errors.New("all were answered")
 		}
 		return nil
@@ -61,42 +61,42 @@ func (r *rig) inject(ctx context.Context, f fault) (proof string, err error) {
 		return "", err
 	}
 
-	if proof, err = kinds[f.kind](strike{r, f, victims}, ctx); err != nil {
+	if proof, err = injectorsByKind[f.kind](faultInjection{r, f, victims}, ctx); err != nil {
 		return "", err
 	}
 
 	if err := r.callers.awaitProgress(ctx, r.programs...); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%3d in flight; %s", flying, proof),
-		awaitReady(ctx, without(slices.Clone(r.programs), r.tier(consumers)...)...)
+	return fmt.Sprintf("%3d in flight; %s", inFlight, proof),
+		awaitReady(ctx, without(slices.Clone(r.programs), r.programsIn(consumerTier)...)...)
 }
 
 // awaitConsumers places no orders while it waits, or a JVM on a starved machine would never start.
 func (r *rig) awaitConsumers(ctx context.Context) error {
-	r.callers.resting.Store(true)
-	defer r.callers.resting.Store(false)
-	return awaitReady(ctx, r.tier(consumers)...)
+	r.callers.paused.Store(true)
+	defer r.callers.paused.Store(false)
+	return awaitReady(ctx, r.programsIn(consumerTier)...)
 }
 
 // restart starts the victims again. A JVM takes long, so the faults of other tiers go on meanwhile.
-func (s strike) restart(ctx context.Context) error {
-	if s.target == consumers {
-		return launch(s.victims...)
+func (f faultInjection) restart(ctx context.Context) error {
+	if f.target == consumerTier {
+		return launchPrograms(f.victims...)
 	}
-	return start(ctx, s.victims...)
+	return startAndAwaitReady(ctx, f.victims...)
 }
 
-func (r *rig) victims(ctx context.Context, f fault) ([]*program, error) {
+func (r *rig) chooseVictims(ctx context.Context, f fault) ([]*program, error) {
 	switch f.target {
 	case "callers":
-		return r.tier("nginx"), nil
+		return r.programsIn("nginx"), nil
 	case "cluster":
-		return r.tier("node"), nil
+		return r.programsIn("node"), nil
 	case "leader", "follower":
-		p, err := r.leaderAmong(ctx, r.tier("node"))
+		p, err := r.leaderAmong(ctx, r.programsIn("node"))
 		if f.target == "follower" {
-			p = without(r.tier("node"), p)[f.instance]
+			p = without(r.programsIn("node"), p)[f.instance]
 		}
 		return []*program{p}, err
 	}
@@ -111,9 +111,9 @@ func without(all []*program, these ...*program) []*program {
 }
 
 func (r *rig) leaderAmong(ctx context.Context, nodes []*program) (leader *program, err error) {
-	err = await(ctx, "a leader", func(ctx context.Context) error {
+	err = awaitSuccess(ctx, "a leader", func(ctx context.Context) error {
 		for _, leader = range nodes {
-			if r.system.leads(ctx, leader) {
+			if r.system.isLeader(ctx, leader) {
 				return nil
 			}
 		}
@@ -122,92 +122,92 @@ func (r *rig) leaderAmong(ctx context.Context, nodes []*program) (leader *progra
 	return leader, err
 }
 
-// last waits for the fault's duration. A leader stays away until another has taken over.
-func (s strike) last(ctx context.Context) (proof string, err error) {
-	sleep(ctx, s.hold)
-	if s.target != "leader" || s.kind == "reset" {
+// holdFault waits for the fault's duration. A leader stays away until another has taken over.
+func (f faultInjection) holdFault(ctx context.Context) (proof string, err error) {
+	sleep(ctx, f.duration)
+	if f.target != "leader" || f.kind == "reset" {
 		return "", ctx.Err()
 	}
-	next, err := s.leaderAmong(ctx, without(s.tier("node"), s.victims[0]))
+	next, err := f.leaderAmong(ctx, without(f.programsIn("node"), f.victims[0]))
 	return ", " + next.name + " took over", err
 }
 
-func (s strike) kill(ctx context.Context) (proof string, err error) {
-	for _, p := range s.victims {
+func (f faultInjection) kill(ctx context.Context) (proof string, err error) {
+	for _, p := range f.victims {
 		if err := p.kill(); err != nil {
 			return "", err
 		}
 		proof += p.name + " "
 	}
-	more, err := s.last(ctx)
+	more, err := f.holdFault(ctx)
 	if err != nil {
 		return "", err
 	}
-	return proof + "died" + more, s.restart(ctx)
+	return proof + "died" + more, f.restart(ctx)
 }
 
-func (s strike) pause(ctx context.Context) (string, error) {
-	p := s.victims[0]
+func (f faultInjection) pause(ctx context.Context) (string, error) {
+	p := f.victims[0]
 	if err := p.signalAll(syscall.SIGSTOP); err != nil {
 		return "", err
 	}
-	more, err := s.last(ctx)
+	more, err := f.holdFault(ctx)
 	if !p.Paused() {
 		err = fmt.Errorf("%s did not stand still", p.name)
 	}
 	return p.name + " stood still" + more, errors.Join(err, p.signalAll(syscall.SIGCONT))
 }
 
-// cut parts the victim from everybody, or for "isolate" only from the nodes.
-func (s strike) cut(ctx context.Context) (string, error) {
-	p := s.victims[0]
-	var others *side
-	if s.kind == "isolate" {
-		others = sideOf(without(s.tier("node", "sentinel"), p)...)
+// cutNetwork parts the victim from everybody, or for "isolate" only from the nodes.
+func (f faultInjection) cutNetwork(ctx context.Context) (string, error) {
+	p := f.victims[0]
+	var others *partitionSide
+	if f.kind == "isolate" {
+		others = newPartitionSide(without(f.programsIn("node", "sentinel"), p)...)
 	}
-	c := s.network.sever(sideOf(p), others, s.kind == "reset")
-	defer s.network.heal()
-	if err := until(ctx, "traffic to cut", func() bool { return c.held.Load() > 0 }); err != nil {
+	c := f.network.startPartition(newPartitionSide(p), others, f.kind == "reset")
+	defer f.network.heal()
+	if err := waitUntil(ctx, "traffic to cut", func() bool { return c.held.Load() > 0 }); err != nil {
 		return "", err
 	}
-	more, err := s.last(ctx)
+	more, err := f.holdFault(ctx)
 	return fmt.Sprintf("%d bytes of %s held%s", c.held.Load(), p.name, more), err
 }
 
-func (s strike) hangUp(ctx context.Context) (string, error) {
-	return "their callers hung up", until(ctx, "a call to break off", func() bool { return s.callers.hangUp() > 0 })
+func (f faultInjection) hangUp(ctx context.Context) (string, error) {
+	return "their callers hung up", waitUntil(ctx, "a call to break off", func() bool { return f.callers.hangUp() > 0 })
 }
 
-func (s strike) deploy(ctx context.Context) (string, error) {
-	p := s.victims[0]
+func (f faultInjection) restartGracefully(ctx context.Context) (string, error) {
+	p := f.victims[0]
 	switch p.tier {
 	case "nginx":
 		old := p.children()
 		if err := p.Signal(syscall.SIGHUP); err != nil {
 			return "", err
 		}
-		return "nginx has a new worker", until(ctx, "a new worker", func() bool {
+		return "nginx has a new worker", waitUntil(ctx, "a new worker", func() bool {
 			return slices.ContainsFunc(p.children(), func(pid int) bool { return !slices.Contains(old, pid) })
 		})
 	case "node":
-		if err := s.system.handOver(ctx, p); err != nil {
+		if err := f.system.handOver(ctx, p); err != nil {
 			return "", err
 		}
 	}
 	if err := p.stop(); err != nil {
 		return "", err
 	}
-	return p.name + " stopped and started", s.restart(ctx)
+	return p.name + " stopped and started", f.restart(ctx)
 }
 
-func (s strike) replace(ctx context.Context) (string, error) {
-	p := s.victims[0]
+func (f faultInjection) replaceNode(ctx context.Context) (string, error) {
+	p := f.victims[0]
 	if err := p.kill(); err != nil {
 		return "", err
 	}
-	more, err := s.last(ctx)
+	more, err := f.holdFault(ctx)
 	if err != nil {
 		return "", err
 	}
-	return p.name + " lost its disk and joined again" + more, s.system.replace(ctx, p)
+	return p.name + " lost its disk and joined again" + more, f.system.replace(ctx, p)
 }

@@ -17,35 +17,35 @@ import (
 )
 
 func TestRound(t *testing.T) {
-	all, old := catalogue(allGuards), []string{"node1", "node2", "node3", "gateway1", "python1"}
-	of := func(seed uint64) []fault { return round(rand.New(rand.NewPCG(seed, 0)), all, old) }
+	all, old := faultCatalogue(allGuards), []string{"node1", "node2", "node3", "gateway1", "python1"}
+	of := func(seed uint64) []fault { return scheduleRound(rand.New(rand.NewPCG(seed, 0)), all, old) }
 	for seed := range uint64(20) {
 		faults := of(seed)
 		if !slices.Equal(faults, of(seed)) || slices.Equal(faults, of(seed+1)) {
 			t.Fatal("the seed does not decide the faults")
 		}
 		names := "callers,nginx,gateway,service,python,typescript,orm,java,ledger,leader,follower"
-		for kind := range kinds {
+		for kind := range injectorsByKind {
 			if kind != "outage" { // it comes once in a run
 				names += "," + kind
 			}
 		}
-		if _, err := choose(faults, names); err != nil {
+		if _, err := chooseFaults(faults, names); err != nil {
 			t.Fatal(err)
 		}
 		finish := slices.IndexFunc(faults, func(f fault) bool { return f.kind == "finish" })
-		if before, _ := choose(faults[:finish], "upgrade"); len(before) != 5 {
+		if before, _ := chooseFaults(faults[:finish], "upgrade"); len(before) != 5 {
 			t.Fatalf("upgrades before the step that finishes them = %v, want all 5", before)
 		}
 	}
-	if _, err := choose(all, "kill,pasue"); err == nil {
+	if _, err := chooseFaults(all, "kill,pasue"); err == nil {
 		t.Error("a misspelt fault is accepted")
 	}
 }
 
 func TestEveryGuardIsHit(t *testing.T) {
 	for _, guard := range allGuards {
-		if _, err := choose(catalogue(allGuards), "kill:"+guard+",pause:"+guard+",isolate:"+guard+",deploy:"+guard); err != nil {
+		if _, err := chooseFaults(faultCatalogue(allGuards), "kill:"+guard+",pause:"+guard+",isolate:"+guard+",deploy:"+guard); err != nil {
 			t.Error(err)
 		}
 	}
@@ -80,7 +80,7 @@ func TestFaultWithoutEffectFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{callers: newCallers(1, nil, nil, io.Discard)}
 		for _, kind := range []string{"cut", "isolate", "reset", "hangup"} {
-			if proof, err := kinds[kind](strike{r, fault{kind: kind}, []*program{thisProcess()}}, t.Context()); err == nil {
+			if proof, err := injectorsByKind[kind](faultInjection{r, fault{kind: kind}, []*program{thisProcess()}}, t.Context()); err == nil {
 				t.Errorf("the fault %s without traffic reported %q, want an error", kind, proof)
 			}
 		}
@@ -89,9 +89,9 @@ func TestFaultWithoutEffectFails(t *testing.T) {
 
 func TestRouteWithoutProgressFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCallers(1, burstOf(allGuards), nil, io.Discard)
+		c := newCallers(1, burstRoutes(allGuards), nil, io.Discard)
 		for _, via := range c.burst {
-			c.note(c.next(via), answer{Recorded: true, Replayed: via == route{"python", redriven}}, time.Now())
+			c.recordResponse(c.nextOrder(via), response{Recorded: true, Replayed: via == route{"python", redrivenPath}}, time.Now())
 		}
 		if err := c.awaitProgress(t.Context()); err == nil || !strings.Contains(err.Error(), "python/redriven") {
 			t.Errorf("awaitProgress while python/redriven only replays = %v, want an error that names the route", err)
@@ -109,7 +109,7 @@ func TestCut(t *testing.T) {
 	port, err := localcluster.FreePorts(2)
 	must(err)
 	r := &rig{nextPort: port}
-	server := r.add("echo", 1)
+	server := r.addProgram("echo", 1)
 	listener, err := net.Listen("tcp", server.links[0].back)
 	must(err)
 	defer listener.Close()
@@ -120,24 +120,24 @@ func TestCut(t *testing.T) {
 	}()
 	go server.links[0].serve(t.Context().Done())
 	var c net.Conn
-	must(await(t.Context(), "the link", func(context.Context) error {
+	must(awaitSuccess(t.Context(), "the link", func(context.Context) error {
 		c, err = net.Dial("tcp", server.links[0].front)
 		return err
 	}))
 	defer c.Close()
-	must(c.SetDeadline(time.Now().Add(patience)))
-	servers, b := &side{programs: []*program{server}}, []byte{1}
+	must(c.SetDeadline(time.Now().Add(waitTimeout)))
+	servers, b := &partitionSide{programs: []*program{server}}, []byte{1}
 
-	r.network.sever(sideOf(), servers, false) // from somebody else
+	r.network.startPartition(newPartitionSide(), servers, false) // from somebody else
 	c.Write(b)
 	_, err = c.Read(b)
 	must(err)
 	r.network.heal()
 
 	for _, reset := range []bool{false, true} {
-		calls, cut := server.calls.Load(), r.network.sever(servers, sideOf(thisProcess()), reset)
+		calls, cut := server.calls.Load(), r.network.startPartition(servers, newPartitionSide(thisProcess()), reset)
 		c.Write(b)
-		must(until(t.Context(), "the cut", func() bool { return cut.held.Load() == 1 }))
+		must(waitUntil(t.Context(), "the cut", func() bool { return cut.held.Load() == 1 }))
 		arrived := server.calls.Load() > calls
 		r.network.heal()
 		if _, err := c.Read(b); arrived != reset || (err != nil) != reset {

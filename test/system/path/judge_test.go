@@ -12,34 +12,34 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-type history struct {
+type orderHistory struct {
 	orders []*order
-	ledger []entry
+	ledger []ledgerEntry
 }
 
 // Order 0 is replayed. 1 and 2 wait for a person, with and without an effect. 3 never ran.
 // 4 was answered by a guard that died before it could record that.
-func soundHistory() *history {
-	h := &history{ledger: []entry{{Line: 1, Order: 0}, {Line: 2, Order: 1}, {Line: 3, Order: 4}}}
-	for n, s := range []state{committed, listed, listed, free, listed} {
-		h.orders = append(h.orders, &order{payment: payment{Order: n}, Route: route{"gateway", plain}, State: s})
+func validHistory() *orderHistory {
+	h := &orderHistory{ledger: []ledgerEntry{{Line: 1, Order: 0}, {Line: 2, Order: 1}, {Line: 3, Order: 4}}}
+	for n, s := range []keyState{keyCommitted, keyListedUncertain, keyListedUncertain, keyFree, keyListedUncertain} {
+		h.orders = append(h.orders, &order{payment: payment{Order: n}, Route: route{"gateway", plainPath}, State: s})
 	}
-	first, doubt := answer{Status: 201, Receipt: "order 0 line 1;", Recorded: true}, answer{Status: 409, Problem: "idempotency_uncertain"}
-	h.orders[0].Answers = []answer{first, first}
-	h.orders[1].Answers = []answer{doubt}
-	h.orders[4].Answers = []answer{{Status: 201, Receipt: "order 4 line 3;"}, doubt}
+	first, doubt := response{Status: 201, Receipt: "order 0 line 1;", Recorded: true}, response{Status: 409, Problem: "idempotency_uncertain"}
+	h.orders[0].Answers = []response{first, first}
+	h.orders[1].Answers = []response{doubt}
+	h.orders[4].Answers = []response{{Status: 201, Receipt: "order 4 line 3;"}, doubt}
 	return h
 }
 
 func TestJudge_SoundHistory(t *testing.T) {
-	h := soundHistory()
-	if v := judge(h.orders, h.ledger, plain); !v.passed() || v.orders != 5 || v.paid != 2 || v.listed != 3 || v.lostAnswers != 1 {
-		t.Errorf("judge = %+v, want a pass with 5 orders, 2 paid, 3 listed and 1 lost response", v)
+	h := validHistory()
+	if j := judgeOrders(h.orders, h.ledger, plainPath); !j.passed() || j.orders != 5 || j.paid != 2 || j.listed != 3 || j.lostResponses != 1 {
+		t.Errorf("judge = %+v, want a pass with 5 orders, 2 paid, 3 listed and 1 lost response", j)
 	}
-	if v := judge(h.orders, h.ledger, redriven); v.orders != 0 || len(v.found) != 0 {
-		t.Errorf("judge of a path without orders = %+v, want no orders and no violations", v)
+	if j := judgeOrders(h.orders, h.ledger, redrivenPath); j.orders != 0 || len(j.found) != 0 {
+		t.Errorf("judge of a path without orders = %+v, want no orders and no violations", j)
 	}
-	if judge(h.orders[2:4], nil, plain).passed() {
+	if judgeOrders(h.orders[2:4], nil, plainPath).passed() {
 		t.Error("a run without a paid order passes")
 	}
 }
@@ -47,46 +47,46 @@ func TestJudge_SoundHistory(t *testing.T) {
 func TestJudge_SpoiltHistories(t *testing.T) {
 	for name, c := range map[string]struct {
 		want  violation
-		spoil func(*history)
+		spoil func(*orderHistory)
 	}{
-		"second line":               {doubleRun, func(h *history) { h.ledger = append(h.ledger, entry{9, 0, "other id", ""}) }},
-		"second line, unanswered":   {doubleRun, func(h *history) { h.ledger = append(h.ledger, entry{Line: 9, Order: 1}) }},
-		"line of no order":          {doubleRun, func(h *history) { h.ledger = append(h.ledger, entry{Line: 9, Order: 77}) }},
-		"acknowledged line is gone": {lostEffect, func(h *history) { h.ledger = h.ledger[:2] }},
-		"receipt of no line":        {lostEffect, func(h *history) { h.ledger[0].Line = 9 }},
-		"committed without a line":  {lostEffect, func(h *history) { h.orders[2].State = committed }},
-		"another's receipt":         {foreign, func(h *history) { h.orders[0].Answers[1].Receipt = "order 1 line 2;" }},
-		"no receipt":                {foreign, func(h *history) { h.orders[0].Answers[1].Receipt = "" }},
-		"wrong body":                {foreign, func(h *history) { h.orders[0].Answers[1].BadBody = "0 bytes" }},
-		"paid and free":             {forgotten, func(h *history) { h.orders[1].State = free }},
-		"recorded answer is gone":   {forgotten, func(h *history) { h.orders[0].State = listed }},
-		"uncertain and not listed":  {stuck, func(h *history) { h.orders[2].State = "uncertain" }},
-		"pending for ever":          {stuck, func(h *history) { h.orders[3].State = "pending" }},
-		"conflict with itself":      {stuck, func(h *history) { h.orders[3].Answers = []answer{{Status: 422}} }},
-		"held outcome is gone":      {forgotten, func(h *history) { h.orders[4].Held = true }},
-		"tx needs an operator":      {stuck, func(h *history) { h.orders[2].Route.Path = tx }},
-		"tx is uncertain for good":  {stuck, func(h *history) { h.orders[1].Route.Path, h.orders[1].State = tx, committed }},
-		"message vanished":          {lostEffect, func(h *history) { h.orders[3].Unheard = 1 }},
+		"second line":               {doubleRun, func(h *orderHistory) { h.ledger = append(h.ledger, ledgerEntry{9, 0, "other id", ""}) }},
+		"second line, unanswered":   {doubleRun, func(h *orderHistory) { h.ledger = append(h.ledger, ledgerEntry{Line: 9, Order: 1}) }},
+		"line of no order":          {doubleRun, func(h *orderHistory) { h.ledger = append(h.ledger, ledgerEntry{Line: 9, Order: 77}) }},
+		"acknowledged line is gone": {lostEffect, func(h *orderHistory) { h.ledger = h.ledger[:2] }},
+		"receipt of no line":        {lostEffect, func(h *orderHistory) { h.ledger[0].Line = 9 }},
+		"committed without a line":  {lostEffect, func(h *orderHistory) { h.orders[2].State = keyCommitted }},
+		"another's receipt":         {wrongResponse, func(h *orderHistory) { h.orders[0].Answers[1].Receipt = "order 1 line 2;" }},
+		"no receipt":                {wrongResponse, func(h *orderHistory) { h.orders[0].Answers[1].Receipt = "" }},
+		"wrong body":                {wrongResponse, func(h *orderHistory) { h.orders[0].Answers[1].BadBody = "0 bytes" }},
+		"paid and free":             {forgottenOutcome, func(h *orderHistory) { h.orders[1].State = keyFree }},
+		"recorded answer is gone":   {forgottenOutcome, func(h *orderHistory) { h.orders[0].State = keyListedUncertain }},
+		"uncertain and not listed":  {stuckKey, func(h *orderHistory) { h.orders[2].State = "uncertain" }},
+		"pending for ever":          {stuckKey, func(h *orderHistory) { h.orders[3].State = "pending" }},
+		"conflict with itself":      {stuckKey, func(h *orderHistory) { h.orders[3].Answers = []response{{Status: 422}} }},
+		"held outcome is gone":      {forgottenOutcome, func(h *orderHistory) { h.orders[4].Held = true }},
+		"tx needs an operator":      {stuckKey, func(h *orderHistory) { h.orders[2].Route.Path = txPath }},
+		"tx is uncertain for good":  {stuckKey, func(h *orderHistory) { h.orders[1].Route.Path, h.orders[1].State = txPath, keyCommitted }},
+		"message vanished":          {lostEffect, func(h *orderHistory) { h.orders[3].Unheard = 1 }},
 	} {
-		h := soundHistory()
+		h := validHistory()
 		c.spoil(h)
-		if v := judge(h.orders, h.ledger, plain, tx); v.passed() || !slices.Equal(slices.Collect(maps.Keys(v.found)), []violation{c.want}) {
-			t.Errorf("%s: found %v, want %s", name, v.found, c.want)
+		if j := judgeOrders(h.orders, h.ledger, plainPath, txPath); j.passed() || !slices.Equal(slices.Collect(maps.Keys(j.found)), []violation{c.want}) {
+			t.Errorf("%s: found %v, want %s", name, j.found, c.want)
 		}
 	}
 }
 
 func TestJudge_FindsAProgramWithoutLines(t *testing.T) {
-	if got := idle([]*program{{name: "orm1"}, {name: "orm2"}}, []entry{{Writer: "orm1"}}); !slices.Equal(got, []string{"orm2"}) {
+	if got := idleWriters([]*program{{name: "orm1"}, {name: "orm2"}}, []ledgerEntry{{Writer: "orm1"}}); !slices.Equal(got, []string{"orm2"}) {
 		t.Errorf("programs without a line in the ledger = %v, want [orm2]", got)
 	}
 }
 
 func TestJudge_Messages(t *testing.T) {
 	number := kgo.RecordHeader{Key: "message", Value: []byte("0")}
-	reply := &kgo.Record{Topic: replies, Headers: []kgo.RecordHeader{number}, Value: []byte(`{"receipt":"order 0 line 1;","body":"order 0 line 1;"}`)}
+	reply := &kgo.Record{Topic: repliesTopic, Headers: []kgo.RecordHeader{number}, Value: []byte(`{"receipt":"order 0 line 1;","body":"order 0 line 1;"}`)}
 	dead := func(cause string) *kgo.Record {
-		return &kgo.Record{Topic: plain + deadLetters, Headers: []kgo.RecordHeader{number, {Key: "onced-cause", Value: []byte(cause)}}}
+		return &kgo.Record{Topic: plainPath + deadLetterSuffix, Headers: []kgo.RecordHeader{number, {Key: "onced-cause", Value: []byte(cause)}}}
 	}
 
 	for name, c := range map[string]struct {
@@ -95,16 +95,16 @@ func TestJudge_Messages(t *testing.T) {
 		got      []*kgo.Record
 		want     []violation
 	}{
-		"handled":                  {tx, 1, []*kgo.Record{reply}, nil},
-		"delivered again":          {tx, 1, []*kgo.Record{reply, reply}, nil},
-		"dropped":                  {plain, 1, nil, []violation{lostEffect}},
-		"the second is dropped":    {plain, 2, []*kgo.Record{reply, reply}, []violation{lostEffect}},
-		"uncertain":                {plain, 1, []*kgo.Record{dead("idempotency_uncertain")}, nil},
-		"dead letter of tx":        {tx, 1, []*kgo.Record{dead("idempotency_uncertain")}, []violation{stuck}},
-		"dead letter while it ran": {plain, 1, []*kgo.Record{dead("idempotency_in_flight")}, []violation{stuck}},
+		"handled":                  {txPath, 1, []*kgo.Record{reply}, nil},
+		"delivered again":          {txPath, 1, []*kgo.Record{reply, reply}, nil},
+		"dropped":                  {plainPath, 1, nil, []violation{lostEffect}},
+		"the second is dropped":    {plainPath, 2, []*kgo.Record{reply, reply}, []violation{lostEffect}},
+		"uncertain":                {plainPath, 1, []*kgo.Record{dead("idempotency_uncertain")}, nil},
+		"dead letter of tx":        {txPath, 1, []*kgo.Record{dead("idempotency_uncertain")}, []violation{stuckKey}},
+		"dead letter while it ran": {plainPath, 1, []*kgo.Record{dead("idempotency_in_flight")}, []violation{stuckKey}},
 	} {
-		o := &order{payment: payment{Copies: 1}, Route: route{consumers, c.path}, State: committed}
-		q := &queue{callers: newCallers(1, nil, nil, io.Discard)}
+		o := &order{payment: payment{Copies: 1}, Route: route{consumerTier, c.path}, State: keyCommitted}
+		q := &kafkaQueue{callers: newCallers(1, nil, nil, io.Discard)}
 		for range c.messages {
 			q.register(o)
 		}
@@ -112,20 +112,20 @@ func TestJudge_Messages(t *testing.T) {
 			q.receive(record)
 		}
 
-		if v := judge([]*order{o}, []entry{{Line: 1}}, c.path); !slices.Equal(slices.Collect(maps.Keys(v.found)), c.want) {
-			t.Errorf("%s: found %v, want %v", name, v.found, c.want)
+		if j := judgeOrders([]*order{o}, []ledgerEntry{{Line: 1}}, c.path); !slices.Equal(slices.Collect(maps.Keys(j.found)), c.want) {
+			t.Errorf("%s: found %v, want %v", name, j.found, c.want)
 		}
 	}
 }
 
 func TestUnrecordedAnswerInAnOutageIsHeld(t *testing.T) {
 	c := newCallers(1, nil, nil, io.Discard)
-	for _, c.holding = range []bool{false, true} {
-		for _, a := range []answer{{Status: 201}, {Status: 503}} {
-			o := c.next(route{"python", plain})
-			if c.note(o, a, time.Now()); o.Held != (c.holding && a.paid()) {
+	for _, c.clusterDown = range []bool{false, true} {
+		for _, resp := range []response{{Status: 201}, {Status: 503}} {
+			o := c.nextOrder(route{"python", plainPath})
+			if c.recordResponse(o, resp, time.Now()); o.Held != (c.clusterDown && resp.paid()) {
 				t.Errorf("unrecorded response %d with outage = %v: Held = %v, want %v",
-					a.Status, c.holding, o.Held, !o.Held)
+					resp.Status, c.clusterDown, o.Held, !o.Held)
 			}
 		}
 	}
@@ -148,8 +148,8 @@ func TestRead_ChecksTheWholeBody(t *testing.T) {
 	} {
 		o := order{payment: payment{Copies: c.copies}}
 		h := http.Header{"X-Receipt": {receipt}, "Idempotent-Replayed": {c.replayed}, "Onced-Response-Omitted": {c.omitted}}
-		if a := o.read(201, h, []byte(c.body)); (a.BadBody != "") != c.bad {
-			t.Errorf("%s: parsed response = %+v, want a bad body reported: %v", name, a, c.bad)
+		if resp := o.parseResponse(201, h, []byte(c.body)); (resp.BadBody != "") != c.bad {
+			t.Errorf("%s: parsed response = %+v, want a bad body reported: %v", name, resp, c.bad)
 		}
 	}
 }

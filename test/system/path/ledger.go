@@ -13,15 +13,15 @@ import (
 //go:embed ledger.sql
 var ledgerSchema string
 
-// entry is one effect.
-type entry struct {
+// ledgerEntry is one effect.
+type ledgerEntry struct {
 	Line, Order int
 	EffectID    string
 	Writer      string // the name of the program
 }
 
 func (r *rig) startLedger(ctx context.Context) error {
-	p := r.add("ledger", 1)
+	p := r.addProgram("ledger", 1)
 	data := filepath.Join(r.dir, "ledger")
 	if err := os.Mkdir(data, 0o700); err != nil {
 		return err
@@ -42,16 +42,16 @@ func (r *rig) startLedger(ctx context.Context) error {
 	r.ledgerURL = "postgresql://onced@" + p.links[0].front + "/postgres?sslmode=disable"
 	// Without fsync (-F) a commit still survives kill -9.
 	p.args = []string{"postgres", "-D", data, "-h", "127.0.0.1", "-p", portOf(p.links[0].back), "-k", "", "-F", "-B", "16MB"}
-	p.quit = syscall.SIGINT
-	p.ready = func(ctx context.Context) error { return r.execute(ctx, "SELECT 1") }
-	if err := start(ctx, p); err != nil {
+	p.stopSignal = syscall.SIGINT
+	p.ready = func(ctx context.Context) error { return r.execInLedger(ctx, "SELECT 1") }
+	if err := startAndAwaitReady(ctx, p); err != nil {
 		return err
 	}
 
-	return r.execute(ctx, ledgerSchema)
+	return r.execInLedger(ctx, ledgerSchema)
 }
 
-func (r *rig) execute(ctx context.Context, sql string) error {
+func (r *rig) execInLedger(ctx context.Context, sql string) error {
 	db, err := pgx.Connect(ctx, r.ledgerURL)
 	if err != nil {
 		return err
@@ -61,12 +61,12 @@ func (r *rig) execute(ctx context.Context, sql string) error {
 	return err
 }
 
-func (r *rig) readLedger(ctx context.Context) ([]entry, error) {
+func (r *rig) readLedger(ctx context.Context) ([]ledgerEntry, error) {
 	db, err := pgx.Connect(ctx, r.ledgerURL)
 	if err != nil {
 		return nil, err
 	}
 	defer db.Close(ctx)
 	rows, _ := db.Query(ctx, "SELECT line, order_id, effect_id, writer FROM ledger ORDER BY line")
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[entry])
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[ledgerEntry])
 }

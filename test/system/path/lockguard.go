@@ -16,13 +16,13 @@ import (
 	"time"
 )
 
-// lock is one attempt's claim on a key in Redis or etcd. Each method may be repeated.
-type lock interface {
+// keyLock is one attempt's claim on a key in Redis or etcd. Each method may be repeated.
+type keyLock interface {
 	// take sets the key to the owner for a lease if it is absent, and returns its value.
 	take(ctx context.Context) (string, error)
 	renew(ctx context.Context) error
-	// keep stores a value for good, unless somebody else has the key.
-	keep(ctx context.Context, value string) (kept bool, err error)
+	// storeOutcome stores a value for good, unless somebody else has the key.
+	storeOutcome(ctx context.Context, value string) (kept bool, err error)
 	// release deletes the key if the owner still has it.
 	release(ctx context.Context) error
 }
@@ -30,56 +30,56 @@ type lock interface {
 // A key's value is an owner, a doubt, or a storedResponse in JSON.
 const ownerPrefix, inDoubt = "owner:", "doubt"
 
-type keptAnswer struct{ Receipt, Body string }
+type storedResponse struct{ Receipt, Body string }
 
 func lockName(customer, key string) string { return customer + "/" + key }
 
-func stateOf(value string) state {
+func stateOfLockValue(value string) keyState {
 	switch {
 	case value == "":
-		return free
+		return keyFree
 	case value == inDoubt:
-		return listed
+		return keyListedUncertain
 	case strings.HasPrefix(value, ownerPrefix):
 		return "locked"
 	}
-	return committed
+	return keyCommitted
 }
 
 // The times of onced's gateway.
-const decideTime, settleTime, connectWait = 3 * time.Second, 30 * time.Second, 5 * time.Second
+const decideTimeout, settleTimeout, connectWait = 3 * time.Second, 30 * time.Second, 5 * time.Second
 
 // lockGuard stands where onced's gateway does, and is as careful as a lock allows: it
 // sends a request once, and frees a key only if a second run is harmless.
 type lockGuard struct {
-	newLock  func(key, owner string) lock
+	newLock  func(key, owner string) keyLock
 	services []string
 	down     [2]atomic.Bool
 	turn     atomic.Uint32
 }
 
 func (r *rig) startLockGuards(ctx context.Context, mode string, store []string) error {
-	r.addPair("gateway", []string{"SERVICES=" + strings.Join(r.urls("http://", "service"), ",")},
+	r.addServerPair("gateway", []string{"SERVICES=" + strings.Join(r.urls("http://", "service"), ",")},
 		append([]string{r.self, mode}, store...)...)
-	return start(ctx, r.tier("gateway")...)
+	return startAndAwaitReady(ctx, r.programsIn("gateway")...)
 }
 
-func runLockGuard(stopping context.Context, newLock func(key, owner string) lock) error {
+func runLockGuard(stopping context.Context, newLock func(key, owner string) keyLock) error {
 	g := &lockGuard{newLock: newLock, services: strings.Split(os.Getenv("SERVICES"), ",")}
 	for i, url := range g.services {
 		go func() {
 			for sleep(stopping, time.Second) {
 				ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-				g.down[i].Store(answers(plainHTTP, url+"/ready")(ctx) != nil)
+				g.down[i].Store(httpReadyCheck(plainHTTP, url+"/ready")(ctx) != nil)
 				cancel()
 			}
 		}()
 	}
-	return serve(stopping, time.Second, g.handle)
+	return serveUntilStopped(stopping, time.Second, g.handle)
 }
 
-// insist repeats a call to the store until it succeeds.
-func insist(within time.Duration, call func(context.Context) error) error {
+// retryWithin repeats a call to the store until it succeeds.
+func retryWithin(within time.Duration, call func(context.Context) error) error {
 	for end := time.Now().Add(within); ; time.Sleep(50 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(context.Background(), lease/2)
 		err := call(ctx)
@@ -90,14 +90,14 @@ func insist(within time.Duration, call func(context.Context) error) error {
 	}
 }
 
-func refuse(w http.ResponseWriter, status int, code string) {
+func writeRefusal(w http.ResponseWriter, status int, code string) {
 	http.Error(w, fmt.Sprintf(`{"code":%q}`, code), status)
 }
 
-func (a keptAnswer) write(w http.ResponseWriter) {
-	w.Header().Set("X-Receipt", a.Receipt)
+func (s storedResponse) write(w http.ResponseWriter) {
+	w.Header().Set("X-Receipt", s.Receipt)
 	w.WriteHeader(http.StatusCreated)
-	_, _ = io.WriteString(w, a.Body)
+	_, _ = io.WriteString(w, s.Body)
 }
 
 func (g *lockGuard) handle(w http.ResponseWriter, r *http.Request) {
@@ -107,46 +107,46 @@ func (g *lockGuard) handle(w http.ResponseWriter, r *http.Request) {
 	}
 
 	key, owner := lockName(r.Header.Get("X-Customer"), r.Header.Get("Idempotency-Key")), ownerPrefix+rand.Text()
-	if r.URL.Path == "/"+redriven {
+	if r.URL.Path == "/"+redrivenPath {
 		r.Header.Set("X-Effect-Id", key)
 	}
 
 	l, asked, value := g.newLock(key, owner), time.Now(), ""
-	err = insist(decideTime, func(ctx context.Context) (err error) {
+	err = retryWithin(decideTimeout, func(ctx context.Context) (err error) {
 		value, err = l.take(ctx)
 		return err
 	})
 
-	var kept keptAnswer
+	var kept storedResponse
 	switch {
 	case err != nil, value == owner && time.Since(asked) > lease/2: // too little of the lease may be left
-		go func() { _ = insist(lease, l.release) }()
-		refuse(w, http.StatusServiceUnavailable, "idempotency_unavailable")
+		go func() { _ = retryWithin(lease, l.release) }()
+		writeRefusal(w, http.StatusServiceUnavailable, "idempotency_unavailable")
 	case value == owner:
 		g.run(w, r, body, l)
 	case value == inDoubt:
-		refuse(w, http.StatusConflict, "idempotency_uncertain")
+		writeRefusal(w, http.StatusConflict, "idempotency_uncertain")
 	case json.Unmarshal([]byte(value), &kept) == nil:
 		w.Header().Set("Idempotent-Replayed", "true")
 		kept.write(w)
 	default:
-		refuse(w, http.StatusConflict, "idempotency_in_flight")
+		writeRefusal(w, http.StatusConflict, "idempotency_in_flight")
 	}
 }
 
 // run renews the lock until the outcome is stored.
-func (g *lockGuard) run(w http.ResponseWriter, r *http.Request, body []byte, l lock) {
+func (g *lockGuard) run(w http.ResponseWriter, r *http.Request, body []byte, l keyLock) {
 	held, stop := context.WithCancel(context.Background())
 	defer stop()
 	go func() {
 		for sleep(held, lease/4) {
-			go func() { _ = insist(lease/4, l.renew) }()
+			go func() { _ = retryWithin(lease/4, l.renew) }()
 		}
 	}()
 
 	keep := func(value string) (kept bool) {
-		err := insist(settleTime, func(ctx context.Context) (err error) {
-			kept, err = l.keep(ctx, value)
+		err := retryWithin(settleTimeout, func(ctx context.Context) (err error) {
+			kept, err = l.storeOutcome(ctx, value)
 			return err
 		})
 		return kept && err == nil
@@ -159,7 +159,7 @@ func (g *lockGuard) run(w http.ResponseWriter, r *http.Request, body []byte, l l
 		}
 		a.write(w)
 	case status == http.StatusTooManyRequests, r.Header.Get("X-Effect-Id") != "":
-		_ = insist(lease, l.release)
+		_ = retryWithin(lease, l.release)
 		w.WriteHeader(status)
 	default:
 		keep(inDoubt)
@@ -168,7 +168,7 @@ func (g *lockGuard) run(w http.ResponseWriter, r *http.Request, body []byte, l l
 }
 
 // send returns the service's response, 429 if nothing was sent, or 502 if it broke off.
-func (g *lockGuard) send(r *http.Request, body []byte) (int, keptAnswer) {
+func (g *lockGuard) send(r *http.Request, body []byte) (int, storedResponse) {
 	for end, turn := time.Now().Add(connectWait), int(g.turn.Add(1)); time.Now().Before(end); turn++ {
 		i := turn % len(g.services)
 		if g.down[i].Load() && !g.down[1-i].Load() {
@@ -186,9 +186,9 @@ func (g *lockGuard) send(r *http.Request, body []byte) (int, keptAnswer) {
 			res.Body.Close()
 		}
 		if err != nil {
-			return http.StatusBadGateway, keptAnswer{}
+			return http.StatusBadGateway, storedResponse{}
 		}
-		return res.StatusCode, keptAnswer{res.Header.Get("X-Receipt"), string(body)}
+		return res.StatusCode, storedResponse{res.Header.Get("X-Receipt"), string(body)}
 	}
-	return http.StatusTooManyRequests, keptAnswer{}
+	return http.StatusTooManyRequests, storedResponse{}
 }

@@ -35,7 +35,7 @@ type options struct {
 	command          string // repeats the run
 }
 
-func parse(mode string, args []string) (o options, err error) {
+func parseOptions(mode string, args []string) (o options, err error) {
 	o.comparing = mode == "path-compare"
 	flags := flag.NewFlagSet("scripts/chaos.sh "+mode, flag.ExitOnError)
 	if !o.comparing { // there the number of faults must not depend on a system's speed
@@ -91,7 +91,7 @@ func parse(mode string, args []string) (o options, err error) {
 		}
 	}
 
-	if o.faults, err = choose(catalogue(o.guards), o.faultList); err != nil {
+	if o.faults, err = chooseFaults(faultCatalogue(o.guards), o.faultList); err != nil {
 		return o, err
 	}
 	if o.self, err = os.Executable(); err != nil {
@@ -113,14 +113,14 @@ func dispatch(ctx context.Context, args []string) error {
 	case "etcd-guard":
 		return runEtcdGuard(ctx, args[1:])
 	}
-	o, err := parse(args[0], args[1:])
+	o, err := parseOptions(args[0], args[1:])
 	if err != nil {
 		return err
 	}
 	if o.comparing {
-		return compare(ctx, o)
+		return compareSystems(ctx, o)
 	}
-	return prove(ctx, o)
+	return runWithOnced(ctx, o)
 }
 
 func main() {

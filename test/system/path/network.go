@@ -11,10 +11,10 @@ import (
 )
 
 // network carries all connections between programs, and can cut them without root.
-type network struct{ cut atomic.Pointer[cut] }
+type network struct{ cut atomic.Pointer[partition] }
 
-// link is a TCP proxy before one port of a program.
-type link struct {
+// proxyLink is a TCP proxy before one port of a program.
+type proxyLink struct {
 	network     *network
 	to          *program
 	front, back string // where others call, and where the program listens
@@ -22,7 +22,7 @@ type link struct {
 
 // serve listens only while the program does: a guard must be able to tell a refused
 // connection from a broken one.
-func (l *link) serve(ended <-chan struct{}) {
+func (l *proxyLink) serve(ended <-chan struct{}) {
 	var listener net.Listener
 	for listener == nil {
 		select {
@@ -44,19 +44,19 @@ func (l *link) serve(ended <-chan struct{}) {
 		if err != nil {
 			return
 		}
-		go l.carry(in.(*net.TCPConn))
+		go l.proxyConnection(in.(*net.TCPConn))
 	}
 }
 
 type connection struct {
-	*link
+	*proxyLink
 	socket uint32 // the inode of the caller's end
 	opened time.Time
 }
 
-func (l *link) carry(in *net.TCPConn) {
+func (l *proxyLink) proxyConnection(in *net.TCPConn) {
 	defer in.Close()
-	c := connection{l, farInode(in), time.Now()}
+	c := connection{l, peerSocketInode(in), time.Now()}
 	out, err := net.Dial("tcp", l.back)
 	if err != nil {
 		_ = in.SetLinger(0)
@@ -69,11 +69,11 @@ func (l *link) carry(in *net.TCPConn) {
 	calls.Wait()
 }
 
-func (c connection) copy(dst, src *net.TCPConn, answer bool) {
+func (c connection) copy(dst, src *net.TCPConn, isResponse bool) {
 	buffer := make([]byte, 2<<10)
 	for {
 		n, err := src.Read(buffer)
-		if cut := c.network.cut.Load(); cut != nil && !cut.pass(c, n, answer) {
+		if cut := c.network.cut.Load(); cut != nil && !cut.waitToPass(c, n, isResponse) {
 			break
 		}
 		if err == io.EOF {
@@ -84,7 +84,7 @@ func (c connection) copy(dst, src *net.TCPConn, answer bool) {
 			break
 		}
 
-		if !answer && !bytes.HasPrefix(buffer[:n], []byte("GET ")) {
+		if !isResponse && !bytes.HasPrefix(buffer[:n], []byte("GET ")) {
 			c.to.calls.Add(1)
 		}
 		if _, err := dst.Write(buffer[:n]); err != nil {
@@ -101,32 +101,32 @@ func (c connection) copy(dst, src *net.TCPConn, answer bool) {
 	}
 }
 
-// cut holds what two sides send each other, and delivers it late, as TCP does. With
+// partition holds what two sides send each other, and delivers it late, as TCP does. With
 // reset it holds only the responses of side one, and then breaks their connections.
-type cut struct {
-	one, other *side // other is nil for everybody
+type partition struct {
+	one, other *partitionSide // other is nil for everybody
 	reset      bool
 	held       atomic.Int64 // bytes
-	over       chan struct{}
+	healed     chan struct{}
 }
 
-func (n *network) sever(one, other *side, reset bool) *cut {
-	c := &cut{one: one, other: other, reset: reset, over: make(chan struct{})}
+func (n *network) startPartition(one, other *partitionSide, reset bool) *partition {
+	c := &partition{one: one, other: other, reset: reset, healed: make(chan struct{})}
 	n.cut.Store(c)
 	return c
 }
 
-func (n *network) heal() { close(n.cut.Swap(nil).over) }
+func (n *network) heal() { close(n.cut.Swap(nil).healed) }
 
-// pass waits while the partition holds n bytes, and reports whether they may go on.
-func (k *cut) pass(c connection, n int, answer bool) bool {
-	if k.reset && (!answer || !k.one.serves(c)) {
+// waitToPass waits while the partition holds n bytes, and reports whether they may go on.
+func (p *partition) waitToPass(c connection, n int, isResponse bool) bool {
+	if p.reset && (!isResponse || !p.one.serves(c)) {
 		return true
 	}
-	if k.one.serves(c) && k.other.opened(c) || k.other.serves(c) && k.one.opened(c) {
-		k.held.Add(int64(n))
-		<-k.over
-		return !k.reset
+	if p.one.serves(c) && p.other.opened(c) || p.other.serves(c) && p.one.opened(c) {
+		p.held.Add(int64(n))
+		<-p.healed
+		return !p.reset
 	}
 	return true
 }

@@ -18,13 +18,13 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// onced is three nodes with TLS and tokens, and a pair of guards of each tier.
-type onced struct {
+// oncedSystem is three nodes with TLS and tokens, and a pair of guards of each tier.
+type oncedSystem struct {
 	*rig
 	plan *localcluster.Plan
 }
 
-func (o *onced) environment(token string) []string {
+func (o *oncedSystem) environment(token string) []string {
 	return []string{
 		"ONCED_ENDPOINTS=" + strings.Join(o.urls("https://", "node"), ","),
 		"ONCED_CA_FILE=" + o.plan.CAFile,
@@ -32,19 +32,19 @@ func (o *onced) environment(token string) []string {
 	}
 }
 
-func (o *onced) admin(ctx context.Context, args ...string) ([]byte, error) {
+func (o *oncedSystem) runAsAdmin(ctx context.Context, args ...string) ([]byte, error) {
 	admin := program{dir: o.dir, env: o.environment(o.plan.Token)}
 	return admin.output(ctx, slices.Concat([]string{o.binary}, args, []string{"--timeout", "20s"})...)
 }
 
-// operate repeats an admin's command until it succeeds. A try that failed may have taken
+// retryAsAdmin repeats an admin's command until it succeeds. A try that failed may have taken
 // effect, so undo comes before each, unless it is nil.
-func (o *onced) operate(ctx context.Context, undo func(context.Context) error, args ...string) (out []byte, err error) {
-	err = await(ctx, "onced "+args[0], func(ctx context.Context) (undone error) {
+func (o *oncedSystem) retryAsAdmin(ctx context.Context, undo func(context.Context) error, args ...string) (out []byte, err error) {
+	err = awaitSuccess(ctx, "onced "+args[0], func(ctx context.Context) (undone error) {
 		if undo != nil {
 			undone = undo(ctx)
 		}
-		if out, err = o.admin(ctx, args...); err != nil {
+		if out, err = o.runAsAdmin(ctx, args...); err != nil {
 			return errors.Join(undone, err)
 		}
 		return nil
@@ -56,24 +56,24 @@ func memberAddress(node *program) string {
 	return node.links[0].front + ":" + portOf(node.links[1].front)
 }
 
-func (o *onced) start(ctx context.Context) error {
+func (o *oncedSystem) start(ctx context.Context) error {
 	first := o.binaryOf(o.release != "")
 	o.plan = localcluster.NewPlan(filepath.Join(o.dir, "cluster"), 0, 0)
 	for range 3 {
-		p := o.add("node", 2)
+		p := o.addProgram("node", 2)
 		o.plan.Nodes = append(o.plan.Nodes, localcluster.Node{ID: p.name, HTTP: memberAddress(p)})
 	}
 	if err := o.plan.Secure(first); err != nil {
 		return err
 	}
 
-	for i, p := range o.tier("node") {
+	for i, p := range o.programsIn("node") {
 		p.args = append([]string{first}, o.plan.Args(i, "--http-addr", p.links[0].back, "--peer-addr", p.links[1].back,
 			"--peer-advertise", p.links[1].front, "--snapshot-threshold", "3000")...)
-		p.old = o.release != ""
-		p.ready = answers(o.plan.Client, "https://"+p.links[0].front+"/readyz")
+		p.runsRelease = o.release != ""
+		p.ready = httpReadyCheck(o.plan.Client, "https://"+p.links[0].front+"/readyz")
 	}
-	if err := start(ctx, o.tier("node")...); err != nil {
+	if err := startAndAwaitReady(ctx, o.programsIn("node")...); err != nil {
 		return err
 	}
 
@@ -82,11 +82,11 @@ func (o *onced) start(ctx context.Context) error {
 			return err
 		}
 	}
-	return start(ctx, o.tier(o.guards...)...)
+	return startAndAwaitReady(ctx, o.programsIn(o.guards...)...)
 }
 
 // addGuards adds a pair of guards, with a namespace and a token of their own.
-func (o *onced) addGuards(ctx context.Context, tier string) error {
+func (o *oncedSystem) addGuards(ctx context.Context, tier string) error {
 	policy := []string{"ns", "set", tier, "--lease", lease.String(), "--max-lease", lease.String()}
 	switch tier {
 	case "gateway":
@@ -94,15 +94,15 @@ func (o *onced) addGuards(ctx context.Context, tier string) error {
 	case "python", "typescript":
 		policy = append(policy, "--caller", "function")
 	}
-	if _, err := o.operate(ctx, nil, policy...); err != nil {
+	if _, err := o.retryAsAdmin(ctx, nil, policy...); err != nil {
 		return err
 	}
 
 	revoke := func(ctx context.Context) error {
-		_, err := o.admin(ctx, "token", "rm", tier)
+		_, err := o.runAsAdmin(ctx, "token", "rm", tier)
 		return err
 	}
-	out, err := o.operate(ctx, revoke, "token", "add", tier, "--role", "write", "-n", tier, "-o", "json")
+	out, err := o.retryAsAdmin(ctx, revoke, "token", "add", tier, "--role", "write", "-n", tier, "-o", "json")
 	if err != nil {
 		return err
 	}
@@ -114,14 +114,14 @@ func (o *onced) addGuards(ctx context.Context, tier string) error {
 	env, services := o.environment(token.Secret), filepath.Join(o.source, "test/system/path/services")
 	switch tier {
 	case "python":
-		o.addPair(tier, env, "python3", filepath.Join(services, "service.py"))
+		o.addServerPair(tier, env, "python3", filepath.Join(services, "service.py"))
 	case "typescript":
-		o.addPair(tier, env, "node", filepath.Join(services, "service.cjs"))
+		o.addServerPair(tier, env, "node", filepath.Join(services, "service.cjs"))
 	case "orm": // one in each language, so that each settles what the other has left
 		o.addServer(tier, env, o.ormPython, filepath.Join(services, "orm.py"))
 		o.addServer(tier, append(env, "NODE_PATH="+o.ormModules), "node", filepath.Join(services, "orm.cjs"))
 		return nil
-	case consumers:
+	case consumerTier:
 		return o.addConsumers(ctx, env)
 	default:
 		if err := o.addGateways(env); err != nil {
@@ -129,23 +129,23 @@ func (o *onced) addGuards(ctx context.Context, tier string) error {
 		}
 	}
 
-	for _, p := range o.tier(tier) {
-		o.install(p, o.release != "")
+	for _, p := range o.programsIn(tier) {
+		o.selectVersion(p, o.release != "")
 	}
 	return nil
 }
 
-func (o *onced) addGateways(env []string) error {
+func (o *oncedSystem) addGateways(env []string) error {
 	for range 2 {
-		p, admin := o.add("gateway", 1), o.address()
-		p.env, p.ready = env, answers(plainHTTP, "http://"+admin+"/readyz")
+		p, admin := o.addProgram("gateway", 1), o.nextAddress()
+		p.env, p.ready = env, httpReadyCheck(plainHTTP, "http://"+admin+"/readyz")
 		p.args = []string{
 			o.binary, "gateway", "--config", "gateway.toml", "--listen", p.links[0].back, "--admin-listen", admin,
 			"--endpoints", strings.Join(o.urls("https://", "node"), ","), "--ca-file", o.plan.CAFile,
 		}
 	}
 	services := o.urls("http://", "service")
-	return o.write("gateway.toml", fmt.Sprintf(`upstreams = [%q, %q]
+	return o.writeFile("gateway.toml", fmt.Sprintf(`upstreams = [%q, %q]
 upstream-ready = '/ready'
 connect-wait = '5s'
 namespace = 'gateway'
@@ -160,17 +160,17 @@ effect-header = 'X-Effect-Id'
 `, services[0], services[1]))
 }
 
-func (o *onced) leads(ctx context.Context, node *program) bool {
-	header, err := get(ctx, o.plan.Client, "https://"+node.links[0].back+"/healthz")
+func (o *oncedSystem) isLeader(ctx context.Context, node *program) bool {
+	header, err := getHeaders(ctx, o.plan.Client, "https://"+node.links[0].back+"/healthz")
 	return err == nil && header.Get("Onced-Leader") == node.name
 }
 
-func (*onced) handOver(context.Context, *program) error { return nil } // it does so by itself
+func (*oncedSystem) handOver(context.Context, *program) error { return nil } // it does so by itself
 
 // awaitBatches shows that the load makes gateways and middlewares batch their calls.
-func (o *onced) awaitBatches(ctx context.Context) error {
+func (o *oncedSystem) awaitBatches(ctx context.Context) error {
 	missing := slices.DeleteFunc(slices.Clone(o.guards), func(tier string) bool { return routesOf[tier][0].callsClient() })
-	return await(ctx, "batches", func(ctx context.Context) error {
+	return awaitSuccess(ctx, "batches", func(ctx context.Context) error {
 		for _, url := range o.urls("https://", "node") {
 			req, _ := http.NewRequestWithContext(ctx, http.MethodGet, url+"/metrics", nil)
 			req.Header.Set("Authorization", "Bearer "+o.plan.Token)
@@ -197,19 +197,19 @@ func withoutBatches(namespaces []string, metrics string) []string {
 	})
 }
 
-func (o *onced) replace(ctx context.Context, node *program) error {
+func (o *oncedSystem) replace(ctx context.Context, node *program) error {
 	remove := func(ctx context.Context) error {
-		_, err := o.admin(ctx, "node", "remove", node.name)
+		_, err := o.runAsAdmin(ctx, "node", "remove", node.name)
 		return errors.Join(err, os.RemoveAll(filepath.Join(o.plan.Dir, node.name)))
 	}
-	if _, err := o.operate(ctx, remove, "node", "add", "--dir", o.plan.Dir, node.name+"="+memberAddress(node)); err != nil {
+	if _, err := o.retryAsAdmin(ctx, remove, "node", "add", "--dir", o.plan.Dir, node.name+"="+memberAddress(node)); err != nil {
 		return err
 	}
-	if err := start(ctx, node); err != nil {
+	if err := startAndAwaitReady(ctx, node); err != nil {
 		return err
 	}
-	return await(ctx, "the vote of "+node.name, func(ctx context.Context) error {
-		out, err := o.admin(ctx, "node", "ls")
+	return awaitSuccess(ctx, "the vote of "+node.name, func(ctx context.Context) error {
+		out, err := o.runAsAdmin(ctx, "node", "ls")
 		if err == nil && !strings.Contains(string(out), "3 of 3 votes") {
 			return errors.New(string(out))
 		}
@@ -217,7 +217,7 @@ func (o *onced) replace(ctx context.Context, node *program) error {
 	}, node)
 }
 
-func (o *onced) states(ctx context.Context, orders []*order) error {
+func (o *oncedSystem) readKeyStates(ctx context.Context, orders []*order) error {
 	for _, tier := range o.guards {
 		states, err := o.statesIn(ctx, tier)
 		if err != nil {
@@ -225,28 +225,28 @@ func (o *onced) states(ctx context.Context, orders []*order) error {
 		}
 		for _, each := range orders {
 			if each.Route.Guard == tier {
-				each.State = cmp.Or(states[each.storedKey()], free)
+				each.State = cmp.Or(states[each.storedKey()], keyFree)
 			}
 		}
 	}
 	return nil
 }
 
-func (o *onced) client(namespace string) (*client.Client, error) {
+func (o *oncedSystem) client(namespace string) (*client.Client, error) {
 	return client.New(client.WithEndpoints(o.urls("https://", "node")...),
 		client.WithCAFile(o.plan.CAFile), client.WithToken(o.plan.Token),
-		client.WithNamespace(namespace), client.WithBudget(patience), client.WithTryTimeout(patience/6))
+		client.WithNamespace(namespace), client.WithBudget(waitTimeout), client.WithTryTimeout(waitTimeout/6))
 }
 
 // statesIn reads a namespace. A key counts as listed only if `onced uncertain` would show it.
-func (o *onced) statesIn(ctx context.Context, namespace string) (map[string]state, error) {
+func (o *oncedSystem) statesIn(ctx context.Context, namespace string) (map[string]keyState, error) {
 	c, err := o.client(namespace)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
 
-	states := map[string]state{}
+	states := map[string]keyState{}
 	err = eachRecord(func(cursor string) ([]idem.Record, string, error) {
 		page, err := c.List(ctx, client.ListRequest{Limit: 1000, Cursor: cursor})
 		if err != nil {
@@ -255,7 +255,7 @@ func (o *onced) statesIn(ctx context.Context, namespace string) (map[string]stat
 		return page.Records, page.NextCursor, nil
 	}, func(r idem.Record) {
 		if r.Status != "released" {
-			states[r.Key] = state(r.Status)
+			states[r.Key] = keyState(r.Status)
 		}
 	})
 	if err != nil {
@@ -268,7 +268,7 @@ func (o *onced) statesIn(ctx context.Context, namespace string) (map[string]stat
 			return nil, "", err
 		}
 		return page.Records, page.NextCursor, nil
-	}, func(r idem.Record) { states[r.Key] = listed })
+	}, func(r idem.Record) { states[r.Key] = keyListedUncertain })
 }
 
 func eachRecord(page func(cursor string) ([]idem.Record, string, error), visit func(idem.Record)) error {

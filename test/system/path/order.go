@@ -30,10 +30,10 @@ type order struct {
 	HangUp        time.Duration `json:",omitempty"` // the caller leaves after this time
 	Again         time.Duration `json:",omitempty"` // a duplicate comes so long after the response
 
-	Answers []answer // those that ended the retries
-	Unheard int      `json:",omitempty"` // its messages that were neither handled nor put on a dead-letter topic
-	Held    bool     `json:",omitempty"` // its guard had the outcome while the cluster was down
-	State   state    // of its key, at the end
+	Answers []response // those that ended the retries
+	Unheard int        `json:",omitempty"` // its messages that were neither handled nor put on a dead-letter topic
+	Held    bool       `json:",omitempty"` // its guard had the outcome while the cluster was down
+	State   keyState   // of its key, at the end
 }
 
 // newOrder depends only on its arguments.
@@ -61,7 +61,7 @@ func newOrder(seed uint64, n int, via route) *order {
 		o.Copies = (100 + rng.IntN(50)) << rng.IntN(8)
 	}
 
-	if via.Guard == consumers { // they handle one message after the other
+	if via.Guard == consumerTier { // they handle one message after the other
 		o.BeforeMs, o.AfterMs = o.BeforeMs/5, o.AfterMs/5
 	}
 	if via.callsClient() { // it would get an error for a result that was too large to keep
@@ -74,11 +74,11 @@ func newOrder(seed uint64, n int, via route) *order {
 	if percent(1) {
 		o.Trouble = []string{"before", "after"}[rng.IntN(2)]
 	}
-	if percent(3) && via.Guard != consumers {
-		o.HangUp = between(rng, time.Millisecond, 300*time.Millisecond)
+	if percent(3) && via.Guard != consumerTier {
+		o.HangUp = randomDuration(rng, time.Millisecond, 300*time.Millisecond)
 	}
 	if percent(40) {
-		o.Again = between(rng, time.Millisecond, 15*time.Second)
+		o.Again = randomDuration(rng, time.Millisecond, 15*time.Second)
 	}
 	return o
 }
@@ -88,18 +88,18 @@ func (o *order) storedKey() string {
 	switch o.Route.Guard {
 	case "orm":
 		return o.Customer + ":" + o.Key
-	case consumers:
+	case consumerTier:
 		return consumerKey(o)
 	}
 	return sentkey.Key{Sent: o.Key, Caller: o.Customer}.Stored()
 }
 
-func between(rng *rand.Rand, least, most time.Duration) time.Duration {
+func randomDuration(rng *rand.Rand, least, most time.Duration) time.Duration {
 	return least + time.Duration(rng.Int64N(int64(most-least)))
 }
 
-// answer is what one try got.
-type answer struct {
+// response is what one try got.
+type response struct {
 	Status   int    // 0: no whole response
 	Problem  string `json:",omitempty"` // its code, or the error of the connection
 	Receipt  string `json:",omitempty"`
@@ -110,32 +110,32 @@ type answer struct {
 	Final    bool   `json:"-"`          // a retry would not help
 }
 
-func (a answer) paid() bool { return a.Status == http.StatusCreated }
+func (resp response) paid() bool { return resp.Status == http.StatusCreated }
 
-func (a answer) uncertain() bool {
-	return a.Status == http.StatusConflict && a.Problem == "idempotency_uncertain"
+func (resp response) uncertain() bool {
+	return resp.Status == http.StatusConflict && resp.Problem == "idempotency_uncertain"
 }
 
-// alwaysKept is a size of body that fits into onced's default limit, with its headers.
-const alwaysKept = 60 << 10
+// alwaysStoredBodySize is a size of body that fits into onced's default limit, with its headers.
+const alwaysStoredBodySize = 60 << 10
 
-func (o *order) read(status int, h http.Header, body []byte) answer {
-	a := answer{Status: status, Receipt: h.Get("X-Receipt"), Replayed: h.Get("Idempotent-Replayed") == "true"}
-	if a.paid() {
-		want := strings.Repeat(a.Receipt, o.Copies)
-		a.Final, a.Recorded = true, a.Replayed || h.Get("Onced-Outcome") == "committed"
-		a.Omitted = a.Replayed && h.Get("Onced-Response-Omitted") == "true" && len(body) == 0 && len(want) > alwaysKept
-		if !a.Omitted && string(body) != want {
-			a.BadBody = fmt.Sprintf("%d bytes: %.60q", len(body), body)
+func (o *order) parseResponse(status int, h http.Header, body []byte) response {
+	resp := response{Status: status, Receipt: h.Get("X-Receipt"), Replayed: h.Get("Idempotent-Replayed") == "true"}
+	if resp.paid() {
+		want := strings.Repeat(resp.Receipt, o.Copies)
+		resp.Final, resp.Recorded = true, resp.Replayed || h.Get("Onced-Outcome") == "committed"
+		resp.Omitted = resp.Replayed && h.Get("Onced-Response-Omitted") == "true" && len(body) == 0 && len(want) > alwaysStoredBodySize
+		if !resp.Omitted && string(body) != want {
+			resp.BadBody = fmt.Sprintf("%d bytes: %.60q", len(body), body)
 		}
-		return a
+		return resp
 	}
 
 	var problem struct{ Code string }
 	_ = json.Unmarshal(body, &problem) // nginx answers in HTML
-	a.Problem = problem.Code
-	retry := status >= 500 || status == http.StatusTooManyRequests || a.Problem == "idempotency_in_flight" ||
-		a.uncertain() && h.Get("Retry-After") != ""
-	a.Final = !retry
-	return a
+	resp.Problem = problem.Code
+	retry := status >= 500 || status == http.StatusTooManyRequests || resp.Problem == "idempotency_in_flight" ||
+		resp.uncertain() && h.Get("Retry-After") != ""
+	resp.Final = !retry
+	return resp
 }

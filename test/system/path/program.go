@@ -19,20 +19,20 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// patience limits every wait. It is long, so that a slow machine fails no run.
-const patience = 3 * time.Minute
+// waitTimeout limits every wait. It is long, so that a slow machine fails no run.
+const waitTimeout = 3 * time.Minute
 
 // program is one instance of a tier, through all its restarts.
 type program struct {
-	name, tier string
-	dir        string
-	args, env  []string
-	user       *syscall.Credential // nil: ours
-	quit       syscall.Signal      // stops it gracefully
-	ready      func(context.Context) error
-	links      []*link
-	old        bool         // it runs the release
-	calls      atomic.Int64 // writes that its links have passed to it, without readiness checks
+	name, tier  string
+	dir         string
+	args, env   []string
+	user        *syscall.Credential // nil: ours
+	stopSignal  syscall.Signal      // stops it gracefully
+	ready       func(context.Context) error
+	links       []*proxyLink
+	runsRelease bool         // it runs the release
+	calls       atomic.Int64 // writes that its links have passed to it, without readiness checks
 
 	*localcluster.Process
 }
@@ -56,15 +56,15 @@ func (p *program) output(ctx context.Context, args ...string) ([]byte, error) {
 	return out, err
 }
 
-// start starts programs together, and waits until they are ready.
-func start(ctx context.Context, all ...*program) error {
-	if err := launch(all...); err != nil {
+// startAndAwaitReady starts programs together, and waits until they are ready.
+func startAndAwaitReady(ctx context.Context, all ...*program) error {
+	if err := launchPrograms(all...); err != nil {
 		return err
 	}
 	return awaitReady(ctx, all...)
 }
 
-func launch(all ...*program) error {
+func launchPrograms(all ...*program) error {
 	for _, p := range all {
 		process, err := localcluster.StartLogged(filepath.Join(p.dir, p.name+".log"), p.command(context.Background(), p.args...))
 		if err != nil {
@@ -80,7 +80,7 @@ func launch(all ...*program) error {
 
 func awaitReady(ctx context.Context, all ...*program) error {
 	for _, p := range all {
-		if err := await(ctx, p.name+" to be ready", p.ready, all...); err != nil {
+		if err := awaitSuccess(ctx, p.name+" to be ready", p.ready, all...); err != nil {
 			return err
 		}
 	}
@@ -89,14 +89,14 @@ func awaitReady(ctx context.Context, all ...*program) error {
 
 // stop ends the program gracefully.
 func (p *program) stop() error {
-	if err := p.Signal(p.quit); err != nil {
+	if err := p.Signal(p.stopSignal); err != nil {
 		return p.Ended()
 	}
-	code, ended := p.Wait(patience)
+	code, ended := p.Wait(waitTimeout)
 	if !ended {
-		return fmt.Errorf("%s did not stop within %v", p.name, patience)
+		return fmt.Errorf("%s did not stop within %v", p.name, waitTimeout)
 	}
-	if code > 0 && code != 128+int(p.quit) { // a JVM reports the signal in its exit code
+	if code > 0 && code != 128+int(p.stopSignal) { // a JVM reports the signal in its exit code
 		return p.Ended()
 	}
 	return nil
@@ -141,10 +141,10 @@ func (p *program) children() (pids []int) {
 	return pids
 }
 
-// await calls ask until it returns nil, or one of the needed programs ends.
-func await(ctx context.Context, what string, ask func(context.Context) error, needed ...*program) error {
-	err := localcluster.Await(ctx, patience, func() error {
-		try, cancel := context.WithTimeout(ctx, patience/6)
+// awaitSuccess calls ask until it returns nil, or one of the needed programs ends.
+func awaitSuccess(ctx context.Context, what string, ask func(context.Context) error, needed ...*program) error {
+	err := localcluster.Await(ctx, waitTimeout, func() error {
+		try, cancel := context.WithTimeout(ctx, waitTimeout/6)
 		defer cancel()
 		err := ask(try)
 		if err != nil {
@@ -158,10 +158,10 @@ func await(ctx context.Context, what string, ask func(context.Context) error, ne
 	return nil
 }
 
-// until is await for a condition that is cheap to test.
-func until(ctx context.Context, what string, holds func() bool) error {
+// waitUntil is await for a condition that is cheap to test.
+func waitUntil(ctx context.Context, what string, holds func() bool) error {
 	missing := errors.New("waiting for " + what)
-	return localcluster.Await[*program](ctx, patience, func() error {
+	return localcluster.Await[*program](ctx, waitTimeout, func() error {
 		if holds() {
 			return nil
 		}
@@ -181,8 +181,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 var plainHTTP = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 
-// get returns the headers of a page whose status is 200.
-func get(ctx context.Context, c *http.Client, url string) (http.Header, error) {
+// getHeaders returns the headers of a page whose status is 200.
+func getHeaders(ctx context.Context, c *http.Client, url string) (http.Header, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err
@@ -199,9 +199,9 @@ func get(ctx context.Context, c *http.Client, url string) (http.Header, error) {
 	return res.Header, err
 }
 
-func answers(c *http.Client, url string) func(context.Context) error {
+func httpReadyCheck(c *http.Client, url string) func(context.Context) error {
 	return func(ctx context.Context) error {
-		_, err := get(ctx, c, url)
+		_, err := getHeaders(ctx, c, url)
 		return err
 	}
 }

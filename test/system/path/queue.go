@@ -18,11 +18,11 @@ import (
 
 // Each path has a topic of its name, and a dead-letter topic. The consumers put a reply
 // on the topic replies before they commit a message's offset.
-const partitions, replies, deadLetters = 4, "replies", "-dlt"
+const kafkaPartitions, repliesTopic, deadLetterSuffix = 4, "replies", "-dlt"
 
-// queue sends orders to the consumers. It never repeats a message, so one that a consumer
+// kafkaQueue sends orders to the consumers. It never repeats a message, so one that a consumer
 // drops stays without a response.
-type queue struct {
+type kafkaQueue struct {
 	kafka     *kgo.Client
 	consumers []*program
 	callers   *callers   // their lock guards sent
@@ -31,10 +31,10 @@ type queue struct {
 }
 
 type message struct {
-	order    *order
-	sent     time.Time
-	answer   answer // the first
-	answered chan struct{}
+	order     *order
+	sent      time.Time
+	response  response // the first
+	responded chan struct{}
 }
 
 // reply says that a consumer has handled a message.
@@ -54,20 +54,20 @@ func (r *rig) addConsumers(ctx context.Context, env []string) error {
 	if broker == "" {
 		return errors.New("the consumers need a broker: start this program with scripts/chaos.sh path")
 	}
-	kafka, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.ConsumeTopics(replies, plain+deadLetters, tx+deadLetters),
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.ConsumeTopics(repliesTopic, plainPath+deadLetterSuffix, txPath+deadLetterSuffix),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.MetadataMinAge(lease/4), kgo.DisableClientMetrics())
 	if err != nil {
 		return err
 	}
-	r.queue = &queue{kafka: kafka, stop: func() {}}
+	r.queue = &kafkaQueue{kafka: kafka, stop: func() {}}
 
 	create := kmsg.NewPtrCreateTopicsRequest()
-	for _, name := range []string{plain, tx, plain + deadLetters, tx + deadLetters, replies} {
+	for _, name := range []string{plainPath, txPath, plainPath + deadLetterSuffix, txPath + deadLetterSuffix, repliesTopic} {
 		create.Topics = append(create.Topics,
-			kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: 1})
+			kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: kafkaPartitions, ReplicationFactor: 1})
 	}
-	if err := await(ctx, "the topics", func(ctx context.Context) error {
+	if err := awaitSuccess(ctx, "the topics", func(ctx context.Context) error {
 		created, err := create.RequestWith(ctx, kafka)
 		if err != nil {
 			return err
@@ -82,16 +82,16 @@ func (r *rig) addConsumers(ctx context.Context, env []string) error {
 		return err
 	}
 
-	env = append(env, "CLASSPATH="+r.consumer, "KAFKA="+broker, "LEDGER_ADDRESS="+r.tier("ledger")[0].links[0].front)
-	r.addPair(consumers, env,
+	env = append(env, "CLASSPATH="+r.consumer, "KAFKA="+broker, "LEDGER_ADDRESS="+r.programsIn("ledger")[0].links[0].front)
+	r.addServerPair(consumerTier, env,
 		"java", "-Xmx128m", "-Xss512k", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
 		"-Djava.net.preferIPv4Stack=true", "chaospath.Consumer")
-	r.queue.consumers = r.tier(consumers)
+	r.queue.consumers = r.programsIn(consumerTier)
 	return nil
 }
 
 // listen hands replies and dead letters to the callers, until the queue is closed.
-func (q *queue) listen(c *callers) {
+func (q *kafkaQueue) listen(c *callers) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	q.callers, c.queue = c, q
@@ -107,16 +107,16 @@ func (q *queue) listen(c *callers) {
 	}()
 }
 
-func (q *queue) close() {
+func (q *kafkaQueue) close() {
 	q.stop()
 	q.kafka.Close()
 }
 
 // send sends one message, and waits for its first response.
-func (q *queue) send(ctx context.Context, o *order, trouble string) answer {
+func (q *kafkaQueue) send(ctx context.Context, o *order, trouble string) response {
 	m, number := q.register(o)
 	// The copies of an order go to different partitions, so that the consumers compete.
-	record := &kgo.Record{Topic: o.Route.Path, Partition: int32((o.Order/2 + number) % partitions)}
+	record := &kgo.Record{Topic: o.Route.Path, Partition: int32((o.Order/2 + number) % kafkaPartitions)}
 	record.Value, _ = json.Marshal(o.payment)
 	for name, value := range map[string]string{
 		"message": strconv.Itoa(number), "customer": o.Customer, "key": o.Key, "trouble": trouble,
@@ -124,22 +124,22 @@ func (q *queue) send(ctx context.Context, o *order, trouble string) answer {
 		record.Headers = append(record.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
 	}
 	if err := q.kafka.ProduceSync(ctx, record).FirstErr(); err != nil {
-		return answer{Problem: err.Error()}
+		return response{Problem: err.Error()}
 	}
 	for _, p := range q.consumers {
 		p.calls.Add(1)
 	}
 	select {
-	case <-m.answered:
-		return m.answer
+	case <-m.responded:
+		return m.response
 	case <-ctx.Done():
-		return answer{Problem: fmt.Sprintf("no answer to message %d", number)}
+		return response{Problem: fmt.Sprintf("no answer to message %d", number)}
 	}
 }
 
-func (q *queue) register(o *order) (m *message, number int) {
-	m = &message{order: o, sent: time.Now(), answered: make(chan struct{})}
-	q.callers.locked(func() {
+func (q *kafkaQueue) register(o *order) (m *message, number int) {
+	m = &message{order: o, sent: time.Now(), responded: make(chan struct{})}
+	q.callers.withLock(func() {
 		number, q.sent = len(q.sent), append(q.sent, m)
 		o.Unheard++
 	})
@@ -147,14 +147,14 @@ func (q *queue) register(o *order) (m *message, number int) {
 }
 
 // receive takes a reply or a dead letter. A message that Kafka has delivered again has several.
-func (q *queue) receive(record *kgo.Record) {
+func (q *kafkaQueue) receive(record *kgo.Record) {
 	header := map[string]string{}
 	for _, h := range record.Headers {
 		header[h.Key] = string(h.Value)
 	}
 
 	var m *message
-	q.callers.locked(func() {
+	q.callers.withLock(func() {
 		if number, err := strconv.Atoi(header["message"]); err == nil && number >= 0 && number < len(q.sent) {
 			m = q.sent[number]
 		}
@@ -163,24 +163,24 @@ func (q *queue) receive(record *kgo.Record) {
 		return // its message stays unheard
 	}
 
-	a := answer{Problem: "a dead letter: " + header["onced-cause"] + ": " + header["onced-detail"], Final: true}
+	resp := response{Problem: "a dead letter: " + header["onced-cause"] + ": " + header["onced-detail"], Final: true}
 	switch {
-	case record.Topic == replies:
+	case record.Topic == repliesTopic:
 		var r reply
 		_ = json.Unmarshal(record.Value, &r) // the judge objects to a missing receipt
-		a = m.order.read(http.StatusCreated,
+		resp = m.order.parseResponse(http.StatusCreated,
 			http.Header{"X-Receipt": {r.Receipt}, "Onced-Outcome": {"committed"}}, []byte(r.Body))
-		a.Replayed = r.Replayed
+		resp.Replayed = r.Replayed
 	case header["onced-cause"] == "idempotency_uncertain": // the only good reason for a dead letter
-		a.Status, a.Problem = http.StatusConflict, header["onced-cause"]
+		resp.Status, resp.Problem = http.StatusConflict, header["onced-cause"]
 	}
 
-	q.callers.note(m.order, a, m.sent)
+	q.callers.recordResponse(m.order, resp, m.sent)
 	select {
-	case <-m.answered:
+	case <-m.responded:
 	default:
-		q.callers.locked(func() { m.order.Unheard-- })
-		m.answer = a
-		close(m.answered)
+		q.callers.withLock(func() { m.order.Unheard-- })
+		m.response = resp
+		close(m.responded)
 	}
 }

@@ -29,7 +29,7 @@ func dialRedis(sentinels []string) *redis.Client {
 func runRedisGuard(ctx context.Context, sentinels []string) error {
 	c := dialRedis(sentinels)
 	defer c.Close()
-	return runLockGuard(ctx, func(key, owner string) lock { return redisLock{c, key, owner} })
+	return runLockGuard(ctx, func(key, owner string) keyLock { return redisLock{c, key, owner} })
 }
 
 func (l redisLock) take(ctx context.Context) (string, error) {
@@ -40,23 +40,23 @@ func (l redisLock) take(ctx context.Context) (string, error) {
 	return value, err
 }
 
-// when runs a command if the key's value v meets a condition.
-func (l redisLock) when(ctx context.Context, condition, command string, argument any) (bool, error) {
+// runIf runs a command if the key's value v meets a condition.
+func (l redisLock) runIf(ctx context.Context, condition, command string, argument any) (bool, error) {
 	script := "local v = redis.call('GET', KEYS[1]) if " + condition + " then redis.call(" + command + ") return 1 end return 0"
 	return l.Eval(ctx, script, []string{l.key}, l.owner, argument).Bool()
 }
 
 func (l redisLock) renew(ctx context.Context) error {
-	_, err := l.when(ctx, "v == ARGV[1]", "'PEXPIRE', KEYS[1], ARGV[2]", lease.Milliseconds())
+	_, err := l.runIf(ctx, "v == ARGV[1]", "'PEXPIRE', KEYS[1], ARGV[2]", lease.Milliseconds())
 	return err
 }
 
-func (l redisLock) keep(ctx context.Context, value string) (bool, error) {
-	return l.when(ctx, "not v or v == ARGV[1] or v == ARGV[2]", "'SET', KEYS[1], ARGV[2]", value)
+func (l redisLock) storeOutcome(ctx context.Context, value string) (bool, error) {
+	return l.runIf(ctx, "not v or v == ARGV[1] or v == ARGV[2]", "'SET', KEYS[1], ARGV[2]", value)
 }
 
 func (l redisLock) release(ctx context.Context) error {
-	_, err := l.when(ctx, "v == ARGV[1]", "'DEL', KEYS[1]", "")
+	_, err := l.runIf(ctx, "v == ARGV[1]", "'DEL', KEYS[1]", "")
 	return err
 }
 
@@ -96,12 +96,12 @@ repl-diskless-sync-delay 0
 		conf += "replicaof 127.0.0.1 " + portOf(primary.links[0].front) + "\n"
 	}
 	data := filepath.Join(s.dir, p.name)
-	return errors.Join(os.RemoveAll(data), os.Mkdir(data, 0o700), s.write(p.name+".conf", conf))
+	return errors.Join(os.RemoveAll(data), os.Mkdir(data, 0o700), s.writeFile(p.name+".conf", conf))
 }
 
 func (s *redisSystem) start(ctx context.Context) error {
 	for range 3 {
-		p := s.add("node", 1)
+		p := s.addProgram("node", 1)
 		p.args = []string{"redis-server", filepath.Join(s.dir, p.name+".conf")}
 		p.ready = func(ctx context.Context) error {
 			info, err := askRedis(ctx, p.links[0].back, "INFO", "replication")
@@ -110,11 +110,11 @@ func (s *redisSystem) start(ctx context.Context) error {
 			}
 			return err
 		}
-		if err := s.configure(p, s.tier("node")[0]); err != nil {
+		if err := s.configure(p, s.programsIn("node")[0]); err != nil {
 			return err
 		}
 	}
-	if err := start(ctx, s.tier("node")...); err != nil {
+	if err := startAndAwaitReady(ctx, s.programsIn("node")...); err != nil {
 		return err
 	}
 
@@ -123,7 +123,7 @@ func (s *redisSystem) start(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := start(ctx, s.tier("sentinel")...); err != nil {
+	if err := startAndAwaitReady(ctx, s.programsIn("sentinel")...); err != nil {
 		return err
 	}
 
@@ -132,7 +132,7 @@ func (s *redisSystem) start(ctx context.Context) error {
 
 // addSentinel adds one that suspects the primary after a second, as etcd does its leader.
 func (s *redisSystem) addSentinel() error {
-	p, address := s.add("sentinel", 0), s.address()
+	p, address := s.addProgram("sentinel", 0), s.nextAddress()
 	s.sentinels = append(s.sentinels, address)
 	p.args = []string{"redis-server", filepath.Join(s.dir, p.name+".conf"), "--sentinel"}
 	p.ready = func(ctx context.Context) error {
@@ -143,43 +143,43 @@ func (s *redisSystem) addSentinel() error {
 		}
 		return nil
 	}
-	return s.write(p.name+".conf", fmt.Sprintf(`bind 127.0.0.1
+	return s.writeFile(p.name+".conf", fmt.Sprintf(`bind 127.0.0.1
 port %s
 sentinel monitor %s 127.0.0.1 %s 2
 sentinel down-after-milliseconds %[2]s 1000
 sentinel failover-timeout %[2]s 3000
 sentinel parallel-syncs %[2]s 2
-`, portOf(address), redisGroup, portOf(s.tier("node")[0].links[0].front)))
+`, portOf(address), redisGroup, portOf(s.programsIn("node")[0].links[0].front)))
 }
 
-func (s *redisSystem) leads(ctx context.Context, node *program) bool {
+func (s *redisSystem) isLeader(ctx context.Context, node *program) bool {
 	primary, _ := askRedis(ctx, s.sentinels[0], "SENTINEL", "GET-MASTER-ADDR-BY-NAME", redisGroup)
 	return primary == "[127.0.0.1 "+portOf(node.links[0].front)+"]"
 }
 
 // handOver stops the writes first, so that the replica has them all.
 func (s *redisSystem) handOver(ctx context.Context, node *program) error {
-	if _, err := askRedis(ctx, node.links[0].back, "CLIENT", "PAUSE", patience.Milliseconds(), "WRITE"); err != nil {
+	if _, err := askRedis(ctx, node.links[0].back, "CLIENT", "PAUSE", waitTimeout.Milliseconds(), "WRITE"); err != nil {
 		return err
 	}
 	// If this is refused, the sentinels soon find the silent primary by themselves.
 	_, _ = askRedis(ctx, s.sentinels[0], "SENTINEL", "FAILOVER", redisGroup)
-	_, err := s.leaderAmong(ctx, without(s.tier("node"), node))
+	_, err := s.leaderAmong(ctx, without(s.programsIn("node"), node))
 	return err
 }
 
 func (s *redisSystem) replace(ctx context.Context, node *program) error {
-	primary, err := s.leaderAmong(ctx, without(s.tier("node"), node))
+	primary, err := s.leaderAmong(ctx, without(s.programsIn("node"), node))
 	if err != nil {
 		return err
 	}
 	if err := s.configure(node, primary); err != nil {
 		return err
 	}
-	return start(ctx, node)
+	return startAndAwaitReady(ctx, node)
 }
 
-func (s *redisSystem) states(ctx context.Context, orders []*order) error {
+func (s *redisSystem) readKeyStates(ctx context.Context, orders []*order) error {
 	c := dialRedis(s.sentinels)
 	defer c.Close()
 	for _, o := range orders {
@@ -187,7 +187,7 @@ func (s *redisSystem) states(ctx context.Context, orders []*order) error {
 		if err != nil {
 			return err
 		}
-		o.State = stateOf(value)
+		o.State = stateOfLockValue(value)
 	}
 	return nil
 }

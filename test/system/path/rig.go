@@ -21,14 +21,14 @@ const lease = 2 * time.Second
 type system interface {
 	// start starts the tier "node", and then the guards.
 	start(ctx context.Context) error
-	// leads reports whether a node says that it takes the writes.
-	leads(ctx context.Context, node *program) bool
+	// isLeader reports whether a node says that it takes the writes.
+	isLeader(ctx context.Context, node *program) bool
 	// handOver prepares a node for a planned stop.
 	handOver(ctx context.Context, node *program) error
 	// replace brings a killed node back with an empty disk.
 	replace(ctx context.Context, node *program) error
-	// states sets the State of each order.
-	states(ctx context.Context, orders []*order) error
+	// readKeyStates sets the State of each order.
+	readKeyStates(ctx context.Context, orders []*order) error
 }
 
 // rig is all that runs in one run.
@@ -39,55 +39,55 @@ type rig struct {
 	network   network
 	programs  []*program
 	ledgerURL string
-	entrances map[string]string // nginx's URL for each tier of guards
+	guardURLs map[string]string // nginx's URL for each tier of guards
 	system    system
 	callers   *callers
-	queue     *queue // nil without consumers
+	queue     *kafkaQueue // nil without consumers
 }
 
-func (r *rig) address() string {
+func (r *rig) nextAddress() string {
 	r.nextPort++
 	return localcluster.Address(r.nextPort - 1)
 }
 
-// add adds an instance to a tier, with a link for each of its ports.
-func (r *rig) add(tier string, ports int) *program {
-	p := &program{name: tier + strconv.Itoa(len(r.tier(tier))+1), tier: tier, dir: r.dir, quit: syscall.SIGTERM}
+// addProgram adds an instance to a tier, with a link for each of its ports.
+func (r *rig) addProgram(tier string, ports int) *program {
+	p := &program{name: tier + strconv.Itoa(len(r.programsIn(tier))+1), tier: tier, dir: r.dir, stopSignal: syscall.SIGTERM}
 	for range ports {
-		p.links = append(p.links, &link{network: &r.network, to: p, front: r.address(), back: r.address()})
+		p.links = append(p.links, &proxyLink{network: &r.network, to: p, front: r.nextAddress(), back: r.nextAddress()})
 	}
 	r.programs = append(r.programs, p)
 	return p
 }
 
-// addPair adds two instances of an HTTP server that listens on $PORT.
-func (r *rig) addPair(tier string, env []string, args ...string) {
+// addServerPair adds two instances of an HTTP server that listens on $PORT.
+func (r *rig) addServerPair(tier string, env []string, args ...string) {
 	for range 2 {
 		r.addServer(tier, env, args...)
 	}
 }
 
 func (r *rig) addServer(tier string, env []string, args ...string) *program {
-	p := r.add(tier, 1)
+	p := r.addProgram(tier, 1)
 	own := []string{"PORT=" + portOf(p.links[0].back), "LEDGER=" + r.ledgerURL, "PGAPPNAME=" + p.name}
 	p.args, p.env = args, append(own, env...)
-	p.ready = answers(plainHTTP, "http://"+p.links[0].front+"/ready")
+	p.ready = httpReadyCheck(plainHTTP, "http://"+p.links[0].front+"/ready")
 	return p
 }
 
-func (r *rig) tier(names ...string) []*program {
+func (r *rig) programsIn(names ...string) []*program {
 	return slices.DeleteFunc(slices.Clone(r.programs), func(p *program) bool { return !slices.Contains(names, p.tier) })
 }
 
 // urls returns where the instances of a tier are called.
 func (r *rig) urls(scheme, tier string) (urls []string) {
-	for _, p := range r.tier(tier) {
+	for _, p := range r.programsIn(tier) {
 		urls = append(urls, scheme+p.links[0].front)
 	}
 	return urls
 }
 
-func (r *rig) write(name, text string) error {
+func (r *rig) writeFile(name, text string) error {
 	return os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600)
 }
 
@@ -101,8 +101,8 @@ func (r *rig) start(ctx context.Context) (err error) {
 	if err := r.startLedger(ctx); err != nil {
 		return err
 	}
-	r.addPair("service", nil, r.self, "service")
-	if err := start(ctx, r.tier("service")...); err != nil {
+	r.addServerPair("service", nil, r.self, "service")
+	if err := startAndAwaitReady(ctx, r.programsIn("service")...); err != nil {
 		return err
 	}
 	if err := r.system.start(ctx); err != nil {
@@ -118,14 +118,14 @@ func (r *rig) startNginx(ctx context.Context) error {
 		return err
 	}
 
-	called := slices.DeleteFunc(slices.Clone(r.guards), func(tier string) bool { return tier == consumers })
-	p := r.add("nginx", len(called))
+	called := slices.DeleteFunc(slices.Clone(r.guards), func(tier string) bool { return tier == consumerTier })
+	p := r.addProgram("nginx", len(called))
 	conf := "daemon off; pid nginx.pid; error_log stderr crit; events { worker_connections 4096; }\nhttp {\naccess_log off;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		conf += kind + "_temp_path nginx-temp;\n"
 	}
 
-	r.entrances = map[string]string{}
+	r.guardURLs = map[string]string{}
 	for i, tier := range called {
 		text, pair := string(example), r.urls("", tier)
 		for old, ours := range map[string]string{
@@ -139,15 +139,15 @@ func (r *rig) startNginx(ctx context.Context) error {
 			text = strings.ReplaceAll(text, old, ours)
 		}
 		conf += text
-		r.entrances[tier] = "http://" + p.links[i].front
+		r.guardURLs[tier] = "http://" + p.links[i].front
 	}
 
-	status := r.address()
-	if err := r.write("nginx.conf", conf+"server { listen "+status+"; return 200; }\n}\n"); err != nil {
+	status := r.nextAddress()
+	if err := r.writeFile("nginx.conf", conf+"server { listen "+status+"; return 200; }\n}\n"); err != nil {
 		return err
 	}
-	p.args, p.ready = []string{"nginx", "-p", r.dir, "-c", "nginx.conf", "-e", "stderr"}, answers(plainHTTP, "http://"+status)
-	return start(ctx, p)
+	p.args, p.ready = []string{"nginx", "-p", r.dir, "-c", "nginx.conf", "-e", "stderr"}, httpReadyCheck(plainHTTP, "http://"+status)
+	return startAndAwaitReady(ctx, p)
 }
 
 func (r *rig) close() {
@@ -158,7 +158,7 @@ func (r *rig) close() {
 		switch {
 		case p.Process == nil:
 		case p.tier == "ledger": // a kill would leave its shared memory behind
-			localcluster.Stop(p.quit, p.Process)
+			localcluster.Stop(p.stopSignal, p.Process)
 		default:
 			_ = p.kill()
 		}

@@ -11,23 +11,23 @@ type route struct{ Guard, Path string }
 
 // The paths. Only on redriven is the receiver sent an id. On tx the line is written in
 // the transaction of the client's Tx.
-const plain, redriven, tx = "plain", "redriven", "tx"
+const plainPath, redrivenPath, txPath = "plain", "redriven", "tx"
 
-// consumers is the tier that gets its orders from Kafka. All others are behind nginx.
-const consumers = "java"
+// consumerTier is the tier that gets its orders from Kafka. All others are behind nginx.
+const consumerTier = "java"
 
-var allGuards = []string{"gateway", "python", "typescript", "orm", consumers}
+var allGuards = []string{"gateway", "python", "typescript", "orm", consumerTier}
 
 var routesOf = map[string][]route{
-	"gateway":    {{"gateway", plain}, {"gateway", redriven}},
-	"python":     {{"python", plain}, {"python", redriven}},
-	"typescript": {{"typescript", plain}, {"typescript", redriven}},
-	"orm":        {{"orm", tx}},
-	consumers:    {{consumers, plain}, {consumers, tx}},
+	"gateway":    {{"gateway", plainPath}, {"gateway", redrivenPath}},
+	"python":     {{"python", plainPath}, {"python", redrivenPath}},
+	"typescript": {{"typescript", plainPath}, {"typescript", redrivenPath}},
+	"orm":        {{"orm", txPath}},
+	consumerTier: {{consumerTier, plainPath}, {consumerTier, txPath}},
 }
 
 // callsClient reports whether the service calls a client itself, without gateway or middleware.
-func (via route) callsClient() bool { return via.Guard == "orm" || via.Guard == consumers }
+func (r route) callsClient() bool { return r.Guard == "orm" || r.Guard == consumerTier }
 
 // chooseGuards returns the tiers that a list names.
 func chooseGuards(list string) ([]string, error) {
@@ -39,10 +39,10 @@ func chooseGuards(list string) ([]string, error) {
 	return chosen, nil
 }
 
-// burstOf returns the routes of the orders that are placed together. They come in pairs,
+// burstRoutes returns the routes of the orders that are placed together. They come in pairs,
 // for two customers who use the same key. Each gateway and middleware gets four orders at
 // once, so that it has calls to batch.
-func burstOf(guards []string) (routes []route) {
+func burstRoutes(guards []string) (routes []route) {
 	for i := range max(len(guards), 3) {
 		for _, via := range routesOf[guards[i%len(guards)]] {
 			routes = append(routes, via, via)

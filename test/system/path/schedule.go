@@ -13,13 +13,13 @@ type fault struct {
 	kind, target string
 	instance     int           // which of two
 	delay        time.Duration // after a call has reached the target
-	hold         time.Duration
+	duration     time.Duration
 }
 
 func (f fault) String() string { return f.kind + ":" + f.target }
 
-// catalogue returns every fault that can come again and again.
-func catalogue(guards []string) (all []fault) {
+// faultCatalogue returns every fault that can come again and again.
+func faultCatalogue(guards []string) (all []fault) {
 	add := func(kind string, targets ...string) {
 		for _, target := range targets {
 			all = append(all, fault{kind: kind, target: target})
@@ -28,7 +28,7 @@ func catalogue(guards []string) (all []fault) {
 	for _, kind := range []string{"kill", "pause", "reset", "deploy"} {
 		add(kind, "nginx", "service", "ledger", "leader")
 		for _, guard := range guards {
-			if kind != "reset" || guard != consumers { // nobody calls those
+			if kind != "reset" || guard != consumerTier { // nobody calls those
 				add(kind, guard)
 			}
 		}
@@ -42,8 +42,8 @@ func catalogue(guards []string) (all []fault) {
 	return all
 }
 
-// choose returns the faults that a list names by kind, by target or by both.
-func choose(all []fault, list string) (chosen []fault, err error) {
+// chooseFaults returns the faults that a list names by kind, by target or by both.
+func chooseFaults(all []fault, list string) (chosen []fault, err error) {
 	for name := range strings.SplitSeq(list, ",") {
 		before := len(chosen)
 		for _, f := range all {
@@ -58,13 +58,13 @@ func choose(all []fault, list string) (chosen []fault, err error) {
 	return chosen, nil
 }
 
-// phases are the longest delays of a fault, so that it meets the claims of a burst, its
+// maxFaultDelays are the longest delays of a fault, so that it meets the claims of a burst, its
 // effects or its commits.
-var phases = []time.Duration{20 * time.Millisecond, 150 * time.Millisecond, 300 * time.Millisecond}
+var maxFaultDelays = []time.Duration{20 * time.Millisecond, 150 * time.Millisecond, 300 * time.Millisecond}
 
-// round returns each of the faults once. The upgrades of the programs named in old
+// scheduleRound returns each of the faults once. The upgrades of the programs named in old
 // alternate with the first ones, so that these hit mixed versions.
-func round(rng *rand.Rand, faults []fault, old []string) []fault {
+func scheduleRound(rng *rand.Rand, faults []fault, old []string) []fault {
 	shuffled := func(all []fault) []fault {
 		rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		return all
@@ -81,9 +81,9 @@ func round(rng *rand.Rand, faults []fault, old []string) []fault {
 	}
 	for i := range faults {
 		f := &faults[i]
-		f.instance, f.delay, f.hold = rng.IntN(2), between(rng, 0, phases[rng.IntN(len(phases))]), between(rng, lease/10, lease/2)
+		f.instance, f.delay, f.duration = rng.IntN(2), randomDuration(rng, 0, maxFaultDelays[rng.IntN(len(maxFaultDelays))]), randomDuration(rng, lease/10, lease/2)
 		if slices.Contains([]string{"pause", "cut", "isolate"}, f.kind) && rng.IntN(4) > 0 {
-			f.hold += lease
+			f.duration += lease
 		}
 	}
 	return faults

@@ -21,7 +21,7 @@ func runService(stopping context.Context) error {
 	}
 	defer pool.Close()
 
-	return serve(stopping, 3*time.Second, func(w http.ResponseWriter, r *http.Request) {
+	return serveUntilStopped(stopping, 3*time.Second, func(w http.ResponseWriter, r *http.Request) {
 		var p payment
 		if err := json.NewDecoder(r.Body).Decode(&p); err != nil {
 			http.Error(w, err.Error(), http.StatusTooManyRequests)
@@ -55,9 +55,9 @@ func runService(stopping context.Context) error {
 	})
 }
 
-// serve listens on $PORT. When stopping ends, it fails /ready for the time of drain, and
+// serveUntilStopped listens on $PORT. When stopping ends, it fails /ready for the time of drain, and
 // then finishes its requests.
-func serve(stopping context.Context, drain time.Duration, handle http.HandlerFunc) error {
+func serveUntilStopped(stopping context.Context, drain time.Duration, handle http.HandlerFunc) error {
 	mux := http.NewServeMux()
 	mux.Handle("/", handle)
 	mux.HandleFunc("/ready", func(w http.ResponseWriter, _ *http.Request) {

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// side is a set of running programs; nil is everybody. All call from 127.0.0.1, so it
+// partitionSide is a set of running programs; nil is everybody. All call from 127.0.0.1, so it
 // knows their connections by the sockets that they have open.
-type side struct {
+type partitionSide struct {
 	programs []*program
 	folders  []string // of their file descriptors
 
@@ -19,17 +19,19 @@ type side struct {
 	files map[string]bool
 }
 
-func sideOf(programs ...*program) *side {
-	s := &side{programs: programs, files: map[string]bool{}}
+func newPartitionSide(programs ...*program) *partitionSide {
+	s := &partitionSide{programs: programs, files: map[string]bool{}}
 	for _, p := range programs {
 		s.folders = append(s.folders, fmt.Sprintf("/proc/%d/fd/", p.Pid()))
 	}
 	return s
 }
 
-func (s *side) serves(c connection) bool { return s == nil || slices.Contains(s.programs, c.to) }
+func (s *partitionSide) serves(c connection) bool {
+	return s == nil || slices.Contains(s.programs, c.to)
+}
 
-func (s *side) opened(c connection) bool {
+func (s *partitionSide) opened(c connection) bool {
 	if s == nil {
 		return true
 	}

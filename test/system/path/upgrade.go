@@ -12,7 +12,7 @@ import (
 )
 
 // The feature levels of the release and of this version.
-const firstLevel, lastLevel = 6, 7
+const releaseFeatureLevel, currentFeatureLevel = 6, 7
 
 func (r *rig) binaryOf(old bool) string {
 	if old {
@@ -21,37 +21,37 @@ func (r *rig) binaryOf(old bool) string {
 	return r.binary
 }
 
-// outdated returns the names of the programs that run the release.
-func (r *rig) outdated() (names []string) {
+// programsToUpgrade returns the names of the programs that run the release.
+func (r *rig) programsToUpgrade() (names []string) {
 	for _, p := range r.programs {
-		if p.old {
+		if p.runsRelease {
 			names = append(names, p.name)
 		}
 	}
 	return names
 }
 
-// install sets the binary or the package of a program for its next start.
-func (r *rig) install(p *program, old bool) {
+// selectVersion sets the binary or the package of a program for its next start.
+func (r *rig) selectVersion(p *program, old bool) {
 	tree := r.source
-	if p.old = old; old {
+	if p.runsRelease = old; old {
 		tree = filepath.Join(r.release, "source")
 	}
 	switch p.tier {
 	case "python":
-		p.use("PYTHONPATH="+filepath.Join(tree, "clients/python"), filepath.Join(tree, "clients/python/onced/__init__.py"))
+		p.usePackage("PYTHONPATH="+filepath.Join(tree, "clients/python"), filepath.Join(tree, "clients/python/onced/__init__.py"))
 	case "typescript":
-		p.use("PACKAGE_TREE="+tree, filepath.Join(tree, "clients/typescript/dist/cjs/index.js"))
+		p.usePackage("PACKAGE_TREE="+tree, filepath.Join(tree, "clients/typescript/dist/cjs/index.js"))
 	default:
 		p.args[0] = r.binaryOf(old)
 	}
 }
 
-// use sets a variable. From then on the service is ready only if it has loaded that file.
-func (p *program) use(variable, file string) {
+// usePackage sets a variable. From then on the service is ready only if it has loaded that file.
+func (p *program) usePackage(variable, file string) {
 	p.env = append(p.env, variable)
 	p.ready = func(ctx context.Context) error {
-		header, err := get(ctx, plainHTTP, "http://"+p.links[0].front+"/ready")
+		header, err := getHeaders(ctx, plainHTTP, "http://"+p.links[0].front+"/ready")
 		if err != nil {
 			return err
 		}
@@ -63,22 +63,22 @@ func (p *program) use(variable, file string) {
 	}
 }
 
-func (s strike) upgrade(ctx context.Context) (string, error) {
-	s.install(s.victims[0], false)
-	proof, err := s.deploy(ctx)
+func (f faultInjection) upgrade(ctx context.Context) (string, error) {
+	f.selectVersion(f.victims[0], false)
+	proof, err := f.restartGracefully(ctx)
 	return proof + " with this version", err
 }
 
-func (s strike) finish(ctx context.Context) (string, error) {
-	before := s.awaitLevel(ctx, "status", firstLevel)
-	return fmt.Sprintf("the feature level rose from %d to %d", firstLevel, lastLevel),
-		errors.Join(before, s.awaitLevel(ctx, "finish", lastLevel))
+func (f faultInjection) finishUpgrade(ctx context.Context) (string, error) {
+	before := f.awaitFeatureLevel(ctx, "status", releaseFeatureLevel)
+	return fmt.Sprintf("the feature level rose from %d to %d", releaseFeatureLevel, currentFeatureLevel),
+		errors.Join(before, f.awaitFeatureLevel(ctx, "finish", currentFeatureLevel))
 }
 
-// awaitLevel repeats a command of `onced upgrade` until it reports that level as active.
-func (s strike) awaitLevel(ctx context.Context, command string, level uint32) error {
-	return await(ctx, fmt.Sprint("feature level ", level), func(ctx context.Context) error {
-		out, err := s.system.(*onced).admin(ctx, "upgrade", command, "-o", "json")
+// awaitFeatureLevel repeats a command of `onced upgrade` until it reports that level as active.
+func (f faultInjection) awaitFeatureLevel(ctx context.Context, command string, level uint32) error {
+	return awaitSuccess(ctx, fmt.Sprint("feature level ", level), func(ctx context.Context) error {
+		out, err := f.system.(*oncedSystem).runAsAdmin(ctx, "upgrade", command, "-o", "json")
 		if err != nil {
 			return err
 		}

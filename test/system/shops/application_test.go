@@ -17,38 +17,38 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// application is a real shop, with a database of its own and a mock provider.
-type application struct {
+// shopApplication is a real shop, with a database of its own and a mock provider.
+type shopApplication struct {
 	url      string
-	provider *provider
+	provider *paymentProvider
 	database *pgx.Conn
 
 	t       *testing.T // outlasts the subtest that restarts the shop
 	command []string
-	isOpen  func(*application) bool
+	isOpen  func(*shopApplication) bool
 	process *nodetest.Process
 }
 
 // startApplication runs a command with a port, a database and the provider as its last
 // arguments, and waits until isOpen returns true.
-func startApplication(t *testing.T, command []string, isOpen func(*application) bool) *application {
+func startApplication(t *testing.T, command []string, isOpen func(*shopApplication) bool) *shopApplication {
 	t.Helper()
 	if os.Getenv("ONCED_FRAMEWORKS") != "shops" {
 		nodetest.Missing(t, "the applications, which scripts/shops.sh installs")
 	}
 	port := nodetest.FreePorts(t, 1)
 	database := createDatabase(t)
-	a := &application{url: "http://" + nodetest.Address(port), provider: startProvider(t), database: connect(t, database), t: t, isOpen: isOpen}
+	a := &shopApplication{url: "http://" + nodetest.Address(port), provider: startProvider(t), database: connectToDatabase(t, database), t: t, isOpen: isOpen}
 	a.command = append(command, strconv.Itoa(port), database, a.provider.url)
 	a.start(t)
 	return a
 }
 
-func saysItIsOpen(a *application) bool {
+func hasLoggedShopIsOpen(a *shopApplication) bool {
 	return strings.Contains(a.process.Stdout.String(), "the shop is open")
 }
 
-func connect(t *testing.T, database string) *pgx.Conn {
+func connectToDatabase(t *testing.T, database string) *pgx.Conn {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), database)
 	if err != nil {
@@ -66,23 +66,23 @@ func createDatabase(t *testing.T) string {
 		t.Fatal("ONCED_TEST_POSTGRES has no URL: run scripts/shops.sh")
 	}
 	name := "shop_" + strings.ToLower(rand.Text())
-	if _, err := connect(t, server.String()).Exec(t.Context(), "CREATE DATABASE "+name); err != nil {
+	if _, err := connectToDatabase(t, server.String()).Exec(t.Context(), "CREATE DATABASE "+name); err != nil {
 		t.Fatal(err)
 	}
 	server.Path = "/" + name
 	return server.String()
 }
 
-func (a *application) start(t *testing.T) {
+func (a *shopApplication) start(t *testing.T) {
 	t.Helper()
 	a.process = nodetest.StartProgram(a.t, a.command[0], a.command[1:]...)
-	patience, cancel := nodetest.Patient(t.Context(), 10*time.Minute) // a start needs much processor time
+	ctx, cancel := nodetest.Patient(t.Context(), 10*time.Minute) // a start needs much processor time
 	defer cancel()
 	for !a.isOpen(a) {
 		select {
 		case <-a.process.Done:
 			t.Fatal("the shop has ended at its start")
-		case <-patience.Done():
+		case <-ctx.Done():
 			t.Fatal("the shop does not open")
 		case <-time.After(100 * time.Millisecond):
 		}
@@ -91,7 +91,7 @@ func (a *application) start(t *testing.T) {
 
 // awaitDuplicate waits until a second payment can get no further while the provider holds
 // the first: it waits at the gateway or for a lock in the database, or it has been charged.
-func (a *application) awaitDuplicate(t *testing.T, g *gateway, reference string) {
+func (a *shopApplication) awaitDuplicate(t *testing.T, g *recipeGateway, reference string) {
 	t.Helper()
 	const query = "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 	nodetest.Eventually(t, "the second payment waits", func() bool {

@@ -52,7 +52,7 @@ func (c *medusaCart) complete(t *testing.T, want string) string {
 }
 
 func TestMedusa(t *testing.T) {
-	shop := startApplication(t, []string{"node", "testdata/medusa/shop.cjs", t.TempDir()}, saysItIsOpen)
+	shop := startApplication(t, []string{"node", "testdata/medusa/shop.cjs", t.TempDir()}, hasLoggedShopIsOpen)
 	provider := shop.provider
 	g := startGateway(t, "Medusa", shop.url)
 	newCart := func(t *testing.T, url, card string) *medusaCart {
@@ -124,7 +124,7 @@ func TestMedusa(t *testing.T) {
 		c.complete(t, "status 409")
 		g.wantListedAsUncertain(t, c.id)
 
-		g.mustOperate(t, "An uncertain payment", c.id)
+		g.mustRunRunbook(t, "An uncertain payment", c.id)
 		c.complete(t, "status 409")
 		provider.wantCharges(t, c.id, 1000)
 	})

@@ -16,7 +16,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-const confirmation = "Your order has been placed"
+const orderConfirmation = "Your order has been placed"
 
 // oscarCustomer is a browser at django-oscar. It runs no scripts, because Oscar's own script
 // disables the button after a click, and so would hide a double submit.
@@ -113,11 +113,11 @@ func (c *oscarCustomer) placeOrder() {
 }
 
 func TestOscar(t *testing.T) {
-	shop := startApplication(t, []string{"python", "testdata/oscar_shop.py", t.TempDir()}, func(a *application) bool {
-		status, _ := get(a.url + "/accounts/login/")
+	shop := startApplication(t, []string{"python", "testdata/oscar_shop.py", t.TempDir()}, func(a *shopApplication) bool {
+		status, _ := httpGet(a.url + "/accounts/login/")
 		return status != 0
 	})
-	if status, page := get(shop.url + "/catalogue/book_1/"); status != http.StatusOK {
+	if status, page := httpGet(shop.url + "/catalogue/book_1/"); status != http.StatusOK {
 		t.Fatalf("GET of the product's page: status = %d, want 200: %.1000s", status, page)
 	}
 	provider := shop.provider
@@ -147,7 +147,7 @@ func TestOscar(t *testing.T) {
 	})
 	t.Run("a double submit", func(t *testing.T) {
 		c := submitTwice(t, g.url)
-		c.awaitText(confirmation)
+		c.awaitText(orderConfirmation)
 		provider.wantCharges(t, c.email, 1000)
 	})
 	t.Run("a lost response", func(t *testing.T) {
@@ -159,7 +159,7 @@ func TestOscar(t *testing.T) {
 			return shop.database.QueryRow(t.Context(), query, c.email).Scan() == nil
 		})
 		c.placeOrder()
-		c.awaitText(confirmation)
+		c.awaitText(orderConfirmation)
 		provider.wantCharges(t, c.email, 1000)
 	})
 	t.Run("a kill after the charge", func(t *testing.T) {
@@ -175,7 +175,7 @@ func TestOscar(t *testing.T) {
 
 		c.openForm() // the page's limit: a form that is opened again pays again
 		c.placeOrder()
-		c.awaitText(confirmation)
+		c.awaitText(orderConfirmation)
 		provider.wantCharges(t, c.email, 1000, 1000)
 	})
 }

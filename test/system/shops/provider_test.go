@@ -27,14 +27,14 @@ const (
 	afterCharge
 )
 
-type charge struct {
+type chargeRequest struct {
 	Reference string `json:"reference"` // the order, or its customer
 	Card      string `json:"card"`
 	Amount    int    `json:"amount"`
 }
 
-// provider is a mock payment provider. It does not deduplicate.
-type provider struct {
+// paymentProvider is a mock payment provider. It does not deduplicate.
+type paymentProvider struct {
 	url string
 
 	mu            sync.Mutex
@@ -44,16 +44,16 @@ type provider struct {
 	authenticated map[string]bool
 }
 
-func startProvider(t *testing.T) *provider {
-	p := &provider{amounts: map[string][]int{}, held: map[string]chan struct{}{}, drops: map[string]dropPoint{}, authenticated: map[string]bool{}}
+func startProvider(t *testing.T) *paymentProvider {
+	p := &paymentProvider{amounts: map[string][]int{}, held: map[string]chan struct{}{}, drops: map[string]dropPoint{}, authenticated: map[string]bool{}}
 	server := httptest.NewServer(p)
 	t.Cleanup(server.Close)
 	p.url = server.URL
 	return p
 }
 
-func (p *provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var c charge
+func (p *paymentProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var c chargeRequest
 	if err := json.NewDecoder(r.Body).Decode(&c); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -90,21 +90,21 @@ func (p *provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (p *provider) dropNextConnection(reference string, at dropPoint) {
+func (p *paymentProvider) dropNextConnection(reference string, at dropPoint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.drops[reference] = at
 }
 
 // authenticate stands for a customer who passes 3-D Secure.
-func (p *provider) authenticate(reference string) {
+func (p *paymentProvider) authenticate(reference string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.authenticated[reference] = true
 }
 
 // holdResponses makes the provider charge a reference, but not respond until release is called.
-func (p *provider) holdResponses(t *testing.T, reference string) (release func()) {
+func (p *paymentProvider) holdResponses(t *testing.T, reference string) (release func()) {
 	held := make(chan struct{})
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -114,18 +114,18 @@ func (p *provider) holdResponses(t *testing.T, reference string) (release func()
 	return release
 }
 
-func (p *provider) charges(reference string) []int {
+func (p *paymentProvider) charges(reference string) []int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.amounts[reference])
 }
 
-func (p *provider) awaitCharge(t *testing.T, reference string) {
+func (p *paymentProvider) awaitCharge(t *testing.T, reference string) {
 	t.Helper()
 	nodetest.Eventually(t, "the provider has charged "+reference, func() bool { return len(p.charges(reference)) > 0 })
 }
 
-func (p *provider) wantCharges(t *testing.T, reference string, amounts ...int) {
+func (p *paymentProvider) wantCharges(t *testing.T, reference string, amounts ...int) {
 	t.Helper()
 	if got := p.charges(reference); !slices.Equal(got, amounts) {
 		t.Fatalf("the provider has charged %v for %s, want %v", got, reference, amounts)

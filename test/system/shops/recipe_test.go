@@ -20,20 +20,20 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-const printedGateway = "http://127.0.0.1:4780"
+const documentedGatewayURL = "http://127.0.0.1:4780"
 
 var (
-	printedUpstream = regexp.MustCompile(`(?m)^upstream = ".*"`)
-	parkedCalls     = regexp.MustCompile(`(?m)^onced_parked_calls [1-9]`)
+	upstreamLinePattern = regexp.MustCompile(`(?m)^upstream = ".*"`)
+	parkedCallsPattern  = regexp.MustCompile(`(?m)^onced_parked_calls [1-9]`)
 )
 
-func section(t *testing.T, heading string) manual.Page {
+func checkoutPageSection(t *testing.T, heading string) manual.Page {
 	t.Helper()
 	return manual.Read(t, "../../../docs/gateway/checkout.md").Section(heading)
 }
 
-// gateway is a gateway with one of the page's recipes, and its cluster.
-type gateway struct {
+// recipeGateway is a gateway with one of the page's recipes, and its cluster.
+type recipeGateway struct {
 	url       string
 	endpoints []string
 	env       []string // for the page's commands
@@ -41,25 +41,25 @@ type gateway struct {
 
 // startGateway runs the page's commands with the recipe under a heading. Only the addresses
 // differ from the page, and the texts that edits replaces, as pairs of old and new.
-func startGateway(t *testing.T, heading, upstream string, edits ...string) *gateway {
+func startGateway(t *testing.T, heading, upstream string, edits ...string) *recipeGateway {
 	t.Helper()
 	nodetest.NeedPrograms(t, "curl", "awk")
-	g := &gateway{endpoints: nodetest.Endpoints(nodetest.Dev(t))}
+	g := &recipeGateway{endpoints: nodetest.Endpoints(nodetest.Dev(t))}
 	endpoints := strings.Join(g.endpoints, ",")
 	g.env = []string{"PATH=" + filepath.Dir(nodetest.Onced(t)) + ":" + os.Getenv("PATH"), "ONCED_ENDPOINTS=" + endpoints}
 
-	recipe := replaceEach(t, section(t, heading).Blocks()[0].Text, edits...)
-	recipe = printedUpstream.ReplaceAllLiteralString(recipe, `upstream = "`+upstream+`"`)
+	recipe := replaceEach(t, checkoutPageSection(t, heading).Blocks()[0].Text, edits...)
+	recipe = upstreamLinePattern.ReplaceAllLiteralString(recipe, `upstream = "`+upstream+`"`)
 	config := filepath.Join(t.TempDir(), "gateway.toml")
 	if err := os.WriteFile(config, []byte(recipe), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
-	setup, flags, found := strings.Cut(section(t, "Start the gateway").Commands()[0], "onced gateway ")
+	setup, flags, found := strings.Cut(checkoutPageSection(t, "Start the gateway").Commands()[0], "onced gateway ")
 	if !found {
 		t.Fatal("the page starts no gateway")
 	}
-	if out, err := g.shell(t, setup).CombinedOutput(); err != nil {
+	if out, err := g.shellCommand(t, setup).CombinedOutput(); err != nil {
 		t.Fatalf("the page's set-up commands %s failed: %v\n%s", setup, err, out)
 	}
 	port := nodetest.FreePorts(t, 2)
@@ -68,7 +68,7 @@ func startGateway(t *testing.T, heading, upstream string, edits ...string) *gate
 		[]string{"gateway", "--listen", listen, "--admin-listen", admin, "--endpoints", endpoints},
 		strings.Fields(replaceEach(t, flags, "gateway.toml", config)))...)
 	nodetest.Eventually(t, "the gateway is ready", func() bool {
-		status, _ := get("http://" + admin + "/readyz")
+		status, _ := httpGet("http://" + admin + "/readyz")
 		return status == http.StatusOK
 	})
 	g.url = "http://" + listen
@@ -87,8 +87,8 @@ func replaceEach(t *testing.T, text string, pairs ...string) string {
 	return text
 }
 
-// get returns the status 0 if there is no response.
-func get(url string) (status int, body string) {
+// httpGet returns the status 0 if there is no response.
+func httpGet(url string) (status int, body string) {
 	response, err := http.Get(url)
 	if err != nil {
 		return 0, ""
@@ -98,76 +98,76 @@ func get(url string) (status int, body string) {
 	return response.StatusCode, string(text)
 }
 
-func (g *gateway) shell(t *testing.T, script string, env ...string) *exec.Cmd {
+func (g *recipeGateway) shellCommand(t *testing.T, script string, env ...string) *exec.Cmd {
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
 	cmd.Env = slices.Concat(localcluster.CleanEnvironment(), g.env, env)
 	return cmd
 }
 
-// operate runs the operator's commands under a heading of the page, for one key.
-func (g *gateway) operate(t *testing.T, heading, key string) (output string, err error) {
+// runRunbook runs the operator's commands under a heading of the page, for one key.
+func (g *recipeGateway) runRunbook(t *testing.T, heading, key string) (output string, err error) {
 	t.Helper()
-	out, err := g.shell(t, section(t, heading).Commands()[0], "KEY="+key).CombinedOutput()
+	out, err := g.shellCommand(t, checkoutPageSection(t, heading).Commands()[0], "KEY="+key).CombinedOutput()
 	return string(out), err
 }
 
-func (g *gateway) mustOperate(t *testing.T, heading, key string) {
+func (g *recipeGateway) mustRunRunbook(t *testing.T, heading, key string) {
 	t.Helper()
-	if out, err := g.operate(t, heading, key); err != nil {
+	if out, err := g.runRunbook(t, heading, key); err != nil {
 		t.Fatalf("the operator's commands under %q failed: %v\n%s", heading, err, out)
 	}
 }
 
 // resolveAsNotCharged gives the verdict that the page names for a payment that the provider does not have.
-func (g *gateway) resolveAsNotCharged(t *testing.T, key string) {
+func (g *recipeGateway) resolveAsNotCharged(t *testing.T, key string) {
 	t.Helper()
 	const verdict = "--verdict not_applied --unbound"
-	page := section(t, "An uncertain payment")
+	page := checkoutPageSection(t, "An uncertain payment")
 	if !strings.Contains(page.Prose(), verdict) || !strings.Contains(page.Prose(), "--sure") {
 		t.Fatal("the page does not have", verdict, "and --sure")
 	}
 	script := replaceEach(t, page.Commands()[0], "--verdict committed", verdict+" --sure")
-	if out, err := g.shell(t, script, "KEY="+key).CombinedOutput(); err != nil {
+	if out, err := g.shellCommand(t, script, "KEY="+key).CombinedOutput(); err != nil {
 		t.Fatalf("the verdict is refused: %v\n%s", err, out)
 	}
 }
 
-func (g *gateway) wantListedAsUncertain(t *testing.T, key string) {
+func (g *recipeGateway) wantListedAsUncertain(t *testing.T, key string) {
 	t.Helper()
 	nodetest.Eventually(t, "onced uncertain lists "+key, func() bool {
-		out, _ := g.shell(t, "onced uncertain").Output()
+		out, _ := g.shellCommand(t, "onced uncertain").Output()
 		return bytes.Contains(out, []byte(key))
 	})
 }
 
 // duplicateWaits reports whether a request waits for the outcome of another.
-func (g *gateway) duplicateWaits() bool {
+func (g *recipeGateway) duplicateWaits() bool {
 	return slices.ContainsFunc(g.endpoints, func(node string) bool {
-		_, metrics := get(node + "/metrics")
-		return parkedCalls.MatchString(metrics)
+		_, metrics := httpGet(node + "/metrics")
+		return parkedCallsPattern.MatchString(metrics)
 	})
 }
 
-// payer sends the request that the page prints for a recipe.
-type payer struct {
-	gateway *gateway
+// payingCustomer sends the request that the page prints for a recipe.
+type payingCustomer struct {
+	gateway *recipeGateway
 	heading string
 	url     string // of the gateway, or of the shop itself
 	session string
 	order   string
 }
 
-// payment is a request under way.
-type payment struct {
+// inFlightPayment is a request under way.
+type inFlightPayment struct {
 	curl           *exec.Cmd
 	stdout, stderr bytes.Buffer
 }
 
-// start sends the request. edits are pairs of a printed text and its replacement.
-func (p payer) start(t *testing.T, edits ...string) *payment {
+// startPayment sends the request. edits are pairs of a printed text and its replacement.
+func (p payingCustomer) startPayment(t *testing.T, edits ...string) *inFlightPayment {
 	t.Helper()
-	line := replaceEach(t, section(t, p.heading).Commands()[0], append([]string{printedGateway, p.url}, edits...)...)
-	sent := &payment{curl: p.gateway.shell(t, "exec "+line, "SESSION="+p.session, "ORDER="+p.order)}
+	line := replaceEach(t, checkoutPageSection(t, p.heading).Commands()[0], append([]string{documentedGatewayURL, p.url}, edits...)...)
+	sent := &inFlightPayment{curl: p.gateway.shellCommand(t, "exec "+line, "SESSION="+p.session, "ORDER="+p.order)}
 	sent.curl.Stdout, sent.curl.Stderr = &sent.stdout, &sent.stderr
 	if err := sent.curl.Start(); err != nil {
 		t.Fatal(err)
@@ -176,13 +176,13 @@ func (p payer) start(t *testing.T, edits ...string) *payment {
 }
 
 // pay sends the request, and checks the response as payment.wantResponse does.
-func (p payer) pay(t *testing.T, status, text string, edits ...string) {
+func (p payingCustomer) pay(t *testing.T, status, text string, edits ...string) {
 	t.Helper()
-	p.start(t, edits...).want(t, status, text)
+	p.startPayment(t, edits...).wantResponse(t, status, text)
 }
 
-// want waits for the response, which must have the status, and the text in its headers or its body.
-func (p *payment) want(t *testing.T, status, text string) {
+// wantResponse waits for the response, which must have the status, and the text in its headers or its body.
+func (p *inFlightPayment) wantResponse(t *testing.T, status, text string) {
 	t.Helper()
 	if err := p.curl.Wait(); err != nil {
 		t.Fatalf("curl: %v\n%s", err, &p.stderr)
@@ -193,7 +193,7 @@ func (p *payment) want(t *testing.T, status, text string) {
 }
 
 // disconnect ends the caller, so that the response is lost.
-func (p *payment) disconnect() {
+func (p *inFlightPayment) disconnect() {
 	_ = p.curl.Process.Kill()
 	_ = p.curl.Wait()
 }

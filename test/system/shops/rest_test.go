@@ -15,20 +15,20 @@ import (
 )
 
 const (
-	replayed = "Idempotent-Replayed: true"
-	paid     = `{"state":"paid"}`
+	replayedHeader = "Idempotent-Replayed: true"
+	paidBody       = `{"state":"paid"}`
 )
 
 // Sessions and cards for which the REST shop does not simply charge.
 const (
-	expiredSession  = "expired"
-	outsiderSession = "outsider"
-	hastySession    = "hasty"
-	crashingCard    = "tok_crashing" // the shop drops the connection after the charge
+	expiredSession     = "expired"
+	forbiddenSession   = "outsider"
+	rateLimitedSession = "hasty"
+	crashingCard       = "tok_crashing" // the shop drops the connection after the charge
 )
 
 // startRESTShop starts a shop that charges for each payment that it gets.
-func startRESTShop(t *testing.T, provider *provider) (url string) {
+func startRESTShop(t *testing.T, provider *paymentProvider) (url string) {
 	routes := http.NewServeMux()
 	routes.HandleFunc("POST /cart", func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "the cart at ", r.Host)
@@ -49,15 +49,15 @@ func startRESTShop(t *testing.T, provider *provider) (url string) {
 			w.WriteHeader(http.StatusBadRequest)
 		case session == expiredSession:
 			w.WriteHeader(http.StatusUnauthorized)
-		case session == outsiderSession:
+		case session == forbiddenSession:
 			w.WriteHeader(http.StatusForbidden)
-		case session == hastySession:
+		case session == rateLimitedSession:
 			w.WriteHeader(http.StatusTooManyRequests)
 		case p.FailWith != 0:
-			chargeAndRespond(httptest.NewRecorder(), provider, charge{p.Order, p.Card, p.Amount})
+			chargeAndRespond(httptest.NewRecorder(), provider, chargeRequest{p.Order, p.Card, p.Amount})
 			http.Error(w, `{"state":"error"}`, p.FailWith)
 		default:
-			chargeAndRespond(w, provider, charge{cmp.Or(r.PathValue("id"), p.Order), p.Card, p.Amount})
+			chargeAndRespond(w, provider, chargeRequest{cmp.Or(r.PathValue("id"), p.Order), p.Card, p.Amount})
 		}
 	}
 	routes.HandleFunc("POST /payments", pay)
@@ -69,7 +69,7 @@ func startRESTShop(t *testing.T, provider *provider) (url string) {
 	return server.URL
 }
 
-func chargeAndRespond(w http.ResponseWriter, provider *provider, c charge) {
+func chargeAndRespond(w http.ResponseWriter, provider *paymentProvider, c chargeRequest) {
 	body, _ := json.Marshal(c)
 	response, err := http.Post(provider.url, "application/json", bytes.NewReader(body))
 	if err != nil {
@@ -82,7 +82,7 @@ func chargeAndRespond(w http.ResponseWriter, provider *provider, c charge) {
 	}
 	w.WriteHeader(response.StatusCode)
 	if response.StatusCode == http.StatusOK {
-		fmt.Fprint(w, paid)
+		fmt.Fprint(w, paidBody)
 	}
 }
 
@@ -90,18 +90,18 @@ func TestRESTRecipe(t *testing.T) {
 	provider := startProvider(t)
 	shop := startRESTShop(t, provider)
 	g := startGateway(t, "REST", shop)
-	newOrder := func(url string) payer {
-		return payer{gateway: g, heading: "REST", url: url, session: "alice", order: rand.Text()}
+	newOrder := func(url string) payingCustomer {
+		return payingCustomer{gateway: g, heading: "REST", url: url, session: "alice", order: rand.Text()}
 	}
-	submitTwice := func(t *testing.T, p payer) {
+	submitTwice := func(t *testing.T, p payingCustomer) {
 		release := provider.holdResponses(t, p.order)
-		first := p.start(t)
+		first := p.startPayment(t)
 		provider.awaitCharge(t, p.order)
-		second := p.start(t)
+		second := p.startPayment(t)
 		nodetest.Eventually(t, "the second request waits", func() bool { return len(provider.charges(p.order)) > 1 || g.duplicateWaits() })
 		release()
-		first.want(t, "200", paid)
-		second.want(t, "200", paid)
+		first.wantResponse(t, "200", paidBody)
+		second.wantResponse(t, "200", paidBody)
 	}
 
 	t.Run("a double submit without the gateway charges twice", func(t *testing.T) {
@@ -117,11 +117,11 @@ func TestRESTRecipe(t *testing.T) {
 	t.Run("a lost response", func(t *testing.T) {
 		p := newOrder(g.url)
 		release := provider.holdResponses(t, p.order)
-		lost := p.start(t)
+		lost := p.startPayment(t)
 		provider.awaitCharge(t, p.order)
 		lost.disconnect()
 		release()
-		p.pay(t, "200", replayed, goodCard, "tok_amex")
+		p.pay(t, "200", replayedHeader, goodCard, "tok_amex")
 		provider.wantCharges(t, p.order, 1000)
 	})
 	for card, status := range map[string]string{crashingCard: "502", failingCard: "500"} {
@@ -129,10 +129,10 @@ func TestRESTRecipe(t *testing.T) {
 			p := newOrder(g.url)
 			p.pay(t, status, "Onced-Outcome: uncertain", goodCard, card)
 			p.pay(t, "409", "idempotency_uncertain")
-			if out, err := g.operate(t, "A changed amount", p.order); err == nil || !strings.Contains(out, "--token") {
+			if out, err := g.runRunbook(t, "A changed amount", p.order); err == nil || !strings.Contains(out, "--token") {
 				t.Fatalf("the commands for a released key must find no fencing token of an uncertain one: %v\n%s", err, out)
 			}
-			g.mustOperate(t, "An uncertain payment", p.order)
+			g.mustRunRunbook(t, "An uncertain payment", p.order)
 			p.pay(t, "409", "idempotency_duplicate")
 			provider.wantCharges(t, p.order, 1000)
 		})
@@ -152,7 +152,7 @@ func TestRESTRecipe(t *testing.T) {
 		provider.dropNextConnection(p.order, beforeCharge)
 		p.pay(t, "502", "Onced-Outcome: uncertain")
 		g.resolveAsNotCharged(t, p.order)
-		p.pay(t, "200", paid)
+		p.pay(t, "200", paidBody)
 		provider.wantCharges(t, p.order, 1000)
 	})
 	t.Run("a refusal that is not listed needs an operator", func(t *testing.T) {
@@ -166,8 +166,8 @@ func TestRESTRecipe(t *testing.T) {
 		p := newOrder(g.url)
 		p.pay(t, "401", "", "$SESSION", expiredSession)
 		p.pay(t, "402", "", goodCard, declinedCard)
-		p.pay(t, "403", "", "$SESSION", outsiderSession)
-		p.pay(t, "429", "Onced-Outcome: released", "$SESSION", hastySession)
+		p.pay(t, "403", "", "$SESSION", forbiddenSession)
+		p.pay(t, "429", "Onced-Outcome: released", "$SESSION", rateLimitedSession)
 		provider.wantCharges(t, p.order)
 		p.pay(t, "200", "", `"method":"card"`, `"method":"wallet","billingAddress":{"zip":"1010"}`)
 		provider.wantCharges(t, p.order, 1000)
@@ -176,7 +176,7 @@ func TestRESTRecipe(t *testing.T) {
 		p := newOrder(g.url)
 		p.pay(t, "402", "", goodCard, declinedCard)
 		p.pay(t, "422", "idempotency_key_conflict", "1000", "2000")
-		g.mustOperate(t, "A changed amount", p.order)
+		g.mustRunRunbook(t, "A changed amount", p.order)
 		p.pay(t, "200", "", "1000", "2000")
 		p.pay(t, "422", "idempotency_key_conflict")
 		provider.wantCharges(t, p.order, 2000)
@@ -185,13 +185,13 @@ func TestRESTRecipe(t *testing.T) {
 		p := newOrder(g.url)
 		p.pay(t, "301", "Onced-Outcome: released", "/payments", "/payments/")
 		p.pay(t, "200", "Onced-Outcome: committed")
-		p.pay(t, "200", replayed, "/payments", "/payments/")
+		p.pay(t, "200", replayedHeader, "/payments", "/payments/")
 		provider.wantCharges(t, p.order, 1000)
 	})
 	t.Run("another user's 401 and 403 bind no key", func(t *testing.T) {
 		p := newOrder(g.url)
 		p.pay(t, "401", "", "$SESSION", expiredSession, "1000", "1")
-		p.pay(t, "403", "", "$SESSION", outsiderSession, "1000", "2")
+		p.pay(t, "403", "", "$SESSION", forbiddenSession, "1000", "2")
 		p.pay(t, "200", "")
 		provider.wantCharges(t, p.order, 1000)
 	})
@@ -200,9 +200,9 @@ func TestRESTRecipe(t *testing.T) {
 			p := newOrder(g.url)
 			p.order = id
 			p.pay(t, "402", "", goodCard, declinedCard)
-			g.mustOperate(t, "A changed amount", id)
+			g.mustRunRunbook(t, "A changed amount", id)
 			p.pay(t, "502", "", goodCard, crashingCard, "1000", "2000")
-			g.mustOperate(t, "An uncertain payment", id)
+			g.mustRunRunbook(t, "An uncertain payment", id)
 			p.pay(t, "409", "idempotency_duplicate", "1000", "2000")
 			provider.wantCharges(t, id, 2000)
 		})
@@ -221,13 +221,13 @@ func TestRESTRecipe(t *testing.T) {
 		newOrder(g.url).pay(t, "200", "the cart at "+strings.TrimPrefix(g.url, "http://"), "/payments", "/cart")
 	})
 	t.Run("a key outlives its retention", func(t *testing.T) {
-		if out, err := g.shell(t, "onced ns set checkout --ttl 1ms --retention 0s").CombinedOutput(); err != nil {
+		if out, err := g.shellCommand(t, "onced ns set checkout --ttl 1ms --retention 0s").CombinedOutput(); err != nil {
 			t.Fatalf("shortening the ttl and the retention: %v\n%s", err, out)
 		}
 		p := newOrder(g.url)
 		p.pay(t, "200", "")
 		nodetest.Eventually(t, "the record has lost its request", func() bool {
-			out, err := g.shell(t, "onced key get $KEY -n checkout -o json", "KEY="+p.order).Output()
+			out, err := g.shellCommand(t, "onced key get $KEY -n checkout -o json", "KEY="+p.order).Output()
 			return err == nil && !bytes.Contains(out, []byte("sha256"))
 		})
 		p.pay(t, "410", "idempotency_key_expired")
@@ -240,23 +240,23 @@ func TestRESTRecipeWithAnotherPath(t *testing.T) {
 	shop := startRESTShop(t, provider)
 	t.Run("a route for the suffix guards it", func(t *testing.T) {
 		g := startGateway(t, "REST", shop, `"/payments"`, `"/payments.{format}"`)
-		p := payer{gateway: g, heading: "REST", url: g.url, session: "alice", order: rand.Text()}
+		p := payingCustomer{gateway: g, heading: "REST", url: g.url, session: "alice", order: rand.Text()}
 		p.pay(t, "200", "", "/payments", "/payments.json")
-		p.pay(t, "200", replayed, "/payments", "/payments.json")
+		p.pay(t, "200", replayedHeader, "/payments", "/payments.json")
 		provider.wantCharges(t, p.order, 1000)
 	})
 	t.Run("the order is in the path", func(t *testing.T) {
 		g := startGateway(t, "REST", shop, `"/payments"`, `"/orders/{id}/pay"`, "body:/order", "path:id")
-		p := payer{gateway: g, heading: "REST", url: g.url, session: "alice"}
+		p := payingCustomer{gateway: g, heading: "REST", url: g.url, session: "alice"}
 		p.pay(t, "502", "idempotency_uncertain", "/payments", "/orders/R7/pay", goodCard, crashingCard)
 		p.pay(t, "400", "idempotency_key_invalid", "/payments", "/orders/R7.json/pay")
-		g.mustOperate(t, "An uncertain payment", "R7")
+		g.mustRunRunbook(t, "An uncertain payment", "R7")
 		p.pay(t, "409", "idempotency_duplicate", "/payments", "/orders/R7/pay")
 		provider.wantCharges(t, "R7", 1000)
 	})
 	t.Run("without the widest route it is refused", func(t *testing.T) {
 		g := startGateway(t, "REST", shop, `"/*"`, `"/cart"`)
-		p := payer{gateway: g, heading: "REST", url: g.url, session: "alice", order: rand.Text()}
+		p := payingCustomer{gateway: g, heading: "REST", url: g.url, session: "alice", order: rand.Text()}
 		p.pay(t, "404", "", "/payments", "/payments.json")
 		provider.wantCharges(t, p.order)
 	})
@@ -264,16 +264,16 @@ func TestRESTRecipeWithAnotherPath(t *testing.T) {
 
 func TestRESTRecipeWithAPaymentNumber(t *testing.T) {
 	const numbered = `key = ["join:body:/order + body:/payment"]`
-	if !strings.Contains(section(t, "Limits").Prose(), numbered) {
+	if !strings.Contains(checkoutPageSection(t, "Limits").Prose(), numbered) {
 		t.Fatal("the page does not have", numbered)
 	}
 	provider := startProvider(t)
 	g := startGateway(t, "REST", startRESTShop(t, provider), `key = ["body:/order"]`, numbered)
-	p := payer{gateway: g, heading: "REST", url: g.url, session: "alice", order: rand.Text()}
+	p := payingCustomer{gateway: g, heading: "REST", url: g.url, session: "alice", order: rand.Text()}
 	p.pay(t, "400", "idempotency_key_missing")
 	for _, part := range []string{`"payment":1,"amount":300`, `"payment":2,"amount":700`} {
 		p.pay(t, "200", "Onced-Outcome: committed", `"amount":1000`, part)
-		p.pay(t, "200", replayed, `"amount":1000`, part)
+		p.pay(t, "200", replayedHeader, `"amount":1000`, part)
 	}
 	provider.wantCharges(t, p.order, 300, 700)
 }

@@ -13,11 +13,11 @@ import (
 	"testing"
 )
 
-const settled = `"state":"PaymentSettled"`
+const settledState = `"state":"PaymentSettled"`
 
 // vendureCustomer is a session at Vendure's shop API.
 type vendureCustomer struct {
-	payer
+	payingCustomer
 	email string
 }
 
@@ -92,11 +92,11 @@ func (c *vendureCustomer) changeCart(t *testing.T) {
 }
 
 func TestVendure(t *testing.T) {
-	shop := startApplication(t, []string{"node", "testdata/vendure.cjs"}, saysItIsOpen)
+	shop := startApplication(t, []string{"node", "testdata/vendure.cjs"}, hasLoggedShopIsOpen)
 	provider := shop.provider
 	g := startGateway(t, "GraphQL", shop.url)
 	newGuest := func(url string) *vendureCustomer {
-		return &vendureCustomer{payer{gateway: g, heading: "GraphQL", url: url}, newEmail()}
+		return &vendureCustomer{payingCustomer{gateway: g, heading: "GraphQL", url: url}, newEmail()}
 	}
 	readyToPay := func(t *testing.T, url string) *vendureCustomer {
 		c := newGuest(url)
@@ -106,12 +106,12 @@ func TestVendure(t *testing.T) {
 		return c
 	}
 	// overlap sends the second payment while the provider holds the first.
-	overlap := func(t *testing.T, a, b *vendureCustomer, edits ...string) (first, second *payment) {
+	overlap := func(t *testing.T, a, b *vendureCustomer, edits ...string) (first, second *inFlightPayment) {
 		release := provider.holdResponses(t, a.order)
 		defer release()
-		first = a.start(t, edits...)
+		first = a.startPayment(t, edits...)
 		provider.awaitCharge(t, a.order)
-		second = b.start(t, edits...)
+		second = b.startPayment(t, edits...)
 		shop.awaitDuplicate(t, g, a.order)
 		return first, second
 	}
@@ -125,46 +125,46 @@ func TestVendure(t *testing.T) {
 	t.Run("a double submit without the gateway charges twice", func(t *testing.T) {
 		c := readyToPay(t, shop.url)
 		first, second := overlap(t, c, c)
-		first.want(t, "200", "")
-		second.want(t, "200", "")
+		first.wantResponse(t, "200", "")
+		second.wantResponse(t, "200", "")
 		provider.wantCharges(t, c.order, 1000, 1000)
 	})
 	t.Run("a double submit without the key charges twice", func(t *testing.T) {
 		c := readyToPay(t, g.url)
 		first, second := overlap(t, c, c, `-H "Idempotency-Key: pay:$ORDER"`, "")
-		first.want(t, "200", "")
-		second.want(t, "200", "")
+		first.wantResponse(t, "200", "")
+		second.wantResponse(t, "200", "")
 		provider.wantCharges(t, c.order, 1000, 1000)
 	})
 	t.Run("a double submit", func(t *testing.T) {
 		c := readyToPay(t, g.url)
 		first, second := overlap(t, c, c)
-		first.want(t, "200", settled)
-		second.want(t, "200", settled)
+		first.wantResponse(t, "200", settledState)
+		second.wantResponse(t, "200", settledState)
 		provider.wantCharges(t, c.order, 1000)
 
 		c.addBook(t) // the next order of the same session has its own key
 		c.goToPayment(t)
-		c.pay(t, "200", settled)
+		c.pay(t, "200", settledState)
 		provider.wantCharges(t, c.order, 1000)
 	})
 	t.Run("a lost response", func(t *testing.T) {
 		c := readyToPay(t, g.url)
 		release := provider.holdResponses(t, c.order)
-		lost := c.start(t)
+		lost := c.startPayment(t)
 		provider.awaitCharge(t, c.order)
 		lost.disconnect()
 		release()
-		c.pay(t, "200", settled)
-		c.pay(t, "200", replayed, goodCard, "tok_amex")
+		c.pay(t, "200", settledState)
+		c.pay(t, "200", replayedHeader, goodCard, "tok_amex")
 		provider.wantCharges(t, c.order, 1000)
 	})
 	for name, edits := range map[string][]string{"card": {goodCard, "tok_amex"}, "method": method("wallet")} {
 		t.Run("another "+name+" after a decline", func(t *testing.T) {
 			c := readyToPay(t, g.url)
 			c.pay(t, "200", "PAYMENT_DECLINED_ERROR", goodCard, declinedCard)
-			c.pay(t, "200", settled, edits...)
-			c.pay(t, "200", replayed)
+			c.pay(t, "200", settledState, edits...)
+			c.pay(t, "200", replayedHeader)
 			provider.wantCharges(t, c.order, 1000)
 		})
 	}
@@ -173,7 +173,7 @@ func TestVendure(t *testing.T) {
 		updateRow(t, "UPDATE session SET expires = '2000-01-01' WHERE token = $1", c.session)
 		c.pay(t, "200", "NO_ACTIVE_ORDER_ERROR")
 		c.logIn(t)
-		c.pay(t, "200", settled)
+		c.pay(t, "200", settledState)
 		c.logIn(t)
 		c.pay(t, "422", "idempotency_other_credentials")
 		provider.wantCharges(t, c.order, 1000)
@@ -182,7 +182,7 @@ func TestVendure(t *testing.T) {
 		c := readyToPay(t, g.url)
 		c.pay(t, "200", "PAYMENT_DECLINED_ERROR", goodCard, declinedCard)
 		c.changeCart(t)
-		c.pay(t, "200", settled)
+		c.pay(t, "200", settledState)
 		provider.wantCharges(t, c.order, 2000)
 	})
 	t.Run("each other refusal leaves the order open", func(t *testing.T) {
@@ -197,7 +197,7 @@ func TestVendure(t *testing.T) {
 		updateRow(t, "UPDATE promotion SET enabled = false")
 		c.pay(t, "200", "COUPON_REMOVED_DURING_CHECKOUT_ERROR")
 		provider.wantCharges(t, c.order)
-		c.pay(t, "200", settled)
+		c.pay(t, "200", settledState)
 		provider.wantCharges(t, c.order, 1000)
 	})
 	t.Run("an error after the charge is uncertain", func(t *testing.T) {
@@ -212,13 +212,13 @@ func TestVendure(t *testing.T) {
 		c.pay(t, "200", `"errors"`, method("unknown")...)
 		c.pay(t, "409", "idempotency_uncertain")
 		g.resolveAsNotCharged(t, "pay:"+c.order)
-		c.pay(t, "200", settled)
+		c.pay(t, "200", settledState)
 		provider.wantCharges(t, c.order, 1000)
 	})
 	t.Run("a payment that is only authorised", func(t *testing.T) {
 		c := readyToPay(t, g.url)
 		c.pay(t, "200", `"state":"PaymentAuthorized"`, goodCard, "tok_settled_later")
-		c.pay(t, "200", replayed)
+		c.pay(t, "200", replayedHeader)
 		provider.wantCharges(t, c.order, 1000)
 	})
 	// Vendure gives a guest's order also to the user who registers with the guest's address.
@@ -234,31 +234,31 @@ func TestVendure(t *testing.T) {
 	t.Run("two users on one order without the gateway pay twice", func(t *testing.T) {
 		guest, user := shareOrder(t, shop.url)
 		first, second := overlap(t, guest, user)
-		first.want(t, "200", "")
-		second.want(t, "200", "")
+		first.wantResponse(t, "200", "")
+		second.wantResponse(t, "200", "")
 		provider.wantCharges(t, guest.order, 1000, 1000)
 	})
 	t.Run("two users on one order", func(t *testing.T) {
 		guest, user := shareOrder(t, g.url)
 		first, second := overlap(t, guest, user)
-		first.want(t, "200", settled)
-		second.want(t, "422", "idempotency_other_credentials")
+		first.wantResponse(t, "200", settledState)
+		second.wantResponse(t, "422", "idempotency_other_credentials")
 		provider.wantCharges(t, guest.order, 1000)
 	})
 	t.Run("a kill after the charge", func(t *testing.T) {
 		c, unguarded := readyToPay(t, g.url), readyToPay(t, shop.url)
 		release, releaseUnguarded := provider.holdResponses(t, c.order), provider.holdResponses(t, unguarded.order)
-		interrupted, lost := c.start(t), unguarded.start(t)
+		interrupted, lost := c.startPayment(t), unguarded.startPayment(t)
 		provider.awaitCharge(t, c.order)
 		provider.awaitCharge(t, unguarded.order)
 		shop.process.Kill()
-		interrupted.want(t, "502", "idempotency_uncertain")
+		interrupted.wantResponse(t, "502", "idempotency_uncertain")
 		lost.disconnect()
 		release()
 		releaseUnguarded()
 		shop.start(t)
 
-		unguarded.pay(t, "200", settled)
+		unguarded.pay(t, "200", settledState)
 		provider.wantCharges(t, unguarded.order, 1000, 1000)
 
 		c.pay(t, "409", "idempotency_uncertain")
@@ -266,7 +266,7 @@ func TestVendure(t *testing.T) {
 		c.logIn(t)
 		c.changeCart(t)
 		c.pay(t, "409", "idempotency_uncertain", method("wallet")...)
-		g.mustOperate(t, "An uncertain payment", "pay:"+c.order)
+		g.mustRunRunbook(t, "An uncertain payment", "pay:"+c.order)
 		c.pay(t, "422", "idempotency_other_credentials")
 		c.pay(t, "409", "idempotency_duplicate", "$SESSION", firstSession)
 		provider.wantCharges(t, c.order, 1000)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// awkward is a function for Tx. The workers know these steps:
+// txFunctionCase is a function for Tx. The workers know these steps:
 //
 //	insert, unflushed   add the key's row as the library does; the second leaves it in memory if it can
 //	sql:S, swallow:S    run a statement; the second ignores its error
@@ -21,16 +21,16 @@ import (
 //	throw, fail         end with an ordinary error; with Failed
 //
 // KEY in a statement stands for the key.
-type awkward struct {
+type txFunctionCase struct {
 	name   string
 	steps  []string
 	result string
 	rows   int
 }
 
-const insertWith = "INSERT INTO public.orders (key, receipt, basket) VALUES ('KEY', "
+const insertOrderPrefix = "INSERT INTO public.orders (key, receipt, basket) VALUES ('KEY', "
 
-var awkwardFunctions = []awkward{
+var awkwardFunctions = []txFunctionCase{
 	{"plain", []string{"insert"}, "ok", 1},
 	{"error", []string{"insert", "throw"}, "NotStarted", 0},
 	{"failure", []string{"insert", "fail"}, "Failed", 0},
@@ -38,72 +38,72 @@ var awkwardFunctions = []awkward{
 	{"ignored error", []string{"insert", "swallow:SELECT 1/0"}, "NotStarted", 0},
 	{"a branch throws", []string{"branches", "throw"}, "NotStarted", 0},
 	{"a branch fails", []string{"branches", "fail"}, "Failed", 0},
-	{"query not awaited", []string{"stray:" + insertWith + "'first', NULL)"}, "ok", 1},
+	{"query not awaited", []string{"stray:" + insertOrderPrefix + "'first', NULL)"}, "ok", 1},
 	{"failing query not awaited", []string{"insert", "stray:SELECT 1/0"}, "NotStarted", 0},
 	{"not flushed", []string{"unflushed"}, "ok", 1},
 	{"not flushed, then a failure", []string{"unflushed", "fail"}, "Failed", 0},
 	{"nested", []string{"nested"}, "ok", 1},
 	{"nested, then an error", []string{"nested", "throw"}, "NotStarted", 0},
 	{"nested rolls back", []string{"insert", "nested-throw"}, "ok", 1},
-	{"deferred constraint", []string{"sql:" + insertWith + "'first', -1)"}, "NotStarted", 0},
-	{"tenant", []string{"sql:SET LOCAL ROLE tenant", "sql:SET LOCAL search_path = tenant", "sql:" + insertWith + "'of a tenant', NULL)"}, "ok", 1},
+	{"deferred constraint", []string{"sql:" + insertOrderPrefix + "'first', -1)"}, "NotStarted", 0},
+	{"tenant", []string{"sql:SET LOCAL ROLE tenant", "sql:SET LOCAL search_path = tenant", "sql:" + insertOrderPrefix + "'of a tenant', NULL)"}, "ok", 1},
 	{"tenant fails", []string{"insert", "sql:SET LOCAL ROLE tenant", "sql:SET LOCAL search_path = tenant", "fail"}, "Failed", 0},
-	{"writes after its own rollback", []string{"sql:/**/ ROLLBACK", "sql:" + insertWith + "'first', NULL)", "sql:/**/ COMMIT"}, "Uncertain", 1},
-	{"writes after its own rollback and throws", []string{"sql:/**/ ROLLBACK", "sql:" + insertWith + "'first', NULL)", "sql:/**/ COMMIT", "throw"}, "Uncertain", 1},
+	{"writes after its own rollback", []string{"sql:/**/ ROLLBACK", "sql:" + insertOrderPrefix + "'first', NULL)", "sql:/**/ COMMIT"}, "Uncertain", 1},
+	{"writes after its own rollback and throws", []string{"sql:/**/ ROLLBACK", "sql:" + insertOrderPrefix + "'first', NULL)", "sql:/**/ COMMIT", "throw"}, "Uncertain", 1},
 	{"rolls back with SQL", []string{"insert", "sql:/**/ ROLLBACK"}, "Uncertain", 0},
 	{"commits and fails", []string{"insert", "sql:/**/ COMMIT", "fail"}, "Uncertain", 1},
 }
 
 func TestAwkwardFunctions(t *testing.T) {
-	each(t, adapters, func(t *testing.T, a adapter) { awkwardTable(t, a, newRig(t, false)) })
+	forEachAdapter(t, adapters, func(t *testing.T, a databaseAdapter) { checkAwkwardFunctions(t, a, newRig(t, false)) })
 }
 
-// endings returns functions that end the transaction through their library. None of those calls succeeds.
-func endings(a adapter) []awkward {
+// transactionEndingCases returns functions that end the transaction through their library. None of those calls succeeds.
+func transactionEndingCases(a databaseAdapter) []txFunctionCase {
 	spring := a.language == "java" && a.name != "jdbc"
 	// A COMMIT is refused where the library lets us see it.
-	commits := awkward{"commits", []string{"insert", "commit"}, "NotStarted", 0}
+	commits := txFunctionCase{"commits", []string{"insert", "commit"}, "NotStarted", 0}
 	if a.language == "go" || a.name == "asyncpg" || a.name == "prisma" || spring {
 		commits.result, commits.rows = "Uncertain", 1
 	}
 	// A ROLLBACK is refused too, or the library refuses what follows it.
-	rollsBack := awkward{"rolls back", []string{"insert", "rollback"}, "NotStarted", 0}
-	goesOn := awkward{"rolls back and goes on", []string{"insert", "rollback", "insert"}, "NotStarted", 0}
+	rollsBack := txFunctionCase{"rolls back", []string{"insert", "rollback"}, "NotStarted", 0}
+	goesOn := txFunctionCase{"rolls back and goes on", []string{"insert", "rollback", "insert"}, "NotStarted", 0}
 	if a.name == "asyncpg" || a.name == "prisma" || spring {
 		rollsBack.result, goesOn.result = "Uncertain", "Uncertain"
 		if !spring {
 			goesOn.rows = 1
 		}
 	}
-	all := []awkward{commits, rollsBack, goesOn}
+	all := []txFunctionCase{commits, rollsBack, goesOn}
 	if a.language == "java" {
-		closes := awkward{"closes", []string{"insert", "close"}, "ok", 1}
+		closes := txFunctionCase{"closes", []string{"insert", "close"}, "ok", 1}
 		if spring {
 			closes.result, closes.rows = "NotStarted", 0
 		}
-		all = append(all, closes, awkward{"turns on autocommit", []string{"insert", "autocommit"}, commits.result, commits.rows})
+		all = append(all, closes, txFunctionCase{"turns on autocommit", []string{"insert", "autocommit"}, commits.result, commits.rows})
 	}
 	return all
 }
 
-func awkwardTable(t *testing.T, a adapter, r *rig) {
-	w := r.start(t, a)
-	for i, f := range slices.Concat(awkwardFunctions, endings(a)) {
+func checkAwkwardFunctions(t *testing.T, a databaseAdapter, r *txTestRig) {
+	w := r.startWorker(t, a)
+	for i, f := range slices.Concat(awkwardFunctions, transactionEndingCases(a)) {
 		key := fmt.Sprintf("order-9%05d", i)
 		steps := strings.Split(strings.ReplaceAll(strings.Join(f.steps, "\n"), "KEY", key), "\n")
-		r.judge(t, w, f, w.call(t, request{Key: key, Receipt: "first", Steps: steps}))
+		r.assertCallAndRetry(t, w, f, w.call(t, workerRequest{Key: key, Receipt: "first", Steps: steps}))
 	}
-	r.judge(t, w, awkward{name: "serialization failure", result: "NotStarted"}, r.writeSkew(t, w, "order-800000"))
-	r.judge(t, w, awkward{name: "waits for a serializable attempt", result: "Unrecorded", rows: 1}, r.overtake(t, w, r.start(t, a), "order-800001"))
-	if n := number(r.db, "SELECT count(*) FROM tenant.onced_effects WHERE outcome IS DISTINCT FROM $1", copied); n != 0 {
+	r.assertCallAndRetry(t, w, txFunctionCase{name: "serialization failure", result: "NotStarted"}, r.provokeWriteSkew(t, w, "order-800000"))
+	r.assertCallAndRetry(t, w, txFunctionCase{name: "waits for a serializable attempt", result: "Unrecorded", rows: 1}, r.commitWhileRetryWaits(t, w, r.startWorker(t, a), "order-800001"))
+	if n := queryInt(r.db, "SELECT count(*) FROM tenant.onced_effects WHERE outcome IS DISTINCT FROM $1", copiedMarkerOutcome); n != 0 {
 		t.Errorf("the tenant's table has %d markers that are not copies, want 0", n)
 	}
-	r.meetsMarkersOfOtherSchemas(t, w)
-	r.refusesUnsafeTables(t, w)
+	r.checkMarkersInOtherSchemas(t, w)
+	r.checkUnsafeTablesAreRefused(t, w)
 }
 
-// judge checks the first call, and then a retry whose function is plain.
-func (r *rig) judge(t *testing.T, w *worker, f awkward, first response) {
+// assertCallAndRetry checks the first call, and then a retry whose function is plain.
+func (r *txTestRig) assertCallAndRetry(t *testing.T, w *workerProcess, f txFunctionCase, first workerResponse) {
 	t.Helper()
 	if rows := r.receipts(first.Key); first.Result != f.result || len(rows) != f.rows || first.Window {
 		t.Errorf("%s: first Tx = %+v with the rows %q, want %s, %d rows and no redrive window",
@@ -116,40 +116,40 @@ func (r *rig) judge(t *testing.T, w *worker, f awkward, first response) {
 	case "NotStarted":
 		want, value, rows = "ok", "retry", 1
 	case "Uncertain":
-		r.outliveLeases()
+		r.expireLeases()
 	}
-	retry := w.call(t, request{Key: first.Key, Receipt: "retry", Steps: []string{"insert"}})
+	retry := w.call(t, workerRequest{Key: first.Key, Receipt: "retry", Steps: []string{"insert"}})
 	if got := r.receipts(first.Key); retry.Result != want || retry.Value != value || len(got) != rows || retry.Window {
 		t.Errorf("%s: the retry is %+v with the rows %q, want %s %q and %d rows", f.name, retry, got, want, value, rows)
 	}
 }
 
-// writeSkew has PostgreSQL refuse the COMMIT of a serializable transaction.
-func (r *rig) writeSkew(t *testing.T, w *worker, key string) response {
+// provokeWriteSkew has PostgreSQL refuse the COMMIT of a serializable transaction.
+func (r *txTestRig) provokeWriteSkew(t *testing.T, w *workerProcess, key string) workerResponse {
 	const read = "SELECT count(*) FROM orders"
-	trap := r.proxy.trap(key)
-	told := w.send(request{Key: key, Receipt: "first", Isolation: "serializable", Steps: []string{"sql:" + read, "insert"}})
-	held := trapped(t, key, trap, told)
+	trap := r.proxy.holdNextCommit(key)
+	pending := w.send(workerRequest{Key: key, Receipt: "first", Isolation: "serializable", Steps: []string{"sql:" + read, "insert"}})
+	held := awaitHeldCommit(t, key, trap, pending)
 	other := must(r.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelSerializable}))
 	must(other.Exec(read + "; INSERT INTO orders (key) VALUES ('another')"))
 	must(0, other.Commit())
-	held.pass()
-	return receive(t, "the response", told)
+	held.forward()
+	return mustReceive(t, "the response", pending)
 }
 
-// overtake lets a serializable retry wait at the marker of an attempt that then commits.
-func (r *rig) overtake(t *testing.T, w, second *worker, key string) response {
+// commitWhileRetryWaits lets a serializable retry wait at the marker of an attempt that then commits.
+func (r *txTestRig) commitWhileRetryWaits(t *testing.T, w, second *workerProcess, key string) workerResponse {
 	// A JVM may take longer to start than the first transaction may stay open.
-	second.call(t, request{Key: "order-899999", Receipt: "ready", Steps: []string{"insert"}})
-	trap := r.proxy.trap(key)
-	told := w.send(request{Key: key, Receipt: "first", Steps: []string{"insert"}})
-	held := trapped(t, key, trap, told)
-	r.outliveLeases()
-	retry := second.send(request{Key: key, Receipt: "retry", Isolation: "serializable", Steps: []string{"insert"}})
-	eventually(t, "the retry waits", func() bool { return r.waiting() == 1 })
-	held.pass()
-	if got := receive(t, "the retry", retry); got.Value != "first" {
+	second.call(t, workerRequest{Key: "order-899999", Receipt: "ready", Steps: []string{"insert"}})
+	trap := r.proxy.holdNextCommit(key)
+	pending := w.send(workerRequest{Key: key, Receipt: "first", Steps: []string{"insert"}})
+	held := awaitHeldCommit(t, key, trap, pending)
+	r.expireLeases()
+	retry := second.send(workerRequest{Key: key, Receipt: "retry", Isolation: "serializable", Steps: []string{"insert"}})
+	waitUntil(t, "the retry waits", func() bool { return r.countLockWaiters() == 1 })
+	held.forward()
+	if got := mustReceive(t, "the retry", retry); got.Value != "first" {
 		t.Errorf("a retry that waited at the marker got %+v, want the value of the first attempt", got)
 	}
-	return receive(t, "the response", told)
+	return mustReceive(t, "the response", pending)
 }

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// proxy stands before PostgreSQL, and holds back the COMMIT of chosen keys. It knows a
+// postgresProxy stands before PostgreSQL, and holds back the COMMIT of chosen keys. It knows a
 // connection's key from the parameters of its statements.
-type proxy struct {
+type postgresProxy struct {
 	net.Listener
 	traps sync.Map // chan *heldCommit, by key
 }
@@ -21,17 +21,17 @@ var (
 	commitPattern = regexp.MustCompile(`(?i)commit;?\x00`)
 )
 
-// commit is a COMMIT that PostgreSQL has not seen yet.
-type commit struct {
+// heldCommit is a COMMIT that PostgreSQL has not seen yet.
+type heldCommit struct {
 	message        []byte
 	caller, server net.Conn
-	lose           atomic.Bool   // the response does not reach the caller
+	dropResponse   atomic.Bool   // the response does not reach the caller
 	responded      chan struct{} // closed when it was lost
 	resume         chan struct{}
 }
 
-func newProxy(t *testing.T, server string) *proxy {
-	p := &proxy{Listener: must(net.Listen("tcp", "127.0.0.1:0"))}
+func startPostgresProxy(t *testing.T, server string) *postgresProxy {
+	p := &postgresProxy{Listener: must(net.Listen("tcp", "127.0.0.1:0"))}
 	t.Cleanup(func() { p.Close() })
 	go func() {
 		for {
@@ -44,36 +44,36 @@ func newProxy(t *testing.T, server string) *proxy {
 				caller.Close()
 				continue
 			}
-			go p.serve(&commit{caller: caller, server: conn, responded: make(chan struct{}), resume: make(chan struct{}, 1)})
+			go p.serve(&heldCommit{caller: caller, server: conn, responded: make(chan struct{}), resume: make(chan struct{}, 1)})
 		}
 	}()
 	return p
 }
 
-// trap holds back the next COMMIT of the key.
-func (p *proxy) trap(key string) <-chan *commit {
-	held := make(chan *commit, 1)
+// holdNextCommit holds back the next COMMIT of the key.
+func (p *postgresProxy) holdNextCommit(key string) <-chan *heldCommit {
+	held := make(chan *heldCommit, 1)
 	p.traps.Store(key, held)
 	return held
 }
 
-// trapped waits for the COMMIT of a call, and fails with the call's response if that comes first.
-func trapped(t *testing.T, key string, trap <-chan *commit, told <-chan response) *commit {
+// awaitHeldCommit waits for the COMMIT of a call, and fails with the call's response if that comes first.
+func awaitHeldCommit(t *testing.T, key string, trap <-chan *heldCommit, pending <-chan workerResponse) *heldCommit {
 	t.Helper()
 	select {
 	case held := <-trap:
 		return held
-	case got := <-told:
+	case got := <-pending:
 		t.Fatalf("%s has ended without a COMMIT: %+v", key, got)
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatalf("timed out waiting for the COMMIT of %s", key)
 	}
 	return nil
 }
 
-func (p *proxy) serve(c *commit) {
+func (p *postgresProxy) serve(c *heldCommit) {
 	defer c.server.Close()
-	go c.respond()
+	go c.forwardResponses()
 	key := ""
 	for buffer := make([]byte, 1<<16); ; {
 		n, err := c.caller.Read(buffer)
@@ -86,7 +86,7 @@ func (p *proxy) serve(c *commit) {
 		if commitPattern.Match(buffer[:n]) {
 			if held, ok := p.traps.LoadAndDelete(key); ok {
 				c.message = buffer[:n]
-				held.(chan *commit) <- c
+				held.(chan *heldCommit) <- c
 				<-c.resume
 				continue
 			}
@@ -95,37 +95,37 @@ func (p *proxy) serve(c *commit) {
 	}
 }
 
-func (c *commit) respond() {
+func (c *heldCommit) forwardResponses() {
 	defer c.caller.Close()
 	defer close(c.responded)
 	for buffer := make([]byte, 1<<16); ; {
 		n, err := c.server.Read(buffer)
-		if err != nil || c.lose.Load() {
+		if err != nil || c.dropResponse.Load() {
 			return
 		}
 		_, _ = c.caller.Write(buffer[:n])
 	}
 }
 
-// pass lets the COMMIT and its response through.
-func (c *commit) pass() {
+// forward lets the COMMIT and its response through.
+func (c *heldCommit) forward() {
 	_, _ = c.server.Write(c.message)
 	c.resume <- struct{}{}
 }
 
-// cut ends the connection on both sides.
-func (c *commit) cut() {
+// cutConnection ends the connection on both sides.
+func (c *heldCommit) cutConnection() {
 	c.caller.Close()
 	c.server.Close()
 	c.resume <- struct{}{}
 }
 
-// deliver sends the COMMIT, of which the caller hears nothing. It waits for the response if asked to.
-func (c *commit) deliver(wait bool) {
-	c.lose.Store(true)
+// forwardAndDropResponse sends the COMMIT, of which the caller hears nothing. It waits for the response if asked to.
+func (c *heldCommit) forwardAndDropResponse(wait bool) {
+	c.dropResponse.Store(true)
 	_, _ = c.server.Write(c.message)
 	if wait {
 		<-c.responded
 	}
-	c.cut()
+	c.cutConnection()
 }

@@ -7,96 +7,96 @@ import (
 	"testing"
 )
 
-var long = os.Getenv("ONCED_LONG") == "1"
+var isLongRun = os.Getenv("ONCED_LONG") == "1"
 
-// length returns the number of rounds, and of races in each.
-func length() (rounds, races int) {
-	if long {
+// roundAndRaceCounts returns the number of rounds, and of races in each.
+func roundAndRaceCounts() (rounds, races int) {
+	if isLongRun {
 		return 20, 15
 	}
 	return 4, 5
 }
 
 func TestRaces(t *testing.T) {
-	each(t, adapters, func(t *testing.T, a adapter) { races(t, newRig(t, false), a, a) })
+	forEachAdapter(t, adapters, func(t *testing.T, a databaseAdapter) { runCommitRaces(t, newRig(t, false), a, a) })
 }
 
 // The short run takes one adapter of each language.
 func TestThroughPgBouncer(t *testing.T) {
-	some := slices.DeleteFunc(slices.Clone(adapters), func(a adapter) bool {
-		return !long && !slices.Contains([]string{"pgx", "sqlalchemy-async+asyncpg", "prisma", "jdbc"}, a.name)
+	some := slices.DeleteFunc(slices.Clone(adapters), func(a databaseAdapter) bool {
+		return !isLongRun && !slices.Contains([]string{"pgx", "sqlalchemy-async+asyncpg", "prisma", "jdbc"}, a.name)
 	})
-	each(t, some, func(t *testing.T, a adapter) {
+	forEachAdapter(t, some, func(t *testing.T, a databaseAdapter) {
 		r := newRig(t, true)
-		awkwardTable(t, a, r)
-		races(t, r, a, a)
+		checkAwkwardFunctions(t, a, r)
+		runCommitRaces(t, r, a, a)
 	})
 }
 
 // In each language, each released client finishes what a new one of the next language began, and the reverse.
 func TestRacesWithReleasedClients(t *testing.T) {
 	releases := []string{newestRelease}
-	if long {
+	if isLongRun {
 		releases = append(releases, release010, release020)
 	}
-	for old, today := range map[adapter]adapter{
-		{name: "database/sql", language: "go"}:              {name: "sqlalchemy+psycopg", language: "python"},
-		{name: "psycopg", language: "python", single: true}: {name: "prisma", language: "node"},
-		{name: "pg", language: "node"}:                      {name: "pgx", language: "go"},
+	for old, today := range map[databaseAdapter]databaseAdapter{
+		{name: "database/sql", language: "go"}:                        {name: "sqlalchemy+psycopg", language: "python"},
+		{name: "psycopg", language: "python", singleConnection: true}: {name: "prisma", language: "node"},
+		{name: "pg", language: "node"}:                                {name: "pgx", language: "go"},
 	} {
 		for _, release := range releases {
 			old := old
 			old.release = release
 			name := old.language + " of " + release
-			t.Run(name+" first", func(t *testing.T) { t.Parallel(); races(t, newRig(t, false), old, today) })
-			t.Run(name+" second", func(t *testing.T) { t.Parallel(); races(t, newRig(t, false), today, old) })
+			t.Run(name+" first", func(t *testing.T) { t.Parallel(); runCommitRaces(t, newRig(t, false), old, today) })
+			t.Run(name+" second", func(t *testing.T) { t.Parallel(); runCommitRaces(t, newRig(t, false), today, old) })
 		}
 	}
 }
 
-// race is one key whose first attempt meets a fault at COMMIT.
-type race struct {
-	request
-	fate         string
-	commit       *commit
-	first, retry <-chan response
+// commitRace is one key whose first attempt meets a fault at COMMIT.
+type commitRace struct {
+	workerRequest
+	fault        string
+	commit       *heldCommit
+	first, retry <-chan workerResponse
 }
 
-// round says what else happens to its races.
-type round struct {
+// raceRound says what else happens to its races.
+type raceRound struct {
 	killed bool // the process of the first attempts
 	raced  bool // the retries are waiting at the markers when the fault comes
 }
 
-func races(t *testing.T, r *rig, first, second adapter) {
-	rounds, keys := length()
-	doomed, other, writers := r.start(t, first), r.start(t, second), map[string]int{}
+func runCommitRaces(t *testing.T, r *txTestRig, first, second databaseAdapter) {
+	rounds, keys := roundAndRaceCounts()
+	doomed, other, writers := r.startWorker(t, first), r.startWorker(t, second), map[string]int{}
 	for i := range rounds {
-		round := round{killed: i%2 == 1, raced: i%4 >= 2}
+		round := raceRound{killed: i%2 == 1, raced: i%4 >= 2}
 		if doomed.cmd.ProcessState != nil {
-			doomed = r.start(t, first)
+			doomed = r.startWorker(t, first)
 		}
-		all := r.reachCommit(t, doomed, i, keys)
+		all := r.runUntilCommit(t, doomed, i, keys)
 
 		if round.raced {
-			r.outliveLeases()
+			r.expireLeases()
 			for _, race := range all {
-				race.retry = other.send(race.again())
+				race.retry = other.send(race.retryRequest())
 			}
-			eventually(t, "the retries wait", func() bool { return r.waiting() == keys })
+			waitUntil(t, "the retries wait", func() bool { return r.countLockWaiters() == keys })
 		}
 
 		if round.killed {
 			doomed.kill()
 		}
 		for _, race := range all {
-			r.strike(t, race, round)
+			r.injectCommitFault(t, race, round)
 		}
 
-		asksMarker := !first.single && first.release != release010
+		asksMarker := !first.singleConnection && first.release != release010
 		hasWindow := first.release != release010 || first.language == "node"
-		for race, told := range r.collect(t, all, round, asksMarker, hasWindow) {
-			writers[r.settle(t, race, append(told, other.call(t, race.again())))]++
+		for race, responses := range r.collectResponses(t, all, round, asksMarker, hasWindow) {
+			writers[r.assertResponsesAgree(t, race, append(responses, other.call(t, race.retryRequest())))]++
 		}
 	}
 
@@ -106,88 +106,88 @@ func races(t *testing.T, r *rig, first, second adapter) {
 	}
 }
 
-func (race *race) again() request {
-	return request{Key: race.Key, Receipt: "retry", Steps: race.Steps}
+func (r *commitRace) retryRequest() workerRequest {
+	return workerRequest{Key: r.Key, Receipt: "retry", Steps: r.Steps}
 }
 
-func (race *race) fails() bool { return slices.Contains(race.Steps, "fail") }
+func (r *commitRace) fails() bool { return slices.Contains(r.Steps, "fail") }
 
-// reachCommit starts first attempts, and returns when all have sent their COMMIT. Every fifth reports a failure.
-func (r *rig) reachCommit(t *testing.T, w *worker, round, races int) (all []*race) {
-	var traps []<-chan *commit
+// runUntilCommit starts first attempts, and returns when all have sent their COMMIT. Every fifth reports a failure.
+func (r *txTestRig) runUntilCommit(t *testing.T, w *workerProcess, round, races int) (all []*commitRace) {
+	var traps []<-chan *heldCommit
 	for i := range races {
-		race := &race{
-			request: request{Key: fmt.Sprintf("order-%03d%03d", round, i), Receipt: "first", Steps: []string{"insert"}},
-			fate:    []string{"lost", "cut while sent", "unanswered", "late"}[(i+round)%4],
+		race := &commitRace{
+			workerRequest: workerRequest{Key: fmt.Sprintf("order-%03d%03d", round, i), Receipt: "first", Steps: []string{"insert"}},
+			fault:         []string{"lost", "cut while sent", "unanswered", "late"}[(i+round)%4],
 		}
 		if i%5 == 4 {
 			race.Steps = append(race.Steps, "fail")
 		}
-		traps = append(traps, r.proxy.trap(race.Key))
-		race.first, all = w.send(race.request), append(all, race)
+		traps = append(traps, r.proxy.holdNextCommit(race.Key))
+		race.first, all = w.send(race.workerRequest), append(all, race)
 	}
 	for i, race := range all {
-		race.commit = trapped(t, race.Key, traps[i], race.first)
+		race.commit = awaitHeldCommit(t, race.Key, traps[i], race.first)
 	}
 	return all
 }
 
-// strike applies the race's fault to its held COMMIT.
-func (r *rig) strike(t *testing.T, race *race, round round) {
-	switch race.fate {
+// injectCommitFault applies the race's fault to its held COMMIT.
+func (r *txTestRig) injectCommitFault(t *testing.T, race *commitRace, round raceRound) {
+	switch race.fault {
 	case "lost":
-		race.commit.cut()
+		race.commit.cutConnection()
 	case "cut while sent":
-		race.commit.deliver(false)
+		race.commit.forwardAndDropResponse(false)
 	case "unanswered":
-		race.commit.deliver(true)
+		race.commit.forwardAndDropResponse(true)
 	case "late": // it arrives when its sender has begun to ask what happened
 		race.commit.caller.Close()
-		eventually(t, "the first attempt checks its marker", func() bool { return round.killed || len(race.first) > 0 || r.waiting() > 0 })
-		race.commit.deliver(true)
+		waitUntil(t, "the first attempt checks its marker", func() bool { return round.killed || len(race.first) > 0 || r.countLockWaiters() > 0 })
+		race.commit.forwardAndDropResponse(true)
 	}
 }
 
-// collect returns the responses so far. An attempt that can ask the marker must not be in doubt, and
+// collectResponses returns the responses so far. An attempt that can ask the marker must not be in doubt, and
 // one that is in doubt must name its window.
-func (r *rig) collect(t *testing.T, all []*race, round round, asks, hasWindow bool) map[*race][]response {
-	told := map[*race][]response{}
+func (r *txTestRig) collectResponses(t *testing.T, all []*commitRace, round raceRound, asks, hasWindow bool) map[*commitRace][]workerResponse {
+	responses := map[*commitRace][]workerResponse{}
 	for _, race := range all {
-		told[race] = nil
+		responses[race] = nil
 		if round.raced {
-			told[race] = append(told[race], receive(t, "the retry of "+race.Key, race.retry))
+			responses[race] = append(responses[race], mustReceive(t, "the retry of "+race.Key, race.retry))
 		}
 		if round.killed {
 			continue
 		}
-		first := receive(t, "the first attempt of "+race.Key, race.first)
+		first := mustReceive(t, "the first attempt of "+race.Key, race.first)
 		switch {
 		case first.Result == "ok", first.Result == "Failed":
-			told[race] = append(told[race], first)
+			responses[race] = append(responses[race], first)
 		case round.raced && (first.Result == "Unrecorded" || first.Result == "Uncertain"): // it has lost its claim
 		case first.Result == "NotStarted" && len(r.receipts(race.Key)) == 0:
-		case first.Result == "Uncertain" && first.Window == hasWindow && (!asks || race.fate == "late"):
+		case first.Result == "Uncertain" && first.Window == hasWindow && (!asks || race.fault == "late"):
 		default:
 			t.Errorf("round %+v, COMMIT %s: first attempt = %+v with the rows %q, want an outcome, "+
 				"NotStarted without rows, or Uncertain with Window = %v if it cannot check the marker",
-				round, race.fate, first, r.receipts(race.Key), hasWindow)
+				round, race.fault, first, r.receipts(race.Key), hasWindow)
 		}
 	}
-	r.outliveLeases()
-	return told
+	r.expireLeases()
+	return responses
 }
 
-// settle checks that all responses agree with the database and the cluster, and returns who wrote the row.
-func (r *rig) settle(t *testing.T, race *race, told []response) (writer string) {
+// assertResponsesAgree checks that all responses agree with the database and the cluster, and returns who wrote the row.
+func (r *txTestRig) assertResponsesAgree(t *testing.T, race *commitRace, responses []workerResponse) (writer string) {
 	rows, status := r.receipts(race.Key), r.status(t, race.Key)
-	for _, got := range told {
+	for _, got := range responses {
 		good := status == "committed" && got.Result == "ok" && slices.Equal(rows, []string{got.Value})
 		if race.fails() {
 			good = status == "failed" && got.Result == "Failed" && len(rows) == 0
 		}
 		if !good {
 			t.Errorf("COMMIT %s: response = %+v, status = %s, rows = %q, want all to show one run of the steps %q",
-				race.fate, got, status, rows, race.Steps)
+				race.fault, got, status, rows, race.Steps)
 		}
 	}
 	return append(rows, "nobody")[0]

@@ -15,9 +15,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// runbook returns the commands under a heading of docs/keys/import.md.
-func runbook(t *testing.T, heading string) string {
-	return manual.Read(t, root+"/docs/keys/import.md").Section(heading).Commands()[0]
+// importRunbookCommands returns the commands under a heading of docs/keys/import.md.
+func importRunbookCommands(t *testing.T, heading string) string {
+	return manual.Read(t, repositoryRoot+"/docs/keys/import.md").Section(heading).Commands()[0]
 }
 
 // Orders of all languages are placed after the backup. After the restore, the runbook's
@@ -25,14 +25,14 @@ func runbook(t *testing.T, heading string) string {
 func TestRestoreByTheRunbook(t *testing.T) {
 	r, dir, port := newRig(t, false), t.TempDir(), nodetest.FreePorts(t, 2)
 	r.endpoint = "http://" + nodetest.Address(port)
-	output("go", "build", "-C", root, "-o", dir, "./cmd/onced")
+	commandOutput("go", "build", "-C", repositoryRoot, "-o", dir, "./cmd/onced")
 	config := fmt.Appendf(nil, "data-dir = %q\nhttp-addr = %q\npeer-addr = %q\n",
 		dir+"/data", nodetest.Address(port), nodetest.Address(port+1))
 	must(0, os.WriteFile(dir+"/onced.toml", config, 0o600))
 
 	shell := func(script string) string {
 		cmd := exec.Command("bash", "-ec", script)
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "ONCED_ENDPOINTS="+r.endpoint, "DATABASE_URL="+r.direct)
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "ONCED_ENDPOINTS="+r.endpoint, "DATABASE_URL="+r.directURL)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("the script %s failed: %v\n%s", script, err, out)
@@ -41,7 +41,7 @@ func TestRestoreByTheRunbook(t *testing.T) {
 	}
 	serve := func() *nodetest.Process {
 		node := nodetest.StartProgram(t, dir+"/onced", "server", "--config", dir+"/onced.toml")
-		eventually(t, "the node is ready", func() bool {
+		waitUntil(t, "the node is ready", func() bool {
 			ready, err := http.Get(r.endpoint + "/readyz")
 			return err == nil && ready.Body.Close() == nil && ready.StatusCode == http.StatusOK
 		})
@@ -50,18 +50,18 @@ func TestRestoreByTheRunbook(t *testing.T) {
 
 	node, since := serve(), time.Now().UTC().Format(time.RFC3339)
 	shell("onced backup save before.onced")
-	first, workers := map[string]response{}, map[string]*worker{}
-	for i, a := range []adapter{
+	first, workers := map[string]workerResponse{}, map[string]*workerProcess{}
+	for i, a := range []databaseAdapter{
 		{name: "gorm", language: "go"},
 		{name: "asyncpg", language: "python"},
 		{name: "knex", language: "node"},
 		{name: "jdbc", language: "java"},
 	} {
-		w := r.start(t, a)
+		w := r.startWorker(t, a)
 		for j, steps := range [][]string{{"insert"}, {"sql:SELECT 1"}, {"insert", "fail"}, {"insert", "throw"}} {
 			// PostgreSQL's functions for JSON refuse the second response.
 			key, receipt := fmt.Sprintf("order-%03d%03d", i, j), []string{"first", "\x00\n\"é\\", "", ""}[j]
-			first[key], workers[key] = w.call(t, request{Key: key, Receipt: receipt, Steps: steps}), w
+			first[key], workers[key] = w.call(t, workerRequest{Key: key, Receipt: receipt, Steps: steps}), w
 		}
 	}
 	must(r.db.Exec(`INSERT INTO onced_effects (effect_id, outcome) VALUES ('of 0.1.0', '{"verdict":"committed"}'), ('ended', NULL),
@@ -72,11 +72,11 @@ func TestRestoreByTheRunbook(t *testing.T) {
 	shell("rm -r data; onced backup restore before.onced --config onced.toml")
 	serve()
 
-	commands := regexp.MustCompile(`since='.*?'`).ReplaceAllString(strings.ReplaceAll(runbook(t, "Keys with redrive"), "payments", "default"), "since="+since)
+	commands := regexp.MustCompile(`since='.*?'`).ReplaceAllString(strings.ReplaceAll(importRunbookCommands(t, "Keys with redrive"), "payments", "default"), "since="+since)
 	if out := shell(commands); !strings.Contains(out, "2 markers name no key") || strings.Contains(out, "warning") {
 		t.Errorf("the runbook's import: want 2 markers without a key and no warning, got:\n%s", out)
 	}
-	checkWhatSettleSays(t, shell)
+	checkImportWarnings(t, shell)
 	shell("onced ns open default --reason 'all that ran is settled'")
 
 	for key, want := range first {
@@ -84,7 +84,7 @@ func TestRestoreByTheRunbook(t *testing.T) {
 		if want.Result == "NotStarted" {
 			want.Result, want.Value, rows = "ok", "retry", 1
 		}
-		got := workers[key].call(t, request{Key: key, Receipt: "retry", Steps: []string{"insert"}})
+		got := workers[key].call(t, workerRequest{Key: key, Receipt: "retry", Steps: []string{"insert"}})
 		if got.Result != want.Result || got.Value != want.Value || len(r.receipts(key)) != rows {
 			t.Errorf("the retry is %+v with the rows %q, want %+v", got, r.receipts(key), want)
 		}
@@ -97,7 +97,7 @@ func TestRestoreByTheRunbook(t *testing.T) {
 	}
 }
 
-func checkWhatSettleSays(t *testing.T, shell func(string) string) {
+func checkImportWarnings(t *testing.T, shell func(string) string) {
 	const id, warning = "0123456789abcdef0123456789abcdef", "looks like an effect id"
 	for _, row := range []struct {
 		fields, says string

@@ -23,21 +23,21 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// adapter is a library that Tx is tested with.
-type adapter struct {
-	name, language string
-	single         bool   // the function uses one connection, so nothing can ask the marker once that is cut
-	release        string // the commit of a released client; "" for today's
-	impatient      bool   // its calls, or the driver's queries, time out after 2 seconds
+// databaseAdapter is a library that Tx is tested with.
+type databaseAdapter struct {
+	name, language   string
+	singleConnection bool   // the function uses one connection, so nothing can ask the marker once that is cut
+	release          string // the commit of a released client; "" for today's
+	shortTimeout     bool   // its calls, or the driver's queries, time out after 2 seconds
 }
 
-var adapters = []adapter{
+var adapters = []databaseAdapter{
 	{name: "database/sql", language: "go"},
 	{name: "pgx", language: "go"},
 	{name: "gorm", language: "go"},
-	{name: "psycopg", language: "python", single: true},
-	{name: "psycopg-async", language: "python", single: true},
-	{name: "asyncpg", language: "python", single: true},
+	{name: "psycopg", language: "python", singleConnection: true},
+	{name: "psycopg-async", language: "python", singleConnection: true},
+	{name: "asyncpg", language: "python", singleConnection: true},
 	{name: "django", language: "python"},
 	{name: "sqlalchemy+psycopg", language: "python"},
 	{name: "sqlalchemy+psycopg2", language: "python"},
@@ -53,74 +53,74 @@ var adapters = []adapter{
 }
 
 func init() {
-	if long {
-		adapters = append(adapters, adapter{name: "jpa-boot3", language: "java"})
+	if isLongRun {
+		adapters = append(adapters, databaseAdapter{name: "jpa-boot3", language: "java"})
 	}
 }
 
-// java returns the command that starts a class among the tests of onced-spring.
-func java(adapter, class string) []string {
-	jars := project + "/boot3"
+// javaCommand returns the command that starts a class among the tests of onced-spring.
+func javaCommand(adapter, class string) []string {
+	jars := projectDir + "/boot3"
 	if strings.HasSuffix(adapter, "boot4") {
-		jars = project + "/boot4"
+		jars = projectDir + "/boot4"
 	}
-	target := root + "/clients/java/onced-spring/target"
+	target := repositoryRoot + "/clients/java/onced-spring/target"
 	path := target + "/test-classes:" + target + "/classes:" + string(must(os.ReadFile(jars)))
 	return []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", path, "io.github.onced.txtest." + class}
 }
 
-func each(t *testing.T, adapters []adapter, test func(*testing.T, adapter)) {
+func forEachAdapter(t *testing.T, adapters []databaseAdapter, test func(*testing.T, databaseAdapter)) {
 	for _, a := range adapters {
 		t.Run(strings.ReplaceAll(a.name, "/", "-"), func(t *testing.T) { t.Parallel(); test(t, a) })
 	}
 }
 
-// patience includes the start of a JVM with Hibernate on a busy machine.
-const patience = 10 * time.Minute
+// waitTimeout includes the start of a JVM with Hibernate on a busy machine.
+const waitTimeout = 10 * time.Minute
 
-func eventually(t *testing.T, what string, holds func() bool) {
+func waitUntil(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !holds(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); !holds(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-func receive[T any](t *testing.T, what string, from <-chan T) (v T) {
+func mustReceive[T any](t *testing.T, what string, from <-chan T) (v T) {
 	t.Helper()
 	select {
 	case v, ok := <-from:
 		if ok {
 			return v
 		}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 	}
 	t.Fatalf("timed out, or the worker ended, while waiting for %s", what)
 	return v
 }
 
-func output(name string, args ...string) string {
+func commandOutput(name string, args ...string) string {
 	cmd := exec.Command(name, args...)
 	cmd.Stderr = os.Stderr
 	return strings.TrimSpace(string(must(cmd.Output())))
 }
 
 var (
-	project   = os.Getenv("TXTEST_PROJECT")
-	root      = must(filepath.Abs("../../.."))
-	databases atomic.Int32
+	projectDir      = os.Getenv("TXTEST_PROJECT")
+	repositoryRoot  = must(filepath.Abs("../../.."))
+	databaseCounter atomic.Int32
 
 	goWorker = sync.OnceValue(func() string {
-		output("go", "build", "-o", project+"/worker", "./worker")
-		return project + "/worker"
+		commandOutput("go", "build", "-o", projectDir+"/worker", "./worker")
+		return projectDir + "/worker"
 	})
 	releasedGoWorkers = map[string]func() string{
 		release010:    sync.OnceValue(func() string { return buildReleasedWorker(release010, "released") }),
 		release020:    sync.OnceValue(func() string { return buildReleasedWorker(release020, "") }),
 		newestRelease: sync.OnceValue(func() string { return buildReleasedWorker(newestRelease, "") }),
 	}
-	admin = sync.OnceValue(func() *sql.DB {
+	adminDB = sync.OnceValue(func() *sql.DB {
 		db := must(sql.Open("pgx", os.Getenv("ONCED_TEST_POSTGRES")))
 		must(db.Exec("DO $$ BEGIN CREATE ROLE tenant; EXCEPTION WHEN duplicate_object THEN END $$"))
 		return db
@@ -129,61 +129,61 @@ var (
 
 const release010, release020 = "d58780a", "5d8e1df"
 
-var newestRelease = output("sh", "-c", "../../compat/releases.sh | tail -n 1")
+var newestRelease = commandOutput("sh", "-c", "../../compat/releases.sh | tail -n 1")
 
 func releasedSource(commit string) string {
-	return output(root+"/scripts/released.sh", "--source", commit) + "/source"
+	return commandOutput(repositoryRoot+"/scripts/released.sh", "--source", commit) + "/source"
 }
 
 func buildReleasedWorker(commit, tags string) string {
-	program := project + "/" + commit
-	output("cp", "../go.mod", program+".mod")
-	output("cp", "../go.sum", program+".sum")
-	output("go", "mod", "edit", "-replace", "github.com/onced/onced="+releasedSource(commit), program+".mod")
-	output("go", "build", "-mod=mod", "-modfile", program+".mod", "-tags", tags, "-o", program, "./worker")
+	program := projectDir + "/" + commit
+	commandOutput("cp", "../go.mod", program+".mod")
+	commandOutput("cp", "../go.sum", program+".sum")
+	commandOutput("go", "mod", "edit", "-replace", "github.com/onced/onced="+releasedSource(commit), program+".mod")
+	commandOutput("go", "build", "-mod=mod", "-modfile", program+".mod", "-tags", tags, "-o", program, "./worker")
 	return program
 }
 
-// rig is a cluster in memory, and a database of its own behind a proxy that makes faults.
-type rig struct {
-	cluster  *oncedtest.Cluster
-	client   *client.Client
-	endpoint string
-	db       *sql.DB
-	direct   string // the URL of the database
-	url      url.URL
-	proxy    *proxy
+// txTestRig is a cluster in memory, and a database of its own behind a proxy that makes faults.
+type txTestRig struct {
+	cluster   *oncedtest.Cluster
+	client    *client.Client
+	endpoint  string
+	db        *sql.DB
+	directURL string // the URL of the database
+	url       url.URL
+	proxy     *postgresProxy
 }
 
-func newRig(t *testing.T, bounced bool) *rig {
-	name := fmt.Sprintf("txtest_%d_%d", os.Getpid(), databases.Add(1))
-	must(admin().Exec("CREATE DATABASE " + name))
-	t.Cleanup(func() { must(admin().Exec("DROP DATABASE " + name + " WITH (FORCE)")) })
-	return newRigIn(t, os.Getenv("ONCED_TEST_POSTGRES"), name, bounced)
+func newRig(t *testing.T, viaPgBouncer bool) *txTestRig {
+	name := fmt.Sprintf("txtest_%d_%d", os.Getpid(), databaseCounter.Add(1))
+	must(adminDB().Exec("CREATE DATABASE " + name))
+	t.Cleanup(func() { must(adminDB().Exec("DROP DATABASE " + name + " WITH (FORCE)")) })
+	return newRigInDatabase(t, os.Getenv("ONCED_TEST_POSTGRES"), name, viaPgBouncer)
 }
 
-// newRigIn uses an empty database of a server.
-func newRigIn(t *testing.T, server, name string, bounced bool) *rig {
-	r := &rig{cluster: oncedtest.New(t), url: *must(url.Parse(server))}
+// newRigInDatabase uses an empty database of a server.
+func newRigInDatabase(t *testing.T, server, name string, viaPgBouncer bool) *txTestRig {
+	r := &txTestRig{cluster: oncedtest.New(t), url: *must(url.Parse(server))}
 	r.url.Path, r.url.RawQuery = name, "sslmode=disable"
-	r.direct = r.url.String()
-	r.db, r.client = must(sql.Open("pgx", r.direct)), r.cluster.Client()
+	r.directURL = r.url.String()
+	r.db, r.client = must(sql.Open("pgx", r.directURL)), r.cluster.Client()
 	must(r.db.Exec(string(must(os.ReadFile("testdata/schema.sql")))))
 	node := httptest.NewServer(r.cluster)
 	t.Cleanup(func() {
 		node.Close()
 		r.db.Close()
 	})
-	if bounced {
-		r.url.Host, r.url.RawQuery = startBouncer(t, r.url), "sslmode=disable&application_name=bouncer"
+	if viaPgBouncer {
+		r.url.Host, r.url.RawQuery = startPgBouncer(t, r.url), "sslmode=disable&application_name=bouncer"
 	}
-	r.endpoint, r.proxy = node.URL, newProxy(t, r.url.Host)
+	r.endpoint, r.proxy = node.URL, startPostgresProxy(t, r.url.Host)
 	r.url.Host = r.proxy.Addr().String()
 	return r
 }
 
-// startBouncer starts PgBouncer in transaction mode, and returns its address.
-func startBouncer(t *testing.T, server url.URL) string {
+// startPgBouncer starts PgBouncer in transaction mode, and returns its address.
+func startPgBouncer(t *testing.T, server url.URL) string {
 	free := must(net.Listen("tcp", "127.0.0.1:0"))
 	address := free.Addr().(*net.TCPAddr)
 	config := fmt.Sprintf(`[databases]
@@ -213,12 +213,12 @@ server_round_robin = 1
 	server.Host = address.String()
 	db := must(sql.Open("pgx", server.String()))
 	defer db.Close()
-	eventually(t, "PgBouncer responds", func() bool { return db.PingContext(t.Context()) == nil })
+	waitUntil(t, "PgBouncer responds", func() bool { return db.PingContext(t.Context()) == nil })
 	return address.String()
 }
 
 // receipts returns those in the rows of a key.
-func (r *rig) receipts(key string) (receipts []string) {
+func (r *txTestRig) receipts(key string) (receipts []string) {
 	rows := must(r.db.Query("SELECT receipt FROM orders WHERE key = $1", key))
 	for rows.Next() {
 		receipts = append(receipts, "")
@@ -227,39 +227,39 @@ func (r *rig) receipts(key string) (receipts []string) {
 	return must(receipts, rows.Err())
 }
 
-func (r *rig) status(t *testing.T, key string) string {
+func (r *txTestRig) status(t *testing.T, key string) string {
 	return must(r.client.Get(t.Context(), client.GetRequest{Key: key})).Status
 }
 
-// waiting counts the transactions that wait for a marker.
-func (r *rig) waiting() int {
-	return number(r.db, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'")
+// countLockWaiters counts the transactions that wait for a marker.
+func (r *txTestRig) countLockWaiters() int {
+	return queryInt(r.db, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'")
 }
 
-// outliveLeases lets the leases of the workers end.
-func (r *rig) outliveLeases() { r.cluster.Advance(6 * time.Minute) }
+// expireLeases lets the leases of the workers end.
+func (r *txTestRig) expireLeases() { r.cluster.Advance(6 * time.Minute) }
 
-// request asks a worker to call Tx with a function of these steps that returns Receipt.
-type request struct {
+// workerRequest asks a worker to call Tx with a function of these steps that returns Receipt.
+type workerRequest struct {
 	Key, Receipt, Isolation string
 	Steps                   []string
 }
 
-// response has "ok" as its Result, or the class of the error.
-type response struct {
+// workerResponse has "ok" as its Result, or the class of the error.
+type workerResponse struct {
 	Key, Result, Value, Error string
 	Window                    bool
 }
 
-// worker is a process that calls Tx, for many keys at once.
-type worker struct {
+// workerProcess is a process that calls Tx, for many keys at once.
+type workerProcess struct {
 	cmd     *exec.Cmd
 	in      io.Writer
 	pending sync.Map // chan response, by key
 }
 
-func (r *rig) start(t *testing.T, a adapter) *worker {
-	source, database, program := root, r.url, []string{"node", "testdata/worker.mjs"}
+func (r *txTestRig) startWorker(t *testing.T, a databaseAdapter) *workerProcess {
+	source, database, program := repositoryRoot, r.url, []string{"node", "testdata/worker.mjs"}
 	if a.release != "" {
 		source = releasedSource(a.release)
 	}
@@ -267,7 +267,7 @@ func (r *rig) start(t *testing.T, a adapter) *worker {
 	case a.language == "python":
 		program = []string{"python", "testdata/worker.py"}
 	case a.language == "java":
-		program = java(a.name, "Worker")
+		program = javaCommand(a.name, "Worker")
 	case a.language == "go" && a.release != "":
 		program = []string{releasedGoWorkers[a.release]()}
 	case a.language == "go":
@@ -277,9 +277,9 @@ func (r *rig) start(t *testing.T, a adapter) *worker {
 		}
 	}
 
-	w := &worker{cmd: exec.Command(program[0], slices.Concat(program[1:], []string{a.name, r.endpoint, database.String()})...)}
+	w := &workerProcess{cmd: exec.Command(program[0], slices.Concat(program[1:], []string{a.name, r.endpoint, database.String()})...)}
 	w.cmd.Env = append(os.Environ(), "ONCED_SOURCE="+source, "PYTHONPATH="+source+"/clients/python", "NODE_NO_WARNINGS=1")
-	if a.impatient {
+	if a.shortTimeout {
 		w.cmd.Env = append(w.cmd.Env, "TXTEST_IMPATIENT=1")
 	}
 	w.cmd.Stderr, w.in = t.Output(), must(w.cmd.StdinPipe())
@@ -289,30 +289,30 @@ func (r *rig) start(t *testing.T, a adapter) *worker {
 
 	go func() {
 		for lines.Scan() {
-			var told response
-			must(0, json.Unmarshal(lines.Bytes(), &told))
-			if to, ok := w.pending.LoadAndDelete(told.Key); ok {
-				to.(chan response) <- told
+			var reported workerResponse
+			must(0, json.Unmarshal(lines.Bytes(), &reported))
+			if to, ok := w.pending.LoadAndDelete(reported.Key); ok {
+				to.(chan workerResponse) <- reported
 			}
 		}
-		w.pending.Range(func(_, to any) bool { close(to.(chan response)); return true })
+		w.pending.Range(func(_, to any) bool { close(to.(chan workerResponse)); return true })
 	}()
 	return w
 }
 
-func (w *worker) send(r request) <-chan response {
-	to := make(chan response, 1)
+func (w *workerProcess) send(r workerRequest) <-chan workerResponse {
+	to := make(chan workerResponse, 1)
 	w.pending.Store(r.Key, to)
 	must(0, json.NewEncoder(w.in).Encode(r))
 	return to
 }
 
-func (w *worker) call(t *testing.T, r request) response {
+func (w *workerProcess) call(t *testing.T, r workerRequest) workerResponse {
 	t.Helper()
-	return receive(t, "a response to "+r.Key, w.send(r))
+	return mustReceive(t, "a response to "+r.Key, w.send(r))
 }
 
-func (w *worker) kill() {
+func (w *workerProcess) kill() {
 	_ = w.cmd.Process.Kill()
 	_ = w.cmd.Wait()
 }

@@ -25,7 +25,7 @@ func TestCommitIsDurableAndSurvivesAWarning(t *testing.T) {
 	must(r.db.Exec(`CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
 		UPDATE orders SET receipt = current_setting('synchronous_commit'); RAISE WARNING 'noted'; RETURN NULL; END $$;
 		CREATE CONSTRAINT TRIGGER note AFTER INSERT ON orders INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION note()`))
-	out, err := client.Tx(t.Context(), r.client, r.db, callOf("order-000001"), func(_ context.Context, tx *sql.Tx) (int, error) {
+	out, err := client.Tx(t.Context(), r.client, r.db, redrivableCall("order-000001"), func(_ context.Context, tx *sql.Tx) (int, error) {
 		_, err := tx.Exec("SET LOCAL synchronous_commit = off; INSERT INTO orders (key) VALUES ('order-000001')")
 		return 7, err
 	})
@@ -37,10 +37,10 @@ func TestCommitIsDurableAndSurvivesAWarning(t *testing.T) {
 
 func TestGormWithPreparedStatementsSeesAWarning(t *testing.T) {
 	r := newRig(t, false)
-	db := must(gorm.Open(postgres.Open(r.direct), &gorm.Config{PrepareStmt: true}))
+	db := must(gorm.Open(postgres.Open(r.directURL), &gorm.Config{PrepareStmt: true}))
 	defer must(db.DB()).Close()
 	place := func(key string) error {
-		_, err := client.TxIn(t.Context(), r.client, client.Gorm(db, nil), callOf(key), func(_ context.Context, tx *gorm.DB) (any, error) {
+		_, err := client.TxIn(t.Context(), r.client, client.Gorm(db, nil), redrivableCall(key), func(_ context.Context, tx *gorm.DB) (any, error) {
 			return nil, tx.Exec("INSERT INTO orders (key, receipt) VALUES (?, '')", key).Error
 		})
 		return err
@@ -56,7 +56,7 @@ func TestGormWithPreparedStatementsSeesAWarning(t *testing.T) {
 
 func TestDoInsideTxIsWarnedOf(t *testing.T) {
 	var logged strings.Builder
-	db, c := empty(t), oncedtest.New(t).Client(client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
+	db, c := emptyDatabase(t), oncedtest.New(t).Client(client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
 	do := func(ctx context.Context, key, operation string) {
 		must(client.Do(ctx, c, client.Call{Key: key, Operation: operation}, func(context.Context, client.Attempt) (int, error) { return 1, nil }))
 	}
@@ -74,27 +74,27 @@ func TestDoInsideTxIsWarnedOf(t *testing.T) {
 	}
 }
 
-// wrapped hides its driver, as a connector for tracing does.
-type wrapped struct{ driver.Connector }
+// wrappedConnector hides its driver, as a connector for tracing does.
+type wrappedConnector struct{ driver.Connector }
 
-func (w wrapped) Driver() driver.Driver          { return w }
-func (wrapped) Open(string) (driver.Conn, error) { return nil, errors.ErrUnsupported }
+func (w wrappedConnector) Driver() driver.Driver          { return w }
+func (wrappedConnector) Open(string) (driver.Conn, error) { return nil, errors.ErrUnsupported }
 
 func TestAWrappedDriverIsAskedForItsProduct(t *testing.T) {
-	must(empty(t).Exec("CREATE FUNCTION version() RETURNS text LANGUAGE sql AS $$ SELECT '10.11.6-MariaDB' $$"))
+	must(emptyDatabase(t).Exec("CREATE FUNCTION version() RETURNS text LANGUAGE sql AS $$ SELECT '10.11.6-MariaDB' $$"))
 	open := func(path string) *sql.DB {
 		config := must(pgx.ParseConfig(os.Getenv("ONCED_TEST_POSTGRES")))
 		config.RuntimeParams["search_path"] = path
-		db := sql.OpenDB(wrapped{stdlib.GetConnector(*config)})
+		db := sql.OpenDB(wrappedConnector{stdlib.GetConnector(*config)})
 		t.Cleanup(func() { db.Close() })
 		return db
 	}
 	// A server that is slow to respond passes, so this asks until it has responded.
 	other := client.SQL(open("gotx, pg_catalog"), nil)
-	eventually(t, "TxIn refuses the database as MariaDB", func() bool {
-		_, err := client.TxIn(t.Context(), oncedtest.New(t).Client(), other, callOf("order-0001"),
+	waitUntil(t, "TxIn refuses the database as MariaDB", func() bool {
+		_, err := client.TxIn(t.Context(), oncedtest.New(t).Client(), other, redrivableCall("order-0001"),
 			func(context.Context, *sql.Tx) (int, error) { return 0, nil })
 		return errors.Is(err, client.ErrInvalid) && strings.Contains(err.Error(), "MariaDB")
 	})
-	must(client.Tx(t.Context(), oncedtest.New(t).Client(), open("gotx"), callOf("order-0001"), func(context.Context, *sql.Tx) (int, error) { return 0, nil }))
+	must(client.Tx(t.Context(), oncedtest.New(t).Client(), open("gotx"), redrivableCall("order-0001"), func(context.Context, *sql.Tx) (int, error) { return 0, nil }))
 }

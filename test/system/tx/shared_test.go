@@ -21,8 +21,8 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// values has the results of Go. The programs in testdata have theirs, by the same names.
-var values = map[string]any{
+// resultValues has the results of Go. The programs in testdata have theirs, by the same names.
+var resultValues = map[string]any{
 	"nothing": nil,
 	"numbers": []any{int64(1<<53 + 1), json.RawMessage("0.123456789012345678901"), json.RawMessage("10.0")},
 	"text":    "\x00'\"<" + strings.Repeat("é", 30_000),
@@ -33,12 +33,12 @@ var values = map[string]any{
 // Each language finishes what another has committed only in the database. The record
 // must be the one that the first would have made.
 func TestLanguagesShareTheMarkers(t *testing.T) {
-	db, cluster := empty(t), oncedtest.New(t)
+	db, cluster := emptyDatabase(t), oncedtest.New(t)
 	must(db.Exec("CREATE SEQUENCE runs"))
-	var deaf atomic.Bool
+	var corruptTokens atomic.Bool
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body := must(io.ReadAll(r.Body))
-		if deaf.Load() && !bytes.Contains(body, []byte(`.direct"`)) {
+		if corruptTokens.Load() && !bytes.Contains(body, []byte(`.direct"`)) {
 			body = regexp.MustCompile(`"token":"\d+"`).ReplaceAll(body, []byte(`"token":"999999"`))
 		}
 		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
@@ -58,16 +58,16 @@ func TestLanguagesShareTheMarkers(t *testing.T) {
 	languages := map[string]func(keys []string){
 		"python": program("python", "testdata/shared.py"),
 		"node":   program("node", "testdata/shared.mjs"),
-		"java":   program(java("jdbc", "Shared")...),
+		"java":   program(javaCommand("jdbc", "Shared")...),
 		"go": func(keys []string) {
 			for _, key := range keys {
 				_, _ = client.Tx(t.Context(), c, db, client.Call{Key: key, Operation: "place", Request: key}, func(_ context.Context, tx *sql.Tx) (any, error) {
 					must(tx.Exec("SELECT nextval('runs')"))
 					parts := strings.Split(key, ".")
 					if parts[0] == "failed" {
-						return nil, client.FailedWith("declined", nil, values[parts[1]])
+						return nil, client.FailedWith("declined", nil, resultValues[parts[1]])
 					}
-					return values[parts[1]], nil
+					return resultValues[parts[1]], nil
 				})
 			}
 		},
@@ -75,11 +75,11 @@ func TestLanguagesShareTheMarkers(t *testing.T) {
 
 	// A key is VERDICT.VALUE.WRITER.READER.
 	toRead, runs := map[string][]string{}, 0
-	deaf.Store(true)
+	corruptTokens.Store(true)
 	for writer, run := range languages {
 		var keys []string
 		for _, reader := range []string{"direct", "go", "python", "node", "java"} {
-			for value := range values {
+			for value := range resultValues {
 				for _, verdict := range []string{"committed", "failed"} {
 					key := strings.Join([]string{verdict, value, writer, reader}, ".")
 					keys, toRead[reader] = append(keys, key), append(toRead[reader], key)
@@ -89,7 +89,7 @@ func TestLanguagesShareTheMarkers(t *testing.T) {
 		run(keys)
 		runs += len(keys)
 	}
-	deaf.Store(false)
+	corruptTokens.Store(false)
 	cluster.Advance(time.Minute)
 
 	outcome := func(key string, attempt uint32) string {
@@ -108,7 +108,7 @@ func TestLanguagesShareTheMarkers(t *testing.T) {
 			}
 		}
 	}
-	if got := number(db, "SELECT last_value FROM runs"); got != runs {
+	if got := queryInt(db, "SELECT last_value FROM runs"); got != runs {
 		t.Errorf("the work ran %d times for %d keys, want once for each", got, runs)
 	}
 }

@@ -16,38 +16,38 @@ import (
 	"github.com/onced/onced/client"
 )
 
-// copied is the outcome of a marker's copy.
-const copied = `{"namespace": null, "copy": true}`
+// copiedMarkerOutcome is the outcome of a marker's copy.
+const copiedMarkerOutcome = `{"namespace": null, "copy": true}`
 
-func callOf(key string) client.Call {
+func redrivableCall(key string) client.Call {
 	return client.Call{Key: key, Operation: "place", Request: key, RedriveFor: 24 * time.Hour}
 }
 
-// doubt makes a key uncertain, as an attempt does that dies, and returns its effect id.
-func (r *rig) doubt(t *testing.T, key string) (id string) {
-	_, err := client.Do(t.Context(), r.client, callOf(key), func(_ context.Context, a client.Attempt) (any, error) {
+// makeUncertain makes a key uncertain, as an attempt does that dies, and returns its effect id.
+func (r *txTestRig) makeUncertain(t *testing.T, key string) (id string) {
+	_, err := client.Do(t.Context(), r.client, redrivableCall(key), func(_ context.Context, a client.Attempt) (any, error) {
 		id = a.EffectID
 		return nil, errors.New("died")
 	})
 	if !errors.Is(err, client.ErrUncertain) {
 		t.Fatalf("Do with work that returns a plain error = %v, want ErrUncertain", err)
 	}
-	r.outliveLeases()
+	r.expireLeases()
 	return id
 }
 
-type executor interface {
+type sqlExecutor interface {
 	Exec(string, ...any) (sql.Result, error)
 }
 
-// markAsReleased inserts a marker as the clients up to 0.2.0 do, and reports whether they would run the work.
-func markAsReleased(db executor, schema, id, outcome string) bool {
+// insertMarkerAsOldClient inserts a marker as the clients up to 0.2.0 do, and reports whether they would run the work.
+func insertMarkerAsOldClient(db sqlExecutor, schema, id, outcome string) bool {
 	inserted := must(db.Exec("INSERT INTO "+schema+".onced_effects (effect_id, outcome) VALUES ($1, NULLIF($2, '')) ON CONFLICT DO NOTHING", id, outcome))
 	return must(inserted.RowsAffected()) == 1
 }
 
 // The marker of the first attempt goes to the tenant's table, and the worker's connections lead to another.
-func (r *rig) meetsMarkersOfOtherSchemas(t *testing.T, w *worker) {
+func (r *txTestRig) checkMarkersInOtherSchemas(t *testing.T, w *workerProcess) {
 	const placed = `{"verdict":"committed","response":"first"}`
 	for i, row := range []struct {
 		name, outcome string
@@ -57,24 +57,24 @@ func (r *rig) meetsMarkersOfOtherSchemas(t *testing.T, w *worker) {
 		{"committed", placed, nil, "ok", "first"},
 		{"failed", `{"namespace":"default","key":"k","verdict":"failed","errorCode":"declined"}`, nil, "Failed", ""},
 		{"without an outcome", "", nil, "Uncertain", ""},
-		{"only a copy is left", copied, nil, "Uncertain", ""},
+		{"only a copy is left", copiedMarkerOutcome, nil, "Uncertain", ""},
 		{"about to commit", placed, (*sql.Tx).Commit, "ok", "first"},
 		{"about to roll back", placed, (*sql.Tx).Rollback, "ok", "retry"},
 	} {
-		retry := request{Key: fmt.Sprint("order-70000", i), Receipt: "retry", Steps: []string{"insert"}}
+		retry := workerRequest{Key: fmt.Sprint("order-70000", i), Receipt: "retry", Steps: []string{"insert"}}
 		first := must(r.db.Begin())
-		markAsReleased(first, "tenant", r.doubt(t, retry.Key), row.outcome)
+		insertMarkerAsOldClient(first, "tenant", r.makeUncertain(t, retry.Key), row.outcome)
 		if row.end == nil {
 			must(0, first.Commit())
 		}
 
-		told := w.send(retry)
+		pending := w.send(retry)
 		if row.end != nil {
-			eventually(t, "the retry waits", func() bool { return len(told) > 0 || r.waiting() == 1 })
+			waitUntil(t, "the retry waits", func() bool { return len(pending) > 0 || r.countLockWaiters() == 1 })
 			must(0, row.end(first))
 		}
 
-		got, rows := receive(t, "the retry", told), r.receipts(retry.Key)
+		got, rows := mustReceive(t, "the retry", pending), r.receipts(retry.Key)
 		if got.Result != row.result || got.Value != row.value || len(rows) != strings.Count(row.value, "retry") {
 			t.Errorf("a marker in another schema, %s: retry = %+v with the rows %q, want %s %q and %d rows",
 				row.name, got, rows, row.result, row.value, strings.Count(row.value, "retry"))
@@ -83,9 +83,9 @@ func (r *rig) meetsMarkersOfOtherSchemas(t *testing.T, w *worker) {
 
 	for result, steps := range map[string][]string{"ok": {"insert"}, "Failed": {"insert", "fail"}} {
 		key := fmt.Sprint("order-71000", len(steps))
-		id := r.doubt(t, key)
-		got := w.call(t, request{Key: key, Receipt: "retry", Steps: steps})
-		if got.Result != result || markAsReleased(r.db, "tenant", id, "") {
+		id := r.makeUncertain(t, key)
+		got := w.call(t, workerRequest{Key: key, Receipt: "retry", Steps: steps})
+		if got.Result != result || insertMarkerAsOldClient(r.db, "tenant", id, "") {
 			t.Errorf("redrive = %+v, want %s, and a marker that stops a paused first attempt in another schema",
 				got, result)
 		}
@@ -93,7 +93,7 @@ func (r *rig) meetsMarkersOfOtherSchemas(t *testing.T, w *worker) {
 }
 
 // It replaces the table, so it comes last.
-func (r *rig) refusesUnsafeTables(t *testing.T, w *worker) {
+func (r *txTestRig) checkUnsafeTablesAreRefused(t *testing.T, w *workerProcess) {
 	const columns = " onced_effects (effect_id text, outcome text, created_at timestamptz NOT NULL DEFAULT now(), "
 	for i, row := range []struct{ table, remedy string }{
 		{"CREATE TABLE" + columns + "id serial PRIMARY KEY)", "CREATE UNIQUE INDEX"},
@@ -105,7 +105,7 @@ func (r *rig) refusesUnsafeTables(t *testing.T, w *worker) {
 			"CREATE TABLE rest PARTITION OF onced_effects FOR VALUES WITH (MODULUS 1, REMAINDER 0)", ""},
 	} {
 		must(r.db.Exec("DROP TABLE onced_effects; " + row.table))
-		got := w.call(t, request{Key: fmt.Sprint("order-72000", i), Receipt: "first", Steps: []string{"insert"}})
+		got := w.call(t, workerRequest{Key: fmt.Sprint("order-72000", i), Receipt: "first", Steps: []string{"insert"}})
 		result, rows := "NotStarted", 0
 		if row.remedy == "" {
 			result, rows = "ok", 1
@@ -124,7 +124,7 @@ func TestAllClientsSearchAlike(t *testing.T) {
 		"client/tx_statements.go", "clients/python/onced/_tx_statements.py", "clients/typescript/src/txstatements.ts",
 		"clients/java/onced/src/main/java/io/github/onced/TxStatements.java",
 	} {
-		words := strings.Fields(regexp.MustCompile(`(?s)DO \$\$.*END \$\$`).FindString(string(must(os.ReadFile(root + "/" + file)))))
+		words := strings.Fields(regexp.MustCompile(`(?s)DO \$\$.*END \$\$`).FindString(string(must(os.ReadFile(repositoryRoot + "/" + file)))))
 		if first == nil {
 			first = words
 		}
@@ -139,7 +139,7 @@ func TestWhichTablesARedriveSearches(t *testing.T) {
 	login := r.url.Path + "_login"
 	must(r.db.Exec("CREATE ROLE " + login + " LOGIN NOINHERIT IN ROLE tenant; GRANT ALL ON onced_effects, orders, orders_id_seq TO " + login))
 	t.Cleanup(func() { must(r.db.Exec("DROP OWNED BY " + login + "; DROP ROLE " + login)) })
-	address := must(url.Parse(r.direct))
+	address := must(url.Parse(r.directURL))
 	address.User = url.User(login)
 	db := must(sql.Open("pgx", address.String()))
 	defer db.Close()
@@ -169,11 +169,11 @@ func TestWhichTablesARedriveSearches(t *testing.T) {
 	} {
 		key := fmt.Sprint("order-00000", i)
 		must(r.db.Exec(row.setUp + ";"))
-		id := r.doubt(t, key)
+		id := r.makeUncertain(t, key)
 		if row.marked != "" {
-			markAsReleased(r.db, row.marked, id, `{"verdict":"committed","response":"first"}`)
+			insertMarkerAsOldClient(r.db, row.marked, id, `{"verdict":"committed","response":"first"}`)
 		}
-		out, err := client.Tx(t.Context(), r.client, db, callOf(key), func(_ context.Context, tx *sql.Tx) (user string, err error) {
+		out, err := client.Tx(t.Context(), r.client, db, redrivableCall(key), func(_ context.Context, tx *sql.Tx) (user string, err error) {
 			err = tx.QueryRow("SELECT current_user").Scan(&user)
 			return user, err
 		})
@@ -187,17 +187,17 @@ func TestWhichTablesARedriveSearches(t *testing.T) {
 // Each would hold its own table's marker and wait for the other's, if they did not queue.
 func TestRedrivesInTwoSchemasRunOnce(t *testing.T) {
 	r := newRig(t, false)
-	tenant := must(sql.Open("pgx", r.direct+"&search_path=tenant,public"))
+	tenant := must(sql.Open("pgx", r.directURL+"&search_path=tenant,public"))
 	defer tenant.Close()
 	const key = "order-000001"
-	r.doubt(t, key)
+	r.makeUncertain(t, key)
 	gate := must(r.db.Begin())
 	must(gate.Exec("LOCK onced_effects, tenant.onced_effects"))
 	errs := make(chan error, 2)
 	for i, db := range []*sql.DB{r.db, tenant} {
-		call := callOf(key)
+		call := redrivableCall(key)
 		call.Lease = 5 * time.Minute
-		r.outliveLeases()
+		r.expireLeases()
 		go func() {
 			_, err := client.Tx(t.Context(), r.client, db, call, func(_ context.Context, tx *sql.Tx) (any, error) {
 				_, err := tx.Exec("INSERT INTO orders (key, receipt) VALUES ($1, '')", key)
@@ -205,10 +205,10 @@ func TestRedrivesInTwoSchemasRunOnce(t *testing.T) {
 			})
 			errs <- err
 		}()
-		eventually(t, "the redrive waits", func() bool { return r.waiting() == i+1 })
+		waitUntil(t, "the redrive waits", func() bool { return r.countLockWaiters() == i+1 })
 	}
 	must(0, gate.Commit())
-	err := errors.Join(receive(t, "a redrive", errs), receive(t, "a redrive", errs))
+	err := errors.Join(mustReceive(t, "a redrive", errs), mustReceive(t, "a redrive", errs))
 	if strings.Contains(fmt.Sprint(err), "deadlock") || r.status(t, key) != "committed" || len(r.receipts(key)) != 1 {
 		t.Errorf("after two redrives: status = %s, rows = %q, errors = %v, want committed, one row and no deadlock",
 			r.status(t, key), r.receipts(key), err)

@@ -27,16 +27,16 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func connect(isolation string, tracer pgx.QueryTracer) *sql.DB {
+func openDatabase(isolation string, tracer pgx.QueryTracer) *sql.DB {
 	config := must(pgx.ParseConfig(os.Getenv("ONCED_TEST_POSTGRES")))
 	config.Tracer = tracer
 	config.RuntimeParams["search_path"], config.RuntimeParams["default_transaction_isolation"] = "gotx", isolation
 	return stdlib.OpenDB(*config)
 }
 
-// empty returns a database whose orders have no unique constraint.
-func empty(t *testing.T) *sql.DB {
-	db := connect("read committed", nil)
+// emptyDatabase returns a database whose orders have no unique constraint.
+func emptyDatabase(t *testing.T) *sql.DB {
+	db := openDatabase("read committed", nil)
 	t.Cleanup(func() { db.Close() })
 	must(db.Exec(`DROP SCHEMA IF EXISTS gotx CASCADE; CREATE SCHEMA gotx;
 		CREATE TABLE orders (id text, amount int, receipt serial);
@@ -44,25 +44,25 @@ func empty(t *testing.T) *sql.DB {
 	return db
 }
 
-func number(db *sql.DB, query string, args ...any) (n int) {
+func queryInt(db *sql.DB, query string, args ...any) (n int) {
 	must(0, db.QueryRow(query, args...).Scan(&n))
 	return n
 }
 
 func TestMain(m *testing.M) {
-	if project == "" {
+	if projectDir == "" {
 		panic("run these tests with scripts/transactions.sh")
 	}
 	m.Run()
 }
 
-// atMarker is called just before the marker is inserted.
-type atMarker struct{ do func() }
+// markerInsertHook is called just before the marker is inserted.
+type markerInsertHook struct{ do func() }
 
-func (a *atMarker) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
-func (a *atMarker) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQueryStartData) context.Context {
+func (h *markerInsertHook) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+func (h *markerInsertHook) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQueryStartData) context.Context {
 	if strings.HasPrefix(q.SQL, "INSERT INTO onced_effects") {
-		a.do()
+		h.do()
 	}
 	return ctx
 }
@@ -96,7 +96,7 @@ func TestWhatTheFunctionMayDo(t *testing.T) {
 		}, client.ErrUncertain, client.ErrUncertain, 1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			db, cluster, runs := empty(t), oncedtest.New(t), 0
+			db, cluster, runs := emptyDatabase(t), oncedtest.New(t), 0
 			for _, want := range []error{row.first, row.retry} {
 				c := cluster.Client(client.WithSettleTimeout(time.Second))
 				_, err := client.Tx(t.Context(), c, db, client.Call{Key: "order-0001"}, func(_ context.Context, tx *sql.Tx) (int, error) {
@@ -115,7 +115,7 @@ func TestWhatTheFunctionMayDo(t *testing.T) {
 				cluster.Advance(time.Minute)
 			}
 
-			if rows := number(db, "SELECT count(*) FROM orders"); runs != row.runs || rows != row.rows {
+			if rows := queryInt(db, "SELECT count(*) FROM orders"); runs != row.runs || rows != row.rows {
 				t.Errorf("after the retry: %d runs and %d rows, want %d and %d", runs, rows, row.runs, row.rows)
 			}
 		})
@@ -123,9 +123,9 @@ func TestWhatTheFunctionMayDo(t *testing.T) {
 }
 
 func TestTheMarkersValueIsReturnedWithoutAQuorum(t *testing.T) {
-	empty(t)
+	emptyDatabase(t)
 	cluster := oncedtest.New(t)
-	db := connect("read committed", &atMarker{func() { cluster.SetDown(true) }})
+	db := openDatabase("read committed", &markerInsertHook{func() { cluster.SetDown(true) }})
 	defer db.Close()
 	for i := range 2 {
 		c := cluster.Client(client.WithSettleTimeout(100 * time.Millisecond))
@@ -144,7 +144,7 @@ func TestTheProbesValueIsReturned(t *testing.T) {
 	probe := &client.Probe{Ask: func(context.Context, *idem.Record) (client.Finding, error) {
 		return client.Finding{Verdict: "committed", Response: []byte("7")}, nil
 	}}
-	out, err := client.Tx(t.Context(), oncedtest.New(t).Client(), empty(t),
+	out, err := client.Tx(t.Context(), oncedtest.New(t).Client(), emptyDatabase(t),
 		client.Call{Key: "order-0001", Probe: probe},
 		func(_ context.Context, tx *sql.Tx) (int, error) { return 0, tx.Commit() })
 	if err != nil || out.Value != 7 {
@@ -153,7 +153,7 @@ func TestTheProbesValueIsReturned(t *testing.T) {
 }
 
 func TestMissingTableIsNamed(t *testing.T) {
-	db := empty(t)
+	db := emptyDatabase(t)
 	must(db.Exec("DROP TABLE onced_effects"))
 	_, err := recipes.PlaceOrder(t.Context(), oncedtest.New(t).Client(), db, "0001", 10)
 	if !errors.Is(err, client.ErrNotStarted) || !strings.Contains(err.Error(), "create the table") {

@@ -15,7 +15,7 @@ import (
 
 const apiServer = "https://" + HostIP + ":6443"
 
-type object = map[string]any
+type jsonObject = map[string]any
 
 // metadata has the fields that the stand-ins read. So have the other types of the API.
 type metadata struct {
@@ -29,13 +29,13 @@ type apiClient struct {
 	http  *http.Client
 }
 
-// trustingTransport checks no certificate. The kubelet's probes do not either.
-func trustingTransport() *http.Transport {
+// insecureTransport checks no certificate. The kubelet's probes do not either.
+func insecureTransport() *http.Transport {
 	return &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 }
 
 func newAPIClient() *apiClient {
-	return &apiClient{"rig-" + rand.Text(), &http.Client{Transport: trustingTransport()}}
+	return &apiClient{"rig-" + rand.Text(), &http.Client{Transport: insecureTransport()}}
 }
 
 func (a *apiClient) open(method, path string, body any) (io.ReadCloser, error) {
@@ -78,9 +78,9 @@ func (a *apiClient) call(method, path string, body, result any) error {
 	return json.NewDecoder(response).Decode(result)
 }
 
-// watch calls see for each object at path and for each change, one at a time. It ends the
+// watchObjects calls see for each object at path and for each change, one at a time. It ends the
 // process if the watch breaks, because the stand-ins would be blind from then on.
-func watch[T any](c *Cluster, path string, see func(item T, deleted bool)) {
+func watchObjects[T any](c *Cluster, path string, onChange func(item T, deleted bool)) {
 	go func() {
 		stream, err := c.api.open("GET", path+"?watch=true&resourceVersion=0&timeoutSeconds=86400", nil)
 		for events := json.NewDecoder(stream); err == nil; {
@@ -89,7 +89,7 @@ func watch[T any](c *Cluster, path string, see func(item T, deleted bool)) {
 				Object T
 			}
 			if err = events.Decode(&event); err == nil {
-				see(event.Object, event.Type == "DELETED")
+				onChange(event.Object, event.Type == "DELETED")
 			}
 		}
 		log.Fatalf("rig: the watch of %s has ended: %v", path, err)

@@ -21,28 +21,28 @@ import (
 
 // Cluster is the control plane and the stand-ins. There is one for each process.
 type Cluster struct {
-	Dir  string // private and in memory
-	logs string
-	log  *log.Logger
-	api  *apiClient
+	Dir    string // private and in memory
+	logDir string
+	log    *log.Logger
+	api    *apiClient
 
 	images imageCache
 
-	mu    sync.Mutex
-	pods  map[string]*pod // by uid
-	count int             // of pods ever started
-	dead  map[string]bool // the machines that KillMachine has ended
+	mu           sync.Mutex
+	pods         map[string]*pod // by uid
+	podsStarted  int             // of pods ever started
+	deadMachines map[string]bool // the machines that KillMachine has ended
 }
 
 // Start starts a cluster with so many machines, m1, m2 and so on, in three zones. It
 // writes all logs to the folder logs, and points kubectl and helm at the cluster.
 func Start(machines int, logs string) (*Cluster, error) {
 	c := &Cluster{
-		Dir:  os.Getenv(scratchVariable),
-		logs: logs,
-		pods: map[string]*pod{},
-		dead: map[string]bool{},
-		api:  newAPIClient(),
+		Dir:          os.Getenv(scratchVariable),
+		logDir:       logs,
+		pods:         map[string]*pod{},
+		deadMachines: map[string]bool{},
+		api:          newAPIClient(),
 	}
 	if c.Dir == "" {
 		return nil, errors.New("rig: call Isolate first")
@@ -71,9 +71,9 @@ func Start(machines int, logs string) (*Cluster, error) {
 		}
 	}
 
-	watch(c, "/api/v1/persistentvolumeclaims", c.provision)
-	watch(c, "/api/v1/secrets", c.seeSecret)
-	watch(c, "/api/v1/pods", c.seePod)
+	watchObjects(c, "/api/v1/persistentvolumeclaims", c.provisionVolume)
+	watchObjects(c, "/api/v1/secrets", c.onSecretChange)
+	watchObjects(c, "/api/v1/pods", c.onPodChange)
 	return c, nil
 }
 
@@ -113,9 +113,9 @@ clusters: [{name: rig, cluster: {server: "` + apiServer + `", insecure-skip-tls-
 
 func (c *Cluster) startControlPlane() error {
 	err := errors.Join(
-		c.daemon(`etcd --data-dir etcd --heartbeat-interval 500 --election-timeout 5000
+		c.startDaemon(`etcd --data-dir etcd --heartbeat-interval 500 --election-timeout 5000
 			--listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 --listen-peer-urls http://127.0.0.1:2380`),
-		c.daemon(`kube-apiserver --etcd-servers http://127.0.0.1:2379 --cert-dir certificates --token-auth-file tokens.csv
+		c.startDaemon(`kube-apiserver --etcd-servers http://127.0.0.1:2379 --cert-dir certificates --token-auth-file tokens.csv
 			--bind-address `+HostIP+` --advertise-address `+HostIP+` --service-cluster-ip-range `+serviceRange+`
 			--service-account-key-file accounts.key --service-account-signing-key-file accounts.key --service-account-issuer rig
 			--admission-control-config-file admission.yaml --disable-admission-plugins ServiceAccount,TaintNodesByCondition
@@ -132,24 +132,24 @@ func (c *Cluster) startControlPlane() error {
 			break
 		}
 		if time.Since(began) > 10*time.Minute {
-			return fmt.Errorf("the API server does not start, see %s: %w", c.logs, err)
+			return fmt.Errorf("the API server does not start, see %s: %w", c.logDir, err)
 		}
 	}
 
 	return errors.Join(
-		c.daemon(`kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 --flex-volume-plugin-dir flex --pvclaimbinder-sync-period 2s
+		c.startDaemon(`kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0 --flex-volume-plugin-dir flex --pvclaimbinder-sync-period 2s
 			--controllers statefulset,deployment,replicaset,job,cronjob,endpointslice,disruption,persistentvolume-binder,pvc-protection,garbagecollector,podgc,namespace`),
-		c.daemon(`kube-scheduler --kubeconfig kubeconfig --leader-elect=false --secure-port 0`),
+		c.startDaemon(`kube-scheduler --kubeconfig kubeconfig --leader-elect=false --secure-port 0`),
 		// The zeros keep it from changing settings that the whole machine shares.
-		c.daemon(`kube-proxy --kubeconfig kubeconfig --proxy-mode nftables --hostname-override m1 --oom-score-adj 0
+		c.startDaemon(`kube-proxy --kubeconfig kubeconfig --proxy-mode nftables --hostname-override m1 --oom-score-adj 0
 			--conntrack-max-per-core 0 --conntrack-tcp-timeout-established 0 --conntrack-tcp-timeout-close-wait 0`),
 	)
 }
 
-// daemon starts a program that must run as long as this process, and ends with it.
-func (c *Cluster) daemon(line string) error {
+// startDaemon starts a program that must run as long as this process, and ends with it.
+func (c *Cluster) startDaemon(line string) error {
 	args := strings.Fields(line)
-	out, err := os.Create(filepath.Join(c.logs, args[0]+".log"))
+	out, err := os.Create(filepath.Join(c.logDir, args[0]+".log"))
 	if err != nil {
 		return err
 	}
@@ -165,14 +165,14 @@ func (c *Cluster) daemon(line string) error {
 
 // AddMachine adds a machine to a zone.
 func (c *Cluster) AddMachine(name, zone string) error {
-	room := object{"cpu": "8", "memory": "32Gi", "pods": "100"}
-	return c.api.call("POST", "/api/v1/nodes", object{
-		"metadata": object{"name": name, "labels": object{"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone}},
-		"status": object{
-			"capacity": room, "allocatable": room,
-			"conditions":      []object{{"type": "Ready", "status": "True"}},
-			"addresses":       []object{{"type": "InternalIP", "address": HostIP}},
-			"daemonEndpoints": object{"kubeletEndpoint": object{"Port": kubeletPort}},
+	capacity := jsonObject{"cpu": "8", "memory": "32Gi", "pods": "100"}
+	return c.api.call("POST", "/api/v1/nodes", jsonObject{
+		"metadata": jsonObject{"name": name, "labels": jsonObject{"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone}},
+		"status": jsonObject{
+			"capacity": capacity, "allocatable": capacity,
+			"conditions":      []jsonObject{{"type": "Ready", "status": "True"}},
+			"addresses":       []jsonObject{{"type": "InternalIP", "address": HostIP}},
+			"daemonEndpoints": jsonObject{"kubeletEndpoint": jsonObject{"Port": kubeletPort}},
 		},
 	}, nil)
 }

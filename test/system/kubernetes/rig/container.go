@@ -71,7 +71,7 @@ type container struct {
 
 func (c *container) logFile() string {
 	name := fmt.Sprintf("%s.%s.%03d.%s.log", c.pod.Metadata.Namespace, c.pod.Metadata.Name, c.pod.number, c.Name)
-	return filepath.Join(c.pod.cluster.logs, name)
+	return filepath.Join(c.pod.cluster.logDir, name)
 }
 
 var variableReference = regexp.MustCompile(`\$\(\w+\)`)
@@ -94,7 +94,7 @@ func (c *container) prepare(volumes map[string]string) error {
 
 	user := p.Spec.SecurityContext
 	s := sandbox{
-		Image: img.root, Root: filepath.Join(p.dir, "root"), Network: p.network(),
+		Image: img.root, Root: filepath.Join(p.dir, "root"), Network: p.netnsFile(),
 		UID: user.RunAsUser, GID: user.RunAsGroup, Groups: []int{user.FSGroup},
 		Mounts: []bindMount{{"/dev/null", "/dev/null", false}, {filepath.Join(p.dir, "resolv.conf"), "/etc/resolv.conf", true}},
 	}
@@ -107,7 +107,7 @@ func (c *container) prepare(volumes map[string]string) error {
 		command = img.config.Entrypoint
 	}
 	for _, arg := range slices.Concat(command, c.Args) {
-		s.Args = append(s.Args, expand(arg, env))
+		s.Args = append(s.Args, expandVariables(arg, env))
 	}
 
 	for _, m := range c.VolumeMounts {
@@ -127,12 +127,12 @@ func (c *container) environment(ofImage []string) (map[string]string, error) {
 	for _, v := range c.Env {
 		switch from := v.ValueFrom; {
 		case from == nil:
-			env[v.Name] = expand(v.Value, env)
+			env[v.Name] = expandVariables(v.Value, env)
 		case from.FieldRef.FieldPath == "metadata.name":
 			env[v.Name] = c.pod.Metadata.Name
 		case from.SecretKeyRef != nil:
 			var s secret
-			err := c.pod.cluster.api.call("GET", c.pod.inNamespace("secrets/"+from.SecretKeyRef.Name), nil, &s)
+			err := c.pod.cluster.api.call("GET", c.pod.apiPath("secrets/"+from.SecretKeyRef.Name), nil, &s)
 			if value := s.Data[from.SecretKeyRef.Key]; value != nil {
 				env[v.Name] = string(value)
 			} else if !from.SecretKeyRef.Optional {
@@ -145,7 +145,7 @@ func (c *container) environment(ofImage []string) (map[string]string, error) {
 	return env, nil
 }
 
-func expand(text string, env map[string]string) string {
+func expandVariables(text string, env map[string]string) string {
 	return variableReference.ReplaceAllStringFunc(text, func(ref string) string { return cmp.Or(env[ref[2:len(ref)-1]], ref) })
 }
 
@@ -174,19 +174,19 @@ func (c *container) runOnce(stopping context.Context) {
 	}
 	defer context.AfterFunc(stopping, func() { _ = cmd.Process.Signal(syscall.SIGTERM) })()
 	defer context.AfterFunc(p.killed, func() { _ = cmd.Process.Kill() })()
-	p.change(func() { c.process, c.running, c.starts = cmd.Process, true, c.starts+1 })
+	p.updateState(func() { c.process, c.running, c.starts = cmd.Process, true, c.starts+1 })
 	alive, exited := context.WithCancel(context.Background())
 	go c.watchReadiness(alive)
 	_ = cmd.Wait()
 	exited()
 	p.cluster.log.Printf("%s: %s: %v", p, c.Name, cmd.ProcessState)
-	p.change(func() { c.running, c.ready, c.exitCode = false, false, cmd.ProcessState.ExitCode() })
+	p.updateState(func() { c.running, c.ready, c.exitCode = false, false, cmd.ProcessState.ExitCode() })
 }
 
 // watchReadiness runs the probes while the process is alive.
 func (c *container) watchReadiness(alive context.Context) {
-	set := func(ready bool) { c.pod.change(func() { c.ready = ready && alive.Err() == nil }) }
-	for c.StartupProbe != nil && !c.passes(c.StartupProbe) {
+	set := func(ready bool) { c.pod.updateState(func() { c.ready = ready && alive.Err() == nil }) }
+	for c.StartupProbe != nil && !c.probePasses(c.StartupProbe) {
 		if !sleep(alive, time.Duration(c.StartupProbe.PeriodSeconds)*time.Second) {
 			return
 		}
@@ -196,7 +196,7 @@ func (c *container) watchReadiness(alive context.Context) {
 		return
 	}
 	for failures := 0; sleep(alive, time.Duration(c.ReadinessProbe.PeriodSeconds)*time.Second); {
-		if failures++; c.passes(c.ReadinessProbe) {
+		if failures++; c.probePasses(c.ReadinessProbe) {
 			failures = 0
 			set(true)
 		} else if failures >= c.ReadinessProbe.FailureThreshold {
@@ -205,14 +205,14 @@ func (c *container) watchReadiness(alive context.Context) {
 	}
 }
 
-func (c *container) passes(p *probe) bool {
+func (c *container) probePasses(p *probe) bool {
 	port := p.HTTPGet.Port
 	for _, named := range c.Ports {
 		if named.Name == port {
 			port = named.ContainerPort
 		}
 	}
-	client := http.Client{Transport: trustingTransport(), Timeout: time.Duration(p.TimeoutSeconds) * time.Second}
+	client := http.Client{Transport: insecureTransport(), Timeout: time.Duration(p.TimeoutSeconds) * time.Second}
 	defer client.CloseIdleConnections()
 	res, err := client.Get(fmt.Sprintf("%s://%s:%v%s", strings.ToLower(p.HTTPGet.Scheme), c.pod.ip, port, p.HTTPGet.Path))
 	if err != nil {
@@ -223,14 +223,14 @@ func (c *container) passes(p *probe) bool {
 }
 
 // status needs the pod's mutex.
-func (c *container) status() object {
-	state := object{"waiting": object{"reason": "ContainerCreating"}}
+func (c *container) status() jsonObject {
+	state := jsonObject{"waiting": jsonObject{"reason": "ContainerCreating"}}
 	if c.running {
-		state = object{"running": object{}}
+		state = jsonObject{"running": jsonObject{}}
 	} else if c.starts > 0 {
-		state = object{"terminated": object{"exitCode": c.exitCode}}
+		state = jsonObject{"terminated": jsonObject{"exitCode": c.exitCode}}
 	}
-	return object{
+	return jsonObject{
 		"name": c.Name, "image": c.Image, "imageID": "", "ready": c.ready, "started": c.running,
 		"restartCount": max(0, c.starts-1), "state": state,
 	}

@@ -15,55 +15,57 @@ import (
 
 const storageClass = "rig"
 
-type claim struct {
+type volumeClaim struct {
 	Metadata metadata
 	Spec     struct {
 		AccessModes []string
-		Resources   struct{ Requests size }
+		Resources   struct{ Requests storageSize }
 		VolumeName  string
 	}
-	Status struct{ Capacity size }
+	Status struct{ Capacity storageSize }
 }
 
-type size struct {
+type storageSize struct {
 	Storage string `json:"storage"`
 }
 
-// forMount returns a size such as 20Gi as tmpfs takes it.
-func (s size) forMount() string { return strings.TrimSuffix(s.Storage, "i") }
+// tmpfsSize returns a size such as 20Gi as tmpfs takes it.
+func (s storageSize) tmpfsSize() string { return strings.TrimSuffix(s.Storage, "i") }
 
 func (c *Cluster) addStorageClass() error {
-	return c.api.call("POST", "/apis/storage.k8s.io/v1/storageclasses", object{
-		"metadata":    object{"name": storageClass, "annotations": object{"storageclass.kubernetes.io/is-default-class": "true"}},
+	return c.api.call("POST", "/apis/storage.k8s.io/v1/storageclasses", jsonObject{
+		"metadata":    jsonObject{"name": storageClass, "annotations": jsonObject{"storageclass.kubernetes.io/is-default-class": "true"}},
 		"provisioner": "rig", "allowVolumeExpansion": true,
 	}, nil)
 }
 
-func (c *Cluster) diskOf(cl claim) string { return filepath.Join(c.Dir, "volumes", cl.Metadata.UID) }
+func (c *Cluster) volumeDir(cl volumeClaim) string {
+	return filepath.Join(c.Dir, "volumes", cl.Metadata.UID)
+}
 
 func claimPath(namespace, name string) string {
 	return "/api/v1/namespaces/" + namespace + "/persistentvolumeclaims/" + name
 }
 
-// provision makes a volume for each new claim, and enlarges it with its claim. Like a network
+// provisionVolume makes a volume for each new claim, and enlarges it with its claim. Like a network
 // disk, it can follow its pod to another machine, unless it is pinned.
-func (c *Cluster) provision(cl claim, deleted bool) {
-	m, wanted, dir := cl.Metadata, cl.Spec.Resources.Requests, c.diskOf(cl)
-	_, missing := os.Stat(dir)
+func (c *Cluster) provisionVolume(cl volumeClaim, deleted bool) {
+	m, wanted, dir := cl.Metadata, cl.Spec.Resources.Requests, c.volumeDir(cl)
+	_, statErr := os.Stat(dir)
 
 	switch {
 	case deleted:
-		c.log.Printf("volume of %s/%s is deleted: %v", m.Namespace, m.Name, shell("umount --lazy "+dir))
+		c.log.Printf("volume of %s/%s is deleted: %v", m.Namespace, m.Name, runShell("umount --lazy "+dir))
 
-	case missing != nil:
+	case statErr != nil:
 		err := errors.Join(
-			shell(fmt.Sprintf("mkdir -p %s; mount -t tmpfs -o size=%s,mode=755 volume %[1]s", dir, wanted.forMount())),
-			c.api.call("POST", "/api/v1/persistentvolumes", object{
-				"metadata": object{"name": "volume-" + m.UID},
-				"spec": object{
+			runShell(fmt.Sprintf("mkdir -p %s; mount -t tmpfs -o size=%s,mode=755 volume %[1]s", dir, wanted.tmpfsSize())),
+			c.api.call("POST", "/api/v1/persistentvolumes", jsonObject{
+				"metadata": jsonObject{"name": "volume-" + m.UID},
+				"spec": jsonObject{
 					"capacity": wanted, "accessModes": cl.Spec.AccessModes, "storageClassName": storageClass,
-					"csi":      object{"driver": "rig", "volumeHandle": m.UID},
-					"claimRef": object{"name": m.Name, "namespace": m.Namespace, "uid": m.UID},
+					"csi":      jsonObject{"driver": "rig", "volumeHandle": m.UID},
+					"claimRef": jsonObject{"name": m.Name, "namespace": m.Namespace, "uid": m.UID},
 				},
 			}, nil),
 		)
@@ -71,9 +73,9 @@ func (c *Cluster) provision(cl claim, deleted bool) {
 
 	case cl.Status.Capacity.Storage != "" && cl.Status.Capacity != wanted:
 		err := errors.Join(
-			shell(fmt.Sprintf("mount -o remount,size=%s %s", wanted.forMount(), dir)),
-			c.api.call("PATCH", "/api/v1/persistentvolumes/"+cl.Spec.VolumeName, object{"spec": object{"capacity": wanted}}, nil),
-			c.api.call("PATCH", claimPath(m.Namespace, m.Name)+"/status", object{"status": object{"capacity": wanted}}, nil),
+			runShell(fmt.Sprintf("mount -o remount,size=%s %s", wanted.tmpfsSize(), dir)),
+			c.api.call("PATCH", "/api/v1/persistentvolumes/"+cl.Spec.VolumeName, jsonObject{"spec": jsonObject{"capacity": wanted}}, nil),
+			c.api.call("PATCH", claimPath(m.Namespace, m.Name)+"/status", jsonObject{"status": jsonObject{"capacity": wanted}}, nil),
 		)
 		c.log.Printf("volume of %s/%s has %s: %v", m.Namespace, m.Name, wanted.Storage, err)
 	}
@@ -82,23 +84,23 @@ func (c *Cluster) provision(cl claim, deleted bool) {
 // Disk is the volume of a claim.
 type Disk struct {
 	cluster *Cluster
-	claim   claim
+	claim   volumeClaim
 	dir     string
 }
 
 // Disk returns the volume of a claim.
 func (c *Cluster) Disk(namespace, name string) (Disk, error) {
-	var cl claim
+	var cl volumeClaim
 	err := c.api.call("GET", claimPath(namespace, name), nil, &cl)
-	return Disk{c, cl, c.diskOf(cl)}, err
+	return Disk{c, cl, c.volumeDir(cl)}, err
 }
 
 // Pin binds the volume to a machine, like a local disk.
 func (d Disk) Pin(machine string) error {
-	only := object{"matchExpressions": []object{{"key": "kubernetes.io/hostname", "operator": "In", "values": []string{machine}}}}
-	affinity := object{"required": object{"nodeSelectorTerms": []object{only}}}
+	only := jsonObject{"matchExpressions": []jsonObject{{"key": "kubernetes.io/hostname", "operator": "In", "values": []string{machine}}}}
+	affinity := jsonObject{"required": jsonObject{"nodeSelectorTerms": []jsonObject{only}}}
 	return d.cluster.api.call("PATCH", "/api/v1/persistentvolumes/"+d.claim.Spec.VolumeName,
-		object{"spec": object{"nodeAffinity": affinity}}, nil)
+		jsonObject{"spec": jsonObject{"nodeAffinity": affinity}}, nil)
 }
 
 // Leave makes the file system so small that so many bytes are free, as if its content had grown.
@@ -108,7 +110,7 @@ func (d Disk) Leave(free int64) error {
 		return err
 	}
 	used := int64(fs.Blocks-fs.Bfree) * fs.Bsize
-	return shell(fmt.Sprintf("mount -o remount,size=%d %s", used+free, d.dir))
+	return runShell(fmt.Sprintf("mount -o remount,size=%d %s", used+free, d.dir))
 }
 
 // Count returns the number of files at the top of the volume that match a pattern.
@@ -126,12 +128,12 @@ func (d Disk) Snapshot(podName string) error {
 	p.mu.Lock()
 	process := p.main[0].process
 	p.mu.Unlock()
-	return shell(fmt.Sprintf(`kill -STOP %d; trap 'kill -CONT %[1]d' EXIT
+	return runShell(fmt.Sprintf(`kill -STOP %d; trap 'kill -CONT %[1]d' EXIT
 while grep -h '^State' /proc/%[1]d/task/*/status | grep -qv stopped; do sleep 0.01; done
 rm -rf %[2]s.snapshot; cp -a %[2]s %[2]s.snapshot`, process.Pid, d.dir))
 }
 
 // PutBack replaces the content of the volume by its snapshot. No pod may use it.
 func (d Disk) PutBack() error {
-	return shell(fmt.Sprintf("find %s -mindepth 1 -delete; cp -a %[1]s.snapshot/. %[1]s; rm -r %[1]s.snapshot", d.dir))
+	return runShell(fmt.Sprintf("find %s -mindepth 1 -delete; cp -a %[1]s.snapshot/. %[1]s; rm -r %[1]s.snapshot", d.dir))
 }

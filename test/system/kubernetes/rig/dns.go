@@ -13,24 +13,24 @@ import (
 
 const clusterDomain = ".svc.cluster.local."
 
-// names has the records of the cluster's DNS, by the uid of the object that they come from.
-type names struct {
+// dnsRecords has the records of the cluster's DNS, by the uid of the object that they come from.
+type dnsRecords struct {
 	mu      sync.Mutex
 	records map[string]map[string]string
 }
 
-func (n *names) set(uid string, records map[string]string, deleted bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.records[uid] = records; deleted {
-		delete(n.records, uid)
+func (d *dnsRecords) set(uid string, records map[string]string, deleted bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.records[uid] = records; deleted {
+		delete(d.records, uid)
 	}
 }
 
-func (n *names) lookUp(name string) (netip.Addr, bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, records := range n.records {
+func (d *dnsRecords) lookUp(name string) (netip.Addr, bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, records := range d.records {
 		if address, err := netip.ParseAddr(records[strings.ToLower(name)]); err == nil {
 			return address, true
 		}
@@ -60,12 +60,12 @@ func (c *Cluster) serveDNS() error {
 		return err
 	}
 
-	known := &names{records: map[string]map[string]string{}}
-	watch(c, "/api/v1/services", func(s service, deleted bool) {
+	known := &dnsRecords{records: map[string]map[string]string{}}
+	watchObjects(c, "/api/v1/services", func(s service, deleted bool) {
 		name := s.Metadata.Name + "." + s.Metadata.Namespace + clusterDomain
 		known.set(s.Metadata.UID, map[string]string{name: s.Spec.ClusterIP}, deleted)
 	})
-	watch(c, "/apis/discovery.k8s.io/v1/endpointslices", func(s endpointSlice, deleted bool) {
+	watchObjects(c, "/apis/discovery.k8s.io/v1/endpointslices", func(s endpointSlice, deleted bool) {
 		records := map[string]string{}
 		for _, e := range s.Endpoints {
 			if e.Conditions.Ready && e.Hostname != "" {
@@ -91,13 +91,13 @@ func (c *Cluster) serveDNS() error {
 	return nil
 }
 
-func (n *names) respond(query dnsmessage.Message) *dnsmessage.Message {
+func (d *dnsRecords) respond(query dnsmessage.Message) *dnsmessage.Message {
 	q := query.Questions[0]
 	m := &dnsmessage.Message{
 		Header:    dnsmessage.Header{ID: query.ID, Response: true, Authoritative: true},
 		Questions: query.Questions,
 	}
-	switch address, found := n.lookUp(q.Name.String()); {
+	switch address, found := d.lookUp(q.Name.String()); {
 	case !found:
 		m.RCode = dnsmessage.RCodeNameError
 	case q.Type == dnsmessage.TypeA:

@@ -37,8 +37,8 @@ func (c *Cluster) serveRegistry() error {
 	return err
 }
 
-// image is an unpacked image.
-type image struct {
+// unpackedImage is an unpacked image.
+type unpackedImage struct {
 	root   string
 	config v1.Config
 }
@@ -46,11 +46,11 @@ type image struct {
 type imageCache struct {
 	dir    string
 	mu     sync.Mutex
-	pulled map[string]image
+	pulled map[string]unpackedImage
 }
 
 // pull unpacks the variant of an image for this machine, once for each name.
-func (c *imageCache) pull(reference string) (image, error) {
+func (c *imageCache) pull(reference string) (unpackedImage, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if known, ok := c.pulled[reference]; ok {
@@ -58,33 +58,33 @@ func (c *imageCache) pull(reference string) (image, error) {
 	}
 
 	if !strings.HasPrefix(reference, Registry+"/") {
-		return image{}, fmt.Errorf("the image %s is not in %s", reference, Registry)
+		return unpackedImage{}, fmt.Errorf("the image %s is not in %s", reference, Registry)
 	}
 	ref, err := name.ParseReference(reference)
 	if err != nil {
-		return image{}, err
+		return unpackedImage{}, err
 	}
 	img, err := remote.Image(ref, remote.WithPlatform(v1.Platform{OS: "linux", Architecture: runtime.GOARCH}))
 	if err != nil {
-		return image{}, err
+		return unpackedImage{}, err
 	}
 	config, err := img.ConfigFile()
 	if err != nil {
-		return image{}, err
+		return unpackedImage{}, err
 	}
 
-	unpacked := image{filepath.Join(c.dir, fmt.Sprint(len(c.pulled))), config.Config}
+	unpacked := unpackedImage{filepath.Join(c.dir, fmt.Sprint(len(c.pulled))), config.Config}
 	if err := os.MkdirAll(unpacked.root, 0o755); err != nil {
-		return image{}, err
+		return unpackedImage{}, err
 	}
 	untar := exec.Command("tar", "--extract", "--numeric-owner", "--directory", unpacked.root)
 	untar.Stdin = mutate.Extract(img)
 	if out, err := untar.CombinedOutput(); err != nil {
-		return image{}, fmt.Errorf("unpacking %s: %v: %s", reference, err, out)
+		return unpackedImage{}, fmt.Errorf("unpacking %s: %v: %s", reference, err, out)
 	}
 
 	if c.pulled == nil {
-		c.pulled = map[string]image{}
+		c.pulled = map[string]unpackedImage{}
 	}
 	c.pulled[reference] = unpacked
 	return unpacked, nil
@@ -101,8 +101,8 @@ func PushSelf(reference, program string) error {
 	var packed bytes.Buffer
 	w := tar.NewWriter(&packed)
 	err = w.WriteHeader(&tar.Header{Name: program, Mode: 0o755, Size: int64(len(self))})
-	_, written := w.Write(self)
-	if err := errors.Join(err, written, w.Close()); err != nil {
+	_, writeErr := w.Write(self)
+	if err := errors.Join(err, writeErr, w.Close()); err != nil {
 		return err
 	}
 

@@ -86,13 +86,13 @@ func startIsolated() error {
 // setUpNamespaces makes the private network and file systems. Packets to the address of
 // a pod that is gone are dropped, as in a real cluster.
 func setUpNamespaces() error {
-	return shell(`mount --make-rprivate /; mount -t proc proc /proc; mount -t tmpfs -o mode=755 scratch "$` + scratchVariable + `"
+	return runShell(`mount --make-rprivate /; mount -t proc proc /proc; mount -t tmpfs -o mode=755 scratch "$` + scratchVariable + `"
 ip link set lo up; ip link add host type bridge; ip link set host up; ip address add ` + HostIP + `/32 dev host
 ip route add ` + serviceRange + ` dev host; ip route add blackhole ` + podNetwork + `
 echo 1 >/proc/sys/net/ipv4/ip_forward`)
 }
 
-func shell(script string) error {
+func runShell(script string) error {
 	if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %v: %s", script, err, out)
 	}

@@ -13,7 +13,7 @@ import (
 func (c *Cluster) KillMachine(name string) error {
 	var lost []*pod
 	c.mu.Lock()
-	c.dead[name] = true
+	c.deadMachines[name] = true
 	for _, p := range c.pods {
 		if p.Spec.NodeName == name {
 			lost = append(lost, p)
@@ -23,21 +23,21 @@ func (c *Cluster) KillMachine(name string) error {
 
 	var err error
 	for _, p := range lost {
-		err = errors.Join(err, p.lose())
+		err = errors.Join(err, p.cutPower())
 	}
 
 	err = errors.Join(err,
 		c.api.call("PATCH", "/api/v1/nodes/"+name+"/status",
-			object{"status": object{"conditions": []object{{"type": "Ready", "status": "Unknown"}}}}, nil),
-		c.api.call("PATCH", "/api/v1/nodes/"+name, object{"spec": object{
-			"taints": []object{{"key": "node.kubernetes.io/unreachable", "effect": "NoSchedule"}},
+			jsonObject{"status": jsonObject{"conditions": []jsonObject{{"type": "Ready", "status": "Unknown"}}}}, nil),
+		c.api.call("PATCH", "/api/v1/nodes/"+name, jsonObject{"spec": jsonObject{
+			"taints": []jsonObject{{"key": "node.kubernetes.io/unreachable", "effect": "NoSchedule"}},
 		}}, nil),
 	)
 
 	for _, p := range lost {
-		notReady := object{"conditions": []object{{"type": "Ready", "status": "False"}}}
+		notReady := jsonObject{"conditions": []jsonObject{{"type": "Ready", "status": "False"}}}
 		err = errors.Join(err,
-			c.api.call("PATCH", p.inNamespace("pods/"+p.Metadata.Name+"/status"), object{"status": notReady}, nil))
+			c.api.call("PATCH", p.apiPath("pods/"+p.Metadata.Name+"/status"), jsonObject{"status": notReady}, nil))
 	}
 	return err
 }
@@ -49,14 +49,14 @@ func (c *Cluster) KillPod(namespace, name string) error {
 	if p == nil {
 		return fmt.Errorf("there is no pod %s", name)
 	}
-	return p.lose()
+	return p.cutPower()
 }
 
-func (p *pod) lose() error {
+func (p *pod) cutPower() error {
 	p.mu.Lock()
 	p.lost = true
 	p.mu.Unlock()
-	err := shell(fmt.Sprintf("ip link set pod%d down", p.number))
+	err := runShell(fmt.Sprintf("ip link set pod%d down", p.number))
 	p.kill()
 	p.delete()
 	return err

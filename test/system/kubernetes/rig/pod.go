@@ -35,7 +35,7 @@ type pod struct {
 	deleted, killed context.Context // killed ends after the grace period
 	delete, kill    context.CancelFunc
 	changed         chan struct{}
-	writing         sync.Mutex // the files of Secrets
+	secretsMu       sync.Mutex // the files of Secrets
 
 	mu    sync.Mutex
 	phase string
@@ -44,21 +44,21 @@ type pod struct {
 
 func (p *pod) String() string { return p.Metadata.Namespace + "/" + p.Metadata.Name }
 
-func (p *pod) inNamespace(path string) string {
+func (p *pod) apiPath(path string) string {
 	return "/api/v1/namespaces/" + p.Metadata.Namespace + "/" + path
 }
 
-func (p *pod) network() string { return filepath.Join(p.dir, "network") }
+func (p *pod) netnsFile() string { return filepath.Join(p.dir, "network") }
 
-// seePod starts a pod once it is scheduled, and stops it when it is deleted.
-func (c *Cluster) seePod(o podObject, gone bool) {
+// onPodChange starts a pod once it is scheduled, and stops it when it is deleted.
+func (c *Cluster) onPodChange(o podObject, gone bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p := c.pods[o.Metadata.UID]
-	if p == nil && o.Spec.NodeName != "" && !gone && !c.dead[o.Spec.NodeName] {
+	if p == nil && o.Spec.NodeName != "" && !gone && !c.deadMachines[o.Spec.NodeName] {
 		p = c.newPod(o)
 		c.pods[o.Metadata.UID] = p
-		go p.report()
+		go p.reportStatus()
 		go p.run()
 	}
 	switch grace := o.Metadata.DeletionGracePeriodSeconds; {
@@ -74,9 +74,9 @@ func (c *Cluster) seePod(o podObject, gone bool) {
 }
 
 func (c *Cluster) newPod(o podObject) *pod {
-	c.count++
+	c.podsStarted++
 	p := &pod{
-		podObject: o, cluster: c, number: c.count, ip: fmt.Sprintf("10.78.%d.%d", c.count/200, c.count%200+1),
+		podObject: o, cluster: c, number: c.podsStarted, ip: fmt.Sprintf("10.78.%d.%d", c.podsStarted/200, c.podsStarted%200+1),
 		dir: filepath.Join(c.Dir, "pods", o.Metadata.UID), changed: make(chan struct{}, 1), phase: "Pending",
 	}
 	p.deleted, p.delete = context.WithCancel(context.Background())
@@ -92,7 +92,7 @@ func (c *Cluster) newPod(o podObject) *pod {
 
 func (p *pod) run() {
 	log := p.cluster.log
-	if err := p.connect(); err != nil {
+	if err := p.setUpNetwork(); err != nil {
 		panic(err)
 	}
 	log.Printf("%s is number %d, at %s on %s", p, p.number, p.ip, p.Spec.NodeName)
@@ -105,25 +105,25 @@ func (p *pod) run() {
 	}
 	<-p.deleted.Done()
 	if p.isLost() {
-		log.Printf("%s is lost with its machine: %v", p, p.disconnect())
+		log.Printf("%s is lost with its machine: %v", p, p.tearDownNetwork())
 		return
 	}
 	err = errors.Join(
-		p.disconnect(),
-		p.cluster.api.call("DELETE", p.inNamespace("pods/"+p.Metadata.Name),
-			object{"gracePeriodSeconds": 0, "preconditions": object{"uid": p.Metadata.UID}}, nil),
+		p.tearDownNetwork(),
+		p.cluster.api.call("DELETE", p.apiPath("pods/"+p.Metadata.Name),
+			jsonObject{"gracePeriodSeconds": 0, "preconditions": jsonObject{"uid": p.Metadata.UID}}, nil),
 	)
 	log.Printf("%s is gone: %v", p, err)
 }
 
-// connect gives the pod its network. All its traffic is routed through this process's
+// setUpNetwork gives the pod its network. All its traffic is routed through this process's
 // namespace, where the rules of kube-proxy are.
-func (p *pod) connect() error {
+func (p *pod) setUpNetwork() error {
 	resolver := fmt.Sprintf("nameserver %s\nsearch %s.svc.cluster.local svc.cluster.local cluster.local\noptions ndots:5\n",
 		HostIP, p.Metadata.Namespace)
 	err := errors.Join(os.MkdirAll(filepath.Join(p.dir, "root"), 0o755),
 		os.WriteFile(filepath.Join(p.dir, "resolv.conf"), []byte(resolver), 0o644))
-	return errors.Join(err, shell(fmt.Sprintf(`touch %[1]s
+	return errors.Join(err, runShell(fmt.Sprintf(`touch %[1]s
 unshare --net=%[1]s ip -batch - <<END
 link set lo up
 link add eth0 type veth peer name pod%[2]d netns 1
@@ -131,11 +131,11 @@ address add %[3]s/32 dev eth0
 link set eth0 up
 route add default via %[4]s dev eth0 onlink
 END
-ip link set pod%[2]d up; ip route add %[3]s/32 dev pod%[2]d src %[4]s`, p.network(), p.number, p.ip, HostIP)))
+ip link set pod%[2]d up; ip route add %[3]s/32 dev pod%[2]d src %[4]s`, p.netnsFile(), p.number, p.ip, HostIP)))
 }
 
-func (p *pod) disconnect() error {
-	return shell(fmt.Sprintf("ip link delete pod%d; umount --lazy %s", p.number, p.network()))
+func (p *pod) tearDownNetwork() error {
+	return runShell(fmt.Sprintf("ip link delete pod%d; umount --lazy %s", p.number, p.netnsFile()))
 }
 
 func (p *pod) prepare() error {
@@ -158,7 +158,7 @@ func (p *pod) runContainers() {
 			c.stop()
 			<-c.done
 		}
-		p.change(func() { p.phase = phase })
+		p.updateState(func() { p.phase = phase })
 	}()
 	for _, c := range p.init {
 		if c.RestartPolicy == "Always" {
@@ -168,7 +168,7 @@ func (p *pod) runContainers() {
 			return
 		}
 	}
-	p.change(func() { p.phase = "Running" })
+	p.updateState(func() { p.phase = "Running" })
 	if p.runToEnd(p.Spec.RestartPolicy == "Always", p.main...) {
 		phase = "Succeeded"
 	}
@@ -189,8 +189,8 @@ func (p *pod) runToEnd(restart bool, containers ...*container) (ok bool) {
 	return ok
 }
 
-// change changes the state of the pod or its containers, and has it reported.
-func (p *pod) change(f func()) {
+// updateState changes the state of the pod or its containers, and has it reported.
+func (p *pod) updateState(f func()) {
 	p.mu.Lock()
 	f()
 	p.mu.Unlock()
@@ -200,14 +200,14 @@ func (p *pod) change(f func()) {
 	}
 }
 
-// report keeps the pod's status in the API up to date.
-func (p *pod) report() {
-	var reported object
+// reportStatus keeps the pod's status in the API up to date.
+func (p *pod) reportStatus() {
+	var reported jsonObject
 	for p.killed.Err() == nil {
 		if status := p.status(); !reflect.DeepEqual(status, reported) {
 			// The uid makes it fail for a later pod of the same name.
-			err := p.cluster.api.call("PATCH", p.inNamespace("pods/"+p.Metadata.Name+"/status"),
-				object{"metadata": object{"uid": p.Metadata.UID}, "status": status}, nil)
+			err := p.cluster.api.call("PATCH", p.apiPath("pods/"+p.Metadata.Name+"/status"),
+				jsonObject{"metadata": jsonObject{"uid": p.Metadata.UID}, "status": status}, nil)
 			if err != nil {
 				p.cluster.log.Printf("%s: %v", p, err)
 				sleep(p.killed, time.Second)
@@ -222,10 +222,10 @@ func (p *pod) report() {
 	}
 }
 
-func (p *pod) status() object {
+func (p *pod) status() jsonObject {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var init, main []object
+	var init, main []jsonObject
 	ready := "True"
 	for _, c := range p.init {
 		init = append(init, c.status())
@@ -235,9 +235,9 @@ func (p *pod) status() object {
 			ready = "False"
 		}
 	}
-	return object{
-		"phase": p.phase, "podIP": p.ip, "podIPs": []object{{"ip": p.ip}},
-		"conditions":            []object{{"type": "Ready", "status": ready}},
+	return jsonObject{
+		"phase": p.phase, "podIP": p.ip, "podIPs": []jsonObject{{"ip": p.ip}},
+		"conditions":            []jsonObject{{"type": "Ready", "status": ready}},
 		"initContainerStatuses": init, "containerStatuses": main,
 	}
 }

@@ -27,12 +27,12 @@ func (c *Cluster) AddOperatorKinds() error {
 	var err error
 	for _, kind := range []string{"PodMonitor", "PrometheusRule"} {
 		plural := strings.ToLower(kind) + "s"
-		schema := object{"openAPIV3Schema": object{"type": "object", "x-kubernetes-preserve-unknown-fields": true}}
-		err = errors.Join(err, c.api.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", object{
-			"metadata": object{"name": plural + "." + operatorGroup},
-			"spec": object{
-				"group": operatorGroup, "scope": "Namespaced", "names": object{"kind": kind, "plural": plural},
-				"versions": []object{{"name": "v1", "served": true, "storage": true, "schema": schema}},
+		schema := jsonObject{"openAPIV3Schema": jsonObject{"type": "object", "x-kubernetes-preserve-unknown-fields": true}}
+		err = errors.Join(err, c.api.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", jsonObject{
+			"metadata": jsonObject{"name": plural + "." + operatorGroup},
+			"spec": jsonObject{
+				"group": operatorGroup, "scope": "Namespaced", "names": jsonObject{"kind": kind, "plural": plural},
+				"versions": []jsonObject{{"name": "v1", "served": true, "storage": true, "schema": schema}},
 			},
 		}, nil))
 	}
@@ -48,7 +48,7 @@ type podMonitor struct {
 			Port, Scheme                   string
 			HonorLabels                    bool
 			Authorization                  struct{ Credentials secretKey }
-			Relabelings, MetricRelabelings []object
+			Relabelings, MetricRelabelings []jsonObject
 			TLSConfig                      struct {
 				ServerName string
 				CA         struct{ Secret secretKey }
@@ -64,8 +64,8 @@ func (c *Cluster) StartPrometheus(namespace, name string) (stop func(), err erro
 	var rules struct {
 		Spec struct {
 			Groups []struct {
-				Name  string   `json:"name"`
-				Rules []object `json:"rules"`
+				Name  string       `json:"name"`
+				Rules []jsonObject `json:"rules"`
 			} `json:"groups"`
 		}
 	}
@@ -92,18 +92,18 @@ func (c *Cluster) StartPrometheus(namespace, name string) (stop func(), err erro
 	endpoint := monitor.Spec.PodMetricsEndpoints[0]
 	discovery := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(c.targets(namespace, name, monitor.Spec.Selector.MatchLabels["app"], endpoint.Port))
+		_ = json.NewEncoder(w).Encode(c.scrapeTargets(namespace, name, monitor.Spec.Selector.MatchLabels["app"], endpoint.Port))
 	}))
-	settings := object{
-		"global":     object{"scrape_interval": "2s", "evaluation_interval": "2s"},
+	settings := jsonObject{
+		"global":     jsonObject{"scrape_interval": "2s", "evaluation_interval": "2s"},
 		"rule_files": []string{"rules.json"},
-		"scrape_configs": []object{{
+		"scrape_configs": []jsonObject{{
 			"job_name":               "podMonitor/" + namespace + "/" + name + "/0",
 			"scheme":                 endpoint.Scheme,
 			"honor_labels":           endpoint.HonorLabels,
-			"authorization":          object{"credentials_file": "token"},
-			"tls_config":             object{"ca_file": "ca.crt", "server_name": endpoint.TLSConfig.ServerName},
-			"http_sd_configs":        []object{{"url": discovery.URL, "refresh_interval": "1s"}},
+			"authorization":          jsonObject{"credentials_file": "token"},
+			"tls_config":             jsonObject{"ca_file": "ca.crt", "server_name": endpoint.TLSConfig.ServerName},
+			"http_sd_configs":        []jsonObject{{"url": discovery.URL, "refresh_interval": "1s"}},
 			"relabel_configs":        inSnakeCase(endpoint.Relabelings),
 			"metric_relabel_configs": inSnakeCase(endpoint.MetricRelabelings),
 		}},
@@ -111,11 +111,11 @@ func (c *Cluster) StartPrometheus(namespace, name string) (stop func(), err erro
 
 	err = errors.Join(
 		writeJSON(filepath.Join(dir, "prometheus.json"), settings), writeJSON(filepath.Join(dir, "rules.json"), rules.Spec),
-		c.writeKey(filepath.Join(dir, "token"), namespace, endpoint.Authorization.Credentials),
-		c.writeKey(filepath.Join(dir, "ca.crt"), namespace, endpoint.TLSConfig.CA.Secret),
+		c.writeSecretValue(filepath.Join(dir, "token"), namespace, endpoint.Authorization.Credentials),
+		c.writeSecretValue(filepath.Join(dir, "ca.crt"), namespace, endpoint.TLSConfig.CA.Secret),
 	)
-	out, noLog := os.Create(filepath.Join(c.logs, "prometheus.log"))
-	if err := errors.Join(err, noLog); err != nil {
+	out, logErr := os.Create(filepath.Join(c.logDir, "prometheus.log"))
+	if err := errors.Join(err, logErr); err != nil {
 		return nil, err
 	}
 	defer out.Close()
@@ -133,18 +133,18 @@ func (c *Cluster) StartPrometheus(namespace, name string) (stop func(), err erro
 	}, nil
 }
 
-// targets returns the pods with the labels that the Operator gives them. A pod that is not
+// scrapeTargets returns the pods with the labels that the Operator gives them. A pod that is not
 // scheduled has no address, and is no target.
-func (c *Cluster) targets(namespace, monitor, app, portName string) []object {
-	targets := []object{}
+func (c *Cluster) scrapeTargets(namespace, monitor, app, portName string) []jsonObject {
+	targets := []jsonObject{}
 	for _, p := range c.podsIn(namespace) {
 		for _, port := range p.main[0].Ports {
 			if p.Metadata.Labels["app"] != app || port.Name != portName {
 				continue
 			}
-			targets = append(targets, object{
+			targets = append(targets, jsonObject{
 				"targets": []string{fmt.Sprintf("%s:%d", p.ip, port.ContainerPort)},
-				"labels": object{
+				"labels": jsonObject{
 					"job": namespace + "/" + monitor, "namespace": namespace, "pod": p.Metadata.Name,
 					"container": p.main[0].Name, "endpoint": portName,
 					"__meta_kubernetes_namespace": namespace, "__meta_kubernetes_pod_name": p.Metadata.Name,
@@ -155,15 +155,15 @@ func (c *Cluster) targets(namespace, monitor, app, portName string) []object {
 	return targets
 }
 
-var capital = regexp.MustCompile(`[A-Z]`)
+var capitalLetter = regexp.MustCompile(`[A-Z]`)
 
 // inSnakeCase turns the Operator's relabelings into those of Prometheus.
-func inSnakeCase(steps []object) []object {
-	turned := []object{}
+func inSnakeCase(steps []jsonObject) []jsonObject {
+	turned := []jsonObject{}
 	for _, step := range steps {
-		fields := object{}
+		fields := jsonObject{}
 		for name, value := range step {
-			fields[strings.ToLower(capital.ReplaceAllString(name, "_$0"))] = value
+			fields[strings.ToLower(capitalLetter.ReplaceAllString(name, "_$0"))] = value
 		}
 		turned = append(turned, fields)
 	}
@@ -178,7 +178,7 @@ func writeJSON(file string, content any) error {
 	return os.WriteFile(file, text, 0o600)
 }
 
-func (c *Cluster) writeKey(file, namespace string, key secretKey) error {
+func (c *Cluster) writeSecretValue(file, namespace string, key secretKey) error {
 	var s secret
 	if err := c.api.call("GET", "/api/v1/namespaces/"+namespace+"/secrets/"+key.Name, nil, &s); err != nil {
 		return err

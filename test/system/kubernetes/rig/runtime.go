@@ -62,8 +62,8 @@ func runContainerInit() error {
 			err = errors.Join(err, os.Setenv("PATH", path))
 		}
 	}
-	program, missing := exec.LookPath(s.Args[0])
-	if err := errors.Join(err, missing); err != nil {
+	program, lookErr := exec.LookPath(s.Args[0])
+	if err := errors.Join(err, lookErr); err != nil {
 		return err
 	}
 	return unix.Exec(program, s.Args, s.Env)

@@ -54,8 +54,8 @@ func (c *Cluster) containerOf(r *http.Request) *container {
 	return nil
 }
 
-// upgrade switches to SPDY, and calls accept for each stream that the client opens.
-func upgrade(w http.ResponseWriter, protocol string, accept func(*spdystream.Stream)) (*spdystream.Connection, error) {
+// upgradeToSPDY switches to SPDY, and calls accept for each stream that the client opens.
+func upgradeToSPDY(w http.ResponseWriter, protocol string, accept func(*spdystream.Stream)) (*spdystream.Connection, error) {
 	raw, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		return nil, err
@@ -88,7 +88,7 @@ func (c *container) serveExec(w http.ResponseWriter, r *http.Request) {
 	}
 
 	opened := make(chan *spdystream.Stream, 4)
-	conn, err := upgrade(w, "v4.channel.k8s.io", func(s *spdystream.Stream) { opened <- s })
+	conn, err := upgradeToSPDY(w, "v4.channel.k8s.io", func(s *spdystream.Stream) { opened <- s })
 	if err != nil {
 		return
 	}
@@ -118,11 +118,11 @@ func (c *container) serveExec(w http.ResponseWriter, r *http.Request) {
 		cmd.Stderr = s
 	}
 
-	status := object{"status": "Success"}
+	status := jsonObject{"status": "Success"}
 	if err := cmd.Run(); err != nil {
-		status = object{
+		status = jsonObject{
 			"status": "Failure", "reason": "NonZeroExitCode", "message": err.Error(),
-			"details": object{"causes": []object{
+			"details": jsonObject{"causes": []jsonObject{
 				{"reason": "ExitCode", "message": fmt.Sprint(cmd.ProcessState.ExitCode() & 0xff)},
 			}},
 		}
@@ -135,7 +135,7 @@ func (c *container) serveExec(w http.ResponseWriter, r *http.Request) {
 }
 
 func (c *container) servePortForward(w http.ResponseWriter, _ *http.Request) {
-	_, _ = upgrade(w, "portforward.k8s.io", func(s *spdystream.Stream) {
+	_, _ = upgradeToSPDY(w, "portforward.k8s.io", func(s *spdystream.Stream) {
 		if s.Headers().Get("streamType") != "data" {
 			s.Close() // the stream for errors
 			return
@@ -143,7 +143,7 @@ func (c *container) servePortForward(w http.ResponseWriter, _ *http.Request) {
 		go func() {
 			defer s.Close()
 			runtime.LockOSThread() // never unlocked, so the thread ends with this goroutine
-			if enterNetwork(c.pod.network()) != nil {
+			if enterNetwork(c.pod.netnsFile()) != nil {
 				return
 			}
 			port, err := net.Dial("tcp", "127.0.0.1:"+s.Headers().Get("port"))

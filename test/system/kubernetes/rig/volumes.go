@@ -32,11 +32,11 @@ func (p *pod) mountVolumes() (map[string]string, error) {
 		var err error
 		switch {
 		case v.PersistentVolumeClaim != nil:
-			var cl claim
-			path := p.inNamespace("persistentvolumeclaims/" + v.PersistentVolumeClaim.ClaimName)
+			var cl volumeClaim
+			path := p.apiPath("persistentvolumeclaims/" + v.PersistentVolumeClaim.ClaimName)
 			if err = p.cluster.api.call("GET", path, nil, &cl); err == nil {
-				dir = p.cluster.diskOf(cl)
-				err = shell(fmt.Sprintf("mkdir -p %s/lost+found; chgrp -R %d %[1]s; chmod -R g+rwX %[1]s; chmod g+s %[1]s",
+				dir = p.cluster.volumeDir(cl)
+				err = runShell(fmt.Sprintf("mkdir -p %s/lost+found; chgrp -R %d %[1]s; chmod -R g+rwX %[1]s; chmod g+s %[1]s",
 					dir, p.Spec.SecurityContext.FSGroup))
 			}
 		case v.EmptyDir != nil:
@@ -60,8 +60,8 @@ type secret struct {
 	Data     map[string][]byte
 }
 
-// seeSecret updates the files of a changed Secret in running pods.
-func (c *Cluster) seeSecret(s secret, deleted bool) {
+// onSecretChange updates the files of a changed Secret in running pods.
+func (c *Cluster) onSecretChange(s secret, deleted bool) {
 	for _, p := range c.podsIn(s.Metadata.Namespace) {
 		for _, v := range p.Spec.Volumes {
 			if !deleted && v.Secret != nil && v.Secret.SecretName == s.Metadata.Name {
@@ -74,10 +74,10 @@ func (c *Cluster) seeSecret(s secret, deleted bool) {
 // writeSecret writes the files as the kubelet does: each is a link through ..data, which
 // is swapped in one step.
 func (p *pod) writeSecret(v *secretVolume, dir string) error {
-	p.writing.Lock()
-	defer p.writing.Unlock()
+	p.secretsMu.Lock()
+	defer p.secretsMu.Unlock()
 	var s secret
-	if err := p.cluster.api.call("GET", p.inNamespace("secrets/"+v.SecretName), nil, &s); err != nil && !v.Optional {
+	if err := p.cluster.api.call("GET", p.apiPath("secrets/"+v.SecretName), nil, &s); err != nil && !v.Optional {
 		return err
 	}
 

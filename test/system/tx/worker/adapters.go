@@ -16,51 +16,51 @@ import (
 	"github.com/onced/onced/client"
 )
 
-func hasWindow(err error) bool {
+func hasRedriveWindow(err error) bool {
 	doubt, ok := errors.AsType[*client.UncertainError](err)
 	return ok && !doubt.RedriveUntil.IsZero()
 }
 
-// through returns a txRunner that calls TxIn.
-func through[H any](database func(request) client.Database[H], of func(H, request) library) place {
+// newTxInRunner returns a txRunner that calls TxIn.
+func newTxInRunner[H any](database func(request) client.Database[H], operationsOf func(H, request) txOperations) txRunner {
 	return func(
-		ctx context.Context, c *client.Client, call client.Call, r request, run func(library) (string, error),
+		ctx context.Context, c *client.Client, call client.Call, r request, run func(txOperations) (string, error),
 	) (client.Outcome[string], error) {
-		return client.TxIn(ctx, c, database(r), call, func(_ context.Context, tx H) (string, error) { return run(of(tx, r)) })
+		return client.TxIn(ctx, c, database(r), call, func(_ context.Context, tx H) (string, error) { return run(operationsOf(tx, r)) })
 	}
 }
 
-func optionsOf(r request) *sql.TxOptions {
+func txOptionsOf(r request) *sql.TxOptions {
 	return map[string]*sql.TxOptions{"serializable": {Isolation: sql.LevelSerializable}}[r.Isolation]
 }
 
 func init() {
-	adapters["database/sql"] = func(url string) place {
+	adapters["database/sql"] = func(url string) txRunner {
 		db := openSQL(url)
-		return through(func(r request) client.Database[*sql.Tx] { return client.SQL(db, optionsOf(r)) }, ofSQL)
+		return newTxInRunner(func(r request) client.Database[*sql.Tx] { return client.SQL(db, txOptionsOf(r)) }, sqlOperations)
 	}
-	adapters["pgx"] = func(url string) place {
+	adapters["pgx"] = func(url string) txRunner {
 		pool := must(pgxpool.New(context.Background(), url+"&pool_max_conns=40"))
-		return through(func(r request) client.Database[pgx.Tx] {
+		return newTxInRunner(func(r request) client.Database[pgx.Tx] {
 			return client.Pgx(pool, pgx.TxOptions{IsoLevel: pgx.TxIsoLevel(r.Isolation)})
-		}, ofPgx)
+		}, pgxOperations)
 	}
-	adapters["gorm"] = func(url string) place {
+	adapters["gorm"] = func(url string) txRunner {
 		db := must(gorm.Open(postgres.Open(url), &gorm.Config{Logger: logger.Discard}))
-		return through(func(r request) client.Database[*gorm.DB] { return client.Gorm(db, optionsOf(r)) }, ofGorm)
+		return newTxInRunner(func(r request) client.Database[*gorm.DB] { return client.Gorm(db, txOptionsOf(r)) }, gormOperations)
 	}
 }
 
-func ofPgx(tx pgx.Tx, r request) library {
+func pgxOperations(tx pgx.Tx, r request) txOperations {
 	ctx := context.Background()
 	exec := func(statement string, args ...any) error { _, err := tx.Exec(ctx, statement, args...); return err }
-	return library{
-		exec:   func(statement string) error { return exec(statement) },
-		insert: func() error { return exec(insertOrder, r.Key, r.Receipt) },
-		commit: func() error { return tx.Commit(ctx) },
-		undo:   func() error { return tx.Rollback(ctx) },
-		nested: func(body func(library) error) error {
-			return pgx.BeginFunc(ctx, tx, func(inner pgx.Tx) error { return body(ofPgx(inner, r)) })
+	return txOperations{
+		exec:     func(statement string) error { return exec(statement) },
+		insert:   func() error { return exec(insertOrder, r.Key, r.Receipt) },
+		commit:   func() error { return tx.Commit(ctx) },
+		rollback: func() error { return tx.Rollback(ctx) },
+		nested: func(body func(txOperations) error) error {
+			return pgx.BeginFunc(ctx, tx, func(inner pgx.Tx) error { return body(pgxOperations(inner, r)) })
 		},
 	}
 }
@@ -70,14 +70,14 @@ type order struct {
 	Key, Receipt string
 }
 
-func ofGorm(tx *gorm.DB, r request) library {
-	return library{
-		exec:   func(statement string) error { return tx.Exec(statement).Error },
-		insert: func() error { return tx.Create(&order{Key: r.Key, Receipt: r.Receipt}).Error },
-		commit: func() error { return tx.Commit().Error },
-		undo:   func() error { return tx.Rollback().Error },
-		nested: func(body func(library) error) error {
-			return tx.Transaction(func(inner *gorm.DB) error { return body(ofGorm(inner, r)) })
+func gormOperations(tx *gorm.DB, r request) txOperations {
+	return txOperations{
+		exec:     func(statement string) error { return tx.Exec(statement).Error },
+		insert:   func() error { return tx.Create(&order{Key: r.Key, Receipt: r.Receipt}).Error },
+		commit:   func() error { return tx.Commit().Error },
+		rollback: func() error { return tx.Rollback().Error },
+		nested: func(body func(txOperations) error) error {
+			return tx.Transaction(func(inner *gorm.DB) error { return body(gormOperations(inner, r)) })
 		},
 	}
 }

@@ -32,27 +32,27 @@ type response struct {
 	Window                    bool
 }
 
-// library is what the steps need of a transaction.
-type library struct {
-	exec   func(statement string) error
-	insert func() error
-	nested func(body func(library) error) error
-	commit func() error
-	undo   func() error
+// txOperations is what the steps need of a transaction.
+type txOperations struct {
+	exec     func(statement string) error
+	insert   func() error
+	nested   func(body func(txOperations) error) error
+	commit   func() error
+	rollback func() error
 }
 
-// place runs a request's function in a transaction of one library.
-type place func(
-	ctx context.Context, c *client.Client, call client.Call, r request, run func(library) (string, error),
+// txRunner runs a request's function in a transaction of one library.
+type txRunner func(
+	ctx context.Context, c *client.Client, call client.Call, r request, run func(txOperations) (string, error),
 ) (client.Outcome[string], error)
 
-var adapters = map[string]func(url string) place{
-	"database/sql": func(url string) place {
+var adapters = map[string]func(url string) txRunner{
+	"database/sql": func(url string) txRunner {
 		db := openSQL(url)
 		return func(
-			ctx context.Context, c *client.Client, call client.Call, r request, run func(library) (string, error),
+			ctx context.Context, c *client.Client, call client.Call, r request, run func(txOperations) (string, error),
 		) (client.Outcome[string], error) {
-			return client.Tx(ctx, c, db, call, func(_ context.Context, tx *sql.Tx) (string, error) { return run(ofSQL(tx, r)) })
+			return client.Tx(ctx, c, db, call, func(_ context.Context, tx *sql.Tx) (string, error) { return run(sqlOperations(tx, r)) })
 		}
 	},
 }
@@ -64,16 +64,16 @@ func openSQL(url string) *sql.DB {
 	return stdlib.OpenDB(*config)
 }
 
-func ofSQL(tx *sql.Tx, r request) library {
+func sqlOperations(tx *sql.Tx, r request) txOperations {
 	exec := func(statement string, args ...any) error { _, err := tx.Exec(statement, args...); return err }
-	return library{
-		exec:   func(statement string) error { return exec(statement) },
-		insert: func() error { return exec(insertOrder, r.Key, r.Receipt) },
-		commit: tx.Commit,
-		undo:   tx.Rollback,
-		nested: func(body func(library) error) error {
+	return txOperations{
+		exec:     func(statement string) error { return exec(statement) },
+		insert:   func() error { return exec(insertOrder, r.Key, r.Receipt) },
+		commit:   tx.Commit,
+		rollback: tx.Rollback,
+		nested: func(body func(txOperations) error) error {
 			_ = exec("SAVEPOINT own")
-			if err := body(ofSQL(tx, r)); err != nil {
+			if err := body(sqlOperations(tx, r)); err != nil {
 				return errors.Join(err, exec("ROLLBACK TO own"))
 			}
 			return exec("RELEASE own")
@@ -88,10 +88,10 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-var errBroke = errors.New("broke")
+var errThrown = errors.New("broke")
 
-// step does one step of a function. later is called when Tx has returned.
-func step(tx library, text string, later *func()) error {
+// runStep does one step of a function. later is called when Tx has returned.
+func runStep(tx txOperations, text string, later *func()) error {
 	switch name, statement, _ := strings.Cut(text, ":"); name {
 	case "insert", "unflushed":
 		return tx.insert()
@@ -100,17 +100,17 @@ func step(tx library, text string, later *func()) error {
 	case "swallow", "stray":
 		_ = tx.exec(statement)
 	case "throw":
-		return errBroke
+		return errThrown
 	case "fail":
 		return client.Failed("declined", nil)
 	case "commit":
 		return tx.commit()
 	case "rollback":
-		return tx.undo()
+		return tx.rollback()
 	case "nested":
-		return tx.nested(func(inner library) error { return inner.insert() })
+		return tx.nested(func(inner txOperations) error { return inner.insert() })
 	case "nested-throw":
-		_ = tx.nested(func(inner library) error { return errors.Join(inner.insert(), errBroke) })
+		_ = tx.nested(func(inner txOperations) error { return errors.Join(inner.insert(), errThrown) })
 	case "branches":
 		*later = func() { _ = tx.insert() }
 		return tx.insert()
@@ -120,7 +120,7 @@ func step(tx library, text string, later *func()) error {
 	return nil
 }
 
-func serve(c *client.Client, place place, r request) response {
+func handleRequest(c *client.Client, runTx txRunner, r request) response {
 	later := func() {}
 	call := client.Call{Key: r.Key, Operation: "place", Request: r.Key, Lease: 5 * time.Minute}
 	ctx := context.Background()
@@ -130,9 +130,9 @@ func serve(c *client.Client, place place, r request) response {
 		defer cancel()
 	}
 
-	out, err := place(ctx, c, call, r, func(tx library) (string, error) {
+	out, err := runTx(ctx, c, call, r, func(tx txOperations) (string, error) {
 		for _, text := range r.Steps {
-			if err := step(tx, text, &later); err != nil {
+			if err := runStep(tx, text, &later); err != nil {
 				return "", err
 			}
 		}
@@ -143,34 +143,34 @@ func serve(c *client.Client, place place, r request) response {
 		return response{Key: r.Key, Result: "ok", Value: out.Value}
 	}
 
-	told := response{Key: r.Key, Result: "other", Error: err.Error(), Window: hasWindow(err)}
+	resp := response{Key: r.Key, Result: "other", Error: err.Error(), Window: hasRedriveWindow(err)}
 	for name, kind := range map[string]error{
 		"NotStarted": client.ErrNotStarted,
 		"Failed":     client.ErrFailed,
 		"Uncertain":  client.ErrUncertain,
 	} {
 		if errors.Is(err, kind) {
-			told.Result = name
+			resp.Result = name
 		}
 	}
 	if errors.Is(err, client.ErrUnrecorded) {
-		told.Result = "Unrecorded"
+		resp.Result = "Unrecorded"
 	}
-	return told
+	return resp
 }
 
 func main() {
-	place := adapters[os.Args[1]](os.Args[3])
+	runTx := adapters[os.Args[1]](os.Args[3])
 	c := must(client.New(client.WithEndpoints(os.Args[2]), client.WithoutDiscovery(), client.WithBudget(time.Minute)))
 	var writing sync.Mutex
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		var r request
 		must(0, json.Unmarshal(lines.Bytes(), &r))
 		go func() {
-			told := serve(c, place, r)
+			resp := handleRequest(c, runTx, r)
 			writing.Lock()
 			defer writing.Unlock()
-			must(0, json.NewEncoder(os.Stdout).Encode(told))
+			must(0, json.NewEncoder(os.Stdout).Encode(resp))
 		}()
 	}
 }

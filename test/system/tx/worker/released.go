@@ -3,4 +3,4 @@
 package main
 
 // The client of 0.1.0 has only Tx, and its errors have no window.
-func hasWindow(error) bool { return false }
+func hasRedriveWindow(error) bool { return false }
