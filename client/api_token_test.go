@@ -172,3 +172,22 @@ func TestATokenStaysUntilItsSuccessorIsAccepted(t *testing.T) {
 		}
 	})
 }
+
+// Every call has the token.
+func TestTokenIsSent(t *testing.T) {
+	t.Parallel()
+	_, nw := newClusterAndNetwork()
+	c, err := client.New(client.WithTransport(nw), client.WithoutDiscovery(), client.WithEndpoints("https://n1"),
+		client.WithToken("secret"), client.WithNamespace("default"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	mustReserve(t, c, key)
+	if got := nw.sentCalls("")[0].header.Get("Authorization"); got != "Bearer secret" {
+		t.Errorf("the request has the Authorization %q, want \"Bearer secret\"", got)
+	}
+	if c.Namespace() != "default" {
+		t.Errorf("Namespace() = %q, want default", c.Namespace())
+	}
+}

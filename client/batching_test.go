@@ -23,8 +23,6 @@ import (
 	"github.com/onced/onced/internal/memnode"
 )
 
-const ms = time.Millisecond
-
 // batchingFixture is a client that batches calls, and a node that takes time to decide.
 type batchingFixture struct {
 	*memoryCluster
@@ -90,8 +88,6 @@ func (b *batchingFixture) callInOneBatch(n int, call func(i int)) {
 	}
 	all.Wait()
 }
-
-func nthKey(i int) string { return fmt.Sprint(key, "-", i) }
 
 func (b *batchingFixture) doAndCheckValue(i int, value string) (replayed bool) {
 	out, err := client.Do(b.t.Context(), b.c, client.Call{Key: nthKey(i)},

@@ -86,60 +86,6 @@ func TestDoubtAfterAnUnrecordedOutcome(t *testing.T) {
 	})
 }
 
-// Unbound releases the key for any request, NotStarted only for the same one.
-func TestDoUnbound(t *testing.T) {
-	t.Parallel()
-	for name, test := range map[string]struct {
-		mark func(error) error
-		next error
-	}{
-		"unbound":     {client.Unbound, nil},
-		"not started": {client.NotStarted, client.ErrConflict},
-	} {
-		t.Run(name, func(t *testing.T) {
-			_, nw := newClusterAndNetwork()
-			c := newClient(t, nw)
-			_, err := client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (int, error) { return 0, test.mark(errConnReset) })
-			assertErrorIs(t, err, client.ErrNotStarted, errConnReset)
-			other := payCall
-			other.Request = "another one"
-			if _, err = client.Do(t.Context(), c, other, func(context.Context, client.Attempt) (int, error) { return 1, nil }); !errors.Is(err, test.next) {
-				t.Errorf("Do with another request after the release: error = %v, want %v", err, test.next)
-			}
-		})
-	}
-}
-
-// A run can set how long its outcome is replayed, even for a failure.
-func TestDoSetTTL(t *testing.T) {
-	t.Parallel()
-	for name, test := range map[string]struct {
-		give      error
-		set, want time.Duration
-	}{
-		"value":      {nil, time.Hour, time.Hour},
-		"failure":    {client.Failed("declined", errConnReset), 48 * time.Hour, 48 * time.Hour},
-		"too short":  {nil, -1, time.Millisecond},
-		"too long":   {nil, 1e6 * time.Hour, 365 * 24 * time.Hour},
-		"not called": {nil, 0, 2 * time.Hour},
-	} {
-		t.Run(name, func(t *testing.T) {
-			mc, nw := newClusterAndNetwork()
-			mine := payCall
-			mine.TTL = 2 * time.Hour
-			_, _ = client.Do(t.Context(), newClient(t, nw), mine, func(_ context.Context, a client.Attempt) (int, error) {
-				if test.set != 0 {
-					a.SetTTL(test.set)
-				}
-				return 1, test.give
-			})
-			if r := mc.storedRecord(t, key); r.ExpiresAt.Sub(r.SettledAt) != test.want {
-				t.Errorf("replayed for %s, want %s", r.ExpiresAt.Sub(r.SettledAt), test.want)
-			}
-		})
-	}
-}
-
 // panickingMarshaler is a value whose encoding panics.
 type panickingMarshaler struct{}
 

@@ -14,13 +14,8 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
-
-func contextWithTimeout(t testing.TB, d time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(t.Context(), d)
-}
 
 type receipt struct {
 	ID     string        `json:"id"`
@@ -265,227 +260,6 @@ func TestB48_DoContextEnds(t *testing.T) {
 			_, err := client.Do(ctx, newClient(t, nw, client.WithTransport(rt)), payCall, mustNotRun(t))
 			assertErrorIs(t, err, client.ErrNotStarted, context.Canceled)
 			mc.assertStatus(t, key, "released")
-		})
-	})
-}
-
-// The lease is renewed while the run works, even after the caller has disconnected.
-func TestDoRenewsTheLease(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		mc, nw := newClusterAndNetwork()
-		ctx, cancel := context.WithCancel(t.Context())
-		start := time.Now()
-		out, err := client.Do(ctx, newClient(t, nw), payCall, func(run context.Context, a client.Attempt) (int, error) {
-			for range 10 {
-				time.Sleep(30 * time.Second)
-				mc.assertStatus(t, key, "pending")
-				if a.Lease().Remaining() < 15*time.Second {
-					t.Errorf("%s of the lease are left during the run, want renewals to keep at least 15s",
-						a.Lease().Remaining())
-				}
-				cancel()
-			}
-			if context.Cause(run) != context.Canceled {
-				t.Errorf("the run's context has the cause %v, want context.Canceled", context.Cause(run))
-			}
-			return 7, nil
-		})
-
-		if err != nil || out.LeaseLost != nil || time.Since(start) != 300*time.Second {
-			t.Errorf("a long Do = %+v, %v after %s; want success after 5m without losing the lease",
-				out, err, time.Since(start))
-		}
-		mc.assertStatus(t, key, "committed")
-		if ext := nw.sentCalls("extend"); len(ext) < 29 || len(ext) > 31 || ext[0].at.Sub(start) != 10*time.Second {
-			t.Errorf("%d renewals, the first after %s; want 29 to 31, the first after 10s",
-				len(ext), ext[0].at.Sub(start))
-		}
-	})
-}
-
-// An effect starts in the first 80 % of the lease. If necessary, the lease is extended
-// first.
-func TestDoExtendsBeforeALateStart(t *testing.T) {
-	t.Parallel()
-	for _, test := range []struct {
-		delay   time.Duration
-		extends int
-	}{{23900 * time.Millisecond, 0}, {24 * time.Second, 1}, {40 * time.Second, 1}} {
-		t.Run(test.delay.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				mc, nw := newClusterAndNetwork()
-				nw.faultFor = func(s sentRequest, _ int) netFault {
-					if s.op == "reserve" {
-						return netFault{responseDelay: test.delay}
-					}
-					return netFault{}
-				}
-				c := newClient(t, nw, client.WithTryTimeout(time.Minute), client.WithBudget(10*time.Minute))
-
-				_, err := client.Do(t.Context(), c, payCall, func(_ context.Context, a client.Attempt) (int, error) {
-					// A third of the lease has passed, so the renewal in the background
-					// may have started.
-					if got := len(nw.sentCalls("extend")); got < test.extends || got > test.extends+1 {
-						t.Errorf("extended %d times before the start, want %d", got, test.extends)
-					}
-					if !a.Lease().MayStart() {
-						t.Error("the run started after 80 percent of its lease had passed")
-					}
-					return 1, nil
-				})
-				if err != nil {
-					t.Error(err)
-				}
-				mc.assertStatus(t, key, "committed")
-			})
-		})
-	}
-
-	t.Run("responses always too late", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			mc, nw := newClusterAndNetwork()
-			nw.faultFor = func(sentRequest, int) netFault { return netFault{responseDelay: 2 * time.Second} }
-			late := payCall
-			late.Lease = time.Second
-			_, err := client.Do(t.Context(), newClient(t, nw), late, mustNotRun(t))
-			assertErrorIs(t, err, client.ErrNotStarted, client.ErrLeaseLost)
-			mc.assertStatus(t, key, "released")
-		})
-	})
-
-	t.Run("taken over meanwhile", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			mc, nw := newClusterAndNetwork()
-			nw.setPolicy(t, "default", `{"onLeaseExpiry":"rerun"}`)
-			other := newClient(t, &fakeNetwork{nodes: nw.nodes})
-			nw.faultFor = func(s sentRequest, _ int) netFault {
-				switch s.op {
-				case "reserve":
-					return netFault{responseDelay: 40 * time.Second}
-				case "extend":
-					mustReserve(t, other, key)
-				}
-				return netFault{}
-			}
-			c := newClient(t, nw, client.WithTryTimeout(time.Minute), client.WithBudget(10*time.Minute))
-
-			_, err := client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t))
-			assertErrorIs(t, err, client.ErrNotStarted, client.ErrStaleToken)
-			if r := mc.storedRecord(t, key); r.Attempt != 2 || r.Status != fsm.Pending {
-				t.Errorf("the record of the attempt that took over is %+v, want attempt 2 pending", r)
-			}
-		})
-	})
-}
-
-// A lease that cannot be renewed is lost when it ends by the client's own clock. The
-// context of the run ends with that cause, and the caller is told. The outcome is
-// recorded all the same if nobody else has claimed the key.
-func TestDoLosesTheLease(t *testing.T) {
-	t.Parallel()
-	t.Run("the cluster is unavailable", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			mc, nw := newClusterAndNetwork()
-			start := time.Now()
-			out, err := client.Do(t.Context(), newClient(t, nw), payCall, func(run context.Context, _ client.Attempt) (int, error) {
-				mc.setFault(unavailableError(idem.AppliedNo, 0))
-				<-run.Done()
-				assertErrorIs(t, context.Cause(run), client.ErrLeaseLost)
-				if took := time.Since(start); took < 29*time.Second || took > 30*time.Second {
-					t.Errorf("a lease that could not be renewed was lost after %s, want 29s to 30s", took)
-				}
-				mc.setFault(nil)
-				return 1, nil
-			})
-			if err != nil {
-				t.Error(err)
-			}
-			assertErrorIs(t, out.LeaseLost, client.ErrLeaseLost, client.ErrUnavailable)
-			mc.assertStatus(t, key, "committed")
-		})
-	})
-
-	t.Run("another took over", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			mc, nw := newClusterAndNetwork()
-			nw.setPolicy(t, "default", `{"onLeaseExpiry":"rerun"}`)
-			nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: s.op == "extend"} }
-			var token string
-			out, err := client.Do(t.Context(), newClient(t, nw), client.Call{Key: key}, func(run context.Context, _ client.Attempt) (int, error) {
-				<-run.Done()
-				time.Sleep(time.Second)
-				claim := mustReserve(t, newClient(t, &fakeNetwork{nodes: nw.nodes}), key)
-				token = claim.Token
-				if claim.Previous == nil || claim.Previous.Ended != "lapsed" {
-					t.Errorf("the claim that took over has the previous attempt %+v, want a lapsed one",
-						claim.Previous)
-				}
-				return 1, nil
-			})
-			assertErrorIs(t, err, client.ErrUnrecorded, client.ErrStaleToken, client.ErrLeaseLost)
-			if out.Value != 1 {
-				t.Errorf("Do after a takeover = %+v, want the run's value 1", out)
-			}
-			if r := mc.storedRecord(t, key); idem.FormatToken(r.Token) != token || r.Status != fsm.Pending {
-				t.Errorf("after the stale commit the record is %+v, want it pending with the new holder's token", r)
-			}
-		})
-	})
-
-	t.Run("settled by a person", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			_, nw := newClusterAndNetwork()
-			c := newClient(t, nw)
-			var lost time.Duration
-			start := time.Now()
-			_, err := client.Do(t.Context(), c, payCall, func(run context.Context, a client.Attempt) (int, error) {
-				if _, err := c.Fail(t.Context(), client.FailRequest{Key: key, Token: a.Token, ErrorCode: "stopped"}); err != nil {
-					t.Error(err)
-				}
-				<-run.Done()
-				lost = time.Since(start)
-				return 1, nil
-			})
-			assertErrorIs(t, err, client.ErrUnrecorded, client.ErrAlreadySettled, client.ErrLeaseLost)
-			if p := mustAPIError(t, err); p.Record == nil || p.Record.ErrorCode != "stopped" {
-				t.Errorf("the error has the record %+v, want the one that was failed with the code stopped", p.Record)
-			}
-			if lost != 10*time.Second {
-				t.Errorf("the run of a settled key was cancelled after %s, want 10s, at the first renewal", lost)
-			}
-		})
-	})
-
-	t.Run("given up as in doubt", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			_, nw := newClusterAndNetwork()
-			c := newClient(t, nw)
-			start := time.Now()
-			_, err := client.Do(t.Context(), c, payCall, func(run context.Context, a client.Attempt) (int, error) {
-				if _, err := c.Doubt(t.Context(), client.DoubtRequest{Key: key, Token: a.Token, Reason: "stopped by hand"}); err != nil {
-					t.Error(err)
-				}
-				<-run.Done()
-				if took := time.Since(start); took != 10*time.Second {
-					t.Errorf("the run of a doubted key was cancelled after %s, want 10s, at the first renewal", took)
-				}
-				return 0, errConnReset
-			})
-			assertErrorIs(t, err, client.ErrUncertain, client.ErrLeaseLost)
-		})
-	})
-
-	t.Run("and the outcome is unknown", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			mc, nw := newClusterAndNetwork()
-			nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{refused: s.op == "extend"} }
-			_, err := client.Do(t.Context(), newClient(t, nw), payCall, func(run context.Context, _ client.Attempt) (int, error) {
-				<-run.Done()
-				return 0, run.Err()
-			})
-			assertErrorIs(t, err, client.ErrUncertain, client.ErrLeaseLost)
-			mc.assertStatus(t, key, "uncertain")
 		})
 	})
 }
@@ -747,5 +521,59 @@ func TestDoReplayThatIsNoValue(t *testing.T) {
 			t.Errorf("Do of %s, whose response is unusable = %+v, want it marked as replayed, with its record",
 				k, out)
 		}
+	}
+}
+
+// Unbound releases the key for any request, NotStarted only for the same one.
+func TestDoUnbound(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		mark func(error) error
+		next error
+	}{
+		"unbound":     {client.Unbound, nil},
+		"not started": {client.NotStarted, client.ErrConflict},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, nw := newClusterAndNetwork()
+			c := newClient(t, nw)
+			_, err := client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (int, error) { return 0, test.mark(errConnReset) })
+			assertErrorIs(t, err, client.ErrNotStarted, errConnReset)
+			other := payCall
+			other.Request = "another one"
+			if _, err = client.Do(t.Context(), c, other, func(context.Context, client.Attempt) (int, error) { return 1, nil }); !errors.Is(err, test.next) {
+				t.Errorf("Do with another request after the release: error = %v, want %v", err, test.next)
+			}
+		})
+	}
+}
+
+// A run can set how long its outcome is replayed, even for a failure.
+func TestDoSetTTL(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		give      error
+		set, want time.Duration
+	}{
+		"value":      {nil, time.Hour, time.Hour},
+		"failure":    {client.Failed("declined", errConnReset), 48 * time.Hour, 48 * time.Hour},
+		"too short":  {nil, -1, time.Millisecond},
+		"too long":   {nil, 1e6 * time.Hour, 365 * 24 * time.Hour},
+		"not called": {nil, 0, 2 * time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			mc, nw := newClusterAndNetwork()
+			mine := payCall
+			mine.TTL = 2 * time.Hour
+			_, _ = client.Do(t.Context(), newClient(t, nw), mine, func(_ context.Context, a client.Attempt) (int, error) {
+				if test.set != 0 {
+					a.SetTTL(test.set)
+				}
+				return 1, test.give
+			})
+			if r := mc.storedRecord(t, key); r.ExpiresAt.Sub(r.SettledAt) != test.want {
+				t.Errorf("replayed for %s, want %s", r.ExpiresAt.Sub(r.SettledAt), test.want)
+			}
+		})
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
@@ -128,21 +129,104 @@ func TestDiscoveryIsRare(t *testing.T) {
 	})
 }
 
-// Every call has the token.
-func TestTokenIsSent(t *testing.T) {
+func TestNoCallWaitsForAnAddressThatWasNeverReached(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mc, nw := newClusterAndNetwork()
+		mc.members = []idem.NodeStatus{{ID: "n1", HTTPAddress: "http://n1"}, {ID: "n2", HTTPAddress: "http://n2"}, {ID: "n3", HTTPAddress: "http://n3"}}
+		nw.nodes["balancer"] = nw.nodes["n1"]
+		start := time.Now()
+		between := func(s sentRequest, from, to time.Duration) bool {
+			return s.at.Sub(start) >= from && s.at.Sub(start) < to
+		}
+		nw.faultFor = func(s sentRequest, _ int) netFault {
+			if s.host == "balancer" {
+				return netFault{refused: between(s, time.Minute, time.Minute+300*time.Millisecond) || between(s, time.Hour, 2*time.Hour)}
+			}
+			return netFault{silent: between(s, 0, time.Hour)}
+		}
+
+		c, err := client.New(client.WithTransport(nw), client.WithEndpoints("http://balancer"),
+			client.WithBackOff(50*time.Millisecond, 100*time.Millisecond))
+		assertNoError(t, err)
+		defer c.Close()
+		mustReserve(t, c, "order-0001")
+		time.Sleep(time.Minute)
+
+		mustReserve(t, c, "order-0002")
+		// The outage, and at most one pause after it.
+		if took := time.Since(start) - time.Minute; took > 400*time.Millisecond || len(c.Endpoints()) != 4 {
+			t.Errorf("reserve in a short outage took %s with the endpoints %v, want at most 400ms with 4 endpoints",
+				took, c.Endpoints())
+		}
+		time.Sleep(time.Hour) // the firewall is gone, and so is the balancer
+		mustReserve(t, c, "order-0003")
+	})
+}
+
+// If a node cannot be reached or responds with 503, the next one is tried at once. The node
+// that responded is preferred from then on.
+func TestFailOverIsStickyAndImmediate(t *testing.T) {
 	t.Parallel()
-	_, nw := newClusterAndNetwork()
-	c, err := client.New(client.WithTransport(nw), client.WithoutDiscovery(), client.WithEndpoints("https://n1"),
-		client.WithToken("secret"), client.WithNamespace("default"))
-	if err != nil {
-		t.Fatal(err)
+	for name, f := range map[string]netFault{
+		"refused": {refused: true},
+		"503":     {status: 503, body: `{"code":"idempotency_unavailable","status":503,"applied":"no","retryAfterMs":1000}`},
+		"502":     {status: 502, body: "<html>bad gateway</html>"},
+		"lost":    {responseLost: true},
+		"404":     {status: 404, body: "nothing here"},
+		"portal":  {status: 200, body: "<html>log in first</html>"},
+		"moved":   {status: 302, header: http.Header{"Location": {"http://elsewhere/"}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mc, nw := newClusterAndNetwork()
+				nw.faultFor = func(s sentRequest, _ int) netFault {
+					if s.host == "n1" {
+						return f
+					}
+					return netFault{}
+				}
+				c := newClient(t, nw)
+
+				start := time.Now()
+				claim := mustReserve(t, c, key)
+				if _, err := c.Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token}); err != nil {
+					t.Fatal(err)
+				}
+				if took := time.Since(start); took != 0 {
+					t.Errorf("the fail-over took %s, want no pause", took)
+				}
+
+				calls := nw.sentCalls("")
+				if len(calls) != 3 || calls[0].host != "n1" || calls[1].host != "n2" || calls[2].host != "n2" {
+					t.Errorf("a reserve and a commit went to %v, want [n1 n2 n2]", hostsOf(calls))
+				}
+				if calls[0].bodyField(t, "attemptId") != calls[1].bodyField(t, "attemptId") {
+					t.Error("the second try has another attemptId")
+				}
+				mc.assertStatus(t, key, "committed")
+			})
+		})
 	}
-	t.Cleanup(func() { c.Close() })
-	mustReserve(t, c, key)
-	if got := nw.sentCalls("")[0].header.Get("Authorization"); got != "Bearer secret" {
-		t.Errorf("the request has the Authorization %q, want \"Bearer secret\"", got)
-	}
-	if c.Namespace() != "default" {
-		t.Errorf("Namespace() = %q, want default", c.Namespace())
-	}
+}
+
+// The next call prefers the node that responded, in whatever order the last call got
+// there.
+func TestTheNodeThatRespondedIsKept(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, nw := newClusterAndNetwork()
+		nw.faultFor = func(s sentRequest, nth int) netFault {
+			if nth > 3 {
+				return netFault{}
+			}
+			after := map[string]string{"n1": "5", "n2": "1", "n3": "5"}[s.host]
+			return netFault{status: 503, body: "busy", header: http.Header{"Retry-After": {after}}}
+		}
+		c := newClient(t, nw)
+		mustReserve(t, c, "order-0001")
+		mustReserve(t, c, "order-0002")
+		if got := hostsOf(nw.sentCalls(""))[3:]; got[0] != "n2" || got[1] != "n2" {
+			t.Errorf("the successful try and the next call went to %v, want [n2 n2]", got)
+		}
+	})
 }

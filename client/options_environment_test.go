@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"encoding/pem"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -57,5 +58,26 @@ func TestWithEnvironment(t *testing.T) {
 	t.Setenv("ONCED_TOKEN", "two\nlines")
 	if _, err := client.New(client.WithEnvironment()); err == nil || !strings.Contains(err.Error(), "ONCED_TOKEN") {
 		t.Errorf("New with an API token of two lines: error = %v, want it to name ONCED_TOKEN", err)
+	}
+}
+
+func TestIgnoredNamespaceVariable(t *testing.T) {
+	for _, c := range []struct {
+		variable string
+		options  []client.Option
+		warns    bool
+	}{
+		{"shop", []client.Option{client.WithEnvironment()}, true},
+		{"shop", []client.Option{client.WithEnvironment(), client.WithNamespace("default")}, false},
+		{"shop", nil, false},
+		{"default", []client.Option{client.WithEnvironment()}, false},
+	} {
+		t.Setenv("ONCED_NAMESPACE", c.variable)
+		var log strings.Builder
+		made := oncedtest.New(t).Client(append(c.options, client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))...)
+		if made.Namespace() != "default" || strings.Contains(log.String(), "ONCED_NAMESPACE") != c.warns {
+			t.Errorf("ONCED_NAMESPACE=%s with %d options: namespace %s, log %q; want default, and a warning: %t",
+				c.variable, len(c.options), made.Namespace(), log.String(), c.warns)
+		}
 	}
 }

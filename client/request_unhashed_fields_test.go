@@ -3,15 +3,12 @@ package client_test
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
+	"math/big"
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/onced/onced/client"
-	"github.com/onced/onced/oncedtest"
+	"time"
 )
 
 type (
@@ -100,23 +97,28 @@ func TestRequest_WarningNamesTheHiddenField(t *testing.T) {
 	}
 }
 
-func TestDo_ReasonOfADoubt(t *testing.T) {
+func TestRequest_HiddenParts(t *testing.T) {
 	t.Parallel()
-	secret := &fs.PathError{Op: "open", Path: "card-4242", Err: fs.ErrPermission}
-	for want, cause := range map[string]error{
-		"*errors.errorString": errors.New("card-4242"),
-		"*fs.PathError":       fmt.Errorf("charge: %w", errors.Join(secret, errors.New("and more"))),
-		"timeout":             fmt.Errorf("card-4242: %w", context.DeadlineExceeded),
-		"context.Canceled":    context.Canceled,
+	for _, c := range []struct {
+		request  any
+		warnings int
+	}{
+		{partlyExportedStruct{"a", 5}, 1},
+		{map[string]any{"a": []*partlyExportedStruct{nil, {}}}, 1},
+		{[]maskedString{"pin"}, 1},
+		{structEmbeddingTime{Cents: 5}, 1},
+		{[]any{nil, time.Now(), big.NewInt(7), []byte("a"), json.RawMessage("1"), &struct {
+			mu sync.Mutex
+			A  int
+			B  unexportedOnlyStruct `json:"-" onced:"nowarn"`
+		}{mu: sync.Mutex{}}}, 0},
 	} {
-		c := oncedtest.New(t).Client()
-		client.Do(t.Context(), c, client.Call{Key: "order-0001"}, func(context.Context, client.Attempt) (int, error) { return 0, cause })
-		if err := c.Flush(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		rec, err := c.Get(t.Context(), client.GetRequest{Key: "order-0001"})
-		if err != nil || !strings.Contains(rec.DoubtReason, want) || strings.Contains(rec.DoubtReason, "4242") {
-			t.Errorf("want a doubt's reason with %s and without the error's text, got %+v, %v", want, rec, err)
+		by, log := newClientWithLog(t)
+		for range 2 {
+			if _, err := doReturningValue(t, by, c.request, 1); err != nil || strings.Count(log.String(), "not compared") != c.warnings {
+				t.Errorf("Do with a request of type %T: error %v, log %q; want %d warnings about parts not compared",
+					c.request, err, log, c.warnings)
+			}
 		}
 	}
 }

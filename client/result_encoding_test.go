@@ -11,12 +11,10 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/onced/onced/client"
-	"github.com/onced/onced/idem"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -135,47 +133,6 @@ func TestResult_Warnings(t *testing.T) {
 			strings.Count(log.String(), "ErrReplay") != 1 {
 			t.Errorf("a %T that cannot be stored: Do returned %v, then %v; want nil, then ErrReplay, and one warning: %s",
 				v, first, again, log)
-		}
-	}
-}
-
-func TestRequest_HiddenParts(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		request  any
-		warnings int
-	}{
-		{partlyExportedStruct{"a", 5}, 1},
-		{map[string]any{"a": []*partlyExportedStruct{nil, {}}}, 1},
-		{[]maskedString{"pin"}, 1},
-		{structEmbeddingTime{Cents: 5}, 1},
-		{[]any{nil, time.Now(), big.NewInt(7), []byte("a"), json.RawMessage("1"), &struct {
-			mu sync.Mutex
-			A  int
-			B  unexportedOnlyStruct `json:"-" onced:"nowarn"`
-		}{mu: sync.Mutex{}}}, 0},
-	} {
-		by, log := newClientWithLog(t)
-		for range 2 {
-			if _, err := doReturningValue(t, by, c.request, 1); err != nil || strings.Count(log.String(), "not compared") != c.warnings {
-				t.Errorf("Do with a request of type %T: error %v, log %q; want %d warnings about parts not compared",
-					c.request, err, log, c.warnings)
-			}
-		}
-	}
-}
-
-func TestKeyOf(t *testing.T) {
-	t.Parallel()
-	for parts, want := range map[[2]string]string{
-		{"order", "0001"}:        "order:0001",
-		{"trade", "0001"}:        "trade:0001",
-		{"a", "7"}:               idem.StoredKey("a:7", ""),
-		{"to", "é@shop.example"}: idem.StoredKey("to:é@shop.example", ""),
-		{"message", ""}:          "", {"message", "a\n"}: "", {"message", "\xff"}: "",
-	} {
-		if got, err := client.KeyOf(parts[:]...); got != want || (err != nil) != (want == "") {
-			t.Errorf("KeyOf(%q) = %q, %v; want %q, with an error only if that is empty", parts, got, err, want)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package recipes_test
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/onced/onced/internal/lab/nodetest"
@@ -10,3 +11,5 @@ func TestMain(m *testing.M) {
 	nodetest.LengthenTimeouts()
 	m.Run()
 }
+
+var errWorkFailed = errors.New("broke")

@@ -172,3 +172,39 @@ func TestResolvedWorkIsDone(t *testing.T) {
 		}
 	}
 }
+
+func TestFulfil(t *testing.T) {
+	t.Parallel()
+	cluster := oncedtest.New(t)
+	c := cluster.Client()
+	var runs []string
+	ctx, die := context.WithCancel(t.Context())
+	steps := []recipes.Step{
+		{Name: "charge", Do: func(_ context.Context, order string) error { runs = append(runs, "charge "+order); die(); return nil }},
+		{Name: "ship", Do: func(_ context.Context, order string) error {
+			if order == "8" {
+				return client.Failed("no_stock", nil)
+			}
+			runs = append(runs, "ship "+order)
+			return nil
+		}},
+	}
+
+	if err := recipes.Fulfil(ctx, c, "7", steps); !errors.Is(err, client.ErrUncertain) {
+		t.Fatalf("Fulfil that is cancelled between steps: error = %v, want ErrUncertain", err)
+	}
+	if err := c.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	cluster.Advance(23 * time.Hour)
+	for range 2 {
+		done, failed := recipes.Fulfil(t.Context(), c, "7", steps), recipes.Fulfil(t.Context(), c, "8", steps)
+		if failure, ok := failed.(*client.FailedError); done != nil || !ok || failure.Code != "no_stock" {
+			t.Errorf("Fulfil of the orders 7 and 8 = %v, %v; want nil and the failure no_stock", done, failed)
+		}
+	}
+	if !slices.Equal(runs, []string{"charge 7", "ship 7", "charge 8"}) {
+		t.Errorf("the steps that ran are %q, want charge 7, ship 7 and charge 8", runs)
+	}
+}

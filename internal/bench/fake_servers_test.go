@@ -1,9 +1,11 @@
 package bench
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -63,4 +65,36 @@ func startFixedResponseServer(t *testing.T, status int, body string) (endpoint s
 	}))
 	t.Cleanup(s.Close)
 	return s.URL
+}
+
+// startScriptedServer serves each connection with the responses that script returns for it, one
+// for each request, and then closes it.
+func startScriptedServer(t *testing.T, script func(connection int) []string) (address string) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	go func() {
+		for n := 0; ; n++ {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go func() {
+				defer c.Close()
+				r := bufio.NewReader(c)
+				for _, answer := range script(n) {
+					req, err := http.ReadRequest(r)
+					if err != nil {
+						return
+					}
+					_, _ = r.Discard(int(req.ContentLength))
+					_, _ = c.Write([]byte(answer))
+				}
+			}()
+		}
+	}()
+	return l.Addr().String()
 }

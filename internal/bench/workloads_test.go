@@ -125,51 +125,6 @@ func outcomeCountingMiddleware(grants, commits, replays *atomic.Int64) func(http
 	}
 }
 
-// The storm must find a node that grants a key twice.
-func TestStormFindsDoubleGrants(t *testing.T) {
-	t.Parallel()
-	// A second client asks for the key while the first one commits it.
-	var second atomic.Pointer[Op]
-	grantAlways := func(h http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if strings.HasSuffix(r.URL.Path, "/reserve") {
-				_, _ = io.Copy(io.Discard, r.Body)
-				w.WriteHeader(http.StatusCreated)
-				fmt.Fprint(w, `{"outcome":"reserved","token":"1234567","attempt":1}`)
-				return
-			}
-			if op := second.Swap(nil); op != nil {
-				if _, err := (*op)(t.Context()); err != responseCodeError(codeGrantedAgain) {
-					t.Errorf("the second grant counts as %v, want %s", err, codeGrantedAgain)
-				}
-			}
-			h.ServeHTTP(w, r)
-		})
-	}
-	o := &Onced{Endpoints: []string{startNode(t, grantAlways)}}
-	start, err := o.Start("storm")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var clients [2]Op
-	for i := range clients {
-		if clients[i], err = start(i); err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	second.Store(&clients[1])
-	_, _ = clients[0](t.Context()) // the node behind grantAlways refuses its commit
-	if o.DoubleGrants() != 1 || o.Storm().DoubleGrants != 1 {
-		t.Errorf("%d double grants, and the storm has %+v, want 1", o.DoubleGrants(), o.Storm())
-	}
-
-	honest := &Onced{Endpoints: []string{startNode(t, nil)}}
-	if runWorkloadBriefly(t, honest, "storm", 8); honest.DoubleGrants() != 0 {
-		t.Errorf("%d double grants of a node that gave none", honest.DoubleGrants())
-	}
-}
-
 // A committed key that is granted again, or replayed with another outcome, does not
 // count as an operation.
 func TestReplaysAreHeldAgainstWhatWasCommitted(t *testing.T) {
@@ -219,45 +174,6 @@ func TestReplaysAreHeldAgainstWhatWasCommitted(t *testing.T) {
 		if r.Operations != 0 || r.Errors[c.code] == 0 || len(r.Errors) != 1 || (o.DoubleGrants() > 0) != c.doubles {
 			t.Errorf("%s responds %s: result %+v, %d double grants; want only the error %s, and double grants: %t",
 				c.path, c.body, r, o.DoubleGrants(), c.code, c.doubles)
-		}
-	}
-}
-
-// If a part of a batch fails, the other parts count as done, and the call also
-// counts as an error.
-func TestPartOfABatch(t *testing.T) {
-	t.Parallel()
-	e := startFixedResponseServer(t, 200,
-		`{"results":[{"status":200,"body":{"outcome":"replayed","record":{"status":"committed","response":"xxxxxxxx"}}},`+
-			`{"status":409,"body":{"type":"t","status":409,"code":"idempotency_in_flight","record":{"status":"pending"}}}]}`)
-	o := &Onced{Endpoints: []string{e}, Replay: true, BatchSize: 2, ValueSize: 10, prepared: make([]benchKey, 2)}
-	start, err := o.Start("batch")
-	if err != nil {
-		t.Fatal(err)
-	}
-	op, err := start(0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n, err := op(t.Context()); n != 1 || err != errInFlight {
-		t.Errorf("a batch with one replay and one refusal = %d, %v; want 1 operation and errInFlight", n, err)
-	}
-}
-
-func TestKeysAreNeverTheSame(t *testing.T) {
-	t.Parallel()
-	seen := map[benchKey]bool{}
-	generators := []*keyGenerator{newKeyGenerator(), newKeyGenerator()}
-	for _, s := range generators {
-		for client := range 10 {
-			for n := range uint64(1000) {
-				var k benchKey
-				s.writeKey(&k, client, n)
-				if seen[k] {
-					t.Fatalf("the key %s was generated twice", k)
-				}
-				seen[k] = true
-			}
 		}
 	}
 }

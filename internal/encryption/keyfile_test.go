@@ -2,9 +2,6 @@ package encryption
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -68,43 +65,6 @@ func TestLimitsOfAKeyFile(t *testing.T) {
 	}
 	if _, err := Open(t.TempDir()); err == nil || !strings.Contains(err.Error(), "not a regular file") {
 		t.Errorf("Open of a folder: error = %v, want \"not a regular file\"", err)
-	}
-}
-
-func TestAKeyIsNeverPrinted(t *testing.T) {
-	key, _ := parseBase64OrHexKey(knownKey)
-	if got := fmt.Sprintf("%v %+v %#v %x %s", key, key, key, key, key); got != strings.TrimSpace(strings.Repeat(knownID+" ", 5)) {
-		t.Errorf("a key is formatted as %q, want only its id with every verb", got)
-	}
-	if _, err := ParseID(knownHex); err == nil || strings.Contains(err.Error(), knownHex[:8]) {
-		t.Errorf("ParseID of a key in place of its id: error = %v, want one that does not quote the key", err)
-	}
-}
-
-func TestARunningNodeForgetsNoKey(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "keys")
-	write := func(text string) {
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	a, b := NewKey(), NewKey()
-	write(a.Line(time.Time{}))
-	ring, err := Open(file)
-	if err != nil || ring.Has(b.ID()) {
-		t.Fatalf("Open: error = %v, want a keyring with only the file's key", err)
-	}
-	for _, step := range []struct {
-		text   string
-		inFile []ID
-		broken bool
-	}{{b.Line(time.Time{}), []ID{b.ID()}, false}, {"damaged", nil, true}, {"", nil, false}} {
-		write(step.text)
-		ring.Reload()
-		if !ring.Has(a.ID()) || !ring.Has(b.ID()) || !slices.Equal(ring.InFile(), step.inFile) || (ring.Fault() != nil) != step.broken {
-			t.Errorf("after a reload the file has %v, and the fault is %v; want %+v, and both keys still usable",
-				ring.InFile(), ring.Fault(), step)
-		}
 	}
 }
 

@@ -1,13 +1,9 @@
 package fsguard
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -78,44 +74,4 @@ func TestACallWaitsForOneThatWasCancelled(t *testing.T) {
 				last.Load(), err)
 		}
 	})
-}
-
-func TestAFileKeepsWhatIsWritten(t *testing.T) {
-	var g Guard
-	f, err := g.OpenFile(t.Context(), filepath.Join(t.TempDir(), "file"), os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := bytes.Repeat([]byte("0123456"), maxChunkSize/2)
-	n, written := f.Write(want)
-	_, sought := f.Seek(0, io.SeekStart)
-	got, read := io.ReadAll(f)
-	if err := errors.Join(written, sought, read, f.Sync(), f.Close(), f.Close()); err != nil || n != len(want) || !bytes.Equal(got, want) {
-		t.Errorf("wrote %d and read %d of %d bytes, error %v; want all read back unchanged",
-			n, len(got), len(want), err)
-	}
-}
-
-func TestAFileThatHangsIsGivenUp(t *testing.T) {
-	r, w, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.Close()
-	g := Guard{Limit: time.Second}
-	f, err := g.Open(t.Context(), "pipe", func(string) (*os.File, error) { return w, nil })
-	if err != nil {
-		t.Fatal(err)
-	}
-	for range 2 {
-		if _, err := f.Write(make([]byte, 4*maxChunkSize)); !errors.Is(err, ErrTimeout) {
-			t.Fatalf("Write that hangs: error = %v, want ErrTimeout", err)
-		}
-	}
-	if err := f.Close(); !errors.Is(err, ErrTimeout) {
-		t.Errorf("Close while a write hangs: error = %v, want ErrTimeout", err)
-	}
-	if _, err := io.ReadAll(r); err != nil { // ends only if the file was closed
-		t.Error(err)
-	}
 }

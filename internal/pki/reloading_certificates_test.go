@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"bytes"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -58,4 +59,72 @@ func TestCertificatesStayInUseWhileTheirFilesHang(t *testing.T) {
 			t.Errorf("after the mount came back the fault is %q, want none", s.Fault())
 		}
 	})
+}
+
+// A Source uses new files if they are valid, and otherwise keeps the former ones.
+func TestSourceFollowsItsFiles(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, testSourceFollowsItsFiles)
+}
+
+func testSourceFollowsItsFiles(t *testing.T) {
+	dir := t.TempDir()
+	a, ca := newTestAuthority(t, "c-1")
+	put := func(name string, b []byte) {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(dir, name), b, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	first, second, third := issueCert(t, a, Node, "n1", time.Now()), issueCert(t, a, Node, "n1", time.Now()), issueCert(t, a, Node, "n2", time.Now())
+	put("ca.crt", ca.Cert)
+	put("node.crt", first.Cert)
+	put("node.key", first.Key)
+
+	var log bytes.Buffer
+	s, err := Open(Files{Cert: filepath.Join(dir, "node.crt"), CA: filepath.Join(dir, "ca.crt")}, func(l *Loaded) error {
+		if l.Name.ID != "n1" {
+			return os.ErrInvalid
+		}
+		return nil
+	}, slog.New(slog.NewTextHandler(&log, nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	expect := func(what string, want Pair, said string) {
+		t.Helper()
+		for range 2 { // a fault is logged once
+			s.mu.Lock()
+			s.lastPoll = time.Time{}
+			s.mu.Unlock()
+			if got := s.Get().Cert.Leaf; !got.Equal(parseLeafCert(t, want)) {
+				t.Errorf("%s: the wrong certificate is in use after the files were polled", what)
+			}
+		}
+		if n := strings.Count(log.String(), "\n"); said == "" && n != 0 || said != "" && (n != 1 || !strings.Contains(log.String(), said)) {
+			t.Errorf("%s: the log says %q, want %q once", what, &log, said)
+		}
+		log.Reset()
+	}
+
+	expect("nothing has changed", first, "")
+	put("node.crt", second.Cert)
+	expect("the new key is not there yet", first, "key belongs to another certificate")
+	put("node.key", second.Key)
+	expect("both are there", second, "new certificates are in use")
+	put("node.crt", third.Cert)
+	put("node.key", third.Key)
+	expect("that of another node", second, "invalid argument")
+
+	if err := os.Remove(filepath.Join(dir, "ca.crt")); err != nil {
+		t.Fatal(err)
+	}
+	expect("no authority", second, "no such file")
+	put("ca.crt", []byte("no certificate"))
+	expect("no authority in the file", second, "there is no certificate in it")
+	put("ca.crt", ca.Cert)
+	put("node.crt", first.Cert)
+	put("node.key", first.Key)
+	expect("whole again", first, "new certificates are in use")
 }

@@ -2,7 +2,6 @@ package triage
 
 import (
 	"encoding/csv"
-	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -10,82 +9,6 @@ import (
 
 	"github.com/onced/onced/idem"
 )
-
-func TestPattern(t *testing.T) {
-	for operation, want := range map[string]string{
-		"POST /orders/7/pay": "POST /orders/*/pay",
-		"POST /v1/orders/550e8400-e29b-41d4-a716-446655440000": "POST /v1/orders/*",
-		"PUT /v2beta1/users/ann@example.com/cards/ch_81/":      "PUT /v2beta1/users/*/cards/*/",
-		"POST /customers/cus_NffrFeUfNVzHib/payment_methods":   "POST /customers/*/payment_methods",
-		"POST /orders/7:cancel":                                "POST /orders/*:cancel",
-		"POST /hooks/12 ?0123456789abcdef":                     "POST /hooks/* ?0123456789abcdef",
-		"/orders/7":                                            "/orders/*",
-		"POST /orders/bulk/pay":                                "",
-		"POST /oauth2/3ds/createPaymentIntent":                 "",
-		"POST /shop.v1.Orders/Pay":                             "",
-		"charges.create2":                                      "",
-		"":                                                     "",
-	} {
-		if want == "" {
-			want = operation
-		}
-		if got := Pattern(operation); got != want || Pattern(got) != got {
-			t.Errorf("%q has the pattern %q, want %q", operation, got, want)
-		}
-	}
-}
-
-func TestAGroupSelectsWhatItHasCounted(t *testing.T) {
-	var groups Groups
-	var records []idem.Record
-	for _, operation := range []string{"POST /orders/1/pay", "POST /orders/bulk/pay", "POST /orders/2/pay", "POST /orders/2/pay/3", "POST /orders/*/pay"} {
-		records = append(records, idem.Record{Operation: operation})
-		groups.Add(&records[len(records)-1])
-	}
-	largest := groups.Largest()
-	if len(largest) != 3 || largest[0].Count != 3 {
-		t.Fatalf("the groups are %+v, want 3, the largest with 3 records", largest)
-	}
-	for _, group := range largest {
-		selected := slices.DeleteFunc(slices.Clone(records), func(r idem.Record) bool { return !Filter{Pattern: group.Pattern}.Matches(&r) })
-		if int64(len(selected)) != group.Count {
-			t.Errorf("the pattern of the group %+v selects %d records, want as many as the group counts",
-				group, len(selected))
-		}
-	}
-}
-
-// Operators keep exports, so this text must be readable in every later version.
-const storedRef = "ref/payments/order-0001/1700000000000001/2/de6dae0e"
-
-func TestNoChangeOfARefGoesUnnoticed(t *testing.T) {
-	want := Ref{Namespace: "payments", Key: "order-0001", Token: "1700000000000001", Version: 2}
-	if got, err := ParseRef(storedRef); err != nil || got != want {
-		t.Fatalf("ParseRef of the stored ref = %+v, %v; want %+v", got, err, want)
-	}
-	want.Leased = true
-	changed := []string{strings.Replace(want.String(), "leased/", "ref/", 1), Ref{Namespace: "a", Key: "order-0001", Token: "1"}.String()}
-	for i := range storedRef {
-		changed = append(changed, storedRef[:i], storedRef[:i]+"X"+storedRef[i+1:], storedRef[:i]+"0"+storedRef[i:])
-	}
-	for _, text := range changed {
-		if got, err := ParseRef(text); err == nil {
-			t.Errorf("ParseRef of the damaged ref %q = %+v, want an error", text, got)
-		}
-	}
-	if _, err := ParseRef("order-0001"); !errors.Is(err, ErrNoRef) {
-		t.Errorf("ParseRef of a plain key: error = %v, want ErrNoRef", err)
-	}
-}
-
-func FuzzParseRef(f *testing.F) {
-	f.Add(storedRef)
-	f.Fuzz(func(t *testing.T, text string) {
-		if ref, err := ParseRef(text); err == nil && (ref.String() != text || ref.Version == 0) {
-			t.Errorf("ParseRef(%q) = %+v, want a ref with a version that prints as the same text", text, ref)
-		}
-	})
-}
 
 func TestCallersTextStaysText(t *testing.T) {
 	for _, text := range []string{

@@ -1,0 +1,15 @@
+package client_test
+
+import (
+	"testing"
+
+	"go.uber.org/goleak"
+
+	"github.com/onced/onced/internal/lab/nodetest"
+)
+
+func TestMain(m *testing.M) {
+	nodetest.LengthenTimeouts()
+	nodetest.Together(4)
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger))
+}
