@@ -24,12 +24,14 @@ func TestARestartContinuesWithoutABase(t *testing.T) {
 				f.node.appendCommit()
 				end(f)
 				f.node.appendCommit()
+
 				f.memory.SetHook(targettest.Fail(errTargetDown))
 				f.startWriter()
 				if _, got := f.ResumeIndexes(); got < 10 || got > f.restorableIndex() {
 					f.Errorf("restart while the target is down: the log is kept after index %d, "+
 						"want from 10 to the archived index %d", got, f.restorableIndex())
 				}
+
 				f.memory.SetHook(nil)
 				f.advanceTime(2 * time.Second)
 				f.assertFullyArchived()
