@@ -14,10 +14,10 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-const withArchive = "set -a; . ./onced-cluster/archive.env; set +a\n"
+const loadArchiveEnv = "set -a; . ./onced-cluster/archive.env; set +a\n"
 
-// replaced replaces an example in a page's text by the test's value. The example must be there.
-func replaced(t *testing.T, text, example, value string) string {
+// replaceExample replaces an example in a page's text by the test's value. The example must be there.
+func replaceExample(t *testing.T, text, example, value string) string {
 	t.Helper()
 	if !strings.Contains(text, example) {
 		t.Fatalf("the page's text lacks the example %q, which the test replaces:\n%s", example, text)
@@ -26,13 +26,13 @@ func replaced(t *testing.T, text, example, value string) string {
 }
 
 // turnOnTheArchive also turns scheduled backups off, and removes those that were written.
-func (s *site) turnOnTheArchive(url string) {
-	page := blocks(s.t, backupsPage, "Turn on the archive")
-	file := replaced(s.t, page[0], "s3://acme-onced/payments?region=eu-west-1", url)
-	file = replaced(s.t, file, "YOUR_KEY_ID", targettest.AccessKeyID)
-	file = replaced(s.t, file, "YOUR_SECRET", targettest.SecretKey+"\nAWS_EC2_METADATA_DISABLED=true\nONCED_BACKUP_EVERY=0")
+func (s *systemdDeployment) turnOnTheArchive(url string) {
+	page := commandBlocks(s.t, backupsPage, "Turn on the archive")
+	file := replaceExample(s.t, page[0], "s3://acme-onced/payments?region=eu-west-1", url)
+	file = replaceExample(s.t, file, "YOUR_KEY_ID", targettest.AccessKeyID)
+	file = replaceExample(s.t, file, "YOUR_SECRET", targettest.SecretKey+"\nAWS_EC2_METADATA_DISABLED=true\nONCED_BACKUP_EVERY=0")
 	s.shell(file)
-	s.do(page[1])
+	s.runBlocks(page[1])
 	for i := range 3 {
 		s.asRoot(i, "rm -f /var/lib/onced-backups/*.onced")
 	}
@@ -40,20 +40,20 @@ func (s *site) turnOnTheArchive(url string) {
 }
 
 // metrics returns the metrics of node i.
-func (s *site) metrics(i int) string {
+func (s *systemdDeployment) metrics(i int) string {
 	return s.shell(asAdmin + fmt.Sprintf(`curl -s --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" `+
 		`$(echo $ONCED_ENDPOINTS | cut -d, -f%d)/metrics`, i+1))
 }
 
 // awaitArchive returns when each node has archived all that it has applied.
-func (s *site) awaitArchive() {
+func (s *systemdDeployment) awaitArchive() {
 	for i := range 3 {
 		nodetest.Eventually(s.t, "the archive has every decision", func() bool { return strings.Contains(s.metrics(i), "\nonced_archive_lag_seconds 0\n") })
 	}
 }
 
-// loseEverything kills all nodes at once, and takes their data and witnesses.
-func (s *site) loseEverything() {
+// loseDataAndWitnesses kills all nodes at once, and takes their data and witnesses.
+func (s *systemdDeployment) loseDataAndWitnesses() {
 	for _, p := range s.proc {
 		p.Kill()
 	}
@@ -62,29 +62,29 @@ func (s *site) loseEverything() {
 	}
 }
 
-// restoreWith returns the commands that restore the archive, with further flags where the page wants them.
-func (s *site) restoreWith(flags string) string {
+// archiveRestoreCommands returns the commands that restore the archive, with further flags where the page wants them.
+func (s *systemdDeployment) archiveRestoreCommands(flags string) string {
 	_, emptyData := blocksBeforeRestore(s.t)
-	return emptyData + replaced(s.t, blocks(s.t, restorePage, "From the archive")[0], "'\n", " "+flags+"'\n")
+	return emptyData + replaceExample(s.t, commandBlocks(s.t, restorePage, "From the archive")[0], "'\n", " "+flags+"'\n")
 }
 
-// restoreRefuses checks that a restore with these flags is refused, and returns its output.
-func (s *site) restoreRefuses(flags, why string) string {
+// wantRestoreRefused checks that a restore with these flags is refused, and returns its output.
+func (s *systemdDeployment) wantRestoreRefused(flags, why string) string {
 	s.t.Helper()
-	out := s.asRoot(0, replaced(s.t, s.restoreWith(flags), "\nsystemctl start onced", " || echo exit $?"))
-	s.says(out, "exit 78", why, "nothing was changed")
+	out := s.asRoot(0, replaceExample(s.t, s.archiveRestoreCommands(flags), "\nsystemctl start onced", " || echo exit $?"))
+	s.wantContains(out, "exit 78", why, "nothing was changed")
 	return out
 }
 
 // finishRestore follows the steps that end each restore. The new cluster knows at least so many charges, and
 // must replay them without an import.
-func (s *site) finishRestore(known int) {
+func (s *systemdDeployment) finishRestore(known int) {
 	s.proc[0].Says("cluster n1 ready")
 	s.followSteps(restorePage, 3, 3)
-	s.says(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: ", "payments")
+	s.wantContains(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: ", "payments")
 	s.retryAll(true)
-	s.export(known)
-	s.follow(restorePage, "From your own records")
+	s.exportLedger(known)
+	s.followSection(restorePage, "From your own records")
 	s.retryAll(false)
 }
 
@@ -92,47 +92,47 @@ func (s *site) finishRestore(known int) {
 func TestOperationsRestoresFromS3(t *testing.T) {
 	t.Parallel()
 	server := targettest.StartS3(t)
-	s := startSite(t)
+	s := startDeployment(t)
 	s.startGateway()
-	s.charge(s.gatewayURL(), 1)
+	s.chargeNewKeys(s.gatewayURL(), 1)
 	s.turnOnTheArchive(server.URL("payments") + "&region=us-east-1")
-	s.charge(s.gatewayURL(), 2)
+	s.chargeNewKeys(s.gatewayURL(), 2)
 	s.awaitArchive()
-	s.says(s.shell(blocks(t, backupsPage, "Check the archive")[0]), "a restore reaches index", ": whole: cluster ")
+	s.wantContains(s.shell(commandBlocks(t, backupsPage, "Check the archive")[0]), "a restore reaches index", ": whole: cluster ")
 	if metrics := s.metrics(0); strings.Contains(metrics, "onced_backup_") || strings.Contains(metrics, "onced_warning{") {
 		t.Errorf("without scheduled backups, want no backup metric and no warning that could fire an alert:\n%s", metrics)
 	}
 	s.asRoot(0, "ls /var/lib/onced-backups/.witness-*.json")
 	known := len(s.sent)
 
-	s.loseEverything()
-	s.charge(s.service, 3) // as if these had been decided after the last segment
-	s.refusesToStart(1, "onced backup restore")
+	s.loseDataAndWitnesses()
+	s.chargeNewKeys(s.service, 3) // as if these had been decided after the last segment
+	s.wantStartRefused(1, "onced backup restore")
 	for i := range 3 {
 		s.asRoot(i, "rm -r /etc/onced /etc/systemd")
 	}
 
-	s.follow(restorePage, newMachinesHeading)
+	s.followSection(restorePage, newMachinesHeading)
 	prepare, _ := blocksBeforeRestore(t)
-	s.do(prepare...)
-	s.asRoot(0, s.restoreWith(""))
+	s.runBlocks(prepare...)
+	s.asRoot(0, s.archiveRestoreCommands(""))
 	s.finishRestore(known)
-	s.finish()
+	s.wantEachKeyRunsOnce()
 	s.awaitArchive() // the new machines archive too
 }
 
-func startRunbookWithArchive(t *testing.T) (s *site, dir string) {
+func startRunbookWithArchive(t *testing.T) (s *systemdDeployment, dir string) {
 	t.Parallel()
 	dir = filepath.Join(t.TempDir(), "archive")
-	s = startSite(t)
+	s = startDeployment(t)
 	s.turnOnTheArchive(dir)
 	s.startGateway()
-	s.charge(s.gatewayURL(), 1)
+	s.chargeNewKeys(s.gatewayURL(), 1)
 	s.awaitArchive()
 	return s, dir
 }
 
-func (s *site) clusterID() string {
+func (s *systemdDeployment) clusterID() string {
 	return regexp.MustCompile(`"clusterId": ?"(\w+)"`).FindStringSubmatch(s.shell(asAdmin + "onced node ls -o json"))[1]
 }
 
@@ -142,36 +142,36 @@ func TestRunbookUndoAMistake(t *testing.T) {
 	former := s.clusterID()
 	s.shell(asAdmin + "onced ns rm payments --force")
 	s.awaitArchive()
-	out := s.do(blocks(t, restorePage, mistakeHeading)[0])
+	out := s.runBlocks(commandBlocks(t, restorePage, mistakeHeading)[0])
 	mistake, err := time.Parse(time.RFC3339, regexp.MustCompile(`\d{4}-\S+Z`).FindString(out))
 	if err != nil {
 		t.Fatalf("reading the time of the deletion from the output: %v\n%s", err, out)
 	}
-	s.says(s.do(step(t, restorePage, 1)[:2]...), "a restore reaches") // no machine is new
-	before := mistake.Add(-time.Millisecond).Format(time.RFC3339Nano) // the page's second would also undo the charges
-	s.do(replaced(t, blocks(t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", before))
+	s.wantContains(s.runBlocks(stepCommands(t, restorePage, 1)[:2]...), "a restore reaches") // no machine is new
+	before := mistake.Add(-time.Millisecond).Format(time.RFC3339Nano)                        // the page's second would also undo the charges
+	s.runBlocks(replaceExample(t, commandBlocks(t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", before))
 	s.finishRestore(len(s.sent))
-	s.charge(s.gatewayURL(), 2)
+	s.chargeNewKeys(s.gatewayURL(), 2)
 	s.awaitArchive()
 
 	current := s.clusterID()
-	s.loseEverything()
-	s.says(s.restoreRefuses("", "the archive has several clusters"), former, current, "--cluster-id")
-	s.asRoot(0, s.restoreWith("--cluster-id "+current))
+	s.loseDataAndWitnesses()
+	s.wantContains(s.wantRestoreRefused("", "the archive has several clusters"), former, current, "--cluster-id")
+	s.asRoot(0, s.archiveRestoreCommands("--cluster-id "+current))
 	s.finishRestore(len(s.sent))
-	s.finish()
+	s.wantEachKeyRunsOnce()
 	s.awaitArchive()
 
 	// Two hours later, both former clusters are leftovers. The first has the mistake, which the others lack.
 	s.shell("find " + dir + "/" + former + " " + dir + "/" + current + " -type f -exec touch -d '2 hours ago' {} +")
-	out = s.shell(withArchive + `onced backup inspect "$ONCED_ARCHIVE"`)
-	s.says(out, "import first")
+	out = s.shell(loadArchiveEnv + `onced backup inspect "$ONCED_ARCHIVE"`)
+	s.wantContains(out, "import first")
 	left := regexp.MustCompile(`(?m)^ +rm -r .*\n`).FindAllString(out, -1)
 	s.shell(strings.Join(left, ""))
 	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 2 || clusters[0].Name() != s.clusterID() && clusters[1].Name() != s.clusterID() {
 		t.Errorf("after %q the archive has %v (%v), want two clusters, including the current one", left, clusters, err)
 	}
-	s.shell(blocks(t, backupsPage, "Check the archive")[0])
+	s.shell(commandBlocks(t, backupsPage, "Check the archive")[0])
 }
 
 // No node's copy of some segments is left.
@@ -186,36 +186,36 @@ func TestRunbookGapInTheArchive(t *testing.T) {
 	for _, file := range segments() {
 		kept[file] = true
 	}
-	s.charge(s.gatewayURL(), 2)
+	s.chargeNewKeys(s.gatewayURL(), 2)
 	s.awaitArchive()
 	for _, file := range segments() {
 		if !kept[file] {
 			s.shell("rm " + file)
 		}
 	}
-	s.charge(s.gatewayURL(), 3)
+	s.chargeNewKeys(s.gatewayURL(), 3)
 	s.awaitArchive()
-	s.loseEverything()
+	s.loseDataAndWitnesses()
 
-	check := strings.TrimSpace(blocks(t, backupsPage, "Check the archive")[0])
-	s.says(s.shell(check+" || echo exit $?"), "it needs --until", "exit 1")
-	until := regexp.MustCompile(`--until \d+`).FindString(s.restoreRefuses("", "never passes a gap"))
-	s.asRoot(0, s.restoreWith(until))
+	check := strings.TrimSpace(commandBlocks(t, backupsPage, "Check the archive")[0])
+	s.wantContains(s.shell(check+" || echo exit $?"), "it needs --until", "exit 1")
+	until := regexp.MustCompile(`--until \d+`).FindString(s.wantRestoreRefused("", "never passes a gap"))
+	s.asRoot(0, s.archiveRestoreCommands(until))
 	s.finishRestore(known)
-	s.finish()
+	s.wantEachKeyRunsOnce()
 }
 
 // The drill has every key, and writes nothing to the archive.
 func TestRunbookDrill(t *testing.T) {
 	s, dir := startRunbookWithArchive(t)
 	s.shell("mkdir 10.0.0.9; scp onced-cluster/archive.env 10.0.0.9:")
-	there := s.real("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
-	drill := replaced(t, step(t, backupsPage, 1)[0], "onced server", "exec onced server")
+	there := s.withTestAddresses("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
+	drill := replaceExample(t, stepCommands(t, backupsPage, 1)[0], "onced server", "exec onced server")
 	node := nodetest.StartProgram(t, "bash", "-ec", "PATH="+filepath.Dir(s.binary)+":"+os.Getenv("PATH")+"\n"+there+drill)
 	node.Says("cluster drill ready")
 
 	const ask = asAdmin + "unset ONCED_CA_FILE; export ONCED_ENDPOINTS=http://10.0.0.9:4747\n"
-	if out := s.do(replaced(t, step(t, backupsPage, 2)[0], "127.0.0.1", "10.0.0.9")); strings.Count(out, "committed") != len(s.sent) {
+	if out := s.runBlocks(replaceExample(t, stepCommands(t, backupsPage, 2)[0], "127.0.0.1", "10.0.0.9")); strings.Count(out, "committed") != len(s.sent) {
 		t.Errorf("the drill does not have %d keys:\n%s", len(s.sent), out)
 	}
 	if out := s.shell(ask + "onced node ls -o json"); strings.Contains(out, `"archive"`) {
@@ -224,5 +224,5 @@ func TestRunbookDrill(t *testing.T) {
 	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 1 {
 		t.Errorf("after the drill the archive has %v (%v), want only the original cluster", clusters, err)
 	}
-	s.finish()
+	s.wantEachKeyRunsOnce()
 }

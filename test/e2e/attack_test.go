@@ -15,17 +15,17 @@ import (
 // These tests flood a port with unauthenticated connections, or a namespace with calls.
 // Other callers must be served meanwhile. Their latency is printed, not asserted.
 
-// strangers limits the unauthenticated connections to one port. scripts/soak.sh raises it.
-var strangers = flag.Int("strangers", 2500, "connections of strangers to one port in the tests of attacks")
+// maxFloodConnections limits the unauthenticated connections to one port. scripts/soak.sh raises it.
+var maxFloodConnections = flag.Int("strangers", 2500, "connections of strangers to one port in the tests of attacks")
 
-// besiege keeps many connections to address open, and sends only what say writes.
+// floodWithConnections keeps many connections to address open, and sends only what say writes.
 // It reopens a closed connection, at most once in 5 s.
-func besiege(t *testing.T, address string, many int, say func(net.Conn)) (closed *atomic.Int64, end func()) {
+func floodWithConnections(t *testing.T, address string, many int, say func(net.Conn)) (closed *atomic.Int64, end func()) {
 	t.Helper()
 	closed = &atomic.Int64{}
 	stop := make(chan struct{})
-	var callers, standing sync.WaitGroup
-	standing.Add(many)
+	var callers, connected sync.WaitGroup
+	connected.Add(many)
 
 	// The real callers run in this process, too. Behind thousands of goroutines that all dial,
 	// on a busy machine they would miss the nodes' deadline for a handshake.
@@ -46,7 +46,7 @@ func besiege(t *testing.T, address string, many int, say func(net.Conn)) (closed
 					say(c)
 				}
 				if first {
-					standing.Done()
+					connected.Done()
 				}
 
 				if err == nil {
@@ -73,14 +73,14 @@ func besiege(t *testing.T, address string, many int, say func(net.Conn)) (closed
 		})
 	}
 
-	standing.Wait()
+	connected.Wait()
 	return closed, func() { close(stop); callers.Wait() }
 }
 
-// served reserves keys through all nodes, each on a connection of its own, and returns
+// measureReserveP99 reserves keys through all nodes, each on a connection of its own, and returns
 // the 99th percentile of the latency. No call may fail. If a full node closes a connection
 // before the handshake, the call is retried, as in every client.
-func (n *nodes) served(t *testing.T, ns, prefix string, calls int) time.Duration {
+func (n *nodesAPI) measureReserveP99(t *testing.T, ns, prefix string, calls int) time.Duration {
 	t.Helper()
 	took := make([]time.Duration, calls)
 	var group sync.WaitGroup
@@ -107,9 +107,9 @@ func (n *nodes) served(t *testing.T, ns, prefix string, calls int) time.Duration
 
 // A namespace that sends ten times what the others send does not keep them out.
 func TestOneNamespaceWantsEverything(t *testing.T) {
-	c := startTrio(t)
-	c.policy("greedy", "{}")
-	quiet := c.served(t, "default", "quiet", 400)
+	c := startSecureCluster(t)
+	c.setPolicy("greedy", "{}")
+	quiet := c.measureReserveP99(t, "default", "quiet", 400)
 	var greedy atomic.Int64
 	var group sync.WaitGroup
 	stop := make(chan struct{})
@@ -126,7 +126,7 @@ func TestOneNamespaceWantsEverything(t *testing.T) {
 			}
 		})
 	}
-	loud := c.served(t, "default", "loud", 400)
+	loud := c.measureReserveP99(t, "default", "loud", 400)
 	sent := greedy.Load()
 	close(stop)
 	group.Wait()

@@ -42,10 +42,10 @@ func exportedEntries(file string) map[auditEntry]bool {
 }
 
 // auditTrail returns all entries that the cluster has, as node i shows them.
-func (n *nodes) auditTrail(i int) (all []auditEntry) {
+func (n *nodesAPI) auditTrail(i int) (all []auditEntry) {
 	n.t.Helper()
 	for cursor := "0"; cursor != ""; {
-		var a *answer
+		var a *apiResponse
 		nodetest.Eventually(n.t, "a page of the audit trail", func() bool {
 			a = n.get(i, "/v1/audit?limit=1000&cursor="+cursor)
 			return a.status == 200
@@ -67,38 +67,38 @@ func (n *nodes) auditTrail(i int) (all []auditEntry) {
 	return all
 }
 
-// killedExport is the export of the manual with --follow, which a test kills and starts again.
-type killedExport struct {
-	*trio
-	dice    *rand.Rand
+// auditExportRunner is the export of the manual with --follow, which a test kills and starts again.
+type auditExportRunner struct {
+	*diskCluster
+	random  *rand.Rand
 	file    string
 	process *nodetest.Process
 	keys    int
 }
 
-func (x *killedExport) startExport() {
-	line := blocks(x.t.(*testing.T), auditPage, "Export the trail")[0]
-	x.process = nodetest.StartProgram(x.t, "env", "ONCED_ENDPOINTS="+x.url(0)+","+x.url(1)+","+x.url(2), "ONCED_CA_FILE="+x.caFile(), "ONCED_TOKEN="+x.token,
-		"sh", "-c", `cd "$1"; exec "$0"`+replaced(x.t.(*testing.T), line, "onced audit", " audit --follow"), nodetest.Onced(x.t), filepath.Dir(x.file))
+func (r *auditExportRunner) startExport() {
+	line := commandBlocks(r.t.(*testing.T), auditPage, "Export the trail")[0]
+	r.process = nodetest.StartProgram(r.t, "env", "ONCED_ENDPOINTS="+r.url(0)+","+r.url(1)+","+r.url(2), "ONCED_CA_FILE="+r.caFile(), "ONCED_TOKEN="+r.token,
+		"sh", "-c", `cd "$1"; exec "$0"`+replaceExample(r.t.(*testing.T), line, "onced audit", " audit --follow"), nodetest.Onced(r.t), filepath.Dir(r.file))
 }
 
 // cancelKeys makes so many entries through node i.
-func (x *killedExport) cancelKeys(i, count int) {
+func (r *auditExportRunner) cancelKeys(i, count int) {
 	for range (count + 49) / 50 {
 		var items []map[string]any
 		for range 50 {
-			x.keys++
-			items = append(items, map[string]any{"op": "cancel", "key": fmt.Sprintf("order-%06d", x.keys), "reason": "withdrawn"})
+			r.keys++
+			items = append(items, map[string]any{"op": "cancel", "key": fmt.Sprintf("order-%06d", r.keys), "reason": "withdrawn"})
 		}
-		nodetest.Eventually(x.t, "a batch is decided", func() bool {
-			a := x.call(i, "default", "batch", map[string]any{"operations": items})
-			return a.status == 200 && !slices.ContainsFunc(a.results(x.t), func(item *answer) bool { return item.status != 200 })
+		nodetest.Eventually(r.t, "a batch is decided", func() bool {
+			a := r.call(i, "default", "batch", map[string]any{"operations": items})
+			return a.status == 200 && !slices.ContainsFunc(a.batchResults(r.t), func(item *apiResponse) bool { return item.status != 200 })
 		})
 	}
 }
 
-func (x *killedExport) size() int64 {
-	info, err := os.Stat(x.file)
+func (r *auditExportRunner) fileSize() int64 {
+	info, err := os.Stat(r.file)
 	if err != nil {
 		return 0
 	}
@@ -106,29 +106,29 @@ func (x *killedExport) size() int64 {
 }
 
 // killWhileItWrites lets entries pile up, and kills the export once it has written a random part of them.
-func (x *killedExport) killWhileItWrites(i int) {
+func (r *auditExportRunner) killWhileItWrites(i int) {
 	const leastEntryBytes = 150
-	x.process.Kill()
-	count := 50 + x.dice.IntN(500)
-	x.cancelKeys(i, count)
-	enough := x.size() + x.dice.Int64N(int64(count)*leastEntryBytes)
-	x.startExport()
-	patience, cancel := nodetest.Patient(x.t.Context(), time.Minute)
+	r.process.Kill()
+	count := 50 + r.random.IntN(500)
+	r.cancelKeys(i, count)
+	enough := r.fileSize() + r.random.Int64N(int64(count)*leastEntryBytes)
+	r.startExport()
+	patience, cancel := nodetest.Patient(r.t.Context(), time.Minute)
 	defer cancel()
-	for x.size() < enough { // without a pause, because a page is written within milliseconds
-		if !x.process.Running() || patience.Err() != nil {
-			x.t.Fatalf("the restarted export ended or stalled before it wrote the new entries: %s", x.process.Stderr.Tail())
+	for r.fileSize() < enough { // without a pause, because a page is written within milliseconds
+		if !r.process.Running() || patience.Err() != nil {
+			r.t.Fatalf("the restarted export ended or stalled before it wrote the new entries: %s", r.process.Stderr.Tail())
 		}
 	}
-	x.process.Kill()
-	x.startExport()
+	r.process.Kill()
+	r.startExport()
 }
 
 // awaitExport returns when the file has each of the entries.
-func (x *killedExport) awaitExport(entries []auditEntry) {
-	x.t.Helper()
-	nodetest.Eventually(x.t, "the file has every entry", func() bool {
-		exported := exportedEntries(x.file)
+func (r *auditExportRunner) awaitExport(entries []auditEntry) {
+	r.t.Helper()
+	nodetest.Eventually(r.t, "the file has every entry", func() bool {
+		exported := exportedEntries(r.file)
 		for _, e := range entries {
 			if !exported[e] {
 				return false
@@ -142,44 +142,44 @@ func (x *killedExport) awaitExport(entries []auditEntry) {
 // uses the numbers of exported entries again.
 func TestAuditExportLosesNothingUnderKills(t *testing.T) {
 	t.Parallel()
-	x := &killedExport{trio: startTrio(t), dice: rand.New(rand.NewPCG(*exportSeed, 0)), file: filepath.Join(t.TempDir(), "audit.jsonl")}
+	r := &auditExportRunner{diskCluster: startSecureCluster(t), random: rand.New(rand.NewPCG(*exportSeed, 0)), file: filepath.Join(t.TempDir(), "audit.jsonl")}
 	kills := nodetest.Length(2, 4) // few enough that the cluster drops no entry
-	x.cancelKeys(0, 100)           // more than a listing shows
-	backup := filepath.Join(x.dir, "hourly.onced")
-	x.does([]string{"backup", "save", backup}, "saved")
-	x.startExport()
+	r.cancelKeys(0, 100)           // more than a listing shows
+	backup := filepath.Join(r.dir, "hourly.onced")
+	r.wantCLISuccess([]string{"backup", "save", backup}, "saved")
+	r.startExport()
 	for range nodetest.Length(1, 2) {
-		leader := x.leader()
+		leader := r.leader()
 		other := (leader + 1) % 3
 		for range kills {
-			x.killWhileItWrites(other)
+			r.killWhileItWrites(other)
 		}
-		x.proc[leader].Kill()
+		r.proc[leader].Kill()
 		for range kills {
-			x.killWhileItWrites(other)
+			r.killWhileItWrites(other)
 		}
-		x.start(leader)
-		x.awaitReady(leader)
+		r.start(leader)
+		r.awaitReady(leader)
 	}
-	former := x.auditTrail(0)
-	x.awaitExport(former)
+	former := r.auditTrail(0)
+	r.awaitExport(former)
 
-	for _, p := range x.proc {
+	for _, p := range r.proc {
 		p.Kill()
 	}
-	move(t, x.data(0), filepath.Join(x.dir, "old"))
-	x.does([]string{"backup", "restore", backup, "--config", filepath.Join(x.dir, "n1", "onced.toml")}, "restored as a new cluster")
-	x.start(0)
-	x.awaitReady(0)
-	x.does([]string{"ns", "open", "default", "--reason", "nothing ran"}, "default")
-	x.process.Says("beginning again at the oldest entry")
+	mustRename(t, r.dataDir(0), filepath.Join(r.dir, "old"))
+	r.wantCLISuccess([]string{"backup", "restore", backup, "--config", filepath.Join(r.dir, "n1", "onced.toml")}, "restored as a new cluster")
+	r.start(0)
+	r.awaitReady(0)
+	r.wantCLISuccess([]string{"ns", "open", "default", "--reason", "nothing ran"}, "default")
+	r.process.Says("beginning again at the oldest entry")
 	for range kills {
-		x.killWhileItWrites(0)
+		r.killWhileItWrites(0)
 	}
-	restored := x.auditTrail(0)
-	x.awaitExport(restored)
-	if exported := len(exportedEntries(x.file)); exported != len(former)+len(restored) || exported < x.keys {
+	restored := r.auditTrail(0)
+	r.awaitExport(restored)
+	if exported := len(exportedEntries(r.file)); exported != len(former)+len(restored) || exported < r.keys {
 		t.Errorf("the export has %d different entries, want the %d + %d of both clusters, and at least %d cancellations",
-			exported, len(former), len(restored), x.keys)
+			exported, len(former), len(restored), r.keys)
 	}
 }

@@ -12,31 +12,31 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// stored returns all stored state that callers can see, apart from counted replays.
-func (n *nodes) stored(namespaces ...string) string {
+// dumpStoredState returns all stored state that callers can see, apart from counted replays.
+func (n *nodesAPI) dumpStoredState(namespaces ...string) string {
 	n.t.Helper()
 	var b strings.Builder
 	for _, path := range []string{"/v1/namespaces", "/v1/audit"} {
-		b.Write(n.must(200, n.get(0, path)).raw)
+		b.Write(n.mustStatus(200, n.get(0, path)).raw)
 		b.WriteByte('\n')
 	}
 	for _, ns := range namespaces {
-		b.Write(n.must(200, n.get(0, "/v1/namespaces/"+ns+"/records?limit=1000")).raw)
+		b.Write(n.mustStatus(200, n.get(0, "/v1/namespaces/"+ns+"/records?limit=1000")).raw)
 		b.WriteByte('\n')
 	}
 	return b.String()
 }
 
-// refusals sends each bad call to a follower and to the leader, and checks that both
+// refusalChecker sends each bad call to a follower and to the leader, and checks that both
 // respond with the same clear problem.
-type refusals struct {
-	t     *testing.T
-	n     *nodes
-	which []int // a follower, the leader
+type refusalChecker struct {
+	t       *testing.T
+	n       *nodesAPI
+	targets []int // a follower, the leader
 }
 
-// want checks the status, code, headers and detail of a problem response.
-func (r *refusals) want(a *answer, status int, code, says, what string) {
+// wantProblem checks the status, code, headers and detail of a problem response.
+func (r *refusalChecker) wantProblem(a *apiResponse, status int, code, says, what string) {
 	r.t.Helper()
 	switch {
 	case a.err != nil || a.status != status || a.Code != code:
@@ -49,18 +49,18 @@ func (r *refusals) want(a *answer, status int, code, says, what string) {
 	}
 }
 
-// post checks that an operation in the namespace default is refused.
-func (r *refusals) post(op, text string, status int, code, says string, headers ...string) {
+// wantRefused checks that an operation in the namespace default is refused.
+func (r *refusalChecker) wantRefused(op, text string, status int, code, says string, headers ...string) {
 	r.t.Helper()
-	for _, i := range r.which {
+	for _, i := range r.targets {
 		a := r.n.do(i, "POST", "/v1/namespaces/default/"+op, text, headers...)
-		r.want(a, status, code, says, fmt.Sprintf("%s %.120s %v through n%d", op, text, headers, i+1))
+		r.wantProblem(a, status, code, says, fmt.Sprintf("%s %.120s %v through n%d", op, text, headers, i+1))
 	}
 }
 
-// raw writes bytes to a port and returns the response. cut closes the writing side
+// sendRaw writes bytes to a port and returns the response. cut closes the writing side
 // early, which net/http takes for a hang-up.
-func (r *refusals) raw(i int, text string, cut bool) *answer {
+func (r *refusalChecker) sendRaw(i int, text string, cut bool) *apiResponse {
 	r.t.Helper()
 	conn, err := net.Dial("tcp", nodetest.Address(r.n.port[i]))
 	if err != nil {
@@ -73,17 +73,17 @@ func (r *refusals) raw(i int, text string, cut bool) *answer {
 	}
 	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
-		return &answer{err: err}
+		return &apiResponse{err: err}
 	}
 	defer res.Body.Close()
-	a := &answer{status: res.StatusCode, header: res.Header}
+	a := &apiResponse{status: res.StatusCode, header: res.Header}
 	a.raw, _ = io.ReadAll(res.Body)
-	a.read()
+	a.decodeBody()
 	return a
 }
 
-// head returns the request line and the headers of a raw request.
-func head(method, target string, headers ...string) string {
+// requestHead returns the request line and the headers of a raw request.
+func requestHead(method, target string, headers ...string) string {
 	return method + " " + target + " HTTP/1.1\r\nHost: onced\r\nConnection: close\r\n" + strings.Join(append(headers, "", ""), "\r\n")
 }
 
@@ -91,58 +91,58 @@ func head(method, target string, headers ...string) string {
 // never a 5xx, never a redirect, and nothing is stored.
 func TestBadInput(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 	leader := n.leader()
-	r := &refusals{t, n, []int{(leader + 1) % 3, leader}}
-	token := n.must(201, n.call(0, "default", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
-	before := n.stored("default")
-	t.Run("keys", r.keys)
-	t.Run("bodies", func(t *testing.T) { (&refusals{t, n, r.which}).bodies(token) })
-	t.Run("media", func(t *testing.T) { (&refusals{t, n, r.which}).media() })
-	t.Run("paths", func(t *testing.T) { (&refusals{t, n, r.which}).paths() })
-	t.Run("malformed HTTP", func(t *testing.T) { (&refusals{t, n, r.which}).bare() })
-	if after := n.stored("default"); after != before {
+	r := &refusalChecker{t, n, []int{(leader + 1) % 3, leader}}
+	token := n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
+	before := n.dumpStoredState("default")
+	t.Run("keys", r.checkBadKeys)
+	t.Run("bodies", func(t *testing.T) { (&refusalChecker{t, n, r.targets}).checkBadBodies(token) })
+	t.Run("media", func(t *testing.T) { (&refusalChecker{t, n, r.targets}).checkBadHeadersAndSize() })
+	t.Run("paths", func(t *testing.T) { (&refusalChecker{t, n, r.targets}).checkBadPaths() })
+	t.Run("malformed HTTP", func(t *testing.T) { (&refusalChecker{t, n, r.targets}).checkMalformedHTTP() })
+	if after := n.dumpStoredState("default"); after != before {
 		t.Errorf("refused calls changed the stored state to\n%s\nwant\n%s", after, before)
 	}
-	n.settledState(0, 1, 2)
+	n.awaitSameState(0, 1, 2)
 }
 
-const allowed = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._:-"
+const keyAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._:-"
 
-func (r *refusals) keys(t *testing.T) {
-	r = &refusals{t, r.n, r.which}
+func (r *refusalChecker) checkBadKeys(t *testing.T) {
+	r = &refusalChecker{t, r.n, r.targets}
 	const missing, invalid = "idempotency_key_missing", "idempotency_key_invalid"
 	for _, text := range []string{`{}`, `{"key":""}`, `{"key":null}`, `{"key":"        "}`, `{"idempotencyKey":null}`} {
-		r.post("reserve", text, 400, missing, "key")
+		r.wantRefused("reserve", text, 400, missing, "key")
 	}
 
 	for _, length := range []int{1, 7, 257, 5000} {
-		r.post("reserve", `{"key":"`+strings.Repeat("k", length)+`"}`, 400, invalid, "key")
+		r.wantRefused("reserve", `{"key":"`+strings.Repeat("k", length)+`"}`, 400, invalid, "key")
 		if length < 5000 {
-			r.post("reserve", `{}`, 400, invalid, "Idempotency-Key", "Idempotency-Key", strings.Repeat("k", length))
+			r.wantRefused("reserve", `{}`, 400, invalid, "Idempotency-Key", "Idempotency-Key", strings.Repeat("k", length))
 		}
 	}
 
 	for b := range 256 {
-		if strings.IndexByte(allowed, byte(b)) >= 0 {
+		if strings.IndexByte(keyAlphabet, byte(b)) >= 0 {
 			continue
 		}
 		if b < 0x80 {
-			r.post("reserve", fmt.Sprintf(`{"key":"forbid-\u%04x-0001"}`, b), 400, invalid, "key")
+			r.wantRefused("reserve", fmt.Sprintf(`{"key":"forbid-\u%04x-0001"}`, b), 400, invalid, "key")
 		} else {
-			r.post("reserve", fmt.Sprintf(`{"key":"forbid-\u%04x-0001"}`, b), 400, invalid, "key")                 // a character
-			r.post("reserve", "{\"key\":\"forbid-"+string([]byte{byte(b)})+"-0001\"}", 400, "invalid_request", "") // a byte that is no UTF-8
+			r.wantRefused("reserve", fmt.Sprintf(`{"key":"forbid-\u%04x-0001"}`, b), 400, invalid, "key")                 // a character
+			r.wantRefused("reserve", "{\"key\":\"forbid-"+string([]byte{byte(b)})+"-0001\"}", 400, "invalid_request", "") // a byte that is no UTF-8
 		}
 
-		for _, i := range r.which {
+		for _, i := range r.targets {
 			a := r.n.get(i, fmt.Sprintf("/v1/namespaces/default/records/forbid-%%%02X-0001", b))
-			r.want(a, 400, invalid, "key", fmt.Sprintf("byte %#02x in a path", b))
+			r.wantProblem(a, 400, invalid, "key", fmt.Sprintf("byte %#02x in a path", b))
 		}
 		if b >= 0x20 && b != 0x7f && b != '"' {
-			for _, i := range r.which {
-				a := r.raw(i, head("POST", "/v1/namespaces/default/reserve", "Content-Type: application/json", "Content-Length: 2",
+			for _, i := range r.targets {
+				a := r.sendRaw(i, requestHead("POST", "/v1/namespaces/default/reserve", "Content-Type: application/json", "Content-Length: 2",
 					"Idempotency-Key: forbid-"+string([]byte{byte(b)})+"-0001")+"{}", false)
-				r.want(a, 400, invalid, "Idempotency-Key", fmt.Sprintf("byte %#02x in the header", b))
+				r.wantProblem(a, 400, invalid, "Idempotency-Key", fmt.Sprintf("byte %#02x in the header", b))
 			}
 		}
 	}
@@ -154,17 +154,17 @@ func (r *refusals) keys(t *testing.T) {
 		{"Idempotency-Key", `"open-key-0001`},
 		{"Idempotency-Key", `"key-0000001";a=b`},
 	} {
-		r.post("reserve", `{}`, 400, invalid, "Idempotency-Key", lines...)
-		r.post("reserve", `{"key":"first-key-0001"}`, 400, invalid, "Idempotency-Key", lines...)
+		r.wantRefused("reserve", `{}`, 400, invalid, "Idempotency-Key", lines...)
+		r.wantRefused("reserve", `{"key":"first-key-0001"}`, 400, invalid, "Idempotency-Key", lines...)
 	}
 
-	r.post("reserve", `{"key":"body-key-0001"}`, 400, invalid, "differ", "Idempotency-Key", "other-key-0001")
-	r.post("reserve", `{"key":"body-key-0001","idempotencyKey":"other-key-0001"}`, 400, invalid, "differ")
-	r.post("reserve", `{"key":"`+strings.Repeat("k", 257)+`","fingerprint":{"kind":"trade","exchange":"kraken",`+
+	r.wantRefused("reserve", `{"key":"body-key-0001"}`, 400, invalid, "differ", "Idempotency-Key", "other-key-0001")
+	r.wantRefused("reserve", `{"key":"body-key-0001","idempotencyKey":"other-key-0001"}`, 400, invalid, "differ")
+	r.wantRefused("reserve", `{"key":"`+strings.Repeat("k", 257)+`","fingerprint":{"kind":"trade","exchange":"kraken",`+
 		`"symbol":"BTC-EUR","action":"buy","quantity":1,"mode":"live"}}`, 400, invalid, "key")
 }
 
-func (r *refusals) bodies(token string) {
+func (r *refusalChecker) checkBadBodies(token string) {
 	const invalid = "invalid_request"
 	for _, c := range [][3]string{
 		{"reserve", ``, "body"},
@@ -219,15 +219,15 @@ func (r *refusals) bodies(token string) {
 		{"batch", `{"operations":{}}`, "operations"},
 		{"batch", `{"operations":[` + strings.TrimSuffix(strings.Repeat(`{"op":"reserve"},`, 1001), ",") + `]}`, "operations"},
 	} {
-		r.post(c[0], c[1], 400, invalid, c[2])
+		r.wantRefused(c[0], c[1], 400, invalid, c[2])
 	}
 
 	for _, text := range []string{`{"key":"held-key-0001"}`, `{"key":"held-key-0001","token":null}`, `{"key":"held-key-0001","token":""}`} {
-		r.post("commit", text, 400, "idempotency_token_missing", "token")
+		r.wantRefused("commit", text, 400, "idempotency_token_missing", "token")
 	}
 
 	// In a batch, each bad item gets its own problem with its position, and the rest is still processed.
-	for _, i := range r.which {
+	for _, i := range r.targets {
 		items := []map[string]any{
 			{"op": "reserve", "key": "short"},
 			{"op": "reserve", "key": "good-key-0001", "wait": "1s"},
@@ -251,14 +251,14 @@ func (r *refusals) bodies(token string) {
 		{`{"maxResponseBytes":262145}`, "maxResponseBytes"},
 		{`{"surprise":true}`, "surprise"},
 	} {
-		for _, i := range r.which {
-			r.want(r.n.do(i, "PUT", "/v1/namespaces/default", put[0]), 400, invalid, put[1], "PUT "+put[0])
-			r.want(r.n.do(i, "PUT", "/v1/namespaces/Not%20One", put[0]), 400, invalid, "namespace", "PUT of a malformed name")
+		for _, i := range r.targets {
+			r.wantProblem(r.n.do(i, "PUT", "/v1/namespaces/default", put[0]), 400, invalid, put[1], "PUT "+put[0])
+			r.wantProblem(r.n.do(i, "PUT", "/v1/namespaces/Not%20One", put[0]), 400, invalid, "namespace", "PUT of a malformed name")
 		}
 	}
 }
 
-func (r *refusals) media() {
+func (r *refusalChecker) checkBadHeadersAndSize() {
 	const text = `{"key":"media-key-0001"}`
 	for _, headers := range [][]string{
 		{"-", "Content-Type"},
@@ -268,9 +268,9 @@ func (r *refusals) media() {
 		{"Content-Type", "application/json"},
 		{"Content-Encoding", "gzip"},
 	} {
-		r.post("reserve", text, 415, "unsupported_media_type", "Content-Type", headers...)
+		r.wantRefused("reserve", text, 415, "unsupported_media_type", "Content-Type", headers...)
 	}
-	r.post("reserve", `{"key":"media-key-0001"`+strings.Repeat(" ", 1<<20)+`}`, 413, "request_too_large", "1 MiB")
+	r.wantRefused("reserve", `{"key":"media-key-0001"`+strings.Repeat(" ", 1<<20)+`}`, 413, "request_too_large", "1 MiB")
 	for _, h := range [][]string{
 		{"Onced-Timeout", "soon"},
 		{"Onced-Timeout", "0s"},
@@ -278,11 +278,11 @@ func (r *refusals) media() {
 		{"Onced-Timeout", "1s", "Onced-Timeout", "1s"},
 		{"If-Match", `"1"`},
 	} {
-		r.post("reserve", text, 400, "invalid_request", h[0], h...)
+		r.wantRefused("reserve", text, 400, "invalid_request", h[0], h...)
 	}
 }
 
-func (r *refusals) paths() {
+func (r *refusalChecker) checkBadPaths() {
 	const records = "/v1/namespaces/default/records"
 	for path, want := range map[string]string{
 		"/v1/namespaces/default/records/..%2f..%2fb%2frecords%2fheld-key-0001": "400 idempotency_key_invalid",
@@ -313,8 +313,8 @@ func (r *refusals) paths() {
 		"/v1/namespaces/no-such-ns/records/held-key-0001": "404 namespace_not_found",
 		records + "/never-seen-0001":                      "404 idempotency_not_found",
 	} {
-		for _, i := range r.which {
-			a := r.raw(i, head("GET", path), false)
+		for _, i := range r.targets {
+			a := r.sendRaw(i, requestHead("GET", path), false)
 			if got := fmt.Sprint(a.status, " ", a.Code); got != want {
 				r.t.Errorf("GET %s: %s, want %s", path, a, want)
 			}
@@ -331,39 +331,39 @@ func (r *refusals) paths() {
 		"/v1/namespaces/default/reserve/", "/v1/namespaces/default/./reserve", "/v1/namespaces/default//reserve",
 		"/v1/namespaces/default/x/../reserve", "//v1/namespaces/default/reserve", "/v1/namespaces/default/reserve%2f",
 	} {
-		for _, i := range r.which {
-			a := r.raw(i, head("POST", path, "Content-Type: application/json", "Content-Length: 23")+`{"key":"path-key-0001"}`, false)
-			r.want(a, 404, "route_not_found", "", "POST "+path)
+		for _, i := range r.targets {
+			a := r.sendRaw(i, requestHead("POST", path, "Content-Type: application/json", "Content-Length: 23")+`{"key":"path-key-0001"}`, false)
+			r.wantProblem(a, 404, "route_not_found", "", "POST "+path)
 		}
 	}
 }
 
-// bare sends requests that no HTTP library would send.
-func (r *refusals) bare() {
+// checkMalformedHTTP sends requests that no HTTP library would send.
+func (r *refusalChecker) checkMalformedHTTP() {
 	const target = "/v1/namespaces/default/reserve"
 	const json = "Content-Type: application/json"
 	const text = `{"key":"bare-key-0001"}`
 
-	for _, i := range r.which {
+	for _, i := range r.targets {
 		for what, c := range map[string]struct {
 			request string
 			status  int
 		}{
-			"a body cut short":            {head("POST", target, json, "Content-Length: 99") + text, 400},
-			"a chunked body over 1 MiB":   {head("POST", target, json, "Transfer-Encoding: chunked") + fmt.Sprintf("%x\r\n%s%s\r\n0\r\n\r\n", 1<<20+len(text), text, strings.Repeat(" ", 1<<20)), 413},
-			"17 KiB of headers":           {head("POST", target, json, "Content-Length: 23", "X-Filler: "+strings.Repeat("f", 17<<10)) + text, 431},
+			"a body cut short":            {requestHead("POST", target, json, "Content-Length: 99") + text, 400},
+			"a chunked body over 1 MiB":   {requestHead("POST", target, json, "Transfer-Encoding: chunked") + fmt.Sprintf("%x\r\n%s%s\r\n0\r\n\r\n", 1<<20+len(text), text, strings.Repeat(" ", 1<<20)), 413},
+			"17 KiB of headers":           {requestHead("POST", target, json, "Content-Length: 23", "X-Filler: "+strings.Repeat("f", 17<<10)) + text, 431},
 			"no host":                     {"POST " + target + " HTTP/1.1\r\n" + json + "\r\nContent-Length: 23\r\n\r\n" + text, 400},
-			"a negative length":           {head("POST", target, json, "Content-Length: -1") + text, 400},
-			"two lengths":                 {head("POST", target, json, "Content-Length: 23", "Content-Length: 22") + text, 400},
-			"a broken chunk":              {head("POST", target, json, "Transfer-Encoding: chunked") + "zz\r\n" + text, 400},
+			"a negative length":           {requestHead("POST", target, json, "Content-Length: -1") + text, 400},
+			"two lengths":                 {requestHead("POST", target, json, "Content-Length: 23", "Content-Length: 22") + text, 400},
+			"a broken chunk":              {requestHead("POST", target, json, "Transfer-Encoding: chunked") + "zz\r\n" + text, 400},
 			"not HTTP":                    {"reserve bare-key-0001\r\n\r\n", 400},
-			"a space before the colon":    {head("POST", target, json, "Idempotency-Key : bare-key-0001", "Content-Length: 2") + "{}", 400},
-			"a header folded over a line": {head("POST", target, json, "Idempotency-Key: bare-key\r\n -0001", "Content-Length: 2") + "{}", 400},
-			"a NUL in a header":           {head("POST", target, json, "Idempotency-Key: bare-key\x000001", "Content-Length: 2") + "{}", 400},
-			"an unknown method":           {head("SETTLE", target, json, "Content-Length: 23") + text, 405},
-			"a long path":                 {head("GET", "/v1/namespaces/default/records/"+strings.Repeat("k", 9000)), 400},
+			"a space before the colon":    {requestHead("POST", target, json, "Idempotency-Key : bare-key-0001", "Content-Length: 2") + "{}", 400},
+			"a header folded over a line": {requestHead("POST", target, json, "Idempotency-Key: bare-key\r\n -0001", "Content-Length: 2") + "{}", 400},
+			"a NUL in a header":           {requestHead("POST", target, json, "Idempotency-Key: bare-key\x000001", "Content-Length: 2") + "{}", 400},
+			"an unknown method":           {requestHead("SETTLE", target, json, "Content-Length: 23") + text, 405},
+			"a long path":                 {requestHead("GET", "/v1/namespaces/default/records/"+strings.Repeat("k", 9000)), 400},
 		} {
-			a := r.raw(i, c.request, what == "a body cut short")
+			a := r.sendRaw(i, c.request, what == "a body cut short")
 			if a.status != c.status {
 				r.t.Errorf("%s, to n%d: %s, want %d", what, i+1, a, c.status)
 			}

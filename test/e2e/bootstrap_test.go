@@ -12,19 +12,19 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// manualNodes are three secure nodes with bootstrap = manual.
-type manualNodes struct {
+// manualBootstrapCluster are three secure nodes with bootstrap = manual.
+type manualBootstrapCluster struct {
 	*nodetest.Cluster
 	t *testing.T
 }
 
-func (c *manualNodes) start(i int, flags ...string) *nodetest.Process {
+func (c *manualBootstrapCluster) start(i int, flags ...string) *nodetest.Process {
 	c.Flags = append(flags, "--bootstrap", "manual", "--backup-dir", "")
 	return c.Start(i)
 }
 
-// expect runs a command against n1 with this token, and checks its exit code and output.
-func (c *manualNodes) expect(token string, code int, says string, args ...string) {
+// wantCLIResult runs a command against n1 with this token, and checks its exit code and output.
+func (c *manualBootstrapCluster) wantCLIResult(token string, code int, says string, args ...string) {
 	c.t.Helper()
 	cmd := exec.Command(nodetest.Onced(c.t), args...)
 	cmd.Env = []string{"ONCED_ENDPOINTS=" + c.URLs()[0], "ONCED_CA_FILE=" + c.CAFile, "ONCED_TOKEN=" + token}
@@ -44,27 +44,27 @@ func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	const fails, waits = -1, "waits for an operator"
-	c := &manualNodes{nodetest.NewCluster(t, plan, nodetest.Onced(t)), t}
+	c := &manualBootstrapCluster{nodetest.NewCluster(t, plan, nodetest.Onced(t)), t}
 	c.start(0).Says(waits)
 	c.start(1).Says(waits)
-	c.expect(c.Token, 3, "n3 does not respond", "bootstrap", "--wait", "1ms")
+	c.wantCLIResult(c.Token, 3, "n3 does not respond", "bootstrap", "--wait", "1ms")
 
 	// The call above has left no permission behind.
 	c.start(2).Says(`knows no key: onced bootstrap"`)
-	c.expect(c.Token, 0, "made", "init", "--dir", c.Dir, "--client", "shop")
-	c.expect("", fails, "first admin's token", "bootstrap")
-	c.expect(c.Token+"x", fails, "first admin's token", "bootstrap")
-	c.expect("", fails, "first admin's token", "bootstrap", "--client-cert", filepath.Join(c.Dir, "clients/shop/client.crt"))
-	c.expect(c.Token, 3, waits, "reserve", "order-0001")
-	c.expect(c.Token, 3, waits, "status")
-	c.expect(c.Token, 3, waits, "check", "ready")
+	c.wantCLIResult(c.Token, 0, "made", "init", "--dir", c.Dir, "--client", "shop")
+	c.wantCLIResult("", fails, "first admin's token", "bootstrap")
+	c.wantCLIResult(c.Token+"x", fails, "first admin's token", "bootstrap")
+	c.wantCLIResult("", fails, "first admin's token", "bootstrap", "--client-cert", filepath.Join(c.Dir, "clients/shop/client.crt"))
+	c.wantCLIResult(c.Token, 3, waits, "reserve", "order-0001")
+	c.wantCLIResult(c.Token, 3, waits, "status")
+	c.wantCLIResult(c.Token, 3, waits, "check", "ready")
 
-	c.expect(c.Token, 0, "created a new cluster", "bootstrap")
-	c.expect(c.Token, 0, "nothing was changed", "bootstrap")
-	c.expect("", 0, `"founded":false`, "bootstrap", "-o", "json", "--client-cert", filepath.Join(c.Dir, "n2/tls/node.crt"))
-	c.expect(c.Token, 0, "first", "exec", "--key", "order-0001", "--", "/bin/echo", "first")
+	c.wantCLIResult(c.Token, 0, "created a new cluster", "bootstrap")
+	c.wantCLIResult(c.Token, 0, "nothing was changed", "bootstrap")
+	c.wantCLIResult("", 0, `"founded":false`, "bootstrap", "-o", "json", "--client-cert", filepath.Join(c.Dir, "n2/tls/node.crt"))
+	c.wantCLIResult(c.Token, 0, "first", "exec", "--key", "order-0001", "--", "/bin/echo", "first")
 	backup := filepath.Join(t.TempDir(), "backup.onced")
-	c.expect(c.Token, 0, "", "backup", "save", backup)
+	c.wantCLIResult(c.Token, 0, "", "backup", "save", backup)
 
 	wipe := func(i int) {
 		c.Procs[i].Kill()
@@ -85,15 +85,15 @@ func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
 	c.start(1).Says(waits)
 	c.start(2).Says(`knows no key: onced bootstrap"`)
 	restore := []string{"backup", "restore", backup, "--config", filepath.Join(c.Dir, "n1/onced.toml")}
-	c.expect("", 78, "in use", restore...)
+	c.wantCLIResult("", 78, "in use", restore...)
 	c.Procs[0].Kill()
 	c.start(0, "--offline").Says("offline is set")
-	c.expect("", 0, "would restore", append(restore, "--dry-run")...)
-	c.expect("", 0, "restored as a new cluster", restore...)
+	c.wantCLIResult("", 0, "would restore", append(restore, "--dry-run")...)
+	c.wantCLIResult("", 0, "restored as a new cluster", restore...)
 	if c.Procs[0].Signal(syscall.SIGTERM); c.Procs[0].Exit() != 0 {
 		t.Error("an offline node does not stop cleanly")
 	}
 	c.start(0).Says("cluster n1 ready")
-	c.expect(c.Token, 0, "nothing was changed", "bootstrap")
-	c.expect(c.Token, 0, "committed", "key", "get", "order-0001")
+	c.wantCLIResult(c.Token, 0, "nothing was changed", "bootstrap")
+	c.wantCLIResult(c.Token, 0, "committed", "key", "get", "order-0001")
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-// roots returns the CA certificates that sign the nodes' certificates.
-func (m *machines) roots() *x509.CertPool {
+// rootCAs returns the CA certificates that sign the nodes' certificates.
+func (m *fakeMachines) rootCAs() *x509.CertPool {
 	m.t.Helper()
 	b, err := os.ReadFile(filepath.Join(m.dir, "onced-cluster/admin/ca.crt"))
 	pool := x509.NewCertPool()
@@ -30,8 +30,8 @@ func (m *machines) roots() *x509.CertPool {
 	return pool
 }
 
-// shown returns the bytes of the certificate that node i presents on a port.
-func (m *machines) shown(i int, port string) string {
+// presentedCert returns the bytes of the certificate that node i presents on a port.
+func (m *fakeMachines) presentedCert(i int, port string) string {
 	c, err := tls.Dial("tcp", m.host(i)+":"+port, &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
 		return err.Error()
@@ -40,16 +40,16 @@ func (m *machines) shown(i int, port string) string {
 	return string(c.ConnectionState().PeerCertificates[0].Raw)
 }
 
-// load has callers reserve keys at all nodes, over connections that stay and new
+// startLoadWithoutRetries has callers reserve keys at all nodes, over connections that stay and new
 // ones, each call tried once. end lets it go on for some more calls, and stops it.
-func (m *machines) load() (end func()) {
+func (m *fakeMachines) startLoadWithoutRetries() (end func()) {
 	var calls atomic.Int64
 	var callers sync.WaitGroup
 	stop := make(chan struct{})
-	token, round := m.token(), rand.Text()
+	token, round := m.adminToken(), rand.Text()
 
 	for caller := range 6 {
-		transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: m.roots()}, DisableKeepAlives: caller%2 == 0}
+		transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: m.rootCAs()}, DisableKeepAlives: caller%2 == 0}
 		client := http.Client{Transport: transport, Timeout: 30 * time.Second}
 		callers.Go(func() {
 			defer transport.CloseIdleConnections()
@@ -95,17 +95,17 @@ func (m *machines) load() (end func()) {
 // does not fit changes nothing.
 func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 	t.Parallel()
-	m, _ := startSecure(t)
-	end := m.load()
-	old := m.shown(0, "4747")
-	m.shell(blocks(t, clusterPage, "Renew the certificates")[0])
+	m, _ := deployWithoutSystemd(t)
+	end := m.startLoadWithoutRetries()
+	old := m.presentedCert(0, "4747")
+	m.shell(commandBlocks(t, clusterPage, "Renew the certificates")[0])
 	var now [3]string
 	for i := range 3 {
 		b, err := os.ReadFile(filepath.Join(m.home(i), fmt.Sprintf("n%d/tls/node.crt", i+1)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		loaded, err := tls.X509KeyPair(b, must(os.ReadFile(filepath.Join(m.home(i), fmt.Sprintf("n%d/tls/node.key", i+1)))))
+		loaded, err := tls.X509KeyPair(b, mustBytes(os.ReadFile(filepath.Join(m.home(i), fmt.Sprintf("n%d/tls/node.key", i+1)))))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -113,17 +113,17 @@ func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 			t.Error("after the renewal, node.crt still has the old certificate")
 		}
 		for _, port := range []string{"4747", "4748"} {
-			nodetest.Eventually(t, fmt.Sprintf("n%d shows its new certificate on %s", i+1, port), func() bool { return m.shown(i, port) == now[i] })
+			nodetest.Eventually(t, fmt.Sprintf("n%d shows its new certificate on %s", i+1, port), func() bool { return m.presentedCert(i, port) == now[i] })
 		}
 	}
 
 	key := filepath.Join(m.home(1), "n2/tls/node.key")
-	if err := os.WriteFile(key, must(os.ReadFile(filepath.Join(m.home(0), "n1/tls/node.key"))), 0o600); err != nil {
+	if err := os.WriteFile(key, mustBytes(os.ReadFile(filepath.Join(m.home(0), "n1/tls/node.key"))), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	nodetest.Eventually(t, "n2 says that the key does not fit", func() bool {
 		for _, port := range []string{"4747", "4748"} {
-			if m.shown(1, port) != now[1] {
+			if m.presentedCert(1, port) != now[1] {
 				t.Fatalf("after it got a key that does not fit, n2 no longer presents its certificate on port %s", port)
 			}
 		}
@@ -132,7 +132,7 @@ func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 	end()
 }
 
-func must(b []byte, err error) []byte {
+func mustBytes(b []byte, err error) []byte {
 	if err != nil {
 		panic(err)
 	}
@@ -147,11 +147,11 @@ func TestStrangersAtTheInterNodePort(t *testing.T) {
 	if err != nil {
 		nodetest.Missing(t, "openssl")
 	}
-	m, _ := startSecure(t)
+	m, _ := deployWithoutSystemd(t)
 	m.shell("onced init --client gateway-eu; onced init --dir other n1=10.0.0.1")
 
 	clusterDir := filepath.Join(m.dir, "onced-cluster")
-	ca, err := pki.ReadAuthority(pki.Pair{Cert: must(os.ReadFile(clusterDir + "/ca/ca.crt")), Key: must(os.ReadFile(clusterDir + "/ca/ca.key"))})
+	ca, err := pki.ReadAuthority(pki.Pair{Cert: mustBytes(os.ReadFile(clusterDir + "/ca/ca.crt")), Key: mustBytes(os.ReadFile(clusterDir + "/ca/ca.key"))})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,10 +26,10 @@ import (
 // has the second, or a key.
 func TestNoFileHasAnEncryptedResponseInClear(t *testing.T) {
 	t.Parallel()
-	c := startKeyedTrio(t, "--log-level", "debug")
-	inClear := c.storeEverywhere("clear")
-	c.rotate(0, 1, 2)
-	hidden := c.storeEverywhere("secret")
+	c := startClusterWithKeyFiles(t, "--log-level", "debug")
+	inClear := c.storeResponseByEachOperation("clear")
+	c.rotateKey(0, 1, 2)
+	hidden := c.storeResponseByEachOperation("secret")
 	encoded, _, _ := strings.Cut(strings.TrimSpace(c.keys), " ")
 	key, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil {
@@ -40,24 +40,24 @@ func TestNoFileHasAnEncryptedResponseInClear(t *testing.T) {
 	stores := map[string][]byte{} // must have what was stored in clear
 	for _, format := range []string{"none", "zstd"} {
 		file := filepath.Join(c.dir, "backup."+format)
-		c.typed("saved", "backup", "save", file, "--compression", format)
-		stores[file] = unpacked(t, file)
+		c.wantCLIOutput("saved", "backup", "save", file, "--compression", format)
+		stores[file] = readUnpackedBackup(t, file)
 	}
 	others := map[string][]byte{}
-	c.settledState(0, 1, 2)
+	c.awaitSameState(0, 1, 2)
 	for i := range 3 {
 		others[fmt.Sprint("events of node ", i)] = c.eventsUntil(i, "secret-batch")
 		for _, path := range []string{"/v1/audit", "/v1/cluster", "/metrics"} {
-			others[fmt.Sprint(path, " of node ", i)] = c.must(200, c.get(i, path)).raw
+			others[fmt.Sprint(path, " of node ", i)] = c.mustStatus(200, c.get(i, path)).raw
 		}
 	}
 	c.stopAll()
 	for i, p := range c.proc {
 		others[fmt.Sprint("output of node ", i)] = []byte(p.Stdout.String() + p.Stderr.String())
-		maps.Copy(others, filesIn(t, c.data(i)))
-		databases, _ := filepath.Glob(filepath.Join(c.data(i), "state", "[0-9]*"))
-		for _, dir := range append(databases, filepath.Join(c.data(i), "log")) {
-			stores[dir] = contentsOf(t, dir)
+		maps.Copy(others, readAllFiles(t, c.dataDir(i)))
+		databases, _ := filepath.Glob(filepath.Join(c.dataDir(i), "state", "[0-9]*"))
+		for _, dir := range append(databases, filepath.Join(c.dataDir(i), "log")) {
+			stores[dir] = dumpPebbleDB(t, dir)
 		}
 	}
 	if len(stores) != 2+3*2 {
@@ -80,19 +80,19 @@ func TestNoFileHasAnEncryptedResponseInClear(t *testing.T) {
 	}
 }
 
-// storeEverywhere stores a response by each operation, through all nodes in turn. It returns
+// storeResponseByEachOperation stores a response by each operation, through all nodes in turn. It returns
 // their known texts: a value, and the name of a member whose value is redacted.
-func (c *keyedTrio) storeEverywhere(name string) (texts []string) {
+func (c *encryptedCluster) storeResponseByEachOperation(name string) (texts []string) {
 	for n, op := range []string{"commit", "fail", "resolve", "settle", "batch"} {
 		node, key := n%3, name+"-"+op
 		value, member := "card of "+name+" by "+op, "wallet of "+name+" by "+op
 		texts = append(texts, value, member)
 		response := map[string]any{"card": strings.Repeat(value, 20), member: map[string]any{"password": "hunter2"}}
 
-		token := c.must(201, c.claim(node, key)).Token
+		token := c.mustStatus(201, c.reserve(node, key)).Token
 		body := map[string]any{"key": key, "token": token, "response": response}
 		if op == "resolve" || op == "settle" {
-			c.must(200, c.settled(node, "default", "doubt", map[string]any{"key": key, "token": token}))
+			c.mustStatus(200, c.callWithRetries(node, "default", "doubt", map[string]any{"key": key, "token": token}))
 		}
 
 		switch op {
@@ -101,16 +101,16 @@ func (c *keyedTrio) storeEverywhere(name string) (texts []string) {
 		case "resolve":
 			maps.Copy(body, map[string]any{"verdict": "committed", "reason": "looked", "actor": "ann"})
 		case "settle":
-			c.must(200, c.settled(node, "default", "hold", map[string]any{"reason": "import"}))
+			c.mustStatus(200, c.callWithRetries(node, "default", "hold", map[string]any{"reason": "import"}))
 			body = map[string]any{"reason": "import", "outcomes": []any{map[string]any{"key": key, "verdict": "committed", "response": response}}}
 		case "batch":
 			body["op"] = "commit"
 			body = map[string]any{"operations": []any{body}}
 		}
 
-		c.must(200, c.settled(node, "default", op, body))
-		c.must(200, c.settled(node, "default", "open", map[string]any{"reason": "imported"}))
-		if replay := c.must(200, c.claim((node+1)%3, key)); !bytes.Contains(replay.raw, []byte(value)) {
+		c.mustStatus(200, c.callWithRetries(node, "default", op, body))
+		c.mustStatus(200, c.callWithRetries(node, "default", "open", map[string]any{"reason": "imported"}))
+		if replay := c.mustStatus(200, c.reserve((node+1)%3, key)); !bytes.Contains(replay.raw, []byte(value)) {
 			c.t.Fatalf("replay of %s: got %s, want a response with %q", key, replay, value)
 		}
 	}
@@ -118,7 +118,7 @@ func (c *keyedTrio) storeEverywhere(name string) (texts []string) {
 }
 
 // eventsUntil returns the events of a node, up to the commit of a key.
-func (c *keyedTrio) eventsUntil(i int, key string) (all []byte) {
+func (c *encryptedCluster) eventsUntil(i int, key string) (all []byte) {
 	ctx, cancel := nodetest.Patient(c.t.Context(), c.http.Timeout)
 	defer cancel()
 	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, c.url(i)+"/v1/events", nil)
@@ -138,8 +138,8 @@ func (c *keyedTrio) eventsUntil(i int, key string) (all []byte) {
 	return nil
 }
 
-func unpacked(t *testing.T, file string) []byte {
-	r, err := backup.Unpack(bytes.NewReader(read(t, file)))
+func readUnpackedBackup(t *testing.T, file string) []byte {
+	r, err := backup.Unpack(bytes.NewReader(mustReadFile(t, file)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +150,7 @@ func unpacked(t *testing.T, file string) []byte {
 	return content
 }
 
-func filesIn(t *testing.T, dir string) map[string][]byte {
+func readAllFiles(t *testing.T, dir string) map[string][]byte {
 	files := map[string][]byte{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
@@ -164,8 +164,8 @@ func filesIn(t *testing.T, dir string) map[string][]byte {
 	return files
 }
 
-// contentsOf returns all keys and values of a database, whose files may be compressed.
-func contentsOf(t *testing.T, dir string) (all []byte) {
+// dumpPebbleDB returns all keys and values of a database, whose files may be compressed.
+func dumpPebbleDB(t *testing.T, dir string) (all []byte) {
 	db, err := pebble.Open(dir, &pebble.Options{ReadOnly: true})
 	if err != nil {
 		t.Fatal(err)

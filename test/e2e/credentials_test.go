@@ -20,23 +20,23 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// guardedTrio starts three secure nodes with the namespaces payments and refunds.
-func guardedTrio(t testing.TB) *trio {
-	c := startTrio(t)
-	c.policy("payments", "{}")
-	c.policy("refunds", "{}")
+// startClusterWithNamespaces starts three secure nodes with the namespaces payments and refunds.
+func startClusterWithNamespaces(t testing.TB) *diskCluster {
+	c := startSecureCluster(t)
+	c.setPolicy("payments", "{}")
+	c.setPolicy("refunds", "{}")
 	return c
 }
 
-// as makes a call with a token other than the admin's.
-func (n *nodes) as(token string, i int, method, path, text string) *answer {
+// doWithToken makes a call with a token other than the admin's.
+func (n *nodesAPI) doWithToken(token string, i int, method, path, text string) *apiResponse {
 	return n.do(i, method, path, text, "-", "Authorization", "Authorization", "Bearer "+token)
 }
 
-// letIn creates a credential through node i, and returns its API token once all nodes know it.
-func (n *nodes) letIn(i int, name, role string, namespaces ...string) string {
+// createToken creates a credential through node i, and returns its API token once all nodes know it.
+func (n *nodesAPI) createToken(i int, name, role string, namespaces ...string) string {
 	n.t.Helper()
-	a := n.must(201, n.do(i, "POST", "/v1/tokens", toJSON(map[string]any{"name": name, "role": role, "namespaces": namespaces})))
+	a := n.mustStatus(201, n.do(i, "POST", "/v1/tokens", toJSON(map[string]any{"name": name, "role": role, "namespaces": namespaces})))
 	var made struct {
 		Secret string `json:"secret"`
 	}
@@ -45,7 +45,7 @@ func (n *nodes) letIn(i int, name, role string, namespaces ...string) string {
 	}
 	nodetest.Eventually(n.t, "all nodes know the token "+name, func() bool {
 		for i := range 3 {
-			if n.as(made.Secret, i, "GET", "/v1/namespaces/payments", "").status == 401 {
+			if n.doWithToken(made.Secret, i, "GET", "/v1/namespaces/payments", "").status == 401 {
 				return false
 			}
 		}
@@ -57,9 +57,9 @@ func (n *nodes) letIn(i int, name, role string, namespaces ...string) string {
 // A token that is removed while it is in use claims nothing afterwards, at any
 // node. No file or response contains the token.
 func TestRevokedUnderLoad(t *testing.T) {
-	c := guardedTrio(t)
-	token := c.letIn(1, "gateway", "write", "payments")
-	other := c.letIn(2, "other", "write", "payments")
+	c := startClusterWithNamespaces(t)
+	token := c.createToken(1, "gateway", "write", "payments")
+	other := c.createToken(2, "other", "write", "payments")
 	var removed atomic.Int64 // when the removal was answered
 	var stop atomic.Bool
 	var calls atomic.Int64
@@ -71,7 +71,7 @@ func TestRevokedUnderLoad(t *testing.T) {
 				calls.Add(1)
 				began := time.Now()
 				key := "order-" + strconv.Itoa(caller) + "-" + strconv.Itoa(n%50)
-				a := c.as(token, caller%3, "POST", "/v1/namespaces/payments/reserve", `{"key":"`+key+`","attemptId":"the-same-attempt-0001"}`)
+				a := c.doWithToken(token, caller%3, "POST", "/v1/namespaces/payments/reserve", `{"key":"`+key+`","attemptId":"the-same-attempt-0001"}`)
 				switch since := removed.Load(); {
 				case a.status == 201 && since != 0:
 					last[caller] = max(last[caller], began.Sub(time.Unix(0, since)))
@@ -84,12 +84,12 @@ func TestRevokedUnderLoad(t *testing.T) {
 		})
 	}
 	nodetest.Eventually(t, "the token is in use", func() bool { return calls.Load() > 200 })
-	gone := c.must(204, c.do(0, "DELETE", "/v1/tokens/gateway", ""))
+	gone := c.mustStatus(204, c.do(0, "DELETE", "/v1/tokens/gateway", ""))
 	removed.Store(time.Now().UnixNano())
 	for i := range 3 {
-		c.must(200, c.get(i, "/v1/namespaces/payments?consistency=local&minIndex="+strconv.FormatUint(gone.index(), 10)))
-		c.must(401, c.as(token, i, "GET", "/v1/namespaces/payments", ""))
-		c.must(200, c.as(other, i, "GET", "/v1/namespaces/payments", ""))
+		c.mustStatus(200, c.get(i, "/v1/namespaces/payments?consistency=local&minIndex="+strconv.FormatUint(gone.index(), 10)))
+		c.mustStatus(401, c.doWithToken(token, i, "GET", "/v1/namespaces/payments", ""))
+		c.mustStatus(200, c.doWithToken(other, i, "GET", "/v1/namespaces/payments", ""))
 	}
 	stop.Store(true)
 	load.Wait()
@@ -104,9 +104,9 @@ func TestRevokedUnderLoad(t *testing.T) {
 	var texts bytes.Buffer
 	for i := range 3 {
 		a := c.get(i, "/metrics")
-		texts.Write(c.must(http.StatusOK, a).raw)
-		texts.Write(c.must(http.StatusOK, c.get(i, "/v1/audit?limit=1000")).raw)
-		texts.Write(c.must(http.StatusOK, c.get(i, "/v1/tokens")).raw)
+		texts.Write(c.mustStatus(http.StatusOK, a).raw)
+		texts.Write(c.mustStatus(http.StatusOK, c.get(i, "/v1/audit?limit=1000")).raw)
+		texts.Write(c.mustStatus(http.StatusOK, c.get(i, "/v1/tokens")).raw)
 		texts.WriteString(c.proc[i].Stderr.String())
 	}
 	c.stopAll()
@@ -137,26 +137,26 @@ func TestRevokedUnderLoad(t *testing.T) {
 // The nodes keep their credentials across a restart, and the first token does not come
 // back once it was removed.
 func TestCredentialsOutliveARestart(t *testing.T) {
-	c := guardedTrio(t)
-	token := c.letIn(0, "reader", "read", "payments")
-	root := c.letIn(0, "second", "admin", "*")
-	c.must(204, c.as(root, 1, "DELETE", "/v1/tokens/admin", ""))
+	c := startClusterWithNamespaces(t)
+	token := c.createToken(0, "reader", "read", "payments")
+	root := c.createToken(0, "second", "admin", "*")
+	c.mustStatus(204, c.doWithToken(root, 1, "DELETE", "/v1/tokens/admin", ""))
 	c.stopAll()
 	c.startAll()
 	c.awaitReady(0, 1, 2)
 	for i := range 3 {
-		c.must(401, c.get(i, "/v1/tokens"))
-		c.must(200, c.as(token, i, "GET", "/v1/namespaces/payments", ""))
-		c.must(403, c.as(token, i, "GET", "/v1/namespaces/refunds", ""))
-		c.must(401, c.do(i, "GET", "/v1/namespaces/payments", "", "-", "Authorization"))
-		c.must(200, c.as(root, i, "GET", "/v1/tokens", ""))
+		c.mustStatus(401, c.get(i, "/v1/tokens"))
+		c.mustStatus(200, c.doWithToken(token, i, "GET", "/v1/namespaces/payments", ""))
+		c.mustStatus(403, c.doWithToken(token, i, "GET", "/v1/namespaces/refunds", ""))
+		c.mustStatus(401, c.do(i, "GET", "/v1/namespaces/payments", "", "-", "Authorization"))
+		c.mustStatus(200, c.doWithToken(root, i, "GET", "/v1/tokens", ""))
 	}
 }
 
 // A gateway and onced exec send the API token in a file, and switch to the new one
 // when the file is replaced.
 func TestCallersGoOverToANewToken(t *testing.T) {
-	c := guardedTrio(t)
+	c := startClusterWithNamespaces(t)
 	file := filepath.Join(t.TempDir(), "token")
 	write := func(token string) {
 		t.Helper()
@@ -164,7 +164,7 @@ func TestCallersGoOverToANewToken(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	write(c.letIn(0, "gateway", "write", "payments"))
+	write(c.createToken(0, "gateway", "write", "payments"))
 
 	var ran atomic.Int64
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { ran.Add(1) }))
@@ -197,11 +197,11 @@ func TestCallersGoOverToANewToken(t *testing.T) {
 	var next struct {
 		Secret string `json:"secret"`
 	}
-	a := c.must(200, c.do(0, "POST", "/v1/tokens/gateway/rotate", `{"overlap":"0s"}`))
+	a := c.mustStatus(200, c.do(0, "POST", "/v1/tokens/gateway/rotate", `{"overlap":"0s"}`))
 	if err := json.Unmarshal(a.raw, &next); err != nil {
 		t.Fatal(err)
 	}
-	c.must(200, c.get(1, "/v1/namespaces/payments?minIndex="+strconv.FormatUint(a.index(), 10)))
+	c.mustStatus(200, c.get(1, "/v1/namespaces/payments?minIndex="+strconv.FormatUint(a.index(), 10)))
 	if got, code := pay("payment-0002"), exec("job-0002"); got != 503 || code != 125 {
 		t.Errorf("with the old token after its rotation: gateway status %d, exec exit %d, want 503 and 125", got, code)
 	}

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// refuses checks that node i exits by itself, with this code and one sentence that
+// wantStartRefused checks that node i exits by itself, with this code and one sentence that
 // says what to do, and without a stack trace.
-func (c *trio) refuses(t *testing.T, i, code int, says ...string) {
+func (c *diskCluster) wantStartRefused(t *testing.T, i, code int, says ...string) {
 	t.Helper()
 	got := c.proc[i].Exit()
 	text := c.proc[i].Stderr.String()
@@ -35,9 +35,9 @@ func (c *trio) refuses(t *testing.T, i, code int, says ...string) {
 // refused, on one node and on two, and putting the old data back fixes it.
 func TestB09_LostData(t *testing.T) {
 	t.Parallel()
-	c := startTrio(t)
+	c := startSecureCluster(t)
 	const held = `{"key":"damage-key-0001","attemptId":"attempt-0123456789","lease":"10m"}`
-	token := c.must(201, c.do(0, "POST", "/v1/namespaces/default/reserve", held)).Token
+	token := c.mustStatus(201, c.do(0, "POST", "/v1/namespaces/default/reserve", held)).Token
 	check := func(i int, when string) {
 		t.Helper()
 		if a := c.do(i, "POST", "/v1/namespaces/default/reserve", held); a.status != 201 || a.Token != token || !*a.Resumed {
@@ -48,36 +48,36 @@ func TestB09_LostData(t *testing.T) {
 	// Wiped: the disk is away.
 	c.proc[2].Kill()
 	aside := filepath.Join(c.dir, "aside")
-	move(t, c.data(2), aside)
+	mustRename(t, c.dataDir(2), aside)
 	c.start(2)
-	c.refuses(t, 2, 78, "n3 was a member of this cluster with other data", "Put the old disk back. If it is lost: onced node remove n3")
+	c.wantStartRefused(t, 2, 78, "n3 was a member of this cluster with other data", "Put the old disk back. If it is lost: onced node remove n3")
 	check(0, "n3 wiped")
 	check(1, "n3 wiped")
 	// Again, with what the refused start left.
 	c.start(2)
-	c.refuses(t, 2, 78, "n3 was a member of this cluster with other data")
-	if err := os.RemoveAll(c.data(2)); err != nil {
+	c.wantStartRefused(t, 2, 78, "n3 was a member of this cluster with other data")
+	if err := os.RemoveAll(c.dataDir(2)); err != nil {
 		t.Fatal(err)
 	}
-	move(t, aside, c.data(2))
+	mustRename(t, aside, c.dataDir(2))
 	c.start(2)
 	c.awaitReady(2)
 	check(2, "old disk put back")
 
 	// Damaged on two nodes, a quorum.
 	c.stopAll()
-	vote := func(i int) string { return filepath.Join(c.data(i), "raft.db") }
+	vote := func(i int) string { return filepath.Join(c.dataDir(i), "raft.db") }
 	whole := [3][]byte{}
 	for i := range 3 {
-		whole[i] = read(t, vote(i))
+		whole[i] = mustReadFile(t, vote(i))
 	}
 	for _, size := range []int{0, 1, len(whole[0]) / 2} {
 		for i := range 2 {
-			write(t, vote(i), whole[i][:size])
+			mustWriteFile(t, vote(i), whole[i][:size])
 		}
 		c.startAll()
 		for i := range 2 {
-			c.refuses(t, i, 70, fmt.Sprintf("n%d", i+1), "is damaged (")
+			c.wantStartRefused(t, i, 70, fmt.Sprintf("n%d", i+1), "is damaged (")
 		}
 		// The third is whole and alone: it must not decide anything.
 		a := c.do(2, "POST", "/v1/namespaces/default/reserve", held, "Onced-Timeout", "300ms")
@@ -88,7 +88,7 @@ func TestB09_LostData(t *testing.T) {
 		c.proc[2].Exit()
 	}
 	for i := range 2 {
-		write(t, vote(i), whole[i])
+		mustWriteFile(t, vote(i), whole[i])
 	}
 	c.startAll()
 	c.awaitReady(0, 1, 2)
@@ -97,11 +97,11 @@ func TestB09_LostData(t *testing.T) {
 	}
 	// The log of n2 is gone, the rest is there.
 	c.proc[1].Kill()
-	if err := os.RemoveAll(filepath.Join(c.data(1), "log")); err != nil {
+	if err := os.RemoveAll(filepath.Join(c.dataDir(1), "log")); err != nil {
 		t.Fatal(err)
 	}
 	c.start(1)
-	c.refuses(t, 1, 70, "log is damaged (reach is missing)")
+	c.wantStartRefused(t, 1, 70, "log is damaged (reach is missing)")
 	check(0, "log of n2 removed")
 }
 
@@ -109,54 +109,54 @@ func TestB09_LostData(t *testing.T) {
 // that has it, with code 70, and is never applied; the others go on.
 func TestFlippedByte(t *testing.T) {
 	t.Parallel()
-	c := startTrio(t)
+	c := startSecureCluster(t)
 	const many = 40
 	var tokens [many]string
 	for k := range many {
 		key := fmt.Sprintf("flipped-key-%04d", k)
-		tokens[k] = c.must(201, c.call(k%3, "default", "reserve", map[string]any{"key": key, "attemptId": "attempt-0123456789", "lease": "10m"})).Token
+		tokens[k] = c.mustStatus(201, c.call(k%3, "default", "reserve", map[string]any{"key": key, "attemptId": "attempt-0123456789", "lease": "10m"})).Token
 	}
-	c.settledState(0, 1, 2)
+	c.awaitSameState(0, 1, 2)
 
 	for round := range 3 {
 		i := (c.leader() + round) % 3
 		c.proc[i].Kill()
 		text := fmt.Sprintf("flipped-key-%04d", 10*round)
-		path, whole := flip(t, filepath.Join(c.data(i), "log"), text, round)
+		path, whole := flipBitInLog(t, filepath.Join(c.dataDir(i), "log"), text, round)
 		c.start(i)
-		c.refuses(t, i, 70, fmt.Sprintf("n%d", i+1), "damaged")
+		c.wantStartRefused(t, i, 70, fmt.Sprintf("n%d", i+1), "damaged")
 
 		// A second start is refused too.
 		c.start(i)
-		c.refuses(t, i, 70, "damaged")
+		c.wantStartRefused(t, i, 70, "damaged")
 		a := c.call((i+1)%3, "default", "reserve", map[string]any{"key": fmt.Sprintf("flipped-more-%04d", round), "lease": "10m"})
 		if a.status != 201 {
 			t.Errorf("reserve while the damaged node is down: got %s, want 201", a)
 		}
 
-		write(t, path, whole)
+		mustWriteFile(t, path, whole)
 		c.start(i)
 		c.awaitReady(i)
-		c.settledState(0, 1, 2)
+		c.awaitSameState(0, 1, 2)
 		for k := range many {
-			if r := c.look(i, "default", fmt.Sprintf("flipped-key-%04d", k), "local"); r == nil || r.Token != tokens[k] || r.Version != 1 {
-				t.Errorf("n%d with its log put back: record = %s, want version 1 with token %s", i+1, show(r), tokens[k])
+			if r := c.recordWithConsistency(i, "default", fmt.Sprintf("flipped-key-%04d", k), "local"); r == nil || r.Token != tokens[k] || r.Version != 1 {
+				t.Errorf("n%d with its log put back: record = %s, want version 1 with token %s", i+1, recordJSON(r), tokens[k])
 			}
 		}
 	}
 }
 
-// flip changes one bit of the log entry that holds text, in the text itself, and
+// flipBitInLog changes one bit of the log entry that holds text, in the text itself, and
 // returns the file and its original content.
-func flip(t *testing.T, dir, text string, bit int) (path string, whole []byte) {
+func flipBitInLog(t *testing.T, dir, text string, bit int) (path string, whole []byte) {
 	t.Helper()
 	paths, _ := filepath.Glob(filepath.Join(dir, "*"))
 	for _, path := range paths {
-		whole := read(t, path)
+		whole := mustReadFile(t, path)
 		if at := bytes.Index(whole, []byte(text)); at >= 0 {
 			changed := bytes.Clone(whole)
 			changed[at+len(text)-1] ^= 1 << bit
-			write(t, path, changed)
+			mustWriteFile(t, path, changed)
 			return path, whole
 		}
 	}
@@ -164,14 +164,14 @@ func flip(t *testing.T, dir, text string, bit int) (path string, whole []byte) {
 	return "", nil
 }
 
-func move(t *testing.T, from, to string) {
+func mustRename(t *testing.T, from, to string) {
 	t.Helper()
 	if err := os.Rename(from, to); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func read(t testing.TB, path string) []byte {
+func mustReadFile(t testing.TB, path string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -180,7 +180,7 @@ func read(t testing.TB, path string) []byte {
 	return b
 }
 
-func write(t testing.TB, path string, b []byte) {
+func mustWriteFile(t testing.TB, path string, b []byte) {
 	t.Helper()
 	if err := os.WriteFile(path, b, 0o600); err != nil {
 		t.Fatal(err)

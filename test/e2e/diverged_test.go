@@ -13,19 +13,19 @@ import (
 // The fault is a real one of 0.1.0: a node that was restarted sweeps differently.
 func TestRunbookStatesDiffer(t *testing.T) {
 	t.Parallel()
-	s := startSiteWith(t, nodetest.ReleasedOnced(t, "d58780a"))
-	s.diverge()
+	s := startDeploymentWith(t, nodetest.ReleasedOnced(t, "d58780a"))
+	s.makeFollowersDiverge()
 
 	s.binary = nodetest.Onced(t)
-	s.do(blocks(t, restorePage, "A majority has halted")...)
-	s.do(step(t, restorePage, 1)[0])
-	s.follow(restorePage, newMachinesHeading)
-	s.follow(restorePage, "Two disks are gone")
-	s.rebuild(0)
+	s.runBlocks(commandBlocks(t, restorePage, "A majority has halted")...)
+	s.runBlocks(stepCommands(t, restorePage, 1)[0])
+	s.followSection(restorePage, newMachinesHeading)
+	s.followSection(restorePage, "Two disks are gone")
+	s.rebuildCluster(0)
 }
 
-// diverge charges until n2 and n3 have halted under the leader n1.
-func (s *site) diverge() {
+// makeFollowersDiverge charges until n2 and n3 have halted under the leader n1.
+func (s *systemdDeployment) makeFollowersDiverge() {
 	const ttl = 25 * time.Second
 	reserve := "token=$(onced reserve retried-key -n payments -o json | grep -o '\"token\":\"[0-9]*' | head -1 | tr -dc 0-9)\n"
 	began := time.Now()
@@ -40,13 +40,13 @@ func (s *site) diverge() {
 		s.t.Fatalf("n1 must lead before the released key is due, but that took %v", took)
 	}
 	s.startGateway()
-	s.charge(s.gatewayURL(), 1)
+	s.chargeNewKeys(s.gatewayURL(), 1)
 	time.Sleep(time.Until(began.Add(ttl))) // the ttl is real time
 	nodetest.Eventually(s.t, "n2 and n3 have halted", func() bool {
 		s.shell(asAdmin + "onced sweep --timeout 1s || true")
 		return !s.proc[1].Running() && !s.proc[2].Running()
 	})
 	for _, p := range s.proc[1:3] {
-		s.says(p.Stderr.String(), "the state of this node differs from the leader's")
+		s.wantContains(p.Stderr.String(), "the state of this node differs from the leader's")
 	}
 }

@@ -29,15 +29,15 @@ const (
 	otherCustomer  = "max@example.com"
 )
 
-// shop is a site with the production gateway of the manual, whose service names the customer in each response.
-type shop struct {
-	*site
+// shopDeployment is a site with the production gateway of the manual, whose service names the customer in each response.
+type shopDeployment struct {
+	*systemdDeployment
 	runs  sync.Map // the keys that the service has run
 	calls atomic.Int64
 }
 
-func startShop(t *testing.T) *shop {
-	s := &shop{site: startSite(t)}
+func startShopDeployment(t *testing.T) *shopDeployment {
+	s := &shopDeployment{systemdDeployment: startDeployment(t)}
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, again := s.runs.LoadOrStore(r.Header.Get("Idempotency-Key"), true); again {
 			t.Errorf("%s ran twice", r.Header.Get("Idempotency-Key"))
@@ -51,15 +51,15 @@ func startShop(t *testing.T) *shop {
 }
 
 // installGateway follows the page, with the test's addresses.
-func (s *shop) installGateway(service string) {
+func (s *shopDeployment) installGateway(service string) {
 	const machine = 7 // 10.0.0.8
 	page := manual.Read(s.t, gatewaysPage).Section("In production")
-	s.do(page.Commands()[0], "for i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done") // each node knows the token
+	s.runBlocks(page.Commands()[0], "for i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done") // each node knows the token
 
-	settings := s.paths(machine, s.real(page.Blocks()[1].Text))
-	settings = replaced(s.t, settings, "127.0.0.1:4780", s.host(0)+":4780")
-	settings = replaced(s.t, settings, "127.0.0.1:4781", s.host(0)+":4781")
-	s.writeFile("gateway.toml", replaced(s.t, settings, "http://127.0.0.1:8080", service))
+	settings := s.rewritePaths(machine, s.withTestAddresses(page.Blocks()[1].Text))
+	settings = replaceExample(s.t, settings, "127.0.0.1:4780", s.host(0)+":4780")
+	settings = replaceExample(s.t, settings, "127.0.0.1:4781", s.host(0)+":4781")
+	s.writeFile("gateway.toml", replaceExample(s.t, settings, "http://127.0.0.1:8080", service))
 
 	const unit = "deploy/systemd/onced-gateway.service"
 	text, err := os.ReadFile("../../" + unit)
@@ -69,17 +69,17 @@ func (s *shop) installGateway(service string) {
 	s.writeFile(unit, string(text))
 
 	s.shell("mkdir -p 10.0.0.8/etc/systemd/system")
-	s.do(page.Commands()[1:]...)
+	s.runBlocks(page.Commands()[1:]...)
 }
 
-func (s *shop) writeFile(name, text string) {
+func (s *shopDeployment) writeFile(name, text string) {
 	if err := os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
 // pay sends a key once, and returns the status and the body.
-func (s *shop) pay(key, customer string) string {
+func (s *shopDeployment) pay(key, customer string) string {
 	r, _ := http.NewRequest(http.MethodPost, s.gatewayURL()+"/payments/charges", strings.NewReader("{}"))
 	r.Header.Set("Idempotency-Key", key)
 	r.Header.Set("X-User-Id", customer)
@@ -95,7 +95,7 @@ func (s *shop) pay(key, customer string) string {
 func receiptFor(customer string) string { return fmt.Sprintf(`200 {"receiptFor":%q}`, customer) }
 
 // paySteadily sends new keys, and retries the one before each, until end. No call may fail.
-func (s *shop) paySteadily() (end func()) {
+func (s *shopDeployment) paySteadily() (end func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var caller sync.WaitGroup
 	caller.Go(func() {
@@ -120,15 +120,15 @@ func (s *shop) paySteadily() (end func()) {
 	}
 }
 
-func (s *shop) awaitCalls() {
+func (s *shopDeployment) awaitCalls() {
 	enough := s.calls.Load() + 3
 	nodetest.Eventually(s.t, "more payments succeed", func() bool { return s.calls.Load() > enough || s.t.Failed() })
 }
 
-// accepts reports whether the cluster knows an API token.
-func (s *shop) accepts(token string) bool {
+// acceptsToken reports whether the cluster knows an API token.
+func (s *shopDeployment) acceptsToken(token string) bool {
 	s.t.Helper()
-	out := s.do("ONCED_TOKEN=" + strings.TrimSpace(token) + " onced key ls -n shop --consistency strong --limit 1 >/dev/null 2>&1 || echo exit $?")
+	out := s.runBlocks("ONCED_TOKEN=" + strings.TrimSpace(token) + " onced key ls -n shop --consistency strong --limit 1 >/dev/null 2>&1 || echo exit $?")
 	if out != "" && out != "exit 8\n" {
 		s.t.Fatalf("key ls with an API token: got %q, want success or exit 8 (unauthorized)", out)
 	}
@@ -140,7 +140,7 @@ func (s *shop) accepts(token string) bool {
 func TestRunbookLeakedTokenAndErasure(t *testing.T) {
 	nodetest.NeedPrograms(t, "jq", "flock", "logrotate", "zgrep")
 	t.Parallel()
-	s := startShop(t)
+	s := startShopDeployment(t)
 	s.storeResponsesOfTheCustomer()
 	s.saveBackup()
 	leaked := s.shell("cat shop-gateway.token")
@@ -153,19 +153,19 @@ func TestRunbookLeakedTokenAndErasure(t *testing.T) {
 	end()
 
 	s.checkBackupsAndArchive()
-	s.exportTrail()
+	s.exportAuditTrail()
 	s.rotateExport()
 	s.repeatAfterRestore(leaked)
 }
 
 // storeResponsesOfTheCustomer stores seven: two of the gateway, one as the middleware of Python does, one of
 // exec, one with the address as a member's name, and two with escapes.
-func (s *shop) storeResponsesOfTheCustomer() {
+func (s *shopDeployment) storeResponsesOfTheCustomer() {
 	for _, key := range []string{"erased-0001", "erased-0002"} {
-		s.says(s.pay(key, erasedCustomer), receiptFor(erasedCustomer))
+		s.wantContains(s.pay(key, erasedCustomer), receiptFor(erasedCustomer))
 	}
 	body := base64.StdEncoding.EncodeToString([]byte("to " + strings.ToUpper(erasedCustomer)))
-	s.do(`commit() { onced commit $1 --token $(onced reserve $1 -o json | jq -r .token) --response "$2"; }
+	s.runBlocks(`commit() { onced commit $1 --token $(onced reserve $1 -o json | jq -r .token) --response "$2"; }
 commit erased-0003 '{"status":200,"headersBase64":["QTogYg=="],"bodyBase64":"` + body[:8] + " " + body[8:] + `"}'
 commit erased-0005 '{"balances":{"erika@example.com":5}}'
 commit erased-0006 '{"status":200,"body":"email=erika%40example.com"}'
@@ -176,70 +176,70 @@ commit other-0002 '["text",1]'
 onced exec --key erased-0004 -- printf '\377` + erasedCustomer + `'`)
 }
 
-func (s *shop) replaceCallersToken(leaked string) {
-	s.do("ONCED_TOKEN=" + strings.TrimSpace(leaked) + " onced cancel stolen-0001 -n shop --reason theft")
+func (s *shopDeployment) replaceCallersToken(leaked string) {
+	s.runBlocks("ONCED_TOKEN=" + strings.TrimSpace(leaked) + " onced cancel stolen-0001 -n shop --reason theft")
 	for number := 1; number <= 3; number++ {
 		s.followSteps(leakPage, number, number)
 		if number == 1 {
-			s.wantFileUnchanged("shop-gateway.token", step(s.t, leakPage, 1)[0])
+			s.wantFileUnchanged("shop-gateway.token", stepCommands(s.t, leakPage, 1)[0])
 		}
 		s.awaitCalls()
 	}
-	s.says(s.do(step(s.t, leakPage, 4)...), "stolen-0001")
-	if s.accepts(leaked) {
+	s.wantContains(s.runBlocks(stepCommands(s.t, leakPage, 4)...), "stolen-0001")
+	if s.acceptsToken(leaked) {
 		s.t.Error("the leaked token still works")
 	}
 }
 
 // wantFileUnchanged pastes a block that fails into a shell that goes on after an error.
-func (s *shop) wantFileUnchanged(file, block string) {
+func (s *shopDeployment) wantFileUnchanged(file, block string) {
 	s.t.Helper()
 	before := s.shell("cat " + file)
-	s.says(s.do("set +e\n"+strings.TrimSpace(block)+"\ntrue"), "credential_conflict")
+	s.wantContains(s.runBlocks("set +e\n"+strings.TrimSpace(block)+"\ntrue"), "credential_conflict")
 	if after := s.shell("cat " + file); after != before {
 		s.t.Fatalf("a block that failed has changed %s to\n%s", file, after)
 	}
 }
 
-func (s *shop) replaceAdminsToken() {
-	leaked := s.token()
-	spare := s.do("onced ns set shop --on-lease-expiry rerun >/dev/null 2>&1\nonced token create spare --role admin -n '*' -o json | jq -r .secret")
-	page := blocks(s.t, leakPage, "An admin's token")
-	s.wantFileUnchanged("onced-cluster/admin/env.sh", replaced(s.t, page[0], "admin-2", "spare"))
-	s.says(s.do(page[1]), "nothing was revoked")
-	s.do(page[0])
+func (s *shopDeployment) replaceAdminsToken() {
+	leaked := s.adminToken()
+	spare := s.runBlocks("onced ns set shop --on-lease-expiry rerun >/dev/null 2>&1\nonced token create spare --role admin -n '*' -o json | jq -r .secret")
+	page := commandBlocks(s.t, leakPage, "An admin's token")
+	s.wantFileUnchanged("onced-cluster/admin/env.sh", replaceExample(s.t, page[0], "admin-2", "spare"))
+	s.wantContains(s.runBlocks(page[1]), "nothing was revoked")
+	s.runBlocks(page[0])
 	s.wantFileUnchanged("onced-cluster/admin/env.sh", page[0])
-	s.says(s.do("ONCED_TOKEN="+leaked+"\n"+page[1]), "nothing was revoked")
-	s.says(s.do(page[1]), "spare admin", "onLeaseExpiry uncertain to rerun")
-	s.do(page[2])
-	if s.accepts(leaked) || s.accepts(spare) || !s.accepts(s.token()) {
+	s.wantContains(s.runBlocks("ONCED_TOKEN="+leaked+"\n"+page[1]), "nothing was revoked")
+	s.wantContains(s.runBlocks(page[1]), "spare admin", "onLeaseExpiry uncertain to rerun")
+	s.runBlocks(page[2])
+	if s.acceptsToken(leaked) || s.acceptsToken(spare) || !s.acceptsToken(s.adminToken()) {
 		s.t.Error("the thief is still an admin, or the operator is none")
 	}
-	s.says(s.do("onced ns get shop -o json"), `"onLeaseExpiry":"uncertain"`)
+	s.wantContains(s.runBlocks("onced ns get shop -o json"), `"onLeaseExpiry":"uncertain"`)
 }
 
 // Replacing the CA is the subject of TestTheCAIsReplacedUnderLoad.
-func (s *shop) setRemovedNodeAside() {
-	s.says(s.do("onced node add n4=10.0.0.4\nonced node remove n4"), "the certificate of n4 is still an admin")
-	s.do("ONCED_TOKEN= onced cancel stolen-0002 --reason theft --client-cert onced-cluster/n4/tls/node.crt")
-	s.says(s.do(blocks(s.t, leakPage, "A node's certificate")...), "stolen-0002")
-	s.says(s.do("onced init --renew"), "new certificates for n1/tls, n2/tls, n3/tls, good until")
+func (s *shopDeployment) setRemovedNodeAside() {
+	s.wantContains(s.runBlocks("onced node add n4=10.0.0.4\nonced node remove n4"), "the certificate of n4 is still an admin")
+	s.runBlocks("ONCED_TOKEN= onced cancel stolen-0002 --reason theft --client-cert onced-cluster/n4/tls/node.crt")
+	s.wantContains(s.runBlocks(commandBlocks(s.t, leakPage, "A node's certificate")...), "stolen-0002")
+	s.wantContains(s.runBlocks("onced init --renew"), "new certificates for n1/tls, n2/tls, n3/tls, good until")
 }
 
-// isClean runs a check of the page, and reports whether it prints "clean".
-func (s *shop) isClean(check string) bool {
-	return s.do(strings.TrimSpace(check)+" || [ -s left.txt ]") == "clean\n"
+// erasureCheckPasses runs a check of the page, and reports whether it prints "clean".
+func (s *shopDeployment) erasureCheckPasses(check string) bool {
+	return s.runBlocks(strings.TrimSpace(check)+" || [ -s left.txt ]") == "clean\n"
 }
 
-func (s *shop) eraseCustomer() {
-	if found := s.do(step(s.t, erasePage, 1)...); strings.Count(found, "\n") != 7 || s.isClean(step(s.t, erasePage, 3)[0]) {
+func (s *shopDeployment) eraseCustomer() {
+	if found := s.runBlocks(stepCommands(s.t, erasePage, 1)...); strings.Count(found, "\n") != 7 || s.erasureCheckPasses(stepCommands(s.t, erasePage, 3)[0]) {
 		s.t.Fatalf("the check passes before the redaction, or not seven records are found:\n%s", found)
 	}
 	s.followSteps(erasePage, 2, 2)
-	if !s.isClean(step(s.t, erasePage, 3)[0]) {
+	if !s.erasureCheckPasses(stepCommands(s.t, erasePage, 3)[0]) {
 		s.t.Error("the check fails after the redaction")
 	}
-	s.says(s.pay("erased-0001", erasedCustomer), "409 ", "idempotency_duplicate")
+	s.wantContains(s.pay("erased-0001", erasedCustomer), "409 ", "idempotency_duplicate")
 	for cause, setUp := range map[string]string{
 		"":               "export ONCED_TOKEN=onced_a_refused",
 		"all namespaces": "ONCED_TOKEN=$(onced token create some --role admin -n shop -o json | jq -r .secret)\nuntil onced ns ls; do :; done",
@@ -247,29 +247,29 @@ func (s *shop) eraseCustomer() {
 			`--token $(onced reserve zipped-0001 -n zipped -o json | jq -r .token) ` +
 			`--response '{"status":200,"headers":[["Content-Encoding","gzip"]],"bodyBase64":"H4sI"}'`,
 	} {
-		out := s.do(setUp + "\n" + strings.TrimSpace(step(s.t, erasePage, 3)[0]) + " || true")
+		out := s.runBlocks(setUp + "\n" + strings.TrimSpace(stepCommands(s.t, erasePage, 3)[0]) + " || true")
 		if strings.Contains(out, "clean\n") || !strings.Contains(out, cause) {
 			s.t.Errorf("after %s, the check passes or does not say %q:\n%s", setUp, cause, out)
 		}
 	}
-	s.do("onced ns rm zipped --force")
+	s.runBlocks("onced ns rm zipped --force")
 }
 
-func (s *shop) checkBackupsAndArchive() {
-	s.do("onced backup save new.onced")
+func (s *shopDeployment) checkBackupsAndArchive() {
+	s.runBlocks("onced backup save new.onced")
 	s.awaitArchive()
 	s.shell("mkdir 10.0.0.9; scp onced-cluster/archive.env find-responses payments.onced new.onced 10.0.0.9:")
-	there := s.real("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
-	drill := replaced(s.t, step(s.t, backupsPage, 1)[0], "onced server", "exec onced server")
-	check := there + replaced(s.t, step(s.t, erasePage, 3)[1], "127.0.0.1", "10.0.0.9")
+	there := s.withTestAddresses("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
+	drill := replaceExample(s.t, stepCommands(s.t, backupsPage, 1)[0], "onced server", "exec onced server")
+	check := there + replaceExample(s.t, stepCommands(s.t, erasePage, 3)[1], "127.0.0.1", "10.0.0.9")
 	for source, clean := range map[string]bool{"payments.onced": false, "new.onced": true, `"$ONCED_ARCHIVE"`: true} {
 		node := nodetest.StartProgram(s.t, "bash", "-ec",
-			"PATH="+filepath.Dir(s.binary)+":$PATH\n"+there+"rm -rf drill\n"+replaced(s.t, drill, `"$ONCED_ARCHIVE"`, source))
+			"PATH="+filepath.Dir(s.binary)+":$PATH\n"+there+"rm -rf drill\n"+replaceExample(s.t, drill, `"$ONCED_ARCHIVE"`, source))
 		node.Says("cluster drill ready")
-		if s.isClean(check) != clean {
+		if s.erasureCheckPasses(check) != clean {
 			s.t.Errorf("erasure check of a restore from %s: clean = %t, want %t", source, !clean, clean)
 		}
-		s.says(s.do(there+"ONCED_CA_FILE= ONCED_ENDPOINTS=http://10.0.0.9:4747 onced key get erased-0003"), "committed")
+		s.wantContains(s.runBlocks(there+"ONCED_CA_FILE= ONCED_ENDPOINTS=http://10.0.0.9:4747 onced key get erased-0003"), "committed")
 		node.Kill()
 	}
 	for file, want := range map[string]bool{"payments.onced": true, "new.onced": false} {
@@ -279,54 +279,54 @@ func (s *shop) checkBackupsAndArchive() {
 	}
 }
 
-func (s *shop) exportTrail() {
-	s.follow(auditPage, "Find entries")
-	s.says(s.do("onced audit -n paymnts"), "no such entries", "exists now")
-	page := blocks(s.t, auditPage, "Export the trail")
-	once := s.do(page[0] + "cat audit.jsonl")
-	if unique := s.do(`rm audit.cursor; printf '{"sequ' >>audit.jsonl`, page[0], page[1]); unique != once {
+func (s *shopDeployment) exportAuditTrail() {
+	s.followSection(auditPage, "Find entries")
+	s.wantContains(s.runBlocks("onced audit -n paymnts"), "no such entries", "exists now")
+	page := commandBlocks(s.t, auditPage, "Export the trail")
+	once := s.runBlocks(page[0] + "cat audit.jsonl")
+	if unique := s.runBlocks(`rm audit.cursor; printf '{"sequ' >>audit.jsonl`, page[0], page[1]); unique != once {
 		s.t.Errorf("without repeated entries the export is\n%s\nwant\n%s", unique, once)
 	}
 }
 
 // rotateExport leaves all earlier entries in a compressed file, where the other pages must find them.
 // Each file ends with half a line.
-func (s *shop) rotateExport() {
+func (s *shopDeployment) rotateExport() {
 	page := manual.Read(s.t, auditPage)
 	export := page.Section("Export the trail")
-	job := replaced(s.t, export.Blocks()[1].Text, "* * * * * cd /srv/onced", "cd "+s.dir)
-	s.writeFile("cron-job", replaced(s.t, job, "/usr/local/bin/onced", s.binary))
-	s.writeFile("logrotate.conf", replaced(s.t, page.Section("Rotate the export").Blocks()[0].Text, "/srv/onced", s.dir))
+	job := replaceExample(s.t, export.Blocks()[1].Text, "* * * * * cd /srv/onced", "cd "+s.dir)
+	s.writeFile("cron-job", replaceExample(s.t, job, "/usr/local/bin/onced", s.binary))
+	s.writeFile("logrotate.conf", replaceExample(s.t, page.Section("Rotate the export").Blocks()[0].Text, "/srv/onced", s.dir))
 
 	for _, key := range []string{"rotated-0001", "rotated-0002"} {
-		s.do("chmod go-w .; logrotate --force --state logrotate.state logrotate.conf\nonced cancel " + key + " --reason withdrawn")
+		s.runBlocks("chmod go-w .; logrotate --force --state logrotate.state logrotate.conf\nonced cancel " + key + " --reason withdrawn")
 		s.shell(`env -i PATH=/usr/bin:/bin sh cron-job; printf '{"sequ' >>audit.jsonl`)
 	}
-	s.says(s.do("test -s audit.jsonl.2.gz", export.Commands()[1]), "stolen-0001", "rotated-0001", "rotated-0002")
+	s.wantContains(s.runBlocks("test -s audit.jsonl.2.gz", export.Commands()[1]), "stolen-0001", "rotated-0001", "rotated-0002")
 }
 
-func (s *shop) repeatAfterRestore(leaked string) {
-	s.loseEverything()
-	restored := regexp.MustCompile(`log time (\S+Z)`).FindStringSubmatch(s.asRoot(0, s.steps(toRestore)))[1]
+func (s *shopDeployment) repeatAfterRestore(leaked string) {
+	s.loseDataAndWitnesses()
+	restored := regexp.MustCompile(`log time (\S+Z)`).FindStringSubmatch(s.asRoot(0, s.commandsFor(taskRestore)))[1]
 	s.proc[0].Says("cluster n1 ready")
-	if !s.accepts(leaked) || s.accepts(s.token()) {
+	if !s.acceptsToken(leaked) || s.acceptsToken(s.adminToken()) {
 		s.t.Fatal("the restore has not brought back the former tokens")
 	}
-	admin := regexp.MustCompile(`onced_a_\S+`).FindString(s.do(strings.Replace(blocks(s.t, tokensPage, "A lost admin token")[0], "unset ONCED_TOKEN\n", "", 1)))
+	admin := regexp.MustCompile(`onced_a_\S+`).FindString(s.runBlocks(strings.Replace(commandBlocks(s.t, tokensPage, "A lost admin token")[0], "unset ONCED_TOKEN\n", "", 1)))
 	s.shell("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" + admin + "/' onced-cluster/admin/env.sh")
-	s.says(s.do(blocks(s.t, leakPage, "After a restore")...), "token.add shop-gateway-2 write shop", "token.rm shop-gateway write shop")
+	s.wantContains(s.runBlocks(commandBlocks(s.t, leakPage, "After a restore")...), "token.add shop-gateway-2 write shop", "token.rm shop-gateway write shop")
 	s.followSteps(leakPage, 1, 3)
-	if s.accepts(leaked) {
+	if s.acceptsToken(leaked) {
 		s.t.Error("the leaked token still works")
 	}
 
-	check := step(s.t, erasePage, 3)[0]
-	if s.isClean(check) {
+	check := stepCommands(s.t, erasePage, 3)[0]
+	if s.erasureCheckPasses(check) {
 		s.t.Fatal("the restore has not brought back the responses")
 	}
-	s.do("rm records.txt", replaced(s.t, blocks(s.t, erasePage, "After a restore")[0], "2026-12-17T13:00:00.000Z", restored))
+	s.runBlocks("rm records.txt", replaceExample(s.t, commandBlocks(s.t, erasePage, "After a restore")[0], "2026-12-17T13:00:00.000Z", restored))
 	s.followSteps(erasePage, 2, 2)
-	if !s.isClean(check) {
+	if !s.erasureCheckPasses(check) {
 		s.t.Error("the responses are still there")
 	}
 	var body string
@@ -334,5 +334,5 @@ func (s *shop) repeatAfterRestore(leaked string) {
 		body = s.pay("erased-0002", erasedCustomer)
 		return !strings.HasPrefix(body, "503 ")
 	})
-	s.says(body, "idempotency_duplicate")
+	s.wantContains(body, "idempotency_duplicate")
 }

@@ -13,9 +13,9 @@ import (
 
 var hostPattern = regexp.MustCompile(`10\.\d\.0\.\d+`)
 
-// do runs blocks of a page, and returns what the last one has printed. A block that begins with
+// runBlocks runs blocks of a page, and returns what the last one has printed. A block that begins with
 // "# on HOSTS" runs on each of them, with that machine's folder and address, and the output is that of the first.
-func (s *site) do(blocks ...string) (printed string) {
+func (s *systemdDeployment) runBlocks(blocks ...string) (printed string) {
 	s.t.Helper()
 	for _, block := range blocks {
 		place, commands, _ := strings.Cut(block, "\n")
@@ -26,14 +26,14 @@ func (s *site) do(blocks ...string) (printed string) {
 		hosts := hostPattern.FindAllString(place, -1)
 		printed = s.asRoot(s.machineAt(hosts[0]), commands)
 		for _, host := range hosts[1:] {
-			s.asRoot(s.machineAt(host), forHost(commands, hosts[0], host))
+			s.asRoot(s.machineAt(host), rewriteForHost(commands, hosts[0], host))
 		}
 	}
 	return printed
 }
 
-// forHost puts the folder and the address of a host in the place of those of the first one.
-func forHost(commands, first, host string) (own string) {
+// rewriteForHost puts the folder and the address of a host in the place of those of the first one.
+func rewriteForHost(commands, first, host string) (own string) {
 	folder := func(host string) string { return "n" + filepath.Ext(host)[1:] }
 	for line := range strings.Lines(commands) {
 		if !strings.Contains(line, "cluster = ") { // the same on all
@@ -45,8 +45,8 @@ func forHost(commands, first, host string) (own string) {
 }
 
 // machineAt returns the index of the machine that has an address of the documents.
-func (s *site) machineAt(host string) int {
-	home, err := filepath.EvalSymlinks(filepath.Join(s.dir, s.real(host)))
+func (s *systemdDeployment) machineAt(host string) int {
+	home, err := filepath.EvalSymlinks(filepath.Join(s.dir, s.withTestAddresses(host)))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -55,24 +55,24 @@ func (s *site) machineAt(host string) int {
 }
 
 // giveAddress lets machine i be reached at a host of the documents.
-func (s *site) giveAddress(i int, host string) {
-	if err := os.Symlink(s.home(i), filepath.Join(s.dir, s.real(host))); err != nil {
+func (s *systemdDeployment) giveAddress(i int, host string) {
+	if err := os.Symlink(s.home(i), filepath.Join(s.dir, s.withTestAddresses(host))); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-// follow runs the commands of a section in order, and compares their output with the
+// followSection runs the commands of a section in order, and compares their output with the
 // text block that follows them. It returns all that they have printed.
-func (s *site) follow(page, section string) (all string) {
+func (s *systemdDeployment) followSection(page, section string) (all string) {
 	s.t.Helper()
 	printed := ""
 	for _, block := range manual.Read(s.t, page).Section(section).Blocks() {
 		switch block.Info {
 		case "sh":
-			printed = s.do(block.Text)
-			all += s.asPrinted(printed)
+			printed = s.runBlocks(block.Text)
+			all += s.withPageAddresses(printed)
 		case "text":
-			if got, want := comparable(s.asPrinted(printed)), comparable(block.Text); !strings.HasPrefix(got, want) {
+			if got, want := normalizeOutput(s.withPageAddresses(printed)), normalizeOutput(block.Text); !strings.HasPrefix(got, want) {
 				s.t.Errorf("the commands of %q printed\n%s\nwant, as the page shows,\n%s", section, got, want)
 			}
 		}
@@ -81,16 +81,16 @@ func (s *site) follow(page, section string) (all string) {
 }
 
 // followSteps follows the numbered sections of a page, from first to last.
-func (s *site) followSteps(page string, first, last int) (all string) {
+func (s *systemdDeployment) followSteps(page string, first, last int) (all string) {
 	s.t.Helper()
 	for number := first; number <= last; number++ {
-		all += s.follow(page, stepHeading(s.t, page, number))
+		all += s.followSection(page, stepHeading(s.t, page, number))
 	}
 	return all
 }
 
-// comparable leaves out what is different each time, and the width of columns.
-func comparable(printed string) string {
+// normalizeOutput leaves out what is different each time, and the width of columns.
+func normalizeOutput(printed string) string {
 	for pattern, with := range map[string]string{`leader \w+, term \d+`: "leader", `-\d{4}-\d\d-\d\d-\d{6}`: "-TIME", ` +`: " "} {
 		printed = regexp.MustCompile(pattern).ReplaceAllString(printed, with)
 	}
@@ -99,6 +99,6 @@ func comparable(printed string) string {
 
 // listenAt lets the node on machine i listen on a host. A real node listens on all addresses of its
 // machine, but here each machine is one address.
-func (s *site) listenAt(i int, host string) {
+func (s *systemdDeployment) listenAt(i int, host string) {
 	s.asRoot(i, fmt.Sprintf(`sed -i -E 's/^(http|peer)-addr = "[0-9.]+/\1-addr = "%s/' /etc/onced/onced.toml`, host))
 }

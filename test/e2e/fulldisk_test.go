@@ -27,10 +27,10 @@ func TestPlainTrafficFillsASmallDisk(t *testing.T) { fillSmallDisk(t, 300, false
 // namespace is deleted.
 func fillSmallDisk(t *testing.T, megabytes int, expire bool) {
 	n := startOnSmallDisk(t, megabytes)
-	n.until("PUT", "reports", map[string]any{"retention": "1s"}, 201)
-	claim := n.until("POST", "default/reserve", map[string]any{"key": "order-0001", "lease": "1h"}, 201)
+	n.callUntilStatus("PUT", "reports", map[string]any{"retention": "1s"}, 201)
+	claim := n.callUntilStatus("POST", "default/reserve", map[string]any{"key": "order-0001", "lease": "1h"}, 201)
 
-	records := n.fill(expire)
+	records := n.fillDisk(expire)
 	t.Logf("new keys are refused after %d records", records)
 	if least := (megabytes - 200) * 600; records < least && !expire {
 		t.Errorf("a disk of %d MB took %d records, want at least %d", megabytes, records, least)
@@ -38,18 +38,18 @@ func fillSmallDisk(t *testing.T, megabytes int, expire bool) {
 	n.process.Kill()
 	n.leaveUnfinishedCompaction()
 	n.start()
-	n.until("POST", "default/commit", map[string]any{"key": "order-0001", "token": claim["token"], "response": 1}, 200)
+	n.callUntilStatus("POST", "default/commit", map[string]any{"key": "order-0001", "token": claim["token"], "response": 1}, 200)
 
 	if !expire {
-		n.until("DELETE", "reports?force=true", nil, 200, 204, 410)
+		n.callUntilStatus("DELETE", "reports?force=true", nil, 200, 204, 410)
 	}
-	for deadline := time.Now().Add(30 * time.Minute); !n.hasRoomAgain(); time.Sleep(time.Second) {
+	for deadline := time.Now().Add(30 * time.Minute); !n.isDiskHalfFree(); time.Sleep(time.Second) {
 		if time.Now().After(deadline) {
 			t.Fatal("half of the disk is still not free after 30 minutes, although its records expire or were deleted")
 		}
 	}
-	n.until("POST", "default/reserve", map[string]any{"key": "order-0002", "attemptId": rand.Text()}, 201)
-	n.until("POST", "default/reserve", map[string]any{"key": "order-0001"}, 200)
+	n.callUntilStatus("POST", "default/reserve", map[string]any{"key": "order-0002", "attemptId": rand.Text()}, 201)
+	n.callUntilStatus("POST", "default/reserve", map[string]any{"key": "order-0001"}, 200)
 }
 
 // smallDiskNode is a cluster of one on a disk of its own.
@@ -94,8 +94,8 @@ func (n *smallDiskNode) leaveUnfinishedCompaction() {
 	}
 }
 
-// hasRoomAgain reports whether half of the disk is free.
-func (n *smallDiskNode) hasRoomAgain() bool {
+// isDiskHalfFree reports whether half of the disk is free.
+func (n *smallDiskNode) isDiskHalfFree() bool {
 	space, err := storage.SpaceOf(n.dir)
 	if err != nil || !n.process.Running() {
 		n.t.Fatalf("the node or its disk is gone: %v", err)
@@ -103,8 +103,8 @@ func (n *smallDiskNode) hasRoomAgain() bool {
 	return space.Free > space.Total/2
 }
 
-// until sends a call on a namespace until it gets one of the statuses, as a client would.
-func (n *smallDiskNode) until(method, path string, body any, statuses ...int) (response map[string]any) {
+// callUntilStatus sends a call on a namespace until it gets one of the statuses, as a client would.
+func (n *smallDiskNode) callUntilStatus(method, path string, body any, statuses ...int) (response map[string]any) {
 	n.t.Helper()
 	text, _ := json.Marshal(body)
 	if body == nil {
@@ -129,9 +129,9 @@ func (n *smallDiskNode) until(method, path string, body any, statuses ...int) (r
 	return response
 }
 
-// fill runs keys until new ones have been refused for some seconds, and returns how many ran. If
+// fillDisk runs keys until new ones have been refused for some seconds, and returns how many ran. If
 // they expire, they last so long that the disk fills at any speed.
-func (n *smallDiskNode) fill(expire bool) (records int) {
+func (n *smallDiskNode) fillDisk(expire bool) (records int) {
 	began := time.Now()
 	for refusals := 0; refusals < 5; {
 		ttl := 24 * time.Hour
@@ -175,7 +175,7 @@ func (n *smallDiskNode) fill(expire bool) (records int) {
 
 func (n *smallDiskNode) batch(operations []map[string]any) (results []map[string]any) {
 	n.t.Helper()
-	for _, r := range n.until("POST", "reports/batch", map[string]any{"operations": operations}, 200)["results"].([]any) {
+	for _, r := range n.callUntilStatus("POST", "reports/batch", map[string]any{"operations": operations}, 200)["results"].([]any) {
 		results = append(results, r.(map[string]any))
 	}
 	return results

@@ -18,48 +18,48 @@ import (
 // The core-idempotency document, row by row, against three nodes and through the
 // Go client. Where it is improved on (docs/reference/semantics.md, section 10) the test says so.
 
-// core is a cluster with a client of it.
-type core struct {
-	*nodes
-	c *client.Client
+// clusterWithClient is a cluster with a client of it.
+type clusterWithClient struct {
+	*nodesAPI
+	client *client.Client
 }
 
-func newCore(t *testing.T) *core {
-	n := dev(t)
+func startClusterWithClient(t *testing.T) *clusterWithClient {
+	n := startDevCluster(t)
 	c, err := client.New(client.WithEndpoints(
 		"http://"+nodetest.Address(n.port[0]), "http://"+nodetest.Address(n.port[1]), "http://"+nodetest.Address(n.port[2])))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	return &core{n, c}
+	return &clusterWithClient{n, c}
 }
 
-type envelope struct {
+type exportResult struct {
 	RecordCount int `json:"recordCount"`
 }
 
-// run is the document's withIdempotency. It counts each run of the work in ran.
-func (c *core) run(call client.Call, ran *atomic.Int32, value envelope, err error) (client.Outcome[envelope], error) {
-	return client.Do(context.Background(), c.c, call, func(context.Context, client.Attempt) (envelope, error) {
+// runGuarded is the document's withIdempotency. It counts each run of the work in ran.
+func (c *clusterWithClient) runGuarded(call client.Call, ran *atomic.Int32, value exportResult, err error) (client.Outcome[exportResult], error) {
+	return client.Do(context.Background(), c.client, call, func(context.Context, client.Attempt) (exportResult, error) {
 		ran.Add(1)
 		return value, err
 	})
 }
 
-func export(key string, request any) client.Call {
+func exportCall(key string, request any) client.Call {
 	return client.Call{Key: key, Operation: "export.generate", Request: request}
 }
 
 func TestCore_OutcomesAndErrorCodes(t *testing.T) {
 	t.Parallel()
-	c := newCore(t)
+	c := startClusterWithClient(t)
 	var ran atomic.Int32
-	two := envelope{2}
-	refused := func(t *testing.T, call client.Call, want error, safe, wait bool) {
+	two := exportResult{2}
+	wantRefused := func(t *testing.T, call client.Call, want error, safe, wait bool) {
 		t.Helper()
 		before := ran.Load()
-		_, err := c.run(call, &ran, two, nil)
+		_, err := c.runGuarded(call, &ran, two, nil)
 		p, ok := errors.AsType[*idem.Error](err)
 		if !errors.Is(err, want) || !ok || p.Code.SafeNewKey() != safe || p.Code.Retryable() != wait {
 			t.Errorf("Do with key %q: got %v, want %v with safeNewKey %t and retryable %t", call.Key, err, want, safe, wait)
@@ -70,52 +70,52 @@ func TestCore_OutcomesAndErrorCodes(t *testing.T) {
 	}
 
 	t.Run("idempotency_key_missing: ask the client for one", func(t *testing.T) {
-		refused(t, export("", nil), client.ErrKeyMissing, true, false)
+		wantRefused(t, exportCall("", nil), client.ErrKeyMissing, true, false)
 	})
 
 	t.Run("idempotency_key_invalid: fewer than 8 characters, or others", func(t *testing.T) {
-		refused(t, export("seven77", nil), client.ErrKeyInvalid, true, false)
-		refused(t, export("export/0001", nil), client.ErrKeyInvalid, true, false)
+		wantRefused(t, exportCall("seven77", nil), client.ErrKeyInvalid, true, false)
+		wantRefused(t, exportCall("export/0001", nil), client.ErrKeyInvalid, true, false)
 	})
 
 	t.Run("idempotency_key_expired: an error, not a licence to run again", func(t *testing.T) {
-		call := export("export:expired:1", nil)
+		call := exportCall("export:expired:1", nil)
 		call.TTL = time.Millisecond
-		if _, err := c.run(call, &ran, two, nil); err != nil {
+		if _, err := c.runGuarded(call, &ran, two, nil); err != nil {
 			t.Fatal(err)
 		}
 		nodetest.Eventually(t, "the record expires", func() bool {
-			rec, err := c.c.Get(t.Context(), client.GetRequest{Key: call.Key})
+			rec, err := c.client.Get(t.Context(), client.GetRequest{Key: call.Key})
 			return err == nil && rec.Status == "expired"
 		})
 		for range 3 { // the document refuses once; here it is refused every time
-			refused(t, call, client.ErrExpired, false, false)
+			wantRefused(t, call, client.ErrExpired, false, false)
 		}
 	})
 
 	t.Run("idempotency_key_conflict: treat as a bug, never retry blindly", func(t *testing.T) {
-		if _, err := c.run(export("export:conflict:1", map[string]int{"a": 1, "b": 2}), &ran, two, nil); err != nil {
+		if _, err := c.runGuarded(exportCall("export:conflict:1", map[string]int{"a": 1, "b": 2}), &ran, two, nil); err != nil {
 			t.Fatal(err)
 		}
-		refused(t, export("export:conflict:1", map[string]int{"a": 1}), client.ErrConflict, false, false)
-		other := export("export:conflict:1", map[string]int{"a": 1, "b": 2})
+		wantRefused(t, exportCall("export:conflict:1", map[string]int{"a": 1}), client.ErrConflict, false, false)
+		other := exportCall("export:conflict:1", map[string]int{"a": 1, "b": 2})
 		other.Operation = "export.other"
-		refused(t, other, client.ErrConflict, false, false)
+		wantRefused(t, other, client.ErrConflict, false, false)
 	})
 
 	t.Run("idempotency_in_flight: wait, then retry the same key", func(t *testing.T) {
-		if _, err := c.c.Reserve(t.Context(), client.ReserveRequest{Key: "export:flight:1", Operation: "export.generate"}); err != nil {
+		if _, err := c.client.Reserve(t.Context(), client.ReserveRequest{Key: "export:flight:1", Operation: "export.generate"}); err != nil {
 			t.Fatal(err)
 		}
-		refused(t, export("export:flight:1", nil), client.ErrInFlight, false, true)
+		wantRefused(t, exportCall("export:flight:1", nil), client.ErrInFlight, false, true)
 	})
 
 	t.Run("idempotency_not_found: unknown key", func(t *testing.T) {
 		for name, err := range map[string]error{
-			"complete": second(c.c.Commit(t.Context(), client.CommitRequest{Key: "export:nothing:1", Token: "1"})),
-			"fail":     second(c.c.Fail(t.Context(), client.FailRequest{Key: "export:nothing:1", Token: "1", ErrorCode: "x"})),
-			"abandon":  second(c.c.Release(t.Context(), client.ReleaseRequest{Key: "export:nothing:1", Token: "1"})),
-			"get":      second(c.c.Get(t.Context(), client.GetRequest{Key: "export:nothing:1"})),
+			"complete": errorOf(c.client.Commit(t.Context(), client.CommitRequest{Key: "export:nothing:1", Token: "1"})),
+			"fail":     errorOf(c.client.Fail(t.Context(), client.FailRequest{Key: "export:nothing:1", Token: "1", ErrorCode: "x"})),
+			"abandon":  errorOf(c.client.Release(t.Context(), client.ReleaseRequest{Key: "export:nothing:1", Token: "1"})),
+			"get":      errorOf(c.client.Get(t.Context(), client.GetRequest{Key: "export:nothing:1"})),
 		} {
 			if !errors.Is(err, client.ErrNotFound) {
 				t.Errorf("%s of an unknown key: got %v, want ErrNotFound", name, err)
@@ -124,12 +124,12 @@ func TestCore_OutcomesAndErrorCodes(t *testing.T) {
 	})
 }
 
-func second[T any](_ T, err error) error { return err }
+func errorOf[T any](_ T, err error) error { return err }
 
 func TestCore_Concurrency(t *testing.T) {
 	t.Parallel()
-	c := newCore(t)
-	two := envelope{2}
+	c := startClusterWithClient(t)
+	two := exportResult{2}
 
 	t.Run("same key, same payload, concurrently: one run, duplicate in flight", func(t *testing.T) {
 		var ran, inFlight atomic.Int32
@@ -137,7 +137,7 @@ func TestCore_Concurrency(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 2 {
 			wg.Go(func() {
-				_, err := client.Do(t.Context(), c.c, export("export:twice:1", nil), func(context.Context, client.Attempt) (envelope, error) {
+				_, err := client.Do(t.Context(), c.client, exportCall("export:twice:1", nil), func(context.Context, client.Attempt) (exportResult, error) {
 					ran.Add(1)
 					<-gate
 					return two, nil
@@ -157,7 +157,7 @@ func TestCore_Concurrency(t *testing.T) {
 	t.Run("retry after the first settled: replayed, work count stays 1", func(t *testing.T) {
 		var ran atomic.Int32
 		for i := range 3 {
-			out, err := c.run(export("export:again:1", nil), &ran, two, nil)
+			out, err := c.runGuarded(exportCall("export:again:1", nil), &ran, two, nil)
 			if err != nil || out.Value != two || out.Replayed != (i > 0) {
 				t.Errorf("call %d with one key: got %+v, %v, want %+v, replayed after the first call", i+1, out, err, two)
 			}
@@ -175,7 +175,7 @@ func TestCore_Concurrency(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer other.Close()
-			out, err := (&core{c.nodes, other}).run(export("export:tabs:1", nil), &ran, two, nil)
+			out, err := (&clusterWithClient{c.nodesAPI, other}).runGuarded(exportCall("export:tabs:1", nil), &ran, two, nil)
 			if err != nil || out.Replayed != (i > 0) {
 				t.Errorf("client %d with the same key: got %+v, %v, want a replay only for the second", i+1, out, err)
 			}
@@ -188,7 +188,7 @@ func TestCore_Concurrency(t *testing.T) {
 	t.Run("first attempt failed or threw: recorded and replayed, never re-run", func(t *testing.T) {
 		var ran atomic.Int32
 		for i := range 3 {
-			_, err := c.run(export("export:failed:1", nil), &ran, envelope{}, client.Failed("export_empty", errors.New("nothing to export")))
+			_, err := c.runGuarded(exportCall("export:failed:1", nil), &ran, exportResult{}, client.Failed("export_empty", errors.New("nothing to export")))
 			failed, ok := errors.AsType[*client.FailedError](err)
 			if !ok || failed.Code != "export_empty" || failed.Replayed != (i > 0) {
 				t.Errorf("call %d of failing work: got %v, want the failure export_empty, replayed after the first", i+1, err)
@@ -198,7 +198,7 @@ func TestCore_Concurrency(t *testing.T) {
 		// A throw that does not say that it failed for good is uncertain at once
 		// (section 10), and not run again either.
 		for i := range 2 {
-			_, err := c.run(export("export:threw:1", nil), &ran, envelope{}, errors.New("connection reset"))
+			_, err := c.runGuarded(exportCall("export:threw:1", nil), &ran, exportResult{}, errors.New("connection reset"))
 			if _, ran := errors.AsType[*client.UncertainError](err); !errors.Is(err, client.ErrUncertain) || ran != (i == 0) {
 				t.Errorf("call %d after a plain error: got %v, want ErrUncertain, as UncertainError only at first", i+1, err)
 			}
@@ -209,17 +209,17 @@ func TestCore_Concurrency(t *testing.T) {
 	})
 
 	t.Run("claim stuck in flight: only abandon, audited, frees the key", func(t *testing.T) {
-		res, err := c.c.Reserve(t.Context(), client.ReserveRequest{Key: "export:stuck:1", Operation: "export.generate", Lease: 50 * time.Millisecond})
+		res, err := c.client.Reserve(t.Context(), client.ReserveRequest{Key: "export:stuck:1", Operation: "export.generate", Lease: 50 * time.Millisecond})
 		if err != nil {
 			t.Fatal(err)
 		}
 		var ran atomic.Int32
 		nodetest.Eventually(t, "the lease is over", func() bool {
-			_, err := c.run(export("export:stuck:1", nil), &ran, two, nil)
+			_, err := c.runGuarded(exportCall("export:stuck:1", nil), &ran, two, nil)
 			return errors.Is(err, client.ErrUncertain)
 		})
 
-		if _, err := c.c.Resolve(t.Context(), client.ResolveRequest{
+		if _, err := c.client.Resolve(t.Context(), client.ResolveRequest{
 			Key: "export:stuck:1", Token: res.Claim.Token, Verdict: "not_applied", Reason: "the tab is closed", Actor: "ann",
 		}); err != nil {
 			t.Fatal(err)
@@ -227,22 +227,22 @@ func TestCore_Concurrency(t *testing.T) {
 		if a := c.get(0, "/v1/audit"); !strings.Contains(string(a.raw), "export:stuck:1") {
 			t.Errorf("the audit trail lacks the resolve of export:stuck:1: %s", a)
 		}
-		if out, err := c.run(export("export:stuck:1", nil), &ran, two, nil); err != nil || out.Replayed || ran.Load() != 1 {
+		if out, err := c.runGuarded(exportCall("export:stuck:1", nil), &ran, two, nil); err != nil || out.Replayed || ran.Load() != 1 {
 			t.Errorf("Do after the verdict not_applied: got %+v, %v, want exactly one run and no replay", out, err)
 		}
 
 		// The holder itself abandons work that never began.
-		if _, err := c.run(export("export:abandon:1", nil), &ran, two, client.NotStarted(errors.New("offline"))); !errors.Is(err, client.ErrNotStarted) {
+		if _, err := c.runGuarded(exportCall("export:abandon:1", nil), &ran, two, client.NotStarted(errors.New("offline"))); !errors.Is(err, client.ErrNotStarted) {
 			t.Errorf("Do of work that did not start: got %v, want ErrNotStarted", err)
 		}
-		if out, err := c.run(export("export:abandon:1", nil), &ran, two, nil); err != nil || out.Replayed {
+		if out, err := c.runGuarded(exportCall("export:abandon:1", nil), &ran, two, nil); err != nil || out.Replayed {
 			t.Errorf("Do of a released key: got %+v, %v, want a new run", out, err)
 		}
 	})
 
 	t.Run("same key, different payload or operation: conflict, no replay of another's outcome", func(t *testing.T) {
 		var ran atomic.Int32
-		if _, err := c.run(export("export:other:1", 1), &ran, envelope{4711}, nil); err != nil {
+		if _, err := c.runGuarded(exportCall("export:other:1", 1), &ran, exportResult{4711}, nil); err != nil {
 			t.Fatal(err)
 		}
 		a := c.call(1, "default", "reserve", map[string]any{"key": "export:other:1", "operation": "export.generate", "request": 2})
@@ -253,32 +253,32 @@ func TestCore_Concurrency(t *testing.T) {
 
 	t.Run("duplicate after the ttl: expired, never a silent second run", func(t *testing.T) {
 		var ran atomic.Int32
-		call := export("export:ttl:1", nil)
+		call := exportCall("export:ttl:1", nil)
 		call.TTL = time.Millisecond
-		if _, err := c.run(call, &ran, two, nil); err != nil {
+		if _, err := c.runGuarded(call, &ran, two, nil); err != nil {
 			t.Fatal(err)
 		}
 		nodetest.Eventually(t, "a duplicate gets ErrExpired", func() bool {
-			_, err := c.run(call, &ran, two, nil)
+			_, err := c.runGuarded(call, &ran, two, nil)
 			return errors.Is(err, client.ErrExpired)
 		})
-		c.must(200, c.do(0, "POST", "/v1/sweep", ""))
-		if _, err := c.run(call, &ran, two, nil); !errors.Is(err, client.ErrExpired) || ran.Load() != 1 {
+		c.mustStatus(200, c.do(0, "POST", "/v1/sweep", ""))
+		if _, err := c.runGuarded(call, &ran, two, nil); !errors.Is(err, client.ErrExpired) || ran.Load() != 1 {
 			t.Errorf("Do of an expired key after a sweep: got %v and %d runs, want ErrExpired and 1 run", err, ran.Load())
 		}
 	})
 
 	t.Run("stale versions: expectedVersion differs, storage unchanged", func(t *testing.T) {
-		res, err := c.c.Reserve(t.Context(), client.ReserveRequest{Key: "export:version:1"})
+		res, err := c.client.Reserve(t.Context(), client.ReserveRequest{Key: "export:version:1"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		commit := client.CommitRequest{Key: "export:version:1", Token: res.Claim.Token, ExpectedVersion: 9}
-		if _, err := c.c.Commit(t.Context(), commit); !errors.Is(err, client.ErrStaleVersion) {
+		if _, err := c.client.Commit(t.Context(), commit); !errors.Is(err, client.ErrStaleVersion) {
 			t.Errorf("commit with a wrong expectedVersion: got %v, want ErrStaleVersion", err)
 		}
 		commit.ExpectedVersion = res.Record.Version
-		if _, err := c.c.Commit(t.Context(), commit); err != nil {
+		if _, err := c.client.Commit(t.Context(), commit); err != nil {
 			t.Errorf("commit with the right expectedVersion: got %v, want success", err)
 		}
 	})
@@ -288,16 +288,16 @@ func TestCore_Concurrency(t *testing.T) {
 // createdAt, expiresAt, replays, correlationId.
 func TestCore_RecordShape(t *testing.T) {
 	t.Parallel()
-	c := newCore(t)
+	c := startClusterWithClient(t)
 	var ran atomic.Int32
-	call := export("export:2026-09-26:1", map[string]any{"b": 1, "a": 2})
+	call := exportCall("export:2026-09-26:1", map[string]any{"b": 1, "a": 2})
 	call.CorrelationID = "corr-1"
-	if _, err := c.run(call, &ran, envelope{2}, nil); err != nil {
+	if _, err := c.runGuarded(call, &ran, exportResult{2}, nil); err != nil {
 		t.Fatal(err)
 	}
 
 	call.Request = map[string]any{"a": 2, "b": 1} // another order of the members is not a conflict
-	if out, err := c.run(call, &ran, envelope{2}, nil); err != nil || !out.Replayed {
+	if out, err := c.runGuarded(call, &ran, exportResult{2}, nil); err != nil || !out.Replayed {
 		t.Fatalf("the same request with its members reordered: got %+v, %v, want a replay", out, err)
 	}
 
@@ -319,13 +319,13 @@ func TestCore_RecordShape(t *testing.T) {
 		string(rec.Response) != `{"recordCount":2}` || rec.CorrelationID != "corr-1" {
 		t.Errorf("record = %+v, want committed, with a sha256 digest and the call's operation, response and request id", rec)
 	}
-	res, err := c.c.Reserve(t.Context(), client.ReserveRequest{Key: "export:2026-09-26:2", RequestHash: "req-37be50f9"})
+	res, err := c.client.Reserve(t.Context(), client.ReserveRequest{Key: "export:2026-09-26:2", RequestHash: "req-37be50f9"})
 	if err != nil || res.Record.RequestHash != "req-37be50f9" {
 		t.Errorf("reserve with a requestHash: got %+v, %v, want req-37be50f9 stored unchanged", res, err)
 	}
 
 	// A secret-shaped response is redacted before it is written.
-	s, err := c.c.Commit(t.Context(), client.CommitRequest{
+	s, err := c.client.Commit(t.Context(), client.CommitRequest{
 		Key:      "export:2026-09-26:2",
 		Token:    res.Claim.Token,
 		Response: map[string]string{"api_key": "x", "id": "7"},
@@ -339,7 +339,7 @@ func TestCore_RecordShape(t *testing.T) {
 // failed, replayed, rejected with its code, swept.
 func TestCore_Telemetry(t *testing.T) {
 	t.Parallel()
-	c := newCore(t)
+	c := startClusterWithClient(t)
 	count := func(operation, outcome string) float64 {
 		total := 0.0
 		for i := range 3 {
@@ -352,21 +352,23 @@ func TestCore_Telemetry(t *testing.T) {
 	}
 
 	var ran atomic.Int32
-	short := export("telemetry:1", nil)
+	short := exportCall("telemetry:1", nil)
 	short.TTL = time.Millisecond
 	for _, step := range []struct {
 		op, operation, outcome string
 		do                     func()
 	}{
-		{"idempotency.claimed", "reserve", "reserved", func() { _, _ = c.c.Reserve(t.Context(), client.ReserveRequest{Key: "telemetry:0"}) }},
-		{"idempotency.completed", "commit", "committed", func() { _, _ = c.run(short, &ran, envelope{1}, nil) }},
-		{"idempotency.failed", "fail", "failed", func() { _, _ = c.run(export("telemetry:2", nil), &ran, envelope{}, client.Failed("x", nil)) }},
-		{"idempotency.failed, re-served", "reserve", "replayed", func() { _, _ = c.run(export("telemetry:2", nil), &ran, envelope{}, nil) }},
-		{"idempotency.replayed", "reserve", "replayed", func() {
-			_, _ = c.run(export("telemetry:3", nil), &ran, envelope{1}, nil)
-			_, _ = c.run(export("telemetry:3", nil), &ran, envelope{1}, nil)
+		{"idempotency.claimed", "reserve", "reserved", func() { _, _ = c.client.Reserve(t.Context(), client.ReserveRequest{Key: "telemetry:0"}) }},
+		{"idempotency.completed", "commit", "committed", func() { _, _ = c.runGuarded(short, &ran, exportResult{1}, nil) }},
+		{"idempotency.failed", "fail", "failed", func() {
+			_, _ = c.runGuarded(exportCall("telemetry:2", nil), &ran, exportResult{}, client.Failed("x", nil))
 		}},
-		{"idempotency.rejected", "reserve", "idempotency_key_conflict", func() { _, _ = c.run(export("telemetry:3", 7), &ran, envelope{1}, nil) }},
+		{"idempotency.failed, re-served", "reserve", "replayed", func() { _, _ = c.runGuarded(exportCall("telemetry:2", nil), &ran, exportResult{}, nil) }},
+		{"idempotency.replayed", "reserve", "replayed", func() {
+			_, _ = c.runGuarded(exportCall("telemetry:3", nil), &ran, exportResult{1}, nil)
+			_, _ = c.runGuarded(exportCall("telemetry:3", nil), &ran, exportResult{1}, nil)
+		}},
+		{"idempotency.rejected", "reserve", "idempotency_key_conflict", func() { _, _ = c.runGuarded(exportCall("telemetry:3", 7), &ran, exportResult{1}, nil) }},
 	} {
 		before := count(step.operation, step.outcome)
 		step.do()
@@ -376,7 +378,7 @@ func TestCore_Telemetry(t *testing.T) {
 	}
 
 	nodetest.Eventually(t, "idempotency.swept: a sweep reports its count, and the key is expired", func() bool {
-		a := c.must(200, c.do(0, "POST", "/v1/sweep", ""))
+		a := c.mustStatus(200, c.do(0, "POST", "/v1/sweep", ""))
 		return strings.Contains(string(a.raw), `"removed"`) && c.record(0, "default", "telemetry:1").Status == "expired"
 	})
 }

@@ -14,7 +14,7 @@ import (
 // onced exec, as a fleet runs it: processes of their own against three nodes.
 func TestExec(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 	dir := t.TempDir()
 	endpoints := make([]string, 3)
 	for i := range endpoints {
@@ -24,7 +24,7 @@ func TestExec(t *testing.T) {
 	start := func(key string, args ...string) *nodetest.Process {
 		return nodetest.Start(t, append([]string{"exec", "--endpoints", strings.Join(endpoints, ","), "--key", key}, args...)...)
 	}
-	is := func(t *testing.T, p *nodetest.Process, code int, stdout, stderr string) {
+	wantExit := func(t *testing.T, p *nodetest.Process, code int, stdout, stderr string) {
 		t.Helper()
 		if got := p.Exit(); got != code || p.Stdout.String() != stdout || !strings.Contains(p.Stderr.String(), stderr) {
 			t.Errorf("onced exec: exit %d, stdout %q, stderr %q; want exit %d, stdout %q, and %q in stderr",
@@ -40,16 +40,16 @@ func TestExec(t *testing.T) {
 			all = append(all, start("job-0001", "--", "sh", "-c", script))
 		}
 		for _, p := range all {
-			is(t, p, 3, "out\n", "err\n")
+			wantExit(t, p, 3, "out\n", "err\n")
 		}
-		is(t, start("job-0001", "--", "sh", "-c", script), 3, "out\n", "err\n")
+		wantExit(t, start("job-0001", "--", "sh", "-c", script), 3, "out\n", "err\n")
 		if b, _ := os.ReadFile(marks); string(b) != "ran\n" {
 			t.Errorf("nine execs with one key wrote %q, want one line from one run", b)
 		}
 	})
 
 	t.Run("other arguments", func(t *testing.T) {
-		is(t, start("job-0001", "--", "true"), 125, "", "idempotency_key_conflict")
+		wantExit(t, start("job-0001", "--", "true"), 125, "", "idempotency_key_conflict")
 	})
 
 	t.Run("cannot start", func(t *testing.T) {
@@ -57,47 +57,47 @@ func TestExec(t *testing.T) {
 		if err := os.WriteFile(file, []byte("no program"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		is(t, start("job-0002", "--", "no-such-command-anywhere"), 127, "", "was released")
-		is(t, start("job-0002", "--", "no-such-command-anywhere"), 127, "", "was released") // the key is free again
-		is(t, start("job-0003", "--", file), 126, "", "was released")
-		is(t, start("job-0004", "--", filepath.Join(dir, "nothing")), 127, "", "was released")
+		wantExit(t, start("job-0002", "--", "no-such-command-anywhere"), 127, "", "was released")
+		wantExit(t, start("job-0002", "--", "no-such-command-anywhere"), 127, "", "was released") // the key is free again
+		wantExit(t, start("job-0003", "--", file), 126, "", "was released")
+		wantExit(t, start("job-0004", "--", filepath.Join(dir, "nothing")), 127, "", "was released")
 		if err := os.Chmod(file, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		is(t, start("job-0003", "--", file), 126, "", "was released") // exec format error
+		wantExit(t, start("job-0003", "--", file), 126, "", "was released") // exec format error
 		// A corrected command line can use the same key.
-		is(t, start("job-0002", "--", "echo", "mended"), 0, "mended\n", "")
-		is(t, start("job-0003", "--", "echo", "mended"), 0, "mended\n", "")
+		wantExit(t, start("job-0002", "--", "echo", "mended"), 0, "mended\n", "")
+		wantExit(t, start("job-0003", "--", "echo", "mended"), 0, "mended\n", "")
 	})
 
 	t.Run("refused", func(t *testing.T) {
 		// The advice must be usable although there is no record to inspect.
-		is(t, start("short", "--", "true"), 125, "", "a key is 8 to 256 of")
-		is(t, start("job-0012", "--namespace", "nowhere", "--", "true"), 125, "", "onced ns set nowhere")
+		wantExit(t, start("short", "--", "true"), 125, "", "a key is 8 to 256 of")
+		wantExit(t, start("job-0012", "--namespace", "nowhere", "--", "true"), 125, "", "onced ns set nowhere")
 	})
 
 	t.Run("binary output is replayed", func(t *testing.T) {
 		for range 2 {
-			is(t, start("job-0005", "--", "printf", `\000\377\r\n`), 0, "\x00\xff\r\n", "")
+			wantExit(t, start("job-0005", "--", "printf", `\000\377\r\n`), 0, "\x00\xff\r\n", "")
 		}
 	})
 
 	t.Run("output too large to store", func(t *testing.T) {
 		big := strings.Repeat("y\n", 50_000)
-		is(t, start("job-0006", "--", "sh", "-c", "yes | head -n 50000"), 0, big, "")
-		is(t, start("job-0006", "--", "sh", "-c", "yes | head -n 50000"), 0, "", "too large to keep")
+		wantExit(t, start("job-0006", "--", "sh", "-c", "yes | head -n 50000"), 0, big, "")
+		wantExit(t, start("job-0006", "--", "sh", "-c", "yes | head -n 50000"), 0, "", "too large to keep")
 	})
 
 	t.Run("SIGTERM goes to the command", func(t *testing.T) {
 		p := start("job-0007", "--", "sh", "-c", `trap "echo got; exit 7" TERM; echo up; while :; do sleep 0.05; done`)
 		p.Says("up")
 		p.Signal(syscall.SIGTERM)
-		is(t, p, 7, "up\ngot\n", "")
+		wantExit(t, p, 7, "up\ngot\n", "")
 		q := start("job-0008", "--", "sh", "-c", "echo up; exec sleep 100")
 		q.Says("up")
 		q.Signal(syscall.SIGTERM)
-		is(t, q, 128+15, "up\n", "")
-		is(t, start("job-0008", "--", "sh", "-c", "echo up; exec sleep 100"), 128+15, "up\n", "")
+		wantExit(t, q, 128+15, "up\n", "")
+		wantExit(t, start("job-0008", "--", "sh", "-c", "echo up; exec sleep 100"), 128+15, "up\n", "")
 	})
 
 	t.Run("a killed runner leaves it uncertain", func(t *testing.T) {
@@ -105,13 +105,13 @@ func TestExec(t *testing.T) {
 		args := []string{"--lease", "500ms", "--", "sh", "-c", "echo $$ > " + pid + "; echo up; exec sleep 100"}
 		p := start("job-0009", args...)
 		p.Says("up")
-		is(t, start("job-0009", append([]string{"--wait", "0s"}, args...)...), 125, "", "idempotency_in_flight")
+		wantExit(t, start("job-0009", append([]string{"--wait", "0s"}, args...)...), 125, "", "idempotency_in_flight")
 		// A waiter is told the moment that the lease is over.
 		waiter := start("job-0009", args...)
 		p.Kill()
-		is(t, waiter, 125, "", "idempotency_uncertain")
+		wantExit(t, waiter, 125, "", "idempotency_uncertain")
 		again := start("job-0009", args...)
-		is(t, again, 125, "", "onced resolve job-0009")
+		wantExit(t, again, 125, "", "onced resolve job-0009")
 
 		// The command died with it: a person who reads "uncertain" must not find
 		// it at work (Linux).
@@ -129,27 +129,27 @@ func TestExec(t *testing.T) {
 
 	t.Run("arguments are bytes", func(t *testing.T) {
 		for range 2 {
-			is(t, start("job-0020", "--", "echo", "caf\xe9"), 0, "caf\xe9\n", "")
+			wantExit(t, start("job-0020", "--", "echo", "caf\xe9"), 0, "caf\xe9\n", "")
 		}
 		for _, other := range []string{"caf\xe8", "caf\ufffd", "Y2Fm6Q=="} {
-			is(t, start("job-0020", "--", "echo", other), 125, "", "idempotency_key_conflict")
+			wantExit(t, start("job-0020", "--", "echo", other), 125, "", "idempotency_key_conflict")
 		}
 	})
 
 	t.Run("ignored signals stay ignored", func(t *testing.T) {
-		is(t, shell(`trap '' HUP; onced exec --key job-0021 -- `+
+		wantExit(t, shell(`trap '' HUP; onced exec --key job-0021 -- `+
 			`sh -c 'for s in HUP INT QUIT; do kill -$s $PPID $$; done; echo alive' & wait $!`), 0, "alive\n", "")
 	})
 
 	t.Run("SIGUSR1 goes to the command", func(t *testing.T) {
-		is(t, start("job-0022", "--", "sh", "-c", `trap "exit 7" USR1; kill -USR1 $PPID; while :; do sleep 0.05; done`), 7, "", "")
+		wantExit(t, start("job-0022", "--", "sh", "-c", `trap "exit 7" USR1; kill -USR1 $PPID; while :; do sleep 0.05; done`), 7, "", "")
 	})
 
 	t.Run("only a failure says that it is replayed", func(t *testing.T) {
-		is(t, shell(`for i in 1 2; do onced exec --key job-0023 -- true 2>&1; done`), 0, "", "")
-		is(t, shell(`onced exec --key job-0024 -- false 2>&1`), 1, "", "")
-		is(t, start("job-0024", "--", "false"), 1, "", "it ran before")
-		is(t, shell(`onced key redact job-0024 --reason test >&2 && onced exec --key job-0024 -- false`), 125, "", "it ran before")
+		wantExit(t, shell(`for i in 1 2; do onced exec --key job-0023 -- true 2>&1; done`), 0, "", "")
+		wantExit(t, shell(`onced exec --key job-0024 -- false 2>&1`), 1, "", "")
+		wantExit(t, start("job-0024", "--", "false"), 1, "", "it ran before")
+		wantExit(t, shell(`onced key redact job-0024 --reason test >&2 && onced exec --key job-0024 -- false`), 125, "", "it ran before")
 	})
 
 	t.Run("settled by a person", func(t *testing.T) {
@@ -157,8 +157,8 @@ func TestExec(t *testing.T) {
 			return shell(fmt.Sprintf(`token=$(onced reserve %s --operation exec --request '{"args":["echo"]}' -o json | sed -n 's/.*"token": *"\([0-9]*\)".*/\1/p' | head -1)
 				onced %s %[1]s --token $token >&2 && onced exec --key %[1]s -- echo`, key, verb))
 		}
-		is(t, settled("job-0025", "commit"), 0, "", "")
-		is(t, settled("job-0026", "fail --error-code declined"), 125, "", "it ran before, and was recorded as failed (declined)")
+		wantExit(t, settled("job-0025", "commit"), 0, "", "")
+		wantExit(t, settled("job-0026", "fail --error-code declined"), 125, "", "it ran before, and was recorded as failed (declined)")
 	})
 
 	t.Run("redrive", func(t *testing.T) {
@@ -168,21 +168,21 @@ func TestExec(t *testing.T) {
 			"sh", "-c", `echo $ONCED_EFFECT_ID >>"$0"; case $(grep -c '' "$0") in 1) kill -9 $PPID;; 2) exit 3;; esac`, ids,
 		}
 		start("job-0027", job...).Exit()
-		is(t, start("job-0027", job[2:]...), 125, "", "idempotency_uncertain")
+		wantExit(t, start("job-0027", job[2:]...), 125, "", "idempotency_uncertain")
 		job[3] = "30s"
-		is(t, start("job-0027", job...), 125, "", "the redrive failed (exit code 3)")
+		wantExit(t, start("job-0027", job...), 125, "", "the redrive failed (exit code 3)")
 		for range 2 {
-			is(t, start("job-0027", job...), 0, "", "")
+			wantExit(t, start("job-0027", job...), 0, "", "")
 		}
 		if b, _ := os.ReadFile(ids); len(b) != 3*33 || string(b) != strings.Repeat(string(b[:33]), 3) {
 			t.Errorf("effect ids of a run and two redrives = %q, want the same id three times", b)
 		}
-		is(t, start("job-0028", "--redrive-for", "31d", "--", "true"), 2, "", "1s to 30d")
+		wantExit(t, start("job-0028", "--redrive-for", "31d", "--", "true"), 2, "", "1s to 30d")
 	})
 
 	t.Run("cluster unreachable", func(t *testing.T) {
 		p := nodetest.Start(t, "exec", "--endpoints", "http://127.0.0.1:1", "--timeout", "300ms", "--key", "job-0010", "--", "echo", "ran")
-		is(t, p, 125, "", "idempotency_unavailable")
+		wantExit(t, p, 125, "", "idempotency_unavailable")
 	})
 
 	t.Run("interrupted while it waits", func(t *testing.T) {
@@ -196,6 +196,6 @@ func TestExec(t *testing.T) {
 		if code := w.Exit(); code != 125 && code != 0 {
 			t.Errorf("SIGTERM to a waiting exec: exit code = %d, want 125 or 0: %s", code, w.Stderr.String())
 		}
-		is(t, p, 0, "up\n", "")
+		wantExit(t, p, 0, "up\n", "")
 	})
 }

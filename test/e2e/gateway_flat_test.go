@@ -18,11 +18,11 @@ import (
 
 // The memory and the goroutines of a gateway process do not grow under concurrent requests.
 func TestGatewayFlat(t *testing.T) {
-	f := newFleet(t)
+	f := startGatewayFleet(t)
 	const long = 12 * time.Second
 	f.http.Transport.(*http.Transport).MaxIdleConnsPerHost = 600
 
-	figure := func(name string) float64 {
+	readMetric := func(name string) float64 {
 		res, err := f.http.Get("http://" + nodetest.Address(f.base+1) + "/metrics")
 		if err != nil {
 			t.Fatal(err)
@@ -79,15 +79,15 @@ func TestGatewayFlat(t *testing.T) {
 	const parts = 6
 	for range parts {
 		pauseFor(long / parts)
-		samples = append(samples, sample{figure("go_goroutines"), figure("process_resident_memory_bytes") / 1e6})
+		samples = append(samples, sample{readMetric("go_goroutines"), readMetric("process_resident_memory_bytes") / 1e6})
 	}
 
 	close(stop)
 	wg.Wait()
 	f.http.CloseIdleConnections()
-	nodetest.Eventually(t, "the goroutines end", func() bool { return figure("go_goroutines") < 1500 })
+	nodetest.Eventually(t, "the goroutines end", func() bool { return readMetric("go_goroutines") < 1500 })
 	t.Logf("%d answers, %d told to come again, %d without an answer; goroutines and MB resident each %s: %.0f; at rest %.0f goroutines",
-		ok.Load(), refused.Load(), bad.Load(), long/parts, samples, figure("go_goroutines"))
+		ok.Load(), refused.Load(), bad.Load(), long/parts, samples, readMetric("go_goroutines"))
 
 	first, last := samples[1], samples[parts-1]
 	if last.goroutines > 1.3*first.goroutines+200 || last.megabytes > 1.5*first.megabytes+20 {

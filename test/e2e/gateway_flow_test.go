@@ -17,9 +17,9 @@ import (
 // three nodes. What its preset adds and refuses is in gateway/rule_trading_preset_test.go.
 func TestHooxFlow(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, "--preset", "trading-webhook")
-	filled := func(key string) int { return fills(t, f.ledger)[key] }
-	is := func(a sent, status int, code string) sent {
+	f := startGatewayFleet(t, "--preset", "trading-webhook")
+	filled := func(key string) int { return countFillsByKey(t, f.ledger)[key] }
+	wantResponse := func(a webhookResponse, status int, code string) webhookResponse {
 		t.Helper()
 		if a.err != nil || a.status != status || a.code != code {
 			t.Fatalf("webhook through the gateway: got %+v, want %d %s", a, status, code)
@@ -30,13 +30,13 @@ func TestHooxFlow(t *testing.T) {
 
 	// Reserved, committed; a webhook retry does not double-dispatch, on either
 	// gateway.
-	is(f.send(ctx, 0, webhookBody("alert-0001", "ok")), 200, "")
-	is(f.send(ctx, 0, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
-	is(f.send(ctx, 1, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
+	wantResponse(f.send(ctx, 0, webhookBody("alert-0001", "ok")), 200, "")
+	wantResponse(f.send(ctx, 0, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
+	wantResponse(f.send(ctx, 1, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
 
 	// Concurrent duplicates: one dispatch, 409 for the others.
 	var wg sync.WaitGroup
-	answers := make(chan sent, 20)
+	answers := make(chan webhookResponse, 20)
 	for i := range 20 {
 		wg.Go(func() { answers <- f.send(ctx, i%2, webhookBody("alert-0002", "ok")) })
 	}
@@ -55,24 +55,24 @@ func TestHooxFlow(t *testing.T) {
 	}
 
 	// The order filled, the connection dropped: no double fill, and it shows.
-	is(f.send(ctx, 0, webhookBody("alert-0003", "cut")), 502, "idempotency_uncertain")
-	is(f.send(ctx, 1, webhookBody("alert-0003", "cut")), 409, "idempotency_uncertain")
+	wantResponse(f.send(ctx, 0, webhookBody("alert-0003", "cut")), 502, "idempotency_uncertain")
+	wantResponse(f.send(ctx, 1, webhookBody("alert-0003", "cut")), 409, "idempotency_uncertain")
 
 	// success:false in a 2xx releases; a retry reserves again.
 	for range 2 {
-		is(f.send(ctx, 0, webhookBody("alert-0004", "soft")), 200, "")
+		wantResponse(f.send(ctx, 0, webhookBody("alert-0004", "soft")), 200, "")
 	}
-	is(f.send(ctx, 1, webhookBody("alert-0004", "soft")), 200, "")
-	is(f.send(ctx, 0, webhookBody("alert-0004", "soft")), 409, "idempotency_duplicate")
+	wantResponse(f.send(ctx, 1, webhookBody("alert-0004", "soft")), 200, "")
+	wantResponse(f.send(ctx, 0, webhookBody("alert-0004", "soft")), 409, "idempotency_duplicate")
 
 	// Cold start: everything stops and starts, and the check goes on.
 	f.stopAll()
-	is(f.send(ctx, 0, webhookBody("alert-0005", "ok")), 503, "idempotency_unavailable") // fail closed
+	wantResponse(f.send(ctx, 0, webhookBody("alert-0005", "ok")), 503, "idempotency_unavailable") // fail closed
 	f.startAll()
 	f.awaitReady(0, 1, 2)
-	is(f.send(ctx, 1, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
-	is(f.send(ctx, 1, webhookBody("alert-0003", "cut")), 409, "idempotency_uncertain")
-	is(f.send(ctx, 1, webhookBody("alert-0005", "ok")), 200, "")
+	wantResponse(f.send(ctx, 1, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
+	wantResponse(f.send(ctx, 1, webhookBody("alert-0003", "cut")), 409, "idempotency_uncertain")
+	wantResponse(f.send(ctx, 1, webhookBody("alert-0005", "ok")), 200, "")
 	for _, key := range []string{"alert-0001", "alert-0002", "alert-0003", "alert-0004", "alert-0005"} {
 		if n := filled(key); n != 1 {
 			t.Errorf("order %s was filled %d times, want once", key, n)
@@ -84,10 +84,10 @@ func TestHooxFlow(t *testing.T) {
 // and the old rules stay.
 func TestGatewayReload(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 	base := nodetest.FreeBlock(t)
 	ledger := filepath.Join(t.TempDir(), "ledger")
-	startExchange(t, ledger, nodetest.Address(base+20))
+	startFakeExchange(t, ledger, nodetest.Address(base+20))
 
 	file := filepath.Join(t.TempDir(), "gateway.toml")
 	write := func(text string) {
@@ -155,7 +155,7 @@ func TestGatewayReload(t *testing.T) {
 	if code := p.Exit(); code != 0 {
 		t.Errorf("gateway after SIGTERM: exit code = %d, want 0", code)
 	}
-	if len(fills(t, ledger)) != 0 {
+	if len(countFillsByKey(t, ledger)) != 0 {
 		t.Error("a request without a key or a route reached the exchange")
 	}
 }
@@ -163,9 +163,9 @@ func TestGatewayReload(t *testing.T) {
 // A start that cannot work is refused with the command or the flag that fixes it.
 func TestGatewayRefusesToStart(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
-	n.policy("strictly", `{"onDuplicate":"reject"}`)
-	n.policy("trades", `{"preset":"gateway"}`)
+	n := startDevCluster(t)
+	n.setPolicy("strictly", `{"onDuplicate":"reject"}`)
+	n.setPolicy("trades", `{"preset":"gateway"}`)
 	endpoint := "http://" + nodetest.Address(n.port[0])
 	for want, args := range map[string][]string{
 		"--upstream is required":                      {},

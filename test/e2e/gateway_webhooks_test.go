@@ -17,9 +17,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// fleet is two gateways in front of an exchange, on three nodes.
-type fleet struct {
-	*trio
+// gatewayFleet is two gateways in front of an exchange, on three nodes.
+type gatewayFleet struct {
+	*diskCluster
 	t        *testing.T
 	ledger   string
 	upstream string
@@ -29,23 +29,23 @@ type fleet struct {
 	args     []string
 }
 
-func newFleet(t *testing.T, args ...string) *fleet {
-	f := &fleet{trio: startTrio(t), t: t, ledger: filepath.Join(t.TempDir(), "ledger"), base: nodetest.FreeBlock(t), args: args}
+func startGatewayFleet(t *testing.T, args ...string) *gatewayFleet {
+	f := &gatewayFleet{diskCluster: startSecureCluster(t), t: t, ledger: filepath.Join(t.TempDir(), "ledger"), base: nodetest.FreeBlock(t), args: args}
 	f.upstream = "http://" + nodetest.Address(f.base+20)
-	startExchange(t, f.ledger, nodetest.Address(f.base+20))
+	startFakeExchange(t, f.ledger, nodetest.Address(f.base+20))
 	transport := &http.Transport{MaxIdleConnsPerHost: 256}
 	f.http = &http.Client{Transport: transport}
 	t.Cleanup(transport.CloseIdleConnections)
-	f.policy("orders", `{"preset":"gateway","ttl":"1h","onDuplicate":"replay"}`)
+	f.setPolicy("orders", `{"preset":"gateway","ttl":"1h","onDuplicate":"replay"}`)
 	for i := range f.gateways {
 		f.startGateway(i)
 	}
 	return f
 }
 
-func (f *fleet) startGateway(i int) {
+func (f *gatewayFleet) startGateway(i int) {
 	token := filepath.Join(f.folder, "gateway.token")
-	write(f.t, token, []byte(f.token))
+	mustWriteFile(f.t, token, []byte(f.token))
 	f.gateways[i] = nodetest.Start(f.t, append([]string{
 		"gateway", "--listen", nodetest.Address(f.base + 10*i), "--admin-listen", nodetest.Address(f.base + 10*i + 1), "--upstream", f.upstream,
 		"--endpoints", strings.Join([]string{f.url(i), f.url((i + 1) % 3), f.url((i + 2) % 3)}, ","), "--ca-file", f.caFile(), "--token-file", token,
@@ -65,8 +65,8 @@ func (f *fleet) startGateway(i int) {
 	})
 }
 
-// sent is what came back for a webhook.
-type sent struct {
+// webhookResponse is what came back for a webhook.
+type webhookResponse struct {
 	status int
 	code   string // of a problem
 	body   string
@@ -74,22 +74,22 @@ type sent struct {
 }
 
 // send sends a webhook through gateway i.
-func (f *fleet) send(ctx context.Context, i int, body string) sent {
+func (f *gatewayFleet) send(ctx context.Context, i int, body string) webhookResponse {
 	ctx, cancel := context.WithTimeout(ctx, 60*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, "POST", "http://"+nodetest.Address(f.base+10*i)+"/webhook", strings.NewReader(body))
 	if err != nil {
-		return sent{err: err}
+		return webhookResponse{err: err}
 	}
 	req.GetBody = nil // net/http must not send it again by itself
 	req.Header.Set("Content-Type", "application/json")
 	res, err := f.http.Do(req)
 	if err != nil {
-		return sent{err: err}
+		return webhookResponse{err: err}
 	}
 	defer res.Body.Close()
 	b, err := io.ReadAll(res.Body)
-	s := sent{status: res.StatusCode, body: string(b), err: err}
+	s := webhookResponse{status: res.StatusCode, body: string(b), err: err}
 	if res.Header.Get("Content-Type") == "application/problem+json" {
 		if _, rest, ok := strings.Cut(s.body, `"code":"`); ok {
 			s.code, _, _ = strings.Cut(rest, `"`)
@@ -102,8 +102,8 @@ func webhookBody(key, plan string) string {
 	return fmt.Sprintf(`{"idempotencyKey":%q,"exchange":"binance","symbol":"BTCUSDT","action":"buy","quantity":1,"plan":%q}`, key, plan)
 }
 
-// planOf is what goes wrong with webhook n.
-func planOf(n int) string {
+// faultForWebhook is what goes wrong with webhook n.
+func faultForWebhook(n int) string {
 	switch {
 	case n%100 == 7:
 		return "cut"
@@ -121,24 +121,24 @@ func planOf(n int) string {
 	return "ok"
 }
 
-// story collects the 2xx responses to all deliveries of one webhook.
-type story struct {
+// responseHistory collects the 2xx responses to all deliveries of one webhook.
+type responseHistory struct {
 	mu      sync.Mutex // guards all below
 	success map[string]bool
 	soft    int
 }
 
-func (s *story) hear(a sent) {
+func (h *responseHistory) record(a webhookResponse) {
 	if a.err != nil || a.status/100 != 2 {
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	if strings.Contains(a.body, `"success":false`) {
-		s.soft++
+		h.soft++
 		return
 	}
-	s.success[a.body] = true
+	h.success[a.body] = true
 }
 
 // Many webhooks (ten thousand in the long run), each sent several times over two gateways, while
@@ -148,18 +148,18 @@ func TestGatewayWebhooks(t *testing.T) {
 		t.Parallel()
 	}
 	n := nodetest.Length(60, 10_000)
-	f := newFleet(t, "--preset", "trading-webhook", "--on-duplicate", "replay", "--upstream-timeout", "2s")
+	f := startGatewayFleet(t, "--preset", "trading-webhook", "--on-duplicate", "replay", "--upstream-timeout", "2s")
 
 	began := time.Now()
-	stories := make([]story, n)
+	stories := make([]responseHistory, n)
 	var next, sends, answered atomic.Int64
 	var codes sync.Map // status and code -> count
 	rng := func(i int) *rand.Rand { return rand.New(rand.NewPCG(4, uint64(i))) }
 	key := func(i int) string { return fmt.Sprintf("webhook-%06d", i) }
-	deliver := func(ctx context.Context, i, through int) sent {
+	deliver := func(ctx context.Context, i, through int) webhookResponse {
 		sends.Add(1)
-		a := f.send(ctx, through, webhookBody(key(i), planOf(i)))
-		stories[i].hear(a)
+		a := f.send(ctx, through, webhookBody(key(i), faultForWebhook(i)))
+		stories[i].record(a)
 		if a.err == nil {
 			answered.Add(1)
 			c, _ := codes.LoadOrStore(fmt.Sprintf("%d %s", a.status, a.code), new(atomic.Int64))
@@ -215,7 +215,7 @@ func TestGatewayWebhooks(t *testing.T) {
 			f.gateways[g].Kill()
 			f.startGateway(g)
 		case 1:
-			leader := f.leaderOf()
+			leader := f.findLeader()
 			f.proc[leader].Kill()
 			f.start(leader)
 			f.awaitReady(leader)
@@ -260,10 +260,10 @@ func TestGatewayWebhooks(t *testing.T) {
 	}
 	rest.Wait()
 
-	filled := fills(t, f.ledger)
+	filled := countFillsByKey(t, f.ledger)
 	uncertain, filledInDoubt, soft := 0, 0, 0
 	for i := range n {
-		k, plan, s := key(i), planOf(i), &stories[i]
+		k, plan, s := key(i), faultForWebhook(i), &stories[i]
 		count := filled[k]
 		if count > 1 {
 			t.Errorf("%s (%s): filled %d times, want at most once", k, plan, count)
@@ -299,20 +299,20 @@ func TestGatewayWebhooks(t *testing.T) {
 		}
 		looked++
 		k := key(i) + ":live"
-		rec := f.look(i%3, "orders", k, "strong")
+		rec := f.recordWithConsistency(i%3, "orders", k, "strong")
 		if rec == nil || rec.Status != "uncertain" || rec.Token == "" {
 			t.Fatalf("record of %s = %+v, want uncertain with a fencing token", k, rec)
 		}
-		if a := f.send(t.Context(), i%2, webhookBody(key(i), planOf(i))); a.status != 409 || a.code != "idempotency_uncertain" {
+		if a := f.send(t.Context(), i%2, webhookBody(key(i), faultForWebhook(i))); a.status != 409 || a.code != "idempotency_uncertain" {
 			t.Errorf("retry of the uncertain key %s: got %+v, want 409 idempotency_uncertain", k, a)
 		}
 		verdict := map[string]any{"key": k, "token": rec.Token, "verdict": "committed", "reason": "found in the ledger", "actor": "ann"}
 		if filled[key(i)] == 0 {
 			verdict["verdict"], verdict["sure"] = "not_applied", true // the exchange is at rest
 		}
-		f.must(200, f.call(i%3, "orders", "resolve", verdict))
+		f.mustStatus(200, f.call(i%3, "orders", "resolve", verdict))
 	}
-	for k, count := range fills(t, f.ledger) {
+	for k, count := range countFillsByKey(t, f.ledger) {
 		if count != filled[k] {
 			t.Errorf("%s was filled again while the uncertain keys were retried and resolved", k)
 		}
@@ -329,8 +329,8 @@ func TestGatewayWebhooks(t *testing.T) {
 	t.Logf("answers: %s", strings.Join(tally, ", "))
 }
 
-// leaderOf gives the index of the leader.
-func (f *fleet) leaderOf() (leader int) {
+// findLeader gives the index of the leader.
+func (f *gatewayFleet) findLeader() (leader int) {
 	f.t.Helper()
 	nodetest.Eventually(f.t, "there is a leader", func() bool {
 		for i := range 3 {
@@ -351,7 +351,7 @@ func eventuallyLong(t testing.TB, what string, f func() bool) {
 		if time.Now().After(deadline) {
 			t.Fatalf("not within 10 min: %s", what)
 		}
-		breathe()
+		pauseBeforeRetry()
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 func TestNobodyClaimsAfterLeaving(t *testing.T) {
 	t.Parallel()
 	const many = 100
-	c := startPlainTrio(t)
+	c := startPlaintextCluster(t)
 
 	for _, who := range []string{"follower", "leader"} {
 		stopped := c.leader()
@@ -24,16 +24,16 @@ func TestNobodyClaimsAfterLeaving(t *testing.T) {
 		}
 		key := func(k int) string { return fmt.Sprintf("left-%s-%04d", who, k) }
 		const answered = `onced_request_duration_seconds_count{operation="reserve"}`
-		c.must(201, c.call(stopped, "default", "reserve", map[string]any{"key": key(many + 1)}))
+		c.mustStatus(201, c.call(stopped, "default", "reserve", map[string]any{"key": key(many + 1)}))
 		before := c.metric(stopped, answered)
 
 		c.proc[stopped].Signal(syscall.SIGSTOP)
 		for k := range many {
-			c.raw(stopped, request("default", "reserve", map[string]any{"key": key(k), "lease": "10m"})).Close()
+			c.dialAndSend(stopped, rawRequest("default", "reserve", map[string]any{"key": key(k), "lease": "10m"})).Close()
 		}
-		stays := c.raw(stopped, request("default", "reserve", map[string]any{"key": key(many), "lease": "10m"}))
+		stays := c.dialAndSend(stopped, rawRequest("default", "reserve", map[string]any{"key": key(many), "lease": "10m"}))
 		c.proc[stopped].Signal(syscall.SIGCONT)
-		if a := readAnswer(stays); a.status != 201 {
+		if a := readResponse(stays); a.status != 201 {
 			t.Errorf("reserve of a caller that waited for the paused %s: got %s, want 201", who, a)
 		}
 

@@ -9,15 +9,15 @@ import (
 // TestSpellings checks which spellings name the same key or the same request, at each node.
 func TestSpellings(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 	const attempt = "attempt-0123456789"
 
 	for i := range 3 {
 		for _, key := range []string{
 			strings.Repeat("k", 7) + string(rune('0'+i)), strings.Repeat("k", 255) + string(rune('0'+i)),
-			allowed[:40] + string(rune('0'+i)), allowed[40:] + string(rune('0'+i)), "........" + string(rune('0'+i)),
+			keyAlphabet[:40] + string(rune('0'+i)), keyAlphabet[40:] + string(rune('0'+i)), "........" + string(rune('0'+i)),
 		} {
-			token := n.must(201, n.call(i, "default", "reserve", map[string]any{"key": key, "attemptId": attempt})).Token
+			token := n.mustStatus(201, n.call(i, "default", "reserve", map[string]any{"key": key, "attemptId": attempt})).Token
 			for what, headers := range map[string][]string{
 				"bare": {"Idempotency-Key", key}, "quoted": {"Idempotency-Key", `"` + key + `"`}, "spaced": {"Idempotency-Key", "  " + key + "\t"},
 			} {
@@ -56,14 +56,14 @@ func TestSpellings(t *testing.T) {
 		{[]string{`{"amount":86351,"to":"acct_7094"}`}, nil, []string{`{"amount":112556,"to":"acct_2726"}`}},
 	} {
 		key := fmt.Sprintf("digest-key-%04d", k)
-		ask := func(i int, request string) *answer {
+		ask := func(i int, request string) *apiResponse {
 			if request != "" {
 				request = `,"request":` + request
 			}
 			return n.do(i%3, "POST", "/v1/namespaces/default/reserve", `{"key":"`+key+`"`+request+`}`)
 		}
 
-		n.must(201, ask(k, c.first[0]))
+		n.mustStatus(201, ask(k, c.first[0]))
 		for i, same := range c.same {
 			if a := ask(k+i, same); a.status != 409 || a.Code != "idempotency_in_flight" {
 				t.Errorf("%s after %s: %s, want the same request", same, c.first[0], a)

@@ -12,16 +12,16 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// hang puts a named pipe in the place of a file. Opening it waits, as on a mount that hangs.
-func hang(t *testing.T, file string) {
+// makeFileHang puts a named pipe in the place of a file. Opening it waits, as on a mount that hangs.
+func makeFileHang(t *testing.T, file string) {
 	t.Helper()
 	if err := syscall.Mkfifo(file+".pipe", 0o600); err != nil {
 		t.Fatal(err)
 	}
-	move(t, file+".pipe", file)
+	mustRename(t, file+".pipe", file)
 }
 
-func stopsCleanly(t *testing.T, p *nodetest.Process) {
+func wantCleanStop(t *testing.T, p *nodetest.Process) {
 	t.Helper()
 	p.Signal(syscall.SIGTERM)
 	if code := p.Exit(); code != 0 {
@@ -31,38 +31,38 @@ func stopsCleanly(t *testing.T, p *nodetest.Process) {
 
 func TestTheRunbookForAnUnreadableWitness(t *testing.T) {
 	t.Parallel()
-	l := newLone(t)
-	l.serve()
-	l.must(201, l.reserve("order-0001"))
-	awaitWitness(t, l.backups, l.get(0, "/metrics").raw)
-	l.proc.Kill()
-	witnesses, _ := filepath.Glob(filepath.Join(l.backups, ".witness-*.json"))
-	hang(t, witnesses[0])
+	n := newSingleNode(t)
+	n.startAndAwaitReady()
+	n.mustStatus(201, n.reserve("order-0001"))
+	awaitWitness(t, n.backups, n.get(0, "/metrics").raw)
+	n.proc.Kill()
+	witnesses, _ := filepath.Glob(filepath.Join(n.backups, ".witness-*.json"))
+	makeFileHang(t, witnesses[0])
 
-	l.start()
-	value := regexp.MustCompile(`--trust-data (n1:\d+)`).FindStringSubmatch(l.proc.Says("the witness cannot be read"))[1]
-	l.proc.Says("node n1, API ") // the port opens after that line of the log
-	if ready := l.get(0, "/readyz?verbose"); ready.status != 503 || !strings.Contains(string(ready.raw), value) {
+	n.start()
+	value := regexp.MustCompile(`--trust-data (n1:\d+)`).FindStringSubmatch(n.proc.Says("the witness cannot be read"))[1]
+	n.proc.Says("node n1, API ") // the port opens after that line of the log
+	if ready := n.get(0, "/readyz?verbose"); ready.status != 503 || !strings.Contains(string(ready.raw), value) {
 		t.Errorf("/readyz with an unreadable witness: got %s, want 503 that names %s", ready, value)
 	}
-	l.must(503, l.reserve("order-0002"))
-	stopsCleanly(t, l.proc)
+	n.mustStatus(503, n.reserve("order-0002"))
+	wantCleanStop(t, n.proc)
 
 	config := filepath.Join(t.TempDir(), "onced.toml")
 	if err := os.WriteFile(config, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	command := blocks(t, oldDataPage, "An unreadable witness")[0]
-	l.serve(strings.Fields(strings.NewReplacer("onced.toml", config, "n1:4711", value).Replace(command))[2:]...)
-	l.must(409, l.reserve("order-0001"))
-	l.must(201, l.reserve("order-0003"))
-	stopsCleanly(t, l.proc)
+	command := commandBlocks(t, oldDataPage, "An unreadable witness")[0]
+	n.startAndAwaitReady(strings.Fields(strings.NewReplacer("onced.toml", config, "n1:4711", value).Replace(command))[2:]...)
+	n.mustStatus(409, n.reserve("order-0001"))
+	n.mustStatus(201, n.reserve("order-0003"))
+	wantCleanStop(t, n.proc)
 }
 
 func TestANodeServesWhileItsCertificatesHang(t *testing.T) {
 	t.Parallel()
 	c := nodetest.StartCluster(t)
-	hang(t, filepath.Join(c.Dir, "n1", "tls", "ca.crt"))
+	makeFileHang(t, filepath.Join(c.Dir, "n1", "tls", "ca.crt"))
 	c.Procs[0].Says("ca.crt: the file system does not respond")
 	c.Client.CloseIdleConnections()
 	response, err := c.Client.Get(c.URLs()[0] + "/healthz")
@@ -70,10 +70,10 @@ func TestANodeServesWhileItsCertificatesHang(t *testing.T) {
 		t.Fatal(err)
 	}
 	response.Body.Close()
-	stopsCleanly(t, c.Procs[0])
+	wantCleanStop(t, c.Procs[0])
 	p := c.Start(0)
 	p.Says("the start waits for a file")
-	stopsCleanly(t, p)
+	wantCleanStop(t, p)
 }
 
 func TestAStartNamesTheFileThatItWaitsFor(t *testing.T) {
@@ -82,19 +82,19 @@ func TestAStartNamesTheFileThatItWaitsFor(t *testing.T) {
 		t.Run(line, func(t *testing.T) {
 			t.Parallel()
 			file := filepath.Join(t.TempDir(), "file.toml")
-			hang(t, file)
+			makeFileHang(t, file)
 			p := nodetest.Start(t, append(strings.Fields(line), file)...)
 			if said := p.Says("the start waits for a file"); !strings.Contains(said, file) {
 				t.Errorf("a start that waits for a file logged %q, want it to name %s", said, file)
 			}
-			stopsCleanly(t, p)
+			wantCleanStop(t, p)
 		})
 	}
 }
 
 func TestAGatewayServesAndStopsWhileItsFilesHang(t *testing.T) {
 	t.Parallel()
-	n, base := dev(t), nodetest.FreeBlock(t)
+	n, base := startDevCluster(t), nodetest.FreeBlock(t)
 	config, token := filepath.Join(t.TempDir(), "gateway.toml"), filepath.Join(t.TempDir(), "token")
 	for file, text := range map[string]string{config: "[[routes]]\npath = \"/a\"\n", token: "onced_token"} {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -104,8 +104,8 @@ func TestAGatewayServesAndStopsWhileItsFilesHang(t *testing.T) {
 	p := nodetest.Start(t, "gateway", "--config", config, "--token-file", token, "--drain-delay", "0s", "--upstream", "http://"+nodetest.Address(base+2),
 		"--listen", nodetest.Address(base), "--admin-listen", nodetest.Address(base+1), "--endpoints", "http://"+nodetest.Address(n.port[0]))
 	p.Says("gateway on")
-	hang(t, config)
-	hang(t, token)
+	makeFileHang(t, config)
+	makeFileHang(t, token)
 	p.Signal(syscall.SIGHUP)
 	p.Says("the reload waits for a file")
 	nodetest.Eventually(t, "the gateway reaches the cluster although its token file hangs", func() bool {
@@ -117,5 +117,5 @@ func TestAGatewayServesAndStopsWhileItsFilesHang(t *testing.T) {
 		response.Body.Close()
 		return hangs && response.StatusCode == 200
 	})
-	stopsCleanly(t, p)
+	wantCleanStop(t, p)
 }

@@ -16,29 +16,29 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// request returns an operation as the text of an HTTP request.
-func request(ns, op string, m map[string]any) string {
+// rawRequest returns an operation as the text of an HTTP request.
+func rawRequest(ns, op string, m map[string]any) string {
 	text := toJSON(m)
-	return head("POST", "/v1/namespaces/"+ns+"/"+op, "Content-Type: application/json", "Content-Length: "+strconv.Itoa(len(text))) + text
+	return requestHead("POST", "/v1/namespaces/"+ns+"/"+op, "Content-Type: application/json", "Content-Length: "+strconv.Itoa(len(text))) + text
 }
 
-// readAnswer reads a response from a raw connection, and waits at most 20 s.
-func readAnswer(conn net.Conn) *answer {
+// readResponse reads a response from a raw connection, and waits at most 20 s.
+func readResponse(conn net.Conn) *apiResponse {
 	defer conn.Close()
 	_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
 	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
-		return &answer{err: err}
+		return &apiResponse{err: err}
 	}
 	defer res.Body.Close()
-	a := &answer{status: res.StatusCode, header: res.Header}
+	a := &apiResponse{status: res.StatusCode, header: res.Header}
 	a.raw, _ = io.ReadAll(res.Body)
-	a.read()
+	a.decodeBody()
 	return a
 }
 
-// hangUp closes a connection at once, so that its peer may see a reset.
-func hangUp(conn net.Conn) {
+// resetConnection closes a connection at once, so that its peer may see a reset.
+func resetConnection(conn net.Conn) {
 	if c, ok := conn.(*tls.Conn); ok {
 		conn = c.NetConn()
 	}
@@ -51,15 +51,15 @@ func hangUp(conn net.Conn) {
 // attemptId, on another node and under another leader.
 func TestB48_HangUp(t *testing.T) {
 	t.Parallel()
-	c := startTrio(t)
-	c.commits(t)
+	c := startSecureCluster(t)
+	c.checkHangUpOnCommits(t)
 	for round := range 2 {
-		c.reserves(t, round)
+		c.checkHangUpOnReserves(t, round)
 	}
-	c.settledState(0, 1, 2)
+	c.awaitSameState(0, 1, 2)
 }
 
-func (c *trio) commits(t *testing.T) {
+func (c *diskCluster) checkHangUpOnCommits(t *testing.T) {
 	const many = 300
 	key := func(k int) string { return fmt.Sprintf("hung-commit-%04d", k) }
 	var tokens [many]string
@@ -70,15 +70,15 @@ func (c *trio) commits(t *testing.T) {
 	for k, a := range c.batch(0, "default", items) {
 		tokens[k] = a.Token
 	}
-	c.settledState(0, 1, 2)
+	c.awaitSameState(0, 1, 2)
 
 	var group sync.WaitGroup
 	for worker := range 8 {
 		group.Go(func() {
 			for k := worker; k < many; k += 8 {
-				conn := c.raw(k%3, request("default", "commit", map[string]any{"key": key(k), "token": tokens[k], "response": k}))
+				conn := c.dialAndSend(k%3, rawRequest("default", "commit", map[string]any{"key": key(k), "token": tokens[k], "response": k}))
 				if k%2 == 0 {
-					hangUp(conn)
+					resetConnection(conn)
 				} else {
 					conn.Close()
 				}
@@ -89,7 +89,7 @@ func (c *trio) commits(t *testing.T) {
 
 	states := map[string]int{}
 	for k := range many {
-		r := c.look(k%3, "default", key(k), "local")
+		r := c.recordWithConsistency(k%3, "default", key(k), "local")
 		if r == nil {
 			t.Errorf("the record of %s is gone after its caller hung up on the commit", key(k))
 			continue
@@ -97,9 +97,9 @@ func (c *trio) commits(t *testing.T) {
 		states[r.Status]++
 	}
 
-	var seen unsettled
+	var seen undecidedCounts
 	for k := range many {
-		a := c.until(t, k+1, "commit", map[string]any{"key": key(k), "token": tokens[k], "response": k}, &seen)
+		a := c.callUntilDecided(t, k+1, "commit", map[string]any{"key": key(k), "token": tokens[k], "response": k}, &seen)
 		if a.status != 200 || a.Record.Attempt != 1 || a.Record.Token != tokens[k] || string(a.Record.Response) != strconv.Itoa(k) {
 			t.Errorf("repeated commit of %s: got %s, want 200 with attempt 1, token %s, response %d", key(k), a, tokens[k], k)
 		}
@@ -112,9 +112,9 @@ func (c *trio) commits(t *testing.T) {
 	}
 }
 
-// reserves hangs up on reserves in three ways, changes the leader and asks
+// checkHangUpOnReserves hangs up on reserves in three ways, changes the leader and asks
 // again elsewhere.
-func (c *trio) reserves(t *testing.T, round int) {
+func (c *diskCluster) checkHangUpOnReserves(t *testing.T, round int) {
 	const many = 60
 	key := func(k int) string { return fmt.Sprintf("hung-reserve-%d-%04d", round, k) }
 	attempt := func(k int) string { return fmt.Sprintf("attempt-%d-%010d", round, k) }
@@ -125,12 +125,12 @@ func (c *trio) reserves(t *testing.T, round int) {
 	leader := c.leader()
 	before := map[int]string{} // tokens of claims that are there, though nobody was told
 	for k := range many {
-		conn := c.raw(k%3, request("default", "reserve", ask(k)))
+		conn := c.dialAndSend(k%3, rawRequest("default", "reserve", ask(k)))
 		if k%3 == 2 || k%4 == 0 { // decided, and its answer never read
-			nodetest.Eventually(t, key(k)+" is claimed", func() bool { return c.look(leader, "default", key(k), "local") != nil })
+			nodetest.Eventually(t, key(k)+" is claimed", func() bool { return c.recordWithConsistency(leader, "default", key(k), "local") != nil })
 		}
 		if k%2 == 0 {
-			hangUp(conn)
+			resetConnection(conn)
 		} else {
 			conn.Close()
 		}
@@ -151,9 +151,9 @@ func (c *trio) reserves(t *testing.T, round int) {
 
 	same := 0
 	for k := range many {
-		var seen unsettled
+		var seen undecidedCounts
 		node := (leader + 1 + k%2) % 3
-		var a *answer
+		var a *apiResponse
 		for a == nil || a.status == 0 || a.status == 503 {
 			a = c.call(node, "default", "reserve", ask(k), "Onced-Timeout", "2s")
 		}

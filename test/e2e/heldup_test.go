@@ -14,11 +14,11 @@ import (
 func TestHeldUpLog(t *testing.T) {
 	t.Parallel()
 	// A leader that puts up with silent followers for 1.5 s.
-	c := startTrio(t, "--raft-multiplier", "10")
+	c := startSecureCluster(t, "--raft-multiplier", "10")
 
 	for try := 1; ; try++ {
 		leader := c.leader()
-		before := c.must(201, c.call(leader, "default", "reserve", map[string]any{"key": fmt.Sprintf("held-up-first-%d", try)})).index()
+		before := c.mustStatus(201, c.call(leader, "default", "reserve", map[string]any{"key": fmt.Sprintf("held-up-first-%d", try)})).index()
 		commands := c.metric(leader, "onced_log_commands_total")
 		term := c.metric(leader, "onced_term")
 
@@ -28,7 +28,7 @@ func TestHeldUpLog(t *testing.T) {
 			}
 		}
 
-		var answers [64]*answer
+		var answers [64]*apiResponse
 		var group sync.WaitGroup
 		for k := range answers {
 			group.Go(func() {

@@ -12,22 +12,22 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// merchant charges orders at clusters that share one archive, and counts the charges.
-type merchant struct {
+// chargeCounter charges orders at clusters that share one archive, and counts the charges.
+type chargeCounter struct {
 	*testing.T
 	archive string
 	charges map[string]int
 }
 
-func (c *merchant) newSite() *lone {
-	l := newLone(c.T)
-	l.flags = append(l.flags, "--archive", c.archive)
-	return l
+func (c *chargeCounter) newArchivingNode() *singleNode {
+	n := newSingleNode(c.T)
+	n.flags = append(n.flags, "--archive", c.archive)
+	return n
 }
 
-func (c *merchant) charge(l *lone, key string) {
+func (c *chargeCounter) charge(n *singleNode, key string) {
 	c.Helper()
-	a := l.reserve(key)
+	a := n.reserve(key)
 	if a.status != 201 {
 		return
 	}
@@ -38,26 +38,26 @@ func (c *merchant) charge(l *lone, key string) {
 		Token string `json:"token"`
 	}
 	_ = json.Unmarshal(a.raw, &claim)
-	l.must(200, l.do(0, "POST", "/v1/namespaces/default/commit", fmt.Sprintf(`{"key":%q,"token":%q}`, key, claim.Token)))
+	n.mustStatus(200, n.do(0, "POST", "/v1/namespaces/default/commit", fmt.Sprintf(`{"key":%q,"token":%q}`, key, claim.Token)))
 }
 
-func (c *merchant) archived(l *lone) {
+func (c *chargeCounter) awaitArchived(n *singleNode) {
 	c.Helper()
 	nodetest.Eventually(c, "the archive has all decisions", func() bool {
-		return strings.Contains(string(l.get(0, "/metrics").raw), "\nonced_archive_lag_seconds 0\n")
+		return strings.Contains(string(n.get(0, "/metrics").raw), "\nonced_archive_lag_seconds 0\n")
 	})
 }
 
-type restoreSaid struct {
+type restoreOutput struct {
 	ClusterID       string `json:"clusterId"`
 	FormerClusterID string `json:"formerClusterId"`
 	Time            string `json:"time"`
 	UnknownAfter    string `json:"unknownAfter"`
 }
 
-func (c *merchant) restore(l *lone, more ...string) (said restoreSaid) {
+func (c *chargeCounter) restore(n *singleNode, more ...string) (said restoreOutput) {
 	c.Helper()
-	p := nodetest.Start(c, append(append([]string{"backup", "restore", c.archive, "-o", "json"}, l.flags...), more...)...)
+	p := nodetest.Start(c, append(append([]string{"backup", "restore", c.archive, "-o", "json"}, n.flags...), more...)...)
 	if p.Exit() != 0 || json.Unmarshal([]byte(p.Stdout.String()), &said) != nil {
 		c.Fatalf("backup restore %v from the archive failed or printed no JSON: %s", more, p.Stderr.String())
 	}
@@ -68,50 +68,50 @@ func (c *merchant) restore(l *lone, more ...string) (said restoreSaid) {
 // drill during an outage.
 func TestAHistoryOfOneMerchant(t *testing.T) {
 	t.Parallel()
-	c := &merchant{t, t.TempDir(), map[string]int{}}
-	production, staging, far := c.newSite(), c.newSite(), c.newSite()
-	production.serve()
+	c := &chargeCounter{t, t.TempDir(), map[string]int{}}
+	production, staging, far := c.newArchivingNode(), c.newArchivingNode(), c.newArchivingNode()
+	production.startAndAwaitReady()
 	c.charge(production, "order-0001")
-	c.archived(production)
+	c.awaitArchived(production)
 
 	// A drill writes to the archive. Production warns, and starts again.
 	drill := c.restore(staging)
-	staging.serve()
-	c.archived(staging)
+	staging.startAndAwaitReady()
+	c.awaitArchived(staging)
 	c.charge(production, "order-0002")
-	for _, l := range []*lone{production, staging} {
+	for _, n := range []*singleNode{production, staging} {
 		nodetest.Eventually(t, "production and the drill warn of a second history", func() bool {
-			return strings.Contains(string(l.get(0, "/metrics").raw), `kind="second_history"`)
+			return strings.Contains(string(n.get(0, "/metrics").raw), `kind="second_history"`)
 		})
 	}
 	staging.proc.Kill()
-	c.archived(production)
+	c.awaitArchived(production)
 	awaitWitness(t, production.backups, production.get(0, "/metrics").raw)
 	production.proc.Kill()
 
-	move(t, production.backups, production.backups+".away")
+	mustRename(t, production.backups, production.backups+".away")
 	production.start()
 	production.proc.Says("the witness cannot be read")
-	production.must(503, production.reserve("order-0003"))
-	move(t, production.backups+".away", production.backups)
+	production.mustStatus(503, production.reserve("order-0003"))
+	mustRename(t, production.backups+".away", production.backups)
 	production.proc.Says("ready, leader")
-	c.archived(production)
+	c.awaitArchived(production)
 	production.proc.Kill()
 
 	// The site is lost. Whoever restores the drill is told to import from the fork.
-	if wrong := c.restore(c.newSite(), "--cluster-id", drill.ClusterID); wrong.UnknownAfter != drill.Time {
+	if wrong := c.restore(c.newArchivingNode(), "--cluster-id", drill.ClusterID); wrong.UnknownAfter != drill.Time {
 		t.Errorf("restoring the drill: got %+v, want UnknownAfter %s, when the drill was made", wrong, drill.Time)
 	}
 	successor := c.restore(far, "--cluster-id", drill.FormerClusterID, "--copy", drill.ClusterID)
 	if successor.UnknownAfter != successor.Time {
 		t.Errorf("restoring with the drill named as a copy: got %+v, want UnknownAfter equal to Time", successor)
 	}
-	far.serve()
-	far.does([]string{"ns", "open", "default", "--reason", "nothing ran"})
+	far.startAndAwaitReady()
+	far.wantCLISuccess([]string{"ns", "open", "default", "--reason", "nothing ran"})
 	for _, key := range []string{"order-0001", "order-0002", "order-0003"} {
 		c.charge(far, key)
 	}
-	c.archived(far)
+	c.awaitArchived(far)
 
 	production.start()
 	if code := production.proc.Exit(); code != 78 || !strings.Contains(production.proc.Stderr.String(), "--ignore-successor "+successor.ClusterID+"\n") {
@@ -125,14 +125,14 @@ func TestAHistoryOfOneMerchant(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.restore(staging, "--cluster-id", successor.ClusterID)
-	staging.serve()
-	c.archived(staging)
+	staging.startAndAwaitReady()
+	c.awaitArchived(staging)
 	staging.proc.Kill()
 	far.start()
 	far.proc.Exit()
-	far.serve(strings.Fields(regexp.MustCompile(`--ignore-successor \w+`).FindString(far.proc.Stderr.String()))...)
+	far.startAndAwaitReady(strings.Fields(regexp.MustCompile(`--ignore-successor \w+`).FindString(far.proc.Stderr.String()))...)
 	far.proc.Kill()
-	far.serve()
+	far.startAndAwaitReady()
 	for _, key := range []string{"order-0003", "order-0004"} {
 		c.charge(far, key)
 	}
@@ -146,22 +146,22 @@ func TestAHistoryOfOneMerchant(t *testing.T) {
 func TestAWitnessAndAnArchiveSurviveARollback(t *testing.T) {
 	t.Parallel()
 	older, newer := nodetest.ReleasedOnced(t, "cb519185"), nodetest.Onced(t)
-	c := &merchant{t, t.TempDir(), map[string]int{}}
-	production, staging := c.newSite(), c.newSite()
-	serve := func(l *lone, program, key string) {
-		l.proc = nodetest.StartProgram(t, program, append([]string{"server"}, l.flags...)...)
-		l.proc.Says("ready, leader")
-		c.charge(l, key)
-		c.archived(l)
-		awaitWitness(t, l.backups, l.get(0, "/metrics").raw)
-		l.proc.Kill()
+	c := &chargeCounter{t, t.TempDir(), map[string]int{}}
+	production, staging := c.newArchivingNode(), c.newArchivingNode()
+	serve := func(n *singleNode, program, key string) {
+		n.proc = nodetest.StartProgram(t, program, append([]string{"server"}, n.flags...)...)
+		n.proc.Says("ready, leader")
+		c.charge(n, key)
+		c.awaitArchived(n)
+		awaitWitness(t, n.backups, n.get(0, "/metrics").raw)
+		n.proc.Kill()
 	}
 	serve(production, older, "order-0001")
 	if p := nodetest.StartProgram(t, older, append([]string{"backup", "restore", c.archive}, staging.flags...)...); p.Exit() != 0 {
 		t.Fatalf("the older release failed to restore the archive: %s", p.Stderr.String())
 	}
 	serve(staging, newer, "order-0001")
-	staging.does([]string{"backup", "inspect", c.archive}, "at an unknown point")
+	staging.wantCLISuccess([]string{"backup", "inspect", c.archive}, "at an unknown point")
 	serve(production, newer, "order-0002")
 	serve(production, older, "order-0003")
 	serve(production, newer, "order-0003")

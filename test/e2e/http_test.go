@@ -25,8 +25,8 @@ import (
 	"github.com/onced/onced/internal/lab/openapitest"
 )
 
-// nodes calls the HTTP API of a cluster's three nodes, which are numbered 0 to 2.
-type nodes struct {
+// nodesAPI calls the HTTP API of a cluster's three nodes, which are numbered 0 to 2.
+type nodesAPI struct {
 	t      testing.TB
 	port   [3]int
 	http   *http.Client
@@ -35,11 +35,11 @@ type nodes struct {
 	token  string      // of their admin
 }
 
-func newNodes(t testing.TB, base int) *nodes {
-	n := &nodes{t: t, port: [3]int{base, base + 10, base + 20}, tls: &tls.Config{}}
+func newNodesAPI(t testing.TB, base int) *nodesAPI {
+	n := &nodesAPI{t: t, port: [3]int{base, base + 10, base + 20}, tls: &tls.Config{}}
 	n.http = &http.Client{
 		Timeout:   30 * time.Second,
-		Transport: contract(t).Transport(&http.Transport{MaxIdleConnsPerHost: 256, TLSClientConfig: n.tls}, t.Errorf),
+		Transport: openAPIContract(t).Transport(&http.Transport{MaxIdleConnsPerHost: 256, TLSClientConfig: n.tls}, t.Errorf),
 		CheckRedirect: func(*http.Request, []*http.Request) error {
 			return http.ErrUseLastResponse
 		},
@@ -48,9 +48,9 @@ func newNodes(t testing.TB, base int) *nodes {
 	return n
 }
 
-// init runs `onced init` for the nodes, and uses its CA and token from then on.
+// initCluster runs `onced init` for the nodes, and uses its CA and token from then on.
 // hosts are where the nodes reach each other.
-func (n *nodes) init(folder string, hosts ...string) {
+func (n *nodesAPI) initCluster(folder string, hosts ...string) {
 	n.t.Helper()
 	bin := nodetest.Onced(n.t)
 	args := []string{"init", "--dir", folder}
@@ -60,24 +60,24 @@ func (n *nodes) init(folder string, hosts ...string) {
 	if out, err := exec.Command(bin, args...).CombinedOutput(); err != nil {
 		n.t.Fatalf("onced init: %v: %s", err, out)
 	}
-	n.use(folder)
+	n.useCredentialsIn(folder)
 }
 
-// use makes later calls go over TLS, with the CA and the admin's token in folder.
-func (n *nodes) use(folder string) {
+// useCredentialsIn makes later calls go over TLS, with the CA and the admin's token in folder.
+func (n *nodesAPI) useCredentialsIn(folder string) {
 	n.t.Helper()
 	n.folder, n.tls.RootCAs = folder, x509.NewCertPool()
-	n.tls.RootCAs.AppendCertsFromPEM(read(n.t, n.caFile()))
-	env := string(read(n.t, filepath.Join(folder, "admin", "env.sh")))
+	n.tls.RootCAs.AppendCertsFromPEM(mustReadFile(n.t, n.caFile()))
+	env := string(mustReadFile(n.t, filepath.Join(folder, "admin", "env.sh")))
 	if n.token = regexp.MustCompile(`onced_a_[\w-]+`).FindString(env); n.token == "" {
 		n.t.Fatalf("admin/env.sh has no admin token: %s", env)
 	}
 }
 
-func (n *nodes) caFile() string { return filepath.Join(n.folder, "admin", "ca.crt") }
+func (n *nodesAPI) caFile() string { return filepath.Join(n.folder, "admin", "ca.crt") }
 
 // url gives the base URL of node i.
-func (n *nodes) url(i int) string {
+func (n *nodesAPI) url(i int) string {
 	if n.folder != "" {
 		return "https://" + nodetest.Address(n.port[i])
 	}
@@ -96,8 +96,8 @@ var loadContract = sync.OnceValues(func() (*openapitest.Contract, error) {
 	return c, err
 })
 
-// contract returns the checker that compares a sample of the nodes' responses with openapi.yaml.
-func contract(t testing.TB) *openapitest.Contract {
+// openAPIContract returns the checker that compares a sample of the nodes' responses with openapi.yaml.
+func openAPIContract(t testing.TB) *openapitest.Contract {
 	t.Helper()
 	c, err := loadContract()
 	if err != nil {
@@ -106,8 +106,8 @@ func contract(t testing.TB) *openapitest.Contract {
 	return c
 }
 
-// body has the fields of any success or problem response.
-type body struct {
+// responseBody has the fields of any success or problem response.
+type responseBody struct {
 	Outcome         string                `json:"outcome"`
 	Token           string                `json:"token"`
 	AttemptID       string                `json:"attemptId"`
@@ -132,41 +132,41 @@ type body struct {
 	CorrelationID string  `json:"correlationId"`
 }
 
-// answer is a node's response. If none arrived, status is 0 and err is set.
-type answer struct {
+// apiResponse is a node's response. If none arrived, status is 0 and err is set.
+type apiResponse struct {
 	err    error
 	status int
 	header http.Header
 	raw    []byte
-	body
+	responseBody
 }
 
-// says is the outcome or the code without its prefixes.
-func (a *answer) says() string {
+// outcomeOrCode is the outcome or the code without its prefixes.
+func (a *apiResponse) outcomeOrCode() string {
 	if a.Code != "" {
 		return strings.TrimPrefix(strings.TrimPrefix(a.Code, "idempotency_"), "key_")
 	}
 	return a.Outcome
 }
 
-func (a *answer) String() string {
+func (a *apiResponse) String() string {
 	if a.err != nil {
 		return a.err.Error()
 	}
 	return strconv.Itoa(a.status) + " " + string(a.raw)
 }
 
-func (a *answer) index() uint64 {
+func (a *apiResponse) index() uint64 {
 	i, _ := strconv.ParseUint(a.header.Get("Onced-Index"), 10, 64)
 	return i
 }
 
 // do sends one request to node i. headers are pairs of name and value. The pair
 // "-", NAME removes the header NAME.
-func (n *nodes) do(i int, method, path, text string, headers ...string) *answer {
+func (n *nodesAPI) do(i int, method, path, text string, headers ...string) *apiResponse {
 	req, err := http.NewRequest(method, n.url(i)+path, strings.NewReader(text))
 	if err != nil {
-		return &answer{err: err}
+		return &apiResponse{err: err}
 	}
 
 	if text != "" {
@@ -185,28 +185,28 @@ func (n *nodes) do(i int, method, path, text string, headers ...string) *answer 
 
 	res, err := n.http.Do(req)
 	if err != nil {
-		return &answer{err: err}
+		return &apiResponse{err: err}
 	}
 	defer res.Body.Close()
-	a := &answer{status: res.StatusCode, header: res.Header}
+	a := &apiResponse{status: res.StatusCode, header: res.Header}
 	if a.raw, err = io.ReadAll(res.Body); err != nil {
-		return &answer{err: err}
+		return &apiResponse{err: err}
 	}
-	a.read()
+	a.decodeBody()
 	return a
 }
 
-// read decodes the body if it is JSON.
-func (a *answer) read() {
+// decodeBody decodes the body if it is JSON.
+func (a *apiResponse) decodeBody() {
 	if ct := a.header.Get("Content-Type"); ct == "application/json" || ct == "application/problem+json" {
-		_ = json.Unmarshal(a.raw, &a.body)
+		_ = json.Unmarshal(a.raw, &a.responseBody)
 	}
 }
 
-func (n *nodes) get(i int, path string) *answer { return n.do(i, "GET", path, "") }
+func (n *nodesAPI) get(i int, path string) *apiResponse { return n.do(i, "GET", path, "") }
 
 // call posts an operation in a namespace to node i.
-func (n *nodes) call(i int, ns, op string, members map[string]any, headers ...string) *answer {
+func (n *nodesAPI) call(i int, ns, op string, members map[string]any, headers ...string) *apiResponse {
 	return n.do(i, "POST", "/v1/namespaces/"+ns+"/"+op, toJSON(members), headers...)
 }
 
@@ -218,8 +218,8 @@ func toJSON(v any) string {
 	return string(b)
 }
 
-// must ends the test unless the response has this status.
-func (n *nodes) must(status int, a *answer) *answer {
+// mustStatus ends the test unless the response has this status.
+func (n *nodesAPI) mustStatus(status int, a *apiResponse) *apiResponse {
 	n.t.Helper()
 	if a.status != status {
 		n.t.Fatalf("the node responded %s, want status %d", a, status)
@@ -227,8 +227,8 @@ func (n *nodes) must(status int, a *answer) *answer {
 	return a
 }
 
-// policy makes or changes a namespace.
-func (n *nodes) policy(ns, policy string) {
+// setPolicy makes or changes a namespace.
+func (n *nodesAPI) setPolicy(ns, policy string) {
 	n.t.Helper()
 	if a := n.do(0, "PUT", "/v1/namespaces/"+ns, policy); a.status != 200 && a.status != 201 {
 		n.t.Fatalf("setting the policy %s of %s: got %s, want 200 or 201", policy, ns, a)
@@ -236,13 +236,13 @@ func (n *nodes) policy(ns, policy string) {
 }
 
 // record reads a record; nil when there is none.
-func (n *nodes) record(i int, ns, key string) *idem.Record {
+func (n *nodesAPI) record(i int, ns, key string) *idem.Record {
 	n.t.Helper()
-	return n.look(i, ns, key, "strong")
+	return n.recordWithConsistency(i, ns, key, "strong")
 }
 
-// look reads a record with the given consistency. A local read costs no log entry.
-func (n *nodes) look(i int, ns, key, consistency string) *idem.Record {
+// recordWithConsistency reads a record with the given consistency. A local read costs no log entry.
+func (n *nodesAPI) recordWithConsistency(i int, ns, key, consistency string) *idem.Record {
 	n.t.Helper()
 	a := n.get(i, "/v1/namespaces/"+ns+"/records/"+key+"?consistency="+consistency)
 	switch {
@@ -262,14 +262,14 @@ func (n *nodes) look(i int, ns, key, consistency string) *idem.Record {
 }
 
 // batch posts items through node i and returns their responses.
-func (n *nodes) batch(i int, ns string, items []map[string]any) []*answer {
+func (n *nodesAPI) batch(i int, ns string, items []map[string]any) []*apiResponse {
 	n.t.Helper()
-	out := make([]*answer, 0, len(items))
+	out := make([]*apiResponse, 0, len(items))
 	for len(items) > 0 {
 		part := items[:min(len(items), 1000)]
 		items = items[len(part):]
-		a := n.must(200, n.call(i, ns, "batch", map[string]any{"operations": part}))
-		results := a.results(n.t)
+		a := n.mustStatus(200, n.call(i, ns, "batch", map[string]any{"operations": part}))
+		results := a.batchResults(n.t)
 		if len(results) != len(part) {
 			n.t.Fatalf("a batch of %d items has %d results, want one each", len(part), len(results))
 		}
@@ -278,8 +278,8 @@ func (n *nodes) batch(i int, ns string, items []map[string]any) []*answer {
 	return out
 }
 
-// results returns the response to each item of a batch, or nil if the whole batch failed.
-func (a *answer) results(t testing.TB) (out []*answer) {
+// batchResults returns the response to each item of a batch, or nil if the whole batch failed.
+func (a *apiResponse) batchResults(t testing.TB) (out []*apiResponse) {
 	t.Helper()
 	if a.status != 200 {
 		return nil
@@ -294,15 +294,15 @@ func (a *answer) results(t testing.TB) (out []*answer) {
 		t.Errorf("batch: %v in %s", err, a)
 	}
 	for _, r := range got.Results {
-		item := &answer{status: r.Status, header: a.header, raw: r.Body}
-		_ = json.Unmarshal(r.Body, &item.body)
+		item := &apiResponse{status: r.Status, header: a.header, raw: r.Body}
+		_ = json.Unmarshal(r.Body, &item.responseBody)
 		out = append(out, item)
 	}
 	return out
 }
 
 // leader waits for a node that reports itself as the leader, and returns its number.
-func (n *nodes) leader() int {
+func (n *nodesAPI) leader() int {
 	n.t.Helper()
 	leads := -1
 	nodetest.Eventually(n.t, "a node reports itself as the leader", func() bool {
@@ -317,19 +317,19 @@ func (n *nodes) leader() int {
 	return leads
 }
 
-// state is what a node has applied.
-type state struct {
+// appliedState is what a node has applied.
+type appliedState struct {
 	index uint64
 	hash  string
 }
 
-// settledState waits until the given nodes have the same applied state, and returns
+// awaitSameState waits until the given nodes have the same applied state, and returns
 // it. Different hashes at one index fail the test.
-func (n *nodes) settledState(which ...int) state {
+func (n *nodesAPI) awaitSameState(which ...int) appliedState {
 	n.t.Helper()
-	var common state
+	var common appliedState
 	nodetest.Eventually(n.t, "all nodes have applied the same", func() bool {
-		common = state{}
+		common = appliedState{}
 		for _, i := range which {
 			a := n.get(i, "/v1/stats")
 			var s struct {
@@ -339,8 +339,8 @@ func (n *nodes) settledState(which ...int) state {
 			if a.status != 200 || json.Unmarshal(a.raw, &s) != nil {
 				return false
 			}
-			now := state{s.AppliedIndex, s.StateHash}
-			if common == (state{}) {
+			now := appliedState{s.AppliedIndex, s.StateHash}
+			if common == (appliedState{}) {
 				common = now
 			}
 			if now.index == common.index && now.hash != common.hash {
@@ -355,8 +355,8 @@ func (n *nodes) settledState(which ...int) state {
 	return common
 }
 
-// raw writes a request to node i's port and gives the connection.
-func (n *nodes) raw(i int, text string) net.Conn {
+// dialAndSend writes a request to node i's port and gives the connection.
+func (n *nodesAPI) dialAndSend(i int, text string) net.Conn {
 	n.t.Helper()
 	conn, err := net.Dial("tcp", nodetest.Address(n.port[i]))
 	if err == nil && n.folder != "" {

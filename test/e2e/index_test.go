@@ -13,13 +13,13 @@ import (
 )
 
 // metric reads the value of one metric from node i.
-func (n *nodes) metric(i int, name string) float64 {
+func (n *nodesAPI) metric(i int, name string) float64 {
 	n.t.Helper()
-	return n.figure(i, n.must(200, n.get(i, "/metrics")), name)
+	return n.parseMetric(i, n.mustStatus(200, n.get(i, "/metrics")), name)
 }
 
-// figure finds the value of one metric in a response of node i to /metrics.
-func (n *nodes) figure(i int, a *answer, name string) float64 {
+// parseMetric finds the value of one metric in a response of node i to /metrics.
+func (n *nodesAPI) parseMetric(i int, a *apiResponse, name string) float64 {
 	n.t.Helper()
 	for line := range strings.Lines(string(a.raw)) {
 		if v, ok := strings.CutPrefix(strings.TrimSpace(line), name+" "); ok {
@@ -34,29 +34,29 @@ func (n *nodes) figure(i int, a *answer, name string) float64 {
 	return 0
 }
 
-// costs is what all nodes together have written and forwarded.
-type costs struct{ entries, forwarded, local float64 }
+// callCosts is what all nodes together have written and forwarded.
+type callCosts struct{ entries, forwarded, local float64 }
 
-func (n *nodes) costs() (c costs) {
+func (n *nodesAPI) totalCosts() (c callCosts) {
 	n.t.Helper()
 	for i := range 3 {
-		metrics := n.must(200, n.get(i, "/metrics"))
-		c.entries += n.figure(i, metrics, "onced_log_entries_total")
-		c.forwarded += n.figure(i, metrics, "onced_forwarded_total")
-		c.local += n.figure(i, metrics, "onced_local_answers_total")
+		metrics := n.mustStatus(200, n.get(i, "/metrics"))
+		c.entries += n.parseMetric(i, metrics, "onced_log_entries_total")
+		c.forwarded += n.parseMetric(i, metrics, "onced_forwarded_total")
+		c.local += n.parseMetric(i, metrics, "onced_local_answers_total")
 	}
 	return c
 }
 
-// quiet runs f four times and returns its lowest costs. A single run may include entries
+// lowestCostsOf runs f four times and returns its lowest costs. A single run may include entries
 // that the cluster writes by itself, to count replays or to check its state.
-func (n *nodes) quiet(f func()) costs {
+func (n *nodesAPI) lowestCostsOf(f func()) callCosts {
 	n.t.Helper()
-	least := costs{1e9, 1e9, 0}
+	least := callCosts{1e9, 1e9, 0}
 	for range 4 {
-		before := n.costs()
+		before := n.totalCosts()
 		f()
-		after := n.costs()
+		after := n.totalCosts()
 		least.entries = min(least.entries, after.entries-before.entries)
 		least.forwarded = min(least.forwarded, after.forwarded-before.forwarded)
 		least.local = after.local - before.local
@@ -64,9 +64,9 @@ func (n *nodes) quiet(f func()) costs {
 	return least
 }
 
-// steady reports the faults that f finds. If the leader has changed meanwhile, as after a late
+// checkUnderStableLeader reports the faults that f finds. If the leader has changed meanwhile, as after a late
 // heartbeat on a busy machine, it runs f again instead, up to four times in all.
-func (n *nodes) steady(f func(fault faulter)) {
+func (n *nodesAPI) checkUnderStableLeader(f func(fault reportFaultFunc)) {
 	n.t.Helper()
 	for try := 1; ; try++ {
 		n.leader()
@@ -89,18 +89,18 @@ func (n *nodes) steady(f func(fault faulter)) {
 // TestBatchIndex: a batch is one log entry, as the Onced-Index of its response shows.
 func TestBatchIndex(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 
 	for i := range 3 {
 		raised := []uint64{}
 		for try := range 20 {
-			first := n.must(201, n.call(i, "default", "reserve", map[string]any{"key": fmt.Sprintf("before-%d-%03d", i, try)})).index()
+			first := n.mustStatus(201, n.call(i, "default", "reserve", map[string]any{"key": fmt.Sprintf("before-%d-%03d", i, try)})).index()
 			var items []map[string]any
 			for k := range 200 {
 				items = append(items, map[string]any{"op": "reserve", "key": fmt.Sprintf("batch-%d-%03d-%03d", i, try, k)})
 			}
 
-			a := n.must(200, n.call(i, "default", "batch", map[string]any{"operations": items}))
+			a := n.mustStatus(200, n.call(i, "default", "batch", map[string]any{"operations": items}))
 			if strings.Count(string(a.raw), `"outcome":"reserved"`) != 200 {
 				t.Fatalf("batch of 200 new keys through n%d: got %s, want all reserved", i+1, a)
 			}
@@ -136,23 +136,23 @@ func TestBatchIndex(t *testing.T) {
 // asked, without the leader and the log.
 func TestLocalReplayCostsNothing(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
-	n.policy("rerun-ns", `{"onExpired":"rerun"}`)
+	n := startDevCluster(t)
+	n.setPolicy("rerun-ns", `{"onExpired":"rerun"}`)
 	keys := map[string]string{"default": "local-key-0001", "rerun-ns": "local-key-0001"}
 	for ns, key := range keys {
-		token := n.must(201, n.call(0, ns, "reserve", map[string]any{"key": key, "request": 1})).Token
-		n.must(200, n.call(0, ns, "commit", map[string]any{"key": key, "token": token, "response": "r"}))
+		token := n.mustStatus(201, n.call(0, ns, "reserve", map[string]any{"key": key, "request": 1})).Token
+		n.mustStatus(200, n.call(0, ns, "commit", map[string]any{"key": key, "token": token, "response": "r"}))
 	}
-	n.must(201, n.call(0, "default", "reserve", map[string]any{"key": "local-held-0001", "request": 1, "lease": "10m"}))
-	n.settledState(0, 1, 2)
+	n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": "local-held-0001", "request": 1, "lease": "10m"}))
+	n.awaitSameState(0, 1, 2)
 
-	n.steady(func(fault faulter) {
+	n.checkUnderStableLeader(func(fault reportFaultFunc) {
 		leader := n.leader()
 		for i := range 3 {
 			ask := func(ns, key string, request, status int) func() {
 				return func() {
 					for range 20 {
-						a := n.must(status, n.call(i, ns, "reserve", map[string]any{"key": key, "request": request}))
+						a := n.mustStatus(status, n.call(i, ns, "reserve", map[string]any{"key": key, "request": request}))
 						if a.header.Get("Onced-Leader") != "n"+strconv.Itoa(leader+1) || a.header.Get("Onced-Node") != "n"+strconv.Itoa(i+1) {
 							fault("n%d responded with Onced-Node %s, Onced-Leader %s, want itself and n%d",
 								i+1, a.header.Get("Onced-Node"), a.header.Get("Onced-Leader"), leader+1)
@@ -161,7 +161,7 @@ func TestLocalReplayCostsNothing(t *testing.T) {
 				}
 			}
 
-			if c := n.quiet(ask("default", keys["default"], 1, 200)); c != (costs{local: 20}) {
+			if c := n.lowestCostsOf(ask("default", keys["default"], 1, 200)); c != (callCosts{local: 20}) {
 				fault("20 replays from n%d cost %+v, want 20 local responses and nothing else", i+1, c)
 			}
 
@@ -170,7 +170,7 @@ func TestLocalReplayCostsNothing(t *testing.T) {
 			for range 20 {
 				items = append(items, map[string]any{"op": "reserve", "key": keys["default"], "request": 1})
 			}
-			if c := n.quiet(func() { n.batch(i, "default", items) }); c != (costs{local: 20}) {
+			if c := n.lowestCostsOf(func() { n.batch(i, "default", items) }); c != (callCosts{local: 20}) {
 				fault("a batch of 20 replays from n%d cost %+v, want 20 local responses and nothing else", i+1, c)
 			}
 
@@ -181,7 +181,7 @@ func TestLocalReplayCostsNothing(t *testing.T) {
 				"in flight":              ask("default", "local-held-0001", 1, 409),
 				"a commit that is there": func() { n.call(i, "default", "commit", map[string]any{"key": "local-held-0001", "token": "1"}) },
 			} {
-				c := n.quiet(f)
+				c := n.lowestCostsOf(f)
 				if c.entries == 0 || (i != leader) != (c.forwarded > 0) {
 					fault("%s asked of n%d cost %+v, want a log entry, and a forward only from a follower", what, i+1, c)
 				}
@@ -194,17 +194,17 @@ func TestLocalReplayCostsNothing(t *testing.T) {
 // many they are. After the commit, each node replays to them from its local state.
 func TestParkedDuplicatesCostNothing(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 	const each = 30
 	try := 0
-	n.steady(func(fault faulter) {
+	n.checkUnderStableLeader(func(fault reportFaultFunc) {
 		try++
 		key := fmt.Sprintf("parked-key-%04d", try)
-		token := n.must(201, n.call(0, "default", "reserve", map[string]any{"key": key, "lease": "5m"})).Token
-		n.settledState(0, 1, 2)
-		before := n.costs()
+		token := n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": key, "lease": "5m"})).Token
+		n.awaitSameState(0, 1, 2)
+		before := n.totalCosts()
 
-		var answers [3 * each]*answer
+		var answers [3 * each]*apiResponse
 		var group sync.WaitGroup
 		for k := range answers {
 			group.Go(func() {
@@ -214,11 +214,11 @@ func TestParkedDuplicatesCostNothing(t *testing.T) {
 		nodetest.Eventually(t, "all duplicates are parked", func() bool {
 			return n.metric(0, "onced_parked_calls") == each && n.metric(1, "onced_parked_calls") == each && n.metric(2, "onced_parked_calls") == each
 		})
-		parked := n.costs()
+		parked := n.totalCosts()
 
-		n.must(200, n.call(1, "default", "commit", map[string]any{"key": key, "token": token, "response": "all"}))
+		n.mustStatus(200, n.call(1, "default", "commit", map[string]any{"key": key, "token": token, "response": "all"}))
 		group.Wait()
-		after := n.costs()
+		after := n.totalCosts()
 		for k, a := range answers {
 			if a.status != 200 || a.Outcome != "replayed" || string(a.Record.Response) != `"all"` {
 				fault("waiting duplicate %d through n%d: got %s, want a replay of the commit", k, k%3+1, a)
@@ -243,10 +243,10 @@ func TestParkedDuplicatesCostNothing(t *testing.T) {
 // says that it cannot.
 func TestMinIndex(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 	for k := range 60 {
 		key := fmt.Sprintf("minindex-%04d", k)
-		a := n.must(201, n.call(k%3, "default", "reserve", map[string]any{"key": key}))
+		a := n.mustStatus(201, n.call(k%3, "default", "reserve", map[string]any{"key": key}))
 		for i := range 3 {
 			r := n.get(i, fmt.Sprintf("/v1/namespaces/default/records/%s?consistency=local&minIndex=%d", key, a.index()))
 			if r.status != 200 || r.index() < a.index() {
@@ -268,18 +268,18 @@ func TestMinIndex(t *testing.T) {
 // TestB61_RoundRobin: all nodes replay the same record for a key.
 func TestB61_RoundRobin(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 	for k := range 30 {
 		key := fmt.Sprintf("round-robin-%04d", k)
-		ask := func(i int) *answer {
+		ask := func(i int) *apiResponse {
 			return n.call(i%3, "default", "reserve", map[string]any{"key": key, "request": map[string]any{"k": k}})
 		}
-		grant := n.must(201, ask(k))
-		n.must(200, n.do((k+1)%3, "POST", "/v1/namespaces/default/commit",
+		grant := n.mustStatus(201, ask(k))
+		n.mustStatus(200, n.do((k+1)%3, "POST", "/v1/namespaces/default/commit",
 			`{"key":"`+key+`","token":"`+grant.Token+`","response":{ "n" : 1.50, "s":"\u00e9\/", "big":12345678901234567890 }}`))
 		var first []byte
 		for i := range 9 {
-			a := n.must(200, ask(k+1+i))
+			a := n.mustStatus(200, ask(k+1+i))
 			at := bytes.Index(a.raw, []byte(`"record":`))
 			record, _, _ := bytes.Cut(a.raw[at:], []byte(`"replays":`)) // replays are counted as they come
 			if first == nil {
@@ -298,18 +298,18 @@ func TestB61_RoundRobin(t *testing.T) {
 // TestReplaysAreCounted: the count reaches all nodes through the log, and no replay counts twice.
 func TestReplaysAreCounted(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 	const key = "counted-key-0001"
-	token := n.must(201, n.call(0, "default", "reserve", map[string]any{"key": key})).Token
-	done := n.must(200, n.call(1, "default", "commit", map[string]any{"key": key, "token": token}))
+	token := n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": key})).Token
+	done := n.mustStatus(200, n.call(1, "default", "commit", map[string]any{"key": key, "token": token}))
 	for k := range 33 {
-		n.must(200, n.call(k%3, "default", "reserve", map[string]any{"key": key}))
+		n.mustStatus(200, n.call(k%3, "default", "reserve", map[string]any{"key": key}))
 	}
 	nodetest.Eventually(t, "33 replays are counted", func() bool { return n.record(0, "default", key).Replays >= 33 })
-	n.settledState(0, 1, 2)
+	n.awaitSameState(0, 1, 2)
 	for i := range 3 {
 		if r := n.record(i, "default", key); r.Replays != 33 || r.Version != done.Record.Version || r.LastReplayedAt == "" {
-			t.Errorf("record on n%d = %s, want 33 replays, lastReplayedAt and an unchanged version", i+1, show(r))
+			t.Errorf("record on n%d = %s, want 33 replays, lastReplayedAt and an unchanged version", i+1, recordJSON(r))
 		}
 	}
 }

@@ -29,7 +29,7 @@ func (m bootingMachine) start(args ...string) *nodetest.Process {
 	return nodetest.StartProgram(m.t, "nsenter", append(m.enter[:len(m.enter):len(m.enter)], args...)...)
 }
 
-func (m bootingMachine) gets(address string) {
+func (m bootingMachine) addAddress(address string) {
 	if code := m.start("ip", "address", "add", address+"/32", "dev", "lo").Exit(); code != 0 {
 		m.t.Fatalf("ip address add %s: exit code = %d, want 0", address, code)
 	}
@@ -40,17 +40,17 @@ func TestEachListenerWaitsForItsAddress(t *testing.T) {
 	m, onced := newBootingMachine(t), nodetest.Onced(t)
 	node := m.start(onced, "server", "--data-dir", t.TempDir(), "--insecure", "--http-addr", "192.0.2.1:4747", "--peer-addr", "192.0.2.2:4748")
 	node.Says("--http-addr 192.0.2.1:4747: this machine does not have the address 192.0.2.1")
-	m.gets("192.0.2.1")
+	m.addAddress("192.0.2.1")
 	node.Says("--peer-addr 192.0.2.2:4748: this machine does not have the address 192.0.2.2")
-	m.gets("192.0.2.2")
+	m.addAddress("192.0.2.2")
 	node.Says("cluster n1 ready")
 
 	gateway := m.start(onced, "gateway", "--endpoints", "http://192.0.2.1:4747", "--upstream", "http://127.0.0.1:8080",
 		"--listen", "192.0.2.3:4780", "--admin-listen", "192.0.2.4:4781")
 	gateway.Says("--listen 192.0.2.3:4780: this machine does not have the address")
-	m.gets("192.0.2.3")
+	m.addAddress("192.0.2.3")
 	gateway.Says("--admin-listen 192.0.2.4:4781: this machine does not have the address")
-	m.gets("192.0.2.4")
+	m.addAddress("192.0.2.4")
 	gateway.Says("gateway on 192.0.2.3:4780")
 }
 

@@ -8,65 +8,65 @@ import (
 	"time"
 )
 
-// profile is one way to come to the states of the matrix: which policy the
+// policyProfile is one way to come to the states of the matrix: which policy the
 // claims were made under and which holds when the cells are asked. States that
 // no claim can be in under a preset as it stands need the overrides named
 // here: retention, so that an expired record exists at all, and the two re-run
 // rules, for L and X under strict and L and E under gateway.
-type profile struct {
-	name     string
-	forget   string // policy while the horizon is raised
-	early    string // policy under which the states of before are claimed
-	before   string
-	now      string // policy under which the cells are asked
-	after    string // states that are claimed under it
-	reject   bool   // onDuplicate
-	redacted bool
+type policyProfile struct {
+	name          string
+	horizonPolicy string // policy while the horizon is raised
+	earlyPolicy   string // policy under which the states of before are claimed
+	earlyStates   string
+	finalPolicy   string // policy under which the cells are asked
+	finalStates   string // states that are claimed under it
+	reject        bool   // onDuplicate
+	redacted      bool
 }
 
-var profiles = []profile{
+var policyProfiles = []policyProfile{
 	{
-		name:   "strict",
-		forget: `{"preset":"strict","retention":"0s"}`,
-		now:    `{"preset":"strict"}`, after: "A H P U S E R C K", redacted: true,
+		name:          "strict",
+		horizonPolicy: `{"preset":"strict","retention":"0s"}`,
+		finalPolicy:   `{"preset":"strict"}`, finalStates: "A H P U S E R C K", redacted: true,
 	},
 	{
-		name:   "strict-then-rerun",
-		forget: `{"preset":"strict","retention":"0s"}`,
-		early:  `{"preset":"strict"}`, before: "U E",
-		now: `{"preset":"strict","onLeaseExpiry":"rerun","onExpired":"rerun"}`, after: "A H P L S X R C K", redacted: true,
+		name:          "strict-then-rerun",
+		horizonPolicy: `{"preset":"strict","retention":"0s"}`,
+		earlyPolicy:   `{"preset":"strict"}`, earlyStates: "U E",
+		finalPolicy: `{"preset":"strict","onLeaseExpiry":"rerun","onExpired":"rerun"}`, finalStates: "A H P L S X R C K", redacted: true,
 	},
 	{
-		name:  "rerun-then-strict",
-		early: `{"preset":"strict","onLeaseExpiry":"rerun","onExpired":"rerun"}`, before: "P U S E R K",
-		now: `{"preset":"strict"}`, redacted: true,
+		name:        "rerun-then-strict",
+		earlyPolicy: `{"preset":"strict","onLeaseExpiry":"rerun","onExpired":"rerun"}`, earlyStates: "P U S E R K",
+		finalPolicy: `{"preset":"strict"}`, redacted: true,
 	},
 	{
-		name:   "gateway",
-		forget: `{"preset":"gateway","onExpired":"reject"}`,
-		now:    `{"preset":"gateway","retention":"1h"}`, after: "A H P U S X R C K", reject: true,
+		name:          "gateway",
+		horizonPolicy: `{"preset":"gateway","onExpired":"reject"}`,
+		finalPolicy:   `{"preset":"gateway","retention":"1h"}`, finalStates: "A H P U S X R C K", reject: true,
 	},
 	{
-		name:   "gateway-then-rerun",
-		forget: `{"preset":"gateway","onExpired":"reject"}`,
-		early:  `{"preset":"gateway","retention":"1h","onExpired":"reject"}`, before: "U E",
-		now: `{"preset":"gateway","retention":"1h","onLeaseExpiry":"rerun"}`, after: "A H P L S X R C K", reject: true,
+		name:          "gateway-then-rerun",
+		horizonPolicy: `{"preset":"gateway","onExpired":"reject"}`,
+		earlyPolicy:   `{"preset":"gateway","retention":"1h","onExpired":"reject"}`, earlyStates: "U E",
+		finalPolicy: `{"preset":"gateway","retention":"1h","onLeaseExpiry":"rerun"}`, finalStates: "A H P L S X R C K", reject: true,
 	},
 }
 
-const columns = "A H P U L S E X R C K"
+const matrixColumns = "A H P U L S E X R C K"
 
-// row is one row of docs/reference/semantics.md, section 11: what each state answers, in the
+// matrixRow is one row of docs/reference/semantics.md, section 11: what each state answers, in the
 // order of columns, and ">P" where the record changes, to which state.
-type row struct {
+type matrixRow struct {
 	name  string
 	cells string
-	calls []func(s *subject) map[string]any
+	calls []func(s *keyInState) map[string]any
 }
 
-func reserveBy(attempt func(s *subject) string, more ...any) func(s *subject) map[string]any {
-	return func(s *subject) map[string]any {
-		m := claimed("", s.key, attempt(s))
+func reserveCall(attempt func(s *keyInState) string, more ...any) func(s *keyInState) map[string]any {
+	return func(s *keyInState) map[string]any {
+		m := reserveBodyFor("", s.key, attempt(s))
 		m["lease"] = "5m"
 		for i := range len(more) / 2 {
 			m[more[2*i].(string)] = more[2*i+1]
@@ -75,11 +75,11 @@ func reserveBy(attempt func(s *subject) string, more ...any) func(s *subject) ma
 	}
 }
 
-func other(s *subject) string { return "another-" + s.mine() }
+func otherAttemptID(s *keyInState) string { return "another-" + s.ownAttemptID() }
 
 // holderCall is commit, fail, release, extend or resolve with a token.
-func holderCall(op string, token func(s *subject) string, more ...any) func(s *subject) map[string]any {
-	return func(s *subject) map[string]any {
+func holderCall(op string, token func(s *keyInState) string, more ...any) func(s *keyInState) map[string]any {
+	return func(s *keyInState) map[string]any {
 		m := map[string]any{"op": op, "key": s.key}
 		if t := token(s); t != "" {
 			m["token"] = t
@@ -99,11 +99,11 @@ func holderCall(op string, token func(s *subject) string, more ...any) func(s *s
 	}
 }
 
-func last(s *subject) string { return s.token }
-func none(*subject) string   { return "" }
+func lastToken(s *keyInState) string { return s.token }
+func noToken(*keyInState) string     { return "" }
 
-// stale is a token that no claim of the key ever had.
-func stale(s *subject) string {
+// staleToken is a token that no claim of the key ever had.
+func staleToken(s *keyInState) string {
 	b := []byte(s.token)
 	b[len(b)-1] = '0' + (b[len(b)-1]-'0'+1)%10
 	return string(b)
@@ -116,14 +116,14 @@ func otherVerdict(v string) string {
 	return "fail"
 }
 
-// settles builds a commit or a fail, with the subject's verdict or the other one.
-func settles(id string, another bool, more ...any) func(s *subject) map[string]any {
-	return func(s *subject) map[string]any {
+// settleCall builds a commit or a fail, with the subject's verdict or the other one.
+func settleCall(id string, another bool, more ...any) func(s *keyInState) map[string]any {
+	return func(s *keyInState) map[string]any {
 		v := s.verdict
 		if another {
 			v = otherVerdict(v)
 		}
-		m := outcome(v, s.key, s.token, id)
+		m := settleBody(v, s.key, s.token, id)
 		for i := range len(more) / 2 {
 			m[more[2*i].(string)] = more[2*i+1]
 		}
@@ -131,17 +131,17 @@ func settles(id string, another bool, more ...any) func(s *subject) map[string]a
 	}
 }
 
-// states builds a resolve with the subject's verdict or the other one. With an id
+// resolveCall builds a resolve with the subject's verdict or the other one. With an id
 // it carries the whole outcome, and otherwise only the verdict.
-func states(id string, another bool, token func(s *subject) string) func(s *subject) map[string]any {
-	return func(s *subject) map[string]any {
+func resolveCall(id string, another bool, token func(s *keyInState) string) func(s *keyInState) map[string]any {
+	return func(s *keyInState) map[string]any {
 		v := s.verdict
 		if another {
 			v = otherVerdict(v)
 		}
 		m := map[string]any{}
 		if id != "" {
-			m = outcome(v, s.key, "", id)
+			m = settleBody(v, s.key, "", id)
 		}
 		m["op"], m["key"], m["reason"], m["actor"] = "resolve", s.key, "matrix", "e2e"
 		m["token"] = token(s)
@@ -152,97 +152,97 @@ func states(id string, another bool, token func(s *subject) string) func(s *subj
 
 const absent = "not_found not_found "
 
-var rows = []row{
+var matrixRows = []matrixRow{
 	{
 		"reserve, last attemptId, same request",
 		"granted>P expired resumed>P resumed>P resumed>P replayed expired granted+1>P attempt_spent cancelled cancelled",
-		[]func(*subject) map[string]any{reserveBy((*subject).mine)},
+		[]func(*keyInState) map[string]any{reserveCall((*keyInState).ownAttemptID)},
 	},
 	{
 		"reserve, other attemptId, same request",
 		"granted>P expired in_flight uncertain granted+1>P replayed expired granted+1>P granted+1>P cancelled cancelled",
-		[]func(*subject) map[string]any{reserveBy(other), reserveBy(other, "request", map[string]any{"amount": 10.0})},
+		[]func(*keyInState) map[string]any{reserveCall(otherAttemptID), reserveCall(otherAttemptID, "request", map[string]any{"amount": 10.0})},
 	},
 	{
 		"reserve, other request or operation, any attemptId",
 		"granted>P expired conflict conflict conflict conflict expired granted+1>P conflict cancelled cancelled",
-		[]func(*subject) map[string]any{
-			reserveBy(other, "request", 7), reserveBy((*subject).mine, "request", 7),
-			reserveBy(other, "operation", "refund"), reserveBy((*subject).mine, "operation", ""),
+		[]func(*keyInState) map[string]any{
+			reserveCall(otherAttemptID, "request", 7), reserveCall((*keyInState).ownAttemptID, "request", 7),
+			reserveCall(otherAttemptID, "operation", "refund"), reserveCall((*keyInState).ownAttemptID, "operation", ""),
 		},
 	},
 	{
 		"commit / fail, last token, first time or same outcome",
 		absent + "ok>S ok>S ok>S ok ok ok ok>S stale_token ok>S",
-		[]func(*subject) map[string]any{settles("o1", false)},
+		[]func(*keyInState) map[string]any{settleCall("o1", false)},
 	},
 	{
 		"commit / fail, last token, another outcome",
 		absent + "ok>S ok>S ok>S already_settled already_settled already_settled ok>S stale_token ok>S",
-		[]func(*subject) map[string]any{settles("o2", false), settles("o1", true)},
+		[]func(*keyInState) map[string]any{settleCall("o2", false), settleCall("o1", true)},
 	},
 	{
 		"release, last token",
 		absent + "ok>R ok>R ok>R already_settled already_settled already_settled ok stale_token stale_token",
-		[]func(*subject) map[string]any{holderCall("release", last)},
+		[]func(*keyInState) map[string]any{holderCall("release", lastToken)},
 	},
 	{
 		"extend, last token",
 		absent + "ok>P ok>P ok>P already_settled already_settled already_settled stale_token stale_token stale_token",
-		[]func(*subject) map[string]any{holderCall("extend", last)},
+		[]func(*keyInState) map[string]any{holderCall("extend", lastToken)},
 	},
 	{
 		"any of these four, another token",
 		absent + strings.Repeat("stale_token ", 9),
-		[]func(*subject) map[string]any{
-			holderCall("commit", stale), holderCall("fail", stale), holderCall("release", stale), holderCall("extend", stale),
-			settles("o1", false, "token", "1"), // the recorded outcome, by nobody
+		[]func(*keyInState) map[string]any{
+			holderCall("commit", staleToken), holderCall("fail", staleToken), holderCall("release", staleToken), holderCall("extend", staleToken),
+			settleCall("o1", false, "token", "1"), // the recorded outcome, by nobody
 		},
 	},
 	{
 		"any of these four, and resolve, no token",
 		strings.Repeat("token_missing ", 11),
-		[]func(*subject) map[string]any{
-			holderCall("commit", none), holderCall("fail", none), holderCall("release", none), holderCall("extend", none),
-			holderCall("resolve", none, "verdict", "committed"),
+		[]func(*keyInState) map[string]any{
+			holderCall("commit", noToken), holderCall("fail", noToken), holderCall("release", noToken), holderCall("extend", noToken),
+			holderCall("resolve", noToken, "verdict", "committed"),
 		},
 	},
 	{
 		"resolve committed / failed, last token, same verdict",
 		absent + "in_flight ok>S ok>S ok ok ok ok>S stale_token ok>S",
-		[]func(*subject) map[string]any{states("o1", false, last), states("", false, last)},
+		[]func(*keyInState) map[string]any{resolveCall("o1", false, lastToken), resolveCall("", false, lastToken)},
 	},
 	{
 		"resolve committed / failed, last token, another outcome",
 		absent + "in_flight ok>S ok>S already_settled already_settled already_settled ok>S stale_token ok>S",
-		[]func(*subject) map[string]any{states("o2", false, last), states("o1", true, last), states("", true, last)},
+		[]func(*keyInState) map[string]any{resolveCall("o2", false, lastToken), resolveCall("o1", true, lastToken), resolveCall("", true, lastToken)},
 	},
 	{
 		"resolve not_applied, last token",
 		absent + "in_flight ok>R ok>R already_settled already_settled already_settled ok stale_token stale_token",
-		[]func(*subject) map[string]any{holderCall("resolve", last, "verdict", "not_applied")},
+		[]func(*keyInState) map[string]any{holderCall("resolve", lastToken, "verdict", "not_applied")},
 	},
 	{
 		"resolve, another token",
 		absent + strings.Repeat("stale_token ", 9),
-		[]func(*subject) map[string]any{states("o1", false, stale), holderCall("resolve", stale, "verdict", "not_applied")},
+		[]func(*keyInState) map[string]any{resolveCall("o1", false, staleToken), holderCall("resolve", staleToken, "verdict", "not_applied")},
 	},
 	{
 		"cancel",
 		"ok>C expired in_flight uncertain uncertain already_settled expired ok>C ok>K ok ok",
-		[]func(*subject) map[string]any{func(s *subject) map[string]any {
+		[]func(*keyInState) map[string]any{func(s *keyInState) map[string]any {
 			return map[string]any{"op": "cancel", "key": s.key, "reason": "matrix"}
 		}},
 	},
 	{
 		"commit, last token, a wrong expectedVersion: after the repeat, before any change",
 		absent + "stale_version stale_version stale_version ok ok ok stale_version stale_token stale_version",
-		[]func(*subject) map[string]any{settles("o1", false, "expectedVersion", 99)},
+		[]func(*keyInState) map[string]any{settleCall("o1", false, "expectedVersion", 99)},
 	},
 	{
 		"release, last token, a wrong expectedVersion",
 		absent + "stale_version stale_version stale_version already_settled already_settled already_settled ok stale_token stale_token",
-		[]func(*subject) map[string]any{holderCall("release", last, "expectedVersion", 99)},
+		[]func(*keyInState) map[string]any{holderCall("release", lastToken, "expectedVersion", 99)},
 	},
 }
 
@@ -251,23 +251,23 @@ var rows = []row{
 // policies that changed between claim and call.
 func TestMatrix(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 
 	var asked, group sync.WaitGroup
-	work := make(chan cell)
+	work := make(chan matrixCell)
 	for range 24 {
 		group.Go(func() {
 			for c := range work {
-				c.ask(t)
+				c.callAndCheck(t)
 				asked.Done()
 			}
 		})
 	}
 
 	total := 0
-	for _, p := range profiles {
+	for _, p := range policyProfiles {
 		began := time.Now()
-		cells := p.build(n)
+		cells := p.buildCells(n)
 		built, term := time.Since(began), n.metric(0, "onced_term")
 
 		var mu sync.Mutex
@@ -281,7 +281,7 @@ func TestMatrix(t *testing.T) {
 		total += len(cells)
 		asked.Add(len(cells))
 		for _, c := range cells {
-			c.unsteady = report
+			c.reportIfSameLeader = report
 			work <- c
 		}
 		asked.Wait()
@@ -297,76 +297,76 @@ func TestMatrix(t *testing.T) {
 	close(work)
 	group.Wait()
 	t.Logf("%d cells asked", total)
-	n.settledState(0, 1, 2)
+	n.awaitSameState(0, 1, 2)
 }
 
-// build brings a subject for every cell of the profile into its state.
-func (p profile) build(n *nodes) (cells []cell) {
+// buildCells brings a subject for every cell of the profile into its state.
+func (p policyProfile) buildCells(n *nodesAPI) (cells []matrixCell) {
 	number := 0
 	bringAll := func(wanted string) {
-		var subjects []*subject
+		var subjects []*keyInState
 		for _, state := range strings.Fields(wanted) {
-			column := strings.Index(columns, state) / 2
-			for r := range rows {
-				answers := strings.Fields(rows[r].cells)
-				for _, call := range rows[r].calls {
+			column := strings.Index(matrixColumns, state) / 2
+			for r := range matrixRows {
+				answers := strings.Fields(matrixRows[r].cells)
+				for _, call := range matrixRows[r].calls {
 					for way := range 4 {
 						for _, verdict := range []string{"commit", "fail"} {
 							if number++; state != "S" && state != "E" && state != "X" && (number/2+way)%2 == 0 == (verdict == "fail") {
 								continue // one verdict is enough where there is none yet
 							}
-							s := &subject{nodes: n, ns: p.name, state: state, verdict: verdict, key: freshKey(n.t, state, number)}
+							s := &keyInState{nodes: n, ns: p.name, state: state, verdict: verdict, key: newKeyForState(n.t, state, number)}
 							subjects = append(subjects, s)
 							want, next, _ := strings.Cut(answers[column], ">")
-							cells = append(cells, cell{profile: p, row: &rows[r], subject: s, way: way, want: want, next: next, call: call})
+							cells = append(cells, matrixCell{profile: p, row: &matrixRows[r], keyInState: s, way: way, want: want, next: next, call: call})
 						}
 					}
 				}
 			}
 		}
-		bring(n, number%3, p.name, subjects)
+		putKeysInStates(n, number%3, p.name, subjects)
 	}
 
-	if p.forget != "" {
-		n.policy(p.name, p.forget)
+	if p.horizonPolicy != "" {
+		n.setPolicy(p.name, p.horizonPolicy)
 		raiseHorizon(n, p.name)
 	}
-	if p.before != "" {
-		n.policy(p.name, p.early)
-		bringAll(p.before)
+	if p.earlyStates != "" {
+		n.setPolicy(p.name, p.earlyPolicy)
+		bringAll(p.earlyStates)
 	}
-	n.policy(p.name, p.now)
-	if p.after != "" {
-		bringAll(p.after)
+	n.setPolicy(p.name, p.finalPolicy)
+	if p.finalStates != "" {
+		bringAll(p.finalStates)
 	}
 	return cells
 }
 
-// cell is one call on one subject by one way: through node 0, 1 or 2, or as an
+// matrixCell is one call on one subject by one way: through node 0, 1 or 2, or as an
 // item of a batch (3).
-type cell struct {
-	profile profile
-	row     *row
-	*subject
+type matrixCell struct {
+	profile policyProfile
+	row     *matrixRow
+	*keyInState
 	way        int
 	want, next string
-	call       func(s *subject) map[string]any
+	call       func(s *keyInState) map[string]any
 
 	// These report faults that a change of leader can cause. They fail the test only
 	// if the leader has not changed.
-	shaky    faulter
-	unsteady func(report string)
+	faultIfSameLeader  reportFaultFunc
+	reportIfSameLeader func(report string)
 }
 
-func (c *cell) String() string {
+func (c *matrixCell) String() string {
 	return fmt.Sprintf("%s, state %s (%s), %s, through %s", c.profile.name, c.state, c.verdict, c.row.name,
 		[]string{"n1", "n2", "n3", "a batch"}[c.way])
 }
 
 // send makes the call through a node or in a batch.
-func (c *cell) send(way int, m map[string]any) *answer {
+func (c *matrixCell) send(way int, m map[string]any) *apiResponse {
 	if way == 3 {
 		return c.nodes.batch(len(c.key)%3, c.ns, []map[string]any{m})[0]
 	}
-	return c.nodes.call(way, c.ns, m["op"].(string), without(m, "op"))
+	return c.nodes.call(way, c.ns, m["op"].(string), withoutField(m, "op"))
 }

@@ -11,37 +11,37 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// statuses is the HTTP status of everything a cell may say.
-var statuses = map[string]int{
+// httpStatusByResult is the HTTP status of everything a cell may say.
+var httpStatusByResult = map[string]int{
 	"granted": 201, "granted+1": 201, "resumed": 201, "replayed": 200, "ok": 200,
 	"expired": 410, "conflict": 422, "in_flight": 409, "uncertain": 409, "cancelled": 409, "attempt_spent": 409,
 	"duplicate": 409, "not_found": 404, "stale_token": 409, "already_settled": 409, "token_missing": 400, "stale_version": 412,
 }
 
-// outcomes maps each operation to the outcome that a cell calls "ok".
-var outcomes = map[string]string{
+// outcomeByOperation maps each operation to the outcome that a cell calls "ok".
+var outcomeByOperation = map[string]string{
 	"commit": "committed", "fail": "failed", "release": "released", "extend": "extended", "cancel": "cancelled", "resolve": "resolved",
 }
 
-// ask sends the cell's call, and checks the response and the record before and after it.
-func (c *cell) ask(t *testing.T) {
+// callAndCheck sends the cell's call, and checks the response and the record before and after it.
+func (c *matrixCell) callAndCheck(t *testing.T) {
 	before := c.record((c.way + 1) % 3)
-	if !viewed(c.state, before) {
-		t.Errorf("%s: the record is not in that state before the call: %s", c, show(before))
+	if !isInState(c.state, before) {
+		t.Errorf("%s: the record is not in that state before the call: %s", c, recordJSON(before))
 		return
 	}
-	m := c.call(c.subject)
+	m := c.call(c.keyInState)
 	a := c.send(c.way, m)
 	after := c.record((c.way + 2) % 3)
 	var faults, shaky []string
-	c.shaky = func(format string, args ...any) { shaky = append(shaky, fmt.Sprintf(format, args...)) }
+	c.faultIfSameLeader = func(format string, args ...any) { shaky = append(shaky, fmt.Sprintf(format, args...)) }
 	fault := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
 
 	want := c.want
 	if want == "replayed" && c.profile.reject {
 		want = "duplicate"
 	}
-	said := a.says()
+	said := a.outcomeOrCode()
 	switch {
 	case a.Outcome == "reserved" && a.Resumed != nil && *a.Resumed:
 		said = "resumed"
@@ -49,47 +49,47 @@ func (c *cell) ask(t *testing.T) {
 		said = "granted+1"
 	case a.Outcome == "reserved":
 		said = "granted"
-	case a.Outcome != "" && a.Outcome == outcomes[m["op"].(string)]:
+	case a.Outcome != "" && a.Outcome == outcomeByOperation[m["op"].(string)]:
 		said = "ok"
 	}
 	if said == "resumed" && strings.HasPrefix(want, "granted") {
-		c.shaky("want %s", want) // its own grant, whose answer was lost with the leader
-	} else if said != want || a.status != statuses[want] {
-		fault("want %d %s", statuses[want], want)
+		c.faultIfSameLeader("want %s", want) // its own grant, whose answer was lost with the leader
+	} else if said != want || a.status != httpStatusByResult[want] {
+		fault("want %d %s", httpStatusByResult[want], want)
 	} else {
 		if a.Code != "" {
 			c.checkProblem(a, before, fault)
 		} else {
-			c.checkAnswer(a, m, before, fault)
+			c.checkSuccess(a, m, before, fault)
 		}
 		if c.way != 3 {
 			c.checkHeaders(a, fault)
 		}
 		if c.next == "" {
-			if d := cmp.Diff(settled(before), settled(after)); d != "" {
+			if d := cmp.Diff(withoutReplayCount(before), withoutReplayCount(after)); d != "" {
 				fault("the record was touched:\n%s", d)
 			}
 		} else {
-			c.checkNext(a, m, before, after, fault)
+			c.checkNextState(a, m, before, after, fault)
 			c.checkRepeat(m, after, a, fault)
 		}
 	}
 	report := func(faults []string) string {
-		return fmt.Sprintf("%s\n%s %s\nanswered %s\nbefore %s\nafter  %s\n- %s", c, m["op"], toJSON(without(m, "op")), a, show(before), show(after),
+		return fmt.Sprintf("%s\n%s %s\nanswered %s\nbefore %s\nafter  %s\n- %s", c, m["op"], toJSON(withoutField(m, "op")), a, recordJSON(before), recordJSON(after),
 			strings.Join(faults, "\n- "))
 	}
 	if len(faults) > 0 {
 		t.Errorf("the call does not behave as the matrix says: %s", report(faults))
 	}
 	if len(shaky) > 0 {
-		c.unsteady(report(shaky))
+		c.reportIfSameLeader(report(shaky))
 	}
 }
 
-func show(r *idem.Record) string { return toJSON(r) }
+func recordJSON(r *idem.Record) string { return toJSON(r) }
 
-// settled returns a copy of r without the replay count and time, which are updated asynchronously.
-func settled(r *idem.Record) *idem.Record {
+// withoutReplayCount returns a copy of r without the replay count and time, which are updated asynchronously.
+func withoutReplayCount(r *idem.Record) *idem.Record {
 	if r == nil {
 		return nil
 	}
@@ -98,12 +98,12 @@ func settled(r *idem.Record) *idem.Record {
 	return &n
 }
 
-type faulter func(format string, args ...any)
+type reportFaultFunc func(format string, args ...any)
 
 // checkProblem compares a refusal with docs/reference/api.md: what it must say and what it must
 // not show.
-func (c *cell) checkProblem(a *answer, before *idem.Record, fault faulter) {
-	said := a.says()
+func (c *matrixCell) checkProblem(a *apiResponse, before *idem.Record, fault reportFaultFunc) {
+	said := a.outcomeOrCode()
 	if a.Status != a.status || a.Title == "" || a.Detail == "" || a.CorrelationID == "" || !strings.HasSuffix(a.Type, a.Code) {
 		fault("the problem's status, title, detail, correlationId or type is missing or wrong")
 	}
@@ -156,8 +156,8 @@ func (c *cell) checkProblem(a *answer, before *idem.Record, fault faulter) {
 	}
 }
 
-// checkAnswer compares a success with docs/reference/api.md.
-func (c *cell) checkAnswer(a *answer, m map[string]any, before *idem.Record, fault faulter) {
+// checkSuccess compares a success with docs/reference/api.md.
+func (c *matrixCell) checkSuccess(a *apiResponse, m map[string]any, before *idem.Record, fault reportFaultFunc) {
 	r := a.Record
 	if r == nil || r.Key != c.key || r.Namespace != c.ns {
 		fault("the response has no record of this key")
@@ -189,15 +189,15 @@ func (c *cell) checkAnswer(a *answer, m map[string]any, before *idem.Record, fau
 			} else if p := a.PreviousAttempt; p != nil && (p.Ended != ended || p.Attempt != before.Attempt || p.ClaimedAt == "" || p.LeaseExpiresAt == "") {
 				fault("previousAttempt %+v, want ended %s", *p, ended)
 			}
-			if before != nil && !later(a.Token, before.Token) {
+			if before != nil && !isHigherToken(a.Token, before.Token) {
 				fault("token %s does not rise over %s", a.Token, before.Token)
 			}
 		}
 
 	case "replayed":
-		want := *settled(before)
+		want := *withoutReplayCount(before)
 		want.Token, want.AttemptID = "", ""
-		if d := cmp.Diff(&want, settled(r)); d != "" {
+		if d := cmp.Diff(&want, withoutReplayCount(r)); d != "" {
 			fault("the replay is not the record:\n%s", d)
 		}
 	}
@@ -207,9 +207,9 @@ func (c *cell) checkAnswer(a *answer, m map[string]any, before *idem.Record, fau
 	}
 }
 
-func later(a, b string) bool { return len(a) > len(b) || len(a) == len(b) && a > b }
+func isHigherToken(a, b string) bool { return len(a) > len(b) || len(a) == len(b) && a > b }
 
-func (c *cell) checkHeaders(a *answer, fault faulter) {
+func (c *matrixCell) checkHeaders(a *apiResponse, fault reportFaultFunc) {
 	h := a.header
 	want := map[string]string{"Cache-Control": "no-store", "Onced-Node": "n" + strconv.Itoa(c.way+1), "Idempotency-Key": c.key}
 	for name, v := range want {
@@ -218,10 +218,10 @@ func (c *cell) checkHeaders(a *answer, fault faulter) {
 		}
 	}
 
-	decided := a.says() != "token_missing"
+	decided := a.outcomeOrCode() != "token_missing"
 	for name, there := range map[string]bool{
 		"Onced-Time": decided, "Onced-Index": decided, "X-Correlation-Id": true,
-		"Retry-After": a.says() == "in_flight", "Idempotent-Replayed": a.Code == "",
+		"Retry-After": a.outcomeOrCode() == "in_flight", "Idempotent-Replayed": a.Code == "",
 		"Idempotency-Expires": a.Code == "" && a.Record != nil &&
 			(a.Record.Status == "committed" || a.Record.Status == "failed" || a.Record.Status == "expired"),
 	} {
@@ -231,10 +231,10 @@ func (c *cell) checkHeaders(a *answer, fault faulter) {
 	}
 
 	if h.Get("Onced-Leader") == "" {
-		c.shaky("header Onced-Leader is not there")
+		c.faultIfSameLeader("header Onced-Leader is not there")
 	}
 	if replayed := h.Get("Idempotent-Replayed"); a.Code == "" && (replayed == "true") != (c.next == "") {
-		c.shaky("Idempotent-Replayed = %s, want true exactly when the record is unchanged", replayed)
+		c.faultIfSameLeader("Idempotent-Replayed = %s, want true exactly when the record is unchanged", replayed)
 	}
 	if a.Code != "" && h.Get("Content-Type") != "application/problem+json" || h.Get("Location") != "" {
 		fault("Content-Type = %s, Location = %q, want application/problem+json for a problem, and no Location",
@@ -242,9 +242,9 @@ func (c *cell) checkHeaders(a *answer, fault faulter) {
 	}
 }
 
-// checkNext compares the changed record with the state that the cell names.
-func (c *cell) checkNext(a *answer, m map[string]any, before, after *idem.Record, fault faulter) {
-	if !viewed(c.next, after) {
+// checkNextState compares the changed record with the state that the cell names.
+func (c *matrixCell) checkNextState(a *apiResponse, m map[string]any, before, after *idem.Record, fault reportFaultFunc) {
+	if !isInState(c.next, after) {
 		fault("not in state %s afterwards", c.next)
 		return
 	}
@@ -263,7 +263,7 @@ func (c *cell) checkNext(a *answer, m map[string]any, before, after *idem.Record
 		}
 	}
 	if after.Version == version+1 && (a.Outcome == "extended" || c.want == "resumed") {
-		c.shaky("version %d, want %d", after.Version, version) // renewed twice: the first was lost with its leader
+		c.faultIfSameLeader("version %d, want %d", after.Version, version) // renewed twice: the first was lost with its leader
 	} else if after.Version != version {
 		fault("version %d, want %d", after.Version, version)
 	}
@@ -287,7 +287,7 @@ func (c *cell) checkNext(a *answer, m map[string]any, before, after *idem.Record
 
 // checkRepeat sends the same call again through the next node: a lost answer
 // must be harmless.
-func (c *cell) checkRepeat(m map[string]any, after *idem.Record, first *answer, fault faulter) {
+func (c *matrixCell) checkRepeat(m map[string]any, after *idem.Record, first *apiResponse, fault reportFaultFunc) {
 	a := c.send((c.way+1)%3, m)
 	switch {
 	case a.status != first.status || a.Outcome != first.Outcome:

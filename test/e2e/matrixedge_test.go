@@ -14,7 +14,7 @@ import (
 // claim that is uncertain is never removed.
 func TestMatrixSweep(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 	const short = `"retention":"1ms","ttl":"1ms"`
 	for i, c := range []struct {
 		state, policy string
@@ -31,37 +31,37 @@ func TestMatrixSweep(t *testing.T) {
 		{"K", `{` + short + `}`, true, true},
 	} {
 		ns := "sweep-" + strings.ToLower(c.state)
-		n.policy(ns, c.policy)
+		n.setPolicy(ns, c.policy)
 		node := i % 3
-		s := &subject{nodes: n, ns: ns, key: born(time.Now().Add(-time.Minute)), state: c.state, verdict: "commit"}
+		s := &keyInState{nodes: n, ns: ns, key: uuidV7At(time.Now().Add(-time.Minute)), state: c.state, verdict: "commit"}
 		s.token = "77"
 		if c.state != "C" {
-			s.token = n.must(201, n.call(node, ns, "reserve", without(claimed(c.state, s.key, s.mine()), "op"))).Token
+			s.token = n.mustStatus(201, n.call(node, ns, "reserve", withoutField(reserveBodyFor(c.state, s.key, s.ownAttemptID()), "op"))).Token
 		}
 
 		switch c.state {
 		case "S", "X":
-			n.must(200, n.call(node, ns, "commit", map[string]any{"key": s.key, "token": s.token, "response": 1}))
+			n.mustStatus(200, n.call(node, ns, "commit", map[string]any{"key": s.key, "token": s.token, "response": 1}))
 		case "R", "K":
-			n.must(200, n.call(node, ns, "release", map[string]any{"key": s.key, "token": s.token}))
+			n.mustStatus(200, n.call(node, ns, "release", map[string]any{"key": s.key, "token": s.token}))
 		}
 		if c.state == "C" || c.state == "K" {
 			// A released record may be swept before it is cancelled: then it is C.
-			n.must(200, n.call(node, ns, "cancel", map[string]any{"key": s.key, "reason": "sweep"}))
+			n.mustStatus(200, n.call(node, ns, "cancel", map[string]any{"key": s.key, "reason": "sweep"}))
 		}
 
 		if c.removed {
 			// By the leader's own timer: nobody asks for a sweep here.
 			nodetest.Eventually(t, c.state+" is removed", func() bool { return s.record(node) == nil })
 		} else {
-			nodetest.Eventually(t, "the claim is in its state", func() bool { return viewed(c.state, s.record(node)) })
+			nodetest.Eventually(t, "the claim is in its state", func() bool { return isInState(c.state, s.record(node)) })
 			sweepAll(n)
-			if r := s.record(node); !viewed(c.state, r) {
-				t.Errorf("state %s after a sweep: record = %s, want it kept in that state", c.state, show(r))
+			if r := s.record(node); !isInState(c.state, r) {
+				t.Errorf("state %s after a sweep: record = %s, want it kept in that state", c.state, recordJSON(r))
 			}
 		}
 
-		probe := born(time.Now().Add(-time.Hour))
+		probe := uuidV7At(time.Now().Add(-time.Hour))
 		want := 201
 		if c.horizon {
 			want = 410
@@ -76,17 +76,17 @@ func TestMatrixSweep(t *testing.T) {
 			}
 		}
 	}
-	n.settledState(0, 1, 2)
+	n.awaitSameState(0, 1, 2)
 }
 
 // TestBeforeAllColumns covers the refusals that do not depend on the state of the record.
 func TestBeforeAllColumns(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
-	n.policy("gone-ns", `{}`)
-	n.policy("held-ns", `{}`)
-	n.must(204, n.do(1, "DELETE", "/v1/namespaces/gone-ns", ""))
-	token := n.must(201, n.call(0, "held-ns", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
+	n := startDevCluster(t)
+	n.setPolicy("gone-ns", `{}`)
+	n.setPolicy("held-ns", `{}`)
+	n.mustStatus(204, n.do(1, "DELETE", "/v1/namespaces/gone-ns", ""))
+	token := n.mustStatus(201, n.call(0, "held-ns", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
 
 	if a := n.do(2, "DELETE", "/v1/namespaces/held-ns", ""); a.status != 409 || a.Code != "namespace_not_empty" {
 		t.Errorf("DELETE of a namespace with a record: got %s, want 409 namespace_not_empty", a)
@@ -99,7 +99,7 @@ func TestBeforeAllColumns(t *testing.T) {
 		"reserve": {}, "cancel": {"reason": "no"}, "commit": {"token": token}, "fail": {"token": token, "errorCode": "E"},
 		"release": {"token": token}, "extend": {"token": token}, "resolve": {"token": token, "verdict": "committed", "reason": "r", "actor": "a"},
 	}
-	before := n.stored("default", "held-ns")
+	before := n.dumpStoredState("default", "held-ns")
 	for op, m := range calls {
 		m["key"] = "held-key-0001"
 		for i := range 3 {
@@ -118,7 +118,7 @@ func TestBeforeAllColumns(t *testing.T) {
 			if a := n.call(i, "held-ns", op, bad); a.status != 400 || a.Code != "idempotency_key_invalid" {
 				t.Errorf("%s with a malformed key through n%d: got %s, want 400 idempotency_key_invalid", op, i+1, a)
 			}
-			if a := n.call(i, "held-ns", op, without(m, "key")); a.status != 400 || a.Code != "idempotency_key_missing" {
+			if a := n.call(i, "held-ns", op, withoutField(m, "key")); a.status != 400 || a.Code != "idempotency_key_missing" {
 				t.Errorf("%s without a key through n%d: got %s, want 400 idempotency_key_missing", op, i+1, a)
 			}
 		}
@@ -126,13 +126,13 @@ func TestBeforeAllColumns(t *testing.T) {
 
 	for i := range 3 {
 		// Born more than min(24h, retention) ahead.
-		a := n.call(i, "held-ns", "reserve", map[string]any{"key": born(time.Now().Add(25 * time.Hour))})
+		a := n.call(i, "held-ns", "reserve", map[string]any{"key": uuidV7At(time.Now().Add(25 * time.Hour))})
 		if a.status != 400 || a.Code != "idempotency_key_invalid" {
 			t.Errorf("reserve of a UUIDv7 dated tomorrow through n%d: got %s, want 400 idempotency_key_invalid", i+1, a)
 		}
 	}
 
-	if after := n.stored("default", "held-ns"); after != before {
+	if after := n.dumpStoredState("default", "held-ns"); after != before {
 		t.Errorf("refused calls changed the state:\n%s\nwas\n%s", after, before)
 	}
 }
@@ -141,15 +141,15 @@ func TestBeforeAllColumns(t *testing.T) {
 // bound; whoever holds a key goes on.
 func TestQuota(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
-	n.policy("full-ns", `{"maxRecords":3}`)
-	reserve := func(i int, key, attempt string) *answer {
+	n := startDevCluster(t)
+	n.setPolicy("full-ns", `{"maxRecords":3}`)
+	reserve := func(i int, key, attempt string) *apiResponse {
 		return n.call(i, "full-ns", "reserve", map[string]any{"key": key, "attemptId": attempt})
 	}
 	tokens := map[string]string{}
 	for i := range 3 {
 		key := fmt.Sprintf("full-key-000%d", i)
-		tokens[key] = n.must(201, reserve(i, key, "attempt-0123456789")).Token
+		tokens[key] = n.mustStatus(201, reserve(i, key, "attempt-0123456789")).Token
 	}
 	for i := range 3 {
 		a := reserve(i, "full-key-0009", "attempt-0123456789")
@@ -164,8 +164,8 @@ func TestQuota(t *testing.T) {
 		if a := reserve((i+1)%3, key, "attempt-0123456789"); a.status != 201 || !*a.Resumed || a.Token != tokens[key] {
 			t.Errorf("the holder's reserve in a full namespace: got %s, want 201, resumed, token %s", a, tokens[key])
 		}
-		n.must(200, n.call((i+2)%3, "full-ns", "commit", map[string]any{"key": key, "token": tokens[key]}))
-		n.must(200, reserve(i, key, "attempt-9876543210"))
+		n.mustStatus(200, n.call((i+2)%3, "full-ns", "commit", map[string]any{"key": key, "token": tokens[key]}))
+		n.mustStatus(200, reserve(i, key, "attempt-9876543210"))
 	}
 }
 
@@ -173,7 +173,7 @@ func TestQuota(t *testing.T) {
 // release, or uncertain when the lease ends, whichever node it waits on.
 func TestWaitAcrossNodes(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 	for i := range 3 {
 		for _, end := range []string{"commit", "fail", "release", "lapse", "cancelled wait"} {
 			key := fmt.Sprintf("wait-%s-%d", strings.ReplaceAll(end, " ", "-"), i)
@@ -185,19 +185,19 @@ func TestWaitAcrossNodes(t *testing.T) {
 				wait = "50ms"
 			}
 
-			token := n.must(201, n.call(0, "default", "reserve", map[string]any{"key": key, "attemptId": "first-attempt-0001", "lease": lease})).Token
-			parked := n.park(i, map[string]any{"key": key, "attemptId": "second-attempt-001", "wait": wait}, end != "lapse" && end != "cancelled wait")
+			token := n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": key, "attemptId": "first-attempt-0001", "lease": lease})).Token
+			parked := n.startWaitingReserve(i, map[string]any{"key": key, "attemptId": "second-attempt-001", "wait": wait}, end != "lapse" && end != "cancelled wait")
 
 			want := ""
 			switch end {
 			case "commit":
-				n.must(200, n.call(1, "default", "commit", map[string]any{"key": key, "token": token, "response": "done"}))
+				n.mustStatus(200, n.call(1, "default", "commit", map[string]any{"key": key, "token": token, "response": "done"}))
 				want = "200 replayed"
 			case "fail":
-				n.must(200, n.call(1, "default", "fail", map[string]any{"key": key, "token": token, "errorCode": "NO"}))
+				n.mustStatus(200, n.call(1, "default", "fail", map[string]any{"key": key, "token": token, "errorCode": "NO"}))
 				want = "200 replayed"
 			case "release":
-				n.must(200, n.call(1, "default", "release", map[string]any{"key": key, "token": token}))
+				n.mustStatus(200, n.call(1, "default", "release", map[string]any{"key": key, "token": token}))
 				want = "201 reserved"
 			case "lapse":
 				want = "409 uncertain"
@@ -206,7 +206,7 @@ func TestWaitAcrossNodes(t *testing.T) {
 			}
 
 			a := <-parked
-			if got := fmt.Sprint(a.status, " ", a.says()); got != want {
+			if got := fmt.Sprint(a.status, " ", a.outcomeOrCode()); got != want {
 				t.Errorf("%s, waiting on n%d: %s, want %s", end, i+1, a, want)
 			}
 			if end == "release" && (a.Token == token || a.Attempt != 2) {
@@ -216,12 +216,12 @@ func TestWaitAcrossNodes(t *testing.T) {
 	}
 }
 
-// park sends a reserve that waits through node i; with sure it returns once
+// startWaitingReserve sends a reserve that waits through node i; with sure it returns once
 // that node says that the call is parked.
-func (n *nodes) park(i int, m map[string]any, sure bool) <-chan *answer {
+func (n *nodesAPI) startWaitingReserve(i int, m map[string]any, sure bool) <-chan *apiResponse {
 	n.t.Helper()
 	before := n.metric(i, "onced_parked_calls")
-	out := make(chan *answer, 1)
+	out := make(chan *apiResponse, 1)
 	go func() { out <- n.call(i, "default", "reserve", m) }()
 	if sure {
 		nodetest.Eventually(n.t, "the call is parked", func() bool { return n.metric(i, "onced_parked_calls") > before })

@@ -11,9 +11,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// subject is one key in one state of the matrix, on its way through one cell.
-type subject struct {
-	nodes   *nodes
+// keyInState is one key in one state of the matrix, on its way through one cell.
+type keyInState struct {
+	nodes   *nodesAPI
 	ns, key string
 	state   string
 	verdict string // commit or fail: how it was settled, where it was
@@ -21,13 +21,13 @@ type subject struct {
 	attempt string // of its latest claim, or the one that will ask first
 }
 
-func (s *subject) record(i int) *idem.Record { return s.nodes.record(i, s.ns, s.key) }
+func (s *keyInState) record(i int) *idem.Record { return s.nodes.record(i, s.ns, s.key) }
 
-// mine returns the id of the attempt that made the subject's latest claim.
-func (s *subject) mine() string { return "attempt-of-" + s.key[:min(100, len(s.key))] }
+// ownAttemptID returns the id of the attempt that made the subject's latest claim.
+func (s *keyInState) ownAttemptID() string { return "attempt-of-" + s.key[:min(100, len(s.key))] }
 
-// outcome returns the commit or fail that settles a subject.
-func outcome(verdict, key, token, id string) map[string]any {
+// settleBody returns the commit or fail that settles a subject.
+func settleBody(verdict, key, token, id string) map[string]any {
 	m := map[string]any{"op": verdict, "key": key, "token": token, "response": map[string]any{"id": id, "secret": "s3cr3t"}}
 	if verdict == "fail" {
 		m["errorCode"] = "REFUSED-" + id
@@ -35,8 +35,8 @@ func outcome(verdict, key, token, id string) map[string]any {
 	return m
 }
 
-// without copies m, without one member.
-func without(m map[string]any, name string) map[string]any {
+// withoutField copies m, without one member.
+func withoutField(m map[string]any, name string) map[string]any {
 	out := map[string]any{}
 	for k, v := range m {
 		if k != name {
@@ -46,8 +46,8 @@ func without(m map[string]any, name string) map[string]any {
 	return out
 }
 
-// born returns a random UUIDv7 key with the given time.
-func born(at time.Time) string {
+// uuidV7At returns a random UUIDv7 key with the given time.
+func uuidV7At(at time.Time) string {
 	var u [16]byte
 	_, _ = rand.Read(u[:])
 	ms := uint64(at.UnixMilli())
@@ -58,9 +58,9 @@ func born(at time.Time) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
 }
 
-// claimed returns the reserve that leads to a state. Its lease or ttl is tiny if
+// reserveBodyFor returns the reserve that leads to a state. Its lease or ttl is tiny if
 // the state begins when that has ended.
-func claimed(state, key, attempt string) map[string]any {
+func reserveBodyFor(state, key, attempt string) map[string]any {
 	m := map[string]any{
 		"op": "reserve", "key": key, "attemptId": attempt,
 		"operation": "pay", "request": map[string]any{"amount": 10}, "lease": "2m",
@@ -74,8 +74,8 @@ func claimed(state, key, attempt string) map[string]any {
 	return m
 }
 
-// viewed reports whether a record, as GET shows it, is in a state of the matrix.
-func viewed(state string, r *idem.Record) bool {
+// isInState reports whether a record, as GET shows it, is in a state of the matrix.
+func isInState(state string, r *idem.Record) bool {
 	switch state {
 	case "A", "H":
 		return r == nil
@@ -99,13 +99,13 @@ func viewed(state string, r *idem.Record) bool {
 	return false
 }
 
-// bring brings subjects into their states, all through node i, in batches.
-func bring(n *nodes, i int, ns string, subjects []*subject) {
+// putKeysInStates brings subjects into their states, all through node i, in batches.
+func putKeysInStates(n *nodesAPI, i int, ns string, subjects []*keyInState) {
 	n.t.Helper()
-	step := func(status int, f func(s *subject) map[string]any) {
+	step := func(status int, f func(s *keyInState) map[string]any) {
 		n.t.Helper()
 		var items []map[string]any
-		var whose []*subject
+		var whose []*keyInState
 		for _, s := range subjects {
 			if m := f(s); m != nil {
 				items, whose = append(items, m), append(whose, s)
@@ -122,26 +122,26 @@ func bring(n *nodes, i int, ns string, subjects []*subject) {
 		}
 	}
 
-	step(201, func(s *subject) map[string]any {
-		s.token, s.attempt = "77", s.mine()
+	step(201, func(s *keyInState) map[string]any {
+		s.token, s.attempt = "77", s.ownAttemptID()
 		switch s.state {
 		case "A", "H", "C":
 			return nil
 		}
-		return claimed(s.state, s.key, s.mine())
+		return reserveBodyFor(s.state, s.key, s.ownAttemptID())
 	})
 
-	step(200, func(s *subject) map[string]any {
+	step(200, func(s *keyInState) map[string]any {
 		switch s.state {
 		case "S", "E", "X":
-			return outcome(s.verdict, s.key, s.token, "o1")
+			return settleBody(s.verdict, s.key, s.token, "o1")
 		case "R", "K":
 			return map[string]any{"op": "release", "key": s.key, "token": s.token}
 		}
 		return nil
 	})
 
-	step(200, func(s *subject) map[string]any {
+	step(200, func(s *keyInState) map[string]any {
 		if s.state == "C" || s.state == "K" {
 			return map[string]any{"op": "cancel", "key": s.key, "reason": "matrix"}
 		}
@@ -149,7 +149,7 @@ func bring(n *nodes, i int, ns string, subjects []*subject) {
 	})
 
 	// Leases and ttls end by log time, so poll until the last subject of each state has reached it.
-	last := map[string]*subject{}
+	last := map[string]*keyInState{}
 	for _, s := range subjects {
 		last[s.state] = s
 	}
@@ -162,10 +162,10 @@ func bring(n *nodes, i int, ns string, subjects []*subject) {
 }
 
 // sweepAll sweeps all that is due, so that no sweep changes a record while a cell is checked.
-func sweepAll(n *nodes) {
+func sweepAll(n *nodesAPI) {
 	n.t.Helper()
 	nodetest.Eventually(n.t, "nothing is left to sweep", func() bool {
-		a := n.must(200, n.do(0, "POST", "/v1/sweep", ""))
+		a := n.mustStatus(200, n.do(0, "POST", "/v1/sweep", ""))
 		return strings.TrimSpace(string(a.raw)) == `{"removed":0,"more":false,"dropped":0,"tombstoned":0,"remaining":0}`
 	})
 }
@@ -173,27 +173,27 @@ func sweepAll(n *nodes) {
 // raiseHorizon makes a namespace forget a settled key whose policy was
 // onExpired reject, so that keys born before now are expired for ever. The
 // namespace must keep nothing beyond the ttl (retention 0).
-func raiseHorizon(n *nodes, ns string) {
+func raiseHorizon(n *nodesAPI, ns string) {
 	n.t.Helper()
-	key := born(time.Now().Add(-time.Minute))
-	s := &subject{nodes: n, ns: ns, key: key, state: "E", verdict: "commit"}
-	token := n.must(201, n.call(0, ns, "reserve", without(claimed("E", key, s.mine()), "op"))).Token
-	n.must(200, n.call(0, ns, "commit", map[string]any{"key": key, "token": token}))
+	key := uuidV7At(time.Now().Add(-time.Minute))
+	s := &keyInState{nodes: n, ns: ns, key: key, state: "E", verdict: "commit"}
+	token := n.mustStatus(201, n.call(0, ns, "reserve", withoutField(reserveBodyFor("E", key, s.ownAttemptID()), "op"))).Token
+	n.mustStatus(200, n.call(0, ns, "commit", map[string]any{"key": key, "token": token}))
 	nodetest.Eventually(n.t, "the sweep removes the expired key", func() bool {
-		n.must(200, n.do(0, "POST", "/v1/sweep", ""))
+		n.mustStatus(200, n.do(0, "POST", "/v1/sweep", ""))
 		return s.record(0) == nil
 	})
 }
 
-// freshKey gives a key for a state: absent keys are sometimes UUIDv7 born
+// newKeyForState gives a key for a state: absent keys are sometimes UUIDv7 born
 // after the horizon and sometimes opaque, forgotten ones are UUIDv7 born
 // before it.
-func freshKey(t testing.TB, state string, n int) string {
+func newKeyForState(t testing.TB, state string, n int) string {
 	switch {
 	case state == "H":
-		return born(time.Now().Add(-time.Duration(1+n) * time.Minute))
+		return uuidV7At(time.Now().Add(-time.Duration(1+n) * time.Minute))
 	case state == "A" && n%2 == 0:
-		return born(time.Now().Add(time.Minute))
+		return uuidV7At(time.Now().Add(time.Minute))
 	}
 	return fmt.Sprintf("matrix-%s-%05d", state, n)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// ends checks that the node on machine i stops by itself, because it was removed.
-func (s *site) ends(i int) {
+// wantExitAfterRemoval checks that the node on machine i stops by itself, because it was removed.
+func (s *systemdDeployment) wantExitAfterRemoval(i int) {
 	s.t.Helper()
 	p := s.proc[i]
 	if code := p.Exit(); code != 78 || !strings.Contains(p.Stderr.String(), "was removed from the cluster") {
@@ -29,53 +29,53 @@ func removalWarning(node string) string {
 // A disk is lost, a machine is taken out for a while, gets another address, and then two
 // are replaced, with what the pages print, under callers who notice nothing.
 func TestOperationsReplacesMachines(t *testing.T) {
-	s := startRunbook(t)
-	end := callAll(t, "callers", client.WithEndpoints("https://"+s.host(0)+":4747", "https://"+s.host(1)+":4747", "https://"+s.host(2)+":4747"),
-		client.WithCAFile(filepath.Join(s.dir, "onced-cluster/admin/ca.crt")), client.WithToken(s.token()))
+	s := startRunbookTest(t)
+	end := startClientLoad(t, "callers", client.WithEndpoints("https://"+s.host(0)+":4747", "https://"+s.host(1)+":4747", "https://"+s.host(2)+":4747"),
+		client.WithCAFile(filepath.Join(s.dir, "onced-cluster/admin/ca.crt")), client.WithToken(s.adminToken()))
 	s.proc[2].Kill()
 	s.asRoot(2, "rm -r etc lib")
-	s.says(comparable(s.followSteps(nodesPage, 1, 4)), "n3 is out; 2 votes, can lose 0\n"+removalWarning("n3"),
+	s.wantContains(normalizeOutput(s.followSteps(nodesPage, 1, 4)), "n3 is out; 2 votes, can lose 0\n"+removalWarning("n3"),
 		"made onced-cluster/n3; the former one is in onced-cluster/removed/n3-TIME\n",
 		"copy it to 10.0.0.3 within an hour, and start the node there as in docs/run/nodes.md, or with: onced server --config n3/onced.toml\n",
 		"then watch it join: onced node ls\n", "3 of 3 votes reachable, can lose 1 more")
 
-	s.says(s.follow(nodesPage, "Take a machine out for maintenance"), "n2 is drained; undo with: onced node drain n2 --undo\n", "n2 takes part again\nn2\n")
+	s.wantContains(s.followSection(nodesPage, "Take a machine out for maintenance"), "n2 is drained; undo with: onced node drain n2 --undo\n", "n2 takes part again\nn2\n")
 	s.proc[1].Signal(syscall.SIGTERM)
 	if code := s.proc[1].Exit(); code != 0 {
 		t.Errorf("n2 after SIGTERM: exit code = %d, want 0", code)
 	}
 	s.giveAddress(1, "10.0.0.9")
-	s.follow(nodesPage, "One node")
-	s.do("until onced node ls | grep 'n2 .*https://10.0.0.9:4747 *10.0.0.9:4748'; do sleep 0.1; done")
+	s.followSection(nodesPage, "One node")
+	s.runBlocks("until onced node ls | grep 'n2 .*https://10.0.0.9:4747 *10.0.0.9:4748'; do sleep 0.1; done")
 
-	s.says(s.follow(nodesPage, "Add nodes"), "5 of 5 votes reachable, can lose 2 more")
-	s.says(comparable(s.follow(nodesPage, "Remove nodes")),
+	s.wantContains(s.followSection(nodesPage, "Add nodes"), "5 of 5 votes reachable, can lose 2 more")
+	s.wantContains(normalizeOutput(s.followSection(nodesPage, "Remove nodes")),
 		"n1 is out; 4 votes, can lose 1\n"+removalWarning("n1"), "n2 is out; 3 votes, can lose 1\n"+removalWarning("n2"))
-	s.ends(0)
-	s.ends(1)
+	s.wantExitAfterRemoval(0)
+	s.wantExitAfterRemoval(1)
 	end()
 }
 
 // A copy without a vote joins. Then the cluster is restarted, upgraded and renewed, and gets tokens.
 func TestOperationsAddsNodes(t *testing.T) {
-	s := startRunbook(t)
-	s.follow(nodesPage, "A copy in another region")
+	s := startRunbookTest(t)
+	s.followSection(nodesPage, "A copy in another region")
 	s.shell("scp -r onced-cluster/paris bin/onced deploy/systemd/onced.service 10.0.0.4:")
-	s.asRoot(3, replaced(t, blocks(t, nodesPage, "Add nodes")[1], "n4", "paris"))
-	s.on[s.host(3)].Says(" ready, leader ")
-	s.says(s.do("onced node ls\nonced reserve order-0001 --endpoints https://10.1.0.1:4747"), "learner", "3 of 3 votes", "reserved  order-0001")
+	s.asRoot(3, replaceExample(t, commandBlocks(t, nodesPage, "Add nodes")[1], "n4", "paris"))
+	s.procByHost[s.host(3)].Says(" ready, leader ")
+	s.wantContains(s.runBlocks("onced node ls\nonced reserve order-0001 --endpoints https://10.1.0.1:4747"), "learner", "3 of 3 votes", "reserved  order-0001")
 
-	s.follow(clusterPage, "Upgrade")
-	s.says(blocks(t, clusterPage, "Upgrade")[1], strings.SplitN(blocks(t, nodesPage, "Stop and restart")[0], "\n", 2)[1])
-	old := s.shown(0, "4747")
-	s.follow(clusterPage, "Renew the certificates")
-	nodetest.Eventually(t, "n1 shows its new certificate", func() bool { return s.shown(0, "4747") != old })
+	s.followSection(clusterPage, "Upgrade")
+	s.wantContains(commandBlocks(t, clusterPage, "Upgrade")[1], strings.SplitN(commandBlocks(t, nodesPage, "Stop and restart")[0], "\n", 2)[1])
+	old := s.presentedCert(0, "4747")
+	s.followSection(clusterPage, "Renew the certificates")
+	nodetest.Eventually(t, "n1 shows its new certificate", func() bool { return s.presentedCert(0, "4747") != old })
 
-	s.do("onced ns set payments; onced ns set refunds")
+	s.runBlocks("onced ns set payments; onced ns set refunds")
 	for _, section := range []string{"Create a token", "Rotate a token", "Revoke a token, or replace a leaked one"} {
-		s.follow(tokensPage, section)
+		s.followSection(tokensPage, section)
 	}
-	if tokens := s.do("onced token list"); !strings.Contains(tokens, "gateway-eu") || strings.Contains(tokens, "alice") {
+	if tokens := s.runBlocks("onced token list"); !strings.Contains(tokens, "gateway-eu") || strings.Contains(tokens, "alice") {
 		t.Errorf("after the page's commands, want gateway-eu and not alice among the credentials:\n%s", tokens)
 	}
 }

@@ -25,7 +25,7 @@ const asSecondAdmin = ". ./second/onced-cluster/admin/env.sh\n"
 
 // namespaceMove has the first cluster on machines 0 to 2, and the second on 3 to 5.
 type namespaceMove struct {
-	*site
+	*systemdDeployment
 	swept, paid, uncertain string // keys from before the move
 
 	charges map[string]int // by key, counted in the service; under site.mu
@@ -42,7 +42,7 @@ func TestRunbookMoveANamespace(t *testing.T) {
 	began := time.Now()
 	m.followMoveSteps(1, 2)
 	m.wantResponse(forgotten, newUUIDv7(time.Now().Add(time.Second)), "idempotency_held") // beyond the short lead
-	m.says(m.followMoveSteps(3, 3), "the response is readable")
+	m.wantContains(m.followMoveSteps(3, 3), "the response is readable")
 	waited := time.Since(began)
 
 	m.wantMistakesRefused()
@@ -58,7 +58,7 @@ func TestRunbookMoveANamespace(t *testing.T) {
 	m.wantResponse(moved, waiting, "charged "+waiting)
 	t.Logf("with %d further records, new keys waited %.1f s", *moveRecords, (waited + time.Since(began)).Seconds())
 
-	m.wantBlockRefused("step 5 again, after the callers have come", step(t, movePage, 5)[0])
+	m.wantBlockRefused("step 5 again, after the callers have come", stepCommands(t, movePage, 5)[0])
 	m.wantEachNamespaceInOneCluster(forgotten, moved)
 	stopCaller()
 	m.restartBothClusters()
@@ -70,24 +70,24 @@ func TestRunbookMoveANamespace(t *testing.T) {
 func startClusterToSplit(t *testing.T) *namespaceMove {
 	nodetest.NeedPrograms(t, "jq")
 	t.Parallel()
-	m := &namespaceMove{site: &site{machines: newMachines(t)}, charges: map[string]int{}}
+	m := &namespaceMove{systemdDeployment: &systemdDeployment{fakeMachines: newFakeMachines(t)}, charges: map[string]int{}}
 	m.binary = nodetest.Onced(t)
 	service := httptest.NewServer(http.HandlerFunc(m.serveCharge))
 	t.Cleanup(service.Close)
 	m.service = service.URL
 
-	page := blocks(t, clusterPage, "Start a cluster")
-	m.shell(replaced(t, page[0], "onced init", "onced init --encrypt"))
-	m.do(page[1])
+	page := commandBlocks(t, clusterPage, "Start a cluster")
+	m.shell(replaceExample(t, page[0], "onced init", "onced init --encrypt"))
+	m.runBlocks(page[1])
 	m.awaitReady()
 	m.turnOnTheArchive(filepath.Join(m.dir, "archive", "first"))
-	m.do(`onced encryption activate --wait 1m
+	m.runBlocks(`onced encryption activate --wait 1m
 		onced ns set payments --caller header:X-User-Id --birth-lead 1s
 		onced ns set webhooks --birth-lead 1s
 		onced token create gateway --role write -n '*' -o json | jq -r .secret >first.token`)
 
 	if *moveRecords > 0 {
-		m.do(fmt.Sprintf(`onced ns hold payments --reason filling
+		m.runBlocks(fmt.Sprintf(`onced ns hold payments --reason filling
 			{ echo key,verdict,response; seq -f 'order-%%034.0f,committed,"""%s"""' %d; } | onced import -n payments --stored --from -
 			onced ns open payments --reason filled`, strings.Repeat("x", 62), *moveRecords))
 	}
@@ -121,14 +121,14 @@ func (m *namespaceMove) startPaymentsGateway(i int, env, tokenFile string) strin
 }
 
 func (m *namespaceMove) runKeysBeforeTheMove(gateway string) {
-	m.do("onced ns set payments --ttl 1s --retention 1s")
+	m.runBlocks("onced ns set payments --ttl 1s --retention 1s")
 	m.swept = newUUIDv7(time.Now())
 	m.wantResponse(gateway, m.swept, "charged")
-	m.do("onced ns set payments --ttl 24h --retention 1h")
+	m.runBlocks("onced ns set payments --ttl 24h --retention 1h")
 	nodetest.Eventually(m.t, "the sweep has removed the first key", func() bool {
-		return m.do("onced status -o json | jq '.stats.namespaces.payments | .pending + .committed + .expired'") == fmt.Sprintln(*moveRecords)
+		return m.runBlocks("onced status -o json | jq '.stats.namespaces.payments | .pending + .committed + .expired'") == fmt.Sprintln(*moveRecords)
 	})
-	m.do("onced backup save early.onced")
+	m.runBlocks("onced backup save early.onced")
 
 	m.mu.Lock()
 	m.paid, m.uncertain = newUUIDv7(time.Now()), newUUIDv7(time.Now())
@@ -139,10 +139,10 @@ func (m *namespaceMove) runKeysBeforeTheMove(gateway string) {
 }
 
 func (m *namespaceMove) prepareSecondCluster() {
-	page := blocks(m.t, movePage, "Prepare the machines")
-	page[0] = replaced(m.t, page[0], "s3://acme-onced", filepath.Join(m.dir, "archive"))
-	page[0] = replaced(m.t, page[0], "?region=eu-west-1", "")
-	m.do(page...)
+	page := commandBlocks(m.t, movePage, "Prepare the machines")
+	page[0] = replaceExample(m.t, page[0], "s3://acme-onced", filepath.Join(m.dir, "archive"))
+	page[0] = replaceExample(m.t, page[0], "?region=eu-west-1", "")
+	m.runBlocks(page...)
 }
 
 // keepSendingKeys is the forgotten caller. It sends old, uncertain and new keys, whatever the responses are.
@@ -181,20 +181,20 @@ func sendChargeOnce(ctx context.Context, gateway, key string) int {
 func (m *namespaceMove) followMoveSteps(first, last int) (printed string) {
 	m.t.Helper()
 	for number := first; number <= last; number++ {
-		printed = m.do(step(m.t, movePage, number)...)
+		printed = m.runBlocks(stepCommands(m.t, movePage, number)...)
 	}
 	return printed
 }
 
 // wantMistakesRefused pastes blocks when they would do harm.
 func (m *namespaceMove) wantMistakesRefused() {
-	block := func(number int) string { return step(m.t, movePage, number)[0] }
+	block := func(number int) string { return stepCommands(m.t, movePage, number)[0] }
 	for mistake, pasted := range map[string]string{
 		"step 1 again, with the raised lead":         block(1),
 		"step 2 again, after the restore":            block(2),
-		"step 4 with keys that ran after the backup": replaced(m.t, block(4), "move.onced", "early.onced"),
-		"step 4 at the second cluster":               replaced(m.t, block(4), "./onced-cluster", "./second/onced-cluster"),
-		"step 5 at the first cluster":                replaced(m.t, block(5), "./second/onced-cluster", "./onced-cluster"),
+		"step 4 with keys that ran after the backup": replaceExample(m.t, block(4), "move.onced", "early.onced"),
+		"step 4 at the second cluster":               replaceExample(m.t, block(4), "./onced-cluster", "./second/onced-cluster"),
+		"step 5 at the first cluster":                replaceExample(m.t, block(5), "./second/onced-cluster", "./onced-cluster"),
 		"step 6 before the deletion":                 block(6),
 	} {
 		m.wantBlockRefused(mistake, pasted)
@@ -228,17 +228,17 @@ func (m *namespaceMove) wantEachNamespaceInOneCluster(forgotten, moved string) {
 	}
 
 	reserve := "onced reserve " + fresh
-	m.says(m.do(reserve+" -n webhooks"), "reserved")
-	m.says(m.do(reserve+" -n payments || true"), "namespace_retired")
+	m.wantContains(m.runBlocks(reserve+" -n webhooks"), "reserved")
+	m.wantContains(m.runBlocks(reserve+" -n payments || true"), "namespace_retired")
 	for command, want := range map[string]string{
 		reserve + " -n webhooks":                               "namespace_retired",
 		"ONCED_TOKEN=$(cat payments-second.token) " + reserve:  "forbidden",
 		"ONCED_TOKEN=$(cat first.token) " + reserve:            "unauthorized",
-		"ONCED_TOKEN=" + m.token() + " " + reserve:             "unauthorized",
+		"ONCED_TOKEN=" + m.adminToken() + " " + reserve:        "unauthorized",
 		"onced ns get payments -o json | jq .policy.birthLead": `"1s"`,
 		"onced encryption status":                              "Encryption is on",
 	} {
-		m.says(m.shell(asSecondAdmin+command+" || true"), want)
+		m.wantContains(m.shell(asSecondAdmin+command+" || true"), want)
 	}
 }
 
@@ -252,7 +252,7 @@ func (m *namespaceMove) restartBothClusters() {
 		m.startUnit(i)
 	}
 	for i := range 6 {
-		m.on[m.host(i)].Says(" ready")
+		m.procByHost[m.host(i)].Says(" ready")
 	}
 	m.wantEachClusterInItsArchive()
 }
@@ -265,7 +265,7 @@ func (m *namespaceMove) wantEachClusterInItsArchive() {
 			return strings.Count(m.shell(inFolder+asAdmin+metrics), "\nonced_archive_lag_seconds 0\n") == 3
 		})
 		id := strings.TrimSpace(m.shell("cat " + name + ".id"))
-		m.says(m.shell(inFolder+blocks(m.t, backupsPage, "Check the archive")[0]), ": whole: cluster "+id)
+		m.wantContains(m.shell(inFolder+commandBlocks(m.t, backupsPage, "Check the archive")[0]), ": whole: cluster "+id)
 	}
 }
 

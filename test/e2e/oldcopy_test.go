@@ -19,37 +19,37 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// lone is a cluster of one node, with backups.
-type lone struct {
-	*nodes
+// singleNode is a cluster of one node, with backups.
+type singleNode struct {
+	*nodesAPI
 	proc          *nodetest.Process
 	data, backups string
 	flags         []string
 }
 
-func newLone(t *testing.T) *lone {
+func newSingleNode(t *testing.T) *singleNode {
 	dir, port := t.TempDir(), nodetest.FreeBlock(t)
-	l := &lone{nodes: newNodes(t, port), data: filepath.Join(dir, "data"), backups: filepath.Join(dir, "backups")}
-	l.flags = []string{"--data-dir", l.data, "--backup-dir", l.backups, "--http-addr", nodetest.Address(port), "--peer-addr", nodetest.Address(port + 1)}
-	return l
+	n := &singleNode{nodesAPI: newNodesAPI(t, port), data: filepath.Join(dir, "data"), backups: filepath.Join(dir, "backups")}
+	n.flags = []string{"--data-dir", n.data, "--backup-dir", n.backups, "--http-addr", nodetest.Address(port), "--peer-addr", nodetest.Address(port + 1)}
+	return n
 }
 
-func (l *lone) start(more ...string) {
-	l.proc = nodetest.Start(l.t, append(append([]string{"server", "--drain-delay", "0s"}, l.flags...), more...)...)
+func (n *singleNode) start(more ...string) {
+	n.proc = nodetest.Start(n.t, append(append([]string{"server", "--drain-delay", "0s"}, n.flags...), more...)...)
 }
 
-func (l *lone) serve(more ...string) {
-	l.start(more...)
-	l.proc.Says("ready, leader")
+func (n *singleNode) startAndAwaitReady(more ...string) {
+	n.start(more...)
+	n.proc.Says("ready, leader")
 }
 
-func (l *lone) reserve(key string) *answer {
-	return l.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"`+key+`"}`)
+func (n *singleNode) reserve(key string) *apiResponse {
+	return n.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"`+key+`"}`)
 }
 
-// backedUp returns the highest log index of the backups.
-func (l *lone) backedUp() (highest int) {
-	files, _ := filepath.Glob(filepath.Join(l.backups, "[^.]*.onced"))
+// highestBackupIndex returns the highest log index of the backups.
+func (n *singleNode) highestBackupIndex() (highest int) {
+	files, _ := filepath.Glob(filepath.Join(n.backups, "[^.]*.onced"))
 	for _, file := range files {
 		index, _ := strconv.Atoi(strings.TrimSuffix(file[strings.LastIndex(file, "-")+1:], ".onced"))
 		highest = max(highest, index)
@@ -85,42 +85,42 @@ func TestASnapshotOfTheDataIsRefused(t *testing.T) {
 	for way, every := range map[string]string{"onced recover": "1h", "onced backup restore": "1s"} {
 		t.Run(way, func(t *testing.T) {
 			t.Parallel()
-			l := newLone(t)
-			l.serve()
-			nodetest.Eventually(t, "the first backup is written", func() bool { return l.backedUp() > 0 })
-			l.proc.Kill()
+			n := newSingleNode(t)
+			n.startAndAwaitReady()
+			nodetest.Eventually(t, "the first backup is written", func() bool { return n.highestBackupIndex() > 0 })
+			n.proc.Kill()
 			snapshot := filepath.Join(t.TempDir(), "snapshot")
-			if err := os.CopyFS(snapshot, os.DirFS(l.data)); err != nil {
+			if err := os.CopyFS(snapshot, os.DirFS(n.data)); err != nil {
 				t.Fatal(err)
 			}
-			l.serve("--backup-every", every) // a crash alone is not refused
-			l.must(201, l.reserve("forgotten-0001"))
+			n.startAndAwaitReady("--backup-every", every) // a crash alone is not refused
+			n.mustStatus(201, n.reserve("forgotten-0001"))
 			if every == "1s" {
 				for range 2 { // the second has begun after the key
-					before := l.backedUp()
-					nodetest.Eventually(t, "another backup is written", func() bool { return l.backedUp() > before })
+					before := n.highestBackupIndex()
+					nodetest.Eventually(t, "another backup is written", func() bool { return n.highestBackupIndex() > before })
 				}
 			}
-			awaitWitness(t, l.backups, l.get(0, "/metrics").raw)
-			l.proc.Kill()
-			if err := os.RemoveAll(l.data); err != nil {
+			awaitWitness(t, n.backups, n.get(0, "/metrics").raw)
+			n.proc.Kill()
+			if err := os.RemoveAll(n.data); err != nil {
 				t.Fatal(err)
 			}
-			move(t, snapshot, l.data)
+			mustRename(t, snapshot, n.data)
 
-			l.start()
-			said := fmt.Sprintln("exit", l.proc.Exit(), l.proc.Stderr.String())
+			n.start()
+			said := fmt.Sprintln("exit", n.proc.Exit(), n.proc.Stderr.String())
 			command := strings.ReplaceAll(regexp.MustCompile(way+" .*").FindString(said), "'", "")
 			if !strings.Contains(said, "exit 78") || !strings.Contains(said, "is an old copy") || command == "" {
 				t.Fatalf("want a refusal that names %s: %s", way, said)
 			}
 			if every == "1s" {
-				move(t, l.data, snapshot)
-				l.does(append([]string{"backup", "restore", l.backups, "--dry-run"}, l.flags...), "the newest intact backup is "+strings.Fields(command)[3])
+				mustRename(t, n.data, snapshot)
+				n.wantCLISuccess(append([]string{"backup", "restore", n.backups, "--dry-run"}, n.flags...), "the newest intact backup is "+strings.Fields(command)[3])
 			}
-			l.does(strings.Fields(command)[1:], "Held: default")
-			l.serve()
-			if a := l.reserve("forgotten-0001"); a.status != 409 {
+			n.wantCLISuccess(strings.Fields(command)[1:], "Held: default")
+			n.startAndAwaitReady()
+			if a := n.reserve("forgotten-0001"); a.status != 409 {
 				t.Errorf("reserve of a key that ran after the snapshot: got %s, want 409", a)
 			}
 		})
@@ -165,8 +165,8 @@ func TestTwoSnapshotsAreNoMajority(t *testing.T) {
 
 	stopAll()
 	for i, n := range c.Nodes[:2] {
-		move(t, n.Data, n.Data+".lost")
-		move(t, n.Data+".snapshot", n.Data)
+		mustRename(t, n.Data, n.Data+".lost")
+		mustRename(t, n.Data+".snapshot", n.Data)
 		if p := c.Start(i); p.Exit() != 78 || !strings.Contains(p.Stderr.String(), "no other node responds") {
 			t.Fatalf("starting %s alone on old data: want exit 78 and \"no other node responds\": %s", n.ID, p.Stderr.String())
 		}
@@ -182,7 +182,7 @@ func TestTwoSnapshotsAreNoMajority(t *testing.T) {
 func TestStatusNamesWarnings(t *testing.T) {
 	t.Parallel()
 	c := nodetest.StartCluster(t, "--backup-every", "1s")
-	says := func(begin string, parts ...string) {
+	awaitStatus := func(begin string, parts ...string) {
 		t.Helper()
 		nodetest.Eventually(t, fmt.Sprintf("the status says %q and %q", begin, parts), func() bool {
 			status := exec.Command(nodetest.Onced(t), "status", "--endpoints", c.URLs()[0], "--ca-file", c.CAFile)
@@ -192,16 +192,16 @@ func TestStatusNamesWarnings(t *testing.T) {
 			return err == nil && strings.HasPrefix(string(out), begin) && !missing
 		})
 	}
-	says("Healthy.")
+	awaitStatus("Healthy.")
 	backups, key := filepath.Join(c.Dir, "n2", "backups"), filepath.Join(c.Dir, "n3", "tls", "node.key")
 	nodetest.Eventually(t, "a file is in the place of the backup directory", func() bool {
 		_ = os.RemoveAll(backups) // the node may make it again just now
 		return os.WriteFile(backups, nil, 0o600) == nil
 	})
-	move(t, key, key+".aside")
-	says("Working, with warnings: backups fail on n2; old data would go unnoticed on n2; unusable certificates on n3. ",
+	mustRename(t, key, key+".aside")
+	awaitStatus("Working, with warnings: backups fail on n2; old data would go unnoticed on n2; unusable certificates on n3. ",
 		"1 may be lost", "not a directory", "To do: do not restart the node")
-	move(t, backups, backups+".aside")
-	move(t, key+".aside", key)
-	says("Healthy.")
+	mustRename(t, backups, backups+".aside")
+	mustRename(t, key+".aside", key)
+	awaitStatus("Healthy.")
 }

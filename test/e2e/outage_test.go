@@ -16,16 +16,16 @@ import (
 // answered, and what is settled is still replayed.
 func TestB66_TwoOfThreeDown(t *testing.T) {
 	t.Parallel()
-	c := startTrio(t)
-	c.policy("rerun-ns", `{"onExpired":"rerun"}`)
+	c := startSecureCluster(t)
+	c.setPolicy("rerun-ns", `{"onExpired":"rerun"}`)
 	tokens := map[string]string{}
 	for _, ns := range []string{"default", "rerun-ns"} {
 		for _, key := range []string{"settled-key-0001", "held-key-0001"} {
-			tokens[ns+key] = c.must(201, c.call(0, ns, "reserve", map[string]any{"key": key, "request": 1, "lease": "10m"})).Token
+			tokens[ns+key] = c.mustStatus(201, c.call(0, ns, "reserve", map[string]any{"key": key, "request": 1, "lease": "10m"})).Token
 		}
-		c.must(200, c.call(1, ns, "commit", map[string]any{"key": "settled-key-0001", "token": tokens[ns+"settled-key-0001"], "response": "kept"}))
+		c.mustStatus(200, c.call(1, ns, "commit", map[string]any{"key": "settled-key-0001", "token": tokens[ns+"settled-key-0001"], "response": "kept"}))
 	}
-	before := c.settledState(0, 1, 2)
+	before := c.awaitSameState(0, 1, 2)
 
 	leader := c.leader()
 	for _, survivor := range []int{leader, (leader + 1) % 3} {
@@ -34,7 +34,7 @@ func TestB66_TwoOfThreeDown(t *testing.T) {
 				c.proc[i].Kill()
 			}
 		}
-		c.alone(t, survivor, tokens["defaultheld-key-0001"])
+		c.checkNodeWithoutQuorum(t, survivor, tokens["defaultheld-key-0001"])
 		for i := range 3 {
 			if i != survivor {
 				c.start(i)
@@ -46,25 +46,25 @@ func TestB66_TwoOfThreeDown(t *testing.T) {
 	for _, op := range []string{"reserve", "cancel"} {
 		for survivor := range 3 {
 			if r := c.record(0, "default", fmt.Sprintf("lost-%s-000%d", op, survivor)); r != nil {
-				t.Errorf("%s was answered 503 with applied no, and yet there is %s", op, show(r))
+				t.Errorf("%s was answered 503 with applied no, and yet there is %s", op, recordJSON(r))
 			}
 		}
 	}
 	for i := range 3 {
 		r := c.record(i, "default", "held-key-0001")
 		if r == nil || r.Token != tokens["defaultheld-key-0001"] || r.Version > 2 {
-			t.Errorf("the open claim on n%d after the outages = %s, want its token and a version of at most 2", i+1, show(r))
+			t.Errorf("the open claim on n%d after the outages = %s, want its token and a version of at most 2", i+1, recordJSON(r))
 		}
 	}
 
-	c.must(200, c.call(0, "default", "commit", map[string]any{"key": "held-key-0001", "token": tokens["defaultheld-key-0001"]}))
-	if after := c.settledState(0, 1, 2); after.index <= before.index {
+	c.mustStatus(200, c.call(0, "default", "commit", map[string]any{"key": "held-key-0001", "token": tokens["defaultheld-key-0001"]}))
+	if after := c.awaitSameState(0, 1, 2); after.index <= before.index {
 		t.Errorf("applied index after the outages and a commit = %d, want above %d", after.index, before.index)
 	}
 }
 
-// alone sends every kind of call to the one node that is left.
-func (c *trio) alone(t *testing.T, i int, held string) {
+// checkNodeWithoutQuorum sends every kind of call to the one node that is left.
+func (c *diskCluster) checkNodeWithoutQuorum(t *testing.T, i int, held string) {
 	t.Helper()
 	killed := time.Now()
 	// A leader needs a moment to learn that it is alone; until then it may
@@ -83,7 +83,7 @@ func (c *trio) alone(t *testing.T, i int, held string) {
 
 	hold := map[string]any{"key": "held-key-0001", "token": held}
 	with := func(m map[string]any, more ...any) map[string]any {
-		m = without(m, "")
+		m = withoutField(m, "")
 		for k := range len(more) / 2 {
 			m[more[2*k].(string)] = more[2*k+1]
 		}
@@ -91,7 +91,7 @@ func (c *trio) alone(t *testing.T, i int, held string) {
 	}
 
 	var group sync.WaitGroup
-	ask := func(what string, f func() *answer) {
+	ask := func(what string, f func() *apiResponse) {
 		group.Go(func() {
 			began := time.Now()
 			a := f()
@@ -106,7 +106,7 @@ func (c *trio) alone(t *testing.T, i int, held string) {
 		})
 	}
 	post := func(op string, m map[string]any) {
-		ask(op+" "+toJSON(m), func() *answer { return c.call(i, "default", op, m, "Onced-Timeout", "1s") })
+		ask(op+" "+toJSON(m), func() *apiResponse { return c.call(i, "default", op, m, "Onced-Timeout", "1s") })
 	}
 
 	lost := fmt.Sprintf("lost-%%s-000%d", i)
@@ -120,13 +120,13 @@ func (c *trio) alone(t *testing.T, i int, held string) {
 	post("extend", hold)
 	post("resolve", with(hold, "verdict", "failed", "reason", "r", "actor", "a"))
 
-	ask("a replay under rerun", func() *answer {
+	ask("a replay under rerun", func() *apiResponse {
 		return c.call(i, "rerun-ns", "reserve", map[string]any{"key": "settled-key-0001", "request": 1}, "Onced-Timeout", "1s")
 	})
-	ask("a namespace", func() *answer { return c.do(i, "PUT", "/v1/namespaces/lost-ns", `{}`, "Onced-Timeout", "1s") })
-	ask("a sweep", func() *answer { return c.do(i, "POST", "/v1/sweep", "", "Onced-Timeout", "1s") })
+	ask("a namespace", func() *apiResponse { return c.do(i, "PUT", "/v1/namespaces/lost-ns", `{}`, "Onced-Timeout", "1s") })
+	ask("a sweep", func() *apiResponse { return c.do(i, "POST", "/v1/sweep", "", "Onced-Timeout", "1s") })
 	for _, path := range []string{"/v1/namespaces/default/records/settled-key-0001", "/v1/namespaces/default/records", "/v1/audit"} {
-		ask("GET "+path, func() *answer { return c.do(i, "GET", path, "", "Onced-Timeout", "1s") })
+		ask("GET "+path, func() *apiResponse { return c.do(i, "GET", path, "", "Onced-Timeout", "1s") })
 	}
 
 	group.Go(func() {
@@ -156,7 +156,7 @@ func (c *trio) alone(t *testing.T, i int, held string) {
 		batch := c.call(i, "default", "batch", map[string]any{"operations": []map[string]any{
 			{"op": "reserve", "key": "settled-key-0001", "request": 1}, with(hold, "op", "commit"), {"op": "reserve", "key": "short"},
 		}}, "Onced-Timeout", "1s")
-		for k, a := range batch.results(t) {
+		for k, a := range batch.batchResults(t) {
 			if want := []int{503, 503, 400}[k]; a.status != want {
 				t.Errorf("item %d of a batch with two of three down: %s, want %d", k, a, want)
 			}
@@ -169,17 +169,17 @@ func (c *trio) alone(t *testing.T, i int, held string) {
 // its stale state when it resumes. Its callers use plaintext, since with TLS no request
 // could wait in its sockets.
 func TestPausedLeader(t *testing.T) {
-	c := startPlainTrio(t)
-	c.policy("rerun-ns", `{"onLeaseExpiry":"rerun"}`)
+	c := startPlaintextCluster(t)
+	c.setPolicy("rerun-ns", `{"onLeaseExpiry":"rerun"}`)
 	for round := range 3 {
 		old := c.leader()
 		next := (old + 1) % 3
 		key := func(k int) string { return fmt.Sprintf("paused-%d-%04d", round, k) }
 		const mine, other = "attempt-0123456789", "attempt-9876543210"
-		held := c.must(201, c.call(next, "rerun-ns", "reserve", map[string]any{"key": key(0), "attemptId": mine, "lease": "500ms"}))
-		settledKey := c.must(201, c.call(next, "default", "reserve", map[string]any{"key": key(0), "attemptId": mine}))
-		c.must(200, c.call(next, "default", "commit", map[string]any{"key": key(0), "token": settledKey.Token, "response": 1}))
-		c.settledState(0, 1, 2)
+		held := c.mustStatus(201, c.call(next, "rerun-ns", "reserve", map[string]any{"key": key(0), "attemptId": mine, "lease": "500ms"}))
+		settledKey := c.mustStatus(201, c.call(next, "default", "reserve", map[string]any{"key": key(0), "attemptId": mine}))
+		c.mustStatus(200, c.call(next, "default", "commit", map[string]any{"key": key(0), "token": settledKey.Token, "response": 1}))
+		c.awaitSameState(0, 1, 2)
 
 		began := time.Now()
 		c.proc[old].Signal(syscall.SIGSTOP)
@@ -188,13 +188,13 @@ func TestPausedLeader(t *testing.T) {
 		const waiting = 20
 		var conns [waiting + 2]net.Conn
 		for k := range waiting {
-			conns[k] = c.raw(old, request("default", "reserve", map[string]any{"key": key(k + 1), "attemptId": mine}))
+			conns[k] = c.dialAndSend(old, rawRequest("default", "reserve", map[string]any{"key": key(k + 1), "attemptId": mine}))
 		}
-		conns[waiting] = c.raw(old, request("rerun-ns", "commit", map[string]any{"key": key(0), "token": held.Token, "response": "late"}))
-		conns[waiting+1] = c.raw(old, request("rerun-ns", "extend", map[string]any{"key": key(0), "token": held.Token}))
+		conns[waiting] = c.dialAndSend(old, rawRequest("rerun-ns", "commit", map[string]any{"key": key(0), "token": held.Token, "response": "late"}))
+		conns[waiting+1] = c.dialAndSend(old, rawRequest("rerun-ns", "extend", map[string]any{"key": key(0), "token": held.Token}))
 
-		var seen unsettled
-		var first *answer
+		var seen undecidedCounts
+		var first *apiResponse
 		nodetest.Eventually(t, "a write is acknowledged by the others", func() bool {
 			first = c.call(next, "default", "reserve", map[string]any{"key": key(1), "attemptId": other}, "Onced-Timeout", "300ms")
 			return first.status == 201
@@ -204,12 +204,12 @@ func TestPausedLeader(t *testing.T) {
 		for k := 2; k <= waiting; k++ {
 			granted[k] = c.call(next, "default", "reserve", map[string]any{"key": key(k), "attemptId": other}).Token
 		}
-		var taken *answer
+		var taken *apiResponse
 		nodetest.Eventually(t, "the lapsed claim is taken over", func() bool {
 			taken = c.call((old+2)%3, "rerun-ns", "reserve", map[string]any{"key": key(0), "attemptId": other, "lease": "5m"}, "Onced-Timeout", "1s")
 			return taken.status == 201
 		})
-		if taken.Attempt != 2 || taken.PreviousAttempt == nil || taken.PreviousAttempt.Ended != "lapsed" || !later(taken.Token, held.Token) {
+		if taken.Attempt != 2 || taken.PreviousAttempt == nil || taken.PreviousAttempt.Ended != "lapsed" || !isHigherToken(taken.Token, held.Token) {
 			t.Errorf("reserve after the lease ended: got %s, want attempt 2 after a lapsed one, with a higher token", taken)
 		}
 
@@ -217,20 +217,20 @@ func TestPausedLeader(t *testing.T) {
 		// must not report the keys as unknown.
 		var readers [waiting]net.Conn
 		for k := range readers {
-			readers[k] = c.raw(old, head("GET", "/v1/namespaces/default/records/"+key(k+1)))
+			readers[k] = c.dialAndSend(old, requestHead("GET", "/v1/namespaces/default/records/"+key(k+1)))
 		}
 		c.proc[old].Signal(syscall.SIGCONT)
 		for k, conn := range readers {
-			a := readAnswer(conn)
+			a := readResponse(conn)
 			if a.status != 503 && (a.status != 200 || !strings.Contains(string(a.raw), `"token":"`+granted[k+1]+`"`)) {
 				t.Errorf("round %d, read of %s at the paused leader: got %s, want 503 or token %s", round, key(k+1), a, granted[k+1])
 			}
 		}
 		for k, conn := range conns {
-			a := readAnswer(conn)
+			a := readResponse(conn)
 			switch {
-			case k < waiting && (a.status == 409 && a.says() == "in_flight" || a.status == 503):
-			case k >= waiting && (a.status == 409 && a.says() == "stale_token" || a.status == 503):
+			case k < waiting && (a.status == 409 && a.outcomeOrCode() == "in_flight" || a.status == 503):
+			case k >= waiting && (a.status == 409 && a.outcomeOrCode() == "stale_token" || a.status == 503):
 			default:
 				t.Errorf("round %d, call %d that waited at the paused leader: got %s, "+
 					"want 503, in_flight for a reserve, or stale_token for the former holder", round, k, a)
@@ -241,18 +241,18 @@ func TestPausedLeader(t *testing.T) {
 			t.Errorf("reserve of the settled key at the former leader: got %s, want 200", a)
 		}
 		for k := 1; k <= waiting; k++ {
-			a := c.until(t, old, "reserve", map[string]any{"key": key(k), "attemptId": mine}, &seen)
-			if a.status != 409 || a.says() != "in_flight" {
+			a := c.callUntilDecided(t, old, "reserve", map[string]any{"key": key(k), "attemptId": mine}, &seen)
+			if a.status != 409 || a.outcomeOrCode() != "in_flight" {
 				t.Errorf("reserve of %s through n%d after the pause: got %s, want 409 in_flight", key(k), old+1, a)
 			}
 			if r := c.record(old, "default", key(k)); r == nil || r.Token != granted[k] || r.AttemptID != other || r.Attempt != 1 {
-				t.Errorf("record of %s after the pause = %s, want the new leader's grant %s", key(k), show(r), granted[k])
+				t.Errorf("record of %s after the pause = %s, want the new leader's grant %s", key(k), recordJSON(r), granted[k])
 			}
 		}
 		if r := c.record(old, "rerun-ns", key(0)); r == nil || r.Token != taken.Token || r.Status != "pending" || r.Version != taken.Record.Version {
-			t.Errorf("the taken-over claim after the pause = %s, want it unchanged, with token %s", show(r), taken.Token)
+			t.Errorf("the taken-over claim after the pause = %s, want it unchanged, with token %s", recordJSON(r), taken.Token)
 		}
 		c.awaitReady(0, 1, 2)
-		c.settledState(0, 1, 2)
+		c.awaitSameState(0, 1, 2)
 	}
 }

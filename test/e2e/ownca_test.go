@@ -15,96 +15,96 @@ import (
 
 // The blocks of "Your own CA", and of "Replace the CA".
 const (
-	toIssue = iota
-	toFound
-	toRenew
-	toReplaceDisk
+	blockIssue = iota
+	blockFoundCluster
+	blockRenew
+	blockReplaceDisk
 )
 
 const (
-	toMakeCA = iota
-	toTrustBoth
-	toSwap
-	toDropOld
+	blockMakeCA = iota
+	blockTrustBoth
+	blockSwapCerts
+	blockDropOldCA
 )
 
-// company is machines with a CA outside of onced, whose certificates last 72 hours.
-type company struct {
-	*machines
+// ownCACluster is machines with a CA outside of onced, whose certificates last 72 hours.
+type ownCACluster struct {
+	*fakeMachines
 	cluster string
 	ca      string // that signs now
 }
 
-// newCompany runs onced init as run/deploy.md says.
-func newCompany(t *testing.T) *company {
+// newOwnCACluster runs onced init as run/deploy.md says.
+func newOwnCACluster(t *testing.T) *ownCACluster {
 	if _, err := exec.LookPath("openssl"); err != nil {
 		nodetest.Missing(t, "openssl")
 	}
-	c := &company{machines: newMachines(t)}
-	c.cluster = regexp.MustCompile(`for cluster (\S+),`).FindStringSubmatch(c.shell(c.firstSteps()[0]))[1]
+	c := &ownCACluster{fakeMachines: newFakeMachines(t)}
+	c.cluster = regexp.MustCompile(`for cluster (\S+),`).FindStringSubmatch(c.shell(c.initAndCopyCommands()[0]))[1]
 	return c
 }
 
-func (c *company) firstSteps() []string {
-	return strings.SplitN(blocks(c.t, clusterPage, "Start a cluster")[0], "\n", 2)
+func (c *ownCACluster) initAndCopyCommands() []string {
+	return strings.SplitN(commandBlocks(c.t, clusterPage, "Start a cluster")[0], "\n", 2)
 }
 
 // makeCA writes the root NAME.crt, and an intermediate that signs from now on.
-func (c *company) makeCA(name string) {
+func (c *ownCACluster) makeCA(name string) {
 	c.ca = name
 	c.shell(fmt.Sprintf(`new='openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650'
 $new -subj /CN=%s -keyout %[1]s.key -out %[1]s.crt
 $new -subj /CN=issuing -CA %[1]s.crt -CAkey %[1]s.key -keyout %[1]s-issuing.key -out %[1]s-issuing.crt`, name))
 }
 
-// ownCA runs a block of "Your own CA".
-func (c *company) ownCA(block int) string {
+// runOwnCABlock runs a block of "Your own CA".
+func (c *ownCACluster) runOwnCABlock(block int) string {
 	c.t.Helper()
-	page := blocks(c.t, certificatesPage, "Your own CA")
+	page := commandBlocks(c.t, certificatesPage, "Your own CA")
 	sign := fmt.Sprintf("sign() { openssl x509 -req -copy_extensions copy -days 3 -CA %s.crt -CAkey %[1]s.key; cat %[1]s.crt; }\n", c.ca+"-issuing")
-	return c.shell(asAdmin + "CLUSTER=" + c.cluster + "\n" + sign + page[toIssue] + page[block])
+	return c.shell(asAdmin + "CLUSTER=" + c.cluster + "\n" + sign + page[blockIssue] + page[block])
 }
 
-func (c *company) replaceCA(block int) {
-	c.shell(blocks(c.t, certificatesPage, "Replace the CA")[block])
+func (c *ownCACluster) runReplaceCABlock(block int) {
+	c.shell(commandBlocks(c.t, certificatesPage, "Replace the CA")[block])
 }
 
-func (c *company) startNode(i int) { c.start(i, inItsFolder(c.t)) }
+func (c *ownCACluster) startNode(i int) { c.start(i, startCommandWithoutSystemd(c.t)) }
 
-func (c *company) startAll() {
-	c.shell(c.firstSteps()[1])
+func (c *ownCACluster) startAll() {
+	c.shell(c.initAndCopyCommands()[1])
 	for i := range 3 {
 		c.startNode(i)
 	}
 	c.awaitReady()
 }
 
-func (c *company) callers() (end func()) {
-	return callAll(c.t, "callers", client.WithEndpoints("https://"+c.host(0)+":4747", "https://"+c.host(1)+":4747", "https://"+c.host(2)+":4747"),
-		client.WithCAFile(filepath.Join(c.dir, "onced-cluster/admin/ca.crt")), client.WithToken(c.token()))
+func (c *ownCACluster) startCallers() (end func()) {
+	return startClientLoad(c.t, "callers", client.WithEndpoints("https://"+c.host(0)+":4747", "https://"+c.host(1)+":4747", "https://"+c.host(2)+":4747"),
+		client.WithCAFile(filepath.Join(c.dir, "onced-cluster/admin/ca.crt")), client.WithToken(c.adminToken()))
 }
 
-func (c *company) awaitVotes() {
+func (c *ownCACluster) awaitVotes() {
 	nodetest.Eventually(c.t, "all three vote", func() bool { return strings.Contains(c.shell(asAdmin+"onced node ls"), "can lose 1") })
 }
 
-// swap runs what replaces the certificates, sends SIGHUP as a hook does, and waits for the new ones.
-func (c *company) swap(replace func()) {
-	old := []string{c.shown(0, "4747"), c.shown(1, "4747"), c.shown(2, "4747")}
+// swapCertificates runs what replaces the certificates, sends SIGHUP as a hook does, and waits for the new ones.
+func (c *ownCACluster) swapCertificates(replace func()) {
+	old := []string{c.presentedCert(0, "4747"), c.presentedCert(1, "4747"), c.presentedCert(2, "4747")}
 	replace()
 	for i, p := range c.proc {
 		p.Signal(syscall.SIGHUP)
-		nodetest.Eventually(c.t, "the node presents a new certificate", func() bool { return c.shown(i, "4747") != old[i] })
+		nodetest.Eventually(c.t, "the node presents a new certificate", func() bool { return c.presentedCert(i, "4747") != old[i] })
 	}
 	c.awaitReady()
 }
 
 // changeCA follows "Replace the CA". Until the restarts, calls that are tried once must succeed too.
-func (c *company) changeCA(renew func()) {
-	c.replaceCA(toTrustBoth)
-	endSingleTries := c.load()
-	c.swap(renew)
-	c.replaceCA(toDropOld)
+func (c *ownCACluster) changeCA(renew func()) {
+	c.runReplaceCABlock(blockTrustBoth)
+	endSingleTries := c.startLoadWithoutRetries()
+	c.swapCertificates(renew)
+	c.runReplaceCABlock(blockDropOldCA)
 	endSingleTries()
 	for i, p := range c.proc {
 		p.Signal(syscall.SIGTERM)
@@ -117,12 +117,12 @@ func (c *company) changeCA(renew func()) {
 	}
 }
 
-// prints checks that out contains each text, with the test's addresses in it.
-func (c *company) prints(out string, all ...string) {
+// wantContains checks that out contains each text, with the test's addresses in it.
+func (c *ownCACluster) wantContains(out string, all ...string) {
 	c.t.Helper()
 	for _, want := range all {
-		if !strings.Contains(out, c.real(want)) {
-			c.t.Errorf("want %q in the commands' output:\n%s", c.real(want), out)
+		if !strings.Contains(out, c.withTestAddresses(want)) {
+			c.t.Errorf("want %q in the commands' output:\n%s", c.withTestAddresses(want), out)
 		}
 	}
 }
@@ -130,46 +130,46 @@ func (c *company) prints(out string, all ...string) {
 // A cluster of an outside CA is founded, loses a disk, and renews, as security/certificates.md says.
 func TestOwnCA(t *testing.T) {
 	t.Parallel()
-	c := newCompany(t)
+	c := newOwnCACluster(t)
 	c.makeCA("root")
 	c.shell("cp -r onced-cluster/ca unused-ca")
-	c.ownCA(toFound)
+	c.runOwnCABlock(blockFoundCluster)
 	c.startAll()
-	end := c.callers()
+	end := c.startCallers()
 
 	c.proc[2].Kill()
 	c.shell("rm -r 10.0.0.3/n3")
-	c.prints(c.ownCA(toReplaceDisk), "URI    onced://"+c.cluster+"/node/n3\n", "hosts  10.0.0.3\n", "onced-cluster/n3/tls")
+	c.wantContains(c.runOwnCABlock(blockReplaceDisk), "URI    onced://"+c.cluster+"/node/n3\n", "hosts  10.0.0.3\n", "onced-cluster/n3/tls")
 	c.startNode(2)
 	c.proc[2].Says(" ready, leader ")
 	c.awaitVotes()
-	c.swap(func() { c.ownCA(toRenew) })
+	c.swapCertificates(func() { c.runOwnCABlock(blockRenew) })
 	end()
 	if status := c.shell(asAdmin + "onced status"); strings.Contains(status, "certificate") {
 		t.Errorf("the status warns of certificates that were just issued for 72 hours: %s", status)
 	}
 
 	// The authority of onced init has the right cluster, and nobody trusts it.
-	c.prints(c.shell(asAdmin+"onced node add n4=10.0.0.4 --ca unused-ca || test ! -e onced-cluster/n4"), "has not signed the certificate of n")
-	c.prints(c.shell(asAdmin+"mv unused-ca onced-cluster/ca; onced node add n4=10.0.0.4 --host lb.example; ls onced-cluster/n4/tls | xargs echo files"),
+	c.wantContains(c.shell(asAdmin+"onced node add n4=10.0.0.4 --ca unused-ca || test ! -e onced-cluster/n4"), "has not signed the certificate of n")
+	c.wantContains(c.shell(asAdmin+"mv unused-ca onced-cluster/ca; onced node add n4=10.0.0.4 --host lb.example; ls onced-cluster/n4/tls | xargs echo files"),
 		"hosts  10.0.0.4, lb.example\n", "files ca.crt\n")
 }
 
 // A cluster goes from onced's CA to another of onced's, to a company's, and to the company's next.
 func TestTheCAIsReplacedUnderLoad(t *testing.T) {
 	t.Parallel()
-	c := newCompany(t)
+	c := newOwnCACluster(t)
 	c.startAll()
-	end := c.callers()
+	end := c.startCallers()
 	c.shell("cp -r onced-cluster/n1/tls first")
-	c.replaceCA(toMakeCA)
-	c.changeCA(func() { c.replaceCA(toSwap) })
-	c.prints(c.shell(asAdmin+"unset ONCED_TOKEN; onced token ls --client-cert first/node.crt || echo refused"), "refused")
+	c.runReplaceCABlock(blockMakeCA)
+	c.changeCA(func() { c.runReplaceCABlock(blockSwapCerts) })
+	c.wantContains(c.shell(asAdmin+"unset ONCED_TOKEN; onced token ls --client-cert first/node.crt || echo refused"), "refused")
 	for _, name := range []string{"company", "next"} {
 		c.makeCA(name)
 		c.shell("cp " + name + ".crt new-root.crt")
-		c.changeCA(func() { c.ownCA(toRenew) })
+		c.changeCA(func() { c.runOwnCABlock(blockRenew) })
 	}
 	end()
-	c.prints(c.shell(asAdmin+"onced node add n4=10.0.0.4; cmp new-root.crt onced-cluster/n4/tls/ca.crt"), "have your CA issue this one")
+	c.wantContains(c.shell(asAdmin+"onced node add n4=10.0.0.4; cmp new-root.crt onced-cluster/n4/tls/ca.crt"), "have your CA issue this one")
 }

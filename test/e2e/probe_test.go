@@ -18,14 +18,14 @@ import (
 // its part; whoever sends the payment again gets the outcome, and it was made once.
 func TestProbeOutlivesGateways(t *testing.T) {
 	t.Parallel()
-	c := guardedTrio(t)
-	c.must(200, c.do(0, "PUT", "/v1/namespaces/payments", `{"maxLease":"1s","lease":"1s","caller":"header:X-User-Id"}`))
+	c := startClusterWithNamespaces(t)
+	c.mustStatus(200, c.do(0, "PUT", "/v1/namespaces/payments", `{"maxLease":"1s","lease":"1s","caller":"header:X-User-Id"}`))
 	folder := t.TempDir()
 	file := func(name, text string) string {
-		write(t, filepath.Join(folder, name), []byte(text+"\n"))
+		mustWriteFile(t, filepath.Join(folder, name), []byte(text+"\n"))
 		return filepath.Join(folder, name)
 	}
-	own, prober := file("own", c.letIn(0, "gateway", "write", "payments")), file("prober", c.letIn(0, "prober", "operator", "payments"))
+	own, prober := file("own", c.createToken(0, "gateway", "write", "payments")), file("prober", c.createToken(0, "prober", "operator", "payments"))
 	shown := file("shown", "Authorization: Bearer for-the-probe")
 
 	var paid, asked atomic.Int64
@@ -86,7 +86,7 @@ func TestProbeOutlivesGateways(t *testing.T) {
 	if n := paid.Load(); n != 1 {
 		t.Errorf("the service paid %d times, want once", n)
 	}
-	trail := string(c.must(200, c.get(0, "/v1/audit?limit=1000")).raw)
+	trail := string(c.mustStatus(200, c.get(0, "/v1/audit?limit=1000")).raw)
 	if !strings.Contains(trail, `"actor":"gateway, probe of /*"`) || !strings.Contains(trail, `"credential":"prober"`) {
 		t.Errorf("the audit trail does not name the probe and its credential: %s\n%s", trail, third.Stderr.Tail())
 	}

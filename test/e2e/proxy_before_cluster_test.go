@@ -22,7 +22,7 @@ import (
 
 const limitsPage = "../../docs/reference/limits.md"
 
-const nginxAroundPage = `daemon off; %s; pid nginx.pid; error_log stderr error;
+const nginxConfigTemplate = `daemon off; %s; pid nginx.pid; error_log stderr error;
 events { worker_connections 1024; }
 http {
   access_log off;
@@ -59,16 +59,16 @@ func (p *proxyBeforeCluster) startNginx(settings string) {
 }
 
 func (p *proxyBeforeCluster) startNginxWithProcesses(settings, processes string) {
-	settings = replaced(p.t, settings, "listen 4747", "listen "+p.address+" reuseport") // spreads callers over the workers
-	settings = replaced(p.t, settings, "/etc/nginx/onced/ca.crt", p.cluster.CAFile)
-	settings = replaced(p.t, settings, "/etc/nginx/onced/proxy", p.certificateFile(""))
-	p.startProgram(fmt.Sprintf(nginxAroundPage, processes, settings), "nginx", "-p", p.dir, "-e", "stderr", "-c")
+	settings = replaceExample(p.t, settings, "listen 4747", "listen "+p.address+" reuseport") // spreads callers over the workers
+	settings = replaceExample(p.t, settings, "/etc/nginx/onced/ca.crt", p.cluster.CAFile)
+	settings = replaceExample(p.t, settings, "/etc/nginx/onced/proxy", p.certificateFile(""))
+	p.startProgram(fmt.Sprintf(nginxConfigTemplate, processes, settings), "nginx", "-p", p.dir, "-e", "stderr", "-c")
 }
 
 func (p *proxyBeforeCluster) startHAProxy(settings string) {
-	settings = replaced(p.t, settings, "bind :4747", "bind "+p.address)
-	settings = replaced(p.t, settings, "/etc/haproxy/onced/ca.crt", p.cluster.CAFile)
-	settings = replaced(p.t, settings, "/etc/haproxy/onced/proxy.pem", p.certificateFile(".crt"))
+	settings = replaceExample(p.t, settings, "bind :4747", "bind "+p.address)
+	settings = replaceExample(p.t, settings, "/etc/haproxy/onced/ca.crt", p.cluster.CAFile)
+	settings = replaceExample(p.t, settings, "/etc/haproxy/onced/proxy.pem", p.certificateFile(".crt"))
 
 	const global = "global\n maxconn 200\n nbthread 2\n ssl-load-extra-del-ext\n" // finds node.key beside node.crt
 	p.startProgram(global+settings, "haproxy", "-db", "-f")
@@ -77,7 +77,7 @@ func (p *proxyBeforeCluster) startHAProxy(settings string) {
 // startProgram adds the file with the settings to the arguments.
 func (p *proxyBeforeCluster) startProgram(settings, program string, args ...string) {
 	for i, node := range p.nodes {
-		settings = replaced(p.t, settings, fmt.Sprintf("10.0.0.%d:4747", i+1), node)
+		settings = replaceExample(p.t, settings, fmt.Sprintf("10.0.0.%d:4747", i+1), node)
 	}
 	file := filepath.Join(p.dir, "proxy.conf")
 	if err := os.WriteFile(file, []byte(settings), 0o600); err != nil {
@@ -126,8 +126,8 @@ func (p *proxyBeforeCluster) countConnectionsTo(node string) string {
 	return listener.Addr().String()
 }
 
-// expect sends a request through the proxy, and repeats it after a 503 or a failed connection, as a client does.
-func (p *proxyBeforeCluster) expect(method, path, token, body string, wantStatus int, wantText string) {
+// expectResponse sends a request through the proxy, and repeats it after a 503 or a failed connection, as a client does.
+func (p *proxyBeforeCluster) expectResponse(method, path, token, body string, wantStatus int, wantText string) {
 	p.t.Helper()
 	var status int
 	var text []byte
@@ -162,16 +162,16 @@ const (
 
 func (p *proxyBeforeCluster) countConnectionsOfRequests() int64 {
 	for range proxiedRequests {
-		p.expect("GET", proxiedNamespace, p.cluster.Token, "", http.StatusOK, `"default"`)
+		p.expectResponse("GET", proxiedNamespace, p.cluster.Token, "", http.StatusOK, `"default"`)
 	}
 	return p.connections.Load()
 }
 
 func (p *proxyBeforeCluster) expectCallsToPass(prefix string) {
 	token, reserve := p.cluster.Token, proxiedNamespace+"/reserve"
-	p.expect("POST", reserve, token, `{"key":"`+prefix+`:7","attemptId":"attempt-through-proxy"}`, http.StatusCreated, prefix+":7")
-	p.expect("GET", proxiedNamespace+"/records/"+prefix+"%3A7", token, "", http.StatusOK, prefix+":7")
-	p.expect("GET", "/metrics", "", "", http.StatusUnauthorized, `"code"`)
+	p.expectResponse("POST", reserve, token, `{"key":"`+prefix+`:7","attemptId":"attempt-through-proxy"}`, http.StatusCreated, prefix+":7")
+	p.expectResponse("GET", proxiedNamespace+"/records/"+prefix+"%3A7", token, "", http.StatusOK, prefix+":7")
+	p.expectResponse("GET", "/metrics", "", "", http.StatusUnauthorized, `"code"`)
 }
 
 // expectHungNodeToBeAvoided starts the proxy before three mock nodes, of which one responds only to
@@ -243,7 +243,7 @@ func checkNginxSettings(t *testing.T, c *nodetest.Cluster) {
 		t.Errorf("%d requests took %d connections, want at most a quarter", proxiedRequests, got)
 	}
 	p.expectCallsToPass("orders")
-	p.expect("POST", proxiedNamespace+"/reserve", c.Token, strings.Repeat(" ", 1<<20+1), http.StatusRequestEntityTooLarge, "request_too_large")
+	p.expectResponse("POST", proxiedNamespace+"/reserve", c.Token, strings.Repeat(" ", 1<<20+1), http.StatusRequestEntityTooLarge, "request_too_large")
 
 	p = newProxyBeforeCluster(t, c)
 	p.startNginx(regexp.MustCompile(`(?m)^ *keepalive.*$`).ReplaceAllString(settings, ""))
@@ -252,8 +252,8 @@ func checkNginxSettings(t *testing.T, c *nodetest.Cluster) {
 	}
 
 	p = newProxyBeforeCluster(t, c)
-	p.startNginx(replaced(t, settings, "proxy_ssl_name localhost", "proxy_ssl_name other.example"))
-	p.expect("GET", proxiedNamespace, c.Token, "", http.StatusBadGateway, "nginx")
+	p.startNginx(replaceExample(t, settings, "proxy_ssl_name localhost", "proxy_ssl_name other.example"))
+	p.expectResponse("GET", proxiedNamespace, c.Token, "", http.StatusBadGateway, "nginx")
 
 	p = newProxyBeforeCluster(t, c)
 	p.expectHungNodeToBeAvoided(func() { p.startNginxWithProcesses(settings, "worker_processes 6") })

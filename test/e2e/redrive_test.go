@@ -30,13 +30,13 @@ func TestRedriveUnderKills(t *testing.T) {
 
 func payUnderKills(t *testing.T, redrive bool) {
 	const orders, callers, kills = 10_000, 64, 9
-	c := startPlainTrio(t)
-	c.policy("payments", `{"lease":"2s","maxLease":"2s"}`) // what a killed gateway's keys wait for
-	base, book := nodetest.FreeBlock(t), filepath.Join(t.TempDir(), "book")
+	c := startPlaintextCluster(t)
+	c.setPolicy("payments", `{"lease":"2s","maxLease":"2s"}`) // what a killed gateway's keys wait for
+	base, ledger := nodetest.FreeBlock(t), filepath.Join(t.TempDir(), "book")
 	startService := func() *nodetest.Process {
 		p := nodetest.StartProgram(t,
 			filepath.Join(nodetest.Build(t, "receiver", "./test/e2e/testdata/receiver/main.go"), "main"),
-			nodetest.Address(base+10), book)
+			nodetest.Address(base+10), ledger)
 		p.Says("listening")
 		return p
 	}
@@ -54,7 +54,7 @@ func payUnderKills(t *testing.T, redrive bool) {
 	}
 	service, gateway := startService(), startGateway()
 
-	p := &payer{url: "http://" + nodetest.Address(base) + "/pay", http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: callers}}}
+	p := &retryingPayer{url: "http://" + nodetest.Address(base) + "/pay", http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: callers}}}
 	defer p.http.CloseIdleConnections()
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -95,8 +95,8 @@ func payUnderKills(t *testing.T, redrive bool) {
 	}
 
 	c.awaitReady(0, 1, 2)
-	c.settledState(0, 1, 2)
-	lines, effects := bookLines(t, book), 0
+	c.awaitSameState(0, 1, 2)
+	lines, effects := ledgerLinesByOrder(t, ledger), 0
 	status, redrives := paymentRecords(t, c)
 	left, leftPaid := 0, 0
 	for i, receipt := range receipts {
@@ -120,7 +120,7 @@ func payUnderKills(t *testing.T, redrive bool) {
 		orders, effects, redrives, left, leftPaid, p.unrecorded.Load())
 }
 
-type payer struct {
+type retryingPayer struct {
 	url        string
 	http       *http.Client
 	unrecorded atomic.Int64
@@ -128,7 +128,7 @@ type payer struct {
 
 // pay retries until it has a recorded receipt. It returns 0 if it is told that the key needs
 // a person.
-func (p *payer) pay(ctx context.Context, order string) (receipt int) {
+func (p *retryingPayer) pay(ctx context.Context, order string) (receipt int) {
 	for ; ctx.Err() == nil; pauseFor(250 * time.Millisecond) {
 		req, _ := http.NewRequestWithContext(ctx, http.MethodPost, p.url, strings.NewReader(order))
 		req.Header.Set("Idempotency-Key", order)
@@ -152,9 +152,9 @@ func (p *payer) pay(ctx context.Context, order string) (receipt int) {
 	return 0
 }
 
-// bookLines returns the numbers of the lines in which each order was paid.
-func bookLines(t *testing.T, book string) map[string][]int {
-	text, err := os.ReadFile(book)
+// ledgerLinesByOrder returns the numbers of the lines in which each order was paid.
+func ledgerLinesByOrder(t *testing.T, ledger string) map[string][]int {
+	text, err := os.ReadFile(ledger)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,7 +166,7 @@ func bookLines(t *testing.T, book string) map[string][]int {
 	return lines
 }
 
-func paymentRecords(t *testing.T, c *trio) (status map[string]string, redrives int) {
+func paymentRecords(t *testing.T, c *diskCluster) (status map[string]string, redrives int) {
 	on, err := client.New(client.WithEndpoints(c.plan.URLs()...), client.WithNamespace("payments"))
 	if err != nil {
 		t.Fatal(err)

@@ -13,8 +13,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// onced runs a command as the admin of the cluster, and gives all that it prints.
-func (n *nodes) onced(args ...string) (code int, out string) {
+// runCLI runs a command as the admin of the cluster, and gives all that it prints.
+func (n *nodesAPI) runCLI(args ...string) (code int, out string) {
 	n.t.Helper()
 	cmd := exec.Command(nodetest.Onced(n.t), args...)
 	cmd.Env = []string{"ONCED_ENDPOINTS=" + n.url(0) + "," + n.url(1) + "," + n.url(2)}
@@ -28,10 +28,10 @@ func (n *nodes) onced(args ...string) (code int, out string) {
 	return cmd.ProcessState.ExitCode(), string(b)
 }
 
-// does runs a command, and checks for each of the texts that it exits with 0 and prints that text.
-func (n *nodes) does(args []string, says ...string) string {
+// wantCLISuccess runs a command, and checks for each of the texts that it exits with 0 and prints that text.
+func (n *nodesAPI) wantCLISuccess(args []string, says ...string) string {
 	n.t.Helper()
-	code, out := n.onced(args...)
+	code, out := n.runCLI(args...)
 	for _, s := range says {
 		if code != 0 || !strings.Contains(out, s) {
 			n.t.Fatalf("onced %s: exit %d, want %q in\n%s", strings.Join(args, " "), code, s, out)
@@ -40,48 +40,48 @@ func (n *nodes) does(args []string, says ...string) string {
 	return out
 }
 
-// lost is a cluster of three that has settled a key, has a claim on another, and a
+// backedUpCluster is a cluster of three that has settled a key, has a claim on another, and a
 // backup. Then it claims and settles one more.
-type lost struct {
-	*trio
-	backup              string
-	held, after, settle string // tokens; and a commit of the first
+type backedUpCluster struct {
+	*diskCluster
+	backup                                  string
+	heldToken, afterBackupToken, commitBody string // tokens; and a commit of the first
 }
 
-func startLost(t *testing.T) *lost {
-	c := &lost{trio: startTrio(t)}
+func startBackedUpCluster(t *testing.T) *backedUpCluster {
+	c := &backedUpCluster{diskCluster: startSecureCluster(t)}
 	c.backup = filepath.Join(c.dir, "payments.onced")
 	const claim, commit = "/v1/namespaces/default/reserve", "/v1/namespaces/default/commit"
-	token := c.must(201, c.do(0, "POST", claim, `{"key":"settled-0001"}`)).Token
-	c.must(200, c.do(1, "POST", commit, `{"key":"settled-0001","token":"`+token+`","response":{"chargeId":"ch_1"}}`))
-	c.held = c.must(201, c.do(2, "POST", claim, `{"key":"held-0001","lease":"10m"}`)).Token
-	c.settle = `{"key":"held-0001","token":"` + c.held + `"}`
-	c.does([]string{"backup", "save", c.backup}, "saved: index ", "2 records", "read back and whole")
-	c.after = c.must(201, c.do(0, "POST", claim, `{"key":"after-0001"}`)).Token
-	c.must(200, c.do(1, "POST", commit, `{"key":"after-0001","token":"`+c.after+`"}`))
-	c.settledState(0, 1, 2) // the majority that has the commit may be without n1
+	token := c.mustStatus(201, c.do(0, "POST", claim, `{"key":"settled-0001"}`)).Token
+	c.mustStatus(200, c.do(1, "POST", commit, `{"key":"settled-0001","token":"`+token+`","response":{"chargeId":"ch_1"}}`))
+	c.heldToken = c.mustStatus(201, c.do(2, "POST", claim, `{"key":"held-0001","lease":"10m"}`)).Token
+	c.commitBody = `{"key":"held-0001","token":"` + c.heldToken + `"}`
+	c.wantCLISuccess([]string{"backup", "save", c.backup}, "saved: index ", "2 records", "read back and whole")
+	c.afterBackupToken = c.mustStatus(201, c.do(0, "POST", claim, `{"key":"after-0001"}`)).Token
+	c.mustStatus(200, c.do(1, "POST", commit, `{"key":"after-0001","token":"`+c.afterBackupToken+`"}`))
+	c.awaitSameState(0, 1, 2) // the majority that has the commit may be without n1
 	return c
 }
 
-// alone starts n1 as a cluster of one, and checks that it has the settled key and the open claim.
-func (c *lost) alone() {
+// startAndCheckFirstNode starts n1 as a cluster of one, and checks that it has the settled key and the open claim.
+func (c *backedUpCluster) startAndCheckFirstNode() {
 	c.t.Helper()
 	c.start(0)
 	c.awaitReady(0)
-	if a := c.must(200, c.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"settled-0001"}`)); !strings.Contains(string(a.raw), `{"chargeId":"ch_1"}`) {
+	if a := c.mustStatus(200, c.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"settled-0001"}`)); !strings.Contains(string(a.raw), `{"chargeId":"ch_1"}`) {
 		c.t.Errorf("replay in the new cluster: got %s, want the response with ch_1", a)
 	}
-	c.must(200, c.do(0, "POST", "/v1/namespaces/default/commit", c.settle))
+	c.mustStatus(200, c.do(0, "POST", "/v1/namespaces/default/commit", c.commitBody))
 }
 
-// othersEnd starts the former cluster's other nodes, which must exit at once.
-func (c *lost) othersEnd() {
+// wantFormerNodesRefused starts the former cluster's other nodes, which must exit at once.
+func (c *backedUpCluster) wantFormerNodesRefused() {
 	c.t.Helper()
 	for i := 1; i < 3; i++ {
 		c.start(i)
 	}
 	for i := 1; i < 3; i++ {
-		c.refuses(c.t.(*testing.T), i, 78, "n1 is in cluster ", "restored or recovered from that of this node", "add it there")
+		c.wantStartRefused(c.t.(*testing.T), i, 78, "n1 is in cluster ", "restored or recovered from that of this node", "add it there")
 	}
 }
 
@@ -89,61 +89,61 @@ func (c *lost) othersEnd() {
 // It refuses a holder whose claim is newer than the backup.
 func TestRestoreFromABackup(t *testing.T) {
 	t.Parallel()
-	c := startLost(t)
+	c := startBackedUpCluster(t)
 	for _, p := range c.proc {
 		p.Kill()
 	}
 	aside := filepath.Join(c.dir, "old")
-	move(t, c.data(0), aside)
+	mustRename(t, c.dataDir(0), aside)
 	config := filepath.Join(c.dir, "n1", "onced.toml")
-	c.does([]string{"backup", "diff", c.backup, aside}, "after-0001", "committed")
-	c.does([]string{"backup", "restore", c.backup, "--config", config},
+	c.wantCLISuccess([]string{"backup", "diff", c.backup, aside}, "after-0001", "committed")
+	c.wantCLISuccess([]string{"backup", "restore", c.backup, "--config", config},
 		"restored as a new cluster of one (n1): index ", "UUIDv7 keys from before now", "1  start it:",
 		"onced server --config "+config, "onced import -n default --from ran.csv")
-	c.alone()
-	if a := c.do(0, "POST", "/v1/namespaces/default/commit", `{"key":"after-0001","token":"`+c.after+`"}`); a.status < 400 {
+	c.startAndCheckFirstNode()
+	if a := c.do(0, "POST", "/v1/namespaces/default/commit", `{"key":"after-0001","token":"`+c.afterBackupToken+`"}`); a.status < 400 {
 		t.Errorf("commit of a claim from after the backup: got %s, want a refusal", a)
 	}
 	// Unknown keys may have run since the backup, so the namespace is held until they are imported.
 	if a := c.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"after-0001"}`); a.Code != "idempotency_held" {
 		t.Errorf("reserve of a key from after the backup: got %s, want idempotency_held", a)
 	}
-	if code, out := c.onced("backup", "restore", c.backup, "--config", config); code != 78 || !strings.Contains(out, "is not empty") {
+	if code, out := c.runCLI("backup", "restore", c.backup, "--config", config); code != 78 || !strings.Contains(out, "is not empty") {
 		t.Errorf("second restore: exit %d, %s, want 78 because the directory is not empty", code, out)
 	}
-	c.othersEnd()
+	c.wantFormerNodesRefused()
 }
 
 // Two of three disks are gone.
 func TestRecoverOneOfThreeDisks(t *testing.T) {
 	t.Parallel()
-	c := startLost(t)
-	recover := []string{"recover", "--data-dir", c.data(0)}
-	if code, out := c.onced(recover...); code != 78 || !strings.Contains(out, "in use by another process") {
+	c := startBackedUpCluster(t)
+	recover := []string{"recover", "--data-dir", c.dataDir(0)}
+	if code, out := c.runCLI(recover...); code != 78 || !strings.Contains(out, "in use by another process") {
 		t.Errorf("recover while the node runs: exit %d, %s, want 78 because the data is in use", code, out)
 	}
 	for _, p := range c.proc {
 		p.Kill()
 	}
-	c.does(recover, "n1 of cluster ", "members n1 n2 n3", "Nothing was changed.", "DANGER: if n2 and n3 ever run again", "--gone n2,n3")
-	if code, out := c.onced(append(recover, "--gone", "n2")...); code != 78 || !strings.Contains(out, "the other members are n2,n3") {
+	c.wantCLISuccess(recover, "n1 of cluster ", "members n1 n2 n3", "Nothing was changed.", "DANGER: if n2 and n3 ever run again", "--gone n2,n3")
+	if code, out := c.runCLI(append(recover, "--gone", "n2")...); code != 78 || !strings.Contains(out, "the other members are n2,n3") {
 		t.Errorf("recover with n3 left out of --gone: exit %d, %s, want 78 and both other members named", code, out)
 	}
-	c.does(append(recover, "--gone", "n2,n3"), "recovered as a new cluster of one (n1)", "onced node add")
-	c.alone()
+	c.wantCLISuccess(append(recover, "--gone", "n2,n3"), "recovered as a new cluster of one (n1)", "onced node add")
+	c.startAndCheckFirstNode()
 	if a := c.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"after-0001"}`); a.Outcome != "replayed" {
 		t.Errorf("reserve of the last settled key after the recovery: got %s, want a replay", a)
 	}
-	c.othersEnd()
+	c.wantFormerNodesRefused()
 }
 
 // The pages on backups, a lost majority and a restore, on nodes that run without systemd.
 func TestOperationsBackupsAndRestores(t *testing.T) {
 	t.Parallel()
-	m, _ := startSecure(t)
+	m, _ := deployWithoutSystemd(t)
 	const env = ". ./onced-cluster/admin/env.sh\n"
 	m.shell(env + "onced ns set payments")
-	backups := blocks(t, backupsPage, "Save a backup")
+	backups := commandBlocks(t, backupsPage, "Save a backup")
 	for i, want := range []string{"whole: index ", "", "-: whole: index "} {
 		out := m.shell(env + `gpg() { if [ "$1" = --decrypt ]; then cat "$2"; else cat; fi; }
 rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
@@ -161,23 +161,23 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 	}
 	start := func() {
 		t.Helper()
-		m.start(0, inItsFolder(t))
+		m.start(0, startCommandWithoutSystemd(t))
 		m.proc[0].Says("cluster n1 ready, leader n1, can lose 0 nodes")
 	}
-	if out := m.shell(withoutSystemd(step(t, restorePage, 1)[0])); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
+	if out := m.shell(withoutSystemd(stepCommands(t, restorePage, 1)[0])); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
 		t.Errorf("step 1 of the restore page does not print the recover command with --gone:\n%s", out)
 	}
-	if out := m.shell(withoutSystemd(blocks(t, restorePage, "Two disks are gone")[0])); !strings.Contains(out, "onced server --config n1/onced.toml") {
+	if out := m.shell(withoutSystemd(commandBlocks(t, restorePage, "Two disks are gone")[0])); !strings.Contains(out, "onced server --config n1/onced.toml") {
 		t.Errorf("onced recover does not say how to start the node:\n%s", out)
 	}
 	start()
 	m.proc[0].Kill()
 
-	m.shell("cp payments.onced 10.0.0.1\n" + withoutSystemd(restoreFromBackup(t)))
+	m.shell("cp payments.onced 10.0.0.1\n" + withoutSystemd(backupRestoreCommands(t)))
 	start()
-	m.shell("rm -r 10.0.0.2/n2/data 10.0.0.3/n3/data\n" + step(t, restorePage, 3)[0])
+	m.shell("rm -r 10.0.0.2/n2/data 10.0.0.3/n3/data\n" + stepCommands(t, restorePage, 3)[0])
 	for i := 1; i < 3; i++ {
-		m.start(i, inItsFolder(t))
+		m.start(i, startCommandWithoutSystemd(t))
 	}
 	nodetest.Eventually(t, "all three vote", func() bool { return strings.Contains(m.shell(env+"onced node ls"), "3 of 3 votes reachable") })
 	const reserve = "\nonced reserve -n payments order-0002 2>&1 || true"
@@ -190,7 +190,7 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 		t.Errorf("after the restore, want the status HELD and not Healthy, and onced_namespaces_held 2: %s", out)
 	}
 	out := m.shell(env + "printf 'key,verdict\\norder-0001,committed\\n' >ran.csv\n" +
-		blocks(t, restorePage, "From your own records")[0] + reserve + "\nonced reserve -n payments order-0001")
+		commandBlocks(t, restorePage, "From your own records")[0] + reserve + "\nonced reserve -n payments order-0001")
 	if !strings.Contains(out, "reserved  order-0002") || !strings.Contains(out, "\nreplayed ") {
 		t.Errorf("after the import and the opening, want order-0002 reserved and order-0001 replayed:\n%s", out)
 	}
@@ -199,7 +199,7 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 // A killed restore leaves either all of the data, or nothing, so that it can be repeated.
 func TestKilledRestore(t *testing.T) {
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 	dir := t.TempDir()
 	backup := filepath.Join(dir, "large.onced")
 	for part := range 5 {
@@ -209,7 +209,7 @@ func TestKilledRestore(t *testing.T) {
 		}
 		n.batch(0, "default", items)
 	}
-	n.does([]string{"backup", "save", backup}, "5000 records")
+	n.wantCLISuccess([]string{"backup", "save", backup}, "5000 records")
 
 	// B19: a backup that runs out of space leaves no file, not even a partial one.
 	full := exec.Command("sh", "-c", `ulimit -f 16 && exec "$0" backup save "$1/cut/f"`, nodetest.Onced(t), dir)
@@ -224,7 +224,7 @@ func TestKilledRestore(t *testing.T) {
 
 	restore := func(data string) []string { return []string{"backup", "restore", backup, "--data-dir", data} }
 	began := time.Now()
-	n.does(restore(filepath.Join(dir, "whole")), "restored")
+	n.wantCLISuccess(restore(filepath.Join(dir, "whole")), "restored")
 	took := time.Since(began)
 
 	const rounds = 40
@@ -235,7 +235,7 @@ func TestKilledRestore(t *testing.T) {
 		<-time.After(took * time.Duration(round+2) / time.Duration(rounds))
 		p.Kill()
 
-		code, out := n.onced(append(restore(data), "--node-id", "n1")...)
+		code, out := n.runCLI(append(restore(data), "--node-id", "n1")...)
 		switch {
 		case code == 0: // there was nothing
 		case code == 78 && strings.Contains(out, "is not empty"):
@@ -244,7 +244,7 @@ func TestKilledRestore(t *testing.T) {
 			t.Fatalf("round %d, restore after a killed one: exit %d, %s, want 0, or 78 as it is not empty", round, code, out)
 		}
 
-		n.does([]string{"recover", "--data-dir", data}, "n1 is the only member of cluster ")
+		n.wantCLISuccess([]string{"recover", "--data-dir", data}, "n1 is the only member of cluster ")
 		if err := os.RemoveAll(data); err != nil {
 			t.Fatal(err)
 		}

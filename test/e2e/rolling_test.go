@@ -26,36 +26,36 @@ const (
 // A restart of one node after the other refuses no request, and loses no commit.
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
-	c := trioOf(t, nodetest.StartPlainCluster(t, drainDelay))
-	load := startBalancedLoad(t, c.nodes, nodetest.Length(2, 16))
+	c := newDiskCluster(t, nodetest.StartPlainCluster(t, drainDelay))
+	load := startBalancedLoad(t, c.nodesAPI, nodetest.Length(2, 16))
 	for _, m := range c.cluster.Members {
 		load.restart(c.cluster, m, nodetest.Onced(t))
 	}
-	c.verify(t, load.finish())
+	c.wantCommitsReplayed(t, load.finish())
 }
 
 // balancedLoad is callers behind a load balancer. They retry nothing: each request is sent
 // once, to a node whose last /readyz was 200, and must succeed.
 type balancedLoad struct {
 	t       *testing.T
-	nodes   *nodes
+	nodes   *nodesAPI
 	ready   [3]atomic.Bool
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
 	mu   sync.Mutex
-	acks []ack
+	acks []ackedCommit
 }
 
-func startBalancedLoad(t *testing.T, n *nodes, callers int) *balancedLoad {
+func startBalancedLoad(t *testing.T, n *nodesAPI, callers int) *balancedLoad {
 	ctx, stop := context.WithCancel(t.Context())
 	l := &balancedLoad{t: t, nodes: n, stop: stop}
 	t.Cleanup(func() { l.finish() })
 	for i := range l.ready {
-		l.running.Go(func() { l.watch(ctx, i) })
+		l.running.Go(func() { l.pollReadiness(ctx, i) })
 	}
 	for caller := range callers {
-		l.running.Go(func() { l.call(ctx, caller) })
+		l.running.Go(func() { l.runCaller(ctx, caller) })
 	}
 	l.awaitCommits()
 	return l
@@ -89,13 +89,13 @@ func (l *balancedLoad) awaitCommits() {
 }
 
 // finish stops the callers, and returns the acknowledged commits.
-func (l *balancedLoad) finish() []ack {
+func (l *balancedLoad) finish() []ackedCommit {
 	l.stop()
 	l.running.Wait()
 	return l.acks
 }
 
-func (l *balancedLoad) watch(ctx context.Context, i int) {
+func (l *balancedLoad) pollReadiness(ctx context.Context, i int) {
 	// A kept connection would not show whether new ones are accepted.
 	probe := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	for tick := time.Tick(balancerInterval); ctx.Err() == nil; <-tick {
@@ -107,16 +107,16 @@ func (l *balancedLoad) watch(ctx context.Context, i int) {
 	}
 }
 
-// call reserves and commits one new key after the other.
-func (l *balancedLoad) call(ctx context.Context, caller int) {
+// runCaller reserves and commits one new key after the other.
+func (l *balancedLoad) runCaller(ctx context.Context, caller int) {
 	client := &http.Client{Transport: &http.Transport{}, Timeout: time.Minute}
 	defer client.CloseIdleConnections()
 	turn := caller
 
 	// send reports whether the request had this outcome. It sends none once ctx has ended.
-	send := func(op, outcome string, fields map[string]any) (*answer, bool) {
+	send := func(op, outcome string, fields map[string]any) (*apiResponse, bool) {
 		for turn++; !l.ready[turn%3].Load() && ctx.Err() == nil; turn++ {
-			breathe()
+			pauseBeforeRetry()
 		}
 		if ctx.Err() != nil {
 			return nil, false
@@ -129,7 +129,7 @@ func (l *balancedLoad) call(ctx context.Context, caller int) {
 	}
 
 	for k := 0; ; k++ {
-		a := ack{key: fmt.Sprintf("rolling-%03d-%06d", caller, k), request: k, response: fmt.Sprintf("done %d/%d", caller, k)}
+		a := ackedCommit{key: fmt.Sprintf("rolling-%03d-%06d", caller, k), request: k, response: fmt.Sprintf("done %d/%d", caller, k)}
 		grant, ok := send("reserve", "reserved", map[string]any{"key": a.key, "attemptId": rand.Text(), "request": k, "lease": "5m"})
 		if !ok {
 			return
@@ -148,25 +148,25 @@ func (l *balancedLoad) call(ctx context.Context, caller int) {
 }
 
 // sendOnce posts a request that net/http cannot repeat. It fails if that took a second connection.
-func sendOnce(client *http.Client, url, body string) *answer {
+func sendOnce(client *http.Client, url, body string) *apiResponse {
 	connections := 0
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connections++ }}
 	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(context.Background(), trace), http.MethodPost, url, strings.NewReader(body))
 	if err != nil {
-		return &answer{err: err}
+		return &apiResponse{err: err}
 	}
 	req.GetBody = nil
 	req.Header.Set("Content-Type", "application/json")
 	res, err := client.Do(req)
 	if err != nil {
-		return &answer{err: err}
+		return &apiResponse{err: err}
 	}
 	defer res.Body.Close()
 	if connections > 1 {
-		return &answer{err: fmt.Errorf("it took %d connections", connections)}
+		return &apiResponse{err: fmt.Errorf("it took %d connections", connections)}
 	}
-	a := &answer{status: res.StatusCode, header: res.Header}
+	a := &apiResponse{status: res.StatusCode, header: res.Header}
 	a.raw, a.err = io.ReadAll(res.Body)
-	a.read()
+	a.decodeBody()
 	return a
 }

@@ -34,16 +34,16 @@ var (
 func BenchmarkSearch(b *testing.B) {
 	port := strconv.Itoa(nodetest.FreeBlock(b))
 	nodetest.Start(b, "dev", "--nodes", "1", "--port", port, "--data-dir", b.TempDir(), "-n", "shop,load", "-o", "json").Says("endpoints")
-	n := &searchedNode{b, "http://127.0.0.1:" + port}
+	n := &searchBenchNode{b, "http://127.0.0.1:" + port}
 	records := *searchRecords
 
-	n.fill(0, records/10)
-	tenth := n.search("tenth-")
-	n.fill(records/10, records)
-	whole := n.search("")
+	n.commitOrders(0, records/10)
+	tenth := n.measureSearch("tenth-")
+	n.commitOrders(records/10, records)
+	whole := n.measureSearch("")
 	began := time.Now()
 	var lines recordCounter
-	if err := n.onced(b.Context(), &lines, "key", "ls", "-n", "shop", "--all", "-o", "json").Run(); err != nil || int(lines) < records*99/100 {
+	if err := n.command(b.Context(), &lines, "key", "ls", "-n", "shop", "--all", "-o", "json").Run(); err != nil || int(lines) < records*99/100 {
 		b.Fatalf("key ls --all: got about %d records, %v, want %d", lines, err, records)
 	}
 	listing := time.Since(began).Seconds()
@@ -53,7 +53,7 @@ func BenchmarkSearch(b *testing.B) {
 		if searching {
 			beside += n.rateBesideSearches() / 3
 		} else {
-			alone += n.rate() / 3
+			alone += n.measureRate() / 3
 		}
 	}
 	b.ReportMetric(0, "ns/op")
@@ -64,7 +64,7 @@ func BenchmarkSearch(b *testing.B) {
 	b.ReportMetric(beside/alone, "beside/alone")
 }
 
-type searchedNode struct {
+type searchBenchNode struct {
 	b   *testing.B
 	url string
 }
@@ -77,15 +77,15 @@ func (c *recordCounter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (n *searchedNode) onced(ctx context.Context, stdout io.Writer, args ...string) *exec.Cmd {
+func (n *searchBenchNode) command(ctx context.Context, stdout io.Writer, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, nodetest.Onced(n.b), args...)
 	cmd.Env, cmd.Stdout = []string{"ONCED_ENDPOINTS=" + n.url}, stdout
 	return cmd
 }
 
-// fill commits orders as a gateway with a caller rule does: the key is a digest, the path has
+// commitOrders commits orders as a gateway with a caller rule does: the key is a digest, the path has
 // the order's number, and the request id is a UUID.
-func (n *searchedNode) fill(from, to int) {
+func (n *searchBenchNode) commitOrders(from, to int) {
 	var group errgroup.Group
 	group.SetLimit(4)
 	for first := from; first < to; first += 1000 {
@@ -119,7 +119,7 @@ func (n *searchedNode) fill(from, to int) {
 }
 
 // batch returns the fencing token of each operation.
-func (n *searchedNode) batch(operations []string) (tokens []string, err error) {
+func (n *searchBenchNode) batch(operations []string) (tokens []string, err error) {
 	r, err := http.NewRequest(http.MethodPost, n.url+"/v1/namespaces/shop/batch", strings.NewReader(`{"operations":[`+strings.Join(operations, ",")+`]}`))
 	if err != nil {
 		return nil, err
@@ -152,21 +152,21 @@ func (n *searchedNode) batch(operations []string) (tokens []string, err error) {
 	return tokens, nil
 }
 
-var oneOrder = []string{"key", "ls", "-n", "shop", "--search", "/orders/701/"}
+var searchOneOrderArgs = []string{"key", "ls", "-n", "shop", "--search", "/orders/701/"}
 
-// search reports the median of three searches, and the memory that the last has taken.
-func (n *searchedNode) search(label string) (seconds float64) {
+// measureSearch reports the median of three searches, and the memory that the last has taken.
+func (n *searchBenchNode) measureSearch(label string) (seconds float64) {
 	var times []float64
 	for range 3 {
 		var found bytes.Buffer
-		cmd := n.onced(n.b.Context(), &found, oneOrder...)
-		allocated, began := n.allocated(), time.Now()
+		cmd := n.command(n.b.Context(), &found, searchOneOrderArgs...)
+		allocated, began := n.totalAllocatedBytes(), time.Now()
 		peak, err := runWatchingMemory(cmd)
 		times = append(times, time.Since(began).Seconds())
 		if err != nil || strings.Count(found.String(), "caller:") != 1 {
 			n.b.Fatalf("search for one order: got %s, %v, want exactly one record", &found, err)
 		}
-		n.b.ReportMetric((n.allocated()-allocated)/1e6, label+"node-allocates-MB")
+		n.b.ReportMetric((n.totalAllocatedBytes()-allocated)/1e6, label+"node-allocates-MB")
 		n.b.ReportMetric(peak/1e6, label+"command-peak-MB")
 	}
 	slices.Sort(times)
@@ -187,11 +187,11 @@ func runWatchingMemory(cmd *exec.Cmd) (peak float64, err error) {
 	}
 	ended := make(chan error)
 	go func() { ended <- cmd.Wait() }()
-	for look := time.Tick(10 * time.Millisecond); ; {
+	for poll := time.Tick(10 * time.Millisecond); ; {
 		select {
 		case err := <-ended:
 			return peak, err
-		case <-look:
+		case <-poll:
 			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid))
 			if m := peakMemory.FindSubmatch(status); m != nil {
 				kB, _ := strconv.ParseFloat(string(m[1]), 64)
@@ -201,8 +201,8 @@ func runWatchingMemory(cmd *exec.Cmd) (peak float64, err error) {
 	}
 }
 
-// allocated returns the bytes that the node has allocated on its heap since its start.
-func (n *searchedNode) allocated() float64 {
+// totalAllocatedBytes returns the bytes that the node has allocated on its heap since its start.
+func (n *searchBenchNode) totalAllocatedBytes() float64 {
 	response, err := http.Get(n.url + "/metrics")
 	if err != nil {
 		n.b.Fatal(err)
@@ -217,10 +217,10 @@ func (n *searchedNode) allocated() float64 {
 	return total
 }
 
-// rate returns the guarded operations that 64 callers finish in a second.
-func (n *searchedNode) rate() float64 {
+// measureRate returns the guarded operations that 64 callers finish in a second.
+func (n *searchBenchNode) measureRate() float64 {
 	var out bytes.Buffer
-	err := n.onced(n.b.Context(), &out, "bench", "lifecycle", "-n", "load", "--clients", "64",
+	err := n.command(n.b.Context(), &out, "bench", "lifecycle", "-n", "load", "--clients", "64",
 		"--warmup", (*searchLoadFor / 8).String(), "--for", searchLoadFor.String(), "-o", "json").Run()
 	var result struct {
 		Rate float64 `json:"opsPerSecond"`
@@ -232,12 +232,12 @@ func (n *searchedNode) rate() float64 {
 }
 
 // rateBesideSearches measures the callers' rate while one search follows the other.
-func (n *searchedNode) rateBesideSearches() float64 {
+func (n *searchBenchNode) rateBesideSearches() float64 {
 	ctx, stop := context.WithCancel(n.b.Context())
 	var searches errgroup.Group
 	searches.Go(func() error {
 		for ctx.Err() == nil {
-			if err := n.onced(ctx, nil, oneOrder...).Run(); err != nil && ctx.Err() == nil {
+			if err := n.command(ctx, nil, searchOneOrderArgs...).Run(); err != nil && ctx.Err() == nil {
 				return err
 			}
 		}
@@ -249,5 +249,5 @@ func (n *searchedNode) rateBesideSearches() float64 {
 			n.b.Errorf("a search beside the callers: %v", err)
 		}
 	}()
-	return n.rate()
+	return n.measureRate()
 }

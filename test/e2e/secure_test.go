@@ -20,22 +20,22 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// blocks gives the commands of a section of a document, block by block.
-func blocks(t *testing.T, document, section string) []string {
+// commandBlocks gives the commands of a section of a document, block by block.
+func commandBlocks(t *testing.T, document, section string) []string {
 	t.Helper()
 	return manual.Read(t, document).Section(section).Commands()
 }
 
-// machines are hosts that are reached as 10.0.0.1 and so on in the documents, those
+// fakeMachines are hosts that are reached as 10.0.0.1 and so on in the documents, those
 // of another region as 10.1.0.1, each with a folder that scp copies to.
-type machines struct {
-	binary string // the onced of shell; empty: that of this tree
-	t      *testing.T
-	dir    string
-	net    string // the prefix of their addresses
-	far    string // the same in the other region
-	proc   [3]*nodetest.Process
-	on     map[string]*nodetest.Process // by host, for those who come and go
+type fakeMachines struct {
+	binary     string // the onced of shell; empty: that of this tree
+	t          *testing.T
+	dir        string
+	net        string // the prefix of their addresses
+	remoteNet  string // the same in the other region
+	proc       [3]*nodetest.Process
+	procByHost map[string]*nodetest.Process // by host, for those who come and go
 }
 
 // All machines listen on the same ports, so each test takes the next net.
@@ -44,13 +44,13 @@ var (
 	netsGiven atomic.Int64
 )
 
-func newMachines(t *testing.T) *machines {
+func newFakeMachines(t *testing.T) *fakeMachines {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux has all of 127.0.0.0/8 on its loopback")
 	}
 	n := firstNet + netsGiven.Add(1)
 	some := fmt.Sprintf("127.%d.%d", 1+n/15%250, 10+n%15)
-	m := &machines{t: t, dir: t.TempDir(), net: some + ".", far: some + "9.", on: map[string]*nodetest.Process{}}
+	m := &fakeMachines{t: t, dir: t.TempDir(), net: some + ".", remoteNet: some + "9.", procByHost: map[string]*nodetest.Process{}}
 	for i := range 3 {
 		if err := os.Mkdir(m.home(i), 0o700); err != nil {
 			t.Fatal(err)
@@ -60,17 +60,17 @@ func newMachines(t *testing.T) *machines {
 	return m
 }
 
-func (m *machines) host(i int) string { return fmt.Sprint(m.net, i+1) }
-func (m *machines) home(i int) string { return filepath.Join(m.dir, m.host(i)) }
+func (m *fakeMachines) host(i int) string { return fmt.Sprint(m.net, i+1) }
+func (m *fakeMachines) home(i int) string { return filepath.Join(m.dir, m.host(i)) }
 
-// real replaces the addresses in a page's text by those that the hosts have here.
+// withTestAddresses replaces the addresses in a page's text by those that the hosts have here.
 // withPageAddresses does the reverse.
-func (m *machines) real(text string) string {
-	return strings.NewReplacer("10.0.0.", m.net, "10.1.0.", m.far).Replace(text)
+func (m *fakeMachines) withTestAddresses(text string) string {
+	return strings.NewReplacer("10.0.0.", m.net, "10.1.0.", m.remoteNet).Replace(text)
 }
 
-func (m *machines) asPrinted(text string) string {
-	return strings.NewReplacer(m.net, "10.0.0.", m.far, "10.1.0.").Replace(text)
+func (m *fakeMachines) withPageAddresses(text string) string {
+	return strings.NewReplacer(m.net, "10.0.0.", m.remoteNet, "10.1.0.").Replace(text)
 }
 
 // remoteCommands stand in for scp, and for ssh HOST sudo -u onced. A node without the unit has its
@@ -93,10 +93,10 @@ ssh() {
 `
 
 // shell runs commands of a page on the administrator's machine.
-func (m *machines) shell(commands string) string {
+func (m *fakeMachines) shell(commands string) string {
 	m.t.Helper()
 	bin := cmp.Or(m.binary, nodetest.Onced(m.t))
-	cmd := exec.Command("bash", "-e", "-c", "machines="+m.dir+remoteCommands+m.real(commands))
+	cmd := exec.Command("bash", "-e", "-c", "machines="+m.dir+remoteCommands+m.withTestAddresses(commands))
 	cmd.Dir = m.dir
 	cmd.Env = []string{"PATH=" + filepath.Dir(bin) + ":" + os.Getenv("PATH"), "HOME=" + m.dir}
 	out, err := cmd.CombinedOutput()
@@ -107,7 +107,7 @@ func (m *machines) shell(commands string) string {
 }
 
 // start starts node i as the document says, from its own folder.
-func (m *machines) start(i int, command string) {
+func (m *fakeMachines) start(i int, command string) {
 	m.t.Helper()
 	args := strings.Fields(strings.ReplaceAll(command, "n1/", fmt.Sprintf("n%d/", i+1)))
 	if args[0] != "onced" || args[1] != "server" {
@@ -117,7 +117,7 @@ func (m *machines) start(i int, command string) {
 	m.proc[i] = nodetest.Start(m.t, args[1:]...)
 }
 
-func (m *machines) awaitReady() {
+func (m *fakeMachines) awaitReady() {
 	m.t.Helper()
 	for i, p := range m.proc {
 		nodetest.Eventually(m.t, fmt.Sprintf("n%d is ready", i+1), func() bool {
@@ -130,7 +130,7 @@ func (m *machines) awaitReady() {
 }
 
 // awaitBackups waits for the backup that each node writes as soon as it is ready.
-func (m *machines) awaitBackups() {
+func (m *fakeMachines) awaitBackups() {
 	m.t.Helper()
 	for _, p := range m.proc {
 		p.Says("msg=backup ")
@@ -148,8 +148,8 @@ const (
 	tokensPage       = "../../docs/security/access.md"
 )
 
-// step gives the commands under the heading of a page that begins with a number.
-func step(t *testing.T, page string, number int) []string {
+// stepCommands gives the commands under the heading of a page that begins with a number.
+func stepCommands(t *testing.T, page string, number int) []string {
 	t.Helper()
 	return manual.Read(t, page).Section(stepHeading(t, page, number)).Commands()
 }
@@ -165,8 +165,10 @@ func stepHeading(t *testing.T, page string, number int) string {
 	return ""
 }
 
-// inItsFolder is the command that starts n1 without systemd.
-func inItsFolder(t *testing.T) string { return blocks(t, clusterPage, "Without systemd")[0] }
+// startCommandWithoutSystemd is the command that starts n1 without systemd.
+func startCommandWithoutSystemd(t *testing.T) string {
+	return commandBlocks(t, clusterPage, "Without systemd")[0]
+}
 
 // withoutSystemd reads a block for the machine of n1 as the section "Without systemd" says.
 func withoutSystemd(block string) string {
@@ -174,12 +176,12 @@ func withoutSystemd(block string) string {
 		"systemctl ", ": ", "sudo -u onced ", "", "-o onced -g onced ", "").Replace(block)
 }
 
-// startSecure starts a cluster as run/deploy.md says, without systemd, and gives
+// deployWithoutSystemd starts a cluster as run/deploy.md says, without systemd, and gives
 // the commands that are for afterwards.
-func startSecure(t *testing.T) (m *machines, then string) {
+func deployWithoutSystemd(t *testing.T) (m *fakeMachines, then string) {
 	t.Helper()
-	m = newMachines(t)
-	typed := blocks(t, clusterPage, "Start a cluster")
+	m = newFakeMachines(t)
+	typed := commandBlocks(t, clusterPage, "Start a cluster")
 	if len(typed) < 3 {
 		t.Fatalf("\"Start a cluster\" has %d blocks of commands, want at least 3", len(typed))
 	}
@@ -187,16 +189,16 @@ func startSecure(t *testing.T) (m *machines, then string) {
 		t.Errorf("onced init printed %s, want the folder and the cluster name", out)
 	}
 	for i := range 3 {
-		m.start(i, inItsFolder(t))
+		m.start(i, startCommandWithoutSystemd(t))
 	}
 	m.awaitReady()
-	return m, typed[2] + blocks(t, "../../docs/repair/alerts.md", "On call")[0]
+	return m, typed[2] + commandBlocks(t, "../../docs/repair/alerts.md", "On call")[0]
 }
 
 // The first section of run/deploy.md starts a secure cluster, as it is printed.
 func TestOperationsStartsASecureCluster(t *testing.T) {
 	t.Parallel()
-	m, then := startSecure(t)
+	m, then := deployWithoutSystemd(t)
 	out := m.shell(then)
 	for _, want := range []string{"3 of 3 votes reachable", "https://" + m.host(2) + ":4747", "it works", `"key":"check-0001"`, `"status":"committed"`} {
 		if !strings.Contains(out, want) {
@@ -225,13 +227,13 @@ func TestOperationsStartsASecureCluster(t *testing.T) {
 		}
 	}
 
-	m.refusals(t)
-	m.gateway(t)
+	m.checkAuthAndLostAdminToken(t)
+	m.checkGatewayWithClientCert(t)
 }
 
-// refusals checks that callers without a credential of the cluster are refused, and
+// checkAuthAndLostAdminToken checks that callers without a credential of the cluster are refused, and
 // that a lost admin token can be replaced.
-func (m *machines) refusals(t *testing.T) {
+func (m *fakeMachines) checkAuthAndLostAdminToken(t *testing.T) {
 	t.Helper()
 	const env = ". ./onced-cluster/admin/env.sh\n"
 	for what, set := range map[string]string{
@@ -244,7 +246,7 @@ func (m *machines) refusals(t *testing.T) {
 			t.Errorf("reserve with %s: got %s, want unauthorized and exit 8", what, out)
 		}
 	}
-	out := m.shell(withoutSystemd(blocks(t, tokensPage, "A lost admin token")[0]))
+	out := m.shell(withoutSystemd(commandBlocks(t, tokensPage, "A lost admin token")[0]))
 	found := regexp.MustCompile(`onced_a_\S+`).FindString(out)
 	if found == "" {
 		t.Fatalf("the commands of \"A lost admin token\" printed no new token: %s", out)
@@ -258,20 +260,20 @@ func (m *machines) refusals(t *testing.T) {
 
 // awaitTokens returns when n1, which callers ask first, has applied all changes of
 // credentials. A follower may confirm a change before it applies it; token ls waits for that.
-func (m *machines) awaitTokens() {
+func (m *fakeMachines) awaitTokens() {
 	m.t.Helper()
 	m.shell("cd 10.0.0.1; onced token ls --endpoints https://10.0.0.1:4747 --ca-file n1/tls/ca.crt --client-cert n1/tls/node.crt")
 }
 
-// token returns the admin's API token.
-func (m *machines) token() string {
+// adminToken returns the admin's API token.
+func (m *fakeMachines) adminToken() string {
 	m.t.Helper()
 	return strings.TrimSpace(m.shell(". ./onced-cluster/admin/env.sh; echo $ONCED_TOKEN"))
 }
 
-// gateway checks that a service behind a gateway gets a key only once. The gateway
+// checkGatewayWithClientCert checks that a service behind a gateway gets a key only once. The gateway
 // authenticates with a certificate instead of an API token.
-func (m *machines) gateway(t *testing.T) {
+func (m *fakeMachines) checkGatewayWithClientCert(t *testing.T) {
 	t.Helper()
 	var heard atomic.Int32
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, heard.Add(1)) }))

@@ -16,18 +16,18 @@ import (
 func BenchmarkExportAndResolve(b *testing.B) {
 	for _, keys := range []int{50, 5_000, 50_000} {
 		b.Run(fmt.Sprint(keys), func(b *testing.B) {
-			c := startTrio(b)
-			c.does([]string{"ns", "set", "outage"})
+			c := startSecureCluster(b)
+			c.wantCLISuccess([]string{"ns", "set", "outage"})
 			file := filepath.Join(b.TempDir(), "open.csv")
 			for round := 0; b.Loop(); round++ {
 				b.StopTimer()
 				c.leaveUncertain(round, keys)
 				b.StartTimer()
-				export := c.does([]string{"uncertain", "-n", "outage", "-o", "csv"})
+				export := c.wantCLISuccess([]string{"uncertain", "-n", "outage", "-o", "csv"})
 				if err := os.WriteFile(file, withVerdicts(export), 0o600); err != nil {
 					b.Fatal(err)
 				}
-				c.does([]string{
+				c.wantCLISuccess([]string{
 					"resolve", "--from", file, "--reason", "the ledger", "--actor", "alice",
 					"--yes-all", fmt.Sprint(keys / 2), "-o", "json",
 				}, fmt.Sprintf(`"resolved":%d,`, keys))
@@ -37,7 +37,7 @@ func BenchmarkExportAndResolve(b *testing.B) {
 	}
 }
 
-func (n *nodes) leaveUncertain(round, keys int) {
+func (n *nodesAPI) leaveUncertain(round, keys int) {
 	for from := 0; from < keys; from += 1000 {
 		var items []map[string]any
 		for i := from; i < min(keys, from+1000); i++ {

@@ -36,15 +36,15 @@ type shopOrder struct {
 // the two orders with one key.
 func (o shopOrder) takesEffect() bool { return (o.number/2%4)>>(o.number%2)&1 == 1 }
 
-// null is how COPY spells NULL.
-const null = `\N`
+// sqlNull is how COPY spells NULL.
+const sqlNull = `\N`
 
 // stateAfterFault returns the state in which a request that failed leaves its row, or nothing if it writes none.
 func (o shopOrder) stateAfterFault() string {
 	if o.takesEffect() { // failed is written after a timeout, although the bank has paid
-		return cmp.Or(map[int]string{3: "refunded", 5: null, 7: "failed", 9: "shipped"}[o.number/8%16], "completed")
+		return cmp.Or(map[int]string{3: "refunded", 5: sqlNull, 7: "failed", 9: "shipped"}[o.number/8%16], "completed")
 	}
-	return map[int]string{3: "declined", 5: "pending", 7: "authorised", 9: null}[o.number/8%16]
+	return map[int]string{3: "declined", 5: "pending", 7: "authorised", 9: sqlNull}[o.number/8%16]
 }
 
 // paymentRow is a row of the shop's table.
@@ -102,7 +102,7 @@ func (s *brokenShop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (s *brokenShop) set(fault string) {
+func (s *brokenShop) setFault(fault string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fault = fault
@@ -132,8 +132,8 @@ func (s *brokenShop) paidAtBank(o shopOrder) []string {
 	return slices.Clone(s.bank[o.number])
 }
 
-// dump returns the SQL that puts the ledger into PostgreSQL.
-func (s *brokenShop) dump() string {
+// ledgerAsSQL returns the SQL that puts the ledger into PostgreSQL.
+func (s *brokenShop) ledgerAsSQL() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var sql strings.Builder
@@ -174,7 +174,7 @@ func settleByHand(t *testing.T, file string, shop *brokenShop, orders []shopOrde
 	}
 }
 
-const shopNginx = `daemon off; master_process off; pid nginx.pid; error_log stderr crit;
+const shopNginxConfig = `daemon off; master_process off; pid nginx.pid; error_log stderr crit;
 events { worker_connections 1024; }
 http {
   access_log off;
@@ -201,7 +201,7 @@ func startShopNginx(t *testing.T, listen, first, second, inHTTP, inLocation stri
 		program = "/usr/sbin/nginx"
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, shopNginx, inHTTP, first, second, listen, inLocation), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, shopNginxConfig, inHTTP, first, second, listen, inLocation), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	nodetest.StartProgram(t, program, "-p", dir, "-c", "nginx.conf", "-e", "stderr")
@@ -242,9 +242,9 @@ func payOrders(entrance string, orders []shopOrder, atOnce int) []string {
 func TestOutageIsSettledAsThePageSays(t *testing.T) {
 	nodetest.NeedPrograms(t, "nginx", "jq", "psql")
 	t.Parallel()
-	n := dev(t)
+	n := startDevCluster(t)
 	endpoints := n.url(0) + "," + n.url(1) + "," + n.url(2)
-	n.does([]string{"ns", "set", "payments", "--caller", "header:X-User-Id"})
+	n.wantCLISuccess([]string{"ns", "set", "payments", "--caller", "header:X-User-Id"})
 	shop := &brokenShop{bank: map[int][]string{}}
 	service := httptest.NewServer(shop)
 	t.Cleanup(service.Close)
@@ -277,13 +277,13 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 	}
 	payOrders(entrance, before, 1)
 	logged(len(before))
-	shop.set("5xx")
+	shop.setFault("5xx")
 	for i, answer := range payOrders(entrance, orders[:400], 16) {
 		if answer != "500 " {
 			t.Fatalf("order %d while the service fails: got %s, want the service's 500", i, answer)
 		}
 	}
-	shop.set("hang")
+	shop.setFault("hang")
 	var held sync.WaitGroup
 	held.Go(func() { payOrders(entrance, orders[400:], 100) })
 	nodetest.Eventually(t, "the service has all requests", func() bool { return shop.requests() == len(before)+len(orders) })
@@ -293,7 +293,7 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 	}
 	held.Wait()
 	logged(len(orders))
-	shop.set("")
+	shop.setFault("")
 	startGateways()
 	nodetest.Eventually(t, "all keys are uncertain", func() bool {
 		return strings.HasPrefix(string(n.get(0, "/v1/uncertain?limit=1").raw), `{"total":500,`)
@@ -329,7 +329,7 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 	const load = `DATABASE_URL=$ONCED_TEST_POSTGRES; psql -Xq -v ON_ERROR_STOP=1 "$DATABASE_URL"; `
 	saveTables := func(says ...string) {
 		t.Helper()
-		run("the tables", shop.dump(), says, postgres, "bash", "-euc", load+here(strings.Join(tables.Commands(), ""))+"wc -l log.csv")
+		run("the tables", shop.ledgerAsSQL(), says, postgres, "bash", "-euc", load+here(strings.Join(tables.Commands(), ""))+"wc -l log.csv")
 	}
 	// retry sends all orders again. Each gets its one payment at the bank, or is still uncertain.
 	retry := func(wantUncertain int) {

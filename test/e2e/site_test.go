@@ -16,12 +16,12 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// site is an installation as the manual has it: three machines with the systemd unit, and
+// systemdDeployment is an installation as the manual has it: three machines with the systemd unit, and
 // a service behind a gateway with a caller rule. Each machine's / is its home folder.
-type site struct {
-	*machines
+type systemdDeployment struct {
+	*fakeMachines
 	service string
-	guard   *nodetest.Process // the gateway
+	gateway *nodetest.Process // the gateway
 
 	mu       sync.Mutex
 	ledger   []sentKey // what the service has run
@@ -33,14 +33,16 @@ type sentKey struct{ key, caller string }
 
 const asAdmin = ". ./onced-cluster/admin/env.sh\n"
 
-func startSite(t *testing.T) *site { return startSiteWith(t, nodetest.Onced(t)) }
+func startDeployment(t *testing.T) *systemdDeployment {
+	return startDeploymentWith(t, nodetest.Onced(t))
+}
 
-func startSiteWith(t *testing.T, binary string) *site {
-	s := &site{machines: newMachines(t)}
+func startDeploymentWith(t *testing.T, binary string) *systemdDeployment {
+	s := &systemdDeployment{fakeMachines: newFakeMachines(t)}
 	s.binary = binary
-	page := blocks(t, clusterPage, "Start a cluster")
+	page := commandBlocks(t, clusterPage, "Start a cluster")
 	s.shell(page[0])
-	s.do(page[1])
+	s.runBlocks(page[1])
 	s.awaitReady()
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
@@ -53,31 +55,31 @@ func startSiteWith(t *testing.T, binary string) *site {
 	return s
 }
 
-func (s *site) gatewayURL() string { return "http://" + s.host(0) + ":4780" }
+func (s *systemdDeployment) gatewayURL() string { return "http://" + s.host(0) + ":4780" }
 
-func (s *site) startGateway() {
+func (s *systemdDeployment) startGateway() {
 	s.shell(asAdmin + "onced ns set payments --caller header:X-User-Id")
 	s.restartGateway()
 }
 
 // restartGateway gives the gateway the endpoints that env.sh has now.
-func (s *site) restartGateway() {
-	if s.guard != nil {
-		s.guard.Kill()
+func (s *systemdDeployment) restartGateway() {
+	if s.gateway != nil {
+		s.gateway.Kill()
 	}
-	s.guard = nodetest.StartProgram(s.t, "bash", "-c", `cd "$0"; `+asAdmin+`exec "$@"`, s.dir, nodetest.Onced(s.t), "gateway", "--namespace", "payments",
+	s.gateway = nodetest.StartProgram(s.t, "bash", "-c", `cd "$0"; `+asAdmin+`exec "$@"`, s.dir, nodetest.Onced(s.t), "gateway", "--namespace", "payments",
 		"--listen", s.host(0)+":4780", "--admin-listen", s.host(0)+":4781", "--upstream", s.service,
 		"--caller", "header:X-User-Id", "--trusted-proxies", "127.0.0.0/8")
-	s.guard.Says("gateway on")
+	s.gateway.Says("gateway on")
 }
 
-// paths moves the absolute paths of a text into machine i.
-func (s *site) paths(i int, text string) string {
+// rewritePaths moves the absolute paths of a text into machine i.
+func (s *systemdDeployment) rewritePaths(i int, text string) string {
 	return strings.NewReplacer("/etc/", s.home(i)+"/etc/", "/var/lib", s.home(i)+"/lib", "%S", s.home(i)+"/lib", "/usr/local/bin/onced", s.binary).Replace(text)
 }
 
 // asRoot runs commands on machine i. The test stands in for systemctl, and has one user.
-func (s *site) asRoot(i int, commands string) (out string) {
+func (s *systemdDeployment) asRoot(i int, commands string) (out string) {
 	s.t.Helper()
 	oneUser := strings.NewReplacer("sudo -u onced ", "", "-o onced -g onced ", "", "chown -R onced:", "test -d",
 		"-o onced-gateway -g onced-gateway ", "", "chown -R onced-gateway:", "test -d",
@@ -87,7 +89,7 @@ func (s *site) asRoot(i int, commands string) (out string) {
 		case "systemctl enable onced", "systemctl disable onced":
 		case "install -m 644 onced.service /etc/systemd/system/":
 			s.asRoot(i, "test -e onced.service && mkdir -p /etc/systemd/system")
-			if err := os.WriteFile(s.paths(i, "/etc/systemd/system/onced.service"), []byte(s.unit(i)), 0o600); err != nil {
+			if err := os.WriteFile(s.rewritePaths(i, "/etc/systemd/system/onced.service"), []byte(s.unitFile(i)), 0o600); err != nil {
 				s.t.Fatal(err)
 			}
 		case "systemctl stop onced":
@@ -100,30 +102,30 @@ func (s *site) asRoot(i int, commands string) (out string) {
 		case "systemctl enable --now onced-gateway":
 			s.startGatewayUnit(i)
 		default:
-			out += s.shell("cd " + s.home(i) + "\n" + s.paths(i, oneUser.Replace(line)))
+			out += s.shell("cd " + s.home(i) + "\n" + s.rewritePaths(i, oneUser.Replace(line)))
 		}
 	}
 	return out
 }
 
-// unit returns the systemd unit as machine i has it.
-func (s *site) unit(i int) string {
+// unitFile returns the systemd unit as machine i has it.
+func (s *systemdDeployment) unitFile(i int) string {
 	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return s.paths(i, string(unit))
+	return s.rewritePaths(i, string(unit))
 }
 
-func (s *site) stopUnit(i int) {
-	if p := s.on[s.host(i)]; p != nil {
+func (s *systemdDeployment) stopUnit(i int) {
+	if p := s.procByHost[s.host(i)]; p != nil {
 		p.Kill()
 	}
 }
 
 // startUnit starts node i with the command, environment and directories of the unit.
-func (s *site) startUnit(i int) {
-	unit := s.unit(i)
+func (s *systemdDeployment) startUnit(i int) {
+	unit := s.unitFile(i)
 	values := func(name string) (all []string) {
 		for _, m := range regexp.MustCompile("(?m)^"+name+"=(.*)$").FindAllStringSubmatch(unit, -1) {
 			all = append(all, strings.Fields(m[1])...)
@@ -139,21 +141,21 @@ func (s *site) startUnit(i int) {
 	file := strings.TrimPrefix(values("EnvironmentFile")[0], "-")
 	p := nodetest.StartProgram(s.t, "env", slices.Concat(
 		values("Environment"), []string{nodetest.PatientRaft, "sh", "-c", start, file}, values("ExecStart"))...)
-	s.on[s.host(i)] = p
+	s.procByHost[s.host(i)] = p
 	if i < len(s.proc) {
 		s.proc[i] = p
 	}
 }
 
 // startGatewayUnit runs the command of the gateway's unit, as it is installed on machine i.
-func (s *site) startGatewayUnit(i int) {
-	command := strings.Fields(s.paths(i, s.asRoot(i, "sed -n 's/^ExecStart=//p' /etc/systemd/system/onced-gateway.service")))
-	s.guard = nodetest.StartProgram(s.t, command[0], command[1:]...)
-	s.guard.Says("gateway on")
+func (s *systemdDeployment) startGatewayUnit(i int) {
+	command := strings.Fields(s.rewritePaths(i, s.asRoot(i, "sed -n 's/^ExecStart=//p' /etc/systemd/system/onced-gateway.service")))
+	s.gateway = nodetest.StartProgram(s.t, command[0], command[1:]...)
+	s.gateway.Says("gateway on")
 }
 
 // post sends a key until the response is final, and returns its status and body.
-func (s *site) post(to string, k sentKey) (status int, body string) {
+func (s *systemdDeployment) post(to string, k sentKey) (status int, body string) {
 	s.t.Helper()
 	nodetest.Eventually(s.t, "a response other than 503 or in flight for "+k.key, func() bool {
 		r, _ := http.NewRequest(http.MethodPost, to+"/charges", strings.NewReader("{}"))
@@ -171,8 +173,8 @@ func (s *site) post(to string, k sentKey) (status int, body string) {
 	return status, body
 }
 
-// charge lets two callers send the same new keys: a short one, base64, and a usual one.
-func (s *site) charge(to string, round int) {
+// chargeNewKeys lets two callers send the same new keys: a short one, base64, and a usual one.
+func (s *systemdDeployment) chargeNewKeys(to string, round int) {
 	s.t.Helper()
 	for _, form := range []string{"%d", "q+/Zx%dw==", "charge-%04d"} {
 		for _, caller := range []string{"alice", "4711"} {
@@ -185,8 +187,8 @@ func (s *site) charge(to string, round int) {
 	}
 }
 
-// export writes the service's ledger, from a row on, to ran.csv.
-func (s *site) export(from int) {
+// exportLedger writes the service's ledger, from a row on, to ran.csv.
+func (s *systemdDeployment) exportLedger(from int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.imported = slices.Clone(s.ledger[from:])
@@ -203,7 +205,7 @@ func (s *site) export(from int) {
 
 // retryAll lets every caller retry every key, and counts the ledger. Each gets the answer
 // to its own charge, or a refusal if the key is held or was imported.
-func (s *site) retryAll(held bool) {
+func (s *systemdDeployment) retryAll(held bool) {
 	s.t.Helper()
 	for i, k := range s.sent {
 		status, body := s.post(s.gatewayURL(), k)

@@ -21,9 +21,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// callAll has callers reserve keys through package client until end, which first
+// startClientLoad has callers reserve keys through package client until end, which first
 // waits for some more calls. None may fail.
-func callAll(t *testing.T, name string, options ...client.Option) (end func()) {
+func startClientLoad(t *testing.T, name string, options ...client.Option) (end func()) {
 	t.Helper()
 	c, err := client.New(options...)
 	if err != nil {
@@ -57,7 +57,7 @@ func callAll(t *testing.T, name string, options ...client.Option) (end func()) {
 // security/certificates.md says, and no call fails.
 func TestFromPlaintextToTLS(t *testing.T) {
 	t.Parallel()
-	c := startPlainTrio(t)
+	c := startPlaintextCluster(t)
 	bin := nodetest.Onced(t)
 	args := []string{"init", "--dir", filepath.Join(c.dir, "tls")}
 	endpoints := make([]string, 3)
@@ -88,7 +88,7 @@ func TestFromPlaintextToTLS(t *testing.T) {
 		}
 	}
 
-	end := callAll(t, "plaintext", client.WithEndpoints(endpoints...))
+	end := startClientLoad(t, "plaintext", client.WithEndpoints(endpoints...))
 	rolling("--http-tls", "optional", "--peer-tls", "optional")
 	end()
 	for i, e := range endpoints {
@@ -99,14 +99,14 @@ func TestFromPlaintextToTLS(t *testing.T) {
 	var made struct {
 		Secret string `json:"secret"`
 	}
-	a := c.must(http.StatusCreated, c.do(0, "POST", "/v1/tokens", `{"name":"caller","role":"write","namespaces":["default"]}`))
+	a := c.mustStatus(http.StatusCreated, c.do(0, "POST", "/v1/tokens", `{"name":"caller","role":"write","namespaces":["default"]}`))
 	if err := json.Unmarshal(a.raw, &made); err != nil {
 		t.Fatal(err)
 	}
 
 	trust := []client.Option{client.WithEndpoints(endpoints...), client.WithCAFile(filepath.Join(c.dir, "tls/admin/ca.crt"))}
-	end = callAll(t, "tls", append(trust, client.WithToken(made.Secret))...)
-	settings := string(must(os.ReadFile(filepath.Join(c.dir, "tls/n1/onced.toml"))))
+	end = startClientLoad(t, "tls", append(trust, client.WithToken(made.Secret))...)
+	settings := string(mustBytes(os.ReadFile(filepath.Join(c.dir, "tls/n1/onced.toml"))))
 	rolling("--bootstrap-token-hash", regexp.MustCompile(`bootstrap-token-hash = "(\w+)"`).FindStringSubmatch(settings)[1])
 	end()
 

@@ -10,18 +10,18 @@ import (
 )
 
 // archiveEnd returns the index that the archive reaches once it has every decision.
-func (s *site) archiveEnd() string {
+func (s *systemdDeployment) archiveEnd() string {
 	s.awaitArchive()
-	return regexp.MustCompile(`a restore reaches index (\d+)`).FindStringSubmatch(s.shell(withArchive + `onced backup inspect "$ONCED_ARCHIVE"`))[1]
+	return regexp.MustCompile(`a restore reaches index (\d+)`).FindStringSubmatch(s.shell(loadArchiveEnv + `onced backup inspect "$ONCED_ARCHIVE"`))[1]
 }
 
 // stopAndNoteLastDecision stops the nodes as the page says, and returns the middle one of the indexes that they print.
-func (s *site) stopAndNoteLastDecision() int {
-	_, commands, _ := strings.Cut(step(s.t, restorePage, 1)[0], "\n")
+func (s *systemdDeployment) stopAndNoteLastDecision() int {
+	_, commands, _ := strings.Cut(stepCommands(s.t, restorePage, 1)[0], "\n")
 	var indexes []int
 	for i := range 3 {
 		index, _ := strconv.Atoi(regexp.MustCompile(`Its last decision has index (\d+)`).FindStringSubmatch(s.asRoot(i, commands))[1])
-		s.says(s.asRoot(i, "sudo -u onced onced recover --data-dir /var/lib/onced"), fmt.Sprintf("Its last decision has index %d.", index))
+		s.wantContains(s.asRoot(i, "sudo -u onced onced recover --data-dir /var/lib/onced"), fmt.Sprintf("Its last decision has index %d.", index))
 		indexes = append(indexes, index)
 	}
 	slices.Sort(indexes)
@@ -29,16 +29,16 @@ func (s *site) stopAndNoteLastDecision() int {
 }
 
 // restoreUntil makes a new cluster of three, and returns the id of the former one.
-func (s *site) restoreUntil(index string) (former string) {
-	printed := s.do(replaced(s.t, blocks(s.t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", index))
+func (s *systemdDeployment) restoreUntil(index string) (former string) {
+	printed := s.runBlocks(replaceExample(s.t, commandBlocks(s.t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", index))
 	s.proc[0].Says("cluster n1 ready")
 	s.followSteps(restorePage, 3, 3)
 	return regexp.MustCompile(`From the archive of cluster (\w+)`).FindStringSubmatch(printed)[1]
 }
 
 // importFromArchive pastes the block that lists, imports and opens. The output ends with its exit code.
-func (s *site) importFromArchive(namespace, variables string) string {
-	block := replaced(s.t, blocks(s.t, restorePage, archiveImportHeading)[0], "payments", namespace)
+func (s *systemdDeployment) importFromArchive(namespace, variables string) string {
+	block := replaceExample(s.t, commandBlocks(s.t, restorePage, archiveImportHeading)[0], "payments", namespace)
 	return s.shell("set +eu; " + variables + "\n" + block + "echo exit $?")
 }
 
@@ -48,19 +48,19 @@ func TestRunbookUndoAMistakeWithAnArchiveThatIsBehind(t *testing.T) {
 	known := len(s.sent)
 	until := s.archiveEnd()
 	s.shell("cp -a " + dir + " " + dir + ".behind")
-	s.charge(s.gatewayURL(), 10)
+	s.chargeNewKeys(s.gatewayURL(), 10)
 	last := s.stopAndNoteLastDecision()
 	s.shell("rm -r " + dir + " && mv " + dir + ".behind " + dir) // permissions would not stop root
 	former := s.restoreUntil(until)
 
-	s.says(s.importFromArchive("payments", "FORMER="+former), `invalid argument "" for "--last-decision"`)
-	s.says(s.importFromArchive("payments", fmt.Sprintf("FORMER=%s LAST=%d", former, last)),
+	s.wantContains(s.importFromArchive("payments", "FORMER="+former), `invalid argument "" for "--last-decision"`)
+	s.wantContains(s.importFromArchive("payments", fmt.Sprintf("FORMER=%s LAST=%d", former, last)),
 		"to import: 0", "the archive ends before the last decision", "exit 1")
 	s.retryAll(true)
 
 	s.imported = slices.Clone(s.sent[known:])
-	page := blocks(t, restorePage, "From the old data")
-	s.do(page[0], replaced(t, page[1], "XXXXXX", "??????"), page[2], "onced ns open payments --reason 'all that ran is settled'")
+	page := commandBlocks(t, restorePage, "From the old data")
+	s.runBlocks(page[0], replaceExample(t, page[1], "XXXXXX", "??????"), page[2], "onced ns open payments --reason 'all that ran is settled'")
 	s.retryAll(false)
 }
 
@@ -70,9 +70,9 @@ func TestRunbookUndoAMistakeImportsFromTheArchive(t *testing.T) {
 	s, _ := startRunbookWithArchive(t)
 	known := len(s.sent)
 	until := s.archiveEnd()
-	s.charge(s.gatewayURL(), 7)
+	s.chargeNewKeys(s.gatewayURL(), 7)
 	const refund = "onced exec -n refunds --key refund-0001 --ttl 40d -- sh -c 'echo paid >>refunds.log'"
-	s.do("onced ns set refunds\n" + refund + "\nonced ns rm payments --force")
+	s.runBlocks("onced ns set refunds\n" + refund + "\nonced ns rm payments --force")
 	s.awaitArchive() // the test's systemctl kills a node, which then cannot archive its last second
 	last := s.stopAndNoteLastDecision()
 	former := s.restoreUntil(until)
@@ -91,20 +91,20 @@ func TestRunbookUndoAMistakeImportsFromTheArchive(t *testing.T) {
 	pasteWithoutWarning("default")
 	s.retryAll(false)
 
-	s.do("onced ns set refunds")
+	s.runBlocks("onced ns set refunds")
 	warning := paste("refunds")
-	s.says(warning, "keys that could run again", "exit 1")
-	s.says(s.do("onced status | sed -n 1p"), "HELD: refunds.")
-	s.do(regexp.MustCompile(`onced ns set refunds .*`).FindString(warning))
+	s.wantContains(warning, "keys that could run again", "exit 1")
+	s.wantContains(s.runBlocks("onced status | sed -n 1p"), "HELD: refunds.")
+	s.runBlocks(regexp.MustCompile(`onced ns set refunds .*`).FindString(warning))
 	pasteWithoutWarning("refunds")
-	if paid := s.do(refund + " >/dev/null 2>&1 || true\ncat refunds.log"); paid != "paid\n" {
+	if paid := s.runBlocks(refund + " >/dev/null 2>&1 || true\ncat refunds.log"); paid != "paid\n" {
 		t.Errorf("refunds after the import and a retry = %q, want one", paid)
 	}
 }
 
 func TestKubernetesUndoesAMistakeWithTheSameCommands(t *testing.T) {
-	_, want, _ := strings.Cut(blocks(t, restorePage, archiveImportHeading)[0], "\n") // the first line sets the variables
-	got := blocks(t, "../../docs/repair/kubernetes.md", "A namespace was deleted")[1]
+	_, want, _ := strings.Cut(commandBlocks(t, restorePage, archiveImportHeading)[0], "\n") // the first line sets the variables
+	got := commandBlocks(t, "../../docs/repair/kubernetes.md", "A namespace was deleted")[1]
 	if strings.NewReplacer("bin/onced", "onced", "$ARCHIVE", "$ONCED_ARCHIVE").Replace(got) != want {
 		t.Errorf("the Kubernetes page has the commands\n%s\nwant those of the restore page:\n%s", got, want)
 	}
@@ -113,7 +113,7 @@ func TestKubernetesUndoesAMistakeWithTheSameCommands(t *testing.T) {
 // The volumes may be healthy, and the only place that has the data.
 func TestTheKubernetesRunbookRehearsesBeforeItDeletes(t *testing.T) {
 	for _, heading := range []string{"Or restore from the archive", "Or restore a backup"} {
-		commands := strings.Join(blocks(t, "../../docs/repair/kubernetes.md", heading), "")
+		commands := strings.Join(commandBlocks(t, "../../docs/repair/kubernetes.md", heading), "")
 		before, _, deletes := strings.Cut(commands, "delete pvc")
 		if !deletes || !strings.Contains(before, "--dry-run") {
 			t.Errorf("section %q: want a --dry-run and then delete pvc, got\n%s", heading, commands)

@@ -25,42 +25,42 @@ func TestRollingUpgrade(t *testing.T) {
 			if nodetest.Length(true, false) { // most of an upgrade is waiting for drains
 				t.Parallel()
 			}
-			upgrade(t, nodetest.ReleasedOnced(t, commit), nodetest.Onced(t))
+			runRollingUpgrade(t, nodetest.ReleasedOnced(t, commit), nodetest.Onced(t))
 		})
 	}
 }
 
-func upgrade(t *testing.T, older, newer string) {
-	c := trioOf(t, nodetest.StartPlainClusterOf(t, older, drainDelay))
+func runRollingUpgrade(t *testing.T, older, newer string) {
+	c := newDiskCluster(t, nodetest.StartPlainClusterOf(t, older, drainDelay))
 	level := c.activeLevel()
-	load := startBalancedLoad(t, c.nodes, nodetest.Length(4, 8))
+	load := startBalancedLoad(t, c.nodesAPI, nodetest.Length(4, 8))
 	for round, program := range []string{newer, older, newer} {
 		for i, m := range c.cluster.Members {
 			load.restart(c.cluster, m, program)
 			c.moveLeadership(load, m, i == 0)
 			if program == newer {
-				c.worksAt(i, level, fmt.Sprint("round-", round))
+				c.wantFeatureLevel(i, level, fmt.Sprint("round-", round))
 			}
 		}
 	}
 	rises := level < fsm.Level
 	if rises {
-		c.must(200, c.do(0, "POST", "/v1/cluster/upgrade", `{"action":"finish","actor":"e2e"}`))
+		c.mustStatus(200, c.do(0, "POST", "/v1/cluster/upgrade", `{"action":"finish","actor":"e2e"}`))
 		for i := range 3 {
-			c.worksAt(i, fsm.Level, "finished")
+			c.wantFeatureLevel(i, fsm.Level, "finished")
 		}
 		load.awaitCommits()
 	}
 	acks := load.finish()
 	if rises {
-		c.refusesData(older, newer)
+		c.wantDowngradeRefused(older, newer)
 	}
-	c.verify(t, acks)
+	c.wantCommitsReplayed(t, acks)
 }
 
 // moveLeadership restarts the leader unless that is the changed node. If mustLead, it goes on
 // until that node leads.
-func (c *trio) moveLeadership(load *balancedLoad, changed *localcluster.Member, mustLead bool) {
+func (c *diskCluster) moveLeadership(load *balancedLoad, changed *localcluster.Member, mustLead bool) {
 	c.t.Helper()
 	for move := range 30 {
 		leader := c.cluster.Members[c.leader()]
@@ -73,24 +73,24 @@ func (c *trio) moveLeadership(load *balancedLoad, changed *localcluster.Member, 
 	c.t.Fatalf("%s never came to lead", changed.ID)
 }
 
-// worksAt checks that node i follows the rules of a feature level: redriveFor needs level 3,
+// wantFeatureLevel checks that node i follows the rules of a feature level: redriveFor needs level 3,
 // and from level 4 a release keeps the effect id.
-func (c *trio) worksAt(i int, level uint32, step string) {
+func (c *diskCluster) wantFeatureLevel(i int, level uint32, step string) {
 	c.t.Helper()
 	key := fmt.Sprintf("level-%s-n%d", step, i+1)
 	var grants [2]idem.Answer
 	for k := range grants {
 		a := c.call(i, "default", "reserve", map[string]any{"key": key, "redriveFor": "10m"})
 		if level < 3 {
-			if c.must(409, a).Code != "upgrade_needed" {
+			if c.mustStatus(409, a).Code != "upgrade_needed" {
 				c.t.Fatalf("at level %d, reserve with redriveFor at n%d: got %s, want upgrade_needed", level, i+1, a)
 			}
 			return
 		}
-		if err := json.Unmarshal(c.must(201, a).raw, &grants[k]); err != nil {
+		if err := json.Unmarshal(c.mustStatus(201, a).raw, &grants[k]); err != nil {
 			c.t.Fatal(err)
 		}
-		c.must(200, c.call(i, "default", "release", map[string]any{"key": key, "token": a.Token}))
+		c.mustStatus(200, c.call(i, "default", "release", map[string]any{"key": key, "token": a.Token}))
 	}
 	kept := grants[0].EffectID == grants[1].EffectID
 	if kept != (level >= 4) {
@@ -99,21 +99,21 @@ func (c *trio) worksAt(i int, level uint32, step string) {
 	}
 }
 
-func (c *trio) activeLevel() uint32 {
+func (c *diskCluster) activeLevel() uint32 {
 	c.t.Helper()
 	var status struct {
 		Upgrade idem.Upgrade `json:"upgrade"`
 	}
-	if err := json.Unmarshal(c.must(200, c.get(0, "/v1/cluster")).raw, &status); err != nil {
+	if err := json.Unmarshal(c.mustStatus(200, c.get(0, "/v1/cluster")).raw, &status); err != nil {
 		c.t.Fatal(err)
 	}
 	return status.Upgrade.Active
 }
 
-// refusesData checks that the older program exits with 78 on the data of n1, and starts all again.
-func (c *trio) refusesData(older, newer string) {
+// wantDowngradeRefused checks that the older program exits with 78 on the data of n1, and starts all again.
+func (c *diskCluster) wantDowngradeRefused(older, newer string) {
 	c.t.Helper()
-	c.settledState(0, 1, 2)
+	c.awaitSameState(0, 1, 2)
 	copy(c.proc[:], c.cluster.Procs)
 	c.stopAll()
 	first := c.cluster.Members[0]

@@ -13,12 +13,12 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// until repeats a call until it is decided, and returns the decision. After a 503 or
+// callUntilDecided repeats a call until it is decided, and returns the decision. After a 503 or
 // no response it tries the next node, with the same attemptId or token, and counts that in seen.
-func (n *nodes) until(t testing.TB, i int, op string, m map[string]any, seen *unsettled) *answer {
+func (n *nodesAPI) callUntilDecided(t testing.TB, i int, op string, m map[string]any, seen *undecidedCounts) *apiResponse {
 	deadline := time.Now().Add(60 * time.Second)
 	for ; ; i++ {
-		a := n.call(i%3, "default", op, m, "Onced-Timeout", patience(i))
+		a := n.call(i%3, "default", op, m, "Onced-Timeout", timeoutForTry(i))
 		if seen.decided(t, a, op+" "+toJSON(m)) {
 			return a
 		}
@@ -26,28 +26,28 @@ func (n *nodes) until(t testing.TB, i int, op string, m map[string]any, seen *un
 			t.Errorf("no decision within 60 s: %s %s: %s", op, toJSON(m), a)
 			return a
 		}
-		breathe()
+		pauseBeforeRetry()
 	}
 }
 
-// patience returns the timeout of try i. Every fourth is so short that a
+// timeoutForTry returns the timeout of try i. Every fourth is so short that a
 // change of leader leaves the caller without a decision.
-func patience(i int) string {
+func timeoutForTry(i int) string {
 	if i%4 == 3 {
 		return "150ms"
 	}
 	return "2s"
 }
 
-// unsettled counts the calls that ended without a decision.
-type unsettled struct{ cut, unknown, no atomic.Int64 }
+// undecidedCounts counts the calls that ended without a decision.
+type undecidedCounts struct{ noResponse, unknown, notApplied atomic.Int64 }
 
 // decided reports whether a is a decision. If not, it counts the call, and checks
 // the fields of a 503.
-func (u *unsettled) decided(t testing.TB, a *answer, what string) bool {
+func (u *undecidedCounts) decided(t testing.TB, a *apiResponse, what string) bool {
 	switch {
 	case a.err != nil:
-		u.cut.Add(1)
+		u.noResponse.Add(1)
 	case a.status != 503:
 		return true
 	case a.Code != "idempotency_unavailable" && a.Code != "overloaded", !a.Retryable, a.RetryAfterMs < 1:
@@ -55,46 +55,46 @@ func (u *unsettled) decided(t testing.TB, a *answer, what string) bool {
 	case a.Applied == "unknown":
 		u.unknown.Add(1)
 	case a.Applied == "no":
-		u.no.Add(1)
+		u.notApplied.Add(1)
 	default:
 		t.Errorf("%s: 503 that does not say whether it was applied: %s", what, a)
 	}
 	return false
 }
 
-func (u *unsettled) String() string {
-	return fmt.Sprintf("%d cut off, %d unknown, %d surely not applied", u.cut.Load(), u.unknown.Load(), u.no.Load())
+func (u *undecidedCounts) String() string {
+	return fmt.Sprintf("%d cut off, %d unknown, %d surely not applied", u.noResponse.Load(), u.unknown.Load(), u.notApplied.Load())
 }
 
-// ack is one acknowledged commit.
-type ack struct {
+// ackedCommit is one acknowledged commit.
+type ackedCommit struct {
 	key, token string
 	request    int
 	response   string
 }
 
-// writers reserve and commit fresh keys on all nodes, without a pause, and
+// writeLoad reserve and commit fresh keys on all nodes, without a pause, and
 // remember what was acknowledged and when.
-type writers struct {
-	n     *nodes
-	seen  unsettled
+type writeLoad struct {
+	n     *nodesAPI
+	seen  undecidedCounts
 	stop  chan struct{}
 	group sync.WaitGroup
 
 	mu    sync.Mutex
-	acks  []ack
+	acks  []ackedCommit
 	times []time.Time // of each acknowledgement, reserves and commits
 }
 
-func startWriters(t *testing.T, n *nodes, clients int, prefix string) *writers {
-	w := &writers{n: n, stop: make(chan struct{})}
+func startWriteLoad(t *testing.T, n *nodesAPI, clients int, prefix string) *writeLoad {
+	w := &writeLoad{n: n, stop: make(chan struct{})}
 	for c := range clients {
 		w.group.Go(func() { w.write(t, c, prefix) })
 	}
 	return w
 }
 
-func (w *writers) write(t *testing.T, client int, prefix string) {
+func (w *writeLoad) write(t *testing.T, client int, prefix string) {
 	newest := ""
 	for k := 0; ; k++ {
 		select {
@@ -103,54 +103,54 @@ func (w *writers) write(t *testing.T, client int, prefix string) {
 		default:
 		}
 
-		a := ack{key: fmt.Sprintf("%s-%03d-%06d", prefix, client, k), request: k, response: fmt.Sprintf("done %d/%d", client, k)}
+		a := ackedCommit{key: fmt.Sprintf("%s-%03d-%06d", prefix, client, k), request: k, response: fmt.Sprintf("done %d/%d", client, k)}
 		attempt := fmt.Sprintf("attempt-%x", rand.Uint64())
-		grant := w.n.until(t, client+k, "reserve", map[string]any{"key": a.key, "attemptId": attempt, "request": k, "lease": "5m"}, &w.seen)
+		grant := w.n.callUntilDecided(t, client+k, "reserve", map[string]any{"key": a.key, "attemptId": attempt, "request": k, "lease": "5m"}, &w.seen)
 		if grant.status != 201 || grant.Attempt != 1 || grant.AttemptID != attempt {
 			t.Errorf("reserve of a new key: got %s, want 201 with attempt 1 and attemptId %s", grant, attempt)
 			return
 		}
-		w.acked()
+		w.recordAckTime()
 
-		if a.token = grant.Token; newest != "" && !later(a.token, newest) {
+		if a.token = grant.Token; newest != "" && !isHigherToken(a.token, newest) {
 			t.Errorf("fencing token %s was granted after %s, want a higher one", a.token, newest)
 		}
 		newest = a.token
 
-		done := w.n.until(t, client+k+1, "commit", map[string]any{"key": a.key, "token": a.token, "response": a.response}, &w.seen)
+		done := w.n.callUntilDecided(t, client+k+1, "commit", map[string]any{"key": a.key, "token": a.token, "response": a.response}, &w.seen)
 		if done.status != 200 || done.Outcome != "committed" {
 			t.Errorf("commit by the holder: got %s, want 200 committed", done)
 			return
 		}
-		w.acked()
+		w.recordAckTime()
 		w.mu.Lock()
 		w.acks = append(w.acks, a)
 		w.mu.Unlock()
 	}
 }
 
-func (w *writers) acked() {
+func (w *writeLoad) recordAckTime() {
 	now := time.Now()
 	w.mu.Lock()
 	w.times = append(w.times, now)
 	w.mu.Unlock()
 }
 
-func (w *writers) count() int {
+func (w *writeLoad) count() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.times)
 }
 
 // finish stops the writers; those under way come to their end first.
-func (w *writers) finish() {
+func (w *writeLoad) finish() {
 	close(w.stop)
 	w.group.Wait()
 	slices.SortFunc(w.times, time.Time.Compare)
 }
 
-// gap gives the longest time without an acknowledgement between two moments.
-func (w *writers) gap(from, to time.Time) (longest time.Duration) {
+// longestAckGap gives the longest time without an acknowledgement between two moments.
+func (w *writeLoad) longestAckGap(from, to time.Time) (longest time.Duration) {
 	last := from
 	for _, at := range w.times {
 		if at.Before(from) || at.After(to) {
@@ -161,10 +161,10 @@ func (w *writers) gap(from, to time.Time) (longest time.Duration) {
 	return longest
 }
 
-// verify checks that each node replays every acknowledged commit with the same record.
-func (n *nodes) verify(t *testing.T, acks []ack) {
+// wantCommitsReplayed checks that each node replays every acknowledged commit with the same record.
+func (n *nodesAPI) wantCommitsReplayed(t *testing.T, acks []ackedCommit) {
 	t.Helper()
-	n.settledState(0, 1, 2)
+	n.awaitSameState(0, 1, 2)
 
 	var first []string
 	for i := range 3 {
@@ -179,7 +179,7 @@ func (n *nodes) verify(t *testing.T, acks []ack) {
 				t.Errorf("acknowledged commit of %s, from n%d: %s, want %q", want.key, i+1, a, want.response)
 				continue
 			}
-			record := toJSON(settled(a.Record))
+			record := toJSON(withoutReplayCount(a.Record))
 			if i == 0 {
 				first = append(first, record)
 			} else if k < len(first) && record != first[k] {
@@ -198,7 +198,7 @@ func (n *nodes) verify(t *testing.T, acks []ack) {
 		if len(acks) > 0 {
 			r := n.record(i, "default", acks[0].key)
 			if r == nil || r.Token != acks[0].token || jsontext.Value(r.Response).Kind() != '"' {
-				t.Errorf("record %s from n%d = %s, want token %s and a string response", acks[0].key, i+1, show(r), acks[0].token)
+				t.Errorf("record %s from n%d = %s, want token %s and a string response", acks[0].key, i+1, recordJSON(r), acks[0].token)
 			}
 		}
 	}
@@ -212,8 +212,8 @@ func (n *nodes) verify(t *testing.T, acks []ack) {
 	}
 }
 
-// breathe is the pause before a call is sent again.
-func breathe() {
+// pauseBeforeRetry is the pause before a call is sent again.
+func pauseBeforeRetry() {
 	timer := time.NewTimer(3 * time.Millisecond)
 	<-timer.C
 }
