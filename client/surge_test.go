@@ -199,6 +199,7 @@ func TestABurstQueuesUntilItsDeadline(t *testing.T) {
 					call.Key = nthKey(i)
 					return l.doTimedWork(call, c.work)
 				})
+
 				if done != 1000 || l.maxInFlight > 3*8 {
 					t.Errorf("%d calls of a burst succeeded, with %d requests at once; want 1,000, with at most 24",
 						done, l.maxInFlight)
