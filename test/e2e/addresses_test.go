@@ -42,7 +42,8 @@ func TestACopyIsNotReaddressedBesideTheOriginal(t *testing.T) {
 	s.startUnit(0)
 	s.awaitReady()
 	s.asRoot(3, "install -m 644 onced.service /etc/systemd/system/\nsed -i s/10.0.0./10.1.0./g /etc/onced/onced.toml")
-	s.wantContains(s.asRoot(3, readdressCommand+" || echo exit $?"), s.withTestAddresses("n1 of this cluster still runs at 10.0.0.1:4748"), "nothing was changed", "exit 78")
+	s.wantContains(s.asRoot(3, readdressCommand+" || echo exit $?"),
+		s.withTestAddresses("n1 of this cluster still runs at 10.0.0.1:4748"), "nothing was changed", "exit 78")
 	s.startUnit(3)
 	clone := s.procByHost[s.host(3)]
 	s.wantContains(fmt.Sprintln("exit", clone.Exit(), clone.Stderr.String()), "exit 78", "a copy of the cluster")

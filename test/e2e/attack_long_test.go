@@ -53,7 +53,11 @@ func TestStrangersInTheDoor(t *testing.T) {
 
 	hello := func(conn net.Conn) { _, _ = conn.Write([]byte{0x16, 3, 1, 2, 0, 1}) }
 	var ends []func()
-	for port, many := range map[int]int{c.port[0]: min(10_000, *maxFloodConnections), c.port[0] + 1: min(2500, *maxFloodConnections), c.port[1] + 1: min(2500, *maxFloodConnections)} {
+	for port, many := range map[int]int{
+		c.port[0]:     min(10_000, *maxFloodConnections),
+		c.port[0] + 1: min(2500, *maxFloodConnections),
+		c.port[1] + 1: min(2500, *maxFloodConnections),
+	} {
 		_, end := floodWithConnections(t, nodetest.Address(port), many, hello)
 		ends = append(ends, end)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// manualBootstrapCluster are three secure nodes with bootstrap = manual.
+// manualBootstrapCluster is three secure nodes with bootstrap = manual.
 type manualBootstrapCluster struct {
 	*nodetest.Cluster
 	t *testing.T

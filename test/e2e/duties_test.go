@@ -312,7 +312,8 @@ func (s *shopDeployment) repeatAfterRestore(leaked string) {
 	if !s.acceptsToken(leaked) || s.acceptsToken(s.adminToken()) {
 		s.t.Fatal("the restore has not brought back the former tokens")
 	}
-	admin := regexp.MustCompile(`onced_a_\S+`).FindString(s.runBlocks(strings.Replace(commandBlocks(s.t, tokensPage, "A lost admin token")[0], "unset ONCED_TOKEN\n", "", 1)))
+	admin := regexp.MustCompile(`onced_a_\S+`).FindString(
+		s.runBlocks(strings.Replace(commandBlocks(s.t, tokensPage, "A lost admin token")[0], "unset ONCED_TOKEN\n", "", 1)))
 	s.shell("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" + admin + "/' onced-cluster/admin/env.sh")
 	s.wantContains(s.runBlocks(commandBlocks(s.t, leakPage, "After a restore")...), "token.add shop-gateway-2 write shop", "token.rm shop-gateway write shop")
 	s.followSteps(leakPage, 1, 3)

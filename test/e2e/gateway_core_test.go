@@ -232,7 +232,8 @@ func TestCore_Concurrency(t *testing.T) {
 		}
 
 		// The holder itself abandons work that never began.
-		if _, err := c.runGuarded(exportCall("export:abandon:1", nil), &ran, two, client.NotStarted(errors.New("offline"))); !errors.Is(err, client.ErrNotStarted) {
+		_, err = c.runGuarded(exportCall("export:abandon:1", nil), &ran, two, client.NotStarted(errors.New("offline")))
+		if !errors.Is(err, client.ErrNotStarted) {
 			t.Errorf("Do of work that did not start: got %v, want ErrNotStarted", err)
 		}
 		if out, err := c.runGuarded(exportCall("export:abandon:1", nil), &ran, two, nil); err != nil || out.Replayed {
@@ -368,7 +369,9 @@ func TestCore_Telemetry(t *testing.T) {
 			_, _ = c.runGuarded(exportCall("telemetry:3", nil), &ran, exportResult{1}, nil)
 			_, _ = c.runGuarded(exportCall("telemetry:3", nil), &ran, exportResult{1}, nil)
 		}},
-		{"idempotency.rejected", "reserve", "idempotency_key_conflict", func() { _, _ = c.runGuarded(exportCall("telemetry:3", 7), &ran, exportResult{1}, nil) }},
+		{"idempotency.rejected", "reserve", "idempotency_key_conflict", func() {
+			_, _ = c.runGuarded(exportCall("telemetry:3", 7), &ran, exportResult{1}, nil)
+		}},
 	} {
 		before := count(step.operation, step.outcome)
 		step.do()

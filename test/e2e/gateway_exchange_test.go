@@ -97,18 +97,18 @@ func (e *fakeExchange) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprintf(w, `{"success":false,"try":%d}`, n)
 			return
 		}
-	case "cut": // fills, and the connection breaks before a byte of the answer
+	case "cut": // fills, and the connection breaks before a byte of the response
 		e.fillOrder(order.Key)
 		panic(http.ErrAbortHandler)
-	case "half": // fills, and breaks inside the answer
+	case "half": // fills, and breaks inside the response
 		e.fillOrder(order.Key)
 		w.Header().Set("Content-Length", "1000")
 		_, _ = w.Write([]byte("{"))
 		panic(http.ErrAbortHandler)
-	case "slow": // fills, and never answers
+	case "slow": // fills, and never responds
 		e.fillOrder(order.Key)
 		hang()
-	case "lost": // does not fill, and never answers
+	case "lost": // does not fill, and never responds
 		hang()
 	case "chunked":
 		e.fillOrder(order.Key)
@@ -119,7 +119,7 @@ func (e *fakeExchange) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	e.fillOrder(order.Key)
-	raw := binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())) // no two answers are the same by chance
+	raw := binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())) // no two responses are the same by chance
 	fmt.Fprintf(w, `{"success":true,"fill":%q,"id":"%x"}`, order.Key, raw)
 }
 

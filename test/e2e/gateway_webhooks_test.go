@@ -142,7 +142,7 @@ func (h *responseHistory) record(a webhookResponse) {
 }
 
 // Many webhooks (ten thousand in the long run), each sent several times over two gateways, while
-// connections are cut, answers are lost, gateways and the leader are killed.
+// connections are cut, responses are lost, gateways and the leader are killed.
 func TestGatewayWebhooks(t *testing.T) {
 	if nodetest.Length(true, false) { // ten thousand want the cores alone
 		t.Parallel()
@@ -329,7 +329,7 @@ func TestGatewayWebhooks(t *testing.T) {
 	t.Logf("answers: %s", strings.Join(tally, ", "))
 }
 
-// findLeader gives the index of the leader.
+// findLeader returns the index of the leader.
 func (f *gatewayFleet) findLeader() (leader int) {
 	f.t.Helper()
 	nodetest.Eventually(f.t, "there is a leader", func() bool {

@@ -126,7 +126,7 @@ func (c *diskCluster) checkHangUpOnReserves(t *testing.T, round int) {
 	before := map[int]string{} // tokens of claims that are there, though nobody was told
 	for k := range many {
 		conn := c.dialAndSend(k%3, rawRequest("default", "reserve", ask(k)))
-		if k%3 == 2 || k%4 == 0 { // decided, and its answer never read
+		if k%3 == 2 || k%4 == 0 { // decided, and its response never read
 			nodetest.Eventually(t, key(k)+" is claimed", func() bool { return c.recordWithConsistency(leader, "default", key(k), "local") != nil })
 		}
 		if k%2 == 0 {

@@ -31,7 +31,7 @@ type nodesAPI struct {
 	port   [3]int
 	http   *http.Client
 	tls    *tls.Config // that http uses
-	folder string      // what init has made; "": they speak plaintext, and ask for no token
+	folder string      // made by onced init; empty if the nodes use no TLS and no API token
 	token  string      // of their admin
 }
 
@@ -76,7 +76,7 @@ func (n *nodesAPI) useCredentialsIn(folder string) {
 
 func (n *nodesAPI) caFile() string { return filepath.Join(n.folder, "admin", "ca.crt") }
 
-// url gives the base URL of node i.
+// url returns the base URL of node i.
 func (n *nodesAPI) url(i int) string {
 	if n.folder != "" {
 		return "https://" + nodetest.Address(n.port[i])

@@ -16,7 +16,7 @@ import (
 type policyProfile struct {
 	name          string
 	horizonPolicy string // policy while the horizon is raised
-	earlyPolicy   string // policy under which the states of before are claimed
+	earlyPolicy   string // policy under which earlyStates are claimed
 	earlyStates   string
 	finalPolicy   string // policy under which the cells are asked
 	finalStates   string // states that are claimed under it
@@ -57,7 +57,7 @@ var policyProfiles = []policyProfile{
 const matrixColumns = "A H P U L S E X R C K"
 
 // matrixRow is one row of docs/reference/semantics.md, section 11: what each state answers, in the
-// order of columns, and ">P" where the record changes, to which state.
+// order of matrixColumns, and ">P" where the record changes, to which state.
 type matrixRow struct {
 	name  string
 	cells string

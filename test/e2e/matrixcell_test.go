@@ -53,7 +53,7 @@ func (c *matrixCell) callAndCheck(t *testing.T) {
 		said = "ok"
 	}
 	if said == "resumed" && strings.HasPrefix(want, "granted") {
-		c.faultIfSameLeader("want %s", want) // its own grant, whose answer was lost with the leader
+		c.faultIfSameLeader("want %s", want) // its own grant, whose response was lost with the leader
 	} else if said != want || a.status != httpStatusByResult[want] {
 		fault("want %d %s", httpStatusByResult[want], want)
 	} else {
@@ -75,7 +75,8 @@ func (c *matrixCell) callAndCheck(t *testing.T) {
 		}
 	}
 	report := func(faults []string) string {
-		return fmt.Sprintf("%s\n%s %s\nanswered %s\nbefore %s\nafter  %s\n- %s", c, m["op"], toJSON(withoutField(m, "op")), a, recordJSON(before), recordJSON(after),
+		return fmt.Sprintf("%s\n%s %s\nanswered %s\nbefore %s\nafter  %s\n- %s",
+			c, m["op"], toJSON(withoutField(m, "op")), a, recordJSON(before), recordJSON(after),
 			strings.Join(faults, "\n- "))
 	}
 	if len(faults) > 0 {
@@ -285,7 +286,7 @@ func (c *matrixCell) checkNextState(a *apiResponse, m map[string]any, before, af
 	}
 }
 
-// checkRepeat sends the same call again through the next node: a lost answer
+// checkRepeat sends the same call again through the next node: a lost response
 // must be harmless.
 func (c *matrixCell) checkRepeat(m map[string]any, after *idem.Record, first *apiResponse, fault reportFaultFunc) {
 	a := c.send((c.way+1)%3, m)

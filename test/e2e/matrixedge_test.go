@@ -186,7 +186,8 @@ func TestWaitAcrossNodes(t *testing.T) {
 			}
 
 			token := n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": key, "attemptId": "first-attempt-0001", "lease": lease})).Token
-			parked := n.startWaitingReserve(i, map[string]any{"key": key, "attemptId": "second-attempt-001", "wait": wait}, end != "lapse" && end != "cancelled wait")
+			parked := n.startWaitingReserve(i, map[string]any{"key": key, "attemptId": "second-attempt-001", "wait": wait},
+				end != "lapse" && end != "cancelled wait")
 
 			want := ""
 			switch end {

@@ -185,7 +185,7 @@ func raiseHorizon(n *nodesAPI, ns string) {
 	})
 }
 
-// newKeyForState gives a key for a state: absent keys are sometimes UUIDv7 born
+// newKeyForState returns a key for a state: absent keys are sometimes UUIDv7 born
 // after the horizon and sometimes opaque, forgotten ones are UUIDv7 born
 // before it.
 func newKeyForState(t testing.TB, state string, n int) string {

@@ -39,7 +39,8 @@ func TestOperationsReplacesMachines(t *testing.T) {
 		"copy it to 10.0.0.3 within an hour, and start the node there as in docs/run/nodes.md, or with: onced server --config n3/onced.toml\n",
 		"then watch it join: onced node ls\n", "3 of 3 votes reachable, can lose 1 more")
 
-	s.wantContains(s.followSection(nodesPage, "Take a machine out for maintenance"), "n2 is drained; undo with: onced node drain n2 --undo\n", "n2 takes part again\nn2\n")
+	s.wantContains(s.followSection(nodesPage, "Take a machine out for maintenance"),
+		"n2 is drained; undo with: onced node drain n2 --undo\n", "n2 takes part again\nn2\n")
 	s.proc[1].Signal(syscall.SIGTERM)
 	if code := s.proc[1].Exit(); code != 0 {
 		t.Errorf("n2 after SIGTERM: exit code = %d, want 0", code)

@@ -28,8 +28,8 @@ type namespaceMove struct {
 	*systemdDeployment
 	swept, paid, uncertain string // keys from before the move
 
-	charges map[string]int // by key, counted in the service; under site.mu
-	fresh   []string       // the new keys of the forgotten caller; under site.mu
+	charges map[string]int // by key, counted in the service; under mu
+	fresh   []string       // the new keys of the forgotten caller; under mu
 }
 
 func TestRunbookMoveANamespace(t *testing.T) {

@@ -116,7 +116,8 @@ func TestASnapshotOfTheDataIsRefused(t *testing.T) {
 			}
 			if every == "1s" {
 				mustRename(t, n.data, snapshot)
-				n.wantCLISuccess(append([]string{"backup", "restore", n.backups, "--dry-run"}, n.flags...), "the newest intact backup is "+strings.Fields(command)[3])
+				n.wantCLISuccess(append([]string{"backup", "restore", n.backups, "--dry-run"}, n.flags...),
+					"the newest intact backup is "+strings.Fields(command)[3])
 			}
 			n.wantCLISuccess(strings.Fields(command)[1:], "Held: default")
 			n.startAndAwaitReady()

@@ -68,7 +68,8 @@ func (c *backedUpCluster) startAndCheckFirstNode() {
 	c.t.Helper()
 	c.start(0)
 	c.awaitReady(0)
-	if a := c.mustStatus(200, c.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"settled-0001"}`)); !strings.Contains(string(a.raw), `{"chargeId":"ch_1"}`) {
+	a := c.mustStatus(200, c.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"settled-0001"}`))
+	if !strings.Contains(string(a.raw), `{"chargeId":"ch_1"}`) {
 		c.t.Errorf("replay in the new cluster: got %s, want the response with ch_1", a)
 	}
 	c.mustStatus(200, c.do(0, "POST", "/v1/namespaces/default/commit", c.commitBody))

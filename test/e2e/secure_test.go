@@ -20,7 +20,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// commandBlocks gives the commands of a section of a document, block by block.
+// commandBlocks returns the commands of a section of a document, block by block.
 func commandBlocks(t *testing.T, document, section string) []string {
 	t.Helper()
 	return manual.Read(t, document).Section(section).Commands()
@@ -148,7 +148,7 @@ const (
 	tokensPage       = "../../docs/security/access.md"
 )
 
-// stepCommands gives the commands under the heading of a page that begins with a number.
+// stepCommands returns the commands under the heading of a page that begins with a number.
 func stepCommands(t *testing.T, page string, number int) []string {
 	t.Helper()
 	return manual.Read(t, page).Section(stepHeading(t, page, number)).Commands()

@@ -203,7 +203,7 @@ func (s *systemdDeployment) exportLedger(from int) {
 	}
 }
 
-// retryAll lets every caller retry every key, and counts the ledger. Each gets the answer
+// retryAll lets every caller retry every key, and counts the ledger. Each gets the response
 // to its own charge, or a refusal if the key is held or was imported.
 func (s *systemdDeployment) retryAll(held bool) {
 	s.t.Helper()

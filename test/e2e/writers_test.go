@@ -73,7 +73,7 @@ type ackedCommit struct {
 	response   string
 }
 
-// writeLoad reserve and commit fresh keys on all nodes, without a pause, and
+// writeLoad is callers that reserve and commit fresh keys on all nodes, without a pause, and
 // remember what was acknowledged and when.
 type writeLoad struct {
 	n     *nodesAPI
@@ -149,7 +149,7 @@ func (w *writeLoad) finish() {
 	slices.SortFunc(w.times, time.Time.Compare)
 }
 
-// longestAckGap gives the longest time without an acknowledgement between two moments.
+// longestAckGap returns the longest time without an acknowledgement between two moments.
 func (w *writeLoad) longestAckGap(from, to time.Time) (longest time.Duration) {
 	last := from
 	for _, at := range w.times {
