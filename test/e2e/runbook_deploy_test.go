@@ -61,6 +61,7 @@ func newFakeMachines(t *testing.T) *fakeMachines {
 }
 
 func (m *fakeMachines) host(i int) string { return fmt.Sprint(m.net, i+1) }
+
 func (m *fakeMachines) home(i int) string { return filepath.Join(m.dir, m.host(i)) }
 
 // withTestAddresses replaces the addresses in a page's text by those that the hosts have here.
