@@ -82,11 +82,6 @@ func (r *refusalChecker) sendRaw(i int, text string, cut bool) *apiResponse {
 	return a
 }
 
-// requestHead returns the request line and the headers of a raw request.
-func requestHead(method, target string, headers ...string) string {
-	return method + " " + target + " HTTP/1.1\r\nHost: onced\r\nConnection: close\r\n" + strings.Join(append(headers, "", ""), "\r\n")
-}
-
 // TestBadInput: every bad call gets a clear problem that names the field,
 // never a 5xx, never a redirect, and nothing is stored.
 func TestBadInput(t *testing.T) {

@@ -132,13 +132,6 @@ func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 	end()
 }
 
-func mustBytes(b []byte, err error) []byte {
-	if err != nil {
-		panic(err)
-	}
-	return b
-}
-
 // Unauthenticated peers at the inter-node port are refused with one line in the log each, and
 // the cluster does not notice.
 func TestStrangersAtTheInterNodePort(t *testing.T) {

@@ -2,8 +2,15 @@ package e2e
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/localcluster"
@@ -82,4 +89,63 @@ func (c *diskCluster) awaitReady(which ...int) {
 			return c.get(i, "/readyz").status == 200
 		})
 	}
+}
+
+// singleNode is a cluster of one node, with backups.
+type singleNode struct {
+	*nodesAPI
+	proc          *nodetest.Process
+	data, backups string
+	flags         []string
+}
+
+func (n *singleNode) start(more ...string) {
+	n.proc = nodetest.Start(n.t, append(append([]string{"server", "--drain-delay", "0s"}, n.flags...), more...)...)
+}
+
+func (n *singleNode) startAndAwaitReady(more ...string) {
+	n.start(more...)
+	n.proc.Says("ready, leader")
+}
+
+func (n *singleNode) reserve(key string) *apiResponse {
+	return n.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"`+key+`"}`)
+}
+
+// highestBackupIndex returns the highest log index of the backups.
+func (n *singleNode) highestBackupIndex() (highest int) {
+	files, _ := filepath.Glob(filepath.Join(n.backups, "[^.]*.onced"))
+	for _, file := range files {
+		index, _ := strconv.Atoi(strings.TrimSuffix(file[strings.LastIndex(file, "-")+1:], ".onced"))
+		highest = max(highest, index)
+	}
+	return highest
+}
+
+func newSingleNode(t *testing.T) *singleNode {
+	dir, port := t.TempDir(), nodetest.FreeBlock(t)
+	n := &singleNode{nodesAPI: newNodesAPI(t, port), data: filepath.Join(dir, "data"), backups: filepath.Join(dir, "backups")}
+	n.flags = []string{"--data-dir", n.data, "--backup-dir", n.backups, "--http-addr", nodetest.Address(port), "--peer-addr", nodetest.Address(port + 1)}
+	return n
+}
+
+// awaitWitness waits until the copy of the witness file has the applied index of the metrics,
+// for every node.
+func awaitWitness(t *testing.T, backups string, metrics []byte) {
+	t.Helper()
+	applied, _ := strconv.Atoi(string(regexp.MustCompile(`(?m)^onced_applied_index (\d+)$`).FindSubmatch(metrics)[1]))
+	nodetest.Eventually(t, "the backup directory knows how far the log has got", func() bool {
+		files, _ := filepath.Glob(filepath.Join(backups, ".witness-*.json"))
+		var nodes map[string]struct{ Index int }
+		for _, file := range files {
+			text, _ := os.ReadFile(file)
+			_ = json.Unmarshal(text, &nodes, json.MatchCaseInsensitiveNames(true))
+		}
+		for _, n := range nodes {
+			if n.Index < applied {
+				return false
+			}
+		}
+		return len(nodes) > 0
+	})
 }

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bufio"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -371,4 +372,77 @@ func (n *nodesAPI) dialAndSend(i int, text string) net.Conn {
 		n.t.Fatal(err)
 	}
 	return conn
+}
+
+// requestHead returns the request line and the headers of a raw request.
+func requestHead(method, target string, headers ...string) string {
+	return method + " " + target + " HTTP/1.1\r\nHost: onced\r\nConnection: close\r\n" + strings.Join(append(headers, "", ""), "\r\n")
+}
+
+// rawRequest returns an operation as the text of an HTTP request.
+func rawRequest(ns, op string, m map[string]any) string {
+	text := toJSON(m)
+	return requestHead("POST", "/v1/namespaces/"+ns+"/"+op, "Content-Type: application/json", "Content-Length: "+strconv.Itoa(len(text))) + text
+}
+
+// readResponse reads a response from a raw connection, and waits at most 20 s.
+func readResponse(conn net.Conn) *apiResponse {
+	defer conn.Close()
+	_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
+	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		return &apiResponse{err: err}
+	}
+	defer res.Body.Close()
+	a := &apiResponse{status: res.StatusCode, header: res.Header}
+	a.raw, _ = io.ReadAll(res.Body)
+	a.decodeBody()
+	return a
+}
+
+func recordJSON(r *idem.Record) string { return toJSON(r) }
+
+// withoutReplayCount returns a copy of r without the replay count and time, which are updated asynchronously.
+func withoutReplayCount(r *idem.Record) *idem.Record {
+	if r == nil {
+		return nil
+	}
+	n := *r
+	n.Replays, n.LastReplayedAt = 0, ""
+	return &n
+}
+
+func isHigherToken(a, b string) bool { return len(a) > len(b) || len(a) == len(b) && a > b }
+
+// withoutField copies m, without one member.
+func withoutField(m map[string]any, name string) map[string]any {
+	out := map[string]any{}
+	for k, v := range m {
+		if k != name {
+			out[k] = v
+		}
+	}
+	return out
+}
+
+// metric reads the value of one metric from node i.
+func (n *nodesAPI) metric(i int, name string) float64 {
+	n.t.Helper()
+	return n.parseMetric(i, n.mustStatus(200, n.get(i, "/metrics")), name)
+}
+
+// parseMetric finds the value of one metric in a response of node i to /metrics.
+func (n *nodesAPI) parseMetric(i int, a *apiResponse, name string) float64 {
+	n.t.Helper()
+	for line := range strings.Lines(string(a.raw)) {
+		if v, ok := strings.CutPrefix(strings.TrimSpace(line), name+" "); ok {
+			f, err := strconv.ParseFloat(v, 64)
+			if err != nil {
+				n.t.Fatal(err)
+			}
+			return f
+		}
+	}
+	n.t.Fatalf("n%d has no metric %s", i+1, name)
+	return 0
 }

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,6 +12,9 @@ import (
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // callUntilDecided repeats a call until it is decided, and returns the decision. After a 503 or
@@ -215,5 +219,42 @@ func (n *nodesAPI) wantCommitsReplayed(t *testing.T, acks []ackedCommit) {
 // pauseBeforeRetry is the pause before a call is sent again.
 func pauseBeforeRetry() {
 	timer := time.NewTimer(3 * time.Millisecond)
+	<-timer.C
+}
+
+// startClientLoad has callers reserve keys through package client until end, which first
+// waits for some more calls. None may fail.
+func startClientLoad(t *testing.T, name string, options ...client.Option) (end func()) {
+	t.Helper()
+	c, err := client.New(options...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var calls atomic.Int64
+	var callers sync.WaitGroup
+	ctx, cancel := context.WithCancel(t.Context())
+	for caller := range 3 {
+		callers.Go(func() {
+			for n := 0; ctx.Err() == nil; n++ {
+				_, err := c.Reserve(context.WithoutCancel(ctx), client.ReserveRequest{Key: fmt.Sprintf("%s-%d-%06d", name, caller, n)})
+				if err != nil {
+					t.Errorf("%s, call %d: %v", name, n, err)
+					return
+				}
+				calls.Add(1)
+			}
+		})
+	}
+	return func() {
+		enough := calls.Load() + 20
+		nodetest.Eventually(t, "20 more reserves succeed", func() bool { return calls.Load() > enough || t.Failed() })
+		cancel()
+		callers.Wait()
+		_ = c.Close()
+	}
+}
+
+func pauseFor(d time.Duration) {
+	timer := time.NewTimer(d)
 	<-timer.C
 }

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"testing"
 
 	"github.com/onced/onced/internal/lab/manual"
 )
@@ -101,4 +102,71 @@ func normalizeOutput(printed string) string {
 // machine, but here each machine is one address.
 func (s *systemdDeployment) listenAt(i int, host string) {
 	s.asRoot(i, fmt.Sprintf(`sed -i -E 's/^(http|peer)-addr = "[0-9.]+/\1-addr = "%s/' /etc/onced/onced.toml`, host))
+}
+
+const (
+	backupsPage      = "../../docs/run/backups.md"
+	certificatesPage = "../../docs/security/certificates.md"
+	clusterPage      = "../../docs/run/deploy.md"
+	movePage         = "../../docs/run/move.md"
+	nodesPage        = "../../docs/run/nodes.md"
+	oldDataPage      = "../../docs/repair/old-data.md"
+	restorePage      = "../../docs/repair/restore.md"
+	tokensPage       = "../../docs/security/access.md"
+)
+
+// commandBlocks returns the commands of a section of a document, block by block.
+func commandBlocks(t *testing.T, document, section string) []string {
+	t.Helper()
+	return manual.Read(t, document).Section(section).Commands()
+}
+
+// stepCommands returns the commands under the heading of a page that begins with a number.
+func stepCommands(t *testing.T, page string, number int) []string {
+	t.Helper()
+	return manual.Read(t, page).Section(stepHeading(t, page, number)).Commands()
+}
+
+func stepHeading(t *testing.T, page string, number int) string {
+	t.Helper()
+	for _, heading := range manual.Read(t, page).Headings() {
+		if strings.HasPrefix(heading, fmt.Sprint(number, ". ")) {
+			return heading
+		}
+	}
+	t.Fatalf("%s has no step %d", page, number)
+	return ""
+}
+
+// replaceExample replaces an example in a page's text by the test's value. The example must be there.
+func replaceExample(t *testing.T, text, example, value string) string {
+	t.Helper()
+	if !strings.Contains(text, example) {
+		t.Fatalf("the page's text lacks the example %q, which the test replaces:\n%s", example, text)
+	}
+	return strings.ReplaceAll(text, example, value)
+}
+
+// findLineInPage returns the first line of a page that begins so.
+func findLineInPage(t *testing.T, page, begin string) string {
+	t.Helper()
+	text, err := os.ReadFile(page)
+	for line := range strings.Lines(string(text)) {
+		if strings.HasPrefix(line, begin) {
+			return line
+		}
+	}
+	t.Fatalf("no line of %s begins with %q (%v)", page, begin, err)
+	return ""
+}
+
+// startCommandWithoutSystemd is the command that starts n1 without systemd.
+func startCommandWithoutSystemd(t *testing.T) string {
+	return commandBlocks(t, clusterPage, "Without systemd")[0]
+}
+
+// withoutSystemd reads a block for the machine of n1 as the section "Without systemd" says.
+func withoutSystemd(block string) string {
+	return "cd 10.0.0.1\n" + strings.NewReplacer("/etc/onced", "n1", "/var/lib/onced", "n1/data",
+		"systemctl ", ": ", "sudo -u onced ", "", "-o onced -g onced ", "").Replace(block)
 }

@@ -355,7 +355,69 @@ func eventuallyLong(t testing.TB, what string, f func() bool) {
 	}
 }
 
-func pauseFor(d time.Duration) {
-	timer := time.NewTimer(d)
-	<-timer.C
+// The hoox flow, step by step: the gateway's process, the exchange's process and
+// three nodes. What its preset adds and refuses is in gateway/rule_trading_preset_test.go.
+func TestHooxFlow(t *testing.T) {
+	t.Parallel()
+	f := startGatewayFleet(t, "--preset", "trading-webhook")
+	filled := func(key string) int { return countFillsByKey(t, f.ledger)[key] }
+	wantResponse := func(a webhookResponse, status int, code string) webhookResponse {
+		t.Helper()
+		if a.err != nil || a.status != status || a.code != code {
+			t.Fatalf("webhook through the gateway: got %+v, want %d %s", a, status, code)
+		}
+		return a
+	}
+	ctx := t.Context()
+
+	// Reserved, committed; a webhook retry does not double-dispatch, on either
+	// gateway.
+	wantResponse(f.send(ctx, 0, webhookBody("alert-0001", "ok")), 200, "")
+	wantResponse(f.send(ctx, 0, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
+	wantResponse(f.send(ctx, 1, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
+
+	// Concurrent duplicates: one dispatch, 409 for the others.
+	var wg sync.WaitGroup
+	answers := make(chan webhookResponse, 20)
+	for i := range 20 {
+		wg.Go(func() { answers <- f.send(ctx, i%2, webhookBody("alert-0002", "ok")) })
+	}
+	wg.Wait()
+	close(answers)
+	won := 0
+	for a := range answers {
+		if a.status == 200 {
+			won++
+		} else if a.status != 409 {
+			t.Errorf("concurrent duplicate of a webhook: got %+v, want 200 or 409", a)
+		}
+	}
+	if won != 1 || filled("alert-0002") != 1 {
+		t.Errorf("20 concurrent duplicates: %d got 200, with %d fills, want one of each", won, filled("alert-0002"))
+	}
+
+	// The order filled, the connection dropped: no double fill, and it shows.
+	wantResponse(f.send(ctx, 0, webhookBody("alert-0003", "cut")), 502, "idempotency_uncertain")
+	wantResponse(f.send(ctx, 1, webhookBody("alert-0003", "cut")), 409, "idempotency_uncertain")
+
+	// success:false in a 2xx releases; a retry reserves again.
+	for range 2 {
+		wantResponse(f.send(ctx, 0, webhookBody("alert-0004", "soft")), 200, "")
+	}
+	wantResponse(f.send(ctx, 1, webhookBody("alert-0004", "soft")), 200, "")
+	wantResponse(f.send(ctx, 0, webhookBody("alert-0004", "soft")), 409, "idempotency_duplicate")
+
+	// Cold start: everything stops and starts, and the check goes on.
+	f.stopAll()
+	wantResponse(f.send(ctx, 0, webhookBody("alert-0005", "ok")), 503, "idempotency_unavailable") // fail closed
+	f.startAll()
+	f.awaitReady(0, 1, 2)
+	wantResponse(f.send(ctx, 1, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
+	wantResponse(f.send(ctx, 1, webhookBody("alert-0003", "cut")), 409, "idempotency_uncertain")
+	wantResponse(f.send(ctx, 1, webhookBody("alert-0005", "ok")), 200, "")
+	for _, key := range []string{"alert-0001", "alert-0002", "alert-0003", "alert-0004", "alert-0005"} {
+		if n := filled(key); n != 1 {
+			t.Errorf("order %s was filled %d times, want once", key, n)
+		}
+	}
 }

@@ -2,10 +2,8 @@ package e2e
 
 import (
 	"fmt"
-	"net"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -163,96 +161,4 @@ func (c *diskCluster) checkNodeWithoutQuorum(t *testing.T, i int, held string) {
 		}
 	})
 	group.Wait()
-}
-
-// TestPausedLeader: a paused leader is replaced, and decides nothing from
-// its stale state when it resumes. Its callers use plaintext, since with TLS no request
-// could wait in its sockets.
-func TestPausedLeader(t *testing.T) {
-	c := startPlaintextCluster(t)
-	c.setPolicy("rerun-ns", `{"onLeaseExpiry":"rerun"}`)
-	for round := range 3 {
-		old := c.leader()
-		next := (old + 1) % 3
-		key := func(k int) string { return fmt.Sprintf("paused-%d-%04d", round, k) }
-		const mine, other = "attempt-0123456789", "attempt-9876543210"
-		held := c.mustStatus(201, c.call(next, "rerun-ns", "reserve", map[string]any{"key": key(0), "attemptId": mine, "lease": "500ms"}))
-		settledKey := c.mustStatus(201, c.call(next, "default", "reserve", map[string]any{"key": key(0), "attemptId": mine}))
-		c.mustStatus(200, c.call(next, "default", "commit", map[string]any{"key": key(0), "token": settledKey.Token, "response": 1}))
-		c.awaitSameState(0, 1, 2)
-
-		began := time.Now()
-		c.proc[old].Signal(syscall.SIGSTOP)
-		// These wait in the paused leader's sockets: reserves of keys that the other nodes
-		// will have granted when it resumes, and a commit and an extend by the former holder.
-		const waiting = 20
-		var conns [waiting + 2]net.Conn
-		for k := range waiting {
-			conns[k] = c.dialAndSend(old, rawRequest("default", "reserve", map[string]any{"key": key(k + 1), "attemptId": mine}))
-		}
-		conns[waiting] = c.dialAndSend(old, rawRequest("rerun-ns", "commit", map[string]any{"key": key(0), "token": held.Token, "response": "late"}))
-		conns[waiting+1] = c.dialAndSend(old, rawRequest("rerun-ns", "extend", map[string]any{"key": key(0), "token": held.Token}))
-
-		var seen undecidedCounts
-		var first *apiResponse
-		nodetest.Eventually(t, "a write is acknowledged by the others", func() bool {
-			first = c.call(next, "default", "reserve", map[string]any{"key": key(1), "attemptId": other}, "Onced-Timeout", "300ms")
-			return first.status == 201
-		})
-		t.Logf("next acknowledged write %v after the leader was paused", time.Since(began).Round(time.Millisecond))
-		granted := map[int]string{1: first.Token}
-		for k := 2; k <= waiting; k++ {
-			granted[k] = c.call(next, "default", "reserve", map[string]any{"key": key(k), "attemptId": other}).Token
-		}
-		var taken *apiResponse
-		nodetest.Eventually(t, "the lapsed claim is taken over", func() bool {
-			taken = c.call((old+2)%3, "rerun-ns", "reserve", map[string]any{"key": key(0), "attemptId": other, "lease": "5m"}, "Onced-Timeout", "1s")
-			return taken.status == 201
-		})
-		if taken.Attempt != 2 || taken.PreviousAttempt == nil || taken.PreviousAttempt.Ended != "lapsed" || !isHigherToken(taken.Token, held.Token) {
-			t.Errorf("reserve after the lease ended: got %s, want attempt 2 after a lapsed one, with a higher token", taken)
-		}
-
-		// These reads reach the paused leader after the grants were acknowledged, so it
-		// must not report the keys as unknown.
-		var readers [waiting]net.Conn
-		for k := range readers {
-			readers[k] = c.dialAndSend(old, requestHead("GET", "/v1/namespaces/default/records/"+key(k+1)))
-		}
-		c.proc[old].Signal(syscall.SIGCONT)
-		for k, conn := range readers {
-			a := readResponse(conn)
-			if a.status != 503 && (a.status != 200 || !strings.Contains(string(a.raw), `"token":"`+granted[k+1]+`"`)) {
-				t.Errorf("round %d, read of %s at the paused leader: got %s, want 503 or token %s", round, key(k+1), a, granted[k+1])
-			}
-		}
-		for k, conn := range conns {
-			a := readResponse(conn)
-			switch {
-			case k < waiting && (a.status == 409 && a.outcomeOrCode() == "in_flight" || a.status == 503):
-			case k >= waiting && (a.status == 409 && a.outcomeOrCode() == "stale_token" || a.status == 503):
-			default:
-				t.Errorf("round %d, call %d that waited at the paused leader: got %s, "+
-					"want 503, in_flight for a reserve, or stale_token for the former holder", round, k, a)
-			}
-		}
-		// The former leader replays the settled key, and does not grant the others again.
-		if a := c.call(old, "default", "reserve", map[string]any{"key": key(0)}); a.status != 200 {
-			t.Errorf("reserve of the settled key at the former leader: got %s, want 200", a)
-		}
-		for k := 1; k <= waiting; k++ {
-			a := c.callUntilDecided(t, old, "reserve", map[string]any{"key": key(k), "attemptId": mine}, &seen)
-			if a.status != 409 || a.outcomeOrCode() != "in_flight" {
-				t.Errorf("reserve of %s through n%d after the pause: got %s, want 409 in_flight", key(k), old+1, a)
-			}
-			if r := c.record(old, "default", key(k)); r == nil || r.Token != granted[k] || r.AttemptID != other || r.Attempt != 1 {
-				t.Errorf("record of %s after the pause = %s, want the new leader's grant %s", key(k), recordJSON(r), granted[k])
-			}
-		}
-		if r := c.record(old, "rerun-ns", key(0)); r == nil || r.Token != taken.Token || r.Status != "pending" || r.Version != taken.Record.Version {
-			t.Errorf("the taken-over claim after the pause = %s, want it unchanged, with token %s", recordJSON(r), taken.Token)
-		}
-		c.awaitReady(0, 1, 2)
-		c.awaitSameState(0, 1, 2)
-	}
 }

@@ -87,18 +87,6 @@ func (c *matrixCell) callAndCheck(t *testing.T) {
 	}
 }
 
-func recordJSON(r *idem.Record) string { return toJSON(r) }
-
-// withoutReplayCount returns a copy of r without the replay count and time, which are updated asynchronously.
-func withoutReplayCount(r *idem.Record) *idem.Record {
-	if r == nil {
-		return nil
-	}
-	n := *r
-	n.Replays, n.LastReplayedAt = 0, ""
-	return &n
-}
-
 type reportFaultFunc func(format string, args ...any)
 
 // checkProblem compares a refusal with docs/reference/api.md: what it must say and what it must
@@ -207,8 +195,6 @@ func (c *matrixCell) checkSuccess(a *apiResponse, m map[string]any, before *idem
 		fault("the record still shows its response after it has expired")
 	}
 }
-
-func isHigherToken(a, b string) bool { return len(a) > len(b) || len(a) == len(b) && a > b }
 
 func (c *matrixCell) checkHeaders(a *apiResponse, fault reportFaultFunc) {
 	h := a.header

@@ -35,17 +35,6 @@ func settleBody(verdict, key, token, id string) map[string]any {
 	return m
 }
 
-// withoutField copies m, without one member.
-func withoutField(m map[string]any, name string) map[string]any {
-	out := map[string]any{}
-	for k, v := range m {
-		if k != name {
-			out[k] = v
-		}
-	}
-	return out
-}
-
 // uuidV7At returns a random UUIDv7 key with the given time.
 func uuidV7At(at time.Time) string {
 	var u [16]byte

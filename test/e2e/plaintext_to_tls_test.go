@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,8 +9,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -20,38 +17,6 @@ import (
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
-
-// startClientLoad has callers reserve keys through package client until end, which first
-// waits for some more calls. None may fail.
-func startClientLoad(t *testing.T, name string, options ...client.Option) (end func()) {
-	t.Helper()
-	c, err := client.New(options...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var calls atomic.Int64
-	var callers sync.WaitGroup
-	ctx, cancel := context.WithCancel(t.Context())
-	for caller := range 3 {
-		callers.Go(func() {
-			for n := 0; ctx.Err() == nil; n++ {
-				_, err := c.Reserve(context.WithoutCancel(ctx), client.ReserveRequest{Key: fmt.Sprintf("%s-%d-%06d", name, caller, n)})
-				if err != nil {
-					t.Errorf("%s, call %d: %v", name, n, err)
-					return
-				}
-				calls.Add(1)
-			}
-		})
-	}
-	return func() {
-		enough := calls.Load() + 20
-		nodetest.Eventually(t, "20 more reserves succeed", func() bool { return calls.Load() > enough || t.Failed() })
-		cancel()
-		callers.Wait()
-		_ = c.Close()
-	}
-}
 
 // A cluster without TLS and tokens becomes one with both in two rolling restarts, as
 // security/certificates.md says, and no call fails.

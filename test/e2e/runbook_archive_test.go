@@ -16,15 +16,6 @@ import (
 
 const loadArchiveEnv = "set -a; . ./onced-cluster/archive.env; set +a\n"
 
-// replaceExample replaces an example in a page's text by the test's value. The example must be there.
-func replaceExample(t *testing.T, text, example, value string) string {
-	t.Helper()
-	if !strings.Contains(text, example) {
-		t.Fatalf("the page's text lacks the example %q, which the test replaces:\n%s", example, text)
-	}
-	return strings.ReplaceAll(text, example, value)
-}
-
 // turnOnTheArchive also turns scheduled backups off, and removes those that were written.
 func (s *systemdDeployment) turnOnTheArchive(url string) {
 	page := commandBlocks(s.t, backupsPage, "Turn on the archive")

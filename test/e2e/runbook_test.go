@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
@@ -118,19 +117,6 @@ func TestRunbookFirstImport(t *testing.T) {
 	runFromPage("ran | bin/onced import -n payments --from -\n")
 	runFromPage("bin/onced ns open payments")
 	s.wantEachKeyRunsOnce()
-}
-
-// findLineInPage returns the first line of a page that begins so.
-func findLineInPage(t *testing.T, page, begin string) string {
-	t.Helper()
-	text, err := os.ReadFile(page)
-	for line := range strings.Lines(string(text)) {
-		if strings.HasPrefix(line, begin) {
-			return line
-		}
-	}
-	t.Fatalf("no line of %s begins with %q (%v)", page, begin, err)
-	return ""
 }
 
 func TestRunbookLostNode(t *testing.T) {
