@@ -287,7 +287,8 @@ func (f *fakeNode) serveAudit(r *http.Request, by idem.Identity) any {
 	list := []auditEntry{}
 	for _, e := range slices.Backward(f.audit) {
 		matchesFilter := func(member, value string) bool { return r.FormValue(member) == "" || r.FormValue(member) == value }
-		if canSeeNamespace(by, e.Namespace) && matchesFilter("namespace", e.Namespace) && matchesFilter("key", e.Key) && matchesFilter("action", e.Action) {
+		if canSeeNamespace(by, e.Namespace) && matchesFilter("namespace", e.Namespace) &&
+			matchesFilter("key", e.Key) && matchesFilter("action", e.Action) {
 			list = append(list, e)
 		}
 	}

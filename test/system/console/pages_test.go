@@ -174,7 +174,8 @@ func TestRolesAreOfferedWhatTheyMay(t *testing.T) {
 	b := openTab(t, node, "#/key/payments/charge-20391")
 	b.signIn("a-reader")
 	b.waitForText("main", "needs the role operator")
-	if text := b.pageText(); strings.Contains(text, "Audit") || strings.Contains(text, "orders") || evalJS[bool](b, `Boolean(document.querySelector('main form'))`) {
+	if text := b.pageText(); strings.Contains(text, "Audit") || strings.Contains(text, "orders") ||
+		evalJS[bool](b, `Boolean(document.querySelector('main form'))`) {
 		t.Errorf("a reader of payments is offered more than it may:\n%s", text)
 	}
 	b.do(click("#who button"))

@@ -53,7 +53,11 @@ func timestampAgo(d time.Duration) string { return formatTimestamp(time.Now().Ad
 
 // emptyScenario has three nodes and no keys.
 func emptyScenario() *fakeNode {
-	f := &fakeNode{policies: map[string]idem.Policy{}, activity: map[string]*idem.NamespaceActivity{}, eventAdded: make(chan struct{})}
+	f := &fakeNode{
+		policies:   map[string]idem.Policy{},
+		activity:   map[string]*idem.NamespaceActivity{},
+		eventAdded: make(chan struct{}),
+	}
 	f.cluster = idem.ClusterStatus{
 		ClusterID: "c-7f3a2b",
 		Term:      6,
@@ -183,7 +187,8 @@ func (f *fakeNode) markReachable(id string) {
 func (f *fakeNode) addRecord(namespace, key, operation, status string, since time.Duration) *record {
 	reserved := time.Now().Add(-since)
 	r := &record{Record: idem.Record{
-		Namespace: namespace, Key: key, Operation: operation, Status: status, Attempt: 1, Version: 2, CreatedAt: formatTimestamp(reserved),
+		Namespace: namespace, Key: key, Operation: operation, Status: status, Attempt: 1, Version: 2,
+		CreatedAt:   formatTimestamp(reserved),
 		RequestHash: "sha256-a8b88b82fe90a16048eb8851fe382405395cd395dafaa7ca9be90ec00f82a72b", Holder: "gw-1",
 		AttemptID: "CF2EB4JSFEQMY3XG3NNQHC2PDO", Token: fmt.Sprint(1797546074132684 + len(f.records)),
 		CorrelationID: "GCMH2ZGK4IWVKVESUPWFJSQ7FC",
@@ -200,7 +205,9 @@ func (f *fakeNode) addRecord(namespace, key, operation, status string, since tim
 	case "committed":
 		done := reserved.Add(420 * time.Millisecond)
 		r.Response = []byte(`{"chargeId":"ch_81","customer":"Ada Lovelace","amount":1000}`)
-		r.SettledAt, r.ExpiresAt, r.RetainedUntil = formatTimestamp(done), formatTimestamp(done.Add(24*time.Hour)), formatTimestamp(done.Add(192*time.Hour))
+		r.SettledAt = formatTimestamp(done)
+		r.ExpiresAt = formatTimestamp(done.Add(24 * time.Hour))
+		r.RetainedUntil = formatTimestamp(done.Add(192 * time.Hour))
 		r.Replays = 3
 		r.history = append(r.history, idem.StoryEvent{Time: r.SettledAt, Kind: "committed", Actor: r.Holder},
 			idem.StoryEvent{Time: formatTimestamp(done.Add(40 * time.Second)), Kind: "replayed", Count: 3})
@@ -261,7 +268,7 @@ func noUncertainKeysScenario() *fakeNode {
 	return f
 }
 
-// healthyScenario is calm, with some uncertain keys.
+// healthyScenario is a busy cluster with some uncertain keys.
 func healthyScenario() *fakeNode {
 	f := noUncertainKeysScenario()
 	f.mu.Lock()
@@ -329,7 +336,8 @@ func manyUncertainKeysScenario() *fakeNode {
 	addUncertain(443, "mail", "invoice", "mail.send", "gw-2", 21*time.Minute)
 	for i := range 157 {
 		sent := fmt.Sprintf("pay-%d", 88100+i)
-		r := f.addRecord("payments", idem.StoredKey(sent, "customer-7"), fmt.Sprintf("POST /orders/%d/pay", 4100+3*i), "uncertain",
+		r := f.addRecord("payments", idem.StoredKey(sent, "customer-7"), fmt.Sprintf("POST /orders/%d/pay", 4100+3*i),
+			"uncertain",
 			25*time.Minute-time.Duration(i)*50*time.Millisecond)
 		r.Holder, r.SentKey, r.CorrelationID = "gw-2", sent, r.Key[len(r.Key)-32:]
 		r.DoubtedAt, r.DoubtReason = r.UncertainSince, "the service answered 502"
@@ -350,7 +358,8 @@ func hostileHTMLScenario() *fakeNode {
 	x.Response = []byte(`{"note":"<img src=x onerror=\"document.title='run'\">"}`)
 	x.Resolution = &idem.Resolution{Actor: hostileHTML, Reason: hostileHTML, At: x.SettledAt}
 	x.history = append(x.history, idem.StoryEvent{Time: x.SettledAt, Kind: "resolved", Actor: hostileHTML, Detail: hostileHTML})
-	f.audit = append(f.audit, auditEntry{4, x.SettledAt, hostileHTML, "payments", hostileHTML, hostileHTML, hostileHTML, hostileHTML})
+	f.audit = append(f.audit,
+		auditEntry{4, x.SettledAt, hostileHTML, "payments", hostileHTML, hostileHTML, hostileHTML, hostileHTML})
 	f.publishEvent(idem.Event{Kind: "uncertain", Namespace: "payments", Key: hostileHTML, Detail: hostileHTML})
 	f.publishEvent(idem.Event{Kind: "leader", Detail: hostileHTML})
 	return f

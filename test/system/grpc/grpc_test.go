@@ -82,7 +82,8 @@ func grpcClient(t *testing.T, s *httptest.Server) callFunc {
 	}
 	t.Cleanup(func() { conn.Close() })
 	return func(key, request string) (r callResult) {
-		stream, err := conn.NewStream(metadata.AppendToOutgoingContext(t.Context(), "idempotency-key", key), &grpc.StreamDesc{ServerStreams: true}, chargeMethod)
+		stream, err := conn.NewStream(metadata.AppendToOutgoingContext(t.Context(), "idempotency-key", key),
+			&grpc.StreamDesc{ServerStreams: true}, chargeMethod)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -216,9 +217,10 @@ func TestResponseWithoutItsBodyIsNotReplayed(t *testing.T) {
 func TestResponseTooLargeForConnectDoesNotRunAgain(t *testing.T) {
 	for want, rule := range map[int64]gateway.Rule{1: {}, 2: {Statuses: []gateway.StatusRule{{Status: 429, Action: gateway.Release}}}} {
 		var runs atomic.Int64
-		s, _ := startGuardedServer(t, rule, connect.NewUnaryHandler(chargeMethod, func(context.Context, *connect.Request[textMessage]) (*connect.Response[textMessage], error) {
-			return connect.NewResponse(wrapperspb.String(fmt.Sprint("receipt ", runs.Add(1)))), nil
-		}, connect.WithSendMaxBytes(5)))
+		s, _ := startGuardedServer(t, rule, connect.NewUnaryHandler(chargeMethod,
+			func(context.Context, *connect.Request[textMessage]) (*connect.Response[textMessage], error) {
+				return connect.NewResponse(wrapperspb.String(fmt.Sprint("receipt ", runs.Add(1)))), nil
+			}, connect.WithSendMaxBytes(5)))
 		q := connect.NewRequest(wrapperspb.String("pay"))
 		q.Header().Set("Idempotency-Key", "charge-0001")
 		c := connect.NewClient[textMessage, textMessage](s.Client(), s.URL+chargeMethod)

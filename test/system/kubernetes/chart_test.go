@@ -131,6 +131,7 @@ func TestTheArchiveReachesThePods(t *testing.T) {
 		if err != nil {
 			t.Fatalf("helm template with flags %q failed: %v\n%s", flags, err, out)
 		}
+
 		out = strings.Join(strings.Fields(out), " ")
 		for _, text := range slices.Concat(want.has, want.lacks) {
 			if has := strings.Contains(out, text); has != slices.Contains(want.has, text) {
@@ -144,7 +145,8 @@ func TestTheArchiveReachesThePods(t *testing.T) {
 func TestAnUploadEndsOnlyWithoutProgress(t *testing.T) {
 	const render = "helm template keys deploy/chart -s templates/backupjob.yaml " +
 		"--set image=onced:1,backups.upload.enabled=true,backups.upload.image=x --set backups.upload.command="
-	if out, err := runInRepository(render + "{/upload}"); err != nil || strings.Contains(out, "livenessProbe") || strings.Contains(out, "activeDeadlineSeconds") {
+	if out, err := runInRepository(render + "{/upload}"); err != nil ||
+		strings.Contains(out, "livenessProbe") || strings.Contains(out, "activeDeadlineSeconds") {
 		t.Errorf("an image that may lack a shell has a probe or a deadline: %s", out)
 	}
 	out, _ := runInRepository(render + "{/bin/sh}")

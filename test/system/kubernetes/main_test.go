@@ -1,6 +1,7 @@
 //go:build linux
 
-// Package e2e runs the commands of docs/run/kubernetes.md and docs/repair/kubernetes.md on the rig. Start it with deploy/test.sh.
+// Package e2e runs the commands of docs/run/kubernetes.md and docs/repair/kubernetes.md on the rig.
+// Start it with deploy/test.sh.
 package e2e
 
 import (
@@ -63,7 +64,9 @@ func newOperatorShell(t *testing.T) operatorShell {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := operatorShell{t, c, filepath.Join(c.Dir, t.Name()), map[string]string{"IMAGE": rig.Registry + "/onced:1", "SERVICE_IMAGE": serviceImage, "GOPROXY": "off"}}
+	o := operatorShell{t, c, filepath.Join(c.Dir, t.Name()), map[string]string{
+		"IMAGE": rig.Registry + "/onced:1", "SERVICE_IMAGE": serviceImage, "GOPROXY": "off",
+	}}
 	err = os.MkdirAll(o.dir, 0o700)
 	for _, name := range []string{"bin", "deploy", "scripts"} {
 		err = errors.Join(err, os.Symlink(filepath.Join(repositoryRoot, name), filepath.Join(o.dir, name)))

@@ -39,7 +39,9 @@ func (o *oncedSystem) runAsAdmin(ctx context.Context, args ...string) ([]byte, e
 
 // retryAsAdmin repeats an admin's command until it succeeds. A try that failed may have taken
 // effect, so undo comes before each, unless it is nil.
-func (o *oncedSystem) retryAsAdmin(ctx context.Context, undo func(context.Context) error, args ...string) (out []byte, err error) {
+func (o *oncedSystem) retryAsAdmin(
+	ctx context.Context, undo func(context.Context) error, args ...string,
+) (out []byte, err error) {
 	err = awaitSuccess(ctx, "onced "+args[0], func(ctx context.Context) (undone error) {
 		if undo != nil {
 			undone = undo(ctx)

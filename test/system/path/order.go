@@ -124,7 +124,8 @@ func (o *order) parseResponse(status int, h http.Header, body []byte) response {
 	if resp.paid() {
 		want := strings.Repeat(resp.Receipt, o.Copies)
 		resp.Final, resp.Recorded = true, resp.Replayed || h.Get("Onced-Outcome") == "committed"
-		resp.Omitted = resp.Replayed && h.Get("Onced-Response-Omitted") == "true" && len(body) == 0 && len(want) > alwaysStoredBodySize
+		resp.Omitted = resp.Replayed && h.Get("Onced-Response-Omitted") == "true" &&
+			len(body) == 0 && len(want) > alwaysStoredBodySize
 		if !resp.Omitted && string(body) != want {
 			resp.BadBody = fmt.Sprintf("%d bytes: %.60q", len(body), body)
 		}

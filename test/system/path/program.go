@@ -158,7 +158,7 @@ func awaitSuccess(ctx context.Context, what string, ask func(context.Context) er
 	return nil
 }
 
-// waitUntil is await for a condition that is cheap to test.
+// waitUntil is awaitSuccess for a condition that is cheap to test.
 func waitUntil(ctx context.Context, what string, holds func() bool) error {
 	missing := errors.New("waiting for " + what)
 	return localcluster.Await[*program](ctx, waitTimeout, func() error {

@@ -54,7 +54,8 @@ func (r *rig) addConsumers(ctx context.Context, env []string) error {
 	if broker == "" {
 		return errors.New("the consumers need a broker: start this program with scripts/chaos.sh path")
 	}
-	kafka, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.ConsumeTopics(repliesTopic, plainPath+deadLetterSuffix, txPath+deadLetterSuffix),
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(broker),
+		kgo.ConsumeTopics(repliesTopic, plainPath+deadLetterSuffix, txPath+deadLetterSuffix),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.MetadataMinAge(lease/4), kgo.DisableClientMetrics())
 	if err != nil {

@@ -146,7 +146,8 @@ func (r *rig) startNginx(ctx context.Context) error {
 	if err := r.writeFile("nginx.conf", conf+"server { listen "+status+"; return 200; }\n}\n"); err != nil {
 		return err
 	}
-	p.args, p.ready = []string{"nginx", "-p", r.dir, "-c", "nginx.conf", "-e", "stderr"}, httpReadyCheck(plainHTTP, "http://"+status)
+	p.args = []string{"nginx", "-p", r.dir, "-c", "nginx.conf", "-e", "stderr"}
+	p.ready = httpReadyCheck(plainHTTP, "http://"+status)
 	return startAndAwaitReady(ctx, p)
 }
 

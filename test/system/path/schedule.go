@@ -81,7 +81,9 @@ func scheduleRound(rng *rand.Rand, faults []fault, old []string) []fault {
 	}
 	for i := range faults {
 		f := &faults[i]
-		f.instance, f.delay, f.duration = rng.IntN(2), randomDuration(rng, 0, maxFaultDelays[rng.IntN(len(maxFaultDelays))]), randomDuration(rng, lease/10, lease/2)
+		f.instance = rng.IntN(2)
+		f.delay = randomDuration(rng, 0, maxFaultDelays[rng.IntN(len(maxFaultDelays))])
+		f.duration = randomDuration(rng, lease/10, lease/2)
 		if slices.Contains([]string{"pause", "cut", "isolate"}, f.kind) && rng.IntN(4) > 0 {
 			f.duration += lease
 		}

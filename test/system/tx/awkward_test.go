@@ -49,7 +49,11 @@ var awkwardFunctions = []txFunctionCase{
 	{"tenant", []string{"sql:SET LOCAL ROLE tenant", "sql:SET LOCAL search_path = tenant", "sql:" + insertOrderPrefix + "'of a tenant', NULL)"}, "ok", 1},
 	{"tenant fails", []string{"insert", "sql:SET LOCAL ROLE tenant", "sql:SET LOCAL search_path = tenant", "fail"}, "Failed", 0},
 	{"writes after its own rollback", []string{"sql:/**/ ROLLBACK", "sql:" + insertOrderPrefix + "'first', NULL)", "sql:/**/ COMMIT"}, "Uncertain", 1},
-	{"writes after its own rollback and throws", []string{"sql:/**/ ROLLBACK", "sql:" + insertOrderPrefix + "'first', NULL)", "sql:/**/ COMMIT", "throw"}, "Uncertain", 1},
+	{
+		"writes after its own rollback and throws",
+		[]string{"sql:/**/ ROLLBACK", "sql:" + insertOrderPrefix + "'first', NULL)", "sql:/**/ COMMIT", "throw"},
+		"Uncertain", 1,
+	},
 	{"rolls back with SQL", []string{"insert", "sql:/**/ ROLLBACK"}, "Uncertain", 0},
 	{"commits and fails", []string{"insert", "sql:/**/ COMMIT", "fail"}, "Uncertain", 1},
 }
@@ -58,7 +62,8 @@ func TestAwkwardFunctions(t *testing.T) {
 	forEachAdapter(t, adapters, func(t *testing.T, a databaseAdapter) { checkAwkwardFunctions(t, a, newRig(t, false)) })
 }
 
-// transactionEndingCases returns functions that end the transaction through their library. None of those calls succeeds.
+// transactionEndingCases returns functions that end the transaction through their library.
+// None of those calls succeeds.
 func transactionEndingCases(a databaseAdapter) []txFunctionCase {
 	spring := a.language == "java" && a.name != "jdbc"
 	// A COMMIT is refused where the library lets us see it.
@@ -94,7 +99,8 @@ func checkAwkwardFunctions(t *testing.T, a databaseAdapter, r *txTestRig) {
 		r.assertCallAndRetry(t, w, f, w.call(t, workerRequest{Key: key, Receipt: "first", Steps: steps}))
 	}
 	r.assertCallAndRetry(t, w, txFunctionCase{name: "serialization failure", result: "NotStarted"}, r.provokeWriteSkew(t, w, "order-800000"))
-	r.assertCallAndRetry(t, w, txFunctionCase{name: "waits for a serializable attempt", result: "Unrecorded", rows: 1}, r.commitWhileRetryWaits(t, w, r.startWorker(t, a), "order-800001"))
+	r.assertCallAndRetry(t, w, txFunctionCase{name: "waits for a serializable attempt", result: "Unrecorded", rows: 1},
+		r.commitWhileRetryWaits(t, w, r.startWorker(t, a), "order-800001"))
 	if n := queryInt(r.db, "SELECT count(*) FROM tenant.onced_effects WHERE outcome IS DISTINCT FROM $1", copiedMarkerOutcome); n != 0 {
 		t.Errorf("the tenant's table has %d markers that are not copies, want 0", n)
 	}

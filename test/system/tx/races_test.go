@@ -143,14 +143,18 @@ func (r *txTestRig) injectCommitFault(t *testing.T, race *commitRace, round race
 		race.commit.forwardAndDropResponse(true)
 	case "late": // it arrives when its sender has begun to ask what happened
 		race.commit.caller.Close()
-		waitUntil(t, "the first attempt checks its marker", func() bool { return round.killed || len(race.first) > 0 || r.countLockWaiters() > 0 })
+		waitUntil(t, "the first attempt checks its marker", func() bool {
+			return round.killed || len(race.first) > 0 || r.countLockWaiters() > 0
+		})
 		race.commit.forwardAndDropResponse(true)
 	}
 }
 
 // collectResponses returns the responses so far. An attempt that can ask the marker must not be in doubt, and
 // one that is in doubt must name its window.
-func (r *txTestRig) collectResponses(t *testing.T, all []*commitRace, round raceRound, asks, hasWindow bool) map[*commitRace][]workerResponse {
+func (r *txTestRig) collectResponses(
+	t *testing.T, all []*commitRace, round raceRound, asks, hasWindow bool,
+) map[*commitRace][]workerResponse {
 	responses := map[*commitRace][]workerResponse{}
 	for _, race := range all {
 		responses[race] = nil
@@ -177,7 +181,8 @@ func (r *txTestRig) collectResponses(t *testing.T, all []*commitRace, round race
 	return responses
 }
 
-// assertResponsesAgree checks that all responses agree with the database and the cluster, and returns who wrote the row.
+// assertResponsesAgree checks that all responses agree with the database and the cluster,
+// and returns who wrote the row.
 func (r *txTestRig) assertResponsesAgree(t *testing.T, race *commitRace, responses []workerResponse) (writer string) {
 	rows, status := r.receipts(race.Key), r.status(t, race.Key)
 	for _, got := range responses {

@@ -72,7 +72,8 @@ func TestRestoreByTheRunbook(t *testing.T) {
 	shell("rm -r data; onced backup restore before.onced --config onced.toml")
 	serve()
 
-	commands := regexp.MustCompile(`since='.*?'`).ReplaceAllString(strings.ReplaceAll(importRunbookCommands(t, "Keys with redrive"), "payments", "default"), "since="+since)
+	commands := strings.ReplaceAll(importRunbookCommands(t, "Keys with redrive"), "payments", "default")
+	commands = regexp.MustCompile(`since='.*?'`).ReplaceAllString(commands, "since="+since)
 	if out := shell(commands); !strings.Contains(out, "2 markers name no key") || strings.Contains(out, "warning") {
 		t.Errorf("the runbook's import: want 2 markers without a key and no warning, got:\n%s", out)
 	}

@@ -96,5 +96,6 @@ func TestAWrappedDriverIsAskedForItsProduct(t *testing.T) {
 			func(context.Context, *sql.Tx) (int, error) { return 0, nil })
 		return errors.Is(err, client.ErrInvalid) && strings.Contains(err.Error(), "MariaDB")
 	})
-	must(client.Tx(t.Context(), oncedtest.New(t).Client(), open("gotx"), redrivableCall("order-0001"), func(context.Context, *sql.Tx) (int, error) { return 0, nil }))
+	must(client.Tx(t.Context(), oncedtest.New(t).Client(), open("gotx"), redrivableCall("order-0001"),
+		func(context.Context, *sql.Tx) (int, error) { return 0, nil }))
 }

@@ -45,7 +45,8 @@ func TestASynchronousStandbyIsCutOffAndPromoted(t *testing.T) {
 // The short run leaves out the adapters that see a COMMIT as another does.
 func standbyAdapters() (all []databaseAdapter) {
 	for _, a := range adapters {
-		if isLongRun || !slices.Contains([]string{"psycopg-async", "sqlalchemy+psycopg", "sqlalchemy-async+psycopg", "drizzle", "knex", "spring-jdbc"}, a.name) {
+		onlyLong := []string{"psycopg-async", "sqlalchemy+psycopg", "sqlalchemy-async+psycopg", "drizzle", "knex", "spring-jdbc"}
+		if isLongRun || !slices.Contains(onlyLong, a.name) {
 			all = append(all, a)
 		}
 		if slices.Contains([]string{"pgx", "psycopg-async", "prisma", "jdbc"}, a.name) {

@@ -78,7 +78,7 @@ func (a *apiClient) call(method, path string, body, result any) error {
 	return json.NewDecoder(response).Decode(result)
 }
 
-// watchObjects calls see for each object at path and for each change, one at a time. It ends the
+// watchObjects calls onChange for each object at path and for each change, one at a time. It ends the
 // process if the watch breaks, because the stand-ins would be blind from then on.
 func watchObjects[T any](c *Cluster, path string, onChange func(item T, deleted bool)) {
 	go func() {

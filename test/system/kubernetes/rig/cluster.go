@@ -167,7 +167,10 @@ func (c *Cluster) startDaemon(line string) error {
 func (c *Cluster) AddMachine(name, zone string) error {
 	capacity := jsonObject{"cpu": "8", "memory": "32Gi", "pods": "100"}
 	return c.api.call("POST", "/api/v1/nodes", jsonObject{
-		"metadata": jsonObject{"name": name, "labels": jsonObject{"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone}},
+		"metadata": jsonObject{
+			"name":   name,
+			"labels": jsonObject{"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone},
+		},
 		"status": jsonObject{
 			"capacity": capacity, "allocatable": capacity,
 			"conditions":      []jsonObject{{"type": "Ready", "status": "True"}},

@@ -34,7 +34,10 @@ func (s storageSize) tmpfsSize() string { return strings.TrimSuffix(s.Storage, "
 
 func (c *Cluster) addStorageClass() error {
 	return c.api.call("POST", "/apis/storage.k8s.io/v1/storageclasses", jsonObject{
-		"metadata":    jsonObject{"name": storageClass, "annotations": jsonObject{"storageclass.kubernetes.io/is-default-class": "true"}},
+		"metadata": jsonObject{
+			"name":        storageClass,
+			"annotations": jsonObject{"storageclass.kubernetes.io/is-default-class": "true"},
+		},
 		"provisioner": "rig", "allowVolumeExpansion": true,
 	}, nil)
 }
@@ -74,8 +77,10 @@ func (c *Cluster) provisionVolume(cl volumeClaim, deleted bool) {
 	case cl.Status.Capacity.Storage != "" && cl.Status.Capacity != wanted:
 		err := errors.Join(
 			runShell(fmt.Sprintf("mount -o remount,size=%s %s", wanted.tmpfsSize(), dir)),
-			c.api.call("PATCH", "/api/v1/persistentvolumes/"+cl.Spec.VolumeName, jsonObject{"spec": jsonObject{"capacity": wanted}}, nil),
-			c.api.call("PATCH", claimPath(m.Namespace, m.Name)+"/status", jsonObject{"status": jsonObject{"capacity": wanted}}, nil),
+			c.api.call("PATCH", "/api/v1/persistentvolumes/"+cl.Spec.VolumeName,
+				jsonObject{"spec": jsonObject{"capacity": wanted}}, nil),
+			c.api.call("PATCH", claimPath(m.Namespace, m.Name)+"/status",
+				jsonObject{"status": jsonObject{"capacity": wanted}}, nil),
 		)
 		c.log.Printf("volume of %s/%s has %s: %v", m.Namespace, m.Name, wanted.Storage, err)
 	}
@@ -97,7 +102,9 @@ func (c *Cluster) Disk(namespace, name string) (Disk, error) {
 
 // Pin binds the volume to a machine, like a local disk.
 func (d Disk) Pin(machine string) error {
-	only := jsonObject{"matchExpressions": []jsonObject{{"key": "kubernetes.io/hostname", "operator": "In", "values": []string{machine}}}}
+	only := jsonObject{"matchExpressions": []jsonObject{
+		{"key": "kubernetes.io/hostname", "operator": "In", "values": []string{machine}},
+	}}
 	affinity := jsonObject{"required": jsonObject{"nodeSelectorTerms": []jsonObject{only}}}
 	return d.cluster.api.call("PATCH", "/api/v1/persistentvolumes/"+d.claim.Spec.VolumeName,
 		jsonObject{"spec": jsonObject{"nodeAffinity": affinity}}, nil)

@@ -26,7 +26,9 @@ func newTxInRunner[H any](database func(request) client.Database[H], operationsO
 	return func(
 		ctx context.Context, c *client.Client, call client.Call, r request, run func(txOperations) (string, error),
 	) (client.Outcome[string], error) {
-		return client.TxIn(ctx, c, database(r), call, func(_ context.Context, tx H) (string, error) { return run(operationsOf(tx, r)) })
+		return client.TxIn(ctx, c, database(r), call, func(_ context.Context, tx H) (string, error) {
+			return run(operationsOf(tx, r))
+		})
 	}
 }
 

@@ -52,7 +52,9 @@ var adapters = map[string]func(url string) txRunner{
 		return func(
 			ctx context.Context, c *client.Client, call client.Call, r request, run func(txOperations) (string, error),
 		) (client.Outcome[string], error) {
-			return client.Tx(ctx, c, db, call, func(_ context.Context, tx *sql.Tx) (string, error) { return run(sqlOperations(tx, r)) })
+			return client.Tx(ctx, c, db, call, func(_ context.Context, tx *sql.Tx) (string, error) {
+				return run(sqlOperations(tx, r))
+			})
 		}
 	},
 }
