@@ -285,3 +285,12 @@ func TestANodeAloneSpeaksForItself(t *testing.T) {
 	b.waitForText("#health", "bring back n2 or n3. If they run, ask one of them: this node may be cut off.")
 	b.waitUntil(`document.querySelector('#health a')?.textContent === 'n2'`)
 }
+
+func TestACommitWithoutAResponseSaysWhatCallersGet(t *testing.T) {
+	t.Parallel()
+	_, node := startFakeNode(t, "healthy")
+	b := openTab(t, node, "#/key/payments/charge-20391")
+	b.do(click(`.choice`))
+	b.waitForText("form .bare", "409 idempotency_duplicate")
+	b.do(typeInto("#response", "1"), chromedp.WaitNotVisible(chromedp.CSS("form .bare")))
+}

@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
-
 	"github.com/onced/onced/idem"
 )
 
@@ -129,13 +127,4 @@ func (c *testCluster) testFindByOrderNumber(t *testing.T) {
 	b.waitForText("main h2 small", "HTTP 200")
 	b.do(click(`main a[href$="all=1"]`))
 	b.waitForText("main h1", "3 keys")
-}
-
-func TestACommitWithoutAResponseSaysWhatCallersGet(t *testing.T) {
-	t.Parallel()
-	_, node := startFakeNode(t, "healthy")
-	b := openTab(t, node, "#/key/payments/charge-20391")
-	b.do(click(`.choice`))
-	b.waitForText("form .bare", "409 idempotency_duplicate")
-	b.do(typeInto("#response", "1"), chromedp.WaitNotVisible(chromedp.CSS("form .bare")))
 }

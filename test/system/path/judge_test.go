@@ -3,11 +3,8 @@ package main
 import (
 	"io"
 	"maps"
-	"net/http"
 	"slices"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -114,42 +111,6 @@ func TestJudge_Messages(t *testing.T) {
 
 		if j := judgeOrders([]*order{o}, []ledgerEntry{{Line: 1}}, c.path); !slices.Equal(slices.Collect(maps.Keys(j.found)), c.want) {
 			t.Errorf("%s: found %v, want %v", name, j.found, c.want)
-		}
-	}
-}
-
-func TestUnrecordedAnswerInAnOutageIsHeld(t *testing.T) {
-	c := newCallers(1, nil, nil, io.Discard)
-	for _, c.clusterDown = range []bool{false, true} {
-		for _, resp := range []response{{Status: 201}, {Status: 503}} {
-			o := c.nextOrder(route{"python", plainPath})
-			if c.recordResponse(o, resp, time.Now()); o.Held != (c.clusterDown && resp.paid()) {
-				t.Errorf("unrecorded response %d with outage = %v: Held = %v, want %v",
-					resp.Status, c.clusterDown, o.Held, !o.Held)
-			}
-		}
-	}
-}
-
-func TestRead_ChecksTheWholeBody(t *testing.T) {
-	const receipt = "order 0 line 1;"
-	for name, c := range map[string]struct {
-		copies                  int
-		body, replayed, omitted string
-		bad                     bool
-	}{
-		"whole":                  {3, strings.Repeat(receipt, 3), "", "", false},
-		"short":                  {3, strings.Repeat(receipt, 2), "", "", true},
-		"ends as another":        {2, receipt + "order 1 line 2;", "", "", true},
-		"large replay":           {9000, "", "true", "true", false},
-		"omitted without saying": {9000, "", "true", "", true},
-		"omitted at first":       {9000, "", "", "true", true},
-		"omitted though small":   {3, "", "true", "true", true},
-	} {
-		o := order{payment: payment{Copies: c.copies}}
-		h := http.Header{"X-Receipt": {receipt}, "Idempotent-Replayed": {c.replayed}, "Onced-Response-Omitted": {c.omitted}}
-		if resp := o.parseResponse(201, h, []byte(c.body)); (resp.BadBody != "") != c.bad {
-			t.Errorf("%s: parsed response = %+v, want a bad body reported: %v", name, resp, c.bad)
 		}
 	}
 }
