@@ -18,11 +18,11 @@ import (
 )
 
 // cluster is a cluster of three processes, set up with onced init. Each is behind a
-// door that the test can close.
+// proxy whose connections the test can close.
 type cluster struct {
 	*nodetest.Cluster
 	t         *testing.T
-	endpoints []string // the doors
+	endpoints []string // of the proxies
 	doors     [3]*door
 }
 
@@ -55,6 +55,7 @@ func (c *cluster) ready() (leader int) {
 				return false
 			}
 		}
+
 		if status.Leader == nil {
 			return false
 		}
@@ -65,7 +66,7 @@ func (c *cluster) ready() (leader int) {
 }
 
 // faults kills the leader, closes all connections and pauses a node, repeatedly until
-// over. At most one of the three nodes is down at a time.
+// done is closed. At most one of the three nodes is down at a time.
 func (c *cluster) faults(over <-chan struct{}) (kills, pauses, cuts int) {
 	pace := time.NewTicker(1500 * time.Millisecond)
 	defer pace.Stop()
@@ -75,6 +76,7 @@ func (c *cluster) faults(over <-chan struct{}) (kills, pauses, cuts int) {
 			return kills, pauses, cuts
 		case <-pace.C:
 		}
+
 		switch n % 4 {
 		case 0:
 			leader := c.ready()

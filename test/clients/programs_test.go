@@ -19,7 +19,8 @@ func (c *cluster) client() (*client.Client, error) {
 // command returns a program that finds the cluster in its environment.
 func (c *cluster) command(program []string) *exec.Cmd {
 	cmd := exec.CommandContext(c.t.Context(), program[0], program[1:]...)
-	cmd.Env = append(os.Environ(), "PYTHONPATH=../../clients/python", "ONCED_ENDPOINTS="+strings.Join(c.endpoints, ","), "ONCED_CA_FILE="+c.CAFile, "ONCED_TOKEN="+c.Token)
+	cmd.Env = append(os.Environ(), "PYTHONPATH=../../clients/python",
+		"ONCED_ENDPOINTS="+strings.Join(c.endpoints, ","), "ONCED_CA_FILE="+c.CAFile, "ONCED_TOKEN="+c.Token)
 	return cmd
 }
 

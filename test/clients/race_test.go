@@ -37,8 +37,9 @@ func TestRace(t *testing.T) {
 	bank := httptest.NewServer(effects)
 	defer bank.Close()
 	c := startCluster(t)
+
 	told := map[string][]string{}
-	var mu sync.Mutex // guards told
+	var mu sync.Mutex // guards results
 	var racers sync.WaitGroup
 	began := time.Now()
 	for name, race := range map[string]func(say func(n int, ending string)){
@@ -59,11 +60,13 @@ func TestRace(t *testing.T) {
 			t.Logf("%s is done after %s", name, time.Since(began).Round(time.Second))
 		})
 	}
+
 	over := make(chan struct{})
 	go func() { racers.Wait(); close(over) }()
 	kills, pauses, cuts := c.faults(over)
 	<-over
 	t.Logf("runs by User-Agent: %v", effects.by)
+
 	wrong := 0
 	for n := range *keys {
 		want := 1
@@ -76,13 +79,14 @@ func TestRace(t *testing.T) {
 		}
 		if !same {
 			if wrong++; wrong <= 10 {
-				t.Errorf("key %d ran %d times, want %d:", n, effects.runs[n], want)
+				t.Errorf("key %d ran %d times, want %d and the same result for every client:", n, effects.runs[n], want)
 				for name, endings := range told {
-					t.Errorf("  %s: %s", name, endings[n])
+					t.Errorf("  the %s client got %s", name, endings[n])
 				}
 			}
 		}
 	}
+
 	t.Logf("%d keys, %d programs in four languages, %d leaders killed, %d nodes paused, %d times all connections cut: %d wrong, %s",
 		*keys, len(told), kills, pauses, cuts, wrong, time.Since(began).Round(time.Second))
 	if kills == 0 || pauses == 0 || cuts == 0 {
@@ -165,6 +169,7 @@ func endingInGo(ctx context.Context, c *client.Client, bank string, n int) strin
 				return nil, err
 			}
 			defer res.Body.Close()
+
 			var e effect
 			if b, err := io.ReadAll(res.Body); err != nil || json.Unmarshal(b, &e) != nil {
 				return nil, errors.Join(errBroke, err)
@@ -179,6 +184,7 @@ func endingInGo(ctx context.Context, c *client.Client, bank string, n int) strin
 			}
 			return e.Value, nil
 		})
+
 		var failed *client.FailedError
 		switch {
 		case err == nil:
@@ -217,6 +223,7 @@ func (c *cluster) racer(t *testing.T, bank string, program ...string) func(say f
 			t.Error(err)
 			return
 		}
+
 		lines := bufio.NewScanner(out)
 		for lines.Scan() {
 			n, ending, _ := strings.Cut(lines.Text(), " ")
@@ -225,7 +232,7 @@ func (c *cluster) racer(t *testing.T, bank string, program ...string) func(say f
 			}
 		}
 		if err := cmd.Wait(); err != nil {
-			t.Errorf("%s: %v\n%.4000s", program, err, &stderr)
+			t.Errorf("the worker %s failed: %v\n%.4000s", program, err, &stderr)
 		}
 	}
 }

@@ -108,6 +108,7 @@ func TestReplay(t *testing.T) {
 			}
 		}
 		steps = append(steps, step{"java.return.order", "names", "break"})
+
 		nodetest.Eventually(t, reader+" may redrive", func() bool {
 			var again []step
 			for i, got := range run(steps) {
@@ -160,6 +161,7 @@ func (c *cluster) stepsInGo(steps []step) (reports []report) {
 		c.t.Fatal(err)
 	}
 	defer cl.Close()
+
 	for _, s := range steps {
 		var r report
 		call := client.Call{Key: idem.StoredKey(s.Key, ""), Operation: "replay", Request: values[s.Value], RedriveFor: time.Hour}
@@ -175,6 +177,7 @@ func (c *cluster) stepsInGo(steps []step) (reports []report) {
 			}
 			return nil, errBroke
 		})
+
 		var failed *client.FailedError
 		ending := fmt.Sprintf(`{"error":%q}`, fmt.Sprint(err))
 		switch {
@@ -210,7 +213,8 @@ func (c *cluster) stepper(program ...string) func([]step) []report {
 		cmd.Stdin, cmd.Stderr = strings.NewReader(string(in)), &stderr
 		out, err := cmd.Output()
 		if err = errors.Join(err, json.Unmarshal(out, &reports)); err != nil || len(reports) != len(steps) {
-			c.t.Fatalf("%s: %v\n%s\n%.4000s", program, err, out, &stderr)
+			c.t.Fatalf("running %s: %d reports, error %v, want %d reports\n%s\n%.4000s",
+				program, len(reports), err, len(steps), out, &stderr)
 		}
 		return reports
 	}

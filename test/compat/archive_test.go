@@ -62,8 +62,9 @@ func checkArchive(t *testing.T, dir string) {
 	from := must(target.Open(filepath.Join(dir, "archive")))(t)
 	c := must(restore.ChooseCluster(must(restore.Scan(t.Context(), from))(t), ""))(t)
 	if faults := must(restore.NewJob(c).Verify(t.Context()))(t); len(faults) > 0 {
-		t.Fatal(faults)
+		t.Fatalf("verifying the archive found faults: %v", faults)
 	}
+
 	reseed := func() cluster.Reseed {
 		return cluster.Reseed{DataDir: t.TempDir(), Now: c.End.Time.Std().Add(time.Minute), Logger: slog.New(slog.DiscardHandler), Rand: rand.Reader}
 	}
@@ -79,7 +80,8 @@ func checkArchive(t *testing.T, dir string) {
 	r := reseed()
 	made, _, err := r.FromArchive(t.Context(), cluster.Member{ID: "n1", Address: "n1:4748"}, restore.NewJob(c))
 	if err != nil || made.Index != want.Last || fmt.Sprintf("%016x", made.StateHash) != want.Hashes[want.Last] {
-		t.Fatalf("%+v, %v", made, err)
+		t.Fatalf("restore from the archive = %+v, %v, want index %d and state hash %s",
+			made, err, want.Last, want.Hashes[want.Last])
 	}
 	checkResponses(t, r, must(encryption.Open(filepath.Join(dir, "keys")))(t), want.Responses)
 }
@@ -94,15 +96,15 @@ func checkResponses(t *testing.T, r cluster.Reseed, keys *encryption.Keyring, wa
 	for name, response := range want {
 		record, found := m.Record("default", name)
 		if !found {
-			t.Fatalf("%s has no record", name)
+			t.Fatalf("%s has no record after the restore", name)
 		}
 		record, _ = m.WithResponse(record)
 		key, known := keys.Key(encryption.ID(record.EncryptionKey))
 		if !known {
-			t.Fatalf("%s is not encrypted: %+v", name, record)
+			t.Fatalf("the restored %s is not encrypted with a key of the fixture: %+v", name, record)
 		}
 		if got := must(key.Decrypt(bindingOf(record), record.Response))(t); string(got.Response) != response {
-			t.Errorf("%s has the response %q", name, got.Response)
+			t.Errorf("the restored response of %s decrypts to %q, want %q", name, got.Response, response)
 		}
 	}
 }

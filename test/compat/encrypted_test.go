@@ -18,6 +18,7 @@ func TestReleasedProgramsWithEncryption(t *testing.T) {
 		s.makeNamespaces()
 		inClear, _ := s.guarded(released, func(name string) bool { return name == "json" })
 		s.kill()
+
 		keys := run(t, today, "encryption", "keygen")
 		s.write("keys", keys)
 		for n := 1; n <= 3; n++ {
@@ -29,17 +30,22 @@ func TestReleasedProgramsWithEncryption(t *testing.T) {
 		nodetest.Eventually(t, "the upgrade is finished", func() bool {
 			return send("POST", s.url(1)+"/v1/cluster/upgrade", `{"action":"finish"}`, "Authorization", "Bearer "+adminToken).Status == 200
 		})
+
 		activate := []string{"encryption", "activate", "--wait", "1m", "--endpoints", s.url(1), "--token-file", s.path("token")}
 		run(t, today, activate...)
 		all, effects := s.guarded(released, func(string) bool { return true })
 		if effects != len(all)-len(inClear) {
-			t.Errorf("%d effects for %d new keys", effects, len(all)-len(inClear))
+			t.Errorf("after activating encryption: %d effects, want %d, one for each new key",
+				effects, len(all)-len(inClear))
 		}
+
 		s.write("keys", keys+run(t, today, "encryption", "keygen"))
 		run(t, today, activate...)
-		if needed := s.call("GET", "cluster", "")["encryption"].(object)["keys"].([]any); needed[0].(object)["neededUntil"] == nil && needed[1].(object)["neededUntil"] == nil {
+		needed := s.call("GET", "cluster", "")["encryption"].(object)["keys"].([]any)
+		if needed[0].(object)["neededUntil"] == nil && needed[1].(object)["neededUntil"] == nil {
 			t.Errorf("no response was encrypted: %v", needed)
 		}
+
 		s.retries(released, inClear)
 		s.retries(released, all)
 		s.retries(today, all)

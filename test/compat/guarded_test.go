@@ -16,7 +16,8 @@ import (
 
 func gatewayConfig(r release) string {
 	modes := "key-mode = \"/mode\"\n"
-	callers := "[[routes]]\npath = \"/callers\"\nnamespace = \"callers\"\ncaller = \"header:X-User\"\ntrusted-proxies = [\"127.0.0.1\"]\nignore = [\"/sentAt\"]\n"
+	callers := "[[routes]]\npath = \"/callers\"\nnamespace = \"callers\"\ncaller = \"header:X-User\"\n" +
+		"trusted-proxies = [\"127.0.0.1\"]\nignore = [\"/sentAt\"]\n"
 	if r.migrate {
 		modes, callers = "mode = \"/mode\"\n", ""
 	}
@@ -33,7 +34,7 @@ status = ["402=fail"]
 `
 }
 
-// requests has one of each kind of stored key, digest and answer. Add to it, but change
+// requests has one of each kind of stored key, digest and response. Add to it, but change
 // none: the fixtures have their records.
 var requests = map[string]struct {
 	path, key, body string
@@ -70,14 +71,14 @@ var requests = map[string]struct {
 	},
 }
 
-// signedByGitHub takes the admin's token as the signing secret, since a site has its file.
+// signedByGitHub takes the admin's token as the signing secret, since a deployment has its file.
 func signedByGitHub(body string) string {
 	mac := hmac.New(sha256.New, []byte(adminToken))
 	mac.Write([]byte(body))
 	return fmt.Sprintf("sha256=%x", mac.Sum(nil))
 }
 
-// gateway starts one in front of a service that counts its effects.
+// gateway starts a gateway in front of a service that counts its effects.
 func (s *site) gateway(program string) (p *nodetest.Process, url, admin string, effects *atomic.Int64) {
 	effects = new(atomic.Int64)
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -96,6 +97,7 @@ func (s *site) gateway(program string) (p *nodetest.Process, url, admin string, 
 		}
 	}))
 	s.t.Cleanup(service.Close)
+
 	port := nodetest.FreeBlock(s.t)
 	url, admin = nodetest.Address(port), nodetest.Address(port+1)
 	args := []string{
@@ -105,17 +107,19 @@ func (s *site) gateway(program string) (p *nodetest.Process, url, admin string, 
 	if s.release.since("0.2.0") {
 		args = append(args, "--secret-file", s.path("token"))
 	}
+
 	p = nodetest.StartProgram(s.t, program, args...)
 	ready(s.t, p, "http://"+admin+"/readyz")
 	return p, "http://" + url, "http://" + admin, effects
 }
 
 // guarded sends the wanted requests through a gateway of program, and runs two commands
-// with its exec. It returns the answers, and how many of them took effect.
+// with its exec. It returns the responses, and how many of the calls took effect.
 func (s *site) guarded(program string, wanted func(name string) bool) (map[string]answer, int) {
 	answers := map[string]answer{}
 	gateway, url, _, effects := s.gateway(program)
 	defer gateway.Kill()
+
 	for name, r := range requests {
 		if !wanted(name) {
 			continue
@@ -128,12 +132,14 @@ func (s *site) guarded(program string, wanted func(name string) bool) (map[strin
 			return answers[name].Status != http.StatusServiceUnavailable
 		})
 	}
-	nodetest.Eventually(s.t, "the gateway has recorded all answers", func() bool {
+
+	nodetest.Eventually(s.t, "the gateway has recorded all responses", func() bool {
 		pending := func(ns string) int {
 			return len(s.call("GET", "namespaces/"+ns+"/records?status=pending", "")["records"].([]any))
 		}
 		return pending("web")+pending("callers") == 0
 	})
+
 	s.write("runs", "")
 	for _, code := range []string{"0", "3"} {
 		p := nodetest.StartProgram(s.t, "env", "RUNS="+s.path("runs"), "ONCED_TOKEN="+adminToken, program,
@@ -149,7 +155,7 @@ func (s *site) firstCalls(program string) map[string]answer {
 		return (!requests[name].later || !s.release.migrate) && s.release.since(requests[name].since)
 	})
 	if effects != len(answers) {
-		s.t.Fatalf("%d effects for %d first calls: %v", effects, len(answers), answers)
+		s.t.Fatalf("%d effects for %d first calls, want one each: %v", effects, len(answers), answers)
 	}
 	return answers
 }
@@ -157,7 +163,7 @@ func (s *site) firstCalls(program string) map[string]answer {
 func (s *site) retries(program string, first map[string]answer) {
 	answers, effects := s.guarded(program, func(name string) bool { _, sent := first[name]; return sent })
 	if effects != 0 {
-		s.t.Errorf("%d retries ran again", effects)
+		s.t.Errorf("%d retries ran again, want all replayed", effects)
 	}
 	for name, want := range first {
 		got := answers[name]
@@ -165,7 +171,7 @@ func (s *site) retries(program string, first map[string]answer) {
 			continue
 		}
 		if got.String() != want.String() {
-			s.t.Errorf("%s: the retry gets %v, the first call got %v", name, got, want)
+			s.t.Errorf("%s: the retry got %v, want the first call's response %v", name, got, want)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // The commands and the gateway of 0.4.0, and with them its Go client, work with namespaces that
-// keep their keys for ever, and nothing that they can say turns that off.
+// keep their keys for ever, and none of their requests turns that off.
 func TestReleasedProgramsWithKeptKeys(t *testing.T) {
 	eachRelease(t, func(r release) bool { return r.commit == "cb519185" }, func(t *testing.T, r release) {
 		released := r.onced(t)
@@ -19,21 +19,24 @@ func TestReleasedProgramsWithKeptKeys(t *testing.T) {
 		asAdmin := func(args ...string) []string {
 			return append(args, "--endpoints", s.url(s.via), "--token-file", s.path("token"))
 		}
+
 		s.write("saved.json", run(t, released, asAdmin("ns", "get", "web", "-o", "json")...))
 		namespaces := []string{"web", "callers", "default"}
 		for _, ns := range namespaces {
 			s.call("PUT", "namespaces/"+ns, `{"keepForever":true}`)
 		}
+
 		for _, change := range [][]string{{"--preset", "strict"}, {"--retention", "744h"}, {"--policy", "@" + s.path("saved.json")}} {
 			run(t, released, asAdmin(append([]string{"ns", "set", "web"}, change...)...)...)
 		}
 		if out, err := exec.Command(released, asAdmin("ns", "set", "web", "--preset", "gateway")...).CombinedOutput(); err == nil {
-			t.Errorf("the preset gateway is accepted:\n%s", out)
+			t.Errorf("the policy preset gateway was accepted for a namespace that keeps its keys for ever:\n%s", out)
 		}
+
 		s.retries(released, s.firstCalls(released)) // the gateway also stores a caller rule
 		for _, ns := range namespaces {
 			if policy := s.call("GET", "namespaces/"+ns, "")["policy"].(object); policy["keepForever"] != true {
-				t.Errorf("%s has the policy %v", ns, policy)
+				t.Errorf("after the release's commands, %s has the policy %v, want keepForever still on", ns, policy)
 			}
 		}
 
@@ -47,14 +50,17 @@ func TestReleasedProgramsWithKeptKeys(t *testing.T) {
 			})
 			return a
 		}
+
 		first := pay()
 		nodetest.Eventually(t, "a sweep has kept the key", func() bool {
 			record := s.call("GET", "namespaces/web/records/order-7001", "")
 			return record["status"] == "expired" && record["retainedUntil"] == nil
 		})
 		if again := pay(); first.Status != http.StatusCreated || again.Status != http.StatusGone || effects.Load() != 1 {
-			t.Errorf("%d effects; the first call got %v, and the repeat %v", effects.Load(), first, again)
+			t.Errorf("kept key: %d effects, first call %v, repeat %v, want 1 effect, 201 and 410",
+				effects.Load(), first, again)
 		}
+
 		for _, read := range [][]string{{"key", "get", "order-7001", "-n", "web"}, {"key", "ls", "-n", "web"}, {"ns", "ls"}, {"sweep"}} {
 			run(t, released, asAdmin(read...)...)
 		}

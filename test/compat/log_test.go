@@ -17,6 +17,7 @@ func TestLogOfARelease(t *testing.T) {
 	eachRelease(t, release.rolls, func(t *testing.T, r release) {
 		file := must(os.Open("testdata/" + r.commit + ".log.gz"))(t)
 		defer file.Close()
+
 		var m *fsm.Machine
 		for line := range strings.Lines(string(must(io.ReadAll(must(gzip.NewReader(file))(t)))(t))) {
 			var index uint64
@@ -26,6 +27,7 @@ func TestLogOfARelease(t *testing.T) {
 			if index == 1 {
 				m = fsm.New(fsm.NewMemory())
 			}
+
 			entry := must(fsm.DecodeEntry(encoded))(t)
 			results := m.Apply(index, entry)
 			got := fmt.Sprintf("%016x", m.StateHash())
@@ -33,7 +35,8 @@ func TestLogOfARelease(t *testing.T) {
 				got += fmt.Sprintf(",%d%s", result.Outcome, result.Code)
 			}
 			if got != want {
-				t.Fatalf("entry %d at level %d gives %s, and gave %s: a new rule needs a new level\n%v", index, m.Level(), got, want, entry)
+				t.Fatalf("entry %d at level %d gives %s, want the release's %s: a new rule needs a new level\n%v",
+					index, m.Level(), got, want, entry)
 			}
 		}
 		if m == nil {

@@ -37,12 +37,12 @@ func contents(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-// refuses checks that a program ends with a message, and leaves the site as it is.
+// refuses checks that a program fails with a message, and changes no file of the deployment.
 func (s *site) refuses(message string, start func() *nodetest.Process) {
 	s.t.Helper()
 	before := contents(s.t, s.dir)
 	if p := start(); p.Exit() == 0 || !strings.Contains(p.Stderr.String(), message) {
-		s.t.Errorf("exit %d, and not %q: %s", p.Exit(), message, &p.Stderr)
+		s.t.Errorf("exit code %d, want a refusal that says %q: %s", p.Exit(), message, &p.Stderr)
 	}
 	if diff := cmp.Diff(before, contents(s.t, s.dir)); diff != "" {
 		s.t.Errorf("the refusal %q changed files:\n%s", message, diff)
@@ -76,9 +76,9 @@ func TestMigration(t *testing.T) {
 	withClock(t)
 	eachRelease(t, release.migrates, func(t *testing.T, r release) {
 		t.Run("refusals", r.testRefusals)
-		t.Run("after a try with 946f7a5", r.testAfterATry)
-		t.Run("only bolt has all", func(t *testing.T) { r.testLost(t, 2, 3) })
-		t.Run("only wal has all", func(t *testing.T) { r.testLost(t, 3, 2) })
+		t.Run("after a failed start of 946f7a5", r.testAfterATry)
+		t.Run("only bolt has all entries", func(t *testing.T) { r.testLost(t, 2, 3) })
+		t.Run("only wal has all entries", func(t *testing.T) { r.testLost(t, 3, 2) })
 		t.Run("killed", r.testKills)
 	})
 }
@@ -173,6 +173,6 @@ func (r release) testKills(t *testing.T) {
 		})
 	}
 	if len(states) != 1 {
-		t.Errorf("the runs made %d different states", len(states))
+		t.Errorf("the killed and repeated migrations made %d different states, want 1", len(states))
 	}
 }

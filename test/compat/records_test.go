@@ -28,7 +28,7 @@ func (s *site) settle(verb, key string, token any, more string) {
 	s.call("POST", pay+verb, fmt.Sprintf(`{"key":%q,"token":%q%s}`, key, token, more))
 }
 
-// abandon gives back the claim of a key's first attempt.
+// abandon abandons the claim of a key's first attempt.
 func (s *site) abandon(key string) {
 	s.t.Helper()
 	s.call("POST", pay+"abandon", fmt.Sprintf(`{"key":%q,"attemptId":"attempt-1-of-the-test"}`, key))
@@ -49,7 +49,7 @@ func (s *site) makeRecords(seen *observed) {
 	claim := func(key, more string) any {
 		grant := s.reserve(key, "1", `,"correlationId":"trace-7"`+more)
 		if grant["token"] == nil {
-			s.t.Fatalf("%s: %v", key, grant)
+			s.t.Fatalf("first reserve of %s = %v, want a grant with a fencing token", key, grant)
 		}
 		seen.Tokens[key] = grant["token"]
 		return grant["token"]
@@ -69,13 +69,16 @@ func (s *site) makeRecords(seen *observed) {
 	finish("release", "key-second-attempt", "")
 	seen.Tokens["key-second-attempt"] = s.reserve("key-second-attempt", "2", "")["token"]
 	s.call("POST", pay+"cancel", `{"key":"key-cancelled","reason":"withdrawn"}`)
+
 	s.awaitStatus("key-expired", "expired")
 	s.awaitStatus("key-resolved", "uncertain")
 	s.settle("resolve", "key-resolved", seen.Tokens["key-resolved"], `,"verdict":"committed",`+who+payOutcome)
 	s.call("POST", "sweep", `{}`)
+
 	s.call("PUT", "namespaces/deleted", `{}`)
 	s.call("POST", "namespaces/deleted/reserve", `{"key":"key-deleted","attemptId":"attempt-1-of-the-test"}`)
 	s.ask("DELETE", "namespaces/deleted?force=true", "")
+
 	if s.release.migrate {
 		return
 	}
@@ -87,6 +90,7 @@ func (s *site) makeRecords(seen *observed) {
 	s.call("POST", "namespaces/held/hold", `{`+who+`}`)
 	s.call("POST", "namespaces/held/settle", `{`+who+`,"outcomes":[{"key":"key-imported","verdict":"committed","response":1}]}`)
 	seen.Secret = s.call("POST", "tokens", `{"name":"reader","role":"read","namespaces":["pay"]}`)["secret"].(string)
+
 	level := s.call("GET", "cluster", "")["upgrade"].(object)["active"].(float64)
 	if level < 3 {
 		return
@@ -95,6 +99,7 @@ func (s *site) makeRecords(seen *observed) {
 	s.awaitStatus("key-redriven", "uncertain")
 	seen.EffectID = s.reserve("key-redriven", "2", redrive+`,"lease":"1s"`)["effectId"].(string)
 	s.awaitStatus("key-redriven", "uncertain")
+
 	if level < 4 {
 		return
 	}
@@ -102,6 +107,7 @@ func (s *site) makeRecords(seen *observed) {
 	seen.KeptID = kept["effectId"].(string)
 	s.settle("release", "key-kept-effect", kept["token"], "")
 	finish("commit", "key-omitted-secret", `,"response":{"password":"x","text":"`+strings.Repeat("x ", 2000)+`"}`)
+
 	if level < 5 {
 		return
 	}
@@ -111,6 +117,7 @@ func (s *site) makeRecords(seen *observed) {
 	s.addKey()
 	run(s.t, s.release.onced(s.t), activate...)
 	finish("fail", "key-second-key", `,"errorCode":"declined","response":{"why":"funds"}`)
+
 	if level < 6 {
 		return
 	}
@@ -121,6 +128,7 @@ func (s *site) makeRecords(seen *observed) {
 	claim("key-abandoned", "")
 	s.abandon("key-abandoned")
 	s.awaitStatus("key-abandoned", "released")
+
 	if level < 7 {
 		return
 	}
@@ -147,7 +155,7 @@ func (s *site) useLevel7() {
 	s.call("POST", "sweep", `{}`)
 	for key, want := range map[string]idem.Code{"key-paid": idem.CodeKeyExpired, "key-withdrawn": idem.CodeCancelled} {
 		if got := s.ask("POST", forEver+"reserve", fmt.Sprintf(`{"key":%q,%s}`, key, payRequest)); got["code"] != string(want) {
-			s.t.Errorf("the kept %s does not get %s: %v", key, want, got)
+			s.t.Errorf("reserve of the kept %s = %v, want %s", key, got, want)
 		}
 	}
 	if got := s.ask("POST", pay+"reserve", `{"key":"key-unbound","operation":"charge","request":"another card"}`); got["outcome"] != "reserved" {
@@ -180,7 +188,7 @@ func (s *site) compare(was object) {
 	s.t.Helper()
 	now := s.read()
 	for _, line := range lost("", was, now) {
-		s.t.Errorf("n%d: %s", s.via, line)
+		s.t.Errorf("n%d differs from what the release showed: %s", s.via, line)
 	}
 	for path := range was {
 		delete(now, path)
@@ -190,7 +198,7 @@ func (s *site) compare(was object) {
 	}
 	for path := range now {
 		if strings.HasPrefix(path, "namespaces/") {
-			s.t.Errorf("n%d: %s has appeared", s.via, path)
+			s.t.Errorf("n%d shows %s, which the release did not have", s.via, path)
 		}
 	}
 }
@@ -225,10 +233,11 @@ func (s *site) useRecords(seen *observed) {
 	expect := func(key string, want any) object {
 		got := s.reserve(key, "3", "")
 		if text := fmt.Sprint(want); got["outcome"] != text && got["code"] != text {
-			s.t.Errorf("a retry of %s is not answered %s: %v", key, want, got)
+			s.t.Errorf("retry of %s = %v, want %s", key, got, want)
 		}
 		return got
 	}
+
 	settled := []string{"key-committed", "key-no-response", "key-too-large", "key-failed", "key-resolved"}
 	if s.release.since("0.3.0") {
 		settled = append(settled, "key-first-key", "key-second-key")
@@ -236,13 +245,15 @@ func (s *site) useRecords(seen *observed) {
 	for _, key := range settled {
 		response := seen.Shown[pay+"records/"+key].(object)["response"]
 		for _, line := range lost(key, object{"record": object{"response": response}}, expect(key, "replayed")) {
-			s.t.Error(line)
+			s.t.Errorf("the replay differs from what the release stored: %s", line)
 		}
 	}
+
 	s.settle("commit", "key-committed", seen.Tokens["key-committed"], payOutcome) // a repeat, by the outcome's digest
 	if s.release.since("0.3.0") {
 		s.settle("commit", "key-first-key", seen.Tokens["key-first-key"], payOutcome) // from 0.4.0 its digest is keyed
 	}
+
 	if s.release.since("0.4.0") {
 		expect("key-abandoned", "reserved")
 		expect("key-sent", idem.CodeInFlight)
@@ -252,14 +263,20 @@ func (s *site) useRecords(seen *observed) {
 	if s.release.since("0.5.0") {
 		s.useLevel7()
 	}
+
 	expect("key-cancelled", idem.CodeCancelled)
 	expect("key-expired", idem.CodeKeyExpired)
 	expect("key-released", "reserved")
-	for key, code := range map[string]idem.Code{"key-pending": idem.CodeInFlight, "key-second-attempt": idem.CodeInFlight, "key-uncertain": idem.CodeUncertain} {
+	for key, code := range map[string]idem.Code{
+		"key-pending":        idem.CodeInFlight,
+		"key-second-attempt": idem.CodeInFlight,
+		"key-uncertain":      idem.CodeUncertain,
+	} {
 		expect(key, code)
 		s.settle("commit", key, seen.Tokens[key], payOutcome)
 		expect(key, "replayed")
 	}
+
 	if s.release.since("0.2.0") {
 		if got := s.reserve("key-kept-effect", "3", redrive); got["outcome"] != "reserved" || got["effectId"] != seen.KeptID {
 			s.t.Errorf("the released key has lost the effect id %s: %v", seen.KeptID, got)
@@ -269,21 +286,23 @@ func (s *site) useRecords(seen *observed) {
 	if seen.EffectID != "" {
 		expect("key-redriven", idem.CodeUncertain)
 		if got := s.reserve("key-redriven", "3", redrive); got["outcome"] != "reserved" || got["effectId"] != seen.EffectID {
-			s.t.Errorf("no redrive with the effect id %s: %v", seen.EffectID, got)
+			s.t.Errorf("redrive = %v, want a grant with the effect id %s", got, seen.EffectID)
 		}
 	}
+
 	if got := s.ask("PUT", "namespaces/deleted", `{}`); got["code"] != string(idem.CodeNamespaceRetired) {
-		s.t.Errorf("a deleted namespace is made again: %v", got)
+		s.t.Errorf("creating a deleted namespace again = %v, want %s", got, idem.CodeNamespaceRetired)
 	}
+
 	if s.release.migrate {
 		return
 	}
 	if got := s.ask("POST", "namespaces/held/reserve", `{"key":"key-unknown"}`); got["code"] != string(idem.CodeHeld) {
-		s.t.Errorf("the hold is gone: %v", got)
+		s.t.Errorf("reserve of an unknown key in the held namespace = %v, want %s", got, idem.CodeHeld)
 	}
 	for ns, want := range map[string]int{"pay": 200, "web": 403} {
 		if got := send("GET", s.url(s.via)+"/v1/namespaces/"+ns, "", "Authorization", "Bearer "+seen.Secret); got.Status != want {
-			s.t.Errorf("the reader's token in %s: %v", ns, got)
+			s.t.Errorf("reading the namespace %s with the reader's API token = %v, want status %d", ns, got, want)
 		}
 	}
 }

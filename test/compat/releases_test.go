@@ -78,7 +78,7 @@ func run(t *testing.T, program string, args ...string) string {
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s%s", cmd, err, out, &stderr)
+		t.Fatalf("%s failed: %v\n%s%s", cmd, err, out, &stderr)
 	}
 	return string(out)
 }

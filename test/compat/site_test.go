@@ -102,15 +102,15 @@ func (s *site) kill() { s.cluster.Kill() }
 
 func ready(t *testing.T, p *nodetest.Process, url string) {
 	t.Helper()
-	nodetest.Eventually(t, url+" answers", func() bool {
+	nodetest.Eventually(t, url+" responds with 200", func() bool {
 		if !p.Running() {
-			t.Fatalf("the process of %s has ended", url)
+			t.Fatalf("the process exited before %s responded with 200", url)
 		}
 		return send("GET", url, "", "Authorization", "Bearer "+adminToken).Status == 200
 	})
 }
 
-// answer is an HTTP answer. Status 0 means that there was none.
+// answer is an HTTP response. Status 0 means that there was none.
 type answer struct {
 	Status         int
 	Type, Location string
@@ -156,12 +156,12 @@ func (s *site) ask(method, path, body string) (got object) {
 	return got
 }
 
-// call is ask for what must not be refused.
+// call is callAPI for a call that must succeed.
 func (s *site) call(method, path, body string) object {
 	s.t.Helper()
 	got := s.ask(method, path, body)
 	if got["code"] != nil {
-		s.t.Fatalf("%s %s %s: %v", method, path, body, got)
+		s.t.Fatalf("%s %s %s = %v, want success", method, path, body, got)
 	}
 	return got
 }

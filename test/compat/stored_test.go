@@ -16,7 +16,7 @@ import (
 
 var save = flag.Bool("save", false, "keep the killed cluster as the release's fixture; see fixtures.sh")
 
-// observed is what the users of a release were told.
+// observed is what a release showed to its users.
 type observed struct {
 	At       time.Time
 	Shown    object            // by the API
@@ -41,11 +41,13 @@ func (s *site) live() *observed {
 			return len(must(filepath.Glob(s.data(n)+"/snapshots/*[0-9]"))(s.t)) > 0
 		})
 	}
+
 	s.cluster.Procs[0].Kill()
 	s.call("POST", "sweep", `{}`) // waits for a leader
 	seen.Answers = s.firstCalls(program)
 	seen.Shown = s.read()
 	seen.Lineage = s.call("GET", "cluster", "")["lineage"]
+
 	if !s.release.migrate {
 		run(s.t, program, "backup", "save", s.path("backup.onced"), "--endpoints", s.url(s.via), "--token-file", s.path("token"))
 	}
@@ -55,6 +57,7 @@ func (s *site) live() *observed {
 	if s.release.archives() {
 		s.awaitArchive()
 	}
+
 	s.kill()
 	seen.At = time.Now().UTC()
 	return seen
@@ -121,7 +124,7 @@ func (r release) unpack(t *testing.T) (*site, *observed) {
 	return s, seen
 }
 
-// withClock returns today's program, built to read the clock of a site. Without it the
+// withClock returns today's program, built to read the clock of a deployment. Without it the
 // records of a fixture would expire.
 func withClock(t *testing.T) string {
 	return filepath.Join(nodetest.Build(t, "chaos", "-tags=chaos", "./cmd/onced", "./cmd/onced-chaos"), "onced")
@@ -170,10 +173,12 @@ func (r release) restore(t *testing.T, source string) {
 	run(t, "env", "CHAOS_CLOCK_FILE="+s.path("clock"), program, "backup", "restore", s.path(source),
 		"--config", s.path("n1.toml"), "--data-dir", s.data(1))
 	s.start(program, 1)
+
 	held := must(time.Parse(time.RFC3339, s.call("GET", "namespaces/pay", "")["heldSince"].(string)))(t)
 	if held.Sub(seen.At) > 10*time.Minute {
-		t.Fatalf("the restore ignored the site's clock, so the fixture's records will expire: held since %v", held)
+		t.Fatalf("the restore ignored the clock file, so the fixture's records will expire: held since %v", held)
 	}
+
 	for path, shown := range seen.Shown { // a restore holds each namespace
 		if strings.HasPrefix(path, "namespaces/") && !strings.Contains(path, "/records/") {
 			seen.Shown[path] = object{"policy": shown.(object)["policy"]}

@@ -33,14 +33,15 @@ func (n names) without(other names) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(n)), func(name string) bool { return other[name] })
 }
 
-// kept compares one kind of names. known shows that they were found at all.
+// kept checks that each name of the release still exists. known must be among them, which shows
+// that they were found at all.
 func kept(t *testing.T, known string, was, now names) {
 	t.Helper()
 	if !was[known] {
 		t.Errorf("%q is not among the release's %d names", known, len(was))
 	}
 	for _, name := range was.without(now) {
-		t.Errorf("gone: %s", name)
+		t.Errorf("the release has %q, and this version does not", name)
 	}
 }
 
@@ -126,6 +127,7 @@ func readAPI(t *testing.T, tree string) api {
 	for r, op := range must(openapitest.Read(source))(t).Operations {
 		route := r.Method + " " + r.Path
 		a.offered[route], a.offered[route+" as "+op.ID] = true, true
+
 		for _, p := range op.Parameters {
 			at := route + " " + p.In + " " + p.Name
 			a.add(at, p.Schema.Schema, true)
@@ -139,6 +141,7 @@ func readAPI(t *testing.T, tree string) api {
 				a.demanded[route+" needs "+p.Name] = true
 			}
 		}
+
 		if op.Body != nil {
 			a.addContent(route+" body", op.Body.Content, true)
 		}
@@ -176,6 +179,7 @@ func (a api) add(at string, s *jsonschema.Schema, sent bool) {
 	if s == nil {
 		return
 	}
+
 	a.offered[at] = true
 	a.add(at, s.Ref, sent)
 	for _, kind := range typesOf(s) {
@@ -186,6 +190,7 @@ func (a api) add(at string, s *jsonschema.Schema, sent bool) {
 			a.offered[fmt.Sprint(at, " = ", value)] = true
 		}
 	}
+
 	if op := s.Properties["op"]; op != nil && op.Const != nil { // what a new kind of item needs is no new demand
 		at = fmt.Sprint(at, " of ", *op.Const)
 		a.offered[at] = true
@@ -197,6 +202,7 @@ func (a api) add(at string, s *jsonschema.Schema, sent bool) {
 			a.offered[at+" always has "+name] = true
 		}
 	}
+
 	for name, member := range s.Properties {
 		a.add(at+"."+name, member, sent)
 	}
@@ -209,14 +215,14 @@ func (a api) add(at string, s *jsonschema.Schema, sent bool) {
 	}
 }
 
-// The tests of httpapi hold the server to this document.
+// The tests of httpapi check the server against this document.
 func TestRoutes(t *testing.T) {
 	eachBuiltRelease(t, release.rolls, func(t *testing.T, r release) {
 		was, now := readAPI(t, filepath.Dir(r.onced(t))+"/source"), readAPI(t, "../..")
 		kept(t, "POST /v1/namespaces/{ns}/reserve 201.token", was.offered, now.offered)
 		for _, demand := range now.demanded.without(was.demanded) {
 			if at, _, _ := strings.Cut(demand, " needs "); was.offered[at] {
-				t.Errorf("new: %s", demand)
+				t.Errorf("the API requires something that the release did not: %s", demand)
 			}
 		}
 	})
@@ -251,7 +257,7 @@ func TestMetrics(t *testing.T) {
 		was := scrape(t, r, r.onced(t))
 		for name, now := range scrape(t, r, nodetest.Onced(t)) {
 			if gone := was[name].without(now); len(gone) > 0 {
-				t.Errorf("gone from %s: %v", name, gone)
+				t.Errorf("the metric %s has lost the release's type or labels %v", name, gone)
 			}
 		}
 	})

@@ -57,6 +57,7 @@ func writeArchive(t *testing.T, dir string) {
 		now: time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC), ops: map[fsmpb.Op]bool{},
 		known: archived{Hashes: map[uint64]string{}, Responses: map[string]string{}},
 	}
+
 	w.beforeTheBase()
 	w.base()
 	w.callsOnKeys()
@@ -65,11 +66,13 @@ func writeArchive(t *testing.T, dir string) {
 	w.segment(false)
 	w.callsOnNamespaces()
 	w.segment(true)
+
 	for op, name := range fsmpb.Op_name {
 		if op != 0 && !w.ops[fsmpb.Op(op)] {
 			t.Errorf("no segment has %s: add it to the script", name)
 		}
 	}
+
 	w.known.Last = w.index
 	must(0, os.WriteFile(filepath.Join(dir, "keys"), []byte(w.keyFile), 0o600))(t)
 	must(0, os.WriteFile(filepath.Join(dir, "archived.json"), must(json.MarshalIndent(w.known, "", " "))(t), 0o600))(t)
@@ -93,9 +96,11 @@ func (w *archiveWriter) callsOnKeys() {
 	across, _ := w.machine.Record("default", "order-across")
 	w.do("order-across", `op: OP_EXTEND token: %d lease_us: 20000000`, across.Token)
 	w.do("order-across", `op: OP_FAIL token: %d outcome_digest: "o" error_code: "declined"`, across.Token)
+
 	w.commitEncrypted("order-first-key")
 	w.rotateKey()
 	w.commitEncrypted("order-second-key")
+
 	w.do("order-released", `op: OP_RELEASE token: %d`, w.reserve("order-released", `sent_key: "order 7"`))
 	doubted := w.reserve("order-doubted", "")
 	w.do("order-doubted", `op: OP_DOUBT token: %d`, doubted)
@@ -103,10 +108,12 @@ func (w *archiveWriter) callsOnKeys() {
 	w.do("order-doubted", `op: OP_RESOLVE token: %d verdict: VERDICT_COMMITTED outcome_digest: "o" reason: "it was charged"`, doubted)
 	w.do("order-redriven", `op: OP_DOUBT token: %d`, w.reserve("order-redriven", `redrive_for_us: 600000000 caller_epoch: 1`))
 	w.reserve("order-redriven", `redrive_for_us: 600000000 caller_epoch: 1`)
+
 	declined := w.reserve("order-unbound", "")
 	w.do("order-unbound", `op: OP_DOUBT token: %d`, declined)
 	w.do("order-unbound", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED sure: true reason: "declined"`, declined)
 	w.do("order-unbound", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED unbound: true reason: "another card"`, declined)
+
 	w.do("order-cancelled", `op: OP_CANCEL`)
 	w.reserve("order-abandoned", "")
 	w.do("order-abandoned", `op: OP_ABANDON request_digest: "sha256-0" attempt_id: "attempt-%012d"`, w.index)
@@ -121,13 +128,17 @@ func (w *archiveWriter) callsOnTheCluster() {
 	w.do("", `op: OP_TOKEN_PUT grant {name: "admin" role: ROLE_ADMIN namespaces: "*" secrets {sha256: %q}}`, strings.ToUpper(secret))
 	w.do("", `op: OP_TOKEN_PUT grant {name: "shop" role: ROLE_WRITE namespaces: "default" secrets {sha256: %q}}`, secret)
 	w.do("", `op: OP_TOKEN_DELETE grant {name: "shop"} expected_version: %d`, w.machine.Credentials().ByName("shop").Version)
-	w.do("", `op: OP_NODE_WISH wish: NODE_WISH_VOTER node {id: "n2" peer_address: "n2:4748"} join {sha256: %q ends_at_us: %d}`, secret, w.now.Add(time.Hour).UnixMicro())
+
+	w.do("", `op: OP_NODE_WISH wish: NODE_WISH_VOTER node {id: "n2" peer_address: "n2:4748"} `+
+		`join {sha256: %q ends_at_us: %d}`, secret, w.now.Add(time.Hour).UnixMicro())
 	w.do("", `op: OP_NODE_JOIN node {id: "n2" instance: "i2" peer_address: "n2:4748"} join {sha256: %q}`, secret)
-	w.log(raft.LogConfiguration, raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "n1:4748"}, {ID: "n2", Address: "n2:4748"}}}))
+	servers := []raft.Server{{ID: "n1", Address: "n1:4748"}, {ID: "n2", Address: "n2:4748"}}
+	w.log(raft.LogConfiguration, raft.EncodeConfiguration(raft.Configuration{Servers: servers}))
 	w.machine.Apply(w.index, &fsm.Entry{})
 	w.noteHash()
 	w.do("", `op: OP_NODE_INFO node {id: "n2" instance: "i2" peer_address: "n2:4748" version: "1"}`)
 	w.do("", `op: OP_NODE_DRAIN node {id: "n2"} hold: true`)
+
 	w.do("", `op: OP_TICK`)
 	w.do("", `op: OP_TICK check_index: %d check_hash: %d`, w.index, w.machine.StateHash())
 	w.log(raft.LogNoop, nil)
@@ -141,13 +152,15 @@ func (w *archiveWriter) callsOnNamespaces() {
 	w.do("", `op: OP_NAMESPACE_OPEN namespace: "moved" reason: "imported"`)
 	w.noteHash()
 	w.do("", `op: OP_NAMESPACE_DELETE namespace: "moved" force: true`)
+
 	w.do("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {ttl_us: 60000000 retention_us: 60000000}`)
 	w.do("order-earlier", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-earlier", `namespace: "shop"`))
 	w.do("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {keep_forever: true}`)
 	w.do("order-kept", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-kept", `namespace: "shop"`))
+
 	w.now = w.now.Add(10 * time.Minute)
 	if swept := w.do("", `op: OP_SWEEP limit: 100`); swept.Removed == 0 || swept.Kept != 2 {
-		w.t.Errorf("the sweep has removed %d records, and kept %d", swept.Removed, swept.Kept)
+		w.t.Errorf("the sweep removed %d records and kept %d, want some removed and 2 kept", swept.Removed, swept.Kept)
 	}
 	w.reserve("order-running", "")
 }
@@ -194,7 +207,7 @@ func (w *archiveWriter) apply(c *fsm.Command) fsm.Result {
 	w.ops[c.Op] = true
 	result := w.machine.Apply(w.index, e)[0]
 	if result.Code != "" {
-		w.t.Errorf("%v: %s: %s", c, result.Code, result.Detail)
+		w.t.Errorf("the command %v was refused with %s: %s", c, result.Code, result.Detail)
 	}
 	return result
 }

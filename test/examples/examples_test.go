@@ -42,7 +42,7 @@ func TestExamples(t *testing.T) {
 	onced, built := nodetest.Onced(t), nodetest.Build(t, "examples", "./examples/...")
 	endpoint := "http://" + nodetest.Address(nodetest.Dev(t))
 	if out, err := exec.Command(onced, "ns", "set", "shop", "--endpoints", endpoint).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("creating the namespace shop: %v: %s", err, out)
 	}
 
 	t.Run("once", func(t *testing.T) {
@@ -53,24 +53,26 @@ func TestExamples(t *testing.T) {
 			cmd.Env = []string{"ONCED_ENDPOINTS=" + endpoint}
 			out, err := cmd.CombinedOutput()
 			if err != nil {
-				t.Fatalf("%v: %s", err, out)
+				t.Fatalf("the example once %q failed: %v: %s", args, err, out)
 			}
 			return string(out)
 		}
+
 		first, again := run("-key", "order-0001"), run("-key", "order-0001")
 		if !strings.HasSuffix(first, " replayed=false\n") || again != strings.Replace(first, "false", "true", 1) {
-			t.Errorf("%q, then %q", first, again)
+			t.Errorf("two runs with one key printed %q, then %q, want a charge and its replay", first, again)
 		}
 		if got := run("-key", "order-0001", "-amount", "11"); !strings.Contains(got, "idempotency_key_conflict") {
-			t.Errorf("another amount: %q", got)
+			t.Errorf("the same key with another amount printed %q, want idempotency_key_conflict", got)
 		}
+
 		declined, paid := run("-key", "order-0003", "-submission", "form-1", "-card", "empty"), run("-key", "order-0003", "-submission", "form-2")
 		if !strings.Contains(declined, "the card is declined") || !strings.HasPrefix(paid, "ch_") {
-			t.Errorf("a decline: %q, then %q", declined, paid)
+			t.Errorf("an empty card printed %q, the next submission %q, want a decline and a charge", declined, paid)
 		}
 		for _, want := range []string{"replayed=false", "replayed=true"} {
 			if got := run("-key", "order-0002", "-amount", "0"); got != "failed: amount_invalid "+want+"\n" {
-				t.Errorf("%q", got)
+				t.Errorf("amount 0 printed %q, want the failure amount_invalid with %s", got, want)
 			}
 		}
 	})
@@ -80,12 +82,14 @@ func TestExamples(t *testing.T) {
 		line := nodetest.StartProgram(t, filepath.Join(built, "middleware"), "-endpoints", endpoint, "-listen", "127.0.0.1:0").Says("listening")
 		url := "http://" + strings.TrimPrefix(line, "listening on ")
 		for i := range 3 {
-			if status, answer, replayed := post(t, url+"/orders", "order-1001", `{"amount":10}`); status != 201 || answer != "{\"order\":1}\n" || replayed != (i > 0) {
-				t.Errorf("%d %q %t", status, answer, replayed)
+			status, answer, replayed := post(t, url+"/orders", "order-1001", `{"amount":10}`)
+			if status != 201 || answer != "{\"order\":1}\n" || replayed != (i > 0) {
+				t.Errorf("request %d = %d %q, replayed %t, want 201 with order 1, replayed %t",
+					i+1, status, answer, replayed, i > 0)
 			}
 		}
 		if status, _, _ := post(t, url+"/orders", "", `{"amount":10}`); status != 400 {
-			t.Errorf("without a key: %d", status)
+			t.Errorf("request without a key: status = %d, want 400", status)
 		}
 	})
 
@@ -104,8 +108,9 @@ func TestExamples(t *testing.T) {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
 			if out, err := exec.Command(onced, "ns", "set", "trading", "--preset", "gateway", "--endpoints", endpoint).CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
+				t.Fatalf("creating the namespace trading: %v: %s", err, out)
 			}
+
 			var calls atomic.Int64
 			upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				calls.Add(1)
@@ -116,28 +121,32 @@ func TestExamples(t *testing.T) {
 				"--upstream", upstream.URL, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--drain-delay", "0s")
 			m := regexp.MustCompile(`gateway on (\S+), admin on (\S+):`).FindStringSubmatch(p.Says("gateway on"))
 			if m == nil {
-				t.Fatalf("%q", p.Stdout.String())
+				t.Fatalf("the gateway printed %q, want its address and its admin address", p.Stdout.String())
 			}
+
 			if status, answer, _ := post(t, "http://"+m[1]+c.path, c.key, c.body); status != 200 || answer != `{"success":true}` {
-				t.Errorf("%d %s", status, answer)
+				t.Errorf("first request = %d %s, want 200 with the service's body", status, answer)
 			}
 			if status, answer, _ := post(t, "http://"+m[1]+c.path, c.key, c.body); status != c.again || calls.Load() != 1 {
-				t.Errorf("again: %d %s, %d calls", status, answer, calls.Load())
+				t.Errorf("duplicate = %d %s after %d calls of the service, want %d after 1",
+					status, answer, calls.Load(), c.again)
 			}
+
 			for _, path := range []string{"/healthz", "/readyz", "/metrics"} {
 				res, err := http.Get("http://" + m[2] + path)
 				if err != nil || res.StatusCode != 200 {
-					t.Errorf("%s: %v", path, err)
+					t.Errorf("GET %s on the admin port = %v, %v, want 200", path, res, err)
 					continue
 				}
 				res.Body.Close()
 			}
+
 			p.Signal(syscall.SIGTERM)
 			if code := p.Exit(); code != 0 {
-				t.Errorf("SIGTERM: exit %d", code)
+				t.Errorf("the gateway's exit code after SIGTERM = %d, want 0", code)
 			}
 			if log := p.Stderr.String(); strings.Contains(log, "no namespace is set") {
-				t.Error(log)
+				t.Errorf("the gateway warns that the example sets no namespace:\n%s", log)
 			}
 		})
 	}

@@ -18,8 +18,9 @@ import (
 // mode enforce.
 func serviceExample(t *testing.T, onced, endpoint string) {
 	if out, err := exec.Command(onced, "ns", "set", "payments", "--endpoints", endpoint).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("creating the namespace payments: %v: %s", err, out)
 	}
+
 	var charges atomic.Int64
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -32,6 +33,7 @@ func serviceExample(t *testing.T, onced, endpoint string) {
 		}
 	}))
 	defer upstream.Close()
+
 	send := func(gateway, path, who, key, body string) string {
 		req, _ := http.NewRequest("POST", "http://"+gateway+path, strings.NewReader(body))
 		req.Header.Set("Content-Type", "application/json")
@@ -47,6 +49,7 @@ func serviceExample(t *testing.T, onced, endpoint string) {
 		b, _ := io.ReadAll(res.Body)
 		return string(b)
 	}
+
 	for _, c := range []struct {
 		flags []string
 		want  []string
@@ -60,8 +63,9 @@ func serviceExample(t *testing.T, onced, endpoint string) {
 		}, c.flags...)...).Says("gateway on")
 		m := regexp.MustCompile(`gateway on (\S+), admin on (\S+):`).FindStringSubmatch(line)
 		if m == nil {
-			t.Fatalf("%q", line)
+			t.Fatalf("the gateway printed %q, want its address and its admin address", line)
 		}
+
 		for i, r := range []struct{ path, who, key, body string }{
 			{"/v1/charges", "alice", "order-0001", `{"amount":10}`},
 			{"/v1/charges", "alice", "order-0001", `{"amount":10}`},
@@ -82,7 +86,7 @@ func serviceExample(t *testing.T, onced, endpoint string) {
 }
 
 // observed waits until the metrics contain a line. Requests are counted shortly after
-// their answer.
+// their response.
 func observed(t *testing.T, url, line string) {
 	t.Helper()
 	nodetest.Eventually(t, "the metrics have "+line, func() bool {

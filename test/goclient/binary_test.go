@@ -24,6 +24,7 @@ func TestRealCluster(t *testing.T) {
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
+
 	clients := make([]*client.Client, len(endpoints))
 	for i := range clients {
 		c, err := client.New(client.WithEndpoints(endpoints[i:]...), client.WithEndpoints(endpoints[:i]...))
@@ -33,6 +34,7 @@ func TestRealCluster(t *testing.T) {
 		defer c.Close()
 		clients[i] = c
 	}
+
 	for k := range keys {
 		for n := range copies {
 			wg.Go(func() {
@@ -41,36 +43,41 @@ func TestRealCluster(t *testing.T) {
 					return fmt.Sprintf("effect %d of %d", effects[k].Add(1), k), nil
 				})
 				if want := fmt.Sprintf("effect 1 of %d", k); err != nil || out.Value != want {
-					t.Errorf("key %d: %q, %v", k, out.Value, err)
+					t.Errorf("Do of key %d = %q, %v, want %q", k, out.Value, err, want)
 				}
 			})
 		}
 	}
 	wg.Wait()
+
 	for k := range keys {
 		if n := effects[k].Load(); n != 1 {
-			t.Errorf("key %d: %d effects", k, n)
+			t.Errorf("key %d had %d effects, want 1", k, n)
 		}
 	}
-	// Everything else once, with the answers of the real API.
+
+	// Each of the other calls once, with the responses of the real API.
 	c := clients[0]
 	claim := mustReserve(t, c, "real-call-1")
-	if ext, err := c.Extend(ctx, client.ExtendRequest{Key: "real-call-1", Token: claim.Token, Lease: time.Minute}); err != nil || ext.Lease.Length() < 59*time.Second {
-		t.Errorf("%+v, %v", ext, err)
+	extend := client.ExtendRequest{Key: "real-call-1", Token: claim.Token, Lease: time.Minute}
+	if ext, err := c.Extend(ctx, extend); err != nil || ext.Lease.Length() < 59*time.Second {
+		t.Errorf("Extend = %+v, %v, want a lease of a minute", ext, err)
 	}
+
 	res, err := c.Batch(ctx, client.ReleaseRequest{Key: "real-call-1", Token: claim.Token}, client.CancelRequest{Key: "real-call-2", Reason: "late"})
 	if err != nil || res[0].Err != nil || res[1].Err != nil {
-		t.Errorf("%+v, %v", res, err)
+		t.Errorf("Batch of a release and a cancel = %+v, %v, want both to succeed", res, err)
 	}
 	list, err := clients[1].List(ctx, client.ListRequest{Prefix: "real-call", MinIndex: res[0].Settlement.Index})
 	if err != nil || len(list.Records) != 2 || list.Records[0].Status != "released" || list.Records[1].Status != "cancelled" {
-		t.Errorf("%+v, %v", list, err)
+		t.Errorf("List through another client = %+v, %v, want a released and a cancelled key", list, err)
 	}
+
 	t.Run("response omitted", func(t *testing.T) { responseOmitted(t, c) })
 	t.Run("doubt", func(t *testing.T) { doubted(t, c, clients[1]) })
 }
 
-// A run does not know its outcome. Callers that wait are told at once, even by another
+// A run does not know its outcome. Callers that wait learn that at once, even from another
 // node, and a person who knows the outcome can record it at once, although the lease
 // lasts an hour.
 func doubted(t *testing.T, c, other *client.Client) {
@@ -81,21 +88,23 @@ func doubted(t *testing.T, c, other *client.Client) {
 		_, err := client.Do(t.Context(), other, job, mustNotRun(t))
 		waiter <- err
 	}()
+
 	_, err := client.Do(t.Context(), c, job, func(context.Context, client.Attempt) (int, error) {
 		close(began)
 		return 0, errBroke
 	})
 	u, ok := errors.AsType[*client.UncertainError](err)
 	if !ok {
-		t.Fatal(err)
+		t.Fatalf("Do whose work returns a plain error: error = %v, want an UncertainError", err)
 	}
 	is(t, <-waiter, client.ErrUncertain)
+
 	say := client.ResolveRequest{Key: u.Key, Token: u.Token, Verdict: "committed", Response: 7, Reason: "in the statement", Actor: "alice"}
 	if _, err := other.Resolve(t.Context(), say); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := client.Do(t.Context(), c, job, func(context.Context, client.Attempt) (int, error) { return 0, errBroke }); err != nil || out.Value != 7 {
-		t.Errorf("%+v, %v", out, err)
+		t.Errorf("Do after the resolve = %+v, %v, want a replay of 7", out, err)
 	}
 }
 
@@ -104,12 +113,12 @@ func responseOmitted(t *testing.T, c *client.Client) {
 	claim := mustReserve(t, c, key)
 	s, err := c.Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token, Response: strings.Repeat("x", 2<<20)})
 	if err != nil || !s.Record.ResponseOmitted {
-		t.Fatalf("%+v, %v", s, err)
+		t.Fatalf("Commit of 2 MiB = %+v, %v, want it recorded with the response omitted", s, err)
 	}
 	for range 2 {
 		s, err = c.Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token, OmitResponse: true})
 		if err != nil || !s.Repeated {
-			t.Errorf("again: %+v, %v", s, err)
+			t.Errorf("Commit again with OmitResponse = %+v, %v, want it accepted as a repeat", s, err)
 		}
 	}
 	_, err = client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t))

@@ -24,14 +24,14 @@ func mustReserve(t testing.TB, c *client.Client, key string) *client.Claim {
 	t.Helper()
 	res, err := c.Reserve(t.Context(), client.ReserveRequest{Key: key})
 	if err != nil || res.Claim == nil {
-		t.Fatalf("reserve %s: %v", key, err)
+		t.Fatalf("Reserve of %s = %+v, %v, want a claim", key, res, err)
 	}
 	return res.Claim
 }
 
 func mustNotRun(t testing.TB) func(context.Context, client.Attempt) (int, error) {
 	return func(context.Context, client.Attempt) (int, error) {
-		t.Error("it ran")
+		t.Error("the work ran again for a key that had already run")
 		return 0, nil
 	}
 }

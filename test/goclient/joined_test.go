@@ -15,7 +15,7 @@ import (
 )
 
 // Real nodes with TLS and a token: 256 callers are cancelled five times, in Do and in
-// Reserve, and no key stays claimed. Then the quorum goes, and replays are still answered.
+// Reserve, and no key stays claimed. Then the quorum is lost, and replays still succeed.
 func TestJoinedOnRealNodes(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.StartCluster(t)
@@ -24,6 +24,7 @@ func TestJoinedOnRealNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	do := func(ctx context.Context, key string) error {
 		_, err := client.Do(ctx, c, client.Call{Key: key}, func(context.Context, client.Attempt) (int, error) { return 1, nil })
 		return err
@@ -36,6 +37,7 @@ func TestJoinedOnRealNodes(t *testing.T) {
 		return err
 	}
 	is(t, do(t.Context(), key), nil)
+
 	var callers sync.WaitGroup
 	for name, call := range map[string]func(context.Context, string) error{"with-do": do, "reserve": bare} {
 		for round := range 5 {
@@ -57,17 +59,20 @@ func TestJoinedOnRealNodes(t *testing.T) {
 			callers.Wait()
 			leave()
 		}
+
 		is(t, c.Flush(t.Context()), nil)
 		for _, status := range []string{"pending", "uncertain", "released"} {
 			list, err := c.List(t.Context(), client.ListRequest{Prefix: name, Status: status, Limit: 1000})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if t.Logf("%s: %d keys %s", name, len(list.Records), status); status != "released" && len(list.Records) > 0 {
-				t.Fail()
+			t.Logf("%s: %d keys %s", name, len(list.Records), status)
+			if status != "released" && len(list.Records) > 0 {
+				t.Errorf("%s: cancelled callers left %d keys %s, want none", name, len(list.Records), status)
 			}
 		}
 	}
+
 	var metrics strings.Builder
 	for _, url := range nodes.URLs() {
 		req, _ := http.NewRequest("GET", url+"/metrics", nil)
@@ -80,7 +85,7 @@ func TestJoinedOnRealNodes(t *testing.T) {
 		res.Body.Close()
 	}
 	if !strings.Contains(metrics.String(), `operation="batch",outcome="batch"`) {
-		t.Error("no call was joined")
+		t.Error("the metrics show no batched call")
 	}
 
 	nodes.Procs[1].Kill()

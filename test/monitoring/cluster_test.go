@@ -26,7 +26,7 @@ func startCluster(t *testing.T, flags ...string) *cluster {
 
 func (c *cluster) address(i int) string { return c.Nodes[i].HTTP }
 
-// ask sends a call to a node. Status 0 means that there was no answer.
+// ask sends a call to a node. Status 0 means that there was no response.
 func (c *cluster) ask(i int, method, path, body string) (status int, answer string) {
 	c.t.Helper()
 	req, err := http.NewRequest(method, "https://"+c.address(i)+path, strings.NewReader(body))
@@ -47,12 +47,12 @@ func (c *cluster) ask(i int, method, path, body string) (status int, answer stri
 	return res.StatusCode, string(b)
 }
 
-// must is like ask, and fails the test unless the status is want.
+// must is like callNode for the first node, and fails the test unless the status is want.
 func (c *cluster) must(want int, method, path, body string) string {
 	c.t.Helper()
 	status, answer := c.ask(0, method, path, body)
 	if status != want {
-		c.t.Fatalf("%s %s: %d %s", method, path, status, answer)
+		c.t.Fatalf("%s %s = %d %s, want status %d", method, path, status, answer, want)
 	}
 	return answer
 }
@@ -68,14 +68,16 @@ func (c *cluster) use() {
 	c.must(http.StatusOK, "POST", space+"/commit", `{"key":"charge-0001","token":`+tokenIn(granted)+`}`)
 	c.must(http.StatusOK, "POST", space+"/reserve", `{"key":"charge-0001","request":1}`)
 	c.must(http.StatusUnprocessableEntity, "POST", space+"/reserve", `{"key":"charge-0001","request":2}`)
+
 	c.must(http.StatusCreated, "POST", space+"/reserve", `{"key":"charge-0002","lease":"10ms"}`)
 	token := tokenIn(c.must(http.StatusCreated, "POST", space+"/reserve", `{"key":"charge-0003","lease":"10ms"}`))
 	c.must(http.StatusTooManyRequests, "POST", space+"/reserve", `{"key":"charge-0004"}`)
-	nodetest.Eventually(c.t, "a person settles the uncertain key", func() bool {
-		status, _ := c.ask(0, "POST", space+"/resolve", `{"key":"charge-0003","token":`+token+`,"verdict":"committed","reason":"in the statement","actor":"ann"}`)
+	nodetest.Eventually(c.t, "the uncertain key can be resolved", func() bool {
+		status, _ := c.ask(0, "POST", space+"/resolve",
+			`{"key":"charge-0003","token":`+token+`,"verdict":"committed","reason":"in the statement","actor":"ann"}`)
 		return status == http.StatusOK
 	})
-	nodetest.Eventually(c.t, "the other is counted as uncertain", func() bool {
+	nodetest.Eventually(c.t, "the metrics count the unresolved key as uncertain", func() bool {
 		c.ask(0, "GET", space, "") // makes a log entry, with which nodes check for ended leases
 		_, text := c.ask(0, "GET", "/metrics", "")
 		return strings.Contains(text, `onced_uncertain_total{namespace="payments"}`)

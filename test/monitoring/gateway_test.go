@@ -22,7 +22,7 @@ type gateway struct {
 	listen, admin string
 }
 
-// service answers every request with 201.
+// service starts a service that responds to every request with 201.
 func service(t *testing.T) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusCreated) }))
 	t.Cleanup(s.Close)
@@ -41,6 +41,7 @@ func (c *cluster) startGateway(name, upstream, trustedProxy string) *gateway {
 	if err := json.Unmarshal([]byte(added), &token); err != nil {
 		t.Fatal(err)
 	}
+
 	dir, port := t.TempDir(), nodetest.FreePorts(t, 2)
 	g := &gateway{listen: nodetest.Address(port), admin: nodetest.Address(port + 1)}
 	settings := fmt.Sprintf(`listen = %q
@@ -60,13 +61,14 @@ path = "/orders"
 			t.Fatal(err)
 		}
 	}
+
 	command := regexp.MustCompile(`(?m)^ExecStart=/usr/local/bin/onced (.*)$`).FindStringSubmatch(read(t, "../../deploy/systemd/onced-gateway.service"))
 	g.Process = nodetest.Start(t, strings.Fields(strings.ReplaceAll(command[1], "/etc/onced-gateway", dir))...)
 	g.Says("gateway on ")
 	return g
 }
 
-// post sends a customer's request with a key. Status 0 means that there was no answer.
+// post sends a customer's request with a key. Status 0 means that there was no response.
 func (g *gateway) post(path, key string) int {
 	req, _ := http.NewRequest("POST", "http://"+g.listen+path, strings.NewReader(`{}`))
 	req.Header.Set("Idempotency-Key", key)
@@ -79,13 +81,13 @@ func (g *gateway) post(path, key string) int {
 	return res.StatusCode
 }
 
-// metrics returns those of a gateway that has guarded one request, and let one pass.
+// metrics sends one guarded and one unguarded request, and returns the gateway's metrics.
 func (g *gateway) metrics(t *testing.T) string {
 	t.Helper()
 	nodetest.Eventually(t, "an order is guarded", func() bool { return g.post("/orders", "order-0001") == http.StatusCreated })
 	g.post("/refunds", "refund-0001")
 	var text []byte
-	nodetest.Eventually(t, "both are counted", func() bool {
+	nodetest.Eventually(t, "the gateway's metrics count the guarded and the unguarded request", func() bool {
 		res, err := http.Get("http://" + g.admin + "/metrics")
 		if err != nil {
 			t.Fatal(err)

@@ -30,7 +30,8 @@ func (g *gateway) order(t *testing.T) {
 	})
 }
 
-// fires waits until each of these alerts has fired for the gateways, and returns what all have said.
+// fires waits until each of these alerts has fired for the gateways. It returns the texts of all
+// that have fired.
 func (p *prometheus) fires(names ...string) map[string]string {
 	p.t.Helper()
 	said := map[string]string{}
@@ -59,25 +60,27 @@ func TestGatewayAlertsFire(t *testing.T) {
 		}
 	}))
 	t.Cleanup(slow.Close)
+
 	healthy := c.startGateway("healthy", slow.URL, "127.0.0.1")
 	revoked := c.startGateway("revoked", service(t), "127.0.0.1")
 	distrustful := c.startGateway("distrustful", service(t), "127.0.0.9")
 	killed := c.startGateway("killed", service(t), "127.0.0.1")
 	p := startPrometheus(t, c, newPager(t).URL, healthy, revoked, distrustful, killed)
 	if said := p.fires(); len(said) > 0 {
-		t.Fatalf("without a fault: %q", said)
+		t.Fatalf("alerts fire without a fault: %q", said)
 	}
 
 	if status, answer := c.ask(0, "DELETE", "/v1/tokens/revoked", ""); status/100 != 2 {
-		t.Fatal(status, answer)
+		t.Fatalf("revoking the gateway's API token = %d %s, want success", status, answer)
 	}
 	revoked.order(t)
 	distrustful.order(t)
 	killed.Kill()
 	revoked.post("/refunds", "refund-0001") // a single one is enough
 	said := p.fires("OncedGatewayRefusing", "OncedGatewayCallersUnknown", "OncedGatewayDown", "OncedGatewayUnguarded")
-	if len(said) != 4 || !strings.Contains(said["OncedGatewayDown"], killed.admin) || !strings.Contains(said["OncedGatewayRefusing"], "idempotency_unavailable at "+revoked.admin) {
-		t.Errorf("the alerts say %q", said)
+	if len(said) != 4 || !strings.Contains(said["OncedGatewayDown"], killed.admin) ||
+		!strings.Contains(said["OncedGatewayRefusing"], "idempotency_unavailable at "+revoked.admin) {
+		t.Errorf("the alerts say %q, want four, with %s down and %s refusing", said, killed.admin, revoked.admin)
 	}
 
 	go healthy.post("/orders", "order-in-flight")
@@ -94,7 +97,7 @@ func TestGatewayAlertsFire(t *testing.T) {
 	}
 	close(answer)
 	if text := p.fires("OncedGatewayUnrecorded")["OncedGatewayUnrecorded"]; !strings.Contains(text, healthy.admin) {
-		t.Errorf("the alert says %q", text)
+		t.Errorf("OncedGatewayUnrecorded says %q, want it to name the gateway %s", text, healthy.admin)
 	}
 
 	for _, g := range []*gateway{healthy, revoked, distrustful} {

@@ -41,7 +41,7 @@ func rules(t *testing.T) (all []rule) {
 		all = append(all, g.Rules...)
 	}
 	if len(all) < 10 {
-		t.Fatalf("only %d rules", len(all))
+		t.Fatalf("read %d rules from alerts.yaml, want at least 10", len(all))
 	}
 	return all
 }
@@ -63,7 +63,7 @@ func panels(t *testing.T) []panel {
 		t.Fatal(err)
 	}
 	if len(dashboard.Panels) < 10 {
-		t.Fatalf("only %d panels", len(dashboard.Panels))
+		t.Fatalf("read %d panels from dashboard.json, want at least 10", len(dashboard.Panels))
 	}
 	return dashboard.Panels
 }
@@ -73,6 +73,7 @@ func TestEachAlertIsExplained(t *testing.T) {
 	t.Parallel()
 	const page = "https://github.com/onced/onced/blob/main/docs/"
 	handbook := read(t, "../../docs/repair/alerts.md")
+
 	var alerts []string
 	for _, r := range rules(t) {
 		if r.Alert == "" {
@@ -80,11 +81,12 @@ func TestEachAlertIsExplained(t *testing.T) {
 		}
 		alerts = append(alerts, r.Alert)
 		if s := r.Labels["severity"]; s != "page" && s != "ticket" && s != "info" {
-			t.Errorf("%s: severity %q", r.Alert, s)
+			t.Errorf("%s: severity = %q, want page, ticket or info", r.Alert, s)
 		}
 		if r.Annotations["summary"] == "" || r.Annotations["description"] == "" {
-			t.Errorf("%s says nothing", r.Alert)
+			t.Errorf("%s lacks a summary or a description", r.Alert)
 		}
+
 		// The link leads to the alert's section, or straight to the page that this section names.
 		_, section, _ := strings.Cut(handbook, "### "+r.Alert+"\n")
 		section, _, _ = strings.Cut(section, "\n#")
@@ -92,13 +94,14 @@ func TestEachAlertIsExplained(t *testing.T) {
 		own := link == "repair/alerts.md#"+strings.ToLower(r.Alert)
 		fromHandbook := strings.TrimPrefix("../"+link, "../repair/")
 		if !strings.HasPrefix(r.Annotations["runbook_url"], page) || !own && !strings.Contains(section, "]("+fromHandbook+")") {
-			t.Errorf("%s leads to %s", r.Alert, link)
+			t.Errorf("the runbook_url of %s leads to %s, want its section or a page linked from there", r.Alert, link)
 		}
 	}
+
 	explained := regexp.MustCompile(`(?m)^#+ (Onced\w+)$`).FindAllStringSubmatch(handbook, -1)
 	for _, m := range explained {
 		if !slices.Contains(alerts, m[1]) {
-			t.Errorf("there is no alert %s", m[1])
+			t.Errorf("docs/repair/alerts.md explains %s, which is not in alerts.yaml", m[1])
 		}
 		alerts = slices.DeleteFunc(alerts, func(a string) bool { return a == m[1] })
 	}
@@ -145,6 +148,7 @@ func (f figures) missing(expr string) (all []string) {
 		for l := range have {
 			labels[l] = true
 		}
+
 		for _, m := range matcher.FindAllStringSubmatch(s[2], -1) {
 			values, ok := have[m[1]]
 			if !ok {
@@ -157,6 +161,7 @@ func (f figures) missing(expr string) (all []string) {
 			}
 		}
 	}
+
 	if recorded.MatchString(expr) || strings.Contains(expr, "(up{") {
 		labels["job"], labels["instance"] = true, true
 	}
@@ -179,7 +184,12 @@ var rare = []string{
 
 // warningKinds returns the kinds of warnings in the source of a node.
 func warningKinds(t *testing.T) (kinds []string) {
-	for _, file := range []string{"cluster/warnings.go", "internal/archive/status.go", "internal/backup/schedule_warnings.go", "cmd/onced/internal/server/publish_warnings.go"} {
+	for _, file := range []string{
+		"cluster/warnings.go",
+		"internal/archive/status.go",
+		"internal/backup/schedule_warnings.go",
+		"cmd/onced/internal/server/publish_warnings.go",
+	} {
 		for _, m := range regexp.MustCompile(`Kind: "(\w+)"`).FindAllStringSubmatch(read(t, "../../"+file), -1) {
 			kinds = append(kinds, m[1])
 		}
@@ -195,31 +205,34 @@ func TestAlertsAndDashboardNameWhatIsThere(t *testing.T) {
 	c.use()
 	status, text := c.ask(0, "GET", "/metrics", "")
 	if status != 200 {
-		t.Fatal(status, text)
+		t.Fatalf("GET /metrics = %d %s, want 200", status, text)
 	}
 	text += c.startGateway("shop", service(t), "127.0.0.1").metrics(t)
 	f := figuresOf(text + "onced_warning{kind=\"backups_fail\"} 1\n") // a healthy node has none
 	f["onced_warning"]["kind"] = warningKinds(t)
+
 	records := map[string]bool{}
 	for _, r := range rules(t) {
 		if r.Record != "" {
 			records[r.Record] = true
 		}
 	}
+
 	seen := map[string]bool{}
 	check := func(where, expr string) {
 		for _, m := range f.missing(expr) {
-			t.Errorf("%s: no node has %s", where, m)
+			t.Errorf("%s uses %s, which no node or gateway exports", where, m)
 		}
 		for _, name := range recorded.FindAllString(expr, -1) {
 			if !records[name] {
-				t.Errorf("%s: nothing records %s", where, name)
+				t.Errorf("%s uses %s, which no rule records", where, name)
 			}
 		}
 		for _, s := range selector.FindAllStringSubmatch(expr, -1) {
 			seen[s[1]] = true
 		}
 	}
+
 	for _, r := range rules(t) {
 		check(r.Alert+r.Record, r.Expr)
 		check(r.Alert, r.Annotations["description"])
@@ -234,12 +247,13 @@ func TestAlertsAndDashboardNameWhatIsThere(t *testing.T) {
 			}
 		}
 	}
+
 	if len(seen) < 20 {
-		t.Errorf("only %v were looked for", slices.Sorted(maps.Keys(seen)))
+		t.Errorf("checked only the metrics %v, want at least 20", slices.Sorted(maps.Keys(seen)))
 	}
 	for _, bad := range []string{"onced_record", `onced_records{state="a"}`, `onced_records{status="unsure"}`, "sum by (space) (onced_records)"} {
 		if len(f.missing(bad)) == 0 {
-			t.Errorf("nothing is missing in %s", bad)
+			t.Errorf("the check did not find the wrong name in %s", bad)
 		}
 	}
 }

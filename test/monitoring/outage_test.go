@@ -99,6 +99,7 @@ func startPrometheusWith(t *testing.T, alerts string, c *cluster, pager string, 
 	if err != nil {
 		t.Fatal("scripts/monitoring.sh gets Prometheus and runs this test: ", err)
 	}
+
 	dir := t.TempDir()
 	token := struct {
 		Secret string `json:"secret"`
@@ -110,8 +111,9 @@ func startPrometheusWith(t *testing.T, alerts string, c *cluster, pager string, 
 		err = json.Unmarshal(out, &token)
 	}
 	if err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("adding an API token for Prometheus: %v: %s", err, out)
 	}
+
 	var admins []string
 	for _, g := range gateways {
 		admins = append(admins, g.admin)
@@ -127,6 +129,7 @@ func startPrometheusWith(t *testing.T, alerts string, c *cluster, pager string, 
 		}
 		settings = strings.ReplaceAll(settings, from, to)
 	}
+
 	for name, text := range map[string]string{
 		"prometheus.yml": hasten(t, settings), "alerts.yaml": hasten(t, alerts), "texts.yaml": texts(t),
 		"onced.token": token.Secret, "ca.crt": read(t, c.CAFile),
@@ -135,6 +138,7 @@ func startPrometheusWith(t *testing.T, alerts string, c *cluster, pager string, 
 			t.Fatal(err)
 		}
 	}
+
 	p := &prometheus{t: t, url: "http://" + nodetest.Address(nodetest.FreeBlock(t))}
 	nodetest.StartProgram(t, program, "--config.file", filepath.Join(dir, "prometheus.yml"),
 		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", strings.TrimPrefix(p.url, "http://"))
@@ -162,7 +166,7 @@ func texts(t *testing.T) string {
 	return string(b)
 }
 
-// get calls the API of Prometheus, and reports whether it has answered.
+// get calls the API of Prometheus, and reports whether the call succeeded.
 func (p *prometheus) get(path string, data any) bool {
 	res, err := http.Get(p.url + path)
 	if err != nil {
@@ -175,7 +179,7 @@ func (p *prometheus) get(path string, data any) bool {
 	}{Data: data}
 	err = json.UnmarshalRead(res.Body, &answer)
 	if res.StatusCode == http.StatusBadRequest {
-		p.t.Errorf("%s: %s", path, answer.Error)
+		p.t.Errorf("Prometheus rejected %s: %s", path, answer.Error)
 	}
 	return err == nil && res.StatusCode == http.StatusOK
 }
@@ -197,12 +201,12 @@ func (p *prometheus) alerts() []alert {
 	var data struct {
 		Alerts []alert `json:"alerts"`
 	}
-	nodetest.Eventually(p.t, "Prometheus answers", func() bool { return p.get("/api/v1/alerts", &data) })
+	nodetest.Eventually(p.t, "Prometheus lists its alerts", func() bool { return p.get("/api/v1/alerts", &data) })
 	return slices.DeleteFunc(data.Alerts, func(a alert) bool { return a.State != "firing" })
 }
 
-// firing returns the names of all firing alerts but one: whether a gateway holds an outcome
-// when the majority is lost is chance.
+// firing returns the names of the firing alerts. It leaves out OncedGatewayUnrecorded, because
+// it depends on timing whether a gateway holds an outcome when the majority is lost.
 func (p *prometheus) firing() (names []string) {
 	for _, a := range p.alerts() {
 		if a.Labels["severity"] != "none" && a.Labels["alertname"] != "OncedGatewayUnrecorded" {
@@ -217,12 +221,13 @@ func (p *prometheus) firing() (names []string) {
 func (p *prometheus) becomes(want ...string) {
 	p.t.Helper()
 	var got []string
-	nodetest.Eventually(p.t, fmt.Sprintf("%q fires", want), func() bool {
+	nodetest.Eventually(p.t, fmt.Sprintf("exactly the alerts %q fire", want), func() bool {
 		got = p.firing()
 		return slices.Equal(got, want)
 	})
+
 	rounds := map[string]bool{}
-	nodetest.Eventually(p.t, "7 more rounds of the rules", func() bool {
+	nodetest.Eventually(p.t, "the rules are evaluated 7 more times", func() bool {
 		var data struct {
 			Groups []struct {
 				LastEvaluation string `json:"lastEvaluation"`
@@ -232,7 +237,7 @@ func (p *prometheus) becomes(want ...string) {
 			rounds[data.Groups[0].LastEvaluation] = true
 		}
 		if got = p.firing(); !slices.Equal(got, want) {
-			p.t.Fatalf("%q fires, and then %q", want, got)
+			p.t.Fatalf("the firing alerts changed to %q, want them to stay %q", got, want)
 		}
 		return len(rounds) > 7
 	})
@@ -242,7 +247,7 @@ func (p *prometheus) becomes(want ...string) {
 func (p *prometheus) speaks() {
 	p.t.Helper()
 	said := map[string]string{}
-	nodetest.Eventually(p.t, "every alert has said something", func() bool {
+	nodetest.Eventually(p.t, "the copy of every alert has fired", func() bool {
 		for _, a := range p.alerts() {
 			said[a.Labels["alertname"]] = a.Annotations["summary"] + "\n" + a.Annotations["description"]
 		}
@@ -250,7 +255,7 @@ func (p *prometheus) speaks() {
 	})
 	for name, text := range said {
 		if regexp.MustCompile(`error|no value|[{}]`).MatchString(text) {
-			p.t.Errorf("%s says: %s", name, text)
+			p.t.Errorf("the text of %s has a template error or an unfilled placeholder: %s", name, text)
 		}
 	}
 	for _, name := range []string{"OncedUncertainBurst", "OncedUncertainOld"} {
@@ -289,7 +294,7 @@ func (c *cluster) call() {
 func (c *cluster) leader() int {
 	var status idem.ClusterStatus
 	if err := json.Unmarshal([]byte(c.must(http.StatusOK, "GET", "/v1/cluster", "")), &status); err != nil || status.Leader == nil {
-		c.t.Fatal("no leader: ", err)
+		c.t.Fatal("GET /v1/cluster names no leader: ", err)
 	}
 	return int((*status.Leader)[1] - '1') // in n1 to n3
 }
@@ -307,6 +312,7 @@ func TestOneOutageIsOnePage(t *testing.T) {
 	c.call()
 	g.order(t)
 	p.becomes()
+
 	for _, panel := range panels(t) {
 		for _, target := range panel.Targets {
 			expr := strings.NewReplacer("$job", "payments", "$gateways", "gateways", "$__rate_interval", "10s").Replace(target.Expr)
@@ -321,12 +327,12 @@ func TestOneOutageIsOnePage(t *testing.T) {
 	c.Procs[(leader+1)%3].Kill()
 	p.becomes("OncedCanLoseNone of payments")
 	if told := pager.told(); !slices.Equal(told, []string{"OncedCanLoseNone"}) {
-		t.Errorf("one node lost: the pager was told of %q", told)
+		t.Errorf("one node lost: the pager got %q, want only OncedCanLoseNone", told)
 	}
 
 	c.Procs[leader].Kill()
 	p.becomes("OncedNoMajority of payments")
 	if told := pager.told(); !slices.Equal(told, []string{"OncedCanLoseNone", "OncedNoMajority"}) {
-		t.Errorf("two nodes lost: the pager was told of %q", told)
+		t.Errorf("two nodes lost: the pager got %q, want only OncedCanLoseNone and OncedNoMajority", told)
 	}
 }

@@ -16,19 +16,19 @@ import (
 	"github.com/onced/onced/internal/lab/manual"
 )
 
-// The documents are held against the tree: tests that they name exist, links
-// lead somewhere, and tables that can be run are run.
+// These tests compare the documents with the tree: the tests that they name exist, and their
+// links lead somewhere.
 
 func documents(t *testing.T) []string {
 	t.Helper()
 	docs := slices.Sorted(maps.Keys(textsOf(t, regexp.MustCompile(`\.md$`))))
 	if !slices.Contains(docs, semantics) {
-		t.Fatalf("documents: %v", docs)
+		t.Fatalf("found the documents %v, want %s among them", docs, semantics)
 	}
 	return docs
 }
 
-// prose is a document without its fenced blocks.
+// prose returns a document without its fenced blocks.
 func prose(t *testing.T, file string) string {
 	t.Helper()
 	return manual.Read(t, file).Prose()
@@ -82,12 +82,13 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 	for _, names := range files {
 		all = append(all, names...)
 	}
+
 	for _, doc := range documents(t) {
 		text := prose(t, doc)
 		for _, name := range testName.FindAllString(text, -1) {
 			// TestM_... stands for any name that begins so.
 			if !slices.Contains(all, name) && !strings.HasSuffix(name, "_") {
-				t.Errorf("%s: there is no %s", doc, name)
+				t.Errorf("%s names the test %s, which does not exist", doc, name)
 			}
 		}
 		for _, m := range testInFile.FindAllStringSubmatch(text, -1) {
@@ -99,8 +100,9 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 			}
 		}
 	}
+
 	if promises := testName.FindAllString(prose(t, "docs/internals/testing.md"), -1); len(promises) < 30 {
-		t.Errorf("docs/internals/testing.md names %d tests", len(promises))
+		t.Errorf("docs/internals/testing.md names %d tests, want at least 30", len(promises))
 	}
 }
 
@@ -156,7 +158,7 @@ func TestDocumentLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-// Somebody follows the link of a released alert at night, so it must stay. If its page moves,
+// Operators follow the links of released alerts, so those must stay. If such a page moves,
 // leave a stub with those headings.
 func TestReleasedLinksLeadSomewhere(t *testing.T) {
 	t.Parallel()
@@ -212,8 +214,8 @@ var (
 	page    = regexp.MustCompile(`[\w./-]*\w\.md\b`)
 )
 
-// TestCitedPagesAreHere: whoever reads a comment or a document has the pages
-// that it cites. A path begins at the root, beside the file, or in docs.
+// Each page that a comment or a document cites is in the repository. A path begins at the root,
+// beside the file, or in docs.
 func TestCitedPagesAreHere(t *testing.T) {
 	t.Parallel()
 	cited := 0
@@ -235,11 +237,11 @@ func TestCitedPagesAreHere(t *testing.T) {
 		}
 	}
 	if cited < 100 {
-		t.Errorf("only %d citations found", cited)
+		t.Errorf("found %d citations, want at least 100", cited)
 	}
 }
 
-// TestDocumentedMatrix holds the matrix against the one that is asked over HTTP.
+// The manual has the same matrix as the end-to-end test, which checks it over HTTP.
 func TestDocumentedMatrix(t *testing.T) {
 	t.Parallel()
 	source, err := os.ReadFile("test/e2e/matrix_test.go")
@@ -261,11 +263,11 @@ func TestDocumentedMatrix(t *testing.T) {
 		got = append(got, row[0][0]+": "+strings.Join(cells, " "))
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("docs/reference/semantics.md has\n%s\nand test/e2e/matrix_test.go\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		t.Errorf("docs/reference/semantics.md has the matrix\n%s\nwant that of test/e2e/matrix_test.go\n%s",
+			strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
-// TestAPI does what the page says, and TestFirstImport what the other one says.
 func TestAPI(t *testing.T) { readPage(t, "docs/reference/api.md") }
 
 func TestFirstImport(t *testing.T) {
@@ -277,14 +279,15 @@ func TestFirstImport(t *testing.T) {
 
 func TestKeepForever(t *testing.T) { readPage(t, "docs/keys/lifetime.md") }
 
-// table gives the rows of the table that follows a comment which begins with
-// mark; each cell as the texts in it that are set as code.
+// table returns the rows of the table that follows a comment which begins with mark. Each cell
+// is a list of its code spans, and then its whole text.
 func table(t *testing.T, file, mark string) (rows [][][]string) {
 	t.Helper()
 	_, rest, found := strings.Cut(prose(t, file), "<!-- "+mark)
 	if !found {
 		t.Fatalf("%s has no table %q", file, mark)
 	}
+
 	code := regexp.MustCompile("`([^`]+)`")
 	lines := strings.Split(rest, "\n")[1:]
 	for _, line := range lines {
@@ -294,6 +297,7 @@ func table(t *testing.T, file, mark string) (rows [][][]string) {
 			}
 			break
 		}
+
 		var row [][]string
 		for _, cell := range strings.Split(strings.Trim(line, "|"), "|") {
 			var texts []string
@@ -304,13 +308,14 @@ func table(t *testing.T, file, mark string) (rows [][][]string) {
 		}
 		rows = append(rows, row)
 	}
+
 	if len(rows) < 4 {
-		t.Fatalf("%s: the table %q has %d lines", file, mark, len(rows))
+		t.Fatalf("%s: the table %q has %d lines, want at least 4", file, mark, len(rows))
 	}
-	return rows[2:] // behind its head
+	return rows[2:] // without the header
 }
 
-// codes gives the texts of a cell that are set as code.
+// codes returns the code spans of a cell.
 func codes(cell []string) []string { return cell[:len(cell)-1] }
 
 const semantics = "docs/reference/semantics.md"
@@ -327,18 +332,19 @@ func TestDocumentedNumbers(t *testing.T) {
 			digest, err := idem.Digest(jsontext.Value(text))
 			first, _ := idem.Digest(jsontext.Value(same[0]))
 			if err != nil || digest != first {
-				t.Errorf("%s is not the same as %s: %v", text, same[0], err)
+				t.Errorf("%s and %s are documented as equal, but their digests differ (error %v)", text, same[0], err)
 			}
 			if other := seen[digest]; other != "" && other != same[0] {
-				t.Errorf("%s is the same as %s, of another row", text, other)
+				t.Errorf("%s has the same digest as %s, which is documented as different", text, other)
 			}
 			seen[digest] = same[0]
 		}
 	}
+
 	for _, row := range table(t, semantics, "refused numbers") {
 		for _, text := range codes(row[0]) {
 			if digest, err := idem.Digest(jsontext.Value(text)); err == nil {
-				t.Errorf("%s is not refused: %s", text, digest)
+				t.Errorf("Digest(%s) = %s, want the documented refusal", text, digest)
 			}
 		}
 	}

@@ -16,8 +16,8 @@ import (
 const module = "github.com/onced/onced"
 
 // arrows is every allowed import between the packages of the module, by their
-// top-level folder, or the folder below an internal/, lab/ or cmd/. A folder that is not
-// here has no place in the house yet.
+// top-level folder, or the folder below an internal/, lab/ or cmd/. Each new folder must be
+// added here.
 var arrows = map[string][]string{
 	"idem":                             {},
 	"fsm":                              {"idem"},
@@ -124,7 +124,7 @@ func golistLines(t *testing.T, args ...string) []string {
 	return strings.Split(strings.TrimSpace(string(out)), "\n")
 }
 
-// folder gives the folder of a package of this module that arrows knows.
+// folder returns the folder under which allowedImports lists a package, or "" if it is of another module.
 func folder(pkg string) string {
 	rest, ok := strings.CutPrefix(pkg, module+"/")
 	if !ok {
@@ -154,11 +154,12 @@ func TestArrows(t *testing.T) {
 			own = append(own, words[0])
 		}
 	}
+
 	for _, pkg := range own {
 		top := folder(pkg)
 		allowed, known := arrows[top]
 		if !known {
-			t.Errorf("%s: no arrow is drawn for the folder %s", pkg, top)
+			t.Errorf("%s: allowedImports does not list the folder %s", pkg, top)
 			continue
 		}
 		for _, imp := range imports[pkg] {
@@ -167,6 +168,7 @@ func TestArrows(t *testing.T) {
 			}
 		}
 	}
+
 	for top, bars := range barred {
 		reached := map[string]bool{}
 		var reach func(pkg string)
@@ -183,20 +185,21 @@ func TestArrows(t *testing.T) {
 				reach(pkg)
 			}
 		}
+
 		if len(reached) == 0 {
-			t.Errorf("there is no folder %s", top)
+			t.Errorf("forbiddenDependencies lists the folder %s, which has no packages", top)
 		}
 		for dep := range reached {
 			for _, bar := range bars {
 				if dep == bar || strings.HasSuffix(bar, "/") && strings.HasPrefix(dep, bar) || strings.HasPrefix(bar, module) && strings.HasPrefix(dep, bar) {
-					t.Errorf("%s reaches %s", top, dep)
+					t.Errorf("%s depends on %s, which is forbidden even through other packages", top, dep)
 				}
 			}
 		}
 	}
 }
 
-// TestPurity holds idem, fsm, health and history free of clocks, randomness, environment, files,
+// idem, fsm, health and history must stay free of clocks, randomness, environment, files,
 // logs and network: the same commands must give the same bytes everywhere.
 func TestPurity(t *testing.T) {
 	t.Parallel()
@@ -214,13 +217,12 @@ func TestPurity(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, bad := range impurities(t, file, src) {
-				t.Errorf("%s", bad)
+				t.Errorf("%s, which a deterministic package must not do", bad)
 			}
 		}
 	}
 }
 
-// TestPurityBarks shows that the check finds what it looks for.
 func TestPurityBarks(t *testing.T) {
 	t.Parallel()
 	for _, src := range []string{
@@ -231,7 +233,7 @@ func TestPurityBarks(t *testing.T) {
 		"package x\nimport \"time\"\nfunc f() { go func() {}(); _ = time.Second }",
 	} {
 		if len(impurities(t, "x.go", []byte(src))) == 0 {
-			t.Errorf("nothing found in:\n%s", src)
+			t.Errorf("the purity check found nothing in this impure source:\n%s", src)
 		}
 	}
 }
@@ -244,6 +246,7 @@ func impurities(t *testing.T, name string, src []byte) (bad []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	timeName := ""
 	for _, imp := range f.Imports {
 		path, _ := strconv.Unquote(imp.Path.Value)
@@ -257,6 +260,7 @@ func impurities(t *testing.T, name string, src []byte) (bad []string) {
 			}
 		}
 	}
+
 	ast.Inspect(f, func(n ast.Node) bool {
 		switch x := n.(type) {
 		case *ast.SelectorExpr:
@@ -264,7 +268,7 @@ func impurities(t *testing.T, name string, src []byte) (bad []string) {
 			if ok && timeName != "" && id.Name == timeName {
 				switch x.Sel.Name {
 				case "Now", "Since", "Until", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick", "Sleep", "Local", "LoadLocation":
-					bad = append(bad, fset.Position(x.Pos()).String()+": time."+x.Sel.Name)
+					bad = append(bad, fset.Position(x.Pos()).String()+": uses time."+x.Sel.Name)
 				}
 			}
 		case *ast.GoStmt:
@@ -275,7 +279,7 @@ func impurities(t *testing.T, name string, src []byte) (bad []string) {
 	return bad
 }
 
-// TestPins guards the versions that work together: raft v1.8.0 needs a
+// These versions work together: raft v1.8.0 needs a
 // go-metrics without the compat package that this raft-boltdb imports, and
 // bbolt before v1.4.3 misses fixes for empty and damaged pages.
 func TestPins(t *testing.T) {
@@ -284,15 +288,17 @@ func TestPins(t *testing.T) {
 		v := golist(t, "-m", "-f", "{{.Version}}{{if .Replace}} replaced{{end}}", mod)
 		return strings.Join(v, " ")
 	}
+
 	for mod, want := range map[string]string{
 		"github.com/hashicorp/raft":           "v1.7.3",
 		"github.com/hashicorp/raft-boltdb/v2": "v2.3.1",
 		"github.com/gorilla/mux":              "v1.8.1",
 	} {
 		if got := version(mod); got != want {
-			t.Errorf("%s is %s, pinned to %s", mod, got, want)
+			t.Errorf("%s is %s, want the pinned %s", mod, got, want)
 		}
 	}
+
 	minor := func(v string) (n [3]int) {
 		for i, part := range strings.SplitN(strings.TrimPrefix(v, "v"), ".", 3) {
 			n[i], _ = strconv.Atoi(part)
@@ -301,10 +307,10 @@ func TestPins(t *testing.T) {
 	}
 	metrics := minor(version("github.com/hashicorp/go-metrics"))
 	if slices.Compare(metrics[:], []int{0, 7, 0}) >= 0 {
-		t.Errorf("hashicorp/go-metrics is %v: v0.7.0 has no compat package", metrics)
+		t.Errorf("hashicorp/go-metrics is %v, want one below v0.7.0, which has no compat package", metrics)
 	}
 	bolt := minor(version("go.etcd.io/bbolt"))
 	if slices.Compare(bolt[:], []int{1, 4, 3}) < 0 {
-		t.Errorf("bbolt is %v: at least v1.4.3", bolt)
+		t.Errorf("bbolt is %v, want at least v1.4.3", bolt)
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// masker puts names in the place of what differs from run to run. Tokens and
-// ids are numbered in the order they come, so that the same one twice must be
-// the same one twice in the other text too.
+// masker puts placeholders in the place of what differs from run to run. Fencing tokens and
+// ids are numbered in their order, so a value that is repeated in one text must be repeated
+// in the other too.
 type masker struct {
 	seen map[string]string
 }
@@ -32,7 +32,7 @@ var (
 		{regexp.MustCompile(`\bleader n[123]\b`), "leader n<leader>"},
 		{regexp.MustCompile(`\bn[123] leads\b`), "n<leader> leads"},
 		{regexp.MustCompile(`\bcharge-[a-z2-7]{6}\b`), "charge-<random>"},
-		// The sweep, which comes when it comes, drops the bytes of an expired
+		// The sweep, which may run at any time, drops the bytes of an expired
 		// outcome and so makes another version of the record.
 		{regexp.MustCompile(`("status":"expired","attempt":[0-9]+,"version":)[23]\b`), "$1<2 or 3>"},
 	}
@@ -55,7 +55,7 @@ func (m *masker) mask(s string) string {
 	return s
 }
 
-// difference tells of the first line in which two masked texts differ, "" when
+// difference describes the first line in which two masked texts differ, or returns "" when
 // there is none.
 func difference(want, got string) string {
 	a := strings.Split(strings.TrimRight(want, "\n"), "\n")
@@ -75,15 +75,17 @@ func difference(want, got string) string {
 	return ""
 }
 
-// TestREADMEBarks shows that a changed line of output is found, and that what
-// is masked must still have its shape and keep its identity.
+// A changed line of output is found, and a masked value must keep its shape and its identity.
 func TestREADMEBarks(t *testing.T) {
 	t.Parallel()
-	const real = `{"outcome":"reserved","token":"1796066656701778","attemptId":"PN3J3FBFJP6SW5Y7X6WUCL2BPZ","at":"2026-11-30T19:24:16.701Z"}` + "\n201\n1796066656701778\n"
-	const same = `{"outcome":"reserved","token":"1796099999999999","attemptId":"AAAAAAAAAAAAAAAAAAAAAAAAAA","at":"2027-01-01T00:00:00.000Z"}` + "\n201\n1796099999999999\n"
+	const real = `{"outcome":"reserved","token":"1796066656701778","attemptId":"PN3J3FBFJP6SW5Y7X6WUCL2BPZ",` +
+		`"at":"2026-11-30T19:24:16.701Z"}` + "\n201\n1796066656701778\n"
+	const same = `{"outcome":"reserved","token":"1796099999999999","attemptId":"AAAAAAAAAAAAAAAAAAAAAAAAAA",` +
+		`"at":"2027-01-01T00:00:00.000Z"}` + "\n201\n1796099999999999\n"
 	if d := difference(newMasker().mask(same), newMasker().mask(real)); d != "" {
-		t.Errorf("another run is not recognised: %s", d)
+		t.Errorf("two runs that differ only in ids and times still differ after masking: %s", d)
 	}
+
 	for _, other := range []string{
 		strings.Replace(real, "reserved", "replayed", 1),
 		strings.Replace(real, "201", "200", 1),
@@ -95,7 +97,7 @@ func TestREADMEBarks(t *testing.T) {
 		real + "more\n",
 	} {
 		if difference(newMasker().mask(other), newMasker().mask(real)) == "" {
-			t.Errorf("not found:\n%s", other)
+			t.Errorf("masking hides the change in this output:\n%s", other)
 		}
 	}
 }

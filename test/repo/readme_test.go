@@ -17,8 +17,8 @@ import (
 
 // The README and the tutorial are programs: this file runs them. Every fenced
 // block marked sh is executed as it stands, in order, line by line in one shell,
-// and what it prints is held against the block marked text that follows it, or
-// against nothing. Only ports are changed, on the way in and back on the way out.
+// and what it prints must equal the block marked text that follows it, or be empty
+// if there is none. Only ports are changed, on the way in and back on the way out.
 
 const (
 	readme   = "README.md"
@@ -73,7 +73,7 @@ var build = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("bash", "-c", buildCommand).CombinedOutput()
 })
 
-// readPage does what a page says.
+// readPage runs all commands of a page, and compares their output.
 func readPage(t *testing.T, page string) {
 	runBlocks(t, page, manual.Read(t, page).Blocks())
 }
@@ -86,11 +86,13 @@ func runBlocks(t *testing.T, page string, blocks []manual.Block) {
 		}
 	}
 	if out, err := build(); err != nil {
-		t.Fatalf("%s: %v\n%s", buildCommand, err, out)
+		t.Fatalf("%s failed: %v\n%s", buildCommand, err, out)
 	}
+
 	defer endWithUs()()
 	r := &reader{t: t, page: page, ids: newMasker(), docIDs: newMasker()}
 	t.Cleanup(r.close)
+
 	for i := 0; i < len(blocks); i++ {
 		f := blocks[i]
 		if f.Info != "sh" {
@@ -107,13 +109,14 @@ func runBlocks(t *testing.T, page string, blocks []manual.Block) {
 			return // what follows builds on it
 		}
 	}
+
 	r.close()
 	if *updatePages {
 		r.rewrite()
 	}
 }
 
-// reader does what a page says.
+// reader runs the commands of a page, as its reader would.
 type reader struct {
 	t       *testing.T
 	page    string
@@ -138,10 +141,12 @@ func (r *reader) follow(f manual.Block, output *manual.Block) {
 	if command == testCommand || command == chaosCommand {
 		return // the gate runs it
 	}
+
 	want := ""
 	if output != nil {
 		want = output.Text
 	}
+
 	var got string
 	if command == devCommand || command == runCommand {
 		got = r.startDev(command)
@@ -157,6 +162,7 @@ func (r *reader) follow(f manual.Block, output *manual.Block) {
 		}
 		got = r.second.run(fmt.Sprintf("%s:%d", r.page, f.Line), portsIn(f.Text, r.base))
 	}
+
 	got = asSomebody(r.t, portsOut(got, r.base))
 	if output != nil {
 		r.updates = append(r.updates, update{f, *output, got})
@@ -166,7 +172,7 @@ func (r *reader) follow(f manual.Block, output *manual.Block) {
 	}
 }
 
-// asSomebody puts a folder of anybody's in the place of this one.
+// asSomebody replaces the path of this checkout by the one that the pages show.
 func asSomebody(t *testing.T, printed string) string {
 	t.Helper()
 	here, err := os.Getwd()
@@ -188,7 +194,7 @@ func (r *reader) startDev(command string) string {
 		}
 		r.first.end(nil)
 		if !strings.Contains(r.first.errors(), "cannot be listened on") {
-			break // somebody else was faster with a port only if it says so
+			break // try again only if another process took a port first
 		}
 	}
 	r.t.Fatalf("%s did not get to print %q:\n%s", command, devLastLine, r.first.errors())
@@ -230,7 +236,7 @@ func TestDocumentedSpeed(t *testing.T) {
 	t.Parallel()
 	rows := regexp.MustCompile(`(?m)^\|.*\| \[(?:measured|calculated)\]\(([\w/]+\.md)[#)].*$`).FindAllStringSubmatch(prose(t, readme), -1)
 	if len(rows) < 3 {
-		t.Fatalf("the README has %d rows of figures", len(rows))
+		t.Fatalf("the README has %d rows of figures, want at least 3", len(rows))
 	}
 	for _, row := range rows {
 		figures := regexp.MustCompile(`\*\*([\d,.]+)\*\*`).FindAllStringSubmatch(row[0], -1)

@@ -26,8 +26,8 @@ import (
 // groups are the process groups that this test started and has not seen end.
 var groups sync.Map // of int to nothing
 
-// endWithUs ends what runs when this process is told to end: groups of their
-// own do not hear of it.
+// endWithUs kills the running process groups when this process gets SIGINT or SIGTERM, which
+// do not reach them.
 func endWithUs() (stop func()) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
@@ -74,6 +74,7 @@ func newTerminal(t *testing.T, command string) *terminal {
 		t.Fatal(err)
 	}
 	groups.Store(term.cmd.Process.Pid, nil)
+
 	go func() {
 		s := bufio.NewScanner(out)
 		for s.Scan() {
@@ -120,8 +121,8 @@ func (t *terminal) printed(last string, limit time.Duration) (out string, ok boo
 	}
 }
 
-// end presses Ctrl-C and waits until everything is gone. With t, anything but a
-// clean end is an error.
+// end presses Ctrl-C and waits until everything is gone. Unless test is nil, anything but a
+// clean exit fails it.
 func (t *terminal) end(test *testing.T) {
 	t.once.Do(func() {
 		group := -t.cmd.Process.Pid
@@ -135,10 +136,11 @@ func (t *terminal) end(test *testing.T) {
 				test.Errorf("Ctrl-C did not end %s within %v", t.cmd.Args[2], endTimeout)
 			}
 		}
+
 		// After Ctrl-C go run exits with 1. It names the program's own status if that is not 0.
 		clean := t.err == nil || strings.HasPrefix(t.cmd.Args[2], "go run ") && !regexp.MustCompile(`(?m)^(exit status|signal:) `).MatchString(t.errors())
 		if test != nil && !clean {
-			test.Errorf("after Ctrl-C %s ended with %v\n%s", t.cmd.Args[2], t.err, t.errors())
+			test.Errorf("after Ctrl-C %s ended with %v, want a clean exit\n%s", t.cmd.Args[2], t.err, t.errors())
 		}
 	})
 }
@@ -186,6 +188,7 @@ func (s *shell) run(where, commands string) string {
 	if _, err := fmt.Fprintf(s.in, "%s\necho %s\n", commands, mark); err != nil {
 		s.t.Fatal(err)
 	}
+
 	type result struct {
 		out string
 		err error
@@ -207,6 +210,7 @@ func (s *shell) run(where, commands string) string {
 			}
 		}
 	}()
+
 	select {
 	case r := <-done:
 		if r.err != nil {
@@ -233,7 +237,7 @@ func (s *shell) close() {
 	groups.Delete(s.cmd.Process.Pid)
 }
 
-// environment is this process's without what would change what the commands do.
+// environment returns this process's environment, without the variables that would affect the commands.
 func environment() (env []string) {
 	for _, kv := range os.Environ() {
 		if !strings.HasPrefix(kv, "ONCED_") && !strings.HasPrefix(kv, "CLUSTER_") {
@@ -243,8 +247,8 @@ func environment() (env []string) {
 	return append(env, nodetest.PatientRaft)
 }
 
-// offsets are those of the ports of three nodes, and of a gateway, its admin port
-// and a service behind it, to the first one.
+// offsets are the distances from the first port to those of three nodes, a gateway, its admin
+// port and the service behind it.
 var offsets = []int{0, 1, 10, 11, 20, 21, 33, 34, 43}
 
 const pagePort = 4747
@@ -277,6 +281,6 @@ func TestOnlyPortsAreMoved(t *testing.T) {
 	t.Parallel()
 	const want = `http://127.0.0.1:4757 {"leaseRemainingMs":30000}`
 	if got := portsOut(portsIn(want, 30000), 30000); got != want {
-		t.Errorf("got %s", got)
+		t.Errorf("moving the ports and moving them back = %s, want %s", got, want)
 	}
 }

@@ -19,6 +19,7 @@ func TestOneVersion(t *testing.T) {
 		}
 		return found
 	}
+
 	want := versions("CHANGELOG.md", `(?m)^## \[([\d.]+)\]`)[0]
 	compare := func(file, pattern string) int {
 		found := versions(file, pattern)
@@ -29,6 +30,7 @@ func TestOneVersion(t *testing.T) {
 		}
 		return len(found)
 	}
+
 	for file, pattern := range map[string]string{
 		"README.md":                              `This is version ([\d.]*\d)`,
 		"internal/build/info.go":                 `const Release = "v(.*)"`,
@@ -45,12 +47,13 @@ func TestOneVersion(t *testing.T) {
 			t.Errorf("%s has no version", file)
 		}
 	}
+
 	named := 0
 	for file := range textsOf(t, regexp.MustCompile(`\.(md|xml)$`)) {
 		named += compare(file, `<artifactId>onced(?:-parent|-spring)?</artifactId>\s*<version>(\d[^<]*)`)
 		compare(file, `(?:io\.github\.onced:[a-z-]+:|\bonced-(?:parent-|spring-)?)(\d+\.\d+\.\d+)`)
 	}
 	if named < 3 {
-		t.Errorf("%d versions were found in the poms of Java", named)
+		t.Errorf("found %d versions in the poms of Java, want at least 3", named)
 	}
 }

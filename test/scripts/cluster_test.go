@@ -45,7 +45,7 @@ func newCluster(t *testing.T) *sh {
 	}}
 	t.Cleanup(func() {
 		if got := c.try("stop"); got.code != 0 {
-			t.Errorf("stop: %+v", got)
+			t.Errorf("cluster.sh stop: %+v, want exit 0", got)
 		}
 		if t.Failed() {
 			for _, n := range []string{"n1", "n2", "n3"} {
@@ -76,7 +76,7 @@ func (c *sh) try(args ...string) ran {
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err = cmd.Run()
 	if _, isExit := err.(*exec.ExitError); err != nil && !isExit {
-		c.t.Fatal(err)
+		c.t.Fatalf("cluster.sh could not be run: %v", err)
 	}
 	return ran{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }
@@ -85,7 +85,7 @@ func (c *sh) run(args ...string) string {
 	c.t.Helper()
 	got := c.try(args...)
 	if got.code != 0 {
-		c.t.Fatalf("cluster.sh %s: %+v", strings.Join(args, " "), got)
+		c.t.Fatalf("cluster.sh %s: %+v, want exit 0", strings.Join(args, " "), got)
 	}
 	return got.stdout
 }
@@ -130,45 +130,45 @@ func TestClusterScript(t *testing.T) {
 	c := newCluster(t)
 	want := c.endpoint(1) + "\n" + c.endpoint(2) + "\n" + c.endpoint(3) + "\n"
 	if got := c.run("endpoints"); got != want {
-		t.Errorf("endpoints before start: %s", got)
+		t.Errorf("endpoints before start = %q, want %q", got, want)
 	}
 	if got := c.run("status"); strings.Count(got, "stopped") != 3 {
-		t.Errorf("status before start: %s", got)
+		t.Errorf("status before start = %q, want three stopped nodes", got)
 	}
 	c.fails("n2 is not running", "kill", "2")
 
 	c.run("start", "--", "--raft-multiplier", "1", "--drain-delay", "10ms")
 	for n := 1; n <= 3; n++ {
 		if got := c.httpStatus(n, "/readyz"); got != 200 {
-			t.Errorf("n%d: /readyz answers %d after start", n, got)
+			t.Errorf("n%d: /readyz after start = %d, want 200", n, got)
 		}
 	}
 	first := c.pid(1)
 	if got := c.run("start"); !strings.Contains(got, "already running") || c.pid(1) != first {
-		t.Errorf("second start: %s", got)
+		t.Errorf("second start printed %q, want \"already running\" and no new process", got)
 	}
 	leader := strings.TrimSuffix(c.run("leader"), "\n")
 	if leader != "1" && leader != "2" && leader != "3" {
-		t.Fatalf("leader printed %q", leader)
+		t.Fatalf("leader printed %q, want 1, 2 or 3", leader)
 	}
 	if got := c.run("status"); strings.Count(got, "ready") != 3 || strings.Count(got, "leads") != 1 {
-		t.Errorf("status: %s", got)
+		t.Errorf("status after start = %q, want three ready nodes, of which one leads", got)
 	}
 
 	// kill: another node becomes the leader. restart uses the arguments of start.
 	c.run("kill", "n"+leader)
 	second := strings.TrimSuffix(c.run("leader"), "\n")
 	if second == leader {
-		t.Errorf("n%s is killed and leads", leader)
+		t.Errorf("n%s is still named as the leader after it was killed", leader)
 	}
 	if got := c.try("start"); got.code != 0 || !strings.Contains(got.stdout, "started n"+leader) {
-		t.Errorf("start with one missing: %+v", got)
+		t.Errorf("start with one node down: %+v, want exit 0 and n%s started", got, leader)
 	}
 	n, _ := strconv.Atoi(leader)
 	before := c.pid(n)
 	c.run("restart", leader)
 	if c.httpStatus(n, "/healthz") != 200 || c.pid(n) == before {
-		t.Errorf("restart of a running node: process %d, then %d", before, c.pid(n))
+		t.Errorf("restart of a running node: process %d, then %d, want a new and healthy one", before, c.pid(n))
 	}
 	if runtime.GOOS == "linux" {
 		args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", c.pid(n)))
@@ -177,17 +177,17 @@ func TestClusterScript(t *testing.T) {
 		}
 	}
 
-	// pause: the node neither answers nor leads. resume: it does again.
+	// pause: the node neither responds nor leads. resume: it responds again.
 	paused, _ := strconv.Atoi(second)
 	c.run("pause", second)
 	if third := c.run("leader"); third == second+"\n" {
-		t.Errorf("n%s is paused and leads", second)
+		t.Errorf("n%s is still named as the leader while it is paused", second)
 	}
 	if got := c.run("status"); !strings.Contains(got, "paused") {
-		t.Errorf("status: %s", got)
+		t.Errorf("status after pause = %q, want a paused node", got)
 	}
 	if got := c.httpStatus(paused, "/healthz"); got != 0 {
-		t.Errorf("a paused node answers %d", got)
+		t.Errorf("/healthz of a paused node = %d, want no response", got)
 	}
 	c.run("resume", "n"+second)
 	nodetest.Eventually(t, "the resumed node is ready", func() bool { return c.httpStatus(paused, "/readyz") == 200 })
@@ -232,8 +232,8 @@ func alive(pid int) bool {
 	return err == nil && !bytes.Contains(b, []byte(") Z "))
 }
 
-// A node with a known id and an empty disk is refused before it answers anything, with
-// an error that says what to do (cluster/DESIGN.md, traps R34 and R35, B09).
+// A node with a known id and an empty disk has forgotten its votes and its log (B09). So it
+// is refused before it serves anything, with an error that says what to do.
 func TestB09_WipedNodeIsRefused(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -262,6 +262,7 @@ func TestClusterScriptSparesStrangers(t *testing.T) {
 		_ = stranger.Process.Kill()
 		<-ended
 	}()
+
 	if err := os.MkdirAll(c.dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -273,6 +274,7 @@ func TestClusterScriptSparesStrangers(t *testing.T) {
 		c.fails("n1 is not running", "pause", "1")
 		c.run("stop")
 	}
+
 	select {
 	case err := <-ended:
 		ended <- err

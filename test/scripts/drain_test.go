@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// do sends one call, and returns the answer and its body.
+// do sends one call, and returns the response and its body.
 func (s *server) do(method, path, body string, header ...string) (*http.Response, string, error) {
 	req, err := http.NewRequest(method, fmt.Sprintf("http://127.0.0.1:%d%s", s.port, path), strings.NewReader(body))
 	if err != nil {
@@ -40,36 +40,39 @@ func TestB34_DrainServesOn(t *testing.T) {
 	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "60s")
 	s.Says("cluster n1 ready")
 	if res, body, err := s.do("GET", "/readyz", ""); err != nil || res.StatusCode != 200 || res.Close {
-		t.Fatal(res, body, err)
+		t.Fatalf("/readyz before SIGTERM = %v %s, %v, want 200 on a connection that stays open", res, body, err)
 	}
+
 	s.Signal(syscall.SIGTERM)
 	closed := false
-	nodetest.Eventually(t, "/readyz answers 503 after SIGTERM", func() bool {
+	nodetest.Eventually(t, "after SIGTERM, /readyz responds with 503 and the old connection is closed", func() bool {
 		res, body, err := s.do("GET", "/readyz", "")
 		if err != nil {
-			t.Fatal("while draining:", err)
+			t.Fatal("/readyz got no response while draining:", err)
 		}
 		if res.StatusCode == 503 && !strings.Contains(body, "staying: the node is about to stop") {
-			t.Errorf("draining: %s", body)
+			t.Errorf("/readyz while draining = %s, want it to say that the node is about to stop", body)
 		}
 		closed = closed || res.Close
 		return res.StatusCode == 503 && closed
 	})
+
 	if res, body, err := s.do("GET", "/readyz", ""); err != nil || res.StatusCode != 503 || res.Close {
-		t.Errorf("while draining: %v %s %v", res, body, err)
+		t.Errorf("/readyz while draining = %v %s, %v, want 503 on a connection that stays open", res, body, err)
 	}
 	for n := range 3 {
 		res, body, err := s.do("POST", "/v1/namespaces/default/reserve", fmt.Sprintf(`{"key":"order-000%d"}`, n))
 		if err != nil || res.StatusCode != 201 || res.Close {
-			t.Errorf("while draining: %v %s %v", res, body, err)
+			t.Errorf("reserve while draining = %v %s, %v, want 201 on a connection that stays open", res, body, err)
 		}
 	}
 	if res, body, err := s.do("GET", "/healthz", ""); err != nil || res.StatusCode != 200 {
-		t.Error("a draining node is alive:", body, err)
+		t.Errorf("/healthz while draining = %v %s, %v, want 200", res, body, err)
 	}
+
 	s.Signal(syscall.SIGTERM) // a second signal means that the caller does not want to wait
 	if code := s.Exit(); code != 130 {
-		t.Errorf("exit %d", code)
+		t.Errorf("exit code after a second SIGTERM = %d, want 130", code)
 	}
 }
 
@@ -80,6 +83,7 @@ func TestRequestLog(t *testing.T) {
 	const key = "customer-4711-invoice-0815"
 	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "0s", "--log-level", "debug", "--log-format", "json")
 	s.Says("cluster n1 ready")
+
 	ns := "/v1/namespaces/default"
 	_, answer, err := s.do("POST", ns+"/reserve", `{"key":"`+key+`"}`, "X-Correlation-ID", "correlation-of-the-test")
 	if err != nil {
@@ -87,8 +91,9 @@ func TestRequestLog(t *testing.T) {
 	}
 	token := regexp.MustCompile(`"token":"(\d+)"`).FindStringSubmatch(answer)
 	if token == nil {
-		t.Fatal(answer)
+		t.Fatalf("reserve = %s, want a grant with a fencing token", answer)
 	}
+
 	for _, call := range []struct{ method, path, body string }{
 		{"GET", ns + "/records/" + key, ""},
 		{"GET", ns + "/records/" + key + "/", ""},
@@ -105,13 +110,15 @@ func TestRequestLog(t *testing.T) {
 		{"PATCH", ns + "/records/" + key, `{}`},
 	} {
 		if _, _, err := s.do(call.method, call.path, call.body, "Idempotency-Key", key); err != nil {
-			t.Fatal(call, err)
+			t.Fatalf("the request %v got no response: %v", call, err)
 		}
 	}
+
 	s.Signal(syscall.SIGTERM)
 	if code := s.Exit(); code != 0 {
-		t.Errorf("exit %d", code)
+		t.Errorf("exit code after SIGTERM = %d, want 0", code)
 	}
+
 	log := s.Stderr.String()
 	sum := sha256.Sum256([]byte(key))
 	var line string
@@ -120,11 +127,15 @@ func TestRequestLog(t *testing.T) {
 			line = l
 		}
 	}
-	for _, part := range []string{`"msg":"request"`, `"operation":"reserve"`, `"status":201`, `"outcome":"reserved"`, `"key_hash":"` + hex.EncodeToString(sum[:8]) + `"`} {
+	for _, part := range []string{
+		`"msg":"request"`, `"operation":"reserve"`, `"status":201`, `"outcome":"reserved"`,
+		`"key_hash":"` + hex.EncodeToString(sum[:8]) + `"`,
+	} {
 		if !strings.Contains(line, part) {
-			t.Errorf("no %s in the line of the reserve: %s", part, line)
+			t.Errorf("the log line of the reserve lacks %s: %s", part, line)
 		}
 	}
+
 	for _, l := range strings.Split(log+s.Stdout.String(), "\n") {
 		if strings.Contains(l, key) || strings.Contains(l, "customer-4711") {
 			t.Errorf("the key is in the log: %s", l)

@@ -41,6 +41,7 @@ func TestClusterScriptWaitsForTheLastThread(t *testing.T) {
 		_ = left.Process.Kill()
 		_ = left.Wait()
 	}()
+
 	var stat []string // what comes after the name in parentheses
 	for end := time.Now().Add(10 * time.Second); len(stat) == 0 || stat[0] != "Z"; time.Sleep(time.Millisecond) {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", left.Process.Pid))
@@ -49,12 +50,14 @@ func TestClusterScriptWaitsForTheLastThread(t *testing.T) {
 		}
 		stat = strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:]))
 	}
+
 	if err := os.MkdirAll(filepath.Join(c.dir, "n1"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(filepath.Join(c.dir, "n1.pid"), fmt.Appendf(nil, "%d %s\n", left.Process.Pid, stat[19]), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	c.fails("n1 runs: its data is removed only when it is stopped", "wipe", "1")
 	c.run("kill", "1")
 	c.run("wipe", "1")

@@ -17,7 +17,7 @@ func wantFailureToSay(t *testing.T, lane string, env []string, texts ...string) 
 	lines := strings.Split(strings.TrimSuffix(out, "\n"), "\n")
 	end := strings.Join(lines[max(0, len(lines)-40):], "\n")
 	if passed {
-		t.Fatalf("the gate has passed:\n%s", end)
+		t.Fatalf("the gate passed, want it to fail:\n%s", end)
 	}
 	for _, text := range texts {
 		if !strings.Contains(end, text) {

@@ -43,7 +43,8 @@ func TestTheGateFailsWithAnyKindOfStep(t *testing.T) {
 		out, passed := runSteps(t, lane, "KEEP_GOING=1")
 		table := regexp.MustCompile(`(?m)^broken +` + kind + ` +FAILED .*\nlater +step +ok `)
 		if passed || !table.MatchString(out) || !strings.Contains(out, "the cause") || strings.Contains(out, "unreachable") {
-			t.Errorf("a failed %s: passed is %t\n%s", kind, passed, out)
+			t.Errorf("a broken %s: passed = %t, want it to fail at its first error, and the next step to run\n%s",
+				kind, passed, out)
 		}
 	}
 }
@@ -52,7 +53,7 @@ func TestTheGateStopsAtAFailure(t *testing.T) {
 	t.Parallel()
 	out, passed := runSteps(t, "aside endless sleep 1000\nstep broken false\nstep later true")
 	if passed || !regexp.MustCompile(`(?m)^later +step +not run `).MatchString(out) {
-		t.Errorf("passed is %t\n%s", passed, out)
+		t.Errorf("passed = %t, want a failure, and the step after the broken one not run\n%s", passed, out)
 	}
 }
 
@@ -69,7 +70,7 @@ beside writer sh -c 'echo >pipe && touch written'
 step reader cat pipe
 step after test -f written`)
 	if !passed || strings.Count(out, ": ok, ") != 7 {
-		t.Errorf("passed is %t\n%s", passed, out)
+		t.Errorf("passed = %t, want all 7 steps ok, each after those that it needs\n%s", passed, out)
 	}
 }
 
@@ -77,7 +78,7 @@ func TestTheGateRefusesAnUnknownStep(t *testing.T) {
 	t.Parallel()
 	for _, filter := range []string{"rice", "vet|rice"} {
 		if out, passed := runSteps(t, "step vet true\nstep race true", "STEPS="+filter); passed || !strings.Contains(out, "rice") {
-			t.Errorf("%s: passed is %t\n%s", filter, passed, out)
+			t.Errorf("STEPS=%s: passed = %t, want a failure that names the unknown step\n%s", filter, passed, out)
 		}
 	}
 }
@@ -87,7 +88,7 @@ func TestTheGateSeesEachWayToFail(t *testing.T) {
 	for _, body := range []string{"false | cat", "x=$(false; echo)", "kill 0"} {
 		out, passed := runSteps(t, "broken() { "+body+"; }\nstep broken broken\nstep later true")
 		if passed || !regexp.MustCompile(`(?m)^broken +step +FAILED .*\nlater +step +not run `).MatchString(out) {
-			t.Errorf("%s: passed is %t\n%s", body, passed, out)
+			t.Errorf("a step that runs %q: passed = %t, want it FAILED and the next not run\n%s", body, passed, out)
 		}
 	}
 }
@@ -99,7 +100,7 @@ func TestTheGateEndsWhatAStepLeavesBehind(t *testing.T) {
 exec 3>&1
 step careless sh -c 'trap "" TERM; (sleep 60; echo survived >&3) &'`)
 	if !passed || strings.Contains(out, "survived") {
-		t.Errorf("passed is %t\n%s", passed, out)
+		t.Errorf("passed = %t, want true, and the child that the step left killed\n%s", passed, out)
 	}
 }
 
@@ -113,7 +114,7 @@ func TestTheGateLetsAnInterruptedStepCleanUp(t *testing.T) {
 }
 step tidy tidy`)
 	if passed || !strings.Contains(out, "cleaned") {
-		t.Errorf("passed is %t\n%s", passed, out)
+		t.Errorf("interrupted gate: passed = %t, want a failure after the step has cleaned up\n%s", passed, out)
 	}
 }
 
@@ -126,7 +127,7 @@ first slow sh -c 'echo >started; sleep 60; echo survived >&3'
 set -T
 trap 'if [[ $BASHPID = $$ && -n ${!:-} ]]; then trap - DEBUG; read -r <started; echo interrupted; kill $$; fi' DEBUG`)
 	if passed || !strings.Contains(out, "interrupted") || strings.Contains(out, "survived") {
-		t.Errorf("passed is %t\n%s", passed, out)
+		t.Errorf("interrupted gate: passed = %t, want a failure, and the step just started killed\n%s", passed, out)
 	}
 }
 
@@ -137,6 +138,6 @@ func TestOnlyTheGateItselfCleansUp(t *testing.T) {
 (eval "$inherited")
 step later test -d "$work"`)
 	if !passed {
-		t.Error(out)
+		t.Errorf("the gate failed after a subshell ran its EXIT trap, want its work folder kept:\n%s", out)
 	}
 }

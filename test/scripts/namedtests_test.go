@@ -14,6 +14,7 @@ func TestANamedTestMustPass(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	module := t.TempDir()
 	for name, text := range map[string]string{
 		"go.mod": "module sample\n",
@@ -28,6 +29,7 @@ func TestANamedTestMustPass(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for names, complaint := range map[string]string{
 		"TestPasses\nTestPassesToo": "",
 		"TestPasses TestRenamed":    "TestRenamed did not run",
@@ -37,7 +39,8 @@ func TestANamedTestMustPass(t *testing.T) {
 	} {
 		out, err := exec.Command(script, names, "-C", module, "-vet=off", ".").CombinedOutput()
 		if (err != nil) != (complaint != "") || !strings.Contains(string(out), complaint) {
-			t.Errorf("%q: %v\n%s", names, err, out)
+			t.Errorf("named-tests.sh %q: error = %v, want the complaint %q, or success if that is empty\n%s",
+				names, err, complaint, out)
 		}
 	}
 }

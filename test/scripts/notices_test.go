@@ -14,17 +14,19 @@ func TestNoticesCoverEveryModule(t *testing.T) {
 	program := nodetest.Onced(t)
 	info, err := buildinfo.ReadFile(program)
 	if err != nil || len(info.Deps) == 0 {
-		t.Fatal("no modules: ", err)
+		t.Fatal("the program's build info lists no modules: ", err)
 	}
+
 	cmd := exec.Command("scripts/notices.sh", program)
 	cmd.Dir = "../.." // the module that built the program
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%v: %s", err, out[max(0, len(out)-500):])
+		t.Fatalf("notices.sh failed: %v: %s", err, out[max(0, len(out)-500):])
 	}
+
 	for _, module := range info.Deps {
 		if !strings.Contains(string(out), "\n==== "+module.Path+"@"+module.Version+": ") {
-			t.Errorf("%s is missing", module.Path)
+			t.Errorf("the notices lack the module %s", module.Path)
 		}
 	}
 	for _, source := range []string{"github.com/hashicorp/raft", "github.com/hashicorp/go-immutable-radix", "github.com/hashicorp/raft-boltdb"} {

@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// TestRelease creates a release for this platform, and uses it like a user would.
+// Creates a release for this platform, and uses it as a user would.
 func TestRelease(t *testing.T) {
 	head, err := exec.Command("git", "rev-parse", "HEAD").Output()
 	if err != nil {
@@ -29,20 +29,21 @@ func TestRelease(t *testing.T) {
 		cmd.Env = append(os.Environ(), "OUT="+first)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%s: %v\n%s", command, err, out)
+			t.Fatalf("%s failed: %v\n%s", command, err, out)
 		}
 		return string(out)
 	}
 
 	in(".", "../../scripts/release.sh v0.0.1-test "+platform)
-	// The same commit, the same bytes.
+	// The same commit must give the same bytes.
 	in(".", "umask 077; OUT="+second+" TZ=Asia/Tokyo ../../scripts/release.sh v0.0.1-test "+platform)
 	in(second, "cmp checksums.txt $OUT/checksums.txt")
 
 	in(first, "sha256sum --check --strict checksums.txt")
 	in(first, "tar -xzf onced_0.0.1-test_"+strings.ReplaceAll(platform, "/", "_")+".tar.gz")
 	in(first, "test -s LICENSE -a -s README.md -a -s CHANGELOG.md")
-	in(first, "test -s docs/repair/alerts.md -a -s deploy/chart/Chart.yaml -a -s deploy/systemd/onced.service -a -s scripts/systemd/onced.service -a -s scripts/monitoring/alerts.yaml -a -s scripts/kubernetes/onced.yaml")
+	in(first, "test -s docs/repair/alerts.md -a -s deploy/chart/Chart.yaml -a -s deploy/systemd/onced.service "+
+		"-a -s scripts/systemd/onced.service -a -s scripts/monitoring/alerts.yaml -a -s scripts/kubernetes/onced.yaml")
 	in(first, "test -s docs/README.md -a -s docs/uncertain.svg -a -s clients/python/README.md -a -s clients/recipes/queue.go -a -s examples/service.toml")
 	if runtime.GOOS == "linux" { // the image has the archive's binary
 		in(first, `mkdir image; cd image; tar -xf ../onced_0.0.1-test_image.tar; tar -xzf "$(ls -S blobs/sha256/* | head -n 1)"
@@ -51,6 +52,7 @@ func TestRelease(t *testing.T) {
 	for _, module := range []string{"Go", "github.com/hashicorp/raft", "github.com/cockroachdb/pebble/v2"} {
 		in(first, "grep -E '^==== "+module+"(@.*)?: LICENSE' THIRD-PARTY.txt")
 	}
+
 	toolchain := strings.TrimSpace(in(".", "sed -n 's/^toolchain //p' ../../go.mod")) // whichever Go runs this test
 	says := fmt.Sprintf("v0.0.1-test (%s, %s, commit %.12s)\n", toolchain, platform, commit)
 	for _, program := range []string{"onced", "onced-chaos"} {

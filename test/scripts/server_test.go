@@ -48,27 +48,28 @@ func TestServer(t *testing.T) {
 	s.Says(fmt.Sprintf("node n1, API http://127.0.0.1:%d, other nodes at 127.0.0.1:%d, data in %s\n", port, port+1, data))
 	s.Says("cluster n1 ready, leader n1, can lose 0 nodes\n")
 	if status, body, err := s.reserve("order-0001", ""); status != 201 {
-		t.Fatal(status, body, err)
+		t.Fatalf("first reserve = %d %s, %v, want 201", status, body, err)
 	}
 	s.HasCoarseTimers()
 
 	second := startServer(t, nodetest.FreeBlock(t), "--data-dir", data)
 	if code := second.Exit(); code != 78 || !strings.Contains(second.Stderr.String(), "in use by another process") {
-		t.Errorf("second process on the same data: exit %d", code)
+		t.Errorf("second process on the same data: exit code %d, want 78 and \"in use by another process\"", code)
 	}
 
 	s.Signal(syscall.SIGTERM)
 	if code := s.Exit(); code != 0 {
-		t.Errorf("SIGTERM: exit %d", code)
+		t.Errorf("exit code after SIGTERM = %d, want 0", code)
 	}
 	again := startServer(t, port, "--data-dir", data, "--log-format", "json")
 	again.Says("cluster n1 ready")
 	if status, body, err := again.reserve("order-0001", ""); status != 409 || !strings.Contains(body, "idempotency_in_flight") {
-		t.Error(status, body, err)
+		t.Errorf("second reserve after a restart = %d %s, %v, want 409 idempotency_in_flight", status, body, err)
 	}
+
 	other := startServer(t, nodetest.FreeBlock(t), "--data-dir", filepath.Join(data, "none"), "--node-id", "n/1")
 	if code := other.Exit(); code != 78 || !strings.Contains(other.Stderr.String(), "--node-id") {
-		t.Errorf("malformed id: exit %d", code)
+		t.Errorf("malformed node id: exit code %d, want 78 and an error that names --node-id", code)
 	}
 }
 
@@ -87,12 +88,12 @@ func TestServerWaitsForTheOthers(t *testing.T) {
 		}
 		res.Body.Close()
 		if res.StatusCode != want {
-			t.Errorf("%s answers %d, want %d", path, res.StatusCode, want)
+			t.Errorf("%s while the other nodes are missing = %d, want %d", path, res.StatusCode, want)
 		}
 	}
 	s.Signal(syscall.SIGTERM)
 	if code := s.Exit(); code != 0 {
-		t.Errorf("SIGTERM: exit %d", code)
+		t.Errorf("exit code after SIGTERM = %d, want 0", code)
 	}
 }
 
@@ -101,7 +102,7 @@ func TestServerWaitsForTheOthers(t *testing.T) {
 func parked(t *testing.T, s *server) (answer chan string) {
 	t.Helper()
 	if status, body, err := s.reserve("order-0001", ""); status != 201 {
-		t.Fatal(status, body, err)
+		t.Fatalf("first reserve = %d %s, %v, want 201", status, body, err)
 	}
 	answer = make(chan string, 1)
 	conn := make(chan struct{})
@@ -111,16 +112,16 @@ func parked(t *testing.T, s *server) (answer chan string) {
 		answer <- fmt.Sprint(status, " ", body, err)
 	}()
 	<-conn
-	// Whether it waits cannot be seen from outside, only that it has no answer yet.
+	// Whether it waits cannot be seen from outside, only that it has no response yet.
 	select {
 	case a := <-answer:
-		t.Fatal("not parked:", a)
+		t.Fatalf("the duplicate got %s at once, want it to wait for the first attempt", a)
 	case <-time.After(300 * time.Millisecond):
 	}
 	return answer
 }
 
-// A shutdown answers waiting calls instead of closing their connections.
+// A shutdown responds to waiting calls instead of closing their connections.
 func TestServerStopAnswersTheParked(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir())
@@ -128,10 +129,10 @@ func TestServerStopAnswersTheParked(t *testing.T) {
 	answer := parked(t, s)
 	s.Signal(syscall.SIGTERM)
 	if a := <-answer; !strings.HasPrefix(a, "409 ") && !strings.HasPrefix(a, "503 ") {
-		t.Errorf("answered: %s", a)
+		t.Errorf("at shutdown the waiting duplicate got %s, want 409 or 503", a)
 	}
 	if code := s.Exit(); code != 0 {
-		t.Errorf("exit %d", code)
+		t.Errorf("exit code after SIGTERM = %d, want 0", code)
 	}
 }
 
@@ -145,6 +146,6 @@ func TestServerSecondSignal(t *testing.T) {
 	s.Says("stopping")
 	s.Signal(syscall.SIGTERM)
 	if code := s.Exit(); code != 130 {
-		t.Errorf("exit %d", code)
+		t.Errorf("exit code after a second SIGTERM = %d, want 130", code)
 	}
 }

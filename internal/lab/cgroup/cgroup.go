@@ -54,8 +54,8 @@ func (g *Group) Set(name, value string) error {
 // Add moves a process into the group.
 func (g *Group) Add(pid int) error { return g.Set("cgroup.procs", strconv.Itoa(pid)) }
 
-// SetCores gives a group of the controller cpu so much of a core in every 100 ms, as the limit
-// of a container does. 0 lifts the limit.
+// SetCores limits a group of the cpu controller to this many cores, measured over 100 ms, as the
+// limit of a container does. 0 lifts the limit.
 func (g *Group) SetCores(cores float64) error { return g.SetCoresPer(cores, 100*time.Millisecond) }
 
 // SetCoresPer is SetCores with another period. With a short one, a process runs slowly instead of

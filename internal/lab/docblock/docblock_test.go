@@ -24,7 +24,7 @@ func saved(t *testing.T, page string) string {
 func holds(t *testing.T, file, want string) {
 	t.Helper()
 	if got, _ := os.ReadFile(file); string(got) != want {
-		t.Errorf("got\n%s\nwant\n%s", got, want)
+		t.Errorf("the page is:\n%s\nwant:\n%s", got, want)
 	}
 }
 
@@ -32,7 +32,7 @@ func TestWriteChangesOneBlock(t *testing.T) {
 	for _, lineEnd := range []string{"\n", "\r\n"} {
 		file := saved(t, strings.ReplaceAll(pageWith("old\n"), "\n", lineEnd))
 		if names, err := Bench.Check(file); err != nil || !slices.Equal(names, []string{"a", "b"}) {
-			t.Errorf("%v, %v", names, err)
+			t.Errorf("Check with the line end %q = %v, %v, want the blocks a and b", lineEnd, names, err)
 		}
 		if err := Bench.Write(file, "a", "new $1\n"); err != nil {
 			t.Fatal(err)
@@ -61,7 +61,7 @@ func TestSpoiledPagesAreLeftAlone(t *testing.T) {
 	} {
 		file := saved(t, page)
 		if err := Bench.WriteRow(file, "a", "", "| y | 1 |\n"); err == nil || !strings.Contains(err.Error(), complaint) {
-			t.Errorf("want %q, got %v", complaint, err)
+			t.Errorf("WriteRow on a damaged page: error = %v, want one with %q", err, complaint)
 		}
 		holds(t, file, page)
 	}

@@ -64,8 +64,10 @@ func Start(ctx context.Context, weed, dir string) (*Server, error) {
 	if err := os.WriteFile(filepath.Join(dir, "s3.json"), []byte(identities), 0o600); err != nil {
 		return nil, err
 	}
+
 	cmd := exec.Command(weed, "-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1",
-		"-master.telemetry=false", "-master.peers=none", "-master.volumeSizeLimitMB=1024", "-volume.max=64", "-volume.minFreeSpace=100MiB",
+		"-master.telemetry=false", "-master.peers=none", "-master.volumeSizeLimitMB=1024",
+		"-volume.max=64", "-volume.minFreeSpace=100MiB",
 		"-filer.localSocket=filer.sock", "-s3", "-s3.config=s3.json", "-s3.localSocket=s3.sock", "-s3.port.iceberg=0")
 	port, err := localcluster.FreePorts(8)
 	if err != nil {
@@ -86,7 +88,8 @@ func StartRclone(ctx context.Context, rclone, dir string) (*Server, error) {
 	if err := os.Mkdir(filepath.Join(dir, "buckets"), 0o700); err != nil {
 		return nil, err
 	}
-	cmd := exec.Command(rclone, "serve", "s3", "buckets", "--addr", localcluster.Address(port), "--auth-key", AccessKeyID+","+SecretKey)
+	cmd := exec.Command(rclone, "serve", "s3", "buckets",
+		"--addr", localcluster.Address(port), "--auth-key", AccessKeyID+","+SecretKey)
 	return start(ctx, "rclone", cmd, dir, port)
 }
 
@@ -97,6 +100,7 @@ func start(ctx context.Context, name string, cmd *exec.Cmd, dir string, port int
 	if err != nil {
 		return nil, err
 	}
+
 	address := localcluster.Address(port)
 	if err := makeBucket(ctx, address, process); err != nil {
 		process.Kill()
@@ -107,7 +111,11 @@ func start(ctx context.Context, name string, cmd *exec.Cmd, dir string, port int
 
 // makeBucket returns once the bucket takes an object.
 func makeBucket(ctx context.Context, address string, server *localcluster.Process) error {
-	client, err := minio.New(address, &minio.Options{Creds: credentials.NewStaticV4(AccessKeyID, SecretKey, ""), Region: "us-east-1", MaxRetries: 1})
+	client, err := minio.New(address, &minio.Options{
+		Creds:      credentials.NewStaticV4(AccessKeyID, SecretKey, ""),
+		Region:     "us-east-1",
+		MaxRetries: 1,
+	})
 	if err != nil {
 		return err
 	}

@@ -38,6 +38,7 @@ func Read(t testing.TB, file string) Page {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := Page{t: t, file: file}
 	var open *Block
 	for i, line := range strings.Split(string(text), "\n") {
@@ -54,6 +55,7 @@ func Read(t testing.TB, file string) Page {
 			p.parts = append(p.parts, part{line: line})
 		}
 	}
+
 	if open != nil {
 		t.Fatalf("%s:%d: the block is not closed", file, open.Line)
 	}

@@ -14,6 +14,7 @@ func TestSections(t *testing.T) {
 	if err := os.WriteFile(file, []byte(strings.ReplaceAll(text, "'''", fence)), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	page := Read(t, file)
 	one := page.Section("One")
 	for name, c := range map[string]struct{ got, want []string }{
@@ -28,6 +29,6 @@ func TestSections(t *testing.T) {
 		}
 	}
 	if got, want := page.Blocks()[1], (Block{"text", "said\n", 9, 11}); got != want {
-		t.Errorf("%+v, want %+v", got, want)
+		t.Errorf("the second block = %+v, want %+v", got, want)
 	}
 }

@@ -32,6 +32,7 @@ func Build(t testing.TB, folder string, args ...string) string {
 	if done {
 		return dir
 	}
+
 	root, err := moduleRoot()
 	if err != nil {
 		t.Fatal(err)
@@ -40,12 +41,14 @@ func Build(t testing.TB, folder string, args ...string) string {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	// go test runs packages at the same time.
 	unlock, err := lockedfile.MutexAt(dir + ".lock").Lock()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer unlock()
+
 	run := func(args ...string) string {
 		cmd := exec.Command("go", args...)
 		cmd.Dir = root
@@ -58,13 +61,16 @@ func Build(t testing.TB, folder string, args ...string) string {
 		return string(out)
 	}
 	run(append([]string{"build", "-buildvcs=false", "-ldflags=-s -w", "-o", dir + "/"}, args...)...)
-	// go test repeats an old result as long as the files that a test has looked at
-	// are the same. So look at the sources.
-	for source := range strings.Lines(run(append([]string{"list", "-deps", "-f", "{{with .Module}}{{if .Main}}{{$.Dir}}{{end}}{{end}}"}, args...)...)) {
+
+	// go test reuses a cached result as long as the files that a test has read are unchanged.
+	// So read the folders of the sources.
+	const ownFolders = "{{with .Module}}{{if .Main}}{{$.Dir}}{{end}}{{end}}"
+	for source := range strings.Lines(run(append([]string{"list", "-deps", "-f", ownFolders}, args...)...)) {
 		if _, err := os.ReadDir(strings.TrimSpace(source)); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	built[folder] = dir
 	return dir
 }

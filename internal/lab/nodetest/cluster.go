@@ -56,15 +56,17 @@ func startCluster(t testing.TB, onced string, secure bool, flags []string) *Clus
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c := NewCluster(t, plan, onced, flags...)
 		err = c.Cluster.Start(t.Context(), c.Members...)
 		if err == nil {
 			return c
 		}
+
 		c.Kill()
 		portTaken := func(p *Process) bool { return strings.Contains(p.Stderr.String(), "cannot be listened on") }
 		if !slices.ContainsFunc(c.Procs, portTaken) {
-			t.Fatal(err)
+			t.Fatalf("the cluster of three nodes did not start: %v", err)
 		}
 	}
 	t.Fatal("five free blocks of ports were taken by others")

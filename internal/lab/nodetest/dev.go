@@ -20,7 +20,7 @@ func Dev(t testing.TB) (port int) {
 			return port
 		}
 		if p.Exit() != 78 { // 78: another process took the port first, so try again
-			t.Fatalf("onced dev ended with %d: %s", p.Exit(), p.Stderr.Tail())
+			t.Fatalf("onced dev exited with code %d before it was ready: %s", p.Exit(), p.Stderr.Tail())
 		}
 	}
 	t.Fatal("five free blocks of ports were taken by others")

@@ -58,7 +58,8 @@ func start(t testing.TB, env, line []string) *Process {
 	t.Cleanup(func() {
 		p.Kill()
 		if t.Failed() {
-			t.Logf("%s\n%v. Its last lines:\n%s\n%s", strings.Join(p.Cmd.Args, " "), p.Cmd.ProcessState, p.Stdout.Tail(), p.Stderr.Tail())
+			t.Logf("%s\n%v. Its last lines:\n%s\n%s",
+				strings.Join(p.Cmd.Args, " "), p.Cmd.ProcessState, p.Stdout.Tail(), p.Stderr.Tail())
 		}
 	})
 	return p
@@ -91,7 +92,7 @@ func (p *Process) Exit() int {
 // the line that has it.
 func (p *Process) Says(text string) (line string) {
 	p.t.Helper()
-	Eventually(p.t, "the process says "+text, func() bool {
+	Eventually(p.t, "the process prints "+text, func() bool {
 		running := p.Running()
 		for _, said := range []string{p.Stdout.String(), p.Stderr.String()} {
 			for l := range strings.Lines(said) {
@@ -102,7 +103,7 @@ func (p *Process) Says(text string) (line string) {
 			}
 		}
 		if !running {
-			p.t.Fatalf("%s ended without saying %q", strings.Join(p.Cmd.Args, " "), text)
+			p.t.Fatalf("%s exited without printing %q", strings.Join(p.Cmd.Args, " "), text)
 		}
 		return false
 	})
@@ -142,7 +143,7 @@ func Eventually(t testing.TB, what string, ok func() bool) {
 	defer cancel()
 	for ; !ok(); <-look.C {
 		if patience.Err() != nil {
-			t.Fatalf("not within a minute: %s", what)
+			t.Fatalf("timed out after a minute, waiting for this: %s", what)
 		}
 	}
 }

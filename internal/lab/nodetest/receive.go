@@ -14,7 +14,7 @@ func Receive[T any](t testing.TB, from <-chan T) (value T) {
 	select {
 	case value = <-from:
 	case <-patience.Done():
-		t.Fatalf("the channel gave nothing within %s", Limit)
+		t.Fatalf("timed out after %s, waiting to receive from a %T", Limit, from)
 	}
 	return value
 }

@@ -39,7 +39,7 @@ func releaseFolder(t testing.TB, args ...string) string {
 		Missing(t, "a Git clone with its whole history")
 	}
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, &stderr)
+		t.Fatalf("getting a release with %s: %v\n%s", cmd, err, &stderr)
 	}
 	return strings.TrimSpace(string(folder))
 }

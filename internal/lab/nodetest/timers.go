@@ -15,6 +15,6 @@ func (p *Process) HasCoarseTimers() {
 	}
 	slack, err := os.ReadFile(fmt.Sprintf("/proc/%d/timerslack_ns", p.Pid()))
 	if string(slack) != "1000000\n" && !os.IsPermission(err) {
-		p.t.Errorf("its timers are late by up to %s ns, %v", slack, err)
+		p.t.Errorf("timer slack of the process = %q ns (error %v), want 1000000", slack, err)
 	}
 }

@@ -1,6 +1,6 @@
 // Package openapitest compares the HTTP traffic of tests with an OpenAPI document.
-// A Transport checks each request and answer that it carries, and a Contract
-// reports at the end which described answers no test has seen. It is only for
+// A Transport checks each request and response that it carries, and a Contract
+// reports at the end which described responses no test has seen. It is only for
 // tests: nothing in the binary may import it.
 package openapitest
 
@@ -17,19 +17,19 @@ import (
 	"github.com/gorilla/mux"
 )
 
-// Answer is a described answer of an operation: its operationId, and a status code
-// or "default".
+// Answer identifies a described response of an operation: its operationId, and a status
+// code or "default".
 type Answer struct{ Operation, Status string }
 
 func (a Answer) String() string { return a.Operation + " " + a.Status }
 
-// Contract is an OpenAPI document, and which answers were seen. It is safe for
+// Contract is an OpenAPI document, and which responses were seen. It is safe for
 // concurrent use.
 type Contract struct {
 	doc    *Document
 	router *mux.Router
 
-	sample int // the most exchanges to check for each Answer; 0: all
+	sample int // the most exchanges to check for each described response; 0: all
 
 	mu   sync.Mutex // guards seen
 	seen map[Answer]int
@@ -50,7 +50,7 @@ func Load(source []byte) (*Contract, error) {
 }
 
 // Sample makes the transports check only the first n exchanges with the same
-// Answer, and none of more than 32 KiB. A check takes milliseconds, which is too
+// operation and status, and none of more than 32 KiB. A check takes milliseconds, which is too
 // slow for load tests. Call it before the first Transport.
 func (c *Contract) Sample(n int) { c.sample = n }
 
@@ -61,18 +61,18 @@ const sampledBytes = 32 << 10
 //
 //   - a request that the document forbids, but that was not refused with a 4xx (for
 //     a batch, each part counts; tests send such requests on purpose);
-//   - an answer whose status, headers or body the document does not describe;
-//   - an answer below 400, except to OPTIONS, on a path or method that the document
+//   - a response whose status, headers or body the document does not describe;
+//   - a response below 400, except to OPTIONS, on a path or method that the document
 //     lacks.
 //
 // HEAD is compared with the description of GET, without a body. Both bodies are
-// read completely before the answer is returned. report must be safe for concurrent
+// read completely before the response is returned. report must be safe for concurrent
 // use, like testing.T's Errorf.
 func (c *Contract) Transport(base http.RoundTripper, report func(format string, args ...any)) http.RoundTripper {
 	return &transport{contract: c, base: base, report: report}
 }
 
-// Unseen returns the described answers that no Transport has carried, sorted.
+// Unseen returns the described responses that no Transport has carried, sorted.
 func (c *Contract) Unseen() []Answer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -116,10 +116,12 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		sent.Body = io.NopCloser(bytes.NewReader(body))
 	}
+
 	res, err := t.base.RoundTrip(sent)
 	if err != nil {
 		return nil, err
 	}
+
 	var answer []byte
 	if !endless(res) {
 		answer, err = io.ReadAll(res.Body)
@@ -130,13 +132,14 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		res.Body = io.NopCloser(io.MultiReader(bytes.NewReader(answer), failing{err}))
 		return res, nil
 	}
+
 	for _, fault := range t.contract.check(r, body, res, answer) {
 		t.report("%s %s: %d: %v\n%s", r.Method, r.URL, res.StatusCode, fault, answer)
 	}
 	return res, nil
 }
 
-// endless reports whether an answer is a stream that lasts as long as somebody
+// endless reports whether a response is a stream that lasts as long as somebody
 // listens.
 func endless(res *http.Response) bool {
 	return strings.HasPrefix(res.Header.Get("Content-Type"), "text/event-stream")
@@ -166,11 +169,13 @@ func (c *Contract) check(r *http.Request, body []byte, res *http.Response, answe
 		}
 		return faults
 	}
+
 	template, _ := match.Route.GetPathTemplate()
 	op := c.doc.Operations[Route{asked.Method, template}]
 	if r.Method != http.MethodHead && !c.saw(op, res.StatusCode, len(body)+len(answer)) {
 		return nil
 	}
+
 	if err := op.checkRequest(r, match.Vars, body); err != nil && !refused(res.StatusCode, answer) {
 		faults = append(faults, fmt.Errorf("the document forbids the request: %w", err))
 	}
@@ -180,7 +185,7 @@ func (c *Contract) check(r *http.Request, body []byte, res *http.Response, answe
 	return faults
 }
 
-// refused reports whether an answer refuses a request, or a part of a batch.
+// refused reports whether a response refuses a request, or a part of a batch.
 func refused(status int, answer []byte) bool {
 	var batch struct {
 		Results []struct {

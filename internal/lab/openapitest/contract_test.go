@@ -49,6 +49,7 @@ func TestTransport(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var answer atomic.Value
 	type reply struct {
 		status                   int
@@ -65,6 +66,7 @@ func TestTransport(t *testing.T) {
 		_, _ = io.WriteString(w, a.body)
 	}))
 	defer server.Close()
+
 	good := reply{200, "application/json", "7", `{"ok":true}`}
 	for _, c := range []struct {
 		name, method, path, body string
@@ -72,7 +74,7 @@ func TestTransport(t *testing.T) {
 		want                     string
 	}{
 		{"fits", "POST", "/things/a", `{"n":1}`, good, ""},
-		{"forbidden and taken", "POST", "/things/a", `{"m":1}`, good, "forbids the request"},
+		{"forbidden and accepted", "POST", "/things/a", `{"m":1}`, good, "forbids the request"},
 		{"forbidden and refused", "POST", "/things/a", `{"m":1}`, reply{400, "text/plain", "", "no"}, ""},
 		{"forbidden and failed", "POST", "/things/A", `{}`, reply{500, "text/plain", "", "oh"}, "forbids the request"},
 		{"undescribed status", "POST", "/things/a", `{}`, reply{201, "application/json", "", `{"ok":true}`}, "status is not supported"},
@@ -80,13 +82,13 @@ func TestTransport(t *testing.T) {
 		{"other type", "POST", "/things/a", `{}`, reply{200, "text/html", "7", `{"ok":true}`}, "text/html"},
 		{"other header", "POST", "/things/a", `{}`, reply{200, "application/json", "x", `{"ok":true}`}, "X-Count"},
 		{"unknown path, refused", "POST", "/other", `{}`, reply{404, "text/plain", "", ""}, ""},
-		{"unknown path, taken", "POST", "/other", `{}`, reply{200, "text/plain", "", ""}, "not described"},
-		{"unknown method, taken", "PUT", "/things/a", `{}`, reply{204, "", "", ""}, "not described"},
+		{"unknown path, accepted", "POST", "/other", `{}`, reply{200, "text/plain", "", ""}, "not described"},
+		{"unknown method, accepted", "PUT", "/things/a", `{}`, reply{204, "", "", ""}, "not described"},
 		{"default", "GET", "/things/a", ``, reply{418, "text/plain", "", "tea"}, ""},
-		{"body of a GET, taken", "GET", "/things/a", `{}`, reply{200, "text/plain", "", "tea"}, "forbids the request"},
+		{"GET body, accepted", "GET", "/things/a", `{}`, reply{200, "text/plain", "", "tea"}, "forbids the request"},
 		{"a number in the query", "GET", "/things/a?limit=5", ``, reply{200, "text/plain", "", "tea"}, ""},
-		{"a wrong number, taken", "GET", "/things/a?limit=0", ``, reply{200, "text/plain", "", "tea"}, "limit"},
-		{"no body, taken", "POST", "/things/a", ``, good, "a body is required"},
+		{"a wrong number, accepted", "GET", "/things/a?limit=0", ``, reply{200, "text/plain", "", "tea"}, "limit"},
+		{"no body, accepted", "POST", "/things/a", ``, good, "a body is required"},
 		{"HEAD", "HEAD", "/things/a", ``, reply{200, "text/plain", "", ""}, ""},
 	} {
 		var faults []string
@@ -94,6 +96,7 @@ func TestTransport(t *testing.T) {
 			faults = append(faults, fmt.Sprintf(format, args...))
 		})}
 		answer.Store(c.answer)
+
 		req, err := http.NewRequest(c.method, server.URL+c.path, strings.NewReader(c.body))
 		if err != nil {
 			t.Fatal(err)
@@ -105,18 +108,20 @@ func TestTransport(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		b, err := io.ReadAll(res.Body)
 		res.Body.Close()
 		if err != nil || c.answer.status != 204 && c.method != "HEAD" && string(b) != c.answer.body {
-			t.Errorf("%s: the answer came through as %q, %v", c.name, b, err)
+			t.Errorf("%s: the transport returned the body %q, %v, want %q unchanged", c.name, b, err, c.answer.body)
 		}
 		got := strings.Join(faults, "\n")
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: reported %q, want %q", c.name, got, c.want)
 		}
 	}
+
 	if got := fmt.Sprint(contract.Unseen()); got != "[make 204]" {
-		t.Errorf("unseen: %s", got)
+		t.Errorf("Unseen() = %s, want [make 204]", got)
 	}
 }
 
@@ -140,31 +145,32 @@ func TestSample(t *testing.T) {
 		res.Body.Close()
 	}
 	if faults != 2 {
-		t.Errorf("%d of 5 checked, want 2", faults)
+		t.Errorf("%d of 5 exchanges were checked, want 2", faults)
 	}
 }
 
 func TestLoadRefuses(t *testing.T) {
 	t.Parallel()
 	if _, err := Load([]byte("openapi: [")); err == nil {
-		t.Error("no document, and no error")
+		t.Error("Load accepted malformed YAML")
 	}
 }
 
 func TestAWrongExampleIsFound(t *testing.T) {
 	t.Parallel()
 	for example, wrong := range map[string]bool{"{ok: true}": false, "{ok: 1}": true} {
-		doc, err := Read([]byte(strings.Replace(document, "schema: {type: object, required: [ok]", "example: "+example+"\n              schema: {type: object, required: [ok]", 1)))
+		const schema = "schema: {type: object, required: [ok]"
+		doc, err := Read([]byte(strings.Replace(document, schema, "example: "+example+"\n              "+schema, 1)))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := doc.CheckExamples(); (err != nil) != wrong {
-			t.Errorf("%s: %v", example, err)
+			t.Errorf("CheckExamples with the example %s = %v, want an error: %t", example, err, wrong)
 		}
 	}
 }
 
-// A module in go.mod is raised for everyone who imports the client.
+// A requirement in go.mod raises that module's version for everyone who imports the client.
 func TestUsersKeepTheirKinOpenAPI(t *testing.T) {
 	t.Parallel()
 	out, err := exec.Command("go", "mod", "edit", "-print").Output()
@@ -182,7 +188,7 @@ func TestNotInTheBinary(t *testing.T) {
 	}
 	for dep := range strings.FieldsSeq(string(out)) {
 		if strings.Contains(dep, "jsonschema") || strings.HasSuffix(dep, "/openapitest") {
-			t.Errorf("the binary has %s in it", dep)
+			t.Errorf("the binary links %s, which is only for tests", dep)
 		}
 	}
 }

@@ -54,7 +54,7 @@ type Body struct {
 	Content  Content `json:"content"`
 }
 
-// Response describes an answer.
+// Response describes one response of an operation.
 type Response struct {
 	Ref     string                `json:"$ref"`
 	Headers map[string]*Parameter `json:"headers"`
@@ -80,6 +80,7 @@ func Read(source []byte) (*Document, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	compiling, err := compilingSchemas(text)
 	if err != nil {
 		return nil, err
@@ -91,6 +92,7 @@ func Read(source []byte) (*Document, error) {
 	if err := json.Unmarshal(text, &raw, compiling); err != nil {
 		return nil, err
 	}
+
 	doc := &Document{Operations: map[Route]*Operation{}, Schemas: raw.Components.Schemas}
 	for template, item := range raw.Paths {
 		var shared []*Parameter
@@ -185,6 +187,7 @@ func (d *Document) CheckExamples() error {
 				faults = append(faults, fmt.Errorf("%s: %w", route, err))
 			}
 		}
+
 		parameters := slices.Clone(op.Parameters)
 		var bodies []Content
 		if op.Body != nil {
@@ -194,6 +197,7 @@ func (d *Document) CheckExamples() error {
 			parameters = slices.AppendSeq(parameters, maps.Values(r.Headers))
 			bodies = append(bodies, r.Content)
 		}
+
 		for _, p := range parameters {
 			check(p.Schema, p.Example)
 		}

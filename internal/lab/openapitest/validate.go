@@ -32,6 +32,7 @@ func (op *Operation) checkRequest(r *http.Request, inPath map[string]string, bod
 			return fmt.Errorf("%s: %w", p.Name, err)
 		}
 	}
+
 	switch {
 	case len(body) == 0 && op.Body != nil && op.Body.Required:
 		return errors.New("a body is required")
@@ -43,7 +44,7 @@ func (op *Operation) checkRequest(r *http.Request, inPath map[string]string, bod
 	return op.Body.Content.check(r.Header, body)
 }
 
-// checkResponse returns why op does not describe an answer. If bodyRead is false, it checks
+// checkResponse returns why op does not describe a response. If bodyRead is false, it checks
 // only the status and the headers.
 func (op *Operation) checkResponse(res *http.Response, body []byte, bodyRead bool) error {
 	described := op.Responses[op.statusOf(res.StatusCode)]

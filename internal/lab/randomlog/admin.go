@@ -28,8 +28,8 @@ func (g *Generator) putNamespace(m *fsm.Machine, c *fsm.Command) {
 	}
 }
 
-// keepForever turns it on and off, and mostly without a contradiction. A kept key is never
-// granted again, so it leaves the busier namespace alone.
+// keepForever turns that policy on or off, mostly without contradicting the other settings. A kept
+// key is never granted again, so it leaves the busier namespace alone.
 func (g *Generator) keepForever(m *fsm.Machine, c *fsm.Command) {
 	if g.Level < 7 || c.Namespace == Namespaces(m)[0] {
 		return
@@ -80,7 +80,13 @@ var spareNodes = []string{"spare-1", "spare-2"}
 
 func (g *Generator) node(m *fsm.Machine, c *fsm.Command) {
 	id := pick(g, spareNodes...)
-	c.Node = &fsmpb.Node{Id: id, Instance: pick(g, "i1", "i2"), HttpAddress: "http://" + id, PeerAddress: id + ":1", Version: pick(g, "v1", "v2")}
+	c.Node = &fsmpb.Node{
+		Id:          id,
+		Instance:    pick(g, "i1", "i2"),
+		HttpAddress: "http://" + id,
+		PeerAddress: id + ":1",
+		Version:     pick(g, "v1", "v2"),
+	}
 	c.Wish, c.Hold = fsmpb.NodeWish(1+g.rnd.IntN(4)), g.oneIn(2)
 	c.Join = &fsmpb.Secret{Sha256: fsm.HashSecret(fmt.Sprint(c.Op, g.rnd.IntN(2))), EndsAtUs: int64(m.Now().Add(time.Hour))}
 	if invited := m.Node(id).GetJoin(); c.Op == fsmpb.Op_OP_NODE_JOIN && g.Joins && invited != nil {

@@ -1,5 +1,5 @@
 // Package randomlog makes random commands for tests that compare replicas. They use every
-// operation and field of fsm.proto, on so few keys that they meet, and with times so short
+// operation and field of fsm.proto, on so few keys that they collide, and with times so short
 // that leases, outcomes and records end. Coverage finds what a test has never sent.
 package randomlog
 
@@ -25,7 +25,7 @@ type Generator struct {
 	Encrypts bool
 
 	rnd    *rand.Rand
-	formed []string // the latest keys that fingerprints or the time have formed
+	formed []string // the latest keys that were derived from a fingerprint or the time
 }
 
 // New returns a generator whose commands follow from the seed and the states that it sees.
@@ -105,13 +105,16 @@ func (g *Generator) Command(m *fsm.Machine) *fsm.Command {
 	names := Namespaces(m)
 	c := &fsm.Command{
 		Namespace: pick(g, names[0], names[0], names[1]), Key: g.key(),
-		Reason: pick(g, "", "why"), Actor: pick(g, "", "operator"), Credential: pick(g, "", "ops"), CorrelationId: pick(g, "", "trace"),
+		Reason: pick(g, "", "why"), Actor: pick(g, "", "operator"),
+		Credential: pick(g, "", "ops"), CorrelationId: pick(g, "", "trace"),
 	}
+
 	if _, ok := m.Namespace(c.Namespace); !ok && !g.oneIn(4) {
 		c.Op = fsmpb.Op_OP_NAMESPACE_PUT
 		g.putNamespace(m, c)
 		return c
 	}
+
 	total := 0
 	for _, o := range operations {
 		total += o.weight
@@ -125,6 +128,7 @@ func (g *Generator) Command(m *fsm.Machine) *fsm.Command {
 			break
 		}
 	}
+
 	if fsm.Tokenless(c) && g.oneIn(10) {
 		c.NotAfterUs = int64(m.Now()) + g.duration()
 	}
@@ -162,6 +166,7 @@ func (g *Generator) reserve(m *fsm.Machine, c *fsm.Command) {
 	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(3) {
 		c.CallerEpoch = rarely(g, 8, ns.CallerEpoch+1, ns.CallerEpoch)
 	}
+
 	ahead, back := g.duration(), g.duration()
 	born := m.Now().Add(fsm.Duration(ahead - back))
 	switch g.rnd.IntN(20) {

@@ -31,12 +31,13 @@ type Cluster struct {
 	HTTP       *http.Client // reaches and trusts the nodes
 }
 
-// environment returns that of a program. The programs begin with different nodes.
+// environment returns the environment of a program. The programs begin with different nodes.
 func (c Cluster) environment(program int) []string {
 	first := program % len(c.Endpoints)
 	endpoints := slices.Concat(c.Endpoints[first:], c.Endpoints[:first])
 	return append(localcluster.CleanEnvironment(),
-		"ONCED_ENDPOINTS="+strings.Join(endpoints, ","), "ONCED_CA_FILE="+c.CAFile, "ONCED_TOKEN="+c.Token, "SURGE_NAMESPACE="+c.Namespace)
+		"ONCED_ENDPOINTS="+strings.Join(endpoints, ","), "ONCED_CA_FILE="+c.CAFile,
+		"ONCED_TOKEN="+c.Token, "SURGE_NAMESPACE="+c.Namespace)
 }
 
 // Get decodes what the first node that responds has at a path.
@@ -83,7 +84,7 @@ func (c Cluster) request(ctx context.Context, method, url, body string, into any
 	return json.UnmarshalRead(res.Body, into)
 }
 
-// AwaitSettled gives the clients of a drained load time to give back claims and record outcomes.
+// AwaitSettled gives the clients of a drained load time to abandon claims and record outcomes.
 // It returns when no key is unsettled, or their number has not fallen for 15 s.
 func (c Cluster) AwaitSettled(ctx context.Context) error {
 	const patience = 15 * time.Second
@@ -101,6 +102,7 @@ func (c Cluster) AwaitSettled(ctx context.Context) error {
 		if c.Get(ctx, "/v1/stats", &stats) != nil {
 			continue
 		}
+
 		counts := stats.Namespaces[c.Namespace]
 		left := counts.Pending + counts.Uncertain
 		if left == 0 {
@@ -115,12 +117,14 @@ func (c Cluster) AwaitSettled(ctx context.Context) error {
 
 // Audit reads the status of all keys of a load that has ended, and judges its ledger.
 func (l *Load) Audit(ctx context.Context, c Cluster) (Verdict, error) {
-	reader, err := client.New(client.WithEndpoints(c.Endpoints...), client.WithToken(c.AdminToken), client.WithNamespace(c.Namespace),
-		client.WithTransport(c.HTTP.Transport), client.WithBudget(time.Minute), client.WithLogger(slog.New(slog.DiscardHandler)))
+	reader, err := client.New(client.WithEndpoints(c.Endpoints...), client.WithToken(c.AdminToken),
+		client.WithNamespace(c.Namespace), client.WithTransport(c.HTTP.Transport),
+		client.WithBudget(time.Minute), client.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return Verdict{}, err
 	}
 	defer reader.Close()
+
 	statuses := map[string]string{}
 	for next := (client.ListRequest{Prefix: l.prefix, Limit: 1000}); ; {
 		page, err := reader.List(ctx, next)

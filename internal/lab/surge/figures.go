@@ -38,10 +38,12 @@ func (l *Load) Between(from, to time.Time) (f Figures) {
 		}
 	}
 	l.mu.Unlock()
+
 	seconds := to.Sub(from).Seconds()
 	f.Orders = len(late)
 	f.Offered = float64(f.Orders) / seconds
 	f.Goodput = float64(done) / seconds
+
 	if f.Orders > 0 {
 		slices.Sort(late)
 		f.Late = late[f.Orders*99/100]
@@ -66,8 +68,8 @@ func (l *Load) CommonestError() string {
 	return said
 }
 
-// The cluster has recovered once the first calls of all orders of calmFor have succeeded within
-// promptWithin.
+// The cluster has recovered once, for a span of calmFor, the first call of every order has succeeded
+// within promptWithin.
 const (
 	promptWithin = time.Second
 	calmFor      = 2 * time.Second

@@ -21,12 +21,15 @@ func (l *Load) StartClients(ctx context.Context, c Cluster, callers []string, cl
 
 // StartGateways starts gateways with their default settings, and adds each as a client. Their
 // HTTP callers and their service are in the program callers, as in StartClients.
-func (l *Load) StartGateways(ctx context.Context, c Cluster, callers []string, onced string, count int) ([]*localcluster.Process, error) {
+func (l *Load) StartGateways(
+	ctx context.Context, c Cluster, callers []string, onced string, count int,
+) ([]*localcluster.Process, error) {
 	port, err := localcluster.FreePorts(1 + 2*count)
 	if err != nil {
 		return nil, err
 	}
 	service := localcluster.Address(port)
+
 	var gateways []*localcluster.Process
 	var addresses []string
 	for i := range count {
@@ -43,6 +46,7 @@ func (l *Load) StartGateways(ctx context.Context, c Cluster, callers []string, o
 		gateways = append(gateways, g)
 		addresses = append(addresses, listen)
 	}
+
 	line := append(slices.Clone(callers), "--service", service, "--gateways", strings.Join(addresses, ","))
 	if err := l.Start(ctx, c, Program{Line: line, Clients: count}, 1); err != nil {
 		return nil, err

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// Ledger has what the work did and what the callers were told, by key. It deduplicates nothing.
+// Ledger records each run of the work and the responses that callers got, by key. It deduplicates nothing.
 type Ledger struct {
 	mu         sync.Mutex // guards both
 	keys       map[string]*entry
@@ -90,10 +90,12 @@ func (v Verdict) Err() error {
 func (l *Ledger) Judge(statuses map[string]string) Verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	v := Verdict{LostLeases: l.lostLeases}
 	for key := range statuses {
 		l.entry(key)
 	}
+
 	for key, e := range l.keys {
 		status := statuses[key]
 		committed := status == "committed"
@@ -108,6 +110,7 @@ func (l *Ledger) Judge(statuses map[string]string) Verdict {
 		if unsettled && ran {
 			v.NoOutcome++
 		}
+
 		switch {
 		case e.runs > 1:
 			v.Double++
@@ -117,7 +120,9 @@ func (l *Ledger) Judge(statuses map[string]string) Verdict {
 			continue
 		}
 		if len(v.Examples) < 3 {
-			v.Examples = append(v.Examples, fmt.Sprintf("%s ran %d times, has the status %q, and a caller got %q", key, e.runs, status, e.told))
+			example := fmt.Sprintf("%s ran %d times, has the status %q, and a caller got %q",
+				key, e.runs, status, e.told)
+			v.Examples = append(v.Examples, example)
 		}
 	}
 	return v

@@ -10,18 +10,18 @@ func TestJudge(t *testing.T) {
 		status                  string
 		double, lost, unsettled int
 	}{
-		"once":                      {runs: 1, told: []string{first, first}, status: "committed"},
-		"recorded, and nobody told": {runs: 1, status: "committed"},
-		"given back":                {status: "released"},
-		"twice":                     {runs: 2, told: []string{second}, status: "committed", double: 1},
-		"the record is gone":        {runs: 1, told: []string{first}, lost: 1},
-		"ran, and was given back":   {runs: 1, status: "released", lost: 1},
-		"committed without a run":   {status: "committed", lost: 1},
-		"told without a run":        {told: []string{first}, lost: 1},
-		"another call's response":   {runs: 1, told: []string{second, first}, status: "committed", lost: 1},
-		"an empty response":         {runs: 1, told: []string{""}, status: "committed", lost: 1},
-		"an unused claim":           {status: "pending", unsettled: 1},
-		"an outcome not recorded":   {runs: 1, status: "uncertain", unsettled: 1},
+		"once":                     {runs: 1, told: []string{first, first}, status: "committed"},
+		"recorded, no response":    {runs: 1, status: "committed"},
+		"abandoned":                {status: "released"},
+		"twice":                    {runs: 2, told: []string{second}, status: "committed", double: 1},
+		"the record is gone":       {runs: 1, told: []string{first}, lost: 1},
+		"ran, and was abandoned":   {runs: 1, status: "released", lost: 1},
+		"committed without a run":  {status: "committed", lost: 1},
+		"a response without a run": {told: []string{first}, lost: 1},
+		"another call's response":  {runs: 1, told: []string{second, first}, status: "committed", lost: 1},
+		"an empty response":        {runs: 1, told: []string{""}, status: "committed", lost: 1},
+		"an unused claim":          {status: "pending", unsettled: 1},
+		"an outcome not recorded":  {runs: 1, status: "uncertain", unsettled: 1},
 	} {
 		var l Ledger
 		for id := range c.runs {
@@ -34,12 +34,14 @@ func TestJudge(t *testing.T) {
 		if c.status != "" {
 			statuses["key"] = c.status
 		}
+
 		v := l.Judge(statuses)
 		if v.Double != c.double || v.Lost != c.lost || v.Unsettled != c.unsettled || (v.Err() != nil) != (c.double+c.lost > 0) {
-			t.Errorf("%s: %+v", name, v)
+			t.Errorf("%s: Judge = %+v, want %d double, %d lost and %d unsettled, and an error if double or lost",
+				name, v, c.double, c.lost, c.unsettled)
 		}
 		if (v.NoOutcome == 1) != (name == "an outcome not recorded") {
-			t.Errorf("%s: %d keys ran and have no outcome", name, v.NoOutcome)
+			t.Errorf("%s: NoOutcome = %d, want 1 only for a key that ran and is unsettled", name, v.NoOutcome)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-// Package surge is a load that does not wait, for the benchmark and the fault runs. Orders arrive
+// Package surge is an open-loop load for the benchmark and the fault runs. Orders arrive
 // at a given rate from many separate clients, however slowly the cluster responds. Some are sent
 // twice, some callers retry, and long jobs renew their leases.
 //
@@ -19,13 +19,13 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// What an order is like.
+// The timing of orders, and how often they are repeated.
 const (
 	meanWork        = 10 * time.Millisecond
-	duplicateOneIn  = 20 // orders is also sent by another client
+	duplicateOneIn  = 20 // one in so many orders is also sent by another client
 	duplicateWithin = 500 * time.Millisecond
-	duplicateWait   = time.Second // for the outcome, by every second duplicate
-	retryOneIn      = 10          // callers tries again if it gets no outcome
+	duplicateWait   = time.Second // every second duplicate waits so long for the outcome
+	retryOneIn      = 10          // one in so many callers tries again if it gets no outcome
 	retries         = 2
 	retryAfter      = time.Second
 	jobLease        = 6 * time.Second
@@ -91,7 +91,12 @@ type Load struct {
 
 // New returns a load without clients. The seed decides its schedule.
 func New(seed uint64) *Load {
-	return &Load{prefix: rand.Text()[:8] + "-", stopRate: func() {}, rng: mathrand.New(mathrand.NewPCG(seed, 0)), causes: map[string]int{}}
+	return &Load{
+		prefix:   rand.Text()[:8] + "-",
+		stopRate: func() {},
+		rng:      mathrand.New(mathrand.NewPCG(seed, 0)),
+		causes:   map[string]int{},
+	}
 }
 
 // Add adds clients that make the same request of a key. A duplicate stays among them.
@@ -180,12 +185,14 @@ func (l *Load) SetRate(rate float64) time.Time {
 	if rate <= 0 {
 		return began
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	stopped := make(chan struct{})
 	l.stopRate = func() {
 		cancel()
 		<-stopped
 	}
+
 	go func() {
 		defer close(stopped)
 		clients := l.Clients()
@@ -223,6 +230,7 @@ func (l *Load) Capacity(ctx context.Context, callers int, warmup, length time.Du
 	if l.Clients() > callers {
 		step = callers
 	}
+
 	var all sync.WaitGroup
 	for i := range callers {
 		all.Go(func() {
@@ -232,6 +240,7 @@ func (l *Load) Capacity(ctx context.Context, callers int, warmup, length time.Du
 		})
 	}
 	all.Wait()
+
 	f := l.Between(from, to)
 	if f.Goodput == 0 {
 		return 0, errors.Join(fmt.Errorf("%d waiting callers completed no order: %s", callers, l.CommonestError()), ctx.Err())
@@ -244,11 +253,13 @@ func (l *Load) Capacity(ctx context.Context, callers int, warmup, length time.Du
 func (l *Load) newOrder(client int, due time.Time) (place func()) {
 	o := &order{key: l.newKey(), due: due}
 	through, pool := l.client(client)
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.orders = append(l.orders, o)
 	c := Call{Key: o.key, Work: time.Duration(l.rng.Int64N(int64(2 * meanWork)))}
 	persistent := l.rng.IntN(retryOneIn) == 0
+
 	if l.rng.IntN(duplicateOneIn) == 0 {
 		duplicate := c
 		duplicate.Wait = duplicateWait * time.Duration(l.rng.IntN(2))
@@ -259,6 +270,7 @@ func (l *Load) newOrder(client int, due time.Time) (place func()) {
 			l.note(o, l.call(other, duplicate), false)
 		})
 	}
+
 	return func() {
 		r := l.call(through, c)
 		l.note(o, r, true)
@@ -302,7 +314,7 @@ func (l *Load) note(o *order, r Reply, first bool) {
 }
 
 // Drain stops the orders, ends the jobs, and waits until all calls have returned. The clients
-// live on, so that they can give back claims and record outcomes.
+// keep running, so that they can abandon claims and record outcomes.
 func (l *Load) Drain(ctx context.Context) error {
 	const patience = 2 * time.Minute // longer than all the timeouts of a caller that retries
 	l.SetRate(0)

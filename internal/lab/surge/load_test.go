@@ -72,10 +72,10 @@ func TestOrdersDoNotWaitForResponses(t *testing.T) {
 		l := loadOn(s)
 		f := offer(t, l, 200, 10*time.Second)
 		if !near(f.Offered, 200) || !near(f.Goodput, 100) || f.Failed != 0 || f.Late != 0 {
-			t.Errorf("%+v", f)
+			t.Errorf("with calls of 5 s: %+v, want about 200 offered, a goodput of 100, and none failed or late", f)
 		}
 		if v := l.Ledger.Judge(s.statuses()); v.Err() != nil || v.Effects != f.Orders {
-			t.Errorf("%+v for %d orders", v, f.Orders)
+			t.Errorf("Judge = %+v, want one effect for each of %d orders", v, f.Orders)
 		}
 	})
 }
@@ -86,7 +86,7 @@ func TestDuplicatesExposeAGuardThatForgets(t *testing.T) {
 		l := loadOn(s)
 		f := offer(t, l, 1000, 10*time.Second)
 		if v := l.Ledger.Judge(s.statuses()); !near(float64(v.Double), float64(f.Orders)/duplicateOneIn) || v.Err() == nil {
-			t.Errorf("%+v for %d orders", v, f.Orders)
+			t.Errorf("Judge = %+v, want an error, and about one in %d of %d orders double", v, duplicateOneIn, f.Orders)
 		}
 	})
 }
@@ -101,7 +101,7 @@ func TestRetriesAndDuplicatesCountAsFailedCalls(t *testing.T) {
 		}
 		more := float64(calls-f.Orders) / float64(f.Orders)
 		if f.Failed != calls || f.Goodput != 0 || !near(more, 1.0/duplicateOneIn+1.0*retries/retryOneIn) {
-			t.Errorf("%+v after %d calls", f, calls)
+			t.Errorf("figures = %+v after %d calls, want all failed, and a quarter more calls than orders", f, calls)
 		}
 	})
 }
@@ -114,7 +114,7 @@ func TestLateCallersAreReported(t *testing.T) {
 			return Reply{Outcome: InFlight, Began: time.Now()}
 		}})
 		if f := offer(t, l, 100, time.Second); f.Late != 70*time.Millisecond || f.Failed != 0 {
-			t.Errorf("%+v", f)
+			t.Errorf("with a client that begins 70 ms late: %+v, want Late = 70ms and no failed call", f)
 		}
 	})
 }
@@ -124,7 +124,7 @@ func TestCapacity(t *testing.T) {
 		l := loadOn(&store{delay: always(100*time.Millisecond, false)})
 		got, err := l.Capacity(t.Context(), 8, time.Second, 2*time.Second)
 		if got != 80 || err != nil || l.Drain(t.Context()) != nil {
-			t.Errorf("%v, %v", got, err)
+			t.Errorf("Capacity of 8 callers with calls of 100 ms = %v, %v, want 80 and a clean drain", got, err)
 		}
 	})
 }
@@ -150,11 +150,14 @@ func TestRecovery(t *testing.T) {
 				}
 				return 0, false
 			}})
+
 			l.SetRate(100)
 			took, recovered := l.AwaitRecovery(t.Context(), from, 10*time.Second)
 			if recovered != c.recovered || recovered && !near(took.Seconds(), c.lasts.Seconds()) {
-				t.Errorf("%s: %v after %v", name, recovered, took)
+				t.Errorf("%s: recovered = %v after %v, want %v for a fault of %v",
+					name, recovered, took, c.recovered, c.lasts)
 			}
+
 			if err := l.Drain(t.Context()); err != nil {
 				t.Error(err)
 			}
@@ -164,6 +167,6 @@ func TestRecovery(t *testing.T) {
 
 func TestNoRecoveryWithoutOrders(t *testing.T) {
 	if _, recovered := New(1).Recovery(time.Now().Add(-time.Minute)); recovered {
-		t.Error("silence counts as recovery")
+		t.Error("a load without any orders counts as recovered")
 	}
 }

@@ -65,6 +65,7 @@ func (l *Load) Start(ctx context.Context, c Cluster, program Program, copies int
 			pool = append(pool, func(call Call) Reply { return p.call(i, call) })
 		}
 	}
+
 	for _, p := range l.programs[first:] {
 		select {
 		case <-p.ready:
@@ -86,17 +87,20 @@ func (l *Load) launch(c Cluster, program Program) (*process, error) {
 		return nil, err
 	}
 	defer log.Close()
+
 	theirInput, input, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
 	defer theirInput.Close()
 	l.cleanups = append(l.cleanups, func() { input.Close() })
+
 	output, theirOutput, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
 	defer theirOutput.Close()
+
 	line := slices.Concat(c.Enter, program.Line)
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Env = append(c.environment(len(l.programs)), program.Env...)
@@ -108,6 +112,7 @@ func (l *Load) launch(c Cluster, program Program) (*process, error) {
 		return nil, err
 	}
 	started.Log = name
+
 	p := &process{
 		Process: started, ledger: &l.Ledger, waiting: map[int64]chan Reply{},
 		ready: make(chan struct{}), wake: make(chan struct{}, 1), over: make(chan struct{}),

@@ -20,7 +20,7 @@ func TestABrokenProgramIsAnError(t *testing.T) {
 		}
 		l.Close()
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", script, err)
+			t.Errorf("running the program %q: error = %v, want one with %q", script, err, want)
 		}
 	}
 }
@@ -29,14 +29,15 @@ func TestAProgramsLostLeaseIsCounted(t *testing.T) {
 	const script = `echo ready; read id client key rest; echo ran $id $key; read finish; echo lost $id; echo failed $id 1 gone; read on`
 	l := New(1)
 	defer l.Close()
-	if err := l.Start(t.Context(), Cluster{Endpoints: []string{"unused"}, Dir: t.TempDir()}, Program{Line: []string{"sh", "-c", script}, Clients: 1}, 1); err != nil {
+	program := Program{Line: []string{"sh", "-c", script}, Clients: 1}
+	if err := l.Start(t.Context(), Cluster{Endpoints: []string{"unused"}, Dir: t.TempDir()}, program, 1); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(l.StartJobs(t.Context(), 1), l.Drain(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	if v := l.Ledger.Judge(nil); v.LostLeases != 1 || v.Effects != 1 {
-		t.Errorf("%+v", v)
+		t.Errorf("Judge after a job lost its lease = %+v, want 1 lost lease and 1 effect", v)
 	}
 }
 
@@ -49,7 +50,8 @@ func FuzzProgramLine(f *testing.F) {
 		p := &process{ledger: &Ledger{}, waiting: map[int64]chan Reply{1: reply}}
 		understood := p.take(line)
 		if happened := len(reply) + len(p.ledger.keys) + p.ledger.lostLeases; understood != (happened == 1) {
-			t.Errorf("%q was understood: %v, and had %d effects", line, understood, happened)
+			t.Errorf("line %q: understood = %v with %d effects, want one effect exactly if it is understood",
+				line, understood, happened)
 		}
 	})
 }

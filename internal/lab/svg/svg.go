@@ -32,7 +32,8 @@ type Picture struct{ markup strings.Builder }
 // New begins a picture. It has a white background, so that it is legible on a dark page too.
 func New(title string, width, height int) *Picture {
 	p := new(Picture)
-	p.Addf(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="13">`, width, height)
+	p.Addf(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
+		`font-family="sans-serif" font-size="13">`, width, height)
 	p.Addf(`<title>%s</title><rect width="100%%" height="100%%" fill="#fff"/>`, html.EscapeString(title))
 	return p
 }

@@ -59,6 +59,7 @@ func Main(args []string, input io.Reader, output io.Writer) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
+
 	p := &program{lines: make(chan string, 1<<16), finished: make(chan struct{})}
 	var callers []caller
 	var err error
@@ -80,6 +81,7 @@ func Main(args []string, input io.Reader, output io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	go p.write(output)
 	p.lines <- "ready"
 	return p.read(input, callers)
@@ -170,11 +172,14 @@ func endpoints() ([]string, error) {
 }
 
 // libraryCallers returns clients that begin with different nodes.
-func (p *program) libraryCallers(count int, claimWithin, hurriedEvery time.Duration, options []client.Option) (callers []caller, err error) {
+func (p *program) libraryCallers(
+	count int, claimWithin, hurriedEvery time.Duration, options []client.Option,
+) (callers []caller, err error) {
 	endpoints, err := endpoints()
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range count {
 		first := i % len(endpoints)
 		library, err := client.New(append([]client.Option{
@@ -184,14 +189,14 @@ func (p *program) libraryCallers(count int, claimWithin, hurriedEvery time.Durat
 		if err != nil {
 			return nil, err
 		}
+
 		if hurriedEvery > 0 {
 			go p.hurry(library, hurriedEvery)
 		}
 		callers = append(callers, func(c call) (string, error) {
 			guarded := client.Call{Key: c.key, Operation: "order", ClaimTimeout: claimWithin, Wait: c.wait, Lease: c.lease}
-			got, err := client.Do(context.Background(), library, guarded, func(ctx context.Context, _ client.Attempt) (string, error) {
-				return p.work(ctx, c), nil
-			})
+			work := func(ctx context.Context, _ client.Attempt) (string, error) { return p.work(ctx, c), nil }
+			got, err := client.Do(context.Background(), library, guarded, work)
 			return got.Value, err
 		})
 	}

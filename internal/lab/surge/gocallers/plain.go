@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// What a plain service is like.
+// The limits of a plain service.
 const (
 	plainThreads = 200             // calls in progress; it turns further ones away
 	plainTimeout = 2 * time.Second // of a try, with its handshake
@@ -110,6 +110,7 @@ func (s *service) guard(c call, work func() string) (string, error) {
 	default:
 		return "", errors.New("no thread is free")
 	}
+
 	status, got, err := s.reserve(c)
 	switch {
 	case err != nil:
@@ -121,6 +122,7 @@ func (s *service) guard(c call, work func() string) (string, error) {
 	case status != http.StatusCreated:
 		return "", fmt.Errorf("reserve: %d %s", status, got.Code)
 	}
+
 	result := work()
 	if err := s.commit(c.key, got.Token, result); err != nil {
 		return "", fmt.Errorf("commit: %w", err)
@@ -177,7 +179,8 @@ func (s *service) post(route string, fields map[string]string, timeout time.Dura
 }
 
 func (s *service) try(node *pool, route string, body []byte, timeout time.Duration) (status int, got answer, err error) {
-	const form = "POST %s%s HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
+	const form = "POST %s%s HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\n" +
+		"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
 	request := fmt.Appendf(nil, form, s.path, route, node.address, s.token, len(body), body)
 	res, err := node.send(request, time.Now().Add(timeout))
 	if failure, ok := errors.AsType[*net.OpError](err); ok {

@@ -77,12 +77,12 @@ func TestAPlainServiceKeepsItsConnectionToTheNodeThatResponded(t *testing.T) {
 	s := n.service(t, false)
 	for range 2 {
 		if got, err := s.guard(call{key: "k"}, func() string { return "done" }); got != "done" || err != nil {
-			t.Fatal(got, err)
+			t.Fatalf("guarded call while node a is unavailable = %q, %v, want done", got, err)
 		}
 	}
 	n.saw(t, "a reserve", "b reserve", "b commit", "b reserve", "b commit")
 	if got := n.connections.Load(); got != 2 {
-		t.Errorf("%d connections, want 2", got)
+		t.Errorf("the service opened %d connections, want 2", got)
 	}
 }
 
@@ -100,11 +100,11 @@ func TestAPlainServiceRunsTheWorkOnlyWithAGrant(t *testing.T) {
 	} {
 		n := startNodes(t, func(string, *http.Request) (int, string) { return c.status, c.body })
 		got, err := n.service(t, false).guard(call{key: "k"}, func() string {
-			t.Errorf("%s: the work ran", c.body)
+			t.Errorf("the work ran without a grant, after the response %s", c.body)
 			return ""
 		})
 		if got != c.want || (err != nil) != c.fails {
-			t.Errorf("%s: %q, %v", c.body, got, err)
+			t.Errorf("call whose reserve gets %s = %q, %v, want %q (error: %t)", c.body, got, err, c.want, c.fails)
 		}
 	}
 }
@@ -123,7 +123,8 @@ func TestOnlyACarefulServiceRepeatsACommitBeyondItsTries(t *testing.T) {
 		})
 		_, err := n.service(t, careful).guard(call{key: "k"}, func() string { return "done" })
 		if (err == nil) != careful {
-			t.Errorf("careful %v: %v after %d commits", careful, err, commits.Load())
+			t.Errorf("careful %v: error = %v after %d commits, want only the careful service to succeed",
+				careful, err, commits.Load())
 		}
 	}
 }
@@ -137,9 +138,9 @@ func TestATimeoutClosesThePlainConnection(t *testing.T) {
 	near, far := net.Pipe()
 	p := &pool{address: listener.Addr().String(), idle: []*connection{{Conn: near}}}
 	if _, err := p.send([]byte("request"), time.Now()); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatal(err)
+		t.Fatalf("send after its deadline: error = %v, want os.ErrDeadlineExceeded", err)
 	}
 	if _, err := far.Read(make([]byte, 1)); err != io.EOF || len(p.idle) > 0 {
-		t.Errorf("the node read %v, and %d connections are kept", err, len(p.idle))
+		t.Errorf("after a timeout the node read %v, and %d connections are kept, want EOF and none", err, len(p.idle))
 	}
 }
