@@ -17,26 +17,26 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// cluster is a cluster of three processes, set up with onced init. Each is behind a
+// proxiedCluster is a cluster of three processes, set up with onced init. Each is behind a
 // proxy whose connections the test can close.
-type cluster struct {
+type proxiedCluster struct {
 	*nodetest.Cluster
 	t         *testing.T
 	endpoints []string // of the proxies
-	doors     [3]*door
+	proxies   [3]*tcpProxy
 }
 
-func startCluster(t *testing.T) *cluster {
-	c := &cluster{Cluster: nodetest.StartCluster(t), t: t}
+func startProxiedCluster(t *testing.T) *proxiedCluster {
+	c := &proxiedCluster{Cluster: nodetest.StartCluster(t), t: t}
 	for i, n := range c.Nodes {
-		c.doors[i] = newDoor(t, n.HTTP)
-		c.endpoints = append(c.endpoints, "https://"+c.doors[i].Addr().String())
+		c.proxies[i] = startTCPProxy(t, n.HTTP)
+		c.endpoints = append(c.endpoints, "https://"+c.proxies[i].Addr().String())
 	}
 	return c
 }
 
-// ready waits until every node is ready, and returns the position of the leader.
-func (c *cluster) ready() (leader int) {
+// waitForLeader waits until every node is ready, and returns the position of the leader.
+func (c *proxiedCluster) waitForLeader() (leader int) {
 	nodetest.Eventually(c.t, "all nodes are ready", func() bool {
 		var status idem.ClusterStatus
 		for _, endpoint := range c.endpoints {
@@ -65,31 +65,31 @@ func (c *cluster) ready() (leader int) {
 	return leader
 }
 
-// faults kills the leader, closes all connections and pauses a node, repeatedly until
+// injectFaults kills the leader, closes all connections and pauses a node, repeatedly until
 // done is closed. At most one of the three nodes is down at a time.
-func (c *cluster) faults(over <-chan struct{}) (kills, pauses, cuts int) {
+func (c *proxiedCluster) injectFaults(done <-chan struct{}) (kills, pauses, cuts int) {
 	pace := time.NewTicker(1500 * time.Millisecond)
 	defer pace.Stop()
 	for n := 0; ; n++ {
 		select {
-		case <-over:
+		case <-done:
 			return kills, pauses, cuts
 		case <-pace.C:
 		}
 
 		switch n % 4 {
 		case 0:
-			leader := c.ready()
+			leader := c.waitForLeader()
 			c.Procs[leader].Kill()
 			c.Start(leader)
 			kills++
 		case 1, 3:
-			for _, d := range c.doors {
-				d.slam()
+			for _, p := range c.proxies {
+				p.closeConnections()
 			}
 			cuts++
 		case 2:
-			node := c.Procs[(c.ready()+n/4%2)%3] // the leader, or another
+			node := c.Procs[(c.waitForLeader()+n/4%2)%3] // the leader, or another
 			node.Signal(syscall.SIGSTOP)
 			<-pace.C
 			node.Signal(syscall.SIGCONT)
@@ -98,57 +98,57 @@ func (c *cluster) faults(over <-chan struct{}) (kills, pauses, cuts int) {
 	}
 }
 
-// door forwards connections to a node until it is closed.
-type door struct {
+// tcpProxy forwards connections to a node until it is closed.
+type tcpProxy struct {
 	net.Listener
 	mu   sync.Mutex // guards open
 	open map[net.Conn]bool
 }
 
-func newDoor(t *testing.T, to string) *door {
+func startTCPProxy(t *testing.T, to string) *tcpProxy {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.Close() })
-	d := &door{Listener: l, open: map[net.Conn]bool{}}
+	p := &tcpProxy{Listener: l, open: map[net.Conn]bool{}}
 	go func() {
 		for {
 			in, err := l.Accept()
 			if err != nil {
 				return
 			}
-			go d.pass(in, to)
+			go p.forwardConnection(in, to)
 		}
 	}()
-	return d
+	return p
 }
 
-func (d *door) pass(in net.Conn, to string) {
+func (p *tcpProxy) forwardConnection(in net.Conn, to string) {
 	defer in.Close()
 	out, err := net.Dial("tcp", to)
 	if err != nil {
 		return
 	}
 	defer out.Close()
-	d.mu.Lock()
-	d.open[in] = true
-	d.mu.Unlock()
+	p.mu.Lock()
+	p.open[in] = true
+	p.mu.Unlock()
 	go func() {
 		_, _ = io.Copy(out, in)
 		out.Close()
 	}()
 	_, _ = io.Copy(in, out)
-	d.mu.Lock()
-	delete(d.open, in)
-	d.mu.Unlock()
+	p.mu.Lock()
+	delete(p.open, in)
+	p.mu.Unlock()
 }
 
-// slam closes all connections, in whatever state their calls are.
-func (d *door) slam() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for in := range d.open {
+// closeConnections closes all connections, in whatever state their calls are.
+func (p *tcpProxy) closeConnections() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for in := range p.open {
 		in.Close()
 	}
 }

@@ -25,94 +25,94 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-var keys = flag.Int("keys", 10_000, "how many keys the languages race for")
+var keyCount = flag.Int("keys", 10_000, "how many keys the languages race for")
 
-// atOnce is how many keys each program claims at the same time.
-const atOnce = 24
+// keysAtOnce is how many keys each program claims at the same time.
+const keysAtOnce = 24
 
 // No key runs twice, whatever happens to the cluster. All clients get the same result,
 // to the byte. A key that failed or is uncertain for one client is so for all.
 func TestRace(t *testing.T) {
-	effects := &effects{runs: make([]int, *keys), by: map[string]int{}}
+	effects := &countingService{runs: make([]int, *keyCount), runsByAgent: map[string]int{}}
 	bank := httptest.NewServer(effects)
 	defer bank.Close()
-	c := startCluster(t)
+	c := startProxiedCluster(t)
 
-	told := map[string][]string{}
+	results := map[string][]string{}
 	var mu sync.Mutex // guards results
 	var racers sync.WaitGroup
 	began := time.Now()
-	for name, race := range map[string]func(say func(n int, ending string)){
-		"go":         func(say func(int, string)) { raceInGo(t, c, bank.URL, say) },
-		"python":     c.racer(t, bank.URL, "python3", "worker.py"),
-		"asyncio":    c.racer(t, bank.URL, "python3", "worker.py", "async"),
-		"typescript": c.racer(t, bank.URL, "node", "worker.js"),
-		"java":       c.racer(t, bank.URL, javaProgram(t, "Worker")...),
+	for name, race := range map[string]func(report func(n int, result string)){
+		"go":         func(report func(int, string)) { runGoWorker(t, c, bank.URL, report) },
+		"python":     c.newWorkerRunner(t, bank.URL, "python3", "worker.py"),
+		"asyncio":    c.newWorkerRunner(t, bank.URL, "python3", "worker.py", "async"),
+		"typescript": c.newWorkerRunner(t, bank.URL, "node", "worker.js"),
+		"java":       c.newWorkerRunner(t, bank.URL, compileJavaProgram(t, "Worker")...),
 	} {
-		endings := make([]string, *keys)
-		told[name] = endings
+		byKey := make([]string, *keyCount)
+		results[name] = byKey
 		racers.Go(func() {
-			race(func(n int, ending string) {
+			race(func(n int, result string) {
 				mu.Lock()
 				defer mu.Unlock()
-				endings[n] = ending
+				byKey[n] = result
 			})
 			t.Logf("%s is done after %s", name, time.Since(began).Round(time.Second))
 		})
 	}
 
-	over := make(chan struct{})
-	go func() { racers.Wait(); close(over) }()
-	kills, pauses, cuts := c.faults(over)
-	<-over
-	t.Logf("runs by User-Agent: %v", effects.by)
+	done := make(chan struct{})
+	go func() { racers.Wait(); close(done) }()
+	kills, pauses, cuts := c.injectFaults(done)
+	<-done
+	t.Logf("runs by User-Agent: %v", effects.runsByAgent)
 
 	wrong := 0
-	for n := range *keys {
+	for n := range *keyCount {
 		want := 1
 		if n%50 == 2 {
 			want = 2 // the first attempt did not start
 		}
-		same := told["go"][n] != "" && effects.runs[n] == want
-		for _, endings := range told {
-			same = same && endings[n] == told["go"][n]
+		same := results["go"][n] != "" && effects.runs[n] == want
+		for _, byKey := range results {
+			same = same && byKey[n] == results["go"][n]
 		}
 		if !same {
 			if wrong++; wrong <= 10 {
 				t.Errorf("key %d ran %d times, want %d and the same result for every client:", n, effects.runs[n], want)
-				for name, endings := range told {
-					t.Errorf("  the %s client got %s", name, endings[n])
+				for name, byKey := range results {
+					t.Errorf("  the %s client got %s", name, byKey[n])
 				}
 			}
 		}
 	}
 
 	t.Logf("%d keys, %d programs in four languages, %d leaders killed, %d nodes paused, %d times all connections cut: %d wrong, %s",
-		*keys, len(told), kills, pauses, cuts, wrong, time.Since(began).Round(time.Second))
+		*keyCount, len(results), kills, pauses, cuts, wrong, time.Since(began).Round(time.Second))
 	if kills == 0 || pauses == 0 || cuts == 0 {
 		t.Error("a kind of fault did not come up: race for more keys")
 	}
 }
 
-// effects is the guarded work. It counts how often each key runs, and decides how the
+// countingService is the guarded work. It counts how often each key runs, and decides how the
 // run ends.
-type effects struct {
-	mu   sync.Mutex // guards runs and by
-	runs []int
-	by   map[string]int // runs by User-Agent
+type countingService struct {
+	mu          sync.Mutex // guards runs and runsByAgent
+	runs        []int
+	runsByAgent map[string]int // runs by User-Agent
 }
 
-func (e *effects) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *countingService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	n, err := strconv.Atoi(strings.TrimPrefix(r.URL.Path, "/"))
-	if err != nil || n < 0 || n >= len(e.runs) {
+	if err != nil || n < 0 || n >= len(s.runs) {
 		http.NotFound(w, r)
 		return
 	}
-	e.mu.Lock()
-	e.runs[n]++
-	e.by[r.UserAgent()]++
-	first := e.runs[n] == 1
-	e.mu.Unlock()
+	s.mu.Lock()
+	s.runs[n]++
+	s.runsByAgent[r.UserAgent()]++
+	first := s.runs[n] == 1
+	s.mu.Unlock()
 	switch {
 	case n%50 == 0:
 		fmt.Fprintf(w, `{"failed":"declined","response":{"limit":%d.5}}`, n)
@@ -125,8 +125,8 @@ func (e *effects) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// effect is the result of a run.
-type effect struct {
+// runResult is the result of a run.
+type runResult struct {
 	Failed     string         `json:"failed"`
 	Response   jsontext.Value `json:"response"`
 	Broke      bool           `json:"broke"`
@@ -134,10 +134,10 @@ type effect struct {
 	Value      jsontext.Value `json:"value"`
 }
 
-var errBroke = errors.New("broke")
+var errWorkFailed = errors.New("broke")
 
-func raceInGo(t *testing.T, c *cluster, bank string, say func(int, string)) {
-	cl, err := c.client()
+func runGoWorker(t *testing.T, c *proxiedCluster, bank string, report func(int, string)) {
+	cl, err := c.newGoClient()
 	if err != nil {
 		t.Error(err)
 		return
@@ -145,22 +145,22 @@ func raceInGo(t *testing.T, c *cluster, bank string, say func(int, string)) {
 	defer cl.Close()
 	work := make(chan int)
 	var workers sync.WaitGroup
-	for range atOnce {
+	for range keysAtOnce {
 		workers.Go(func() {
 			for n := range work {
-				say(n, endingInGo(t.Context(), cl, bank, n))
+				report(n, callUntilResult(t.Context(), cl, bank, n))
 			}
 		})
 	}
-	for n := range *keys {
+	for n := range *keyCount {
 		work <- n
 	}
 	close(work)
 	workers.Wait()
 }
 
-// endingInGo repeats the guarded call for key n until it has a result.
-func endingInGo(ctx context.Context, c *client.Client, bank string, n int) string {
+// callUntilResult repeats the guarded call for key n until it has a result.
+func callUntilResult(ctx context.Context, c *client.Client, bank string, n int) string {
 	call := client.Call{Key: fmt.Sprintf("race-%05d", n), Operation: "race", Request: map[string]any{"n": n, "to": "Zoé"}, Wait: time.Minute}
 	for {
 		out, err := client.Do(ctx, c, call, func(context.Context, client.Attempt) (jsontext.Value, error) {
@@ -170,17 +170,17 @@ func endingInGo(ctx context.Context, c *client.Client, bank string, n int) strin
 			}
 			defer res.Body.Close()
 
-			var e effect
+			var e runResult
 			if b, err := io.ReadAll(res.Body); err != nil || json.Unmarshal(b, &e) != nil {
-				return nil, errors.Join(errBroke, err)
+				return nil, errors.Join(errWorkFailed, err)
 			}
 			switch {
 			case e.Failed != "":
-				return nil, client.FailedWith(e.Failed, errBroke, e.Response)
+				return nil, client.FailedWith(e.Failed, errWorkFailed, e.Response)
 			case e.NotStarted:
-				return nil, client.NotStarted(errBroke)
+				return nil, client.NotStarted(errWorkFailed)
 			case e.Broke:
-				return nil, errBroke
+				return nil, errWorkFailed
 			}
 			return e.Value, nil
 		})
@@ -188,9 +188,9 @@ func endingInGo(ctx context.Context, c *client.Client, bank string, n int) strin
 		var failed *client.FailedError
 		switch {
 		case err == nil:
-			return canonical(`{"value":` + string(out.Value) + `}`)
+			return canonicalJSON(`{"value":` + string(out.Value) + `}`)
 		case errors.As(err, &failed):
-			return canonical(fmt.Sprintf(`{"failed":%q,"response":%s}`, failed.Code, failed.Response))
+			return canonicalJSON(fmt.Sprintf(`{"failed":%q,"response":%s}`, failed.Code, failed.Response))
 		case errors.Is(err, client.ErrNotStarted), errors.Is(err, client.ErrUnavailable), errors.Is(err, client.ErrInFlight):
 			continue // nothing ran
 		case errors.Is(err, client.ErrUncertain) && !errors.Is(err, client.ErrUnrecorded):
@@ -200,7 +200,7 @@ func endingInGo(ctx context.Context, c *client.Client, bank string, n int) strin
 	}
 }
 
-func canonical(text string) string {
+func canonicalJSON(text string) string {
 	b, err := idem.Canonical(jsontext.Value(text))
 	if err != nil {
 		return err.Error() + " in " + text
@@ -208,11 +208,11 @@ func canonical(text string) string {
 	return string(b)
 }
 
-// racer returns a function that runs a program of the race, which prints "N ENDING" for
+// newWorkerRunner returns a function that runs a program of the race, which prints "N ENDING" for
 // each key.
-func (c *cluster) racer(t *testing.T, bank string, program ...string) func(say func(int, string)) {
-	return func(say func(int, string)) {
-		cmd := c.command(append(program, bank, strconv.Itoa(*keys), strconv.Itoa(atOnce)))
+func (c *proxiedCluster) newWorkerRunner(t *testing.T, bank string, program ...string) func(report func(int, string)) {
+	return func(report func(int, string)) {
+		cmd := c.commandWithClusterEnv(append(program, bank, strconv.Itoa(*keyCount), strconv.Itoa(keysAtOnce)))
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
 		out, err := cmd.StdoutPipe()
@@ -226,9 +226,9 @@ func (c *cluster) racer(t *testing.T, bank string, program ...string) func(say f
 
 		lines := bufio.NewScanner(out)
 		for lines.Scan() {
-			n, ending, _ := strings.Cut(lines.Text(), " ")
-			if i, err := strconv.Atoi(n); err == nil && i < *keys {
-				say(i, ending)
+			n, result, _ := strings.Cut(lines.Text(), " ")
+			if i, err := strconv.Atoi(n); err == nil && i < *keyCount {
+				report(i, result)
 			}
 		}
 		if err := cmd.Wait(); err != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-type order struct {
+type sampleOrder struct {
 	ID     string   `json:"id"`
 	Amount float64  `json:"amount"`
 	Items  []string `json:"items"`
@@ -28,15 +28,15 @@ type order struct {
 	Paid   bool     `json:"paid"`
 }
 
-// values has the requests of Go. The programs have theirs, by the same names and in their own
+// sampleValues has the requests of Go. The programs have theirs, by the same names and in their own
 // types. The work returns its request, or "done" if the name ends in "-request".
-var values = map[string]any{
+var sampleValues = map[string]any{
 	"nothing": nil,
 	"numbers": []float64{0, 1, -10, 0.1, 0.30000000000000004, 1e-6, 1e-7, 1e20, 1e21, 2e23, 5e-324, 1.7976931348623157e308, 1<<53 - 1},
 	"long":    int64(1<<53 + 1),
 	"text":    "\x00\x1f\x7f\"\\/<>&\b\t\n é e\u0301 \u2028 😀 \ufeff\uffff",
 	"names":   map[string]int{"\uff61": 1, "😀": 2, "": 3, "a": 4, "B": 5, "10": 6, "9": 7},
-	"order":   order{ID: "7001", Amount: 10.5, Items: []string{"b", "a"}, Paid: true},
+	"order":   sampleOrder{ID: "7001", Amount: 10.5, Items: []string{"b", "a"}, Paid: true},
 
 	"long-request":  int64(1<<53 + 1),
 	"zero-request":  jsontext.Value("-0.0"),
@@ -44,15 +44,15 @@ var values = map[string]any{
 	"bytes-request": jsontext.Value(`{"$onced":"bytes","value":"AAECAwQFBgcI CQ=="}`),
 }
 
-// step is one guarded call. Work says how its work ends: return, fail, release or break.
-type step struct {
+// replayStep is one guarded call. Work says how its work ends: return, fail, release or break.
+type replayStep struct {
 	Key   string `json:"key"`
 	Value string `json:"value"`
 	Work  string `json:"work"`
 }
 
-// report is what became of a step. EffectID is empty if the work did not run.
-type report struct {
+// stepReport is what became of a step. EffectID is empty if the work did not run.
+type stepReport struct {
 	EffectID string         `json:"effectId"`
 	Ending   jsontext.Value `json:"ending"`
 }
@@ -61,64 +61,66 @@ type report struct {
 // digests, and values and failures arrive unchanged. Work that one left released or uncertain,
 // another finishes with the same effect id.
 func TestReplay(t *testing.T) {
-	c := startCluster(t)
-	languages := map[string]func([]step) []report{
-		"go":         c.stepsInGo,
-		"python":     c.stepper("python3", "replay.py"),
-		"typescript": c.stepper("node", "replay.js"),
-		"java":       c.stepper(javaProgram(t, "Replay")...),
+	c := startProxiedCluster(t)
+	languages := map[string]func([]replayStep) []stepReport{
+		"go":         c.runStepsInGo,
+		"python":     c.newStepRunner("python3", "replay.py"),
+		"typescript": c.newStepRunner("node", "replay.js"),
+		"java":       c.newStepRunner(compileJavaProgram(t, "Replay")...),
 	}
 	// A JavaScript number cannot hold this one.
 	knows := func(language, value string) bool { return language != "typescript" || value != "long" }
-	handedOver := func(from, to, do string) step { return step{fmt.Sprintf("%s.%s.%s", from, to, do), "order", do} }
+	handedOver := func(from, to, do string) replayStep {
+		return replayStep{fmt.Sprintf("%s.%s.%s", from, to, do), "order", do}
+	}
 
 	effectIDs := map[string]string{}
-	var recorded []step
+	var recorded []replayStep
 	for writer, run := range languages {
-		var steps []step
-		for _, value := range slices.Sorted(maps.Keys(values)) {
+		var steps []replayStep
+		for _, value := range slices.Sorted(maps.Keys(sampleValues)) {
 			if knows(writer, value) {
-				steps = append(steps, step{writer + ".return." + value, value, "return"})
+				steps = append(steps, replayStep{writer + ".return." + value, value, "return"})
 			}
 		}
-		steps = append(steps, step{writer + ".fail.order", "order", "fail"}, step{writer + " <zoé@😀>", "text", "fail"})
+		steps = append(steps, replayStep{writer + ".fail.order", "order", "fail"}, replayStep{writer + " <zoé@😀>", "text", "fail"})
 		recorded = append(recorded, steps...)
 		for reader := range languages {
 			steps = append(steps, handedOver(writer, reader, "release"), handedOver(writer, reader, "break"))
 		}
 		for i, got := range run(steps) {
-			if got.EffectID == "" || canonical(string(got.Ending)) != steps[i].ending() {
-				t.Errorf("%s, first call of %s: %s, want a run and %s", writer, steps[i].Key, got, steps[i].ending())
+			if got.EffectID == "" || canonicalJSON(string(got.Ending)) != steps[i].wantResultJSON() {
+				t.Errorf("%s, first call of %s: %s, want a run and %s", writer, steps[i].Key, got, steps[i].wantResultJSON())
 			}
 			effectIDs[steps[i].Key] = got.EffectID
 		}
 	}
 
 	for reader, run := range languages {
-		steps := slices.DeleteFunc(slices.Clone(recorded), func(s step) bool { return !knows(reader, s.Value) })
-		want := map[string]report{}
+		steps := slices.DeleteFunc(slices.Clone(recorded), func(s replayStep) bool { return !knows(reader, s.Value) })
+		want := map[string]stepReport{}
 		for i, s := range steps {
-			want[s.Key], steps[i].Work = report{"", jsontext.Value(s.ending())}, "break"
+			want[s.Key], steps[i].Work = stepReport{"", jsontext.Value(s.wantResultJSON())}, "break"
 		}
 		for writer := range languages {
 			for _, do := range []string{"release", "break"} {
 				s := handedOver(writer, reader, do)
 				s.Work = "return"
-				steps, want[s.Key] = append(steps, s), report{effectIDs[s.Key], jsontext.Value(s.ending())}
+				steps, want[s.Key] = append(steps, s), stepReport{effectIDs[s.Key], jsontext.Value(s.wantResultJSON())}
 			}
 		}
-		steps = append(steps, step{"java.return.order", "names", "break"})
+		steps = append(steps, replayStep{"java.return.order", "names", "break"})
 
 		nodetest.Eventually(t, reader+" may redrive", func() bool {
-			var again []step
+			var again []replayStep
 			for i, got := range run(steps) {
-				s, ending := steps[i], canonical(string(got.Ending))
+				s, ending := steps[i], canonicalJSON(string(got.Ending))
 				want := want[s.Key]
 				if s.Key == "java.return.order" && s.Value != "order" {
-					want.Ending = jsontext.Value(errorEnding(idem.CodeKeyConflict))
+					want.Ending = jsontext.Value(errorResultJSON(idem.CodeKeyConflict))
 				}
 				switch {
-				case s.Work == "return" && got.EffectID == "" && (ending == errorEnding(idem.CodeUncertain) || ending == errorEnding(idem.CodeInFlight)):
+				case s.Work == "return" && got.EffectID == "" && (ending == errorResultJSON(idem.CodeUncertain) || ending == errorResultJSON(idem.CodeInFlight)):
 					again = append(again, s)
 				case got.EffectID != want.EffectID || ending != string(want.Ending):
 					t.Errorf("%s, retry of %s: %s, want %s", reader, s.Key, got, want)
@@ -130,52 +132,52 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-func errorEnding(code idem.Code) string { return fmt.Sprintf(`{"error":%q}`, code) }
+func errorResultJSON(code idem.Code) string { return fmt.Sprintf(`{"error":%q}`, code) }
 
-func (s step) result() any {
+func (s replayStep) workResult() any {
 	if strings.HasSuffix(s.Value, "-request") {
 		return "done"
 	}
-	return values[s.Value]
+	return sampleValues[s.Value]
 }
 
-// ending returns how the call must end if its work runs.
-func (s step) ending() string {
-	result, err := json.Marshal(s.result())
+// wantResultJSON returns how the call must end if its work runs.
+func (s replayStep) wantResultJSON() string {
+	result, err := json.Marshal(s.workResult())
 	switch {
 	case err != nil:
 		return err.Error()
 	case s.Work == "return":
-		return canonical(fmt.Sprintf(`{"value":%s}`, result))
+		return canonicalJSON(fmt.Sprintf(`{"value":%s}`, result))
 	case s.Work == "fail":
-		return canonical(fmt.Sprintf(`{"failed":"declined","response":%s}`, result))
+		return canonicalJSON(fmt.Sprintf(`{"failed":"declined","response":%s}`, result))
 	case s.Work == "release":
-		return errorEnding("not_started")
+		return errorResultJSON("not_started")
 	}
-	return errorEnding(idem.CodeUncertain)
+	return errorResultJSON(idem.CodeUncertain)
 }
 
-func (c *cluster) stepsInGo(steps []step) (reports []report) {
-	cl, err := c.client()
+func (c *proxiedCluster) runStepsInGo(steps []replayStep) (reports []stepReport) {
+	cl, err := c.newGoClient()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	defer cl.Close()
 
 	for _, s := range steps {
-		var r report
-		call := client.Call{Key: idem.StoredKey(s.Key, ""), Operation: "replay", Request: values[s.Value], RedriveFor: time.Hour}
+		var r stepReport
+		call := client.Call{Key: idem.StoredKey(s.Key, ""), Operation: "replay", Request: sampleValues[s.Value], RedriveFor: time.Hour}
 		out, err := client.Do(c.t.Context(), cl, call, func(_ context.Context, a client.Attempt) (jsontext.Value, error) {
 			r.EffectID = a.EffectID
 			switch s.Work {
 			case "return":
-				return json.Marshal(s.result())
+				return json.Marshal(s.workResult())
 			case "fail":
-				return nil, client.FailedWith("declined", errBroke, s.result())
+				return nil, client.FailedWith("declined", errWorkFailed, s.workResult())
 			case "release":
-				return nil, client.NotStarted(errBroke)
+				return nil, client.NotStarted(errWorkFailed)
 			}
-			return nil, errBroke
+			return nil, errWorkFailed
 		})
 
 		var failed *client.FailedError
@@ -186,13 +188,13 @@ func (c *cluster) stepsInGo(steps []step) (reports []report) {
 		case errors.As(err, &failed):
 			ending = fmt.Sprintf(`{"failed":%q,"response":%s}`, failed.Code, failed.Response)
 		case errors.Is(err, client.ErrNotStarted):
-			ending = errorEnding("not_started")
+			ending = errorResultJSON("not_started")
 		case errors.Is(err, client.ErrUncertain):
-			ending = errorEnding(idem.CodeUncertain)
+			ending = errorResultJSON(idem.CodeUncertain)
 		case errors.Is(err, client.ErrInFlight):
-			ending = errorEnding(idem.CodeInFlight)
+			ending = errorResultJSON(idem.CodeInFlight)
 		case errors.Is(err, client.ErrConflict):
-			ending = errorEnding(idem.CodeKeyConflict)
+			ending = errorResultJSON(idem.CodeKeyConflict)
 		}
 		r.Ending = jsontext.Value(ending)
 		reports = append(reports, r)
@@ -200,16 +202,16 @@ func (c *cluster) stepsInGo(steps []step) (reports []report) {
 	return reports
 }
 
-// stepper returns a function that runs a program, which reads a list of steps and prints the
+// newStepRunner returns a function that runs a program, which reads a list of steps and prints the
 // list of their reports.
-func (c *cluster) stepper(program ...string) func([]step) []report {
-	return func(steps []step) (reports []report) {
+func (c *proxiedCluster) newStepRunner(program ...string) func([]replayStep) []stepReport {
+	return func(steps []replayStep) (reports []stepReport) {
 		in, err := json.Marshal(steps)
 		if err != nil {
 			c.t.Fatal(err)
 		}
 		var stderr strings.Builder
-		cmd := c.command(program)
+		cmd := c.commandWithClusterEnv(program)
 		cmd.Stdin, cmd.Stderr = strings.NewReader(string(in)), &stderr
 		out, err := cmd.Output()
 		if err = errors.Join(err, json.Unmarshal(out, &reports)); err != nil || len(reports) != len(steps) {

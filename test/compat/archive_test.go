@@ -20,8 +20,8 @@ import (
 
 var saveArchive = flag.Bool("save-archive", false, "keep what TestArchiveOfThisVersion writes as the fixture of this version's feature level")
 
-// archived is what the writer of a fixture knew about its archive.
-type archived struct {
+// archiveExpectations is what the writer of a fixture knew about its archive.
+type archiveExpectations struct {
 	Hashes    map[uint64]string // of the state, at the base and at some entries after it
 	Last      uint64
 	Responses map[string]string // encrypted ones in clear, by their keys
@@ -36,8 +36,8 @@ func TestStoredArchive(t *testing.T) {
 	for _, fixture := range fixtures {
 		t.Run(filepath.Base(fixture), func(t *testing.T) {
 			dir := t.TempDir()
-			run(t, "tar", "-xzf", fixture, "-C", dir)
-			checkArchive(t, dir)
+			mustRun(t, "tar", "-xzf", fixture, "-C", dir)
+			assertArchiveRestores(t, dir)
 		})
 	}
 }
@@ -45,7 +45,7 @@ func TestStoredArchive(t *testing.T) {
 func TestArchiveOfThisVersion(t *testing.T) {
 	dir := t.TempDir()
 	writeArchive(t, dir)
-	checkArchive(t, dir)
+	assertArchiveRestores(t, dir)
 	if !*saveArchive || t.Failed() {
 		return
 	}
@@ -53,11 +53,11 @@ func TestArchiveOfThisVersion(t *testing.T) {
 	if _, err := os.Stat(fixture); err == nil && fsm.Level == fsm.ClosedLevel {
 		t.Fatalf("%s is of a closed level, and is never made again", fixture)
 	}
-	run(t, "tar", "-czf", fixture, "--owner=0", "--group=0", "-C", dir, ".")
+	mustRun(t, "tar", "-czf", fixture, "--owner=0", "--group=0", "-C", dir, ".")
 }
 
-func checkArchive(t *testing.T, dir string) {
-	var want archived
+func assertArchiveRestores(t *testing.T, dir string) {
+	var want archiveExpectations
 	must(0, json.Unmarshal(must(os.ReadFile(filepath.Join(dir, "archived.json")))(t), &want))(t)
 	from := must(target.Open(filepath.Join(dir, "archive")))(t)
 	c := must(restore.ChooseCluster(must(restore.Scan(t.Context(), from))(t), ""))(t)
@@ -83,11 +83,11 @@ func checkArchive(t *testing.T, dir string) {
 		t.Fatalf("restore from the archive = %+v, %v, want index %d and state hash %s",
 			made, err, want.Last, want.Hashes[want.Last])
 	}
-	checkResponses(t, r, must(encryption.Open(filepath.Join(dir, "keys")))(t), want.Responses)
+	assertResponsesDecrypt(t, r, must(encryption.Open(filepath.Join(dir, "keys")))(t), want.Responses)
 }
 
-// checkResponses requires that a restored data directory has the responses under their old keys.
-func checkResponses(t *testing.T, r cluster.Reseed, keys *encryption.Keyring, want map[string]string) {
+// assertResponsesDecrypt requires that a restored data directory has the responses under their old keys.
+func assertResponsesDecrypt(t *testing.T, r cluster.Reseed, keys *encryption.Keyring, want map[string]string) {
 	file := must(os.Create(filepath.Join(t.TempDir(), "backup")))(t)
 	defer file.Close()
 	must(0, r.Backup(file))(t)
@@ -103,12 +103,12 @@ func checkResponses(t *testing.T, r cluster.Reseed, keys *encryption.Keyring, wa
 		if !known {
 			t.Fatalf("the restored %s is not encrypted with a key of the fixture: %+v", name, record)
 		}
-		if got := must(key.Decrypt(bindingOf(record), record.Response))(t); string(got.Response) != response {
+		if got := must(key.Decrypt(encryptionBindingOf(record), record.Response))(t); string(got.Response) != response {
 			t.Errorf("the restored response of %s decrypts to %q, want %q", name, got.Response, response)
 		}
 	}
 }
 
-func bindingOf(r *fsm.Record) encryption.Binding {
+func encryptionBindingOf(r *fsm.Record) encryption.Binding {
 	return encryption.Binding{Namespace: r.Namespace, Key: r.Key, Token: r.Token, OutcomeDigest: "o"}
 }

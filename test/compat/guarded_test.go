@@ -21,7 +21,7 @@ func gatewayConfig(r release) string {
 	if r.migrate {
 		modes, callers = "mode = \"/mode\"\n", ""
 	}
-	if r.since("0.2.0") {
+	if r.isAtLeast("0.2.0") {
 		callers += "[[routes]]\npath = \"/hook\"\npreset = \"github-webhook\"\nignore-query = [\"nonce\"]\n"
 	}
 	return `namespace = "web"
@@ -34,9 +34,9 @@ status = ["402=fail"]
 `
 }
 
-// requests has one of each kind of stored key, digest and response. Add to it, but change
+// gatewayRequests has one of each kind of stored key, digest and response. Add to it, but change
 // none: the fixtures have their records.
-var requests = map[string]struct {
+var gatewayRequests = map[string]struct {
 	path, key, body string
 	headers         []string
 	later           bool   // e7d9c7e cannot guard it
@@ -67,19 +67,19 @@ var requests = map[string]struct {
 	},
 	"webhook": {
 		path: "/hook?b=2&a=%C3%A9&nonce=1", body: `{}`, since: "0.2.0",
-		headers: []string{"X-GitHub-Delivery", "delivery-0001", "X-Hub-Signature-256", signedByGitHub(`{}`)},
+		headers: []string{"X-GitHub-Delivery", "delivery-0001", "X-Hub-Signature-256", gitHubSignature(`{}`)},
 	},
 }
 
-// signedByGitHub takes the admin's token as the signing secret, since a deployment has its file.
-func signedByGitHub(body string) string {
+// gitHubSignature takes the admin's token as the signing secret, since a deployment has its file.
+func gitHubSignature(body string) string {
 	mac := hmac.New(sha256.New, []byte(adminToken))
 	mac.Write([]byte(body))
 	return fmt.Sprintf("sha256=%x", mac.Sum(nil))
 }
 
-// gateway starts a gateway in front of a service that counts its effects.
-func (s *site) gateway(program string) (p *nodetest.Process, url, admin string, effects *atomic.Int64) {
+// startGateway starts a gateway in front of a service that counts its effects.
+func (d *deployment) startGateway(program string) (p *nodetest.Process, url, admin string, effects *atomic.Int64) {
 	effects = new(atomic.Int64)
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		n := effects.Add(1)
@@ -96,82 +96,82 @@ func (s *site) gateway(program string) (p *nodetest.Process, url, admin string, 
 			fmt.Fprintf(w, `{"order":%d}`, n)
 		}
 	}))
-	s.t.Cleanup(service.Close)
+	d.t.Cleanup(service.Close)
 
-	port := nodetest.FreeBlock(s.t)
+	port := nodetest.FreeBlock(d.t)
 	url, admin = nodetest.Address(port), nodetest.Address(port+1)
 	args := []string{
-		"gateway", "--config", s.path("gateway.toml"), "--token-file", s.path("token"),
-		"--listen", url, "--admin-listen", admin, "--upstream", service.URL, "--endpoints", s.url(s.via),
+		"gateway", "--config", d.path("gateway.toml"), "--token-file", d.path("token"),
+		"--listen", url, "--admin-listen", admin, "--upstream", service.URL, "--endpoints", d.url(d.calledNode),
 	}
-	if s.release.since("0.2.0") {
-		args = append(args, "--secret-file", s.path("token"))
+	if d.release.isAtLeast("0.2.0") {
+		args = append(args, "--secret-file", d.path("token"))
 	}
 
-	p = nodetest.StartProgram(s.t, program, args...)
-	ready(s.t, p, "http://"+admin+"/readyz")
+	p = nodetest.StartProgram(d.t, program, args...)
+	awaitStatusOK(d.t, p, "http://"+admin+"/readyz")
 	return p, "http://" + url, "http://" + admin, effects
 }
 
-// guarded sends the wanted requests through a gateway of program, and runs two commands
+// sendGuardedCalls sends the wanted requests through a gateway of program, and runs two commands
 // with its exec. It returns the responses, and how many of the calls took effect.
-func (s *site) guarded(program string, wanted func(name string) bool) (map[string]answer, int) {
-	answers := map[string]answer{}
-	gateway, url, _, effects := s.gateway(program)
+func (d *deployment) sendGuardedCalls(program string, wanted func(name string) bool) (map[string]httpResponse, int) {
+	responses := map[string]httpResponse{}
+	gateway, url, _, effects := d.startGateway(program)
 	defer gateway.Kill()
 
-	for name, r := range requests {
+	for name, r := range gatewayRequests {
 		if !wanted(name) {
 			continue
 		}
 		if r.key != "" {
 			r.headers = append([]string{"Idempotency-Key", r.key}, r.headers...)
 		}
-		nodetest.Eventually(s.t, name+" is decided", func() bool {
-			answers[name] = send("POST", url+r.path, r.body, r.headers...)
-			return answers[name].Status != http.StatusServiceUnavailable
+		nodetest.Eventually(d.t, name+" is decided", func() bool {
+			responses[name] = sendRequest("POST", url+r.path, r.body, r.headers...)
+			return responses[name].Status != http.StatusServiceUnavailable
 		})
 	}
 
-	nodetest.Eventually(s.t, "the gateway has recorded all responses", func() bool {
+	nodetest.Eventually(d.t, "the gateway has recorded all responses", func() bool {
 		pending := func(ns string) int {
-			return len(s.call("GET", "namespaces/"+ns+"/records?status=pending", "")["records"].([]any))
+			return len(d.mustCall("GET", "namespaces/"+ns+"/records?status=pending", "")["records"].([]any))
 		}
 		return pending("web")+pending("callers") == 0
 	})
 
-	s.write("runs", "")
+	d.writeFile("runs", "")
 	for _, code := range []string{"0", "3"} {
-		p := nodetest.StartProgram(s.t, "env", "RUNS="+s.path("runs"), "ONCED_TOKEN="+adminToken, program,
-			"exec", "--endpoints", s.url(s.via), "--key", "key-exec-"+code, "--", "sh", "-c", `echo >>"$RUNS"; printf 'report %s \377' $$; exit `+code)
+		p := nodetest.StartProgram(d.t, "env", "RUNS="+d.path("runs"), "ONCED_TOKEN="+adminToken, program,
+			"exec", "--endpoints", d.url(d.calledNode), "--key", "key-exec-"+code, "--", "sh", "-c", `echo >>"$RUNS"; printf 'report %s \377' $$; exit `+code)
 		exit := p.Exit()
-		answers["exec "+code] = answer{Status: exit, Body: []byte(p.Stdout.String())}
+		responses["exec "+code] = httpResponse{Status: exit, Body: []byte(p.Stdout.String())}
 	}
-	return answers, int(effects.Load()) + strings.Count(string(must(os.ReadFile(s.path("runs")))(s.t)), "\n")
+	return responses, int(effects.Load()) + strings.Count(string(must(os.ReadFile(d.path("runs")))(d.t)), "\n")
 }
 
-func (s *site) firstCalls(program string) map[string]answer {
-	answers, effects := s.guarded(program, func(name string) bool {
-		return (!requests[name].later || !s.release.migrate) && s.release.since(requests[name].since)
+func (d *deployment) sendFirstCalls(program string) map[string]httpResponse {
+	responses, effects := d.sendGuardedCalls(program, func(name string) bool {
+		return (!gatewayRequests[name].later || !d.release.migrate) && d.release.isAtLeast(gatewayRequests[name].since)
 	})
-	if effects != len(answers) {
-		s.t.Fatalf("%d effects for %d first calls, want one each: %v", effects, len(answers), answers)
+	if effects != len(responses) {
+		d.t.Fatalf("%d effects for %d first calls, want one each: %v", effects, len(responses), responses)
 	}
-	return answers
+	return responses
 }
 
-func (s *site) retries(program string, first map[string]answer) {
-	answers, effects := s.guarded(program, func(name string) bool { _, sent := first[name]; return sent })
+func (d *deployment) assertRetriesReplay(program string, first map[string]httpResponse) {
+	responses, effects := d.sendGuardedCalls(program, func(name string) bool { _, sent := first[name]; return sent })
 	if effects != 0 {
-		s.t.Errorf("%d retries ran again, want all replayed", effects)
+		d.t.Errorf("%d retries ran again, want all replayed", effects)
 	}
 	for name, want := range first {
-		got := answers[name]
-		if s.release.migrate && requests[name].conflicts && got.Status == http.StatusUnprocessableEntity {
+		got := responses[name]
+		if d.release.migrate && gatewayRequests[name].conflicts && got.Status == http.StatusUnprocessableEntity {
 			continue
 		}
 		if got.String() != want.String() {
-			s.t.Errorf("%s: the retry got %v, want the first call's response %v", name, got, want)
+			d.t.Errorf("%s: the retry got %v, want the first call's response %v", name, got, want)
 		}
 	}
 }
@@ -180,22 +180,22 @@ func (s *site) retries(program string, first map[string]answer) {
 // server, and each version replays what the other recorded.
 func TestMixedVersions(t *testing.T) {
 	mixed := func(t *testing.T, r release, server, callers string) {
-		s := newSite(t, r, nodetest.FreeBlock(t)).configure()
-		s.start(server, 1, 2, 3)
-		s.makeNamespaces()
-		first := s.firstCalls(callers)
-		s.retries(callers, first)
+		d := newDeployment(t, r, nodetest.FreeBlock(t)).writeConfigs()
+		d.startNodes(server, 1, 2, 3)
+		d.makeNamespaces()
+		first := d.sendFirstCalls(callers)
+		d.assertRetriesReplay(callers, first)
 		if r.migrate { // only a migration gives these their new names: docs/run/upgrade.md
 			delete(first, "trade:")
 			delete(first, "sent:")
 			delete(first, "caller:")
 		}
-		s.retries(server, first)
+		d.assertRetriesReplay(server, first)
 	}
 	t.Run("new server", func(t *testing.T) {
-		eachBuiltRelease(t, all, func(t *testing.T, r release) { mixed(t, r, nodetest.Onced(t), r.onced(t)) })
+		forEachBuiltRelease(t, anyRelease, func(t *testing.T, r release) { mixed(t, r, nodetest.Onced(t), r.buildOnced(t)) })
 	})
 	t.Run("released server", func(t *testing.T) {
-		eachBuiltRelease(t, release.rolls, func(t *testing.T, r release) { mixed(t, r, r.onced(t), nodetest.Onced(t)) })
+		forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) { mixed(t, r, r.buildOnced(t), nodetest.Onced(t)) })
 	})
 }

@@ -11,49 +11,49 @@ import (
 // The commands and the gateway of 0.4.0, and with them its Go client, work with namespaces that
 // keep their keys for ever, and none of their requests turns that off.
 func TestReleasedProgramsWithKeptKeys(t *testing.T) {
-	eachRelease(t, func(r release) bool { return r.commit == "cb519185" }, func(t *testing.T, r release) {
-		released := r.onced(t)
-		s := newSite(t, r, nodetest.FreeBlock(t)).configure()
-		s.start(nodetest.Onced(t), 1, 2, 3)
-		s.makeNamespaces()
+	forEachRelease(t, func(r release) bool { return r.commit == "cb519185" }, func(t *testing.T, r release) {
+		released := r.buildOnced(t)
+		d := newDeployment(t, r, nodetest.FreeBlock(t)).writeConfigs()
+		d.startNodes(nodetest.Onced(t), 1, 2, 3)
+		d.makeNamespaces()
 		asAdmin := func(args ...string) []string {
-			return append(args, "--endpoints", s.url(s.via), "--token-file", s.path("token"))
+			return append(args, "--endpoints", d.url(d.calledNode), "--token-file", d.path("token"))
 		}
 
-		s.write("saved.json", run(t, released, asAdmin("ns", "get", "web", "-o", "json")...))
+		d.writeFile("saved.json", mustRun(t, released, asAdmin("ns", "get", "web", "-o", "json")...))
 		namespaces := []string{"web", "callers", "default"}
 		for _, ns := range namespaces {
-			s.call("PUT", "namespaces/"+ns, `{"keepForever":true}`)
+			d.mustCall("PUT", "namespaces/"+ns, `{"keepForever":true}`)
 		}
 
-		for _, change := range [][]string{{"--preset", "strict"}, {"--retention", "744h"}, {"--policy", "@" + s.path("saved.json")}} {
-			run(t, released, asAdmin(append([]string{"ns", "set", "web"}, change...)...)...)
+		for _, change := range [][]string{{"--preset", "strict"}, {"--retention", "744h"}, {"--policy", "@" + d.path("saved.json")}} {
+			mustRun(t, released, asAdmin(append([]string{"ns", "set", "web"}, change...)...)...)
 		}
 		if out, err := exec.Command(released, asAdmin("ns", "set", "web", "--preset", "gateway")...).CombinedOutput(); err == nil {
 			t.Errorf("the policy preset gateway was accepted for a namespace that keeps its keys for ever:\n%s", out)
 		}
 
-		s.retries(released, s.firstCalls(released)) // the gateway also stores a caller rule
+		d.assertRetriesReplay(released, d.sendFirstCalls(released)) // the gateway also stores a caller rule
 		for _, ns := range namespaces {
-			if policy := s.call("GET", "namespaces/"+ns, "")["policy"].(object); policy["keepForever"] != true {
+			if policy := d.mustCall("GET", "namespaces/"+ns, "")["policy"].(jsonObject); policy["keepForever"] != true {
 				t.Errorf("after the release's commands, %s has the policy %v, want keepForever still on", ns, policy)
 			}
 		}
 
-		gateway, url, _, effects := s.gateway(released)
+		gateway, url, _, effects := d.startGateway(released)
 		defer gateway.Kill()
-		s.call("PUT", "namespaces/web", `{"ttl":"1ms","retention":"0s"}`)
-		pay := func() (a answer) {
+		d.mustCall("PUT", "namespaces/web", `{"ttl":"1ms","retention":"0s"}`)
+		pay := func() (res httpResponse) {
 			nodetest.Eventually(t, "the payment is decided", func() bool {
-				a = send("POST", url+"/orders", `{}`, "Idempotency-Key", "order-7001")
-				return a.Status != http.StatusServiceUnavailable
+				res = sendRequest("POST", url+"/orders", `{}`, "Idempotency-Key", "order-7001")
+				return res.Status != http.StatusServiceUnavailable
 			})
-			return a
+			return res
 		}
 
 		first := pay()
 		nodetest.Eventually(t, "a sweep has kept the key", func() bool {
-			record := s.call("GET", "namespaces/web/records/order-7001", "")
+			record := d.mustCall("GET", "namespaces/web/records/order-7001", "")
 			return record["status"] == "expired" && record["retainedUntil"] == nil
 		})
 		if again := pay(); first.Status != http.StatusCreated || again.Status != http.StatusGone || effects.Load() != 1 {
@@ -62,7 +62,7 @@ func TestReleasedProgramsWithKeptKeys(t *testing.T) {
 		}
 
 		for _, read := range [][]string{{"key", "get", "order-7001", "-n", "web"}, {"key", "ls", "-n", "web"}, {"ns", "ls"}, {"sweep"}} {
-			run(t, released, asAdmin(read...)...)
+			mustRun(t, released, asAdmin(read...)...)
 		}
 	})
 }

@@ -22,18 +22,18 @@ type release struct {
 	port    int // the block of its fixture, whose data has the nodes' addresses
 }
 
-func all(release) bool           { return true }
-func (r release) rolls() bool    { return !r.migrate }
-func (r release) migrates() bool { return r.migrate }
-func (r release) archives() bool { return r.since("0.4.0") }
+func anyRelease(release) bool                { return true }
+func (r release) allowsRollingUpgrade() bool { return !r.migrate }
+func (r release) needsMigration() bool       { return r.migrate }
+func (r release) hasArchive() bool           { return r.isAtLeast("0.4.0") }
 
-// since reports whether r has that version or a later one. Every release has "".
-func (r release) since(version string) bool {
+// isAtLeast reports whether r has that version or a later one. Every release has "".
+func (r release) isAtLeast(version string) bool {
 	earlier, _, _ := strings.Cut(releaseList, r.commit)
 	return version == "" || strings.Contains(earlier, "\n# "+version+"\n")
 }
 
-func releases() []release {
+func listReleases() []release {
 	var listed []release
 	for line := range strings.Lines(releaseList) {
 		words := strings.Fields(line)
@@ -44,20 +44,20 @@ func releases() []release {
 	return listed
 }
 
-// eachRelease runs a test for the wanted releases.
-func eachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
-	runFor(t, releases(), wanted, test)
+// forEachRelease runs a test for the wanted releases.
+func forEachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
+	runForReleases(t, listReleases(), wanted, test)
 }
 
-// eachBuiltRelease is eachRelease for a test that needs the release's program. Without
+// forEachBuiltRelease is forEachRelease for a test that needs the release's program. Without
 // ONCED_LONG=1 it takes only the newest, because each build takes a minute.
-func eachBuiltRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
-	listed := releases()
+func forEachBuiltRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
+	listed := listReleases()
 	newest := listed[len(listed)-1:]
-	runFor(t, nodetest.Length(newest, listed), wanted, test)
+	runForReleases(t, nodetest.Length(newest, listed), wanted, test)
 }
 
-func runFor(t *testing.T, listed []release, wanted func(release) bool, test func(*testing.T, release)) {
+func runForReleases(t *testing.T, listed []release, wanted func(release) bool, test func(*testing.T, release)) {
 	for _, r := range listed {
 		if wanted(r) {
 			t.Run(r.commit, func(t *testing.T) { test(t, r) })
@@ -65,13 +65,13 @@ func runFor(t *testing.T, listed []release, wanted func(release) bool, test func
 	}
 }
 
-// onced returns the release's program, which lies beside its folder source.
-func (r release) onced(t *testing.T) string {
+// buildOnced returns the release's program, which lies beside its folder source.
+func (r release) buildOnced(t *testing.T) string {
 	return nodetest.ReleasedOnced(t, r.commit)
 }
 
-// run returns the output of a program that must succeed.
-func run(t *testing.T, program string, args ...string) string {
+// mustRun returns the output of a program that must succeed.
+func mustRun(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(program, args...)
 	var stderr strings.Builder

@@ -18,110 +18,110 @@ import (
 
 const adminToken = "the-admin-token-of-these-tests"
 
-// site is what a user of a release has: a folder with the config files and the data of
+// deployment is what a user of a release has: a folder with the config files and the data of
 // three nodes, n1 to n3. Any version can be started on it.
-type site struct {
-	t       *testing.T
-	release release
-	dir     string
-	port    int
-	cluster *nodetest.Cluster
-	via     int // the node that calls go to
+type deployment struct {
+	t          *testing.T
+	release    release
+	dir        string
+	port       int
+	cluster    *nodetest.Cluster
+	calledNode int // the node that calls go to
 }
 
-func newSite(t *testing.T, r release, port int) *site {
+func newDeployment(t *testing.T, r release, port int) *deployment {
 	plan := localcluster.NewPlan(t.TempDir(), port, 3)
-	return &site{t: t, release: r, dir: plan.Dir, port: port, cluster: nodetest.NewCluster(t, plan, "")}
+	return &deployment{t: t, release: r, dir: plan.Dir, port: port, cluster: nodetest.NewCluster(t, plan, "")}
 }
 
-func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
-func (s *site) data(n int) string       { return s.path(fmt.Sprint("n", n)) }
-func (s *site) url(n int) string        { return nodetest.Endpoints(s.port)[n-1] }
-func (s *site) peer(n int) string       { return nodetest.Address(s.port + 10*(n-1) + 1) }
+func (d *deployment) path(name string) string  { return filepath.Join(d.dir, name) }
+func (d *deployment) dataDir(n int) string     { return d.path(fmt.Sprint("n", n)) }
+func (d *deployment) url(n int) string         { return nodetest.Endpoints(d.port)[n-1] }
+func (d *deployment) peerAddress(n int) string { return nodetest.Address(d.port + 10*(n-1) + 1) }
 
-func (s *site) write(name, text string) {
-	must(0, os.WriteFile(s.path(name), []byte(text), 0o600))(s.t)
+func (d *deployment) writeFile(name, text string) {
+	must(0, os.WriteFile(d.path(name), []byte(text), 0o600))(d.t)
 }
 
-// configure writes the config files in the release's own terms.
-func (s *site) configure() *site {
+// writeConfigs writes the config files in the release's own terms.
+func (d *deployment) writeConfigs() *deployment {
 	for n := 1; n <= 3; n++ {
 		text := fmt.Sprintf("node-id = \"n%d\"\nhttp-addr = %q\npeer-addr = %q\ncluster = \"n1=%s,n2=%s,n3=%s\"\nsnapshot-threshold = 16\n",
-			n, strings.TrimPrefix(s.url(n), "http://"), s.peer(n), s.peer(1), s.peer(2), s.peer(3))
-		if s.release.migrate {
+			n, strings.TrimPrefix(d.url(n), "http://"), d.peerAddress(n), d.peerAddress(1), d.peerAddress(2), d.peerAddress(3))
+		if d.release.migrate {
 			text += fmt.Sprintf("log-store = %q\n", []string{"wal", "bolt"}[n%2])
 		} else {
 			text += fmt.Sprintf("bootstrap-token-hash = \"%x\"\n", sha256.Sum256([]byte(adminToken)))
 		}
-		if s.release.since("0.3.0") {
+		if d.release.isAtLeast("0.3.0") {
 			text += "encryption-key-file = \"keys\"\n"
 		}
-		if s.release.archives() {
+		if d.release.hasArchive() {
 			text += "archive = \"archive\"\n"
 		}
-		s.write(fmt.Sprintf("n%d.toml", n), text)
+		d.writeFile(fmt.Sprintf("n%d.toml", n), text)
 	}
-	if s.release.since("0.3.0") {
-		s.addKey()
+	if d.release.isAtLeast("0.3.0") {
+		d.addEncryptionKey()
 	}
-	s.write("token", adminToken+"\n")
-	s.write("gateway.toml", gatewayConfig(s.release))
-	return s
+	d.writeFile("token", adminToken+"\n")
+	d.writeFile("gateway.toml", gatewayConfig(d.release))
+	return d
 }
 
-// addKey adds a line to the file of encryption keys.
-func (s *site) addKey() {
-	keys, _ := os.ReadFile(s.path("keys")) // the first key makes the file
-	s.write("keys", string(keys)+run(s.t, s.release.onced(s.t), "encryption", "keygen"))
+// addEncryptionKey adds a line to the file of encryption keys.
+func (d *deployment) addEncryptionKey() {
+	keys, _ := os.ReadFile(d.path("keys")) // the first key makes the file
+	d.writeFile("keys", string(keys)+mustRun(d.t, d.release.buildOnced(d.t), "encryption", "keygen"))
 }
 
-func (s *site) launch(program string, n int, flags ...string) *nodetest.Process {
-	m := s.cluster.Members[n-1]
-	m.Program = []string{"env", "CHAOS_CLOCK_FILE=" + s.path("clock"), program}
-	m.Arguments = append([]string{"server", "--config", s.data(n) + ".toml", "--data-dir", s.data(n)}, flags...)
-	return s.cluster.Start(n - 1)
+func (d *deployment) launchNode(program string, n int, flags ...string) *nodetest.Process {
+	m := d.cluster.Members[n-1]
+	m.Program = []string{"env", "CHAOS_CLOCK_FILE=" + d.path("clock"), program}
+	m.Arguments = append([]string{"server", "--config", d.dataDir(n) + ".toml", "--data-dir", d.dataDir(n)}, flags...)
+	return d.cluster.Start(n - 1)
 }
 
-func (s *site) start(program string, nodes ...int) {
+func (d *deployment) startNodes(program string, nodes ...int) {
 	for _, n := range nodes {
-		s.launch(program, n)
+		d.launchNode(program, n)
 	}
 	for _, n := range nodes {
-		s.await(n)
+		d.awaitNode(n)
 	}
 }
 
-// await waits until a node is ready and knows the admin, and sends calls to it.
-func (s *site) await(n int) {
-	ready(s.t, s.cluster.Procs[n-1], s.url(n)+"/readyz")
-	ready(s.t, s.cluster.Procs[n-1], s.url(n)+"/v1/namespaces")
-	s.via = n
+// awaitNode waits until a node is ready and knows the admin, and sends calls to it.
+func (d *deployment) awaitNode(n int) {
+	awaitStatusOK(d.t, d.cluster.Procs[n-1], d.url(n)+"/readyz")
+	awaitStatusOK(d.t, d.cluster.Procs[n-1], d.url(n)+"/v1/namespaces")
+	d.calledNode = n
 }
 
-func (s *site) kill() { s.cluster.Kill() }
+func (d *deployment) killNodes() { d.cluster.Kill() }
 
-func ready(t *testing.T, p *nodetest.Process, url string) {
+func awaitStatusOK(t *testing.T, p *nodetest.Process, url string) {
 	t.Helper()
 	nodetest.Eventually(t, url+" responds with 200", func() bool {
 		if !p.Running() {
 			t.Fatalf("the process exited before %s responded with 200", url)
 		}
-		return send("GET", url, "", "Authorization", "Bearer "+adminToken).Status == 200
+		return sendRequest("GET", url, "", "Authorization", "Bearer "+adminToken).Status == 200
 	})
 }
 
-// answer is an HTTP response. Status 0 means that there was none.
-type answer struct {
+// httpResponse is an HTTP response. Status 0 means that there was none.
+type httpResponse struct {
 	Status         int
 	Type, Location string
 	Body           []byte
 }
 
-func (a answer) String() string {
-	return fmt.Sprintf("%d %q %q %q", a.Status, a.Type, a.Location, a.Body)
+func (res httpResponse) String() string {
+	return fmt.Sprintf("%d %q %q %q", res.Status, res.Type, res.Location, res.Body)
 }
 
-func send(method, url, body string, headers ...string) answer {
+func sendRequest(method, url, body string, headers ...string) httpResponse {
 	req, err := http.NewRequest(method, url, strings.NewReader(body))
 	if err != nil {
 		panic(err)
@@ -133,35 +133,35 @@ func send(method, url, body string, headers ...string) answer {
 	}
 	res, err := (&http.Client{Timeout: time.Minute}).Do(req)
 	if err != nil {
-		return answer{Body: []byte(err.Error())}
+		return httpResponse{Body: []byte(err.Error())}
 	}
 	defer res.Body.Close()
 	b, _ := io.ReadAll(res.Body) // a part of it fails the comparison
-	return answer{res.StatusCode, res.Header.Get("Content-Type"), res.Header.Get("Location"), b}
+	return httpResponse{res.StatusCode, res.Header.Get("Content-Type"), res.Header.Get("Location"), b}
 }
 
-type object = map[string]any
+type jsonObject = map[string]any
 
-// ask calls the API as the admin until the cluster decides.
-func (s *site) ask(method, path, body string) (got object) {
-	s.t.Helper()
-	var a answer
-	nodetest.Eventually(s.t, method+" "+path+" is decided", func() bool {
-		a = send(method, s.url(s.via)+"/v1/"+path, body, "Authorization", "Bearer "+adminToken)
-		return a.Status != 0 && a.Status < 503 || strings.Contains(string(a.Body), "_held")
+// callAPI calls the API as the admin until the cluster decides.
+func (d *deployment) callAPI(method, path, body string) (got jsonObject) {
+	d.t.Helper()
+	var res httpResponse
+	nodetest.Eventually(d.t, method+" "+path+" is decided", func() bool {
+		res = sendRequest(method, d.url(d.calledNode)+"/v1/"+path, body, "Authorization", "Bearer "+adminToken)
+		return res.Status != 0 && res.Status < 503 || strings.Contains(string(res.Body), "_held")
 	})
-	if len(a.Body) > 0 {
-		must(0, json.Unmarshal(a.Body, &got))(s.t)
+	if len(res.Body) > 0 {
+		must(0, json.Unmarshal(res.Body, &got))(d.t)
 	}
 	return got
 }
 
-// call is callAPI for a call that must succeed.
-func (s *site) call(method, path, body string) object {
-	s.t.Helper()
-	got := s.ask(method, path, body)
+// mustCall is callAPI for a call that must succeed.
+func (d *deployment) mustCall(method, path, body string) jsonObject {
+	d.t.Helper()
+	got := d.callAPI(method, path, body)
 	if got["code"] != nil {
-		s.t.Fatalf("%s %s %s = %v, want success", method, path, body, got)
+		d.t.Fatalf("%s %s %s = %v, want success", method, path, body, got)
 	}
 	return got
 }

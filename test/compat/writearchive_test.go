@@ -34,11 +34,11 @@ type archiveWriter struct {
 	keyFile string
 	key     encryption.Key // the current one
 
-	now     time.Time
-	index   uint64
-	pending []raft.Log // not archived yet
-	ops     map[fsmpb.Op]bool
-	known   archived
+	now      time.Time
+	index    uint64
+	pending  []raft.Log // not archived yet
+	ops      map[fsmpb.Op]bool
+	expected archiveExpectations
 }
 
 var fixtureOwner = archive.Owner{ClusterID: strings.Repeat("c0ffee00", 4), Instance: strings.Repeat("01", 16)}
@@ -55,17 +55,17 @@ func writeArchive(t *testing.T, dir string) {
 		t: t, to: must(target.Open(filepath.Join(dir, "archive")))(t),
 		states: store.States, machine: must(store.OpenState())(t),
 		now: time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC), ops: map[fsmpb.Op]bool{},
-		known: archived{Hashes: map[uint64]string{}, Responses: map[string]string{}},
+		expected: archiveExpectations{Hashes: map[uint64]string{}, Responses: map[string]string{}},
 	}
 
-	w.beforeTheBase()
-	w.base()
-	w.callsOnKeys()
-	w.segment(true)
-	w.callsOnTheCluster()
-	w.segment(false)
-	w.callsOnNamespaces()
-	w.segment(true)
+	w.applyCommandsBeforeBase()
+	w.writeBase()
+	w.applyKeyCommands()
+	w.writeSegment(true)
+	w.applyClusterCommands()
+	w.writeSegment(false)
+	w.applyNamespaceCommands()
+	w.writeSegment(true)
 
 	for op, name := range fsmpb.Op_name {
 		if op != 0 && !w.ops[fsmpb.Op(op)] {
@@ -73,93 +73,93 @@ func writeArchive(t *testing.T, dir string) {
 		}
 	}
 
-	w.known.Last = w.index
+	w.expected.Last = w.index
 	must(0, os.WriteFile(filepath.Join(dir, "keys"), []byte(w.keyFile), 0o600))(t)
-	must(0, os.WriteFile(filepath.Join(dir, "archived.json"), must(json.MarshalIndent(w.known, "", " "))(t), 0o600))(t)
+	must(0, os.WriteFile(filepath.Join(dir, "archived.json"), must(json.MarshalIndent(w.expected, "", " "))(t), 0o600))(t)
 }
 
-func (w *archiveWriter) beforeTheBase() {
-	w.do("", `op: OP_INIT cluster_id: %q`, fixtureOwner.ClusterID)
-	w.do("", `op: OP_LEVEL level: %d`, fsm.Level-1)
-	w.do("", `op: OP_NODE_INFO node {id: "n1" instance: %q peer_address: "n1:4748"}`, fixtureOwner.Instance)
-	w.do("", `op: OP_NAMESPACE_PUT namespace: "brief" policy {ttl_us: 60000000 retention_us: 60000000 lease_us: 5000000 max_lease_us: 10000000}`)
-	w.do("order-clear", `op: OP_COMMIT token: %d outcome_digest: "o" has_response: true response: "{}"`, w.reserve("order-clear", ""))
-	w.do("order-brief", `op: OP_COMMIT namespace: "brief" token: %d outcome_digest: "o"`, w.reserve("order-brief", `namespace: "brief"`))
+func (w *archiveWriter) applyCommandsBeforeBase() {
+	w.applyText("", `op: OP_INIT cluster_id: %q`, fixtureOwner.ClusterID)
+	w.applyText("", `op: OP_LEVEL level: %d`, fsm.Level-1)
+	w.applyText("", `op: OP_NODE_INFO node {id: "n1" instance: %q peer_address: "n1:4748"}`, fixtureOwner.Instance)
+	w.applyText("", `op: OP_NAMESPACE_PUT namespace: "brief" policy {ttl_us: 60000000 retention_us: 60000000 lease_us: 5000000 max_lease_us: 10000000}`)
+	w.applyText("order-clear", `op: OP_COMMIT token: %d outcome_digest: "o" has_response: true response: "{}"`, w.reserve("order-clear", ""))
+	w.applyText("order-brief", `op: OP_COMMIT namespace: "brief" token: %d outcome_digest: "o"`, w.reserve("order-brief", `namespace: "brief"`))
 	w.reserve("order-across", "")
 	w.rotateKey()
 	w.commitEncrypted("order-in-the-base")
 }
 
-func (w *archiveWriter) callsOnKeys() {
-	w.do("", `op: OP_INIT cluster_id: %q`, fixtureOwner.ClusterID)
-	w.do("", `op: OP_LEVEL level: %d`, fsm.Level)
+func (w *archiveWriter) applyKeyCommands() {
+	w.applyText("", `op: OP_INIT cluster_id: %q`, fixtureOwner.ClusterID)
+	w.applyText("", `op: OP_LEVEL level: %d`, fsm.Level)
 	across, _ := w.machine.Record("default", "order-across")
-	w.do("order-across", `op: OP_EXTEND token: %d lease_us: 20000000`, across.Token)
-	w.do("order-across", `op: OP_FAIL token: %d outcome_digest: "o" error_code: "declined"`, across.Token)
+	w.applyText("order-across", `op: OP_EXTEND token: %d lease_us: 20000000`, across.Token)
+	w.applyText("order-across", `op: OP_FAIL token: %d outcome_digest: "o" error_code: "declined"`, across.Token)
 
 	w.commitEncrypted("order-first-key")
 	w.rotateKey()
 	w.commitEncrypted("order-second-key")
 
-	w.do("order-released", `op: OP_RELEASE token: %d`, w.reserve("order-released", `sent_key: "order 7"`))
+	w.applyText("order-released", `op: OP_RELEASE token: %d`, w.reserve("order-released", `sent_key: "order 7"`))
 	doubted := w.reserve("order-doubted", "")
-	w.do("order-doubted", `op: OP_DOUBT token: %d`, doubted)
-	w.noteHash()
-	w.do("order-doubted", `op: OP_RESOLVE token: %d verdict: VERDICT_COMMITTED outcome_digest: "o" reason: "it was charged"`, doubted)
-	w.do("order-redriven", `op: OP_DOUBT token: %d`, w.reserve("order-redriven", `redrive_for_us: 600000000 caller_epoch: 1`))
+	w.applyText("order-doubted", `op: OP_DOUBT token: %d`, doubted)
+	w.recordStateHash()
+	w.applyText("order-doubted", `op: OP_RESOLVE token: %d verdict: VERDICT_COMMITTED outcome_digest: "o" reason: "it was charged"`, doubted)
+	w.applyText("order-redriven", `op: OP_DOUBT token: %d`, w.reserve("order-redriven", `redrive_for_us: 600000000 caller_epoch: 1`))
 	w.reserve("order-redriven", `redrive_for_us: 600000000 caller_epoch: 1`)
 
 	declined := w.reserve("order-unbound", "")
-	w.do("order-unbound", `op: OP_DOUBT token: %d`, declined)
-	w.do("order-unbound", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED sure: true reason: "declined"`, declined)
-	w.do("order-unbound", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED unbound: true reason: "another card"`, declined)
+	w.applyText("order-unbound", `op: OP_DOUBT token: %d`, declined)
+	w.applyText("order-unbound", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED sure: true reason: "declined"`, declined)
+	w.applyText("order-unbound", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED unbound: true reason: "another card"`, declined)
 
-	w.do("order-cancelled", `op: OP_CANCEL`)
+	w.applyText("order-cancelled", `op: OP_CANCEL`)
 	w.reserve("order-abandoned", "")
-	w.do("order-abandoned", `op: OP_ABANDON request_digest: "sha256-0" attempt_id: "attempt-%012d"`, w.index)
-	w.do("order-clear", `op: OP_REDACT reason: "a secret"`)
-	w.do("", `op: OP_RESERVE fingerprint: "trade:x" request_digest: "sha256-0" attempt_id: "attempt-of-a-trade"`)
+	w.applyText("order-abandoned", `op: OP_ABANDON request_digest: "sha256-0" attempt_id: "attempt-%012d"`, w.index)
+	w.applyText("order-clear", `op: OP_REDACT reason: "a secret"`)
+	w.applyText("", `op: OP_RESERVE fingerprint: "trade:x" request_digest: "sha256-0" attempt_id: "attempt-of-a-trade"`)
 	replayed, _ := w.machine.Record("default", "order-clear")
-	w.do("", `op: OP_REPLAYS replays {node_id: "n1" sequence: 1 counts {namespace: "default" key: "order-clear" token: %d count: 2}}`, replayed.Token)
+	w.applyText("", `op: OP_REPLAYS replays {node_id: "n1" sequence: 1 counts {namespace: "default" key: "order-clear" token: %d count: 2}}`, replayed.Token)
 }
 
-func (w *archiveWriter) callsOnTheCluster() {
+func (w *archiveWriter) applyClusterCommands() {
 	secret := strings.Repeat("s", sha256.Size)
-	w.do("", `op: OP_TOKEN_PUT grant {name: "admin" role: ROLE_ADMIN namespaces: "*" secrets {sha256: %q}}`, strings.ToUpper(secret))
-	w.do("", `op: OP_TOKEN_PUT grant {name: "shop" role: ROLE_WRITE namespaces: "default" secrets {sha256: %q}}`, secret)
-	w.do("", `op: OP_TOKEN_DELETE grant {name: "shop"} expected_version: %d`, w.machine.Credentials().ByName("shop").Version)
+	w.applyText("", `op: OP_TOKEN_PUT grant {name: "admin" role: ROLE_ADMIN namespaces: "*" secrets {sha256: %q}}`, strings.ToUpper(secret))
+	w.applyText("", `op: OP_TOKEN_PUT grant {name: "shop" role: ROLE_WRITE namespaces: "default" secrets {sha256: %q}}`, secret)
+	w.applyText("", `op: OP_TOKEN_DELETE grant {name: "shop"} expected_version: %d`, w.machine.Credentials().ByName("shop").Version)
 
-	w.do("", `op: OP_NODE_WISH wish: NODE_WISH_VOTER node {id: "n2" peer_address: "n2:4748"} `+
+	w.applyText("", `op: OP_NODE_WISH wish: NODE_WISH_VOTER node {id: "n2" peer_address: "n2:4748"} `+
 		`join {sha256: %q ends_at_us: %d}`, secret, w.now.Add(time.Hour).UnixMicro())
-	w.do("", `op: OP_NODE_JOIN node {id: "n2" instance: "i2" peer_address: "n2:4748"} join {sha256: %q}`, secret)
+	w.applyText("", `op: OP_NODE_JOIN node {id: "n2" instance: "i2" peer_address: "n2:4748"} join {sha256: %q}`, secret)
 	servers := []raft.Server{{ID: "n1", Address: "n1:4748"}, {ID: "n2", Address: "n2:4748"}}
-	w.log(raft.LogConfiguration, raft.EncodeConfiguration(raft.Configuration{Servers: servers}))
+	w.appendLogEntry(raft.LogConfiguration, raft.EncodeConfiguration(raft.Configuration{Servers: servers}))
 	w.machine.Apply(w.index, &fsm.Entry{})
-	w.noteHash()
-	w.do("", `op: OP_NODE_INFO node {id: "n2" instance: "i2" peer_address: "n2:4748" version: "1"}`)
-	w.do("", `op: OP_NODE_DRAIN node {id: "n2"} hold: true`)
+	w.recordStateHash()
+	w.applyText("", `op: OP_NODE_INFO node {id: "n2" instance: "i2" peer_address: "n2:4748" version: "1"}`)
+	w.applyText("", `op: OP_NODE_DRAIN node {id: "n2"} hold: true`)
 
-	w.do("", `op: OP_TICK`)
-	w.do("", `op: OP_TICK check_index: %d check_hash: %d`, w.index, w.machine.StateHash())
-	w.log(raft.LogNoop, nil)
-	w.log(raft.LogBarrier, nil)
+	w.applyText("", `op: OP_TICK`)
+	w.applyText("", `op: OP_TICK check_index: %d check_hash: %d`, w.index, w.machine.StateHash())
+	w.appendLogEntry(raft.LogNoop, nil)
+	w.appendLogEntry(raft.LogBarrier, nil)
 }
 
-func (w *archiveWriter) callsOnNamespaces() {
-	w.do("", `op: OP_NAMESPACE_PUT namespace: "moved"`)
-	w.do("", `op: OP_NAMESPACE_HOLD namespace: "moved" reason: "an import"`)
-	w.do("", `op: OP_SETTLE namespace: "moved" reason: "an import" settlements {key: "order-imported" verdict: VERDICT_COMMITTED outcome_digest: "o"}`)
-	w.do("", `op: OP_NAMESPACE_OPEN namespace: "moved" reason: "imported"`)
-	w.noteHash()
-	w.do("", `op: OP_NAMESPACE_DELETE namespace: "moved" force: true`)
+func (w *archiveWriter) applyNamespaceCommands() {
+	w.applyText("", `op: OP_NAMESPACE_PUT namespace: "moved"`)
+	w.applyText("", `op: OP_NAMESPACE_HOLD namespace: "moved" reason: "an import"`)
+	w.applyText("", `op: OP_SETTLE namespace: "moved" reason: "an import" settlements {key: "order-imported" verdict: VERDICT_COMMITTED outcome_digest: "o"}`)
+	w.applyText("", `op: OP_NAMESPACE_OPEN namespace: "moved" reason: "imported"`)
+	w.recordStateHash()
+	w.applyText("", `op: OP_NAMESPACE_DELETE namespace: "moved" force: true`)
 
-	w.do("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {ttl_us: 60000000 retention_us: 60000000}`)
-	w.do("order-earlier", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-earlier", `namespace: "shop"`))
-	w.do("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {keep_forever: true}`)
-	w.do("order-kept", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-kept", `namespace: "shop"`))
+	w.applyText("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {ttl_us: 60000000 retention_us: 60000000}`)
+	w.applyText("order-earlier", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-earlier", `namespace: "shop"`))
+	w.applyText("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {keep_forever: true}`)
+	w.applyText("order-kept", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-kept", `namespace: "shop"`))
 
 	w.now = w.now.Add(10 * time.Minute)
-	if swept := w.do("", `op: OP_SWEEP limit: 100`); swept.Removed == 0 || swept.Kept != 2 {
+	if swept := w.applyText("", `op: OP_SWEEP limit: 100`); swept.Removed == 0 || swept.Kept != 2 {
 		w.t.Errorf("the sweep removed %d records and kept %d, want some removed and 2 kept", swept.Removed, swept.Kept)
 	}
 	w.reserve("order-running", "")
@@ -167,28 +167,28 @@ func (w *archiveWriter) callsOnNamespaces() {
 
 func (w *archiveWriter) reserve(key, fields string) (token uint64) {
 	w.t.Helper()
-	return w.do(key, `op: OP_RESERVE request_digest: "sha256-0" attempt_id: "attempt-%012d" %s`, w.index+1, fields).Record.Token
+	return w.applyText(key, `op: OP_RESERVE request_digest: "sha256-0" attempt_id: "attempt-%012d" %s`, w.index+1, fields).Record.Token
 }
 
 func (w *archiveWriter) rotateKey() {
 	w.key = encryption.NewKey()
 	w.keyFile += w.key.Line(w.now)
-	w.do("", `op: OP_ENCRYPTION_KEY encryption_key: %d`, uint64(w.key.ID()))
+	w.applyText("", `op: OP_ENCRYPTION_KEY encryption_key: %d`, uint64(w.key.ID()))
 }
 
 func (w *archiveWriter) commitEncrypted(key string) {
 	record := &fsm.Record{Namespace: "default", Key: key, Token: w.reserve(key, "")}
 	response := fmt.Sprintf(`{"receipt":%q}`, key)
-	w.known.Responses[key] = response
+	w.expected.Responses[key] = response
 	w.apply(&fsm.Command{
 		Op: fsmpb.Op_OP_COMMIT, Namespace: "default", Key: key, Token: record.Token, OutcomeDigest: "o",
-		HasResponse: true, Response: w.key.Encrypt(bindingOf(record), encryption.Content{Response: []byte(response)}),
+		HasResponse: true, Response: w.key.Encrypt(encryptionBindingOf(record), encryption.Content{Response: []byte(response)}),
 		EncryptionKey: uint64(w.key.ID()), ClearSize: int64(len(response)),
 	})
 }
 
-// do applies a command that is given as text.
-func (w *archiveWriter) do(key, format string, args ...any) fsm.Result {
+// applyText applies a command that is given as text.
+func (w *archiveWriter) applyText(key, format string, args ...any) fsm.Result {
 	w.t.Helper()
 	c := new(fsm.Command)
 	must(0, prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))(w.t)
@@ -203,7 +203,7 @@ func (w *archiveWriter) apply(c *fsm.Command) fsm.Result {
 	w.t.Helper()
 	w.now = w.now.Add(time.Second)
 	e := &fsm.Entry{TimeUs: w.now.UnixMicro(), LeaseTimeUs: int64(w.index+1) * 1e6, LeaseTerm: 1, Commands: []*fsm.Command{c}}
-	w.log(raft.LogCommand, must(fsm.EncodeEntry(e))(w.t))
+	w.appendLogEntry(raft.LogCommand, must(fsm.EncodeEntry(e))(w.t))
 	w.ops[c.Op] = true
 	result := w.machine.Apply(w.index, e)[0]
 	if result.Code != "" {
@@ -212,16 +212,16 @@ func (w *archiveWriter) apply(c *fsm.Command) fsm.Result {
 	return result
 }
 
-func (w *archiveWriter) log(kind raft.LogType, data []byte) {
+func (w *archiveWriter) appendLogEntry(kind raft.LogType, data []byte) {
 	w.index++
 	w.pending = append(w.pending, raft.Log{Index: w.index, Term: 1, Type: kind, Data: data})
 }
 
-func (w *archiveWriter) noteHash() {
-	w.known.Hashes[w.index] = fmt.Sprintf("%016x", w.machine.StateHash())
+func (w *archiveWriter) recordStateHash() {
+	w.expected.Hashes[w.index] = fmt.Sprintf("%016x", w.machine.StateHash())
 }
 
-func (w *archiveWriter) base() {
+func (w *archiveWriter) writeBase() {
 	files := must(w.states.Files())(w.t)
 	defer files.Close()
 	list := files.List()
@@ -231,24 +231,24 @@ func (w *archiveWriter) base() {
 		content := must(io.ReadAll(file))(w.t)
 		_ = file.Close()
 		list.Files[i].SHA256 = fmt.Sprintf("%x", sha256.Sum256(content))
-		w.put(fixtureOwner.File(list.Files[i].SHA256), content)
+		w.putObject(fixtureOwner.File(list.Files[i].SHA256), content)
 	}
-	w.put(list.Name(), list.Encode())
-	w.noteHash()
+	w.putObject(list.Name(), list.Encode())
+	w.recordStateHash()
 	w.pending = nil
 	clear(w.ops)
 }
 
-func (w *archiveWriter) segment(withHash bool) {
+func (w *archiveWriter) writeSegment(withHash bool) {
 	s := &archive.Segment{Owner: fixtureOwner, Time: w.machine.Now(), Entries: w.pending}
 	if withHash {
 		s.StateHash = w.machine.StateHash()
 	}
-	w.put(s.Name(), s.Encode())
-	w.noteHash()
+	w.putObject(s.Name(), s.Encode())
+	w.recordStateHash()
 	w.pending = nil
 }
 
-func (w *archiveWriter) put(name archive.Name, content []byte) {
+func (w *archiveWriter) putObject(name archive.Name, content []byte) {
 	must(0, w.to.Put(w.t.Context(), name.String(), bytes.NewReader(content), int64(len(content))))(w.t)
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func post(t *testing.T, url, key, body string) (status int, answer string, replayed bool) {
+func postWithKey(t *testing.T, url, key, body string) (status int, response string, replayed bool) {
 	t.Helper()
 	req, err := http.NewRequest("POST", url, strings.NewReader(body))
 	if err != nil {
@@ -82,20 +82,20 @@ func TestExamples(t *testing.T) {
 		line := nodetest.StartProgram(t, filepath.Join(built, "middleware"), "-endpoints", endpoint, "-listen", "127.0.0.1:0").Says("listening")
 		url := "http://" + strings.TrimPrefix(line, "listening on ")
 		for i := range 3 {
-			status, answer, replayed := post(t, url+"/orders", "order-1001", `{"amount":10}`)
-			if status != 201 || answer != "{\"order\":1}\n" || replayed != (i > 0) {
+			status, response, replayed := postWithKey(t, url+"/orders", "order-1001", `{"amount":10}`)
+			if status != 201 || response != "{\"order\":1}\n" || replayed != (i > 0) {
 				t.Errorf("request %d = %d %q, replayed %t, want 201 with order 1, replayed %t",
-					i+1, status, answer, replayed, i > 0)
+					i+1, status, response, replayed, i > 0)
 			}
 		}
-		if status, _, _ := post(t, url+"/orders", "", `{"amount":10}`); status != 400 {
+		if status, _, _ := postWithKey(t, url+"/orders", "", `{"amount":10}`); status != 400 {
 			t.Errorf("request without a key: status = %d, want 400", status)
 		}
 	})
 
 	t.Run("service.toml", func(t *testing.T) {
 		t.Parallel()
-		serviceExample(t, onced, endpoint)
+		runServiceExample(t, onced, endpoint)
 	})
 
 	for file, c := range map[string]struct {
@@ -124,12 +124,12 @@ func TestExamples(t *testing.T) {
 				t.Fatalf("the gateway printed %q, want its address and its admin address", p.Stdout.String())
 			}
 
-			if status, answer, _ := post(t, "http://"+m[1]+c.path, c.key, c.body); status != 200 || answer != `{"success":true}` {
-				t.Errorf("first request = %d %s, want 200 with the service's body", status, answer)
+			if status, response, _ := postWithKey(t, "http://"+m[1]+c.path, c.key, c.body); status != 200 || response != `{"success":true}` {
+				t.Errorf("first request = %d %s, want 200 with the service's body", status, response)
 			}
-			if status, answer, _ := post(t, "http://"+m[1]+c.path, c.key, c.body); status != c.again || calls.Load() != 1 {
+			if status, response, _ := postWithKey(t, "http://"+m[1]+c.path, c.key, c.body); status != c.again || calls.Load() != 1 {
 				t.Errorf("duplicate = %d %s after %d calls of the service, want %d after 1",
-					status, answer, calls.Load(), c.again)
+					status, response, calls.Load(), c.again)
 			}
 
 			for _, path := range []string{"/healthz", "/readyz", "/metrics"} {

@@ -14,9 +14,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// serviceExample runs service.toml as it is, which only observes, and then with the
+// runServiceExample runs service.toml as it is, which only observes, and then with the
 // mode enforce.
-func serviceExample(t *testing.T, onced, endpoint string) {
+func runServiceExample(t *testing.T, onced, endpoint string) {
 	if out, err := exec.Command(onced, "ns", "set", "payments", "--endpoints", endpoint).CombinedOutput(); err != nil {
 		t.Fatalf("creating the namespace payments: %v: %s", err, out)
 	}
@@ -79,15 +79,15 @@ func serviceExample(t *testing.T, onced, endpoint string) {
 				t.Errorf("%v, request %d: %s, want %s", c.flags, i+1, got, c.want[i])
 			}
 			if would := [...]string{"committed", "replayed"}; c.flags == nil && i < len(would) {
-				observed(t, "http://"+m[2]+"/metrics", `onced_gateway_observed_total{code="",route="/v1/charges",would="`+would[i]+`"} 1`)
+				waitForMetricLine(t, "http://"+m[2]+"/metrics", `onced_gateway_observed_total{code="",route="/v1/charges",would="`+would[i]+`"} 1`)
 			}
 		}
 	}
 }
 
-// observed waits until the metrics contain a line. Requests are counted shortly after
+// waitForMetricLine waits until the metrics contain a line. Requests are counted shortly after
 // their response.
-func observed(t *testing.T, url, line string) {
+func waitForMetricLine(t *testing.T, url, line string) {
 	t.Helper()
 	nodetest.Eventually(t, "the metrics have "+line, func() bool {
 		res, err := http.Get(url)

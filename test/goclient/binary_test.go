@@ -73,14 +73,14 @@ func TestRealCluster(t *testing.T) {
 		t.Errorf("List through another client = %+v, %v, want a released and a cancelled key", list, err)
 	}
 
-	t.Run("response omitted", func(t *testing.T) { responseOmitted(t, c) })
-	t.Run("doubt", func(t *testing.T) { doubted(t, c, clients[1]) })
+	t.Run("response omitted", func(t *testing.T) { testOversizedResponseIsOmitted(t, c) })
+	t.Run("doubt", func(t *testing.T) { testUncertainKeyIsResolved(t, c, clients[1]) })
 }
 
 // A run does not know its outcome. Callers that wait learn that at once, even from another
 // node, and a person who knows the outcome can record it at once, although the lease
 // lasts an hour.
-func doubted(t *testing.T, c, other *client.Client) {
+func testUncertainKeyIsResolved(t *testing.T, c, other *client.Client) {
 	job := client.Call{Key: "real-doubt", Lease: time.Hour, Wait: 20 * time.Second}
 	began, waiter := make(chan struct{}), make(chan error, 1)
 	go func() {
@@ -91,36 +91,36 @@ func doubted(t *testing.T, c, other *client.Client) {
 
 	_, err := client.Do(t.Context(), c, job, func(context.Context, client.Attempt) (int, error) {
 		close(began)
-		return 0, errBroke
+		return 0, errConnectionReset
 	})
 	u, ok := errors.AsType[*client.UncertainError](err)
 	if !ok {
 		t.Fatalf("Do whose work returns a plain error: error = %v, want an UncertainError", err)
 	}
-	is(t, <-waiter, client.ErrUncertain)
+	assertErrorIs(t, <-waiter, client.ErrUncertain)
 
-	say := client.ResolveRequest{Key: u.Key, Token: u.Token, Verdict: "committed", Response: 7, Reason: "in the statement", Actor: "alice"}
-	if _, err := other.Resolve(t.Context(), say); err != nil {
+	resolve := client.ResolveRequest{Key: u.Key, Token: u.Token, Verdict: "committed", Response: 7, Reason: "in the statement", Actor: "alice"}
+	if _, err := other.Resolve(t.Context(), resolve); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := client.Do(t.Context(), c, job, func(context.Context, client.Attempt) (int, error) { return 0, errBroke }); err != nil || out.Value != 7 {
+	if out, err := client.Do(t.Context(), c, job, func(context.Context, client.Attempt) (int, error) { return 0, errConnectionReset }); err != nil || out.Value != 7 {
 		t.Errorf("Do after the resolve = %+v, %v, want a replay of 7", out, err)
 	}
 }
 
 // If a response is too large to send, that is recorded.
-func responseOmitted(t *testing.T, c *client.Client) {
-	claim := mustReserve(t, c, key)
-	s, err := c.Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token, Response: strings.Repeat("x", 2<<20)})
+func testOversizedResponseIsOmitted(t *testing.T, c *client.Client) {
+	claim := mustReserve(t, c, orderKey)
+	s, err := c.Commit(t.Context(), client.CommitRequest{Key: orderKey, Token: claim.Token, Response: strings.Repeat("x", 2<<20)})
 	if err != nil || !s.Record.ResponseOmitted {
 		t.Fatalf("Commit of 2 MiB = %+v, %v, want it recorded with the response omitted", s, err)
 	}
 	for range 2 {
-		s, err = c.Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token, OmitResponse: true})
+		s, err = c.Commit(t.Context(), client.CommitRequest{Key: orderKey, Token: claim.Token, OmitResponse: true})
 		if err != nil || !s.Repeated {
 			t.Errorf("Commit again with OmitResponse = %+v, %v, want it accepted as a repeat", s, err)
 		}
 	}
-	_, err = client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t))
-	is(t, err, client.ErrReplay)
+	_, err = client.Do(t.Context(), c, client.Call{Key: orderKey}, mustNotRun(t))
+	assertErrorIs(t, err, client.ErrReplay)
 }

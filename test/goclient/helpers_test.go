@@ -9,11 +9,11 @@ import (
 	"github.com/onced/onced/client"
 )
 
-const key = "order-0001"
+const orderKey = "order-0001"
 
-var errBroke = errors.New("connection reset")
+var errConnectionReset = errors.New("connection reset")
 
-func is(t testing.TB, err, target error) {
+func assertErrorIs(t testing.TB, err, target error) {
 	t.Helper()
 	if !errors.Is(err, target) {
 		t.Errorf("the error is %v, want %v", err, target)

@@ -29,38 +29,38 @@ func TestJoinedOnRealNodes(t *testing.T) {
 		_, err := client.Do(ctx, c, client.Call{Key: key}, func(context.Context, client.Attempt) (int, error) { return 1, nil })
 		return err
 	}
-	bare := func(ctx context.Context, key string) error {
+	reserveAndCommit := func(ctx context.Context, key string) error {
 		res, err := c.Reserve(ctx, client.ReserveRequest{Key: key})
 		if err == nil {
 			_, err = c.Commit(t.Context(), client.CommitRequest{Key: key, Token: res.Claim.Token})
 		}
 		return err
 	}
-	is(t, do(t.Context(), key), nil)
+	assertErrorIs(t, do(t.Context(), orderKey), nil)
 
 	var callers sync.WaitGroup
-	for name, call := range map[string]func(context.Context, string) error{"with-do": do, "reserve": bare} {
+	for name, call := range map[string]func(context.Context, string) error{"with-do": do, "reserve": reserveAndCommit} {
 		for round := range 5 {
-			ctx, leave := context.WithCancel(t.Context())
+			ctx, cancel := context.WithCancel(t.Context())
 			var calls atomic.Int32
 			for range 256 {
 				callers.Go(func() {
 					for ctx.Err() == nil {
 						n := calls.Add(1)
 						if n == 700 {
-							leave()
+							cancel()
 						}
 						if err := call(ctx, fmt.Sprint(name, round, "-", n)); ctx.Err() == nil {
-							is(t, err, nil)
+							assertErrorIs(t, err, nil)
 						}
 					}
 				})
 			}
 			callers.Wait()
-			leave()
+			cancel()
 		}
 
-		is(t, c.Flush(t.Context()), nil)
+		assertErrorIs(t, c.Flush(t.Context()), nil)
 		for _, status := range []string{"pending", "uncertain", "released"} {
 			list, err := c.List(t.Context(), client.ListRequest{Prefix: name, Status: status, Limit: 1000})
 			if err != nil {
@@ -90,13 +90,13 @@ func TestJoinedOnRealNodes(t *testing.T) {
 
 	nodes.Procs[1].Kill()
 	nodes.Procs[2].Kill()
-	ctx, leave := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(t.Context())
 	var replays sync.WaitGroup
 	for i := range 32 {
-		callers.Go(func() { is(t, do(ctx, fmt.Sprint(key, "-", i)), client.ErrUnavailable) })
-		replays.Go(func() { is(t, do(ctx, key), nil) })
+		callers.Go(func() { assertErrorIs(t, do(ctx, fmt.Sprint(orderKey, "-", i)), client.ErrUnavailable) })
+		replays.Go(func() { assertErrorIs(t, do(ctx, orderKey), nil) })
 	}
 	replays.Wait()
-	leave()
+	cancel()
 	callers.Wait()
 }

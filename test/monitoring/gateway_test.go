@@ -16,34 +16,34 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// gateway is a process that guards /orders of a service, and tells its callers apart.
-type gateway struct {
+// gatewayProcess is a process that guards /orders of a service, and tells its callers apart.
+type gatewayProcess struct {
 	*nodetest.Process
 	listen, admin string
 }
 
-// service starts a service that responds to every request with 201.
-func service(t *testing.T) string {
+// startUpstream starts a service that responds to every request with 201.
+func startUpstream(t *testing.T) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusCreated) }))
 	t.Cleanup(s.Close)
 	return s.URL
 }
 
 // startGateway runs the command of the systemd unit, with an API token that has this name.
-func (c *cluster) startGateway(name, upstream, trustedProxy string) *gateway {
+func (c *testCluster) startGateway(name, upstream, trustedProxy string) *gatewayProcess {
 	t := c.t
 	t.Helper()
-	c.ask(0, "PUT", "/v1/namespaces/shop", `{"caller":"header:X-User-Id"}`)
+	c.callNode(0, "PUT", "/v1/namespaces/shop", `{"caller":"header:X-User-Id"}`)
 	var token struct {
 		Secret string `json:"secret"`
 	}
-	added := c.must(http.StatusCreated, "POST", "/v1/tokens", `{"name":"`+name+`","role":"write","namespaces":["shop"]}`)
+	added := c.mustCall(http.StatusCreated, "POST", "/v1/tokens", `{"name":"`+name+`","role":"write","namespaces":["shop"]}`)
 	if err := json.Unmarshal([]byte(added), &token); err != nil {
 		t.Fatal(err)
 	}
 
 	dir, port := t.TempDir(), nodetest.FreePorts(t, 2)
-	g := &gateway{listen: nodetest.Address(port), admin: nodetest.Address(port + 1)}
+	g := &gatewayProcess{listen: nodetest.Address(port), admin: nodetest.Address(port + 1)}
 	settings := fmt.Sprintf(`listen = %q
 admin-listen = %q
 endpoints = ["%s"]
@@ -62,14 +62,14 @@ path = "/orders"
 		}
 	}
 
-	command := regexp.MustCompile(`(?m)^ExecStart=/usr/local/bin/onced (.*)$`).FindStringSubmatch(read(t, "../../deploy/systemd/onced-gateway.service"))
+	command := regexp.MustCompile(`(?m)^ExecStart=/usr/local/bin/onced (.*)$`).FindStringSubmatch(readFile(t, "../../deploy/systemd/onced-gateway.service"))
 	g.Process = nodetest.Start(t, strings.Fields(strings.ReplaceAll(command[1], "/etc/onced-gateway", dir))...)
 	g.Says("gateway on ")
 	return g
 }
 
 // post sends a customer's request with a key. Status 0 means that there was no response.
-func (g *gateway) post(path, key string) int {
+func (g *gatewayProcess) post(path, key string) int {
 	req, _ := http.NewRequest("POST", "http://"+g.listen+path, strings.NewReader(`{}`))
 	req.Header.Set("Idempotency-Key", key)
 	req.Header.Set("X-User-Id", "customer-1")
@@ -81,8 +81,8 @@ func (g *gateway) post(path, key string) int {
 	return res.StatusCode
 }
 
-// metrics sends one guarded and one unguarded request, and returns the gateway's metrics.
-func (g *gateway) metrics(t *testing.T) string {
+// scrapeAfterRequests sends one guarded and one unguarded request, and returns the gateway's metrics.
+func (g *gatewayProcess) scrapeAfterRequests(t *testing.T) string {
 	t.Helper()
 	nodetest.Eventually(t, "an order is guarded", func() bool { return g.post("/orders", "order-0001") == http.StatusCreated })
 	g.post("/refunds", "refund-0001")

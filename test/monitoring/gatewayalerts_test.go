@@ -16,8 +16,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// order makes customers send new orders until the test ends.
-func (g *gateway) order(t *testing.T) {
+// keepSendingOrders makes customers send new orders until the test ends.
+func (g *gatewayProcess) keepSendingOrders(t *testing.T) {
 	var customers sync.WaitGroup
 	t.Cleanup(customers.Wait)
 	customers.Go(func() {
@@ -30,57 +30,57 @@ func (g *gateway) order(t *testing.T) {
 	})
 }
 
-// fires waits until each of these alerts has fired for the gateways. It returns the texts of all
+// waitForGatewayAlerts waits until each of these alerts has fired for the gateways. It returns the texts of all
 // that have fired.
-func (p *prometheus) fires(names ...string) map[string]string {
+func (p *prometheusServer) waitForGatewayAlerts(names ...string) map[string]string {
 	p.t.Helper()
-	said := map[string]string{}
-	defer func() { p.t.Logf("these have fired: %q", slices.Sorted(maps.Keys(said))) }()
+	textByAlert := map[string]string{}
+	defer func() { p.t.Logf("these have fired: %q", slices.Sorted(maps.Keys(textByAlert))) }()
 	nodetest.Eventually(p.t, fmt.Sprintf("%q fire", names), func() bool {
-		for _, a := range p.alerts() {
+		for _, a := range p.firingAlerts() {
 			if a.Labels["job"] == "gateways" {
-				said[a.Labels["alertname"]] = a.Annotations["summary"] + "\n" + a.Annotations["description"]
+				textByAlert[a.Labels["alertname"]] = a.Annotations["summary"] + "\n" + a.Annotations["description"]
 			}
 		}
-		return !slices.ContainsFunc(names, func(name string) bool { return said[name] == "" })
+		return !slices.ContainsFunc(names, func(name string) bool { return textByAlert[name] == "" })
 	})
-	return said
+	return textByAlert
 }
 
 // Each alert on gateways fires for its real cause, and names the gateway.
 func TestGatewayAlertsFire(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
-	arrived, answer := make(chan struct{}), make(chan struct{})
+	arrived, response := make(chan struct{}), make(chan struct{})
 	slow := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		close(arrived)
 		select {
-		case <-answer:
+		case <-response:
 		case <-t.Context().Done():
 		}
 	}))
 	t.Cleanup(slow.Close)
 
 	healthy := c.startGateway("healthy", slow.URL, "127.0.0.1")
-	revoked := c.startGateway("revoked", service(t), "127.0.0.1")
-	distrustful := c.startGateway("distrustful", service(t), "127.0.0.9")
-	killed := c.startGateway("killed", service(t), "127.0.0.1")
-	p := startPrometheus(t, c, newPager(t).URL, healthy, revoked, distrustful, killed)
-	if said := p.fires(); len(said) > 0 {
-		t.Fatalf("alerts fire without a fault: %q", said)
+	revoked := c.startGateway("revoked", startUpstream(t), "127.0.0.1")
+	distrustful := c.startGateway("distrustful", startUpstream(t), "127.0.0.9")
+	killed := c.startGateway("killed", startUpstream(t), "127.0.0.1")
+	p := startPrometheus(t, c, startFakePager(t).URL, healthy, revoked, distrustful, killed)
+	if textByAlert := p.waitForGatewayAlerts(); len(textByAlert) > 0 {
+		t.Fatalf("alerts fire without a fault: %q", textByAlert)
 	}
 
-	if status, answer := c.ask(0, "DELETE", "/v1/tokens/revoked", ""); status/100 != 2 {
-		t.Fatalf("revoking the gateway's API token = %d %s, want success", status, answer)
+	if status, response := c.callNode(0, "DELETE", "/v1/tokens/revoked", ""); status/100 != 2 {
+		t.Fatalf("revoking the gateway's API token = %d %s, want success", status, response)
 	}
-	revoked.order(t)
-	distrustful.order(t)
+	revoked.keepSendingOrders(t)
+	distrustful.keepSendingOrders(t)
 	killed.Kill()
 	revoked.post("/refunds", "refund-0001") // a single one is enough
-	said := p.fires("OncedGatewayRefusing", "OncedGatewayCallersUnknown", "OncedGatewayDown", "OncedGatewayUnguarded")
-	if len(said) != 4 || !strings.Contains(said["OncedGatewayDown"], killed.admin) ||
-		!strings.Contains(said["OncedGatewayRefusing"], "idempotency_unavailable at "+revoked.admin) {
-		t.Errorf("the alerts say %q, want four, with %s down and %s refusing", said, killed.admin, revoked.admin)
+	textByAlert := p.waitForGatewayAlerts("OncedGatewayRefusing", "OncedGatewayCallersUnknown", "OncedGatewayDown", "OncedGatewayUnguarded")
+	if len(textByAlert) != 4 || !strings.Contains(textByAlert["OncedGatewayDown"], killed.admin) ||
+		!strings.Contains(textByAlert["OncedGatewayRefusing"], "idempotency_unavailable at "+revoked.admin) {
+		t.Errorf("the alerts say %q, want four, with %s down and %s refusing", textByAlert, killed.admin, revoked.admin)
 	}
 
 	go healthy.post("/orders", "order-in-flight")
@@ -95,13 +95,13 @@ func TestGatewayAlertsFire(t *testing.T) {
 	for _, node := range c.Procs {
 		node.Kill()
 	}
-	close(answer)
-	if text := p.fires("OncedGatewayUnrecorded")["OncedGatewayUnrecorded"]; !strings.Contains(text, healthy.admin) {
+	close(response)
+	if text := p.waitForGatewayAlerts("OncedGatewayUnrecorded")["OncedGatewayUnrecorded"]; !strings.Contains(text, healthy.admin) {
 		t.Errorf("OncedGatewayUnrecorded says %q, want it to name the gateway %s", text, healthy.admin)
 	}
 
-	for _, g := range []*gateway{healthy, revoked, distrustful} {
+	for _, g := range []*gatewayProcess{healthy, revoked, distrustful} {
 		g.Kill()
 	}
-	p.fires("OncedNoGateway")
+	p.waitForGatewayAlerts("OncedNoGateway")
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-type rule struct {
+type prometheusRule struct {
 	Record      string            `yaml:"record,omitempty"`
 	Alert       string            `yaml:"alert"`
 	Expr        string            `yaml:"expr"`
@@ -27,14 +27,14 @@ type ruleFile struct {
 }
 
 type ruleGroup struct {
-	Name  string `yaml:"name"`
-	Rules []rule `yaml:"rules"`
+	Name  string           `yaml:"name"`
+	Rules []prometheusRule `yaml:"rules"`
 }
 
-func rules(t *testing.T) (all []rule) {
+func readRules(t *testing.T) (all []prometheusRule) {
 	t.Helper()
 	var file ruleFile
-	if err := yaml.Unmarshal([]byte(read(t, "../../deploy/monitoring/alerts.yaml")), &file); err != nil {
+	if err := yaml.Unmarshal([]byte(readFile(t, "../../deploy/monitoring/alerts.yaml")), &file); err != nil {
 		t.Fatal(err)
 	}
 	for _, g := range file.Groups {
@@ -46,7 +46,7 @@ func rules(t *testing.T) (all []rule) {
 	return all
 }
 
-type panel struct {
+type dashboardPanel struct {
 	Title   string `json:"title"`
 	Targets []struct {
 		Expr   string `json:"expr"`
@@ -54,12 +54,12 @@ type panel struct {
 	} `json:"targets"`
 }
 
-func panels(t *testing.T) []panel {
+func readDashboardPanels(t *testing.T) []dashboardPanel {
 	t.Helper()
 	var dashboard struct {
-		Panels []panel `json:"panels"`
+		Panels []dashboardPanel `json:"panels"`
 	}
-	if err := json.Unmarshal([]byte(read(t, "../../deploy/monitoring/dashboard.json")), &dashboard); err != nil {
+	if err := json.Unmarshal([]byte(readFile(t, "../../deploy/monitoring/dashboard.json")), &dashboard); err != nil {
 		t.Fatal(err)
 	}
 	if len(dashboard.Panels) < 10 {
@@ -72,10 +72,10 @@ func panels(t *testing.T) []panel {
 func TestEachAlertIsExplained(t *testing.T) {
 	t.Parallel()
 	const page = "https://github.com/onced/onced/blob/main/docs/"
-	handbook := read(t, "../../docs/repair/alerts.md")
+	handbook := readFile(t, "../../docs/repair/alerts.md")
 
 	var alerts []string
-	for _, r := range rules(t) {
+	for _, r := range readRules(t) {
 		if r.Alert == "" {
 			continue
 		}
@@ -110,11 +110,11 @@ func TestEachAlertIsExplained(t *testing.T) {
 	}
 }
 
-// figures are the labels of each metric, with the values that were seen.
-type figures map[string]map[string][]string
+// labelsByMetric are the labels of each metric, with the values that were seen.
+type labelsByMetric map[string]map[string][]string
 
-func figuresOf(text string) figures {
-	all := figures{}
+func parseMetricLabels(text string) labelsByMetric {
+	all := labelsByMetric{}
 	sample := regexp.MustCompile(`(?m)^(\w+)(?:\{(.*)\})? \S+$`)
 	label := regexp.MustCompile(`(\w+)="([^"]*)"`)
 	for _, m := range sample.FindAllStringSubmatch(text, -1) {
@@ -129,18 +129,18 @@ func figuresOf(text string) figures {
 }
 
 var (
-	selector = regexp.MustCompile(`\b(onced_\w+)(?:\{([^}]*)\})?`)
-	matcher  = regexp.MustCompile(`(\w+)(=~|!=|!~|=)["']([^"']*)["']`)
-	grouping = regexp.MustCompile(`\b(?:by|on|without|group_left|group_right) \(([^)]*)\)`)
-	recorded = regexp.MustCompile(`\bonced:\w+:\w+`)
-	inLegend = regexp.MustCompile(`\{\{\s*(?:\$labels\.|\.Labels\.)?(\w+)\s*\}\}`)
+	metricSelector     = regexp.MustCompile(`\b(onced_\w+)(?:\{([^}]*)\})?`)
+	labelMatcher       = regexp.MustCompile(`(\w+)(=~|!=|!~|=)["']([^"']*)["']`)
+	groupingClause     = regexp.MustCompile(`\b(?:by|on|without|group_left|group_right) \(([^)]*)\)`)
+	recordedMetricName = regexp.MustCompile(`\bonced:\w+:\w+`)
+	legendLabel        = regexp.MustCompile(`\{\{\s*(?:\$labels\.|\.Labels\.)?(\w+)\s*\}\}`)
 )
 
-// missing returns the names in an expression that no node has.
-func (f figures) missing(expr string) (all []string) {
+// findUnknownNames returns the names in an expression that no node has.
+func (lm labelsByMetric) findUnknownNames(expr string) (all []string) {
 	labels := map[string]bool{}
-	for _, s := range selector.FindAllStringSubmatch(expr, -1) {
-		have, ok := f[s[1]]
+	for _, s := range metricSelector.FindAllStringSubmatch(expr, -1) {
+		have, ok := lm[s[1]]
 		if !ok {
 			all = append(all, s[1])
 			continue
@@ -149,23 +149,23 @@ func (f figures) missing(expr string) (all []string) {
 			labels[l] = true
 		}
 
-		for _, m := range matcher.FindAllStringSubmatch(s[2], -1) {
+		for _, m := range labelMatcher.FindAllStringSubmatch(s[2], -1) {
 			values, ok := have[m[1]]
 			if !ok {
 				all = append(all, s[1]+" by "+m[1])
 			}
 			for value := range strings.SplitSeq(m[3], "|") {
-				if values != nil && !slices.Contains(values, value) && !slices.Contains(rare, value) {
+				if values != nil && !slices.Contains(values, value) && !slices.Contains(rareOutcomes, value) {
 					all = append(all, s[1]+" with "+m[1]+" "+value)
 				}
 			}
 		}
 	}
 
-	if recorded.MatchString(expr) || strings.Contains(expr, "(up{") {
+	if recordedMetricName.MatchString(expr) || strings.Contains(expr, "(up{") {
 		labels["job"], labels["instance"] = true, true
 	}
-	for _, g := range grouping.FindAllStringSubmatch(expr, -1) {
+	for _, g := range groupingClause.FindAllStringSubmatch(expr, -1) {
 		for l := range strings.SplitSeq(g[1], ",") {
 			if l = strings.TrimSpace(l); l != "" && !labels[l] {
 				all = append(all, "label "+l)
@@ -175,8 +175,8 @@ func (f figures) missing(expr string) (all []string) {
 	return all
 }
 
-// rare are outcomes that do not happen in a healthy cluster.
-var rare = []string{
+// rareOutcomes are outcomes that do not happen in a healthy cluster.
+var rareOutcomes = []string{
 	string(idem.CodeUnavailable), string(idem.CodeOverloaded), string(idem.CodeDuplicate),
 	string(idem.CodeInFlight), string(idem.CodeUncertain), string(idem.CodeKeyExpired),
 	string(idem.CodeQuotaExceeded), string(idem.CodeUpgradeNeeded), "caller_unknown", "refused",
@@ -190,7 +190,7 @@ func warningKinds(t *testing.T) (kinds []string) {
 		"internal/backup/schedule_warnings.go",
 		"cmd/onced/internal/server/publish_warnings.go",
 	} {
-		for _, m := range regexp.MustCompile(`Kind: "(\w+)"`).FindAllStringSubmatch(read(t, "../../"+file), -1) {
+		for _, m := range regexp.MustCompile(`Kind: "(\w+)"`).FindAllStringSubmatch(readFile(t, "../../"+file), -1) {
 			kinds = append(kinds, m[1])
 		}
 	}
@@ -202,17 +202,17 @@ func warningKinds(t *testing.T) (kinds []string) {
 func TestAlertsAndDashboardNameWhatIsThere(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, "--archive", t.TempDir())
-	c.use()
-	status, text := c.ask(0, "GET", "/metrics", "")
+	c.makeCallsOfEveryKind()
+	status, text := c.callNode(0, "GET", "/metrics", "")
 	if status != 200 {
 		t.Fatalf("GET /metrics = %d %s, want 200", status, text)
 	}
-	text += c.startGateway("shop", service(t), "127.0.0.1").metrics(t)
-	f := figuresOf(text + "onced_warning{kind=\"backups_fail\"} 1\n") // a healthy node has none
-	f["onced_warning"]["kind"] = warningKinds(t)
+	text += c.startGateway("shop", startUpstream(t), "127.0.0.1").scrapeAfterRequests(t)
+	exported := parseMetricLabels(text + "onced_warning{kind=\"backups_fail\"} 1\n") // a healthy node has none
+	exported["onced_warning"]["kind"] = warningKinds(t)
 
 	records := map[string]bool{}
-	for _, r := range rules(t) {
+	for _, r := range readRules(t) {
 		if r.Record != "" {
 			records[r.Record] = true
 		}
@@ -220,27 +220,27 @@ func TestAlertsAndDashboardNameWhatIsThere(t *testing.T) {
 
 	seen := map[string]bool{}
 	check := func(where, expr string) {
-		for _, m := range f.missing(expr) {
+		for _, m := range exported.findUnknownNames(expr) {
 			t.Errorf("%s uses %s, which no node or gateway exports", where, m)
 		}
-		for _, name := range recorded.FindAllString(expr, -1) {
+		for _, name := range recordedMetricName.FindAllString(expr, -1) {
 			if !records[name] {
 				t.Errorf("%s uses %s, which no rule records", where, name)
 			}
 		}
-		for _, s := range selector.FindAllStringSubmatch(expr, -1) {
+		for _, s := range metricSelector.FindAllStringSubmatch(expr, -1) {
 			seen[s[1]] = true
 		}
 	}
 
-	for _, r := range rules(t) {
+	for _, r := range readRules(t) {
 		check(r.Alert+r.Record, r.Expr)
 		check(r.Alert, r.Annotations["description"])
 	}
-	for _, p := range panels(t) {
+	for _, p := range readDashboardPanels(t) {
 		for _, target := range p.Targets {
 			check(p.Title, target.Expr)
-			for _, l := range inLegend.FindAllStringSubmatch(target.Legend, -1) {
+			for _, l := range legendLabel.FindAllStringSubmatch(target.Legend, -1) {
 				if !strings.Contains(target.Expr, l[1]) {
 					t.Errorf("%s: the legend shows %s, and the expression has none", p.Title, l[1])
 				}
@@ -252,7 +252,7 @@ func TestAlertsAndDashboardNameWhatIsThere(t *testing.T) {
 		t.Errorf("checked only the metrics %v, want at least 20", slices.Sorted(maps.Keys(seen)))
 	}
 	for _, bad := range []string{"onced_record", `onced_records{state="a"}`, `onced_records{status="unsure"}`, "sum by (space) (onced_records)"} {
-		if len(f.missing(bad)) == 0 {
+		if len(exported.findUnknownNames(bad)) == 0 {
 			t.Errorf("the check did not find the wrong name in %s", bad)
 		}
 	}

@@ -25,48 +25,48 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// faster is the factor by which all durations in the alerts are shortened, so that the
+// speedUpFactor is the factor by which all durations in the alerts are shortened, so that the
 // test does not take minutes.
-const faster = 15
+const speedUpFactor = 15
 
-var durations = regexp.MustCompile(`\b\d+[smhd]\b`)
+var durationPattern = regexp.MustCompile(`\b\d+[smhd]\b`)
 
-// hasten shortens the durations in a text.
-func hasten(t *testing.T, text string) string {
+// shortenDurations shortens the durations in a text.
+func shortenDurations(t *testing.T, text string) string {
 	t.Helper()
-	return durations.ReplaceAllStringFunc(text, func(s string) string {
+	return durationPattern.ReplaceAllStringFunc(text, func(s string) string {
 		d, err := time.ParseDuration(strings.Replace(s, "1d", "24h", 1))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return fmt.Sprint((d / faster).Milliseconds(), "ms")
+		return fmt.Sprint((d / speedUpFactor).Milliseconds(), "ms")
 	})
 }
 
-// prometheus is a real Prometheus with the settings and alerts in this folder.
-type prometheus struct {
+// prometheusServer is a real Prometheus with the settings and alerts in this folder.
+type prometheusServer struct {
 	t   *testing.T
 	url string
 }
 
-// alert is an alert in the API of Prometheus.
-type alert struct {
+// prometheusAlert is an alert in the API of Prometheus.
+type prometheusAlert struct {
 	Labels      map[string]string `json:"labels"`
 	Annotations map[string]string `json:"annotations"`
 	State       string            `json:"state"`
 }
 
-// pager receives the alerts and records them.
-type pager struct {
+// fakePager receives the alerts and records them.
+type fakePager struct {
 	*httptest.Server
 	mu    sync.Mutex
 	pages map[string]bool
 }
 
-func newPager(t *testing.T) *pager {
-	p := &pager{pages: map[string]bool{}}
+func startFakePager(t *testing.T) *fakePager {
+	p := &fakePager{pages: map[string]bool{}}
 	p.Server = httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		var alerts []alert
+		var alerts []prometheusAlert
 		if err := json.UnmarshalRead(r.Body, &alerts); err != nil {
 			t.Errorf("an alert cannot be read: %v", err)
 		}
@@ -82,18 +82,18 @@ func newPager(t *testing.T) *pager {
 	return p
 }
 
-func (p *pager) told() []string {
+func (p *fakePager) pagedAlerts() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Sorted(maps.Keys(p.pages))
 }
 
-func startPrometheus(t *testing.T, c *cluster, pager string, gateways ...*gateway) *prometheus {
+func startPrometheus(t *testing.T, c *testCluster, pager string, gateways ...*gatewayProcess) *prometheusServer {
 	t.Helper()
-	return startPrometheusWith(t, read(t, "../../deploy/monitoring/alerts.yaml"), c, pager, gateways...)
+	return startPrometheusWithAlerts(t, readFile(t, "../../deploy/monitoring/alerts.yaml"), c, pager, gateways...)
 }
 
-func startPrometheusWith(t *testing.T, alerts string, c *cluster, pager string, gateways ...*gateway) *prometheus {
+func startPrometheusWithAlerts(t *testing.T, alerts string, c *testCluster, pager string, gateways ...*gatewayProcess) *prometheusServer {
 	t.Helper()
 	program, err := exec.LookPath("prometheus")
 	if err != nil {
@@ -118,7 +118,7 @@ func startPrometheusWith(t *testing.T, alerts string, c *cluster, pager string, 
 	for _, g := range gateways {
 		admins = append(admins, g.admin)
 	}
-	settings := read(t, "../../deploy/monitoring/prometheus.yml")
+	settings := readFile(t, "../../deploy/monitoring/prometheus.yml")
 	for from, to := range map[string]string{
 		"10.0.0.1:4747": c.address(0), "10.0.0.2:4747": c.address(1), "10.0.0.3:4747": c.address(2),
 		"127.0.0.1:9093": strings.TrimPrefix(pager, "http://"), "job_name: onced": "job_name: payments", "interval: 15s": "interval: 5s",
@@ -131,15 +131,15 @@ func startPrometheusWith(t *testing.T, alerts string, c *cluster, pager string, 
 	}
 
 	for name, text := range map[string]string{
-		"prometheus.yml": hasten(t, settings), "alerts.yaml": hasten(t, alerts), "texts.yaml": texts(t),
-		"onced.token": token.Secret, "ca.crt": read(t, c.CAFile),
+		"prometheus.yml": shortenDurations(t, settings), "alerts.yaml": shortenDurations(t, alerts), "texts.yaml": alwaysFiringRules(t),
+		"onced.token": token.Secret, "ca.crt": readFile(t, c.CAFile),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	p := &prometheus{t: t, url: "http://" + nodetest.Address(nodetest.FreeBlock(t))}
+	p := &prometheusServer{t: t, url: "http://" + nodetest.Address(nodetest.FreeBlock(t))}
 	nodetest.StartProgram(t, program, "--config.file", filepath.Join(dir, "prometheus.yml"),
 		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", strings.TrimPrefix(p.url, "http://"))
 	nodetest.Eventually(t, "Prometheus has read all nodes and gateways", func() bool {
@@ -148,11 +148,11 @@ func startPrometheusWith(t *testing.T, alerts string, c *cluster, pager string, 
 	return p
 }
 
-// texts makes a copy of the alerts that fires at once, to test their texts.
-func texts(t *testing.T) string {
+// alwaysFiringRules makes a copy of the alerts that fires at once, to test their texts.
+func alwaysFiringRules(t *testing.T) string {
 	t.Helper()
 	group := ruleGroup{Name: "texts"}
-	for _, r := range rules(t) {
+	for _, r := range readRules(t) {
 		if r.Alert != "" {
 			r.Expr = `label_replace(vector(1), "job", "payments", "", "")`
 			r.Labels = map[string]string{"severity": "none"}
@@ -167,48 +167,48 @@ func texts(t *testing.T) string {
 }
 
 // get calls the API of Prometheus, and reports whether the call succeeded.
-func (p *prometheus) get(path string, data any) bool {
+func (p *prometheusServer) get(path string, data any) bool {
 	res, err := http.Get(p.url + path)
 	if err != nil {
 		return false
 	}
 	defer res.Body.Close()
-	answer := struct {
+	response := struct {
 		Error string `json:"error"`
 		Data  any    `json:"data"`
 	}{Data: data}
-	err = json.UnmarshalRead(res.Body, &answer)
+	err = json.UnmarshalRead(res.Body, &response)
 	if res.StatusCode == http.StatusBadRequest {
-		p.t.Errorf("Prometheus rejected %s: %s", path, answer.Error)
+		p.t.Errorf("Prometheus rejected %s: %s", path, response.Error)
 	}
 	return err == nil && res.StatusCode == http.StatusOK
 }
 
-type series struct {
+type timeSeries struct {
 	Metric map[string]string `json:"metric"`
 }
 
-func (p *prometheus) query(expr string) []series {
+func (p *prometheusServer) query(expr string) []timeSeries {
 	var data struct {
-		Result []series `json:"result"`
+		Result []timeSeries `json:"result"`
 	}
 	p.get("/api/v1/query?query="+url.QueryEscape(expr), &data)
 	return data.Result
 }
 
-// alerts returns the firing alerts.
-func (p *prometheus) alerts() []alert {
+// firingAlerts returns the firing alerts.
+func (p *prometheusServer) firingAlerts() []prometheusAlert {
 	var data struct {
-		Alerts []alert `json:"alerts"`
+		Alerts []prometheusAlert `json:"alerts"`
 	}
 	nodetest.Eventually(p.t, "Prometheus lists its alerts", func() bool { return p.get("/api/v1/alerts", &data) })
-	return slices.DeleteFunc(data.Alerts, func(a alert) bool { return a.State != "firing" })
+	return slices.DeleteFunc(data.Alerts, func(a prometheusAlert) bool { return a.State != "firing" })
 }
 
-// firing returns the names of the firing alerts. It leaves out OncedGatewayUnrecorded, because
+// firingAlertNames returns the names of the firing alerts. It leaves out OncedGatewayUnrecorded, because
 // it depends on timing whether a gateway holds an outcome when the majority is lost.
-func (p *prometheus) firing() (names []string) {
-	for _, a := range p.alerts() {
+func (p *prometheusServer) firingAlertNames() (names []string) {
+	for _, a := range p.firingAlerts() {
 		if a.Labels["severity"] != "none" && a.Labels["alertname"] != "OncedGatewayUnrecorded" {
 			names = append(names, a.Labels["alertname"]+" of "+a.Labels["job"])
 		}
@@ -216,13 +216,13 @@ func (p *prometheus) firing() (names []string) {
 	return names
 }
 
-// becomes waits until exactly these alerts fire, and checks that this stays so for 7
+// waitForStableAlerts waits until exactly these alerts fire, and checks that this stays so for 7
 // more evaluations.
-func (p *prometheus) becomes(want ...string) {
+func (p *prometheusServer) waitForStableAlerts(want ...string) {
 	p.t.Helper()
 	var got []string
 	nodetest.Eventually(p.t, fmt.Sprintf("exactly the alerts %q fire", want), func() bool {
-		got = p.firing()
+		got = p.firingAlertNames()
 		return slices.Equal(got, want)
 	})
 
@@ -236,37 +236,37 @@ func (p *prometheus) becomes(want ...string) {
 		if p.get("/api/v1/rules", &data) && len(data.Groups) > 0 {
 			rounds[data.Groups[0].LastEvaluation] = true
 		}
-		if got = p.firing(); !slices.Equal(got, want) {
+		if got = p.firingAlertNames(); !slices.Equal(got, want) {
 			p.t.Fatalf("the firing alerts changed to %q, want them to stay %q", got, want)
 		}
 		return len(rounds) > 7
 	})
 }
 
-// speaks checks the text of each alert when it fires.
-func (p *prometheus) speaks() {
+// assertAlertTextsRender checks the text of each alert when it fires.
+func (p *prometheusServer) assertAlertTextsRender() {
 	p.t.Helper()
-	said := map[string]string{}
+	textByAlert := map[string]string{}
 	nodetest.Eventually(p.t, "the copy of every alert has fired", func() bool {
-		for _, a := range p.alerts() {
-			said[a.Labels["alertname"]] = a.Annotations["summary"] + "\n" + a.Annotations["description"]
+		for _, a := range p.firingAlerts() {
+			textByAlert[a.Labels["alertname"]] = a.Annotations["summary"] + "\n" + a.Annotations["description"]
 		}
-		return len(said) == strings.Count(texts(p.t), "alert: ")
+		return len(textByAlert) == strings.Count(alwaysFiringRules(p.t), "alert: ")
 	})
-	for name, text := range said {
+	for name, text := range textByAlert {
 		if regexp.MustCompile(`error|no value|[{}]`).MatchString(text) {
 			p.t.Errorf("the text of %s has a template error or an unfilled placeholder: %s", name, text)
 		}
 	}
 	for _, name := range []string{"OncedUncertainBurst", "OncedUncertainOld"} {
-		if !strings.Contains(said[name], " 1 in payments; ") {
-			p.t.Errorf("%s does not say where keys are uncertain: %s", name, said[name])
+		if !strings.Contains(textByAlert[name], " 1 in payments; ") {
+			p.t.Errorf("%s does not say where keys are uncertain: %s", name, textByAlert[name])
 		}
 	}
 }
 
-// call makes clients settle new keys through all nodes until the test ends.
-func (c *cluster) call() {
+// keepSettlingKeys makes clients settle new keys through all nodes until the test ends.
+func (c *testCluster) keepSettlingKeys() {
 	over := make(chan struct{})
 	var callers sync.WaitGroup
 	c.t.Cleanup(func() { close(over); callers.Wait() })
@@ -283,17 +283,17 @@ func (c *cluster) call() {
 				case <-pace.C:
 				}
 				key := fmt.Sprintf(`{"key":"call-%d-%06d"`, i, n)
-				if status, answer := c.ask(i, "POST", "/v1/namespaces/payments/reserve", key+`}`); status == http.StatusCreated {
-					c.ask(i, "POST", "/v1/namespaces/payments/commit", key+`,"token":`+tokenIn(answer)+`}`)
+				if status, response := c.callNode(i, "POST", "/v1/namespaces/payments/reserve", key+`}`); status == http.StatusCreated {
+					c.callNode(i, "POST", "/v1/namespaces/payments/commit", key+`,"token":`+fencingTokenIn(response)+`}`)
 				}
 			}
 		}()
 	}
 }
 
-func (c *cluster) leader() int {
+func (c *testCluster) leaderIndex() int {
 	var status idem.ClusterStatus
-	if err := json.Unmarshal([]byte(c.must(http.StatusOK, "GET", "/v1/cluster", "")), &status); err != nil || status.Leader == nil {
+	if err := json.Unmarshal([]byte(c.mustCall(http.StatusOK, "GET", "/v1/cluster", "")), &status); err != nil || status.Leader == nil {
 		c.t.Fatal("GET /v1/cluster names no leader: ", err)
 	}
 	return int((*status.Leader)[1] - '1') // in n1 to n3
@@ -305,15 +305,15 @@ func (c *cluster) leader() int {
 func TestOneOutageIsOnePage(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, "--archive", t.TempDir())
-	c.use()
-	pager := newPager(t)
-	g := c.startGateway("shop", service(t), "127.0.0.1")
+	c.makeCallsOfEveryKind()
+	pager := startFakePager(t)
+	g := c.startGateway("shop", startUpstream(t), "127.0.0.1")
 	p := startPrometheus(t, c, pager.URL, g)
-	c.call()
-	g.order(t)
-	p.becomes()
+	c.keepSettlingKeys()
+	g.keepSendingOrders(t)
+	p.waitForStableAlerts()
 
-	for _, panel := range panels(t) {
+	for _, panel := range readDashboardPanels(t) {
 		for _, target := range panel.Targets {
 			expr := strings.NewReplacer("$job", "payments", "$gateways", "gateways", "$__rate_interval", "10s").Replace(target.Expr)
 			if !strings.HasSuffix(expr, "> 0") && len(p.query(expr)) == 0 {
@@ -321,18 +321,18 @@ func TestOneOutageIsOnePage(t *testing.T) {
 			}
 		}
 	}
-	p.speaks()
+	p.assertAlertTextsRender()
 
-	leader := c.leader()
+	leader := c.leaderIndex()
 	c.Procs[(leader+1)%3].Kill()
-	p.becomes("OncedCanLoseNone of payments")
-	if told := pager.told(); !slices.Equal(told, []string{"OncedCanLoseNone"}) {
-		t.Errorf("one node lost: the pager got %q, want only OncedCanLoseNone", told)
+	p.waitForStableAlerts("OncedCanLoseNone of payments")
+	if paged := pager.pagedAlerts(); !slices.Equal(paged, []string{"OncedCanLoseNone"}) {
+		t.Errorf("one node lost: the pager got %q, want only OncedCanLoseNone", paged)
 	}
 
 	c.Procs[leader].Kill()
-	p.becomes("OncedNoMajority of payments")
-	if told := pager.told(); !slices.Equal(told, []string{"OncedCanLoseNone", "OncedNoMajority"}) {
-		t.Errorf("two nodes lost: the pager got %q, want only OncedCanLoseNone and OncedNoMajority", told)
+	p.waitForStableAlerts("OncedNoMajority of payments")
+	if paged := pager.pagedAlerts(); !slices.Equal(paged, []string{"OncedCanLoseNone", "OncedNoMajority"}) {
+		t.Errorf("two nodes lost: the pager got %q, want only OncedCanLoseNone and OncedNoMajority", paged)
 	}
 }

@@ -16,30 +16,30 @@ func TestATicketOpensWhenSomebodyWaits(t *testing.T) {
 	t.Parallel()
 	const space = "/v1/namespaces/default"
 	c := startCluster(t)
-	alerts := strings.ReplaceAll(read(t, "../../deploy/monitoring/alerts.yaml"), ") > 900", ") > 2")
-	p := startPrometheusWith(t, alerts, c, newPager(t).URL)
+	alerts := strings.ReplaceAll(readFile(t, "../../deploy/monitoring/alerts.yaml"), ") > 900", ") > 2")
+	p := startPrometheusWithAlerts(t, alerts, c, startFakePager(t).URL)
 	var token string
 	for _, key := range []string{"error-0001", "error-0002", "webhook-0001"} {
-		token = tokenIn(c.must(http.StatusCreated, "POST", space+"/reserve", `{"key":"`+key+`","lease":"10ms"}`))
+		token = fencingTokenIn(c.mustCall(http.StatusCreated, "POST", space+"/reserve", `{"key":"`+key+`","lease":"10ms"}`))
 	}
 
 	const (
 		old    = `ALERTS{alertname="OncedUncertainOld",alertstate="firing",severity="info"}`
 		ticket = `ALERTS{alertname="OncedUncertainBlocking",severity="ticket",namespace="default"`
 	)
-	holds := func(expr string) func() bool { return func() bool { return len(p.query(expr)) > 0 } }
-	nodetest.Eventually(t, "OncedUncertainOld fires", holds(old))
+	hasResult := func(expr string) func() bool { return func() bool { return len(p.query(expr)) > 0 } }
+	nodetest.Eventually(t, "OncedUncertainOld fires", hasResult(old))
 	if tickets := p.query(`max_over_time(ALERTS{severity=~"ticket|page",alertname=~"OncedUncertain.*"}[1h])`); len(tickets) > 0 {
 		t.Errorf("before any retry of an uncertain key: tickets and pages = %v, want none", tickets)
 	}
 
-	follower := (c.leader() + 1) % 3
-	if status, answer := c.ask(follower, "POST", space+"/reserve", `{"key":"webhook-0001"}`); status != http.StatusConflict {
-		t.Fatalf("retry of an uncertain key on a follower = %d %s, want 409", status, answer)
+	follower := (c.leaderIndex() + 1) % 3
+	if status, response := c.callNode(follower, "POST", space+"/reserve", `{"key":"webhook-0001"}`); status != http.StatusConflict {
+		t.Fatalf("retry of an uncertain key on a follower = %d %s, want 409", status, response)
 	}
-	nodetest.Eventually(t, "OncedUncertainBlocking opens a ticket", holds(ticket+`,alertstate="firing"}`))
+	nodetest.Eventually(t, "OncedUncertainBlocking opens a ticket", hasResult(ticket+`,alertstate="firing"}`))
 
-	c.must(http.StatusOK, "POST", space+"/resolve", `{"key":"webhook-0001","token":`+token+`,"verdict":"committed","reason":"in the ledger","actor":"ann"}`)
+	c.mustCall(http.StatusOK, "POST", space+"/resolve", `{"key":"webhook-0001","token":`+token+`,"verdict":"committed","reason":"in the ledger","actor":"ann"}`)
 	nodetest.Eventually(t, "the ticket closes, although all nodes are scraped and other keys stay",
-		holds(old+` and on () sum(up{job="payments"}) == 3 unless on () `+ticket+`}`))
+		hasResult(old+` and on () sum(up{job="payments"}) == 3 unless on () `+ticket+`}`))
 }

@@ -19,17 +19,17 @@ import (
 // These tests compare the documents with the tree: the tests that they name exist, and their
 // links lead somewhere.
 
-func documents(t *testing.T) []string {
+func listMarkdownFiles(t *testing.T) []string {
 	t.Helper()
 	docs := slices.Sorted(maps.Keys(textsOf(t, regexp.MustCompile(`\.md$`))))
-	if !slices.Contains(docs, semantics) {
-		t.Fatalf("found the documents %v, want %s among them", docs, semantics)
+	if !slices.Contains(docs, semanticsPage) {
+		t.Fatalf("found the documents %v, want %s among them", docs, semanticsPage)
 	}
 	return docs
 }
 
-// prose returns a document without its fenced blocks.
-func prose(t *testing.T, file string) string {
+// readProse returns a document without its fenced blocks.
+func readProse(t *testing.T, file string) string {
 	t.Helper()
 	return manual.Read(t, file).Prose()
 }
@@ -57,8 +57,8 @@ func textsOf(t *testing.T, names *regexp.Regexp) map[string]string {
 	return texts
 }
 
-// testsOf gives the names of the tests of the tree, by the files they are in.
-func testsOf(t *testing.T) map[string][]string {
+// testNamesByFile gives the names of the tests of the tree, by the files they are in.
+func testNamesByFile(t *testing.T) map[string][]string {
 	t.Helper()
 	declared := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w+)\(`)
 	files := map[string][]string{}
@@ -77,14 +77,14 @@ var (
 
 func TestDocumentsNameTestsThatExist(t *testing.T) {
 	t.Parallel()
-	files := testsOf(t)
+	files := testNamesByFile(t)
 	var all []string
 	for _, names := range files {
 		all = append(all, names...)
 	}
 
-	for _, doc := range documents(t) {
-		text := prose(t, doc)
+	for _, doc := range listMarkdownFiles(t) {
+		text := readProse(t, doc)
 		for _, name := range testName.FindAllString(text, -1) {
 			// TestM_... stands for any name that begins so.
 			if !slices.Contains(all, name) && !strings.HasSuffix(name, "_") {
@@ -101,24 +101,24 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 		}
 	}
 
-	if promises := testName.FindAllString(prose(t, "docs/internals/testing.md"), -1); len(promises) < 30 {
+	if promises := testName.FindAllString(readProse(t, "docs/internals/testing.md"), -1); len(promises) < 30 {
 		t.Errorf("docs/internals/testing.md names %d tests, want at least 30", len(promises))
 	}
 }
 
-var link = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+var markdownLink = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 
 // movedPages is the only page that may name the former pages.
 const movedPages = "docs/moved.md"
 
-// isStub reports whether a file only forwards the links of released alerts.
-func isStub(file string) bool {
+// isMovedPageStub reports whether a file only forwards the links of released alerts.
+func isMovedPageStub(file string) bool {
 	text, _ := os.ReadFile(file)
 	return strings.HasPrefix(string(text), "# This page has moved\n")
 }
 
-// anchorsOf gives the anchors of a document as GitHub makes them.
-func anchorsOf(t *testing.T, file string) (anchors []string) {
+// headingAnchors gives the anchors of a document as GitHub makes them.
+func headingAnchors(t *testing.T, file string) (anchors []string) {
 	t.Helper()
 	for _, heading := range manual.Read(t, file).Headings() {
 		kept := strings.Map(func(r rune) rune {
@@ -137,8 +137,8 @@ func anchorsOf(t *testing.T, file string) (anchors []string) {
 
 func TestDocumentLinksLeadSomewhere(t *testing.T) {
 	t.Parallel()
-	for _, doc := range documents(t) {
-		for _, m := range link.FindAllStringSubmatch(prose(t, doc), -1) {
+	for _, doc := range listMarkdownFiles(t) {
+		for _, m := range markdownLink.FindAllStringSubmatch(readProse(t, doc), -1) {
 			if strings.HasPrefix(m[1], "https://") {
 				continue
 			}
@@ -147,11 +147,11 @@ func TestDocumentLinksLeadSomewhere(t *testing.T) {
 			if path != "" {
 				target = filepath.Join(filepath.Dir(doc), path)
 			}
-			if _, err := os.Stat(target); err != nil || isStub(target) || filepath.IsAbs(path) || strings.HasPrefix(target, "..") {
+			if _, err := os.Stat(target); err != nil || isMovedPageStub(target) || filepath.IsAbs(path) || strings.HasPrefix(target, "..") {
 				t.Errorf("%s: %s leads nowhere", doc, m[1])
 				continue
 			}
-			if anchor != "" && !slices.Contains(anchorsOf(t, target), anchor) {
+			if anchor != "" && !slices.Contains(headingAnchors(t, target), anchor) {
 				t.Errorf("%s: %s has no heading #%s", doc, target, anchor)
 			}
 		}
@@ -169,7 +169,7 @@ func TestReleasedLinksLeadSomewhere(t *testing.T) {
 	_, links, _ := strings.Cut(string(list), "\n")
 	for released := range strings.FieldsSeq(links) {
 		file, anchor, _ := strings.Cut(released, "#")
-		if anchors := anchorsOf(t, file); anchor != "" && !slices.Contains(anchors, anchor) {
+		if anchors := headingAnchors(t, file); anchor != "" && !slices.Contains(anchors, anchor) {
 			t.Errorf("%s has lost its heading #%s", file, anchor)
 		}
 	}
@@ -181,15 +181,15 @@ var printedLink = regexp.MustCompile(`\b(docs/[\w/-]+\.md)\b(?:#([\w-]+))?`)
 func TestPrintedLinksLeadSomewhere(t *testing.T) {
 	t.Parallel()
 	for path, text := range textsOf(t, regexp.MustCompile(`\.(go|py|ts|java|js|rb|sh|md|ya?ml|json|xml|toml|service)$|^NOTES.txt$`)) {
-		text = address.ReplaceAllStringFunc(text, func(url string) string {
+		text = webURL.ReplaceAllStringFunc(text, func(url string) string {
 			_, ours, _ := strings.Cut(url, "/onced/onced/")
 			return ours
 		})
 		for _, m := range printedLink.FindAllStringSubmatch(text, -1) {
 			file, anchor := m[1], m[2]
-			if _, err := os.Stat(file); err != nil || isStub(file) {
+			if _, err := os.Stat(file); err != nil || isMovedPageStub(file) {
 				t.Errorf("%s names %s, which is gone: see %s", path, file, movedPages)
-			} else if anchor != "" && !slices.Contains(anchorsOf(t, file), anchor) {
+			} else if anchor != "" && !slices.Contains(headingAnchors(t, file), anchor) {
 				t.Errorf("%s: %s has no heading #%s", path, file, anchor)
 			}
 		}
@@ -199,19 +199,19 @@ func TestPrintedLinksLeadSomewhere(t *testing.T) {
 // Every page can be found from the index of the manual.
 func TestIndexListsEveryPage(t *testing.T) {
 	t.Parallel()
-	index := prose(t, "docs/README.md")
-	for _, doc := range documents(t) {
-		if name, ok := strings.CutPrefix(doc, "docs/"); ok && name != "README.md" && !isStub(doc) && !strings.Contains(index, "]("+name+")") {
+	index := readProse(t, "docs/README.md")
+	for _, doc := range listMarkdownFiles(t) {
+		if name, ok := strings.CutPrefix(doc, "docs/"); ok && name != "README.md" && !isMovedPageStub(doc) && !strings.Contains(index, "]("+name+")") {
 			t.Errorf("docs/README.md does not list %s", name)
 		}
 	}
 }
 
 var (
-	citing  = regexp.MustCompile(`\.(go|md|proto|sh|toml|yaml)$|^Makefile$`)
-	comment = regexp.MustCompile(`(?m)(?:^|\s)//.*`)
-	address = regexp.MustCompile(`https?://\S+`)
-	page    = regexp.MustCompile(`[\w./-]*\w\.md\b`)
+	citingFileName = regexp.MustCompile(`\.(go|md|proto|sh|toml|yaml)$|^Makefile$`)
+	goComment      = regexp.MustCompile(`(?m)(?:^|\s)//.*`)
+	webURL         = regexp.MustCompile(`https?://\S+`)
+	pagePath       = regexp.MustCompile(`[\w./-]*\w\.md\b`)
 )
 
 // Each page that a comment or a document cites is in the repository. A path begins at the root,
@@ -219,14 +219,14 @@ var (
 func TestCitedPagesAreHere(t *testing.T) {
 	t.Parallel()
 	cited := 0
-	for path, text := range textsOf(t, citing) {
+	for path, text := range textsOf(t, citingFileName) {
 		if path == movedPages {
 			continue
 		}
 		if strings.HasSuffix(path, ".go") {
-			text = strings.Join(comment.FindAllString(text, -1), "\n")
+			text = strings.Join(goComment.FindAllString(text, -1), "\n")
 		}
-		for _, name := range page.FindAllString(address.ReplaceAllString(text, ""), -1) {
+		for _, name := range pagePath.FindAllString(webURL.ReplaceAllString(text, ""), -1) {
 			cited++
 			if !slices.ContainsFunc([]string{".", filepath.Dir(path), "docs"}, func(dir string) bool {
 				_, err := os.Stat(filepath.Join(dir, name))
@@ -255,7 +255,7 @@ func TestDocumentedMatrix(t *testing.T) {
 		}
 		want = append(want, m[1]+": "+m[3])
 	}
-	for _, row := range table(t, semantics, "matrix") {
+	for _, row := range readMarkedTable(t, semanticsPage, "matrix") {
 		var cells []string
 		for _, cell := range row[1:] {
 			cells = append(cells, strings.ReplaceAll(cell[0], " → ", ">"))
@@ -268,7 +268,7 @@ func TestDocumentedMatrix(t *testing.T) {
 	}
 }
 
-func TestAPI(t *testing.T) { readPage(t, "docs/reference/api.md") }
+func TestAPI(t *testing.T) { runPageCommands(t, "docs/reference/api.md") }
 
 func TestFirstImport(t *testing.T) {
 	const file = "docs/keys/import.md"
@@ -277,13 +277,13 @@ func TestFirstImport(t *testing.T) {
 	runBlocks(t, file, slices.DeleteFunc(page.Blocks(), func(b manual.Block) bool { return slices.Contains(afterRestore, b) }))
 }
 
-func TestKeepForever(t *testing.T) { readPage(t, "docs/keys/lifetime.md") }
+func TestKeepForever(t *testing.T) { runPageCommands(t, "docs/keys/lifetime.md") }
 
-// table returns the rows of the table that follows a comment which begins with mark. Each cell
+// readMarkedTable returns the rows of the table that follows a comment which begins with mark. Each cell
 // is a list of its code spans, and then its whole text.
-func table(t *testing.T, file, mark string) (rows [][][]string) {
+func readMarkedTable(t *testing.T, file, mark string) (rows [][][]string) {
 	t.Helper()
-	_, rest, found := strings.Cut(prose(t, file), "<!-- "+mark)
+	_, rest, found := strings.Cut(readProse(t, file), "<!-- "+mark)
 	if !found {
 		t.Fatalf("%s has no table %q", file, mark)
 	}
@@ -315,16 +315,16 @@ func table(t *testing.T, file, mark string) (rows [][][]string) {
 	return rows[2:] // without the header
 }
 
-// codes returns the code spans of a cell.
-func codes(cell []string) []string { return cell[:len(cell)-1] }
+// codeSpansOfCell returns the code spans of a cell.
+func codeSpansOfCell(cell []string) []string { return cell[:len(cell)-1] }
 
-const semantics = "docs/reference/semantics.md"
+const semanticsPage = "docs/reference/semantics.md"
 
 func TestDocumentedNumbers(t *testing.T) {
 	t.Parallel()
 	seen := map[string]string{}
-	for _, row := range table(t, semantics, "equal numbers") {
-		same := codes(row[0])
+	for _, row := range readMarkedTable(t, semanticsPage, "equal numbers") {
+		same := codeSpansOfCell(row[0])
 		if len(same) == 0 {
 			t.Fatalf("a row without numbers: %q", row)
 		}
@@ -341,8 +341,8 @@ func TestDocumentedNumbers(t *testing.T) {
 		}
 	}
 
-	for _, row := range table(t, semantics, "refused numbers") {
-		for _, text := range codes(row[0]) {
+	for _, row := range readMarkedTable(t, semanticsPage, "refused numbers") {
+		for _, text := range codeSpansOfCell(row[0]) {
 			if digest, err := idem.Digest(jsontext.Value(text)); err == nil {
 				t.Errorf("Digest(%s) = %s, want the documented refusal", text, digest)
 			}
@@ -352,9 +352,9 @@ func TestDocumentedNumbers(t *testing.T) {
 
 func TestDocumentedRedaction(t *testing.T) {
 	t.Parallel()
-	for _, row := range table(t, semantics, "redacted names") {
+	for _, row := range readMarkedTable(t, semanticsPage, "redacted names") {
 		for cell, want := range map[int]int{0: 1, 1: 0} {
-			for _, name := range codes(row[cell]) {
+			for _, name := range codeSpansOfCell(row[cell]) {
 				_, pointers, err := idem.Redact(jsontext.Value(`{"` + name + `":"x"}`))
 				if err != nil || len(pointers) != want {
 					t.Errorf("%s: %d redacted, want %d: %v", name, len(pointers), want, err)

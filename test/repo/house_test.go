@@ -13,12 +13,12 @@ import (
 	"testing"
 )
 
-const module = "github.com/onced/onced"
+const modulePath = "github.com/onced/onced"
 
-// arrows is every allowed import between the packages of the module, by their
+// allowedImports is every allowed import between the packages of the module, by their
 // top-level folder, or the folder below an internal/, lab/ or cmd/. Each new folder must be
 // added here.
-var arrows = map[string][]string{
+var allowedImports = map[string][]string{
 	"idem":                             {},
 	"fsm":                              {"idem"},
 	"cluster":                          {"idem", "fsm", "internal/events", "internal/handshake", "internal/pki", "internal/oldrelease", "internal/encryption", "internal/archive", "internal/fsguard", "internal/history", "internal/sleep", "internal/fsowner", "internal/timeouts"},
@@ -89,33 +89,33 @@ var arrows = map[string][]string{
 	"oncedtest": {"client", "fsm", "httpapi", "idem", "internal/memnode"},
 }
 
-// barred is what a folder must not reach, even through others.
-var barred = map[string][]string{
+// forbiddenDependencies is what a folder must not reach, even through others.
+var forbiddenDependencies = map[string][]string{
 	"idem":    {"github.com/hashicorp/", "go.etcd.io/", "net", "net/http", "github.com/gorilla/"},
 	"fsm":     {"github.com/hashicorp/", "go.etcd.io/", "net", "net/http", "github.com/gorilla/"},
-	"cluster": {"github.com/gorilla/", module + "/httpapi"},
-	"httpapi": {"github.com/hashicorp/", "go.etcd.io/", module + "/cluster"},
+	"cluster": {"github.com/gorilla/", modulePath + "/httpapi"},
+	"httpapi": {"github.com/hashicorp/", "go.etcd.io/", modulePath + "/cluster"},
 	"client": {
 		"github.com/hashicorp/", "go.etcd.io/", "github.com/gorilla/", "github.com/prometheus/", "github.com/minio/", "google.golang.org/",
-		module + "/cluster", module + "/httpapi", module + "/fsm",
+		modulePath + "/cluster", modulePath + "/httpapi", modulePath + "/fsm",
 	},
 	// Decisions about health take plain facts, and know neither raft nor the messages between nodes.
-	"cluster/internal/health": {"github.com/hashicorp/", "google.golang.org/", "net", "context", module + "/cluster/storage", module + "/fsm"},
+	"cluster/internal/health": {"github.com/hashicorp/", "google.golang.org/", "net", "context", modulePath + "/cluster/storage", modulePath + "/fsm"},
 	// The product has no fault injector and no checker of histories.
-	"cmd/onced": {module + "/internal/lab/", "github.com/anishathalye/porcupine"},
+	"cmd/onced": {modulePath + "/internal/lab/", "github.com/anishathalye/porcupine"},
 	// The middleware is linked by other people's services, as the client is.
 	"gateway": {
 		"github.com/hashicorp/", "go.etcd.io/", "github.com/gorilla/", "github.com/prometheus/", "github.com/minio/", "google.golang.org/",
-		module + "/cluster", module + "/httpapi", module + "/fsm",
+		modulePath + "/cluster", modulePath + "/httpapi", modulePath + "/fsm",
 	},
 }
 
-func golist(t *testing.T, args ...string) []string {
+func goListWords(t *testing.T, args ...string) []string {
 	t.Helper()
-	return strings.Fields(strings.Join(golistLines(t, args...), " "))
+	return strings.Fields(strings.Join(goListLines(t, args...), " "))
 }
 
-func golistLines(t *testing.T, args ...string) []string {
+func goListLines(t *testing.T, args ...string) []string {
 	t.Helper()
 	out, err := exec.Command("go", append([]string{"list"}, args...)...).Output()
 	if err != nil {
@@ -124,9 +124,9 @@ func golistLines(t *testing.T, args ...string) []string {
 	return strings.Split(strings.TrimSpace(string(out)), "\n")
 }
 
-// folder returns the folder under which allowedImports lists a package, or "" if it is of another module.
-func folder(pkg string) string {
-	rest, ok := strings.CutPrefix(pkg, module+"/")
+// folderOfPackage returns the folder under which allowedImports lists a package, or "" if it is of another module.
+func folderOfPackage(pkg string) string {
+	rest, ok := strings.CutPrefix(pkg, modulePath+"/")
 	if !ok {
 		return ""
 	}
@@ -145,31 +145,31 @@ func TestArrows(t *testing.T) {
 	imports := map[string][]string{} // of each package that the module needs
 	var own []string
 	const format = `{{.ImportPath}} {{join .Imports " "}}`
-	product := golistLines(t, "-deps", "-f", format, "./...")
-	tests := golistLines(t, "-C", "test", "-f", format, "./...")
+	product := goListLines(t, "-deps", "-f", format, "./...")
+	tests := goListLines(t, "-C", "test", "-f", format, "./...")
 	for _, line := range slices.Concat(product, tests) {
 		words := strings.Fields(line)
 		imports[words[0]] = words[1:]
-		if folder(words[0]) != "" {
+		if folderOfPackage(words[0]) != "" {
 			own = append(own, words[0])
 		}
 	}
 
 	for _, pkg := range own {
-		top := folder(pkg)
-		allowed, known := arrows[top]
+		top := folderOfPackage(pkg)
+		allowed, known := allowedImports[top]
 		if !known {
 			t.Errorf("%s: allowedImports does not list the folder %s", pkg, top)
 			continue
 		}
 		for _, imp := range imports[pkg] {
-			if to := folder(imp); to != "" && to != top && !slices.Contains(allowed, to) {
+			if to := folderOfPackage(imp); to != "" && to != top && !slices.Contains(allowed, to) {
 				t.Errorf("%s imports %s: only %v are allowed", pkg, imp, allowed)
 			}
 		}
 	}
 
-	for top, bars := range barred {
+	for top, bars := range forbiddenDependencies {
 		reached := map[string]bool{}
 		var reach func(pkg string)
 		reach = func(pkg string) {
@@ -181,7 +181,7 @@ func TestArrows(t *testing.T) {
 			}
 		}
 		for _, pkg := range own {
-			if pkg == module+"/"+top || strings.HasPrefix(pkg, module+"/"+top+"/") {
+			if pkg == modulePath+"/"+top || strings.HasPrefix(pkg, modulePath+"/"+top+"/") {
 				reach(pkg)
 			}
 		}
@@ -191,7 +191,7 @@ func TestArrows(t *testing.T) {
 		}
 		for dep := range reached {
 			for _, bar := range bars {
-				if dep == bar || strings.HasSuffix(bar, "/") && strings.HasPrefix(dep, bar) || strings.HasPrefix(bar, module) && strings.HasPrefix(dep, bar) {
+				if dep == bar || strings.HasSuffix(bar, "/") && strings.HasPrefix(dep, bar) || strings.HasPrefix(bar, modulePath) && strings.HasPrefix(dep, bar) {
 					t.Errorf("%s depends on %s, which is forbidden even through other packages", top, dep)
 				}
 			}
@@ -216,7 +216,7 @@ func TestPurity(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, bad := range impurities(t, file, src) {
+			for _, bad := range findImpurities(t, file, src) {
 				t.Errorf("%s, which a deterministic package must not do", bad)
 			}
 		}
@@ -232,14 +232,14 @@ func TestPurityBarks(t *testing.T) {
 		"package x\nimport clock \"time\"\nvar f = clock.Since",
 		"package x\nimport \"time\"\nfunc f() { go func() {}(); _ = time.Second }",
 	} {
-		if len(impurities(t, "x.go", []byte(src))) == 0 {
+		if len(findImpurities(t, "x.go", []byte(src))) == 0 {
 			t.Errorf("the purity check found nothing in this impure source:\n%s", src)
 		}
 	}
 }
 
-// impurities lists what a pure package must not contain.
-func impurities(t *testing.T, name string, src []byte) (bad []string) {
+// findImpurities lists what a pure package must not contain.
+func findImpurities(t *testing.T, name string, src []byte) (bad []string) {
 	t.Helper()
 	fset := token.NewFileSet()
 	f, err := parser.ParseFile(fset, name, src, 0)
@@ -285,7 +285,7 @@ func impurities(t *testing.T, name string, src []byte) (bad []string) {
 func TestPins(t *testing.T) {
 	t.Parallel()
 	version := func(mod string) string {
-		v := golist(t, "-m", "-f", "{{.Version}}{{if .Replace}} replaced{{end}}", mod)
+		v := goListWords(t, "-m", "-f", "{{.Version}}{{if .Replace}} replaced{{end}}", mod)
 		return strings.Join(v, " ")
 	}
 
@@ -299,17 +299,17 @@ func TestPins(t *testing.T) {
 		}
 	}
 
-	minor := func(v string) (n [3]int) {
+	parseVersion := func(v string) (n [3]int) {
 		for i, part := range strings.SplitN(strings.TrimPrefix(v, "v"), ".", 3) {
 			n[i], _ = strconv.Atoi(part)
 		}
 		return n
 	}
-	metrics := minor(version("github.com/hashicorp/go-metrics"))
+	metrics := parseVersion(version("github.com/hashicorp/go-metrics"))
 	if slices.Compare(metrics[:], []int{0, 7, 0}) >= 0 {
 		t.Errorf("hashicorp/go-metrics is %v, want one below v0.7.0, which has no compat package", metrics)
 	}
-	bolt := minor(version("go.etcd.io/bbolt"))
+	bolt := parseVersion(version("go.etcd.io/bbolt"))
 	if slices.Compare(bolt[:], []int{1, 4, 3}) < 0 {
 		t.Errorf("bbolt is %v, want at least v1.4.3", bolt)
 	}

@@ -57,7 +57,7 @@ func TestMapsNameOnlyFunctionsAndLocksThatExist(t *testing.T) {
 	t.Parallel()
 	declared := namesDeclaredIn(t, slices.Collect(maps.Keys(textsOf(t, regexp.MustCompile(`\.go$`)))))
 	for page := range textsOf(t, mapFileName) {
-		for _, name := range codeSpansIn(prose(t, page)) {
+		for _, name := range codeSpansIn(readProse(t, page)) {
 			owner, _, _ := strings.Cut(name, ".")
 			isOurs := privateGoName.MatchString(name) || memberName.MatchString(name) && declared["type "+owner]
 			if isOurs && !declared[name] {
@@ -85,7 +85,7 @@ func readPartsOfMap(text string) (parts []partOfMap) {
 			part := partOfMap{entryPoints: codeSpansIn(cells[startColumn])}
 			if filesColumn >= 0 {
 				part.filePatterns = codeSpansIn(cells[filesColumn])
-			} else if folder := link.FindStringSubmatch(cells[1]); folder != nil {
+			} else if folder := markdownLink.FindStringSubmatch(cells[1]); folder != nil {
 				part.filePatterns = []string{folder[1] + "/*.go"}
 			}
 			parts = append(parts, part)

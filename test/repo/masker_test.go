@@ -7,19 +7,19 @@ import (
 	"testing"
 )
 
-// masker puts placeholders in the place of what differs from run to run. Fencing tokens and
+// outputMasker puts placeholders in the place of what differs from run to run. Fencing tokens and
 // ids are numbered in their order, so a value that is repeated in one text must be repeated
 // in the other too.
-type masker struct {
+type outputMasker struct {
 	seen map[string]string
 }
 
-func newMasker() *masker { return &masker{map[string]string{}} }
+func newOutputMasker() *outputMasker { return &outputMasker{map[string]string{}} }
 
 var (
-	maskToken = regexp.MustCompile(`\b[0-9]{16}\b`)
-	maskID    = regexp.MustCompile(`\b(?:[A-Z2-7]{26}|[0-9a-f]{32})\b`)
-	masks     = []struct {
+	fencingTokenPattern = regexp.MustCompile(`\b[0-9]{16}\b`)
+	idPattern           = regexp.MustCompile(`\b(?:[A-Z2-7]{26}|[0-9a-f]{32})\b`)
+	masks               = []struct {
 		shape *regexp.Regexp
 		name  string
 	}{
@@ -38,7 +38,7 @@ var (
 	}
 )
 
-func (m *masker) mask(s string) string {
+func (m *outputMasker) mask(s string) string {
 	number := func(kind string) func(string) string {
 		return func(id string) string {
 			if m.seen[id] == "" {
@@ -47,17 +47,17 @@ func (m *masker) mask(s string) string {
 			return m.seen[id]
 		}
 	}
-	s = maskToken.ReplaceAllStringFunc(s, number("token"))
-	s = maskID.ReplaceAllStringFunc(s, number("id"))
+	s = fencingTokenPattern.ReplaceAllStringFunc(s, number("token"))
+	s = idPattern.ReplaceAllStringFunc(s, number("id"))
 	for _, k := range masks {
 		s = k.shape.ReplaceAllString(s, k.name)
 	}
 	return s
 }
 
-// difference describes the first line in which two masked texts differ, or returns "" when
+// firstDifference describes the first line in which two masked texts differ, or returns "" when
 // there is none.
-func difference(want, got string) string {
+func firstDifference(want, got string) string {
 	a := strings.Split(strings.TrimRight(want, "\n"), "\n")
 	b := strings.Split(strings.TrimRight(got, "\n"), "\n")
 	for i := range max(len(a), len(b)) {
@@ -82,7 +82,7 @@ func TestREADMEBarks(t *testing.T) {
 		`"at":"2026-11-30T19:24:16.701Z"}` + "\n201\n1796066656701778\n"
 	const same = `{"outcome":"reserved","token":"1796099999999999","attemptId":"AAAAAAAAAAAAAAAAAAAAAAAAAA",` +
 		`"at":"2027-01-01T00:00:00.000Z"}` + "\n201\n1796099999999999\n"
-	if d := difference(newMasker().mask(same), newMasker().mask(real)); d != "" {
+	if d := firstDifference(newOutputMasker().mask(same), newOutputMasker().mask(real)); d != "" {
 		t.Errorf("two runs that differ only in ids and times still differ after masking: %s", d)
 	}
 
@@ -96,7 +96,7 @@ func TestREADMEBarks(t *testing.T) {
 		strings.TrimSuffix(real, "1796066656701778\n"),
 		real + "more\n",
 	} {
-		if difference(newMasker().mask(other), newMasker().mask(real)) == "" {
+		if firstDifference(newOutputMasker().mask(other), newOutputMasker().mask(real)) == "" {
 			t.Errorf("masking hides the change in this output:\n%s", other)
 		}
 	}

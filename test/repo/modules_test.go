@@ -12,13 +12,13 @@ func TestModulesHaveTheSameVersions(t *testing.T) {
 	t.Parallel()
 	const format = "{{with .Module}}{{.Path}}@{{.Version}}{{end}}"
 	product := map[string]string{}
-	for _, used := range golist(t, "-deps", "-test", "-f", format, "./...") {
+	for _, used := range goListWords(t, "-deps", "-test", "-f", format, "./...") {
 		path, version, _ := strings.Cut(used, "@")
 		product[path] = version
 	}
-	delete(product, module)
+	delete(product, modulePath)
 	compared := map[string]bool{}
-	for _, used := range golist(t, "-C", "test", "-deps", "-test", "-tags", "long,clients,prometheus", "-f", format, "./...") {
+	for _, used := range goListWords(t, "-C", "test", "-deps", "-test", "-tags", "long,clients,prometheus", "-f", format, "./...") {
 		path, version, _ := strings.Cut(used, "@")
 		want, shared := product[path]
 		if !shared || compared[path] {

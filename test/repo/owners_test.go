@@ -19,7 +19,7 @@ func TestPagesGiveFilesToTheUserOfTheirUnit(t *testing.T) {
 	}
 
 	checked := map[string]bool{}
-	for _, page := range documents(t) {
+	for _, page := range listMarkdownFiles(t) {
 		for line := range strings.Lines(strings.Join(manual.Read(t, page).Commands(), "")) {
 			into, user := folder.FindStringSubmatch(line), owner.FindStringSubmatch(line)
 			if into == nil || users[into[1]] == "" || user == nil && !strings.HasPrefix(line, "install ") {

@@ -50,7 +50,7 @@ func TestREADME(t *testing.T) {
 	if len(blocks) < 2 || blocks[0].Text != runCommand+"\n" || blocks[1].Text != testCommand+"\n" || blocks[1].End > 24 {
 		t.Errorf("the first screen of %s does not have %q and %q", readme, runCommand, testCommand)
 	}
-	readPage(t, readme)
+	runPageCommands(t, readme)
 }
 
 func TestREADMEHasAtMost800Words(t *testing.T) {
@@ -62,19 +62,19 @@ func TestREADMEHasAtMost800Words(t *testing.T) {
 }
 
 func TestTutorial(t *testing.T) {
-	if !strings.Contains(prose(t, tutorial), buildCommand) {
+	if !strings.Contains(readProse(t, tutorial), buildCommand) {
 		t.Errorf("%s does not say how to build the program", tutorial)
 	}
-	readPage(t, tutorial)
+	runPageCommands(t, tutorial)
 }
 
-// build builds the program once for all pages.
-var build = sync.OnceValues(func() ([]byte, error) {
+// buildProgramOnce builds the program once for all pages.
+var buildProgramOnce = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("bash", "-c", buildCommand).CombinedOutput()
 })
 
-// readPage runs all commands of a page, and compares their output.
-func readPage(t *testing.T, page string) {
+// runPageCommands runs all commands of a page, and compares their output.
+func runPageCommands(t *testing.T, page string) {
 	runBlocks(t, page, manual.Read(t, page).Blocks())
 }
 
@@ -85,18 +85,18 @@ func runBlocks(t *testing.T, page string, blocks []manual.Block) {
 			t.Fatalf("the commands of %s need %s: %v", page, tool, err)
 		}
 	}
-	if out, err := build(); err != nil {
+	if out, err := buildProgramOnce(); err != nil {
 		t.Fatalf("%s failed: %v\n%s", buildCommand, err, out)
 	}
 
-	defer endWithUs()()
-	r := &reader{t: t, page: page, ids: newMasker(), docIDs: newMasker()}
+	defer killGroupsOnSignal()()
+	r := &pageRunner{t: t, page: page, ids: newOutputMasker(), docIDs: newOutputMasker()}
 	t.Cleanup(r.close)
 
 	for i := 0; i < len(blocks); i++ {
-		f := blocks[i]
-		if f.Info != "sh" {
-			t.Errorf("%s:%d: a block marked %q is neither a command (sh) nor the output (text) of the one above it", page, f.Line, f.Info)
+		block := blocks[i]
+		if block.Info != "sh" {
+			t.Errorf("%s:%d: a block marked %q is neither a command (sh) nor the output (text) of the one above it", page, block.Line, block.Info)
 			continue
 		}
 		var output *manual.Block
@@ -104,7 +104,7 @@ func runBlocks(t *testing.T, page string, blocks []manual.Block) {
 			i++
 			output = &blocks[i]
 		}
-		r.follow(f, output)
+		r.runBlock(block, output)
 		if t.Failed() && !*updatePages {
 			return // what follows builds on it
 		}
@@ -112,32 +112,32 @@ func runBlocks(t *testing.T, page string, blocks []manual.Block) {
 
 	r.close()
 	if *updatePages {
-		r.rewrite()
+		r.rewriteOutputBlocks()
 	}
 }
 
-// reader runs the commands of a page, as its reader would.
-type reader struct {
-	t       *testing.T
-	page    string
-	base    int       // the port that stands for 4747
-	first   *terminal // runs the dev cluster
-	second  *shell
-	ids     *masker // of what was printed
-	docIDs  *masker // of what the page shows
-	updates []update
-	closed  bool
+// pageRunner runs the commands of a page, as its reader would.
+type pageRunner struct {
+	t           *testing.T
+	page        string
+	basePort    int              // the port that stands for 4747
+	devTerminal *terminalProcess // runs the dev cluster
+	shell       *bashShell
+	ids         *outputMasker // of what was printed
+	docIDs      *outputMasker // of what the page shows
+	updates     []outputUpdate
+	closed      bool
 }
 
-type update struct {
+type outputUpdate struct {
 	command, output manual.Block
 	text            string
 }
 
-// follow executes a block and compares what it prints.
-func (r *reader) follow(f manual.Block, output *manual.Block) {
+// runBlock executes a block and compares what it prints.
+func (r *pageRunner) runBlock(block manual.Block, output *manual.Block) {
 	r.t.Helper()
-	command := strings.TrimSuffix(f.Text, "\n")
+	command := strings.TrimSuffix(block.Text, "\n")
 	if command == testCommand || command == chaosCommand {
 		return // the gate runs it
 	}
@@ -154,26 +154,26 @@ func (r *reader) follow(f manual.Block, output *manual.Block) {
 			return // the tutorial shows it
 		}
 	} else {
-		if r.second == nil {
-			r.second = newShell(r.t, r.base)
+		if r.shell == nil {
+			r.shell = startShell(r.t, r.basePort)
 		}
-		if strings.Contains(f.Text, scriptStart) {
-			r.first.end(r.t)
+		if strings.Contains(block.Text, scriptStart) {
+			r.devTerminal.pressCtrlC(r.t)
 		}
-		got = r.second.run(fmt.Sprintf("%s:%d", r.page, f.Line), portsIn(f.Text, r.base))
+		got = r.shell.run(fmt.Sprintf("%s:%d", r.page, block.Line), toTestPorts(block.Text, r.basePort))
 	}
 
-	got = asSomebody(r.t, portsOut(got, r.base))
+	got = maskCheckoutPath(r.t, toPagePorts(got, r.basePort))
 	if output != nil {
-		r.updates = append(r.updates, update{f, *output, got})
+		r.updates = append(r.updates, outputUpdate{block, *output, got})
 	}
-	if d := difference(r.docIDs.mask(want), r.ids.mask(got)); d != "" {
-		r.t.Errorf("%s:%d: %s\nprinted:\n%s", r.page, f.Line, d, got)
+	if d := firstDifference(r.docIDs.mask(want), r.ids.mask(got)); d != "" {
+		r.t.Errorf("%s:%d: %s\nprinted:\n%s", r.page, block.Line, d, got)
 	}
 }
 
-// asSomebody replaces the path of this checkout by the one that the pages show.
-func asSomebody(t *testing.T, printed string) string {
+// maskCheckoutPath replaces the path of this checkout by the one that the pages show.
+func maskCheckoutPath(t *testing.T, printed string) string {
 	t.Helper()
 	here, err := os.Getwd()
 	if err != nil {
@@ -184,38 +184,38 @@ func asSomebody(t *testing.T, printed string) string {
 
 // startDev runs the dev cluster in a terminal of its own, on a free block of
 // ports, and gives what it prints when it is ready.
-func (r *reader) startDev(command string) string {
+func (r *pageRunner) startDev(command string) string {
 	r.t.Helper()
 	for range 5 {
-		r.base = freePorts(r.t)
-		r.first = newTerminal(r.t, command+" --port "+strconv.Itoa(r.base))
-		if out, ok := r.first.printed(devLastLine, blockTimeout); ok {
+		r.basePort = freePorts(r.t)
+		r.devTerminal = startInTerminal(r.t, command+" --port "+strconv.Itoa(r.basePort))
+		if out, ok := r.devTerminal.readUntilLine(devLastLine, blockTimeout); ok {
 			return out
 		}
-		r.first.end(nil)
-		if !strings.Contains(r.first.errors(), "cannot be listened on") {
+		r.devTerminal.pressCtrlC(nil)
+		if !strings.Contains(r.devTerminal.stderrText(), "cannot be listened on") {
 			break // try again only if another process took a port first
 		}
 	}
-	r.t.Fatalf("%s did not get to print %q:\n%s", command, devLastLine, r.first.errors())
+	r.t.Fatalf("%s did not get to print %q:\n%s", command, devLastLine, r.devTerminal.stderrText())
 	return ""
 }
 
-func (r *reader) close() {
+func (r *pageRunner) close() {
 	if r.closed {
 		return
 	}
 	r.closed = true
-	if r.first != nil {
-		r.first.end(r.t)
+	if r.devTerminal != nil {
+		r.devTerminal.pressCtrlC(r.t)
 	}
-	if r.second != nil {
-		r.second.close()
+	if r.shell != nil {
+		r.shell.close()
 	}
 }
 
-// rewrite puts what was printed into the page.
-func (r *reader) rewrite() {
+// rewriteOutputBlocks puts what was printed into the page.
+func (r *pageRunner) rewriteOutputBlocks() {
 	b, err := os.ReadFile(r.page)
 	if err != nil {
 		r.t.Fatal(err)
@@ -234,7 +234,7 @@ func (r *reader) rewrite() {
 // Each bold figure in the README's table of speed stands on the page that its row links to.
 func TestDocumentedSpeed(t *testing.T) {
 	t.Parallel()
-	rows := regexp.MustCompile(`(?m)^\|.*\| \[(?:measured|calculated)\]\(([\w/]+\.md)[#)].*$`).FindAllStringSubmatch(prose(t, readme), -1)
+	rows := regexp.MustCompile(`(?m)^\|.*\| \[(?:measured|calculated)\]\(([\w/]+\.md)[#)].*$`).FindAllStringSubmatch(readProse(t, readme), -1)
 	if len(rows) < 3 {
 		t.Fatalf("the README has %d rows of figures, want at least 3", len(rows))
 	}
@@ -243,7 +243,7 @@ func TestDocumentedSpeed(t *testing.T) {
 		if len(figures) == 0 {
 			t.Errorf("this row has no bold figure: %s", row[0])
 		}
-		page := prose(t, row[1])
+		page := readProse(t, row[1])
 		for _, figure := range figures {
 			if !regexp.MustCompile(`[ *]` + regexp.QuoteMeta(figure[1]) + `[ *]`).MatchString(page) {
 				t.Errorf("%s does not have the README's %s", row[1], figure[1])

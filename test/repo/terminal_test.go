@@ -23,19 +23,19 @@ import (
 
 // The two terminals in which a page's commands are typed, and their ports.
 
-// groups are the process groups that this test started and has not seen end.
-var groups sync.Map // of int to nothing
+// runningProcessGroups are the process groups that this test started and has not seen end.
+var runningProcessGroups sync.Map // of int to nothing
 
-// endWithUs kills the running process groups when this process gets SIGINT or SIGTERM, which
+// killGroupsOnSignal kills the running process groups when this process gets SIGINT or SIGTERM, which
 // do not reach them.
-func endWithUs() (stop func()) {
+func killGroupsOnSignal() (stop func()) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	go func() {
-		if _, told := <-signals; !told {
+		if _, signalled := <-signals; !signalled {
 			return
 		}
-		groups.Range(func(group, _ any) bool {
+		runningProcessGroups.Range(func(group, _ any) bool {
 			_ = syscall.Kill(-group.(int), syscall.SIGKILL)
 			return true
 		})
@@ -47,8 +47,8 @@ func endWithUs() (stop func()) {
 	}
 }
 
-// terminal is a command that runs until Ctrl-C.
-type terminal struct {
+// terminalProcess is a command that runs until Ctrl-C.
+type terminalProcess struct {
 	cmd   *exec.Cmd
 	lines chan string
 	ended chan struct{} // closed when it is gone; err is set before
@@ -59,10 +59,10 @@ type terminal struct {
 	once   sync.Once
 }
 
-func newTerminal(t *testing.T, command string) *terminal {
+func startInTerminal(t *testing.T, command string) *terminalProcess {
 	t.Helper()
-	term := &terminal{cmd: exec.Command("bash", "-c", command), lines: make(chan string, 1000), ended: make(chan struct{})}
-	term.cmd.Env = environment()
+	term := &terminalProcess{cmd: exec.Command("bash", "-c", command), lines: make(chan string, 1000), ended: make(chan struct{})}
+	term.cmd.Env = cleanEnvironment()
 	// A terminal sends Ctrl-C to the group of what it runs.
 	term.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	term.cmd.Stderr = term
@@ -73,7 +73,7 @@ func newTerminal(t *testing.T, command string) *terminal {
 	if err != nil {
 		t.Fatal(err)
 	}
-	groups.Store(term.cmd.Process.Pid, nil)
+	runningProcessGroups.Store(term.cmd.Process.Pid, nil)
 
 	go func() {
 		s := bufio.NewScanner(out)
@@ -82,27 +82,27 @@ func newTerminal(t *testing.T, command string) *terminal {
 		}
 		close(term.lines)
 		term.err = term.cmd.Wait()
-		groups.Delete(term.cmd.Process.Pid)
+		runningProcessGroups.Delete(term.cmd.Process.Pid)
 		close(term.ended)
 	}()
 	return term
 }
 
 // Write takes what the command writes to its standard error.
-func (t *terminal) Write(b []byte) (int, error) {
+func (t *terminalProcess) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.stderr.Write(b)
 }
 
-func (t *terminal) errors() string {
+func (t *terminalProcess) stderrText() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.stderr.String()
 }
 
-// printed waits for a line of output, and gives all up to it.
-func (t *terminal) printed(last string, limit time.Duration) (out string, ok bool) {
+// readUntilLine waits for a line of output, and gives all up to it.
+func (t *terminalProcess) readUntilLine(last string, limit time.Duration) (out string, ok bool) {
 	late := time.NewTimer(limit)
 	defer late.Stop()
 	for {
@@ -121,9 +121,9 @@ func (t *terminal) printed(last string, limit time.Duration) (out string, ok boo
 	}
 }
 
-// end presses Ctrl-C and waits until everything is gone. Unless test is nil, anything but a
+// pressCtrlC presses Ctrl-C and waits until everything is gone. Unless test is nil, anything but a
 // clean exit fails it.
-func (t *terminal) end(test *testing.T) {
+func (t *terminalProcess) pressCtrlC(test *testing.T) {
 	t.once.Do(func() {
 		group := -t.cmd.Process.Pid
 		_ = syscall.Kill(group, syscall.SIGINT)
@@ -138,15 +138,15 @@ func (t *terminal) end(test *testing.T) {
 		}
 
 		// After Ctrl-C go run exits with 1. It names the program's own status if that is not 0.
-		clean := t.err == nil || strings.HasPrefix(t.cmd.Args[2], "go run ") && !regexp.MustCompile(`(?m)^(exit status|signal:) `).MatchString(t.errors())
+		clean := t.err == nil || strings.HasPrefix(t.cmd.Args[2], "go run ") && !regexp.MustCompile(`(?m)^(exit status|signal:) `).MatchString(t.stderrText())
 		if test != nil && !clean {
-			test.Errorf("after Ctrl-C %s ended with %v, want a clean exit\n%s", t.cmd.Args[2], t.err, t.errors())
+			test.Errorf("after Ctrl-C %s ended with %v, want a clean exit\n%s", t.cmd.Args[2], t.err, t.stderrText())
 		}
 	})
 }
 
-// shell is the second terminal: commands go in as they would be pasted.
-type shell struct {
+// bashShell is the second terminal: commands go in as they would be pasted.
+type bashShell struct {
 	t     *testing.T
 	cmd   *exec.Cmd
 	in    io.WriteCloser
@@ -155,10 +155,10 @@ type shell struct {
 	count int
 }
 
-func newShell(t *testing.T, base int) *shell {
+func startShell(t *testing.T, base int) *bashShell {
 	t.Helper()
-	s := &shell{t: t, cmd: exec.Command("bash", "--noprofile", "--norc")}
-	s.env = append(environment(), "CLUSTER_PORT="+strconv.Itoa(base), "CLUSTER_DIR="+t.TempDir())
+	s := &bashShell{t: t, cmd: exec.Command("bash", "--noprofile", "--norc")}
+	s.env = append(cleanEnvironment(), "CLUSTER_PORT="+strconv.Itoa(base), "CLUSTER_DIR="+t.TempDir())
 	s.cmd.Env = s.env
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	in, err := s.cmd.StdinPipe()
@@ -174,14 +174,14 @@ func newShell(t *testing.T, base int) *shell {
 	if err := s.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	groups.Store(s.cmd.Process.Pid, nil)
+	runningProcessGroups.Store(s.cmd.Process.Pid, nil)
 	_ = w.Close()
 	t.Cleanup(func() { _ = r.Close() })
 	return s
 }
 
 // run pastes a block and gives all that it prints.
-func (s *shell) run(where, commands string) string {
+func (s *bashShell) run(where, commands string) string {
 	s.t.Helper()
 	s.count++
 	mark := fmt.Sprintf("block-%d-%016x", s.count, rand.Uint64())
@@ -226,7 +226,7 @@ func (s *shell) run(where, commands string) string {
 
 // close ends the shell, and the processes of cluster.sh if a page was not
 // followed to its end.
-func (s *shell) close() {
+func (s *bashShell) close() {
 	_ = s.in.Close()
 	_ = s.cmd.Wait()
 	stop := exec.Command("scripts/cluster.sh", "stop")
@@ -234,11 +234,11 @@ func (s *shell) close() {
 	if out, err := stop.CombinedOutput(); err != nil {
 		s.t.Errorf("cluster.sh stop: %v\n%s", err, out)
 	}
-	groups.Delete(s.cmd.Process.Pid)
+	runningProcessGroups.Delete(s.cmd.Process.Pid)
 }
 
-// environment returns this process's environment, without the variables that would affect the commands.
-func environment() (env []string) {
+// cleanEnvironment returns this process's environment, without the variables that would affect the commands.
+func cleanEnvironment() (env []string) {
 	for _, kv := range os.Environ() {
 		if !strings.HasPrefix(kv, "ONCED_") && !strings.HasPrefix(kv, "CLUSTER_") {
 			env = append(env, kv)
@@ -247,17 +247,17 @@ func environment() (env []string) {
 	return append(env, nodetest.PatientRaft)
 }
 
-// offsets are the distances from the first port to those of three nodes, a gateway, its admin
+// portOffsets are the distances from the first port to those of three nodes, a gateway, its admin
 // port and the service behind it.
-var offsets = []int{0, 1, 10, 11, 20, 21, 33, 34, 43}
+var portOffsets = []int{0, 1, 10, 11, 20, 21, 33, 34, 43}
 
 const pagePort = 4747
 
-// portsIn puts the ports of this run in the place of those of the pages.
-func portsIn(s string, base int) string { return movePorts(s, pagePort, base) }
+// toTestPorts puts the ports of this run in the place of those of the pages.
+func toTestPorts(s string, base int) string { return movePorts(s, pagePort, base) }
 
-// portsOut does the reverse.
-func portsOut(s string, base int) string { return movePorts(s, base, pagePort) }
+// toPagePorts does the reverse.
+func toPagePorts(s string, base int) string { return movePorts(s, base, pagePort) }
 
 // movePorts leaves the numbers of JSON alone: one of them may equal a port.
 func movePorts(s string, from, to int) string {
@@ -266,7 +266,7 @@ func movePorts(s string, from, to int) string {
 			return port
 		}
 		n, _ := strconv.Atoi(port[1:])
-		for _, o := range offsets {
+		for _, o := range portOffsets {
 			if n == from+o {
 				return ":" + strconv.Itoa(to+o)
 			}
@@ -275,12 +275,12 @@ func movePorts(s string, from, to int) string {
 	})
 }
 
-func freePorts(t *testing.T) int { return nodetest.FreePorts(t, slices.Max(offsets)+1) }
+func freePorts(t *testing.T) int { return nodetest.FreePorts(t, slices.Max(portOffsets)+1) }
 
 func TestOnlyPortsAreMoved(t *testing.T) {
 	t.Parallel()
 	const want = `http://127.0.0.1:4757 {"leaseRemainingMs":30000}`
-	if got := portsOut(portsIn(want, 30000), 30000); got != want {
+	if got := toPagePorts(toTestPorts(want, 30000), 30000); got != want {
 		t.Errorf("moving the ports and moving them back = %s, want %s", got, want)
 	}
 }

@@ -14,8 +14,8 @@ import (
 func TestPackageTestsLimitTheirReceives(t *testing.T) {
 	t.Parallel()
 	const file = `{{$.Dir}}/{{.}}{{"\n"}}{{end}}`
-	for _, path := range golistLines(t, "-f", "{{range .TestGoFiles}}"+file+"{{range .XTestGoFiles}}"+file, "./...") {
-		for _, at := range unlimitedReceives(t, path, nil) {
+	for _, path := range goListLines(t, "-f", "{{range .TestGoFiles}}"+file+"{{range .XTestGoFiles}}"+file, "./...") {
+		for _, at := range findUnlimitedReceives(t, path, nil) {
 			t.Errorf("%s: this receive has no time limit: use nodetest.Receive", at)
 		}
 	}
@@ -31,7 +31,7 @@ func TestUnlimitedReceivesAreFound(t *testing.T) {
 		"synctest.Test(t, func() { <-done })":    0,
 		"synctest.Test(t, func() {}); <-outside": 1,
 	} {
-		if got := unlimitedReceives(t, "x_test.go", "package x; func TestX() {"+body+"}"); len(got) != want {
+		if got := findUnlimitedReceives(t, "x_test.go", "package x; func TestX() {"+body+"}"); len(got) != want {
 			t.Errorf("%s: found %v, want %d", body, got, want)
 		}
 	}
@@ -39,9 +39,9 @@ func TestUnlimitedReceivesAreFound(t *testing.T) {
 
 var timerOrContext = regexp.MustCompile(`^time\.After\(|\.C$|\.Done\(\)$`)
 
-// unlimitedReceives finds the bare receives in the Test functions of a file. It leaves out those
+// findUnlimitedReceives finds the bare receives in the Test functions of a file. It leaves out those
 // in synctest.Test, which reports a deadlock by itself.
-func unlimitedReceives(t *testing.T, path string, source any) (found []token.Position) {
+func findUnlimitedReceives(t *testing.T, path string, source any) (found []token.Position) {
 	t.Helper()
 	positions := token.NewFileSet()
 	file, err := parser.ParseFile(positions, path, source, parser.SkipObjectResolution)

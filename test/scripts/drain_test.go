@@ -14,8 +14,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// do sends one call, and returns the response and its body.
-func (s *server) do(method, path, body string, header ...string) (*http.Response, string, error) {
+// sendRequest sends one call, and returns the response and its body.
+func (s *serverProcess) sendRequest(method, path, body string, header ...string) (*http.Response, string, error) {
 	req, err := http.NewRequest(method, fmt.Sprintf("http://127.0.0.1:%d%s", s.port, path), strings.NewReader(body))
 	if err != nil {
 		return nil, "", err
@@ -39,14 +39,14 @@ func TestB34_DrainServesOn(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "60s")
 	s.Says("cluster n1 ready")
-	if res, body, err := s.do("GET", "/readyz", ""); err != nil || res.StatusCode != 200 || res.Close {
+	if res, body, err := s.sendRequest("GET", "/readyz", ""); err != nil || res.StatusCode != 200 || res.Close {
 		t.Fatalf("/readyz before SIGTERM = %v %s, %v, want 200 on a connection that stays open", res, body, err)
 	}
 
 	s.Signal(syscall.SIGTERM)
 	closed := false
 	nodetest.Eventually(t, "after SIGTERM, /readyz responds with 503 and the old connection is closed", func() bool {
-		res, body, err := s.do("GET", "/readyz", "")
+		res, body, err := s.sendRequest("GET", "/readyz", "")
 		if err != nil {
 			t.Fatal("/readyz got no response while draining:", err)
 		}
@@ -57,16 +57,16 @@ func TestB34_DrainServesOn(t *testing.T) {
 		return res.StatusCode == 503 && closed
 	})
 
-	if res, body, err := s.do("GET", "/readyz", ""); err != nil || res.StatusCode != 503 || res.Close {
+	if res, body, err := s.sendRequest("GET", "/readyz", ""); err != nil || res.StatusCode != 503 || res.Close {
 		t.Errorf("/readyz while draining = %v %s, %v, want 503 on a connection that stays open", res, body, err)
 	}
 	for n := range 3 {
-		res, body, err := s.do("POST", "/v1/namespaces/default/reserve", fmt.Sprintf(`{"key":"order-000%d"}`, n))
+		res, body, err := s.sendRequest("POST", "/v1/namespaces/default/reserve", fmt.Sprintf(`{"key":"order-000%d"}`, n))
 		if err != nil || res.StatusCode != 201 || res.Close {
 			t.Errorf("reserve while draining = %v %s, %v, want 201 on a connection that stays open", res, body, err)
 		}
 	}
-	if res, body, err := s.do("GET", "/healthz", ""); err != nil || res.StatusCode != 200 {
+	if res, body, err := s.sendRequest("GET", "/healthz", ""); err != nil || res.StatusCode != 200 {
 		t.Errorf("/healthz while draining = %v %s, %v, want 200", res, body, err)
 	}
 
@@ -85,13 +85,13 @@ func TestRequestLog(t *testing.T) {
 	s.Says("cluster n1 ready")
 
 	ns := "/v1/namespaces/default"
-	_, answer, err := s.do("POST", ns+"/reserve", `{"key":"`+key+`"}`, "X-Correlation-ID", "correlation-of-the-test")
+	_, response, err := s.sendRequest("POST", ns+"/reserve", `{"key":"`+key+`"}`, "X-Correlation-ID", "correlation-of-the-test")
 	if err != nil {
 		t.Fatal(err)
 	}
-	token := regexp.MustCompile(`"token":"(\d+)"`).FindStringSubmatch(answer)
+	token := regexp.MustCompile(`"token":"(\d+)"`).FindStringSubmatch(response)
 	if token == nil {
-		t.Fatalf("reserve = %s, want a grant with a fencing token", answer)
+		t.Fatalf("reserve = %s, want a grant with a fencing token", response)
 	}
 
 	for _, call := range []struct{ method, path, body string }{
@@ -109,7 +109,7 @@ func TestRequestLog(t *testing.T) {
 		{"POST", "/v1/nowhere/" + key, `{}`},
 		{"PATCH", ns + "/records/" + key, `{}`},
 	} {
-		if _, _, err := s.do(call.method, call.path, call.body, "Idempotency-Key", key); err != nil {
+		if _, _, err := s.sendRequest(call.method, call.path, call.body, "Idempotency-Key", key); err != nil {
 			t.Fatalf("the request %v got no response: %v", call, err)
 		}
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// wantFailureToSay runs a lane that must fail, and looks for texts in the last 40 lines.
-func wantFailureToSay(t *testing.T, lane string, env []string, texts ...string) {
+// assertGateFailsWith runs a lane that must fail, and looks for texts in the last 40 lines.
+func assertGateFailsWith(t *testing.T, lane string, env []string, texts ...string) {
 	t.Helper()
-	out, passed := runSteps(t, lane, env...)
+	out, passed := runGateSteps(t, lane, env...)
 	lines := strings.Split(strings.TrimSuffix(out, "\n"), "\n")
 	end := strings.Join(lines[max(0, len(lines)-40):], "\n")
 	if passed {
@@ -52,7 +52,7 @@ func TestPanics(t *testing.T) { go func() { panic("no ledger") }(); time.Sleep(t
 lane_command='.ci/run go'
 go_test_commands[unit]='go test'
 step unit unit`
-		wantFailureToSay(t, lane, append(os.Environ(), "MODULE="+module, "SEED=7", "STEPS="),
+		assertGateFailsWith(t, lane, append(os.Environ(), "MODULE="+module, "SEED=7", "STEPS="),
 			c.cause, "SEED=7 STEPS='unit' .ci/run go", "go test -count=1 -run '^"+c.test+"$' shop")
 	}
 }
@@ -69,13 +69,13 @@ func TestTheGateNamesTheFailuresOfOtherRunners(t *testing.T) {
 		"FAIL seed=7 operations=9 double_grants=1",
 		"fsm/sweep.go:3:2: x is unused (U1000)",
 	}
-	wantFailureToSay(t, `beside noisy sh -c 'echo "$REPORTS"; seq 100; false'
+	assertGateFailsWith(t, `beside noisy sh -c 'echo "$REPORTS"; seq 100; false'
 step other seq 100`, []string{"REPORTS=" + strings.Join(reports, "\n")}, reports...)
 }
 
 func TestTheGateExplainsSeveralFailuresIn40Lines(t *testing.T) {
 	t.Parallel()
-	wantFailureToSay(t, `many() { seq -f "FAIL: test_$1_%g" 100; false; }
+	assertGateFailsWith(t, `many() { seq -f "FAIL: test_$1_%g" 100; false; }
 step one many one
 aside two many two
 last three sh -c 'seq 100; echo no such package; false'`, []string{"KEEP_GOING=1"},
@@ -89,7 +89,7 @@ func TestTheGateEndsAStepAtItsLimit(t *testing.T) {
 	for _, kind := range []string{"step", "last", "beside", "first", "aside"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			wantFailureToSay(t, `limit=0
+			assertGateFailsWith(t, `limit=0
 mkfifo started
 set -T
 trap 'if [[ ${FUNCNAME[0]:-} = wait_for_result && -p started ]]; then read -r <started; rm started; fi' DEBUG
@@ -101,7 +101,7 @@ trap 'if [[ ${FUNCNAME[0]:-} = wait_for_result && -p started ]]; then read -r <s
 
 func TestTheGateMarksAStepOverItsBudgetAndPasses(t *testing.T) {
 	t.Parallel()
-	out, passed := runSteps(t, `budgets=([costly]=0 [cheap]=100)
+	out, passed := runGateSteps(t, `budgets=([costly]=0 [cheap]=100)
 step costly sh -c '(ulimit -t 1; while :; do :; done); true'
 step cheap true`)
 	if !passed || !regexp.MustCompile(`(?m)^costly .* ok .* 0  over budget\ncheap .* ok .* 100$`).MatchString(out) {

@@ -14,8 +14,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// runSteps runs a lane with the runner of .ci/run, in an empty folder.
-func runSteps(t *testing.T, lane string, env ...string) (out string, passed bool) {
+// runGateSteps runs a lane with the runner of .ci/run, in an empty folder.
+func runGateSteps(t *testing.T, lane string, env ...string) (out string, passed bool) {
 	t.Helper()
 	nodetest.NeedPrograms(t, "bash", "renice")
 	runner, err := filepath.Abs("../../.ci/steps.sh")
@@ -40,7 +40,7 @@ func TestTheGateFailsWithAnyKindOfStep(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"step", "last", "beside", "first", "aside"} {
 		lane := "broken() { echo the cause; false; echo unreachable; }\n" + kind + " broken broken\nstep later true"
-		out, passed := runSteps(t, lane, "KEEP_GOING=1")
+		out, passed := runGateSteps(t, lane, "KEEP_GOING=1")
 		table := regexp.MustCompile(`(?m)^broken +` + kind + ` +FAILED .*\nlater +step +ok `)
 		if passed || !table.MatchString(out) || !strings.Contains(out, "the cause") || strings.Contains(out, "unreachable") {
 			t.Errorf("a broken %s: passed = %t, want it to fail at its first error, and the next step to run\n%s",
@@ -51,7 +51,7 @@ func TestTheGateFailsWithAnyKindOfStep(t *testing.T) {
 
 func TestTheGateStopsAtAFailure(t *testing.T) {
 	t.Parallel()
-	out, passed := runSteps(t, "aside endless sleep 1000\nstep broken false\nstep later true")
+	out, passed := runGateSteps(t, "aside endless sleep 1000\nstep broken false\nstep later true")
 	if passed || !regexp.MustCompile(`(?m)^later +step +not run `).MatchString(out) {
 		t.Errorf("passed = %t, want a failure, and the step after the broken one not run\n%s", passed, out)
 	}
@@ -60,7 +60,7 @@ func TestTheGateStopsAtAFailure(t *testing.T) {
 // The pipe blocks each of its two steps until the other one runs.
 func TestTheGateKeepsTheOrderOfItsSteps(t *testing.T) {
 	t.Parallel()
-	out, passed := runSteps(t, `mkfifo pipe
+	out, passed := runGateSteps(t, `mkfifo pipe
 last final test -f written
 aside lint test -f downloaded
 first download touch downloaded
@@ -77,7 +77,7 @@ step after test -f written`)
 func TestTheGateRefusesAnUnknownStep(t *testing.T) {
 	t.Parallel()
 	for _, filter := range []string{"rice", "vet|rice"} {
-		if out, passed := runSteps(t, "step vet true\nstep race true", "STEPS="+filter); passed || !strings.Contains(out, "rice") {
+		if out, passed := runGateSteps(t, "step vet true\nstep race true", "STEPS="+filter); passed || !strings.Contains(out, "rice") {
 			t.Errorf("STEPS=%s: passed = %t, want a failure that names the unknown step\n%s", filter, passed, out)
 		}
 	}
@@ -86,17 +86,17 @@ func TestTheGateRefusesAnUnknownStep(t *testing.T) {
 func TestTheGateSeesEachWayToFail(t *testing.T) {
 	t.Parallel()
 	for _, body := range []string{"false | cat", "x=$(false; echo)", "kill 0"} {
-		out, passed := runSteps(t, "broken() { "+body+"; }\nstep broken broken\nstep later true")
+		out, passed := runGateSteps(t, "broken() { "+body+"; }\nstep broken broken\nstep later true")
 		if passed || !regexp.MustCompile(`(?m)^broken +step +FAILED .*\nlater +step +not run `).MatchString(out) {
 			t.Errorf("a step that runs %q: passed = %t, want it FAILED and the next not run\n%s", body, passed, out)
 		}
 	}
 }
 
-// The child ignores SIGTERM, and has the output open: runSteps returns only when it is gone.
+// The child ignores SIGTERM, and has the output open: runGateSteps returns only when it is gone.
 func TestTheGateEndsWhatAStepLeavesBehind(t *testing.T) {
 	t.Parallel()
-	out, passed := runSteps(t, `grace=1
+	out, passed := runGateSteps(t, `grace=1
 exec 3>&1
 step careless sh -c 'trap "" TERM; (sleep 60; echo survived >&3) &'`)
 	if !passed || strings.Contains(out, "survived") {
@@ -107,7 +107,7 @@ step careless sh -c 'trap "" TERM; (sleep 60; echo survived >&3) &'`)
 // The runner removes $work as the last thing that it does.
 func TestTheGateLetsAnInterruptedStepCleanUp(t *testing.T) {
 	t.Parallel()
-	out, passed := runSteps(t, `tidy() {
+	out, passed := runGateSteps(t, `tidy() {
 	trap 'sleep 1; test -d "$work" && echo cleaned; exit' TERM
 	kill $$
 	for _ in {1..600}; do sleep 0.1 || true; done
@@ -121,7 +121,7 @@ step tidy tidy`)
 // The DEBUG trap interrupts the runner before the first command that follows the start of a job.
 func TestTheGateEndsAStepThatHasJustStarted(t *testing.T) {
 	t.Parallel()
-	out, passed := runSteps(t, `mkfifo started
+	out, passed := runGateSteps(t, `mkfifo started
 exec 3>&1
 first slow sh -c 'echo >started; sleep 60; echo survived >&3'
 set -T
@@ -134,7 +134,7 @@ trap 'if [[ $BASHPID = $$ && -n ${!:-} ]]; then trap - DEBUG; read -r <started; 
 // The subshell ends with the runner's EXIT trap, like a child that gets a signal just after its fork.
 func TestOnlyTheGateItselfCleansUp(t *testing.T) {
 	t.Parallel()
-	out, passed := runSteps(t, `inherited=$(trap -p EXIT)
+	out, passed := runGateSteps(t, `inherited=$(trap -p EXIT)
 (eval "$inherited")
 step later test -d "$work"`)
 	if !passed {

@@ -13,21 +13,21 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// server is a onced server process.
-type server struct {
+// serverProcess is a onced server process.
+type serverProcess struct {
 	*nodetest.Process
 	port int
 }
 
-func startServer(t *testing.T, port int, args ...string) *server {
+func startServer(t *testing.T, port int, args ...string) *serverProcess {
 	t.Helper()
-	return &server{port: port, Process: nodetest.Start(t, append([]string{
+	return &serverProcess{port: port, Process: nodetest.Start(t, append([]string{
 		"server", "--http-addr", nodetest.Address(port), "--peer-addr", nodetest.Address(port + 1), "--drain-delay", "10ms",
 	}, args...)...)}
 }
 
 // reserve reserves a key, and returns the status and the body.
-func (s *server) reserve(key, more string) (int, string, error) {
+func (s *serverProcess) reserve(key, more string) (int, string, error) {
 	url := fmt.Sprintf("http://127.0.0.1:%d/v1/namespaces/default/reserve", s.port)
 	res, err := http.Post(url, "application/json", strings.NewReader(fmt.Sprintf(`{"key":%q%s}`, key, more)))
 	if err != nil {
@@ -97,28 +97,28 @@ func TestServerWaitsForTheOthers(t *testing.T) {
 	}
 }
 
-// parked starts a duplicate that waits for the first attempt, and returns once the node
+// startWaitingDuplicate starts a duplicate that waits for the first attempt, and returns once the node
 // has it.
-func parked(t *testing.T, s *server) (answer chan string) {
+func startWaitingDuplicate(t *testing.T, s *serverProcess) (response chan string) {
 	t.Helper()
 	if status, body, err := s.reserve("order-0001", ""); status != 201 {
 		t.Fatalf("first reserve = %d %s, %v, want 201", status, body, err)
 	}
-	answer = make(chan string, 1)
-	conn := make(chan struct{})
+	response = make(chan string, 1)
+	started := make(chan struct{})
 	go func() {
-		close(conn)
+		close(started)
 		status, body, err := s.reserve("order-0001", `,"wait":"60s"`)
-		answer <- fmt.Sprint(status, " ", body, err)
+		response <- fmt.Sprint(status, " ", body, err)
 	}()
-	<-conn
+	<-started
 	// Whether it waits cannot be seen from outside, only that it has no response yet.
 	select {
-	case a := <-answer:
-		t.Fatalf("the duplicate got %s at once, want it to wait for the first attempt", a)
+	case got := <-response:
+		t.Fatalf("the duplicate got %s at once, want it to wait for the first attempt", got)
 	case <-time.After(300 * time.Millisecond):
 	}
-	return answer
+	return response
 }
 
 // A shutdown responds to waiting calls instead of closing their connections.
@@ -126,10 +126,10 @@ func TestServerStopAnswersTheParked(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir())
 	s.Says("ready")
-	answer := parked(t, s)
+	response := startWaitingDuplicate(t, s)
 	s.Signal(syscall.SIGTERM)
-	if a := <-answer; !strings.HasPrefix(a, "409 ") && !strings.HasPrefix(a, "503 ") {
-		t.Errorf("at shutdown the waiting duplicate got %s, want 409 or 503", a)
+	if got := <-response; !strings.HasPrefix(got, "409 ") && !strings.HasPrefix(got, "503 ") {
+		t.Errorf("at shutdown the waiting duplicate got %s, want 409 or 503", got)
 	}
 	if code := s.Exit(); code != 0 {
 		t.Errorf("exit code after SIGTERM = %d, want 0", code)
@@ -141,7 +141,7 @@ func TestServerSecondSignal(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "60s") // so that it is still there for the second
 	s.Says("cluster n1 ready")
-	parked(t, s)
+	startWaitingDuplicate(t, s)
 	s.Signal(syscall.SIGTERM)
 	s.Says("stopping")
 	s.Signal(syscall.SIGTERM)

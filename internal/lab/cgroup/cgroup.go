@@ -19,7 +19,7 @@ const Root = "/sys/fs/cgroup"
 // Group is a control group of one controller.
 type Group struct{ Dir string }
 
-var groups atomic.Int64 // that this process has created
+var groupsCreated atomic.Int64 // that this process has created
 
 // New creates an empty group. It first removes those that killed runs have left.
 func New(controller string) (*Group, error) {
@@ -27,15 +27,15 @@ func New(controller string) (*Group, error) {
 	if _, err := os.Stat(filepath.Join(root, "cgroup.procs")); err != nil {
 		return nil, fmt.Errorf("there is no %s controller of version 1 here", controller)
 	}
-	removeStale(root)
-	g := &Group{Dir: filepath.Join(root, fmt.Sprintf("onced-%d-%d", os.Getpid(), groups.Add(1)))}
+	removeStaleGroups(root)
+	g := &Group{Dir: filepath.Join(root, fmt.Sprintf("onced-%d-%d", os.Getpid(), groupsCreated.Add(1)))}
 	if err := os.Mkdir(g.Dir, 0o755); err != nil {
 		return nil, err
 	}
 	return g, nil
 }
 
-func removeStale(root string) {
+func removeStaleGroups(root string) {
 	all, _ := filepath.Glob(filepath.Join(root, "onced-*"))
 	for _, dir := range all {
 		var owner int

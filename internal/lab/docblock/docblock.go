@@ -20,13 +20,13 @@ const (
 	Chaos Kind = "chaos"
 )
 
-func (k Kind) format(name, body string) string {
+func (k Kind) formatBlock(name, body string) string {
 	sum := sha256.Sum256([]byte(name + "\n" + body))
 	return fmt.Sprintf("<!-- %s %s %x: written by the command, do not edit -->\n%s<!-- /%[1]s -->", k, name, sum[:8], body)
 }
 
-// read returns a page and its blocks, each as its whole text, its name and its body.
-func (k Kind) read(file string) (page string, blocks [][]string, err error) {
+// readBlocks returns a page and its blocks, each as its whole text, its name and its body.
+func (k Kind) readBlocks(file string) (page string, blocks [][]string, err error) {
 	b, err := os.ReadFile(file)
 	if err != nil {
 		return "", nil, err
@@ -42,9 +42,9 @@ func (k Kind) read(file string) (page string, blocks [][]string, err error) {
 
 // Check returns the names of the blocks in a file, or an error if one was changed by hand.
 func (k Kind) Check(file string) (names []string, err error) {
-	_, blocks, err := k.read(file)
+	_, blocks, err := k.readBlocks(file)
 	for _, b := range blocks {
-		if b[0] != k.format(b[1], b[2]) {
+		if b[0] != k.formatBlock(b[1], b[2]) {
 			return nil, fmt.Errorf("%s: the block %q was changed by hand: let scripts/%s.sh write it", file, b[1], k)
 		}
 		names = append(names, b[1])
@@ -57,7 +57,7 @@ func (k Kind) Bodies(file string) (map[string]string, error) {
 	if _, err := k.Check(file); err != nil {
 		return nil, err
 	}
-	_, blocks, err := k.read(file)
+	_, blocks, err := k.readBlocks(file)
 	bodies := map[string]string{}
 	for _, b := range blocks {
 		bodies[b[1]] = b[2]
@@ -67,7 +67,7 @@ func (k Kind) Bodies(file string) (map[string]string, error) {
 
 // Write replaces the body of a block, which must be in the file once.
 func (k Kind) Write(file, name, body string) error {
-	return k.update(file, name, func(string) string { return body })
+	return k.updateBlock(file, name, func(string) string { return body })
 }
 
 // WriteRow puts a row into the table that a block holds: in the place of the row with the
@@ -77,7 +77,7 @@ func (k Kind) WriteRow(file, name, head, row string) error {
 		return err // the new checksum would vouch for the other rows
 	}
 	first, _, _ := strings.Cut(row, " | ")
-	return k.update(file, name, func(table string) string {
+	return k.updateBlock(file, name, func(table string) string {
 		if table == "" {
 			return head + row
 		}
@@ -103,14 +103,14 @@ func (k Kind) WriteRowUnder(file, name, head, row string) error {
 	return k.WriteRow(file, name, head, row)
 }
 
-func (k Kind) update(file, name string, change func(body string) string) error {
-	page, blocks, err := k.read(file)
+func (k Kind) updateBlock(file, name string, change func(body string) string) error {
+	page, blocks, err := k.readBlocks(file)
 	if err != nil {
 		return err
 	}
 	blocks = slices.DeleteFunc(blocks, func(b []string) bool { return b[1] != name })
 	if len(blocks) != 1 {
-		return fmt.Errorf("%s has %d blocks %q; it needs one, begun as:\n%s", file, len(blocks), name, k.format(name, ""))
+		return fmt.Errorf("%s has %d blocks %q; it needs one, begun as:\n%s", file, len(blocks), name, k.formatBlock(name, ""))
 	}
-	return os.WriteFile(file, []byte(strings.Replace(page, blocks[0][0], k.format(name, change(blocks[0][2])), 1)), 0o644)
+	return os.WriteFile(file, []byte(strings.Replace(page, blocks[0][0], k.formatBlock(name, change(blocks[0][2])), 1)), 0o644)
 }

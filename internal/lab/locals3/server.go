@@ -76,7 +76,7 @@ func Start(ctx context.Context, weed, dir string) (*Server, error) {
 	for i, part := range []string{"s3", "master", "volume", "filer"} {
 		cmd.Args = append(cmd.Args, "-"+part+".port="+strconv.Itoa(port+2*i), "-"+part+".port.grpc="+strconv.Itoa(port+2*i+1))
 	}
-	return start(ctx, "SeaweedFS", cmd, dir, port)
+	return startServer(ctx, "SeaweedFS", cmd, dir, port)
 }
 
 // StartRclone is Start for the S3 server of rclone, which scripts/rclone.sh finds. It does not know ReaderKeyID.
@@ -90,10 +90,10 @@ func StartRclone(ctx context.Context, rclone, dir string) (*Server, error) {
 	}
 	cmd := exec.Command(rclone, "serve", "s3", "buckets",
 		"--addr", localcluster.Address(port), "--auth-key", AccessKeyID+","+SecretKey)
-	return start(ctx, "rclone", cmd, dir, port)
+	return startServer(ctx, "rclone", cmd, dir, port)
 }
 
-func start(ctx context.Context, name string, cmd *exec.Cmd, dir string, port int) (*Server, error) {
+func startServer(ctx context.Context, name string, cmd *exec.Cmd, dir string, port int) (*Server, error) {
 	cmd.Dir = dir
 	cmd.Env = []string{"HOME=" + dir, "TMPDIR=" + dir, "AWS_EC2_METADATA_DISABLED=true"}
 	process, err := localcluster.StartLogged(filepath.Join(dir, filepath.Base(cmd.Path)+".log"), cmd)

@@ -13,7 +13,7 @@ import (
 type Page struct {
 	t     testing.TB
 	file  string
-	parts []part
+	parts []blockOrLine
 }
 
 // Block is a fenced block.
@@ -23,8 +23,8 @@ type Block struct {
 	Line, End int    // of the opening and the closing fence, counted from 1
 }
 
-// part is a fenced block, or one line outside of them.
-type part struct {
+// blockOrLine is a fenced block, or one line outside of them.
+type blockOrLine struct {
 	block *Block
 	line  string
 }
@@ -50,9 +50,9 @@ func Read(t testing.TB, file string) Page {
 			open.Text += line + "\n"
 		case strings.HasPrefix(line, fence):
 			open = &Block{Info: strings.TrimSpace(line[len(fence):]), Line: i + 1}
-			p.parts = append(p.parts, part{block: open})
+			p.parts = append(p.parts, blockOrLine{block: open})
 		default:
-			p.parts = append(p.parts, part{line: line})
+			p.parts = append(p.parts, blockOrLine{line: line})
 		}
 	}
 
@@ -63,8 +63,8 @@ func Read(t testing.TB, file string) Page {
 }
 
 // heading returns the level and the text of a heading. The level of anything else is 0.
-func (p part) heading() (level int, text string) {
-	marks, text, _ := strings.Cut(p.line, " ")
+func (b blockOrLine) heading() (level int, text string) {
+	marks, text, _ := strings.Cut(b.line, " ")
 	if strings.Trim(marks, "#") != "" {
 		return 0, ""
 	}
@@ -79,7 +79,7 @@ func (p Page) Section(heading string) Page {
 		level, text := candidate.heading()
 		if level > 0 && text == heading {
 			p.parts = p.parts[i+1:]
-			return p.before(level)
+			return p.cutAtHeading(level)
 		}
 	}
 	p.t.Fatalf("%s has no heading %q", p.file, heading)
@@ -89,12 +89,12 @@ func (p Page) Section(heading string) Page {
 // Introduction returns what stands before the first heading.
 func (p Page) Introduction() Page {
 	const deepest = 6
-	return p.before(deepest)
+	return p.cutAtHeading(deepest)
 }
 
-// before cuts the page at the first heading of this level or a higher one.
-func (p Page) before(level int) Page {
-	end := slices.IndexFunc(p.parts, func(candidate part) bool {
+// cutAtHeading cuts the page at the first heading of this level or a higher one.
+func (p Page) cutAtHeading(level int) Page {
+	end := slices.IndexFunc(p.parts, func(candidate blockOrLine) bool {
 		found, _ := candidate.heading()
 		return found > 0 && found <= level
 	})

@@ -28,7 +28,7 @@ func Build(t testing.TB, folder string, args ...string) string {
 	t.Helper()
 	buildMu.Lock()
 	defer buildMu.Unlock()
-	dir, done := built[folder]
+	dir, done := builtFolders[folder]
 	if done {
 		return dir
 	}
@@ -71,13 +71,13 @@ func Build(t testing.TB, folder string, args ...string) string {
 		}
 	}
 
-	built[folder] = dir
+	builtFolders[folder] = dir
 	return dir
 }
 
 var (
-	buildMu sync.Mutex
-	built   = map[string]string{} // folders that this process has built
+	buildMu      sync.Mutex
+	builtFolders = map[string]string{} // folders that this process has built
 )
 
 // moduleRoot returns the folder of the product's module, in or above the test's.

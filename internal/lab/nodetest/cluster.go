@@ -21,9 +21,9 @@ type Cluster struct {
 // NewCluster returns the cluster of a plan, with no node started.
 func NewCluster(t testing.TB, plan *localcluster.Plan, onced string, flags ...string) *Cluster {
 	c := &Cluster{localcluster.NewCluster(plan, onced, flags...), make([]*Process, len(plan.Nodes)), t}
-	c.Patience = longestPatience
+	c.Patience = longestWait
 	c.Launch = func(m *localcluster.Member, line []string) (*localcluster.Process, error) {
-		p := start(t, []string{PatientRaft}, line)
+		p := startProcess(t, []string{PatientRaft}, line)
 		c.Procs[slices.Index(c.Members, m)] = p
 		return p.Process, nil
 	}

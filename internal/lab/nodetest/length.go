@@ -6,12 +6,12 @@ import (
 	"strconv"
 )
 
-// isLong reads a variable, because a build tag here would have every test compiled twice.
-func isLong() bool { return os.Getenv("ONCED_LONG") == "1" }
+// isLongRun reads a variable, because a build tag here would have every test compiled twice.
+func isLongRun() bool { return os.Getenv("ONCED_LONG") == "1" }
 
 // Length returns short, or long with ONCED_LONG=1. Use it for the rounds or the duration of a test.
 func Length[T any](short, long T) T {
-	if isLong() {
+	if isLongRun() {
 		return long
 	}
 	return short
@@ -31,7 +31,7 @@ func Rounds[T any](underRaceDetector, short, long T) T {
 // most of their time. The default is one for each processor, which ONCED_LONG=1 keeps.
 // Call it in TestMain; go test -parallel has precedence.
 func Together(n int) {
-	if !isLong() {
+	if !isLongRun() {
 		_ = flag.Set("test.parallel", strconv.Itoa(n))
 	}
 }

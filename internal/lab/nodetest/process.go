@@ -25,8 +25,8 @@ type Process struct {
 // the pauses of a busy machine. The flag --raft-multiplier has precedence over it.
 const PatientRaft = "ONCED_RAFT_MULTIPLIER=5"
 
-// longestPatience limits a wait for something that a test expects to happen.
-const longestPatience = 3 * time.Minute
+// longestWait limits a wait for something that a test expects to happen.
+const longestWait = 3 * time.Minute
 
 // Start starts onced with these arguments. A node gets PatientRaft.
 func Start(t testing.TB, args ...string) *Process {
@@ -35,7 +35,7 @@ func Start(t testing.TB, args ...string) *Process {
 	if len(args) > 0 && (args[0] == "server" || args[0] == "dev") {
 		env = []string{PatientRaft}
 	}
-	return start(t, env, append([]string{Onced(t)}, args...))
+	return startProcess(t, env, append([]string{Onced(t)}, args...))
 }
 
 // StartProgram starts a program, without the ONCED_ variables of this process. It
@@ -43,10 +43,10 @@ func Start(t testing.TB, args ...string) *Process {
 // last lines.
 func StartProgram(t testing.TB, program string, args ...string) *Process {
 	t.Helper()
-	return start(t, nil, append([]string{program}, args...))
+	return startProcess(t, nil, append([]string{program}, args...))
 }
 
-func start(t testing.TB, env, line []string) *Process {
+func startProcess(t testing.TB, env, line []string) *Process {
 	t.Helper()
 	p, cmd := &Process{t: t}, exec.Command(line[0], line[1:]...)
 	cmd.Stdout, cmd.Stderr = &p.Stdout, &p.Stderr
@@ -94,8 +94,8 @@ func (p *Process) Says(text string) (line string) {
 	p.t.Helper()
 	Eventually(p.t, "the process prints "+text, func() bool {
 		running := p.Running()
-		for _, said := range []string{p.Stdout.String(), p.Stderr.String()} {
-			for l := range strings.Lines(said) {
+		for _, output := range []string{p.Stdout.String(), p.Stderr.String()} {
+			for l := range strings.Lines(output) {
 				if strings.HasSuffix(l, "\n") && strings.Contains(l, text) {
 					line = strings.TrimSuffix(l, "\n")
 					return true
@@ -137,12 +137,12 @@ func (o *Output) Tail() string {
 // Eventually calls ok until it returns true. The test fails after a minute.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	look := time.NewTicker(10 * time.Millisecond)
-	defer look.Stop()
-	patience, cancel := Patient(context.Background(), time.Minute)
+	poll := time.NewTicker(10 * time.Millisecond)
+	defer poll.Stop()
+	ctx, cancel := Patient(context.Background(), time.Minute)
 	defer cancel()
-	for ; !ok(); <-look.C {
-		if patience.Err() != nil {
+	for ; !ok(); <-poll.C {
+		if ctx.Err() != nil {
 			t.Fatalf("timed out after a minute, waiting for this: %s", what)
 		}
 	}

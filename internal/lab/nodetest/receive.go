@@ -9,11 +9,11 @@ import (
 // the test and ends the goroutine that called it.
 func Receive[T any](t testing.TB, from <-chan T) (value T) {
 	t.Helper()
-	patience, cancel := Patient(context.Background(), Limit)
+	ctx, cancel := Patient(context.Background(), Limit)
 	defer cancel()
 	select {
 	case value = <-from:
-	case <-patience.Done():
+	case <-ctx.Done():
 		t.Fatalf("timed out after %s, waiting to receive from a %T", Limit, from)
 	}
 	return value

@@ -17,11 +17,11 @@ import (
 	"github.com/gorilla/mux"
 )
 
-// Answer identifies a described response of an operation: its operationId, and a status
+// ResponseID identifies a described response of an operation: its operationId, and a status
 // code or "default".
-type Answer struct{ Operation, Status string }
+type ResponseID struct{ Operation, Status string }
 
-func (a Answer) String() string { return a.Operation + " " + a.Status }
+func (r ResponseID) String() string { return r.Operation + " " + r.Status }
 
 // Contract is an OpenAPI document, and which responses were seen. It is safe for
 // concurrent use.
@@ -32,7 +32,7 @@ type Contract struct {
 	sample int // the most exchanges to check for each described response; 0: all
 
 	mu   sync.Mutex // guards seen
-	seen map[Answer]int
+	seen map[ResponseID]int
 }
 
 // Load reads a document, YAML or JSON. It ignores the servers in it: any host is
@@ -46,7 +46,7 @@ func Load(source []byte) (*Contract, error) {
 	for route := range doc.Operations {
 		router.Path(route.Path).Methods(route.Method)
 	}
-	return &Contract{doc: doc, router: router, seen: map[Answer]int{}}, nil
+	return &Contract{doc: doc, router: router, seen: map[ResponseID]int{}}, nil
 }
 
 // Sample makes the transports check only the first n exchanges with the same
@@ -54,7 +54,7 @@ func Load(source []byte) (*Contract, error) {
 // slow for load tests. Call it before the first Transport.
 func (c *Contract) Sample(n int) { c.sample = n }
 
-const sampledBytes = 32 << 10
+const maxSampledBytes = 32 << 10
 
 // Transport returns a RoundTripper that sends through base, and calls report for
 // each difference from the document:
@@ -69,42 +69,42 @@ const sampledBytes = 32 << 10
 // read completely before the response is returned. report must be safe for concurrent
 // use, like testing.T's Errorf.
 func (c *Contract) Transport(base http.RoundTripper, report func(format string, args ...any)) http.RoundTripper {
-	return &transport{contract: c, base: base, report: report}
+	return &checkingTransport{contract: c, base: base, report: report}
 }
 
 // Unseen returns the described responses that no Transport has carried, sorted.
-func (c *Contract) Unseen() []Answer {
+func (c *Contract) Unseen() []ResponseID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var out []Answer
+	var out []ResponseID
 	for _, op := range c.doc.Operations {
 		for status := range op.Responses {
-			if a := (Answer{op.ID, status}); c.seen[a] == 0 {
+			if a := (ResponseID{op.ID, status}); c.seen[a] == 0 {
 				out = append(out, a)
 			}
 		}
 	}
-	slices.SortFunc(out, func(a, b Answer) int { return bytes.Compare([]byte(a.String()), []byte(b.String())) })
+	slices.SortFunc(out, func(a, b ResponseID) int { return bytes.Compare([]byte(a.String()), []byte(b.String())) })
 	return out
 }
 
-// saw counts an exchange, and reports whether it should be checked.
-func (c *Contract) saw(op *Operation, status, size int) bool {
-	a := Answer{op.ID, op.statusOf(status)}
+// countExchange counts an exchange, and reports whether it should be checked.
+func (c *Contract) countExchange(op *Operation, status, size int) bool {
+	a := ResponseID{op.ID, op.responseKeyFor(status)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.seen[a]++
-	return c.sample == 0 || c.seen[a] <= c.sample && size <= sampledBytes
+	return c.sample == 0 || c.seen[a] <= c.sample && size <= maxSampledBytes
 }
 
-type transport struct {
+type checkingTransport struct {
 	contract *Contract
 	base     http.RoundTripper
 	report   func(format string, args ...any)
 }
 
 // RoundTrip implements http.RoundTripper.
-func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t *checkingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	sent := r.Clone(r.Context())
 	var body []byte
 	if r.Body != nil && r.Body != http.NoBody {
@@ -122,42 +122,42 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 
-	var answer []byte
-	if !endless(res) {
-		answer, err = io.ReadAll(res.Body)
+	var responseBody []byte
+	if !isEventStream(res) {
+		responseBody, err = io.ReadAll(res.Body)
 		res.Body.Close()
-		res.Body = io.NopCloser(bytes.NewReader(answer))
+		res.Body = io.NopCloser(bytes.NewReader(responseBody))
 	}
 	if err != nil { // the connection broke: return what there was, and the error
-		res.Body = io.NopCloser(io.MultiReader(bytes.NewReader(answer), failing{err}))
+		res.Body = io.NopCloser(io.MultiReader(bytes.NewReader(responseBody), failingReader{err}))
 		return res, nil
 	}
 
-	for _, fault := range t.contract.check(r, body, res, answer) {
-		t.report("%s %s: %d: %v\n%s", r.Method, r.URL, res.StatusCode, fault, answer)
+	for _, fault := range t.contract.checkExchange(r, body, res, responseBody) {
+		t.report("%s %s: %d: %v\n%s", r.Method, r.URL, res.StatusCode, fault, responseBody)
 	}
 	return res, nil
 }
 
-// endless reports whether a response is a stream that lasts as long as somebody
+// isEventStream reports whether a response is a stream that lasts as long as somebody
 // listens.
-func endless(res *http.Response) bool {
+func isEventStream(res *http.Response) bool {
 	return strings.HasPrefix(res.Header.Get("Content-Type"), "text/event-stream")
 }
 
 // CloseIdleConnections lets http.Client close the idle connections of base.
-func (t *transport) CloseIdleConnections() {
+func (t *checkingTransport) CloseIdleConnections() {
 	if c, ok := t.base.(interface{ CloseIdleConnections() }); ok {
 		c.CloseIdleConnections()
 	}
 }
 
-type failing struct{ err error }
+type failingReader struct{ err error }
 
-func (f failing) Read([]byte) (int, error) { return 0, f.err }
+func (f failingReader) Read([]byte) (int, error) { return 0, f.err }
 
-// check returns the differences of one exchange.
-func (c *Contract) check(r *http.Request, body []byte, res *http.Response, answer []byte) (faults []error) {
+// checkExchange returns the differences of one exchange.
+func (c *Contract) checkExchange(r *http.Request, body []byte, res *http.Response, responseBody []byte) (faults []error) {
 	asked := *r
 	if r.Method == http.MethodHead {
 		asked.Method = http.MethodGet
@@ -172,29 +172,29 @@ func (c *Contract) check(r *http.Request, body []byte, res *http.Response, answe
 
 	template, _ := match.Route.GetPathTemplate()
 	op := c.doc.Operations[Route{asked.Method, template}]
-	if r.Method != http.MethodHead && !c.saw(op, res.StatusCode, len(body)+len(answer)) {
+	if r.Method != http.MethodHead && !c.countExchange(op, res.StatusCode, len(body)+len(responseBody)) {
 		return nil
 	}
 
-	if err := op.checkRequest(r, match.Vars, body); err != nil && !refused(res.StatusCode, answer) {
+	if err := op.checkRequest(r, match.Vars, body); err != nil && !isRefusal(res.StatusCode, responseBody) {
 		faults = append(faults, fmt.Errorf("the document forbids the request: %w", err))
 	}
-	if err := op.checkResponse(res, answer, r.Method != http.MethodHead && !endless(res)); err != nil {
+	if err := op.checkResponse(res, responseBody, r.Method != http.MethodHead && !isEventStream(res)); err != nil {
 		faults = append(faults, fmt.Errorf("not an answer that the document describes: %w", err))
 	}
 	return faults
 }
 
-// refused reports whether a response refuses a request, or a part of a batch.
-func refused(status int, answer []byte) bool {
+// isRefusal reports whether a response refuses a request, or a part of a batch.
+func isRefusal(status int, responseBody []byte) bool {
 	var batch struct {
 		Results []struct {
 			Status int `json:"status"`
 		} `json:"results"`
 	}
-	if status == http.StatusOK && json.Unmarshal(answer, &batch) == nil {
+	if status == http.StatusOK && json.Unmarshal(responseBody, &batch) == nil {
 		for _, r := range batch.Results {
-			if refused(r.Status, nil) {
+			if isRefusal(r.Status, nil) {
 				return true
 			}
 		}

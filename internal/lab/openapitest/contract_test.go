@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-const document = `
+const sampleDocument = `
 openapi: 3.1.0
 info: {title: t, version: "1"}
 paths:
@@ -45,19 +45,19 @@ paths:
 // Each kind of fault is reported, and nothing else is.
 func TestTransport(t *testing.T) {
 	t.Parallel()
-	contract, err := Load([]byte(document))
+	contract, err := Load([]byte(sampleDocument))
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	var answer atomic.Value
+	var response atomic.Value
 	type reply struct {
 		status                   int
 		contentType, count, body string
 	}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
-		a := answer.Load().(reply)
+		a := response.Load().(reply)
 		w.Header().Set("Content-Type", a.contentType)
 		if a.count != "" {
 			w.Header().Set("X-Count", a.count)
@@ -70,7 +70,7 @@ func TestTransport(t *testing.T) {
 	good := reply{200, "application/json", "7", `{"ok":true}`}
 	for _, c := range []struct {
 		name, method, path, body string
-		answer                   reply
+		response                 reply
 		want                     string
 	}{
 		{"fits", "POST", "/things/a", `{"n":1}`, good, ""},
@@ -95,7 +95,7 @@ func TestTransport(t *testing.T) {
 		client := &http.Client{Transport: contract.Transport(http.DefaultTransport, func(format string, args ...any) {
 			faults = append(faults, fmt.Sprintf(format, args...))
 		})}
-		answer.Store(c.answer)
+		response.Store(c.response)
 
 		req, err := http.NewRequest(c.method, server.URL+c.path, strings.NewReader(c.body))
 		if err != nil {
@@ -111,8 +111,8 @@ func TestTransport(t *testing.T) {
 
 		b, err := io.ReadAll(res.Body)
 		res.Body.Close()
-		if err != nil || c.answer.status != 204 && c.method != "HEAD" && string(b) != c.answer.body {
-			t.Errorf("%s: the transport returned the body %q, %v, want %q unchanged", c.name, b, err, c.answer.body)
+		if err != nil || c.response.status != 204 && c.method != "HEAD" && string(b) != c.response.body {
+			t.Errorf("%s: the transport returned the body %q, %v, want %q unchanged", c.name, b, err, c.response.body)
 		}
 		got := strings.Join(faults, "\n")
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
@@ -128,7 +128,7 @@ func TestTransport(t *testing.T) {
 // A sample checks only the first exchanges of each kind.
 func TestSample(t *testing.T) {
 	t.Parallel()
-	contract, err := Load([]byte(document))
+	contract, err := Load([]byte(sampleDocument))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +160,7 @@ func TestAWrongExampleIsFound(t *testing.T) {
 	t.Parallel()
 	for example, wrong := range map[string]bool{"{ok: true}": false, "{ok: 1}": true} {
 		const schema = "schema: {type: object, required: [ok]"
-		doc, err := Read([]byte(strings.Replace(document, schema, "example: "+example+"\n              "+schema, 1)))
+		doc, err := Read([]byte(strings.Replace(sampleDocument, schema, "example: "+example+"\n              "+schema, 1)))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -81,7 +81,7 @@ func Read(source []byte) (*Document, error) {
 		return nil, err
 	}
 
-	compiling, err := compilingSchemas(text)
+	compiling, err := schemaCompilerOption(text)
 	if err != nil {
 		return nil, err
 	}
@@ -114,9 +114,9 @@ func Read(source []byte) (*Document, error) {
 	return doc, nil
 }
 
-// compilingSchemas returns the option that compiles each Schema of a document while it is
+// schemaCompilerOption returns the option that compiles each Schema of a document while it is
 // decoded.
-func compilingSchemas(document []byte) (json.Options, error) {
+func schemaCompilerOption(document []byte) (json.Options, error) {
 	const base = "file:///openapi/"
 	compiler := jsonschema.NewCompiler()
 	compiler.AssertFormat()
@@ -150,17 +150,17 @@ type components struct {
 // resolve replaces each reference in op by its target.
 func (c components) resolve(op *Operation) (err error) {
 	for i, p := range op.Parameters {
-		if op.Parameters[i], err = follow(p, p.Ref, c.Parameters); err != nil {
+		if op.Parameters[i], err = resolveRef(p, p.Ref, c.Parameters); err != nil {
 			return err
 		}
 	}
 	for status, r := range op.Responses {
-		if r, err = follow(r, r.Ref, c.Responses); err != nil {
+		if r, err = resolveRef(r, r.Ref, c.Responses); err != nil {
 			return err
 		}
 		op.Responses[status] = r
 		for name, h := range r.Headers {
-			if r.Headers[name], err = follow(h, h.Ref, c.Headers); err != nil {
+			if r.Headers[name], err = resolveRef(h, h.Ref, c.Headers); err != nil {
 				return err
 			}
 		}
@@ -168,7 +168,7 @@ func (c components) resolve(op *Operation) (err error) {
 	return nil
 }
 
-func follow[T any](object *T, ref string, named map[string]*T) (*T, error) {
+func resolveRef[T any](object *T, ref string, named map[string]*T) (*T, error) {
 	if ref == "" {
 		return object, nil
 	}

@@ -47,7 +47,7 @@ func (op *Operation) checkRequest(r *http.Request, inPath map[string]string, bod
 // checkResponse returns why op does not describe a response. If bodyRead is false, it checks
 // only the status and the headers.
 func (op *Operation) checkResponse(res *http.Response, body []byte, bodyRead bool) error {
-	described := op.Responses[op.statusOf(res.StatusCode)]
+	described := op.Responses[op.responseKeyFor(res.StatusCode)]
 	if described == nil {
 		return errors.New("the status is not supported")
 	}
@@ -67,8 +67,8 @@ func (op *Operation) checkResponse(res *http.Response, body []byte, bodyRead boo
 	return nil
 }
 
-// statusOf returns the key of Responses for a status.
-func (op *Operation) statusOf(status int) string {
+// responseKeyFor returns the key of Responses for a status.
+func (op *Operation) responseKeyFor(status int) string {
 	if own := fmt.Sprint(status); op.Responses[own] != nil {
 		return own
 	}

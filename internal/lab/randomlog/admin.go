@@ -8,47 +8,47 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func (g *Generator) putNamespace(m *fsm.Machine, c *fsm.Command) {
+func (g *Generator) fillPutNamespace(m *fsm.Machine, c *fsm.Command) {
 	c.AttemptId = fmt.Sprint("change-", g.rnd.IntN(30))
 	c.Policy = &fsmpb.PolicyPatch{
-		Preset: rarely(g, 8, new(pick(g, "strict", "gateway")), nil),
-		TtlUs:  new(g.duration()), RetentionUs: new(g.duration() - 1000),
-		LeaseUs: sometimes(g, g.duration()), MaxLeaseUs: sometimes(g, 100*g.duration()),
-		RerunOnLeaseExpiry: sometimes(g, g.oneIn(2)), RerunOnExpired: sometimes(g, g.oneIn(2)),
-		RejectDuplicates: sometimes(g, g.oneIn(3)), Redact: sometimes(g, g.oneIn(2)),
-		MaxResponseBytes:    sometimes(g, pick[int64](g, 0, 100, fsm.MaxResponseBytes, fsm.MaxResponseBytes)),
-		MaxRecords:          sometimes(g, rarely[int64](g, 4, 3, 0)),
-		MaxBytes:            sometimes(g, rarely[int64](g, 4, 4000, 0)),
-		FingerprintWindowUs: sometimes(g, g.duration()), BirthLeadUs: sometimes(g, g.duration()),
-		Caller: sometimes(g, pick(g, "", "none", "header:A", "header:B")),
+		Preset: pickRarely(g, 8, new(pickOne(g, "strict", "gateway")), nil),
+		TtlUs:  new(g.randomMicros()), RetentionUs: new(g.randomMicros() - 1000),
+		LeaseUs: valueOrNil(g, g.randomMicros()), MaxLeaseUs: valueOrNil(g, 100*g.randomMicros()),
+		RerunOnLeaseExpiry: valueOrNil(g, g.oneIn(2)), RerunOnExpired: valueOrNil(g, g.oneIn(2)),
+		RejectDuplicates: valueOrNil(g, g.oneIn(3)), Redact: valueOrNil(g, g.oneIn(2)),
+		MaxResponseBytes:    valueOrNil(g, pickOne[int64](g, 0, 100, fsm.MaxResponseBytes, fsm.MaxResponseBytes)),
+		MaxRecords:          valueOrNil(g, pickRarely[int64](g, 4, 3, 0)),
+		MaxBytes:            valueOrNil(g, pickRarely[int64](g, 4, 4000, 0)),
+		FingerprintWindowUs: valueOrNil(g, g.randomMicros()), BirthLeadUs: valueOrNil(g, g.randomMicros()),
+		Caller: valueOrNil(g, pickOne(g, "", "none", "header:A", "header:B")),
 	}
-	g.keepForever(m, c)
+	g.fillKeepForever(m, c)
 	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(8) {
 		c.ExpectedVersion = ns.Version
 	}
 }
 
-// keepForever turns that policy on or off, mostly without contradicting the other settings. A kept
+// fillKeepForever turns that policy on or off, mostly without contradicting the other settings. A kept
 // key is never granted again, so it leaves the busier namespace alone.
-func (g *Generator) keepForever(m *fsm.Machine, c *fsm.Command) {
+func (g *Generator) fillKeepForever(m *fsm.Machine, c *fsm.Command) {
 	if g.Level < 7 || c.Namespace == Namespaces(m)[0] {
 		return
 	}
 	keep := !g.oneIn(3)
-	c.Policy.KeepForever = rarely(g, 4, nil, &keep)
+	c.Policy.KeepForever = pickRarely(g, 4, nil, &keep)
 	if keep && !g.oneIn(8) {
 		c.Policy.RerunOnExpired, c.Policy.RerunOnLeaseExpiry = new(false), new(false)
 	}
 }
 
-// sometimes returns a field of a patch, or nil.
-func sometimes[T any](g *Generator, value T) *T { return rarely(g, 2, &value, nil) }
+// valueOrNil returns a field of a patch, or nil.
+func valueOrNil[T any](g *Generator, value T) *T { return pickRarely(g, 2, &value, nil) }
 
-func (g *Generator) deleteNamespace(m *fsm.Machine, c *fsm.Command) {
+func (g *Generator) fillDeleteNamespace(m *fsm.Machine, c *fsm.Command) {
 	c.Namespace, c.Force = Namespaces(m)[1], g.oneIn(2)
 }
 
-func (g *Generator) level(m *fsm.Machine, c *fsm.Command) {
+func (g *Generator) fillFeatureLevel(m *fsm.Machine, c *fsm.Command) {
 	if c.Hold = g.oneIn(5); !c.Hold {
 		c.Level, c.Force = min(m.Level()+1+g.rnd.Uint32N(3), g.Level), !g.oneIn(4)
 	}
@@ -56,20 +56,20 @@ func (g *Generator) level(m *fsm.Machine, c *fsm.Command) {
 
 var encryptionKeys = []uint64{1, 2, 1 << 63}
 
-func (g *Generator) encryptionKey(_ *fsm.Machine, c *fsm.Command) {
+func (g *Generator) fillEncryptionKey(_ *fsm.Machine, c *fsm.Command) {
 	if g.Encrypts {
-		c.EncryptionKey, c.Force = pick(g, encryptionKeys...), g.oneIn(4)
+		c.EncryptionKey, c.Force = pickOne(g, encryptionKeys...), g.oneIn(4)
 	}
 }
 
-func (g *Generator) credential(m *fsm.Machine, c *fsm.Command) {
+func (g *Generator) fillCredential(m *fsm.Machine, c *fsm.Command) {
 	secret := func(ends int64) *fsmpb.Secret {
 		return &fsmpb.Secret{Sha256: fsm.HashSecret(fmt.Sprint("secret ", g.rnd.IntN(20))), EndsAtUs: ends}
 	}
 	c.Grant = &fsmpb.Credential{
-		Name: pick(g, "ops", "shop"), Role: pick(g, fsm.RoleRead, fsm.RoleWrite, fsm.RoleOperator, fsm.RoleAdmin),
-		Namespaces: []string{pick(g, c.Namespace, fsm.AllNamespaces)},
-		Secrets:    []*fsmpb.Secret{secret(int64(m.Now()) + g.duration()), secret(0)}[g.rnd.IntN(2):],
+		Name: pickOne(g, "ops", "shop"), Role: pickOne(g, fsm.RoleRead, fsm.RoleWrite, fsm.RoleOperator, fsm.RoleAdmin),
+		Namespaces: []string{pickOne(g, c.Namespace, fsm.AllNamespaces)},
+		Secrets:    []*fsmpb.Secret{secret(int64(m.Now()) + g.randomMicros()), secret(0)}[g.rnd.IntN(2):],
 	}
 	if old := m.Credentials().ByName(c.Grant.Name); old != nil {
 		c.ExpectedVersion, c.Grant.Version, c.Grant.CreatedAtUs = old.Version, old.Version, old.CreatedAtUs
@@ -78,14 +78,14 @@ func (g *Generator) credential(m *fsm.Machine, c *fsm.Command) {
 
 var spareNodes = []string{"spare-1", "spare-2"}
 
-func (g *Generator) node(m *fsm.Machine, c *fsm.Command) {
-	id := pick(g, spareNodes...)
+func (g *Generator) fillNodeCommand(m *fsm.Machine, c *fsm.Command) {
+	id := pickOne(g, spareNodes...)
 	c.Node = &fsmpb.Node{
 		Id:          id,
-		Instance:    pick(g, "i1", "i2"),
+		Instance:    pickOne(g, "i1", "i2"),
 		HttpAddress: "http://" + id,
 		PeerAddress: id + ":1",
-		Version:     pick(g, "v1", "v2"),
+		Version:     pickOne(g, "v1", "v2"),
 	}
 	c.Wish, c.Hold = fsmpb.NodeWish(1+g.rnd.IntN(4)), g.oneIn(2)
 	c.Join = &fsmpb.Secret{Sha256: fsm.HashSecret(fmt.Sprint(c.Op, g.rnd.IntN(2))), EndsAtUs: int64(m.Now().Add(time.Hour))}

@@ -43,7 +43,7 @@ func (c Cluster) environment(program int) []string {
 // Get decodes what the first node that responds has at a path.
 func (c Cluster) Get(ctx context.Context, path string, into any) (err error) {
 	for _, endpoint := range c.Endpoints {
-		err = c.request(ctx, http.MethodGet, endpoint+path, "", into)
+		err = c.requestAsAdmin(ctx, http.MethodGet, endpoint+path, "", into)
 		if err == nil {
 			break
 		}
@@ -57,16 +57,16 @@ func (c Cluster) Tenant(ctx context.Context, namespace string) (Cluster, error) 
 	var made struct {
 		Secret string `json:"secret"`
 	}
-	if err := c.request(ctx, http.MethodPut, c.Endpoints[0]+"/v1/namespaces/"+namespace, "{}", &made); err != nil {
+	if err := c.requestAsAdmin(ctx, http.MethodPut, c.Endpoints[0]+"/v1/namespaces/"+namespace, "{}", &made); err != nil {
 		return c, err
 	}
 	token := fmt.Sprintf(`{"name":%q,"role":"write","namespaces":[%[1]q]}`, namespace)
-	err := c.request(ctx, http.MethodPost, c.Endpoints[0]+"/v1/tokens", token, &made)
+	err := c.requestAsAdmin(ctx, http.MethodPost, c.Endpoints[0]+"/v1/tokens", token, &made)
 	c.Namespace, c.Token = namespace, made.Secret
 	return c, err
 }
 
-func (c Cluster) request(ctx context.Context, method, url, body string, into any) error {
+func (c Cluster) requestAsAdmin(ctx context.Context, method, url, body string, into any) error {
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return err

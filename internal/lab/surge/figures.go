@@ -59,46 +59,46 @@ func (l *Load) Between(from, to time.Time) (f Figures) {
 func (l *Load) CommonestError() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	said, most := "no call has failed", 0
-	for cause, n := range l.causes {
+	description, most := "no call has failed", 0
+	for cause, n := range l.errorCounts {
 		if n > most {
-			said, most = fmt.Sprintf("%d times: %s", n, cause), n
+			description, most = fmt.Sprintf("%d times: %s", n, cause), n
 		}
 	}
-	return said
+	return description
 }
 
-// The cluster has recovered once, for a span of calmFor, the first call of every order has succeeded
-// within promptWithin.
+// The cluster has recovered once, for a span of recoveredFor, the first call of every order has succeeded
+// within recoveredLatency.
 const (
-	promptWithin = time.Second
-	calmFor      = 2 * time.Second
+	recoveredLatency = time.Second
+	recoveredFor     = 2 * time.Second
 )
 
 // Recovery returns how long after from the last order was due whose first call failed or was slow.
 // recovered says whether enough good orders have followed.
 func (l *Load) Recovery(from time.Time) (took time.Duration, recovered bool) {
-	judged := time.Now().Add(-promptWithin) // later orders may still be prompt
+	judged := time.Now().Add(-recoveredLatency) // later orders may still be prompt
 	lastBad, lastGood := from, from
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, o := range l.orders {
-		prompt := !o.replied.IsZero() && !o.refused && o.replied.Sub(o.due) <= promptWithin
+		prompt := !o.replied.IsZero() && !o.firstFailed && o.replied.Sub(o.due) <= recoveredLatency
 		switch {
-		case o.due.After(judged) && !o.refused:
+		case o.due.After(judged) && !o.firstFailed:
 		case prompt && o.due.After(lastGood):
 			lastGood = o.due
 		case !prompt && o.due.After(lastBad):
 			lastBad = o.due
 		}
 	}
-	return lastBad.Sub(from), lastGood.Sub(lastBad) >= calmFor
+	return lastBad.Sub(from), lastGood.Sub(lastBad) >= recoveredFor
 }
 
 // AwaitRecovery returns Recovery as soon as the cluster has recovered, or can no longer do so
 // within limit.
 func (l *Load) AwaitRecovery(ctx context.Context, from time.Time, limit time.Duration) (took time.Duration, recovered bool) {
-	end := from.Add(limit + calmFor + 2*promptWithin)
+	end := from.Add(limit + recoveredFor + 2*recoveredLatency)
 	for {
 		took, recovered = l.Recovery(from)
 		if took > limit {

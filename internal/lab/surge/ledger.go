@@ -9,24 +9,24 @@ import (
 // Ledger records each run of the work and the responses that callers got, by key. It deduplicates nothing.
 type Ledger struct {
 	mu         sync.Mutex // guards both
-	keys       map[string]*entry
+	keys       map[string]*ledgerEntry
 	lostLeases int
 }
 
-type entry struct {
+type ledgerEntry struct {
 	runs      int
 	response  string // of the last run
-	told      string // the response that callers got; "": none
+	received  string // the response that callers got; "": none
 	disagreed bool   // callers got different responses
 }
 
-// entry returns the entry of a key, which may be new. The caller holds the mutex.
-func (l *Ledger) entry(key string) *entry {
+// entryFor returns the entry of a key, which may be new. The caller holds the mutex.
+func (l *Ledger) entryFor(key string) *ledgerEntry {
 	if l.keys == nil {
-		l.keys = map[string]*entry{}
+		l.keys = map[string]*ledgerEntry{}
 	}
 	if l.keys[key] == nil {
-		l.keys[key] = &entry{}
+		l.keys[key] = &ledgerEntry{}
 	}
 	return l.keys[key]
 }
@@ -35,7 +35,7 @@ func (l *Ledger) entry(key string) *entry {
 func (l *Ledger) Run(key string, id int64) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e := l.entry(key)
+	e := l.entryFor(key)
 	e.runs++
 	e.response = responseOf(id)
 	return e.response
@@ -50,15 +50,15 @@ func (l *Ledger) hasRun(key string) bool {
 	return l.keys[key] != nil
 }
 
-func (l *Ledger) acknowledge(key, response string) {
+func (l *Ledger) recordResponse(key, response string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e := l.entry(key)
-	e.disagreed = e.disagreed || response == "" || e.told != "" && e.told != response
-	e.told = response
+	e := l.entryFor(key)
+	e.disagreed = e.disagreed || response == "" || e.received != "" && e.received != response
+	e.received = response
 }
 
-func (l *Ledger) loseLease() {
+func (l *Ledger) recordLostLease() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lostLeases++
@@ -93,7 +93,7 @@ func (l *Ledger) Judge(statuses map[string]string) Verdict {
 
 	v := Verdict{LostLeases: l.lostLeases}
 	for key := range statuses {
-		l.entry(key)
+		l.entryFor(key)
 	}
 
 	for key, e := range l.keys {
@@ -114,14 +114,14 @@ func (l *Ledger) Judge(statuses map[string]string) Verdict {
 		switch {
 		case e.runs > 1:
 			v.Double++
-		case e.disagreed, e.told != "" && e.told != e.response, ran != committed && !unsettled:
+		case e.disagreed, e.received != "" && e.received != e.response, ran != committed && !unsettled:
 			v.Lost++
 		default:
 			continue
 		}
 		if len(v.Examples) < 3 {
 			example := fmt.Sprintf("%s ran %d times, has the status %q, and a caller got %q",
-				key, e.runs, status, e.told)
+				key, e.runs, status, e.received)
 			v.Examples = append(v.Examples, example)
 		}
 	}

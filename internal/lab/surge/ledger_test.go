@@ -6,20 +6,20 @@ func TestJudge(t *testing.T) {
 	first, second := responseOf(1), responseOf(2)
 	for name, c := range map[string]struct {
 		runs                    int64
-		told                    []string
+		received                []string
 		status                  string
 		double, lost, unsettled int
 	}{
-		"once":                     {runs: 1, told: []string{first, first}, status: "committed"},
+		"once":                     {runs: 1, received: []string{first, first}, status: "committed"},
 		"recorded, no response":    {runs: 1, status: "committed"},
 		"abandoned":                {status: "released"},
-		"twice":                    {runs: 2, told: []string{second}, status: "committed", double: 1},
-		"the record is gone":       {runs: 1, told: []string{first}, lost: 1},
+		"twice":                    {runs: 2, received: []string{second}, status: "committed", double: 1},
+		"the record is gone":       {runs: 1, received: []string{first}, lost: 1},
 		"ran, and was abandoned":   {runs: 1, status: "released", lost: 1},
 		"committed without a run":  {status: "committed", lost: 1},
-		"a response without a run": {told: []string{first}, lost: 1},
-		"another call's response":  {runs: 1, told: []string{second, first}, status: "committed", lost: 1},
-		"an empty response":        {runs: 1, told: []string{""}, status: "committed", lost: 1},
+		"a response without a run": {received: []string{first}, lost: 1},
+		"another call's response":  {runs: 1, received: []string{second, first}, status: "committed", lost: 1},
+		"an empty response":        {runs: 1, received: []string{""}, status: "committed", lost: 1},
 		"an unused claim":          {status: "pending", unsettled: 1},
 		"an outcome not recorded":  {runs: 1, status: "uncertain", unsettled: 1},
 	} {
@@ -27,8 +27,8 @@ func TestJudge(t *testing.T) {
 		for id := range c.runs {
 			l.Run("key", id+1)
 		}
-		for _, response := range c.told {
-			l.acknowledge("key", response)
+		for _, response := range c.received {
+			l.recordResponse("key", response)
 		}
 		statuses := map[string]string{}
 		if c.status != "" {

@@ -26,7 +26,7 @@ const (
 	duplicateWithin = 500 * time.Millisecond
 	duplicateWait   = time.Second // every second duplicate waits so long for the outcome
 	retryOneIn      = 10          // one in so many callers tries again if it gets no outcome
-	retries         = 2
+	maxRetries      = 2
 	retryAfter      = time.Second
 	jobLease        = 6 * time.Second
 )
@@ -62,13 +62,13 @@ type Client func(Call) Reply
 
 // order is a key and what became of its calls. Its Load's mutex guards it.
 type order struct {
-	key     string
-	due     time.Time
-	late    time.Duration // from due until the client was called
-	replied time.Time     // when the first call ended
-	refused bool          // the first call failed
-	done    time.Time     // when any of its calls first had the response
-	failed  int           // calls
+	key         string
+	due         time.Time
+	late        time.Duration // from due until the client was called
+	replied     time.Time     // when the first call ended
+	firstFailed bool          // the first call failed
+	done        time.Time     // when any of its calls first had the response
+	failed      int           // calls
 }
 
 // Load sends orders to its clients. Call its methods from one goroutine, and Close at the end.
@@ -77,25 +77,25 @@ type Load struct {
 
 	prefix   string // of its keys
 	pools    [][]Client
-	programs []*process
+	programs []*callerProcess
 	cleanups []func()
 	calls    sync.WaitGroup
 	ids      atomic.Int64
 	stopRate func()
 
-	mu     sync.Mutex // guards all below
-	rng    *mathrand.Rand
-	orders []*order // without jobs and the calls of Connect
-	causes map[string]int
+	mu          sync.Mutex // guards all below
+	rng         *mathrand.Rand
+	orders      []*order // without jobs and the calls of Connect
+	errorCounts map[string]int
 }
 
 // New returns a load without clients. The seed decides its schedule.
 func New(seed uint64) *Load {
 	return &Load{
-		prefix:   rand.Text()[:8] + "-",
-		stopRate: func() {},
-		rng:      mathrand.New(mathrand.NewPCG(seed, 0)),
-		causes:   map[string]int{},
+		prefix:      rand.Text()[:8] + "-",
+		stopRate:    func() {},
+		rng:         mathrand.New(mathrand.NewPCG(seed, 0)),
+		errorCounts: map[string]int{},
 	}
 }
 
@@ -110,8 +110,8 @@ func (l *Load) Clients() (n int) {
 	return n
 }
 
-// client returns the client with that number, and its pool.
-func (l *Load) client(i int) (Client, []Client) {
+// clientAt returns the client with that number, and its pool.
+func (l *Load) clientAt(i int) (Client, []Client) {
 	for _, pool := range l.pools {
 		if i < len(pool) {
 			return pool[i], pool
@@ -124,12 +124,12 @@ func (l *Load) client(i int) (Client, []Client) {
 // newKey returns a key of 40 bytes.
 func (l *Load) newKey() string { return l.prefix + "order" + rand.Text() }
 
-// call makes a call, and notes its response in the ledger.
-func (l *Load) call(through Client, c Call) Reply {
+// callAndRecord makes a call, and notes its response in the ledger.
+func (l *Load) callAndRecord(through Client, c Call) Reply {
 	c.ID = l.ids.Add(1)
 	r := through(c)
 	if r.Outcome == Done {
-		l.Ledger.acknowledge(c.Key, r.Text)
+		l.Ledger.recordResponse(c.Key, r.Text)
 	}
 	return r
 }
@@ -141,18 +141,18 @@ func (l *Load) Connect(ctx context.Context) error {
 	var all errgroup.Group
 	all.SetLimit(16)
 	for i := range l.Clients() {
-		through, _ := l.client(i)
+		through, _ := l.clientAt(i)
 		all.Go(func() error {
 			last := "it was not called"
-			for ctx.Err() == nil && l.ended() == nil {
-				r := l.call(through, Call{Key: l.newKey()})
+			for ctx.Err() == nil && l.checkProgramsRunning() == nil {
+				r := l.callAndRecord(through, Call{Key: l.newKey()})
 				if r.Outcome == Done {
 					return nil
 				}
 				last = r.Text
 				_ = Pause(ctx, 100*time.Millisecond)
 			}
-			return errors.Join(fmt.Errorf("client %d has completed no call: %s", i, last), l.ended())
+			return errors.Join(fmt.Errorf("client %d has completed no call: %s", i, last), l.checkProgramsRunning())
 		})
 	}
 	return all.Wait()
@@ -164,7 +164,7 @@ func (l *Load) StartJobs(ctx context.Context, jobs int) error {
 	for i := range jobs {
 		c := Call{Key: l.newKey(), Lease: jobLease}
 		ended := make(chan Reply, 1)
-		l.calls.Go(func() { ended <- l.call(l.pools[0][i%len(l.pools[0])], c) })
+		l.calls.Go(func() { ended <- l.callAndRecord(l.pools[0][i%len(l.pools[0])], c) })
 		for !l.Ledger.hasRun(c.Key) {
 			if len(ended) > 0 {
 				return fmt.Errorf("a job did not start: %s", (<-ended).Text)
@@ -252,7 +252,7 @@ func (l *Load) Capacity(ctx context.Context, callers int, warmup, length time.Du
 // in the background.
 func (l *Load) newOrder(client int, due time.Time) (place func()) {
 	o := &order{key: l.newKey(), due: due}
-	through, pool := l.client(client)
+	through, pool := l.clientAt(client)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -267,39 +267,39 @@ func (l *Load) newOrder(client int, due time.Time) (place func()) {
 		after := time.Duration(l.rng.Int64N(int64(duplicateWithin)))
 		l.calls.Go(func() {
 			time.Sleep(after)
-			l.note(o, l.call(other, duplicate), false)
+			l.recordReply(o, l.callAndRecord(other, duplicate), false)
 		})
 	}
 
 	return func() {
-		r := l.call(through, c)
-		l.note(o, r, true)
+		r := l.callAndRecord(through, c)
+		l.recordReply(o, r, true)
 		if persistent && r.Outcome != Done {
-			l.calls.Go(func() { l.retry(o, through, c) })
+			l.calls.Go(func() { l.retryOrder(o, through, c) })
 		}
 	}
 }
 
-func (l *Load) retry(o *order, through Client, c Call) {
-	for range retries {
+func (l *Load) retryOrder(o *order, through Client, c Call) {
+	for range maxRetries {
 		time.Sleep(retryAfter)
-		r := l.call(through, c)
-		l.note(o, r, false)
+		r := l.callAndRecord(through, c)
+		l.recordReply(o, r, false)
 		if r.Outcome == Done {
 			return
 		}
 	}
 }
 
-// note adds the reply to one of an order's calls.
-func (l *Load) note(o *order, r Reply, first bool) {
+// recordReply adds the reply to one of an order's calls.
+func (l *Load) recordReply(o *order, r Reply, first bool) {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if first {
 		o.late = r.Began.Sub(o.due)
 		o.replied = now
-		o.refused = r.Outcome == Failed
+		o.firstFailed = r.Outcome == Failed
 	}
 	if r.Outcome == Done && o.done.IsZero() {
 		o.done = now
@@ -308,8 +308,8 @@ func (l *Load) note(o *order, r Reply, first bool) {
 		return
 	}
 	o.failed++
-	if l.causes[r.Text] > 0 || len(l.causes) < 1000 { // an error may name its key
-		l.causes[r.Text]++
+	if l.errorCounts[r.Text] > 0 || len(l.errorCounts) < 1000 { // an error may name its key
+		l.errorCounts[r.Text]++
 	}
 }
 
@@ -328,7 +328,7 @@ func (l *Load) Drain(ctx context.Context) error {
 	}()
 	select {
 	case <-returned:
-		return l.ended()
+		return l.checkProgramsRunning()
 	case <-time.After(patience):
 		return fmt.Errorf("calls still hang %v after the last order", patience)
 	case <-ctx.Done():
@@ -336,10 +336,10 @@ func (l *Load) Drain(ctx context.Context) error {
 	}
 }
 
-// ended returns an error if a program or a gateway has ended.
-func (l *Load) ended() error {
+// checkProgramsRunning returns an error if a program or a gateway has ended.
+func (l *Load) checkProgramsRunning() error {
 	for _, p := range l.programs {
-		if err := p.failure(); err != nil {
+		if err := p.checkRunning(); err != nil {
 			return err
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// store is a guard in memory, whose calls first take the time that delay returns, and may fail.
-type store struct {
+// fakeGuard is a guard in memory, whose calls first take the time that delay returns, and may fail.
+type fakeGuard struct {
 	ledger    *Ledger
 	delay     func() (time.Duration, bool)
 	forgetful bool
@@ -19,42 +19,42 @@ type store struct {
 	calls     map[string]int
 }
 
-func loadOn(s *store) *Load {
+func newLoadWithGuard(g *fakeGuard) *Load {
 	l := New(1)
-	s.ledger, s.responses, s.calls = &l.Ledger, map[string]string{}, map[string]int{}
-	l.Add([]Client{s.call, s.call})
+	g.ledger, g.responses, g.calls = &l.Ledger, map[string]string{}, map[string]int{}
+	l.Add([]Client{g.call, g.call})
 	return l
 }
 
-func (s *store) call(c Call) Reply {
+func (g *fakeGuard) call(c Call) Reply {
 	began := time.Now()
-	wait, fails := s.delay()
+	wait, fails := g.delay()
 	time.Sleep(wait)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.calls[c.Key]++
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.calls[c.Key]++
 	if fails {
 		return Reply{Failed, began, "refused"}
 	}
-	if s.responses[c.Key] == "" || s.forgetful {
-		s.responses[c.Key] = s.ledger.Run(c.Key, c.ID)
+	if g.responses[c.Key] == "" || g.forgetful {
+		g.responses[c.Key] = g.ledger.Run(c.Key, c.ID)
 	}
-	return Reply{Done, began, s.responses[c.Key]}
+	return Reply{Done, began, g.responses[c.Key]}
 }
 
-func (s *store) statuses() map[string]string {
+func (g *fakeGuard) statuses() map[string]string {
 	all := map[string]string{}
-	for key := range s.responses {
+	for key := range g.responses {
 		all[key] = "committed"
 	}
 	return all
 }
 
-func always(d time.Duration, fails bool) func() (time.Duration, bool) {
+func constantDelay(d time.Duration, fails bool) func() (time.Duration, bool) {
 	return func() (time.Duration, bool) { return d, fails }
 }
 
-func offer(t *testing.T, l *Load, rate float64, length time.Duration) Figures {
+func runLoadAtRate(t *testing.T, l *Load, rate float64, length time.Duration) Figures {
 	from := l.SetRate(rate)
 	time.Sleep(length)
 	to := l.SetRate(0)
@@ -64,17 +64,17 @@ func offer(t *testing.T, l *Load, rate float64, length time.Duration) Figures {
 	return l.Between(from, to)
 }
 
-func near(got, want float64) bool { return math.Abs(got-want) <= want/8 }
+func isRoughlyEqual(got, want float64) bool { return math.Abs(got-want) <= want/8 }
 
 func TestOrdersDoNotWaitForResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &store{delay: always(5*time.Second, false)}
-		l := loadOn(s)
-		f := offer(t, l, 200, 10*time.Second)
-		if !near(f.Offered, 200) || !near(f.Goodput, 100) || f.Failed != 0 || f.Late != 0 {
+		g := &fakeGuard{delay: constantDelay(5*time.Second, false)}
+		l := newLoadWithGuard(g)
+		f := runLoadAtRate(t, l, 200, 10*time.Second)
+		if !isRoughlyEqual(f.Offered, 200) || !isRoughlyEqual(f.Goodput, 100) || f.Failed != 0 || f.Late != 0 {
 			t.Errorf("with calls of 5 s: %+v, want about 200 offered, a goodput of 100, and none failed or late", f)
 		}
-		if v := l.Ledger.Judge(s.statuses()); v.Err() != nil || v.Effects != f.Orders {
+		if v := l.Ledger.Judge(g.statuses()); v.Err() != nil || v.Effects != f.Orders {
 			t.Errorf("Judge = %+v, want one effect for each of %d orders", v, f.Orders)
 		}
 	})
@@ -82,10 +82,10 @@ func TestOrdersDoNotWaitForResponses(t *testing.T) {
 
 func TestDuplicatesExposeAGuardThatForgets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &store{delay: always(0, false), forgetful: true}
-		l := loadOn(s)
-		f := offer(t, l, 1000, 10*time.Second)
-		if v := l.Ledger.Judge(s.statuses()); !near(float64(v.Double), float64(f.Orders)/duplicateOneIn) || v.Err() == nil {
+		g := &fakeGuard{delay: constantDelay(0, false), forgetful: true}
+		l := newLoadWithGuard(g)
+		f := runLoadAtRate(t, l, 1000, 10*time.Second)
+		if v := l.Ledger.Judge(g.statuses()); !isRoughlyEqual(float64(v.Double), float64(f.Orders)/duplicateOneIn) || v.Err() == nil {
 			t.Errorf("Judge = %+v, want an error, and about one in %d of %d orders double", v, duplicateOneIn, f.Orders)
 		}
 	})
@@ -93,14 +93,14 @@ func TestDuplicatesExposeAGuardThatForgets(t *testing.T) {
 
 func TestRetriesAndDuplicatesCountAsFailedCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &store{delay: always(0, true)}
-		f := offer(t, loadOn(s), 1000, 10*time.Second)
+		g := &fakeGuard{delay: constantDelay(0, true)}
+		f := runLoadAtRate(t, newLoadWithGuard(g), 1000, 10*time.Second)
 		calls := 0
-		for _, n := range s.calls {
+		for _, n := range g.calls {
 			calls += n
 		}
 		more := float64(calls-f.Orders) / float64(f.Orders)
-		if f.Failed != calls || f.Goodput != 0 || !near(more, 1.0/duplicateOneIn+1.0*retries/retryOneIn) {
+		if f.Failed != calls || f.Goodput != 0 || !isRoughlyEqual(more, 1.0/duplicateOneIn+1.0*maxRetries/retryOneIn) {
 			t.Errorf("figures = %+v after %d calls, want all failed, and a quarter more calls than orders", f, calls)
 		}
 	})
@@ -113,7 +113,7 @@ func TestLateCallersAreReported(t *testing.T) {
 			time.Sleep(70 * time.Millisecond)
 			return Reply{Outcome: InFlight, Began: time.Now()}
 		}})
-		if f := offer(t, l, 100, time.Second); f.Late != 70*time.Millisecond || f.Failed != 0 {
+		if f := runLoadAtRate(t, l, 100, time.Second); f.Late != 70*time.Millisecond || f.Failed != 0 {
 			t.Errorf("with a client that begins 70 ms late: %+v, want Late = 70ms and no failed call", f)
 		}
 	})
@@ -121,7 +121,7 @@ func TestLateCallersAreReported(t *testing.T) {
 
 func TestCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := loadOn(&store{delay: always(100*time.Millisecond, false)})
+		l := newLoadWithGuard(&fakeGuard{delay: constantDelay(100*time.Millisecond, false)})
 		got, err := l.Capacity(t.Context(), 8, time.Second, 2*time.Second)
 		if got != 80 || err != nil || l.Drain(t.Context()) != nil {
 			t.Errorf("Capacity of 8 callers with calls of 100 ms = %v, %v, want 80 and a clean drain", got, err)
@@ -131,29 +131,29 @@ func TestCapacity(t *testing.T) {
 
 func TestRecovery(t *testing.T) {
 	for name, c := range map[string]struct {
-		sick      func() (time.Duration, bool)
+		fault     func() (time.Duration, bool)
 		lasts     time.Duration
 		recovered bool
 	}{
-		"calls fail":           {always(0, true), 4 * time.Second, true},
-		"calls are slow":       {always(1500*time.Millisecond, false), 4 * time.Second, true},
-		"calls hang":           {always(time.Minute, false), 4 * time.Second, true},
-		"calls keep failing":   {always(0, true), time.Hour, false},
-		"calls keep hanging":   {always(time.Minute, false), time.Hour, false},
-		"it recovers too late": {always(0, true), 11 * time.Second, false},
+		"calls fail":           {constantDelay(0, true), 4 * time.Second, true},
+		"calls are slow":       {constantDelay(1500*time.Millisecond, false), 4 * time.Second, true},
+		"calls hang":           {constantDelay(time.Minute, false), 4 * time.Second, true},
+		"calls keep failing":   {constantDelay(0, true), time.Hour, false},
+		"calls keep hanging":   {constantDelay(time.Minute, false), time.Hour, false},
+		"it recovers too late": {constantDelay(0, true), 11 * time.Second, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			from := time.Now()
-			l := loadOn(&store{delay: func() (time.Duration, bool) {
+			l := newLoadWithGuard(&fakeGuard{delay: func() (time.Duration, bool) {
 				if time.Since(from) < c.lasts {
-					return c.sick()
+					return c.fault()
 				}
 				return 0, false
 			}})
 
 			l.SetRate(100)
 			took, recovered := l.AwaitRecovery(t.Context(), from, 10*time.Second)
-			if recovered != c.recovered || recovered && !near(took.Seconds(), c.lasts.Seconds()) {
+			if recovered != c.recovered || recovered && !isRoughlyEqual(took.Seconds(), c.lasts.Seconds()) {
 				t.Errorf("%s: recovered = %v after %v, want %v for a fault of %v",
 					name, recovered, took, c.recovered, c.lasts)
 			}

@@ -37,19 +37,19 @@ type Program struct {
 	Clients int
 }
 
-// process is a running Program.
-type process struct {
+// callerProcess is a running Program.
+type callerProcess struct {
 	*localcluster.Process
-	ledger   *Ledger
-	gateways []*localcluster.Process // that it calls
-	ready    chan struct{}
-	wake     chan struct{} // unsent has grown
-	over     chan struct{} // closed when its output has ended
+	ledger      *Ledger
+	gateways    []*localcluster.Process // that it calls
+	ready       chan struct{}
+	wake        chan struct{} // unsent has grown
+	outputEnded chan struct{} // closed when its output has ended
 
-	mu      sync.Mutex // guards all below
-	unsent  []byte
-	waiting map[int64]chan Reply
-	garbled error
+	mu        sync.Mutex // guards all below
+	unsent    []byte
+	waiting   map[int64]chan Reply
+	outputErr error
 }
 
 // Start starts copies of a program, and adds their clients as one pool.
@@ -57,7 +57,7 @@ func (l *Load) Start(ctx context.Context, c Cluster, program Program, copies int
 	var pool []Client
 	first := len(l.programs)
 	for range copies {
-		p, err := l.launch(c, program)
+		p, err := l.launchProgram(c, program)
 		if err != nil {
 			return err
 		}
@@ -69,9 +69,9 @@ func (l *Load) Start(ctx context.Context, c Cluster, program Program, copies int
 	for _, p := range l.programs[first:] {
 		select {
 		case <-p.ready:
-		case <-p.over:
+		case <-p.outputEnded:
 			<-p.Done
-			return p.failure()
+			return p.checkRunning()
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -80,7 +80,7 @@ func (l *Load) Start(ctx context.Context, c Cluster, program Program, copies int
 	return nil
 }
 
-func (l *Load) launch(c Cluster, program Program) (*process, error) {
+func (l *Load) launchProgram(c Cluster, program Program) (*callerProcess, error) {
 	name := filepath.Join(c.Dir, fmt.Sprintf("callers-%s%d.log", l.prefix, len(l.programs)))
 	log, err := os.Create(name)
 	if err != nil {
@@ -113,16 +113,16 @@ func (l *Load) launch(c Cluster, program Program) (*process, error) {
 	}
 	started.Log = name
 
-	p := &process{
+	p := &callerProcess{
 		Process: started, ledger: &l.Ledger, waiting: map[int64]chan Reply{},
-		ready: make(chan struct{}), wake: make(chan struct{}, 1), over: make(chan struct{}),
+		ready: make(chan struct{}), wake: make(chan struct{}, 1), outputEnded: make(chan struct{}),
 	}
-	go p.write(input)
-	go p.read(output)
+	go p.writeInput(input)
+	go p.readOutput(output)
 	l.programs = append(l.programs, p)
 	l.cleanups = append(l.cleanups, func() {
 		p.Kill()
-		<-p.over
+		<-p.outputEnded
 	})
 	return p, nil
 }
@@ -135,10 +135,10 @@ func (l *Load) Programs() (all []*localcluster.Process) {
 	return all
 }
 
-// failure returns an error if the program or one of its gateways has ended.
-func (p *process) failure() error {
+// checkRunning returns an error if the program or one of its gateways has ended.
+func (p *callerProcess) checkRunning() error {
 	p.mu.Lock()
-	err := errors.Join(p.garbled, p.Ended())
+	err := errors.Join(p.outputErr, p.Ended())
 	p.mu.Unlock()
 	for _, g := range p.gateways {
 		err = errors.Join(err, g.Ended())
@@ -146,24 +146,24 @@ func (p *process) failure() error {
 	return err
 }
 
-func (p *process) call(client int, c Call) Reply {
+func (p *callerProcess) call(client int, c Call) Reply {
 	reply := make(chan Reply, 1)
 	p.mu.Lock()
 	p.waiting[c.ID] = reply
 	p.mu.Unlock()
-	p.send(fmt.Sprintln(c.ID, client, c.Key, c.Work.Milliseconds(), c.Wait.Milliseconds(), c.Lease.Milliseconds()))
+	p.queueLine(fmt.Sprintln(c.ID, client, c.Key, c.Work.Milliseconds(), c.Wait.Milliseconds(), c.Lease.Milliseconds()))
 	select {
 	case r := <-reply:
 		return r
-	case <-p.over:
+	case <-p.outputEnded:
 		return Reply{Outcome: Failed, Began: time.Now(), Text: "the program has ended"}
 	}
 }
 
-func (p *process) finishJobs() { p.send("finish\n") }
+func (p *callerProcess) finishJobs() { p.queueLine("finish\n") }
 
-// send never blocks, so that a program that is behind does not hold up the schedule.
-func (p *process) send(line string) {
+// queueLine never blocks, so that a program that is behind does not hold up the schedule.
+func (p *callerProcess) queueLine(line string) {
 	p.mu.Lock()
 	p.unsent = append(p.unsent, line...)
 	p.mu.Unlock()
@@ -173,11 +173,11 @@ func (p *process) send(line string) {
 	}
 }
 
-func (p *process) write(input *os.File) {
+func (p *callerProcess) writeInput(input *os.File) {
 	for {
 		select {
 		case <-p.wake:
-		case <-p.over:
+		case <-p.outputEnded:
 			return
 		}
 		p.mu.Lock()
@@ -188,25 +188,25 @@ func (p *process) write(input *os.File) {
 	}
 }
 
-func (p *process) read(output *os.File) {
-	defer close(p.over)
+func (p *callerProcess) readOutput(output *os.File) {
+	defer close(p.outputEnded)
 	defer output.Close()
 	lines := bufio.NewScanner(output)
 	if lines.Scan() && lines.Text() == "ready" {
 		close(p.ready)
-		for lines.Scan() && p.take(lines.Text()) {
+		for lines.Scan() && p.handleLine(lines.Text()) {
 		}
 	}
 	if lines.Text() != "" || lines.Err() != nil {
 		p.mu.Lock()
-		p.garbled = errors.Join(fmt.Errorf("%s wrote the unexpected line %q", p.Cmd, lines.Text()), lines.Err())
+		p.outputErr = errors.Join(fmt.Errorf("%s wrote the unexpected line %q", p.Cmd, lines.Text()), lines.Err())
 		p.mu.Unlock()
 		p.Kill()
 	}
 }
 
-// take handles a line of the output, and reports whether it made sense.
-func (p *process) take(line string) bool {
+// handleLine handles a line of the output, and reports whether it made sense.
+func (p *callerProcess) handleLine(line string) bool {
 	word, rest, _ := strings.Cut(line, " ")
 	number, rest, _ := strings.Cut(rest, " ")
 	id, err := strconv.ParseInt(number, 10, 64)
@@ -218,17 +218,17 @@ func (p *process) take(line string) bool {
 		p.ledger.Run(rest, id)
 		return true
 	case "lost":
-		p.ledger.loseLease()
+		p.ledger.recordLostLease()
 		return true
 	case Done, InFlight, Failed:
 		number, text, _ := strings.Cut(rest, " ")
 		began, err := strconv.ParseInt(number, 10, 64)
-		return err == nil && p.deliver(id, Reply{Outcome: Outcome(word), Began: time.UnixMicro(began), Text: text})
+		return err == nil && p.deliverReply(id, Reply{Outcome: Outcome(word), Began: time.UnixMicro(began), Text: text})
 	}
 	return false
 }
 
-func (p *process) deliver(id int64, r Reply) bool {
+func (p *callerProcess) deliverReply(id int64, r Reply) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	reply, found := p.waiting[id]

@@ -47,8 +47,8 @@ func FuzzProgramLine(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, line string) {
 		reply := make(chan Reply, 1)
-		p := &process{ledger: &Ledger{}, waiting: map[int64]chan Reply{1: reply}}
-		understood := p.take(line)
+		p := &callerProcess{ledger: &Ledger{}, waiting: map[int64]chan Reply{1: reply}}
+		understood := p.handleLine(line)
 		if happened := len(reply) + len(p.ledger.keys) + p.ledger.lostLeases; understood != (happened == 1) {
 			t.Errorf("line %q: understood = %v with %d effects, want one effect exactly if it is understood",
 				line, understood, happened)

@@ -22,24 +22,24 @@ func (p *program) gatewayCallers(service string, gateways []string) (callers []c
 	if err != nil {
 		return nil, err
 	}
-	go func() { _ = http.Serve(listener, http.HandlerFunc(p.serve)) }()
+	go func() { _ = http.Serve(listener, http.HandlerFunc(p.serveOrder)) }()
 	web := &http.Client{Timeout: 35 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 10_000}}
 	for _, address := range gateways {
-		callers = append(callers, func(c call) (string, error) { return post(web, "http://"+address+"/orders", c) })
+		callers = append(callers, func(c call) (string, error) { return postToGateway(web, "http://"+address+"/orders", c) })
 	}
 	return callers, nil
 }
 
-func (p *program) serve(w http.ResponseWriter, r *http.Request) {
+func (p *program) serveOrder(w http.ResponseWriter, r *http.Request) {
 	c, err := parseCall(r.Header.Get(callHeader))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	_, _ = io.WriteString(w, p.work(r.Context(), c))
+	_, _ = io.WriteString(w, p.runWork(r.Context(), c))
 }
 
-func post(web *http.Client, url string, c call) (string, error) {
+func postToGateway(web *http.Client, url string, c call) (string, error) {
 	req, err := http.NewRequest(http.MethodPost, url, strings.NewReader(`"`+c.key+`"`))
 	if err != nil {
 		return "", err

@@ -24,8 +24,8 @@ import (
 // claimTimeout is the gateway's default.
 const claimTimeout = 3 * time.Second
 
-// hurriedDeadline is the time that a hurried call has left.
-const hurriedDeadline = 100 * time.Millisecond
+// shortDeadline is the time that a hurried call has left.
+const shortDeadline = 100 * time.Millisecond
 
 // errInFlight means that a gateway or a node has said that another call holds the key.
 var errInFlight = errors.New("in flight")
@@ -82,12 +82,12 @@ func Main(args []string, input io.Reader, output io.Writer) error {
 		return err
 	}
 
-	go p.write(output)
+	go p.writeLines(output)
 	p.lines <- "ready"
-	return p.read(input, callers)
+	return p.readCalls(input, callers)
 }
 
-func (p *program) read(input io.Reader, callers []caller) error {
+func (p *program) readCalls(input io.Reader, callers []caller) error {
 	lines := bufio.NewScanner(input)
 	for lines.Scan() {
 		if lines.Text() == "finish" {
@@ -98,7 +98,7 @@ func (p *program) read(input io.Reader, callers []caller) error {
 		if err != nil || c.client < 0 || c.client >= len(callers) {
 			return fmt.Errorf("%q is no call for one of %d clients", lines.Text(), len(callers))
 		}
-		go p.answer(c, callers[c.client])
+		go p.callAndReport(c, callers[c.client])
 	}
 	return lines.Err()
 }
@@ -119,7 +119,7 @@ func parseCall(line string) (call, error) {
 	return c, errs
 }
 
-func (p *program) write(output io.Writer) {
+func (p *program) writeLines(output io.Writer) {
 	buffer := bufio.NewWriterSize(output, 64<<10)
 	for line := range p.lines {
 		_, _ = buffer.WriteString(line + "\n")
@@ -129,7 +129,7 @@ func (p *program) write(output io.Writer) {
 	}
 }
 
-func (p *program) answer(c call, through caller) {
+func (p *program) callAndReport(c call, through caller) {
 	began := time.Now().UnixMicro()
 	text, err := through(c)
 	outcome := "done"
@@ -143,16 +143,16 @@ func (p *program) answer(c call, through caller) {
 	p.lines <- fmt.Sprintf("%s %s %d %s", outcome, c.id, began, text)
 }
 
-// effect notes that a call has run, and returns its response.
-func (p *program) effect(c call) string {
+// runEffect notes that a call has run, and returns its response.
+func (p *program) runEffect(c call) string {
 	p.lines <- "ran " + c.id + " " + c.key
 	time.Sleep(c.work)
 	return fmt.Sprintf("%062s", c.id)
 }
 
-// work is the effect of a call that may be a job. ctx ends if its lease is lost.
-func (p *program) work(ctx context.Context, c call) string {
-	response := p.effect(c)
+// runWork is the effect of a call that may be a job. ctx ends if its lease is lost.
+func (p *program) runWork(ctx context.Context, c call) string {
+	response := p.runEffect(c)
 	if c.lease > 0 {
 		select {
 		case <-p.finished:
@@ -163,7 +163,7 @@ func (p *program) work(ctx context.Context, c call) string {
 	return response
 }
 
-func endpoints() ([]string, error) {
+func endpointsFromEnv() ([]string, error) {
 	list := os.Getenv("ONCED_ENDPOINTS")
 	if list == "" {
 		return nil, errors.New("ONCED_ENDPOINTS is not set")
@@ -175,7 +175,7 @@ func endpoints() ([]string, error) {
 func (p *program) libraryCallers(
 	count int, claimWithin, hurriedEvery time.Duration, options []client.Option,
 ) (callers []caller, err error) {
-	endpoints, err := endpoints()
+	endpoints, err := endpointsFromEnv()
 	if err != nil {
 		return nil, err
 	}
@@ -191,11 +191,11 @@ func (p *program) libraryCallers(
 		}
 
 		if hurriedEvery > 0 {
-			go p.hurry(library, hurriedEvery)
+			go p.sendShortDeadlineCalls(library, hurriedEvery)
 		}
 		callers = append(callers, func(c call) (string, error) {
 			guarded := client.Call{Key: c.key, Operation: "order", ClaimTimeout: claimWithin, Wait: c.wait, Lease: c.lease}
-			work := func(ctx context.Context, _ client.Attempt) (string, error) { return p.work(ctx, c), nil }
+			work := func(ctx context.Context, _ client.Attempt) (string, error) { return p.runWork(ctx, c), nil }
 			got, err := client.Do(context.Background(), library, guarded, work)
 			return got.Value, err
 		})
@@ -203,9 +203,9 @@ func (p *program) libraryCallers(
 	return callers, nil
 }
 
-// hurry makes calls with a short deadline until the jobs end. They have no effect, and their
+// sendShortDeadlineCalls makes calls with a short deadline until the jobs end. They have no effect, and their
 // results do not count.
-func (p *program) hurry(library *client.Client, every time.Duration) {
+func (p *program) sendShortDeadlineCalls(library *client.Client, every time.Duration) {
 	nothing := func(context.Context, client.Attempt) (bool, error) { return true, nil }
 	for ticks := time.Tick(every); ; {
 		select {
@@ -213,7 +213,7 @@ func (p *program) hurry(library *client.Client, every time.Duration) {
 			return
 		case <-ticks:
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), hurriedDeadline)
+		ctx, cancel := context.WithTimeout(context.Background(), shortDeadline)
 		_, _ = client.Do(ctx, library, client.Call{Key: "hurried-" + rand.Text()}, nothing)
 		cancel()
 	}

@@ -26,20 +26,20 @@ const (
 	carefulCommitFor = 30 * time.Second
 )
 
-// service calls the HTTP API without a client library: it has no batches, no window and no
+// plainService calls the HTTP API without a client library: it has no batches, no window and no
 // retry budget, renews no lease, and abandons no claim.
-type service struct {
-	nodes    []*pool
+type plainService struct {
+	nodes    []*connectionPool
 	path     string // of the namespace
 	token    string
 	timeout  time.Duration
-	last     atomic.Int64 // the node that responded last
+	lastNode atomic.Int64 // the node that responded last
 	threads  chan struct{}
 	reserves chan struct{} // nil unless the service is careful
 }
 
-// answer has what a service reads in the body of a response.
-type answer struct {
+// responseBody has what a service reads in the body of a response.
+type responseBody struct {
 	Code   string
 	Token  string
 	Record struct{ Response string }
@@ -48,28 +48,28 @@ type answer struct {
 // plainCallers returns services that begin with different nodes. A careful one has few reserves
 // in progress, and repeats a commit for long.
 func (p *program) plainCallers(count int, careful bool) (callers []caller, err error) {
-	endpoints, err := endpoints()
+	endpoints, err := endpointsFromEnv()
 	if err != nil {
 		return nil, err
 	}
-	trust, err := trusted(os.Getenv("ONCED_CA_FILE"))
+	trust, err := loadRootCAs(os.Getenv("ONCED_CA_FILE"))
 	if err != nil {
 		return nil, err
 	}
 	for i := range count {
-		s, err := newService(endpoints, trust, careful)
+		s, err := newPlainService(endpoints, trust, careful)
 		if err != nil {
 			return nil, err
 		}
-		s.last.Store(int64(i % len(endpoints)))
+		s.lastNode.Store(int64(i % len(endpoints)))
 		callers = append(callers, func(c call) (string, error) {
-			return s.guard(c, func() string { return p.effect(c) })
+			return s.runGuarded(c, func() string { return p.runEffect(c) })
 		})
 	}
 	return callers, nil
 }
 
-func trusted(file string) (*x509.CertPool, error) {
+func loadRootCAs(file string) (*x509.CertPool, error) {
 	roots := x509.NewCertPool()
 	if file == "" {
 		return roots, nil
@@ -79,8 +79,8 @@ func trusted(file string) (*x509.CertPool, error) {
 	return roots, err
 }
 
-func newService(endpoints []string, trust *x509.CertPool, careful bool) (*service, error) {
-	s := &service{
+func newPlainService(endpoints []string, trust *x509.CertPool, careful bool) (*plainService, error) {
+	s := &plainService{
 		path: "/v1/namespaces/" + os.Getenv("SURGE_NAMESPACE"), token: os.Getenv("ONCED_TOKEN"),
 		timeout: plainTimeout, threads: make(chan struct{}, plainThreads),
 	}
@@ -92,7 +92,7 @@ func newService(endpoints []string, trust *x509.CertPool, careful bool) (*servic
 		if err != nil {
 			return nil, err
 		}
-		node := &pool{address: at.Host}
+		node := &connectionPool{address: at.Host}
 		if at.Scheme == "https" {
 			// X25519 is what OpenSSL 3.0 and Java 21 choose.
 			node.tls = &tls.Config{RootCAs: trust, ServerName: at.Hostname(), CurvePreferences: []tls.CurveID{tls.X25519}}
@@ -102,8 +102,8 @@ func newService(endpoints []string, trust *x509.CertPool, careful bool) (*servic
 	return s, nil
 }
 
-// guard reserves the key, runs the work if it gets the key, and commits.
-func (s *service) guard(c call, work func() string) (string, error) {
+// runGuarded reserves the key, runs the work if it gets the key, and commits.
+func (s *plainService) runGuarded(c call, work func() string) (string, error) {
 	select {
 	case s.threads <- struct{}{}:
 		defer func() { <-s.threads }()
@@ -130,29 +130,29 @@ func (s *service) guard(c call, work func() string) (string, error) {
 	return result, nil
 }
 
-func (s *service) reserve(c call) (int, answer, error) {
+func (s *plainService) reserve(c call) (int, responseBody, error) {
 	if s.reserves != nil {
 		select {
 		case s.reserves <- struct{}{}:
 			defer func() { <-s.reserves }()
 		case <-time.After(s.timeout):
-			return 0, answer{}, errors.New("too many are in progress")
+			return 0, responseBody{}, errors.New("too many are in progress")
 		}
 	}
 	fields := map[string]string{"key": c.key, "operation": "order", "attemptId": rand.Text()}
 	if c.wait > 0 {
 		fields["wait"] = c.wait.String()
 	}
-	return s.post("/reserve", fields, s.timeout+c.wait)
+	return s.postWithFailover("/reserve", fields, s.timeout+c.wait)
 }
 
-func (s *service) commit(key, token, result string) error {
+func (s *plainService) commit(key, token, result string) error {
 	fields := map[string]string{"key": key, "token": token, "response": result}
 	giveUp := time.Now().Add(carefulCommitFor)
-	status, got, err := s.post("/commit", fields, s.timeout)
+	status, got, err := s.postWithFailover("/commit", fields, s.timeout)
 	for err != nil && s.reserves != nil && time.Now().Before(giveUp) {
 		time.Sleep(mathrand.N(time.Second))
-		status, got, err = s.post("/commit", fields, s.timeout)
+		status, got, err = s.postWithFailover("/commit", fields, s.timeout)
 	}
 	if err == nil && status != http.StatusOK {
 		return fmt.Errorf("%d %s", status, got.Code)
@@ -160,25 +160,25 @@ func (s *service) commit(key, token, result string) error {
 	return err
 }
 
-// post tries one node after the other without a pause, until one responds with a status below 500.
-func (s *service) post(route string, fields map[string]string, timeout time.Duration) (status int, got answer, err error) {
+// postWithFailover tries one node after the other without a pause, until one responds with a status below 500.
+func (s *plainService) postWithFailover(route string, fields map[string]string, timeout time.Duration) (status int, got responseBody, err error) {
 	body, err := json.Marshal(fields)
 	if err != nil {
 		return 0, got, err
 	}
-	first := int(s.last.Load())
+	first := int(s.lastNode.Load())
 	for try := range plainTries {
 		node := (first + try) % len(s.nodes)
-		status, got, err = s.try(s.nodes[node], route, body, timeout)
+		status, got, err = s.postToNode(s.nodes[node], route, body, timeout)
 		if err == nil {
-			s.last.Store(int64(node))
+			s.lastNode.Store(int64(node))
 			break
 		}
 	}
 	return status, got, err
 }
 
-func (s *service) try(node *pool, route string, body []byte, timeout time.Duration) (status int, got answer, err error) {
+func (s *plainService) postToNode(node *connectionPool, route string, body []byte, timeout time.Duration) (status int, got responseBody, err error) {
 	const form = "POST %s%s HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\n" +
 		"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
 	request := fmt.Appendf(nil, form, s.path, route, node.address, s.token, len(body), body)

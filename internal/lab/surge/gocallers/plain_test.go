@@ -15,11 +15,11 @@ import (
 	"time"
 )
 
-const granted = `{"token":"7"}`
+const grantBody = `{"token":"7"}`
 
-// nodes are three servers with one handler. They count their connections, and note each request
+// fakeNodes are three servers with one handler. They count their connections, and note each request
 // as the node's letter and the route.
-type nodes struct {
+type fakeNodes struct {
 	urls        []string
 	connections atomic.Int64
 
@@ -27,8 +27,8 @@ type nodes struct {
 	seen []string
 }
 
-func startNodes(t *testing.T, respond func(seen string, r *http.Request) (int, string)) *nodes {
-	n := &nodes{}
+func startFakeNodes(t *testing.T, respond func(seen string, r *http.Request) (int, string)) *fakeNodes {
+	n := &fakeNodes{}
 	for _, name := range []string{"a", "b", "c"} {
 		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)
@@ -52,8 +52,8 @@ func startNodes(t *testing.T, respond func(seen string, r *http.Request) (int, s
 	return n
 }
 
-func (n *nodes) service(t *testing.T, careful bool) *service {
-	s, err := newService(n.urls, nil, careful)
+func (n *fakeNodes) newService(t *testing.T, careful bool) *plainService {
+	s, err := newPlainService(n.urls, nil, careful)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func (n *nodes) service(t *testing.T, careful bool) *service {
 	return s
 }
 
-func (n *nodes) saw(t *testing.T, want ...string) {
+func (n *fakeNodes) assertRequests(t *testing.T, want ...string) {
 	t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -71,16 +71,16 @@ func (n *nodes) saw(t *testing.T, want ...string) {
 }
 
 func TestAPlainServiceKeepsItsConnectionToTheNodeThatResponded(t *testing.T) {
-	n := startNodes(t, func(seen string, _ *http.Request) (int, string) {
-		return map[string]int{"a reserve": 503, "b reserve": 201, "b commit": 200}[seen], granted
+	n := startFakeNodes(t, func(seen string, _ *http.Request) (int, string) {
+		return map[string]int{"a reserve": 503, "b reserve": 201, "b commit": 200}[seen], grantBody
 	})
-	s := n.service(t, false)
+	s := n.newService(t, false)
 	for range 2 {
-		if got, err := s.guard(call{key: "k"}, func() string { return "done" }); got != "done" || err != nil {
+		if got, err := s.runGuarded(call{key: "k"}, func() string { return "done" }); got != "done" || err != nil {
 			t.Fatalf("guarded call while node a is unavailable = %q, %v, want done", got, err)
 		}
 	}
-	n.saw(t, "a reserve", "b reserve", "b commit", "b reserve", "b commit")
+	n.assertRequests(t, "a reserve", "b reserve", "b commit", "b reserve", "b commit")
 	if got := n.connections.Load(); got != 2 {
 		t.Errorf("the service opened %d connections, want 2", got)
 	}
@@ -98,8 +98,8 @@ func TestAPlainServiceRunsTheWorkOnlyWithAGrant(t *testing.T) {
 		{503, `{}`, "", true},
 		{201, `{"token":`, "", true},
 	} {
-		n := startNodes(t, func(string, *http.Request) (int, string) { return c.status, c.body })
-		got, err := n.service(t, false).guard(call{key: "k"}, func() string {
+		n := startFakeNodes(t, func(string, *http.Request) (int, string) { return c.status, c.body })
+		got, err := n.newService(t, false).runGuarded(call{key: "k"}, func() string {
 			t.Errorf("the work ran without a grant, after the response %s", c.body)
 			return ""
 		})
@@ -112,16 +112,16 @@ func TestAPlainServiceRunsTheWorkOnlyWithAGrant(t *testing.T) {
 func TestOnlyACarefulServiceRepeatsACommitBeyondItsTries(t *testing.T) {
 	for _, careful := range []bool{false, true} {
 		var commits atomic.Int64
-		n := startNodes(t, func(seen string, _ *http.Request) (int, string) {
+		n := startFakeNodes(t, func(seen string, _ *http.Request) (int, string) {
 			if seen == "a reserve" {
-				return 201, granted
+				return 201, grantBody
 			}
 			if commits.Add(1) <= plainTries {
 				return 503, "{}"
 			}
 			return 200, "{}"
 		})
-		_, err := n.service(t, careful).guard(call{key: "k"}, func() string { return "done" })
+		_, err := n.newService(t, careful).runGuarded(call{key: "k"}, func() string { return "done" })
 		if (err == nil) != careful {
 			t.Errorf("careful %v: error = %v after %d commits, want only the careful service to succeed",
 				careful, err, commits.Load())
@@ -136,7 +136,7 @@ func TestATimeoutClosesThePlainConnection(t *testing.T) {
 	}
 	defer listener.Close()
 	near, far := net.Pipe()
-	p := &pool{address: listener.Addr().String(), idle: []*connection{{Conn: near}}}
+	p := &connectionPool{address: listener.Addr().String(), idle: []*connection{{Conn: near}}}
 	if _, err := p.send([]byte("request"), time.Now()); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("send after its deadline: error = %v, want os.ErrDeadlineExceeded", err)
 	}

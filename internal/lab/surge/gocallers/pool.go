@@ -12,10 +12,10 @@ import (
 	"time"
 )
 
-// pool has the kept connections of one service to one node. It behaves as the HTTP libraries of
+// connectionPool has the kept connections of one service to one node. It behaves as the HTTP libraries of
 // most languages do: a request that finds no idle connection opens one, and a timeout closes it,
 // also during the handshake. The transport of net/http would finish that handshake and keep it.
-type pool struct {
+type connectionPool struct {
 	address string
 	tls     *tls.Config // nil: no TLS
 
@@ -34,8 +34,8 @@ type response struct {
 }
 
 // send returns the response to a request, or an error at the deadline at the latest.
-func (p *pool) send(request []byte, deadline time.Time) (response, error) {
-	for c := p.take(); c != nil; c = p.take() {
+func (p *connectionPool) send(request []byte, deadline time.Time) (response, error) {
+	for c := p.takeIdle(); c != nil; c = p.takeIdle() {
 		res, err := p.exchange(c, request, deadline)
 		if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			return res, err
@@ -53,8 +53,8 @@ func (p *pool) send(request []byte, deadline time.Time) (response, error) {
 	return p.exchange(&connection{socket, bufio.NewReader(socket)}, request, deadline)
 }
 
-// take returns the idle connection that was used last, or nil.
-func (p *pool) take() *connection {
+// takeIdle returns the idle connection that was used last, or nil.
+func (p *connectionPool) takeIdle() *connection {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	last := len(p.idle) - 1
@@ -67,7 +67,7 @@ func (p *pool) take() *connection {
 }
 
 // exchange sends one request, and then keeps or closes the connection.
-func (p *pool) exchange(c *connection, request []byte, deadline time.Time) (response, error) {
+func (p *connectionPool) exchange(c *connection, request []byte, deadline time.Time) (response, error) {
 	res, open, err := c.roundTrip(request, deadline)
 	if err != nil || !open {
 		c.Close()
