@@ -34,9 +34,12 @@ func newDeployment(t *testing.T, r release, port int) *deployment {
 	return &deployment{t: t, release: r, dir: plan.Dir, port: port, cluster: nodetest.NewCluster(t, plan, "")}
 }
 
-func (d *deployment) path(name string) string  { return filepath.Join(d.dir, name) }
-func (d *deployment) dataDir(n int) string     { return d.path(fmt.Sprint("n", n)) }
-func (d *deployment) url(n int) string         { return nodetest.Endpoints(d.port)[n-1] }
+func (d *deployment) path(name string) string { return filepath.Join(d.dir, name) }
+
+func (d *deployment) dataDir(n int) string { return d.path(fmt.Sprint("n", n)) }
+
+func (d *deployment) url(n int) string { return nodetest.Endpoints(d.port)[n-1] }
+
 func (d *deployment) peerAddress(n int) string { return nodetest.Address(d.port + 10*(n-1) + 1) }
 
 func (d *deployment) writeFile(name, text string) {
