@@ -3,6 +3,8 @@ package repotest
 import (
 	"os"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -54,5 +56,41 @@ func TestSideModulesHaveTheSameVersions(t *testing.T) {
 	}
 	if len(seen) == 0 {
 		t.Error("no requirement was found")
+	}
+}
+
+// These versions work together: raft v1.8.0 needs a
+// go-metrics without the compat package that this raft-boltdb imports, and
+// bbolt before v1.4.3 misses fixes for empty and damaged pages.
+func TestPins(t *testing.T) {
+	t.Parallel()
+	version := func(mod string) string {
+		v := goListWords(t, "-m", "-f", "{{.Version}}{{if .Replace}} replaced{{end}}", mod)
+		return strings.Join(v, " ")
+	}
+
+	for mod, want := range map[string]string{
+		"github.com/hashicorp/raft":           "v1.7.3",
+		"github.com/hashicorp/raft-boltdb/v2": "v2.3.1",
+		"github.com/gorilla/mux":              "v1.8.1",
+	} {
+		if got := version(mod); got != want {
+			t.Errorf("%s is %s, want the pinned %s", mod, got, want)
+		}
+	}
+
+	parseVersion := func(v string) (n [3]int) {
+		for i, part := range strings.SplitN(strings.TrimPrefix(v, "v"), ".", 3) {
+			n[i], _ = strconv.Atoi(part)
+		}
+		return n
+	}
+	metrics := parseVersion(version("github.com/hashicorp/go-metrics"))
+	if slices.Compare(metrics[:], []int{0, 7, 0}) >= 0 {
+		t.Errorf("hashicorp/go-metrics is %v, want one below v0.7.0, which has no compat package", metrics)
+	}
+	bolt := parseVersion(version("go.etcd.io/bbolt"))
+	if slices.Compare(bolt[:], []int{1, 4, 3}) < 0 {
+		t.Errorf("bbolt is %v, want at least v1.4.3", bolt)
 	}
 }

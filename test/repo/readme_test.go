@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -251,3 +252,14 @@ func TestDocumentedSpeed(t *testing.T) {
 		}
 	}
 }
+
+func TestAPI(t *testing.T) { runPageCommands(t, "docs/reference/api.md") }
+
+func TestFirstImport(t *testing.T) {
+	const file = "docs/keys/import.md"
+	page := manual.Read(t, file)
+	afterRestore := page.Section("A held namespace").Blocks() // test/system/tx has the database for these
+	runBlocks(t, file, slices.DeleteFunc(page.Blocks(), func(b manual.Block) bool { return slices.Contains(afterRestore, b) }))
+}
+
+func TestKeepForever(t *testing.T) { runPageCommands(t, "docs/keys/lifetime.md") }

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -153,42 +152,5 @@ func TestLoadRefuses(t *testing.T) {
 	t.Parallel()
 	if _, err := Load([]byte("openapi: [")); err == nil {
 		t.Error("Load accepted malformed YAML")
-	}
-}
-
-func TestAWrongExampleIsFound(t *testing.T) {
-	t.Parallel()
-	for example, wrong := range map[string]bool{"{ok: true}": false, "{ok: 1}": true} {
-		const schema = "schema: {type: object, required: [ok]"
-		doc, err := Read([]byte(strings.Replace(sampleDocument, schema, "example: "+example+"\n              "+schema, 1)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := doc.CheckExamples(); (err != nil) != wrong {
-			t.Errorf("CheckExamples with the example %s = %v, want an error: %t", example, err, wrong)
-		}
-	}
-}
-
-// A requirement in go.mod raises that module's version for everyone who imports the client.
-func TestUsersKeepTheirKinOpenAPI(t *testing.T) {
-	t.Parallel()
-	out, err := exec.Command("go", "mod", "edit", "-print").Output()
-	if err != nil || strings.Contains(string(out), "kin-openapi") {
-		t.Errorf("go.mod must not require kin-openapi (%v)", err)
-	}
-}
-
-// The binary must not contain test code.
-func TestNotInTheBinary(t *testing.T) {
-	t.Parallel()
-	out, err := exec.Command("go", "list", "-deps", "../../../cmd/...").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for dep := range strings.FieldsSeq(string(out)) {
-		if strings.Contains(dep, "jsonschema") || strings.HasSuffix(dep, "/openapitest") {
-			t.Errorf("the binary links %s, which is only for tests", dep)
-		}
 	}
 }

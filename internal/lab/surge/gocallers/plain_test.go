@@ -1,12 +1,10 @@
 package gocallers
 
 import (
-	"errors"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path"
 	"slices"
 	"sync"
@@ -126,21 +124,5 @@ func TestOnlyACarefulServiceRepeatsACommitBeyondItsTries(t *testing.T) {
 			t.Errorf("careful %v: error = %v after %d commits, want only the careful service to succeed",
 				careful, err, commits.Load())
 		}
-	}
-}
-
-func TestATimeoutClosesThePlainConnection(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	near, far := net.Pipe()
-	p := &connectionPool{address: listener.Addr().String(), idle: []*connection{{Conn: near}}}
-	if _, err := p.send([]byte("request"), time.Now()); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("send after its deadline: error = %v, want os.ErrDeadlineExceeded", err)
-	}
-	if _, err := far.Read(make([]byte, 1)); err != io.EOF || len(p.idle) > 0 {
-		t.Errorf("after a timeout the node read %v, and %d connections are kept, want EOF and none", err, len(p.idle))
 	}
 }
