@@ -125,7 +125,6 @@ func (s *countingService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// runResult is the result of a run.
 type runResult struct {
 	Failed     string         `json:"failed"`
 	Response   jsontext.Value `json:"response"`

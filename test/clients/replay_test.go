@@ -120,7 +120,8 @@ func TestReplay(t *testing.T) {
 					want.Ending = jsontext.Value(errorResultJSON(idem.CodeKeyConflict))
 				}
 				switch {
-				case s.Work == "return" && got.EffectID == "" && (ending == errorResultJSON(idem.CodeUncertain) || ending == errorResultJSON(idem.CodeInFlight)):
+				case s.Work == "return" && got.EffectID == "" &&
+					(ending == errorResultJSON(idem.CodeUncertain) || ending == errorResultJSON(idem.CodeInFlight)):
 					again = append(again, s)
 				case got.EffectID != want.EffectID || ending != string(want.Ending):
 					t.Errorf("%s, retry of %s: %s, want %s", reader, s.Key, got, want)

@@ -113,7 +113,7 @@ func awaitStatusOK(t *testing.T, p *nodetest.Process, url string) {
 	})
 }
 
-// httpResponse is an HTTP response. Status 0 means that there was none.
+// httpResponse has the parts of a response that tests compare. Status 0 means that there was none.
 type httpResponse struct {
 	Status         int
 	Type, Location string

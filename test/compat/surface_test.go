@@ -253,7 +253,9 @@ func scrapeMetricLabels(t *testing.T, r release, program string) map[string]name
 func TestMetrics(t *testing.T) {
 	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
 		const pattern = `"(onced_[a-z_]*[a-z])"`
-		assertNamesKept(t, "onced_request_duration_seconds", findNamesInSource(t, filepath.Dir(r.buildOnced(t))+"/source", pattern), findNamesInSource(t, "../..", pattern))
+		assertNamesKept(t, "onced_request_duration_seconds",
+			findNamesInSource(t, filepath.Dir(r.buildOnced(t))+"/source", pattern),
+			findNamesInSource(t, "../..", pattern))
 		was := scrapeMetricLabels(t, r, r.buildOnced(t))
 		for name, now := range scrapeMetricLabels(t, r, nodetest.Onced(t)) {
 			if gone := was[name].without(now); len(gone) > 0 {

@@ -103,7 +103,8 @@ func testUncertainKeyIsResolved(t *testing.T, c, other *client.Client) {
 	if _, err := other.Resolve(t.Context(), resolve); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := client.Do(t.Context(), c, job, func(context.Context, client.Attempt) (int, error) { return 0, errConnectionReset }); err != nil || out.Value != 7 {
+	failingWork := func(context.Context, client.Attempt) (int, error) { return 0, errConnectionReset }
+	if out, err := client.Do(t.Context(), c, job, failingWork); err != nil || out.Value != 7 {
 		t.Errorf("Do after the resolve = %+v, %v, want a replay of 7", out, err)
 	}
 }

@@ -30,7 +30,6 @@ const speedUpFactor = 15
 
 var durationPattern = regexp.MustCompile(`\b\d+[smhd]\b`)
 
-// shortenDurations shortens the durations in a text.
 func shortenDurations(t *testing.T, text string) string {
 	t.Helper()
 	return durationPattern.ReplaceAllStringFunc(text, func(s string) string {
@@ -117,7 +116,6 @@ func (p *prometheusServer) query(expr string) []timeSeries {
 	return data.Result
 }
 
-// firingAlerts returns the firing alerts.
 func (p *prometheusServer) firingAlerts() []prometheusAlert {
 	var data struct {
 		Alerts []prometheusAlert `json:"alerts"`

@@ -185,7 +185,8 @@ func TestArrows(t *testing.T) {
 		}
 		for dep := range reached {
 			for _, bar := range bars {
-				if dep == bar || strings.HasSuffix(bar, "/") && strings.HasPrefix(dep, bar) || strings.HasPrefix(bar, modulePath) && strings.HasPrefix(dep, bar) {
+				if dep == bar || strings.HasSuffix(bar, "/") && strings.HasPrefix(dep, bar) ||
+					strings.HasPrefix(bar, modulePath) && strings.HasPrefix(dep, bar) {
 					t.Errorf("%s depends on %s, which is forbidden even through other packages", top, dep)
 				}
 			}

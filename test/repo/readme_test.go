@@ -16,7 +16,7 @@ import (
 	"github.com/onced/onced/internal/lab/manual"
 )
 
-// The README and the tutorial are programs: this file runs them. Every fenced
+// This file runs the README, the tutorial and some other pages. Every fenced
 // block marked sh is executed as it stands, in order, line by line in one shell,
 // and what it prints must equal the block marked text that follows it, or be empty
 // if there is none. Only ports are changed, on the way in and back on the way out.

@@ -8,7 +8,8 @@ import (
 
 var (
 	// The words of the table in CONTRIBUTING.md that have no other use in these pages.
-	bannedWords = regexp.MustCompile(`(?i)\b(?:room|tight|sick(?:ness)?|answer(?:s|ed|ing)?|joined (?:call|batch)\w*|riders?|(?:gives?|given|giving|gave) back|` +
+	bannedWords = regexp.MustCompile(`(?i)\b(?:room|tight|sick(?:ness)?|answer(?:s|ed|ing)?|` +
+		`joined (?:call|batch)\w*|riders?|(?:gives?|given|giving|gave) back|` +
 		`(?:takes?|taking|took) turns|young(?:er)?|scenes?|upkeep|mend(?:s|ed)?|strangers?)\b`)
 	// Released names keep their words: commands, quoted messages, code, files, the targets of links, and anchors.
 	keptNames = regexp.MustCompile("^    .*|\"[^\"]*\"|`[^`]*`|\\]\\([^)]*\\)|<[^>]*>|\\w+\\.go\\b|\\[Answer\\]\\(#answer\\)|# Answer$")

@@ -10,7 +10,7 @@ import (
 )
 
 // Cluster is processes of onced server, with disks. They end with the test. A test
-// that stops no node can use Dev, which is cheaper.
+// that stops no node can use StartDevCluster, which is cheaper.
 type Cluster struct {
 	*localcluster.Cluster
 	Procs []*Process

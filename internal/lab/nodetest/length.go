@@ -17,7 +17,7 @@ func Length[T any](short, long T) T {
 	return short
 }
 
-// Rounds is Length with a third value for the race detector, which makes a computation ten times
+// Rounds is ShortOrLong with a third value for the race detector, which makes a computation ten times
 // slower. Use it where further rounds try other inputs with the same goroutines. With
 // ONCED_LONG=1 the detector gets the full length.
 func Rounds[T any](underRaceDetector, short, long T) T {

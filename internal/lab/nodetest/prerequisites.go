@@ -16,7 +16,7 @@ func Missing(t testing.TB, what string) {
 	t.Skipf("this test needs %s", what)
 }
 
-// NeedPrograms ends the test as Missing does, unless all the programs are on the PATH.
+// NeedPrograms ends the test as SkipForMissing does, unless all the programs are on the PATH.
 func NeedPrograms(t testing.TB, programs ...string) {
 	t.Helper()
 	for _, program := range programs {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Receive is <-from with a limit. If nothing arrives within Limit, as Patient counts it, it fails
+// Receive is <-from with a limit. If nothing arrives within WaitLimit, as WithElasticTimeout counts it, it fails
 // the test and ends the goroutine that called it.
 func Receive[T any](t testing.TB, from <-chan T) (value T) {
 	t.Helper()

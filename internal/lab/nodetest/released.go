@@ -12,7 +12,7 @@ import (
 const exitWithoutHistory = 3
 
 // ReleasedOnced returns the path of the onced program of a release, and builds it if necessary.
-// Without Git's history it ends the test as Missing does.
+// Without Git's history it ends the test as SkipForMissing does.
 func ReleasedOnced(t testing.TB, commit string) string {
 	t.Helper()
 	return filepath.Join(releaseFolder(t, commit), "onced")

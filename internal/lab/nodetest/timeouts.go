@@ -11,7 +11,7 @@ import (
 // shortenedTimeout is the argument of ShortenTimeouts, or zero.
 var shortenedTimeout atomic.Int64
 
-// LengthenTimeouts raises to Limit each timeout that the product passes through timeouts.Of.
+// LengthenTimeouts raises to WaitLimit each timeout that the product passes through timeouts.Of.
 // Tests in virtual time keep the product's values. Call it in TestMain.
 func LengthenTimeouts() {
 	timeouts.Of = func(timeout time.Duration) time.Duration {
@@ -36,7 +36,7 @@ func ShortenTimeouts(short time.Duration, step func()) {
 	step()
 }
 
-// GrowingTimeouts yields first, and ever longer times up to Limit. It is for a timeout that must
+// GrowingTimeouts yields first, and ever longer times up to WaitLimit. It is for a timeout that must
 // expire, but only after something has happened on a real socket. Leave the loop once it has.
 func GrowingTimeouts(first time.Duration) iter.Seq[time.Duration] {
 	return func(yield func(time.Duration) bool) {

@@ -180,7 +180,7 @@ func (c *Contract) checkExchange(r *http.Request, body []byte, res *http.Respons
 		faults = append(faults, fmt.Errorf("the document forbids the request: %w", err))
 	}
 	if err := op.checkResponse(res, responseBody, r.Method != http.MethodHead && !isEventStream(res)); err != nil {
-		faults = append(faults, fmt.Errorf("not an answer that the document describes: %w", err))
+		faults = append(faults, fmt.Errorf("not a response that the document describes: %w", err))
 	}
 	return faults
 }

@@ -161,7 +161,9 @@ func (s *plainService) commit(key, token, result string) error {
 }
 
 // postWithFailover tries one node after the other without a pause, until one responds with a status below 500.
-func (s *plainService) postWithFailover(route string, fields map[string]string, timeout time.Duration) (status int, got responseBody, err error) {
+func (s *plainService) postWithFailover(
+	route string, fields map[string]string, timeout time.Duration,
+) (status int, got responseBody, err error) {
 	body, err := json.Marshal(fields)
 	if err != nil {
 		return 0, got, err
@@ -178,7 +180,9 @@ func (s *plainService) postWithFailover(route string, fields map[string]string, 
 	return status, got, err
 }
 
-func (s *plainService) postToNode(node *connectionPool, route string, body []byte, timeout time.Duration) (status int, got responseBody, err error) {
+func (s *plainService) postToNode(
+	node *connectionPool, route string, body []byte, timeout time.Duration,
+) (status int, got responseBody, err error) {
 	const form = "POST %s%s HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer %s\r\n" +
 		"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
 	request := fmt.Appendf(nil, form, s.path, route, node.address, s.token, len(body), body)
