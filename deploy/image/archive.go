@@ -22,6 +22,7 @@ func writeArchive(to, image string, index v1.ImageIndex) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	folder, err := layout.Write(dir, empty.Index)
 	if err != nil {
 		return err
@@ -30,6 +31,7 @@ func writeArchive(to, image string, index v1.ImageIndex) error {
 	if err := folder.AppendIndex(index, layout.WithAnnotations(names)); err != nil {
 		return err
 	}
+
 	var files []file
 	err = fs.WalkDir(os.DirFS(dir), ".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -42,6 +44,7 @@ func writeArchive(to, image string, index v1.ImageIndex) error {
 	if err != nil {
 		return err
 	}
+
 	var packed bytes.Buffer
 	if err := writeTar(&packed, files); err != nil {
 		return err

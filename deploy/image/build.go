@@ -71,6 +71,7 @@ func buildImage(binary, arch string) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	files := []file{
 		{name: "bin/onced", mode: 0o755, content: program},
 		{name: "data/", mode: 0o700, owner: user}, // for --data-dir: a new Docker volume inherits this owner
@@ -85,6 +86,7 @@ func buildImage(binary, arch string) (v1.Image, error) {
 			return nil, err
 		}
 	}
+
 	var packed bytes.Buffer
 	if err := writeTar(&packed, files); err != nil {
 		return nil, err
@@ -94,6 +96,7 @@ func buildImage(binary, arch string) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	image, err := mutate.ConfigFile(mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON), &v1.ConfigFile{
 		OS: "linux", Architecture: arch, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{

@@ -41,7 +41,7 @@ func program(t *testing.T, env ...string) string {
 	cmd := exec.Command("go", "build", "-trimpath", "-o", "onced", "main.go")
 	cmd.Dir, cmd.Env = dir, append(append(os.Environ(), "GOOS=linux", "CGO_ENABLED=0"), env...)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("building an empty program: %v: %s", err, out)
 	}
 	return filepath.Join(dir, "onced")
 }
@@ -68,33 +68,37 @@ func TestThePushedImageAndTheArchiveAreTheSame(t *testing.T) {
 	for arch, binary := range binaries {
 		img := must(remote.Image(must(name.ParseReference(to)), remote.WithPlatform(v1.Platform{OS: "linux", Architecture: arch})))
 		files, config := filesOf(img), must(img.ConfigFile())
-		if string(files["bin/onced"]) != string(must(os.ReadFile(binary))) || string(files["usr/share/doc/onced/LICENSE"]) != "free" || config.Architecture != arch || config.Config.User != "65532:65532" {
-			t.Errorf("%s: wrong files or configuration: %+v", arch, config)
+		if string(files["bin/onced"]) != string(must(os.ReadFile(binary))) ||
+			string(files["usr/share/doc/onced/LICENSE"]) != "free" ||
+			config.Architecture != arch || config.Config.User != "65532:65532" {
+			t.Errorf("pushed image for %s: want its binary, licence, architecture and user 65532; configuration = %+v",
+				arch, config)
 		}
 		roots := files["etc/ssl/certs/ca-certificates.crt"]
 		if n := strings.Count(string(roots), "BEGIN CERTIFICATE"); n < 50 || !x509.NewCertPool().AppendCertsFromPEM(roots) {
-			t.Errorf("%s: %d root certificates", arch, n)
+			t.Errorf("pushed image for %s: %d root certificates, want at least 50 in valid PEM", arch, n)
 		}
 	}
+
 	if out, err := exec.Command("tar", "-xf", dir+"/first.tar", "-C", dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("unpacking the archive: %v: %s", err, out)
 	}
 	archived := must(must(layout.ImageIndexFromPath(dir)).ImageIndex(must(v1.NewHash(digest))))
 	if err := validate.Index(archived); err != nil {
 		t.Error(err)
 	}
 	if pushed := must(remote.Head(must(name.ParseReference(to)))).Digest.String(); pushed != digest {
-		t.Errorf("the registry has %s, not %s", pushed, digest)
+		t.Errorf("digest in the registry = %s, want the returned digest %s", pushed, digest)
 	}
 
 	// Another folder, time, mode and order.
 	again := program(t, "GOARCH=amd64")
 	if err := os.Chtimes(again, time.Time{}, time.Unix(1e9, 0)); err != nil || os.Chmod(again, 0o500) != nil {
-		t.Fatal(err)
+		t.Fatalf("cannot change the mode or the time of the second binary (error for the time: %v)", err)
 	}
 	second := must(publish([]string{binaries["arm64"], again}, "", dir+"/second.tar", "onced:1"))
 	if second != digest || string(must(os.ReadFile(dir+"/first.tar"))) != string(must(os.ReadFile(dir+"/second.tar"))) {
-		t.Errorf("a second build differs: %s, then %s", digest, second)
+		t.Errorf("second build of the same files: digest = %s, want %s and an identical archive", second, digest)
 	}
 }
 
@@ -106,7 +110,7 @@ func TestWhatCouldNotRunIsRefused(t *testing.T) {
 		"LICENSE":       {filepath.Join(filepath.Dir(static), "LICENSE")},
 	} {
 		if _, err := publish(binaries, "", archive, "onced:1"); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("want an error with %q: %v", says, err)
+			t.Errorf("publishing unusable binaries: error = %v, want one with %q", err, says)
 		}
 	}
 }

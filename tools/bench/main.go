@@ -91,10 +91,12 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
+
 	// The second signal ends the program at once, and with it the servers.
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer cancel()
 	context.AfterFunc(ctx, cancel)
+
 	if o.Dir, err = os.MkdirTemp("", "onced-bench-"); err != nil {
 		return err
 	}
@@ -105,6 +107,7 @@ func run(args []string) error {
 	if o.Machine, err = host.Describe(o.Dir); err != nil {
 		return err
 	}
+
 	err = errors.Join(peers.Run(ctx, o.In("peers"), parts), scale.Run(ctx, o.In("scale"), parts), scenes.Run(ctx, o.In("scenes"), parts))
 	if o.Summary != "" {
 		err = errors.Join(err, sizing.Write(o.Root()), overview.Write(o.Root()))
@@ -121,6 +124,7 @@ func parse(args []string) (o setup.Options, parts []string, err error) {
 			strings.Join(scenes.WithFleets(), ", "), strings.Join(scenes.BesideRelease(), ", "), strings.Join(scenes.WithOneClient(), ", "))
 		flags.PrintDefaults()
 	}
+
 	firstFlag := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") })
 	if firstFlag < 0 {
 		firstFlag = len(args)
@@ -128,6 +132,7 @@ func parse(args []string) (o setup.Options, parts []string, err error) {
 	if err := flags.Parse(args[firstFlag:]); err != nil {
 		return o, nil, err
 	}
+
 	named := slices.Concat(args[:firstFlag], flags.Args())
 	if o.Only != nil {
 		named = o.Only
@@ -143,6 +148,7 @@ func parse(args []string) (o setup.Options, parts []string, err error) {
 			return o, nil, fmt.Errorf("no part is named %q; they are %s", name, strings.Join(known, ", "))
 		}
 	}
+
 	if len(parts) == 0 {
 		flags.Usage()
 		return o, nil, errors.New("name a part")

@@ -34,7 +34,7 @@ func TestArguments(t *testing.T) {
 			got = err.Error()
 		}
 		if !strings.Contains(got, want) {
-			t.Errorf("%s: %s, want %s", args, got, want)
+			t.Errorf("parsing %q: got %s, want %s", args, got, want)
 		}
 	}
 }
@@ -43,18 +43,19 @@ func TestOnlyWholeRunsOfThisBuildAreWritten(t *testing.T) {
 	for flags, want := range map[string]string{"": "page.md", "--quick": "", "--against other": "", "--profiles folder": ""} {
 		o, _, err := parse(strings.Fields("guard --document page.md " + flags))
 		if err != nil || o.Document != want {
-			t.Errorf("%s: the document is %q, %v", flags, o.Document, err)
+			t.Errorf("page to write with the flags %q = %q, %v, want %q", flags, o.Document, err, want)
 		}
 	}
 }
 
-// A table in a page was neither changed by hand, nor is it missing.
+// No table of a page is missing, and none was changed by hand.
 func TestTheTablesAreTheCommands(t *testing.T) {
 	for page, want := range map[string][]string{
 		"../../docs/reference/benchmarks.md": {"summary"},
 		"peers/README.md":                    append(peers.Parts(), "machine"),
 		"scale/README.md":                    {"steady", "processor", "keeping", "archive", "depth", "count", "bytes", "upkeep", "age", "life"},
-		"scenes/README.md":                   slices.Concat(scenes.WithFleets(), scenes.BesideRelease(), []string{"surge", "surge-machine", "goodput", "gateway-memory"}),
+		"scenes/README.md": slices.Concat(scenes.WithFleets(), scenes.BesideRelease(),
+			[]string{"surge", "surge-machine", "goodput", "gateway-memory"}),
 	} {
 		names, err := docblock.Bench.Check(page)
 		if err != nil {
@@ -62,7 +63,7 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 		}
 		for _, name := range want {
 			if !slices.Contains(names, name) {
-				t.Errorf("%s has no place for %s", page, name)
+				t.Errorf("%s has no block for the table %s", page, name)
 			}
 		}
 	}
@@ -75,16 +76,18 @@ func TestTablesGoBesideTheirCodeAndHeadlinesIntoTheSummary(t *testing.T) {
 	if err := errors.Join(err, os.MkdirAll(filepath.Dir(summary), 0o700), os.WriteFile(summary, text, 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	o, _, err := parse([]string{"hurried", "--commit", "abc", "--document", summary})
 	if o = o.In("scenes"); err != nil || o.Document != filepath.Join(root, "tools/bench/scenes/README.md") {
-		t.Fatalf("the tables go to %s: %v", o.Document, err)
+		t.Fatalf("page for the tables = %s, %v, want tools/bench/scenes/README.md", o.Document, err)
 	}
+
 	if err := o.Headline("a figure", "7", "its-section"); err != nil {
 		t.Fatal(err)
 	}
 	bodies, err := docblock.Bench.Bodies(summary)
 	const row = "|---|--:|---|\n| a figure | 7 | [method](../../tools/bench/scenes/README.md#its-section) |\n"
 	if got := bodies["summary"]; err != nil || !strings.Contains(got, "`abc`") || !strings.HasSuffix(got, row) {
-		t.Errorf("%v:\n%s", err, got)
+		t.Errorf("summary after a headline (error %v):\n%s\nwant the commit `abc`, and at its end:\n%s", err, got, row)
 	}
 }

@@ -43,6 +43,7 @@ func choose(disks []disk, lost []string) (disk, error) {
 			}
 		}
 	}
+
 	members := disks[0].Members
 	for _, id := range lost {
 		if !slices.ContainsFunc(members, func(m member) bool { return m.ID == id }) {
@@ -52,6 +53,7 @@ func choose(disks []disk, lost []string) (disk, error) {
 	if 2*len(disks) <= len(members) {
 		return disk{}, fmt.Errorf("the cluster has %d nodes, and the data of %d may lack committed outcomes: name the directories of all, or of a majority with --lost ID for the others", len(members), len(disks))
 	}
+
 	for _, m := range members {
 		given := slices.ContainsFunc(disks, func(d disk) bool { return d.NodeID == m.ID })
 		switch excused := slices.Contains(lost, m.ID); {
@@ -61,6 +63,7 @@ func choose(disks []disk, lost []string) (disk, error) {
 			return disk{}, fmt.Errorf("the directory of %s is missing: name it, or add --lost %[1]s if its data is gone", m.ID)
 		}
 	}
+
 	return slices.MaxFunc(disks, func(a, b disk) int {
 		return cmp.Or(cmp.Compare(a.tip().Term, b.tip().Term), cmp.Compare(a.tip().Index, b.tip().Index), cmp.Compare(b.NodeID, a.NodeID))
 	}), nil

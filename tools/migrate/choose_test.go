@@ -40,10 +40,11 @@ func TestChoose(t *testing.T) {
 		if c.given > 0 {
 			disks = disks[:c.given]
 		}
+
 		refusal := strings.Contains(c.want, " ")
 		got, err := choose(disks, c.lost)
 		if got.NodeID != c.want && (!refusal || err == nil || !strings.Contains(err.Error(), c.want)) {
-			t.Errorf("%s: got %q, %v; want %s", name, got.NodeID, err, c.want)
+			t.Errorf("%s: chosen node = %q, error = %v, want %s", name, got.NodeID, err, c.want)
 		}
 	}
 }

@@ -61,13 +61,13 @@ func (d directory) migrated() bool {
 	return !d.blocked() && d.receipt().State != "" && !oldrelease.HasOldData(string(d))
 }
 
-// used reports whether one has: each start stores the term.
+// used reports whether a new node has run on d: each start stores the term.
 func (d directory) used() bool {
 	sum, _ := digest(d.path("raft.db"))
 	return sum != d.receipt().Votes
 }
 
-// receipt has the digests of what fill wrote. It is empty before that.
+// receipt has the digests of what installNewData wrote. It is empty before that.
 type receipt struct{ State, Votes string }
 
 func (d directory) receipt() (r receipt) {
@@ -107,6 +107,7 @@ func (d directory) setAside(say func(string, ...any)) error {
 	if d.has(oldDir) {
 		return nil
 	}
+
 	if !d.blocked() {
 		identity, err := os.ReadFile(d.path(identityFile))
 		if err != nil {
@@ -122,6 +123,7 @@ func (d directory) setAside(say func(string, ...any)) error {
 			return err
 		}
 	}
+
 	for _, name := range oldData {
 		if !d.has(name) {
 			continue
@@ -141,6 +143,7 @@ func (d directory) fill(state string, seed func(draft string) error) error {
 			return err
 		}
 	}
+
 	if err := os.Mkdir(d.path(draftsDir), 0o700); err != nil {
 		return err
 	}
@@ -151,6 +154,7 @@ func (d directory) fill(state string, seed func(draft string) error) error {
 	if err := seed(draft); err != nil {
 		return err
 	}
+
 	if err := errors.Join(d.handOver(draft), d.handOver(d.path(oldDir)), d.handOver(d.path("LOCK"))); err != nil {
 		return err
 	}
@@ -162,6 +166,7 @@ func (d directory) fill(state string, seed func(draft string) error) error {
 	if err := os.RemoveAll(d.path(draftsDir)); err != nil {
 		return err
 	}
+
 	var r receipt
 	if r.State, err = digest(state); err != nil {
 		return err

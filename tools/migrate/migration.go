@@ -26,7 +26,7 @@ const (
 )
 
 type migration struct {
-	programs string // the folder of reader and writer
+	programs string // the folder of readerProgram and writerProgram
 	lost     []string
 	out      io.Writer
 }
@@ -52,6 +52,7 @@ func (m migration) run(paths []string) error {
 		defer unlock()
 		dirs = append(dirs, d)
 	}
+
 	var err error
 	if i := slices.IndexFunc(dirs, directory.migrated); i >= 0 {
 		err = checkRepeat(dirs[i], dirs)
@@ -61,12 +62,14 @@ func (m migration) run(paths []string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, d := range dirs {
 		if err := d.open(); err != nil {
 			return err
 		}
 		m.say("%s: ready", d)
 	}
+
 	m.say("Upgrade all gateways and Go middlewares, then start the new version on each directory.\nOnce it works, remove %s from each.", oldDir)
 	for _, id := range m.lost {
 		m.say("To bring %s back with an empty directory: onced node add %[1]s=HOST", id)
@@ -99,11 +102,13 @@ func (m migration) rewrite(dirs []directory) error {
 	if err != nil {
 		return err
 	}
+
 	for _, d := range dirs {
 		if err := d.setAside(m.say); err != nil {
 			return err
 		}
 	}
+
 	for _, d := range dirs {
 		err := d.fill(state, func(draft string) error {
 			_, err := m.call(writer, "seed", state, draft, d.path(oldDir, identityFile), filepath.Join(draft, nextIdentityFile))
@@ -133,12 +138,14 @@ func (m migration) convert(dirs []directory, work string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	for _, node := range best.Members { // a lock says nothing about the original of a copy
 		if conn, err := net.DialTimeout("tcp", node.Address, 2*time.Second); err == nil {
 			conn.Close()
 			return "", fmt.Errorf("%s still answers at %s: stop all nodes, and only then copy their directories", node.ID, node.Address)
 		}
 	}
+
 	m.say("%s has the newest data: term %d, index %d", best.NodeID, best.tip().Term, best.tip().Index)
 	old, converted := filepath.Join(work, "old"), filepath.Join(work, "new")
 	if _, err := m.call(reader, "export", best.copy, strconv.FormatUint(best.tip().Index, 10), old); err != nil {

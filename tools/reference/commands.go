@@ -43,6 +43,7 @@ func (p program) commands(path ...string) ([]command, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	text, flags, _ := strings.Cut(help, "\nFlags:\n")
 	c := command{name: strings.Join(path, " "), text: text}
 	for _, m := range flagLine.FindAllStringSubmatch(flags, -1) {
@@ -50,10 +51,12 @@ func (p program) commands(path ...string) ([]command, error) {
 			c.flags = append(c.flags, flag{m[2], m[1], strings.Join(strings.Fields(m[3]), " ")})
 		}
 	}
+
 	_, listing, isGroup := strings.Cut(text, " [command]\n")
 	if !isGroup || c.name == "completion" {
 		return []command{c}, nil
 	}
+
 	var all []command
 	if len(path) > 0 && len(c.flags) > 0 {
 		all = append(all, c)
@@ -71,6 +74,7 @@ func (p program) commands(path ...string) ([]command, error) {
 		}
 		all = append(all, below...)
 	}
+
 	if len(all) == 0 {
 		return nil, fmt.Errorf("the help of onced %s lists no commands", c.name)
 	}

@@ -19,6 +19,7 @@ func writeErrors(p *page, _ program, _ source) error {
 			p.row(codeLink(string(e.Code)), strconv.Itoa(e.Node.Status), yesNo(e.Code.Retryable()), yesNo(e.Code.SafeNewKey()), strconv.Itoa(e.Exit))
 		}
 	}
+
 	p.add("## Responses of a gateway", "The first caller gets `idempotency_uncertain` with 502 or 504\n"+
 		"([when](gateway.md#without-a-complete-response)). After any 503 the same request can succeed later.")
 	p.table("code", "status")
@@ -27,6 +28,7 @@ func writeErrors(p *page, _ program, _ source) error {
 			p.row(codeLink(string(e.Code)), strconv.Itoa(e.Guard.Status))
 		}
 	}
+
 	p.add(exitCodes, "## What each code means")
 	for _, e := range errcode.All {
 		p.add("### "+string(e.Code), plain(e.Causes), plain(e.Remedy))

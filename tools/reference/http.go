@@ -75,6 +75,7 @@ func writeHTTP(p *page, file string) error {
 	if len(document.Content) == 0 {
 		return fmt.Errorf("%s is empty", file)
 	}
+
 	a := api{p, node{*document.Content[0]}}
 	p.add("# Routes and members", "From [openapi.yaml](../../httpapi/openapi.yaml). [HTTP API](api.md) has examples, and\n"+
 		"[Credentials](../security/access.md#credentials) the role that a call needs. A refusal is a [Problem](#problem).", "## Routes")
@@ -85,6 +86,7 @@ func writeHTTP(p *page, file string) error {
 			}
 		}
 	}
+
 	p.add("## Headers")
 	p.table("you send", "meaning")
 	for _, parameter := range a.root.at("components", "parameters").members() {
@@ -96,6 +98,7 @@ func writeHTTP(p *page, file string) error {
 	for name, header := range a.root.at("components", "headers").members() {
 		p.row(literal(name), header.description())
 	}
+
 	p.add("## Types")
 	for name, schema := range a.root.at("components", "schemas").members() {
 		p.add("### "+name, schema.description())

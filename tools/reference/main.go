@@ -51,6 +51,7 @@ func generate(root string, onced program) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	pages := map[string]string{}
 	for name, fill := range map[string]func(*page) error{
 		"commands.md": func(p *page) error { writeCommands(p, commands); return nil },

@@ -53,11 +53,13 @@ func writeMetrics(p *page, code source) error {
 			metrics[m.name] = m
 		}
 	}
+
 	for _, s := range texts(files...) {
 		if _, known := metrics[s]; !known && metricName.MatchString(s) {
 			return fmt.Errorf("found no help for the metric %s", s)
 		}
 	}
+
 	p.add("# Metrics",
 		"A node serves `/metrics` on its HTTP port, a gateway on `admin-listen`. Both also have Prometheus' metrics of Go and\n"+
 			"of the process. [Monitoring](../repair/alerts.md#monitoring) has the alerts.",

@@ -22,7 +22,7 @@ func pagesIn(t *testing.T, dir string) map[string]string {
 	files, _ := fs.Glob(tree, "*.md")
 	nested, _ := fs.Glob(tree, "*/*.md")
 	if len(files) == 0 {
-		t.Fatalf("no pages in %s", dir)
+		t.Fatalf("%s has no Markdown pages, want some", dir)
 	}
 	pages := map[string]string{}
 	for _, file := range slices.Concat(files, nested) {
@@ -40,6 +40,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
+
 	want, err := generate(root, program(nodetest.Onced(t)))
 	if err != nil {
 		t.Fatal(err)
@@ -50,6 +51,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 			t.Errorf("%s/%s is stale, run: make reference", folder, name)
 		}
 	}
+
 	// One of each kind of thing that is read, in case the code takes another shape.
 	for name, samples := range map[string][]string{
 		"commands.md": {"## onced backup restore\n", "| `--no-hold string` |", "| `--endpoints"},
@@ -60,7 +62,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 	} {
 		for _, sample := range samples {
 			if !strings.Contains(want[name], sample) {
-				t.Errorf("%s lacks %q", name, sample)
+				t.Errorf("the generated page %s lacks %q", name, sample)
 			}
 		}
 	}
@@ -78,13 +80,13 @@ func TestEveryExitCodeIsExplained(t *testing.T) {
 			if number, ok := spec.Values[0].(*ast.BasicLit); ok {
 				seen++
 				if !regexp.MustCompile(`(?m)^\| (\d+, )*` + number.Value + `\b`).MatchString(explanations) {
-					t.Errorf("%s = %s is not explained", name, number.Value)
+					t.Errorf("the exit code %s = %s has no row in errors.md or code/exec.md", name, number.Value)
 				}
 			}
 		}
 	}
 	if seen < 15 {
-		t.Errorf("found only %d exit codes", seen)
+		t.Errorf("found %d exit codes in the source, want at least 15", seen)
 	}
 }
 
@@ -107,6 +109,7 @@ func TestPagesNameWhatExists(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
+
 	commands, err := program(nodetest.Onced(t)).commands()
 	if err != nil {
 		t.Fatal(err)
@@ -117,15 +120,17 @@ func TestPagesNameWhatExists(t *testing.T) {
 		flags   = regexp.MustCompile(` --([a-z-]+)`)
 		metrics = regexp.MustCompile("`(onced_[a-z_]+_(?:total|seconds|bytes|info))\\b")
 	)
+
 	knownMetrics, seen := pagesIn(t, folder)["metrics.md"], 0
 	pages := pagesIn(t, "docs")
 	delete(pages, "reference/commands.md") // the help itself, whose lines of prose can begin with "onced"
 	for name, text := range pages {
 		for _, m := range metrics.FindAllStringSubmatch(text, -1) {
 			if !strings.Contains(knownMetrics, literal(m[1])) {
-				t.Errorf("%s: there is no metric %s", name, m[1])
+				t.Errorf("%s names the metric %s, which metrics.md does not have", name, m[1])
 			}
 		}
+
 		for _, m := range typed.FindAllStringSubmatch(strings.Join(code.FindAllString(text, -1), "\n"), -1) {
 			seen++
 			line, _, _ := strings.Cut(m[1]+" ", " -- ")
@@ -140,17 +145,19 @@ func TestPagesNameWhatExists(t *testing.T) {
 					}
 				}
 			}
+
 			if known == nil {
-				t.Errorf("%s: no such command: onced %s", name, line)
+				t.Errorf("%s names a command that does not exist: onced %s", name, line)
 			}
 			for _, f := range flags.FindAllStringSubmatch(line, -1) {
 				if !slices.Contains(known, f[1]) {
-					t.Errorf("%s: no flag --%s: onced %s", name, f[1], line)
+					t.Errorf("%s uses the flag --%s, which the command does not have: onced %s", name, f[1], line)
 				}
 			}
 		}
 	}
+
 	if seen < 100 {
-		t.Errorf("found only %d commands", seen)
+		t.Errorf("found %d commands in the pages, want at least 100", seen)
 	}
 }

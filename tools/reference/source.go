@@ -25,6 +25,7 @@ func readSource(root string) (source, error) {
 			case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
 				return nil
 			}
+
 			dir, err := filepath.Rel(root, filepath.Dir(path))
 			if err != nil {
 				return err

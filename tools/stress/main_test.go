@@ -10,6 +10,7 @@ func TestStress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	const sample = "testdata/sample"
 	for name, c := range map[string]struct {
 		folder, tests string
@@ -29,6 +30,7 @@ func TestStress(t *testing.T) {
 			if err != nil {
 				out.WriteString(err.Error())
 			}
+
 			if (err != nil) != c.fails || !strings.Contains(out.String(), c.says) {
 				t.Errorf("failed: %t, want %t with %q:\n%s", err != nil, c.fails, c.says, &out)
 			}
@@ -43,7 +45,7 @@ func TestAQuickTestIsRepeatedUntilAllStopsHaveFallen(t *testing.T) {
 	t.Parallel()
 	done, err := plan{tests: "TestEndsAfterAStop", stops: 5, stopFor: 20 * time.Millisecond}.stressPackage(t.Context(), "testdata/sample")
 	if err != nil || done.stops < 5 {
-		t.Errorf("%+v, %v, want at least 5 stops", done, err)
+		t.Errorf("stressing a quick test = %+v, %v, want at least 5 stops", done, err)
 	}
 }
 
@@ -71,7 +73,7 @@ func TestStopsEndWithTheLastTest(t *testing.T) {
 	output := &watchedOutput{testBegan: make(chan struct{}), testsEnded: func() { ended = true }}
 	for _, line := range []string{"=== RUN   TestA\n", "--- PASS: TestA (0.00s)\n", "PASS\n"} {
 		if _, _ = output.Write([]byte(line)); ended != (line == "PASS\n") {
-			t.Errorf("after %q the tests count as ended: %t", line, ended)
+			t.Errorf("after %q: tests ended = %t, want %t", line, ended, !ended)
 		}
 	}
 }

@@ -53,10 +53,12 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	run.Body, _ = io.ReadAll(r.Body) // refusing a cut body is up to the guard
 	addAttempt(run, r)
+
 	p := tell("/run", run)
 	for _, header := range p.Headers {
 		w.Header().Add(header[0], header[1])
 	}
+
 	switch p.Do {
 	case "raise", "sdk-error", "mapped-error": // net/http has no error handlers
 		panic("the handler broke")

@@ -46,6 +46,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	shop := http.NewServeMux()
 	for _, path := range append(paths, "/bare/*") {
 		shop.Handle(strings.TrimSuffix(path, "*"), handler{c})
@@ -56,6 +57,7 @@ func main() {
 	case *unguarded:
 		log.Fatal(http.ListenAndServe(address, outer(http.StripPrefix(prefix, shop))))
 	}
+
 	guard, err := gateway.New(gateway.Config{Client: c, Rules: rules()})
 	if err != nil {
 		log.Fatal(err)
@@ -118,6 +120,7 @@ func runGateway(binary, upstream string) error {
 	if keep := os.Getenv("KEEP_SENT_KEY"); keep != "" {
 		config += "keep-sent-key = " + keep + "\n"
 	}
+
 	for _, path := range guarded {
 		config += fmt.Sprintf("[[routes]]\npath = %q\nmethods = ['POST', 'PUT', 'DELETE']\npreserve-host = true\nkey = [%q]\nkey-required = %t\n",
 			prefix+path, keySource(), os.Getenv("KEY_REQUIRED") != "false")
@@ -130,6 +133,7 @@ func runGateway(binary, upstream string) error {
 		config += "[[routes]]\npath = '/bare/hook'\npreset = 'github-webhook'\n" + setting("secret-file", file+".secret")
 	}
 	config += "[[routes]]\npath = '/*'\nmethods = []\n"
+
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		return err
 	}

@@ -96,6 +96,7 @@ func (d Device) countsFlushes(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	file, err := os.Create(filepath.Join(dir, "flushes"))
 	if err != nil {
 		return err
@@ -110,6 +111,7 @@ func (d Device) countsFlushes(dir string) error {
 			return err
 		}
 	}
+
 	after, err := d.Flushes()
 	if err != nil {
 		return err

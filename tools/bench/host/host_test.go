@@ -19,10 +19,10 @@ func TestTreeCPU(t *testing.T) {
 	}
 	after, err := TreeCPU([]int{os.Getpid()})
 	if err != nil || after <= before {
-		t.Errorf("%v, then %v: %v", before, after, err)
+		t.Errorf("TreeCPU after a busy child was reaped = %v, %v, want more than the %v before", after, err, before)
 	}
 	if _, err := TreeCPU([]int{-1}); err == nil {
-		t.Error("a process that is not there has a time")
+		t.Error("TreeCPU of a process that does not exist succeeded, want an error")
 	}
 }
 
@@ -41,7 +41,7 @@ func TestTreeCPUNeverFalls(t *testing.T) {
 	for {
 		now, err := TreeCPU([]int{os.Getpid()})
 		if err != nil || now < last {
-			t.Fatalf("%v after %v: %v", now, last, err)
+			t.Fatalf("TreeCPU while children end = %v, %v, want at least the %v before", now, err, last)
 		}
 		last = now
 		select {
@@ -54,11 +54,11 @@ func TestTreeCPUNeverFalls(t *testing.T) {
 
 func TestMemoryIsNoDisk(t *testing.T) {
 	if _, err := nameFileSystem("/x", 0x01021994); err == nil || !strings.Contains(err.Error(), "TMPDIR") {
-		t.Errorf("tmpfs: %v", err)
+		t.Errorf("naming tmpfs: error = %v, want a refusal that mentions TMPDIR", err)
 	}
 	for magic, want := range map[int64]string{0xEF53: "ext4", 1: "file system 0x1"} {
 		if got, err := nameFileSystem("/x", magic); err != nil || got != want {
-			t.Errorf("%#x: %q, %v", magic, got, err)
+			t.Errorf("name of the file system %#x = %q, %v, want %q", magic, got, err, want)
 		}
 	}
 }

@@ -13,7 +13,7 @@ const twinSuffix = "-against"
 // isOurs reports whether a system keeps its keys in onced.
 func isOurs(name string) bool { return strings.HasPrefix(storeOf(name), nameOnced) }
 
-// against returns the plan in which our systems take turns with their twins, and its ratios.
+// against returns the plan in which the systems of onced alternate with their twins, and its ratios.
 func (p plan) against() (twins plan, ratios []ratio) {
 	for _, s := range p {
 		paired := step{part: s.part, clients: s.clients}

@@ -27,10 +27,12 @@ func TestSystems(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts servers")
 	}
+
 	bin := filepath.Join(t.TempDir(), "onced")
 	if out, err := exec.Command("go", "-C", "../../..", "build", "-o", bin, "./cmd/onced").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("building onced: %v\n%s", err, out)
 	}
+
 	postgresDir, _ := postgresBin()
 	needs := map[string]string{
 		nameEtcd: "etcd", nameEtcdTLS: "etcd", nameValkey: "valkey-server", nameReplicas: "valkey-server",
@@ -40,6 +42,7 @@ func TestSystems(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	names := systemNames
 	if os.Getenv("ONCED_LONG") == "" {
 		names = names[:slices.Index(names, nameJava)]
@@ -60,10 +63,12 @@ func TestSystems(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			s := systems[name]
 			if f := s.facts(); f.Version == "" || strings.Contains(f.Version, " ") {
-				t.Errorf("version %q", f.Version)
+				t.Errorf("version of the system = %q, want a single word", f.Version)
 			}
+
 			done := map[row]bool{}
 			for _, step := range besidePeers {
 				for _, turn := range step.turnsOf([]string{name}, 0) {
@@ -74,7 +79,7 @@ func TestSystems(t *testing.T) {
 					done[r] = true
 					f, err := measureBriefly(t, s, systems[storeOf(name)], r)
 					if err != nil || len(f.Errors) > 0 {
-						t.Errorf("%s: %v, %v", turn.work, err, f.Errors)
+						t.Errorf("measuring %q: error = %v, failed calls = %v, want none", turn.work, err, f.Errors)
 					}
 				}
 			}
@@ -108,9 +113,10 @@ func TestWhatIsLaunchedIsEnded(t *testing.T) {
 	if err := p.Ended(); err != nil {
 		t.Fatal(err)
 	}
+
 	localcluster.Stop(syscall.SIGTERM, p)
 	if err := p.Ended(); err == nil || !strings.Contains(err.Error(), "started") {
-		t.Errorf("it runs, or does not tell what it said: %v", err)
+		t.Errorf("Ended after SIGTERM = %v, want an error with the output of the process", err)
 	}
 	_ = syscall.Kill(-p.Pid(), syscall.SIGKILL) // its sleep is in the same group
 }
@@ -131,7 +137,7 @@ func TestAMeterAddsUpItsTurns(t *testing.T) {
 	}
 	want := figure{OpsPerSecond: 50, ServerCPU: 10000, ClientCPU: 5000, ClientBytes: 10, Flushes: 0.5, OtherCPU: 0.375}
 	if got := m.figure(2); !reflect.DeepEqual(got, want) {
-		t.Errorf("%+v", got)
+		t.Errorf("result of two turns = %+v, want %+v", got, want)
 	}
 }
 
@@ -140,12 +146,12 @@ func TestFreshKeys(t *testing.T) {
 	for range 1000 {
 		k := freshKey()
 		if len(k) != keyBytes || seen[k] || seen[claim(k)] {
-			t.Fatalf("%q has %d bytes, or was given before", k, len(k))
+			t.Fatalf("fresh key %q has %d bytes, want %d and a key and claim not seen before", k, len(k), keyBytes)
 		}
 		seen[k], seen[claim(k)] = true, true
 	}
 	if response := strconv.Quote(responseTo(freshKey())); len(response) != valueBytes {
-		t.Errorf("a response has %d bytes", len(response))
+		t.Errorf("a response has %d bytes as JSON, want %d", len(response), valueBytes)
 	}
 }
 
@@ -157,11 +163,11 @@ func TestTurns(t *testing.T) {
 			got = append(got, x.system)
 		}
 		if strings.Join(got, " ") != want {
-			t.Errorf("round %d: %v", round, got)
+			t.Errorf("order of the systems in round %d = %v, want [%s]", round, got, want)
 		}
 	}
 	if s.turnsOf([]string{"d"}, 1) != nil {
-		t.Error("a system that takes no part has a turn")
+		t.Error("a system that is not in the step got a turn, want none")
 	}
 }
 
@@ -174,18 +180,18 @@ func TestAnOldPeerIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := b.findPeers([]string{nameOnced, nameEtcdTLS}); accepted != (err == nil) || err != nil && !strings.Contains(err.Error(), said) {
-			t.Errorf("%s: %v", said, err)
+			t.Errorf("etcd %s: error = %v, want accepted = %t; a refusal must name the version", said, err, accepted)
 		}
 	}
 	if err := new(binaries).findPeers([]string{nameReplicas}); err == nil || !strings.Contains(err.Error(), "--valkey") {
-		t.Errorf("without Valkey: %v", err)
+		t.Errorf("finding peers without Valkey: error = %v, want one that mentions --valkey", err)
 	}
 }
 
 func TestADiomWithoutAKnownCommitIsRefused(t *testing.T) {
 	for _, bin := range []string{"missing", "../../../scripts/bench.sh"} {
 		if err := (&binaries{diom: bin}).findPeers([]string{nameDiom}); err == nil || !strings.Contains(err.Error(), "--diom") {
-			t.Errorf("%s: %v", bin, err)
+			t.Errorf("finding Diom at %s: error = %v, want one that mentions --diom", bin, err)
 		}
 	}
 }
@@ -198,9 +204,9 @@ func TestAPartThatFailsDoesNotStopTheOthers(t *testing.T) {
 	}
 	o := setup.Options{Onced: "missing", Systems: []string{nameOnced}, Rounds: 1, For: time.Second, Document: page, JSON: page + ".json", Dir: t.TempDir()}
 	if err := Run(t.Context(), o, []string{"guard", "floor"}); err == nil || !strings.Contains(err.Error(), "the part guard failed") {
-		t.Errorf("%v", err)
+		t.Errorf("run without a binary of onced: error = %v, want one that says that the part guard failed", err)
 	}
 	if after, _ := os.ReadFile(page); string(after) == string(text) {
-		t.Error("the part after it was not written")
+		t.Error("the page is unchanged after the part guard failed, want the table of the part floor")
 	}
 }

@@ -28,6 +28,7 @@ func (b *binaries) findPeers(systems []string) (err error) {
 			return err
 		}
 	}
+
 	for _, peer := range []struct {
 		name, least, mark string
 		path              *string
@@ -38,6 +39,7 @@ func (b *binaries) findPeers(systems []string) (err error) {
 		if !slices.ContainsFunc(systems, func(name string) bool { return strings.HasPrefix(name, peer.name) }) {
 			continue
 		}
+
 		path, err := exec.LookPath(*peer.path)
 		if err == nil {
 			*peer.path, err = filepath.Abs(path)

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// errWrong means that an operation got a wrong answer. It ends the run.
+// errWrong means that an operation got a wrong response. It ends the run.
 var errWrong = errors.New("a wrong answer")
 
-// checked returns err, or errWrong if the call succeeded and its answer is not right.
+// checked returns err, or errWrong if the call succeeded and its response is not right.
 func checked(err error, right bool) error {
 	if err == nil && !right {
 		return errWrong
@@ -20,7 +20,7 @@ func checked(err error, right bool) error {
 	return err
 }
 
-// calls is a client of a system. Each function checks the answers that it gets.
+// calls is a client of a system. Each function checks the responses that it gets.
 type calls struct {
 	guard  func(ctx context.Context, key string) error
 	replay func(ctx context.Context, key string) error
@@ -50,7 +50,7 @@ type goroutineCaller struct {
 	err         error
 }
 
-// connectGoroutines returns callers that share one client, unless they are apart.
+// connectGoroutines returns callers that share one client, or with clientEach have one each.
 func connectGoroutines(ctx context.Context, j job, apart bool, dial func() (calls, error)) (*goroutineCallers, error) {
 	g := &goroutineCallers{work: j.work}
 	for i := range j.callers {
@@ -64,9 +64,11 @@ func connectGoroutines(ctx context.Context, j job, apart bool, dial func() (call
 		}
 		g.each = append(g.each, &goroutineCaller{client: g.clients[len(g.clients)-1]})
 	}
+
 	if !j.work.replays() {
 		return g, nil
 	}
+
 	err := g.inParallel(func(c *goroutineCaller) error {
 		c.written = freshKeys(replayedKeys)
 		return forKeys(ctx, c.written, c.client.guard)

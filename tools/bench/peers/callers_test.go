@@ -45,7 +45,7 @@ func TestAWrongAnswerEndsTheRun(t *testing.T) {
 	} {
 		s := fakeSystem{client: c}
 		if _, err := measureBriefly(t, s, s, twoCallers); !errors.Is(err, errWrong) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("a wrong response %s: error = %v, want %q", name, err, errWrong)
 		}
 	}
 }
@@ -69,7 +69,7 @@ func TestShortTurnsFindASlowdownOnAMachineThatDrifts(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := figures[1].OpsPerSecond / figures[0].OpsPerSecond; got < 0.83 || got > 0.87 {
-			t.Errorf("the ratio is %v", got)
+			t.Errorf("measured ratio of the rates = %v, want 0.83 to 0.87", got)
 		}
 	})
 }
@@ -113,16 +113,18 @@ func TestAProxyThatRunsTheServiceTwiceEndsTheRun(t *testing.T) {
 	}))
 	defer twice.Close()
 	p.address = twice.Listener.Addr().String()
+
 	connected, err := p.connect(t.Context(), job{guard, 2})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer connected.disconnect()
+
 	if _, err := connected.callFor(t.Context(), shortestTurn); err != nil {
 		t.Fatal(err)
 	}
 	if err := connected.verify(t.Context()); err == nil || !strings.Contains(err.Error(), "the service ran") {
-		t.Error(err)
+		t.Errorf("verify after each request ran twice: error = %v, want one that counts the runs of the service", err)
 	}
 }
 
@@ -135,19 +137,21 @@ func TestJoinedCallersShareASendAndItsError(t *testing.T) {
 			<-proceed
 			return fmt.Errorf("%d items", len(items))
 		})
+
 		errs := make([]error, pipelines+5)
 		for i := range errs {
 			go func() { errs[i] = send(t.Context(), i) }()
 			synctest.Wait()
 		}
 		if len(sent) != pipelines {
-			t.Errorf("%d sends are under way", len(sent))
+			t.Errorf("%d sends are under way, want one for each of the %d pipelines", len(sent), pipelines)
 		}
+
 		close(proceed)
 		synctest.Wait()
 		for i, err := range errs {
 			if want := map[bool]string{true: "1 items", false: "5 items"}[i < pipelines]; fmt.Sprint(err) != want {
-				t.Errorf("caller %d: %v, want %s", i, err, want)
+				t.Errorf("caller %d: error of its batch = %v, want %s", i, err, want)
 			}
 		}
 	})

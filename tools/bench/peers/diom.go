@@ -48,7 +48,7 @@ election_timeout_min_ms = 60000
 election_timeout_max_ms = 90000
 `
 
-// findDiom returns the absolute path of the server. It refuses one whose commit cannot be told.
+// findDiom returns the absolute path of the server. It refuses one whose commit is unknown.
 func findDiom(bin string) (string, error) {
 	path, err := exec.LookPath(bin)
 	if err == nil {
@@ -64,7 +64,7 @@ func findDiom(bin string) (string, error) {
 }
 
 // diomCommit returns the commit and the date of the clone that has the server. The server itself
-// tells only a version, which many commits share.
+// reports only a version, which many commits share.
 func diomCommit(bin string) (string, error) {
 	dir := filepath.Dir(bin)
 	manifest, _ := output("git", "-C", dir, "show", "HEAD:server/Cargo.toml")
@@ -148,6 +148,7 @@ func (d *diom) leader(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
+
 		followers := 0
 		for _, n := range status.Nodes {
 			if n.State == "follower" {

@@ -37,7 +37,7 @@ func ServeEcho() error {
 	}))
 }
 
-// echo measures that server, in a process of its own, with a net/http client.
+// echo measures ServeEcho, in a process of its own, with a net/http client.
 func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -48,6 +48,7 @@ func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 		return limit{}, err
 	}
 	defer localcluster.Stop(syscall.SIGTERM, server)
+
 	url := ""
 	err = await(ctx, "the echo", []*localcluster.Process{server}, func(context.Context) error {
 		said, err := os.ReadFile(server.Log)
@@ -60,6 +61,7 @@ func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 	if err != nil {
 		return limit{}, err
 	}
+
 	body := `{"key":"` + freshKey() + `","response":"` + responseTo(freshKey()) + `"}`
 	start := func(int) (bench.Op, error) {
 		c := &http.Client{Transport: &http.Transport{}}
@@ -80,6 +82,7 @@ func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 			return 1, nil
 		}, nil
 	}
+
 	got, err := bench.Load{
 		Clients: echoClients, For: each, Warmup: each / 4, Start: start,
 		CPU: func() (time.Duration, error) { return host.TreeCPU([]int{server.Pid()}) },

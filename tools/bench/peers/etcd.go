@@ -40,11 +40,13 @@ func (e *etcd) begin(ctx context.Context, dir string) error {
 			return err
 		}
 	}
+
 	var members []string
 	for i := range 3 {
 		members = append(members, fmt.Sprintf("n%d=%s", i+1, scheme+localcluster.Address(port+3+i)))
 		e.endpoints = append(e.endpoints, scheme+localcluster.Address(port+i))
 	}
+
 	for i, member := range members {
 		name, peer, _ := strings.Cut(member, "=")
 		args := []string{
@@ -60,6 +62,7 @@ func (e *etcd) begin(ctx context.Context, dir string) error {
 		}
 		e.nodes = append(e.nodes, p)
 	}
+
 	return await(ctx, "etcd", e.nodes, func(ctx context.Context) error {
 		_, err := e.leader(ctx)
 		return err

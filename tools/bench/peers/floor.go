@@ -21,7 +21,7 @@ type limit struct {
 	Rate      float64 `json:"perSecond"`
 }
 
-// limitF is the unit in which a reserve is measured.
+// limitF names the limit F, which is the unit in which a reserve is measured.
 const limitF = "F: write 4 KiB into preallocated space, fdatasync"
 
 // floors measures all limits in dir, each for about the given time.
@@ -81,6 +81,7 @@ func preallocated(ctx context.Context, dir string, each time.Duration) (limit, e
 		return limit{}, err
 	}
 	defer file.Close()
+
 	// The space is written and not only allocated: the first write to allocated space
 	// also changes the file system's journal.
 	zeros := make([]byte, 1<<20)
@@ -92,6 +93,7 @@ func preallocated(ctx context.Context, dir string, each time.Duration) (limit, e
 	if err := file.Sync(); err != nil {
 		return limit{}, err
 	}
+
 	body := make([]byte, page)
 	return repeat(ctx, limitF, each, func(i int) error {
 		body[0]++
@@ -135,12 +137,14 @@ func boltPuts(ctx context.Context, dir string, each time.Duration, puts int) (li
 		return limit{}, err
 	}
 	defer db.Close()
+
 	value := make([]byte, 256)
 	bucket := []byte("log")
 	err = db.Update(func(tx *bbolt.Tx) error { _, err := tx.CreateBucket(bucket); return err })
 	if err != nil {
 		return limit{}, err
 	}
+
 	next := 0
 	name := fmt.Sprintf("bbolt, commit of %d puts", puts)
 	if puts == 1 {

@@ -15,9 +15,11 @@ func joined[T any](pipelines int, send func(context.Context, ...T) error) func(c
 		done  chan struct{}
 		err   error
 	}
+
 	var mu sync.Mutex
 	var open *group
 	places := make(chan struct{}, pipelines)
+
 	return func(ctx context.Context, items ...T) error {
 		mu.Lock()
 		first := open == nil
@@ -31,6 +33,7 @@ func joined[T any](pipelines int, send func(context.Context, ...T) error) func(c
 			<-g.done
 			return g.err
 		}
+
 		places <- struct{}{}
 		runtime.Gosched() // callers that were just answered may still join
 		mu.Lock()

@@ -21,7 +21,7 @@ type figure struct {
 	P99          float64 `json:"p99Ms"`
 	ServerCPU    float64 `json:"serverCpuUs"`
 	ClientCPU    float64 `json:"clientCpuUs"`
-	ClientBytes  float64 `json:"clientBytes,omitempty"` // allocated for an operation; only a Go program tells them
+	ClientBytes  float64 `json:"clientBytes,omitempty"` // allocated for an operation; only from a Go program
 	// OtherCPU is the fraction of all cores that neither the system nor its clients
 	// used: kernel threads, the idle systems, and other programs.
 	OtherCPU float64 `json:"otherCpu"`

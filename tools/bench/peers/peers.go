@@ -41,11 +41,13 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 	if err != nil {
 		return err
 	}
+
 	var failed []error
 	for _, part := range parts {
 		if ctx.Err() != nil {
 			break
 		}
+
 		before, began := len(c.Figures), time.Now()
 		err := c.measurePart(ctx, part)
 		if err != nil {
@@ -59,6 +61,7 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 		}
 		fmt.Fprintf(os.Stderr, "%s took %s\n", part, time.Since(began).Round(time.Second))
 	}
+
 	failed = append(failed, ctx.Err(), c.publish("machine"))
 	fmt.Fprintf(os.Stderr, "raw figures: %s\n", c.options.JSON)
 	return errors.Join(failed...)
@@ -91,12 +94,14 @@ func (c *comparison) measurePart(ctx context.Context, part string) error {
 	if part == partFloor {
 		return c.measureFloor(ctx)
 	}
+
 	root, err := os.Getwd()
 	if err != nil {
 		return err
 	}
 	dir := filepath.Join(c.options.Dir, part)
 	defer os.RemoveAll(dir)
+
 	systems := newSystems(root, c.binaries, c.options.OncedArgs)
 	for _, name := range c.needed(part) {
 		at := filepath.Join(dir, name)
@@ -107,6 +112,7 @@ func (c *comparison) measurePart(ctx context.Context, part string) error {
 		if err := systems[name].begin(ctx, at); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
+
 		f := systems[name].facts()
 		if strings.HasSuffix(name, twinSuffix) {
 			f.Name += twinSuffix
@@ -116,6 +122,7 @@ func (c *comparison) measurePart(ctx context.Context, part string) error {
 			c.Systems = append(c.Systems, f)
 		}
 	}
+
 	stopProfile, err := startProfile(c.options.Profiles, part)
 	if err != nil {
 		return err

@@ -40,6 +40,7 @@ func (p *postgres) begin(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	data := filepath.Join(dir, "data")
 	initdb, err := launch(dir, "initdb", owner, filepath.Join(bin, "initdb"), "-D", data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C")
 	if err != nil {
@@ -54,6 +55,7 @@ func (p *postgres) begin(ctx context.Context, dir string) error {
 	if !initdb.Cmd.ProcessState.Success() {
 		return initdb.Ended()
 	}
+
 	port, err := localcluster.FreePorts(1)
 	if err != nil {
 		return err
@@ -65,6 +67,7 @@ func (p *postgres) begin(ctx context.Context, dir string) error {
 	if p.server, err = launch(dir, "postgres", owner, filepath.Join(bin, "postgres"), args...); err != nil {
 		return err
 	}
+
 	p.url = fmt.Sprintf("postgres://postgres@127.0.0.1:%d/postgres?sslmode=disable", port)
 	return await(ctx, "PostgreSQL", []*localcluster.Process{p.server}, func(ctx context.Context) error {
 		c, err := pgx.Connect(ctx, p.url)
@@ -132,8 +135,8 @@ const (
 	readRow   = `SELECT settled, response FROM guarded WHERE key = $1`
 )
 
-// guardRow is a guarded operations on one connection. It needs two transactions, because the guarded work
-// happens between them.
+// guardRow is a guarded operation on one connection. It needs two transactions, because the
+// guarded work happens between them.
 func guardRow(ctx context.Context, c *pgx.Conn, key string) error {
 	var token string
 	if err := c.QueryRow(ctx, claimRow, key, claim(key)).Scan(&token); err != nil {

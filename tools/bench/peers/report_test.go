@@ -37,7 +37,7 @@ func TestRatiosAreTakenWithinARound(t *testing.T) {
 		}
 	}
 	if got := r.ratioTable("guard"); !strings.HasSuffix(got, "| 4.00 x | 3.52 to 4.53 |\n") {
-		t.Errorf("%+v", got)
+		t.Errorf("table of ratios:\n%swant 4.00 x with the interval 3.52 to 4.53", got)
 	}
 }
 
@@ -46,7 +46,7 @@ func TestAPartWithoutARowIsNotWhole(t *testing.T) {
 	r.Figures = slices.DeleteFunc(r.Figures, func(f figure) bool { return f.System == nameNginx })
 	for _, b := range r.blocks() {
 		if b.whole == slices.Contains([]string{"gateway", "machine"}, b.name) {
-			t.Errorf("%s is whole: %v", b.name, b.whole)
+			t.Errorf("without the rows of nginx, block %s: complete = %t, want %t", b.name, b.whole, !b.whole)
 		}
 	}
 }
@@ -59,7 +59,7 @@ func TestARoundWithFailedCallsOfThePeerIsLeftOut(t *testing.T) {
 		{Part: "guard", Round: 1, System: nameEtcd, Work: guard, Clients: 64, OpsPerSecond: 1, Errors: map[string]int64{"timeout": 1}},
 	}}
 	if got := r.ratioTable("guard"); !strings.HasSuffix(got, "| 3.00 x | – |\n") {
-		t.Errorf("%+v", got)
+		t.Errorf("table of ratios:\n%swant 3.00 x from the round without failed calls, and no interval", got)
 	}
 }
 
@@ -79,7 +79,7 @@ func TestOptionsChooseTheSystems(t *testing.T) {
 	} {
 		chosen, err := choose(c.options)
 		if got := strings.Join(chosen.needed(c.part), " "); got != want || err != nil {
-			t.Errorf("%+v: %q, %v", c, got, err)
+			t.Errorf("systems needed for %+v = %q, %v, want %q", c, got, err, want)
 		}
 	}
 }

@@ -34,6 +34,7 @@ func (v *valkey) begin(ctx context.Context, dir string) error {
 		return err
 	}
 	v.address = localcluster.Address(port)
+
 	for i := range 1 + v.replicas {
 		name := fmt.Sprintf("n%d", i+1)
 		args := append([]string{"--bind", "127.0.0.1", "--port", strconv.Itoa(port + i), "--appenddirname", name, "--dbfilename", name + ".rdb"}, valkeySettings...)
@@ -45,11 +46,13 @@ func (v *valkey) begin(ctx context.Context, dir string) error {
 			return err
 		}
 		v.nodes = append(v.nodes, p)
+
 		// A replica that finds no primary waits for a second.
 		if err := await(ctx, "valkey", v.nodes, func(context.Context) error { return listens(localcluster.Address(port + i)) }); err != nil {
 			return err
 		}
 	}
+
 	c := v.dial(1)
 	defer c.Close()
 	return await(ctx, "valkey", v.nodes, func(ctx context.Context) error {
@@ -82,6 +85,7 @@ func (v *valkey) connect(ctx context.Context, j job) (callers, error) {
 			return writeDurably(ctx, c, min(1, v.replicas), cmds...)
 		}
 		read := func(ctx context.Context, cmds ...goredis.Cmder) error { return pipeline(ctx, c, cmds) }
+
 		if j.work == guardJoined || j.work == replayJoined {
 			// With two, the server has work while callers read their answers. But two that
 			// wait for replicas stall each other, and reach a third of the rate of one.
@@ -91,6 +95,7 @@ func (v *valkey) connect(ctx context.Context, j job) (callers, error) {
 			}
 			write, read = joined(pipelines, write), joined(pipelines, read)
 		}
+
 		return calls{
 			guard: func(ctx context.Context, key string) error {
 				claimed := goredis.NewBoolCmd(ctx, "set", key, claim(key), "px", ttl.Milliseconds(), "nx")

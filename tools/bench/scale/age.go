@@ -45,6 +45,7 @@ func (r *runner) age(ctx context.Context) error {
 		return err
 	}
 	defer shared.Close()
+
 	var count atomic.Int64
 	operate := func(ctx context.Context) (int, error) { return 1, agedOperation(ctx, shared, int(count.Add(1))) }
 	var samples []sample
@@ -56,11 +57,13 @@ func (r *runner) age(ctx context.Context) error {
 	if err := errors.Join(err, k.firstFailure(), c.Ready()); err != nil {
 		return err
 	}
+
 	for i := range samples {
 		second := span{samples[i].at.Add(-time.Second), samples[i].at}
 		took, _, _ := k.split([]span{second})
 		samples[i].p99 = ms(table.Quantile(took, 0.99))
 	}
+
 	uneven := judge(samples, &r.table)
 	r.table.add("guarded operations", float64(len(k.all)), whole, fmt.Sprintf("%d turnovers in %d s; none failed", turnovers, len(samples)))
 	if r.Document != "" {

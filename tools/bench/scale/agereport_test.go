@@ -16,7 +16,7 @@ func TestJudge(t *testing.T) {
 		samples := []sample{even, even, even, even}
 		change(samples)
 		if err := judge(samples, new(figures)); fmt.Sprint(err) != want {
-			t.Errorf("got %v, want %s", err, want)
+			t.Errorf("judging the ageing run: error = %v, want %s", err, want)
 		}
 	}
 }

@@ -32,6 +32,7 @@ func (r *runner) archive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	// The model counts bytes and the comparison counts processor time, so they can run together.
 	modelling, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -42,6 +43,7 @@ func (r *runner) archive(ctx context.Context) error {
 		modelled, err = r.modelFigures(modelling, r.hourly)
 		modelDone <- err
 	}()
+
 	if err := r.compareCosts(ctx, b); err != nil {
 		cancel()
 		<-modelDone
@@ -50,6 +52,7 @@ func (r *runner) archive(ctx context.Context) error {
 	if err := <-modelDone; err != nil {
 		return fmt.Errorf("the model: %w", err)
 	}
+
 	for _, f := range modelled {
 		if strings.HasSuffix(f.what, hourlyBase) {
 			r.table.add("in the model of "+f.what, f.value, f.unit, f.note)
@@ -73,11 +76,13 @@ func (r *runner) compareCosts(ctx context.Context, b *bulk) error {
 		r.say("archive: seconds of processor time: %+.2f; the baseline: %+.2f", with, before)
 		ours, theirs = append(ours, with), append(theirs, before)
 	}
+
 	version, err := exec.CommandContext(ctx, r.Baseline, "version").Output()
 	if err != nil {
 		return fmt.Errorf("the version of the baseline: %w", err)
 	}
 	r.table.add("records", float64(b.records()), whole, "the baseline is `"+strings.TrimSpace(string(version))+"`")
+
 	compare := func(what string, figure func(costs) float64) {
 		var our, their, ratios []float64
 		for i := range ours {

@@ -103,7 +103,8 @@ func (b *bulk) loadLastStep(ctx context.Context) (err error) {
 	dir := filepath.Join(b.dir, storage.StateDir, "1")
 	options := &pebble.Options{DisableWAL: true, ErrorIfNotExists: true, DisableAutomaticCompactions: true, Logger: silent{}}
 	options.Levels[0] = pebble.LevelOptions{FilterPolicy: bloom.FilterPolicy(10), BlockSize: 16 << 10} // as a node has them
-	options.L0StopWritesThreshold = math.MaxInt32                                                      // nothing would end the stop
+	// Without compactions, a write stall would never end.
+	options.L0StopWritesThreshold = math.MaxInt32
 	options.DisableTableStats = true
 	options.EnsureDefaults()
 	db, err := pebble.Open(dir, options)
@@ -111,11 +112,13 @@ func (b *bulk) loadLastStep(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
+
 	l := &loader{db: db, dir: dir, options: options.MakeWriterOptions(0, db.TableFormat())}
 	m, _, err := fsm.Open(l)
 	if err != nil {
 		return err
 	}
+
 	w := writer{m: m}
 	step := len(b.Steps) - 1
 	for layer, records := range b.layers(step) {
@@ -126,6 +129,7 @@ func (b *bulk) loadLastStep(ctx context.Context) (err error) {
 			ttl = time.Second
 		}
 		l.ok(w.setPolicy(time.Now(), ttl, defaultTTL+defaultRetention-ttl))
+
 		for made := 0; made < records && l.ok(ctx.Err()); made += entrySize {
 			l.ok(w.plant(time.Now(), min(entrySize, records-made), func(i int) operation { return b.operation(step, layer, records, made+i) }))
 		}

@@ -30,12 +30,14 @@ func (r *runner) bytes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r.table.add("records", float64(b.records()), whole, "one in eight with its response")
 	r.table.add("state on the disk", state/1e6, megabytes, fmt.Sprintf("%.0f bytes a record; none waits for a compaction", state/float64(b.records())))
 	took := func(what string, d time.Duration) {
 		r.say("bytes: %s: %.0f s", what, d.Seconds())
 		r.table.add(what, d.Seconds(), seconds, number(state/1e6/d.Seconds(), megabytes)+" of state a second")
 	}
+
 	archive := filepath.Join(r.Dir, "archive-of-bytes")
 	c, err := r.startable(b, r.Onced, 2, "--archive", archive)
 	if err != nil {
@@ -47,6 +49,7 @@ func (r *runner) bytes(ctx context.Context) error {
 	if err := r.drop(c); err != nil {
 		return err
 	}
+
 	if err := localcluster.DropCache(archive); err != nil {
 		return err
 	}
@@ -73,6 +76,7 @@ func (r *runner) archiveAndJoin(ctx context.Context, c *cluster, b *bulk, took f
 	if err := c.Start(ctx, first); err != nil {
 		return err
 	}
+
 	alone := &cluster{Cluster: &localcluster.Cluster{Plan: c.Plan, Members: c.Members[:1]}}
 	var loaded span
 	k, err := alone.beside(ctx, bench.Load{Clients: upkeepCallers, Rate: bytesRate}, b.newKeys, func(ctx context.Context) error {
@@ -89,6 +93,7 @@ func (r *runner) archiveAndJoin(ctx context.Context, c *cluster, b *bulk, took f
 			}
 			took(step[1], at.Sub(began))
 		}
+
 		joining := time.Now()
 		if err := c.join(ctx, second, noBackups); err != nil {
 			return err
@@ -96,6 +101,7 @@ func (r *runner) archiveAndJoin(ctx context.Context, c *cluster, b *bulk, took f
 		took("a join, from the new node's start to its vote", time.Since(joining))
 		return nil
 	})
+
 	all := len(k.all)
 	k.all = slices.DeleteFunc(k.all, func(c call) bool { // too slow a machine is a result, and no error
 		return errors.Is(c.err, client.ErrUnavailable) || errors.Is(c.err, client.ErrOverloaded)
@@ -104,6 +110,7 @@ func (r *runner) archiveAndJoin(ctx context.Context, c *cluster, b *bulk, took f
 	if err := errors.Join(err, k.firstFailure(), t.count(k, loaded)); err != nil {
 		return err
 	}
+
 	r.table.add("guarded operations meanwhile", t.rate(), perSecond,
 		fmt.Sprintf("%d of %d got no decision; p99 %s, worst %s", all-len(k.all), all,
 			number(t.p99(), milliseconds), number(ms(table.Quantile(t.latencies, 1)), milliseconds)))

@@ -32,6 +32,7 @@ func (r *runner) count(ctx context.Context) error {
 	if err := c.Start(ctx, n); err != nil {
 		return err
 	}
+
 	start, err := r.restartUnderLoad(ctx, c, b)
 	if err != nil {
 		return err
@@ -42,6 +43,7 @@ func (r *runner) count(ctx context.Context) error {
 		return err
 	}
 	r.say("count: the key filter is built")
+
 	var k rounds
 	var storms []turn
 	var stormy []float64
@@ -55,6 +57,7 @@ func (r *runner) count(ctx context.Context) error {
 			return err
 		}
 		k.add(r, old, young)
+
 		beside, storm, err := r.storm(ctx, c, b)
 		if err != nil {
 			return err
@@ -62,15 +65,18 @@ func (r *runner) count(ctx context.Context) error {
 		r.say("count: %.0f a second beside %.0f duplicates", beside.rate(), storm.rate())
 		storms, stormy = append(storms, storm), append(stormy, beside.rate()/old.rate())
 	}
+
 	last := storms[len(storms)-1].last
 	records, state := last.sum("onced_records"), last.sum("onced_state_bytes")
 	r.table.add("records", records, whole, "")
 	r.table.add("state on the disk", state/1e6, megabytes, fmt.Sprintf("%.0f bytes a record", state/records))
 	k.report(&r.table)
+
 	r.table.add("restart under load, kill -9 to ready", start.ready.Seconds(), seconds, "once")
 	r.table.add("new keys in the first minute after that, against later", start.first.rate()/medianOf(k.old, turn.rate), times,
 		fmt.Sprintf("once; %s, p99 %s", number(start.first.rate(), perSecond), number(start.first.p99(), milliseconds)))
 	r.table.add("kill -9 until the key filter is built", built.Sub(start.killed).Seconds(), seconds, "once; under load in the first minute")
+
 	r.table.add("new keys beside old duplicates, against without", table.Median(stormy), times, "rounds: "+table.Range(stormy))
 	r.table.add("those duplicates", medianOf(storms, turn.rate), perSecond,
 		fmt.Sprintf("%d callers; p99 %s", stormCallers, number(medianOf(storms, turn.p99), milliseconds)))
@@ -93,6 +99,7 @@ func (r *runner) restartUnderLoad(ctx context.Context, c *cluster, b *bulk) (sta
 		if err := pause(ctx, r.turn); err != nil {
 			return err
 		}
+
 		n.Kill()
 		if err := errors.Join(os.Remove(n.Log), localcluster.DropCache(n.Data)); err != nil {
 			return err
@@ -107,6 +114,7 @@ func (r *runner) restartUnderLoad(ctx context.Context, c *cluster, b *bulk) (sta
 	if err != nil {
 		return start, err
 	}
+
 	k.all = slices.DeleteFunc(k.all, func(one call) bool { return one.began.Before(after.from) })
 	start.ready = after.from.Sub(start.killed)
 	start.first.took = after.to.Sub(after.from)

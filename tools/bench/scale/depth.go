@@ -15,7 +15,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// The part depth lives through twelve days under the default policy, with the real state machine
+// The part depth simulates twelve days under the default policy, with the real state machine
 // and engine. Records and levels are a thousand times smaller, so the tree is as deep as the real one.
 
 const (
@@ -95,10 +95,12 @@ func reportModel(to *figures, rate float64, hours []modelHour) {
 		fresh += added
 		mostFresh = max(mostFresh, added/hour.bytes())
 	}
+
 	count := float64(len(hours) - 1)
 	written := float64(last.written-first.written) / float64(last.operations-first.operations)
 	real := func(bytes float64) string { return number(bytes*modelScale/1e9, gigabytes) }
 	at := number(rate, whole) + " a second: "
+
 	to.add(at+"bytes of state for a record", state/records, whole,
 		fmt.Sprintf("%s records in the model; at full size %s, at most %s", number(records/count, whole), real(state/count), real(largest)))
 	to.add(at+"bytes of tables written for an operation", written, whole, "at full size "+number(written*rate/1e6, megabytes)+" a second")
@@ -118,12 +120,14 @@ func (r *runner) model(ctx context.Context, dir string, records int) (hours []mo
 	if err != nil {
 		return nil, err
 	}
+
 	w := &writer{m: m}
 	began := time.Now().Add(-modelHours * time.Hour)
 	err = w.apply(began, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: seedCluster}, &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
 	if err != nil {
 		return nil, err
 	}
+
 	between := time.Duration(keptHours) * time.Hour / time.Duration(records/modelBurst)
 	var hour modelHour
 	for age := time.Duration(0); len(hours) < modelHours; age += between {

@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/tools/bench/table"
 )
 
-// keepingShare is the share of the steady state's records that each cluster of keeping has.
+// keepingShare is the share of the steady state's records that each cluster of the part keeping has.
 const keepingShare = 0.25
 
 // keeping compares two clusters in the steady state, of which one keeps its keys for ever. They
@@ -20,6 +20,7 @@ func (r *runner) keeping(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	due := dueShare * trial.rate()
 	size := max(leastPrepared, int(keepingShare*float64(r.turning)))
 	var clusters [2]*cluster
@@ -32,6 +33,7 @@ func (r *runner) keeping(ctx context.Context) error {
 			return err
 		}
 	}
+
 	var turns [2][]turn
 	for range 1 + r.Rounds { // the first warms up
 		for i, c := range clusters {

@@ -15,17 +15,17 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// A bulk takes long to make, so --keep keeps it. Each step works on hard links to the tables of
+// A bulkState takes long to make, so --keep keeps it. Each step works on hard links to the tables of
 // the one before, and gets its name when it is complete. So a run may end at any moment, and the
-// next one goes on. Nodes run on such copies too, and leave the bulk as it is.
+// next one goes on. Nodes run on such copies too, and leave the kept state as it is.
 
-// stepsFile is the bulk as JSON, in its directory.
+// stepsFile is the bulkState as JSON, in its directory.
 const stepsFile = "steps.json"
 
 // errOnlyMade ends a part after its data is made.
 var errOnlyMade = errors.New("the data is made, and nothing was to be measured")
 
-// keptBulk returns a bulk with at least so many records, or with as many as --make-for allows.
+// keptBulk returns a state with at least so many records, or with as many as --make-for allows.
 func (r *runner) keptBulk(ctx context.Context, name string, thin bool, records int) (b *bulk, err error) {
 	folder := filepath.Join(cmp.Or(r.Keep, r.Dir), name)
 	if err := os.MkdirAll(folder, 0o700); err != nil {
@@ -36,9 +36,11 @@ func (r *runner) keptBulk(ctx context.Context, name string, thin bool, records i
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
+
 	if b, err = newestBulk(folder, thin); err != nil {
 		return nil, err
 	}
+
 	making, cancel := context.WithTimeout(ctx, cmp.Or(r.MakeFor, 1000*time.Hour))
 	defer cancel()
 	for b.records() < records {
@@ -52,13 +54,14 @@ func (r *runner) keptBulk(ctx context.Context, name string, thin bool, records i
 		b = next
 		r.say("%s: made %s of %s records", name, sized(b.records()), sized(records))
 	}
+
 	if r.MakeOnly {
 		return nil, errOnlyMade
 	}
 	return b, nil
 }
 
-// newestBulk returns the largest complete bulk in a folder, which may be one without records.
+// newestBulk returns the largest complete state in a folder, which may be one without records.
 func newestBulk(folder string, thin bool) (*bulk, error) {
 	entries, err := os.ReadDir(folder)
 	if err != nil {
@@ -82,11 +85,12 @@ func newestBulk(folder string, thin bool) (*bulk, error) {
 	return b, json.Unmarshal(text, b)
 }
 
-// grown returns a bulk with one more step, and removes b.
+// grown returns a state with one more step, and removes b.
 func (b *bulk) grown(ctx context.Context, folder string, records int) (*bulk, error) {
 	if len(b.Steps) == mostSteps {
 		return nil, fmt.Errorf("%s has no room for more than %d steps", folder, mostSteps)
 	}
+
 	draft := filepath.Join(folder, "draft")
 	if err := os.RemoveAll(draft); err != nil { // left by a run that was killed
 		return nil, err
@@ -95,10 +99,12 @@ func (b *bulk) grown(ctx context.Context, folder string, records int) (*bulk, er
 	if err := b.giveTo(&node{Node: localcluster.Node{ID: "n1", Peer: localcluster.Address(1), Data: draft}}); err != nil {
 		return nil, err
 	}
+
 	next := &bulk{Thin: b.Thin, Steps: append(b.Steps[:len(b.Steps):len(b.Steps)], records), dir: draft}
 	if err := next.loadLastStep(ctx); err != nil {
 		return nil, err
 	}
+
 	text, err := json.Marshal(next)
 	if err != nil {
 		return nil, err
@@ -106,6 +112,7 @@ func (b *bulk) grown(ctx context.Context, folder string, records int) (*bulk, er
 	if err := os.WriteFile(filepath.Join(draft, stepsFile), text, 0o600); err != nil {
 		return nil, err
 	}
+
 	next.dir = filepath.Join(folder, strconv.Itoa(next.records()))
 	if err := os.Rename(draft, next.dir); err != nil {
 		return nil, err

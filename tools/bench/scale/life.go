@@ -47,6 +47,7 @@ func (r *runner) life(ctx context.Context) error {
 	}
 	defer l.short.Close()
 	defer l.operator.Close()
+
 	loading, endLoad := context.WithCancel(ctx)
 	var load sync.WaitGroup
 	load.Go(func() { l.run(loading) })
@@ -98,6 +99,7 @@ func (c *cluster) prepareLiving(ctx context.Context) error {
 	if err := localcluster.Await(ctx, c.Patience, accepted, c.Members...); err != nil {
 		return err
 	}
+
 	for _, name := range []string{shortNamespace, keptNamespace} {
 		policy := fmt.Sprintf(`{"ttl":%q,"retention":%q,"maxResponseBytes":%d,"keepForever":%t}`,
 			lifeTTL, lifeRetention, smallestResponse<<lifeSizes, name == keptNamespace)
@@ -105,6 +107,7 @@ func (c *cluster) prepareLiving(ctx context.Context) error {
 			return err
 		}
 	}
+
 	said, err := ask(http.MethodPost, "/v1/tokens", fmt.Sprintf(`{"name":"shop","role":"write","namespaces":[%q,%q]}`, shortNamespace, keptNamespace))
 	if err != nil {
 		return err
@@ -141,6 +144,7 @@ func (r *runner) watchLife(ctx context.Context, l *living, archive string) (mome
 		defer file.Close()
 		raw = file
 	}
+
 	began, tick := time.Now(), time.Tick(sampleEvery)
 	for time.Since(began) < cmp.Or(r.For, lifeLength) {
 		<-tick
@@ -153,6 +157,7 @@ func (r *runner) watchLife(ctx context.Context, l *living, archive string) (mome
 		if err != nil {
 			return nil, err
 		}
+
 		if err := json.NewEncoder(raw).Encode(m); err != nil {
 			return nil, err
 		}
@@ -166,7 +171,7 @@ func (r *runner) watchLife(ctx context.Context, l *living, archive string) (mome
 }
 
 // countEffects repeats the kept keys of the first minute at each node. It returns an error if
-// any key has run twice, or any story has failed.
+// any key has run twice, or any action has failed.
 func (r *runner) countEffects(ctx context.Context, l *living) (err error) {
 	early := l.keptKeys[:min(len(l.keptKeys), keptPerBeat*int(time.Minute/beat))]
 	if len(early) == 0 {

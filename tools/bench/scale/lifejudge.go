@@ -9,7 +9,7 @@ import (
 )
 
 // A run is judged by its last quarter against its second. Caches and the archive fill in
-// the first. Each quarter has several turns of every cycle, so the low value of a sawtooth is
+// the first. Each quarter has several repeats of every cycle, so the low value of a sawtooth is
 // the same in both, and a leak lifts it.
 
 const (
@@ -61,8 +61,8 @@ func (q quantity) lowOf(line []float64) float64 {
 	return table.Quantile(line, outliers)
 }
 
-// cycle is something that a node does again and again. turned says whether it has done so between
-// two samples.
+// cycle is something that a node does again and again. ranBetween says whether it has done so
+// between two samples.
 type cycle struct {
 	name   string
 	turned func(before, now reading) bool
@@ -80,7 +80,7 @@ var cycles = []cycle{
 }
 
 // judgeLife returns the figures of a run. Its error names each quantity that grows, and each cycle
-// that has not turned: a flat line would then prove nothing.
+// that has run too rarely: a flat line would then prove nothing.
 func judgeLife(moments []moment) (all figures, err error) {
 	second, last := quarterOf(moments, 2), quarterOf(moments, 4)
 	if n := min(len(second), len(last)); n < fewestSamples {
@@ -95,7 +95,7 @@ func judgeLife(moments []moment) (all figures, err error) {
 	return all, errors.Join(err, judgeKept(last))
 }
 
-// quarterOf returns the moments of the nth quarter of a run's time.
+// quarterOf returns the samples of the nth quarter of a run's time.
 func quarterOf(moments []moment, n float64) []moment {
 	return slices.DeleteFunc(slices.Clone(moments), func(m moment) bool {
 		at := 4 * m.Seconds / moments[len(moments)-1].Seconds
@@ -145,7 +145,7 @@ func (q quantity) signed(v float64) string {
 	return "+" + number(v, q.unit)
 }
 
-// judge adds the fewest turns of any node to a table.
+// judge adds to a table how often the cycle ran on the node where it ran least.
 func (c cycle) judge(moments []moment, to *figures) (err error) {
 	turns := make([]float64, ageNodes)
 	for node := range turns {

@@ -42,7 +42,7 @@ func healthyHour(seed uint64) (moments []moment) {
 func TestHealthyLivesPass(t *testing.T) {
 	for seed := range uint64(20) {
 		if _, err := judgeLife(healthyHour(seed)); err != nil {
-			t.Errorf("seed %d: %v", seed, err)
+			t.Errorf("seed %d: an hour without a leak was judged to fail: %v", seed, err)
 		}
 	}
 }
@@ -79,7 +79,7 @@ func TestKeptKeysMayGrow(t *testing.T) {
 }
 
 func TestUnhealthyLivesFail(t *testing.T) {
-	// Each changes n2, and is told the share of the hour that has passed.
+	// Each changes n2, and is given the share of the hour that has passed.
 	for _, tc := range []struct {
 		want   string
 		change func(r *reading, hour float64)
@@ -94,7 +94,7 @@ func TestUnhealthyLivesFail(t *testing.T) {
 		{"growth of archive on n2: the low", func(r *reading, hour float64) { r.Archive += 50 * hour }},
 		{"growth of records of the short retention on n2: the low", func(r *reading, hour float64) { r.Records += 450 * hour }},
 
-		// A cache without a bound, a leak that begins late, and teeth that become ever higher.
+		// A cache without a bound, a leak that begins late, and a sawtooth whose peaks keep rising.
 		{"growth of heap on n2", func(r *reading, hour float64) { r.Heap += 200 * math.Sqrt(hour) }},
 		{"growth of goroutines on n2: the high", func(r *reading, hour float64) { r.Goroutines += max(0, 1000*(hour-0.85)) }},
 		{"growth of disk on n2: the high", func(r *reading, hour float64) { r.Disk += 250 * hour * math.Mod(30*hour, 1) }},
@@ -110,7 +110,7 @@ func TestUnhealthyLivesFail(t *testing.T) {
 			}
 			_, err := judgeLife(moments)
 			if got := fmt.Sprint(err); !strings.HasPrefix(got, tc.want) || strings.Contains(got, "\n") {
-				t.Errorf("seed %d: got %s, want only: %s", seed, got, tc.want)
+				t.Errorf("seed %d: judging an hour with a fault: error = %s, want only: %s", seed, got, tc.want)
 			}
 		}
 	}
@@ -121,7 +121,7 @@ func TestTooFewSamplesFail(t *testing.T) {
 	withoutSecondQuarter := append(hour[:450:450], hour[900:]...)
 	for _, moments := range [][]moment{nil, hour[:100], withoutSecondQuarter} {
 		if _, err := judgeLife(moments); !strings.Contains(fmt.Sprint(err), "at least 30 are needed") {
-			t.Errorf("%d samples: %v", len(moments), err)
+			t.Errorf("judging %d samples: error = %v, want one that asks for 30 in a quarter", len(moments), err)
 		}
 	}
 }

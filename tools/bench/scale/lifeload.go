@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	beat         = time.Second // the calls of one beat begin together, and so share log entries
+	beat         = time.Second // the calls of one tick begin together, and so share log entries
 	shortPerBeat = 11
 	keptPerBeat  = 5
 	lifeSizes    = 12 // responses of 64 bytes to 128 KiB
 
-	// storyTime is less than the ttl, so a repeat within a story is always replayed.
+	// storyTime is less than the ttl, so a repeat within an action is always replayed.
 	storyTime = lifeTTL - 5*time.Second
 )
 
@@ -47,7 +47,7 @@ func (e *effects) doubles() (keys []string) {
 	return keys
 }
 
-// story is what happens to one key, or on one connection. It is told the number of its beat.
+// story is what a caller does with one key, or on one connection. It is given the number of its tick.
 type story func(ctx context.Context, number int) error
 
 // living is the fixed load of the part life.
@@ -64,7 +64,7 @@ type living struct {
 	failures []error
 }
 
-// run begins the stories of each beat until ctx ends, and then lets those finish that have begun.
+// run begins the actions of each tick until ctx ends, and then lets those finish that have begun.
 func (l *living) run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -99,7 +99,7 @@ func (l *living) tell(ctx context.Context, s story, number int) {
 	}
 }
 
-// work returns a run that has its effect, and the response text.
+// work returns a function that counts its effect, and responds with text.
 func (l *living) work(text string) func(context.Context, client.Attempt) (string, error) {
 	return func(_ context.Context, a client.Attempt) (string, error) {
 		l.effects.add(a.Key)
@@ -186,7 +186,7 @@ func (l *living) repeatKept(ctx context.Context, c *client.Client, key string) e
 	return nil
 }
 
-// released gives a key back before its effect, and then runs it.
+// released releases a key before its effect, and then runs it.
 func (l *living) released(ctx context.Context, _ int) error {
 	call := newCall()
 	_, err := client.Do(ctx, l.short, call, func(context.Context, client.Attempt) (string, error) {
@@ -234,10 +234,12 @@ func (l *living) awaited(ctx context.Context, number int) error {
 		return err
 	}
 	defer visitor.Close()
+
 	call := newCall()
 	call.Wait = storyTime
 	waiting, leave := context.WithCancel(ctx)
 	defer leave()
+
 	var duplicate sync.WaitGroup
 	var waited error
 	_, err = client.Do(ctx, l.short, call, func(ctx context.Context, _ client.Attempt) (string, error) {
@@ -249,6 +251,7 @@ func (l *living) awaited(ctx context.Context, number int) error {
 		}
 		return call.Key, err
 	})
+
 	duplicate.Wait()
 	if errors.Is(waited, context.Canceled) {
 		return err

@@ -30,7 +30,7 @@ type reading struct {
 	Records, KeptRecords    float64 // of the two namespaces
 	Processor               float64 // seconds
 
-	// These show that its cycles turn.
+	// These show that its maintenance cycles run.
 	Collected, Snapshot, Backup float64 // the times of the last ones
 	EraseLag                    float64
 	OldestBase, NewestBase      string
@@ -52,6 +52,7 @@ func (c *cluster) read(ctx context.Context, n *node, archived string) (r reading
 	if err != nil {
 		return r, cmp.Or(n.Ended(), ctx.Err(), fmt.Errorf("%w: %w", errNoSample, err))
 	}
+
 	gauge := func(name string) float64 {
 		if m[name] == nil { // its line would be flat
 			err = errors.Join(err, errors.New("a node has no metric "+name))
@@ -88,6 +89,7 @@ func (r *reading) readFiles(n *node, archived string) error {
 	if err := json.Unmarshal(text, &file); err != nil {
 		return err
 	}
+
 	own := filepath.Join(archived, file.Identity.ClusterID, file.Identity.Instance)
 	bases, _ := os.ReadDir(filepath.Join(own, string(archive.KindBase))) // missing before the first base
 	for _, base := range bases {
@@ -98,6 +100,7 @@ func (r *reading) readFiles(n *node, archived string) error {
 			}
 		}
 	}
+
 	if r.Archive, err = megabytesBelow(own); err != nil {
 		return err
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/onced/onced/tools/bench/table"
 )
 
-// archiveUnderLoad saturates three young nodes with an archive and three without, in turns. All have
-// TLS and tokens. After its turn, the cluster with the archive vanishes under load.
+// archiveUnderLoad saturates three empty nodes with an archive and three without, alternately. All have
+// TLS and tokens. After its turn, the cluster with the archive is destroyed under load.
 func (r *runner) archiveUnderLoad(ctx context.Context) error {
 	var k rounds
 	var losses, logged []float64
@@ -39,6 +39,7 @@ func (r *runner) archiveUnderLoad(ctx context.Context) error {
 				return err
 			},
 		}
+
 		if round%2 == 1 {
 			slices.Reverse(turns)
 		}
@@ -49,6 +50,7 @@ func (r *runner) archiveUnderLoad(ctx context.Context) error {
 		}
 		k.add(r, with, without)
 	}
+
 	ratios := k.ratios()
 	r.table.add("peak rate with an archive in a directory, against without", table.Median(ratios), times,
 		fmt.Sprintf("%s against %s; %d rounds: %s", number(medianOf(k.old, turn.rate), perSecond), number(medianOf(k.young, turn.rate), perSecond),
@@ -107,9 +109,11 @@ func (r *runner) vanishingTurn(ctx context.Context, length time.Duration) (t tur
 			return t, lost, err
 		}
 	}
+
 	if t, err = c.takeTurn(ctx, newKeys, r.warmup, lasting(length)); err != nil {
 		return t, lost, err
 	}
+
 	var acks acknowledged
 	var ended time.Time
 	_, err = c.beside(ctx, bench.Load{Clients: clients}, acks.newKeys, func(ctx context.Context) error {
@@ -120,6 +124,7 @@ func (r *runner) vanishingTurn(ctx context.Context, length time.Duration) (t tur
 	if err := errors.Join(err, r.drop(c)); err != nil {
 		return t, lost, err
 	}
+
 	if c, _, err = r.restored(ctx, r.Onced, archive); err != nil {
 		return t, lost, err
 	}
@@ -133,6 +138,7 @@ func (r *runner) vanishingTurn(ctx context.Context, length time.Duration) (t tur
 	if missing > 0 {
 		lost.time = max(0, ended.Sub(acks.at[missing]))
 	}
+
 	bytes, err := bytesIn(archive)
 	lost.archivedBytes = bytes / 3 / float64(records)
 	return t, lost, errors.Join(err, r.drop(c))

@@ -41,6 +41,7 @@ func (r *runner) nodeProcessor(ctx context.Context) error {
 		return err
 	}
 	nodes := slices.Concat([]*node{leader}, followers)
+
 	r.say("processor: %d operations a second", pacedRate)
 	var before, after usage
 	k, err := c.beside(ctx, bench.Load{Clients: clients, Rate: pacedRate}, newKeys, func(ctx context.Context) (err error) {
@@ -52,6 +53,7 @@ func (r *runner) nodeProcessor(ctx context.Context) error {
 	if err := errors.Join(err, k.firstFailure()); err != nil {
 		return err
 	}
+
 	var paced turn
 	if err := paced.count(k, span{before.at, after.at}); err != nil {
 		return err
@@ -113,6 +115,7 @@ func (r *runner) reportCompaction(ctx context.Context, dir string) (err error) {
 	if _, err := s.OpenState(); err != nil {
 		return err
 	}
+
 	self, writtenBefore := []int{os.Getpid()}, s.States.Written()
 	before, err := host.TreeCPU(self)
 	if err != nil {
@@ -125,6 +128,7 @@ func (r *runner) reportCompaction(ctx context.Context, dir string) (err error) {
 	if err != nil {
 		return err
 	}
+
 	written := float64(s.States.Written()-writtenBefore) / 1e6
 	if written == 0 {
 		return errors.New("the compaction wrote nothing")

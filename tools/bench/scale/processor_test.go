@@ -23,7 +23,7 @@ func TestProcessorTimeIsThatOfOneNodeInASteadyState(t *testing.T) {
 		var all figures
 		err := reportUsage(&all, before, after, tc.added)
 		if got := fmt.Sprint(all.markdown(), err); !strings.Contains(got, tc.want) {
-			t.Errorf("no %q in\n%s", tc.want, got)
+			t.Errorf("report of the usage, and its error:\n%s\nwant it to contain %q", got, tc.want)
 		}
 	}
 }

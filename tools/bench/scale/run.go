@@ -53,12 +53,14 @@ func publish(ctx context.Context, o setup.Options, name string, rounds int, meas
 	if errors.Is(err, errOnlyMade) {
 		return nil
 	}
+
 	body := ours.markdown()
 	if err == nil && o.Against != "" {
 		var theirs figures
 		theirs, err = measureBuild(ctx, o, o.Against, measure)
 		body = ours.against(theirs)
 	}
+
 	load := fmt.Sprintf("; default settings unless a line says otherwise; key 40 bytes, response 64. Medians of %d", o.Rounds)
 	if name == "age" || name == "life" {
 		load = "" // their sections describe their loads and settings

@@ -22,8 +22,8 @@ type plan struct {
 	hourly   int   // records of the model of the part archive
 	tended   int   // records of the cluster under maintenance
 
-	turn   time.Duration // of a young cluster beside those two
-	warmup time.Duration // before each
+	turn   time.Duration // the usual length of a measurement under load
+	warmup time.Duration // before each turn
 }
 
 var (

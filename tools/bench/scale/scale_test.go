@@ -23,11 +23,11 @@ go_memstats_alloc_bytes 1.114592e+06
 		t.Fatal(err)
 	}
 	if m.sum("onced_term") != 2 || m.sum("go_memstats_alloc_bytes") != 1114592 || m.sum("onced_records") != 10 {
-		t.Errorf("%v", m)
+		t.Errorf("parsed metrics = %v, want term 2, 1114592 allocated bytes and 10 records", m)
 	}
 	for _, bad := range []string{"word\n", "onced_term two\n"} {
 		if _, err := parseMetrics(bad); err == nil {
-			t.Errorf("%q was read", bad)
+			t.Errorf("parsing the malformed metrics %q succeeded, want an error", bad)
 		}
 	}
 }
@@ -47,12 +47,12 @@ func TestNumber(t *testing.T) {
 		{286, megabytes, "286 MB"},
 	} {
 		if got := number(tc.v, tc.u); got != tc.want {
-			t.Errorf("%v %s: %s, want %s", tc.v, tc.u, got, tc.want)
+			t.Errorf("formatting %v with the unit %q = %s, want %s", tc.v, tc.u, got, tc.want)
 		}
 	}
 	for n, want := range map[int]string{10_000: "10k", 1_000_000: "1M", 2_500_000: "2.5M", 1234: "1234"} {
 		if got := sized(n); got != want {
-			t.Errorf("%d: %s, want %s", n, got, want)
+			t.Errorf("short form of %d = %s, want %s", n, got, want)
 		}
 	}
 }
@@ -70,7 +70,7 @@ func TestCalls(t *testing.T) {
 	}
 	during, beside, failed := k.split([]span{{at(100), at(200)}})
 	if len(during) != 3 || len(beside) != 2 || failed != 1 {
-		t.Errorf("during %v, beside %v, failed %d", during, beside, failed)
+		t.Errorf("calls in the span = %v, outside = %v, failed = %d, want 3, 2 and 1 calls", during, beside, failed)
 	}
 }
 
@@ -83,6 +83,6 @@ func TestFiguresAgainstAnotherBuild(t *testing.T) {
 	theirs.add("worst", 2, seconds, "")
 	const want = "| worst | 3 s | 6 s | 0.5x |\n| only here | 1 | – | – |\n| worst | 8 s | 2 s | 4x |\n"
 	if got := ours.against(theirs); !strings.HasSuffix(got, want) {
-		t.Error(got)
+		t.Errorf("table against another build:\n%swant at its end:\n%s", got, want)
 	}
 }

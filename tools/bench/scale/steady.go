@@ -11,8 +11,8 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// dueShare is the rate at which records become due, as a share of a young cluster's rate.
-// They do so during the young cluster's turns too, so it must be well below a half.
+// dueShare is the rate at which records become due, as a share of an empty cluster's rate.
+// They do so during the empty cluster's turns too, so it must be well below a half.
 const dueShare = 0.35
 
 // noBackups keeps a node that has joined from writing its first backup during a measurement.
@@ -31,6 +31,7 @@ func (r *runner) steadyState(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	fewest := float64(size)
 	restored := func(took time.Duration, m metrics) (bool, error) {
 		records, lag := m.sum("onced_records"), m.sum("onced_sweep_lag_seconds")
@@ -39,11 +40,13 @@ func (r *runner) steadyState(ctx context.Context) error {
 		}
 		return records >= float64(size) && lag < 1, nil
 	}
+
 	r.say("steady: warming up")
 	first, err := c.takeTurn(ctx, newKeys, 0, restored)
 	if err != nil {
 		return err
 	}
+
 	fewest = float64(size)
 	var k rounds
 	for range r.Rounds {
@@ -57,6 +60,7 @@ func (r *runner) steadyState(ctx context.Context) error {
 		}
 		k.add(r, old, young)
 	}
+
 	last, added := k.old[len(k.old)-1].last, float64(together(k.old).operations)
 	removed := added - (last.sum("onced_records") - first.last.sum("onced_records"))
 	k.report(&r.table)
@@ -67,7 +71,9 @@ func (r *runner) steadyState(ctx context.Context) error {
 	if err := r.reportMemory(c); err != nil {
 		return err
 	}
-	if fewest < float64(r.turning) || added-removed > together(k.old).rate() { // the last look of a turn comes a little late
+
+	// The last poll of a turn comes a little late.
+	if fewest < float64(r.turning) || added-removed > together(k.old).rate() {
 		return fmt.Errorf("that was no steady state of %d records", r.turning)
 	}
 	return nil

@@ -161,7 +161,7 @@ func (c *cluster) signal(s syscall.Signal) (err error) {
 	return err
 }
 
-// rounds has the turns of an old cluster, and of a young one before each.
+// rounds has the turns of an old cluster, and of an empty one before each.
 type rounds struct{ old, young []turn }
 
 func (k *rounds) add(r *runner, old, young turn) {

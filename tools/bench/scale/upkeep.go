@@ -29,6 +29,7 @@ func (r *runner) upkeep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var meters []*meter
 	var joined time.Duration
 	for _, n := range c.Members[1:] {
@@ -42,6 +43,7 @@ func (r *runner) upkeep(ctx context.Context) error {
 			return err
 		}
 		defer m.Close()
+
 		began := time.Now()
 		if err := c.join(ctx, n, "--peer-addr", behind, "--peer-advertise", n.Peer); err != nil {
 			return err
@@ -50,6 +52,7 @@ func (r *runner) upkeep(ctx context.Context) error {
 		r.say("upkeep: %s joined in %.0f s", n.ID, joined.Seconds())
 	}
 	r.table.add("a new node joins", joined.Seconds(), seconds, "from its start to its vote, without load")
+
 	var whileTended span
 	k, err := c.beside(ctx, bench.Load{Clients: upkeepCallers, Rate: upkeepRate}, newKeys, func(ctx context.Context) error {
 		whileTended.from = time.Now()
@@ -62,6 +65,7 @@ func (r *runner) upkeep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if err := r.reportUpkeep(ctx, c, k, whileTended); err != nil {
 		return err
 	}
@@ -80,6 +84,7 @@ func (r *runner) absence(ctx context.Context, c *cluster, staying, leaving *mete
 	if err != nil {
 		return err
 	}
+
 	n, away := c.Members[2], 30*r.turn
 	n.Kill()
 	logBefore, sentBefore := staying.sent.Load(), leaving.sent.Load()
@@ -87,6 +92,7 @@ func (r *runner) absence(ctx context.Context, c *cluster, staying, leaving *mete
 	if err := pause(ctx, away); err != nil {
 		return err
 	}
+
 	began := time.Now()
 	if err := c.Start(ctx, n); err != nil {
 		return err
@@ -94,6 +100,7 @@ func (r *runner) absence(ctx context.Context, c *cluster, staying, leaving *mete
 	if err := c.awaitSpare(ctx, c.Members[1]); err != nil {
 		return err
 	}
+
 	log, sent := float64(staying.sent.Load()-logBefore), float64(leaving.sent.Load()-sentBefore)
 	r.table.add("a node that was away for "+away.String()+" counts again", time.Since(began).Seconds(), seconds, "from its start, under load")
 	after, err := c.term(ctx)
@@ -124,7 +131,7 @@ func (r *runner) rollingRestart(ctx context.Context, c *cluster) error {
 		}
 	}
 	r.table.add("a rolling restart", time.Since(began).Seconds(), seconds, "each node as soon as `onced check stop` allows it")
-	return pause(ctx, 6*r.turn) // all three fill their filters now
+	return pause(ctx, 6*r.turn) // all three build their key filters now
 }
 
 // awaitSpare waits until the cluster can do without n, so the others have caught up.
@@ -170,12 +177,14 @@ func (r *runner) backUpAndRestore(ctx context.Context, c *cluster) error {
 		return err
 	}
 	r.table.add("a backup, saved and verified", time.Since(began).Seconds(), seconds, "without load; the file has "+number(float64(file.Size())/1e6, megabytes))
+
 	if err := r.drop(c); err != nil {
 		return err
 	}
 	if c, err = r.layOut(1, noBackups); err != nil {
 		return err
 	}
+
 	began = time.Now()
 	if err := c.restore(ctx, backup); err != nil {
 		return err

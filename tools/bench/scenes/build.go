@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/tools/bench/peers"
 )
 
-// Who the callers of a scene are.
+// Who the callers of a scenario are.
 const (
 	goClients  = "Go"
 	gateways   = "gateways"
@@ -36,6 +36,7 @@ func (r *runner) goCallers(ctx context.Context, b *build) ([]string, error) {
 	if b.goCallers != "" {
 		return []string{b.goCallers}, nil
 	}
+
 	const library, command = "internal/lab/surge/gocallers", "internal/lab/surge/gocallers/command"
 	sources, err := filepath.Glob(filepath.Join(r.root, library, "*.go"))
 	if err != nil {
@@ -45,11 +46,13 @@ func (r *runner) goCallers(ctx context.Context, b *build) ([]string, error) {
 	for _, source := range sources {
 		files[filepath.Join(b.tree, library, filepath.Base(source))] = source
 	}
+
 	tags := ""
 	if b.profiles {
 		tags = "profile"
 		files[filepath.Join(b.tree, command, "profile_build.go")] = filepath.Join(r.root, "cmd/onced/profile_build.go")
 	}
+
 	overlay, err := json.Marshal(map[string]any{"Replace": files})
 	if err != nil {
 		return nil, err
@@ -58,6 +61,7 @@ func (r *runner) goCallers(ctx context.Context, b *build) ([]string, error) {
 	if err := os.WriteFile(program+".json", overlay, 0o600); err != nil {
 		return nil, err
 	}
+
 	if err := goBuild(ctx, b.tree, "-tags", tags, "-overlay", program+".json", "-o", program, "./"+command); err != nil {
 		return nil, err
 	}
@@ -89,7 +93,7 @@ func (r *runner) script(ctx context.Context, b *build, language string) (surge.P
 		if err := r.buildJava(ctx, b); err != nil {
 			return p, err
 		}
-		// The optimising compiler would take the processors from the scene.
+		// The optimising compiler would take the processors from the scenario.
 		p.Line = []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", b.classPath, "Callers"}
 	}
 	return p, nil

@@ -31,6 +31,7 @@ func (r *runner) climbEtcd(ctx context.Context, cores float64, c *curve) error {
 	var nodes limits
 	defer func() { nodes.removeAfter(cluster.End) }()
 	c.name = nameEtcd + " " + cluster.Version
+
 	l := r.newLoad()
 	defer l.Close()
 	var pool []surge.Client
@@ -46,6 +47,7 @@ func (r *runner) climbEtcd(ctx context.Context, cores float64, c *curve) error {
 	if err := l.Connect(ctx); err != nil {
 		return err
 	}
+
 	if err := nodes.impose(cluster.Pids, cores, asContainer); err != nil {
 		return err
 	}

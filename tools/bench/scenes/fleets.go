@@ -95,6 +95,7 @@ func (s *stage) underFleet(ctx context.Context, f fleet, cores float64, res resu
 	if err != nil {
 		return err
 	}
+
 	if err := s.share(l, cores, asSmallMachine); err != nil {
 		return err
 	}
@@ -102,15 +103,18 @@ func (s *stage) underFleet(ctx context.Context, f fleet, cores float64, res resu
 	if err != nil {
 		return err
 	}
+
 	noteConnections := countConnections(l, res)
 	from := other.SetRate(otherRate)
 	if err := errors.Join(apply(l, res[capacity]), noteConnections()); err != nil {
 		return err
 	}
+
 	verdict, err := s.finish(ctx, !f.plain())
 	if err != nil {
 		return err
 	}
+
 	termAfter, err := s.term(ctx)
 	ours := l.Between(from, time.Now())
 	res[failedCalls] = float64(ours.Failed)
@@ -204,6 +208,7 @@ func waitingClients(ctx context.Context, s *stage, cores float64, res result) er
 	if err := errors.Join(s.chooseProfiled(ctx, l), s.share(l, cores, asSmallMachine)); err != nil {
 		return err
 	}
+
 	pids := map[figure]int{leaderCPU: leader.Pid(), followerCPU: followers[0].Pid(), callersCPU: l.Programs()[0].Pid()}
 	var before, after result
 	var meterErr error
@@ -218,12 +223,14 @@ func waitingClients(ctx context.Context, s *stage, cores float64, res result) er
 			after, meterErr = microsecondsOf(pids)
 		}
 	}()
+
 	from := time.Now()
 	res[waitingRate], err = l.Capacity(ctx, l.Clients(), warmup, length)
 	<-metered
 	if err := errors.Join(err, meterErr); err != nil {
 		return err
 	}
+
 	for f := range pids {
 		res[f] = (after[f] - before[f]) / (res[waitingRate] * length.Seconds())
 	}
@@ -283,6 +290,7 @@ func besideHurried(ctx context.Context, s *stage, _ float64, res result) error {
 	if err := s.moveCallersAway(ctx); err != nil {
 		return err
 	}
+
 	var spans []surge.Figures
 	for _, flags := range [][]string{{}, {"--hurried-every", "200ms"}} {
 		l, err := s.startFleet(ctx, fleet{1, append(flags, "--claim-timeout", "0")}, s.cluster)
@@ -298,6 +306,7 @@ func besideHurried(ctx context.Context, s *stage, _ float64, res result) error {
 		}
 		spans = append(spans, l.Between(from, to))
 	}
+
 	alone, beside := spans[0], spans[1]
 	res[medianAlone] = milliseconds(alone.Median)
 	res[medianTime] = milliseconds(beside.Median)
@@ -315,6 +324,7 @@ func newcomers(slow func(*stage, context.Context) error) func(context.Context, *
 		if err := slow(s, ctx); err != nil {
 			return err
 		}
+
 		busy, err := s.startFleet(ctx, plainServices, s.cluster)
 		if err != nil {
 			return err
@@ -326,6 +336,7 @@ func newcomers(slow func(*stage, context.Context) error) func(context.Context, *
 		if err := errors.Join(busy.Connect(ctx), s.chooseProfiled(ctx, busy)); err != nil {
 			return err
 		}
+
 		working, stop := context.WithCancel(ctx)
 		defer stop()
 		stopped := make(chan struct{})
@@ -334,6 +345,7 @@ func newcomers(slow func(*stage, context.Context) error) func(context.Context, *
 			_, _ = busy.Capacity(working, sized(s.runner, 256, 4), 0, time.Hour) // it ends with working
 		}()
 		_ = surge.Pause(ctx, busyBefore)
+
 		s.toggleProfiles()
 		from := time.Now()
 		err = errors.Join(late.CallEach(ctx, within), late.Drain(ctx))
@@ -344,6 +356,7 @@ func newcomers(slow func(*stage, context.Context) error) func(context.Context, *
 		if err != nil {
 			return err
 		}
+
 		theirs := late.Between(from, to)
 		res[medianTime] = milliseconds(theirs.Median)
 		res[p99Time] = milliseconds(theirs.P99)

@@ -72,10 +72,12 @@ func (r *runner) goodput(ctx context.Context) error {
 			return err
 		}
 	}
+
 	curves := make([]curve, len(r.builds), len(r.builds)+1)
 	if withEtcd {
 		curves = append(curves, curve{})
 	}
+
 	cores := cmp.Or(r.Cores, curveCores)
 	for range r.rounds() {
 		for i, b := range r.builds {
@@ -89,6 +91,7 @@ func (r *runner) goodput(ctx context.Context) error {
 			}
 		}
 	}
+
 	if r.Document != "" && withEtcd {
 		if err := os.WriteFile(filepath.Join(filepath.Dir(r.Document), "images", "goodput.svg"), plot(curves), 0o644); err != nil {
 			return err
@@ -143,11 +146,13 @@ func (r *runner) climb(ctx context.Context, l *surge.Load, nodes limits, c *curv
 	if err != nil {
 		return err
 	}
+
 	var spans [][2]time.Time
 	for _, times := range multiples {
 		_, from, to := offer(ctx, l, times*reached, cmp.Or(r.For, sized(r, 6*time.Second, time.Second)))
 		spans = append(spans, [2]time.Time{from, to})
 	}
+
 	l.SetRate(0)
 	if err := nodes.lift(); err != nil {
 		return err
@@ -155,6 +160,7 @@ func (r *runner) climb(ctx context.Context, l *surge.Load, nodes limits, c *curv
 	if err := l.Drain(ctx); err != nil {
 		return err
 	}
+
 	var run []point
 	said := fmt.Sprintf("goodput, %s: capacity %.0f a second; against that", c.name, reached)
 	for _, span := range spans {

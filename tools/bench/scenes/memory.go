@@ -54,6 +54,7 @@ func (s *stage) overloadGateway(ctx context.Context, t *table.Table) (string, er
 	if err != nil {
 		return "", err
 	}
+
 	length := cmp.Or(s.For, sized(s.runner, 5*time.Minute, 3*time.Second))
 	began := l.SetRate(2 * reached)
 	var spans []memorySpan
@@ -65,6 +66,7 @@ func (s *stage) overloadGateway(ctx context.Context, t *table.Table) (string, er
 		say("gateway-memory, %s: %.0f MB, at most %.0f MB", s.build.name, span.mean, span.highest)
 		spans = append(spans, span)
 	}
+
 	if err := s.drain(ctx); err != nil {
 		return "", err
 	}
@@ -73,6 +75,7 @@ func (s *stage) overloadGateway(ctx context.Context, t *table.Table) (string, er
 		seconds := fmt.Sprintf("%.0f to %.0f", span.from.Sub(began).Seconds(), span.to.Sub(began).Seconds())
 		t.Add(s.build.name, seconds, span.mean, span.highest, f.Offered, f.Goodput/reached, milliseconds(f.Late))
 	}
+
 	if err := s.cluster.AwaitSettled(ctx); err != nil {
 		return "", err
 	}

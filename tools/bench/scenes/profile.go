@@ -24,6 +24,7 @@ func (r *runner) profile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return r.onStage(ctx, b, func(s *stage) error {
 		through, err := s.connectedLoad(ctx, gateways, 1, 0)
 		if err != nil {
@@ -33,6 +34,7 @@ func (r *runner) profile(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		reached, err := r.capacityOf(ctx, direct)
 		if err != nil {
 			return err
@@ -40,6 +42,7 @@ func (r *runner) profile(ctx context.Context) error {
 		if err := s.chooseProfiled(ctx, direct); err != nil {
 			return err
 		}
+
 		direct.SetRate(reached / 2)
 		through.SetRate(reached / 6)
 		s.toggleProfiles()

@@ -30,7 +30,7 @@ const (
 
 var figures = []figure{capacity, offered, goodput, failedCalls, newConnections, recovery, elections, leasesLost, unsettledKeys, lateness}
 
-// result has the figures of one run. It lacks those that its scene does not have.
+// result has the figures of one run. It lacks those that its scenario does not have.
 type result map[figure]float64
 
 func (res result) String() string { return res.text(figures) }
@@ -103,7 +103,7 @@ func row(title string, cores float64, commit string, runs []result) string {
 	return line + fmt.Sprintf(" %d | `%s` |\n", len(runs), commit)
 }
 
-// measureScene plays a scene with the builds in turn, and returns a row for each. It writes this
+// measureScene runs a scenario with the builds in turn, and returns a row for each. It writes this
 // build's row into the document, and leaves the other rows there as they are.
 func (r *runner) measureScene(ctx context.Context, sc scene) (rows []string, err error) {
 	runs := map[*build][]result{}

@@ -29,7 +29,7 @@ var alone = []struct {
 // WithGo returns the rows of the table surge whose callers are Go clients or gateways.
 func WithGo() []string { return partsOf(goScenes) }
 
-// WithOtherLanguages returns its other rows.
+// WithOtherLanguages returns the rows of the table surge whose callers are in other languages.
 func WithOtherLanguages() []string { return partsOf(languageScenes()) }
 
 func partsOf(scenes []scene) (parts []string) {
@@ -71,6 +71,7 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 	if !slices.ContainsFunc(Parts(), func(part string) bool { return slices.Contains(parts, part) }) {
 		return nil
 	}
+
 	root, err := os.Getwd()
 	if err != nil {
 		return err
@@ -79,6 +80,7 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 	if err != nil {
 		return err
 	}
+
 	var failed []error
 	measure := func(part string, do func() error) {
 		if !slices.Contains(parts, part) || ctx.Err() != nil {
@@ -91,6 +93,7 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 		}
 		say("%s took %s", part, time.Since(began).Round(time.Second))
 	}
+
 	var rows []string
 	for _, s := range slices.Concat(goScenes, languageScenes()) {
 		measure(s.part, func() error {
@@ -103,6 +106,7 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 		fmt.Println(surgeHead + strings.Join(rows, ""))
 		failed = append(failed, r.Publish("surge-machine", r.setting()+"\n", true))
 	}
+
 	for _, sc := range slices.Concat(fleetScenarios, comparedScenarios, workerScenarios) {
 		measure(sc.part, func() error { return r.measureScenario(ctx, sc) })
 	}

@@ -40,7 +40,7 @@ var nodeFlags = map[string][]string{"plain-restart": {"--drain-delay", "5s"}} //
 // WithFleets returns the scenarios of many separate connections whose figures stand alone.
 func WithFleets() []string { return scenarioParts(fleetScenarios) }
 
-// BesideRelease returns those whose figures are meant to be compared with another build.
+// BesideRelease returns the scenarios whose figures are meant to be compared with another build.
 func BesideRelease() []string { return scenarioParts(comparedScenarios) }
 
 func scenarioParts(all []scenario) (parts []string) {
@@ -100,6 +100,7 @@ func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
 			return err
 		}
 	}
+
 	cores := cmp.Or(r.Cores, sc.cores)
 	runs := make([][]result, len(builds))
 	for round := range r.rounds() {
@@ -116,6 +117,7 @@ func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
 			runs[i] = append(runs[i], res)
 		}
 	}
+
 	method := fmt.Sprintf("Medians of %d.", r.rounds())
 	if cores > 0 {
 		method = fmt.Sprintf("Each node has %g of a core. %s", cores, method)
@@ -123,6 +125,7 @@ func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
 	fmt.Printf("%s:\n\n", sc.title)
 	hasBlock := !slices.Contains(WithOneClient(), sc.part) // the page has only their comparison
 	err = r.Publish(sc.part, fmt.Sprintf("%s\n%s %s\n", scenarioTable(runs), r.setting(), method), hasBlock)
+
 	for _, f := range headlines[sc.part] {
 		median := number(table.Median(valuesOf(f, runs[0])))
 		err = errors.Join(err, r.Headline(fmt.Sprintf("%s: %s", sc.title, f), median, "many-separate-connections"))

@@ -21,7 +21,7 @@ type scene struct {
 	play        play
 }
 
-// play puts a connected load through a scene, until its orders may stop. It notes its figures in
+// play puts a connected load through a scenario, until its orders may stop. It notes its figures in
 // res, and returns the span whose orders count.
 type play func(ctx context.Context, s *stage, l *surge.Load, res result) (from, to time.Time, err error)
 
@@ -52,7 +52,7 @@ const (
 	recoveryWithin = 15 * time.Second // or the table says that there was none
 )
 
-// playOnce plays a scene on a new cluster.
+// playOnce runs a scenario on a new cluster.
 func (r *runner) playOnce(ctx context.Context, b *build, sc scene) (result, error) {
 	res := result{}
 	return res, r.onStage(ctx, b, func(s *stage) error {
@@ -69,6 +69,7 @@ func (r *runner) playOnce(ctx context.Context, b *build, sc scene) (result, erro
 				return err
 			}
 		}
+
 		from, to, err := sc.play(ctx, s, l, res)
 		if err != nil {
 			return err
@@ -76,6 +77,7 @@ func (r *runner) playOnce(ctx context.Context, b *build, sc scene) (result, erro
 		if err := s.drain(ctx); err != nil {
 			return err
 		}
+
 		if err := s.cluster.AwaitSettled(ctx); err != nil {
 			return err
 		}
@@ -83,6 +85,7 @@ func (r *runner) playOnce(ctx context.Context, b *build, sc scene) (result, erro
 		if err != nil {
 			return err
 		}
+
 		termAfter, err := s.term(ctx)
 		res[elections] = termAfter - termBefore
 		res[unsettledKeys] = float64(verdict.Unsettled)
@@ -95,6 +98,7 @@ func (r *runner) playOnce(ctx context.Context, b *build, sc scene) (result, erro
 		} else {
 			res[leasesLost] = float64(verdict.LostLeases)
 		}
+
 		if res[failedCalls] > 0 {
 			say("  the commonest error, %s", l.CommonestError())
 		}

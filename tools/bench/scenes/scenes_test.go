@@ -32,7 +32,7 @@ func tinyRunner(t *testing.T) *runner {
 	return r
 }
 
-// TestScenes plays scenes at a tiny size, and writes their rows. It checks the results, not the speed.
+// This runs scenarios at a tiny size, and writes their rows. It checks the results, not the speed.
 func TestScenes(t *testing.T) {
 	for _, sc := range slices.Concat(goScenes, languageScenes()) {
 		if !slices.Contains([]string{"kill-gateways", "twice", "crowd", "python-kill", "typescript-kill", "java-kill"}, sc.part) {
@@ -50,7 +50,7 @@ func TestScenes(t *testing.T) {
 				t.Fatal(err)
 			}
 			if written, _ := os.ReadFile(r.Document); !strings.Contains(string(written), surgeHead+"| "+sc.title+" |") {
-				t.Errorf("the page has no row:\n%s", written)
+				t.Errorf("page after the run:\n%s\nwant a row for %q", written, sc.title)
 			}
 		})
 	}
@@ -64,7 +64,7 @@ func TestARowShowsTheWorstRun(t *testing.T) {
 	}
 	const want = "| twice | 0.25 | 1,000 | – | 0.9 (0.2) | 0 (1,300) | – | 2 (over 15) | 0 | – | – | – | 3 | `abc` |\n"
 	if got := row("twice", 0.25, "abc", runs); got != want {
-		t.Errorf("got  %swant %s", got, want)
+		t.Errorf("row of three runs:\ngot  %swant %s", got, want)
 	}
 }
 
@@ -79,13 +79,14 @@ func TestPlot(t *testing.T) {
 		curves[0].runs = append(curves[0].runs, steady)
 		curves[1].runs = append(curves[1].runs, collapsing)
 	}
+
 	var picture struct {
 		Lines []struct {
 			Points string `xml:"points,attr"`
 		} `xml:"polyline"`
 	}
 	if err := xml.Unmarshal(plot(curves), &picture); err != nil || len(picture.Lines) != 4 {
-		t.Fatalf("%d lines, %v", len(picture.Lines), err)
+		t.Fatalf("the chart has %d lines (error %v), want 4: two systems in two panels", len(picture.Lines), err)
 	}
 	// The right panel goes to 5 across and to 1.2 upwards.
 	if got, want := picture.Lines[2].Points, "450,280 481,188 512,97 574,97 636,97 760,97"; got != want {
@@ -93,13 +94,14 @@ func TestPlot(t *testing.T) {
 	}
 }
 
-// TestCurves takes any version of etcd, because it does not compare the speeds.
+// Any version of etcd will do, because the speeds are not compared.
 func TestCurves(t *testing.T) {
 	r := tinyRunner(t)
 	var ours, theirs curve
 	if err := r.climbOnced(t.Context(), r.builds[0], 0, &ours); err != nil {
 		t.Fatal(err)
 	}
+
 	var err error
 	if r.Etcd, err = exec.LookPath("etcd"); err != nil {
 		t.Skipf("etcd is not installed: %v", err)
@@ -107,9 +109,10 @@ func TestCurves(t *testing.T) {
 	if err := r.climbEtcd(t.Context(), 0, &theirs); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []curve{ours, theirs} {
 		if !slices.ContainsFunc(c.runs[0], func(p point) bool { return p.goodput > 0 }) || len(c.runs[0]) != len(multiples) {
-			t.Errorf("%s: %+v", c.name, c.runs)
+			t.Errorf("curve of %s = %+v, want %d points and some goodput", c.name, c.runs, len(multiples))
 		}
 	}
 }
@@ -125,11 +128,11 @@ func TestGoodputIsComparedWithTheHighestOfItsOwnRun(t *testing.T) {
 	}
 	const last = "| onced | 5 | 0 | 100 | 0.9 | 0.70 to 1.00 | 0.7 | 0.50 to 0.90 | 0 |\n"
 	if got := curveTable([]curve{c}).String(); !strings.HasSuffix(got, last) {
-		t.Errorf("got\n%swant at its end\n%s", got, last)
+		t.Errorf("table of goodput:\n%swant at its end:\n%s", got, last)
 	}
 }
 
-// TestScenarios plays each scenario at a tiny size. It checks the results, not the speed.
+// This runs each scenario at a tiny size. It checks the results, not the speed.
 func TestScenarios(t *testing.T) {
 	for _, sc := range slices.Concat(fleetScenarios, comparedScenarios, workerScenarios) {
 		if sc.part == "plain-fivefold" {
@@ -139,20 +142,23 @@ func TestScenarios(t *testing.T) {
 			if _, err := exec.LookPath("strace"); err != nil && sc.part == "newcomers-slow-disks" {
 				t.Skipf("strace is not installed: %v", err)
 			}
+
 			r := tinyRunner(t)
 			r.For = time.Second
 			res := result{}
 			if err := r.onStage(t.Context(), r.builds[0], func(s *stage) error { return sc.play(t.Context(), s, 0, res) }); err != nil {
 				t.Fatal(err)
 			}
+
 			for _, f := range append(headlines[sc.part], failedCalls) {
 				if _, measured := res[f]; !measured {
-					t.Errorf("it has not measured the %s", f)
+					t.Errorf("the result of the scenario lacks the figure %q", f)
 				}
 			}
 			// An order is two calls, and each needs a round trip or a sync.
 			if slowed := sc.part == "hurried" || strings.HasPrefix(sc.part, "newcomers"); slowed && res[medianTime] < 2*milliseconds(syncTakes) {
-				t.Errorf("the cluster was not slowed: %s", res.text(scenarioFigures))
+				t.Errorf("the cluster was not slowed: %s; want a median of at least %v",
+					res.text(scenarioFigures), 2*syncTakes)
 			}
 		})
 	}
@@ -163,6 +169,6 @@ func TestAScenarioIsComparedByItsMedians(t *testing.T) {
 	theirs := []result{{waitingRate: 400, failedCalls: 0}}
 	const want = "| orders a second | 600 | 300 to 1,200 | 400 | 400 | 1.50 x |\n| failed calls | 0 | 0 | 0 | 0 | – |\n"
 	if got := scenarioTable([][]result{ours, theirs}).String(); !strings.HasSuffix(got, want) {
-		t.Errorf("got\n%swant at its end\n%s", got, want)
+		t.Errorf("table of two builds:\n%swant at its end:\n%s", got, want)
 	}
 }

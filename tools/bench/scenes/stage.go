@@ -29,7 +29,7 @@ type stage struct {
 	listeners []net.Listener // of slow links
 }
 
-// onStage calls play with a stage, and then ends everything on it. The nodes also get flags.
+// onStage calls play with a new testbed, and then stops all its processes. The nodes also get flags.
 func (r *runner) onStage(ctx context.Context, b *build, play func(*stage) error, flags ...string) error {
 	dir, err := os.MkdirTemp(r.Dir, "stage-")
 	if err != nil {
@@ -88,7 +88,7 @@ func (s *stage) addLoad(ctx context.Context, callers string, count int) (*surge.
 	return l, err
 }
 
-// warmups are how long callers work before a scene, for their compilers.
+// warmups are how long callers work before a scenario, for their compilers.
 var warmups = map[string]time.Duration{typeScript: 2 * time.Second, java: 8 * time.Second}
 
 // connectedLoad adds a load, connects its clients, and then shares out the processors.

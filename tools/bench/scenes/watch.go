@@ -43,6 +43,7 @@ func (s *stage) watchNodes(ctx context.Context) (stop func(result) error) {
 			}
 		})
 	}
+
 	for _, m := range s.nodes.Members {
 		repeat(probeEvery, func() { w.check(probesFailed, slowestProbe, func() error { return s.probe(ctx, m) }) })
 		repeat(statusEvery, func() { w.check(statusFailed, slowestStatus, func() error { return s.status(ctx, m) }) })
@@ -51,6 +52,7 @@ func (s *stage) watchNodes(ctx context.Context) (stop func(result) error) {
 			w.raise(peakFiles, files)
 		})
 	}
+
 	return func(res result) (errs error) {
 		cancel()
 		all.Wait()

@@ -1,4 +1,4 @@
-// Package setup has what all parts of the benchmark are told: the command line, and the machine.
+// Package setup has what all parts of the benchmark share: the command line, and the machine.
 package setup
 
 import (
@@ -56,15 +56,18 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.StringVar(&o.Valkey, "valkey", "valkey-server", "the `binary` of Valkey")
 	f.StringVar(&o.Diom, "diom", "diom-server", "the `binary` of Diom, in the clone where it was built")
 	f.StringVar(&o.Commit, "commit", "unknown", "the `commit` that is measured")
+
 	f.Func("only", "these `parts`, instead of those named before the flags", names(&o.Only))
 	f.Func("systems", "only these `systems`, named as in the tables", names(&o.Systems))
 	f.IntVar(&o.Callers, "callers", 0, "only the rows with so many callers")
 	f.Func("records", "rising `numbers` of records for depth; one number for steady, upkeep, archive, count and bytes", numbers(&o.Records, 1_000, 2_000_000_000))
+
 	f.BoolVar(&o.Quick, "quick", false, "a trial: one short round with few records")
 	f.IntVar(&o.Rounds, "rounds", 0, "rounds of each measurement")
 	f.DurationVar(&o.For, "for", 0, "time of each system in a round beside the peers (default 1.2s); of an overload, a step of goodput, a profile, or the part life")
 	f.DurationVar(&o.Warmup, "warmup", 0, "warm-up before each (default 400ms)")
 	f.Float64Var(&o.Cores, "cores", 0, "how much of a core each node gets under a load that does not wait (default: by the part)")
+
 	f.StringVar(&o.Profiles, "profiles", "", "a `folder` for profiles of the Go callers of each part, or for CPU profiles of the nodes and callers in the parts profile, fleets and fleets-compared")
 	f.StringVar(&o.Keep, "keep", "", "a `folder` that keeps the records of archive, count and bytes for later runs within a day, which add to them; on the disk of TMPDIR")
 	f.DurationVar(&o.MakeFor, "make-for", 0, "make those records for at most so long, and measure with as many as there are")
@@ -86,6 +89,7 @@ func (o *Options) Complete() (err error) {
 	if o.Cores != 0 && !(o.Cores >= 0.01 && o.Cores <= 1000) {
 		return errors.New("--cores must be from 0.01 to 1000")
 	}
+
 	if o.Quick && o.Rounds == 0 {
 		o.Rounds = 1
 	}
@@ -95,6 +99,7 @@ func (o *Options) Complete() (err error) {
 	if filepath.Base(o.Document) == "benchmarks.md" {
 		o.Summary = o.Document
 	}
+
 	if o.Against != "" {
 		if o.Against, err = filepath.Abs(o.Against); err != nil {
 			return err

@@ -27,11 +27,11 @@ func TestTimesGrowWithTheRecords(t *testing.T) {
 	got := c.times()
 	for _, want := range []string{"| a join | 6 min | 30 min | 60 min | 2 h |", "| 3 h | 15 h | 30 h | 60 h |", "| 5 s | 25 s | 50 s | 1.7 min |"} {
 		if c.err != nil || !strings.Contains(got, want) {
-			t.Errorf("no %q (%v) in\n%s", want, c.err, got)
+			t.Errorf("table of times (error %v):\n%swant it to contain %q", c.err, got, want)
 		}
 	}
 	if strings.Contains(got, "archive") {
-		t.Errorf("it has a row that was not measured:\n%s", got)
+		t.Errorf("the table of times has a row for the archive, which was not measured:\n%s", got)
 	}
 	c.measured["bytes"] = "\n| another row | 1 s | |\n"
 	if c.times(); c.err == nil {
@@ -42,7 +42,7 @@ func TestTimesGrowWithTheRecords(t *testing.T) {
 func TestARecordsLifeIncludesTheCompactionsOfADeepState(t *testing.T) {
 	c := &calculation{measured: measured{"depth": "\n| 1,000 a second: bytes of tables written for an operation | 8,000 | |\n"}}
 	if got := c.processor(); got != "" || c.err != nil {
-		t.Errorf("before the measurement: %v\n%s", c.err, got)
+		t.Errorf("table of processor times before their measurement = %q, %v, want none and no error", got, c.err)
 	}
 	c.measured["processor"] = `
 | processor time of the leader for a record | 300 µs | |
@@ -52,7 +52,7 @@ func TestARecordsLifeIncludesTheCompactionsOfADeepState(t *testing.T) {
 	got := c.processor()
 	for _, want := range []string{"| 40 µs | 40 µs |", "| its whole life | 340 µs | 140 µs |", "| cores in use | 0.34 | 0.14 |"} {
 		if c.err != nil || !strings.Contains(got, want) {
-			t.Errorf("no %q (%v) in\n%s", want, c.err, got)
+			t.Errorf("table of processor times (error %v):\n%swant it to contain %q", c.err, got, want)
 		}
 	}
 }

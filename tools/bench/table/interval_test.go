@@ -29,13 +29,13 @@ func TestTheIntervalHasTheTrueRatioIn95Of100Runs(t *testing.T) {
 			}
 		}
 		if share := float64(covered) / runs; share < 0.94 || share > 0.96 {
-			t.Errorf("%d rounds: %v", rounds, share)
+			t.Errorf("%d rounds: share of intervals with the true ratio = %v, want 0.94 to 0.96", rounds, share)
 		}
 	}
 }
 
 func TestOneRoundHasNoInterval(t *testing.T) {
 	if e := EstimateRatio([]float64{2}); e.Mean != 2 || e.Interval() != "–" {
-		t.Errorf("%+v, %s", e, e.Interval())
+		t.Errorf("estimate from one ratio = %+v with the interval %s, want the mean 2 and a dash", e, e.Interval())
 	}
 }
