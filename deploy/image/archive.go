@@ -32,13 +32,13 @@ func writeArchive(to, image string, index v1.ImageIndex) error {
 		return err
 	}
 
-	var files []file
+	var files []tarEntry
 	err = fs.WalkDir(os.DirFS(dir), ".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
 		content, err := fs.ReadFile(os.DirFS(dir), path)
-		files = append(files, file{name: path, mode: 0o644, content: content})
+		files = append(files, tarEntry{name: path, mode: 0o644, content: content})
 		return err
 	})
 	if err != nil {

@@ -23,8 +23,8 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// user is the uid and gid of the container, the same as in distroless images.
-const user = 65532
+// containerUser is the uid and gid of the container, the same as in distroless images.
+const containerUser = 65532
 
 // buildIndex returns an image with one variant for each binary.
 func buildIndex(binaries []string) (v1.ImageIndex, error) {
@@ -72,16 +72,16 @@ func buildImage(binary, arch string) (v1.Image, error) {
 		return nil, err
 	}
 
-	files := []file{
+	files := []tarEntry{
 		{name: "bin/onced", mode: 0o755, content: program},
-		{name: "data/", mode: 0o700, owner: user}, // for --data-dir: a new Docker volume inherits this owner
-		{name: "etc/passwd", mode: 0o644, content: fmt.Appendf(nil, "onced:x:%d:%[1]d::/data:/sbin/nologin\n", user)},
+		{name: "data/", mode: 0o700, owner: containerUser}, // for --data-dir: a new Docker volume inherits this owner
+		{name: "etc/passwd", mode: 0o644, content: fmt.Appendf(nil, "onced:x:%d:%[1]d::/data:/sbin/nologin\n", containerUser)},
 		{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, content: systemRoots()},
 	}
 	for _, notice := range []string{"LICENSE", "THIRD-PARTY.txt"} { // if they lie beside the binary
 		content, err := os.ReadFile(filepath.Join(filepath.Dir(binary), notice))
 		if err == nil {
-			files = append(files, file{name: "usr/share/doc/onced/" + notice, mode: 0o644, content: content})
+			files = append(files, tarEntry{name: "usr/share/doc/onced/" + notice, mode: 0o644, content: content})
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
@@ -102,7 +102,7 @@ func buildImage(binary, arch string) (v1.Image, error) {
 		Config: v1.Config{
 			Entrypoint:   []string{"onced", "server"},
 			Env:          []string{"PATH=/bin"},
-			User:         fmt.Sprintf("%d:%[1]d", user),
+			User:         fmt.Sprintf("%d:%[1]d", containerUser),
 			ExposedPorts: map[string]struct{}{"4747/tcp": {}, "4748/tcp": {}},
 			Labels:       map[string]string{"org.opencontainers.image.title": "onced", "org.opencontainers.image.licenses": "Apache-2.0"},
 		},
@@ -124,8 +124,8 @@ func systemRoots() (roots []byte) {
 	return roots
 }
 
-// file is an entry of a tar archive. A name that ends in / is a directory.
-type file struct {
+// tarEntry is an entry of a tar archive. A name that ends in / is a directory.
+type tarEntry struct {
 	name    string
 	mode    int64
 	owner   int
@@ -133,11 +133,11 @@ type file struct {
 }
 
 // writeTar writes files and their parent directories, all without a time.
-func writeTar(to io.Writer, files []file) error {
-	all := map[string]file{}
+func writeTar(to io.Writer, files []tarEntry) error {
+	all := map[string]tarEntry{}
 	for _, f := range files {
 		for dir := path.Dir(path.Clean(f.name)); dir != "."; dir = path.Dir(dir) {
-			all[dir+"/"] = file{name: dir + "/", mode: 0o755}
+			all[dir+"/"] = tarEntry{name: dir + "/", mode: 0o755}
 		}
 		all[f.name] = f
 	}

@@ -29,8 +29,8 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// program builds an empty program in a new folder, with a licence beside it.
-func program(t *testing.T, env ...string) string {
+// buildEmptyProgram builds an empty program in a new folder, with a licence beside it.
+func buildEmptyProgram(t *testing.T, env ...string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, content := range map[string]string{"main.go": "package main\nfunc main() {}\n", "LICENSE": "free"} {
@@ -46,7 +46,7 @@ func program(t *testing.T, env ...string) string {
 	return filepath.Join(dir, "onced")
 }
 
-func filesOf(img v1.Image) map[string][]byte {
+func readImageFiles(img v1.Image) map[string][]byte {
 	files := map[string][]byte{}
 	for r := tar.NewReader(mutate.Extract(img)); ; {
 		h, err := r.Next()
@@ -61,13 +61,13 @@ func TestThePushedImageAndTheArchiveAreTheSame(t *testing.T) {
 	t.Setenv("DOCKER_CONFIG", t.TempDir())
 	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
 	defer server.Close()
-	binaries := map[string]string{"amd64": program(t, "GOARCH=amd64"), "arm64": program(t, "GOARCH=arm64")}
+	binaries := map[string]string{"amd64": buildEmptyProgram(t, "GOARCH=amd64"), "arm64": buildEmptyProgram(t, "GOARCH=arm64")}
 	to, dir := server.Listener.Addr().String()+"/team/onced:1", t.TempDir()
-	digest := must(publish([]string{binaries["amd64"], binaries["arm64"]}, to, dir+"/first.tar", "onced:1"))
+	digest := must(publishImage([]string{binaries["amd64"], binaries["arm64"]}, to, dir+"/first.tar", "onced:1"))
 
 	for arch, binary := range binaries {
 		img := must(remote.Image(must(name.ParseReference(to)), remote.WithPlatform(v1.Platform{OS: "linux", Architecture: arch})))
-		files, config := filesOf(img), must(img.ConfigFile())
+		files, config := readImageFiles(img), must(img.ConfigFile())
 		if string(files["bin/onced"]) != string(must(os.ReadFile(binary))) ||
 			string(files["usr/share/doc/onced/LICENSE"]) != "free" ||
 			config.Architecture != arch || config.Config.User != "65532:65532" {
@@ -92,24 +92,24 @@ func TestThePushedImageAndTheArchiveAreTheSame(t *testing.T) {
 	}
 
 	// Another folder, time, mode and order.
-	again := program(t, "GOARCH=amd64")
+	again := buildEmptyProgram(t, "GOARCH=amd64")
 	if err := os.Chtimes(again, time.Time{}, time.Unix(1e9, 0)); err != nil || os.Chmod(again, 0o500) != nil {
 		t.Fatalf("cannot change the mode or the time of the second binary (error for the time: %v)", err)
 	}
-	second := must(publish([]string{binaries["arm64"], again}, "", dir+"/second.tar", "onced:1"))
+	second := must(publishImage([]string{binaries["arm64"], again}, "", dir+"/second.tar", "onced:1"))
 	if second != digest || string(must(os.ReadFile(dir+"/first.tar"))) != string(must(os.ReadFile(dir+"/second.tar"))) {
 		t.Errorf("second build of the same files: digest = %s, want %s and an identical archive", second, digest)
 	}
 }
 
 func TestWhatCouldNotRunIsRefused(t *testing.T) {
-	static, archive := program(t), filepath.Join(t.TempDir(), "image.tar")
+	static, archive := buildEmptyProgram(t), filepath.Join(t.TempDir(), "image.tar")
 	for says, binaries := range map[string][]string{
-		"CGO_ENABLED=0": {program(t, "CGO_ENABLED=1")},
+		"CGO_ENABLED=0": {buildEmptyProgram(t, "CGO_ENABLED=1")},
 		"second binary": {static, static},
 		"LICENSE":       {filepath.Join(filepath.Dir(static), "LICENSE")},
 	} {
-		if _, err := publish(binaries, "", archive, "onced:1"); err == nil || !strings.Contains(err.Error(), says) {
+		if _, err := publishImage(binaries, "", archive, "onced:1"); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("publishing unusable binaries: error = %v, want one with %q", err, says)
 		}
 	}

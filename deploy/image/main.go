@@ -27,7 +27,7 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	digest, err := publish(flag.Args(), *push, *archive, *tag)
+	digest, err := publishImage(flag.Args(), *push, *archive, *tag)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "image:", err)
 		os.Exit(1)
@@ -35,8 +35,8 @@ func main() {
 	fmt.Println(digest)
 }
 
-// publish builds the image, pushes and archives it as asked, and returns its digest.
-func publish(binaries []string, push, archive, tag string) (string, error) {
+// publishImage builds the image, pushes and archives it as asked, and returns its digest.
+func publishImage(binaries []string, push, archive, tag string) (string, error) {
 	index, err := buildIndex(binaries)
 	if err != nil {
 		return "", err

@@ -60,8 +60,8 @@ All data goes to TMPDIR, which must be on a disk.
 
 `
 
-// groups are names for several parts, or other names for one.
-var groups = map[string][]string{
+// partGroups are names for several parts, or other names for one.
+var partGroups = map[string][]string{
 	"peers":   peers.UsualParts(),
 	"targets": append(peers.UsualParts(), "steady"),
 	"secure":  {"tls"},
@@ -87,7 +87,7 @@ func run(args []string) error {
 	if slices.Equal(args, []string{peers.EchoCommand}) {
 		return peers.ServeEcho()
 	}
-	o, parts, err := parse(args)
+	o, parts, err := parseArguments(args)
 	if err != nil {
 		return err
 	}
@@ -115,8 +115,8 @@ func run(args []string) error {
 	return err
 }
 
-// parse returns the options, and the parts that are to be measured.
-func parse(args []string) (o setup.Options, parts []string, err error) {
+// parseArguments returns the options, and the parts that are to be measured.
+func parseArguments(args []string) (o setup.Options, parts []string, err error) {
 	flags := o.Flags()
 	flags.Usage = func() {
 		fmt.Fprintf(flags.Output(), usage, strings.Join(peers.UsualParts(), ", "),
@@ -140,8 +140,8 @@ func parse(args []string) (o setup.Options, parts []string, err error) {
 	known := slices.Concat(peers.Parts(), scale.Parts(), scenes.Parts(), []string{"sizing"})
 	for _, name := range named {
 		switch {
-		case groups[name] != nil:
-			parts = append(parts, groups[name]...)
+		case partGroups[name] != nil:
+			parts = append(parts, partGroups[name]...)
 		case slices.Contains(known, name):
 			parts = append(parts, name)
 		default:

@@ -28,7 +28,7 @@ func TestArguments(t *testing.T) {
 		"count --make-only":           "needs --keep",
 		"size":                        `no part is named "size"`,
 	} {
-		o, parts, err := parse(strings.Fields(args))
+		o, parts, err := parseArguments(strings.Fields(args))
 		got := fmt.Sprint(parts, o.Records, o.Rounds)
 		if err != nil {
 			got = err.Error()
@@ -41,7 +41,7 @@ func TestArguments(t *testing.T) {
 
 func TestOnlyWholeRunsOfThisBuildAreWritten(t *testing.T) {
 	for flags, want := range map[string]string{"": "page.md", "--quick": "", "--against other": "", "--profiles folder": ""} {
-		o, _, err := parse(strings.Fields("guard --document page.md " + flags))
+		o, _, err := parseArguments(strings.Fields("guard --document page.md " + flags))
 		if err != nil || o.Document != want {
 			t.Errorf("page to write with the flags %q = %q, %v, want %q", flags, o.Document, err, want)
 		}
@@ -77,7 +77,7 @@ func TestTablesGoBesideTheirCodeAndHeadlinesIntoTheSummary(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	o, _, err := parse([]string{"hurried", "--commit", "abc", "--document", summary})
+	o, _, err := parseArguments([]string{"hurried", "--commit", "abc", "--document", summary})
 	if o = o.In("scenes"); err != nil || o.Document != filepath.Join(root, "tools/bench/scenes/README.md") {
 		t.Fatalf("page for the tables = %s, %v, want tools/bench/scenes/README.md", o.Document, err)
 	}

@@ -24,21 +24,21 @@ type disk struct {
 	copy string // the folder that was read
 }
 
-// tip returns how far the data goes. A log that does not continue the snapshot is left
+// lastPosition returns how far the data goes. A log that does not continue the snapshot is left
 // from before the node was sent that snapshot.
-func (d disk) tip() position {
+func (d disk) lastPosition() position {
 	if d.Last.Index < d.Snapshot.Index || d.Last.Term < d.Snapshot.Term || d.TermAtSnapshot != 0 && d.TermAtSnapshot != d.Snapshot.Term {
 		return d.Snapshot
 	}
 	return d.Last
 }
 
-// choose returns the disk that would win an election. Among a majority, that one has
+// chooseNewestDisk returns the disk that would win an election. Among a majority, that one has
 // every committed entry.
-func choose(disks []disk, lost []string) (disk, error) {
+func chooseNewestDisk(disks []disk, lost []string) (disk, error) {
 	for i, a := range disks {
 		for _, b := range disks[:i] {
-			if err := checkPair(b, a); err != nil {
+			if err := checkSameCluster(b, a); err != nil {
 				return disk{}, err
 			}
 		}
@@ -56,21 +56,21 @@ func choose(disks []disk, lost []string) (disk, error) {
 
 	for _, m := range members {
 		given := slices.ContainsFunc(disks, func(d disk) bool { return d.NodeID == m.ID })
-		switch excused := slices.Contains(lost, m.ID); {
-		case given && excused:
+		switch declaredLost := slices.Contains(lost, m.ID); {
+		case given && declaredLost:
 			return disk{}, fmt.Errorf("--lost %s: its directory is named too; leave out one of the two", m.ID)
-		case !given && !excused:
+		case !given && !declaredLost:
 			return disk{}, fmt.Errorf("the directory of %s is missing: name it, or add --lost %[1]s if its data is gone", m.ID)
 		}
 	}
 
 	return slices.MaxFunc(disks, func(a, b disk) int {
-		return cmp.Or(cmp.Compare(a.tip().Term, b.tip().Term), cmp.Compare(a.tip().Index, b.tip().Index), cmp.Compare(b.NodeID, a.NodeID))
+		return cmp.Or(cmp.Compare(a.lastPosition().Term, b.lastPosition().Term), cmp.Compare(a.lastPosition().Index, b.lastPosition().Index), cmp.Compare(b.NodeID, a.NodeID))
 	}), nil
 }
 
-// checkPair returns an error unless a and b are two nodes of one cluster.
-func checkPair(a, b disk) error {
+// checkSameCluster returns an error unless a and b are two nodes of one cluster.
+func checkSameCluster(a, b disk) error {
 	differ := func(x, y string) bool { return x != "" && y != "" && x != y }
 	switch {
 	case differ(a.ClusterID, b.ClusterID), !slices.Equal(a.Members, b.Members):

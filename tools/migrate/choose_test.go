@@ -42,7 +42,7 @@ func TestChoose(t *testing.T) {
 		}
 
 		refusal := strings.Contains(c.want, " ")
-		got, err := choose(disks, c.lost)
+		got, err := chooseNewestDisk(disks, c.lost)
 		if got.NodeID != c.want && (!refusal || err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: chosen node = %q, error = %v, want %s", name, got.NodeID, err, c.want)
 		}

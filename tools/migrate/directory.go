@@ -61,9 +61,9 @@ func (d directory) migrated() bool {
 	return !d.blocked() && d.receipt().State != "" && !oldrelease.HasOldData(string(d))
 }
 
-// used reports whether a new node has run on d: each start stores the term.
-func (d directory) used() bool {
-	sum, _ := digest(d.path("raft.db"))
+// usedSinceMigration reports whether a new node has run on d: each start stores the term.
+func (d directory) usedSinceMigration() bool {
+	sum, _ := fileDigest(d.path("raft.db"))
 	return sum != d.receipt().Votes
 }
 
@@ -101,9 +101,9 @@ func (d directory) copyOld(to string) error {
 	return nil
 }
 
-// setAside blocks d, and moves the old files to oldDir. d never looks empty meanwhile,
+// setOldDataAside blocks d, and moves the old files to oldDir. d never looks empty meanwhile,
 // or a node would start on it as new.
-func (d directory) setAside(say func(string, ...any)) error {
+func (d directory) setOldDataAside(printf func(string, ...any)) error {
 	if d.has(oldDir) {
 		return nil
 	}
@@ -128,16 +128,16 @@ func (d directory) setAside(say func(string, ...any)) error {
 		if !d.has(name) {
 			continue
 		}
-		say("%s: moving %s to %s", d, name, oldDir)
-		if err := move(d.path(name), d.path(movingDir, name)); err != nil {
+		printf("%s: moving %s to %s", d, name, oldDir)
+		if err := renameAndSync(d.path(name), d.path(movingDir, name)); err != nil {
 			return err
 		}
 	}
-	return move(d.path(movingDir), d.path(oldDir))
+	return renameAndSync(d.path(movingDir), d.path(oldDir))
 }
 
-// fill moves into d what seed makes of the file state.
-func (d directory) fill(state string, seed func(draft string) error) error {
+// installNewData moves into d what seed makes of the file state.
+func (d directory) installNewData(state string, seed func(draft string) error) error {
 	for _, name := range append([]string{filepath.Join(oldDir, receiptFile), draftsDir}, newData...) {
 		if err := os.RemoveAll(d.path(name)); err != nil {
 			return err
@@ -155,11 +155,11 @@ func (d directory) fill(state string, seed func(draft string) error) error {
 		return err
 	}
 
-	if err := errors.Join(d.handOver(draft), d.handOver(d.path(oldDir)), d.handOver(d.path("LOCK"))); err != nil {
+	if err := errors.Join(d.chownAndSync(draft), d.chownAndSync(d.path(oldDir)), d.chownAndSync(d.path("LOCK"))); err != nil {
 		return err
 	}
 	for _, name := range newData {
-		if err := move(filepath.Join(draft, name), d.path(name)); err != nil {
+		if err := renameAndSync(filepath.Join(draft, name), d.path(name)); err != nil {
 			return err
 		}
 	}
@@ -168,27 +168,27 @@ func (d directory) fill(state string, seed func(draft string) error) error {
 	}
 
 	var r receipt
-	if r.State, err = digest(state); err != nil {
+	if r.State, err = fileDigest(state); err != nil {
 		return err
 	}
-	if r.Votes, err = digest(d.path("raft.db")); err != nil {
+	if r.Votes, err = fileDigest(d.path("raft.db")); err != nil {
 		return err
 	}
 	b, _ := json.Marshal(r) // two strings
 	return d.write(filepath.Join(oldDir, receiptFile), b)
 }
 
-// open lets a new node start on d.
-func (d directory) open() error {
+// unblock lets a new node start on d.
+func (d directory) unblock() error {
 	if !d.blocked() {
 		return nil
 	}
-	return move(d.path(nextIdentityFile), d.path(identityFile))
+	return renameAndSync(d.path(nextIdentityFile), d.path(identityFile))
 }
 
-// handOver syncs a tree. Under root it also gives it to the owner of the old data, as
+// chownAndSync syncs a tree. Under root it also gives it to the owner of the old data, as
 // whom the node runs.
-func (d directory) handOver(tree string) error {
+func (d directory) chownAndSync(tree string) error {
 	info, err := os.Stat(d.path(oldDir, "raft.db"))
 	if err != nil {
 		return err
@@ -213,14 +213,14 @@ func (d directory) write(name string, b []byte) error {
 	return errors.Join(storage.SyncDir(folder), storage.SyncDir(string(d)))
 }
 
-func move(from, to string) error {
+func renameAndSync(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
 	return errors.Join(storage.SyncDir(filepath.Dir(to)), storage.SyncDir(filepath.Dir(from)))
 }
 
-func digest(file string) (string, error) {
+func fileDigest(file string) (string, error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return "", err

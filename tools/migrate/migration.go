@@ -21,8 +21,8 @@ import (
 
 // The programs that read the old data and write the new.
 const (
-	reader = "e7d9c7e"
-	writer = "946f7a5"
+	readerProgram = "e7d9c7e"
+	writerProgram = "946f7a5"
 )
 
 type migration struct {
@@ -64,15 +64,15 @@ func (m migration) run(paths []string) error {
 	}
 
 	for _, d := range dirs {
-		if err := d.open(); err != nil {
+		if err := d.unblock(); err != nil {
 			return err
 		}
-		m.say("%s: ready", d)
+		m.printf("%s: ready", d)
 	}
 
-	m.say("Upgrade all gateways and Go middlewares, then start the new version on each directory.\nOnce it works, remove %s from each.", oldDir)
+	m.printf("Upgrade all gateways and Go middlewares, then start the new version on each directory.\nOnce it works, remove %s from each.", oldDir)
 	for _, id := range m.lost {
-		m.say("To bring %s back with an empty directory: onced node add %[1]s=HOST", id)
+		m.printf("To bring %s back with an empty directory: onced node add %[1]s=HOST", id)
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func checkRepeat(done directory, dirs []directory) error {
 		switch {
 		case d.receipt().State != done.receipt().State:
 			return fmt.Errorf("%s is already migrated, and %s was not part of that run: its node must join with an empty directory (onced node add)", done, d)
-		case !unfinished && d.used():
+		case !unfinished && d.usedSinceMigration():
 			return fmt.Errorf("%s is already migrated, and a node has run on it since: nothing was changed", d)
 		}
 	}
@@ -104,16 +104,16 @@ func (m migration) rewrite(dirs []directory) error {
 	}
 
 	for _, d := range dirs {
-		if err := d.setAside(m.say); err != nil {
+		if err := d.setOldDataAside(m.printf); err != nil {
 			return err
 		}
 	}
 
 	for _, d := range dirs {
-		err := d.fill(state, func(draft string) error {
-			_, err := m.call(writer, "seed", state, draft, d.path(oldDir, identityFile), filepath.Join(draft, nextIdentityFile))
+		err := d.installNewData(state, func(draft string) error {
+			_, err := m.runProgram(writerProgram, "seed", state, draft, d.path(oldDir, identityFile), filepath.Join(draft, nextIdentityFile))
 			if err == nil {
-				m.say("%s: wrote the new data, and read it back", d)
+				m.printf("%s: wrote the new data, and read it back", d)
 			}
 			return err
 		})
@@ -134,7 +134,7 @@ func (m migration) convert(dirs []directory, work string) (string, error) {
 		}
 		disks = append(disks, read)
 	}
-	best, err := choose(disks, m.lost)
+	best, err := chooseNewestDisk(disks, m.lost)
 	if err != nil {
 		return "", err
 	}
@@ -146,16 +146,16 @@ func (m migration) convert(dirs []directory, work string) (string, error) {
 		}
 	}
 
-	m.say("%s has the newest data: term %d, index %d", best.NodeID, best.tip().Term, best.tip().Index)
+	m.printf("%s has the newest data: term %d, index %d", best.NodeID, best.lastPosition().Term, best.lastPosition().Index)
 	old, converted := filepath.Join(work, "old"), filepath.Join(work, "new")
-	if _, err := m.call(reader, "export", best.copy, strconv.FormatUint(best.tip().Index, 10), old); err != nil {
+	if _, err := m.runProgram(readerProgram, "export", best.copy, strconv.FormatUint(best.lastPosition().Index, 10), old); err != nil {
 		return "", fmt.Errorf("%s: %w", best.dir, err)
 	}
-	summary, err := m.call(writer, append([]string{"convert", old, converted}, m.lost...)...)
+	summary, err := m.runProgram(writerProgram, append([]string{"convert", old, converted}, m.lost...)...)
 	if err != nil {
 		return "", err
 	}
-	m.say("%s", summary)
+	m.printf("%s", summary)
 	return converted, nil
 }
 
@@ -169,7 +169,7 @@ func (m migration) describe(d directory, copy string) (disk, error) {
 	if !oldrelease.HasOldData(copy) {
 		return read, fmt.Errorf("%s has no data of release e7d9c7e; later releases need no migration. %s", d, advice)
 	}
-	out, err := m.call(reader, "describe", copy)
+	out, err := m.runProgram(readerProgram, "describe", copy)
 	if err != nil {
 		return read, fmt.Errorf("%s cannot be read. %s. The old version says: %s", d, advice, strings.ReplaceAll(err.Error(), copy, string(d)))
 	}
@@ -177,7 +177,7 @@ func (m migration) describe(d directory, copy string) (disk, error) {
 	return read, err
 }
 
-func (m migration) call(program string, args ...string) ([]byte, error) {
+func (m migration) runProgram(program string, args ...string) ([]byte, error) {
 	out, err := exec.Command(filepath.Join(m.programs, program), args...).Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && len(exit.Stderr) > 0 {
 		err = errors.New(string(bytes.TrimSpace(exit.Stderr)))
@@ -185,4 +185,4 @@ func (m migration) call(program string, args ...string) ([]byte, error) {
 	return out, err
 }
 
-func (m migration) say(format string, args ...any) { fmt.Fprintf(m.out, format+"\n", args...) }
+func (m migration) printf(format string, args ...any) { fmt.Fprintf(m.out, format+"\n", args...) }

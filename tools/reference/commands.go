@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// program is the path of a build of onced.
-type program string
+// oncedProgram is the path of a build of onced.
+type oncedProgram string
 
-func (p program) output(args ...string) (string, error) {
+func (p oncedProgram) output(args ...string) (string, error) {
 	cmd := exec.Command(string(p), args...)
 	cmd.Env = []string{} // no ONCED_ variable may show as a default
 	out, err := cmd.Output()
@@ -38,7 +38,7 @@ var (
 
 // commands returns the commands at and below path, by name. Hidden ones are left out,
 // and so are those that only group others.
-func (p program) commands(path ...string) ([]command, error) {
+func (p oncedProgram) commands(path ...string) ([]command, error) {
 	help, err := p.output(slices.Concat(path, []string{"--help"})...)
 	if err != nil {
 		return nil, err
@@ -91,20 +91,20 @@ func flagsOf(commands []command, name string) []flag {
 	return nil
 }
 
-// commonFrom is how many commands must share a flag for it to be explained only once.
-const commonFrom = 10
+// commonFlagThreshold is how many commands must share a flag for it to be explained only once.
+const commonFlagThreshold = 10
 
 func writeCommands(p *page, commands []command) {
 	p.add("# Commands", "This is what `onced COMMAND --help` prints. See also the [exit codes](errors.md#exit-codes).")
 	p.table("command", "purpose")
 	common := map[flag]int{}
 	for _, c := range commands {
-		p.row(fmt.Sprintf("[%s](#onced-%s)", c.name, strings.ReplaceAll(c.name, " ", "-")), plain(c.summary))
+		p.row(fmt.Sprintf("[%s](#onced-%s)", c.name, strings.ReplaceAll(c.name, " ", "-")), escapeMarkdown(c.summary))
 		for _, f := range c.flags {
 			common[f]++
 		}
 	}
-	maps.DeleteFunc(common, func(_ flag, n int) bool { return n < commonFrom })
+	maps.DeleteFunc(common, func(_ flag, n int) bool { return n < commonFlagThreshold })
 	p.add("## Common flags")
 	writeFlags(p, slices.SortedFunc(maps.Keys(common), func(a, b flag) int { return strings.Compare(a.name+a.usage, b.name+b.usage) }))
 
@@ -126,7 +126,7 @@ func writeCommands(p *page, commands []command) {
 		}
 		writeFlags(p, slices.DeleteFunc(own, func(f flag) bool { return common[f] > 0 }))
 		if len(shared) > 0 {
-			p.add("[Common flags](#common-flags): " + literal(shared...) + ".")
+			p.add("[Common flags](#common-flags): " + formatAsCode(shared...) + ".")
 		}
 	}
 }
@@ -136,6 +136,6 @@ func writeFlags(p *page, flags []flag) {
 		p.table("flag", "meaning")
 	}
 	for _, f := range flags {
-		p.row(literal(f.spelling), plain(f.usage))
+		p.row(formatAsCode(f.spelling), escapeMarkdown(f.usage))
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/internal/errcode"
 )
 
-func writeErrors(p *page, _ program, _ source) error {
+func writeErrors(p *page, _ oncedProgram, _ sourceFiles) error {
 	p.add("# Errors and exit codes",
 		"The `type` of a problem is `https://onced.dev/problems/CODE`: a name, not a page. A gateway can\n"+
 			"[link to your own documentation](gateway.md#link-errors-to-your-documentation) instead, so programs should read `code`.\n"+
@@ -31,7 +31,7 @@ func writeErrors(p *page, _ program, _ source) error {
 
 	p.add(exitCodes, "## What each code means")
 	for _, e := range errcode.All {
-		p.add("### "+string(e.Code), plain(e.Causes), plain(e.Remedy))
+		p.add("### "+string(e.Code), escapeMarkdown(e.Causes), escapeMarkdown(e.Remedy))
 	}
 	return nil
 }

@@ -12,37 +12,37 @@ import (
 	"path/filepath"
 )
 
-const folder = "docs/reference"
+const referenceDir = "docs/reference"
 
 func main() {
 	if len(os.Args) != 2 {
 		fmt.Fprintln(os.Stderr, "usage: reference PATH-OF-ONCED")
 		os.Exit(2)
 	}
-	if err := write(program(os.Args[1])); err != nil {
+	if err := writePages(oncedProgram(os.Args[1])); err != nil {
 		fmt.Fprintln(os.Stderr, "reference:", err)
 		os.Exit(1)
 	}
 }
 
-func write(onced program) error {
-	pages, err := generate(".", onced)
+func writePages(onced oncedProgram) error {
+	pages, err := generatePages(".", onced)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+	if err := os.MkdirAll(referenceDir, 0o755); err != nil {
 		return err
 	}
 	for name, text := range pages {
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(text), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(referenceDir, name), []byte(text), 0o644); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// generate returns the text of each page by the name of its file.
-func generate(root string, onced program) (map[string]string, error) {
+// generatePages returns the text of each page by the name of its file.
+func generatePages(root string, onced oncedProgram) (map[string]string, error) {
 	commands, err := onced.commands()
 	if err != nil {
 		return nil, err

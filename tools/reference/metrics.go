@@ -25,36 +25,36 @@ func declaredMetric(call *ast.CallExpr) (m metric, ok bool) {
 	switch first := call.Args[0].(type) {
 	case *ast.CompositeLit:
 		fields := map[string]string{}
-		for _, kv := range find[*ast.KeyValueExpr](first) {
-			fields[lastName(kv.Key)] = text(kv.Value)
+		for _, kv := range findNodes[*ast.KeyValueExpr](first) {
+			fields[unqualifiedName(kv.Key)] = stringValue(kv.Value)
 		}
 		m = metric{name: fields["Name"], help: fields["Help"]}
-		if strings.HasSuffix(lastName(call.Fun), "Vec") {
-			m.labels = texts(call.Args[1:]...)
+		if strings.HasSuffix(unqualifiedName(call.Fun), "Vec") {
+			m.labels = stringLiterals(call.Args[1:]...)
 		}
-		if lastName(first.Type) == "HistogramOpts" {
+		if unqualifiedName(first.Type) == "HistogramOpts" {
 			m.help += " A histogram."
 		}
 	case *ast.BasicLit:
 		if len(call.Args) > 1 {
-			m = metric{text(first), text(call.Args[1]), texts(call.Args[2:]...)}
+			m = metric{stringValue(first), stringValue(call.Args[1]), stringLiterals(call.Args[2:]...)}
 		}
 	}
 	return m, metricName.MatchString(m.name) && strings.Contains(m.help, " ")
 }
 
-func writeMetrics(p *page, code source) error {
+func writeMetrics(p *page, code sourceFiles) error {
 	files := slices.DeleteFunc(slices.Concat(slices.Collect(maps.Values(code))...), func(f *ast.File) bool {
-		return !slices.Contains(texts(f.Imports...), "github.com/prometheus/client_golang/prometheus")
+		return !slices.Contains(stringLiterals(f.Imports...), "github.com/prometheus/client_golang/prometheus")
 	})
 	metrics := map[string]metric{}
-	for _, call := range find[*ast.CallExpr](files...) {
+	for _, call := range findNodes[*ast.CallExpr](files...) {
 		if m, ok := declaredMetric(call); ok {
 			metrics[m.name] = m
 		}
 	}
 
-	for _, s := range texts(files...) {
+	for _, s := range stringLiterals(files...) {
 		if _, known := metrics[s]; !known && metricName.MatchString(s) {
 			return fmt.Errorf("found no help for the metric %s", s)
 		}
@@ -69,7 +69,7 @@ func writeMetrics(p *page, code source) error {
 		p.table("metric", "labels", "meaning")
 		for _, name := range slices.Sorted(maps.Keys(metrics)) {
 			if strings.HasPrefix(name, "onced_gateway_") == (of == "Gateway") {
-				p.row(literal(name), literal(metrics[name].labels...), plain(metrics[name].help))
+				p.row(formatAsCode(name), formatAsCode(metrics[name].labels...), escapeMarkdown(metrics[name].help))
 			}
 		}
 	}

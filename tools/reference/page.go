@@ -30,13 +30,13 @@ func (p *page) row(cells ...string) {
 	p.WriteString("|\n")
 }
 
-// literal sets each name as code, with commas between them.
-func literal(names ...string) string {
+// formatAsCode sets each name as code, with commas between them.
+func formatAsCode(names ...string) string {
 	if len(names) == 0 {
 		return ""
 	}
 	return "`" + strings.Join(names, "`, `") + "`"
 }
 
-// plain keeps text that was written for a terminal from being read as markup.
-var plain = strings.NewReplacer("*", `\*`, "<", `\<`, "$", `\$`).Replace
+// escapeMarkdown keeps text that was written for a terminal from being read as markup.
+var escapeMarkdown = strings.NewReplacer("*", `\*`, "<", `\<`, "$", `\$`).Replace

@@ -13,12 +13,12 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-const root = "../.."
+const repoRoot = "../.."
 
-// pagesIn returns the texts of the pages in a folder and its subfolders, by their paths from there.
-func pagesIn(t *testing.T, dir string) map[string]string {
+// readPages returns the texts of the pages in a folder and its subfolders, by their paths from there.
+func readPages(t *testing.T, dir string) map[string]string {
 	t.Helper()
-	tree := os.DirFS(filepath.Join(root, dir))
+	tree := os.DirFS(filepath.Join(repoRoot, dir))
 	files, _ := fs.Glob(tree, "*.md")
 	nested, _ := fs.Glob(tree, "*/*.md")
 	if len(files) == 0 {
@@ -41,14 +41,14 @@ func TestReferenceIsCurrent(t *testing.T) {
 	}
 	t.Parallel()
 
-	want, err := generate(root, program(nodetest.Onced(t)))
+	want, err := generatePages(repoRoot, oncedProgram(nodetest.Onced(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := pagesIn(t, folder)
+	got := readPages(t, referenceDir)
 	for name := range want {
 		if got[name] != want[name] {
-			t.Errorf("%s/%s is stale, run: make reference", folder, name)
+			t.Errorf("%s/%s is stale, run: make reference", referenceDir, name)
 		}
 	}
 
@@ -70,12 +70,12 @@ func TestReferenceIsCurrent(t *testing.T) {
 
 func TestEveryExitCodeIsExplained(t *testing.T) {
 	t.Parallel()
-	code, err := readSource(root)
+	code, err := readSource(repoRoot)
 	if err != nil {
 		t.Fatal(err)
 	}
-	explanations, seen := exitCodes+pagesIn(t, "docs")["code/exec.md"], 0
-	for _, spec := range find[*ast.ValueSpec](slices.Concat(code["cmd/onced"], code["internal/errcode"], code["cluster/storage"])...) {
+	explanations, seen := exitCodes+readPages(t, "docs")["code/exec.md"], 0
+	for _, spec := range findNodes[*ast.ValueSpec](slices.Concat(code["cmd/onced"], code["internal/errcode"], code["cluster/storage"])...) {
 		if name := spec.Names[0].Name; strings.HasPrefix(strings.ToLower(name), "exit") && len(spec.Values) == 1 {
 			if number, ok := spec.Values[0].(*ast.BasicLit); ok {
 				seen++
@@ -90,8 +90,8 @@ func TestEveryExitCodeIsExplained(t *testing.T) {
 	}
 }
 
-// namesOf returns the name of a command, and the aliases that its help lists.
-func namesOf(c command) []string {
+// nameAndAliases returns the name of a command, and the aliases that its help lists.
+func nameAndAliases(c command) []string {
 	names := []string{c.name}
 	if _, rest, ok := strings.Cut(c.text, "\nAliases:\n"); ok {
 		line, _, _ := strings.Cut(rest, "\n")
@@ -110,7 +110,7 @@ func TestPagesNameWhatExists(t *testing.T) {
 	}
 	t.Parallel()
 
-	commands, err := program(nodetest.Onced(t)).commands()
+	commands, err := oncedProgram(nodetest.Onced(t)).commands()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,12 +121,12 @@ func TestPagesNameWhatExists(t *testing.T) {
 		metrics = regexp.MustCompile("`(onced_[a-z_]+_(?:total|seconds|bytes|info))\\b")
 	)
 
-	knownMetrics, seen := pagesIn(t, folder)["metrics.md"], 0
-	pages := pagesIn(t, "docs")
+	knownMetrics, seen := readPages(t, referenceDir)["metrics.md"], 0
+	pages := readPages(t, "docs")
 	delete(pages, "reference/commands.md") // the help itself, whose lines of prose can begin with "onced"
 	for name, text := range pages {
 		for _, m := range metrics.FindAllStringSubmatch(text, -1) {
-			if !strings.Contains(knownMetrics, literal(m[1])) {
+			if !strings.Contains(knownMetrics, formatAsCode(m[1])) {
 				t.Errorf("%s names the metric %s, which metrics.md does not have", name, m[1])
 			}
 		}
@@ -136,7 +136,7 @@ func TestPagesNameWhatExists(t *testing.T) {
 			line, _, _ := strings.Cut(m[1]+" ", " -- ")
 			var known []string
 			for _, c := range commands {
-				if slices.ContainsFunc(namesOf(c), func(name string) bool {
+				if slices.ContainsFunc(nameAndAliases(c), func(name string) bool {
 					return strings.HasPrefix(line+" ", name+" ") || strings.HasPrefix(name, line)
 				}) {
 					known = append(known, "help")

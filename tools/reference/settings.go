@@ -9,7 +9,7 @@ import (
 
 // writeSettings explains a key of the gateway's file by the help of its flag, or else by
 // the usage in its row.
-func writeSettings(p *page, commands []command, code source) error {
+func writeSettings(p *page, commands []command, code sourceFiles) error {
 	p.add("# Settings",
 		"A flag (`--node-id`) is also a variable (`ONCED_NODE_ID`) and a key of the TOML file that `--config` names\n"+
 			"(`node-id = \"n1\"`). The flag wins over the variable, and the variable over the file. Each namespace also has a\n"+
@@ -18,7 +18,7 @@ func writeSettings(p *page, commands []command, code source) error {
 	p.table("key", "meaning")
 	for _, f := range flagsOf(commands, "server") {
 		if f.name != "config" {
-			p.row(literal(f.name), plain(f.usage))
+			p.row(formatAsCode(f.name), escapeMarkdown(f.usage))
 		}
 	}
 
@@ -31,30 +31,30 @@ func writeSettings(p *page, commands []command, code source) error {
 		return errors.New("cmd/onced/internal/gatewayserver has no table of options")
 	}
 	for _, row := range rows {
-		key := text(row["key"])
+		key := stringValue(row["key"])
 		if row["usage"] == nil {
 			return fmt.Errorf("the gateway's option %s has no usage", key)
 		}
-		meaning := text(row["usage"])
+		meaning := stringValue(row["usage"])
 		i := slices.IndexFunc(flags, func(f flag) bool { return f.name == key })
 		if i >= 0 {
 			meaning = flags[i].usage // it has the default too
 		}
-		p.row(literal(key), yesNo(row["route"] != nil), yesNo(i >= 0), plain(meaning))
+		p.row(formatAsCode(key), yesNo(row["route"] != nil), yesNo(i >= 0), escapeMarkdown(meaning))
 	}
 	return nil
 }
 
 // optionRows returns the fields of each row of the variable options.
 func optionRows(files []*ast.File) (rows []map[string]ast.Expr) {
-	for _, declared := range find[*ast.ValueSpec](files...) {
+	for _, declared := range findNodes[*ast.ValueSpec](files...) {
 		if declared.Names[0].Name != "options" {
 			continue
 		}
-		for _, element := range find[*ast.CompositeLit](declared)[0].Elts {
+		for _, element := range findNodes[*ast.CompositeLit](declared)[0].Elts {
 			row := map[string]ast.Expr{}
-			for _, field := range find[*ast.KeyValueExpr](element) {
-				row[lastName(field.Key)] = field.Value
+			for _, field := range findNodes[*ast.KeyValueExpr](element) {
+				row[unqualifiedName(field.Key)] = field.Value
 			}
 			rows = append(rows, row)
 		}

@@ -10,11 +10,11 @@ import (
 	"strings"
 )
 
-// source is the product's Go files by their folder, without tests.
-type source map[string][]*ast.File
+// sourceFiles is the product's Go files by their folder, without tests.
+type sourceFiles map[string][]*ast.File
 
-func readSource(root string) (source, error) {
-	code, positions := source{}, token.NewFileSet()
+func readSource(root string) (sourceFiles, error) {
+	code, positions := sourceFiles{}, token.NewFileSet()
 	for _, top := range []string{"cluster", "cmd/onced", "gateway", "httpapi", "idem", "internal"} {
 		err := filepath.WalkDir(filepath.Join(root, top), func(path string, d fs.DirEntry, err error) error {
 			switch {
@@ -41,8 +41,8 @@ func readSource(root string) (source, error) {
 	return code, nil
 }
 
-// find returns the nodes of type T in the trees, in the order of the source.
-func find[T, Tree ast.Node](trees ...Tree) (found []T) {
+// findNodes returns the nodes of type T in the trees, in the order of the source.
+func findNodes[T, Tree ast.Node](trees ...Tree) (found []T) {
 	for _, tree := range trees {
 		for n := range ast.Preorder(tree) {
 			if t, ok := n.(T); ok {
@@ -53,9 +53,9 @@ func find[T, Tree ast.Node](trees ...Tree) (found []T) {
 	return found
 }
 
-// texts returns the string literals in the trees.
-func texts[Tree ast.Node](trees ...Tree) (found []string) {
-	for _, lit := range find[*ast.BasicLit](trees...) {
+// stringLiterals returns the string literals in the trees.
+func stringLiterals[Tree ast.Node](trees ...Tree) (found []string) {
+	for _, lit := range findNodes[*ast.BasicLit](trees...) {
 		if s, err := strconv.Unquote(lit.Value); err == nil {
 			found = append(found, s)
 		}
@@ -63,11 +63,11 @@ func texts[Tree ast.Node](trees ...Tree) (found []string) {
 	return found
 }
 
-// text returns the value of a string literal, or of a sum of them.
-func text(e ast.Expr) string { return strings.Join(texts(e), "") }
+// stringValue returns the value of a string literal, or of a sum of them.
+func stringValue(e ast.Expr) string { return strings.Join(stringLiterals(e), "") }
 
-// lastName returns Name for the expressions Name and pkg.Name.
-func lastName(e ast.Expr) string {
+// unqualifiedName returns Name for the expressions Name and pkg.Name.
+func unqualifiedName(e ast.Expr) string {
 	switch e := e.(type) {
 	case *ast.Ident:
 		return e.Name

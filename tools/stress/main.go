@@ -21,15 +21,15 @@ import (
 // packagesAtOnce is above the number of processors, because a package is stopped most of the time.
 const packagesAtOnce = 8
 
-// plan says what is done to each package.
-type plan struct {
+// stressPlan says what is done to each package.
+type stressPlan struct {
 	tests   string        // a pattern for go test -run
 	stops   int           // the tests are repeated until they were stopped this often
 	stopFor time.Duration // also the mean time between two stops
 }
 
 func main() {
-	p := plan{stopFor: 3 * time.Second}
+	p := stressPlan{stopFor: 3 * time.Second}
 	flag.StringVar(&p.tests, "run", "", "only the tests that match this `pattern`, as in go test")
 	flag.IntVar(&p.stops, "stops", 10, "repeat the tests of a package until they were stopped this often")
 	flag.Parse()
@@ -61,7 +61,7 @@ func keepProcessorsBusy() {
 }
 
 // stressAll prints a line for each package in which a test ran, and the output of those that failed.
-func (p plan) stressAll(ctx context.Context, folders []string, out io.Writer) error {
+func (p stressPlan) stressAll(ctx context.Context, folders []string, out io.Writer) error {
 	packages, err := listPackages(ctx, folders)
 	if err != nil {
 		return err

@@ -26,7 +26,7 @@ func TestStress(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var out strings.Builder
-			err := plan{tests: c.tests, stops: 3, stopFor: 100 * time.Millisecond}.stressAll(t.Context(), []string{c.folder}, &out)
+			err := stressPlan{tests: c.tests, stops: 3, stopFor: 100 * time.Millisecond}.stressAll(t.Context(), []string{c.folder}, &out)
 			if err != nil {
 				out.WriteString(err.Error())
 			}
@@ -43,7 +43,7 @@ func TestStress(t *testing.T) {
 
 func TestAQuickTestIsRepeatedUntilAllStopsHaveFallen(t *testing.T) {
 	t.Parallel()
-	done, err := plan{tests: "TestEndsAfterAStop", stops: 5, stopFor: 20 * time.Millisecond}.stressPackage(t.Context(), "testdata/sample")
+	done, err := stressPlan{tests: "TestEndsAfterAStop", stops: 5, stopFor: 20 * time.Millisecond}.stressPackage(t.Context(), "testdata/sample")
 	if err != nil || done.stops < 5 {
 		t.Errorf("stressing a quick test = %+v, %v, want at least 5 stops", done, err)
 	}

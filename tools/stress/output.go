@@ -7,9 +7,9 @@ import (
 )
 
 var (
-	passedTest   = regexp.MustCompile(`--- PASS: [^/\s]+ `)
-	harmlessEnd  = regexp.MustCompile(`--- (?:PASS|SKIP): (\S+) `)
-	changeOfTest = regexp.MustCompile(`^=== (?:RUN|PAUSE|CONT|NAME) +(\S*)`)
+	passedTest     = regexp.MustCompile(`--- PASS: [^/\s]+ `)
+	passOrSkipLine = regexp.MustCompile(`--- (?:PASS|SKIP): (\S+) `)
+	changeOfTest   = regexp.MustCompile(`^=== (?:RUN|PAUSE|CONT|NAME) +(\S*)`)
 )
 
 // countPassedTests reads the output of go test -v. It does not count subtests.
@@ -24,7 +24,7 @@ func countPassedTests(output string) int {
 // withoutPassedTests cuts the output of go test -v to about what go test prints without -v.
 func withoutPassedTests(output string) string {
 	harmless := map[string]bool{}
-	for _, end := range harmlessEnd.FindAllStringSubmatch(output, -1) {
+	for _, end := range passOrSkipLine.FindAllStringSubmatch(output, -1) {
 		harmless[end[1]] = true
 	}
 
@@ -34,7 +34,7 @@ func withoutPassedTests(output string) string {
 		switch change := changeOfTest.FindStringSubmatch(line); {
 		case change != nil:
 			test, heading = change[1], "=== "+change[1]+"\n"
-		case harmlessEnd.MatchString(line):
+		case passOrSkipLine.MatchString(line):
 			test, heading = "", ""
 		case strings.Contains(line, "--- FAIL: "):
 			test, heading = "", ""

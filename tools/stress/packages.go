@@ -43,12 +43,12 @@ func listPackages(ctx context.Context, folders []string) ([]string, error) {
 
 // runGo runs the go command in a folder, and returns its standard output.
 func runGo(ctx context.Context, folder string, args ...string) (string, error) {
-	var complaints strings.Builder
+	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, "go", args...)
-	cmd.Dir, cmd.Stderr = folder, &complaints
+	cmd.Dir, cmd.Stderr = folder, &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("go %s: %w\n%s", args[0], err, &complaints)
+		return "", fmt.Errorf("go %s: %w\n%s", args[0], err, &stderr)
 	}
 	return string(out), nil
 }

@@ -15,11 +15,11 @@ import (
 	"github.com/onced/onced/internal/sleep"
 )
 
-// tally counts what a package has passed.
-type tally struct{ tests, skipped, runs, stops int }
+// packageStats counts what a package has passed.
+type packageStats struct{ tests, skipped, runs, stops int }
 
 // stressPackage repeats the tests of a folder until they were stopped often enough, or one fails.
-func (p plan) stressPackage(ctx context.Context, folder string) (done tally, err error) {
+func (p stressPlan) stressPackage(ctx context.Context, folder string) (done packageStats, err error) {
 	tmp, err := os.MkdirTemp("", "onced-stress")
 	if err != nil {
 		return done, err
@@ -56,7 +56,7 @@ type testRun struct {
 }
 
 // runOnce runs a test binary, and stops it again and again. Programs that it starts are not stopped.
-func (p plan) runOnce(ctx context.Context, folder, binary string, firstStop time.Duration) (run testRun, err error) {
+func (p stressPlan) runOnce(ctx context.Context, folder, binary string, firstStop time.Duration) (run testRun, err error) {
 	running, ended := context.WithCancel(ctx)
 	defer ended()
 	output := &watchedOutput{testBegan: make(chan struct{}), testsEnded: ended}
@@ -87,7 +87,7 @@ func (p plan) runOnce(ctx context.Context, folder, binary string, firstStop time
 }
 
 // stopRepeatedly returns when running ends. A stop counts only if the tests outlive it.
-func (p plan) stopRepeatedly(running context.Context, process *os.Process, firstStop time.Duration) (stops int) {
+func (p stressPlan) stopRepeatedly(running context.Context, process *os.Process, firstStop time.Duration) (stops int) {
 	for wait := firstStop; sleep.For(running, wait) == nil; wait = p.stopFor/2 + rand.N(p.stopFor) {
 		if process.Signal(syscall.SIGSTOP) != nil {
 			break

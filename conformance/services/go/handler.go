@@ -15,30 +15,30 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-// report tells the runner of a run.
-type report struct {
+// runReport tells the runner of a run.
+type runReport struct {
 	Headers  map[string]string `json:"headers"`
 	Body     []byte            `json:"body"`
 	Attempt  uint32            `json:"attempt,omitempty"`
 	EffectID string            `json:"effectId,omitempty"`
 }
 
-// plan is what the runner asks the handler to do.
-type plan struct {
+// handlerPlan is what the runner asks the handler to do.
+type handlerPlan struct {
 	Do, File string
 	Status   int
 	Headers  [][2]string
 	Body     []byte
 }
 
-func tell(path string, run *report) (p plan) {
+func reportToRunner(path string, run *runReport) (p handlerPlan) {
 	body, _ := json.Marshal(run) // strings and numbers
-	answer, err := http.Post(os.Getenv("RUNNER")+path, "application/json", bytes.NewReader(body))
+	response, err := http.Post(os.Getenv("RUNNER")+path, "application/json", bytes.NewReader(body))
 	if err != nil {
 		panic(err)
 	}
-	defer answer.Body.Close()
-	if err := json.NewDecoder(answer.Body).Decode(&p); err != nil {
+	defer response.Body.Close()
+	if err := json.NewDecoder(response.Body).Decode(&p); err != nil {
 		panic(err)
 	}
 	return p
@@ -47,14 +47,14 @@ func tell(path string, run *report) (p plan) {
 type handler struct{ client *client.Client }
 
 func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	run := &report{Headers: map[string]string{}}
+	run := &runReport{Headers: map[string]string{}}
 	for name, lines := range r.Header {
 		run.Headers[name] = strings.Join(lines, ", ")
 	}
 	run.Body, _ = io.ReadAll(r.Body) // refusing a cut body is up to the guard
 	addAttempt(run, r)
 
-	p := tell("/run", run)
+	p := reportToRunner("/run", run)
 	for _, header := range p.Headers {
 		w.Header().Add(header[0], header[1])
 	}
@@ -79,7 +79,7 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "file":
 		http.ServeFile(w, r, p.File)
 	case "stream", "raise-midway":
-		flush(w, p.Status, p.Body[:5])
+		writeAndFlush(w, p.Status, p.Body[:5])
 		if p.Do == "raise-midway" {
 			panic("the stream broke")
 		}
@@ -87,9 +87,9 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "after", "raise-after":
 		w.Header().Set("Content-Length", strconv.Itoa(len(p.Body)))
 		w.Header().Set("Connection", "close") // or the panic would break a gateway's next request
-		flush(w, p.Status, p.Body)
+		writeAndFlush(w, p.Status, p.Body)
 		if p.Do == "after" {
-			tell("/after", run)
+			reportToRunner("/after", run)
 		}
 		panic("the work after the answer broke")
 	default:
@@ -98,7 +98,7 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func flush(w http.ResponseWriter, status int, body []byte) {
+func writeAndFlush(w http.ResponseWriter, status int, body []byte) {
 	w.WriteHeader(status)
 	_, _ = w.Write(body)
 	_ = http.NewResponseController(w).Flush()

@@ -21,21 +21,21 @@ import (
 )
 
 var (
-	address = "127.0.0.1:" + os.Getenv("PORT")
-	prefix  = os.Getenv("PREFIX")
-	paths   = []string{"/guarded/*", "/starred/*", "/orders/{id}/pay"}
-	guarded = append(strings.Fields(os.Getenv("MORE_PATHS")), paths...)
+	address      = "127.0.0.1:" + os.Getenv("PORT")
+	prefix       = os.Getenv("PREFIX")
+	paths        = []string{"/guarded/*", "/starred/*", "/orders/{id}/pay"}
+	guardedPaths = append(strings.Fields(os.Getenv("MORE_PATHS")), paths...)
 )
 
 // The service is also built against releases: without sentkey.go, before 0.2.0 without current.go,
 // and before 0.1.0 without released.go. Those files set these.
 var (
-	addSentKey = func(*gateway.Rule) {}
-	addOmitted = func(*gateway.Rule) {}
-	webhooks   = func() []gateway.Rule { return nil }
-	addRedrive = func(*gateway.Rule) {}
-	addAttempt = func(*report, *http.Request) {}
-	setAction  = func(context.Context, gateway.Action) {}
+	addSentKey   = func(*gateway.Rule) {}
+	addOmitted   = func(*gateway.Rule) {}
+	webhookRules = func() []gateway.Rule { return nil }
+	addRedrive   = func(*gateway.Rule) {}
+	addAttempt   = func(*runReport, *http.Request) {}
+	setAction    = func(context.Context, gateway.Action) {}
 )
 
 func main() {
@@ -47,25 +47,25 @@ func main() {
 		log.Fatal(err)
 	}
 
-	shop := http.NewServeMux()
+	mux := http.NewServeMux()
 	for _, path := range append(paths, "/bare/*") {
-		shop.Handle(strings.TrimSuffix(path, "*"), handler{c})
+		mux.Handle(strings.TrimSuffix(path, "*"), handler{c})
 	}
 	switch {
 	case *binary != "":
-		log.Fatal(runGateway(*binary, httptest.NewServer(outer(http.StripPrefix(prefix, shop))).URL))
+		log.Fatal(runGateway(*binary, httptest.NewServer(withOuterHeaders(http.StripPrefix(prefix, mux))).URL))
 	case *unguarded:
-		log.Fatal(http.ListenAndServe(address, outer(http.StripPrefix(prefix, shop))))
+		log.Fatal(http.ListenAndServe(address, withOuterHeaders(http.StripPrefix(prefix, mux))))
 	}
 
-	guard, err := gateway.New(gateway.Config{Client: c, Rules: rules()})
+	guard, err := gateway.New(gateway.Config{Client: c, Rules: guardRules()})
 	if err != nil {
 		log.Fatal(err)
 	}
-	log.Fatal(http.ListenAndServe(address, outer(http.StripPrefix(prefix, guard.Middleware(shop)))))
+	log.Fatal(http.ListenAndServe(address, withOuterHeaders(http.StripPrefix(prefix, guard.Middleware(mux)))))
 }
 
-func outer(next http.Handler) http.Handler {
+func withOuterHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Frame-Options", "DENY")
 		if origin := r.Header.Get("Origin"); origin != "" {
@@ -75,8 +75,8 @@ func outer(next http.Handler) http.Handler {
 	})
 }
 
-func rules() (list []gateway.Rule) {
-	for _, path := range guarded {
+func guardRules() (list []gateway.Rule) {
+	for _, path := range guardedPaths {
 		rule := gateway.Rule{Path: path, Methods: []string{"POST", "PUT", "DELETE"}, Caller: gateway.Caller{Kind: gateway.CallerNone}}
 		switch os.Getenv("CALLER") {
 		case "user":
@@ -91,7 +91,7 @@ func rules() (list []gateway.Rule) {
 		addSentKey(&rule)
 		list = append(list, rule)
 	}
-	return append(list, webhooks()...)
+	return append(list, webhookRules()...)
 }
 
 func keySource() gateway.KeySource {
@@ -116,21 +116,21 @@ func runGateway(binary, upstream string) error {
 	file := fmt.Sprintf("%s/gateway-%d.toml", os.TempDir(), os.Getpid())
 	config := fmt.Sprintf("listen = %q\nadmin-listen = '127.0.0.1:0'\nupstream = %q\nendpoints = [%q]\nnamespace = %q\ntrusted-proxies = ['127.0.0.1']\n",
 		address, upstream, os.Getenv("ONCED_ENDPOINTS"), os.Getenv("NAMESPACE"))
-	config += setting("caller", map[string]string{"user": "header:X-User", "none": "none"}[os.Getenv("CALLER")])
+	config += configLine("caller", map[string]string{"user": "header:X-User", "none": "none"}[os.Getenv("CALLER")])
 	if keep := os.Getenv("KEEP_SENT_KEY"); keep != "" {
 		config += "keep-sent-key = " + keep + "\n"
 	}
 
-	for _, path := range guarded {
+	for _, path := range guardedPaths {
 		config += fmt.Sprintf("[[routes]]\npath = %q\nmethods = ['POST', 'PUT', 'DELETE']\npreserve-host = true\nkey = [%q]\nkey-required = %t\n",
 			prefix+path, keySource(), os.Getenv("KEY_REQUIRED") != "false")
-		config += setting("redrive-for", os.Getenv("REDRIVE_FOR")) + setting("on-omitted", os.Getenv("ON_OMITTED")) + setting("record", os.Getenv("RECORD"))
+		config += configLine("redrive-for", os.Getenv("REDRIVE_FOR")) + configLine("on-omitted", os.Getenv("ON_OMITTED")) + configLine("record", os.Getenv("RECORD"))
 	}
 	if secret := os.Getenv("WEBHOOK_SECRET"); secret != "" {
 		if err := os.WriteFile(file+".secret", []byte(secret), 0o600); err != nil {
 			return err
 		}
-		config += "[[routes]]\npath = '/bare/hook'\npreset = 'github-webhook'\n" + setting("secret-file", file+".secret")
+		config += "[[routes]]\npath = '/bare/hook'\npreset = 'github-webhook'\n" + configLine("secret-file", file+".secret")
 	}
 	config += "[[routes]]\npath = '/*'\nmethods = []\n"
 
@@ -142,9 +142,9 @@ func runGateway(binary, upstream string) error {
 	return cmd.Run()
 }
 
-// setting returns a line of the gateway's file, or none for an empty value: a release may
+// configLine returns a line of the gateway's file, or none for an empty value: a release may
 // not know the name.
-func setting(name, value string) string {
+func configLine(name, value string) string {
 	if value == "" {
 		return ""
 	}

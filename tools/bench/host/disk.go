@@ -15,9 +15,9 @@ var fileSystems = map[int64]string{
 	0xEF53: "ext4", 0x58465342: "xfs", 0x9123683E: "btrfs", 0x794c7630: "overlayfs", 0x2FC12FC1: "zfs",
 }
 
-// fileSystem returns the type of dir's file system. It refuses file systems in memory,
+// fileSystemOf returns the type of dir's file system. It refuses file systems in memory,
 // where a sync costs nothing and nothing is durable.
-func fileSystem(dir string) (string, error) {
+func fileSystemOf(dir string) (string, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
 		return "", err
@@ -79,7 +79,7 @@ func (d Device) Flushes() (uint64, error) {
 func CountingDevice(dir string) (*Device, error) {
 	d, err := deviceOf(dir)
 	if err == nil {
-		err = d.countsFlushes(dir)
+		err = d.checkCountsFlushes(dir)
 	}
 	if err != nil {
 		return nil, err
@@ -87,10 +87,10 @@ func CountingDevice(dir string) (*Device, error) {
 	return &d, nil
 }
 
-// countsFlushes writes and syncs a few times in dir, and returns an error if the
+// checkCountsFlushes writes and syncs a few times in dir, and returns an error if the
 // device's counter does not change. Some devices have no volatile cache and are never
 // flushed.
-func (d Device) countsFlushes(dir string) error {
+func (d Device) checkCountsFlushes(dir string) error {
 	const syncs = 20
 	before, err := d.Flushes()
 	if err != nil {

@@ -25,7 +25,7 @@ func Describe(dir string) (Machine, error) {
 		return Machine{}, err
 	}
 	m := Machine{CPU: runtime.GOARCH, Cores: runtime.NumCPU(), Go: runtime.Version()}
-	if m.FileSystem, err = fileSystem(dir); err != nil {
+	if m.FileSystem, err = fileSystemOf(dir); err != nil {
 		return m, err
 	}
 	m.CPU = cmp.Or(processorModel(proc), m.CPU)

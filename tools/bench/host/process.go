@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tick is the unit of processor time in /proc, on every Linux that Go supports.
-const tick = 10 * time.Millisecond
+// clockTick is the unit of processor time in /proc, on every Linux that Go supports.
+const clockTick = 10 * time.Millisecond
 
 // TreeCPU returns the user and system time of the processes roots, of their living
 // children, and of those that the roots have reaped. PostgreSQL has a process for each
@@ -20,7 +20,7 @@ func TreeCPU(roots []int) (time.Duration, error) {
 	// If a child is reaped in the meantime, it would count twice or not at all. Then
 	// everything is read again.
 	for range 20 {
-		_, reapedBefore, err := times(roots)
+		_, reapedBefore, err := ownAndReapedCPU(roots)
 		if err != nil {
 			return 0, err
 		}
@@ -28,7 +28,7 @@ func TreeCPU(roots []int) (time.Duration, error) {
 		if err != nil {
 			return 0, err
 		}
-		own, reaped, err := times(roots)
+		own, reaped, err := ownAndReapedCPU(roots)
 		if err != nil || reaped == reapedBefore {
 			return own + reaped + children, err
 		}
@@ -36,9 +36,9 @@ func TreeCPU(roots []int) (time.Duration, error) {
 	return 0, errors.New("children end all the time: their processor time cannot be told")
 }
 
-// times returns the processor time of processes that must exist, and of the children that
+// ownAndReapedCPU returns the processor time of processes that must exist, and of the children that
 // they have reaped.
-func times(pids []int) (own, reaped time.Duration, err error) {
+func ownAndReapedCPU(pids []int) (own, reaped time.Duration, err error) {
 	for _, pid := range pids {
 		p, err := procfs.NewProc(pid)
 		if err != nil {
@@ -48,8 +48,8 @@ func times(pids []int) (own, reaped time.Duration, err error) {
 		if err != nil {
 			return 0, 0, err
 		}
-		own += time.Duration(stat.UTime+stat.STime) * tick
-		reaped += time.Duration(stat.CUTime+stat.CSTime) * tick
+		own += time.Duration(stat.UTime+stat.STime) * clockTick
+		reaped += time.Duration(stat.CUTime+stat.CSTime) * clockTick
 	}
 	return own, reaped, nil
 }
@@ -59,7 +59,7 @@ func childrenCPU(roots []int) (used time.Duration, err error) {
 	for _, p := range all {
 		stat, ended := p.Stat()
 		if ended == nil && slices.Contains(roots, stat.PPID) {
-			used += time.Duration(stat.UTime+stat.STime) * tick
+			used += time.Duration(stat.UTime+stat.STime) * clockTick
 		}
 	}
 	return used, err

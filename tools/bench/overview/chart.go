@@ -20,7 +20,7 @@ import (
 const chartFile = "docs/images/peers.svg"
 
 // The measures of the chart, in pixels.
-const left, longestBar, lineHeight = 250, 450, 22
+const leftMargin, longestBar, lineHeight = 250, 450, 22
 
 // The chart has a panel for each of these numbers of callers.
 var panels = []struct{ callers, title string }{{"64", "64 callers that share a client"}, {"1", "one caller"}}
@@ -46,14 +46,14 @@ var (
 
 // Write draws the chart of a repository anew.
 func Write(root string) error {
-	chart, err := draw(root)
+	chart, err := drawChart(root)
 	if err != nil {
 		return err
 	}
 	return os.WriteFile(filepath.Join(root, chartFile), chart, 0o644)
 }
 
-func draw(root string) ([]byte, error) {
+func drawChart(root string) ([]byte, error) {
 	tables, err := docblock.Bench.Bodies(setup.Page(root, "peers"))
 	if err != nil {
 		return nil, err
@@ -67,17 +67,17 @@ func draw(root string) ([]byte, error) {
 	for _, panel := range panels {
 		lines += len(bars[panel.callers]) + 2
 	}
-	p := svg.New("Operations a second of onced and its peers", left+longestBar+80, lines*lineHeight)
+	p := svg.New("Operations a second of onced and its peers", leftMargin+longestBar+80, lines*lineHeight)
 
 	y := 1.3 * lineHeight
 	for _, panel := range panels {
-		p.Text(left, y, svg.Bold, "operations a second, with "+panel.title)
+		p.Text(leftMargin, y, svg.Bold, "operations a second, with "+panel.title)
 		for _, b := range bars[panel.callers] {
 			y += lineHeight
 			length := longestBar * b.rate / bars[panel.callers][0].rate
-			p.Text(left-8, y, svg.RightAligned, b.label)
-			p.Box(left, y-12, length, 16, b.colour)
-			p.Text(left+length+6, y, svg.Plain, table.Whole(b.rate))
+			p.Text(leftMargin-8, y, svg.RightAligned, b.label)
+			p.Box(leftMargin, y-12, length, 16, b.colour)
+			p.Text(leftMargin+length+6, y, svg.Plain, table.Whole(b.rate))
 		}
 		y += 2 * lineHeight
 	}
@@ -89,7 +89,7 @@ func draw(root string) ([]byte, error) {
 func barsByCallers(measured string) (map[string][]bar, error) {
 	bars := map[string][]bar{}
 	for _, row := range measuredRow.FindAllStringSubmatch(measured, -1) {
-		joined, callers, system := row[1] != "", row[2], row[3]
+		batched, callers, system := row[1] != "", row[2], row[3]
 		b, known := systems[system]
 		rate, err := strconv.ParseFloat(strings.ReplaceAll(row[4], ",", ""), 64)
 		if err != nil || !known {
@@ -97,7 +97,7 @@ func barsByCallers(measured string) (map[string][]bar, error) {
 		}
 
 		b.rate = rate
-		if joined || system == "onced" && callers != "1" {
+		if batched || system == "onced" && callers != "1" {
 			b.label += ", batched"
 		}
 		bars[callers] = append(bars[callers], b)

@@ -10,7 +10,7 @@ import (
 )
 
 func TestTheChartFollowsTheTable(t *testing.T) {
-	want, err := draw("../../..")
+	want, err := drawChart("../../..")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,25 +10,25 @@ import (
 // With --against, each system of onced has a twin of the other build, which takes the place of the peers.
 const twinSuffix = "-against"
 
-// isOurs reports whether a system keeps its keys in onced.
-func isOurs(name string) bool { return strings.HasPrefix(storeOf(name), nameOnced) }
+// storesInOnced reports whether a system keeps its keys in onced.
+func storesInOnced(name string) bool { return strings.HasPrefix(storeOf(name), nameOnced) }
 
-// against returns the plan in which the systems of onced alternate with their twins, and its ratios.
-func (p plan) against() (twins plan, ratios []ratio) {
+// pairWithOtherBuild returns the plan in which the systems of onced alternate with their twins, and its ratios.
+func (p plan) pairWithOtherBuild() (twins plan, ratios []ratioSpec) {
 	for _, s := range p {
-		paired := step{part: s.part, clients: s.clients}
+		paired := planStep{part: s.part, clients: s.clients}
 		for _, t := range s.turns {
-			if !isOurs(t.system) {
+			if !storesInOnced(t.system) {
 				continue
 			}
-			twin := turn{t.system + twinSuffix, t.work}
+			twin := systemWork{t.system + twinSuffix, t.work}
 			paired.turns = append(paired.turns, t, twin)
-			compare := func(what string, of func(figure) float64) {
+			compare := func(what string, of func(measurement) float64) {
 				what = fmt.Sprintf("%s of %s, %s, %d callers", what, t.system, t.work, s.clients)
-				ratios = append(ratios, ratio{s.part, what, of, row{t.system, t.work, s.clients}, row{twin.system, t.work, s.clients}})
+				ratios = append(ratios, ratioSpec{s.part, what, of, row{t.system, t.work, s.clients}, row{twin.system, t.work, s.clients}})
 			}
-			compare("rate", rate)
-			compare("p50", latency)
+			compare("rate", rateOf)
+			compare("p50", latencyOf)
 			compare("server CPU", serverCPU)
 			compare("client CPU", clientCPU)
 			compare("allocated bytes", clientBytes)

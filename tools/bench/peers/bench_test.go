@@ -57,20 +57,20 @@ func TestSystems(t *testing.T) {
 				if _, err := exec.LookPath(cmp.Or(needs[name], bin)); err != nil {
 					t.Skipf("%s is not installed: %v", name, err)
 				}
-				dir := serverDir(t)
-				t.Cleanup(systems[name].end)
-				if err := systems[name].begin(t.Context(), dir); err != nil {
+				dir := makeServerDir(t)
+				t.Cleanup(systems[name].stop)
+				if err := systems[name].start(t.Context(), dir); err != nil {
 					t.Fatal(err)
 				}
 			}
 
 			s := systems[name]
-			if f := s.facts(); f.Version == "" || strings.Contains(f.Version, " ") {
+			if f := s.info(); f.Version == "" || strings.Contains(f.Version, " ") {
 				t.Errorf("version of the system = %q, want a single word", f.Version)
 			}
 
 			done := map[row]bool{}
-			for _, step := range besidePeers {
+			for _, step := range peersPlan {
 				for _, turn := range step.turnsOf([]string{name}, 0) {
 					r := row{name, turn.work, min(4, step.clients)}
 					if done[r] {
@@ -87,8 +87,8 @@ func TestSystems(t *testing.T) {
 	}
 }
 
-// serverDir returns a directory that PostgreSQL's user can also access.
-func serverDir(t *testing.T) string {
+// makeServerDir returns a directory that PostgreSQL's user can also access.
+func makeServerDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	for at := dir; at != os.TempDir() && at != "/"; at = filepath.Dir(at) {
@@ -98,11 +98,11 @@ func serverDir(t *testing.T) string {
 }
 
 func TestWhatIsLaunchedIsEnded(t *testing.T) {
-	p, err := launch(t.TempDir(), "deaf", nil, "sh", "-c", "echo started; sleep 1000 & wait")
+	p, err := startProcess(t.TempDir(), "deaf", nil, "sh", "-c", "echo started; sleep 1000 & wait")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := await(t.Context(), "deaf", []*localcluster.Process{p}, func(context.Context) error {
+	if err := awaitReady(t.Context(), "deaf", []*localcluster.Process{p}, func(context.Context) error {
 		if said, err := os.ReadFile(p.Log); err != nil || len(said) == 0 {
 			return fmt.Errorf("silent: %v", err)
 		}
@@ -130,13 +130,13 @@ func TestMain(m *testing.M) {
 }
 
 func TestAMeterAddsUpItsTurns(t *testing.T) {
-	m := &meter{disk: &host.Device{}}
+	m := &rowMeter{disk: &host.Device{}}
 	for range 2 {
-		m.calls.add(tally{Seconds: 1, CPUSeconds: 0.25, AllocatedBytes: 500, LatenciesMs: make([]float64, 50)})
-		m.used.addGrowth(counters{10 * time.Second, 3 * time.Second, 7 * time.Second, 100}, counters{11 * time.Second, 3500 * time.Millisecond, 8500 * time.Millisecond, 125})
+		m.calls.add(callStats{Seconds: 1, CPUSeconds: 0.25, AllocatedBytes: 500, LatenciesMs: make([]float64, 50)})
+		m.used.addGrowth(machineCounters{10 * time.Second, 3 * time.Second, 7 * time.Second, 100}, machineCounters{11 * time.Second, 3500 * time.Millisecond, 8500 * time.Millisecond, 125})
 	}
-	want := figure{OpsPerSecond: 50, ServerCPU: 10000, ClientCPU: 5000, ClientBytes: 10, Flushes: 0.5, OtherCPU: 0.375}
-	if got := m.figure(2); !reflect.DeepEqual(got, want) {
+	want := measurement{OpsPerSecond: 50, ServerCPU: 10000, ClientCPU: 5000, ClientBytes: 10, Flushes: 0.5, OtherCPU: 0.375}
+	if got := m.result(2); !reflect.DeepEqual(got, want) {
 		t.Errorf("result of two turns = %+v, want %+v", got, want)
 	}
 }
@@ -145,10 +145,10 @@ func TestFreshKeys(t *testing.T) {
 	seen := map[string]bool{}
 	for range 1000 {
 		k := freshKey()
-		if len(k) != keyBytes || seen[k] || seen[claim(k)] {
+		if len(k) != keyBytes || seen[k] || seen[claimValue(k)] {
 			t.Fatalf("fresh key %q has %d bytes, want %d and a key and claim not seen before", k, len(k), keyBytes)
 		}
-		seen[k], seen[claim(k)] = true, true
+		seen[k], seen[claimValue(k)] = true, true
 	}
 	if response := strconv.Quote(responseTo(freshKey())); len(response) != valueBytes {
 		t.Errorf("a response has %d bytes as JSON, want %d", len(response), valueBytes)
@@ -156,7 +156,7 @@ func TestFreshKeys(t *testing.T) {
 }
 
 func TestTurns(t *testing.T) {
-	s := step{"", 1, []turn{{"a", guard}, {"b", guard}, {"c", guard}}}
+	s := planStep{"", 1, []systemWork{{"a", guard}, {"b", guard}, {"c", guard}}}
 	for round, want := range []string{"a c", "c a", "a c"} {
 		var got []string
 		for _, x := range s.turnsOf([]string{"c", "a"}, round) {
@@ -171,16 +171,16 @@ func TestTurns(t *testing.T) {
 	}
 }
 
-const benchmarks = "README.md"
+const benchmarkPage = "README.md"
 
 func TestAnOldPeerIsRefused(t *testing.T) {
-	for said, accepted := range map[string]bool{"3.4.23": false, "3.6.16": false, "unknown": false, "3.7.1": true, "3.10.0": true, "4.0.0-rc.1": true} {
+	for etcdRelease, accepted := range map[string]bool{"3.4.23": false, "3.6.16": false, "unknown": false, "3.7.1": true, "3.10.0": true, "4.0.0-rc.1": true} {
 		b := binaries{etcd: filepath.Join(t.TempDir(), "etcd")}
-		if err := os.WriteFile(b.etcd, []byte("#!/bin/sh\necho etcd Version: "+said+"\necho Git SHA: 1\n"), 0o755); err != nil {
+		if err := os.WriteFile(b.etcd, []byte("#!/bin/sh\necho etcd Version: "+etcdRelease+"\necho Git SHA: 1\n"), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := b.findPeers([]string{nameOnced, nameEtcdTLS}); accepted != (err == nil) || err != nil && !strings.Contains(err.Error(), said) {
-			t.Errorf("etcd %s: error = %v, want accepted = %t; a refusal must name the version", said, err, accepted)
+		if err := b.findPeers([]string{nameOnced, nameEtcdTLS}); accepted != (err == nil) || err != nil && !strings.Contains(err.Error(), etcdRelease) {
+			t.Errorf("etcd %s: error = %v, want accepted = %t; a refusal must name the version", etcdRelease, err, accepted)
 		}
 	}
 	if err := new(binaries).findPeers([]string{nameReplicas}); err == nil || !strings.Contains(err.Error(), "--valkey") {
@@ -198,7 +198,7 @@ func TestADiomWithoutAKnownCommitIsRefused(t *testing.T) {
 
 func TestAPartThatFailsDoesNotStopTheOthers(t *testing.T) {
 	page := filepath.Join(t.TempDir(), "page.md")
-	text, err := os.ReadFile(benchmarks)
+	text, err := os.ReadFile(benchmarkPage)
 	if err := cmp.Or(err, os.WriteFile(page, text, 0o644)); err != nil {
 		t.Fatal(err)
 	}

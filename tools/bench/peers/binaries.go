@@ -55,12 +55,12 @@ func (b *binaries) findPeers(systems []string) (err error) {
 }
 
 func checkVersion(path, mark, least string) error {
-	said, err := output(path, "--version")
+	said, err := commandOutput(path, "--version")
 	if err != nil {
 		return fmt.Errorf("%s --version: %w", path, err)
 	}
-	if slices.Compare(majorAndMinor(version(said, mark)), majorAndMinor(least)) < 0 {
-		return fmt.Errorf("%s has the version %q", path, version(said, mark))
+	if slices.Compare(majorAndMinor(parseVersion(said, mark)), majorAndMinor(least)) < 0 {
+		return fmt.Errorf("%s has the version %q", path, parseVersion(said, mark))
 	}
 	return nil
 }

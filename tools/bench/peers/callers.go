@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// errWrong means that an operation got a wrong response. It ends the run.
-var errWrong = errors.New("a wrong answer")
+// errWrongResponse means that an operation got a wrong response. It ends the run.
+var errWrongResponse = errors.New("a wrong answer")
 
-// checked returns err, or errWrong if the call succeeded and its response is not right.
-func checked(err error, right bool) error {
+// checkResponse returns err, or errWrongResponse if the call succeeded and its response is not right.
+func checkResponse(err error, right bool) error {
 	if err == nil && !right {
-		return errWrong
+		return errWrongResponse
 	}
 	return err
 }
 
-// calls is a client of a system. Each function checks the responses that it gets.
-type calls struct {
+// systemClient is a client of a system. Each function checks the responses that it gets.
+type systemClient struct {
 	guard  func(ctx context.Context, key string) error
 	replay func(ctx context.Context, key string) error
 	close  func()
@@ -32,16 +32,16 @@ const lateCallTimeout = 10 * time.Second
 
 // goroutineCallers are callers in this process.
 type goroutineCallers struct {
-	work    work
+	work    workload
 	each    []*goroutineCaller
-	clients []calls
+	clients []systemClient
 	// checkEffects may compare the calls with their effects at the end. It may be nil.
 	checkEffects func(anyCallFailed bool) error
 	anyFailed    bool
 }
 
 type goroutineCaller struct {
-	client  calls
+	client  systemClient
 	written []string // the keys to replay, or that of its last successful call
 	replays int
 
@@ -51,10 +51,10 @@ type goroutineCaller struct {
 }
 
 // connectGoroutines returns callers that share one client, or with clientEach have one each.
-func connectGoroutines(ctx context.Context, j job, apart bool, dial func() (calls, error)) (*goroutineCallers, error) {
+func connectGoroutines(ctx context.Context, j callerJob, clientEach bool, dial func() (systemClient, error)) (*goroutineCallers, error) {
 	g := &goroutineCallers{work: j.work}
 	for i := range j.callers {
-		if i == 0 || apart {
+		if i == 0 || clientEach {
 			client, err := dial()
 			if err != nil {
 				g.disconnect()
@@ -71,7 +71,7 @@ func connectGoroutines(ctx context.Context, j job, apart bool, dial func() (call
 
 	err := g.inParallel(func(c *goroutineCaller) error {
 		c.written = freshKeys(replayedKeys)
-		return forKeys(ctx, c.written, c.client.guard)
+		return callForEachKey(ctx, c.written, c.client.guard)
 	})
 	if err != nil {
 		g.disconnect()
@@ -80,7 +80,7 @@ func connectGoroutines(ctx context.Context, j job, apart bool, dial func() (call
 	return g, nil
 }
 
-func (g *goroutineCallers) callFor(ctx context.Context, length time.Duration) (tally, error) {
+func (g *goroutineCallers) callFor(ctx context.Context, length time.Duration) (callStats, error) {
 	calls, cancel := context.WithCancel(ctx) // a deadline would change what some clients do
 	defer cancel()
 	defer time.AfterFunc(length+lateCallTimeout, cancel).Stop()
@@ -89,9 +89,9 @@ func (g *goroutineCallers) callFor(ctx context.Context, length time.Duration) (t
 		c.callUntil(calls, g.work, began.Add(length))
 		return nil
 	})
-	t := tally{Seconds: time.Since(began).Seconds(), CPUSeconds: (ownCPU() - cpu).Seconds()}
+	t := callStats{Seconds: time.Since(began).Seconds(), CPUSeconds: (ownCPU() - cpu).Seconds()}
 	for _, c := range g.each {
-		if errors.Is(c.err, errWrong) {
+		if errors.Is(c.err, errWrongResponse) {
 			return t, c.err
 		}
 		if c.err != nil {
@@ -104,7 +104,7 @@ func (g *goroutineCallers) callFor(ctx context.Context, length time.Duration) (t
 }
 
 // callUntil makes one call after the other. A failed call ends the caller's turn.
-func (c *goroutineCaller) callUntil(ctx context.Context, w work, end time.Time) {
+func (c *goroutineCaller) callUntil(ctx context.Context, w workload, end time.Time) {
 	c.latenciesMs, c.err = c.latenciesMs[:0], nil
 	for began := time.Now(); began.Before(end); began = time.Now() {
 		if c.err = c.call(ctx, w); c.err != nil {
@@ -114,7 +114,7 @@ func (c *goroutineCaller) callUntil(ctx context.Context, w work, end time.Time) 
 	}
 }
 
-func (c *goroutineCaller) call(ctx context.Context, w work) error {
+func (c *goroutineCaller) call(ctx context.Context, w workload) error {
 	if w.replays() {
 		c.replays++
 		return c.client.replay(ctx, c.written[c.replays%len(c.written)])
@@ -129,7 +129,7 @@ func (c *goroutineCaller) call(ctx context.Context, w work) error {
 
 // verify reads back the last key that each caller has written.
 func (g *goroutineCallers) verify(ctx context.Context) error {
-	if err := g.inParallel(func(c *goroutineCaller) error { return forKeys(ctx, c.written, c.client.replay) }); err != nil {
+	if err := g.inParallel(func(c *goroutineCaller) error { return callForEachKey(ctx, c.written, c.client.replay) }); err != nil {
 		return fmt.Errorf("reading back: %w", err)
 	}
 	if g.checkEffects == nil {
@@ -154,7 +154,7 @@ func (g *goroutineCallers) inParallel(do func(*goroutineCaller) error) error {
 	return cmp.Or(errs...)
 }
 
-func forKeys(ctx context.Context, keys []string, call func(context.Context, string) error) error {
+func callForEachKey(ctx context.Context, keys []string, call func(context.Context, string) error) error {
 	for _, key := range keys {
 		if err := call(ctx, key); err != nil {
 			return fmt.Errorf("%s: %w", key, err)

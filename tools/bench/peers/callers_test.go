@@ -15,21 +15,21 @@ import (
 // fakeSystem has no server. Its callers use the given client.
 type fakeSystem struct {
 	system
-	client calls
+	client systemClient
 }
 
 func (fakeSystem) pids() []int { return nil }
 
-func (f fakeSystem) connect(ctx context.Context, j job) (callers, error) {
+func (f fakeSystem) connect(ctx context.Context, j callerJob) (callers, error) {
 	f.client.close = func() {}
-	return connectGoroutines(ctx, j, false, func() (calls, error) { return f.client, nil })
+	return connectGoroutines(ctx, j, false, func() (systemClient, error) { return f.client, nil })
 }
 
 // measureBriefly gives the callers of a row one turn.
-func measureBriefly(t *testing.T, s, store system, r row) (figure, error) {
-	figures, err := measure(t.Context(), []*meter{{row: r, system: s, store: store}}, timing{measured: shortestTurn}, 1)
+func measureBriefly(t *testing.T, s, store system, r row) (measurement, error) {
+	figures, err := measureRows(t.Context(), []*rowMeter{{row: r, system: s, store: store}}, roundTiming{measured: shortestTurn}, 1)
 	if err != nil {
-		return figure{}, err
+		return measurement{}, err
 	}
 	return figures[0], nil
 }
@@ -38,14 +38,14 @@ var twoCallers = row{"fake", guard, 2}
 
 func TestAWrongAnswerEndsTheRun(t *testing.T) {
 	right := func(context.Context, string) error { return nil }
-	wrong := func(context.Context, string) error { return errWrong }
-	for name, c := range map[string]calls{
+	wrong := func(context.Context, string) error { return errWrongResponse }
+	for name, c := range map[string]systemClient{
 		"under load":     {guard: wrong, replay: right},
 		"when read back": {guard: right, replay: wrong},
 	} {
 		s := fakeSystem{client: c}
-		if _, err := measureBriefly(t, s, s, twoCallers); !errors.Is(err, errWrong) {
-			t.Errorf("a wrong response %s: error = %v, want %q", name, err, errWrong)
+		if _, err := measureBriefly(t, s, s, twoCallers); !errors.Is(err, errWrongResponse) {
+			t.Errorf("a wrong response %s: error = %v, want %q", name, err, errWrongResponse)
 		}
 	}
 }
@@ -54,17 +54,17 @@ func TestAWrongAnswerEndsTheRun(t *testing.T) {
 func TestShortTurnsFindASlowdownOnAMachineThatDrifts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		withRate := func(rate float64) *meter {
-			s := fakeSystem{client: calls{
+		withRate := func(rate float64) *rowMeter {
+			s := fakeSystem{client: systemClient{
 				guard: func(context.Context, string) error {
 					time.Sleep(time.Duration(float64(time.Millisecond) * (1 + time.Since(began).Seconds()) / rate))
 					return nil
 				},
 				replay: func(context.Context, string) error { return nil },
 			}}
-			return &meter{row: twoCallers, system: s, store: s}
+			return &rowMeter{row: twoCallers, system: s, store: s}
 		}
-		figures, err := measure(t.Context(), []*meter{withRate(1), withRate(0.85)}, timing{100 * time.Millisecond, 1500 * time.Millisecond}, 1)
+		figures, err := measureRows(t.Context(), []*rowMeter{withRate(1), withRate(0.85)}, roundTiming{100 * time.Millisecond, 1500 * time.Millisecond}, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -89,13 +89,13 @@ func TestASystemThatIsBusyWhenIdleRunsOnlyInItsTurns(t *testing.T) {
 		onlyIf := func(want bool) fakeSystem {
 			call := func(context.Context, string) error {
 				time.Sleep(time.Millisecond)
-				return checked(nil, running == want)
+				return checkResponse(nil, running == want)
 			}
-			return fakeSystem{client: calls{guard: call, replay: call}}
+			return fakeSystem{client: systemClient{guard: call, replay: call}}
 		}
 		busy, other := freezingSystem{onlyIf(true), &running}, onlyIf(false)
-		meters := []*meter{{row: twoCallers, system: busy, store: busy}, {row: twoCallers, system: other, store: other}}
-		if _, err := measure(t.Context(), meters, timing{shortestTurn, 4 * shortestTurn}, 1); err != nil {
+		meters := []*rowMeter{{row: twoCallers, system: busy, store: busy}, {row: twoCallers, system: other, store: other}}
+		if _, err := measureRows(t.Context(), meters, roundTiming{shortestTurn, 4 * shortestTurn}, 1); err != nil {
 			t.Error(err)
 		}
 	})
@@ -106,7 +106,7 @@ func TestAProxyThatRunsTheServiceTwiceEndsTheRun(t *testing.T) {
 	if err := p.startService(); err != nil {
 		t.Fatal(err)
 	}
-	defer p.end()
+	defer p.stop()
 	twice := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p.service.Config.Handler.ServeHTTP(w, r)
 		p.service.Config.Handler.ServeHTTP(httptest.NewRecorder(), r)
@@ -114,7 +114,7 @@ func TestAProxyThatRunsTheServiceTwiceEndsTheRun(t *testing.T) {
 	defer twice.Close()
 	p.address = twice.Listener.Addr().String()
 
-	connected, err := p.connect(t.Context(), job{guard, 2})
+	connected, err := p.connect(t.Context(), callerJob{guard, 2})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +132,7 @@ func TestJoinedCallersShareASendAndItsError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sent, proceed := make(chan []int, 100), make(chan struct{})
 		const pipelines = 2
-		send := joined(pipelines, func(_ context.Context, items ...int) error {
+		send := batchConcurrentCalls(pipelines, func(_ context.Context, items ...int) error {
 			sent <- items
 			<-proceed
 			return fmt.Errorf("%d items", len(items))

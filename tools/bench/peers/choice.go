@@ -10,23 +10,23 @@ import (
 	"github.com/onced/onced/tools/bench/setup"
 )
 
-// choice is what a run measures, and for how long.
-type choice struct {
+// selection is what a run measures, and for how long.
+type selection struct {
 	plan     plan
-	ratios   []ratio
+	ratios   []ratioSpec
 	systems  []string // in the order in which they start
 	callers  int      // 0: any number
-	timing   timing
+	timing   roundTiming
 	floorFor time.Duration
 }
 
-func choose(o setup.Options) (choice, error) {
-	c := choice{plan: besidePeers, ratios: ratios, systems: systemNames, callers: o.Callers}
-	usual := timing{warmup: 400 * time.Millisecond, measured: 1200 * time.Millisecond}
+func selectFromOptions(o setup.Options) (selection, error) {
+	c := selection{plan: peersPlan, ratios: ratios, systems: systemNames, callers: o.Callers}
+	usual := roundTiming{warmup: 400 * time.Millisecond, measured: 1200 * time.Millisecond}
 	if o.Quick {
-		usual = timing{warmup: 300 * time.Millisecond, measured: 600 * time.Millisecond}
+		usual = roundTiming{warmup: 300 * time.Millisecond, measured: 600 * time.Millisecond}
 	}
-	c.timing = timing{warmup: cmp.Or(o.Warmup, usual.warmup), measured: cmp.Or(o.For, usual.measured)}
+	c.timing = roundTiming{warmup: cmp.Or(o.Warmup, usual.warmup), measured: cmp.Or(o.For, usual.measured)}
 	c.floorFor = c.timing.measured / 4
 	for _, name := range o.Systems {
 		if !slices.Contains(systemNames, name) {
@@ -37,7 +37,7 @@ func choose(o setup.Options) (choice, error) {
 		c.systems = o.Systems
 	}
 	if o.Against != "" {
-		c.plan, c.ratios = c.plan.against()
+		c.plan, c.ratios = c.plan.pairWithOtherBuild()
 		c.systems = withTwins(c.systems)
 	}
 	return c, nil
@@ -51,17 +51,17 @@ func withTwins(systems []string) (all []string) {
 }
 
 // steps returns the chosen steps of some parts.
-func (c choice) steps(parts ...string) []step {
-	return slices.DeleteFunc(slices.Clone(c.plan), func(s step) bool {
-		return !slices.Contains(parts, s.part) || c.callers != 0 && c.callers != s.clients
+func (sel selection) steps(parts ...string) []planStep {
+	return slices.DeleteFunc(slices.Clone(sel.plan), func(s planStep) bool {
+		return !slices.Contains(parts, s.part) || sel.callers != 0 && sel.callers != s.clients
 	})
 }
 
-// needed returns the systems that must run for some parts, in the order in which they start.
-func (c choice) needed(parts ...string) []string {
+// neededSystems returns the systems that must run for some parts, in the order in which they start.
+func (sel selection) neededSystems(parts ...string) []string {
 	needed := map[string]bool{}
-	for _, s := range c.steps(parts...) {
-		for _, t := range s.turnsOf(c.systems, 0) {
+	for _, s := range sel.steps(parts...) {
+		for _, t := range s.turnsOf(sel.systems, 0) {
 			needed[t.system], needed[storeOf(t.system)] = true, true
 		}
 	}

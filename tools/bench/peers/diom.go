@@ -67,15 +67,15 @@ func findDiom(bin string) (string, error) {
 // reports only a version, which many commits share.
 func diomCommit(bin string) (string, error) {
 	dir := filepath.Dir(bin)
-	manifest, _ := output("git", "-C", dir, "show", "HEAD:server/Cargo.toml")
+	manifest, _ := commandOutput("git", "-C", dir, "show", "HEAD:server/Cargo.toml")
 	if !strings.Contains(manifest, `name = "diom-server"`) {
 		return "", fmt.Errorf("%s is in no clone of Diom, so its commit is not known", bin)
 	}
-	return output("git", "-C", dir, "log", "-1", "--abbrev=8", "--format=%h (%cs)")
+	return commandOutput("git", "-C", dir, "log", "-1", "--abbrev=8", "--format=%h (%cs)")
 }
 
-// begin starts one node after the other, because each joins those before it.
-func (d *diom) begin(ctx context.Context, dir string) error {
+// start starts one node after the other, because each joins those before it.
+func (d *diom) start(ctx context.Context, dir string) error {
 	port, err := localcluster.FreePorts(6)
 	if err != nil {
 		return err
@@ -87,12 +87,12 @@ func (d *diom) begin(ctx context.Context, dir string) error {
 		if err := os.WriteFile(filepath.Join(dir, name+".toml"), config, 0o600); err != nil {
 			return err
 		}
-		p, err := launch(dir, name, nil, d.bin, "--config-path", name+".toml", "server")
+		p, err := startProcess(dir, name, nil, d.bin, "--config-path", name+".toml", "server")
 		if err != nil {
 			return err
 		}
 		d.nodes, d.urls = append(d.nodes, p), append(d.urls, "http://"+api)
-		if err := await(ctx, "Diom", d.nodes, d.tryOneOperation); err != nil {
+		if err := awaitReady(ctx, "Diom", d.nodes, d.tryOneOperation); err != nil {
 			return err
 		}
 	}
@@ -110,13 +110,13 @@ func (d *diom) tryOneOperation(ctx context.Context) error {
 	return c.guard(ctx, freshKey())
 }
 
-func (d *diom) end() { localcluster.Stop(syscall.SIGKILL, d.nodes...) }
+func (d *diom) stop() { localcluster.Stop(syscall.SIGKILL, d.nodes...) }
 
 func (d *diom) pids() []int { return pidsOf(d.nodes) }
 
-func (d *diom) facts() facts {
+func (d *diom) info() systemInfo {
 	commit, _ := diomCommit(d.bin)
-	return facts{nameDiom, commit, "three nodes, its defaults, with longer election timeouts"}
+	return systemInfo{nameDiom, commit, "three nodes, its defaults, with longer election timeouts"}
 }
 
 func (d *diom) freeze() { d.signal(syscall.SIGSTOP) }
@@ -163,17 +163,17 @@ func (d *diom) leader(ctx context.Context) (string, error) {
 }
 
 // connect gives each caller a connection to the leader.
-func (d *diom) connect(ctx context.Context, j job) (callers, error) {
+func (d *diom) connect(ctx context.Context, j callerJob) (callers, error) {
 	leader, err := d.leader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return connectGoroutines(ctx, j, true, func() (calls, error) { return d.dial(leader), nil })
+	return connectGoroutines(ctx, j, true, func() (systemClient, error) { return d.dial(leader), nil })
 }
 
-func (d *diom) dial(url string) calls {
+func (d *diom) dial(url string) systemClient {
 	c := d.newConnection(url)
-	return calls{guard: c.guard, replay: c.replay, close: c.http.CloseIdleConnections}
+	return systemClient{guard: c.guard, replay: c.replay, close: c.http.CloseIdleConnections}
 }
 
 // diomConnection calls one node with MessagePack over HTTP/1.1, as Diom's Go library does.
@@ -202,7 +202,7 @@ func (c diomConnection) start(ctx context.Context, key string) (got diomStarted,
 
 func (c diomConnection) guard(ctx context.Context, key string) error {
 	got, err := c.start(ctx, key)
-	if err := checked(err, got.Status == "started"); err != nil {
+	if err := checkResponse(err, got.Status == "started"); err != nil {
 		return err
 	}
 	complete := map[string]any{"key": key, "response": []byte(responseTo(key)), "ttl_ms": ttl.Milliseconds()}
@@ -211,7 +211,7 @@ func (c diomConnection) guard(ctx context.Context, key string) error {
 
 func (c diomConnection) replay(ctx context.Context, key string) error {
 	got, err := c.start(ctx, key)
-	return checked(err, got.Status == "completed" && string(got.Data.Response) == responseTo(key))
+	return checkResponse(err, got.Status == "completed" && string(got.Data.Response) == responseTo(key))
 }
 
 func (c diomConnection) call(ctx context.Context, method, operation string, in, out any) error {

@@ -37,20 +37,20 @@ func ServeEcho() error {
 	}))
 }
 
-// echo measures ServeEcho, in a process of its own, with a net/http client.
-func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
+// measureHTTPEcho measures ServeEcho, in a process of its own, with a net/http client.
+func measureHTTPEcho(ctx context.Context, dir string, length time.Duration) (machineLimit, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return limit{}, err
+		return machineLimit{}, err
 	}
-	server, err := launch(dir, "echo", nil, self, EchoCommand)
+	server, err := startProcess(dir, "echo", nil, self, EchoCommand)
 	if err != nil {
-		return limit{}, err
+		return machineLimit{}, err
 	}
 	defer localcluster.Stop(syscall.SIGTERM, server)
 
 	url := ""
-	err = await(ctx, "the echo", []*localcluster.Process{server}, func(context.Context) error {
+	err = awaitReady(ctx, "the echo", []*localcluster.Process{server}, func(context.Context) error {
 		said, err := os.ReadFile(server.Log)
 		if err == nil && !strings.HasSuffix(string(said), "\n") {
 			err = errors.New("no address yet")
@@ -59,7 +59,7 @@ func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 		return err
 	})
 	if err != nil {
-		return limit{}, err
+		return machineLimit{}, err
 	}
 
 	body := `{"key":"` + freshKey() + `","response":"` + responseTo(freshKey()) + `"}`
@@ -76,7 +76,7 @@ func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 			}
 			defer res.Body.Close()
 			got, err := io.ReadAll(res.Body)
-			if err := checked(err, string(got) == body); err != nil {
+			if err := checkResponse(err, string(got) == body); err != nil {
 				return 0, err
 			}
 			return 1, nil
@@ -84,13 +84,13 @@ func echo(ctx context.Context, dir string, each time.Duration) (limit, error) {
 	}
 
 	got, err := bench.Load{
-		Clients: echoClients, For: each, Warmup: each / 4, Start: start,
+		Clients: echoClients, For: length, Warmup: length / 4, Start: start,
 		CPU: func() (time.Duration, error) { return host.TreeCPU([]int{server.Pid()}) },
 	}.Run(ctx, nil)
 	if err != nil {
-		return limit{}, err
+		return machineLimit{}, err
 	}
-	return limit{
+	return machineLimit{
 		Name: fmt.Sprintf("net/http echo, %d clients", echoClients), P50: got.LatencyMs.P50, Rate: got.OpsPerSecond,
 		CPU: got.ServerCpuUs, ClientCPU: got.ClientCpuUs,
 	}, nil

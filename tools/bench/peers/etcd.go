@@ -28,7 +28,7 @@ type etcd struct {
 	tls       *tls.Config
 }
 
-func (e *etcd) begin(ctx context.Context, dir string) error {
+func (e *etcd) start(ctx context.Context, dir string) error {
 	port, err := localcluster.FreePorts(6)
 	if err != nil {
 		return err
@@ -36,7 +36,7 @@ func (e *etcd) begin(ctx context.Context, dir string) error {
 	scheme, tlsArgs := "http://", []string(nil)
 	if e.secure {
 		scheme = "https://"
-		if tlsArgs, err = e.certify(dir); err != nil {
+		if tlsArgs, err = e.writeCertificates(dir); err != nil {
 			return err
 		}
 	}
@@ -54,24 +54,24 @@ func (e *etcd) begin(ctx context.Context, dir string) error {
 			"--listen-client-urls", e.endpoints[i], "--advertise-client-urls", e.endpoints[i],
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new",
-			"--logger", "zap", "--log-level", "warn", "--quota-backend-bytes", databaseMax,
+			"--logger", "zap", "--log-level", "warn", "--quota-backend-bytes", etcdQuotaBytes,
 		}
-		p, err := launch(dir, name, nil, e.bin, append(args, tlsArgs...)...)
+		p, err := startProcess(dir, name, nil, e.bin, append(args, tlsArgs...)...)
 		if err != nil {
 			return err
 		}
 		e.nodes = append(e.nodes, p)
 	}
 
-	return await(ctx, "etcd", e.nodes, func(ctx context.Context) error {
+	return awaitReady(ctx, "etcd", e.nodes, func(ctx context.Context) error {
 		_, err := e.leader(ctx)
 		return err
 	})
 }
 
-// certify writes a certificate of the kind that onced's nodes have, and returns the
+// writeCertificates writes a certificate of the kind that onced's nodes have, and returns the
 // arguments that use it.
-func (e *etcd) certify(dir string) ([]string, error) {
+func (e *etcd) writeCertificates(dir string) ([]string, error) {
 	authority, ca, err := pki.NewAuthority("etcd", time.Now())
 	if err != nil {
 		return nil, err
@@ -93,17 +93,17 @@ func (e *etcd) certify(dir string) ([]string, error) {
 	}, nil
 }
 
-// end kills the nodes: a leader would spend seconds on handing over to those that stop too.
-func (e *etcd) end() { localcluster.Stop(syscall.SIGKILL, e.nodes...) }
+// stop kills the nodes: a leader would spend seconds on handing over to those that stop too.
+func (e *etcd) stop() { localcluster.Stop(syscall.SIGKILL, e.nodes...) }
 
 func (e *etcd) pids() []int { return pidsOf(e.nodes) }
 
-func (e *etcd) facts() facts {
-	said, _ := output(e.bin, "--version")
+func (e *etcd) info() systemInfo {
+	said, _ := commandOutput(e.bin, "--version")
 	if e.secure {
-		return facts{nameEtcdTLS, version(said, "etcd Version:"), "three nodes with TLS for clients and peers; no authentication of clients"}
+		return systemInfo{nameEtcdTLS, parseVersion(said, "etcd Version:"), "three nodes with TLS for clients and peers; no authentication of clients"}
 	}
-	return facts{"etcd", version(said, "etcd Version:"), "three nodes, its defaults"}
+	return systemInfo{"etcd", parseVersion(said, "etcd Version:"), "three nodes, its defaults"}
 }
 
 func (e *etcd) dial(endpoint string) (*clientv3.Client, error) {
@@ -138,30 +138,30 @@ func (e *etcd) leader(ctx context.Context) (string, error) {
 // etcdGuard is a guarded operation: it claims the key, and settles it if nobody has changed it since.
 func etcdGuard(ctx context.Context, c *clientv3.Client, key string) error {
 	claimed, err := c.Txn(ctx).If(clientv3.Compare(clientv3.Version(key), "=", 0)).
-		Then(clientv3.OpPut(key, claim(key))).Else(clientv3.OpGet(key)).Commit()
+		Then(clientv3.OpPut(key, claimValue(key))).Else(clientv3.OpGet(key)).Commit()
 	if err != nil {
 		return err
 	}
 	settled, err := c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", claimed.Header.Revision)).
 		Then(clientv3.OpPut(key, responseTo(key))).Commit()
-	return checked(err, err == nil && claimed.Succeeded && settled.Succeeded)
+	return checkResponse(err, err == nil && claimed.Succeeded && settled.Succeeded)
 }
 
 // etcdReplay gets an outcome with a linearizable read.
 func etcdReplay(ctx context.Context, c *clientv3.Client, key string) error {
 	got, err := c.Get(ctx, key)
-	return checked(err, err == nil && len(got.Kvs) == 1 && string(got.Kvs[0].Value) == responseTo(key))
+	return checkResponse(err, err == nil && len(got.Kvs) == 1 && string(got.Kvs[0].Value) == responseTo(key))
 }
 
 // connect calls the leader. One shared connection serves etcd best.
-func (e *etcd) connect(ctx context.Context, j job) (callers, error) {
+func (e *etcd) connect(ctx context.Context, j callerJob) (callers, error) {
 	leader, err := e.leader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return connectGoroutines(ctx, j, j.work == guardApart, func() (calls, error) {
+	return connectGoroutines(ctx, j, j.work == guardSeparateClients, func() (systemClient, error) {
 		c, err := e.dial(leader)
-		return calls{
+		return systemClient{
 			guard:  func(ctx context.Context, key string) error { return etcdGuard(ctx, c, key) },
 			replay: func(ctx context.Context, key string) error { return etcdReplay(ctx, c, key) },
 			close:  func() { c.Close() },

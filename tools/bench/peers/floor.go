@@ -12,8 +12,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// limit is a limit of the machine itself, which no server can exceed.
-type limit struct {
+// machineLimit is a limit of the machine itself, which no server can exceed.
+type machineLimit struct {
 	Name      string  `json:"name"`
 	P50       float64 `json:"p50Ms"`
 	CPU       float64 `json:"cpuUs"`                 // per call, of this process, or of the server if there is one
@@ -21,19 +21,19 @@ type limit struct {
 	Rate      float64 `json:"perSecond"`
 }
 
-// limitF names the limit F, which is the unit in which a reserve is measured.
-const limitF = "F: write 4 KiB into preallocated space, fdatasync"
+// preallocatedSyncName names the limit F, which is the unit in which a reserve is measured.
+const preallocatedSyncName = "F: write 4 KiB into preallocated space, fdatasync"
 
-// floors measures all limits in dir, each for about the given time.
-func floors(ctx context.Context, dir string, each time.Duration) ([]limit, error) {
+// measureMachineLimits measures all limits in dir, each for about the given time.
+func measureMachineLimits(ctx context.Context, dir string, length time.Duration) ([]machineLimit, error) {
 	dir, err := os.MkdirTemp(dir, "floor")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	var limits []limit
-	for _, f := range []func(context.Context, string, time.Duration) (limit, error){preallocated, appended, boltOne, boltMany, echo} {
-		l, err := f(ctx, dir, each)
+	var limits []machineLimit
+	for _, f := range []func(context.Context, string, time.Duration) (machineLimit, error){measurePreallocatedSync, measureAppendSync, measureBoltOnePut, measureBoltManyPuts, measureHTTPEcho} {
+		l, err := f(ctx, dir, length)
 		if err != nil {
 			return nil, err
 		}
@@ -42,24 +42,24 @@ func floors(ctx context.Context, dir string, each time.Duration) ([]limit, error
 	return limits, nil
 }
 
-// repeat calls f repeatedly, without concurrency, and measures the calls.
-func repeat(ctx context.Context, name string, each time.Duration, f func(i int) error) (limit, error) {
+// measureRepeatedly calls f repeatedly, without concurrency, and measures the calls.
+func measureRepeatedly(ctx context.Context, name string, length time.Duration, f func(i int) error) (machineLimit, error) {
 	var took []time.Duration
 	began, cpu := time.Now(), ownCPU()
-	for time.Since(began) < each {
+	for time.Since(began) < length {
 		if err := ctx.Err(); err != nil {
-			return limit{}, err
+			return machineLimit{}, err
 		}
 		at := time.Now()
 		if err := f(len(took)); err != nil {
-			return limit{}, fmt.Errorf("%s: %w", name, err)
+			return machineLimit{}, fmt.Errorf("%s: %w", name, err)
 		}
 		took = append(took, time.Since(at))
 	}
 	n := float64(len(took))
 	rate := n / time.Since(began).Seconds()
 	slices.Sort(took)
-	return limit{
+	return machineLimit{
 		Name: name, P50: took[len(took)/2].Seconds() * 1e3, Rate: rate,
 		CPU: (ownCPU() - cpu).Seconds() * 1e6 / n,
 	}, nil
@@ -74,11 +74,11 @@ func ownCPU() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-func preallocated(ctx context.Context, dir string, each time.Duration) (limit, error) {
+func measurePreallocatedSync(ctx context.Context, dir string, length time.Duration) (machineLimit, error) {
 	const size, page = 64 << 20, 4096
 	file, err := os.Create(filepath.Join(dir, "preallocated"))
 	if err != nil {
-		return limit{}, err
+		return machineLimit{}, err
 	}
 	defer file.Close()
 
@@ -87,15 +87,15 @@ func preallocated(ctx context.Context, dir string, each time.Duration) (limit, e
 	zeros := make([]byte, 1<<20)
 	for range size / len(zeros) {
 		if _, err := file.Write(zeros); err != nil {
-			return limit{}, err
+			return machineLimit{}, err
 		}
 	}
 	if err := file.Sync(); err != nil {
-		return limit{}, err
+		return machineLimit{}, err
 	}
 
 	body := make([]byte, page)
-	return repeat(ctx, limitF, each, func(i int) error {
+	return measureRepeatedly(ctx, preallocatedSyncName, length, func(i int) error {
 		body[0]++
 		if _, err := file.WriteAt(body, int64(i*page%size)); err != nil {
 			return err
@@ -104,14 +104,14 @@ func preallocated(ctx context.Context, dir string, each time.Duration) (limit, e
 	})
 }
 
-func appended(ctx context.Context, dir string, each time.Duration) (limit, error) {
+func measureAppendSync(ctx context.Context, dir string, length time.Duration) (machineLimit, error) {
 	file, err := os.Create(filepath.Join(dir, "appended"))
 	if err != nil {
-		return limit{}, err
+		return machineLimit{}, err
 	}
 	defer file.Close()
 	body := make([]byte, 256)
-	return repeat(ctx, "append 256 bytes, fsync", each, func(int) error {
+	return measureRepeatedly(ctx, "append 256 bytes, fsync", length, func(int) error {
 		if _, err := file.Write(body); err != nil {
 			return err
 		}
@@ -119,22 +119,22 @@ func appended(ctx context.Context, dir string, each time.Duration) (limit, error
 	})
 }
 
-func boltOne(ctx context.Context, dir string, each time.Duration) (limit, error) {
-	return boltPuts(ctx, dir, each, 1)
+func measureBoltOnePut(ctx context.Context, dir string, length time.Duration) (machineLimit, error) {
+	return measureBoltPuts(ctx, dir, length, 1)
 }
 
-func boltMany(ctx context.Context, dir string, each time.Duration) (limit, error) {
-	return boltPuts(ctx, dir, each, 512)
+func measureBoltManyPuts(ctx context.Context, dir string, length time.Duration) (machineLimit, error) {
+	return measureBoltPuts(ctx, dir, length, 512)
 }
 
-// boltPuts commits puts in the same way as the node's log store: with rising keys, and
+// measureBoltPuts commits puts in the same way as the node's log store: with rising keys, and
 // without writing the list of free pages.
-func boltPuts(ctx context.Context, dir string, each time.Duration, puts int) (limit, error) {
+func measureBoltPuts(ctx context.Context, dir string, length time.Duration, puts int) (machineLimit, error) {
 	db, err := bbolt.Open(filepath.Join(dir, fmt.Sprintf("bolt%d", puts)), 0o600, &bbolt.Options{
 		NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
 	})
 	if err != nil {
-		return limit{}, err
+		return machineLimit{}, err
 	}
 	defer db.Close()
 
@@ -142,7 +142,7 @@ func boltPuts(ctx context.Context, dir string, each time.Duration, puts int) (li
 	bucket := []byte("log")
 	err = db.Update(func(tx *bbolt.Tx) error { _, err := tx.CreateBucket(bucket); return err })
 	if err != nil {
-		return limit{}, err
+		return machineLimit{}, err
 	}
 
 	next := 0
@@ -150,7 +150,7 @@ func boltPuts(ctx context.Context, dir string, each time.Duration, puts int) (li
 	if puts == 1 {
 		name = "bbolt, commit of 1 put"
 	}
-	return repeat(ctx, name, each, func(int) error {
+	return measureRepeatedly(ctx, name, length, func(int) error {
 		return db.Update(func(tx *bbolt.Tx) error {
 			b := tx.Bucket(bucket)
 			for range puts {

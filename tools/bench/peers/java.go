@@ -10,13 +10,13 @@ import (
 // jvm has the callers in Java. Its compiler needs most of a minute on two cores, so one process
 // serves all rounds.
 type jvm struct {
-	language
+	languageClient
 	program callers // nil until the first round
 	warm    bool
 }
 
-func (l *jvm) begin(ctx context.Context, dir string) (err error) {
-	l.built, err = BuildJava(ctx, l.clients, l.path("tools/bench/peers/Callers.java"), dir)
+func (vm *jvm) start(ctx context.Context, dir string) (err error) {
+	vm.built, err = BuildJava(ctx, vm.clients, vm.path("tools/bench/peers/Callers.java"), dir)
 	return err
 }
 
@@ -37,34 +37,34 @@ func BuildJava(ctx context.Context, tree, source, dir string) (string, error) {
 	return path, err
 }
 
-func (l *jvm) end() {
-	if l.program != nil {
-		l.program.disconnect()
-		l.program = nil
+func (vm *jvm) stop() {
+	if vm.program != nil {
+		vm.program.disconnect()
+		vm.program = nil
 	}
 }
 
-func (l *jvm) connect(ctx context.Context, j job) (callers, error) {
-	if l.program == nil {
-		started, err := l.language.connect(ctx, j)
+func (vm *jvm) connect(ctx context.Context, j callerJob) (callers, error) {
+	if vm.program == nil {
+		started, err := vm.languageClient.connect(ctx, j)
 		if err != nil {
 			return nil, err
 		}
-		l.program = started
+		vm.program = started
 	}
-	return lastingCallers{l.program}, nil
+	return persistentCallers{vm.program}, nil
 }
 
-func (l *jvm) takeWarmups() time.Duration {
-	if l.warm {
+func (vm *jvm) nextWarmupFactor() time.Duration {
+	if vm.warm {
 		return 1
 	}
-	l.warm = true
-	return l.kind.warmups
+	vm.warm = true
+	return vm.kind.warmupFactor
 }
 
-// lastingCallers stay connected after their round. They check each answer during their turns.
-type lastingCallers struct{ callers }
+// persistentCallers stay connected after their round. They check each answer during their turns.
+type persistentCallers struct{ callers }
 
-func (lastingCallers) verify(context.Context) error { return nil }
-func (lastingCallers) disconnect()                  {}
+func (persistentCallers) verify(context.Context) error { return nil }
+func (persistentCallers) disconnect()                  {}

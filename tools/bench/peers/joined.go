@@ -6,10 +6,10 @@ import (
 	"sync"
 )
 
-// joined returns a function like send, whose concurrent callers share one call of send. A lone
+// batchConcurrentCalls returns a function like send, whose concurrent callers share one call of send. A lone
 // caller sends at once. The others gather while the calls before theirs are under way, at most
 // pipelines at once.
-func joined[T any](pipelines int, send func(context.Context, ...T) error) func(context.Context, ...T) error {
+func batchConcurrentCalls[T any](pipelines int, send func(context.Context, ...T) error) func(context.Context, ...T) error {
 	type group struct {
 		items []T
 		done  chan struct{}
@@ -18,7 +18,7 @@ func joined[T any](pipelines int, send func(context.Context, ...T) error) func(c
 
 	var mu sync.Mutex
 	var open *group
-	places := make(chan struct{}, pipelines)
+	slots := make(chan struct{}, pipelines)
 
 	return func(ctx context.Context, items ...T) error {
 		mu.Lock()
@@ -34,14 +34,14 @@ func joined[T any](pipelines int, send func(context.Context, ...T) error) func(c
 			return g.err
 		}
 
-		places <- struct{}{}
+		slots <- struct{}{}
 		runtime.Gosched() // callers that were just answered may still join
 		mu.Lock()
 		open = nil
 		mu.Unlock()
 		g.err = send(ctx, g.items...)
 		close(g.done)
-		<-places
+		<-slots
 		return g.err
 	}
 }

@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// language is a program that calls the cluster with one of its clients, or a rival. It gets
+// languageClient is a program that calls the cluster with one of its clients, or a rival. It gets
 // a scriptJob as its argument. Each line of its input has the seconds of a turn, after which it
 // prints a tally. It ends with its input, and fails at the first error or wrong answer.
-type language struct{ script }
+type languageClient struct{ clientProgram }
 
 type scriptJob struct {
 	Guard    string `json:"guard"`
@@ -25,7 +25,7 @@ type scriptJob struct {
 	Padding  string `json:"padding"`  // follows the key in a response
 }
 
-func (l *language) begin(ctx context.Context, dir string) (err error) {
+func (l *languageClient) start(ctx context.Context, dir string) (err error) {
 	switch {
 	case l.guard != byOnced:
 		return l.install(ctx)
@@ -38,16 +38,16 @@ func (l *language) begin(ctx context.Context, dir string) (err error) {
 	return err
 }
 
-func (l *language) end() {} // its program ends with its callers
+func (l *languageClient) stop() {} // its program ends with its callers
 
-func (l *language) pids() []int {
+func (l *languageClient) pids() []int {
 	if l.guard != byOnced {
 		return l.store.pids()
 	}
 	return l.cluster.pids()
 }
 
-func (l *language) connect(ctx context.Context, j job) (callers, error) {
+func (l *languageClient) connect(ctx context.Context, j callerJob) (callers, error) {
 	asked := scriptJob{Guard: l.guard, Redis: l.store.address, Callers: j.callers, Threads: j.work == guardThreads, Padding: padding}
 	if j.work.replays() {
 		asked.Replayed = replayedKeys
@@ -79,7 +79,7 @@ type programCallers struct {
 	tallies *json.Decoder
 }
 
-func (p *programCallers) callFor(_ context.Context, length time.Duration) (t tally, err error) {
+func (p *programCallers) callFor(_ context.Context, length time.Duration) (t callStats, err error) {
 	defer time.AfterFunc(length+programTimeout, p.kill).Stop()
 	if _, err = fmt.Fprintln(p.turns, length.Seconds()); err == nil {
 		err = p.tallies.Decode(&t)

@@ -9,19 +9,19 @@ import (
 	"github.com/onced/onced/tools/bench/table"
 )
 
-// figure is the result of a row in one round. Processor times are in microseconds per operation.
-type figure struct {
-	Part         string  `json:"part"`
-	System       string  `json:"system"`
-	Work         work    `json:"work"`
-	Clients      int     `json:"clients"`
-	Round        int     `json:"round"`
-	OpsPerSecond float64 `json:"opsPerSecond"`
-	P50          float64 `json:"p50Ms"`
-	P99          float64 `json:"p99Ms"`
-	ServerCPU    float64 `json:"serverCpuUs"`
-	ClientCPU    float64 `json:"clientCpuUs"`
-	ClientBytes  float64 `json:"clientBytes,omitempty"` // allocated for an operation; only from a Go program
+// measurement is the result of a row in one round. Processor times are in microseconds per operation.
+type measurement struct {
+	Part         string   `json:"part"`
+	System       string   `json:"system"`
+	Work         workload `json:"work"`
+	Clients      int      `json:"clients"`
+	Round        int      `json:"round"`
+	OpsPerSecond float64  `json:"opsPerSecond"`
+	P50          float64  `json:"p50Ms"`
+	P99          float64  `json:"p99Ms"`
+	ServerCPU    float64  `json:"serverCpuUs"`
+	ClientCPU    float64  `json:"clientCpuUs"`
+	ClientBytes  float64  `json:"clientBytes,omitempty"` // allocated for an operation; only from a Go program
 	// OtherCPU is the fraction of all cores that neither the system nor its clients
 	// used: kernel threads, the idle systems, and other programs.
 	OtherCPU float64 `json:"otherCpu"`
@@ -30,15 +30,15 @@ type figure struct {
 	Errors  map[string]int64 `json:"errors,omitempty"`
 }
 
-func (f figure) row() row { return row{f.System, f.Work, f.Clients} }
+func (m measurement) row() row { return row{m.System, m.Work, m.Clients} }
 
-// counters are those of the machine at one moment, or their growth.
-type counters struct {
+// machineCounters are those of the machine at one moment, or their growth.
+type machineCounters struct {
 	wall, server, busy time.Duration
 	flushes            uint64
 }
 
-func (c *counters) addGrowth(from, to counters) {
+func (c *machineCounters) addGrowth(from, to machineCounters) {
 	c.wall += to.wall - from.wall
 	c.server += to.server - from.server
 	c.busy += to.busy - from.busy
@@ -47,28 +47,28 @@ func (c *counters) addGrowth(from, to counters) {
 
 var processStart = time.Now()
 
-// meter adds up the turns of one row in a round.
-type meter struct {
+// rowMeter adds up the turns of one row in a round.
+type rowMeter struct {
 	row     row
 	system  system
 	store   system       // that keeps the keys of system; it may be the same
 	disk    *host.Device // nil: it does not count flushes
 	callers callers      // nil until it has warmed up
 
-	calls tally
-	used  counters
+	calls callStats
+	used  machineCounters
 }
 
 // warmUp connects the callers, and gives them a turn of which only the errors count.
-func (m *meter) warmUp(ctx context.Context, length time.Duration) (warm tally, err error) {
-	defer wake(m.store)()
-	connected, err := m.system.connect(ctx, job{work: m.row.work, callers: m.row.clients})
+func (m *rowMeter) warmUp(ctx context.Context, length time.Duration) (warm callStats, err error) {
+	defer thawSystem(m.store)()
+	connected, err := m.system.connect(ctx, callerJob{work: m.row.work, callers: m.row.clients})
 	if err != nil {
 		return warm, err
 	}
 	m.callers = connected
-	if compiled, ok := m.system.(compiledWhileRunning); ok {
-		length *= compiled.takeWarmups()
+	if compiled, ok := m.system.(jitCompiled); ok {
+		length *= compiled.nextWarmupFactor()
 	}
 	if warm, err = m.callers.callFor(ctx, length); err != nil {
 		return warm, err
@@ -79,8 +79,8 @@ func (m *meter) warmUp(ctx context.Context, length time.Duration) (warm tally, e
 
 // measureTurn gives the callers one turn. The work that it leaves to the system counts towards that
 // system's processor time, and must not slow down the next turn.
-func (m *meter) measureTurn(ctx context.Context, length time.Duration) error {
-	defer wake(m.store)()
+func (m *rowMeter) measureTurn(ctx context.Context, length time.Duration) error {
+	defer thawSystem(m.store)()
 	from, err := m.readCounters()
 	if err != nil {
 		return err
@@ -104,14 +104,14 @@ func (m *meter) measureTurn(ctx context.Context, length time.Duration) error {
 	return nil
 }
 
-func (m *meter) awaitBackgroundWork(limit time.Duration) error {
+func (m *rowMeter) awaitBackgroundWork(limit time.Duration) error {
 	if _, neverIdle := m.store.(busyWhenIdle); neverIdle {
 		return nil // it goes on when the system is thawed
 	}
 	return host.Settle(m.store.pids(), limit)
 }
 
-func (m *meter) readCounters() (c counters, err error) {
+func (m *rowMeter) readCounters() (c machineCounters, err error) {
 	c.wall = time.Since(processStart)
 	if c.server, err = host.TreeCPU(m.system.pids()); err != nil {
 		return c, err
@@ -126,18 +126,18 @@ func (m *meter) readCounters() (c counters, err error) {
 }
 
 // verify checks what the calls have left in the system.
-func (m *meter) verify(ctx context.Context) error {
-	defer wake(m.store)()
+func (m *rowMeter) verify(ctx context.Context) error {
+	defer thawSystem(m.store)()
 	if len(m.calls.LatenciesMs) == 0 {
 		return fmt.Errorf("not one operation, errors: %v", m.calls.Errors)
 	}
 	return m.callers.verify(ctx)
 }
 
-func (m *meter) figure(cores int) figure {
+func (m *rowMeter) result(cores int) measurement {
 	operations := float64(len(m.calls.LatenciesMs))
 	other := m.used.busy.Seconds() - m.used.server.Seconds() - m.calls.CPUSeconds
-	f := figure{
+	f := measurement{
 		System: m.row.system, Work: m.row.work, Clients: m.row.clients,
 		OpsPerSecond: operations / m.calls.Seconds,
 		P50:          table.Median(m.calls.LatenciesMs),
@@ -155,8 +155,8 @@ func (m *meter) figure(cores int) figure {
 	return f
 }
 
-// measure connects the callers of the meters, alternates between them, and returns their figures.
-func measure(ctx context.Context, meters []*meter, t timing, cores int) (figures []figure, err error) {
+// measureRows connects the callers of the meters, alternates between them, and returns their figures.
+func measureRows(ctx context.Context, meters []*rowMeter, t roundTiming, cores int) (figures []measurement, err error) {
 	defer func() {
 		for _, m := range meters {
 			if m.callers != nil {
@@ -171,7 +171,7 @@ func measure(ctx context.Context, meters []*meter, t timing, cores int) (figures
 		if err := m.verify(ctx); err != nil {
 			return nil, fmt.Errorf("%s: %w", m.row, err)
 		}
-		figures = append(figures, m.figure(cores))
+		figures = append(figures, m.result(cores))
 	}
 	return figures, nil
 }

@@ -27,7 +27,7 @@ type onced struct {
 	token     string // of the callers
 }
 
-func (o *onced) begin(ctx context.Context, dir string) error {
+func (o *onced) start(ctx context.Context, dir string) error {
 	plan, err := localcluster.FreePlan(filepath.Join(dir, "cluster"), 3)
 	if err == nil && o.secure {
 		err = plan.Secure(o.bin)
@@ -45,7 +45,7 @@ func (o *onced) begin(ctx context.Context, dir string) error {
 	if o.trust, err = pki.Open(pki.Files{CA: plan.CAFile}, nil, nil); err != nil {
 		return err
 	}
-	return await(ctx, "the token", nil, o.addToken)
+	return awaitReady(ctx, "the token", nil, o.addToken)
 }
 
 // startEncrypted starts the nodes with a new key, and makes that the current one.
@@ -62,7 +62,7 @@ func (o *onced) startEncrypted(ctx context.Context, dir string) error {
 	if err := o.cluster.Start(ctx, o.cluster.Members...); err != nil {
 		return err
 	}
-	return await(ctx, "encryption", nil, func(ctx context.Context) error {
+	return awaitReady(ctx, "encryption", nil, func(ctx context.Context) error {
 		_, err := runIn(ctx, dir, o.bin, "encryption", "activate", "--endpoints", strings.Join(o.cluster.URLs(), ","))
 		return err
 	})
@@ -83,7 +83,7 @@ func (o *onced) addToken(ctx context.Context) error {
 	return err
 }
 
-func (o *onced) end() {
+func (o *onced) stop() {
 	if o.cluster != nil {
 		o.cluster.Kill()
 	}
@@ -96,9 +96,9 @@ func (o *onced) pids() (pids []int) {
 	return pids
 }
 
-func (o *onced) facts() facts {
-	said, _ := output(o.bin, "version")
-	f := facts{nameOnced, version(said, "onced "), "three nodes, its defaults"}
+func (o *onced) info() systemInfo {
+	said, _ := commandOutput(o.bin, "version")
+	f := systemInfo{nameOnced, parseVersion(said, "onced "), "three nodes, its defaults"}
 	if o.secure {
 		f.Name, f.Settings = nameOncedTLS, "three nodes as `onced init` sets them up; a token with the role `write`"
 	}
@@ -118,7 +118,7 @@ func (o *onced) endpoints(ctx context.Context) ([]string, error) {
 	return urls, err
 }
 
-func (o *onced) connect(ctx context.Context, j job) (callers, error) {
+func (o *onced) connect(ctx context.Context, j callerJob) (callers, error) {
 	urls, err := o.endpoints(ctx)
 	if err != nil {
 		return nil, err
@@ -127,12 +127,12 @@ func (o *onced) connect(ctx context.Context, j job) (callers, error) {
 	if o.secure {
 		opts = append(opts, client.WithCAFile(o.cluster.CAFile), client.WithToken(o.token))
 	}
-	if j.work == guardSingly {
+	if j.work == guardUnbatched {
 		opts = append(opts, client.WithoutBatching())
 	}
-	return connectGoroutines(ctx, j, j.work == guardApart, func() (calls, error) {
+	return connectGoroutines(ctx, j, j.work == guardSeparateClients, func() (systemClient, error) {
 		c, err := client.New(opts...)
-		return calls{
+		return systemClient{
 			guard:  func(ctx context.Context, key string) error { return oncedDo(ctx, c, key, 1) },
 			replay: func(ctx context.Context, key string) error { return oncedDo(ctx, c, key, 0) },
 			close:  func() { c.Close() },
@@ -147,7 +147,7 @@ func oncedDo(ctx context.Context, c *client.Client, key string, wantRuns int) er
 		runs++
 		return want, nil
 	})
-	return checked(err, runs == wantRuns && got.Replayed == (runs == 0) && got.Value == want)
+	return checkResponse(err, runs == wantRuns && got.Replayed == (runs == 0) && got.Value == want)
 }
 
 func pidsOf(all []*localcluster.Process) []int {

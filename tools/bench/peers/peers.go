@@ -53,7 +53,7 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 		if err != nil {
 			c.Figures = c.Figures[:before]
 		} else {
-			err = errors.Join(c.publish(part), c.headlines(part))
+			err = errors.Join(c.publish(part), c.publishHeadlines(part))
 		}
 		if err != nil {
 			failed = append(failed, fmt.Errorf("the part %s failed: %w", part, err))
@@ -68,17 +68,17 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 }
 
 func newComparison(o setup.Options, parts []string) (*comparison, error) {
-	chosen, err := choose(o)
+	chosen, err := selectFromOptions(o)
 	if err != nil {
 		return nil, err
 	}
-	needed := chosen.needed(parts...)
+	needed := chosen.neededSystems(parts...)
 	if len(needed) == 0 && !slices.Contains(parts, partFloor) {
 		return nil, errors.New("no row matches the parts, --systems and --callers together")
 	}
 	bin := binaries{onced: o.Onced, etcd: o.Etcd, valkey: o.Valkey, diom: o.Diom, against: o.Against}
 	c := &comparison{options: o, binaries: bin, report: report{
-		choice: chosen, Date: time.Now().UTC().Format(time.DateOnly), Commit: o.Commit, Machine: o.Machine,
+		selection: chosen, Date: time.Now().UTC().Format(time.DateOnly), Commit: o.Commit, Machine: o.Machine,
 		Rounds: cmp.Or(o.Rounds, 8), Seconds: chosen.timing.measured.Seconds(), Warmup: chosen.timing.warmup.Seconds(),
 		Flushes: "Flushes are those that the device completed, by /proc/diskstats.",
 	}}
@@ -103,17 +103,17 @@ func (c *comparison) measurePart(ctx context.Context, part string) error {
 	defer os.RemoveAll(dir)
 
 	systems := newSystems(root, c.binaries, c.options.OncedArgs)
-	for _, name := range c.needed(part) {
+	for _, name := range c.neededSystems(part) {
 		at := filepath.Join(dir, name)
 		if err := os.MkdirAll(at, 0o755); err != nil {
 			return err
 		}
-		defer systems[name].end()
-		if err := systems[name].begin(ctx, at); err != nil {
+		defer systems[name].stop()
+		if err := systems[name].start(ctx, at); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 
-		f := systems[name].facts()
+		f := systems[name].info()
 		if strings.HasSuffix(name, twinSuffix) {
 			f.Name += twinSuffix
 		}
@@ -128,14 +128,14 @@ func (c *comparison) measurePart(ctx context.Context, part string) error {
 		return err
 	}
 	for round := 0; round < c.Rounds && err == nil; round++ {
-		err = c.round(ctx, part, round, systems)
+		err = c.measureRound(ctx, part, round, systems)
 	}
 	return errors.Join(err, stopProfile())
 }
 
 func (c *comparison) measureFloor(ctx context.Context) error {
 	for range c.Rounds {
-		limits, err := floors(ctx, c.options.Dir, c.floorFor)
+		limits, err := measureMachineLimits(ctx, c.options.Dir, c.floorFor)
 		if err != nil {
 			return err
 		}
@@ -144,15 +144,15 @@ func (c *comparison) measureFloor(ctx context.Context) error {
 	return nil
 }
 
-// round measures everything in a part once.
-func (c *comparison) round(ctx context.Context, part string, round int, systems map[string]system) error {
+// measureRound measures everything in a part once.
+func (c *comparison) measureRound(ctx context.Context, part string, round int, systems map[string]system) error {
 	fmt.Fprintf(os.Stderr, "%s, round %d of %d\n", part, round+1, c.Rounds)
 	for _, s := range c.steps(part) {
-		var meters []*meter
+		var meters []*rowMeter
 		for _, t := range s.turnsOf(c.systems, round) {
-			meters = append(meters, &meter{row: row{t.system, t.work, s.clients}, system: systems[t.system], store: systems[storeOf(t.system)], disk: c.disk})
+			meters = append(meters, &rowMeter{row: row{t.system, t.work, s.clients}, system: systems[t.system], store: systems[storeOf(t.system)], disk: c.disk})
 		}
-		figures, err := measure(ctx, meters, c.timing, c.Machine.Cores)
+		figures, err := measureRows(ctx, meters, c.timing, c.Machine.Cores)
 		if err != nil {
 			return err
 		}
@@ -184,26 +184,26 @@ func startProfile(dir, part string) (stop func() error, err error) {
 	}, pprof.StartCPUProfile(&cpu)
 }
 
-// tables is the content of one block in the document. It is written there only if it is
+// pageBlock is the content of one block in the document. It is written there only if it is
 // whole.
-type tables struct {
+type pageBlock struct {
 	name, body string
-	whole      bool
+	complete   bool
 }
 
-func (r *report) blocks() (blocks []tables) {
+func (r *report) blocks() (blocks []pageBlock) {
 	all := true
 	for _, part := range planParts() {
 		figures, whole := r.figuresOf(part)
 		all = all && (whole || part == partDiom)
 		if len(figures) > 0 {
-			blocks = append(blocks, tables{part, r.partTables(part), whole})
+			blocks = append(blocks, pageBlock{part, r.partTables(part), whole})
 		}
 	}
 	if len(r.Floors) > 0 {
-		blocks = append(blocks, tables{partFloor, floorTable(r.Floors), len(r.Floors) == r.Rounds})
+		blocks = append(blocks, pageBlock{partFloor, floorTable(r.Floors), len(r.Floors) == r.Rounds})
 	}
-	return append(blocks, tables{"machine", r.machineLines(), all})
+	return append(blocks, pageBlock{"machine", r.machineLines(), all})
 }
 
 // publish saves the raw figures so far, prints one block, and writes it into the document.
@@ -225,24 +225,24 @@ func (c *comparison) publish(name string) error {
 		if b.name != name {
 			continue
 		}
-		err = errors.Join(err, c.options.Publish(name, b.body, b.whole))
+		err = errors.Join(err, c.options.Publish(name, b.body, b.complete))
 	}
 	return err
 }
 
 // summaryRatios are the ratios that go into the summary, with the anchors of their sections.
 var summaryRatios = []struct {
-	ratio
+	ratioSpec
 	anchor string
 }{
-	{ratio{"tls", "64 callers that share a Go client", rate, row{nameOncedTLS, guard, 64}, row{nameEtcdTLS, guard, 64}}, "with-tls-and-tokens"},
-	{ratio{"tls", "The same without TLS", rate, row{nameOnced, guard, 64}, row{nameEtcd, guard, 64}}, "with-tls-and-tokens"},
-	{ratio{"apart", "64 callers with a Go client each", rate, row{nameOncedTLS, guardApart, 64}, row{nameEtcdTLS, guardApart, 64}}, "callers-that-share-no-client"},
-	{ratio{"apart", "256 callers without batches and without TLS", rate, row{nameOnced, guardSingly, 256}, row{nameEtcd, guard, 256}}, "callers-that-share-no-client"},
+	{ratioSpec{"tls", "64 callers that share a Go client", rateOf, row{nameOncedTLS, guard, 64}, row{nameEtcdTLS, guard, 64}}, "with-tls-and-tokens"},
+	{ratioSpec{"tls", "The same without TLS", rateOf, row{nameOnced, guard, 64}, row{nameEtcd, guard, 64}}, "with-tls-and-tokens"},
+	{ratioSpec{"apart", "64 callers with a Go client each", rateOf, row{nameOncedTLS, guardSeparateClients, 64}, row{nameEtcdTLS, guardSeparateClients, 64}}, "callers-that-share-no-client"},
+	{ratioSpec{"apart", "256 callers without batches and without TLS", rateOf, row{nameOnced, guardUnbatched, 256}, row{nameEtcd, guard, 256}}, "callers-that-share-no-client"},
 }
 
-// headlines puts the main rates of a part into the summary, alone and against etcd.
-func (c *comparison) headlines(part string) (err error) {
+// publishHeadlines puts the main rates of a part into the summary, alone and against etcd.
+func (c *comparison) publishHeadlines(part string) (err error) {
 	for _, h := range summaryRatios {
 		values := h.values(c.rounds(part))
 		if h.part != part || len(values) < 2 {

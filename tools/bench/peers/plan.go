@@ -92,67 +92,67 @@ func newServers(bin binaries, args []string) map[string]system {
 // tree with onced's clients.
 func newClientsOf(servers map[string]system, root, clients, gatewayBin string) map[string]system {
 	cluster, store := servers[nameOnced].(*onced), servers[nameValkey].(*valkey)
-	in := func(kind toolchain, name, guard, settings string) script {
-		return script{name: name, settings: settings, kind: kind, guard: guard, root: root, clients: clients, cluster: cluster, store: store}
+	in := func(kind toolchain, name, guard, settings string) clientProgram {
+		return clientProgram{name: name, settings: settings, kind: kind, guard: guard, root: root, clients: clients, cluster: cluster, store: store}
 	}
 	goTLS := in(golang, nameGoTLS, byOnced, "`client.Do` in a process of its own, with TLS and a token")
 	goTLS.cluster = servers[nameOncedTLS].(*onced)
 	return map[string]system{
 		nameGateway:          &gateway{bin: gatewayBin, cluster: cluster},
-		nameGo:               &language{in(golang, nameGo, byOnced, "`client.Do` in a process of its own")},
-		nameGoTLS:            &language{goTLS},
-		nameJava:             &jvm{language: language{in(java, nameJava, byOnced, "one JVM for all rounds, a thread for each caller; 100 times the first warm-up, for its compiler")}},
-		namePython:           &language{in(python, namePython, byOnced, "one process; `Onced` for one caller or threads, else `AsyncOnced`")},
-		nameTypeScript:       &language{in(node, nameTypeScript, byOnced, "one process of Node.js; four times the warm-up, for its compiler")},
-		namePythonPowertools: &language{in(python, namePythonPowertools, byPowertools, "`idempotent_function` on Valkey")},
-		namePythonRedis:      &language{in(python, namePythonRedis, byRedis, "redis-py with asyncio on Valkey: `SET NX`, then `SET`")},
-		nameNodePowertools:   &language{in(node, nameNodePowertools, byPowertools, "`makeIdempotent` on Valkey")},
-		nameFastAPI:          &webService{script: in(python, nameFastAPI, byOnced, "uvicorn, `onced.asgi`")},
-		nameFastAPIRedis:     &webService{script: in(python, nameFastAPIRedis, byRedis, "uvicorn, a Redis middleware on Valkey that compares the body")},
-		nameExpress:          &webService{script: in(node, nameExpress, byOnced, "`onced/express`")},
-		nameExpressRedis:     &webService{script: in(node, nameExpressRedis, byRedis, "a Redis middleware on Valkey that compares the body")},
+		nameGo:               &languageClient{in(golang, nameGo, byOnced, "`client.Do` in a process of its own")},
+		nameGoTLS:            &languageClient{goTLS},
+		nameJava:             &jvm{languageClient: languageClient{in(java, nameJava, byOnced, "one JVM for all rounds, a thread for each caller; 100 times the first warm-up, for its compiler")}},
+		namePython:           &languageClient{in(python, namePython, byOnced, "one process; `Onced` for one caller or threads, else `AsyncOnced`")},
+		nameTypeScript:       &languageClient{in(node, nameTypeScript, byOnced, "one process of Node.js; four times the warm-up, for its compiler")},
+		namePythonPowertools: &languageClient{in(python, namePythonPowertools, byPowertools, "`idempotent_function` on Valkey")},
+		namePythonRedis:      &languageClient{in(python, namePythonRedis, byRedis, "redis-py with asyncio on Valkey: `SET NX`, then `SET`")},
+		nameNodePowertools:   &languageClient{in(node, nameNodePowertools, byPowertools, "`makeIdempotent` on Valkey")},
+		nameFastAPI:          &webService{clientProgram: in(python, nameFastAPI, byOnced, "uvicorn, `onced.asgi`")},
+		nameFastAPIRedis:     &webService{clientProgram: in(python, nameFastAPIRedis, byRedis, "uvicorn, a Redis middleware on Valkey that compares the body")},
+		nameExpress:          &webService{clientProgram: in(node, nameExpress, byOnced, "`onced/express`")},
+		nameExpressRedis:     &webService{clientProgram: in(node, nameExpressRedis, byRedis, "a Redis middleware on Valkey that compares the body")},
 	}
 }
 
-// step is a workload that several systems run in short turns.
-type step struct {
+// planStep is a workload that several systems run in short turns.
+type planStep struct {
 	part    string // as in --only, and the name of a block in the document
 	clients int
-	turns   []turn
+	turns   []systemWork
 }
 
-type turn struct {
+type systemWork struct {
 	system string
-	work   work
+	work   workload
 }
 
 // plan is what one round of each part measures.
-type plan []step
+type plan []planStep
 
-var besidePeers = plan{
-	{"guard", 1, []turn{{nameOnced, guard}, {nameEtcd, guard}, {nameReplicas, guard}, {nameValkey, guard}, {namePostgres, guard}}},
-	{"guard", 64, []turn{{nameEtcd, guard}, {nameOnced, guard}, {nameReplicas, guardJoined}, {nameReplicas, guard}, {nameValkey, guardJoined}, {nameValkey, guard}, {namePostgres, guard}}},
-	{"guard", 256, []turn{{nameEtcd, guard}, {nameOnced, guard}, {nameReplicas, guardJoined}, {nameReplicas, guard}, {nameValkey, guardJoined}, {nameValkey, guard}}},
-	{"languages", 1, []turn{{namePython, guard}, {namePythonPowertools, guard}, {nameTypeScript, guard}, {nameNodePowertools, guard}}},
-	{"languages", 16, []turn{{namePython, guardThreads}, {namePythonPowertools, guardThreads}}},
-	{"languages", 64, []turn{{namePython, guard}, {namePythonRedis, guard}, {nameTypeScript, guard}, {nameNodePowertools, guard}}},
-	{"languages", 64, []turn{{nameTypeScript, replay}, {nameNodePowertools, replay}}},
-	{"languages", 32, []turn{{nameFastAPI, firstRequest}, {nameFastAPIRedis, firstRequest}, {nameExpress, firstRequest}, {nameExpressRedis, firstRequest}}},
-	{"java", 64, []turn{{nameJava, guard}, {nameGo, guard}}},
-	{"replay", 64, []turn{{nameOnced, replay}, {nameEtcd, replay}, {nameValkey, replayJoined}, {nameValkey, replay}}},
-	{"gateway", 1, []turn{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
-	{"gateway", 64, []turn{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
-	{"apart", 64, []turn{{nameOnced, guardApart}, {nameEtcd, guardApart}}},
-	{"apart", 64, []turn{{nameOncedTLS, guardApart}, {nameEtcdTLS, guardApart}}},
-	{"apart", 256, []turn{{nameOnced, guardSingly}, {nameEtcd, guard}}},
-	{"tls", 1, []turn{{nameGoTLS, guard}}},
-	{"tls", 64, []turn{{nameOncedTLS, guard}, {nameEtcdTLS, guard}, {nameOnced, guard}, {nameEtcd, guard}, {nameGoTLS, guard}}},
-	{"tls", 64, []turn{{nameOncedTLS, replay}, {nameOnced, replay}}},
-	{"encryption", 64, []turn{{nameEncrypted, guard}, {nameOnced, guard}}},
-	{"encryption", 64, []turn{{nameEncrypted, replay}, {nameOnced, replay}}},
-	{partDiom, 1, []turn{{nameOnced, guard}, {nameDiom, guard}}},
-	{partDiom, 64, []turn{{nameOnced, guard}, {nameDiom, guard}, {nameOnced, guardSingly}}},
-	{partDiom, 256, []turn{{nameOnced, guard}, {nameDiom, guard}}},
+var peersPlan = plan{
+	{"guard", 1, []systemWork{{nameOnced, guard}, {nameEtcd, guard}, {nameReplicas, guard}, {nameValkey, guard}, {namePostgres, guard}}},
+	{"guard", 64, []systemWork{{nameEtcd, guard}, {nameOnced, guard}, {nameReplicas, guardBatched}, {nameReplicas, guard}, {nameValkey, guardBatched}, {nameValkey, guard}, {namePostgres, guard}}},
+	{"guard", 256, []systemWork{{nameEtcd, guard}, {nameOnced, guard}, {nameReplicas, guardBatched}, {nameReplicas, guard}, {nameValkey, guardBatched}, {nameValkey, guard}}},
+	{"languages", 1, []systemWork{{namePython, guard}, {namePythonPowertools, guard}, {nameTypeScript, guard}, {nameNodePowertools, guard}}},
+	{"languages", 16, []systemWork{{namePython, guardThreads}, {namePythonPowertools, guardThreads}}},
+	{"languages", 64, []systemWork{{namePython, guard}, {namePythonRedis, guard}, {nameTypeScript, guard}, {nameNodePowertools, guard}}},
+	{"languages", 64, []systemWork{{nameTypeScript, replay}, {nameNodePowertools, replay}}},
+	{"languages", 32, []systemWork{{nameFastAPI, firstRequest}, {nameFastAPIRedis, firstRequest}, {nameExpress, firstRequest}, {nameExpressRedis, firstRequest}}},
+	{"java", 64, []systemWork{{nameJava, guard}, {nameGo, guard}}},
+	{"replay", 64, []systemWork{{nameOnced, replay}, {nameEtcd, replay}, {nameValkey, replayBatched}, {nameValkey, replay}}},
+	{"gateway", 1, []systemWork{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
+	{"gateway", 64, []systemWork{{nameGateway, firstRequest}, {nameGateway, replay}, {nameNginx, firstRequest}}},
+	{"apart", 64, []systemWork{{nameOnced, guardSeparateClients}, {nameEtcd, guardSeparateClients}}},
+	{"apart", 64, []systemWork{{nameOncedTLS, guardSeparateClients}, {nameEtcdTLS, guardSeparateClients}}},
+	{"apart", 256, []systemWork{{nameOnced, guardUnbatched}, {nameEtcd, guard}}},
+	{"tls", 1, []systemWork{{nameGoTLS, guard}}},
+	{"tls", 64, []systemWork{{nameOncedTLS, guard}, {nameEtcdTLS, guard}, {nameOnced, guard}, {nameEtcd, guard}, {nameGoTLS, guard}}},
+	{"tls", 64, []systemWork{{nameOncedTLS, replay}, {nameOnced, replay}}},
+	{"encryption", 64, []systemWork{{nameEncrypted, guard}, {nameOnced, guard}}},
+	{"encryption", 64, []systemWork{{nameEncrypted, replay}, {nameOnced, replay}}},
+	{partDiom, 1, []systemWork{{nameOnced, guard}, {nameDiom, guard}}},
+	{partDiom, 64, []systemWork{{nameOnced, guard}, {nameDiom, guard}, {nameOnced, guardUnbatched}}},
+	{partDiom, 256, []systemWork{{nameOnced, guard}, {nameDiom, guard}}},
 }
 
 // partDiom is not among the UsualParts, because its server must be built from source.
@@ -171,7 +171,7 @@ func UsualParts() []string {
 
 // planParts returns the parts of the plan, in its order.
 func planParts() (names []string) {
-	for _, s := range besidePeers {
+	for _, s := range peersPlan {
 		names = append(names, s.part)
 	}
 	return slices.Compact(names)
@@ -179,8 +179,8 @@ func planParts() (names []string) {
 
 // turnsOf returns the turns of the given systems. Each round starts with another one,
 // so that being the first is no advantage.
-func (s step) turnsOf(systems []string, round int) []turn {
-	var turns []turn
+func (s planStep) turnsOf(systems []string, round int) []systemWork {
+	var turns []systemWork
 	for _, t := range s.turns {
 		if slices.Contains(systems, t.system) {
 			turns = append(turns, t)

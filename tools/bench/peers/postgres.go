@@ -31,7 +31,7 @@ var postgresSettings = []string{
 	"dynamic_shared_memory_type=mmap", // in its directory, which is removed
 }
 
-func (p *postgres) begin(ctx context.Context, dir string) error {
+func (p *postgres) start(ctx context.Context, dir string) error {
 	bin, err := postgresBin()
 	if err != nil {
 		return err
@@ -42,7 +42,7 @@ func (p *postgres) begin(ctx context.Context, dir string) error {
 	}
 
 	data := filepath.Join(dir, "data")
-	initdb, err := launch(dir, "initdb", owner, filepath.Join(bin, "initdb"), "-D", data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C")
+	initdb, err := startProcess(dir, "initdb", owner, filepath.Join(bin, "initdb"), "-D", data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C")
 	if err != nil {
 		return err
 	}
@@ -64,12 +64,12 @@ func (p *postgres) begin(ctx context.Context, dir string) error {
 	for _, s := range postgresSettings {
 		args = append(args, "-c", s)
 	}
-	if p.server, err = launch(dir, "postgres", owner, filepath.Join(bin, "postgres"), args...); err != nil {
+	if p.server, err = startProcess(dir, "postgres", owner, filepath.Join(bin, "postgres"), args...); err != nil {
 		return err
 	}
 
 	p.url = fmt.Sprintf("postgres://postgres@127.0.0.1:%d/postgres?sslmode=disable", port)
-	return await(ctx, "PostgreSQL", []*localcluster.Process{p.server}, func(ctx context.Context) error {
+	return awaitReady(ctx, "PostgreSQL", []*localcluster.Process{p.server}, func(ctx context.Context) error {
 		c, err := pgx.Connect(ctx, p.url)
 		if err != nil {
 			return err
@@ -115,7 +115,7 @@ func postgresOwner(dir string) (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, os.Chown(dir, int(uid), int(gid))
 }
 
-func (p *postgres) end() {
+func (p *postgres) stop() {
 	if p.server != nil {
 		localcluster.Stop(syscall.SIGQUIT, p.server) // at once, because the data is no longer needed
 	}
@@ -123,42 +123,42 @@ func (p *postgres) end() {
 
 func (p *postgres) pids() []int { return []int{p.server.Pid()} }
 
-func (p *postgres) facts() facts {
+func (p *postgres) info() systemInfo {
 	bin, _ := postgresBin()
-	said, _ := output(filepath.Join(bin, "postgres"), "--version")
-	return facts{"PostgreSQL", version(said, "(PostgreSQL)"), "one node, `" + strings.Join(postgresSettings, "`, `") + "`"}
+	said, _ := commandOutput(filepath.Join(bin, "postgres"), "--version")
+	return systemInfo{"PostgreSQL", parseVersion(said, "(PostgreSQL)"), "one node, `" + strings.Join(postgresSettings, "`, `") + "`"}
 }
 
 const (
-	claimRow  = `INSERT INTO guarded (key, token, settled, expires) VALUES ($1, $2, false, now() + interval '24 hours') ON CONFLICT (key) DO NOTHING RETURNING token`
-	settleRow = `UPDATE guarded SET settled = true, response = $3 WHERE key = $1 AND token = $2 AND NOT settled`
-	readRow   = `SELECT settled, response FROM guarded WHERE key = $1`
+	claimSQL  = `INSERT INTO guarded (key, token, settled, expires) VALUES ($1, $2, false, now() + interval '24 hours') ON CONFLICT (key) DO NOTHING RETURNING token`
+	settleSQL = `UPDATE guarded SET settled = true, response = $3 WHERE key = $1 AND token = $2 AND NOT settled`
+	readSQL   = `SELECT settled, response FROM guarded WHERE key = $1`
 )
 
-// guardRow is a guarded operation on one connection. It needs two transactions, because the
+// postgresGuard is a guarded operation on one connection. It needs two transactions, because the
 // guarded work happens between them.
-func guardRow(ctx context.Context, c *pgx.Conn, key string) error {
+func postgresGuard(ctx context.Context, c *pgx.Conn, key string) error {
 	var token string
-	if err := c.QueryRow(ctx, claimRow, key, claim(key)).Scan(&token); err != nil {
+	if err := c.QueryRow(ctx, claimSQL, key, claimValue(key)).Scan(&token); err != nil {
 		return err
 	}
-	done, err := c.Exec(ctx, settleRow, key, token, []byte(responseTo(key)))
+	done, err := c.Exec(ctx, settleSQL, key, token, []byte(responseTo(key)))
 	if err == nil && done.RowsAffected() != 1 {
-		err = errWrong
+		err = errWrongResponse
 	}
 	return err
 }
 
-func (p *postgres) connect(ctx context.Context, j job) (callers, error) {
-	return connectGoroutines(ctx, j, true, func() (calls, error) {
+func (p *postgres) connect(ctx context.Context, j callerJob) (callers, error) {
+	return connectGoroutines(ctx, j, true, func() (systemClient, error) {
 		c, err := pgx.Connect(ctx, p.url)
-		return calls{
-			guard: func(ctx context.Context, key string) error { return guardRow(ctx, c, key) },
+		return systemClient{
+			guard: func(ctx context.Context, key string) error { return postgresGuard(ctx, c, key) },
 			replay: func(ctx context.Context, key string) error {
 				var settled bool
 				var got []byte
-				err := c.QueryRow(ctx, readRow, key).Scan(&settled, &got)
-				return checked(err, settled && string(got) == responseTo(key))
+				err := c.QueryRow(ctx, readSQL, key).Scan(&settled, &got)
+				return checkResponse(err, settled && string(got) == responseTo(key))
 			},
 			close: func() { c.Close(context.Background()) },
 		}, err

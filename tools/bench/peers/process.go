@@ -15,8 +15,8 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// launch starts a program in dir, with its output in NAME.log. owner may be nil.
-func launch(dir, name string, owner *syscall.Credential, path string, args ...string) (*localcluster.Process, error) {
+// startProcess starts a program in dir, with its output in NAME.log. owner may be nil.
+func startProcess(dir, name string, owner *syscall.Credential, path string, args ...string) (*localcluster.Process, error) {
 	cmd := exec.Command(path, args...)
 	cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Credential: owner}
 	cmd.Env = cleanEnvironment()
@@ -30,9 +30,9 @@ func cleanEnvironment() []string {
 	return slices.DeleteFunc(localcluster.CleanEnvironment(), func(v string) bool { return strings.HasPrefix(v, "ETCD_") || strings.HasPrefix(v, "DIOM_") })
 }
 
-// await calls ready until it returns nil. It gives up if a process has
+// awaitReady calls ready until it returns nil. It gives up if a process has
 // ended, after 30 s, or when ctx ends.
-func await(ctx context.Context, what string, all []*localcluster.Process, ready func(context.Context) error) error {
+func awaitReady(ctx context.Context, what string, all []*localcluster.Process, ready func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	if err := localcluster.Await(ctx, 30*time.Second, func() error { return ready(ctx) }, all...); err != nil {
@@ -41,7 +41,7 @@ func await(ctx context.Context, what string, all []*localcluster.Process, ready 
 	return nil
 }
 
-func listens(address string) error {
+func checkListening(address string) error {
 	c, err := net.Dial("tcp", address)
 	if err != nil {
 		return err
@@ -60,8 +60,8 @@ func runIn(ctx context.Context, dir, name string, args ...string) (string, error
 	return strings.TrimSpace(string(said)), nil
 }
 
-// output returns what a command prints, without the last newline.
-func output(name string, args ...string) (string, error) {
+// commandOutput returns what a command prints, without the last newline.
+func commandOutput(name string, args ...string) (string, error) {
 	b, err := exec.Command(name, args...).Output()
 	return strings.TrimSpace(string(b)), err
 }

@@ -24,8 +24,8 @@ type proxy struct {
 	address string
 	process *localcluster.Process
 
-	runs, due     atomic.Int64 // of the service, and the requests that had to reach it
-	anyCallFailed bool
+	runs, wantRuns atomic.Int64 // of the service, and the requests that had to reach it
+	anyCallFailed  bool
 }
 
 // startService starts the service, and chooses the proxy's address.
@@ -43,13 +43,13 @@ func (p *proxy) startService() error {
 
 // launch starts the proxy, and waits until it listens.
 func (p *proxy) launch(ctx context.Context, dir, path string, args ...string) (err error) {
-	if p.process, err = launch(dir, "proxy", nil, path, args...); err != nil {
+	if p.process, err = startProcess(dir, "proxy", nil, path, args...); err != nil {
 		return err
 	}
-	return await(ctx, path, []*localcluster.Process{p.process}, func(context.Context) error { return listens(p.address) })
+	return awaitReady(ctx, path, []*localcluster.Process{p.process}, func(context.Context) error { return checkListening(p.address) })
 }
 
-func (p *proxy) end() {
+func (p *proxy) stop() {
 	if p.process != nil {
 		localcluster.Stop(syscall.SIGTERM, p.process)
 	}
@@ -61,18 +61,18 @@ func (p *proxy) end() {
 func (p *proxy) pids() []int { return []int{p.process.Pid()} }
 
 // connect gives each caller a connection.
-func (p *proxy) connect(ctx context.Context, j job) (callers, error) {
-	connected, err := connectGoroutines(ctx, j, true, func() (calls, error) {
+func (p *proxy) connect(ctx context.Context, j callerJob) (callers, error) {
+	connected, err := connectGoroutines(ctx, j, true, func() (systemClient, error) {
 		c := &http.Client{Transport: &http.Transport{}}
 		post := func(replayed bool) func(context.Context, string) error {
 			return func(ctx context.Context, key string) error {
 				if !replayed {
-					p.due.Add(1)
+					p.wantRuns.Add(1)
 				}
 				return p.post(ctx, c, key, replayed)
 			}
 		}
-		return calls{guard: post(false), replay: post(p.guards), close: c.CloseIdleConnections}, nil
+		return systemClient{guard: post(false), replay: post(p.guards), close: c.CloseIdleConnections}, nil
 	})
 	if err != nil {
 		return nil, err
@@ -84,8 +84,8 @@ func (p *proxy) connect(ctx context.Context, j job) (callers, error) {
 // checkRuns compares the runs of the service with the requests that had to reach it.
 func (p *proxy) checkRuns(anyCallFailed bool) error {
 	p.anyCallFailed = p.anyCallFailed || anyCallFailed
-	if runs, due := p.runs.Load(), p.due.Load(); runs > due || runs < due && !p.anyCallFailed {
-		return fmt.Errorf("%w: the service ran %d times for %d first requests", errWrong, runs, due)
+	if runs, due := p.runs.Load(), p.wantRuns.Load(); runs > due || runs < due && !p.anyCallFailed {
+		return fmt.Errorf("%w: the service ran %d times for %d first requests", errWrongResponse, runs, due)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (p *proxy) post(ctx context.Context, c *http.Client, key string, replayed b
 	if res.StatusCode != http.StatusOK {
 		return fmt.Errorf("status %d", res.StatusCode)
 	}
-	return checked(err, string(got) == body && (res.Header.Get("Idempotent-Replayed") == "true") == replayed)
+	return checkResponse(err, string(got) == body && (res.Header.Get("Idempotent-Replayed") == "true") == replayed)
 }
 
 // gateway is onced gateway. Its processor time does not include the cluster's.
@@ -118,7 +118,7 @@ type gateway struct {
 	cluster *onced
 }
 
-func (g *gateway) begin(ctx context.Context, dir string) error {
+func (g *gateway) start(ctx context.Context, dir string) error {
 	g.guards = true
 	urls, err := g.cluster.endpoints(ctx)
 	if err != nil {
@@ -131,9 +131,9 @@ func (g *gateway) begin(ctx context.Context, dir string) error {
 		"--upstream", g.service.URL, "--endpoints", strings.Join(urls, ","), "--drain-delay", "0s")
 }
 
-func (g *gateway) facts() facts {
-	said, _ := output(g.bin, "version")
-	return facts{nameGateway, version(said, "onced "), "`onced gateway`, its defaults"}
+func (g *gateway) info() systemInfo {
+	said, _ := commandOutput(g.bin, "version")
+	return systemInfo{nameGateway, parseVersion(said, "onced "), "`onced gateway`, its defaults"}
 }
 
 // nginx only passes requests on, which is the least that a gateway must do.
@@ -175,7 +175,7 @@ func nginxBin() string {
 	return "/usr/sbin/nginx"
 }
 
-func (n *nginx) begin(ctx context.Context, dir string) error {
+func (n *nginx) start(ctx context.Context, dir string) error {
 	if err := n.startService(); err != nil {
 		return err
 	}
@@ -186,7 +186,7 @@ func (n *nginx) begin(ctx context.Context, dir string) error {
 	return n.launch(ctx, dir, nginxBin(), "-p", dir, "-c", config, "-e", "stderr")
 }
 
-func (n *nginx) facts() facts {
+func (n *nginx) info() systemInfo {
 	said, _ := exec.Command(nginxBin(), "-v").CombinedOutput()
-	return facts{nameNginx, version(string(said), "nginx/"), "one process, kept connections on both sides, no access log"}
+	return systemInfo{nameNginx, parseVersion(string(said), "nginx/"), "one process, kept connections on both sides, no access log"}
 }

@@ -13,24 +13,24 @@ import (
 // report has all results of a run. It is saved as a file, and the tables are made from
 // it.
 type report struct {
-	choice
-	Date    string       `json:"date"`
-	Commit  string       `json:"commit"`
-	Machine host.Machine `json:"machine"`
-	Rounds  int          `json:"rounds"`
-	Seconds float64      `json:"seconds"` // of each row in a round
-	Warmup  float64      `json:"warmup"`
-	Systems []facts      `json:"systems"`
-	Figures []figure     `json:"figures"`
-	Floors  [][]limit    `json:"floors"`  // by round
-	Flushes string       `json:"flushes"` // how flushes were counted, or why not
+	selection
+	Date    string           `json:"date"`
+	Commit  string           `json:"commit"`
+	Machine host.Machine     `json:"machine"`
+	Rounds  int              `json:"rounds"`
+	Seconds float64          `json:"seconds"` // of each row in a round
+	Warmup  float64          `json:"warmup"`
+	Systems []systemInfo     `json:"systems"`
+	Figures []measurement    `json:"figures"`
+	Floors  [][]machineLimit `json:"floors"`  // by round
+	Flushes string           `json:"flushes"` // how flushes were counted, or why not
 }
 
 // rounds groups the figures of a part for its ratios.
-func (r *report) rounds(part string) []results {
-	all := make([]results, r.Rounds)
+func (r *report) rounds(part string) []roundResults {
+	all := make([]roundResults, r.Rounds)
 	for i := range all {
-		all[i] = results{}
+		all[i] = roundResults{}
 	}
 	for _, f := range r.Figures {
 		if f.Part == part {
@@ -41,7 +41,7 @@ func (r *report) rounds(part string) []results {
 }
 
 // figuresOf returns the figures of a part, and whether each of its turns has some.
-func (r *report) figuresOf(part string) (figures []figure, whole bool) {
+func (r *report) figuresOf(part string) (figures []measurement, whole bool) {
 	whole = true
 	for _, s := range r.plan {
 		if s.part != part {
@@ -83,7 +83,7 @@ func (r *report) ratioTable(part string) string {
 
 // withDiomCommit adds the commit and its date to a text that ends with Diom's name.
 func (r *report) withDiomCommit(text string) string {
-	i := slices.IndexFunc(r.Systems, func(f facts) bool { return f.Name == nameDiom })
+	i := slices.IndexFunc(r.Systems, func(f systemInfo) bool { return f.Name == nameDiom })
 	if i < 0 || !strings.HasSuffix(text, nameDiom) {
 		return text
 	}
@@ -110,7 +110,7 @@ func (r *report) figureTable(part string) string {
 }
 
 // medianOf returns the medians of a measurement, and the number of rounds that have it.
-func (r *report) medianOf(part string, of row) (m figure, n int) {
+func (r *report) medianOf(part string, of row) (m measurement, n int) {
 	var values [7][]float64
 	for _, f := range r.Figures {
 		if f.Part == part && f.row() == of {
@@ -121,16 +121,16 @@ func (r *report) medianOf(part string, of row) (m figure, n int) {
 		}
 	}
 	if n == 0 {
-		return figure{}, 0
+		return measurement{}, 0
 	}
-	return figure{
+	return measurement{
 		OpsPerSecond: table.Median(values[0]), P50: table.Median(values[1]), P99: table.Median(values[2]),
 		ServerCPU: table.Median(values[3]), ClientCPU: table.Median(values[4]), OtherCPU: table.Median(values[5]), Flushes: table.Median(values[6]),
 	}, n
 }
 
 // errorLines lists the measurements with failed calls. There should be none.
-func errorLines(figures []figure) string {
+func errorLines(figures []measurement) string {
 	var b strings.Builder
 	for _, f := range figures {
 		for _, cause := range slices.Sorted(maps.Keys(f.Errors)) {
@@ -144,7 +144,7 @@ func errorLines(figures []figure) string {
 }
 
 // floorTable lists the medians of the machine's limits.
-func floorTable(rounds [][]limit) string {
+func floorTable(rounds [][]machineLimit) string {
 	t := table.New("limit", "p50 ms:", "a second:", "CPU µs:", "client CPU µs:", "p50 of all rounds:")
 	for i, l := range rounds[0] {
 		var p50, rate, cpu, client []float64

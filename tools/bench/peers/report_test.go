@@ -8,12 +8,12 @@ import (
 	"github.com/onced/onced/tools/bench/setup"
 )
 
-// wholeReport has one round with every row of the plan.
-func wholeReport() *report {
-	r := &report{choice: choice{plan: besidePeers}, Rounds: 1, Floors: [][]limit{{}}}
-	for _, s := range besidePeers {
+// newCompleteReport has one round with every row of the plan.
+func newCompleteReport() *report {
+	r := &report{selection: selection{plan: peersPlan}, Rounds: 1, Floors: [][]machineLimit{{}}}
+	for _, s := range peersPlan {
 		for _, turn := range s.turns {
-			r.Figures = append(r.Figures, figure{Part: s.part, System: turn.system, Work: turn.work, Clients: s.clients, OpsPerSecond: 2, P50: 2, ServerCPU: 2, ClientCPU: 2})
+			r.Figures = append(r.Figures, measurement{Part: s.part, System: turn.system, Work: turn.work, Clients: s.clients, OpsPerSecond: 2, P50: 2, ServerCPU: 2, ClientCPU: 2})
 		}
 	}
 	return r
@@ -21,7 +21,7 @@ func wholeReport() *report {
 
 func TestEveryRatioIsMeasuredByItsPart(t *testing.T) {
 	for _, x := range ratios {
-		figures, _ := wholeReport().figuresOf(x.part)
+		figures, _ := newCompleteReport().figuresOf(x.part)
 		if len(x.values((&report{Rounds: 2, Figures: figures}).rounds(x.part))) != 1 {
 			t.Errorf("%s: want a value for a whole round, and none for an empty one", x.what)
 		}
@@ -30,10 +30,10 @@ func TestEveryRatioIsMeasuredByItsPart(t *testing.T) {
 
 // The rates of the rounds differ tenfold, and their ratios hardly.
 func TestRatiosAreTakenWithinARound(t *testing.T) {
-	r := &report{choice: choice{ratios: ratios}, Rounds: 3}
+	r := &report{selection: selection{ratios: ratios}, Rounds: 3}
 	for round, rates := range [][2]float64{{19, 5}, {4, 1}, {42, 10}} {
 		for i, system := range []string{nameOnced, nameEtcd} {
-			r.Figures = append(r.Figures, figure{Part: "guard", Round: round, System: system, Work: guard, Clients: 64, OpsPerSecond: rates[i]})
+			r.Figures = append(r.Figures, measurement{Part: "guard", Round: round, System: system, Work: guard, Clients: 64, OpsPerSecond: rates[i]})
 		}
 	}
 	if got := r.ratioTable("guard"); !strings.HasSuffix(got, "| 4.00 x | 3.52 to 4.53 |\n") {
@@ -42,17 +42,17 @@ func TestRatiosAreTakenWithinARound(t *testing.T) {
 }
 
 func TestAPartWithoutARowIsNotWhole(t *testing.T) {
-	r := wholeReport()
-	r.Figures = slices.DeleteFunc(r.Figures, func(f figure) bool { return f.System == nameNginx })
+	r := newCompleteReport()
+	r.Figures = slices.DeleteFunc(r.Figures, func(f measurement) bool { return f.System == nameNginx })
 	for _, b := range r.blocks() {
-		if b.whole == slices.Contains([]string{"gateway", "machine"}, b.name) {
-			t.Errorf("without the rows of nginx, block %s: complete = %t, want %t", b.name, b.whole, !b.whole)
+		if b.complete == slices.Contains([]string{"gateway", "machine"}, b.name) {
+			t.Errorf("without the rows of nginx, block %s: complete = %t, want %t", b.name, b.complete, !b.complete)
 		}
 	}
 }
 
 func TestARoundWithFailedCallsOfThePeerIsLeftOut(t *testing.T) {
-	r := &report{choice: choice{ratios: ratios}, Rounds: 2, Figures: []figure{
+	r := &report{selection: selection{ratios: ratios}, Rounds: 2, Figures: []measurement{
 		{Part: "guard", Round: 0, System: nameOnced, Work: guard, Clients: 64, OpsPerSecond: 30},
 		{Part: "guard", Round: 0, System: nameEtcd, Work: guard, Clients: 64, OpsPerSecond: 10},
 		{Part: "guard", Round: 1, System: nameOnced, Work: guard, Clients: 64, OpsPerSecond: 30},
@@ -77,8 +77,8 @@ func TestOptionsChooseTheSystems(t *testing.T) {
 		"onced-tls go-tls go-tls-against":   {"tls", setup.Options{Against: "other", Systems: []string{"go-tls"}}},
 		"onced diom":                        {"diom", setup.Options{}},
 	} {
-		chosen, err := choose(c.options)
-		if got := strings.Join(chosen.needed(c.part), " "); got != want || err != nil {
+		chosen, err := selectFromOptions(c.options)
+		if got := strings.Join(chosen.neededSystems(c.part), " "); got != want || err != nil {
 			t.Errorf("systems needed for %+v = %q, %v, want %q", c, got, err, want)
 		}
 	}

@@ -23,9 +23,9 @@ const (
 
 // toolchain is what runs a script.
 type toolchain struct {
-	name    string
-	suffix  string        // of its scripts
-	warmups time.Duration // how many times the usual warm-up it gets, for its compiler
+	name         string
+	suffix       string        // of its scripts
+	warmupFactor time.Duration // how many times the usual warm-up it gets, for its compiler
 }
 
 var (
@@ -35,8 +35,8 @@ var (
 	java   = toolchain{"java", "", 100}
 )
 
-// script is a program that runs as a process of its own, and the servers that it can use.
-type script struct {
+// clientProgram is a program that runs as a process of its own, and the servers that it can use.
+type clientProgram struct {
 	name, settings string
 	kind           toolchain
 	guard          string
@@ -49,65 +49,65 @@ type script struct {
 }
 
 // install gets the packages that are pinned in rivals/.
-func (s *script) install(ctx context.Context) (err error) {
-	s.packages, err = runIn(ctx, s.root, "scripts/tools.sh", s.kind.name, "rivals")
+func (p *clientProgram) install(ctx context.Context) (err error) {
+	p.packages, err = runIn(ctx, p.root, "scripts/tools.sh", p.kind.name, "rivals")
 	return err
 }
 
-func (s *script) interpreter() string {
+func (p *clientProgram) interpreter() string {
 	switch {
-	case s.kind != python:
-		return s.kind.name
-	case s.packages != "":
-		return filepath.Join(s.packages, "bin", "python")
+	case p.kind != python:
+		return p.kind.name
+	case p.packages != "":
+		return filepath.Join(p.packages, "bin", "python")
 	}
 	return "python3"
 }
 
 // path returns the absolute path of a file in the repository.
-func (s *script) path(name string) string { return filepath.Join(s.root, name) }
+func (p *clientProgram) path(name string) string { return filepath.Join(p.root, name) }
 
 // invocation returns the command line and the additional environment that run the named script
 // with job, as JSON.
-func (s *script) invocation(ctx context.Context, name string, job any) (line, env []string, err error) {
-	env = []string{"CLIENT_TREE=" + s.clients, "PYTHONPATH=" + filepath.Join(s.clients, "clients/python"), "NODE_PATH=" + filepath.Join(s.packages, "node_modules")}
-	if s.guard == byOnced {
-		urls, err := s.cluster.endpoints(ctx)
+func (p *clientProgram) invocation(ctx context.Context, name string, job any) (line, env []string, err error) {
+	env = []string{"CLIENT_TREE=" + p.clients, "PYTHONPATH=" + filepath.Join(p.clients, "clients/python"), "NODE_PATH=" + filepath.Join(p.packages, "node_modules")}
+	if p.guard == byOnced {
+		urls, err := p.cluster.endpoints(ctx)
 		if err != nil {
 			return nil, nil, err
 		}
 		env = append(env, "ONCED_ENDPOINTS="+strings.Join(urls, ","))
-		if s.cluster.secure {
-			env = append(env, "ONCED_CA_FILE="+s.cluster.cluster.CAFile, "ONCED_TOKEN="+s.cluster.token)
+		if p.cluster.secure {
+			env = append(env, "ONCED_CA_FILE="+p.cluster.cluster.CAFile, "ONCED_TOKEN="+p.cluster.token)
 		}
 	}
-	line = []string{s.interpreter(), s.path("tools/bench/peers/" + name + s.kind.suffix)}
-	switch s.kind {
+	line = []string{p.interpreter(), p.path("tools/bench/peers/" + name + p.kind.suffix)}
+	switch p.kind {
 	case golang:
-		line = []string{s.built}
+		line = []string{p.built}
 	case java:
-		line = []string{"java", "-cp", s.built, "Callers"}
+		line = []string{"java", "-cp", p.built, "Callers"}
 	}
 	arg, err := json.Marshal(job)
 	return append(line, string(arg)), env, err
 }
 
-func (s *script) takeWarmups() time.Duration { return s.kind.warmups }
+func (p *clientProgram) nextWarmupFactor() time.Duration { return p.kind.warmupFactor }
 
 var versionNumber = regexp.MustCompile(`\d+(\.\d+)*`)
 
-func (s *script) facts() facts {
-	if s.kind == golang {
-		return facts{s.name, strings.TrimPrefix(runtime.Version(), "go"), s.settings}
+func (p *clientProgram) info() systemInfo {
+	if p.kind == golang {
+		return systemInfo{p.name, strings.TrimPrefix(runtime.Version(), "go"), p.settings}
 	}
-	said, _ := output(s.interpreter(), "--version")
-	return facts{s.name, versionNumber.FindString(said), s.settings}
+	said, _ := commandOutput(p.interpreter(), "--version")
+	return systemInfo{p.name, versionNumber.FindString(said), p.settings}
 }
 
 // webService is a service that echoes POST /orders behind a middleware. Its program gets a
 // serviceJob as its argument. Its processor time does not include that of the store.
 type webService struct {
-	script
+	clientProgram
 	proxy
 }
 
@@ -117,7 +117,7 @@ type serviceJob struct {
 	Port  int    `json:"port"`
 }
 
-func (w *webService) begin(ctx context.Context, dir string) error {
+func (w *webService) start(ctx context.Context, dir string) error {
 	if err := w.install(ctx); err != nil {
 		return err
 	}
@@ -133,10 +133,10 @@ func (w *webService) begin(ctx context.Context, dir string) error {
 	return w.launch(ctx, dir, "env", slices.Concat(env, line)...)
 }
 
-func (w *webService) connect(ctx context.Context, j job) (callers, error) {
-	return connectGoroutines(ctx, j, true, func() (calls, error) {
+func (w *webService) connect(ctx context.Context, j callerJob) (callers, error) {
+	return connectGoroutines(ctx, j, true, func() (systemClient, error) {
 		c := &http.Client{Transport: &http.Transport{}}
-		return calls{
+		return systemClient{
 			guard:  func(ctx context.Context, key string) error { return w.post(ctx, c, key, false) },
 			replay: func(ctx context.Context, key string) error { return w.post(ctx, c, key, true) },
 			close:  c.CloseIdleConnections,

@@ -11,8 +11,8 @@ import (
 // StartSecure starts the system onced-tls for another package, and returns the callers' token.
 func StartSecure(ctx context.Context, bin string, args []string, dir string) (c *localcluster.Cluster, token string, err error) {
 	o := &onced{bin: bin, args: args, secure: true}
-	if err := o.begin(ctx, dir); err != nil {
-		o.end()
+	if err := o.start(ctx, dir); err != nil {
+		o.stop()
 		return nil, "", err
 	}
 	return o.cluster, o.token, nil
@@ -37,14 +37,14 @@ func FindEtcd(bin string) (string, error) {
 func StartEtcd(ctx context.Context, bin, dir string) (*Etcd, error) {
 	e := &etcd{bin: bin, secure: true}
 	leader := ""
-	err := e.begin(ctx, dir)
+	err := e.start(ctx, dir)
 	if err == nil {
 		leader, err = e.leader(ctx)
 	}
 	if err != nil {
-		e.end()
+		e.stop()
 		return nil, err
 	}
 	dial := func() (*clientv3.Client, error) { return e.dial(leader) }
-	return &Etcd{Version: e.facts().Version, Pids: e.pids(), Dial: dial, End: e.end}, nil
+	return &Etcd{Version: e.info().Version, Pids: e.pids(), Dial: dial, End: e.stop}, nil
 }

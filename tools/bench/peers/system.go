@@ -10,32 +10,32 @@ import (
 )
 
 const (
-	keyBytes     = 40 // of each key
-	valueBytes   = 64 // of each recorded response, as JSON
-	replayedKeys = 8  // that each caller replays in turn
-	ttl          = 24 * time.Hour
-	databaseMax  = "8589934592" // quota of etcd, which a long run must not reach
+	keyBytes       = 40 // of each key
+	valueBytes     = 64 // of each recorded response, as JSON
+	replayedKeys   = 8  // that each caller replays in turn
+	ttl            = 24 * time.Hour
+	etcdQuotaBytes = "8589934592" // quota of etcd, which a long run must not reach
 )
 
-// work is a workload.
-type work string
+// workload is a workload.
+type workload string
 
 const (
-	guard        work = "guarded operation"         // reserve a new key, then commit it
-	guardJoined  work = "guarded operation, joined" // concurrent callers share pipelines
-	guardApart   work = "guarded operation, a client each"
-	guardSingly  work = "guarded operation, no batches" // of callers that share a client
-	guardThreads work = "guarded operation, threads"
-	firstRequest work = "first request" // to a proxy
-	replay       work = "replay"        // get the outcome of a committed key
-	replayJoined work = "replay, joined"
+	guard                workload = "guarded operation"         // reserve a new key, then commit it
+	guardBatched         workload = "guarded operation, joined" // concurrent callers share pipelines
+	guardSeparateClients workload = "guarded operation, a client each"
+	guardUnbatched       workload = "guarded operation, no batches" // of callers that share a client
+	guardThreads         workload = "guarded operation, threads"
+	firstRequest         workload = "first request" // to a proxy
+	replay               workload = "replay"        // get the outcome of a committed key
+	replayBatched        workload = "replay, joined"
 )
 
-func (w work) replays() bool { return w == replay || w == replayJoined }
+func (w workload) replays() bool { return w == replay || w == replayBatched }
 
-// job says what callers are to do.
-type job struct {
-	work    work
+// callerJob says what callers are to do.
+type callerJob struct {
+	work    workload
 	callers int
 }
 
@@ -43,7 +43,7 @@ type job struct {
 type callers interface {
 	// callFor lets each caller make one call after the other. It returns when the last call that began
 	// within length has ended. A wrong answer is an error.
-	callFor(ctx context.Context, length time.Duration) (tally, error)
+	callFor(ctx context.Context, length time.Duration) (callStats, error)
 	// verify checks what the calls have left in the system. No turn may follow.
 	verify(ctx context.Context) error
 	disconnect()
@@ -51,23 +51,23 @@ type callers interface {
 
 // system is one of the systems that are compared.
 type system interface {
-	// begin starts the system with its data in dir, which is empty, and returns when it
+	// start starts the system with its data in dir, which is empty, and returns when it
 	// is ready.
-	begin(ctx context.Context, dir string) error
-	// end stops all its processes. It may be called more than once.
-	end()
+	start(ctx context.Context, dir string) error
+	// stop stops all its processes. It may be called more than once.
+	stop()
 	// pids returns the processes whose processor time counts, including their children.
 	pids() []int
-	// facts returns the version and the relevant settings.
-	facts() facts
+	// info returns the version and the relevant settings.
+	info() systemInfo
 	// connect returns callers that wait for their first turn.
-	connect(ctx context.Context, j job) (callers, error)
+	connect(ctx context.Context, j callerJob) (callers, error)
 }
 
-// compiledWhileRunning is a system that needs a longer warm-up.
-type compiledWhileRunning interface {
-	// takeWarmups returns how many times the usual length the next warm-up must have.
-	takeWarmups() time.Duration
+// jitCompiled is a system that needs a longer warm-up.
+type jitCompiled interface {
+	// nextWarmupFactor returns how many times the usual length the next warm-up must have.
+	nextWarmupFactor() time.Duration
 }
 
 // busyWhenIdle is a system that would slow down the others, and is frozen outside its turns.
@@ -76,8 +76,8 @@ type busyWhenIdle interface {
 	freeze()
 }
 
-// wake lets a system run until done is called.
-func wake(s system) (done func()) {
+// thawSystem lets a system run until done is called.
+func thawSystem(s system) (done func()) {
 	busy, ok := s.(busyWhenIdle)
 	if !ok {
 		return func() {}
@@ -86,11 +86,11 @@ func wake(s system) (done func()) {
 	return busy.freeze
 }
 
-type facts struct{ Name, Version, Settings string }
+type systemInfo struct{ Name, Version, Settings string }
 
 var (
-	keyCount atomic.Uint64
-	keyRun   = rand.Text()[:keyBytes-23]
+	keyCount     atomic.Uint64
+	runKeySuffix = rand.Text()[:keyBytes-23]
 )
 
 // freshKey returns a new key of 40 bytes: "order:", 16 hexadecimal digits, and the name
@@ -106,11 +106,11 @@ func freshKey() string {
 	binary.BigEndian.PutUint64(raw[:], x)
 	key := make([]byte, 0, keyBytes)
 	key = hex.AppendEncode(append(key, "order:"...), raw[:])
-	return string(append(append(key, '-'), keyRun...))
+	return string(append(append(key, '-'), runKeySuffix...))
 }
 
-// claim returns the value of a reserved key, which says who holds it.
-func claim(key string) string { return "pending:" + key[6:22] }
+// claimValue returns the value of a reserved key, which says who holds it.
+func claimValue(key string) string { return "pending:" + key[6:22] }
 
 func freshKeys(n int) []string {
 	keys := make([]string, n)

@@ -19,11 +19,11 @@ const (
 	callsPerTurn = 10
 )
 
-// timing is how long each system is under load in one round.
-type timing struct{ warmup, measured time.Duration }
+// roundTiming is how long each system is under load in one round.
+type roundTiming struct{ warmup, measured time.Duration }
 
 // measureAlternately gives the meters their turns, each for t.measured in all.
-func measureAlternately(ctx context.Context, meters []*meter, t timing) error {
+func measureAlternately(ctx context.Context, meters []*rowMeter, t roundTiming) error {
 	length := shortestTurn
 	for _, m := range meters {
 		warm, err := m.warmUp(ctx, t.warmup)
@@ -44,31 +44,31 @@ func measureAlternately(ctx context.Context, meters []*meter, t timing) error {
 	return nil
 }
 
-// tally is what callers have done in one turn, or in several. A program of callers prints it as JSON.
-type tally struct {
+// callStats is what callers have done in one turn, or in several. A program of callers prints it as JSON.
+type callStats struct {
 	Seconds, CPUSeconds float64
 	AllocatedBytes      float64          // 0: not known
 	LatenciesMs         []float64        // of the calls that succeeded
 	Errors              map[string]int64 // by their text
 }
 
-func (t *tally) add(more tally) {
-	t.Seconds += more.Seconds
-	t.CPUSeconds += more.CPUSeconds
-	t.AllocatedBytes += more.AllocatedBytes
-	t.LatenciesMs = append(t.LatenciesMs, more.LatenciesMs...)
-	t.addErrorsOf(more)
+func (s *callStats) add(more callStats) {
+	s.Seconds += more.Seconds
+	s.CPUSeconds += more.CPUSeconds
+	s.AllocatedBytes += more.AllocatedBytes
+	s.LatenciesMs = append(s.LatenciesMs, more.LatenciesMs...)
+	s.addErrorsOf(more)
 }
 
-func (t *tally) addErrorsOf(more tally) {
+func (s *callStats) addErrorsOf(more callStats) {
 	for text, n := range more.Errors {
-		t.countErrors(text, n)
+		s.countErrors(text, n)
 	}
 }
 
-func (t *tally) countErrors(text string, n int64) {
-	if t.Errors == nil {
-		t.Errors = map[string]int64{}
+func (s *callStats) countErrors(text string, n int64) {
+	if s.Errors == nil {
+		s.Errors = map[string]int64{}
 	}
-	t.Errors[text] += n
+	s.Errors[text] += n
 }

@@ -25,10 +25,10 @@ var valkeySettings = []string{
 	"--appendonly", "yes", "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", "0", "--repl-diskless-sync-delay", "0",
 }
 
-// valkeyPatience is how long a command may take. Then it is an error, and is not sent again.
-const valkeyPatience = 5 * time.Second
+// valkeyTimeout is how long a command may take. Then it is an error, and is not sent again.
+const valkeyTimeout = 5 * time.Second
 
-func (v *valkey) begin(ctx context.Context, dir string) error {
+func (v *valkey) start(ctx context.Context, dir string) error {
 	port, err := localcluster.FreePorts(1 + v.replicas)
 	if err != nil {
 		return err
@@ -41,80 +41,80 @@ func (v *valkey) begin(ctx context.Context, dir string) error {
 		if i > 0 {
 			args = append(args, "--replicaof", "127.0.0.1", strconv.Itoa(port))
 		}
-		p, err := launch(dir, name, nil, v.bin, args...)
+		p, err := startProcess(dir, name, nil, v.bin, args...)
 		if err != nil {
 			return err
 		}
 		v.nodes = append(v.nodes, p)
 
 		// A replica that finds no primary waits for a second.
-		if err := await(ctx, "valkey", v.nodes, func(context.Context) error { return listens(localcluster.Address(port + i)) }); err != nil {
+		if err := awaitReady(ctx, "valkey", v.nodes, func(context.Context) error { return checkListening(localcluster.Address(port + i)) }); err != nil {
 			return err
 		}
 	}
 
 	c := v.dial(1)
 	defer c.Close()
-	return await(ctx, "valkey", v.nodes, func(ctx context.Context) error {
+	return awaitReady(ctx, "valkey", v.nodes, func(ctx context.Context) error {
 		return writeDurably(ctx, c, v.replicas, goredis.NewCmd(ctx, "set", "ready", "yes"))
 	})
 }
 
-// end kills the nodes: a primary would wait for its replicas.
-func (v *valkey) end() { localcluster.Stop(syscall.SIGKILL, v.nodes...) }
+// stop kills the nodes: a primary would wait for its replicas.
+func (v *valkey) stop() { localcluster.Stop(syscall.SIGKILL, v.nodes...) }
 
 func (v *valkey) pids() []int { return pidsOf(v.nodes) }
 
-func (v *valkey) facts() facts {
-	said, _ := output(v.bin, "--version")
+func (v *valkey) info() systemInfo {
+	said, _ := commandOutput(v.bin, "--version")
 	if v.replicas > 0 {
-		return facts{nameReplicas, version(said, "v="), "the same, with two replicas; a write waits until one of them has synced it"}
+		return systemInfo{nameReplicas, parseVersion(said, "v="), "the same, with two replicas; a write waits until one of them has synced it"}
 	}
-	return facts{nameValkey, version(said, "v="), "one node, `appendonly yes`, `appendfsync always`, `save \"\"`, no rewriting of the file"}
+	return systemInfo{nameValkey, parseVersion(said, "v="), "one node, `appendonly yes`, `appendfsync always`, `save \"\"`, no rewriting of the file"}
 }
 
 func (v *valkey) dial(connections int) *goredis.Client {
-	return goredis.NewClient(&goredis.Options{Addr: v.address, PoolSize: connections, MaxRetries: -1, ReadTimeout: valkeyPatience})
+	return goredis.NewClient(&goredis.Options{Addr: v.address, PoolSize: connections, MaxRetries: -1, ReadTimeout: valkeyTimeout})
 }
 
-func (v *valkey) connect(ctx context.Context, j job) (callers, error) {
-	return connectGoroutines(ctx, j, false, func() (calls, error) {
+func (v *valkey) connect(ctx context.Context, j callerJob) (callers, error) {
+	return connectGoroutines(ctx, j, false, func() (systemClient, error) {
 		// With the default pool, fewer writes would share a sync.
 		c := v.dial(j.callers)
 		write := func(ctx context.Context, cmds ...goredis.Cmder) error {
 			return writeDurably(ctx, c, min(1, v.replicas), cmds...)
 		}
-		read := func(ctx context.Context, cmds ...goredis.Cmder) error { return pipeline(ctx, c, cmds) }
+		read := func(ctx context.Context, cmds ...goredis.Cmder) error { return sendPipeline(ctx, c, cmds) }
 
-		if j.work == guardJoined || j.work == replayJoined {
+		if j.work == guardBatched || j.work == replayBatched {
 			// With two, the server has work while callers read their answers. But two that
 			// wait for replicas stall each other, and reach a third of the rate of one.
 			pipelines := 2
 			if v.replicas > 0 {
 				pipelines = 1
 			}
-			write, read = joined(pipelines, write), joined(pipelines, read)
+			write, read = batchConcurrentCalls(pipelines, write), batchConcurrentCalls(pipelines, read)
 		}
 
-		return calls{
+		return systemClient{
 			guard: func(ctx context.Context, key string) error {
-				claimed := goredis.NewBoolCmd(ctx, "set", key, claim(key), "px", ttl.Milliseconds(), "nx")
-				if err := checked(write(ctx, claimed), claimed.Val()); err != nil {
+				claimed := goredis.NewBoolCmd(ctx, "set", key, claimValue(key), "px", ttl.Milliseconds(), "nx")
+				if err := checkResponse(write(ctx, claimed), claimed.Val()); err != nil {
 					return err
 				}
 				return write(ctx, goredis.NewStatusCmd(ctx, "set", key, responseTo(key), "px", ttl.Milliseconds()))
 			},
 			replay: func(ctx context.Context, key string) error {
 				got := goredis.NewStringCmd(ctx, "get", key)
-				return checked(read(ctx, got), got.Val() == responseTo(key))
+				return checkResponse(read(ctx, got), got.Val() == responseTo(key))
 			},
 			close: func() { c.Close() },
 		}, nil
 	})
 }
 
-// pipeline sends commands together over one connection, and returns the first error.
-func pipeline(ctx context.Context, c *goredis.Client, cmds []goredis.Cmder) error {
+// sendPipeline sends commands together over one connection, and returns the first error.
+func sendPipeline(ctx context.Context, c *goredis.Client, cmds []goredis.Cmder) error {
 	if len(cmds) == 1 {
 		return c.Process(ctx, cmds[0])
 	}
@@ -129,13 +129,13 @@ func pipeline(ctx context.Context, c *goredis.Client, cmds []goredis.Cmder) erro
 // writeDurably returns when the primary and so many replicas have synced the commands.
 func writeDurably(ctx context.Context, c *goredis.Client, replicas int, cmds ...goredis.Cmder) error {
 	if replicas == 0 {
-		return pipeline(ctx, c, cmds)
+		return sendPipeline(ctx, c, cmds)
 	}
 	// A replica tells what it has synced only when it is asked, or once a second. WAITAOF alone
 	// asks too early. After WAIT the replica has the write, and has synced it.
-	patience := (valkeyPatience / 2).Milliseconds()
-	synced := goredis.NewIntSliceCmd(ctx, "waitaof", 1, replicas, patience)
-	if err := pipeline(ctx, c, append(cmds, goredis.NewIntCmd(ctx, "wait", replicas, patience), synced)); err != nil {
+	timeoutMs := (valkeyTimeout / 2).Milliseconds()
+	synced := goredis.NewIntSliceCmd(ctx, "waitaof", 1, replicas, timeoutMs)
+	if err := sendPipeline(ctx, c, append(cmds, goredis.NewIntCmd(ctx, "wait", replicas, timeoutMs), synced)); err != nil {
 		return err
 	}
 	if got := synced.Val(); len(got) != 2 || got[0] < 1 || got[1] < int64(replicas) {
@@ -144,8 +144,8 @@ func writeDurably(ctx context.Context, c *goredis.Client, replicas int, cmds ...
 	return nil
 }
 
-// version returns the word after mark, or the whole text.
-func version(said, mark string) string {
+// parseVersion returns the word after mark, or the whole text.
+func parseVersion(said, mark string) string {
 	_, rest, ok := strings.Cut(said, mark)
 	if !ok {
 		return said

@@ -19,14 +19,14 @@ import (
 )
 
 const (
-	ageNodes     = 3
-	away         = ageNodes - 1 // the node that is killed
-	ageTTL       = 10 * time.Second
-	ageRetention = 5 * time.Second
-	ageRate      = 100 // guarded operations a second
-	turnovers    = 20
-	turnover     = int((ageTTL + ageRetention) / time.Second) // in samples
-	awayFor      = 3 * turnover
+	ageNodes           = 3
+	killedNode         = ageNodes - 1 // the node that is killed
+	ageTTL             = 10 * time.Second
+	ageRetention       = 5 * time.Second
+	ageRate            = 100 // guarded operations a second
+	turnovers          = 20
+	samplesPerTurnover = int((ageTTL + ageRetention) / time.Second) // in samples
+	downtimeSamples    = 3 * samplesPerTurnover
 
 	// The responses have each power of two from smallest to largest equally often.
 	responseSizes    = 13
@@ -34,9 +34,9 @@ const (
 	largestResponse  = smallestResponse << (responseSizes - 1)
 )
 
-// age lets the data of three nodes turn over many times. Disk and memory must stay flat.
-func (r *runner) age(ctx context.Context) error {
-	c, err := r.newAgeing(ctx)
+// measureAgeing lets the data of three nodes turn over many times. Disk and memory must stay flat.
+func (r *runner) measureAgeing(ctx context.Context) error {
+	c, err := r.startAgeingCluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -47,37 +47,37 @@ func (r *runner) age(ctx context.Context) error {
 	defer shared.Close()
 
 	var count atomic.Int64
-	operate := func(ctx context.Context) (int, error) { return 1, agedOperation(ctx, shared, int(count.Add(1))) }
-	var samples []sample
-	load := bench.Load{Clients: 256, Rate: ageRate, Start: always(operate)}
-	k, err := during(ctx, load, func(ctx context.Context) (err error) {
-		samples, err = r.watchAgeing(ctx, c)
+	operate := func(ctx context.Context) (int, error) { return 1, runAgeingOperation(ctx, shared, int(count.Add(1))) }
+	var samples []ageingSample
+	load := bench.Load{Clients: 256, Rate: ageRate, Start: sameOpForAll(operate)}
+	calls, err := runLoadDuring(ctx, load, func(ctx context.Context) (err error) {
+		samples, err = r.sampleAgeing(ctx, c)
 		return err
 	})
-	if err := errors.Join(err, k.firstFailure(), c.Ready()); err != nil {
+	if err := errors.Join(err, calls.firstFailure(), c.Ready()); err != nil {
 		return err
 	}
 
 	for i := range samples {
-		second := span{samples[i].at.Add(-time.Second), samples[i].at}
-		took, _, _ := k.split([]span{second})
+		second := timeSpan{samples[i].at.Add(-time.Second), samples[i].at}
+		took, _, _ := calls.splitLatencies([]timeSpan{second})
 		samples[i].p99 = ms(table.Quantile(took, 0.99))
 	}
 
-	uneven := judge(samples, &r.table)
-	r.table.add("guarded operations", float64(len(k.all)), whole, fmt.Sprintf("%d turnovers in %d s; none failed", turnovers, len(samples)))
+	uneven := judgeAgeing(samples, &r.table)
+	r.table.add("guarded operations", float64(len(calls.all)), whole, fmt.Sprintf("%d turnovers in %d s; none failed", turnovers, len(samples)))
 	if r.Document != "" {
 		err = os.WriteFile(filepath.Join(filepath.Dir(r.Document), "images", "ageing.svg"), ageChart(samples).svg(), 0o644)
 	}
 	return errors.Join(uneven, err)
 }
 
-// newAgeing starts three nodes, each with its data and its backups on a disk of its own.
-func (r *runner) newAgeing(ctx context.Context) (*cluster, error) {
+// startAgeingCluster starts three nodes, each with its data and its backups on a disk of its own.
+func (r *runner) startAgeingCluster(ctx context.Context) (*cluster, error) {
 	if r.Disks == "" {
 		return nil, errors.New("it needs --disks, which scripts/bench.sh age provides")
 	}
-	c, err := r.layOutIn(r.Disks, ageNodes)
+	c, err := r.planClusterIn(r.Disks, ageNodes)
 	if err != nil {
 		return nil, err
 	}
@@ -93,12 +93,12 @@ func (r *runner) newAgeing(ctx context.Context) (*cluster, error) {
 	if err := c.Start(ctx, c.Members...); err != nil {
 		return nil, err
 	}
-	return c, c.run(ctx, "ns", "set", "default", "--endpoints", c.Members[0].URL, "--redact", "false",
+	return c, c.runOnced(ctx, "ns", "set", "default", "--endpoints", c.Members[0].URL, "--redact", "false",
 		"--ttl", ageTTL.String(), "--retention", ageRetention.String(), "--max-response-bytes", fmt.Sprint(largestResponse))
 }
 
-// agedOperation runs a new key, and repeats every tenth.
-func agedOperation(ctx context.Context, c *client.Client, i int) error {
+// runAgeingOperation runs a new key, and repeats every tenth.
+func runAgeingOperation(ctx context.Context, c *client.Client, i int) error {
 	noise := make([]byte, smallestResponse<<(i%responseSizes)*3/4)
 	_, _ = rand.Read(noise)
 	o := operation{key: "age-" + rand.Text(), result: base64.StdEncoding.EncodeToString(noise)[len(`""`):]}
@@ -109,29 +109,29 @@ func agedOperation(ctx context.Context, c *client.Client, i int) error {
 	return o.call(ctx, c, 0)
 }
 
-// watchAgeing takes a sample each second. From the middle on, one node is away for a while.
-func (r *runner) watchAgeing(ctx context.Context, c *cluster) (samples []sample, err error) {
-	const length = turnovers * turnover
+// sampleAgeing takes a sample each second. From the middle on, one node is away for a while.
+func (r *runner) sampleAgeing(ctx context.Context, c *cluster) (samples []ageingSample, err error) {
+	const length = turnovers * samplesPerTurnover
 	tick := time.Tick(time.Second)
 	for i := 0; i < length && err == nil; i++ {
-		s := sample{at: <-tick}
+		s := ageingSample{at: <-tick}
 		switch i {
 		case length / 2:
-			c.Members[away].Kill()
-			c.Members[away].Process = nil
-		case length/2 + awayFor:
-			err = c.Begin(c.Members[away])
+			c.Members[killedNode].Kill()
+			c.Members[killedNode].Process = nil
+		case length/2 + downtimeSamples:
+			err = c.Begin(c.Members[killedNode])
 		}
 		err = errors.Join(err, s.measure(c), ctx.Err())
 		samples = append(samples, s)
-		if (i+1)%turnover == 0 {
-			r.say("age: disk %.0f MB, memory %.0f MB", s.disk, s.memory)
+		if (i+1)%samplesPerTurnover == 0 {
+			r.logf("age: disk %.0f MB, memory %.0f MB", s.disk, s.memory)
 		}
 	}
 	return samples, err
 }
 
-func (s *sample) measure(c *cluster) error {
+func (s *ageingSample) measure(c *cluster) error {
 	for i, n := range c.Members {
 		space, err := storage.SpaceOf(n.Data)
 		if err != nil {

@@ -9,26 +9,26 @@ import (
 )
 
 const (
-	flatWithin = 0.15 // the last quarter against the second
-	mostMemory = 1000 // MB
+	flatTolerance = 0.15 // the last quarter against the second
+	maxMemoryMB   = 1000 // MB
 )
 
-// sample is one second of the run.
-type sample struct {
+// ageingSample is one second of the run.
+type ageingSample struct {
 	at           time.Time
 	disk, memory [ageNodes]float64 // MB
 	p99          float64           // ms
 }
 
-// curves are one quantity over time, with a line for each node, or one for all.
-type curves struct {
+// timeSeries are one quantity over time, with a line for each node, or one for all.
+type timeSeries struct {
 	name, unit string
 	lines      [][]float64
 }
 
-func curvesOf(samples []sample) (disk, memory, p99 curves) {
-	disk, memory = curves{"disk", "MB", make([][]float64, ageNodes)}, curves{"memory", "MB", make([][]float64, ageNodes)}
-	p99 = curves{"p99 of each second", "ms", make([][]float64, 1)}
+func timeSeriesOf(samples []ageingSample) (disk, memory, p99 timeSeries) {
+	disk, memory = timeSeries{"disk", "MB", make([][]float64, ageNodes)}, timeSeries{"memory", "MB", make([][]float64, ageNodes)}
+	p99 = timeSeries{"p99 of each second", "ms", make([][]float64, 1)}
 	for _, s := range samples {
 		for i := range ageNodes {
 			disk.lines[i], memory.lines[i] = append(disk.lines[i], s.disk[i]), append(memory.lines[i], s.memory[i])
@@ -38,19 +38,19 @@ func curvesOf(samples []sample) (disk, memory, p99 curves) {
 	return disk, memory, p99
 }
 
-func ageChart(samples []sample) chart {
-	disk, memory, p99 := curvesOf(samples)
+func ageChart(samples []ageingSample) chart {
+	disk, memory, p99 := timeSeriesOf(samples)
 	length := float64(len(samples))
 	return chart{
-		title: "Disk, memory and p99 during the ageing run", panels: []curves{disk, memory, p99}, columns: 1, length: length, unit: "s",
-		greyFrom: 0.5, greyTo: 0.5 + float64(awayFor)/length, greyMeans: fmt.Sprintf("n%d is away", away+1),
+		title: "Disk, memory and p99 during the ageing run", panels: []timeSeries{disk, memory, p99}, columns: 1, length: length, unit: "s",
+		greyFrom: 0.5, greyTo: 0.5 + float64(downtimeSamples)/length, greyMeans: fmt.Sprintf("n%d is away", killedNode+1),
 	}
 }
 
-func (f curves) most() float64 { return slices.Max(slices.Concat(f.lines...)) }
+func (s timeSeries) highest() float64 { return slices.Max(slices.Concat(s.lines...)) }
 
-// quarter returns the mean of the nth quarter of a line.
-func quarter(line []float64, n int) (mean float64) {
+// meanOfQuarter returns the mean of the nth quarter of a line.
+func meanOfQuarter(line []float64, n int) (mean float64) {
 	part := line[len(line)*(n-1)/4 : len(line)*n/4]
 	for _, v := range part {
 		mean += v / float64(len(part))
@@ -58,22 +58,22 @@ func quarter(line []float64, n int) (mean float64) {
 	return mean
 }
 
-// judge adds the figures of the run to a table, and returns an error for each that is not flat.
-func judge(samples []sample, to *figures) (err error) {
-	disk, memory, _ := curvesOf(samples)
-	for _, f := range []curves{disk, memory} {
+// judgeAgeing adds the figures of the run to a table, and returns an error for each that is not flat.
+func judgeAgeing(samples []ageingSample, to *figures) (err error) {
+	disk, memory, _ := timeSeriesOf(samples)
+	for _, f := range []timeSeries{disk, memory} {
 		for i, line := range f.lines {
-			second, last := quarter(line, 2), quarter(line, 4)
+			second, last := meanOfQuarter(line, 2), meanOfQuarter(line, 4)
 			change := last/second - 1
-			note := fmt.Sprintf("mean of the last quarter; %+.1f %% against the second; at most %s", 100*change, number(slices.Max(line), megabytes))
+			note := fmt.Sprintf("mean of the last quarter; %+.1f %% against the second; at most %s", 100*change, withUnit(slices.Max(line), megabytes))
 			to.add(fmt.Sprintf("%s of n%d", f.name, i+1), last, megabytes, note)
-			if !(math.Abs(change) <= flatWithin) {
+			if !(math.Abs(change) <= flatTolerance) {
 				err = errors.Join(err, fmt.Errorf("the %s of n%d is not flat", f.name, i+1))
 			}
 		}
 	}
-	if memory.most() >= mostMemory {
-		err = errors.Join(err, fmt.Errorf("a node took %.0f MB of memory", memory.most()))
+	if memory.highest() >= maxMemoryMB {
+		err = errors.Join(err, fmt.Errorf("a node took %.0f MB of memory", memory.highest()))
 	}
 	return err
 }

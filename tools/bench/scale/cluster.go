@@ -20,22 +20,22 @@ type cluster struct {
 	token string // of the callers; "": it has neither TLS nor tokens
 }
 
-// startTime is how long nodes may take to become ready: the largest must read
+// startTimeout is how long nodes may take to become ready: the largest must read
 // gigabytes.
-const startTime = 20 * time.Minute
+const startTimeout = 20 * time.Minute
 
-// newCluster starts nodes with an empty directory, and returns when all of them are
+// startCluster starts nodes with an empty directory, and returns when all of them are
 // ready. The runner stops the cluster.
-func (r *runner) newCluster(ctx context.Context, nodes int, more ...string) (*cluster, error) {
-	c, err := r.layOut(nodes, more...)
+func (r *runner) startCluster(ctx context.Context, nodes int, more ...string) (*cluster, error) {
+	c, err := r.planCluster(nodes, more...)
 	if err != nil {
 		return nil, err
 	}
 	return c, c.Start(ctx, c.Members...)
 }
 
-// newSecure is newCluster for three nodes with TLS and tokens.
-func (r *runner) newSecure(ctx context.Context, more ...string) (*cluster, error) {
+// startSecureCluster is startCluster for three nodes with TLS and tokens.
+func (r *runner) startSecureCluster(ctx context.Context, more ...string) (*cluster, error) {
 	dir, err := os.MkdirTemp(r.Dir, "secure-")
 	if err != nil {
 		return nil, err
@@ -49,22 +49,22 @@ func (r *runner) newSecure(ctx context.Context, more ...string) (*cluster, error
 	return c, nil
 }
 
-// layOut gives nodes their ports and directories.
-func (r *runner) layOut(nodes int, more ...string) (*cluster, error) {
+// planCluster gives nodes their ports and directories.
+func (r *runner) planCluster(nodes int, more ...string) (*cluster, error) {
 	dir, err := os.MkdirTemp(r.Dir, "cluster-")
 	if err != nil {
 		return nil, err
 	}
-	return r.layOutIn(dir, nodes, more...)
+	return r.planClusterIn(dir, nodes, more...)
 }
 
-func (r *runner) layOutIn(dir string, nodes int, more ...string) (*cluster, error) {
+func (r *runner) planClusterIn(dir string, nodes int, more ...string) (*cluster, error) {
 	plan, err := localcluster.FreePlan(dir, nodes)
 	if err != nil {
 		return nil, err
 	}
 	c := &cluster{Cluster: localcluster.NewCluster(plan, r.Onced, slices.Concat(r.OncedArgs, more)...), onced: r.Onced}
-	c.Patience = startTime
+	c.Patience = startTimeout
 	r.clusters = append(r.clusters, c)
 	return c, nil
 }
@@ -86,7 +86,7 @@ func (c *cluster) urls() []string {
 // term returns the highest term that any node knows.
 func (c *cluster) term(ctx context.Context) (term float64, err error) {
 	for _, n := range c.Members {
-		m, err := scrape(ctx, n.URL)
+		m, err := scrapeMetrics(ctx, n.URL)
 		if err != nil {
 			return 0, err
 		}

@@ -14,17 +14,17 @@ import (
 	"github.com/onced/onced/tools/bench/table"
 )
 
-// stormCallers repeat old keys at once, as a consumer does that reads yesterday's topic again.
-const stormCallers = 256
+// duplicateCallers repeat old keys at once, as a consumer does that reads yesterday's topic again.
+const duplicateCallers = 256
 
-// count measures what depends on the number of a node's records, and not on their bytes. It does
+// measureByRecordCount measures what depends on the number of a node's records, and not on their bytes. It does
 // not wait for the check of the records, which follows the key filter and takes several times as long.
-func (r *runner) count(ctx context.Context) error {
-	b, err := r.keptBulk(ctx, "thin", true, r.thin)
+func (r *runner) measureByRecordCount(ctx context.Context) error {
+	b, err := r.prepareBulkState(ctx, "thin", true, r.thinRecords)
 	if err != nil {
 		return err
 	}
-	c, err := r.startable(b, r.Onced, 1)
+	c, err := r.planClusterWithState(b, r.Onced, 1)
 	if err != nil {
 		return err
 	}
@@ -37,49 +37,49 @@ func (r *runner) count(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.say("count: ready after %.1f s, then %.0f a second", start.ready.Seconds(), start.first.rate())
+	r.logf("count: ready after %.1f s, then %.0f a second", start.ready.Seconds(), start.first.rate())
 	built, err := awaitLogged(ctx, n, filterBuilt)
 	if err != nil {
 		return err
 	}
-	r.say("count: the key filter is built")
+	r.logf("count: the key filter is built")
 
-	var k rounds
-	var storms []turn
-	var stormy []float64
+	var pairs pairedTurns
+	var duplicateTurns []turnResult
+	var besideRatios []float64
 	for range r.Rounds {
-		young, err := r.youngTurn(ctx, c, r.turn/2)
+		empty, err := r.pauseAndMeasureEmpty(ctx, c, r.turnLength/2)
 		if err != nil {
 			return err
 		}
-		old, err := c.takeTurn(ctx, b.newKeys, r.warmup, lasting(r.turn/2))
+		old, err := c.measureTurn(ctx, b.callNewKey, r.warmup, endAfter(r.turnLength/2))
 		if err != nil {
 			return err
 		}
-		k.add(r, old, young)
+		pairs.add(r, old, empty)
 
-		beside, storm, err := r.storm(ctx, c, b)
+		beside, duplicates, err := r.measureBesideDuplicates(ctx, c, b)
 		if err != nil {
 			return err
 		}
-		r.say("count: %.0f a second beside %.0f duplicates", beside.rate(), storm.rate())
-		storms, stormy = append(storms, storm), append(stormy, beside.rate()/old.rate())
+		r.logf("count: %.0f a second beside %.0f duplicates", beside.rate(), duplicates.rate())
+		duplicateTurns, besideRatios = append(duplicateTurns, duplicates), append(besideRatios, beside.rate()/old.rate())
 	}
 
-	last := storms[len(storms)-1].last
+	last := duplicateTurns[len(duplicateTurns)-1].last
 	records, state := last.sum("onced_records"), last.sum("onced_state_bytes")
 	r.table.add("records", records, whole, "")
 	r.table.add("state on the disk", state/1e6, megabytes, fmt.Sprintf("%.0f bytes a record", state/records))
-	k.report(&r.table)
+	pairs.report(&r.table)
 
 	r.table.add("restart under load, kill -9 to ready", start.ready.Seconds(), seconds, "once")
-	r.table.add("new keys in the first minute after that, against later", start.first.rate()/medianOf(k.old, turn.rate), times,
-		fmt.Sprintf("once; %s, p99 %s", number(start.first.rate(), perSecond), number(start.first.p99(), milliseconds)))
+	r.table.add("new keys in the first minute after that, against later", start.first.rate()/medianOf(pairs.old, turnResult.rate), times,
+		fmt.Sprintf("once; %s, p99 %s", withUnit(start.first.rate(), perSecond), withUnit(start.first.p99(), milliseconds)))
 	r.table.add("kill -9 until the key filter is built", built.Sub(start.killed).Seconds(), seconds, "once; under load in the first minute")
 
-	r.table.add("new keys beside old duplicates, against without", table.Median(stormy), times, "rounds: "+table.Range(stormy))
-	r.table.add("those duplicates", medianOf(storms, turn.rate), perSecond,
-		fmt.Sprintf("%d callers; p99 %s", stormCallers, number(medianOf(storms, turn.p99), milliseconds)))
+	r.table.add("new keys beside old duplicates, against without", table.Median(besideRatios), times, "rounds: "+table.Range(besideRatios))
+	r.table.add("those duplicates", medianOf(duplicateTurns, turnResult.rate), perSecond,
+		fmt.Sprintf("%d callers; p99 %s", duplicateCallers, withUnit(medianOf(duplicateTurns, turnResult.p99), milliseconds)))
 	return r.reportMemory(c)
 }
 
@@ -87,16 +87,16 @@ func (r *runner) count(ctx context.Context) error {
 type coldStart struct {
 	killed time.Time
 	ready  time.Duration
-	first  turn // the time after it was ready
+	first  turnResult // the time after it was ready
 }
 
 // restartUnderLoad kills the node while callers saturate it, and starts it with nothing of its
 // data in the system's cache. Calls may fail only while it is away.
-func (r *runner) restartUnderLoad(ctx context.Context, c *cluster, b *bulk) (start coldStart, err error) {
+func (r *runner) restartUnderLoad(ctx context.Context, c *cluster, b *bulkState) (start coldStart, err error) {
 	n := c.Members[0]
-	var after span
-	k, err := c.beside(ctx, bench.Load{Clients: clients}, b.newKeys, func(ctx context.Context) error {
-		if err := pause(ctx, r.turn); err != nil {
+	var after timeSpan
+	calls, err := c.runUnderLoad(ctx, bench.Load{Clients: saturatingClients}, b.callNewKey, func(ctx context.Context) error {
+		if err := pause(ctx, r.turnLength); err != nil {
 			return err
 		}
 
@@ -108,36 +108,36 @@ func (r *runner) restartUnderLoad(ctx context.Context, c *cluster, b *bulk) (sta
 		if err := c.Start(ctx, n); err != nil {
 			return err
 		}
-		after = span{time.Now(), time.Now().Add(6 * r.turn)}
-		return pause(ctx, 6*r.turn)
+		after = timeSpan{time.Now(), time.Now().Add(6 * r.turnLength)}
+		return pause(ctx, 6*r.turnLength)
 	})
 	if err != nil {
 		return start, err
 	}
 
-	k.all = slices.DeleteFunc(k.all, func(one call) bool { return one.began.Before(after.from) })
+	calls.all = slices.DeleteFunc(calls.all, func(one timedCall) bool { return one.began.Before(after.from) })
 	start.ready = after.from.Sub(start.killed)
 	start.first.took = after.to.Sub(after.from)
-	err = errors.Join(k.firstFailure(), start.first.count(k, after))
+	err = errors.Join(calls.firstFailure(), start.first.addCalls(calls, after))
 	return start, err
 }
 
-// storm measures new keys beside duplicates of records that are not in the system's cache.
-func (r *runner) storm(ctx context.Context, c *cluster, b *bulk) (fresh, duplicates turn, err error) {
+// measureBesideDuplicates measures new keys beside duplicates of records that are not in the system's cache.
+func (r *runner) measureBesideDuplicates(ctx context.Context, c *cluster, b *bulkState) (fresh, duplicates turnResult, err error) {
 	if err := localcluster.DropCache(c.Members[0].Data); err != nil {
 		return fresh, duplicates, err
 	}
-	var measured span
-	k, err := c.beside(ctx, bench.Load{Clients: stormCallers}, b.oldKeys, func(ctx context.Context) (err error) {
-		fresh, err = c.takeTurn(ctx, b.newKeys, r.warmup, lasting(r.turn/2))
-		measured = span{time.Now().Add(-fresh.took), time.Now()}
+	var measured timeSpan
+	calls, err := c.runUnderLoad(ctx, bench.Load{Clients: duplicateCallers}, b.callExpiredKey, func(ctx context.Context) (err error) {
+		fresh, err = c.measureTurn(ctx, b.callNewKey, r.warmup, endAfter(r.turnLength/2))
+		measured = timeSpan{time.Now().Add(-fresh.took), time.Now()}
 		return err
 	})
-	if err := errors.Join(err, k.firstFailure()); err != nil {
+	if err := errors.Join(err, calls.firstFailure()); err != nil {
 		return fresh, duplicates, fmt.Errorf("duplicates, which are kept for eight days after the data was made: %w", err)
 	}
-	duplicates = turn{took: fresh.took, last: fresh.last}
-	err = duplicates.count(k, measured)
+	duplicates = turnResult{took: fresh.took, last: fresh.last}
+	err = duplicates.addCalls(calls, measured)
 	return fresh, duplicates, err
 }
 

@@ -25,8 +25,8 @@ const (
 	modelBurst = 400
 	// modelEntry is how many operations share an entry, and so their time.
 	modelEntry = 4
-	// modelOfThousand is how many records the model has at 1,000 operations a second.
-	modelOfThousand = 691_200
+	// modelRecords is how many records the model has at 1,000 operations a second.
+	modelRecords = 691_200
 
 	keptHours     = int((defaultTTL + defaultRetention) / time.Hour)
 	modelHours    = 12 * 24
@@ -51,9 +51,9 @@ func (h modelHour) bytes() (sum float64) {
 	return sum
 }
 
-// depth measures bytes in models of nodes at several rates.
-func (r *runner) depth(ctx context.Context) error {
-	for _, records := range r.modelled {
+// measureDepth measures bytes in models of nodes at several rates.
+func (r *runner) measureDepth(ctx context.Context) error {
+	for _, records := range r.modelSizes {
 		all, err := r.modelFigures(ctx, records)
 		if err != nil {
 			return err
@@ -67,7 +67,7 @@ func (r *runner) depth(ctx context.Context) error {
 func (r *runner) modelFigures(ctx context.Context, records int) (all figures, err error) {
 	dir := filepath.Join(r.Dir, fmt.Sprint("model-", records))
 	defer os.RemoveAll(dir)
-	hours, err := r.model(ctx, dir, records)
+	hours, err := r.runModel(ctx, dir, records)
 	if err != nil {
 		return nil, err
 	}
@@ -98,19 +98,19 @@ func reportModel(to *figures, rate float64, hours []modelHour) {
 
 	count := float64(len(hours) - 1)
 	written := float64(last.written-first.written) / float64(last.operations-first.operations)
-	real := func(bytes float64) string { return number(bytes*modelScale/1e9, gigabytes) }
-	at := number(rate, whole) + " a second: "
+	real := func(bytes float64) string { return withUnit(bytes*modelScale/1e9, gigabytes) }
+	at := withUnit(rate, whole) + " a second: "
 
 	to.add(at+"bytes of state for a record", state/records, whole,
-		fmt.Sprintf("%s records in the model; at full size %s, at most %s", number(records/count, whole), real(state/count), real(largest)))
-	to.add(at+"bytes of tables written for an operation", written, whole, "at full size "+number(written*rate/1e6, megabytes)+" a second")
+		fmt.Sprintf("%s records in the model; at full size %s, at most %s", withUnit(records/count, whole), real(state/count), real(largest)))
+	to.add(at+"bytes of tables written for an operation", written, whole, "at full size "+withUnit(written*rate/1e6, megabytes)+" a second")
 	to.add(at+hourlyBase, fresh/state, times,
-		fmt.Sprintf("at most %s; at full size %s an hour", number(mostFresh, times), real(fresh/count)))
+		fmt.Sprintf("at most %s; at full size %s an hour", withUnit(mostFresh, times), real(fresh/count)))
 	to.add(at+fmt.Sprintf("bytes of %.0f hourly bases, against the state", count), archived.bytes()/(state/count), times, "at full size "+real(archived.bytes()))
 }
 
-// model returns each hour of a state that keeps so many records once it is eight days old.
-func (r *runner) model(ctx context.Context, dir string, records int) (hours []modelHour, err error) {
+// runModel returns each hour of a state that keeps so many records once it is eight days old.
+func (r *runner) runModel(ctx context.Context, dir string, records int) (hours []modelHour, err error) {
 	s, err := openScaled(dir, modelScale, func(err error) { panic(err) })
 	if err != nil {
 		return nil, err
@@ -121,9 +121,9 @@ func (r *runner) model(ctx context.Context, dir string, records int) (hours []mo
 		return nil, err
 	}
 
-	w := &writer{m: m}
+	w := &stateWriter{m: m}
 	began := time.Now().Add(-modelHours * time.Hour)
-	err = w.apply(began, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: seedCluster}, &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
+	err = w.apply(began, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: seedClusterID}, &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +131,7 @@ func (r *runner) model(ctx context.Context, dir string, records int) (hours []mo
 	between := time.Duration(keptHours) * time.Hour / time.Duration(records/modelBurst)
 	var hour modelHour
 	for age := time.Duration(0); len(hours) < modelHours; age += between {
-		if hour.tables, err = w.burst(began.Add(age), hour.operations, s.States); err != nil || ctx.Err() != nil {
+		if hour.tables, err = w.applyBurst(began.Add(age), hour.operations, s.States); err != nil || ctx.Err() != nil {
 			return nil, errors.Join(err, ctx.Err())
 		}
 		hour.operations += modelBurst
@@ -139,17 +139,17 @@ func (r *runner) model(ctx context.Context, dir string, records int) (hours []mo
 		if age+between >= time.Duration(len(hours)+1)*time.Hour {
 			hours = append(hours, hour)
 			if len(hours)%24 == 0 {
-				r.say("depth: day %d ends with %d records of %.0f bytes", len(hours)/24, hour.records, hour.bytes()/float64(hour.records))
+				r.logf("depth: day %d ends with %d records of %.0f bytes", len(hours)/24, hour.records, hour.bytes()/float64(hour.records))
 			}
 		}
 	}
 	return hours, nil
 }
 
-// burst sweeps, makes the operations after the first so many, and returns the tables when their
+// applyBurst sweeps, makes the operations after the first so many, and returns the tables when their
 // compactions are done. Operations follow each other as closely as real ones, so that their times
 // compress no better and no worse.
-func (w *writer) burst(at time.Time, done int, s *storage.States) (map[uint64]uint64, error) {
+func (w *stateWriter) applyBurst(at time.Time, done int, s *storage.States) (map[uint64]uint64, error) {
 	if err := w.apply(at, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: fsm.MaxSweep}); err != nil {
 		return nil, err
 	}
@@ -158,7 +158,7 @@ func (w *writer) burst(at time.Time, done int, s *storage.States) (map[uint64]ui
 		return at
 	}
 	for made := done; made < done+modelBurst; made += modelEntry {
-		reserves, commits := w.commandsFor(modelEntry, func(i int) operation { return operationIn(made+i, 0, math.MaxUint64) })
+		reserves, commits := w.commandsFor(modelEntry, func(i int) operation { return operationInKeyRange(made+i, 0, math.MaxUint64) })
 		if err := w.apply(next(), reserves...); err != nil {
 			return nil, err
 		}

@@ -22,11 +22,11 @@ import (
 // stepsFile is the bulkState as JSON, in its directory.
 const stepsFile = "steps.json"
 
-// errOnlyMade ends a part after its data is made.
-var errOnlyMade = errors.New("the data is made, and nothing was to be measured")
+// errMakeOnly ends a part after its data is made.
+var errMakeOnly = errors.New("the data is made, and nothing was to be measured")
 
-// keptBulk returns a state with at least so many records, or with as many as --make-for allows.
-func (r *runner) keptBulk(ctx context.Context, name string, thin bool, records int) (b *bulk, err error) {
+// prepareBulkState returns a state with at least so many records, or with as many as --make-for allows.
+func (r *runner) prepareBulkState(ctx context.Context, name string, thin bool, records int) (b *bulkState, err error) {
 	folder := filepath.Join(cmp.Or(r.Keep, r.Dir), name)
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		return nil, err
@@ -37,14 +37,14 @@ func (r *runner) keptBulk(ctx context.Context, name string, thin bool, records i
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
 
-	if b, err = newestBulk(folder, thin); err != nil {
+	if b, err = largestBulkState(folder, thin); err != nil {
 		return nil, err
 	}
 
 	making, cancel := context.WithTimeout(ctx, cmp.Or(r.MakeFor, 1000*time.Hour))
 	defer cancel()
 	for b.records() < records {
-		next, err := b.grown(making, folder, min(b.fullStep(), max(records-b.records(), leastPrepared)))
+		next, err := b.addStep(making, folder, min(b.recordsPerStep(), max(records-b.records(), minRecords)))
 		if errors.Is(err, context.DeadlineExceeded) && b.records() > 0 {
 			break
 		}
@@ -52,17 +52,17 @@ func (r *runner) keptBulk(ctx context.Context, name string, thin bool, records i
 			return nil, fmt.Errorf("making records after the first %d: %w", b.records(), err)
 		}
 		b = next
-		r.say("%s: made %s of %s records", name, sized(b.records()), sized(records))
+		r.logf("%s: made %s of %s records", name, shortCount(b.records()), shortCount(records))
 	}
 
 	if r.MakeOnly {
-		return nil, errOnlyMade
+		return nil, errMakeOnly
 	}
 	return b, nil
 }
 
-// newestBulk returns the largest complete state in a folder, which may be one without records.
-func newestBulk(folder string, thin bool) (*bulk, error) {
+// largestBulkState returns the largest complete state in a folder, which may be one without records.
+func largestBulkState(folder string, thin bool) (*bulkState, error) {
 	entries, err := os.ReadDir(folder)
 	if err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func newestBulk(folder string, thin bool) (*bulk, error) {
 			most = max(most, records)
 		}
 	}
-	b := &bulk{Thin: thin}
+	b := &bulkState{Thin: thin}
 	if most == 0 {
 		return b, nil
 	}
@@ -85,10 +85,10 @@ func newestBulk(folder string, thin bool) (*bulk, error) {
 	return b, json.Unmarshal(text, b)
 }
 
-// grown returns a state with one more step, and removes b.
-func (b *bulk) grown(ctx context.Context, folder string, records int) (*bulk, error) {
-	if len(b.Steps) == mostSteps {
-		return nil, fmt.Errorf("%s has no room for more than %d steps", folder, mostSteps)
+// addStep returns a state with one more step, and removes b.
+func (b *bulkState) addStep(ctx context.Context, folder string, records int) (*bulkState, error) {
+	if len(b.Steps) == maxSteps {
+		return nil, fmt.Errorf("%s has no room for more than %d steps", folder, maxSteps)
 	}
 
 	draft := filepath.Join(folder, "draft")
@@ -96,11 +96,11 @@ func (b *bulk) grown(ctx context.Context, folder string, records int) (*bulk, er
 		return nil, err
 	}
 	defer os.RemoveAll(draft)
-	if err := b.giveTo(&node{Node: localcluster.Node{ID: "n1", Peer: localcluster.Address(1), Data: draft}}); err != nil {
+	if err := b.copyToNode(&node{Node: localcluster.Node{ID: "n1", Peer: localcluster.Address(1), Data: draft}}); err != nil {
 		return nil, err
 	}
 
-	next := &bulk{Thin: b.Thin, Steps: append(b.Steps[:len(b.Steps):len(b.Steps)], records), dir: draft}
+	next := &bulkState{Thin: b.Thin, Steps: append(b.Steps[:len(b.Steps):len(b.Steps)], records), dir: draft}
 	if err := next.loadLastStep(ctx); err != nil {
 		return nil, err
 	}
@@ -120,9 +120,9 @@ func (b *bulk) grown(ctx context.Context, folder string, records int) (*bulk, er
 	return next, os.RemoveAll(b.dir)
 }
 
-// giveTo makes a new node a cluster of its own with the state of b, and without a log.
-func (b *bulk) giveTo(n *node) error {
-	if err := errors.Join(createNode(n, time.Now()), storage.ForgetLog(n.Data)); err != nil || b.dir == "" {
+// copyToNode makes a new node a cluster of its own with the state of b, and without a log.
+func (b *bulkState) copyToNode(n *node) error {
+	if err := errors.Join(createNodeData(n, time.Now()), storage.ForgetLog(n.Data)); err != nil || b.dir == "" {
 		return err
 	}
 	if err := os.RemoveAll(filepath.Join(n.Data, storage.StateDir)); err != nil {
@@ -131,24 +131,24 @@ func (b *bulk) giveTo(n *node) error {
 	return storage.Copy(b.dir, n.Data)
 }
 
-// startable lays out nodes of a binary. The first is a cluster of its own with the records of
+// planClusterWithState lays out nodes of a binary. The first is a cluster of its own with the records of
 // b, and gets more arguments.
-func (r *runner) startable(b *bulk, onced string, nodes int, more ...string) (*cluster, error) {
-	c, err := r.layOut(nodes)
+func (r *runner) planClusterWithState(b *bulkState, onced string, nodes int, more ...string) (*cluster, error) {
+	c, err := r.planCluster(nodes)
 	if err != nil {
 		return nil, err
 	}
-	c.use(onced)
+	c.useBinary(onced)
 	first := c.Members[0]
 	first.Arguments = append(first.Args("--cluster", first.ID+"="+first.Peer), more...)
-	if err := b.giveTo(first); err != nil {
+	if err := b.copyToNode(first); err != nil {
 		return nil, err
 	}
-	return c, changeNode(first, func(*writer, *storage.States) error { return nil })
+	return c, changeNodeState(first, func(*stateWriter, *storage.States) error { return nil })
 }
 
-// use makes all nodes run another binary.
-func (c *cluster) use(onced string) {
+// useBinary makes all nodes run another binary.
+func (c *cluster) useBinary(onced string) {
 	c.onced = onced
 	for _, n := range c.Members {
 		n.Program = []string{onced}

@@ -19,29 +19,29 @@ import (
 )
 
 const (
-	lifeLength  = time.Hour
+	soakLength  = time.Hour
 	sampleEvery = 2 * time.Second
 
 	shortNamespace, keptNamespace = "short", "kept"
-	lifeTTL, lifeRetention        = 30 * time.Second, 30 * time.Second
+	soakTTL, soakRetention        = 30 * time.Second, 30 * time.Second
 
-	baseEvery = "ONCED_ARCHIVE_BASE_EVERY=1m"
+	baseIntervalEnv = "ONCED_ARCHIVE_BASE_EVERY=1m"
 )
 
-// lifeFlags shorten the cycles that take hours or days by default.
-var lifeFlags = []string{
+// soakFlags shorten the cycles that take hours or days by default.
+var soakFlags = []string{
 	"--snapshot-threshold", "256", "--archive-keep", "2m", "--backup-every", "1m", "--backup-keep", "2",
 	"--raft-multiplier", "5", // so that other work on the machine causes few elections
 }
 
-// life keeps three nodes under a light load for an hour. Only the kept keys may grow.
-func (r *runner) life(ctx context.Context) error {
-	c, archive, err := r.newLiving(ctx)
+// measureSoak keeps three nodes under a light load for an hour. Only the kept keys may grow.
+func (r *runner) measureSoak(ctx context.Context) error {
+	c, archive, err := r.startSoakCluster(ctx)
 	if err != nil {
 		return err
 	}
 	defer r.keepLogs(c)
-	l, err := connectLiving(c)
+	l, err := connectSoakLoad(c)
 	if err != nil {
 		return err
 	}
@@ -51,17 +51,17 @@ func (r *runner) life(ctx context.Context) error {
 	loading, endLoad := context.WithCancel(ctx)
 	var load sync.WaitGroup
 	load.Go(func() { l.run(loading) })
-	moments, err := r.watchLife(ctx, l, archive)
+	samples, err := r.sampleSoak(ctx, l, archive)
 	endLoad()
 	load.Wait()
 	if err != nil {
 		return err
 	}
-	return r.reportLife(moments, r.countEffects(ctx, l))
+	return r.reportSoak(samples, r.checkEffects(ctx, l))
 }
 
-// newLiving starts three nodes as onced init sets them up, with an archive and the two namespaces.
-func (r *runner) newLiving(ctx context.Context) (c *cluster, archive string, err error) {
+// startSoakCluster starts three nodes as onced init sets them up, with an archive and the two namespaces.
+func (r *runner) startSoakCluster(ctx context.Context) (c *cluster, archive string, err error) {
 	dir, err := os.MkdirTemp(r.Dir, "life-")
 	if err != nil {
 		return nil, "", err
@@ -74,23 +74,23 @@ func (r *runner) newLiving(ctx context.Context) (c *cluster, archive string, err
 		return nil, "", err
 	}
 	archive = filepath.Join(dir, "archive")
-	flags := slices.Concat(lifeFlags, []string{"--archive", archive}, r.OncedArgs)
+	flags := slices.Concat(soakFlags, []string{"--archive", archive}, r.OncedArgs)
 	c = &cluster{Cluster: localcluster.NewCluster(plan, r.Onced, flags...), onced: r.Onced}
 	r.clusters = append(r.clusters, c)
 	for _, n := range c.Members {
-		n.Program = []string{"env", baseEvery, r.Onced}
+		n.Program = []string{"env", baseIntervalEnv, r.Onced}
 	}
 	if err := c.Start(ctx, c.Members...); err != nil {
 		return nil, "", err
 	}
-	return c, archive, c.prepareLiving(ctx)
+	return c, archive, c.prepareSoak(ctx)
 }
 
-// prepareLiving creates the namespaces, and the token of the callers.
-func (c *cluster) prepareLiving(ctx context.Context) error {
+// prepareSoak creates the namespaces, and the token of the callers.
+func (c *cluster) prepareSoak(ctx context.Context) error {
 	url := c.Members[0].URL
 	ask := func(method, path, body string) (string, error) {
-		return askWith(ctx, c.Client, c.Token, method, url+path, body)
+		return sendRequestWith(ctx, c.Client, c.Token, method, url+path, body)
 	}
 	accepted := func() error { // the first admin is an entry of the log
 		_, err := ask(http.MethodGet, "/v1/whoami", "")
@@ -102,7 +102,7 @@ func (c *cluster) prepareLiving(ctx context.Context) error {
 
 	for _, name := range []string{shortNamespace, keptNamespace} {
 		policy := fmt.Sprintf(`{"ttl":%q,"retention":%q,"maxResponseBytes":%d,"keepForever":%t}`,
-			lifeTTL, lifeRetention, smallestResponse<<lifeSizes, name == keptNamespace)
+			soakTTL, soakRetention, smallestResponse<<soakResponseSizes, name == keptNamespace)
 		if _, err := ask(http.MethodPut, "/v1/namespaces/"+name, policy); err != nil {
 			return err
 		}
@@ -118,11 +118,11 @@ func (c *cluster) prepareLiving(ctx context.Context) error {
 	return err
 }
 
-func connectLiving(c *cluster) (l *living, err error) {
+func connectSoakLoad(c *cluster) (l *soakLoad, err error) {
 	connect := func(token string) (*client.Client, error) {
 		return client.New(client.WithEndpoints(c.urls()...), client.WithNamespace(shortNamespace), client.WithCAFile(c.CAFile), client.WithToken(token))
 	}
-	l = &living{cluster: c, effects: effects{runs: map[string]int{}}}
+	l = &soakLoad{cluster: c, effects: effectCounter{runs: map[string]int{}}}
 	if l.short, err = connect(c.token); err != nil {
 		return nil, err
 	}
@@ -133,8 +133,8 @@ func connectLiving(c *cluster) (l *living, err error) {
 	return l, err
 }
 
-// watchLife takes the samples. With -o, it writes each to that file at once, as a line of JSON.
-func (r *runner) watchLife(ctx context.Context, l *living, archive string) (moments []moment, err error) {
+// sampleSoak takes the samples. With -o, it writes each to that file at once, as a line of JSON.
+func (r *runner) sampleSoak(ctx context.Context, l *soakLoad, archive string) (samples []soakSample, err error) {
 	raw := io.Discard
 	if r.JSON != "" {
 		file, err := os.Create(r.JSON)
@@ -146,12 +146,12 @@ func (r *runner) watchLife(ctx context.Context, l *living, archive string) (mome
 	}
 
 	began, tick := time.Now(), time.Tick(sampleEvery)
-	for time.Since(began) < cmp.Or(r.For, lifeLength) {
+	for time.Since(began) < cmp.Or(r.For, soakLength) {
 		<-tick
-		m := moment{Seconds: time.Since(began).Seconds(), Kept: float64(len(l.keptSoFar()))}
-		err := l.cluster.readAll(ctx, &m, archive)
+		m := soakSample{Seconds: time.Since(began).Seconds(), Kept: float64(len(l.keptSoFar()))}
+		err := l.cluster.sampleNodes(ctx, &m, archive)
 		if errors.Is(err, errNoSample) {
-			r.say("life: %v", err)
+			r.logf("life: %v", err)
 			continue
 		}
 		if err != nil {
@@ -161,40 +161,40 @@ func (r *runner) watchLife(ctx context.Context, l *living, archive string) (mome
 		if err := json.NewEncoder(raw).Encode(m); err != nil {
 			return nil, err
 		}
-		moments = append(moments, m)
-		if first := m.Nodes[0]; len(moments)%int(time.Minute/sampleEvery) == 0 {
-			r.say("life: n1 has %.0f MB of memory, %.0f goroutines, %.0f files, %.0f MB on its disk and %.0f MB in the archive",
+		samples = append(samples, m)
+		if first := m.Nodes[0]; len(samples)%int(time.Minute/sampleEvery) == 0 {
+			r.logf("life: n1 has %.0f MB of memory, %.0f goroutines, %.0f files, %.0f MB on its disk and %.0f MB in the archive",
 				first.Resident, first.Goroutines, first.Files, first.Disk, first.Archive)
 		}
 	}
-	return moments, nil
+	return samples, nil
 }
 
-// countEffects repeats the kept keys of the first minute at each node. It returns an error if
+// checkEffects repeats the kept keys of the first minute at each node. It returns an error if
 // any key has run twice, or any action has failed.
-func (r *runner) countEffects(ctx context.Context, l *living) (err error) {
-	early := l.keptKeys[:min(len(l.keptKeys), keptPerBeat*int(time.Minute/beat))]
+func (r *runner) checkEffects(ctx context.Context, l *soakLoad) (err error) {
+	early := l.keptKeys[:min(len(l.keptKeys), keptKeysPerTick*int(time.Minute/tickInterval))]
 	if len(early) == 0 {
-		err = errNothing
+		err = errNoOperations
 	}
 	for _, n := range l.cluster.Members {
-		err = errors.Join(err, l.repeatAt(ctx, n, early))
+		err = errors.Join(err, l.repeatKeysAt(ctx, n, early))
 	}
-	doubles := l.effects.doubles()
-	r.table.add("keys that ran", float64(len(l.effects.runs)), whole, number(float64(len(l.keptKeys)), whole)+" of them are kept")
+	doubles := l.effects.keysRunTwice()
+	r.table.add("keys that ran", float64(len(l.effects.runs)), whole, withUnit(float64(len(l.keptKeys)), whole)+" of them are kept")
 	r.table.add("keys that ran twice", float64(len(doubles)), whole, fmt.Sprintf("each node got the %d kept keys of the first minute again at the end", len(early)))
 	if len(doubles) > 0 {
 		err = errors.Join(err, fmt.Errorf("%d keys ran twice, such as %s", len(doubles), doubles[0]))
 	}
 	if failed := len(l.failures); failed > 0 {
-		err = errors.Join(err, fmt.Errorf("%d of %d callers failed, the first at %w, and the last at %w", failed, l.stories, l.failures[0], l.failures[failed-1]))
+		err = errors.Join(err, fmt.Errorf("%d of %d callers failed, the first at %w, and the last at %w", failed, l.actions, l.failures[0], l.failures[failed-1]))
 	}
 	return err
 }
 
-// repeatAt repeats kept keys at one node.
-func (l *living) repeatAt(ctx context.Context, n *node, keys []string) error {
-	c, err := l.visit(n, keptNamespace)
+// repeatKeysAt repeats kept keys at one node.
+func (l *soakLoad) repeatKeysAt(ctx context.Context, n *node, keys []string) error {
+	c, err := l.newNodeClient(n, keptNamespace)
 	if err != nil {
 		return err
 	}

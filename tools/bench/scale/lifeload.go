@@ -16,29 +16,29 @@ import (
 )
 
 const (
-	beat         = time.Second // the calls of one tick begin together, and so share log entries
-	shortPerBeat = 11
-	keptPerBeat  = 5
-	lifeSizes    = 12 // responses of 64 bytes to 128 KiB
+	tickInterval      = time.Second // the calls of one tick begin together, and so share log entries
+	shortKeysPerTick  = 11
+	keptKeysPerTick   = 5
+	soakResponseSizes = 12 // responses of 64 bytes to 128 KiB
 
-	// storyTime is less than the ttl, so a repeat within an action is always replayed.
-	storyTime = lifeTTL - 5*time.Second
+	// actionTimeout is less than the ttl, so a repeat within an action is always replayed.
+	actionTimeout = soakTTL - 5*time.Second
 )
 
-// effects counts how often the work of each key has run.
-type effects struct {
+// effectCounter counts how often the work of each key has run.
+type effectCounter struct {
 	mu   sync.Mutex
 	runs map[string]int
 }
 
-func (e *effects) add(key string) {
+func (e *effectCounter) add(key string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.runs[key]++
 }
 
-// doubles returns the keys that ran more than once.
-func (e *effects) doubles() (keys []string) {
+// keysRunTwice returns the keys that ran more than once.
+func (e *effectCounter) keysRunTwice() (keys []string) {
 	for key, runs := range e.runs {
 		if runs > 1 {
 			keys = append(keys, key)
@@ -47,69 +47,69 @@ func (e *effects) doubles() (keys []string) {
 	return keys
 }
 
-// story is what a caller does with one key, or on one connection. It is given the number of its tick.
-type story func(ctx context.Context, number int) error
+// callerAction is what a caller does with one key, or on one connection. It is given the number of its tick.
+type callerAction func(ctx context.Context, number int) error
 
-// living is the fixed load of the part life.
-type living struct {
+// soakLoad is the fixed load of the part life.
+type soakLoad struct {
 	cluster  *cluster
 	short    *client.Client // of a service that stays connected
 	kept     *client.Client
 	operator *client.Client
-	effects  effects
+	effects  effectCounter
 
 	mu       sync.Mutex // guards all below
 	keptKeys []string   // in the order of their commits
-	stories  int
+	actions  int
 	failures []error
 }
 
 // run begins the actions of each tick until ctx ends, and then lets those finish that have begun.
-func (l *living) run(ctx context.Context) {
+func (l *soakLoad) run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	tick := time.Tick(beat)
+	tick := time.Tick(tickInterval)
 	for number := 0; ; number++ {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick:
 		}
-		for i := range shortPerBeat {
-			running.Go(func() { l.tell(ctx, l.replayed, number*shortPerBeat+i) })
+		for i := range shortKeysPerTick {
+			running.Go(func() { l.runAction(ctx, l.runAndReplay, number*shortKeysPerTick+i) })
 		}
-		for range keptPerBeat {
-			running.Go(func() { l.tell(ctx, l.keptForEver, number) })
+		for range keptKeysPerTick {
+			running.Go(func() { l.runAction(ctx, l.runKeptKey, number) })
 		}
-		running.Go(func() { l.tell(ctx, l.awaited, number) })
-		others := []story{l.released, l.repeatedLate, l.failed, l.watched, l.released, l.resolved, l.hungUp}
-		running.Go(func() { l.tell(ctx, others[number%len(others)], number) })
+		running.Go(func() { l.runAction(ctx, l.runWithWaitingDuplicate, number) })
+		others := []callerAction{l.releaseThenRun, l.repeatOldKeptKey, l.failAndReplay, l.readEventStream, l.releaseThenRun, l.doubtAndResolve, l.connectAndClose}
+		running.Go(func() { l.runAction(ctx, others[number%len(others)], number) })
 	}
 }
 
-func (l *living) tell(ctx context.Context, s story, number int) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storyTime)
+func (l *soakLoad) runAction(ctx context.Context, action callerAction, number int) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), actionTimeout)
 	defer cancel()
-	err := s(ctx, number)
+	err := action(ctx, number)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.stories++
+	l.actions++
 	if err != nil {
 		l.failures = append(l.failures, fmt.Errorf("%s: %w", time.Now().UTC().Format(time.TimeOnly), err))
 	}
 }
 
-// work returns a function that counts its effect, and responds with text.
-func (l *living) work(text string) func(context.Context, client.Attempt) (string, error) {
+// countedWork returns a function that counts its effect, and responds with text.
+func (l *soakLoad) countedWork(text string) func(context.Context, client.Attempt) (string, error) {
 	return func(_ context.Context, a client.Attempt) (string, error) {
 		l.effects.add(a.Key)
 		return text, nil
 	}
 }
 
-// do makes a call, and checks that its response is text.
-func (l *living) do(ctx context.Context, c *client.Client, call client.Call, text string) error {
-	got, err := client.Do(ctx, c, call, l.work(text))
+// callAndCheck makes a call, and checks that its response is text.
+func (l *soakLoad) callAndCheck(ctx context.Context, c *client.Client, call client.Call, text string) error {
+	got, err := client.Do(ctx, c, call, l.countedWork(text))
 	if err == nil && got.Value != text {
 		return fmt.Errorf("the key %s got the response of another", call.Key)
 	}
@@ -118,8 +118,8 @@ func (l *living) do(ctx context.Context, c *client.Client, call client.Call, tex
 
 func newCall() client.Call { return client.Call{Key: rand.Text(), Operation: "orders.pay"} }
 
-// letters returns a text that cannot be compressed, and that has nothing to redact.
-func letters(n int) string {
+// randomLetters returns a text that cannot be compressed, and that has nothing to redact.
+func randomLetters(n int) string {
 	text := make([]byte, n)
 	_, _ = rand.Read(text)
 	for i, b := range text {
@@ -128,26 +128,26 @@ func letters(n int) string {
 	return string(text)
 }
 
-// expect returns an error unless err is want.
-func expect(err, want error) error {
+// expectError returns an error unless err is want.
+func expectError(err, want error) error {
 	if errors.Is(err, want) {
 		return nil
 	}
 	return fmt.Errorf("got %v, want %v", err, want)
 }
 
-// replayed runs a new key, and repeats every fourth.
-func (l *living) replayed(ctx context.Context, number int) error {
-	call, text := newCall(), letters(smallestResponse<<(number%lifeSizes))
-	if err := l.do(ctx, l.short, call, text); err != nil || number%4 != 0 {
+// runAndReplay runs a new key, and repeats every fourth.
+func (l *soakLoad) runAndReplay(ctx context.Context, number int) error {
+	call, text := newCall(), randomLetters(smallestResponse<<(number%soakResponseSizes))
+	if err := l.callAndCheck(ctx, l.short, call, text); err != nil || number%4 != 0 {
 		return err
 	}
-	return l.do(ctx, l.short, call, text)
+	return l.callAndCheck(ctx, l.short, call, text)
 }
 
-func (l *living) keptForEver(ctx context.Context, _ int) error {
+func (l *soakLoad) runKeptKey(ctx context.Context, _ int) error {
 	call := newCall()
-	if err := l.do(ctx, l.kept, call, call.Key); err != nil {
+	if err := l.callAndCheck(ctx, l.kept, call, call.Key); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -157,14 +157,14 @@ func (l *living) keptForEver(ctx context.Context, _ int) error {
 }
 
 // keptSoFar returns the kept keys, oldest first.
-func (l *living) keptSoFar() []string {
+func (l *soakLoad) keptSoFar() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.keptKeys
 }
 
-// repeatedLate repeats a kept key of half the present age.
-func (l *living) repeatedLate(ctx context.Context, _ int) error {
+// repeatOldKeptKey repeats a kept key of half the present age.
+func (l *soakLoad) repeatOldKeptKey(ctx context.Context, _ int) error {
 	keys := l.keptSoFar()
 	if len(keys) == 0 {
 		return nil
@@ -173,12 +173,12 @@ func (l *living) repeatedLate(ctx context.Context, _ int) error {
 }
 
 // repeatKept repeats a kept key, which must be replayed or refused.
-func (l *living) repeatKept(ctx context.Context, c *client.Client, key string) error {
+func (l *soakLoad) repeatKept(ctx context.Context, c *client.Client, key string) error {
 	call := newCall()
 	call.Key = key
-	got, err := client.Do(ctx, c, call, l.work("again"))
+	got, err := client.Do(ctx, c, call, l.countedWork("again"))
 	if err != nil {
-		return expect(err, client.ErrExpired)
+		return expectError(err, client.ErrExpired)
 	}
 	if got.Value != key {
 		return errors.New("it has run again")
@@ -186,34 +186,34 @@ func (l *living) repeatKept(ctx context.Context, c *client.Client, key string) e
 	return nil
 }
 
-// released releases a key before its effect, and then runs it.
-func (l *living) released(ctx context.Context, _ int) error {
+// releaseThenRun releases a key before its effect, and then runs it.
+func (l *soakLoad) releaseThenRun(ctx context.Context, _ int) error {
 	call := newCall()
 	_, err := client.Do(ctx, l.short, call, func(context.Context, client.Attempt) (string, error) {
 		return "", client.NotStarted(errors.New("connection refused"))
 	})
-	call.Wait = storyTime // a slow release goes on in the background
-	return errors.Join(expect(err, client.ErrNotStarted), l.do(ctx, l.short, call, call.Key))
+	call.Wait = actionTimeout // a slow release goes on in the background
+	return errors.Join(expectError(err, client.ErrNotStarted), l.callAndCheck(ctx, l.short, call, call.Key))
 }
 
-// ended has an effect that ends with cause. The call and its repeat must both get want.
-func (l *living) ended(ctx context.Context, call client.Call, cause, want error) error {
+// runToError has an effect that ends with cause. The call and its repeat must both get want.
+func (l *soakLoad) runToError(ctx context.Context, call client.Call, cause, want error) error {
 	_, first := client.Do(ctx, l.short, call, func(context.Context, client.Attempt) (string, error) {
 		l.effects.add(call.Key)
 		return "", cause
 	})
-	call.Wait = storyTime // a slow report of doubt goes on in the background
-	return errors.Join(expect(first, want), expect(l.do(ctx, l.short, call, ""), want))
+	call.Wait = actionTimeout // a slow report of doubt goes on in the background
+	return errors.Join(expectError(first, want), expectError(l.callAndCheck(ctx, l.short, call, ""), want))
 }
 
-func (l *living) failed(ctx context.Context, _ int) error {
-	return l.ended(ctx, newCall(), client.Failed("declined", errors.New("the card was declined")), client.ErrFailed)
+func (l *soakLoad) failAndReplay(ctx context.Context, _ int) error {
+	return l.runToError(ctx, newCall(), client.Failed("declined", errors.New("the card was declined")), client.ErrFailed)
 }
 
-// resolved leaves a key uncertain, until an operator gives the verdict.
-func (l *living) resolved(ctx context.Context, _ int) error {
+// doubtAndResolve leaves a key uncertain, until an operator gives the verdict.
+func (l *soakLoad) doubtAndResolve(ctx context.Context, _ int) error {
 	call := newCall()
-	if err := l.ended(ctx, call, errors.New("timeout"), client.ErrUncertain); err != nil {
+	if err := l.runToError(ctx, call, errors.New("timeout"), client.ErrUncertain); err != nil {
 		return err
 	}
 	record, err := l.operator.Get(ctx, client.GetRequest{Key: call.Key})
@@ -223,20 +223,20 @@ func (l *living) resolved(ctx context.Context, _ int) error {
 	_, err = l.operator.Resolve(ctx, client.ResolveRequest{
 		Key: call.Key, Token: record.Token, Verdict: "committed", Response: call.Key, Reason: "it is in the ledger", Actor: "bench",
 	})
-	return errors.Join(err, l.do(ctx, l.short, call, call.Key))
+	return errors.Join(err, l.callAndCheck(ctx, l.short, call, call.Key))
 }
 
-// awaited holds a key while a duplicate waits for it, on a connection that it opens for that.
+// runWithWaitingDuplicate holds a key while a duplicate waits for it, on a connection that it opens for that.
 // Every other duplicate leaves before the outcome.
-func (l *living) awaited(ctx context.Context, number int) error {
-	visitor, err := l.visit(l.node(number), shortNamespace)
+func (l *soakLoad) runWithWaitingDuplicate(ctx context.Context, number int) error {
+	visitor, err := l.newNodeClient(l.node(number), shortNamespace)
 	if err != nil {
 		return err
 	}
 	defer visitor.Close()
 
 	call := newCall()
-	call.Wait = storyTime
+	call.Wait = actionTimeout
 	waiting, leave := context.WithCancel(ctx)
 	defer leave()
 
@@ -244,8 +244,8 @@ func (l *living) awaited(ctx context.Context, number int) error {
 	var waited error
 	_, err = client.Do(ctx, l.short, call, func(ctx context.Context, _ client.Attempt) (string, error) {
 		l.effects.add(call.Key)
-		duplicate.Go(func() { waited = l.do(waiting, visitor, call, call.Key) })
-		err := pause(ctx, beat/2)
+		duplicate.Go(func() { waited = l.callAndCheck(waiting, visitor, call, call.Key) })
+		err := pause(ctx, tickInterval/2)
 		if number%2 == 0 {
 			leave()
 		}
@@ -259,8 +259,8 @@ func (l *living) awaited(ctx context.Context, number int) error {
 	return errors.Join(err, waited)
 }
 
-// watched opens the stream of events, as the console does, and leaves it.
-func (l *living) watched(ctx context.Context, number int) error {
+// readEventStream opens the stream of events, as the console does, and leaves it.
+func (l *soakLoad) readEventStream(ctx context.Context, number int) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, l.node(number).URL+"/v1/events", nil)
 	if err != nil {
 		return err
@@ -278,8 +278,8 @@ func (l *living) watched(ctx context.Context, number int) error {
 	return err
 }
 
-// hungUp connects and says nothing, as the check of a load balancer does.
-func (l *living) hungUp(ctx context.Context, number int) error {
+// connectAndClose connects and says nothing, as the check of a load balancer does.
+func (l *soakLoad) connectAndClose(ctx context.Context, number int) error {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", l.node(number).HTTP)
 	if err != nil {
 		return err
@@ -287,11 +287,11 @@ func (l *living) hungUp(ctx context.Context, number int) error {
 	return conn.Close()
 }
 
-func (l *living) node(number int) *node { return l.cluster.Members[number%len(l.cluster.Members)] }
+func (l *soakLoad) node(number int) *node { return l.cluster.Members[number%len(l.cluster.Members)] }
 
-// visit returns a new client of one node, with a holder of its own. It has no log: a client
+// newNodeClient returns a new client of one node, with a holder of its own. It has no log: a client
 // that is closed right after it has left a call says each time that it could not make sure of its claim.
-func (l *living) visit(n *node, namespace string) (*client.Client, error) {
+func (l *soakLoad) newNodeClient(n *node, namespace string) (*client.Client, error) {
 	return client.New(client.WithEndpoints(n.URL), client.WithoutDiscovery(), client.WithNamespace(namespace),
 		client.WithCAFile(l.cluster.CAFile), client.WithToken(l.cluster.token), client.WithHolder(rand.Text()),
 		client.WithLogger(slog.New(slog.DiscardHandler)))

@@ -14,15 +14,15 @@ import (
 	"github.com/onced/onced/internal/archive"
 )
 
-// moment is one sample of the part life.
-type moment struct {
+// soakSample is one sample of the part life.
+type soakSample struct {
 	Seconds float64 // since the load began
 	Kept    float64 // keys that were committed in the namespace that keeps them
-	Nodes   [ageNodes]reading
+	Nodes   [ageNodes]nodeSample
 }
 
-// reading is what one node has at a moment. Sizes are in MB.
-type reading struct {
+// nodeSample is what one node has at a moment. Sizes are in MB.
+type nodeSample struct {
 	Resident, Heap, Objects float64
 	Goroutines, Files       float64
 	State, Log, Disk        float64
@@ -39,15 +39,15 @@ type reading struct {
 // errNoSample is the error of a node that runs and has not responded, as on an overloaded machine.
 var errNoSample = errors.New("a sample is left out")
 
-// readAll measures the nodes, whose archive is the directory archived.
-func (c *cluster) readAll(ctx context.Context, m *moment, archived string) (err error) {
+// sampleNodes measures the nodes, whose archive is the directory archived.
+func (c *cluster) sampleNodes(ctx context.Context, m *soakSample, archived string) (err error) {
 	for i := 0; i < len(c.Members) && err == nil; i++ {
-		m.Nodes[i], err = c.read(ctx, c.Members[i], archived)
+		m.Nodes[i], err = c.sampleNode(ctx, c.Members[i], archived)
 	}
 	return err
 }
 
-func (c *cluster) read(ctx context.Context, n *node, archived string) (r reading, err error) {
+func (c *cluster) sampleNode(ctx context.Context, n *node, archived string) (r nodeSample, err error) {
 	m, err := c.scrape(ctx, n)
 	if err != nil {
 		return r, cmp.Or(n.Ended(), ctx.Err(), fmt.Errorf("%w: %w", errNoSample, err))
@@ -59,7 +59,7 @@ func (c *cluster) read(ctx context.Context, n *node, archived string) (r reading
 		}
 		return m.sum(name)
 	}
-	r = reading{
+	r = nodeSample{
 		Resident:    gauge("process_resident_memory_bytes") / 1e6,
 		Heap:        gauge("go_memstats_heap_alloc_bytes") / 1e6,
 		Objects:     gauge("go_memstats_heap_objects"),
@@ -67,8 +67,8 @@ func (c *cluster) read(ctx context.Context, n *node, archived string) (r reading
 		Files:       gauge("process_open_fds"),
 		State:       gauge("onced_state_bytes") / 1e6,
 		Log:         gauge("onced_log_bytes") / 1e6,
-		Records:     m.sumIn("onced_records", shortNamespace),
-		KeptRecords: m.sumIn("onced_records", keptNamespace),
+		Records:     m.sumInNamespace("onced_records", shortNamespace),
+		KeptRecords: m.sumInNamespace("onced_records", keptNamespace),
 		Processor:   gauge("process_cpu_seconds_total"),
 		Collected:   gauge("go_memstats_last_gc_time_seconds"),
 		Snapshot:    gauge("onced_snapshot_timestamp_seconds"),
@@ -78,7 +78,7 @@ func (c *cluster) read(ctx context.Context, n *node, archived string) (r reading
 	return r, errors.Join(err, r.readFiles(n, archived))
 }
 
-func (r *reading) readFiles(n *node, archived string) error {
+func (s *nodeSample) readFiles(n *node, archived string) error {
 	text, err := os.ReadFile(filepath.Join(n.Data, "identity.json"))
 	if err != nil {
 		return err
@@ -94,17 +94,17 @@ func (r *reading) readFiles(n *node, archived string) error {
 	bases, _ := os.ReadDir(filepath.Join(own, string(archive.KindBase))) // missing before the first base
 	for _, base := range bases {
 		if strings.HasPrefix(base.Name(), "0") { // others are still being written
-			r.NewestBase = base.Name()
-			if r.OldestBase == "" {
-				r.OldestBase = base.Name()
+			s.NewestBase = base.Name()
+			if s.OldestBase == "" {
+				s.OldestBase = base.Name()
 			}
 		}
 	}
 
-	if r.Archive, err = megabytesBelow(own); err != nil {
+	if s.Archive, err = megabytesBelow(own); err != nil {
 		return err
 	}
-	r.Disk, err = megabytesBelow(filepath.Dir(n.Data)) // with the backups
+	s.Disk, err = megabytesBelow(filepath.Dir(n.Data)) // with the backups
 	return err
 }
 

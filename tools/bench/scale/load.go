@@ -12,21 +12,21 @@ import (
 
 const untilEnded = 24 * time.Hour // the length of a load that ends with its context
 
-// call is one call of a load, with its start.
-type call struct {
+// timedCall is one call of a load, with its start.
+type timedCall struct {
 	began time.Time
 	took  time.Duration
 	err   error
 }
 
-// calls are the calls of a load. What happened at the same time is known only later.
-type calls struct {
+// callLog are the calls of a load. What happened at the same time is known only later.
+type callLog struct {
 	mu  sync.Mutex
-	all []call
+	all []timedCall
 }
 
 // record returns start with operations whose calls are recorded.
-func (k *calls) record(start func(int) (bench.Op, error)) func(int) (bench.Op, error) {
+func (calls *callLog) record(start func(int) (bench.Op, error)) func(int) (bench.Op, error) {
 	return func(client int) (bench.Op, error) {
 		op, err := start(client)
 		if err != nil {
@@ -39,17 +39,17 @@ func (k *calls) record(start func(int) (bench.Op, error)) func(int) (bench.Op, e
 			if ctx.Err() != nil {
 				return n, err // the end of the load has cut it off
 			}
-			k.mu.Lock()
-			k.all = append(k.all, call{began, took, err})
-			k.mu.Unlock()
+			calls.mu.Lock()
+			calls.all = append(calls.all, timedCall{began, took, err})
+			calls.mu.Unlock()
 			return n, err
 		}, nil
 	}
 }
 
 // firstFailure returns an error if any call has failed.
-func (k *calls) firstFailure() error {
-	for _, c := range k.all {
+func (calls *callLog) firstFailure() error {
+	for _, c := range calls.all {
 		if c.err != nil {
 			return fmt.Errorf("a call failed: %w", c.err)
 		}
@@ -57,13 +57,13 @@ func (k *calls) firstFailure() error {
 	return nil
 }
 
-// span is a period of time.
-type span struct{ from, to time.Time }
+// timeSpan is a period of time.
+type timeSpan struct{ from, to time.Time }
 
-// split returns the latencies of the calls that overlap with one of the spans, those of
+// splitLatencies returns the latencies of the calls that overlap with one of the spans, those of
 // the others, and the number of failed calls.
-func (k *calls) split(spans []span) (during, beside []time.Duration, failed int) {
-	for _, c := range k.all {
+func (calls *callLog) splitLatencies(spans []timeSpan) (during, beside []time.Duration, failed int) {
+	for _, c := range calls.all {
 		if c.err != nil {
 			failed++
 			continue
@@ -81,10 +81,10 @@ func (k *calls) split(spans []span) (during, beside []time.Duration, failed int)
 	return during, beside, failed
 }
 
-// during runs a load for as long as do runs, and returns its calls.
-func during(ctx context.Context, load bench.Load, do func(context.Context) error) (*calls, error) {
-	k := &calls{}
-	load.For, load.Start = untilEnded, k.record(load.Start)
+// runLoadDuring runs a load for as long as do runs, and returns its calls.
+func runLoadDuring(ctx context.Context, load bench.Load, do func(context.Context) error) (*callLog, error) {
+	calls := &callLog{}
+	load.For, load.Start = untilEnded, calls.record(load.Start)
 	loadCtx, endLoad := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	var notStarted error
@@ -97,10 +97,10 @@ func during(ctx context.Context, load bench.Load, do func(context.Context) error
 	err := do(ctx)
 	endLoad()
 	running.Wait()
-	return k, errors.Join(err, notStarted)
+	return calls, errors.Join(err, notStarted)
 }
 
-// always gives all clients the same operation.
-func always(op bench.Op) func(int) (bench.Op, error) {
+// sameOpForAll gives all clients the same operation.
+func sameOpForAll(op bench.Op) func(int) (bench.Op, error) {
 	return func(int) (bench.Op, error) { return op, nil }
 }

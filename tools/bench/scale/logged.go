@@ -24,7 +24,7 @@ func awaitLogged(ctx context.Context, n *node, message string) (at time.Time, er
 	if !strings.Contains(message, " ") {
 		field = " msg=" + message + " "
 	}
-	err = localcluster.Await(ctx, 6*startTime, func() error {
+	err = localcluster.Await(ctx, 6*startTimeout, func() error {
 		log, err := os.ReadFile(n.Log)
 		if err != nil {
 			return err

@@ -22,19 +22,19 @@ import (
 // archiveUnderLoad saturates three empty nodes with an archive and three without, alternately. All have
 // TLS and tokens. After its turn, the cluster with the archive is destroyed under load.
 func (r *runner) archiveUnderLoad(ctx context.Context) error {
-	var k rounds
+	var pairs pairedTurns
 	var losses, logged []float64
-	length := r.turn * 2 / 5
+	length := r.turnLength * 2 / 5
 	for round := range 2 * r.Rounds {
-		var with, without turn
+		var with, without turnResult
 		turns := []func() error{
 			func() (err error) {
-				without, err = r.secureTurn(ctx, length)
+				without, err = r.measureWithoutArchive(ctx, length)
 				return err
 			},
 			func() (err error) {
-				var lost loss
-				with, lost, err = r.vanishingTurn(ctx, length)
+				var lost archiveLoss
+				with, lost, err = r.measureArchiveLoss(ctx, length)
 				losses, logged = append(losses, lost.time.Seconds()), append(logged, lost.archivedBytes)
 				return err
 			},
@@ -48,43 +48,43 @@ func (r *runner) archiveUnderLoad(ctx context.Context) error {
 				return err
 			}
 		}
-		k.add(r, with, without)
+		pairs.add(r, with, without)
 	}
 
-	ratios := k.ratios()
+	ratios := pairs.ratios()
 	r.table.add("peak rate with an archive in a directory, against without", table.Median(ratios), times,
-		fmt.Sprintf("%s against %s; %d rounds: %s", number(medianOf(k.old, turn.rate), perSecond), number(medianOf(k.young, turn.rate), perSecond),
+		fmt.Sprintf("%s against %s; %d rounds: %s", withUnit(medianOf(pairs.old, turnResult.rate), perSecond), withUnit(medianOf(pairs.empty, turnResult.rate), perSecond),
 			len(ratios), table.Range(ratios)))
 	r.table.add("bytes that a node archives for an operation, without bases", table.Median(logged), whole, "")
 	r.table.add("decisions lost when all nodes and disks vanish under load", slices.Max(losses), seconds,
-		fmt.Sprintf("the worst of %d; the median is %s", len(losses), number(table.Median(losses), seconds)))
+		fmt.Sprintf("the worst of %d; the median is %s", len(losses), withUnit(table.Median(losses), seconds)))
 	return nil
 }
 
-// secureTurn measures the peak rate of three nodes without an archive.
-func (r *runner) secureTurn(ctx context.Context, length time.Duration) (turn, error) {
-	c, err := r.newSecure(ctx)
+// measureWithoutArchive measures the peak rate of three nodes without an archive.
+func (r *runner) measureWithoutArchive(ctx context.Context, length time.Duration) (turnResult, error) {
+	c, err := r.startSecureCluster(ctx)
 	if err != nil {
-		return turn{}, err
+		return turnResult{}, err
 	}
-	t, err := c.takeTurn(ctx, newKeys, r.warmup, lasting(length))
-	return t, errors.Join(err, r.drop(c))
+	t, err := c.measureTurn(ctx, callNewKey, r.warmup, endAfter(length))
+	return t, errors.Join(err, r.removeCluster(c))
 }
 
-// loss is what a restore after the end of all nodes has shown.
-type loss struct {
+// archiveLoss is what a restore after the end of all nodes has shown.
+type archiveLoss struct {
 	time          time.Duration // from the first acknowledged outcome that is missing to the end
 	archivedBytes float64       // of one node, for each operation that was restored
 }
 
-// acknowledged has the operations of which callers were told that they are committed.
-type acknowledged struct {
+// acknowledgedKeys has the operations of which callers were told that they are committed.
+type acknowledgedKeys struct {
 	mu   sync.Mutex
 	keys []string
 	at   []time.Time
 }
 
-func (a *acknowledged) newKeys(ctx context.Context, c *client.Client) error {
+func (a *acknowledgedKeys) callNewKey(ctx context.Context, c *client.Client) error {
 	o := freshOperation(0)
 	if err := o.call(ctx, c, 1); err != nil {
 		return err
@@ -95,12 +95,12 @@ func (a *acknowledged) newKeys(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-// vanishingTurn measures the peak rate of three nodes with an archive. Then it kills them all
+// measureArchiveLoss measures the peak rate of three nodes with an archive. Then it kills them all
 // under load, deletes their data, and restores the archive.
-func (r *runner) vanishingTurn(ctx context.Context, length time.Duration) (t turn, lost loss, err error) {
+func (r *runner) measureArchiveLoss(ctx context.Context, length time.Duration) (t turnResult, lost archiveLoss, err error) {
 	archive := filepath.Join(r.Dir, "archive-under-load")
 	defer os.RemoveAll(archive)
-	c, err := r.newSecure(ctx, "--archive", archive)
+	c, err := r.startSecureCluster(ctx, "--archive", archive)
 	if err != nil {
 		return t, lost, err
 	}
@@ -110,25 +110,25 @@ func (r *runner) vanishingTurn(ctx context.Context, length time.Duration) (t tur
 		}
 	}
 
-	if t, err = c.takeTurn(ctx, newKeys, r.warmup, lasting(length)); err != nil {
+	if t, err = c.measureTurn(ctx, callNewKey, r.warmup, endAfter(length)); err != nil {
 		return t, lost, err
 	}
 
-	var acks acknowledged
+	var acks acknowledgedKeys
 	var ended time.Time
-	_, err = c.beside(ctx, bench.Load{Clients: clients}, acks.newKeys, func(ctx context.Context) error {
+	_, err = c.runUnderLoad(ctx, bench.Load{Clients: saturatingClients}, acks.callNewKey, func(ctx context.Context) error {
 		err := pause(ctx, 3*time.Second+rand.N(time.Second)) // so the end falls anywhere between two segments
 		ended = time.Now()
 		return errors.Join(err, c.signal(syscall.SIGKILL))
 	}, client.WithSettleTimeout(time.Second), client.WithLogger(slog.New(slog.DiscardHandler))) // no node will respond again
-	if err := errors.Join(err, r.drop(c)); err != nil {
+	if err := errors.Join(err, r.removeCluster(c)); err != nil {
 		return t, lost, err
 	}
 
-	if c, _, err = r.restored(ctx, r.Onced, archive); err != nil {
+	if c, _, err = r.restoreNode(ctx, r.Onced, archive); err != nil {
 		return t, lost, err
 	}
-	missing, records, err := firstMissing(c.Members[0].Data, acks.keys)
+	missing, records, err := firstMissingKey(c.Members[0].Data, acks.keys)
 	if err != nil {
 		return t, lost, err
 	}
@@ -141,12 +141,12 @@ func (r *runner) vanishingTurn(ctx context.Context, length time.Duration) (t tur
 
 	bytes, err := bytesIn(archive)
 	lost.archivedBytes = bytes / 3 / float64(records)
-	return t, lost, errors.Join(err, r.drop(c))
+	return t, lost, errors.Join(err, r.removeCluster(c))
 }
 
-// firstMissing returns the position of the first key that is not committed in a data directory,
+// firstMissingKey returns the position of the first key that is not committed in a data directory,
 // or -1, and the number of its records.
-func firstMissing(dir string, keys []string) (position int, records int64, err error) {
+func firstMissingKey(dir string, keys []string) (position int, records int64, err error) {
 	s, err := openOffline(dir, func(err error) { panic(err) })
 	if err != nil {
 		return 0, 0, err

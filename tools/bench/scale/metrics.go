@@ -36,12 +36,12 @@ func sumOf(series []*dto.Metric) (sum float64) {
 // show whether a node accepts new ones.
 var plainHTTP = &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 
-// ask sends one request, and returns the body of a 2xx answer.
-func ask(ctx context.Context, method, url, body string) (string, error) {
-	return askWith(ctx, plainHTTP, "", method, url, body)
+// sendRequest sends one request, and returns the body of a 2xx answer.
+func sendRequest(ctx context.Context, method, url, body string) (string, error) {
+	return sendRequestWith(ctx, plainHTTP, "", method, url, body)
 }
 
-func askWith(ctx context.Context, client *http.Client, token, method, url, body string) (string, error) {
+func sendRequestWith(ctx context.Context, client *http.Client, token, method, url, body string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return "", err
@@ -64,8 +64,8 @@ func askWith(ctx context.Context, client *http.Client, token, method, url, body 
 	return string(b), err
 }
 
-func scrape(ctx context.Context, url string) (metrics, error) {
-	text, err := ask(ctx, http.MethodGet, url+"/metrics", "")
+func scrapeMetrics(ctx context.Context, url string) (metrics, error) {
+	text, err := sendRequest(ctx, http.MethodGet, url+"/metrics", "")
 	if err != nil {
 		return nil, err
 	}
@@ -74,15 +74,15 @@ func scrape(ctx context.Context, url string) (metrics, error) {
 
 // scrape also reads the metrics of a node with TLS and tokens.
 func (c *cluster) scrape(ctx context.Context, n *node) (metrics, error) {
-	text, err := askWith(ctx, c.Client, c.Token, http.MethodGet, n.URL+"/metrics", "")
+	text, err := sendRequestWith(ctx, c.Client, c.Token, http.MethodGet, n.URL+"/metrics", "")
 	if err != nil {
 		return nil, err
 	}
 	return parseMetrics(text)
 }
 
-// sumIn returns the sum of the series of one namespace.
-func (m metrics) sumIn(name, namespace string) float64 {
+// sumInNamespace returns the sum of the series of one namespace.
+func (m metrics) sumInNamespace(name, namespace string) float64 {
 	elsewhere := func(s *dto.Metric) bool {
 		return !slices.ContainsFunc(s.GetLabel(), func(l *dto.LabelPair) bool {
 			return l.GetName() == "namespace" && l.GetValue() == namespace

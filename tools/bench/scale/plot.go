@@ -13,15 +13,15 @@ import (
 // The measures of a chart. All panels of a row together have the width.
 const left, width, height, gap = 60, 700, 130, 45
 
-// mostPoints is how many points a line may have. A longer one becomes a band.
-const mostPoints = 300
+// maxPoints is how many points a line may have. A longer one becomes a band.
+const maxPoints = 300
 
 var colours = [ageNodes]string{svg.Blue, svg.Red, svg.Green}
 
 // chart is a panel for each quantity over the same time, with a line for each node.
 type chart struct {
 	title   string
-	panels  []curves
+	panels  []timeSeries
 	columns int
 	length  float64 // of the time axis
 	unit    string  // of length
@@ -40,7 +40,7 @@ func (c chart) svg() []byte {
 	for column := range c.columns {
 		x := func(share float64) float64 { return left + float64(column)*(left+each) + share*each }
 		for i := column; i < len(c.panels); i += c.columns {
-			c.panel(s, c.panels[i], x, gap+i/c.columns*(gap+height))
+			c.drawPanel(s, c.panels[i], x, gap+i/c.columns*(gap+height))
 		}
 		for _, share := range []float64{0, 0.25, 0.5, 0.75, 1} {
 			s.Addf(`<text x="%.0f" y="%d" text-anchor="middle">%.3g %s</text>`, x(share), bottom+20, share*c.length, c.unit)
@@ -53,10 +53,10 @@ func (c chart) svg() []byte {
 	return s.Bytes()
 }
 
-// panel draws one quantity. x returns where a share of the time is.
-func (c chart) panel(s *svg.Picture, f curves, x func(float64) float64, top int) {
-	step := math.Pow(10, math.Floor(math.Log10(max(f.most(), 1))))
-	most := math.Ceil(max(f.most(), 1)/step) * step
+// drawPanel draws one quantity. x returns where a share of the time is.
+func (c chart) drawPanel(s *svg.Picture, f timeSeries, x func(float64) float64, top int) {
+	step := math.Pow(10, math.Floor(math.Log10(max(f.highest(), 1))))
+	most := math.Ceil(max(f.highest(), 1)/step) * step
 	y := func(v float64) float64 { return float64(top) + height*(1-v/most) }
 	s.Addf(`<rect x="%.0f" y="%d" width="%.0f" height="%d" fill="#eee"/>`, x(c.greyFrom), top, x(c.greyTo)-x(c.greyFrom), height)
 	s.Addf(`<text x="%.0f" y="%d" font-weight="bold">%s</text>`, x(0), top-10, strings.TrimSuffix(f.name+", "+f.unit, ", "))
@@ -74,19 +74,19 @@ func (c chart) panel(s *svg.Picture, f curves, x func(float64) float64, top int)
 		if len(f.lines) > 1 {
 			colour = colours[i]
 		}
-		if len(values) <= mostPoints {
+		if len(values) <= maxPoints {
 			s.Addf(`<polyline fill="none" stroke="%s" stroke-width="1.3" points="%s"/>`, colour, strings.Join(points(values), " "))
 			continue
 		}
-		lows, highs := band(values)
+		lows, highs := minMaxBand(values)
 		back := points(highs)
 		slices.Reverse(back)
 		s.Addf(`<polygon fill="%s" fill-opacity="0.12" stroke="%[1]s" points="%s"/>`, colour, strings.Join(append(points(lows), back...), " "))
 	}
 }
 
-// band returns the lowest and the highest value of each thirtieth of a line.
-func band(values []float64) (lows, highs []float64) {
+// minMaxBand returns the lowest and the highest value of each thirtieth of a line.
+func minMaxBand(values []float64) (lows, highs []float64) {
 	const parts = 30
 	for i := range parts {
 		part := values[len(values)*i/parts : len(values)*(i+1)/parts]

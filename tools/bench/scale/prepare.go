@@ -27,8 +27,8 @@ import (
 // alone, without calls and log.
 
 const (
-	leastPrepared = 100_000 // records; a node with fewer does not log that its filter is full
-	entrySize     = 256     // operations
+	minRecords = 100_000 // records; a node with fewer does not log that its filter is full
+	entrySize  = 256     // operations
 
 	defaultTTL       = 24 * time.Hour
 	defaultRetention = 7 * 24 * time.Hour
@@ -42,9 +42,9 @@ type operation struct {
 	result       string // the response without its quotes; "": a thin record, which has only its key
 }
 
-// operationIn returns the operation with this request. The first eight bytes of its key are
+// operationInKeyRange returns the operation with this request. The first eight bytes of its key are
 // a number from a range.
-func operationIn(request int, from, width uint64) operation {
+func operationInKeyRange(request int, from, width uint64) operation {
 	var random [104]byte
 	pcg := mathrand.NewPCG(uint64(request), uint64(request)*0x9e3779b97f4a7c15)
 	for i := 0; i < len(random); i += 8 {
@@ -65,15 +65,17 @@ func (o operation) requestDigest() string {
 
 func (o operation) response() []byte { return []byte(`"` + o.result + `"`) }
 
-func freshOperation(int) operation { return operationIn(mathrand.IntN(1<<53), 0, math.MaxUint64) }
+func freshOperation(int) operation {
+	return operationInKeyRange(mathrand.IntN(1<<53), 0, math.MaxUint64)
+}
 
-// writer gives a state machine the commands that client.Do causes.
-type writer struct {
+// stateWriter gives a state machine the commands that client.Do causes.
+type stateWriter struct {
 	m        *fsm.Machine
 	commands [2 * entrySize]fsm.Command
 }
 
-func (w *writer) apply(at time.Time, commands ...*fsm.Command) error {
+func (w *stateWriter) apply(at time.Time, commands ...*fsm.Command) error {
 	for _, r := range w.m.Apply(w.m.Index()+1, &fsm.Entry{TimeUs: int64(fsm.TimeOf(at)), Commands: commands}) {
 		if r.Code != "" {
 			return fmt.Errorf("%s: %s", r.Code, r.Detail)
@@ -83,7 +85,7 @@ func (w *writer) apply(at time.Time, commands ...*fsm.Command) error {
 }
 
 // commandsFor returns the commands of up to entrySize operations. The commits lack their tokens.
-func (w *writer) commandsFor(keys int, next func(i int) operation) (reserves, commits []*fsm.Command) {
+func (w *stateWriter) commandsFor(keys int, next func(i int) operation) (reserves, commits []*fsm.Command) {
 	both := make([]*fsm.Command, 2*keys)
 	for i := range keys {
 		o, reserve, commit := next(i), &w.commands[2*i], &w.commands[2*i+1]
@@ -103,7 +105,7 @@ func (w *writer) commandsFor(keys int, next func(i int) operation) (reserves, co
 }
 
 // commit reserves and commits up to entrySize keys in one entry.
-func (w *writer) commit(at time.Time, keys int, next func(i int) operation) error {
+func (w *stateWriter) commit(at time.Time, keys int, next func(i int) operation) error {
 	reserves, commits := w.commandsFor(keys, next)
 	token := max(w.m.LastToken()+1, uint64(max(w.m.Now(), fsm.TimeOf(at))))
 	for i, commit := range commits {
@@ -112,9 +114,9 @@ func (w *writer) commit(at time.Time, keys int, next func(i int) operation) erro
 	return w.apply(at, append(reserves, commits...)...)
 }
 
-// plant is commit at a fraction of its cost. Only the first operation is decided, and the others
+// commitByCopying is commit at a fraction of its cost. Only the first operation is decided, and the others
 // get copies of its record. The next entry saves those.
-func (w *writer) plant(at time.Time, keys int, next func(i int) operation) error {
+func (w *stateWriter) commitByCopying(at time.Time, keys int, next func(i int) operation) error {
 	if err := w.commit(at, 1, next); err != nil {
 		return err
 	}
@@ -142,28 +144,28 @@ func digestOf(b []byte) string {
 }
 
 // setPolicy sets for how long the records of the default namespace are kept from now on.
-func (w *writer) setPolicy(at time.Time, ttl, retention time.Duration) error {
+func (w *stateWriter) setPolicy(at time.Time, ttl, retention time.Duration) error {
 	policy := &fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(ttl)), RetentionUs: new(fsm.Micros(retention))}
 	return w.apply(at, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fsm.DefaultNamespace, Policy: policy})
 }
 
-// createNode gives a node the data of an empty cluster of its own that began at that time.
-func createNode(n *node, at time.Time) error {
-	empty := writer{m: fsm.New(fsm.NewMemory())}
-	if err := empty.apply(at, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: seedCluster}); err != nil {
+// createNodeData gives a node the data of an empty cluster of its own that began at that time.
+func createNodeData(n *node, at time.Time) error {
+	empty := stateWriter{m: fsm.New(fsm.NewMemory())}
+	if err := empty.apply(at, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: seedClusterID}); err != nil {
 		return err
 	}
 	backup, w := io.Pipe()
 	defer backup.Close()
 	go func() { _, err := empty.m.View().WriteTo(w); w.CloseWithError(err) }()
 	ids := mathrand.NewChaCha8([32]byte{}) // always the same, so the state of one such node fits another
-	restore := onced.Reseed{DataDir: n.Data, Now: at, NoHold: seedCluster, Logger: slog.New(slog.DiscardHandler), Rand: ids}
+	restore := onced.Reseed{DataDir: n.Data, Now: at, NoHold: seedClusterID, Logger: slog.New(slog.DiscardHandler), Rand: ids}
 	_, err := restore.FromBackup(onced.Member{ID: n.ID, Address: n.Peer}, backup)
 	return err
 }
 
-// changeNode lets f change the state of a node that has not run yet, and begins its log anew.
-func changeNode(n *node, f func(*writer, *storage.States) error) (err error) {
+// changeNodeState lets f change the state of a node that has not run yet, and begins its log anew.
+func changeNodeState(n *node, f func(*stateWriter, *storage.States) error) (err error) {
 	if err := storage.ForgetLog(n.Data); err != nil {
 		return err
 	}
@@ -176,7 +178,7 @@ func changeNode(n *node, f func(*writer, *storage.States) error) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := f(&writer{m: m}, s.States); err != nil {
+	if err := f(&stateWriter{m: m}, s.States); err != nil {
 		return err
 	}
 	return s.Seed(m.Index(), raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(n.ID), Address: raft.ServerAddress(n.Peer)}}})

@@ -19,20 +19,20 @@ const (
 	pacedTolerance = 0.1
 )
 
-// usage is what a cluster has done until one moment.
-type usage struct {
+// clusterUsage is what a cluster has done until one moment.
+type clusterUsage struct {
 	at      time.Time
 	seconds []float64 // the processor time of each node
 	records float64
 	term    float64
 }
 
-// nodeProcessor measures the processor time of each node while records are added, expire and are
+// measureNodeCPU measures the processor time of each node while records are added, expire and are
 // removed at pacedRate. Then it measures what a compaction costs for each byte that it writes.
-func (r *runner) nodeProcessor(ctx context.Context) error {
-	kept := lifetime(max(leastPrepared, r.turning/2), pacedRate)
+func (r *runner) measureNodeCPU(ctx context.Context) error {
+	kept := recordLifetime(max(minRecords, r.steadyRecords/2), pacedRate)
 	// The ttl outlasts the run, so the responses that expire are all from the history, which has no pause.
-	c, err := r.joinTurning(ctx, history{rate: pacedRate, ttl: kept / 4, retention: kept / 4 * 3, newestLevel: true})
+	c, err := r.startClusterWithHistory(ctx, loadHistory{rate: pacedRate, ttl: kept / 4, retention: kept / 4 * 3, newestLevel: true})
 	if err != nil {
 		return err
 	}
@@ -42,20 +42,20 @@ func (r *runner) nodeProcessor(ctx context.Context) error {
 	}
 	nodes := slices.Concat([]*node{leader}, followers)
 
-	r.say("processor: %d operations a second", pacedRate)
-	var before, after usage
-	k, err := c.beside(ctx, bench.Load{Clients: clients, Rate: pacedRate}, newKeys, func(ctx context.Context) (err error) {
-		if before, err = c.usageAfter(ctx, r.turn, nodes); err == nil {
-			after, err = c.usageAfter(ctx, 9*r.turn, nodes)
+	r.logf("processor: %d operations a second", pacedRate)
+	var before, after clusterUsage
+	calls, err := c.runUnderLoad(ctx, bench.Load{Clients: saturatingClients, Rate: pacedRate}, callNewKey, func(ctx context.Context) (err error) {
+		if before, err = c.usageAfter(ctx, r.turnLength, nodes); err == nil {
+			after, err = c.usageAfter(ctx, 9*r.turnLength, nodes)
 		}
 		return err
 	})
-	if err := errors.Join(err, k.firstFailure()); err != nil {
+	if err := errors.Join(err, calls.firstFailure()); err != nil {
 		return err
 	}
 
-	var paced turn
-	if err := paced.count(k, span{before.at, after.at}); err != nil {
+	var paced turnResult
+	if err := paced.addCalls(calls, timeSpan{before.at, after.at}); err != nil {
 		return err
 	}
 	unsteady := reportUsage(&r.table, before, after, float64(paced.operations))
@@ -64,15 +64,15 @@ func (r *runner) nodeProcessor(ctx context.Context) error {
 }
 
 // usageAfter waits, and returns the usage of the nodes. The records and the term are those of the first.
-func (c *cluster) usageAfter(ctx context.Context, wait time.Duration, nodes []*node) (usage, error) {
+func (c *cluster) usageAfter(ctx context.Context, wait time.Duration, nodes []*node) (clusterUsage, error) {
 	if err := pause(ctx, wait); err != nil {
-		return usage{}, err
+		return clusterUsage{}, err
 	}
-	u := usage{at: time.Now()}
+	u := clusterUsage{at: time.Now()}
 	for i, n := range nodes {
 		m, err := c.scrape(ctx, n)
 		if err != nil {
-			return usage{}, err
+			return clusterUsage{}, err
 		}
 		u.seconds = append(u.seconds, m.sum("process_cpu_seconds_total"))
 		if i == 0 {
@@ -84,15 +84,15 @@ func (c *cluster) usageAfter(ctx context.Context, wait time.Duration, nodes []*n
 
 // reportUsage adds the figures of a leader and two followers. It returns an error if they are not
 // those of whole lives of records at pacedRate.
-func reportUsage(to *figures, before, after usage, added float64) error {
+func reportUsage(to *figures, before, after clusterUsage, added float64) error {
 	each := func(node int) float64 { return 1e6 * (after.seconds[node] - before.seconds[node]) / added }
 	took := after.at.Sub(before.at).Seconds()
 	rate, removed := added/took, added-(after.records-before.records)
-	to.add("guarded operations", rate, perSecond, "for "+number(took, seconds))
+	to.add("guarded operations", rate, perSecond, "for "+withUnit(took, seconds))
 	to.add("records", after.records, whole, "")
 	to.add("records removed for each new one", removed/added, times, "")
 	to.add("processor time of the leader for a record", each(0), microseconds, "")
-	to.add("processor time of a follower for a record", max(each(1), each(2)), microseconds, "the other: "+number(min(each(1), each(2)), microseconds))
+	to.add("processor time of a follower for a record", max(each(1), each(2)), microseconds, "the other: "+withUnit(min(each(1), each(2)), microseconds))
 	switch {
 	case after.term != before.term:
 		return errors.New("there was an election during the measurement")
@@ -106,7 +106,7 @@ func reportUsage(to *figures, before, after usage, added float64) error {
 
 // reportCompaction compacts the whole state of a stopped node in this process, and adds what that costs.
 func (r *runner) reportCompaction(ctx context.Context, dir string) (err error) {
-	r.say("processor: compacting")
+	r.logf("processor: compacting")
 	s, err := openOffline(dir, func(err error) { panic(err) })
 	if err != nil {
 		return err
@@ -133,6 +133,6 @@ func (r *runner) reportCompaction(ctx context.Context, dir string) (err error) {
 	if written == 0 {
 		return errors.New("the compaction wrote nothing")
 	}
-	r.table.add("processor time of a compaction for each MB that it writes", ms(after-before)/written, milliseconds, "it wrote "+number(written, megabytes))
+	r.table.add("processor time of a compaction for each MB that it writes", ms(after-before)/written, milliseconds, "it wrote "+withUnit(written, megabytes))
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 
 func TestProcessorTimeIsThatOfOneNodeInASteadyState(t *testing.T) {
 	t.Parallel()
-	before := usage{seconds: []float64{5, 6, 7}, records: 1e6, term: 2}
+	before := clusterUsage{seconds: []float64{5, 6, 7}, records: 1e6, term: 2}
 	for _, tc := range []struct {
 		added, records, term float64
 		want                 string
@@ -19,7 +19,7 @@ func TestProcessorTimeIsThatOfOneNodeInASteadyState(t *testing.T) {
 		{5_000, 1e6, 2, "served 500 operations a second"},
 		{10_000, 1e6 + 4_000, 2, "10000 records were added, and 6000 removed"},
 	} {
-		after := usage{at: before.at.Add(10 * time.Second), seconds: []float64{8, 7, 9}, records: tc.records, term: tc.term}
+		after := clusterUsage{at: before.at.Add(10 * time.Second), seconds: []float64{8, 7, 9}, records: tc.records, term: tc.term}
 		var all figures
 		err := reportUsage(&all, before, after, tc.added)
 		if got := fmt.Sprint(all.markdown(), err); !strings.Contains(got, tc.want) {

@@ -14,43 +14,43 @@ import (
 	"github.com/onced/onced/tools/bench/setup"
 )
 
-// known are the parts, with their rounds. Each has a table of its own.
-var known = map[string]struct {
+// knownParts are the parts, with their rounds. Each has a table of its own.
+var knownParts = map[string]struct {
 	measure func(*runner, context.Context) error
 	rounds  int
 }{
-	"steady":    {(*runner).steadyState, 5},
-	"processor": {(*runner).nodeProcessor, 1},
-	"keeping":   {(*runner).keeping, 5},
-	"archive":   {(*runner).archive, 3},
-	"depth":     {(*runner).depth, 1},
-	"count":     {(*runner).count, 3},
-	"bytes":     {(*runner).bytes, 1},
-	"upkeep":    {(*runner).upkeep, 1},
-	"age":       {(*runner).age, 1},
-	"life":      {(*runner).life, 1},
+	"steady":    {(*runner).measureSteadyState, 5},
+	"processor": {(*runner).measureNodeCPU, 1},
+	"keeping":   {(*runner).measureKeepForever, 5},
+	"archive":   {(*runner).measureArchive, 3},
+	"depth":     {(*runner).measureDepth, 1},
+	"count":     {(*runner).measureByRecordCount, 3},
+	"bytes":     {(*runner).measureByStateSize, 1},
+	"upkeep":    {(*runner).measureMaintenance, 1},
+	"age":       {(*runner).measureAgeing, 1},
+	"life":      {(*runner).measureSoak, 1},
 }
 
 // Parts returns the names of all parts.
-func Parts() []string { return slices.Sorted(maps.Keys(known)) }
+func Parts() []string { return slices.Sorted(maps.Keys(knownParts)) }
 
 // Run measures those of the parts that are its own, and publishes their tables.
 func Run(ctx context.Context, o setup.Options, parts []string) (err error) {
 	for _, name := range parts {
-		part, ours := known[name]
+		part, ours := knownParts[name]
 		if ours && ctx.Err() == nil {
-			err = errors.Join(err, publish(ctx, o, name, part.rounds, part.measure))
+			err = errors.Join(err, measureAndPublish(ctx, o, name, part.rounds, part.measure))
 		}
 	}
 	return err
 }
 
-// publish measures one table, with --against once for each build.
-func publish(ctx context.Context, o setup.Options, name string, rounds int, measure func(*runner, context.Context) error) error {
+// measureAndPublish measures one table, with --against once for each build.
+func measureAndPublish(ctx context.Context, o setup.Options, name string, rounds int, measure func(*runner, context.Context) error) error {
 	began := time.Now()
 	o.Rounds = cmp.Or(o.Rounds, rounds)
 	ours, err := measureBuild(ctx, o, o.Onced, measure)
-	if errors.Is(err, errOnlyMade) {
+	if errors.Is(err, errMakeOnly) {
 		return nil
 	}
 
@@ -58,7 +58,7 @@ func publish(ctx context.Context, o setup.Options, name string, rounds int, meas
 	if err == nil && o.Against != "" {
 		var theirs figures
 		theirs, err = measureBuild(ctx, o, o.Against, measure)
-		body = ours.against(theirs)
+		body = ours.markdownAgainst(theirs)
 	}
 
 	load := fmt.Sprintf("; default settings unless a line says otherwise; key 40 bytes, response 64. Medians of %d", o.Rounds)
@@ -66,7 +66,7 @@ func publish(ctx context.Context, o setup.Options, name string, rounds int, meas
 		load = "" // their sections describe their loads and settings
 	}
 	if name == "life" && o.Document != "" && err == nil {
-		body += "\n" + lifePicture
+		body += "\n" + soakChartLink
 	}
 	setting := fmt.Sprintf("Measured %s at `%s`, in %s: %s. Callers and nodes share this machine%s.\n\n",
 		began.UTC().Format(time.DateOnly), o.Commit, time.Since(began).Round(time.Second), o.Machine, load)
@@ -80,7 +80,7 @@ func publish(ctx context.Context, o setup.Options, name string, rounds int, meas
 func measureBuild(ctx context.Context, o setup.Options, onced string, measure func(*runner, context.Context) error) (figures, error) {
 	o.Onced = onced
 	r := &runner{Options: o, plan: planOf(o), began: time.Now()}
-	defer r.end()
+	defer r.cleanUp()
 	err := measure(r, ctx)
 	return r.table, err
 }

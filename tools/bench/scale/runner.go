@@ -14,33 +14,33 @@ import (
 
 // plan says what is measured, and how much of it.
 type plan struct {
-	turning  int   // records of the steady state
-	thin     int   // records of the part count
-	heavy    int   // records of the part bytes
-	archived int   // records of the part archive
-	modelled []int // records of the models of the part depth
-	hourly   int   // records of the model of the part archive
-	tended   int   // records of the cluster under maintenance
+	steadyRecords      int   // records of the steady state
+	thinRecords        int   // records of the part count
+	fullRecords        int   // records of the part bytes
+	archiveRecords     int   // records of the part archive
+	modelSizes         []int // records of the models of the part depth
+	archiveModelSize   int   // records of the model of the part archive
+	maintenanceRecords int   // records of the cluster under maintenance
 
-	turn   time.Duration // the usual length of a measurement under load
-	warmup time.Duration // before each turn
+	turnLength time.Duration // the usual length of a measurement under load
+	warmup     time.Duration // before each turn
 }
 
 var (
 	fullPlan = plan{
-		turning: 2_000_000, tended: 20_000_000,
-		thin: 700_000_000, heavy: 40_000_000, archived: 1_500_000, modelled: []int{modelOfThousand}, hourly: modelOfThousand,
-		warmup: 2 * time.Second, turn: 10 * time.Second,
+		steadyRecords: 2_000_000, maintenanceRecords: 20_000_000,
+		thinRecords: 700_000_000, fullRecords: 40_000_000, archiveRecords: 1_500_000, modelSizes: []int{modelRecords}, archiveModelSize: modelRecords,
+		warmup: 2 * time.Second, turnLength: 10 * time.Second,
 	}
 	quickPlan = plan{
-		turning: leastPrepared, tended: 5 * leastPrepared,
-		thin: leastPrepared, heavy: leastPrepared, archived: leastPrepared, modelled: []int{leastPrepared}, hourly: leastPrepared,
-		warmup: 500 * time.Millisecond, turn: 2 * time.Second,
+		steadyRecords: minRecords, maintenanceRecords: 5 * minRecords,
+		thinRecords: minRecords, fullRecords: minRecords, archiveRecords: minRecords, modelSizes: []int{minRecords}, archiveModelSize: minRecords,
+		warmup: 500 * time.Millisecond, turnLength: 2 * time.Second,
 	}
 )
 
-// clients is the number of clients at saturation.
-const clients = 64
+// saturatingClients is the number of clients at saturation.
+const saturatingClients = 64
 
 func planOf(o setup.Options) plan {
 	p := fullPlan
@@ -48,11 +48,11 @@ func planOf(o setup.Options) plan {
 		p = quickPlan
 	}
 	if o.Records != nil {
-		most := max(leastPrepared, slices.Max(o.Records))
-		p.turning, p.tended = most, most
-		p.thin, p.heavy, p.archived, p.modelled = most, most, most, nil
+		most := max(minRecords, slices.Max(o.Records))
+		p.steadyRecords, p.maintenanceRecords = most, most
+		p.thinRecords, p.fullRecords, p.archiveRecords, p.modelSizes = most, most, most, nil
 		for _, records := range o.Records {
-			p.modelled = append(p.modelled, max(leastPrepared, records))
+			p.modelSizes = append(p.modelSizes, max(minRecords, records))
 		}
 	}
 	return p
@@ -68,8 +68,8 @@ type runner struct {
 	table    figures
 }
 
-// end stops everything that is running, and removes the data that is not to be kept.
-func (r *runner) end() {
+// cleanUp stops everything that is running, and removes the data that is not to be kept.
+func (r *runner) cleanUp() {
 	for _, c := range r.clusters {
 		c.Kill()
 		if strings.HasPrefix(c.Dir, r.Dir) {
@@ -78,14 +78,14 @@ func (r *runner) end() {
 	}
 }
 
-// drop stops a cluster that is no longer needed.
-func (r *runner) drop(c *cluster) error {
+// removeCluster stops a cluster that is no longer needed.
+func (r *runner) removeCluster(c *cluster) error {
 	r.clusters = slices.DeleteFunc(r.clusters, func(x *cluster) bool { return x == c })
 	return c.remove()
 }
 
-// say prints the progress.
-func (r *runner) say(format string, args ...any) {
+// logf prints the progress.
+func (r *runner) logf(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "%6.1fs  %s\n", time.Since(r.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
@@ -101,4 +101,4 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-var errNothing = errors.New("no operation was done")
+var errNoOperations = errors.New("no operation was done")

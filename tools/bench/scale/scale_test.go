@@ -46,12 +46,12 @@ func TestNumber(t *testing.T) {
 		{0.01234, seconds, "0.0123 s"},
 		{286, megabytes, "286 MB"},
 	} {
-		if got := number(tc.v, tc.u); got != tc.want {
+		if got := withUnit(tc.v, tc.u); got != tc.want {
 			t.Errorf("formatting %v with the unit %q = %s, want %s", tc.v, tc.u, got, tc.want)
 		}
 	}
 	for n, want := range map[int]string{10_000: "10k", 1_000_000: "1M", 2_500_000: "2.5M", 1234: "1234"} {
-		if got := sized(n); got != want {
+		if got := shortCount(n); got != want {
 			t.Errorf("short form of %d = %s, want %s", n, got, want)
 		}
 	}
@@ -61,14 +61,14 @@ func TestCalls(t *testing.T) {
 	t.Parallel()
 	t0 := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	at := func(ms int) time.Time { return t0.Add(time.Duration(ms) * time.Millisecond) }
-	k := &calls{}
+	calls := &callLog{}
 	for _, c := range []struct {
 		began, took int
 		err         error
 	}{{0, 10, nil}, {95, 10, nil}, {150, 5, nil}, {195, 40, nil}, {300, 7, nil}, {310, 1, errors.New("no")}} {
-		k.all = append(k.all, call{at(c.began), time.Duration(c.took) * time.Millisecond, c.err})
+		calls.all = append(calls.all, timedCall{at(c.began), time.Duration(c.took) * time.Millisecond, c.err})
 	}
-	during, beside, failed := k.split([]span{{at(100), at(200)}})
+	during, beside, failed := calls.splitLatencies([]timeSpan{{at(100), at(200)}})
 	if len(during) != 3 || len(beside) != 2 || failed != 1 {
 		t.Errorf("calls in the span = %v, outside = %v, failed = %d, want 3, 2 and 1 calls", during, beside, failed)
 	}
@@ -82,7 +82,7 @@ func TestFiguresAgainstAnotherBuild(t *testing.T) {
 	theirs.add("worst", 6, seconds, "")
 	theirs.add("worst", 2, seconds, "")
 	const want = "| worst | 3 s | 6 s | 0.5x |\n| only here | 1 | – | – |\n| worst | 8 s | 2 s | 4x |\n"
-	if got := ours.against(theirs); !strings.HasSuffix(got, want) {
+	if got := ours.markdownAgainst(theirs); !strings.HasSuffix(got, want) {
 		t.Errorf("table against another build:\n%swant at its end:\n%s", got, want)
 	}
 }

@@ -18,16 +18,16 @@ const dueShare = 0.35
 // noBackups keeps a node that has joined from writing its first backup during a measurement.
 const noBackups = "--backup-dir="
 
-// steadyState measures three nodes that remove as many records as they add. Each of their
+// measureSteadyState measures three nodes that remove as many records as they add. Each of their
 // turns lasts until they have removed all that is due, and have as many records as before.
-func (r *runner) steadyState(ctx context.Context) error {
-	trial, err := r.young(ctx, 3, r.turn/4)
+func (r *runner) measureSteadyState(ctx context.Context) error {
+	trial, err := r.measureEmptyCluster(ctx, 3, r.turnLength/4)
 	if err != nil {
 		return err
 	}
 	due := dueShare * trial.rate()
-	size := r.turning + int(2*due*r.turn.Seconds()) // it dips by what became due during a pause
-	c, err := r.newTurning(ctx, size, due)
+	size := r.steadyRecords + int(2*due*r.turnLength.Seconds()) // it dips by what became due during a pause
+	c, err := r.startSteadyCluster(ctx, size, due)
 	if err != nil {
 		return err
 	}
@@ -35,72 +35,72 @@ func (r *runner) steadyState(ctx context.Context) error {
 	fewest := float64(size)
 	restored := func(took time.Duration, m metrics) (bool, error) {
 		records, lag := m.sum("onced_records"), m.sum("onced_sweep_lag_seconds")
-		if fewest = min(fewest, records); took > 30*r.turn {
+		if fewest = min(fewest, records); took > 30*r.turnLength {
 			return false, fmt.Errorf("no steady state after %s: %.0f records of %d, and the sweeps are %.0f s behind", took.Round(time.Second), records, size, lag)
 		}
 		return records >= float64(size) && lag < 1, nil
 	}
 
-	r.say("steady: warming up")
-	first, err := c.takeTurn(ctx, newKeys, 0, restored)
+	r.logf("steady: warming up")
+	first, err := c.measureTurn(ctx, callNewKey, 0, restored)
 	if err != nil {
 		return err
 	}
 
 	fewest = float64(size)
-	var k rounds
+	var pairs pairedTurns
 	for range r.Rounds {
-		young, err := r.youngTurn(ctx, c, r.turn)
+		empty, err := r.pauseAndMeasureEmpty(ctx, c, r.turnLength)
 		if err != nil {
 			return err
 		}
-		old, err := c.takeTurn(ctx, newKeys, 0, restored)
+		old, err := c.measureTurn(ctx, callNewKey, 0, restored)
 		if err != nil {
 			return err
 		}
-		k.add(r, old, young)
+		pairs.add(r, old, empty)
 	}
 
-	last, added := k.old[len(k.old)-1].last, float64(together(k.old).operations)
+	last, added := pairs.old[len(pairs.old)-1].last, float64(sumTurns(pairs.old).operations)
 	removed := added - (last.sum("onced_records") - first.last.sum("onced_records"))
-	k.report(&r.table)
-	r.table.add("records", float64(size), whole, "at the end of each turn; never fewer than "+number(fewest, whole))
+	pairs.report(&r.table)
+	r.table.add("records", float64(size), whole, "at the end of each turn; never fewer than "+withUnit(fewest, whole))
 	r.table.add("added in all turns", added, whole, "")
 	r.table.add("removed in them", removed, whole, fmt.Sprintf("at the end the sweeps are %.1f s behind", last.sum("onced_sweep_lag_seconds")))
-	r.table.add("state of a node on the disk", last.sum("onced_state_bytes")/1e6, megabytes, "before the first turn: "+number(first.last.sum("onced_state_bytes")/1e6, megabytes))
+	r.table.add("state of a node on the disk", last.sum("onced_state_bytes")/1e6, megabytes, "before the first turn: "+withUnit(first.last.sum("onced_state_bytes")/1e6, megabytes))
 	if err := r.reportMemory(c); err != nil {
 		return err
 	}
 
 	// The last poll of a turn comes a little late.
-	if fewest < float64(r.turning) || added-removed > together(k.old).rate() {
-		return fmt.Errorf("that was no steady state of %d records", r.turning)
+	if fewest < float64(r.steadyRecords) || added-removed > sumTurns(pairs.old).rate() {
+		return fmt.Errorf("that was no steady state of %d records", r.steadyRecords)
 	}
 	return nil
 }
 
-// newTurning starts three nodes with size records, of which so many become due each second.
-func (r *runner) newTurning(ctx context.Context, size int, due float64) (*cluster, error) {
-	return r.joinTurning(ctx, history{rate: due, ttl: lifetime(size, due)})
+// startSteadyCluster starts three nodes with size records, of which so many become due each second.
+func (r *runner) startSteadyCluster(ctx context.Context, size int, due float64) (*cluster, error) {
+	return r.startClusterWithHistory(ctx, loadHistory{rate: due, ttl: recordLifetime(size, due)})
 }
 
-// joinTurning starts three nodes with the state that h leaves.
-func (r *runner) joinTurning(ctx context.Context, h history) (*cluster, error) {
-	c, err := r.beginTurning(ctx, h)
-	r.say("steady: the other nodes join")
+// startClusterWithHistory starts three nodes with the state that h leaves.
+func (r *runner) startClusterWithHistory(ctx context.Context, h loadHistory) (*cluster, error) {
+	c, err := r.startNodeWithHistory(ctx, h)
+	r.logf("steady: the other nodes join")
 	for i := 1; i < 3 && err == nil; i++ {
 		err = c.join(ctx, c.Members[i])
 	}
 	return c, err
 }
 
-// lifetime returns for how long records are kept, if there are so many at that rate.
-func lifetime(size int, rate float64) time.Duration {
+// recordLifetime returns for how long records are kept, if there are so many at that rate.
+func recordLifetime(size int, rate float64) time.Duration {
 	return time.Duration(float64(size) / rate * float64(time.Second))
 }
 
-// history is what a cluster has been doing for longer than it keeps a record.
-type history struct {
+// loadHistory is what a cluster has been doing for longer than it keeps a record.
+type loadHistory struct {
 	rate           float64 // operations a second
 	ttl, retention time.Duration
 
@@ -108,21 +108,21 @@ type history struct {
 	keepForever bool // it needs newestLevel
 }
 
-// beginTurning lays out three nodes, and starts the first with the state that h leaves.
-func (r *runner) beginTurning(ctx context.Context, h history) (*cluster, error) {
-	c, err := r.layOut(3, noBackups)
+// startNodeWithHistory lays out three nodes, and starts the first with the state that h leaves.
+func (r *runner) startNodeWithHistory(ctx context.Context, h loadHistory) (*cluster, error) {
+	c, err := r.planCluster(3, noBackups)
 	if err != nil {
 		return nil, err
 	}
 	first := c.Members[0]
 	first.Arguments = first.Args("--cluster", first.ID+"="+first.Peer)
 	kept := h.ttl + h.retention
-	r.say("making %s records that are kept for %s", number(h.rate*kept.Seconds(), whole), kept.Round(time.Second))
+	r.logf("making %s records that are kept for %s", withUnit(h.rate*kept.Seconds(), whole), kept.Round(time.Second))
 	from := time.Now().Add(-kept - h.ttl/3)
-	if err := createNode(first, from); err != nil {
+	if err := createNodeData(first, from); err != nil {
 		return nil, err
 	}
-	err = changeNode(first, func(w *writer, s *storage.States) error { return h.write(ctx, w, s, from) })
+	err = changeNodeState(first, func(w *stateWriter, s *storage.States) error { return h.write(ctx, w, s, from) })
 	if err != nil {
 		return nil, err
 	}
@@ -131,12 +131,12 @@ func (r *runner) beginTurning(ctx context.Context, h history) (*cluster, error) 
 
 // write gives a state the history from a time in the past until now, with the sweeps and
 // purges of a node.
-func (h history) write(ctx context.Context, w *writer, s *storage.States, from time.Time) error {
-	filling := w.m.Fill() // without a filter, each new key is looked up in the tables
-	if _, err := filling.Run(func() bool { return false }); err != nil {
+func (h loadHistory) write(ctx context.Context, w *stateWriter, s *storage.States, from time.Time) error {
+	filter := w.m.Fill() // without a filter, each new key is looked up in the tables
+	if _, err := filter.Run(func() bool { return false }); err != nil {
 		return err
 	}
-	w.m.Filled(filling)
+	w.m.Filled(filter)
 	err := w.setPolicy(from, h.ttl, h.retention)
 	if err == nil && h.newestLevel {
 		err = w.apply(from, &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level},

@@ -30,8 +30,8 @@ type figure struct {
 	note  string
 }
 
-// number returns v with three significant digits and its unit.
-func number(v float64, u unit) string {
+// withUnit returns v with three significant digits and its unit.
+func withUnit(v float64, u unit) string {
 	switch u {
 	case whole:
 		return table.Whole(v)
@@ -51,34 +51,34 @@ func (all *figures) add(what string, value float64, u unit, note string) {
 func (all figures) markdown() string {
 	t := table.New("figure", "measured:", "note")
 	for _, f := range all {
-		t.Add(f.what, number(f.value, f.unit), f.note)
+		t.Add(f.what, withUnit(f.value, f.unit), f.note)
 	}
 	return t.String()
 }
 
-// against returns the table with the figures of another build. A figure's name may repeat.
-func (all figures) against(others figures) string {
+// markdownAgainst returns the table with the figures of another build. A figure's name may repeat.
+func (all figures) markdownAgainst(others figures) string {
 	others = slices.Clone(others)
 	t := table.New("figure", "this build:", "the other:", "ratio:")
 	for _, f := range all {
 		theirs, ratio := "–", "–"
 		at := slices.IndexFunc(others, func(other figure) bool { return other.what == f.what })
 		if at >= 0 {
-			theirs = number(others[at].value, f.unit)
+			theirs = withUnit(others[at].value, f.unit)
 			if others[at].value != 0 {
-				ratio = number(f.value/others[at].value, times)
+				ratio = withUnit(f.value/others[at].value, times)
 			}
 			others = slices.Delete(others, at, at+1)
 		}
-		t.Add(f.what, number(f.value, f.unit), theirs, ratio)
+		t.Add(f.what, withUnit(f.value, f.unit), theirs, ratio)
 	}
 	return t.String()
 }
 
 func ms(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// sized returns a number of records in a short form: 10k, 1M.
-func sized(n int) string {
+// shortCount returns a number of records in a short form: 10k, 1M.
+func shortCount(n int) string {
 	switch {
 	case n >= 1_000_000 && n%100_000 == 0:
 		return fmt.Sprintf("%gM", float64(n)/1e6)

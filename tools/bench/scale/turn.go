@@ -12,20 +12,20 @@ import (
 	"github.com/onced/onced/tools/bench/table"
 )
 
-// turn is what callers that share a Go client got from a cluster.
-type turn struct {
+// turnResult is what callers that share a Go client got from a cluster.
+type turnResult struct {
 	operations int64
 	took       time.Duration
 	latencies  []time.Duration
-	processor  float64 // seconds of all nodes
+	cpuSeconds float64 // seconds of all nodes
 	last       metrics // of the first node
 }
 
-func (t turn) rate() float64 { return float64(t.operations) / t.took.Seconds() }
-func (t turn) p99() float64  { return ms(table.Quantile(t.latencies, 0.99)) }
+func (t turnResult) rate() float64 { return float64(t.operations) / t.took.Seconds() }
+func (t turnResult) p99() float64  { return ms(table.Quantile(t.latencies, 0.99)) }
 
-// work is what a caller repeats.
-type work func(context.Context, *client.Client) error
+// callerWork is what a caller repeats.
+type callerWork func(context.Context, *client.Client) error
 
 // call makes the call, and checks its result and how often its work ran.
 func (o operation) call(ctx context.Context, c *client.Client, wantRuns int) error {
@@ -40,55 +40,57 @@ func (o operation) call(ctx context.Context, c *client.Client, wantRuns int) err
 	return err
 }
 
-func newKeys(ctx context.Context, c *client.Client) error { return freshOperation(0).call(ctx, c, 1) }
+func callNewKey(ctx context.Context, c *client.Client) error {
+	return freshOperation(0).call(ctx, c, 1)
+}
 
-// ending says whether a turn is over, by its length and the metrics of the first node.
-type ending func(time.Duration, metrics) (bool, error)
+// endCondition says whether a turn is over, by its length and the metrics of the first node.
+type endCondition func(time.Duration, metrics) (bool, error)
 
-func lasting(d time.Duration) ending {
+func endAfter(d time.Duration) endCondition {
 	return func(took time.Duration, _ metrics) (bool, error) { return took >= d, nil }
 }
 
-// takeTurn saturates c. The turn begins when the first call has succeeded and warmup has
+// measureTurn saturates c. The turn begins when the first call has succeeded and warmup has
 // passed. It fails if a call does.
-func (c *cluster) takeTurn(ctx context.Context, do work, warmup time.Duration, over ending) (t turn, err error) {
-	var measured span
-	k, err := c.beside(ctx, bench.Load{Clients: clients}, do, func(ctx context.Context) (err error) {
+func (c *cluster) measureTurn(ctx context.Context, do callerWork, warmup time.Duration, over endCondition) (t turnResult, err error) {
+	var measured timeSpan
+	calls, err := c.runUnderLoad(ctx, bench.Load{Clients: saturatingClients}, do, func(ctx context.Context) (err error) {
 		if err := pause(ctx, warmup); err != nil {
 			return err
 		}
-		t, measured, err = c.watch(ctx, over)
+		t, measured, err = c.awaitTurnEnd(ctx, over)
 		return err
 	})
-	if err := errors.Join(err, k.firstFailure()); err != nil {
+	if err := errors.Join(err, calls.firstFailure()); err != nil {
 		return t, err
 	}
-	err = t.count(k, measured)
+	err = t.addCalls(calls, measured)
 	return t, err
 }
 
-// beside lets callers that share a Go client repeat their work while meanwhile runs. That begins
+// runUnderLoad lets callers that share a Go client repeat their work while meanwhile runs. That begins
 // when the first call has succeeded.
-func (c *cluster) beside(ctx context.Context, load bench.Load, do work, meanwhile func(context.Context) error, options ...client.Option) (*calls, error) {
+func (c *cluster) runUnderLoad(ctx context.Context, load bench.Load, do callerWork, meanwhile func(context.Context) error, options ...client.Option) (*callLog, error) {
 	options = append(options, client.WithEndpoints(c.urls()...))
 	if c.token != "" {
 		options = append(options, client.WithCAFile(c.CAFile), client.WithToken(c.token))
 	}
 	shared, err := client.New(options...)
 	if err != nil {
-		return &calls{}, err
+		return &callLog{}, err
 	}
 	defer shared.Close()
 	if err := do(ctx, shared); err != nil {
-		return &calls{}, err
+		return &callLog{}, err
 	}
-	load.Start = always(func(ctx context.Context) (int, error) { return 1, do(ctx, shared) })
-	return during(ctx, load, meanwhile)
+	load.Start = sameOpForAll(func(ctx context.Context) (int, error) { return 1, do(ctx, shared) })
+	return runLoadDuring(ctx, load, meanwhile)
 }
 
-// count adds the calls that ended in the measured time.
-func (t *turn) count(k *calls, measured span) error {
-	for _, call := range k.all {
+// addCalls adds the calls that ended in the measured time.
+func (t *turnResult) addCalls(calls *callLog, measured timeSpan) error {
+	for _, call := range calls.all {
 		ended := call.began.Add(call.took)
 		if ended.After(measured.from) && ended.Before(measured.to) {
 			t.operations++
@@ -96,14 +98,14 @@ func (t *turn) count(k *calls, measured span) error {
 		}
 	}
 	if t.operations == 0 {
-		return errNothing
+		return errNoOperations
 	}
 	return nil
 }
 
-// watch waits until the turn is over, and returns what the nodes say of it, and its time.
-func (c *cluster) watch(ctx context.Context, over ending) (t turn, measured span, err error) {
-	used, err := c.processor(ctx)
+// awaitTurnEnd waits until the turn is over, and returns what the nodes say of it, and its time.
+func (c *cluster) awaitTurnEnd(ctx context.Context, over endCondition) (t turnResult, measured timeSpan, err error) {
+	used, err := c.cpuSeconds(ctx)
 	measured.from = time.Now()
 	for ends := false; !ends && err == nil; {
 		err = pause(ctx, 250*time.Millisecond)
@@ -119,12 +121,12 @@ func (c *cluster) watch(ctx context.Context, over ending) (t turn, measured span
 	if err != nil {
 		return t, measured, err
 	}
-	t.processor, err = c.processor(ctx)
-	t.processor -= used
+	t.cpuSeconds, err = c.cpuSeconds(ctx)
+	t.cpuSeconds -= used
 	return t, measured, err
 }
 
-func (c *cluster) processor(ctx context.Context) (seconds float64, err error) {
+func (c *cluster) cpuSeconds(ctx context.Context) (seconds float64, err error) {
 	for _, n := range c.Members {
 		m, err := c.scrape(ctx, n)
 		if err != nil {
@@ -135,23 +137,23 @@ func (c *cluster) processor(ctx context.Context) (seconds float64, err error) {
 	return seconds, nil
 }
 
-// youngTurn measures a new cluster of as many nodes as old has. Those are stopped meanwhile,
+// pauseAndMeasureEmpty measures a new cluster of as many nodes as old has. Those are stopped meanwhile,
 // so they can neither disturb it nor catch up with their sweeps and compactions.
-func (r *runner) youngTurn(ctx context.Context, old *cluster, length time.Duration) (turn, error) {
+func (r *runner) pauseAndMeasureEmpty(ctx context.Context, old *cluster, length time.Duration) (turnResult, error) {
 	if err := old.signal(syscall.SIGSTOP); err != nil {
-		return turn{}, err
+		return turnResult{}, err
 	}
-	t, err := r.young(ctx, len(old.Members), length)
+	t, err := r.measureEmptyCluster(ctx, len(old.Members), length)
 	return t, errors.Join(err, old.signal(syscall.SIGCONT))
 }
 
-func (r *runner) young(ctx context.Context, nodes int, length time.Duration) (turn, error) {
-	c, err := r.newCluster(ctx, nodes)
+func (r *runner) measureEmptyCluster(ctx context.Context, nodes int, length time.Duration) (turnResult, error) {
+	c, err := r.startCluster(ctx, nodes)
 	if err != nil {
-		return turn{}, err
+		return turnResult{}, err
 	}
-	t, err := c.takeTurn(ctx, newKeys, r.warmup, lasting(length))
-	return t, errors.Join(err, r.drop(c))
+	t, err := c.measureTurn(ctx, callNewKey, r.warmup, endAfter(length))
+	return t, errors.Join(err, r.removeCluster(c))
 }
 
 func (c *cluster) signal(s syscall.Signal) (err error) {
@@ -161,22 +163,22 @@ func (c *cluster) signal(s syscall.Signal) (err error) {
 	return err
 }
 
-// rounds has the turns of an old cluster, and of an empty one before each.
-type rounds struct{ old, young []turn }
+// pairedTurns has the turns of an old cluster, and of an empty one before each.
+type pairedTurns struct{ old, empty []turnResult }
 
-func (k *rounds) add(r *runner, old, young turn) {
-	k.old, k.young = append(k.old, old), append(k.young, young)
-	r.say("%.0f a second with p99 %.1f ms for %.1f s; young: %.0f with %.1f ms", old.rate(), old.p99(), old.took.Seconds(), young.rate(), young.p99())
+func (pairs *pairedTurns) add(r *runner, old, empty turnResult) {
+	pairs.old, pairs.empty = append(pairs.old, old), append(pairs.empty, empty)
+	r.logf("%.0f a second with p99 %.1f ms for %.1f s; young: %.0f with %.1f ms", old.rate(), old.p99(), old.took.Seconds(), empty.rate(), empty.p99())
 }
 
-func (k *rounds) ratios() (all []float64) {
-	for i, old := range k.old {
-		all = append(all, old.rate()/k.young[i].rate())
+func (pairs *pairedTurns) ratios() (all []float64) {
+	for i, old := range pairs.old {
+		all = append(all, old.rate()/pairs.empty[i].rate())
 	}
 	return all
 }
 
-func medianOf(turns []turn, figure func(turn) float64) float64 {
+func medianOf(turns []turnResult, figure func(turnResult) float64) float64 {
 	var all []float64
 	for _, t := range turns {
 		all = append(all, figure(t))
@@ -184,20 +186,20 @@ func medianOf(turns []turn, figure func(turn) float64) float64 {
 	return table.Median(all)
 }
 
-func together(turns []turn) (all turn) {
+func sumTurns(turns []turnResult) (all turnResult) {
 	for _, t := range turns {
-		all.operations, all.took, all.processor = all.operations+t.operations, all.took+t.took, all.processor+t.processor
+		all.operations, all.took, all.cpuSeconds = all.operations+t.operations, all.took+t.took, all.cpuSeconds+t.cpuSeconds
 	}
 	return all
 }
 
 // report adds the figures of both clusters to a table.
-func (k *rounds) report(to *figures) {
-	old, young, ratios := together(k.old), together(k.young), k.ratios()
-	each := func(t turn) float64 { return 1e6 * t.processor / float64(t.operations) }
-	to.add("guarded operations", medianOf(k.old, turn.rate), perSecond, "young: "+number(medianOf(k.young, turn.rate), perSecond))
+func (pairs *pairedTurns) report(to *figures) {
+	old, empty, ratios := sumTurns(pairs.old), sumTurns(pairs.empty), pairs.ratios()
+	each := func(t turnResult) float64 { return 1e6 * t.cpuSeconds / float64(t.operations) }
+	to.add("guarded operations", medianOf(pairs.old, turnResult.rate), perSecond, "young: "+withUnit(medianOf(pairs.empty, turnResult.rate), perSecond))
 	to.add("against a young cluster", table.Median(ratios), times, "rounds: "+table.Range(ratios))
-	to.add("the same over all rounds", old.rate()/young.rate(), times, "compactions come in bursts, which a median may miss")
-	to.add("p99", medianOf(k.old, turn.p99), milliseconds, "young: "+number(medianOf(k.young, turn.p99), milliseconds))
-	to.add("processor time of an operation", each(old), microseconds, "of all nodes; young: "+number(each(young), microseconds))
+	to.add("the same over all rounds", old.rate()/empty.rate(), times, "compactions come in bursts, which a median may miss")
+	to.add("p99", medianOf(pairs.old, turnResult.p99), milliseconds, "young: "+withUnit(medianOf(pairs.empty, turnResult.p99), milliseconds))
+	to.add("processor time of an operation", each(old), microseconds, "of all nodes; young: "+withUnit(each(empty), microseconds))
 }

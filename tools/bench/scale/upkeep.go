@@ -15,22 +15,22 @@ import (
 )
 
 const (
-	// upkeepRate is what one cluster should carry around the clock, in operations a second.
-	upkeepRate = 2000
-	// upkeepCallers keep that rate while a call takes half a second.
-	upkeepCallers = 1000
+	// maintenanceRate is what one cluster should carry around the clock, in operations a second.
+	maintenanceRate = 2000
+	// maintenanceCallers keep that rate while a call takes half a second.
+	maintenanceCallers = 1000
 )
 
-// upkeep measures what operators do to three nodes that remove as many records as they add. As
+// measureMaintenance measures what operators do to three nodes that remove as many records as they add. As
 // under the default policy, one record in eight has its response.
-func (r *runner) upkeep(ctx context.Context) error {
-	kept := lifetime(r.tended, upkeepRate)
-	c, err := r.beginTurning(ctx, history{rate: upkeepRate, ttl: kept / 8, retention: kept / 8 * 7})
+func (r *runner) measureMaintenance(ctx context.Context) error {
+	kept := recordLifetime(r.maintenanceRecords, maintenanceRate)
+	c, err := r.startNodeWithHistory(ctx, loadHistory{rate: maintenanceRate, ttl: kept / 8, retention: kept / 8 * 7})
 	if err != nil {
 		return err
 	}
 
-	var meters []*meter
+	var proxies []*countingProxy
 	var joined time.Duration
 	for _, n := range c.Members[1:] {
 		port, err := localcluster.FreePorts(1)
@@ -38,26 +38,26 @@ func (r *runner) upkeep(ctx context.Context) error {
 			return err
 		}
 		behind := fmt.Sprint("127.0.0.1:", port)
-		m, err := newMeter(n.Peer, behind)
+		proxy, err := startCountingProxy(n.Peer, behind)
 		if err != nil {
 			return err
 		}
-		defer m.Close()
+		defer proxy.Close()
 
 		began := time.Now()
 		if err := c.join(ctx, n, "--peer-addr", behind, "--peer-advertise", n.Peer); err != nil {
 			return err
 		}
-		meters, joined = append(meters, m), time.Since(began)
-		r.say("upkeep: %s joined in %.0f s", n.ID, joined.Seconds())
+		proxies, joined = append(proxies, proxy), time.Since(began)
+		r.logf("upkeep: %s joined in %.0f s", n.ID, joined.Seconds())
 	}
 	r.table.add("a new node joins", joined.Seconds(), seconds, "from its start to its vote, without load")
 
-	var whileTended span
-	k, err := c.beside(ctx, bench.Load{Clients: upkeepCallers, Rate: upkeepRate}, newKeys, func(ctx context.Context) error {
-		whileTended.from = time.Now()
-		defer func() { whileTended.to = time.Now() }()
-		if err := r.absence(ctx, c, meters[0], meters[1]); err != nil {
+	var measured timeSpan
+	calls, err := c.runUnderLoad(ctx, bench.Load{Clients: maintenanceCallers, Rate: maintenanceRate}, callNewKey, func(ctx context.Context) error {
+		measured.from = time.Now()
+		defer func() { measured.to = time.Now() }()
+		if err := r.measureCatchUp(ctx, c, proxies[0], proxies[1]); err != nil {
 			return err
 		}
 		return r.rollingRestart(ctx, c)
@@ -66,18 +66,18 @@ func (r *runner) upkeep(ctx context.Context) error {
 		return err
 	}
 
-	if err := r.reportUpkeep(ctx, c, k, whileTended); err != nil {
+	if err := r.reportMaintenance(ctx, c, calls, measured); err != nil {
 		return err
 	}
 	return r.backUpAndRestore(ctx, c)
 }
 
-// absence kills the third node, and starts it again later. The first leads meanwhile.
-func (r *runner) absence(ctx context.Context, c *cluster, staying, leaving *meter) error {
-	if err := pause(ctx, r.turn); err != nil {
+// measureCatchUp kills the third node, and starts it again later. The first leads meanwhile.
+func (r *runner) measureCatchUp(ctx context.Context, c *cluster, staying, leaving *countingProxy) error {
+	if err := pause(ctx, r.turnLength); err != nil {
 		return err
 	}
-	if err := c.leadAt(ctx, c.Members[0]); err != nil {
+	if err := c.moveLeaderTo(ctx, c.Members[0]); err != nil {
 		return err
 	}
 	term, err := c.term(ctx)
@@ -85,10 +85,10 @@ func (r *runner) absence(ctx context.Context, c *cluster, staying, leaving *mete
 		return err
 	}
 
-	n, away := c.Members[2], 30*r.turn
+	n, away := c.Members[2], 30*r.turnLength
 	n.Kill()
 	logBefore, sentBefore := staying.sent.Load(), leaving.sent.Load()
-	r.say("upkeep: %s is away for %s", n.ID, away)
+	r.logf("upkeep: %s is away for %s", n.ID, away)
 	if err := pause(ctx, away); err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (r *runner) absence(ctx context.Context, c *cluster, staying, leaving *mete
 	if err := c.Start(ctx, n); err != nil {
 		return err
 	}
-	if err := c.awaitSpare(ctx, c.Members[1]); err != nil {
+	if err := c.awaitSafeToStop(ctx, c.Members[1]); err != nil {
 		return err
 	}
 
@@ -105,39 +105,39 @@ func (r *runner) absence(ctx context.Context, c *cluster, staying, leaving *mete
 	r.table.add("a node that was away for "+away.String()+" counts again", time.Since(began).Seconds(), seconds, "from its start, under load")
 	after, err := c.term(ctx)
 	if after == term { // a follower that leads is sent nothing
-		r.table.add("bytes sent to it, against the follower that stayed", sent/log, times, number(sent/1e6, megabytes)+", from its end until then")
+		r.table.add("bytes sent to it, against the follower that stayed", sent/log, times, withUnit(sent/1e6, megabytes)+", from its end until then")
 	}
 	r.table.add("elections meanwhile", after-term, whole, "")
 	return err
 }
 
-func (c *cluster) leadAt(ctx context.Context, n *node) error {
+func (c *cluster) moveLeaderTo(ctx context.Context, n *node) error {
 	leader, _, err := c.Leader(ctx)
 	if err != nil || leader == n {
 		return err
 	}
-	return c.run(ctx, "leader", "move", n.ID, "--endpoints", leader.URL)
+	return c.runOnced(ctx, "leader", "move", n.ID, "--endpoints", leader.URL)
 }
 
 func (r *runner) rollingRestart(ctx context.Context, c *cluster) error {
 	began := time.Now()
 	for i, n := range c.Members {
-		r.say("upkeep: %s restarts", n.ID)
+		r.logf("upkeep: %s restarts", n.ID)
 		if err := c.Restart(ctx, n, c.onced); err != nil {
 			return err
 		}
-		if err := c.awaitSpare(ctx, c.Members[(i+1)%len(c.Members)]); err != nil {
+		if err := c.awaitSafeToStop(ctx, c.Members[(i+1)%len(c.Members)]); err != nil {
 			return err
 		}
 	}
 	r.table.add("a rolling restart", time.Since(began).Seconds(), seconds, "each node as soon as `onced check stop` allows it")
-	return pause(ctx, 6*r.turn) // all three build their key filters now
+	return pause(ctx, 6*r.turnLength) // all three build their key filters now
 }
 
-// awaitSpare waits until the cluster can do without n, so the others have caught up.
-func (c *cluster) awaitSpare(ctx context.Context, n *node) error {
-	return localcluster.Await(ctx, startTime, func() error {
-		err := c.run(ctx, "check", "stop", n.ID, "--endpoints", strings.Join(c.urls(), ","))
+// awaitSafeToStop waits until the cluster can do without n, so the others have caught up.
+func (c *cluster) awaitSafeToStop(ctx context.Context, n *node) error {
+	return localcluster.Await(ctx, startTimeout, func() error {
+		err := c.runOnced(ctx, "check", "stop", n.ID, "--endpoints", strings.Join(c.urls(), ","))
 		if err != nil {
 			_ = pause(ctx, 500*time.Millisecond) // each try starts a program
 		}
@@ -145,43 +145,43 @@ func (c *cluster) awaitSpare(ctx context.Context, n *node) error {
 	}, c.Members...)
 }
 
-// reportUpkeep adds what callers noticed, and fails if one of their calls did.
-func (r *runner) reportUpkeep(ctx context.Context, c *cluster, k *calls, measured span) error {
-	m, err := scrape(ctx, c.Members[0].URL)
+// reportMaintenance adds what callers noticed, and fails if one of their calls did.
+func (r *runner) reportMaintenance(ctx context.Context, c *cluster, calls *callLog, measured timeSpan) error {
+	m, err := scrapeMetrics(ctx, c.Members[0].URL)
 	if err != nil {
 		return err
 	}
-	t := turn{took: measured.to.Sub(measured.from)}
-	if err := t.count(k, measured); err != nil {
+	t := turnResult{took: measured.to.Sub(measured.from)}
+	if err := t.addCalls(calls, measured); err != nil {
 		return err
 	}
-	_, _, failed := k.split(nil)
+	_, _, failed := calls.splitLatencies(nil)
 	r.table.add("guarded operations during both", t.rate(), perSecond,
-		fmt.Sprintf("p99 %s, worst %s", number(t.p99(), milliseconds), number(ms(table.Quantile(t.latencies, 1)), milliseconds)))
-	r.table.add("failed operations", float64(failed), whole, "of "+number(float64(len(k.all)), whole))
+		fmt.Sprintf("p99 %s, worst %s", withUnit(t.p99(), milliseconds), withUnit(ms(table.Quantile(t.latencies, 1)), milliseconds)))
+	r.table.add("failed operations", float64(failed), whole, "of "+withUnit(float64(len(calls.all)), whole))
 	r.table.add("records", m.sum("onced_records"), whole, fmt.Sprintf("at the end; the sweeps are %.1f s behind", m.sum("onced_sweep_lag_seconds")))
-	r.table.add("state of a node on the disk", m.sum("onced_state_bytes")/1e6, megabytes, "its log has "+number(m.sum("onced_log_bytes")/1e6, megabytes))
-	return errors.Join(r.reportMemory(c), k.firstFailure())
+	r.table.add("state of a node on the disk", m.sum("onced_state_bytes")/1e6, megabytes, "its log has "+withUnit(m.sum("onced_log_bytes")/1e6, megabytes))
+	return errors.Join(r.reportMemory(c), calls.firstFailure())
 }
 
 // backUpAndRestore ends the cluster, because the restore needs its disk.
 func (r *runner) backUpAndRestore(ctx context.Context, c *cluster) error {
-	r.say("upkeep: a backup is saved, after these figures:\n%s", r.table.markdown())
+	r.logf("upkeep: a backup is saved, after these figures:\n%s", r.table.markdown())
 	backup := filepath.Join(r.Dir, "upkeep.onced")
 	began := time.Now()
-	if err := c.run(ctx, "backup", "save", backup, "--endpoints", c.Members[0].URL); err != nil {
+	if err := c.runOnced(ctx, "backup", "save", backup, "--endpoints", c.Members[0].URL); err != nil {
 		return err
 	}
 	file, err := os.Stat(backup)
 	if err != nil {
 		return err
 	}
-	r.table.add("a backup, saved and verified", time.Since(began).Seconds(), seconds, "without load; the file has "+number(float64(file.Size())/1e6, megabytes))
+	r.table.add("a backup, saved and verified", time.Since(began).Seconds(), seconds, "without load; the file has "+withUnit(float64(file.Size())/1e6, megabytes))
 
-	if err := r.drop(c); err != nil {
+	if err := r.removeCluster(c); err != nil {
 		return err
 	}
-	if c, err = r.layOut(1, noBackups); err != nil {
+	if c, err = r.planCluster(1, noBackups); err != nil {
 		return err
 	}
 

@@ -21,8 +21,8 @@ const (
 	java       = "Java"
 )
 
-// build is a binary of onced, and the tree with the clients that belong to it.
-type build struct {
+// oncedBuild is a binary of onced, and the tree with the clients that belong to it.
+type oncedBuild struct {
 	name, onced, tree string
 
 	profiles  bool   // its programs take CPU profiles
@@ -30,9 +30,9 @@ type build struct {
 	classPath string // of the callers in Java, likewise
 }
 
-// goCallers returns the command line of package gocallers with the client of a build. A release
+// buildGoCallers returns the command line of package gocallers with the client of a build. A release
 // does not have that package, so an overlay puts it into its tree.
-func (r *runner) goCallers(ctx context.Context, b *build) ([]string, error) {
+func (r *runner) buildGoCallers(ctx context.Context, b *oncedBuild) ([]string, error) {
 	if b.goCallers != "" {
 		return []string{b.goCallers}, nil
 	}
@@ -42,7 +42,7 @@ func (r *runner) goCallers(ctx context.Context, b *build) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	files := map[string]string{filepath.Join(b.tree, command, "main.go"): r.source("callers/main.go")}
+	files := map[string]string{filepath.Join(b.tree, command, "main.go"): r.sourcePath("callers/main.go")}
 	for _, source := range sources {
 		files[filepath.Join(b.tree, library, filepath.Base(source))] = source
 	}
@@ -78,17 +78,19 @@ func goBuild(ctx context.Context, dir string, args ...string) error {
 	return nil
 }
 
-// source returns the path of a file of this package.
-func (r *runner) source(name string) string { return filepath.Join(r.root, "tools/bench/scenes", name) }
+// sourcePath returns the path of a file of this package.
+func (r *runner) sourcePath(name string) string {
+	return filepath.Join(r.root, "tools/bench/scenes", name)
+}
 
-// script returns the program with one client of another language.
-func (r *runner) script(ctx context.Context, b *build, language string) (surge.Program, error) {
+// languageProgram returns the program with one client of another language.
+func (r *runner) languageProgram(ctx context.Context, b *oncedBuild, language string) (surge.Program, error) {
 	p := surge.Program{Clients: 1, Env: []string{"CLIENT_TREE=" + b.tree, "PYTHONPATH=" + filepath.Join(b.tree, "clients/python")}}
 	switch language {
 	case python:
-		p.Line = []string{"python3", r.source("callers.py")}
+		p.Line = []string{"python3", r.sourcePath("callers.py")}
 	case typeScript:
-		p.Line = []string{"node", r.source("callers.mjs")}
+		p.Line = []string{"node", r.sourcePath("callers.mjs")}
 	case java:
 		if err := r.buildJava(ctx, b); err != nil {
 			return p, err
@@ -99,7 +101,7 @@ func (r *runner) script(ctx context.Context, b *build, language string) (surge.P
 	return p, nil
 }
 
-func (r *runner) buildJava(ctx context.Context, b *build) error {
+func (r *runner) buildJava(ctx context.Context, b *oncedBuild) error {
 	if b.classPath != "" {
 		return nil
 	}
@@ -107,7 +109,7 @@ func (r *runner) buildJava(ctx context.Context, b *build) error {
 	if err != nil {
 		return err
 	}
-	path, err := peers.BuildJava(ctx, b.tree, r.source("Callers.java"), dir)
+	path, err := peers.BuildJava(ctx, b.tree, r.sourcePath("Callers.java"), dir)
 	if err == nil {
 		b.classPath = path
 	}

@@ -14,42 +14,42 @@ import (
 
 const (
 	roundTrip = 120 * time.Millisecond
-	syncTakes = 110 * time.Millisecond
+	syncDelay = 110 * time.Millisecond
 )
 
-// moveCallersAway puts a round trip between the callers and each node.
-func (s *stage) moveCallersAway(ctx context.Context) error {
-	return s.delayPort(ctx, "--http-addr", func(m *localcluster.Member) string { return m.HTTP })
+// delayCallerTraffic puts a round trip between the callers and each node.
+func (tb *testbed) delayCallerTraffic(ctx context.Context) error {
+	return tb.delayPort(ctx, "--http-addr", func(m *localcluster.Member) string { return m.HTTP })
 }
 
-// moveNodesApart puts a round trip between any two nodes.
-func (s *stage) moveNodesApart(ctx context.Context) error {
-	return s.delayPort(ctx, "--peer-addr", func(m *localcluster.Member) string { return m.Peer })
+// delayPeerTraffic puts a round trip between any two nodes.
+func (tb *testbed) delayPeerTraffic(ctx context.Context) error {
+	return tb.delayPort(ctx, "--peer-addr", func(m *localcluster.Member) string { return m.Peer })
 }
 
 // delayPort restarts the nodes so that they listen elsewhere. A slow link takes the address that
 // they advertise, so nobody gets around it.
-func (s *stage) delayPort(ctx context.Context, flag string, advertised func(*localcluster.Member) string) error {
-	port, err := localcluster.FreePorts(len(s.nodes.Members))
+func (tb *testbed) delayPort(ctx context.Context, flag string, advertised func(*localcluster.Member) string) error {
+	port, err := localcluster.FreePorts(len(tb.nodes.Members))
 	if err != nil {
 		return err
 	}
-	s.nodes.Kill()
-	for i, m := range s.nodes.Members {
+	tb.nodes.Kill()
+	for i, m := range tb.nodes.Members {
 		listener, err := net.Listen("tcp", advertised(m))
 		if err != nil {
 			return err
 		}
-		s.listeners = append(s.listeners, listener)
+		tb.listeners = append(tb.listeners, listener)
 		hidden := localcluster.Address(port + i)
 		m.Arguments = append(m.Arguments, flag, hidden)
-		go serveLink(listener, hidden, roundTrip)
+		go serveDelayedLink(listener, hidden, roundTrip)
 	}
-	return s.nodes.Start(ctx, s.nodes.Members...)
+	return tb.nodes.Start(ctx, tb.nodes.Members...)
 }
 
 // slowDisks restarts the nodes under strace, which delays each sync and stops no other call.
-func (s *stage) slowDisks(ctx context.Context) error {
+func (tb *testbed) slowDisks(ctx context.Context) error {
 	strace, err := exec.LookPath("strace")
 	if err != nil {
 		return fmt.Errorf("slow disks need strace: %w", err)
@@ -57,18 +57,18 @@ func (s *stage) slowDisks(ctx context.Context) error {
 	const calls = "fsync,fdatasync"
 	tracer := []string{
 		strace, "--daemonize", "--follow-forks", "--seccomp-bpf", "--output", os.DevNull,
-		"--trace", calls, "--inject", fmt.Sprintf("%s:delay_enter=%v", calls, syncTakes),
+		"--trace", calls, "--inject", fmt.Sprintf("%s:delay_enter=%v", calls, syncDelay),
 	}
-	s.nodes.Kill()
-	for _, m := range s.nodes.Members {
+	tb.nodes.Kill()
+	for _, m := range tb.nodes.Members {
 		m.Program = slices.Concat(tracer, m.Program)
 	}
-	return s.nodes.Start(ctx, s.nodes.Members...)
+	return tb.nodes.Start(ctx, tb.nodes.Members...)
 }
 
-// serveLink carries each connection to target, with half a round trip in each direction, until
+// serveDelayedLink carries each connection to target, with half a round trip in each direction, until
 // the listener is closed.
-func serveLink(listener net.Listener, target string, roundTrip time.Duration) {
+func serveDelayedLink(listener net.Listener, target string, roundTrip time.Duration) {
 	for {
 		near, err := listener.Accept()
 		if err != nil {
@@ -81,14 +81,14 @@ func serveLink(listener net.Listener, target string, roundTrip time.Duration) {
 				near.Close()
 				return
 			}
-			go carry(near, far, roundTrip/2)
-			carry(far, near, roundTrip/2)
+			go copyWithDelay(near, far, roundTrip/2)
+			copyWithDelay(far, near, roundTrip/2)
 		}()
 	}
 }
 
-// carry copies bytes, each a delay after it has arrived. At their end it closes to.
-func carry(to, from net.Conn, delay time.Duration) {
+// copyWithDelay copies bytes, each a delay after it has arrived. At their end it closes to.
+func copyWithDelay(to, from net.Conn, delay time.Duration) {
 	type packet struct {
 		data []byte
 		due  time.Time

@@ -18,7 +18,7 @@ const (
 	settleTimeout = 30 * time.Second
 )
 
-func (r *runner) climbEtcd(ctx context.Context, cores float64, c *curve) error {
+func (r *runner) rampEtcd(ctx context.Context, cores float64, c *goodputCurve) error {
 	dir, err := os.MkdirTemp(r.Dir, "etcd-")
 	if err != nil {
 		return err
@@ -28,7 +28,7 @@ func (r *runner) climbEtcd(ctx context.Context, cores float64, c *curve) error {
 	if err != nil {
 		return err
 	}
-	var nodes limits
+	var nodes cpuLimits
 	defer func() { nodes.removeAfter(cluster.End) }()
 	c.name = nameEtcd + " " + cluster.Version
 
@@ -48,10 +48,10 @@ func (r *runner) climbEtcd(ctx context.Context, cores float64, c *curve) error {
 		return err
 	}
 
-	if err := nodes.impose(cluster.Pids, cores, asContainer); err != nil {
+	if err := nodes.limitEach(cluster.Pids, cores, containerPeriod); err != nil {
 		return err
 	}
-	return r.climb(ctx, l, nodes, c)
+	return r.rampLoad(ctx, l, nodes, c)
 }
 
 func etcdClient(ctx context.Context, connection *clientv3.Client, ledger *surge.Ledger) surge.Client {
@@ -61,15 +61,15 @@ func etcdClient(ctx context.Context, connection *clientv3.Client, ledger *surge.
 		switch {
 		case err != nil:
 			return surge.Reply{Outcome: surge.Failed, Began: began, Text: err.Error()}
-		case response == claimed:
+		case response == pendingValue:
 			return surge.Reply{Outcome: surge.InFlight, Began: began}
 		}
 		return surge.Reply{Outcome: surge.Done, Began: began, Text: response}
 	}
 }
 
-// claimed is the value of a key whose work has not ended.
-const claimed = "pending"
+// pendingValue is the value of a key whose work has not ended.
+const pendingValue = "pending"
 
 // guardWithEtcd claims a key, runs the work and records its response. If the key exists, it
 // returns its value.
@@ -77,7 +77,7 @@ func guardWithEtcd(ctx context.Context, etcd *clientv3.Client, ledger *surge.Led
 	claiming, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
 	claim, err := etcd.Txn(claiming).If(clientv3.Compare(clientv3.Version(c.Key), "=", 0)).
-		Then(clientv3.OpPut(c.Key, claimed)).Else(clientv3.OpGet(c.Key)).Commit()
+		Then(clientv3.OpPut(c.Key, pendingValue)).Else(clientv3.OpGet(c.Key)).Commit()
 	if err != nil {
 		return "", err
 	}

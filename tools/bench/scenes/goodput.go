@@ -20,25 +20,25 @@ const (
 	curveCores   = 0.125
 )
 
-// multiples of a system's own capacity are the steps of its curve.
-var multiples = []float64{0.5, 1, 2, 3, 5}
+// loadMultiples of a system's own capacity are the steps of its curve.
+var loadMultiples = []float64{0.5, 1, 2, 3, 5}
 
-// point is one step of one run.
-type point struct {
+// goodputPoint is one step of one run.
+type goodputPoint struct {
 	capacity, offered, goodput, lateMs float64
 
 	highest float64 // goodput of any step of the run
 }
 
-// curve has the runs of a system, each with a point for each multiple.
-type curve struct {
+// goodputCurve has the runs of a system, each with a point for each multiple.
+type goodputCurve struct {
 	name string
-	runs [][]point
+	runs [][]goodputPoint
 }
 
 // add adds a run, and notes its highest goodput in each of its points.
-func (c *curve) add(run []point) {
-	best := slices.MaxFunc(run, func(a, b point) int { return cmp.Compare(a.goodput, b.goodput) })
+func (c *goodputCurve) add(run []goodputPoint) {
+	best := slices.MaxFunc(run, func(a, b goodputPoint) int { return cmp.Compare(a.goodput, b.goodput) })
 	for i := range run {
 		run[i].highest = best.goodput
 	}
@@ -46,25 +46,25 @@ func (c *curve) add(run []point) {
 }
 
 // values returns a figure of one step, from each run.
-func (c *curve) values(step int, of func(point) float64) (values []float64) {
+func (c *goodputCurve) values(step int, of func(goodputPoint) float64) (values []float64) {
 	for _, run := range c.runs {
 		values = append(values, of(run[step]))
 	}
 	return values
 }
 
-func (c *curve) median(step int, of func(point) float64) float64 {
+func (c *goodputCurve) median(step int, of func(goodputPoint) float64) float64 {
 	return table.Median(c.values(step, of))
 }
 
-func offeredRate(p point) float64  { return p.offered }
-func goodputRate(p point) float64  { return p.goodput }
-func offeredShare(p point) float64 { return p.offered / p.capacity }
-func goodputShare(p point) float64 { return p.goodput / p.capacity }
-func keptShare(p point) float64    { return p.goodput / p.highest }
+func offeredRate(p goodputPoint) float64    { return p.offered }
+func goodputRate(p goodputPoint) float64    { return p.goodput }
+func offeredShare(p goodputPoint) float64   { return p.offered / p.capacity }
+func goodputShare(p goodputPoint) float64   { return p.goodput / p.capacity }
+func shareOfHighest(p goodputPoint) float64 { return p.goodput / p.highest }
 
-// goodput measures the curves of onced and etcd in turn.
-func (r *runner) goodput(ctx context.Context) error {
+// measureGoodput measures the curves of onced and etcd in turn.
+func (r *runner) measureGoodput(ctx context.Context) error {
 	withEtcd := r.wants(nameEtcd) && r.Against == ""
 	if withEtcd {
 		var err error
@@ -73,83 +73,83 @@ func (r *runner) goodput(ctx context.Context) error {
 		}
 	}
 
-	curves := make([]curve, len(r.builds), len(r.builds)+1)
+	curves := make([]goodputCurve, len(r.builds), len(r.builds)+1)
 	if withEtcd {
-		curves = append(curves, curve{})
+		curves = append(curves, goodputCurve{})
 	}
 
 	cores := cmp.Or(r.Cores, curveCores)
 	for range r.rounds() {
 		for i, b := range r.builds {
-			if err := r.climbOnced(ctx, b, cores, &curves[i]); err != nil {
+			if err := r.rampOnced(ctx, b, cores, &curves[i]); err != nil {
 				return fmt.Errorf("%s: %w", b.name, err)
 			}
 		}
 		if withEtcd {
-			if err := r.climbEtcd(ctx, cores, &curves[len(r.builds)]); err != nil {
+			if err := r.rampEtcd(ctx, cores, &curves[len(r.builds)]); err != nil {
 				return fmt.Errorf("etcd: %w", err)
 			}
 		}
 	}
 
 	if r.Document != "" && withEtcd {
-		if err := os.WriteFile(filepath.Join(filepath.Dir(r.Document), "images", "goodput.svg"), plot(curves), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(filepath.Dir(r.Document), "images", "goodput.svg"), plotGoodput(curves), 0o644); err != nil {
 			return err
 		}
 	}
 	body := fmt.Sprintf("![Goodput against offered load](images/goodput.svg)\n\n%s\n%s Each node has %g of a core. Medians of %d.\n",
-		curveTable(curves), r.setting(), cores, r.rounds())
+		curveTable(curves), r.describeRun(), cores, r.rounds())
 	return errors.Join(r.Publish("goodput", body, withEtcd), r.goodputHeadlines(curves))
 }
 
 // goodputHeadlines says how much of its highest goodput each system keeps under the highest load.
-func (r *runner) goodputHeadlines(curves []curve) (err error) {
-	last := len(multiples) - 1
+func (r *runner) goodputHeadlines(curves []goodputCurve) (err error) {
+	last := len(loadMultiples) - 1
 	for _, c := range curves {
-		figure := fmt.Sprintf("%s, %d clients at %g times the capacity: goodput against the highest of the run", c.name, curveClients, multiples[last])
-		err = errors.Join(err, r.Headline(figure, fmt.Sprintf("%.2f", c.median(last, keptShare)), "goodput-against-offered-load"))
+		figure := fmt.Sprintf("%s, %d clients at %g times the capacity: goodput against the highest of the run", c.name, curveClients, loadMultiples[last])
+		err = errors.Join(err, r.Headline(figure, fmt.Sprintf("%.2f", c.median(last, shareOfHighest)), "goodput-against-offered-load"))
 	}
 	return err
 }
 
-func curveTable(curves []curve) *table.Table {
+func curveTable(curves []goodputCurve) *table.Table {
 	t := table.New("system", "load against capacity:", "offered a second:", "goodput a second:", "goodput against capacity:", "runs:",
 		"against the highest goodput of the run:", "runs:", "callers late, p99 ms:")
 	for _, c := range curves {
-		for step, times := range multiples {
-			late := slices.Max(c.values(step, func(p point) float64 { return p.lateMs }))
+		for step, times := range loadMultiples {
+			late := slices.Max(c.values(step, func(p goodputPoint) float64 { return p.lateMs }))
 			t.Add(c.name, times, c.median(step, offeredRate), c.median(step, goodputRate), c.median(step, goodputShare), table.Range(c.values(step, goodputShare)),
-				c.median(step, keptShare), table.Range(c.values(step, keptShare)), late)
+				c.median(step, shareOfHighest), table.Range(c.values(step, shareOfHighest)), late)
 		}
 	}
 	return t
 }
 
-func (r *runner) climbOnced(ctx context.Context, b *build, cores float64, c *curve) error {
+func (r *runner) rampOnced(ctx context.Context, b *oncedBuild, cores float64, c *goodputCurve) error {
 	c.name = b.name
-	return r.onStage(ctx, b, func(s *stage) error {
-		l, err := s.connectedLoad(ctx, goClients, curveClients, cores)
+	return r.withTestbed(ctx, b, func(tb *testbed) error {
+		l, err := tb.connectedLoad(ctx, goClients, curveClients, cores)
 		if err != nil {
 			return err
 		}
-		if err := r.climb(ctx, l, s.limits, c); err != nil {
+		if err := r.rampLoad(ctx, l, tb.limits, c); err != nil {
 			return err
 		}
-		_, err = s.audit(ctx)
+		_, err = tb.auditKeys(ctx)
 		return err
 	})
 }
 
-// climb measures the capacity, and then raises the rate step by step. It adds the run to the curve.
-func (r *runner) climb(ctx context.Context, l *surge.Load, nodes limits, c *curve) error {
-	reached, err := r.capacityOf(ctx, l)
+// rampLoad measures the capacity, and then raises the rate step by step. It adds the run to the curve.
+func (r *runner) rampLoad(ctx context.Context, l *surge.Load, nodes cpuLimits, c *goodputCurve) error {
+	reached, err := r.measureCapacity(ctx, l)
 	if err != nil {
 		return err
 	}
 
 	var spans [][2]time.Time
-	for _, times := range multiples {
-		_, from, to := offer(ctx, l, times*reached, cmp.Or(r.For, sized(r, 6*time.Second, time.Second)))
+	for _, times := range loadMultiples {
+		_, from, to := offerLoad(ctx, l, times*reached, cmp.Or(r.For, usualOrQuick(r, 6*time.Second, time.Second)))
 		spans = append(spans, [2]time.Time{from, to})
 	}
 
@@ -161,14 +161,14 @@ func (r *runner) climb(ctx context.Context, l *surge.Load, nodes limits, c *curv
 		return err
 	}
 
-	var run []point
+	var run []goodputPoint
 	said := fmt.Sprintf("goodput, %s: capacity %.0f a second; against that", c.name, reached)
 	for _, span := range spans {
 		f := l.Between(span[0], span[1])
-		run = append(run, point{capacity: reached, offered: f.Offered, goodput: f.Goodput, lateMs: milliseconds(f.Late)})
+		run = append(run, goodputPoint{capacity: reached, offered: f.Offered, goodput: f.Goodput, lateMs: milliseconds(f.Late)})
 		said += fmt.Sprintf(" %.2f", f.Goodput/reached)
 	}
-	say("%s", said)
+	logf("%s", said)
 	c.add(run)
 	return nil
 }

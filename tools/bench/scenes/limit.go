@@ -14,15 +14,15 @@ import (
 
 // The periods in which a process gets its share.
 const (
-	asContainer    = 100 * time.Millisecond
-	asSmallMachine = 20 * time.Millisecond
+	containerPeriod    = 100 * time.Millisecond
+	smallMachinePeriod = 20 * time.Millisecond
 )
 
-// limits has a control group for each node, and may have one for the callers.
-type limits []*cgroup.Group
+// cpuLimits has a control group for each node, and may have one for the callers.
+type cpuLimits []*cgroup.Group
 
-// impose gives each process so much of a core. 0 is no limit, and needs no root.
-func (l *limits) impose(pids []int, cores float64, period time.Duration) error {
+// limitEach gives each process so much of a core. 0 is no limit, and needs no root.
+func (l *cpuLimits) limitEach(pids []int, cores float64, period time.Duration) error {
 	if cores == 0 {
 		return nil
 	}
@@ -35,7 +35,7 @@ func (l *limits) impose(pids []int, cores float64, period time.Duration) error {
 }
 
 // add puts processes into a new group.
-func (l *limits) add(cores float64, period time.Duration, pids ...int) error {
+func (l *cpuLimits) add(cores float64, period time.Duration, pids ...int) error {
 	g, err := cgroup.New("cpu")
 	if err != nil {
 		return fmt.Errorf("a share of the processors needs root and control groups: %w", err)
@@ -48,39 +48,39 @@ func (l *limits) add(cores float64, period time.Duration, pids ...int) error {
 	return err
 }
 
-// share gives each node so much of a core, and the callers of a load together what is left. So
+// divideCPU gives each node so much of a core, and the callers of a load together what is left. So
 // neither can take the processors from the other. The first groups are the nodes', in their order.
-func (s *stage) share(l *surge.Load, cores float64, period time.Duration) error {
+func (tb *testbed) divideCPU(l *surge.Load, cores float64, period time.Duration) error {
 	if cores == 0 {
 		return nil
 	}
 	var nodes, callers []int
-	for _, m := range s.nodes.Members {
+	for _, m := range tb.nodes.Members {
 		nodes = append(nodes, m.Pid())
 	}
-	for _, p := range slices.Concat(l.Programs(), s.gateways) {
+	for _, p := range slices.Concat(l.Programs(), tb.gateways) {
 		callers = append(callers, p.Pid())
 	}
-	if err := s.limits.impose(nodes, cores, period); err != nil {
+	if err := tb.limits.limitEach(nodes, cores, period); err != nil {
 		return err
 	}
 	left := float64(runtime.NumCPU()) - cores*float64(len(nodes))
-	return s.limits.add(max(left, cores), period, callers...)
+	return tb.limits.add(max(left, cores), period, callers...)
 }
 
-// keepShares gives a node its share again when it is restarted.
-func (s *stage) keepShares() {
-	launch := s.nodes.Launch
-	s.nodes.Launch = func(m *localcluster.Member, line []string) (*localcluster.Process, error) {
+// keepLimitsOnRestart gives a node its share again when it is restarted.
+func (tb *testbed) keepLimitsOnRestart() {
+	launch := tb.nodes.Launch
+	tb.nodes.Launch = func(m *localcluster.Member, line []string) (*localcluster.Process, error) {
 		p, err := launch(m, line)
-		if err != nil || len(s.limits) == 0 {
+		if err != nil || len(tb.limits) == 0 {
 			return p, err
 		}
-		return p, s.limits[slices.Index(s.nodes.Members, m)].Add(p.Pid())
+		return p, tb.limits[slices.Index(tb.nodes.Members, m)].Add(p.Pid())
 	}
 }
 
-func (l limits) lift() (err error) {
+func (l cpuLimits) lift() (err error) {
 	for _, g := range l {
 		err = errors.Join(err, g.SetCores(0))
 	}
@@ -88,13 +88,13 @@ func (l limits) lift() (err error) {
 }
 
 // removeAfter calls end, which must end the processes, and removes the groups.
-func (l limits) removeAfter(end func()) {
+func (l cpuLimits) removeAfter(end func()) {
 	err := l.lift()
 	end()
 	for _, g := range l {
 		err = errors.Join(err, g.Remove())
 	}
 	if err != nil {
-		say("removing the control groups: %v", err)
+		logf("removing the control groups: %v", err)
 	}
 }

@@ -18,14 +18,14 @@ const (
 	memorySpans = 5
 )
 
-// gatewayMemory watches one gateway under twice its capacity. It has one run by default.
-func (r *runner) gatewayMemory(ctx context.Context) error {
+// measureGatewayMemory watches one gateway under twice its capacity. It has one run by default.
+func (r *runner) measureGatewayMemory(ctx context.Context) error {
 	t := table.New("system", "seconds", "memory, mean MB:", "highest MB:", "offered a second:", "goodput against capacity:", "callers late, p99 ms:")
 	var notes []string
 	for range cmp.Or(r.Rounds, 1) {
 		for _, b := range r.builds {
-			err := r.onStage(ctx, b, func(s *stage) error {
-				note, err := s.overloadGateway(ctx, t)
+			err := r.withTestbed(ctx, b, func(tb *testbed) error {
+				note, err := tb.overloadGateway(ctx, t)
 				notes = append(notes, note)
 				return err
 			})
@@ -34,7 +34,7 @@ func (r *runner) gatewayMemory(ctx context.Context) error {
 			}
 		}
 	}
-	body := fmt.Sprintf("%s\n%s Each node has %g of a core. %s\n", t, r.setting(), cmp.Or(r.Cores, memoryCores), strings.Join(notes, " "))
+	body := fmt.Sprintf("%s\n%s Each node has %g of a core. %s\n", t, r.describeRun(), cmp.Or(r.Cores, memoryCores), strings.Join(notes, " "))
 	return r.Publish("gateway-memory", body, true)
 }
 
@@ -45,42 +45,42 @@ type memorySpan struct {
 }
 
 // overloadGateway adds a row for each fifth of the overload, and returns a sentence about its end.
-func (s *stage) overloadGateway(ctx context.Context, t *table.Table) (string, error) {
-	l, err := s.connectedLoad(ctx, gateways, 1, cmp.Or(s.Cores, memoryCores))
+func (tb *testbed) overloadGateway(ctx context.Context, t *table.Table) (string, error) {
+	l, err := tb.connectedLoad(ctx, gateways, 1, cmp.Or(tb.Cores, memoryCores))
 	if err != nil {
 		return "", err
 	}
-	reached, err := s.capacityOf(ctx, l)
+	reached, err := tb.measureCapacity(ctx, l)
 	if err != nil {
 		return "", err
 	}
 
-	length := cmp.Or(s.For, sized(s.runner, 5*time.Minute, 3*time.Second))
+	length := cmp.Or(tb.For, usualOrQuick(tb.runner, 5*time.Minute, 3*time.Second))
 	began := l.SetRate(2 * reached)
 	var spans []memorySpan
 	for range memorySpans {
-		span, err := watchMemory(ctx, s.gateways[0].Pid(), length/memorySpans)
+		span, err := watchMemory(ctx, tb.gateways[0].Pid(), length/memorySpans)
 		if err != nil {
-			return "", errors.Join(s.gateways[0].Ended(), err)
+			return "", errors.Join(tb.gateways[0].Ended(), err)
 		}
-		say("gateway-memory, %s: %.0f MB, at most %.0f MB", s.build.name, span.mean, span.highest)
+		logf("gateway-memory, %s: %.0f MB, at most %.0f MB", tb.build.name, span.mean, span.highest)
 		spans = append(spans, span)
 	}
 
-	if err := s.drain(ctx); err != nil {
+	if err := tb.drain(ctx); err != nil {
 		return "", err
 	}
 	for _, span := range spans {
 		f := l.Between(span.from, span.to)
 		seconds := fmt.Sprintf("%.0f to %.0f", span.from.Sub(began).Seconds(), span.to.Sub(began).Seconds())
-		t.Add(s.build.name, seconds, span.mean, span.highest, f.Offered, f.Goodput/reached, milliseconds(f.Late))
+		t.Add(tb.build.name, seconds, span.mean, span.highest, f.Offered, f.Goodput/reached, milliseconds(f.Late))
 	}
 
-	if err := s.cluster.AwaitSettled(ctx); err != nil {
+	if err := tb.cluster.AwaitSettled(ctx); err != nil {
 		return "", err
 	}
-	verdict, err := s.audit(ctx)
-	return fmt.Sprintf("The capacity of %s was %s a second, and %d keys were left for an operator.", s.build.name, table.Whole(reached), verdict.Unsettled), err
+	verdict, err := tb.auditKeys(ctx)
+	return fmt.Sprintf("The capacity of %s was %s a second, and %d keys were left for an operator.", tb.build.name, table.Whole(reached), verdict.Unsettled), err
 }
 
 func watchMemory(ctx context.Context, pid int, length time.Duration) (memorySpan, error) {

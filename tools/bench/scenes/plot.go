@@ -14,8 +14,8 @@ const left, top, width, height, gap = 60, 60, 310, 220, 80
 
 var colours = []string{svg.Blue, svg.Red, svg.Green}
 
-// plot draws goodput against offered load, in orders a second and against the capacity.
-func plot(curves []curve) []byte {
+// plotGoodput draws goodput against offered load, in orders a second and against the capacity.
+func plotGoodput(curves []goodputCurve) []byte {
 	s := svg.New("Goodput against offered load", left+2*width+gap+30, top+height+55)
 	drawPanel(s, left, "orders a second", curves, offeredRate, goodputRate)
 	drawPanel(s, left+width+gap, "against its own capacity", curves, offeredShare, goodputShare)
@@ -26,8 +26,8 @@ func plot(curves []curve) []byte {
 }
 
 // drawPanel draws the medians as lines, and the lowest to the highest run of each step as a bar.
-func drawPanel(s *svg.Picture, at float64, unit string, curves []curve, across, up func(point) float64) {
-	xTicks, yTicks := ticks(curves, across), ticks(curves, up)
+func drawPanel(s *svg.Picture, at float64, unit string, curves []goodputCurve, across, up func(goodputPoint) float64) {
+	xTicks, yTicks := axisTicks(curves, across), axisTicks(curves, up)
 	x := func(v float64) float64 { return at + width*v/slices.Max(xTicks) }
 	y := func(v float64) float64 { return top + height*(1-v/slices.Max(yTicks)) }
 	s.Addf(`<text x="%.0f" y="%d" font-weight="bold">goodput, %s</text>`, at, top-12, unit)
@@ -41,7 +41,7 @@ func drawPanel(s *svg.Picture, at float64, unit string, curves []curve, across, 
 	for i, c := range curves {
 		colour := colours[i%len(colours)]
 		points := fmt.Sprintf("%.0f,%.0f", x(0), y(0))
-		for step := range multiples {
+		for step := range loadMultiples {
 			px, py := x(c.median(step, across)), y(c.median(step, up))
 			runs := c.values(step, up)
 			points += fmt.Sprintf(" %.0f,%.0f", px, py)
@@ -52,11 +52,11 @@ func drawPanel(s *svg.Picture, at float64, unit string, curves []curve, across, 
 	}
 }
 
-// ticks returns round numbers from 0 to at least the highest value of a figure.
-func ticks(curves []curve, of func(point) float64) []float64 {
+// axisTicks returns round numbers from 0 to at least the highest value of a figure.
+func axisTicks(curves []goodputCurve, of func(goodputPoint) float64) []float64 {
 	most := 1.0
 	for _, c := range curves {
-		for step := range multiples {
+		for step := range loadMultiples {
 			most = max(most, slices.Max(c.values(step, of)))
 		}
 	}

@@ -28,18 +28,18 @@ const (
 	lateness       figure = "callers late, p99 ms"
 )
 
-var figures = []figure{capacity, offered, goodput, failedCalls, newConnections, recovery, elections, leasesLost, unsettledKeys, lateness}
+var surgeFigures = []figure{capacity, offered, goodput, failedCalls, newConnections, recovery, elections, leasesLost, unsettledKeys, lateness}
 
-// result has the figures of one run. It lacks those that its scenario does not have.
-type result map[figure]float64
+// runResult has the figures of one run. It lacks those that its scenario does not have.
+type runResult map[figure]float64
 
-func (res result) String() string { return res.text(figures) }
+func (res runResult) String() string { return res.text(surgeFigures) }
 
-func (res result) text(order []figure) string {
+func (res runResult) text(order []figure) string {
 	var all []string
 	for _, f := range order {
 		if v, measured := res[f]; measured {
-			all = append(all, fmt.Sprintf("%s: %s", f, number(v)))
+			all = append(all, fmt.Sprintf("%s: %s", f, formatNumber(v)))
 		}
 	}
 	return strings.Join(all, "; ")
@@ -47,22 +47,22 @@ func (res result) text(order []figure) string {
 
 var surgeHead = func() string {
 	titles, rules := "| scenario | cores of a node |", "|---|--:|"
-	for _, f := range figures {
+	for _, f := range surgeFigures {
 		titles += " " + string(f) + " |"
 		rules += "--:|"
 	}
 	return titles + " runs | commit |\n" + rules + "--:|---|\n"
 }()
 
-func number(v float64) string {
+func formatNumber(v float64) string {
 	if math.IsInf(v, 1) {
 		return fmt.Sprintf("over %.0f", recoveryWithin.Seconds())
 	}
 	return table.Number(v)
 }
 
-// ratio returns a against b, or a dash if that says nothing.
-func ratio(a, b float64) string {
+// formatRatio returns a against b, or a dash if that says nothing.
+func formatRatio(a, b float64) string {
 	if b == 0 || math.IsInf(a+b, 0) {
 		return "–"
 	}
@@ -70,7 +70,7 @@ func ratio(a, b float64) string {
 }
 
 // valuesOf returns a figure from each run that has it.
-func valuesOf(f figure, runs []result) (values []float64) {
+func valuesOf(f figure, runs []runResult) (values []float64) {
 	for _, res := range runs {
 		if v, measured := res[f]; measured {
 			values = append(values, v)
@@ -79,15 +79,15 @@ func valuesOf(f figure, runs []result) (values []float64) {
 	return values
 }
 
-// cell returns the median of a figure, and the worst run if that differs.
-func cell(f figure, runs []result) string {
+// formatCell returns the median of a figure, and the worst run if that differs.
+func formatCell(f figure, runs []runResult) string {
 	values := valuesOf(f, runs)
 	if len(values) == 0 {
 		return "–"
 	}
-	median, worst := number(table.Median(values)), number(slices.Max(values))
+	median, worst := formatNumber(table.Median(values)), formatNumber(slices.Max(values))
 	if f == goodput {
-		worst = number(slices.Min(values))
+		worst = formatNumber(slices.Min(values))
 	}
 	if worst == median || f == capacity || f == offered {
 		return median
@@ -95,25 +95,25 @@ func cell(f figure, runs []result) string {
 	return median + " (" + worst + ")"
 }
 
-func row(title string, cores float64, commit string, runs []result) string {
+func formatSurgeRow(title string, cores float64, commit string, runs []runResult) string {
 	line := fmt.Sprintf("| %s | %g |", title, cores)
-	for _, f := range figures {
-		line += " " + cell(f, runs) + " |"
+	for _, f := range surgeFigures {
+		line += " " + formatCell(f, runs) + " |"
 	}
 	return line + fmt.Sprintf(" %d | `%s` |\n", len(runs), commit)
 }
 
-// measureScene runs a scenario with the builds in turn, and returns a row for each. It writes this
+// measureSurgeScenario runs a scenario with the builds in turn, and returns a row for each. It writes this
 // build's row into the document, and leaves the other rows there as they are.
-func (r *runner) measureScene(ctx context.Context, sc scene) (rows []string, err error) {
-	runs := map[*build][]result{}
+func (r *runner) measureSurgeScenario(ctx context.Context, sc surgeScenario) (rows []string, err error) {
+	runs := map[*oncedBuild][]runResult{}
 	for round := range r.rounds() {
 		for _, b := range r.builds {
-			res, err := r.playOnce(ctx, b, sc)
+			res, err := r.runSurgeScenario(ctx, b, sc)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", b.name, err)
 			}
-			say("%s, %s, run %d: %s", sc.part, b.name, round+1, res)
+			logf("%s, %s, run %d: %s", sc.part, b.name, round+1, res)
 			runs[b] = append(runs[b], res)
 		}
 	}
@@ -122,7 +122,7 @@ func (r *runner) measureScene(ctx context.Context, sc scene) (rows []string, err
 		if b.name == nameAgainst {
 			commit = "the other build"
 		}
-		rows = append(rows, row(sc.title, cmp.Or(r.Cores, sc.cores), commit, runs[b]))
+		rows = append(rows, formatSurgeRow(sc.title, cmp.Or(r.Cores, sc.cores), commit, runs[b]))
 	}
 	if r.Document == "" {
 		return rows, nil

@@ -16,24 +16,24 @@ import (
 	"github.com/onced/onced/tools/bench/setup"
 )
 
-// alone are the parts that are no row of the table surge.
-var alone = []struct {
+// standaloneParts are the parts that are no row of the table surge.
+var standaloneParts = []struct {
 	part    string
 	measure func(*runner, context.Context) error
 }{
-	{"goodput", (*runner).goodput},
-	{"gateway-memory", (*runner).gatewayMemory},
-	{"profile", (*runner).profile},
+	{"goodput", (*runner).measureGoodput},
+	{"gateway-memory", (*runner).measureGatewayMemory},
+	{"profile", (*runner).takeProfiles},
 }
 
 // WithGo returns the rows of the table surge whose callers are Go clients or gateways.
-func WithGo() []string { return partsOf(goScenes) }
+func WithGo() []string { return surgeParts(goScenarios) }
 
 // WithOtherLanguages returns the rows of the table surge whose callers are in other languages.
-func WithOtherLanguages() []string { return partsOf(languageScenes()) }
+func WithOtherLanguages() []string { return surgeParts(languageScenarios()) }
 
-func partsOf(scenes []scene) (parts []string) {
-	for _, s := range scenes {
+func surgeParts(scenarios []surgeScenario) (parts []string) {
+	for _, s := range scenarios {
 		parts = append(parts, s.part)
 	}
 	return parts
@@ -42,7 +42,7 @@ func partsOf(scenes []scene) (parts []string) {
 // Parts returns the names of all parts.
 func Parts() []string {
 	parts := slices.Concat(WithGo(), WithOtherLanguages(), WithFleets(), BesideRelease(), WithOneClient())
-	for _, a := range alone {
+	for _, a := range standaloneParts {
 		parts = append(parts, a.part)
 	}
 	return parts
@@ -59,10 +59,10 @@ const (
 type runner struct {
 	setup.Options
 	root   string // of the repository
-	builds []*build
+	builds []*oncedBuild
 	seed   uint64 // of the last load
 
-	profiling *build // once it is built
+	profiling *oncedBuild // once it is built
 }
 
 // Run measures those of the parts that are its own. Each is published when it ends. One that
@@ -89,28 +89,28 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 		began := time.Now()
 		if err := do(); err != nil {
 			failed = append(failed, fmt.Errorf("the part %s failed: %w", part, err))
-			say("%v", failed[len(failed)-1])
+			logf("%v", failed[len(failed)-1])
 		}
-		say("%s took %s", part, time.Since(began).Round(time.Second))
+		logf("%s took %s", part, time.Since(began).Round(time.Second))
 	}
 
 	var rows []string
-	for _, s := range slices.Concat(goScenes, languageScenes()) {
+	for _, s := range slices.Concat(goScenarios, languageScenarios()) {
 		measure(s.part, func() error {
-			more, err := r.measureScene(ctx, s)
+			more, err := r.measureSurgeScenario(ctx, s)
 			rows = append(rows, more...)
 			return err
 		})
 	}
 	if len(rows) > 0 {
 		fmt.Println(surgeHead + strings.Join(rows, ""))
-		failed = append(failed, r.Publish("surge-machine", r.setting()+"\n", true))
+		failed = append(failed, r.Publish("surge-machine", r.describeRun()+"\n", true))
 	}
 
 	for _, sc := range slices.Concat(fleetScenarios, comparedScenarios, workerScenarios) {
 		measure(sc.part, func() error { return r.measureScenario(ctx, sc) })
 	}
-	for _, a := range alone {
+	for _, a := range standaloneParts {
 		measure(a.part, func() error { return a.measure(r, ctx) })
 	}
 	return errors.Join(append(failed, ctx.Err())...)
@@ -119,12 +119,12 @@ func Run(ctx context.Context, o setup.Options, parts []string) error {
 func newRunner(o setup.Options, root string) (*runner, error) {
 	r := &runner{Options: o, root: root}
 	if r.wants(nameOnced) {
-		r.builds = append(r.builds, &build{name: nameOnced, onced: o.Onced, tree: root})
+		r.builds = append(r.builds, &oncedBuild{name: nameOnced, onced: o.Onced, tree: root})
 	}
 	if o.Against != "" && r.wants(nameAgainst) {
-		other := &build{name: nameAgainst, onced: o.Against, tree: peers.ClientsBeside(o.Against, root)}
+		other := &oncedBuild{name: nameAgainst, onced: o.Against, tree: peers.ClientsBeside(o.Against, root)}
 		if other.tree == root {
-			say("there is no folder source beside %s: it gets the clients of this tree", o.Against)
+			logf("there is no folder source beside %s: it gets the clients of this tree", o.Against)
 		}
 		r.builds = append(r.builds, other)
 	}
@@ -140,18 +140,18 @@ func (r *runner) wants(system string) bool {
 
 func (r *runner) rounds() int { return cmp.Or(r.Rounds, 5) }
 
-// sized returns the usual value, or with --quick the tiny one.
-func sized[T any](r *runner, usual, tiny T) T {
+// usualOrQuick returns the usual value, or with --quick the tiny one.
+func usualOrQuick[T any](r *runner, usual, tiny T) T {
 	if r.Quick {
 		return tiny
 	}
 	return usual
 }
 
-// setting says when and where the figures were measured.
-func (r *runner) setting() string {
+// describeRun says when and where the figures were measured.
+func (r *runner) describeRun() string {
 	return fmt.Sprintf("Measured %s at `%s`: %s.", time.Now().UTC().Format(time.DateOnly), r.Commit, r.Machine)
 }
 
-// say prints the progress.
-func say(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
+// logf prints the progress.
+func logf(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }

@@ -15,23 +15,23 @@ import (
 type scenario struct {
 	part, title string
 	cores       float64 // of each node; 0: no limit
-	play        func(ctx context.Context, s *stage, cores float64, res result) error
+	play        func(ctx context.Context, s *testbed, cores float64, res runResult) error
 }
 
 var fleetScenarios = []scenario{
 	{"plain-restart", "Rolling restart under plain callers at a third of their capacity", 0.25, rollingRestart},
-	{"plain-threefold", "Plain callers at three times their capacity", 0.1, flood(plainServices, 3)},
-	{"clients-twice", "1,000 Go clients at twice their capacity", 0.1, flood(separateClients, 2)},
-	{"plain-fivefold", "Plain callers at five times their capacity", 0.1, flood(plainServices, 5)},
-	{"careful-threefold", "Careful plain callers at three times their capacity", 0.1, flood(carefulServices, 3)},
-	{"hurried", "Steady calls beside hurried ones, on a cluster 120 ms away", 0, besideHurried},
-	{"leader-hangs", "The leader hangs under Go clients with their defaults", 0, leaderHangs},
+	{"plain-threefold", "Plain callers at three times their capacity", 0.1, overloadFleet(plainServices, 3)},
+	{"clients-twice", "1,000 Go clients at twice their capacity", 0.1, overloadFleet(separateClients, 2)},
+	{"plain-fivefold", "Plain callers at five times their capacity", 0.1, overloadFleet(plainServices, 5)},
+	{"careful-threefold", "Careful plain callers at three times their capacity", 0.1, overloadFleet(carefulServices, 3)},
+	{"hurried", "Steady calls beside hurried ones, on a cluster 120 ms away", 0, measureBesideShortDeadlines},
+	{"leader-hangs", "The leader hangs under Go clients with their defaults", 0, pauseLeader},
 }
 
 var comparedScenarios = []scenario{
-	{"clients-rate", "1,000 Go clients that wait for their responses", 0.25, waitingClients},
-	{"newcomers-far", "New callers of a busy cluster whose nodes are 120 ms apart", 0, newcomers((*stage).moveNodesApart)},
-	{"newcomers-slow-disks", "New callers of a busy cluster whose syncs take 110 ms", 0, newcomers((*stage).slowDisks)},
+	{"clients-rate", "1,000 Go clients that wait for their responses", 0.25, measureWaitingClients},
+	{"newcomers-far", "New callers of a busy cluster whose nodes are 120 ms apart", 0, connectToSlowCluster((*testbed).delayPeerTraffic)},
+	{"newcomers-slow-disks", "New callers of a busy cluster whose syncs take 110 ms", 0, connectToSlowCluster((*testbed).slowDisks)},
 }
 
 // nodeFlags are the settings that differ from a node's defaults, by part.
@@ -102,18 +102,18 @@ func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
 	}
 
 	cores := cmp.Or(r.Cores, sc.cores)
-	runs := make([][]result, len(builds))
+	runs := make([][]runResult, len(builds))
 	for round := range r.rounds() {
 		for i, b := range builds {
-			res := result{}
-			err := r.onStage(ctx, b, func(s *stage) error {
-				s.part = sc.part
-				return sc.play(ctx, s, cores, res)
+			res := runResult{}
+			err := r.withTestbed(ctx, b, func(tb *testbed) error {
+				tb.part = sc.part
+				return sc.play(ctx, tb, cores, res)
 			}, nodeFlags[sc.part]...)
 			if err != nil {
 				return fmt.Errorf("%s: %w", b.name, err)
 			}
-			say("%s, %s, run %d: %s", sc.part, b.name, round+1, res.text(scenarioFigures))
+			logf("%s, %s, run %d: %s", sc.part, b.name, round+1, res.text(scenarioFigures))
 			runs[i] = append(runs[i], res)
 		}
 	}
@@ -124,17 +124,17 @@ func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
 	}
 	fmt.Printf("%s:\n\n", sc.title)
 	hasBlock := !slices.Contains(WithOneClient(), sc.part) // the page has only their comparison
-	err = r.Publish(sc.part, fmt.Sprintf("%s\n%s %s\n", scenarioTable(runs), r.setting(), method), hasBlock)
+	err = r.Publish(sc.part, fmt.Sprintf("%s\n%s %s\n", scenarioTable(runs), r.describeRun(), method), hasBlock)
 
 	for _, f := range headlines[sc.part] {
-		median := number(table.Median(valuesOf(f, runs[0])))
+		median := formatNumber(table.Median(valuesOf(f, runs[0])))
 		err = errors.Join(err, r.Headline(fmt.Sprintf("%s: %s", sc.title, f), median, "many-separate-connections"))
 	}
 	return err
 }
 
 // scenarioTable has the runs of one build, or compares those of two.
-func scenarioTable(builds [][]result) *table.Table {
+func scenarioTable(builds [][]runResult) *table.Table {
 	columns := []string{"figure", "median:", "runs:"}
 	if len(builds) > 1 {
 		columns = append(columns, "the other build:", "its runs:", "against it:")
@@ -149,11 +149,11 @@ func scenarioTable(builds [][]result) *table.Table {
 		for _, runs := range builds {
 			values := valuesOf(f, runs)
 			medians = append(medians, table.Median(values))
-			spread := slices.Compact([]string{number(slices.Min(values)), number(slices.Max(values))})
-			cells = append(cells, number(table.Median(values)), strings.Join(spread, " to "))
+			spread := slices.Compact([]string{formatNumber(slices.Min(values)), formatNumber(slices.Max(values))})
+			cells = append(cells, formatNumber(table.Median(values)), strings.Join(spread, " to "))
 		}
 		if len(medians) > 1 {
-			cells = append(cells, ratio(medians[0], medians[1]))
+			cells = append(cells, formatRatio(medians[0], medians[1]))
 		}
 		t.Add(cells...)
 	}

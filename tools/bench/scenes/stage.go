@@ -14,14 +14,14 @@ import (
 	"github.com/onced/onced/tools/bench/peers"
 )
 
-// stage is a new cluster with TLS and tokens, and its callers.
-type stage struct {
+// testbed is a new cluster with TLS and tokens, and its callers.
+type testbed struct {
 	*runner
 	part      string
-	build     *build
+	build     *oncedBuild
 	nodes     *localcluster.Cluster
 	cluster   surge.Cluster
-	limits    limits
+	limits    cpuLimits
 	loads     []*surge.Load
 	tenants   map[*surge.Load]surge.Cluster // where the keys of a fleet are
 	profiled  map[string]*localcluster.Process
@@ -29,8 +29,8 @@ type stage struct {
 	listeners []net.Listener // of slow links
 }
 
-// onStage calls play with a new testbed, and then stops all its processes. The nodes also get flags.
-func (r *runner) onStage(ctx context.Context, b *build, play func(*stage) error, flags ...string) error {
+// withTestbed calls play with a new testbed, and then stops all its processes. The nodes also get flags.
+func (r *runner) withTestbed(ctx context.Context, b *oncedBuild, play func(*testbed) error, flags ...string) error {
 	dir, err := os.MkdirTemp(r.Dir, "stage-")
 	if err != nil {
 		return err
@@ -40,22 +40,22 @@ func (r *runner) onStage(ctx context.Context, b *build, play func(*stage) error,
 	if err != nil {
 		return err
 	}
-	s := &stage{runner: r, build: b, nodes: nodes, cluster: surge.Cluster{
+	tb := &testbed{runner: r, build: b, nodes: nodes, cluster: surge.Cluster{
 		Endpoints: nodes.URLs(), CAFile: nodes.CAFile, Token: token, Namespace: "default", Dir: dir, AdminToken: nodes.Token, HTTP: nodes.Client,
 	}}
-	s.tenants = map[*surge.Load]surge.Cluster{}
+	tb.tenants = map[*surge.Load]surge.Cluster{}
 	defer func() {
-		s.closeLoads()
-		s.limits.removeAfter(nodes.Kill)
-		for _, l := range s.listeners {
+		tb.closeLoads()
+		tb.limits.removeAfter(nodes.Kill)
+		for _, l := range tb.listeners {
 			l.Close()
 		}
 	}()
-	return play(s)
+	return play(tb)
 }
 
-func (s *stage) closeLoads() {
-	for _, l := range s.loads {
+func (tb *testbed) closeLoads() {
+	for _, l := range tb.loads {
 		l.Close()
 	}
 }
@@ -67,24 +67,24 @@ func (r *runner) newLoad() *surge.Load {
 }
 
 // addLoad starts a load with so many Go clients, gateways, or processes of another language.
-func (s *stage) addLoad(ctx context.Context, callers string, count int) (*surge.Load, error) {
-	l := s.newLoad()
-	s.loads = append(s.loads, l)
+func (tb *testbed) addLoad(ctx context.Context, callers string, count int) (*surge.Load, error) {
+	l := tb.newLoad()
+	tb.loads = append(tb.loads, l)
 	if callers != goClients && callers != gateways {
-		program, err := s.script(ctx, s.build, callers)
+		program, err := tb.languageProgram(ctx, tb.build, callers)
 		if err != nil {
 			return nil, err
 		}
-		return l, l.Start(ctx, s.cluster, program, count)
+		return l, l.Start(ctx, tb.cluster, program, count)
 	}
-	line, err := s.goCallers(ctx, s.build)
+	line, err := tb.buildGoCallers(ctx, tb.build)
 	if err != nil {
 		return nil, err
 	}
 	if callers == goClients {
-		return l, l.StartClients(ctx, s.cluster, line, count)
+		return l, l.StartClients(ctx, tb.cluster, line, count)
 	}
-	s.gateways, err = l.StartGateways(ctx, s.cluster, line, s.build.onced, count)
+	tb.gateways, err = l.StartGateways(ctx, tb.cluster, line, tb.build.onced, count)
 	return l, err
 }
 
@@ -92,8 +92,8 @@ func (s *stage) addLoad(ctx context.Context, callers string, count int) (*surge.
 var warmups = map[string]time.Duration{typeScript: 2 * time.Second, java: 8 * time.Second}
 
 // connectedLoad adds a load, connects its clients, and then shares out the processors.
-func (s *stage) connectedLoad(ctx context.Context, callers string, count int, cores float64) (*surge.Load, error) {
-	l, err := s.addLoad(ctx, callers, count)
+func (tb *testbed) connectedLoad(ctx context.Context, callers string, count int, cores float64) (*surge.Load, error) {
+	l, err := tb.addLoad(ctx, callers, count)
 	if err != nil {
 		return nil, err
 	}
@@ -105,36 +105,36 @@ func (s *stage) connectedLoad(ctx context.Context, callers string, count int, co
 			return nil, err
 		}
 	}
-	return l, s.share(l, cores, asContainer)
+	return l, tb.divideCPU(l, cores, containerPeriod)
 }
 
-func (s *stage) term(ctx context.Context) (float64, error) {
+func (tb *testbed) term(ctx context.Context) (float64, error) {
 	var status idem.ClusterStatus
-	err := s.cluster.Get(ctx, "/v1/cluster", &status)
+	err := tb.cluster.Get(ctx, "/v1/cluster", &status)
 	return float64(status.Term), err
 }
 
 // drain stops all loads, and waits for their calls.
-func (s *stage) drain(ctx context.Context) (err error) {
-	for _, l := range s.loads {
+func (tb *testbed) drain(ctx context.Context) (err error) {
+	for _, l := range tb.loads {
 		l.SetRate(0)
 	}
-	for _, l := range s.loads {
+	for _, l := range tb.loads {
 		err = errors.Join(err, l.Drain(ctx))
 	}
 	return err
 }
 
-// audit ends the callers, lifts the limits, and judges all keys. A double or lost effect is an error.
-func (s *stage) audit(ctx context.Context) (all surge.Verdict, err error) {
-	s.closeLoads()
-	if err := s.limits.lift(); err != nil {
+// auditKeys ends the callers, lifts the limits, and judges all keys. A double or lost effect is an error.
+func (tb *testbed) auditKeys(ctx context.Context) (all surge.Verdict, err error) {
+	tb.closeLoads()
+	if err := tb.limits.lift(); err != nil {
 		return all, err
 	}
-	for _, l := range s.loads {
-		cluster, other := s.tenants[l]
+	for _, l := range tb.loads {
+		cluster, other := tb.tenants[l]
 		if !other {
-			cluster = s.cluster
+			cluster = tb.cluster
 		}
 		v, err := l.Audit(ctx, cluster)
 		if err := errors.Join(err, v.Err()); err != nil {

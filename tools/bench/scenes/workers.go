@@ -10,10 +10,10 @@ import (
 
 // These scenarios show the order in which one Go client sends the claims that wait in it.
 var workerScenarios = []scenario{
-	{"workers-64", "64 workers on one Go client", 0, workers(64)},
-	{"workers-256-unbatched", "256 workers on one Go client without batches", 0, workers(256, "--unbatched")},
-	{"workers-4000", "4,000 workers on one Go client", 0.25, workers(4000)},
-	{"workers-4000-unbatched", "4,000 workers on one Go client without batches", 0, workers(4000, "--unbatched")},
+	{"workers-64", "64 workers on one Go client", 0, closedLoopWorkers(64)},
+	{"workers-256-unbatched", "256 workers on one Go client without batches", 0, closedLoopWorkers(256, "--unbatched")},
+	{"workers-4000", "4,000 workers on one Go client", 0.25, closedLoopWorkers(4000)},
+	{"workers-4000-unbatched", "4,000 workers on one Go client without batches", 0, closedLoopWorkers(4000, "--unbatched")},
 	{"client-threefold", "One Go client at three times its capacity", 0.1, overloadOneClient()},
 	{"client-threefold-unbatched", "One Go client without batches at three times its capacity", 0.25, overloadOneClient("--unbatched")},
 }
@@ -22,39 +22,39 @@ var workerScenarios = []scenario{
 func WithOneClient() []string { return scenarioParts(workerScenarios) }
 
 // clientOfLeader starts a client whose only endpoint is the leader, and shares out the processors.
-func (s *stage) clientOfLeader(ctx context.Context, cores float64, flags []string) (*surge.Load, error) {
-	leader, _, err := s.nodes.Leader(ctx)
+func (tb *testbed) clientOfLeader(ctx context.Context, cores float64, flags []string) (*surge.Load, error) {
+	leader, _, err := tb.nodes.Leader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	onlyLeader := s.cluster
+	onlyLeader := tb.cluster
 	onlyLeader.Endpoints = []string{leader.URL}
 
-	l, err := s.startFleet(ctx, fleet{1, append([]string{"--no-discovery"}, flags...)}, onlyLeader)
+	l, err := tb.startFleet(ctx, callerFleet{1, append([]string{"--no-discovery"}, flags...)}, onlyLeader)
 	if err != nil {
 		return nil, err
 	}
 	if err := l.Connect(ctx); err != nil {
 		return nil, err
 	}
-	return l, s.share(l, cores, asSmallMachine)
+	return l, tb.divideCPU(l, cores, smallMachinePeriod)
 }
 
-// workers plays callers that each place their next order when they have the result of the last.
-func workers(count int, flags ...string) func(context.Context, *stage, float64, result) error {
-	return func(ctx context.Context, s *stage, cores float64, res result) error {
-		warmup := cmp.Or(s.Warmup, sized(s.runner, 3*time.Second, 0))
-		length := cmp.Or(s.For, sized(s.runner, 10*time.Second, time.Second))
-		l, err := s.clientOfLeader(ctx, cores, append([]string{"--claim-timeout", "0"}, flags...))
+// closedLoopWorkers plays callers that each place their next order when they have the result of the last.
+func closedLoopWorkers(count int, flags ...string) func(context.Context, *testbed, float64, runResult) error {
+	return func(ctx context.Context, tb *testbed, cores float64, res runResult) error {
+		warmup := cmp.Or(tb.Warmup, usualOrQuick(tb.runner, 3*time.Second, 0))
+		length := cmp.Or(tb.For, usualOrQuick(tb.runner, 10*time.Second, time.Second))
+		l, err := tb.clientOfLeader(ctx, cores, append([]string{"--claim-timeout", "0"}, flags...))
 		if err != nil {
 			return err
 		}
 
 		from := time.Now()
-		if res[waitingRate], err = l.Capacity(ctx, sized(s.runner, count, 4), warmup, length); err != nil {
+		if res[waitingRate], err = l.Capacity(ctx, usualOrQuick(tb.runner, count, 4), warmup, length); err != nil {
 			return err
 		}
-		_, err = s.finish(ctx, false)
+		_, err = tb.finish(ctx, false)
 
 		measured := l.Between(from.Add(warmup), time.Now())
 		res[medianTime] = milliseconds(measured.Median)
@@ -69,24 +69,24 @@ func workers(count int, flags ...string) func(context.Context, *stage, float64, 
 }
 
 // overloadOneClient offers three times what 1,000 workers reach. Fewer would not fill its batches.
-func overloadOneClient(flags ...string) func(context.Context, *stage, float64, result) error {
-	return func(ctx context.Context, s *stage, cores float64, res result) error {
-		l, err := s.clientOfLeader(ctx, cores, flags)
+func overloadOneClient(flags ...string) func(context.Context, *testbed, float64, runResult) error {
+	return func(ctx context.Context, tb *testbed, cores float64, res runResult) error {
+		l, err := tb.clientOfLeader(ctx, cores, flags)
 		if err != nil {
 			return err
 		}
-		res[capacity], err = l.Capacity(ctx, sized(s.runner, 1000, 4), time.Second, sized(s.runner, 3*time.Second, time.Second))
+		res[capacity], err = l.Capacity(ctx, usualOrQuick(tb.runner, 1000, 4), time.Second, usualOrQuick(tb.runner, 3*time.Second, time.Second))
 		if err != nil {
 			return err
 		}
 
-		during, _, _ := offer(ctx, l, 3*res[capacity], cmp.Or(s.For, sized(s.runner, 10*time.Second, 2*time.Second)))
+		during, _, _ := offerLoad(ctx, l, 3*res[capacity], cmp.Or(tb.For, usualOrQuick(tb.runner, 10*time.Second, 2*time.Second)))
 		res[offered] = during.Offered
 		res[waitingRate] = during.Goodput
 		res[goodput] = during.Goodput / res[capacity]
 		res[failedCalls] = float64(during.Failed)
 		res[lateness] = milliseconds(during.Late)
-		_, err = s.finish(ctx, false)
+		_, err = tb.finish(ctx, false)
 		return err
 	}
 }

@@ -57,10 +57,10 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.StringVar(&o.Diom, "diom", "diom-server", "the `binary` of Diom, in the clone where it was built")
 	f.StringVar(&o.Commit, "commit", "unknown", "the `commit` that is measured")
 
-	f.Func("only", "these `parts`, instead of those named before the flags", names(&o.Only))
-	f.Func("systems", "only these `systems`, named as in the tables", names(&o.Systems))
+	f.Func("only", "these `parts`, instead of those named before the flags", nameListParser(&o.Only))
+	f.Func("systems", "only these `systems`, named as in the tables", nameListParser(&o.Systems))
 	f.IntVar(&o.Callers, "callers", 0, "only the rows with so many callers")
-	f.Func("records", "rising `numbers` of records for depth; one number for steady, upkeep, archive, count and bytes", numbers(&o.Records, 1_000, 2_000_000_000))
+	f.Func("records", "rising `numbers` of records for depth; one number for steady, upkeep, archive, count and bytes", numberListParser(&o.Records, 1_000, 2_000_000_000))
 
 	f.BoolVar(&o.Quick, "quick", false, "a trial: one short round with few records")
 	f.IntVar(&o.Rounds, "rounds", 0, "rounds of each measurement")
@@ -147,15 +147,15 @@ func (o *Options) Headline(figure, measured, anchor string) error {
 	return docblock.Bench.WriteRowUnder(o.Summary, "summary", head, row)
 }
 
-func names(into *[]string) func(string) error {
+func nameListParser(into *[]string) func(string) error {
 	return func(list string) error {
 		*into = strings.Split(list, ",")
 		return nil
 	}
 }
 
-// numbers parses a list of rising numbers between least and most.
-func numbers(into *[]int, least, most int) func(string) error {
+// numberListParser parses a list of rising numbers between least and most.
+func numberListParser(into *[]int, least, most int) func(string) error {
 	return func(list string) error {
 		var all []int
 		for word := range strings.SplitSeq(list, ",") {

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// measured has the tables of the page of package scale, by the names of their blocks.
-type measured map[string]string
+// measuredTables has the tables of the page of package scale, by the names of their blocks.
+type measuredTables map[string]string
 
-// cell names a figure: the first number after the beginning of a row.
-type cell struct{ block, row string }
+// figureRef names a figure: the first number after the beginning of a row.
+type figureRef struct{ block, row string }
 
 // sections are the titles and anchors of the blocks on that page.
 var sections = map[string][2]string{
@@ -22,13 +22,13 @@ var sections = map[string][2]string{
 	"upkeep":    {"Upkeep", "maintenance-at-2000-operations-a-second"},
 }
 
-func link(block string) string {
+func sectionLink(block string) string {
 	return fmt.Sprintf("[%s](../../tools/bench/scale/README.md#%s)", sections[block][0], sections[block][1])
 }
 
-// first returns the first of the figures whose table was measured, and its block. That is "" if
+// firstMeasured returns the first of the figures whose table was measured, and its block. That is "" if
 // none was. A table that lacks its figure is an error, because its row was probably renamed.
-func (m measured) first(cells ...cell) (value float64, block string, err error) {
+func (m measuredTables) firstMeasured(cells ...figureRef) (value float64, block string, err error) {
 	for _, c := range cells {
 		if m[c.block] == "" {
 			continue

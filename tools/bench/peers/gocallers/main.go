@@ -45,7 +45,7 @@ func main() {
 			callers.Go(func() {
 				latencies[i] = latencies[i][:0]
 				for at := time.Now(); at.Sub(began).Seconds() < seconds; at = time.Now() {
-					guard(c, "order:"+rand.Text()+"01234567", job.Padding)
+					runGuardedOperation(c, "order:"+rand.Text()+"01234567", job.Padding)
 					latencies[i] = append(latencies[i], time.Since(at).Seconds()*1000)
 				}
 			})
@@ -58,7 +58,7 @@ func main() {
 	}
 }
 
-func guard(c *client.Client, key, padding string) {
+func runGuardedOperation(c *client.Client, key, padding string) {
 	runs := 0
 	got, err := client.Do(context.Background(), c, client.Call{Key: key}, func(context.Context, client.Attempt) (string, error) {
 		runs++
