@@ -241,8 +241,10 @@ func (l *tableLoader) ingest(kind byte) {
 // silentLogger drops pebble's messages. Its errors are returned, too.
 type silentLogger struct{}
 
-func (silentLogger) Infof(string, ...any)  {}
+func (silentLogger) Infof(string, ...any) {}
+
 func (silentLogger) Errorf(string, ...any) {}
+
 func (silentLogger) Fatalf(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "bench: "+format+"\n", args...)
 	os.Exit(1)
