@@ -71,3 +71,13 @@ func majorAndMinor(version string) []int {
 	_, _ = fmt.Sscanf(version, "%d.%d", &major, &minor)
 	return []int{major, minor}
 }
+
+// parseVersion returns the word after mark, or the whole text.
+func parseVersion(said, mark string) string {
+	_, rest, ok := strings.Cut(said, mark)
+	if !ok {
+		return said
+	}
+	word, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
+	return strings.TrimSpace(strings.SplitN(word, "\n", 2)[0])
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
@@ -142,14 +141,4 @@ func writeDurably(ctx context.Context, c *goredis.Client, replicas int, cmds ...
 		return fmt.Errorf("WAITAOF 1 %d timed out with %v", replicas, got)
 	}
 	return nil
-}
-
-// parseVersion returns the word after mark, or the whole text.
-func parseVersion(said, mark string) string {
-	_, rest, ok := strings.Cut(said, mark)
-	if !ok {
-		return said
-	}
-	word, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
-	return strings.TrimSpace(strings.SplitN(word, "\n", 2)[0])
 }

@@ -4,20 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"time"
 
-	"github.com/hashicorp/go-hclog"
-
-	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/internal/localcluster"
 )
-
-const seedClusterID = "5eed" // id of the cluster that the backup is of
 
 // restore makes the first node a cluster of its own, and removes the backup, because the
 // disk is needed.
@@ -56,17 +49,4 @@ func (c *cluster) runOnced(ctx context.Context, args ...string) error {
 		return fmt.Errorf("onced %s: %w\n%s", strings.Join(args, " "), err, out)
 	}
 	return nil
-}
-
-// openOffline opens a data directory that no node uses.
-func openOffline(dir string, onDamage func(error)) (*storage.Store, error) {
-	return openScaled(dir, 0, onDamage)
-}
-
-// openScaled is openOffline for a model whose levels are so many times smaller.
-func openScaled(dir string, scale int, onDamage func(error)) (*storage.Store, error) {
-	return storage.Open(storage.Options{
-		Dir: dir, Logger: slog.New(slog.DiscardHandler), RaftLogger: hclog.NewNullLogger(), StallAfter: time.Hour, OnDamage: onDamage,
-		StateScale: scale,
-	})
 }

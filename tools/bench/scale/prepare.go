@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	onced "github.com/onced/onced/cluster"
@@ -182,4 +183,19 @@ func changeNodeState(n *node, f func(*stateWriter, *storage.States) error) (err 
 		return err
 	}
 	return s.Seed(m.Index(), raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(n.ID), Address: raft.ServerAddress(n.Peer)}}})
+}
+
+const seedClusterID = "5eed" // id of the cluster that the backup is of
+
+// openOffline opens a data directory that no node uses.
+func openOffline(dir string, onDamage func(error)) (*storage.Store, error) {
+	return openScaled(dir, 0, onDamage)
+}
+
+// openScaled is openOffline for a model whose levels are so many times smaller.
+func openScaled(dir string, scale int, onDamage func(error)) (*storage.Store, error) {
+	return storage.Open(storage.Options{
+		Dir: dir, Logger: slog.New(slog.DiscardHandler), RaftLogger: hclog.NewNullLogger(), StallAfter: time.Hour, OnDamage: onDamage,
+		StateScale: scale,
+	})
 }

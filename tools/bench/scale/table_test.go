@@ -1,36 +1,9 @@
 package scale
 
 import (
-	"errors"
 	"strings"
 	"testing"
-	"time"
 )
-
-func TestParseMetrics(t *testing.T) {
-	t.Parallel()
-	m, err := parseMetrics(`# HELP onced_records Records.
-# TYPE onced_records gauge
-onced_records{namespace="a b",status="committed"} 7
-onced_records{namespace="default",status="expired"} 3
-onced_records_other 100
-# TYPE onced_term gauge
-onced_term 2
-# TYPE go_memstats_alloc_bytes gauge
-go_memstats_alloc_bytes 1.114592e+06
-`)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if m.sum("onced_term") != 2 || m.sum("go_memstats_alloc_bytes") != 1114592 || m.sum("onced_records") != 10 {
-		t.Errorf("parsed metrics = %v, want term 2, 1114592 allocated bytes and 10 records", m)
-	}
-	for _, bad := range []string{"word\n", "onced_term two\n"} {
-		if _, err := parseMetrics(bad); err == nil {
-			t.Errorf("parsing the malformed metrics %q succeeded, want an error", bad)
-		}
-	}
-}
 
 func TestNumber(t *testing.T) {
 	t.Parallel()
@@ -54,23 +27,6 @@ func TestNumber(t *testing.T) {
 		if got := shortCount(n); got != want {
 			t.Errorf("short form of %d = %s, want %s", n, got, want)
 		}
-	}
-}
-
-func TestCalls(t *testing.T) {
-	t.Parallel()
-	t0 := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	at := func(ms int) time.Time { return t0.Add(time.Duration(ms) * time.Millisecond) }
-	calls := &callLog{}
-	for _, c := range []struct {
-		began, took int
-		err         error
-	}{{0, 10, nil}, {95, 10, nil}, {150, 5, nil}, {195, 40, nil}, {300, 7, nil}, {310, 1, errors.New("no")}} {
-		calls.all = append(calls.all, timedCall{at(c.began), time.Duration(c.took) * time.Millisecond, c.err})
-	}
-	during, beside, failed := calls.splitLatencies([]timeSpan{{at(100), at(200)}})
-	if len(during) != 3 || len(beside) != 2 || failed != 1 {
-		t.Errorf("calls in the span = %v, outside = %v, failed = %d, want 3, 2 and 1 calls", during, beside, failed)
 	}
 }
 

@@ -1,0 +1,31 @@
+package peers
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestAnOldPeerIsRefused(t *testing.T) {
+	for etcdRelease, accepted := range map[string]bool{"3.4.23": false, "3.6.16": false, "unknown": false, "3.7.1": true, "3.10.0": true, "4.0.0-rc.1": true} {
+		b := binaries{etcd: filepath.Join(t.TempDir(), "etcd")}
+		if err := os.WriteFile(b.etcd, []byte("#!/bin/sh\necho etcd Version: "+etcdRelease+"\necho Git SHA: 1\n"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := b.findPeers([]string{nameOnced, nameEtcdTLS}); accepted != (err == nil) || err != nil && !strings.Contains(err.Error(), etcdRelease) {
+			t.Errorf("etcd %s: error = %v, want accepted = %t; a refusal must name the version", etcdRelease, err, accepted)
+		}
+	}
+	if err := new(binaries).findPeers([]string{nameReplicas}); err == nil || !strings.Contains(err.Error(), "--valkey") {
+		t.Errorf("finding peers without Valkey: error = %v, want one that mentions --valkey", err)
+	}
+}
+
+func TestADiomWithoutAKnownCommitIsRefused(t *testing.T) {
+	for _, bin := range []string{"missing", "../../../scripts/bench.sh"} {
+		if err := (&binaries{diom: bin}).findPeers([]string{nameDiom}); err == nil || !strings.Contains(err.Error(), "--diom") {
+			t.Errorf("finding Diom at %s: error = %v, want one that mentions --diom", bin, err)
+		}
+	}
+}

@@ -1,0 +1,51 @@
+package peers
+
+import (
+	"context"
+	"reflect"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/onced/onced/tools/bench/host"
+)
+
+func TestAMeterAddsUpItsTurns(t *testing.T) {
+	m := &rowMeter{disk: &host.Device{}}
+	for range 2 {
+		m.calls.add(callStats{Seconds: 1, CPUSeconds: 0.25, AllocatedBytes: 500, LatenciesMs: make([]float64, 50)})
+		m.used.addGrowth(machineCounters{10 * time.Second, 3 * time.Second, 7 * time.Second, 100}, machineCounters{11 * time.Second, 3500 * time.Millisecond, 8500 * time.Millisecond, 125})
+	}
+	want := measurement{OpsPerSecond: 50, ServerCPU: 10000, ClientCPU: 5000, ClientBytes: 10, Flushes: 0.5, OtherCPU: 0.375}
+	if got := m.result(2); !reflect.DeepEqual(got, want) {
+		t.Errorf("result of two turns = %+v, want %+v", got, want)
+	}
+}
+
+// freezingSystem fails a call that reaches it while it is frozen.
+type freezingSystem struct {
+	fakeSystem
+	running *bool
+}
+
+func (f freezingSystem) thaw() { *f.running = true }
+
+func (f freezingSystem) freeze() { *f.running = false }
+
+func TestASystemThatIsBusyWhenIdleRunsOnlyInItsTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		running := false
+		onlyIf := func(want bool) fakeSystem {
+			call := func(context.Context, string) error {
+				time.Sleep(time.Millisecond)
+				return checkResponse(nil, running == want)
+			}
+			return fakeSystem{client: systemClient{guard: call, replay: call}}
+		}
+		busy, other := freezingSystem{onlyIf(true), &running}, onlyIf(false)
+		meters := []*rowMeter{{row: twoCallers, system: busy, store: busy}, {row: twoCallers, system: other, store: other}}
+		if _, err := measureRows(t.Context(), meters, roundTiming{shortestTurn, 4 * shortestTurn}, 1); err != nil {
+			t.Error(err)
+		}
+	})
+}
