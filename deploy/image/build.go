@@ -97,14 +97,17 @@ func buildImage(binary, arch string) (v1.Image, error) {
 		return nil, err
 	}
 
-	image, err := mutate.ConfigFile(mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON), &v1.ConfigFile{
+	base := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
+	image, err := mutate.ConfigFile(base, &v1.ConfigFile{
 		OS: "linux", Architecture: arch, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
 			Entrypoint:   []string{"onced", "server"},
 			Env:          []string{"PATH=/bin"},
 			User:         fmt.Sprintf("%d:%[1]d", containerUser),
 			ExposedPorts: map[string]struct{}{"4747/tcp": {}, "4748/tcp": {}},
-			Labels:       map[string]string{"org.opencontainers.image.title": "onced", "org.opencontainers.image.licenses": "Apache-2.0"},
+			Labels: map[string]string{
+				"org.opencontainers.image.title": "onced", "org.opencontainers.image.licenses": "Apache-2.0",
+			},
 		},
 	})
 	if err != nil {
@@ -144,7 +147,8 @@ func writeTar(to io.Writer, files []tarEntry) error {
 	w := tar.NewWriter(to)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		f := all[name]
-		if err := w.WriteHeader(&tar.Header{Name: name, Mode: f.mode, Uid: f.owner, Gid: f.owner, Size: int64(len(f.content))}); err != nil {
+		header := &tar.Header{Name: name, Mode: f.mode, Uid: f.owner, Gid: f.owner, Size: int64(len(f.content))}
+		if err := w.WriteHeader(header); err != nil {
 			return err
 		}
 		if _, err := w.Write(f.content); err != nil {

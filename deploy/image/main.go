@@ -15,11 +15,13 @@ import (
 )
 
 func main() {
-	push := flag.String("push", "", "push the image to this `name`, with the credentials of docker login or podman login")
+	push := flag.String("push", "",
+		"push the image to this `name`, with the credentials of docker login or podman login")
 	archive := flag.String("archive", "", "write the image to this `file`, as an OCI archive")
 	tag := flag.String("name", "onced:dev", "`name` of the image in the archive")
 	flag.Usage = func() {
-		fmt.Fprintln(os.Stderr, "usage: image [-push NAME] [-archive FILE] BINARY...   one Linux binary for each architecture")
+		fmt.Fprintln(os.Stderr,
+			"usage: image [-push NAME] [-archive FILE] BINARY...   one Linux binary for each architecture")
 		flag.PrintDefaults()
 	}
 	flag.Parse()

@@ -108,7 +108,8 @@ func run(args []string) error {
 		return err
 	}
 
-	err = errors.Join(peers.Run(ctx, o.In("peers"), parts), scale.Run(ctx, o.In("scale"), parts), scenes.Run(ctx, o.In("scenes"), parts))
+	err = errors.Join(peers.Run(ctx, o.In("peers"), parts), scale.Run(ctx, o.In("scale"), parts),
+		scenes.Run(ctx, o.In("scenes"), parts))
 	if o.Summary != "" {
 		err = errors.Join(err, sizing.Write(o.Root()), overview.Write(o.Root()))
 	}
@@ -121,7 +122,8 @@ func parseArguments(args []string) (o setup.Options, parts []string, err error) 
 	flags.Usage = func() {
 		fmt.Fprintf(flags.Output(), usage, strings.Join(peers.UsualParts(), ", "),
 			strings.Join(scenes.WithGo(), ", "), strings.Join(scenes.WithOtherLanguages(), ", "),
-			strings.Join(scenes.WithFleets(), ", "), strings.Join(scenes.BesideRelease(), ", "), strings.Join(scenes.WithOneClient(), ", "))
+			strings.Join(scenes.WithFleets(), ", "), strings.Join(scenes.BesideRelease(), ", "),
+			strings.Join(scenes.WithOneClient(), ", "))
 		flags.PrintDefaults()
 	}
 

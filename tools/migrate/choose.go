@@ -27,7 +27,8 @@ type disk struct {
 // lastPosition returns how far the data goes. A log that does not continue the snapshot is left
 // from before the node was sent that snapshot.
 func (d disk) lastPosition() position {
-	if d.Last.Index < d.Snapshot.Index || d.Last.Term < d.Snapshot.Term || d.TermAtSnapshot != 0 && d.TermAtSnapshot != d.Snapshot.Term {
+	if d.Last.Index < d.Snapshot.Index || d.Last.Term < d.Snapshot.Term ||
+		d.TermAtSnapshot != 0 && d.TermAtSnapshot != d.Snapshot.Term {
 		return d.Snapshot
 	}
 	return d.Last
@@ -51,7 +52,8 @@ func chooseNewestDisk(disks []disk, lost []string) (disk, error) {
 		}
 	}
 	if 2*len(disks) <= len(members) {
-		return disk{}, fmt.Errorf("the cluster has %d nodes, and the data of %d may lack committed outcomes: name the directories of all, or of a majority with --lost ID for the others", len(members), len(disks))
+		return disk{}, fmt.Errorf("the cluster has %d nodes, and the data of %d may lack committed outcomes: "+
+			"name the directories of all, or of a majority with --lost ID for the others", len(members), len(disks))
 	}
 
 	for _, m := range members {
@@ -65,7 +67,8 @@ func chooseNewestDisk(disks []disk, lost []string) (disk, error) {
 	}
 
 	return slices.MaxFunc(disks, func(a, b disk) int {
-		return cmp.Or(cmp.Compare(a.lastPosition().Term, b.lastPosition().Term), cmp.Compare(a.lastPosition().Index, b.lastPosition().Index), cmp.Compare(b.NodeID, a.NodeID))
+		return cmp.Or(cmp.Compare(a.lastPosition().Term, b.lastPosition().Term),
+			cmp.Compare(a.lastPosition().Index, b.lastPosition().Index), cmp.Compare(b.NodeID, a.NodeID))
 	}), nil
 }
 
@@ -80,7 +83,8 @@ func checkSameCluster(a, b disk) error {
 	}
 	for _, id := range []string{a.NodeID, b.NodeID} {
 		if differ(a.Instances[id], b.Instances[id]) {
-			return fmt.Errorf("%s and %s know different disks as %s: if its directory was emptied, leave it out and add --lost %[3]s", a.dir, b.dir, id)
+			return fmt.Errorf("%s and %s know different disks as %s: "+
+				"if its directory was emptied, leave it out and add --lost %[3]s", a.dir, b.dir, id)
 		}
 	}
 	return nil

@@ -32,7 +32,10 @@ func TestChoose(t *testing.T) {
 		members := []member{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
 		var disks []disk
 		for _, m := range members {
-			disks = append(disks, disk{ClusterID: "c", NodeID: m.ID, Members: members, Instances: map[string]string{"n3": "first"}, Last: position{3, 50}})
+			disks = append(disks, disk{
+				ClusterID: "c", NodeID: m.ID, Members: members,
+				Instances: map[string]string{"n3": "first"}, Last: position{3, 50},
+			})
 		}
 		if c.change != nil {
 			c.change(&disks[2])

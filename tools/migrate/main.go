@@ -34,7 +34,8 @@ alone what was committed. Repeat an interrupted run with the same arguments.`,
 		},
 		SilenceErrors: true,
 	}
-	cmd.Flags().StringSliceVar(&m.lost, "lost", nil, "`ID` of a node whose data is gone; it leaves the cluster, and can join again empty")
+	cmd.Flags().StringSliceVar(&m.lost, "lost", nil,
+		"`ID` of a node whose data is gone; it leaves the cluster, and can join again empty")
 
 	syscall.Umask(0o077) // the data has every response
 	if err := cmd.Execute(); err != nil {

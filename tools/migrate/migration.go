@@ -70,7 +70,8 @@ func (m migration) run(paths []string) error {
 		m.printf("%s: ready", d)
 	}
 
-	m.printf("Upgrade all gateways and Go middlewares, then start the new version on each directory.\nOnce it works, remove %s from each.", oldDir)
+	m.printf("Upgrade all gateways and Go middlewares, then start the new version on each directory.\n"+
+		"Once it works, remove %s from each.", oldDir)
 	for _, id := range m.lost {
 		m.printf("To bring %s back with an empty directory: onced node add %[1]s=HOST", id)
 	}
@@ -84,7 +85,8 @@ func checkRepeat(done directory, dirs []directory) error {
 	for _, d := range dirs {
 		switch {
 		case d.receipt().State != done.receipt().State:
-			return fmt.Errorf("%s is already migrated, and %s was not part of that run: its node must join with an empty directory (onced node add)", done, d)
+			return fmt.Errorf("%s is already migrated, and %s was not part of that run: "+
+				"its node must join with an empty directory (onced node add)", done, d)
 		case !unfinished && d.usedSinceMigration():
 			return fmt.Errorf("%s is already migrated, and a node has run on it since: nothing was changed", d)
 		}
@@ -111,7 +113,8 @@ func (m migration) rewrite(dirs []directory) error {
 
 	for _, d := range dirs {
 		err := d.installNewData(state, func(draft string) error {
-			_, err := m.runProgram(writerProgram, "seed", state, draft, d.path(oldDir, identityFile), filepath.Join(draft, nextIdentityFile))
+			_, err := m.runProgram(writerProgram, "seed", state, draft,
+				d.path(oldDir, identityFile), filepath.Join(draft, nextIdentityFile))
 			if err == nil {
 				m.printf("%s: wrote the new data, and read it back", d)
 			}
@@ -142,13 +145,16 @@ func (m migration) convert(dirs []directory, work string) (string, error) {
 	for _, node := range best.Members { // a lock says nothing about the original of a copy
 		if conn, err := net.DialTimeout("tcp", node.Address, 2*time.Second); err == nil {
 			conn.Close()
-			return "", fmt.Errorf("%s still answers at %s: stop all nodes, and only then copy their directories", node.ID, node.Address)
+			return "", fmt.Errorf("%s still answers at %s: stop all nodes, and only then copy their directories",
+				node.ID, node.Address)
 		}
 	}
 
-	m.printf("%s has the newest data: term %d, index %d", best.NodeID, best.lastPosition().Term, best.lastPosition().Index)
+	m.printf("%s has the newest data: term %d, index %d",
+		best.NodeID, best.lastPosition().Term, best.lastPosition().Index)
 	old, converted := filepath.Join(work, "old"), filepath.Join(work, "new")
-	if _, err := m.runProgram(readerProgram, "export", best.copy, strconv.FormatUint(best.lastPosition().Index, 10), old); err != nil {
+	lastIndex := strconv.FormatUint(best.lastPosition().Index, 10)
+	if _, err := m.runProgram(readerProgram, "export", best.copy, lastIndex, old); err != nil {
 		return "", fmt.Errorf("%s: %w", best.dir, err)
 	}
 	summary, err := m.runProgram(writerProgram, append([]string{"convert", old, converted}, m.lost...)...)
@@ -171,7 +177,8 @@ func (m migration) describe(d directory, copy string) (disk, error) {
 	}
 	out, err := m.runProgram(readerProgram, "describe", copy)
 	if err != nil {
-		return read, fmt.Errorf("%s cannot be read. %s. The old version says: %s", d, advice, strings.ReplaceAll(err.Error(), copy, string(d)))
+		return read, fmt.Errorf("%s cannot be read. %s. The old version says: %s",
+			d, advice, strings.ReplaceAll(err.Error(), copy, string(d)))
 	}
 	err = json.Unmarshal(out, &read)
 	return read, err

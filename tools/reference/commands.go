@@ -106,7 +106,8 @@ func writeCommands(p *page, commands []command) {
 	}
 	maps.DeleteFunc(common, func(_ flag, n int) bool { return n < commonFlagThreshold })
 	p.add("## Common flags")
-	writeFlags(p, slices.SortedFunc(maps.Keys(common), func(a, b flag) int { return strings.Compare(a.name+a.usage, b.name+b.usage) }))
+	writeFlags(p, slices.SortedFunc(maps.Keys(common),
+		func(a, b flag) int { return strings.Compare(a.name+a.usage, b.name+b.usage) }))
 
 	for _, c := range commands {
 		p.add("## onced "+c.name, "```text\n"+c.text+"```")

@@ -10,13 +10,15 @@ import (
 func writeErrors(p *page, _ oncedProgram, _ sourceFiles) error {
 	p.add("# Errors and exit codes",
 		"The `type` of a problem is `https://onced.dev/problems/CODE`: a name, not a page. A gateway can\n"+
-			"[link to your own documentation](gateway.md#link-errors-to-your-documentation) instead, so programs should read `code`.\n"+
+			"[link to your own documentation](gateway.md#link-errors-to-your-documentation) instead, "+
+			"so programs should read `code`.\n"+
 			"`onced explain CODE` prints the texts below. [HTTP API](api.md#errors) explains `retryable` and `safeNewKey`.",
 		"## Responses of a node")
 	p.table("code", "status", "retryable", "safeNewKey", "exit code")
 	for _, e := range errcode.All {
 		if e.Node != nil {
-			p.row(codeLink(string(e.Code)), strconv.Itoa(e.Node.Status), yesNo(e.Code.Retryable()), yesNo(e.Code.SafeNewKey()), strconv.Itoa(e.Exit))
+			p.row(codeLink(string(e.Code)), strconv.Itoa(e.Node.Status), yesNo(e.Code.Retryable()),
+				yesNo(e.Code.SafeNewKey()), strconv.Itoa(e.Exit))
 		}
 	}
 

@@ -77,8 +77,10 @@ func writeHTTP(p *page, file string) error {
 	}
 
 	a := apiWriter{p, yamlNode{*document.Content[0]}}
-	p.add("# Routes and members", "From [openapi.yaml](../../httpapi/openapi.yaml). [HTTP API](api.md) has examples, and\n"+
-		"[Credentials](../security/access.md#credentials) the role that a call needs. A refusal is a [Problem](#problem).", "## Routes")
+	p.add("# Routes and members",
+		"From [openapi.yaml](../../httpapi/openapi.yaml). [HTTP API](api.md) has examples, and\n"+
+			"[Credentials](../security/access.md#credentials) the role that a call needs. "+
+			"A refusal is a [Problem](#problem).", "## Routes")
 	for route, item := range a.root.at("paths").members() {
 		for method, operation := range item.members() {
 			if method != "parameters" {
@@ -156,7 +158,8 @@ func (a apiWriter) contentOf(body yamlNode) string {
 // writeMembers writes a row for each member of an object, and of the unnamed objects in it.
 func (a apiWriter) writeMembers(prefix string, schema yamlNode) {
 	for name, member := range schema.at("properties").members() {
-		a.row(formatAsCode(prefix+name)+requiredSuffix(slices.Contains(schema.at("required").values(), name)), a.typeOf(member), member.description())
+		a.row(formatAsCode(prefix+name)+requiredSuffix(slices.Contains(schema.at("required").values(), name)),
+			a.typeOf(member), member.description())
 		a.writeMembers(prefix+name+".", member)
 		a.writeMembers(prefix+name+"[].", member.at("items"))
 		a.writeMembers(prefix+name+".*.", member.at("additionalProperties"))
@@ -178,14 +181,17 @@ func (a apiWriter) typeOf(schema yamlNode) string {
 	for _, choice := range append(schema.at("anyOf").items(), schema.at("oneOf").items()...) {
 		choices = append(choices, cmp.Or(a.typeOf(choice), "null"))
 	}
-	kind := cmp.Or(strings.Join(choices, " or "), formatAsCode(schema.at("enum").values()...), formatAsCode(schema.at("const").values()...),
+	kind := cmp.Or(strings.Join(choices, " or "), formatAsCode(schema.at("enum").values()...),
+		formatAsCode(schema.at("const").values()...),
 		strings.Join(schema.at("type").values(), " or "))
 	for _, inner := range []yamlNode{schema.at("items"), schema.at("additionalProperties")} {
 		if len(inner.Content) > 0 {
 			kind += " of " + a.typeOf(inner)
 		}
 	}
-	for _, bound := range []string{"format", "pattern", "minimum", "maximum", "minLength", "maxLength", "minItems", "maxItems", "default"} {
+	for _, bound := range []string{
+		"format", "pattern", "minimum", "maximum", "minLength", "maxLength", "minItems", "maxItems", "default",
+	} {
 		if v := schema.at(bound).Value; v != "" && (v != "0" || bound == "default") {
 			kind += ", " + bound + " " + formatAsCode(v)
 		}

@@ -63,7 +63,8 @@ func writeMetrics(p *page, code sourceFiles) error {
 	p.add("# Metrics",
 		"A node serves `/metrics` on its HTTP port, a gateway on `admin-listen`. Both also have Prometheus' metrics of Go and\n"+
 			"of the process. [Monitoring](../repair/alerts.md#monitoring) has the alerts.",
-		"To see node names instead of addresses, add this to an expression: `* on (job, instance) group_left (node) onced_node_info`.")
+		"To see node names instead of addresses, add this to an expression: "+
+			"`* on (job, instance) group_left (node) onced_node_info`.")
 	for _, of := range []string{"Node", "Gateway"} {
 		p.add("## " + of)
 		p.table("metric", "labels", "meaning")

@@ -22,7 +22,8 @@ func writeSettings(p *page, commands []command, code sourceFiles) error {
 		}
 	}
 
-	p.add("## Gateway", "The keys of a route stand in `[[routes]]`, or above the routes as the default for all. A list is an array in the\n"+
+	p.add("## Gateway", "The keys of a route stand in `[[routes]]`, or above the routes as the default for all. "+
+		"A list is an array in the\n"+
 		"file, and comma-separated in a flag. [Gateways](../gateway/start.md) explains how to use them.")
 	flags := flagsOf(commands, "gateway")
 	p.table("key", "of a route", "flag", "meaning")

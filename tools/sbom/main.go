@@ -46,7 +46,8 @@ func main() {
 			log.Fatal(err)
 		}
 		doc.Metadata.Component = newComponent("application", info.Main.Path, info.Main.Version)
-		doc.Components = append(doc.Components, newComponent("library", "stdlib", strings.TrimPrefix(info.GoVersion, "go")))
+		doc.Components = append(doc.Components,
+			newComponent("library", "stdlib", strings.TrimPrefix(info.GoVersion, "go")))
 		for _, module := range info.Deps {
 			used := cmp.Or(module.Replace, module)
 			doc.Components = append(doc.Components, newComponent("library", used.Path, used.Version))

@@ -34,12 +34,14 @@ func main() {
 	flag.IntVar(&p.stops, "stops", 10, "repeat the tests of a package until they were stopped this often")
 	flag.Parse()
 	if flag.NArg() == 0 || p.stops < 1 {
-		fmt.Fprintln(os.Stderr, "usage: make stress PACKAGES='./gateway ./cluster/...' [TESTS=PATTERN] [STOPS=1 or more]")
+		fmt.Fprintln(os.Stderr,
+			"usage: make stress PACKAGES='./gateway ./cluster/...' [TESTS=PATTERN] [STOPS=1 or more]")
 		os.Exit(2)
 	}
 
 	keepProcessorsBusy()
-	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt,
+		syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	err := p.stressAll(ctx, flag.Args(), os.Stdout)
 	cancel()
 	if err != nil {
@@ -85,7 +87,8 @@ func (p stressPlan) stressAll(ctx context.Context, folders []string, out io.Writ
 				fmt.Fprintf(out, "FAIL %s: %v\n", folder, err)
 			case done.tests > 0:
 				passed++
-				fmt.Fprintf(out, "ok   %s: passed %d, skipped %d, runs %d, stops %d\n", folder, done.tests, done.skipped, done.runs, done.stops)
+				fmt.Fprintf(out, "ok   %s: passed %d, skipped %d, runs %d, stops %d\n",
+					folder, done.tests, done.skipped, done.runs, done.stops)
 			case done.skipped > 0:
 				fmt.Fprintf(out, "skip %s: all tests were skipped in run %d\n", folder, done.runs)
 			}

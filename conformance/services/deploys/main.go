@@ -36,7 +36,8 @@ type withGift struct {
 }
 
 func main() {
-	c, err := client.New(client.WithEndpoints(os.Getenv("ONCED_ENDPOINTS")), client.WithNamespace(os.Getenv("NAMESPACE")))
+	c, err := client.New(client.WithEndpoints(os.Getenv("ONCED_ENDPOINTS")),
+		client.WithNamespace(os.Getenv("NAMESPACE")))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -47,15 +48,23 @@ func main() {
 			return
 		}
 		versions := map[string]any{"0": o.order, "1": o.withCoupon, "2": o.withNotes, "3": o}
-		call := client.Call{Key: "order:" + o.ID, Operation: "charge", Request: versions[os.Getenv("VERSION")], Lease: 2 * time.Second, RedriveFor: time.Hour}
-		out, err := client.Do(r.Context(), c, call, func(_ context.Context, a client.Attempt) (string, error) { return charge(o.ID, a.EffectID) })
+		call := client.Call{
+			Key:        "order:" + o.ID,
+			Operation:  "charge",
+			Request:    versions[os.Getenv("VERSION")],
+			Lease:      2 * time.Second,
+			RedriveFor: time.Hour,
+		}
+		out, err := client.Do(r.Context(), c, call,
+			func(_ context.Context, a client.Attempt) (string, error) { return charge(o.ID, a.EffectID) })
 		fmt.Fprint(w, receiptOrCode(out.Value, err))
 	})
 	log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Getenv("PORT"), nil))
 }
 
 func charge(id, effectID string) (string, error) {
-	response, err := http.Post(os.Getenv("BANK"), "application/json", strings.NewReader(fmt.Sprintf(`{"id":%q,"effectId":%q}`, id, effectID)))
+	response, err := http.Post(os.Getenv("BANK"), "application/json",
+		strings.NewReader(fmt.Sprintf(`{"id":%q,"effectId":%q}`, id, effectID)))
 	if err != nil {
 		return "", err
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-// runReport tells the runner of a run.
+// runReport describes one run of the handler to the runner.
 type runReport struct {
 	Headers  map[string]string `json:"headers"`
 	Body     []byte            `json:"body"`

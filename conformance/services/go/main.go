@@ -42,7 +42,8 @@ func main() {
 	binary := flag.String("gateway", "", "the onced binary to run as a gateway")
 	unguarded := flag.Bool("unguarded", false, "use no guard")
 	flag.Parse()
-	c, err := client.New(client.WithEndpoints(strings.Split(os.Getenv("ONCED_ENDPOINTS"), ",")...), client.WithNamespace(os.Getenv("NAMESPACE")))
+	c, err := client.New(client.WithEndpoints(strings.Split(os.Getenv("ONCED_ENDPOINTS"), ",")...),
+		client.WithNamespace(os.Getenv("NAMESPACE")))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -77,7 +78,11 @@ func withOuterHeaders(next http.Handler) http.Handler {
 
 func guardRules() (list []gateway.Rule) {
 	for _, path := range guardedPaths {
-		rule := gateway.Rule{Path: path, Methods: []string{"POST", "PUT", "DELETE"}, Caller: gateway.Caller{Kind: gateway.CallerNone}}
+		rule := gateway.Rule{
+			Path:    path,
+			Methods: []string{"POST", "PUT", "DELETE"},
+			Caller:  gateway.Caller{Kind: gateway.CallerNone},
+		}
 		switch os.Getenv("CALLER") {
 		case "user":
 			rule.Caller = gateway.CallerFunc(userOf)
@@ -114,7 +119,8 @@ func userOf(r *http.Request) (string, error) {
 
 func runGateway(binary, upstream string) error {
 	file := fmt.Sprintf("%s/gateway-%d.toml", os.TempDir(), os.Getpid())
-	config := fmt.Sprintf("listen = %q\nadmin-listen = '127.0.0.1:0'\nupstream = %q\nendpoints = [%q]\nnamespace = %q\ntrusted-proxies = ['127.0.0.1']\n",
+	config := fmt.Sprintf("listen = %q\nadmin-listen = '127.0.0.1:0'\nupstream = %q\n"+
+		"endpoints = [%q]\nnamespace = %q\ntrusted-proxies = ['127.0.0.1']\n",
 		address, upstream, os.Getenv("ONCED_ENDPOINTS"), os.Getenv("NAMESPACE"))
 	config += configLine("caller", map[string]string{"user": "header:X-User", "none": "none"}[os.Getenv("CALLER")])
 	if keep := os.Getenv("KEEP_SENT_KEY"); keep != "" {
@@ -122,15 +128,19 @@ func runGateway(binary, upstream string) error {
 	}
 
 	for _, path := range guardedPaths {
-		config += fmt.Sprintf("[[routes]]\npath = %q\nmethods = ['POST', 'PUT', 'DELETE']\npreserve-host = true\nkey = [%q]\nkey-required = %t\n",
+		config += fmt.Sprintf("[[routes]]\npath = %q\nmethods = ['POST', 'PUT', 'DELETE']\n"+
+			"preserve-host = true\nkey = [%q]\nkey-required = %t\n",
 			prefix+path, keySource(), os.Getenv("KEY_REQUIRED") != "false")
-		config += configLine("redrive-for", os.Getenv("REDRIVE_FOR")) + configLine("on-omitted", os.Getenv("ON_OMITTED")) + configLine("record", os.Getenv("RECORD"))
+		config += configLine("redrive-for", os.Getenv("REDRIVE_FOR")) +
+			configLine("on-omitted", os.Getenv("ON_OMITTED")) +
+			configLine("record", os.Getenv("RECORD"))
 	}
 	if secret := os.Getenv("WEBHOOK_SECRET"); secret != "" {
 		if err := os.WriteFile(file+".secret", []byte(secret), 0o600); err != nil {
 			return err
 		}
-		config += "[[routes]]\npath = '/bare/hook'\npreset = 'github-webhook'\n" + configLine("secret-file", file+".secret")
+		config += "[[routes]]\npath = '/bare/hook'\npreset = 'github-webhook'\n" +
+			configLine("secret-file", file+".secret")
 	}
 	config += "[[routes]]\npath = '/*'\nmethods = []\n"
 

@@ -18,7 +18,10 @@ func init() {
 		if secret == "" {
 			return nil
 		}
-		return []gateway.Rule{{Path: "/bare/hook", Webhook: &gateway.Webhook{Preset: "github-webhook", Secrets: []string{secret}}}}
+		return []gateway.Rule{{
+			Path:    "/bare/hook",
+			Webhook: &gateway.Webhook{Preset: "github-webhook", Secrets: []string{secret}},
+		}}
 	}
 	addAttempt = func(run *runReport, r *http.Request) {
 		attempt, _ := gateway.AttemptOf(r.Context())

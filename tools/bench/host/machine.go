@@ -59,7 +59,8 @@ func Connections() (float64, error) {
 
 // Name describes the machine without its load.
 func (m Machine) Name() string {
-	return fmt.Sprintf("%s, %d cores, %.0f GiB, Linux %s, %s, %s", m.CPU, m.Cores, m.MemoryGiB, m.Kernel, m.FileSystem, m.Go)
+	return fmt.Sprintf("%s, %d cores, %.0f GiB, Linux %s, %s, %s",
+		m.CPU, m.Cores, m.MemoryGiB, m.Kernel, m.FileSystem, m.Go)
 }
 
 func (m Machine) String() string { return m.Name() + "; load average before the run " + m.Load }

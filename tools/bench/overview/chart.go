@@ -81,7 +81,8 @@ func drawChart(root string) ([]byte, error) {
 		}
 		y += 2 * lineHeight
 	}
-	p.Text(20, y, svg.Plain, "Grey systems keep only one copy. Without TLS, "+strings.ReplaceAll(measuredOn.FindString(tables["guard"]), "`", ""))
+	p.Text(20, y, svg.Plain, "Grey systems keep only one copy. Without TLS, "+
+		strings.ReplaceAll(measuredOn.FindString(tables["guard"]), "`", ""))
 	return p.Bytes(), nil
 }
 

@@ -20,7 +20,8 @@ func TestTheChartFollowsTheTable(t *testing.T) {
 }
 
 func TestNoPeerIsLeftOut(t *testing.T) {
-	const measured = "| guarded operation | 1 | onced | 3 |\n| guarded operation | 64 | onced | 900 |\n| guarded operation, joined | 64 | valkey | 1,200 |\n"
+	const measured = "| guarded operation | 1 | onced | 3 |\n| guarded operation | 64 | onced | 900 |\n" +
+		"| guarded operation, joined | 64 | valkey | 1,200 |\n"
 	bars, err := barsByCallers(measured)
 	want := []bar{{"Valkey, no replica, batched", svg.Grey, 1200}, {"onced, 3 nodes, batched", svg.Red, 900}}
 	if !slices.Equal(bars["64"], want) {

@@ -35,7 +35,7 @@ func batchConcurrentCalls[T any](pipelines int, send func(context.Context, ...T)
 		}
 
 		slots <- struct{}{}
-		runtime.Gosched() // callers that were just answered may still join
+		runtime.Gosched() // callers that just got their response may still join this batch
 		mu.Lock()
 		open = nil
 		mu.Unlock()

@@ -48,7 +48,8 @@ func (b *binaries) findPeers(systems []string) (err error) {
 			err = checkVersion(*peer.path, peer.mark, peer.least)
 		}
 		if err != nil {
-			return fmt.Errorf("%w. Name %s %s or newer with --%[2]s, or leave it out with --systems", err, peer.name, peer.least)
+			return fmt.Errorf("%w. Name %s %s or newer with --%[2]s, or leave it out with --systems",
+				err, peer.name, peer.least)
 		}
 	}
 	return nil

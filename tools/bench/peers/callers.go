@@ -51,7 +51,9 @@ type goroutineCaller struct {
 }
 
 // connectGoroutines returns callers that share one client, or with clientEach have one each.
-func connectGoroutines(ctx context.Context, j callerJob, clientEach bool, dial func() (systemClient, error)) (*goroutineCallers, error) {
+func connectGoroutines(
+	ctx context.Context, j callerJob, clientEach bool, dial func() (systemClient, error),
+) (*goroutineCallers, error) {
 	g := &goroutineCallers{work: j.work}
 	for i := range j.callers {
 		if i == 0 || clientEach {
@@ -129,7 +131,8 @@ func (c *goroutineCaller) call(ctx context.Context, w workload) error {
 
 // verify reads back the last key that each caller has written.
 func (g *goroutineCallers) verify(ctx context.Context) error {
-	if err := g.inParallel(func(c *goroutineCaller) error { return callForEachKey(ctx, c.written, c.client.replay) }); err != nil {
+	readBack := func(c *goroutineCaller) error { return callForEachKey(ctx, c.written, c.client.replay) }
+	if err := g.inParallel(readBack); err != nil {
 		return fmt.Errorf("reading back: %w", err)
 	}
 	if g.checkEffects == nil {

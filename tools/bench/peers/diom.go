@@ -225,7 +225,11 @@ func (c diomConnection) call(ctx context.Context, method, operation string, in, 
 	if err != nil {
 		return err
 	}
-	req.Header = http.Header{"Authorization": {"Bearer " + c.token}, "Content-Type": {"application/msgpack"}, "Accept": {"application/msgpack"}}
+	req.Header = http.Header{
+		"Authorization": {"Bearer " + c.token},
+		"Content-Type":  {"application/msgpack"},
+		"Accept":        {"application/msgpack"},
+	}
 	res, err := c.http.Do(req)
 	if err != nil {
 		return err

@@ -89,7 +89,8 @@ func (e *etcd) writeCertificates(dir string) ([]string, error) {
 	e.tls.RootCAs.AppendCertsFromPEM(ca.Cert)
 	return []string{
 		"--cert-file", "node.crt", "--key-file", "node.key",
-		"--peer-cert-file", "node.crt", "--peer-key-file", "node.key", "--peer-trusted-ca-file", "ca.crt", "--peer-client-cert-auth",
+		"--peer-cert-file", "node.crt", "--peer-key-file", "node.key",
+		"--peer-trusted-ca-file", "ca.crt", "--peer-client-cert-auth",
 	}, nil
 }
 
@@ -101,16 +102,24 @@ func (e *etcd) pids() []int { return pidsOf(e.nodes) }
 func (e *etcd) info() systemInfo {
 	said, _ := commandOutput(e.bin, "--version")
 	if e.secure {
-		return systemInfo{nameEtcdTLS, parseVersion(said, "etcd Version:"), "three nodes with TLS for clients and peers; no authentication of clients"}
+		return systemInfo{
+			nameEtcdTLS, parseVersion(said, "etcd Version:"),
+			"three nodes with TLS for clients and peers; no authentication of clients",
+		}
 	}
 	return systemInfo{"etcd", parseVersion(said, "etcd Version:"), "three nodes, its defaults"}
 }
 
 func (e *etcd) dial(endpoint string) (*clientv3.Client, error) {
-	return clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, TLS: e.tls, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
+	return clientv3.New(clientv3.Config{
+		Endpoints:   []string{endpoint},
+		TLS:         e.tls,
+		DialTimeout: 5 * time.Second,
+		Logger:      zap.NewNop(),
+	})
 }
 
-// leader returns the endpoint of the leader, once all three nodes answer.
+// leader returns the endpoint of the leader, once all three nodes respond.
 func (e *etcd) leader(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

@@ -9,7 +9,9 @@ import (
 )
 
 // StartSecure starts the system onced-tls for another package, and returns the callers' token.
-func StartSecure(ctx context.Context, bin string, args []string, dir string) (c *localcluster.Cluster, token string, err error) {
+func StartSecure(
+	ctx context.Context, bin string, args []string, dir string,
+) (c *localcluster.Cluster, token string, err error) {
 	o := &onced{bin: bin, args: args, secure: true}
 	if err := o.start(ctx, dir); err != nil {
 		o.stop()

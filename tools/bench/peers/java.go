@@ -24,7 +24,8 @@ func (vm *jvm) start(ctx context.Context, dir string) (err error) {
 func BuildJava(ctx context.Context, tree, source, dir string) (string, error) {
 	module := filepath.Join(tree, "clients/java/onced")
 	list := filepath.Join(dir, "classpath")
-	_, err := runIn(ctx, module, "mvn", "-B", "-q", "compile", "dependency:build-classpath", "-DincludeScope=runtime", "-Dmdep.outputFile="+list)
+	_, err := runIn(ctx, module, "mvn", "-B", "-q", "compile", "dependency:build-classpath",
+		"-DincludeScope=runtime", "-Dmdep.outputFile="+list)
 	if err != nil {
 		return "", err
 	}
@@ -63,7 +64,7 @@ func (vm *jvm) nextWarmupFactor() time.Duration {
 	return vm.kind.warmupFactor
 }
 
-// persistentCallers stay connected after their round. They check each answer during their turns.
+// persistentCallers stay connected after their round. They check each response during their turns.
 type persistentCallers struct{ callers }
 
 func (persistentCallers) verify(context.Context) error { return nil }

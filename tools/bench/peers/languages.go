@@ -13,7 +13,7 @@ import (
 
 // languageClient is a program that calls the cluster with one of its clients, or a rival. It gets
 // a scriptJob as its argument. Each line of its input has the seconds of a turn, after which it
-// prints a tally. It ends with its input, and fails at the first error or wrong answer.
+// prints its callStats. It ends with its input, and fails at the first error or wrong response.
 type languageClient struct{ clientProgram }
 
 type scriptJob struct {
@@ -31,7 +31,8 @@ func (l *languageClient) start(ctx context.Context, dir string) (err error) {
 		return l.install(ctx)
 	case l.kind == golang:
 		l.built = filepath.Join(dir, "callers")
-		_, err = runIn(ctx, l.clients, "go", "build", "-buildvcs=false", "-o", l.built, l.path("tools/bench/peers/gocallers/main.go"))
+		_, err = runIn(ctx, l.clients, "go", "build", "-buildvcs=false",
+			"-o", l.built, l.path("tools/bench/peers/gocallers/main.go"))
 	default:
 		_, err = exec.LookPath(l.interpreter())
 	}
@@ -48,7 +49,13 @@ func (l *languageClient) pids() []int {
 }
 
 func (l *languageClient) connect(ctx context.Context, j callerJob) (callers, error) {
-	asked := scriptJob{Guard: l.guard, Redis: l.store.address, Callers: j.callers, Threads: j.work == guardThreads, Padding: padding}
+	asked := scriptJob{
+		Guard:   l.guard,
+		Redis:   l.store.address,
+		Callers: j.callers,
+		Threads: j.work == guardThreads,
+		Padding: padding,
+	}
 	if j.work.replays() {
 		asked.Replayed = replayedKeys
 	}

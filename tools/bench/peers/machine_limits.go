@@ -32,7 +32,9 @@ func measureMachineLimits(ctx context.Context, dir string, length time.Duration)
 	}
 	defer os.RemoveAll(dir)
 	var limits []machineLimit
-	for _, f := range []func(context.Context, string, time.Duration) (machineLimit, error){measurePreallocatedSync, measureAppendSync, measureBoltOnePut, measureBoltManyPuts, measureHTTPEcho} {
+	for _, f := range []func(context.Context, string, time.Duration) (machineLimit, error){
+		measurePreallocatedSync, measureAppendSync, measureBoltOnePut, measureBoltManyPuts, measureHTTPEcho,
+	} {
 		l, err := f(ctx, dir, length)
 		if err != nil {
 			return nil, err

@@ -25,7 +25,8 @@ func (p plan) pairWithOtherBuild() (twins plan, ratios []ratioSpec) {
 			paired.turns = append(paired.turns, t, twin)
 			compare := func(what string, of func(measurement) float64) {
 				what = fmt.Sprintf("%s of %s, %s, %d callers", what, t.system, t.work, s.clients)
-				ratios = append(ratios, ratioSpec{s.part, what, of, row{t.system, t.work, s.clients}, row{twin.system, t.work, s.clients}})
+				ratios = append(ratios,
+					ratioSpec{s.part, what, of, row{t.system, t.work, s.clients}, row{twin.system, t.work, s.clients}})
 			}
 			compare("rate", rateOf)
 			compare("p50", latencyOf)

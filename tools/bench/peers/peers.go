@@ -150,7 +150,12 @@ func (c *comparison) measureRound(ctx context.Context, part string, round int, s
 	for _, s := range c.steps(part) {
 		var meters []*rowMeter
 		for _, t := range s.turnsOf(c.systems, round) {
-			meters = append(meters, &rowMeter{row: row{t.system, t.work, s.clients}, system: systems[t.system], store: systems[storeOf(t.system)], disk: c.disk})
+			meters = append(meters, &rowMeter{
+				row:    row{t.system, t.work, s.clients},
+				system: systems[t.system],
+				store:  systems[storeOf(t.system)],
+				disk:   c.disk,
+			})
 		}
 		figures, err := measureRows(ctx, meters, c.timing, c.Machine.Cores)
 		if err != nil {
@@ -159,7 +164,8 @@ func (c *comparison) measureRound(ctx context.Context, part string, round int, s
 		for _, f := range figures {
 			f.Part, f.Round = part, round
 			c.Figures = append(c.Figures, f)
-			fmt.Fprintf(os.Stderr, "  %-32s %4d callers  %-21s %9s/s  p50 %7.2f ms  server %6.1f µs  client %6.1f µs  other %2.0f %%\n",
+			fmt.Fprintf(os.Stderr,
+				"  %-32s %4d callers  %-21s %9s/s  p50 %7.2f ms  server %6.1f µs  client %6.1f µs  other %2.0f %%\n",
 				f.Work, f.Clients, f.System, table.Whole(f.OpsPerSecond), f.P50, f.ServerCPU, f.ClientCPU, 100*f.OtherCPU)
 		}
 	}
@@ -185,7 +191,7 @@ func startProfile(dir, part string) (stop func() error, err error) {
 }
 
 // pageBlock is the content of one block in the document. It is written there only if it is
-// whole.
+// complete.
 type pageBlock struct {
 	name, body string
 	complete   bool
@@ -252,7 +258,8 @@ func (c *comparison) publishHeadlines(part string) (err error) {
 		against := table.EstimateRatio(values)
 		err = errors.Join(err,
 			c.options.Headline(h.what+": operations a second", table.Whole(ours.OpsPerSecond), h.anchor),
-			c.options.Headline(h.what+": rate against etcd, with its 95 % interval", fmt.Sprintf("%.2f x (%s)", against.Mean, against.Interval()), h.anchor))
+			c.options.Headline(h.what+": rate against etcd, with its 95 % interval",
+				fmt.Sprintf("%.2f x (%s)", against.Mean, against.Interval()), h.anchor))
 	}
 	return err
 }

@@ -29,7 +29,15 @@ func TestAPartThatFailsDoesNotStopTheOthers(t *testing.T) {
 	if err := cmp.Or(err, os.WriteFile(page, text, 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	o := setup.Options{Onced: "missing", Systems: []string{nameOnced}, Rounds: 1, For: time.Second, Document: page, JSON: page + ".json", Dir: t.TempDir()}
+	o := setup.Options{
+		Onced:    "missing",
+		Systems:  []string{nameOnced},
+		Rounds:   1,
+		For:      time.Second,
+		Document: page,
+		JSON:     page + ".json",
+		Dir:      t.TempDir(),
+	}
 	if err := Run(t.Context(), o, []string{"guard", "floor"}); err == nil || !strings.Contains(err.Error(), "the part guard failed") {
 		t.Errorf("run without a binary of onced: error = %v, want one that says that the part guard failed", err)
 	}

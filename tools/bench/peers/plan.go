@@ -38,8 +38,10 @@ const (
 // systemNames is in the order in which the systems start. From nameJava on, they first
 // build or install something.
 var systemNames = []string{
-	nameOnced, nameEtcd, nameValkey, nameReplicas, namePostgres, nameOncedTLS, nameEncrypted, nameEtcdTLS, nameDiom, nameGateway, nameNginx, nameGo, nameGoTLS, namePython, nameTypeScript,
-	nameJava, namePythonPowertools, namePythonRedis, nameNodePowertools, nameFastAPI, nameFastAPIRedis, nameExpress, nameExpressRedis,
+	nameOnced, nameEtcd, nameValkey, nameReplicas, namePostgres, nameOncedTLS, nameEncrypted, nameEtcdTLS,
+	nameDiom, nameGateway, nameNginx, nameGo, nameGoTLS, namePython, nameTypeScript,
+	nameJava, namePythonPowertools, namePythonRedis, nameNodePowertools,
+	nameFastAPI, nameFastAPIRedis, nameExpress, nameExpressRedis,
 }
 
 // storeOf returns the system that keeps the keys of the named one. That may be the same.
@@ -93,10 +95,21 @@ func newServers(bin binaries, args []string) map[string]system {
 func newClientsOf(servers map[string]system, root, clients, gatewayBin string) map[string]system {
 	cluster, store := servers[nameOnced].(*onced), servers[nameValkey].(*valkey)
 	in := func(kind toolchain, name, guard, settings string) clientProgram {
-		return clientProgram{name: name, settings: settings, kind: kind, guard: guard, root: root, clients: clients, cluster: cluster, store: store}
+		return clientProgram{
+			name:     name,
+			settings: settings,
+			kind:     kind,
+			guard:    guard,
+			root:     root,
+			clients:  clients,
+			cluster:  cluster,
+			store:    store,
+		}
 	}
+
 	goTLS := in(golang, nameGoTLS, byOnced, "`client.Do` in a process of its own, with TLS and a token")
 	goTLS.cluster = servers[nameOncedTLS].(*onced)
+
 	return map[string]system{
 		nameGateway:          &gateway{bin: gatewayBin, cluster: cluster},
 		nameGo:               &languageClient{in(golang, nameGo, byOnced, "`client.Do` in a process of its own")},

@@ -42,7 +42,8 @@ func (p *postgres) start(ctx context.Context, dir string) error {
 	}
 
 	data := filepath.Join(dir, "data")
-	initdb, err := startProcess(dir, "initdb", owner, filepath.Join(bin, "initdb"), "-D", data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C")
+	initdb, err := startProcess(dir, "initdb", owner, filepath.Join(bin, "initdb"),
+		"-D", data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C")
 	if err != nil {
 		return err
 	}
@@ -75,7 +76,8 @@ func (p *postgres) start(ctx context.Context, dir string) error {
 			return err
 		}
 		defer c.Close(ctx)
-		_, err = c.Exec(ctx, `CREATE TABLE guarded (key text PRIMARY KEY, token text NOT NULL, settled boolean NOT NULL, response bytea, expires timestamptz NOT NULL)`)
+		_, err = c.Exec(ctx, `CREATE TABLE guarded (key text PRIMARY KEY, token text NOT NULL, `+
+			`settled boolean NOT NULL, response bytea, expires timestamptz NOT NULL)`)
 		return err
 	})
 }
@@ -126,11 +128,15 @@ func (p *postgres) pids() []int { return []int{p.server.Pid()} }
 func (p *postgres) info() systemInfo {
 	bin, _ := postgresBin()
 	said, _ := commandOutput(filepath.Join(bin, "postgres"), "--version")
-	return systemInfo{"PostgreSQL", parseVersion(said, "(PostgreSQL)"), "one node, `" + strings.Join(postgresSettings, "`, `") + "`"}
+	return systemInfo{
+		"PostgreSQL", parseVersion(said, "(PostgreSQL)"),
+		"one node, `" + strings.Join(postgresSettings, "`, `") + "`",
+	}
 }
 
 const (
-	claimSQL  = `INSERT INTO guarded (key, token, settled, expires) VALUES ($1, $2, false, now() + interval '24 hours') ON CONFLICT (key) DO NOTHING RETURNING token`
+	claimSQL = `INSERT INTO guarded (key, token, settled, expires) ` +
+		`VALUES ($1, $2, false, now() + interval '24 hours') ON CONFLICT (key) DO NOTHING RETURNING token`
 	settleSQL = `UPDATE guarded SET settled = true, response = $3 WHERE key = $1 AND token = $2 AND NOT settled`
 	readSQL   = `SELECT settled, response FROM guarded WHERE key = $1`
 )

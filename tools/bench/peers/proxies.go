@@ -46,7 +46,8 @@ func (p *proxy) launch(ctx context.Context, dir, path string, args ...string) (e
 	if p.process, err = startProcess(dir, "proxy", nil, path, args...); err != nil {
 		return err
 	}
-	return awaitReady(ctx, path, []*localcluster.Process{p.process}, func(context.Context) error { return checkListening(p.address) })
+	return awaitReady(ctx, path, []*localcluster.Process{p.process},
+		func(context.Context) error { return checkListening(p.address) })
 }
 
 func (p *proxy) stop() {
@@ -188,5 +189,8 @@ func (n *nginx) start(ctx context.Context, dir string) error {
 
 func (n *nginx) info() systemInfo {
 	said, _ := exec.Command(nginxBin(), "-v").CombinedOutput()
-	return systemInfo{nameNginx, parseVersion(string(said), "nginx/"), "one process, kept connections on both sides, no access log"}
+	return systemInfo{
+		nameNginx, parseVersion(string(said), "nginx/"),
+		"one process, kept connections on both sides, no access log",
+	}
 }

@@ -65,7 +65,8 @@ func (r *report) figuresOf(part string) (figures []measurement, whole bool) {
 func (r *report) partTables(part string) string {
 	figures, _ := r.figuresOf(part)
 	return fmt.Sprintf("%s\n%s\n%s, commit `%s`, %s; rounds: %d, each %s s in short turns after %s s of warm-up. %s",
-		r.figureTable(part), r.ratioTable(part), r.Date, r.Commit, r.Machine.Name(), r.Rounds, table.Number(r.Seconds), table.Number(r.Warmup), errorLines(figures))
+		r.figureTable(part), r.ratioTable(part), r.Date, r.Commit, r.Machine.Name(),
+		r.Rounds, table.Number(r.Seconds), table.Number(r.Warmup), errorLines(figures))
 }
 
 // ratioTable lists the ratios of a part.
@@ -92,7 +93,8 @@ func (r *report) withDiomCommit(text string) string {
 
 // figureTable lists the medians of each system in a part.
 func (r *report) figureTable(part string) string {
-	t := table.New("work", "callers:", "system", "a second:", "p50 ms:", "p99 ms:", "server CPU µs:", "client CPU µs:", "flushes:", "other CPU:")
+	t := table.New("work", "callers:", "system", "a second:", "p50 ms:", "p99 ms:",
+		"server CPU µs:", "client CPU µs:", "flushes:", "other CPU:")
 	for _, s := range r.plan {
 		for _, turn := range s.turns {
 			m, n := r.medianOf(part, row{turn.system, turn.work, s.clients})
@@ -103,7 +105,8 @@ func (r *report) figureTable(part string) string {
 			if m.Flushes >= 0 {
 				flushed = table.Number(m.Flushes)
 			}
-			t.Add(turn.work, s.clients, r.withDiomCommit(turn.system), m.OpsPerSecond, m.P50, m.P99, m.ServerCPU, m.ClientCPU, flushed, fmt.Sprintf("%.0f %%", 100*m.OtherCPU))
+			t.Add(turn.work, s.clients, r.withDiomCommit(turn.system), m.OpsPerSecond, m.P50, m.P99,
+				m.ServerCPU, m.ClientCPU, flushed, fmt.Sprintf("%.0f %%", 100*m.OtherCPU))
 		}
 	}
 	return t.String()
@@ -125,7 +128,8 @@ func (r *report) medianOf(part string, of row) (m measurement, n int) {
 	}
 	return measurement{
 		OpsPerSecond: table.Median(values[0]), P50: table.Median(values[1]), P99: table.Median(values[2]),
-		ServerCPU: table.Median(values[3]), ClientCPU: table.Median(values[4]), OtherCPU: table.Median(values[5]), Flushes: table.Median(values[6]),
+		ServerCPU: table.Median(values[3]), ClientCPU: table.Median(values[4]),
+		OtherCPU: table.Median(values[5]), Flushes: table.Median(values[6]),
 	}, n
 }
 
@@ -134,7 +138,8 @@ func errorLines(figures []measurement) string {
 	var b strings.Builder
 	for _, f := range figures {
 		for _, cause := range slices.Sorted(maps.Keys(f.Errors)) {
-			fmt.Fprintf(&b, "- round %d, %s, %s with %d callers: %d times `%s`\n", f.Round+1, f.System, f.Work, f.Clients, f.Errors[cause], cause)
+			fmt.Fprintf(&b, "- round %d, %s, %s with %d callers: %d times `%s`\n",
+				f.Round+1, f.System, f.Work, f.Clients, f.Errors[cause], cause)
 		}
 	}
 	if b.Len() == 0 {

@@ -11,7 +11,10 @@ func newCompleteReport() *report {
 	r := &report{selection: selection{plan: peersPlan}, Rounds: 1, Floors: [][]machineLimit{{}}}
 	for _, s := range peersPlan {
 		for _, turn := range s.turns {
-			r.Figures = append(r.Figures, measurement{Part: s.part, System: turn.system, Work: turn.work, Clients: s.clients, OpsPerSecond: 2, P50: 2, ServerCPU: 2, ClientCPU: 2})
+			r.Figures = append(r.Figures, measurement{
+				Part: s.part, System: turn.system, Work: turn.work, Clients: s.clients,
+				OpsPerSecond: 2, P50: 2, ServerCPU: 2, ClientCPU: 2,
+			})
 		}
 	}
 	return r
@@ -31,7 +34,9 @@ func TestRatiosAreTakenWithinARound(t *testing.T) {
 	r := &report{selection: selection{ratios: ratios}, Rounds: 3}
 	for round, rates := range [][2]float64{{19, 5}, {4, 1}, {42, 10}} {
 		for i, system := range []string{nameOnced, nameEtcd} {
-			r.Figures = append(r.Figures, measurement{Part: "guard", Round: round, System: system, Work: guard, Clients: 64, OpsPerSecond: rates[i]})
+			r.Figures = append(r.Figures, measurement{
+				Part: "guard", Round: round, System: system, Work: guard, Clients: 64, OpsPerSecond: rates[i],
+			})
 		}
 	}
 	if got := r.ratioTable("guard"); !strings.HasSuffix(got, "| 4.00 x | 3.52 to 4.53 |\n") {

@@ -14,14 +14,14 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// What guards the work of a script.
+// What guards the work of a clientProgram.
 const (
 	byOnced      = "onced"
 	byPowertools = "powertools" // the idempotency utility of Powertools for AWS Lambda, on Valkey
 	byRedis      = "redis"      // a few lines around a Redis client
 )
 
-// toolchain is what runs a script.
+// toolchain is what runs a clientProgram.
 type toolchain struct {
 	name         string
 	suffix       string        // of its scripts
@@ -70,7 +70,10 @@ func (p *clientProgram) path(name string) string { return filepath.Join(p.root, 
 // invocation returns the command line and the additional environment that run the named script
 // with job, as JSON.
 func (p *clientProgram) invocation(ctx context.Context, name string, job any) (line, env []string, err error) {
-	env = []string{"CLIENT_TREE=" + p.clients, "PYTHONPATH=" + filepath.Join(p.clients, "clients/python"), "NODE_PATH=" + filepath.Join(p.packages, "node_modules")}
+	env = []string{
+		"CLIENT_TREE=" + p.clients, "PYTHONPATH=" + filepath.Join(p.clients, "clients/python"),
+		"NODE_PATH=" + filepath.Join(p.packages, "node_modules"),
+	}
 	if p.guard == byOnced {
 		urls, err := p.cluster.endpoints(ctx)
 		if err != nil {

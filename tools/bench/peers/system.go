@@ -42,7 +42,7 @@ type callerJob struct {
 // callers are connected to a system, and call it only in their turns.
 type callers interface {
 	// callFor lets each caller make one call after the other. It returns when the last call that began
-	// within length has ended. A wrong answer is an error.
+	// within length has ended. A wrong response is an error.
 	callFor(ctx context.Context, length time.Duration) (callStats, error)
 	// verify checks what the calls have left in the system. No turn may follow.
 	verify(ctx context.Context) error
@@ -122,6 +122,6 @@ func freshKeys(n int) []string {
 
 const padding = "0123456789abcdef012345"
 
-// responseTo returns the recorded outcome. Each key has its own, so that an answer to the
+// responseTo returns the recorded outcome. Each key has its own, so that a response to the
 // wrong caller is noticed.
 func responseTo(key string) string { return key + padding }

@@ -26,7 +26,8 @@ func TestSystems(t *testing.T) {
 	postgresDir, _ := postgresBin()
 	needs := map[string]string{
 		nameEtcd: "etcd", nameEtcdTLS: "etcd", nameValkey: "valkey-server", nameReplicas: "valkey-server",
-		namePostgres: filepath.Join(postgresDir, "postgres"), nameNginx: nginxBin(), namePython: "python3", nameTypeScript: "node", nameJava: "mvn",
+		namePostgres: filepath.Join(postgresDir, "postgres"), nameNginx: nginxBin(),
+		namePython: "python3", nameTypeScript: "node", nameJava: "mvn",
 	}
 	root, err := filepath.Abs("../../..")
 	if err != nil {

@@ -21,7 +21,8 @@ func TestShortTurnsFindASlowdownOnAMachineThatDrifts(t *testing.T) {
 			}}
 			return &rowMeter{row: twoCallers, system: s, store: s}
 		}
-		figures, err := measureRows(t.Context(), []*rowMeter{withRate(1), withRate(0.85)}, roundTiming{100 * time.Millisecond, 1500 * time.Millisecond}, 1)
+		figures, err := measureRows(t.Context(), []*rowMeter{withRate(1), withRate(0.85)},
+			roundTiming{100 * time.Millisecond, 1500 * time.Millisecond}, 1)
 		if err != nil {
 			t.Fatal(err)
 		}

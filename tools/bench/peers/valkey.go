@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// valkey is a primary and its replicas. Each syncs its append-only file before it answers.
+// valkey is a primary and its replicas. Each syncs its append-only file before it responds.
 type valkey struct {
 	bin      string
 	replicas int
@@ -21,7 +21,8 @@ type valkey struct {
 }
 
 var valkeySettings = []string{
-	"--appendonly", "yes", "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", "0", "--repl-diskless-sync-delay", "0",
+	"--appendonly", "yes", "--appendfsync", "always", "--save", "",
+	"--auto-aof-rewrite-percentage", "0", "--repl-diskless-sync-delay", "0",
 }
 
 // valkeyTimeout is how long a command may take. Then it is an error, and is not sent again.
@@ -36,7 +37,10 @@ func (v *valkey) start(ctx context.Context, dir string) error {
 
 	for i := range 1 + v.replicas {
 		name := fmt.Sprintf("n%d", i+1)
-		args := append([]string{"--bind", "127.0.0.1", "--port", strconv.Itoa(port + i), "--appenddirname", name, "--dbfilename", name + ".rdb"}, valkeySettings...)
+		args := append([]string{
+			"--bind", "127.0.0.1", "--port", strconv.Itoa(port + i),
+			"--appenddirname", name, "--dbfilename", name + ".rdb",
+		}, valkeySettings...)
 		if i > 0 {
 			args = append(args, "--replicaof", "127.0.0.1", strconv.Itoa(port))
 		}
@@ -47,7 +51,8 @@ func (v *valkey) start(ctx context.Context, dir string) error {
 		v.nodes = append(v.nodes, p)
 
 		// A replica that finds no primary waits for a second.
-		if err := awaitReady(ctx, "valkey", v.nodes, func(context.Context) error { return checkListening(localcluster.Address(port + i)) }); err != nil {
+		listening := func(context.Context) error { return checkListening(localcluster.Address(port + i)) }
+		if err := awaitReady(ctx, "valkey", v.nodes, listening); err != nil {
 			return err
 		}
 	}
@@ -67,13 +72,24 @@ func (v *valkey) pids() []int { return pidsOf(v.nodes) }
 func (v *valkey) info() systemInfo {
 	said, _ := commandOutput(v.bin, "--version")
 	if v.replicas > 0 {
-		return systemInfo{nameReplicas, parseVersion(said, "v="), "the same, with two replicas; a write waits until one of them has synced it"}
+		return systemInfo{
+			nameReplicas, parseVersion(said, "v="),
+			"the same, with two replicas; a write waits until one of them has synced it",
+		}
 	}
-	return systemInfo{nameValkey, parseVersion(said, "v="), "one node, `appendonly yes`, `appendfsync always`, `save \"\"`, no rewriting of the file"}
+	return systemInfo{
+		nameValkey, parseVersion(said, "v="),
+		"one node, `appendonly yes`, `appendfsync always`, `save \"\"`, no rewriting of the file",
+	}
 }
 
 func (v *valkey) dial(connections int) *goredis.Client {
-	return goredis.NewClient(&goredis.Options{Addr: v.address, PoolSize: connections, MaxRetries: -1, ReadTimeout: valkeyTimeout})
+	return goredis.NewClient(&goredis.Options{
+		Addr:        v.address,
+		PoolSize:    connections,
+		MaxRetries:  -1,
+		ReadTimeout: valkeyTimeout,
+	})
 }
 
 func (v *valkey) connect(ctx context.Context, j callerJob) (callers, error) {
@@ -86,7 +102,7 @@ func (v *valkey) connect(ctx context.Context, j callerJob) (callers, error) {
 		read := func(ctx context.Context, cmds ...goredis.Cmder) error { return sendPipeline(ctx, c, cmds) }
 
 		if j.work == guardBatched || j.work == replayBatched {
-			// With two, the server has work while callers read their answers. But two that
+			// With two, the server has work while callers read their responses. But two that
 			// wait for replicas stall each other, and reach a third of the rate of one.
 			pipelines := 2
 			if v.replicas > 0 {
@@ -130,7 +146,7 @@ func writeDurably(ctx context.Context, c *goredis.Client, replicas int, cmds ...
 	if replicas == 0 {
 		return sendPipeline(ctx, c, cmds)
 	}
-	// A replica tells what it has synced only when it is asked, or once a second. WAITAOF alone
+	// A replica reports what it has synced only when it is asked, or once a second. WAITAOF alone
 	// asks too early. After WAIT the replica has the write, and has synced it.
 	timeoutMs := (valkeyTimeout / 2).Milliseconds()
 	synced := goredis.NewIntSliceCmd(ctx, "waitaof", 1, replicas, timeoutMs)

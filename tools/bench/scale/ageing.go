@@ -65,9 +65,11 @@ func (r *runner) measureAgeing(ctx context.Context) error {
 	}
 
 	uneven := judgeAgeing(samples, &r.table)
-	r.table.add("guarded operations", float64(len(calls.all)), whole, fmt.Sprintf("%d turnovers in %d s; none failed", turnovers, len(samples)))
+	r.table.add("guarded operations", float64(len(calls.all)), whole,
+		fmt.Sprintf("%d turnovers in %d s; none failed", turnovers, len(samples)))
 	if r.Document != "" {
-		err = os.WriteFile(filepath.Join(filepath.Dir(r.Document), "images", "ageing.svg"), ageChart(samples).svg(), 0o644)
+		err = os.WriteFile(filepath.Join(filepath.Dir(r.Document), "images", "ageing.svg"),
+			ageChart(samples).svg(), 0o644)
 	}
 	return errors.Join(uneven, err)
 }
@@ -85,7 +87,8 @@ func (r *runner) startAgeingCluster(ctx context.Context) (*cluster, error) {
 		disk := n.Data
 		n.Data = filepath.Join(disk, "data")
 		backups := filepath.Join(disk, "backups")
-		n.Arguments = append(n.Arguments, "--data-dir", n.Data, "--backup-dir", backups, "--backup-every", "20s", "--backup-keep", "3")
+		n.Arguments = append(n.Arguments, "--data-dir", n.Data,
+			"--backup-dir", backups, "--backup-every", "20s", "--backup-keep", "3")
 		if err := errors.Join(os.RemoveAll(n.Data), os.RemoveAll(backups)); err != nil {
 			return nil, err
 		}

@@ -27,7 +27,8 @@ type timeSeries struct {
 }
 
 func timeSeriesOf(samples []ageingSample) (disk, memory, p99 timeSeries) {
-	disk, memory = timeSeries{"disk", "MB", make([][]float64, ageNodes)}, timeSeries{"memory", "MB", make([][]float64, ageNodes)}
+	disk = timeSeries{"disk", "MB", make([][]float64, ageNodes)}
+	memory = timeSeries{"memory", "MB", make([][]float64, ageNodes)}
 	p99 = timeSeries{"p99 of each second", "ms", make([][]float64, 1)}
 	for _, s := range samples {
 		for i := range ageNodes {
@@ -42,8 +43,10 @@ func ageChart(samples []ageingSample) chart {
 	disk, memory, p99 := timeSeriesOf(samples)
 	length := float64(len(samples))
 	return chart{
-		title: "Disk, memory and p99 during the ageing run", panels: []timeSeries{disk, memory, p99}, columns: 1, length: length, unit: "s",
-		greyFrom: 0.5, greyTo: 0.5 + float64(downtimeSamples)/length, greyMeans: fmt.Sprintf("n%d is away", killedNode+1),
+		title: "Disk, memory and p99 during the ageing run", panels: []timeSeries{disk, memory, p99},
+		columns: 1, length: length, unit: "s",
+		greyFrom: 0.5, greyTo: 0.5 + float64(downtimeSamples)/length,
+		greyMeans: fmt.Sprintf("n%d is away", killedNode+1),
 	}
 }
 
@@ -65,7 +68,8 @@ func judgeAgeing(samples []ageingSample, to *figures) (err error) {
 		for i, line := range f.lines {
 			second, last := meanOfQuarter(line, 2), meanOfQuarter(line, 4)
 			change := last/second - 1
-			note := fmt.Sprintf("mean of the last quarter; %+.1f %% against the second; at most %s", 100*change, withUnit(slices.Max(line), megabytes))
+			note := fmt.Sprintf("mean of the last quarter; %+.1f %% against the second; at most %s",
+				100*change, withUnit(slices.Max(line), megabytes))
 			to.add(fmt.Sprintf("%s of n%d", f.name, i+1), last, megabytes, note)
 			if !(math.Abs(change) <= flatTolerance) {
 				err = errors.Join(err, fmt.Errorf("the %s of n%d is not flat", f.name, i+1))

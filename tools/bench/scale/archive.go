@@ -91,11 +91,14 @@ func (r *runner) compareCosts(ctx context.Context, b *bulkState) error {
 			ratios = append(ratios, our[i]/their[i])
 		}
 		r.table.add(what, table.Median(ratios), times, fmt.Sprintf("%s a record against %s; rounds: %s",
-			withUnit(table.Median(our), microseconds), withUnit(table.Median(their), microseconds), table.Range(ratios)))
+			withUnit(table.Median(our), microseconds), withUnit(table.Median(their), microseconds),
+			table.Range(ratios)))
 	}
 	compare("processor time of the first base, against a scheduled backup", func(c cpuCosts) float64 { return c.copy })
-	compare("processor time to restore a base with the full check, against a backup", func(c cpuCosts) float64 { return c.restore })
-	compare("processor time of a start until the key filter is built, against the baseline", func(c cpuCosts) float64 { return c.filter })
+	compare("processor time to restore a base with the full check, against a backup",
+		func(c cpuCosts) float64 { return c.restore })
+	compare("processor time of a start until the key filter is built, against the baseline",
+		func(c cpuCosts) float64 { return c.filter })
 	compare("the same until the records are checked too", func(c cpuCosts) float64 { return c.checked })
 	return nil
 }
@@ -135,7 +138,9 @@ func (r *runner) measureCosts(ctx context.Context, b *bulkState, how copyMethod)
 
 // cpuUntilLogged starts a node without callers. It returns the seconds of processor time that
 // the node had used when it had logged the first message, the first two, and so on.
-func (r *runner) cpuUntilLogged(ctx context.Context, b *bulkState, onced string, flags []string, messages ...string) (used []float64, err error) {
+func (r *runner) cpuUntilLogged(
+	ctx context.Context, b *bulkState, onced string, flags []string, messages ...string,
+) (used []float64, err error) {
 	c, err := r.planClusterWithState(b, onced, 1, flags...)
 	if err != nil {
 		return nil, err
@@ -166,7 +171,8 @@ func (r *runner) restoreNode(ctx context.Context, onced, source string) (*cluste
 	}
 	c.useBinary(onced)
 	n := c.Members[0]
-	restore := exec.CommandContext(ctx, onced, "backup", "restore", source, "--data-dir", n.Data, "--node-id", n.ID, "--peer-advertise", n.Peer)
+	restore := exec.CommandContext(ctx, onced, "backup", "restore", source,
+		"--data-dir", n.Data, "--node-id", n.ID, "--peer-advertise", n.Peer)
 	if out, err := restore.CombinedOutput(); err != nil {
 		return nil, 0, fmt.Errorf("the restore of %s: %w\n%s", source, err, out)
 	}

@@ -53,7 +53,8 @@ func (r *runner) archiveUnderLoad(ctx context.Context) error {
 
 	ratios := pairs.ratios()
 	r.table.add("peak rate with an archive in a directory, against without", table.Median(ratios), times,
-		fmt.Sprintf("%s against %s; %d rounds: %s", withUnit(medianOf(pairs.old, turnResult.rate), perSecond), withUnit(medianOf(pairs.empty, turnResult.rate), perSecond),
+		fmt.Sprintf("%s against %s; %d rounds: %s", withUnit(medianOf(pairs.old, turnResult.rate), perSecond),
+			withUnit(medianOf(pairs.empty, turnResult.rate), perSecond),
 			len(ratios), table.Range(ratios)))
 	r.table.add("bytes that a node archives for an operation, without bases", table.Median(logged), whole, "")
 	r.table.add("decisions lost when all nodes and disks vanish under load", slices.Max(losses), seconds,
@@ -133,7 +134,8 @@ func (r *runner) measureArchiveLoss(ctx context.Context, length time.Duration) (
 		return t, lost, err
 	}
 	if missing == 0 {
-		return t, lost, fmt.Errorf("the restore lacks all of the last %s", ended.Sub(acks.at[0]).Round(time.Millisecond))
+		return t, lost, fmt.Errorf("the restore lacks all of the last %s",
+			ended.Sub(acks.at[0]).Round(time.Millisecond))
 	}
 	if missing > 0 {
 		lost.time = max(0, ended.Sub(acks.at[missing]))

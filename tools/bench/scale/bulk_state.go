@@ -101,7 +101,12 @@ func (b *bulkState) callExpiredKey(ctx context.Context, c *client.Client) error 
 // loadLastStep adds the records of the last step to the state.
 func (b *bulkState) loadLastStep(ctx context.Context) (err error) {
 	dir := filepath.Join(b.dir, storage.StateDir, "1")
-	options := &pebble.Options{DisableWAL: true, ErrorIfNotExists: true, DisableAutomaticCompactions: true, Logger: silentLogger{}}
+	options := &pebble.Options{
+		DisableWAL:                  true,
+		ErrorIfNotExists:            true,
+		DisableAutomaticCompactions: true,
+		Logger:                      silentLogger{},
+	}
 	options.Levels[0] = pebble.LevelOptions{FilterPolicy: bloom.FilterPolicy(10), BlockSize: 16 << 10} // as a node has them
 	// Without compactions, a write stall would never end.
 	options.L0StopWritesThreshold = math.MaxInt32
@@ -131,7 +136,8 @@ func (b *bulkState) loadLastStep(ctx context.Context) (err error) {
 		l.ok(w.setPolicy(time.Now(), ttl, defaultTTL+defaultRetention-ttl))
 
 		for made := 0; made < records && l.ok(ctx.Err()); made += entrySize {
-			l.ok(w.commitByCopying(time.Now(), min(entrySize, records-made), func(i int) operation { return b.operation(step, layer, records, made+i) }))
+			l.ok(w.commitByCopying(time.Now(), min(entrySize, records-made),
+				func(i int) operation { return b.operation(step, layer, records, made+i) }))
 		}
 		l.ok(w.apply(time.Now())) // saves the last of them
 		l.endLayer()

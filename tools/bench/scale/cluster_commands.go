@@ -17,7 +17,10 @@ import (
 func (c *cluster) restore(ctx context.Context, backup string, flags ...string) error {
 	first := c.Members[0]
 	first.Arguments = first.Args("--cluster", first.ID+"="+first.Peer)
-	args := []string{"backup", "restore", backup, "--data-dir", first.Data, "--node-id", first.ID, "--peer-advertise", first.Peer}
+	args := []string{
+		"backup", "restore", backup,
+		"--data-dir", first.Data, "--node-id", first.ID, "--peer-advertise", first.Peer,
+	}
 	err := c.runOnced(ctx, append(args, flags...)...)
 	return errors.Join(err, os.Remove(backup))
 }

@@ -102,11 +102,14 @@ func reportModel(to *figures, rate float64, hours []modelHour) {
 	at := withUnit(rate, whole) + " a second: "
 
 	to.add(at+"bytes of state for a record", state/records, whole,
-		fmt.Sprintf("%s records in the model; at full size %s, at most %s", withUnit(records/count, whole), real(state/count), real(largest)))
-	to.add(at+"bytes of tables written for an operation", written, whole, "at full size "+withUnit(written*rate/1e6, megabytes)+" a second")
+		fmt.Sprintf("%s records in the model; at full size %s, at most %s",
+			withUnit(records/count, whole), real(state/count), real(largest)))
+	to.add(at+"bytes of tables written for an operation", written, whole,
+		"at full size "+withUnit(written*rate/1e6, megabytes)+" a second")
 	to.add(at+hourlyBase, fresh/state, times,
 		fmt.Sprintf("at most %s; at full size %s an hour", withUnit(mostFresh, times), real(fresh/count)))
-	to.add(at+fmt.Sprintf("bytes of %.0f hourly bases, against the state", count), archived.bytes()/(state/count), times, "at full size "+real(archived.bytes()))
+	to.add(at+fmt.Sprintf("bytes of %.0f hourly bases, against the state", count),
+		archived.bytes()/(state/count), times, "at full size "+real(archived.bytes()))
 }
 
 // runModel returns each hour of a state that keeps so many records once it is eight days old.
@@ -123,7 +126,8 @@ func (r *runner) runModel(ctx context.Context, dir string, records int) (hours [
 
 	w := &stateWriter{m: m}
 	began := time.Now().Add(-modelHours * time.Hour)
-	err = w.apply(began, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: seedClusterID}, &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
+	err = w.apply(began, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: seedClusterID},
+		&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +143,8 @@ func (r *runner) runModel(ctx context.Context, dir string, records int) (hours [
 		if age+between >= time.Duration(len(hours)+1)*time.Hour {
 			hours = append(hours, hour)
 			if len(hours)%24 == 0 {
-				r.logf("depth: day %d ends with %d records of %.0f bytes", len(hours)/24, hour.records, hour.bytes()/float64(hour.records))
+				r.logf("depth: day %d ends with %d records of %.0f bytes",
+					len(hours)/24, hour.records, hour.bytes()/float64(hour.records))
 			}
 		}
 	}
@@ -158,7 +163,8 @@ func (w *stateWriter) applyBurst(at time.Time, done int, s *storage.States) (map
 		return at
 	}
 	for made := done; made < done+modelBurst; made += modelEntry {
-		reserves, commits := w.commandsFor(modelEntry, func(i int) operation { return operationInKeyRange(made+i, 0, math.MaxUint64) })
+		reserves, commits := w.commandsFor(modelEntry,
+			func(i int) operation { return operationInKeyRange(made+i, 0, math.MaxUint64) })
 		if err := w.apply(next(), reserves...); err != nil {
 			return nil, err
 		}

@@ -41,7 +41,8 @@ func (r *runner) measureKeepForever(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			r.logf("keeping: %s: %.0f a second for %.1f s", [...]string{"removes", "keeps"}[i], t.rate(), t.took.Seconds())
+			r.logf("keeping: %s: %.0f a second for %.1f s",
+				[...]string{"removes", "keeps"}[i], t.rate(), t.took.Seconds())
 			turns[i] = append(turns[i], t)
 		}
 	}
@@ -75,10 +76,13 @@ func (r *runner) reportKeepForever(removes, keeps []turnResult) error {
 	}
 	kept, removed := sumTurns(keeps[1:]), sumTurns(removes[1:])
 	each := func(t turnResult) float64 { return 1e6 * t.cpuSeconds / float64(t.operations) }
-	r.table.add("guarded operations, keeping keys", kept.rate(), perSecond, "removing them: "+withUnit(removed.rate(), perSecond))
+	r.table.add("guarded operations, keeping keys", kept.rate(), perSecond,
+		"removing them: "+withUnit(removed.rate(), perSecond))
 	r.table.add("against removing them", kept.rate()/removed.rate(), times, "rounds: "+table.Range(ratios))
-	r.table.add("processor time of an operation", each(kept), microseconds, "of all nodes; removing: "+withUnit(each(removed), microseconds))
-	r.table.add("records at the end", keeps[len(keeps)-1].last.sum("onced_records"), whole, "removing: "+withUnit(removes[len(removes)-1].last.sum("onced_records"), whole))
+	r.table.add("processor time of an operation", each(kept), microseconds,
+		"of all nodes; removing: "+withUnit(each(removed), microseconds))
+	r.table.add("records at the end", keeps[len(keeps)-1].last.sum("onced_records"), whole,
+		"removing: "+withUnit(removes[len(removes)-1].last.sum("onced_records"), whole))
 	r.table.add("records removed for each new one", removedOf(removes), times, "by the cluster that removes them")
 	if removedOf(keeps) > 0.05 {
 		return errors.New("the cluster that should keep its keys has removed some")

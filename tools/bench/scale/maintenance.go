@@ -54,7 +54,8 @@ func (r *runner) measureMaintenance(ctx context.Context) error {
 	r.table.add("a new node joins", joined.Seconds(), seconds, "from its start to its vote, without load")
 
 	var measured timeSpan
-	calls, err := c.runUnderLoad(ctx, bench.Load{Clients: maintenanceCallers, Rate: maintenanceRate}, callNewKey, func(ctx context.Context) error {
+	load := bench.Load{Clients: maintenanceCallers, Rate: maintenanceRate}
+	calls, err := c.runUnderLoad(ctx, load, callNewKey, func(ctx context.Context) error {
 		measured.from = time.Now()
 		defer func() { measured.to = time.Now() }()
 		if err := r.measureCatchUp(ctx, c, proxies[0], proxies[1]); err != nil {
@@ -102,10 +103,12 @@ func (r *runner) measureCatchUp(ctx context.Context, c *cluster, staying, leavin
 	}
 
 	log, sent := float64(staying.sent.Load()-logBefore), float64(leaving.sent.Load()-sentBefore)
-	r.table.add("a node that was away for "+away.String()+" counts again", time.Since(began).Seconds(), seconds, "from its start, under load")
+	r.table.add("a node that was away for "+away.String()+" counts again", time.Since(began).Seconds(), seconds,
+		"from its start, under load")
 	after, err := c.term(ctx)
 	if after == term { // a follower that leads is sent nothing
-		r.table.add("bytes sent to it, against the follower that stayed", sent/log, times, withUnit(sent/1e6, megabytes)+", from its end until then")
+		r.table.add("bytes sent to it, against the follower that stayed", sent/log, times,
+			withUnit(sent/1e6, megabytes)+", from its end until then")
 	}
 	r.table.add("elections meanwhile", after-term, whole, "")
 	return err
@@ -130,7 +133,8 @@ func (r *runner) rollingRestart(ctx context.Context, c *cluster) error {
 			return err
 		}
 	}
-	r.table.add("a rolling restart", time.Since(began).Seconds(), seconds, "each node as soon as `onced check stop` allows it")
+	r.table.add("a rolling restart", time.Since(began).Seconds(), seconds,
+		"each node as soon as `onced check stop` allows it")
 	return pause(ctx, 6*r.turnLength) // all three build their key filters now
 }
 
@@ -157,10 +161,13 @@ func (r *runner) reportMaintenance(ctx context.Context, c *cluster, calls *callL
 	}
 	_, _, failed := calls.splitLatencies(nil)
 	r.table.add("guarded operations during both", t.rate(), perSecond,
-		fmt.Sprintf("p99 %s, worst %s", withUnit(t.p99(), milliseconds), withUnit(ms(table.Quantile(t.latencies, 1)), milliseconds)))
+		fmt.Sprintf("p99 %s, worst %s",
+			withUnit(t.p99(), milliseconds), withUnit(ms(table.Quantile(t.latencies, 1)), milliseconds)))
 	r.table.add("failed operations", float64(failed), whole, "of "+withUnit(float64(len(calls.all)), whole))
-	r.table.add("records", m.sum("onced_records"), whole, fmt.Sprintf("at the end; the sweeps are %.1f s behind", m.sum("onced_sweep_lag_seconds")))
-	r.table.add("state of a node on the disk", m.sum("onced_state_bytes")/1e6, megabytes, "its log has "+withUnit(m.sum("onced_log_bytes")/1e6, megabytes))
+	r.table.add("records", m.sum("onced_records"), whole,
+		fmt.Sprintf("at the end; the sweeps are %.1f s behind", m.sum("onced_sweep_lag_seconds")))
+	r.table.add("state of a node on the disk", m.sum("onced_state_bytes")/1e6, megabytes,
+		"its log has "+withUnit(m.sum("onced_log_bytes")/1e6, megabytes))
 	return errors.Join(r.reportMemory(c), calls.firstFailure())
 }
 
@@ -176,7 +183,8 @@ func (r *runner) backUpAndRestore(ctx context.Context, c *cluster) error {
 	if err != nil {
 		return err
 	}
-	r.table.add("a backup, saved and verified", time.Since(began).Seconds(), seconds, "without load; the file has "+withUnit(float64(file.Size())/1e6, megabytes))
+	r.table.add("a backup, saved and verified", time.Since(began).Seconds(), seconds,
+		"without load; the file has "+withUnit(float64(file.Size())/1e6, megabytes))
 
 	if err := r.removeCluster(c); err != nil {
 		return err

@@ -36,7 +36,7 @@ func sumOf(series []*dto.Metric) (sum float64) {
 // show whether a node accepts new ones.
 var plainHTTP = &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 
-// sendRequest sends one request, and returns the body of a 2xx answer.
+// sendRequest sends one request, and returns the body of a 2xx response.
 func sendRequest(ctx context.Context, method, url, body string) (string, error) {
 	return sendRequestWith(ctx, plainHTTP, "", method, url, body)
 }

@@ -43,7 +43,8 @@ func (c chart) svg() []byte {
 			c.drawPanel(s, c.panels[i], x, gap+i/c.columns*(gap+height))
 		}
 		for _, share := range []float64{0, 0.25, 0.5, 0.75, 1} {
-			s.Addf(`<text x="%.0f" y="%d" text-anchor="middle">%.3g %s</text>`, x(share), bottom+20, share*c.length, c.unit)
+			s.Addf(`<text x="%.0f" y="%d" text-anchor="middle">%.3g %s</text>`,
+				x(share), bottom+20, share*c.length, c.unit)
 		}
 	}
 	for i, colour := range colours {
@@ -58,30 +59,37 @@ func (c chart) drawPanel(s *svg.Picture, f timeSeries, x func(float64) float64, 
 	step := math.Pow(10, math.Floor(math.Log10(max(f.highest(), 1))))
 	most := math.Ceil(max(f.highest(), 1)/step) * step
 	y := func(v float64) float64 { return float64(top) + height*(1-v/most) }
-	s.Addf(`<rect x="%.0f" y="%d" width="%.0f" height="%d" fill="#eee"/>`, x(c.greyFrom), top, x(c.greyTo)-x(c.greyFrom), height)
-	s.Addf(`<text x="%.0f" y="%d" font-weight="bold">%s</text>`, x(0), top-10, strings.TrimSuffix(f.name+", "+f.unit, ", "))
+
+	s.Addf(`<rect x="%.0f" y="%d" width="%.0f" height="%d" fill="#eee"/>`,
+		x(c.greyFrom), top, x(c.greyTo)-x(c.greyFrom), height)
+	s.Addf(`<text x="%.0f" y="%d" font-weight="bold">%s</text>`,
+		x(0), top-10, strings.TrimSuffix(f.name+", "+f.unit, ", "))
 	for _, v := range []float64{0, most / 2, most} {
 		s.GridLine(x(0), x(1), y(v), table.Number(v))
 	}
+
 	points := func(values []float64) (all []string) {
 		for i, v := range values {
 			all = append(all, fmt.Sprintf("%.0f,%.0f", x(float64(i+1)/float64(len(values))), y(v)))
 		}
 		return all
 	}
+
 	for i, values := range f.lines {
 		colour := "#444"
 		if len(f.lines) > 1 {
 			colour = colours[i]
 		}
 		if len(values) <= maxPoints {
-			s.Addf(`<polyline fill="none" stroke="%s" stroke-width="1.3" points="%s"/>`, colour, strings.Join(points(values), " "))
+			s.Addf(`<polyline fill="none" stroke="%s" stroke-width="1.3" points="%s"/>`,
+				colour, strings.Join(points(values), " "))
 			continue
 		}
 		lows, highs := minMaxBand(values)
 		back := points(highs)
 		slices.Reverse(back)
-		s.Addf(`<polygon fill="%s" fill-opacity="0.12" stroke="%[1]s" points="%s"/>`, colour, strings.Join(append(points(lows), back...), " "))
+		s.Addf(`<polygon fill="%s" fill-opacity="0.12" stroke="%[1]s" points="%s"/>`,
+			colour, strings.Join(append(points(lows), back...), " "))
 	}
 }
 

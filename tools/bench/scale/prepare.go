@@ -55,7 +55,8 @@ func operationInKeyRange(request int, from, width uint64) operation {
 	const idLength = 26 // of rand.Text
 	ids := base32.StdEncoding.EncodeToString(random[20:55])
 	return operation{
-		request: request, key: hex.EncodeToString(random[:20]), attempt: ids[:idLength], correlation: ids[idLength : 2*idLength],
+		request: request, key: hex.EncodeToString(random[:20]),
+		attempt: ids[:idLength], correlation: ids[idLength : 2*idLength],
 		result: base64.RawURLEncoding.EncodeToString(random[55:101]),
 	}
 }
@@ -90,7 +91,12 @@ func (w *stateWriter) commandsFor(keys int, next func(i int) operation) (reserve
 	both := make([]*fsm.Command, 2*keys)
 	for i := range keys {
 		o, reserve, commit := next(i), &w.commands[2*i], &w.commands[2*i+1]
-		*reserve = fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: fsm.DefaultNamespace, Key: o.key, AttemptId: o.attempt}
+		*reserve = fsm.Command{
+			Op:        fsmpb.Op_OP_RESERVE,
+			Namespace: fsm.DefaultNamespace,
+			Key:       o.key,
+			AttemptId: o.attempt,
+		}
 		*commit = fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: fsm.DefaultNamespace, Key: o.key}
 		if o.result != "" {
 			reserve.Holder = "payments-7d9f8b6c5-x2x4q payments[1]"
@@ -160,7 +166,13 @@ func createNodeData(n *node, at time.Time) error {
 	defer backup.Close()
 	go func() { _, err := empty.m.View().WriteTo(w); w.CloseWithError(err) }()
 	ids := mathrand.NewChaCha8([32]byte{}) // always the same, so the state of one such node fits another
-	restore := onced.Reseed{DataDir: n.Data, Now: at, NoHold: seedClusterID, Logger: slog.New(slog.DiscardHandler), Rand: ids}
+	restore := onced.Reseed{
+		DataDir: n.Data,
+		Now:     at,
+		NoHold:  seedClusterID,
+		Logger:  slog.New(slog.DiscardHandler),
+		Rand:    ids,
+	}
 	_, err := restore.FromBackup(onced.Member{ID: n.ID, Address: n.Peer}, backup)
 	return err
 }
@@ -182,7 +194,8 @@ func changeNodeState(n *node, f func(*stateWriter, *storage.States) error) (err 
 	if err := f(&stateWriter{m: m}, s.States); err != nil {
 		return err
 	}
-	return s.Seed(m.Index(), raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(n.ID), Address: raft.ServerAddress(n.Peer)}}})
+	return s.Seed(m.Index(),
+		raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(n.ID), Address: raft.ServerAddress(n.Peer)}}})
 }
 
 const seedClusterID = "5eed" // id of the cluster that the backup is of
@@ -195,7 +208,8 @@ func openOffline(dir string, onDamage func(error)) (*storage.Store, error) {
 // openScaled is openOffline for a model whose levels are so many times smaller.
 func openScaled(dir string, scale int, onDamage func(error)) (*storage.Store, error) {
 	return storage.Open(storage.Options{
-		Dir: dir, Logger: slog.New(slog.DiscardHandler), RaftLogger: hclog.NewNullLogger(), StallAfter: time.Hour, OnDamage: onDamage,
+		Dir: dir, Logger: slog.New(slog.DiscardHandler), RaftLogger: hclog.NewNullLogger(),
+		StallAfter: time.Hour, OnDamage: onDamage,
 		StateScale: scale,
 	})
 }

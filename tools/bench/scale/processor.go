@@ -32,7 +32,8 @@ type clusterUsage struct {
 func (r *runner) measureNodeCPU(ctx context.Context) error {
 	kept := recordLifetime(max(minRecords, r.steadyRecords/2), pacedRate)
 	// The ttl outlasts the run, so the responses that expire are all from the history, which has no pause.
-	c, err := r.startClusterWithHistory(ctx, loadHistory{rate: pacedRate, ttl: kept / 4, retention: kept / 4 * 3, newestLevel: true})
+	c, err := r.startClusterWithHistory(ctx,
+		loadHistory{rate: pacedRate, ttl: kept / 4, retention: kept / 4 * 3, newestLevel: true})
 	if err != nil {
 		return err
 	}
@@ -44,7 +45,8 @@ func (r *runner) measureNodeCPU(ctx context.Context) error {
 
 	r.logf("processor: %d operations a second", pacedRate)
 	var before, after clusterUsage
-	calls, err := c.runUnderLoad(ctx, bench.Load{Clients: saturatingClients, Rate: pacedRate}, callNewKey, func(ctx context.Context) (err error) {
+	load := bench.Load{Clients: saturatingClients, Rate: pacedRate}
+	calls, err := c.runUnderLoad(ctx, load, callNewKey, func(ctx context.Context) (err error) {
 		if before, err = c.usageAfter(ctx, r.turnLength, nodes); err == nil {
 			after, err = c.usageAfter(ctx, 9*r.turnLength, nodes)
 		}
@@ -92,7 +94,8 @@ func reportUsage(to *figures, before, after clusterUsage, added float64) error {
 	to.add("records", after.records, whole, "")
 	to.add("records removed for each new one", removed/added, times, "")
 	to.add("processor time of the leader for a record", each(0), microseconds, "")
-	to.add("processor time of a follower for a record", max(each(1), each(2)), microseconds, "the other: "+withUnit(min(each(1), each(2)), microseconds))
+	to.add("processor time of a follower for a record", max(each(1), each(2)), microseconds,
+		"the other: "+withUnit(min(each(1), each(2)), microseconds))
 	switch {
 	case after.term != before.term:
 		return errors.New("there was an election during the measurement")
@@ -133,6 +136,7 @@ func (r *runner) reportCompaction(ctx context.Context, dir string) (err error) {
 	if written == 0 {
 		return errors.New("the compaction wrote nothing")
 	}
-	r.table.add("processor time of a compaction for each MB that it writes", ms(after-before)/written, milliseconds, "it wrote "+withUnit(written, megabytes))
+	r.table.add("processor time of a compaction for each MB that it writes", ms(after-before)/written, milliseconds,
+		"it wrote "+withUnit(written, megabytes))
 	return nil
 }

@@ -63,7 +63,8 @@ func (r *runner) measureByRecordCount(ctx context.Context) error {
 			return err
 		}
 		r.logf("count: %.0f a second beside %.0f duplicates", beside.rate(), duplicates.rate())
-		duplicateTurns, besideRatios = append(duplicateTurns, duplicates), append(besideRatios, beside.rate()/old.rate())
+		duplicateTurns = append(duplicateTurns, duplicates)
+		besideRatios = append(besideRatios, beside.rate()/old.rate())
 	}
 
 	last := duplicateTurns[len(duplicateTurns)-1].last
@@ -73,13 +74,18 @@ func (r *runner) measureByRecordCount(ctx context.Context) error {
 	pairs.report(&r.table)
 
 	r.table.add("restart under load, kill -9 to ready", start.ready.Seconds(), seconds, "once")
-	r.table.add("new keys in the first minute after that, against later", start.first.rate()/medianOf(pairs.old, turnResult.rate), times,
-		fmt.Sprintf("once; %s, p99 %s", withUnit(start.first.rate(), perSecond), withUnit(start.first.p99(), milliseconds)))
-	r.table.add("kill -9 until the key filter is built", built.Sub(start.killed).Seconds(), seconds, "once; under load in the first minute")
+	r.table.add("new keys in the first minute after that, against later",
+		start.first.rate()/medianOf(pairs.old, turnResult.rate), times,
+		fmt.Sprintf("once; %s, p99 %s",
+			withUnit(start.first.rate(), perSecond), withUnit(start.first.p99(), milliseconds)))
+	r.table.add("kill -9 until the key filter is built", built.Sub(start.killed).Seconds(), seconds,
+		"once; under load in the first minute")
 
-	r.table.add("new keys beside old duplicates, against without", table.Median(besideRatios), times, "rounds: "+table.Range(besideRatios))
+	r.table.add("new keys beside old duplicates, against without", table.Median(besideRatios), times,
+		"rounds: "+table.Range(besideRatios))
 	r.table.add("those duplicates", medianOf(duplicateTurns, turnResult.rate), perSecond,
-		fmt.Sprintf("%d callers; p99 %s", duplicateCallers, withUnit(medianOf(duplicateTurns, turnResult.p99), milliseconds)))
+		fmt.Sprintf("%d callers; p99 %s",
+			duplicateCallers, withUnit(medianOf(duplicateTurns, turnResult.p99), milliseconds)))
 	return r.reportMemory(c)
 }
 
@@ -123,18 +129,22 @@ func (r *runner) restartUnderLoad(ctx context.Context, c *cluster, b *bulkState)
 }
 
 // measureBesideDuplicates measures new keys beside duplicates of records that are not in the system's cache.
-func (r *runner) measureBesideDuplicates(ctx context.Context, c *cluster, b *bulkState) (fresh, duplicates turnResult, err error) {
+func (r *runner) measureBesideDuplicates(
+	ctx context.Context, c *cluster, b *bulkState,
+) (fresh, duplicates turnResult, err error) {
 	if err := localcluster.DropCache(c.Members[0].Data); err != nil {
 		return fresh, duplicates, err
 	}
 	var measured timeSpan
-	calls, err := c.runUnderLoad(ctx, bench.Load{Clients: duplicateCallers}, b.callExpiredKey, func(ctx context.Context) (err error) {
+	load := bench.Load{Clients: duplicateCallers}
+	calls, err := c.runUnderLoad(ctx, load, b.callExpiredKey, func(ctx context.Context) (err error) {
 		fresh, err = c.measureTurn(ctx, b.callNewKey, r.warmup, endAfter(r.turnLength/2))
 		measured = timeSpan{time.Now().Add(-fresh.took), time.Now()}
 		return err
 	})
 	if err := errors.Join(err, calls.firstFailure()); err != nil {
-		return fresh, duplicates, fmt.Errorf("duplicates, which are kept for eight days after the data was made: %w", err)
+		return fresh, duplicates,
+			fmt.Errorf("duplicates, which are kept for eight days after the data was made: %w", err)
 	}
 	duplicates = turnResult{took: fresh.took, last: fresh.last}
 	err = duplicates.addCalls(calls, measured)

@@ -46,7 +46,9 @@ func Run(ctx context.Context, o setup.Options, parts []string) (err error) {
 }
 
 // measureAndPublish measures one table, with --against once for each build.
-func measureAndPublish(ctx context.Context, o setup.Options, name string, rounds int, measure func(*runner, context.Context) error) error {
+func measureAndPublish(
+	ctx context.Context, o setup.Options, name string, rounds int, measure func(*runner, context.Context) error,
+) error {
 	began := time.Now()
 	o.Rounds = cmp.Or(o.Rounds, rounds)
 	ours, err := measureBuild(ctx, o, o.Onced, measure)
@@ -61,7 +63,8 @@ func measureAndPublish(ctx context.Context, o setup.Options, name string, rounds
 		body = ours.markdownAgainst(theirs)
 	}
 
-	load := fmt.Sprintf("; default settings unless a line says otherwise; key 40 bytes, response 64. Medians of %d", o.Rounds)
+	load := fmt.Sprintf("; default settings unless a line says otherwise; key 40 bytes, response 64. Medians of %d",
+		o.Rounds)
 	if name == "age" || name == "life" {
 		load = "" // their sections describe their loads and settings
 	}
@@ -77,7 +80,9 @@ func measureAndPublish(ctx context.Context, o setup.Options, name string, rounds
 }
 
 // measureBuild returns the figures of one binary. In every case it ends all its processes.
-func measureBuild(ctx context.Context, o setup.Options, onced string, measure func(*runner, context.Context) error) (figures, error) {
+func measureBuild(
+	ctx context.Context, o setup.Options, onced string, measure func(*runner, context.Context) error,
+) (figures, error) {
 	o.Onced = onced
 	r := &runner{Options: o, plan: planOf(o), began: time.Now()}
 	defer r.cleanUp()

@@ -29,12 +29,14 @@ type plan struct {
 var (
 	fullPlan = plan{
 		steadyRecords: 2_000_000, maintenanceRecords: 20_000_000,
-		thinRecords: 700_000_000, fullRecords: 40_000_000, archiveRecords: 1_500_000, modelSizes: []int{modelRecords}, archiveModelSize: modelRecords,
+		thinRecords: 700_000_000, fullRecords: 40_000_000, archiveRecords: 1_500_000,
+		modelSizes: []int{modelRecords}, archiveModelSize: modelRecords,
 		warmup: 2 * time.Second, turnLength: 10 * time.Second,
 	}
 	quickPlan = plan{
 		steadyRecords: minRecords, maintenanceRecords: 5 * minRecords,
-		thinRecords: minRecords, fullRecords: minRecords, archiveRecords: minRecords, modelSizes: []int{minRecords}, archiveModelSize: minRecords,
+		thinRecords: minRecords, fullRecords: minRecords, archiveRecords: minRecords,
+		modelSizes: []int{minRecords}, archiveModelSize: minRecords,
 		warmup: 500 * time.Millisecond, turnLength: 2 * time.Second,
 	}
 )

@@ -108,7 +108,8 @@ func (c *cluster) prepareSoak(ctx context.Context) error {
 		}
 	}
 
-	said, err := ask(http.MethodPost, "/v1/tokens", fmt.Sprintf(`{"name":"shop","role":"write","namespaces":[%q,%q]}`, shortNamespace, keptNamespace))
+	said, err := ask(http.MethodPost, "/v1/tokens",
+		fmt.Sprintf(`{"name":"shop","role":"write","namespaces":[%q,%q]}`, shortNamespace, keptNamespace))
 	if err != nil {
 		return err
 	}
@@ -120,7 +121,8 @@ func (c *cluster) prepareSoak(ctx context.Context) error {
 
 func connectSoakLoad(c *cluster) (l *soakLoad, err error) {
 	connect := func(token string) (*client.Client, error) {
-		return client.New(client.WithEndpoints(c.urls()...), client.WithNamespace(shortNamespace), client.WithCAFile(c.CAFile), client.WithToken(token))
+		return client.New(client.WithEndpoints(c.urls()...), client.WithNamespace(shortNamespace),
+			client.WithCAFile(c.CAFile), client.WithToken(token))
 	}
 	l = &soakLoad{cluster: c, effects: effectCounter{runs: map[string]int{}}}
 	if l.short, err = connect(c.token); err != nil {
@@ -181,13 +183,16 @@ func (r *runner) checkEffects(ctx context.Context, l *soakLoad) (err error) {
 		err = errors.Join(err, l.repeatKeysAt(ctx, n, early))
 	}
 	doubles := l.effects.keysRunTwice()
-	r.table.add("keys that ran", float64(len(l.effects.runs)), whole, withUnit(float64(len(l.keptKeys)), whole)+" of them are kept")
-	r.table.add("keys that ran twice", float64(len(doubles)), whole, fmt.Sprintf("each node got the %d kept keys of the first minute again at the end", len(early)))
+	r.table.add("keys that ran", float64(len(l.effects.runs)), whole,
+		withUnit(float64(len(l.keptKeys)), whole)+" of them are kept")
+	r.table.add("keys that ran twice", float64(len(doubles)), whole,
+		fmt.Sprintf("each node got the %d kept keys of the first minute again at the end", len(early)))
 	if len(doubles) > 0 {
 		err = errors.Join(err, fmt.Errorf("%d keys ran twice, such as %s", len(doubles), doubles[0]))
 	}
 	if failed := len(l.failures); failed > 0 {
-		err = errors.Join(err, fmt.Errorf("%d of %d callers failed, the first at %w, and the last at %w", failed, l.actions, l.failures[0], l.failures[failed-1]))
+		err = errors.Join(err, fmt.Errorf("%d of %d callers failed, the first at %w, and the last at %w",
+			failed, l.actions, l.failures[0], l.failures[failed-1]))
 	}
 	return err
 }

@@ -129,13 +129,15 @@ func (q boundedQuantity) judge(second, last []soakSample, to *figures) (err erro
 		}
 	}
 	worst := slices.Index(rises, slices.Max(rises))
-	note := fmt.Sprintf("%s against the second quarter, and %s allowed", q.formatSigned(rises[worst]), q.formatSigned(q.low+forKept))
+	note := fmt.Sprintf("%s against the second quarter, and %s allowed",
+		q.formatSigned(rises[worst]), q.formatSigned(q.low+forKept))
 	to.add(q.name+", low value of the last quarter", lows[worst], q.unit, note)
 	return err
 }
 
 func (q boundedQuantity) growthError(node int, which string, by, allowed float64) error {
-	return fmt.Errorf("growth of %s on n%d: the %s value has changed by %s, and %s is allowed", q.name, node+1, which, q.formatSigned(by), q.formatSigned(allowed))
+	return fmt.Errorf("growth of %s on n%d: the %s value has changed by %s, and %s is allowed",
+		q.name, node+1, which, q.formatSigned(by), q.formatSigned(allowed))
 }
 
 func (q boundedQuantity) formatSigned(v float64) string {
@@ -155,7 +157,8 @@ func (c maintenanceCycle) judge(samples []soakSample, to *figures) (err error) {
 			}
 		}
 		if runs[node] < minCycleRuns {
-			err = errors.Join(err, fmt.Errorf("too few %s on n%d: %.0f, and at least %d are needed", c.name, node+1, runs[node], minCycleRuns))
+			err = errors.Join(err, fmt.Errorf("too few %s on n%d: %.0f, and at least %d are needed",
+				c.name, node+1, runs[node], minCycleRuns))
 		}
 	}
 	to.add(c.name, slices.Min(runs), whole, "")

@@ -19,16 +19,20 @@ func healthyHourOfSamples(seed uint64) (samples []soakSample) {
 			saw := func(period float64) float64 { return math.Mod(at+phase, period) / period }
 			turn := func(period float64) float64 { return math.Floor((at + phase) / period) }
 			filled := func(bound, by float64) float64 { return bound * min(1, at/by) }
+
 			spike := 0.0
 			if random.IntN(40) == 0 {
 				spike = 300
 			}
+
 			state := 8 + 20*saw(410) + statePerKeptKey*m.Kept // compactions
 			log := filled(70, 300) + 40*saw(47)               // truncation
 			m.Nodes[node] = nodeSample{
-				Resident: 50 + filled(370, 400) + 30*random.Float64(), Heap: 20 + filled(180, 850) + 200*saw(37), Objects: 40_000 + 300_000*saw(37),
+				Resident: 50 + filled(370, 400) + 30*random.Float64(),
+				Heap:     20 + filled(180, 850) + 200*saw(37), Objects: 40_000 + 300_000*saw(37),
 				Goroutines: 76 + 20*random.Float64() + spike, Files: 50 + 40*saw(410) + spike,
-				State: state, Log: log, Disk: state + log + 2*statePerKeptKey*m.Kept, Archive: filled(60, 180) + 35*saw(61) + 3*statePerKeptKey*m.Kept,
+				State: state, Log: log, Disk: state + log + 2*statePerKeptKey*m.Kept,
+				Archive: filled(60, 180) + 35*saw(61) + 3*statePerKeptKey*m.Kept,
 				Records: filled(750, 60) + 50*saw(5), KeptRecords: m.Kept,
 				Collected: turn(37), Snapshot: turn(47), Backup: turn(60), EraseLag: 60 * saw(70),
 				NewestBase: fmt.Sprint(turn(61)), OldestBase: fmt.Sprint(turn(61) - 2),

@@ -82,7 +82,10 @@ func (l *soakLoad) run(ctx context.Context) {
 			running.Go(func() { l.runAction(ctx, l.runKeptKey, number) })
 		}
 		running.Go(func() { l.runAction(ctx, l.runWithWaitingDuplicate, number) })
-		others := []callerAction{l.releaseThenRun, l.repeatOldKeptKey, l.failAndReplay, l.readEventStream, l.releaseThenRun, l.doubtAndResolve, l.connectAndClose}
+		others := []callerAction{
+			l.releaseThenRun, l.repeatOldKeptKey, l.failAndReplay, l.readEventStream, l.releaseThenRun,
+			l.doubtAndResolve, l.connectAndClose,
+		}
 		running.Go(func() { l.runAction(ctx, others[number%len(others)], number) })
 	}
 }
@@ -207,7 +210,8 @@ func (l *soakLoad) runToError(ctx context.Context, call client.Call, cause, want
 }
 
 func (l *soakLoad) failAndReplay(ctx context.Context, _ int) error {
-	return l.runToError(ctx, newCall(), client.Failed("declined", errors.New("the card was declined")), client.ErrFailed)
+	return l.runToError(ctx, newCall(), client.Failed("declined", errors.New("the card was declined")),
+		client.ErrFailed)
 }
 
 // doubtAndResolve leaves a key uncertain, until an operator gives the verdict.
@@ -221,7 +225,8 @@ func (l *soakLoad) doubtAndResolve(ctx context.Context, _ int) error {
 		return err
 	}
 	_, err = l.operator.Resolve(ctx, client.ResolveRequest{
-		Key: call.Key, Token: record.Token, Verdict: "committed", Response: call.Key, Reason: "it is in the ledger", Actor: "bench",
+		Key: call.Key, Token: record.Token, Verdict: "committed", Response: call.Key,
+		Reason: "it is in the ledger", Actor: "bench",
 	})
 	return errors.Join(err, l.callAndCheck(ctx, l.short, call, call.Key))
 }

@@ -58,7 +58,8 @@ func (r *runner) pathBesideSamples(ending string) string {
 
 func soakChart(samples []soakSample) chart {
 	c := chart{
-		title: "What three nodes have during a steady life", columns: 2, length: samples[len(samples)-1].Seconds / 60, unit: "min",
+		title: "What three nodes have during a steady life", columns: 2,
+		length: samples[len(samples)-1].Seconds / 60, unit: "min",
 		greyTo: 0.25, greyMeans: "caches and the archive fill, and nothing is judged",
 	}
 	add := func(name string, u unit, of func(nodeSample) float64) {

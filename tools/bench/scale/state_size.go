@@ -32,7 +32,8 @@ func (r *runner) measureByStateSize(ctx context.Context) error {
 	}
 
 	r.table.add("records", float64(b.records()), whole, "one in eight with its response")
-	r.table.add("state on the disk", state/1e6, megabytes, fmt.Sprintf("%.0f bytes a record; none waits for a compaction", state/float64(b.records())))
+	r.table.add("state on the disk", state/1e6, megabytes,
+		fmt.Sprintf("%.0f bytes a record; none waits for a compaction", state/float64(b.records())))
 	took := func(what string, d time.Duration) {
 		r.logf("bytes: %s: %.0f s", what, d.Seconds())
 		r.table.add(what, d.Seconds(), seconds, withUnit(state/1e6/d.Seconds(), megabytes)+" of state a second")
@@ -79,7 +80,8 @@ func (r *runner) archiveAndJoin(ctx context.Context, c *cluster, b *bulkState, t
 
 	alone := &cluster{Cluster: &localcluster.Cluster{Plan: c.Plan, Members: c.Members[:1]}}
 	var loaded timeSpan
-	calls, err := alone.runUnderLoad(ctx, bench.Load{Clients: maintenanceCallers, Rate: bytesRate}, b.callNewKey, func(ctx context.Context) error {
+	load := bench.Load{Clients: maintenanceCallers, Rate: bytesRate}
+	calls, err := alone.runUnderLoad(ctx, load, b.callNewKey, func(ctx context.Context) error {
 		loaded.from = time.Now()
 		defer func() { loaded.to = time.Now() }()
 		for _, step := range [][2]string{

@@ -36,7 +36,8 @@ func (r *runner) measureSteadyState(ctx context.Context) error {
 	restored := func(took time.Duration, m metrics) (bool, error) {
 		records, lag := m.sum("onced_records"), m.sum("onced_sweep_lag_seconds")
 		if fewest = min(fewest, records); took > 30*r.turnLength {
-			return false, fmt.Errorf("no steady state after %s: %.0f records of %d, and the sweeps are %.0f s behind", took.Round(time.Second), records, size, lag)
+			return false, fmt.Errorf("no steady state after %s: %.0f records of %d, and the sweeps are %.0f s behind",
+				took.Round(time.Second), records, size, lag)
 		}
 		return records >= float64(size) && lag < 1, nil
 	}
@@ -66,8 +67,10 @@ func (r *runner) measureSteadyState(ctx context.Context) error {
 	pairs.report(&r.table)
 	r.table.add("records", float64(size), whole, "at the end of each turn; never fewer than "+withUnit(fewest, whole))
 	r.table.add("added in all turns", added, whole, "")
-	r.table.add("removed in them", removed, whole, fmt.Sprintf("at the end the sweeps are %.1f s behind", last.sum("onced_sweep_lag_seconds")))
-	r.table.add("state of a node on the disk", last.sum("onced_state_bytes")/1e6, megabytes, "before the first turn: "+withUnit(first.last.sum("onced_state_bytes")/1e6, megabytes))
+	r.table.add("removed in them", removed, whole,
+		fmt.Sprintf("at the end the sweeps are %.1f s behind", last.sum("onced_sweep_lag_seconds")))
+	r.table.add("state of a node on the disk", last.sum("onced_state_bytes")/1e6, megabytes,
+		"before the first turn: "+withUnit(first.last.sum("onced_state_bytes")/1e6, megabytes))
 	if err := r.reportMemory(c); err != nil {
 		return err
 	}
@@ -140,7 +143,11 @@ func (h loadHistory) write(ctx context.Context, w *stateWriter, s *storage.State
 	err := w.setPolicy(from, h.ttl, h.retention)
 	if err == nil && h.newestLevel {
 		err = w.apply(from, &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level},
-			&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fsm.DefaultNamespace, Policy: &fsmpb.PolicyPatch{KeepForever: &h.keepForever}})
+			&fsm.Command{
+				Op:        fsmpb.Op_OP_NAMESPACE_PUT,
+				Namespace: fsm.DefaultNamespace,
+				Policy:    &fsmpb.PolicyPatch{KeepForever: &h.keepForever},
+			})
 	}
 	step, purged := time.Duration(entrySize/h.rate*float64(time.Second)), from
 	for at, n := from, 0; err == nil && time.Since(at) > 0; at, n = at.Add(step), n+1 {

@@ -30,7 +30,8 @@ type callerWork func(context.Context, *client.Client) error
 // call makes the call, and checks its result and how often its work ran.
 func (o operation) call(ctx context.Context, c *client.Client, wantRuns int) error {
 	runs := 0
-	got, err := client.Do(ctx, c, client.Call{Key: o.key, Request: o.request}, func(context.Context, client.Attempt) (string, error) {
+	call := client.Call{Key: o.key, Request: o.request}
+	got, err := client.Do(ctx, c, call, func(context.Context, client.Attempt) (string, error) {
 		runs++
 		return o.result, nil
 	})
@@ -53,7 +54,9 @@ func endAfter(d time.Duration) endCondition {
 
 // measureTurn saturates c. The turn begins when the first call has succeeded and warmup has
 // passed. It fails if a call does.
-func (c *cluster) measureTurn(ctx context.Context, do callerWork, warmup time.Duration, over endCondition) (t turnResult, err error) {
+func (c *cluster) measureTurn(
+	ctx context.Context, do callerWork, warmup time.Duration, over endCondition,
+) (t turnResult, err error) {
 	var measured timeSpan
 	calls, err := c.runUnderLoad(ctx, bench.Load{Clients: saturatingClients}, do, func(ctx context.Context) (err error) {
 		if err := pause(ctx, warmup); err != nil {
@@ -71,7 +74,10 @@ func (c *cluster) measureTurn(ctx context.Context, do callerWork, warmup time.Du
 
 // runUnderLoad lets callers that share a Go client repeat their work while meanwhile runs. That begins
 // when the first call has succeeded.
-func (c *cluster) runUnderLoad(ctx context.Context, load bench.Load, do callerWork, meanwhile func(context.Context) error, options ...client.Option) (*callLog, error) {
+func (c *cluster) runUnderLoad(
+	ctx context.Context, load bench.Load, do callerWork, meanwhile func(context.Context) error,
+	options ...client.Option,
+) (*callLog, error) {
 	options = append(options, client.WithEndpoints(c.urls()...))
 	if c.token != "" {
 		options = append(options, client.WithCAFile(c.CAFile), client.WithToken(c.token))
@@ -168,7 +174,8 @@ type pairedTurns struct{ old, empty []turnResult }
 
 func (pairs *pairedTurns) add(r *runner, old, empty turnResult) {
 	pairs.old, pairs.empty = append(pairs.old, old), append(pairs.empty, empty)
-	r.logf("%.0f a second with p99 %.1f ms for %.1f s; young: %.0f with %.1f ms", old.rate(), old.p99(), old.took.Seconds(), empty.rate(), empty.p99())
+	r.logf("%.0f a second with p99 %.1f ms for %.1f s; young: %.0f with %.1f ms",
+		old.rate(), old.p99(), old.took.Seconds(), empty.rate(), empty.p99())
 }
 
 func (pairs *pairedTurns) ratios() (all []float64) {
@@ -197,9 +204,13 @@ func sumTurns(turns []turnResult) (all turnResult) {
 func (pairs *pairedTurns) report(to *figures) {
 	old, empty, ratios := sumTurns(pairs.old), sumTurns(pairs.empty), pairs.ratios()
 	each := func(t turnResult) float64 { return 1e6 * t.cpuSeconds / float64(t.operations) }
-	to.add("guarded operations", medianOf(pairs.old, turnResult.rate), perSecond, "young: "+withUnit(medianOf(pairs.empty, turnResult.rate), perSecond))
+	to.add("guarded operations", medianOf(pairs.old, turnResult.rate), perSecond,
+		"young: "+withUnit(medianOf(pairs.empty, turnResult.rate), perSecond))
 	to.add("against a young cluster", table.Median(ratios), times, "rounds: "+table.Range(ratios))
-	to.add("the same over all rounds", old.rate()/empty.rate(), times, "compactions come in bursts, which a median may miss")
-	to.add("p99", medianOf(pairs.old, turnResult.p99), milliseconds, "young: "+withUnit(medianOf(pairs.empty, turnResult.p99), milliseconds))
-	to.add("processor time of an operation", each(old), microseconds, "of all nodes; young: "+withUnit(each(empty), microseconds))
+	to.add("the same over all rounds", old.rate()/empty.rate(), times,
+		"compactions come in bursts, which a median may miss")
+	to.add("p99", medianOf(pairs.old, turnResult.p99), milliseconds,
+		"young: "+withUnit(medianOf(pairs.empty, turnResult.p99), milliseconds))
+	to.add("processor time of an operation", each(old), microseconds,
+		"of all nodes; young: "+withUnit(each(empty), microseconds))
 }

@@ -85,7 +85,10 @@ func (r *runner) sourcePath(name string) string {
 
 // languageProgram returns the program with one client of another language.
 func (r *runner) languageProgram(ctx context.Context, b *oncedBuild, language string) (surge.Program, error) {
-	p := surge.Program{Clients: 1, Env: []string{"CLIENT_TREE=" + b.tree, "PYTHONPATH=" + filepath.Join(b.tree, "clients/python")}}
+	p := surge.Program{
+		Clients: 1,
+		Env:     []string{"CLIENT_TREE=" + b.tree, "PYTHONPATH=" + filepath.Join(b.tree, "clients/python")},
+	}
 	switch language {
 	case python:
 		p.Line = []string{"python3", r.sourcePath("callers.py")}

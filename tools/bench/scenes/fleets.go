@@ -41,7 +41,8 @@ func (tb *testbed) startFleet(ctx context.Context, f callerFleet, cluster surge.
 	l := tb.newLoad()
 	tb.loads = append(tb.loads, l)
 	tb.tenants[l] = cluster
-	return l, l.StartClients(ctx, cluster, append(line, f.flags...), usualOrQuick(tb.runner, f.clients, min(3, f.clients)))
+	return l, l.StartClients(ctx, cluster, append(line, f.flags...),
+		usualOrQuick(tb.runner, f.clients, min(3, f.clients)))
 }
 
 // startWarmFleet adds a load whose clients have been at work: their connections are open.
@@ -99,7 +100,8 @@ func (tb *testbed) runWithFleet(ctx context.Context, f callerFleet, cores float6
 	if err := tb.divideCPU(l, cores, smallMachinePeriod); err != nil {
 		return err
 	}
-	res[capacity], err = l.Capacity(ctx, usualOrQuick(tb.runner, waitingCallers, 4), time.Second, usualOrQuick(tb.runner, 3*time.Second, time.Second))
+	res[capacity], err = l.Capacity(ctx, usualOrQuick(tb.runner, waitingCallers, 4),
+		time.Second, usualOrQuick(tb.runner, 3*time.Second, time.Second))
 	if err != nil {
 		return err
 	}
@@ -158,7 +160,8 @@ func overloadFleet(f callerFleet, times float64) func(context.Context, *testbed,
 			}
 			tb.toggleProfiles()
 			stopWatching := tb.watchNodes(ctx)
-			during, _, _ := offerLoad(ctx, l, times*reached, cmp.Or(tb.For, usualOrQuick(tb.runner, 8*time.Second, 2*time.Second)))
+			during, _, _ := offerLoad(ctx, l, times*reached,
+				cmp.Or(tb.For, usualOrQuick(tb.runner, 8*time.Second, 2*time.Second)))
 			tb.toggleProfiles()
 			eased := l.SetRate(max(reached/10, 10))
 			err := stopWatching(res)
@@ -318,7 +321,9 @@ func measureBesideShortDeadlines(ctx context.Context, tb *testbed, _ float64, re
 
 // connectToSlowCluster slows the cluster's entries, and keeps it busy with plain callers that wait. Then 300
 // more connect within a second, and each places one order.
-func connectToSlowCluster(slow func(*testbed, context.Context) error) func(context.Context, *testbed, float64, runResult) error {
+func connectToSlowCluster(
+	slow func(*testbed, context.Context) error,
+) func(context.Context, *testbed, float64, runResult) error {
 	const within, busyBefore = time.Second, 2 * time.Second
 	return func(ctx context.Context, tb *testbed, _ float64, res runResult) error {
 		if err := slow(tb, ctx); err != nil {

@@ -20,7 +20,8 @@ const (
 
 // measureGatewayMemory watches one gateway under twice its capacity. It has one run by default.
 func (r *runner) measureGatewayMemory(ctx context.Context) error {
-	t := table.New("system", "seconds", "memory, mean MB:", "highest MB:", "offered a second:", "goodput against capacity:", "callers late, p99 ms:")
+	t := table.New("system", "seconds", "memory, mean MB:", "highest MB:", "offered a second:",
+		"goodput against capacity:", "callers late, p99 ms:")
 	var notes []string
 	for range cmp.Or(r.Rounds, 1) {
 		for _, b := range r.builds {
@@ -34,7 +35,8 @@ func (r *runner) measureGatewayMemory(ctx context.Context) error {
 			}
 		}
 	}
-	body := fmt.Sprintf("%s\n%s Each node has %g of a core. %s\n", t, r.describeRun(), cmp.Or(r.Cores, memoryCores), strings.Join(notes, " "))
+	body := fmt.Sprintf("%s\n%s Each node has %g of a core. %s\n",
+		t, r.describeRun(), cmp.Or(r.Cores, memoryCores), strings.Join(notes, " "))
 	return r.Publish("gateway-memory", body, true)
 }
 
@@ -80,7 +82,8 @@ func (tb *testbed) overloadGateway(ctx context.Context, t *table.Table) (string,
 		return "", err
 	}
 	verdict, err := tb.auditKeys(ctx)
-	return fmt.Sprintf("The capacity of %s was %s a second, and %d keys were left for an operator.", tb.build.name, table.Whole(reached), verdict.Unsettled), err
+	return fmt.Sprintf("The capacity of %s was %s a second, and %d keys were left for an operator.",
+		tb.build.name, table.Whole(reached), verdict.Unsettled), err
 }
 
 func watchMemory(ctx context.Context, pid int, length time.Duration) (memorySpan, error) {

@@ -93,11 +93,13 @@ func (r *runner) measureGoodput(ctx context.Context) error {
 	}
 
 	if r.Document != "" && withEtcd {
-		if err := os.WriteFile(filepath.Join(filepath.Dir(r.Document), "images", "goodput.svg"), plotGoodput(curves), 0o644); err != nil {
+		image := filepath.Join(filepath.Dir(r.Document), "images", "goodput.svg")
+		if err := os.WriteFile(image, plotGoodput(curves), 0o644); err != nil {
 			return err
 		}
 	}
-	body := fmt.Sprintf("![Goodput against offered load](images/goodput.svg)\n\n%s\n%s Each node has %g of a core. Medians of %d.\n",
+	body := fmt.Sprintf("![Goodput against offered load](images/goodput.svg)\n\n"+
+		"%s\n%s Each node has %g of a core. Medians of %d.\n",
 		curveTable(curves), r.describeRun(), cores, r.rounds())
 	return errors.Join(r.Publish("goodput", body, withEtcd), r.goodputHeadlines(curves))
 }
@@ -106,19 +108,23 @@ func (r *runner) measureGoodput(ctx context.Context) error {
 func (r *runner) goodputHeadlines(curves []goodputCurve) (err error) {
 	last := len(loadMultiples) - 1
 	for _, c := range curves {
-		figure := fmt.Sprintf("%s, %d clients at %g times the capacity: goodput against the highest of the run", c.name, curveClients, loadMultiples[last])
-		err = errors.Join(err, r.Headline(figure, fmt.Sprintf("%.2f", c.median(last, shareOfHighest)), "goodput-against-offered-load"))
+		figure := fmt.Sprintf("%s, %d clients at %g times the capacity: goodput against the highest of the run",
+			c.name, curveClients, loadMultiples[last])
+		err = errors.Join(err,
+			r.Headline(figure, fmt.Sprintf("%.2f", c.median(last, shareOfHighest)), "goodput-against-offered-load"))
 	}
 	return err
 }
 
 func curveTable(curves []goodputCurve) *table.Table {
-	t := table.New("system", "load against capacity:", "offered a second:", "goodput a second:", "goodput against capacity:", "runs:",
+	t := table.New("system", "load against capacity:", "offered a second:",
+		"goodput a second:", "goodput against capacity:", "runs:",
 		"against the highest goodput of the run:", "runs:", "callers late, p99 ms:")
 	for _, c := range curves {
 		for step, times := range loadMultiples {
 			late := slices.Max(c.values(step, func(p goodputPoint) float64 { return p.lateMs }))
-			t.Add(c.name, times, c.median(step, offeredRate), c.median(step, goodputRate), c.median(step, goodputShare), table.Range(c.values(step, goodputShare)),
+			t.Add(c.name, times, c.median(step, offeredRate), c.median(step, goodputRate),
+				c.median(step, goodputShare), table.Range(c.values(step, goodputShare)),
 				c.median(step, shareOfHighest), table.Range(c.values(step, shareOfHighest)), late)
 		}
 	}
@@ -165,7 +171,8 @@ func (r *runner) rampLoad(ctx context.Context, l *surge.Load, nodes cpuLimits, c
 	said := fmt.Sprintf("goodput, %s: capacity %.0f a second; against that", c.name, reached)
 	for _, span := range spans {
 		f := l.Between(span[0], span[1])
-		run = append(run, goodputPoint{capacity: reached, offered: f.Offered, goodput: f.Goodput, lateMs: milliseconds(f.Late)})
+		run = append(run,
+			goodputPoint{capacity: reached, offered: f.Offered, goodput: f.Goodput, lateMs: milliseconds(f.Late)})
 		said += fmt.Sprintf(" %.2f", f.Goodput/reached)
 	}
 	logf("%s", said)

@@ -45,8 +45,10 @@ func (tb *testbed) watchNodes(ctx context.Context) (stop func(runResult) error) 
 	}
 
 	for _, m := range tb.nodes.Members {
-		repeat(probeEvery, func() { w.check(probesFailed, slowestProbe, func() error { return tb.probeReadiness(ctx, m) }) })
-		repeat(statusEvery, func() { w.check(statusFailed, slowestStatus, func() error { return tb.runStatusCommand(ctx, m) }) })
+		repeat(probeEvery,
+			func() { w.check(probesFailed, slowestProbe, func() error { return tb.probeReadiness(ctx, m) }) })
+		repeat(statusEvery,
+			func() { w.check(statusFailed, slowestStatus, func() error { return tb.runStatusCommand(ctx, m) }) })
 		repeat(filesEvery, func() {
 			files, _ := host.OpenFiles(m.Pid()) // a node that has ended fails at its memory below
 			w.recordPeak(peakFiles, files)

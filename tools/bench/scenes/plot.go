@@ -20,7 +20,8 @@ func plotGoodput(curves []goodputCurve) []byte {
 	drawPanel(s, left, "orders a second", curves, offeredRate, goodputRate)
 	drawPanel(s, left+width+gap, "against its own capacity", curves, offeredShare, goodputShare)
 	for i, c := range curves {
-		s.Addf(`<text x="%d" y="20" fill="%s" font-weight="bold">● %s</text>`, left+130*i, colours[i%len(colours)], html.EscapeString(c.name))
+		s.Addf(`<text x="%d" y="20" fill="%s" font-weight="bold">● %s</text>`,
+			left+130*i, colours[i%len(colours)], html.EscapeString(c.name))
 	}
 	return s.Bytes()
 }

@@ -19,7 +19,9 @@ func newQuickRunner(t *testing.T) *runner {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := newRunner(setup.Options{Onced: nodetest.Onced(t), Quick: true, Rounds: 1, For: 200 * time.Millisecond, Dir: t.TempDir()}, root)
+	r, err := newRunner(setup.Options{
+		Onced: nodetest.Onced(t), Quick: true, Rounds: 1, For: 200 * time.Millisecond, Dir: t.TempDir(),
+	}, root)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -76,7 +76,8 @@ const (
 
 // scenarioFigures is the order of the rows.
 var scenarioFigures = []figure{
-	capacity, offered, goodput, waitingRate, medianAlone, medianTime, againstAlone, p99Time, p99AgainstMedian, longestCall, busyRate,
+	capacity, offered, goodput, waitingRate, medianAlone, medianTime,
+	againstAlone, p99Time, p99AgainstMedian, longestCall, busyRate,
 	failedCalls, noOutcome, unsettledKeys, elections, otherLeasesLost, otherFailed, recovery, restartTook,
 	probesFailed, slowestProbe, statusFailed, slowestStatus, peakMemory, peakFiles, newConnections,
 	leaderCPU, followerCPU, callersCPU, lateness,

@@ -22,7 +22,8 @@ func TestScenarios(t *testing.T) {
 			r := newQuickRunner(t)
 			r.For = time.Second
 			res := runResult{}
-			if err := r.withTestbed(t.Context(), r.builds[0], func(tb *testbed) error { return sc.play(t.Context(), tb, 0, res) }); err != nil {
+			play := func(tb *testbed) error { return sc.play(t.Context(), tb, 0, res) }
+			if err := r.withTestbed(t.Context(), r.builds[0], play); err != nil {
 				t.Fatal(err)
 			}
 
@@ -32,7 +33,8 @@ func TestScenarios(t *testing.T) {
 				}
 			}
 			// An order is two calls, and each needs a round trip or a sync.
-			if slowed := sc.part == "hurried" || strings.HasPrefix(sc.part, "newcomers"); slowed && res[medianTime] < 2*milliseconds(syncDelay) {
+			slowed := sc.part == "hurried" || strings.HasPrefix(sc.part, "newcomers")
+			if slowed && res[medianTime] < 2*milliseconds(syncDelay) {
 				t.Errorf("the cluster was not slowed: %s; want a median of at least %v",
 					res.text(scenarioFigures), 2*syncDelay)
 			}

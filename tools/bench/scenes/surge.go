@@ -56,7 +56,8 @@ const (
 func (r *runner) runSurgeScenario(ctx context.Context, b *oncedBuild, sc surgeScenario) (runResult, error) {
 	res := runResult{}
 	return res, r.withTestbed(ctx, b, func(tb *testbed) error {
-		l, err := tb.connectedLoad(ctx, sc.callers, usualOrQuick(r, sc.count, min(2, sc.count)), cmp.Or(r.Cores, sc.cores))
+		l, err := tb.connectedLoad(ctx, sc.callers, usualOrQuick(r, sc.count, min(2, sc.count)),
+			cmp.Or(r.Cores, sc.cores))
 		if err != nil {
 			return err
 		}
@@ -154,7 +155,9 @@ func (r *runner) measureCapacity(ctx context.Context, l *surge.Load) (float64, e
 
 // offerLoad keeps up a rate, and returns the figures from after the callers' queues have filled.
 // Failed and Late in them are not complete.
-func offerLoad(ctx context.Context, l *surge.Load, rate float64, length time.Duration) (f surge.Figures, from, to time.Time) {
+func offerLoad(
+	ctx context.Context, l *surge.Load, rate float64, length time.Duration,
+) (f surge.Figures, from, to time.Time) {
 	from = l.SetRate(rate).Add(min(queuesFillIn, length/2))
 	_ = surge.Pause(ctx, length)
 	to = time.Now()
@@ -170,7 +173,8 @@ func overloadCluster(times float64) surgeAction {
 		}
 		noteConnections := countConnections(l, res)
 		from = time.Now()
-		during, _, _ := offerLoad(ctx, l, times*reached, cmp.Or(tb.For, usualOrQuick(tb.runner, 8*time.Second, 2*time.Second)))
+		during, _, _ := offerLoad(ctx, l, times*reached,
+			cmp.Or(tb.For, usualOrQuick(tb.runner, 8*time.Second, 2*time.Second)))
 		res[recovery] = secondsToRecover(ctx, l, l.SetRate(max(reached/10, 10)))
 		to = l.SetRate(0)
 		res[capacity] = reached

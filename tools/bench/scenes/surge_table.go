@@ -28,7 +28,10 @@ const (
 	lateness       figure = "callers late, p99 ms"
 )
 
-var surgeFigures = []figure{capacity, offered, goodput, failedCalls, newConnections, recovery, elections, leasesLost, unsettledKeys, lateness}
+var surgeFigures = []figure{
+	capacity, offered, goodput, failedCalls, newConnections, recovery, elections, leasesLost, unsettledKeys,
+	lateness,
+}
 
 // runResult has the figures of one run. It lacks those that its scenario does not have.
 type runResult map[figure]float64

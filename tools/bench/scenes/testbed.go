@@ -41,7 +41,8 @@ func (r *runner) withTestbed(ctx context.Context, b *oncedBuild, play func(*test
 		return err
 	}
 	tb := &testbed{runner: r, build: b, nodes: nodes, cluster: surge.Cluster{
-		Endpoints: nodes.URLs(), CAFile: nodes.CAFile, Token: token, Namespace: "default", Dir: dir, AdminToken: nodes.Token, HTTP: nodes.Client,
+		Endpoints: nodes.URLs(), CAFile: nodes.CAFile, Token: token, Namespace: "default",
+		Dir: dir, AdminToken: nodes.Token, HTTP: nodes.Client,
 	}}
 	tb.tenants = map[*surge.Load]surge.Cluster{}
 	defer func() {

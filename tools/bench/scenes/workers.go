@@ -75,12 +75,14 @@ func overloadOneClient(flags ...string) func(context.Context, *testbed, float64,
 		if err != nil {
 			return err
 		}
-		res[capacity], err = l.Capacity(ctx, usualOrQuick(tb.runner, 1000, 4), time.Second, usualOrQuick(tb.runner, 3*time.Second, time.Second))
+		res[capacity], err = l.Capacity(ctx, usualOrQuick(tb.runner, 1000, 4), time.Second,
+			usualOrQuick(tb.runner, 3*time.Second, time.Second))
 		if err != nil {
 			return err
 		}
 
-		during, _, _ := offerLoad(ctx, l, 3*res[capacity], cmp.Or(tb.For, usualOrQuick(tb.runner, 10*time.Second, 2*time.Second)))
+		during, _, _ := offerLoad(ctx, l, 3*res[capacity],
+			cmp.Or(tb.For, usualOrQuick(tb.runner, 10*time.Second, 2*time.Second)))
 		res[offered] = during.Offered
 		res[waitingRate] = during.Goodput
 		res[goodput] = during.Goodput / res[capacity]

@@ -46,8 +46,10 @@ type Options struct {
 func (o *Options) Flags() *flag.FlagSet {
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.StringVar(&o.Onced, "onced", "bin/onced", "the `binary` that is measured")
-	f.StringVar(&o.Against, "against", "", "compare with this `binary` of onced instead of the peers, and with the clients in the folder source beside it")
-	f.StringVar(&o.Baseline, "baseline", "", "the `binary` whose backups the part archive compares with (scripts/bench.sh builds 0.3.0)")
+	f.StringVar(&o.Against, "against", "",
+		"compare with this `binary` of onced instead of the peers, and with the clients in the folder source beside it")
+	f.StringVar(&o.Baseline, "baseline", "",
+		"the `binary` whose backups the part archive compares with (scripts/bench.sh builds 0.3.0)")
 	f.Func("onced-args", "more `arguments` for each node", func(s string) error {
 		o.OncedArgs = strings.Fields(s)
 		return nil
@@ -60,21 +62,30 @@ func (o *Options) Flags() *flag.FlagSet {
 	f.Func("only", "these `parts`, instead of those named before the flags", nameListParser(&o.Only))
 	f.Func("systems", "only these `systems`, named as in the tables", nameListParser(&o.Systems))
 	f.IntVar(&o.Callers, "callers", 0, "only the rows with so many callers")
-	f.Func("records", "rising `numbers` of records for depth; one number for steady, upkeep, archive, count and bytes", numberListParser(&o.Records, 1_000, 2_000_000_000))
+	f.Func("records", "rising `numbers` of records for depth; one number for steady, upkeep, archive, count and bytes",
+		numberListParser(&o.Records, 1_000, 2_000_000_000))
 
 	f.BoolVar(&o.Quick, "quick", false, "a trial: one short round with few records")
 	f.IntVar(&o.Rounds, "rounds", 0, "rounds of each measurement")
-	f.DurationVar(&o.For, "for", 0, "time of each system in a round beside the peers (default 1.2s); of an overload, a step of goodput, a profile, or the part life")
+	f.DurationVar(&o.For, "for", 0, "time of each system in a round beside the peers (default 1.2s); "+
+		"of an overload, a step of goodput, a profile, or the part life")
 	f.DurationVar(&o.Warmup, "warmup", 0, "warm-up before each (default 400ms)")
-	f.Float64Var(&o.Cores, "cores", 0, "how much of a core each node gets under a load that does not wait (default: by the part)")
+	f.Float64Var(&o.Cores, "cores", 0,
+		"how much of a core each node gets under a load that does not wait (default: by the part)")
 
-	f.StringVar(&o.Profiles, "profiles", "", "a `folder` for profiles of the Go callers of each part, or for CPU profiles of the nodes and callers in the parts profile, fleets and fleets-compared")
-	f.StringVar(&o.Keep, "keep", "", "a `folder` that keeps the records of archive, count and bytes for later runs within a day, which add to them; on the disk of TMPDIR")
-	f.DurationVar(&o.MakeFor, "make-for", 0, "make those records for at most so long, and measure with as many as there are")
+	f.StringVar(&o.Profiles, "profiles", "", "a `folder` for profiles of the Go callers of each part, "+
+		"or for CPU profiles of the nodes and callers in the parts profile, fleets and fleets-compared")
+	f.StringVar(&o.Keep, "keep", "", "a `folder` that keeps the records of archive, count and bytes "+
+		"for later runs within a day, which add to them; on the disk of TMPDIR")
+	f.DurationVar(&o.MakeFor, "make-for", 0,
+		"make those records for at most so long, and measure with as many as there are")
 	f.BoolVar(&o.MakeOnly, "make-only", false, "make those records in --keep, and measure nothing")
 	f.StringVar(&o.Disks, "disks", "", "the `folder` with the small disks n1, n2 and n3 of the part age")
-	f.StringVar(&o.Document, "document", "", "the `page` that gets each whole table, except with --quick, --against or --profiles; with docs/reference/benchmarks.md they go beside their code, and it gets the main figures")
-	f.StringVar(&o.JSON, "o", "", "the `file` for the raw figures beside the peers (default: a new one in TMPDIR), or for the samples of the part life")
+	f.StringVar(&o.Document, "document", "", "the `page` that gets each whole table, "+
+		"except with --quick, --against or --profiles; with docs/reference/benchmarks.md "+
+		"they go beside their code, and it gets the main figures")
+	f.StringVar(&o.JSON, "o", "", "the `file` for the raw figures beside the peers (default: a new one in TMPDIR), "+
+		"or for the samples of the part life")
 	return f
 }
 
@@ -142,7 +153,8 @@ func (o *Options) Headline(figure, measured, anchor string) error {
 	if err != nil {
 		return err
 	}
-	head := fmt.Sprintf("All figures are of commit `%s`, on this machine: %s.\n\n| figure | measured | |\n|---|--:|---|\n", o.Commit, o.Machine.Name())
+	head := fmt.Sprintf("All figures are of commit `%s`, on this machine: %s.\n\n"+
+		"| figure | measured | |\n|---|--:|---|\n", o.Commit, o.Machine.Name())
 	row := fmt.Sprintf("| %s | %s | [method](%s#%s) |\n", figure, measured, page, anchor)
 	return docblock.Bench.WriteRowUnder(o.Summary, "summary", head, row)
 }

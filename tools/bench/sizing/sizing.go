@@ -62,7 +62,7 @@ type calculation struct {
 	err      error
 }
 
-// get is measured.first, and keeps its error.
+// get calls firstMeasured, and keeps its error.
 func (c *calculation) get(cells ...figureRef) (value float64, block string) {
 	value, block, err := c.measured.firstMeasured(cells...)
 	c.err = errors.Join(c.err, err)
@@ -84,7 +84,8 @@ func (c *calculation) processorTable() string {
 	t := table.New("at 1,000 operations a second", "the leader:", "a follower:", "from")
 	t.Add("a record's reserve, commit, expiry and removal", micros(leader), micros(follower), sectionLink(block))
 	t.Add("its compactions in a deep state", micros(compactions), micros(compactions),
-		fmt.Sprintf("%s: %s bytes, at %s ms for each MB", sectionLink(depth), table.Whole(written), table.Number(msOfMegabyte)))
+		fmt.Sprintf("%s: %s bytes, at %s ms for each MB",
+			sectionLink(depth), table.Whole(written), table.Number(msOfMegabyte)))
 	t.Add("its whole life", micros(leader+compactions), micros(follower+compactions), "the sum")
 	t.Add("cores in use", cores(leader+compactions), cores(follower+compactions), "1,000 such lives a second")
 	return t.String()
@@ -102,7 +103,8 @@ func (c *calculation) spaceTable() string {
 	t.add("disk", diskFactor*state, formatGigabytes, fmt.Sprintf("%g times the state", diskFactor))
 	memory := c.memoryOfRecord()
 	withOther := func(bytes float64) string { return formatGigabytes(max(1e9, otherMemory+bytes)) }
-	t.add("memory", keptSeconds*memory, withOther, fmt.Sprintf("%s, plus %g bytes a record", formatGigabytes(otherMemory), memory))
+	t.add("memory", keptSeconds*memory, withOther,
+		fmt.Sprintf("%s, plus %g bytes a record", formatGigabytes(otherMemory), memory))
 	written, _ := c.get(figureRef{"depth", modelRowPrefix + "bytes of tables written for an operation"})
 	t.add("writes of the state to the disk", written, formatTraffic, sectionLink(depth))
 	kept, _ := c.get(figureRef{"depth", modelRowPrefix + "bytes of 48 hourly bases, against the state"})
@@ -131,14 +133,16 @@ func (c *calculation) timesTable() string {
 	add := func(what string, cells ...figureRef) {
 		if took, block := c.get(cells...); block != "" {
 			records, _ := c.get(figureRef{block, "records"})
-			t.add(what, keptSeconds*took/records, formatDuration, sectionLink(block)+": "+formatDuration(took)+" for "+formatMillions(records))
+			t.add(what, keptSeconds*took/records, formatDuration,
+				sectionLink(block)+": "+formatDuration(took)+" for "+formatMillions(records))
 		}
 	}
 	add("a start, until the node is ready", figureRef{"count", "restart under load, kill -9 to ready"})
 	add("a start, until the key filter is built", figureRef{"bytes", "a start, until the key filter is built"})
 	add("a start, until the records are checked", figureRef{"bytes", "a start, until the records are checked"})
 	add("the first base of an archive", figureRef{"bytes", "a start, until the first base is archived"})
-	add("a join", figureRef{"bytes", "a join, from the new node's start to its vote"}, figureRef{"upkeep", "a new node joins"})
+	add("a join", figureRef{"bytes", "a join, from the new node's start to its vote"},
+		figureRef{"upkeep", "a new node joins"})
 	add("a restore from an archive", figureRef{"bytes", "a restore from the archive, until the node is ready"})
 	add("a backup to a file", figureRef{"upkeep", "a backup, saved and verified"})
 	add("a restore from that file", figureRef{"upkeep", "its restore"})

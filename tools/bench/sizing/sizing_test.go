@@ -25,7 +25,9 @@ func TestTimesGrowWithTheRecords(t *testing.T) {
 		"bytes":  "",
 	}}
 	got := c.timesTable()
-	for _, want := range []string{"| a join | 6 min | 30 min | 60 min | 2 h |", "| 3 h | 15 h | 30 h | 60 h |", "| 5 s | 25 s | 50 s | 1.7 min |"} {
+	for _, want := range []string{
+		"| a join | 6 min | 30 min | 60 min | 2 h |", "| 3 h | 15 h | 30 h | 60 h |", "| 5 s | 25 s | 50 s | 1.7 min |",
+	} {
 		if c.err != nil || !strings.Contains(got, want) {
 			t.Errorf("table of times (error %v):\n%swant it to contain %q", c.err, got, want)
 		}

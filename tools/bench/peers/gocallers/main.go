@@ -27,6 +27,7 @@ func main() {
 		Padding string
 	}
 	must(json.Unmarshal([]byte(os.Args[1]), &job))
+
 	options := []client.Option{client.WithEndpoints(strings.Split(os.Getenv("ONCED_ENDPOINTS"), ",")...)}
 	if token := os.Getenv("ONCED_TOKEN"); token != "" {
 		options = append(options, client.WithToken(token), client.WithCAFile(os.Getenv("ONCED_CA_FILE")))
@@ -34,10 +35,12 @@ func main() {
 	c, err := client.New(options...)
 	must(err)
 	defer c.Close()
+
 	latencies := make([][]float64, job.Callers)
 	for turns := bufio.NewScanner(os.Stdin); turns.Scan(); {
 		seconds, err := strconv.ParseFloat(turns.Text(), 64)
 		must(err)
+
 		allocated := allocatedBytes()
 		began, cpu := time.Now(), cpuSeconds()
 		var callers sync.WaitGroup
@@ -51,6 +54,7 @@ func main() {
 			})
 		}
 		callers.Wait()
+
 		must(json.NewEncoder(os.Stdout).Encode(map[string]any{
 			"seconds": time.Since(began).Seconds(), "cpuSeconds": cpuSeconds() - cpu,
 			"allocatedBytes": allocatedBytes() - allocated, "latenciesMs": slices.Concat(latencies...),
