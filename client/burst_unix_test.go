@@ -18,7 +18,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-var burstCalls = nodetest.Length(1000, 5000)
+var burstCalls = nodetest.ShortOrLong(1000, 5000)
 
 // The calls are made by a process of their own, because the limit holds for a process.
 func TestABurstFitsIntoFewOpenFiles(t *testing.T) {

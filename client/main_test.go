@@ -10,6 +10,6 @@ import (
 
 func TestMain(m *testing.M) {
 	nodetest.LengthenTimeouts()
-	nodetest.Together(4)
+	nodetest.SetParallelism(4)
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger))
 }

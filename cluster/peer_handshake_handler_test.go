@@ -106,7 +106,7 @@ func testRaftRefusesUnknownPeers(t *testing.T) {
 	nodes := newHandshakeOnlyNodes(t, 3, true)
 	n1, n3 := nodes[0], nodes[2]
 	vote := func(from, to *handshakeOnlyNode) error {
-		ctx, cancel := nodetest.Patient(t.Context(), 5*time.Second)
+		ctx, cancel := nodetest.WithElasticTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		stop := make(chan struct{})
 		defer close(stop)
@@ -292,7 +292,7 @@ func FuzzPeerConn(f *testing.F) {
 		_ = near.Close()
 		select {
 		case <-ended:
-		case <-time.After(nodetest.Limit):
+		case <-time.After(nodetest.WaitLimit):
 			t.Errorf("after the input %q, the node keeps a connection open that its peer has closed", b)
 		}
 		nodetest.Receive(t, read)

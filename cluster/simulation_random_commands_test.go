@@ -47,7 +47,7 @@ func (r *randomCommandSender) send(ctx context.Context) {
 	defer cancel()
 	if d, err := n.Propose(ctx, cmds, 0); err == nil {
 		for i, res := range d.Results {
-			r.commands.Saw(res)
+			r.commands.ObserveResult(res)
 			r.sent.Add(cmds[i])
 		}
 	}

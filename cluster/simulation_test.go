@@ -516,8 +516,8 @@ func cloneCommand(c *fsm.Command) *fsm.Command {
 
 var (
 	simFirst = flag.Int("sim.first", 1, "first seed of TestSimulation")
-	simSeeds = flag.Int("sim.seeds", nodetest.Length(1, 2), "seeds of TestSimulation")
-	simFor   = flag.Duration("sim.for", nodetest.Length(40*time.Second, 3*time.Minute), "simulated time of each seed")
+	simSeeds = flag.Int("sim.seeds", nodetest.ShortOrLong(1, 2), "seeds of TestSimulation")
+	simFor   = flag.Duration("sim.for", nodetest.ShortOrLong(40*time.Second, 3*time.Minute), "simulated time of each seed")
 	simPace  = flag.Duration("sim.pace", 300*time.Millisecond, "a tenth of the longest time between two faults")
 	simTTL   = flag.Duration("sim.ttl", 0, "ttl of the clients' keys, so that a long seed does not keep all responses in memory; 0: a day")
 )

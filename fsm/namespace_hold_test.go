@@ -279,7 +279,7 @@ func TestM_RestoreGrantsNothingTwice(t *testing.T) {
 			old := newTestMachine(t)
 			state.build(old, k, fsmpb.Op_OP_COMMIT)
 			backup := snapshotOf(t, old.m)
-			way := make([]int, nodetest.Length(2, 3))
+			way := make([]int, nodetest.ShortOrLong(2, 3))
 			for n := range int(math.Pow(float64(len(moves)), float64(len(way)))) {
 				for i := range way {
 					way[i], n = n%len(moves), n/len(moves)

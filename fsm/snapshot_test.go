@@ -162,7 +162,7 @@ func TestDamagedSnapshot(t *testing.T) {
 			t.Fatalf("%s: ReadSnapshot = %v, want ErrDamaged and no machine", what, err)
 		}
 	}
-	for i := 0; i < len(b); i += nodetest.Length(5, 1) { // 5 still reaches all bits
+	for i := 0; i < len(b); i += nodetest.ShortOrLong(5, 1) { // 5 still reaches all bits
 		bad := bytes.Clone(b)
 		bad[i] ^= 1 << (i % 8)
 		refused(fmt.Sprintf("bit flip at %d", i), bad)
@@ -358,7 +358,7 @@ func TestViewAllocationsAreConstant(t *testing.T) {
 		commitManyKeys(tm, n)
 		return testing.AllocsPerRun(10, func() { tm.m.View() })
 	}
-	small, large := allocs(1000), allocs(nodetest.Length(20_000, 100_000))
+	small, large := allocs(1000), allocs(nodetest.ShortOrLong(20_000, 100_000))
 	if small != large || large > 20 {
 		t.Fatalf("View makes %v allocations at 1,000 records and %v at many, want the same and at most 20",
 			small, large)
@@ -401,7 +401,7 @@ func TestSnapshotAtEveryIndex(t *testing.T) {
 				t.Fatal("replayed to another state than the log was made with")
 			}
 
-			for at := 0; at < len(snaps); at += nodetest.Length(5, 1) { // less than a window
+			for at := 0; at < len(snaps); at += nodetest.ShortOrLong(5, 1) { // less than a window
 				m, end := loadSnapshot(t, snaps[at]), min(at+window, len(log))
 				if m.StateHash() != hashes[at] || !bytes.Equal(snapshotOf(t, m), snaps[at]) {
 					t.Fatalf("the snapshot at index %d restores to another state", at)

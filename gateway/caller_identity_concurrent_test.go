@@ -16,7 +16,7 @@ import (
 // whichever token the customer uses to ask again.
 func TestCustomers_SharedKeys(t *testing.T) {
 	t.Parallel()
-	calls, keys := nodetest.Length(250, 2500), nodetest.Length(10, 100)
+	calls, keys := nodetest.ShortOrLong(250, 2500), nodetest.ShortOrLong(10, 100)
 	tokens := func(user string, n int) string { return fmt.Sprintf("Authorization: Bearer %s-%d", user, n) }
 	for name, c := range map[string]struct {
 		rule   gateway.Rule

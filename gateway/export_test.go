@@ -43,7 +43,7 @@ func RealSettleTimeout(t *guardTimeouts)  { t.settle = settleWait }
 func RealVerdictTimeout(t *guardTimeouts) { t.verdict = verdictWait }
 
 // ExpectTimeout gives one timeout the product's value, for requests that must run into it. All
-// others stay at nodetest.Limit, and so does this one after done.
+// others stay at nodetest.WaitLimit, and so does this one after done.
 func (g *Guard) ExpectTimeout(of func(*guardTimeouts)) (done func()) {
 	changed := newGuardTimeouts()
 	of(changed)

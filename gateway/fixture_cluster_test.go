@@ -25,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) {
 	nodetest.LengthenTimeouts()
-	nodetest.Together(8)
+	nodetest.SetParallelism(8)
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger))
 }
 
@@ -47,7 +47,7 @@ type testCluster struct {
 
 // unusedAddress returns an address where nobody listens. A port that the system has
 // chosen would not do: once it is closed, the server of another test may get it.
-func unusedAddress(t testing.TB) string { return nodetest.Address(nodetest.FreeBlock(t)) }
+func unusedAddress(t testing.TB) string { return nodetest.Address(nodetest.FreePortBlock(t)) }
 
 func startCluster(t testing.TB) *testCluster { return startClusterAt(t, "127.0.0.1:0") }
 
@@ -83,7 +83,7 @@ func (tc *testCluster) Propose(ctx context.Context, cmds []*fsm.Command, wait ti
 	if stuck != nil {
 		select {
 		case <-stuck:
-		case <-time.After(nodetest.Limit):
+		case <-time.After(nodetest.WaitLimit):
 			return nil, errors.New("the test has left the cluster stuck")
 		}
 	}
@@ -167,7 +167,7 @@ func (tc *testCluster) assertKeyStatus(t testing.TB, key, status string) {
 
 // contextWithTimeout returns the context for a call that must succeed.
 func contextWithTimeout(t testing.TB) context.Context {
-	ctx, cancel := nodetest.Patient(t.Context(), 20*time.Second)
+	ctx, cancel := nodetest.WithElasticTimeout(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -175,7 +175,7 @@ func contextWithTimeout(t testing.TB) context.Context {
 // waitUntil polls until f returns true.
 func waitUntil(t testing.TB, what string, f func() bool) {
 	t.Helper()
-	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	patience, cancel := nodetest.WithElasticTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	for !f() {
 		if patience.Err() != nil {

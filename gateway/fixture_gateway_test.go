@@ -34,12 +34,12 @@ func (gw *testGateway) serve(h http.Handler) {
 	gw.server = httptest.NewServer(h)
 	// Connections are not reused, so that the caller's own net/http never repeats a
 	// request unnoticed.
-	transport := &http.Transport{DisableKeepAlives: true, DisableCompression: true, ResponseHeaderTimeout: 2 * nodetest.Limit}
+	transport := &http.Transport{DisableKeepAlives: true, DisableCompression: true, ResponseHeaderTimeout: 2 * nodetest.WaitLimit}
 	gw.httpClient = &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	gw.t.Cleanup(func() {
 		transport.CloseIdleConnections()
 		gw.server.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), nodetest.Limit)
+		ctx, cancel := context.WithTimeout(context.Background(), nodetest.WaitLimit)
 		defer cancel()
 		if err := gw.guard.Wait(ctx); err != nil {
 			gw.t.Errorf("the guard did not end: %v", err)

@@ -138,7 +138,7 @@ func TestMiddleware_Context(t *testing.T) {
 		w.WriteHeader(201)
 	}))
 	gw.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), name{}, "v"), nodetest.Limit)
+		ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), name{}, "v"), nodetest.WaitLimit)
 		defer cancel()
 		h.ServeHTTP(w, r.WithContext(ctx))
 	}))

@@ -52,7 +52,7 @@ func (gw *testGateway) upgradeThenPost(protocol, key string) (status int) {
 		gw.t.Fatal(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(nodetest.Limit))
+	_ = conn.SetDeadline(time.Now().Add(nodetest.WaitLimit))
 	r := bufio.NewReader(conn)
 	fmt.Fprintf(conn, "GET /x HTTP/1.1\r\nHost: a\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: %s\r\nHTTP2-Settings: AAAA\r\n\r\n", protocol)
 	res, err := http.ReadResponse(r, nil)

@@ -31,7 +31,7 @@ func (gw *testGateway) nextObservedOutcome(t *testing.T) string {
 			t.Errorf("an observed request did not pass: %+v", e)
 		}
 		return strings.TrimSpace(e.Would + " " + e.Code)
-	case <-time.After(nodetest.Limit):
+	case <-time.After(nodetest.WaitLimit):
 		t.Fatal("timed out waiting for the event of an observed request")
 		return ""
 	}

@@ -492,7 +492,7 @@ func TestProbe_RulesChange(t *testing.T) {
 // After a long outage there are more uncertain keys than can be asked about, and the
 // oldest will never be settled. A new caller still gets its response.
 func TestProbe_Thousands(t *testing.T) {
-	if nodetest.Length(true, false) { // the long run has 11,000 keys, and needs the cores for itself
+	if nodetest.ShortOrLong(true, false) { // the long run has 11,000 keys, and needs the cores for itself
 		t.Parallel()
 	}
 	s, _ := startProbedService(t)
@@ -509,7 +509,7 @@ func TestProbe_Thousands(t *testing.T) {
 	gw := startProxy(t, url, newRuleWithProbe("/orders/by-key/{key}"))
 
 	c := gw.newClient(t)
-	batches := nodetest.Length(3, 11)
+	batches := nodetest.ShortOrLong(3, 11)
 	for from := range batches {
 		ops := make([]client.BatchOperation, client.MaxBatch)
 		for i := range ops {

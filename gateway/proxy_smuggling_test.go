@@ -49,7 +49,7 @@ func (gw *testGateway) sendRawRequest(t *testing.T, bytes string) (statuses []in
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(nodetest.Limit))
+	_ = conn.SetDeadline(time.Now().Add(nodetest.WaitLimit))
 	if _, err := io.WriteString(conn, bytes); err != nil {
 		t.Fatal(err)
 	}

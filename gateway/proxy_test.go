@@ -60,7 +60,7 @@ func TestFlatUnderLoad(t *testing.T) {
 	defer upstream.Close()
 	gw := startProxy(t, upstream.URL, gateway.Rule{})
 
-	callers := nodetest.Length(100, 500)
+	callers := nodetest.ShortOrLong(100, 500)
 	round := func(n int) {
 		var wg sync.WaitGroup
 		for c := range callers {

@@ -44,7 +44,7 @@ func dropEveryNthResponse(u *tcpUpstream, n int) func(net.Conn) {
 // once, whenever the connection breaks.
 func TestTransport_CutAfterTheEffect(t *testing.T) {
 	t.Parallel()
-	for _, method := range nodetest.Length([]string{"POST"}, []string{"POST", "PUT", "PATCH", "DELETE"}) {
+	for _, method := range nodetest.ShortOrLong([]string{"POST"}, []string{"POST", "PUT", "PATCH", "DELETE"}) {
 		for _, body := range []string{"", `{"a":1}`, strings.Repeat("x", 100_000)} {
 			for _, dropEvery := range []int{1, 2, 3} {
 				t.Run(fmt.Sprintf("%s %d bytes, use %d", method, len(body), dropEvery), func(t *testing.T) {
@@ -271,7 +271,7 @@ func TestTransport_DoubtIsUncertain(t *testing.T) {
 				return u, gw, gw.post("/x", "order-0001", "{}")
 			}
 
-			first := nodetest.Limit
+			first := nodetest.WaitLimit
 			if c.hang {
 				first = 300 * time.Millisecond
 			}
@@ -366,7 +366,7 @@ func TestTransport_WhatIsLeftIsNobodysResponse(t *testing.T) {
 			var wg sync.WaitGroup
 			for worker := range 8 {
 				wg.Go(func() {
-					for i := range nodetest.Length(15, 100) {
+					for i := range nodetest.ShortOrLong(15, 100) {
 						key := fmt.Sprintf("order-%d-%04d", worker, i)
 						if resp := gw.post("/orders", key, "{}"); resp.status != 204 || resp.header.Get("X-Of") != key {
 							t.Errorf("%s got the status %d with the response to %q, want its own 204: %s",

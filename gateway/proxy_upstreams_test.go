@@ -29,7 +29,7 @@ type upstreamInstance struct {
 
 // newUpstreamInstance returns an instance, which is stopped if h is nil.
 func newUpstreamInstance(t *testing.T, h http.HandlerFunc) *upstreamInstance {
-	inst := &upstreamInstance{t: t, url: &url.URL{Scheme: "http", Host: nodetest.Address(nodetest.FreeBlock(t))}}
+	inst := &upstreamInstance{t: t, url: &url.URL{Scheme: "http", Host: nodetest.Address(nodetest.FreePortBlock(t))}}
 	if h != nil {
 		inst.start(h)
 	}
@@ -109,7 +109,7 @@ func TestUpstreams_RestartInTurn(t *testing.T) {
 		before := n.Load()
 		waitUntil(t, "requests are served", func() bool { return n.Load() > before+1 })
 	}
-	for i := range nodetest.Length(2, 10) {
+	for i := range nodetest.ShortOrLong(2, 10) {
 		inst := instances[i%2]
 		waitForGrowth(&inst.served)
 		inst.unready.Store(true)

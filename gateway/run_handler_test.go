@@ -84,7 +84,7 @@ func TestMiddleware_WorkAfterTheResponse(t *testing.T) {
 		after <- errors.Join(err, r.Context().Err())
 		panic(http.ErrAbortHandler)
 	}, gateway.Rule{})
-	gw.httpClient.Timeout = nodetest.Limit
+	gw.httpClient.Timeout = nodetest.WaitLimit
 	first := gw.assertStatus(gw.post("/", "order-0001", ""), 200, "")
 	gw.assertKeyStatus(t, "order-0001", "committed")
 	close(answered)

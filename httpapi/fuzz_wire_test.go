@@ -104,7 +104,7 @@ func FuzzWire(f *testing.F) {
 		defer clientReader.Close()
 		conn := &duplexPipeConn{in: in, out: out}
 		l.conns <- conn
-		_ = clientReader.SetReadDeadline(time.Now().Add(nodetest.Limit))
+		_ = clientReader.SetReadDeadline(time.Now().Add(nodetest.WaitLimit))
 		go func() {
 			_, _ = clientWriter.Write(raw) // the server may close the connection early
 			clientWriter.Close()

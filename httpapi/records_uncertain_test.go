@@ -141,7 +141,7 @@ func TestUncertainIsOfAllNamespacesOldestFirst(t *testing.T) {
 func TestUncertainMergesManyNamespaces(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
-	each := nodetest.Length(50, 150) // more than a page in all
+	each := nodetest.ShortOrLong(50, 150) // more than a page in all
 	for _, ns := range []string{"a1", "b1", "c1"} {
 		ts.putNamespace(ns, `{}`)
 	}

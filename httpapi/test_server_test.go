@@ -116,12 +116,12 @@ func startServerOnListener(t testing.TB, l net.Listener, dial dialFunc, options 
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 
-	transport := &http.Transport{DialContext: dial, ResponseHeaderTimeout: 2 * nodetest.Limit}
+	transport := &http.Transport{DialContext: dial, ResponseHeaderTimeout: 2 * nodetest.WaitLimit}
 	t.Cleanup(func() {
 		transport.CloseIdleConnections()
 		_ = server.Close()
 		nodetest.Receive(t, served)
-		for end := time.Now().Add(nodetest.Limit); ts.node.state.openViews.Load() != 0; time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(nodetest.WaitLimit); ts.node.state.openViews.Load() != 0; time.Sleep(time.Millisecond) {
 			if time.Now().After(end) { // a caller that disconnected may have left one for a moment
 				t.Errorf("%d views were not released", ts.node.state.openViews.Load())
 				return
@@ -225,7 +225,7 @@ func (ts *testServer) assertCommonHeaders(req *http.Request, resp *testResponse)
 var loadOpenAPIContract = sync.OnceValues(func() (*openapitest.Contract, error) {
 	c, err := openapitest.Load(openAPISource)
 	if err == nil {
-		c.Sample(nodetest.Length(20, 0)) // 0: all
+		c.Sample(nodetest.ShortOrLong(20, 0)) // 0: all
 	}
 	return c, err
 })
@@ -351,7 +351,7 @@ func (ts *testServer) sendRawRequest(request string) *http.Response {
 		ts.t.Fatal(err)
 	}
 	ts.t.Cleanup(func() { conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(nodetest.Limit))
+	_ = conn.SetDeadline(time.Now().Add(nodetest.WaitLimit))
 	if _, err := io.WriteString(conn, request); err != nil {
 		ts.t.Fatal(err)
 	}
@@ -369,7 +369,7 @@ func itoa(n uint64) string { return strconv.FormatUint(n, 10) }
 
 func waitFor(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	patience, cancel := nodetest.Patient(context.Background(), 10*time.Second)
+	patience, cancel := nodetest.WithElasticTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	for !cond() {
 		if patience.Err() != nil {

@@ -34,7 +34,7 @@ func (n *pipeNetwork) listen(h http.Handler) (url string, err error) {
 }
 
 func (n *pipeNetwork) newTransport() *http.Transport {
-	return &http.Transport{DialContext: n.dial, ResponseHeaderTimeout: nodetest.Limit}
+	return &http.Transport{DialContext: n.dial, ResponseHeaderTimeout: nodetest.WaitLimit}
 }
 
 func (n *pipeNetwork) dial(_ context.Context, network, address string) (net.Conn, error) {

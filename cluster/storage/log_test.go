@@ -142,13 +142,13 @@ func TestLogPowerCuts(t *testing.T) {
 	}
 	t.Parallel()
 	var cuts atomic.Int64
-	rounds := nodetest.Length(30, 60)
+	rounds := nodetest.ShortOrLong(30, 60)
 	if nodetest.RaceDetector {
-		rounds = nodetest.Length(4, 30)
+		rounds = nodetest.ShortOrLong(4, 30)
 	}
 
 	t.Run("seeds", func(t *testing.T) {
-		for seed := range nodetest.Length[uint64](2, 6) {
+		for seed := range nodetest.ShortOrLong[uint64](2, 6) {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
 				rnd := rand.New(rand.NewPCG(seed, 11))
@@ -261,7 +261,7 @@ func TestB21_TheLogFreesSpace(t *testing.T) {
 	l := mustOpenLog(t, vfs.NewMem(), false)
 	defer l.Close()
 	const live, batch = 2000, 100
-	all := nodetest.Length[uint64](12_000, 30_000)
+	all := nodetest.ShortOrLong[uint64](12_000, 30_000)
 	data := make([]byte, 5000)
 	for i := uint64(1); i < all; i += batch {
 		var b []*raft.Log

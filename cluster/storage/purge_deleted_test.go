@@ -56,7 +56,7 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 			for i := range c.namespaces {
 				applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprint("ns-", i)})
 			}
-			minutes := nodetest.Length(15, 120)
+			minutes := nodetest.ShortOrLong(15, 120)
 			expired, kept := run(0, time.Duration(minutes)*time.Minute-step), run(0, day)
 			for i := range time.Duration(records) {
 				run(0, (i+1)*step)

@@ -122,7 +122,7 @@ func (s *replicaSet) applyRandomLog(entries int) randomlog.Coverage {
 		want := s.applyNext(s.reference)
 		for i, res := range want {
 			s.kept += res.Kept
-			if s.commands.Saw(res); res.Code == "" {
+			if s.commands.ObserveResult(res); res.Code == "" {
 				accepted.Add(e.Commands[i])
 			}
 		}

@@ -84,7 +84,7 @@ func TestB29_FlippedSnapshotMeta(t *testing.T) {
 			t.Fatal(err)
 		}
 		for at := range int(size.Size()) {
-			for _, mask := range nodetest.Length([]byte{0x20}, []byte{1, 0x20, 0x80}) { // 0x20 changes the case of a letter
+			for _, mask := range nodetest.ShortOrLong([]byte{0x20}, []byte{1, 0x20, 0x80}) { // 0x20 changes the case of a letter
 				flipByte(t, path, at, mask)
 				if got := fmt.Sprint(indexes()); got != "[10]" {
 					t.Errorf("byte %d of %s flipped by %#x: raft sees the snapshots %s, want only the undamaged [10]",

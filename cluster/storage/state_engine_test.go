@@ -82,7 +82,7 @@ func TestPowerCuts(t *testing.T) {
 	t.Parallel()
 	seeds, length := 4, 600
 	if nodetest.RaceDetector {
-		seeds, length = 1, nodetest.Length(200, 600)
+		seeds, length = 1, nodetest.ShortOrLong(200, 600)
 	}
 
 	for seed := range seeds {

@@ -373,7 +373,7 @@ func TestB29_DamagedLog(t *testing.T) {
 	}
 }
 
-var bitFlipsPerFile = nodetest.Length(2, 3)
+var bitFlipsPerFile = nodetest.ShortOrLong(2, 3)
 
 // An emptied log is not a new one if there is a snapshot, or if raft has run.
 func TestB29_EmptiedLog(t *testing.T) {

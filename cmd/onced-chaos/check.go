@@ -10,7 +10,7 @@ import (
 )
 
 func checkCommand() *cobra.Command {
-	var limits chaos.Limits
+	var limits chaos.CheckLimits
 	cmd := &cobra.Command{
 		Use:     "check DIRECTORY",
 		Short:   "Check the history that a run has kept, again",
@@ -23,7 +23,7 @@ func checkCommand() *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			limits.Progress = progressPrinter(cmd)
-			report, err := chaos.CheckAgain(cmd.Context(), args[0], limits)
+			report, err := chaos.CheckStoredRun(cmd.Context(), args[0], limits)
 			if err != nil {
 				return err
 			}
@@ -39,7 +39,7 @@ func checkCommand() *cobra.Command {
 		},
 	}
 
-	cmd.Flags().DurationVar(&limits.Within, "within", chaos.CheckTime,
+	cmd.Flags().DurationVar(&limits.Within, "within", chaos.DefaultCheckTimeout,
 		"how long it may take; what it does not decide fails the check")
 	return cmd
 }

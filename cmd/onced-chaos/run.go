@@ -92,7 +92,7 @@ func runCommand(onced *string) *cobra.Command {
 		"the SVG `file` for the picture of the run (default: timeline.svg in --dir, or else a file in the temporary directory)")
 	f.StringVarP(&o.format, "output", "o", "text", "text, json, or md (tables of all figures)")
 	f.BoolVar(&o.Plaintext, "plaintext", false, "no TLS between the nodes and with clients")
-	f.DurationVar(&o.CheckWithin, "check-within", chaos.CheckTime,
+	f.DurationVar(&o.CheckWithin, "check-within", chaos.DefaultCheckTimeout,
 		"how long the check may take; what it does not decide fails the run")
 	f.StringVar(&o.updateDoc, "update-doc", "",
 		"FILE#BLOCK: put the tables of a run that passed into that block of a document; FILE#BLOCK/NAME: only one row, as in cmd/onced-chaos/README.md")

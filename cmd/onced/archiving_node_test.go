@@ -35,7 +35,7 @@ func (n *archivingNode) waitUntilArchived(index uint64) {
 
 func (n *archivingNode) propose(c *fsm.Command) (fsm.Result, *fsm.Decision) {
 	n.t.Helper()
-	ctx, cancel := nodetest.Patient(n.t.Context(), time.Minute)
+	ctx, cancel := nodetest.WithElasticTimeout(n.t.Context(), time.Minute)
 	defer cancel()
 	d, err := n.Propose(ctx, []*fsm.Command{c}, 0)
 	if err != nil {

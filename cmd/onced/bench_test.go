@@ -137,7 +137,7 @@ func TestBenchInterrupted(t *testing.T) {
 			t.Errorf("interrupted bench: exit code %d, want %d and partial results:\n%s%s",
 				code, exitInterrupted, stdout.String(), stderr.String())
 		}
-	case <-time.After(nodetest.Limit):
+	case <-time.After(nodetest.WaitLimit):
 		t.Fatal("bench does not end after Ctrl-C")
 	}
 }

@@ -20,7 +20,7 @@ func TestTheClockFileMovesTheWall(t *testing.T) {
 			t.Fatal(err)
 		}
 		want, _ := time.ParseDuration(seconds + "s")
-		for until := time.Now().Add(nodetest.Limit); ; time.Sleep(5 * time.Millisecond) { // between two polls
+		for until := time.Now().Add(nodetest.WaitLimit); ; time.Sleep(5 * time.Millisecond) { // between two polls
 			off := time.Until(wall())
 			if (off - want).Abs() < time.Minute {
 				break

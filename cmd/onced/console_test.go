@@ -172,7 +172,7 @@ func TestConsoleTicketIsGoodOnce(t *testing.T) {
 func TestConsoleTakesAnotherNode(t *testing.T) {
 	t.Parallel()
 	breaks, good := newFakeNode(t, 0, ""), newRequestRecordingNode(t)
-	proxy, err := (&app{}).newConsoleProxy(&apiClient{endpointList: breaks.URL + "," + good.URL, timeout: nodetest.Limit})
+	proxy, err := (&app{}).newConsoleProxy(&apiClient{endpointList: breaks.URL + "," + good.URL, timeout: nodetest.WaitLimit})
 	if err != nil {
 		t.Fatal(err)
 	}

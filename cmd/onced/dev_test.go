@@ -33,7 +33,7 @@ func startDevCluster(t testing.TB, args ...string) (endpoints []string, stop fun
 	})
 
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: []string{nodetest.PatientRaft}}
+	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: []string{nodetest.LongRaftTimeoutsEnv}}
 	done := make(chan int, 1)
 	go func() { done <- a.run(ctx, append([]string{"dev", "-o", "json"}, args...)...) }()
 
@@ -48,7 +48,7 @@ func startDevCluster(t testing.TB, args ...string) (endpoints []string, stop fun
 		case code := <-done:
 			waitUntilPortsClosed(t, endpoints)
 			return code
-		case <-time.After(nodetest.Limit):
+		case <-time.After(nodetest.WaitLimit):
 			t.Error("dev does not end")
 			return -1
 		}
@@ -157,7 +157,7 @@ func waitUntilPortsClosed(t testing.TB, endpoints []string) {
 	t.Helper()
 	for _, e := range endpoints {
 		port := int(netip.MustParseAddrPort(strings.TrimPrefix(e, "http://")).Port())
-		ctx, cancel := nodetest.Patient(context.Background(), 20*time.Second) // also after the test's end
+		ctx, cancel := nodetest.WithElasticTimeout(context.Background(), 20*time.Second) // also after the test's end
 		for !localcluster.IsFree(port) || !localcluster.IsFree(port+1) {
 			if apicall.Pause(ctx, time.Millisecond) != nil {
 				t.Errorf("the ports of %s stay open", e)

@@ -23,7 +23,7 @@ const nodeUID = 4001
 func dirOwnedByNodeUser(t *testing.T) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		nodetest.Missing(t, "root")
+		nodetest.SkipForMissing(t, "root")
 	}
 	dir := t.TempDir()
 	requireNoError(t, os.Chown(dir, nodeUID, nodeUID))
@@ -63,8 +63,8 @@ func TestRootKeepsTheOwnerInEveryCommand(t *testing.T) {
 	serve := func(data string) (stop func()) {
 		node := nodetest.StartProgram(t, "onced", "server", "--data-dir", data, "--backup-dir", data+"-backups", "--archive", archive,
 			"--http-addr", api, "--peer-addr", peer, "--drain-delay", "0s", "--raft-multiplier", "5")
-		node.Says("ready, leader")
-		return func() { node.Signal(syscall.SIGTERM); node.Exit() }
+		node.WaitForLine("ready, leader")
+		return func() { node.Signal(syscall.SIGTERM); node.WaitForExit() }
 	}
 	exists := func(pattern string) {
 		nodetest.Eventually(t, pattern+" exists", func() bool { found, _ := filepath.Glob(pattern); return len(found) > 0 })
@@ -158,7 +158,7 @@ func TestAForbiddenFileIsNotCalledDamaged(t *testing.T) {
 	t.Parallel()
 	nodetest.NeedPrograms(t, "setpriv")
 	if os.Geteuid() != 0 {
-		nodetest.Missing(t, "root")
+		nodetest.SkipForMissing(t, "root")
 	}
 
 	saved, port := t.TempDir()+"/saved.onced", nodetest.FreePorts(t, 2)
@@ -191,7 +191,7 @@ func TestAForbiddenFileIsNotCalledDamaged(t *testing.T) {
 		chmod(0)
 		for _, command := range commands {
 			p := nodetest.StartProgram(t, "setpriv", slices.Concat(asPlainUser, command)...)
-			code, said := p.Exit(), p.Stderr.String()
+			code, said := p.WaitForExit(), p.Stderr.String()
 			if code == exitOK || !strings.Contains(said, "permission denied") || strings.Contains(said, "damaged") || strings.Contains(said, "disk failed") {
 				t.Errorf("%s with %s unreadable: exit code %d, %q; want a failure that blames only the permissions",
 					command[0], pattern, code, said)

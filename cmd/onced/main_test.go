@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) {
 	nodetest.LengthenTimeouts()
-	nodetest.Together(6)
+	nodetest.SetParallelism(6)
 	testscript.Main(m, map[string]func(){"onced": main})
 }
 
@@ -54,7 +54,7 @@ func runCommand(t *testing.T, environ []string, stdin string, args ...string) co
 
 // awaitCommand is runCommand for a command in a process of its own, which has started already.
 func awaitCommand(p *nodetest.Process) commandResult {
-	code := p.Exit()
+	code := p.WaitForExit()
 	return commandResult{code, p.Stdout.String(), p.Stderr.String()}
 }
 
@@ -81,7 +81,7 @@ func requireNoError(t *testing.T, err error) {
 // waitUntilNoError polls until f gives nil.
 func waitUntilNoError(t testing.TB, what string, f func() error) {
 	t.Helper()
-	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	patience, cancel := nodetest.WithElasticTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	for {
 		err := f()

@@ -78,7 +78,7 @@ func TestNodeAndGatewayDoNotWaitForTheirLog(t *testing.T) {
 }
 
 func checkURLServes(url, want string) error {
-	client := http.Client{Timeout: nodetest.Limit, Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Timeout: nodetest.WaitLimit, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get(url)
 	if err != nil {
 		return err

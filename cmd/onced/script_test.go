@@ -120,7 +120,7 @@ func scriptRetry(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) == 0 {
 		ts.Fatalf("usage: retry COMMAND...")
 	}
-	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	patience, cancel := nodetest.WithElasticTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	for ; ; time.Sleep(20 * time.Millisecond) { // between two polls
 		err := ts.Exec(args[0], args[1:]...)
@@ -144,7 +144,7 @@ func scriptRunUntilOutput(ts *testscript.TestScript, neg bool, args []string) {
 	if path := ts.Getenv("PATH"); err != nil {
 		self = strings.Split(path, ":")[0] + "/onced"
 	}
-	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	patience, cancel := nodetest.WithElasticTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	for {
 		cmd := exec.Command(self, args[1:]...)

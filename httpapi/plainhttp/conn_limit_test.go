@@ -33,7 +33,7 @@ func TestSilentCallersKeepNobodyOut(t *testing.T) {
 		waitFor(t, fmt.Sprintf("the server to count %d open connections", n), func() bool { return open() == n })
 	}
 	isClosed := func(c net.Conn) bool {
-		_ = c.SetReadDeadline(time.Now().Add(nodetest.Limit))
+		_ = c.SetReadDeadline(time.Now().Add(nodetest.WaitLimit))
 		_, err := c.Read(make([]byte, 1))
 		return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 	}

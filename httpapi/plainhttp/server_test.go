@@ -91,14 +91,14 @@ func dialServer(t *testing.T, addr string) net.Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = c.SetDeadline(time.Now().Add(nodetest.Limit))
+	_ = c.SetDeadline(time.Now().Add(nodetest.WaitLimit))
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
 
 func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	patience, cancel := nodetest.Patient(context.Background(), 20*time.Second)
+	patience, cancel := nodetest.WithElasticTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	for ; !ok(); time.Sleep(time.Millisecond) { // pause between two checks
 		if patience.Err() != nil {
@@ -261,7 +261,7 @@ func TestHangUpDuringShutdown(t *testing.T) {
 	_ = conn.Close()
 	select {
 	case <-over:
-	case <-time.After(nodetest.Limit):
+	case <-time.After(nodetest.WaitLimit):
 		t.Fatal("the call's context did not end when its caller disconnected during the shutdown")
 	}
 	if err := nodetest.Receive(t, done); err != nil {
@@ -381,7 +381,7 @@ func TestShutdownWhileAResponseIsSent(t *testing.T) {
 	s := New(&http.Server{Handler: sampleResponsesHandler})
 	caller, served := net.Pipe() // a write lasts until all of it is read
 	defer caller.Close()
-	_ = caller.SetDeadline(time.Now().Add(nodetest.Limit))
+	_ = caller.SetDeadline(time.Now().Add(nodetest.WaitLimit))
 	c := newConn(s, t.Context(), &connSlot{server: s, conn: served})
 	if !s.trackConn(c) {
 		t.Fatal("the connection was refused")

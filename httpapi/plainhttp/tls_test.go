@@ -79,7 +79,7 @@ func TestTLS(t *testing.T) {
 	}
 
 	_ = c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Limit)
+	ctx, cancel := context.WithTimeout(t.Context(), nodetest.WaitLimit)
 	defer cancel()
 	if err := s.Shutdown(ctx); err != nil {
 		t.Error(err)
@@ -101,7 +101,7 @@ func TestTLSHangUp(t *testing.T) {
 	_ = c.Close()
 	select {
 	case <-ended:
-	case <-time.After(nodetest.Limit):
+	case <-time.After(nodetest.WaitLimit):
 		t.Error("the call's context did not end when its TLS caller disconnected")
 	}
 }

@@ -76,7 +76,7 @@ func TestTheMeterSeesTheScheduler(t *testing.T) {
 
 func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(nodetest.Limit); !ok(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(nodetest.WaitLimit); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("timed out waiting for", what)
 		}

@@ -19,8 +19,8 @@ func TestALostBaseIsNoticedAndReplaced(t *testing.T) {
 			}
 		},
 		"a file is deleted":           func(f *writerFixture) { f.memory.Remove(objectNameForContent(f.node.tables["a"])) },
-		"a file is in cold storage":   func(f *writerFixture) { f.memory.Freeze(objectNameForContent(f.node.tables["a"])) },
-		"the list is in cold storage": func(f *writerFixture) { f.memory.Freeze(f.objectNames(KindBase)[0].String()) },
+		"a file is in cold storage":   func(f *writerFixture) { f.memory.MoveToColdStorage(objectNameForContent(f.node.tables["a"])) },
+		"the list is in cold storage": func(f *writerFixture) { f.memory.MoveToColdStorage(f.objectNames(KindBase)[0].String()) },
 	} {
 		for _, within := range []time.Duration{checkEvery, idleCheckEvery} {
 			t.Run(fmt.Sprint(name, " ", within), func(t *testing.T) {

@@ -28,7 +28,7 @@ func mustSucceed(t *testing.T, errs ...error) {
 func newUserOwnedDir(t *testing.T) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		nodetest.Missing(t, "root")
+		nodetest.SkipForMissing(t, "root")
 	}
 	dir := t.TempDir()
 	mustSucceed(t, os.Chmod(dir, 0o700), os.Chown(dir, testUID, testGID))

@@ -12,8 +12,8 @@ import (
 // exec, and with them its Go client, notice nothing.
 func TestReleasedProgramsWithEncryption(t *testing.T) {
 	forEachRelease(t, func(r release) bool { return r.isAtLeast("0.2.0") && !r.isAtLeast("0.3.0") }, func(t *testing.T, r release) {
-		released, today := r.buildOnced(t), nodetest.Onced(t)
-		d := newDeployment(t, r, nodetest.FreeBlock(t)).writeConfigs()
+		released, today := r.buildOnced(t), nodetest.BuildOnced(t)
+		d := newDeployment(t, r, nodetest.FreePortBlock(t)).writeConfigs()
 		d.startNodes(released, 1, 2, 3)
 		d.makeNamespaces()
 		inClear, _ := d.sendGuardedCalls(released, func(name string) bool { return name == "json" })

@@ -98,7 +98,7 @@ func (d *deployment) startGateway(program string) (p *nodetest.Process, url, adm
 	}))
 	d.t.Cleanup(service.Close)
 
-	port := nodetest.FreeBlock(d.t)
+	port := nodetest.FreePortBlock(d.t)
 	url, admin = nodetest.Address(port), nodetest.Address(port+1)
 	args := []string{
 		"gateway", "--config", d.path("gateway.toml"), "--token-file", d.path("token"),
@@ -144,7 +144,7 @@ func (d *deployment) sendGuardedCalls(program string, wanted func(name string) b
 	for _, code := range []string{"0", "3"} {
 		p := nodetest.StartProgram(d.t, "env", "RUNS="+d.path("runs"), "ONCED_TOKEN="+adminToken, program,
 			"exec", "--endpoints", d.url(d.calledNode), "--key", "key-exec-"+code, "--", "sh", "-c", `echo >>"$RUNS"; printf 'report %s \377' $$; exit `+code)
-		exit := p.Exit()
+		exit := p.WaitForExit()
 		responses["exec "+code] = httpResponse{Status: exit, Body: []byte(p.Stdout.String())}
 	}
 	return responses, int(effects.Load()) + strings.Count(string(must(os.ReadFile(d.path("runs")))(d.t)), "\n")
@@ -180,7 +180,7 @@ func (d *deployment) assertRetriesReplay(program string, first map[string]httpRe
 // server, and each version replays what the other recorded.
 func TestMixedVersions(t *testing.T) {
 	mixed := func(t *testing.T, r release, server, callers string) {
-		d := newDeployment(t, r, nodetest.FreeBlock(t)).writeConfigs()
+		d := newDeployment(t, r, nodetest.FreePortBlock(t)).writeConfigs()
 		d.startNodes(server, 1, 2, 3)
 		d.makeNamespaces()
 		first := d.sendFirstCalls(callers)
@@ -193,9 +193,9 @@ func TestMixedVersions(t *testing.T) {
 		d.assertRetriesReplay(server, first)
 	}
 	t.Run("new server", func(t *testing.T) {
-		forEachBuiltRelease(t, anyRelease, func(t *testing.T, r release) { mixed(t, r, nodetest.Onced(t), r.buildOnced(t)) })
+		forEachBuiltRelease(t, anyRelease, func(t *testing.T, r release) { mixed(t, r, nodetest.BuildOnced(t), r.buildOnced(t)) })
 	})
 	t.Run("released server", func(t *testing.T) {
-		forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) { mixed(t, r, r.buildOnced(t), nodetest.Onced(t)) })
+		forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) { mixed(t, r, r.buildOnced(t), nodetest.BuildOnced(t)) })
 	})
 }

@@ -41,8 +41,8 @@ func digestFilesIn(t *testing.T, dir string) map[string]string {
 func (d *deployment) assertRefusal(message string, start func() *nodetest.Process) {
 	d.t.Helper()
 	before := digestFilesIn(d.t, d.dir)
-	if p := start(); p.Exit() == 0 || !strings.Contains(p.Stderr.String(), message) {
-		d.t.Errorf("exit code %d, want a refusal that says %q: %s", p.Exit(), message, &p.Stderr)
+	if p := start(); p.WaitForExit() == 0 || !strings.Contains(p.Stderr.String(), message) {
+		d.t.Errorf("exit code %d, want a refusal that says %q: %s", p.WaitForExit(), message, &p.Stderr)
 	}
 	if diff := cmp.Diff(before, digestFilesIn(d.t, d.dir)); diff != "" {
 		d.t.Errorf("the refusal %q changed files:\n%s", message, diff)
@@ -113,7 +113,7 @@ func (r release) testMigrationAfterFailedStart(t *testing.T) {
 	d, seen := r.unpackFixture(t)
 	for n := 1; n <= 3; n++ {
 		nodetest.StartProgram(t, program, "server", "--node-id", fmt.Sprint("n", n), "--data-dir", d.dataDir(n),
-			"--http-addr", nodetest.Address(d.port), "--peer-addr", d.peerAddress(n)).Exit()
+			"--http-addr", nodetest.Address(d.port), "--peer-addr", d.peerAddress(n)).WaitForExit()
 		must(os.Stat(d.dataDir(n) + "/log"))(t)
 	}
 	d.assertRefusal("scripts/migrate.sh", func() *nodetest.Process { return d.launchNode(buildOncedWithClockFile(t), 1) })

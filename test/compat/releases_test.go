@@ -54,7 +54,7 @@ func forEachRelease(t *testing.T, wanted func(release) bool, test func(*testing.
 func forEachBuiltRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
 	listed := listReleases()
 	newest := listed[len(listed)-1:]
-	runForReleases(t, nodetest.Length(newest, listed), wanted, test)
+	runForReleases(t, nodetest.ShortOrLong(newest, listed), wanted, test)
 }
 
 func runForReleases(t *testing.T, listed []release, wanted func(release) bool, test func(*testing.T, release)) {

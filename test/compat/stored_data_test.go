@@ -132,7 +132,7 @@ func buildOncedWithClockFile(t *testing.T) string {
 
 func TestKilledCluster(t *testing.T) {
 	forEachBuiltRelease(t, anyRelease, func(t *testing.T, r release) {
-		port := nodetest.FreeBlock(t)
+		port := nodetest.FreePortBlock(t)
 		if *saveFixture {
 			r.lockFixturePorts(t)
 			port = r.port
@@ -144,7 +144,7 @@ func TestKilledCluster(t *testing.T) {
 			mustRun(t, "tar", "-czf", r.fixturePath(), "--owner=0", "--group=0", "-C", d.dir, ".")
 		}
 		d.migrateIfNeeded()
-		d.startAndVerifyData(nodetest.Onced(t), seen, 1, 2, 3)
+		d.startAndVerifyData(nodetest.BuildOnced(t), seen, 1, 2, 3)
 	})
 }
 

@@ -88,7 +88,7 @@ func TestCommandsAndFlags(t *testing.T) {
 		assertNamesKept(t, known, was, now)
 	}
 	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
-		compare(t, "ns set --ttl", r.buildOnced(t), nodetest.Onced(t))
+		compare(t, "ns set --ttl", r.buildOnced(t), nodetest.BuildOnced(t))
 		folder := filepath.Dir(r.buildOnced(t))
 		mustRun(t, "go", "build", "-C", folder+"/source", "-buildvcs=false", "-o", folder, "./cmd/onced-chaos")
 		compare(t, "check", folder+"/onced-chaos", buildOncedWithClockFile(t)+"-chaos")
@@ -109,7 +109,7 @@ func TestSettings(t *testing.T) {
 		ofServer := func(program string) nameSet {
 			return findMatches(`(?m)^([\w-]+) = `, mustRun(t, program, "config", "show", "--data-dir", t.TempDir()))
 		}
-		assertNamesKept(t, "node-id", ofServer(r.buildOnced(t)), ofServer(nodetest.Onced(t)))
+		assertNamesKept(t, "node-id", ofServer(r.buildOnced(t)), ofServer(nodetest.BuildOnced(t)))
 		tree := filepath.Dir(r.buildOnced(t)) + "/source"
 		const key = `(toml:|\skey: +)"([a-z-]+)` // a field's tag, or a row of the gateway's options
 		for known, pattern := range map[string]string{"key-mode": key, "ONCED_ENDPOINTS": `"(ONCED_[A-Z_]+)["=]`} {
@@ -230,7 +230,7 @@ func TestRoutes(t *testing.T) {
 
 // scrapeMetricLabels returns the type and the labels of each metric of a cluster and a gateway.
 func scrapeMetricLabels(t *testing.T, r release, program string) map[string]nameSet {
-	d := newDeployment(t, r, nodetest.FreeBlock(t)).writeConfigs()
+	d := newDeployment(t, r, nodetest.FreePortBlock(t)).writeConfigs()
 	d.startNodes(program, 1, 2, 3)
 	defer d.killNodes()
 	d.makeNamespaces()
@@ -257,7 +257,7 @@ func TestMetrics(t *testing.T) {
 			findNamesInSource(t, filepath.Dir(r.buildOnced(t))+"/source", pattern),
 			findNamesInSource(t, "../..", pattern))
 		was := scrapeMetricLabels(t, r, r.buildOnced(t))
-		for name, now := range scrapeMetricLabels(t, r, nodetest.Onced(t)) {
+		for name, now := range scrapeMetricLabels(t, r, nodetest.BuildOnced(t)) {
 			if gone := was[name].without(now); len(gone) > 0 {
 				t.Errorf("the metric %s has lost the release's type or labels %v", name, gone)
 			}

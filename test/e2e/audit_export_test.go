@@ -79,7 +79,7 @@ type auditExportRunner struct {
 func (r *auditExportRunner) startExport() {
 	line := commandBlocks(r.t.(*testing.T), auditPage, "Export the trail")[0]
 	r.process = nodetest.StartProgram(r.t, "env", "ONCED_ENDPOINTS="+r.url(0)+","+r.url(1)+","+r.url(2), "ONCED_CA_FILE="+r.caFile(), "ONCED_TOKEN="+r.token,
-		"sh", "-c", `cd "$1"; exec "$0"`+replaceExample(r.t.(*testing.T), line, "onced audit", " audit --follow"), nodetest.Onced(r.t), filepath.Dir(r.file))
+		"sh", "-c", `cd "$1"; exec "$0"`+replaceExample(r.t.(*testing.T), line, "onced audit", " audit --follow"), nodetest.BuildOnced(r.t), filepath.Dir(r.file))
 }
 
 // cancelKeys makes so many entries through node i.
@@ -113,7 +113,7 @@ func (r *auditExportRunner) killWhileItWrites(i int) {
 	r.cancelKeys(i, count)
 	enough := r.fileSize() + r.random.Int64N(int64(count)*leastEntryBytes)
 	r.startExport()
-	patience, cancel := nodetest.Patient(r.t.Context(), time.Minute)
+	patience, cancel := nodetest.WithElasticTimeout(r.t.Context(), time.Minute)
 	defer cancel()
 	for r.fileSize() < enough { // without a pause, because a page is written within milliseconds
 		if !r.process.Running() || patience.Err() != nil {
@@ -143,12 +143,12 @@ func (r *auditExportRunner) awaitExport(entries []auditEntry) {
 func TestAuditExportLosesNothingUnderKills(t *testing.T) {
 	t.Parallel()
 	r := &auditExportRunner{diskCluster: startSecureCluster(t), random: rand.New(rand.NewPCG(*exportSeed, 0)), file: filepath.Join(t.TempDir(), "audit.jsonl")}
-	kills := nodetest.Length(2, 4) // few enough that the cluster drops no entry
-	r.cancelKeys(0, 100)           // more than a listing shows
+	kills := nodetest.ShortOrLong(2, 4) // few enough that the cluster drops no entry
+	r.cancelKeys(0, 100)                // more than a listing shows
 	backup := filepath.Join(r.dir, "hourly.onced")
 	r.wantCLISuccess([]string{"backup", "save", backup}, "saved")
 	r.startExport()
-	for range nodetest.Length(1, 2) {
+	for range nodetest.ShortOrLong(1, 2) {
 		leader := r.leader()
 		other := (leader + 1) % 3
 		for range kills {
@@ -172,7 +172,7 @@ func TestAuditExportLosesNothingUnderKills(t *testing.T) {
 	r.start(0)
 	r.awaitReady(0)
 	r.wantCLISuccess([]string{"ns", "open", "default", "--reason", "nothing ran"}, "default")
-	r.process.Says("beginning again at the oldest entry")
+	r.process.WaitForLine("beginning again at the oldest entry")
 	for range kills {
 		r.killWhileItWrites(0)
 	}

@@ -26,7 +26,7 @@ func (c *manualBootstrapCluster) start(i int, flags ...string) *nodetest.Process
 // wantCLIResult runs a command against n1 with this token, and checks its exit code and output.
 func (c *manualBootstrapCluster) wantCLIResult(token string, code int, says string, args ...string) {
 	c.t.Helper()
-	cmd := exec.Command(nodetest.Onced(c.t), args...)
+	cmd := exec.Command(nodetest.BuildOnced(c.t), args...)
 	cmd.Env = []string{"ONCED_ENDPOINTS=" + c.URLs()[0], "ONCED_CA_FILE=" + c.CAFile, "ONCED_TOKEN=" + token}
 	out, _ := cmd.CombinedOutput()
 	if got := cmd.ProcessState.ExitCode(); (got == 0) != (code == 0) || code > 0 && got != code || !strings.Contains(string(out), says) {
@@ -38,19 +38,19 @@ func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
 	t.Parallel()
 	plan, err := localcluster.FreePlan(filepath.Join(t.TempDir(), "cluster"), 3)
 	if err == nil {
-		err = plan.Secure(nodetest.Onced(t))
+		err = plan.Secure(nodetest.BuildOnced(t))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	const fails, waits = -1, "waits for an operator"
-	c := &manualBootstrapCluster{nodetest.NewCluster(t, plan, nodetest.Onced(t)), t}
-	c.start(0).Says(waits)
-	c.start(1).Says(waits)
+	c := &manualBootstrapCluster{nodetest.NewCluster(t, plan, nodetest.BuildOnced(t)), t}
+	c.start(0).WaitForLine(waits)
+	c.start(1).WaitForLine(waits)
 	c.wantCLIResult(c.Token, 3, "n3 does not respond", "bootstrap", "--wait", "1ms")
 
 	// The call above has left no permission behind.
-	c.start(2).Says(`knows no key: onced bootstrap"`)
+	c.start(2).WaitForLine(`knows no key: onced bootstrap"`)
 	c.wantCLIResult(c.Token, 0, "made", "init", "--dir", c.Dir, "--client", "shop")
 	c.wantCLIResult("", fails, "first admin's token", "bootstrap")
 	c.wantCLIResult(c.Token+"x", fails, "first admin's token", "bootstrap")
@@ -73,7 +73,7 @@ func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
 		}
 	}
 	wipe(2)
-	if code := c.start(2).Exit(); code != 78 {
+	if code := c.start(2).WaitForExit(); code != 78 {
 		t.Errorf("starting a wiped node beside running ones: exit code = %d, want 78", code)
 	}
 
@@ -81,19 +81,19 @@ func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
 	for i := range c.Procs {
 		wipe(i)
 	}
-	c.start(0).Says(waits)
-	c.start(1).Says(waits)
-	c.start(2).Says(`knows no key: onced bootstrap"`)
+	c.start(0).WaitForLine(waits)
+	c.start(1).WaitForLine(waits)
+	c.start(2).WaitForLine(`knows no key: onced bootstrap"`)
 	restore := []string{"backup", "restore", backup, "--config", filepath.Join(c.Dir, "n1/onced.toml")}
 	c.wantCLIResult("", 78, "in use", restore...)
 	c.Procs[0].Kill()
-	c.start(0, "--offline").Says("offline is set")
+	c.start(0, "--offline").WaitForLine("offline is set")
 	c.wantCLIResult("", 0, "would restore", append(restore, "--dry-run")...)
 	c.wantCLIResult("", 0, "restored as a new cluster", restore...)
-	if c.Procs[0].Signal(syscall.SIGTERM); c.Procs[0].Exit() != 0 {
+	if c.Procs[0].Signal(syscall.SIGTERM); c.Procs[0].WaitForExit() != 0 {
 		t.Error("an offline node does not stop cleanly")
 	}
-	c.start(0).Says("cluster n1 ready")
+	c.start(0).WaitForLine("cluster n1 ready")
 	c.wantCLIResult(c.Token, 0, "nothing was changed", "bootstrap")
 	c.wantCLIResult(c.Token, 0, "committed", "key", "get", "order-0001")
 }

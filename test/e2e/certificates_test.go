@@ -138,7 +138,7 @@ func TestStrangersAtTheInterNodePort(t *testing.T) {
 	t.Parallel()
 	openssl, err := exec.LookPath("openssl")
 	if err != nil {
-		nodetest.Missing(t, "openssl")
+		nodetest.SkipForMissing(t, "openssl")
 	}
 	m, _ := deployWithoutSystemd(t)
 	m.shell("onced init --client gateway-eu; onced init --dir other n1=10.0.0.1")

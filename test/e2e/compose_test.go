@@ -33,7 +33,7 @@ func TestCompose(t *testing.T) {
 		t.Fatalf("reading the Compose file: got %d services, %v, want 3", len(file.Services), err)
 	}
 
-	onced := nodetest.Onced(t)
+	onced := nodetest.BuildOnced(t)
 	plan, err := localcluster.FreePlan(filepath.Join(t.TempDir(), "cluster"), 3)
 	if err == nil {
 		err = plan.Secure(onced)
@@ -52,7 +52,7 @@ func TestCompose(t *testing.T) {
 
 		folder, mountPoint, _ := strings.Cut(strings.TrimPrefix(service.Volumes[0], "${ONCED_CLUSTER_DIR:-./onced-cluster}"), ":")
 		here := strings.NewReplacer(mountPoint+"/", plan.Dir+folder+"/", "127.0.0.1:4747", n.HTTP)
-		env := []string{nodetest.PatientRaft}
+		env := []string{nodetest.LongRaftTimeoutsEnv}
 		for name, value := range service.Environment {
 			env = append(env, name+"="+here.Replace(value))
 		}

@@ -169,10 +169,10 @@ func TestCallersGoOverToANewToken(t *testing.T) {
 	var ran atomic.Int64
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { ran.Add(1) }))
 	defer upstream.Close()
-	base, endpoint := nodetest.FreeBlock(t), c.url(1)
+	base, endpoint := nodetest.FreePortBlock(t), c.url(1)
 	p := nodetest.Start(t, "gateway", "--listen", nodetest.Address(base), "--admin-listen", nodetest.Address(base+1), "--upstream", upstream.URL,
 		"--endpoints", endpoint, "--ca-file", c.caFile(), "--namespace", "payments", "--token-file", file)
-	p.Says("gateway on")
+	p.WaitForLine("gateway on")
 
 	pay := func(key string) int {
 		t.Helper()
@@ -187,7 +187,7 @@ func TestCallersGoOverToANewToken(t *testing.T) {
 	}
 	exec := func(key string) int {
 		return nodetest.Start(t, "exec", "--endpoints", endpoint, "--ca-file", c.caFile(), "-n", "payments",
-			"--token-file", file, "--key", key, "--", "true").Exit()
+			"--token-file", file, "--key", key, "--", "true").WaitForExit()
 	}
 
 	if got, code := pay("payment-0001"), exec("job-0001"); got != 200 || code != 0 {

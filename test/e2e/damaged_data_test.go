@@ -14,7 +14,7 @@ import (
 // says what to do, and without a stack trace.
 func (c *diskCluster) wantStartRefused(t *testing.T, i, code int, says ...string) {
 	t.Helper()
-	got := c.proc[i].Exit()
+	got := c.proc[i].WaitForExit()
 	text := c.proc[i].Stderr.String()
 	last := text[strings.LastIndex("\n"+strings.TrimRight(text, "\n"), "\n"):]
 	if got != code {
@@ -85,7 +85,7 @@ func TestB09_LostData(t *testing.T) {
 			t.Errorf("reserve at n3 while raft.db of n1 and n2 is cut to %d bytes: got %s, want 503", size, a)
 		}
 		c.proc[2].Signal(syscall.SIGTERM)
-		c.proc[2].Exit()
+		c.proc[2].WaitForExit()
 	}
 	for i := range 2 {
 		mustWriteFile(t, vote(i), whole[i])

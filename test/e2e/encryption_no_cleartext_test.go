@@ -119,7 +119,7 @@ func (c *encryptedCluster) storeResponseByEachOperation(name string) (texts []st
 
 // eventsUntil returns the events of a node, up to the commit of a key.
 func (c *encryptedCluster) eventsUntil(i int, key string) (all []byte) {
-	ctx, cancel := nodetest.Patient(c.t.Context(), c.http.Timeout)
+	ctx, cancel := nodetest.WithElasticTimeout(c.t.Context(), c.http.Timeout)
 	defer cancel()
 	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, c.url(i)+"/v1/events", nil)
 	req.Header.Set("Last-Event-ID", "1-0")

@@ -35,7 +35,7 @@ func startClusterWithKeyFiles(t *testing.T, flags ...string) *encryptedCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &encryptedCluster{diskCluster: newDiskCluster(t, nodetest.NewCluster(t, plan, nodetest.Onced(t), flags...))}
+	c := &encryptedCluster{diskCluster: newDiskCluster(t, nodetest.NewCluster(t, plan, nodetest.BuildOnced(t), flags...))}
 	if err := os.MkdirAll(c.dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func (c *encryptedCluster) writeKeys(text string, nodes ...int) {
 // wantCLIOutput runs a command of onced, which must print want.
 func (c *encryptedCluster) wantCLIOutput(want string, args ...string) string {
 	c.t.Helper()
-	cmd := exec.Command(nodetest.Onced(c.t), args...)
+	cmd := exec.Command(nodetest.BuildOnced(c.t), args...)
 	cmd.Env = append(localcluster.CleanEnvironment(), "ONCED_ENDPOINTS="+strings.Join(c.plan.URLs(), ","))
 	out, err := cmd.CombinedOutput()
 	if !strings.Contains(string(out), want) {
@@ -168,7 +168,7 @@ func TestANodeWithoutItsEncryptionKey(t *testing.T) {
 	c.wantCLIOutput("lacks the current encryption key", "leader", "move", fmt.Sprint("n", old+1))
 
 	c.proc[old].Signal(syscall.SIGTERM)
-	c.proc[old].Exit()
+	c.proc[old].WaitForExit()
 	c.start(old)
 	c.awaitUnreadyForMissingKey(old)
 	c.awaitWarning(next, "cannot replay responses")
@@ -341,7 +341,7 @@ func TestOperationsTurnsEncryptionOnAndRotates(t *testing.T) {
 	for i, p := range m.proc {
 		m.shell(fmt.Sprintf("cat >>10.0.0.%d/n%[1]d/onced.toml <<END\n%sEND", i+1, steps[1].Text))
 		p.Signal(syscall.SIGTERM)
-		p.Exit()
+		p.WaitForExit()
 		m.start(i, "onced server --config n1/onced.toml")
 		m.awaitReady()
 	}

@@ -26,7 +26,7 @@ func TestExec(t *testing.T) {
 	}
 	wantExit := func(t *testing.T, p *nodetest.Process, code int, stdout, stderr string) {
 		t.Helper()
-		if got := p.Exit(); got != code || p.Stdout.String() != stdout || !strings.Contains(p.Stderr.String(), stderr) {
+		if got := p.WaitForExit(); got != code || p.Stdout.String() != stdout || !strings.Contains(p.Stderr.String(), stderr) {
 			t.Errorf("onced exec: exit %d, stdout %q, stderr %q; want exit %d, stdout %q, and %q in stderr",
 				got, p.Stdout.String(), p.Stderr.String(), code, stdout, stderr)
 		}
@@ -90,11 +90,11 @@ func TestExec(t *testing.T) {
 
 	t.Run("SIGTERM goes to the command", func(t *testing.T) {
 		p := start("job-0007", "--", "sh", "-c", `trap "echo got; exit 7" TERM; echo up; while :; do sleep 0.05; done`)
-		p.Says("up")
+		p.WaitForLine("up")
 		p.Signal(syscall.SIGTERM)
 		wantExit(t, p, 7, "up\ngot\n", "")
 		q := start("job-0008", "--", "sh", "-c", "echo up; exec sleep 100")
-		q.Says("up")
+		q.WaitForLine("up")
 		q.Signal(syscall.SIGTERM)
 		wantExit(t, q, 128+15, "up\n", "")
 		wantExit(t, start("job-0008", "--", "sh", "-c", "echo up; exec sleep 100"), 128+15, "up\n", "")
@@ -104,7 +104,7 @@ func TestExec(t *testing.T) {
 		pid := filepath.Join(dir, "pid")
 		args := []string{"--lease", "500ms", "--", "sh", "-c", "echo $$ > " + pid + "; echo up; exec sleep 100"}
 		p := start("job-0009", args...)
-		p.Says("up")
+		p.WaitForLine("up")
 		wantExit(t, start("job-0009", append([]string{"--wait", "0s"}, args...)...), 125, "", "idempotency_in_flight")
 		// A waiter is told the moment that the lease is over.
 		waiter := start("job-0009", args...)
@@ -124,7 +124,7 @@ func TestExec(t *testing.T) {
 	})
 
 	shell := func(script string) *nodetest.Process {
-		return nodetest.StartProgram(t, "env", "ONCED_ENDPOINTS="+endpoints[0], "sh", "-c", `onced() { "$0" "$@"; }; `+script, nodetest.Onced(t))
+		return nodetest.StartProgram(t, "env", "ONCED_ENDPOINTS="+endpoints[0], "sh", "-c", `onced() { "$0" "$@"; }; `+script, nodetest.BuildOnced(t))
 	}
 
 	t.Run("arguments are bytes", func(t *testing.T) {
@@ -167,7 +167,7 @@ func TestExec(t *testing.T) {
 			"--redrive-for", "1d", "--lease", "1s", "--",
 			"sh", "-c", `echo $ONCED_EFFECT_ID >>"$0"; case $(grep -c '' "$0") in 1) kill -9 $PPID;; 2) exit 3;; esac`, ids,
 		}
-		start("job-0027", job...).Exit()
+		start("job-0027", job...).WaitForExit()
 		wantExit(t, start("job-0027", job[2:]...), 125, "", "idempotency_uncertain")
 		job[3] = "30s"
 		wantExit(t, start("job-0027", job...), 125, "", "the redrive failed (exit code 3)")
@@ -187,13 +187,13 @@ func TestExec(t *testing.T) {
 
 	t.Run("interrupted while it waits", func(t *testing.T) {
 		p := start("job-0011", "--", "sh", "-c", "echo up; sleep 0.7")
-		p.Says("up")
+		p.WaitForLine("up")
 		w := start("job-0011", "--", "sh", "-c", "echo up; sleep 0.7")
 		nodetest.Eventually(t, "the second exec waits, or has the outcome", func() bool {
 			return !w.Running() || n.metric(0, "onced_parked_calls")+n.metric(1, "onced_parked_calls")+n.metric(2, "onced_parked_calls") > 0
 		})
 		w.Signal(syscall.SIGTERM)
-		if code := w.Exit(); code != 125 && code != 0 {
+		if code := w.WaitForExit(); code != 125 && code != 0 {
 			t.Errorf("SIGTERM to a waiting exec: exit code = %d, want 125 or 0: %s", code, w.Stderr.String())
 		}
 		wantExit(t, p, 0, "up\n", "")

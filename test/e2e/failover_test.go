@@ -16,9 +16,9 @@ import (
 // again; then a stop and start of all. Nothing that was acknowledged is lost.
 func TestKillLeader(t *testing.T) {
 	c := startSecureCluster(t)
-	w := startWriteLoad(t, c.nodesAPI, nodetest.Length(2, 32), "written")
+	w := startWriteLoad(t, c.nodesAPI, nodetest.ShortOrLong(2, 32), "written")
 	var moments []time.Time
-	for range nodetest.Length(1, 10) {
+	for range nodetest.ShortOrLong(1, 10) {
 		// Enough between two kills that each gap stands alone.
 		before := w.count()
 		nodetest.Eventually(t, "writes are acknowledged", func() bool { return w.count() > before+200 })
@@ -73,8 +73,8 @@ func (c *diskCluster) checkFullRestart(t *testing.T, acks []ackedCommit) {
 		if how == syscall.SIGTERM {
 			c.stopAll()
 			for i, p := range c.proc {
-				if p.Exit() != 0 {
-					t.Errorf("n%d after SIGTERM: exit code = %d, want 0", i+1, p.Exit())
+				if p.WaitForExit() != 0 {
+					t.Errorf("n%d after SIGTERM: exit code = %d, want 0", i+1, p.WaitForExit())
 				}
 			}
 		} else {

@@ -127,7 +127,7 @@ func (e *fakeExchange) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func startFakeExchange(t testing.TB, ledger, listen string) {
 	t.Helper()
 	nodetest.StartProgram(t, "env", exchangeLedgerEnv+"="+ledger, exchangeListenEnv+"="+listen,
-		os.Args[0], "-test.run=^TestGatewayExchangeProcess$", "-test.timeout=0").Says("exchange ready")
+		os.Args[0], "-test.run=^TestGatewayExchangeProcess$", "-test.timeout=0").WaitForLine("exchange ready")
 }
 
 // countFillsByKey counts the lines of the ledger by key.

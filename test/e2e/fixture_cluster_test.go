@@ -19,7 +19,7 @@ import (
 // startDevCluster starts three nodes in memory.
 func startDevCluster(t testing.TB) *nodesAPI {
 	t.Helper()
-	return newNodesAPI(t, nodetest.Dev(t))
+	return newNodesAPI(t, nodetest.StartDevCluster(t))
 }
 
 // diskCluster is three `onced server` processes with disks.
@@ -74,7 +74,7 @@ func (c *diskCluster) stopAll() {
 		p.Signal(syscall.SIGTERM)
 	}
 	for _, p := range c.proc {
-		p.Exit()
+		p.WaitForExit()
 	}
 }
 
@@ -84,7 +84,7 @@ func (c *diskCluster) awaitReady(which ...int) {
 	for _, i := range which {
 		nodetest.Eventually(c.t, fmt.Sprintf("n%d is ready", i+1), func() bool {
 			if !c.proc[i].Running() {
-				c.t.Fatalf("n%d ended with %d instead of getting ready", i+1, c.proc[i].Exit())
+				c.t.Fatalf("n%d ended with %d instead of getting ready", i+1, c.proc[i].WaitForExit())
 			}
 			return c.get(i, "/readyz").status == 200
 		})
@@ -105,7 +105,7 @@ func (n *singleNode) start(more ...string) {
 
 func (n *singleNode) startAndAwaitReady(more ...string) {
 	n.start(more...)
-	n.proc.Says("ready, leader")
+	n.proc.WaitForLine("ready, leader")
 }
 
 func (n *singleNode) reserve(key string) *apiResponse {
@@ -123,7 +123,7 @@ func (n *singleNode) highestBackupIndex() (highest int) {
 }
 
 func newSingleNode(t *testing.T) *singleNode {
-	dir, port := t.TempDir(), nodetest.FreeBlock(t)
+	dir, port := t.TempDir(), nodetest.FreePortBlock(t)
 	n := &singleNode{nodesAPI: newNodesAPI(t, port), data: filepath.Join(dir, "data"), backups: filepath.Join(dir, "backups")}
 	n.flags = []string{"--data-dir", n.data, "--backup-dir", n.backups, "--http-addr", nodetest.Address(port), "--peer-addr", nodetest.Address(port + 1)}
 	return n

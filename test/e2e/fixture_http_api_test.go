@@ -53,7 +53,7 @@ func newNodesAPI(t testing.TB, base int) *nodesAPI {
 // hosts are where the nodes reach each other.
 func (n *nodesAPI) initCluster(folder string, hosts ...string) {
 	n.t.Helper()
-	bin := nodetest.Onced(n.t)
+	bin := nodetest.BuildOnced(n.t)
 	args := []string{"init", "--dir", folder}
 	for i, host := range hosts {
 		args = append(args, fmt.Sprintf("n%d=%s:%d", i+1, host, n.port[i]))

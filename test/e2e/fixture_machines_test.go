@@ -44,7 +44,7 @@ func (m *fakeMachines) withPageAddresses(text string) string {
 // shell runs commands of a page on the administrator's machine.
 func (m *fakeMachines) shell(commands string) string {
 	m.t.Helper()
-	bin := cmp.Or(m.binary, nodetest.Onced(m.t))
+	bin := cmp.Or(m.binary, nodetest.BuildOnced(m.t))
 	cmd := exec.Command("bash", "-e", "-c", "machines="+m.dir+remoteCommands+m.withTestAddresses(commands))
 	cmd.Dir = m.dir
 	cmd.Env = []string{"PATH=" + filepath.Dir(bin) + ":" + os.Getenv("PATH"), "HOME=" + m.dir}
@@ -71,7 +71,7 @@ func (m *fakeMachines) awaitReady() {
 	for i, p := range m.proc {
 		nodetest.Eventually(m.t, fmt.Sprintf("n%d is ready", i+1), func() bool {
 			if !p.Running() {
-				m.t.Fatalf("n%d exited with %d before it was ready", i+1, p.Exit())
+				m.t.Fatalf("n%d exited with %d before it was ready", i+1, p.WaitForExit())
 			}
 			return strings.Contains(p.Stdout.String(), "cluster n1,n2,n3 ready")
 		})
@@ -82,7 +82,7 @@ func (m *fakeMachines) awaitReady() {
 func (m *fakeMachines) awaitBackups() {
 	m.t.Helper()
 	for _, p := range m.proc {
-		p.Says("msg=backup ")
+		p.WaitForLine("msg=backup ")
 	}
 }
 

@@ -34,7 +34,7 @@ type sentKey struct{ key, caller string }
 const asAdmin = ". ./onced-cluster/admin/env.sh\n"
 
 func startDeployment(t *testing.T) *systemdDeployment {
-	return startDeploymentWith(t, nodetest.Onced(t))
+	return startDeploymentWith(t, nodetest.BuildOnced(t))
 }
 
 func startDeploymentWith(t *testing.T, binary string) *systemdDeployment {
@@ -67,10 +67,10 @@ func (s *systemdDeployment) restartGateway() {
 	if s.gateway != nil {
 		s.gateway.Kill()
 	}
-	s.gateway = nodetest.StartProgram(s.t, "bash", "-c", `cd "$0"; `+asAdmin+`exec "$@"`, s.dir, nodetest.Onced(s.t), "gateway", "--namespace", "payments",
+	s.gateway = nodetest.StartProgram(s.t, "bash", "-c", `cd "$0"; `+asAdmin+`exec "$@"`, s.dir, nodetest.BuildOnced(s.t), "gateway", "--namespace", "payments",
 		"--listen", s.host(0)+":4780", "--admin-listen", s.host(0)+":4781", "--upstream", s.service,
 		"--caller", "header:X-User-Id", "--trusted-proxies", "127.0.0.0/8")
-	s.gateway.Says("gateway on")
+	s.gateway.WaitForLine("gateway on")
 }
 
 // rewritePaths moves the absolute paths of a text into machine i.
@@ -140,7 +140,7 @@ func (s *systemdDeployment) startUnit(i int) {
 	const start = `set -a; [ ! -e "$0" ] || . "$0"; exec "$@"`
 	file := strings.TrimPrefix(values("EnvironmentFile")[0], "-")
 	p := nodetest.StartProgram(s.t, "env", slices.Concat(
-		values("Environment"), []string{nodetest.PatientRaft, "sh", "-c", start, file}, values("ExecStart"))...)
+		values("Environment"), []string{nodetest.LongRaftTimeoutsEnv, "sh", "-c", start, file}, values("ExecStart"))...)
 	s.procByHost[s.host(i)] = p
 	if i < len(s.proc) {
 		s.proc[i] = p
@@ -151,7 +151,7 @@ func (s *systemdDeployment) startUnit(i int) {
 func (s *systemdDeployment) startGatewayUnit(i int) {
 	command := strings.Fields(s.rewritePaths(i, s.asRoot(i, "sed -n 's/^ExecStart=//p' /etc/systemd/system/onced-gateway.service")))
 	s.gateway = nodetest.StartProgram(s.t, command[0], command[1:]...)
-	s.gateway.Says("gateway on")
+	s.gateway.WaitForLine("gateway on")
 }
 
 // post sends a key until the response is final, and returns its status and body.

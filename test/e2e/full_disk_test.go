@@ -65,10 +65,10 @@ func startOnSmallDisk(t *testing.T, megabytes int) *smallDiskNode {
 	dir := t.TempDir()
 	mount := fmt.Sprintf(`mount -t tmpfs -o size=%dm none "$0"`, megabytes)
 	if out, err := exec.Command("unshare", "-rm", "sh", "-c", mount, dir).CombinedOutput(); err != nil {
-		nodetest.Missing(t, fmt.Sprintf("the right to mount a small disk (%v %s)", err, out))
+		nodetest.SkipForMissing(t, fmt.Sprintf("the right to mount a small disk (%v %s)", err, out))
 	}
 	holder := nodetest.StartProgram(t, "unshare", "-rm", "sh", "-c", mount+" && echo mounted && exec sleep 86400", dir)
-	holder.Says("mounted")
+	holder.WaitForLine("mounted")
 	n := &smallDiskNode{t: t, dir: fmt.Sprintf("/proc/%d/root%s", holder.Cmd.Process.Pid, dir), port: nodetest.FreePorts(t, 2)}
 	n.start()
 	return n

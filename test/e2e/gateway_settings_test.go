@@ -17,7 +17,7 @@ import (
 func TestGatewayReload(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
-	base := nodetest.FreeBlock(t)
+	base := nodetest.FreePortBlock(t)
 	ledger := filepath.Join(t.TempDir(), "ledger")
 	startFakeExchange(t, ledger, nodetest.Address(base+20))
 
@@ -34,8 +34,8 @@ func TestGatewayReload(t *testing.T) {
 
 	write("[[routes]]\npath = \"/a\"\n")
 	p := nodetest.Start(t, "gateway", "--config", file)
-	p.Says("gateway on")
-	p.HasCoarseTimers()
+	p.WaitForLine("gateway on")
+	p.AssertCoarseTimers()
 
 	status := func(path string) int {
 		req, _ := http.NewRequest("POST", "http://"+nodetest.Address(base)+path, strings.NewReader("{}"))
@@ -84,7 +84,7 @@ func TestGatewayReload(t *testing.T) {
 	}
 
 	p.Signal(syscall.SIGTERM)
-	if code := p.Exit(); code != 0 {
+	if code := p.WaitForExit(); code != 0 {
 		t.Errorf("gateway after SIGTERM: exit code = %d, want 0", code)
 	}
 	if len(countFillsByKey(t, ledger)) != 0 {
@@ -112,7 +112,7 @@ func TestGatewayRefusesToStart(t *testing.T) {
 		"--listen":                                    {"--upstream", "http://127.0.0.1:1", "--listen", nodetest.Address(n.port[0])},
 	} {
 		p := nodetest.Start(t, append([]string{"gateway", "--endpoints", endpoint}, args...)...)
-		if code := p.Exit(); code != 78 || !strings.Contains(p.Stderr.String(), want) {
+		if code := p.WaitForExit(); code != 78 || !strings.Contains(p.Stderr.String(), want) {
 			t.Errorf("gateway %v: exit %d, %s, want exit 78 and %q", args, code, p.Stderr.String(), want)
 		}
 	}

@@ -30,7 +30,7 @@ type gatewayFleet struct {
 }
 
 func startGatewayFleet(t *testing.T, args ...string) *gatewayFleet {
-	f := &gatewayFleet{diskCluster: startSecureCluster(t), t: t, ledger: filepath.Join(t.TempDir(), "ledger"), base: nodetest.FreeBlock(t), args: args}
+	f := &gatewayFleet{diskCluster: startSecureCluster(t), t: t, ledger: filepath.Join(t.TempDir(), "ledger"), base: nodetest.FreePortBlock(t), args: args}
 	f.upstream = "http://" + nodetest.Address(f.base+20)
 	startFakeExchange(t, f.ledger, nodetest.Address(f.base+20))
 	transport := &http.Transport{MaxIdleConnsPerHost: 256}
@@ -54,7 +54,7 @@ func (f *gatewayFleet) startGateway(i int) {
 	p := f.gateways[i]
 	nodetest.Eventually(f.t, "the gateway is ready", func() bool {
 		if !p.Running() {
-			f.t.Fatalf("the gateway exited with %d before it was ready: %s", p.Exit(), p.Stderr.Tail())
+			f.t.Fatalf("the gateway exited with %d before it was ready: %s", p.WaitForExit(), p.Stderr.Tail())
 		}
 		res, err := f.http.Get("http://" + nodetest.Address(f.base+10*i+1) + "/readyz")
 		if err != nil {
@@ -144,10 +144,10 @@ func (h *responseHistory) record(a webhookResponse) {
 // Many webhooks (ten thousand in the long run), each sent several times over two gateways, while
 // connections are cut, responses are lost, gateways and the leader are killed.
 func TestGatewayWebhooks(t *testing.T) {
-	if nodetest.Length(true, false) { // ten thousand want the cores alone
+	if nodetest.ShortOrLong(true, false) { // ten thousand want the cores alone
 		t.Parallel()
 	}
-	n := nodetest.Length(60, 10_000)
+	n := nodetest.ShortOrLong(60, 10_000)
 	f := startGatewayFleet(t, "--preset", "trading-webhook", "--on-duplicate", "replay", "--upstream-timeout", "2s")
 
 	began := time.Now()
@@ -221,7 +221,7 @@ func TestGatewayWebhooks(t *testing.T) {
 			f.awaitReady(leader)
 		case 3: // a graceful stop under load
 			f.gateways[0].Signal(syscall.SIGTERM)
-			if code := f.gateways[0].Exit(); code != 0 {
+			if code := f.gateways[0].WaitForExit(); code != 0 {
 				t.Errorf("gateway after SIGTERM under load: exit code = %d, want 0", code)
 			}
 			f.startGateway(0)

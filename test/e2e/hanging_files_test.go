@@ -24,7 +24,7 @@ func makeFileHang(t *testing.T, file string) {
 func wantCleanStop(t *testing.T, p *nodetest.Process) {
 	t.Helper()
 	p.Signal(syscall.SIGTERM)
-	if code := p.Exit(); code != 0 {
+	if code := p.WaitForExit(); code != 0 {
 		t.Errorf("after SIGTERM: exit code = %d, want 0", code)
 	}
 }
@@ -40,8 +40,8 @@ func TestTheRunbookForAnUnreadableWitness(t *testing.T) {
 	makeFileHang(t, witnesses[0])
 
 	n.start()
-	value := regexp.MustCompile(`--trust-data (n1:\d+)`).FindStringSubmatch(n.proc.Says("the witness cannot be read"))[1]
-	n.proc.Says("node n1, API ") // the port opens after that line of the log
+	value := regexp.MustCompile(`--trust-data (n1:\d+)`).FindStringSubmatch(n.proc.WaitForLine("the witness cannot be read"))[1]
+	n.proc.WaitForLine("node n1, API ") // the port opens after that line of the log
 	if ready := n.get(0, "/readyz?verbose"); ready.status != 503 || !strings.Contains(string(ready.raw), value) {
 		t.Errorf("/readyz with an unreadable witness: got %s, want 503 that names %s", ready, value)
 	}
@@ -63,7 +63,7 @@ func TestANodeServesWhileItsCertificatesHang(t *testing.T) {
 	t.Parallel()
 	c := nodetest.StartCluster(t)
 	makeFileHang(t, filepath.Join(c.Dir, "n1", "tls", "ca.crt"))
-	c.Procs[0].Says("ca.crt: the file system does not respond")
+	c.Procs[0].WaitForLine("ca.crt: the file system does not respond")
 	c.Client.CloseIdleConnections()
 	response, err := c.Client.Get(c.URLs()[0] + "/healthz")
 	if err != nil {
@@ -72,7 +72,7 @@ func TestANodeServesWhileItsCertificatesHang(t *testing.T) {
 	response.Body.Close()
 	wantCleanStop(t, c.Procs[0])
 	p := c.Start(0)
-	p.Says("the start waits for a file")
+	p.WaitForLine("the start waits for a file")
 	wantCleanStop(t, p)
 }
 
@@ -84,7 +84,7 @@ func TestAStartNamesTheFileThatItWaitsFor(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "file.toml")
 			makeFileHang(t, file)
 			p := nodetest.Start(t, append(strings.Fields(line), file)...)
-			if said := p.Says("the start waits for a file"); !strings.Contains(said, file) {
+			if said := p.WaitForLine("the start waits for a file"); !strings.Contains(said, file) {
 				t.Errorf("a start that waits for a file logged %q, want it to name %s", said, file)
 			}
 			wantCleanStop(t, p)
@@ -94,7 +94,7 @@ func TestAStartNamesTheFileThatItWaitsFor(t *testing.T) {
 
 func TestAGatewayServesAndStopsWhileItsFilesHang(t *testing.T) {
 	t.Parallel()
-	n, base := startDevCluster(t), nodetest.FreeBlock(t)
+	n, base := startDevCluster(t), nodetest.FreePortBlock(t)
 	config, token := filepath.Join(t.TempDir(), "gateway.toml"), filepath.Join(t.TempDir(), "token")
 	for file, text := range map[string]string{config: "[[routes]]\npath = \"/a\"\n", token: "onced_token"} {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -103,11 +103,11 @@ func TestAGatewayServesAndStopsWhileItsFilesHang(t *testing.T) {
 	}
 	p := nodetest.Start(t, "gateway", "--config", config, "--token-file", token, "--drain-delay", "0s", "--upstream", "http://"+nodetest.Address(base+2),
 		"--listen", nodetest.Address(base), "--admin-listen", nodetest.Address(base+1), "--endpoints", "http://"+nodetest.Address(n.port[0]))
-	p.Says("gateway on")
+	p.WaitForLine("gateway on")
 	makeFileHang(t, config)
 	makeFileHang(t, token)
 	p.Signal(syscall.SIGHUP)
-	p.Says("the reload waits for a file")
+	p.WaitForLine("the reload waits for a file")
 	nodetest.Eventually(t, "the gateway reaches the cluster although its token file hangs", func() bool {
 		hangs := strings.Contains(p.Stderr.String(), token+": the file system does not respond")
 		response, err := http.Get("http://" + nodetest.Address(base+1) + "/readyz")

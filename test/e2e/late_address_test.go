@@ -18,10 +18,10 @@ type bootingMachine struct {
 func newBootingMachine(t *testing.T) bootingMachine {
 	nodetest.NeedPrograms(t, "unshare", "nsenter", "ip")
 	if out, err := exec.Command("unshare", "-rn", "true").CombinedOutput(); err != nil {
-		nodetest.Missing(t, "a network namespace: "+string(out))
+		nodetest.SkipForMissing(t, "a network namespace: "+string(out))
 	}
 	holder := nodetest.StartProgram(t, "unshare", "-rn", "sh", "-c", "ip link set lo up && echo up && exec sleep 86400")
-	holder.Says("up")
+	holder.WaitForLine("up")
 	return bootingMachine{t, []string{"-t", strconv.Itoa(holder.Cmd.Process.Pid), "-U", "-n", "--preserve-credentials"}}
 }
 
@@ -30,33 +30,33 @@ func (m bootingMachine) start(args ...string) *nodetest.Process {
 }
 
 func (m bootingMachine) addAddress(address string) {
-	if code := m.start("ip", "address", "add", address+"/32", "dev", "lo").Exit(); code != 0 {
+	if code := m.start("ip", "address", "add", address+"/32", "dev", "lo").WaitForExit(); code != 0 {
 		m.t.Fatalf("ip address add %s: exit code = %d, want 0", address, code)
 	}
 }
 
 func TestEachListenerWaitsForItsAddress(t *testing.T) {
 	t.Parallel()
-	m, onced := newBootingMachine(t), nodetest.Onced(t)
+	m, onced := newBootingMachine(t), nodetest.BuildOnced(t)
 	node := m.start(onced, "server", "--data-dir", t.TempDir(), "--insecure", "--http-addr", "192.0.2.1:4747", "--peer-addr", "192.0.2.2:4748")
-	node.Says("--http-addr 192.0.2.1:4747: this machine does not have the address 192.0.2.1")
+	node.WaitForLine("--http-addr 192.0.2.1:4747: this machine does not have the address 192.0.2.1")
 	m.addAddress("192.0.2.1")
-	node.Says("--peer-addr 192.0.2.2:4748: this machine does not have the address 192.0.2.2")
+	node.WaitForLine("--peer-addr 192.0.2.2:4748: this machine does not have the address 192.0.2.2")
 	m.addAddress("192.0.2.2")
-	node.Says("cluster n1 ready")
+	node.WaitForLine("cluster n1 ready")
 
 	gateway := m.start(onced, "gateway", "--endpoints", "http://192.0.2.1:4747", "--upstream", "http://127.0.0.1:8080",
 		"--listen", "192.0.2.3:4780", "--admin-listen", "192.0.2.4:4781")
-	gateway.Says("--listen 192.0.2.3:4780: this machine does not have the address")
+	gateway.WaitForLine("--listen 192.0.2.3:4780: this machine does not have the address")
 	m.addAddress("192.0.2.3")
-	gateway.Says("--admin-listen 192.0.2.4:4781: this machine does not have the address")
+	gateway.WaitForLine("--admin-listen 192.0.2.4:4781: this machine does not have the address")
 	m.addAddress("192.0.2.4")
-	gateway.Says("gateway on 192.0.2.3:4780")
+	gateway.WaitForLine("gateway on 192.0.2.3:4780")
 }
 
 func TestAStartThatWaitsForItsAddressCanBeStopped(t *testing.T) {
 	t.Parallel()
-	m, onced := newBootingMachine(t), nodetest.Onced(t)
+	m, onced := newBootingMachine(t), nodetest.BuildOnced(t)
 	for why, args := range map[string][]string{
 		"the name n1.invalid does not resolve": {onced, "server", "--data-dir", t.TempDir(), "--insecure", "--http-addr", "n1.invalid:4747"},
 		"does not have the address": {
@@ -65,9 +65,9 @@ func TestAStartThatWaitsForItsAddressCanBeStopped(t *testing.T) {
 		},
 	} {
 		p := m.start(args...)
-		p.Says(why)
+		p.WaitForLine(why)
 		p.Signal(syscall.SIGTERM)
-		if code := p.Exit(); code != 0 {
+		if code := p.WaitForExit(); code != 0 {
 			t.Errorf("SIGTERM to a %s that waits for its address: exit code = %d, want 0: %s", args[1], code, p.Stderr.Tail())
 		}
 	}

@@ -8,6 +8,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	nodetest.Together(4)
+	nodetest.SetParallelism(4)
 	os.Exit(m.Run())
 }

@@ -45,7 +45,7 @@ func TestASnapshotOfTheDataIsRefused(t *testing.T) {
 			mustRename(t, snapshot, n.data)
 
 			n.start()
-			said := fmt.Sprintln("exit", n.proc.Exit(), n.proc.Stderr.String())
+			said := fmt.Sprintln("exit", n.proc.WaitForExit(), n.proc.Stderr.String())
 			command := strings.ReplaceAll(regexp.MustCompile(way+" .*").FindString(said), "'", "")
 			if !strings.Contains(said, "exit 78") || !strings.Contains(said, "is an old copy") || command == "" {
 				t.Fatalf("want a refusal that names %s: %s", way, said)
@@ -74,7 +74,7 @@ func TestTwoSnapshotsAreNoMajority(t *testing.T) {
 			p.Signal(syscall.SIGTERM)
 		}
 		for _, p := range c.Procs {
-			p.Exit()
+			p.WaitForExit()
 		}
 	}
 
@@ -104,13 +104,13 @@ func TestTwoSnapshotsAreNoMajority(t *testing.T) {
 	for i, n := range c.Nodes[:2] {
 		mustRename(t, n.Data, n.Data+".lost")
 		mustRename(t, n.Data+".snapshot", n.Data)
-		if p := c.Start(i); p.Exit() != 78 || !strings.Contains(p.Stderr.String(), "no other node responds") {
+		if p := c.Start(i); p.WaitForExit() != 78 || !strings.Contains(p.Stderr.String(), "no other node responds") {
 			t.Fatalf("starting %s alone on old data: want exit 78 and \"no other node responds\": %s", n.ID, p.Stderr.String())
 		}
 	}
 
-	c.Start(2).Says("not ready yet")
-	if p := c.Start(0); p.Exit() != 78 || !strings.Contains(p.Stderr.String(), "on n3: onced recover") {
+	c.Start(2).WaitForLine("not ready yet")
+	if p := c.Start(0); p.WaitForExit() != 78 || !strings.Contains(p.Stderr.String(), "on n3: onced recover") {
 		t.Errorf("starting n1 on old data beside n3: want exit 78 and the advice to recover n3: %s", p.Stderr.String())
 	}
 }

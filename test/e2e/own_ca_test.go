@@ -38,7 +38,7 @@ type ownCACluster struct {
 // newOwnCACluster runs onced init as run/deploy.md says.
 func newOwnCACluster(t *testing.T) *ownCACluster {
 	if _, err := exec.LookPath("openssl"); err != nil {
-		nodetest.Missing(t, "openssl")
+		nodetest.SkipForMissing(t, "openssl")
 	}
 	c := &ownCACluster{fakeMachines: newFakeMachines(t)}
 	c.cluster = regexp.MustCompile(`for cluster (\S+),`).FindStringSubmatch(c.shell(c.initAndCopyCommands()[0]))[1]
@@ -108,7 +108,7 @@ func (c *ownCACluster) changeCA(renew func()) {
 	endSingleTries()
 	for i, p := range c.proc {
 		p.Signal(syscall.SIGTERM)
-		if code := p.Exit(); code != 0 {
+		if code := p.WaitForExit(); code != 0 {
 			c.t.Fatalf("n%d after SIGTERM: exit code = %d, want 0", i+1, code)
 		}
 		c.startNode(i)
@@ -141,7 +141,7 @@ func TestOwnCA(t *testing.T) {
 	c.shell("rm -r 10.0.0.3/n3")
 	c.wantContains(c.runOwnCABlock(blockReplaceDisk), "URI    onced://"+c.cluster+"/node/n3\n", "hosts  10.0.0.3\n", "onced-cluster/n3/tls")
 	c.startNode(2)
-	c.proc[2].Says(" ready, leader ")
+	c.proc[2].WaitForLine(" ready, leader ")
 	c.awaitVotes()
 	c.swapCertificates(func() { c.runOwnCABlock(blockRenew) })
 	end()

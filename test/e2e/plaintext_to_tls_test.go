@@ -23,7 +23,7 @@ import (
 func TestFromPlaintextToTLS(t *testing.T) {
 	t.Parallel()
 	c := startPlaintextCluster(t)
-	bin := nodetest.Onced(t)
+	bin := nodetest.BuildOnced(t)
 	args := []string{"init", "--dir", filepath.Join(c.dir, "tls")}
 	endpoints := make([]string, 3)
 	for i, port := range c.port {
@@ -38,7 +38,7 @@ func TestFromPlaintextToTLS(t *testing.T) {
 		t.Helper()
 		for i, p := range c.proc {
 			p.Signal(syscall.SIGTERM)
-			if code := p.Exit(); code != 0 {
+			if code := p.WaitForExit(); code != 0 {
 				t.Fatalf("n%d after SIGTERM: exit code = %d, want 0", i+1, code)
 			}
 
@@ -46,7 +46,7 @@ func TestFromPlaintextToTLS(t *testing.T) {
 			now := c.start(i)
 			nodetest.Eventually(t, fmt.Sprintf("n%d is ready", i+1), func() bool {
 				if !now.Running() {
-					t.Fatalf("n%d with the flags %v exited with %d before it was ready", i+1, more, now.Exit())
+					t.Fatalf("n%d with the flags %v exited with %d before it was ready", i+1, more, now.WaitForExit())
 				}
 				return strings.Contains(now.Stdout.String(), "cluster n1,n2,n3 ready")
 			})

@@ -45,19 +45,19 @@ func TestProbeOutlivesGateways(t *testing.T) {
 	}))
 	defer service.Close()
 	defer close(gone)
-	base := nodetest.FreeBlock(t)
+	base := nodetest.FreePortBlock(t)
 	gateway := func(i int, prober string) *nodetest.Process {
 		return nodetest.Start(t, "gateway", "--listen", nodetest.Address(base+10*i), "--admin-listen", nodetest.Address(base+10*i+1), "--upstream", service.URL,
 			"--endpoints", c.url(i), "--ca-file", c.caFile(), "--namespace", "payments", "--token-file", own,
 			"--caller", "header:X-User-Id", "--trusted-proxies", "127.0.0.1",
 			"--probe", "/by-key/{key}?of={caller}", "--probe-token-file", prober, "--probe-header-file", shown)
 	}
-	if p := gateway(0, own); p.Exit() != 78 || !strings.Contains(p.Stderr.String(), "of the role write") {
-		t.Errorf("gateway whose probe token cannot resolve: exit %d, want 78 and its role: %s", p.Exit(), p.Stderr.Tail())
+	if p := gateway(0, own); p.WaitForExit() != 78 || !strings.Contains(p.Stderr.String(), "of the role write") {
+		t.Errorf("gateway whose probe token cannot resolve: exit %d, want 78 and its role: %s", p.WaitForExit(), p.Stderr.Tail())
 	}
 	start := func(i int) (p *nodetest.Process, address string) {
 		p = gateway(i, prober)
-		p.Says("gateway on")
+		p.WaitForLine("gateway on")
 		return p, nodetest.Address(base + 10*i)
 	}
 	pay := func(address string) (int, string) {

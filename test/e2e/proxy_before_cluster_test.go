@@ -87,7 +87,7 @@ func (p *proxyBeforeCluster) startProgram(settings, program string, args ...stri
 	process := nodetest.StartProgram(p.t, program, append(args, file)...)
 	p.t.Cleanup(func() { // a kill would leave nginx's workers running
 		process.Signal(syscall.SIGTERM)
-		process.Exit()
+		process.WaitForExit()
 	})
 	nodetest.Eventually(p.t, program+" listens", func() bool {
 		if !process.Running() {

@@ -32,12 +32,12 @@ func payUnderKills(t *testing.T, redrive bool) {
 	const orders, callers, kills = 10_000, 64, 9
 	c := startPlaintextCluster(t)
 	c.setPolicy("payments", `{"lease":"2s","maxLease":"2s"}`) // what a killed gateway's keys wait for
-	base, ledger := nodetest.FreeBlock(t), filepath.Join(t.TempDir(), "book")
+	base, ledger := nodetest.FreePortBlock(t), filepath.Join(t.TempDir(), "book")
 	startService := func() *nodetest.Process {
 		p := nodetest.StartProgram(t,
 			filepath.Join(nodetest.Build(t, "receiver", "./test/e2e/testdata/receiver/main.go"), "main"),
 			nodetest.Address(base+10), ledger)
-		p.Says("listening")
+		p.WaitForLine("listening")
 		return p
 	}
 	startGateway := func() *nodetest.Process {
@@ -49,7 +49,7 @@ func payUnderKills(t *testing.T, redrive bool) {
 			args = append(args, "--redrive-for", "1h", "--effect-header", "X-Effect-Id")
 		}
 		p := nodetest.Start(t, args...)
-		p.Says("gateway on")
+		p.WaitForLine("gateway on")
 		return p
 	}
 	service, gateway := startService(), startGateway()

@@ -16,7 +16,7 @@ import (
 // runCLI runs a command as the admin of the cluster, and gives all that it prints.
 func (n *nodesAPI) runCLI(args ...string) (code int, out string) {
 	n.t.Helper()
-	cmd := exec.Command(nodetest.Onced(n.t), args...)
+	cmd := exec.Command(nodetest.BuildOnced(n.t), args...)
 	cmd.Env = []string{"ONCED_ENDPOINTS=" + n.url(0) + "," + n.url(1) + "," + n.url(2)}
 	if n.folder != "" {
 		cmd.Env = append(cmd.Env, "ONCED_CA_FILE="+n.caFile(), "ONCED_TOKEN="+n.token)
@@ -163,7 +163,7 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 	start := func() {
 		t.Helper()
 		m.start(0, startCommandWithoutSystemd(t))
-		m.proc[0].Says("cluster n1 ready, leader n1, can lose 0 nodes")
+		m.proc[0].WaitForLine("cluster n1 ready, leader n1, can lose 0 nodes")
 	}
 	if out := m.shell(withoutSystemd(stepCommands(t, restorePage, 1)[0])); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
 		t.Errorf("step 1 of the restore page does not print the recover command with --gone:\n%s", out)
@@ -213,7 +213,7 @@ func TestKilledRestore(t *testing.T) {
 	n.wantCLISuccess([]string{"backup", "save", backup}, "5000 records")
 
 	// B19: a backup that runs out of space leaves no file, not even a partial one.
-	full := exec.Command("sh", "-c", `ulimit -f 16 && exec "$0" backup save "$1/cut/f"`, nodetest.Onced(t), dir)
+	full := exec.Command("sh", "-c", `ulimit -f 16 && exec "$0" backup save "$1/cut/f"`, nodetest.BuildOnced(t), dir)
 	full.Env = []string{"ONCED_ENDPOINTS=" + n.url(0)}
 	if err := os.Mkdir(filepath.Join(dir, "cut"), 0o700); err != nil {
 		t.Fatal(err)

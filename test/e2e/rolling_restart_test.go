@@ -27,9 +27,9 @@ const (
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
 	c := newDiskCluster(t, nodetest.StartPlainCluster(t, drainDelay))
-	load := startBalancedLoad(t, c.nodesAPI, nodetest.Length(2, 16))
+	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(2, 16))
 	for _, m := range c.cluster.Members {
-		load.restart(c.cluster, m, nodetest.Onced(t))
+		load.restart(c.cluster, m, nodetest.BuildOnced(t))
 	}
 	c.wantCommitsReplayed(t, load.finish())
 }
@@ -81,7 +81,7 @@ func (l *balancedLoad) commits() int {
 
 func (l *balancedLoad) awaitCommits() {
 	l.t.Helper()
-	want := l.commits() + nodetest.Length(20, 200)
+	want := l.commits() + nodetest.ShortOrLong(20, 200)
 	nodetest.Eventually(l.t, "commits go on", func() bool { return l.t.Failed() || l.commits() >= want })
 	if l.t.Failed() {
 		l.t.FailNow()

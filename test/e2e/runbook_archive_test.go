@@ -70,7 +70,7 @@ func (s *systemdDeployment) wantRestoreRefused(flags, why string) string {
 // finishRestore follows the steps that end each restore. The new cluster knows at least so many charges, and
 // must replay them without an import.
 func (s *systemdDeployment) finishRestore(known int) {
-	s.proc[0].Says("cluster n1 ready")
+	s.proc[0].WaitForLine("cluster n1 ready")
 	s.followSteps(restorePage, 3, 3)
 	s.wantContains(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: ", "payments")
 	s.retryAll(true)
@@ -203,7 +203,7 @@ func TestRunbookDrill(t *testing.T) {
 	there := s.withTestAddresses("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
 	drill := replaceExample(t, stepCommands(t, backupsPage, 1)[0], "onced server", "exec onced server")
 	node := nodetest.StartProgram(t, "bash", "-ec", "PATH="+filepath.Dir(s.binary)+":"+os.Getenv("PATH")+"\n"+there+drill)
-	node.Says("cluster drill ready")
+	node.WaitForLine("cluster drill ready")
 
 	const ask = asAdmin + "unset ONCED_CA_FILE; export ONCED_ENDPOINTS=http://10.0.0.9:4747\n"
 	if out := s.runBlocks(replaceExample(t, stepCommands(t, backupsPage, 2)[0], "127.0.0.1", "10.0.0.9")); strings.Count(out, "committed") != len(s.sent) {

@@ -16,7 +16,7 @@ func TestRunbookStatesDiffer(t *testing.T) {
 	s := startDeploymentWith(t, nodetest.ReleasedOnced(t, "d58780a"))
 	s.makeFollowersDiverge()
 
-	s.binary = nodetest.Onced(t)
+	s.binary = nodetest.BuildOnced(t)
 	s.runBlocks(commandBlocks(t, restorePage, "A majority has halted")...)
 	s.runBlocks(stepCommands(t, restorePage, 1)[0])
 	s.followSection(restorePage, newMachinesHeading)
@@ -32,7 +32,7 @@ func (s *systemdDeployment) makeFollowersDiverge() {
 	s.shell(asAdmin + "onced ns set payments --ttl " + ttl.String() + "\n" + reserve + "onced release retried-key -n payments --token $token\n" +
 		"onced ns set payments --ttl 24h --caller header:X-User-Id\n" + reserve + "onced commit retried-key -n payments --token $token")
 	s.proc[0].Signal(syscall.SIGTERM)
-	s.proc[0].Exit()
+	s.proc[0].WaitForExit()
 	s.startUnit(0)
 	s.awaitReady()
 	s.shell(asAdmin + "onced leader move n1 || onced leader move n1")

@@ -265,7 +265,7 @@ func (s *shopDeployment) checkBackupsAndArchive() {
 	for source, clean := range map[string]bool{"payments.onced": false, "new.onced": true, `"$ONCED_ARCHIVE"`: true} {
 		node := nodetest.StartProgram(s.t, "bash", "-ec",
 			"PATH="+filepath.Dir(s.binary)+":$PATH\n"+there+"rm -rf drill\n"+replaceExample(s.t, drill, `"$ONCED_ARCHIVE"`, source))
-		node.Says("cluster drill ready")
+		node.WaitForLine("cluster drill ready")
 		if s.erasureCheckPasses(check) != clean {
 			s.t.Errorf("erasure check of a restore from %s: clean = %t, want %t", source, !clean, clean)
 		}
@@ -308,7 +308,7 @@ func (s *shopDeployment) rotateExport() {
 func (s *shopDeployment) repeatAfterRestore(leaked string) {
 	s.loseDataAndWitnesses()
 	restored := regexp.MustCompile(`log time (\S+Z)`).FindStringSubmatch(s.asRoot(0, s.commandsFor(taskRestore)))[1]
-	s.proc[0].Says("cluster n1 ready")
+	s.proc[0].WaitForLine("cluster n1 ready")
 	if !s.acceptsToken(leaked) || s.acceptsToken(s.adminToken()) {
 		s.t.Fatal("the restore has not brought back the former tokens")
 	}

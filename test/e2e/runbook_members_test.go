@@ -14,7 +14,7 @@ import (
 func (s *systemdDeployment) wantExitAfterRemoval(i int) {
 	s.t.Helper()
 	p := s.proc[i]
-	if code := p.Exit(); code != 78 || !strings.Contains(p.Stderr.String(), "was removed from the cluster") {
+	if code := p.WaitForExit(); code != 78 || !strings.Contains(p.Stderr.String(), "was removed from the cluster") {
 		s.t.Errorf("removed node n%d: exit %d, want 78 and a message about its removal: %s", i+1, code, p.Stderr.Tail())
 	}
 }
@@ -42,7 +42,7 @@ func TestOperationsReplacesMachines(t *testing.T) {
 	s.wantContains(s.followSection(nodesPage, "Take a machine out for maintenance"),
 		"n2 is drained; undo with: onced node drain n2 --undo\n", "n2 takes part again\nn2\n")
 	s.proc[1].Signal(syscall.SIGTERM)
-	if code := s.proc[1].Exit(); code != 0 {
+	if code := s.proc[1].WaitForExit(); code != 0 {
 		t.Errorf("n2 after SIGTERM: exit code = %d, want 0", code)
 	}
 	s.giveAddress(1, "10.0.0.9")
@@ -63,7 +63,7 @@ func TestOperationsAddsNodes(t *testing.T) {
 	s.followSection(nodesPage, "A copy in another region")
 	s.shell("scp -r onced-cluster/paris bin/onced deploy/systemd/onced.service 10.0.0.4:")
 	s.asRoot(3, replaceExample(t, commandBlocks(t, nodesPage, "Add nodes")[1], "n4", "paris"))
-	s.procByHost[s.host(3)].Says(" ready, leader ")
+	s.procByHost[s.host(3)].WaitForLine(" ready, leader ")
 	s.wantContains(s.runBlocks("onced node ls\nonced reserve order-0001 --endpoints https://10.1.0.1:4747"), "learner", "3 of 3 votes", "reserved  order-0001")
 
 	s.followSection(clusterPage, "Upgrade")

@@ -71,7 +71,7 @@ func startClusterToSplit(t *testing.T) *namespaceMove {
 	nodetest.NeedPrograms(t, "jq")
 	t.Parallel()
 	m := &namespaceMove{systemdDeployment: &systemdDeployment{fakeMachines: newFakeMachines(t)}, charges: map[string]int{}}
-	m.binary = nodetest.Onced(t)
+	m.binary = nodetest.BuildOnced(t)
 	service := httptest.NewServer(http.HandlerFunc(m.serveCharge))
 	t.Cleanup(service.Close)
 	m.service = service.URL
@@ -116,7 +116,7 @@ func (m *namespaceMove) startPaymentsGateway(i int, env, tokenFile string) strin
 	m.shell(env + `for node in ${ONCED_ENDPOINTS//,/ }; do onced token ls --endpoints $node; done`) // each has applied the token
 	nodetest.StartProgram(m.t, "bash", "-c", `cd "$0"; `+env+`unset ONCED_TOKEN; exec "$@"`, m.dir, m.binary, "gateway",
 		"--namespace", "payments", "--token-file", tokenFile, "--upstream", m.service, "--trusted-proxies", "127.0.0.0/8",
-		"--listen", m.host(i)+":4780", "--admin-listen", m.host(i)+":4781").Says("gateway on")
+		"--listen", m.host(i)+":4780", "--admin-listen", m.host(i)+":4781").WaitForLine("gateway on")
 	return "http://" + m.host(i) + ":4780"
 }
 
@@ -252,7 +252,7 @@ func (m *namespaceMove) restartBothClusters() {
 		m.startUnit(i)
 	}
 	for i := range 6 {
-		m.procByHost[m.host(i)].Says(" ready")
+		m.procByHost[m.host(i)].WaitForLine(" ready")
 	}
 	m.wantEachClusterInItsArchive()
 }

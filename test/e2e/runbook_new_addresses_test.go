@@ -27,7 +27,7 @@ func TestRunbookNewAddresses(t *testing.T) {
 
 	// The edit alone does not move the cluster, and the node says so.
 	s.startUnit(0)
-	s.proc[0].Says(s.withTestAddresses("looks for n2 at 10.0.0.2:4748, not at 10.1.0.2:4748"))
+	s.proc[0].WaitForLine(s.withTestAddresses("looks for n2 at 10.0.0.2:4748, not at 10.1.0.2:4748"))
 
 	s.followSection(nodesPage, "All nodes, or most")
 	s.restartGateway()
@@ -46,7 +46,7 @@ func TestACopyIsNotReaddressedBesideTheOriginal(t *testing.T) {
 		s.withTestAddresses("n1 of this cluster still runs at 10.0.0.1:4748"), "nothing was changed", "exit 78")
 	s.startUnit(3)
 	clone := s.procByHost[s.host(3)]
-	s.wantContains(fmt.Sprintln("exit", clone.Exit(), clone.Stderr.String()), "exit 78", "a copy of the cluster")
+	s.wantContains(fmt.Sprintln("exit", clone.WaitForExit(), clone.Stderr.String()), "exit 78", "a copy of the cluster")
 
 	s.proc[0].Kill()
 	s.wantContains(s.asRoot(3, readdressCommand+" || echo exit $?"), "n2 of this cluster still runs", "exit 78")
@@ -64,13 +64,13 @@ func TestOneNodeKeepsItsOutdatedList(t *testing.T) {
 		s.asRoot(i, edit+readdressCommand+"\nsystemctl start onced")
 	}
 	const status = "onced status --endpoints https://10.1.0.1:4747 || true"
-	s.proc[0].Says(" ready, leader ")
+	s.proc[0].WaitForLine(" ready, leader ")
 	s.listenAt(2, "10.1.0.3")
 	s.startUnit(2)
 	nodetest.Eventually(t, "the status names n3", func() bool { return strings.Contains(s.runBlocks(status), "advertises another address on n3") })
 
 	s.asRoot(2, "systemctl stop onced\n"+edit+readdressCommand+"\nsystemctl start onced")
-	s.proc[2].Says("can lose 1 node")
+	s.proc[2].WaitForLine("can lose 1 node")
 	if out := s.runBlocks(status); strings.Contains(out, "another address") {
 		t.Errorf("after n3 was readdressed, the status still warns of another address: %s", out)
 	}
@@ -97,7 +97,7 @@ func TestRunbookTheFormerSiteReturns(t *testing.T) {
 	for _, block := range append(prepare[1:], emptyData, commandBlocks(t, restorePage, "From a backup")[0]) {
 		s.runBlocks(elsewhere.Replace(block))
 	}
-	s.procByHost[s.host(8)].Says("cluster n1 ready")
+	s.procByHost[s.host(8)].WaitForLine("cluster n1 ready")
 	s.runBlocks("onced ns open payments --reason 'nothing was found'")
 
 	// The import would shorten the life of the keys, so the page stops before it.

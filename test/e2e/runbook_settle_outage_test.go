@@ -254,7 +254,7 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 		for i := range 2 {
 			g := nodetest.Start(t, "gateway", "--listen", nodetest.Address(port+i), "--admin-listen", nodetest.Address(port+2+i), "--upstream", service.URL,
 				"--endpoints", endpoints, "--namespace", "payments", "--trusted-proxies", "127.0.0.1", "--upstream-timeout", "10s")
-			g.Says("gateway on ")
+			g.WaitForLine("gateway on ")
 			both = append(both, g)
 		}
 		return both
@@ -289,7 +289,7 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 	nodetest.Eventually(t, "the service has all requests", func() bool { return shop.requests() == len(before)+len(orders) })
 	for _, g := range gateways {
 		g.Signal(syscall.SIGKILL)
-		g.Exit()
+		g.WaitForExit()
 	}
 	held.Wait()
 	logged(len(orders))
@@ -303,7 +303,7 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 		t.Helper()
 		sh := exec.Command(command[0], command[1:]...)
 		sh.Dir, sh.Stdin = dir, strings.NewReader(typed)
-		sh.Env = []string{"ONCED_ENDPOINTS=" + endpoints, "HOME=" + dir, "PATH=" + filepath.Dir(nodetest.Onced(t)) + ":" + os.Getenv("PATH")}
+		sh.Env = []string{"ONCED_ENDPOINTS=" + endpoints, "HOME=" + dir, "PATH=" + filepath.Dir(nodetest.BuildOnced(t)) + ":" + os.Getenv("PATH")}
 		out, err := sh.CombinedOutput()
 		if err != nil {
 			t.Fatalf("the commands of %q failed: %v\n%s", heading, err, out)

@@ -68,7 +68,7 @@ func (s *systemdDeployment) wantContains(out string, all ...string) {
 func (s *systemdDeployment) wantStartRefused(i int, why string) {
 	s.t.Helper()
 	s.startUnit(i)
-	s.wantContains(fmt.Sprintln("exit", s.proc[i].Exit(), s.proc[i].Stderr.String()), "exit 78", why)
+	s.wantContains(fmt.Sprintln("exit", s.proc[i].WaitForExit(), s.proc[i].Stderr.String()), "exit 78", why)
 }
 
 // wantTaskRefused runs a task's commands up to the start of the node, and checks that they are refused.
@@ -83,7 +83,7 @@ func (s *systemdDeployment) saveBackup() {
 
 // rebuildCluster goes from a new cluster of one to three open nodes. The cluster knows so many charges.
 func (s *systemdDeployment) rebuildCluster(known int) {
-	s.proc[0].Says("cluster n1 ready")
+	s.proc[0].WaitForLine("cluster n1 ready")
 	s.followSteps(restorePage, 3, 3)
 	s.wantContains(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: payments, default.")
 	s.retryAll(true)
@@ -146,7 +146,7 @@ func TestRunbookLostMajority(t *testing.T) {
 	s.loseData(1)
 	s.proc[2].Kill()
 	s.wantContains(s.asRoot(0, s.commandsFor(taskRecover)), "systemctl start onced")
-	s.proc[0].Says("cluster n1 ready")
+	s.proc[0].WaitForLine("cluster n1 ready")
 
 	// n3 was not wiped. Once it has met the new cluster, it stays out without it too.
 	s.wantStartRefused(2, "n1 is in cluster ")
@@ -175,7 +175,7 @@ func TestRunbookLostCluster(t *testing.T) {
 	s.asRoot(1, "mv /etc/onced/data/* /var/lib/onced")
 
 	s.wantContains(s.asRoot(0, s.commandsFor(taskRestore)), "Tokens are as they were then: admin.")
-	s.proc[0].Says("cluster n1 ready")
+	s.proc[0].WaitForLine("cluster n1 ready")
 	s.wantStartRefused(1, "from the same cluster as this node")
 	s.wantTaskRefused(2, taskRestore, "has already replaced")
 	s.rebuildCluster(known)

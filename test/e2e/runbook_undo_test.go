@@ -31,7 +31,7 @@ func (s *systemdDeployment) stopAndNoteLastDecision() int {
 // restoreUntil makes a new cluster of three, and returns the id of the former one.
 func (s *systemdDeployment) restoreUntil(index string) (former string) {
 	printed := s.runBlocks(replaceExample(s.t, commandBlocks(s.t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", index))
-	s.proc[0].Says("cluster n1 ready")
+	s.proc[0].WaitForLine("cluster n1 ready")
 	s.followSteps(restorePage, 3, 3)
 	return regexp.MustCompile(`From the archive of cluster (\w+)`).FindStringSubmatch(printed)[1]
 }

@@ -32,8 +32,8 @@ var (
 // what a search costs 64 callers. It uses one node with a disk, so the node that searches also
 // decides every call. Run it with -benchtime 1x.
 func BenchmarkSearch(b *testing.B) {
-	port := strconv.Itoa(nodetest.FreeBlock(b))
-	nodetest.Start(b, "dev", "--nodes", "1", "--port", port, "--data-dir", b.TempDir(), "-n", "shop,load", "-o", "json").Says("endpoints")
+	port := strconv.Itoa(nodetest.FreePortBlock(b))
+	nodetest.Start(b, "dev", "--nodes", "1", "--port", port, "--data-dir", b.TempDir(), "-n", "shop,load", "-o", "json").WaitForLine("endpoints")
 	n := &searchBenchNode{b, "http://127.0.0.1:" + port}
 	records := *searchRecords
 
@@ -78,7 +78,7 @@ func (c *recordCounter) Write(p []byte) (int, error) {
 }
 
 func (n *searchBenchNode) command(ctx context.Context, stdout io.Writer, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, nodetest.Onced(n.b), args...)
+	cmd := exec.CommandContext(ctx, nodetest.BuildOnced(n.b), args...)
 	cmd.Env, cmd.Stdout = []string{"ONCED_ENDPOINTS=" + n.url}, stdout
 	return cmd
 }

@@ -58,7 +58,7 @@ type restoreOutput struct {
 func (c *chargeCounter) restore(n *singleNode, more ...string) (said restoreOutput) {
 	c.Helper()
 	p := nodetest.Start(c, append(append([]string{"backup", "restore", c.archive, "-o", "json"}, n.flags...), more...)...)
-	if p.Exit() != 0 || json.Unmarshal([]byte(p.Stdout.String()), &said) != nil {
+	if p.WaitForExit() != 0 || json.Unmarshal([]byte(p.Stdout.String()), &said) != nil {
 		c.Fatalf("backup restore %v from the archive failed or printed no JSON: %s", more, p.Stderr.String())
 	}
 	return said
@@ -91,10 +91,10 @@ func TestAHistoryOfOneMerchant(t *testing.T) {
 
 	mustRename(t, production.backups, production.backups+".away")
 	production.start()
-	production.proc.Says("the witness cannot be read")
+	production.proc.WaitForLine("the witness cannot be read")
 	production.mustStatus(503, production.reserve("order-0003"))
 	mustRename(t, production.backups+".away", production.backups)
-	production.proc.Says("ready, leader")
+	production.proc.WaitForLine("ready, leader")
 	c.awaitArchived(production)
 	production.proc.Kill()
 
@@ -114,7 +114,7 @@ func TestAHistoryOfOneMerchant(t *testing.T) {
 	c.awaitArchived(far)
 
 	production.start()
-	if code := production.proc.Exit(); code != 78 || !strings.Contains(production.proc.Stderr.String(), "--ignore-successor "+successor.ClusterID+"\n") {
+	if code := production.proc.WaitForExit(); code != 78 || !strings.Contains(production.proc.Stderr.String(), "--ignore-successor "+successor.ClusterID+"\n") {
 		t.Errorf("starting the former site: exit %d, want 78 and --ignore-successor with the successor's id: %s",
 			code, production.proc.Stderr.String())
 	}
@@ -129,7 +129,7 @@ func TestAHistoryOfOneMerchant(t *testing.T) {
 	c.awaitArchived(staging)
 	staging.proc.Kill()
 	far.start()
-	far.proc.Exit()
+	far.proc.WaitForExit()
 	far.startAndAwaitReady(strings.Fields(regexp.MustCompile(`--ignore-successor \w+`).FindString(far.proc.Stderr.String()))...)
 	far.proc.Kill()
 	far.startAndAwaitReady()
@@ -145,19 +145,19 @@ func TestAHistoryOfOneMerchant(t *testing.T) {
 // restored a copy, whose fork nobody knows.
 func TestAWitnessAndAnArchiveSurviveARollback(t *testing.T) {
 	t.Parallel()
-	older, newer := nodetest.ReleasedOnced(t, "cb519185"), nodetest.Onced(t)
+	older, newer := nodetest.ReleasedOnced(t, "cb519185"), nodetest.BuildOnced(t)
 	c := &chargeCounter{t, t.TempDir(), map[string]int{}}
 	production, staging := c.newArchivingNode(), c.newArchivingNode()
 	serve := func(n *singleNode, program, key string) {
 		n.proc = nodetest.StartProgram(t, program, append([]string{"server"}, n.flags...)...)
-		n.proc.Says("ready, leader")
+		n.proc.WaitForLine("ready, leader")
 		c.charge(n, key)
 		c.awaitArchived(n)
 		awaitWitness(t, n.backups, n.get(0, "/metrics").raw)
 		n.proc.Kill()
 	}
 	serve(production, older, "order-0001")
-	if p := nodetest.StartProgram(t, older, append([]string{"backup", "restore", c.archive}, staging.flags...)...); p.Exit() != 0 {
+	if p := nodetest.StartProgram(t, older, append([]string{"backup", "restore", c.archive}, staging.flags...)...); p.WaitForExit() != 0 {
 		t.Fatalf("the older release failed to restore the archive: %s", p.Stderr.String())
 	}
 	serve(staging, newer, "order-0001")

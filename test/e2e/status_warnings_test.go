@@ -19,7 +19,7 @@ func TestStatusNamesWarnings(t *testing.T) {
 	awaitStatus := func(begin string, parts ...string) {
 		t.Helper()
 		nodetest.Eventually(t, fmt.Sprintf("the status says %q and %q", begin, parts), func() bool {
-			status := exec.Command(nodetest.Onced(t), "status", "--endpoints", c.URLs()[0], "--ca-file", c.CAFile)
+			status := exec.Command(nodetest.BuildOnced(t), "status", "--endpoints", c.URLs()[0], "--ca-file", c.CAFile)
 			status.Env = []string{"ONCED_TOKEN=" + c.Token}
 			out, err := status.Output()
 			missing := slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(string(out), part) })

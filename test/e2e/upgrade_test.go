@@ -22,10 +22,10 @@ var upgradeFrom = flag.String("upgrade.from", "cb519185 95900047", "the releases
 func TestRollingUpgrade(t *testing.T) {
 	for commit := range strings.FieldsSeq(*upgradeFrom) {
 		t.Run(commit, func(t *testing.T) {
-			if nodetest.Length(true, false) { // most of an upgrade is waiting for drains
+			if nodetest.ShortOrLong(true, false) { // most of an upgrade is waiting for drains
 				t.Parallel()
 			}
-			runRollingUpgrade(t, nodetest.ReleasedOnced(t, commit), nodetest.Onced(t))
+			runRollingUpgrade(t, nodetest.ReleasedOnced(t, commit), nodetest.BuildOnced(t))
 		})
 	}
 }
@@ -33,7 +33,7 @@ func TestRollingUpgrade(t *testing.T) {
 func runRollingUpgrade(t *testing.T, older, newer string) {
 	c := newDiskCluster(t, nodetest.StartPlainClusterOf(t, older, drainDelay))
 	level := c.activeLevel()
-	load := startBalancedLoad(t, c.nodesAPI, nodetest.Length(4, 8))
+	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(4, 8))
 	for round, program := range []string{newer, older, newer} {
 		for i, m := range c.cluster.Members {
 			load.restart(c.cluster, m, program)
@@ -119,8 +119,8 @@ func (c *diskCluster) wantDowngradeRefused(older, newer string) {
 	first := c.cluster.Members[0]
 	first.Program = []string{older}
 	refused := c.start(0)
-	refused.Says("at feature level")
-	if code := refused.Exit(); code != 78 {
+	refused.WaitForLine("at feature level")
+	if code := refused.WaitForExit(); code != 78 {
 		c.t.Fatalf("the older program on data of a higher feature level: exit code = %d, want 78", code)
 	}
 	first.Program = []string{newer}

@@ -39,8 +39,8 @@ func postWithKey(t *testing.T, url, key, body string) (status int, response stri
 
 func TestExamples(t *testing.T) {
 	t.Parallel()
-	onced, built := nodetest.Onced(t), nodetest.Build(t, "examples", "./examples/...")
-	endpoint := "http://" + nodetest.Address(nodetest.Dev(t))
+	onced, built := nodetest.BuildOnced(t), nodetest.Build(t, "examples", "./examples/...")
+	endpoint := "http://" + nodetest.Address(nodetest.StartDevCluster(t))
 	if out, err := exec.Command(onced, "ns", "set", "shop", "--endpoints", endpoint).CombinedOutput(); err != nil {
 		t.Fatalf("creating the namespace shop: %v: %s", err, out)
 	}
@@ -79,7 +79,7 @@ func TestExamples(t *testing.T) {
 
 	t.Run("middleware", func(t *testing.T) {
 		t.Parallel()
-		line := nodetest.StartProgram(t, filepath.Join(built, "middleware"), "-endpoints", endpoint, "-listen", "127.0.0.1:0").Says("listening")
+		line := nodetest.StartProgram(t, filepath.Join(built, "middleware"), "-endpoints", endpoint, "-listen", "127.0.0.1:0").WaitForLine("listening")
 		url := "http://" + strings.TrimPrefix(line, "listening on ")
 		for i := range 3 {
 			status, response, replayed := postWithKey(t, url+"/orders", "order-1001", `{"amount":10}`)
@@ -119,7 +119,7 @@ func TestExamples(t *testing.T) {
 			defer upstream.Close()
 			p := nodetest.Start(t, "gateway", "--config", "../../examples/"+file, "--endpoints", endpoint,
 				"--upstream", upstream.URL, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--drain-delay", "0s")
-			m := regexp.MustCompile(`gateway on (\S+), admin on (\S+):`).FindStringSubmatch(p.Says("gateway on"))
+			m := regexp.MustCompile(`gateway on (\S+), admin on (\S+):`).FindStringSubmatch(p.WaitForLine("gateway on"))
 			if m == nil {
 				t.Fatalf("the gateway printed %q, want its address and its admin address", p.Stdout.String())
 			}
@@ -142,7 +142,7 @@ func TestExamples(t *testing.T) {
 			}
 
 			p.Signal(syscall.SIGTERM)
-			if code := p.Exit(); code != 0 {
+			if code := p.WaitForExit(); code != 0 {
 				t.Errorf("the gateway's exit code after SIGTERM = %d, want 0", code)
 			}
 			if log := p.Stderr.String(); strings.Contains(log, "no namespace is set") {

@@ -60,7 +60,7 @@ func runServiceExample(t *testing.T, onced, endpoint string) {
 		line := nodetest.Start(t, append([]string{
 			"gateway", "--config", "../../examples/service.toml", "--endpoints", endpoint, "--upstream", upstream.URL,
 			"--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--drain-delay", "0s",
-		}, c.flags...)...).Says("gateway on")
+		}, c.flags...)...).WaitForLine("gateway on")
 		m := regexp.MustCompile(`gateway on (\S+), admin on (\S+):`).FindStringSubmatch(line)
 		if m == nil {
 			t.Fatalf("the gateway printed %q, want its address and its admin address", line)

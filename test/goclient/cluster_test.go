@@ -18,7 +18,7 @@ import (
 // real cluster. Each key has one effect, and all clients get the same value.
 func TestRealCluster(t *testing.T) {
 	t.Parallel()
-	endpoints := nodetest.Endpoints(nodetest.Dev(t))
+	endpoints := nodetest.Endpoints(nodetest.StartDevCluster(t))
 	const keys, copies = 40, 6
 	var effects [keys]atomic.Int32
 	var wg sync.WaitGroup

@@ -64,7 +64,7 @@ path = "/orders"
 
 	command := regexp.MustCompile(`(?m)^ExecStart=/usr/local/bin/onced (.*)$`).FindStringSubmatch(readFile(t, "../../deploy/systemd/onced-gateway.service"))
 	g.Process = nodetest.Start(t, strings.Fields(strings.ReplaceAll(command[1], "/etc/onced-gateway", dir))...)
-	g.Says("gateway on ")
+	g.WaitForLine("gateway on ")
 	return g
 }
 

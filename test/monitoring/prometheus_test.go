@@ -200,7 +200,7 @@ func startPrometheusWithAlerts(t *testing.T, alerts string, c *testCluster, page
 	token := struct {
 		Secret string `json:"secret"`
 	}{}
-	add := exec.Command(nodetest.Onced(t), "token", "add", "prometheus", "--role", "read", "-n", "*", "-o", "json")
+	add := exec.Command(nodetest.BuildOnced(t), "token", "add", "prometheus", "--role", "read", "-n", "*", "-o", "json")
 	add.Env = append(os.Environ(), "ONCED_ENDPOINTS=https://"+c.address(0), "ONCED_CA_FILE="+c.CAFile, "ONCED_TOKEN="+c.Token)
 	out, err := add.Output()
 	if err == nil {
@@ -235,7 +235,7 @@ func startPrometheusWithAlerts(t *testing.T, alerts string, c *testCluster, page
 		}
 	}
 
-	p := &prometheusServer{t: t, url: "http://" + nodetest.Address(nodetest.FreeBlock(t))}
+	p := &prometheusServer{t: t, url: "http://" + nodetest.Address(nodetest.FreePortBlock(t))}
 	nodetest.StartProgram(t, program, "--config.file", filepath.Join(dir, "prometheus.yml"),
 		"--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", strings.TrimPrefix(p.url, "http://"))
 	nodetest.Eventually(t, "Prometheus has read all nodes and gateways", func() bool {

@@ -244,7 +244,7 @@ func cleanEnvironment() (env []string) {
 			env = append(env, kv)
 		}
 	}
-	return append(env, nodetest.PatientRaft)
+	return append(env, nodetest.LongRaftTimeoutsEnv)
 }
 
 // portOffsets are the distances from the first port to those of three nodes, a gateway, its admin

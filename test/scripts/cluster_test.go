@@ -34,11 +34,11 @@ type clusterScript struct {
 func newClusterScript(t *testing.T) *clusterScript {
 	t.Helper()
 	if runtime.GOOS == "windows" {
-		nodetest.Missing(t, "bash")
+		nodetest.SkipForMissing(t, "bash")
 	}
-	bin := nodetest.Onced(t)
+	bin := nodetest.BuildOnced(t)
 	dir := filepath.Join(t.TempDir(), "cluster with a space")
-	port := nodetest.FreeBlock(t)
+	port := nodetest.FreePortBlock(t)
 	c := &clusterScript{t: t, dir: dir, port: port, cwd: t.TempDir(), env: []string{
 		"CLUSTER_DIR=" + dir, "CLUSTER_BIN=" + bin, "CLUSTER_PORT=" + strconv.Itoa(port),
 		"ONCED_DRAIN_DELAY=0s", // the nodes have no callers
@@ -71,7 +71,7 @@ func (c *clusterScript) tryRun(args ...string) scriptResult {
 	}
 	cmd := exec.Command(script, args...)
 	cmd.Dir = c.cwd
-	cmd.Env = slices.Concat(os.Environ(), []string{nodetest.PatientRaft}, c.env)
+	cmd.Env = slices.Concat(os.Environ(), []string{nodetest.LongRaftTimeoutsEnv}, c.env)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err = cmd.Run()
@@ -204,7 +204,7 @@ func TestClusterScript(t *testing.T) {
 	c.assertFails("takes no arguments", "stop", "--", "--x")
 	c.assertFails("n1 runs", "wipe", "1")
 	elsewhere := *c
-	elsewhere.env = append(append([]string(nil), c.env...), "CLUSTER_PORT="+strconv.Itoa(nodetest.FreeBlock(t)))
+	elsewhere.env = append(append([]string(nil), c.env...), "CLUSTER_PORT="+strconv.Itoa(nodetest.FreePortBlock(t)))
 	elsewhere.assertFails("stop them first", "start")
 
 	// stop keeps data and logs, and no process remains.

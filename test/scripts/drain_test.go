@@ -34,8 +34,8 @@ func (s *serverProcess) sendRequest(method, path, body string, header ...string)
 // connections that were open, and keeps new ones for a while.
 func TestB34_DrainServesOn(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "60s")
-	s.Says("cluster n1 ready")
+	s := startServer(t, nodetest.FreePortBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "60s")
+	s.WaitForLine("cluster n1 ready")
 	if res, body, err := s.sendRequest("GET", "/readyz", ""); err != nil || res.StatusCode != 200 || res.Close {
 		t.Fatalf("/readyz before SIGTERM = %v %s, %v, want 200 on a connection that stays open", res, body, err)
 	}
@@ -68,7 +68,7 @@ func TestB34_DrainServesOn(t *testing.T) {
 	}
 
 	s.Signal(syscall.SIGTERM) // a second signal means that the caller does not want to wait
-	if code := s.Exit(); code != 130 {
+	if code := s.WaitForExit(); code != 130 {
 		t.Errorf("exit code after a second SIGTERM = %d, want 130", code)
 	}
 }

@@ -8,6 +8,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	nodetest.Together(6)
+	nodetest.SetParallelism(6)
 	os.Exit(m.Run())
 }

@@ -11,7 +11,7 @@ import (
 
 func TestNoticesCoverEveryModule(t *testing.T) {
 	t.Parallel()
-	program := nodetest.Onced(t)
+	program := nodetest.BuildOnced(t)
 	info, err := buildinfo.ReadFile(program)
 	if err != nil || len(info.Deps) == 0 {
 		t.Fatal("the program's build info lists no modules: ", err)

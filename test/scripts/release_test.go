@@ -17,7 +17,7 @@ import (
 func TestRelease(t *testing.T) {
 	head, err := exec.Command("git", "rev-parse", "HEAD").Output()
 	if err != nil {
-		nodetest.Missing(t, "a Git clone: "+err.Error())
+		nodetest.SkipForMissing(t, "a Git clone: "+err.Error())
 	}
 	commit := strings.TrimSpace(string(head))
 	platform := runtime.GOOS + "/" + runtime.GOARCH

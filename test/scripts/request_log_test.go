@@ -16,8 +16,8 @@ import (
 func TestRequestLog(t *testing.T) {
 	t.Parallel()
 	const key = "customer-4711-invoice-0815"
-	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "0s", "--log-level", "debug", "--log-format", "json")
-	s.Says("cluster n1 ready")
+	s := startServer(t, nodetest.FreePortBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "0s", "--log-level", "debug", "--log-format", "json")
+	s.WaitForLine("cluster n1 ready")
 
 	ns := "/v1/namespaces/default"
 	_, response, err := s.sendRequest("POST", ns+"/reserve", `{"key":"`+key+`"}`, "X-Correlation-ID", "correlation-of-the-test")
@@ -50,7 +50,7 @@ func TestRequestLog(t *testing.T) {
 	}
 
 	s.Signal(syscall.SIGTERM)
-	if code := s.Exit(); code != 0 {
+	if code := s.WaitForExit(); code != 0 {
 		t.Errorf("exit code after SIGTERM = %d, want 0", code)
 	}
 

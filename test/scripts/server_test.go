@@ -43,32 +43,32 @@ func (s *serverProcess) reserve(key, more string) (int, string, error) {
 func TestServer(t *testing.T) {
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
-	port := nodetest.FreeBlock(t)
+	port := nodetest.FreePortBlock(t)
 	s := startServer(t, port, "--data-dir", data)
-	s.Says(fmt.Sprintf("node n1, API http://127.0.0.1:%d, other nodes at 127.0.0.1:%d, data in %s\n", port, port+1, data))
-	s.Says("cluster n1 ready, leader n1, can lose 0 nodes\n")
+	s.WaitForLine(fmt.Sprintf("node n1, API http://127.0.0.1:%d, other nodes at 127.0.0.1:%d, data in %s\n", port, port+1, data))
+	s.WaitForLine("cluster n1 ready, leader n1, can lose 0 nodes\n")
 	if status, body, err := s.reserve("order-0001", ""); status != 201 {
 		t.Fatalf("first reserve = %d %s, %v, want 201", status, body, err)
 	}
-	s.HasCoarseTimers()
+	s.AssertCoarseTimers()
 
-	second := startServer(t, nodetest.FreeBlock(t), "--data-dir", data)
-	if code := second.Exit(); code != 78 || !strings.Contains(second.Stderr.String(), "in use by another process") {
+	second := startServer(t, nodetest.FreePortBlock(t), "--data-dir", data)
+	if code := second.WaitForExit(); code != 78 || !strings.Contains(second.Stderr.String(), "in use by another process") {
 		t.Errorf("second process on the same data: exit code %d, want 78 and \"in use by another process\"", code)
 	}
 
 	s.Signal(syscall.SIGTERM)
-	if code := s.Exit(); code != 0 {
+	if code := s.WaitForExit(); code != 0 {
 		t.Errorf("exit code after SIGTERM = %d, want 0", code)
 	}
 	again := startServer(t, port, "--data-dir", data, "--log-format", "json")
-	again.Says("cluster n1 ready")
+	again.WaitForLine("cluster n1 ready")
 	if status, body, err := again.reserve("order-0001", ""); status != 409 || !strings.Contains(body, "idempotency_in_flight") {
 		t.Errorf("second reserve after a restart = %d %s, %v, want 409 idempotency_in_flight", status, body, err)
 	}
 
-	other := startServer(t, nodetest.FreeBlock(t), "--data-dir", filepath.Join(data, "none"), "--node-id", "n/1")
-	if code := other.Exit(); code != 78 || !strings.Contains(other.Stderr.String(), "--node-id") {
+	other := startServer(t, nodetest.FreePortBlock(t), "--data-dir", filepath.Join(data, "none"), "--node-id", "n/1")
+	if code := other.WaitForExit(); code != 78 || !strings.Contains(other.Stderr.String(), "--node-id") {
 		t.Errorf("malformed node id: exit code %d, want 78 and an error that names --node-id", code)
 	}
 }
@@ -77,10 +77,10 @@ func TestServer(t *testing.T) {
 // but not ready, and can be stopped.
 func TestServerWaitsForTheOthers(t *testing.T) {
 	t.Parallel()
-	port := nodetest.FreeBlock(t)
+	port := nodetest.FreePortBlock(t)
 	s := startServer(t, port, "--data-dir", t.TempDir(), "--cluster",
 		fmt.Sprintf("n1=127.0.0.1:%d,n2=127.0.0.1:%d,n3=127.0.0.1:%d", port+1, port+11, port+21))
-	s.Says("not ready yet: first start: waiting for all members")
+	s.WaitForLine("not ready yet: first start: waiting for all members")
 	for path, want := range map[string]int{"/healthz": 200, "/readyz": 503} {
 		res, err := http.Get(fmt.Sprintf("http://127.0.0.1:%d%s", port, path))
 		if err != nil {
@@ -92,7 +92,7 @@ func TestServerWaitsForTheOthers(t *testing.T) {
 		}
 	}
 	s.Signal(syscall.SIGTERM)
-	if code := s.Exit(); code != 0 {
+	if code := s.WaitForExit(); code != 0 {
 		t.Errorf("exit code after SIGTERM = %d, want 0", code)
 	}
 }
@@ -124,14 +124,14 @@ func startWaitingDuplicate(t *testing.T, s *serverProcess) (response chan string
 // A shutdown responds to waiting calls instead of closing their connections.
 func TestServerStopAnswersTheParked(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir())
-	s.Says("ready")
+	s := startServer(t, nodetest.FreePortBlock(t), "--data-dir", t.TempDir())
+	s.WaitForLine("ready")
 	response := startWaitingDuplicate(t, s)
 	s.Signal(syscall.SIGTERM)
 	if got := <-response; !strings.HasPrefix(got, "409 ") && !strings.HasPrefix(got, "503 ") {
 		t.Errorf("at shutdown the waiting duplicate got %s, want 409 or 503", got)
 	}
-	if code := s.Exit(); code != 0 {
+	if code := s.WaitForExit(); code != 0 {
 		t.Errorf("exit code after SIGTERM = %d, want 0", code)
 	}
 }
@@ -139,13 +139,13 @@ func TestServerStopAnswersTheParked(t *testing.T) {
 // After a second signal the node ends at once.
 func TestServerSecondSignal(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, nodetest.FreeBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "60s") // so that it is still there for the second
-	s.Says("cluster n1 ready")
+	s := startServer(t, nodetest.FreePortBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "60s") // so that it is still there for the second
+	s.WaitForLine("cluster n1 ready")
 	startWaitingDuplicate(t, s)
 	s.Signal(syscall.SIGTERM)
-	s.Says("stopping")
+	s.WaitForLine("stopping")
 	s.Signal(syscall.SIGTERM)
-	if code := s.Exit(); code != 130 {
+	if code := s.WaitForExit(); code != 130 {
 		t.Errorf("exit code after a second SIGTERM = %d, want 130", code)
 	}
 }

@@ -68,11 +68,11 @@ var partGroups = map[string][]string{
 	"backup":  {"archive"},
 	"large":   {"depth", "count", "bytes"},
 
-	"surge":           scenes.WithGo(),
-	"surge-languages": scenes.WithOtherLanguages(),
-	"fleets":          scenes.WithFleets(),
-	"fleets-compared": scenes.BesideRelease(),
-	"workers":         scenes.WithOneClient(),
+	"surge":           scenes.GoSurgeParts(),
+	"surge-languages": scenes.LanguageSurgeParts(),
+	"fleets":          scenes.FleetParts(),
+	"fleets-compared": scenes.ComparedFleetParts(),
+	"workers":         scenes.SharedClientParts(),
 }
 
 func main() {
@@ -108,8 +108,8 @@ func run(args []string) error {
 		return err
 	}
 
-	err = errors.Join(peers.Run(ctx, o.In("peers"), parts), scale.Run(ctx, o.In("scale"), parts),
-		scenes.Run(ctx, o.In("scenes"), parts))
+	err = errors.Join(peers.Run(ctx, o.ForPackage("peers"), parts), scale.Run(ctx, o.ForPackage("scale"), parts),
+		scenes.Run(ctx, o.ForPackage("scenes"), parts))
 	if o.Summary != "" {
 		err = errors.Join(err, sizing.Write(o.Root()), overview.Write(o.Root()))
 	}
@@ -121,9 +121,9 @@ func parseArguments(args []string) (o setup.Options, parts []string, err error) 
 	flags := o.Flags()
 	flags.Usage = func() {
 		fmt.Fprintf(flags.Output(), usage, strings.Join(peers.UsualParts(), ", "),
-			strings.Join(scenes.WithGo(), ", "), strings.Join(scenes.WithOtherLanguages(), ", "),
-			strings.Join(scenes.WithFleets(), ", "), strings.Join(scenes.BesideRelease(), ", "),
-			strings.Join(scenes.WithOneClient(), ", "))
+			strings.Join(scenes.GoSurgeParts(), ", "), strings.Join(scenes.LanguageSurgeParts(), ", "),
+			strings.Join(scenes.FleetParts(), ", "), strings.Join(scenes.ComparedFleetParts(), ", "),
+			strings.Join(scenes.SharedClientParts(), ", "))
 		flags.PrintDefaults()
 	}
 

@@ -54,7 +54,7 @@ func TestTheTablesAreTheCommands(t *testing.T) {
 		"../../docs/reference/benchmarks.md": {"summary"},
 		"peers/README.md":                    append(peers.Parts(), "machine"),
 		"scale/README.md":                    {"steady", "processor", "keeping", "archive", "depth", "count", "bytes", "upkeep", "age", "life"},
-		"scenes/README.md": slices.Concat(scenes.WithFleets(), scenes.BesideRelease(),
+		"scenes/README.md": slices.Concat(scenes.FleetParts(), scenes.ComparedFleetParts(),
 			[]string{"surge", "surge-machine", "goodput", "gateway-memory"}),
 	} {
 		names, err := docblock.Bench.Check(page)
@@ -78,11 +78,11 @@ func TestTablesGoBesideTheirCodeAndHeadlinesIntoTheSummary(t *testing.T) {
 	}
 
 	o, _, err := parseArguments([]string{"hurried", "--commit", "abc", "--document", summary})
-	if o = o.In("scenes"); err != nil || o.Document != filepath.Join(root, "tools/bench/scenes/README.md") {
+	if o = o.ForPackage("scenes"); err != nil || o.Document != filepath.Join(root, "tools/bench/scenes/README.md") {
 		t.Fatalf("page for the tables = %s, %v, want tools/bench/scenes/README.md", o.Document, err)
 	}
 
-	if err := o.Headline("a figure", "7", "its-section"); err != nil {
+	if err := o.PublishHeadline("a figure", "7", "its-section"); err != nil {
 		t.Fatal(err)
 	}
 	bodies, err := docblock.Bench.Bodies(summary)

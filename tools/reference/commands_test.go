@@ -29,7 +29,7 @@ func TestPagesNameWhatExists(t *testing.T) {
 	}
 	t.Parallel()
 
-	commands, err := oncedProgram(nodetest.Onced(t)).commands()
+	commands, err := oncedProgram(nodetest.BuildOnced(t)).commands()
 	if err != nil {
 		t.Fatal(err)
 	}

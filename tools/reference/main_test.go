@@ -39,7 +39,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 	}
 	t.Parallel()
 
-	want, err := generatePages(repoRoot, oncedProgram(nodetest.Onced(t)))
+	want, err := generatePages(repoRoot, oncedProgram(nodetest.BuildOnced(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

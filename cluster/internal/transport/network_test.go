@@ -57,7 +57,7 @@ func TestUnauthenticatedPeersKeepNoMemberOut(t *testing.T) {
 		if _, err := dialAsMember(); err != nil {
 			t.Errorf("member %d cannot connect while unauthenticated peers fill the connection limit: %v", i+1, err)
 		}
-		_ = c.SetReadDeadline(time.Now().Add(nodetest.Limit))
+		_ = c.SetReadDeadline(time.Now().Add(nodetest.WaitLimit))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("read by unauthenticated peer %d: err = %v, want its connection closed in favour of a member",
 				i+1, err)

@@ -103,7 +103,7 @@ func (n *testNode) openNetwork() { n.net = Open(n.cfg, n, n.log, hclog.NewNullLo
 func (n *testNode) addr() string { return n.cfg.PeerAdvertise }
 
 func contextWithTestTimeout(t testing.TB) context.Context {
-	ctx, cancel := nodetest.Patient(t.Context(), 20*time.Second)
+	ctx, cancel := nodetest.WithElasticTimeout(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -28,7 +28,7 @@ func TestANodeIsDialledWhileTheNameServerFails(t *testing.T) {
 	defer cancel()
 	n.dns.lookup = func(ctx context.Context, _ string) ([]netip.Addr, error) { return server.Load().(nameServer)(ctx) }
 	dial := func() error {
-		ctx, cancel := nodetest.Patient(t.Context(), 5*time.Second)
+		ctx, cancel := nodetest.WithElasticTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		c, err := n.resolveAndDialTCP(ctx, "n2.test:"+port)
 		if err == nil {

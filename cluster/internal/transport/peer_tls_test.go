@@ -162,7 +162,7 @@ func exchangeHelloAsN1(t *testing.T, addr string, kind byte, shows *pki.Source, 
 		c = tls.Client(c, config)
 	}
 
-	_ = c.SetDeadline(time.Now().Add(nodetest.Limit))
+	_ = c.SetDeadline(time.Now().Add(nodetest.WaitLimit))
 	hello := encodeHello(t, kind, nil)
 	if _, err := c.Write(hello); err != nil {
 		t.Fatal(err)

@@ -23,7 +23,7 @@ import (
 func raftConfigWithLongTimeouts(id string) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(id)
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = nodetest.Limit, nodetest.Limit, nodetest.Limit/2
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = nodetest.WaitLimit, nodetest.WaitLimit, nodetest.WaitLimit/2
 	c.CommitTimeout = 5 * time.Millisecond
 	c.Logger = hclog.NewNullLogger()
 	return c
@@ -99,7 +99,7 @@ func TestRaftOverThePort(t *testing.T) {
 		nodes[i].net.Close()
 		done := make(chan error, 1)
 		go func() { done <- f.Error() }()
-		patience, cancel := nodetest.Patient(t.Context(), 8*time.Second) // the timeout of a raft call is 10 s
+		patience, cancel := nodetest.WithElasticTimeout(t.Context(), 8*time.Second) // the timeout of a raft call is 10 s
 		t.Cleanup(cancel)
 		select {
 		case err := <-done:

@@ -138,7 +138,7 @@ func (s *dnsService) assertServedBy(by string) {
 // waitUntilServedBy keeps sending requests until they are served as wanted.
 func (s *dnsService) waitUntilServedBy(by string) {
 	s.t.Helper()
-	patience, cancel := nodetest.Patient(context.Background(), 30*time.Second)
+	patience, cancel := nodetest.WithElasticTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	for ; s.sampleServingIPs() != by; <-time.After(50 * time.Millisecond) {
 		if patience.Err() != nil {

@@ -81,7 +81,7 @@ func TestAnyOneObjectMayBeLost(t *testing.T) {
 	empty := h.Clone()
 	outcomes := map[string]int{}
 
-	for seed := range nodetest.Length[uint64](6, 200) {
+	for seed := range nodetest.ShortOrLong[uint64](6, 200) {
 		rnd := rand.New(rand.NewPCG(seed, 66))
 		nodes := []int{1, 1, 2, 1, 3, 1}[seed%6]
 		h.Memory = empty.Clone()

@@ -195,12 +195,12 @@ func TestColdStorageIsNamed(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 20)
 	segment := h.archiveBaseAndSegments("n1", 5, 10, 15, 20)[1].Name().String()
-	h.Freeze(segment)
+	h.MoveToColdStorage(segment)
 	h.assertRestoreRefused(Until{}, 10, segment+" is in cold storage")
 	if faults := must(h.newRestoreJob(h, Until{}).Verify(t.Context())); len(faults) != 1 {
 		t.Errorf("Verify with a segment in cold storage: faults = %v, want 1", faults)
 	}
-	h.Freeze(archiveOwnerOf("n1").File(h.archiveBase("n1", 5).Files[1].SHA256).String())
+	h.MoveToColdStorage(archiveOwnerOf("n1").File(h.archiveBase("n1", 5).Files[1].SHA256).String())
 	if o := scanAndInspect(t, ScanNewest, h); o.Reach.Index != 0 || !strings.Contains(fmt.Sprint(o.Faults), "is in cold storage") {
 		t.Errorf("overview with a file of the only base in cold storage = %+v, want nothing restorable, and that cause",
 			o)

@@ -46,7 +46,7 @@ func (f *Findings) addViolation(count *int, format string, args ...any) {
 
 // Check compares a history, and the exchange's list of fills, with the contract. It
 // ends within the limits, or soon after ctx.
-func Check(ctx context.Context, ops []*Op, fills []Fill, l Limits) *Findings {
+func Check(ctx context.Context, ops []*Op, fills []Fill, l CheckLimits) *Findings {
 	f := &Findings{Operations: len(ops), Linearizable: true}
 	parts := groupOpsByKey(expandUnknownFingerprintCalls(ops))
 	f.Keys = len(parts)
@@ -254,10 +254,10 @@ func (f *Findings) checkFills(parts [][]*Op, fills []Fill) {
 	}
 }
 
-// CheckAgain checks the history and the fills that a run has left in dir. It does
+// CheckStoredRun checks the history and the fills that a run has left in dir. It does
 // not check faults, states and the gap between writes. The error is ErrInterrupted,
 // or means that dir cannot be read.
-func CheckAgain(ctx context.Context, dir string, l Limits) (*Report, error) {
+func CheckStoredRun(ctx context.Context, dir string, l CheckLimits) (*Report, error) {
 	ops, err := ReadHistory(filepath.Join(dir, "history.jsonl"))
 	if err != nil {
 		return nil, err

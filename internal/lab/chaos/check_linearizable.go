@@ -13,17 +13,17 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Limits limits the time of a check.
-type Limits struct {
+// CheckLimits limits the time of a check.
+type CheckLimits struct {
 	// Within is how long the search for orders may take for all keys together; 0:
-	// CheckTime. If a key is still undecided then, the check fails.
+	// DefaultCheckTimeout. If a key is still undecided then, the check fails.
 	Within time.Duration
 	// Progress gets lines for people; may be nil.
 	Progress func(format string, args ...any)
 }
 
-// CheckTime is far more than the history of a run of some minutes needs.
-const CheckTime = 3 * time.Minute
+// DefaultCheckTimeout is far more than the history of a run of some minutes needs.
+const DefaultCheckTimeout = 3 * time.Minute
 
 // progressInterval is how often a long check reports its progress.
 const progressInterval = 5 * time.Second
@@ -77,9 +77,9 @@ func (l *linearizer) operations() []porcupine.Operation {
 // linearizeAllKeys explains every key, easy keys first. Each key gets little time at
 // first. The undecided ones get more, until all time is used. It returns the keys
 // for which it found no order.
-func linearizeAllKeys(ctx context.Context, parts [][]*Op, l Limits) (none []linearizeResult) {
+func linearizeAllKeys(ctx context.Context, parts [][]*Op, l CheckLimits) (none []linearizeResult) {
 	if l.Within <= 0 {
-		l.Within = CheckTime
+		l.Within = DefaultCheckTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.Within)
 	defer cancel()
@@ -157,7 +157,7 @@ func linearizeInParallel(
 }
 
 // checkLinearizable looks for an order of each key's calls that the contract allows.
-func (f *Findings) checkLinearizable(ctx context.Context, parts [][]*Op, l Limits) {
+func (f *Findings) checkLinearizable(ctx context.Context, parts [][]*Op, l CheckLimits) {
 	for _, res := range linearizeAllKeys(ctx, parts, l) {
 		f.Unexplained = append(f.Unexplained, res.ops)
 		ns, key, calls := res.ops[0].NS, res.ops[0].Key, len(res.ops)

@@ -12,7 +12,7 @@ import (
 func TestACheckEnds(t *testing.T) {
 	t.Parallel()
 	ops := newFSMDriver(t).contendedHistory(rand.New(rand.NewPCG(1, 13)), "rerun", 150)
-	f := Check(t.Context(), ops, nil, Limits{Within: time.Nanosecond})
+	f := Check(t.Context(), ops, nil, CheckLimits{Within: time.Nanosecond})
 	r := &Report{}
 	r.addFindings(f)
 	r.decidePass()
@@ -22,7 +22,7 @@ func TestACheckEnds(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if f := Check(ctx, ops, nil, Limits{}); f.Undecided != 1 || len(f.Unexplained) != 1 {
+	if f := Check(ctx, ops, nil, CheckLimits{}); f.Undecided != 1 || len(f.Unexplained) != 1 {
 		t.Errorf("cancelled check = %+v, want one key undecided and unexplained", f)
 	}
 }

@@ -232,7 +232,7 @@ func TestTheCheckerBarks(t *testing.T) {
 			t.Parallel()
 			ops, fills := validOrderHistory(t, 8)
 			ops, fills = c.spoil(t, ops, fills)
-			if f := Check(t.Context(), ops, fills, Limits{}); !c.count(f) {
+			if f := Check(t.Context(), ops, fills, CheckLimits{}); !c.count(f) {
 				t.Errorf("Check misjudges this history: double grants %d, lost %d, differing %d, linearizable %v: %q; "+
 					"want only the good one to pass, and each violation in its own count",
 					f.DoubleGrants, f.LostOutcomes, f.DifferingReplays, f.Linearizable, f.Reasons)
@@ -328,7 +328,7 @@ func TestEarlyLeasesAreFound(t *testing.T) {
 				t.Fatalf("reserve by another attempt: %s, want %s", other, c.says)
 			}
 
-			f := Check(t.Context(), ops, nil, Limits{})
+			f := Check(t.Context(), ops, nil, CheckLimits{})
 			if !f.Linearizable || (len(f.Reasons) == 1 && strings.Contains(f.Reasons[0], "before its end")) != c.early || !c.early && len(f.Reasons) > 0 {
 				t.Errorf("Check: linearizable = %v, reasons = %q; want linearizable, and an early lease reported: %v",
 					f.Linearizable, f.Reasons, c.early)
@@ -380,7 +380,7 @@ func TestKeptHistories(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		f := Check(t.Context(), ops, nil, Limits{})
+		f := Check(t.Context(), ops, nil, CheckLimits{})
 		for _, r := range f.Reasons {
 			t.Errorf("Check rejects the valid history %s: %s", file, r)
 		}
@@ -400,7 +400,7 @@ func TestKeptViolations(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if f := Check(t.Context(), ops, nil, Limits{}); f.Linearizable || len(f.Reasons) == 0 {
+		if f := Check(t.Context(), ops, nil, CheckLimits{}); f.Linearizable || len(f.Reasons) == 0 {
 			t.Errorf("Check accepts %s, want it reported as not linearizable", file)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 func needRoot(t *testing.T, programs ...string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		nodetest.Missing(t, "root")
+		nodetest.SkipForMissing(t, "root")
 	}
 	nodetest.NeedPrograms(t, programs...)
 }

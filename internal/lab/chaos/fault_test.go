@@ -128,7 +128,7 @@ func startTestProcess(t *testing.T, args ...string) *localcluster.Process {
 // waitUntil polls until f returns true.
 func waitUntil(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), nodetest.Limit)
+	ctx, cancel := context.WithTimeout(context.Background(), nodetest.WaitLimit)
 	defer cancel()
 	if err := poll(ctx, func() (bool, error) { return f(), nil }); err != nil {
 		t.Fatalf("not within a minute: %s", what)

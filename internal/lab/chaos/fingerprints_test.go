@@ -66,7 +66,7 @@ func TestThePrintsBark(t *testing.T) {
 		}
 	}
 
-	f := Check(t.Context(), validFingerprintHistory(t), nil, Limits{})
+	f := Check(t.Context(), validFingerprintHistory(t), nil, CheckLimits{})
 	if len(f.Reasons) > 0 || f.Keys != 3 {
 		t.Errorf("Check of a correct history: %d keys, violations %q; want 3 keys and no violation", f.Keys, f.Reasons)
 	}

@@ -30,8 +30,8 @@ func TestEarlyCopiesExplainRepeatedCalls(t *testing.T) {
 // result by itself had no verdict after minutes.
 func TestHardHistoriesAreDecided(t *testing.T) {
 	t.Parallel()
-	seeds := nodetest.Length[uint64](2, 8)
-	limit := Limits{Within: 2 * time.Minute} // the check needs only a small part of it
+	seeds := nodetest.ShortOrLong[uint64](2, 8)
+	limit := CheckLimits{Within: 2 * time.Minute} // the check needs only a small part of it
 	for _, ns := range mixedNamespaces {
 		for seed := range seeds {
 			rng := rand.New(rand.NewPCG(seed, 13))

@@ -162,7 +162,7 @@ func (c MatrixConfig) runCell(ctx context.Context, cell Cell) *CellResult {
 	config := Config{
 		Binary: c.Binary, Program: c.Program, Nodes: cell.nodes, Seed: c.Seed, Dir: dir,
 		Faults:   []*Fault{{Needs: needsNetns}, {Needs: cell.needs}},
-		Workload: OrderOnce, Clients: 2, Rest: time.Second, CheckWithin: CheckTime, Surge: c.Surge,
+		Workload: OrderOnce, Clients: 2, Rest: time.Second, CheckWithin: DefaultCheckTimeout, Surge: c.Surge,
 		Progress: func(string, ...any) {},
 	}
 	cr := &cellRun{

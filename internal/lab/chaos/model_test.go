@@ -11,7 +11,7 @@ import (
 // product's state machine to the workload's calls, with and without lost answers.
 func TestModelExplainsTheMachine(t *testing.T) {
 	t.Parallel()
-	n := nodetest.Length(4000, 8000)
+	n := nodetest.ShortOrLong(4000, 8000)
 	says := map[string]int{}
 	for seed := range uint64(4) {
 		d := newFSMDriver(t)
@@ -22,7 +22,7 @@ func TestModelExplainsTheMachine(t *testing.T) {
 			}
 		}
 
-		f := Check(t.Context(), ops, nil, Limits{})
+		f := Check(t.Context(), ops, nil, CheckLimits{})
 		for _, r := range f.Reasons {
 			t.Errorf("seed %d: the state machine's responses break the model of the contract: %s", seed, r)
 		}

@@ -103,7 +103,7 @@ func TestNamespaces(t *testing.T) {
 	}
 	defer l.Close()
 
-	ctx, cancel := context.WithTimeout(context.Background(), nodetest.Limit)
+	ctx, cancel := context.WithTimeout(context.Background(), nodetest.WaitLimit)
 	defer cancel()
 	c, err := nn.dial(ctx, "tcp4", l.Addr().String())
 	if err != nil {

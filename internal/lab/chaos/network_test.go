@@ -72,7 +72,7 @@ func (pair *proxiedNodePair) connect() {
 		if _, err := io.ReadFull(pair.listenerEnd, hello); err != nil || string(hello) != string(frame) {
 			pair.t.Fatalf("hello through the proxy = %q, error = %v; want %q", hello, err, frame)
 		}
-	case <-time.After(nodetest.Limit):
+	case <-time.After(nodetest.WaitLimit):
 		pair.t.Fatal("no connection came through")
 	}
 }
@@ -97,7 +97,7 @@ func TestACutLinkCarriesNothing(t *testing.T) {
 	t.Parallel()
 	pair := newProxiedNodePair(t)
 	pair.connect()
-	if !byteArrives(t, pair.dialerEnd, pair.listenerEnd, nodetest.Limit) || !byteArrives(t, pair.listenerEnd, pair.dialerEnd, nodetest.Limit) {
+	if !byteArrives(t, pair.dialerEnd, pair.listenerEnd, nodetest.WaitLimit) || !byteArrives(t, pair.listenerEnd, pair.dialerEnd, nodetest.WaitLimit) {
 		t.Fatal("nothing gets through an open link")
 	}
 	if err := pair.network.Cut(0, 1); err != nil {
@@ -106,7 +106,7 @@ func TestACutLinkCarriesNothing(t *testing.T) {
 	if byteArrives(t, pair.dialerEnd, pair.listenerEnd, quietPeriod) {
 		t.Error("a byte got through the cut")
 	}
-	if !byteArrives(t, pair.listenerEnd, pair.dialerEnd, nodetest.Limit) {
+	if !byteArrives(t, pair.listenerEnd, pair.dialerEnd, nodetest.WaitLimit) {
 		t.Error("the other way is cut, too")
 	}
 	if n, _, _ := pair.network.BlockedCount(); n != 1 {
@@ -115,7 +115,7 @@ func TestACutLinkCarriesNothing(t *testing.T) {
 	if err := pair.network.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	_ = pair.listenerEnd.SetReadDeadline(time.Now().Add(nodetest.Limit))
+	_ = pair.listenerEnd.SetReadDeadline(time.Now().Add(nodetest.WaitLimit))
 	if _, err := pair.listenerEnd.Read(make([]byte, 1)); err != nil {
 		t.Errorf("what was held did not come after the cut: %v", err)
 	}
@@ -149,7 +149,7 @@ func TestADelayedLinkIsLate(t *testing.T) {
 	pair.connect()
 	pair.network.SetDelay(2 * quietPeriod)
 	began := time.Now()
-	if !byteArrives(t, pair.dialerEnd, pair.listenerEnd, nodetest.Limit) {
+	if !byteArrives(t, pair.dialerEnd, pair.listenerEnd, nodetest.WaitLimit) {
 		t.Fatal("no byte got through the delayed link")
 	}
 	if d := time.Since(began); d < 2*quietPeriod {
@@ -165,7 +165,7 @@ func TestAResetEndsConnections(t *testing.T) {
 		t.Fatal("no connection was reset")
 	}
 	for _, c := range []net.Conn{pair.dialerEnd, pair.listenerEnd} {
-		_ = c.SetReadDeadline(time.Now().Add(nodetest.Limit))
+		_ = c.SetReadDeadline(time.Now().Add(nodetest.WaitLimit))
 		if _, err := c.Read(make([]byte, 1)); err == nil || err.(interface{ Error() string }) != nil && isTimeout(err) {
 			t.Errorf("a connection outlived the reset: %v", err)
 		}

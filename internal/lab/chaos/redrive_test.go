@@ -69,7 +69,7 @@ func TestTheCheckerKnowsTheRulesOfRedrive(t *testing.T) {
 		c.last = reserve("order-0002")
 
 		spoil(c)
-		if f := Check(t.Context(), ops, nil, Limits{}); (len(f.Reasons) == 0) != (name == "") {
+		if f := Check(t.Context(), ops, nil, CheckLimits{}); (len(f.Reasons) == 0) != (name == "") {
 			t.Errorf("broken rule %q: Check reports %q, want a violation exactly if a rule is broken", name, f.Reasons)
 		}
 	}

@@ -428,7 +428,7 @@ func (r *runner) checkResults(ctx context.Context) {
 	if err != nil {
 		r.report.addFailure("the exchange's book: %v", err)
 	}
-	f := Check(ctx, r.history.Ops(), fills, Limits{Within: r.CheckWithin, Progress: r.Progress})
+	f := Check(ctx, r.history.Ops(), fills, CheckLimits{Within: r.CheckWithin, Progress: r.Progress})
 	r.report.addFindings(f)
 
 	if after := r.afterRestore; after != nil {

@@ -70,7 +70,7 @@ func TestAnInterruptedRunLeavesNothing(t *testing.T) {
 		"load is over": syscall.SIGTERM, // all nodes are being restarted
 		"checking ":    syscall.SIGINT,  // only the history is left
 	} {
-		if until != " for " && !nodetest.Length(false, true) {
+		if until != " for " && !nodetest.ShortOrLong(false, true) {
 			continue // each starts a cluster with disks
 		}
 		t.Run(until, func(t *testing.T) {

@@ -34,8 +34,8 @@ func TestRun(t *testing.T) {
 	}
 
 	report, err := Run(context.Background(), Config{
-		Binary: binary, Program: binary + "-chaos", Nodes: 3, For: nodetest.Length(2*time.Second, 6*time.Second),
-		Faults: faults, Workload: Mixed, Clients: nodetest.Length(4, 12), Seed: 1, Dir: dir, Progress: t.Logf,
+		Binary: binary, Program: binary + "-chaos", Nodes: 3, For: nodetest.ShortOrLong(2*time.Second, 6*time.Second),
+		Faults: faults, Workload: Mixed, Clients: nodetest.ShortOrLong(4, 12), Seed: 1, Dir: dir, Progress: t.Logf,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -54,8 +54,8 @@ func TestRun(t *testing.T) {
 		t.Errorf("verdict = %s, want a match of %s", report.Verdict(), form)
 	}
 
-	// CheckAgain on the stored files must have the same result.
-	again, err := CheckAgain(t.Context(), dir, Limits{})
+	// CheckStoredRun on the stored files must have the same result.
+	again, err := CheckStoredRun(t.Context(), dir, CheckLimits{})
 	if err != nil || !again.Pass || again.Operations != report.Operations {
 		t.Errorf("check of the stored history = %+v, error %v; want a pass with %d operations",
 			again, err, report.Operations)
@@ -77,7 +77,7 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := Check(t.Context(), ops, fills, Limits{})
+	f := Check(t.Context(), ops, fills, CheckLimits{})
 	if f.Linearizable || len(f.Unexplained) != 1 {
 		t.Errorf("a changed outcome was not noticed: %v", f.Reasons)
 	}

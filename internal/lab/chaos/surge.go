@@ -164,7 +164,7 @@ func (r *runner) surgeCluster(namespace string) surge.Cluster {
 		c.Endpoints = append(c.Endpoints, n.url(""))
 	}
 	if nn, ok := r.env.network.(*netnsNetwork); ok {
-		c.Enter = []string{"nsenter", "--net=/var/run/netns/" + nn.namespace(len(nodes.allWithSpare())), "--"}
+		c.CommandPrefix = []string{"nsenter", "--net=/var/run/netns/" + nn.namespace(len(nodes.allWithSpare())), "--"}
 	}
 	return c
 }
@@ -204,7 +204,7 @@ func (r *runner) stopSurge(ctx context.Context) {
 // auditSurge compares the effects with the keys in the cluster.
 func (r *runner) auditSurge(ctx context.Context) (errs error) {
 	for _, s := range r.surges {
-		all := s.Between(s.from, s.to)
+		all := s.FiguresBetween(s.from, s.to)
 		s.report.Orders, s.report.FailedCalls, s.report.LateMs = all.Orders, all.Failed, all.Late.Milliseconds()
 		verdict, err := s.Audit(ctx, s.cluster)
 		s.report.Verdict = verdict
@@ -219,7 +219,7 @@ func (r *runner) auditSurge(ctx context.Context) (errs error) {
 // checkSurgeCalls fails a cell if a call failed for an order that was due in the span.
 func (cr *cellRun) checkSurgeCalls(from, to time.Time) {
 	for _, s := range cr.surges {
-		f := s.Between(from, to)
+		f := s.FiguresBetween(from, to)
 		if f.Failed > 0 || f.Orders == 0 {
 			cr.result.addFailure("%d calls of %d orders of the surge failed when all must succeed; the commonest error, %s",
 				f.Failed, f.Orders, s.CommonestError())

@@ -14,8 +14,8 @@ import (
 	"github.com/rogpeppe/go-internal/lockedfile"
 )
 
-// Onced returns the path of the onced program, built from the sources as they are.
-func Onced(t testing.TB) string {
+// BuildOnced returns the path of the onced program, built from the sources as they are.
+func BuildOnced(t testing.TB) string {
 	t.Helper()
 	return filepath.Join(Build(t, "onced", "./cmd/onced"), "onced")
 }

@@ -23,7 +23,7 @@ func NewCluster(t testing.TB, plan *localcluster.Plan, onced string, flags ...st
 	c := &Cluster{localcluster.NewCluster(plan, onced, flags...), make([]*Process, len(plan.Nodes)), t}
 	c.Patience = longestWait
 	c.Launch = func(m *localcluster.Member, line []string) (*localcluster.Process, error) {
-		p := startProcess(t, []string{PatientRaft}, line)
+		p := startProcess(t, []string{LongRaftTimeoutsEnv}, line)
 		c.Procs[slices.Index(c.Members, m)] = p
 		return p.Process, nil
 	}
@@ -33,12 +33,12 @@ func NewCluster(t testing.TB, plan *localcluster.Plan, onced string, flags ...st
 // StartCluster starts three nodes with TLS and a token, and returns when all are ready.
 // Each node also gets flags.
 func StartCluster(t testing.TB, flags ...string) *Cluster {
-	return startCluster(t, Onced(t), true, flags)
+	return startCluster(t, BuildOnced(t), true, flags)
 }
 
 // StartPlainCluster does the same without TLS and token.
 func StartPlainCluster(t testing.TB, flags ...string) *Cluster {
-	return startCluster(t, Onced(t), false, flags)
+	return startCluster(t, BuildOnced(t), false, flags)
 }
 
 // StartPlainClusterOf is StartPlainCluster with another build of onced.

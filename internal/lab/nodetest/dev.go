@@ -8,19 +8,19 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// Dev starts a cluster of three nodes in memory with `onced dev`. It waits until
-// they are ready, and returns their first port, see FreeBlock.
-func Dev(t testing.TB) (port int) {
+// StartDevCluster starts a cluster of three nodes in memory with `onced dev`. It waits until
+// they are ready, and returns their first port, see FreePortBlock.
+func StartDevCluster(t testing.TB) (port int) {
 	t.Helper()
 	for range 5 {
-		port := FreeBlock(t)
+		port := FreePortBlock(t)
 		p := Start(t, "dev", "--nodes", "3", "--port", strconv.Itoa(port), "-o", "json")
 		Eventually(t, "onced dev is ready", func() bool { return !p.Running() || strings.Contains(p.Stdout.String(), "\n") })
 		if p.Running() {
 			return port
 		}
-		if p.Exit() != 78 { // 78: another process took the port first, so try again
-			t.Fatalf("onced dev exited with code %d before it was ready: %s", p.Exit(), p.Stderr.Tail())
+		if p.WaitForExit() != 78 { // 78: another process took the port first, so try again
+			t.Fatalf("onced dev exited with code %d before it was ready: %s", p.WaitForExit(), p.Stderr.Tail())
 		}
 	}
 	t.Fatal("five free blocks of ports were taken by others")

@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// Limit is the time limit for a step whose duration is not the subject of its test.
-const Limit = time.Minute
+// WaitLimit is the time limit for a step whose duration is not the subject of its test.
+const WaitLimit = time.Minute
 
-// Patient is context.WithTimeout for something that a test expects to succeed. It counts
+// WithElasticTimeout is context.WithTimeout for something that a test expects to succeed. It counts
 // d in short steps, and a step that comes late counts only once. So on an idle machine
 // the context ends after d, and on a busy one as much later as this process was kept
 // waiting. Its deadline, which it never outlasts, is ten times d.
-func Patient(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+func WithElasticTimeout(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	const step = 10 * time.Millisecond
 	ctx, cancel := context.WithTimeout(parent, 10*d)
 	var count func()

@@ -9,8 +9,8 @@ import (
 // isLongRun reads a variable, because a build tag here would have every test compiled twice.
 func isLongRun() bool { return os.Getenv("ONCED_LONG") == "1" }
 
-// Length returns short, or long with ONCED_LONG=1. Use it for the rounds or the duration of a test.
-func Length[T any](short, long T) T {
+// ShortOrLong returns short, or long with ONCED_LONG=1. Use it for the rounds or the duration of a test.
+func ShortOrLong[T any](short, long T) T {
 	if isLongRun() {
 		return long
 	}
@@ -22,15 +22,15 @@ func Length[T any](short, long T) T {
 // ONCED_LONG=1 the detector gets the full length.
 func Rounds[T any](underRaceDetector, short, long T) T {
 	if RaceDetector {
-		return Length(underRaceDetector, long)
+		return ShortOrLong(underRaceDetector, long)
 	}
-	return Length(short, long)
+	return ShortOrLong(short, long)
 }
 
-// Together lets up to n parallel tests of a package run at a time, because they wait
+// SetParallelism lets up to n parallel tests of a package run at a time, because they wait
 // most of their time. The default is one for each processor, which ONCED_LONG=1 keeps.
 // Call it in TestMain; go test -parallel has precedence.
-func Together(n int) {
+func SetParallelism(n int) {
 	if !isLongRun() {
 		_ = flag.Set("test.parallel", strconv.Itoa(n))
 	}

@@ -6,10 +6,10 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// FreeBlock returns the first port of a block for three nodes. Their HTTP ports are
+// FreePortBlock returns the first port of a block for three nodes. Their HTTP ports are
 // the port itself, and 10 and 20 above it. The port after each is for the traffic
 // between nodes.
-func FreeBlock(t testing.TB) int { return FreePorts(t, 30) }
+func FreePortBlock(t testing.TB) int { return FreePorts(t, 30) }
 
 // FreePorts is localcluster.FreePorts for a test.
 func FreePorts(t testing.TB, n int) int {

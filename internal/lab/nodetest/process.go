@@ -21,21 +21,21 @@ type Process struct {
 	t testing.TB
 }
 
-// PatientRaft is the variable that gives a node Raft timeouts of one second, which outlast
+// LongRaftTimeoutsEnv is the variable that gives a node Raft timeouts of one second, which outlast
 // the pauses of a busy machine. The flag --raft-multiplier has precedence over it.
-const PatientRaft = "ONCED_RAFT_MULTIPLIER=5"
+const LongRaftTimeoutsEnv = "ONCED_RAFT_MULTIPLIER=5"
 
 // longestWait limits a wait for something that a test expects to happen.
 const longestWait = 3 * time.Minute
 
-// Start starts onced with these arguments. A node gets PatientRaft.
+// Start starts onced with these arguments. A node gets LongRaftTimeoutsEnv.
 func Start(t testing.TB, args ...string) *Process {
 	t.Helper()
 	var env []string
 	if len(args) > 0 && (args[0] == "server" || args[0] == "dev") {
-		env = []string{PatientRaft}
+		env = []string{LongRaftTimeoutsEnv}
 	}
-	return startProcess(t, env, append([]string{Onced(t)}, args...))
+	return startProcess(t, env, append([]string{BuildOnced(t)}, args...))
 }
 
 // StartProgram starts a program, without the ONCED_ variables of this process. It
@@ -78,8 +78,8 @@ func (p *Process) Signal(s syscall.Signal) {
 	}
 }
 
-// Exit waits for the end of the process and returns its exit code.
-func (p *Process) Exit() int {
+// WaitForExit waits for the end of the process and returns its exit code.
+func (p *Process) WaitForExit() int {
 	p.t.Helper()
 	code, ended := p.Wait(time.Minute)
 	if !ended {
@@ -88,9 +88,9 @@ func (p *Process) Exit() int {
 	return code
 }
 
-// Says waits until the process has written text, to stdout or stderr, and returns
+// WaitForLine waits until the process has written text, to stdout or stderr, and returns
 // the line that has it.
-func (p *Process) Says(text string) (line string) {
+func (p *Process) WaitForLine(text string) (line string) {
 	p.t.Helper()
 	Eventually(p.t, "the process prints "+text, func() bool {
 		running := p.Running()
@@ -139,7 +139,7 @@ func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	poll := time.NewTicker(10 * time.Millisecond)
 	defer poll.Stop()
-	ctx, cancel := Patient(context.Background(), time.Minute)
+	ctx, cancel := WithElasticTimeout(context.Background(), time.Minute)
 	defer cancel()
 	for ; !ok(); <-poll.C {
 		if ctx.Err() != nil {

@@ -9,12 +9,12 @@ import (
 // the test and ends the goroutine that called it.
 func Receive[T any](t testing.TB, from <-chan T) (value T) {
 	t.Helper()
-	ctx, cancel := Patient(context.Background(), Limit)
+	ctx, cancel := WithElasticTimeout(context.Background(), WaitLimit)
 	defer cancel()
 	select {
 	case value = <-from:
 	case <-ctx.Done():
-		t.Fatalf("timed out after %s, waiting to receive from a %T", Limit, from)
+		t.Fatalf("timed out after %s, waiting to receive from a %T", WaitLimit, from)
 	}
 	return value
 }

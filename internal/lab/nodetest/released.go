@@ -36,7 +36,7 @@ func releaseFolder(t testing.TB, args ...string) string {
 	cmd.Stderr = &stderr
 	folder, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == exitWithoutHistory {
-		Missing(t, "a Git clone with its whole history")
+		SkipForMissing(t, "a Git clone with its whole history")
 	}
 	if err != nil {
 		t.Fatalf("getting a release with %s: %v\n%s", cmd, err, &stderr)

@@ -21,7 +21,7 @@ func LengthenTimeouts() {
 		if short := shortenedTimeout.Load(); short > 0 {
 			return time.Duration(short)
 		}
-		return max(timeout, Limit)
+		return max(timeout, WaitLimit)
 	}
 }
 
@@ -40,8 +40,8 @@ func ShortenTimeouts(short time.Duration, step func()) {
 // expire, but only after something has happened on a real socket. Leave the loop once it has.
 func GrowingTimeouts(first time.Duration) iter.Seq[time.Duration] {
 	return func(yield func(time.Duration) bool) {
-		for timeout := first; yield(timeout) && timeout < Limit; {
-			timeout = min(4*timeout, Limit)
+		for timeout := first; yield(timeout) && timeout < WaitLimit; {
+			timeout = min(4*timeout, WaitLimit)
 		}
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"runtime"
 )
 
-// HasCoarseTimers fails the test unless the process lets its timers be a millisecond late.
+// AssertCoarseTimers fails the test unless the process lets its timers be a millisecond late.
 // That shows only on Linux, and with CAP_SYS_NICE.
-func (p *Process) HasCoarseTimers() {
+func (p *Process) AssertCoarseTimers() {
 	p.t.Helper()
 	if runtime.GOOS != "linux" {
 		return

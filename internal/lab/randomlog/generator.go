@@ -135,8 +135,8 @@ func (g *Generator) Command(m *fsm.Machine) *fsm.Command {
 	return c
 }
 
-// Saw tells the generator a result, so that it learns the keys of fingerprints.
-func (g *Generator) Saw(res fsm.Result) {
+// ObserveResult tells the generator a result, so that it learns the keys of fingerprints.
+func (g *Generator) ObserveResult(res fsm.Result) {
 	if res.Changed && res.Record != nil && res.Record.Fingerprint != "" {
 		g.rememberKey(res.Record.Key)
 	}

@@ -23,9 +23,9 @@ type Cluster struct {
 	Namespace string // in which nobody else leaves a claim
 	Dir       string // for the logs of programs and gateways
 
-	// Enter is the start of a command line that runs a program where it reaches the nodes. It
+	// CommandPrefix is the start of a command line that runs a program where it reaches the nodes. It
 	// may be empty.
-	Enter []string
+	CommandPrefix []string
 
 	AdminToken string
 	HTTP       *http.Client // reaches and trusts the nodes
@@ -51,9 +51,9 @@ func (c Cluster) Get(ctx context.Context, path string, into any) (err error) {
 	return err
 }
 
-// Tenant creates a namespace and a token that may write to it. It returns the cluster as the
+// CreateTenant creates a namespace and a token that may write to it. It returns the cluster as the
 // callers of that namespace see it.
-func (c Cluster) Tenant(ctx context.Context, namespace string) (Cluster, error) {
+func (c Cluster) CreateTenant(ctx context.Context, namespace string) (Cluster, error) {
 	var made struct {
 		Secret string `json:"secret"`
 	}

@@ -19,8 +19,8 @@ type Figures struct {
 	Median, P99, Longest time.Duration
 }
 
-// Between returns the figures of a span. Failed and the times are complete after Drain.
-func (l *Load) Between(from, to time.Time) (f Figures) {
+// FiguresBetween returns the figures of a span. Failed and the times are complete after Drain.
+func (l *Load) FiguresBetween(from, to time.Time) (f Figures) {
 	within := func(t time.Time) bool { return !t.Before(from) && t.Before(to) }
 	var late, took []time.Duration
 	done := 0

@@ -34,7 +34,7 @@ func (l *Load) StartGateways(
 	var addresses []string
 	for i := range count {
 		listen, admin := localcluster.Address(port+1+2*i), localcluster.Address(port+2+2*i)
-		line := append(slices.Clone(c.Enter), onced, "gateway", "--listen", listen, "--admin-listen", admin,
+		line := append(slices.Clone(c.CommandPrefix), onced, "gateway", "--listen", listen, "--admin-listen", admin,
 			"--upstream", "http://"+service, "--namespace", c.Namespace)
 		cmd := exec.Command(line[0], line[1:]...)
 		cmd.Env = c.environment(i)

@@ -241,7 +241,7 @@ func (l *Load) Capacity(ctx context.Context, callers int, warmup, length time.Du
 	}
 	all.Wait()
 
-	f := l.Between(from, to)
+	f := l.FiguresBetween(from, to)
 	if f.Goodput == 0 {
 		return 0, errors.Join(fmt.Errorf("%d waiting callers completed no order: %s", callers, l.CommonestError()), ctx.Err())
 	}

@@ -61,7 +61,7 @@ func runLoadAtRate(t *testing.T, l *Load, rate float64, length time.Duration) Fi
 	if err := l.Drain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	return l.Between(from, to)
+	return l.FiguresBetween(from, to)
 }
 
 func isRoughlyEqual(got, want float64) bool { return math.Abs(got-want) <= want/8 }

@@ -101,7 +101,7 @@ func (l *Load) launchProgram(c Cluster, program Program) (*callerProcess, error)
 	}
 	defer theirOutput.Close()
 
-	line := slices.Concat(c.Enter, program.Line)
+	line := slices.Concat(c.CommandPrefix, program.Line)
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Env = append(c.environment(len(l.programs)), program.Env...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = theirInput, theirOutput, log

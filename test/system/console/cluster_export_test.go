@@ -39,7 +39,7 @@ func (c *testCluster) testExportMatchesCLI(t *testing.T) {
 	}
 	var want []byte
 	nodetest.Eventually(t, "onced uncertain exports all keys", func() bool {
-		cli := exec.Command(nodetest.Onced(t), "uncertain", "-n", "shop", "-o", "csv")
+		cli := exec.Command(nodetest.BuildOnced(t), "uncertain", "-n", "shop", "-o", "csv")
 		cli.Env = append(os.Environ(), "ONCED_ENDPOINTS="+c.url(0), "ONCED_CA_FILE="+c.CAFile, "ONCED_TOKEN="+c.Token)
 		want, _ = cli.Output()
 		return strings.Count(string(want), "\n") == len(sent)+1

@@ -329,7 +329,7 @@ func (c *testCluster) testConsoleCommandSignsIn(t *testing.T) {
 	command := nodetest.Start(t, "console", "--no-open", "-o", "json", "--endpoints", c.url(0)+","+c.url(1),
 		"--ca-file", filepath.Join(c.Dir, "admin", "ca.crt"), "--token-file", token)
 	var made struct{ Address string }
-	if err := json.Unmarshal([]byte(command.Says("address")), &made); err != nil {
+	if err := json.Unmarshal([]byte(command.WaitForLine("address")), &made); err != nil {
 		t.Fatal(err)
 	}
 	origin, secret, _ := strings.Cut(made.Address, "/open/")
@@ -362,7 +362,7 @@ func (c *testCluster) testLeaderChangeIsShown(t *testing.T) {
 	t.Logf("killed, %.1f s later elected, %.1f s later on the page", elected.Sub(killed).Seconds(), time.Since(elected).Seconds())
 	b.waitForText("main", "unreachable")
 	c.Start(first)
-	c.Procs[first].Says("ready, leader")
+	c.Procs[first].WaitForLine("ready, leader")
 	b.waitForText("#health", "3 of 3 nodes answer")
 }
 

@@ -43,8 +43,8 @@ func killPodsOneByOne(o operatorShell, s *shopClient) {
 
 func loseAMachine(o operatorShell, s *shopClient) {
 	machine := o.nodePods()["onced-2"].Machine
-	o.must(o.disk("data-onced-2").Pin(machine))
-	o.must(o.disk("backups-onced-2").Pin(machine))
+	o.must(o.disk("data-onced-2").PinToMachine(machine))
+	o.must(o.disk("backups-onced-2").PinToMachine(machine))
 	o.env["MACHINE"] = machine
 	page := manualCommands(o, "A dead machine")
 	s.runUnderTraffic(o, func() {
@@ -87,7 +87,7 @@ func revertToSnapshots(o operatorShell, s *shopClient, pods ...string) {
 		o.waitUntil("all pods have stopped", func() bool { return len(o.nodePods()) == 0 })
 	})
 	for _, name := range pods {
-		o.must(o.disk("data-" + name).PutBack())
+		o.must(o.disk("data-" + name).RestoreSnapshot())
 	}
 	o.run("kubectl -n onced scale statefulset/onced --replicas=3")
 	for _, name := range pods {
@@ -137,13 +137,13 @@ func outgrowTheBackupVolume(o operatorShell, s *shopClient) {
 	s.assertNoDowntime(o, func() {
 		o.run(change+"2s", "deploy/rollout.sh onced")
 		// Backups grow under traffic, so the space of one or two would not hold the next.
-		o.waitUntil("onced-1 has ten backups", func() bool { return o.disk("backups-onced-1").Count("[0-9a-f]*.onced") >= 10 })
-		o.expectAlert("OncedBackupsGiveWay", func() { o.must(o.disk("backups-onced-1").Leave(leaveFree)) })
+		o.waitUntil("onced-1 has ten backups", func() bool { return o.disk("backups-onced-1").CountFiles("[0-9a-f]*.onced") >= 10 })
+		o.expectAlert("OncedBackupsGiveWay", func() { o.must(o.disk("backups-onced-1").SetFreeSpace(leaveFree)) })
 		o.waitForOutput(firstLineOfStatus, "old backups are deleted early on onced-1")
 		o.waitUntil("backups go on", func() bool {
 			return countSeries(`time() - onced_backup_last_success_seconds{pod="onced-1"} < 5 and changes(onced_backups_removed_early_total[20s]) > 2`) == 1
 		})
-		o.expectAlert("OncedBackupsFail", func() { o.must(o.disk("backups-onced-1").Leave(leaveFree / 2)) })
+		o.expectAlert("OncedBackupsFail", func() { o.must(o.disk("backups-onced-1").SetFreeSpace(leaveFree / 2)) })
 		o.waitForOutput(firstLineOfStatus, "backups fail on onced-1")
 		before := o.nodePods()
 		o.run(manualCommands(o, "Enlarge the volumes")...)
@@ -161,8 +161,8 @@ func outgrowTheBackupVolume(o operatorShell, s *shopClient) {
 func rollOutBesideAFullNode(o operatorShell, s *shopClient) {
 	s.assertNoDowntime(o, func() {
 		data := o.disk("data-onced-2")
-		o.expectAlert("OncedDiskFull", func() { o.must(data.Leave(150 << 20)) }) // it hands over if it leads
-		o.expectAlert("OncedCanLoseNone", func() { o.must(data.Leave(90 << 20)) })
+		o.expectAlert("OncedDiskFull", func() { o.must(data.SetFreeSpace(150 << 20)) }) // it hands over if it leads
+		o.expectAlert("OncedCanLoseNone", func() { o.must(data.SetFreeSpace(90 << 20)) })
 		o.waitForOutput(firstLineOfStatus, "the disk of onced-2 is nearly full")
 		before := o.nodePods()
 		out, err := o.tryRun("kubectl -n onced rollout restart statefulset/onced; PATIENCE=45 deploy/rollout.sh onced")
@@ -174,7 +174,7 @@ func rollOutBesideAFullNode(o operatorShell, s *shopClient) {
 				o.Errorf("%s was replaced while onced-2 was low on space", name)
 			}
 		}
-		o.must(data.Leave(20 << 30))
+		o.must(data.SetFreeSpace(20 << 30))
 		o.run("deploy/rollout.sh onced")
 	})
 }

@@ -47,7 +47,7 @@ var sharedCluster = sync.OnceValues(func() (*rig.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c, rig.PushSelf(serviceImage, "shop")
+	return c, rig.PushSelfAsImage(serviceImage, "shop")
 })
 
 // operatorShell types commands in a folder that looks like a clone.

@@ -16,7 +16,7 @@ import (
 
 // startMonitoring follows the page, and starts a Prometheus as its Operator would.
 func startMonitoring(o operatorShell) {
-	o.must(o.cluster.AddOperatorKinds())
+	o.must(o.cluster.AddPrometheusCRDs())
 	o.run("kubectl wait crd --all --for=condition=established --timeout=5m")
 	o.run(manualCommands(o, "Monitoring and network policy")...)
 	stop, err := o.cluster.StartPrometheus("onced", "onced")

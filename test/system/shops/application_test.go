@@ -34,7 +34,7 @@ type shopApplication struct {
 func startApplication(t *testing.T, command []string, isOpen func(*shopApplication) bool) *shopApplication {
 	t.Helper()
 	if os.Getenv("ONCED_FRAMEWORKS") != "shops" {
-		nodetest.Missing(t, "the applications, which scripts/shops.sh installs")
+		nodetest.SkipForMissing(t, "the applications, which scripts/shops.sh installs")
 	}
 	port := nodetest.FreePorts(t, 1)
 	database := createDatabase(t)
@@ -76,7 +76,7 @@ func createDatabase(t *testing.T) string {
 func (a *shopApplication) start(t *testing.T) {
 	t.Helper()
 	a.process = nodetest.StartProgram(a.t, a.command[0], a.command[1:]...)
-	ctx, cancel := nodetest.Patient(t.Context(), 10*time.Minute) // a start needs much processor time
+	ctx, cancel := nodetest.WithElasticTimeout(t.Context(), 10*time.Minute) // a start needs much processor time
 	defer cancel()
 	for !a.isOpen(a) {
 		select {

@@ -51,7 +51,7 @@ func newOscarCustomer(t *testing.T, url string) *oscarCustomer {
 
 func (c *oscarCustomer) do(steps ...chromedp.Action[chromedp.Void]) {
 	c.t.Helper()
-	ctx, cancel := nodetest.Patient(c.ctx, 2*time.Minute)
+	ctx, cancel := nodetest.WithElasticTimeout(c.ctx, 2*time.Minute)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
 		c.t.Fatalf("a step in the browser failed: %v\nThe page says:\n%s", err, c.pageText())
@@ -60,7 +60,7 @@ func (c *oscarCustomer) do(steps ...chromedp.Action[chromedp.Void]) {
 
 // pageText returns "" while the browser changes the page.
 func (c *oscarCustomer) pageText() string {
-	ctx, cancel := nodetest.Patient(c.ctx, 5*time.Second)
+	ctx, cancel := nodetest.WithElasticTimeout(c.ctx, 5*time.Second)
 	defer cancel()
 	text, _ := chromedp.Run(ctx, chromedp.Evaluate[string](`document.readyState === "complete" ? document.body.innerText : ""`))
 	return text

@@ -44,9 +44,9 @@ type recipeGateway struct {
 func startGateway(t *testing.T, heading, upstream string, edits ...string) *recipeGateway {
 	t.Helper()
 	nodetest.NeedPrograms(t, "curl", "awk")
-	g := &recipeGateway{endpoints: nodetest.Endpoints(nodetest.Dev(t))}
+	g := &recipeGateway{endpoints: nodetest.Endpoints(nodetest.StartDevCluster(t))}
 	endpoints := strings.Join(g.endpoints, ",")
-	g.env = []string{"PATH=" + filepath.Dir(nodetest.Onced(t)) + ":" + os.Getenv("PATH"), "ONCED_ENDPOINTS=" + endpoints}
+	g.env = []string{"PATH=" + filepath.Dir(nodetest.BuildOnced(t)) + ":" + os.Getenv("PATH"), "ONCED_ENDPOINTS=" + endpoints}
 
 	recipe := replaceEach(t, checkoutPageSection(t, heading).Blocks()[0].Text, edits...)
 	recipe = upstreamLinePattern.ReplaceAllLiteralString(recipe, `upstream = "`+upstream+`"`)

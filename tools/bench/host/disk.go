@@ -75,8 +75,8 @@ func (d Device) Flushes() (uint64, error) {
 	return 0, errors.Join(err, fmt.Errorf("/proc/diskstats has no %s", d.Name))
 }
 
-// CountingDevice returns the device under dir, or an error if it does not count flushes.
-func CountingDevice(dir string) (*Device, error) {
+// FlushCountingDevice returns the device under dir, or an error if it does not count flushes.
+func FlushCountingDevice(dir string) (*Device, error) {
 	d, err := deviceOf(dir)
 	if err == nil {
 		err = d.checkCountsFlushes(dir)

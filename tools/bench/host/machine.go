@@ -41,8 +41,8 @@ func Describe(dir string) (Machine, error) {
 	return m, nil
 }
 
-// Connections returns how many TCP connections this machine has accepted.
-func Connections() (float64, error) {
+// AcceptedConnections returns how many TCP connections this machine has accepted.
+func AcceptedConnections() (float64, error) {
 	self, err := procfs.Self()
 	if err != nil {
 		return 0, err

@@ -65,9 +65,9 @@ func childrenCPU(roots []int) (used time.Duration, err error) {
 	return used, err
 }
 
-// Settle waits, for at most limit, until processes have finished the work that a load left
+// AwaitIdle waits, for at most limit, until processes have finished the work that a load left
 // them. Otherwise a compaction would slow down the system that is measured next.
-func Settle(pids []int, limit time.Duration) error {
+func AwaitIdle(pids []int, limit time.Duration) error {
 	const window = 10 * time.Millisecond
 	const idle = window / 4
 	before, err := exactCPU(pids)
@@ -96,8 +96,8 @@ func exactCPU(pids []int) (used time.Duration, err error) {
 	return used, nil
 }
 
-// Busy returns the processor time that the whole machine has used, without waiting for disks.
-func Busy() (time.Duration, error) {
+// MachineCPU returns the processor time that the whole machine has used, without waiting for disks.
+func MachineCPU() (time.Duration, error) {
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {
 		return 0, err

@@ -108,7 +108,7 @@ func (m *rowMeter) awaitBackgroundWork(limit time.Duration) error {
 	if _, neverIdle := m.store.(busyWhenIdle); neverIdle {
 		return nil // it goes on when the system is thawed
 	}
-	return host.Settle(m.store.pids(), limit)
+	return host.AwaitIdle(m.store.pids(), limit)
 }
 
 func (m *rowMeter) readCounters() (c machineCounters, err error) {
@@ -116,7 +116,7 @@ func (m *rowMeter) readCounters() (c machineCounters, err error) {
 	if c.server, err = host.TreeCPU(m.system.pids()); err != nil {
 		return c, err
 	}
-	if c.busy, err = host.Busy(); err != nil {
+	if c.busy, err = host.MachineCPU(); err != nil {
 		return c, err
 	}
 	if m.disk != nil {

@@ -39,9 +39,9 @@ func (p plan) pairWithOtherBuild() (twins plan, ratios []ratioSpec) {
 	return twins, ratios
 }
 
-// ClientsBeside returns the source tree that scripts/released.sh has put beside a binary, or
+// SourceTreeOf returns the source tree that scripts/released.sh has put beside a binary, or
 // else root.
-func ClientsBeside(binary, root string) string {
+func SourceTreeOf(binary, root string) string {
 	tree := filepath.Join(filepath.Dir(binary), "source")
 	if _, err := os.Stat(tree); err != nil {
 		return root

@@ -82,7 +82,7 @@ func newComparison(o setup.Options, parts []string) (*comparison, error) {
 		Rounds: cmp.Or(o.Rounds, 8), Seconds: chosen.timing.measured.Seconds(), Warmup: chosen.timing.warmup.Seconds(),
 		Flushes: "Flushes are those that the device completed, by /proc/diskstats.",
 	}}
-	if c.disk, err = host.CountingDevice(o.Dir); err != nil {
+	if c.disk, err = host.FlushCountingDevice(o.Dir); err != nil {
 		c.Flushes = "Flushes are not counted: " + err.Error() + "."
 	}
 	return c, c.findPeers(needed)
@@ -257,8 +257,8 @@ func (c *comparison) publishHeadlines(part string) (err error) {
 		ours, _ := c.medianOf(part, h.ours)
 		against := table.EstimateRatio(values)
 		err = errors.Join(err,
-			c.options.Headline(h.what+": operations a second", table.Whole(ours.OpsPerSecond), h.anchor),
-			c.options.Headline(h.what+": rate against etcd, with its 95 % interval",
+			c.options.PublishHeadline(h.what+": operations a second", table.Whole(ours.OpsPerSecond), h.anchor),
+			c.options.PublishHeadline(h.what+": rate against etcd, with its 95 % interval",
 				fmt.Sprintf("%.2f x (%s)", against.Mean, against.Interval()), h.anchor))
 	}
 	return err

@@ -67,7 +67,7 @@ func newSystems(root string, bin binaries, args []string) map[string]system {
 		return systems
 	}
 	twins := newServers(binaries{onced: bin.against}, args)
-	maps.Copy(twins, newClientsOf(systems, root, ClientsBeside(bin.against, root), bin.against))
+	maps.Copy(twins, newClientsOf(systems, root, SourceTreeOf(bin.against, root), bin.against))
 	for name, twin := range twins {
 		systems[name+twinSuffix] = twin
 	}

@@ -64,7 +64,7 @@ func (tb *testbed) startWarmFleet(ctx context.Context, f callerFleet) (*surge.Lo
 
 // startOtherTenant adds Go clients with jobs in another namespace, outside the callers' share.
 func (tb *testbed) startOtherTenant(ctx context.Context) (*surge.Load, error) {
-	cluster, err := tb.cluster.Tenant(ctx, "other")
+	cluster, err := tb.cluster.CreateTenant(ctx, "other")
 	if err != nil {
 		return nil, err
 	}
@@ -118,14 +118,14 @@ func (tb *testbed) runWithFleet(ctx context.Context, f callerFleet, cores float6
 	}
 
 	termAfter, err := tb.term(ctx)
-	ours := l.Between(from, time.Now())
+	ours := l.FiguresBetween(from, time.Now())
 	res[failedCalls] = float64(ours.Failed)
 	res[lateness] = milliseconds(ours.Late)
 	res[noOutcome] = float64(verdict.NoOutcome)
 	res[unsettledKeys] = float64(verdict.Unsettled)
 	res[elections] = termAfter - termBefore
 	res[otherLeasesLost] = float64(verdict.LostLeases)
-	res[otherFailed] = float64(other.Between(from, time.Now()).Failed)
+	res[otherFailed] = float64(other.FiguresBetween(from, time.Now()).Failed)
 	if ours.Failed > 0 {
 		logf("  the commonest error, %s", l.CommonestError())
 	}
@@ -191,7 +191,7 @@ func rollingRestart(ctx context.Context, tb *testbed, cores float64, res runResu
 		}
 		res[restartTook] = time.Since(began).Seconds()
 		res[recovery] = secondsToRecover(ctx, l, time.Now())
-		res[offered] = l.Between(from, l.SetRate(0)).Offered
+		res[offered] = l.FiguresBetween(from, l.SetRate(0)).Offered
 		return nil
 	})
 }
@@ -238,7 +238,7 @@ func measureWaitingClients(ctx context.Context, tb *testbed, cores float64, res 
 		res[f] = (after[f] - before[f]) / (res[waitingRate] * length.Seconds())
 	}
 	_, err = tb.finish(ctx, false)
-	all := l.Between(from, time.Now())
+	all := l.FiguresBetween(from, time.Now())
 	res[failedCalls] = float64(all.Failed)
 	res[medianTime] = milliseconds(all.Median)
 	res[p99Time] = milliseconds(all.P99)
@@ -278,7 +278,7 @@ func pauseLeader(ctx context.Context, tb *testbed, _ float64, res runResult) err
 	if err := errors.Join(tb.drain(ctx), leader.Signal(syscall.SIGCONT)); err != nil {
 		return err
 	}
-	all := l.Between(from, time.Now())
+	all := l.FiguresBetween(from, time.Now())
 	res[longestCall] = milliseconds(all.Longest)
 	res[failedCalls] = float64(all.Failed)
 	_, err = tb.auditKeys(ctx)
@@ -307,7 +307,7 @@ func measureBesideShortDeadlines(ctx context.Context, tb *testbed, _ float64, re
 		if err := l.Drain(ctx); err != nil {
 			return err
 		}
-		spans = append(spans, l.Between(from, to))
+		spans = append(spans, l.FiguresBetween(from, to))
 	}
 
 	alone, beside := spans[0], spans[1]
@@ -362,11 +362,11 @@ func connectToSlowCluster(
 			return err
 		}
 
-		theirs := late.Between(from, to)
+		theirs := late.FiguresBetween(from, to)
 		res[medianTime] = milliseconds(theirs.Median)
 		res[p99Time] = milliseconds(theirs.P99)
 		res[failedCalls] = float64(theirs.Failed)
-		res[busyRate] = busy.Between(from, to).Goodput
+		res[busyRate] = busy.FiguresBetween(from, to).Goodput
 		_, err = tb.finish(ctx, false)
 		return err
 	}

@@ -73,7 +73,7 @@ func (tb *testbed) overloadGateway(ctx context.Context, t *table.Table) (string,
 		return "", err
 	}
 	for _, span := range spans {
-		f := l.Between(span.from, span.to)
+		f := l.FiguresBetween(span.from, span.to)
 		seconds := fmt.Sprintf("%.0f to %.0f", span.from.Sub(began).Seconds(), span.to.Sub(began).Seconds())
 		t.Add(tb.build.name, seconds, span.mean, span.highest, f.Offered, f.Goodput/reached, milliseconds(f.Late))
 	}

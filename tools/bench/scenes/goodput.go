@@ -111,7 +111,7 @@ func (r *runner) goodputHeadlines(curves []goodputCurve) (err error) {
 		figure := fmt.Sprintf("%s, %d clients at %g times the capacity: goodput against the highest of the run",
 			c.name, curveClients, loadMultiples[last])
 		err = errors.Join(err,
-			r.Headline(figure, fmt.Sprintf("%.2f", c.median(last, shareOfHighest)), "goodput-against-offered-load"))
+			r.PublishHeadline(figure, fmt.Sprintf("%.2f", c.median(last, shareOfHighest)), "goodput-against-offered-load"))
 	}
 	return err
 }
@@ -170,7 +170,7 @@ func (r *runner) rampLoad(ctx context.Context, l *surge.Load, nodes cpuLimits, c
 	var run []goodputPoint
 	said := fmt.Sprintf("goodput, %s: capacity %.0f a second; against that", c.name, reached)
 	for _, span := range spans {
-		f := l.Between(span[0], span[1])
+		f := l.FiguresBetween(span[0], span[1])
 		run = append(run,
 			goodputPoint{capacity: reached, offered: f.Offered, goodput: f.Goodput, lateMs: milliseconds(f.Late)})
 		said += fmt.Sprintf(" %.2f", f.Goodput/reached)

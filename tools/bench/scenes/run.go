@@ -26,11 +26,11 @@ var standaloneParts = []struct {
 	{"profile", (*runner).takeProfiles},
 }
 
-// WithGo returns the rows of the table surge whose callers are Go clients or gateways.
-func WithGo() []string { return surgeParts(goScenarios) }
+// GoSurgeParts returns the rows of the table surge whose callers are Go clients or gateways.
+func GoSurgeParts() []string { return surgeParts(goScenarios) }
 
-// WithOtherLanguages returns the rows of the table surge whose callers are in other languages.
-func WithOtherLanguages() []string { return surgeParts(languageScenarios()) }
+// LanguageSurgeParts returns the rows of the table surge whose callers are in other languages.
+func LanguageSurgeParts() []string { return surgeParts(languageScenarios()) }
 
 func surgeParts(scenarios []surgeScenario) (parts []string) {
 	for _, s := range scenarios {
@@ -41,7 +41,7 @@ func surgeParts(scenarios []surgeScenario) (parts []string) {
 
 // Parts returns the names of all parts.
 func Parts() []string {
-	parts := slices.Concat(WithGo(), WithOtherLanguages(), WithFleets(), BesideRelease(), WithOneClient())
+	parts := slices.Concat(GoSurgeParts(), LanguageSurgeParts(), FleetParts(), ComparedFleetParts(), SharedClientParts())
 	for _, a := range standaloneParts {
 		parts = append(parts, a.part)
 	}
@@ -122,7 +122,7 @@ func newRunner(o setup.Options, root string) (*runner, error) {
 		r.builds = append(r.builds, &oncedBuild{name: nameOnced, onced: o.Onced, tree: root})
 	}
 	if o.Against != "" && r.wants(nameAgainst) {
-		other := &oncedBuild{name: nameAgainst, onced: o.Against, tree: peers.ClientsBeside(o.Against, root)}
+		other := &oncedBuild{name: nameAgainst, onced: o.Against, tree: peers.SourceTreeOf(o.Against, root)}
 		if other.tree == root {
 			logf("there is no folder source beside %s: it gets the clients of this tree", o.Against)
 		}

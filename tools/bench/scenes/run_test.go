@@ -20,7 +20,7 @@ func newQuickRunner(t *testing.T) *runner {
 		t.Fatal(err)
 	}
 	r, err := newRunner(setup.Options{
-		Onced: nodetest.Onced(t), Quick: true, Rounds: 1, For: 200 * time.Millisecond, Dir: t.TempDir(),
+		Onced: nodetest.BuildOnced(t), Quick: true, Rounds: 1, For: 200 * time.Millisecond, Dir: t.TempDir(),
 	}, root)
 	if err != nil {
 		t.Fatal(err)

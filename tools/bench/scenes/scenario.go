@@ -37,11 +37,11 @@ var comparedScenarios = []scenario{
 // nodeFlags are the settings that differ from a node's defaults, by part.
 var nodeFlags = map[string][]string{"plain-restart": {"--drain-delay", "5s"}} // as in the Helm chart
 
-// WithFleets returns the scenarios of many separate connections whose figures stand alone.
-func WithFleets() []string { return scenarioParts(fleetScenarios) }
+// FleetParts returns the scenarios of many separate connections whose figures stand alone.
+func FleetParts() []string { return scenarioParts(fleetScenarios) }
 
-// BesideRelease returns the scenarios whose figures are meant to be compared with another build.
-func BesideRelease() []string { return scenarioParts(comparedScenarios) }
+// ComparedFleetParts returns the scenarios whose figures are meant to be compared with another build.
+func ComparedFleetParts() []string { return scenarioParts(comparedScenarios) }
 
 func scenarioParts(all []scenario) (parts []string) {
 	for _, sc := range all {
@@ -124,12 +124,12 @@ func (r *runner) measureScenario(ctx context.Context, sc scenario) (err error) {
 		method = fmt.Sprintf("Each node has %g of a core. %s", cores, method)
 	}
 	fmt.Printf("%s:\n\n", sc.title)
-	hasBlock := !slices.Contains(WithOneClient(), sc.part) // the page has only their comparison
+	hasBlock := !slices.Contains(SharedClientParts(), sc.part) // the page has only their comparison
 	err = r.Publish(sc.part, fmt.Sprintf("%s\n%s %s\n", scenarioTable(runs), r.describeRun(), method), hasBlock)
 
 	for _, f := range headlines[sc.part] {
 		median := formatNumber(table.Median(valuesOf(f, runs[0])))
-		err = errors.Join(err, r.Headline(fmt.Sprintf("%s: %s", sc.title, f), median, "many-separate-connections"))
+		err = errors.Join(err, r.PublishHeadline(fmt.Sprintf("%s: %s", sc.title, f), median, "many-separate-connections"))
 	}
 	return err
 }

@@ -90,9 +90,9 @@ func (r *runner) runSurgeScenario(ctx context.Context, b *oncedBuild, sc surgeSc
 		termAfter, err := tb.term(ctx)
 		res[elections] = termAfter - termBefore
 		res[unsettledKeys] = float64(verdict.Unsettled)
-		res[failedCalls] = float64(l.Between(from, to).Failed)
+		res[failedCalls] = float64(l.FiguresBetween(from, to).Failed)
 		for _, each := range tb.loads {
-			res[lateness] = max(res[lateness], milliseconds(each.Between(from, to).Late))
+			res[lateness] = max(res[lateness], milliseconds(each.FiguresBetween(from, to).Late))
 		}
 		if sc.callers == gateways {
 			delete(res, newConnections) // they would include those of the gateways' callers
@@ -120,9 +120,9 @@ func secondsToRecover(ctx context.Context, l *surge.Load, from time.Time) float6
 
 // countConnections returns a function that notes the connections since now, for each client.
 func countConnections(l *surge.Load, res runResult) (note func() error) {
-	before, errBefore := host.Connections()
+	before, errBefore := host.AcceptedConnections()
 	return func() error {
-		after, err := host.Connections()
+		after, err := host.AcceptedConnections()
 		res[newConnections] = (after - before) / float64(l.Clients())
 		return cmp.Or(errBefore, err)
 	}
@@ -143,7 +143,7 @@ func killLeader(rate float64) surgeAction {
 		_ = surge.Pause(ctx, usualOrQuick(tb.runner, 6*time.Second, 0)) // a collapse may begin after the election
 		res[recovery] = secondsToRecover(ctx, l, killed)
 		to = l.SetRate(0)
-		res[offered] = l.Between(from, to).Offered
+		res[offered] = l.FiguresBetween(from, to).Offered
 		return from, to, noteConnections()
 	}
 }
@@ -161,7 +161,7 @@ func offerLoad(
 	from = l.SetRate(rate).Add(min(queuesFillIn, length/2))
 	_ = surge.Pause(ctx, length)
 	to = time.Now()
-	return l.Between(from, to), from, to
+	return l.FiguresBetween(from, to), from, to
 }
 
 // overloadCluster offers a multiple of the capacity, and then a tenth of it.
@@ -204,8 +204,8 @@ func connectManyClients(ctx context.Context, tb *testbed, l *surge.Load, res run
 	}
 	res[recovery] = secondsToRecover(ctx, l, arrived)
 	to = l.SetRate(0)
-	res[offered] = l.Between(from, to).Offered
-	theirs := newcomers.Between(from, to)
+	res[offered] = l.FiguresBetween(from, to).Offered
+	theirs := newcomers.FiguresBetween(from, to)
 	logf("  %d calls of the %d newcomers failed", theirs.Failed, theirs.Orders)
 	return from, to, noteConnections()
 }

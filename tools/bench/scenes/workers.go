@@ -18,8 +18,8 @@ var workerScenarios = []scenario{
 	{"client-threefold-unbatched", "One Go client without batches at three times its capacity", 0.25, overloadOneClient("--unbatched")},
 }
 
-// WithOneClient returns the scenarios in which all callers share a client.
-func WithOneClient() []string { return scenarioParts(workerScenarios) }
+// SharedClientParts returns the scenarios in which all callers share a client.
+func SharedClientParts() []string { return scenarioParts(workerScenarios) }
 
 // clientOfLeader starts a client whose only endpoint is the leader, and shares out the processors.
 func (tb *testbed) clientOfLeader(ctx context.Context, cores float64, flags []string) (*surge.Load, error) {
@@ -56,12 +56,12 @@ func closedLoopWorkers(count int, flags ...string) func(context.Context, *testbe
 		}
 		_, err = tb.finish(ctx, false)
 
-		measured := l.Between(from.Add(warmup), time.Now())
+		measured := l.FiguresBetween(from.Add(warmup), time.Now())
 		res[medianTime] = milliseconds(measured.Median)
 		res[p99Time] = milliseconds(measured.P99)
 		res[p99AgainstMedian] = res[p99Time] / res[medianTime]
 
-		all := l.Between(from, time.Now())
+		all := l.FiguresBetween(from, time.Now())
 		res[longestCall] = milliseconds(all.Longest)
 		res[failedCalls] = float64(all.Failed)
 		return err

@@ -135,17 +135,17 @@ func (o *Options) Root() string { return filepath.Join(filepath.Dir(o.Summary), 
 // Page returns the page with the tables of a package of the benchmark.
 func Page(root, pkg string) string { return filepath.Join(root, "tools/bench", pkg, "README.md") }
 
-// In returns the options for a package of the benchmark. With a Summary, its tables go into its own page.
-func (o Options) In(pkg string) Options {
+// ForPackage returns the options for a package of the benchmark. With a Summary, its tables go into its own page.
+func (o Options) ForPackage(pkg string) Options {
 	if o.Summary != "" {
 		o.Document = Page(o.Root(), pkg)
 	}
 	return o
 }
 
-// Headline puts a figure into the Summary, with a link to its section in the Document. Figures of
+// PublishHeadline puts a figure into the Summary, with a link to its section in the Document. Figures of
 // another commit or machine are removed from there.
-func (o *Options) Headline(figure, measured, anchor string) error {
+func (o *Options) PublishHeadline(figure, measured, anchor string) error {
 	if o.Summary == "" {
 		return nil
 	}

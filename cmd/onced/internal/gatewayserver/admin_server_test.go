@@ -53,7 +53,7 @@ func TestHealthWithTheUpstream(t *testing.T) {
 	serves.Store(true)
 	nodetest.Eventually(t, "the gateway is ready with its service", func() bool { return status(g, "/healthz?upstream") == 200 })
 
-	address := nodetest.Address(nodetest.FreeBlock(t))
+	address := nodetest.Address(nodetest.FreePortBlock(t))
 	c, err := loadConfigText(t, fmt.Sprintf("endpoints = [\"http://%s\"]\nupstream = \"http://%s\"", g.admin, address))
 	if err != nil {
 		t.Fatal(err)

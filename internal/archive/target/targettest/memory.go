@@ -95,8 +95,8 @@ func (m *Memory) Set(name string, content []byte) {
 	m.objects[name] = storedObject{content: bytes.Clone(content), modified: time.Now()}
 }
 
-// Freeze moves an object to cold storage.
-func (m *Memory) Freeze(name string) {
+// MoveToColdStorage moves an object to cold storage.
+func (m *Memory) MoveToColdStorage(name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	o := m.objects[name]

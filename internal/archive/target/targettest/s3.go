@@ -64,7 +64,7 @@ func installServerProgram(t testing.TB, script string) string {
 	path, err := exec.Command(filepath.Join(strings.TrimSpace(string(root)), "scripts", script)).Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		if exit.ExitCode() == 3 {
-			nodetest.Missing(t, "an S3 server: "+string(exit.Stderr))
+			nodetest.SkipForMissing(t, "an S3 server: "+string(exit.Stderr))
 		}
 		t.Fatalf("scripts/%s: %v\n%s", script, err, exit.Stderr)
 	}

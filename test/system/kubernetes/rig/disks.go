@@ -100,8 +100,8 @@ func (c *Cluster) Disk(namespace, name string) (Disk, error) {
 	return Disk{c, cl, c.volumeDir(cl)}, err
 }
 
-// Pin binds the volume to a machine, like a local disk.
-func (d Disk) Pin(machine string) error {
+// PinToMachine binds the volume to a machine, like a local disk.
+func (d Disk) PinToMachine(machine string) error {
 	only := jsonObject{"matchExpressions": []jsonObject{
 		{"key": "kubernetes.io/hostname", "operator": "In", "values": []string{machine}},
 	}}
@@ -110,8 +110,8 @@ func (d Disk) Pin(machine string) error {
 		jsonObject{"spec": jsonObject{"nodeAffinity": affinity}}, nil)
 }
 
-// Leave makes the file system so small that so many bytes are free, as if its content had grown.
-func (d Disk) Leave(free int64) error {
+// SetFreeSpace makes the file system so small that so many bytes are free, as if its content had grown.
+func (d Disk) SetFreeSpace(free int64) error {
 	var fs syscall.Statfs_t
 	if err := syscall.Statfs(d.dir, &fs); err != nil {
 		return err
@@ -120,8 +120,8 @@ func (d Disk) Leave(free int64) error {
 	return runShell(fmt.Sprintf("mount -o remount,size=%d %s", used+free, d.dir))
 }
 
-// Count returns the number of files at the top of the volume that match a pattern.
-func (d Disk) Count(pattern string) int {
+// CountFiles returns the number of files at the top of the volume that match a pattern.
+func (d Disk) CountFiles(pattern string) int {
 	found, _ := filepath.Glob(filepath.Join(d.dir, pattern))
 	return len(found)
 }
@@ -140,7 +140,7 @@ while grep -h '^State' /proc/%[1]d/task/*/status | grep -qv stopped; do sleep 0.
 rm -rf %[2]s.snapshot; cp -a %[2]s %[2]s.snapshot`, process.Pid, d.dir))
 }
 
-// PutBack replaces the content of the volume by its snapshot. No pod may use it.
-func (d Disk) PutBack() error {
+// RestoreSnapshot replaces the content of the volume by its snapshot. No pod may use it.
+func (d Disk) RestoreSnapshot() error {
 	return runShell(fmt.Sprintf("find %s -mindepth 1 -delete; cp -a %[1]s.snapshot/. %[1]s; rm -r %[1]s.snapshot", d.dir))
 }

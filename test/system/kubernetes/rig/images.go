@@ -90,9 +90,9 @@ func (c *imageCache) pull(reference string) (unpackedImage, error) {
 	return unpacked, nil
 }
 
-// PushSelf pushes an image that holds this program, which must be static, as its
+// PushSelfAsImage pushes an image that holds this program, which must be static, as its
 // entrypoint /program. That is how a test gets its own code into a pod.
-func PushSelf(reference, program string) error {
+func PushSelfAsImage(reference, program string) error {
 	self, err := os.ReadFile("/proc/self/exe")
 	if err != nil {
 		return err

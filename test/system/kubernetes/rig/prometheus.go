@@ -22,8 +22,8 @@ const PrometheusURL = "http://127.0.0.1:9090"
 
 const operatorGroup = "monitoring.coreos.com"
 
-// AddOperatorKinds lets the API server store PodMonitors and PrometheusRules.
-func (c *Cluster) AddOperatorKinds() error {
+// AddPrometheusCRDs lets the API server store PodMonitors and PrometheusRules.
+func (c *Cluster) AddPrometheusCRDs() error {
 	var err error
 	for _, kind := range []string{"PodMonitor", "PrometheusRule"} {
 		plural := strings.ToLower(kind) + "s"
