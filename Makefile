@@ -54,7 +54,7 @@ lint:
 	$(AS_GATE) scripts/lint-go.sh staticcheck
 
 smoke: ## three processes, the leader killed under load, a rolling restart
-	$(AS_GATE) scripts/named-tests.sh 'TestKillLeader TestRollingRestart' -C test ./e2e -count=1
+	$(AS_GATE) scripts/named-tests.sh 'TestKillingTheLeaderLosesNoCommit TestRollingRestartFailsNoRequest' -C test ./e2e -count=1
 
 mutants: ## each safeguard taken out, and the test that notices
 	scripts/mutants.sh

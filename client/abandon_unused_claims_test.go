@@ -197,7 +197,7 @@ func TestAnUnusedClaimIsLoggedWhenItIsDropped(t *testing.T) {
 	})
 }
 
-func TestAbandoningBelowLevel6(t *testing.T) {
+func TestUnusedClaimFallsBackToReleaseBelowFeatureLevel6(t *testing.T) {
 	for name, old := range map[string]netFault{
 		"an older node":            {status: 404, body: `{"status":404,"code":"route_not_found"}`},
 		"a proxy's list of routes": {status: 404, body: "<html>"},
@@ -219,7 +219,7 @@ func TestAbandoningBelowLevel6(t *testing.T) {
 	}
 }
 
-func TestCallersWhoLeaveClaimNothing(t *testing.T) {
+func TestClaimsOfCancelledCallsAreReleased(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"plain", "fail open", "closed first"} {
 		t.Run(how, func(t *testing.T) {

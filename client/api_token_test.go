@@ -174,7 +174,7 @@ func TestATokenStaysUntilItsSuccessorIsAccepted(t *testing.T) {
 }
 
 // Every call has the token.
-func TestTokenIsSent(t *testing.T) {
+func TestTokenIsSentAsBearerAuthorization(t *testing.T) {
 	t.Parallel()
 	_, nw := newClusterAndNetwork()
 	c, err := client.New(client.WithTransport(nw), client.WithoutDiscovery(), client.WithEndpoints("https://n1"),

@@ -11,7 +11,7 @@ import (
 )
 
 // A batch returns the same results as single calls, even if its first response is lost.
-func TestBatch(t *testing.T) {
+func TestBatchReturnsEachResultAfterALostResponse(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -57,7 +57,7 @@ func TestBatch(t *testing.T) {
 }
 
 // Only the operations that a node could not decide are repeated.
-func TestBatchAsksAgainForWhatIsOpen(t *testing.T) {
+func TestBatchRetriesOnlyUndecidedOperations(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()
@@ -102,7 +102,7 @@ func TestBatchAsksAgainForWhatIsOpen(t *testing.T) {
 
 // Replays that did not fit into the response to a batch are requested again, until each
 // has its response.
-func TestBatchOfLargeReplays(t *testing.T) {
+func TestBatchRefetchesReplaysThatDidNotFit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()

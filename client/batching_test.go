@@ -130,7 +130,7 @@ func (b *batchingFixture) injectBatchFault(f netFault) {
 	}
 }
 
-func TestBatchedOnlyWhenBusy(t *testing.T) {
+func TestBatchedOnlyWhileAnotherRequestIsInFlight(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		began := time.Now()
 		if b.doAndCheckValue(100, "alone"); time.Since(began) != 2*ms {
@@ -145,7 +145,7 @@ func TestBatchedOnlyWhenBusy(t *testing.T) {
 	})
 }
 
-func TestBatchedNever(t *testing.T) {
+func TestBatchedOnlyIfEnabledAndTheCallIsEligible(t *testing.T) {
 	t.Run("WithoutBatching", func(t *testing.T) {
 		runBatchingTest(t, func(_ *testing.T, b *batchingFixture) {
 			b.callInOneBatch(5, func(i int) { b.doAndCheckValue(i, "") })
@@ -181,7 +181,7 @@ func TestBatchedNever(t *testing.T) {
 	})
 }
 
-func TestBatchedDeadlinesAreEachCallersOwn(t *testing.T) {
+func TestBatchedCallsKeepTheirOwnDeadlines(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		b.decisionTime.Store(int64(time.Second))
 		b.callInOneBatch(2, func(i int) {
@@ -192,7 +192,7 @@ func TestBatchedDeadlinesAreEachCallersOwn(t *testing.T) {
 	})
 }
 
-func TestBatchedCallsLeaveASilentBatchInTheirOwnTime(t *testing.T) {
+func TestBatchedCallsFailOverWithinTheirOwnDeadlines(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		b.injectBatchFault(netFault{silent: true})
 		b.callInOneBatch(3, func(i int) {
@@ -204,7 +204,7 @@ func TestBatchedCallsLeaveASilentBatchInTheirOwnTime(t *testing.T) {
 	})
 }
 
-func TestBatchedAfterLogTimeJumped(t *testing.T) {
+func TestBatchedCallsSucceedAfterALogTimeJump(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		b.decisionTime.Store(int64(50 * ms))
 		b.logTimeJump = time.Hour
@@ -212,7 +212,7 @@ func TestBatchedAfterLogTimeJumped(t *testing.T) {
 	})
 }
 
-func TestBatchedCallerLeaves(t *testing.T) {
+func TestBatchedReserveThatIsCancelledKeepsNoClaim(t *testing.T) {
 	for _, after := range []time.Duration{5 * ms, 150 * ms} {
 		t.Run(after.String(), func(t *testing.T) {
 			runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
@@ -240,7 +240,7 @@ func TestBatchedCallerLeaves(t *testing.T) {
 	}
 }
 
-func TestBatchedNextCallGetsNoResponseOfACallThatHasLeft(t *testing.T) {
+func TestBatchedCallNeverGetsACancelledCallsResponse(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		b.decisionTime.Store(int64(100 * ms))
 		ctx, leave := context.WithCancel(t.Context())
@@ -264,7 +264,7 @@ func TestBatchedNextCallGetsNoResponseOfACallThatHasLeft(t *testing.T) {
 }
 
 // The client's process ends while the node waits for a quorum.
-func TestBatchedClaimsEndWithTheConnection(t *testing.T) {
+func TestBatchedReservesAreDroppedOnDisconnectButNotCommits(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		claim := mustReserve(t, b.c, key)
 		b.decisionTime.Store(int64(time.Second))
@@ -279,7 +279,7 @@ func TestBatchedClaimsEndWithTheConnection(t *testing.T) {
 	})
 }
 
-func TestOwnAttemptIsNeverReleased(t *testing.T) {
+func TestCancelledReserveWithOwnAttemptIDKeepsItsClaim(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		b.nw.faultFor = func(sentRequest, int) netFault { return netFault{responseDelay: time.Second} }
 		ctx, leave := context.WithCancel(t.Context())
@@ -294,7 +294,7 @@ func TestOwnAttemptIsNeverReleased(t *testing.T) {
 	})
 }
 
-func TestBatchedWithoutQuorum(t *testing.T) {
+func TestBatchedReplaysStayFastWithoutAQuorum(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		b.doAndCheckValue(0, "paid")
 		b.decisionTime.Store(int64(time.Hour))
@@ -311,7 +311,7 @@ func TestBatchedWithoutQuorum(t *testing.T) {
 	})
 }
 
-func TestBatchedWaitHoldsUpNobody(t *testing.T) {
+func TestBatchedWaitDoesNotDelayOtherCalls(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		held, began := mustReserve(t, b.c, nthKey(0)), time.Now()
 		b.callInOneBatch(2, func(i int) {
@@ -342,7 +342,7 @@ func TestBatchedLeaseCountsFromSending(t *testing.T) {
 	})
 }
 
-func TestBatchedRequestFails(t *testing.T) {
+func TestBatchedCallsAreRetriedWhenTheirBatchFails(t *testing.T) {
 	for name, f := range map[string]netFault{
 		"lost": {responseLost: true}, "refused": {refused: true}, "silent": {silent: true},
 		"portal": {status: 200, body: "<html>"}, "too few": {status: 200, body: `{"results":[]}`},
@@ -361,7 +361,7 @@ func TestBatchedRequestFails(t *testing.T) {
 	}
 }
 
-func TestBatchedAtAnOldNode(t *testing.T) {
+func TestBatchedCallsFallBackToSingleCallsAtAnOldNode(t *testing.T) {
 	runBatchingTest(t, func(_ *testing.T, b *batchingFixture) {
 		b.injectBatchFault(netFault{status: 400, body: `{"status":400,"code":"` + string(idem.CodeInvalidRequest) +
 			`","detail":"query: unknown parameter \"joined\""}`})
@@ -392,7 +392,7 @@ func TestBatchedBadCallFailsAlone(t *testing.T) {
 	}
 }
 
-func TestBatchedRepeated(t *testing.T) {
+func TestBatchedCommitReportsThatItIsRepeated(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		claims := []*client.Claim{mustReserve(t, b.c, nthKey(0)), mustReserve(t, b.c, nthKey(1))}
 		for _, want := range []bool{false, true} {
@@ -444,7 +444,7 @@ func TestBatchedCallsWithoutADeadlineEndWithTheBudget(t *testing.T) {
 	}
 }
 
-func TestBatchedSizes(t *testing.T) {
+func TestBatchedRequestsAndResponsesStayWithinSizeLimits(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		b.callInOneBatch(30, func(i int) { b.doAndCheckValue(i, strings.Repeat("x ", 7<<10)) })
 		large := strings.Repeat("x ", 25<<10)
@@ -460,7 +460,7 @@ func TestBatchedSizes(t *testing.T) {
 	})
 }
 
-func TestBatchedNamespacesAndTokens(t *testing.T) {
+func TestBatchedCallsKeepNamespacesAndUseRotatedAPIToken(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
 	assertErrorIs(t, os.WriteFile(file, []byte("old"), 0o600), nil)
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
@@ -488,7 +488,7 @@ func TestBatchedNamespacesAndTokens(t *testing.T) {
 	})
 }
 
-func TestBatchedCallsStayApartForObservers(t *testing.T) {
+func TestBatchedCallsHaveOwnTracesMetricsAndAuditEvents(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		var claims [3]*client.Claim
 		b.callInOneBatch(3, func(i int) {

@@ -21,7 +21,7 @@ import (
 var burstCalls = nodetest.ShortOrLong(1000, 5000)
 
 // The calls are made by a process of their own, because the limit holds for a process.
-func TestABurstFitsIntoFewOpenFiles(t *testing.T) {
+func TestBurstOfCallsSucceedsUnderALowOpenFileLimit(t *testing.T) {
 	if url := os.Getenv("BURST_AT"); url != "" {
 		runBurstWithFileLimit(t, url)
 		return

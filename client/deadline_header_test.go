@@ -12,7 +12,7 @@ import (
 // Calls without a token contain the log time until which their caller waits. It is
 // never too early. It is too late by at most the time that the response took from which
 // the client knows the log time. Calls with a token have no such limit.
-func TestDeadline(t *testing.T) {
+func TestDeadlineHeaderHasTheCallersDeadlineInLogTime(t *testing.T) {
 	t.Parallel()
 	for name, trip := range map[string]time.Duration{"near": 0, "far": 700 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
@@ -80,7 +80,7 @@ func TestDeadline(t *testing.T) {
 }
 
 // A call that was delayed at a node until its caller had gone claims nothing.
-func TestDeadlineIsOver(t *testing.T) {
+func TestReserveArrivingAfterItsDeadlineClaimsNothing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -104,7 +104,7 @@ func TestDeadlineIsOver(t *testing.T) {
 
 // If log time jumps, for example after a restart of all nodes, the client gets one
 // refusal and does not wait, even with a single endpoint.
-func TestLogTimeJumps(t *testing.T) {
+func TestReserveIsRetriedAtOnceAfterALogTimeJump(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()

@@ -9,7 +9,7 @@ import (
 )
 
 // The record says who has claimed the key, even if the caller sets no holder.
-func TestHolder(t *testing.T) {
+func TestHolderNameComesFromCallClientOrProcess(t *testing.T) {
 	t.Parallel()
 	mc, nw := newClusterAndNetwork()
 	for name, test := range map[string]struct {

@@ -46,7 +46,7 @@ func TestDoubtIsReportedAtOnce(t *testing.T) {
 
 // If the cluster does not respond, the caller waits a second at most. The cluster is
 // told later, while the client is open.
-func TestDoubtKeepsNobodyWaiting(t *testing.T) {
+func TestDoubtIsSentInTheBackgroundDuringAnOutage(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -68,7 +68,7 @@ func TestDoubtKeepsNobodyWaiting(t *testing.T) {
 
 // If an outcome is known but could not be recorded, the key does not wait for the end
 // of the lease, and the outcome can still be recorded after the doubt.
-func TestDoubtAfterAnUnrecordedOutcome(t *testing.T) {
+func TestDoubtIsReportedWhenTheCommitCannotBeSent(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -93,7 +93,7 @@ func (panickingMarshaler) MarshalJSON() ([]byte, error) { panic("no JSON") }
 
 // If the encoding of the value panics, the key becomes uncertain at once, as after a
 // panic in the run.
-func TestDoubtWhenTheValueCannotBeWritten(t *testing.T) {
+func TestDoubtIsReportedWhenEncodingTheValuePanics(t *testing.T) {
 	t.Parallel()
 	mc, nw := newClusterAndNetwork()
 	c := newClient(t, nw)

@@ -43,7 +43,7 @@ func mustNotRun(t testing.TB) func(context.Context, client.Attempt) (receipt, er
 }
 
 // A value is committed, and every later call gets it.
-func TestDoValue(t *testing.T) {
+func TestDoRunsOnceAndReplaysItsValue(t *testing.T) {
 	t.Parallel()
 	mc, nw := newClusterAndNetwork()
 	c := newClient(t, nw)
@@ -66,7 +66,7 @@ func TestDoValue(t *testing.T) {
 }
 
 // NotStarted releases the key, and the next attempt is executed.
-func TestDoNotStarted(t *testing.T) {
+func TestDoReleasesTheKeyAfterNotStarted(t *testing.T) {
 	t.Parallel()
 	mc, nw := newClusterAndNetwork()
 	c := newClient(t, nw)
@@ -92,7 +92,7 @@ func TestDoNotStarted(t *testing.T) {
 }
 
 // Failed is recorded, and every later call gets the same failure.
-func TestDoFailed(t *testing.T) {
+func TestDoRecordsAndReplaysAFailure(t *testing.T) {
 	t.Parallel()
 	mc, nw := newClusterAndNetwork()
 	c := newClient(t, nw)
@@ -180,7 +180,7 @@ func TestB57_DoAnyOtherErrorIsUncertain(t *testing.T) {
 }
 
 // A panic or runtime.Goexit in a run continues, and leaves the key uncertain.
-func TestDoPanic(t *testing.T) {
+func TestDoPropagatesAPanicAndLeavesTheKeyUncertain(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(){
 		"panic":  func() { panic("out of range") },
@@ -216,7 +216,7 @@ func TestDoPanic(t *testing.T) {
 }
 
 // TestB48: a caller that disconnects loses the response, but not the outcome.
-func TestB48_DoContextEnds(t *testing.T) {
+func TestB48_DoRecordsTheOutcomeAfterCancellation(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		give   error
@@ -266,7 +266,7 @@ func TestB48_DoContextEnds(t *testing.T) {
 
 // Recording the outcome continues after the caller's deadline, with the same token,
 // until it succeeds or its own timeout ends.
-func TestDoSettlesThroughTrouble(t *testing.T) {
+func TestDoRetriesItsCommitUntilTheSettleTimeout(t *testing.T) {
 	t.Parallel()
 	t.Run("lost replies", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -318,7 +318,7 @@ func TestDoSettlesThroughTrouble(t *testing.T) {
 
 // Releasing a key that was taken over does not hide the earlier attempt: the next one
 // is told about the attempt that may have been executed.
-func TestDoReleasesWhatItTookOver(t *testing.T) {
+func TestDoReleasingATakeoverKeepsTheLapsedAttemptVisible(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -342,7 +342,7 @@ func TestDoReleasesWhatItTookOver(t *testing.T) {
 
 // If the response to a claim was lost and another attempt has taken over since, the call
 // is not refused: nothing was executed with its attemptId.
-func TestDoAfterASpentAttempt(t *testing.T) {
+func TestDoGetsAReplayAfterItsLostClaimIsTakenOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()
@@ -374,7 +374,7 @@ func TestDoAfterASpentAttempt(t *testing.T) {
 
 // Fail closed: without a decision nothing is executed. If the claim was granted after
 // all, it is released, so that the key does not become uncertain.
-func TestDoFailsClosed(t *testing.T) {
+func TestDoFailsClosedWithoutADecision(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -402,7 +402,7 @@ func TestDoFailsClosed(t *testing.T) {
 }
 
 // FailOpen executes without a claim only if there is no decision.
-func TestDoFailOpen(t *testing.T) {
+func TestDoFailOpenRunsUnguardedOnlyWithoutADecision(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -443,7 +443,7 @@ func TestDoFailOpen(t *testing.T) {
 
 // Two clients claim the same key through different nodes. One executes. The other gets
 // in_flight, or waits for the outcome.
-func TestDoRace(t *testing.T) {
+func TestDoRunsOnceAmongConcurrentClients(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()
@@ -482,7 +482,7 @@ func TestDoRace(t *testing.T) {
 
 // If a value cannot be recorded, the work was done all the same, so the key is settled
 // without the value.
-func TestDoOmitsWhatCannotBeRecorded(t *testing.T) {
+func TestDoCommitsWithoutAValueThatCannotBeStored(t *testing.T) {
 	t.Parallel()
 	var deep any = 1
 	for range 100 {
@@ -506,7 +506,7 @@ func TestDoOmitsWhatCannotBeRecorded(t *testing.T) {
 
 // A replay that cannot be decoded, or has no response, is an error and never a zero
 // value.
-func TestDoReplayThatIsNoValue(t *testing.T) {
+func TestDoReturnsErrReplayForAnUndecodableResponse(t *testing.T) {
 	t.Parallel()
 	_, nw := newClusterAndNetwork()
 	c := newClient(t, nw)
@@ -525,7 +525,7 @@ func TestDoReplayThatIsNoValue(t *testing.T) {
 }
 
 // Unbound releases the key for any request, NotStarted only for the same one.
-func TestDoUnbound(t *testing.T) {
+func TestDoUnboundReleasesTheKeyForAnyRequest(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		mark func(error) error
@@ -549,7 +549,7 @@ func TestDoUnbound(t *testing.T) {
 }
 
 // A run can set how long its outcome is replayed, even for a failure.
-func TestDoSetTTL(t *testing.T) {
+func TestDoLetsTheRunSetItsOutcomesTTL(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		give      error

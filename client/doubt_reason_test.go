@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestDo_ReasonOfADoubt(t *testing.T) {
+func TestDo_DoubtReasonHasTheErrorsTypeButNotItsText(t *testing.T) {
 	t.Parallel()
 	secret := &fs.PathError{Op: "open", Path: "card-4242", Err: fs.ErrPermission}
 	for want, cause := range map[string]error{

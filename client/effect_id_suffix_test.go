@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestEffectIDWith(t *testing.T) {
+func TestEffectIDWithAppendsASuffixOrFailsWithoutAnID(t *testing.T) {
 	t.Parallel()
 	c := oncedtest.New(t).Client()
 	for _, suffix := range []string{"", "-charge"} {

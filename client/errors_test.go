@@ -11,7 +11,7 @@ import (
 
 // errors.Is finds every code, and errors.As its details. A refused call is repeated
 // only if waiting helps.
-func TestRefusals(t *testing.T) {
+func TestRefusalsMapToTypedErrorsAndAreNotRetried(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[idem.Code]error{
 		"idempotency_key_missing": client.ErrKeyMissing, "idempotency_key_invalid": client.ErrKeyInvalid,

@@ -103,7 +103,7 @@ func TestNewMachinesAreDiscovered(t *testing.T) {
 
 // Discovery asks for the members after the first call and when they have changed, not
 // with every call. If it fails, calls still work.
-func TestDiscoveryIsRare(t *testing.T) {
+func TestDiscoveryIsNotRepeatedForEveryCall(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()
@@ -211,7 +211,7 @@ func TestFailOverIsStickyAndImmediate(t *testing.T) {
 
 // The next call prefers the node that responded, in whatever order the last call got
 // there.
-func TestTheNodeThatRespondedIsKept(t *testing.T) {
+func TestNextCallPrefersTheNodeThatResponded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()

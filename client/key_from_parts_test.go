@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestKeyOf(t *testing.T) {
+func TestKeyOfJoinsPartsAndRejectsInvalidOnes(t *testing.T) {
 	t.Parallel()
 	for parts, want := range map[[2]string]string{
 		{"order", "0001"}:        "order:0001",

@@ -64,7 +64,7 @@ func (f *clientFleet) writeForSeconds(n int) (last []string, counts map[string]i
 	return last, counts
 }
 
-func TestClientsSpreadFromACrowdedLeaderAndStay(t *testing.T) {
+func TestClientsMoveFromACrowdedLeaderToFollowersAndStay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newClientFleet(t, 90, client.WithEndpoints("n1"))
@@ -101,7 +101,7 @@ func TestClientsSpreadFromACrowdedLeaderAndStay(t *testing.T) {
 	})
 }
 
-func TestWhoDoesNotSpread(t *testing.T) {
+func TestClientsStayAtACrowdedLeaderWithoutNearFollowers(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		given     string
@@ -181,7 +181,7 @@ func TestACrowdedNodeGetsNoRetriesAndNoSecondRequest(t *testing.T) {
 	})
 }
 
-func TestACrowdedLeaderIsNotFollowed(t *testing.T) {
+func TestClientDoesNotSwitchToACrowdedLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newClientFleet(t, 1, client.WithEndpoints("n2"))

@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/client"
 )
 
-func TestAHangingLeaderIsLeftOnceItIsReplaced(t *testing.T) {
+func TestCallsFailOverOnceAHungLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	for name, opts := range map[string][]client.Option{
 		"own transport": nil,
@@ -40,7 +40,7 @@ func TestAHangingLeaderIsLeftOnceItIsReplaced(t *testing.T) {
 	}
 }
 
-func TestACrowdedLeaderThatHangsIsLeftOnceItIsReplaced(t *testing.T) {
+func TestCallsFailOverOnceAHungCrowdedLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		nw, _, leader := newNetworkWithLeader(t)

@@ -56,7 +56,7 @@ func writeAndCountByHost(t *testing.T, nw *fakeNetwork, c *client.Client) map[st
 	return tries
 }
 
-func TestWhereWritesGo(t *testing.T) {
+func TestWritesGoToTheLeaderIfItIsDirectlyReachable(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		given  []string
@@ -97,7 +97,7 @@ func TestWhereWritesGo(t *testing.T) {
 	}
 }
 
-func TestLeaderMovesAndFails(t *testing.T) {
+func TestWritesFollowANewLeaderAndAvoidASilentOne(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		nw, c, leader := newNetworkWithLeader(t, client.WithEndpoints("n2"))

@@ -52,7 +52,7 @@ func TestLeaseCountsFromSending(t *testing.T) {
 
 // If the first response to a claim was lost, the lease counts from the try that got
 // a response, because the node renewed the lease after that try was sent.
-func TestLeaseAfterALostReply(t *testing.T) {
+func TestLeaseCountsFromTheRetryAfterALostResponse(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()

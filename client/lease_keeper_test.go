@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestDo_OutlastLease(t *testing.T) {
+func TestDo_OutlastLeaseKeepsTheRunAliveThroughAnOutage(t *testing.T) {
 	for name, c := range map[string]struct {
 		redriveFor time.Duration
 		opts       []client.DoOption
@@ -43,7 +43,7 @@ func TestDo_OutlastLease(t *testing.T) {
 	}
 }
 
-func TestALateRenewalGetsARealTry(t *testing.T) {
+func TestLeaseRenewalIsTriedEvenAfterTheLeaseHasEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
 		nw.faultFor = func(sentRequest, int) netFault { return netFault{requestDelay: 20 * time.Millisecond} }
@@ -94,7 +94,7 @@ func TestDoRenewsTheLease(t *testing.T) {
 
 // An effect starts in the first 80 % of the lease. If necessary, the lease is extended
 // first.
-func TestDoExtendsBeforeALateStart(t *testing.T) {
+func TestDoExtendsTheLeaseBeforeALateStart(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		delay   time.Duration
@@ -170,7 +170,7 @@ func TestDoExtendsBeforeALateStart(t *testing.T) {
 // A lease that cannot be renewed is lost when it ends by the client's own clock. The
 // context of the run ends with that cause, and the caller is told. The outcome is
 // recorded all the same if nobody else has claimed the key.
-func TestDoLosesTheLease(t *testing.T) {
+func TestDoCancelsTheRunWhenItsLeaseIsLost(t *testing.T) {
 	t.Parallel()
 	t.Run("the cluster is unavailable", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {

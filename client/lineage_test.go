@@ -76,7 +76,7 @@ func TestAnotherClusterAtAnOldAddressRunsNothing(t *testing.T) {
 	}
 }
 
-func TestAGivenLineage(t *testing.T) {
+func TestConfiguredLineageRejectsOtherClusters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()
 		installNewCluster(nw, "second", "n1", "n2", "n3")
@@ -100,7 +100,7 @@ func TestAGivenLineage(t *testing.T) {
 // A node that was left behind when its cluster was restored still responds, and grants
 // keys that the cluster grants, too. Once the client has got a response of the restored
 // cluster, it ignores that node.
-func TestLeftBehindNodesDoNotCount(t *testing.T) {
+func TestClientIgnoresNodesFromBeforeARestore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		now, before := newMemoryCluster(), newMemoryCluster()

@@ -15,7 +15,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestWithEnvironment(t *testing.T) {
+func TestWithEnvironmentReadsEndpointsAPITokenAndCA(t *testing.T) {
 	cluster, shown := oncedtest.New(t), make(chan string, 1)
 	node := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		shown <- r.Header.Get("Authorization")
@@ -61,7 +61,7 @@ func TestWithEnvironment(t *testing.T) {
 	}
 }
 
-func TestIgnoredNamespaceVariable(t *testing.T) {
+func TestNamespaceEnvVariableIsIgnoredWithAWarning(t *testing.T) {
 	for _, c := range []struct {
 		variable string
 		options  []client.Option

@@ -57,7 +57,7 @@ func (o *outageFixture) endOutageAndFlush(t *testing.T) {
 
 var errDeclined = client.Failed("declined", errors.New("no funds"))
 
-func TestOutcomesOutlastAnOutage(t *testing.T) {
+func TestQueuedOutcomesAreRecordedAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
 		o.startOutageDuringRuns(t, "paid", nil, errDeclined, client.NotStarted(nil))
@@ -78,7 +78,7 @@ func TestOutcomesOutlastAnOutage(t *testing.T) {
 	})
 }
 
-func TestAfterARestoreOnlyCommitsAreSent(t *testing.T) {
+func TestOnlyQueuedCommitsAreSentAfterARestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
 		o.startOutageDuringRuns(t, "paid", errDeclined, nil)
@@ -94,7 +94,7 @@ func TestAfterARestoreOnlyCommitsAreSent(t *testing.T) {
 	})
 }
 
-func TestAKeptOutcomeThatIsRefusedIsLogged(t *testing.T) {
+func TestQueuedOutcomeThatIsRefusedIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
 		o.startOutageDuringRuns(t, "paid", nil)
@@ -106,7 +106,7 @@ func TestAKeptOutcomeThatIsRefusedIsLogged(t *testing.T) {
 	})
 }
 
-func TestOutcomesOutlastARevokedToken(t *testing.T) {
+func TestQueuedOutcomesAreRetriedAfterUnauthorized(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
 		for i, result := range []error{nil, errDeclined} {
@@ -125,7 +125,7 @@ func TestOutcomesOutlastARevokedToken(t *testing.T) {
 	})
 }
 
-func TestClosingLogsWhatIsNotRecorded(t *testing.T) {
+func TestCloseLogsUnrecordedOutcomes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
 		o.startOutageDuringRuns(t, "paid", nil, errDeclined)
@@ -141,7 +141,7 @@ func TestClosingLogsWhatIsNotRecorded(t *testing.T) {
 	})
 }
 
-func TestBeyondTheBoundResponsesAreDroppedAndVerdictsKept(t *testing.T) {
+func TestFullOutcomeQueueDropsResponsesButKeepsVerdicts(t *testing.T) {
 	client.SetMaxUnrecordedBytes(t, 2500)
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)

@@ -11,7 +11,7 @@ import (
 
 // How the responses of a service are interpreted. Everything that is not listed is
 // unknown.
-func TestQuestion(t *testing.T) {
+func TestHTTPProbe_MapsResponsesToVerdicts(t *testing.T) {
 	t.Parallel()
 	statuses := []client.StatusVerdict{{Status: 404, Verdict: "not_applied"}, {Status: 206, Verdict: "committed"}}
 	for _, c := range []struct {
@@ -62,7 +62,7 @@ func TestQuestion(t *testing.T) {
 // A proxy responds for a service that is down, and a cache returns a response from before
 // the order was placed. To believe either would release a key whose request has taken
 // effect.
-func TestQuestion_OthersRespond(t *testing.T) {
+func TestHTTPProbe_DistrustsProxyPagesAndCachedResponses(t *testing.T) {
 	t.Parallel()
 	const page = "<p>We are back soon"
 	for _, c := range []struct {
@@ -92,7 +92,7 @@ func TestQuestion_OthersRespond(t *testing.T) {
 }
 
 // If the body has a verdict, the mapping of the status does not matter.
-func TestQuestion_VerdictBeforeStatus(t *testing.T) {
+func TestHTTPProbe_VerdictInTheBodyOverridesTheStatus(t *testing.T) {
 	t.Parallel()
 	for body, verdict := range map[string]string{
 		`{"verdict":"unknown"}`:                  "unknown",
@@ -116,7 +116,7 @@ func TestQuestion_VerdictBeforeStatus(t *testing.T) {
 
 // The response is shown on a terminal, which interprets control characters, and it may
 // contain text from customers.
-func TestQuestion_SaidIsText(t *testing.T) {
+func TestHTTPProbe_SanitizesAndTruncatesTheResponseText(t *testing.T) {
 	t.Parallel()
 	q := client.Question{URL: "http://shop/orders/7", Transport: roundTripperFunc(func(*http.Request) (*http.Response, error) {
 		return &http.Response{StatusCode: 200, Body: io.NopCloser(strings.NewReader("not paid\x1b[2K\r\n\tpäid\xff" + strings.Repeat("x", 1<<19)))}, nil

@@ -24,7 +24,7 @@ func probeReturning(f client.Finding, err error) *client.Probe {
 
 // Which responses settle a key depends on what its holder has reported, and how long ago.
 // A key that is released too early is executed twice.
-func TestProbe_Rules(t *testing.T) {
+func TestProbe_ResolvesByVerdictAndAgeOfTheDoubt(t *testing.T) {
 	t.Parallel()
 	const unknown = "uncertain"
 	for name, c := range map[string]struct {
@@ -75,7 +75,7 @@ func TestProbe_Rules(t *testing.T) {
 // Log time can advance by minutes in a moment when the nodes' clocks are corrected, and
 // a restored cluster may have forgotten an attempt after the doubt. In both cases the
 // request may still be in progress.
-func TestProbe_DoubtIsAgedByOwnClock(t *testing.T) {
+func TestProbe_MeasuresDoubtAgeByTheClientsClock(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		after   time.Duration
@@ -116,7 +116,7 @@ func TestProbe_DoubtIsAgedByOwnClock(t *testing.T) {
 
 // The service is not asked about a key that somebody holds. If the holder has stopped,
 // the key is not released before the lease ends.
-func TestProbe_NeverWhileHeld(t *testing.T) {
+func TestProbe_LeavesAKeyAloneWhileItsLeaseRuns(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -140,7 +140,7 @@ func TestProbe_NeverWhileHeld(t *testing.T) {
 
 // The first attempt failed, the key was released, and the second attempt is in
 // progress. The service still returns the outcome of the first.
-func TestProbe_FailedBefore(t *testing.T) {
+func TestProbe_WaitsIfAFailureMayBeOfAnEarlierAttempt(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -164,7 +164,7 @@ func TestProbe_FailedBefore(t *testing.T) {
 
 // A response about one attempt does not settle a later one that started while the
 // service was asked.
-func TestProbe_ResolvesTheAttemptItRead(t *testing.T) {
+func TestProbe_DoesNotResolveALaterAttempt(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -191,7 +191,7 @@ func TestProbe_ResolvesTheAttemptItRead(t *testing.T) {
 
 // A run that does not know its outcome gets it from its probe. So does a caller whose
 // key was left behind by a holder that died.
-func TestDoProbe(t *testing.T) {
+func TestDoProbe_ResolvesAnUncertainKey(t *testing.T) {
 	t.Parallel()
 	committed := client.Finding{Verdict: "committed", Response: jsontext.Value("7")}
 	synctest.Test(t, func(t *testing.T) {
@@ -231,7 +231,7 @@ func TestDoProbe(t *testing.T) {
 
 // While the service was asked, the key was released and another customer's request was
 // executed with it. The first caller must not get that outcome.
-func TestDoProbe_AnotherAttemptsOutcome(t *testing.T) {
+func TestDoProbe_NeverReturnsAnotherAttemptsOutcome(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()
@@ -259,7 +259,7 @@ func TestDoProbe_AnotherAttemptsOutcome(t *testing.T) {
 
 // If the service never responds, or the credentials do not allow to settle, the call
 // does not take longer than its wait.
-func TestDoProbe_Patience(t *testing.T) {
+func TestDoProbe_GivesUpOnASilentServiceOrMissingRole(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		wait  time.Duration
@@ -297,7 +297,7 @@ func TestDoProbe_Patience(t *testing.T) {
 
 // If the work has ended, that is recorded, whatever else the service says, and
 // whoever asks.
-func TestProbe_FactsAreRecorded(t *testing.T) {
+func TestProbe_RecordsTheVerdictDespiteMalformedDetails(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ actor, response, code string }{
 		"half a character": {"shop", `"\ud800"`, "declined"},

@@ -30,7 +30,7 @@ type basketRequest struct {
 	Tags   map[string]any         `json:"tags"`
 }
 
-func TestDo_AfterADeploy(t *testing.T) {
+func TestDo_RecognisesARetryAfterADeployAddsFields(t *testing.T) {
 	type object = map[string]any
 	// Three deploys have added Source, coupon and gift, none of them at the end.
 	before := object{"amount": 10, "note": "", "lines": []object{{"sku": "a"}, {"sku": "b"}}, "stores": object{"x": object{"sku": "c"}}, "tags": object{}}
@@ -94,7 +94,7 @@ func (c clusterFailingRecordReads) RoundTrip(r *http.Request) (*http.Response, e
 	return c.Cluster.RoundTrip(r)
 }
 
-func TestDo_ConflictThatCannotBeChecked(t *testing.T) {
+func TestDo_UnverifiableConflictDoesNotFailOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := oncedtest.New(t)
 		on := cluster.Client(client.WithTransport(clusterFailingRecordReads{cluster}))

@@ -97,7 +97,7 @@ func TestRequest_WarningNamesTheHiddenField(t *testing.T) {
 	}
 }
 
-func TestRequest_HiddenParts(t *testing.T) {
+func TestRequest_WarnsOnceAboutUnhashedFields(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		request  any

@@ -35,7 +35,7 @@ type (
 	}
 )
 
-func TestDo_AddedFields(t *testing.T) {
+func TestDo_AddedFieldsDecidesIfANewFieldConflicts(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		added    []string
@@ -89,7 +89,7 @@ func randomRequest(r *rand.Rand) any {
 
 // Two different requests with one key: the second gets a conflict or a warning. The one exception
 // is in "What a guard cannot see": values of different types that have the same JSON.
-func TestDo_OtherWorkNeverPassesInSilence(t *testing.T) {
+func TestDo_DifferentRequestGetsAConflictOrAWarning(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -156,8 +156,8 @@ func toJSONTree(v any) (tree any) {
 	return tree
 }
 
-// BenchmarkDo_Order measures a call without a conflict, whose request has 100 lines.
-func BenchmarkDo_Order(b *testing.B) {
+// BenchmarkDo_LargeRequest measures a call without a conflict, whose request has 100 lines.
+func BenchmarkDo_LargeRequest(b *testing.B) {
 	by := oncedtest.New(b).Client()
 	call := client.Call{Key: "order-7001", Request: &basketRequest{Amount: 10, Lines: make([]basketLine, 100), Tags: map[string]any{"vip": true}}}
 	b.ReportAllocs()

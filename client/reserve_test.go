@@ -11,7 +11,7 @@ import (
 
 // Only callers with the credentials of the first call get the outcome. Credentials
 // never decide who may execute.
-func TestOtherCredentials(t *testing.T) {
+func TestCallerWithOtherCredentialsGetsNoReplay(t *testing.T) {
 	t.Parallel()
 	_, nw := newClusterAndNetwork()
 	c := newClient(t, nw)
@@ -29,7 +29,7 @@ func TestOtherCredentials(t *testing.T) {
 
 // When the caller rule has changed, a key that was formed by the old rule is refused,
 // and work that was done under the former name is not repeated.
-func TestCallerRuleChanges(t *testing.T) {
+func TestFormerKeyIsReplayedAfterTheCallerRuleChanges(t *testing.T) {
 	t.Parallel()
 	mc, nw := newClusterAndNetwork()
 	c := newClient(t, nw)
@@ -59,7 +59,7 @@ func TestCallerRuleChanges(t *testing.T) {
 }
 
 // A 2xx response that does not grant this key to this attempt starts no run.
-func TestGrantForAnotherIsNone(t *testing.T) {
+func TestReserveRejectsMismatchedOrIncompleteGrants(t *testing.T) {
 	t.Parallel()
 	for name, body := range map[string]string{
 		"another attempt": `{"outcome":"reserved","token":"7","attemptId":"another-attempt-0001","attempt":1,"leaseRemaining":"30s","record":{"key":"order-0001"}}`,
@@ -86,7 +86,7 @@ func TestGrantForAnotherIsNone(t *testing.T) {
 
 // A wait that is longer than a node allows is split, and ends with the outcome of the
 // first attempt.
-func TestWaitInParts(t *testing.T) {
+func TestLongWaitIsSplitIntoSeveralReserves(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()
@@ -126,7 +126,7 @@ func TestWaitInParts(t *testing.T) {
 
 // When the wait has passed, the call returns in_flight, also within the budget of the
 // context.
-func TestWaitIsOver(t *testing.T) {
+func TestReserveReturnsInFlightWhenItsWaitEnds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()
@@ -149,7 +149,7 @@ func TestWaitIsOver(t *testing.T) {
 }
 
 // If a node disappears while a call waits there, only a part of the wait is lost.
-func TestWaitAtANodeThatVanishes(t *testing.T) {
+func TestWaitingReserveFailsOverFromASilentNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()

@@ -65,7 +65,7 @@ type (
 
 func (maskedString) MarshalText() ([]byte, error) { return []byte("***"), nil }
 
-func TestResult_Equal(t *testing.T) {
+func TestResult_IsReplayedUnchangedForSupportedTypes(t *testing.T) {
 	t.Parallel()
 	type octet byte
 	type inner struct{ N int }
@@ -117,7 +117,7 @@ func TestResult_Equal(t *testing.T) {
 	assertReplaysAs(t, json.RawMessage(`{"id":"a"}`), partlyExportedStruct{ID: "a"}, "", "")
 }
 
-func TestResult_Warnings(t *testing.T) {
+func TestResult_WarnsIfAReplayWouldDiffer(t *testing.T) {
 	t.Parallel()
 	assertReplaysAs(t, []partlyExportedStruct{{"a", 5}}, []partlyExportedStruct{{"a", 0}}, "", "result[].cents is not exported")
 	assertReplaysAs(t, map[string]unexportedOnlyStruct{"a": {1}}, map[string]unexportedOnlyStruct{"a": {}}, "", "tries is not exported")

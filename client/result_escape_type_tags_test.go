@@ -8,7 +8,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-func FuzzTags(f *testing.F) {
+func FuzzTypeTagEscapingRoundTrips(f *testing.F) {
 	for _, s := range []string{
 		`"$onced"`, `[1, {"$onced": 1} ,{}]`, `{"$onced":"object","value":{"$onced":"object","value":{}}}`,
 		`{"a":{"$onced":null},"b":1.50}`,

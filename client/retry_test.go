@@ -15,7 +15,7 @@ import (
 
 // TestB37: the response to a reserve is lost after it was applied. Repeating it with the
 // same attemptId returns the same claim.
-func TestB37_LostReplyOfReserve(t *testing.T) {
+func TestB37_ReserveResumesItsClaimAfterALostResponse(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -38,7 +38,7 @@ func TestB37_LostReplyOfReserve(t *testing.T) {
 
 // TestB37: the response to a commit is lost after it was applied. Repeating it with the
 // same token settles nothing again, and is successful.
-func TestB37_LostReplyOfCommit(t *testing.T) {
+func TestB37_CommitSettlesOnceAfterALostResponse(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -61,7 +61,7 @@ func TestB37_LostReplyOfCommit(t *testing.T) {
 // If the response to a release is lost and another attempt has claimed the key when it is
 // repeated, the release was successful. TestB46: any other release with an old token is
 // refused, and the new claim remains.
-func TestB46_ReleaseRepeatedAfterAnotherClaim(t *testing.T) {
+func TestB46_RepeatedReleaseLeavesANewerClaimAlone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -117,7 +117,7 @@ func TestRetryAfterIsObeyed(t *testing.T) {
 }
 
 // A call whose budget ends before any node may be asked again returns at once.
-func TestRetryAfterBeyondTheBudget(t *testing.T) {
+func TestRetryAfterBeyondTheBudgetFailsAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -135,7 +135,7 @@ func TestRetryAfterBeyondTheBudget(t *testing.T) {
 }
 
 // The pauses between rounds are spread over the whole range up to their limit.
-func TestFullJitter(t *testing.T) {
+func TestRetryPausesUseFullJitter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()
@@ -167,7 +167,7 @@ func TestFullJitter(t *testing.T) {
 
 // The budget is the deadline of the context, or else that of the client. One silent
 // node does not use it up.
-func TestBudget(t *testing.T) {
+func TestCallSharesItsTimeBudgetAmongNodes(t *testing.T) {
 	t.Parallel()
 	t.Run("of the client", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -251,7 +251,7 @@ func TestBudget(t *testing.T) {
 }
 
 // If the result of one try is unknown, it stays unknown, whatever the other tries get.
-func TestUnknownStaysUnknown(t *testing.T) {
+func TestAppliedStaysUnknownAfterLaterTriesAreRefused(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
@@ -280,7 +280,7 @@ func TestUnknownStaysUnknown(t *testing.T) {
 
 // net/http must not be able to repeat a call itself: the key is only in the body, and
 // the body can be read only once.
-func TestBodiesAreSentByOurLoopAlone(t *testing.T) {
+func TestNetHTTPCannotRetryRequestsByItself(t *testing.T) {
 	t.Parallel()
 	mc, _ := newClusterAndNetwork()
 	h := mc.nodeHandler("n1")

@@ -12,7 +12,7 @@ import (
 )
 
 // The calls of a holder and of others, with their responses.
-func TestCalls(t *testing.T) {
+func TestEachLowLevelCallReturnsItsOutcomeOrError(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()
@@ -109,7 +109,7 @@ func TestCalls(t *testing.T) {
 
 // If a settlement is too large, it is repeated without its response. The outcome is
 // recorded, and says that the response was omitted.
-func TestTooLargeIsSettledWithoutItsResponse(t *testing.T) {
+func TestOversizedSettlementIsSentWithoutItsResponse(t *testing.T) {
 	t.Parallel()
 	const answer = `{"outcome":"OUTCOME","record":{"key":"order-0001","status":"committed","responseOmitted":true}}`
 	for name, test := range map[string]struct {

@@ -92,7 +92,7 @@ func (l *limitedCapacityCluster) doTimedWork(call client.Call, takes time.Durati
 	return err
 }
 
-func TestAStallMakesLargerRequestsAndNotMore(t *testing.T) {
+func TestStalledClusterGetsLargerBatchesNotMoreRequests(t *testing.T) {
 	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
 		l.deciding <- struct{}{}
 		time.AfterFunc(1500*ms, func() { nodetest.Receive(t, l.deciding) })
@@ -131,7 +131,7 @@ func TestOnlyAClusterThatStaysSlowGetsMoreConnections(t *testing.T) {
 
 // The pauses between retries are random, so the count varies by a tenth. Each bound lies midway between
 // the fewest operations with the window and the most without it.
-func TestASurgeCostsOnlyItsExcess(t *testing.T) {
+func TestThroughputHoldsUpUnderOverload(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -161,7 +161,7 @@ func TestAClusterThatIsOnlySlowIsNotThrottled(t *testing.T) {
 	})
 }
 
-func TestACallThatIsCrowdedOutDoesNotFailOpen(t *testing.T) {
+func TestCallThatTimesOutInTheClientQueueDoesNotFailOpen(t *testing.T) {
 	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
 		l.decisionTime.Store(int64(100 * ms))
 		done := callAtIntervals(400, 0, func(i int) error {
@@ -177,7 +177,7 @@ func TestACallThatIsCrowdedOutDoesNotFailOpen(t *testing.T) {
 	}, client.WithoutBatching())
 }
 
-func TestABurstQueuesUntilItsDeadline(t *testing.T) {
+func TestBurstOfCallsQueuesAndSucceedsOverFewConnections(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -231,7 +231,7 @@ func TestManyDuplicatesWaitOverFewConnections(t *testing.T) {
 	})
 }
 
-func TestOutcomesAndRenewalsPassClaimsThatHang(t *testing.T) {
+func TestHungClaimsDoNotDelayCommitsAndRenewals(t *testing.T) {
 	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
 		claim := mustReserve(t, l.c, key)
 		l.nw.faultFor = func(s sentRequest, _ int) netFault {
@@ -250,7 +250,7 @@ func TestOutcomesAndRenewalsPassClaimsThatHang(t *testing.T) {
 	})
 }
 
-func TestHurriedCallsLeaveTheOthersAlone(t *testing.T) {
+func TestCallsWithShortDeadlinesDoNotSlowOtherCalls(t *testing.T) {
 	for name, c := range map[string]struct {
 		namespace         string
 		distance, hurried time.Duration

@@ -61,7 +61,7 @@ func (s *panickingSpan) SpanContext() trace.SpanContext {
 
 var installPanickingTracer = sync.OnceFunc(func() { otel.SetTracerProvider(panickingTracerProvider{}) })
 
-func TestATracerChangesNoResult(t *testing.T) {
+func TestPanickingTracerDoesNotChangeResults(t *testing.T) {
 	t.Parallel()
 	installPanickingTracer()
 	for _, method := range []string{"Start", "IsRecording", "SetAttributes", "SetStatus", "AddLink", "SpanContext", "End"} {

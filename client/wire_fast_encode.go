@@ -7,7 +7,7 @@ import (
 )
 
 // fastJSONWriter writes the usual reserve and commit without reflection, with the same bytes
-// as the JSON library (TestFastEncodeBody).
+// as the JSON library (TestFastEncodeBodyMatchesTheJSONLibrary).
 type fastJSONWriter struct {
 	b   []byte
 	bad bool

@@ -12,7 +12,7 @@ import (
 )
 
 // Each field is set in turn, so that one that is added later cannot be forgotten.
-func TestFastEncodeBody(t *testing.T) {
+func TestFastEncodeBodyMatchesTheJSONLibrary(t *testing.T) {
 	t.Parallel()
 	samples := []any{
 		"a <b>", `"`, `\`, "\n", "é", "\xff", new(""), new("x"), true, uint32(7), int64(-7), new(uint64(7)),

@@ -59,14 +59,14 @@ func testEntriesWaitForAnUnreachableFollower(t *testing.T) {
 	c.awaitSameState()
 }
 
-// TestEntriesDoNotOutwaitTheLeadership checks that the wait ends when the node no
+// TestAppendEntriesStopsWaitingWhenLeadershipEnds checks that the wait ends when the node no
 // longer leads.
-func TestEntriesDoNotOutwaitTheLeadership(t *testing.T) {
+func TestAppendEntriesStopsWaitingWhenLeadershipEnds(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testEntriesDoNotOutwaitTheLeadership)
+	inVirtualTime(t, testAppendEntriesStopsWaitingWhenLeadershipEnds)
 }
 
-func testEntriesDoNotOutwaitTheLeadership(t *testing.T) {
+func testAppendEntriesStopsWaitingWhenLeadershipEnds(t *testing.T) {
 	c := startTestCluster(t, 3, "", nil)
 	leader := c.leaderIndex()
 	r := c.nodes[leader].raft.Load()
@@ -105,10 +105,10 @@ func (l slowLogStore) StoreLogs(logs []*raft.Log) error {
 	return l.LogStore.StoreLogs(logs)
 }
 
-// TestAnEntryTakesOneWrite checks that leader and followers write an entry at the
+// TestLeaderAndFollowersWriteAnEntryInParallel checks that leader and followers write an entry at the
 // same time, and that raft's own call does not send it again. So a decision takes
 // one write and a message each way, not two writes.
-func TestAnEntryTakesOneWrite(t *testing.T) {
+func TestLeaderAndFollowersWriteAnEntryInParallel(t *testing.T) {
 	t.Parallel()
 	const write = 40 * time.Millisecond
 	takes := new(atomic.Int64)
@@ -149,18 +149,18 @@ func (c *testCluster) awaitLogReplicated(leader *Node) (last uint64) {
 	return last
 }
 
-// TestAnEntryAheadOfALostWrite blocks the leader's log for good. The followers
+// TestFollowersCommitAnEntryWhileTheLeadersWriteHangs blocks the leader's log for good. The followers
 // already have the entry, and decide it without the leader. Its proposer gets one
 // answer, and the key one holder.
-func TestAnEntryAheadOfALostWrite(t *testing.T) {
+func TestFollowersCommitAnEntryWhileTheLeadersWriteHangs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	inVirtualTime(t, testAnEntryAheadOfALostWrite)
+	inVirtualTime(t, testFollowersCommitAnEntryWhileTheLeadersWriteHangs)
 }
 
-func testAnEntryAheadOfALostWrite(t *testing.T) {
+func testFollowersCommitAnEntryWhileTheLeadersWriteHangs(t *testing.T) {
 	c, was, g := startClusterWithBlockableLog(t)
 	n := c.nodes[was]
 	reserveAndCommit(t, n, "before-the-hang")

@@ -111,9 +111,9 @@ func BenchmarkLocalReplay(b *testing.B) {
 	}
 }
 
-// BenchmarkRelay encodes and decodes the messages between a follower and the leader
+// BenchmarkForwardedBatchEncoding encodes and decodes the messages between a follower and the leader
 // about a full batch. One operation is one command there and back.
-func BenchmarkRelay(b *testing.B) {
+func BenchmarkForwardedBatchEncoding(b *testing.B) {
 	for _, size := range []int{1, 32, maxForwardCommands} {
 		b.Run(fmt.Sprintf("commands=%d", size), func(b *testing.B) {
 			req := &peerpb.Propose{BudgetUs: 5_000_000}
@@ -155,8 +155,8 @@ func BenchmarkRelay(b *testing.B) {
 	}
 }
 
-// BenchmarkQueueOfFew pushes and takes a claim and an outcome, as a node with few callers does.
-func BenchmarkQueueOfFew(b *testing.B) {
+// BenchmarkQueueWithFewCallers pushes and takes a claim and an outcome, as a node with few callers does.
+func BenchmarkQueueWithFewCallers(b *testing.B) {
 	proposals := []*proposal{reserveProposal(b.Context(), "order-1"), newProposal(b.Context(), []*fsm.Command{commitCmd("order-2", 1)})}
 	q := newFairProposalQueue(maxQueuedCommands)
 	var batch []*proposal

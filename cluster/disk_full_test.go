@@ -62,7 +62,7 @@ func TestAFollowerWhoseDiskWasFullGetsOnlyWhatItMissed(t *testing.T) {
 }
 
 // raft is told of a success that did not happen, so it must find no entry to count.
-func TestRefusedEntriesCountForNothing(t *testing.T) {
+func TestEntriesRefusedByAFullDiskDoNotCountForQuorum(t *testing.T) {
 	t.Parallel()
 	withSimCluster(t, func(t *testing.T, s *simCluster) {
 		leader, others := s.leaderAndFollowers()
@@ -96,7 +96,7 @@ func TestRefusedEntriesCountForNothing(t *testing.T) {
 	})
 }
 
-func TestAFullNodeThatNeedsASnapshotDoesNotCountForADeletion(t *testing.T) {
+func TestNamespaceDeletionFailsIfQuorumNeedsAFullStaleNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -213,15 +213,15 @@ func (d fullDiskLogStore) StoreLogs(logs []*raft.Log) error {
 // B33: a leader with a full disk steps down, the others serve, and the node returns
 // once there is space (vault#3725, etcd#3068). What it failed to write is never
 // reported as done.
-func TestB33_FullDiskOfTheLeader(t *testing.T) {
+func TestB33_ALeaderWithAFullDiskStepsDown(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	inVirtualTime(t, testB33_FullDiskOfTheLeader)
+	inVirtualTime(t, testB33_ALeaderWithAFullDiskStepsDown)
 }
 
-func testB33_FullDiskOfTheLeader(t *testing.T) {
+func testB33_ALeaderWithAFullDiskStepsDown(t *testing.T) {
 	full := map[string]*atomic.Bool{"n1": {}, "n2": {}, "n3": {}}
 	c := startTestCluster(t, 3, "", func(cfg *Config) {
 		on := full[cfg.NodeID]

@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestTheWarningOfASnapshotLastsUntilTheNodeGetsFurther(t *testing.T) {
+func TestSnapshotSpaceWarningLastsUntilTheNodeAdvances(t *testing.T) {
 	var w snapshotDoesNotFitTracker
 	for i, step := range []struct {
 		lackedRoom bool
@@ -23,7 +23,7 @@ func TestTheWarningOfASnapshotLastsUntilTheNodeGetsFurther(t *testing.T) {
 	}
 }
 
-func TestShortDisksRefuseOnlyNewClaims(t *testing.T) {
+func TestLowDiskSpaceRefusesOnlyNewClaims(t *testing.T) {
 	t.Parallel()
 	withSimCluster(t, func(t *testing.T, s *simCluster) {
 		short := &storage.Space{Free: 90 << 20, Total: 1 << 30}

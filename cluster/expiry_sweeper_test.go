@@ -14,7 +14,7 @@ import (
 
 // However fast records become due, the backlog stays limited. A backlog that
 // appears at once is removed in small steps with long pauses.
-func TestSweepsKeepUp(t *testing.T) {
+func TestSweepsKeepTheExpiryBacklogBounded(t *testing.T) {
 	t.Parallel()
 	const each = 4 * time.Microsecond
 	for _, perSecond := range []int{0, 1_000, 20_000, 50_000} {
@@ -46,7 +46,7 @@ func TestSweepsKeepUp(t *testing.T) {
 
 // A sweep has as many records as fit into its time: fewer on a slow host. A single
 // delayed sweep does not stop the next ones.
-func TestSweepsFitTheirTime(t *testing.T) {
+func TestSweepsAreSizedToTheirTimeBudget(t *testing.T) {
 	t.Parallel()
 	p := newSweepThrottle(time.Time{})
 	for _, c := range []struct {

@@ -35,7 +35,7 @@ func TestALeaderThatNobodyReachesIsDropped(t *testing.T) {
 }
 
 // Nobody calls, and one follower has never been able to catch up.
-func TestAnIdleClusterDropsItsLeader(t *testing.T) {
+func TestAnIdleClusterDropsAnUnreachableLeader(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		fc.closePort(fc.leader)
 		fc.crash(fc.nthFollower(1))
@@ -66,7 +66,7 @@ func refuseForwardedCalls(n *Node) {
 	})
 }
 
-func TestOverloadExcusesALeaderOnlyWhileItApplies(t *testing.T) {
+func TestAnOverloadedLeaderStaysOnlyWhileItAppliesEntries(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		refuseForwardedCalls(fc.nodes[fc.leader])
 		fc.reserveNewKey(fc.nthFollower(1))
@@ -109,7 +109,7 @@ func TestStatusNamesAFollowerThatCannotForward(t *testing.T) {
 	})
 }
 
-func TestTwoOfFiveDropNoLeader(t *testing.T) {
+func TestAMinorityCannotDropTheLeader(t *testing.T) {
 	withFaultyCluster(t, 5, func(t *testing.T, fc *faultyCluster) {
 		fc.blockLink(fc.nthFollower(1), fc.leader)
 		fc.blockLink(fc.nthFollower(2), fc.leader)
@@ -119,7 +119,7 @@ func TestTwoOfFiveDropNoLeader(t *testing.T) {
 	})
 }
 
-func TestANodeOfAnEarlierReleaseCountsAsNo(t *testing.T) {
+func TestAnOlderReleaseCountsAgainstDroppingTheLeader(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		for _, n := range fc.nodes {
 			n.net.Serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
@@ -230,7 +230,7 @@ func TestADroppedLeaderIsAcceptedAgainWhenItIsNeeded(t *testing.T) {
 }
 
 // Every node refuses forwarded calls, so no leader is better than the last.
-func TestDropsThatDoNotHelpBecomeRarer(t *testing.T) {
+func TestLeaderDropsBackOffWhenTheyDoNotHelp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -254,7 +254,7 @@ func TestDropsThatDoNotHelpBecomeRarer(t *testing.T) {
 	})
 }
 
-func TestAReplayFromMemoryIsNoProof(t *testing.T) {
+func TestAReplayFromMemoryIsNotCountedAsWriteProgress(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		reserveAndCommit(t, fc.nodes[fc.leader], "old")
 		fc.awaitSameState()
@@ -268,7 +268,7 @@ func TestAReplayFromMemoryIsNoProof(t *testing.T) {
 }
 
 // Clients and lease holders work while one leader after the other loses its port.
-func TestSimulationWithClosedPorts(t *testing.T) {
+func TestSimulationLosesNothingWhenLeadersPortsClose(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

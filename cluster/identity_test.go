@@ -37,7 +37,7 @@ func assertHaltError(t testing.TB, err error, code int, what string) {
 	}
 }
 
-func TestIdentityIsKept(t *testing.T) {
+func TestIdentitySurvivesReopening(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	s := mustOpenIdentity(t, dir, "n1")
@@ -70,7 +70,7 @@ func TestIdentityIsKept(t *testing.T) {
 	}
 }
 
-func TestIdentityInMemory(t *testing.T) {
+func TestIdentityInMemoryIsUniqueAndUpdatable(t *testing.T) {
 	t.Parallel()
 	a, b := mustOpenIdentity(t, "", "n1"), mustOpenIdentity(t, "", "n1")
 	if a.get().Instance == b.get().Instance {
@@ -102,7 +102,7 @@ func TestIdentityUpdateWritesOnlyChanges(t *testing.T) {
 }
 
 // After a failed write the identity is unchanged, in memory, too.
-func TestIdentityUpdateFails(t *testing.T) {
+func TestIdentityIsUnchangedAfterAFailedWrite(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	s := mustOpenIdentity(t, dir, "n1")
@@ -115,7 +115,7 @@ func TestIdentityUpdateFails(t *testing.T) {
 	}
 }
 
-func TestIdentityRefusals(t *testing.T) {
+func TestIdentityRefusesForeignOrIncompleteData(t *testing.T) {
 	t.Parallel()
 	open := func(dir, id string) error {
 		_, err := openIdentity(dir, id, threeMembers, rand.Reader)
@@ -179,7 +179,7 @@ func TestIdentityRefusals(t *testing.T) {
 }
 
 // Each cut and each flipped bit of identity.json is refused or harmless.
-func TestIdentityDamage(t *testing.T) {
+func TestIdentityFileDamageIsDetected(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -55,7 +55,7 @@ func TestAKeyFilterBuildDoesNotYieldOnANodeThatIsBehind(t *testing.T) {
 	})
 }
 
-func TestANodeWithLittleMemoryWaitsForItsFilter(t *testing.T) {
+func TestALowMemoryFollowerIsNotReadyWithoutItsKeyFilter(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		records, limit int64

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestSlowDisksElect(t *testing.T) {
+func TestNodesWithSlowDisksStillElectALeader(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) { checkElectionOnSlowDisks(t, size) })
 	}

@@ -68,15 +68,15 @@ func (l *breakableLink) setDown(down bool) {
 // B10: one of three nodes is down, and the leader's link goes down and up. Pre-vote
 // must not keep the other two from agreeing on a leader (hashicorp/raft#605, #606,
 // #609).
-func TestB10_LeadersLinkBouncesWithANodeDown(t *testing.T) {
+func TestB10_TwoNodesElectAfterTheLeadersLinkFlaps(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	inVirtualTime(t, testB10_LeadersLinkBouncesWithANodeDown)
+	inVirtualTime(t, testB10_TwoNodesElectAfterTheLeadersLinkFlaps)
 }
 
-func testB10_LeadersLinkBouncesWithANodeDown(t *testing.T) {
+func testB10_TwoNodesElectAfterTheLeadersLinkFlaps(t *testing.T) {
 	links := map[string]*breakableLink{}
 	var mu sync.Mutex // guards links
 	c := startTestCluster(t, 3, "", func(cfg *Config) {
@@ -112,7 +112,7 @@ func testB10_LeadersLinkBouncesWithANodeDown(t *testing.T) {
 
 // B20: leadership that changes faster than a node can follow leaves no goroutine
 // behind and no lock held (nomad#6977, vault#8547).
-func TestB20_LeadershipFlaps(t *testing.T) { // not parallel: it counts goroutines
+func TestB20_FlappingLeadershipLeaksNoGoroutines(t *testing.T) { // not parallel: it counts goroutines
 	c := startTestCluster(t, 3, "", nil)
 	reserveAndCommit(t, c.nodes[0], "before-the-flaps")
 	before := runtime.NumGoroutine()
@@ -149,19 +149,19 @@ func TestB20_LeadershipFlaps(t *testing.T) { // not parallel: it counts goroutin
 	t.Logf("%d flaps", flaps)
 }
 
-// TestB04_HungDiskOfTheLeader blocks the leader's log under load. The others elect
+// TestB04_ALeaderWithAHungDiskIsReplaced blocks the leader's log under load. The others elect
 // another leader and go on. Once the disk is back, the node follows and agrees.
 // Without the silence of the stuck leader, its heartbeats would block the cluster
 // for as long as the disk hangs (hashicorp/raft#503).
-func TestB04_HungDiskOfTheLeader(t *testing.T) {
+func TestB04_ALeaderWithAHungDiskIsReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	inVirtualTime(t, testB04_HungDiskOfTheLeader)
+	inVirtualTime(t, testB04_ALeaderWithAHungDiskIsReplaced)
 }
 
-func testB04_HungDiskOfTheLeader(t *testing.T) {
+func testB04_ALeaderWithAHungDiskIsReplaced(t *testing.T) {
 	gates := map[string]*blockingGate{"n1": {}, "n2": {}, "n3": {}}
 	c := startTestCluster(t, 3, t.TempDir(), func(cfg *Config) {
 		g := gates[cfg.NodeID]

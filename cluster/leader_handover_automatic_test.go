@@ -146,7 +146,7 @@ func TestALeaderThatMustGoPrefersTheHealthierNode(t *testing.T) {
 }
 
 // The healthy follower has stopped taking entries, and no ping shows that yet.
-func TestTheNextRankTakesOverIfTheBestDoesNotConfirm(t *testing.T) {
+func TestHandoverFallsBackIfTheHealthiestNodeHangs(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		fc.setNodeConditions("well well tight")
 		fc.faults[fc.nthFollower(1)].applyGate.shut()
@@ -187,7 +187,7 @@ func TestASlowLeaderHandsOver(t *testing.T) {
 	}
 }
 
-func TestALeaderSaysThatItsDiskSilencedIt(t *testing.T) {
+func TestALeaderReportsSteppingDownForAStalledDisk(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		fc.nodes[fc.leader].store.Stalls.Add(1)
 		time.Sleep(2 * time.Second)

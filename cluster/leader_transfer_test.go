@@ -84,7 +84,7 @@ func contextCancelledAfter(d time.Duration) context.Context {
 	return ctx
 }
 
-func TestAMoveToAnUnhealthyNodeStopsNoWrite(t *testing.T) {
+func TestALeaderMoveToAnUnhealthyNodeBlocksNoWrite(t *testing.T) {
 	for name, x := range map[string]struct {
 		harm func(c *blockableCluster, i int)
 		says string
@@ -119,7 +119,7 @@ func TestAMoveToAnUnhealthyNodeStopsNoWrite(t *testing.T) {
 	}
 }
 
-func TestAStopHandsOverToTheNodeThatWorks(t *testing.T) {
+func TestAStoppingLeaderHandsOverToAReachableNode(t *testing.T) {
 	for _, next := range []int{1, 2} {
 		t.Run("", func(t *testing.T) {
 			withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
@@ -137,7 +137,7 @@ func TestAStopHandsOverToTheNodeThatWorks(t *testing.T) {
 }
 
 // The target stops responding after it has confirmed the entry.
-func TestATransferWithoutAResponseEndsSoon(t *testing.T) {
+func TestALeaderTransferToASilentNodeTimesOutSoon(t *testing.T) {
 	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
 		leader, to := c.nodes[c.leader], c.members[(c.leader+1)%3]
 		time.Sleep(time.Second)
@@ -152,7 +152,7 @@ func TestATransferWithoutAResponseEndsSoon(t *testing.T) {
 }
 
 // Two transfers to a paused node, past all checks, leave raft rejecting every entry.
-func TestALeaderThatIsStuckInATransferEndsItself(t *testing.T) {
+func TestALeaderThatIsStuckInATransferHalts(t *testing.T) {
 	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
 		leader, to := c.nodes[c.leader], c.members[(c.leader+1)%3]
 		// Now the next entry is sent twice, early and by raft, and both calls time out. That
@@ -179,7 +179,7 @@ func TestALeaderThatIsStuckInATransferEndsItself(t *testing.T) {
 }
 
 // A node has handed over, and leads again. None of its entries has had a result since.
-func TestATransferOfAnEarlierTermEndsNoLeader(t *testing.T) {
+func TestATransferOfAnEarlierTermDoesNotHaltTheLeader(t *testing.T) {
 	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
 		leader := c.nodes[c.leader]
 		time.Sleep(time.Minute) // the entries of the start are over
@@ -197,12 +197,12 @@ func TestATransferOfAnEarlierTermEndsNoLeader(t *testing.T) {
 
 // The node that was asked to move the leader knows who leads then. ("onced leader
 // move" ended with "no node leads now", every other time.)
-func TestMovedLeaderIsKnown(t *testing.T) {
+func TestMoveLeaderReturnsOnceTheNewLeaderIsKnown(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testMovedLeaderIsKnown)
+	inVirtualTime(t, testMoveLeaderReturnsOnceTheNewLeaderIsKnown)
 }
 
-func testMovedLeaderIsKnown(t *testing.T) {
+func testMoveLeaderReturnsOnceTheNewLeaderIsKnown(t *testing.T) {
 	c := startTestCluster(t, 3, "", nil)
 	for _, n := range c.nodes {
 		to := c.members[(c.leaderIndex()+1)%3].ID
@@ -216,10 +216,10 @@ func testMovedLeaderIsKnown(t *testing.T) {
 	}
 }
 
-// TestHandOverGap stops the leader gracefully, in virtual time, while calls arrive
+// TestAGracefulHandoverIsQuickAndFailsNoCall stops the leader gracefully, in virtual time, while calls arrive
 // through the other two nodes. No call fails, and none takes as long as an election
 // after a dead leader would.
-func TestHandOverGap(t *testing.T) {
+func TestAGracefulHandoverIsQuickAndFailsNoCall(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func TestTheLineageIsTheIDOfTheFirstFounding(t *testing.T) {
+func TestLineageStaysTheFirstClusterIDAcrossRestores(t *testing.T) {
 	t.Parallel()
 	m := fsm.New(fsm.NewMemory())
 	started := func() *Node { return &Node{cfg: Config{DataDir: "data"}, fsm: &raftFSM{machine: m}} }

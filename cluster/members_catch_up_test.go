@@ -87,7 +87,7 @@ func TestANodeCatchesUpOverASlowLink(t *testing.T) {
 }
 
 // A snapshot brings today's state under the index of an older mark.
-func TestANodeCountsOnceItHasTheLog(t *testing.T) {
+func TestANodeCountsForQuorumOnlyOnceItHasTheLog(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -147,12 +147,12 @@ func testANodeReplaysNothingBeforeItHasCaughtUp(t *testing.T) {
 	}
 }
 
-func TestANodeThatIsBehindSendsCallersAway(t *testing.T) {
+func TestANodeThatIsBehindRefusesCalls(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testANodeThatIsBehindSendsCallersAway)
+	inVirtualTime(t, testANodeThatIsBehindRefusesCalls)
 }
 
-func testANodeThatIsBehindSendsCallersAway(t *testing.T) {
+func testANodeThatIsBehindRefusesCalls(t *testing.T) {
 	c := startTestCluster(t, 3, "", nil)
 	n := c.nodes[c.followerIndex()]
 	c.eventually("a node that is behind the leader refuses a call", func() error {

@@ -19,12 +19,12 @@ import (
 
 // Every described metric is present, with its own name, a good help text and
 // correct units. So is the age of the oldest uncertain record.
-func TestMetrics(t *testing.T) {
+func TestMetricsAreAllPresentAndWellFormed(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testMetrics)
+	inVirtualTime(t, testMetricsAreAllPresentAndWellFormed)
 }
 
-func testMetrics(t *testing.T) {
+func testMetricsAreAllPresentAndWellFormed(t *testing.T) {
 	regs := map[string]*prometheus.Registry{
 		"n1": prometheus.NewRegistry(), "n2": prometheus.NewRegistry(), "n3": prometheus.NewRegistry(),
 	}
@@ -118,15 +118,15 @@ func metricValue(t *testing.T, reg *prometheus.Registry, name string, labels ...
 
 // The metrics that show an outage: voters that do not answer, and a change of
 // leader.
-func TestMetricsOfAnOutage(t *testing.T) {
+func TestMetricsShowUnreachableVotersAndLeaderChanges(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	inVirtualTime(t, testMetricsOfAnOutage)
+	inVirtualTime(t, testMetricsShowUnreachableVotersAndLeaderChanges)
 }
 
-func testMetricsOfAnOutage(t *testing.T) {
+func testMetricsShowUnreachableVotersAndLeaderChanges(t *testing.T) {
 	regs := map[string]*prometheus.Registry{
 		"n1": prometheus.NewRegistry(), "n2": prometheus.NewRegistry(), "n3": prometheus.NewRegistry(),
 	}
@@ -163,12 +163,12 @@ func testMetricsOfAnOutage(t *testing.T) {
 }
 
 // The metrics of the disk, and of the backlog of a sweep.
-func TestMetricsOfTheDisk(t *testing.T) {
+func TestMetricsShowSnapshotsSyncsAndFreeSpace(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testMetricsOfTheDisk)
+	inVirtualTime(t, testMetricsShowSnapshotsSyncsAndFreeSpace)
 }
 
-func testMetricsOfTheDisk(t *testing.T) {
+func testMetricsShowSnapshotsSyncsAndFreeSpace(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	c := startTestCluster(t, 1, t.TempDir(), func(cfg *Config) {
 		cfg.Metrics = reg
@@ -193,15 +193,15 @@ func testMetricsOfTheDisk(t *testing.T) {
 }
 
 // Without a majority nothing is swept, and the remaining node shows since when.
-func TestMetricsOfASweepThatIsDue(t *testing.T) {
+func TestMetricsShowAnOverdueSweep(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	inVirtualTime(t, testMetricsOfASweepThatIsDue)
+	inVirtualTime(t, testMetricsShowAnOverdueSweep)
 }
 
-func testMetricsOfASweepThatIsDue(t *testing.T) {
+func testMetricsShowAnOverdueSweep(t *testing.T) {
 	regs := map[string]*prometheus.Registry{
 		"n1": prometheus.NewRegistry(), "n2": prometheus.NewRegistry(), "n3": prometheus.NewRegistry(),
 	}

@@ -168,12 +168,12 @@ func testRaftRefusesUnknownPeers(t *testing.T) {
 	}
 }
 
-func TestHello(t *testing.T) {
+func TestHandshakeBetweenMembersSucceeds(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testHello)
+	inVirtualTime(t, testHandshakeBetweenMembersSucceeds)
 }
 
-func testHello(t *testing.T) {
+func testHandshakeBetweenMembersSucceeds(t *testing.T) {
 	nodes := newHandshakeOnlyNodes(t, 2, true)
 	r, err := nodes[0].net.Handshake(timeoutContext(t), nodes[1].addr())
 	if err != nil || r.NodeId != "n2" || r.KnownInstance != "instance-n1" || r.WallUs == 0 || r.Refused != "" {

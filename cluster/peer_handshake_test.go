@@ -11,7 +11,7 @@ import (
 )
 
 // A killed node starts with a state from any earlier moment.
-func TestAnOlderStateBringsNoReplacedDiskBack(t *testing.T) {
+func TestAnOlderStateDoesNotReadmitAReplacedDisk(t *testing.T) {
 	t.Parallel()
 	var history []*fsmpb.NodeState
 	for i, instance := range []string{"first", "second"} {
@@ -37,7 +37,7 @@ func TestAnOlderStateBringsNoReplacedDiskBack(t *testing.T) {
 	}
 }
 
-func TestAStoredPredecessorDoesNotShutOutItsSuccessor(t *testing.T) {
+func TestAReplacementDiskIsAcceptedDespiteTheOldDisksID(t *testing.T) {
 	t.Parallel()
 	id := nodeIdentity{NodeID: "n1", Initialised: true, Instances: map[string]string{"n2": "first"}, Came: map[string]uint64{"n2": 100}}
 	if r := checkPeerDiskIdentity(id, "n2", "second", 100); r != nil {
@@ -49,7 +49,7 @@ func TestAStoredPredecessorDoesNotShutOutItsSuccessor(t *testing.T) {
 }
 
 // After the first start, handshakes are still checked: who accepts whom.
-func TestHelloAfterTheStart(t *testing.T) {
+func TestHandshakeRefusesForeignWipedAndRemovedNodes(t *testing.T) {
 	t.Parallel()
 	self := nodeIdentity{
 		NodeID: "n1", Instance: "i1", ClusterID: "c1", Initialised: true, Members: threeMembers,

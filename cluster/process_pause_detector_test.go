@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestProcessPauseDetector(t *testing.T) {
+func TestProcessPauseDetectorCountsOnlyLongPauses(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1, 0)
 	p := newProcessPauseDetector(bytes.NewReader(make([]byte, 8)), func() time.Time { return now })

@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestB07_FateOfEveryRaftError has the meaning of each error of Apply for the
+// TestB07_RaftErrorsMapToRejectedOrIndeterminate has the meaning of each error of Apply for the
 // command. "Leadership lost" must never be read as "did not happen".
-func TestB07_FateOfEveryRaftError(t *testing.T) {
+func TestB07_RaftErrorsMapToRejectedOrIndeterminate(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		err  error
@@ -40,9 +40,9 @@ type hungFuture struct{ answered chan error }
 
 func (f hungFuture) Error() error { return <-f.answered }
 
-// TestAwaitFutureEndsWithoutAResult covers hashicorp/raft#498: at a shutdown, futures
+// TestAwaitFutureTimesOutOnAHungFuture covers hashicorp/raft#498: at a shutdown, futures
 // may hang for ever.
-func TestAwaitFutureEndsWithoutAResult(t *testing.T) {
+func TestAwaitFutureTimesOutOnAHungFuture(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := hungFuture{make(chan error)}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

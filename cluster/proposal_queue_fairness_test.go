@@ -58,7 +58,7 @@ func countServedCommands(refill func(q *fairProposalQueue)) map[string]int {
 	return served
 }
 
-func TestOutcomesGoBeforeAllClaims(t *testing.T) {
+func TestTheQueueServesOutcomesBeforeClaims(t *testing.T) {
 	t.Parallel()
 	for _, list := range []int{1, 64, idem.MaxListItems} {
 		q := newFairProposalQueue(maxQueuedCommands)
@@ -95,7 +95,7 @@ func TestAFloodOfOutcomesStarvesNobody(t *testing.T) {
 	}
 }
 
-func TestAListWithOneClaimIsNoOutcome(t *testing.T) {
+func TestAListWithOneClaimGetsNoQueuePriority(t *testing.T) {
 	t.Parallel()
 	q := newFairProposalQueue(maxQueuedCommands)
 	pushUntilRefused(q, "shop", "flood", opReserve, 1)
@@ -166,7 +166,7 @@ func TestManyCredentialsGetTheShareOfOneNamespace(t *testing.T) {
 	}
 }
 
-func TestLongListsGetNoLargerShare(t *testing.T) {
+func TestLongListsGetNoLargerQueueShare(t *testing.T) {
 	t.Parallel()
 	for _, namespace := range []string{"shop", "other"} {
 		list := proposalWithOp(namespace, "lists", opReserve, 0)
@@ -185,7 +185,7 @@ func TestLongListsGetNoLargerShare(t *testing.T) {
 	}
 }
 
-func TestAbandonedMessagesKeepNoneOut(t *testing.T) {
+func TestAbandonedMessagesDoNotFillTheQueue(t *testing.T) {
 	t.Parallel()
 	q := newFairProposalQueue(maxQueuedCommands)
 	for i := range 20 {
@@ -201,7 +201,7 @@ func TestAbandonedMessagesKeepNoneOut(t *testing.T) {
 	}
 }
 
-func TestEachFollowerHasItsOwnShare(t *testing.T) {
+func TestEachFollowerHasItsOwnQueueShare(t *testing.T) {
 	t.Parallel()
 	q := newFairProposalQueue(maxQueuedCommands)
 	messageOf := func(follower string) *proposal {
@@ -305,7 +305,7 @@ func TestTheQueueAllocatesNothing(t *testing.T) {
 
 // All nodes hang in an entry while claims fill the queue of every node. Outcomes and renewals are
 // admitted at each, also at the beginning of a list with a claim, and are decided before the flood.
-func TestOutcomesPassAFloodAtEveryNode(t *testing.T) {
+func TestOutcomesOvertakeAFloodOfClaimsAtEveryNode(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		leader := fc.nodes[fc.leader]
 		var calls sync.WaitGroup

@@ -18,9 +18,9 @@ func proposalInNamespace(namespace string, commands int) *proposal {
 	return newProposal(context.Background(), cmds)
 }
 
-// TestAFloodDoesNotStarveTheOthers fills the queue from one namespace. Another
+// TestAFloodDoesNotStarveOtherNamespaces fills the queue from one namespace. Another
 // namespace can still add a proposal, and it is taken second.
-func TestAFloodDoesNotStarveTheOthers(t *testing.T) {
+func TestAFloodDoesNotStarveOtherNamespaces(t *testing.T) {
 	t.Parallel()
 	q := newFairProposalQueue(1000)
 	for i := range 1000 {

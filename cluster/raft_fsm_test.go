@@ -104,7 +104,7 @@ func (s *limitedSnapshotSink) Cancel() error { s.cancelled++; return nil }
 // A snapshot that cannot be written is cancelled; one that can be is closed.
 // It stands for the state in the engine, which other nodes get as a stream.
 // Restoring replaces the state machine completely or not at all.
-func TestSnapshotsWholeOrNotAtAll(t *testing.T) {
+func TestSnapshotsAreWrittenAndRestoredAtomically(t *testing.T) {
 	t.Parallel()
 	a, halts := newFSMRecordingHalts()
 	a.Apply(logEntryAt(t, 1, reserveCmd("order-0001"), reserveCmd("order-0002")))

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestOldDuplicatesDoNotStopNewKeys(t *testing.T) {
+func TestReplaysFromDiskDoNotDelayNewKeys(t *testing.T) {
 	t.Parallel()
 	withSimCluster(t, func(t *testing.T, s *simCluster) {
 		const read = 20 * time.Millisecond

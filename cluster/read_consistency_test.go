@@ -15,15 +15,15 @@ import (
 
 // B13: while nodes start, replay and elect, a strong read is refused or sees every
 // acknowledged write (consul#2644, hashicorp/raft#603).
-func TestB13_StrongReadsWhileStarting(t *testing.T) {
+func TestB13_StrongReadsAreNeverStaleDuringAStart(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	inVirtualTime(t, testB13_StrongReadsWhileStarting)
+	inVirtualTime(t, testB13_StrongReadsAreNeverStaleDuringAStart)
 }
 
-func testB13_StrongReadsWhileStarting(t *testing.T) {
+func testB13_StrongReadsAreNeverStaleDuringAStart(t *testing.T) {
 	c := startTestCluster(t, 3, t.TempDir(), nil)
 	const keys = 40
 	c.commitKeys("old", keys)

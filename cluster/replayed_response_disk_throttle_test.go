@@ -29,7 +29,7 @@ func (s *simCluster) keepBusy(n *Node) (stop func()) {
 	}
 }
 
-func TestOldDuplicatesYieldToNewKeys(t *testing.T) {
+func TestReplaysFromDiskAreThrottledOnABusyNode(t *testing.T) {
 	t.Parallel()
 	const keys, list = 640, 160
 	for name, call := range map[string]func(*testing.T, *Node, []*fsm.Command){
@@ -63,7 +63,7 @@ func TestOldDuplicatesYieldToNewKeys(t *testing.T) {
 	}
 }
 
-func TestOnlyListsOfOldDuplicatesWait(t *testing.T) {
+func TestOnlyListsOfMostlyDiskReplaysAreThrottled(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		cmds  []*fsm.Command
@@ -82,7 +82,7 @@ func TestOnlyListsOfOldDuplicatesWait(t *testing.T) {
 	}
 }
 
-func TestDiskReplayThrottle(t *testing.T) {
+func TestDiskReplayPauseGrowsWithReadTime(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {

@@ -107,7 +107,7 @@ func (s *simCluster) checkCommittedLogsMatch() {
 
 // A deposed leader gets a snapshot and leads again. A learner lacks one call's worth of
 // entries, of which the last was never committed. checkStateHash notices if it gets that.
-func TestAnUncommittedEntryIsNeverSentOn(t *testing.T) {
+func TestAReelectedLeaderNeverSendsItsOldUncommittedEntry(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimCluster(t, 1)

@@ -9,7 +9,7 @@ import (
 // A node is listed until the log says that it is out: only then is its id free.
 // ("onced node add" after "onced node remove" was refused, about once in thirty
 // times.)
-func TestWhoIsShownIsNotOut(t *testing.T) {
+func TestStatusListsANodeUntilItsRemovalIsComplete(t *testing.T) {
 	t.Parallel()
 	for wish, want := range map[fsmpb.NodeWish]string{
 		fsmpb.NodeWish_NODE_WISH_UNSPECIFIED: "unreachable", // this node has not applied that yet

@@ -22,7 +22,7 @@ func (tm *testMachine) mustAbandon(c *Command, want Outcome) {
 	}
 }
 
-func TestAbandonReleasesTheOwnClaimHoweverLate(t *testing.T) {
+func TestAbandonReleasesItsOwnClaimHoweverLate(t *testing.T) {
 	t.Parallel()
 	for name, first := range map[string]*Command{"key": reserveCmd(key1, "a"), "fingerprint": reserveTradeCmd("trade:x", "a")} {
 		t.Run(name, func(t *testing.T) {
@@ -50,7 +50,7 @@ func TestAbandonFindsAClaimUnderAFormerName(t *testing.T) {
 	}
 }
 
-func TestM_AbandonTouchesNoOtherAttempt(t *testing.T) {
+func TestRule_AbandonTouchesNoOtherAttempt(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", rerunPolicy())
@@ -67,7 +67,7 @@ func TestM_AbandonTouchesNoOtherAttempt(t *testing.T) {
 	}
 }
 
-func TestM_AbandonIsRefusedAfterARestore(t *testing.T) {
+func TestRule_AbandonIsRefusedAfterARestore(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: Level})

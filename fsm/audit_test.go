@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func TestAuditTrail(t *testing.T) {
+func TestAuditTrailRecordsChangesAndTrimsOldEntries(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	r := tm.mustApply(reserveCmd(key1, "a")).Record

@@ -29,7 +29,7 @@ func deleteCredentialCmd(name string, version uint64) *Command {
 
 // A credential is valid from the entry that creates it to the one that removes it,
 // and only for what it says.
-func TestM_CredentialsComeAndGo(t *testing.T) {
+func TestRule_CredentialIsValidInItsScopeUntilDeleted(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.mustApply(putCredentialCmd(newTestCredential("admin", RoleAdmin, "root", AllNamespaces), 0))
@@ -74,7 +74,7 @@ func TestM_CredentialsComeAndGo(t *testing.T) {
 
 // A repeated call changes nothing again, and a call that has seen another state
 // changes nothing.
-func TestM_CredentialChangesAreCompared(t *testing.T) {
+func TestRule_StaleOrConflictingCredentialChangesAreRefused(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	first := newTestCredential("admin", RoleAdmin, "root", AllNamespaces)
@@ -114,7 +114,7 @@ func TestM_CredentialChangesAreCompared(t *testing.T) {
 
 // While two secrets are valid a third one is refused: otherwise one that somebody
 // uses would end.
-func TestRotated(t *testing.T) {
+func TestRotationLeavesAtMostTwoValidSecrets(t *testing.T) {
 	t.Parallel()
 	c := &Credential{Credential: newTestCredential("gateway", RoleWrite, "one", "orders")}
 	now := t0

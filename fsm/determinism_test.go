@@ -23,7 +23,7 @@ const (
 // Other processes, with other numbers of processors, time zones, languages and
 // garbage collection settings, must get the same hash and the same snapshot at
 // every index. The log has every op in it, accepted and refused.
-func TestSameInAnotherProcess(t *testing.T) {
+func TestLogGivesTheSameStateInAnotherProcess(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -50,7 +50,7 @@ func TestSameInAnotherProcess(t *testing.T) {
 		{"GOMAXPROCS=1", "TZ=Asia/Kathmandu", replayZoneEnv + "=Asia/Kathmandu", "LC_ALL=tr_TR.UTF-8", "GOGC=5"},
 		{"GOMAXPROCS=7", "TZ=America/St_Johns", replayZoneEnv + "=America/St_Johns", "LC_ALL=C", "GOGC=off", "GODEBUG=randautoseed=0"},
 	} {
-		cmd := exec.Command(os.Args[0], "-test.run=^TestReplayOfALog$")
+		cmd := exec.Command(os.Args[0], "-test.run=^TestHelperProcessReplaysALog$")
 		cmd.Env = append(os.Environ(), append(env, replayFileEnv+"="+file)...)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
@@ -67,8 +67,8 @@ func TestSameInAnotherProcess(t *testing.T) {
 	}
 }
 
-// TestReplayOfALog is the other process of the test above.
-func TestReplayOfALog(t *testing.T) {
+// TestHelperProcessReplaysALog is the other process of the test above.
+func TestHelperProcessReplaysALog(t *testing.T) {
 	file := os.Getenv(replayFileEnv)
 	if file == "" {
 		t.Skip("no log to replay")

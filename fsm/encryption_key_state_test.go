@@ -45,7 +45,7 @@ func machineWithRotatedKey(t *testing.T) *testMachine {
 	return tm
 }
 
-func TestM_AKeyIsNeededUntilItsLastResponseExpires(t *testing.T) {
+func TestRule_EncryptionKeyIsNeededUntilItsResponsesExpire(t *testing.T) {
 	t.Parallel()
 	tm := machineWithRotatedKey(t)
 	needs := func(want ...EncryptionKey) {
@@ -73,7 +73,7 @@ func TestM_AKeyIsNeededUntilItsLastResponseExpires(t *testing.T) {
 	needs(b)
 }
 
-func TestM_EncryptionIsAuditedAndStaysOn(t *testing.T) {
+func TestRule_EncryptionIsAuditedAndStaysOn(t *testing.T) {
 	t.Parallel()
 	tm := machineWithRotatedKey(t)
 	if tm.mustApply(setEncryptionKeyCmd(encKeyB)).Changed {
@@ -93,7 +93,7 @@ func TestM_EncryptionIsAuditedAndStaysOn(t *testing.T) {
 	}
 }
 
-func TestM_TheResponseLimitCountsClearBytes(t *testing.T) {
+func TestRule_ResponseLimitCountsPlaintextBytes(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(10)})

@@ -35,7 +35,7 @@ func assertExpiryCounts(tb testing.TB, m *Machine, namespace string, want map[in
 	}
 }
 
-func TestPastMinutesTakeNoMemory(t *testing.T) {
+func TestPastMinutesOfExpiryCountsTakeNoMemory(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("team", nil)

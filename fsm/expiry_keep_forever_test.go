@@ -115,7 +115,7 @@ func TestAKeyThatWasClaimedUnderRerunIsKeptToo(t *testing.T) {
 	tm.mustRefuse(idem.CodeKeyExpired, reserveCmd(key1, "b"))
 }
 
-func TestKeepForeverContradictsRerun(t *testing.T) {
+func TestKeepForeverCannotBeCombinedWithRerun(t *testing.T) {
 	t.Parallel()
 	put := func(p *fsmpb.PolicyPatch) *Command {
 		return &Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "default", Policy: p}
@@ -154,7 +154,7 @@ func TestOnlyItsOwnFieldTurnsKeepForeverOff(t *testing.T) {
 	}
 }
 
-func TestWhatAKeptRecordHas(t *testing.T) {
+func TestKeptRecordHasItsVerdictButNoResponse(t *testing.T) {
 	t.Parallel()
 	tm := machineAtLevel(t, 7)
 	tm.putNamespace("default", keepForeverPolicy(true))
@@ -194,7 +194,7 @@ func TestWhatAKeptRecordHas(t *testing.T) {
 }
 
 // A sweep rewrites records without reading them, and from 256 on it clears the index as a span.
-func TestTheEntryOfASweepSeesWhatItKept(t *testing.T) {
+func TestKeysKeptByASweepAreRefusedInTheSameEntry(t *testing.T) {
 	t.Parallel()
 	for _, records := range []int{3, 2 * minSweptAsSpan} {
 		tm := machineAtLevel(t, 7)
@@ -235,7 +235,7 @@ func TestALateCommitOfAKeptCancellationStaysKept(t *testing.T) {
 	}
 }
 
-func TestARestoreTrustsKeptKeys(t *testing.T) {
+func TestKeptKeysStayRefusedAfterARestore(t *testing.T) {
 	t.Parallel()
 	tm := machineWithKeptKeys(t)
 	tm.reserveAndCommit("order-young")
@@ -273,7 +273,7 @@ func TestDeletingANamespaceRemovesItsKeptKeys(t *testing.T) {
 	assertConsistent(t, tm.m)
 }
 
-func TestKeptKeysOutgrowTheFilter(t *testing.T) {
+func TestKeyFilterWithTooManyLayersIsStale(t *testing.T) {
 	t.Parallel()
 	tm, random := machineWithKeptKeys(t), rand.NewPCG(1, 1)
 	for f := tm.m.store.filter; len(f.layers) <= maxFilterLayers; {

@@ -52,7 +52,7 @@ func TestB58_B60_SweepIsBoundedAndComplete(t *testing.T) {
 	}
 }
 
-func TestSweepInExpiryOrder(t *testing.T) {
+func TestSweepRemovesRecordsInExpiryOrder(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	for i, ttl := range []time.Duration{3 * time.Hour, time.Hour, 2 * time.Hour} {
@@ -71,7 +71,7 @@ func TestSweepInExpiryOrder(t *testing.T) {
 }
 
 // Claims that must not be removed do not delay the removal of others.
-func TestLapsedDoNotClogTheSweep(t *testing.T) {
+func TestUncertainClaimsDoNotDelayTheSweep(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", rerunPolicy())
@@ -151,7 +151,7 @@ func TestB28_ALateSweepFindsEverything(t *testing.T) {
 }
 
 // A key that carries its creation time has expired for ever once it may have run.
-func TestHorizon(t *testing.T) {
+func TestSweptUUIDv7KeyStaysExpiredForEver(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	ahead := uuidV7At(t0.Add(time.Hour), 1) // the clock of its maker is an hour ahead
@@ -172,7 +172,7 @@ func TestHorizon(t *testing.T) {
 	tm.mustApply(reserveCmd(key1, "b")) // carries no creation time
 }
 
-func TestBornAhead(t *testing.T) {
+func TestKeyCreatedTooFarInTheFutureIsRefused(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.mustApply(reserveCmd(uuidV7At(t0.Add(24*time.Hour), 1), "a"))
@@ -204,7 +204,7 @@ func TestBornAhead(t *testing.T) {
 	}
 }
 
-func TestRandomKeyThatReadsAsUUIDv7(t *testing.T) {
+func TestRandomKeyThatLooksLikeUUIDv7CountsAsUndated(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	random := uuidV7At(t0.Add(undatedBeyond+time.Millisecond), 1)
@@ -221,7 +221,7 @@ func TestRandomKeyThatReadsAsUUIDv7(t *testing.T) {
 
 // The removal of a cancelled key raises the horizon, unless all three say rerun:
 // the claim that was released, the policy at the cancellation, and the present one.
-func TestHorizonOfCancelled(t *testing.T) {
+func TestSweptCancellationRaisesTheHorizonUnlessRerun(t *testing.T) {
 	t.Parallel()
 	for i := range 8 {
 		claim, cancelled, today := i&1 != 0, i&2 != 0, i&4 != 0
@@ -245,7 +245,7 @@ func TestHorizonOfCancelled(t *testing.T) {
 
 // A key that does not carry its creation time, but whose caller has sent it, is
 // refused by the horizon, too.
-func TestKeyBornIsReported(t *testing.T) {
+func TestHorizonAppliesToAReportedKeyCreationTime(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	c := reserveCmd(key1, "a")

@@ -11,10 +11,10 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// TestEverythingNewHasALevel checks that everything in a command that level 1 lacks
+// TestEveryNewOpAndFieldHasALevel checks that everything in a command that level 1 lacks
 // is in the table of features: a version that knows only level 1 halts at it.
 // The files testdata/level_N.txt of closed levels must never change.
-func TestEverythingNewHasALevel(t *testing.T) {
+func TestEveryNewOpAndFieldHasALevel(t *testing.T) {
 	t.Parallel()
 	commands := map[string]*Command{}
 	for op := range fsmpb.Op_name {

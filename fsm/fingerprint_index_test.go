@@ -6,7 +6,7 @@ import (
 )
 
 // A retry in the next minute is a duplicate. A slow order is never placed twice.
-func TestM_FingerprintPointer(t *testing.T) {
+func TestRule_FingerprintFindsItsKeyInALaterMinute(t *testing.T) {
 	t.Parallel()
 	const text = "trade:kraken:BTC-USD:BUY:1:live"
 	tm := newTestMachine(t)
@@ -60,7 +60,7 @@ func TestM_FingerprintPointer(t *testing.T) {
 	assertConsistent(t, tm.m)
 }
 
-func TestFingerprintWindowEdge(t *testing.T) {
+func TestFingerprintGetsANewKeyExactlyWhenItsWindowEnds(t *testing.T) {
 	t.Parallel()
 	for off, same := range map[time.Duration]bool{-1: true, 0: false, 1: false} {
 		tm := newTestMachine(t)

@@ -10,9 +10,9 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func TestSettleWithoutAClaim(t *testing.T) {
+func TestImportRecordsAnOutcomeUnlessRunningOrSettled(t *testing.T) {
 	t.Parallel()
-	// The columns are those of TestMatrix. The rows are the results of "committed"
+	// The columns are those of TestMatrixOfEveryCallInEveryState. The rows are the results of "committed"
 	// and "failed" for a record that says committed.
 	same := strings.Fields("settled settled in_flight settled settled stands stands settled settled settled settled")
 	other := strings.Fields("settled settled in_flight settled settled already_settled already_settled settled settled settled settled")
@@ -68,7 +68,7 @@ func TestSettleWithoutAClaim(t *testing.T) {
 
 // If a key had no claim, its request and its owner are unknown: every request is a
 // duplicate, and no caller with credentials sees the response.
-func TestSettledWithoutAClaimIsForEveryRequest(t *testing.T) {
+func TestImportedOutcomeIsReplayedToAnyRequest(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.mustApply(holdNamespaceCmd("default"))

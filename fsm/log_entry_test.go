@@ -129,7 +129,7 @@ func TestEntryRoundTrip(t *testing.T) {
 }
 
 // Every flipped bit and every cut of an entry is refused.
-func TestDamagedEntry(t *testing.T) {
+func TestDamagedLogEntryIsRefused(t *testing.T) {
 	t.Parallel()
 	b := mustEncodeEntry(t, sampleEntryPerOp()["commit"])
 	refused := func(b []byte, want ...error) {
@@ -172,7 +172,7 @@ func addEntryHeader(payload []byte) []byte {
 }
 
 // An entry of a later version halts the node. It is never applied in part.
-func TestEntryOfALaterVersion(t *testing.T) {
+func TestLogEntryOfALaterVersionIsRefused(t *testing.T) {
 	t.Parallel()
 	field := protowire.AppendVarint(protowire.AppendTag(nil, 900, protowire.VarintType), 1)
 	for name, e := range map[string]*Entry{
@@ -231,7 +231,7 @@ func TestEntryOfALaterVersion(t *testing.T) {
 
 // The entries that we encode by hand are identical with those of the protobuf
 // package, and are decoded alike, whichever fields of fsm.proto a command has.
-func TestEntryIsProtobuf(t *testing.T) {
+func TestEntryEncodingMatchesTheProtobufLibrary(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		e := &Entry{
@@ -299,7 +299,7 @@ func randomFieldValue(rt *rapid.T, f protoreflect.FieldDescriptor, empty protore
 }
 
 // Commands without a token carry the deadline of their call.
-func TestTokenless(t *testing.T) {
+func TestTokenlessIsTrueForCallsWithoutAFencingToken(t *testing.T) {
 	t.Parallel()
 	for name, e := range sampleEntryPerOp() {
 		c := e.Commands[0]

@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func TestInit(t *testing.T) {
+func TestInitSetsTheClusterIDOnlyOnce(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	id := func(s string) *Command { return &Command{Op: fsmpb.Op_OP_INIT, ClusterId: s} }
@@ -25,7 +25,7 @@ func TestInit(t *testing.T) {
 
 // The commands of a batch are decided in order, at one time, and each sees the
 // effects of those before it.
-func TestEntryInOrder(t *testing.T) {
+func TestCommandsOfAnEntryAreAppliedInOrder(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	res := tm.applyEntry(reserveCmd(key1, "a"), reserveCmd(key1, "b"), reserveCmd(key1, "a"), reserveCmd("order-00000002", "a"))
@@ -39,7 +39,7 @@ func TestEntryInOrder(t *testing.T) {
 	}
 }
 
-func TestRefusalsOfRareForms(t *testing.T) {
+func TestInvalidVerdictPolicyOrVersionIsRefused(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	r := tm.mustApply(reserveCmd(key1, "a")).Record
@@ -54,7 +54,7 @@ func TestRefusalsOfRareForms(t *testing.T) {
 	}
 }
 
-func TestApplyIsTotal(t *testing.T) {
+func TestApplyRefusesMalformedCommandsWithoutPanic(t *testing.T) {
 	t.Parallel()
 	tm := populatedMachine(t)
 	for _, e := range []*Entry{nil, {}, {Commands: []*Command{nil, {}, {Op: 99}, {Op: -1}}, TimeUs: -1}} {

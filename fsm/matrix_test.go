@@ -141,7 +141,7 @@ func resultName(res Result) string {
 	return "ok"
 }
 
-func TestMatrix(t *testing.T) {
+func TestMatrixOfEveryCallInEveryState(t *testing.T) {
 	t.Parallel()
 	type call func(k string, token uint64, v fsmpb.Op) *Command
 	with := func(c *Command, f func(*Command)) *Command { f(c); return c }
@@ -403,7 +403,7 @@ func checkMatrixCell(t *testing.T, row, state, cell string, build func() *testMa
 
 // The row "sweep, when due": nothing happens a microsecond before the time, and the
 // expected change at the time.
-func TestMatrixSweep(t *testing.T) {
+func TestMatrixSweepRemovesEachStateWhenDue(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	for _, c := range []struct {
@@ -463,7 +463,7 @@ func TestMatrixSweep(t *testing.T) {
 }
 
 // The rows "time passes", "GET status" and "answered from a node's own memory".
-func TestMatrixRead(t *testing.T) {
+func TestMatrixOfStatusAndLocalReplayInEveryState(t *testing.T) {
 	t.Parallel()
 	k := uuidV7At(t0.Add(-time.Hour), 1)
 	for i, want := range []string{
@@ -502,7 +502,7 @@ func TestMatrixRead(t *testing.T) {
 }
 
 // The checks before all rows.
-func TestBeforeAllRows(t *testing.T) {
+func TestCommandsNeedAValidNamespaceKeyAndDeadline(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("gone", nil)

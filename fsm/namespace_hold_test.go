@@ -15,7 +15,7 @@ import (
 
 const verdictCommitted, verdictFailed = fsmpb.Verdict_VERDICT_COMMITTED, fsmpb.Verdict_VERDICT_FAILED
 
-func TestHoldAndOpen(t *testing.T) {
+func TestHeldNamespaceRefusesNewKeysUntilOpened(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	before, _ := tm.m.Namespace("default")
@@ -61,7 +61,7 @@ func TestHoldAndOpen(t *testing.T) {
 
 // Only a creation time that is later than the hold by more than birthLead proves
 // that a key has no history.
-func TestM_HeldKeysWithABirth(t *testing.T) {
+func TestRule_HeldNamespaceGrantsOnlyKeysNewerThanTheHold(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", &fsmpb.PolicyPatch{BirthLeadUs: proto.Int64(Micros(time.Minute))})
@@ -105,7 +105,7 @@ func TestM_HeldKeysWithABirth(t *testing.T) {
 // If the claim may have been taken over since the backup, its holder must not go
 // on. If nobody can have taken it over, the holder may. But the holder may have
 // released it, so its attempt cannot resume.
-func TestM_RestoredHoldersMayBeLost(t *testing.T) {
+func TestRule_RestoreStopsHoldersThatMayHaveLostTheirClaim(t *testing.T) {
 	t.Parallel()
 	for _, rerun := range []bool{false, true} {
 		tm := newTestMachine(t)
@@ -129,7 +129,7 @@ func TestM_RestoredHoldersMayBeLost(t *testing.T) {
 
 // A namespace that was created after the backup is lost with its keys. If somebody
 // creates it again, it must not grant them.
-func TestM_LostNamespacesComeBackHeld(t *testing.T) {
+func TestRule_NamespaceCreatedSoonAfterARestoreIsHeld(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.restoreFromBackup()
@@ -242,7 +242,7 @@ func TestARestoreKeepsAnEarlierHold(t *testing.T) {
 // If a restored cluster grants, cancels or calls safe what the old one ran after
 // the backup, a payment is made twice. Keys in every state at the time of the
 // backup continue in every way, and then the backup is restored.
-func TestM_RestoreGrantsNothingTwice(t *testing.T) {
+func TestRule_RestoreGrantsNothingTwice(t *testing.T) {
 	t.Parallel()
 	ran := 0
 	claim := func(tm *testMachine, k string) uint64 { // a new attempt claims the key and does the work

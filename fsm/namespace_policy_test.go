@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func TestApplyPatch(t *testing.T) {
+func TestApplyPatchValidatesEachPolicyField(t *testing.T) {
 	t.Parallel()
 	strict, _ := Preset("strict")
 	for _, c := range []struct {

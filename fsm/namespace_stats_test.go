@@ -8,7 +8,7 @@ import (
 
 // A census lets Apply wait for a hundred namespaces at a time. It adds up those
 // that have no metrics of their own.
-func TestCensusOfManyNamespaces(t *testing.T) {
+func TestCensusCountsInStepsAndSumsUpSmallNamespaces(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	for i := range 250 {

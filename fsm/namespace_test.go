@@ -21,7 +21,7 @@ func deleteNamespaceCmd(name, call string, force bool) *Command {
 	return &Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: name, AttemptId: call, Force: force, Actor: "ann"}
 }
 
-func TestDefaultNamespace(t *testing.T) {
+func TestDefaultNamespaceIsStrictAndCannotBeDeleted(t *testing.T) {
 	t.Parallel()
 	ns, ok := New(NewMemory()).Namespace("default")
 	strict, _ := Preset("strict")
@@ -31,7 +31,7 @@ func TestDefaultNamespace(t *testing.T) {
 	newTestMachine(t).mustRefuse("invalid_request", deleteNamespaceCmd("default", "d", true))
 }
 
-func TestNamespacePut(t *testing.T) {
+func TestNamespacePutCreatesAndUpdatesIdempotently(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	hour := &fsmpb.PolicyPatch{TtlUs: proto.Int64(Micros(time.Hour))}
@@ -82,7 +82,7 @@ func TestNamespacePut(t *testing.T) {
 	assertConsistent(t, tm.m)
 }
 
-func TestNamespaceDelete(t *testing.T) {
+func TestNamespaceDeleteRemovesAllItsRecords(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.mustApply(putNamespaceCmd("team", "c1", nil))
@@ -139,7 +139,7 @@ func TestNamespaceDelete(t *testing.T) {
 
 // If an entry deletes a namespace, its earlier changes in that namespace are
 // removed, too.
-func TestNamespaceDeleteWithinAnEntry(t *testing.T) {
+func TestNamespaceDeleteDropsChangesOfTheSameEntry(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.mustApply(putNamespaceCmd("team", "c1", nil))
@@ -174,7 +174,7 @@ func TestNamespaceDeleteWithinAnEntry(t *testing.T) {
 
 // After a change of the caller rule, a key with a record under its former name does
 // not run again under the new one.
-func TestM_CallerRuleChanges(t *testing.T) {
+func TestRule_KeyDoesNotRunAgainAfterACallerRuleChange(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	set := func(rule string) *Namespace {
@@ -242,7 +242,7 @@ func TestM_CallerRuleChanges(t *testing.T) {
 	assertConsistent(t, tm.m)
 }
 
-func TestCallerInUse(t *testing.T) {
+func TestClaimMarksTheDefaultCallerRuleAsInUse(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	claim := func(epoch uint32, want bool) {

@@ -66,7 +66,7 @@ func TestReplayBatchesCountOnce(t *testing.T) {
 	tm.mustRefuse("invalid_request", &Command{Op: fsmpb.Op_OP_REPLAYS})
 }
 
-func TestNodes(t *testing.T) {
+func TestNodeInfoIsStoredAndUpdated(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	info := func(id, addr string) *Command {
@@ -98,7 +98,7 @@ func hashJoinToken(token string) []byte {
 	return sum[:]
 }
 
-func TestNodesComeAndGo(t *testing.T) {
+func TestNodeJoinsOnlyOnceAndOnlyByInvitation(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	info := func(id, instance, address string) *Command {

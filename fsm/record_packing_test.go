@@ -91,7 +91,7 @@ func randomRecord(rt *rapid.T) *Record {
 }
 
 // unpackRecord returns exactly what packRecord was given.
-func TestPack(t *testing.T) {
+func TestPackedRecordUnpacksUnchanged(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		r := randomRecord(rt)
@@ -109,7 +109,7 @@ func TestPack(t *testing.T) {
 
 // Records from the HTTP API are small: digests and UUIDs are stored as bytes, times
 // as differences.
-func TestPackIsSmall(t *testing.T) {
+func TestPackedRecordIsSmall(t *testing.T) {
 	t.Parallel()
 	r := typicalCommittedRecord()
 	whole := len(r.Operation) + 32 + 32 + 16 // as bytes; key and response are stored elsewhere

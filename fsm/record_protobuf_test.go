@@ -13,7 +13,7 @@ import (
 
 // The frames that we encode by hand are identical with those of the protobuf
 // package, and are decoded alike.
-func TestRecordFrameIsProtobuf(t *testing.T) {
+func TestRecordEncodingMatchesTheProtobufLibrary(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		var p fsmpb.Record

@@ -12,7 +12,7 @@ import (
 
 // An attempt that released the key, or lost it, is never granted it again, however
 // many attempts came after it. A delayed copy of the first of three attempts once ran.
-func TestM_SpentAttempts(t *testing.T) {
+func TestRule_EarlierAttemptsAreNotGrantedTheKeyAgain(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", rerunPolicy())

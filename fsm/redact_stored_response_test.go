@@ -12,7 +12,7 @@ import (
 )
 
 // Release 0.1.0 stored every pointer, also of a response that it omitted.
-func TestRedactShrinksARecordThatNoBackupHolds(t *testing.T) {
+func TestRedactShrinksARecordTooLargeForABackup(t *testing.T) {
 	t.Parallel()
 	tm := machineAtLevel(t, 3)
 	c := commitCmd(key1, tm.mustApply(reserveCmd(key1, "a")).Record.Token, "o1")
@@ -37,7 +37,7 @@ func TestRedactShrinksARecordThatNoBackupHolds(t *testing.T) {
 }
 
 // A batch may ask for such a record a thousand times.
-func TestLongListsOfPointersCountTowardsTheBudget(t *testing.T) {
+func TestRedactionPointersCountTowardsTheReplayBudget(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	c := commitCmd(key1, tm.mustApply(reserveCmd(key1, "a")).Record.Token, "o1")
@@ -61,7 +61,7 @@ func TestLongListsOfPointersCountTowardsTheBudget(t *testing.T) {
 	}
 }
 
-func TestAnOmittedResponseLeavesNoPointers(t *testing.T) {
+func TestOmittedResponseStoresNoRedactionPointers(t *testing.T) {
 	t.Parallel()
 	for level, want := range map[uint32]int{3: 1, 4: 0} { // older nodes must get the same state
 		tm := machineAtLevel(t, level)
@@ -77,7 +77,7 @@ func TestAnOmittedResponseLeavesNoPointers(t *testing.T) {
 
 // After a redaction the record looks as if the response had been too large to keep,
 // on every node and after a restart, and the bytes are gone.
-func TestRedactAResponse(t *testing.T) {
+func TestRedactErasesTheResponseAndKeepsTheVerdict(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	r := tm.mustApply(reserveCmd(key1, "a")).Record

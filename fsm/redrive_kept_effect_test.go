@@ -26,7 +26,7 @@ func notAppliedCmd(token uint64) *Command {
 	return resolveCmd(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED)
 }
 
-func TestKeptEffect_WhoGetsIt(t *testing.T) {
+func TestKeptEffect_OnlyARetryInTheWindowInheritsTheID(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		level   uint32
@@ -93,7 +93,7 @@ func TestKeptEffect_TheWindowCountsFromTheFirstAttempt(t *testing.T) {
 	tm.advance(8*time.Minute+31*time.Second).mustRefuseAsUncertain(redrivableReserve("c"), "after the window")
 }
 
-func TestKeptEffect_TheClaimIsNoRedrive(t *testing.T) {
+func TestKeptEffect_ClaimAfterAReleaseIsNotARedrive(t *testing.T) {
 	t.Parallel()
 	tm, first := machineWithReleasedClaim(t, 4, false)
 	tm.mustApply(releaseCmd(key1, tm.mustApply(redrivableReserve("b")).Record.Token))
@@ -142,7 +142,7 @@ func TestKeptEffect_NotAppliedLeadsToANewID(t *testing.T) {
 }
 
 // The key of a fingerprint has the minute in it, and a retry may come in the next one.
-func TestKeptEffect_OfAFingerprint(t *testing.T) {
+func TestKeptEffect_TradeRetriedInTheNextMinuteInheritsTheID(t *testing.T) {
 	t.Parallel()
 	for after, same := range map[time.Duration]bool{29 * time.Second: true, 30 * time.Second: false} {
 		tm := machineAtLevel(t, 4).advance(59 * time.Second)

@@ -86,7 +86,7 @@ func TestRedriveNeedsTheSameCredentials(t *testing.T) {
 	tm.mustRefuseAsUncertain(c, "other credentials")
 }
 
-func TestRedriveWindow(t *testing.T) {
+func TestRedriveIsRefusedIfItsLeaseOutlastsTheWindow(t *testing.T) {
 	t.Parallel()
 	const over = "a new lease would end after the window"
 	tm, _ := machineWithLapsedClaim(t, redrivableReserve("a"))
@@ -129,7 +129,7 @@ func TestRedriveLeasesEndInsideTheWindow(t *testing.T) {
 	tm.mustApply(commitCmd(key1, second.Token, "o1"))
 }
 
-func TestRedriveIDsAreNeverShared(t *testing.T) {
+func TestRedriveEffectIDsDifferBetweenClaimsAndClusters(t *testing.T) {
 	t.Parallel()
 	seen := map[string]bool{}
 	for _, cluster := range []string{"one", "restored"} { // with the same tokens
@@ -149,7 +149,7 @@ func TestRedriveIDsAreNeverShared(t *testing.T) {
 	}
 }
 
-func TestRedriveCannotSayNoForEarlierAttempts(t *testing.T) {
+func TestRedriveNeedsAllAttemptsForANegativeVerdict(t *testing.T) {
 	t.Parallel()
 	for _, no := range []func(uint64) *Command{
 		notAppliedCmd,
@@ -228,7 +228,7 @@ func TestRedrivePauseDoubles(t *testing.T) {
 	}
 }
 
-func TestRedriveThatNobodyRetriesGoesToAPerson(t *testing.T) {
+func TestRedriveWindowEndLeavesTheKeyToAnOperator(t *testing.T) {
 	t.Parallel()
 	tm, first := machineWithLapsedClaim(t, redrivableReserve("a"))
 	if st := tm.m.Stats(tm.moment())["default"]; st.Uncertain != 1 || st.Redrivable != 1 || st.OldestUncertain != 0 {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestOnlyWhatIsNewNeedsRoom(t *testing.T) {
+func TestOnlyNewClaimsAndImportsNeedFreeSpace(t *testing.T) {
 	t.Parallel()
 	tm, _, again := machineWithLargeResponses(t, 1)
 	token := tm.mustApply(reserveCmd("pending-1", "a")).Record.Token

@@ -13,7 +13,7 @@ import (
 // The probe stays in the record until the outcome is known, also over a restart.
 // Under onExpired rerun it is never stored: the service would answer for the
 // earlier order.
-func TestM_NoProbeUnderRerun(t *testing.T) {
+func TestRule_ProbeIsStoredUntilSettledAndNeverUnderRerun(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	reserveWithProbe := func(key string) *Command {
@@ -69,7 +69,7 @@ func TestSentKeyIsKeptUntilTheAttemptIsSettled(t *testing.T) {
 	}
 }
 
-func TestConflictNamesWhichDiffers(t *testing.T) {
+func TestConflictSaysWhetherRequestOrOperationDiffers(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.mustApply(reserveCmd(key1, "a"))
@@ -86,7 +86,7 @@ func TestConflictNamesWhichDiffers(t *testing.T) {
 	}
 }
 
-func TestQuota(t *testing.T) {
+func TestFullQuotaRefusesOnlyNewRecords(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", &fsmpb.PolicyPatch{MaxRecords: proto.Int64(2)})
@@ -122,7 +122,7 @@ func TestQuota(t *testing.T) {
 	assertConsistent(t, tm.m)
 }
 
-func TestDuplicateUnderReject(t *testing.T) {
+func TestRejectPolicyRefusesADuplicateWithItsVerdict(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", &fsmpb.PolicyPatch{RejectDuplicates: proto.Bool(true)})
@@ -136,7 +136,7 @@ func TestDuplicateUnderReject(t *testing.T) {
 }
 
 // Credentials decide who may see an outcome, and nothing else.
-func TestM_OtherCredentials(t *testing.T) {
+func TestRule_OutcomeIsReplayedOnlyToTheSameCredentials(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	by := func(attempt, credentials string) *Command {

@@ -47,7 +47,7 @@ func TestAnOperatorUnbindsAKey(t *testing.T) {
 	}
 }
 
-func TestUnbindingMustCoverTheEffectID(t *testing.T) {
+func TestUnbindingAKeyWithAnEffectIDNeedsAllAttempts(t *testing.T) {
 	t.Parallel()
 	tm := machineAtLevel(t, unbindLevel)
 	claim := reserveCmd(key1, "a")
@@ -75,7 +75,7 @@ func TestUnbindingNeedsItsLevel(t *testing.T) {
 // B43: a holder dies between its claim and its outcome. The claim ends with its own
 // lease, not with the ttl. It can be seen, it is never given to another caller by
 // itself, and a person's verdict is in the audit trail.
-func TestB43_HolderDiesBetweenClaimAndOutcome(t *testing.T) {
+func TestB43_DeadHoldersKeyIsUncertainUntilResolved(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	token := tm.mustApply(reserveCmd(key1, "a")).Record.Token

@@ -104,7 +104,7 @@ func TestResponsesAreReadWithinABudget(t *testing.T) {
 	}
 }
 
-func TestAReplayBeforeARedactionInOneEntry(t *testing.T) {
+func TestReplayBeforeARedactionInOneEntryHasTheResponse(t *testing.T) {
 	t.Parallel()
 	tm, _, again := machineWithLargeResponses(t, 1)
 	r := tm.applyEntry(again[0], redactCmd(largeResponseKey(0)), again[0])

@@ -11,7 +11,7 @@ import (
 
 const tenMinutes = 10 * time.Minute
 
-func TestResultProto(t *testing.T) {
+func TestResultSurvivesAProtobufRoundTrip(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", rerunPolicy())

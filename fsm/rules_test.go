@@ -13,7 +13,7 @@ import (
 // One test for each rule of docs/reference/semantics.md without which a key would run twice,
 // or lose its outcome. Each fails when its rule is removed from the machine.
 
-func TestM_NameRetired(t *testing.T) {
+func TestRule_DeletedNamespaceNameCannotBeReused(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("team", nil)
@@ -26,7 +26,7 @@ func TestM_NameRetired(t *testing.T) {
 	}
 }
 
-func TestM_TokensOnlyRise(t *testing.T) {
+func TestRule_FencingTokensOnlyRise(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	last := uint64(0)
@@ -59,7 +59,7 @@ func TestM_TokensOnlyRise(t *testing.T) {
 	}
 }
 
-func TestM_TTLFromSettlement(t *testing.T) {
+func TestRule_TTLCountsFromTheSettlement(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	c := reserveCmd(key1, "a")
@@ -82,7 +82,7 @@ func TestM_TTLFromSettlement(t *testing.T) {
 }
 
 // Both the policy of the claim and the present one must say rerun.
-func TestM_RerunOfExpiredNeedsBoth(t *testing.T) {
+func TestRule_ExpiredKeyRerunsOnlyIfOldAndNewPolicyAllow(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ then, today, granted bool }{
 		{true, true, true}, {true, false, false}, {false, true, false}, {false, false, false},
@@ -105,7 +105,7 @@ func TestM_RerunOfExpiredNeedsBoth(t *testing.T) {
 	}
 }
 
-func TestM_TakeOverNeedsBoth(t *testing.T) {
+func TestRule_TakeoverNeedsRerunInOldAndNewPolicy(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ then, today, granted bool }{
 		{true, true, true}, {true, false, false}, {false, true, false}, {false, false, false},
@@ -133,7 +133,7 @@ func TestM_TakeOverNeedsBoth(t *testing.T) {
 	}
 }
 
-func TestM_ConflictBeforeAttempt(t *testing.T) {
+func TestRule_OtherRequestConflictsEvenForTheSameAttempt(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.mustApply(reserveCmd(key1, "a"))
@@ -145,7 +145,7 @@ func TestM_ConflictBeforeAttempt(t *testing.T) {
 	tm.mustRefuse("idempotency_key_conflict", c)
 }
 
-func TestM_AttemptSpent(t *testing.T) {
+func TestRule_ReleasedAttemptCannotReserveAgain(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	r := tm.mustApply(reserveCmd(key1, "a")).Record
@@ -164,7 +164,7 @@ func TestM_AttemptSpent(t *testing.T) {
 
 // If an attempt may have run, and the one that took over releases the key, the next
 // one must still learn of the first.
-func TestM_ReleaseHidesNoLapsedAttempt(t *testing.T) {
+func TestRule_LapsedAttemptIsStillReportedAfterARelease(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", rerunPolicy())
@@ -185,7 +185,7 @@ func TestM_ReleaseHidesNoLapsedAttempt(t *testing.T) {
 }
 
 // Repeats are answered before expectedVersion is checked.
-func TestM_RepeatFirst(t *testing.T) {
+func TestRule_RepeatSucceedsDespiteAStaleExpectedVersion(t *testing.T) {
 	t.Parallel()
 	at := func(c *Command, version uint64) *Command { c.ExpectedVersion = version; return c }
 	for name, call := range map[string]func(uint64) *Command{
@@ -222,7 +222,7 @@ func TestM_RepeatFirst(t *testing.T) {
 }
 
 // A holder whose lease has ended can go on, as long as nobody has replaced it.
-func TestM_HolderLate(t *testing.T) {
+func TestRule_HolderMayExtendOrResumeAfterItsLease(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	r := tm.mustApply(reserveCmd(key1, "a")).Record
@@ -242,7 +242,7 @@ func TestM_HolderLate(t *testing.T) {
 
 // If the work was done, the record must say so, whatever was said of the claim
 // since.
-func TestM_FactsWin(t *testing.T) {
+func TestRule_LateCommitOverridesAReleaseOrCancel(t *testing.T) {
 	t.Parallel()
 	for name, endClaim := range map[string]func(tm *testMachine, r *Record){
 		"released": func(tm *testMachine, r *Record) { tm.mustApply(releaseCmd(key1, r.Token)) },
@@ -269,7 +269,7 @@ func TestM_FactsWin(t *testing.T) {
 }
 
 // A verdict on one attempt must not apply to its successor.
-func TestM_ResolveNamesItsAttempt(t *testing.T) {
+func TestRule_ResolveOfAnEarlierAttemptIsRefused(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", rerunPolicy())
@@ -286,7 +286,7 @@ func TestM_ResolveNamesItsAttempt(t *testing.T) {
 }
 
 // Log time comes from the log, and never goes back.
-func TestM_TimeNeverFalls(t *testing.T) {
+func TestRule_LogTimeNeverGoesBack(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.mustApply(reserveCmd(key1, "a"))
@@ -300,7 +300,7 @@ func TestM_TimeNeverFalls(t *testing.T) {
 	}
 }
 
-func TestM_UncertainIsNeverSwept(t *testing.T) {
+func TestRule_UncertainRecordIsNeverSwept(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.mustApply(reserveCmd(key1, "a"))
@@ -325,7 +325,7 @@ func TestM_UncertainIsNeverSwept(t *testing.T) {
 }
 
 // Memory answers only what can never change, and otherwise leaves it to the log.
-func TestM_LocalReplayIsImmutable(t *testing.T) {
+func TestRule_OnlyImmutableOutcomesAreReplayedLocally(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	ask := func(now Time) bool { _, ok := tm.m.Replay(reserveCmd(key1, "b"), now); return ok }

@@ -66,7 +66,7 @@ func TestB26_B27_TTLEndsAtItsLogTime(t *testing.T) {
 }
 
 // B45: every edge, at -1, 0 and +1 microsecond.
-func TestB45_Edges(t *testing.T) {
+func TestB45_TimeLimitsEndAtTheExactMicrosecond(t *testing.T) {
 	t.Parallel()
 	at := func(tm *testMachine, edge Time, off Time) *testMachine { tm.now = edge + off; return tm }
 	for off := Time(-1); off <= 1; off++ {
@@ -106,7 +106,7 @@ func TestB45_Edges(t *testing.T) {
 	}
 }
 
-func TestLease(t *testing.T) {
+func TestLeaseIsCappedAndNeverShortened(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	ask := func(c *Command, lease time.Duration) *Command { c.LeaseUs = Micros(lease); return c }
@@ -134,7 +134,7 @@ func TestLease(t *testing.T) {
 	}
 }
 
-func TestResponseTooLarge(t *testing.T) {
+func TestResponseOverTheLimitIsOmitted(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(10)})
@@ -173,7 +173,7 @@ func TestResponseTooLarge(t *testing.T) {
 
 // Leases have a clock of their own: log time that runs ahead of it, because it is
 // adjusted, ends no lease.
-func TestM_LeaseTime(t *testing.T) {
+func TestRule_JumpOfLogTimeEndsNoLease(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", rerunPolicy())
@@ -191,7 +191,7 @@ func TestM_LeaseTime(t *testing.T) {
 	}
 }
 
-func TestM_Doubt(t *testing.T) {
+func TestRule_DoubtMakesTheKeyUncertain(t *testing.T) {
 	t.Parallel()
 	for _, rerun := range []bool{false, true} {
 		tm := newTestMachine(t)
@@ -253,7 +253,7 @@ func TestM_Doubt(t *testing.T) {
 
 // The lease in the result is the one that was granted, and an outcome may have a
 // ttl of its own.
-func TestTTLOfTheOutcome(t *testing.T) {
+func TestCommitMaySetItsOwnTTL(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	r := tm.mustApply(reserveCmd(key1, "a")).Record
@@ -266,7 +266,7 @@ func TestTTLOfTheOutcome(t *testing.T) {
 
 // A key that was released with unbound accepts another request: a caller who was
 // refused does not block the key for its owner.
-func TestUnboundRelease(t *testing.T) {
+func TestUnboundReleaseLetsAnotherRequestUseTheKey(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	other := func(attempt string) *Command {

@@ -124,7 +124,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	}
 }
 
-func TestSnapshotWriteFails(t *testing.T) {
+func TestSnapshotWriteReturnsTheWritersError(t *testing.T) {
 	t.Parallel()
 	b := snapshotOf(t, populatedMachine(t).m)
 	full := errors.New("disk full")
@@ -153,7 +153,7 @@ func (w *limitedWriter) Write(b []byte) (int, error) {
 }
 
 // Every flipped bit and every cut of a snapshot is refused.
-func TestDamagedSnapshot(t *testing.T) {
+func TestDamagedSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
 	b := snapshotOf(t, populatedMachine(t).m)
 	refused := func(what string, b []byte) {
@@ -217,7 +217,7 @@ func appendFrame(b []byte, f rawSnapshotFrame) []byte {
 
 // B16: an unknown section, or a missing one, never leads to a partial state, even
 // if all checksums are correct.
-func TestB16_UnknownOrMissingFrames(t *testing.T) {
+func TestB16_SnapshotWithUnknownOrMissingFramesIsRefused(t *testing.T) {
 	t.Parallel()
 	b := snapshotOf(t, populatedMachine(t).m)
 	list := splitSnapshotFrames(t, b)
@@ -377,7 +377,7 @@ func TestViewAllocationsAreConstant(t *testing.T) {
 // begins, and so on to the end of the log. Older ticks, which a snapshot lacks,
 // decide nothing. Every 97th index replays the whole rest all the same, in case
 // this argument has a gap.
-func TestSnapshotAtEveryIndex(t *testing.T) {
+func TestReplayFromASnapshotAtAnyIndexGivesTheSameState(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -429,7 +429,7 @@ func TestSnapshotAtEveryIndex(t *testing.T) {
 
 // A backup can be checked record by record. Damage is found as in a restore, with
 // its place.
-func TestSnapshotReader(t *testing.T) {
+func TestSnapshotReaderReturnsAllRecordsAndFindsDamage(t *testing.T) {
 	t.Parallel()
 	m := populatedMachine(t).m
 	b := snapshotOf(t, m)
@@ -480,7 +480,7 @@ func TestSnapshotReader(t *testing.T) {
 }
 
 // A record that no reader would accept is not written.
-func TestSnapshotFrameLimit(t *testing.T) {
+func TestSnapshotWithAnOversizedRecordIsNotWritten(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	r := tm.mustApply(reserveCmd(key1, "a")).Record
@@ -561,7 +561,7 @@ func FuzzReadSnapshot(f *testing.F) {
 
 // B51: a response of any bytes is returned unchanged, after the log, a snapshot and
 // a replay.
-func TestB51_AnyBytesComeBack(t *testing.T) {
+func TestB51_BinaryResponsesAreReplayedUnchanged(t *testing.T) {
 	t.Parallel()
 	all := make([]byte, 256)
 	for i := range all {

@@ -37,7 +37,7 @@ func TestWithoutTheFilterANewKeyIsSearchedTwice(t *testing.T) {
 	}
 }
 
-func TestAKeyThatPassesForNewIsNotGrantedAgain(t *testing.T) {
+func TestKeyWronglyCachedAsMissingIsNotGrantedAgain(t *testing.T) {
 	t.Parallel()
 	tm, _ := machineWithColdCache(t)
 	tm.m.store.misses.add(appendRecordID(nil, "default", "order-0001"))

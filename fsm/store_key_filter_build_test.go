@@ -122,7 +122,7 @@ func TestBuildingTheKeyFilterFindsDamage(t *testing.T) {
 }
 
 // What a stopped build has read is neither a filter nor damage, even if stop says so only once.
-func TestAStoppedKeyFilterBuildIsNotWhole(t *testing.T) {
+func TestStoppedKeyFilterBuildIsIncomplete(t *testing.T) {
 	t.Parallel()
 	m := machineWithSettledAndPending(t, verifyBatch+1)
 	for stopAt := 1; stopAt <= 3; stopAt++ {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestTime(t *testing.T) {
+func TestTimeCountsInWholeMicroseconds(t *testing.T) {
 	t.Parallel()
 	at := time.Date(2026, 11, 30, 12, 0, 0, 1_999, time.FixedZone("x", 3600))
 	u := TimeOf(at)

@@ -8,7 +8,7 @@ import (
 
 // A search through many records uses a view. Entries are applied meanwhile, and the
 // result shows none of their changes.
-func TestApplyGoesOnBesideAListing(t *testing.T) {
+func TestListingDoesNotSeeEntriesAppliedMeanwhile(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	commitManyKeys(tm, 3000)
@@ -28,7 +28,7 @@ func TestApplyGoesOnBesideAListing(t *testing.T) {
 	}
 }
 
-func TestStatsAndList(t *testing.T) {
+func TestRecordsAreCountedAndListedByStatus(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	token := func(key string) uint64 { return tm.mustApply(reserveCmd(key, "a")).Record.Token }

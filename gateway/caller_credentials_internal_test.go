@@ -13,7 +13,7 @@ import (
 
 // The digest of a password does not depend on the namespaces that a guard has served
 // before, and records from when it did are still replayed.
-func TestPassword_TwoNamespaces(t *testing.T) {
+func TestPassword_DigestDoesNotDependOnOtherNamespaces(t *testing.T) {
 	t.Parallel()
 	c := oncedtest.New(t).Client(client.WithNamespace("b"))
 	if _, err := c.PutNamespace(t.Context(), idem.Policy{}, 0); err != nil {

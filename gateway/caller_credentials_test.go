@@ -11,7 +11,7 @@ import (
 
 // Nobody gets another caller's response because a service's session cookie has an unusual
 // name, or a value that net/http does not accept in a cookie.
-func TestCredentials_OfAnyName(t *testing.T) {
+func TestCredentials_AreRecognisedUnderUnusualNames(t *testing.T) {
 	t.Parallel()
 	upstream := startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, `{"receipt":%q}`, fmt.Sprint(r.Header))
@@ -58,7 +58,7 @@ func TestCredentials_OfAnyName(t *testing.T) {
 
 // Without a caller rule, credentials decide who may see an outcome, on every
 // gateway. They decide nothing else: a changed token does not execute a request again.
-func TestCredentials_DecideWhoIsShown(t *testing.T) {
+func TestCredentials_OnlyTheSameOnesGetTheReplay(t *testing.T) {
 	t.Parallel()
 	b, at := startBankService(t)
 	one := b.startProxy(t, at, nil, gateway.Rule{})
@@ -93,7 +93,7 @@ func TestCredentials_DecideWhoIsShown(t *testing.T) {
 
 // A response that refuses the caller releases the key, and any request may use
 // it next.
-func TestCredentials_RefusedOnesBlockNobody(t *testing.T) {
+func TestCredentials_A401ReleasesTheKeyForAnyCaller(t *testing.T) {
 	t.Parallel()
 	b, at := startBankService(t)
 	gw := b.startProxy(t, at, nil, gateway.Rule{})

@@ -14,7 +14,7 @@ import (
 // Two customers use the same keys through two gateways, in thousands of mixed calls.
 // Neither gets a byte of the other's responses. Each order is placed exactly once,
 // whichever token the customer uses to ask again.
-func TestCustomers_SharedKeys(t *testing.T) {
+func TestCustomers_WithTheSameKeysGetOnlyTheirOwnResponses(t *testing.T) {
 	t.Parallel()
 	calls, keys := nodetest.ShortOrLong(250, 2500), nodetest.ShortOrLong(10, 100)
 	tokens := func(user string, n int) string { return fmt.Sprintf("Authorization: Bearer %s-%d", user, n) }

@@ -25,7 +25,7 @@ var loopbackNetworks = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), neti
 
 // The caller header is accepted only from trusted proxies, and each customer has keys
 // of its own.
-func TestCaller_Header(t *testing.T) {
+func TestCaller_HeaderFromATrustedProxySeparatesKeys(t *testing.T) {
 	t.Parallel()
 	b, at := startBankService(t)
 	rule := gateway.Rule{Caller: parseCallerRule(t, "header:x-user-id"), TrustedProxies: loopbackNetworks}
@@ -54,7 +54,7 @@ func TestCaller_Header(t *testing.T) {
 }
 
 // The middleware calls a function, and signed-in users have keys of their own.
-func TestCaller_Function(t *testing.T) {
+func TestCaller_FunctionGivesEachUserSeparateKeys(t *testing.T) {
 	t.Parallel()
 	b := &bankService{payments: map[string]int{}}
 	gw := startMiddleware(t, b.ServeHTTP, gateway.Rule{Caller: gateway.CallerFunc(func(r *http.Request) (string, error) {
@@ -74,7 +74,7 @@ func TestCaller_Function(t *testing.T) {
 
 // The creation time of a key is known although its stored name does not show
 // it.
-func TestCaller_KeyBorn(t *testing.T) {
+func TestCaller_FutureUUIDv7KeyIsRefused(t *testing.T) {
 	t.Parallel()
 	b, at := startBankService(t)
 	gw := b.startProxy(t, at, nil, gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/user/id")})
@@ -88,7 +88,7 @@ func TestCaller_KeyBorn(t *testing.T) {
 
 var callerFromWhoHeader = gateway.CallerFunc(func(r *http.Request) (string, error) { return r.Header.Get("Who"), nil })
 
-func TestCaller_ObjectTextNamesNobody(t *testing.T) {
+func TestCaller_StringifiedObjectIsRefusedAsIdentity(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw, log := middlewareStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{Caller: callerFromWhoHeader})

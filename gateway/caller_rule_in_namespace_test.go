@@ -14,7 +14,7 @@ import (
 
 // A namespace has one caller rule. The first gateway stores it there, gateways
 // without a rule use it, and one with a different rule is refused.
-func TestCaller_OneRuleANamespace(t *testing.T) {
+func TestCaller_GatewaysOfANamespaceShareOneRule(t *testing.T) {
 	t.Parallel()
 	b, at := startBankService(t)
 	one := b.startProxy(t, at, nil, gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/user/id")})
@@ -75,7 +75,7 @@ func TestCaller_ChangedRuleRunsNothingTwice(t *testing.T) {
 
 // A trade without a key belongs to its customer, and stays the same trade when the
 // caller rule changes.
-func TestCaller_Trades(t *testing.T) {
+func TestCaller_KeylessTradeStaysADuplicateAfterARuleChange(t *testing.T) {
 	t.Parallel()
 	b, at := startBankService(t)
 	rule := gateway.TradingWebhook()
@@ -97,7 +97,7 @@ func TestCaller_Trades(t *testing.T) {
 }
 
 // If a guard cannot apply its namespace's caller rule, the error names only a remedy that would help.
-func TestCaller_RefusalNamesWhatIsNeeded(t *testing.T) {
+func TestCaller_RuleMismatchErrorNamesTheRemedy(t *testing.T) {
 	t.Parallel()
 	const middleware = "a middleware that has the caller function"
 	none := gateway.Caller{Kind: gateway.CallerNone}
@@ -132,7 +132,7 @@ func TestCaller_RefusalNamesWhatIsNeeded(t *testing.T) {
 	}
 }
 
-func TestMiddleware_LeavesNeighboursRule(t *testing.T) {
+func TestMiddleware_SetsCallerRuleOnlyInAnUnusedNamespace(t *testing.T) {
 	t.Parallel()
 	for _, by := range []gateway.Caller{callerFromWhoHeader, {Kind: gateway.CallerNone}} {
 		var shop countingService
@@ -161,7 +161,7 @@ func TestMiddleware_LeavesNeighboursRule(t *testing.T) {
 	}
 }
 
-func TestCallerRule_IsOfferedByOneRequestAtATime(t *testing.T) {
+func TestCallerRule_IsStoredOnceByConcurrentRequests(t *testing.T) {
 	t.Parallel()
 	for name, rule := range map[string]gateway.Rule{"middleware": {}, "gateway": {Upstream: parseURL(t, "http://127.0.0.1:1")}} {
 		synctest.Test(t, func(t *testing.T) {

@@ -39,7 +39,7 @@ func TestSigner_OnlyTheSignerSeesItsResponse(t *testing.T) {
 }
 
 // A rule that names its credentials stores what 0.1.0 has stored.
-func TestSigner_RecordsWithoutTheSigner(t *testing.T) {
+func TestSigner_OldRecordsWithoutASignerStillMatch(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		seen, rule := make(chan [2]string, 10), gateway.Rule{Path: "/pay", RedriveFor: time.Hour}
 		gw, _ := guard(startCluster(t), effectIDRecordingHandler(seen), rule)

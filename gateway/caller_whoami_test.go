@@ -10,7 +10,7 @@ import (
 
 // With whoami, a refreshed token belongs to the same customer. The service is
 // asked once for each token, and every time for a cookie.
-func TestCaller_Whoami(t *testing.T) {
+func TestCaller_WhoamiIdentifiesACustomerAcrossTokens(t *testing.T) {
 	t.Parallel()
 	b, at := startBankService(t)
 	gw := b.startProxy(t, at, nil, gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/user/id")})
@@ -34,7 +34,7 @@ func TestCaller_Whoami(t *testing.T) {
 }
 
 // If the caller cannot be identified, nothing is claimed.
-func TestCaller_WhoamiFails(t *testing.T) {
+func TestCaller_FailedWhoamiClaimsNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

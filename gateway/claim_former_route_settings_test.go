@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func TestFormerSettings(t *testing.T) {
+func TestRetryMatchesARecordOfFormerRouteSettings(t *testing.T) {
 	type ignore = []gateway.Pattern
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for name, c := range map[string]struct {

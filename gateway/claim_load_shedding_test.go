@@ -134,7 +134,7 @@ func TestWaitingClaims_AreBounded(t *testing.T) {
 	}
 }
 
-func TestWaitingClaims_HoldBackNoOutcomeAndNoDuplicate(t *testing.T) {
+func TestWaitingClaims_LimitSparesCommitsAndDuplicates(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var shop countingService
@@ -175,7 +175,7 @@ func TestWaitingClaims_HoldBackNoOutcomeAndNoDuplicate(t *testing.T) {
 	})
 }
 
-func TestWaitingClaims_ThroughTheProxy(t *testing.T) {
+func TestWaitingClaims_ProxyResponds503OverTheLimit(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw, _ := proxyStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{})
@@ -189,7 +189,7 @@ func TestWaitingClaims_ThroughTheProxy(t *testing.T) {
 	shop.assertRuns(t, 2)
 }
 
-func TestWaitingClaims_OfOneNamespaceKeepNoOtherOut(t *testing.T) {
+func TestWaitingClaims_FloodedNamespaceStarvesNoOther(t *testing.T) {
 	t.Parallel()
 	for name, size := range map[string]int{"by their number": 1, "by their size": 100} {
 		var shop countingService

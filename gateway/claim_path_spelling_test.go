@@ -9,7 +9,7 @@ import (
 
 // No text from a service or a caller makes a Location that names another host, or lets
 // an escaped slash pass for a real one.
-func FuzzPaths(f *testing.F) {
+func FuzzPathRewritingAndMatching(f *testing.F) {
 	for _, s := range []string{"/a", "//a", "/\\a", "/\t/a", "?a", "/a%2fb/", "/%", "/{a}/:b/<c>/*"} {
 		f.Add(s)
 	}

@@ -2,7 +2,7 @@ package gateway
 
 import "testing"
 
-func TestChooseRetryStep(t *testing.T) {
+func TestChooseClaimRetryStep(t *testing.T) {
 	t.Parallel()
 	type f = claimRetryFacts
 	for _, c := range []struct {

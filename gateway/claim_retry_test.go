@@ -35,7 +35,7 @@ func newPaymentClaim(t *testing.T, onced *client.Client, header, value string) *
 }
 
 // A handler that uses onced itself can end with an error that looks like a refusal of its own claim.
-func TestRetry_NotAfterARun(t *testing.T) {
+func TestRetry_ClaimIsNotRepeatedAfterTheHandlerRan(t *testing.T) {
 	t.Parallel()
 	onced, runs := oncedtest.New(t).Client(), 0
 	_, err := newPaymentClaim(t, onced, "Authorization", "Bearer alice").claimAndRunWithRetries(t.Context(), onced,
@@ -51,7 +51,7 @@ func TestRetry_NotAfterARun(t *testing.T) {
 
 // A signed request tries the hash of 0.1.0, without its signer, on an uncertain key. If the key is
 // then released, the request must not be recorded with that hash: every signer has it.
-func TestRetry_SecondClaimHasTheOwnHash(t *testing.T) {
+func TestRetry_SecondClaimUsesTheSignersCredentialHash(t *testing.T) {
 	t.Parallel()
 	onced, runs := oncedtest.New(t).Client(), 0
 	pay := func(context.Context, client.Attempt) (jsontext.Value, error) {

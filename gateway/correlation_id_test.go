@@ -17,7 +17,7 @@ import (
 
 // The correlation id goes to the service, back to the caller, into the record, and into
 // the one line that is logged for an uncertain key.
-func TestCorrelation(t *testing.T) {
+func TestCorrelation_IDReachesServiceCallerRecordAndLog(t *testing.T) {
 	t.Parallel()
 	var seen atomic.Value
 	service := func(w http.ResponseWriter, r *http.Request) {
@@ -101,7 +101,7 @@ func startGuardWithLogger(t *testing.T, logger *slog.Logger, upstream string, ha
 	return gw
 }
 
-func TestCorrelation_FromTheRequestID(t *testing.T) {
+func TestCorrelation_FallsBackToTheRequestID(t *testing.T) {
 	const request, correlation = "X-Request-Id", "X-Correlation-Id"
 	keyIn := func(header string) gateway.Rule {
 		return gateway.Rule{Keys: []gateway.KeySource{{Kind: "header", Name: header}}}

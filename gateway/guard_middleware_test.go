@@ -15,7 +15,7 @@ import (
 )
 
 // The middleware has the type of gorilla/mux's, and the route variables are available.
-func TestMiddleware_Mux(t *testing.T) {
+func TestMiddleware_WorksWithGorillaMux(t *testing.T) {
 	t.Parallel()
 	gw := newTestGateway(t, gateway.Rule{})
 	runs := 0
@@ -42,7 +42,7 @@ func TestMiddleware_Mux(t *testing.T) {
 
 // After a panic the key is uncertain, and the panic reaches the server. The same holds
 // for a handler that calls runtime.Goexit.
-func TestMiddleware_Panics(t *testing.T) {
+func TestMiddleware_PanicMakesTheKeyUncertain(t *testing.T) {
 	t.Parallel()
 	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "half")
@@ -66,7 +66,7 @@ func TestMiddleware_Panics(t *testing.T) {
 
 // Handlers that write nothing, write the status twice, or write less than their
 // Content-Length.
-func TestMiddleware_Handlers(t *testing.T) {
+func TestMiddleware_HandlesEmptyRepeatedAndShortWrites(t *testing.T) {
 	t.Parallel()
 	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -94,7 +94,7 @@ func TestMiddleware_Handlers(t *testing.T) {
 }
 
 // Nothing is executed for a caller that disconnected while it was waiting.
-func TestMiddleware_HangUpBeforeTheRun(t *testing.T) {
+func TestMiddleware_RunsNothingForADisconnectedWaiter(t *testing.T) {
 	t.Parallel()
 	arrived, release := make(chan struct{}, 2), make(chan struct{})
 	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
@@ -126,7 +126,7 @@ func TestMiddleware_HangUpBeforeTheRun(t *testing.T) {
 
 // The context of a run has the values of the request's context, but does not end with
 // it.
-func TestMiddleware_Context(t *testing.T) {
+func TestMiddleware_ContextKeepsValuesButNotTheDeadline(t *testing.T) {
 	t.Parallel()
 	type name struct{}
 	gw := newTestGateway(t, gateway.Rule{})

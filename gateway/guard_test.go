@@ -37,7 +37,7 @@ func (c *highLatencyCluster) RoundTrip(r *http.Request) (*http.Response, error) 
 	return res, err
 }
 
-func TestWaitCoversTheReleaseForACallerWhoLeft(t *testing.T) {
+func TestWaitBlocksUntilADisconnectedClaimIsAbandoned(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, leave := context.WithCancel(t.Context())

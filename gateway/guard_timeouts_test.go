@@ -7,7 +7,7 @@ import (
 )
 
 // The tests on real sockets have longer ones, and would not notice.
-func TestAGuardBeginsWithShortTimeouts(t *testing.T) {
+func TestGuardHasShortDefaultTimeouts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const s = time.Second

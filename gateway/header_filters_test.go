@@ -69,7 +69,7 @@ func (gw *testGateway) upgradeThenPost(protocol, key string) (status int) {
 
 // An unguarded request cannot open a way around the guard. When it could, a key took
 // effect twice.
-func TestUpgrade_OpensNoTunnel(t *testing.T) {
+func TestUpgrade_OpensNoTunnelAroundTheGuard(t *testing.T) {
 	t.Parallel()
 	u, upstream := startUpgradingUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{})
@@ -106,7 +106,7 @@ func TestUpgrade_OpensNoTunnel(t *testing.T) {
 }
 
 // A middleware leaves the protocols of a handler alone, except HTTP.
-func TestUpgrade_Middleware(t *testing.T) {
+func TestUpgrade_MiddlewarePassesWebSocketButNotH2C(t *testing.T) {
 	t.Parallel()
 	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.Header.Get("Upgrade"))

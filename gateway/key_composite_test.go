@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestCompositeKey(t *testing.T) {
+func TestCompositeKeyJoinsAndEscapesItsParts(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		var source gateway.KeySource

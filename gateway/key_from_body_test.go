@@ -110,7 +110,7 @@ func TestBodyKey_IsFoundOrRefused(t *testing.T) {
 }
 
 // 0.1.0 took a compressed request with a key in its header for a live one.
-func TestBodyKey_RenamesNoGuardedRequest(t *testing.T) {
+func TestBodyKey_KeepsTheStoredKeysOfEarlierReleases(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw, _ := middlewareStarter(t)(startCluster(t), shop.serveReceipt, gateway.TradingWebhook())

@@ -87,7 +87,7 @@ func TestPathKey_NeedsOneWholeSegment(t *testing.T) {
 	}
 }
 
-func TestPathKey_InAJoin(t *testing.T) {
+func TestPathKey_CanBePartOfACompositeKey(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		var joined gateway.KeySource
@@ -108,7 +108,7 @@ func TestPathKey_InAJoin(t *testing.T) {
 	})
 }
 
-func TestPathKey_BehindStripPrefix(t *testing.T) {
+func TestPathKey_BehindStripPrefixIsStillFound(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ prefix, route string }{
 		{"/api", "/orders/{id}/pay"},

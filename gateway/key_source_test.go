@@ -11,7 +11,7 @@ import (
 )
 
 // B55: a request is refused if it has no key, a malformed one, or two that differ.
-func TestB55_Keys(t *testing.T) {
+func TestB55_MissingOrMalformedKeysAreRefused(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	var rule gateway.Rule
@@ -61,7 +61,7 @@ func TestB55_Keys(t *testing.T) {
 }
 
 // Every key that clients send is accepted, and different keys stay different.
-func TestKeys_AnyCharacters(t *testing.T) {
+func TestKey_MayHaveUnusualCharactersAndLengths(t *testing.T) {
 	t.Parallel()
 	b, at := startBankService(t)
 	gw := b.startProxy(t, at, nil, gateway.Rule{})
@@ -74,7 +74,7 @@ func TestKeys_AnyCharacters(t *testing.T) {
 	}
 }
 
-func TestKey_Readings(t *testing.T) {
+func TestKey_MatchesAcrossEncodingsAndKeepsIntegersExact(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{Keys: []gateway.KeySource{
@@ -98,7 +98,7 @@ func TestKey_Readings(t *testing.T) {
 	})
 }
 
-func TestKey_ReadingsWithAMode(t *testing.T) {
+func TestKey_Latin1AndUTF8MatchOnlyWithinOneMode(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw := startMiddleware(t, shop.serveReceipt, gateway.Rule{KeyMode: "/mode"})
@@ -116,7 +116,7 @@ func TestKey_HeaderNameInAnyCase(t *testing.T) {
 
 // A request without a key is refused, unless the rule allows it. A malformed key is
 // always refused.
-func TestKeyOptional(t *testing.T) {
+func TestKeyOptionalPassesRequestsWithoutAKey(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	strict := startProxy(t, upstream, gateway.Rule{})

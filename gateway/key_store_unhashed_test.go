@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestSentKey(t *testing.T) {
+func TestSentKey_IsStoredUnlessDisabledOrCallerIsASecret(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for _, c := range []struct {
 			key, header string
@@ -53,7 +53,7 @@ func TestSentKey(t *testing.T) {
 	})
 }
 
-func TestSentKey_WithACallerFunction(t *testing.T) {
+func TestSentKey_IsOmittedIfCallerFunctionReturnsASecret(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	rule := gateway.Rule{Caller: gateway.CallerFunc(func(*http.Request) (string, error) { return "4711", nil })}

@@ -42,7 +42,7 @@ func (panickingSpan) SpanContext() trace.SpanContext { panic("the tracer broke")
 
 func (panickingSpan) IsRecording() bool { panic("the tracer broke") }
 
-func TestTrace_ATracerChangesNoResponse(t *testing.T) {
+func TestTrace_PanickingTracerChangesNoResponse(t *testing.T) {
 	t.Parallel()
 	gw := newTestGateway(t, gateway.Rule{})
 	guarded := gw.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -68,7 +68,7 @@ var sharedSpanRecorder = sync.OnceValue(func() *tracetest.SpanRecorder {
 // A request is one span of its sender's trace, and the service sees that span. The span
 // of a replay links to the one that did the work: "where is the charge that this response
 // came from?"
-func TestTrace_ReplayLinksToTheWork(t *testing.T) {
+func TestTrace_ReplaySpanLinksToTheOriginalSpan(t *testing.T) {
 	t.Parallel()
 	kept := sharedSpanRecorder()
 	const first, second = "4bf92f3577b34da6a3ce929d0e0e4736", "0af7651916cd43dd8448eb211c80319c"

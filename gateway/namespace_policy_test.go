@@ -13,7 +13,7 @@ import (
 
 // A rule that replays needs a namespace that does so too. The error contains the
 // command.
-func TestCheck(t *testing.T) {
+func TestCheckNamesTheCommandThatFixesTheNamespace(t *testing.T) {
 	t.Parallel()
 	upstream, _ := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{Namespace: "orders"})

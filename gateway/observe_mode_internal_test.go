@@ -9,7 +9,7 @@ import (
 )
 
 // Once the limit of observed requests is reached, further requests still pass.
-func TestObserve_TooMany(t *testing.T) {
+func TestObserve_RequestsOverTheLimitPassUnobserved(t *testing.T) {
 	t.Parallel()
 	c, err := client.New(client.WithEndpoints("http://127.0.0.1:1"), client.WithoutDiscovery())
 	if err != nil {

@@ -39,7 +39,7 @@ func (gw *testGateway) nextObservedOutcome(t *testing.T) string {
 
 // Every observed request passes. What guarding would have done with it is reported, and
 // is what guarding then really does.
-func TestObserve(t *testing.T) {
+func TestObserve_PassesRequestsAndReportsWhatWouldHappen(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	rule := gateway.Rule{SoftFail: []gateway.Match{{Pointer: "/run", Value: "15"}}, MaxRequestBody: 100}
@@ -106,7 +106,7 @@ func TestObserve_LeavesTheNamespaceAlone(t *testing.T) {
 }
 
 // An ambiguous path passes if nothing is guarded, and never bypasses another rule.
-func TestObserve_AmbiguousPaths(t *testing.T) {
+func TestObserve_AmbiguousPathBypassesNoEnforcedRule(t *testing.T) {
 	t.Parallel()
 	upstream, _ := startStatusEchoUpstream(t)
 	u := parseURL(t, upstream)
@@ -128,7 +128,7 @@ func TestObserve_AmbiguousPaths(t *testing.T) {
 
 // Whatever happens to the cluster, observed requests pass without delay. Here the
 // cluster never responds.
-func TestObserve_ClusterAway(t *testing.T) {
+func TestObserve_RequestsPassWhileTheClusterIsDown(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -200,7 +200,7 @@ func (b *blockingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // A duplicate that arrives while the first request is in progress would have got
 // in_flight.
-func TestObserve_InFlight(t *testing.T) {
+func TestObserve_ConcurrentDuplicateIsReportedAsInFlight(t *testing.T) {
 	t.Parallel()
 	arrived, release := make(chan struct{}, 2), make(chan struct{})
 	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
@@ -248,7 +248,7 @@ func TestObserve_InFlight(t *testing.T) {
 }
 
 // A stream passes while it is written. If it breaks off, the caller notices.
-func TestObserve_Streams(t *testing.T) {
+func TestObserve_StreamsPassUnbuffered(t *testing.T) {
 	t.Parallel()
 	next := make(chan struct{})
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -287,12 +287,12 @@ func TestObserve_Streams(t *testing.T) {
 }
 
 // Requests that would have been replayed or refused are logged, a few lines per second.
-func TestObserve_Log(t *testing.T) {
+func TestObserve_LogIsRateLimited(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testObserve_Log)
+	synctest.Test(t, testObserve_LogIsRateLimited)
 }
 
-func testObserve_Log(t *testing.T) {
+func testObserve_LogIsRateLimited(t *testing.T) {
 	var runs atomic.Int32
 	log := &logBuffer{}
 	guard, err := gateway.New(gateway.Config{

@@ -6,7 +6,7 @@ import (
 	"github.com/onced/onced/internal/webhook"
 )
 
-func TestDecide_Rows(t *testing.T) {
+func TestDecideSettlement(t *testing.T) {
 	plain := &Rule{SoftFailAction: Release}
 	lenient := &Rule{SoftFailAction: Fail, Statuses: []StatusRule{{5, Release}, {202, Release}, {502, Uncertain}}}
 	hook := &Rule{webhookVerifier: &webhook.Verifier{}}

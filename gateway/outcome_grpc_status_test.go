@@ -28,7 +28,7 @@ func FuzzRPCFrames(f *testing.F) {
 	})
 }
 
-func TestRPC_StatusInTheBody(t *testing.T) {
+func TestRPC_StatusInTheBodyDecidesTheOutcome(t *testing.T) {
 	message := encodeRPCFrame(0, "receipt")
 	for _, c := range []struct {
 		protocol rpcProtocol

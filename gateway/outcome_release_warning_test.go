@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func TestBareStatus_WarnsOnce(t *testing.T) {
+func TestDefaultRelease_WarnsOnce(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, log := guard(startCluster(t), shop.serveRequestedStatus, gateway.Rule{Statuses: []gateway.StatusRule{
@@ -27,7 +27,7 @@ func TestBareStatus_WarnsOnce(t *testing.T) {
 	})
 }
 
-func TestBareStatus_NoWarningAfterSetAction(t *testing.T) {
+func TestDefaultRelease_NoWarningAfterSetAction(t *testing.T) {
 	t.Parallel()
 	gw, log := middlewareStarter(t)(startCluster(t), func(w http.ResponseWriter, r *http.Request) {
 		gateway.SetAction(r.Context(), gateway.Release)

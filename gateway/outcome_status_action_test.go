@@ -12,7 +12,7 @@ import (
 )
 
 // B57: what each status does to the key, as in the table of docs/gateway/start.md.
-func TestB57_ClassificationTable(t *testing.T) {
+func TestB57_HTTPStatusDecidesTheOutcome(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{})
@@ -58,7 +58,7 @@ func TestB57_ClassificationTable(t *testing.T) {
 }
 
 // A rule's action for a status, or for its class, replaces the default.
-func TestTable_RulesOwnStatuses(t *testing.T) {
+func TestStatusRulesOverrideTheDefaultOutcome(t *testing.T) {
 	t.Parallel()
 	upstream, _ := startStatusEchoUpstream(t)
 	rule := gateway.Rule{Statuses: make([]gateway.StatusRule, 4)}
@@ -74,7 +74,7 @@ func TestTable_RulesOwnStatuses(t *testing.T) {
 	}
 }
 
-func TestRedirects(t *testing.T) {
+func TestOnlyTrailingSlashRedirectsReleaseTheKey(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		router := func(w http.ResponseWriter, r *http.Request) {

@@ -52,7 +52,7 @@ func (s *fixedResponseService) assertRuns(t *testing.T, want int64) {
 	}
 }
 
-func TestSuccess_DecidesTheKey(t *testing.T) {
+func TestSuccess_BodyMatchDecidesTheOutcome(t *testing.T) {
 	var compressed strings.Builder
 	zip := gzip.NewWriter(&compressed)
 	_, _ = io.WriteString(zip, paidBody)
@@ -140,7 +140,7 @@ func TestSuccess_YieldsToSetAction(t *testing.T) {
 	}
 }
 
-func TestSuccess_ExcludesSettingsThatFreeAKey(t *testing.T) {
+func TestSuccess_IsRefusedWithSettingsThatReleaseAKey(t *testing.T) {
 	t.Parallel()
 	gw := newTestGateway(t)
 	for _, c := range []struct {
@@ -207,7 +207,7 @@ func TestSuccess_DoesNotFreeAKeyThatItHasTakenOver(t *testing.T) {
 	shop.assertRuns(t, 1)
 }
 
-func TestSuccess_IsObserved(t *testing.T) {
+func TestSuccess_IsEvaluatedInObserveMode(t *testing.T) {
 	t.Parallel()
 	echo := func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)

@@ -29,7 +29,7 @@ func (gw *testGateway) assertDoubtReason(key, words string) {
 	}
 }
 
-func TestDoubt_ReasonNamesWhatCameBack(t *testing.T) {
+func TestDoubt_ReasonNamesTheStatusPanicOrTimeout(t *testing.T) {
 	t.Parallel()
 	service := func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -61,7 +61,7 @@ func TestDoubt_ReasonNamesWhatCameBack(t *testing.T) {
 	gw.assertDoubtReason("order-0001", "timeout")
 }
 
-func TestDoubt_OrdinaryConflictNamesTheSetting(t *testing.T) {
+func TestDoubt_WarningAfterA409SuggestsAStatusRule(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, log := guard(startCluster(t), shop.serveRequestedStatus, gateway.Rule{})

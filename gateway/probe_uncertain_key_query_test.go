@@ -103,7 +103,7 @@ func newRuleWithProbe(url string) gateway.Rule {
 // The response is cut off, but the service knows the outcome. The sender of the request
 // and everybody who repeats it get the outcome that the service returns, and the order
 // is placed once.
-func TestProbe_TruncatedResponse(t *testing.T) {
+func TestProbe_RecoversTheOutcomeOfATruncatedResponse(t *testing.T) {
 	t.Parallel()
 	s, url := startProbedService(t)
 	s.unblockOrders()
@@ -125,7 +125,7 @@ func TestProbe_TruncatedResponse(t *testing.T) {
 
 // A service is asked about a key while the request has not taken effect yet, so it does
 // not know the key. Releasing the key then would place the order twice.
-func TestProbe_StillUnderWay(t *testing.T) {
+func TestProbe_DoesNotReleaseARequestThatStillRuns(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -167,7 +167,7 @@ func TestProbe_StillUnderWay(t *testing.T) {
 
 // While the service is being asked, the key is released and another customer's request
 // runs with it. The first customer does not get that outcome.
-func TestProbe_AnotherAttemptsOutcome(t *testing.T) {
+func TestProbe_NeverReturnsAnotherCallersOutcome(t *testing.T) {
 	t.Parallel()
 	s, url := startProbedService(t)
 	s.unblockOrders()
@@ -193,7 +193,7 @@ func TestProbe_AnotherAttemptsOutcome(t *testing.T) {
 
 // If the key would change the path of the probe, the service cannot be asked. The
 // caller does not have to wait, and gets no Retry-After.
-func TestProbe_NobodyToAsk(t *testing.T) {
+func TestProbe_IsSkippedForAKeyThatWouldChangeItsPath(t *testing.T) {
 	t.Parallel()
 	s, url := startProbedService(t)
 	s.unblockOrders()
@@ -208,7 +208,7 @@ func TestProbe_NobodyToAsk(t *testing.T) {
 // The service is down, and the proxy in front of it responds 404 to everything,
 // including probes of orders that were placed. To believe that would place them
 // twice.
-func TestProbe_ServiceAway(t *testing.T) {
+func TestProbe_Distrusts404WhileTheServiceIsDown(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -244,7 +244,7 @@ func TestProbe_ServiceAway(t *testing.T) {
 
 // The service responds to probes with a search: it returns 200 if it finds nothing, or
 // ignores the key. So an order that was never placed would count as placed.
-func TestProbe_SaysSoOfAnyKey(t *testing.T) {
+func TestProbe_DistrustsAServiceThatConfirmsAnyKey(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -271,7 +271,7 @@ func TestProbe_SaysSoOfAnyKey(t *testing.T) {
 // The service finds orders, and the route guards refunds, too. So the service not
 // knowing a refund proves nothing. Nor does the response of another service at the same
 // address.
-func TestProbe_OtherKinds(t *testing.T) {
+func TestProbe_Trusts404OnlyForOperationsFoundBefore(t *testing.T) {
 	t.Parallel()
 	s, url := startProbedService(t)
 	s.unblockOrders()
@@ -310,7 +310,7 @@ func TestProbe_OtherKinds(t *testing.T) {
 
 // Once no request can be in progress any more, a key that the service does not know is
 // released.
-func TestProbe_NeverArrived(t *testing.T) {
+func TestProbe_ReleasesARequestThatNeverArrived(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -335,7 +335,7 @@ func TestProbe_NeverArrived(t *testing.T) {
 // has ended. Then it does not count that the service does not know the key, however
 // long ago the request was. It does count if the service will refuse the key from now
 // on.
-func TestProbe_KilledGateway(t *testing.T) {
+func TestProbe_ResolvesTheKeysOfAKilledGateway(t *testing.T) {
 	t.Parallel()
 	s, url := startProbedService(t)
 	rule := newRuleWithProbe("/orders/by-key/{key}")
@@ -384,7 +384,7 @@ func TestProbe_KilledGateway(t *testing.T) {
 
 // Nothing that callers send has a special meaning in the probe's URL, or can change
 // where it goes.
-func TestProbe_URL(t *testing.T) {
+func TestProbe_URLEscapesKeyAndCaller(t *testing.T) {
 	t.Parallel()
 	s, url := startProbedService(t)
 	s.unblockOrders()
@@ -421,7 +421,7 @@ func TestProbe_URL(t *testing.T) {
 
 // One service takes long to respond to each probe. The keys of another service do not
 // wait for it.
-func TestProbe_SilentService(t *testing.T) {
+func TestProbe_HangingServiceDelaysNoOtherService(t *testing.T) {
 	t.Parallel()
 	s, url := startProbedService(t)
 	s.unblockOrders()
@@ -464,7 +464,7 @@ func TestProbe_SilentService(t *testing.T) {
 
 // A route misinterprets the responses of its service, and is corrected while the service
 // is being asked. The response is then interpreted again.
-func TestProbe_RulesChange(t *testing.T) {
+func TestProbe_ResponseIsJudgedByTheLatestRules(t *testing.T) {
 	t.Parallel()
 	s, url := startProbedService(t)
 	s.unblockOrders()
@@ -491,7 +491,7 @@ func TestProbe_RulesChange(t *testing.T) {
 
 // After a long outage there are more uncertain keys than can be asked about, and the
 // oldest will never be settled. A new caller still gets its response.
-func TestProbe_Thousands(t *testing.T) {
+func TestProbe_BacklogOfOldKeysStarvesNoNewCaller(t *testing.T) {
 	if nodetest.ShortOrLong(true, false) { // the long run has 11,000 keys, and needs the cores for itself
 		t.Parallel()
 	}
@@ -535,7 +535,7 @@ func TestProbe_Thousands(t *testing.T) {
 }
 
 // Probes that cannot work are refused with the reason.
-func TestProbe_Refused(t *testing.T) {
+func TestProbe_InvalidSettingsAreRefused(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		probe gateway.Probe
@@ -592,7 +592,7 @@ func TestProbe_Refused(t *testing.T) {
 
 // While there are nodes of the previous version, no record can contain the URL of the
 // probe, and those nodes refuse the member. Requests must be executed all the same.
-func TestProbe_OldNodes(t *testing.T) {
+func TestProbe_URLIsOmittedForOldNodes(t *testing.T) {
 	t.Parallel()
 	for _, code := range []idem.Code{idem.CodeUpgradeNeeded, idem.CodeInvalidRequest} {
 		s, url := startProbedService(t)

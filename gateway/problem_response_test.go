@@ -46,7 +46,7 @@ func otherStripeSDKsWouldRetry(resp testResponse) bool {
 
 // Real SDKs stop at once if a retry cannot help, and retry if it can. All of them see
 // an error, and none takes a refusal for a result.
-func TestRefusals_SDKs(t *testing.T) {
+func TestRefusals_StripeSDKsRetryOnlyTheRetryableOnes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -108,7 +108,7 @@ func TestRefusals_SDKs(t *testing.T) {
 
 // A duplicate of a request in progress is told to retry after the usual duration of
 // such requests, and later if the claim is already old.
-func TestRetryAfter(t *testing.T) {
+func TestRetryAfterGrowsWithTheAgeOfTheClaim(t *testing.T) {
 	t.Parallel()
 	arrived, release := make(chan struct{}), make(chan struct{})
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

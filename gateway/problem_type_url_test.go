@@ -23,7 +23,7 @@ func (gw *testGateway) assertProblemType(resp testResponse, status int, code, wa
 	}
 }
 
-func TestProblemType_Gateway(t *testing.T) {
+func TestProblemType_FollowsEachRoutesSetting(t *testing.T) {
 	t.Parallel()
 	service := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer service.Close()
@@ -73,7 +73,7 @@ func TestProblemType_ChangesNoRecord(t *testing.T) {
 }
 
 // An outer guard recognises the refusal of an inner one, whatever its type.
-func TestProblemType_TwoGuardsInARow(t *testing.T) {
+func TestProblemType_NestedGuardIsStillRecognised(t *testing.T) {
 	t.Parallel()
 	gw := newTestGateway(t, gateway.Rule{ProblemType: problemTypeTemplate})
 	gw.serve(gw.guard.Middleware(gw.guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
@@ -103,7 +103,7 @@ var badProblemTypes = map[string]string{
 	"https://shop.example/" + strings.Repeat("a", 10_000): "may have 2000",
 }
 
-func TestProblemType_BadValues(t *testing.T) {
+func TestProblemType_InvalidURLsAreRefused(t *testing.T) {
 	t.Parallel()
 	gw := newTestGateway(t, gateway.Rule{})
 	for text, want := range badProblemTypes {

@@ -15,7 +15,7 @@ import (
 
 // Buffers and goroutines pass from caller to caller. Each caller gets only its own bytes:
 // in a held response, a streamed one, an unguarded one and a replay.
-func TestReuse_OwnBytes(t *testing.T) {
+func TestBufferReuse_EachCallerGetsOnlyItsOwnBytes(t *testing.T) {
 	t.Parallel()
 	gw := startProxy(t, startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -57,7 +57,7 @@ func (s slowResponseWriter) Write(b []byte) (int, error) {
 }
 
 // Another caller is served in the middle of each write, of a buffered and of a streamed response.
-func TestReuse_SlowCaller(t *testing.T) {
+func TestBufferReuse_DoesNotCorruptASlowCallersResponse(t *testing.T) {
 	t.Parallel()
 	gw := startProxy(t, startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)

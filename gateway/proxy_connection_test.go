@@ -16,7 +16,7 @@ import (
 
 // The service responds to an upload without announcing that it will read nothing more from
 // that connection.
-func TestHop_UploadIsLastOnItsConnection(t *testing.T) {
+func TestProxy_ConnectionIsNotReusedAfterAnUpload(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		method, response string
@@ -70,7 +70,7 @@ func TestHop_UploadIsLastOnItsConnection(t *testing.T) {
 
 // The service closes its connection in the middle of an upload. Only its response can say
 // that nothing has happened.
-func TestHop_ResponseAfterFailedWrite(t *testing.T) {
+func TestProxy_ReadsTheResponseToAnInterruptedUpload(t *testing.T) {
 	t.Parallel()
 	u := &tcpUpstream{}
 	gw := startProxy(t, u.start(t, func(conn net.Conn) {
@@ -88,7 +88,7 @@ func TestHop_ResponseAfterFailedWrite(t *testing.T) {
 	gw.assertStatus(gw.post("/silent", "upload-0002", body, "Content-Type", "text/plain"), 502, "idempotency_uncertain")
 }
 
-func TestHop_FlushedResponseIsHeldBack(t *testing.T) {
+func TestProxy_QuickFlushedResponseWaitsForItsOutcome(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		gw, _ := guard(startCluster(t), func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/broken" {
@@ -124,7 +124,7 @@ func TestHop_FlushedResponseIsHeldBack(t *testing.T) {
 }
 
 // A stream of any type passes while its handler waits for the caller.
-func TestHop_SlowResponseIsAStream(t *testing.T) {
+func TestProxy_SlowResponseIsStreamed(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		next := make(chan struct{})
 		gw, _ := guard(startCluster(t), func(w http.ResponseWriter, _ *http.Request) {
@@ -160,7 +160,7 @@ func TestHop_SlowResponseIsAStream(t *testing.T) {
 	})
 }
 
-func TestHop_ProxyBehindIsReported(t *testing.T) {
+func TestProxy_WarnsOfAnotherProxyBeforeTheService(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"Via", "x-envoy-upstream-service-time"} {
 		gw, log := proxyStarter(t)(startCluster(t), func(w http.ResponseWriter, r *http.Request) {
@@ -182,7 +182,7 @@ func TestHop_ProxyBehindIsReported(t *testing.T) {
 	}
 }
 
-func TestHop_CallerCannotAskASidecarToRetry(t *testing.T) {
+func TestProxy_CallerCannotAskASidecarToRetry(t *testing.T) {
 	t.Parallel()
 	gw := startProxy(t, startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.Header.Get("X-Envoy-Retry-On"), r.Header.Get("X-Envoy-Retry-Grpc-On"))

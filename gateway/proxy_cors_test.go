@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func TestProxy_PagesReadRefusals(t *testing.T) {
+func TestProxy_RefusalsHaveTheServicesCORSHeaders(t *testing.T) {
 	t.Parallel()
 	const shop = "https://shop.example"
 	var asked countingService

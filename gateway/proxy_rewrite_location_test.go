@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func TestProxy_Location(t *testing.T) {
+func TestProxy_RewritesUpstreamURLsInLocation(t *testing.T) {
 	t.Parallel()
 	redirect := func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Location", r.Header.Get("To"))

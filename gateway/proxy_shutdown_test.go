@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func TestDeadline(t *testing.T) {
+func TestShutdownDeadlineCoversTheSlowestRoute(t *testing.T) {
 	t.Parallel()
 	service := parseURL(t, startQuietServer(t, echoHostAndBody))
 	gw := newTestGateway(t, gateway.Rule{Path: "/fast", Upstream: service},
@@ -31,7 +31,7 @@ func TestDeadline(t *testing.T) {
 	}
 }
 
-func TestEndStreams_OfAnyType(t *testing.T) {
+func TestEndStreams_CutsAnyStreamAfterAGracePeriod(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

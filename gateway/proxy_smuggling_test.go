@@ -72,7 +72,7 @@ func (gw *testGateway) sendRawRequest(t *testing.T, bytes string) (statuses []in
 
 // The lines of test/repo/PUBLIC-BUGS.md on headers, over raw sockets: a request is refused,
 // or the upstream sees it as the gateway did.
-func TestHeaders_Smuggling(t *testing.T) {
+func TestHeaders_CannotSmuggleARequestPastTheGuard(t *testing.T) {
 	t.Parallel()
 	up := &recordingUpstream{}
 	upstream := httptest.NewServer(up)
@@ -151,7 +151,7 @@ func TestHeaders_Smuggling(t *testing.T) {
 }
 
 // No spelling of a path bypasses the rule for it.
-func TestB62_PathsOfRules(t *testing.T) {
+func TestB62_NoPathSpellingBypassesItsRule(t *testing.T) {
 	t.Parallel()
 	up := &recordingUpstream{}
 	upstream := httptest.NewServer(up)
@@ -206,7 +206,7 @@ func TestB62_PathsOfRules(t *testing.T) {
 
 // Some services do not read the body of a GET and take it for the next request. It
 // would take effect without a guard, and another caller would get its response.
-func TestBodyOfAGetIsNoRequest(t *testing.T) {
+func TestGetBodyCannotSmuggleARequest(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

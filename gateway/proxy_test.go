@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestProxy_Forwarded(t *testing.T) {
+func TestProxy_KeepsForwardedHeadersOnlyOfTrustedProxies(t *testing.T) {
 	t.Parallel()
 	at := startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.Header["Forwarded"], r.Header["X-Forwarded-Proto"], r.Header["X-Forwarded-Host"])
@@ -33,7 +33,7 @@ func TestProxy_Forwarded(t *testing.T) {
 	}
 }
 
-func TestForwardedScheme_WarnsOnce(t *testing.T) {
+func TestProxy_WarnsOnceOfAnUntrustedForwardedProto(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw, log := proxyStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{})
@@ -52,7 +52,7 @@ func TestForwardedScheme_WarnsOnce(t *testing.T) {
 // After hundreds of concurrent requests there are as many goroutines as before. The
 // test runs alone, so that it counts nothing else. e2e has the same test for a process,
 // including its memory.
-func TestFlatUnderLoad(t *testing.T) {
+func TestProxyLeaksNoGoroutinesUnderLoad(t *testing.T) {
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		_, _ = w.Write([]byte(strings.Repeat("x", 1000)))

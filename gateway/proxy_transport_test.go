@@ -42,7 +42,7 @@ func dropEveryNthResponse(u *tcpUpstream, n int) func(net.Conn) {
 // The first line about net/http in test/repo/PUBLIC-BUGS.md: a request with an
 // Idempotency-Key is repeated when a reused connection breaks. Here it takes effect
 // once, whenever the connection breaks.
-func TestTransport_CutAfterTheEffect(t *testing.T) {
+func TestTransport_DoesNotResendWhenTheConnectionBreaks(t *testing.T) {
 	t.Parallel()
 	for _, method := range nodetest.ShortOrLong([]string{"POST"}, []string{"POST", "PUT", "PATCH", "DELETE"}) {
 		for _, body := range []string{"", `{"a":1}`, strings.Repeat("x", 100_000)} {
@@ -75,9 +75,9 @@ func TestTransport_CutAfterTheEffect(t *testing.T) {
 	}
 }
 
-// TestTransport_PlainProxyRepeats proves that the problem is real: without the
+// TestTransport_PlainNetHTTPResendsARequest proves that the problem is real: without the
 // transport's rules, net/http sends the same request twice.
-func TestTransport_PlainProxyRepeats(t *testing.T) {
+func TestTransport_PlainNetHTTPResendsARequest(t *testing.T) {
 	t.Parallel()
 	u := &tcpUpstream{}
 	upstream := u.start(t, dropEveryNthResponse(u, 2))
@@ -114,7 +114,7 @@ func TestTransport_UnguardedIsNotRepeated(t *testing.T) {
 
 // A request without a body has one Content-Length of 0 and no chunks, and its
 // connection is reused.
-func TestTransport_EmptyBodyOnTheWire(t *testing.T) {
+func TestTransport_EmptyBodyIsNotChunked(t *testing.T) {
 	t.Parallel()
 	for _, method := range []string{"POST", "PUT", "PATCH", "DELETE"} {
 		u := &tcpUpstream{}
@@ -162,7 +162,7 @@ func TestTransport_EmptyBodyOnTheWire(t *testing.T) {
 
 // If an idle connection became stale and nothing was written on it, the outcome is
 // certain: the request is sent again, or the key is released.
-func TestTransport_StaleConnection(t *testing.T) {
+func TestTransport_StaleConnectionRunsNothingTwice(t *testing.T) {
 	t.Parallel()
 	u := &tcpUpstream{}
 	closed := make(chan struct{}, 100)
@@ -204,7 +204,7 @@ func TestTransport_StaleConnection(t *testing.T) {
 	}
 }
 
-func TestTransport_NothingSentIsReleased(t *testing.T) {
+func TestTransport_UnsentRequestReleasesTheKey(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -234,7 +234,7 @@ func TestTransport_NothingSentIsReleased(t *testing.T) {
 
 // Every failure after something was sent leaves the key uncertain, and the upstream is
 // not asked again.
-func TestTransport_DoubtIsUncertain(t *testing.T) {
+func TestTransport_FailureAfterSendingIsUncertain(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		answer string
@@ -302,7 +302,7 @@ func TestTransport_DoubtIsUncertain(t *testing.T) {
 }
 
 // A caller that disconnects while the upstream works loses only the response.
-func TestB48_CallerHangsUp(t *testing.T) {
+func TestB48_OutcomeIsRecordedAfterTheCallerDisconnects(t *testing.T) {
 	t.Parallel()
 	arrived, answer := make(chan struct{}), make(chan struct{})
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -339,7 +339,7 @@ func TestB48_CallerHangsUp(t *testing.T) {
 
 // Some services send more than they should. The leftover bytes on a connection are
 // never the response to somebody else's request, and block no key.
-func TestTransport_WhatIsLeftIsNobodysResponse(t *testing.T) {
+func TestTransport_LeftoverBytesReachNoOtherRequest(t *testing.T) {
 	t.Parallel()
 	for name, more := range map[string]string{
 		"a body with 204":   `{"ok":true}`,

@@ -69,7 +69,7 @@ func echoHostAndBody(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "%s %s", r.Host, b)
 }
 
-func TestUpstreams_RestartInTurn(t *testing.T) {
+func TestUpstreams_RollingRestartLosesAndRepeatsNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -143,7 +143,7 @@ func TestUpstreams_RestartInTurn(t *testing.T) {
 	t.Logf("%d and %d orders", instances[0].served.Load(), instances[1].served.Load())
 }
 
-func TestUpstreams_MoveOnOnlyUnsent(t *testing.T) {
+func TestUpstreams_OnlyUnsentRequestsFailOver(t *testing.T) {
 	t.Parallel()
 	for _, methods := range [][]string{{"PUT", "GET"}, {}} {
 		for _, method := range []string{"PUT", "GET"} {
@@ -168,7 +168,7 @@ func TestUpstreams_MoveOnOnlyUnsent(t *testing.T) {
 	}
 }
 
-func TestUpstreams_ConnectWait(t *testing.T) {
+func TestUpstreams_ConnectWaitLetsAnInstanceStart(t *testing.T) {
 	t.Parallel()
 	inst := newUpstreamInstance(t, nil)
 	gw := startBalancingProxy(t, gateway.Rule{ConnectWait: 60 * time.Millisecond}, inst, newUpstreamInstance(t, nil))
@@ -182,7 +182,7 @@ func TestUpstreams_ConnectWait(t *testing.T) {
 	gw.assertStatus(nodetest.Receive(t, answer), 200, "")
 }
 
-func TestUpstreams_GatewayClosesFirst(t *testing.T) {
+func TestUpstreams_GatewayClosesIdleConnections(t *testing.T) {
 	t.Parallel()
 	for _, idle := range []time.Duration{0, -1} {
 		var closed atomic.Bool
@@ -202,7 +202,7 @@ func TestUpstreams_GatewayClosesFirst(t *testing.T) {
 
 // The record's probe names an instance that is down, and is not the first of the gateway
 // that asks.
-func TestUpstreams_QuestionsGoToAnyInstance(t *testing.T) {
+func TestUpstreams_ProbesGoToAnyInstance(t *testing.T) {
 	t.Parallel()
 	away, there := newUpstreamInstance(t, nil), newUpstreamInstance(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

@@ -74,7 +74,7 @@ func (c *testCA) startMutualTLSService(version uint16, runs *countingService) st
 
 // A failed handshake releases the key, and the log says why. In TLS 1.3 the request is
 // already written when the service rejects the gateway's certificate.
-func TestUpstreamTLS_FailedHandshake(t *testing.T) {
+func TestUpstreamTLS_FailedHandshakeReleasesTheKey(t *testing.T) {
 	t.Parallel()
 	own, other := newTestCA(t), newTestCA(t)
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
@@ -98,7 +98,7 @@ func TestUpstreamTLS_FailedHandshake(t *testing.T) {
 }
 
 // Each route shows its own certificate, and a renewed one without a reload.
-func TestUpstreamTLS_ClientCertificates(t *testing.T) {
+func TestUpstreamTLS_EachRoutePresentsItsLatestCertificate(t *testing.T) {
 	t.Parallel()
 	own := newTestCA(t)
 	service, renewed := parseURL(t, own.startMutualTLSService(0, &countingService{})), own.issueCertFile("old")

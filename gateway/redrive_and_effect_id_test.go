@@ -29,7 +29,7 @@ func effectIDRecordingHandler(seen chan<- [2]string) http.HandlerFunc {
 	}
 }
 
-func TestRedrive_Responses(t *testing.T) {
+func TestRedrive_SettlesOnlyOnSuccessOrAReplayedFailure(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		seen := make(chan [2]string, 3)
 		gw, _ := guard(startCluster(t), effectIDRecordingHandler(seen), gateway.Rule{
@@ -75,7 +75,7 @@ func TestRedrive_Responses(t *testing.T) {
 	})
 }
 
-func TestRedrive_OwnHeader(t *testing.T) {
+func TestRedrive_SendsTheEffectIDInTheConfiguredHeader(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		seen := make(chan [2]string, 1)
 		gw, log := guard(startCluster(t), effectIDRecordingHandler(seen), gateway.Rule{
@@ -95,7 +95,7 @@ func TestRedrive_OwnHeader(t *testing.T) {
 	})
 }
 
-func TestRedrive_OldCluster(t *testing.T) {
+func TestRedrive_IsDisabledOnAnOldCluster(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		seen := make(chan [2]string, 2)
 		gw, log := guard(startCluster(t), effectIDRecordingHandler(seen),
@@ -110,7 +110,7 @@ func TestRedrive_OldCluster(t *testing.T) {
 	})
 }
 
-func TestRedrive_NotSent(t *testing.T) {
+func TestRedrive_ThatIsNotSentLeavesTheKeyUncertain(t *testing.T) {
 	t.Parallel()
 	gw, _ := proxyStarter(t)(startCluster(t), func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, gateway.Rule{RedriveFor: time.Hour})
 	cut := gw.newGatewayOnSameCluster(gateway.Rule{RedriveFor: time.Hour, Upstream: newUpstreamInstance(t, nil).url})
@@ -124,7 +124,7 @@ func TestRedrive_NotSent(t *testing.T) {
 	}
 }
 
-func TestRedrive_OvertakesARelease(t *testing.T) {
+func TestRedrive_CommitSurvivesTheFirstAttemptsLateRelease(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		arrived, redriven := make(chan struct{}), make(chan struct{})
 		gw, _ := guard(startCluster(t), func(w http.ResponseWriter, r *http.Request) {
@@ -148,7 +148,7 @@ func TestRedrive_OvertakesARelease(t *testing.T) {
 	})
 }
 
-func TestRedrive_GrantedTooLate(t *testing.T) {
+func TestRedrive_GrantedAfterItsLeaseIsNotSent(t *testing.T) {
 	t.Parallel()
 	c, seen := &testCluster{machine: fsm.New(fsm.NewMemory())}, make(chan [2]string, 2)
 	c.Node = memnode.New(&c.mu, c.machine, c.currentMoment, func([]*fsm.Command) error {
@@ -168,7 +168,7 @@ func TestRedrive_GrantedTooLate(t *testing.T) {
 	}
 }
 
-func TestRedrive_Refused(t *testing.T) {
+func TestRedrive_InvalidSettingsAreRefused(t *testing.T) {
 	t.Parallel()
 	gw := newTestGateway(t)
 	for words, rule := range map[string]gateway.Rule{
@@ -184,7 +184,7 @@ func TestRedrive_Refused(t *testing.T) {
 	}
 }
 
-func TestRedrive_NoRerunWithoutAnID(t *testing.T) {
+func TestRedrive_NoRerunWithoutAnEffectID(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		tc := startCluster(t)
 		tc.setPolicy(t, "reruns", `{"onLeaseExpiry":"rerun"}`)

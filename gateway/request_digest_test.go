@@ -15,7 +15,7 @@ import (
 // B53: the same key with another method, path, query, content type or body is a
 // conflict, and shows nothing of the first request. B54: JSON that is only written
 // differently is the same.
-func TestB53_B54_Identity(t *testing.T) {
+func TestB53_B54_OtherRequestConflictsButEqualJSONReplays(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{})
@@ -60,7 +60,7 @@ func TestB53_B54_Identity(t *testing.T) {
 
 // A request for another account is a different request. So is one for another
 // host, if the service sees the host.
-func TestAccounts(t *testing.T) {
+func TestSameKeyForAnotherAccountOrHostConflicts(t *testing.T) {
 	t.Parallel()
 	b, at := startBankService(t)
 	gw := b.startProxy(t, at, nil, gateway.Rule{})
@@ -83,7 +83,7 @@ func TestAccounts(t *testing.T) {
 }
 
 // Clients use a new multipart boundary for each try.
-func TestFormsWithFiles(t *testing.T) {
+func TestMultipartRetryWithANewBoundaryIsReplayed(t *testing.T) {
 	t.Parallel()
 	upstream := startQuietServer(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"receipt":1}`) })
 	gw := new(bankService).startProxy(t, upstream, nil, gateway.Rule{})
@@ -97,7 +97,7 @@ func TestFormsWithFiles(t *testing.T) {
 	gw.assertRefused(send("one", "one"), 422, "idempotency_key_conflict")
 }
 
-func TestOperation_Spellings(t *testing.T) {
+func TestOperation_EquivalentPathSpellingsAreReplayed(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{})
@@ -144,7 +144,7 @@ func parseIgnorePatterns(t *testing.T, list ...string) (out []gateway.Pattern) {
 
 // A retry may differ in what the rule ignores. Any other difference makes a different
 // request.
-func TestIgnore(t *testing.T) {
+func TestIgnore_RetryMayDifferOnlyInIgnoredFields(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream,
@@ -208,7 +208,7 @@ var requestPartChoices = [len(requestVariant{})][]string{
 
 // Two different requests with one key: the second gets 422, unless the guard has warned that it
 // does not compare what differs. The first one's retry is always recognised.
-func TestOtherWorkNeverPassesInSilence(t *testing.T) {
+func TestKeyReuseForAnotherRequestConflictsOrIsWarnedOf(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

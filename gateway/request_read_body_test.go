@@ -19,7 +19,7 @@ type readDeadlineWriter struct {
 
 func (w readDeadlineWriter) SetReadDeadline(t time.Time) error { return w.conn.SetReadDeadline(t) }
 
-func TestUpload_Pace(t *testing.T) {
+func TestUpload_TimesOutOnlyIfStalledOrTooSlow(t *testing.T) {
 	for _, c := range []struct {
 		parts, size int
 		pause       time.Duration

@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestOmitted(t *testing.T) {
+func TestOmittedBodyIsReplayedEmptyOrRefused(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		replays, log := guard(startCluster(t), shop.echoBody, gateway.Rule{})

@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func TestReplay_Encoding(t *testing.T) {
+func TestReplay_IsDecompressedUnlessGzipIsAccepted(t *testing.T) {
 	t.Parallel()
 	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Encoding", "gzip")
@@ -30,7 +30,7 @@ func TestReplay_Encoding(t *testing.T) {
 
 // A replay suits callers that accept fewer encodings than the first one. A method in a
 // header makes a different request.
-func TestReplaysSuitEveryCaller(t *testing.T) {
+func TestReplay_IgnoresAcceptEncodingButNotMethodOverride(t *testing.T) {
 	t.Parallel()
 	upstream := startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {

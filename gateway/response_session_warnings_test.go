@@ -25,7 +25,7 @@ func serveSessionHeaders(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("X-Next-Token", "opensesame")
 }
 
-func TestSessionHeaders(t *testing.T) {
+func TestSessionHeaders_AreStoredOrDroppedWithAWarning(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		all := len(sessionHeaderNames) + 1 // with the trailer
 		for name, c := range map[string]struct {

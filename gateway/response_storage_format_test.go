@@ -165,7 +165,7 @@ func TestReplay_LargeBodyIsOmitted(t *testing.T) {
 
 // The end of a response that is passed on waits until the outcome is recorded, so a
 // caller that has all of it can rely on it.
-func TestReplay_TheEndWaitsForTheRecord(t *testing.T) {
+func TestReplay_ResponseEndsOnlyAfterItIsRecorded(t *testing.T) {
 	t.Parallel()
 	body := bytes.Repeat([]byte("x"), 1<<20)
 	for _, length := range []bool{true, false} {
@@ -206,7 +206,7 @@ func TestReplay_TheEndWaitsForTheRecord(t *testing.T) {
 }
 
 // The limit applies to the JSON that is stored, in every namespace.
-func TestReplay_LimitsOfTheNamespace(t *testing.T) {
+func TestReplay_OmitsABodyOverTheNamespacesLimit(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header()["Content-Type"] = []string{"text/plain"}
@@ -254,7 +254,7 @@ func TestReplay_OnlyListedHeaders(t *testing.T) {
 
 // Server-sent events are passed on while they are written, and replayed completely if
 // they fit.
-func TestReplay_ServerSentEvents(t *testing.T) {
+func TestReplay_ServerSentEventsAreStreamedThenReplayed(t *testing.T) {
 	t.Parallel()
 	next := make(chan struct{})
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -300,7 +300,7 @@ func TestReplay_ServerSentEvents(t *testing.T) {
 }
 
 // If a response breaks off after its beginning was passed on, the caller notices.
-func TestReplay_CutStream(t *testing.T) {
+func TestReplay_TruncatedStreamMakesTheKeyUncertain(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/x-ndjson")
@@ -317,7 +317,7 @@ func TestReplay_CutStream(t *testing.T) {
 }
 
 // Trailers reach the first caller.
-func TestReplay_Trailers(t *testing.T) {
+func TestReplay_TrailersReachTheFirstCaller(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Trailer", "X-Sum")
@@ -343,7 +343,7 @@ func TestReplay_Trailers(t *testing.T) {
 }
 
 // The response that a person gives when resolving a key is replayed as a response.
-func TestResolvedByAPerson(t *testing.T) {
+func TestReplay_ReturnsTheResponseGivenByAnOperator(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer upstream.Close()

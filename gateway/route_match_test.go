@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestRoutes(t *testing.T) {
+func TestRoutes_MatchByPathAndMethod(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		routes      string // PATH, or PATH=METHODS
@@ -74,7 +74,7 @@ func TestRoutes(t *testing.T) {
 	}
 }
 
-func TestRoutes_HiddenAreNamed(t *testing.T) {
+func TestRoutes_ShadowedOnesCauseAWarning(t *testing.T) {
 	t.Parallel()
 	_, log := startCluster(t).newGatewayWithLog(t,
 		gateway.Rule{Path: "/a/b"}, gateway.Rule{Path: "/a/{id}/c"}, gateway.Rule{Path: "/a/*"},

@@ -7,7 +7,7 @@ import (
 
 // Retry-After starts at the usual duration of similar requests, at most 1 s, and grows
 // with the age of the claim.
-func TestLatencyAverage(t *testing.T) {
+func TestRetryAfterFollowsAverageLatencyAndClaimAge(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	for _, c := range []struct {

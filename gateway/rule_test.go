@@ -11,7 +11,7 @@ import (
 )
 
 // Invalid rules are refused with the name of the field, and the old rules stay.
-func TestRules(t *testing.T) {
+func TestSetRulesRefusesInvalidFieldsAndKeepsTheOldRules(t *testing.T) {
 	t.Parallel()
 	gw := newTestGateway(t, gateway.Rule{})
 	gw.serve(gw.guard.Middleware(http.NotFoundHandler()))
@@ -41,7 +41,7 @@ func TestRules(t *testing.T) {
 	gw.assertStatus(gw.post("/x", "", ""), 400, "idempotency_key_missing")
 }
 
-func TestTexts(t *testing.T) {
+func TestUnmarshalTextRefusesMalformedRuleSettings(t *testing.T) {
 	t.Parallel()
 	for _, bad := range []string{"", "cookie:x", "header:", "header:a b", "body:x", "body:/~2", "fingerprint:order"} {
 		if err := new(gateway.KeySource).UnmarshalText([]byte(bad)); err == nil {

@@ -69,7 +69,7 @@ func tradeWithFields(members string) string {
 }
 
 // The key is idempotencyKey in the body, then the header, then the trade.
-func TestHoox_KeyResolution(t *testing.T) {
+func TestTrading_KeyComesFromBodyHeaderOrFingerprint(t *testing.T) {
 	t.Parallel()
 	gw, s := startTradingProxy(t)
 	gw.assertStatus(gw.post("/", "", tradeWithFields(`"idempotencyKey":"alert-0001"`)), 200, "")
@@ -100,7 +100,7 @@ func TestHoox_KeyResolution(t *testing.T) {
 }
 
 // Live and test modes never share a key.
-func TestHoox_ModesNeverMeet(t *testing.T) {
+func TestTrading_LiveAndTestModesShareNoKey(t *testing.T) {
 	t.Parallel()
 	gw, s := startTradingProxy(t)
 	live, test := tradeWithFields(`"mode":"live"`), tradeWithFields(`"mode":"test"`)
@@ -117,7 +117,7 @@ func TestHoox_ModesNeverMeet(t *testing.T) {
 }
 
 // A duplicate of a pending or committed trade gets 409 and reaches no exchange.
-func TestHoox_ReservePendingOrCommittedIs409(t *testing.T) {
+func TestTrading_PendingOrCommittedDuplicateGets409(t *testing.T) {
 	t.Parallel()
 	arrived, release := make(chan struct{}), make(chan struct{})
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -141,7 +141,7 @@ func TestHoox_ReservePendingOrCommittedIs409(t *testing.T) {
 }
 
 // A 2xx with success:false releases the key, and a retry may fill.
-func TestHoox_SoftFailReleases(t *testing.T) {
+func TestTrading_SoftFailReleasesTheKey(t *testing.T) {
 	t.Parallel()
 	gw, s := startTradingProxy(t)
 	s.setSoftFail(true)
@@ -162,7 +162,7 @@ func TestHoox_SoftFailReleases(t *testing.T) {
 
 // A soft failure is also found in a compressed response. If the response cannot be read,
 // the key is uncertain.
-func TestHoox_SoftFailInEncodings(t *testing.T) {
+func TestTrading_SoftFailIsFoundInEncodedResponses(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		encoding string
@@ -202,7 +202,7 @@ func TestHoox_SoftFailInEncodings(t *testing.T) {
 }
 
 // If the cluster does not respond, the request fails and the exchange is not called.
-func TestHoox_FailClosed503(t *testing.T) {
+func TestTrading_UnavailableClusterGives503(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -219,7 +219,7 @@ func TestHoox_FailClosed503(t *testing.T) {
 
 // After the ttl the key is free again. An uncertain order is not
 // executed again because of that.
-func TestHoox_TTL(t *testing.T) {
+func TestTrading_KeyRunsAgainAfterItsTTL(t *testing.T) {
 	t.Parallel()
 	gw, s := startTradingProxy(t)
 	began := time.Now()
@@ -237,7 +237,7 @@ func TestHoox_TTL(t *testing.T) {
 
 // The minute boundary (docs/reference/semantics.md, section 9): the same trade at 11:59:59.9 and
 // 12:00:00.1 fills once. A minute after the first one settled, it fills again.
-func TestHoox_MinuteBoundary(t *testing.T) {
+func TestTrading_FillsOnceAcrossAMinuteBoundary(t *testing.T) {
 	t.Parallel()
 	gw, s := startTradingProxy(t)
 	noon := time.Now().UTC().Add(24 * time.Hour).Truncate(24 * time.Hour).Add(12 * time.Hour)

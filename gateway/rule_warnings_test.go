@@ -6,7 +6,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func TestOperation_WarnsOfWhatItHides(t *testing.T) {
+func TestOperation_WarnsIfItCoversSeveralPathsOrMethods(t *testing.T) {
 	t.Parallel()
 	post := []string{"POST"}
 	pay := gateway.Rule{Path: "/pay", Methods: post, Operation: "pay"}
@@ -32,7 +32,7 @@ func TestOperation_WarnsOfWhatItHides(t *testing.T) {
 }
 
 // The warning's remedy keeps the earlier records, and compares the path of new ones.
-func TestOperation_CanBeRemoved(t *testing.T) {
+func TestOperation_RemovedNameStillReplaysItsRecords(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		before, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{Operation: "capture"})

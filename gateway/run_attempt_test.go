@@ -17,7 +17,7 @@ import (
 )
 
 // An outcome is replayed for the rule's ttl, unless the response sets its own.
-func TestTTL(t *testing.T) {
+func TestTTLHeaderOverridesTheRulesTTL(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if ttl := r.URL.Query().Get("ttl"); ttl != "" {
@@ -56,7 +56,7 @@ func TestTTL(t *testing.T) {
 // If the settlement does not get through, neither the response nor the outcome is lost:
 // the caller gets the response after settleWait, and the record gets the outcome when the
 // cluster is back.
-func TestSettlementIsLate(t *testing.T) {
+func TestDelayedCommitLosesNeitherResponseNorOutcome(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -93,7 +93,7 @@ func (l *leaseExpiryLogWatcher) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func TestProxy_ExclusiveRequestOutlastsAnOutage(t *testing.T) {
+func TestProxy_RunningRequestSurvivesAClusterOutage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

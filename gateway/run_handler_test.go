@@ -16,7 +16,7 @@ import (
 )
 
 // The first caller and a retry get what they would get without the guard.
-func TestMiddleware_OuterHeaders(t *testing.T) {
+func TestMiddleware_KeepsTheHeadersOfOuterHandlers(t *testing.T) {
 	t.Parallel()
 	outer := func(next http.Handler) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -68,7 +68,7 @@ func TestMiddleware_OuterHeaders(t *testing.T) {
 	}
 }
 
-func TestMiddleware_WorkAfterTheResponse(t *testing.T) {
+func TestMiddleware_CommitsAFullResponseWhileHandlerRuns(t *testing.T) {
 	t.Parallel()
 	answered, after := make(chan struct{}), make(chan error, 1)
 	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
@@ -95,7 +95,7 @@ func TestMiddleware_WorkAfterTheResponse(t *testing.T) {
 	gw.assertReplayed(first, gw.post("/", "order-0001", ""))
 }
 
-func TestMiddleware_Verdicts(t *testing.T) {
+func TestMiddleware_SetActionOrPanicValueDecidesTheOutcome(t *testing.T) {
 	t.Parallel()
 	nested := startCluster(t).newClient(t)
 	for name, c := range map[string]struct {
@@ -138,7 +138,7 @@ func TestMiddleware_Verdicts(t *testing.T) {
 	}
 }
 
-func TestMiddleware_BodyReadBefore(t *testing.T) {
+func TestMiddleware_RefusesAConsumedBodyExceptAParsedForm(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw, log := startCluster(t).newGatewayWithLog(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func TestTwoGuardsInARow(t *testing.T) {
+func TestNestedGuardsInOneNamespaceReleaseTheKey(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		tc := startCluster(t)

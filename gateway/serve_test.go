@@ -19,7 +19,7 @@ import (
 )
 
 // A request that cannot be guarded neither claims its key nor reaches the service.
-func TestRefusals_BeforeTheClaim(t *testing.T) {
+func TestRefusals_BadRequestNeitherClaimsNorRuns(t *testing.T) {
 	t.Parallel()
 	broken := func(start string) io.ReadCloser {
 		return io.NopCloser(io.MultiReader(strings.NewReader(start), iotest.ErrReader(io.ErrUnexpectedEOF)))
@@ -108,7 +108,7 @@ func (u *unknownCallerRuleTransport) RoundTrip(r *http.Request) (*http.Response,
 }
 
 // A guard cannot find the records of a caller rule that it does not know.
-func TestRefusals_UnknownCallerRule(t *testing.T) {
+func TestRefusals_UnknownCallerRuleGives503(t *testing.T) {
 	t.Parallel()
 	gw := &testGateway{testCluster: startCluster(t), t: t}
 	gw.setPolicy(t, "default", `{"caller":"none"}`)
@@ -130,7 +130,7 @@ func TestRefusals_UnknownCallerRule(t *testing.T) {
 
 // If the cluster does not respond, the caller gets 503 with Retry-After, and the service
 // is not called.
-func TestB66_ClusterAway(t *testing.T) {
+func TestB66_UnavailableClusterGives503AndRunsNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -161,7 +161,7 @@ func TestB66_ClusterAway(t *testing.T) {
 
 // A body that is larger than the limit is refused, whether or not it has a
 // Content-Length.
-func TestTooLarge(t *testing.T) {
+func TestRequestBodyOverTheLimitGets413(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{MaxRequestBody: 10})
@@ -177,7 +177,7 @@ func TestTooLarge(t *testing.T) {
 }
 
 // Problems between the gateway and the cluster are not shown to the caller.
-func TestRefusals_OwnTrouble(t *testing.T) {
+func TestRefusals_MissingNamespaceGives503(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{Namespace: "nowhere"})
@@ -188,7 +188,7 @@ func TestRefusals_OwnTrouble(t *testing.T) {
 }
 
 // Duplicates: replay, reject, wait.
-func TestDuplicates(t *testing.T) {
+func TestDuplicatesAreRejectedOrWaitAsConfigured(t *testing.T) {
 	t.Parallel()
 	gate := make(chan struct{})
 	arrived := make(chan struct{}, 10)

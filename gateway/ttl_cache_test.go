@@ -9,7 +9,7 @@ import (
 )
 
 // The responses of whoami expire, and their number is limited.
-func TestTTLCache(t *testing.T) {
+func TestTTLCacheExpiresEntriesAndBoundsItsSize(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := ttlCache[string]{ttl: whoamiCacheTTL, generationSize: 100}

@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestUnguarded_KeyInAnotherField(t *testing.T) {
+func TestUnguarded_WarnsOfAKeyInAnotherField(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		inBody := []gateway.KeySource{{Kind: "header", Name: "Idempotency-Key"}, {Kind: "body", Name: "/variables/requestId"}}
 		for _, c := range []struct {

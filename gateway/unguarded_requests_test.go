@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestUnguarded_KeyInAnotherHeader(t *testing.T) {
+func TestUnguarded_WarnsOfAKeyInAnotherHeader(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for _, c := range []struct {
 			rule   gateway.Rule
@@ -40,7 +40,7 @@ func TestUnguarded_KeyInAnotherHeader(t *testing.T) {
 	})
 }
 
-func TestUnguardedIsVisible(t *testing.T) {
+func TestUnguarded_WriteWithAKeyIsCountedAndLogged(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		gw, log := guard(startCluster(t), new(countingService).serveReceipt, gateway.Rule{Methods: []string{"PUT"}})
 		for _, c := range []struct {

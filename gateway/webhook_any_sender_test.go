@@ -78,7 +78,7 @@ var (
 	adyenForged  = adyenEvent("AUTHORISATION", 1, adyenSignature, "2019-05-06T17:15:34.121+02:00")
 )
 
-func TestAnyWebhook_Adyen(t *testing.T) {
+func TestAnyWebhook_AdyenEventRunsOnceDespiteForgeries(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, log := guard(startCluster(t), shop.serveAdyenWebhook, adyenRule())

@@ -17,7 +17,7 @@ func (gw *testGateway) deliverWebhookTo(target, id string, headers ...string) te
 	return gw.post(target, "", body, append(signedWebhookHeaders("stripe", id, body, 0), headers...)...)
 }
 
-func TestWebhookQuery_AnotherEndpoint(t *testing.T) {
+func TestWebhookQuery_OtherQueryIsNotAcknowledged(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for _, operation := range []string{"", strings.Repeat("o", 128)} {
 			var shop countingService
@@ -80,7 +80,7 @@ func TestWebhookQuery_ReleasedKeyRunsForAnyQuery(t *testing.T) {
 }
 
 // The log's remedy must also reach the events that were recorded before it was applied.
-func TestWebhookQuery_IgnoredLater(t *testing.T) {
+func TestWebhookQuery_NewlyIgnoredParameterMatchesOldRecords(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		rule := newWebhookRule("stripe")
@@ -108,7 +108,7 @@ func TestWebhookQuery_IgnoredLater(t *testing.T) {
 	})
 }
 
-func TestWebhookQuery_LogNamesTheWayOut(t *testing.T) {
+func TestWebhookQuery_MismatchWarningNamesTheRemedy(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, log := guard(startCluster(t), shop.echoBody, newWebhookRule("stripe"))
@@ -124,7 +124,7 @@ func TestWebhookQuery_LogNamesTheWayOut(t *testing.T) {
 	})
 }
 
-func TestWebhookQuery_RouteOfItsOwn(t *testing.T) {
+func TestWebhookQuery_CanSelectASeparateRoute(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	tc, second := startCluster(t), newWebhookRule("stripe")

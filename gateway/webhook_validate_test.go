@@ -55,7 +55,7 @@ func (gw *testGateway) deliverWebhook(sender, id, text string, headers ...string
 	return gw.post("/hook", "", body, append(signedWebhookHeaders(sender, id, body, 0), headers...)...)
 }
 
-func TestWebhook_Presets(t *testing.T) {
+func TestWebhook_PresetsVerifySignaturesAndDeduplicate(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for _, sender := range []string{"stripe", "github", "shopify", "slack", "standard"} {
 			var shop countingService
@@ -89,7 +89,7 @@ func TestWebhook_Presets(t *testing.T) {
 	})
 }
 
-func TestWebhook_Responses(t *testing.T) {
+func TestWebhook_OnlyCommittedEventsAreAcknowledged(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		rule := newWebhookRule("github")
@@ -130,7 +130,7 @@ func TestWebhook_Responses(t *testing.T) {
 	})
 }
 
-func TestWebhook_SettledByOthers(t *testing.T) {
+func TestWebhook_AcknowledgesOperatorVerdictNotProbeFailure(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw, log := proxyStarter(t)(startCluster(t), shop.echoBody, newWebhookRule("stripe"))
@@ -188,7 +188,7 @@ func TestWebhook_SettledByOthers(t *testing.T) {
 	shop.assertRuns(t, 2)
 }
 
-func TestWebhook_RecordsFromBeforeThePreset(t *testing.T) {
+func TestWebhook_HonoursRecordsFromBeforeThePreset(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		old, _ := guard(startCluster(t), shop.echoBody,
@@ -224,7 +224,7 @@ func TestWebhook_RecordsFromBeforeThePreset(t *testing.T) {
 	})
 }
 
-func TestWebhook_SlackHandshakes(t *testing.T) {
+func TestWebhook_SlackHandshakesPassWithoutAKey(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, _ := guard(startCluster(t), shop.echoBody, newWebhookRule("slack"))
@@ -241,7 +241,7 @@ func TestWebhook_SlackHandshakes(t *testing.T) {
 	})
 }
 
-func TestWebhook_Redrive(t *testing.T) {
+func TestWebhook_RedriveKeepsTheEffectID(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		seen, rule := make(chan [2]string, 2), newWebhookRule("stripe")
 		rule.RedriveFor = time.Hour
@@ -255,7 +255,7 @@ func TestWebhook_Redrive(t *testing.T) {
 	})
 }
 
-func TestWebhook_Observe(t *testing.T) {
+func TestWebhook_ObserveModePassesAndReportsDeliveries(t *testing.T) {
 	t.Parallel()
 	rule := newWebhookRule("stripe")
 	rule.Mode = gateway.Observe
@@ -268,7 +268,7 @@ func TestWebhook_Observe(t *testing.T) {
 	}
 }
 
-func TestWebhook_SetUp(t *testing.T) {
+func TestWebhook_ShortRetentionAndBadRoutesAreRefused(t *testing.T) {
 	t.Parallel()
 	gw := newTestGateway(t)
 	for i, c := range []struct {

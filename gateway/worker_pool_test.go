@@ -8,7 +8,7 @@ import (
 
 // No function waits for another, goroutines are used again, and they end by themselves:
 // synctest fails if one is left.
-func TestWorkerPool(t *testing.T) {
+func TestWorkerPoolReusesWorkersAndEndsIdleOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w workerPool
 		for range 2 {

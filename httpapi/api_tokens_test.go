@@ -13,7 +13,7 @@ import (
 
 // A new token is valid at once. The previous one is valid until its overlap ends.
 // Neither is valid once the credential is deleted.
-func TestTokenRotation(t *testing.T) {
+func TestRotatedAPITokenIsValidUntilItsOverlapEnds(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
 	one := ts.createAPIToken(root, "gateway", "read", "a")
@@ -59,7 +59,7 @@ func TestTokenRotation(t *testing.T) {
 	}
 }
 
-func TestTokenBadInput(t *testing.T) {
+func TestInvalidAPITokenRequestsAreRefused(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
 	for field, body := range map[string]string{
@@ -94,7 +94,7 @@ func TestTokenBadInput(t *testing.T) {
 
 // If somebody else has changed a credential in the meantime, a change to it is refused:
 // it may apply to other namespaces by now.
-func TestTokenChangedMeanwhile(t *testing.T) {
+func TestConcurrentChangeOfACredentialIsRefused(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
 	ts.createAPIToken(root, "gateway", "read", "a")

@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestAuditNewestFirstAndByKey(t *testing.T) {
+func TestAuditListCanBeReversedAndFiltered(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for i := range 5 {

@@ -74,7 +74,7 @@ var minRoleByRoute = map[string]string{
 
 // Every route refuses a caller with less than the required access, and accepts one with
 // exactly that.
-func TestEveryRouteAsksForItsRole(t *testing.T) {
+func TestEveryRouteRequiresItsRole(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
 	ts.srv.EndStreams() // otherwise the event stream never ends
@@ -140,7 +140,7 @@ func TestEveryRouteAsksForItsRole(t *testing.T) {
 
 // A token for namespace a reveals nothing about b: neither whether it exists nor what
 // is in it.
-func TestForbiddenIsTheSameForWhatIsThereAndWhatIsNot(t *testing.T) {
+func TestForbiddenDoesNotRevealWhetherARecordExists(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t, func(o *Options) { o.NewID = func() string { return "the-same-id-0001" } })
 	token := ts.createAPIToken(root, "gateway", "operator", "a")
@@ -193,7 +193,7 @@ func TestBatchChecksTheRoleOfEachOperation(t *testing.T) {
 
 // Whoever has the token of a record can settle it. So it is shown only to those who may
 // resolve the record, and only when they need it.
-func TestWhoSeesTheSecretsOfARecord(t *testing.T) {
+func TestFencingTokenAndHolderAreShownByRole(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
 	holder := ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"order-0001","holder":"host 1"}`,
@@ -223,7 +223,7 @@ func TestWhoSeesTheSecretsOfARecord(t *testing.T) {
 }
 
 // Lists contain what the caller may see, and nothing else.
-func TestListsKeepToTheCallersNamespaces(t *testing.T) {
+func TestListsShowOnlyTheCallersNamespaces(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
 	ts.request("PUT", "/v1/namespaces/c", `{}`, bearerHeader(root)...).wantStatus(201)
@@ -283,7 +283,7 @@ func TestListsKeepToTheCallersNamespaces(t *testing.T) {
 
 // Without a token the certificate identifies the caller: a node is an admin, and a
 // client is the credential with its name.
-func TestCertificatesCount(t *testing.T) {
+func TestCertificateIdentifiesACallerWithoutAPIToken(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t, func(o *Options) { o.Peer = func(r *http.Request) string { return r.Header.Get("Test-Peer") } })
 	ts.createAPIToken(root, "gateway", "read", "a")
@@ -307,7 +307,7 @@ func TestCertificatesCount(t *testing.T) {
 
 // Everybody may see whether a node is healthy. Its metrics are for callers that may
 // read all namespaces, and for those on the same host.
-func TestWhoMayMonitorTheNode(t *testing.T) {
+func TestRemoteMetricsNeedReadAccessToAllNamespaces(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
 	some, all := ts.createAPIToken(root, "some", "read", "a"), ts.createAPIToken(root, "all", "read", "*")
@@ -336,9 +336,9 @@ func TestWhoMayMonitorTheNode(t *testing.T) {
 
 func secretHashHex(token string) string { return hex.EncodeToString(fsm.HashSecret(token)) }
 
-// BenchmarkIdentify measures what credentials add to a call when there are 10,000 of
+// BenchmarkAuthorizeAPIToken measures what credentials add to a call when there are 10,000 of
 // them.
-func BenchmarkIdentify(b *testing.B) {
+func BenchmarkAuthorizeAPIToken(b *testing.B) {
 	m := fsm.New(fsm.NewMemory())
 	token := ""
 	for i := range uint64(10) {
@@ -366,7 +366,7 @@ func BenchmarkIdentify(b *testing.B) {
 
 // After a start a node's state may lack credentials that are in the log. It must not send 401 to
 // their holders, because nobody retries after that.
-func TestNobodyIsRefusedBeforeCredentialsAreKnown(t *testing.T) {
+func TestUnknownAPITokenGets503UntilTheNodeCatchesUp(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
 	known, unknown := bearerHeader(ts.createAPIToken(root, "gateway", "write", "a")),
@@ -386,7 +386,7 @@ func TestNobodyIsRefusedBeforeCredentialsAreKnown(t *testing.T) {
 
 // A caller that may see one namespace learns nothing of the others, from any of the
 // monitoring calls.
-func TestWatchersSeeTheirNamespacesAlone(t *testing.T) {
+func TestMonitoringShowsOnlyTheCallersNamespaces(t *testing.T) {
 	t.Parallel()
 	log := events.New()
 	ts, root := startServerWithAuth(t, func(o *Options) { o.Events = log })

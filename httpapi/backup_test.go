@@ -18,7 +18,7 @@ import (
 
 // A backup contains everything that was acknowledged before the call: the node first
 // catches up with the others. Only one backup runs at a time.
-func TestBackup(t *testing.T) {
+func TestBackupHasAllCommitsAndRunsOneAtATime(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	token := ts.reserveKey("order-0001", attemptA)
@@ -50,7 +50,7 @@ func TestBackup(t *testing.T) {
 
 // A reader that is too slow is disconnected, and can tell that the backup is
 // incomplete.
-func TestBackupThatBreaksOff(t *testing.T) {
+func TestStalledBackupEndsWithUnexpectedEOF(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.srv.backupStallTimeout = 0

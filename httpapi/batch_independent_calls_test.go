@@ -7,7 +7,7 @@ import (
 )
 
 // The tests of package client cover what a batch of independent calls promises its callers.
-func TestMembersOfABatchOfIndependentCalls(t *testing.T) {
+func TestIndependentBatchCallsHaveTheirOwnDeadlines(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	token := ts.reserveKey("batch-key-0001", attemptA)

@@ -103,7 +103,7 @@ func TestBatchResponseIsBounded(t *testing.T) {
 }
 
 // Whatever its size, a stored response is left out only if others have filled the batch.
-func TestBatchOfOneReplay(t *testing.T) {
+func TestBatchOfOneReplayAlwaysIncludesTheResponse(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for i, size := range []int{0, 1, 200, 255, 256, 257, 300, 5000, 60_000} {

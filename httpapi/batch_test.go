@@ -24,7 +24,7 @@ func (resp *testResponse) batchItem(i int) *testResponse {
 	}
 }
 
-func TestBatch(t *testing.T) {
+func TestBatchRunsItemsInOrderWithAResultForEach(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	held := ts.reserveKey("batch-key-0001", attemptA)
@@ -98,7 +98,7 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-func TestBatchRefusedWhole(t *testing.T) {
+func TestMalformedBatchIsRefusedAsAWhole(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	const one = `{"op":"reserve","key":"batch-key-0001"}`
@@ -130,7 +130,7 @@ func TestBatchRefusedWhole(t *testing.T) {
 
 // If there is no decision, each item that was proposed says so. The others keep their own
 // responses.
-func TestBatchWithoutDecision(t *testing.T) {
+func TestUndecidedBatchGives503OnlyToProposedItems(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.node.withLock(func() { ts.node.err = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedUnknown} })
@@ -149,7 +149,7 @@ func TestBatchWithoutDecision(t *testing.T) {
 }
 
 // A batch is proposed as a single list, whether or not all of it is plain.
-func TestBatch_IsOneDecision(t *testing.T) {
+func TestBatch_IsOneProposal(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{`"op"`, `"\u006fp"`} {
 		ts := startTestServer(t)

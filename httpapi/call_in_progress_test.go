@@ -12,9 +12,9 @@ import (
 
 type testContextKey struct{}
 
-// TestDeadline_IsAContext: it ends like a context of package context, whenever Done or
+// TestLazyDeadlineContextActsLikeAStandardContext: it ends like a context of package context, whenever Done or
 // Err is first called.
-func TestDeadline_IsAContext(t *testing.T) {
+func TestLazyDeadlineContextActsLikeAStandardContext(t *testing.T) {
 	t.Parallel()
 	isDone := func(ctx context.Context) bool {
 		select {
@@ -108,12 +108,12 @@ func TestDeadline_IsAContext(t *testing.T) {
 }
 
 // The deadline is the shorter of the server's and the caller's, plus the wait.
-func TestDeadlines(t *testing.T) {
+func TestCallUsesTheShorterOfServerAndCallerTimeout(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testDeadlines)
+	synctest.Test(t, testCallUsesTheShorterOfServerAndCallerTimeout)
 }
 
-func testDeadlines(t *testing.T) {
+func testCallUsesTheShorterOfServerAndCallerTimeout(t *testing.T) {
 	ts := startServerOnPipes(t, func(o *Options) { o.RequestTimeout = 300 * time.Millisecond })
 	ts.reserveKey("dead-key-0001", attemptA)
 	// The held node decides nothing until the context ends, so the call ends by its own

@@ -28,10 +28,10 @@ func openCallerConn(t testing.TB) (context.Context, net.Conn) {
 	return withCallerConn(t.Context(), server), client
 }
 
-// TestACallEndsWhenItsCallerLeaves: the context of a call ends when the caller has
+// TestACallEndsWhenItsCallerDisconnects: the context of a call ends when the caller has
 // closed its connection, even if nobody reads from the connection and a whole request
 // is unread on it.
-func TestACallEndsWhenItsCallerLeaves(t *testing.T) {
+func TestACallEndsWhenItsCallerDisconnects(t *testing.T) {
 	t.Parallel()
 	ctx, client := openCallerConn(t)
 	if _, err := client.Write(make([]byte, 1000)); err != nil {
@@ -52,7 +52,7 @@ func TestACallEndsWhenItsCallerLeaves(t *testing.T) {
 	<-d.Done()
 }
 
-func BenchmarkCallerLeft(b *testing.B) {
+func BenchmarkHasDisconnected(b *testing.B) {
 	ctx, _ := openCallerConn(b)
 	c := callerConnFrom(ctx)
 	for b.Loop() {

@@ -18,7 +18,7 @@ func (n *fakeNode) Bootstrap(context.Context) (bool, error) {
 }
 
 // The first token may have been revoked since.
-func TestTheFirstTokenCountsOnlyOnAnEmptyNode(t *testing.T) {
+func TestFirstAPITokenBootstrapsOnlyAnEmptyNode(t *testing.T) {
 	t.Parallel()
 	empty := startTestServer(t, func(o *Options) { o.Credentials = fsm.New(fsm.NewMemory()).Credentials })
 	empty.request("POST", BootstrapPath, "", bearerHeader(firstToken)...).wantStatus(200)
@@ -31,7 +31,7 @@ func TestTheFirstTokenCountsOnlyOnAnEmptyNode(t *testing.T) {
 	}
 }
 
-func TestABootstrapThatAMemberRefuses(t *testing.T) {
+func TestBootstrapRefusedByAMemberGives409(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.node.withLock(func() { ts.node.err = &idem.Error{Code: idem.CodeNodeConflict, Detail: "n2 has data"} })

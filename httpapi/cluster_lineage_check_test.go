@@ -28,7 +28,7 @@ func TestOnlyCallsForThisLineageAreServed(t *testing.T) {
 	}
 }
 
-func TestANodeWithoutDataServesNoCallerThatKnowsItsCluster(t *testing.T) {
+func TestEmptyNodeRefusesCallsThatNameALineage(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t, func(o *Options) { o.Lineage = func() string { return "" } })
 	ts.assertStateUnchanged(func() {

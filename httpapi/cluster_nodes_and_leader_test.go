@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestAddNode(t *testing.T) {
+func TestAddNodeAndDrainAreValidatedAndRecorded(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for body, names := range map[string]string{
@@ -55,7 +55,7 @@ func TestAddNode(t *testing.T) {
 	}
 }
 
-func TestRemoveNode(t *testing.T) {
+func TestRemoveNodeNeedsQuorumAndFeatureLevel(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.request("DELETE", "/v1/cluster/nodes/n1", "").wantProblem(412, "quorum_at_risk")
@@ -76,7 +76,7 @@ func TestRemoveNode(t *testing.T) {
 }
 
 // 412 is for exactly those nodes without which writes would stop.
-func TestMaintenance(t *testing.T) {
+func TestMaintenanceIsRefusedOnlyIfQuorumIsAtRisk(t *testing.T) {
 	t.Parallel()
 	node := func(id, role string, voter bool) idem.NodeStatus {
 		return idem.NodeStatus{ID: id, Role: role, Voter: voter}
@@ -137,7 +137,7 @@ func errorCodeOf(err *idem.Error) idem.Code {
 	return err.Code
 }
 
-func TestANodeThatCatchesUpDoesNotCount(t *testing.T) {
+func TestNodeThatIsCatchingUpDoesNotCountForQuorum(t *testing.T) {
 	t.Parallel()
 	status := &idem.ClusterStatus{Nodes: []idem.NodeStatus{
 		{ID: "n1", Role: "leader", Voter: true}, {ID: "n2", Role: "follower", Voter: true}, {ID: "n3", Role: "follower", Voter: true, CatchingUp: true},

@@ -6,7 +6,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestUpgrade(t *testing.T) {
+func TestFinishingAnUpgradeRaisesTheLevelAndIsAudited(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	const path = "/v1/cluster/upgrade"

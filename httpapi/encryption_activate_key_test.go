@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestAKeyBecomesCurrentOnlyIfTheNodesHaveIt(t *testing.T) {
+func TestEncryptionKeyIsActivatedOnlyIfTheNodesHaveIt(t *testing.T) {
 	t.Parallel()
 	const id = "96a3e8e28f7fdc6b"
 	has, lacks := idem.NodeStatus{ID: "has", Voter: true, EncryptionKeys: id}, idem.NodeStatus{ID: "lacks", Voter: true}

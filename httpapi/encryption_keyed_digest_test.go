@@ -25,7 +25,7 @@ func (ts *testServer) raiseFeatureLevel(level uint32) {
 	}
 }
 
-func TestNoGuessAtAnEncryptedResponseCanBeChecked(t *testing.T) {
+func TestEncryptedResponsesHaveUniqueKeyedDigests(t *testing.T) {
 	t.Parallel()
 	key := encryption.NewKey()
 	ts := startServerWithKeyring(t, fsm.KeyedDigestLevel, key)
@@ -49,7 +49,7 @@ func TestNoGuessAtAnEncryptedResponseCanBeChecked(t *testing.T) {
 	keyed("order-large")
 }
 
-func TestARepeatSucceedsWhateverFormTheDigestHas(t *testing.T) {
+func TestRepeatedOutcomeSucceedsAfterAKeyRotation(t *testing.T) {
 	t.Parallel()
 	first, second := encryption.NewKey(), encryption.NewKey()
 	for name, store := range waysToStoreResponse {
@@ -103,7 +103,7 @@ func TestAnotherOutcomeIsStillRefusedAfterARotation(t *testing.T) {
 	}
 }
 
-func TestDigestsAreKeyedFromTheirLevelOn(t *testing.T) {
+func TestKeyedDigestsStartAtTheirFeatureLevel(t *testing.T) {
 	t.Parallel()
 	key := encryption.NewKey()
 	ts := startServerWithKeyring(t, fsm.KeyedDigestLevel-1, key)

@@ -176,7 +176,7 @@ func TestAResponseIsEncryptedAgainWhenTheKeyHasChanged(t *testing.T) {
 }
 
 // A batch has one index and one time, so it must not be decided in two entries.
-func TestABatchUnderAnOldKeyStaysOneEntry(t *testing.T) {
+func TestBatchStaysOneLogEntryWhenTheEncryptionKeyChanges(t *testing.T) {
 	t.Parallel()
 	key := encryption.NewKey()
 	for query, second := range map[string]string{"": `{"status":503,`, "?joined=all": `{"status":307,"body":{"again":"alone"}}`} {
@@ -237,7 +237,7 @@ func (ts *testServer) assertResponseWithheld(key, verdict string, id encryption.
 	}
 }
 
-func TestAMissingKeyCostsTheResponseAndNotTheVerdict(t *testing.T) {
+func TestLostEncryptionKeyHidesTheResponseButNotTheVerdict(t *testing.T) {
 	t.Parallel()
 	lost, current := encryption.NewKey(), encryption.NewKey()
 	ts := startTestServer(t, func(o *Options) { o.Keyring = newTestKeyring(t, lost) })

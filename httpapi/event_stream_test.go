@@ -53,7 +53,7 @@ func (ts *testServer) followEvents(path string, headers ...string) (next func() 
 	}
 }
 
-func TestEventsAreFollowedAndTakenUpAgain(t *testing.T) {
+func TestEventStreamDeliversEventsAndResumes(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
 	next := ts.followEvents("/v1/events")
@@ -82,7 +82,7 @@ func TestEventsAreFollowedAndTakenUpAgain(t *testing.T) {
 
 // Readers of a node that was cut off took its silence for a quiet cluster. Those with a
 // filter got no event about it.
-func TestReadersGetAnEventWhenNobodyLeads(t *testing.T) {
+func TestEventStreamReportsAMissingLeader(t *testing.T) {
 	t.Parallel()
 	ts, log := startServerWithEventLog(t)
 	next := ts.followEvents("/v1/events?kind=uncertain")
@@ -98,7 +98,7 @@ func TestReadersGetAnEventWhenNobodyLeads(t *testing.T) {
 
 // After a restore the log is shorter than the one that the reader knows. Readers got no
 // events until the new log was as long.
-func TestReadersOfAnotherLogBeginAnew(t *testing.T) {
+func TestEventStreamRestartsWithAGapAfterARestore(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
 	next := ts.followEvents("/v1/events", "Last-Event-ID", "5000000-0")
@@ -113,7 +113,7 @@ func TestReadersOfAnotherLogBeginAnew(t *testing.T) {
 
 // On a busy cluster, a reader with a filter was always told that it had missed events:
 // it read only 5,000 events per second, wanted or not.
-func TestFewEventsAreFoundAmongMany(t *testing.T) {
+func TestFilteredEventStreamKeepsUpWithABusyLog(t *testing.T) {
 	t.Parallel()
 	log := events.New()
 	reader, _ := log.Read(nil)
@@ -130,7 +130,7 @@ func TestFewEventsAreFoundAmongMany(t *testing.T) {
 
 // The number of events that a reader has missed would show how busy other namespaces
 // are.
-func TestMissedEventsOfOthersAreNotCounted(t *testing.T) {
+func TestMissedEventCountIsHiddenFromFilteredStreams(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		namespaces []string
@@ -152,7 +152,7 @@ func TestMissedEventsOfOthersAreNotCounted(t *testing.T) {
 	}
 }
 
-func TestEventReadersAreCounted(t *testing.T) {
+func TestEventStreamsAreLimitedPerNodeAndCredential(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
 	leave := make([]func(), maxEventStreams)
@@ -168,7 +168,7 @@ func TestEventReadersAreCounted(t *testing.T) {
 }
 
 // Events are encoded by hand, with the same bytes as other responses have.
-func TestAnEventIsWrittenAsTheLibraryWouldWriteIt(t *testing.T) {
+func TestEventEncodingMatchesTheJSONLibrary(t *testing.T) {
 	t.Parallel()
 	for _, e := range []events.Event{
 		{

@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestHealthStatsCluster(t *testing.T) {
+func TestStatusEndpointsReportTheNodesState(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	if resp := ts.request("GET", "/healthz", "").wantStatus(200); resp.raw != `{"status":"ok"}`+"\n" {

@@ -8,7 +8,7 @@ import (
 )
 
 // Migration from another system: hold the namespace, record what was executed, open it.
-func TestHoldSettleOpen(t *testing.T) {
+func TestOutcomesImportedIntoAHeldNamespaceAreReplayed(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	const ns = "/v1/namespaces/default/"

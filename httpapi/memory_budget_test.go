@@ -14,7 +14,7 @@ func (b *memoryBudget) usedBytes() int {
 	return b.total
 }
 
-func TestNoNamespaceHoldsAllOfABudget(t *testing.T) {
+func TestNoNamespaceTakesAllOfAMemoryBudget(t *testing.T) {
 	t.Parallel()
 	b := newMemoryBudget(1024)
 	for i, want := range []int{1024, 512, 256, 128} {
@@ -30,7 +30,7 @@ func TestNoNamespaceHoldsAllOfABudget(t *testing.T) {
 	}
 }
 
-func TestCallsWaitForABudgetBehindTheirOwnNamespace(t *testing.T) {
+func TestCallsQueueForMemoryPerNamespace(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := newMemoryBudget(100)
@@ -76,7 +76,7 @@ func TestCallsWaitForABudgetBehindTheirOwnNamespace(t *testing.T) {
 	})
 }
 
-func TestCredentialsAlternateAtABudget(t *testing.T) {
+func TestMemoryBudgetAlternatesBetweenCredentials(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := newMemoryBudget(10)

@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestLargeClaimsKeepNoOutcomeOut(t *testing.T) {
+func TestOutcomesHaveTheirOwnBodyMemoryBudget(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	members := func(key string) string {
@@ -28,7 +28,7 @@ func TestLargeClaimsKeepNoOutcomeOut(t *testing.T) {
 		strings.Repeat("x", 2*largeBodyThreshold))).wantStatus(200)
 }
 
-func TestSlowReadersKeepNoOutcomeOut(t *testing.T) {
+func TestOutcomesHaveTheirOwnResponseMemoryBudget(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	commit := fmt.Sprintf(`{"op":"commit","key":"order-0001","token":%q,"response":1}`,
@@ -48,7 +48,7 @@ func TestSlowReadersKeepNoOutcomeOut(t *testing.T) {
 }
 
 // The beginning of a batch has the op of its first item, or none. Looking at it changes nothing.
-func FuzzFirstOp(f *testing.F) {
+func FuzzFirstOpInBatch(f *testing.F) {
 	f.Add(`{"operations":[{"key":"a","op":"commit"},{"op":"reserve"}]}`, uint(45))
 	f.Add(`{"operations" : [ {"op":"reserve"}]}`, uint(20))
 	f.Add(`{"operations":[]}`, uint(17))

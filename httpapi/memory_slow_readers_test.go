@@ -45,7 +45,7 @@ func (ts *testServer) prepareLargeReplayBatch() string {
 
 // Callers that do not read cannot fill a node's memory: while too much is unwritten, large
 // responses are refused and small ones are not, and slow readers are disconnected.
-func TestCallersThatDoNotRead(t *testing.T) {
+func TestUnreadResponsesCannotExhaustMemory(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	body := ts.prepareLargeReplayBatch()

@@ -23,7 +23,7 @@ func (ts *testServer) assertBlockingGaugeMinutes(t *testing.T, minutes float64) 
 	}
 }
 
-func TestBlockingKeysAreThoseThatSomebodyRetries(t *testing.T) {
+func TestBlockingGaugeTracksOnlyRetriedUncertainKeys(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	first := ts.postOp("reserve", `{"key":"order-0001","lease":"1s"}`).wantStatus(201).stringAt("token")
@@ -57,7 +57,7 @@ func TestBlockingKeysAreThoseThatSomebodyRetries(t *testing.T) {
 	ts.assertBlockingGaugeMinutes(t, 0)
 }
 
-func TestAKeyThatARetrySettlesBlocksNobody(t *testing.T) {
+func TestBlockingGaugeIgnoresKeysThatARetryCanRerun(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.putNamespace("jobs", `{"onLeaseExpiry":"rerun"}`)

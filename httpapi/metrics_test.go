@@ -11,7 +11,7 @@ import (
 
 // The thousand most used namespaces have series of their own. The others share one,
 // whose value never decreases.
-func TestMetricsOfManyNamespaces(t *testing.T) {
+func TestOnlyTheBusiestNamespacesHaveTheirOwnMetrics(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	m := ts.srv.metrics
@@ -61,7 +61,7 @@ func TestMetricsOfManyNamespaces(t *testing.T) {
 }
 
 // The number of series is limited: callers cannot create any.
-func TestMetrics(t *testing.T) {
+func TestMetricsCountRequestsWithoutCallerChosenLabels(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.putNamespace("known", `{}`)
@@ -111,7 +111,7 @@ func TestMetrics(t *testing.T) {
 }
 
 // The time that a call waits for another attempt is not part of its latency.
-func TestParkedTimeIsNotMeasured(t *testing.T) {
+func TestLatencyMetricExcludesWaitingForAnotherAttempt(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.node.withLock(func() { ts.node.mutateDecision = func(d *fsm.Decision) { d.Parked = time.Hour } })

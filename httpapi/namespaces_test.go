@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestNamespaces(t *testing.T) {
+func TestNamespacesAreCreatedUpdatedAndDeleted(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	resp := ts.request("PUT", "/v1/namespaces/orders",
@@ -133,7 +133,7 @@ func TestPresetKeepsTheCallerRule(t *testing.T) {
 	}
 }
 
-func TestKeepForever(t *testing.T) {
+func TestKeepForeverKeepsVerdictsPastTheirRetention(t *testing.T) {
 	t.Parallel()
 	ts := startServerAtLatestLevel(t)
 	const namespace, record = "/v1/namespaces/default", "/v1/namespaces/default/records/order-7001"

@@ -75,7 +75,7 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 
 // The codes in the document are those in the table of statuses, and the decoders accept
 // every request member that the document names.
-func TestOpenAPICodesAndMembers(t *testing.T) {
+func TestOpenAPIMatchesErrorCodesAndRequestMembers(t *testing.T) {
 	t.Parallel()
 	doc, err := openapitest.Read(openAPISource)
 	if err != nil {
@@ -113,7 +113,7 @@ func TestOpenAPICodesAndMembers(t *testing.T) {
 }
 
 // The examples of requests get the documented responses.
-func TestOpenAPIRequestExamplesAreTaken(t *testing.T) {
+func TestOpenAPIRequestExamplesAreAccepted(t *testing.T) {
 	t.Parallel()
 	doc, err := openapitest.Read(openAPISource)
 	if err != nil {
@@ -135,7 +135,7 @@ func TestOpenAPIRequestExamplesAreTaken(t *testing.T) {
 
 // Every operation, under each kind of failure, gives only responses that openapi.yaml describes for
 // it.
-func TestOpenAPIResponsesInTrouble(t *testing.T) {
+func TestOpenAPIDescribesTheErrorsOfEveryRoute(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.putNamespace("gone", `{}`)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAbandon(t *testing.T) {
+func TestAbandonReleasesAClaimByItsAttemptID(t *testing.T) {
 	t.Parallel()
 	ts := startServerAtLatestLevel(t)
 	const body = `"key":"abandon-0001","attemptId":"` + attemptA + `"`

@@ -13,7 +13,7 @@ import (
 
 // A holder that stops without knowing its outcome reports that, and a person can then
 // resolve the key at once.
-func TestDoubt(t *testing.T) {
+func TestDoubtMakesAKeyUncertainAndResolvableAtOnce(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	resp := ts.postOp("reserve",
@@ -55,7 +55,7 @@ func TestDoubt(t *testing.T) {
 }
 
 // A former holder can neither settle nor release its successor's claim (B46).
-func TestB46_OldOwner(t *testing.T) {
+func TestB46_FormerHolderCannotChangeItsSuccessorsClaim(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.putNamespace("again", `{"onLeaseExpiry":"rerun","lease":"1s"}`)
@@ -79,7 +79,7 @@ func TestB46_OldOwner(t *testing.T) {
 }
 
 // The same outcome written differently is the same; any other is not.
-func TestSameOutcome(t *testing.T) {
+func TestRepeatedSettlementNeedsAnEquivalentOutcome(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	token := ts.reserveKey("same-key-0001", attemptA)
@@ -101,7 +101,7 @@ func TestSameOutcome(t *testing.T) {
 
 // Secrets are removed from the response before the command is created, so neither the
 // node nor the log sees them.
-func TestRedaction(t *testing.T) {
+func TestSecretsAreRedactedBeforeTheyAreProposed(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.putNamespace("open", `{"redact":false}`)
@@ -150,7 +150,7 @@ func TestRedaction(t *testing.T) {
 }
 
 // A pointer repeats the names around its value, so all of them could be far larger than the response.
-func TestManySecretsMakeASmallRecord(t *testing.T) {
+func TestListOfRedactedSecretsIsBounded(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for key, c := range map[string]struct{ secrets, pointers int }{"kept-0001": {2000, 3}, "omitted-0001": {20_000, 0}} {
@@ -168,7 +168,7 @@ func TestManySecretsMakeASmallRecord(t *testing.T) {
 
 // A response that is too large does not block the settlement. Its digest still
 // distinguishes it from other outcomes.
-func TestLargeResponses(t *testing.T) {
+func TestOversizedResponseIsOmittedButStillCommits(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for name, size := range map[string]int{"over-max-0001": 64<<10 + 1, "over-any-0001": 256<<10 + 1} {

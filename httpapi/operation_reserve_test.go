@@ -12,7 +12,7 @@ import (
 )
 
 // A grant says exclusive only if no policy and no retry can take the key over.
-func TestExclusiveGrant(t *testing.T) {
+func TestGrantIsExclusiveOnlyIfNobodyCanTakeItOver(t *testing.T) {
 	t.Parallel()
 	const safe, rerun, redrive = `{"onLeaseExpiry":"uncertain"}`, `{"onLeaseExpiry":"rerun"}`, `,"redriveFor":"1h"`
 	for name, c := range map[string]struct {
@@ -53,7 +53,7 @@ func TestExclusiveGrant(t *testing.T) {
 
 const tradeFingerprint = `{"kind":"trade","exchange":"kraken","symbol":"BTC-EUR","action":"buy","quantity":1.50,"mode":"live"}`
 
-func TestFingerprint(t *testing.T) {
+func TestReserveDerivesItsKeyFromAFingerprint(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	resp := ts.postOp("reserve", `{"fingerprint":`+tradeFingerprint+`,"attemptId":"`+attemptA+`"}`).wantStatus(201)
@@ -91,7 +91,7 @@ func TestFingerprint(t *testing.T) {
 }
 
 // Which requests count as the same, and which as different (B53, B54).
-func TestB54_RequestDigests(t *testing.T) {
+func TestB54_OnlyEquivalentJSONCountsAsTheSameRequest(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	same := [][]string{
@@ -130,7 +130,7 @@ func TestB54_RequestDigests(t *testing.T) {
 }
 
 // The node gets the wait that the caller has sent.
-func TestWaitIsPassedOn(t *testing.T) {
+func TestReservePassesItsWaitToTheNode(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.postOp("reserve", `{"key":"wait-key-0001","wait":"1m"}`).wantStatus(201)
@@ -143,7 +143,7 @@ func TestWaitIsPassedOn(t *testing.T) {
 }
 
 // The credentials of the first call decide who may see its outcome.
-func TestOtherCredentials(t *testing.T) {
+func TestOutcomeIsNotReplayedToOtherCredentials(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	resp := ts.postOp("reserve", `{"key":"cred-key-0001","credentialHash":"alice"}`).wantStatus(201)
@@ -155,7 +155,7 @@ func TestOtherCredentials(t *testing.T) {
 	}
 }
 
-func TestSentKeyNeverFailsAReserve(t *testing.T) {
+func TestReserveSanitisesSentKeyInsteadOfRefusingIt(t *testing.T) {
 	t.Parallel()
 	ts := startServerAtLatestLevel(t)
 	for key, c := range map[string]struct {
@@ -176,7 +176,7 @@ func TestSentKeyNeverFailsAReserve(t *testing.T) {
 
 // "Where is the charge that this response came from?" A replay has the span that did the work, not
 // its own.
-func TestReplayNamesTheSpanOfTheWork(t *testing.T) {
+func TestReplayHasTheTraceparentOfTheFirstCall(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	const first, second = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"

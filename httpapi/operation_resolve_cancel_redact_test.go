@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestRedactRoute(t *testing.T) {
+func TestRedactRemovesTheResponseAndKeepsTheVerdict(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	token := ts.reserveKey("order-0001", attemptA)

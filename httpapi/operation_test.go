@@ -13,7 +13,7 @@ import (
 )
 
 // Every form of a missing key is refused; none of them ends up in a shared record.
-func TestB55_MissingKey(t *testing.T) {
+func TestB55_MissingKeyIsRefused(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.assertStateUnchanged(func() {
@@ -35,7 +35,7 @@ func TestB55_MissingKey(t *testing.T) {
 	})
 }
 
-func TestKeyGrammar(t *testing.T) {
+func TestKeysOfInvalidLengthOrCharactersAreRefused(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for _, n := range []int{8, 256} {
@@ -72,7 +72,7 @@ func TestKeyGrammar(t *testing.T) {
 
 // If a caller disconnects, its reserve is withdrawn, but its commit is not: once a
 // commit has arrived it should be recorded (B48).
-func TestB48_HangUp(t *testing.T) {
+func TestB48_DisconnectCancelsAReserveButNotACommit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -143,7 +143,7 @@ func TestB48_HangUp(t *testing.T) {
 
 // The holder gets attemptId and token in the responses to its own calls and to GET of one record.
 // They are never in problems, replays and lists.
-func TestVisibilityOfAttemptAndToken(t *testing.T) {
+func TestErrorsReplaysAndListsHideAttemptIDAndToken(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	resp := ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptA+`"}`).wantStatus(201)

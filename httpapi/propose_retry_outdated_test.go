@@ -74,7 +74,7 @@ func startServerOnStaleFollower(t *testing.T) (ts *testServer, n *staleFollower,
 	return ts, n, root
 }
 
-func TestARevokedTokenFailsAtANodeThatDidNotKnow(t *testing.T) {
+func TestRevokedAPITokenFailsOnAStaleFollower(t *testing.T) {
 	t.Parallel()
 	for _, call := range [][3]string{
 		{"POST", "/v1/namespaces/a/reserve", `{"key":"order-0002"}`},
@@ -125,7 +125,7 @@ func TestACallIsDecidedAgainAfterItsCredentialChanged(t *testing.T) {
 }
 
 // Otherwise the second wait would outlast the call's deadline, and end with 503.
-func TestACallThatIsDecidedAgainWaitsNoLongerInAll(t *testing.T) {
+func TestRetriedProposalWaitsOnlyTheRemainingTime(t *testing.T) {
 	t.Parallel()
 	ts, n, root := startServerOnStaleFollower(t)
 	alice := ts.createAPIToken(root, "alice", "write", "a")

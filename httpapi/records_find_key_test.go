@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestFindByWhatWasSent(t *testing.T) {
+func TestFindLocatesARecordByTheKeyThatWasSent(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.postOp("reserve", `{"key":"shared-0001"}`).wantStatus(201)

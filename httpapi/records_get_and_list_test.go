@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestRecordList(t *testing.T) {
+func TestRecordListFiltersAndPaginates(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for _, key := range []string{"list-a-0001", "list-a-0002", "list-b-0001", "list-b-0002", "other-0001"} {
@@ -82,7 +82,7 @@ func TestRecordList(t *testing.T) {
 
 // Reads are linearizable unless the caller asks for local ones. minIndex works with
 // both. The lookup for redaction is local, and strong if the namespace is not known.
-func TestFreshness(t *testing.T) {
+func TestReadsAreStrongUnlessLocalIsRequested(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.reserveKey("fresh-key-0001", attemptA)

@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestHistoryOfAKeyThatAPersonSettled(t *testing.T) {
+func TestKeyHistoryListsClaimDoubtAndResolve(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
 	token := ts.postOp("reserve", `{"key":"order-0001","holder":"gw-1","lease":"10s"}`).

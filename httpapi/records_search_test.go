@@ -35,7 +35,7 @@ func (ts *testServer) searchAllPages(query string, headers ...string) (found str
 	}
 }
 
-func TestSearchFindsAnyPartOfThreeTexts(t *testing.T) {
+func TestSearchMatchesPartsOfKeyOperationAndRequestID(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.putNamespace("shop", `{}`)
@@ -106,7 +106,7 @@ func TestSearchReachesTheLastOfManyNamespaces(t *testing.T) {
 	}
 }
 
-func TestSearchStaysWithinTheToken(t *testing.T) {
+func TestSearchCoversOnlyTheCallersNamespaces(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
 	for _, ns := range []string{"a", "b", "default"} {

@@ -41,7 +41,7 @@ func TestUncertainKeysAreGroupedByPatternAndSearched(t *testing.T) {
 	}
 }
 
-func TestAReaderCannotGuessASentKey(t *testing.T) {
+func TestOnlyOperatorsCanSearchBySentKey(t *testing.T) {
 	t.Parallel()
 	ts, root := startServerWithAuth(t)
 	ts.request("POST", "/v1/namespaces/a/reserve", `{"key":"digest-0001","sentKey":"ann@example.com","lease":"1s"}`,
@@ -57,7 +57,7 @@ func TestAReaderCannotGuessASentKey(t *testing.T) {
 	}
 }
 
-func TestUncertainSaysWhetherTheLeaseRuns(t *testing.T) {
+func TestUncertainListShowsWhetherTheLeaseIsActive(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
 	claim := decodeResponseAs[idem.Answer](t, ts.postOp("reserve", `{"key":"order-0001","lease":"10s"}`).
@@ -73,7 +73,7 @@ func TestUncertainSaysWhetherTheLeaseRuns(t *testing.T) {
 
 // Once, the first command of the runbook printed "no such keys" while 3,007 were waiting in other
 // namespaces.
-func TestUncertainIsOfAllNamespacesOldestFirst(t *testing.T) {
+func TestUncertainListCoversAllNamespacesOldestFirst(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
 	for i, ns := range []string{"payments", "mail", "mail"} {
@@ -138,7 +138,7 @@ func TestUncertainIsOfAllNamespacesOldestFirst(t *testing.T) {
 
 // More claims than are read in one step, alternating between namespaces. Each is listed
 // once.
-func TestUncertainMergesManyNamespaces(t *testing.T) {
+func TestUncertainListMergesNamespacesAcrossPages(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
 	each := nodetest.ShortOrLong(50, 150) // more than a page in all
@@ -175,7 +175,7 @@ func TestUncertainMergesManyNamespaces(t *testing.T) {
 
 // Apply waits while uncertain keys are counted. With 2,000 namespaces that took 60 ms,
 // and every gateway asks. So the oldest keys are looked up in a view.
-func TestUncertainCountsWithoutReading(t *testing.T) {
+func TestUncertainListDoesNotScanTheLiveState(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
 	const many = 50

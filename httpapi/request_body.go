@@ -43,7 +43,7 @@ func (b *requestBody) returnToPool() {
 
 // setBodyReadDeadline sets the 10 s deadline for the body, whether or not the endpoint reads it:
 // net/http reads the rest after the response. At the end of the body net/http clears the deadline,
-// so it does not end a call that waits (TestSlowBody).
+// so it does not end a call that waits (TestBodyTimeoutEndsSlowBodiesButNotWaitingCalls).
 func (c *call) setBodyReadDeadline() {
 	if c.r.Body == nil || c.r.Body == http.NoBody {
 		return

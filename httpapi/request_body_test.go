@@ -178,8 +178,8 @@ func TestPlainBody_NothingAliasesTheBody(t *testing.T) {
 	}
 }
 
-// TestPlainBody_IsTheHotPath: typical bodies are read without the strict decoder.
-func TestPlainBody_IsTheHotPath(t *testing.T) {
+// TestPlainBody_TypicalBodiesSkipTheStrictDecoder: typical bodies are read without the strict decoder.
+func TestPlainBody_TypicalBodiesSkipTheStrictDecoder(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		body string
@@ -204,7 +204,7 @@ func TestPlainBody_IsTheHotPath(t *testing.T) {
 }
 
 // One row for each kind of mistake in a body. Each refusal names the member.
-func TestStrictBodies(t *testing.T) {
+func TestInvalidBodyIsRefusedNamingTheMember(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	token := ts.reserveKey("held-key-0001", attemptA)
@@ -297,7 +297,7 @@ func TestStrictBodies(t *testing.T) {
 	ts.postOp("reserve", `{"key":"good-key-0003","ttl":null,"lease":null,"wait":null,"attemptId":null,"operation":null}`).wantStatus(201)
 }
 
-func TestMediaTypesAndSizes(t *testing.T) {
+func TestWrongMediaTypeOrBodySizeIsRefused(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	const body = `{"key":"media-key-0001","attemptId":"` + attemptA + `"}`
@@ -359,12 +359,12 @@ func TestMediaTypesAndSizes(t *testing.T) {
 
 // A body that arrives too slowly is refused. Neither that limit nor the request timeout
 // ends a call that waits.
-func TestSlowBody(t *testing.T) {
+func TestBodyTimeoutEndsSlowBodiesButNotWaitingCalls(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testSlowBody)
+	synctest.Test(t, testBodyTimeoutEndsSlowBodiesButNotWaitingCalls)
 }
 
-func testSlowBody(t *testing.T) {
+func testBodyTimeoutEndsSlowBodiesButNotWaitingCalls(t *testing.T) {
 	ts := startServerOnPipes(t, func(o *Options) { o.RequestTimeout = 100 * time.Millisecond })
 	ts.srv.bodyTimeout = 50 * time.Millisecond
 	res := ts.sendRawRequest("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{")

@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestKeyHeader(t *testing.T) {
+func TestIdempotencyKeyHeaderIsParsedStrictly(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	token := ts.postOp("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", "header-key-0001").
@@ -56,7 +56,7 @@ func TestKeyHeader(t *testing.T) {
 	})
 }
 
-func TestQueries(t *testing.T) {
+func TestInvalidQueryParametersAndHeadersAreRefused(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	const records = "/v1/namespaces/default/records"
@@ -120,7 +120,7 @@ func TestQueries(t *testing.T) {
 }
 
 // A call that is decided after its caller's deadline changes nothing.
-func TestDeadlineHeader(t *testing.T) {
+func TestCallPastItsDeadlineHeaderChangesNothing(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.postOp("reserve", `{"key":"late-key-0001"}`, "Onced-Deadline", "soon").
@@ -139,7 +139,7 @@ func TestDeadlineHeader(t *testing.T) {
 	ts.postOp("reserve", `{"key":"late-key-0001"}`, "Onced-Deadline", "2026-11-30T10:00:00.000Z").wantStatus(201)
 }
 
-func TestIfMatch(t *testing.T) {
+func TestIfMatchRefusesAStaleVersion(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for i, op := range []string{"commit", "fail", "release", "extend"} {

@@ -13,7 +13,7 @@ import (
 
 // Each line of the error table in docs/reference/api.md and each refusal in docs/reference/semantics.md,
 // over HTTP: its status, its code, a complete problem, and no change of the state.
-func TestErrorTable(t *testing.T) {
+func TestEachDocumentedErrorHasItsStatusAndCode(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	token := ts.reserveKey("held-key-0001", attemptA)
@@ -91,7 +91,7 @@ func TestErrorTable(t *testing.T) {
 	}
 }
 
-func TestUnavailable(t *testing.T) {
+func TestUnavailableNodeGives503WithRetryAdvice(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	token := ts.reserveKey("held-key-0001", attemptA)
@@ -148,7 +148,7 @@ func TestUnavailable(t *testing.T) {
 
 // If the state machine refuses a late command, that command did nothing. If an earlier try is
 // uncertain, the response says so.
-func TestLateAtApply(t *testing.T) {
+func TestLateCommandReportsWhetherItMayHaveApplied(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for unknown, applied := range map[bool]string{false: "no", true: "unknown"} {
@@ -165,7 +165,7 @@ func TestLateAtApply(t *testing.T) {
 }
 
 // An internal error reveals no internals. Its correlation id finds it in the log.
-func TestInternal(t *testing.T) {
+func TestInternalErrorIsLoggedButNotRevealed(t *testing.T) {
 	t.Parallel()
 	for name, setUp := range map[string]func(n *fakeNode){
 		"panic":       func(n *fakeNode) { n.panics = true },
@@ -201,7 +201,7 @@ func TestInternal(t *testing.T) {
 
 // A full namespace refuses everything that would create a record, including cancel, and
 // nothing else. resolve is refused while its key is held.
-func TestQuotaAndResolveAreRefused(t *testing.T) {
+func TestFullNamespaceRefusesOnlyNewRecords(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.putNamespace("full", `{"maxRecords":1}`)
@@ -219,7 +219,7 @@ func TestQuotaAndResolveAreRefused(t *testing.T) {
 }
 
 // Released clients, guards and commands match these details, so they cannot be reworded.
-func TestDetailsThatAreProtocol(t *testing.T) {
+func TestErrorDetailsThatClientsMatchKeepTheirWording(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.postOp("reserve", `{"key":"order-0001","operation":"a","request":1}`).wantStatus(201)
@@ -251,7 +251,7 @@ func TestDetailsThatAreProtocol(t *testing.T) {
 }
 
 // The members of a record that a problem shows.
-func TestProblemRecord(t *testing.T) {
+func TestErrorResponseShowsOnlyAllowedRecordFields(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	token := ts.reserveKey("shown-key-0001", attemptA)
@@ -298,9 +298,9 @@ func TestProblemRecord(t *testing.T) {
 	}
 }
 
-// TestSafeNewKeyIsProved checks that safeNewKey is false for a key that can still start
+// TestSafeNewKeyIsSetOnlyIfTheKeyCanNeverHaveRun checks that safeNewKey is false for a key that can still start
 // or may have run. A caller that then takes a new key may execute twice.
-func TestSafeNewKeyIsProved(t *testing.T) {
+func TestSafeNewKeyIsSetOnlyIfTheKeyCanNeverHaveRun(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	// Created 25 h ahead of log time: refused today, granted tomorrow.

@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestHeaders(t *testing.T) {
+func TestEachKindOfResponseHasItsHeaders(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	wantHeaders := func(name string, resp *testResponse, headers ...string) {
@@ -107,7 +107,7 @@ func TestHeaders(t *testing.T) {
 }
 
 // Once a cluster has been restored, every response says so.
-func TestGenerationHeader(t *testing.T) {
+func TestResponsesHaveAGenerationHeaderAfterARestore(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	assertGeneration := func(want string) {

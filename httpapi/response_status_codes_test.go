@@ -21,7 +21,7 @@ var nodeErrorCodes = func() map[idem.Code]*errcode.NodeResponse {
 }()
 
 // The statuses are those of docs/reference/semantics.md and docs/reference/api.md.
-func TestStatusTableIsWhole(t *testing.T) {
+func TestErrorCodesMapToTheirDocumentedStatuses(t *testing.T) {
 	t.Parallel()
 	want := map[idem.Code]int{
 		"idempotency_key_missing": 400, "idempotency_key_invalid": 400, "idempotency_key_expired": 410,
@@ -41,7 +41,7 @@ func TestStatusTableIsWhole(t *testing.T) {
 }
 
 // Every outcome of the state machine has an entry.
-func TestOutcomeTableIsWhole(t *testing.T) {
+func TestEveryOutcomeHasAStatusAndAName(t *testing.T) {
 	t.Parallel()
 	for n, name := range fsmpb.Outcome_name {
 		if n == 0 {

@@ -75,7 +75,7 @@ func TestB49_ResponseIsKeptAsSent(t *testing.T) {
 
 // B51: all 256 byte values are returned as they were sent, both in base64, as gateways
 // send bodies, and as characters of a string, escaped or not.
-func TestB51_AnyBytesComeBack(t *testing.T) {
+func TestB51_AllByteValuesAreReplayedUnchanged(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	all := make([]byte, 256)

@@ -65,7 +65,7 @@ func TestRouteCache_AgreesWithTheRouter(t *testing.T) {
 // Escaped, dotted, doubled and trailing paths lead to exactly the right key or to a
 // refusal, never to a redirect or another namespace (B62, B63). Raw sockets, because
 // clients clean paths.
-func TestB62_B63_Paths(t *testing.T) {
+func TestB62_B63_OddPathsNeverRedirectOrCrossNamespaces(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.putNamespace("b", `{}`)

@@ -8,7 +8,7 @@ import (
 )
 
 // Headers of 16 KiB are accepted; more is 431.
-func TestHeaderLimit(t *testing.T) {
+func TestHeadersOver16KiBAreRefused(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ask := func(total int) int {
@@ -25,7 +25,7 @@ func TestHeaderLimit(t *testing.T) {
 }
 
 // The idle and header limits are set, and the server listens on the given address.
-func TestHTTPServerLimits(t *testing.T) {
+func TestNewHTTPServerSetsItsTimeouts(t *testing.T) {
 	t.Parallel()
 	s := NewHTTPServer(New(Options{Node: newFakeNode(), RequestTimeout: time.Minute}))
 	if s.ReadHeaderTimeout != 5*time.Second || s.IdleTimeout != time.Minute || s.WriteTimeout <= 2*time.Minute ||
@@ -38,7 +38,7 @@ func TestHTTPServerLimits(t *testing.T) {
 }
 
 // Text from callers stays escaped, on a single line of the log.
-func TestLogInjection(t *testing.T) {
+func TestCallersCannotInjectLogLines(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	nasty := "x\\u000aOWNED level=ERROR\\u001b[31m\\u0022"

@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestSweepAndAudit(t *testing.T) {
+func TestSweepAndAuditListObeyTheirLimits(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for _, key := range []string{"swept-key-0001", "swept-key-0002"} {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestLegacyFieldsOfASweep(t *testing.T) {
+func TestSweepResponseKeepsItsLegacyFields(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.request("PUT", "/v1/namespaces/jobs", `{"onLeaseExpiry":"rerun"}`).wantStatus(201)

@@ -36,7 +36,7 @@ var equalNumberSpellings = [][]string{
 	{"1.7976931348623157e308", "1.7976931348623157E+308"},
 }
 
-func TestB54_NumbersThatAreEqual(t *testing.T) {
+func TestB54_EqualNumbersHaveTheSameDigest(t *testing.T) {
 	t.Parallel()
 	seen := map[string]string{}
 	for _, class := range equalNumberSpellings {
@@ -57,7 +57,7 @@ func TestB54_NumbersThatAreEqual(t *testing.T) {
 	}
 }
 
-func TestB54_MembersAndText(t *testing.T) {
+func TestB54_DigestIgnoresMemberOrderAndEscapes(t *testing.T) {
 	t.Parallel()
 	digest := func(s string) string {
 		d, err := Digest(jsontext.Value(s))

@@ -9,7 +9,7 @@ import (
 
 // An Error with a code and nothing else matches every error with that code. An Error
 // with other fields matches nothing.
-func TestErrorIs(t *testing.T) {
+func TestErrorIsMatchesByCode(t *testing.T) {
 	t.Parallel()
 	full := &Error{Code: CodeInFlight, Detail: "x", RetryAfter: time.Second, Record: &Record{Key: "k"}, AttemptID: "a"}
 	for _, err := range []error{full, fmt.Errorf("wrapped: %w", full)} {

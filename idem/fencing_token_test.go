@@ -2,7 +2,7 @@ package idem
 
 import "testing"
 
-func TestToken(t *testing.T) {
+func TestParseTokenAcceptsOnlyPositiveDecimals(t *testing.T) {
 	t.Parallel()
 	for _, token := range []uint64{1, 9, 10, 1764533000000001, 1<<53 + 1, 1<<64 - 1} {
 		if got, err := ParseToken(FormatToken(token)); err != nil || got != token {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestASCIIValues(t *testing.T) {
+func TestASCIIFieldsAreCheckedForLengthAndCharacters(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		field    string
@@ -44,7 +44,7 @@ func TestASCIIValues(t *testing.T) {
 	assertErrorCode(t, "a digest of ours", CheckRequestHash("sha256-"+strings.Repeat("0", 64)), "")
 }
 
-func TestNamespaces(t *testing.T) {
+func TestCheckNamespaceAcceptsOnlyValidNames(t *testing.T) {
 	t.Parallel()
 	for s, ok := range map[string]bool{
 		"default": true, "a": true, "0": true, "team-a.b_c": true, strings.Repeat("a", 63): true,
@@ -60,7 +60,7 @@ func TestNamespaces(t *testing.T) {
 	assertErrorCode(t, "offset of the bad character", CheckNamespace("teamA"), CodeInvalidRequest, "'A'", "offset 4")
 }
 
-func TestLinesOfText(t *testing.T) {
+func TestReasonAndActorMustBeOneLineOfText(t *testing.T) {
 	t.Parallel()
 	for field, tt := range map[string]struct {
 		check func(string) *Error

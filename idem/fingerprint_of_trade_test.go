@@ -21,7 +21,7 @@ func hashedTradeForm(list, mode string) string {
 	return "trade:h:" + hex.EncodeToString(sum[:]) + ":" + mode
 }
 
-func TestFingerprintForm(t *testing.T) {
+func TestFingerprintFormIsNormalizedOrHashed(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("S", 300)
 	for _, tt := range []struct {
@@ -76,7 +76,7 @@ func TestFingerprintLengthAllowsForTheMinute(t *testing.T) {
 	}
 }
 
-func TestFingerprintsThatMustNotMeet(t *testing.T) {
+func TestDifferentTradesHaveDifferentFingerprints(t *testing.T) {
 	t.Parallel()
 	seen := map[string]int{}
 	for i, f := range []*Fingerprint{
@@ -111,7 +111,7 @@ func TestFingerprintsThatMustNotMeet(t *testing.T) {
 	}
 }
 
-func TestFingerprintRefuses(t *testing.T) {
+func TestFingerprintRefusesInvalidFields(t *testing.T) {
 	t.Parallel()
 	otherKind := newTrade("b", "s", "BUY", "1", "live")
 	otherKind.Kind = "transfer"

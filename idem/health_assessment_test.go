@@ -31,7 +31,7 @@ func clusterWithRoles(roles string) *ClusterStatus {
 	return s
 }
 
-func TestTheVerdictOnACluster(t *testing.T) {
+func TestAssessDerivesClusterHealthFromNodeRoles(t *testing.T) {
 	for _, c := range []struct {
 		roles       string
 		state       HealthState
@@ -63,7 +63,7 @@ func TestTheVerdictOnACluster(t *testing.T) {
 	}
 }
 
-func TestWarningsArePartOfTheVerdict(t *testing.T) {
+func TestWarningsArePartOfTheHealthAssessment(t *testing.T) {
 	for roles, want := range map[string]string{
 		"leader follower follower":    "degraded Working, with warnings: backups fail on n1, n2. n1 leads, 3 of 3 nodes answer, 1 may be lost.",
 		"follower follower candidate": "electing Electing a leader. Calls wait for it; this takes about a second. Warnings: backups fail on n1, n2.",

@@ -26,7 +26,7 @@ func clusterWithVoters(letters string) *ClusterStatus {
 	return s
 }
 
-func TestWhichVotersCount(t *testing.T) {
+func TestOnlyHealthyVotersCountTowardsFaultTolerance(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		voters  string

@@ -12,7 +12,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-func TestCanonicalForm(t *testing.T) {
+func TestCanonicalSortsAndNormalizesJSON(t *testing.T) {
 	t.Parallel()
 	for in, want := range map[string]string{
 		"null": "null", " true ": "true", `"a"`: `"a"`, "[]": "[]", "{}": "{}", "0": "0",
@@ -42,7 +42,7 @@ func TestCanonicalForm(t *testing.T) {
 	}
 }
 
-func TestCanonicalRefuses(t *testing.T) {
+func TestCanonicalRefusesInvalidOrAmbiguousJSON(t *testing.T) {
 	t.Parallel()
 	nest := func(n int) string { return strings.Repeat("[", n) + strings.Repeat("]", n) }
 	for in, part := range map[string]string{
@@ -112,11 +112,11 @@ func TestCanonicalRefuses(t *testing.T) {
 	}
 }
 
-// TestNumbersAgainstTheOracle prints random numbers in many ways. A number that is
+// TestCanonicalNumbersMatchTheOracle prints random numbers in many ways. A number that is
 // accepted must have the form of RFC 8785 and the same float64. Two numbers with the
 // same form must be the same float64 or the same integer. Everything that a program
 // prints from a float64 must be accepted.
-func TestNumbersAgainstTheOracle(t *testing.T) {
+func TestCanonicalNumbersMatchTheOracle(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(54, 8785))
 	check := func(s string, mustTake bool) {
@@ -161,9 +161,9 @@ func TestNumbersAgainstTheOracle(t *testing.T) {
 	}
 }
 
-// TestRFC8785AppendixB compares the form of each float64 in the appendix with the text
+// TestCanonicalNumbersMatchRFC8785AppendixB compares the form of each float64 in the appendix with the text
 // that the RFC requires.
-func TestRFC8785AppendixB(t *testing.T) {
+func TestCanonicalNumbersMatchRFC8785AppendixB(t *testing.T) {
 	t.Parallel()
 	for bits, want := range map[uint64]string{
 		0x0000000000000000: "0",

@@ -13,7 +13,7 @@ import (
 // several passes and more memory. The functions in this file accept only plain JSON,
 // and for that they have the same results as the library. For everything else,
 // well-formed or not, they return ok false, and the library must read it. So only the
-// library defines what is valid, and FuzzPlain compares the two.
+// library defines what is valid, and FuzzPlainJSONMatchesTheLibrary compares the two.
 //
 // Plain JSON is well-formed (RFC 8259). Its strings are valid UTF-8, and have only the
 // escapes \" \\ \b \f \n \r \t. Its names are printable ASCII without escapes. Names in

@@ -40,9 +40,9 @@ func objectWithMembers(n int, reverse bool) string {
 	return "{" + strings.Join(parts, ",") + "}"
 }
 
-// FuzzPlain compares each fast function with the slow one: what the fast one accepts
+// FuzzPlainJSONMatchesTheLibrary compares each fast function with the slow one: what the fast one accepts
 // has the same result in both.
-func FuzzPlain(f *testing.F) {
+func FuzzPlainJSONMatchesTheLibrary(f *testing.F) {
 	for _, s := range slices.Concat(jsonSeeds, plainJSONSeeds) {
 		f.Add([]byte(s))
 	}
@@ -133,9 +133,9 @@ func readMembersWithLibrary(t *testing.T, data []byte) (members []Member) {
 	return members
 }
 
-// TestPlain_WhatProgramsSendIsPlain: typical input is plain, and input that must go to
+// TestTypicalJSONTakesTheFastPath: typical input is plain, and input that must go to
 // the library is not.
-func TestPlain_WhatProgramsSendIsPlain(t *testing.T) {
+func TestTypicalJSONTakesTheFastPath(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		v    string

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestUnmarshalTakes(t *testing.T) {
+func TestUnmarshalKeepsRawValuesUnchanged(t *testing.T) {
 	t.Parallel()
 	body := ` {"key":"order-0001","request": {"b" : 1.50, "\u0061":[1e400,"\/"]},"ttl":null,
 		"fingerprint":{"kind":"trade","quantity":9007199254740993}} `
@@ -28,7 +28,7 @@ func TestUnmarshalTakes(t *testing.T) {
 	}
 }
 
-func TestUnmarshalRefuses(t *testing.T) {
+func TestUnmarshalRefusesInvalidBodiesAndSaysWhy(t *testing.T) {
 	t.Parallel()
 	deep := strings.Repeat("[", 64) + strings.Repeat("]", 64) // 65 levels with the body itself
 	for body, part := range map[string]string{

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestHeaderKey(t *testing.T) {
+func TestHeaderKeyAcceptsOneBareOrQuotedKey(t *testing.T) {
 	t.Parallel()
 	const key = "order-2026:0001"
 	tests := []struct {

@@ -8,7 +8,7 @@ import (
 )
 
 // Keys that existing clients send are accepted, and stored as valid keys of the API.
-func TestStoredKey(t *testing.T) {
+func TestStoredKeysAreValidDistinctAndStable(t *testing.T) {
 	t.Parallel()
 	const uuid = "0192f1a0-7b3c-7def-8123-456789abcdef"
 	sent := []string{
@@ -51,7 +51,7 @@ func TestStoredKey(t *testing.T) {
 	}
 }
 
-func TestSentKey_Refused(t *testing.T) {
+func TestCheckSentKeyRefusesEmptyLongAndUnprintableKeys(t *testing.T) {
 	t.Parallel()
 	for key, code := range map[string]idem.Code{
 		"": idem.CodeKeyMissing, " ": idem.CodeKeyMissing, strings.Repeat("x", 256): idem.CodeKeyInvalid,
@@ -63,7 +63,7 @@ func TestSentKey_Refused(t *testing.T) {
 	}
 }
 
-func TestSentHeaderKey(t *testing.T) {
+func TestSentHeaderKeyAcceptsOneBareOrQuotedKey(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
 		"12345": "12345", `"12345"`: "12345", `"a,b"`: "a,b", "a+/b==": "a+/b==", `"a\"b"`: `a"b`,

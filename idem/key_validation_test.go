@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestKeyLengths(t *testing.T) {
+func TestKeyMustHave8To256Characters(t *testing.T) {
 	t.Parallel()
 	for n, ok := range map[int]bool{1: false, 7: false, 8: true, 9: true, 255: true, 256: true, 257: false, 1 << 20: false} {
 		code := Code("")
@@ -21,7 +21,7 @@ func TestKeyLengths(t *testing.T) {
 	assertErrorCode(t, "runes", CheckKey("äöü"), CodeKeyInvalid, "3 characters", "6 bytes")
 }
 
-func TestKeyEveryByte(t *testing.T) {
+func TestCheckKeyAcceptsOnlyTheAllowedBytes(t *testing.T) {
 	t.Parallel()
 	grammar := regexp.MustCompile(`^[A-Za-z0-9._:-]$`)
 	for c := range 256 {
@@ -38,7 +38,7 @@ func TestKeyEveryByte(t *testing.T) {
 	}
 }
 
-func TestB55_NoKeyIsMissingNotShared(t *testing.T) {
+func TestB55_BlankKeyIsRefusedAsMissing(t *testing.T) {
 	t.Parallel()
 	for _, s := range []string{"", " ", "        ", strings.Repeat(" ", 300), "\t\n\r ", "\u00a0\u2003\u3000"} {
 		assertErrorCode(t, fmt.Sprintf("key %q", s), CheckKey(s), CodeKeyMissing, "key is missing")

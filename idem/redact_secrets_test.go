@@ -49,7 +49,7 @@ func normalizeFieldName(s string) string {
 	return strings.Map(lower, s)
 }
 
-func TestRedact(t *testing.T) {
+func TestRedactReplacesSecretsAndListsTheirPointers(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name, in, out string
@@ -91,7 +91,7 @@ func TestRedact(t *testing.T) {
 	}
 }
 
-func TestRedactNames(t *testing.T) {
+func TestRedactRecognizesSecretFieldNames(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{
 		"password", "Password", "PASSWORD", "pass_word", "PASS-WORD", "passwd", "secret", "client_secret", "clientSecret", "Client-Secret",
@@ -113,7 +113,7 @@ func TestRedactNames(t *testing.T) {
 	}
 }
 
-func TestRedactSecretPatterns(t *testing.T) {
+func TestRedactRecognizesSecretValuePatterns(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
 		stellarSeed, awsKey, githubToken, stripeKey, "sk" + "_test_" + "a", jwt, strings.TrimSuffix(jwt, "c2lnbmF0dXJl-_0"), pemKey,
@@ -175,7 +175,7 @@ func TestRedactLosesNoOrdinaryText(t *testing.T) {
 	}
 }
 
-func TestRedactRefuses(t *testing.T) {
+func TestRedactRefusesInvalidJSON(t *testing.T) {
 	t.Parallel()
 	nest := func(n int) string { return strings.Repeat("[", n) + strings.Repeat("]", n) }
 	for in, part := range map[string]string{

@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestTimestamp_IsTheLayouts: the result is the same as with the layout.
-func TestTimestamp_IsTheLayouts(t *testing.T) {
+// TestTimestampMatchesTimeFormat: the result is the same as with the layout.
+func TestTimestampMatchesTimeFormat(t *testing.T) {
 	t.Parallel()
 	check := func(at time.Time) {
 		if got, want := Timestamp(at), at.UTC().Format(timestampLayout); got != want {

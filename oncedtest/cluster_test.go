@@ -13,7 +13,7 @@ import (
 
 // What the tests of a program typically check: one run, the end of the replays, a
 // caller that died, and a cluster that does not respond.
-func TestCluster(t *testing.T) {
+func TestClusterSimulatesReplayExpiryLapseAndOutage(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	c := cluster.Client()

@@ -226,7 +226,7 @@ func secretRedactionCases(t *testing.T) (lines []any) {
 }
 
 // The file has what the state machine returns. The clusters in memory of the other languages are tested against it.
-func TestLifetimes(t *testing.T) {
+func TestLifetimesFileMatchesTheStateMachine(t *testing.T) {
 	t.Parallel()
 	var cases []string
 	for _, sc := range lifetimeScenarios() {
@@ -247,7 +247,7 @@ func TestLifetimes(t *testing.T) {
 	}
 	if !bytes.Equal(got, want) {
 		t.Errorf("the state machine does not respond as %s says. "+
-			"To see how, run go test ./oncedtest -run TestLifetimes -update, and git diff", lifetimesFile)
+			"To see how, run go test ./oncedtest -run TestLifetimesFileMatchesTheStateMachine -update, and git diff", lifetimesFile)
 	}
 }
 

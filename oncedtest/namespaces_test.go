@@ -20,7 +20,7 @@ func TestNamespaceIsCreatedByItsFirstRead(t *testing.T) {
 	}
 }
 
-func TestKeepForeverNamesWhatIsWrong(t *testing.T) {
+func TestKeepForeverPanicNamesTheInvalidNamespace(t *testing.T) {
 	t.Parallel()
 	defer func() {
 		if said := fmt.Sprint(recover()); !strings.Contains(said, `KeepForever("My Shop")`) {

@@ -54,7 +54,7 @@ func TestRedriveSettlesOnlyWithAnOutcomeOfAllAttempts(t *testing.T) {
 	}
 }
 
-func TestRedriveIsNeverUnguarded(t *testing.T) {
+func TestRedriveForRejectsFailOpen(t *testing.T) {
 	t.Parallel()
 	a, err := doEndingWith(t, oncedtest.New(t).Client(), redrivableCall, nil, client.FailOpen())
 	if a.Key != "" || !errors.Is(err, client.ErrInvalid) {
@@ -62,7 +62,7 @@ func TestRedriveIsNeverUnguarded(t *testing.T) {
 	}
 }
 
-func TestProbeFreesAnEffectOnlyWithAFinalResponse(t *testing.T) {
+func TestProbeReleasesARedrivableKeyOnlyOnAFinalVerdict(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	c := cluster.Client()
@@ -91,7 +91,7 @@ func (c featureLevel2Cluster) RoundTrip(r *http.Request) (*http.Response, error)
 	return c.Cluster.RoundTrip(r)
 }
 
-func TestRedriveForBeforeTheUpgrade(t *testing.T) {
+func TestRedriveForNeverRerunsAKeyClaimedAtFeatureLevel2(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	c := cluster.Client(client.WithTransport(featureLevel2Cluster{cluster}))

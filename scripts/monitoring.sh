@@ -27,7 +27,7 @@ check_rules() {
 }
 
 check_live() {
-	scripts/named-tests.sh 'TestOneOutageIsOnePage TestGatewayAlertsFire TestATicketOpensWhenSomebodyWaits' \
+	scripts/named-tests.sh 'TestEachOutagePagesTheOperatorOnce TestGatewayAlertsFire TestRetryOfAnUncertainKeyFiresATicketAlert' \
 		-C test -tags prometheus ./monitoring -count=1 -timeout 300s
 }
 

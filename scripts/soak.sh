@@ -4,5 +4,5 @@
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 .ci/run soak
-ONCED_LONG=1 scripts/named-tests.sh TestStrangersInTheDoor -C test -tags long ./e2e -count=1 -strangers 10000
+ONCED_LONG=1 scripts/named-tests.sh TestStalledHandshakesBlockNoCallerOrNode -C test -tags long ./e2e -count=1 -strangers 10000
 scripts/chaos.sh soak

@@ -8,4 +8,4 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 releases=$(test/compat/releases.sh)
 if [ "${SOME:-}" = 1 ]; then releases=$(tail -n 1 <<<"$releases"); fi
 minutes=$((10 * $(wc -w <<<"$releases"))) # one release takes up to five on a busy machine
-ONCED_LONG=1 scripts/named-tests.sh TestRollingUpgrade -C test ./e2e -count=1 -timeout "${minutes}m" -upgrade.from "$releases"
+ONCED_LONG=1 scripts/named-tests.sh TestRollingUpgradeAndRollbackFailNoRequest -C test ./e2e -count=1 -timeout "${minutes}m" -upgrade.from "$releases"

@@ -54,7 +54,7 @@ long_tests() {
 	go test -C test -tags long -p 1 -timeout 120m ./...
 }
 
-# Prints the packages that start goroutines or have locks. TestPurity keeps goroutines out of fsm.
+# Prints the packages that start goroutines or have locks. TestPurePackagesUseNoClockRandomnessOrIO keeps goroutines out of fsm.
 concurrent_packages() {
 	git grep -l -E '^\s*go [a-z]|\.Go\(|AfterFunc\(|^\s*(import )?"sync' -- '*.go' ':!*_test.go' ':!*testdata/*' ':!'{fsm,test,tools,deploy,conformance} |
 		xargs dirname | sort -u | sed 's|^|./|'

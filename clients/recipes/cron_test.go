@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestNightly(t *testing.T) {
+func TestNightlyJobRunsOnceAcrossMachines(t *testing.T) {
 	t.Parallel()
 	c, runs := oncedtest.New(t).Client(), make(chan int, 3)
 	var machines sync.WaitGroup

@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestImport(t *testing.T) {
+func TestImportResumesAndBooksEachRowOnce(t *testing.T) {
 	t.Parallel()
 	c, booked := oncedtest.New(t).Client(), map[string]int{}
 	rows := []recipes.Row{{"0001", 10}, {"0002", 20}, {"0003", 30}}

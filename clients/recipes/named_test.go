@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestNamed(t *testing.T) {
+func TestRecipesWithDifferentNamesUseSeparateKeys(t *testing.T) {
 	t.Parallel()
 	c, ctx := oncedtest.New(t).Client(), t.Context()
 	var ran []recipes.Named

@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestConsume(t *testing.T) {
+func TestConsumeAcknowledgesUnlessARetryCanHelp(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	c := cluster.Client()

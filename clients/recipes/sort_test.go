@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestAfter(t *testing.T) {
+func TestErrorsAreClassifiedByTheirNextAction(t *testing.T) {
 	for want, errs := range map[next][]error{
 		done: {
 			nil, client.ErrReplay, &idem.Error{Code: idem.CodeKeyExpired, Verdict: "committed"},
@@ -37,7 +37,7 @@ func TestAfter(t *testing.T) {
 }
 
 // The recipes take short, long and non-ASCII ids and binary bodies, also after the outcomes have expired.
-func TestOrdinaryInputs(t *testing.T) {
+func TestRecipesAcceptArbitraryIDsAndBodies(t *testing.T) {
 	cluster, runs := oncedtest.New(t), 0
 	c := cluster.Client()
 	for range 2 {

@@ -69,7 +69,7 @@ func newOrderWithUncertainStep(t *testing.T) *orderWithUncertainStep {
 	return o
 }
 
-func TestAnOrderGoesOnAfterAVerdictOnItsStep(t *testing.T) {
+func TestOrderResumesAfterItsUncertainStepIsCommitted(t *testing.T) {
 	t.Parallel()
 	for members, call := range map[string]string{
 		`"verdict":"committed","actor":"alice","reason":"checked"`: "resolve",
@@ -104,7 +104,7 @@ func TestAFailedStepFailsTheOrderAlsoAfterItsTTL(t *testing.T) {
 	}
 }
 
-func TestTheWindowEndsBeforeTheRecordOfAStep(t *testing.T) {
+func TestOrdersRedriveWindowEndsBeforeItsStepsExpire(t *testing.T) {
 	t.Parallel()
 	o := newOrderWithUncertainStep(t)
 	var redriven []int
@@ -127,7 +127,7 @@ func TestTheWindowEndsBeforeTheRecordOfAStep(t *testing.T) {
 	}
 }
 
-func TestNotAppliedOpensANewWindow(t *testing.T) {
+func TestOrderResolvedAsNotAppliedResumesAfterItsWindow(t *testing.T) {
 	t.Parallel()
 	o := newOrderWithUncertainStep(t)
 	o.Advance(10 * day)
@@ -139,7 +139,7 @@ func TestNotAppliedOpensANewWindow(t *testing.T) {
 	}
 }
 
-func TestResolvedWorkIsDone(t *testing.T) {
+func TestRecipesTreatWorkResolvedAsCommittedAsDone(t *testing.T) {
 	t.Parallel()
 	cluster, runs, people := oncedtest.New(t), 0, 0
 	c := cluster.Client()
@@ -173,7 +173,7 @@ func TestResolvedWorkIsDone(t *testing.T) {
 	}
 }
 
-func TestFulfil(t *testing.T) {
+func TestFulfilResumesAnOrderAndRunsEachStepOnce(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	c := cluster.Client()

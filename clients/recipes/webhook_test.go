@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestWebhook(t *testing.T) {
+func TestWebhookHandlesEachEventOnce(t *testing.T) {
 	t.Parallel()
 	runs := 0
 	h := recipes.Webhook(oncedtest.New(t).Client(), func(event []byte) error {

@@ -19,8 +19,8 @@ import (
 
 var errWorkFailed = errors.New("it broke")
 
-// TestVectors plays the cases with the Go client. Their leases are short, so time is virtual.
-func TestVectors(t *testing.T) {
+// TestGoClientPassesTheConformanceVectors plays the cases with the Go client. Their leases are short, so time is virtual.
+func TestGoClientPassesTheConformanceVectors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newPipeNetwork(t)
 		s, err := newSimulator(vectorsJSON, network.listen, deadAddress{url: "http://127.0.0.1:1"})

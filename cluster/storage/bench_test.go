@@ -25,7 +25,7 @@ import (
 )
 
 var (
-	benchRecords      = flag.Int("records", 200_000, "records that BenchmarkSize fills a state with")
+	benchRecords      = flag.Int("records", 200_000, "records that BenchmarkStateSizeAndReopen fills a state with")
 	benchLeavePending = flag.Bool("pending", false, "nobody settles them")
 )
 
@@ -99,11 +99,11 @@ func BenchmarkLifecycle(b *testing.B) {
 	}
 }
 
-// BenchmarkSize measures the memory and disk space of many records, and the time to
+// BenchmarkStateSizeAndReopen measures the memory and disk space of many records, and the time to
 // open them again:
 //
 //	go test ./cluster/storage -run xxx -bench Size -benchtime 1x -records 5000000
-func BenchmarkSize(b *testing.B) {
+func BenchmarkStateSizeAndReopen(b *testing.B) {
 	debug.SetGCPercent(400) // as a node does
 	debug.SetMemoryLimit(448 << 20)
 	dir := b.TempDir()

@@ -27,7 +27,7 @@ func linkStateFiles(t *testing.T, s *Store) (files *StateFiles, table archive.Fi
 	return files, list[slices.IndexFunc(list, func(f archive.File) bool { return isTableFile(f.Name) })]
 }
 
-func TestTheFilesOfABaseAreTheStateThatItsListDescribes(t *testing.T) {
+func TestArchiveBaseFilesMatchTheListedIndexAndHash(t *testing.T) {
 	t.Parallel()
 	s, m := newStoreWithClusterID(t)
 	files, _ := linkStateFiles(t, s)
@@ -62,7 +62,7 @@ func TestTheFilesOfABaseAreTheStateThatItsListDescribes(t *testing.T) {
 	}
 }
 
-func TestADamagedTableIsNotOpenedForABase(t *testing.T) {
+func TestDamagedTableIsRefusedForAnArchiveBase(t *testing.T) {
 	t.Parallel()
 	s, _ := newStoreWithClusterID(t)
 	files, table := linkStateFiles(t, s)
@@ -98,7 +98,7 @@ func TestATableKeepsItsStampUntilASnapshotReplacesTheState(t *testing.T) {
 	}
 }
 
-func TestTheLinksOfABaseDoNotCountAsSizeOfTheState(t *testing.T) {
+func TestStateSizeExcludesHardLinksOfAnArchiveBase(t *testing.T) {
 	t.Parallel()
 	s, _ := newStoreWithClusterID(t)
 	files, table := linkStateFiles(t, s)

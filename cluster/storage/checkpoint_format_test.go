@@ -23,7 +23,7 @@ var checkpointDigests = map[[2]uint32]string{
 
 // A node takes another's files as they are if both name the same format. So the format
 // must rise when the same commands leave other bytes in the engine.
-func TestCheckpointFormatFollowsTheState(t *testing.T) {
+func TestCheckpointFormatMustRiseWhenStateEncodingChanges(t *testing.T) {
 	t.Parallel()
 	for level := uint32(3); level <= fsm.Level; level++ {
 		if got := sampleStateDigest(t, level); got != checkpointDigests[[2]uint32{checkpointFormat, level}] {

@@ -75,7 +75,7 @@ func installStoredSnapshot(t *testing.T, s *Store, id string) (m *fsm.Machine) {
 	return m
 }
 
-func TestACheckpointBecomesTheState(t *testing.T) {
+func TestReceivedCheckpointIsInstalledEvenAfterACrash(t *testing.T) {
 	t.Parallel()
 	from, want := newSnapshotSender(t)
 	secret := commitRandomResponse(want, "default", "secret", 1000)
@@ -118,7 +118,7 @@ func TestACheckpointBecomesTheState(t *testing.T) {
 	}
 }
 
-func TestACrashWhileFilesArriveKeepsTheOldState(t *testing.T) {
+func TestCrashWhileReceivingACheckpointKeepsTheOldState(t *testing.T) {
 	t.Parallel()
 	from, _ := newSnapshotSender(t)
 	b, dir := readOutgoingSnapshot(t, from, checkpointFormat), t.TempDir()
@@ -155,7 +155,7 @@ func TestACheckpointWithoutItsMarkerIsRemoved(t *testing.T) {
 	assertOneStateDir(t, s)
 }
 
-func TestOtherVersionsGetRecords(t *testing.T) {
+func TestNodeWithAnotherCheckpointFormatGetsARecordStream(t *testing.T) {
 	t.Parallel()
 	s, m := newSnapshotSender(t)
 	for _, format := range []uint32{0, checkpointFormat + 1} {

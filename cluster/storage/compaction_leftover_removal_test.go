@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestOnlyUnlistedTablesAreRemoved(t *testing.T) {
+func TestOnlyTablesMissingFromAnIntactManifestAreRemoved(t *testing.T) {
 	t.Parallel()
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	s, m := openStoreWithState(t, dir)

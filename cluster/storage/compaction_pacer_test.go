@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-func TestTablesArePacedOnlyWhileNothingWaits(t *testing.T) {
+func TestCompactionIsPacedOnlyWithoutWaitersOrBacklog(t *testing.T) {
 	t.Parallel()
 	s := mustOpenDiskState(t, vfs.NewMem())
 	defer s.Close()

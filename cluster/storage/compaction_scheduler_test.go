@@ -135,7 +135,7 @@ func TestTheLogCountsCompactionOutputAsFree(t *testing.T) {
 
 // On a disk of 400 MB, the state grows to several times the reserve. No compaction may need more
 // than that reserve.
-func TestCompactionsFitIntoTheReserve(t *testing.T) {
+func TestCompactionsFitIntoTheReservedDiskSpace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestStorageIsLocked(t *testing.T) {
+func TestStorageRefusesADataDirThatIsInUse(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, _ := mustOpenStore(t, dir)

@@ -9,7 +9,7 @@ import (
 
 // Whenever a process that replaces a data directory is killed, the next start finds
 // the old data or the new data, complete.
-func TestReplaceIsAllOrNothing(t *testing.T) {
+func TestDataDirReplacementIsAtomicAcrossCrashes(t *testing.T) {
 	t.Parallel()
 	parts := []string{"identity.json", LogDir, SnapshotsDir, StateDir} // in alphabetical order
 	fill := func(dir, text string) {

@@ -21,7 +21,7 @@ func (slowReadFile) ReadAt(_ []byte, at int64) (int, error) {
 	return 0, io.EOF
 }
 
-func TestReadsHangOnlyWhenNoneFinishes(t *testing.T) {
+func TestReadWatchdogReportsAStallOnlyIfNoReadFinishes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var stalls, exit atomic.Int32
@@ -58,7 +58,7 @@ func TestReadsHangOnlyWhenNoneFinishes(t *testing.T) {
 	})
 }
 
-func TestTheReadsOfLogAndStateAreWatched(t *testing.T) {
+func TestLogAndStateAreReadThroughTheWatchdog(t *testing.T) {
 	t.Parallel()
 	s, err := Open(Options{
 		Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), RaftLogger: hclog.NewNullLogger(),

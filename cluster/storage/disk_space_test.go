@@ -2,7 +2,7 @@ package storage
 
 import "testing"
 
-func TestABacklogOfCompactionsRaisesTheReserve(t *testing.T) {
+func TestCompactionBacklogRaisesTheReservedDiskSpace(t *testing.T) {
 	t.Parallel()
 	space := Space{Free: 150 << 20, Total: 1 << 30, Compaction: 60 << 20}
 	if space.Short() || space.Reserve() != 96<<20 {

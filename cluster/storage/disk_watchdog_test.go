@@ -29,7 +29,7 @@ func TestB04_AStoreOnADiskReportsStalls(t *testing.T) {
 	}
 }
 
-func TestStoreGuard(t *testing.T) {
+func TestDiskWatchdogHaltsOnPanicOrEIOButNotOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	halts := &haltRecorder{}
 	watchdog := diskWatchdog{onDamage: halts.add}
@@ -49,7 +49,7 @@ func TestStoreGuard(t *testing.T) {
 }
 
 // A hung disk ends the process; a slow one does not (hashicorp/raft#503).
-func TestB04_DiskThatDoesNotRespond(t *testing.T) {
+func TestB04_HungDiskHaltsTheNodeButASlowOneDoesNot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		halts := &haltRecorder{}

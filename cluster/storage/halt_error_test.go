@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAForbiddenFileIsNotBlamedOnTheDisk(t *testing.T) {
+func TestPermissionErrorIsNotReportedAsDiskFailure(t *testing.T) {
 	for errno, blamed := range map[syscall.Errno]bool{syscall.EACCES: false, syscall.EIO: true} {
 		cause := &fs.PathError{Op: "open", Path: "000004.sst", Err: errno}
 		halts := []*HaltError{toHaltError(cause)}

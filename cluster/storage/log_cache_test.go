@@ -10,7 +10,7 @@ import (
 
 // A leader's log entry is part of its future, which holds the results of every
 // command. The cache kept 487 MB for 220,000 records that were written in batches.
-func TestLogCacheKeepsNoFuture(t *testing.T) {
+func TestLogCacheLetsRaftFuturesBeGarbageCollected(t *testing.T) {
 	t.Parallel()
 	c := &logCache{LogStore: raft.NewInmemStore()}
 	type future struct {

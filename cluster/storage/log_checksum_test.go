@@ -13,7 +13,7 @@ import (
 
 // raft deletes entries that conflict with the leader's, and then appends those. It does not
 // recover if only the deletion succeeds.
-func TestTheEndOfTheLogIsReplacedOrTheNodeHalts(t *testing.T) {
+func TestFailedAppendAfterLogTruncationHaltsTheNode(t *testing.T) {
 	t.Parallel()
 	disk, halts := vfs.NewMem(), &haltRecorder{}
 	free := func(bytes uint64) { disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: bytes, TotalBytes: 1 << 30}) }
@@ -43,7 +43,7 @@ func TestTheEndOfTheLogIsReplacedOrTheNodeHalts(t *testing.T) {
 }
 
 // GetLog reports a byte that was flipped in a stored command after the start.
-func TestB29_FlippedCommand(t *testing.T) {
+func TestB29_ReadingADamagedEntryHaltsTheNode(t *testing.T) {
 	t.Parallel()
 	mem, halts := raft.NewInmemStore(), &haltRecorder{}
 	s := &checksumLogStore{inner: mem, watchdog: diskWatchdog{onDamage: halts.add}}
@@ -94,7 +94,7 @@ func TestB29_FlippedCommand(t *testing.T) {
 	}
 }
 
-func TestLogStoreRefusesWrongEntries(t *testing.T) {
+func TestLogStoreRefusesABatchWithAMalformedEntry(t *testing.T) {
 	t.Parallel()
 	s, halts := mustOpenStore(t, t.TempDir())
 	good := encodeCommitEntry(t, "key-0001")
@@ -113,7 +113,7 @@ func TestLogStoreRefusesWrongEntries(t *testing.T) {
 
 // Whatever raft wants to delete, the older of the two newest snapshots can still
 // replace the newest, should that one be damaged.
-func TestLogStaysBehindTheOlderSnapshot(t *testing.T) {
+func TestLogIsKeptBackToTheSecondNewestSnapshot(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, _ := mustOpenStore(t, dir)
@@ -144,7 +144,7 @@ func TestLogStaysBehindTheOlderSnapshot(t *testing.T) {
 
 // An entry that was replaced must not come back, although it is undamaged: the
 // entry after it does not match.
-func TestAReplacedEntryDoesNotComeBack(t *testing.T) {
+func TestChecksumChainDetectsAReappearedOldEntry(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, _ := mustOpenStore(t, dir)

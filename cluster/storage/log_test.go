@@ -132,11 +132,11 @@ func (c *powerCutInjector) cutPower() {
 	})
 }
 
-// TestLogPowerCuts cuts the power at any operation on the disk, with any part of
+// TestLogKeepsAcknowledgedEntriesAcrossPowerCuts cuts the power at any operation on the disk, with any part of
 // the unsynced data. Then the log must have everything that was acknowledged. It
 // may also have what was under way, and the beginning that was just compacted, but
 // nothing else.
-func TestLogPowerCuts(t *testing.T) {
+func TestLogKeepsAcknowledgedEntriesAcrossPowerCuts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -253,7 +253,7 @@ func (m *logModel) assertMatchesLog(t *testing.T, l *Log, when string) {
 
 // B21: the log occupies space for what is live, not for everything that was written
 // (consul#21875, vault#11072).
-func TestB21_TheLogFreesSpace(t *testing.T) {
+func TestB21_LogFreesTheSpaceOfDeletedEntries(t *testing.T) {
 	if nodetest.RaceDetector {
 		t.Skip("it measures sizes, which takes minutes under the race detector")
 	}
@@ -283,9 +283,9 @@ func TestB21_TheLogFreesSpace(t *testing.T) {
 		func() bool { return size() <= 100 })
 }
 
-// TestLogOnAFullDisk fills the disk. Appends are refused, nothing is lost, the log
+// TestLogRefusesAppendsOnAFullDiskAndRecovers fills the disk. Appends are refused, nothing is lost, the log
 // can still be read, and everything continues when there is free space.
-func TestLogOnAFullDisk(t *testing.T) {
+func TestLogRefusesAppendsOnAFullDiskAndRecovers(t *testing.T) {
 	t.Parallel()
 	rnd := rand.New(rand.NewPCG(1, 1))
 	disk := vfs.NewMem()
@@ -314,9 +314,9 @@ func TestLogOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestLogOnAFailingDisk makes syncs and writes of the log fail. The log reports it
+// TestLogReportsDiskErrorsAndRefusesLaterAppends makes syncs and writes of the log fail. The log reports it
 // and accepts nothing more. If space that it had counted on is missing, it waits.
-func TestLogOnAFailingDisk(t *testing.T) {
+func TestLogReportsDiskErrorsAndRefusesLaterAppends(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []errorfs.OpKind{errorfs.OpFileSyncData, errorfs.OpFileWriteAt} {
 		for _, errno := range []syscall.Errno{syscall.EIO, syscall.ENOSPC} {
@@ -358,8 +358,8 @@ func TestLogOnAFailingDisk(t *testing.T) {
 	}
 }
 
-// TestLogIsSynced cuts the power and loses everything that was not synced.
-func TestLogIsSynced(t *testing.T) {
+// TestLogSyncsEntriesBeforeAnAppendReturns cuts the power and loses everything that was not synced.
+func TestLogSyncsEntriesBeforeAnAppendReturns(t *testing.T) {
 	t.Parallel()
 	disk := newCrashableDisk(t)
 	l := mustOpenLog(t, disk, false)
@@ -375,7 +375,7 @@ func TestLogIsSynced(t *testing.T) {
 	}
 }
 
-func TestAFullDiskTakesWhatFreesSpace(t *testing.T) {
+func TestFullDiskAcceptsSweepsButRefusesReserves(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem()
 	l := mustOpenLog(t, disk, false)
@@ -388,7 +388,7 @@ func TestAFullDiskTakesWhatFreesSpace(t *testing.T) {
 	}
 }
 
-func TestADeletionBringsAlongTheEntriesBeforeIt(t *testing.T) {
+func TestFullDiskAcceptsABatchThatEndsInADeletion(t *testing.T) {
 	t.Parallel()
 	const commit, tick, deletion = fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_TICK, fsmpb.Op_OP_NAMESPACE_DELETE
 	for _, c := range []struct {

@@ -26,7 +26,7 @@ func receiveEmptySnapshot(t *testing.T, s *Store, index, term uint64) []byte {
 }
 
 // The entries have term 2, and the snapshot has index 20.
-func TestOnlyEntriesThatASnapshotVouchesForStay(t *testing.T) {
+func TestLogKeepsOnlyEntriesThatMatchAReceivedSnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func TestTheBacklogOfPurgesIsKnown(t *testing.T) {
+func TestPurgeBacklogReportsRedactionsAndExpiries(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, m := openStoreWithState(t, dir)

@@ -106,7 +106,7 @@ func stateFilesInFSContain(disk vfs.FS, response []byte) bool {
 }
 
 // A view keeps the deleted bytes through a compaction, and then the node restarts.
-func TestDeletedResponsesLeaveTheFiles(t *testing.T) {
+func TestPurgeErasesDeletedResponsesFromDisk(t *testing.T) {
 	t.Parallel()
 	for after, c := range map[time.Duration]*fsm.Command{
 		0:              {Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"},
@@ -146,7 +146,7 @@ func TestDeletedResponsesLeaveTheFiles(t *testing.T) {
 	}
 }
 
-func TestSweptRecordsLeaveTheFiles(t *testing.T) {
+func TestCompactionFreesTheSpaceOfSweptRecords(t *testing.T) {
 	t.Parallel()
 	s, m := openStoreWithState(t, t.TempDir())
 	for i := range 1000 {
@@ -191,7 +191,7 @@ func TestSweepsNeedNoPurge(t *testing.T) {
 }
 
 // Each purge follows on new records, whose keys are spread over all others.
-func TestAPurgeLeavesTheRecordsAlone(t *testing.T) {
+func TestPurgeDoesNotRewriteTheWholeState(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		namespaces int

@@ -22,7 +22,7 @@ func (markerOnlySnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadClose
 
 // A node that installs 20 million records needs minutes after the last byte. Were the
 // log behind the snapshot deleted meanwhile, it would need another snapshot, for ever.
-func TestLogStaysUntilSnapshotIsTakenIn(t *testing.T) {
+func TestLogIsKeptUntilTheReceiverInstallsTheSnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := fsm.New(fsm.NewMemory())

@@ -56,7 +56,7 @@ func TestASnapshotThatDoesNotFitIsRemoved(t *testing.T) {
 	}
 }
 
-func TestAStartWithoutSpaceForItsSnapshotIsNoDamage(t *testing.T) {
+func TestStartIsRefusedUntilThereIsSpaceForTheSnapshot(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, _, _ := newSnapshotReceiverOnFullDisk(t, dir)

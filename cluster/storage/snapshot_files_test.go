@@ -55,7 +55,7 @@ func flipByte(t *testing.T, path string, at int, mask byte) {
 
 // Every byte of a snapshot's description, and of the checksum over it, counts: if
 // one of them changes, raft sees only the older snapshot.
-func TestB29_FlippedSnapshotMeta(t *testing.T) {
+func TestB29_SnapshotWithDamagedMetadataIsIgnored(t *testing.T) {
 	t.Parallel()
 	dir, newest := makeDataDirWithSnapshots(t, 1, 40, 10, 30)
 	snaps, err := openFileSnapshotStore(dir, hclog.NewNullLogger())
@@ -107,7 +107,7 @@ func TestB29_FlippedSnapshotMeta(t *testing.T) {
 
 // A damaged snapshot is replaced by the older one, or by an empty state, if the log
 // has all entries from there to its end. Otherwise the node does not start.
-func TestDamagedSnapshotNeedsTheLog(t *testing.T) {
+func TestDamagedSnapshotHaltsUnlessTheLogCoversIt(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -171,7 +171,7 @@ func TestDamagedSnapshotNeedsTheLog(t *testing.T) {
 
 // An installed snapshot can be above log entries of the same indexes that were
 // never committed. Without the snapshot they would be applied.
-func TestDamagedInstalledSnapshot(t *testing.T) {
+func TestDamagedSnapshotAboveStaleEntriesHaltsTheNode(t *testing.T) {
 	t.Parallel()
 	dir, _ := makeDataDirWithSnapshots(t, 1, 40, 10)
 	s, _ := mustOpenStore(t, dir)
@@ -206,7 +206,7 @@ func (c sinkWithCloseHook) Close() error {
 
 // After a crash at any moment, a snapshot that has its name also has its checksum.
 // No older snapshot is removed before that.
-func TestSnapshotIsSealedBeforeItIsNamed(t *testing.T) {
+func TestSnapshotChecksumIsWrittenBeforeTheRename(t *testing.T) {
 	t.Parallel()
 	dir, _ := makeDataDirWithSnapshots(t, 1, 60, 10, 20, 30)
 	snaps, err := openFileSnapshotStore(dir, hclog.NewNullLogger())

@@ -7,10 +7,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestMemorySnapshotsAreWhole checks that a snapshot in memory exists only once it
+// TestMemorySnapshotIsVisibleOnlyOnceClosed checks that a snapshot in memory exists only once it
 // is closed. One that a stop or a crash leaves unfinished does not replace the one
 // before. Source: seeds 105 and 108 of the simulation.
-func TestMemorySnapshotsAreWhole(t *testing.T) {
+func TestMemorySnapshotIsVisibleOnlyOnceClosed(t *testing.T) {
 	t.Parallel()
 	s := newMemorySnapshotStore()
 	_, trans := raft.NewInmemTransport("n1")

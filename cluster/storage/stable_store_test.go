@@ -17,7 +17,7 @@ import (
 
 // A damaged raft.db is refused, or else term and vote are unchanged and can be
 // written. bbolt alone would forget the last vote, or crash the process.
-func TestB29_DamagedVotes(t *testing.T) {
+func TestB29_DamagedVoteFileIsRefusedOrReadsUnchanged(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -90,7 +90,7 @@ func (diskFullBoltStore) Set(_, _ []byte) error { return syscall.ENOSPC }
 
 // raft panics when it cannot store its term. Before that, it is reported as a
 // failed disk.
-func TestATermThatIsNotStoredEndsTheNode(t *testing.T) {
+func TestFailedWriteOfAVoteHaltsTheNode(t *testing.T) {
 	t.Parallel()
 	s, halts := mustOpenStore(t, t.TempDir())
 	if err := s.Stable.SetUint64([]byte("CurrentTerm"), 7); err != nil {

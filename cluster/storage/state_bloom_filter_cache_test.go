@@ -18,7 +18,7 @@ import (
 )
 
 // The records are in the lowest level, and far larger than the cache.
-func TestNewKeysNeedNoReadAfterAStart(t *testing.T) {
+func TestCachedTableFiltersSaveDiskReadsForNewKeys(t *testing.T) {
 	t.Parallel()
 	var reads atomic.Int64
 	disk := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -70,7 +70,7 @@ func TestNewKeysNeedNoReadAfterAStart(t *testing.T) {
 	}
 }
 
-func TestTheCacheGrowsForAWhile(t *testing.T) {
+func TestBlockCacheGrowsTemporarilyForTableFilters(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	open := func() *diskState {

@@ -71,11 +71,11 @@ func (e randomlyFlushingEngine) Commit(changes []fsm.Change, cleared ...fsm.Span
 	}
 }
 
-// TestPowerCuts cuts the power again and again, with any part of the unsynced data
+// TestStateStaysConsistentAcrossPowerCuts cuts the power again and again, with any part of the unsynced data
 // on the disk. The state must then be complete as of some entry, and match its
 // hash. When the log is applied again, it must become that of a state machine that
 // never stopped. All results must be those of a state machine in memory.
-func TestPowerCuts(t *testing.T) {
+func TestStateStaysConsistentAcrossPowerCuts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -212,9 +212,9 @@ func (g *randomEntryGenerator) nextCommand() *fsm.Command {
 	return c
 }
 
-// TestFrozenContentsOutliveTheState reads a view after its state was closed and is
+// TestOpenViewDelaysTheRemovalOfItsState reads a view after its state was closed and is
 // about to be removed, as when a snapshot replaces it.
-func TestFrozenContentsOutliveTheState(t *testing.T) {
+func TestOpenViewDelaysTheRemovalOfItsState(t *testing.T) {
 	t.Parallel()
 	s := mustOpenDiskState(t, vfs.NewMem())
 	s.Commit([]fsm.Change{{Key: []byte("a"), Value: []byte("1")}, {Key: []byte("b"), Value: []byte("2")}})
@@ -235,9 +235,9 @@ func TestFrozenContentsOutliveTheState(t *testing.T) {
 	}
 }
 
-// TestAStopDoesNotWaitForFreeSpace closes a state that has no space to write itself to
+// TestClosingTheStateDoesNotWaitForFreeSpace closes a state that has no space to write itself to
 // the disk. The next start applies more of the log instead.
-func TestAStopDoesNotWaitForFreeSpace(t *testing.T) {
+func TestClosingTheStateDoesNotWaitForFreeSpace(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem()
 	tried := make(chan struct{})
@@ -264,9 +264,9 @@ func TestAStopDoesNotWaitForFreeSpace(t *testing.T) {
 	}
 }
 
-// TestAFailingDiskEndsTheNode makes reads fail: the engine reports it and returns
+// TestStateIOErrorHaltsTheNode makes reads fail: the engine reports it and returns
 // nothing.
-func TestAFailingDiskEndsTheNode(t *testing.T) {
+func TestStateIOErrorHaltsTheNode(t *testing.T) {
 	t.Parallel()
 	ended := errors.New("the node ends here")
 	s := &diskState{failed: func(error) { panic(ended) }}
@@ -278,7 +278,7 @@ func TestAFailingDiskEndsTheNode(t *testing.T) {
 	s.haltOnError(errors.New("input/output error"))
 }
 
-func TestAFailedFlushEndsTheNodeUnlessItMayPass(t *testing.T) {
+func TestFailedFlushHaltsTheNodeUnlessItIsTransient(t *testing.T) {
 	t.Parallel()
 	for cause, ends := range map[syscall.Errno]bool{syscall.EACCES: true, syscall.ENOENT: true, syscall.EIO: true, syscall.EROFS: true, syscall.EMFILE: false} {
 		var tries atomic.Int32

@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-func TestSlowReadsAreDoneManyAtATime(t *testing.T) {
+func TestReadAheadRunsSlowReadsWithBoundedConcurrency(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := &States{}

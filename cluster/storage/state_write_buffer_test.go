@@ -22,7 +22,7 @@ func dumpKeysAndValues(src fsm.Source) map[string]string {
 	return all
 }
 
-func TestBufferedChangesAreSeen(t *testing.T) {
+func TestWriteBufferChangesAreVisibleToEveryRead(t *testing.T) {
 	t.Parallel()
 	set := func(key, value string) fsm.Change { return fsm.Change{Key: []byte(key), Value: []byte(value)} }
 	for name, read := range map[string]func(*diskState, *vfs.MemFS) map[string]string{
@@ -75,7 +75,7 @@ func TestBufferedChangesAreSeen(t *testing.T) {
 }
 
 // The indexes are in no hash and no snapshot, so only their keys show a lost deletion.
-func TestBufferedIndexesAreThoseInMemory(t *testing.T) {
+func TestWriteBufferGivesTheSameIndexesAsTheMemoryEngine(t *testing.T) {
 	t.Parallel()
 	s, memory := mustOpenDiskState(t, vfs.NewMem()), fsm.NewMemory()
 	defer s.Close()
@@ -95,7 +95,7 @@ func TestBufferedIndexesAreThoseInMemory(t *testing.T) {
 	}
 }
 
-func TestTheBufferIsBounded(t *testing.T) {
+func TestWriteBufferStaysBelowItsSizeLimit(t *testing.T) {
 	t.Parallel()
 	s := mustOpenDiskState(t, vfs.NewMem())
 	defer s.Close()
@@ -107,7 +107,7 @@ func TestTheBufferIsBounded(t *testing.T) {
 	}
 }
 
-func TestTheBufferFindsEveryKeyWhileItGrows(t *testing.T) {
+func TestWriteBufferFindsEveryKeyWhileItGrows(t *testing.T) {
 	t.Parallel()
 	rnd := rand.New(rand.NewPCG(1, 2))
 	var w writeBuffer

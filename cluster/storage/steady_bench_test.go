@@ -15,13 +15,13 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-var benchOperations = flag.Int("operations", 1_050_000, "operations that BenchmarkSteady measures")
+var benchOperations = flag.Int("operations", 1_050_000, "operations that BenchmarkSteadyStateCost measures")
 
-// BenchmarkSteady measures the processor time of an operation in a state that loses as many
+// BenchmarkSteadyStateCost measures the processor time of an operation in a state that loses as many
 // records as it gains, with its sweeps, purges and compactions:
 //
 //	go test ./cluster/storage -run xxx -bench Steady -benchtime 1x -records 2100000
-func BenchmarkSteady(b *testing.B) {
+func BenchmarkSteadyStateCost(b *testing.B) {
 	debug.SetGCPercent(400) // as a node does
 	s := openStateForBenchmark(b, b.TempDir())
 	defer s.Close()

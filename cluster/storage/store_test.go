@@ -19,7 +19,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestStorageKeeps(t *testing.T) {
+func TestStorageKeepsLogTermAndVoteAcrossARestart(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	s, _ := mustOpenStore(t, dir)
@@ -65,7 +65,7 @@ func TestStorageKeeps(t *testing.T) {
 	}
 }
 
-func TestStorageInMemory(t *testing.T) {
+func TestStorageInMemoryStoresEntriesWithoutADisk(t *testing.T) {
 	t.Parallel()
 	s, _ := mustOpenStore(t, "")
 	appendLogEntries(t, s.Logs, 1, 10)
@@ -81,7 +81,7 @@ func TestStorageInMemory(t *testing.T) {
 	}
 }
 
-func TestStorageSnapshotsArePrivateAndPartsGo(t *testing.T) {
+func TestStorageKeepsFilesPrivateAndDropsPartialSnapshots(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	part := filepath.Join(dir, SnapshotsDir, "2-9-1.tmp")
@@ -125,7 +125,7 @@ func TestStorageSnapshotsArePrivateAndPartsGo(t *testing.T) {
 }
 
 // A crash between the two writes of raft.BootstrapCluster.
-func TestB12_HalfBootstrap(t *testing.T) {
+func TestB12_InterruptedBootstrapCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	s, _ := mustOpenStore(t, t.TempDir())
 	_, trans := raft.NewInmemTransport("n1")
@@ -305,7 +305,7 @@ func openDamagedCopy(t *testing.T, good string, want storedRaftState, what strin
 
 // Every file of the log, and the one with term and vote, is damaged by flipped
 // bits, cut short and removed.
-func TestB29_DamagedLog(t *testing.T) {
+func TestB29_DamagedLogIsRefusedOrReadsUnchanged(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -342,7 +342,7 @@ func TestB29_DamagedLog(t *testing.T) {
 				}
 				flip := func(at int, bit int) {
 					if name == VoteFile && nodetest.RaceDetector {
-						return // as in TestB29_DamagedVotes
+						return // as in TestB29_DamagedVoteFileIsRefusedOrReadsUnchanged
 					}
 					change(fmt.Sprintf("a flip of bit %d of byte %d", bit, at), func(path string) error {
 						c := bytes.Clone(b)
@@ -376,7 +376,7 @@ func TestB29_DamagedLog(t *testing.T) {
 var bitFlipsPerFile = nodetest.ShortOrLong(2, 3)
 
 // An emptied log is not a new one if there is a snapshot, or if raft has run.
-func TestB29_EmptiedLog(t *testing.T) {
+func TestB29_EmptiedLogIsRefusedAsDamaged(t *testing.T) {
 	t.Parallel()
 	good, want := makeSampleDataDir(t, true)
 	if !openDamagedCopy(t, good, want, "all removed", func(dir string) error {
@@ -387,7 +387,7 @@ func TestB29_EmptiedLog(t *testing.T) {
 }
 
 // raft panics on a gap after its newest snapshot; below it a gap is normal.
-func TestStorageHoles(t *testing.T) {
+func TestStorageRefusesLogGapsAfterTheNewestSnapshot(t *testing.T) {
 	t.Parallel()
 	build := func(t *testing.T, snapshot uint64) error {
 		dir := t.TempDir()

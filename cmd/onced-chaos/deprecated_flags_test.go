@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestFormerFlags(t *testing.T) {
+func TestDeprecatedFlagsAreAcceptedButHidden(t *testing.T) {
 	var stdout, stderr strings.Builder
 	code := run(t.Context(), &stdout, &stderr, "run", "--log-store", "wal", "--commit", "abc", "--into", "page.md")
 	if said := stderr.String(); code != exitUsage || stdout.Len() > 0 ||

@@ -85,7 +85,7 @@ func TestInterruptedReportsTheAttemptID(t *testing.T) {
 	}
 }
 
-func TestNotAnOncedNode(t *testing.T) {
+func TestCommandsFailOnAResponseOfAnotherServer(t *testing.T) {
 	t.Parallel()
 	other := newFakeNode(t, 404, "<html>nothing here</html>")
 	got := runCommand(t, nil, "", "key", "get", "order-0001", "--endpoints", other.URL)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestExecNamesATokenFileThatGoesBad(t *testing.T) {
+func TestExecWarnsOnceOfAnUnreadableTokenFile(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte("secret"), 0o600); err != nil {

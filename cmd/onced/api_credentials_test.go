@@ -2,7 +2,7 @@ package main
 
 import "testing"
 
-func TestWhiteSpaceAroundATokenInTheEnvironment(t *testing.T) {
+func TestAPITokenFromTheEnvironmentIsTrimmed(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string][2]string{"secret\r\n": {"secret", ""}, " \n": {"", "file"}} {
 		a := &app{environ: []string{"ONCED_TOKEN=" + text, "ONCED_TOKEN_FILE=file"}}

@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestCommandsKeepToTheirCluster(t *testing.T) {
+func TestCommandsRefuseAClusterOfAnotherLineage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 // A response from something other than a node makes no command succeed, and its redirect is not followed.
-func TestNoSuccessWithoutANode(t *testing.T) {
+func TestNoCommandSucceedsOnANonNodeResponse(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -105,7 +105,7 @@ events`) {
 }
 
 // Behind a proxy that removes headers, responses are recognised by their bodies.
-func TestResponsesWithoutHeaders(t *testing.T) {
+func TestCommandsWorkBehindAProxyThatStripsHeaders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -129,7 +129,7 @@ func TestResponsesWithoutHeaders(t *testing.T) {
 }
 
 // A command keeps the log time and the generation that one node has reported when it calls the next.
-func TestGrantOfANodeLeftBehind(t *testing.T) {
+func TestReserveRejectsAGrantOfAnOlderGeneration(t *testing.T) {
 	t.Parallel()
 	restored := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		maps.Copy(w.Header(), http.Header{"Onced-Node": {"n1"}, "Onced-Generation": {"1"}, "Onced-Time": {"2020-01-01T00:00:00.000Z"}})

@@ -33,7 +33,7 @@ func newLeaderlessNode(t *testing.T) *httptest.Server {
 
 // Without a leader, text output shows what one node knows, with a warning. JSON output fails instead,
 // because a program might run a key again on the strength of stale data.
-func TestReadsWithoutALeader(t *testing.T) {
+func TestOnlyTextReadsFallBackToLocalWithoutALeader(t *testing.T) {
 	t.Parallel()
 	node := newLeaderlessNode(t)
 	get := []string{"key", "get", "order-0001", "-n", "payments", "--endpoints", node.URL}

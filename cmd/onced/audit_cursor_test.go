@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAuditCursorFile(t *testing.T) {
+func TestAuditExportRefusesAnUnusableCursorFile(t *testing.T) {
 	t.Parallel()
 	n := newAuditTrailNode(t, false)
 	all := n.cancelKeys("order", 2)

@@ -122,7 +122,7 @@ func withBothNodeVersions(t *testing.T, test func(t *testing.T, n *auditTrailNod
 	}
 }
 
-func TestAuditExportGoesOnFromItsCursor(t *testing.T) {
+func TestAuditExportResumesFromItsCursor(t *testing.T) {
 	withBothNodeVersions(t, func(_ *testing.T, n *auditTrailNode) {
 		n.assertExports(nil, "")
 		n.assertExports(n.cancelKeys("before", maxPageSize+20), "")

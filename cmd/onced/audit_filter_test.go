@@ -14,7 +14,7 @@ import (
 )
 
 // The node gets no parameter that 0.5.0 would refuse.
-func TestAuditFiltersInTheCommand(t *testing.T) {
+func TestAuditFiltersEntriesOnTheClientSide(t *testing.T) {
 	t.Parallel()
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Onced-Node", "n1")

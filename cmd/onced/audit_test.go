@@ -12,7 +12,7 @@ import (
 )
 
 // audit --follow begins with the last entries, and goes on with each new one, once.
-func TestAuditFollows(t *testing.T) {
+func TestAuditFollowPrintsEachNewEntryOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -37,7 +37,7 @@ func TestAnEmptyArgumentOrACarriageReturnIsNamed(t *testing.T) {
 	}
 }
 
-func TestAWrongArchiveIsNamedWithoutItsSecret(t *testing.T) {
+func TestArchiveErrorsNameTheCauseButNoSecret(t *testing.T) {
 	const secret = "a-secret-of-twenty-letters"
 	t.Setenv("AWS_ACCESS_KEY_ID", "operator")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", secret)

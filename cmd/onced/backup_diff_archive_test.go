@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestDiffListsWhatAnUndoneMistakeForgets(t *testing.T) {
+func TestDiffListsKeysLostByAPointInTimeRestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -95,7 +95,7 @@ func TestDiffWarnsOfAnArchiveThatEndsBeforeTheLastDecision(t *testing.T) {
 	diff(formerDir, sent.Index).assertExit(t, exitUsage, "--last-decision is for an archive")
 }
 
-func TestDiffNamesAndListsASiblingThatHasRunKeys(t *testing.T) {
+func TestDiffFindsKeysThatASiblingClusterHasRun(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -160,7 +160,7 @@ func TestDiffWithoutAHoldNamesTheFormerCluster(t *testing.T) {
 	}
 }
 
-func TestDiffWarnsOfKeysThatAnImportShortens(t *testing.T) {
+func TestDiffWarnsOfKeysWhoseTTLAnImportShortens(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -48,7 +48,7 @@ func mustFailToRestore(t *testing.T, args ...string) commandResult {
 }
 
 // From another site, the nodes of a cluster may be out of reach while it runs.
-func TestARestoreWarnsOfAnArchiveThatGrows(t *testing.T) {
+func TestRestoreWarnsIfTheArchiveIsStillWritten(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -74,7 +74,7 @@ func TestARestoreWarnsOfAnArchiveThatGrows(t *testing.T) {
 	}
 }
 
-func TestRestoreFromAnArchive(t *testing.T) {
+func TestArchiveRestoreKeepsKeysAndHoldsNamespaces(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -164,7 +164,7 @@ func findSegmentWithIndex(t *testing.T, dir string, index uint64) (string, *arch
 	return "", nil
 }
 
-func TestAnArchiveAfterAMistake(t *testing.T) {
+func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -81,7 +81,7 @@ func TestRestoreChecksTheClock(t *testing.T) {
 	}
 }
 
-func TestTheStepsAfterARestoreFitTheData(t *testing.T) {
+func TestRestorePrintsNextStepsForItsNamespaces(t *testing.T) {
 	t.Parallel()
 	m, file, dir := fsm.New(fsm.NewMemory()), filepath.Join(t.TempDir(), "before.onced"), t.TempDir()
 	saved := func(cmds ...*fsm.Command) string {
@@ -105,7 +105,7 @@ func TestTheStepsAfterARestoreFitTheData(t *testing.T) {
 	runCommand(t, nil, "", "backup", "diff", file, dir).assertExit(t, exitOK, "order-0001")
 }
 
-func TestTheStepsAfterARestoreSayThatTheAddressesAreOld(t *testing.T) {
+func TestRestoreWarnsThatMembersMayHaveMoved(t *testing.T) {
 	t.Parallel()
 	restore := func(flags ...string) commandResult {
 		args := append([]string{"backup", "restore", "-", "--data-dir", t.TempDir(), "--node-id", "n1"}, flags...)

@@ -48,7 +48,7 @@ func backupWithOneKeyPerDay(t *testing.T, days int) []byte {
 
 // B19: a partial backup, or anything else that a node sends in place of one, is not saved,
 // and leaves an older file of that name alone.
-func TestB19_HalfABackupIsNone(t *testing.T) {
+func TestB19_PartialBackupIsNotSaved(t *testing.T) {
 	t.Parallel()
 	whole := backupWithOneKeyPerDay(t, 3)
 	sends := whole
@@ -144,7 +144,7 @@ func TestBackupThatIsCutOffPointsToTheLog(t *testing.T) {
 }
 
 // What is in a backup, and what has changed since another.
-func TestBackupsAreInspected(t *testing.T) {
+func TestBackupInspectAndDiffShowTheContents(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	write := func(name string, b []byte) string {
@@ -191,7 +191,7 @@ func TestBackupsAreInspected(t *testing.T) {
 	}
 }
 
-func TestADownloadEndsOnlyWithoutProgress(t *testing.T) {
+func TestBackupDownloadTimesOutOnlyWhenStalled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		body, node := io.Pipe()
@@ -209,7 +209,7 @@ func TestADownloadEndsOnlyWithoutProgress(t *testing.T) {
 	})
 }
 
-func TestSaveReplacesOnlyRegularFiles(t *testing.T) {
+func TestBackupSaveReplacesOnlyRegularFiles(t *testing.T) {
 	t.Parallel()
 	whole := backupWithCommittedKey(t, time.Now())
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

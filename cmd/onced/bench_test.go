@@ -89,7 +89,7 @@ func TestBenchFailsOnADoubleGrant(t *testing.T) {
 }
 
 // How a run ends in which nothing was done.
-func TestBenchExitCodes(t *testing.T) {
+func TestBenchExitCodeSaysWhyAllCallsFailed(t *testing.T) {
 	t.Parallel()
 	const unavailable, denied = `{"code":"idempotency_unavailable"}`, `{"code":"quota_exceeded"}`
 	for _, c := range []struct {
@@ -112,7 +112,7 @@ func TestBenchExitCodes(t *testing.T) {
 }
 
 // Ctrl-C gives the figures so far.
-func TestBenchInterrupted(t *testing.T) {
+func TestInterruptedBenchPrintsPartialResults(t *testing.T) {
 	t.Parallel()
 	node := newFakeBenchNode(t, http.StatusCreated, `{"outcome":"reserved","token":"12345"}`)
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
@@ -144,7 +144,7 @@ func TestBenchInterrupted(t *testing.T) {
 
 // Anywhere but on a terminal the progress is a line a second, from the measured
 // time alone.
-func TestBenchProgressLines(t *testing.T) {
+func TestBenchPrintsOneProgressLineASecond(t *testing.T) {
 	t.Parallel()
 	var w syncBuffer
 	p := newBenchProgress(&w, "xterm")

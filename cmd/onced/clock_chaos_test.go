@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestTheClockFileMovesTheWall(t *testing.T) {
+func TestChaosClockFileShiftsTheWallClock(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "offset")
 	t.Setenv("CHAOS_CLOCK_FILE", file)
 	wall := wallClock()

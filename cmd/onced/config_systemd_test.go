@@ -8,7 +8,7 @@ import (
 )
 
 // Commands in a shell use the directories of the service, and installations without the unit keep theirs.
-func TestCommandsUseTheDirectoriesOfTheUnit(t *testing.T) {
+func TestCommandsUseTheDirectoriesOfTheSystemdUnit(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	must := func(err error) {
@@ -46,7 +46,7 @@ func TestCommandsUseTheDirectoriesOfTheUnit(t *testing.T) {
 }
 
 // The unit runs what init makes, with the data where systemd has it.
-func TestSystemdUnit(t *testing.T) {
+func TestSystemdUnitFitsTheConfigThatInitWrites(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir() + "/made"
 	if got := runCommand(t, nil, "", "init", "--dir", dir, "n1=10.0.0.1"); got.code != exitOK {

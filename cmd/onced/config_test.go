@@ -30,7 +30,7 @@ func loadServerSettings(t *testing.T, fileText string, environ, args []string) (
 	return loadSettings(cmd, serverSettings, path, environ)
 }
 
-func TestSettingsPrecedence(t *testing.T) {
+func TestSettingsPreferFlagThenEnvironmentThenFile(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name, file string
@@ -62,7 +62,7 @@ func TestSettingsPrecedence(t *testing.T) {
 }
 
 // Every setting has its flag, its variable and its key.
-func TestSettingsEverySource(t *testing.T) {
+func TestSettingsAreReadFromFileEnvironmentAndFlag(t *testing.T) {
 	t.Parallel()
 	for _, s := range serverSettings {
 		if s.deprecationNote != "" {
@@ -92,7 +92,7 @@ func TestSettingsEverySource(t *testing.T) {
 	}
 }
 
-func TestSettingsTypesOfTheFile(t *testing.T) {
+func TestSettingsFileAcceptsNumbersBooleansAndLists(t *testing.T) {
 	t.Parallel()
 	values, _, err := loadServerSettings(t, "raft-multiplier = 3\ninsecure = true\ncluster = [\"n1=a:1\", \"n2=b:2\"]\n", nil, nil)
 	if err != nil {
@@ -104,7 +104,7 @@ func TestSettingsTypesOfTheFile(t *testing.T) {
 	}
 }
 
-func TestSettingsUnknown(t *testing.T) {
+func TestSettingsRefuseUnknownKeysAndWarnOfVariables(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ file, message, hint string }{
 		{`node_id = "n1"`, `unknown key "node_id"`, "did you mean: node-id"},
@@ -188,7 +188,7 @@ func FuzzSettings(f *testing.F) {
 	})
 }
 
-func TestOnlyAPathOfAnArchiveIsRelativeToTheFile(t *testing.T) {
+func TestArchivePathButNotURLIsRelativeToTheConfig(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for value, want := range map[string]string{

@@ -71,7 +71,7 @@ func startConsole(t *testing.T, endpoints string) string {
 
 // The console's own pages reach the API with the API token of the user who started it. Nobody
 // else who can send requests to this machine does.
-func TestConsoleIsForOneBrowser(t *testing.T) {
+func TestConsoleRequiresItsCookieAndOrigin(t *testing.T) {
 	t.Parallel()
 	node := newRequestRecordingNode(t)
 	address := startConsole(t, node.URL)
@@ -149,7 +149,7 @@ func TestConsoleIsForOneBrowser(t *testing.T) {
 }
 
 // The address with which a browser is started works only once, because it stays in the history.
-func TestConsoleTicketIsGoodOnce(t *testing.T) {
+func TestConsoleLoginTicketWorksOnlyOnce(t *testing.T) {
 	t.Parallel()
 	proxy, err := (&app{}).newConsoleProxy(&apiClient{endpointList: "http://127.0.0.1:1", timeout: 1})
 	if err != nil {
@@ -169,7 +169,7 @@ func TestConsoleTicketIsGoodOnce(t *testing.T) {
 
 // When a node goes away the console goes on with the next one. What may have changed
 // something is not sent a second time.
-func TestConsoleTakesAnotherNode(t *testing.T) {
+func TestConsoleFailsOverWithoutRepeatingAPost(t *testing.T) {
 	t.Parallel()
 	breaks, good := newFakeNode(t, 0, ""), newRequestRecordingNode(t)
 	proxy, err := (&app{}).newConsoleProxy(&apiClient{endpointList: breaks.URL + "," + good.URL, timeout: nodetest.WaitLimit})
@@ -210,7 +210,7 @@ func TestConsoleTakesAnotherNode(t *testing.T) {
 
 // Every user of a machine can see a program's arguments. With the ticket among them, another
 // user could use it before the browser starts, and would get the first user's role.
-func TestTheBrowserIsCalledWithoutASecret(t *testing.T) {
+func TestConsoleKeepsItsSecretOutOfBrowserArguments(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("other systems call their browser by another name")
 	}

@@ -78,7 +78,7 @@ func startDevCluster(t testing.TB, args ...string) (endpoints []string, stop fun
 }
 
 // A key's whole life through the command line, with each step on another node.
-func TestDevAndClientCommands(t *testing.T) {
+func TestDevClusterServesAKeysLifecycleOnAllNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -170,7 +170,7 @@ func waitUntilPortsClosed(t testing.TB, endpoints []string) {
 
 // What dev tells people to paste ends in a replay, however often it is pasted:
 // the command runs at the first paste alone.
-func TestDevLinesEndInAReplay(t *testing.T) {
+func TestDevExampleCommandsRunOnceAndThenReplay(t *testing.T) {
 	t.Parallel()
 	cmd := exec.Command("onced", "dev", "--port", strconv.Itoa(freePortBlock(t, 3)))
 	var stdout, stderr syncBuffer
@@ -222,7 +222,7 @@ func TestDevLinesEndInAReplay(t *testing.T) {
 
 // With a data directory, what was committed is there after a new start, on the
 // same ports.
-func TestDevKeepsItsData(t *testing.T) {
+func TestDevKeepsItsDataAcrossARestart(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -262,7 +262,7 @@ func TestDevKeepsItsData(t *testing.T) {
 }
 
 // One to five nodes, each a cluster that works.
-func TestDevNodes(t *testing.T) {
+func TestDevStartsTheRequestedNumberOfNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

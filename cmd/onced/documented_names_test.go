@@ -59,7 +59,7 @@ func TestMessagesNameRealCommands(t *testing.T) {
 
 // The metrics and checks that repair/alerts.md and repair/node.md tell to watch are there, and no
 // check is left out.
-func TestOperationsNamesRealMetrics(t *testing.T) {
+func TestRepairPagesNameRealMetricsAndAllChecks(t *testing.T) {
 	t.Parallel()
 	b, err := os.ReadFile(alertsPagePath)
 	if err != nil {

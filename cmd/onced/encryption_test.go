@@ -6,7 +6,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestOnlyAKeyBeforeTheCurrentOneIsNotNeeded(t *testing.T) {
+func TestOnlyOlderEncryptionKeysAreShownAsNotNeeded(t *testing.T) {
 	t.Parallel()
 	nodes := make([]idem.NodeStatus, 2)
 	for i, file := range [][]string{{"old", "current"}, {"old", "current", "newer", "newest"}} {
@@ -24,7 +24,7 @@ func TestOnlyAKeyBeforeTheCurrentOneIsNotNeeded(t *testing.T) {
 	}
 }
 
-func TestANodeThatLacksTwoKeysIsNamedOnce(t *testing.T) {
+func TestWarningNamesANodeOnceForTwoMissingKeys(t *testing.T) {
 	t.Parallel()
 	var warnings []idem.Warning
 	for _, node := range []string{"n10", "n10", "n1", "n1"} {

@@ -29,7 +29,7 @@ func startEventStreamNode(t *testing.T, ends bool, lines string) (url string, af
 
 // When a node goes away the next one is asked for what came after the last event, and
 // events that were missed all the same are reported.
-func TestEventsGoOnAtAnotherNode(t *testing.T) {
+func TestEventsResumeAtAnotherNode(t *testing.T) {
 	t.Parallel()
 	first, asked := startEventStreamNode(t, true, ": hello\n\n"+
 		"id: 7-0\nevent: uncertain\ndata: {\"id\":\"7-0\",\"time\":\"2026-03-03T03:12:04Z\","+
@@ -107,7 +107,7 @@ func TestEventsLeaveANodeThatIsCutOff(t *testing.T) {
 }
 
 // A refusal ends the command, which does not connect again.
-func TestEventsAreRefused(t *testing.T) {
+func TestEventsDoNotReconnectAfterA403(t *testing.T) {
 	t.Parallel()
 	body := strings.NewReplacer("503", "403", "idempotency_unavailable", "idempotency_forbidden").Replace(unavailableBody)
 	node := newFakeNode(t, 403, body)

@@ -21,7 +21,7 @@ import (
 
 // When exec does not know how a command ended, its hint is a resolve with the fencing token
 // of this run. The token of an earlier run has to be looked up first.
-func TestExecInDoubt(t *testing.T) {
+func TestExecSaysHowToSettleAnUncertainOutcome(t *testing.T) {
 	t.Parallel()
 	o := execOptions{key: "job-0001", namespace: "batch"}
 	child := &execchild.Child{Started: true}
@@ -105,7 +105,7 @@ func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) {
 	}
 }
 
-func TestExecDoesNotClaimAReleaseThatWasRefused(t *testing.T) { // not parallel: exec takes over the signals of the process
+func TestExecReportsThatItsReleaseWasRefused(t *testing.T) { // not parallel: exec takes over the signals of the process
 	url := startTokenRevokingNode(t, oncedtest.New(t), nil, func() bool { return true })
 	got := runCommand(t, []string{"ONCED_TOKEN=old"}, "",
 		"exec", "--endpoints", url, "--no-discovery", "--key", "payout-0001", "--", "no-such-command-anywhere")

@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestExitCodesOverHTTP(t *testing.T) {
+func TestAPIErrorsMapToExitCodes(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		code   idem.Code
@@ -76,7 +76,7 @@ func TestExitCodesOverHTTP(t *testing.T) {
 
 // -o json with every client command that fails: the problem is on stdout, as it
 // was sent, and says the same for each.
-func TestProblemsAreJSON(t *testing.T) {
+func TestJSONOutputPrintsTheErrorBodyUnchanged(t *testing.T) {
 	t.Parallel()
 	body := strings.NewReplacer("503", "409", "idempotency_unavailable", "idempotency_stale_token").Replace(unavailableBody)
 	node := newFakeNode(t, 409, body)
@@ -119,7 +119,7 @@ func TestProblemsAreJSON(t *testing.T) {
 
 // Every client command has the exit code of a cluster that is not there, and
 // tells how to go on.
-func TestNoClusterIsExit3(t *testing.T) {
+func TestUnavailableClusterGivesExitCode3(t *testing.T) {
 	t.Parallel()
 	node := newFakeNode(t, 503, unavailableBody)
 	for _, args := range [][]string{

@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/internal/errcode"
 )
 
-func TestExplainEveryCode(t *testing.T) {
+func TestExplainDescribesEveryErrorCode(t *testing.T) {
 	t.Parallel()
 	for _, want := range errcode.All {
 		code := string(want.Code)
@@ -38,7 +38,7 @@ func TestExplainEveryCode(t *testing.T) {
 	}
 }
 
-func TestExplainMistakes(t *testing.T) {
+func TestExplainSuggestsCodesForInexactInput(t *testing.T) {
 	t.Parallel()
 	if got := runCommand(t, nil, "", "explain", "idempotency_uncertian"); got.code != exitNotFound ||
 		!strings.Contains(got.stderr, "onced explain idempotency_uncertain") {

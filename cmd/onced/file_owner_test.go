@@ -45,7 +45,7 @@ func assertOwnedByNodeUser(t *testing.T, after, dir string) {
 	}))
 }
 
-func TestRootKeepsTheOwnerInEveryCommand(t *testing.T) {
+func TestRootKeepsTheFileOwnerInEveryCommand(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -118,7 +118,7 @@ func TestRootKeepsTheOwnerOfAnAuditCursor(t *testing.T) {
 	}
 }
 
-func TestRootFollowsOnlyItsOwnLinks(t *testing.T) {
+func TestRootFollowsOnlyItsOwnSymlinks(t *testing.T) {
 	t.Parallel()
 	dir, rootsDir, n := dirOwnedByNodeUser(t), t.TempDir(), newAuditTrailNode(t, false)
 	n.cancelKeys("order", 1)

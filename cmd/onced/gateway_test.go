@@ -33,7 +33,7 @@ func TestGatewayHelpListsEachFlagInOneGroup(t *testing.T) {
 	}
 }
 
-func TestGatewayPreserveHost(t *testing.T) {
+func TestGatewayReadsPreserveHostFromEverySource(t *testing.T) {
 	t.Parallel()
 	node := httptest.NewServer(oncedtest.New(t))
 	defer node.Close()

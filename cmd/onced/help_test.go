@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAliases(t *testing.T) {
+func TestAliasesResolveToTheirCommands(t *testing.T) {
 	t.Parallel()
 	for alias, command := range map[string]string{
 		"settle":       "import",
@@ -31,7 +31,7 @@ func TestAliases(t *testing.T) {
 }
 
 // A user who searches the help for the usual word finds it in the line of the right command.
-func TestHelpHasTheUsualWords(t *testing.T) {
+func TestHelpContainsCommonSearchTerms(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ parent, command, word string }{
 		{"", "token", "revoke"},

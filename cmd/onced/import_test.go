@@ -28,7 +28,7 @@ func TestALongImportShowsProgress(t *testing.T) {
 }
 
 // A row is recorded under each name that a guard may ask for, or under none.
-func TestAnImportFailsNoRedrivenKey(t *testing.T) {
+func TestImportRefusesToMarkARedrivenKeyFailed(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	api := httptest.NewServer(cluster)

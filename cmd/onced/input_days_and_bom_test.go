@@ -13,7 +13,7 @@ import (
 )
 
 // Days and byte order marks are read everywhere, and never reach a node.
-func TestDaysAndByteOrderMarks(t *testing.T) {
+func TestInputsAcceptDayDurationsAndByteOrderMarks(t *testing.T) {
 	t.Parallel()
 	save := func(text string) string {
 		name := filepath.Join(t.TempDir(), "file")

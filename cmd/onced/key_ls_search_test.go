@@ -101,7 +101,7 @@ func TestUnfinishedSearchNeverSaysNoMatch(t *testing.T) {
 	}
 }
 
-func TestInterruptedSearchSaysWhereToGoOn(t *testing.T) {
+func TestInterruptedSearchPrintsItsCursor(t *testing.T) {
 	t.Parallel()
 	for _, format := range []string{"-o=text", "-o=json"} {
 		ctx, interrupt := context.WithCancel(t.Context())

@@ -39,7 +39,7 @@ func TestPrintedProbeIsQuoted(t *testing.T) {
 }
 
 // What is printed for a key can be pasted, also when the key reads like a flag.
-func TestKeysLikeFlagsCanBePasted(t *testing.T) {
+func TestPrintedCommandsWorkForKeysThatLookLikeFlags(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
@@ -64,7 +64,7 @@ func TestKeysLikeFlagsCanBePasted(t *testing.T) {
 
 // A key that the next caller takes over needs no operator, so the output must not say
 // that nothing runs until one decides.
-func TestTakeoversWaitForNobody(t *testing.T) {
+func TestKeysThatRerunAreShownAsNeedingNoOperator(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
@@ -86,7 +86,7 @@ func TestTakeoversWaitForNobody(t *testing.T) {
 
 // A name that turns the direction of the text would have the rest of its line read as
 // something else.
-func TestNamesDoNotTurnTheLine(t *testing.T) {
+func TestOutputReplacesBidiControlCharacters(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
@@ -103,7 +103,7 @@ func TestNamesDoNotTurnTheLine(t *testing.T) {
 
 // While an operator reads the bank's statement, the key's holder comes back, works on, and dies
 // again. What the operator saw is stale, so the printed not_applied would run the work twice.
-func TestPrintedVerdictsAreOfWhatWasSeen(t *testing.T) {
+func TestPrintedResolveFailsIfTheRecordHasChanged(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)

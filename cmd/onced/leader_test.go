@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestAFailedMoveIsNotRepeatedAtTheNextNode(t *testing.T) {
+func TestFailedLeaderMoveIsNotRetriedAtTheNextNode(t *testing.T) {
 	t.Parallel()
 	var moves atomic.Int32
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -11,7 +11,7 @@ import (
 )
 
 // An operator who looked for keys only from the start of the hold would import none.
-func TestANamespaceNamesTheTimeFromWhichToImport(t *testing.T) {
+func TestHeldNamespaceShowsTheTimeToImportFrom(t *testing.T) {
 	t.Parallel()
 	for reason, want := range map[string]string{
 		"restored, and what was decided after 2026-12-17T09:00:00.000Z is not known": "2026-12-17T09:00:00.000Z",
@@ -42,7 +42,7 @@ func recordIfMatch(h http.Handler, into *[]string) http.Handler {
 }
 
 // ns set changes only the version that it read.
-func TestNsSetSendsWhatItRead(t *testing.T) {
+func TestNsSetSendsIfMatchWithTheVersionItRead(t *testing.T) {
 	t.Parallel()
 	node := newFakeNode(t, 200, `{"name":"x","version":7,"createdAt":"","updatedAt":"","policy":{}}`)
 	var matches []string

@@ -39,7 +39,7 @@ func runOnTerminal(t *testing.T, args ...string) string {
 	return string(shown)
 }
 
-func TestTextOfCallersDoesNotCommandTheTerminal(t *testing.T) {
+func TestControlCharactersAreEscapedOnATerminal(t *testing.T) {
 	t.Parallel()
 	const record = `{"key":"order-0001","namespace":"default","status":"committed","holder":"web\u001b[2J","response":"a` + "\u009b2J\u202e" + `"}`
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -34,7 +34,7 @@ func TestListingsFitTheScreen(t *testing.T) {
 	}
 }
 
-func TestTimesAsPeopleSayThem(t *testing.T) {
+func TestDurationsAndCountsAreFormattedReadably(t *testing.T) {
 	t.Parallel()
 	for d, want := range map[time.Duration]string{
 		-time.Second: "less than 1 s", 59 * time.Second: "59 s", 12*time.Minute + 40*time.Second: "12 min",

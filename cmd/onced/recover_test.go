@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/cluster"
 )
 
-func TestNodeAddCommandLines(t *testing.T) {
+func TestNodeAddCommandsListTheFormerMembers(t *testing.T) {
 	t.Parallel()
 	o := cluster.Outline{
 		Members: []cluster.Member{{ID: "n1", Address: "a:4748"}, {ID: "n2", Address: "b:4748"}, {ID: "n3", Address: "[::1]:9001", Learner: true}},
@@ -26,7 +26,7 @@ func TestNodeAddCommandLines(t *testing.T) {
 }
 
 // What recover and restore print starts the node when it is pasted.
-func TestPrintedServerCommand(t *testing.T) {
+func TestPrintedServerCommandKeepsAndQuotesFlags(t *testing.T) {
 	t.Parallel()
 	cmd := (&app{}).recoverCommand()
 	args := []string{"--data-dir=a b", "--insecure", "--raft-multiplier=3"}

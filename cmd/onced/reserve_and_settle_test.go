@@ -50,7 +50,7 @@ func TestEmptyJSONIsSent(t *testing.T) {
 	}
 }
 
-func TestReserveForPeople(t *testing.T) {
+func TestReservePrintsTheCommitCommand(t *testing.T) {
 	t.Parallel()
 	good := newFakeNode(t, 201, reservedBody)
 	got := runCommand(t, nil, "", "reserve", "order-0001", "-n", "pay", "--endpoints", good.URL)

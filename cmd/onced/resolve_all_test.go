@@ -11,7 +11,7 @@ import (
 
 // A key that changes between the read and the verdict is left alone. Here one holder commits,
 // and another reports a doubt.
-func TestResolveAllLeavesWhatHasChanged(t *testing.T) {
+func TestResolveAllSkipsKeysThatChangedMeanwhile(t *testing.T) {
 	t.Parallel()
 	cluster := clusterWithUncertainKeys(t, 5)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -39,7 +39,7 @@ func TestResolveAllLeavesWhatHasChanged(t *testing.T) {
 
 // Two operators resolve the same keys. The audit trail has one verdict for a key, so each
 // operator's report counts only the keys that their own verdict resolved.
-func TestResolveAllReportsWhoWasFirst(t *testing.T) {
+func TestResolveAllReportsKeysThatOthersResolvedFirst(t *testing.T) {
 	t.Parallel()
 	cluster := clusterWithUncertainKeys(t, 5)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -62,7 +62,7 @@ func TestResolveAllReportsWhoWasFirst(t *testing.T) {
 }
 
 // If a node loses its leader meanwhile, the same keys are sent to the next node.
-func TestResolveAllAsksTheNextNode(t *testing.T) {
+func TestResolveAllFailsOverToTheNextNode(t *testing.T) {
 	t.Parallel()
 	cluster := clusterWithUncertainKeys(t, 300)
 	var sent []string
@@ -97,7 +97,7 @@ func TestResolveAllAsksTheNextNode(t *testing.T) {
 }
 
 // The keys are freed only if the operator types their exact number.
-func TestNotAppliedWantsTheNumberTyped(t *testing.T) {
+func TestBulkNotAppliedNeedsTheKeyCountConfirmed(t *testing.T) {
 	t.Parallel()
 	node := httptest.NewServer(clusterWithUncertainKeys(t, 3))
 	defer node.Close()

@@ -8,7 +8,7 @@ import (
 )
 
 // A node that could not decide about one key has settled the others.
-func TestPartOfABatchIsCounted(t *testing.T) {
+func TestBulkResolveCountsAPartlyFailedBatch(t *testing.T) {
 	t.Parallel()
 	done := &bulkResolveResult{}
 	r := &apicall.Response{Body: []byte(`{"results":[{"status":200,"body":{}},{"status":503,"body":{"code":"idempotency_unavailable","status":503}}]}`)}

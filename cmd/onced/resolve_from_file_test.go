@@ -87,7 +87,7 @@ func (cli *operatorCLI) assertExit(got commandResult, code int, expressions ...s
 	}
 }
 
-func TestResolveFromAnExport(t *testing.T) {
+func TestResolveFromFileAppliesEachVerdictOnce(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 5))
 	ref := cli.exportRefs()
@@ -125,7 +125,7 @@ func TestTheDryRunShowsOneResponse(t *testing.T) {
 	cli.assertExit(cli.resolveFromFile(long, "", "--dry-run"), exitOK, `7 and 5 more characters\n`)
 }
 
-func TestAFileFreesNoKeyOfAHeldNamespace(t *testing.T) {
+func TestResolveFromFileFreesNoKeyOfAHeldNamespace(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 2))
 	ref := cli.exportRefs()
@@ -137,7 +137,7 @@ func TestAFileFreesNoKeyOfAHeldNamespace(t *testing.T) {
 	cli.assertStatuses("committed", "uncertain")
 }
 
-func TestAnInterruptedResolveIsRepeatedWithTheSameNumber(t *testing.T) {
+func TestRepeatedResolveAcceptsTheOriginalYesAllCount(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
 	var rows []string
@@ -170,7 +170,7 @@ func TestAnOldExportNeverChangesANewAttempt(t *testing.T) {
 	}
 }
 
-func TestOneBadRowChangesNothing(t *testing.T) {
+func TestResolveFromFileChangesNothingIfARowIsBad(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 2))
 	postToCluster(t, cli.Cluster, "reserve", `{"key":"order-0003","lease":"1s","redriveFor":"1h"}`)
@@ -241,7 +241,7 @@ func clusterWithUncertainRouteKeys(t *testing.T) *oncedtest.Cluster {
 	return cluster
 }
 
-func TestResponsesThatAreNotReplayedAsWrittenAreNamed(t *testing.T) {
+func TestResolveWarnsOfResponsesThatWillBeAltered(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 6))
 	cli.assertExit(cli.run("", "ns", "set", "default", "--max-response-bytes", "40"), exitOK)

@@ -49,7 +49,7 @@ func fencingTokenOf(t *testing.T, cluster http.Handler, key string) string {
 
 // resolve --probe asks the service what became of a key, and prints the response. not_applied
 // frees the key only if it is final, which means that the service refuses the key from now on.
-func TestResolveByProbe(t *testing.T) {
+func TestResolveByProbeAppliesOnlyFinalVerdicts(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	api := httptest.NewServer(cluster)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestCommandsSayThatTheyDoNotSeeTheArchiveOfTheService(t *testing.T) {
+func TestCommandsWarnThatArchiveEnvIsNotLoaded(t *testing.T) {
 	t.Parallel()
 	folder, url := t.TempDir(), t.TempDir()
 	config, port := folder+"/onced.toml", freePortBlock(t, 1)

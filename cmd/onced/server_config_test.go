@@ -21,7 +21,7 @@ func serverSettingsWith(changes ...string) map[string]string {
 	return values
 }
 
-func TestServerConfigRefuses(t *testing.T) {
+func TestServerConfigRefusesInvalidSettings(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ name, changes, message string }{
 		{"no data", "data-dir=", "--data-dir"},
@@ -66,7 +66,7 @@ func TestServerConfigRefuses(t *testing.T) {
 	}
 }
 
-func TestServerConfigAddresses(t *testing.T) {
+func TestServerConfigDerivesAdvertisedAddresses(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ name, changes, http, peer string }{
 		{"alone", "", "http://127.0.0.1:4747", "127.0.0.1:4748"},
@@ -87,7 +87,7 @@ func TestServerConfigAddresses(t *testing.T) {
 }
 
 // Callers need credentials over TLS, and wherever there is a first token.
-func TestWhoIsAsked(t *testing.T) {
+func TestCredentialsAreRequiredWithTLSOrABootstrapToken(t *testing.T) {
 	t.Parallel()
 	hash := "bootstrap-token-hash=" + hashSecretHex("a token")
 	for _, tc := range []struct {

@@ -27,7 +27,7 @@ func startFakeStatusNode(t *testing.T, cluster string) string {
 
 // A node that is cut off reports all others as lost. An operator must not get that report
 // about a cluster that works.
-func TestStatusBelievesWhoKnowsALeader(t *testing.T) {
+func TestStatusPrefersANodeThatKnowsTheLeader(t *testing.T) {
 	t.Parallel()
 	const nodes = `"nodes":[{"id":"n1","role":"ROLE1","voter":true},{"id":"n2","role":"ROLE2","voter":true},{"id":"n3","role":"ROLE2","voter":true}]}`
 	cutOff := startFakeStatusNode(t, `{"leader":null,"quorum":{"voters":3,"reachable":1,"needed":2,"canLose":0},`+
@@ -107,7 +107,7 @@ func TestStatusCountsAFullNodeBesideTwoDeadOnes(t *testing.T) {
 	}
 }
 
-func TestHealthInOneSentence(t *testing.T) {
+func TestHealthLineSummarisesEachClusterState(t *testing.T) {
 	t.Parallel()
 	leader := "n2"
 	for want, s := range map[string]idem.ClusterStatus{
@@ -146,7 +146,7 @@ func (brokenPipeWriter) Write([]byte) (int, error) {
 	return 0, &os.PathError{Op: "write", Err: syscall.EPIPE}
 }
 
-func TestStatusIntoHeadIsSilent(t *testing.T) {
+func TestStatusPrintsNoErrorOnABrokenPipe(t *testing.T) {
 	t.Parallel()
 	var stderr strings.Builder
 	a := &app{stdout: brokenPipeWriter{}, stderr: &stderr}

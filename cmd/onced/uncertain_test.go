@@ -12,7 +12,7 @@ import (
 )
 
 // With thousands of namespaces, a summary of them all would fill the screen.
-func TestTheFirstLineStaysALine(t *testing.T) {
+func TestUncertainSummaryListsAtMostFiveNamespaces(t *testing.T) {
 	t.Parallel()
 	page := &uncertainPage{UncertainList: idem.UncertainList{Total: 2500}}
 	for i := range 2500 {
@@ -24,7 +24,7 @@ func TestTheFirstLineStaysALine(t *testing.T) {
 	}
 }
 
-func TestGroupsSelectTheirKeys(t *testing.T) {
+func TestUncertainGroupPatternSelectsKeysToResolve(t *testing.T) {
 	t.Parallel()
 	for _, old := range []bool{false, true} {
 		cli := newOperatorCLI(t, clusterWithUncertainRouteKeys(t))

@@ -102,7 +102,7 @@ func TestThePushedImageAndTheArchiveAreTheSame(t *testing.T) {
 	}
 }
 
-func TestWhatCouldNotRunIsRefused(t *testing.T) {
+func TestPublishRefusesUnusableBinaries(t *testing.T) {
 	static, archive := buildEmptyProgram(t), filepath.Join(t.TempDir(), "image.tar")
 	for says, binaries := range map[string][]string{
 		"CGO_ENABLED=0": {buildEmptyProgram(t, "CGO_ENABLED=1")},

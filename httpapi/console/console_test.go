@@ -18,9 +18,9 @@ func getConsoleFile(path, etag string) *httptest.ResponseRecorder {
 	return w
 }
 
-// TestThePageIsWhole: every file that is referred to exists and has the security
+// TestConsoleServesEveryFileWithSecurityHeaders: every file that is referred to exists and has the security
 // headers, and is not sent again to a browser that has it.
-func TestThePageIsWhole(t *testing.T) {
+func TestConsoleServesEveryFileWithSecurityHeaders(t *testing.T) {
 	t.Parallel()
 	names := regexp.MustCompile(`(?:src|href)="(console/[^"]+)"|from '\./([^']+)'`)
 	seen := map[string]bool{"/": true}
@@ -67,9 +67,9 @@ func TestThePageIsWhole(t *testing.T) {
 	}
 }
 
-// TestTextIsNeverHTML: no file turns text into HTML or code, or contains an address
+// TestConsoleUsesNoInnerHTMLEvalOrExternalURL: no file turns text into HTML or code, or contains an address
 // other than the node's.
-func TestTextIsNeverHTML(t *testing.T) {
+func TestConsoleUsesNoInnerHTMLEvalOrExternalURL(t *testing.T) {
 	t.Parallel()
 	forbidden := regexp.MustCompile(`innerHTML|outerHTML|insertAdjacentHTML|document\.write|DOMParser|\beval\(|new Function|https?://[^']`)
 	files, _ := static.ReadDir("static")

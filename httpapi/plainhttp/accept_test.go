@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
+func TestOverloadedServerDelaysOnlyNewConnections(t *testing.T) {
 	t.Parallel()
 	for name, secure := range map[string]bool{"TLS": true, "plaintext": false} {
 		t.Run(name, func(t *testing.T) {
@@ -94,7 +94,7 @@ func TestACrowdedServerPacesOnlyNewConnections(t *testing.T) {
 	}
 }
 
-func TestACallCanBeDelayed(t *testing.T) {
+func TestHooksRunBeforeTheRequestAndTheResponse(t *testing.T) {
 	t.Parallel()
 	steps := make(chan string, 8)
 	s := New(&http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { steps <- "handler" })})

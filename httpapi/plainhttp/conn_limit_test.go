@@ -16,7 +16,7 @@ import (
 
 // At the connection limit, the oldest connection without a request is closed, before
 // any that has sent one.
-func TestSilentCallersKeepNobodyOut(t *testing.T) {
+func TestConnLimitEvictsSilentConnectionsFirst(t *testing.T) {
 	t.Parallel()
 	addr, s := startTestServer(t, sampleResponsesHandler, false)
 	s.mu.Lock()
@@ -67,7 +67,7 @@ func TestSilentCallersKeepNobodyOut(t *testing.T) {
 	}
 }
 
-func TestIdleCallersKeepNobodyOut(t *testing.T) {
+func TestConnLimitEvictsIdleButNotBusyConnections(t *testing.T) {
 	t.Parallel()
 	for name, header := range map[string]string{"plain": "", "net/http": "Te: x\r\n"} {
 		t.Run(name, func(t *testing.T) {

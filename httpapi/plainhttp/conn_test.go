@@ -8,7 +8,7 @@ import (
 
 // A deadline that is changed in steps leaves at least seven eighths of the requested
 // time and never more than all of it, and is rarely set.
-func TestDeadline(t *testing.T) {
+func TestCoarseDeadlineStaysCloseAndIsRarelyReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var at time.Time
 		sets := 0

@@ -68,7 +68,7 @@ var plainRequests = []string{
 
 func newRequest() *plainRequest { return &plainRequest{Request: http.Request{Header: http.Header{}}} }
 
-func TestWhatIsPlain(t *testing.T) {
+func TestParseLeavesUnusualRequestsToNetHTTP(t *testing.T) {
 	t.Parallel()
 	for name, b := range nonPlainRequests {
 		if status, _ := newRequest().parse([]byte(b)); status != parseNotPlain {

@@ -191,7 +191,7 @@ func TestResponsesAreThoseOfNetHTTP(t *testing.T) {
 }
 
 // Requests that arrive in one packet are served in order, even if net/http serves the last one.
-func TestPipelined(t *testing.T) {
+func TestPipelinedRequestsAreServedInOrder(t *testing.T) {
 	t.Parallel()
 	addr, _ := startTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
@@ -219,7 +219,7 @@ func TestPipelined(t *testing.T) {
 
 // An empty line after a POST is skipped, as net/http does. What a handler sets in one
 // request is not in the next one.
-func TestEmptyLineAndForms(t *testing.T) {
+func TestEmptyLineAndFormDoNotAffectTheNextRequest(t *testing.T) {
 	t.Parallel()
 	addr, _ := startTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = r.ParseForm()
@@ -244,7 +244,7 @@ func TestEmptyLineAndForms(t *testing.T) {
 }
 
 // A caller that disconnects during a shutdown also ends the context of its call.
-func TestHangUpDuringShutdown(t *testing.T) {
+func TestDisconnectDuringShutdownCancelsTheCall(t *testing.T) {
 	t.Parallel()
 	began, over := make(chan struct{}), make(chan struct{})
 	addr, s := startTestServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -271,7 +271,7 @@ func TestHangUpDuringShutdown(t *testing.T) {
 
 // A caller that disconnects ends the context of its call. One that only sends its next request does
 // not, and gets both responses.
-func TestHangUp(t *testing.T) {
+func TestDisconnectCancelsTheCallButPipeliningDoesNot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -333,7 +333,7 @@ func TestHangUp(t *testing.T) {
 
 // A shutdown closes idle connections at once. Connections with a call are closed after the
 // response, which has Connection: close.
-func TestShutdown(t *testing.T) {
+func TestShutdownClosesIdleConnectionsAndFinishesCalls(t *testing.T) {
 	t.Parallel()
 	began, release := make(chan struct{}), make(chan struct{})
 	addr, s := startTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -376,7 +376,7 @@ func TestShutdown(t *testing.T) {
 }
 
 // The response has no Connection: close, and its connection was not idle at the shutdown.
-func TestShutdownWhileAResponseIsSent(t *testing.T) {
+func TestShutdownFinishesAResponseThatIsBeingSent(t *testing.T) {
 	t.Parallel()
 	s := New(&http.Server{Handler: sampleResponsesHandler})
 	caller, served := net.Pipe() // a write lasts until all of it is read
@@ -406,7 +406,7 @@ func TestShutdownWhileAResponseIsSent(t *testing.T) {
 
 // A connection that sends nothing, or nothing more, is closed after the timeout. net/http responds
 // to an incomplete request.
-func TestTimeouts(t *testing.T) {
+func TestStalledConnectionsAreClosedAfterTheirTimeout(t *testing.T) {
 	t.Parallel()
 	addr, _ := startTestServer(t, sampleResponsesHandler, false, func(s *http.Server) {
 		s.ReadHeaderTimeout, s.IdleTimeout = 100*time.Millisecond, 150*time.Millisecond
@@ -431,7 +431,7 @@ func TestTimeouts(t *testing.T) {
 }
 
 // Many callers at once; some disconnect and others arrive.
-func TestManyCallers(t *testing.T) {
+func TestConcurrentCallersGetTheirOwnResponses(t *testing.T) {
 	t.Parallel()
 	addr, _ := startTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)

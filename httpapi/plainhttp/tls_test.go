@@ -41,7 +41,7 @@ func startTLSServer(t *testing.T, h http.Handler, set ...func(*http.Server)) (st
 
 // Plain and other requests are served as without TLS, and all of them have the client's
 // certificate.
-func TestTLS(t *testing.T) {
+func TestTLSRequestsCarryTheClientCertificate(t *testing.T) {
 	t.Parallel()
 	addr, s, config := startTLSServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, readHere := w.(*responseWriter)
@@ -87,7 +87,7 @@ func TestTLS(t *testing.T) {
 }
 
 // A caller that disconnects ends its call with TLS too.
-func TestTLSHangUp(t *testing.T) {
+func TestTLSDisconnectCancelsTheCall(t *testing.T) {
 	t.Parallel()
 	inside, ended := make(chan struct{}), make(chan struct{})
 	addr, _, config := startTLSServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -107,7 +107,7 @@ func TestTLSHangUp(t *testing.T) {
 }
 
 // A caller without TLS is told to use https, or is served if that is allowed.
-func TestPlaintextBesideTLS(t *testing.T) {
+func TestPlaintextOnATLSPortIsServedOnlyIfAllowed(t *testing.T) {
 	t.Parallel()
 	h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.TLS == nil) })
 	for _, allowed := range []bool{false, true} {
@@ -136,7 +136,7 @@ func TestPlaintextBesideTLS(t *testing.T) {
 }
 
 // An incomplete handshake keeps a connection no longer than an incomplete request does.
-func TestTLSHandshakeTimeout(t *testing.T) {
+func TestTLSHandshakeThatStallsTimesOut(t *testing.T) {
 	t.Parallel()
 	addr, _, _ := startTLSServer(t, sampleResponsesHandler, func(s *http.Server) { s.ReadHeaderTimeout = 50 * time.Millisecond })
 	for _, say := range []string{"", "\x16", "\x16\x03\x01\x02\x00\x01"} {

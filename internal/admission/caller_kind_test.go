@@ -29,7 +29,7 @@ func captureClientHello(t testing.TB, config *tls.Config) []byte {
 	return first[:n]
 }
 
-func TestALibraryHasOneKind(t *testing.T) {
+func TestEachTLSClientConfigHasItsOwnCallerKind(t *testing.T) {
 	seen := map[callerKind]string{}
 	for name, config := range map[string]*tls.Config{
 		"default":    {},
@@ -62,7 +62,7 @@ func TestALibraryHasOneKind(t *testing.T) {
 	}
 }
 
-func TestKindsWithoutTLS(t *testing.T) {
+func TestPlaintextCallersAreClassifiedByRequestLine(t *testing.T) {
 	for first, want := range map[string]callerKind{
 		"POST /v1/namespaces/a/reserve HTTP/1.1\r\n":          kindClaim,
 		"POST /v1/namespaces/a/batch?joined=all HTTP/1.1\r\n": kindClaim,
@@ -78,7 +78,7 @@ func TestKindsWithoutTLS(t *testing.T) {
 	}
 }
 
-func FuzzKind(f *testing.F) {
+func FuzzClassifyCaller(f *testing.F) {
 	f.Add(captureClientHello(f, &tls.Config{NextProtos: []string{"h2"}}))
 	f.Add([]byte("POST /v1/namespaces/a/reserve?x HTTP/1.1\r\n"))
 	f.Fuzz(func(t *testing.T, first []byte) {

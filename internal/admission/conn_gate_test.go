@@ -133,7 +133,7 @@ func (g *testGate) assertWaitingConns(n int) {
 	}
 }
 
-func TestAFloodKeepsOnlyItsOwnKindWaiting(t *testing.T) {
+func TestConnectionFloodDelaysOnlyItsOwnCallerKind(t *testing.T) {
 	g := newTestGate(t)
 	g.floodWithConns(5)
 	g.connectCaller("another library", 1, captureClientHello(t, &tls.Config{NextProtos: []string{"h2"}}))
@@ -149,7 +149,7 @@ func TestAFloodKeepsOnlyItsOwnKindWaiting(t *testing.T) {
 	g.assertWaitingConns(5)
 }
 
-func TestHostsAlternateAndTheNewestGoesFirst(t *testing.T) {
+func TestGateAlternatesHostsAndAdmitsTheNewestFirst(t *testing.T) {
 	g := newTestGate(t)
 	g.floodWithConns(1)
 	g.connectCaller("quiet0", 2, g.floodHello)
@@ -165,7 +165,7 @@ func TestHostsAlternateAndTheNewestGoesFirst(t *testing.T) {
 }
 
 // A kubelet has the same TLS library as a flood from Go programs.
-func TestAMonitorDoesNotWait(t *testing.T) {
+func TestHealthCheckersSkipTheConnectionQueue(t *testing.T) {
 	g := newTestGate(t)
 	request := func(name string, host byte, paths ...string) {
 		g.waitForConnIn(&g.admittedNames, g.connectCaller(name, host, g.floodHello).name)
@@ -209,7 +209,7 @@ func TestACallerThatHasLeftGetsNoHandshake(t *testing.T) {
 	}
 }
 
-func TestASilentConnectionBeginsWhenItSpeaks(t *testing.T) {
+func TestSilentConnectionIsAdmittedOnceItSendsData(t *testing.T) {
 	g := newTestGate(t)
 	slow, mute := g.connectCaller("slow", 1, nil), g.connectCaller("mute", 1, nil)
 	g.assertWaitingConns(2)
@@ -219,7 +219,7 @@ func TestASilentConnectionBeginsWhenItSpeaks(t *testing.T) {
 	g.waitForConnIn(&g.closedNames, "mute")
 }
 
-func TestAConnectionWaitsOnlySoLong(t *testing.T) {
+func TestWaitingConnectionsTimeOut(t *testing.T) {
 	g := newTestGate(t)
 	g.Patience = 100 * time.Millisecond
 	for i := range maxBurstConns + 1 {
@@ -231,7 +231,7 @@ func TestAConnectionWaitsOnlySoLong(t *testing.T) {
 	})
 }
 
-func TestWaitingIsBounded(t *testing.T) {
+func TestWaitingConnectionsAreLimitedInAgeAndNumber(t *testing.T) {
 	g := newTestGate(t)
 	g.floodWithConns(3)
 	g.connectCaller("silent", 1, nil)
@@ -250,7 +250,7 @@ func TestWaitingIsBounded(t *testing.T) {
 }
 
 // Otherwise callers with ever new hellos would each get a burst.
-func TestKindsAreBounded(t *testing.T) {
+func TestNumberOfCallerKindQueuesIsBounded(t *testing.T) {
 	g := newTestGate(t)
 	const firstSuite = 5 + 4 + 2 + 32 + 1 + 32 + 2
 	for i := range 4 * maxCallerKinds {

@@ -22,7 +22,7 @@ func backlogReleaseOrder(after time.Duration, queue func(b *Backlog, named func(
 	return names
 }
 
-func TestWhoLeavesTheBacklogFirst(t *testing.T) {
+func TestBacklogReleasesResponsesFirstAndAlternatesPaths(t *testing.T) {
 	flood := func(b *Backlog, named func(string) backlogWaiter) {
 		for _, name := range []string{"claim1", "claim2", "claim3"} {
 			b.requests.push("/flood/reserve", named(name))
@@ -44,7 +44,7 @@ func TestWhoLeavesTheBacklogFirst(t *testing.T) {
 	}
 }
 
-func TestOnlyACrowdedNodeHasABacklog(t *testing.T) {
+func TestOnlyAnOverloadedNodeQueuesRequests(t *testing.T) {
 	for wait, queues := range map[time.Duration]bool{minWaitForBacklog / 2: false, minWaitForBacklog: true} {
 		b := Backlog{Meter: new(Meter)}
 		b.Meter.last.Store(&loadReading{Load: Load{manyRunnable, wait}, at: time.Now().Add(time.Hour)})

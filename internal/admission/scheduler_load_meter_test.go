@@ -19,7 +19,7 @@ func simulateSteadyLoad(m *Meter, start time.Time, perSecond schedulerWaitTotals
 	return m.last.Load()
 }
 
-func TestWhatIsCrowded(t *testing.T) {
+func TestMeterDerivesOverloadAndPauseFromSchedulerWait(t *testing.T) {
 	for name, c := range map[string]struct {
 		perSecond   schedulerWaitTotals
 		crowded     bool
@@ -53,7 +53,7 @@ func TestWhatIsCrowded(t *testing.T) {
 	}
 }
 
-func TestTheMeterSeesTheScheduler(t *testing.T) {
+func TestMeterDetectsRealSchedulerOverload(t *testing.T) {
 	var m Meter
 	var stop atomic.Bool
 	var workers sync.WaitGroup

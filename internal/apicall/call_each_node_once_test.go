@@ -16,7 +16,7 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-func TestOperatorsAreKnownBeforeTheHandshake(t *testing.T) {
+func TestOperatorCallsOfferTheOperatorALPNProtocol(t *testing.T) {
 	offered := make(chan []string, 1)
 	node := httptest.NewUnstartedServer(nil)
 	node.Config.ErrorLog = log.New(io.Discard, "", 0)

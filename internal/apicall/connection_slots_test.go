@@ -22,7 +22,7 @@ func TestSettlementsNeverWaitBehindClaims(t *testing.T) {
 	})
 }
 
-func TestATryThatWasNotSentSaysSoOnOneLine(t *testing.T) {
+func TestErrorOfAnUnsentTrySaysThatItWasNotSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, err := (&endpoint{}).acquireConnectionSlot(t.Context(), &Request{}, 0, time.Second)
 		const want = "context deadline exceeded; the call waited behind others; this try was not sent"
@@ -32,7 +32,7 @@ func TestATryThatWasNotSentSaysSoOnOneLine(t *testing.T) {
 	})
 }
 
-func TestATryQueuesForAsLongAsItsNodeDecides(t *testing.T) {
+func TestTryWaitsForAConnectionWhileItsNodeMakesProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e, r, began := &endpoint{}, &Request{Claims: true}, time.Now()
 		_, _ = e.acquireConnectionSlot(t.Context(), r, 1, time.Second)

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestADarkAddressDelaysAConnectionByAQuarterSecond(t *testing.T) {
+func TestDialTriesTheNextAddressAfterAQuarterSecond(t *testing.T) {
 	for name, c := range map[string]struct {
 		addrs string // a letter for each address: drops packets, refuses, slow or live
 		took  time.Duration

@@ -4,7 +4,7 @@ import "testing"
 
 // A discovered address is used only if it can be reached by, and is safe for, this
 // client.
-func TestDiscoveredEndpoints(t *testing.T) {
+func TestDiscoveredAddressIsUsedOnlyIfSafeAndReachable(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct{ from, address, want string }{
 		{"http://n1:4747", "n2:4747", "http://n2:4747"},

@@ -69,7 +69,7 @@ func TestALazyTimeoutEndsLikeThatOfTheStandardLibrary(t *testing.T) {
 	}
 }
 
-func TestAWaitWithoutATimerEndsOnTime(t *testing.T) {
+func TestLazyTimeoutWaitEndsAtItsDeadlineOrWithItsParent(t *testing.T) {
 	for name, c := range map[string]struct{ timeout, parentEnds, want time.Duration }{
 		"with a deadline within the wait": {timeout: time.Second, parentEnds: time.Hour, want: time.Second},
 		"with its parent":                 {timeout: time.Hour, parentEnds: time.Second, want: time.Second},
@@ -101,7 +101,7 @@ func (c lateNotifyingContext) AfterFunc(f func()) (stop func() bool) {
 	})
 }
 
-func TestAWaitThatTheParentHasEndedHasACause(t *testing.T) {
+func TestLazyTimeoutHasACauseOnceItsParentIsCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		parent, cancelParent := context.WithCancel(t.Context())
 		ctx, cancel := WithLazyTimeout(lateNotifyingContext{parent}, time.Hour)
@@ -122,7 +122,7 @@ type contextWithoutDone struct{ context.Context }
 
 func (contextWithoutDone) Done() <-chan struct{} { return nil }
 
-func TestAParentEndsALazyTimeoutOnlyByDone(t *testing.T) {
+func TestLazyTimeoutIgnoresParentErrUntilDoneCloses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		request, endRequest := context.WithCancel(t.Context())
 		endRequest()

@@ -60,7 +60,7 @@ func TestClaimOrder_NoWorkerStarves(t *testing.T) {
 	}
 }
 
-func TestClaimOrder_AnOverloadCostsOnlyItsExcess(t *testing.T) {
+func TestClaimOrder_ThroughputHoldsUpUnderOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const capacity = 1500
 		e := &endpoint{}
@@ -82,7 +82,7 @@ func TestClaimOrder_AnOverloadCostsOnlyItsExcess(t *testing.T) {
 	})
 }
 
-func TestClaimOrder_InABatch(t *testing.T) {
+func TestClaimOrder_BatchPrefersOldestClaimsNotOverdue(t *testing.T) {
 	for name, c := range map[string]struct {
 		claims       bool
 		waited, want []int // seconds, of 10

@@ -8,7 +8,7 @@ import (
 )
 
 // Two nodes are silent. The third has no leader, but can replay.
-func TestTimeoutsInAnOutageSetNoWindow(t *testing.T) {
+func TestTimeoutsInAnOutageSetNoCongestionWindow(t *testing.T) {
 	var w congestionWindow
 	now := time.Now()
 	receive := func(a *Response, err error) {

@@ -15,7 +15,7 @@ func (refusingTransport) RoundTrip(*http.Request) (*http.Response, error) {
 }
 
 // Two nodes were silent, so the try at the third is short. That node decides nothing, but can replay.
-func TestAShortTryLeavesBeforeItEnds(t *testing.T) {
+func TestQueuedTryIsSentBeforeItsShortTimeoutEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := New([]string{"http://127.0.0.1:1"}, Config{Transport: refusingTransport{}, Token: &Token{}, Batch: true})
 		if err != nil {
@@ -39,7 +39,7 @@ func TestAShortTryLeavesBeforeItEnds(t *testing.T) {
 }
 
 // The queues of another endpoint can shrink the window between nextSendTime and startBatch.
-func TestABatchEndsIfTheWindowShrinksAsItLeaves(t *testing.T) {
+func TestBatchCompletesIfTheCongestionWindowShrinksAtSend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := New([]string{"http://127.0.0.1:1"}, Config{Transport: refusingTransport{}, Token: &Token{}})
 		if err != nil {

@@ -52,7 +52,7 @@ func TestALostBaseIsNoticedAndReplaced(t *testing.T) {
 	}
 }
 
-func TestTheCheckOfAWholeBaseCostsLittle(t *testing.T) {
+func TestBasePresenceCheckIsRateLimited(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		checksIn := func(minutes int, each func() uint64, fault error) int64 {

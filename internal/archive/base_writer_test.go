@@ -33,7 +33,7 @@ func TestAnHourlyBaseReadsOnlyNewFilesAlsoAfterARestart(t *testing.T) {
 	})
 }
 
-func TestABaseFollowsAGapAtOnce(t *testing.T) {
+func TestGapInTheLogTriggersANewBaseAtOnce(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		f.node.withLock(func() { f.node.state++ })
@@ -59,7 +59,7 @@ func TestABaseFollowsAGapAtOnce(t *testing.T) {
 	})
 }
 
-func TestABaseSoonFollowsTheReturnOfTheTarget(t *testing.T) {
+func TestBaseIsWrittenSoonAfterATargetOutageEnds(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		f.memory.SetHook(targettest.Fail(errTargetDown))
@@ -72,7 +72,7 @@ func TestABaseSoonFollowsTheReturnOfTheTarget(t *testing.T) {
 	})
 }
 
-func TestABaseReplacesFilesThatAreMissingOrCut(t *testing.T) {
+func TestNextBaseReuploadsMissingOrTruncatedFiles(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		f.memory.Remove(objectNameForContent(f.node.tables["a"])) // as a lifecycle rule does
@@ -83,7 +83,7 @@ func TestABaseReplacesFilesThatAreMissingOrCut(t *testing.T) {
 	})
 }
 
-func TestADamagedTableIsInNoBase(t *testing.T) {
+func TestDamagedTableFailsTheBaseWithAWarning(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.node.damagedFile = "b"
 		f.startWriter()
@@ -97,7 +97,7 @@ func TestADamagedTableIsInNoBase(t *testing.T) {
 	})
 }
 
-func TestACheckpointFreesItsSpace(t *testing.T) {
+func TestCheckpointFilesAreUnlinkedAfterUploadOrFailure(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault func(*writerFixture)
 		err   string
@@ -140,7 +140,7 @@ func TestACheckpointFreesItsSpace(t *testing.T) {
 	}
 }
 
-func TestAFirstBaseOfSeveralHoursRenewsItsCheckpointAndShowsNoFailure(t *testing.T) {
+func TestSlowFirstBaseRenewsItsCheckpointWithoutFailing(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.node.setTables("a", "b", "c", "d")
 		f.memory.SetHook(targettest.Fail(errTargetDown))
@@ -159,7 +159,7 @@ func TestAFirstBaseOfSeveralHoursRenewsItsCheckpointAndShowsNoFailure(t *testing
 	})
 }
 
-func TestATargetThatIsAwayCausesNoCheckpoint(t *testing.T) {
+func TestNoCheckpointIsMadeWhileTheTargetIsDown(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.memory.SetHook(targettest.Fail(errTargetDown))
 		f.startWriter()

@@ -26,7 +26,7 @@ func assertArchivedAncestry(t *testing.T, in *targettest.Memory, want history.Cl
 	}
 }
 
-func TestNothingMovesTheDateOfAChild(t *testing.T) {
+func TestRestoredClusterKeepsItsFirstAnnouncedDate(t *testing.T) {
 	t.Parallel()
 	var to targettest.Memory
 	c := clusterWithTwoAncestors()
@@ -66,7 +66,7 @@ func TestNothingMovesTheDateOfAChild(t *testing.T) {
 	assertArchivedAncestry(t, &emptied, c)
 }
 
-func TestAnUnknownForkHasNoDate(t *testing.T) {
+func TestClusterWithUnknownForkPointIsAnnouncedUndated(t *testing.T) {
 	t.Parallel()
 	var to targettest.Memory
 	to.Set("family/README", []byte("a person's note"))
@@ -78,7 +78,7 @@ func TestAnUnknownForkHasNoDate(t *testing.T) {
 	assertArchivedAncestry(t, &to, c)
 }
 
-func FuzzParseLink(f *testing.F) {
+func FuzzParseAncestorLink(f *testing.F) {
 	f.Add("family/a/c.1-7-20010909T014640.000000Z-20330518T033320.000000Z-19700101T000000.000000Z")
 	f.Add("family/a/c.-1-7-x-y")
 	f.Fuzz(func(t *testing.T, name string) {

@@ -15,7 +15,7 @@ func wrapInEnvelope(magic string, payload []byte) *bytes.Reader {
 	return bytes.NewReader(appendChecksum(append(appendMagicAndVersion(nil, magic), payload...)))
 }
 
-func TestEveryChangeOfAnObjectIsDamageButANewVersion(t *testing.T) {
+func TestDecodingTellsDamagedObjectsFromNewerVersions(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		want   any

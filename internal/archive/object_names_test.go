@@ -30,7 +30,7 @@ var (
 	}
 )
 
-func TestNames(t *testing.T) {
+func TestObjectNamesRoundTripAndInvalidOnesAreRejected(t *testing.T) {
 	t.Parallel()
 	for text, name := range sampleNames {
 		if got, ok := ParseName(text); !ok || got != name || name.String() != text {

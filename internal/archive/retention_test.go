@@ -27,7 +27,7 @@ func (f *writerFixture) recordDeletions(fault targettest.Hook) *[]Name {
 
 func noFaultHook(context.Context, targettest.Op, string) error { return nil }
 
-func TestRemovalLeavesWhatTheKeptBasesNeedAndWhatIsNotItsOwn(t *testing.T) {
+func TestRetentionKeepsNeededAndForeignObjects(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		foreign := []string{testOwner.Prefix(KindFile) + "notes.txt"}
 		for _, other := range []Owner{{testOwner.ClusterID, "a12"}, {"01d", testOwner.Instance}} {
@@ -63,7 +63,7 @@ func TestRemovalLeavesWhatTheKeptBasesNeedAndWhatIsNotItsOwn(t *testing.T) {
 	})
 }
 
-func TestRemovalTakesListsBeforeTheirFilesAndSegments(t *testing.T) {
+func TestRetentionDeletesBasesBeforeFilesAndSegments(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		f.runBusyHours(3)
@@ -82,7 +82,7 @@ func TestRemovalTakesListsBeforeTheirFilesAndSegments(t *testing.T) {
 	})
 }
 
-func TestRemovalKeepsTheNewestWholeBaseAndItsSegmentsAtAnyAge(t *testing.T) {
+func TestRetentionKeepsTheNewestCompleteBaseAtAnyAge(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.settings.Keep = 2 * time.Hour
 		f.startWriter()
@@ -97,7 +97,7 @@ func TestRemovalKeepsTheNewestWholeBaseAndItsSegmentsAtAnyAge(t *testing.T) {
 	})
 }
 
-func TestNothingIsRemovedInDoubt(t *testing.T) {
+func TestRetentionDeletesNothingIfUnsureWhatIsNeeded(t *testing.T) {
 	failingListing := func(kind Kind) func(*writerFixture) targettest.Hook {
 		return func(*writerFixture) targettest.Hook {
 			return func(_ context.Context, op targettest.Op, prefix string) error {
@@ -153,7 +153,7 @@ func TestNothingIsRemovedInDoubt(t *testing.T) {
 	}
 }
 
-func TestALongRemovalGivesWayToABase(t *testing.T) {
+func TestRetentionPausesWhenANewBaseIsDue(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		for range 100 {

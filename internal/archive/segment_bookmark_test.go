@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/internal/archive/target/targettest"
 )
 
-func TestARestartContinuesWithoutABase(t *testing.T) {
+func TestRestartedWriterResumesWithoutANewBase(t *testing.T) {
 	for name, end := range map[string]func(*writerFixture){
 		"stop":  (*writerFixture).stopWriter,
 		"crash": func(f *writerFixture) { f.crashWriter() },
@@ -43,7 +43,7 @@ func TestARestartContinuesWithoutABase(t *testing.T) {
 	}
 }
 
-func TestAStartTrustsTheBookmarkOnlyAsFarAsTheTargetAgrees(t *testing.T) {
+func TestWriterStartsANewBaseIfItsBookmarkIsInvalid(t *testing.T) {
 	bookmark := func(text string) func(*writerFixture) {
 		return func(f *writerFixture) {
 			if err := os.WriteFile(filepath.Join(f.dataDir, bookmarkFile), []byte(text), 0o600); err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/internal/archive/target/targettest"
 )
 
-func TestAnObjectUnderAnotherNameIsDamage(t *testing.T) {
+func TestSegmentUnderTheWrongNameCountsAsDamaged(t *testing.T) {
 	t.Parallel()
 	var memory targettest.Memory
 	name := sampleSegment.Name()

@@ -26,7 +26,7 @@ func TestASegmentHasEntriesOfEveryTypeAndTheStateHash(t *testing.T) {
 	})
 }
 
-func TestNoDecisionWaitsLongerThanASecond(t *testing.T) {
+func TestEveryEntryIsArchivedWithinASecond(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.node.phase = 1.0 / 3
 		f.startWriter()
@@ -132,7 +132,7 @@ func TestASegmentWhoseResponseIsLostIsWrittenOnce(t *testing.T) {
 	})
 }
 
-func TestAStopArchivesTheLastEntriesButDoesNotWaitForAHangingTarget(t *testing.T) {
+func TestStopArchivesTheLastEntriesUnlessTheTargetHangs(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		f.node.appendCommit()

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestSettings(t *testing.T) {
+func TestParseSettingsValidatesArchiveFlags(t *testing.T) {
 	t.Parallel()
 	data, _ := filepath.Abs("data")
 	for _, c := range []struct{ url, keep, baseEvery, dataDir, refusal string }{

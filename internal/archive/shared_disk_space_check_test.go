@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/internal/archive/target"
 )
 
-func TestAnArchiveOnTheDataDiskGivesWayToTheData(t *testing.T) {
+func TestArchiveOnTheDataDiskShrinksWhenSpaceIsLow(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		var err error
 		if f.settings.Target, err = target.Open(f.TempDir()); err != nil {

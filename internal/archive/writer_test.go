@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestAWriterWithARealBucketArchivesOrNamesTheCause(t *testing.T) {
+func TestWriterArchivesToRealS3OrReportsWhyItCannot(t *testing.T) {
 	targettest.SkipUnlessS3IsEnabled(t)
 	t.Run("SeaweedFS", func(t *testing.T) { checkWriterOnS3Server(t, targettest.StartS3(t), "s3:PutObject") })
 	t.Run("rclone", func(t *testing.T) {

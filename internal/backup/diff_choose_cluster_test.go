@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/internal/history"
 )
 
-func TestOrdinaryUndosGiveNoWarning(t *testing.T) {
+func TestDiffAfterAnOrdinaryRestoreGivesNoWarning(t *testing.T) {
 	t.Parallel()
 	_, c := newTestArchive(t)
 	c.setPolicy("payments", nil)
@@ -32,7 +32,7 @@ func TestOrdinaryUndosGiveNoWarning(t *testing.T) {
 	}
 }
 
-func TestComparingAClusterWithItself(t *testing.T) {
+func TestDiffOfARestoredClusterWithItselfNamesItsParent(t *testing.T) {
 	t.Parallel()
 	_, former := newTestArchive(t)
 	former.reserveAndSettle(fsmpb.Op_OP_COMMIT, "default", "order-1", 0)

@@ -9,7 +9,7 @@ import (
 )
 
 // In each row the former cluster takes the steps of before and then of after. It is restored to the point between.
-func TestShortLifetimes(t *testing.T) {
+func TestDiffCountsKeysWhoseLifetimeAnImportWouldShorten(t *testing.T) {
 	t.Parallel()
 	type step func(*testCluster)
 	const ns, key, long = "shop", "order-1", 40 * oneDay
@@ -86,7 +86,7 @@ func TestShortLifetimes(t *testing.T) {
 }
 
 // The former site has run the key after the backup was saved, so the import is later still.
-func TestAnOlderBackupShortensNoLifetime(t *testing.T) {
+func TestDiffGivesNoLifetimeWarningForKeysAfterTheBackup(t *testing.T) {
 	t.Parallel()
 	_, former := newTestArchive(t)
 	c := former.restoreUpTo(1)

@@ -189,7 +189,7 @@ func (s *restoreSimulation) passNineDays() {
 	s.retryAllOrders()
 }
 
-func TestRandomUndoHistoriesChargeNothingTwice(t *testing.T) {
+func TestRandomRestoresWithImportsChargeNothingTwice(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-func TestKeepingAKeyIsNoChange(t *testing.T) {
+func TestDiffIgnoresARecordOnlyMarkedAsKeptForever(t *testing.T) {
 	old := &fsm.Record{Token: 7, Version: 2, Status: fsm.Committed}
 	kept := &fsm.Record{Token: 7, Version: 3, Status: fsm.Committed, Kept: true}
 	if !isRecordUnchanged(old, kept) || !isRecordUnchanged(kept, kept) {

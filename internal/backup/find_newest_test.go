@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func TestTheNewestBackupOfAFolder(t *testing.T) {
+func TestNewestPicksTheLatestIntactBackupInAFolder(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	day := func(n int) fsm.Time { return fsm.TimeOf(time.Date(2026, 12, n, 0, 0, 0, 0, time.UTC)) }

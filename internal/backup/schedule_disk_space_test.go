@@ -31,7 +31,7 @@ func saveBackups(t *testing.T, s *Schedule, n *fakeNode, count int) (made []stri
 	return made
 }
 
-func TestBackupsGiveWayToTheData(t *testing.T) {
+func TestOldBackupsAreRemovedWhenTheDataNeedsSpace(t *testing.T) {
 	t.Parallel()
 	for _, c := range []Compression{None, Zstd} {
 		s, n := newTestSchedule(t)
@@ -66,7 +66,7 @@ func TestBackupsGiveWayToTheData(t *testing.T) {
 	}
 }
 
-func TestBackupsOnAnotherDiskStay(t *testing.T) {
+func TestLowSpaceCleanupKeepsBackupsOnAnotherDisk(t *testing.T) {
 	t.Parallel()
 	s, n := newTestSchedule(t)
 	data := 0
@@ -81,7 +81,7 @@ func TestBackupsOnAnotherDiskStay(t *testing.T) {
 
 // On a disk of their own, old backups go when a new one needs the space, also those of a
 // former cluster.
-func TestBackupsGiveWayToANewOne(t *testing.T) {
+func TestOldBackupsAreRemovedWhenANewOneNeedsSpace(t *testing.T) {
 	t.Parallel()
 	s, n := newTestSchedule(t)
 	s.Keep = 48

@@ -80,7 +80,7 @@ func listFileNames(t *testing.T, dir string) (names []string) {
 }
 
 // As many backups are kept as was asked for, and files of others are left alone.
-func TestBackupsAreKept(t *testing.T) {
+func TestScheduleKeepsTheNewestBackupsAndForeignFiles(t *testing.T) {
 	t.Parallel()
 	s, n := newTestSchedule(t)
 	others := []string{
@@ -135,7 +135,7 @@ func (w corruptingWriter) Write(b []byte) (int, error) {
 
 // A backup that was changed, cut or emptied on its way to the disk is noticed, has no
 // name, and no older one goes for it.
-func TestSpoiledBackupsAreNoticed(t *testing.T) {
+func TestCorruptedBackupFailsVerificationAndIsDiscarded(t *testing.T) {
 	t.Parallel()
 	s, n := newTestSchedule(t)
 	s.Keep = 1
@@ -200,7 +200,7 @@ func newViewCountingSchedule(t *testing.T) (*Schedule, *viewCountingNode) {
 	return s, n
 }
 
-func TestABackupIsVerifiedWithoutItsView(t *testing.T) {
+func TestBackupReleasesItsStateViewBeforeVerifying(t *testing.T) {
 	t.Parallel()
 	s, n := newViewCountingSchedule(t)
 	var views []int32 // at each check of the disk: before writes, and before the reads that verify
@@ -218,7 +218,7 @@ func TestABackupIsVerifiedWithoutItsView(t *testing.T) {
 	}
 }
 
-func TestABackupEndsWhenTheDataNeedsItsSpace(t *testing.T) {
+func TestBackupAbortsWhenTheDataDiskIsLowOnSpace(t *testing.T) {
 	t.Parallel()
 	s, n := newViewCountingSchedule(t)
 	n.mustEnd = errors.New("the disk is tight")
@@ -228,7 +228,7 @@ func TestABackupEndsWhenTheDataNeedsItsSpace(t *testing.T) {
 	}
 }
 
-func TestLongBackupsLeavePauses(t *testing.T) {
+func TestSchedulePausesAfterABackupOverrunsItsInterval(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, n := newViewCountingSchedule(t)
@@ -252,7 +252,7 @@ func TestLongBackupsLeavePauses(t *testing.T) {
 	})
 }
 
-func TestABackupOfAQuietNodeDoesNotRest(t *testing.T) {
+func TestBackupOfAnIdleNodeIsNotThrottled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newViewCountingSchedule(t)
@@ -268,7 +268,7 @@ func TestABackupOfAQuietNodeDoesNotRest(t *testing.T) {
 	})
 }
 
-func TestABackupWithoutProgressGivesUpItsView(t *testing.T) {
+func TestHungBackupWarnsAndReleasesItsStateView(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, n := newViewCountingSchedule(t)

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestFailingBackupsAreAWarning(t *testing.T) {
+func TestFailingBackupsRaiseAWarning(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, n := newTestSchedule(t)
@@ -45,7 +45,7 @@ func TestFailingBackupsAreAWarning(t *testing.T) {
 	})
 }
 
-func TestProgressExcusesALongBackupUnlessTheLastFailed(t *testing.T) {
+func TestBackupInProgressIsNotOverdueUnlessTheLastFailed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newTestSchedule(t)

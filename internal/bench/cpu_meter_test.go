@@ -10,7 +10,7 @@ import (
 )
 
 // The processor time is that of the measured time, for each operation.
-func TestProcessorTime(t *testing.T) {
+func TestRunReportsServerCPUTimePerOperation(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
@@ -31,7 +31,7 @@ func TestProcessorTime(t *testing.T) {
 	})
 }
 
-func TestCPUOf(t *testing.T) {
+func TestCPUOfSumsTheCPUTimeOfProcesses(t *testing.T) {
 	t.Parallel()
 	before, err := CPUOf(os.Getpid())
 	if errors.Is(err, errors.ErrUnsupported) {

@@ -17,7 +17,7 @@ import (
 
 const rawPostRequest = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}"
 
-func TestConnReads(t *testing.T) {
+func TestConnParsesResponsesAndRejectsMalformedOnes(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("z", 3*connBuffer)
 	for _, c := range []struct {
@@ -62,7 +62,7 @@ func TestConnReads(t *testing.T) {
 
 // A connection is kept. It is replaced if the server announces that it will close
 // it, or just does, and then the next address is used. No call is sent twice.
-func TestConnGoesOn(t *testing.T) {
+func TestConnIsReusedAndReconnectsAfterAClose(t *testing.T) {
 	t.Parallel()
 	const ok, last = "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 1\r\nConnection: close\r\n\r\n"
 	var a, b atomic.Int64
@@ -95,7 +95,7 @@ func TestConnGoesOn(t *testing.T) {
 	}
 }
 
-func TestConnWithoutAServer(t *testing.T) {
+func TestConnSkipsDeadAddressesAndFailsIfAllAreDead(t *testing.T) {
 	t.Parallel()
 	gone := nodetest.Address(nodetest.FreePorts(t, 1))
 	conn := newHTTPConn([]string{gone, gone}, 1)

@@ -2,7 +2,7 @@ package bench
 
 import "testing"
 
-func TestKeysAreNeverTheSame(t *testing.T) {
+func TestGeneratedKeysAreUnique(t *testing.T) {
 	t.Parallel()
 	seen := map[benchKey]bool{}
 	generators := []*keyGenerator{newKeyGenerator(), newKeyGenerator()}

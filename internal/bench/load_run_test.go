@@ -108,7 +108,7 @@ func TestOpenLoopReportsWhatItCouldNotSend(t *testing.T) {
 }
 
 // The warm-up does not count. Calls that are under way at the end do.
-func TestWarmupAndEnd(t *testing.T) {
+func TestRunExcludesWarmupAndCountsCallsInFlightAtTheEnd(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
@@ -139,7 +139,7 @@ func TestWarmupAndEnd(t *testing.T) {
 }
 
 // A call that does not end is cancelled after the grace time.
-func TestACallThatHangs(t *testing.T) {
+func TestHungCallIsCancelledAfterTheGracePeriod(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := Load{Clients: 3, For: time.Second, Start: func(int) (Op, error) {
@@ -157,7 +157,7 @@ func TestACallThatHangs(t *testing.T) {
 	})
 }
 
-func TestRunEndsEarly(t *testing.T) {
+func TestCancelledRunReturnsAPartialResult(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -176,7 +176,7 @@ func TestRunEndsEarly(t *testing.T) {
 	})
 }
 
-func TestStartMayFail(t *testing.T) {
+func TestRunFailsOnAnInvalidLoadOrAClientStartError(t *testing.T) {
 	t.Parallel()
 	cause := errors.New("no route")
 	start := func(client int) (Op, error) {

@@ -11,7 +11,7 @@ import (
 )
 
 // The values that the nodes report about themselves.
-func TestServers(t *testing.T) {
+func TestLeaderAndCPUTimeAreReadFromTheServers(t *testing.T) {
 	t.Parallel()
 	node := func(id, leader string, start, cpu, mallocs *atomic.Int64) string {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

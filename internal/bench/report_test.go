@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestResultText(t *testing.T) {
+func TestResultTextShowsThroughputLatencyAndErrors(t *testing.T) {
 	t.Parallel()
 	r := sampleResult()
 	r.Errors = map[string]int64{}
@@ -31,7 +31,7 @@ errors           none
 	}
 }
 
-func TestCompared(t *testing.T) {
+func TestComparisonOfTwoResultsShowsRatios(t *testing.T) {
 	t.Parallel()
 	before, now := sampleResult(), sampleResult()
 	now.OpsPerSecond *= 2

@@ -16,7 +16,7 @@ func sampleResult() *Result {
 }
 
 // Programs and --compare read this JSON. They break if a member gets another name.
-func TestResultJSON(t *testing.T) {
+func TestResultJSONFormatIsStable(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		r    *Result

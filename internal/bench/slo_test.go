@@ -2,7 +2,7 @@ package bench
 
 import "testing"
 
-func TestSLO(t *testing.T) {
+func TestSLOIsParsedAndReportsMisses(t *testing.T) {
 	t.Parallel()
 	r := sampleResult()
 	for _, c := range []struct{ slo, missed string }{

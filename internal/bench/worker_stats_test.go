@@ -40,7 +40,7 @@ func TestErrorsAreCountedByCode(t *testing.T) {
 }
 
 // Merged clients give the same results as one histogram.
-func TestWorkersAreMerged(t *testing.T) {
+func TestWorkerStatsMergeIntoOneResult(t *testing.T) {
 	t.Parallel()
 	workers := []*workerStats{newWorkerStats(nil), newWorkerStats(nil), newWorkerStats(nil), newWorkerStats(nil)}
 	at := time.Now()

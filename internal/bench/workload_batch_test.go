@@ -4,7 +4,7 @@ import "testing"
 
 // If a part of a batch fails, the other parts count as done, and the call also
 // counts as an error.
-func TestPartOfABatch(t *testing.T) {
+func TestPartlyFailedBatchCountsSuccessesAndAnError(t *testing.T) {
 	t.Parallel()
 	e := startFixedResponseServer(t, 200,
 		`{"results":[{"status":200,"body":{"outcome":"replayed","record":{"status":"committed","response":"xxxxxxxx"}}},`+

@@ -44,7 +44,7 @@ func runLoadUntilItMakesCalls(t *testing.T, l Load) *Result {
 
 // Every workload runs against the HTTP API and the rules of the product. What it
 // counts must be what the server decided.
-func TestWorkloads(t *testing.T) {
+func TestWorkloadCountsMatchTheServersDecisions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -127,7 +127,7 @@ func outcomeCountingMiddleware(grants, commits, replays *atomic.Int64) func(http
 
 // A committed key that is granted again, or replayed with another outcome, does not
 // count as an operation.
-func TestReplaysAreHeldAgainstWhatWasCommitted(t *testing.T) {
+func TestWrongReplayOrSecondGrantCountsAsAnError(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		path, body string
@@ -178,7 +178,7 @@ func TestReplaysAreHeldAgainstWhatWasCommitted(t *testing.T) {
 	}
 }
 
-func TestOncedRefuses(t *testing.T) {
+func TestWorkloadsRejectInvalidSettings(t *testing.T) {
 	t.Parallel()
 	e := []string{"http://127.0.0.1:1"}
 	for _, c := range []struct {

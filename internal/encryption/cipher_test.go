@@ -23,7 +23,7 @@ var (
 
 // The id and the ciphertext were computed with Python's hmac and cryptography. They are a
 // stored format, and must never change.
-func TestKnownCiphertext(t *testing.T) {
+func TestKnownCiphertextStillDecrypts(t *testing.T) {
 	key, _ := parseBase64OrHexKey(knownKey)
 	stored, _ := hex.DecodeString("016465666768696a6b6c6d6e6f707172737475767778797a7b7c7d7e7f80818283" +
 		"f5f8d04344bdc9ff2e9b48697dae56ec3f59fe8e1bb3878c3f9fd0c5cdf6082d1501ff0ba33d5aadca56")
@@ -34,7 +34,7 @@ func TestKnownCiphertext(t *testing.T) {
 	}
 }
 
-func TestNoTwoCiphertextsShareAKey(t *testing.T) {
+func TestEncryptingTwiceGivesDifferentCiphertexts(t *testing.T) {
 	key := NewKey()
 	a, b := key.Encrypt(sampleBinding, sampleContent), key.Encrypt(sampleBinding, sampleContent)
 	if bytes.Equal(a[headerSize:headerSize+16], b[headerSize:headerSize+16]) {
@@ -42,7 +42,7 @@ func TestNoTwoCiphertextsShareAKey(t *testing.T) {
 	}
 }
 
-func TestAChangedOrMovedCiphertextDoesNotOpen(t *testing.T) {
+func TestDecryptRejectsAChangedOrMovedCiphertext(t *testing.T) {
 	key := NewKey()
 	stored := key.Encrypt(sampleBinding, sampleContent)
 	assertRefused := func(what string, k Key, b Binding, ciphertext []byte) {

@@ -12,7 +12,7 @@ func newKeyringWithKnownKey() (Key, *Keyring) {
 	return key, ring
 }
 
-func TestKnownDigest(t *testing.T) {
+func TestKeyedDigestMatchesItsKnownValue(t *testing.T) {
 	key, ring := newKeyringWithKnownKey()
 	if got := key.Digest("shop", "order-0001", "digest"); got != knownDigest || !ring.SameDigest(got, "shop", "order-0001", "digest") {
 		t.Errorf("Digest = %s, want %s, and that SameDigest accepts it", got, knownDigest)

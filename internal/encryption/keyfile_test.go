@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
+func TestKeyFileToleratesEncodingsLineEndingsAndComments(t *testing.T) {
 	second := NewKey()
 	clean := knownKey + "\n" + second.Line(time.Time{})
 	utf16 := "\xff\xfe" + strings.Join(strings.Split(clean, ""), "\x00") + "\x00"
@@ -31,7 +31,7 @@ func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
-func TestABadKeyIsNamedByItsLineAlone(t *testing.T) {
+func TestBadKeyErrorNamesTheLineButNotTheKey(t *testing.T) {
 	bad := []string{
 		knownKey + knownKey, knownKey + " " + knownKey, `"` + knownKey + `"`, "key=" + knownKey,
 		knownHex + "00", knownKey[:9] + "!" + knownKey[10:],
@@ -50,7 +50,7 @@ func TestABadKeyIsNamedByItsLineAlone(t *testing.T) {
 	}
 }
 
-func TestLimitsOfAKeyFile(t *testing.T) {
+func TestOversizedOrIrregularKeyFileIsRejected(t *testing.T) {
 	var text []byte
 	for range maxKeys {
 		text = append(text, NewKey().Line(time.Time{})...)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestARunningNodeForgetsNoKey(t *testing.T) {
+func TestKeyringReloadKeepsKeysRemovedFromTheFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "keys")
 	write := func(text string) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

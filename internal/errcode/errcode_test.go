@@ -57,7 +57,7 @@ func TestEveryCodeThatTheProductSendsIsInTheTable(t *testing.T) {
 	}
 }
 
-func TestEntriesAreComplete(t *testing.T) {
+func TestEveryErrorCodeHasOneCompleteEntry(t *testing.T) {
 	if len(byCode) != len(All) {
 		t.Error("a code has two entries")
 	}

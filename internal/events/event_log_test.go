@@ -45,7 +45,7 @@ func TestOverwrittenEventsAreCountedAsMissed(t *testing.T) {
 
 // After a restart or an installed snapshot, a node does not know the earlier
 // events.
-func TestNodeThatBeganLaterHasAGap(t *testing.T) {
+func TestEventLogReportsAGapBeforeItsFirstIndex(t *testing.T) {
 	t.Parallel()
 	l := New()
 	l.Begin(100)
@@ -64,7 +64,7 @@ func TestNodeThatBeganLaterHasAGap(t *testing.T) {
 
 // An event that counts several keys had the holder of the first one, although the
 // others had died, too.
-func TestABurstNamesNoSingleHolder(t *testing.T) {
+func TestMergedEventOfSeveralHoldersNamesNone(t *testing.T) {
 	t.Parallel()
 	m, l := newTestStateMachine(), New()
 	for _, holder := range []string{"gw-1", "gw-2"} {

@@ -135,7 +135,7 @@ func BenchmarkApplied(b *testing.B) {
 
 // Under onLeaseExpiry rerun the next caller takes over, so no person needs an
 // alert.
-func TestTakeoversWaitForNobody(t *testing.T) {
+func TestLapsedClaimUnderRerunIsNotReportedAsUncertain(t *testing.T) {
 	t.Parallel()
 	m, l := newTestStateMachine(), New()
 	m.applyCommands(l, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "jobs", Policy: &fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(true)}})

@@ -46,7 +46,7 @@ func testADirectoryStaysOpenWhileAnAbandonedListingRuns(t *testing.T) {
 	}
 }
 
-func TestAFileKeepsWhatIsWritten(t *testing.T) {
+func TestGuardedFileReadsBackWhatWasWritten(t *testing.T) {
 	var g Guard
 	f, err := g.OpenFile(t.Context(), filepath.Join(t.TempDir(), "file"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -62,7 +62,7 @@ func TestAFileKeepsWhatIsWritten(t *testing.T) {
 	}
 }
 
-func TestAFileThatHangsIsGivenUp(t *testing.T) {
+func TestGuardedFileTimesOutOnAHungWrite(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

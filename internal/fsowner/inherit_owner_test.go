@@ -75,7 +75,7 @@ func TestExistingDirectoriesKeepTheirOwners(t *testing.T) {
 	assertOwner(t, rootOwner, dir+"/roots", dir+"/roots/a", dir+"/roots/file")
 }
 
-func TestASharedDirectoryGetsNothing(t *testing.T) {
+func TestFileInAStickyDirectoryStaysOwnedByRoot(t *testing.T) {
 	dir := newUserOwnedDir(t)
 	mustSucceed(t, os.Chmod(dir, 0o777|os.ModeSticky), WriteFile(dir+"/backup", nil))
 	assertOwner(t, rootOwner, dir+"/backup")
@@ -97,7 +97,7 @@ func TestAReplacedFileKeepsItsOwnerInADirectoryOfRoot(t *testing.T) {
 	assertOwner(t, userOwner, file)
 }
 
-func TestLinksGiveNothingAway(t *testing.T) {
+func TestTargetsOfLinksKeepTheirOwnerAndContent(t *testing.T) {
 	dir, elsewhere := newUserOwnedDir(t), t.TempDir()
 	secret, linked := elsewhere+"/secret", elsewhere+"/linked"
 	mustSucceed(t, os.WriteFile(secret, []byte("kept"), 0o600), os.WriteFile(linked, nil, 0o600), os.Mkdir(dir+"/new", 0o700))
@@ -117,7 +117,7 @@ func TestLinksGiveNothingAway(t *testing.T) {
 }
 
 // A data directory is often a link to a mount.
-func TestTheOwnerIsThatOfTheRealDirectory(t *testing.T) {
+func TestOwnerIsInheritedThroughASymlinkedDirectory(t *testing.T) {
 	dir, link := newUserOwnedDir(t), filepath.Join(t.TempDir(), "data")
 	mustSucceed(t, os.Symlink(dir, link), WriteFile(link+"/file", nil))
 	assertOwner(t, userOwner, dir+"/file")

@@ -67,7 +67,7 @@ func handshakeAndEcho(ctx context.Context, limiter *Limiter, cert *tls.Certifica
 	return err
 }
 
-func TestOnlyAShareOfHandshakesComputes(t *testing.T) {
+func TestLimiterCapsConcurrentHandshakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var limiter Limiter
 		var mu sync.Mutex
@@ -118,7 +118,7 @@ func TestAPeerThatStallsHoldsNoSlot(t *testing.T) {
 	})
 }
 
-func TestTheNewestGoesFirstAndThoseWhoLeftNever(t *testing.T) {
+func TestLimiterServesNewestFirstAndSkipsCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var limiter Limiter
 		for range maxConcurrentHandshakes() {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestLacks(t *testing.T) {
+func TestMissingHistoriesNamesClustersThatARestoreMisses(t *testing.T) {
 	t.Parallel()
 	child := func(id string, end uint64, fork Fork, ancestors ...string) Cluster {
 		return Cluster{ClusterCreation: ClusterCreation{ID: id}, Ancestors: ancestors, Fork: fork, End: end, Began: 500, Wrote: 900}
@@ -36,7 +36,7 @@ func TestLacks(t *testing.T) {
 	}
 }
 
-func TestRivalsHaveWrittenLatelyAndAfterThisClusterBegan(t *testing.T) {
+func TestOtherActiveClustersListsOnlyRecentWriters(t *testing.T) {
 	t.Parallel()
 	all := Clusters{
 		{ClusterCreation: ClusterCreation{ID: "own"}, Wrote: 900},

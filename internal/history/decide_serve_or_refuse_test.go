@@ -89,7 +89,7 @@ func applyRemedy(t *testing.T, e Evidence, d Decision, way RemedyKind, nodes int
 	return e
 }
 
-func TestEveryCombinationOfEvidence(t *testing.T) {
+func TestDecideServesWaitsOrRefusesForAllEvidence(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3, 5} {
 		for _, e := range allEvidenceCombinations(nodes) {
@@ -131,7 +131,7 @@ func TestEveryCombinationOfEvidence(t *testing.T) {
 	}
 }
 
-func TestALossIsRememberedUnlessTheNextStartMustFindIt(t *testing.T) {
+func TestDataLossIsPersistedUnlessARestartWouldDetectIt(t *testing.T) {
 	t.Parallel()
 	lost := Loss{Had: 9, Has: 7}
 	for name, e := range map[string]Evidence{

@@ -144,7 +144,7 @@ func (w *worldModel) chooseEventKinds() []int {
 	return choices
 }
 
-func TestRandomHistories(t *testing.T) {
+func TestRandomHistoriesRefuseOldDataAndReplacedClusters(t *testing.T) {
 	t.Parallel()
 	seen := map[string]int{}
 	for seed := range uint64(750) {

@@ -2,7 +2,7 @@ package history
 
 import "testing"
 
-func TestAnEarlierCopyOfTheWitnessClearsNothing(t *testing.T) {
+func TestOutdatedWitnessFileCountsAsMissing(t *testing.T) {
 	t.Parallel()
 	note := WitnessRecord{Path: "p", ID: "a", Index: 50}
 	for index, want := range map[uint64]WitnessState{49: Missing, 50: Compared} {

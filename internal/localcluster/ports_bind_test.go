@@ -48,7 +48,7 @@ func TestBindBlockNamesTheBusyPort(t *testing.T) {
 
 // Two clusters that want the default ports get different ones, and the second
 // is told why.
-func TestBindFreeBlockMovesOn(t *testing.T) {
+func TestBindFreeBlockSkipsBusyPorts(t *testing.T) {
 	t.Parallel()
 	first, _, err := BindFreeBlock(3)
 	if err != nil {

@@ -34,7 +34,7 @@ func parseLeafCert(t *testing.T, p Pair) *x509.Certificate {
 	return c
 }
 
-func TestRenew(t *testing.T) {
+func TestRenewKeepsTheNamesAndReplacesTheKey(t *testing.T) {
 	t.Parallel()
 	then := time.Now().Add(-300 * 24 * time.Hour)
 	a, ca := newTestAuthority(t, "c-1")

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestNameIn(t *testing.T) {
+func TestNameInAcceptsExactlyOneWellFormedOncedURI(t *testing.T) {
 	t.Parallel()
 	for uris, want := range map[string]string{
 		"onced://c-1/node/n1":                        "onced://c-1/node/n1",

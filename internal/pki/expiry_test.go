@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestOverdueGoesByTheLifetime(t *testing.T) {
+func TestOverdueRenewalDependsOnTheCertificatesLifetime(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	now := time.Now()

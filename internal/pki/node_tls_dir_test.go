@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-func TestANodeChoosesItsFiles(t *testing.T) {
+func TestNodePrefersAValidTLSCrtToNodeCrt(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testANodeChoosesItsFiles)
+	synctest.Test(t, testNodePrefersAValidTLSCrtToNodeCrt)
 }
 
-func testANodeChoosesItsFiles(t *testing.T) {
+func testNodePrefersAValidTLSCrtToNodeCrt(t *testing.T) {
 	ca, root, err := NewAuthority("c-1", time.Now())
 	if err != nil {
 		t.Fatal(err)

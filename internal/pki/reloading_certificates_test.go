@@ -62,12 +62,12 @@ func TestCertificatesStayInUseWhileTheirFilesHang(t *testing.T) {
 }
 
 // A Source uses new files if they are valid, and otherwise keeps the former ones.
-func TestSourceFollowsItsFiles(t *testing.T) {
+func TestSourceReloadsOnlyValidCertificateFiles(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testSourceFollowsItsFiles)
+	synctest.Test(t, testSourceReloadsOnlyValidCertificateFiles)
 }
 
-func testSourceFollowsItsFiles(t *testing.T) {
+func testSourceReloadsOnlyValidCertificateFiles(t *testing.T) {
 	dir := t.TempDir()
 	a, ca := newTestAuthority(t, "c-1")
 	put := func(name string, b []byte) {

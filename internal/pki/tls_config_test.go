@@ -12,7 +12,7 @@ import (
 
 // Caller only accepts certificates of its own cluster, even if another cluster's
 // authority is trusted, too.
-func TestCaller(t *testing.T) {
+func TestCallerIsIdentifiedOnlyByOwnClustersCertificates(t *testing.T) {
 	t.Parallel()
 	own, ownPair := newTestAuthority(t, "c-1")
 	other, otherPair := newTestAuthority(t, "c-2")

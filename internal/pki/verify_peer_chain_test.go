@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestVerify(t *testing.T) {
+func TestVerifyChecksIssuerValidityAndUsage(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	ours, ca := newTestAuthority(t, "c-1")

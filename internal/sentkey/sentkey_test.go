@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestAnImportHasTheNamesThatAreAskedFor(t *testing.T) {
+func TestSentKeyIsImportedUnderTheNamesThatLookupsUse(t *testing.T) {
 	const trade = "trade:nyse:IBM:BUY:1.5:live:29000000"
 	own, _ := (&idem.Fingerprint{Kind: "trade", Exchange: "nyse", Symbol: "IBM", Action: "buy", Quantity: []byte("1.50"), Mode: "live", Caller: "7"}).Form()
 	for k, want := range map[Key][]string{

@@ -9,7 +9,7 @@ import (
 // Operators keep exports, so this text must be readable in every later version.
 const storedRef = "ref/payments/order-0001/1700000000000001/2/de6dae0e"
 
-func TestNoChangeOfARefGoesUnnoticed(t *testing.T) {
+func TestParseRefRejectsEveryAlteredRef(t *testing.T) {
 	want := Ref{Namespace: "payments", Key: "order-0001", Token: "1700000000000001", Version: 2}
 	if got, err := ParseRef(storedRef); err != nil || got != want {
 		t.Fatalf("ParseRef of the stored ref = %+v, %v; want %+v", got, err, want)

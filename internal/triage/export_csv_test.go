@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestCallersTextStaysText(t *testing.T) {
+func TestSpreadsheetEscapeCoversFormulasNumbersAndDates(t *testing.T) {
 	for _, text := range []string{
 		"=1+1", "+1", "-1", "@SUM(A1)", " =1", "＝1", "00123", "12345678901234567890", "1e5", "1.5E-3",
 		"1/2", "Dec-25", "3 May 2026", "10:30 pm", "2026-05-03T10:00Z", "TRUE", "'a",

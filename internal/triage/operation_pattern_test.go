@@ -2,7 +2,7 @@ package triage
 
 import "testing"
 
-func TestPattern(t *testing.T) {
+func TestPatternReplacesIDsInPathsByWildcards(t *testing.T) {
 	for operation, want := range map[string]string{
 		"POST /orders/7/pay": "POST /orders/*/pay",
 		"POST /v1/orders/550e8400-e29b-41d4-a716-446655440000": "POST /v1/orders/*",

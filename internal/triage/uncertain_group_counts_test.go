@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestAGroupSelectsWhatItHasCounted(t *testing.T) {
+func TestGroupPatternMatchesAsManyRecordsAsItCounts(t *testing.T) {
 	var groups Groups
 	var records []idem.Record
 	for _, operation := range []string{"POST /orders/1/pay", "POST /orders/bulk/pay", "POST /orders/2/pay", "POST /orders/2/pay/3", "POST /orders/*/pay"} {

@@ -41,7 +41,7 @@ func (d signedDelivery) verifiesWithHeader(t testing.TB, header, value string) b
 	return v.Verify(h, []byte(d.Body), time.Unix(d.At, 0)) == nil
 }
 
-func TestVerify_SendersLibraries(t *testing.T) {
+func TestVerify_AcceptsOnlyIntactSignedDeliveries(t *testing.T) {
 	seen := map[string]bool{}
 	for _, d := range loadSignedDeliveries(t) {
 		seen[d.Preset] = true
@@ -77,7 +77,7 @@ func TestVerify_SendersLibraries(t *testing.T) {
 	}
 }
 
-func TestNewVerifier_Refuses(t *testing.T) {
+func TestNewVerifier_RejectsUnknownPresetsAndBadSecrets(t *testing.T) {
 	for _, c := range [][]string{
 		{"paypal", "hush"},
 		{"stripe-webhook"},

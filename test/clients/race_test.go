@@ -32,7 +32,7 @@ const keysAtOnce = 24
 
 // No key runs twice, whatever happens to the cluster. All clients get the same result,
 // to the byte. A key that failed or is uncertain for one client is so for all.
-func TestRace(t *testing.T) {
+func TestRacingClientsOfAllLanguagesRunEachKeyOnce(t *testing.T) {
 	effects := &countingService{runs: make([]int, *keyCount), runsByAgent: map[string]int{}}
 	bank := httptest.NewServer(effects)
 	defer bank.Close()

@@ -60,7 +60,7 @@ type stepReport struct {
 // What one language has recorded, every other replays: equal keys and requests have equal
 // digests, and values and failures arrive unchanged. Work that one left released or uncertain,
 // another finishes with the same effect id.
-func TestReplay(t *testing.T) {
+func TestEachLanguageReplaysWhatTheOthersRecorded(t *testing.T) {
 	c := startProxiedCluster(t)
 	languages := map[string]func([]replayStep) []stepReport{
 		"go":         c.runStepsInGo,

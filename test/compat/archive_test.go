@@ -18,7 +18,7 @@ import (
 	"github.com/onced/onced/internal/encryption"
 )
 
-var saveArchive = flag.Bool("save-archive", false, "keep what TestArchiveOfThisVersion writes as the fixture of this version's feature level")
+var saveArchive = flag.Bool("save-archive", false, "keep what TestArchiveOfThisVersionRestores writes as the fixture of this version's feature level")
 
 // archiveExpectations is what the writer of a fixture knew about its archive.
 type archiveExpectations struct {
@@ -28,7 +28,7 @@ type archiveExpectations struct {
 }
 
 // The archive of an earlier version restores to the states that its cluster had.
-func TestStoredArchive(t *testing.T) {
+func TestArchiveOfEachFeatureLevelRestores(t *testing.T) {
 	fixtures := must(filepath.Glob("testdata/archive-*.tar.gz"))(t)
 	if len(fixtures) == 0 {
 		t.Fatal("there is no fixture")
@@ -42,7 +42,7 @@ func TestStoredArchive(t *testing.T) {
 	}
 }
 
-func TestArchiveOfThisVersion(t *testing.T) {
+func TestArchiveOfThisVersionRestores(t *testing.T) {
 	dir := t.TempDir()
 	writeArchive(t, dir)
 	assertArchiveRestores(t, dir)

@@ -10,7 +10,7 @@ import (
 
 // A cluster of 0.2.0 is upgraded, turns encryption on and rotates. The release's gateway and
 // exec, and with them its Go client, notice nothing.
-func TestReleasedProgramsWithEncryption(t *testing.T) {
+func TestReleasedProgramsWorkWithEncryption(t *testing.T) {
 	forEachRelease(t, func(r release) bool { return r.isAtLeast("0.2.0") && !r.isAtLeast("0.3.0") }, func(t *testing.T, r release) {
 		released, today := r.buildOnced(t), nodetest.BuildOnced(t)
 		d := newDeployment(t, r, nodetest.FreePortBlock(t)).writeConfigs()

@@ -10,7 +10,7 @@ if ! grep -q -w "^$release" releases.txt; then
 	echo "fixtures: add $release to test/compat/releases.txt first" >&2
 	exit 2
 fi
-ONCED_LONG=1 go test -count=1 -run "^TestKilledCluster$/^$release$" . -save
+ONCED_LONG=1 go test -count=1 -run "^TestDataOfAKilledReleaseOpensInThisVersion$/^$release$" . -save
 if grep -q -x "$release" releases.txt; then
 	folder=$(../../scripts/released.sh --source "$release")
 	LOG_FILE=$PWD/testdata/$release.log go test -C "$folder/source" -count=1 -vet=off -run '^TestWriteLog$' \

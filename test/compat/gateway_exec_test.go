@@ -178,7 +178,7 @@ func (d *deployment) assertRetriesReplay(program string, first map[string]httpRe
 
 // The gateway and exec, and with them the Go client, work with the other version's
 // server, and each version replays what the other recorded.
-func TestMixedVersions(t *testing.T) {
+func TestMixedVersionsReplayEachOthersRecords(t *testing.T) {
 	mixed := func(t *testing.T, r release, server, callers string) {
 		d := newDeployment(t, r, nodetest.FreePortBlock(t)).writeConfigs()
 		d.startNodes(server, 1, 2, 3)

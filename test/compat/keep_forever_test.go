@@ -10,7 +10,7 @@ import (
 
 // The commands and the gateway of 0.4.0, and with them its Go client, work with namespaces that
 // keep their keys for ever, and none of their requests turns that off.
-func TestReleasedProgramsWithKeptKeys(t *testing.T) {
+func TestReleasedProgramsWorkWithKeepForever(t *testing.T) {
 	forEachRelease(t, func(r release) bool { return r.commit == "cb519185" }, func(t *testing.T, r release) {
 		released := r.buildOnced(t)
 		d := newDeployment(t, r, nodetest.FreePortBlock(t)).writeConfigs()

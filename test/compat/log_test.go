@@ -13,7 +13,7 @@ import (
 
 // Nodes of two versions apply the same log. A rule that changes at a released level
 // would give them different states.
-func TestLogOfARelease(t *testing.T) {
+func TestLogOfAReleaseAppliesToTheSameState(t *testing.T) {
 	forEachRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
 		file := must(os.Open("testdata/" + r.commit + ".log.gz"))(t)
 		defer file.Close()

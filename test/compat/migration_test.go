@@ -49,7 +49,7 @@ func (d *deployment) assertRefusal(message string, start func() *nodetest.Proces
 	}
 }
 
-func TestOldDataIsRecognised(t *testing.T) {
+func TestUnmigratedDataIsRefusedAndLeftUnchanged(t *testing.T) {
 	forEachRelease(t, release.needsMigration, func(t *testing.T, r release) {
 		program := buildOncedWithClockFile(t)
 		d, _ := r.unpackFixture(t)
@@ -70,7 +70,7 @@ func needMigrationSources(t *testing.T) {
 	nodetest.ReleasedSource(t, "946f7a5")
 }
 
-func TestMigration(t *testing.T) {
+func TestMigrationKeepsAllRecordsOrRefuses(t *testing.T) {
 	needMigrationSources(t)
 	mustRun(t, "../../tools/migrate/build.sh")
 	buildOncedWithClockFile(t)

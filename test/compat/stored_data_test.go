@@ -130,7 +130,7 @@ func buildOncedWithClockFile(t *testing.T) string {
 	return filepath.Join(nodetest.Build(t, "chaos", "-tags=chaos", "./cmd/onced", "./cmd/onced-chaos"), "onced")
 }
 
-func TestKilledCluster(t *testing.T) {
+func TestDataOfAKilledReleaseOpensInThisVersion(t *testing.T) {
 	forEachBuiltRelease(t, anyRelease, func(t *testing.T, r release) {
 		port := nodetest.FreePortBlock(t)
 		if *saveFixture {
@@ -148,7 +148,7 @@ func TestKilledCluster(t *testing.T) {
 	})
 }
 
-func TestStoredCluster(t *testing.T) {
+func TestStoredDataOfEachReleaseOpens(t *testing.T) {
 	forEachRelease(t, anyRelease, func(t *testing.T, r release) {
 		program := buildOncedWithClockFile(t)
 		d, seen := r.unpackFixture(t)
@@ -157,11 +157,11 @@ func TestStoredCluster(t *testing.T) {
 	})
 }
 
-func TestStoredBackup(t *testing.T) {
+func TestBackupOfEachReleaseRestores(t *testing.T) {
 	forEachRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) { r.restoreAndVerify(t, "backup.onced") })
 }
 
-func TestStoredArchiveOfACluster(t *testing.T) {
+func TestArchiveOfEachReleaseRestores(t *testing.T) {
 	forEachRelease(t, release.hasArchive, func(t *testing.T, r release) { r.restoreAndVerify(t, "archive") })
 }
 

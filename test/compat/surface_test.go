@@ -79,7 +79,7 @@ func acceptsCommandOrFlag(program, name string) bool {
 	return err == nil || strings.Contains(string(out), "needs an argument")
 }
 
-func TestCommandsAndFlags(t *testing.T) {
+func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
 	compare := func(t *testing.T, known, released, program string) {
 		was, now := nameSet{}.addCommandsAndFlags(t, released), nameSet{}.addCommandsAndFlags(t, program)
 		for _, name := range was.without(now) {
@@ -104,7 +104,7 @@ func findNamesInSource(t *testing.T, tree, pattern string) nameSet {
 	return findMatches(pattern, mustRun(t, "grep", args...))
 }
 
-func TestSettings(t *testing.T) {
+func TestReleasedSettingsStillExist(t *testing.T) {
 	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
 		ofServer := func(program string) nameSet {
 			return findMatches(`(?m)^([\w-]+) = `, mustRun(t, program, "config", "show", "--data-dir", t.TempDir()))
@@ -216,7 +216,7 @@ func (a apiSurface) addSchema(at string, s *jsonschema.Schema, sent bool) {
 }
 
 // The tests of httpapi check the server against this document.
-func TestRoutes(t *testing.T) {
+func TestHTTPAPIStaysCompatibleWithReleases(t *testing.T) {
 	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
 		was, now := readAPISurface(t, filepath.Dir(r.buildOnced(t))+"/source"), readAPISurface(t, "../..")
 		assertNamesKept(t, "POST /v1/namespaces/{ns}/reserve 201.token", was.offered, now.offered)
@@ -250,7 +250,7 @@ func scrapeMetricLabels(t *testing.T, r release, program string) map[string]name
 	return metrics
 }
 
-func TestMetrics(t *testing.T) {
+func TestReleasedMetricsAndLabelsStillExist(t *testing.T) {
 	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
 		const pattern = `"(onced_[a-z_]*[a-z])"`
 		assertNamesKept(t, "onced_request_duration_seconds",

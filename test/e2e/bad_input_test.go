@@ -82,9 +82,9 @@ func (r *refusalChecker) sendRaw(i int, text string, cut bool) *apiResponse {
 	return a
 }
 
-// TestBadInput: every bad call gets a clear problem that names the field,
+// TestBadInputGetsAClearProblemAndStoresNothing: every bad call gets a clear problem that names the field,
 // never a 5xx, never a redirect, and nothing is stored.
-func TestBadInput(t *testing.T) {
+func TestBadInputGetsAClearProblemAndStoresNothing(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	leader := n.leader()

@@ -21,10 +21,10 @@ func resetConnection(conn net.Conn) {
 	conn.Close()
 }
 
-// TestB48_HangUp: a caller that hangs up right after it sent its commit loses
+// TestB48_CallerThatHangsUpLosesNoClaimOrCommit: a caller that hangs up right after it sent its commit loses
 // nothing; one that hangs up on a reserve finds its claim again by its
 // attemptId, on another node and under another leader.
-func TestB48_HangUp(t *testing.T) {
+func TestB48_CallerThatHangsUpLosesNoClaimOrCommit(t *testing.T) {
 	t.Parallel()
 	c := startSecureCluster(t)
 	c.checkHangUpOnCommits(t)
@@ -160,11 +160,11 @@ func (c *diskCluster) checkHangUpOnReserves(t *testing.T, round int) {
 	c.awaitReady(leader)
 }
 
-// TestNobodyClaimsAfterLeaving: callers whose reserves wait in the socket of a
+// TestReserveOfADisconnectedCallerClaimsNothing: callers whose reserves wait in the socket of a
 // stopped node leave; when the node goes on, none of their keys is claimed. A
 // caller that is still there is served. With TLS there would be no reserves in that
 // socket, because a stopped node completes no handshake.
-func TestNobodyClaimsAfterLeaving(t *testing.T) {
+func TestReserveOfADisconnectedCallerClaimsNothing(t *testing.T) {
 	t.Parallel()
 	const many = 100
 	c := startPlaintextCluster(t)

@@ -134,7 +134,7 @@ func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 
 // Unauthenticated peers at the inter-node port are refused with one line in the log each, and
 // the cluster does not notice.
-func TestStrangersAtTheInterNodePort(t *testing.T) {
+func TestInterNodePortRefusesUnauthenticatedPeers(t *testing.T) {
 	t.Parallel()
 	openssl, err := exec.LookPath("openssl")
 	if err != nil {

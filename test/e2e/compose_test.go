@@ -22,7 +22,7 @@ type composeService struct {
 
 // Processes with the environment and the volumes of the Compose file form a cluster, and
 // its health check follows the majority. No container engine is involved.
-func TestCompose(t *testing.T) {
+func TestComposeFileFormsAHealthyCluster(t *testing.T) {
 	t.Parallel()
 	var file struct{ Services map[string]composeService }
 	text, err := os.ReadFile("../../deploy/compose/docker-compose.yml")

@@ -51,7 +51,7 @@ func exportCall(key string, request any) client.Call {
 	return client.Call{Key: key, Operation: "export.generate", Request: request}
 }
 
-func TestCore_OutcomesAndErrorCodes(t *testing.T) {
+func TestCore_EachRefusalHasItsErrorCode(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithClient(t)
 	var ran atomic.Int32
@@ -126,7 +126,7 @@ func TestCore_OutcomesAndErrorCodes(t *testing.T) {
 
 func errorOf[T any](_ T, err error) error { return err }
 
-func TestCore_Concurrency(t *testing.T) {
+func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithClient(t)
 	two := exportResult{2}
@@ -287,7 +287,7 @@ func TestCore_Concurrency(t *testing.T) {
 
 // The record of the document: key, operation, requestHash, status, response,
 // createdAt, expiresAt, replays, correlationId.
-func TestCore_RecordShape(t *testing.T) {
+func TestCore_RecordHasTheDocumentedFields(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithClient(t)
 	var ran atomic.Int32
@@ -338,7 +338,7 @@ func TestCore_RecordShape(t *testing.T) {
 
 // The telemetry of the document, as counters by outcome: claimed, completed,
 // failed, replayed, rejected with its code, swept.
-func TestCore_Telemetry(t *testing.T) {
+func TestCore_MetricsCountEachOutcome(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithClient(t)
 	count := func(operation, outcome string) float64 {

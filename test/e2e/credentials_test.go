@@ -56,7 +56,7 @@ func (n *nodesAPI) createToken(i int, name, role string, namespaces ...string) s
 
 // A token that is removed while it is in use claims nothing afterwards, at any
 // node. No file or response contains the token.
-func TestRevokedUnderLoad(t *testing.T) {
+func TestTokenRevokedUnderLoadClaimsNothing(t *testing.T) {
 	c := startClusterWithNamespaces(t)
 	token := c.createToken(1, "gateway", "write", "payments")
 	other := c.createToken(2, "other", "write", "payments")
@@ -155,7 +155,7 @@ func TestCredentialsOutliveARestart(t *testing.T) {
 
 // A gateway and onced exec send the API token in a file, and switch to the new one
 // when the file is replaced.
-func TestCallersGoOverToANewToken(t *testing.T) {
+func TestGatewayAndExecPickUpARotatedTokenFile(t *testing.T) {
 	c := startClusterWithNamespaces(t)
 	file := filepath.Join(t.TempDir(), "token")
 	write := func(token string) {

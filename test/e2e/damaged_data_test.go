@@ -31,9 +31,9 @@ func (c *diskCluster) wantStartRefused(t *testing.T, i, code int, says ...string
 	t.Logf("exit %d: %s", got, strings.TrimSpace(last))
 }
 
-// TestB09_LostData: a member whose data is gone stays out, an emptied log is
+// TestB09_NodeWithLostDataRefusesToStart: a member whose data is gone stays out, an emptied log is
 // refused, on one node and on two, and putting the old data back fixes it.
-func TestB09_LostData(t *testing.T) {
+func TestB09_NodeWithLostDataRefusesToStart(t *testing.T) {
 	t.Parallel()
 	c := startSecureCluster(t)
 	const held = `{"key":"damage-key-0001","attemptId":"attempt-0123456789","lease":"10m"}`
@@ -105,9 +105,9 @@ func TestB09_LostData(t *testing.T) {
 	check(0, "log of n2 removed")
 }
 
-// TestFlippedByte: a stored command that is not what was written halts the node
+// TestCorruptLogEntryHaltsOnlyItsNode: a stored command that is not what was written halts the node
 // that has it, with code 70, and is never applied; the others go on.
-func TestFlippedByte(t *testing.T) {
+func TestCorruptLogEntryHaltsOnlyItsNode(t *testing.T) {
 	t.Parallel()
 	c := startSecureCluster(t)
 	const many = 40

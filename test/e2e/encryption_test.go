@@ -137,7 +137,7 @@ func (c *encryptedCluster) charge(key string, runs *int, nodes ...int) (string, 
 	return out.Value, err
 }
 
-func TestANodeWithoutItsEncryptionKey(t *testing.T) {
+func TestNodeWithoutItsEncryptionKeyRunsNothingTwice(t *testing.T) {
 	t.Parallel()
 	c, runs := startClusterWithKeyFiles(t), 0
 	wantReceipt := func(key string, nodes ...int) {
@@ -321,7 +321,7 @@ func TestJoiningUnderSystemdLeavesNoKeyBesideASealedOne(t *testing.T) {
 }
 
 // The commands of security/encryption.md work as they are printed.
-func TestOperationsTurnsEncryptionOnAndRotates(t *testing.T) {
+func TestRunbookTurnsEncryptionOnAndRotates(t *testing.T) {
 	t.Parallel()
 	m, _ := deployWithoutSystemd(t)
 	wantOutput := func(commands string, all ...string) {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestSpellings checks which spellings name the same key or the same request, at each node.
-func TestSpellings(t *testing.T) {
+// TestEquivalentSpellingsNameTheSameKeyOrRequest checks which spellings name the same key or the same request, at each node.
+func TestEquivalentSpellingsNameTheSameKeyOrRequest(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	const attempt = "attempt-0123456789"

@@ -12,7 +12,7 @@ import (
 )
 
 // onced exec, as a fleet runs it: processes of their own against three nodes.
-func TestExec(t *testing.T) {
+func TestExecRunsACommandOnceAndReplaysItsResult(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	dir := t.TempDir()

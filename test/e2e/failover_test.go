@@ -12,9 +12,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// TestKillLeader: kill -9 of the leader under writing clients, again and
+// TestKillingTheLeaderLosesNoCommit: kill -9 of the leader under writing clients, again and
 // again; then a stop and start of all. Nothing that was acknowledged is lost.
-func TestKillLeader(t *testing.T) {
+func TestKillingTheLeaderLosesNoCommit(t *testing.T) {
 	c := startSecureCluster(t)
 	w := startWriteLoad(t, c.nodesAPI, nodetest.ShortOrLong(2, 32), "written")
 	var moments []time.Time
@@ -121,10 +121,10 @@ func (c *diskCluster) checkFullRestart(t *testing.T, acks []ackedCommit) {
 	c.mustStatus(200, reserve(1, "stopped-lapsed-0001", other, ""))
 }
 
-// TestPausedLeader: a paused leader is replaced, and decides nothing from
+// TestPausedLeaderDecidesNothingStaleWhenItResumes: a paused leader is replaced, and decides nothing from
 // its stale state when it resumes. Its callers use plaintext, since with TLS no request
 // could wait in its sockets.
-func TestPausedLeader(t *testing.T) {
+func TestPausedLeaderDecidesNothingStaleWhenItResumes(t *testing.T) {
 	c := startPlaintextCluster(t)
 	c.setPolicy("rerun-ns", `{"onLeaseExpiry":"rerun"}`)
 	for round := range 3 {

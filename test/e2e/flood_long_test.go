@@ -14,7 +14,7 @@ import (
 )
 
 // Callers that send a request byte by byte are cut off, and others are served.
-func TestSlowSockets(t *testing.T) {
+func TestSlowCallersAreCutOffWhileOthersAreServed(t *testing.T) {
 	c := startSecureCluster(t)
 	quiet := c.measureReserveP99(t, "default", "quiet", 400)
 	const many = 500
@@ -41,7 +41,7 @@ func TestSlowSockets(t *testing.T) {
 
 // Unauthenticated peers that stall in the TLS handshake block neither callers nor a node
 // that rejoins. They open more connections than a node may have open files.
-func TestStrangersInTheDoor(t *testing.T) {
+func TestStalledHandshakesBlockNoCallerOrNode(t *testing.T) {
 	c := startSecureCluster(t, "--raft-multiplier", "10") // the elections of a busy machine would fill the logs
 	c.stopAll()
 	for _, m := range c.cluster.Members {

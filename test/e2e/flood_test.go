@@ -106,7 +106,7 @@ func (n *nodesAPI) measureReserveP99(t *testing.T, ns, prefix string, calls int)
 }
 
 // A namespace that sends ten times what the others send does not keep them out.
-func TestOneNamespaceWantsEverything(t *testing.T) {
+func TestBusyNamespaceDoesNotStarveOthers(t *testing.T) {
 	c := startSecureCluster(t)
 	c.setPolicy("greedy", "{}")
 	quiet := c.measureReserveP99(t, "default", "quiet", 400)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestPlainTrafficFillsDisksOfManySizes(t *testing.T) {
+func TestNodeRecoversFromFullDisksOfManySizes(t *testing.T) {
 	for _, megabytes := range []int{300, 460, 700} {
 		t.Run(fmt.Sprint(megabytes, " MB that expire"), func(t *testing.T) { fillSmallDisk(t, megabytes, true) })
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestPlainTrafficFillsASmallDisk(t *testing.T) { fillSmallDisk(t, 300, false) }
+func TestNodeRefusesNewKeysOnAFullDiskAndRecovers(t *testing.T) { fillSmallDisk(t, 300, false) }
 
 // fillSmallDisk fills a disk with plain traffic. New keys get a clear refusal, the node starts
 // again, an open claim is committed, and it goes on by itself once the records expire or their

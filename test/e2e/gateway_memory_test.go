@@ -17,7 +17,7 @@ import (
 )
 
 // The memory and the goroutines of a gateway process do not grow under concurrent requests.
-func TestGatewayFlat(t *testing.T) {
+func TestGatewayMemoryAndGoroutinesStayFlatUnderLoad(t *testing.T) {
 	f := startGatewayFleet(t)
 	const long = 12 * time.Second
 	f.http.Transport.(*http.Transport).MaxIdleConnsPerHost = 600

@@ -14,7 +14,7 @@ import (
 
 // SIGHUP: other rules from then on; a bad file is refused with line and reason,
 // and the old rules stay.
-func TestGatewayReload(t *testing.T) {
+func TestGatewayReloadsOnSIGHUPAndRefusesBadFiles(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	base := nodetest.FreePortBlock(t)
@@ -93,7 +93,7 @@ func TestGatewayReload(t *testing.T) {
 }
 
 // A start that cannot work is refused with the command or the flag that fixes it.
-func TestGatewayRefusesToStart(t *testing.T) {
+func TestGatewayRefusesToStartWithBadSettings(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	n.setPolicy("strictly", `{"onDuplicate":"reject"}`)

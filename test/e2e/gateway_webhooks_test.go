@@ -143,7 +143,7 @@ func (h *responseHistory) record(a webhookResponse) {
 
 // Many webhooks (ten thousand in the long run), each sent several times over two gateways, while
 // connections are cut, responses are lost, gateways and the leader are killed.
-func TestGatewayWebhooks(t *testing.T) {
+func TestGatewayRunsNoWebhookTwiceUnderFaults(t *testing.T) {
 	if nodetest.ShortOrLong(true, false) { // ten thousand want the cores alone
 		t.Parallel()
 	}
@@ -357,7 +357,7 @@ func eventuallyLong(t testing.TB, what string, f func() bool) {
 
 // The hoox flow, step by step: the gateway's process, the exchange's process and
 // three nodes. What its preset adds and refuses is in gateway/rule_trading_preset_test.go.
-func TestHooxFlow(t *testing.T) {
+func TestTradingWebhookPresetFillsEachOrderOnce(t *testing.T) {
 	t.Parallel()
 	f := startGatewayFleet(t, "--preset", "trading-webhook")
 	filled := func(key string) int { return countFillsByKey(t, f.ledger)[key] }

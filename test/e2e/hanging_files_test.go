@@ -29,7 +29,7 @@ func wantCleanStop(t *testing.T, p *nodetest.Process) {
 	}
 }
 
-func TestTheRunbookForAnUnreadableWitness(t *testing.T) {
+func TestRunbookStartsANodeWithAnUnreadableWitness(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)
 	n.startAndAwaitReady()

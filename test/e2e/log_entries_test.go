@@ -65,8 +65,8 @@ func (n *nodesAPI) checkUnderStableLeader(f func(fault reportFaultFunc)) {
 	}
 }
 
-// TestBatchIndex: a batch is one log entry, as the Onced-Index of its response shows.
-func TestBatchIndex(t *testing.T) {
+// TestBatchIsOneLogEntry: a batch is one log entry, as the Onced-Index of its response shows.
+func TestBatchIsOneLogEntry(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 
@@ -111,9 +111,9 @@ func TestBatchIndex(t *testing.T) {
 	}
 }
 
-// TestLocalReplayCostsNothing: a settled key is answered by the node that is
+// TestLocalReplayNeedsNoLeaderOrLogEntry: a settled key is answered by the node that is
 // asked, without the leader and the log.
-func TestLocalReplayCostsNothing(t *testing.T) {
+func TestLocalReplayNeedsNoLeaderOrLogEntry(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	n.setPolicy("rerun-ns", `{"onExpired":"rerun"}`)
@@ -169,9 +169,9 @@ func TestLocalReplayCostsNothing(t *testing.T) {
 	})
 }
 
-// TestParkedDuplicatesCostNothing: waiting duplicates cause no log entries, however
+// TestWaitingDuplicatesWriteNoLogEntries: waiting duplicates cause no log entries, however
 // many they are. After the commit, each node replays to them from its local state.
-func TestParkedDuplicatesCostNothing(t *testing.T) {
+func TestWaitingDuplicatesWriteNoLogEntries(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	const each = 30
@@ -218,9 +218,9 @@ func TestParkedDuplicatesCostNothing(t *testing.T) {
 	})
 }
 
-// TestMinIndex: a read that names an index sees at least that, on any node, or
+// TestReadWithMinIndexIsNeverOlder: a read that names an index sees at least that, on any node, or
 // says that it cannot.
-func TestMinIndex(t *testing.T) {
+func TestReadWithMinIndexIsNeverOlder(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	for k := range 60 {
@@ -244,8 +244,8 @@ func TestMinIndex(t *testing.T) {
 	}
 }
 
-// TestB61_RoundRobin: all nodes replay the same record for a key.
-func TestB61_RoundRobin(t *testing.T) {
+// TestB61_AllNodesReplayTheSameRecord: all nodes replay the same record for a key.
+func TestB61_AllNodesReplayTheSameRecord(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	for k := range 30 {
@@ -293,9 +293,9 @@ func TestReplaysAreCounted(t *testing.T) {
 	}
 }
 
-// TestHeldUpLog: commands that arrive while the log is stalled are batched, so that 64
+// TestReservesBehindAStalledLogAreBatched: commands that arrive while the log is stalled are batched, so that 64
 // reserves cost at most two entries.
-func TestHeldUpLog(t *testing.T) {
+func TestReservesBehindAStalledLogAreBatched(t *testing.T) {
 	t.Parallel()
 	// A leader that puts up with silent followers for 1.5 s.
 	c := startSecureCluster(t, "--raft-multiplier", "10")

@@ -10,9 +10,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// TestB66_TwoOfThreeDown: without a quorum nothing is decided, everything is
+// TestB66_NodeWithoutQuorumRefusesWritesButReplays: without a quorum nothing is decided, everything is
 // answered, and what is settled is still replayed.
-func TestB66_TwoOfThreeDown(t *testing.T) {
+func TestB66_NodeWithoutQuorumRefusesWritesButReplays(t *testing.T) {
 	t.Parallel()
 	c := startSecureCluster(t)
 	c.setPolicy("rerun-ns", `{"onExpired":"rerun"}`)

@@ -9,10 +9,10 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// TestMatrixSweep is the row "sweep, when due", with namespaces that keep
+// TestMatrixSweepRemovesDueRecordsButNoOpenClaim is the row "sweep, when due", with namespaces that keep
 // things for milliseconds: what is removed, what raises the horizon, and that a
 // claim that is uncertain is never removed.
-func TestMatrixSweep(t *testing.T) {
+func TestMatrixSweepRemovesDueRecordsButNoOpenClaim(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	const short = `"retention":"1ms","ttl":"1ms"`
@@ -79,8 +79,8 @@ func TestMatrixSweep(t *testing.T) {
 	n.awaitSameState(0, 1, 2)
 }
 
-// TestBeforeAllColumns covers the refusals that do not depend on the state of the record.
-func TestBeforeAllColumns(t *testing.T) {
+// TestEveryCallRefusesBadNamespacesAndKeys covers the refusals that do not depend on the state of the record.
+func TestEveryCallRefusesBadNamespacesAndKeys(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	n.setPolicy("gone-ns", `{}`)
@@ -137,9 +137,9 @@ func TestBeforeAllColumns(t *testing.T) {
 	}
 }
 
-// TestQuota: new claims and cancellations alone are refused, exactly at the
+// TestFullNamespaceRefusesOnlyNewKeys: new claims and cancellations alone are refused, exactly at the
 // bound; whoever holds a key goes on.
-func TestQuota(t *testing.T) {
+func TestFullNamespaceRefusesOnlyNewKeys(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	n.setPolicy("full-ns", `{"maxRecords":3}`)
@@ -169,9 +169,9 @@ func TestQuota(t *testing.T) {
 	}
 }
 
-// TestWaitAcrossNodes: a parked duplicate gets the outcome, the grant after a
+// TestWaitingDuplicateIsWokenOnAnyNode: a parked duplicate gets the outcome, the grant after a
 // release, or uncertain when the lease ends, whichever node it waits on.
-func TestWaitAcrossNodes(t *testing.T) {
+func TestWaitingDuplicateIsWokenOnAnyNode(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	for i := range 3 {

@@ -246,10 +246,10 @@ var matrixRows = []matrixRow{
 	},
 }
 
-// TestMatrix asks every cell of docs/reference/semantics.md, section 11 through each of the
+// TestMatrixOfCallsAndStatesHoldsOverHTTP asks every cell of docs/reference/semantics.md, section 11 through each of the
 // three nodes, and as an item of a batch, under the two presets and under
 // policies that changed between claim and call.
-func TestMatrix(t *testing.T) {
+func TestMatrixOfCallsAndStatesHoldsOverHTTP(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 

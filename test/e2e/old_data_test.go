@@ -16,7 +16,7 @@ import (
 
 // A single node goes back to a snapshot of its data. It refuses to start, and the command
 // that it prints leads to a cluster in which the forgotten key does not run again.
-func TestASnapshotOfTheDataIsRefused(t *testing.T) {
+func TestNodeRefusesAnOldCopyOfItsData(t *testing.T) {
 	t.Parallel()
 	for way, every := range map[string]string{"onced recover": "1h", "onced backup restore": "1s"} {
 		t.Run(way, func(t *testing.T) {
@@ -66,7 +66,7 @@ func TestASnapshotOfTheDataIsRefused(t *testing.T) {
 
 // The data of two nodes goes back to snapshots, and the third node is down. The two are a
 // majority, and only the witnesses in their backup directories show that the data is old.
-func TestTwoSnapshotsAreNoMajority(t *testing.T) {
+func TestTwoNodesWithOldDataFormNoMajority(t *testing.T) {
 	t.Parallel()
 	c := nodetest.StartCluster(t)
 	stopAll := func() {

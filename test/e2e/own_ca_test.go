@@ -128,7 +128,7 @@ func (c *ownCACluster) wantContains(out string, all ...string) {
 }
 
 // A cluster of an outside CA is founded, loses a disk, and renews, as security/certificates.md says.
-func TestOwnCA(t *testing.T) {
+func TestClusterWithOwnCAStartsReplacesANodeAndRenews(t *testing.T) {
 	t.Parallel()
 	c := newOwnCACluster(t)
 	c.makeCA("root")

@@ -20,7 +20,7 @@ import (
 
 // A cluster without TLS and tokens becomes one with both in two rolling restarts, as
 // security/certificates.md says, and no call fails.
-func TestFromPlaintextToTLS(t *testing.T) {
+func TestMovingFromPlaintextToTLSFailsNoCall(t *testing.T) {
 	t.Parallel()
 	c := startPlaintextCluster(t)
 	bin := nodetest.BuildOnced(t)

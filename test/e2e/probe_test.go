@@ -16,7 +16,7 @@ import (
 // A gateway is killed while its request is at the service, and another one while it asks
 // the service about it. The third finds the key and settles it, each with credentials for
 // its part; whoever sends the payment again gets the outcome, and it was made once.
-func TestProbeOutlivesGateways(t *testing.T) {
+func TestProbeResolvesAKeyAfterGatewaysAreKilled(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithNamespaces(t)
 	c.mustStatus(200, c.do(0, "PUT", "/v1/namespaces/payments", `{"maxLease":"1s","lease":"1s","caller":"header:X-User-Id"}`))

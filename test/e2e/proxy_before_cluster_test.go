@@ -226,7 +226,7 @@ func (p *proxyBeforeCluster) getOnNewConnection(ctx context.Context) string {
 	return res.Status
 }
 
-func TestProxiesBeforeAClusterAsThePageSays(t *testing.T) {
+func TestDocumentedNginxAndHAProxySettingsWork(t *testing.T) {
 	t.Parallel()
 	c := nodetest.StartCluster(t)
 	t.Run("nginx", func(t *testing.T) { checkNginxSettings(t, c) })

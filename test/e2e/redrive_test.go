@@ -23,7 +23,7 @@ import (
 // Callers pay 10,000 orders through a gateway. The service fails now and then, and the
 // service, the gateway and the leader are each killed three times. Effects are counted in
 // the service's ledger.
-func TestRedriveUnderKills(t *testing.T) {
+func TestRedrivePaysNoOrderTwiceUnderKills(t *testing.T) {
 	t.Run("on", func(t *testing.T) { payUnderKills(t, true) })
 	t.Run("off", func(t *testing.T) { payUnderKills(t, false) })
 }

@@ -88,7 +88,7 @@ func (c *backedUpCluster) wantFormerNodesRefused() {
 
 // All disks are gone. The restored cluster replays the backup's keys, and lets their holders settle.
 // It refuses a holder whose claim is newer than the backup.
-func TestRestoreFromABackup(t *testing.T) {
+func TestRestoredBackupReplaysOldKeysAndHoldsNewOnes(t *testing.T) {
 	t.Parallel()
 	c := startBackedUpCluster(t)
 	for _, p := range c.proc {
@@ -116,7 +116,7 @@ func TestRestoreFromABackup(t *testing.T) {
 }
 
 // Two of three disks are gone.
-func TestRecoverOneOfThreeDisks(t *testing.T) {
+func TestRecoverMakesANewClusterFromTheLastDisk(t *testing.T) {
 	t.Parallel()
 	c := startBackedUpCluster(t)
 	recover := []string{"recover", "--data-dir", c.dataDir(0)}
@@ -139,7 +139,7 @@ func TestRecoverOneOfThreeDisks(t *testing.T) {
 }
 
 // The pages on backups, a lost majority and a restore, on nodes that run without systemd.
-func TestOperationsBackupsAndRestores(t *testing.T) {
+func TestRunbookBacksUpAndRestoresWithoutSystemd(t *testing.T) {
 	t.Parallel()
 	m, _ := deployWithoutSystemd(t)
 	const env = ". ./onced-cluster/admin/env.sh\n"
@@ -198,7 +198,7 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 }
 
 // A killed restore leaves either all of the data, or nothing, so that it can be repeated.
-func TestKilledRestore(t *testing.T) {
+func TestKilledRestoreLeavesAllOrNothing(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	dir := t.TempDir()

@@ -24,7 +24,7 @@ const (
 )
 
 // A restart of one node after the other refuses no request, and loses no commit.
-func TestRollingRestart(t *testing.T) {
+func TestRollingRestartFailsNoRequest(t *testing.T) {
 	t.Parallel()
 	c := newDiskCluster(t, nodetest.StartPlainCluster(t, drainDelay))
 	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(2, 16))

@@ -80,7 +80,7 @@ func (s *systemdDeployment) finishRestore(known int) {
 }
 
 // All three machines are lost, and the new one for n1 has another address.
-func TestOperationsRestoresFromS3(t *testing.T) {
+func TestRunbookRestoresFromS3(t *testing.T) {
 	t.Parallel()
 	server := targettest.StartS3(t)
 	s := startDeployment(t)
@@ -128,7 +128,7 @@ func (s *systemdDeployment) clusterID() string {
 }
 
 // A namespace is deleted by mistake. After that restore the cluster is lost, with two ids in the archive.
-func TestRunbookUndoAMistake(t *testing.T) {
+func TestRunbookUndoesANamespaceDeletion(t *testing.T) {
 	s, dir := startRunbookWithArchive(t)
 	former := s.clusterID()
 	s.shell(asAdmin + "onced ns rm payments --force")
@@ -166,7 +166,7 @@ func TestRunbookUndoAMistake(t *testing.T) {
 }
 
 // No node's copy of some segments is left.
-func TestRunbookGapInTheArchive(t *testing.T) {
+func TestRunbookRestoresUpToAGapInTheArchive(t *testing.T) {
 	s, dir := startRunbookWithArchive(t)
 	known := len(s.sent)
 	segments := func() []string {
@@ -197,7 +197,7 @@ func TestRunbookGapInTheArchive(t *testing.T) {
 }
 
 // The drill has every key, and writes nothing to the archive.
-func TestRunbookDrill(t *testing.T) {
+func TestRunbookRestoreDrillLeavesTheArchiveAlone(t *testing.T) {
 	s, dir := startRunbookWithArchive(t)
 	s.shell("mkdir 10.0.0.9; scp onced-cluster/archive.env 10.0.0.9:")
 	there := s.withTestAddresses("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")

@@ -15,7 +15,7 @@ import (
 )
 
 // The first section of run/deploy.md starts a secure cluster, as it is printed.
-func TestOperationsStartsASecureCluster(t *testing.T) {
+func TestRunbookStartsASecureCluster(t *testing.T) {
 	t.Parallel()
 	m, then := deployWithoutSystemd(t)
 	out := m.shell(then)

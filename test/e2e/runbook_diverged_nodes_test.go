@@ -11,7 +11,7 @@ import (
 )
 
 // The fault is a real one of 0.1.0: a node that was restarted sweeps differently.
-func TestRunbookStatesDiffer(t *testing.T) {
+func TestRunbookRecoversFromDivergedNodes(t *testing.T) {
 	t.Parallel()
 	s := startDeploymentWith(t, nodetest.ReleasedOnced(t, "d58780a"))
 	s.makeFollowersDiverge()

@@ -137,7 +137,7 @@ func (s *shopDeployment) acceptsToken(token string) bool {
 
 // One cluster follows the pages on leaked tokens, erasure and audit export under a steady caller, and is then
 // restored to the time before them.
-func TestRunbookLeakedTokenAndErasure(t *testing.T) {
+func TestRunbookReplacesLeakedTokensAndErasesACustomer(t *testing.T) {
 	nodetest.NeedPrograms(t, "jq", "flock", "logrotate", "zgrep")
 	t.Parallel()
 	s := startShopDeployment(t)

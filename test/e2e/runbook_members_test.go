@@ -28,7 +28,7 @@ func removalWarning(node string) string {
 
 // A disk is lost, a machine is taken out for a while, gets another address, and then two
 // are replaced, with what the pages print, under callers who notice nothing.
-func TestOperationsReplacesMachines(t *testing.T) {
+func TestRunbookReplacesMachines(t *testing.T) {
 	s := startRunbookTest(t)
 	end := startClientLoad(t, "callers", client.WithEndpoints("https://"+s.host(0)+":4747", "https://"+s.host(1)+":4747", "https://"+s.host(2)+":4747"),
 		client.WithCAFile(filepath.Join(s.dir, "onced-cluster/admin/ca.crt")), client.WithToken(s.adminToken()))
@@ -58,7 +58,7 @@ func TestOperationsReplacesMachines(t *testing.T) {
 }
 
 // A copy without a vote joins. Then the cluster is restarted, upgraded and renewed, and gets tokens.
-func TestOperationsAddsNodes(t *testing.T) {
+func TestRunbookAddsANonVoterUpgradesAndRenews(t *testing.T) {
 	s := startRunbookTest(t)
 	s.followSection(nodesPage, "A copy in another region")
 	s.shell("scp -r onced-cluster/paris bin/onced deploy/systemd/onced.service 10.0.0.4:")

@@ -10,7 +10,7 @@ import (
 
 const readdressCommand = "onced node readdress --config /etc/onced/onced.toml --not-a-copy"
 
-func TestRunbookNewAddresses(t *testing.T) {
+func TestRunbookMovesAllNodesToNewAddresses(t *testing.T) {
 	s := startRunbookTest(t)
 	s.startGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
@@ -53,7 +53,7 @@ func TestACopyIsNotReaddressedBesideTheOriginal(t *testing.T) {
 }
 
 // The operator has forgotten the settings of n3, which has moved too.
-func TestOneNodeKeepsItsOutdatedList(t *testing.T) {
+func TestStatusNamesANodeThatWasNotReaddressed(t *testing.T) {
 	s := startRunbookTest(t)
 	s.shell("onced init --renew --host 10.1.0.1,10.1.0.2; for i in 1 2; do scp onced-cluster/n$i/tls/* 10.0.0.$i:etc/onced/tls; done")
 	for _, p := range s.proc {
@@ -77,7 +77,7 @@ func TestOneNodeKeepsItsOutdatedList(t *testing.T) {
 }
 
 // The site is lost with the last charges, and returns after a restore elsewhere.
-func TestRunbookTheFormerSiteReturns(t *testing.T) {
+func TestRunbookImportsKeysFromALostSiteThatReturns(t *testing.T) {
 	s := startRunbookTest(t)
 	s.startGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)

@@ -99,7 +99,7 @@ func (s *systemdDeployment) wantEachKeyRunsOnce() {
 }
 
 // The page's commands, with the service's ledger in place of its sample file.
-func TestRunbookFirstImport(t *testing.T) {
+func TestRunbookImportsKeysOfAnExistingService(t *testing.T) {
 	s := startRunbookTest(t)
 	runFromPage := func(command string) {
 		t.Helper()
@@ -119,7 +119,7 @@ func TestRunbookFirstImport(t *testing.T) {
 	s.wantEachKeyRunsOnce()
 }
 
-func TestRunbookLostNode(t *testing.T) {
+func TestRunbookReplacesALostNode(t *testing.T) {
 	s := startRunbookTest(t)
 	s.startGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
@@ -135,7 +135,7 @@ func TestRunbookLostNode(t *testing.T) {
 	s.wantEachKeyRunsOnce()
 }
 
-func TestRunbookLostMajority(t *testing.T) {
+func TestRunbookRecoversFromALostMajority(t *testing.T) {
 	s := startRunbookTest(t)
 	s.startGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
@@ -158,7 +158,7 @@ func TestRunbookLostMajority(t *testing.T) {
 	s.rebuildCluster(known)
 }
 
-func TestRunbookLostCluster(t *testing.T) {
+func TestRunbookRestoresALostClusterFromABackup(t *testing.T) {
 	s := startRunbookTest(t)
 	s.startGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)

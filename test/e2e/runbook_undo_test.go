@@ -43,7 +43,7 @@ func (s *systemdDeployment) importFromArchive(namespace, variables string) strin
 }
 
 // The archive lacks the last charges, and the operator overlooks that when the nodes stop.
-func TestRunbookUndoAMistakeWithAnArchiveThatIsBehind(t *testing.T) {
+func TestRunbookUndoNoticesALaggingArchive(t *testing.T) {
 	s, dir := startRunbookWithArchive(t)
 	known := len(s.sent)
 	until := s.archiveEnd()
@@ -66,7 +66,7 @@ func TestRunbookUndoAMistakeWithAnArchiveThatIsBehind(t *testing.T) {
 
 // The charges since the restored time were in the namespace that the mistake has removed. Another
 // namespace is newer than that time, and has a key with its own ttl.
-func TestRunbookUndoAMistakeImportsFromTheArchive(t *testing.T) {
+func TestRunbookUndoImportsLaterKeysFromTheArchive(t *testing.T) {
 	s, _ := startRunbookWithArchive(t)
 	known := len(s.sent)
 	until := s.archiveEnd()

@@ -64,9 +64,9 @@ func (c *chargeCounter) restore(n *singleNode, more ...string) (said restoreOutp
 	return said
 }
 
-// A short form of TestRandomHistories: a drill, an unmounted share, a lost site that returns, and a
+// A short form of TestRandomHistoriesRefuseOldDataAndReplacedClusters: a drill, an unmounted share, a lost site that returns, and a
 // drill during an outage.
-func TestAHistoryOfOneMerchant(t *testing.T) {
+func TestDrillsAndRestoresOfOneArchiveChargeNothingTwice(t *testing.T) {
 	t.Parallel()
 	c := &chargeCounter{t, t.TempDir(), map[string]int{}}
 	production, staging, far := c.newArchivingNode(), c.newArchivingNode(), c.newArchivingNode()

@@ -15,11 +15,11 @@ import (
 )
 
 // The default is the last release with a lower feature level, 0.4.0, and the newest release, 0.6.0.
-var upgradeFrom = flag.String("upgrade.from", "cb519185 95900047", "the releases that TestRollingUpgrade starts from, with spaces between them")
+var upgradeFrom = flag.String("upgrade.from", "cb519185 95900047", "the releases that TestRollingUpgradeAndRollbackFailNoRequest starts from, with spaces between them")
 
 // The nodes change their program one by one under load: up, down, and up again. Then the
 // feature level rises. No node halts, no request is refused, and no commit is lost.
-func TestRollingUpgrade(t *testing.T) {
+func TestRollingUpgradeAndRollbackFailNoRequest(t *testing.T) {
 	for commit := range strings.FieldsSeq(*upgradeFrom) {
 		t.Run(commit, func(t *testing.T) {
 			if nodetest.ShortOrLong(true, false) { // most of an upgrade is waiting for drains

@@ -37,7 +37,7 @@ func postWithKey(t *testing.T, url, key, body string) (status int, response stri
 	return res.StatusCode, string(b), res.Header.Get("Idempotent-Replayed") == "true"
 }
 
-func TestExamples(t *testing.T) {
+func TestExamplesWorkAgainstARealCluster(t *testing.T) {
 	t.Parallel()
 	onced, built := nodetest.BuildOnced(t), nodetest.Build(t, "examples", "./examples/...")
 	endpoint := "http://" + nodetest.Address(nodetest.StartDevCluster(t))

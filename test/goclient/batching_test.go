@@ -16,7 +16,7 @@ import (
 
 // Real nodes with TLS and a token: 256 callers are cancelled five times, in Do and in
 // Reserve, and no key stays claimed. Then the quorum is lost, and replays still succeed.
-func TestJoinedOnRealNodes(t *testing.T) {
+func TestCancelledBatchedCallsLeaveNoClaimOnRealNodes(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.StartCluster(t)
 	c, err := client.New(client.WithEndpoints(nodes.URLs()...), client.WithCAFile(nodes.CAFile), client.WithToken(nodes.Token))

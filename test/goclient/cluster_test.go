@@ -16,7 +16,7 @@ import (
 
 // Many clients, each connected to its own node, submit every key several times to a
 // real cluster. Each key has one effect, and all clients get the same value.
-func TestRealCluster(t *testing.T) {
+func TestConcurrentClientsRunEachKeyOnceOnRealNodes(t *testing.T) {
 	t.Parallel()
 	endpoints := nodetest.Endpoints(nodetest.StartDevCluster(t))
 	const keys, copies = 40, 6

@@ -199,7 +199,7 @@ func warningKinds(t *testing.T) (kinds []string) {
 
 // A real node or gateway has every metric, label and value that the alerts and the dashboard use.
 // An expression with a wrong name has no result, so its alert would never fire.
-func TestAlertsAndDashboardNameWhatIsThere(t *testing.T) {
+func TestAlertsAndDashboardUseOnlyExistingMetrics(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, "--archive", t.TempDir())
 	c.makeCallsOfEveryKind()

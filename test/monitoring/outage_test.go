@@ -53,7 +53,7 @@ func (c *testCluster) leaderIndex() int {
 // The person on call is paged once for each event: for the first lost node, because
 // losing another one would stop all writes, and for the second. The consequences cause
 // no further page. The settings are those that users copy, with TLS and a token.
-func TestOneOutageIsOnePage(t *testing.T) {
+func TestEachOutagePagesTheOperatorOnce(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, "--archive", t.TempDir())
 	c.makeCallsOfEveryKind()

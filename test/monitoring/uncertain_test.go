@@ -12,7 +12,7 @@ import (
 
 // Here a key is old after 2 s in place of 15 minutes. day_test.yaml has the real times,
 // and the end of the first day.
-func TestATicketOpensWhenSomebodyWaits(t *testing.T) {
+func TestRetryOfAnUncertainKeyFiresATicketAlert(t *testing.T) {
 	t.Parallel()
 	const space = "/v1/namespaces/default"
 	c := startCluster(t)

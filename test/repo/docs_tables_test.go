@@ -15,7 +15,7 @@ import (
 const semanticsPage = "docs/reference/semantics.md"
 
 // The manual has the same matrix as the end-to-end test, which checks it over HTTP.
-func TestDocumentedMatrix(t *testing.T) {
+func TestDocumentedStateMatrixMatchesTheTestedOne(t *testing.T) {
 	t.Parallel()
 	source, err := os.ReadFile("test/e2e/matrix_test.go")
 	if err != nil {
@@ -41,7 +41,7 @@ func TestDocumentedMatrix(t *testing.T) {
 	}
 }
 
-func TestDocumentedNumbers(t *testing.T) {
+func TestNumbersAreDigestedAsDocumented(t *testing.T) {
 	t.Parallel()
 	seen := map[string]string{}
 	for _, row := range readMarkedTable(t, semanticsPage, "equal numbers") {
@@ -71,7 +71,7 @@ func TestDocumentedNumbers(t *testing.T) {
 	}
 }
 
-func TestDocumentedRedaction(t *testing.T) {
+func TestSecretsAreRedactedAsDocumented(t *testing.T) {
 	t.Parallel()
 	for _, row := range readMarkedTable(t, semanticsPage, "redacted names") {
 		for cell, want := range map[int]int{0: 1, 1: 0} {

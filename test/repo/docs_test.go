@@ -83,7 +83,7 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 	for _, doc := range listMarkdownFiles(t) {
 		text := readProse(t, doc)
 		for _, name := range testName.FindAllString(text, -1) {
-			// TestM_... stands for any name that begins so.
+			// TestRule_... stands for any name that begins so.
 			if !slices.Contains(all, name) && !strings.HasSuffix(name, "_") {
 				t.Errorf("%s names the test %s, which does not exist", doc, name)
 			}
@@ -213,7 +213,7 @@ var (
 
 // Each page that a comment or a document cites is in the repository. A path begins at the root,
 // beside the file, or in docs.
-func TestCitedPagesAreHere(t *testing.T) {
+func TestCitedPagesExistInTheRepository(t *testing.T) {
 	t.Parallel()
 	cited := 0
 	for path, text := range textsOf(t, citingFileName) {

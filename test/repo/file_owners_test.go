@@ -9,7 +9,7 @@ import (
 )
 
 // The tests of the runbooks have only one user, so they cannot notice a file that its reader may not open.
-func TestPagesGiveFilesToTheUserOfTheirUnit(t *testing.T) {
+func TestDocumentedFileOwnersMatchTheSystemdUnits(t *testing.T) {
 	folder := regexp.MustCompile(`/(?:etc|var/lib)/(onced[\w-]*)`)
 	owner := regexp.MustCompile(`(?:install.* -o|chown(?: -R)?|sudo -u) ([\w-]+)`)
 

@@ -134,7 +134,7 @@ func folderOfPackage(pkg string) string {
 	return parts[0]
 }
 
-func TestArrows(t *testing.T) {
+func TestPackagesImportOnlyWhatIsAllowed(t *testing.T) {
 	t.Parallel()
 	imports := map[string][]string{} // of each package that the module needs
 	var own []string

@@ -8,7 +8,7 @@ import (
 
 // The runbook for a damaged node tells operators to look for these words in a node's
 // log, and their alerts may match them. So they cannot be reworded.
-func TestLogLinesThatOperatorsMatch(t *testing.T) {
+func TestLogLinesThatOperatorsMatchStillExist(t *testing.T) {
 	t.Parallel()
 	var source strings.Builder
 	literal := regexp.MustCompile(`"(?:\\.|[^"\\\n])*"`)

@@ -76,7 +76,7 @@ func firstDifference(want, got string) string {
 }
 
 // A changed line of output is found, and a masked value must keep its shape and its identity.
-func TestREADMEBarks(t *testing.T) {
+func TestOutputMaskingDoesNotHideRealChanges(t *testing.T) {
 	t.Parallel()
 	const real = `{"outcome":"reserved","token":"1796066656701778","attemptId":"PN3J3FBFJP6SW5Y7X6WUCL2BPZ",` +
 		`"at":"2026-11-30T19:24:16.701Z"}` + "\n201\n1796066656701778\n"

@@ -62,7 +62,7 @@ func TestSideModulesHaveTheSameVersions(t *testing.T) {
 // These versions work together: raft v1.8.0 needs a
 // go-metrics without the compat package that this raft-boltdb imports, and
 // bbolt before v1.4.3 misses fixes for empty and damaged pages.
-func TestPins(t *testing.T) {
+func TestDependenciesStayAtTheirPinnedVersions(t *testing.T) {
 	t.Parallel()
 	version := func(mod string) string {
 		v := goListWords(t, "-m", "-f", "{{.Version}}{{if .Replace}} replaced{{end}}", mod)

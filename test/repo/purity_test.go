@@ -13,7 +13,7 @@ import (
 
 // idem, fsm, health and history must stay free of clocks, randomness, environment, files,
 // logs and network: the same commands must give the same bytes everywhere.
-func TestPurity(t *testing.T) {
+func TestPurePackagesUseNoClockRandomnessOrIO(t *testing.T) {
 	t.Parallel()
 	for _, dir := range []string{"idem", "fsm", "cluster/internal/health", "internal/history"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
@@ -35,7 +35,7 @@ func TestPurity(t *testing.T) {
 	}
 }
 
-func TestPurityBarks(t *testing.T) {
+func TestPurityCheckFindsImpureCode(t *testing.T) {
 	t.Parallel()
 	for _, src := range []string{
 		"package x\nimport \"time\"\nvar _ = time.Now()",

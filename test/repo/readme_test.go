@@ -46,7 +46,7 @@ const (
 )
 
 // The README's first commands are those that a new user types.
-func TestREADME(t *testing.T) {
+func TestREADMECommandsPrintWhatItShows(t *testing.T) {
 	blocks := manual.Read(t, readme).Blocks()
 	if len(blocks) < 2 || blocks[0].Text != runCommand+"\n" || blocks[1].Text != testCommand+"\n" || blocks[1].End > 24 {
 		t.Errorf("the first screen of %s does not have %q and %q", readme, runCommand, testCommand)
@@ -62,7 +62,7 @@ func TestREADMEHasAtMost800Words(t *testing.T) {
 	}
 }
 
-func TestTutorial(t *testing.T) {
+func TestTutorialCommandsPrintWhatItShows(t *testing.T) {
 	if !strings.Contains(readProse(t, tutorial), buildCommand) {
 		t.Errorf("%s does not say how to build the program", tutorial)
 	}
@@ -233,7 +233,7 @@ func (r *pageRunner) rewriteOutputBlocks() {
 }
 
 // Each bold figure in the README's table of speed stands on the page that its row links to.
-func TestDocumentedSpeed(t *testing.T) {
+func TestREADMESpeedFiguresMatchTheLinkedPages(t *testing.T) {
 	t.Parallel()
 	rows := regexp.MustCompile(`(?m)^\|.*\| \[(?:measured|calculated)\]\(([\w/]+\.md)[#)].*$`).FindAllStringSubmatch(readProse(t, readme), -1)
 	if len(rows) < 3 {
@@ -253,13 +253,15 @@ func TestDocumentedSpeed(t *testing.T) {
 	}
 }
 
-func TestAPI(t *testing.T) { runPageCommands(t, "docs/reference/api.md") }
+func TestAPIPageCommandsPrintWhatItShows(t *testing.T) { runPageCommands(t, "docs/reference/api.md") }
 
-func TestFirstImport(t *testing.T) {
+func TestImportPageCommandsPrintWhatItShows(t *testing.T) {
 	const file = "docs/keys/import.md"
 	page := manual.Read(t, file)
 	afterRestore := page.Section("A held namespace").Blocks() // test/system/tx has the database for these
 	runBlocks(t, file, slices.DeleteFunc(page.Blocks(), func(b manual.Block) bool { return slices.Contains(afterRestore, b) }))
 }
 
-func TestKeepForever(t *testing.T) { runPageCommands(t, "docs/keys/lifetime.md") }
+func TestLifetimePageCommandsPrintWhatItShows(t *testing.T) {
+	runPageCommands(t, "docs/keys/lifetime.md")
+}

@@ -277,7 +277,7 @@ func movePorts(s string, from, to int) string {
 
 func freePorts(t *testing.T) int { return nodetest.FreePorts(t, slices.Max(portOffsets)+1) }
 
-func TestOnlyPortsAreMoved(t *testing.T) {
+func TestPortRewritingLeavesJSONNumbersAlone(t *testing.T) {
 	t.Parallel()
 	const want = `http://127.0.0.1:4757 {"leaseRemainingMs":30000}`
 	if got := toPagePorts(toTestPorts(want, 30000), 30000); got != want {

@@ -7,7 +7,7 @@ import (
 )
 
 // The program, the chart and every package have the newest version of the changelog.
-func TestOneVersion(t *testing.T) {
+func TestAllPackagesHaveTheChangelogVersion(t *testing.T) {
 	t.Parallel()
 	versions := func(file, pattern string) (found []string) {
 		text, err := os.ReadFile(file)

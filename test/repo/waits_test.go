@@ -11,7 +11,7 @@ import (
 )
 
 // A test that waits for a channel without a limit hangs its whole package when it should fail.
-func TestPackageTestsLimitTheirReceives(t *testing.T) {
+func TestChannelReceivesInTestsHaveATimeout(t *testing.T) {
 	t.Parallel()
 	const file = `{{$.Dir}}/{{.}}{{"\n"}}{{end}}`
 	for _, path := range goListLines(t, "-f", "{{range .TestGoFiles}}"+file+"{{range .XTestGoFiles}}"+file, "./...") {
@@ -21,7 +21,7 @@ func TestPackageTestsLimitTheirReceives(t *testing.T) {
 	}
 }
 
-func TestUnlimitedReceivesAreFound(t *testing.T) {
+func TestChannelReceivesWithoutTimeoutAreFound(t *testing.T) {
 	t.Parallel()
 	for body, want := range map[string]int{
 		"<-done":                                 1,

@@ -22,7 +22,7 @@ func findBannedWord(line string) string {
 }
 
 // A search for the usual term finds the page.
-func TestPagesUseTheWordsOfTheField(t *testing.T) {
+func TestPagesUseNoBannedWords(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{"A Sick node": "Sick", "[it answers](a.md)": "answers", "`sick` [node](a.md#a-sick-node) in room.go": ""} {
 		if got := findBannedWord(line); got != want {

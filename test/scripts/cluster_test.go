@@ -127,7 +127,7 @@ func (c *clusterScript) pid(n int) int {
 }
 
 // Runs all commands on one cluster.
-func TestClusterScript(t *testing.T) {
+func TestClusterScriptStartsKillsPausesAndStopsNodes(t *testing.T) {
 	t.Parallel()
 	c := newClusterScript(t)
 	want := c.endpoint(1) + "\n" + c.endpoint(2) + "\n" + c.endpoint(3) + "\n"
@@ -251,7 +251,7 @@ func TestB09_WipedNodeIsRefused(t *testing.T) {
 }
 
 // If a process id was reused, the new process never gets a signal.
-func TestClusterScriptSparesStrangers(t *testing.T) {
+func TestClusterScriptDoesNotSignalAReusedPID(t *testing.T) {
 	t.Parallel()
 	c := newClusterScript(t)
 	unrelated := exec.Command("sleep", "60")
@@ -286,7 +286,7 @@ func TestClusterScriptSparesStrangers(t *testing.T) {
 }
 
 // If start fails, it prints the reason from the log.
-func TestClusterScriptStartFails(t *testing.T) {
+func TestClusterScriptPrintsWhyAStartFailed(t *testing.T) {
 	t.Parallel()
 	c := newClusterScript(t)
 	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(c.port+10)))
@@ -298,7 +298,7 @@ func TestClusterScriptStartFails(t *testing.T) {
 }
 
 // Without a binary, all commands except start fail: none of them builds one.
-func TestClusterScriptBuildsNothing(t *testing.T) {
+func TestClusterScriptRestartDoesNotBuildTheBinary(t *testing.T) {
 	t.Parallel()
 	c := newClusterScript(t)
 	c.env = append(c.env, "CLUSTER_BIN=")

@@ -32,7 +32,7 @@ func (s *serverProcess) sendRequest(method, path, body string, header ...string)
 
 // After SIGTERM a node reports that it is not ready, and continues to serve. It closes the
 // connections that were open, and keeps new ones for a while.
-func TestB34_DrainServesOn(t *testing.T) {
+func TestB34_DrainingNodeKeepsServing(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nodetest.FreePortBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "60s")
 	s.WaitForLine("cluster n1 ready")

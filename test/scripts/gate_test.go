@@ -94,7 +94,7 @@ func TestTheGateSeesEachWayToFail(t *testing.T) {
 }
 
 // The child ignores SIGTERM, and has the output open: runGateSteps returns only when it is gone.
-func TestTheGateEndsWhatAStepLeavesBehind(t *testing.T) {
+func TestTheGateKillsProcessesThatAStepLeaves(t *testing.T) {
 	t.Parallel()
 	out, passed := runGateSteps(t, `grace=1
 exec 3>&1
@@ -132,7 +132,7 @@ trap 'if [[ $BASHPID = $$ && -n ${!:-} ]]; then trap - DEBUG; read -r <started; 
 }
 
 // The subshell ends with the runner's EXIT trap, like a child that gets a signal just after its fork.
-func TestOnlyTheGateItselfCleansUp(t *testing.T) {
+func TestTheGateDoesNotCleanUpFromASubshell(t *testing.T) {
 	t.Parallel()
 	out, passed := runGateSteps(t, `inherited=$(trap -p EXIT)
 (eval "$inherited")

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestANamedTestMustPass(t *testing.T) {
+func TestNamedTestsScriptFailsUnlessEachTestPasses(t *testing.T) {
 	t.Parallel()
 	script, err := filepath.Abs("../../scripts/named-tests.sh")
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestNoticesCoverEveryModule(t *testing.T) {
+func TestLicenseNoticesCoverEveryModule(t *testing.T) {
 	t.Parallel()
 	program := nodetest.BuildOnced(t)
 	info, err := buildinfo.ReadFile(program)

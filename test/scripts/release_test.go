@@ -14,7 +14,7 @@ import (
 )
 
 // Creates a release for this platform, and uses it as a user would.
-func TestRelease(t *testing.T) {
+func TestReleaseIsReproducibleAndComplete(t *testing.T) {
 	head, err := exec.Command("git", "rev-parse", "HEAD").Output()
 	if err != nil {
 		nodetest.SkipForMissing(t, "a Git clone: "+err.Error())

@@ -13,7 +13,7 @@ import (
 
 // With --log-level debug each request is logged with its correlation id and a hash of
 // its key. The key itself is never logged, because keys may identify customers' orders.
-func TestRequestLog(t *testing.T) {
+func TestRequestLogHasTheKeyHashButNeverTheKey(t *testing.T) {
 	t.Parallel()
 	const key = "customer-4711-invoice-0815"
 	s := startServer(t, nodetest.FreePortBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "0s", "--log-level", "debug", "--log-format", "json")

@@ -40,7 +40,7 @@ func (s *serverProcess) reserve(key, more string) (int, string, error) {
 
 // One node from its first start to its second: first output, its own data directory, a
 // graceful shutdown, and its state afterwards.
-func TestServer(t *testing.T) {
+func TestServerStartsStopsAndKeepsItsData(t *testing.T) {
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")
 	port := nodetest.FreePortBlock(t)
@@ -75,7 +75,7 @@ func TestServer(t *testing.T) {
 
 // A node whose cluster is not complete logs which nodes it is waiting for. It is alive
 // but not ready, and can be stopped.
-func TestServerWaitsForTheOthers(t *testing.T) {
+func TestServerIsNotReadyUntilItsPeersStart(t *testing.T) {
 	t.Parallel()
 	port := nodetest.FreePortBlock(t)
 	s := startServer(t, port, "--data-dir", t.TempDir(), "--cluster",
@@ -122,7 +122,7 @@ func startWaitingDuplicate(t *testing.T, s *serverProcess) (response chan string
 }
 
 // A shutdown responds to waiting calls instead of closing their connections.
-func TestServerStopAnswersTheParked(t *testing.T) {
+func TestServerShutdownRespondsToWaitingCalls(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nodetest.FreePortBlock(t), "--data-dir", t.TempDir())
 	s.WaitForLine("ready")
@@ -137,7 +137,7 @@ func TestServerStopAnswersTheParked(t *testing.T) {
 }
 
 // After a second signal the node ends at once.
-func TestServerSecondSignal(t *testing.T) {
+func TestServerExitsAtOnceOnASecondSignal(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nodetest.FreePortBlock(t), "--data-dir", t.TempDir(), "--drain-delay", "60s") // so that it is still there for the second
 	s.WaitForLine("cluster n1 ready")

@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/tools/bench/scenes"
 )
 
-func TestArguments(t *testing.T) {
+func TestParseArguments(t *testing.T) {
 	for args, want := range map[string]string{
 		"guard steady --rounds 2":     "[guard steady] [] 2",
 		"--quick secure":              "[tls] [] 1",
@@ -39,7 +39,7 @@ func TestArguments(t *testing.T) {
 	}
 }
 
-func TestOnlyWholeRunsOfThisBuildAreWritten(t *testing.T) {
+func TestQuickComparedAndProfiledRunsWriteNoPage(t *testing.T) {
 	for flags, want := range map[string]string{"": "page.md", "--quick": "", "--against other": "", "--profiles folder": ""} {
 		o, _, err := parseArguments(strings.Fields("guard --document page.md " + flags))
 		if err != nil || o.Document != want {
@@ -49,7 +49,7 @@ func TestOnlyWholeRunsOfThisBuildAreWritten(t *testing.T) {
 }
 
 // No table of a page is missing, and none was changed by hand.
-func TestTheTablesAreTheCommands(t *testing.T) {
+func TestBenchmarkPagesHaveAllTablesUnedited(t *testing.T) {
 	for page, want := range map[string][]string{
 		"../../docs/reference/benchmarks.md": {"summary"},
 		"peers/README.md":                    append(peers.Parts(), "machine"),

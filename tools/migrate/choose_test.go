@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestChoose(t *testing.T) {
+func TestNewestDiskOfAConsistentMajorityIsChosen(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(n3 *disk)
 		given  int

@@ -23,7 +23,7 @@ func nameAndAliases(c command) []string {
 }
 
 // The commands, flags and metrics that the written pages name exist.
-func TestPagesNameWhatExists(t *testing.T) {
+func TestDocsNameOnlyExistingCommandsFlagsAndMetrics(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestStress(t *testing.T) {
+func TestStressReportsPassesFailuresAndEmptyRuns(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

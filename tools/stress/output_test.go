@@ -2,7 +2,7 @@ package main
 
 import "testing"
 
-func TestOnlyWhatFailedIsShown(t *testing.T) {
+func TestOutputOfPassedTestsIsHidden(t *testing.T) {
 	t.Parallel()
 	const verbose = `=== RUN   TestGood
 === PAUSE TestGood
@@ -20,7 +20,7 @@ panic: afterwards
 	}
 }
 
-func TestStopsEndWithTheLastTest(t *testing.T) {
+func TestWatchedOutputReportsTheEndAtTheFinalPassLine(t *testing.T) {
 	t.Parallel()
 	ended := false
 	output := &watchedOutput{testBegan: make(chan struct{}), testsEnded: func() { ended = true }}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestWhoseDiskRefusesClaims(t *testing.T) {
+func TestClaimsAreRefusedWhenLeaderOrQuorumLacksDiskSpace(t *testing.T) {
 	for nodes, want := range map[string]string{
 		"well well short":        "",
 		"well dead dead":         "",
@@ -22,7 +22,7 @@ func TestWhoseDiskRefusesClaims(t *testing.T) {
 	}
 }
 
-func TestADeletionIsAdvisedOnlyIfItCanBeDecided(t *testing.T) {
+func TestFullDiskAdviceOffersDeletionOnlyIfItCanCommit(t *testing.T) {
 	const deletion, space = "the disk is full on n3: free space there, or delete a namespace", "the disk is full on n3: free space there; bring back n2"
 	for _, c := range []struct {
 		nodes    string

@@ -26,7 +26,7 @@ func initialFollowerFacts() *Facts {
 	return &Facts{Passed: time.Second, FollowedLeader: LeaderTerm{"n2", 7}, ElectionTimeout: time.Second}
 }
 
-func TestWhenAFollowerComplains(t *testing.T) {
+func TestFollowerComplainsOnlyOfAnUnresponsiveLeader(t *testing.T) {
 	still, applies := func(*Facts) {}, func(facts *Facts) { facts.LeaderIndex++ }
 	for name, c := range map[string]struct {
 		how  ProbeFailure
@@ -48,7 +48,7 @@ func TestWhenAFollowerComplains(t *testing.T) {
 	}
 }
 
-func TestADropEndsAndTheNextComesLater(t *testing.T) {
+func TestDroppingALeaderExpiresAndDoublesTheNextDelay(t *testing.T) {
 	var j LeaderJudge
 	facts := initialFollowerFacts()
 	first := timeUntilComplaint(&j, facts, NoConnection, func(*Facts) {})

@@ -75,7 +75,7 @@ func (s SuccessorRanking) String() string {
 	return strings.Join(groups, ", ")
 }
 
-func TestWhoIsBetterThanTheLeader(t *testing.T) {
+func TestOnlyHealthierNodesAreHandoverCandidates(t *testing.T) {
 	for _, c := range []struct{ nodes, want, why string }{
 		{"well well well", "", ""},
 		{"700ms tighter tighter", "n2 n3", "a sync takes 700ms"},
@@ -114,7 +114,7 @@ func TestWhoIsBetterThanTheLeader(t *testing.T) {
 	}
 }
 
-func TestALeaderThatMustGoMayTakeAWorseNode(t *testing.T) {
+func TestForcedHandoverRanksUnhealthyNodesToo(t *testing.T) {
 	v := viewOfLeader("n1", parseMembers("well dead drained short keyless 700ms tight well learner"))
 	const want = "n8, n7, n6, n5, n4, n3, n2"
 	if got := v.Successors(func(Member) bool { return true }).String(); got != want {
@@ -122,7 +122,7 @@ func TestALeaderThatMustGoMayTakeAWorseNode(t *testing.T) {
 	}
 }
 
-func TestAWorseSuccessorWaitsForTheBetterOnes(t *testing.T) {
+func TestHandoverWaitsForBetterCandidatesToConfirm(t *testing.T) {
 	s := betterSuccessorsOf(viewOfLeader("n1", parseMembers("keyless tight well well")))
 	for _, c := range []struct{ confirmed, awaited, want string }{
 		{"n2", "n3 n4", ""}, {"n2", "n4", ""}, {"n2", "", "n2"}, {"n2 n4", "n3", "n4"}, {"", "", ""},
@@ -148,7 +148,7 @@ func TestASlowLeaderWaitsBeforeItHandsOver(t *testing.T) {
 	}
 }
 
-func TestTriesBecomeRarerUntilTheFactsChange(t *testing.T) {
+func TestHandoverAttemptsBackOffUntilHealthChanges(t *testing.T) {
 	var tracker HandoverTracker
 	var tries []int
 	for second := range 100 {
@@ -207,7 +207,7 @@ func assertNoHandoverCycle(t *testing.T, nodes []Member, limitView func(View)) i
 	return len(next)
 }
 
-func TestLeadershipNeverReturns(t *testing.T) {
+func TestLeaderHandoversNeverFormACycle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -227,7 +227,7 @@ func TestLeadershipNeverReturns(t *testing.T) {
 }
 
 // The slow node hears a fast majority, and the one that is low on space does not.
-func TestLeadershipDoesNotReturnOverABrokenLink(t *testing.T) {
+func TestLeaderHandoversFormNoCycleWithABrokenLink(t *testing.T) {
 	moves := assertNoHandoverCycle(t, parseMembers("tighter 700ms drained"), func(v View) { v.Members[2].Responds = v.Self != "a" })
 	if moves != 1 {
 		t.Errorf("%d nodes would hand over, want only the slow one", moves)

@@ -9,7 +9,7 @@ import (
 )
 
 // A frame that claims to be too long is refused by its length alone.
-func TestFrameLimit(t *testing.T) {
+func TestReadFrameRejectsOversizedFrames(t *testing.T) {
 	t.Parallel()
 	for limit, b := range map[int][]byte{MaxHello: {0, 1, 0, 1}, MaxFrame: {0, 0x80, 0, 1}} {
 		if err := ReadFrame(bytes.NewReader(b), &peerpb.Hello{}, limit); !errors.Is(err, errFrameTooLarge) {

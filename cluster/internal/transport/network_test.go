@@ -21,7 +21,7 @@ import (
 
 // At the limit of connections, the oldest connection without a hello is closed. Those
 // that have said hello stay.
-func TestUnauthenticatedPeersKeepNoMemberOut(t *testing.T) {
+func TestMembersEvictUnauthenticatedPeersAtConnLimit(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
 	n2 := nodes[1].net
@@ -92,7 +92,7 @@ func (l *pipeListener) Addr() net.Addr { return hostPortAddr("n2:1") }
 
 // A connection without a hello in time is closed. After the hello it may be silent
 // for long.
-func TestHandshakeDeadline(t *testing.T) {
+func TestConnectionWithoutATimelyHelloIsClosed(t *testing.T) {
 	t.Parallel()
 	good := encodeHello(t, ConnPeer, nil)
 	for name, c := range map[string]struct {
@@ -161,7 +161,7 @@ func encodeHello(t testing.TB, kind byte, change func(*peerpb.Hello)) []byte {
 }
 
 // Garbage on the port neither panics nor leaks goroutines.
-func TestGarbageOnThePort(t *testing.T) { // not parallel: it counts goroutines
+func TestGarbageOnThePeerPortCausesNoPanicOrLeak(t *testing.T) { // not parallel: it counts goroutines
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	nodes := newTestNodes(t, 2)
 	nodes[1].net.Serve(echoHandler)
@@ -210,7 +210,7 @@ func TestGarbageOnThePort(t *testing.T) { // not parallel: it counts goroutines
 }
 
 // Close ends calls, requests, silent connections and all goroutines.
-func TestNetworkClose(t *testing.T) { // not parallel: it counts goroutines
+func TestNetworkCloseEndsCallsAndGoroutines(t *testing.T) { // not parallel: it counts goroutines
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	nodes := newTestNodes(t, 2)
 	inside := make(chan struct{})
@@ -237,7 +237,7 @@ func TestNetworkClose(t *testing.T) { // not parallel: it counts goroutines
 	nodes[1].net.Close()
 }
 
-func TestAPortThatItsOwnerClosedIsNoError(t *testing.T) {
+func TestAcceptLoopEndsQuietlyOnAClosedListener(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -68,7 +68,7 @@ func TestPeerCallsShareAConnection(t *testing.T) {
 	}
 }
 
-func TestPeerBeforeServe(t *testing.T) {
+func TestPeerRefusesCallsBeforeServeOrWithoutABody(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
 	resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1))
@@ -87,7 +87,7 @@ func TestPeerBeforeServe(t *testing.T) {
 }
 
 // The error says so if the request certainly did not reach the handler.
-func TestPeerNotSent(t *testing.T) {
+func TestPeerCallThatNeverLeftReturnsErrNotSent(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 3)
 	n1 := nodes[0].net
@@ -129,7 +129,7 @@ func TestPeerNotSent(t *testing.T) {
 
 // B35: if a connection ends after the request was read, the result of all calls on
 // it is unknown. The next call dials again.
-func TestB35_CutAfterTheRequest(t *testing.T) {
+func TestB35_CallCutAfterSendingFailsAndIsNotResent(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
 	inside := make(chan struct{}, 2)
@@ -254,7 +254,7 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 
 // If the shared connection ends before the request is sent, the call still
 // succeeds.
-func TestPeerConnectionEndsBeforeTheRequest(t *testing.T) {
+func TestPeerCallRedialsIfConnectionEndsBeforeSending(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
 	nodes[1].net.Serve(echoHandler)
@@ -292,7 +292,7 @@ func TestPeerConnectionEndsBeforeTheRequest(t *testing.T) {
 	}
 }
 
-func TestPeerRestart(t *testing.T) {
+func TestPeerCallsReachARestartedNode(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
 	nodes[1].net.Serve(echoHandler)
@@ -313,7 +313,7 @@ func TestPeerRestart(t *testing.T) {
 	nodes[1].net.Close()
 }
 
-func TestPeerOverload(t *testing.T) {
+func TestPeerRefusesCallsWhenOverloaded(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
 	release := make(chan struct{})

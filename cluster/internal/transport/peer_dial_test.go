@@ -12,7 +12,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestANodeIsDialledWhileTheNameServerFails(t *testing.T) {
+func TestDialUsesTheLastKnownAddressWhileDNSFails(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

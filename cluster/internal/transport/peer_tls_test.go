@@ -80,7 +80,7 @@ func requestVote(t *testing.T, from, to *testNode) error {
 		&raft.RequestVoteRequest{Term: 9}, &raft.RequestVoteResponse{})
 }
 
-func TestPeerTLS(t *testing.T) {
+func TestPeerTLSCarriesCallsAndRaftTraffic(t *testing.T) {
 	t.Parallel()
 	a := newTestAuthority(t)
 	nodes := newTestNodesWith(t, 2, func(n *testNode) { n.cfg.TLS = a.nodeCertificate(n.cfg.NodeID) })
@@ -103,7 +103,7 @@ func TestPeerTLS(t *testing.T) {
 
 // A caller that is not a node of this cluster is told so and logged once. The rest
 // of what it sends is ignored.
-func TestPeerTLSRefuses(t *testing.T) {
+func TestPeerTLSRefusesCallersWithoutAValidNodeCert(t *testing.T) {
 	t.Parallel()
 	a := newTestAuthority(t)
 	now := time.Now()
@@ -181,7 +181,7 @@ func exchangeHelloAsN1(t *testing.T, addr string, kind byte, shows *pki.Source, 
 }
 
 // A node checks the certificate of the node that it calls, too.
-func TestPeerTLSJudgesWhoResponds(t *testing.T) {
+func TestPeerTLSVerifiesTheCalledNodesCertificate(t *testing.T) {
 	t.Parallel()
 	a := newTestAuthority(t)
 	for want, there := range map[string]*pki.Source{
@@ -209,7 +209,7 @@ func TestPeerTLSJudgesWhoResponds(t *testing.T) {
 
 // During a change to TLS, a node speaks with those that have it and with those that
 // do not.
-func TestPeerTLSOptional(t *testing.T) {
+func TestPeerTLSOptionalModeAlsoSpeaksPlaintext(t *testing.T) {
 	t.Parallel()
 	a := newTestAuthority(t)
 	nodes := newTestNodesWith(t, 3, func(n *testNode) {
@@ -246,7 +246,7 @@ func TestPeerTLSOptional(t *testing.T) {
 }
 
 // n1 checks a certificate while it holds a handshake slot, and blocks there until the test lets it go on.
-func TestHandshakesAreQueued(t *testing.T) {
+func TestTLSHandshakesQueueAboveTheConcurrencyLimit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		a, goOn := newTestAuthority(t), make(chan struct{})

@@ -7,10 +7,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestWhatGoesAhead checks that entries are sent early only by this term's leader,
+// TestEntriesAreSentEarlyOnlyToCaughtUpFollowers checks that entries are sent early only by this term's leader,
 // only to a follower that has all earlier ones, and one message at a time. The
 // early reply answers raft's own call only if that has the same entries.
-func TestWhatGoesAhead(t *testing.T) {
+func TestEntriesAreSentEarlyOnlyToCaughtUpFollowers(t *testing.T) {
 	t.Parallel()
 	entries := func(term uint64, indexes ...uint64) (logs []*raft.Log) {
 		for _, i := range indexes {
@@ -79,9 +79,9 @@ func TestWhatGoesAhead(t *testing.T) {
 	}
 }
 
-// TestAnOldResponseIsNoSignOfLife checks that an old early reply is not used: raft
+// TestStaleResponseToAnEarlyAppendIsNotReused checks that an old early reply is not used: raft
 // takes a reply as a sign that the follower is alive now.
-func TestAnOldResponseIsNoSignOfLife(t *testing.T) {
+func TestStaleResponseToAnEarlyAppendIsNotReused(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		ok   bool
@@ -97,7 +97,7 @@ func TestAnOldResponseIsNoSignOfLife(t *testing.T) {
 	}
 }
 
-func TestCommitNewsSaysNoMoreThanIsKnown(t *testing.T) {
+func TestCommitNotificationCoversOnlyAcknowledgedEntries(t *testing.T) {
 	t.Parallel()
 	acknowledged := func(c *CommitNotifier, term, prev, commit uint64, entries ...uint64) {
 		args := &raft.AppendEntriesRequest{Term: term, PrevLogEntry: prev, PrevLogTerm: 1, LeaderCommitIndex: commit}

@@ -38,7 +38,7 @@ func raftConfigurationOf(nodes []*testNode) (c raft.Configuration) {
 
 // Three nodes elect a leader over the one port, with pre-vote. They replicate,
 // report the advertised address, and close in the order that raft needs.
-func TestRaftOverThePort(t *testing.T) {
+func TestRaftElectsAndReplicatesOverThePeerPort(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 3)
 	var rafts []*raft.Raft
@@ -113,7 +113,7 @@ func TestRaftOverThePort(t *testing.T) {
 }
 
 // raft#612: with a pipeline, a follower whose disk stalled once is left behind.
-func TestNoPipeline(t *testing.T) {
+func TestRaftTransportRefusesPipelining(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
 	_, err := nodes[0].net.RaftTransport().AppendEntriesPipeline("n2", raft.ServerAddress(nodes[1].addr()))
@@ -150,7 +150,7 @@ func acceptAllRaftRPCs(tr raft.Transport, stop <-chan struct{}) {
 // hashicorp/raft#695: a leader that learns of a higher term on the heartbeat fast
 // path stores the next entry under that term, which it never led. Through our
 // transport it never does. With the library's own transport this test fails.
-func TestB01_NoEntryUnderAForeignTerm(t *testing.T) {
+func TestB01_DeposedLeaderStoresNoEntryUnderTheNewTerm(t *testing.T) {
 	t.Parallel()
 	for round := range 10 {
 		if term := termWronglyStoredByDeposedLeader(t); term != 0 {
@@ -213,10 +213,10 @@ func termWronglyStoredByDeposedLeader(t *testing.T) uint64 {
 // A call reaches a node that has restarted since the last call, although all
 // connections that raft has kept are broken. Without the second try, an election
 // after a rolling restart took one more timeout, about once in fifty (seen in
-// TestHandOverGap), and raft counted failures of a follower that was running. A
+// TestAGracefulHandoverIsQuickAndFailsNoCall), and raft counted failures of a follower that was running. A
 // reset in the middle of a reply is wrapped by the codec, and errors.Is does not
 // find it (seen here, once in 300 under load).
-func TestACallPastStaleConnections(t *testing.T) {
+func TestRaftCallRetriesWhenPooledConnectionsAreStale(t *testing.T) {
 	t.Parallel()
 	ends := map[string]func(net.Conn) net.Conn{
 		"closed": func(c net.Conn) net.Conn { return c },

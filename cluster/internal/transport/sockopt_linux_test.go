@@ -7,7 +7,7 @@ import (
 )
 
 // Loopback has an MTU of 65,536, so both ends would send larger segments.
-func TestSegmentsBetweenNodesAreSmall(t *testing.T) {
+func TestPeerConnectionsLimitTheTCPSegmentSize(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -147,7 +147,7 @@ func (s *dnsService) waitUntilServedBy(by string) {
 	}
 }
 
-func TestName_MovesUnderTraffic(t *testing.T) {
+func TestDNS_TrafficFollowsAChangedAddress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -157,7 +157,7 @@ func TestName_MovesUnderTraffic(t *testing.T) {
 	s.waitUntilServedBy(greenIP)
 }
 
-func TestName_AddressesAlternate(t *testing.T) {
+func TestDNS_RequestsAlternateBetweenAddresses(t *testing.T) {
 	s := startDNSService(t, "", greenIP, unreachableIP, blueIP, blueIP)
 	s.waitUntilServedBy(blueIP + " " + greenIP)
 	if !s.fleet.UpByURL()[s.url.String()] {
@@ -165,21 +165,21 @@ func TestName_AddressesAlternate(t *testing.T) {
 	}
 }
 
-func TestName_EachAddressHasItsReadiness(t *testing.T) {
+func TestDNS_EachAddressHasItsReadiness(t *testing.T) {
 	s := startDNSService(t, "/ready", blueIP, greenIP)
 	s.waitUntilServedBy(blueIP + " " + greenIP)
 	s.unreadyIP.Store(blueIP)
 	s.waitUntilServedBy(greenIP)
 }
 
-func TestName_FailedConnectAsksForALookup(t *testing.T) {
+func TestDNS_FailedConnectTriggersALookup(t *testing.T) {
 	s := startDNSService(t, "", unreachableIP)
 	s.waitForLookup()
 	s.setDNSResult(nil, greenIP)
 	s.assertServedBy(greenIP)
 }
 
-func TestName_FailedLookups(t *testing.T) {
+func TestDNS_FailedLookupKeepsAddressesUnlessNotFound(t *testing.T) {
 	s := startDNSService(t, "", blueIP)
 	s.assertServedBy(blueIP)
 	s.setDNSResult(errors.New("the resolver is down"))
@@ -198,7 +198,7 @@ func TestName_FailedLookups(t *testing.T) {
 }
 
 // No request pays for finding out whether a failed instance is back.
-func TestInstance_ComesLastUntilACheckReachesIt(t *testing.T) {
+func TestFailedInstanceIsTriedLastUntilACheckReachesIt(t *testing.T) {
 	s := startDNSService(t, "", blueIP, greenIP, unreachableIP)
 	s.waitForLookup()
 	all := s.pool.targets[0].currentInstances()

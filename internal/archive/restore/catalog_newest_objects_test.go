@@ -82,7 +82,7 @@ func scanAndInspect(tb testing.TB, scan func(context.Context, target.Target) ([]
 	return must(Inspect(tb.Context(), must(scan(tb.Context(), from))))[0]
 }
 
-func TestTheNewestPartTellsHowFarAnArchiveReaches(t *testing.T) {
+func TestScanNewestFindsTheSameRangeAsAFullScan(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(12) {
 		rnd := rand.New(rand.NewPCG(seed, 77))
@@ -120,7 +120,7 @@ func TestASmallArchiveIsListedWhole(t *testing.T) {
 	}
 }
 
-func TestTheListingDoesNotGrowWithTheArchive(t *testing.T) {
+func TestScanNewestListsFewPagesOfALargeArchive(t *testing.T) {
 	t.Parallel()
 	from := newPagedArchive(1, 48*3600, func() uint64 { return 20 })
 	o := scanAndInspect(t, ScanNewest, from)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestInspect(t *testing.T) {
+func TestInspectReportsRangeGapsAndInactiveInstances(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 40)
 	h.archiveBaseAndSegments("n1-old", 5, 10, 20)

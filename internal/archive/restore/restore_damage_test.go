@@ -71,7 +71,7 @@ func (h *archivedHistory) damageOrRemoveObject(rnd *rand.Rand, name string, how 
 
 // With any one object missing or damaged, a restore is right, or refuses and names what it lacks,
 // or ends where the rest of the archive ends. With a second node's copies it is always right.
-func TestAnyOneObjectMayBeLost(t *testing.T) {
+func TestRestoreIsNeverWrongWithOneObjectLostOrDamaged(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

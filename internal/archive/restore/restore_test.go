@@ -50,7 +50,7 @@ func (h *archivedHistory) assertRestoreRefused(until Until, reach uint64, says .
 	}
 }
 
-func TestUntil(t *testing.T) {
+func TestRestoreStopsAtTheGivenIndexOrTime(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 40)
 	h.archiveBaseAndSegments("n1", 5, 10, 14, 25, 40)
@@ -73,7 +73,7 @@ func TestUntil(t *testing.T) {
 	h.assertRestoreRefused(Until{Time: h.steps[5].Time - 1}, 0, "the archive begins at index 5")
 }
 
-func TestAGapIsNeverPassed(t *testing.T) {
+func TestRestoreRefusesToSkipMissingEntries(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 40)
 	segments := h.archiveBaseAndSegments("n1", 5, 10, 14, 25, 40)
@@ -90,7 +90,7 @@ func TestAGapIsNeverPassed(t *testing.T) {
 	h.assertRestoreRefused(Until{Index: 29}, 18)
 }
 
-func TestASegmentThatTheListingMissedIsNoGap(t *testing.T) {
+func TestRestoreFindsASegmentThatTheFirstListingMissed(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 20)
 	late := h.archiveBaseAndSegments("n1", 5, 10, 15, 20)[1]
@@ -104,7 +104,7 @@ func TestASegmentThatTheListingMissedIsNoGap(t *testing.T) {
 	h.assertRestoresTo(Until{}, 20)
 }
 
-func TestOtherCopiesStandInForDamage(t *testing.T) {
+func TestRestoreUsesOtherNodesCopiesOfDamagedObjects(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 40)
 	first, second := h.archiveBaseAndSegments("n1", 5, 10, 20, 30, 40), h.archiveBaseAndSegments("n2", 5, 12, 22, 32, 40)
@@ -123,7 +123,7 @@ func TestOtherCopiesStandInForDamage(t *testing.T) {
 }
 
 // A node whose disk has lost a record archives files with right checksums.
-func TestTheRecordsOfABaseAreChecked(t *testing.T) {
+func TestRestoreRejectsABaseWithWrongRecords(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 40)
 	lacking := slices.DeleteFunc(slices.Clone(h.steps[20].state), func(c fsm.Change) bool { return string(c.Key) == "rdefault\x00order-0002" })
@@ -140,7 +140,7 @@ func TestTheRecordsOfABaseAreChecked(t *testing.T) {
 	}
 }
 
-func TestTheHashAfterEachSegmentIsChecked(t *testing.T) {
+func TestRestoreChecksTheStateHashAfterEachSegment(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 40)
 	s := h.archiveBaseAndSegments("n1", 5, 10, 14, 20, 40)[2] // the one before has no hash
@@ -154,7 +154,7 @@ func TestTheHashAfterEachSegmentIsChecked(t *testing.T) {
 	}
 }
 
-func TestALaterVersionIsNoDamage(t *testing.T) {
+func TestRestoreRefusesASegmentOfANewerVersion(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 20)
 	s := h.archiveBaseAndSegments("n1", 5, 10, 20)[1]
@@ -165,7 +165,7 @@ func TestALaterVersionIsNoDamage(t *testing.T) {
 	h.assertRestoreRefused(Until{}, 0, "a later version of onced")
 }
 
-func TestAnObjectThatCannotBeRead(t *testing.T) {
+func TestRestoreRetriesAnUnreadableObjectThenRefuses(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 60)
 	unreadable := h.archiveBaseAndSegments("n1", 5, 10, 20, 60)[1].Name().String()
@@ -191,7 +191,7 @@ func TestAnObjectThatCannotBeRead(t *testing.T) {
 	}
 }
 
-func TestColdStorageIsNamed(t *testing.T) {
+func TestObjectsInColdStorageAreReportedAsSuch(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 20)
 	segment := h.archiveBaseAndSegments("n1", 5, 10, 15, 20)[1].Name().String()
@@ -207,7 +207,7 @@ func TestColdStorageIsNamed(t *testing.T) {
 	}
 }
 
-func TestAnInterruptionIsNoDamage(t *testing.T) {
+func TestCancelledRestoreReturnsTheContextError(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 20)
 	h.archiveBaseAndSegments("n1", 5, 10, 20)
@@ -227,7 +227,7 @@ func TestAnInterruptionIsNoDamage(t *testing.T) {
 	}
 }
 
-func TestProgress(t *testing.T) {
+func TestRestoreProgressRisesToItsTotal(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 40)
 	h.archiveBaseAndSegments("n1", 5, 10, 20, 40)
@@ -249,7 +249,7 @@ func TestProgress(t *testing.T) {
 }
 
 // It counts the allocations of the whole process, so it is not parallel.
-func TestMemoryDoesNotGrowWithABase(t *testing.T) {
+func TestRestoreStreamsLargeFilesInBoundedMemory(t *testing.T) {
 	const size = 32 << 20
 	h := newArchivedHistory(t, 5)
 	h.addFileToBase(h.archiveBase("n1", 5), "large.sst", make([]byte, size))
@@ -264,7 +264,7 @@ func TestMemoryDoesNotGrowWithABase(t *testing.T) {
 }
 
 // S3 lists 1,000 objects on a page.
-func TestAnArchiveOfSeveralPagesOnS3(t *testing.T) {
+func TestRestoreFromS3FollowsPagedListings(t *testing.T) {
 	targettest.SkipUnlessS3IsEnabled(t)
 	t.Run("SeaweedFS", func(t *testing.T) { checkRestoreWithPagedListing(t, targettest.StartS3(t), targettest.ReaderKeyID) })
 	t.Run("rclone", func(t *testing.T) { checkRestoreWithPagedListing(t, targettest.StartRclone(t), targettest.AccessKeyID) })

@@ -88,7 +88,7 @@ func TestARestoreOutlastsTenMinutesWithoutItsBucket(t *testing.T) {
 	}
 }
 
-func TestAPatientRestoreDoesNotWaitForWhatOtherNodesHave(t *testing.T) {
+func TestRestoreUsesOtherNodesCopiesInsteadOfWaiting(t *testing.T) {
 	t.Parallel()
 	for _, failing := range []string{"/n1/", "/n1/bases/", "/n1/files/", "/n1/segments/"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -109,7 +109,7 @@ func TestAPatientRestoreDoesNotWaitForWhatOtherNodesHave(t *testing.T) {
 	}
 }
 
-func TestPatienceEnds(t *testing.T) {
+func TestRestoreStopsRetryingOnPermanentErrorsOrDeadline(t *testing.T) {
 	t.Parallel()
 	for want, harm := range map[string]func(*archivedHistory){
 		"permission denied":      func(h *archivedHistory) { h.SetHook(targettest.Fail(fs.ErrPermission)) },

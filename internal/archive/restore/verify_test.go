@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/internal/archive/target/targettest"
 )
 
-func TestVerifyWhileANodeRemoves(t *testing.T) {
+func TestVerifyIgnoresObjectsThatRetentionRemoves(t *testing.T) {
 	t.Parallel()
 	h := newArchivedHistory(t, 40)
 	old := h.archiveBaseAndSegments("n1", 5, 20, 40)[0]

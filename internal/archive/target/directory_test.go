@@ -61,7 +61,7 @@ func TestDirectoryThatWasRemovedIsMadeAgain(t *testing.T) {
 	assertListedNames(t, to, "", "a/2")
 }
 
-func TestDirectoryThatIsAFile(t *testing.T) {
+func TestDirectoryThatIsAFileFailsEveryCall(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	must(t, os.WriteFile(file, nil, 0o600))
 	for call, err := range tryEveryOperation(t.Context(), openTarget(t, file)) {
@@ -72,7 +72,7 @@ func TestDirectoryThatIsAFile(t *testing.T) {
 }
 
 // Opening a named pipe blocks as a call to a mount that hangs does.
-func TestDirectoryThatHangs(t *testing.T) {
+func TestDirectoryThatHangsTimesOut(t *testing.T) {
 	root := t.TempDir()
 	pipe := filepath.Join(root, "a")
 	must(t, syscall.Mkfifo(pipe, 0o600))

@@ -10,7 +10,7 @@ import (
 )
 
 // rclone sorts a listing by time.
-func TestAListingThatIsNotSortedBeginsAgain(t *testing.T) {
+func TestUnsortedListingRestartsAfterAFailedPage(t *testing.T) {
 	var failed atomic.Bool
 	server := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
 		page := "<IsTruncated>true</IsTruncated><NextContinuationToken>more</NextContinuationToken>" +

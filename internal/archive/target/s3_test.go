@@ -36,7 +36,7 @@ func runTargetContractOnBucket(t *testing.T, server *targettest.S3) {
 	})
 }
 
-func TestRclone(t *testing.T) {
+func TestRcloneMeetsTheTargetContract(t *testing.T) {
 	targettest.SkipUnlessS3IsEnabled(t)
 	server := targettest.StartRclone(t)
 	runTargetContractOnBucket(t, server)
@@ -51,7 +51,7 @@ func TestRclone(t *testing.T) {
 	}
 }
 
-func TestS3(t *testing.T) {
+func TestS3MeetsTheTargetContract(t *testing.T) {
 	targettest.SkipUnlessS3IsEnabled(t)
 	server := targettest.StartS3(t)
 	runTargetContractOnBucket(t, server)
@@ -340,7 +340,7 @@ func assertErrorNamesCause(t *testing.T, call string, err error, want string) {
 	}
 }
 
-func TestAnObjectInColdStorageIsMissing(t *testing.T) {
+func TestObjectInColdStorageCountsAsMissing(t *testing.T) {
 	server := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
 		if !r.URL.Query().Has("list-type") {
 			writeS3Error(w, http.StatusForbidden, "InvalidObjectState")
@@ -365,7 +365,7 @@ func TestAnObjectInColdStorageIsMissing(t *testing.T) {
 	}
 }
 
-func TestThrottlingIsNoRefusal(t *testing.T) {
+func TestThrottlingAndServerErrorsAreRetryable(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

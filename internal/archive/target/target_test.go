@@ -22,11 +22,11 @@ import (
 	"github.com/onced/onced/internal/archive/target/targettest"
 )
 
-func TestDirectory(t *testing.T) {
+func TestDirectoryMeetsTheTargetContract(t *testing.T) {
 	runTargetContract(t, func(t *testing.T) target.Target { return openTarget(t, filepath.Join(t.TempDir(), "not", "there")) })
 }
 
-func TestMemory(t *testing.T) {
+func TestMemoryMeetsTheTargetContract(t *testing.T) {
 	runTargetContract(t, func(*testing.T) target.Target { return new(targettest.Memory) })
 }
 

@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func TestValidURLs(t *testing.T) {
+func TestOpenAcceptsAndNormalizesValidURLs(t *testing.T) {
 	for url, want := range map[string]string{
 		"/mnt/archive/":        "/mnt/archive",
 		"/mnt/a:b@c":           "/mnt/a:b@c",
@@ -78,7 +78,7 @@ func TestWrongURLsNameTheCauseAndNoSecret(t *testing.T) {
 	}
 }
 
-func TestACarriageReturnInAVariableIsNamed(t *testing.T) {
+func TestOpenReportsACarriageReturnInAnEnvVariable(t *testing.T) {
 	for name, value := range map[string]string{"AWS_REGION": "eu-west-1", "AWS_ENDPOINT_URL": "http://127.0.0.1:1"} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv(name, value+"\r")

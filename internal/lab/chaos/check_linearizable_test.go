@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// TestACheckEnds: a check whose time is over says so, and how to continue. A check
+// TestCheckIsUndecidedAfterTimeoutOrCancel: a check whose time is over says so, and how to continue. A check
 // whose context ends returns.
-func TestACheckEnds(t *testing.T) {
+func TestCheckIsUndecidedAfterTimeoutOrCancel(t *testing.T) {
 	t.Parallel()
 	ops := newFSMDriver(t).contendedHistory(rand.New(rand.NewPCG(1, 13)), "rerun", 150)
 	f := Check(t.Context(), ops, nil, CheckLimits{Within: time.Nanosecond})

@@ -56,9 +56,9 @@ func findNthOp(t *testing.T, ops []*Op, i int, f func(*Op) bool) *Op {
 
 func isReplayed(o *Op) bool { return o.Fate == FateKnown && o.Answer.Says == "replayed" }
 
-// TestTheCheckerBarks checks that a correct history passes, and that each way to
+// TestCheckFindsEachKindOfViolation checks that a correct history passes, and that each way to
 // spoil it is found and counted in the right place.
-func TestTheCheckerBarks(t *testing.T) {
+func TestCheckFindsEachKindOfViolation(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		spoil func(t *testing.T, ops []*Op, fills []Fill) ([]*Op, []Fill)
@@ -241,10 +241,10 @@ func TestTheCheckerBarks(t *testing.T) {
 	}
 }
 
-// TestTheCheckerBarksAtAnyChange changes one word of one answer in a mixed history.
+// TestCheckFindsRandomlyChangedResponses changes one word of one answer in a mixed history.
 // The checks must nearly always find it. The exceptions are changes that no client
 // could notice.
-func TestTheCheckerBarksAtAnyChange(t *testing.T) {
+func TestCheckFindsRandomlyChangedResponses(t *testing.T) {
 	t.Parallel()
 	caught, tried := 0, 0
 	for seed := range uint64(40) {
@@ -286,10 +286,10 @@ func TestTheCheckerBarksAtAnyChange(t *testing.T) {
 	}
 }
 
-// TestEarlyLeasesAreFound: a lease that ends early by the holder's own clock is
+// TestCheckFindsLeasesThatEndEarly: a lease that ends early by the holder's own clock is
 // found, even if all answers agree with log time. A lease that ends in time is not
 // reported, and neither is one whose holder has said doubt.
-func TestEarlyLeasesAreFound(t *testing.T) {
+func TestCheckFindsLeasesThatEndEarly(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, ns string
@@ -337,9 +337,9 @@ func TestEarlyLeasesAreFound(t *testing.T) {
 	}
 }
 
-// TestSpentAttemptsAreFound: if an attempt has lost the key and is granted it
+// TestCheckFindsGrantToSpentAttempt: if an attempt has lost the key and is granted it
 // again, that is a double grant.
-func TestSpentAttemptsAreFound(t *testing.T) {
+func TestCheckFindsGrantToSpentAttempt(t *testing.T) {
 	t.Parallel()
 	grant := func(id int, attemptID string, attempt uint32) *Op {
 		return &Op{
@@ -367,9 +367,9 @@ func TestSpentAttemptsAreFound(t *testing.T) {
 	}
 }
 
-// TestKeptHistories has histories that the contract allows, but that the checks
+// TestCheckAcceptsStoredValidHistories has histories that the contract allows, but that the checks
 // once could not explain. They must stay explained.
-func TestKeptHistories(t *testing.T) {
+func TestCheckAcceptsStoredValidHistories(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*.jsonl")
 	if err != nil || len(files) < 3 {
@@ -387,9 +387,9 @@ func TestKeptHistories(t *testing.T) {
 	}
 }
 
-// TestKeptViolations has histories that were caused by bugs of the product, with
+// TestCheckRejectsStoredViolations has histories that were caused by bugs of the product, with
 // the findings of the checks. They must never be explained.
-func TestKeptViolations(t *testing.T) {
+func TestCheckRejectsStoredViolations(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/violations/*.jsonl")
 	if err != nil || len(files) == 0 {

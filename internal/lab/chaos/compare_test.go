@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestTheFiguresOfTheComparison(t *testing.T) {
+func TestComparisonMeasuresTimeUntilWritesRecover(t *testing.T) {
 	t.Parallel()
 	const never = time.Hour
 	// recovering has four writes a second, in the order of their ends. Until at, each ends

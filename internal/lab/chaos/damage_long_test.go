@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestDamagedStarts makes a few of the damaged starts of which scripts/chaos.sh ci
+// TestNodeOnDamagedDataRefusesOrRespondsAsBefore makes a few of the damaged starts of which scripts/chaos.sh ci
 // makes a thousand.
-func TestDamagedStarts(t *testing.T) {
+func TestNodeOnDamagedDataRefusesOrRespondsAsBefore(t *testing.T) {
 	t.Parallel()
 	binary := buildOnced(t)
 	r, err := DamageRun(t.Context(), DamageConfig{Binary: binary, Times: 24, Seed: 3, Dir: t.TempDir(), Progress: t.Logf})

@@ -2,10 +2,10 @@ package chaos
 
 import "testing"
 
-// TestADamageReportBarks: a run fails because of one wrong answer, of a node that
+// TestDamageReportFailsOnWrongOrMissingResults: a run fails because of one wrong answer, of a node that
 // neither serves nor ends, or if no node refused, because then the damage had no
 // effect.
-func TestADamageReportBarks(t *testing.T) {
+func TestDamageReportFailsOnWrongOrMissingResults(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		r    DamageReport

@@ -40,7 +40,7 @@ func newTestDisk(t *testing.T) *loopDisk {
 	return d
 }
 
-func TestAPowerCutTakesWhatWasNotSynced(t *testing.T) {
+func TestPowerCutLosesOnlyUnsyncedData(t *testing.T) {
 	t.Parallel()
 	d := newTestDisk(t)
 	if err := d.writeCanary("bird"); err != nil {
@@ -100,7 +100,7 @@ func TestALyingSyncLosesData(t *testing.T) {
 	}
 }
 
-func TestTamperedSyncs(t *testing.T) {
+func TestStraceMakesSyncsFailOrSlow(t *testing.T) {
 	t.Parallel()
 	d := newTestDisk(t)
 	needRoot(t, "strace", "dd")
@@ -118,7 +118,7 @@ func TestTamperedSyncs(t *testing.T) {
 	}
 }
 
-func TestAFullDiskTakesNothing(t *testing.T) {
+func TestFullDiskRefusesWrites(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -137,7 +137,7 @@ func TestAFullDiskTakesNothing(t *testing.T) {
 	nodetest.Eventually(t, "the disk takes writes with space on it", d.writable)
 }
 
-func TestAFrozenDiskWaits(t *testing.T) {
+func TestFrozenDiskBlocksWritesUntilThawed(t *testing.T) {
 	t.Parallel()
 	d := newTestDisk(t)
 	if err := d.freeze(); err != nil {
@@ -158,7 +158,7 @@ func TestAFrozenDiskWaits(t *testing.T) {
 	}
 }
 
-func TestAReadOnlyDiskTakesNothing(t *testing.T) {
+func TestReadOnlyDiskRefusesWritesUntilRepaired(t *testing.T) {
 	t.Parallel()
 	d := newTestDisk(t)
 	if err := d.makeReadOnly(); err != nil {

@@ -23,9 +23,9 @@ func (n *Node) logSize() (bytes int64) {
 	return bytes
 }
 
-// TestB24_LyingSyncOfAMinority: one node's disk confirms syncs that it has not
+// TestB24_SkippedSyncsOnOneNodeLoseNoOutcome: one node's disk confirms syncs that it has not
 // made, and then loses power. Everything acknowledged is still there.
-func TestB24_LyingSyncOfAMinority(t *testing.T) {
+func TestB24_SkippedSyncsOnOneNodeLoseNoOutcome(t *testing.T) {
 	t.Parallel()
 	needRoot(t, "mkfs.ext4", "losetup", "xfs_io", "strace")
 	tc := startTestCluster(t, 3, []string{})
@@ -51,9 +51,9 @@ func TestB24_LyingSyncOfAMinority(t *testing.T) {
 	tc.assertNoOutcomeLost()
 }
 
-// TestB31_NoRoomToGrow: a log that cannot grow waits, and continues when there is free space.
+// TestB31_NodeWaitsThenExitsIfLogCannotGrow: a log that cannot grow waits, and continues when there is free space.
 // If there is none for a long time, the node ends with an explanation. Nothing is lost.
-func TestB31_NoRoomToGrow(t *testing.T) {
+func TestB31_NodeWaitsThenExitsIfLogCannotGrow(t *testing.T) {
 	t.Parallel()
 	needRoot(t, "prlimit")
 	tc := startTestCluster(t, 1, nil)
@@ -100,9 +100,9 @@ func TestB31_NoRoomToGrow(t *testing.T) {
 	tc.assertNoOutcomeLost()
 }
 
-// TestB23_B32_PowerCutAsTheFileGrows: a single node loses power just after its log
+// TestB23_B32_PowerCutAsLogGrowsLosesNoOutcome: a single node loses power just after its log
 // has grown, on plain ext4 and on ext4 with fast commits.
-func TestB23_B32_PowerCutAsTheFileGrows(t *testing.T) {
+func TestB23_B32_PowerCutAsLogGrowsLosesNoOutcome(t *testing.T) {
 	for name, mkfs := range map[string][]string{"plain": {}, "fast_commit": {"-O", "fast_commit"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

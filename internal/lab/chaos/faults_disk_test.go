@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestDamage(t *testing.T) {
+func TestBitFlipsAndTruncationChangeTheFile(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -33,9 +33,9 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// TestFlipsHitWhatIsWritten: most of a log is free space for later entries, and a flipped
+// TestFlipBitsChangesOnlyWrittenPartOfLog: most of a log is free space for later entries, and a flipped
 // bit there is not damage.
-func TestFlipsHitWhatIsWritten(t *testing.T) {
+func TestFlipBitsChangesOnlyWrittenPartOfLog(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "log", "000002.log")
 	if err := os.Mkdir(filepath.Dir(path), 0o700); err != nil {
@@ -62,7 +62,7 @@ func TestFlipsHitWhatIsWritten(t *testing.T) {
 }
 
 // A node may be killed while it writes a snapshot.
-func TestAnUnfinishedSnapshotIsNotDamaged(t *testing.T) {
+func TestDamageSkipsUnfinishedSnapshots(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	const finished, unfinished = "snapshots/2-60-1798300000000/", "snapshots/2-90-1798300020000.tmp/"

@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-func TestNoDescriptorsLeft(t *testing.T) {
+func TestDescriptorLimitMakesOpenFail(t *testing.T) {
 	t.Parallel()
 	needRoot(t, "prlimit")
 	// Only the redirection counts. If sleep cannot start because there are no
@@ -51,14 +51,14 @@ func newTestCgroup(t *testing.T, controller string, p *localcluster.Process, set
 	return g, n
 }
 
-func TestLittleCPU(t *testing.T) {
+func TestCPULimitThrottlesProcess(t *testing.T) {
 	t.Parallel()
 	p := startTestProcess(t, "sh", "-c", "while :; do :; done")
 	g, _ := newTestCgroup(t, "cpu", p, map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "5000"})
 	waitUntil(t, "the process is throttled", func() bool { return g.readCounter("cpu.stat", "nr_throttled") > 2 })
 }
 
-func TestLittleMemory(t *testing.T) {
+func TestProcessHitsCgroupMemoryLimit(t *testing.T) {
 	t.Parallel()
 	// No children: they could outlive it, and keep the group from being removed.
 	begin := filepath.Join(t.TempDir(), "begin")
@@ -72,7 +72,7 @@ func TestLittleMemory(t *testing.T) {
 
 // The kernel may kill a node for its memory just when the limit is lifted. That is
 // an effect of the fault, and not the node's own fault. Any other end is.
-func TestAKillByTheLimitIsNoEndOfItsOwn(t *testing.T) {
+func TestOOMKillIsAttributedToTheMemoryFault(t *testing.T) {
 	t.Parallel()
 	for _, starved := range []bool{true, false} {
 		begin := filepath.Join(t.TempDir(), "begin")

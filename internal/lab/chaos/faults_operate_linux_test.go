@@ -9,12 +9,12 @@ import (
 	"testing"
 )
 
-// TestOperateFaults: each fault does what it says, under load, and nothing is lost.
-func TestOperateFaults(t *testing.T) {
+// TestOperatorFaultsTakeEffectAndLoseNothing: each fault does what it says, under load, and nothing is lost.
+func TestOperatorFaultsTakeEffectAndLoseNothing(t *testing.T) {
 	injectEachUnderLoad(t, operatorFaults)
 }
 
-func TestCommandFaults(t *testing.T) {
+func TestCommandFaultsTakeEffectAndLoseNothing(t *testing.T) {
 	faults, err := ParseFaults("commands")
 	if err != nil || len(faults) != 3 {
 		t.Fatalf("ParseFaults of the set commands = %v, error %v; want 3 faults", faults, err)
@@ -22,7 +22,7 @@ func TestCommandFaults(t *testing.T) {
 	injectEachUnderLoad(t, faults)
 }
 
-func TestEncryptionFaults(t *testing.T) {
+func TestEncryptionFaultsTakeEffectAndLoseNothing(t *testing.T) {
 	injectEachUnderLoad(t, append(encryptionFaults, encryptionFaults...))
 }
 
@@ -61,9 +61,9 @@ func injectEachUnderLoad(t *testing.T, faults []*Fault) {
 	tc.assertNoOutcomeLost()
 }
 
-// TestMaintenance compares the answer to "may this node be stopped?" with the
+// TestMaintenanceCheckPredictsIfWritesGoOn compares the answer to "may this node be stopped?" with the
 // truth: it must be no exactly if writes stop when the node is killed.
-func TestMaintenance(t *testing.T) {
+func TestMaintenanceCheckPredictsIfWritesGoOn(t *testing.T) {
 	t.Parallel()
 	tc := startTestCluster(t, 3, nil)
 	rng := rand.New(rand.NewPCG(3, 3))

@@ -34,9 +34,9 @@ func validFingerprintHistory(t *testing.T) (ops []*Op) {
 	return ops
 }
 
-// TestThePrintsBark: a correct history of a fingerprint passes. A second claim
+// TestCheckFindsDoubleClaimsOfAFingerprint: a correct history of a fingerprint passes. A second claim
 // fails while the first is open, or was settled only just now.
-func TestThePrintsBark(t *testing.T) {
+func TestCheckFindsDoubleClaimsOfAFingerprint(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		spoil func(ops []*Op) []*Op

@@ -11,7 +11,7 @@ import (
 )
 
 // With copies anywhere in the log, the search of this key takes very long.
-func TestEarlyCopiesExplainRepeatedCalls(t *testing.T) {
+func TestLinearizerAllowsRetriedCallsTwiceInLog(t *testing.T) {
 	t.Parallel()
 	ops, err := ReadHistory("testdata/calls-repeated-on-a-key-that-runs-again.jsonl")
 	if err != nil {
@@ -25,10 +25,10 @@ func TestEarlyCopiesExplainRepeatedCalls(t *testing.T) {
 	}
 }
 
-// TestHardHistoriesAreDecided checks that hard histories get the right verdict
+// TestCheckDecidesContendedHistoriesInTime checks that hard histories get the right verdict
 // within a limited number of steps. A search that placed each call with an unknown
 // result by itself had no verdict after minutes.
-func TestHardHistoriesAreDecided(t *testing.T) {
+func TestCheckDecidesContendedHistoriesInTime(t *testing.T) {
 	t.Parallel()
 	seeds := nodetest.ShortOrLong[uint64](2, 8)
 	limit := CheckLimits{Within: 2 * time.Minute} // the check needs only a small part of it

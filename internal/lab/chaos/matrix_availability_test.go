@@ -22,7 +22,7 @@ func writerFromPattern(seconds string) *availabilityWriter {
 	return w
 }
 
-func TestTheJudgeOfAvailability(t *testing.T) {
+func TestAvailabilityCheckFindsFailedAndSlowWrites(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, seconds string

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestTheTableHasEveryCell(t *testing.T) {
+func TestMatrixReportListsEveryCell(t *testing.T) {
 	t.Parallel()
 	r := &MatrixReport{}
 	for i, c := range Cells() {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestSelectingCells(t *testing.T) {
+func TestMatrixCellsAreSelectedByPatternOrSample(t *testing.T) {
 	t.Parallel()
 	for pattern, want := range map[string]string{
 		"files":              "files/failing/leader files/failing/follower",

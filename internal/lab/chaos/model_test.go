@@ -7,9 +7,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// TestModelExplainsTheMachine checks that the model allows every answer of the
+// TestModelAcceptsEveryStateMachineResponse checks that the model allows every answer of the
 // product's state machine to the workload's calls, with and without lost answers.
-func TestModelExplainsTheMachine(t *testing.T) {
+func TestModelAcceptsEveryStateMachineResponse(t *testing.T) {
 	t.Parallel()
 	n := nodetest.ShortOrLong(4000, 8000)
 	says := map[string]int{}

@@ -11,10 +11,10 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// TestNamespaces: links that are cut, lossy or down carry nothing between nodes, in
+// TestNetnsNetworkCutsLinksAndDropsPackets: links that are cut, lossy or down carry nothing between nodes, in
 // one direction if only that is cut. Clients still reach the nodes that they
 // should.
-func TestNamespaces(t *testing.T) {
+func TestNetnsNetworkCutsLinksAndDropsPackets(t *testing.T) {
 	needRoot(t, "ip", "nft", "nsenter")
 	nn, err := newNetnsNetwork(2)
 	if err != nil {

@@ -121,9 +121,9 @@ func TestACutLinkCarriesNothing(t *testing.T) {
 	}
 }
 
-// TestACutLinkConnectsNobody: no connection can be opened over a link that is cut
+// TestCutLinkBlocksNewConnections: no connection can be opened over a link that is cut
 // in either direction.
-func TestACutLinkConnectsNobody(t *testing.T) {
+func TestCutLinkBlocksNewConnections(t *testing.T) {
 	t.Parallel()
 	for _, cut := range [][2]int{{0, 1}, {1, 0}} {
 		pair := newProxiedNodePair(t)

@@ -2,7 +2,7 @@ package chaos
 
 import "testing"
 
-func TestANodeThatHasEndedIsNamed(t *testing.T) {
+func TestCheckAllRunningNamesTheDeadNode(t *testing.T) {
 	t.Parallel()
 	nodes := &Nodes{All: []*Node{{ID: "n1", proc: startTestProcess(t, "sleep", "600")}, {ID: "n2", proc: startTestProcess(t, "sleep", "600")}}}
 	nodes.All[1].kill()

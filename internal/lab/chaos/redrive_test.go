@@ -7,7 +7,7 @@ import (
 )
 
 // Each case changes a correct history so that the cluster seems to have broken one rule.
-func TestTheCheckerKnowsTheRulesOfRedrive(t *testing.T) {
+func TestCheckFindsEachBrokenRedriveRule(t *testing.T) {
 	t.Parallel()
 	type calls struct{ first, second, extend, fail, other, freed, anew, kept, dropped, last *Op }
 	for name, spoil := range map[string]func(c calls){

@@ -6,9 +6,9 @@ import (
 	"github.com/onced/onced/internal/lab/docblock"
 )
 
-// TestReliabilityIsWrittenByTheCommand checks that nobody has changed the results
+// TestResultTablesInDocsAreNotEditedByHand checks that nobody has changed the results
 // by hand.
-func TestReliabilityIsWrittenByTheCommand(t *testing.T) {
+func TestResultTablesInDocsAreNotEditedByHand(t *testing.T) {
 	t.Parallel()
 	for _, page := range []string{"docs/chaos.md", "cmd/onced-chaos/README.md", "test/system/path/README.md"} {
 		if names, err := docblock.Chaos.Check("../../../" + page); err != nil || len(names) == 0 {

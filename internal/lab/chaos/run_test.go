@@ -24,8 +24,8 @@ func buildOnced(t *testing.T) string {
 	return filepath.Join(nodetest.Build(t, "chaos", "-tags=chaos", "./cmd/onced", "./cmd/onced-chaos"), "onced")
 }
 
-// TestRun makes a short run on real nodes and checks that its report is consistent.
-func TestRun(t *testing.T) {
+// TestRunPassesAndItsHistoryCanBeRechecked makes a short run on real nodes and checks that its report is consistent.
+func TestRunPassesAndItsHistoryCanBeRechecked(t *testing.T) {
 	dir := t.TempDir()
 	binary := buildOnced(t)
 	faults, err := ParseFaults("kill,pause,isolate,reset,restart")

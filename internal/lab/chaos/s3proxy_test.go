@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestSpoiltRequestsToS3(t *testing.T) {
+func TestS3ProxyFailsHangsOrCutsRequests(t *testing.T) {
 	t.Parallel()
 	failure := respondS3Error(http.StatusInternalServerError, "InternalError")
 	for name, c := range map[string]struct {

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestSurge kills a node under a small load from clients, a gateway and plain callers.
-func TestSurge(t *testing.T) {
+// TestRunWithSurgeSurvivesNodeKill kills a node under a small load from clients, a gateway and plain callers.
+func TestRunWithSurgeSurvivesNodeKill(t *testing.T) {
 	binary := buildOnced(t)
 	faults, err := ParseFaults("kill")
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/internal/lab/svg"
 )
 
-func TestPicturePutsFaultsAndLeadersIntoTheirRows(t *testing.T) {
+func TestTimelineSVGPutsFaultsAndLeadersInNodeRows(t *testing.T) {
 	t.Parallel()
 	faults := []*InjectedFault{
 		{Name: "kill", Target: "n2", active: periodInMs(1000, 2000)},

@@ -35,7 +35,7 @@ func TestLeaderIsKnownOnlyFromTimelyWrites(t *testing.T) {
 	}
 }
 
-func TestALostMajorityExcusesOnlyItsOwnPause(t *testing.T) {
+func TestWritePausesAreSplitByWhetherMajorityWasUp(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		takesMajority bool // from second 3 to 5, and the nodes are ready at 6

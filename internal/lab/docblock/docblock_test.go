@@ -41,7 +41,7 @@ func TestWriteChangesOneBlock(t *testing.T) {
 	}
 }
 
-func TestWriteRow(t *testing.T) {
+func TestWriteRowReplacesOrAppendsByFirstCell(t *testing.T) {
 	file := writeTempPage(t, pageWithBlockBody(""))
 	for _, row := range []string{"| network | 1 |\n", "| net | 2 |\n", "| network | 3 |\n"} {
 		if err := Bench.WriteRow(file, "a", "head\n", row); err != nil {
@@ -51,7 +51,7 @@ func TestWriteRow(t *testing.T) {
 	assertFileContent(t, file, pageWithBlockBody("head\n| network | 3 |\n| net | 2 |\n"))
 }
 
-func TestSpoiledPagesAreLeftAlone(t *testing.T) {
+func TestWriteRowRefusesDamagedPages(t *testing.T) {
 	good := pageWithBlockBody("| x | 1 |\n")
 	for complaint, page := range map[string]string{
 		"changed by hand": strings.Replace(good, "| 1 |", "| 2 |", 1),
@@ -67,7 +67,7 @@ func TestSpoiledPagesAreLeftAlone(t *testing.T) {
 	}
 }
 
-func TestAnotherHeadRemovesTheRowsUnderTheOldOne(t *testing.T) {
+func TestNewTableHeaderRemovesTheOldRows(t *testing.T) {
 	file := writeTempPage(t, pageWithBlockBody(""))
 	for _, step := range [][3]string{
 		{"commit 1\n", "| x | 1 |\n", "commit 1\n| x | 1 |\n"},

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestSections(t *testing.T) {
+func TestPageIsSplitIntoSectionsBlocksAndProse(t *testing.T) {
 	text := "# Page\n\n## One\nwords\n'''sh\n# a comment\nfirst\n'''\n'''text\nsaid\n'''\n### Below\n'''sh\nsecond\n'''\n## Two\n'''sh\nthird\n'''\n"
 	file := filepath.Join(t.TempDir(), "page.md")
 	if err := os.WriteFile(file, []byte(strings.ReplaceAll(text, "'''", fence)), 0o600); err != nil {

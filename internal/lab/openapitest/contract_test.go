@@ -42,7 +42,7 @@ paths:
 `
 
 // Each kind of fault is reported, and nothing else is.
-func TestTransport(t *testing.T) {
+func TestTransportReportsEachContractViolation(t *testing.T) {
 	t.Parallel()
 	contract, err := Load([]byte(sampleDocument))
 	if err != nil {
@@ -125,7 +125,7 @@ func TestTransport(t *testing.T) {
 }
 
 // A sample checks only the first exchanges of each kind.
-func TestSample(t *testing.T) {
+func TestSampleChecksOnlyTheFirstExchanges(t *testing.T) {
 	t.Parallel()
 	contract, err := Load([]byte(sampleDocument))
 	if err != nil {
@@ -148,7 +148,7 @@ func TestSample(t *testing.T) {
 	}
 }
 
-func TestLoadRefuses(t *testing.T) {
+func TestLoadRefusesMalformedYAML(t *testing.T) {
 	t.Parallel()
 	if _, err := Load([]byte("openapi: [")); err == nil {
 		t.Error("Load accepted malformed YAML")

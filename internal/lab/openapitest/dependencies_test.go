@@ -7,7 +7,7 @@ import (
 )
 
 // A requirement in go.mod raises that module's version for everyone who imports the client.
-func TestUsersKeepTheirKinOpenAPI(t *testing.T) {
+func TestGoModDoesNotRequireKinOpenAPI(t *testing.T) {
 	t.Parallel()
 	out, err := exec.Command("go", "mod", "edit", "-print").Output()
 	if err != nil || strings.Contains(string(out), "kin-openapi") {
@@ -16,7 +16,7 @@ func TestUsersKeepTheirKinOpenAPI(t *testing.T) {
 }
 
 // The binary must not contain test code.
-func TestNotInTheBinary(t *testing.T) {
+func TestBinaryDoesNotLinkTheOpenAPIChecker(t *testing.T) {
 	t.Parallel()
 	out, err := exec.Command("go", "list", "-deps", "../../../cmd/...").Output()
 	if err != nil {

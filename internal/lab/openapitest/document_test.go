@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAWrongExampleIsFound(t *testing.T) {
+func TestExampleThatViolatesItsSchemaIsFound(t *testing.T) {
 	t.Parallel()
 	for example, wrong := range map[string]bool{"{ok: true}": false, "{ok: 1}": true} {
 		const schema = "schema: {type: object, required: [ok]"

@@ -19,7 +19,7 @@ func TestLateCallersAreReported(t *testing.T) {
 	})
 }
 
-func TestRecovery(t *testing.T) {
+func TestAwaitRecoveryMeasuresTheLengthOfAnOutage(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault     func() (time.Duration, bool)
 		lasts     time.Duration

@@ -2,7 +2,7 @@ package surge
 
 import "testing"
 
-func TestJudge(t *testing.T) {
+func TestJudgeCountsDoubleLostAndUnsettledKeys(t *testing.T) {
 	first, second := responseOf(1), responseOf(2)
 	for name, c := range map[string]struct {
 		runs                    int64

@@ -106,7 +106,7 @@ func TestRetriesAndDuplicatesCountAsFailedCalls(t *testing.T) {
 	})
 }
 
-func TestCapacity(t *testing.T) {
+func TestCapacityMeasuresClosedLoopThroughput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLoadWithGuard(&fakeGuard{delay: constantDelay(100*time.Millisecond, false)})
 		got, err := l.Capacity(t.Context(), 8, time.Second, 2*time.Second)

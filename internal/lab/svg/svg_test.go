@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestTextStaysText(t *testing.T) {
+func TestTitleAndTextAreEscaped(t *testing.T) {
 	const text = `n1->n2 <b> & "100%"`
 	p := New(text, 100, 100)
 	p.Text(0, 0, Bold, text)

@@ -121,9 +121,9 @@ func numberedKeys(prefix string, n int) []string {
 	return keys
 }
 
-// TestConsoleOfACluster plays through an outage on a real cluster. The parts that need
+// TestConsoleWorksThroughAClusterOutage plays through an outage on a real cluster. The parts that need
 // all nodes come first.
-func TestConsoleOfACluster(t *testing.T) {
+func TestConsoleWorksThroughAClusterOutage(t *testing.T) {
 	c := startCluster(t)
 	for _, name := range []string{"payments", "mail"} {
 		c.createNamespace(name)

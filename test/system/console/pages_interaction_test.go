@@ -33,9 +33,9 @@ func startInterceptedNode(t testing.TB, state string, intercept func(http.Respon
 	return f, server.URL
 }
 
-// TestALateAnswerLeavesTheNextFormAlone: if the user opens the next key before a
+// TestLateResponseKeepsTheNextKeysForm: if the user opens the next key before a
 // verdict is answered, the text typed there is kept.
-func TestALateAnswerLeavesTheNextFormAlone(t *testing.T) {
+func TestLateResponseKeepsTheNextKeysForm(t *testing.T) {
 	t.Parallel()
 	arrived, answer := make(chan struct{}), make(chan struct{})
 	_, node := startInterceptedNode(t, "healthy", func(_ http.ResponseWriter, r *http.Request) bool {
@@ -61,9 +61,9 @@ func TestALateAnswerLeavesTheNextFormAlone(t *testing.T) {
 	}
 }
 
-// TestWhatIsLeftIsCountedAnew: after some keys are settled, the whole page shows how
+// TestUncertainCountUpdatesAfterResolving: after some keys are settled, the whole page shows how
 // many are left, and still notices later changes.
-func TestWhatIsLeftIsCountedAnew(t *testing.T) {
+func TestUncertainCountUpdatesAfterResolving(t *testing.T) {
 	t.Parallel()
 	f, node := startFakeNode(t, "healthy")
 	b := openTab(t, node, "#/uncertain")
@@ -83,9 +83,9 @@ func TestWhatIsLeftIsCountedAnew(t *testing.T) {
 	b.waitForText("main button:not([hidden])", "The number has changed")
 }
 
-// TestNothingIsLeftForTheNextPerson: the next user of the browser finds neither the
+// TestSignOutClearsActorAndKeys: the next user of the browser finds neither the
 // name nor the keys of the previous one.
-func TestNothingIsLeftForTheNextPerson(t *testing.T) {
+func TestSignOutClearsActorAndKeys(t *testing.T) {
 	t.Parallel()
 	f, node := startFakeNode(t, "credentials")
 	b := openTab(t, node, "#/key/payments/charge-20391")
@@ -115,9 +115,9 @@ func TestNothingIsLeftForTheNextPerson(t *testing.T) {
 	}
 }
 
-// TestAKeyThatChangesSaysSo: a page that stays open does not show an old status as the
+// TestKeyPageReportsAChangeAndKeepsTypedText: a page that stays open does not show an old status as the
 // current one, and keeps what is typed.
-func TestAKeyThatChangesSaysSo(t *testing.T) {
+func TestKeyPageReportsAChangeAndKeepsTypedText(t *testing.T) {
 	t.Parallel()
 	f, node := startFakeNode(t, "healthy")
 	b := openTab(t, node, "#/key/payments/charge-20391")
@@ -142,10 +142,10 @@ func TestAKeyThatChangesSaysSo(t *testing.T) {
 	b.waitForText("main .title", "committed")
 }
 
-// TestTicksLandWhereTheyAreMeant: rows do not move while somebody selects them, a click
+// TestCheckboxesSelectTheIntendedRows: rows do not move while somebody selects them, a click
 // next to a checkbox does nothing, and a group that is selected only in part looks like
 // that.
-func TestTicksLandWhereTheyAreMeant(t *testing.T) {
+func TestCheckboxesSelectTheIntendedRows(t *testing.T) {
 	t.Parallel()
 	f, node := startFakeNode(t, "healthy")
 	b := openTab(t, node, "#/uncertain")
@@ -179,9 +179,9 @@ func TestTicksLandWhereTheyAreMeant(t *testing.T) {
 	}
 }
 
-// TestOldFiguresAreNotShownAsNew: if a node answers only some calls, the cluster is not
+// TestStaleDataIsNotShownAsCurrent: if a node answers only some calls, the cluster is not
 // shown as healthy. State that no majority has confirmed is marked.
-func TestOldFiguresAreNotShownAsNew(t *testing.T) {
+func TestStaleDataIsNotShownAsCurrent(t *testing.T) {
 	t.Parallel()
 	var stuck atomic.Bool
 	f, node := startInterceptedNode(t, "healthy", func(w http.ResponseWriter, r *http.Request) bool {
@@ -205,9 +205,9 @@ func TestOldFiguresAreNotShownAsNew(t *testing.T) {
 	b.waitForText("main", "This is what n1 knows by itself")
 }
 
-// TestNamesThatMislead: no name of a namespace or key breaks a page or looks like
+// TestOddNamespaceAndKeyNamesRenderCorrectly: no name of a namespace or key breaks a page or looks like
 // another one.
-func TestNamesThatMislead(t *testing.T) {
+func TestOddNamespaceAndKeyNamesRenderCorrectly(t *testing.T) {
 	t.Parallel()
 	f, node := startFakeNode(t, "healthy")
 	f.mu.Lock()
@@ -223,9 +223,9 @@ func TestNamesThatMislead(t *testing.T) {
 	b.waitForText("main td", "pay  1")
 }
 
-// TestATabThatIsOpenedAgainAsksAnew: the token survives a reload, but not a tab that
+// TestRestoredTabAsksForTheAPITokenAgain: the token survives a reload, but not a tab that
 // was closed and is restored later.
-func TestATabThatIsOpenedAgainAsksAnew(t *testing.T) {
+func TestRestoredTabAsksForTheAPITokenAgain(t *testing.T) {
 	t.Parallel()
 	_, node := startFakeNode(t, "credentials")
 	b := openTab(t, node, "#/")
@@ -241,9 +241,9 @@ func TestATabThatIsOpenedAgainAsksAnew(t *testing.T) {
 	b.waitForText("main", "Sign in")
 }
 
-// TestTheButtonSaysWhatItRecords: arrow keys can change the choice while it is not
+// TestSubmitButtonNamesTheChosenVerdict: arrow keys can change the choice while it is not
 // visible.
-func TestTheButtonSaysWhatItRecords(t *testing.T) {
+func TestSubmitButtonNamesTheChosenVerdict(t *testing.T) {
 	t.Parallel()
 	_, node := startFakeNode(t, "healthy")
 	b := openTab(t, node, "#/key/payments/charge-20391")
@@ -253,9 +253,9 @@ func TestTheButtonSaysWhatItRecords(t *testing.T) {
 	}
 }
 
-// TestABrokenRunIsNotARefusal: if the leader is lost in the middle, nobody knows what
+// TestInterruptedBulkResolveCanBeRetried: if the leader is lost in the middle, nobody knows what
 // was recorded. The page says so, and the same verdict can be sent again.
-func TestABrokenRunIsNotARefusal(t *testing.T) {
+func TestInterruptedBulkResolveCanBeRetried(t *testing.T) {
 	t.Parallel()
 	var calls atomic.Int32
 	_, node := startInterceptedNode(t, "healthy", func(w http.ResponseWriter, r *http.Request) bool {
@@ -276,9 +276,9 @@ func TestABrokenRunIsNotARefusal(t *testing.T) {
 	b.waitForText(".sheet h2", "7 keys settled")
 }
 
-// TestANodeAloneSpeaksForItself: a node that is cut off cannot know whether the others
+// TestIsolatedNodeLinksToTheOtherNodes: a node that is cut off cannot know whether the others
 // have stopped, so the page has links to them.
-func TestANodeAloneSpeaksForItself(t *testing.T) {
+func TestIsolatedNodeLinksToTheOtherNodes(t *testing.T) {
 	t.Parallel()
 	_, node := startFakeNode(t, "no-majority")
 	b := openTab(t, node, "#/")

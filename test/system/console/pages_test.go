@@ -30,9 +30,9 @@ func startFakeNode(t testing.TB, state string) (*fakeNode, string) {
 //go:embed readable.js
 var readabilityScript string
 
-// TestEverybodyCanRead: on each page, in each state and theme, text has enough
+// TestPagesHaveContrastAndAccessibleNames: on each page, in each state and theme, text has enough
 // contrast, and every part has a name for screen readers.
-func TestEverybodyCanRead(t *testing.T) {
+func TestPagesHaveContrastAndAccessibleNames(t *testing.T) {
 	for _, p := range screenshots {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
@@ -89,8 +89,8 @@ func (b *browserTab) assertControlsHaveNames() {
 	}
 }
 
-// TestTheFirstSentence: the first sentence says how the cluster is.
-func TestTheFirstSentence(t *testing.T) {
+// TestHeadlineStatesClusterHealth: the first sentence says how the cluster is.
+func TestHeadlineStatesClusterHealth(t *testing.T) {
 	for state, want := range map[string]string{
 		"healthy":     "Healthy. n2 leads, 3 of 3 nodes answer, 1 may be lost.",
 		"electing":    "Electing a leader.",
@@ -126,7 +126,7 @@ func TestTheNodesPageShowsEncryption(t *testing.T) {
 }
 
 // The node that has archived the most says how far a restore reaches.
-func TestTheReachOfARestoreIsShown(t *testing.T) {
+func TestPagesShowHowFarTheArchiveCanRestore(t *testing.T) {
 	for state, want := range map[string]struct{ reach, node string }{
 		"archive":     {"A restore from the archive reaches ", "up to date"},
 		"archive-lag": {", and loses the last 7 min.", "12 min behind"},
@@ -147,9 +147,9 @@ func TestTheReachOfARestoreIsShown(t *testing.T) {
 	}
 }
 
-// TestNothingCanBeRecorded: without a majority the form says so, and keeps the typed
+// TestVerdictFormIsDisabledWithoutAMajority: without a majority the form says so, and keeps the typed
 // text until there is one.
-func TestNothingCanBeRecorded(t *testing.T) {
+func TestVerdictFormIsDisabledWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	f, node := startFakeNode(t, "no-majority")
 	b := openTab(t, node, "#/key/payments/charge-20391")
@@ -166,9 +166,9 @@ func TestNothingCanBeRecorded(t *testing.T) {
 	}
 }
 
-// TestRolesAreOfferedWhatTheyMay: a reader gets no form, and an operator no audit
+// TestEachRoleSeesOnlyItsAllowedActions: a reader gets no form, and an operator no audit
 // trail.
-func TestRolesAreOfferedWhatTheyMay(t *testing.T) {
+func TestEachRoleSeesOnlyItsAllowedActions(t *testing.T) {
 	t.Parallel()
 	_, node := startFakeNode(t, "credentials")
 	b := openTab(t, node, "#/key/payments/charge-20391")
@@ -186,8 +186,8 @@ func TestRolesAreOfferedWhatTheyMay(t *testing.T) {
 	b.waitForText("nav", "Audit")
 }
 
-// TestWatchingIsCheap: while somebody looks at a page, it makes one call per second.
-func TestWatchingIsCheap(t *testing.T) {
+// TestIdlePagePollsAtMostOnceASecond: while somebody looks at a page, it makes one call per second.
+func TestIdlePagePollsAtMostOnceASecond(t *testing.T) {
 	t.Parallel()
 	_, node := startFakeNode(t, "calm")
 	b := openTab(t, node, "#/")
@@ -202,8 +202,8 @@ func TestWatchingIsCheap(t *testing.T) {
 	}
 }
 
-// TestKeyboard: each key in the list does what the list says.
-func TestKeyboard(t *testing.T) {
+// TestKeyboardShortcutsWork: each key in the list does what the list says.
+func TestKeyboardShortcutsWork(t *testing.T) {
 	t.Parallel()
 	_, node := startFakeNode(t, "healthy")
 	b := openTab(t, node, "#/")
@@ -287,9 +287,9 @@ func TestOnlyWhatWasSelectedIsSettled(t *testing.T) {
 	}
 }
 
-// TestNoNodeAnswers: an answer from a proxy is not used as the cluster's state. The
+// TestLastKnownStateStaysWhenNoNodeResponds: an answer from a proxy is not used as the cluster's state. The
 // last state stays, with its age.
-func TestNoNodeAnswers(t *testing.T) {
+func TestLastKnownStateStaysWhenNoNodeResponds(t *testing.T) {
 	t.Parallel()
 	var down atomic.Bool
 	node := scenarios["healthy"]().handler()

@@ -26,7 +26,7 @@ func TestTheManifestIsNotStale(t *testing.T) {
 	}
 }
 
-func TestWrongValuesAreNamed(t *testing.T) {
+func TestChartRejectsInvalidValuesByName(t *testing.T) {
 	for flags, says := range map[string]string{
 		"onced --set image=":                               "image is required: push one with deploy/image.sh",
 		"onced --set replicas=2":                           "at '/replicas': value must be one of 1, 3, 5, 7",
@@ -52,7 +52,7 @@ func TestWrongValuesAreNamed(t *testing.T) {
 	}
 }
 
-func TestValuesReachTheObjects(t *testing.T) {
+func TestChartValuesAppearInRenderedObjects(t *testing.T) {
 	out, err := runInRepository(`helm template keys deploy/chart -n pay --set image=onced:1,replicas=7,storage.className=fast,monitoring.tokenSecret=scrape,encryptionSecret=vault \
 		--set-json 'settings={"snapshot-threshold":2000000,"log-format":"text"}' --set-file monitoring.alerts=deploy/monitoring/alerts.yaml`)
 	if err != nil {
@@ -101,7 +101,7 @@ func TestIssuedCertificatesReachAllObjects(t *testing.T) {
 	}
 }
 
-func TestTheArchiveReachesThePods(t *testing.T) {
+func TestChartPassesArchiveSettingsToPods(t *testing.T) {
 	for flags, want := range map[string]struct{ has, lacks []string }{
 		"": {lacks: []string{"ARCHIVE", "AWS_"}},
 		`--set 'archive.url=s3://b/p?region=r&endpoint=https://s3:9000' --set archive.credentialsSecret=s3,archive.caSecret=ca,archive.keep=7d,settings.backup-every=0`: {has: []string{
@@ -142,7 +142,7 @@ func TestTheArchiveReachesThePods(t *testing.T) {
 }
 
 // The upload's probe runs in a network of its own, in which only the test sends.
-func TestAnUploadEndsOnlyWithoutProgress(t *testing.T) {
+func TestUploadLivenessProbeFailsOnlyWithoutProgress(t *testing.T) {
 	const render = "helm template keys deploy/chart -s templates/backupjob.yaml " +
 		"--set image=onced:1,backups.upload.enabled=true,backups.upload.image=x --set backups.upload.command="
 	if out, err := runInRepository(render + "{/upload}"); err != nil ||
@@ -164,7 +164,7 @@ done`, strings.ReplaceAll(found[1], "/tmp", t.TempDir()))
 	}
 }
 
-func TestTheUsualValues(t *testing.T) {
+func TestChartSupportsCommonHelmValues(t *testing.T) {
 	out, err := runInRepository(`helm template my.keys deploy/chart -n pay --set image=onced:1,fullnameOverride=keys,serviceAccount.create=true,backups.upload.enabled=true,backups.upload.image=x,backups.upload.command={x} \
 		--set-json 'affinity={"podAntiAffinity":{"requiredDuringSchedulingIgnoredDuringExecution":[{"topologyKey":"rack"}]}}' \
 		--set-json 'topologySpreadConstraints=[{"maxSkew":2}]' --set-json 'extraEnv=[{"name":"TZ","value":"UTC"}]' \
@@ -192,7 +192,7 @@ func TestTheUsualValues(t *testing.T) {
 }
 
 // A command that waits has a time limit, or says again and again what it waits for.
-func TestNoCommandWaitsInSilence(t *testing.T) {
+func TestDocumentedWaitsTimeOutOrPrintProgress(t *testing.T) {
 	waits := regexp.MustCompile(`^(until|while) |kubectl .*\b(delete (pod|pvc|node|namespace|statefulset)|wait|drain|rollout status) `)
 	ends := regexp.MustCompile(`--timeout|--wait=false|--force|echo 'waiting for `)
 	seen := 0
@@ -221,7 +221,7 @@ func TestNoCommandWaitsInSilence(t *testing.T) {
 }
 
 // The runbooks run only in the soak, so this notices earlier that a page has lost their blocks.
-func TestTheRunbooksFindTheirBlocks(t *testing.T) {
+func TestRunbooksHaveTheExpectedCommandBlocks(t *testing.T) {
 	for heading, want := range map[string]int{
 		"Install": 1, "Call from another namespace": 2, "Upgrade": 1, "Renew the certificates": 1, "Uninstall": 1,
 		"Connect from your machine": 1, "From three nodes to five": 2, "Drain a machine": 1, "Enlarge the volumes": 1,

@@ -66,7 +66,7 @@ func TestTheReleasedChartUpgradesInPlace(t *testing.T) {
 	s.repeatAllOrders(o)
 }
 
-func TestFromTheReleasedManifestToTheChart(t *testing.T) {
+func TestReleasedManifestMigratesToTheChart(t *testing.T) {
 	o, s := installRelease(t, "0.1.0")
 	s.assertNoDowntime(o, func() { o.run(manualCommands(t, "From the manifest of 0.1.0")...) })
 	assertAllPodsRunImage(o, o.env["IMAGE"])
@@ -95,7 +95,7 @@ func TestTheManifestAppliesOverTheReleasedOne(t *testing.T) {
 	}
 }
 
-func TestTheHeadOfTheManifest(t *testing.T) {
+func TestCommandsInManifestHeaderInstallACluster(t *testing.T) {
 	if !isLongRun {
 		t.Skip("only with ONCED_LONG=1")
 	}

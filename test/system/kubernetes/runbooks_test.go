@@ -13,10 +13,10 @@ import (
 	"github.com/onced/onced/test/system/kubernetes/rig"
 )
 
-// TestChart installs the chart, and takes it through the runbooks. Each step leaves three
-// healthy nodes, so -run TestChart/NAME runs any one of them. Only "data volumes lost" needs
+// TestChartSurvivesTheRunbooks installs the chart, and takes it through the runbooks. Each step leaves three
+// healthy nodes, so -run TestChartSurvivesTheRunbooks/NAME runs any one of them. Only "data volumes lost" needs
 // another before it, which leaves a backup that has the API tokens: "backup volume outgrown".
-func TestChart(t *testing.T) {
+func TestChartSurvivesTheRunbooks(t *testing.T) {
 	o := newOperatorShell(t)
 	installChart(o)
 	l := startLedger(o)

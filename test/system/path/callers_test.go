@@ -20,7 +20,7 @@ func TestRouteWithoutProgressFails(t *testing.T) {
 	})
 }
 
-func TestUnrecordedAnswerInAnOutageIsHeld(t *testing.T) {
+func TestUnrecordedResponseInAnOutageIsMarkedHeld(t *testing.T) {
 	c := newCallers(1, nil, nil, io.Discard)
 	for _, c.clusterDown = range []bool{false, true} {
 		for _, resp := range []response{{Status: 201}, {Status: 503}} {

@@ -28,7 +28,7 @@ func validHistory() *orderHistory {
 	return h
 }
 
-func TestJudge_SoundHistory(t *testing.T) {
+func TestJudge_PassesAValidHistory(t *testing.T) {
 	h := validHistory()
 	if j := judgeOrders(h.orders, h.ledger, plainPath); !j.passed() || j.orders != 5 || j.paid != 2 || j.listed != 3 || j.lostResponses != 1 {
 		t.Errorf("judge = %+v, want a pass with 5 orders, 2 paid, 3 listed and 1 lost response", j)
@@ -41,7 +41,7 @@ func TestJudge_SoundHistory(t *testing.T) {
 	}
 }
 
-func TestJudge_SpoiltHistories(t *testing.T) {
+func TestJudge_FindsEachKindOfViolation(t *testing.T) {
 	for name, c := range map[string]struct {
 		want  violation
 		spoil func(*orderHistory)
@@ -73,13 +73,13 @@ func TestJudge_SpoiltHistories(t *testing.T) {
 	}
 }
 
-func TestJudge_FindsAProgramWithoutLines(t *testing.T) {
+func TestJudge_FindsAProgramWithoutLedgerEntries(t *testing.T) {
 	if got := idleWriters([]*program{{name: "orm1"}, {name: "orm2"}}, []ledgerEntry{{Writer: "orm1"}}); !slices.Equal(got, []string{"orm2"}) {
 		t.Errorf("programs without a line in the ledger = %v, want [orm2]", got)
 	}
 }
 
-func TestJudge_Messages(t *testing.T) {
+func TestJudge_FindsDroppedAndDeadLetteredMessages(t *testing.T) {
 	number := kgo.RecordHeader{Key: "message", Value: []byte("0")}
 	reply := &kgo.Record{Topic: repliesTopic, Headers: []kgo.RecordHeader{number}, Value: []byte(`{"receipt":"order 0 line 1;","body":"order 0 line 1;"}`)}
 	dead := func(cause string) *kgo.Record {

@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-func TestCut(t *testing.T) {
+func TestPartitionDelaysOrResetsConnections(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestRead_ChecksTheWholeBody(t *testing.T) {
+func TestParseResponseChecksTheWholeBody(t *testing.T) {
 	const receipt = "order 0 line 1;"
 	for name, c := range map[string]struct {
 		copies                  int

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestRound(t *testing.T) {
+func TestFaultRoundIsSeededAndHasEveryFault(t *testing.T) {
 	all, old := faultCatalogue(allGuards), []string{"node1", "node2", "node3", "gateway1", "python1"}
 	of := func(seed uint64) []fault { return scheduleRound(rand.New(rand.NewPCG(seed, 0)), all, old) }
 	for seed := range uint64(20) {
@@ -33,7 +33,7 @@ func TestRound(t *testing.T) {
 	}
 }
 
-func TestEveryGuardIsHit(t *testing.T) {
+func TestFaultCatalogueCoversEveryGuard(t *testing.T) {
 	for _, guard := range allGuards {
 		if _, err := chooseFaults(faultCatalogue(allGuards), "kill:"+guard+",pause:"+guard+",isolate:"+guard+",deploy:"+guard); err != nil {
 			t.Error(err)

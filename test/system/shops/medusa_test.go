@@ -51,7 +51,7 @@ func (c *medusaCart) complete(t *testing.T, want string) string {
 	return c.startStep(t, "complete")(want)
 }
 
-func TestMedusa(t *testing.T) {
+func TestMedusaCheckoutChargesOnce(t *testing.T) {
 	shop := startApplication(t, []string{"node", "testdata/medusa/shop.cjs", t.TempDir()}, hasLoggedShopIsOpen)
 	provider := shop.provider
 	g := startGateway(t, "Medusa", shop.url)

@@ -112,7 +112,7 @@ func (c *oscarCustomer) placeOrder() {
 	c.do(chromedp.MouseClickXY(c.button.X, c.button.Y))
 }
 
-func TestOscar(t *testing.T) {
+func TestOscarCheckoutChargesOnce(t *testing.T) {
 	shop := startApplication(t, []string{"python", "testdata/oscar_shop.py", t.TempDir()}, func(a *shopApplication) bool {
 		status, _ := httpGet(a.url + "/accounts/login/")
 		return status != 0

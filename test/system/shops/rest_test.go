@@ -86,7 +86,7 @@ func chargeAndRespond(w http.ResponseWriter, provider *paymentProvider, c charge
 	}
 }
 
-func TestRESTRecipe(t *testing.T) {
+func TestRESTRecipeChargesOnce(t *testing.T) {
 	provider := startProvider(t)
 	shop := startRESTShop(t, provider)
 	g := startGateway(t, "REST", shop)
@@ -235,7 +235,7 @@ func TestRESTRecipe(t *testing.T) {
 	})
 }
 
-func TestRESTRecipeWithAnotherPath(t *testing.T) {
+func TestRESTRecipeAdaptsToOtherPaths(t *testing.T) {
 	provider := startProvider(t)
 	shop := startRESTShop(t, provider)
 	t.Run("a route for the suffix guards it", func(t *testing.T) {
@@ -262,7 +262,7 @@ func TestRESTRecipeWithAnotherPath(t *testing.T) {
 	})
 }
 
-func TestRESTRecipeWithAPaymentNumber(t *testing.T) {
+func TestRESTRecipeChargesEachPartialPaymentOnce(t *testing.T) {
 	const numbered = `key = ["join:body:/order + body:/payment"]`
 	if !strings.Contains(checkoutPageSection(t, "Limits").Prose(), numbered) {
 		t.Fatal("the page does not have", numbered)

@@ -91,7 +91,7 @@ func (c *vendureCustomer) changeCart(t *testing.T) {
 	c.goToPayment(t)
 }
 
-func TestVendure(t *testing.T) {
+func TestVendureCheckoutChargesOnce(t *testing.T) {
 	shop := startApplication(t, []string{"node", "testdata/vendure.cjs"}, hasLoggedShopIsOpen)
 	provider := shop.provider
 	g := startGateway(t, "GraphQL", shop.url)

@@ -58,7 +58,7 @@ var awkwardFunctions = []txFunctionCase{
 	{"commits and fails", []string{"insert", "sql:/**/ COMMIT", "fail"}, "Uncertain", 1},
 }
 
-func TestAwkwardFunctions(t *testing.T) {
+func TestAwkwardTxFunctionsNeverWriteTwice(t *testing.T) {
 	forEachAdapter(t, adapters, func(t *testing.T, a databaseAdapter) { checkAwkwardFunctions(t, a, newRig(t, false)) })
 }
 

@@ -59,7 +59,7 @@ func TestUnusableDatabasesAreRefusedBeforeTheClaim(t *testing.T) {
 }
 
 // These programs test what only one library has.
-func TestPrograms(t *testing.T) {
+func TestPythonAndTypeScriptLibraryTestsPass(t *testing.T) {
 	for name, script := range map[string]string{
 		"python": "python testdata/test_libraries.py",
 		"mcp":    "python testdata/test_mcp_tool.py",

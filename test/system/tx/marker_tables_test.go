@@ -118,7 +118,7 @@ func (r *txTestRig) checkUnsafeTablesAreRefused(t *testing.T, w *workerProcess) 
 }
 
 // The search is one statement, so what it does with roles is tested in one language.
-func TestAllClientsSearchAlike(t *testing.T) {
+func TestAllClientsUseTheSameMarkerSearchSQL(t *testing.T) {
 	var first []string
 	for _, file := range []string{
 		"client/tx_statements.go", "clients/python/onced/_tx_statements.py", "clients/typescript/src/txstatements.ts",
@@ -134,7 +134,7 @@ func TestAllClientsSearchAlike(t *testing.T) {
 	}
 }
 
-func TestWhichTablesARedriveSearches(t *testing.T) {
+func TestRedriveSearchesAllWritableMarkerTables(t *testing.T) {
 	r := newRig(t, false)
 	login := r.url.Path + "_login"
 	must(r.db.Exec("CREATE ROLE " + login + " LOGIN NOINHERIT IN ROLE tenant; GRANT ALL ON onced_effects, orders, orders_id_seq TO " + login))

@@ -17,12 +17,12 @@ func roundAndRaceCounts() (rounds, races int) {
 	return 4, 5
 }
 
-func TestRaces(t *testing.T) {
+func TestRacesAtCommitNeverWriteTwice(t *testing.T) {
 	forEachAdapter(t, adapters, func(t *testing.T, a databaseAdapter) { runCommitRaces(t, newRig(t, false), a, a) })
 }
 
 // The short run takes one adapter of each language.
-func TestThroughPgBouncer(t *testing.T) {
+func TestTxWorksThroughPgBouncer(t *testing.T) {
 	some := slices.DeleteFunc(slices.Clone(adapters), func(a databaseAdapter) bool {
 		return !isLongRun && !slices.Contains([]string{"pgx", "sqlalchemy-async+asyncpg", "prisma", "jdbc"}, a.name)
 	})
@@ -34,7 +34,7 @@ func TestThroughPgBouncer(t *testing.T) {
 }
 
 // In each language, each released client finishes what a new one of the next language began, and the reverse.
-func TestRacesWithReleasedClients(t *testing.T) {
+func TestRacesWithReleasedClientsNeverWriteTwice(t *testing.T) {
 	releases := []string{newestRelease}
 	if isLongRun {
 		releases = append(releases, release010, release020)

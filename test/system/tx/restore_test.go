@@ -22,7 +22,7 @@ func importRunbookCommands(t *testing.T, heading string) string {
 
 // Orders of all languages are placed after the backup. After the restore, the runbook's
 // commands tell the cluster of them, and their retries place nothing.
-func TestRestoreByTheRunbook(t *testing.T) {
+func TestRestoreRunbookImportsTxMarkers(t *testing.T) {
 	r, dir, port := newRig(t, false), t.TempDir(), nodetest.FreePorts(t, 2)
 	r.endpoint = "http://" + nodetest.Address(port)
 	commandOutput("go", "build", "-C", repositoryRoot, "-o", dir, "./cmd/onced")

@@ -80,7 +80,7 @@ type wrappedConnector struct{ driver.Connector }
 func (w wrappedConnector) Driver() driver.Driver          { return w }
 func (wrappedConnector) Open(string) (driver.Conn, error) { return nil, errors.ErrUnsupported }
 
-func TestAWrappedDriverIsAskedForItsProduct(t *testing.T) {
+func TestTxDetectsMariaDBBehindAWrappedDriver(t *testing.T) {
 	must(emptyDatabase(t).Exec("CREATE FUNCTION version() RETURNS text LANGUAGE sql AS $$ SELECT '10.11.6-MariaDB' $$"))
 	open := func(path string) *sql.DB {
 		config := must(pgx.ParseConfig(os.Getenv("ONCED_TEST_POSTGRES")))

@@ -19,7 +19,7 @@ import (
 // The standby is cut off, so each COMMIT waits until it is cancelled, terminated or timed
 // out. Its row is then visible on the primary alone, where the retries find its marker. No
 // caller may get a receipt for it, because the promotion loses it.
-func TestASynchronousStandbyIsCutOffAndPromoted(t *testing.T) {
+func TestStandbyFailoverLosesNoAcknowledgedCommit(t *testing.T) {
 	pair := startPrimaryWithStandby(t)
 	var workers []*workerWithDatabase
 	for i, a := range standbyAdapters() {

@@ -67,7 +67,7 @@ func (h *markerInsertHook) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q p
 	return ctx
 }
 
-func TestWhatTheFunctionMayDo(t *testing.T) {
+func TestTxOutcomeDependsOnHowItsFunctionEnds(t *testing.T) {
 	for name, row := range map[string]struct {
 		end          func(*oncedtest.Cluster, *sql.Tx) error
 		first, retry error
@@ -152,7 +152,7 @@ func TestTheProbesValueIsReturned(t *testing.T) {
 	}
 }
 
-func TestMissingTableIsNamed(t *testing.T) {
+func TestMissingMarkerTableErrorSaysToCreateIt(t *testing.T) {
 	db := emptyDatabase(t)
 	must(db.Exec("DROP TABLE onced_effects"))
 	_, err := recipes.PlaceOrder(t.Context(), oncedtest.New(t).Client(), db, "0001", 10)

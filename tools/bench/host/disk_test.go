@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestMemoryIsNoDisk(t *testing.T) {
+func TestTmpfsIsRefusedAndOtherFileSystemsAreNamed(t *testing.T) {
 	if _, err := nameFileSystem("/x", 0x01021994); err == nil || !strings.Contains(err.Error(), "TMPDIR") {
 		t.Errorf("naming tmpfs: error = %v, want a refusal that mentions TMPDIR", err)
 	}

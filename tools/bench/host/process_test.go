@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestTreeCPU(t *testing.T) {
+func TestTreeCPUCountsReapedChildren(t *testing.T) {
 	before, err := TreeCPU([]int{os.Getpid()})
 	if err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/internal/lab/svg"
 )
 
-func TestTheChartFollowsTheTable(t *testing.T) {
+func TestChartFileIsUpToDateWithTheBenchmarkTable(t *testing.T) {
 	want, err := drawChart("../../..")
 	if err != nil {
 		t.Fatal(err)
@@ -19,7 +19,7 @@ func TestTheChartFollowsTheTable(t *testing.T) {
 	}
 }
 
-func TestNoPeerIsLeftOut(t *testing.T) {
+func TestChartShowsEverySystemOrRefusesTheTable(t *testing.T) {
 	const measured = "| guarded operation | 1 | onced | 3 |\n| guarded operation | 64 | onced | 900 |\n" +
 		"| guarded operation, joined | 64 | valkey | 1,200 |\n"
 	bars, err := barsByCallers(measured)

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 )
 
-func TestJoinedCallersShareASendAndItsError(t *testing.T) {
+func TestBatchedCallersShareOneSendAndItsError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sent, proceed := make(chan []int, 100), make(chan struct{})
 		const pipelines = 2

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAnOldPeerIsRefused(t *testing.T) {
+func TestOutdatedOrMissingPeerBinaryIsRefused(t *testing.T) {
 	for etcdRelease, accepted := range map[string]bool{
 		"3.4.23": false, "3.6.16": false, "unknown": false, "3.7.1": true, "3.10.0": true, "4.0.0-rc.1": true,
 	} {

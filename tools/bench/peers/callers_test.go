@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAWrongAnswerEndsTheRun(t *testing.T) {
+func TestWrongResponseFailsTheMeasurement(t *testing.T) {
 	right := func(context.Context, string) error { return nil }
 	wrong := func(context.Context, string) error { return errWrongResponse }
 	for name, c := range map[string]systemClient{

@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/tools/bench/host"
 )
 
-func TestAMeterAddsUpItsTurns(t *testing.T) {
+func TestRowMeterSumsTurnsIntoOneMeasurement(t *testing.T) {
 	m := &rowMeter{disk: &host.Device{}}
 	for range 2 {
 		m.calls.add(callStats{Seconds: 1, CPUSeconds: 0.25, AllocatedBytes: 500, LatenciesMs: make([]float64, 50)})
@@ -33,7 +33,7 @@ func (f freezingSystem) thaw() { *f.running = true }
 
 func (f freezingSystem) freeze() { *f.running = false }
 
-func TestASystemThatIsBusyWhenIdleRunsOnlyInItsTurns(t *testing.T) {
+func TestBusySystemIsFrozenWhileOthersAreMeasured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		running := false
 		onlyIf := func(want bool) fakeSystem {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTurns(t *testing.T) {
+func TestOrderOfSystemsRotatesEachRound(t *testing.T) {
 	s := planStep{"", 1, []systemWork{{"a", guard}, {"b", guard}, {"c", guard}}}
 	for round, want := range []string{"a c", "c a", "a c"} {
 		var got []string

@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-func TestWhatIsLaunchedIsEnded(t *testing.T) {
+func TestStoppedProcessReportsItsEndAndOutput(t *testing.T) {
 	p, err := startProcess(t.TempDir(), "deaf", nil, "sh", "-c", "echo started; sleep 1000 & wait")
 	if err != nil {
 		t.Fatal(err)

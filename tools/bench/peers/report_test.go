@@ -44,7 +44,7 @@ func TestRatiosAreTakenWithinARound(t *testing.T) {
 	}
 }
 
-func TestAPartWithoutARowIsNotWhole(t *testing.T) {
+func TestReportBlockWithAMissingRowIsIncomplete(t *testing.T) {
 	r := newCompleteReport()
 	r.Figures = slices.DeleteFunc(r.Figures, func(f measurement) bool { return f.System == nameNginx })
 	for _, b := range r.blocks() {

@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-// TestSystems starts each installed system and runs each of its workloads for a moment,
+// TestEachSystemRunsItsWorkloadsWithoutErrors starts each installed system and runs each of its workloads for a moment,
 // with few clients. It checks the results, not the speed.
-func TestSystems(t *testing.T) {
+func TestEachSystemRunsItsWorkloadsWithoutErrors(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts servers")
 	}
@@ -88,7 +88,7 @@ func makeServerDir(t *testing.T) string {
 	return dir
 }
 
-func TestFreshKeys(t *testing.T) {
+func TestFreshKeysAreUniqueAndOfFixedSize(t *testing.T) {
 	seen := map[string]bool{}
 	for range 1000 {
 		k := freshKey()

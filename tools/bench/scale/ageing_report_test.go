@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestJudge(t *testing.T) {
+func TestAgeingRunFailsUnlessDiskAndMemoryStayFlat(t *testing.T) {
 	for want, change := range map[string]func(s []ageingSample){
 		"<nil>":                         func(s []ageingSample) { s[0].disk[0], s[2].memory[2], s[3].disk[1] = 1, 0, 114 },
 		"the disk of n2 is not flat":    func(s []ageingSample) { s[3].disk[1] = 116 },

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestCalls(t *testing.T) {
+func TestLatenciesAreSplitByOverlapWithATimeSpan(t *testing.T) {
 	t.Parallel()
 	t0 := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	at := func(ms int) time.Time { return t0.Add(time.Duration(ms) * time.Millisecond) }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestProcessorTimeIsThatOfOneNodeInASteadyState(t *testing.T) {
+func TestCPUReportIsPerNodeAndNeedsASteadyState(t *testing.T) {
 	t.Parallel()
 	before := clusterUsage{seconds: []float64{5, 6, 7}, records: 1e6, term: 2}
 	for _, tc := range []struct {

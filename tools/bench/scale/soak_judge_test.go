@@ -43,7 +43,7 @@ func healthyHourOfSamples(seed uint64) (samples []soakSample) {
 	return samples
 }
 
-func TestHealthyLivesPass(t *testing.T) {
+func TestSoakRunWithoutLeaksPasses(t *testing.T) {
 	for seed := range uint64(20) {
 		if _, err := judgeSoak(healthyHourOfSamples(seed)); err != nil {
 			t.Errorf("seed %d: an hour without a leak was judged to fail: %v", seed, err)
@@ -51,7 +51,7 @@ func TestHealthyLivesPass(t *testing.T) {
 	}
 }
 
-func TestADipIsNoReasonToFail(t *testing.T) {
+func TestSoakRunToleratesABriefDipInUsage(t *testing.T) {
 	samples := healthyHourOfSamples(0)
 	for i := 600; i < 630; i++ { // no keys for a minute of the second quarter
 		r := &samples[i].Nodes[0]
@@ -62,7 +62,7 @@ func TestADipIsNoReasonToFail(t *testing.T) {
 	}
 }
 
-func TestKeptKeysMayGrow(t *testing.T) {
+func TestSoakRunAllowsGrowthFromKeysKeptForever(t *testing.T) {
 	samples := healthyHourOfSamples(0)
 	for i := range samples {
 		m := &samples[i]
@@ -82,7 +82,7 @@ func TestKeptKeysMayGrow(t *testing.T) {
 	}
 }
 
-func TestUnhealthyLivesFail(t *testing.T) {
+func TestSoakRunFailsOnLeaksStallsAndLostKeys(t *testing.T) {
 	// Each changes n2, and is given the share of the hour that has passed.
 	for _, tc := range []struct {
 		want   string
@@ -120,7 +120,7 @@ func TestUnhealthyLivesFail(t *testing.T) {
 	}
 }
 
-func TestTooFewSamplesFail(t *testing.T) {
+func TestSoakRunFailsWithTooFewSamples(t *testing.T) {
 	hour := healthyHourOfSamples(0)
 	withoutSecondQuarter := append(hour[:450:450], hour[900:]...)
 	for _, samples := range [][]soakSample{nil, hour[:100], withoutSecondQuarter} {

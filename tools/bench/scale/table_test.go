@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNumber(t *testing.T) {
+func TestNumbersAreFormattedWithUnitsOrShortened(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		v    float64
@@ -30,7 +30,7 @@ func TestNumber(t *testing.T) {
 	}
 }
 
-func TestFiguresAgainstAnotherBuild(t *testing.T) {
+func TestFiguresOfTwoBuildsArePairedByName(t *testing.T) {
 	var ours, theirs figures
 	ours.add("worst", 3, seconds, "")
 	ours.add("only here", 1, whole, "")

@@ -8,7 +8,7 @@ import (
 )
 
 // Any version of etcd will do, because the speeds are not compared.
-func TestCurves(t *testing.T) {
+func TestLoadRampYieldsGoodputCurvesForOncedAndEtcd(t *testing.T) {
 	r := newQuickRunner(t)
 	var ours, theirs goodputCurve
 	if err := r.rampOnced(t.Context(), r.builds[0], 0, &ours); err != nil {

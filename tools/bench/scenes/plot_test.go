@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestPlot(t *testing.T) {
+func TestGoodputChartDrawsALinePerSystemAndPanel(t *testing.T) {
 	curves := []goodputCurve{{name: "onced"}, {name: "etcd <3.7>"}}
 	for _, spread := range []float64{0.9, 1, 1.1} {
 		var steady, collapsing []goodputPoint

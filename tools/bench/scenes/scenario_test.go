@@ -9,7 +9,7 @@ import (
 )
 
 // This runs each scenario at a tiny size. It checks the results, not the speed.
-func TestScenarios(t *testing.T) {
+func TestEachScenarioMeasuresItsHeadlineFigures(t *testing.T) {
 	for _, sc := range slices.Concat(fleetScenarios, comparedScenarios, workerScenarios) {
 		if sc.part == "plain-fivefold" {
 			continue // it has the same code as plain-threefold

@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/internal/lab/docblock"
 )
 
-func TestThePageFollowsTheBenchmarks(t *testing.T) {
+func TestSizingPageIsUpToDateWithTheBenchmarks(t *testing.T) {
 	want, err := Calculate("../../..")
 	if err != nil {
 		t.Fatal(err)
@@ -19,7 +19,7 @@ func TestThePageFollowsTheBenchmarks(t *testing.T) {
 	}
 }
 
-func TestTimesGrowWithTheRecords(t *testing.T) {
+func TestEstimatedDurationsScaleWithTheRecordCount(t *testing.T) {
 	c := &calculation{measured: measuredTables{
 		"upkeep": "\n| records | 6,912,000 | |\n| a new node joins | 36 s | |\n| a backup, saved and verified | 1,080 s | |\n| its restore | 0.5 s | |\n",
 		"bytes":  "",
@@ -41,7 +41,7 @@ func TestTimesGrowWithTheRecords(t *testing.T) {
 	}
 }
 
-func TestARecordsLifeIncludesTheCompactionsOfADeepState(t *testing.T) {
+func TestCPUEstimatePerRecordIncludesCompactions(t *testing.T) {
 	c := &calculation{measured: measuredTables{"depth": "\n| 1,000 a second: bytes of tables written for an operation | 8,000 | |\n"}}
 	if got := c.processorTable(); got != "" || c.err != nil {
 		t.Errorf("table of processor times before their measurement = %q, %v, want none and no error", got, c.err)

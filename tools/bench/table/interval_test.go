@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestStudentT(t *testing.T) {
+func TestStudentTMatchesKnownQuantiles(t *testing.T) {
 	for degrees, want := range map[int]float64{1: 12.706, 5: 2.571, 6: 2.447, 7: 2.365, 19: 2.093, 100: 1.984} {
 		if got := studentT(degrees); math.Abs(got-want) > 0.003 {
 			t.Errorf("%d degrees of freedom: %v, want %v", degrees, got, want)

@@ -2,7 +2,7 @@ package table
 
 import "testing"
 
-func TestStatistics(t *testing.T) {
+func TestQuantileAndMedianMatchKnownValues(t *testing.T) {
 	values := []float64{5, 1, 4, 2, 3}
 	for q, want := range map[float64]float64{0: 1, 0.2: 1, 0.5: 3, 0.81: 5, 1: 5} {
 		if got := Quantile(values, q); got != want {

@@ -2,7 +2,7 @@ package table
 
 import "testing"
 
-func TestTable(t *testing.T) {
+func TestTableRendersAsMarkdown(t *testing.T) {
 	table := New("figure", "measured:")
 	if got := table.String(); got != "" {
 		t.Errorf("table without rows = %q, want it empty", got)
@@ -14,7 +14,7 @@ func TestTable(t *testing.T) {
 	}
 }
 
-func TestNumber(t *testing.T) {
+func TestNumberRoundsAndGroupsDigits(t *testing.T) {
 	for v, want := range map[float64]string{
 		0: "0", 0.01234: "0.0123", 0.25: "0.25", 1.5: "1.5", 12.34: "12.3", 99.96: "100", 123.4: "123",
 		999.6: "1,000", 1234567: "1,234,567", -1234: "-1,234", -123: "-123",

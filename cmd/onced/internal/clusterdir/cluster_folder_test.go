@@ -8,7 +8,7 @@ import (
 
 // A node that is added twice in one second has its second folder too: the cluster
 // waits for the token in it.
-func TestFoldersOfOneSecond(t *testing.T) {
+func TestFoldersReplacedInOneSecondGetUniqueNames(t *testing.T) {
 	t.Parallel()
 	f := Folder(t.TempDir())
 	kept := map[string]bool{}

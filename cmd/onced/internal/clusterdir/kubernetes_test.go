@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-func TestSecretsHoldTheNodesOfARelease(t *testing.T) {
+func TestEachPodGetsASecretWithItsCertificate(t *testing.T) {
 	t.Parallel()
 	r, err := ParseRelease("123/keys")
 	if err != nil {
@@ -64,7 +64,7 @@ func TestSecretsHoldTheNodesOfARelease(t *testing.T) {
 	}
 }
 
-func TestBadReleasesAreRefused(t *testing.T) {
+func TestInvalidHelmReleasesAreRefused(t *testing.T) {
 	t.Parallel()
 	for _, arg := range []string{"", "Shop", "a.b", "shop/", "shop/1st", "shop/a/b", "/onced", "shop/" + strings.Repeat("a", 46)} {
 		if r, err := ParseRelease(arg); err == nil {
@@ -81,7 +81,7 @@ func TestBadReleasesAreRefused(t *testing.T) {
 	}
 }
 
-func TestTheSecretOfAPodWithAnIssuedCertificate(t *testing.T) {
+func TestSecretOmitsAnExternallyIssuedCertificate(t *testing.T) {
 	t.Parallel()
 	f := Folder(filepath.Join(t.TempDir(), "c"))
 	addresses, _ := Release{"keys", "pay"}.NodeAddresses(1)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestSharedHosts(t *testing.T) {
+func TestSharedHostsExcludeEachNodesOwnHost(t *testing.T) {
 	t.Parallel()
 	want := []string{"onced.example.com", "10.0.9.9"}
 	for _, nodes := range [][]string{{"n1=10.0.0.1"}, {"n1=a.example.com", "n2=b.example.com"}} {

@@ -34,7 +34,7 @@ type wrappedFile struct{ io.Writer }
 
 func (w wrappedFile) Unwrap() io.Writer { return w.Writer }
 
-func TestExecOutputOfABackgroundStep(t *testing.T) {
+func TestExecBackgroundOutputReachesAFileOrWarns(t *testing.T) {
 	t.Parallel()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 
 // A user signal that arrives when the command runs, but exec does not know its process yet,
 // is passed on. One that arrived before that is not.
-func TestExecSignalWhileTheCommandStarts(t *testing.T) { // not parallel: it takes over the signals of the process
+func TestExecForwardsASignalThatArrivesDuringStart(t *testing.T) { // not parallel: it takes over the signals of the process
 	ctx, signals := HandleSignals(t.Context(), func() bool { return false })
 	defer signals.Stop()
 	arrives := func(sig os.Signal) {

@@ -23,7 +23,7 @@ import (
 )
 
 // A gateway in its service's pod is ready with the service, whatever the cluster does.
-func TestHealthWithTheUpstream(t *testing.T) {
+func TestUpstreamHealthCheckFollowsTheService(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -109,7 +109,7 @@ func TestReadiness_SharesOneCallToASlowCluster(t *testing.T) {
 	})
 }
 
-func TestAdmin_Metrics(t *testing.T) {
+func TestAdmin_ExportsRouteAndUpstreamMetrics(t *testing.T) {
 	a := newAdminServer()
 	var err error
 	a.guard, err = gateway.New(gateway.Config{
@@ -137,7 +137,7 @@ func TestAdmin_Metrics(t *testing.T) {
 	}
 }
 
-func TestAdmin_UnrecordedOutcomes(t *testing.T) {
+func TestAdmin_GaugeCountsUnrecordedOutcomes(t *testing.T) {
 	cluster := oncedtest.New(t)
 	c, registry := cluster.Client(client.WithSettleTimeout(time.Millisecond)), prometheus.NewRegistry()
 	registry.MustRegister(newUnrecordedOutcomesGauge(c))

@@ -19,7 +19,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestLoad_Batching(t *testing.T) {
+func TestLoad_BatchingFlagOverridesTheFile(t *testing.T) {
 	const top = "upstream = 'http://a.example'\n"
 	if c, err := loadConfigText(t, top+"batching = false", "batching", "true"); err != nil || !c.batching {
 		t.Errorf("--batching true over false in the file: error = %v, want none and batching on", err)
@@ -31,7 +31,7 @@ func TestLoad_Batching(t *testing.T) {
 
 // Concurrent requests share their calls to the cluster, also with TLS, a token, a wait
 // and a trace, unless that is turned off.
-func TestBatching(t *testing.T) {
+func TestConcurrentRequestsAreBatchedUnlessDisabled(t *testing.T) {
 	for setting, want := range map[string]bool{"": true, "batching = false": false} {
 		t.Run(setting, func(t *testing.T) {
 			var claims, commits, effects atomic.Int64

@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func TestLoad_DeprecatedMode(t *testing.T) {
+func TestLoad_ReadsDeprecatedModeAsKeyMode(t *testing.T) {
 	const top = "upstream = 'http://a.example'\nmode = '/env'\n"
 	c, err := loadConfigText(t, top+"[[routes]]\n[[routes]]\nmode = '/mode'\n[[routes]]\npreset = 'trading-webhook'\nmode = ''\n", "mode", "observe")
 	if err != nil {

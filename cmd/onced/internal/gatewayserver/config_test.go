@@ -28,7 +28,7 @@ func loadConfigText(t *testing.T, text string, flags ...string) (*Config, error)
 	})
 }
 
-func TestLoad_Upstreams(t *testing.T) {
+func TestLoad_RoutesInheritOrOverrideUpstreams(t *testing.T) {
 	text := "\ufeff" + strings.ReplaceAll(`upstreams = ["http://a.example", "http://b.example"]
 connect-wait = "5s"
 upstream-ready = "/ready"
@@ -63,7 +63,7 @@ func TestLoad_NamesInvisibleCharacters(t *testing.T) {
 	}
 }
 
-func TestLoad_QueryAndOmitted(t *testing.T) {
+func TestLoad_ReadsQueryAndOnOmittedPerRoute(t *testing.T) {
 	c, err := loadConfigText(t,
 		"upstream = 'http://a.example'\n[[routes]]\nquery = 'v=2'\n[[routes]]\non-omitted = 'replay'\nignore-query = []",
 		"on-omitted", "refuse", "ignore-query", "a,b")
@@ -85,7 +85,7 @@ func TestLoad_RefusesEmptyEndpoints(t *testing.T) {
 	}
 }
 
-func TestLoad_ProblemType(t *testing.T) {
+func TestLoad_RouteProblemTypeOverridesFlagAndFile(t *testing.T) {
 	const file = "upstream = 'http://127.0.0.1:1'\nproblem-type = 'https://top.example/#{code}'\n" +
 		"[[routes]]\npath = '/a'\nproblem-type = 'https://a.example/'\n[[routes]]\npath = '/b'\n"
 	c, err := loadConfigText(t, file)
@@ -98,7 +98,7 @@ func TestLoad_ProblemType(t *testing.T) {
 	}
 }
 
-func TestLoad_KeepSentKey(t *testing.T) {
+func TestLoad_RouteKeepSentKeyOverridesTheFlag(t *testing.T) {
 	const file = "upstream = 'http://127.0.0.1:1'\n[[routes]]\npath = '/a'\nkeep-sent-key = true\n[[routes]]\npath = '/b'\n"
 	c, err := loadConfigText(t, file)
 	if err != nil || !*c.rules[0].KeepSentKey || c.rules[1].KeepSentKey != nil {
@@ -148,7 +148,7 @@ func TestARouteWithoutMethodsIsDescribedAsNotGuarded(t *testing.T) {
 	}
 }
 
-func TestLoad_MaxRequestBodyFlag(t *testing.T) {
+func TestLoad_MaxRequestBodyFlagSetsTheRouteDefault(t *testing.T) {
 	const file = "upstream = 'http://a.example'\nmax-request-body = 5\n[[routes]]\n[[routes]]\nmax-request-body = 7\n"
 	c, err := loadConfigText(t, file, "max-request-body", "10485760")
 	if err != nil || c.rules[0].MaxRequestBody != 10<<20 || c.rules[1].MaxRequestBody != 7 {

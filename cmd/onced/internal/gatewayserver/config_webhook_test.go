@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestLoad_Webhooks(t *testing.T) {
+func TestLoad_ValidatesWebhookSecretsAndKeys(t *testing.T) {
 	t.Chdir(t.TempDir())
 	const file, route = "secret-file = 's'\n", "[[routes]]\npreset = 'github-webhook'\n"
 	for _, c := range [][3]string{

@@ -112,7 +112,7 @@ func (g *runningGateway) post(path string) int {
 	return res.StatusCode
 }
 
-func TestLineage(t *testing.T) {
+func TestLineageThatMatchesLetsRequestsRun(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -136,7 +136,7 @@ func TestLineage(t *testing.T) {
 	}
 }
 
-func TestLineageOfAnotherCluster(t *testing.T) { // not parallel: it shortens the timeouts
+func TestLineageOfAnotherClusterGives503(t *testing.T) { // not parallel: it shortens the timeouts
 	for timeout := range nodetest.GrowingTimeouts(200 * time.Millisecond) {
 		c := newGatewayConfig(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) { t.Error("the request ran") }, `lineage = "production"`)
 		var g *runningGateway
@@ -151,7 +151,7 @@ func TestLineageOfAnotherCluster(t *testing.T) { // not parallel: it shortens th
 	t.Error("the log does not name the other cluster")
 }
 
-func TestDiscovery(t *testing.T) {
+func TestMembersAreDiscoveredUnlessDisabled(t *testing.T) {
 	t.Parallel()
 	for setting, want := range map[string]bool{"": true, "discovery = false": false} {
 		var asked atomic.Bool

@@ -17,7 +17,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestTLS_ListenerFollowsItsFiles(t *testing.T) {
+func TestTLS_ListenerReloadsChangedCertificates(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -80,7 +80,7 @@ func TestTLS_ListenerFollowsItsFiles(t *testing.T) {
 	}
 }
 
-func TestLoad_UpstreamTLS(t *testing.T) {
+func TestLoad_UpstreamTLSNeedsAnHTTPSUpstream(t *testing.T) {
 	const routes = "upstream = 'http://a.example'\nupstream-ca-file = 'ca.crt'\n[[routes]]\n"
 	if _, err := loadConfigText(t, routes); err == nil || !strings.Contains(err.Error(), "need an https:// upstream") {
 		t.Errorf("upstream-ca-file with an http:// upstream: error = %v, want one that asks for https://", err)

@@ -28,7 +28,7 @@ func TestHost_WarnsIfNotSetEitherWay(t *testing.T) {
 	}
 }
 
-func TestHost_ReloadWarnsOnlyOfOtherRoutes(t *testing.T) {
+func TestHost_ReloadWarnsOnlyIfTheRoutesChange(t *testing.T) {
 	var log strings.Builder
 	g := &gatewayProcess{logger: slog.New(slog.NewTextHandler(&log, nil))}
 	for _, paths := range [][]string{{"/a"}, {"/a"}, {"/a", "/b"}, nil} {

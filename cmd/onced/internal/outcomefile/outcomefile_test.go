@@ -36,7 +36,7 @@ func readRowsAsText(r io.Reader) string {
 }
 
 // The files are one table, as psql and sqlite3 wrote it.
-func TestExportsReadAlike(t *testing.T) {
+func TestAllExportFormatsGiveTheSameRows(t *testing.T) {
 	const want = "order-0001/7/committed/{\"id\":1,\"note\":\"Zoë; a|b\"}/\n007/ann/failed//declined\nq+/Z==/7/committed/\"ok\"/\n"
 	files, _ := filepath.Glob("testdata/*.txt")
 	if len(files) == 0 {
@@ -99,7 +99,7 @@ func TestARowIsReadOrItsFaultIsNamed(t *testing.T) {
 	}
 }
 
-func TestALongRowEndsTheFileAtOnce(t *testing.T) {
+func TestOversizedRowStopsReadingAtOnce(t *testing.T) {
 	// The JSON decoder copies its buffer onto itself for each line. That costs nothing, except
 	// under the race detector, where short lines take minutes.
 	numbers := strings.Repeat("1234567,", 500) + "\n"
@@ -112,7 +112,7 @@ func TestALongRowEndsTheFileAtOnce(t *testing.T) {
 	}
 }
 
-func TestTheLimitIsNotOneOfAnArraysLine(t *testing.T) {
+func TestRowLimitAppliesToEachElementOfAJSONArray(t *testing.T) {
 	row := `{"key":"a","verdict":"failed"` + strings.Repeat(" ", maxRowBytes/4) + "}"
 	if got := readRowsAsText(strings.NewReader("[" + strings.Repeat(row+",", 5) + row + "]")); got != strings.Repeat("a//failed//\n", 6) {
 		t.Errorf("an array on one line longer than the row limit is read as %.300q, want its 6 rows", got)

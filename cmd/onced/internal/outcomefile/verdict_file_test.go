@@ -27,7 +27,7 @@ func readVerdictsAsText(file string) string {
 	return strings.Join(all, "|")
 }
 
-func TestVerdictsAsPeopleSaveThem(t *testing.T) {
+func TestVerdictFilesAreReadInCommonFormats(t *testing.T) {
 	const want = `r1 committed {"a":1,"b":2}|r2 not_applied|r3`
 	for name, file := range map[string]string{
 		"clean":               "ref,verdict,response,key\nr1,committed,\"{\"\"a\"\":1,\"\"b\"\":2}\",k\nr2,not_applied,,k\nr3,,,k\n",

@@ -79,7 +79,7 @@ func TestAllRowsOfAKeyMustBeDone(t *testing.T) {
 	}
 }
 
-func TestDoneReplacesTheDefault(t *testing.T) {
+func TestDoneReplacesTheDefaultLedgerStates(t *testing.T) {
 	for state, want := range map[string]Reason{
 		"AUSGEFU\u0308HRT": inLedger, "1": inLedger,
 		"-1": notDone, "completed": notDone, "200": notDone, "Gebucht": notDone,
@@ -135,7 +135,7 @@ func TestSeveralStateColumnsCommitNothing(t *testing.T) {
 	assertReasons(t, inputWithLedger(ledger), notInLedger)
 }
 
-func TestStatesInJSON(t *testing.T) {
+func TestStatesInJSONLedgersDecideTheVerdict(t *testing.T) {
 	const own, other = `{"customer":"alice","key":"order-0001"`, `{"customer":"carol","key":"b"`
 	for ledger, want := range map[string]Reason{
 		own + `,"status":"p\u0061id"}`:                                inLedger,

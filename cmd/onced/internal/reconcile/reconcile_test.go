@@ -193,7 +193,7 @@ func TestTheOperationMustBeTheLoggedRoute(t *testing.T) {
 	}
 }
 
-func TestCommittedNeedsItsOwnEffect(t *testing.T) {
+func TestCommittedNeedsTheRequestsOwnLedgerRow(t *testing.T) {
 	runOutageCases(t, []outageCase{
 		{"booked", func(o *outageTables) { o.addLedgerRow("alice", "order-0001") }, wantReasons(inLedger)},
 		{"the response was lost", func(o *outageTables) { o.addLedgerRow("alice", "order-0001"); o.log[1][4] = "201" }, wantReasons(inLedger)},
@@ -232,7 +232,7 @@ func TestCommittedNeedsItsOwnEffect(t *testing.T) {
 	})
 }
 
-func TestTheLedgerMustProveItselfForTheRoute(t *testing.T) {
+func TestTheLedgerMustProveCompleteForTheRoute(t *testing.T) {
 	routes := func(proven, open string) func(o *outageTables) {
 		return func(o *outageTables) {
 			o.log[0][3], o.log[1][3], o.log[2][3] = proven, open, proven
@@ -272,7 +272,7 @@ func TestTheLedgerMustProveItselfForTheRoute(t *testing.T) {
 	}
 }
 
-func TestNotAppliedNeedsTheOperatorsWordAndFreshFiles(t *testing.T) {
+func TestNotAppliedNeedsAFreshAuthoritativeLedger(t *testing.T) {
 	o := outageWithOneKey("order-0001")
 	o.addUncertainKey("bob", "order-0002", payments)
 	o.addLedgerRow("bob", "order-0002")
@@ -367,7 +367,7 @@ func TestANearMatchGivesNoVerdict(t *testing.T) {
 	assertReasons(t, inputFromTexts(o.csvFiles()), notInLedger)
 }
 
-func TestTablesAsPeopleSaveThem(t *testing.T) {
+func TestLedgersAreReadInCommonFormats(t *testing.T) {
 	export, log, _ := outageWithOneKey("order-0001").csvFiles()
 	const text = `{"payment id":"007"}`
 	for ledger, response := range map[string]string{

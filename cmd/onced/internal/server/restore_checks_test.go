@@ -35,7 +35,7 @@ func TestARestoreWarnsOfANewerArchive(t *testing.T) {
 	}
 }
 
-func TestRunningNodesAreAsked(t *testing.T) {
+func TestRestoreRefusesOrWarnsIfOldNodesStillRun(t *testing.T) {
 	t.Parallel()
 	n2 := startSingleNode(t, t.TempDir())
 	for what, c := range map[string]struct {

@@ -129,7 +129,7 @@ func unreadableArchive() *archive.Settings {
 	return &archive.Settings{Target: store}
 }
 
-func TestARestoredPeerThatTheSettingsLackIsFound(t *testing.T) {
+func TestStartIsRefusedIfAPeerWasRestoredSeparately(t *testing.T) {
 	t.Parallel()
 	l := listenOnLoopback(t)
 	n1, n2 := cluster.Member{ID: "n1", Address: "127.0.0.1:1"}, cluster.Member{ID: "n2", Address: l.Addr().String()} // n1 is never dialled

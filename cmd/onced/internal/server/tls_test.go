@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-func TestACertificateComesWithItsChain(t *testing.T) {
+func TestCertificateNeedsItsChainAndExpiresWithIt(t *testing.T) {
 	t.Parallel()
 	now := time.Now().Truncate(time.Second)
 	var parent *x509.Certificate

@@ -27,7 +27,7 @@ func installUnitWithDropIn(t testing.TB, dropIn string) (config string) {
 	return etc + "/onced/onced.toml"
 }
 
-func TestEnvironment(t *testing.T) {
+func TestEnvironmentMergesTheUnitAndItsDropIns(t *testing.T) {
 	t.Parallel()
 	for dropIn, want := range map[string]string{
 		"": "/var/lib/onced|/var/lib/onced-backups",
@@ -50,7 +50,7 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-func FuzzWords(f *testing.F) {
+func FuzzWordsOfUnitDirective(f *testing.F) {
 	f.Add("Environment=A=\"b c\" \\\n 'd\nEnvironment=\n")
 	f.Fuzz(func(t *testing.T, unit string) {
 		if got := wordsOfUnitDirective(unit+"\n\nEnvironment=\nEnvironment=A=b\n", "Environment"); len(got) != 1 || got[0] != "A=b" {

@@ -68,7 +68,7 @@ func (n *fakeNodes) assertRequests(t *testing.T, want ...string) {
 	}
 }
 
-func TestAPlainServiceKeepsItsConnectionToTheNodeThatResponded(t *testing.T) {
+func TestPlainServiceStaysWithTheNodeThatResponded(t *testing.T) {
 	n := startFakeNodes(t, func(seen string, _ *http.Request) (int, string) {
 		return map[string]int{"a reserve": 503, "b reserve": 201, "b commit": 200}[seen], grantBody
 	})
