@@ -304,7 +304,8 @@ func TestBatchedReplaysStayFastWithoutAQuorum(t *testing.T) {
 				if !b.doAndCheckValue(0, "paid") || time.Since(began) > 250*ms {
 					t.Errorf("a duplicate without a quorum took %s, want a replay within 250ms", time.Since(began))
 				}
-			} else if err := b.reserveWithin(i, time.Duration(i%3)*time.Second); !strings.Contains(err.Error(), memnode.Unavailable().Error()) {
+			} else if err := b.reserveWithin(i, time.Duration(i%3)*time.Second); err == nil ||
+				!strings.Contains(err.Error(), memnode.Unavailable().Error()) {
 				t.Errorf("reserve without a quorum: error = %v, want the node's own refusal", err)
 			}
 		})

@@ -75,7 +75,7 @@ func TestDoReleasesTheKeyAfterNotStarted(t *testing.T) {
 		return receipt{}, fmt.Errorf("dialling the bank: %w", client.NotStarted(cause))
 	})
 	assertErrorIs(t, err, client.ErrNotStarted, cause)
-	if !strings.Contains(err.Error(), "dialling the bank") {
+	if err == nil || !strings.Contains(err.Error(), "dialling the bank") {
 		t.Errorf("Do returned the error %v, want it to keep the text of the run's error", err)
 	}
 	mc.assertStatus(t, key, "released")

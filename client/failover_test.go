@@ -198,7 +198,7 @@ func TestFailOverIsStickyAndImmediate(t *testing.T) {
 
 				calls := nw.sentCalls("")
 				if len(calls) != 3 || calls[0].host != "n1" || calls[1].host != "n2" || calls[2].host != "n2" {
-					t.Errorf("a reserve and a commit went to %v, want [n1 n2 n2]", hostsOf(calls))
+					t.Fatalf("a reserve and a commit went to %v, want [n1 n2 n2]", hostsOf(calls))
 				}
 				if calls[0].bodyField(t, "attemptId") != calls[1].bodyField(t, "attemptId") {
 					t.Error("the second try has another attemptId")

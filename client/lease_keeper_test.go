@@ -85,7 +85,9 @@ func TestDoRenewsTheLease(t *testing.T) {
 				out, err, time.Since(start))
 		}
 		mc.assertStatus(t, key, "committed")
-		if ext := nw.sentCalls("extend"); len(ext) < 29 || len(ext) > 31 || ext[0].at.Sub(start) != 10*time.Second {
+		if ext := nw.sentCalls("extend"); len(ext) == 0 {
+			t.Error("the lease was never renewed, want 29 to 31 renewals")
+		} else if len(ext) < 29 || len(ext) > 31 || ext[0].at.Sub(start) != 10*time.Second {
 			t.Errorf("%d renewals, the first after %s; want 29 to 31, the first after 10s",
 				len(ext), ext[0].at.Sub(start))
 		}

@@ -64,7 +64,7 @@ func TestAnotherClusterAtAnOldAddressRunsNothing(t *testing.T) {
 				nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{refused: s.host == "n3"} }
 				err := chargeAndCountRuns(c, &runs)
 				assertErrorIs(t, err, client.ErrUnavailable, client.ErrWrongCluster)
-				if runs != 1 || !strings.Contains(err.Error(), "second, not first") {
+				if runs != 1 || err == nil || !strings.Contains(err.Error(), "second, not first") {
 					t.Errorf("Do at another cluster: %d runs in all, error %v; want 1 run, and both lineages named",
 						runs, err)
 				}

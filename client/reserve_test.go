@@ -114,7 +114,7 @@ func TestLongWaitIsSplitIntoSeveralReserves(t *testing.T) {
 
 		calls := nw.sentCalls("reserve")
 		if len(calls) != 6 { // the claim, four waits of 20 s, and the one that got the outcome
-			t.Errorf("the client sent %d reserves, want 6: the claim and five parts of the wait", len(calls))
+			t.Fatalf("the client sent %d reserves, want 6: the claim and five parts of the wait", len(calls))
 		}
 		for _, s := range calls[2:] {
 			if s.bodyField(t, "attemptId") != calls[1].bodyField(t, "attemptId") {

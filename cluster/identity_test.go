@@ -64,8 +64,10 @@ func TestIdentitySurvivesReopening(t *testing.T) {
 
 	for path, mode := range map[string]os.FileMode{dir: 0o700, filepath.Join(dir, identityFile): 0o600, filepath.Join(dir, "LOCK"): 0o600} {
 		st, err := os.Stat(path)
-		if err != nil || st.Mode().Perm() != mode {
-			t.Errorf("permissions of %s = %v, %v; want %v", path, st.Mode().Perm(), err, mode)
+		if err != nil {
+			t.Error(err)
+		} else if st.Mode().Perm() != mode {
+			t.Errorf("permissions of %s = %v, want %v", path, st.Mode().Perm(), mode)
 		}
 	}
 }
@@ -146,17 +148,19 @@ func TestIdentityRefusesForeignOrIncompleteData(t *testing.T) {
 		instance := mustOpenIdentity(t, dir, "n1").get().Instance
 		list := []Member{{ID: "n1", Address: "h1:1"}, {ID: "n2", Address: "h2:2"}}
 		s, err := openIdentity(dir, "n1", list, rand.Reader)
-		if err != nil || !cmp.Equal(s.get().Members, list) || s.get().Instance != instance {
-			t.Fatalf("opening with a corrected list: error %v, identity %+v; want the new members and the same instance",
-				err, s.get())
+		if err != nil {
+			t.Fatalf("opening with a corrected list: %v", err)
+		} else if !cmp.Equal(s.get().Members, list) || s.get().Instance != instance {
+			t.Fatalf("opening with a corrected list: identity %+v; want the new members and the same instance", s.get())
 		}
 		if err := s.update(func(id *nodeIdentity) { id.Initialised = true }); err != nil {
 			t.Fatal(err)
 		}
 		// After the first start the log has the members.
-		if s, err = openIdentity(dir, "n1", threeMembers, rand.Reader); err != nil || !cmp.Equal(s.get().Members, list) {
-			t.Fatalf("opening with another list after the first start: error %v, identity %+v; want the stored members",
-				err, s.get())
+		if s, err = openIdentity(dir, "n1", threeMembers, rand.Reader); err != nil {
+			t.Fatalf("opening with another list after the first start: %v", err)
+		} else if !cmp.Equal(s.get().Members, list) {
+			t.Fatalf("opening with another list after the first start: identity %+v; want the stored members", s.get())
 		}
 		if _, err := openIdentity(dir, "n1", list, rand.Reader); err != nil {
 			t.Fatal(err)

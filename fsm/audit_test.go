@@ -64,7 +64,7 @@ func TestAuditTrailRecordsChangesAndTrimsOldEntries(t *testing.T) {
 	if len(all) != AuditKept+4 || all[0].Action != "resolve" || all[3].Action != "namespace.delete" ||
 		all[4].Sequence != 7 {
 		t.Errorf("full audit trail: %d entries, from %v; want the 4 by people and the last %d by programs",
-			len(all), all[0], AuditKept)
+			len(all), all[:min(1, len(all))], AuditKept)
 	}
 	if page := tm.m.Audit(0, 5); len(page) != 5 || page[4].Sequence != 7 {
 		t.Errorf("first page of the full audit trail = %v, want 5 entries, up to sequence 7", page)
@@ -72,7 +72,7 @@ func TestAuditTrailRecordsChangesAndTrimsOldEntries(t *testing.T) {
 
 	tm.advance(AuditKeptFor + time.Microsecond).mustApply(cancelCmd("order-last"))
 	if all := tm.m.Audit(0, 1<<30); len(all) != 1 || all[0].Action != "cancel" {
-		t.Errorf("audit trail after AuditKeptFor: %d entries, from %v; want only the new cancel", len(all), all[0])
+		t.Errorf("audit trail after AuditKeptFor: %d entries, from %v; want only the new cancel", len(all), all[:min(1, len(all))])
 	}
 	assertConsistent(t, tm.m)
 }

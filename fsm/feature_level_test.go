@@ -99,10 +99,13 @@ func TestLevelRisesAndNeverFalls(t *testing.T) {
 			}
 		}
 		again, whole, err := Open(tm.m.store.engine)
-		if err != nil || !whole || again.Level() != level || again.LevelHeld() != held ||
+		if err != nil || !whole {
+			t.Fatalf("reopening the state: found %v, error %v; want it found", whole, err)
+		}
+		if again.Level() != level || again.LevelHeld() != held ||
 			again.StateHash() != tm.m.StateHash() {
-			t.Errorf("reopened state: found %v, %v, level %d, held %v; want level %d, held %v and the same hash",
-				whole, err, again.Level(), again.LevelHeld(), level, held)
+			t.Errorf("reopened state: level %d, held %v; want level %d, held %v and the same hash",
+				again.Level(), again.LevelHeld(), level, held)
 		}
 	}
 

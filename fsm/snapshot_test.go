@@ -576,7 +576,9 @@ func TestB51_BinaryResponsesAreReplayedUnchanged(t *testing.T) {
 		tm.mustApply(c)
 		m := loadSnapshot(t, snapshotOf(t, tm.m))
 		res, ok := m.Replay(reserveCmd(key, "b"), tm.now)
-		if !ok || !res.Record.HasResponse || !bytes.Equal(res.Record.Response, response) {
+		if !ok {
+			t.Errorf("a response of %d bytes was not replayed after a snapshot", len(response))
+		} else if !res.Record.HasResponse || !bytes.Equal(res.Record.Response, response) {
 			t.Errorf("a response of %d bytes was not replayed unchanged after a snapshot: got %d bytes",
 				len(response), len(res.Record.Response))
 		}

@@ -107,8 +107,11 @@ func TestStorageKeepsFilesPrivateAndDropsPartialSnapshots(t *testing.T) {
 
 	_ = filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
 		st, serr := os.Stat(path)
-		if err != nil || serr != nil || (path != dir && st.Mode().Perm()&0o077 != 0) {
-			t.Errorf("%s has the mode %v (errors: %v, %v), want access only for its owner", path, st.Mode(), err, serr)
+		if err != nil || serr != nil {
+			t.Fatalf("cannot read %s: WalkDir error %v, Stat error %v", path, err, serr)
+		}
+		if path != dir && st.Mode().Perm()&0o077 != 0 {
+			t.Errorf("%s has the mode %v, want access only for its owner", path, st.Mode())
 		}
 		if e.Name() == LogDir {
 			return filepath.SkipDir // other users have no access

@@ -116,7 +116,9 @@ func TestB19_PartialBackupIsNotSaved(t *testing.T) {
 	if b, err := os.ReadFile(file); err != nil || !bytes.Equal(b, whole) || len(left) != 1 {
 		t.Errorf("after the failed saves the directory has %v (%v), want only the first backup, unchanged", left, err)
 	}
-	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(file); err != nil {
+		t.Error(err)
+	} else if info.Mode().Perm() != 0o600 {
 		t.Errorf("the backup's mode = %v, want 0600", info.Mode())
 	}
 }

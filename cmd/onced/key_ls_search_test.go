@@ -111,7 +111,7 @@ func TestInterruptedSearchPrintsItsCursor(t *testing.T) {
 		})
 		var stdout, stderr syncBuffer
 		a := &app{stdout: &stdout, stderr: &stderr}
-		got := commandResult{a.run(ctx, "key", "ls", "--search=order-0001", format, node), stdout.String(), stderr.String()}
+		got := commandResult{"onced key ls", a.run(ctx, "key", "ls", "--search=order-0001", format, node), stdout.String(), stderr.String()}
 		if got.code != exitInterrupted || !strings.Contains(got.stderr, "a~k1") {
 			t.Errorf("interrupted search: %+v, want exit code %d and the cursor a~k1", got, exitInterrupted)
 		}

@@ -37,8 +37,9 @@ func (s *syncBuffer) String() string {
 	return s.b.String()
 }
 
-// commandResult is the exit code and the output of one command line.
+// commandResult is one command line with its exit code and output.
 type commandResult struct {
+	command        string // for failure messages
 	code           int
 	stdout, stderr string
 }
@@ -49,13 +50,13 @@ func runCommand(t *testing.T, environ []string, stdin string, args ...string) co
 	var stdout, stderr syncBuffer
 	a := &app{stdin: strings.NewReader(stdin), stdout: &stdout, stderr: &stderr, environ: environ}
 	code := a.run(context.WithoutCancel(t.Context()), args...)
-	return commandResult{code, stdout.String(), stderr.String()}
+	return commandResult{"onced " + strings.Join(args, " "), code, stdout.String(), stderr.String()}
 }
 
 // awaitCommand is runCommand for a command in a process of its own, which has started already.
 func awaitCommand(p *nodetest.Process) commandResult {
 	code := p.WaitForExit()
-	return commandResult{code, p.Stdout.String(), p.Stderr.String()}
+	return commandResult{strings.Join(p.Cmd.Args, " "), code, p.Stdout.String(), p.Stderr.String()}
 }
 
 // assertExit checks the exit code, and that the output has each of the texts.

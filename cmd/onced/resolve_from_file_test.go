@@ -267,7 +267,7 @@ func TestResolveWarnsOfResponsesThatWillBeAltered(t *testing.T) {
 	for _, flags := range [][]string{{"--dry-run"}, nil} {
 		got := cli.resolveFromFile(rows, "", flags...)
 		cli.assertExit(got, exitOK, "cannot be replaced later: 4\n")
-		cli.assertExit(commandResult{stderr: got.stderr}, exitOK, warnings)
+		cli.assertExit(commandResult{command: got.command, stderr: got.stderr}, exitOK, warnings)
 	}
 
 	for i, want := range []string{"", compactJSON([]byte(responses[1])), responses[2], `{"password":"[REDACTED]"}`, responses[4], ""} {

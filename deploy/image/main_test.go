@@ -93,8 +93,11 @@ func TestThePushedImageAndTheArchiveAreTheSame(t *testing.T) {
 
 	// Another folder, time, mode and order.
 	again := buildEmptyProgram(t, "GOARCH=amd64")
-	if err := os.Chtimes(again, time.Time{}, time.Unix(1e9, 0)); err != nil || os.Chmod(again, 0o500) != nil {
-		t.Fatalf("cannot change the mode or the time of the second binary (error for the time: %v)", err)
+	if err := os.Chtimes(again, time.Time{}, time.Unix(1e9, 0)); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Chmod(again, 0o500); err != nil {
+		t.Fatal(err)
 	}
 	second := must(publishImage([]string{binaries["arm64"], again}, "", dir+"/second.tar", "onced:1"))
 	if second != digest || string(must(os.ReadFile(dir+"/first.tar"))) != string(must(os.ReadFile(dir+"/second.tar"))) {

@@ -114,8 +114,10 @@ func TestScheduleKeepsTheNewestBackupsAndForeignFiles(t *testing.T) {
 	if want := "c0ffee-20261213T000000Z-13.onced"; made[11] != want {
 		t.Errorf("the last backup is named %s, want %s", made[11], want)
 	}
-	if info, err := os.Stat(filepath.Join(s.Dir, made[11])); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("mode of the backup file = %v, %v; want 0600", info.Mode(), err)
+	if info, err := os.Stat(filepath.Join(s.Dir, made[11])); err != nil {
+		t.Error(err)
+	} else if info.Mode().Perm() != 0o600 {
+		t.Errorf("mode of the backup file = %v, want 0600", info.Mode())
 	}
 	if at := s.loadNewestBackupTime(t.Context()); !at.Equal(time.Date(2026, 12, 13, 0, 0, 0, 0, time.UTC)) {
 		t.Errorf("time of the newest backup = %s, want 2026-12-13", at)

@@ -25,6 +25,9 @@ func TestOverwrittenEventsAreCountedAsMissed(t *testing.T) {
 		l.mu.Unlock()
 	}
 	found, missed, _ := reader.Next(ringSize, matchAllEvents)
+	if len(found) == 0 {
+		t.Fatalf("after the ring overflowed: no event found, want %d", ringSize)
+	}
 	if missed != 10 || len(found) != ringSize || found[0].Key != "10" ||
 		found[len(found)-1].Key != fmt.Sprint(ringSize+9) {
 		t.Errorf("after the ring overflowed: %d events missed and %d found from key %s, want 10, and %d from key 10",

@@ -85,8 +85,10 @@ func TestSetgidIsKept(t *testing.T) {
 	dir := newUserOwnedDir(t)
 	mustSucceed(t, os.Chmod(dir, 0o770|os.ModeSetgid), MkdirAll(dir+"/a", 0o700))
 	assertOwner(t, userOwner, dir+"/a")
-	if info, err := os.Stat(dir + "/a"); err != nil || info.Mode()&os.ModeSetgid == 0 {
-		t.Errorf("a directory made below a setgid one has the mode %v, error %v; want setgid", info.Mode(), err)
+	if info, err := os.Stat(dir + "/a"); err != nil {
+		t.Error(err)
+	} else if info.Mode()&os.ModeSetgid == 0 {
+		t.Errorf("a directory made below a setgid one has the mode %v, want setgid", info.Mode())
 	}
 }
 

@@ -25,7 +25,7 @@ func TestBindBlockNamesTheBusyPort(t *testing.T) {
 		if !ok || busy.port != taken {
 			t.Errorf("BindBlock while port %d is taken: error = %v, want a busyPortError for that port", taken, err)
 		}
-		if !strings.Contains(err.Error(), "address already in use") {
+		if err == nil || !strings.Contains(err.Error(), "address already in use") {
 			t.Errorf("the error of BindBlock is %v, want the cause \"address already in use\" in it", err)
 		}
 	}

@@ -188,7 +188,9 @@ func TestDNS_FailedLookupKeepsAddressesUnlessNotFound(t *testing.T) {
 
 	s.setDNSResult(&net.DNSError{IsNotFound: true})
 	s.waitForLookup()
-	if list := s.pool.targets[0].currentInstances(); len(list) != 1 || list[0].dialer.address.IsValid() {
+	if list := s.pool.targets[0].currentInstances(); len(list) != 1 {
+		t.Errorf("a name that DNS no longer knows has %d instances, want 1", len(list))
+	} else if list[0].dialer.address.IsValid() {
 		t.Errorf("a name that DNS no longer knows has the address %s, want one instance without an address",
 			list[0].dialer.address)
 	}

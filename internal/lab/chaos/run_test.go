@@ -79,7 +79,7 @@ func TestRunPassesAndItsHistoryCanBeRechecked(t *testing.T) {
 	}
 	f := Check(t.Context(), ops, fills, CheckLimits{})
 	if f.Linearizable || len(f.Unexplained) != 1 {
-		t.Errorf("a changed outcome was not noticed: %v", f.Reasons)
+		t.Fatalf("a changed outcome was not noticed: %v", f.Reasons)
 	}
 
 	picture := filepath.Join(dir, "picture.html")
