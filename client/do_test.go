@@ -441,7 +441,7 @@ func TestDoFailOpenRunsUnguardedOnlyWithoutADecision(t *testing.T) {
 	})
 }
 
-// Two clients claim the same key through different nodes. One executes. The other gets
+// Twenty clients claim the same key at once. One executes. Each of the others gets
 // in_flight, or waits for the outcome.
 func TestDoRunsOnceAmongConcurrentClients(t *testing.T) {
 	t.Parallel()

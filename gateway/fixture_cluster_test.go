@@ -38,11 +38,10 @@ type testCluster struct {
 	mu           sync.Mutex // guards all below
 	machine      *fsm.Machine
 	clockOffset  time.Duration
-	frozenTime   time.Time     // time that the clock shows if it stands still
-	fault        error         // returned instead of every decision
-	blockUntil   chan struct{} // decisions wait until it is closed
-	onSettle     func() error  // called instead of every decision except a reserve
-	oldLevelCode idem.Code     // the cluster is at feature level 1, and responds to commands of later levels with this code
+	frozenTime   time.Time    // time that the clock shows if it stands still
+	fault        error        // returned instead of every decision
+	onSettle     func() error // called instead of every decision except a reserve
+	oldLevelCode idem.Code    // the cluster is at feature level 1, and responds to commands of later levels with this code
 }
 
 // unusedAddress returns an address where nobody listens. A port that the system has
@@ -74,20 +73,6 @@ func (tc *testCluster) now() fsm.Time {
 
 func (tc *testCluster) currentMoment() fsm.Moment {
 	return fsm.Moment{Time: tc.now(), Lease: fsm.LeaseTime(tc.now())}
-}
-
-func (tc *testCluster) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
-	tc.mu.Lock()
-	stuck := tc.blockUntil
-	tc.mu.Unlock()
-	if stuck != nil {
-		select {
-		case <-stuck:
-		case <-time.After(nodetest.WaitLimit):
-			return nil, errors.New("the test has left the cluster stuck")
-		}
-	}
-	return tc.Node.Propose(ctx, cmds, wait)
 }
 
 func (tc *testCluster) injectedFault(cmds []*fsm.Command) error {
@@ -143,12 +128,15 @@ func (tc *testCluster) setPolicy(t testing.TB, name, policy string) {
 	}
 }
 
-// getRecord returns the record of a key as callers see it, or nil.
+// getRecord returns the record of a key as callers see it, or nil if there is none.
 func (tc *testCluster) getRecord(t testing.TB, key string) *idem.Record {
 	t.Helper()
 	rec, err := tc.newClient(t).Get(contextWithTimeout(t), client.GetRequest{Key: key})
-	if err != nil {
+	if errors.Is(err, client.ErrNotFound) {
 		return nil
+	}
+	if err != nil {
+		t.Fatalf("reading the record of the key %s: %v", key, err)
 	}
 	return rec
 }

@@ -217,8 +217,7 @@ func TestTrading_UnavailableClusterGives503(t *testing.T) {
 	}
 }
 
-// After the ttl the key is free again. An uncertain order is not
-// executed again because of that.
+// After the ttl the key is free again.
 func TestTrading_KeyRunsAgainAfterItsTTL(t *testing.T) {
 	t.Parallel()
 	gw, s := startTradingProxy(t)
@@ -259,8 +258,7 @@ func TestTrading_FillsOnceAcrossAMinuteBoundary(t *testing.T) {
 	// The same minute is the same intent, however long ago it settled.
 	at(time.Minute + 45*time.Second)
 	gw.assertStatus(gw.post("/", "", tradeBody), 409, "idempotency_duplicate")
-	// A slow order is never placed twice: a pending key is protected across any number
-	// of minutes.
+	// Within one minute, the same trade with other extra fields is a conflict.
 	at(3 * time.Minute)
 	gw.assertStatus(gw.post("/", "", tradeWithFields(`"x":1`)), 200, "")
 	at(3*time.Minute + 10*time.Second)

@@ -68,12 +68,9 @@ func TestB29_ReadingADamagedEntryHaltsTheNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		bad := good
+		// InmemStore keeps the pointer, so the entry stays at index 2 even if its Index changes.
+		_ = mem.StoreLog(&bad)
 		change(&bad)
-		if bad.Index == 2 {
-			_ = mem.StoreLog(&bad)
-		} else {
-			continue
-		}
 
 		before := len(halts.all())
 		out := raft.Log{Index: 77}

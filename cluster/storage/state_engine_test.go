@@ -264,8 +264,8 @@ func TestClosingTheStateDoesNotWaitForFreeSpace(t *testing.T) {
 	}
 }
 
-// TestStateIOErrorHaltsTheNode makes reads fail: the engine reports it and returns
-// nothing.
+// TestStateIOErrorHaltsTheNode checks that haltOnError passes an error to the function
+// that halts the node.
 func TestStateIOErrorHaltsTheNode(t *testing.T) {
 	t.Parallel()
 	ended := errors.New("the node ends here")

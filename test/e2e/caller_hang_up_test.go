@@ -126,7 +126,6 @@ func (c *diskCluster) checkHangUpOnReserves(t *testing.T, round int) {
 
 	same := 0
 	for k := range many {
-		var seen undecidedCounts
 		node := (leader + 1 + k%2) % 3
 		var a *apiResponse
 		for a == nil || a.status == 0 || a.status == 503 {
@@ -134,7 +133,7 @@ func (c *diskCluster) checkHangUpOnReserves(t *testing.T, round int) {
 		}
 		switch token, there := before[k]; {
 		case a.status != 201 || a.Attempt != 1 || a.AttemptID != attempt(k):
-			t.Errorf("repeated reserve of %s under a new leader: got %s (%v), want 201 for its first attempt", key(k), a, &seen)
+			t.Errorf("repeated reserve of %s under a new leader: got %s, want 201 for its first attempt", key(k), a)
 		case there && (a.Token != token || !*a.Resumed):
 			t.Errorf("repeated reserve of %s: got token %s, want the claim %s resumed", key(k), a.Token, token)
 		case there:

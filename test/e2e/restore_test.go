@@ -28,12 +28,15 @@ func (n *nodesAPI) runCLI(args ...string) (code int, out string) {
 	return cmd.ProcessState.ExitCode(), string(b)
 }
 
-// wantCLISuccess runs a command, and checks for each of the texts that it exits with 0 and prints that text.
+// wantCLISuccess runs a command, and checks that it exits with 0 and prints each of the texts.
 func (n *nodesAPI) wantCLISuccess(args []string, says ...string) string {
 	n.t.Helper()
 	code, out := n.runCLI(args...)
+	if code != 0 {
+		n.t.Fatalf("onced %s: exit %d, want 0:\n%s", strings.Join(args, " "), code, out)
+	}
 	for _, s := range says {
-		if code != 0 || !strings.Contains(out, s) {
+		if !strings.Contains(out, s) {
 			n.t.Fatalf("onced %s: exit %d, want %q in\n%s", strings.Join(args, " "), code, s, out)
 		}
 	}

@@ -252,7 +252,7 @@ func (m *namespaceMove) restartBothClusters() {
 		m.startUnit(i)
 	}
 	for i := range 6 {
-		m.procByHost[m.host(i)].WaitForLine(" ready")
+		m.procByHost[m.host(i)].WaitForLine(" ready, leader ")
 	}
 	m.wantEachClusterInItsArchive()
 }

@@ -125,7 +125,7 @@ func startWaitingDuplicate(t *testing.T, s *serverProcess) (response chan string
 func TestServerShutdownRespondsToWaitingCalls(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, nodetest.FreePortBlock(t), "--data-dir", t.TempDir())
-	s.WaitForLine("ready")
+	s.WaitForLine("cluster n1 ready")
 	response := startWaitingDuplicate(t, s)
 	s.Signal(syscall.SIGTERM)
 	if got := <-response; !strings.HasPrefix(got, "409 ") && !strings.HasPrefix(got, "503 ") {

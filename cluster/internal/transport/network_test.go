@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -166,7 +167,7 @@ func TestGarbageOnThePeerPortCausesNoPanicOrLeak(t *testing.T) { // not parallel
 	nodes := newTestNodes(t, 2)
 	nodes[1].net.Serve(echoHandler)
 
-	good := encodeHello(t, ConnPeer, nil)
+	good := slices.Clip(encodeHello(t, ConnPeer, nil)) // so that each append makes a copy
 	for i, b := range [][]byte{
 		{},
 		{0},
@@ -187,8 +188,8 @@ func TestGarbageOnThePeerPortCausesNoPanicOrLeak(t *testing.T) { // not parallel
 		}
 		_, _ = c.Write(b)
 		_ = c.(*net.TCPConn).CloseWrite()
-		_ = c.SetReadDeadline(time.Now().Add(20 * time.Second))
-		if _, err := io.Copy(io.Discard, c); errors.Is(err, context.DeadlineExceeded) {
+		_ = c.SetReadDeadline(time.Now().Add(nodetest.WaitLimit))
+		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("input %d: the connection is still open after garbage, want it closed", i)
 		}
 		_ = c.Close()

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -194,7 +195,7 @@ func TestIdlePagePollsAtMostOnceASecond(t *testing.T) {
 	b.waitForText("main", "Recent events")
 	calls := `performance.getEntriesByType('resource').filter((e) => e.name.includes('/v1/'))`
 	before := evalJS[int](b, calls+".length")
-	b.waitUntil(calls + ".length >= " + string(rune('0'+before)) + " + 5")
+	b.waitUntil(calls + ".length >= " + strconv.Itoa(before) + " + 5")
 	// Measured with the page's own clock: a slow machine could only make the page look
 	// cheaper. From the first to the last of five calls there are four seconds.
 	if took := evalJS[float64](b, "(() => { const c = "+calls+".slice(-5); return c[4].startTime - c[0].startTime })()"); took < 3500 {
