@@ -159,7 +159,7 @@ final class AbandonQueue {
         return EventLoop.handleAndCompose(
                         first,
                         (response, error) ->
-                                proxyLacksRoute(error) ? abandonIfProxyReachesNode(claim, deadline) : first)
+                                isRouteRejectedByProxy(error) ? abandonIfProxyReachesNode(claim, deadline) : first)
                 .whenComplete((response, error) -> handleResponse(claim, response, EventLoop.unwrapFutureError(error)));
     }
 
@@ -170,8 +170,8 @@ final class AbandonQueue {
                 .put("generation", claim.tries.generation)
                 .toString();
         return cluster.nodes
-                .newCall("abandon", claim.key, body, deadline, r -> OUTCOMES.contains(r.textField("outcome")))
-                .tryEachNodeOnce(true)
+                .newRetryingCall("abandon", claim.key, body, deadline, r -> OUTCOMES.contains(r.textField("outcome")))
+                .withOneTryPerNode(true)
                 .send();
     }
 
@@ -185,11 +185,11 @@ final class AbandonQueue {
                 .put("attemptId", claim.attemptId)
                 .toString();
         CompletableFuture<Response> refusal = cluster.nodes
-                .newCall("reserve", claim.key, body, deadline, any -> false)
-                .tryEachNodeOnce(true)
+                .newRetryingCall("reserve", claim.key, body, deadline, any -> false)
+                .withOneTryPerNode(true)
                 .send();
         return EventLoop.handleAndCompose(refusal, (none, error) -> {
-            if (Errors.isTemporary(error) || proxyLacksRoute(error)) {
+            if (Errors.isUnavailableOrUnauthorized(error) || isRouteRejectedByProxy(error)) {
                 throw Errors.newRefused("idempotency_unavailable", claim.key, "the proxy reaches no node", null);
             }
             return sendAbandon(claim, deadline); // the nodes may have returned just now
@@ -205,12 +205,12 @@ final class AbandonQueue {
                     claim, NodeProtocol.parseInstant(response.headers().time()));
         } else if (error == null) {
             remove(claim);
-        } else if (Errors.isTemporary(error) && !proxyLacksRoute(error)) {
+        } else if (Errors.isUnavailableOrUnauthorized(error) && !isRouteRejectedByProxy(error)) {
             failing = true;
             long retryAfterMs = ((Refused) error).retryAfter().toMillis();
             notBefore = Math.max(notBefore, loop.now() + Math.min(retryAfterMs, MAX_PAUSE_MS));
             scheduleAbandon(claim, loop.now());
-        } else if (isAbandonUnsupported(error) || proxyLacksRoute(error)) {
+        } else if (isAbandonUnsupported(error) || isRouteRejectedByProxy(error)) {
             abandonUnsupportedUntil = loop.now() + ClusterClient.MISSING_FEATURE_CACHE_MS;
             fallBackToReserveAndRelease(claim);
         } else {
@@ -226,7 +226,7 @@ final class AbandonQueue {
         if (time != null) {
             if (tries.sentWithoutDeadline) {
                 tries.sentWithoutDeadline = false;
-                tries.recordDeadline(time.plus(MAX_RESERVE_DELAY));
+                tries.trackLatestDeadline(time.plus(MAX_RESERVE_DELAY));
             }
             if (time.isAfter(tries.latestDeadline)) {
                 remove(claim);
@@ -239,7 +239,7 @@ final class AbandonQueue {
         claim.pause = Math.min(20 * claim.pause, MAX_PAUSE_MS);
     }
 
-    private static boolean proxyLacksRoute(Throwable error) {
+    private static boolean isRouteRejectedByProxy(Throwable error) {
         return error != null
                 && error.getCause() instanceof Nodes.Stranger proxy
                 && Set.of(403, 404, 405).contains(proxy.status);
@@ -264,7 +264,7 @@ final class AbandonQueue {
             return;
         }
         CompletableFuture<Response> again = cluster.nodes
-                .newCall(
+                .newRetryingCall(
                         "reserve",
                         call.key,
                         reserve,
@@ -272,7 +272,7 @@ final class AbandonQueue {
                         ReserveCall.grantOrReplayMatcher(call.key, claim.attemptId))
                 .send();
         cluster.trackBackgroundTask(EventLoop.handleAndCompose(again, (response, error) -> {
-            if (Errors.isTemporary(error)) {
+            if (Errors.isUnavailableOrUnauthorized(error)) {
                 logUnreleasedClaim(claim, error.getMessage());
             }
             return error == null && response.status() == 201

@@ -29,7 +29,7 @@ final class ApiToken {
         saved = file == null
                 ? new ReloadingFileValue<>(List.of(), none -> fixed, log)
                 : new ReloadingFileValue<>(
-                        List.of(file), texts -> HttpTransport.checkToken(texts.get(0), file.toString()), log);
+                        List.of(file), texts -> HttpTransport.stripAndValidateApiToken(texts.get(0), file.toString()), log);
         current = saved.get(false);
     }
 
@@ -42,7 +42,7 @@ final class ApiToken {
     }
 
     /** Records the status of a response, and returns whether another token may succeed. */
-    synchronized boolean shouldResend(String sent, int status) {
+    synchronized boolean rotateAndCheckIfResendNeeded(String sent, int status) {
         if (file == null) {
             return false;
         }

@@ -104,11 +104,11 @@ final class BatchQueue {
     }
 
     boolean isIdle() {
-        return slots.usedCount() == 0 && firstUnfinished(unbatched) == null;
+        return slots.usedCount() == 0 && dropFinishedAndPeek(unbatched) == null;
     }
 
     /** Returns whether a try that goes alone would have to wait for another's response. */
-    boolean isFull() {
+    boolean areAllConnectionsTaken() {
         return slots.usedCount() + unbatched.size() >= connections;
     }
 
@@ -133,8 +133,8 @@ final class BatchQueue {
     /** Sends what may be sent now, the oldest first. */
     void sendDueRequests() {
         while (true) {
-            QueuedRequest firstBatchable = firstUnfinished(batchable);
-            QueuedRequest firstUnbatched = firstUnfinished(unbatched);
+            QueuedRequest firstBatchable = dropFinishedAndPeek(batchable);
+            QueuedRequest firstUnbatched = dropFinishedAndPeek(unbatched);
             boolean alone = loop.now() < node.batchingDisabledUntil;
             long delay = alone || firstBatchable == null ? 0 : nextBatchSendTime() - loop.now();
             boolean awaitsCallers = !alone && batchable.size() < MAX_BATCH_ITEMS && node.shouldWaitForMoreCalls(this);
@@ -174,7 +174,7 @@ final class BatchQueue {
         }
     }
 
-    private static QueuedRequest firstUnfinished(Deque<QueuedRequest> queue) {
+    private static QueuedRequest dropFinishedAndPeek(Deque<QueuedRequest> queue) {
         while (!queue.isEmpty() && queue.peek().isDone()) {
             queue.remove();
         }
@@ -208,7 +208,7 @@ final class BatchQueue {
     private List<QueuedRequest> takeNextBatch() {
         List<QueuedRequest> batch = new ArrayList<>();
         for (int size = 0;
-                size < MAX_BATCH_CHARACTERS && batch.size() < MAX_BATCH_ITEMS && firstUnfinished(batchable) != null; ) {
+                size < MAX_BATCH_CHARACTERS && batch.size() < MAX_BATCH_ITEMS && dropFinishedAndPeek(batchable) != null; ) {
             size += batchable.peek().callTry.message().body().length();
             batch.add(batchable.remove());
         }
@@ -228,7 +228,7 @@ final class BatchQueue {
                         .forEach(request -> request.completeExceptionally(EventLoop.unwrapFutureError(error)));
             }
             slot.release(error == null);
-            boolean delayedOthers = delaysNextBatch && firstUnfinished(batchable) != null;
+            boolean delayedOthers = delaysNextBatch && dropFinishedAndPeek(batchable) != null;
             if (error == null && delayedOthers && last.status() < 500 && loop.now() - sentAt >= LINGER_MS) {
                 node.slowResponses++;
             } else if (error != null && !(EventLoop.unwrapFutureError(error) instanceof CancellationException)) {
@@ -255,17 +255,17 @@ final class BatchQueue {
         }
         Message message = tries.size() == 1 ? tries.get(0).callTry.message() : encodeBatch(tries, mode);
         long timeout = timeoutAt - loop.now() - message.longPollMs();
-        CompletableFuture<Response> sent = node.sendNow(message, timeout, () -> slot.connected.complete(null));
+        CompletableFuture<Response> sent = node.sendWithoutQueueing(message, timeout, () -> slot.connected.complete(null));
         Runnable onGiveUp = () -> {
             if (message.longPollMs() > 0 && tries.get(0).callTry.cancellation().cancelled) {
                 sent.cancel(true); // the node must see that this caller waits no more
             } else if (tries.stream().allMatch(QueuedRequest::isDone)) {
-                slot.markOverdue(sent);
+                slot.markOverdueAndScheduleCancel(sent);
             }
         };
         tries.forEach(request -> request.onGiveUp = onGiveUp);
         return sent.thenCompose(response -> {
-            List<QueuedRequest> toResend = assignResponses(tries, response, mode);
+            List<QueuedRequest> toResend = completeOrRequeueRequests(tries, response, mode);
             return toResend.isEmpty() ? CompletableFuture.completedFuture(response) : sendBatch(slot, toResend, "all");
         });
     }
@@ -281,7 +281,7 @@ final class BatchQueue {
     }
 
     /** Gives each try its response, and returns those that must be sent in another batch. */
-    private List<QueuedRequest> assignResponses(List<QueuedRequest> tries, Response response, String mode) {
+    private List<QueuedRequest> completeOrRequeueRequests(List<QueuedRequest> tries, Response response, String mode) {
         int status = response.status();
         node.lastResponseAt = loop.now();
         lastDecisionAt = status < 500 ? loop.now() : lastDecisionAt;
@@ -312,7 +312,7 @@ final class BatchQueue {
             }
         }
 
-        node.expectFollowUpCalls(completed);
+        node.holdBatchesForFollowUpCalls(completed);
         toResend.removeIf(QueuedRequest::isDone);
         return toResend;
     }

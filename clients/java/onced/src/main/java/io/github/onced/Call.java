@@ -27,7 +27,7 @@ public final class Call {
         /** Begins a delivery. A message that is delivered again needs a new one. */
         public Delivery() {}
 
-        void registerKeyOrRefuse(String key, CompletableFuture<?> outcome) {
+        void registerKeyOrRefuseReuse(String key, CompletableFuture<?> outcome) {
             if (outcomes.merge(key, outcome, (first, next) -> first.isCompletedExceptionally() ? next : first)
                     != outcome) {
                 String detail =
@@ -73,7 +73,7 @@ public final class Call {
      * @throws IllegalArgumentException if a part is null, empty, or an object's default text
      */
     public static Call key(Object... parts) {
-        String sent = Keys.joinParts(parts);
+        String sent = Keys.validateAndJoinParts(parts);
         String stored = Keys.toStoredKey(sent);
         CallIdentity identity = new CallIdentity();
         identity.sentKey = stored.equals(sent) ? null : sent;
@@ -87,17 +87,17 @@ public final class Call {
 
     /** Names the kind of work, such as "payments.charge". The same key with another operation is a {@link Conflict}. */
     public Call operation(String operation) {
-        checkOperation(operation);
-        return withIdentity(next -> next.operation = operation);
+        requireValidOperationName(operation);
+        return withChangedIdentity(next -> next.operation = operation);
     }
 
     /** Names what the operation was called before, so that a retry still finds those records. "" stands for none. */
     public Call formerOperations(String... operations) {
-        Arrays.stream(operations).forEach(Call::checkOperation);
-        return withIdentity(next -> next.formerOperations = List.of(operations));
+        Arrays.stream(operations).forEach(Call::requireValidOperationName);
+        return withChangedIdentity(next -> next.formerOperations = List.of(operations));
     }
 
-    private static void checkOperation(String operation) {
+    private static void requireValidOperationName(String operation) {
         if (operation == null || !OperationNames.isShortAndPrintable(operation)) {
             throw new IllegalArgumentException(
                     "an operation has at most 128 printable ASCII characters, unlike " + operation);
@@ -109,13 +109,13 @@ public final class Call {
      * field, see {@link #addedFields}.
      */
     public Call request(Object request) {
-        return withIdentity(next -> next.request = request);
+        return withChangedIdentity(next -> next.request = request);
     }
 
     /** Adds a form that this request had in an earlier version of the program, so that a retry still finds its record. */
     public Call formerRequest(Object request) {
         CallIdentity.FormerRequest form = new CallIdentity.FormerRequest(request, List.of());
-        return withIdentity(next -> next.formerRequests = CallIdentity.appendToCopy(next.formerRequests, form));
+        return withChangedIdentity(next -> next.formerRequests = CallIdentity.listWithItemAppended(next.formerRequests, form));
     }
 
     /**
@@ -131,7 +131,7 @@ public final class Call {
                 throw new IllegalArgumentException("addedFields takes the names of fields, and one is null or blank");
             }
         }
-        return withIdentity(next -> next.addedFields = List.of(fields));
+        return withChangedIdentity(next -> next.addedFields = List.of(fields));
     }
 
     /**
@@ -140,7 +140,7 @@ public final class Call {
      * log and backups. The record drops it once the attempt is settled.
      */
     public Call keepSentKey(boolean on) {
-        return withIdentity(next -> next.keepSentKey = on);
+        return withChangedIdentity(next -> next.keepSentKey = on);
     }
 
     /**
@@ -151,10 +151,10 @@ public final class Call {
         if (id != null && (id.isEmpty() || !OperationNames.isShortAndPrintable(id))) {
             throw new IllegalArgumentException("a correlation id has 1 to 128 printable ASCII characters");
         }
-        return withIdentity(next -> next.correlationId = id);
+        return withChangedIdentity(next -> next.correlationId = id);
     }
 
-    Call withIdentity(Consumer<CallIdentity> change) {
+    Call withChangedIdentity(Consumer<CallIdentity> change) {
         CallIdentity next = identity.copy();
         change.accept(next);
         return new Call(key, next, transactional, ttl, lease, wait, redriveFor, delivery);
@@ -174,7 +174,7 @@ public final class Call {
     }
 
     /** Says that the work runs in a transaction of its own. */
-    Call inTransaction() {
+    Call asTransactional() {
         return new Call(key, identity, true, ttl, lease, wait, redriveFor, delivery);
     }
 

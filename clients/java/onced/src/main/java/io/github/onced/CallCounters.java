@@ -25,7 +25,7 @@ final class CallCounters {
         NAME_BY_ERROR.values().stream().sorted().forEach(name -> counts.put(name, new LongAdder()));
     }
 
-    void countCall(boolean ran, Throwable error) {
+    void countCallByOutcome(boolean ran, Throwable error) {
         String success = ran ? "executed" : "replayed";
         String name = error == null ? success : NAME_BY_ERROR.getOrDefault(error.getClass(), "uncertain");
         counts.get(name).increment();

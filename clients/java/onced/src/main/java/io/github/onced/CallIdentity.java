@@ -66,7 +66,7 @@ final class CallIdentity {
         return next;
     }
 
-    static <T> List<T> appendToCopy(List<T> items, T item) {
+    static <T> List<T> listWithItemAppended(List<T> items, T item) {
         List<T> all = new ArrayList<>(items);
         all.add(item);
         return all;

@@ -46,13 +46,13 @@ final class ClusterClient {
     }
 
     /** Returns whether close has nothing to wait for in the background. */
-    boolean isIdle() {
+    boolean hasNoBackgroundWork() {
         return backgroundTasks.get() == 0 && !abandonQueue.shouldDelayClose();
     }
 
     /** Sends a call that has a fencing token. */
     CompletableFuture<Response> sendSettle(String op, String key, String body, long deadline, boolean oneRound) {
-        return nodes.newCall(
+        return nodes.newRetryingCall(
                         op,
                         key,
                         body,
@@ -64,14 +64,14 @@ final class ClusterClient {
                                         .asText()
                                         .equals(key)
                                 && (!op.equals("extend") || response.body().has("leaseRemainingMs")))
-                .tryEachNodeOnce(oneRound)
+                .withOneTryPerNode(oneRound)
                 .send();
     }
 
     /** Reads the record of a key. */
     CompletableFuture<JsonNode> getRecord(String key) {
         long deadline = loop.now() + settings.budget();
-        return nodes.newCall(
+        return nodes.newRetryingCall(
                         "records/" + key,
                         key,
                         null,
@@ -83,9 +83,9 @@ final class ClusterClient {
 
     /** Reads the namespace, for a call with this key. */
     CompletableFuture<Response> getNamespace(String key, long deadline, boolean oneRound) {
-        return nodes.newCall(
+        return nodes.newRetryingCall(
                         "", key, null, deadline, response -> response.body().has("policy"))
-                .tryEachNodeOnce(oneRound)
+                .withOneTryPerNode(oneRound)
                 .send();
     }
 
@@ -94,7 +94,7 @@ final class ClusterClient {
         return sendOutcome(outcome, settleDeadline(), false).whenComplete((none, error) -> {
             if (error == null) {
                 outcomeRetryQueue.remove(outcome);
-            } else if (Errors.isTemporary(EventLoop.unwrapFutureError(error))) {
+            } else if (Errors.isUnavailableOrUnauthorized(EventLoop.unwrapFutureError(error))) {
                 outcomeRetryQueue.add(
                         outcome,
                         ((Refused) EventLoop.unwrapFutureError(error))

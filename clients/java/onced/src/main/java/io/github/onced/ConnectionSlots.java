@@ -30,7 +30,7 @@ final class ConnectionSlots {
         private boolean watched;
 
         /** Says that all tries of the request have timed out. */
-        void markOverdue(CompletableFuture<?> request) {
+        void markOverdueAndScheduleCancel(CompletableFuture<?> request) {
             if (overdueRequest == null && !request.isDone()) {
                 overdueRequest = request;
                 overdueSince = loop.now();

@@ -45,10 +45,10 @@ final class Digest {
     }
 
     /** The codec writes what the own mapper cannot, such as a message of Protocol Buffers. */
-    static String of(Object request, Codec codec, UnhashedFieldChecker checker) {
+    static String hashRequestAndWarnOfGaps(Object request, Codec codec, UnhashedFieldChecker checker) {
         try {
             RequestJson written = toRequestJson(request, codec);
-            String digest = of(canonicalBytes(written.tree()));
+            String digest = hashCanonicalBytes(canonicalBytes(written.tree()));
             checker.warnOfUnhashedFields(request, written);
             return digest;
         } catch (StackOverflowError e) {
@@ -56,8 +56,8 @@ final class Digest {
         }
     }
 
-    static String of(byte[] canonical) {
-        return "sha256-" + sha256(canonical);
+    static String hashCanonicalBytes(byte[] canonical) {
+        return "sha256-" + sha256Hex(canonical);
     }
 
     static byte[] canonicalBytes(JsonNode request) {
@@ -86,7 +86,7 @@ final class Digest {
     }
 
     /** Sets and bytes have the forms of clients/vectors/values.json. */
-    private static JacksonCodec.Writer customWriterFor(Class<?> type) {
+    private static JacksonCodec.JsonValueWriter customWriterFor(Class<?> type) {
         if (Set.class.isAssignableFrom(type)) {
             return (value, out) -> {
                 List<JsonNode> items = new ArrayList<>();
@@ -138,7 +138,7 @@ final class Digest {
         } else if (value.isTextual() || value.isBinary()) {
             writeQuoted(value.asText(), out);
         } else if (value.isBigDecimal()) {
-            out.append(formatDecimal(value.decimalValue().stripTrailingZeros()));
+            out.append(formatAsNumberOrDecimalTag(value.decimalValue().stripTrailingZeros()));
         } else if (value.isFloatingPointNumber()) {
             double n = value.isFloat()
                     ? Double.parseDouble(NumberOutput.toString(value.floatValue(), true))
@@ -159,7 +159,7 @@ final class Digest {
     }
 
     /** A decimal is a number if JSON's numbers tell it from all others. Otherwise it is a tag, so no digit is lost. */
-    private static String formatDecimal(BigDecimal n) {
+    private static String formatAsNumberOrDecimalTag(BigDecimal n) {
         double near = Double.parseDouble(n.toString());
         if (n.scale() <= 0 && n.precision() - n.scale() <= 21
                 || Double.isFinite(near) && shortestDecimal(near).equals(n)) {
@@ -208,7 +208,7 @@ final class Digest {
         return text.getBytes(StandardCharsets.UTF_8);
     }
 
-    static String sha256(byte[] bytes) {
+    static String sha256Hex(byte[] bytes) {
         try {
             return HexFormat.of().formatHex(MessageDigest.getInstance("SHA-256").digest(bytes));
         } catch (NoSuchAlgorithmException e) {

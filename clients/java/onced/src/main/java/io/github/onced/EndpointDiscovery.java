@@ -60,18 +60,18 @@ final class EndpointDiscovery {
     List<String> usableInTryOrder(String first, long began) {
         List<String> ordered = new ArrayList<>(all);
         Collections.rotate(ordered, -Math.max(0, all.indexOf(first)));
-        ordered.removeIf(endpoint -> !isReachable(endpoint, began));
+        ordered.removeIf(endpoint -> !isConfiguredOrRecentlyReached(endpoint, began));
         return ordered;
     }
 
-    private boolean isReachable(String endpoint, long began) {
+    private boolean isConfiguredOrRecentlyReached(String endpoint, long began) {
         return configured.contains(endpoint) || lastResponseAt.getOrDefault(endpoint, 0L) >= began - VERIFIED_FOR_MS;
     }
 
     /** Checks the other addresses. Returns a future for the first success or the end of all, or null if none runs. */
     CompletableFuture<Void> pingUnverifiedEndpoints(long began) {
         for (String endpoint : all) {
-            if (!isReachable(endpoint, began) && nextPingAt.getOrDefault(endpoint, 0L) <= loop.now()) {
+            if (!isConfiguredOrRecentlyReached(endpoint, began) && nextPingAt.getOrDefault(endpoint, 0L) <= loop.now()) {
                 pingEndpoint(endpoint);
             }
         }
@@ -82,7 +82,7 @@ final class EndpointDiscovery {
         long next = loop.now() + PING_INTERVAL_MS;
         nextPingAt.put(endpoint, Long.MAX_VALUE);
         pingsInFlight++;
-        nodes.getFromEndpoint(endpoint, "/healthz", TIMEOUT_MS).whenComplete((response, error) -> {
+        nodes.sendGetToEndpoint(endpoint, "/healthz", TIMEOUT_MS).whenComplete((response, error) -> {
             boolean reached = error == null
                     && (response.status() == 200 || !response.headers().node().isEmpty());
             if (reached) {
@@ -103,7 +103,7 @@ final class EndpointDiscovery {
             return;
         }
         nextDiscoveryAt = Long.MAX_VALUE;
-        nodes.getFromEndpoint(endpoint, "/v1/cluster", TIMEOUT_MS).whenComplete((response, error) -> {
+        nodes.sendGetToEndpoint(endpoint, "/v1/cluster", TIMEOUT_MS).whenComplete((response, error) -> {
             membersRequested = true;
             if (error != null || !response.body().path("nodes").isArray()) {
                 nextDiscoveryAt = loop.now() + pause;

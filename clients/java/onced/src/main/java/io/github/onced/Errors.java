@@ -19,7 +19,7 @@ final class Errors {
     private Errors() {}
 
     static Refused newRefused(String code, String key, String detail, Throwable cause) {
-        return Refused.of(new Refused.Problem(code, key, detail, Duration.ZERO, null, false), cause);
+        return Refused.newSubclassForCode(new Refused.Problem(code, key, detail, Duration.ZERO, null, false), cause);
     }
 
     /** Returns the code of a refusal, or "" for any other error and for none. */
@@ -38,7 +38,7 @@ final class Errors {
     }
 
     /** Returns whether an error says nothing about the key, so that the same call may succeed later. */
-    static boolean isTemporary(Throwable error) {
+    static boolean isUnavailableOrUnauthorized(Throwable error) {
         return error instanceof Unavailable || codeOf(error).equals("unauthorized");
     }
 

@@ -49,7 +49,7 @@ class EventLoop {
     }
 
     /** Runs a request in a thread of its own. */
-    Future<?> runBlocking(Runnable request) {
+    Future<?> runOnWorkerThread(Runnable request) {
         return pool.submit(request);
     }
 

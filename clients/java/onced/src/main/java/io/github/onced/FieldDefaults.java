@@ -20,7 +20,7 @@ final class FieldDefaults {
 
     private FieldDefaults() {}
 
-    static boolean isDefault(Object bean, BeanPropertyWriter field) throws Exception {
+    static boolean hasDefaultValue(Object bean, BeanPropertyWriter field) throws Exception {
         Object value = field.get(bean);
         Object zero = zeroOf(field.getType().getRawClass());
         if (field.willSuppressNulls() && (zero == null || !zero.equals(value))) {
@@ -28,14 +28,14 @@ final class FieldDefaults {
         }
         Object absent;
         try {
-            absent = field.get(newInstanceWithoutMember(bean, field.getMember().getName()));
+            absent = field.get(newInstanceWithFieldDefaulted(bean, field.getMember().getName()));
         } catch (Exception | LinkageError noDefault) {
             absent = zero;
         }
-        return Objects.deepEquals(value, absent) || absent == null && isEmpty(value);
+        return Objects.deepEquals(value, absent) || absent == null && isEmptyContainer(value);
     }
 
-    private static boolean isEmpty(Object value) {
+    private static boolean isEmptyContainer(Object value) {
         return value instanceof Optional<?> optional && optional.isEmpty()
                 || value instanceof Collection<?> items && items.isEmpty()
                 || value instanceof Map<?, ?> map && map.isEmpty();
@@ -46,7 +46,7 @@ final class FieldDefaults {
     }
 
     /** Returns an object of the bean's class that was given no value for the member. */
-    private static Object newInstanceWithoutMember(Object bean, String member) throws ReflectiveOperationException {
+    private static Object newInstanceWithFieldDefaulted(Object bean, String member) throws ReflectiveOperationException {
         Class<?> type = bean.getClass();
         for (Constructor<?> constructor : type.getDeclaredConstructors()) {
             Class<?>[] parameters = constructor.getParameterTypes();
@@ -58,14 +58,14 @@ final class FieldDefaults {
             }
         }
         if (!type.isRecord()) {
-            return newInstance(type.getDeclaredConstructor(), List.of());
+            return invokeConstructor(type.getDeclaredConstructor(), List.of());
         }
         List<Field> fields = new ArrayList<>();
         for (RecordComponent component : type.getRecordComponents()) {
             fields.add(type.getDeclaredField(component.getName()));
         }
         Class<?>[] types = fields.stream().map(Field::getType).toArray(Class<?>[]::new);
-        return newInstance(type.getDeclaredConstructor(types), fieldValuesWithOneZeroed(bean, fields, member));
+        return invokeConstructor(type.getDeclaredConstructor(types), fieldValuesWithOneZeroed(bean, fields, member));
     }
 
     /** Kotlin's constructor has a mask after its parameters, with a bit for each that gets its default. */
@@ -82,7 +82,7 @@ final class FieldDefaults {
         List<Object> arguments = fieldValuesWithOneZeroed(bean, fields, member);
         arguments.add(mask);
         arguments.add(null);
-        return newInstance(constructor, arguments);
+        return invokeConstructor(constructor, arguments);
     }
 
     private static List<Object> fieldValuesWithOneZeroed(Object bean, List<Field> fields, String absent)
@@ -102,7 +102,7 @@ final class FieldDefaults {
         return member.equals(field) || member.equalsIgnoreCase("get" + field);
     }
 
-    private static Object newInstance(Constructor<?> constructor, List<Object> arguments)
+    private static Object invokeConstructor(Constructor<?> constructor, List<Object> arguments)
             throws ReflectiveOperationException {
         constructor.setAccessible(true);
         return constructor.newInstance(arguments.toArray());

@@ -90,7 +90,7 @@ final class FormerDigestSearch {
         }
         for (int last = fields.size() - 1; last >= more - 1 && !isBudgetSpent(); last--) {
             if (anyFieldCombinationMatches(
-                    digest, fields.subList(0, last), more - 1, CallIdentity.appendToCopy(chosen, fields.get(last)))) {
+                    digest, fields.subList(0, last), more - 1, CallIdentity.listWithItemAppended(chosen, fields.get(last)))) {
                 return true;
             }
         }
@@ -121,7 +121,7 @@ final class FormerDigestSearch {
         try {
             byte[] json = Digest.canonicalBytes(MAPPER.valueToTree(form));
             bytesHashed += json.length;
-            return Digest.of(json);
+            return Digest.hashCanonicalBytes(json);
         } catch (IllegalArgumentException | StackOverflowError e) {
             return null;
         } finally {
@@ -129,15 +129,15 @@ final class FormerDigestSearch {
         }
     }
 
-    private boolean shouldOmitField(Object bean, BeanPropertyWriter property) throws Exception {
+    private boolean collectOrOmitDefaultField(Object bean, BeanPropertyWriter property) throws Exception {
         Field field = new Field(property.getMember().getDeclaringClass(), property.getName());
         if (leftOut == null) {
-            if (!optional.contains(field) && mayBeAddedByDeploy(property) && FieldDefaults.isDefault(bean, property)) {
+            if (!optional.contains(field) && mayBeNewlyAddedField(property) && FieldDefaults.hasDefaultValue(bean, property)) {
                 optional.add(field);
             }
             return false;
         }
-        boolean absent = leftOut.contains(field) && FieldDefaults.isDefault(bean, property);
+        boolean absent = leftOut.contains(field) && FieldDefaults.hasDefaultValue(bean, property);
         if (absent) {
             missing.add(field.name());
         }
@@ -145,7 +145,7 @@ final class FormerDigestSearch {
     }
 
     /** A field that Jackson renames is known by both its names. */
-    private boolean mayBeAddedByDeploy(BeanPropertyWriter property) {
+    private boolean mayBeNewlyAddedField(BeanPropertyWriter property) {
         String member = property.getMember().getName();
         return addedFields == null
                 || addedFields.contains(property.getName())
@@ -166,7 +166,7 @@ final class FormerDigestSearch {
         @Override
         public void serializeAsField(Object bean, JsonGenerator out, SerializerProvider all, PropertyWriter writer)
                 throws Exception {
-            if (!(writer instanceof BeanPropertyWriter property && CURRENT.get().shouldOmitField(bean, property))) {
+            if (!(writer instanceof BeanPropertyWriter property && CURRENT.get().collectOrOmitDefaultField(bean, property))) {
                 writer.serializeAsField(bean, out, all);
             }
         }

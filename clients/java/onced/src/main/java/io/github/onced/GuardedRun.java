@@ -60,14 +60,14 @@ final class GuardedRun {
             throw none;
         }
 
-        start();
+        reserveThenRunOrReplay();
         boolean interrupted = false;
         while (!outcome.isDone()) {
             try {
                 queue.take().run();
             } catch (InterruptedException e) {
                 interrupted = true;
-                cancel(e); // if the work has run, its outcome is still recorded first
+                cancelUnlessWorkStarted(e); // if the work has run, its outcome is still recorded first
             }
         }
         if (interrupted) {
@@ -88,18 +88,18 @@ final class GuardedRun {
     void startAsync(Executor executor) {
         stepExecutor = loop.pool;
         workExecutor = executor == null ? workExecutor : executor;
-        start();
+        reserveThenRunOrReplay();
     }
 
     /** Returns whether the call got its key, once it has ended. */
-    boolean wasGranted() {
+    boolean wasClaimGranted() {
         return leaseKeeper != null;
     }
 
     /** Cancels the call unless its work has started. */
-    void cancel(Throwable why) {
+    void cancelUnlessWorkStarted(Throwable why) {
         if (phase.compareAndSet(Phase.CLAIMING, Phase.CANCELLED)) {
-            reserveCall.cancel();
+            reserveCall.cancelAndReleaseClaim();
             outcome.completeExceptionally(newCancelledError(why));
         }
     }
@@ -108,9 +108,9 @@ final class GuardedRun {
         return new NotStarted(call.key, "the call was cancelled before its work started (" + why + ")", why, false);
     }
 
-    private void start() {
+    private void reserveThenRunOrReplay() {
         reserveCall.start();
-        addStepAfter(reserveCall.result, outcome::completeExceptionally, reservation -> {
+        runStepWhenComplete(reserveCall.result, outcome::completeExceptionally, reservation -> {
             if (reservation.leaseKeeper() == null) {
                 outcome.complete(results.decodeReplayedOutcome(reservation.record(), type));
             } else {
@@ -120,7 +120,7 @@ final class GuardedRun {
         });
     }
 
-    private <V> void addStepAfter(CompletableFuture<V> after, Consumer<Throwable> failed, Consumer<V> next) {
+    private <V> void runStepWhenComplete(CompletableFuture<V> after, Consumer<Throwable> failed, Consumer<V> next) {
         after.whenComplete((value, error) -> {
             Runnable step = () -> {
                 try {
@@ -133,16 +133,16 @@ final class GuardedRun {
                     outcome.completeExceptionally(e);
                 }
             };
-            executeStep(step);
+            submitStepRetryingOnOom(step);
         });
     }
 
     /** If no thread can be started, a step waits for one. */
-    private void executeStep(Runnable step) {
+    private void submitStepRetryingOnOom(Runnable step) {
         try {
             stepExecutor.execute(step);
         } catch (OutOfMemoryError e) {
-            loop.runAfter(100, () -> executeStep(step));
+            loop.runAfter(100, () -> submitStepRetryingOnOom(step));
         }
     }
 
@@ -150,30 +150,30 @@ final class GuardedRun {
         try {
             workExecutor.execute(() -> checkLeaseAndRunWork(refreshes));
         } catch (RuntimeException | Error e) {
-            releaseUnusedClaim(e);
+            releaseClaimAndFailCall(e);
         }
     }
 
     /** Checks the lease right before the work, in the work's own thread. */
     private void checkLeaseAndRunWork(int refreshes) {
         if (blocking && Thread.currentThread().isInterrupted()) {
-            cancel(new InterruptedException());
-        } else if (leaseKeeper.tryStartWork()) {
+            cancelUnlessWorkStarted(new InterruptedException());
+        } else if (leaseKeeper.markStartedIfLeaseFresh()) {
             if (phase.compareAndSet(Phase.CLAIMING, Phase.WORKING)) {
                 runWork();
             }
         } else if (refreshes < MAX_LEASE_REFRESHES && phase.get() == Phase.CLAIMING) {
-            addStepAfter(
+            runStepWhenComplete(
                     loop.submit(leaseKeeper::ensureFreshLease),
-                    this::releaseUnusedClaim,
+                    this::releaseClaimAndFailCall,
                     none -> submitWork(refreshes + 1));
         } else {
-            releaseUnusedClaim(
+            releaseClaimAndFailCall(
                     new IllegalStateException("the lease ends before its renewals arrive: ask for a longer lease"));
         }
     }
 
-    private void releaseUnusedClaim(Throwable why) {
+    private void releaseClaimAndFailCall(Throwable why) {
         if (phase.compareAndSet(Phase.CLAIMING, Phase.SETTLING)) {
             settleAndFailCall(() -> leaseKeeper.releaseUnusedClaim(why));
         }
@@ -187,7 +187,7 @@ final class GuardedRun {
             if (blocking) {
                 commitResult(value);
             } else if (value instanceof CompletionStage<?> stage) {
-                addStepAfter(ResultEncoding.futureOf(stage), this::settleAfterError, this::commitResult);
+                runStepWhenComplete(ResultEncoding.toCompletableFuture(stage), this::settleAfterError, this::commitResult);
             } else {
                 throw new NullPointerException("the work of onceAsync returned null instead of a future");
             }
@@ -206,7 +206,7 @@ final class GuardedRun {
             settleAfterError(e);
             return;
         }
-        addStepAfter(loop.submit(() -> leaseKeeper.commit(result)), outcome::completeExceptionally, error -> {
+        runStepWhenComplete(loop.submit(() -> leaseKeeper.commit(result)), outcome::completeExceptionally, error -> {
             if (error != null) {
                 throw error;
             }
@@ -223,7 +223,7 @@ final class GuardedRun {
             Thread.currentThread().interrupt(); // throwing it has cleared the flag
         }
         if (error instanceof NotStarted none && none.key() == null) {
-            settleAndFailCall(() -> leaseKeeper.release(none));
+            settleAndFailCall(() -> leaseKeeper.releaseOrDoubt(none));
         } else if (error instanceof Failed own && own.key() == null) {
             EncodedResult response;
             try {
@@ -237,16 +237,16 @@ final class GuardedRun {
             boolean replayed = own.replayed() || response != null && response.replayed();
             Failed failure = new Failed(
                     leaseKeeper.key(), own.code(), response, own.getCause(), own.allAttempts, replayed, results);
-            settleAndFailCall(() -> leaseKeeper.fail(failure));
+            settleAndFailCall(() -> leaseKeeper.recordFailureOrDoubt(failure));
         } else {
-            addStepAfter(
-                    loop.submit(() -> leaseKeeper.reportDoubt(error)),
+            runStepWhenComplete(
+                    loop.submit(() -> leaseKeeper.doubtAndReturnUncertain(error)),
                     outcome::completeExceptionally,
                     uncertain -> outcome.completeExceptionally(error instanceof Error ? error : uncertain));
         }
     }
 
     private void settleAndFailCall(Supplier<CompletableFuture<OncedException>> settle) {
-        addStepAfter(loop.submit(settle), outcome::completeExceptionally, outcome::completeExceptionally);
+        runStepWhenComplete(loop.submit(settle), outcome::completeExceptionally, outcome::completeExceptionally);
     }
 }

@@ -23,17 +23,17 @@ final class HttpTransport implements Transport {
     HttpTransport(String fixedToken, Path tokenFile, TlsFiles files, Log log) {
         token = new ApiToken(fixedToken, tokenFile, log, System::nanoTime);
         tls = new ReloadingFileValue<>(files.files(), files::newSslContext, log);
-        currentClient(); // now, so that no call spends its time on loading classes
+        clientForCurrentTlsContext(); // now, so that no call spends its time on loading classes
     }
 
-    static String checkToken(String text, String source) {
+    static String stripAndValidateApiToken(String text, String source) {
         if (!text.strip().matches("[!-~]+")) {
             throw new IllegalArgumentException(source + " has no API token, which is printable ASCII without spaces");
         }
         return text.strip();
     }
 
-    private synchronized HttpClient currentClient() {
+    private synchronized HttpClient clientForCurrentTlsContext() {
         SSLContext context = tls.get(false);
         if (client == null || client.sslContext() != context) {
             client = HttpClient.newBuilder()
@@ -60,7 +60,7 @@ final class HttpTransport implements Transport {
         while (true) {
             String apiToken = token.get();
             Reply reply = sendOnce(url, headers, body == null ? null : new SendTrackingBody(body, connected), apiToken);
-            if (url.endsWith("/healthz") || !token.shouldResend(apiToken, reply.status())) { // that takes any token
+            if (url.endsWith("/healthz") || !token.rotateAndCheckIfResendNeeded(apiToken, reply.status())) { // that takes any token
                 return reply;
             }
         }
@@ -79,7 +79,7 @@ final class HttpTransport implements Transport {
         try {
             // Not sendAsync, which delivers responses through the common pool: the application can fill that.
             HttpResponse<byte[]> response =
-                    currentClient().send(request.build(), HttpResponse.BodyHandlers.ofByteArray());
+                    clientForCurrentTlsContext().send(request.build(), HttpResponse.BodyHandlers.ofByteArray());
             String text = new String(response.body(), StandardCharsets.UTF_8);
             return new Reply(response.statusCode(), response.headers(), text);
         } catch (IOException e) {

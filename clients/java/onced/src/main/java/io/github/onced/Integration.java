@@ -11,7 +11,7 @@ public final class Integration {
 
     /** Names the kind of work unless {@link Call#operation} does. The client extends it where it is ambiguous. */
     public static Call defaultOperation(Call call, String name) {
-        return call.withIdentity(identity -> identity.defaultOperation = name);
+        return call.withChangedIdentity(identity -> identity.defaultOperation = name);
     }
 
     /** Returns a default operation as it is recorded without a variant. Two names may have the same. */
@@ -22,7 +22,7 @@ public final class Integration {
     /** Adds a name to the default operation if the work is ambiguous. Records with and without it are the call's own. */
     public static Call variant(Call call, String name, boolean ambiguous) {
         CallIdentity.OperationVariant variant = new CallIdentity.OperationVariant(name, ambiguous);
-        return call.withIdentity(identity -> identity.variants = CallIdentity.appendToCopy(identity.variants, variant));
+        return call.withChangedIdentity(identity -> identity.variants = CallIdentity.listWithItemAppended(identity.variants, variant));
     }
 
     /**
@@ -32,14 +32,14 @@ public final class Integration {
      * @param alternatives whether the declared classes can stand in each other's place
      */
     public static Call classes(Call call, Object value, Set<Class<?>> declared, boolean alternatives) {
-        return call.withIdentity(identity -> identity.classes = new RequestClasses(value, declared, alternatives));
+        return call.withChangedIdentity(identity -> identity.classes = new RequestClasses(value, declared, alternatives));
     }
 
     /** Adds the form that the request has without some parameters. Each counts as a field for {@link Call#addedFields}. */
     public static Call withoutParameters(Call call, Object request, List<String> parameters) {
         CallIdentity.FormerRequest form = new CallIdentity.FormerRequest(request, List.copyOf(parameters));
-        return call.withIdentity(
-                identity -> identity.formerRequests = CallIdentity.appendToCopy(identity.formerRequests, form));
+        return call.withChangedIdentity(
+                identity -> identity.formerRequests = CallIdentity.listWithItemAppended(identity.formerRequests, form));
     }
 
     /** Returns whether a text is in the key as the caller gave it. */
@@ -61,8 +61,8 @@ public final class Integration {
      *     while the call keeps the request that it has now
      */
     public static Call source(Call call, String id, boolean inKey, Predicate<String> repeats) {
-        String text = OperationNames.isShortAndPrintable(id) ? id : Digest.sha256(id.getBytes(StandardCharsets.UTF_8));
-        return call.withIdentity(
+        String text = OperationNames.isShortAndPrintable(id) ? id : Digest.sha256Hex(id.getBytes(StandardCharsets.UTF_8));
+        return call.withChangedIdentity(
                 identity -> identity.source = new CallIdentity.SourceMessage(text, inKey, identity.request, repeats));
     }
 
@@ -71,7 +71,7 @@ public final class Integration {
      * the call's key. A later one gets the key of {@code own}, or a {@link Conflict} if that is null.
      */
     public static Call copy(Call call, String name, Call own) {
-        return call.withIdentity(identity -> {
+        return call.withChangedIdentity(identity -> {
             identity.copyName = name;
             identity.copyKey = own;
         });

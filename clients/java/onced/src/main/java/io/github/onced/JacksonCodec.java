@@ -36,7 +36,7 @@ record JacksonCodec(ObjectMapper mapper) implements Codec {
 
     /** Returns what the mappers of requests and of results have in common. */
     static JsonMapper.Builder mapperBuilder() {
-        Writer refuse = (value, out) -> {
+        JsonValueWriter refuse = (value, out) -> {
             throw new Lazy.Refusal(value.getClass());
         };
         return JsonMapper.builder()
@@ -48,19 +48,19 @@ record JacksonCodec(ObjectMapper mapper) implements Codec {
                 .disable(SerializationFeature.WRITE_DURATIONS_AS_TIMESTAMPS);
     }
 
-    interface Writer {
+    interface JsonValueWriter {
         void write(Object value, JsonGenerator out) throws IOException;
     }
 
     /** Returns a module that writes the classes for which the function has a writer. */
-    static SimpleModule serializerModule(String name, Function<Class<?>, Writer> writerOf) {
+    static SimpleModule serializerModule(String name, Function<Class<?>, JsonValueWriter> writerOf) {
         SimpleModule module = new SimpleModule("onced-" + name);
         module.setSerializers(new SimpleSerializers() {
             private static final long serialVersionUID = 1L;
 
             @Override
             public JsonSerializer<?> findSerializer(SerializationConfig config, JavaType type, BeanDescription bean) {
-                Writer writer = writerOf.apply(type.getRawClass());
+                JsonValueWriter writer = writerOf.apply(type.getRawClass());
                 return writer == null ? null : new WriterSerializer(writer);
             }
         });
@@ -68,9 +68,9 @@ record JacksonCodec(ObjectMapper mapper) implements Codec {
     }
 
     private static final class WriterSerializer extends JsonSerializer<Object> {
-        private final Writer writer;
+        private final JsonValueWriter writer;
 
-        WriterSerializer(Writer writer) {
+        WriterSerializer(JsonValueWriter writer) {
             this.writer = writer;
         }
 

@@ -13,7 +13,7 @@ record JdbcDatabase(DataSource dataSource, int isolation) implements Database {
             boolean autoCommit = connection.getAutoCommit();
             if (autoCommit) {
                 connection.setAutoCommit(false);
-            } else if (TxAttempt.query(connection, "SELECT txid_current_if_assigned()::text") == null) {
+            } else if (TxAttempt.queryFirstValue(connection, "SELECT txid_current_if_assigned()::text") == null) {
                 connection.commit(); // a pool may have set the schema, and left that transaction open
             } else {
                 throw new IllegalStateException(

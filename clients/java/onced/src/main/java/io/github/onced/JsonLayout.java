@@ -34,7 +34,7 @@ record JsonLayout(
      * @param declared its class, or that of its items
      * @param generic whether its type is not just a class
      * @param hasTypeId whether a type id is written with its value
-     * @param hasLookalikeSubtypes whether its type names a sealed type with lookalike subtypes, and no type id
+     * @param hasSubtypesWithSameJson whether its type names a sealed type with lookalike subtypes, and no type id
      * @param checkCount how many of its values have been looked for in a request's JSON
      */
     record WrittenField(
@@ -42,17 +42,17 @@ record JsonLayout(
             Class<?> declared,
             boolean generic,
             boolean hasTypeId,
-            boolean hasLookalikeSubtypes,
+            boolean hasSubtypesWithSameJson,
             AtomicInteger checkCount) {
-        String name() {
+        String qualifiedName() {
             return field.getDeclaringClass().getName() + "." + field.getName();
         }
     }
 
     private static final int MAX_DEPTH = 8;
 
-    static JsonLayout of(Class<?> type) {
-        if (JsonShape.isWarningSuppressed(type)) {
+    static JsonLayout introspectClass(Class<?> type) {
+        if (JsonShape.isDigestWarningSuppressed(type)) {
             return new JsonLayout(List.of(), List.of(), false, false);
         }
 
@@ -81,8 +81,8 @@ record JsonLayout(
             }
         }
 
-        boolean hasTypeInfoWithoutId = JsonShape.of(type).hasTypeInfo() && !writesTypeId(type);
-        return new JsonLayout(List.copyOf(ignored), writtenFields, hasLookalikeSibling(type), hasTypeInfoWithoutId);
+        boolean hasTypeInfoWithoutId = JsonShape.ofClass(type).hasTypeInfo() && !writesTypeId(type);
+        return new JsonLayout(List.copyOf(ignored), writtenFields, hasSiblingWithSameJson(type), hasTypeInfoWithoutId);
     }
 
     /** Returns whether a field of this type can hold a text, a number or an object. */
@@ -107,9 +107,9 @@ record JsonLayout(
     private static List<Field> dataFieldsOf(Class<?> type) {
         List<Field> fields = new ArrayList<>();
         for (Class<?> owner = type;
-                owner != null && JsonShape.of(owner).isApplicationClass();
+                owner != null && JsonShape.ofClass(owner).isApplicationClass();
                 owner = owner.getSuperclass()) {
-            if (!JsonShape.isWarningSuppressed(owner)) {
+            if (!JsonShape.isDigestWarningSuppressed(owner)) {
                 fields.addAll(List.of(owner.getDeclaredFields()));
             }
         }
@@ -136,31 +136,31 @@ record JsonLayout(
                 item.getRawClass(),
                 generic,
                 typed,
-                !annotated && hasLookalikeSubtypes(item, 0),
+                !annotated && hasSubtypesWithSameJson(item, 0),
                 new AtomicInteger());
     }
 
-    private static boolean hasLookalikeSubtypes(JavaType type, int depth) {
+    private static boolean hasSubtypesWithSameJson(JavaType type, int depth) {
         Class<?> declared = type.getRawClass();
         if (declared.isSealed() && !writesTypeId(declared)) {
             List<Class<?>> leaves = JsonShape.leafSubclassesOf(declared).stream()
-                    .filter(leaf -> JsonShape.of(leaf).isApplicationClass() && !JsonShape.isWarningSuppressed(leaf))
+                    .filter(leaf -> JsonShape.ofClass(leaf).isApplicationClass() && !JsonShape.isDigestWarningSuppressed(leaf))
                     .toList();
             return leaves.stream()
                     .anyMatch(a -> leaves.stream().anyMatch(b -> a != b && JsonShape.mayHaveSameJson(a, b)));
         }
         return depth < MAX_DEPTH
                 && type.getBindings().getTypeParameters().stream()
-                        .anyMatch(inner -> hasLookalikeSubtypes(inner, depth + 1));
+                        .anyMatch(inner -> hasSubtypesWithSameJson(inner, depth + 1));
     }
 
-    private static boolean hasLookalikeSibling(Class<?> type) {
-        return JsonShape.of(type).siblings().stream().anyMatch(sibling -> JsonShape.mayHaveSameJson(type, sibling));
+    private static boolean hasSiblingWithSameJson(Class<?> type) {
+        return JsonShape.ofClass(type).siblings().stream().anyMatch(sibling -> JsonShape.mayHaveSameJson(type, sibling));
     }
 
     /** Returns whether a value that is declared as this class is written with a type id. */
     private static boolean writesTypeId(Class<?> type) {
-        return JsonShape.of(type).hasTypeInfo()
+        return JsonShape.ofClass(type).hasTypeInfo()
                 && writesTypeId(Digest.introspectClass(type).getClassInfo().getAnnotation(JsonTypeInfo.class));
     }
 

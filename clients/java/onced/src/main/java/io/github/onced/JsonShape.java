@@ -37,14 +37,14 @@ record JsonShape(
         }
     };
 
-    static JsonShape of(Class<?> type) {
+    static JsonShape ofClass(Class<?> type) {
         return SHAPES.get(type);
     }
 
     /** Returns whether the class or one of its sealed supertypes has {@link SuppressDigestWarning}. */
-    static boolean isWarningSuppressed(Class<?> type) {
+    static boolean isDigestWarningSuppressed(Class<?> type) {
         return type.isAnnotationPresent(SuppressDigestWarning.class)
-                || of(type).sealedSupertypes.stream()
+                || ofClass(type).sealedSupertypes.stream()
                         .anyMatch(supertype -> supertype.isAnnotationPresent(SuppressDigestWarning.class));
     }
 
@@ -108,8 +108,8 @@ record JsonShape(
 
     /** Further fields make no difference, because those with their default are left out after a conflict. */
     static boolean mayHaveSameJson(Class<?> one, Class<?> other) {
-        Set<String> a = of(one).fields;
-        Set<String> b = of(other).fields;
+        Set<String> a = ofClass(one).fields;
+        Set<String> b = ofClass(other).fields;
         return a.containsAll(b) || b.containsAll(a);
     }
 }

@@ -27,7 +27,7 @@ final class Keys {
     private Keys() {}
 
     /** Returns the key as the caller means it. */
-    static String joinParts(Object... parts) {
+    static String validateAndJoinParts(Object... parts) {
         if (parts == null || parts.length == 0) {
             throw new IllegalArgumentException("the key is missing");
         }
@@ -51,7 +51,7 @@ final class Keys {
         byte[] bytes = key.getBytes(StandardCharsets.UTF_8);
         ByteBuffer framed = ByteBuffer.allocate(HASH_PREFIX.length + Long.BYTES + bytes.length);
         return "sent:"
-                + Digest.sha256(
+                + Digest.sha256Hex(
                         framed.put(HASH_PREFIX).putLong(bytes.length).put(bytes).array());
     }
 
@@ -84,7 +84,7 @@ final class Keys {
     }
 
     /** Returns a key that is in its stored form already. */
-    static String requireStoredKey(String key) {
+    static String requireValidStoredKey(String key) {
         if (key == null || !VALID.matcher(key).matches()) {
             throw new IllegalArgumentException("\"" + key + "\" is not a stored key, which has 8 to 256 letters, digits"
                     + " and . _ : -; take it from an error, or from Call.key(...).storedKey()");

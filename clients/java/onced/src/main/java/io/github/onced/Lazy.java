@@ -70,7 +70,7 @@ final class Lazy {
     }
 
     /** Refuses the type of a result if it is or contains a lazy one, or a future that a replay cannot make. */
-    static void checkResultType(Type type) {
+    static void rejectUnsupportedResultType(Type type) {
         if (isFuture(rawClassOf(type)) && !rawClassOf(type).isAssignableFrom(CompletableFuture.class)) {
             throw new Refusal(rawClassOf(type));
         }

@@ -80,21 +80,21 @@ final class LeaderSearch {
                 .toList();
         if (!candidates.isEmpty()) {
             nextSearchAt = Long.MAX_VALUE;
-            findNearbyLeader(endpoint, candidates.iterator());
+            findLowLatencyLeader(endpoint, candidates.iterator());
         }
     }
 
-    private void findNearbyLeader(String preferred, Iterator<String> candidates) {
+    private void findLowLatencyLeader(String preferred, Iterator<String> candidates) {
         String endpoint = candidates.next();
         pingEndpoint(endpoint) // this one also connects
                 .thenCompose(ping ->
-                        isNearbyLeader(endpoint, preferred, ping.isLeader() ? LATENCY_SAMPLES : 0, PING_TIMEOUT_MS))
+                        probeForLowLatencyLeader(endpoint, preferred, ping.isLeader() ? LATENCY_SAMPLES : 0, PING_TIMEOUT_MS))
                 .thenAccept(near -> {
                     if (near && isUsable(endpoint) && !isLoadBalancer(preferred)) {
                         leaderEndpoint = endpoint;
                         pause = 1000;
                     } else if (candidates.hasNext()) {
-                        findNearbyLeader(preferred, candidates);
+                        findLowLatencyLeader(preferred, candidates);
                         return;
                     }
                     forwardedWrites = 0;
@@ -103,7 +103,7 @@ final class LeaderSearch {
                 });
     }
 
-    private CompletableFuture<Boolean> isNearbyLeader(String endpoint, String preferred, int samples, long fastest) {
+    private CompletableFuture<Boolean> probeForLowLatencyLeader(String endpoint, String preferred, int samples, long fastest) {
         if (samples == 0) {
             return CompletableFuture.completedFuture(false);
         }
@@ -111,13 +111,13 @@ final class LeaderSearch {
                 .thenCompose(preferredPing -> pingEndpoint(endpoint).thenCompose(ping -> {
                     long near = Math.min(fastest, preferredPing.latencyMs());
                     return ping.isLeader() && ping.latencyMs() > near + MAX_EXTRA_LATENCY_MS
-                            ? isNearbyLeader(endpoint, preferred, samples - 1, near)
+                            ? probeForLowLatencyLeader(endpoint, preferred, samples - 1, near)
                             : CompletableFuture.completedFuture(ping.isLeader());
                 }));
     }
 
     private CompletableFuture<PingResult> pingEndpoint(String endpoint) {
-        return nodes.getFromEndpoint(endpoint, "/healthz", PING_TIMEOUT_MS).handle((response, error) -> {
+        return nodes.sendGetToEndpoint(endpoint, "/healthz", PING_TIMEOUT_MS).handle((response, error) -> {
             if (error != null) {
                 return new PingResult(false, PING_TIMEOUT_MS);
             }

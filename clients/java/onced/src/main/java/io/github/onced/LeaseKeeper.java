@@ -13,7 +13,7 @@ import java.util.concurrent.Future;
 
 /**
  * A claimed key. It renews the lease from the grant until the outcome is known. The methods of {@link Attempt} and
- * {@link #tryStartWork} are for any thread, and the others for the loop.
+ * {@link #markStartedIfLeaseFresh} are for any thread, and the others for the loop.
  */
 final class LeaseKeeper implements Attempt {
     private static final long DOUBT_WAIT_MS = 1000; // how long a caller waits for its doubt to be recorded
@@ -53,10 +53,10 @@ final class LeaseKeeper implements Attempt {
         } else {
             effectId = grant.path("effectId").textValue();
         }
-        updateLease(granted);
+        updateLeaseAndScheduleRenewal(granted);
     }
 
-    private void updateLease(Response response) {
+    private void updateLeaseAndScheduleRenewal(Response response) {
         lease = new Lease(
                 response.sentAt(), response.body().path("leaseRemainingMs").asLong());
         scheduleRenewal(lease.sentAt() + lease.length() / 3);
@@ -69,7 +69,7 @@ final class LeaseKeeper implements Attempt {
     }
 
     /** Returns whether the work may start now: in the first 80 % of the lease. */
-    boolean tryStartWork() {
+    boolean markStartedIfLeaseFresh() {
         Lease now = lease;
         started = !lost.isDone() && loop.now() - now.sentAt() < now.length() * 0.8;
         return started;
@@ -104,7 +104,7 @@ final class LeaseKeeper implements Attempt {
         renewal = cluster.sendSettle("extend", call.key, body, deadline, false).handle((response, wrapped) -> {
             Throwable error = EventLoop.unwrapFutureError(wrapped);
             if (error == null) {
-                updateLease(response);
+                updateLeaseAndScheduleRenewal(response);
             } else if (!ended && (expired || Errors.isClaimLost(error))) {
                 lost.complete(error);
                 // Work that runs on through an outage keeps its key if the cluster comes back in time.
@@ -135,7 +135,7 @@ final class LeaseKeeper implements Attempt {
     CompletableFuture<OncedException> releaseUnusedClaim(Throwable why) {
         unused = true;
         NotStarted error = new NotStarted("nothing was started, and the key was given back (" + why + ")", why);
-        return release(error).thenApply(callerError -> {
+        return releaseOrDoubt(error).thenApply(callerError -> {
             if (callerError instanceof Unrecorded) {
                 cluster.abandonQueue.addUnreleasedClaim(
                         call.key, grant.path("attemptId").asText(), generation);
@@ -147,36 +147,36 @@ final class LeaseKeeper implements Attempt {
 
     /** Records a result. The future has null, or else the error for the caller. */
     CompletableFuture<OncedException> commit(EncodedResult result) {
-        return sendOutcome(ReserveCall.putDuration(newSettleBody(), "ttl", ttl), "commit", result)
+        return stopRenewingAndSendOutcome(ReserveCall.putDuration(newSettleBody(), "ttl", ttl), "commit", result)
                 .handle((none, error) -> error == null
                         ? null
-                        : doubtUnrecordedOutcome(EventLoop.unwrapFutureError(error), result.value(), null));
+                        : doubtAndReturnUnrecorded(EventLoop.unwrapFutureError(error), result.value(), null));
     }
 
     /** Records a failure, whose response is encoded and whose key is set. Returns the error for the caller. */
-    CompletableFuture<OncedException> fail(Failed failure) {
+    CompletableFuture<OncedException> recordFailureOrDoubt(Failed failure) {
         if (redrives() > 0 && !failure.allAttempts) { // an earlier attempt may have succeeded
-            return reportDoubt(failure);
+            return doubtAndReturnUncertain(failure);
         }
         ObjectNode body = ReserveCall.putDuration(newSettleBody(), "ttl", ttl).put("errorCode", failure.code());
         if (failure.allAttempts && grant.has("effectId")) { // nodes that give no effect id do not know it
             body.put("allAttempts", true);
         }
-        return sendOutcome(body, "fail", (EncodedResult) failure.givenResponse)
+        return stopRenewingAndSendOutcome(body, "fail", (EncodedResult) failure.givenResponse)
                 .handle((none, error) -> error == null
                         ? failure
-                        : doubtUnrecordedOutcome(EventLoop.unwrapFutureError(error), null, failure));
+                        : doubtAndReturnUnrecorded(EventLoop.unwrapFutureError(error), null, failure));
     }
 
-    private CompletableFuture<Void> sendOutcome(ObjectNode body, String op, EncodedResult response) {
+    private CompletableFuture<Void> stopRenewingAndSendOutcome(ObjectNode body, String op, EncodedResult response) {
         stopRenewing();
-        return cluster.sendOutcomeOrQueueRetry(Outcome.of(op, body, response, generation));
+        return cluster.sendOutcomeOrQueueRetry(Outcome.fromEncodedResponse(op, body, response, generation));
     }
 
     /** Releases the key, and returns the error for the caller. */
-    CompletableFuture<OncedException> release(NotStarted error) {
+    CompletableFuture<OncedException> releaseOrDoubt(NotStarted error) {
         if (redrives() > 0) { // an earlier attempt may have run
-            return reportDoubt(error);
+            return doubtAndReturnUncertain(error);
         }
         stopRenewing();
         ObjectNode body = newSettleBody().put("reason", "not started");
@@ -184,7 +184,7 @@ final class LeaseKeeper implements Attempt {
                 sendSettle("release", error.unbound ? body.put("unbound", true) : body), (response, why) -> {
                     boolean stale = Errors.codeOf(why).equals("idempotency_stale_token");
                     if (stale && grant.has("effectId")) { // a redrive may have run
-                        return reportDoubt(error);
+                        return doubtAndReturnUncertain(error);
                     }
                     // If the caller no longer holds the key, that is what a release is for.
                     boolean released =
@@ -192,12 +192,12 @@ final class LeaseKeeper implements Attempt {
                     return CompletableFuture.completedFuture(
                             released
                                     ? new NotStarted(call.key, error.getMessage(), error.getCause(), error.unbound)
-                                    : doubtUnrecordedOutcome(why, null, error));
+                                    : doubtAndReturnUnrecorded(why, null, error));
                 });
     }
 
     /** Says that the work has stopped and its outcome is not known. After a second this goes on in the background. */
-    CompletableFuture<OncedException> reportDoubt(Throwable cause) {
+    CompletableFuture<OncedException> doubtAndReturnUncertain(Throwable cause) {
         stopRenewing();
         CompletableFuture<Void> sentOrTimedOut = loop.sleep(DOUBT_WAIT_MS, new EventLoop.Cancellation());
         String reason =
@@ -211,11 +211,11 @@ final class LeaseKeeper implements Attempt {
         return cluster.trackBackgroundTask(sendSettle("doubt", newSettleBody().put("reason", doubt)));
     }
 
-    private OncedException doubtUnrecordedOutcome(Throwable why, Object value, OncedException thrown) {
+    private OncedException doubtAndReturnUnrecorded(Throwable why, Object value, OncedException thrown) {
         if (!Errors.isClaimLost(why) && !unused) {
             sendDoubt("its holder knows the outcome and could not record it");
         }
-        String next = Errors.isTemporary(why) && !(thrown instanceof NotStarted)
+        String next = Errors.isUnavailableOrUnauthorized(why) && !(thrown instanceof NotStarted)
                 ? "the client keeps trying until it is closed"
                 : "check the record, and settle it with the fencing token of this error or with onced resolve";
         String message = "the work ended, and the cluster does not know how (" + why.getMessage() + "): " + next;

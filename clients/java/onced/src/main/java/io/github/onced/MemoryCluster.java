@@ -25,22 +25,22 @@ public final class MemoryCluster {
 
     /** Returns a builder of clients that share this cluster's keys. */
     public Onced.Builder builder() {
-        return Onced.builder().memoryCluster(this);
+        return Onced.builder().useMemoryCluster(this);
     }
 
     /** Lets a namespace never forget a key, as {@code onced ns set NAME --keep-forever} does. Returns this cluster. */
     public MemoryCluster keepForever(String namespace) {
-        namespace(Onced.Builder.checkNamespace(namespace)).keepForever();
+        getOrCreateNamespace(Onced.Builder.requireValidNamespaceName(namespace)).keepForever();
         return this;
     }
 
     /** Moves the clock forward, so that outcomes expire, windows for redrives end, and keys are forgotten. */
     public synchronized void advance(Duration by) {
         now += Math.max(0, by.toMillis());
-        namespaces.values().forEach(namespace -> namespace.advanceClockTo(now));
+        namespaces.values().forEach(namespace -> namespace.advanceClockAndExpireRecords(now));
     }
 
-    synchronized MemoryNamespace namespace(String name) {
+    synchronized MemoryNamespace getOrCreateNamespace(String name) {
         return namespaces.computeIfAbsent(name, unused -> new MemoryNamespace(now));
     }
 }

@@ -40,7 +40,7 @@ final class MemoryNamespace implements Transport {
     }
 
     /** Sets the time. Then it removes the records whose time is over, and lets outcomes expire. */
-    synchronized void advanceClockTo(long millis) {
+    synchronized void advanceClockAndExpireRecords(long millis) {
         now = millis;
         for (ObjectNode record : List.copyOf(records.values())) {
             String status = record.path("status").asText();
@@ -183,7 +183,7 @@ final class MemoryNamespace implements Transport {
             copyFields(call, record, List.of("response", "responseOmitted", "errorCode", "unbound"));
             if (!next.equals("pending") && !next.equals("uncertain")) {
                 record.remove("sentKey");
-                scheduleRemoval(call, record);
+                setExpiryAndRemovalTimes(call, record);
                 warnings.warnIfResultTooLargeOrSecret(record.path("operation").asText(), call.path("response"));
             }
             if (op.equals("doubt")) {
@@ -197,7 +197,7 @@ final class MemoryNamespace implements Transport {
         return jsonReply(200, outcomeBody(op.equals("extend") ? "extended" : outcome, record));
     }
 
-    private void scheduleRemoval(JsonNode call, ObjectNode record) {
+    private void setExpiryAndRemovalTimes(JsonNode call, ObjectNode record) {
         long expires =
                 now + durationFieldMillis(call, "ttl", record.path("ttlMs").asLong());
         boolean released = record.path("status").asText().equals("released");

@@ -91,7 +91,7 @@ final class NodeProtocol {
         };
 
         try {
-            Future<?> running = loop.runBlocking(exchange);
+            Future<?> running = loop.runOnWorkerThread(exchange);
             result.whenComplete((response, error) -> running.cancel(result.isCancelled()));
         } catch (OutOfMemoryError e) {
             loop.run(() -> result.completeExceptionally(new Transport.NotSent("no thread could be started", e)));

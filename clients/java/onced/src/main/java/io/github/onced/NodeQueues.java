@@ -51,17 +51,17 @@ final class NodeQueues {
         abandons = new BatchQueue(loop, this, 1, 1, "all");
     }
 
-    CompletableFuture<Response> sendNow(BatchQueue.Message message, long timeout, Runnable connected) {
+    CompletableFuture<Response> sendWithoutQueueing(BatchQueue.Message message, long timeout, Runnable connected) {
         return protocol.send(endpoint, message, timeout, connected);
     }
 
     /** Notes how many callers have just got their response from a batch. */
-    void expectFollowUpCalls(int callers) {
+    void holdBatchesForFollowUpCalls(int callers) {
         if (followUpTimer != null) {
             awaitedCallers += callers;
         } else if (callers >= MIN_CALLERS_TO_AWAIT) {
             awaitedCallers = callers;
-            followUpTimer = loop.runAfter(FOLLOW_UP_WAIT_MS, this::stopWaitingForCalls);
+            followUpTimer = loop.runAfter(FOLLOW_UP_WAIT_MS, this::stopWaitingAndSendBatches);
         }
     }
 
@@ -70,7 +70,7 @@ final class NodeQueues {
         return followUpTimer != null && queue != renewals;
     }
 
-    private void stopWaitingForCalls() {
+    private void stopWaitingAndSendBatches() {
         followUpTimer.cancel(false);
         followUpTimer = null;
         outcomes.sendDueRequests();
@@ -81,7 +81,7 @@ final class NodeQueues {
     CompletableFuture<Response> enqueue(BatchQueue.CallTry callTry) {
         CompletableFuture<Response> response = enqueueByOperation(callTry);
         if (followUpTimer != null && --awaitedCallers <= 0) {
-            stopWaitingForCalls();
+            stopWaitingAndSendBatches();
         }
         return response;
     }
@@ -103,13 +103,13 @@ final class NodeQueues {
      */
     private CompletableFuture<Response> enqueueLongPoll(BatchQueue.CallTry callTry) {
         long longPollMs = callTry.message().longPollMs();
-        if (batching ? longPolls.isIdle() : !longPolls.isFull()) {
+        if (batching ? longPolls.isIdle() : !longPolls.areAllConnectionsTaken()) {
             return longPolls.enqueue(withLongPoll(callTry, longPollMs), false);
         }
         long until = loop.now() + longPollMs;
         return claims.enqueue(withLongPoll(callTry, 0), batching).thenCompose(response -> {
             long left = until - loop.now();
-            return response.textField("code").equals("idempotency_in_flight") && !longPolls.isFull() && left > 0
+            return response.textField("code").equals("idempotency_in_flight") && !longPolls.areAllConnectionsTaken() && left > 0
                     ? longPolls.enqueue(withLongPoll(callTry, left), false)
                     : CompletableFuture.completedFuture(response);
         });

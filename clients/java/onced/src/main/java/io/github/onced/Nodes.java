@@ -43,12 +43,12 @@ final class Nodes {
     }
 
     /** Prepares a call. Without a body it is a GET. Only a 2xx response that passes {@code isExpected} counts as a node's. */
-    RetryingCall newCall(String op, String key, String body, long deadline, Predicate<Response> isExpected) {
+    RetryingCall newRetryingCall(String op, String key, String body, long deadline, Predicate<Response> isExpected) {
         return new RetryingCall(op, key, body, deadline, isExpected);
     }
 
     /** Sends one GET to one endpoint. */
-    CompletableFuture<Response> getFromEndpoint(String endpoint, String path, long timeoutMs) {
+    CompletableFuture<Response> sendGetToEndpoint(String endpoint, String path, long timeoutMs) {
         BatchQueue.Message message = new BatchQueue.Message(path, null, null, 0);
         return queuesFor(endpoint)
                 .enqueue(new BatchQueue.CallTry(
@@ -115,13 +115,13 @@ final class Nodes {
         }
 
         /** Records the tries of a reserve together with the earlier ones of its attempt. */
-        RetryingCall recordTriesIn(SentTries all) {
+        RetryingCall withTriesRecordedIn(SentTries all) {
             tries = all;
             return this;
         }
 
         /** Tries each node only once. */
-        RetryingCall tryEachNodeOnce(boolean on) {
+        RetryingCall withOneTryPerNode(boolean on) {
             oneRound = on;
             return this;
         }
@@ -147,7 +147,7 @@ final class Nodes {
             }
 
             Instant notAfter = op.equals("reserve") ? protocol.toClusterTime(deadline) : null;
-            tries.recordDeadline(notAfter);
+            tries.trackLatestDeadline(notAfter);
             BatchQueue.Message message = new BatchQueue.Message(op, body, notAfter, longPollMs);
             queuesFor(node)
                     .enqueue(new BatchQueue.CallTry(message, Math.max(timeoutMs, 1), deadline, cancellation))
@@ -170,7 +170,7 @@ final class Nodes {
         private void handleResponse(String node, Response response, Instant notAfter) {
             int status = response.status();
             if (status / 100 == 2 && isExpected.test(response)) {
-                preferRespondingNode(node, response);
+                updateRoutingFromResponse(node, response);
                 result.complete(response);
                 return;
             }
@@ -188,7 +188,7 @@ final class Nodes {
                 notBefore.put(
                         node, jumped ? 0 : loop.now() + problem.retryAfter().toMillis());
             } else {
-                preferRespondingNode(node, response);
+                updateRoutingFromResponse(node, response);
                 result.completeExceptionally(problem);
             }
         }
@@ -206,7 +206,7 @@ final class Nodes {
                 boolean unknown = !response.textField("applied").equals("no") && !code.equals("wrong_cluster");
                 String detail = problemBody.path("detail").asText(response.textField("title"));
                 String verdict = problemBody.path("verdict").textValue();
-                return Refused.of(
+                return Refused.newSubclassForCode(
                         new Refused.Problem(code, key, detail, after, verdict, unknown, problemBody.path("record")),
                         null);
             }
@@ -219,7 +219,7 @@ final class Nodes {
             String detail = node + " responded with " + status + ", and the response is not from a node of onced";
             return code == null
                     ? null
-                    : Refused.of(new Refused.Problem(code, key, detail, after, null, true), new Stranger(status, ""));
+                    : Refused.newSubclassForCode(new Refused.Problem(code, key, detail, after, null, true), new Stranger(status, ""));
         }
 
         private void handleNonNodeResponse(String node, int status) {
@@ -265,13 +265,13 @@ final class Nodes {
                             ? lastFailure
                             : Errors.newRefused("idempotency_unavailable", key, "the call was cancelled", null));
             Refused.Problem p = lastFailure.problem;
-            result.completeExceptionally(Refused.of(
+            result.completeExceptionally(Refused.newSubclassForCode(
                     new Refused.Problem(p.code(), key, p.detail(), p.retryAfter(), null, tries.maybeApplied),
                     lastFailure.getCause()));
         }
 
         /** Prefers a node that has decided a call, and looks for the leader if it is another. */
-        private void preferRespondingNode(String node, Response response) {
+        private void updateRoutingFromResponse(String node, Response response) {
             Response.Headers headers = response.headers();
             if (!node.equals(leaderEndpoint)) {
                 preferred = node;

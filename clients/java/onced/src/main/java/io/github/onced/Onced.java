@@ -95,7 +95,7 @@ public final class Onced implements AutoCloseable {
     /** The same as {@link #once(Call, Class, Work)}, for a generic type. */
     @SuppressWarnings("unchecked")
     public <T> T once(Call call, ResultType<T> type, Work<? extends T> work) {
-        GuardedRun run = prepareRun(call, type, work);
+        GuardedRun run = createAndRegisterRun(call, type, work);
         try {
             return (T) run.runBlocking();
         } finally {
@@ -119,11 +119,11 @@ public final class Onced implements AutoCloseable {
     @SuppressWarnings("unchecked")
     public <T> CompletableFuture<T> onceAsync(
             Call call, ResultType<T> type, Work<? extends CompletionStage<? extends T>> work) {
-        GuardedRun run = prepareRun(call, type, work);
+        GuardedRun run = createAndRegisterRun(call, type, work);
         CompletableFuture<T> result = new CompletableFuture<>();
         result.whenComplete((value, error) -> {
             if (!run.outcome.isDone()) {
-                run.cancel(error == null ? new CancellationException() : error);
+                run.cancelUnlessWorkStarted(error == null ? new CancellationException() : error);
             }
         });
         run.outcome.whenComplete((value, error) -> {
@@ -140,18 +140,18 @@ public final class Onced implements AutoCloseable {
         return result;
     }
 
-    private GuardedRun prepareRun(Call call, ResultType<?> type, Work<?> work) {
+    private GuardedRun createAndRegisterRun(Call call, ResultType<?> type, Work<?> work) {
         Objects.requireNonNull(call, "the call is null");
         Objects.requireNonNull(work, "the work is null");
-        Lazy.checkResultType(
+        Lazy.rejectUnsupportedResultType(
                 Objects.requireNonNull(type, "the result's type is null").type());
         ReserveCall reserveCall = new ReserveCall(cluster, call, codec);
         GuardedRun run = new GuardedRun(loop, results, call, reserveCall, type.type(), work);
         if (call.delivery != null) {
-            call.delivery.registerKeyOrRefuse(call.key, run.outcome);
+            call.delivery.registerKeyOrRefuseReuse(call.key, run.outcome);
         }
         if (!call.transactional && OpenTransactions.isInWritableTransaction()) {
-            warnOfOpenTransaction(reserveCall.operation(), work);
+            warnOfOpenTransaction(reserveCall.operationName(), work);
         }
         activeCalls.incrementAndGet();
         if (closed.get()) {
@@ -160,7 +160,7 @@ public final class Onced implements AutoCloseable {
             run.outcome.completeExceptionally(refusal);
             throw refusal;
         }
-        run.outcome.whenComplete((value, error) -> counts.countCall(run.wasGranted(), error));
+        run.outcome.whenComplete((value, error) -> counts.countCallByOutcome(run.wasClaimGranted(), error));
         return run;
     }
 
@@ -198,7 +198,7 @@ public final class Onced implements AutoCloseable {
 
     private void sendOutcome(String op, ObjectNode body, EncodedResult response) {
         runOnLoopAndWait(() ->
-                cluster.sendOutcomeOrQueueRetry(Outcome.of(op, body, response, cluster.nodes.protocol.generation)));
+                cluster.sendOutcomeOrQueueRetry(Outcome.fromEncodedResponse(op, body, response, cluster.nodes.protocol.generation)));
     }
 
     /**
@@ -216,12 +216,12 @@ public final class Onced implements AutoCloseable {
         if (token == null || !token.matches("\\d{1,20}")) {
             throw new IllegalArgumentException("a fencing token is a number, not " + token);
         }
-        return Json.newObject().put("key", Keys.requireStoredKey(key)).put("token", token);
+        return Json.newObject().put("key", Keys.requireValidStoredKey(key)).put("token", token);
     }
 
     /** Returns the record of a key, if it has one. The key is in the form of {@link Call#storedKey}. */
     public Optional<KeyRecord> get(String key) {
-        String stored = Keys.requireStoredKey(key);
+        String stored = Keys.requireValidStoredKey(key);
         try {
             JsonNode record = runOnLoopAndWait(() -> cluster.getRecord(stored));
             return Optional.of(new KeyRecord(
@@ -272,13 +272,13 @@ public final class Onced implements AutoCloseable {
         while (loop.now() < deadline) {
             if (activeCalls.get() > own) {
                 busy = loop.now();
-            } else if (runOnLoopAndWait(() -> CompletableFuture.completedFuture(cluster.isIdle()))
+            } else if (runOnLoopAndWait(() -> CompletableFuture.completedFuture(cluster.hasNoBackgroundWork()))
                     || loop.now() > Math.max(busy, cluster.nodes.protocol.lastDecisionAt) + MAX_SILENCE_MS) {
                 break;
             }
             runOnLoopAndWait(() -> loop.sleep(5, new EventLoop.Cancellation()));
         }
-        runOnLoopAndWait(cluster.outcomeRetryQueue::close);
+        runOnLoopAndWait(cluster.outcomeRetryQueue::flushAndClose);
         runOnLoopAndWait(cluster.abandonQueue::close);
         if (activeCalls.get() > own || cluster.backgroundTasks.get() > 0) {
             cluster.log.warnOnce(
@@ -329,11 +329,11 @@ public final class Onced implements AutoCloseable {
 
         /** Sets the namespace of the keys. The default is "default". */
         public Builder namespace(String name) {
-            namespace = checkNamespace(name);
+            namespace = requireValidNamespaceName(name);
             return this;
         }
 
-        static String checkNamespace(String name) {
+        static String requireValidNamespaceName(String name) {
             if (name == null || !name.matches("[a-z0-9][a-z0-9._-]{0,62}")) {
                 throw new IllegalArgumentException(
                         "a namespace has up to 63 lower-case letters, digits and . _ -, unlike \"" + name + "\"");
@@ -434,7 +434,7 @@ public final class Onced implements AutoCloseable {
             return this;
         }
 
-        Builder memoryCluster(MemoryCluster cluster) {
+        Builder useMemoryCluster(MemoryCluster cluster) {
             memory = cluster;
             return inMemory(true);
         }
@@ -451,17 +451,17 @@ public final class Onced implements AutoCloseable {
                         "the keys are in memory, which is only for tests: another process runs the same work again");
                 Settings settings = memorySettings();
                 MemoryCluster keys = memory == null ? new MemoryCluster() : memory;
-                return new Onced(new EventLoop(), log, keys.namespace(settings.namespace()), settings, codec, executor);
+                return new Onced(new EventLoop(), log, keys.getOrCreateNamespace(settings.namespace()), settings, codec, executor);
             }
             warnOfIgnoredNamespace(log);
             boolean given = token != null || tokenFile != null;
             String text = given ? token : environmentVariable("ONCED_TOKEN");
             text = text == null || text.isEmpty()
                     ? null
-                    : HttpTransport.checkToken(text, given ? "the setting token" : "ONCED_TOKEN");
+                    : HttpTransport.stripAndValidateApiToken(text, given ? "the setting token" : "ONCED_TOKEN");
             Path file = text != null ? null : given ? tokenFile : pathOrEnvironmentVariable(null, "ONCED_TOKEN_FILE");
             Settings settings = buildSettings(text != null || file != null);
-            TlsFiles tls = TlsFiles.of(
+            TlsFiles tls = TlsFiles.withKeyBesideCertificate(
                     pathOrEnvironmentVariable(caFile, "ONCED_CA_FILE"),
                     pathOrEnvironmentVariable(clientCertificate, "ONCED_CLIENT_CERT"));
             return new Onced(new EventLoop(), log, new HttpTransport(text, file, tls, log), settings, codec, executor);

@@ -11,7 +11,7 @@ final class OpenTransactions {
     private OpenTransactions() {}
 
     /** Returns the work of a {@link Tx}, so that its transaction is seen while it runs. */
-    static <T> Tx.Work<T> trackWhileRunning(Tx.Work<T> work) {
+    static <T> Tx.Work<T> wrapToMarkThreadInTx(Tx.Work<T> work) {
         return connection -> {
             Boolean outer = IN_TX.get();
             IN_TX.set(true);

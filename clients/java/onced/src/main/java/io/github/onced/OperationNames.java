@@ -34,7 +34,7 @@ final class OperationNames {
         variants.addAll(identity.variants);
         RequestClasses classes =
                 identity.classes == null ? new RequestClasses(identity.request, null, false) : identity.classes;
-        OperationVariant byClass = classes.operationVariant(identity.request);
+        OperationVariant byClass = classes.classNamesAsOperationVariant(identity.request);
         if (byClass != null) {
             variants.add(byClass);
         }
@@ -60,7 +60,7 @@ final class OperationNames {
     }
 
     /** Returns the operation for a new record. It may be empty. */
-    String forNewRecord() {
+    String nameForNewRecord() {
         return joinWithVariants(base, recordedVariants);
     }
 
@@ -70,7 +70,7 @@ final class OperationNames {
 
     /** The prefix comes first, so that it stays readable in an operation that is hashed. */
     private String messageCopyPrefix() {
-        return COPY_PREFIX + hash(identity.copyName) + ":";
+        return COPY_PREFIX + shortHash(identity.copyName) + ":";
     }
 
     boolean isOfAnotherMessageCopy(String recorded) {
@@ -79,7 +79,7 @@ final class OperationNames {
                 && !recorded.startsWith(messageCopyPrefix());
     }
 
-    Match matchRecorded(String recorded) {
+    Match compareWithRecordedName(String recorded) {
         Match best = Match.OTHER;
         for (int mask = 0; mask < 1 << variants.size(); mask++) {
             List<OperationVariant> chosen = new ArrayList<>();
@@ -88,7 +88,7 @@ final class OperationNames {
                     chosen.add(variants.get(i));
                 }
             }
-            for (String name : CallIdentity.appendToCopy(identity.formerOperations, base)) {
+            for (String name : CallIdentity.listWithItemAppended(identity.formerOperations, base)) {
                 if (joinWithVariants(name, chosen).equals(recorded)) {
                     if (chosen.containsAll(recordedVariants)) {
                         return Match.SAME;
@@ -114,11 +114,11 @@ final class OperationNames {
             return whole;
         }
         String start = UNPRINTABLE.matcher(whole).replaceAll("?");
-        return start.substring(0, Math.min(start.length(), MAX_LENGTH - HASH_DIGITS - 1)) + "#" + hash(whole);
+        return start.substring(0, Math.min(start.length(), MAX_LENGTH - HASH_DIGITS - 1)) + "#" + shortHash(whole);
     }
 
-    private static String hash(String text) {
-        return Digest.sha256(text.getBytes(StandardCharsets.UTF_8)).substring(0, HASH_DIGITS);
+    private static String shortHash(String text) {
+        return Digest.sha256Hex(text.getBytes(StandardCharsets.UTF_8)).substring(0, HASH_DIGITS);
     }
 
     static String sanitizeAndTruncate(String name) {

@@ -12,7 +12,7 @@ import com.fasterxml.jackson.databind.node.ObjectNode;
  */
 record Outcome(String op, ObjectNode fields, String response, boolean omitted, long generation) {
     /** The response is null if there is none. */
-    static Outcome of(String op, ObjectNode fields, EncodedResult response, long generation) {
+    static Outcome fromEncodedResponse(String op, ObjectNode fields, EncodedResult response, long generation) {
         String json = response == null ? null : response.json();
         return new Outcome(op, fields, json, response != null && json == null, generation);
     }
@@ -22,7 +22,7 @@ record Outcome(String op, ObjectNode fields, String response, boolean omitted, l
     }
 
     /** Names the attempt. */
-    String attemptLabel() {
+    String keyAndFencingTokenLabel() {
         return key() + " (fencing token " + fields.get("token").asText() + ")";
     }
 

@@ -48,17 +48,17 @@ final class OutcomeRetryQueue {
                     "too many results wait for the cluster, so further outcomes are kept without their result");
         }
         Outcome kept = fits ? outcome : outcome.withoutResponse();
-        outcomes.put(kept.attemptLabel(), kept);
+        outcomes.put(kept.keyAndFencingTokenLabel(), kept);
         queuedCharacters += kept.responseSize();
         notBefore = cluster.loop.now() + retryAfter;
         if (!retrying) {
-            setRetrying(true);
+            setRetryingAndExitHook(true);
             scheduleRetry();
         }
     }
 
     synchronized void remove(Outcome outcome) {
-        Outcome kept = outcomes.isEmpty() ? null : outcomes.remove(outcome.attemptLabel());
+        Outcome kept = outcomes.isEmpty() ? null : outcomes.remove(outcome.keyAndFencingTokenLabel());
         queuedCharacters -= kept == null ? 0 : kept.responseSize();
     }
 
@@ -71,7 +71,7 @@ final class OutcomeRetryQueue {
                     if (size() > 0) {
                         scheduleRetry();
                     } else {
-                        setRetrying(false);
+                        setRetryingAndExitHook(false);
                     }
                 }));
     }
@@ -90,7 +90,7 @@ final class OutcomeRetryQueue {
                         : CompletableFuture.completedFuture(null);
         return EventLoop.handleAndCompose(
                         generationChecked,
-                        (none, error) -> Errors.isTemporary(error)
+                        (none, error) -> Errors.isUnavailableOrUnauthorized(error)
                                 ? CompletableFuture.<Void>failedFuture(error)
                                 : CompletableFuture.allOf(batch.stream()
                                         .map(outcome -> resend(outcome, deadline))
@@ -106,13 +106,13 @@ final class OutcomeRetryQueue {
                 : cluster.sendOutcome(outcome, deadline, true);
         return EventLoop.handleAndCompose(sent, (none, error) -> {
             synchronized (this) {
-                if (!outcomes.containsKey(outcome.attemptLabel())) { // it was settled by hand meanwhile
+                if (!outcomes.containsKey(outcome.keyAndFencingTokenLabel())) { // it was settled by hand meanwhile
                     return CompletableFuture.completedFuture(null);
                 }
-                if (Errors.isTemporary(error)) {
+                if (Errors.isUnavailableOrUnauthorized(error)) {
                     // To the end of the queue, so that it cannot block the others.
                     add(
-                            outcomes.get(outcome.attemptLabel()),
+                            outcomes.get(outcome.keyAndFencingTokenLabel()),
                             ((Refused) error).retryAfter().toMillis());
                     return CompletableFuture.failedFuture(error);
                 }
@@ -135,7 +135,7 @@ final class OutcomeRetryQueue {
     }
 
     /** Gives the outcomes one more try, unless a node has asked for a long pause, and logs those that are left. */
-    CompletableFuture<Void> close() {
+    CompletableFuture<Void> flushAndClose() {
         long pause = size() == 0 ? 0 : notBefore - cluster.loop.now();
         CompletableFuture<Void> tried = pause > 2 * ROUND_PAUSE_MS
                 ? CompletableFuture.completedFuture(null)
@@ -146,13 +146,13 @@ final class OutcomeRetryQueue {
             synchronized (this) {
                 closed = true;
                 List.copyOf(outcomes.values()).forEach(outcome -> add(outcome, 0));
-                setRetrying(false);
+                setRetryingAndExitHook(false);
                 return null;
             }
         });
     }
 
-    private void setRetrying(boolean on) {
+    private void setRetryingAndExitHook(boolean on) {
         retrying = on;
         atExit.setEnabled(on);
     }
@@ -163,7 +163,7 @@ final class OutcomeRetryQueue {
     }
 
     private String lostOutcomeMessage(Outcome outcome, String why) {
-        return outcome.attemptLabel() + " has " + outcome.verdict() + ", but that is not recorded (" + why
+        return outcome.keyAndFencingTokenLabel() + " has " + outcome.verdict() + ", but that is not recorded (" + why
                 + "): check the record, and settle it with onced resolve -n " + cluster.settings.namespace();
     }
 }

@@ -45,12 +45,12 @@ final class PreDeployRecordCheck {
         if (identity.copyKey != null && operations.isOfAnotherMessageCopy(operation)) {
             return Finding.ANOTHER_COPY;
         }
-        OperationNames.Match match = operations.matchRecorded(operation);
-        if (isOfSameMessage(record) && (identity.operation == null || match != OperationNames.Match.OTHER)) {
+        OperationNames.Match match = operations.compareWithRecordedName(operation);
+        if (isRecordOfSameMessage(record) && (identity.operation == null || match != OperationNames.Match.OTHER)) {
             return Finding.OWN;
         }
         return switch (match) {
-            case SAME -> isSameRequest(recorded, record) ? Finding.OWN : Finding.CONFLICT;
+            case SAME -> matchesCurrentOrFormerDigest(recorded, record) ? Finding.OWN : Finding.CONFLICT;
             // Without its new fields, a refund could be the capture that this operation does not tell it from.
             case AMBIGUOUS -> recorded.equals(digest) ? acceptAmbiguousRecordWithWarning(record) : Finding.CONFLICT;
             case OTHER -> Finding.CONFLICT;
@@ -59,7 +59,7 @@ final class PreDeployRecordCheck {
 
     private Finding acceptAmbiguousRecordWithWarning(JsonNode record) {
         log.warnOnce(
-                "a call of \"" + operations.forNewRecord()
+                "a call of \"" + operations.nameForNewRecord()
                         + "\" has met a record that does not say which kind of work it is"
                         + " for, and takes it for its own. If other work shares such keys, check that both were done."
                         + " This ends when the records of earlier versions have expired",
@@ -67,16 +67,16 @@ final class PreDeployRecordCheck {
         return Finding.OWN;
     }
 
-    private boolean isSameRequest(String recorded, JsonNode record) {
+    private boolean matchesCurrentOrFormerDigest(String recorded, JsonNode record) {
         if (recorded.equals(digest)) {
             return true;
         }
         Optional<List<String>> missing = formerDigests.findOmissionsMatchingDigest(recorded);
         if (missing.isEmpty()) {
-            return isRepeatedMessage(record);
+            return hasSameMessageContent(record);
         }
         boolean guessed = identity.addedFields == null && !missing.get().isEmpty();
-        if (guessed && !isRepeatedMessage(record)) {
+        if (guessed && !hasSameMessageContent(record)) {
             warnOfUnlistedAddedFields(missing.get(), record);
         }
         return true;
@@ -85,12 +85,12 @@ final class PreDeployRecordCheck {
     /** Today's program can write such a record too, for a request of another class. */
     private void warnOfUnlistedAddedFields(List<String> missing, JsonNode record) {
         Object request = identity.request;
-        String name = operations.forNewRecord().isEmpty()
+        String name = operations.nameForNewRecord().isEmpty()
                 ? "a call with "
                         + (request == null
                                 ? "no request"
                                 : "a " + request.getClass().getName())
-                : "the operation \"" + operations.forNewRecord() + "\"";
+                : "the operation \"" + operations.nameForNewRecord() + "\"";
         log.warnOnce(
                 name + " has taken a record for its own although that lacks some fields. If the request has gained"
                         + " them, name them in addedFields. If the record is that of other work, this call may have"
@@ -99,14 +99,14 @@ final class PreDeployRecordCheck {
                 "the record " + record.path("key").asText() + " lacks " + missing);
     }
 
-    private boolean isRepeatedMessage(JsonNode record) {
+    private boolean hasSameMessageContent(JsonNode record) {
         CallIdentity.SourceMessage source = identity.source;
         return source != null
                 && source.request() == identity.request
                 && source.hasSameContent().test(record.path("correlationId").asText());
     }
 
-    private boolean isOfSameMessage(JsonNode record) {
+    private boolean isRecordOfSameMessage(JsonNode record) {
         CallIdentity.SourceMessage source = identity.source;
         return source != null
                 && (source.inKey()

@@ -33,7 +33,7 @@ public class Refused extends OncedException {
         this.problem = p;
     }
 
-    static Refused of(Problem p, Throwable cause) {
+    static Refused newSubclassForCode(Problem p, Throwable cause) {
         return switch (p.code()) {
             case "idempotency_in_flight" -> new InFlight(p, cause);
             case "idempotency_key_conflict" -> new Conflict(p, cause);

@@ -17,9 +17,9 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
     private static final int MAX_DEPTH = 8;
 
     /** Returns the names of the classes that others could stand in for, or null if there are none. */
-    CallIdentity.OperationVariant operationVariant(Object request) {
+    CallIdentity.OperationVariant classNamesAsOperationVariant(Object request) {
         boolean digested = value == request;
-        if (value == null || digested && JsonShape.of(value.getClass()).hasTypeInfo()) {
+        if (value == null || digested && JsonShape.ofClass(value.getClass()).hasTypeInfo()) {
             return null; // Jackson writes a type id at the root, and not for the items of a collection
         }
         List<Class<?>> found = new ArrayList<>();
@@ -36,7 +36,7 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
     boolean areWarningsSuppressed() {
         List<Class<?>> found = new ArrayList<>();
         collectConfusableClasses(value, found, 0);
-        return found.stream().allMatch(JsonShape::isWarningSuppressed);
+        return found.stream().allMatch(JsonShape::isDigestWarningSuppressed);
     }
 
     private void collectConfusableClasses(Object item, List<Class<?>> found, int depth) {
@@ -57,7 +57,7 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
             if (!(items instanceof List)) { // its order may differ at a retry
                 found.subList(first, found.size()).sort(Comparator.comparing(Class::getName));
             }
-        } else if (JsonShape.of(item.getClass()).isApplicationClass()) {
+        } else if (JsonShape.ofClass(item.getClass()).isApplicationClass()) {
             Class<?> type = item.getClass();
             if (isUndeclared(type) || !alternativeClassesOf(type).isEmpty()) {
                 found.add(type);
@@ -75,11 +75,11 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
     private boolean isUndeclared(Class<?> type) {
         return declared != null
                 && !declared.contains(type)
-                && Collections.disjoint(declared, JsonShape.of(type).sealedSupertypes());
+                && Collections.disjoint(declared, JsonShape.ofClass(type).sealedSupertypes());
     }
 
     private List<Class<?>> alternativeClassesOf(Class<?> type) {
-        List<Class<?>> siblings = JsonShape.of(type).siblings();
+        List<Class<?>> siblings = JsonShape.ofClass(type).siblings();
         if (!alternatives) {
             return siblings;
         }
@@ -87,7 +87,7 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
         for (Class<?> other : declared) {
             others.addAll(JsonShape.leafSubclassesOf(other));
         }
-        others.removeIf(other -> other == type || !JsonShape.of(other).isApplicationClass());
+        others.removeIf(other -> other == type || !JsonShape.ofClass(other).isApplicationClass());
         return others;
     }
 }

@@ -40,10 +40,10 @@ final class ReserveCall {
         this.cluster = cluster;
         this.loop = cluster.loop;
         this.call = call;
-        digest = Digest.of(call.identity.request, codec, cluster.unhashedFieldChecker);
+        digest = Digest.hashRequestAndWarnOfGaps(call.identity.request, codec, cluster.unhashedFieldChecker);
         operations = new OperationNames(call.identity, cluster.log);
         fields.put("key", call.key).put("holder", HOLDER);
-        setOperationAndDigest(operations.forNewRecord(), digest);
+        setOperationAndDigest(operations.nameForNewRecord(), digest);
         CallIdentity.SourceMessage source = call.identity.source;
         String correlationId = source == null ? call.identity.correlationId : source.id();
         if (correlationId != null) {
@@ -52,7 +52,7 @@ final class ReserveCall {
         putDuration(fields, "ttl", call.ttl);
         putDuration(fields, "lease", call.lease);
         putDuration(fields, "redriveFor", call.redriveFor);
-        newAttempt();
+        resetWithNewAttemptId();
         waitUntil = loop.now() + call.wait.toMillis();
     }
 
@@ -65,8 +65,8 @@ final class ReserveCall {
         }
     }
 
-    String operation() {
-        return operations.forNewRecord();
+    String operationName() {
+        return operations.nameForNewRecord();
     }
 
     static ObjectNode putDuration(ObjectNode body, String field, Duration d) {
@@ -74,7 +74,7 @@ final class ReserveCall {
     }
 
     /** The id never comes from the caller: a second call with it would get the first one's claim, and run again. */
-    private void newAttempt() {
+    private void resetWithNewAttemptId() {
         attemptId = UUID.randomUUID().toString();
         fields.put("attemptId", attemptId);
         tries = null;
@@ -96,7 +96,7 @@ final class ReserveCall {
     }
 
     /** Ends the claim, from any thread, and releases in the background what it was or will be granted. */
-    void cancel() {
+    void cancelAndReleaseClaim() {
         cluster.trackBackgroundTask(loop.submit(() -> {
             cancellation.cancel();
             return result.thenCompose(reservation -> reservation.leaseKeeper() == null
@@ -112,16 +112,16 @@ final class ReserveCall {
         }
         long deadline = waitUntil + cluster.settings.budget();
         cluster.nodes
-                .newCall("reserve", call.key, body, deadline, grantOrReplayMatcher(call.key, attemptId))
+                .newRetryingCall("reserve", call.key, body, deadline, grantOrReplayMatcher(call.key, attemptId))
                 .withLongPoll(waitUntil, cancellation)
-                .recordTriesIn(tries)
+                .withTriesRecordedIn(tries)
                 .send()
                 .thenApply(this::decodeReservation)
                 .whenComplete((reservation, error) -> {
                     if (error == null) {
                         result.complete(reservation);
                     } else {
-                        handleRefusal(EventLoop.unwrapFutureError(error), sentAt);
+                        retryOrFailAfterRefusal(EventLoop.unwrapFutureError(error), sentAt);
                     }
                 });
     }
@@ -155,7 +155,7 @@ final class ReserveCall {
                 && response.body().path("leaseRemainingMs").asLong(-1) >= 0;
     }
 
-    private void handleRefusal(Throwable error, long sentAt) {
+    private void retryOrFailAfterRefusal(Throwable error, long sentAt) {
         String code = Errors.codeOf(error);
         long now = loop.now();
 
@@ -169,7 +169,7 @@ final class ReserveCall {
                     .thenRun(this::reserve);
         } else if (code.equals("idempotency_attempt_spent") && retriedErrors.add(code)) {
             // The response was lost for so long that the key went on without it. Nothing ran with this attemptId.
-            newAttempt();
+            resetWithNewAttemptId();
             reserve();
         } else if (fields.has("sentKey") && isUnknownFieldError("sentKey", error)) {
             cluster.sentKeyUnsupportedUntil = now + ClusterClient.MISSING_FEATURE_CACHE_MS;
@@ -179,7 +179,7 @@ final class ReserveCall {
                 && (code.equals("upgrade_needed") || isUnknownFieldError("redriveFor", error))) {
             reserveWithoutRedrive();
         } else if (error instanceof Conflict conflict && retriedErrors.add(code + call.key)) {
-            checkConflictingRecord(conflict);
+            retryIfConflictIsFromDeploy(conflict);
         } else if (code.equals("idempotency_uncertain")) {
             result.completeExceptionally(new Uncertain(call.key, null, null, error));
         } else {
@@ -199,7 +199,7 @@ final class ReserveCall {
     }
 
     /** Reads the record after a conflict, and reserves once more if it is this call's in a former form. */
-    private void checkConflictingRecord(Conflict conflict) {
+    private void retryIfConflictIsFromDeploy(Conflict conflict) {
         CallIdentity identity = call.identity;
         CompletableFuture.supplyAsync(
                         () -> new PreDeployRecordCheck(identity, operations, digest, cluster.log), loop.pool)
@@ -233,7 +233,7 @@ final class ReserveCall {
                         record.path("operation").asText(),
                         record.path("requestHash").asText());
             }
-            newAttempt();
+            resetWithNewAttemptId();
             reserve();
         });
     }

@@ -36,7 +36,7 @@ final class ResultEncoding {
         while (finished != null && Lazy.isFuture(finished.getClass())) {
             try {
                 finished =
-                        (finished instanceof CompletionStage<?> stage ? futureOf(stage) : (Future<?>) finished).get();
+                        (finished instanceof CompletionStage<?> stage ? toCompletableFuture(stage) : (Future<?>) finished).get();
             } catch (ExecutionException e) {
                 if (EventLoop.unwrapFutureError(e) instanceof Error error) {
                     throw error;
@@ -53,11 +53,11 @@ final class ResultEncoding {
         if (finished != value && !Lazy.isFuture(Lazy.rawClassOf(type))) {
             log.warnOnce("a future is replayed as its value, because the result's type is " + type.getTypeName());
         }
-        return new EncodedResult(encode(finished, Lazy.unwrapFutureType(type)).json(), value, false);
+        return new EncodedResult(encodeAndCheckRoundTrip(finished, Lazy.unwrapFutureType(type)).json(), value, false);
     }
 
     /** Not every stage supports toCompletableFuture. */
-    static CompletableFuture<Object> futureOf(CompletionStage<?> stage) {
+    static CompletableFuture<Object> toCompletableFuture(CompletionStage<?> stage) {
         CompletableFuture<Object> future = new CompletableFuture<>();
         stage.whenComplete((value, error) -> {
             if (error == null) {
@@ -70,7 +70,7 @@ final class ResultEncoding {
     }
 
     /** Encodes a value, and warns if a replay as this type will differ. */
-    EncodedResult encode(Object value, Type type) {
+    EncodedResult encodeAndCheckRoundTrip(Object value, Type type) {
         EncodedResult encoded = encodeOrOmit(value, type);
         if (encoded.json() != null && value != null) {
             String what = "a result of type " + type.getTypeName();
@@ -99,7 +99,7 @@ final class ResultEncoding {
         try {
             String json = value == null || KotlinTypes.isUnit(value.getClass()) ? "null" : toJson(value, type);
             if (codec != JacksonCodec.STANDARD || json.contains(TypeTags.TAG_FIELD)) {
-                json = TypeTags.escapeLookalikes(Json.read(json))
+                json = TypeTags.escapeObjectsWithTagField(Json.read(json))
                         .toString(); // which also shows that it is one JSON value
             }
             if (Json.hasUnpairedSurrogate(json)) {
@@ -140,7 +140,7 @@ final class ResultEncoding {
         try {
             return codec.decode(
                     json.contains(TypeTags.TAG_FIELD)
-                            ? TypeTags.unwrap(Json.read(json)).toString()
+                            ? TypeTags.replaceTagsWithPlainJson(Json.read(json)).toString()
                             : json,
                     type);
         } catch (Exception e) {

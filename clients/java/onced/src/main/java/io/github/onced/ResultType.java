@@ -48,7 +48,7 @@ public class ResultType<T> {
      * @throws IllegalArgumentException if the type does its work later, as a Stream, an Iterator, a Mono or a Flux does
      */
     public static void check(Type type) {
-        Lazy.checkResultType(type);
+        Lazy.rejectUnsupportedResultType(type);
     }
 
     /** Returns the type. */

@@ -18,7 +18,7 @@ final class SentTries {
     }
 
     /** Notes a try's deadline, which may be null. */
-    void recordDeadline(Instant deadline) {
+    void trackLatestDeadline(Instant deadline) {
         if (deadline == null) {
             sentWithoutDeadline = true;
         } else if (deadline.isAfter(latestDeadline)) {

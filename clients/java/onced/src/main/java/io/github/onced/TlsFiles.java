@@ -26,7 +26,7 @@ import javax.net.ssl.TrustManagerFactory;
 /** The PEM files of a client. Each may be null. */
 record TlsFiles(Path ca, Path certificate, Path key) {
     /** The private key is beside its certificate, as client.key is for client.crt, or else in the same file. */
-    static TlsFiles of(Path ca, Path certificate) {
+    static TlsFiles withKeyBesideCertificate(Path ca, Path certificate) {
         if (certificate == null) {
             return new TlsFiles(ca, null, null);
         }

@@ -76,13 +76,13 @@ public final class Tx {
         database.check();
         try {
             return (T) onced.once(
-                    (call.redriveFor == null ? call.redriveFor(DEFAULT_REDRIVE_WINDOW) : call).inTransaction(),
+                    (call.redriveFor == null ? call.redriveFor(DEFAULT_REDRIVE_WINDOW) : call).asTransactional(),
                     ResultType.ofType(type.type()),
                     attempt -> new TxAttempt(onced, database, attempt)
-                            .run(OpenTransactions.trackWhileRunning(work), type.type()));
+                            .run(OpenTransactions.wrapToMarkThreadInTx(work), type.type()));
         } catch (Uncertain doubt) {
             // Each retry would find the same marker.
-            throw doubt.getCause() instanceof TxAttempt.Ended ? doubt.withoutRedrive() : doubt;
+            throw doubt.getCause() instanceof TxAttempt.Ended ? doubt.withoutRedriveDeadline() : doubt;
         }
     }
 }

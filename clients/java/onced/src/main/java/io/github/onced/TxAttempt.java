@@ -81,7 +81,7 @@ final class TxAttempt {
                     .resultOrThrow();
         } catch (Error e) {
             if (endedByWork) {
-                stopRedrives(e);
+                writeEmptyMarkerToStopRedrives(e);
             }
             throw e;
         }
@@ -94,10 +94,10 @@ final class TxAttempt {
             try (TxConnectionGuard guard = new TxConnectionGuard(connection)) {
                 Object value = work.run(guard.guardedConnection);
                 flush.run(); // first, so that the result has the ids and versions that the database has
-                writtenMarker = TxMarker.of(onced.namespace(), key, onced.results.awaitAndEncode(value, type), null);
+                writtenMarker = TxMarker.fromOutcome(onced.namespace(), key, onced.results.awaitAndEncode(value, type), null);
             }
 
-            String switched = query(
+            String switched = queryFirstValue(
                     connection,
                     SWITCH_ROLE_AND_PATH,
                     sessionAtInsert.get(0),
@@ -105,7 +105,7 @@ final class TxAttempt {
                     sessionAtInsert.get(2));
             List<String> previous = switched == null ? null : TxMarker.parseStringArray(switched);
             endedByWork = previous == null
-                    || query(
+                    || queryFirstValue(
                                     connection,
                                     STORE_OUTCOME,
                                     writtenMarker.text(),
@@ -118,7 +118,7 @@ final class TxAttempt {
             }
         } catch (Exception | Error e) {
             try {
-                query(connection, ROLLBACK_TO_SAVEPOINT);
+                queryFirstValue(connection, ROLLBACK_TO_SAVEPOINT);
                 rolledBack = true;
             } catch (SQLException gone) {
                 endedByWork |= SAVEPOINT_GONE.contains(sqlState(gone));
@@ -152,13 +152,13 @@ final class TxAttempt {
             throw markerExists ? cause : new NotStarted("the marker could not be written: " + cause + remedy, cause);
         }
         if (endedByWork) {
-            throw stopRedrives(new Ended(cause));
+            throw writeEmptyMarkerToStopRedrives(new Ended(cause));
         }
 
         if (writtenMarker == null && cause instanceof Failed failed && failed.key() == null) {
             EncodedResult response = failed.givenResponse == null ? null : onced.results.encode(failed.givenResponse);
             Failed forAll = new Failed(failed.code(), response, failed.getCause()).allAttempts();
-            writtenMarker = TxMarker.of(onced.namespace(), key, response, forAll);
+            writtenMarker = TxMarker.fromOutcome(onced.namespace(), key, response, forAll);
             try {
                 return transactUnlessMarkerExists(writtenMarker.text(), COMMIT);
             } catch (SQLException | RuntimeException e) {
@@ -182,7 +182,7 @@ final class TxAttempt {
     }
 
     /** What the work wrote after its own ROLLBACK may stand, so this commits a marker without an outcome. */
-    private <E extends Throwable> E stopRedrives(E error) {
+    private <E extends Throwable> E writeEmptyMarkerToStopRedrives(E error) {
         try {
             transactUnlessMarkerExists("", COMMIT);
         } catch (Ended alreadyThere) {
@@ -237,17 +237,17 @@ final class TxAttempt {
     private void insertMarker(Connection connection, String outcome) throws Exception {
         String isolation = isolationStatement(database.isolation());
         if (isolation != null) {
-            query(connection, isolation);
+            queryFirstValue(connection, isolation);
         }
         if (sessionAtInsert == null) {
-            query(connection, SAVEPOINT);
+            queryFirstValue(connection, SAVEPOINT);
         } else {
-            query(connection, RESTORE_ROLE_AND_PATH, sessionAtInsert.get(0), sessionAtInsert.get(1));
+            queryFirstValue(connection, RESTORE_ROLE_AND_PATH, sessionAtInsert.get(0), sessionAtInsert.get(1));
         }
-        if (redrive && query(connection, HAS_OTHER_MARKER_TABLES, effectId) != null) {
-            query(connection, FIND_MARKER_IN_OTHER_SCHEMAS);
+        if (redrive && queryFirstValue(connection, HAS_OTHER_MARKER_TABLES, effectId) != null) {
+            queryFirstValue(connection, FIND_MARKER_IN_OTHER_SCHEMAS);
         }
-        String row = query(connection, INSERT_MARKER, effectId, outcome);
+        String row = queryFirstValue(connection, INSERT_MARKER, effectId, outcome);
         if (row == null) {
             return;
         }
@@ -265,7 +265,7 @@ final class TxAttempt {
     /** Reads the marker that another transaction has inserted. It counts only once this one has committed. */
     private void readExistingMarker(Connection connection) throws Exception {
         markerExists = true;
-        foundOutcome = query(connection, READ_MARKER, effectId);
+        foundOutcome = queryFirstValue(connection, READ_MARKER, effectId);
         if (foundOutcome == null) {
             throw new SQLException(
                     "another attempt has committed the marker, but it is in another schema or hidden from this role");
@@ -290,7 +290,7 @@ final class TxAttempt {
     }
 
     /** Runs a statement, and returns the only column of its first row, or null. */
-    static String query(Connection connection, String sql, String... values) throws SQLException {
+    static String queryFirstValue(Connection connection, String sql, String... values) throws SQLException {
         try (PreparedStatement statement = connection.prepareStatement(sql)) {
             for (int i = 0; i < values.length; i++) {
                 statement.setString(i + 1, values[i]);

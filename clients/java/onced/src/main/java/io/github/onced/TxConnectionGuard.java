@@ -33,10 +33,10 @@ final class TxConnectionGuard implements AutoCloseable {
                     case "unwrap" ->
                         ((Class<?>) args[0]).isInstance(proxy) ? proxy : invokeIfAllowed(target, method, args);
                     // As in try-with-resources. The connection goes back when the transaction has ended.
-                    case "close" -> proxy == guardedConnection ? null : invoke(target, method, args);
+                    case "close" -> proxy == guardedConnection ? null : invokeAndUnwrapException(target, method, args);
                     default ->
                         ALWAYS_ALLOWED.contains(method.getName())
-                                ? invoke(target, method, args)
+                                ? invokeAndUnwrapException(target, method, args)
                                 : invokeIfAllowed(target, method, args);
                 });
     }
@@ -53,7 +53,7 @@ final class TxConnectionGuard implements AutoCloseable {
                         + ": return to commit, throw to roll back, or use a savepoint");
                 throw refused;
             }
-            Object result = invoke(target, method, args);
+            Object result = invokeAndUnwrapException(target, method, args);
             return Statement.class.isAssignableFrom(method.getReturnType())
                     ? newGuardedProxy(method.getReturnType(), result)
                     : result;
@@ -70,7 +70,7 @@ final class TxConnectionGuard implements AutoCloseable {
         };
     }
 
-    private static Object invoke(Object target, Method method, Object[] args) throws Throwable {
+    private static Object invokeAndUnwrapException(Object target, Method method, Object[] args) throws Throwable {
         try {
             return method.invoke(target, args);
         } catch (InvocationTargetException e) {

@@ -21,15 +21,15 @@ final class TypeTags {
     }
 
     /** Wraps each of the application's objects that a reader could take for a tag. */
-    static JsonNode escapeLookalikes(JsonNode value) {
-        JsonNode escaped = mapChildren(value, TypeTags::escapeLookalikes);
+    static JsonNode escapeObjectsWithTagField(JsonNode value) {
+        JsonNode escaped = mapChildren(value, TypeTags::escapeObjectsWithTagField);
         return value.has(TAG_FIELD) ? newTag("object", escaped) : escaped;
     }
 
     /** Replaces the tags that it knows. Any other stays as it is. */
-    static JsonNode unwrap(JsonNode node) {
+    static JsonNode replaceTagsWithPlainJson(JsonNode node) {
         if (!node.has(TAG_FIELD)) {
-            return mapChildren(node, TypeTags::unwrap);
+            return mapChildren(node, TypeTags::replaceTagsWithPlainJson);
         }
         JsonNode value = node.path("value");
         String text = value.isTextual() ? value.asText() : "[REDACTED]";
@@ -38,8 +38,8 @@ final class TypeTags {
             return node;
         }
         return switch (node.get(TAG_FIELD).asText()) {
-            case "object" -> value.isObject() ? mapChildren(value, TypeTags::unwrap) : node;
-            case "set", "list" -> value.isArray() && !value.toString().contains("[REDACTED]") ? unwrap(value) : node;
+            case "object" -> value.isObject() ? mapChildren(value, TypeTags::replaceTagsWithPlainJson) : node;
+            case "set", "list" -> value.isArray() && !value.toString().contains("[REDACTED]") ? replaceTagsWithPlainJson(value) : node;
             case "map" -> value.isArray() ? unwrapMapTag(node) : node;
             case "decimal", "bigint" ->
                 text.matches("-?(0|[1-9]\\d*)(\\.\\d+)?([eE][+-]?\\d+)?") ? Json.rawNode(text) : node;
@@ -54,10 +54,10 @@ final class TypeTags {
         ObjectNode map = Json.newObject();
         for (JsonNode entry : tag.get("value")) {
             if (entry.isObject() && entry.size() == 1) {
-                map.setAll((ObjectNode) mapChildren(entry, TypeTags::unwrap));
+                map.setAll((ObjectNode) mapChildren(entry, TypeTags::replaceTagsWithPlainJson));
             } else if (entry.isArray() && entry.size() == 2) {
-                JsonNode key = unwrap(entry.get(0));
-                map.set(key.isTextual() ? key.asText() : key.toString(), unwrap(entry.get(1)));
+                JsonNode key = replaceTagsWithPlainJson(entry.get(0));
+                map.set(key.isTextual() ? key.asText() : key.toString(), replaceTagsWithPlainJson(entry.get(1)));
             }
         }
         return map.size() == tag.get("value").size() ? map : tag;

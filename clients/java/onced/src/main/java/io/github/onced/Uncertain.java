@@ -39,7 +39,7 @@ public final class Uncertain extends OncedException {
     }
 
     /** Returns a copy for a key that no retry can settle. */
-    Uncertain withoutRedrive() {
+    Uncertain withoutRedriveDeadline() {
         return new Uncertain(key(), token, null, getCause());
     }
 }

@@ -39,27 +39,27 @@ final class UnhashedFieldChecker {
         }
     }
 
-    private JsonLayout layoutOf(Class<?> type) {
+    private JsonLayout loadLayoutAndWarnOnce(Class<?> type) {
         JsonLayout known = layouts.get(type);
         if (known != null) {
             return known;
         }
-        JsonLayout layout = JsonLayout.of(type);
+        JsonLayout layout = JsonLayout.introspectClass(type);
         if (!layout.ignored().isEmpty()) {
-            warn("lacks the ignored or write-only fields " + layout.ignored() + " of " + type.getName());
+            warnOfDigestGap("lacks the ignored or write-only fields " + layout.ignored() + " of " + type.getName());
         }
         layout.writtenFields().stream()
-                .filter(WrittenField::hasLookalikeSubtypes)
-                .forEach(field -> warnOfUnhashedClass(field.name()));
+                .filter(WrittenField::hasSubtypesWithSameJson)
+                .forEach(field -> warnOfUnhashedClass(field.qualifiedName()));
         layouts.put(type, layout);
         return layout;
     }
 
     private void warnOfUnhashedClass(String name) {
-        warn("does not show the class of " + name);
+        warnOfDigestGap("does not show the class of " + name);
     }
 
-    private void warn(String what) {
+    private void warnOfDigestGap(String what) {
         log.warnOnce("the digest of a request " + what + REMEDY);
     }
 
@@ -98,7 +98,7 @@ final class UnhashedFieldChecker {
             }
             if (value instanceof String || value instanceof Number || value instanceof UUID) {
                 warnIfMissingFromJson(value, field);
-            } else if (JsonShape.of(value.getClass()).isApplicationClass()) {
+            } else if (JsonShape.ofClass(value.getClass()).isApplicationClass()) {
                 visitObject(value, field, outer, depth);
             } else if (value instanceof Optional<?> optional) {
                 visit(optional.orElse(null), field, outer, depth + 1);
@@ -119,11 +119,11 @@ final class UnhashedFieldChecker {
         private void visitObject(Object value, WrittenField field, WrittenField outer, int depth)
                 throws ReflectiveOperationException {
             Class<?> type = value.getClass();
-            JsonLayout layout = layoutOf(type);
+            JsonLayout layout = loadLayoutAndWarnOnce(type);
             if (layout.hasLookalike() && depth == 0 && layout.hasTypeInfoWithoutId()) {
                 warnOfUnhashedClass(type.getName());
             } else if (layout.hasLookalike() && field != null && isClassMissingFromJson(field, outer, type)) {
-                warnOfUnhashedClass(field.name());
+                warnOfUnhashedClass(field.qualifiedName());
             }
             for (WrittenField inner : layout.writtenFields()) {
                 boolean trusted = inner.checkCount().get() >= MAX_CHECKS && isScalar(inner.declared());
@@ -140,7 +140,7 @@ final class UnhashedFieldChecker {
         /** The type arguments that an outer field declares have been checked with that field. */
         private static boolean isClassMissingFromJson(WrittenField field, WrittenField outer, Class<?> type) {
             boolean fixedOutside = field.generic() && outer != null && outer.generic();
-            return !field.hasTypeId() && !field.hasLookalikeSubtypes() && field.declared() != type && !fixedOutside;
+            return !field.hasTypeId() && !field.hasSubtypesWithSameJson() && field.declared() != type && !fixedOutside;
         }
 
         /** Skips numbers if the codec wrote the request: a message of Protocol Buffers has internal ones. */
@@ -164,7 +164,7 @@ final class UnhashedFieldChecker {
             }
             field.checkCount().incrementAndGet();
             if (!lettersAndDigits.contains(wanted)) {
-                warn("does not show the whole value of " + field.name());
+                warnOfDigestGap("does not show the whole value of " + field.qualifiedName());
             }
         }
 

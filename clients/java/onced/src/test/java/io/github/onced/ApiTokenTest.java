@@ -28,13 +28,13 @@ class ApiTokenTest {
                 new Step("th", "", "th new th th"))) {
             Files.writeString(file, step.saved());
             now += TimeUnit.MINUTES.toNanos(1);
-            token.shouldResend("another", 401); // so that the file is read now
+            token.rotateAndCheckIfResendNeeded("another", 401); // so that the file is read now
             List<String> valid = List.of(step.valid().split(" "));
             List<String> sent = new ArrayList<>();
             for (int calls = 0; calls < 2; ) {
                 String shown = token.get();
                 sent.add(shown);
-                if (!token.shouldResend(shown, valid.contains(shown) ? 200 : 401)) {
+                if (!token.rotateAndCheckIfResendNeeded(shown, valid.contains(shown) ? 200 : 401)) {
                     calls++;
                 }
             }

@@ -50,7 +50,7 @@ class BatchQueueTest {
         }
 
         @Override
-        Future<?> runBlocking(Runnable request) {
+        Future<?> runOnWorkerThread(Runnable request) {
             request.run();
             return CompletableFuture.completedFuture(null);
         }

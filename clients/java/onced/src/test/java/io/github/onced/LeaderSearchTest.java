@@ -57,9 +57,9 @@ class LeaderSearchTest {
         }
 
         @Override
-        Future<?> runBlocking(Runnable request) {
+        Future<?> runOnWorkerThread(Runnable request) {
             tasks.incrementAndGet();
-            return super.runBlocking(request);
+            return super.runOnWorkerThread(request);
         }
 
         void runCase(JsonNode c) throws Exception {
@@ -91,7 +91,7 @@ class LeaderSearchTest {
 
         String callAndReturnRespondingNode(Nodes nodes, String body) throws Exception {
             Response response = submit(
-                            () -> nodes.newCall(body == null ? "" : "commit", "k", body, now() + 100_000, any -> true)
+                            () -> nodes.newRetryingCall(body == null ? "" : "commit", "k", body, now() + 100_000, any -> true)
                                     .send())
                     .get(2, TimeUnit.MINUTES);
             ClientFixture.waitUntil("idle", () -> tasks.get() == 0);

@@ -261,7 +261,7 @@ class NetworkTest {
                 "sent without its response",
                 () -> fixture.sent.stream()
                         .anyMatch(request -> request.body().matches(".*kept-key-2.*responseOmitted.*")));
-        fixture.onced.cluster.loop.submit(backlog::close).join();
+        fixture.onced.cluster.loop.submit(backlog::flushAndClose).join();
     }
 
     @Test

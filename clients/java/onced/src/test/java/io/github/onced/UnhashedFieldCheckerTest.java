@@ -48,7 +48,7 @@ class UnhashedFieldCheckerTest {
     }
 
     String digest(Object request) {
-        return Digest.of(request, JacksonCodec.STANDARD, checker);
+        return Digest.hashRequestAndWarnOfGaps(request, JacksonCodec.STANDARD, checker);
     }
 
     static class Mask extends JsonSerializer<Object> {

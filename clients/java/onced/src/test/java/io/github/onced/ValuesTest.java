@@ -93,7 +93,7 @@ class ValuesTest {
     }
 
     static String digest(Object request) {
-        return Digest.of(request, JacksonCodec.STANDARD, new UnhashedFieldChecker(new Log()));
+        return Digest.hashRequestAndWarnOfGaps(request, JacksonCodec.STANDARD, new UnhashedFieldChecker(new Log()));
     }
 
     @Test
@@ -213,7 +213,7 @@ class ValuesTest {
         cases.forEach((json, value) ->
                 assertEquals(value, fixture.onced.results.decode("key", json.replace('\'', '"'), value.getClass())));
         for (JsonNode data : loadValueVectors().get("data")) {
-            assertEquals(data, TypeTags.unwrap(data));
+            assertEquals(data, TypeTags.replaceTagsWithPlainJson(data));
         }
     }
 
@@ -243,7 +243,7 @@ class ValuesTest {
         assertEquals(digest(1000), digest(new BigDecimal("1E+3")));
         assertEquals(digest(0), digest(new BigDecimal("0.00")));
         assertEquals(digest(0.1), digest(0.1f));
-        assertEquals("sha256-" + Digest.sha256("5.684341886080802e-14".getBytes()), digest(0x1p-44));
+        assertEquals("sha256-" + Digest.sha256Hex("5.684341886080802e-14".getBytes()), digest(0x1p-44));
         assertEquals(digest(Map.of("amount", 1)), digest(new Hidden(1)));
         assertNotEquals(digest(new BigDecimal("123456789012345.68")), digest(new BigDecimal("123456789012345.69")));
         assertNotEquals(digest(List.of(1, 2)), digest(List.of(2, 1)));

@@ -17,8 +17,8 @@ final class AdviceChain {
 
     private AdviceChain() {}
 
-    /** Must be called before the first {@link #cloneAndRewind}. */
-    static void requireRewindSupport() {
+    /** Must be called before the first {@link #cloneInvocationAndStepBack}. */
+    static void requireInterceptorIndexAccess() {
         if (INTERCEPTOR_INDEX == null || !INTERCEPTOR_INDEX.trySetAccessible()) {
             throw new IllegalStateException(
                     "in this version of Spring, advice could repeat the method unseen: upgrade onced-spring");
@@ -26,7 +26,7 @@ final class AdviceChain {
     }
 
     /** Returns an invocation of the rest of the chain. The given one comes to the calling interceptor again. */
-    static MethodInvocation cloneAndRewind(MethodInvocation invocation) throws IllegalAccessException {
+    static MethodInvocation cloneInvocationAndStepBack(MethodInvocation invocation) throws IllegalAccessException {
         MethodInvocation rest = ((ReflectiveMethodInvocation) invocation).invocableClone(invocation.getArguments());
         INTERCEPTOR_INDEX.setInt(invocation, INTERCEPTOR_INDEX.getInt(invocation) - 1);
         return rest;

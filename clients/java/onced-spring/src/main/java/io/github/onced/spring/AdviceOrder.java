@@ -24,7 +24,7 @@ final class AdviceOrder implements BeanPostProcessor {
     private final Set<String> warned = ConcurrentHashMap.newKeySet(); // a prototype comes here again and again
 
     /** Adds the advisor right before that of transactions, or else last. Its gate goes to the very end. */
-    static void insertBeforeTransactions(Advised proxy, OnceAdvisor once) {
+    static void addOnceAdvisorAndEntryGate(Advised proxy, OnceAdvisor once) {
         Advisor[] chain = proxy.getAdvisors();
         int at = 0;
         while (at < chain.length && !adviceClassNameContains(chain[at], "TransactionInterceptor")) {
@@ -35,7 +35,7 @@ final class AdviceOrder implements BeanPostProcessor {
     }
 
     /** A later post-processor may have appended advice. */
-    static void keepEntryGatesInnermost(Advised proxy) {
+    static void moveGatesLastAndDetectRepeats(Advised proxy) {
         for (Advisor advisor : proxy.getAdvisors()) {
             if (advisor instanceof OnceAdvisor once) {
                 proxy.removeAdvisor(once.entryGate);
@@ -56,18 +56,18 @@ final class AdviceOrder implements BeanPostProcessor {
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
         if (bean instanceof Advised proxy) {
-            keepEntryGatesInnermost(proxy);
+            moveGatesLastAndDetectRepeats(proxy);
             List<Advisor> chain = List.of(proxy.getAdvisors());
             for (int i = 0; i < chain.size(); i++) {
                 if (chain.get(i) instanceof OnceAdvisor once) {
-                    chain.subList(i, chain.size()).forEach(inner -> copyOutwardOrWarnOfInnerAdvice(proxy, once, inner));
+                    chain.subList(i, chain.size()).forEach(inner -> copyAdviceBeforeOnceOrWarn(proxy, once, inner));
                 }
             }
         }
         return bean;
     }
 
-    private void copyOutwardOrWarnOfInnerAdvice(Advised proxy, OnceAdvisor once, Advisor inner) {
+    private void copyAdviceBeforeOnceOrWarn(Advised proxy, OnceAdvisor once, Advisor inner) {
         if (!(inner instanceof PointcutAdvisor advisor)
                 || inner instanceof OnceAdvisor
                 || inner.getAdvice() == Entry.GATE

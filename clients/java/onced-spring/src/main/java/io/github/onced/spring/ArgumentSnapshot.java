@@ -31,10 +31,10 @@ final class ArgumentSnapshot {
             List.of("org.springframework.", "org.apache.", "org.eclipse.", "io.undertow.", "com.zaxxer.");
 
     /** An object that is compared as it is. The hash notices a change in place. */
-    private record UncopiedValue(Object value, int hash) {
+    private record ReferenceWithHash(Object value, int hash) {
         @Override
         public boolean equals(Object other) {
-            return other instanceof UncopiedValue that
+            return other instanceof ReferenceWithHash that
                     && hash == that.hash
                     && (value == that.value || value.equals(that.value));
         }
@@ -52,30 +52,30 @@ final class ArgumentSnapshot {
     /** Returns an object that equals the snapshot of arguments with the same content. */
     static Object of(Object[] arguments) {
         try {
-            return new ArgumentSnapshot().copy(arguments, 0);
+            return new ArgumentSnapshot().deepCopyMemoized(arguments, 0);
         } catch (RuntimeException | LinkageError unreadable) {
             return new Object(); // it equals no other, so a second entry is refused
         }
     }
 
-    private Object copy(Object value, int depth) {
+    private Object deepCopyMemoized(Object value, int depth) {
         if (value == null || value instanceof String || value instanceof Enum) {
             return value;
         }
         Object copy = copies.get(value);
         if (copy == null) {
-            copy = new UncopiedValue(value, 0); // for a reference back to it
+            copy = new ReferenceWithHash(value, 0); // for a reference back to it
             copies.put(value, copy);
-            copy = depth > MAX_DEPTH ? copy : copyContent(value, depth + 1);
+            copy = depth > MAX_DEPTH ? copy : deepCopyByType(value, depth + 1);
             copies.put(value, copy);
         }
         return copy;
     }
 
-    private Object copyContent(Object value, int depth) {
+    private Object deepCopyByType(Object value, int depth) {
         Class<?> type = value.getClass();
         if (isInPackages(LAZY_LOADING_PACKAGES, type) || type.getName().contains("$HibernateProxy")) {
-            return new UncopiedValue(value, 0); // it would be loaded
+            return new ReferenceWithHash(value, 0); // it would be loaded
         }
 
         if (value instanceof byte[] bytes) {
@@ -85,32 +85,32 @@ final class ArgumentSnapshot {
             return text.toString();
         }
         if (value instanceof Optional<?> optional) {
-            return optional.map(inner -> copy(inner, depth));
+            return optional.map(inner -> deepCopyMemoized(inner, depth));
         }
 
         if (type.isArray()) {
             List<Object> items = new ArrayList<>();
             for (int i = 0; i < Array.getLength(value); i++) {
-                items.add(copy(Array.get(value, i), depth));
+                items.add(deepCopyMemoized(Array.get(value, i), depth));
             }
             return items;
         }
         if (value instanceof Collection<?> all) {
             Collection<Object> items = value instanceof Set ? new HashSet<>() : new ArrayList<>();
-            all.forEach(item -> items.add(copy(item, depth)));
+            all.forEach(item -> items.add(deepCopyMemoized(item, depth)));
             return items;
         }
         if (value instanceof Map<?, ?> all) {
             Map<Object, Object> entries = new HashMap<>();
-            all.forEach((key, item) -> entries.put(copy(key, depth), copy(item, depth)));
+            all.forEach((key, item) -> entries.put(deepCopyMemoized(key, depth), deepCopyMemoized(item, depth)));
             return entries;
         }
 
         if (isInPackages(VALUE_PACKAGES, type)) {
-            return new UncopiedValue(value, value.hashCode());
+            return new ReferenceWithHash(value, value.hashCode());
         }
         return isInPackages(FRAMEWORK_PACKAGES, type) || type.isHidden()
-                ? new UncopiedValue(value, 0)
+                ? new ReferenceWithHash(value, 0)
                 : copyFields(value, depth);
     }
 
@@ -125,7 +125,7 @@ final class ArgumentSnapshot {
                 }
                 boolean readable = field.trySetAccessible();
                 fields.add(
-                        readable ? copy(ReflectionUtils.getField(field, value), depth) : new UncopiedValue(value, 0));
+                        readable ? deepCopyMemoized(ReflectionUtils.getField(field, value), depth) : new ReferenceWithHash(value, 0));
             }
         }
         return fields;

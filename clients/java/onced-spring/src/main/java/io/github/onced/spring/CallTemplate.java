@@ -116,7 +116,7 @@ final class CallTemplate {
         options.add(call -> setter.apply(call, duration));
     }
 
-    Call callFor(Object[] arguments, UnaryOperator<Call> variants) {
+    Call buildCallFromArguments(Object[] arguments, UnaryOperator<Call> variants) {
         MethodBasedEvaluationContext context =
                 new MethodBasedEvaluationContext(null, method, arguments, PARAMETER_NAMES);
         context.setBeanResolver(new BeanFactoryResolver(beans));
@@ -126,7 +126,7 @@ final class CallTemplate {
                 return withOptions(request == null ? whole : whole.request(request.getValue(context)));
             }
             rejectMissingKeyParts(key.getAST(), new ExpressionState(context));
-            Call call = variants.apply(Integration.defaultOperation(callWithKey(key.getAST(), id), defaultOperation));
+            Call call = variants.apply(Integration.defaultOperation(newCallRejectingBlankKey(key.getAST(), id), defaultOperation));
             if (request == null) {
                 return withOptions(withArgumentsAsRequest(call, Arrays.asList(arguments)));
             }
@@ -165,7 +165,7 @@ final class CallTemplate {
             if (isConcatenationOrList(operand)) {
                 rejectMissingKeyParts(operand, state);
             } else if (!(operand instanceof StringLiteral)) {
-                callWithKey(operand, Arrays.asList(operand.getValue(state), "rest")); // it may be a prefix, like "pay:"
+                newCallRejectingBlankKey(operand, Arrays.asList(operand.getValue(state), "rest")); // it may be a prefix, like "pay:"
             }
         }
     }
@@ -174,7 +174,7 @@ final class CallTemplate {
         return node instanceof OpPlus || node instanceof InlineList;
     }
 
-    private static Call callWithKey(SpelNode source, Object id) {
+    private static Call newCallRejectingBlankKey(SpelNode source, Object id) {
         Object[] parts = id instanceof List<?> list ? list.toArray() : new Object[] {id};
         for (Object part : parts) {
             if (part == null || part.toString().isBlank()) {

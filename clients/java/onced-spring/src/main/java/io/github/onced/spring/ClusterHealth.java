@@ -26,7 +26,7 @@ final class ClusterHealth {
     }
 
     Report check() {
-        String error = awaitReadError();
+        String error = probeClusterForError();
         Map<String, Object> details = new LinkedHashMap<>();
         details.put("namespace", client.namespace());
         details.put("unrecorded", client.unrecorded());
@@ -36,12 +36,12 @@ final class ClusterHealth {
         return new Report(error, details);
     }
 
-    private String awaitReadError() {
+    private String probeClusterForError() {
         FutureTask<?> current;
         long waited;
         synchronized (this) {
             if (read == null || read.isDone()) {
-                startBackgroundRead();
+                startProbeThread();
             }
             current = read;
             waited = TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - began);
@@ -58,7 +58,7 @@ final class ClusterHealth {
         return lastError;
     }
 
-    private void startBackgroundRead() {
+    private void startProbeThread() {
         began = System.nanoTime();
         read = new FutureTask<>(this::readHealthKey, null);
         Thread thread = new Thread(read, "onced-health");

@@ -19,7 +19,7 @@ final class Entry {
     /** The innermost advice. Clones of an invocation share its attributes, in whichever thread they proceed. */
     static final MethodInterceptor GATE = invocation -> {
         Entry entry = (Entry) ((ProxyMethodInvocation) invocation).getUserAttribute(ATTRIBUTE);
-        return entry.enterMethodOnce(AdviceChain.cloneAndRewind(invocation));
+        return entry.enterMethodOnce(AdviceChain.cloneInvocationAndStepBack(invocation));
     };
 
     /** An Error, because advice for retries would wait and try again after an exception. No caller gets it. */
@@ -31,7 +31,7 @@ final class Entry {
         }
     }
 
-    private enum State {
+    private enum MethodState {
         OUTSIDE,
         RUNNING,
         ENDED
@@ -44,7 +44,7 @@ final class Entry {
     private final long began = Verdicts.currentSequenceNumber();
     private final CompletableFuture<Void> refused = new CompletableFuture<>(); // fails with Barred
 
-    private State state = State.OUTSIDE;
+    private MethodState state = MethodState.OUTSIDE;
     private Object arguments; // as they were on entry, or null if no advice was expected to repeat it
     private Object value;
     private Throwable thrown;
@@ -65,7 +65,7 @@ final class Entry {
         ((ProxyMethodInvocation) invocation).setUserAttribute(ATTRIBUTE, this);
         try {
             Object result = invocation.proceed();
-            Futures.await(result, refused); // advice that gets an Error in another thread may never complete its future
+            Futures.awaitEither(result, refused); // advice that gets an Error in another thread may never complete its future
             if (refused.isDone()) { // a fallback has returned a value in place of the method
                 throw Futures.failureOf(refused);
             }
@@ -82,34 +82,34 @@ final class Entry {
     private Object enterMethodOnce(MethodInvocation invocation) throws Throwable {
         Object given = repeats.isPresent() ? ArgumentSnapshot.of(invocation.getArguments()) : null;
         synchronized (this) {
-            while (state == State.RUNNING && !closed) {
+            while (state == MethodState.RUNNING && !closed) {
                 wait();
             }
 
             Throwable failure = methodFailure();
-            if (state == State.ENDED && failure == null && !rolledBack) {
+            if (state == MethodState.ENDED && failure == null && !rolledBack) {
                 if (given == null || !given.equals(arguments)) {
                     repeats.markPresent(); // in case the advice was added to the running application
-                    throw refuseEntry(
+                    throw recordAndReturnRefusal(
                             "has called the method again with other arguments, and that work was not done. Give the"
                                     + " advice a lower order than transactions and each of its calls a key of its own, or"
                                     + " move its loop into the method");
                 }
-                repeats.warnOnce();
+                repeats.warnOnceOfRepeatedCall();
                 return value;
             }
 
-            boolean again = state == State.ENDED && !tx && verdictOf(failure) instanceof NotStarted;
-            if (closed || state != State.OUTSIDE && !again) {
-                throw refuseEntry("may not run the method again, nor after the claim has ended");
+            boolean again = state == MethodState.ENDED && !tx && toFailedOrNotStarted(failure) instanceof NotStarted;
+            if (closed || state != MethodState.OUTSIDE && !again) {
+                throw recordAndReturnRefusal("may not run the method again, nor after the claim has ended");
             }
-            state = State.RUNNING;
+            state = MethodState.RUNNING;
             arguments = given;
             rolledBack = false;
         }
 
         if (OnceAdvisor.HAS_TRANSACTIONS) {
-            OpenTransaction.onRollback(this::markRolledBack);
+            OpenTransaction.registerRollbackCallback(this::markRolledBack);
         }
         try {
             Object result = invocation.proceed();
@@ -121,14 +121,14 @@ final class Entry {
         }
     }
 
-    private Barred refuseEntry(String why) {
+    private Barred recordAndReturnRefusal(String why) {
         Barred refusal = new Barred(name, why);
         refused.completeExceptionally(refusal);
         return refusal;
     }
 
     private synchronized void recordMethodOutcome(Object result, Throwable error) {
-        state = State.ENDED;
+        state = MethodState.ENDED;
         value = result;
         thrown = error;
         notifyAll();
@@ -140,7 +140,7 @@ final class Entry {
 
     /** Returns what the method has thrown or its future has failed with, or else null. */
     private Throwable methodFailure() {
-        if (state != State.ENDED) {
+        if (state != MethodState.ENDED) {
             return null;
         }
         return thrown != null ? thrown : Futures.failureOf(value);
@@ -149,11 +149,11 @@ final class Entry {
     /** Lets no thread enter the method any more, and returns what an error of the advice means for the key. */
     private synchronized Throwable closeAndClassifyError(Throwable error) {
         closed = true;
-        if (state == State.OUTSIDE) {
+        if (state == MethodState.OUTSIDE) {
             if (isOwnFailedOrNotStarted(error)) {
                 return error;
             }
-            return verdicts.forException(error, began) instanceof NotStarted mapped
+            return verdicts.mapToFailedOrNotStarted(error, began) instanceof NotStarted mapped
                     ? rememberVerdictFor(error, mapped)
                     : new NotStarted("the method was not entered: " + error, error);
         }
@@ -170,12 +170,12 @@ final class Entry {
         if (isOwnFailedOrNotStarted(reported)) {
             return reported;
         }
-        OncedException mapped = verdicts.forException(reported, began);
+        OncedException mapped = verdicts.mapToFailedOrNotStarted(reported, began);
         return mapped == null ? reported : rememberVerdictFor(reported, mapped);
     }
 
-    private OncedException verdictOf(Throwable failure) {
-        return isOwnFailedOrNotStarted(failure) ? (OncedException) failure : verdicts.forException(failure, began);
+    private OncedException toFailedOrNotStarted(Throwable failure) {
+        return isOwnFailedOrNotStarted(failure) ? (OncedException) failure : verdicts.mapToFailedOrNotStarted(failure, began);
     }
 
     /** One with a key comes from a nested call. */
@@ -190,7 +190,7 @@ final class Entry {
     }
 
     synchronized boolean hasMethodReturned() {
-        return state == State.ENDED && thrown == null;
+        return state == MethodState.ENDED && thrown == null;
     }
 
     /** Returns what the caller gets in place of an error of onced: its own exception, once that verdict is recorded. */

@@ -12,8 +12,8 @@ final class Futures {
     private Futures() {}
 
     /** Waits if the value is a future, and throws what that fails with. It stops waiting if the other one fails. */
-    static void await(Object value, CompletableFuture<?> other) throws Throwable {
-        Future<?> future = futureOf(value);
+    static void awaitEither(Object value, CompletableFuture<?> other) throws Throwable {
+        Future<?> future = asFutureOrNull(value);
         try {
             if (future instanceof CompletableFuture<?> stage) {
                 CompletableFuture.anyOf(stage, other).get();
@@ -27,7 +27,7 @@ final class Futures {
 
     /** Returns null unless the value is a future that has failed. */
     static Throwable failureOf(Object value) {
-        Future<?> future = futureOf(value);
+        Future<?> future = asFutureOrNull(value);
         try {
             if (future != null && future.isDone()) {
                 future.get();
@@ -41,7 +41,7 @@ final class Futures {
         }
     }
 
-    private static Future<?> futureOf(Object value) {
+    private static Future<?> asFutureOrNull(Object value) {
         if (!(value instanceof CompletionStage<?> stage)) {
             return value instanceof Future<?> future ? future : null;
         }

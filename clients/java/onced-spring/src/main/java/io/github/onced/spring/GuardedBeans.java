@@ -41,32 +41,32 @@ final class GuardedBeans {
         return advisorsByBean.values().stream().flatMap(List::stream).toList();
     }
 
-    UnaryOperator<Call> operationVariantsOf(OnceAdvisor advisor) {
+    UnaryOperator<Call> cachedOperationVariantAdder(OnceAdvisor advisor) {
         Map<OnceAdvisor, UnaryOperator<Call>> known = variants;
         UnaryOperator<Call> found = known.get(advisor);
         if (found == null) {
-            found = computeOperationVariants(advisor); // outside the map's lock, because it asks Spring
+            found = newOperationVariantAdder(advisor); // outside the map's lock, because it asks Spring
             known.put(advisor, found);
         }
         return found;
     }
 
     /** The names are a stored format. */
-    private UnaryOperator<Call> computeOperationVariants(OnceAdvisor advisor) {
+    private UnaryOperator<Call> newOperationVariantAdder(OnceAdvisor advisor) {
         String parameters = Arrays.stream(advisor.method.getParameterTypes())
                 .map(Class::getTypeName)
                 .collect(Collectors.joining(",", "(", ")"));
         String bean = "@" + advisor.bean;
-        boolean overloaded = allAdvisors().stream().anyMatch(other -> isOverload(advisor, other));
+        boolean overloaded = allAdvisors().stream().anyMatch(other -> shareDefaultOperation(advisor, other));
         boolean sharesClass = !advisor.bean.startsWith("(inner bean)") // whose name changes with each start
                 && beanNamesOfClass(advisor.type).size() > 1;
         return call -> Integration.variant(Integration.variant(call, parameters, overloaded), bean, sharesClass);
     }
 
-    private static boolean isOverload(OnceAdvisor one, OnceAdvisor other) {
+    private static boolean shareDefaultOperation(OnceAdvisor one, OnceAdvisor other) {
         return (one.type != other.type || !one.method.equals(other.method))
-                && other.recordedOperation() != null
-                && other.recordedOperation().equals(one.recordedOperation());
+                && other.defaultOperationOrNull() != null
+                && other.defaultOperationOrNull().equals(one.defaultOperationOrNull());
     }
 
     /** Those that do not exist yet count too, as far as their definitions show their class. */

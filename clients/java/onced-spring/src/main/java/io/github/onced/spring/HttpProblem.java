@@ -67,25 +67,25 @@ record HttpProblem(
         return new HttpProblem(code, code, status, title, detail, null, null);
     }
 
-    static HttpProblem of(OncedException error) {
+    static HttpProblem fromException(OncedException error) {
         if (error instanceof Refused refused) {
             HttpProblem row = BY_CODE.getOrDefault(refused.code(), UNAVAILABLE);
             boolean hasRetryAfter = row.retryable() && !refused.retryAfter().isZero();
-            return row.copyWith(
+            return row.withStatusRetryAndVerdict(
                     row.status,
                     hasRetryAfter ? refused.retryAfter() : row.retryAfter,
                     refused.verdict().orElse(null));
         }
         if (error instanceof Uncertain uncertain) {
             int status = uncertain.token().isPresent() ? 502 : UNCERTAIN.status; // 502 for the call that ran the work
-            return UNCERTAIN.copyWith(status, uncertain.redriveUntil().isPresent() ? DEFAULT_RETRY_AFTER : null, null);
+            return UNCERTAIN.withStatusRetryAndVerdict(status, uncertain.redriveUntil().isPresent() ? DEFAULT_RETRY_AFTER : null, null);
         }
         if (error instanceof Unrecorded) {
-            return UNCERTAIN.copyWith(
+            return UNCERTAIN.withStatusRetryAndVerdict(
                     502, DEFAULT_RETRY_AFTER, null); // a retry gets the outcome once the client has recorded it
         }
         if (error instanceof NotReplayable) {
-            return DUPLICATE.copyWith(DUPLICATE.status, null, "committed");
+            return DUPLICATE.withStatusRetryAndVerdict(DUPLICATE.status, null, "committed");
         }
         if (error instanceof Failed) {
             return new HttpProblem(
@@ -94,7 +94,7 @@ record HttpProblem(
         return error instanceof NotStarted ? NOT_STARTED : UNAVAILABLE;
     }
 
-    private HttpProblem copyWith(int otherStatus, Duration otherRetryAfter, String knownVerdict) {
+    private HttpProblem withStatusRetryAndVerdict(int otherStatus, Duration otherRetryAfter, String knownVerdict) {
         String advice = otherRetryAfter == null ? detail : RETRY_ADVICE;
         return new HttpProblem(type, code, otherStatus, title, advice, otherRetryAfter, knownVerdict);
     }

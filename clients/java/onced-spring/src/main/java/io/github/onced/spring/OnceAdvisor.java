@@ -68,15 +68,15 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         this.type = type;
 
         try {
-            AdviceChain.requireRewindSupport();
-            result = ResultType.ofType(resultType());
+            AdviceChain.requireInterceptorIndexAccess();
+            result = ResultType.ofType(resolveAndCheckResultType());
             callTemplate = new CallTemplate(beans, type, method, once);
             verdicts = new Verdicts(once);
         } catch (RuntimeException e) {
             throw newMisuseError(method, e);
         }
 
-        if (listensBeforeCommit() && !hasAnnotation("Async")) {
+        if (isBeforeCommitEventListener() && !hasAnnotation("Async")) {
             throw newMisuseError(
                     method, "in the phase BEFORE_COMMIT the transaction can still roll back: use AFTER_COMMIT");
         }
@@ -89,10 +89,10 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         }
 
         onced = SingletonSupplier.of(() -> beans.getBean(Onced.class));
-        tx = once.tx() ? SingletonSupplier.of(() -> Tx.of(onced.get(), SpringDatabase.of(beans, type, method))) : null;
+        tx = once.tx() ? SingletonSupplier.of(() -> Tx.of(onced.get(), SpringDatabase.fromTransactionalAnnotation(beans, type, method))) : null;
     }
 
-    private Type resultType() {
+    private Type resolveAndCheckResultType() {
         if (KotlinDetector.isSuspendingFunction(method)) {
             throw new IllegalArgumentException("a suspending function returns before its work is done");
         }
@@ -127,7 +127,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         return ClassUtils.isPresent(className, Once.class.getClassLoader());
     }
 
-    private boolean listensBeforeCommit() {
+    private boolean isBeforeCommitEventListener() {
         MergedAnnotation<?> listener = MergedAnnotations.from(method, SearchStrategy.TYPE_HIERARCHY)
                 .get("org.springframework.transaction.event.TransactionalEventListener");
         return listener.isPresent()
@@ -135,7 +135,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     }
 
     /** Returns the default operation as it is recorded without a variant, or null if the method names its own. */
-    String recordedOperation() {
+    String defaultOperationOrNull() {
         return callTemplate.recordedOperation;
     }
 
@@ -157,7 +157,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     }
 
     /** Finds the client and the transaction manager, which do not exist yet when the proxy is made. */
-    void resolveDependencies() {
+    void resolveClientOrTxEagerly() {
         try {
             (tx == null ? onced : tx).get();
         } catch (RuntimeException e) {
@@ -167,12 +167,12 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
 
     @Override
     public Object invoke(MethodInvocation invocation) throws Throwable {
-        MethodInvocation rest = AdviceChain.cloneAndRewind(invocation);
+        MethodInvocation rest = AdviceChain.cloneInvocationAndStepBack(invocation);
         if (!HAS_TRANSACTIONS) {
             return invokeGuarded(rest);
         }
         OpenTransaction.rejectIfActive(name);
-        Runnable resume = OpenTransaction.suspendFinished();
+        Runnable resume = OpenTransaction.suspendIfCompleted();
         try {
             return invokeGuarded(rest);
         } finally {
@@ -181,8 +181,8 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     }
 
     private Object invokeGuarded(MethodInvocation invocation) throws Throwable {
-        Call described = callTemplate.callFor(invocation.getArguments(), guardedBeans.operationVariantsOf(this));
-        Call call = HAS_SERVLETS ? RequestIds.addToCall(described) : described;
+        Call described = callTemplate.buildCallFromArguments(invocation.getArguments(), guardedBeans.cachedOperationVariantAdder(this));
+        Call call = HAS_SERVLETS ? RequestIds.withRequestCorrelationId(described) : described;
         Entry entry = new Entry(name, verdicts, tx != null, repeats);
         try {
             return tx == null

@@ -32,10 +32,10 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
     private final ConfigurableListableBeanFactory beans;
     private final GuardedBeans guardedBeans;
     private final Map<Class<?>, Map<Method, Once>> methods = new ConcurrentHashMap<>();
-    private final Map<Bean, List<OnceAdvisor>> advisors = new ConcurrentHashMap<>();
+    private final Map<BeanNameAndType, List<OnceAdvisor>> advisors = new ConcurrentHashMap<>();
     private volatile boolean started;
 
-    private record Bean(String name, Class<?> type) {}
+    private record BeanNameAndType(String name, Class<?> type) {}
 
     OncePostProcessor(ConfigurableListableBeanFactory beans) {
         this.beans = beans;
@@ -76,7 +76,7 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
             return bean;
         }
 
-        List<OnceAdvisor> own = advisors.computeIfAbsent(new Bean(name, type), this::advisorsOf);
+        List<OnceAdvisor> own = advisors.computeIfAbsent(new BeanNameAndType(name, type), this::newAdvisorsFor);
         for (OnceAdvisor advisor : own) {
             String why = whyProxyCannotIntercept(bean, type, advisor.method);
             if (why == null && isLifecycleCallback(name, type, advisor.method)) {
@@ -89,16 +89,16 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
 
         if (guardedBeans.add(name, own)
                 && started) { // a lazy bean's first call may come when Spring gives out no beans
-            own.forEach(OnceAdvisor::resolveDependencies);
+            own.forEach(OnceAdvisor::resolveClientOrTxEagerly);
         }
 
         if (bean instanceof Advised proxy) {
-            own.forEach(advisor -> AdviceOrder.insertBeforeTransactions(proxy, advisor));
+            own.forEach(advisor -> AdviceOrder.addOnceAdvisorAndEntryGate(proxy, advisor));
             return bean;
         }
         ProxyFactory factory = new ProxyFactory(bean);
         factory.setProxyTargetClass(true);
-        own.forEach(advisor -> AdviceOrder.insertBeforeTransactions(factory, advisor));
+        own.forEach(advisor -> AdviceOrder.addOnceAdvisorAndEntryGate(factory, advisor));
         return factory.getProxy(beans.getBeanClassLoader());
     }
 
@@ -106,13 +106,13 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
         return ClassUtils.getUserClass(AopProxyUtils.ultimateTargetClass(bean));
     }
 
-    private List<OnceAdvisor> advisorsOf(Bean bean) {
+    private List<OnceAdvisor> newAdvisorsFor(BeanNameAndType bean) {
         return onceMethodsOf(bean.type()).entrySet().stream()
-                .map(entry -> newAdvisor(bean.name(), bean.type(), entry.getKey(), entry.getValue()))
+                .map(entry -> newAdvisorRejectingSelfCalls(bean.name(), bean.type(), entry.getKey(), entry.getValue()))
                 .toList();
     }
 
-    private OnceAdvisor newAdvisor(String name, Class<?> type, Method method, Once once) {
+    private OnceAdvisor newAdvisorRejectingSelfCalls(String name, Class<?> type, Method method, Once once) {
         OnceAdvisor advisor = new OnceAdvisor(beans, guardedBeans, name, type, method, once);
         SelfCallFinder.findCallingMethod(type, called -> advisor.matches(called, type))
                 .ifPresent(caller -> {
@@ -176,7 +176,7 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
         for (String name : beans.getSingletonNames()) {
             Object bean = beans.getSingleton(name);
             if (bean instanceof Advised proxy && guardedBeans.contains(name)) {
-                AdviceOrder.keepEntryGatesInnermost(proxy);
+                AdviceOrder.moveGatesLastAndDetectRepeats(proxy);
             }
             if (bean == null || guardedBeans.contains(name) || bean instanceof AopInfrastructureBean) {
                 continue;
@@ -190,7 +190,7 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
             }
         }
         started = true;
-        guardedBeans.allAdvisors().forEach(OnceAdvisor::resolveDependencies);
+        guardedBeans.allAdvisors().forEach(OnceAdvisor::resolveClientOrTxEagerly);
     }
 
     /** Tests register the mocks of {@code @MockitoBean} as instances. */

@@ -30,7 +30,7 @@ public class OncedAutoConfiguration {
     @Bean
     @ConditionalOnMissingBean
     Onced onced(Environment environment, BeanFactory beans) {
-        Onced.Builder builder = OncedProperties.of(environment).toClientBuilder();
+        Onced.Builder builder = OncedProperties.bindFromEnvironment(environment).toClientBuilder();
         Codec codec = beans.getBeanProvider(Codec.class).getIfAvailable(() -> codecFromMapperBean(beans));
         return (codec == null ? builder : builder.codec(codec)).build();
     }

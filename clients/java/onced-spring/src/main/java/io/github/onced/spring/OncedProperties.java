@@ -34,7 +34,7 @@ record OncedProperties(
         Map<String, String> kafka) {
 
     /** Refuses an unknown name, except in the environment, which also has the variables of nodes and gateways. */
-    static OncedProperties of(Environment environment) {
+    static OncedProperties bindFromEnvironment(Environment environment) {
         BindHandler strict = new NoUnboundElementsBindHandler(
                 BindHandler.DEFAULT,
                 source -> !(source.getUnderlyingSource() instanceof SystemEnvironmentPropertySource));

@@ -10,14 +10,14 @@ final class OpenTransaction {
     private OpenTransaction() {}
 
     /** During afterCompletion, where a @TransactionalEventListener runs, Spring still calls the transaction active. */
-    private static boolean hasFinished() {
+    private static boolean isCompletedButStillBound() {
         return TransactionSynchronizationManager.isActualTransactionActive()
                 && !TransactionSynchronizationManager.isSynchronizationActive();
     }
 
     /** Takes a finished transaction off the thread, since writes that join it never commit. The result puts it back. */
-    static Runnable suspendFinished() {
-        if (!hasFinished()) {
+    static Runnable suspendIfCompleted() {
+        if (!isCompletedButStillBound()) {
             return () -> {};
         }
         Map<Object, Object> resources = new HashMap<>(TransactionSynchronizationManager.getResourceMap());
@@ -39,7 +39,7 @@ final class OpenTransaction {
     }
 
     /** Runs the action if the thread has a transaction, and that ends without a commit. */
-    static void onRollback(Runnable action) {
+    static void registerRollbackCallback(Runnable action) {
         if (TransactionSynchronizationManager.isSynchronizationActive()) {
             TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
                 @Override
@@ -53,7 +53,7 @@ final class OpenTransaction {
     }
 
     static void rejectIfActive(String what) {
-        if (TransactionSynchronizationManager.isActualTransactionActive() && !hasFinished()) {
+        if (TransactionSynchronizationManager.isActualTransactionActive() && !isCompletedButStillBound()) {
             String name = TransactionSynchronizationManager.getCurrentTransactionName();
             throw new IllegalStateException(what + " was called inside " + (name == null ? "a" : "the") + " transaction"
                     + (name == null ? "" : " of " + name)

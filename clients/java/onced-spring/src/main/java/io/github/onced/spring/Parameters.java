@@ -13,21 +13,21 @@ public final class Parameters {
     public static Set<Class<?>> classesOf(Method method, Class<?> bean) {
         Set<Class<?>> classes = new HashSet<>();
         for (int i = 0; i < method.getParameterCount(); i++) {
-            collectClasses(ResolvableType.forMethodParameter(method, i, bean), classes, 0);
+            collectClassAndTypeArguments(ResolvableType.forMethodParameter(method, i, bean), classes, 0);
         }
         return classes;
     }
 
-    private static void collectClasses(ResolvableType type, Set<Class<?>> classes, int depth) {
+    private static void collectClassAndTypeArguments(ResolvableType type, Set<Class<?>> classes, int depth) {
         if (depth > 8) { // a type variable may be bounded by itself
             return;
         }
         classes.add(type.toClass());
         if (type.isArray()) {
-            collectClasses(type.getComponentType(), classes, depth + 1);
+            collectClassAndTypeArguments(type.getComponentType(), classes, depth + 1);
         }
         for (ResolvableType argument : type.getGenerics()) {
-            collectClasses(argument, classes, depth + 1);
+            collectClassAndTypeArguments(argument, classes, depth + 1);
         }
     }
 }

@@ -30,8 +30,8 @@ final class Problems implements HandlerExceptionResolver, Ordered {
         if (behindGuard || response.isCommitted() || !(Futures.unwrapError(thrown) instanceof OncedException error)) {
             return null;
         }
-        HttpProblem problem = HttpProblem.of(error);
-        String correlation = RequestIds.of(request);
+        HttpProblem problem = HttpProblem.fromException(error);
+        String correlation = RequestIds.correlationIdOf(request);
         if (problem.status() >= 500) { // the servlet container will not log it
             LOG.error("the request " + correlation + " gets " + problem.status() + " " + problem.code(), error);
         }

@@ -25,7 +25,7 @@ final class RepeatingAdvice {
         return present;
     }
 
-    void warnOnce() {
+    void warnOnceOfRepeatedCall() {
         if (!warned.getAndSet(true)) {
             LOG.warn(name + ": advice inside the claim has called the method again with equal arguments, and has got"
                     + " the first result. If that call was work of its own, it was skipped: move the advice's loop into"

@@ -22,7 +22,7 @@ final class RequestIds {
     private RequestIds() {}
 
     /** Gives the call the id of the request that this thread serves, if it serves one. */
-    static Call addToCall(Call call) {
+    static Call withRequestCorrelationId(Call call) {
         if (!(RequestContextHolder.getRequestAttributes() instanceof ServletRequestAttributes attributes)) {
             return call;
         }
@@ -37,7 +37,7 @@ final class RequestIds {
     }
 
     /** Returns the id that the request's last guarded call has got, or else one that a call would get. */
-    static String of(HttpServletRequest request) {
+    static String correlationIdOf(HttpServletRequest request) {
         return findOrGenerateId(request, candidate -> true);
     }
 

@@ -60,19 +60,19 @@ final class SelfCallFinder {
                         ClassUtils.getAllInterfacesForClassAsSet(bean).stream())
                 .filter(type -> type.getClassLoader() != null)
                 .toList();
-        return new SelfCallFinder(classes, guarded).find().map(m -> m.owner().replace('/', '.') + "." + m.name());
+        return new SelfCallFinder(classes, guarded).findSelfCallingMethod().map(m -> m.owner().replace('/', '.') + "." + m.name());
     }
 
-    private Optional<Member> find() {
+    private Optional<Member> findSelfCallingMethod() {
         int known;
         do {
-            known = reachedCount();
+            known = countPlacesHoldingThis();
             List<MethodBytecode> reached = new ArrayList<>(methodsReceivingThis);
             classesHoldingThis.forEach(holder -> methodBodiesOf(holder).stream()
                     .filter(body -> !body.isStatic)
                     .forEach(reached::add));
             for (MethodBytecode body : reached) {
-                Set<String> self = typesOfThis(body);
+                Set<String> self = typesKnownToBeThis(body);
                 for (Member call : body.calls) {
                     if (self.contains(descriptorOf(call.owner()))
                             && guardedMethods.contains(call.name() + call.descriptor())) {
@@ -81,16 +81,16 @@ final class SelfCallFinder {
                     followThisIntoCall(body, self, call);
                 }
             }
-        } while (known != reachedCount());
+        } while (known != countPlacesHoldingThis());
         return Optional.empty();
     }
 
-    private int reachedCount() {
+    private int countPlacesHoldingThis() {
         return classesHoldingThis.size() + fieldsHoldingThis.size() + methodsReceivingThis.size();
     }
 
     /** Returns the types as which a method has the bean's own object, or none if it may also have another. */
-    private Set<String> typesOfThis(MethodBytecode body) {
+    private Set<String> typesKnownToBeThis(MethodBytecode body) {
         if (body.mayHaveOtherInstance
                 || !fieldsHoldingThis.containsAll(body.reads)
                 || !(body.beanTypedParameters().isEmpty() || methodsReceivingThis.contains(body))) {
@@ -139,7 +139,7 @@ final class SelfCallFinder {
         if (!to.beanTypedParameters().isEmpty() && self.containsAll(to.beanTypedParameters())) {
             methodsReceivingThis.add(to);
         }
-        if (creates && methodsReceivingThis.contains(to) && !typesOfThis(to).isEmpty()) {
+        if (creates && methodsReceivingThis.contains(to) && !typesKnownToBeThis(to).isEmpty()) {
             classesHoldingThis.add(call.owner());
             to.writes.stream()
                     .filter(field -> siblings.stream()

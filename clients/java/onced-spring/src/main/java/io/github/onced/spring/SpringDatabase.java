@@ -67,11 +67,11 @@ public final class SpringDatabase implements Database {
     }
 
     /** Uses the manager and the settings that {@code @Transactional} has for the method. */
-    static Database of(ConfigurableListableBeanFactory beans, Class<?> type, Method method) {
+    static Database fromTransactionalAnnotation(ConfigurableListableBeanFactory beans, Class<?> type, Method method) {
         TransactionAttribute given =
                 new AnnotationTransactionAttributeSource(false).getTransactionAttribute(method, type);
         if (given == null) {
-            return new SpringDatabase(defaultManager(beans), TransactionDefinition.withDefaults());
+            return new SpringDatabase(defaultTransactionManager(beans), TransactionDefinition.withDefaults());
         }
         switch (given.getPropagationBehavior()) {
             case TransactionDefinition.PROPAGATION_REQUIRES_NEW,
@@ -85,11 +85,11 @@ public final class SpringDatabase implements Database {
         return new SpringDatabase(
                 StringUtils.hasText(qualifier)
                         ? BeanFactoryAnnotationUtils.qualifiedBeanOfType(beans, TransactionManager.class, qualifier)
-                        : defaultManager(beans),
+                        : defaultTransactionManager(beans),
                 given);
     }
 
-    private static TransactionManager defaultManager(ConfigurableListableBeanFactory beans) {
+    private static TransactionManager defaultTransactionManager(ConfigurableListableBeanFactory beans) {
         TransactionManagementConfigurer configurer =
                 beans.getBeanProvider(TransactionManagementConfigurer.class).getIfAvailable();
         return configurer == null
@@ -114,7 +114,7 @@ public final class SpringDatabase implements Database {
 
     @Override
     public void transact(Body body) throws Exception {
-        Runnable resume = OpenTransaction.suspendFinished();
+        Runnable resume = OpenTransaction.suspendIfCompleted();
         try {
             inNewTransaction(body);
         } finally {
@@ -124,7 +124,7 @@ public final class SpringDatabase implements Database {
 
     private void inNewTransaction(Body body) throws Exception {
         TransactionStatus status = manager.getTransaction(definition);
-        TransactionGuard guard;
+        SuspendAndCommitGuard guard;
         try {
             if (!status.isNewTransaction()
                     || !(TransactionSynchronizationManager.getResource(dataSource)
@@ -134,7 +134,7 @@ public final class SpringDatabase implements Database {
             }
 
             TransactionSynchronizationManager.setCurrentTransactionIsolationLevel(isolation < 0 ? null : isolation);
-            guard = new TransactionGuard(holder.getConnection());
+            guard = new SuspendAndCommitGuard(holder.getConnection());
             TransactionSynchronizationManager.registerSynchronization(guard);
 
             body.run(guard.connection, () -> {
@@ -159,12 +159,12 @@ public final class SpringDatabase implements Database {
     }
 
     /** Keeps the work inside one transaction, and finds out whether a callback has aborted that. */
-    private static final class TransactionGuard implements TransactionSynchronization {
+    private static final class SuspendAndCommitGuard implements TransactionSynchronization {
         final Connection connection;
         SQLException aborted;
         private boolean ending;
 
-        TransactionGuard(Connection connection) {
+        SuspendAndCommitGuard(Connection connection) {
             this.connection = connection;
         }
 

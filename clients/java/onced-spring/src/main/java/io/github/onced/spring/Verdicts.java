@@ -58,7 +58,7 @@ public final class Verdicts {
     }
 
     /** Returns the verdict for an exception in a call that began at this moment, or null if there is none. */
-    OncedException forException(Throwable thrown, long began) {
+    OncedException mapToFailedOrNotStarted(Throwable thrown, long began) {
         if (thrown == null
                 || meansFailed.isEmpty()
                 || causeChain(thrown).anyMatch(cause -> errorRecordedSince(began, cause) != null)) {

@@ -77,7 +77,7 @@ final class ConsumerThread {
         parameterClasses =
                 methods.isEmpty() ? null : methods.stream().flatMap(Set::stream).collect(Collectors.toSet());
         severalMethods = methods.size() > 1;
-        handler.markGuarded();
+        handler.markListenerGuarded();
         guarded = true;
     }
 
@@ -112,17 +112,17 @@ final class ConsumerThread {
         return group;
     }
 
-    DeadLetterPublisher deadLetters() {
-        return handler.deadLetters();
+    DeadLetterPublisher deadLetterPublisher() {
+        return handler.deadLetterPublisher();
     }
 
     /** Lets the value's class count where the listener may get another class with the same fields. */
-    Call withValueClass(Object value, Call call) {
+    Call addValueClassToCall(Object value, Call call) {
         return Integration.classes(call, value, parameterClasses, severalMethods);
     }
 
     /** Returns the call as one of this delivery. A record that is fetched again is another object. */
-    Call bindToDelivery(ConsumerRecord<?, ?> record, Call call) {
+    Call bindCallToRecordDelivery(ConsumerRecord<?, ?> record, Call call) {
         if (record != currentRecord) {
             currentRecord = record;
             delivery = new Call.Delivery();
@@ -137,7 +137,7 @@ final class ConsumerThread {
     }
 
     /** Returns whether this is the key of the current record, and not that of some other call of the listener. */
-    boolean isCurrentRecordKey(String key) {
+    boolean isKeyOfLastCall(String key) {
         return key != null && key.equals(lastKey);
     }
 }

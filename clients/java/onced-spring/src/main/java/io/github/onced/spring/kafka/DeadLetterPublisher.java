@@ -81,7 +81,7 @@ final class DeadLetterPublisher {
     }
 
     /** Returns whether the broker still has both records, and their values have the same bytes. */
-    boolean haveSameValue(RecordPosition one, RecordPosition other) {
+    boolean fetchAndCompareValues(RecordPosition one, RecordPosition other) {
         try {
             return thread.submit(() -> Arrays.equals(fetchValueAt(one), fetchValueAt(other)))
                     .get();

@@ -63,7 +63,7 @@ final class ErrorHandler implements InvocationHandler {
         waitingRecords = new WaitingRecords(container, deadLetters);
         deadLetteringHandler.setResetStateOnRecoveryFailure(false);
         ListenerContainers.findFutureReturningListener(container)
-                .ifPresent(adapter -> adapter.setCallbackForAsyncFailure(this::handleFailedFuture));
+                .ifPresent(adapter -> adapter.setCallbackForAsyncFailure(this::logAndDeadLetterAsyncFailure));
     }
 
     static CommonErrorHandler newProxy(
@@ -80,11 +80,11 @@ final class ErrorHandler implements InvocationHandler {
     }
 
     /** From now on no record is skipped, whatever its error. */
-    synchronized void markGuarded() {
+    synchronized void markListenerGuarded() {
         guarded = true;
     }
 
-    private boolean isGuarded() {
+    private boolean isListenerGuarded() {
         if (guarded == null) {
             boolean uses = ListenerContainers.usesKafkaCall(container);
             synchronized (this) {
@@ -94,7 +94,7 @@ final class ErrorHandler implements InvocationHandler {
         return guarded;
     }
 
-    DeadLetterPublisher deadLetters() {
+    DeadLetterPublisher deadLetterPublisher() {
         return deadLetters;
     }
 
@@ -136,7 +136,7 @@ final class ErrorHandler implements InvocationHandler {
         Optional<OncedException> error = Verdicts.behind(thrown);
         Optional<ConsumerThread.Unsupported> refusal = findOutermostCause(thrown, ConsumerThread.Unsupported.class);
         if (refusal.isPresent()) {
-            throw stopContainer(refusal.get().getMessage(), thrown, records, consumer);
+            throw seekBackAndStopContainer(refusal.get().getMessage(), thrown, records, consumer);
         }
         if (error.isEmpty()) {
             if (applicationHandler == null && ListenerContainers.isTransactional(container)) {
@@ -153,7 +153,7 @@ final class ErrorHandler implements InvocationHandler {
         Optional<String> unsupported = ListenerContainers.whyUnsupported(container);
         boolean handled;
         if (unsupported.isEmpty()) {
-            handled = handleOncedError(error.get(), records.get(0));
+            handled = skipPauseOrDeadLetter(error.get(), records.get(0));
         } else if (ListenerContainers.returnsFuture(container)
                 && records.size() == 1
                 && waitingRecordFor(records.get(0))
@@ -161,7 +161,7 @@ final class ErrorHandler implements InvocationHandler {
             LOG.error(unsupported.get()); // Spring has acknowledged the record, so it cannot wait
             handled = true;
         } else {
-            throw stopContainer(unsupported.get(), thrown, records, consumer);
+            throw seekBackAndStopContainer(unsupported.get(), thrown, records, consumer);
         }
         if (method.getName().equals("handleOne")) {
             return handled;
@@ -178,18 +178,18 @@ final class ErrorHandler implements InvocationHandler {
         if (applicationHandler != null) {
             return applicationHandler;
         }
-        return isGuarded() && ListenerContainers.whyUnsupported(container).isEmpty()
+        return isListenerGuarded() && ListenerContainers.whyUnsupported(container).isEmpty()
                 ? deadLetteringHandler
                 : springDefaultHandler;
     }
 
     /** Returns whether the record's offset may be committed. Otherwise its partition is paused. */
-    private boolean handleOncedError(OncedException error, ConsumerRecord<?, ?> record) {
+    private boolean skipPauseOrDeadLetter(OncedException error, ConsumerRecord<?, ?> record) {
         FailedRecordAction action = FailedRecordAction.forError(error);
         // After another call than the record's own, the rest of the listener may be undone.
         if (action == FailedRecordAction.DONE
                 && ConsumerThread.current()
-                        .filter(thread -> thread.isCurrentRecordKey(error.key()))
+                        .filter(thread -> thread.isKeyOfLastCall(error.key()))
                         .isPresent()) {
             LOG.info(record.topic() + "-" + record.partition() + "@" + record.offset() + " was handled before: "
                     + error.getMessage());
@@ -203,7 +203,7 @@ final class ErrorHandler implements InvocationHandler {
         if (!waits) {
             return waiting.deadLetterOrPause(deadLetterReason(error), DEAD_LETTER_WAIT);
         }
-        waiting.pausePartition(
+        waiting.pausePartitionWithBackoff(
                 error.code(), error.getMessage(), error instanceof Refused r ? r.retryAfter() : Duration.ZERO);
         return false;
     }
@@ -234,7 +234,7 @@ final class ErrorHandler implements InvocationHandler {
     }
 
     /** Spring Kafka 3 only logs a failed future. Version 4 replaces this callback, and calls the error handler. */
-    private void handleFailedFuture(ConsumerRecord<?, ?> record, RuntimeException thrown) {
+    private void logAndDeadLetterAsyncFailure(ConsumerRecord<?, ?> record, RuntimeException thrown) {
         TopicPartition partition = new TopicPartition(record.topic(), record.partition());
         LOG.error("the future for " + partition + "@" + record.offset() + " has failed", thrown);
         Verdicts.behind(thrown).ifPresent(error -> {
@@ -243,7 +243,7 @@ final class ErrorHandler implements InvocationHandler {
         });
     }
 
-    private KafkaException stopContainer(
+    private KafkaException seekBackAndStopContainer(
             String why, Exception thrown, List<ConsumerRecord<?, ?>> records, Consumer<?, ?> consumer) {
         seekBackTo(records, consumer);
         container.stopAbnormally(() -> {});

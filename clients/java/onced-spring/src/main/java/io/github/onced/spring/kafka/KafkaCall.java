@@ -38,7 +38,7 @@ public final class KafkaCall {
                 "kafka-at", thread.group(), origin.topic(), origin.partition(), origin.offset(), origin.timestamp());
         // A dead letter that is published again has the same key, but somebody may have edited its value.
         boolean original = record.headers().lastHeader(RecordPosition.ORIGIN_HEADER) == null;
-        return thread.bindToDelivery(record, buildCall(thread, record, parts, original));
+        return thread.bindCallToRecordDelivery(record, buildCall(thread, record, parts, original));
     }
 
     /**
@@ -51,14 +51,14 @@ public final class KafkaCall {
         List<Object> parts = new ArrayList<>(Arrays.asList(
                 "kafka", thread.group(), RecordPosition.originalOf(record).topic(), id));
         parts.addAll(Arrays.asList(more));
-        return thread.bindToDelivery(
-                record, thread.withValueClass(record.value(), buildCall(thread, record, parts, false)));
+        return thread.bindCallToRecordDelivery(
+                record, thread.addValueClassToCall(record.value(), buildCall(thread, record, parts, false)));
     }
 
     private static Call buildCall(
             ConsumerThread thread, ConsumerRecord<?, ?> record, List<Object> parts, boolean inKey) {
         RecordPosition position = RecordPosition.currentOf(record);
-        DeadLetterPublisher deadLetters = thread.deadLetters();
+        DeadLetterPublisher deadLetters = thread.deadLetterPublisher();
         Call call = Integration.source(
                 Call.key(parts.toArray()).request(record.value()),
                 SOURCE_PREFIX + position,
@@ -82,7 +82,7 @@ public final class KafkaCall {
         return source.startsWith(SOURCE_PREFIX)
                 && RecordPosition.parse(source.substring(SOURCE_PREFIX.length()))
                         .filter(earlier -> earlier.topic().equals(position.topic()))
-                        .filter(earlier -> broker.haveSameValue(earlier, position))
+                        .filter(earlier -> broker.fetchAndCompareValues(earlier, position))
                         .isPresent();
     }
 }

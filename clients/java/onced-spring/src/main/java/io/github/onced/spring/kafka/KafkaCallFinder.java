@@ -51,13 +51,13 @@ final class KafkaCallFinder {
     private static final int MAX_CLASSES = 1000;
 
     /** The method is a name with its descriptor. */
-    private record Invocation(String owner, String method) {}
+    private record CalledMethod(String owner, String method) {}
 
     private final ClassLoader loader;
     private final Class<?> listenerClass;
     private final Set<Object> referencedObjects = Collections.newSetFromMap(new IdentityHashMap<>());
     private final Set<Class<?>> referencedClasses = new HashSet<>();
-    private final Map<Class<?>, Map<String, List<Invocation>>> bodies = new HashMap<>();
+    private final Map<Class<?>, Map<String, List<CalledMethod>>> bodies = new HashMap<>();
 
     KafkaCallFinder(Object listener) {
         listenerClass = ClassUtils.getUserClass(AopUtils.getTargetClass(listener));
@@ -66,7 +66,7 @@ final class KafkaCallFinder {
     }
 
     boolean usesKafkaCall(Method method) {
-        return reachesKafkaCall(List.of(new Invocation(listenerClass.getName(), signatureOf(method))));
+        return reachesKafkaCall(List.of(new CalledMethod(listenerClass.getName(), signatureOf(method))));
     }
 
     /** For a listener that is an object or a lambda. A lambda has no code of its own, so its host's lambdas count. */
@@ -79,7 +79,7 @@ final class KafkaCallFinder {
         }
         return reachesKafkaCall(Stream.of(ReflectionUtils.getAllDeclaredMethods(type))
                 .filter(method -> lambda || method.getName().equals("onMessage"))
-                .map(method -> new Invocation(type.getName(), signatureOf(method)))
+                .map(method -> new CalledMethod(type.getName(), signatureOf(method)))
                 .toList());
     }
 
@@ -95,11 +95,11 @@ final class KafkaCallFinder {
             ReflectionUtils.doWithFields(
                     object.getClass(),
                     field -> collectReferencedObjects(field.get(object), depth + 1),
-                    KafkaCallFinder::isReadable);
+                    KafkaCallFinder::isAccessibleObjectField);
         }
     }
 
-    private static boolean isReadable(Field field) {
+    private static boolean isAccessibleObjectField(Field field) {
         return !Modifier.isStatic(field.getModifiers()) && !field.getType().isPrimitive() && field.trySetAccessible();
     }
 
@@ -107,16 +107,16 @@ final class KafkaCallFinder {
         return type.isArray() || LIBRARY_PACKAGES.stream().anyMatch(type.getName()::startsWith);
     }
 
-    private boolean reachesKafkaCall(List<Invocation> starts) {
-        Deque<Invocation> open = new ArrayDeque<>(starts);
-        Set<Invocation> seen = new HashSet<>(starts);
+    private boolean reachesKafkaCall(List<CalledMethod> starts) {
+        Deque<CalledMethod> open = new ArrayDeque<>(starts);
+        Set<CalledMethod> seen = new HashSet<>(starts);
         while (!open.isEmpty() && bodies.size() < MAX_CLASSES) {
-            Invocation call = open.remove();
+            CalledMethod call = open.remove();
             if (call.owner().equals(KAFKA_CALL)) {
                 return true;
             }
             for (Class<?> type : possibleReceiverClasses(call)) {
-                List<Invocation> body = callsByMethod(type).getOrDefault(call.method(), List.of());
+                List<CalledMethod> body = callsByMethod(type).getOrDefault(call.method(), List.of());
                 body.stream().filter(seen::add).forEach(open::add);
             }
         }
@@ -124,7 +124,7 @@ final class KafkaCallFinder {
     }
 
     /** Returns the classes whose code may run for a call: its owner, held objects of that type, and their supertypes. */
-    private Set<Class<?>> possibleReceiverClasses(Invocation call) {
+    private Set<Class<?>> possibleReceiverClasses(CalledMethod call) {
         Set<Class<?>> types = new HashSet<>();
         Class<?> owner = loadClassOrNull(call.owner());
         if (owner != null && owner != Object.class) {
@@ -153,12 +153,12 @@ final class KafkaCallFinder {
         return method.getName() + Type.getMethodDescriptor(method);
     }
 
-    private Map<String, List<Invocation>> callsByMethod(Class<?> type) {
+    private Map<String, List<CalledMethod>> callsByMethod(Class<?> type) {
         return bodies.computeIfAbsent(type, this::readCallsFromBytecode);
     }
 
-    private Map<String, List<Invocation>> readCallsFromBytecode(Class<?> type) {
-        Map<String, List<Invocation>> methods = new HashMap<>();
+    private Map<String, List<CalledMethod>> readCallsFromBytecode(Class<?> type) {
+        Map<String, List<CalledMethod>> methods = new HashMap<>();
         ClassVisitor collector = new ClassVisitor(SpringAsmInfo.ASM_VERSION) {
             @Override
             public MethodVisitor visitMethod(int access, String name, String descriptor, String generic, String[] x) {
@@ -172,7 +172,7 @@ final class KafkaCallFinder {
             for (Method method : type.getDeclaredMethods()) {
                 Once once = AnnotatedElementUtils.findMergedAnnotation(method, Once.class);
                 if (once != null && once.key().contains("@kafkaCall.")) {
-                    methods.put(signatureOf(method), List.of(new Invocation(KAFKA_CALL, "of")));
+                    methods.put(signatureOf(method), List.of(new CalledMethod(KAFKA_CALL, "of")));
                 }
             }
         } catch (IOException | RuntimeException | LinkageError unreadable) {
@@ -182,16 +182,16 @@ final class KafkaCallFinder {
     }
 
     private static final class CallCollector extends MethodVisitor {
-        private final List<Invocation> calls;
+        private final List<CalledMethod> calls;
 
-        CallCollector(List<Invocation> calls) {
+        CallCollector(List<CalledMethod> calls) {
             super(SpringAsmInfo.ASM_VERSION);
             this.calls = calls;
         }
 
         @Override
         public void visitMethodInsn(int opcode, String owner, String name, String descriptor, boolean ofInterface) {
-            calls.add(new Invocation(owner.replace('/', '.'), name + descriptor));
+            calls.add(new CalledMethod(owner.replace('/', '.'), name + descriptor));
         }
 
         @Override

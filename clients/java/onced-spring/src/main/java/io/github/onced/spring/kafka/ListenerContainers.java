@@ -32,9 +32,9 @@ final class ListenerContainers {
     /** Returns why a record with a guarded call could be lost, or run twice, in this container. */
     static Optional<String> whyUnsupported(AbstractMessageListenerContainer<?, ?> container) {
         String why = null;
-        if (listenerChain(container).stream().anyMatch(BatchMessageListener.class::isInstance)) {
+        if (listenerAndDelegates(container).stream().anyMatch(BatchMessageListener.class::isInstance)) {
             why = "it is a batch listener, whose error does not say which record it is for: take one record at a time";
-        } else if (listenerChain(container).stream()
+        } else if (listenerAndDelegates(container).stream()
                 .anyMatch(KafkaBackoffAwareMessageListenerAdapter.class::isInstance)) {
             why = "it has retry topics, where a record gets another key and can run twice: remove @RetryableTopic";
         } else if (returnsFuture(container)) {
@@ -51,19 +51,19 @@ final class ListenerContainers {
         } else if (container.getGroupId() == null) {
             why = "it has no consumer group, which is part of the key: set groupId";
         }
-        return Optional.ofNullable(why).map(w -> refusalMessage(container, w));
+        return Optional.ofNullable(why).map(w -> cannotGuardMessage(container, w));
     }
 
     /** Refuses, before any record is read, a listener method whose {@link Once} would not do what it promises. */
-    static void checkAnnotations(AbstractMessageListenerContainer<?, ?> container) {
-        for (Object listener : listenerChain(container)) {
+    static void rejectMisusedOnceAnnotations(AbstractMessageListenerContainer<?, ?> container) {
+        for (Object listener : listenerAndDelegates(container)) {
             for (HandlerMethod handler : handlerMethods(listener)) {
                 Class<?> bean = AopUtils.getTargetClass(handler.getBean());
                 Method method = AopUtils.getMostSpecificMethod(handler.getMethod(), bean);
                 Once once = AnnotatedElementUtils.findMergedAnnotation(method, Once.class);
                 if (once != null) {
                     whyUnsupported(container)
-                            .or(() -> findOnceMisuse(listener, method, once).map(why -> refusalMessage(container, why)))
+                            .or(() -> findOnceMisuse(listener, method, once).map(why -> cannotGuardMessage(container, why)))
                             .ifPresent(why -> {
                                 throw new IllegalStateException(
                                         "@Once on " + bean.getSimpleName() + "." + method.getName() + ": " + why);
@@ -75,7 +75,7 @@ final class ListenerContainers {
 
     /** Returns whether the listener has {@link Once}, or its code shows that it uses {@link KafkaCall}. */
     static boolean usesKafkaCall(AbstractMessageListenerContainer<?, ?> container) {
-        for (Object listener : listenerChain(container)) {
+        for (Object listener : listenerAndDelegates(container)) {
             List<HandlerMethod> handlers = handlerMethods(listener);
             if (handlers.isEmpty() && new KafkaCallFinder(listener).usesKafkaCall()) {
                 return true;
@@ -91,7 +91,7 @@ final class ListenerContainers {
 
     /** Returns, for each method of an annotated listener, the classes that its parameters name. */
     static List<Set<Class<?>>> listenerParameterClasses(AbstractMessageListenerContainer<?, ?> container) {
-        return listenerChain(container).stream()
+        return listenerAndDelegates(container).stream()
                 .flatMap(listener -> handlerMethods(listener).stream())
                 .map(handler -> Parameters.classesOf(handler.getMethod(), AopUtils.getTargetClass(handler.getBean())))
                 .toList();
@@ -114,7 +114,7 @@ final class ListenerContainers {
         return Optional.ofNullable(why);
     }
 
-    private static String refusalMessage(AbstractMessageListenerContainer<?, ?> container, String why) {
+    private static String cannotGuardMessage(AbstractMessageListenerContainer<?, ?> container, String why) {
         return "onced cannot guard the listener " + container.getListenerId() + ", because " + why;
     }
 
@@ -124,7 +124,7 @@ final class ListenerContainers {
 
     static Optional<MessagingMessageListenerAdapter<?, ?>> findFutureReturningListener(
             AbstractMessageListenerContainer<?, ?> container) {
-        for (Object listener : listenerChain(container)) {
+        for (Object listener : listenerAndDelegates(container)) {
             if (listener instanceof MessagingMessageListenerAdapter<?, ?> adapter && adapter.isAsyncReplies()) {
                 return Optional.of(adapter);
             }
@@ -150,7 +150,7 @@ final class ListenerContainers {
     }
 
     /** Returns the container's listener, and those that it wraps. */
-    private static List<Object> listenerChain(AbstractMessageListenerContainer<?, ?> container) {
+    private static List<Object> listenerAndDelegates(AbstractMessageListenerContainer<?, ?> container) {
         List<Object> chain = new ArrayList<>();
         Object listener = container.getContainerProperties().getMessageListener();
         while (listener != null) {

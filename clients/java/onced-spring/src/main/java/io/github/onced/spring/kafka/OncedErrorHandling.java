@@ -43,7 +43,7 @@ public record OncedErrorHandling(String deadLetterTopic, Duration retryNotStarte
      */
     public void install(AbstractMessageListenerContainer<?, ?> container) {
         installForOncedErrors(container);
-        ErrorHandler.fromProxy(container.getCommonErrorHandler()).markGuarded();
+        ErrorHandler.fromProxy(container.getCommonErrorHandler()).markListenerGuarded();
     }
 
     /** Like {@link #install}, but errors that are not onced's stay Spring's unless the listener is guarded. */
@@ -53,7 +53,7 @@ public record OncedErrorHandling(String deadLetterTopic, Duration retryNotStarte
                     + " is running: install onced's error handler before it starts");
         }
         SpringKafkaInternals.requireAllPresent();
-        ListenerContainers.checkAnnotations(container);
+        ListenerContainers.rejectMisusedOnceAnnotations(container);
         if (!ErrorHandler.isOncedHandler(container.getCommonErrorHandler())) {
             container.setCommonErrorHandler(ErrorHandler.newProxy(container, deadLetterTopic, retryNotStartedFor));
         }

@@ -81,7 +81,7 @@ final class WaitingRecords {
         }
 
         /** Pauses the partition for a while. The caller has the record delivered again. */
-        synchronized void pausePartition(String cause, String detail, Duration atLeast) {
+        synchronized void pausePartitionWithBackoff(String cause, String detail, Duration atLeast) {
             pausedAt = System.nanoTime();
             boolean changed = !cause.equals(this.cause);
             if (changed) {
@@ -127,7 +127,7 @@ final class WaitingRecords {
             } catch (TimeoutException e) {
                 LOG.debug(detail);
             }
-            pausePartition(DEAD_LETTER, detail, Duration.ZERO);
+            pausePartitionWithBackoff(DEAD_LETTER, detail, Duration.ZERO);
             return false;
         }
     }
