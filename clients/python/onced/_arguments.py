@@ -23,7 +23,7 @@ def name_of(function: Any) -> str:
     return str(getattr(function, "__name__", type(function).__name__))
 
 
-def signature_of(function: Callable[..., Any]) -> inspect.Signature:
+def unevaluated_signature(function: Callable[..., Any]) -> inspect.Signature:
     """Does not evaluate the annotations, which may name types that are not defined."""
     if sys.version_info >= (3, 14):
         from annotationlib import Format
@@ -38,13 +38,13 @@ def request_of(function: Callable[..., Any], request: Optional[Callable[..., Any
         return request
     bind_arguments = _make_argument_binder(function)
 
-    def build_request(*args: Any, **kwargs: Any) -> Any:
+    def arguments_as_request(*args: Any, **kwargs: Any) -> Any:
         arguments = bind_arguments(args, kwargs)
         if next(iter(arguments), "") in ("self", "cls"):
             del arguments[next(iter(arguments))]
         return arguments
 
-    return build_request
+    return arguments_as_request
 
 
 def stored_key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
@@ -98,7 +98,7 @@ def _simple_template_field_names(template: str) -> List[str]:
 
 def _make_argument_binder(function: Callable[..., Any]) -> Callable[[Sequence[Any], Mapping[str, Any]], Dict[str, Any]]:
     """Returns a function that lists the arguments of a call by name, including defaults."""
-    signature = signature_of(function)
+    signature = unevaluated_signature(function)
     names = list(signature.parameters)
     all_positional_or_keyword = all(parameter.kind is parameter.POSITIONAL_OR_KEYWORD for parameter in signature.parameters.values())
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from . import _models, canonical
-from ._arguments import signature_of
+from ._arguments import unevaluated_signature
 from ._tags import MARK
 
 _MAX_DIGESTS = 1024  # digests: all subsets of 10 fields, or any 3 of 17
@@ -42,10 +42,10 @@ class Defaulted:
             return
         await self._yield_to_other_tasks_if_due()
         self._content = canonical._content(request, "request", set())
-        await self._collect_fields_with_default(request, self._content)
-        for name, parameter in signature_of(function).parameters.items() if function is not None else ():
+        await self._collect_fields_at_default(request, self._content)
+        for name, parameter in unevaluated_signature(function).parameters.items() if function is not None else ():
             if name in request and parameter.kind is not parameter.VAR_KEYWORD and self._may_be_added_by_deploy(name):
-                self._add_field_if_default(None, name, request[name], _parameter_default_factory(parameter), self._content)
+                self._note_field_if_at_default(None, name, request[name], _parameter_default_factory(parameter), self._content)
 
     async def lacking(self, digest: object) -> list[str]:
         """Returns the names without which the request has this digest, if there are such."""
@@ -74,27 +74,27 @@ class Defaulted:
     def _may_be_added_by_deploy(self, *names: str) -> bool:
         return self._added_fields is None or any(name in self._added_fields for name in names)
 
-    async def _collect_fields_with_default(self, value: Any, content: Any) -> None:
+    async def _collect_fields_at_default(self, value: Any, content: Any) -> None:
         if not isinstance(content, (list, dict)):
             return
         await self._yield_to_other_tasks_if_due()
         if getattr(value, "__pydantic_root_model__", False):
-            await self._collect_fields_with_default(value.root, content)
+            await self._collect_fields_at_default(value.root, content)
         elif isinstance(content, list) and isinstance(value, canonical.SEQUENCES):
             for item, item_content in list(zip(value, content)):
-                await self._collect_fields_with_default(item, item_content)
+                await self._collect_fields_at_default(item, item_content)
         elif isinstance(content, dict) and isinstance(value, Mapping):
             for item, item_content in list(_pair_mapping_values_with_json(value, content)):
-                await self._collect_fields_with_default(item, item_content)
+                await self._collect_fields_at_default(item, item_content)
         elif isinstance(content, dict):
             for attribute, alias, default in _field_names_and_defaults(value):
                 name = attribute if attribute in content else alias
                 if name in content:
-                    await self._collect_fields_with_default(getattr(value, attribute), content[name])
+                    await self._collect_fields_at_default(getattr(value, attribute), content[name])
                     if self._may_be_added_by_deploy(attribute, alias):
-                        self._add_field_if_default(type(value), name, getattr(value, attribute), default, content)
+                        self._note_field_if_at_default(type(value), name, getattr(value, attribute), default, content)
 
-    def _add_field_if_default(self, owner: type | None, name: str, value: Any, default: _DefaultFactory, parent: dict[str, Any]) -> None:
+    def _note_field_if_at_default(self, owner: type | None, name: str, value: Any, default: _DefaultFactory, parent: dict[str, Any]) -> None:
         try:
             default_value = default()
             if default_value is None and value is not None and isinstance(parent[name], (list, dict)):  # this saves the digest of a large value

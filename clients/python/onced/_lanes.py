@@ -139,7 +139,7 @@ class _BatchQueue:
             if long_polling:
                 self._long_polling = False
             if in_flight:
-                self._finish_in_flight(in_flight)
+                self._remove_in_flight_and_wake_senders(in_flight)
 
     async def _send_http_request(self, request: Try, in_flight: _InFlightRequest | None) -> Answer:
         try:
@@ -173,7 +173,7 @@ class _BatchQueue:
         try:
             while True:
                 if batch:
-                    await self._world.delegate(self._send_batch(batch), lambda sent=batch: self._finish_batch_with_result(sent))
+                    await self._world.delegate(self._send_batch_when_due(batch), lambda sent=batch: self._finish_batch_with_result(sent))
                 # A task can always finish its batch, but a thread may be stuck.
                 await request.gate.wait(request.ends + 1 if self._world.blocking else None)
                 with self._lock:
@@ -204,7 +204,7 @@ class _BatchQueue:
         self._in_flight.append(in_flight := _InFlightRequest())
         return in_flight
 
-    def _finish_in_flight(self, in_flight: _InFlightRequest) -> None:
+    def _remove_in_flight_and_wake_senders(self, in_flight: _InFlightRequest) -> None:
         with self._lock:
             self._in_flight.remove(in_flight)
             if in_flight.decided and self._open_batches and time.monotonic() - in_flight.started_at >= _LINGER:
@@ -223,7 +223,7 @@ class _BatchQueue:
                 batch.sender_gate = self._world.gate()
             await batch.sender_gate.wait(due)
 
-    async def _send_batch(self, batch: _Batch) -> None:
+    async def _send_batch_when_due(self, batch: _Batch) -> None:
         """Sends a batch when it is due. Tries can be added until it has a connection."""
         await self._wait_until_batch_is_due(batch)
         try:
@@ -232,7 +232,7 @@ class _BatchQueue:
                 with self._lock:
                     requests = self._drop_cancelled_and_mark_sent(batch)
                 if requests:
-                    self._assign_responses(batch, await self._send_http_request(self._build_batch_request(requests, batch.mode), batch.in_flight))
+                    self._deliver_responses_or_resend(batch, await self._send_http_request(self._build_batch_request(requests, batch.mode), batch.in_flight))
             finally:
                 self._slots.release()
         except _TRANSPORT_ERRORS as e:
@@ -259,10 +259,10 @@ class _BatchQueue:
         ends = min([request.ends for request in requests])
         return Try("POST", "batch", f"{self._link.path}/batch?joined={mode}", requests[0].lane, {}, data, ends, 0.0, 0.0, lambda: None)
 
-    def _assign_responses(self, batch: _Batch, response: Answer) -> None:
+    def _deliver_responses_or_resend(self, batch: _Batch, response: Answer) -> None:
         results = _parse_batch_results(response)
         if len(results) != len(batch.requests):
-            self._handle_failed_batch(batch, response)
+            self._fail_batch_or_retry_unbatched(batch, response)
             return
 
         to_resend = []
@@ -284,7 +284,7 @@ class _BatchQueue:
                     in_flight.decided = False
                 _set_result_and_wake_caller(to_resend[0], _Batch(to_resend, "all", in_flight))
 
-    def _handle_failed_batch(self, batch: _Batch, response: Answer) -> None:
+    def _fail_batch_or_retry_unbatched(self, batch: _Batch, response: Answer) -> None:
         """Handles a response without results. One item, the size or the route may be the cause."""
         too_large = b"too many large" in response.body  # a node that refuses a batch for its size still takes single tries
         if response.status == 503 and response.headers.get("Onced-Node") and not too_large:  # a slow node must not get more requests
@@ -311,7 +311,7 @@ class _BatchQueue:
                 _set_result_and_wake_caller(request, result)
             in_flight, batch.in_flight = batch.in_flight, None
             if in_flight:
-                self._finish_in_flight(in_flight)
+                self._remove_in_flight_and_wake_senders(in_flight)
 
 
 def _set_result_and_wake_caller(request: Try, result: Answer | Exception | _Batch | None) -> None:

@@ -61,7 +61,7 @@ class Leader:
             peers = [other for other, node_id in members.items() if node_id == leader]
         else:  # it may be a balancer, which must not be bypassed
             peers = [other for other in self._configured if other not in members]
-        found = [other for other in peers if other != endpoint and self._is_candidate_endpoint(other)]
+        found = [other for other in peers if other != endpoint and self._is_usable_as_leader_endpoint(other)]
         self._forwarded_writes = 0
         if found:
             self._search_at = now + _MAX_SEARCH_BACKOFF  # not a flag, because no search survives a fork
@@ -69,7 +69,7 @@ class Leader:
 
     async def search(self, preferred: str, candidates: Sequence[str], ping: PingEndpoint) -> None:
         for endpoint in candidates:
-            if await _is_nearby_leader(endpoint, preferred, ping) and self._is_candidate_endpoint(endpoint) and not self._is_load_balancer(preferred):
+            if await _is_low_latency_leader(endpoint, preferred, ping) and self._is_usable_as_leader_endpoint(endpoint) and not self._is_load_balancer(preferred):
                 self.endpoint, self._backoff = endpoint, _MIN_SEARCH_BACKOFF
                 break
         self._forwarded_writes, self._search_at = 0, monotonic() + self._backoff
@@ -78,12 +78,12 @@ class Leader:
     def _is_load_balancer(self, endpoint: str) -> bool:
         return bool(urlsplit(endpoint).path) or endpoint in self._multi_node_endpoints and self._members.get(endpoint) != self._node_ids[endpoint]
 
-    def _is_candidate_endpoint(self, endpoint: str) -> bool:
+    def _is_usable_as_leader_endpoint(self, endpoint: str) -> bool:
         known = endpoint in self._members or endpoint in self._configured
         return known and not self._is_load_balancer(endpoint) and self._skipped_until.get(endpoint, 0.0) <= monotonic()
 
 
-async def _is_nearby_leader(endpoint: str, preferred: str, ping: PingEndpoint) -> bool:
+async def _is_low_latency_leader(endpoint: str, preferred: str, ping: PingEndpoint) -> bool:
     leads, _ = await ping(endpoint)  # this one also connects
     preferred_latency = ASK_TIMEOUT
     for _ in range(_PING_SAMPLES):

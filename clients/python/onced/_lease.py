@@ -63,22 +63,22 @@ class Lease:
             cancel()
 
     def _schedule_renewal(self, moment: float) -> None:
-        cancel_previous, self._cancel_renewal = self._cancel_renewal, self._cluster.world.later(moment, self._renew)
+        cancel_previous, self._cancel_renewal = self._cancel_renewal, self._cluster.world.later(moment, self._renew_and_schedule_next)
         if cancel_previous:
             cancel_previous()
         if self.stopped:  # by another thread, meanwhile
             self.stop()
 
-    async def _renew(self) -> None:
+    async def _renew_and_schedule_next(self) -> None:
         if self.stopped:
             return
-        deadline = self._renewal_deadline()
+        deadline = self._renewal_request_deadline()
         try:
             await self.extend(deadline)
             self._failures, self._retried_after_pause, self._attempt.lost = 0, False, False
             next_renewal: float | None = self._sent_at + self.length / 3
         except Refused as e:
-            next_renewal = None if self.stopped else self._handle_failed_renewal(e, deadline)
+            next_renewal = None if self.stopped else self._plan_retry_or_mark_lost(e, deadline)
         if next_renewal is None:
             self.stop()
             return
@@ -88,7 +88,7 @@ class Lease:
             self._mark_lost(e)
             self.stop()
 
-    def _renewal_deadline(self) -> float:
+    def _renewal_request_deadline(self) -> float:
         """After a pause of the program the lease may be over. The cluster still extends it
         unless another attempt has the key, so a late renewal needs time to ask."""
         now, expires_at = time.monotonic(), self._sent_at + self.length
@@ -96,7 +96,7 @@ class Lease:
             return now + _EXPIRED_RENEWAL_TIMEOUT
         return expires_at if self._failures else max(expires_at, now + min(2 * self.length / 3, _LATE_RENEWAL_TIMEOUT))
 
-    def _handle_failed_renewal(self, error: Refused, deadline: float) -> float | None:
+    def _plan_retry_or_mark_lost(self, error: Refused, deadline: float) -> float | None:
         """Returns when to try again, or None if the work must stop."""
         now, expires_at, pause = time.monotonic(), self._sent_at + self.length, self.length / 10
         if error.code not in GONE:

@@ -9,7 +9,7 @@ from collections import deque
 from typing import Annotated, Any, Callable, Dict, Mapping, Optional, Set, Tuple, Union, get_args, get_origin
 
 from . import _unseen
-from ._arguments import signature_of
+from ._arguments import unevaluated_signature
 from ._unseen import Field
 
 _SCALARS = (str, int, bool, float, type(None))
@@ -42,7 +42,7 @@ def content(value: Any, dumped: Any, reveal: Callable[[Any], Any], unseen: Set[F
             _unseen.note_missing(value, (root,), unseen)
             return content(getattr(value, root), dumped, reveal, unseen, field or (type(value), root))
     if isinstance(dumped, dict) and (is_model(value) or dataclasses.is_dataclass(value)):
-        return _normalize_dumped_fields(value, dumped, reveal, unseen)
+        return _model_fields_for_digest(value, dumped, reveal, unseen)
 
     _unseen.note_additions(value, unseen)
     if isinstance(dumped, dict) and isinstance(value, Mapping) and len(value) == len(dumped):
@@ -62,7 +62,7 @@ def content(value: Any, dumped: Any, reveal: Callable[[Any], Any], unseen: Set[F
     return dumped
 
 
-def _normalize_dumped_fields(value: Any, dumped: Dict[str, Any], reveal: Callable[[Any], Any], unseen: Set[Field]) -> Dict[str, Any]:
+def _model_fields_for_digest(value: Any, dumped: Dict[str, Any], reveal: Callable[[Any], Any], unseen: Set[Field]) -> Dict[str, Any]:
     kind = type(value)
     aliases = {field.serialization_alias: name for name, field in getattr(kind, "model_fields", {}).items() if name not in dumped}
     corrected, seen = {}, set()
@@ -95,7 +95,7 @@ def _build_model_from_dump(model: Any, value: Any) -> Any:
     if not hasattr(model, "model_validate"):
         return model.parse_obj(_rename_fields_to_aliases(model, value))
     # Only this option knows aliases that are paths or choices.
-    options = {"by_name": True} if "by_name" in signature_of(model.model_validate).parameters else {}
+    options = {"by_name": True} if "by_name" in unevaluated_signature(model.model_validate).parameters else {}
     value = _rename_fields_to_aliases(model, value)
     try:
         text = json.dumps(value)

@@ -61,14 +61,14 @@ class Outbox:
 
     def __init__(self, cluster: Sender) -> None:
         self._cluster = cluster
-        self._reset()
+        self._reset_for_this_process()
 
     def __del__(self) -> None:
         """Nothing refers to the outbox of an AsyncOnced once its loop has ended."""
         if self._pending:
             self.drop_all_and_log("the client was dropped without close()")
 
-    def _reset(self) -> None:
+    def _reset_for_this_process(self) -> None:
         self._pid, self._lock = os.getpid(), threading.RLock()
         self._pending: dict[tuple[str, str], _UnrecordedOutcome] = {}
         self._response_bytes = 0
@@ -77,7 +77,7 @@ class Outbox:
     def _get_lock_resetting_after_fork(self) -> Any:
         """Returns the lock. After a fork, only the parent sends the pending outcomes."""
         if self._pid != os.getpid():
-            self._reset()
+            self._reset_for_this_process()
         return self._lock
 
     @property

@@ -86,8 +86,8 @@ class Pool:
                     gate = self._world.gate()
                     queue.gates.append(gate)
 
-                if should_connect and not self._start_background_worker(self._open_connection(queue, max(deadline, now + _MIN_CONNECT_TIMEOUT))):
-                    await self._open_connection(queue, deadline)
+                if should_connect and not self._start_background_worker(self._connect_and_add_to_idle(queue, max(deadline, now + _MIN_CONNECT_TIMEOUT))):
+                    await self._connect_and_add_to_idle(queue, deadline)
                 await gate.wait(min(deadline, queue.next_connect_at) if paused else deadline)
         finally:
             with self._lock:
@@ -150,7 +150,7 @@ class Pool:
             self._workers = [worker, *filter(self._world.runs, self._workers)]
         return True
 
-    async def _open_connection(self, queue: _PerQueueConnections, deadline: float) -> None:
+    async def _connect_and_add_to_idle(self, queue: _PerQueueConnections, deadline: float) -> None:
         stream, failure = None, None
         try:
             stream = await self._connect(deadline)

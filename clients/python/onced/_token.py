@@ -37,7 +37,7 @@ class Token:
 
     def get(self) -> str | None:
         if self._path and time.monotonic() - self._read_at >= _RELOAD_INTERVAL:
-            self._reload_file(self._path)
+            self._reload_candidate_from_file(self._path)
             self._tokens = self._tokens._replace(refused=False)
         current, candidate, refused = self._tokens
         return candidate if candidate and not refused else current
@@ -50,7 +50,7 @@ class Token:
             if sent == self._tokens.candidate and status // 100 == 2:
                 self._tokens = _TokenRotationState(sent)
             return False
-        self._reload_file(self._path)
+        self._reload_candidate_from_file(self._path)
         current, candidate, _ = self._tokens
         if sent == candidate:
             self._tokens = _TokenRotationState(current, candidate, refused=True)
@@ -59,7 +59,7 @@ class Token:
             self._tokens = _TokenRotationState(candidate)
         return self.get() != sent
 
-    def _reload_file(self, path: str) -> None:
+    def _reload_candidate_from_file(self, path: str) -> None:
         self._read_at = time.monotonic()
         try:
             saved = self._read_token_file(path, self._tokens.current)

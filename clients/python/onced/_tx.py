@@ -20,7 +20,7 @@ from ._results import OMITTED, Result, not_replayable_error, result_of
 from ._tags import decode_type_tags
 from ._tx_commit_warning import raise_on_postgres_warning
 from ._tx_fence import Fence, Run, reserve_connection_for_tx
-from ._tx_http_errors import preserve_framework_http_error
+from ._tx_http_errors import merge_not_started_with_http_cause
 from ._values import json_bytes, member_text
 from .errors import Error, Failed, NotStarted, Uncertain
 
@@ -101,7 +101,7 @@ async def transact(cluster: Cluster, call: Call, db: Database, function: Callabl
                 doubt.args, doubt.redrive_until = (f"{call.key}: {doubt.__cause__}",), None
             raise
         except NotStarted as error:
-            raise preserve_framework_http_error(error) from error.__cause__
+            raise merge_not_started_with_http_cause(error) from error.__cause__
     if value is _OMITTED_RESULT:
         raise not_replayable_error(call.key)
     return value
@@ -144,7 +144,7 @@ class _TxAttempt:
     async def run(self) -> Result:
         """Returns the result. An error other than Failed and NotStarted becomes a doubt."""
         try:
-            outcome = await self._run_once_and_return_outcome()
+            outcome = await self._run_or_replay_from_marker()
         finally:
             with contextlib.suppress(Exception):
                 # The fence cannot tell what a thread does for the function from what it does later.
@@ -154,17 +154,17 @@ class _TxAttempt:
             raise outcome
         return outcome
 
-    async def _run_once_and_return_outcome(self) -> Outcome:
+    async def _run_or_replay_from_marker(self) -> Outcome:
         try:
             found = await self._transact_unless_marker_exists("", self._run_function_and_store_result)
         except Exception as e:
             if self._marker_session:
-                return await self._find_outcome_after_error(e)
+                return await self._settle_by_marker_after_error(e)
             if self._found_other_marker:
                 raise
             remedy = _REMEDIES.get(_sqlstate_of_error(e), "")
             raise NotStarted(f"the marker could not be written: {e}{remedy}") from e
-        return self._parse_marker(next(iter(self._written_outcomes)) if found is None else found)
+        return self._outcome_from_marker_text(next(iter(self._written_outcomes)) if found is None else found)
 
     async def _transact_unless_marker_exists(self, outcome: str, after_insert: Callable[[], Awaitable[None]]) -> Optional[str]:
         """Begins a transaction and inserts the marker. If one is committed already, it returns its
@@ -249,7 +249,7 @@ class _TxAttempt:
                 self._ended_by_function = self._ended_by_function or _sqlstate_of_error(e) in _SAVEPOINT_GONE
             raise
 
-    async def _find_outcome_after_error(self, error: Exception) -> Outcome:
+    async def _settle_by_marker_after_error(self, error: Exception) -> Outcome:
         """Settles after an error, in a new transaction, by what the marker says."""
         if self._ended_by_function:
             # What it wrote after its ROLLBACK may be there. A marker without an outcome stops redrives.
@@ -267,7 +267,7 @@ class _TxAttempt:
             except Exception as e:
                 error = e
             else:
-                return self._parse_marker(text if found is None else found)
+                return self._outcome_from_marker_text(text if found is None else found)
         elif self._rolled_back:
             raise _wrap_as_not_started(error)
 
@@ -279,7 +279,7 @@ class _TxAttempt:
             raise RuntimeError(f"the transaction may have been committed, and its marker cannot be read: {e}") from error
         else:
             log.warning("%s: the transaction is committed, despite this error: %r", self._call.key, error)
-            return self._parse_marker(found or "")
+            return self._outcome_from_marker_text(found or "")
         raise _wrap_as_not_started(error)
 
     def _encode_and_remember_outcome(self, outcome: Outcome, **fields: Any) -> str:
@@ -288,7 +288,7 @@ class _TxAttempt:
         self._written_outcomes[text] = outcome
         return text
 
-    def _parse_marker(self, text: str) -> Outcome:
+    def _outcome_from_marker_text(self, text: str) -> Outcome:
         """Returns the outcome of a committed marker."""
         if text in self._written_outcomes:
             self._run.committed = isinstance(self._written_outcomes[text], Result)

@@ -243,7 +243,7 @@ class SQLAlchemyAdapter(Database):
     async def transaction(self) -> AsyncIterator[None]:
         stack = contextlib.ExitStack()
         try:
-            await self._run_sync(lambda: self._begin_transaction(stack))
+            await self._run_sync(lambda: self._begin_and_install_listeners(stack))
             yield
             await self._run_sync(self._commit)
         except BaseException:
@@ -255,7 +255,7 @@ class SQLAlchemyAdapter(Database):
         finally:
             await self._run_sync(stack.close)
 
-    def _begin_transaction(self, stack: contextlib.ExitStack) -> None:
+    def _begin_and_install_listeners(self, stack: contextlib.ExitStack) -> None:
         from sqlalchemy import event
 
         self._committing = self._function_returned = False
@@ -266,7 +266,7 @@ class SQLAlchemyAdapter(Database):
         set_isolation = self.isolation and not hasattr(self._session.get_bind(), "in_transaction")
         self._tx_connection = self._session.connection(execution_options={"isolation_level": str(self.isolation).upper()} if set_isolation else None)
         for target, name, listener in (
-            (self._session, "before_commit", self._check_before_commit),
+            (self._session, "before_commit", self._refuse_early_or_aborted_commit),
             (self._session, "after_begin", self._refuse_second_connection),
             (self._tx_connection, "before_cursor_execute", lambda *_: self.fence.admit()),
         ):
@@ -284,9 +284,9 @@ class SQLAlchemyAdapter(Database):
             raise RuntimeError(f"the transaction has begun, so its level cannot become {level}: pass isolation to tx")
         return connection.execution_options(**options) if options else connection
 
-    def _check_before_commit(self, session: Any) -> None:
+    def _refuse_early_or_aborted_commit(self, session: Any) -> None:
         if self._committing:
-            self._execute("SELECT 1")  # SQLAlchemy would not notice that COMMIT rolls back after an error in another listener
+            self._query_first_value("SELECT 1")  # SQLAlchemy would not notice that COMMIT rolls back after an error in another listener
         elif not session.in_nested_transaction():
             raise RuntimeError("the function of tx must not commit its session: use flush() or begin_nested()")
 
@@ -306,7 +306,7 @@ class SQLAlchemyAdapter(Database):
         self._committing = True
         self._root_transaction.commit()
 
-    def _execute(self, statement: str, *values: str) -> Optional[str]:
+    def _query_first_value(self, statement: str, *values: str) -> Optional[str]:
         from sqlalchemy import text
 
         if not self._root_transaction.is_active:
@@ -315,7 +315,7 @@ class SQLAlchemyAdapter(Database):
         return first_column_as_text(result.returns_rows and result.first())
 
     async def query(self, statement: str, *values: str) -> Optional[str]:
-        return await self._run_sync(lambda: self._execute(statement, *values))  # type: ignore[no-any-return]
+        return await self._run_sync(lambda: self._query_first_value(statement, *values))  # type: ignore[no-any-return]
 
     async def flush(self) -> None:
         await self._run_sync(self._session.flush)

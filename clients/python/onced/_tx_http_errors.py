@@ -14,7 +14,7 @@ _HTTP_ERRORS = (
 )
 
 
-def preserve_framework_http_error(error: NotStarted) -> BaseException:
+def merge_not_started_with_http_cause(error: NotStarted) -> BaseException:
     """Returns error, or if its cause is a framework's exception, a copy of that which is also a NotStarted."""
     cause = error.__cause__
     if cause is None or not any(isinstance(cause, getattr(sys.modules.get(module), name, ())) for module, name in _HTTP_ERRORS):

@@ -41,7 +41,7 @@ def note_missing(value: Any, seen: Collection[str], unseen: set[Field]) -> None:
     for name, item in _instance_attributes(value):
         if name in seen or item is None or name.startswith("__") or _is_cached_property(kind, name):
             continue
-        if not name.startswith("_") or _is_data_value(item):  # a private lock or connection is no part of a request
+        if not name.startswith("_") or _is_data_type_model_or_secret(item):  # a private lock or connection is no part of a request
             unseen.add((kind, name))
 
 
@@ -54,7 +54,7 @@ def note_additions(value: Any, unseen: set[Field]) -> None:
         return
     for name, item in _instance_attributes(value):
         is_entry = isinstance(value, dict) and name in value
-        if not (name.startswith("_") or is_entry or _is_cached_property(kind, name)) and _is_data_value(item):
+        if not (name.startswith("_") or is_entry or _is_cached_property(kind, name)) and _is_data_type_model_or_secret(item):
             unseen.add((kind, name))
 
 
@@ -123,5 +123,5 @@ def _is_dataclass_or_model(value: Any) -> bool:
     return dataclasses.is_dataclass(value) or hasattr(type(value), "__pydantic_fields_set__") or hasattr(type(value), "__fields_set__")
 
 
-def _is_data_value(value: Any) -> bool:
+def _is_data_type_model_or_secret(value: Any) -> bool:
     return isinstance(value, _DATA_TYPES) or _is_dataclass_or_model(value) or hasattr(type(value), "get_secret_value")

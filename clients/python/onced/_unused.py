@@ -59,13 +59,13 @@ class Unused:
     def __init__(self, cluster: Sender, outbox: Outbox) -> None:
         self._cluster, self._outbox = cluster, outbox
         self._abandon_disabled_until = 0.0
-        self._reset()
+        self._reset_for_this_process()
 
     def __del__(self) -> None:
         if self._pending:
             self.drop_all_and_log("the client was dropped without close()")
 
-    def _reset(self) -> None:
+    def _reset_for_this_process(self) -> None:
         self._pid, self._lock = os.getpid(), threading.RLock()
         self._pending: dict[str, _UnusedClaim] = {}
         self._due: list[tuple[float, str]] = []  # a heap of the pending claims that are not being sent
@@ -74,7 +74,7 @@ class Unused:
     def _get_lock_resetting_after_fork(self) -> Any:
         """Returns the lock. After a fork, only the parent abandons the pending claims."""
         if self._pid != os.getpid():
-            self._reset()
+            self._reset_for_this_process()
         return self._lock
 
     async def give_back(self, reserve: Tracked, generation: int, timeout: float, repeatable: bool = True, wait: float = 0.0) -> None:
@@ -198,9 +198,9 @@ class Unused:
         """Returns after how many seconds to ask again, or 0 if that is not needed."""
         if time.monotonic() >= self._abandon_disabled_until:
             try:
-                return await self._abandon_verifying_proxy_refusal(claim, deadline)
+                return await self._abandon_ruling_out_proxy_outage(claim, deadline)
             except Refused as e:
-                if not _is_abandon_unsupported(e) and not _proxy_lacks_route(e):
+                if not _is_abandon_unsupported(e) and not _is_proxy_route_refusal(e):
                     raise
                 self._abandon_disabled_until = time.monotonic() + _UNSUPPORTED_RETRY_DELAY
         if claim.repeatable and time.monotonic() < claim.deadline:
@@ -209,24 +209,24 @@ class Unused:
             self._drop_and_log(claim, "the cluster needs an upgrade for that, or its proxy must let abandon pass")
         return 0.0
 
-    async def _abandon_verifying_proxy_refusal(self, claim: _UnusedClaim, deadline: float) -> float:
+    async def _abandon_ruling_out_proxy_outage(self, claim: _UnusedClaim, deadline: float) -> float:
         """Tells a proxy that lacks the route from one that has no node to send to, which may return 404 as well.
         It asks with a reserve without a key, which every node refuses."""
         try:
-            return await self._send_abandon(claim, deadline)
+            return await self._send_abandon_and_plan_recheck(claim, deadline)
         except Refused as e:
-            if not _proxy_lacks_route(e):
+            if not _is_proxy_route_refusal(e):
                 raise
         keyless = Tracked(key="", attemptId=claim.attempt_id)
         keyless.giving_back = True
         try:
             await self._cluster.nodes.call("reserve", keyless, deadline, _parse_abandon_response)
         except Refused as e:
-            if is_temporary(e) or _proxy_lacks_route(e):
+            if is_temporary(e) or _is_proxy_route_refusal(e):
                 raise refused("idempotency_unavailable", "the proxy reaches no node") from None
-        return await self._send_abandon(claim, deadline)  # the nodes may have returned just now
+        return await self._send_abandon_and_plan_recheck(claim, deadline)  # the nodes may have returned just now
 
-    async def _send_abandon(self, claim: _UnusedClaim, deadline: float) -> float:
+    async def _send_abandon_and_plan_recheck(self, claim: _UnusedClaim, deadline: float) -> float:
         now = await self._cluster.nodes.call("abandon", claim.abandon_request_body(), deadline, _parse_abandon_response)
         reserve = claim.reserve
         if now is None:
@@ -258,7 +258,7 @@ def _is_abandon_unsupported(error: Refused) -> bool:
     return error.code in ("upgrade_needed", "route_not_found") or error.code == "invalid_request" and "op must be" in str(error)
 
 
-def _proxy_lacks_route(error: Refused) -> bool:
+def _is_proxy_route_refusal(error: Refused) -> bool:
     return isinstance(error.__cause__, Stranger) and error.__cause__.status in (403, 404, 405)
 
 

@@ -200,7 +200,7 @@ class Namespace:
                 raise Refusal("idempotency_in_flight", retryAfterMs=10)
 
             if status == "uncertain":
-                self._redrive_uncertain_key(record, body, window)
+                self._admit_redrive_or_refuse(record, body, window)
             else:
                 record.effect = self._reuse_or_create_effect_id(record, identity, body, window) if window else None
             self._caller_in_use |= bool(body.get("callerEpoch")) and not self._caller
@@ -230,7 +230,7 @@ class Namespace:
                 return effect
         return _EffectIdAndRedriveWindow(secrets.token_hex(16), self._now, self._now + window)
 
-    def _redrive_uncertain_key(self, record: Record, body: Dict[str, Any], window: float) -> None:
+    def _admit_redrive_or_refuse(self, record: Record, body: Dict[str, Any], window: float) -> None:
         """Lets a reserve take over an uncertain key, by the rules of docs/keys/redrive.md."""
         effect = record.effect
         if not effect or not window or record.credentials != body.get("credentialHash", ""):
@@ -251,7 +251,7 @@ class Namespace:
         left = round(1000 * min(record.lease_remaining(self._now), max_lease))
         return {"leaseRemaining": f"{left}ms", "leaseRemainingMs": left}
 
-    def _get_record_checking_token(self, body: Dict[str, Any]) -> Record:
+    def _record_for_fencing_token(self, body: Dict[str, Any]) -> Record:
         """Returns the record that the token belongs to."""
         if not body.get("token"):
             raise Refusal("idempotency_token_missing", "send the token of the reserve")
@@ -263,7 +263,7 @@ class Namespace:
         return record
 
     def _commit_or_fail(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
-        record = self._get_record_checking_token(body)
+        record = self._record_for_fencing_token(body)
         outcome: Dict[str, Any] = {name: body[name] for name in ("response", "errorCode", "responseOmitted") if name in body}
         state = "committed" if op == "commit" else "failed"
         canonical_outcome = (state, canonical.canonical(outcome))
@@ -283,7 +283,7 @@ class Namespace:
         return 200, {"outcome": state, "record": self._record_to_json(body["key"], record)}
 
     def _get_unsettled_record(self, body: Dict[str, Any], error_if_released: str = "") -> Record:
-        record = self._get_record_checking_token(body)
+        record = self._record_for_fencing_token(body)
         if record.state in ("committed", "failed"):
             raise Refusal("idempotency_already_settled", record=self._record_to_json(body["key"], record))
         if record.state == "released" and error_if_released:
@@ -324,7 +324,7 @@ class Namespace:
         return 200, {"outcome": "unclaimed"}
 
     def _resolve_uncertain_key(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
-        record, verdict = self._get_record_checking_token(body), body["verdict"]
+        record, verdict = self._record_for_fencing_token(body), body["verdict"]
         under_way = record.state == "doubted" and verdict == "not_applied" and not body.get("sure") and self._now < record.lease_ends
         if under_way or record.status(self._now) == "pending":
             raise Refusal("idempotency_in_flight", retryAfterMs=10)

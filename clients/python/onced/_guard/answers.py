@@ -28,10 +28,10 @@ _MAX_DECOMPRESSED_BYTES = 64 << 20
 
 def record(response: Response, limit: int) -> Dict[str, Any]:
     """Returns a response as it is recorded, without its body if that is too large."""
-    return next((form for form in _stored_response_candidates(response, limit) if len(json_bytes(form)) <= limit), {"status": response.status, "headers": []})
+    return next((form for form in _candidate_response_encodings(response, limit) if len(json_bytes(form)) <= limit), {"status": response.status, "headers": []})
 
 
-def _stored_response_candidates(response: Response, limit: int) -> Iterator[Dict[str, Any]]:
+def _candidate_response_encodings(response: Response, limit: int) -> Iterator[Dict[str, Any]]:
     """Yields the forms that redaction does not change, the preferred one first."""
     hop_by_hop = (header_name(name.strip()) for name in response.header("Connection").split(","))
     kept = sorted(response.without(*UNRECORDED_HEADERS, *hop_by_hop).headers, key=lambda line: line[0])
@@ -61,7 +61,7 @@ def replay(settled: Dict[str, Any], request: Request) -> Optional[Response]:
     a person."""
     if settled.get("response") is None:
         return None
-    response = _decompress_unless_encoding_accepted(_decode_stored_response(settled["response"]) or _parse_handwritten_response(settled), request)
+    response = _decompress_unless_encoding_accepted(_decode_stored_response(settled["response"]) or _parse_operator_written_response(settled), request)
     response.headers.append(("Idempotent-Replayed", "true"))
     if response.status in (204, 304):
         return response._replace(body=b"")
@@ -88,7 +88,7 @@ def _decode_stored_response(stored: Any) -> Optional[Response]:
     return Response(stored["status"], [*headers, (OMITTED, "true")], b"")
 
 
-def _parse_handwritten_response(settled: Dict[str, Any]) -> Response:
+def _parse_operator_written_response(settled: Dict[str, Any]) -> Response:
     """Reads what a person has written: a response with a status, or only a body."""
     status, body = 200, settled["response"]
     headers: Headers = []

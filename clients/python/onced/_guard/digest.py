@@ -25,7 +25,7 @@ _ESCAPES = dict(zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"'))
 
 def digested(request: Request) -> Dict[str, Any]:
     """Returns what counts of a request: its query, its body, and the account that it chooses."""
-    fields = _query_and_header_digest_fields(request, _decode_utf8_or_quote)
+    fields = _query_and_headers_for_digest(request, _decode_utf8_or_quote)
     types = list(dict.fromkeys(request.lines("Content-Type")))  # some WSGI servers pass it on twice
     fields["contentType"] = [_decode_utf8_or_quote(line) for line in types]
     kind, parameters = _parse_content_type(types[0] if types else "")
@@ -36,7 +36,7 @@ def digested(request: Request) -> Dict[str, Any]:
 
 def formerly_digested(request: Request) -> Dict[str, Any]:
     """Returns the same as it is in the records of older Python guards."""
-    fields = _query_and_header_digest_fields(request, str)
+    fields = _query_and_headers_for_digest(request, str)
     types = fields["contentType"] = request.lines("Content-Type")
     media = types[0] if len(types) == 1 else ""
     kind = media.split(";")[0].strip().lower()
@@ -45,7 +45,7 @@ def formerly_digested(request: Request) -> Dict[str, Any]:
 
 
 @functools.lru_cache(maxsize=512)
-def _is_account_header(name: str) -> bool:
+def _is_account_selecting_header(name: str) -> bool:
     letters = re.sub("[-_.]", "", name.lower())
     return any(word in letters for word in _ACCOUNT_HEADER_WORDS) and not name.startswith("Sec-")
 
@@ -55,9 +55,9 @@ def compares_host(request: Request) -> bool:
     return _is_host_name_not_ip("".join(request.lines("Host")))
 
 
-def _query_and_header_digest_fields(request: Request, to_text: Callable[[str], str]) -> Dict[str, Any]:
+def _query_and_headers_for_digest(request: Request, to_text: Callable[[str], str]) -> Dict[str, Any]:
     account: List[str] = []
-    for name, value in sorted((line for line in request.headers if _is_account_header(line[0])), key=lambda line: line[0]):
+    for name, value in sorted((line for line in request.headers if _is_account_selecting_header(line[0])), key=lambda line: line[0]):
         account += [name, to_text(value)]
     host = "".join(request.lines("Host"))
     if _is_host_name_not_ip(host):

@@ -45,10 +45,10 @@ def note_asgi(error: BaseException | None, scope: Any) -> None:
 
 def watched_scope(scope: dict[str, Any]) -> dict[str, Any]:
     """Returns the scope for an application. A BaseHTTPMiddleware sends the response from another task, where the error cannot be seen."""
-    return _ErrorTrackingScope(scope) if "starlette._exception_handler" in sys.modules else scope
+    return _ErrorTrackingASGIScope(scope) if "starlette._exception_handler" in sys.modules else scope
 
 
-class _ErrorTrackingScope(dict[str, Any]):
+class _ErrorTrackingASGIScope(dict[str, Any]):
     """Starlette keeps its error handlers in the scope, since 0.28."""
 
     def __setitem__(self, name: str, value: Any) -> None:
@@ -61,7 +61,7 @@ class _ErrorTrackingScope(dict[str, Any]):
 class _ErrorTrackingHandlerDict(dict[Any, Any]):
     """Notes the error for which a handler is looked up."""
 
-    def __init__(self, handlers: dict[Any, Any], scope: _ErrorTrackingScope) -> None:
+    def __init__(self, handlers: dict[Any, Any], scope: _ErrorTrackingASGIScope) -> None:
         super().__init__(handlers)
         self._scope = scope
 

@@ -16,23 +16,23 @@ _MAX_FORMER_KEYS = 4
 _CREDENTIAL_HEADER = re.compile("authorization|cookie|token|secret|passw|session|credential|api-?key|access-?key", re.IGNORECASE)
 
 
-class StoredKeyAndCallerHashes(NamedTuple):
+class StoredKeyAndCredentialHashes(NamedTuple):
     key: str
     members: Dict[str, Any]  #: of the reserve
     hashes: List[str]  #: this caller's credentialHash, then those that other guards and former rules gave it
 
 
-def names_of(key_spellings: List[str], identity: str, policy: NamespacePolicy) -> StoredKeyAndCallerHashes:
+def names_of(key_spellings: List[str], identity: str, policy: NamespacePolicy) -> StoredKeyAndCredentialHashes:
     rules = [(sent, rule) for sent in key_spellings for rule in (policy.rule, *policy.former_rules)]
     key, *former_keys = dict.fromkeys(stored_key(sent, identity if rule == "function" else "") for sent, rule in rules)
-    hashes = list(dict.fromkeys(_hash_caller_identity(sent, identity) if identity and rule != "none" else "" for sent, rule in rules))
+    hashes = list(dict.fromkeys(_compute_credential_hash(sent, identity) if identity and rule != "none" else "" for sent, rule in rules))
     members: Dict[str, Any] = {"callerEpoch": policy.epoch}
     if former_keys:
         members["formerKeys"] = former_keys[:_MAX_FORMER_KEYS]
     sent = key_spellings[0]
     if key != sent and re.fullmatch(r"[\da-fA-F]{8}-[\da-fA-F]{4}-7[\da-fA-F]{3}-[89abAB][\da-fA-F]{3}-[\da-fA-F]{12}", sent):
         members["keyBornMs"] = int(sent[:13].replace("-", ""), 16)  # a UUIDv7 contains the time when it was created
-    return StoredKeyAndCallerHashes(key, members, hashes)
+    return StoredKeyAndCredentialHashes(key, members, hashes)
 
 
 def is_credential(identity: str, headers: Headers) -> bool:
@@ -42,7 +42,7 @@ def is_credential(identity: str, headers: Headers) -> bool:
     return any(identity in (value.strip(), value.partition(" ")[2], *re.findall(r"=([^;]*)", value)) for value in values)
 
 
-def _hash_caller_identity(sent: str, identity: str) -> str:
+def _compute_credential_hash(sent: str, identity: str) -> str:
     secret = f"onced identity 1\nfunction\n{identity}".encode()
     return "sha256-" + hmac.new(secret, f"0  {sent}".encode(), "sha256").hexdigest()
 

@@ -35,24 +35,24 @@ class Policies:
     async def get(self) -> NamespacePolicy:
         cached = self._cached
         if cached is None:
-            return await self._fetch_and_cache_policy()
+            return await self._fetch_check_and_cache_policy()
         if time.monotonic() - self._fetched_at > _REFRESH_INTERVAL:
             self._fetched_at = time.monotonic()
             with contextlib.suppress(RuntimeError):  # no thread can be started
-                self._cluster.world.start(self._refresh())
+                self._cluster.world.start(self._refetch_policy_or_warn())
         return cached
 
     def forget(self, policy: NamespacePolicy) -> None:
         if self._cached == policy:
             self._cached = None
 
-    async def _refresh(self) -> None:
+    async def _refetch_policy_or_warn(self) -> None:
         try:
-            await self._fetch_and_cache_policy()
+            await self._fetch_check_and_cache_policy()
         except Refused as e:
             warn_once("the policy of namespace %s cannot be read again, and the last one is used: %s", self._cluster.nodes.namespace, e.code)
 
-    async def _fetch_and_cache_policy(self) -> NamespacePolicy:
+    async def _fetch_check_and_cache_policy(self) -> NamespacePolicy:
         namespace = await self._cluster.namespace()
         if not namespace["policy"].get("caller"):
             namespace = await self._set_caller_rule_if_safe(namespace)

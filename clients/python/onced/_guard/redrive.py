@@ -11,7 +11,7 @@ from .._log import warn_once
 from .._values import Duration, window
 from .answers import UNRECORDED_HEADERS
 from .messages import KEY, RECORD, HEADER_NAME_PATTERN, header_name
-from .routes import PathPrefixMatcher, path_variants
+from .routes import PathPrefixMatcher, path_spellings_for_matching
 
 Windows = Union[Duration, Mapping[str, Duration], None]
 
@@ -26,7 +26,7 @@ class Redrive:
         self.replaces_key = self._effect_header == key_header  #: without an effect id, the handler then gets the caller's key
         self._is_key_header = self._effect_header in (KEY, key_header)
         for covered, _ in self._windows:
-            covered.warn_of_misspellings()
+            covered.warn_of_stray_brackets_or_spaces()
         if not windows:
             return
         if any(not path.strip("/*") for path in windows):
@@ -42,7 +42,7 @@ class Redrive:
             warn_once('with caller="none", a retry with other credentials is redriven too: all callers must use one account at the receiver')
 
     def window(self, path: str, prefix: str) -> Optional[float]:
-        return next((length for paths, length in self._windows if paths.matches_any(path_variants(path, prefix))), None)
+        return next((length for paths, length in self._windows if paths.matches_any(path_spellings_for_matching(path, prefix))), None)
 
     def headers(self, attempt: Attempt) -> Dict[str, Optional[str]]:
         """Returns what replaces the caller's headers. Without an id only its key stays."""

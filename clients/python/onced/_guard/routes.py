@@ -31,7 +31,7 @@ class PathPrefixMatcher:
             pieces = _PLACEHOLDER.split("/" + unquote(prefix).lstrip("/").rstrip("*"))
             if re.search(r"[][{}<>]", "".join(pieces[::2])):
                 self.with_stray_bracket.append(prefix)
-            if _trim_path_segments(prefix) != prefix:
+            if _strip_spaces_around_segments(prefix) != prefix:
                 self._padded.append(prefix)
             pieces[::2] = map(re.escape, pieces[::2])
             pieces[1::2] = (".*" if p.startswith(("<path:", "[...", "[[...")) or p.endswith(":path}") else "[^/]+" for p in pieces[1::2])
@@ -39,21 +39,21 @@ class PathPrefixMatcher:
             patterns += [re.escape(prefix) + end, "".join(pieces) + end]
         self._pattern = re.compile("|".join(patterns), re.DOTALL)
 
-    def warn_of_misspellings(self) -> None:
+    def warn_of_stray_brackets_or_spaces(self) -> None:
         for prefix in self.with_stray_bracket:
             warn_once("the path %s has a bracket that belongs to no placeholder such as {id}, so it matches only that very text", prefix)
         for prefix in self._padded:
-            warn_once("the path %r matches only requests that have its white space too: write %r", prefix, _trim_path_segments(prefix))
+            warn_once("the path %r matches only requests that have its white space too: write %r", prefix, _strip_spaces_around_segments(prefix))
 
     def matches_any(self, spellings: Iterable[str]) -> bool:
         return any(map(self._pattern.match, spellings))
 
 
-def _trim_path_segments(path: str) -> str:
+def _strip_spaces_around_segments(path: str) -> str:
     return "/".join(segment.strip() for segment in path.split("/"))
 
 
-def path_variants(path: str, prefix: str) -> Set[str]:
+def path_spellings_for_matching(path: str, prefix: str) -> Set[str]:
     """Returns the ways in which routers may read a decoded path, with and without the mount prefix."""
     prefix = prefix.rstrip("/")
     paths = {path, path[len(prefix):] if (path + "/").startswith(prefix + "/") else prefix + path}
@@ -74,14 +74,14 @@ class Routes:
         self._paths, self._lowercase_paths = PathPrefixMatcher(paths), PathPrefixMatcher(p.lower() for p in paths)
         self._paths_without_final_slash = PathPrefixMatcher((p.lower().rstrip("/") for p in paths if p.endswith("/")), whole_segments=True)
         self._warned: Set[str] = set()
-        self._paths.warn_of_misspellings()
+        self._paths.warn_of_stray_brackets_or_spaces()
 
     def cover(self, method: str, path: str, prefix: str) -> bool:
-        return method.upper() in self._methods and (self._paths.matches_any([path]) or self._paths.matches_any(path_variants(path, prefix)))
+        return method.upper() in self._methods and (self._paths.matches_any([path]) or self._paths.matches_any(path_spellings_for_matching(path, prefix)))
 
     def may_cover(self, methods: Iterable[str], path: str, prefix: str) -> bool:
         """Reports whether a lenient router would take a request for a guarded one."""
-        spellings = {s for p in path_variants(path, prefix) for s in (p.lower(), posixpath.normpath(p.lower()))}
+        spellings = {s for p in path_spellings_for_matching(path, prefix) for s in (p.lower(), posixpath.normpath(p.lower()))}
         return any(m.strip().upper() in self._methods for m in methods) and (
             self._lowercase_paths.matches_any(spellings) or self._paths_without_final_slash.matches_any(spellings))
 

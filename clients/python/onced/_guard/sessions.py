@@ -27,13 +27,13 @@ class SessionWarnings:
         for name, _ in response.headers:
             if name in ("Set-Cookie", "Set-Cookie2"):
                 self.warn_of_cookie(request, response)
-            elif _SESSION_HEADER.search(name) and name not in UNRECORDED_HEADERS and _will_be_replayed(response):
+            elif _SESSION_HEADER.search(name) and name not in UNRECORDED_HEADERS and _has_replayable_outcome_header(response):
                 self._warn_once(self._warned_headers, name[:100],
                                 f"the response header {name[:100]} of {_format_method_and_route(request)} looks like a session and is recorded, "
                                 "so whoever may read the key can use it. If it is a secret, do not guard this route")
 
     def warn_of_cookie(self, request: Request, response: Response) -> None:
-        if _will_be_replayed(response):
+        if _has_replayable_outcome_header(response):
             self._warn_once(self._warned_routes, path_with_ids_masked(request.path),
                             f"{_format_method_and_route(request)} sets a cookie, which is never recorded, so a replay lacks it. "
                             "Do not guard a route that opens a session, such as a login or a guest's first item in the cart")
@@ -47,7 +47,7 @@ class SessionWarnings:
         log.warning("onced: %s%s", message, ". Further ones are not reported" if is_last else "")
 
 
-def _will_be_replayed(response: Response) -> bool:
+def _has_replayable_outcome_header(response: Response) -> bool:
     return response.header("Onced-Outcome") in _REPLAYED_OUTCOMES
 
 

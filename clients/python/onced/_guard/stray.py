@@ -37,12 +37,12 @@ class Search:
 
     def receiver(self, receive: Callable[[], Any]) -> Callable[[], Awaitable[Any]]:
         """Returns the receive function for an ASGI application."""
-        async def receive_and_search_body() -> Any:
+        async def receive_and_scan_body_for_key() -> Any:
             message = await receive()
             self.feed(message.get("body", b""))
             return message
 
-        return receive_and_search_body
+        return receive_and_scan_body_for_key
 
 
 class SearchedInput:
