@@ -6,7 +6,7 @@ import { Refused, refused } from "./errors.js";
 import { Stranger, Unanswered } from "./nodes.js";
 import { now } from "./platform.js";
 import { RetryQueue, retryScheduler } from "./retries.js";
-import { logError, logKeys, messageOf } from "./warnings.js";
+import { logError, logErrorListingKeys, messageOf } from "./warnings.js";
 
 const MAX_CLAIMS = 100_000;
 const MAX_CONCURRENT_ABANDONS = 128;
@@ -37,7 +37,7 @@ export interface AbandonSender {
   idle(): Promise<void>;
 }
 
-function proxyLacksRoute(error: unknown): boolean {
+function isProxyRouteRefusal(error: unknown): boolean {
   const { cause } = error as Error;
   return cause instanceof Stranger && [403, 404, 405].includes(cause.status);
 }
@@ -79,12 +79,12 @@ export class AbandonQueue implements RetryQueue {
     this.scheduled.delete(claim);
     this.due.add(claim);
     this.lastProgressAt = now();
-    if (!this.awaitsNextRound) await this.runOrJoinRound();
+    if (!this.awaitsNextRound) await this.startOrAwaitAbandonRound();
   }
 
   async retry(): Promise<void> {
     this.markScheduledClaimsDue(now());
-    await this.runOrJoinRound();
+    await this.startOrAwaitAbandonRound();
     await this.cluster.idle();
   }
 
@@ -93,7 +93,7 @@ export class AbandonQueue implements RetryQueue {
     const ends = now() + this.cluster.settleTimeout;
     await this.currentRound;
     this.markScheduledClaimsDue(Number.MAX_VALUE);
-    await this.runOrJoinRound(ends, () => Math.max(now() + Math.min(lastTry, this.requestTimeout), this.lastProgressAt + this.requestTimeout));
+    await this.startOrAwaitAbandonRound(ends, () => Math.max(now() + Math.min(lastTry, this.requestTimeout), this.lastProgressAt + this.requestTimeout));
   }
 
   private markScheduledClaimsDue(until: number): void {
@@ -105,7 +105,7 @@ export class AbandonQueue implements RetryQueue {
   }
 
   /** Sends the abandons that are due, until one gets no decision. Without `deadline` each node is tried once. */
-  private async runOrJoinRound(ends = now() + ROUND_DURATION, deadline?: () => number): Promise<void> {
+  private async startOrAwaitAbandonRound(ends = now() + ROUND_DURATION, deadline?: () => number): Promise<void> {
     if (this.due.size) this.currentRound ??= this.abandonDueClaims(ends, deadline);
     await this.currentRound;
   }
@@ -129,14 +129,14 @@ export class AbandonQueue implements RetryQueue {
   private async tryAbandon(claim: UnusedClaim, deadline: number, oneRound: boolean): Promise<boolean> {
     try {
       if (now() < this.unsupportedUntil) this.releaseOnOlderCluster(claim);
-      else this.scheduleRecheckIfUnclaimed(claim, await this.abandonVerifyingProxyRefusal(claim, deadline, oneRound));
+      else this.scheduleRecheckIfUnclaimed(claim, await this.abandonRulingOutProxyOutage(claim, deadline, oneRound));
     } catch (e) {
-      if (isTemporary(e) && !proxyLacksRoute(e)) {
+      if (isTemporary(e) && !isProxyRouteRefusal(e)) {
         this.due.delete(claim);
         this.due.add(claim); // to the end, so that it cannot block the others
         return false;
       }
-      if (proxyLacksRoute(e) || isAbandonUnsupported(e as Refused)) {
+      if (isProxyRouteRefusal(e) || isAbandonUnsupported(e as Refused)) {
         this.unsupportedUntil = now() + UNSUPPORTED_RECHECK_INTERVAL;
         this.releaseOnOlderCluster(claim);
       } else {
@@ -149,14 +149,14 @@ export class AbandonQueue implements RetryQueue {
   }
 
   /** Distinguishes a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
-  private async abandonVerifyingProxyRefusal({ body }: UnusedClaim, deadline: number, oneRound: boolean): ReturnType<AbandonSender["abandon"]> {
+  private async abandonRulingOutProxyOutage({ body }: UnusedClaim, deadline: number, oneRound: boolean): ReturnType<AbandonSender["abandon"]> {
     try {
       return await this.cluster.abandon(body, deadline, oneRound);
     } catch (e) {
-      if (!proxyLacksRoute(e)) throw e;
+      if (!isProxyRouteRefusal(e)) throw e;
     }
     await this.cluster.pingWithEmptyReserve(body.attemptId, deadline, oneRound).catch((e) => {
-      if (isTemporary(e) || proxyLacksRoute(e)) throw refused("idempotency_unavailable", "the proxy reaches no node");
+      if (isTemporary(e) || isProxyRouteRefusal(e)) throw refused("idempotency_unavailable", "the proxy reaches no node");
     });
     return this.cluster.abandon(body, deadline, oneRound); // the nodes may have returned just now
   }
@@ -177,15 +177,15 @@ export class AbandonQueue implements RetryQueue {
   }
 
   private logDroppedClaim({ body }: UnusedClaim, why: string): void {
-    logError(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.operatorAdvice}`);
+    logError(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.manualResolveHint}`);
   }
 
   report(): void {
     const keys = [...this.due, ...this.scheduled.keys()].map(({ body }) => String(body.key));
-    logKeys("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.operatorAdvice);
+    logErrorListingKeys("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.manualResolveHint);
   }
 
-  private get operatorAdvice(): string {
+  private get manualResolveHint(): string {
     return `if such a key becomes uncertain, check that this process is its holder, and settle it with onced resolve -n ${this.cluster.namespace}`;
   }
 }

@@ -20,7 +20,7 @@ interface NullField {
 export async function digestMatcherWithoutAddedFields(request: unknown, added: readonly string[]): Promise<((wanted: unknown) => Promise<boolean>) | undefined> {
   if (!added.length) return undefined;
   const named = [...new Set(added)].map((name) => ({ name, byType: new Map<unknown, Members[]>() }));
-  const content = await NormalizedRequest.of(request, () => undefined, (object, members) => {
+  const content = await NormalizedRequest.fromRequest(request, () => undefined, (object, members) => {
     for (const { name, byType } of named) {
       if (members[name] !== null) continue;
       const type = isPlainObject(object) ? Object.keys(members).sort().join() : Object.getPrototypeOf(object);
@@ -31,13 +31,13 @@ export async function digestMatcherWithoutAddedFields(request: unknown, added: r
   const everywhere = named.filter(({ byType }) => byType.size).map(({ name, byType }) => ({ name, objects: [...byType.values()].flat() }));
   const inOneType = named.flatMap(({ name, byType }) => Array.from(byType.values(), (objects) => ({ name, objects })));
   if (!everywhere.length) return undefined;
-  return (wanted) => anyOmissionMatchesDigest(content, fieldSetsToOmit(everywhere, inOneType), wanted);
+  return (wanted) => anyOmissionMatchesDigest(content, candidateFieldSetsToOmit(everywhere, inOneType), wanted);
 }
 
 /** A type may have gained a field that another type has always had. */
-function* fieldSetsToOmit(everywhere: NullField[], inOneType: NullField[]): Generator<NullField[]> {
-  yield* subsets(everywhere);
-  if (inOneType.length > everywhere.length) yield* subsets(inOneType);
+function* candidateFieldSetsToOmit(everywhere: NullField[], inOneType: NullField[]): Generator<NullField[]> {
+  yield* subsetsLikeliestFirst(everywhere);
+  if (inOneType.length > everywhere.length) yield* subsetsLikeliestFirst(inOneType);
 }
 
 async function anyOmissionMatchesDigest(content: NormalizedRequest, candidates: Iterable<NullField[]>, wanted: unknown): Promise<boolean> {
@@ -76,7 +76,7 @@ function setFieldsTo(fields: NullField[], value: null | undefined): void {
 }
 
 /** New fields are usually appended, so the last ones come first, and then all other sets by their size. */
-function* subsets<T>(items: T[]): Generator<T[]> {
+function* subsetsLikeliestFirst<T>(items: T[]): Generator<T[]> {
   for (let count = 1; count <= items.length; count++) yield items.slice(-count);
   for (let count = 1; count < items.length; count++) {
     const sets = combinations(items, items.length, count);

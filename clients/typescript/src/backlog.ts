@@ -3,7 +3,7 @@ import { Refused, Unavailable } from "./errors.js";
 import type { Verbatim } from "./jsontext.js";
 import { now } from "./platform.js";
 import { RetryQueue, retryScheduler } from "./retries.js";
-import { Warn, logError, logKeys, messageOf } from "./warnings.js";
+import { Warn, logError, logErrorListingKeys, messageOf } from "./warnings.js";
 
 const MAX_OUTCOMES = 100_000, MAX_RESPONSE_CHARACTERS = 32 << 20; // the second is for their responses
 const RESEND_TIMEOUT = 10_000; // ms; of one outcome in one round
@@ -34,7 +34,7 @@ export interface OutcomeRecorder {
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 export const isTemporary = (error: unknown): boolean => error instanceof Unavailable || (error as Refused | undefined)?.code === "unauthorized";
 
-const outcomeId = ({ body }: Pick<Outcome, "body">): string => `${body.key} ${body.token}`;
+const keyAndTokenOf = ({ body }: Pick<Outcome, "body">): string => `${body.key} ${body.token}`;
 const responseSize = ({ response }: Outcome): number => (typeof response === "object" ? response.text.length : 0);
 const describeOutcome = ({ op, body }: Outcome): string => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
 
@@ -51,21 +51,21 @@ export class OutcomeRetryQueue implements RetryQueue {
   }
 
   has(key: string, token: string): boolean {
-    return this.outcomes.has(outcomeId({ body: { key, token } }));
+    return this.outcomes.has(keyAndTokenOf({ body: { key, token } }));
   }
 
   /** Keeps an outcome: without its response if the responses would exceed their limit. */
   keep(outcome: Outcome, retryAfter = 0): void {
     this.forget(outcome);
     if (this.size >= this.maxOutcomes) {
-      logError(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.operatorAdvice}`);
+      logError(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.manualResolveHint}`);
       return;
     }
     if (this.responseCharacters + responseSize(outcome) > this.maxCharacters) {
       outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
       outcome = { ...outcome, response: "omitted" };
     }
-    this.outcomes.set(outcomeId(outcome), outcome);
+    this.outcomes.set(keyAndTokenOf(outcome), outcome);
     this.responseCharacters += responseSize(outcome);
     this.notBefore = now() + retryAfter;
     retryScheduler.addQueue(this);
@@ -73,9 +73,9 @@ export class OutcomeRetryQueue implements RetryQueue {
 
   /** Drops the outcome of this attempt, if one is kept. */
   forget(outcome: Outcome): void {
-    const kept = this.size ? this.outcomes.get(outcomeId(outcome)) : undefined;
+    const kept = this.size ? this.outcomes.get(keyAndTokenOf(outcome)) : undefined;
     if (!kept) return;
-    this.outcomes.delete(outcomeId(kept));
+    this.outcomes.delete(keyAndTokenOf(kept));
     this.responseCharacters -= responseSize(kept);
     if (!this.size) retryScheduler.removeQueue(this);
   }
@@ -106,15 +106,15 @@ export class OutcomeRetryQueue implements RetryQueue {
       if (outcome.op === "fail" && (await generation()) > outcome.generation) throw new Error("the cluster was restored from a backup since");
       await this.cluster.record(outcome, deadline);
     } catch (e) {
-      if (!this.outcomes.has(outcomeId(outcome))) return true; // it was settled meanwhile
+      if (!this.outcomes.has(keyAndTokenOf(outcome))) return true; // it was settled meanwhile
       if (isTemporary(e)) {
         this.notBefore = now() + (e as Refused).retryAfter;
-        const kept = this.outcomes.get(outcomeId(outcome))!;
-        this.outcomes.delete(outcomeId(kept));
-        this.outcomes.set(outcomeId(kept), kept); // to the end, so that it cannot block the others
+        const kept = this.outcomes.get(keyAndTokenOf(outcome))!;
+        this.outcomes.delete(keyAndTokenOf(kept));
+        this.outcomes.set(keyAndTokenOf(kept), kept); // to the end, so that it cannot block the others
         return false;
       }
-      if (!wasRecordedByEarlierTry(outcome, e)) logError(`${describeOutcome(outcome)} could not be recorded (${messageOf(e)}): ${this.operatorAdvice}`);
+      if (!wasRecordedByEarlierTry(outcome, e)) logError(`${describeOutcome(outcome)} could not be recorded (${messageOf(e)}): ${this.manualResolveHint}`);
     }
     this.forget(outcome);
     return true;
@@ -122,10 +122,10 @@ export class OutcomeRetryQueue implements RetryQueue {
 
   /** Logs the outcomes that are left. */
   report(): void {
-    logKeys("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(describeOutcome), this.operatorAdvice);
+    logErrorListingKeys("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(describeOutcome), this.manualResolveHint);
   }
 
-  private get operatorAdvice(): string {
+  private get manualResolveHint(): string {
     return `check the record, and settle it with onced resolve -n ${this.cluster.namespace}`;
   }
 }

@@ -9,8 +9,8 @@ import { AbandonQueue } from "./abandonqueue.js";
 import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js";
 import { Verbatim, rawJsonMember } from "./jsontext.js";
 import { VALID_KEY, INVALID_KEY_HINT } from "./keys.js";
-import { RequestClassTracker } from "./requestclasses.js";
-import { SentKeyField, isCorrelationId } from "./naming.js";
+import { RequestClassMismatchWarner } from "./requestclasses.js";
+import { SentKeyField, isValidCorrelationId } from "./naming.js";
 import { Answer, Nodes, Unanswered, Unreadable } from "./nodes.js";
 import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
@@ -49,7 +49,7 @@ export interface Namespace {
 /** Claims and settles keys. */
 export class Cluster {
   private readonly doubtFirstSeenAt = new Map<string, number>(); // when attempts were first known to be in doubt
-  private readonly requestClasses = new RequestClassTracker();
+  private readonly requestClasses = new RequestClassMismatchWarner();
   readonly background: Background;
   readonly backlog: OutcomeRetryQueue;
   readonly giveBacks: AbandonQueue;
@@ -62,8 +62,8 @@ export class Cluster {
     this.abortableClaims = shared?.abortableClaims ?? new Map();
     this.backlog = shared?.backlog ?? new OutcomeRetryQueue({
       namespace: nodes.namespace,
-      record: (outcome, deadline) => this.sendOutcome(outcome, deadline, true),
-      generation: (deadline) => this.fetchGeneration(deadline),
+      record: (outcome, deadline) => this.sendCommitOrFail(outcome, deadline, true),
+      generation: (deadline) => this.fetchRestoreGeneration(deadline),
       idle: () => nodes.idle(),
     });
     this.giveBacks = shared?.giveBacks ?? new AbandonQueue({
@@ -183,8 +183,8 @@ export class Cluster {
       throw refused("invalid_request", (e as Error).message, { cause: e });
     }
 
-    if (call.sentKey !== undefined) reserve.sentKey = this.sentKeys.valueForReserve(call.sentKey, call.key);
-    if (isCorrelationId(call.correlationId)) reserve.correlationId = call.correlationId;
+    if (call.sentKey !== undefined) reserve.sentKey = this.sentKeys.sanitizeOrOmit(call.sentKey, call.key);
+    if (isValidCorrelationId(call.correlationId)) reserve.correlationId = call.correlationId;
     else if (call.correlationId) this.warnAbout(call.operation)("a correlationId is left out of its record: use a string of 1 to 128 printable ASCII characters");
     if (call.ttl !== undefined) reserve.ttl = written(call.ttl);
     if (call.lease !== undefined) reserve.lease = written(call.lease);
@@ -197,7 +197,7 @@ export class Cluster {
     const tries = new Unanswered(), { generation } = this.nodes;
 
     try {
-      const granted = await this.reserveWithFallbacks(call, reserve, tries, deadline, waitUntil);
+      const granted = await this.reserveAdjustingAfterRefusals(call, reserve, tries, deadline, waitUntil);
       if (granted.body.outcome === "replayed") return { record: granted.body.record, response: () => rawJsonMember(rawJsonMember(granted.text(), "record"), "response") };
 
       const hold = new Hold(this, granted, call);
@@ -205,7 +205,7 @@ export class Cluster {
         hold.attempt.effectId = await randomId();
         this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
       }
-      if (!hold.beginAtOnce()) await hold.begin((why) => this.abandonPossibleClaim(reserve, generation, tries, rejectWith(why)));
+      if (!hold.beginAtOnce()) await hold.begin((why) => this.queueAbandonOfPossibleClaim(reserve, generation, tries, makeRejectingCallback(why)));
       return { hold };
     } catch (e) {
       if (!(e instanceof Refused)) throw e;
@@ -214,9 +214,9 @@ export class Cluster {
 
       if (tries.any && e instanceof Unavailable) {
         e.applied = "unknown";
-        this.abandonPossibleClaim(reserve, generation, tries, this.reserveThenReleaseFallback(reserve));
+        this.queueAbandonOfPossibleClaim(reserve, generation, tries, this.makeReserveThenReleaseFallback(reserve));
       } else if (tries.any && !(e instanceof Conflict || e instanceof Expired)) {
-        this.abandonPossibleClaim(reserve, generation, tries, doNothing); // an earlier try may yet get the key that this one was refused
+        this.queueAbandonOfPossibleClaim(reserve, generation, tries, doNothing); // an earlier try may yet get the key that this one was refused
       }
 
       if (e.code === "idempotency_uncertain") {
@@ -236,7 +236,7 @@ export class Cluster {
   }
 
   /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
-  private async reserveWithFallbacks(call: ClaimRequest, reserve: Record<string, unknown>, tries: Unanswered, deadline: number, waitUntil: number): Promise<Answer> {
+  private async reserveAdjustingAfterRefusals(call: ClaimRequest, reserve: Record<string, unknown>, tries: Unanswered, deadline: number, waitUntil: number): Promise<Answer> {
     for (const seen = new Set<string>(); ; ) {
       try {
         return await this.reserve(reserve, deadline, waitUntil, call.signal, tries);
@@ -251,7 +251,7 @@ export class Cluster {
           reserve.attemptId = await randomId();
           tries.any = false;
         } else if (e instanceof Conflict) {
-          if (await this.adaptReserveToPreDeployRecord(call, reserve)) continue;
+          if (await this.adoptFormerDigestOrOperation(call, reserve)) continue;
           if (!call.formerRequest) throw e;
           const former = await digest(await call.formerRequest()).catch(() => reserve.requestHash);
           if (former === reserve.requestHash) throw e;
@@ -270,7 +270,7 @@ export class Cluster {
   }
 
   /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
-  private async adaptReserveToPreDeployRecord(call: ClaimRequest, reserve: Record<string, unknown>): Promise<boolean> {
+  private async adoptFormerDigestOrOperation(call: ClaimRequest, reserve: Record<string, unknown>): Promise<boolean> {
     const matchesFormerDigest = await digestMatcherWithoutAddedFields(call.request, [call.addedFields ?? []].flat()), formerOperations = [call.formerOperations ?? []].flat();
     // Records from before 0.1.0 have a digest in which every container is {}.
     const emptyContainersDigest = call.addedFields || call.formerRequest ? reserve.requestHash : await digest(call.request).catch(() => reserve.requestHash);
@@ -339,7 +339,7 @@ export class Cluster {
   /** Records an outcome. If the cluster is unavailable it throws, and the backlog keeps the outcome. */
   async conclude(outcome: Outcome): Promise<void> {
     try {
-      await this.sendOutcome(outcome, now() + this.settleTimeout, false);
+      await this.sendCommitOrFail(outcome, now() + this.settleTimeout, false);
       this.backlog.forget(outcome);
     } catch (e) {
       if (isTemporary(e)) this.backlog.keep(outcome, (e as Refused).retryAfter);
@@ -348,7 +348,7 @@ export class Cluster {
   }
 
   /** Sends an outcome, without its response if that does not fit. */
-  private async sendOutcome({ op, body, response, warn }: Outcome, deadline: number, oneRound: boolean): Promise<void> {
+  private async sendCommitOrFail({ op, body, response, warn }: Outcome, deadline: number, oneRound: boolean): Promise<void> {
     const send = (more: Record<string, unknown>): Promise<Answer> => this.settle(op, op === "commit" ? "committed" : "failed", merged(body, more), deadline, oneRound);
     const warnResultDropped = (): void => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
     if (response instanceof Verbatim && response.text.length <= MAX_RESPONSE_BYTES) {
@@ -364,7 +364,7 @@ export class Cluster {
     if (response instanceof Verbatim) warnResultDropped();
   }
 
-  private async fetchGeneration(deadline: number): Promise<number> {
+  private async fetchRestoreGeneration(deadline: number): Promise<number> {
     await this.nodes.call({ op: "", method: "GET", deadline, oneRound: true }, () => undefined).catch((e) => {
       if (isTemporary(e)) throw e; // any other response has the generation too
     });
@@ -380,7 +380,7 @@ export class Cluster {
   }
 
   /** Abandons the claim that an attempt may hold. Its work must never begin. */
-  private abandonPossibleClaim({ key, formerKeys, attemptId }: Record<string, unknown>, generation: number, tries: Unanswered, formerly: () => Promise<void>): void {
+  private queueAbandonOfPossibleClaim({ key, formerKeys, attemptId }: Record<string, unknown>, generation: number, tries: Unanswered, formerly: () => Promise<void>): void {
     this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries, formerly });
   }
 
@@ -396,7 +396,7 @@ export class Cluster {
    * Returns a function that releases a claim below feature level 6. Its time is limited, counted from now,
    * because a late reserve could take over the claim of another holder.
    */
-  private reserveThenReleaseFallback(reserve: Record<string, unknown>): () => Promise<void> {
+  private makeReserveThenReleaseFallback(reserve: Record<string, unknown>): () => Promise<void> {
     const deadline = now() + this.settleTimeout;
     return async () => {
       if (now() >= deadline) throw refused("idempotency_unavailable", "it is too late for a cluster below feature level 6");
@@ -410,7 +410,7 @@ export class Cluster {
 
 const doNothing = async (): Promise<void> => undefined;
 
-const rejectWith = (why: unknown) => (): Promise<void> => Promise.reject(why);
+const makeRejectingCallback = (why: unknown) => (): Promise<void> => Promise.reject(why);
 
 /** Checks a 2xx response: the work may start only if this attempt was granted this key. */
 function checkReserveResponse(reserve: Record<string, unknown>, response: Answer): Answer {

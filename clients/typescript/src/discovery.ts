@@ -48,10 +48,10 @@ export class Discovery {
   /** Returns the endpoints that a call which began at `began` may wait for, in a circle from `first`. */
   usable(first: string, began: number): string[] {
     const at = Math.max(0, this.all.indexOf(first));
-    return [...this.all.slice(at), ...this.all.slice(0, at)].filter((endpoint) => this.isEndpointReachable(endpoint, began));
+    return [...this.all.slice(at), ...this.all.slice(0, at)].filter((endpoint) => this.isConfiguredOrRecentlySeen(endpoint, began));
   }
 
-  private isEndpointReachable(endpoint: string, began: number): boolean {
+  private isConfiguredOrRecentlySeen(endpoint: string, began: number): boolean {
     return this.configuredEndpoints.includes(endpoint) || (this.lastResponseAt.get(endpoint) ?? -Infinity) >= began - REACHABLE_FOR;
   }
 
@@ -59,8 +59,8 @@ export class Discovery {
   checkOthers(began: number): Promise<void> | undefined {
     for (const endpoint of this.all) {
       const last = this.healthChecks.get(endpoint);
-      if (this.isEndpointReachable(endpoint, began) || last?.running || (last && now() - last.began < HEALTH_CHECK_INTERVAL)) continue;
-      this.healthChecks.set(endpoint, { began: now(), running: this.pingEndpoint(endpoint) });
+      if (this.isConfiguredOrRecentlySeen(endpoint, began) || last?.running || (last && now() - last.began < HEALTH_CHECK_INTERVAL)) continue;
+      this.healthChecks.set(endpoint, { began: now(), running: this.pingAndNoteIfReachable(endpoint) });
     }
     if (!this.runningHealthChecks().length) return undefined;
     if (!this.anyReachable) {
@@ -74,7 +74,7 @@ export class Discovery {
     return [...this.healthChecks.values()].flatMap(({ running }) => running ?? []);
   }
 
-  private async pingEndpoint(endpoint: string): Promise<void> {
+  private async pingAndNoteIfReachable(endpoint: string): Promise<void> {
     const reached = await this.sendGet(endpoint, "/healthz", TIMEOUT).then(({ status, head }) => status === 200 || head.node !== "", () => false);
     if (reached) this.responded(endpoint);
     this.healthChecks.get(endpoint)!.running = undefined;
@@ -85,10 +85,10 @@ export class Discovery {
 
   /** Asks a node that has just decided a call for the members, if they have changed. */
   refresh(endpoint: string, tag: string): void {
-    if (tag !== this.membersTag && now() >= this.nextFetchAt && !/\/\/.*\//.test(endpoint)) this.membersRequest = this.fetchMemberEndpoints(endpoint, tag);
+    if (tag !== this.membersTag && now() >= this.nextFetchAt && !/\/\/.*\//.test(endpoint)) this.membersRequest = this.refreshMemberEndpoints(endpoint, tag);
   }
 
-  private async fetchMemberEndpoints(endpoint: string, tag: string): Promise<void> {
+  private async refreshMemberEndpoints(endpoint: string, tag: string): Promise<void> {
     this.nextFetchAt = now() + TIMEOUT + this.pause; // an edge runtime may drop the request without a trace
     try {
       const members = new Map<string, string>(), { body } = await this.sendGet(endpoint, "/v1/cluster", TIMEOUT);

@@ -16,7 +16,7 @@ export class HandshakeLimiter {
   }
 
   /** Notes a request. If it has yet to get its connection, `ended` is called when it has, or never will. */
-  noteRequestSent(connecting: Promise<void> | undefined, ended: () => void): void {
+  trackHandshakeOfRequest(connecting: Promise<void> | undefined, ended: () => void): void {
     this.hasFreeConnection = false;
     if (!connecting) return;
     const at = now();
@@ -27,7 +27,7 @@ export class HandshakeLimiter {
     });
   }
 
-  noteResponse(): void {
+  noteConnectionFreed(): void {
     this.hasFreeConnection = true;
     this.lastTimeout.until = 0;
   }
@@ -38,7 +38,7 @@ export class HandshakeLimiter {
   }
 
   /** Reports whether a try would not get a connection within its limit, as the last connect shows. */
-  wouldConnectTimeOut(connectTimeout = Infinity): boolean {
+  connectTimedOutRecently(connectTimeout = Infinity): boolean {
     return connectTimeout <= this.lastTimeout.limit && now() < this.lastTimeout.until;
   }
 }

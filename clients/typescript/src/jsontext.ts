@@ -52,23 +52,23 @@ export function rawJsonArrayItems(text: string): string[] {
 export function canonicalizeJsonText(text: string): string {
   JSON.parse(text);
   const rest = tokenizeJson(text), nextToken = (): string => rest.next().value[0];
-  function canonicalValue(token: string, depth: number): string {
+  function canonicalizeNextJsonValue(token: string, depth: number): string {
     if (token !== "[" && token !== "{") return /^[-\d]/.test(token) ? canonicalNumber(token) : canonical(JSON.parse(token));
     if (depth === MAX_DEPTH) throw new TypeError(`it nests deeper than ${MAX_DEPTH} levels`);
     if (token === "[") {
       const items: string[] = [];
-      for (let item = nextToken(); item !== "]"; item = nextToken()) items.push(canonicalValue(item, depth + 1));
+      for (let item = nextToken(); item !== "]"; item = nextToken()) items.push(canonicalizeNextJsonValue(item, depth + 1));
       return `[${items.join()}]`;
     }
     const members = new Map<string, string>();
     for (let quoted = nextToken(); quoted !== "}"; quoted = nextToken()) {
       const name: string = JSON.parse(quoted);
       if (members.has(name)) throw new TypeError(`it has the field ${quoted} twice`);
-      members.set(name, canonicalValue(nextToken(), depth + 1));
+      members.set(name, canonicalizeNextJsonValue(nextToken(), depth + 1));
     }
     return `{${sortPairsByName(members).map(([name, member]) => `${canonical(name)}:${member}`).join()}}`;
   }
-  return canonicalValue(nextToken(), 0);
+  return canonicalizeNextJsonValue(nextToken(), 0);
 }
 
 const significantDigits = (token: string): string => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";

@@ -1,7 +1,7 @@
 // A queue of tries of one kind for one node. It limits their connections, and batches those that wait.
 // Tries are batched, not calls: budget, retries and failover stay with each call.
 // A slow node gets larger requests, not more: the handshakes of many clients would slow the cluster down further.
-import { BatchMode, buildBatchRequest, batchingPauseAfterFailure, parseBatchResults, shouldRetryUnbatched } from "./batch.js";
+import { BatchMode, buildBatchRequest, noBatchingMsAfterFailure, parseBatchResults, shouldRetryUnbatched } from "./batch.js";
 import { HandshakeLimiter } from "./handshakes.js";
 import { setUnrefTimeout } from "./idletimer.js";
 import { nextTurn, now, onAbort } from "./platform.js";
@@ -96,7 +96,7 @@ export class BatchQueue {
   }
 
   /** Whether one more try that is sent alone would have to wait for a response to another. */
-  get isFull(): boolean {
+  get isAtConnectionLimit(): boolean {
     return this.inFlight + this.unbatched.length >= this.maxConnections;
   }
 
@@ -104,7 +104,7 @@ export class BatchQueue {
     return new Promise((resolve, reject) => {
       const pending = new QueuedRequest(message, resolve, reject), { signal, limit, parked, body = "" } = message;
       if (signal?.aborted) return pending.cancel();
-      if (!this.handshakes.allowsRequest && this.handshakes.wouldConnectTimeOut(message.connectTimeout)) return pending.fail(new ConnectTimeout(Number(message.connectTimeout)));
+      if (!this.handshakes.allowsRequest && this.handshakes.connectTimedOutRecently(message.connectTimeout)) return pending.fail(new ConnectTimeout(Number(message.connectTimeout)));
       if (signal) pending.removeAbortListener = onAbort(signal, () => pending.cancel());
       pending.timer = setTimeout(() => this.cancelIfTimedOut(pending, false), Math.ceil(limit + parked));
       (mayBatch && body.length <= MAX_ITEM_CHARACTERS && limit >= 5 * LINGER ? this.batchable : this.unbatched).push(pending);
@@ -208,7 +208,7 @@ export class BatchQueue {
   private failQueuedAfterConnectTimeout(error: ConnectTimeout): void {
     this.handshakes.noteConnectTimeout(error.limit);
     for (const pending of [...this.batchable, ...this.unbatched]) {
-      if (pending.expiresAt === undefined && this.handshakes.wouldConnectTimeOut(pending.message.connectTimeout)) pending.fail(error);
+      if (pending.expiresAt === undefined && this.handshakes.connectTimedOutRecently(pending.message.connectTimeout)) pending.fail(error);
     }
   }
 
@@ -218,7 +218,7 @@ export class BatchQueue {
     for (const pending of tries) ends = Math.max(ends, (pending.expiresAt = this.timeoutAt(pending)));
     const message = tries.length === 1 ? tries[0].message : buildBatchRequest(tries.map((pending) => pending.message), mode);
     const { response, connecting, stop } = this.endpoint.send(message, ends - now() - message.parked);
-    this.handshakes.noteRequestSent(connecting, this.sendDueRequests);
+    this.handshakes.trackHandshakeOfRequest(connecting, this.sendDueRequests);
 
     const result = new Promise<NodeResponse>((resolve, reject) => {
       const abortRequest = (): void => {
@@ -236,7 +236,7 @@ export class BatchQueue {
 
       response.then((got) => {
         clearTimeout(lateTimer);
-        this.handshakes.noteResponse();
+        this.handshakes.noteConnectionFreed();
         resolve(got);
       }, (e) => {
         clearTimeout(lateTimer);
@@ -257,7 +257,7 @@ export class BatchQueue {
     }
 
     const results = parseBatchResults(response, tries.length), again: QueuedRequest[] = [];
-    if (!results) this.endpoint.batchingDisabledUntil = Math.max(this.endpoint.batchingDisabledUntil, now() + batchingPauseAfterFailure(response));
+    if (!results) this.endpoint.batchingDisabledUntil = Math.max(this.endpoint.batchingDisabledUntil, now() + noBatchingMsAfterFailure(response));
     const common = !results && shouldRetryUnbatched(response) ? "alone" : response;
 
     for (const [i, pending] of tries.entries()) {

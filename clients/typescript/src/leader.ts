@@ -39,7 +39,7 @@ export class Leader {
 
   listed(members: Map<string, string>): void {
     this.members = members;
-    if (this.endpoint && !this.isUsableEndpoint(this.endpoint)) this.endpoint = undefined;
+    if (this.endpoint && !this.isUsableAsLeaderEndpoint(this.endpoint)) this.endpoint = undefined;
   }
 
   drop(base: string): void {
@@ -56,7 +56,7 @@ export class Leader {
     const { members } = this;
     // An address that the cluster does not list may be a balancer, which must not be bypassed.
     const peers = members.has(base) ? [...members.keys()].filter((other) => members.get(other) === leader) : this.configuredEndpoints.filter((other) => !members.has(other));
-    const candidates = peers.filter((other) => other !== base && this.isUsableEndpoint(other));
+    const candidates = peers.filter((other) => other !== base && this.isUsableAsLeaderEndpoint(other));
     this.forwardedWrites = 0;
     if (candidates.length) this.searching = this.searchForLeader(base, candidates);
   }
@@ -64,7 +64,7 @@ export class Leader {
   private async searchForLeader(preferred: string, candidates: string[]): Promise<void> {
     this.nextSearchAt = Infinity;
     for (const base of candidates) {
-      if ((await this.isNearbyLeader(base, preferred)) && this.isUsableEndpoint(base) && !this.isLoadBalancer(preferred)) {
+      if ((await this.isLowLatencyLeader(base, preferred)) && this.isUsableAsLeaderEndpoint(base) && !this.isLoadBalancer(preferred)) {
         [this.endpoint, this.pause] = [base, FIRST_PAUSE];
         break;
       }
@@ -73,7 +73,7 @@ export class Leader {
     this.pause = Math.min(2 * this.pause, MAX_PAUSE);
   }
 
-  private async isNearbyLeader(base: string, preferred: string): Promise<boolean> {
+  private async isLowLatencyLeader(base: string, preferred: string): Promise<boolean> {
     let far = await this.pingEndpoint(base), near = Infinity; // this one also connects
     for (let i = 0; i < LATENCY_SAMPLES && far.leads; i++) {
       near = Math.min(near, (await this.pingEndpoint(preferred)).took);
@@ -87,7 +87,7 @@ export class Leader {
     return new URL(base).pathname !== "/" || (this.multiNodeEndpoints.has(base) && this.members.get(base) !== this.nodeIds.get(base));
   }
 
-  private isUsableEndpoint(base: string): boolean {
+  private isUsableAsLeaderEndpoint(base: string): boolean {
     const known = this.members.has(base) || this.configuredEndpoints.includes(base);
     return known && !this.isLoadBalancer(base) && (this.skippedUntil.get(base) ?? 0) <= now();
   }

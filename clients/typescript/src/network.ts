@@ -2,7 +2,7 @@
 import { proxylessHttpTransport, httpsTransportWithCertificates } from "./nodehttp.js";
 import type { Settings } from "./nodes.js";
 import { Fetch, env, isServer } from "./platform.js";
-import { Transport, globalDispatcher, obeysProxyVariables, sendThroughDispatcher, fetchTransport } from "./transport.js";
+import { Transport, undiciGlobalDispatcher, fetchObeysProxyEnvVars, sendThroughDispatcher, fetchTransport } from "./transport.js";
 
 interface NetworkOptions {
   fetch?: Fetch;
@@ -23,9 +23,9 @@ export function networkOf(options: NetworkOptions): Pick<Settings, "transport" |
     const plain = !request.base.startsWith("https:");
     if (secure && !plain) return secure(request);
     // Without TLS a token is sent only to this machine, and a proxy may be on another.
-    if (plain && request.headers.Authorization && obeysProxyVariables()) return direct(request);
-    const dispatcher = globalDispatcher();
+    if (plain && request.headers.Authorization && fetchObeysProxyEnvVars()) return direct(request);
+    const dispatcher = undiciGlobalDispatcher();
     return dispatcher ? sendThroughDispatcher(dispatcher, request) : globalFetch(request);
   };
-  return { transport, batches: () => batch ?? (secure !== undefined || globalDispatcher() !== undefined), maxConnections };
+  return { transport, batches: () => batch ?? (secure !== undefined || undiciGlobalDispatcher() !== undefined), maxConnections };
 }

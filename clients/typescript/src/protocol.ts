@@ -86,9 +86,9 @@ export class Protocol {
   }
 
   private checkAndParseResponse(base: string, { status, header, text }: HttpResponse, sent: number, parked: boolean): NodeResponse {
-    this.checkLineage(base, header("Onced-Lineage"));
+    this.throwIfOtherClusterLineage(base, header("Onced-Lineage"));
     const head = { node: header("Onced-Node") ?? "", leader: header("Onced-Leader") ?? "", members: header("Onced-Members") ?? "", time: header("Onced-Time") ?? "", header };
-    if (head.node) this.checkGeneration(base, Number(header("Onced-Generation") ?? 0));
+    if (head.node) this.adoptGenerationOrThrowIfStale(base, Number(header("Onced-Generation") ?? 0));
     const clusterMs = Date.parse(head.time);
     // If the call waited at the node, its log time is from long after the sending.
     if (clusterMs && (!parked || !this.clusterTimeSample
@@ -97,14 +97,14 @@ export class Protocol {
   }
 
   /** A response without the header comes from a proxy, from version 0.1.0, or from a node that is starting. */
-  private checkLineage(base: string, reported?: string | null): void {
+  private throwIfOtherClusterLineage(base: string, reported?: string | null): void {
     if (!reported || this.configuredLineage === "any" || (this.lineage ??= reported) === reported) return;
     const remedy = this.configuredLineage ? "correct the option lineage or ONCED_LINEAGE" : "restart this program";
     throw new WrongCluster(`${base} belongs to another cluster (its lineage is ${reported}, this client expects ${this.lineage}): ` +
       `check the endpoints, or ${remedy} if the cluster was replaced on purpose`);
   }
 
-  private checkGeneration(base: string, reported: number): void {
+  private adoptGenerationOrThrowIfStale(base: string, reported: number): void {
     if (reported < this.generation) {
       throw new Error(`${base} was left behind when the cluster was restored (generation ${reported}, the cluster is at ${this.generation}): ` +
         "its responses are discarded; stop it, and remove it from the endpoints");

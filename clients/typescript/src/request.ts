@@ -23,7 +23,7 @@ export const tryRequestDigestSync = (request: unknown): string | undefined => (i
 /** Returns the digest of a request in which containers count by their content. It adds the names of its classes to `classes`. */
 export async function requestDigest(request: unknown, warn: Warn, classes?: Set<string>): Promise<string> {
   if (isPlainJsonData(request, 0)) return digest(request);
-  const content = await NormalizedRequest.of(request, warn, (object) => {
+  const content = await NormalizedRequest.fromRequest(request, warn, (object) => {
     if (!isPlainObject(object)) classes?.add(className(object));
   });
   return digest(content.json);
@@ -40,7 +40,7 @@ export class NormalizedRequest {
 
   private constructor(private readonly warn: Warn, private readonly visitObject: ObjectVisitor) {}
 
-  static async of(request: unknown, warn: Warn, visitObject: ObjectVisitor): Promise<NormalizedRequest> {
+  static async fromRequest(request: unknown, warn: Warn, visitObject: ObjectVisitor): Promise<NormalizedRequest> {
     const content = new NormalizedRequest(warn, visitObject);
     content.json = content.normalize(request, 0);
     for (const [file, members] of content.files) members.sha256 = await sha256(new Uint8Array(await file.arrayBuffer()));
@@ -67,33 +67,33 @@ export class NormalizedRequest {
       return container;
     }
     warnIfObjectHasUnhashedFields(value, this.warn);
-    const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeItem(item, depth)]));
+    const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeNestedValue(item, depth)]));
     this.visitObject(given as object, members);
     return members;
   }
 
-  private normalizeItem(item: unknown, depth: number): unknown {
+  private normalizeNestedValue(item: unknown, depth: number): unknown {
     return typeof item === "object" ? this.normalize(item, depth + 1) : item;
   }
 
   private normalizePairs(given: Iterable<[unknown, unknown]>, depth: number): [unknown, unknown][] {
-    return Array.from(given, ([key, item]) => [this.normalizeItem(key, depth), this.normalizeItem(item, depth)]);
+    return Array.from(given, ([key, item]) => [this.normalizeNestedValue(key, depth), this.normalizeNestedValue(item, depth)]);
   }
 
   /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
   private normalizeContainer(value: object, depth: number): unknown {
-    if (Array.isArray(value)) return value.map((item) => this.normalizeItem(item, depth));
+    if (Array.isArray(value)) return value.map((item) => this.normalizeNestedValue(item, depth));
 
     switch (builtinClassName(value)) {
       case "Map": {
         const map = value as Map<unknown, unknown>, read = this.normalizePairs(map, depth);
         // An empty one needs its tag: {} is the former digest of every Map, and would match them all.
         if (map.size && [...map.keys()].every((key) => typeof key === "string")) return Object.fromEntries(read);
-        return this.tagUnorderedContainer("map", read.map(([key, item]) => encodeMapEntry(key, item)));
+        return this.tagSetOrMapForSorting("map", read.map(([key, item]) => encodeMapEntry(key, item)));
       }
 
       case "Set":
-        return this.tagUnorderedContainer("set", Array.from(value as Set<unknown>, (item) => this.normalizeItem(item ?? null, depth)));
+        return this.tagSetOrMapForSorting("set", Array.from(value as Set<unknown>, (item) => this.normalizeNestedValue(item ?? null, depth)));
 
       case "URLSearchParams":
       case "Headers":
@@ -123,7 +123,7 @@ export class NormalizedRequest {
     return undefined;
   }
 
-  private tagUnorderedContainer(type: string, items: unknown[]): Members {
+  private tagSetOrMapForSorting(type: string, items: unknown[]): Members {
     const container = withTypeTag(type, items);
     this.unordered.push(container);
     return container;

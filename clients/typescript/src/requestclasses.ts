@@ -4,7 +4,7 @@ import type { Warn } from "./warnings.js";
 const MAX_REMEMBERED_CALLS = 4096; // calls that are remembered
 
 /** Remembers the classes in the latest requests. */
-export class RequestClassTracker {
+export class RequestClassMismatchWarner {
   private readonly classes = new Map<string, string>();
 
   /** Warns if the same call had other classes before. `call` has its key, operation and digest. */

@@ -1,7 +1,7 @@
 // The rounds in which a process sends again what the cluster has not decided.
 import { setUnrefTimeout } from "./idletimer.js";
 import { now } from "./platform.js";
-import { abortedConnectTimeLeft } from "./transport.js";
+import { msUntilAbortedConnectsEnd } from "./transport.js";
 
 const ROUND_PAUSE = 1000; // ms between rounds, and up to as much again
 
@@ -45,7 +45,7 @@ class RetryScheduler {
   }
 
   private scheduleNextRound(): void {
-    if (!this.running && this.queues.size) this.timer ??= setUnrefTimeout(() => void this.retryAllQueues(), abortedConnectTimeLeft() + ROUND_PAUSE * (1 + Math.random()));
+    if (!this.running && this.queues.size) this.timer ??= setUnrefTimeout(() => void this.retryAllQueues(), msUntilAbortedConnectsEnd() + ROUND_PAUSE * (1 + Math.random()));
   }
 
   private async retryAllQueues(): Promise<void> {

@@ -34,7 +34,7 @@ const STATUS_ERROR = 2;
 
 const otelGlobals = (): OtelGlobals | undefined => (globalThis as { [OTEL_API]?: OtelGlobals })[OTEL_API];
 
-function ignoreErrors<T>(useTracer: () => T): T | undefined {
+function callIgnoringErrors<T>(useTracer: () => T): T | undefined {
   try {
     return useTracer();
   } catch {
@@ -49,7 +49,7 @@ function spanName(operation?: string): string {
 
 /** Returns the header `traceparent` of the current span, unless the tracer fails or gives what no header can carry. */
 export function currentTraceparent(getTraceparent: () => string | undefined = activeTraceparent): string | undefined {
-  const value = ignoreErrors(getTraceparent);
+  const value = callIgnoringErrors(getTraceparent);
   return typeof value === "string" && /^[!-~]+$/.test(value) ? value : undefined;
 }
 
@@ -103,7 +103,7 @@ export class CallSpan {
 
   async end(threw: boolean): Promise<void> {
     await this.writeAttributesAndStatus(threw).catch(() => undefined);
-    ignoreErrors(() => this.span.end());
+    callIgnoringErrors(() => this.span.end());
   }
 
   /** Gives the span its name, attributes, status and link. It rejects if the tracer throws, as dd-trace does at a link. */
@@ -123,7 +123,7 @@ export class CallSpan {
 /** Runs a guarded call in a span. `run` is called once, and gets no span if nothing would record it. */
 export function traceCall<T>(namespace: string, operation: string | undefined, run: (span?: CallSpan) => Promise<T>): Promise<T> {
   let result: Promise<T> | undefined;
-  ignoreErrors(() => otelGlobals()?.trace?.getTracer("onced", version).startActiveSpan(spanName(operation), (started) => {
+  callIgnoringErrors(() => otelGlobals()?.trace?.getTracer("onced", version).startActiveSpan(spanName(operation), (started) => {
     result ??= runInSpan(started.isRecording() ? new CallSpan(started, namespace) : undefined, run);
   }));
   return (result ??= run());

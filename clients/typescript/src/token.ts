@@ -66,10 +66,10 @@ export class TokenFile implements Token {
 
   /** Concurrent calls share one read. */
   private reload(): Promise<void> {
-    return (this.reading ??= this.readTokenFile().finally(() => (this.reading = undefined)));
+    return (this.reading ??= this.loadCandidateFromFile().finally(() => (this.reading = undefined)));
   }
 
-  private async readTokenFile(): Promise<void> {
+  private async loadCandidateFromFile(): Promise<void> {
     const { readFile } = await node("fs/promises"), { file } = this;
     try {
       const bytes: Uint8Array = await readFile(file);

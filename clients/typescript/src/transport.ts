@@ -56,9 +56,9 @@ export const newAbortError = (): Error => Object.assign(new Error("the request w
  * steps, and a step that comes late counts once: a blocked event loop must not make a healthy node look unreachable.
  */
 export function startConnectTimeout(timeout: number, onTimeout: (why: Error) => void): () => void {
-  let steps = CONNECT_STEPS, timer = setTimeout(countDownTimeout, timeout / CONNECT_STEPS);
-  function countDownTimeout(): void {
-    if (--steps) timer = setTimeout(countDownTimeout, timeout / CONNECT_STEPS);
+  let steps = CONNECT_STEPS, timer = setTimeout(tickConnectTimeout, timeout / CONNECT_STEPS);
+  function tickConnectTimeout(): void {
+    if (--steps) timer = setTimeout(tickConnectTimeout, timeout / CONNECT_STEPS);
     else onTimeout(new ConnectTimeout(timeout));
   }
   return () => clearTimeout(timer);
@@ -66,21 +66,21 @@ export function startConnectTimeout(timeout: number, onTimeout: (why: Error) => 
 
 let decoder: TextDecoder | undefined;
 
-export const decodeBodyChunks = (parts: Uint8Array[]): string => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : concat(parts));
+export const joinChunksAsUtf8Text = (parts: Uint8Array[]): string => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : concat(parts));
 
 let lastStoppedAt = -Infinity;
 
 /** Returns for how many more milliseconds a stopped request may be connecting, which keeps the process alive. */
-export const abortedConnectTimeLeft = (): number => Math.max(0, lastStoppedAt + UNDICI_CONNECT_TIMEOUT - now());
+export const msUntilAbortedConnectsEnd = (): number => Math.max(0, lastStoppedAt + UNDICI_CONNECT_TIMEOUT - now());
 
 export const fetchTransport = (fetch: Fetch): Transport => ({ base, path, method, headers, body }) => {
   const controller = new AbortController();
-  async function send(): Promise<HttpResponse> {
+  async function fetchAndReadResponse(): Promise<HttpResponse> {
     const reply = await fetch(base + path, { method, headers, body, signal: controller.signal, redirect: "manual" });
     return { status: reply.status, header: (name) => reply.headers.get(name), text: await reply.text() };
   }
   return {
-    response: send(),
+    response: fetchAndReadResponse(),
     stop() {
       lastStoppedAt = now();
       controller.abort();
@@ -99,7 +99,7 @@ const dispatchers = globalThis as unknown as Record<symbol, Dispatcher | undefin
 let seenFetch: unknown, isNodeFetch = false;
 
 /** Returns what the global fetch sends through, if that is Node's own and nobody has replaced it. */
-export function globalDispatcher(): Dispatcher | undefined {
+export function undiciGlobalDispatcher(): Dispatcher | undefined {
   if (seenFetch !== globalThis.fetch) {
     seenFetch = globalThis.fetch;
     isNodeFetch = typeof seenFetch === "function" && /internal\/deps\/undici|lazyUndici\(\)/.test(Function.prototype.toString.call(seenFetch));
@@ -109,10 +109,10 @@ export function globalDispatcher(): Dispatcher | undefined {
 }
 
 /** Reports whether the global fetch sends even requests for this machine to the proxy in HTTP_PROXY. */
-export function obeysProxyVariables(): boolean {
+export function fetchObeysProxyEnvVars(): boolean {
   if ("Deno" in globalThis) return true; // the program may not be allowed to read the variables
   if ("Bun" in globalThis) return ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"].some(env);
-  globalDispatcher();
+  undiciGlobalDispatcher();
   return DISPATCHERS.some((name) => dispatchers[name]?.constructor?.name === "EnvHttpProxyAgent");
 }
 
@@ -129,7 +129,7 @@ function lastHeaderValue(fields: Field[], name: string): string | undefined {
 /** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
 export function sendThroughDispatcher(dispatcher: Dispatcher, { base, path, method, headers, body, connectTimeout }: HttpRequest): InFlightRequest<HttpResponse> {
   let abort: ((why: Error) => void) | undefined, stopped: Error | undefined, fail: (why: Error) => void, ended = false;
-  function stop(why: Error): void {
+  function abortRequest(why: Error): void {
     if (!abort) lastStoppedAt = now();
     fail((stopped = why));
     abort?.(why);
@@ -162,7 +162,7 @@ export function sendThroughDispatcher(dispatcher: Dispatcher, { base, path, meth
         ended = true;
         cancelConnectTimeout?.();
         connected?.();
-        resolve({ status, header: (name) => lastHeaderValue(fields, name), text: decodeBodyChunks(parts) });
+        resolve({ status, header: (name) => lastHeaderValue(fields, name), text: joinChunksAsUtf8Text(parts) });
       },
       onError(why: Error) {
         connected?.();
@@ -172,6 +172,6 @@ export function sendThroughDispatcher(dispatcher: Dispatcher, { base, path, meth
   });
 
   const connecting = abort || ended ? undefined : new Promise<void>((resolve) => (connected = resolve));
-  if (connecting && connectTimeout !== undefined) cancelConnectTimeout = startConnectTimeout(connectTimeout, stop);
-  return { response, connecting, stop: () => stop(newAbortError()) };
+  if (connecting && connectTimeout !== undefined) cancelConnectTimeout = startConnectTimeout(connectTimeout, abortRequest);
+  return { response, connecting, stop: () => abortRequest(newAbortError()) };
 }

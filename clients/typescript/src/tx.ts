@@ -93,7 +93,7 @@ export class Transaction<H> {
     const { hold } = this;
     let text: string, outcome: MarkerOutcome;
     try {
-      text = await this.runOnceAndReturnMarker();
+      text = await this.runOrReplayFromMarker();
       outcome = JSON.parse(text || "{}");
       if (!["committed", "failed"].includes(outcome.verdict)) throw new Ended();
     } catch (cause) {
@@ -115,11 +115,11 @@ export class Transaction<H> {
   }
 
   /** Returns the outcome of the committed marker. An error other than NotStarted is a doubt. */
-  private async runOnceAndReturnMarker(): Promise<string> {
+  private async runOrReplayFromMarker(): Promise<string> {
     try {
       return (await this.transactUnlessMarkerExists("", (tx) => this.runAndStoreResult(tx))) ?? String(this.writtenOutcome?.text);
     } catch (e) {
-      if (this.markerSession) return this.findOutcomeAfterError(e);
+      if (this.markerSession) return this.settleByMarkerAfterError(e);
       throw this.markerExists ? e : asNotStartedError(e, REMEDIES[String(sqlState(e))]);
     }
   }
@@ -167,7 +167,7 @@ export class Transaction<H> {
     try {
       attempt.signal.throwIfAborted();
       const own = await tx.lend(async (handle) => resultOf(await finished(await runMarkedAsInsideTx(() => this.run(handle, attempt))), warn));
-      const text = this.prepareOutcomeToWrite(own, { verdict: "committed", ...resultToResponseFields(own) });
+      const text = this.encodeAndRememberOutcome(own, { verdict: "committed", ...resultToResponseFields(own) });
       const previousSession = await tx.query(SQL_SWITCH, ...(this.markerSession ?? []).slice(0, 3));
       this.endedByFunction = previousSession === undefined || (await tx.query(SQL_STORE, text, this.effectId, ...JSON.parse(previousSession).slice(0, 2))) === undefined;
       if (this.endedByFunction) throw new Error("the marker is not in the transaction any more");
@@ -178,7 +178,7 @@ export class Transaction<H> {
   }
 
   /** Settles after an error, in a new transaction, by what the marker says. */
-  private async findOutcomeAfterError(cause: unknown): Promise<string> {
+  private async settleByMarkerAfterError(cause: unknown): Promise<string> {
     if (this.endedByFunction) {
       await this.transactUnlessMarkerExists(""); // what it wrote after its ROLLBACK may be there, so a marker without an outcome must stop redrives
       throw new Ended(undefined, { cause });
@@ -186,7 +186,7 @@ export class Transaction<H> {
     if (cause instanceof OncedError && cause.key) throw cause; // from another call inside the function, which had an effect outside
     if (isVerdict(cause) && cause instanceof Failed) {
       const response = cause.response === undefined ? {} : resultToResponseFields(resultOf(cause.response, this.hold.warn));
-      const text = this.prepareOutcomeToWrite(cause, { verdict: "failed", errorCode: cause.code, ...response });
+      const text = this.encodeAndRememberOutcome(cause, { verdict: "failed", errorCode: cause.code, ...response });
       try {
         return (await this.transactUnlessMarkerExists(text)) ?? text;
       } catch (e) {
@@ -203,7 +203,7 @@ export class Transaction<H> {
   }
 
   /** Returns the text of the outcome that this attempt writes. */
-  private prepareOutcomeToWrite(own: Result | Failed, outcome: MarkerOutcome): string {
+  private encodeAndRememberOutcome(own: Result | Failed, outcome: MarkerOutcome): string {
     this.writtenOutcome = { own, text: JSON.stringify({ namespace: this.namespace, key: this.hold.attempt.key, ...outcome }) };
     return this.writtenOutcome.text;
   }

@@ -1,6 +1,6 @@
 // The adapters of `tx`. They recognise a library by its objects, and import none.
 import type { Database, Isolation } from "./tx.js";
-import { QueryGate } from "./txgate.js";
+import { TransactionQueryGate } from "./txgate.js";
 import { Connection, Pool, COMMIT_WARNING_MESSAGE, poolConnectionSource, nodePostgresAdapter } from "./txpg.js";
 
 /** What the function of `tx` gets for a PrismaClient, a Drizzle database or a Knex instance. */
@@ -95,7 +95,7 @@ function prismaAdapter(db: Prisma): Database<unknown> {
   if (!/^postgres/.test(db._activeProvider ?? "postgresql")) throwUnusableDatabase("Prisma", `it needs PostgreSQL, and this is ${db._activeProvider}`);
   return {
     async transact(run, isolation) {
-      const gate = new QueryGate(), cancelled = countCancelledStandbyWaits(db._engineConfig?.adapter?.externalPool);
+      const gate = new TransactionQueryGate(), cancelled = cancelledStandbyWaitCounter(db._engineConfig?.adapter?.externalPool);
       let ownStatement: string | undefined, txid: string | undefined, before = 0;
       const $allOperations = ({ args, query, __internalParams }: PrismaOperation): PromiseLike<unknown> => {
         if (__internalParams?.transaction?.kind === "batch") throw new Error(QUERIES_MOVED_MESSAGE);
@@ -103,7 +103,7 @@ function prismaAdapter(db: Prisma): Database<unknown> {
       };
       await db.$extends({ query: { $allOperations } }).$transaction(async (tx) => {
         const query = (statement: string, ...values: string[]): Promise<string | undefined> => queryFirstValue(tx, (ownStatement = statement), ...values);
-        await run({ query, lend: (use) => gate.openWhileRunning(() => use(tx)) });
+        await run({ query, lend: (use) => gate.openWhileRunningThenDrain(() => use(tx)) });
         txid = await query("SELECT txid_current()::text");
         before = cancelled.count;
       }, { isolationLevel: isolation && PRISMA_ISOLATION_LEVELS[isolation], timeout: NO_TIMEOUT });
@@ -124,7 +124,7 @@ const watchedPools = new WeakMap<object, { count: number }>();
  * Counts the cancelled waits for a standby on all connections of a pool, because Prisma shows neither warnings nor
  * the connection of a transaction. A pool that Prisma's adapter has made for itself is out of reach.
  */
-function countCancelledStandbyWaits(pool: unknown): { count: number } {
+function cancelledStandbyWaitCounter(pool: unknown): { count: number } {
   if (!isPool(pool)) return { count: 0 };
   const known = watchedPools.get(pool);
   if (known) return known;

@@ -6,7 +6,7 @@ const DRAIN_TIMEOUT = 2000; // ms that queries may follow each other after the f
 const DRAIN_MICROTASKS = 100; // microtasks in which an ORM gets a query to its connection
 
 /** Admits queries while the function runs. */
-export class QueryGate {
+export class TransactionQueryGate {
   open = false;
   private readonly pending = new Set<Promise<unknown>>();
 
@@ -28,7 +28,7 @@ export class QueryGate {
   }
 
   /** Runs the function. Queries that it has not awaited still belong to its transaction. */
-  async openWhileRunning<T>(use: () => Promise<T>): Promise<T> {
+  async openWhileRunningThenDrain<T>(use: () => Promise<T>): Promise<T> {
     this.open = true;
     try {
       const value = await use(), deadline = now() + DRAIN_TIMEOUT;

@@ -1,6 +1,6 @@
 // The adapter of `tx` for node-postgres. Drizzle and Knex run on top of it.
 import type { Database } from "./tx.js";
-import { QueryGate } from "./txgate.js";
+import { TransactionQueryGate } from "./txgate.js";
 
 /** What `tx` needs of a pooled client of node-postgres. */
 export interface Connection {
@@ -31,13 +31,13 @@ export const poolConnectionSource = (pool: Pool<Connection>): ConnectionSource =
 export function nodePostgresAdapter(source: ConnectionSource): Database<unknown> {
   return {
     transact(run, isolation) {
-      const end: Promise<void> = withConnection(source, async (client) => {
+      const end: Promise<void> = withConnectionRollbackOnError(source, async (client) => {
         await client.query(isolation ? `BEGIN ISOLATION LEVEL ${isolation}` : "BEGIN");
         await run({
           query: async (statement, ...values) => Object.values((await client.query(statement, values)).rows[0] ?? {})[0] as string | undefined,
-          lend: (use) => new BorrowedConnection(client).runUserFunction(use, source, end),
+          lend: (use) => new ConnectionLentToUserFunction(client).runUserFunction(use, source, end),
         });
-        await commit(client);
+        await commitOrThrowOnWarning(client);
       });
       return end;
     },
@@ -47,7 +47,7 @@ export function nodePostgresAdapter(source: ConnectionSource): Database<unknown>
 /** Such a COMMIT succeeds, although the standby may lack the transaction. */
 export const COMMIT_WARNING_MESSAGE = "PostgreSQL has warned at COMMIT, as it does when a wait for a synchronous standby is cancelled";
 
-async function commit(client: Connection): Promise<void> {
+async function commitOrThrowOnWarning(client: Connection): Promise<void> {
   const notices = client as unknown as Record<"on" | "off", (event: "notice", listener: () => void) => unknown>;
   let warned = false;
   const markWarned = (): void => { warned = true; };
@@ -61,7 +61,7 @@ async function commit(client: Connection): Promise<void> {
   }
 }
 
-async function withConnection(source: ConnectionSource, use: (client: Connection) => Promise<void>): Promise<void> {
+async function withConnectionRollbackOnError(source: ConnectionSource, use: (client: Connection) => Promise<void>): Promise<void> {
   const client = await source.acquire();
   let broken = false;
   const markBroken = (): void => { broken = true; };
@@ -84,8 +84,8 @@ const BEGIN_STATEMENT = /^\s*(?:begin(?:\s+(?:work|transaction))?|start\s+transa
 const END_STATEMENT = /^\s*(?:(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?\s*(?:;\s*)?$/i;
 
 /** The use of a client by one function. */
-class BorrowedConnection {
-  private readonly gate = new QueryGate();
+class ConnectionLentToUserFunction {
+  private readonly gate = new TransactionQueryGate();
   private insideOrmWrapper = false; // an ORM is beginning or ending what it takes for its transaction
   private inNestedTransaction = false; // the function has begun a transaction of its own
   private misuse?: Error;
@@ -94,7 +94,7 @@ class BorrowedConnection {
 
   async runUserFunction<T>(use: (handle: unknown) => Promise<T>, source: ConnectionSource, end: Promise<unknown>): Promise<T> {
     let result: Promise<T> | undefined;
-    const body = (handle: unknown): Promise<T> => (result = this.gate.openWhileRunning(() => use(handle)));
+    const body = (handle: unknown): Promise<T> => (result = this.gate.openWhileRunningThenDrain(() => use(handle)));
     this.insideOrmWrapper = Boolean(source.runInOrmTransaction);
     try {
       await (source.runInOrmTransaction ? source.runInOrmTransaction(this.newClientProxy(), body, end) : body(this.newClientProxy()));
@@ -111,13 +111,13 @@ class BorrowedConnection {
 
   /** Returns the proxy that the function gets as its client. */
   private newClientProxy(): Connection {
-    const own = { query: this.query.bind(this), release: () => undefined };
+    const own = { query: this.interceptUserQuery.bind(this), release: () => undefined };
     const propertyOwner = (name: PropertyKey): object => (Object.hasOwn(own, name) ? own : this.client);
     return new Proxy(this.client, { get: (_, name) => Reflect.get(propertyOwner(name), name), set: (_, name, value) => Reflect.set(propertyOwner(name), name, value) });
   }
 
   /** Takes the arguments of `query` in all their forms. */
-  private query(config: QueryConfig, ...more: unknown[]): unknown {
+  private interceptUserQuery(config: QueryConfig, ...more: unknown[]): unknown {
     const send = this.client.query.bind(this.client) as (...args: unknown[]) => Promise<unknown>;
     const { text = "", callback, submit } = typeof config === "string" ? { text: config } as Exclude<QueryConfig, string> : config;
     if (submit) { // a cursor or a stream

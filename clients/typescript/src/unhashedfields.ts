@@ -1,5 +1,5 @@
 // Warns of the parts of a request that its digest does not see.
-import { Members, className, hasToJSON, hasHiddenContent, isPlainObject, builtinClassName } from "./tags.js";
+import { Members, className, hasToJSON, hasStateHiddenFromJson, isPlainObject, builtinClassName } from "./tags.js";
 import type { Warn } from "./warnings.js";
 
 const MAX_LISTED_FIELDS = 5; // fields in a message
@@ -23,7 +23,7 @@ function warnOfUnhashedFields(value: object, names: string[], warn: Warn): void 
 /** Checks an object that counts by its own enumerable fields. */
 export function warnIfObjectHasUnhashedFields(value: object, warn: Warn): void {
   if (ArrayBuffer.isView(value)) return;
-  if (hasHiddenContent(value)) {
+  if (hasStateHiddenFromJson(value)) {
     warn(`the request has a ${className(value)} whose content cannot all be read, ${RISK}: give it a toJSON method`);
     return;
   }

@@ -21,7 +21,7 @@ export function warnings(): Warn {
 export const logError = (message: string): void => console.error(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
 
 /** Prints keys that need an operator, in as many lines as they take. */
-export function logKeys(what: string, keys: string[], remedy: string): void {
+export function logErrorListingKeys(what: string, keys: string[], remedy: string): void {
   for (let at = 0; at < keys.length; at += MAX_LISTED_KEYS) logError(`${what}: ${keys.slice(at, at + MAX_LISTED_KEYS).join(", ")}; ${remedy}`);
 }
 

@@ -11,7 +11,7 @@ import { promisify } from "node:util";
 import { Unavailable, onced } from "../dist/index.js";
 import { proxylessHttpTransport } from "../dist/nodehttp.js";
 import { Cluster } from "../dist/oncedtest.js";
-import { globalDispatcher, sendThroughDispatcher } from "../dist/transport.js";
+import { undiciGlobalDispatcher, sendThroughDispatcher } from "../dist/transport.js";
 import { endpoint, eventually, startProxy, mustNotRun, newKey, nodeArgsForScript } from "./support.js";
 
 const LONG_TIMEOUTS = { budget: 100_000, tryTimeout: 100_000 };
@@ -105,7 +105,7 @@ test("a connect has a limit of its own", async (t) => {
 test("a blocked event loop does not use up the limit of a connect", async (t) => {
   const [{ url }, other] = await Promise.all([1, 2].map(() => startProxy(t, () => ({ status: 200, text: "reached" }))));
   await (await fetch(other.url)).text(); // undici compiles its parser at its first connect
-  for (const send of [proxylessHttpTransport(), (request) => sendThroughDispatcher(globalDispatcher(), request)]) {
+  for (const send of [proxylessHttpTransport(), (request) => sendThroughDispatcher(undiciGlobalDispatcher(), request)]) {
     const earlier = new Promise(setImmediate);
     let turn = setImmediate(function block() {
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 60);

@@ -1,5 +1,5 @@
 // What a request's record may show an operator. It never shows the caller's identity, or lets anybody guess a credential.
-import { isCorrelationId } from "../naming.js";
+import { isValidCorrelationId } from "../naming.js";
 import { hex } from "../platform.js";
 import { CORRELATION_HEADER, Fields, headerValues } from "./message.js";
 
@@ -18,7 +18,7 @@ function headerRevealsIdentity(value: string, identity: string): boolean {
 export function readOrCreateCorrelationId(headers: Fields, keyHeader: string, identity = ""): string {
   for (const name of ID_HEADERS) {
     const sent = headerValues(headers, name).join("\n");
-    if (name !== keyHeader && isCorrelationId(sent) && !headerRevealsIdentity(sent, identity)) return sent;
+    if (name !== keyHeader && isValidCorrelationId(sent) && !headerRevealsIdentity(sent, identity)) return sent;
   }
   return hex(new Uint8Array(16).map(() => Math.random() * 256));
 }

@@ -11,13 +11,13 @@ import { hostForDigest, requestDigestInput, legacyRequestDigestInput } from "./d
 import { decompressUnlessAccepted, acceptsEncoding } from "./encoding.js";
 import { Fields, Incoming, METHOD_OVERRIDE_HEADERS, Outgoing, header, headerValues } from "./message.js";
 import { readOrCreateCorrelationId, identityLooksLikeCredential } from "./correlation.js";
-import { httpOperationName, alternativeOperationNames, redirectTargetPath, isEquivalentPath } from "./operation.js";
+import { httpOperationName, operationsForPathSpellings, redirectTargetPath, isEquivalentPath } from "./operation.js";
 import { PolicyCache, Policy } from "./policy.js";
 import { problemResponse, tooLarge } from "./problem.js";
 import { OMITTED_HEADER, buildReplayResponse } from "./record.js";
-import { Rules, validateRules, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
+import { Rules, validateGuardOptions, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
 import { Run, runOfRequest } from "./run.js";
-import { KeyAndCaller, deriveStoredKeys, requireCallerIdentity, parseKeyHeader } from "./sender.js";
+import { KeyAndCaller, deriveKeysAndCredentialHashes, requireCallerIdentity, parseKeyHeader } from "./sender.js";
 import { SessionWarnings } from "./sessions.js";
 import { HttpStatusRules } from "./statuses.js";
 import { findKeyLikeFieldInBody, findKeyLikeFieldInText } from "./stray.js";
@@ -45,7 +45,7 @@ export class Guard<R> {
 
   constructor(private readonly client: Client, private readonly rules: Rules<R>) {
     if (!client?.cluster) throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
-    validateRules(rules);
+    validateGuardOptions(rules);
     this.maxBody = rules.maxBody ?? 1 << 20;
     this.keyHeader = keyHeaderName(rules);
     this.methods = guardedMethods(rules);
@@ -123,12 +123,12 @@ export class Guard<R> {
     try {
       answer = await handle(run);
     } catch (e) {
-      const outcome = await this.trackInBackground(run.failed(e));
+      const outcome = await this.registerAsBackgroundWork(run.failed(e));
       if (span) span.outcome = outcome;
       throw e;
     }
 
-    const first = await this.trackInBackground(run.answered(answer));
+    const first = await this.registerAsBackgroundWork(run.answered(answer));
     if (span) span.outcome = first.find(([name]) => name === "Onced-Outcome")?.[1];
     if (run.omitted) {
       const gets = this.rules.onOmitted === "refuse" ? '409 (onOmitted is "refuse")' : 'an empty body, or 409 with onOmitted: "refuse"';
@@ -138,7 +138,7 @@ export class Guard<R> {
   }
 
   /** Lets Client.idle wait for an outcome whose caller may have gone. */
-  private trackInBackground<T>(work: Promise<T>): Promise<T> {
+  private registerAsBackgroundWork<T>(work: Promise<T>): Promise<T> {
     this.cluster.start(work);
     return work;
   }
@@ -185,7 +185,7 @@ export class Guard<R> {
       idOptional: effectIdHeaderName(rules) === this.keyHeader, // without an id the handler still gets the caller's key
     };
     for (let tries = 1; ; tries++) {
-      const policy = await this.policyCache.get(), { key, formerKeys, hashes, keyBornMs } = await deriveStoredKeys(keyDecodings, identity, policy);
+      const policy = await this.policyCache.get(), { key, formerKeys, hashes, keyBornMs } = await deriveKeysAndCredentialHashes(keyDecodings, identity, policy);
       const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
       // With shared keys, a question about this caller could settle the attempt of another.
       const probe = rules.probe && (policy.callerRule || !identity) ? { ...rules.probe, asked: { key: keyDecodings[0], caller: identity } } : undefined;
@@ -215,7 +215,7 @@ export class Guard<R> {
 
         if (!(e instanceof Conflict)) throw e;
         if (!conflict && e.detail.includes("operation")) {
-          spellings = await alternativeOperationNames(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
+          spellings = await operationsForPathSpellings(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
         }
         conflict ??= e;
         operation = spellings.shift();
@@ -228,10 +228,10 @@ export class Guard<R> {
     if (!answer) throw new Refused("idempotency_duplicate", `the key has an outcome (${record.status}), but no response was stored to replay`, { key: record.key, record });
     const target = redirectTargetPath(request, answer);
     if (conflict && target !== undefined && isEquivalentPath(target, request.path)) throw conflict; // its replay would loop
-    return this.rules.onOmitted === "refuse" && header(answer.headers, OMITTED_HEADER) ? this.refuseReplayWithoutBody(record, answer.status, call) : answer;
+    return this.rules.onOmitted === "refuse" && header(answer.headers, OMITTED_HEADER) ? this.refusalForOmittedBody(record, answer.status, call) : answer;
   }
 
-  private refuseReplayWithoutBody(record: KeyRecord, status: number, { correlationId = "" }: ClaimRequest): Outgoing {
+  private refusalForOmittedBody(record: KeyRecord, status: number, { correlationId = "" }: ClaimRequest): Outgoing {
     const detail = `the request was already processed (${record.status}, status ${status}), but its response was too large to store; it was not run again`;
     const answer = this.refusalResponse(new Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
     answer.headers.push([OMITTED_HEADER, "true"]);

@@ -70,7 +70,7 @@ export class Held {
     [this.originalWrite, this.originalEnd] = [write.bind(response), end.bind(response)];
     this.restoreSteps.push(() => (response.writeHead = writeHead)); // hooks of inner middleware have run
 
-    this.overrideResponseMethod("writeHead", (status, ...more) => this.writeHead(Number(status), more));
+    this.overrideResponseMethod("writeHead", (status, ...more) => this.bufferStatusAndHeaders(Number(status), more));
     this.overrideResponseMethod("flushHeaders", () => this.bufferChunk([]));
     this.overrideResponseMethod("write", (...args) => {
       this.bufferChunk(args);
@@ -123,7 +123,7 @@ export class Held {
   /** Sends the complete response, with more headers. */
   release(more: Fields): void {
     const { response, head, body } = this;
-    this.restoreOriginalResponse();
+    this.removeResponseOverrides();
     try {
       Object.assign(response, { statusCode: head?.status, statusMessage: head?.message });
       for (const name of FOR_THE_GUARD) response.removeHeader(name);
@@ -137,11 +137,11 @@ export class Held {
   /** Closes the connection, so that the caller notices that the response is incomplete. */
   abort(): void {
     this.response.destroy();
-    this.restoreOriginalResponse();
+    this.removeResponseOverrides();
     this.afterRelease?.();
   }
 
-  private restoreOriginalResponse(): void {
+  private removeResponseOverrides(): void {
     this.released = true;
     for (const step of this.restoreSteps) step();
   }
@@ -158,7 +158,7 @@ export class Held {
     this.restoreSteps.push(() => (before ? Object.defineProperty(response, name, before) : Reflect.deleteProperty(response, name)));
   }
 
-  private writeHead(status: number, more: unknown[]): NodeResponse {
+  private bufferStatusAndHeaders(status: number, more: unknown[]): NodeResponse {
     const { response } = this;
     if (this.body || this.head?.status === status) return response;
     response.statusCode = status;

@@ -23,7 +23,7 @@ export const isEquivalentPath = (a: string, b: string): boolean =>
  * Returns other names that the request's operation may be recorded under. `stored` is the
  * record's, if it can be read. Without it, or if it is a digest, the usual spellings are guessed.
  */
-export async function alternativeOperationNames({ method, path }: Incoming, stored?: string): Promise<string[]> {
+export async function operationsForPathSpellings({ method, path }: Incoming, stored?: string): Promise<string[]> {
   const prefix = `${method.toUpperCase()} `;
   if (stored?.startsWith(prefix) && isEquivalentPath(stored.slice(prefix.length), path)) return [stored];
   const usual = [path, normalizePathEscaping(path), normalizePathEscaping(path, /[^\w.~-]/g), normalizePathEscaping(path, /[^\w$&+,.:;=@~!'()*-]/g)];

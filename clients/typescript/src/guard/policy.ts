@@ -30,7 +30,7 @@ export class PolicyCache {
   async get(): Promise<Policy> {
     if (this.cached && now() - this.fetchedAt < MAX_POLICY_AGE) return this.cached;
     if (!this.fetching) {
-      this.fetching = this.fetchAndCheckCallerRule().then((policy) => (this.cached = policy)).finally(() => {
+      this.fetching = this.fetchPolicyEnsuringCallerRule().then((policy) => (this.cached = policy)).finally(() => {
         this.fetching = undefined;
         this.fetchedAt = now();
       });
@@ -45,7 +45,7 @@ export class PolicyCache {
   }
 
   /** Makes sure that the guard forms keys as its namespace says. Otherwise a retry could run again. */
-  private async fetchAndCheckCallerRule(): Promise<Policy> {
+  private async fetchPolicyEnsuringCallerRule(): Promise<Policy> {
     const { cluster, ownRule } = this;
     const { name, policy, callerEpoch, formerCallers } = await this.setCallerRuleIfUnset(await cluster.namespace());
     const callerRule = policy.caller ?? "", formerRules = formerCallers ?? [], command = `onced ns set ${name} --caller ${ownRule}`;

@@ -32,7 +32,7 @@ export function encodeResponseForRecord(response: Outgoing, limit: number): Memb
 }
 
 /** Reports whether a recorded response lacks its body. */
-export const lacksBody = (recorded: Members): boolean => !("body" in recorded || "bodyBase64" in recorded);
+export const recordedResponseLacksBody = (recorded: Members): boolean => !("body" in recorded || "bodyBase64" in recorded);
 
 /** Yields the forms of a response, the preferred one first. */
 function* candidateResponseEncodings({ status, headers, body, trailers }: Outgoing, limit: number): Generator<Members> {
@@ -57,7 +57,7 @@ function* candidateResponseEncodings({ status, headers, body, trailers }: Outgoi
 export function buildReplayResponse(settled: KeyRecord, text: () => string): Outgoing | undefined {
   // A Failed that a handler threw is a response even without a response.
   if ((settled.response ?? null) === null && (settled.status !== "failed" || settled.resolution)) return undefined;
-  const { status, headers, body } = decodeRecordedResponse(settled.response) ?? decodeResponseFromResolve(settled, text());
+  const { status, headers, body } = decodeRecordedResponse(settled.response) ?? parseOperatorWrittenResponse(settled, text());
   const valid = headers.filter(([name, value]) => HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
   const kept = without(valid.map(([name, value]) => [headerName(name), value]), UNRECORDED_HEADERS);
   kept.push(["Idempotent-Replayed", "true"]);
@@ -75,7 +75,7 @@ function looksLikeHttpResponse(value: unknown, members: string[]): value is Memb
 }
 
 /** Reads headers that were written as text: a list of pairs, or an object. */
-function decodeTextHeaders(given: unknown): Fields | undefined {
+function parseRecordedPlainHeaders(given: unknown): Fields | undefined {
   const pairs: unknown = isObject(given) ? Object.entries(given) : given ?? [];
   if (!Array.isArray(pairs) || !pairs.every((pair) => Array.isArray(pair) && pair.length === 2 && pair.every((part) => typeof part === "string"))) return undefined;
   return pairs.map(([name, value]) => [headerName(name), fromLatin1(toUtf8(value))]);
@@ -84,7 +84,7 @@ function decodeTextHeaders(given: unknown): Fields | undefined {
 /** Reads what a guard has recorded. */
 function decodeRecordedResponse(response: unknown): StoredResponse | undefined {
   if (!looksLikeHttpResponse(response, ["headers", "headersBase64", "body", "bodyBase64"]) || isObject(response.headers)) return undefined;
-  const { status, body, bodyBase64, headersBase64 } = response, headers = decodeTextHeaders(response.headers);
+  const { status, body, bodyBase64, headersBase64 } = response, headers = parseRecordedPlainHeaders(response.headers);
   if (!headers || typeof (body ?? bodyBase64 ?? "") !== "string") return undefined;
   try {
     for (const line of (headersBase64 ?? []) as string[]) {
@@ -98,10 +98,10 @@ function decodeRecordedResponse(response: unknown): StoredResponse | undefined {
 }
 
 /** Reads what a person or a probe has given: a whole response, or only a body. */
-function decodeResponseFromResolve({ status: verdict, errorCode = "", response }: KeyRecord, text: string): StoredResponse {
+function parseOperatorWrittenResponse({ status: verdict, errorCode = "", response }: KeyRecord, text: string): StoredResponse {
   let status = verdict === "failed" ? Number(/^http_([45]\d\d)$/.exec(errorCode)?.[1] ?? 422) : 200, headers: Fields = [];
   if (looksLikeHttpResponse(response, ["headers", "body"])) {
-    const given = decodeTextHeaders(response.headers);
+    const given = parseRecordedPlainHeaders(response.headers);
     if (given) [status, headers, text] = [response.status, given, rawJsonMember(text, "body")];
   }
   if (text.startsWith('"')) return { status, headers, body: toUtf8(JSON.parse(text)) };

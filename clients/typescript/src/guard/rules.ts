@@ -77,7 +77,7 @@ export const effectIdHeaderName = <R>(rules: Rules<R>): string => headerName(rul
 export const effectIdReplacesKeyHeader = <R>(rules: Rules<R>): boolean => [DEFAULT_KEY_HEADER, keyHeaderName(rules)].includes(effectIdHeaderName(rules));
 
 /** Throws if the rules cannot work. */
-export function validateRules<R>(rules: Rules<R>): void {
+export function validateGuardOptions<R>(rules: Rules<R>): void {
   if (rules?.caller !== "none" && typeof rules?.caller !== "function") {
     throw new TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone');
   }

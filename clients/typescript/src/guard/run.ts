@@ -2,13 +2,13 @@ import type { Cluster } from "../cluster.js";
 import { ms } from "../duration.js";
 import { Failed, NotStarted, Unrecorded, isVerdict } from "../errors.js";
 import type { Hold } from "../hold.js";
-import { describeErrorTypes, withDoubtReason } from "../naming.js";
+import { describeCauseChainTypes, withDoubtReason } from "../naming.js";
 import type { Attempt } from "../types.js";
 import { logError, messageOf } from "../warnings.js";
 import { Fields, Incoming, Outgoing, declaredLength, hasBody, header } from "./message.js";
 import { isTrailingSlashRedirect, routeOf } from "./operation.js";
 import type { Policy } from "./policy.js";
-import { lacksBody, encodeResponseForRecord } from "./record.js";
+import { recordedResponseLacksBody, encodeResponseForRecord } from "./record.js";
 import type { SessionWarnings } from "./sessions.js";
 import type { HttpStatusRules } from "./statuses.js";
 
@@ -64,12 +64,12 @@ export class Run {
   async answered(response: Outgoing): Promise<Fields> {
     const { attempt } = this.hold;
     this.applyTtlHeader(header(response.headers, "Onced-Ttl"));
-    const recorded = encodeResponseForRecord(response, this.policy.maxResponseBytes), error = this.errorForResponse(response, recorded);
+    const recorded = encodeResponseForRecord(response, this.policy.maxResponseBytes), error = this.verdictErrorForResponse(response, recorded);
     if (error) withDoubtReason(error, this.doubtReasonFor(response));
     this.isRecorded = !error || (error instanceof Failed && error.response === recorded);
-    this.omitted = this.isRecorded && lacksBody(recorded);
+    this.omitted = this.isRecorded && recordedResponseLacksBody(recorded);
     this.warnOfCookies(response.headers);
-    if (this.isRecorded) this.guard.sessionWarnings.warnOfSessionHeaders(() => this.routeName(), response.headers);
+    if (this.isRecorded) this.guard.sessionWarnings.warnOfSessionHeaders(() => this.methodAndRoute(), response.headers);
     const outcome = await (error
       ? this.failed(error)
       : this.settleOrRetryInBackground((hold) => hold.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
@@ -82,10 +82,10 @@ export class Run {
 
   /** Warns if the first caller gets a cookie that a replay will lack. */
   warnOfCookies(headers: Fields): void {
-    if (this.isRecorded) this.guard.sessionWarnings.warnOfCookies(() => this.routeName(), headers, this.outerHeaders);
+    if (this.isRecorded) this.guard.sessionWarnings.warnOfCookies(() => this.methodAndRoute(), headers, this.outerHeaders);
   }
 
-  private routeName(): string {
+  private methodAndRoute(): string {
     const route = this.route?.() ?? routeOf(this.request.path);
     return `${this.request.method} ${route.slice(0, 200)}`;
   }
@@ -115,7 +115,7 @@ export class Run {
   }
 
   /** Returns undefined if the response commits, otherwise the error that it stands for. */
-  private errorForResponse(response: Outgoing, recorded: unknown): Error | undefined {
+  private verdictErrorForResponse(response: Outgoing, recorded: unknown): Error | undefined {
     const { status, headers } = response, { thrown } = this;
     const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
     if (this.blocksInner && status === 409) {
@@ -133,7 +133,7 @@ export class Run {
     }
     const { statuses } = this.guard;
     if (statuses.doubts(status)) return new Error(`the response was ${status}`);
-    if (statuses.releases(status) && !this.hold.attempt.redrives) statuses.warnOfRelease(this.routeName(), status);
+    if (statuses.releases(status) && !this.hold.attempt.redrives) statuses.warnOfRelease(this.methodAndRoute(), status);
     if (statuses.releases(status) || isTrailingSlashRedirect(this.request, response)) return new NotStarted(`the response was ${status}`, { unbound: status < 425 });
     if (refusal && status !== 408 && status !== 409) return new Failed(`http_${status}`, recorded, { allAttempts: header(headers, "Idempotent-Replayed") === "true" });
     // In a redrive, a redirect says nothing about the earlier attempts.
@@ -148,7 +148,7 @@ export class Run {
   private doubtReasonFor(response: Outgoing): string {
     const error = this.escapedError ?? this.thrown, reason = `the response was ${response.status}`;
     if (this.isBodyTruncated(response)) return `${reason}, and ended before its Content-Length`;
-    return error === undefined ? reason : `${reason}, after ${describeErrorTypes(error)}`;
+    return error === undefined ? reason : `${reason}, after ${describeCauseChainTypes(error)}`;
   }
 
   private applyTtlHeader(text: string): void {

@@ -58,7 +58,7 @@ export interface StoredKeys {
   keyBornMs?: number;
 }
 
-export async function deriveStoredKeys(keyDecodings: string[], identity: string, policy: Policy): Promise<StoredKeys> {
+export async function deriveKeysAndCredentialHashes(keyDecodings: string[], identity: string, policy: Policy): Promise<StoredKeys> {
   const names = keyDecodings.flatMap((sent) => [policy.callerRule, ...policy.formerRules].map((rule) => storedKey(sent, rule === "function" ? identity : "")));
   const [key, ...formerKeys] = new Set(await Promise.all(names)), [sent] = keyDecodings;
   const hashes: StoredKeys["hashes"] = [];

@@ -142,22 +142,22 @@ export class Namespace {
       case undefined:
         return [200, this.updateAndGetPolicy(body)];
       case "reserve":
-        return this.reserve(body, request);
+        return this.reserveKey(body, request);
       case "commit":
       case "fail":
         return [200, this.commitOrFail(op === "commit" ? "committed" : "failed", body)];
       case "release":
-        return [200, this.release(body, false)];
+        return [200, this.releaseClaim(body, false)];
       case "abandon":
-        return [200, this.abandon(body)];
+        return [200, this.abandonUnusedClaim(body)];
       case "extend":
-        return [200, this.extend(body)];
+        return [200, this.extendLease(body)];
       case "doubt":
-        return [200, this.doubt(body)];
+        return [200, this.markUncertain(body)];
       case "resolve":
-        return [200, this.resolve(body)];
+        return [200, this.resolveUncertainKey(body)];
       case "records":
-        return [200, key === undefined ? { records: [...this.records.keys()].map((name) => this.recordForResponse(name)) } : this.getRecord(key)];
+        return [200, key === undefined ? { records: [...this.records.keys()].map((name) => this.recordToJson(name)) } : this.recordToDetailedJson(key)];
     }
     throw new Refusal("route_not_found", { detail: `oncedtest does not know ${op}` });
   }
@@ -171,7 +171,7 @@ export class Namespace {
     return { name: this.name, version: 1, callerEpoch: 1, callerInUse: this.callerInUse, policy };
   }
 
-  private reserve(body: CallBody, request: string): [number, Record<string, unknown>] {
+  private reserveKey(body: CallBody, request: string): [number, Record<string, unknown>] {
     const { key = "", attemptId = "", operation = "", credentialHash = "" } = body;
     if (!key.trim()) throw new Refusal("idempotency_key_missing");
     if (!/^[A-Za-z0-9._:-]{8,256}$/.test(key)) {
@@ -195,7 +195,7 @@ export class Namespace {
     }
     if (record.isSettled) {
       if (record.credentials !== credentialHash) throw new Refusal("idempotency_other_credentials");
-      return [200, { outcome: "replayed", record: this.recordForResponse(key) }];
+      return [200, { outcome: "replayed", record: this.recordToJson(key) }];
     }
 
     const resumed = status !== "released" && record.attemptId === attemptId;
@@ -205,7 +205,7 @@ export class Namespace {
       if (record.spentAttemptIds.includes(attemptId)) throw new Refusal("idempotency_attempt_spent");
       if (status === "pending") throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 }); // a client that waits tries again soon
       this.clock.lastToken = Math.max(this.clock.lastToken + 1, this.now * 1000);
-      if (status === "uncertain") this.prepareRedrive(record, window, credentialHash, body.lease);
+      if (status === "uncertain") this.admitRedriveOrRefuse(record, window, credentialHash, body.lease);
       else record.effect = window ? this.newOrReusedEffectId(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
       this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
       Object.assign(record, {
@@ -220,7 +220,7 @@ export class Namespace {
     const effect = { effectId: record.effect?.id, ...record.redriveWindowFields };
     return [201, {
       outcome: "reserved", ...effect, exclusive: !record.effect || undefined, token, attemptId, attempt, resumed, previousAttempt,
-      ...this.grantOrExtendLease(record, body.lease), record: this.recordForResponse(key),
+      ...this.grantOrExtendLease(record, body.lease), record: this.recordToJson(key),
     }];
   }
 
@@ -232,7 +232,7 @@ export class Namespace {
   }
 
   /** Prepares an uncertain record for its next attempt, or refuses that. */
-  private prepareRedrive(record: KeyState, window: number | undefined, credentials: string, lease?: Duration): void {
+  private admitRedriveOrRefuse(record: KeyState, window: number | undefined, credentials: string, lease?: Duration): void {
     const { effect } = record;
     if (!effect || !window || record.credentials !== credentials) {
       throw new Refusal("idempotency_uncertain", { detail: "both attempts need redriveFor and the same credentials" });
@@ -252,10 +252,10 @@ export class Namespace {
     if (state === "doubted" || (effect?.redrives && this.now >= effect.until)) throw new Refusal("idempotency_uncertain");
   }
 
-  private doubt(body: CallBody): Record<string, unknown> {
+  private markUncertain(body: CallBody): Record<string, unknown> {
     const record = this.requireUnsettledRecord(body, true);
     if (record.state !== "doubted") Object.assign(record, { state: "doubted", doubtedAt: this.now, doubtReason: body.reason });
-    return { outcome: "doubted", record: this.recordForResponse(body.key) };
+    return { outcome: "doubted", record: this.recordToJson(body.key) };
   }
 
   private grantOrExtendLease(record: KeyState, requested?: Duration): Record<string, unknown> {
@@ -279,7 +279,7 @@ export class Namespace {
     const canonicalOutcome = canonical([state, { response, errorCode, responseOmitted }]);
     const large = new TextEncoder().encode(JSON.stringify(response) ?? "").length > 1 << 16;
     if (record.isSettled) {
-      if (record.canonicalOutcome !== canonicalOutcome) throw new Refusal("idempotency_already_settled", { record: this.recordForResponse(body.key) });
+      if (record.canonicalOutcome !== canonicalOutcome) throw new Refusal("idempotency_already_settled", { record: this.recordToJson(body.key) });
     } else {
       if (state === "failed" && record.effect?.redrives && !body.allAttempts) throw allAttemptsRequiredError();
       const outcome = large ? { errorCode, responseOmitted: true } : { response, errorCode, responseOmitted };
@@ -289,17 +289,17 @@ export class Namespace {
           + "unless the namespace has --redact false");
       }
     }
-    return { outcome: state, record: this.recordForResponse(body.key) };
+    return { outcome: state, record: this.recordToJson(body.key) };
   }
 
   private requireUnsettledRecord(body: CallBody, mustBeHeld = false): KeyState {
     const record = this.recordForFencingToken(body);
-    if (record.isSettled) throw new Refusal("idempotency_already_settled", { record: this.recordForResponse(body.key) });
+    if (record.isSettled) throw new Refusal("idempotency_already_settled", { record: this.recordToJson(body.key) });
     if (mustBeHeld && record.state === "released") throw new Refusal("idempotency_stale_token");
     return record;
   }
 
-  private release(body: CallBody, resolved: boolean): Record<string, unknown> {
+  private releaseClaim(body: CallBody, resolved: boolean): Record<string, unknown> {
     const record = this.requireUnsettledRecord(body);
     if (record.state !== "released") {
       if (resolved ? record.effect && !body.allAttempts : record.effect?.redrives) throw allAttemptsRequiredError();
@@ -310,24 +310,24 @@ export class Namespace {
       record.settledAt = this.now;
       record.windowAtRelease = resolved ? 0 : record.effect?.until ?? 0;
     }
-    return { outcome: "released", record: this.recordForResponse(body.key) };
+    return { outcome: "released", record: this.recordToJson(body.key) };
   }
 
-  private abandon({ key, attemptId }: CallBody): Record<string, unknown> {
+  private abandonUnusedClaim({ key, attemptId }: CallBody): Record<string, unknown> {
     if (!attemptId) throw new Refusal("invalid_request", { detail: "attemptId is missing" });
     const record = this.records.get(key);
     if (!record || record.attemptId !== attemptId || record.isSettled) return { outcome: "unclaimed" };
     const own = { key, token: record.token, reason: "a redrive did not start; an earlier attempt may have taken effect" };
-    return record.state === "doubted" || (record.state === "pending" && record.effect?.redrives) ? this.doubt(own) : this.release(own, false);
+    return record.state === "doubted" || (record.state === "pending" && record.effect?.redrives) ? this.markUncertain(own) : this.releaseClaim(own, false);
   }
 
-  private extend(body: CallBody): Record<string, unknown> {
+  private extendLease(body: CallBody): Record<string, unknown> {
     const record = this.requireUnsettledRecord(body, true);
     this.checkLeaseRenewable(record);
-    return { outcome: "extended", ...this.grantOrExtendLease(record, body.lease), record: this.recordForResponse(body.key) };
+    return { outcome: "extended", ...this.grantOrExtendLease(record, body.lease), record: this.recordToJson(body.key) };
   }
 
-  private resolve(body: CallBody): Record<string, unknown> {
+  private resolveUncertainKey(body: CallBody): Record<string, unknown> {
     const record = this.recordForFencingToken(body), { verdict } = body;
     if (!verdict) throw new Refusal("invalid_request", { detail: "verdict is missing" });
     const underWay = record.state === "doubted" && verdict === "not_applied" && !body.sure && this.now < record.leaseEnds;
@@ -338,26 +338,26 @@ export class Namespace {
       const dropsEffect = handsOnEffect && body.allAttempts;
       const ended = record.state === "released" && !dropsEffect ? record.ended : verdict;
       if (dropsEffect) record.effect = undefined;
-      this.release(body, true);
+      this.releaseClaim(body, true);
       record.ended = ended;
       record.unbound ||= Boolean(body.unbound);
     } else if (record.state !== verdict || "response" in body || "errorCode" in body) {
       this.commitOrFail(verdict, body);
     }
-    return { outcome: "resolved", record: this.recordForResponse(body.key) };
+    return { outcome: "resolved", record: this.recordToJson(body.key) };
   }
 
-  private getRecord(key: string): Record<string, unknown> {
+  private recordToDetailedJson(key: string): Record<string, unknown> {
     const record = this.records.get(key);
     if (!record?.attempt) throw new Refusal("idempotency_not_found");
-    const shown = this.recordForResponse(key), token = shown.status === "uncertain" ? record.token : undefined;
+    const shown = this.recordToJson(key), token = shown.status === "uncertain" ? record.token : undefined;
     const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseRemaining(this.now) < effect.until) || undefined;
     const sentKey = record.state === "pending" || record.state === "doubted" ? record.sentKey : undefined;
     const names = { sentKey, correlationId: record.correlationId, doubtReason: record.state === "doubted" ? record.doubtReason : undefined };
     return { ...shown, ...names, requestHash: record.request, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
   }
 
-  private recordForResponse(key: string): Record<string, unknown> {
+  private recordToJson(key: string): Record<string, unknown> {
     const record = this.records.get(key)!, status = record.status(this.now);
     const { response, errorCode, responseOmitted } = record.outcome;
     const shown = { key, status, operation: record.operation, attempt: record.attempt, errorCode, ...record.redriveWindowFields };
