@@ -122,7 +122,9 @@ export class OutcomeRetryQueue implements RetryQueue {
 
   /** Logs the outcomes that are left. */
   report(): void {
-    logErrorListingKeys("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(describeOutcome), this.manualResolveHint);
+    logErrorListingKeys(
+      "these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(describeOutcome), this.manualResolveHint,
+    );
   }
 
   private get manualResolveHint(): string {

@@ -236,7 +236,9 @@ export class Cluster {
   }
 
   /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
-  private async reserveAdjustingAfterRefusals(call: ClaimRequest, reserve: Record<string, unknown>, tries: Unanswered, deadline: number, waitUntil: number): Promise<Answer> {
+  private async reserveAdjustingAfterRefusals(
+    call: ClaimRequest, reserve: Record<string, unknown>, tries: Unanswered, deadline: number, waitUntil: number,
+  ): Promise<Answer> {
     for (const seen = new Set<string>(); ; ) {
       try {
         return await this.reserve(reserve, deadline, waitUntil, call.signal, tries);
@@ -380,7 +382,9 @@ export class Cluster {
   }
 
   /** Abandons the claim that an attempt may hold. Its work must never begin. */
-  private queueAbandonOfPossibleClaim({ key, formerKeys, attemptId }: Record<string, unknown>, generation: number, tries: Unanswered, formerly: () => Promise<void>): void {
+  private queueAbandonOfPossibleClaim(
+    { key, formerKeys, attemptId }: Record<string, unknown>, generation: number, tries: Unanswered, formerly: () => Promise<void>,
+  ): void {
     this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries, formerly });
   }
 

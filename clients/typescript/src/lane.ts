@@ -104,7 +104,9 @@ export class BatchQueue {
     return new Promise((resolve, reject) => {
       const pending = new QueuedRequest(message, resolve, reject), { signal, limit, parked, body = "" } = message;
       if (signal?.aborted) return pending.cancel();
-      if (!this.handshakes.allowsRequest && this.handshakes.connectTimedOutRecently(message.connectTimeout)) return pending.fail(new ConnectTimeout(Number(message.connectTimeout)));
+      if (!this.handshakes.allowsRequest && this.handshakes.connectTimedOutRecently(message.connectTimeout)) {
+        return pending.fail(new ConnectTimeout(Number(message.connectTimeout)));
+      }
       if (signal) pending.removeAbortListener = onAbort(signal, () => pending.cancel());
       pending.timer = setTimeout(() => this.cancelIfTimedOut(pending, false), Math.ceil(limit + parked));
       (mayBatch && body.length <= MAX_ITEM_CHARACTERS && limit >= 5 * LINGER ? this.batchable : this.unbatched).push(pending);

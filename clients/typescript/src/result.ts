@@ -1,5 +1,7 @@
 import { MAX_DEPTH } from "./canonical.js";
-import { Members, Pairs, encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasStateHiddenFromJson, isObject, isPlainObject, builtinClassName, withTypeTag } from "./tags.js";
+import {
+  Members, Pairs, encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasStateHiddenFromJson, isObject, isPlainObject, builtinClassName, withTypeTag,
+} from "./tags.js";
 import { Warn, messageOf } from "./warnings.js";
 
 /** What a function returned, ready to be recorded. */

@@ -45,7 +45,9 @@ class RetryScheduler {
   }
 
   private scheduleNextRound(): void {
-    if (!this.running && this.queues.size) this.timer ??= setUnrefTimeout(() => void this.retryAllQueues(), msUntilAbortedConnectsEnd() + ROUND_PAUSE * (1 + Math.random()));
+    if (!this.running && this.queues.size) {
+      this.timer ??= setUnrefTimeout(() => void this.retryAllQueues(), msUntilAbortedConnectsEnd() + ROUND_PAUSE * (1 + Math.random()));
+    }
   }
 
   private async retryAllQueues(): Promise<void> {
