@@ -29,7 +29,9 @@ final class ApiToken {
         saved = file == null
                 ? new ReloadingFileValue<>(List.of(), none -> fixed, log)
                 : new ReloadingFileValue<>(
-                        List.of(file), texts -> HttpTransport.stripAndValidateApiToken(texts.get(0), file.toString()), log);
+                        List.of(file),
+                        texts -> HttpTransport.stripAndValidateApiToken(texts.get(0), file.toString()),
+                        log);
         current = saved.get(false);
     }
 

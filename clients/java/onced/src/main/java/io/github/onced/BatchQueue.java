@@ -208,7 +208,9 @@ final class BatchQueue {
     private List<QueuedRequest> takeNextBatch() {
         List<QueuedRequest> batch = new ArrayList<>();
         for (int size = 0;
-                size < MAX_BATCH_CHARACTERS && batch.size() < MAX_BATCH_ITEMS && dropFinishedAndPeek(batchable) != null; ) {
+                size < MAX_BATCH_CHARACTERS
+                        && batch.size() < MAX_BATCH_ITEMS
+                        && dropFinishedAndPeek(batchable) != null; ) {
             size += batchable.peek().callTry.message().body().length();
             batch.add(batchable.remove());
         }
@@ -255,7 +257,8 @@ final class BatchQueue {
         }
         Message message = tries.size() == 1 ? tries.get(0).callTry.message() : encodeBatch(tries, mode);
         long timeout = timeoutAt - loop.now() - message.longPollMs();
-        CompletableFuture<Response> sent = node.sendWithoutQueueing(message, timeout, () -> slot.connected.complete(null));
+        CompletableFuture<Response> sent =
+                node.sendWithoutQueueing(message, timeout, () -> slot.connected.complete(null));
         Runnable onGiveUp = () -> {
             if (message.longPollMs() > 0 && tries.get(0).callTry.cancellation().cancelled) {
                 sent.cancel(true); // the node must see that this caller waits no more

@@ -115,7 +115,8 @@ public final class Call {
     /** Adds a form that this request had in an earlier version of the program, so that a retry still finds its record. */
     public Call formerRequest(Object request) {
         CallIdentity.FormerRequest form = new CallIdentity.FormerRequest(request, List.of());
-        return withChangedIdentity(next -> next.formerRequests = CallIdentity.listWithItemAppended(next.formerRequests, form));
+        return withChangedIdentity(
+                next -> next.formerRequests = CallIdentity.listWithItemAppended(next.formerRequests, form));
     }
 
     /**

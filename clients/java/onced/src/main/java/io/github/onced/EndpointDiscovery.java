@@ -71,7 +71,8 @@ final class EndpointDiscovery {
     /** Checks the other addresses. Returns a future for the first success or the end of all, or null if none runs. */
     CompletableFuture<Void> pingUnverifiedEndpoints(long began) {
         for (String endpoint : all) {
-            if (!isConfiguredOrRecentlyReached(endpoint, began) && nextPingAt.getOrDefault(endpoint, 0L) <= loop.now()) {
+            if (!isConfiguredOrRecentlyReached(endpoint, began)
+                    && nextPingAt.getOrDefault(endpoint, 0L) <= loop.now()) {
                 pingEndpoint(endpoint);
             }
         }

@@ -28,7 +28,8 @@ final class FieldDefaults {
         }
         Object absent;
         try {
-            absent = field.get(newInstanceWithFieldDefaulted(bean, field.getMember().getName()));
+            absent = field.get(
+                    newInstanceWithFieldDefaulted(bean, field.getMember().getName()));
         } catch (Exception | LinkageError noDefault) {
             absent = zero;
         }
@@ -46,7 +47,8 @@ final class FieldDefaults {
     }
 
     /** Returns an object of the bean's class that was given no value for the member. */
-    private static Object newInstanceWithFieldDefaulted(Object bean, String member) throws ReflectiveOperationException {
+    private static Object newInstanceWithFieldDefaulted(Object bean, String member)
+            throws ReflectiveOperationException {
         Class<?> type = bean.getClass();
         for (Constructor<?> constructor : type.getDeclaredConstructors()) {
             Class<?>[] parameters = constructor.getParameterTypes();

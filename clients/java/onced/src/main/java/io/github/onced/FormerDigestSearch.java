@@ -90,7 +90,10 @@ final class FormerDigestSearch {
         }
         for (int last = fields.size() - 1; last >= more - 1 && !isBudgetSpent(); last--) {
             if (anyFieldCombinationMatches(
-                    digest, fields.subList(0, last), more - 1, CallIdentity.listWithItemAppended(chosen, fields.get(last)))) {
+                    digest,
+                    fields.subList(0, last),
+                    more - 1,
+                    CallIdentity.listWithItemAppended(chosen, fields.get(last)))) {
                 return true;
             }
         }
@@ -132,7 +135,9 @@ final class FormerDigestSearch {
     private boolean collectOrOmitDefaultField(Object bean, BeanPropertyWriter property) throws Exception {
         Field field = new Field(property.getMember().getDeclaringClass(), property.getName());
         if (leftOut == null) {
-            if (!optional.contains(field) && mayBeNewlyAddedField(property) && FieldDefaults.hasDefaultValue(bean, property)) {
+            if (!optional.contains(field)
+                    && mayBeNewlyAddedField(property)
+                    && FieldDefaults.hasDefaultValue(bean, property)) {
                 optional.add(field);
             }
             return false;
@@ -166,7 +171,8 @@ final class FormerDigestSearch {
         @Override
         public void serializeAsField(Object bean, JsonGenerator out, SerializerProvider all, PropertyWriter writer)
                 throws Exception {
-            if (!(writer instanceof BeanPropertyWriter property && CURRENT.get().collectOrOmitDefaultField(bean, property))) {
+            if (!(writer instanceof BeanPropertyWriter property
+                    && CURRENT.get().collectOrOmitDefaultField(bean, property))) {
                 writer.serializeAsField(bean, out, all);
             }
         }

@@ -187,7 +187,8 @@ final class GuardedRun {
             if (blocking) {
                 commitResult(value);
             } else if (value instanceof CompletionStage<?> stage) {
-                runStepWhenComplete(ResultEncoding.toCompletableFuture(stage), this::settleAfterError, this::commitResult);
+                runStepWhenComplete(
+                        ResultEncoding.toCompletableFuture(stage), this::settleAfterError, this::commitResult);
             } else {
                 throw new NullPointerException("the work of onceAsync returned null instead of a future");
             }

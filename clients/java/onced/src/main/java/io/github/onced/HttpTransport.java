@@ -60,7 +60,8 @@ final class HttpTransport implements Transport {
         while (true) {
             String apiToken = token.get();
             Reply reply = sendOnce(url, headers, body == null ? null : new SendTrackingBody(body, connected), apiToken);
-            if (url.endsWith("/healthz") || !token.rotateAndCheckIfResendNeeded(apiToken, reply.status())) { // that takes any token
+            if (url.endsWith("/healthz")
+                    || !token.rotateAndCheckIfResendNeeded(apiToken, reply.status())) { // that takes any token
                 return reply;
             }
         }

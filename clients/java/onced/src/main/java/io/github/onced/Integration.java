@@ -22,7 +22,8 @@ public final class Integration {
     /** Adds a name to the default operation if the work is ambiguous. Records with and without it are the call's own. */
     public static Call variant(Call call, String name, boolean ambiguous) {
         CallIdentity.OperationVariant variant = new CallIdentity.OperationVariant(name, ambiguous);
-        return call.withChangedIdentity(identity -> identity.variants = CallIdentity.listWithItemAppended(identity.variants, variant));
+        return call.withChangedIdentity(
+                identity -> identity.variants = CallIdentity.listWithItemAppended(identity.variants, variant));
     }
 
     /**
@@ -32,7 +33,8 @@ public final class Integration {
      * @param alternatives whether the declared classes can stand in each other's place
      */
     public static Call classes(Call call, Object value, Set<Class<?>> declared, boolean alternatives) {
-        return call.withChangedIdentity(identity -> identity.classes = new RequestClasses(value, declared, alternatives));
+        return call.withChangedIdentity(
+                identity -> identity.classes = new RequestClasses(value, declared, alternatives));
     }
 
     /** Adds the form that the request has without some parameters. Each counts as a field for {@link Call#addedFields}. */
@@ -61,7 +63,8 @@ public final class Integration {
      *     while the call keeps the request that it has now
      */
     public static Call source(Call call, String id, boolean inKey, Predicate<String> repeats) {
-        String text = OperationNames.isShortAndPrintable(id) ? id : Digest.sha256Hex(id.getBytes(StandardCharsets.UTF_8));
+        String text =
+                OperationNames.isShortAndPrintable(id) ? id : Digest.sha256Hex(id.getBytes(StandardCharsets.UTF_8));
         return call.withChangedIdentity(
                 identity -> identity.source = new CallIdentity.SourceMessage(text, inKey, identity.request, repeats));
     }

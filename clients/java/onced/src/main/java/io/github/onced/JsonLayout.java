@@ -144,7 +144,8 @@ record JsonLayout(
         Class<?> declared = type.getRawClass();
         if (declared.isSealed() && !writesTypeId(declared)) {
             List<Class<?>> leaves = JsonShape.leafSubclassesOf(declared).stream()
-                    .filter(leaf -> JsonShape.ofClass(leaf).isApplicationClass() && !JsonShape.isDigestWarningSuppressed(leaf))
+                    .filter(leaf ->
+                            JsonShape.ofClass(leaf).isApplicationClass() && !JsonShape.isDigestWarningSuppressed(leaf))
                     .toList();
             return leaves.stream()
                     .anyMatch(a -> leaves.stream().anyMatch(b -> a != b && JsonShape.mayHaveSameJson(a, b)));
@@ -155,7 +156,8 @@ record JsonLayout(
     }
 
     private static boolean hasSiblingWithSameJson(Class<?> type) {
-        return JsonShape.ofClass(type).siblings().stream().anyMatch(sibling -> JsonShape.mayHaveSameJson(type, sibling));
+        return JsonShape.ofClass(type).siblings().stream()
+                .anyMatch(sibling -> JsonShape.mayHaveSameJson(type, sibling));
     }
 
     /** Returns whether a value that is declared as this class is written with a type id. */

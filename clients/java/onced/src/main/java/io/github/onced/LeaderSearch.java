@@ -87,8 +87,8 @@ final class LeaderSearch {
     private void findLowLatencyLeader(String preferred, Iterator<String> candidates) {
         String endpoint = candidates.next();
         pingEndpoint(endpoint) // this one also connects
-                .thenCompose(ping ->
-                        probeForLowLatencyLeader(endpoint, preferred, ping.isLeader() ? LATENCY_SAMPLES : 0, PING_TIMEOUT_MS))
+                .thenCompose(ping -> probeForLowLatencyLeader(
+                        endpoint, preferred, ping.isLeader() ? LATENCY_SAMPLES : 0, PING_TIMEOUT_MS))
                 .thenAccept(near -> {
                     if (near && isUsable(endpoint) && !isLoadBalancer(preferred)) {
                         leaderEndpoint = endpoint;
@@ -103,7 +103,8 @@ final class LeaderSearch {
                 });
     }
 
-    private CompletableFuture<Boolean> probeForLowLatencyLeader(String endpoint, String preferred, int samples, long fastest) {
+    private CompletableFuture<Boolean> probeForLowLatencyLeader(
+            String endpoint, String preferred, int samples, long fastest) {
         if (samples == 0) {
             return CompletableFuture.completedFuture(false);
         }

@@ -109,7 +109,9 @@ final class NodeQueues {
         long until = loop.now() + longPollMs;
         return claims.enqueue(withLongPoll(callTry, 0), batching).thenCompose(response -> {
             long left = until - loop.now();
-            return response.textField("code").equals("idempotency_in_flight") && !longPolls.areAllConnectionsTaken() && left > 0
+            return response.textField("code").equals("idempotency_in_flight")
+                            && !longPolls.areAllConnectionsTaken()
+                            && left > 0
                     ? longPolls.enqueue(withLongPoll(callTry, left), false)
                     : CompletableFuture.completedFuture(response);
         });

@@ -219,7 +219,8 @@ final class Nodes {
             String detail = node + " responded with " + status + ", and the response is not from a node of onced";
             return code == null
                     ? null
-                    : Refused.newSubclassForCode(new Refused.Problem(code, key, detail, after, null, true), new Stranger(status, ""));
+                    : Refused.newSubclassForCode(
+                            new Refused.Problem(code, key, detail, after, null, true), new Stranger(status, ""));
         }
 
         private void handleNonNodeResponse(String node, int status) {

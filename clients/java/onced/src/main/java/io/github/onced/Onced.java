@@ -197,8 +197,8 @@ public final class Onced implements AutoCloseable {
     }
 
     private void sendOutcome(String op, ObjectNode body, EncodedResult response) {
-        runOnLoopAndWait(() ->
-                cluster.sendOutcomeOrQueueRetry(Outcome.fromEncodedResponse(op, body, response, cluster.nodes.protocol.generation)));
+        runOnLoopAndWait(() -> cluster.sendOutcomeOrQueueRetry(
+                Outcome.fromEncodedResponse(op, body, response, cluster.nodes.protocol.generation)));
     }
 
     /**
@@ -451,7 +451,13 @@ public final class Onced implements AutoCloseable {
                         "the keys are in memory, which is only for tests: another process runs the same work again");
                 Settings settings = memorySettings();
                 MemoryCluster keys = memory == null ? new MemoryCluster() : memory;
-                return new Onced(new EventLoop(), log, keys.getOrCreateNamespace(settings.namespace()), settings, codec, executor);
+                return new Onced(
+                        new EventLoop(),
+                        log,
+                        keys.getOrCreateNamespace(settings.namespace()),
+                        settings,
+                        codec,
+                        executor);
             }
             warnOfIgnoredNamespace(log);
             boolean given = token != null || tokenFile != null;

@@ -35,8 +35,10 @@ final class ResultEncoding {
         Object finished = value;
         while (finished != null && Lazy.isFuture(finished.getClass())) {
             try {
-                finished =
-                        (finished instanceof CompletionStage<?> stage ? toCompletableFuture(stage) : (Future<?>) finished).get();
+                finished = (finished instanceof CompletionStage<?> stage
+                                ? toCompletableFuture(stage)
+                                : (Future<?>) finished)
+                        .get();
             } catch (ExecutionException e) {
                 if (EventLoop.unwrapFutureError(e) instanceof Error error) {
                     throw error;
@@ -53,7 +55,8 @@ final class ResultEncoding {
         if (finished != value && !Lazy.isFuture(Lazy.rawClassOf(type))) {
             log.warnOnce("a future is replayed as its value, because the result's type is " + type.getTypeName());
         }
-        return new EncodedResult(encodeAndCheckRoundTrip(finished, Lazy.unwrapFutureType(type)).json(), value, false);
+        return new EncodedResult(
+                encodeAndCheckRoundTrip(finished, Lazy.unwrapFutureType(type)).json(), value, false);
     }
 
     /** Not every stage supports toCompletableFuture. */

@@ -94,7 +94,8 @@ final class TxAttempt {
             try (TxConnectionGuard guard = new TxConnectionGuard(connection)) {
                 Object value = work.run(guard.guardedConnection);
                 flush.run(); // first, so that the result has the ids and versions that the database has
-                writtenMarker = TxMarker.fromOutcome(onced.namespace(), key, onced.results.awaitAndEncode(value, type), null);
+                writtenMarker =
+                        TxMarker.fromOutcome(onced.namespace(), key, onced.results.awaitAndEncode(value, type), null);
             }
 
             String switched = queryFirstValue(

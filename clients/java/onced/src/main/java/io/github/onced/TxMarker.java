@@ -27,7 +27,8 @@ record TxMarker(String text, EncodedResult response, Failed failure) {
             .build();
 
     /** Makes the marker of this attempt. The restore runbook needs the namespace first, and one line. */
-    static TxMarker fromOutcome(String namespace, String key, EncodedResult response, Failed failure) throws IOException {
+    static TxMarker fromOutcome(String namespace, String key, EncodedResult response, Failed failure)
+            throws IOException {
         StringWriter text = new StringWriter();
         try (JsonGenerator json = JSON.createGenerator(text)) {
             json.writeStartObject();

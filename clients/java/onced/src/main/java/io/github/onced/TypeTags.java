@@ -39,7 +39,8 @@ final class TypeTags {
         }
         return switch (node.get(TAG_FIELD).asText()) {
             case "object" -> value.isObject() ? mapChildren(value, TypeTags::replaceTagsWithPlainJson) : node;
-            case "set", "list" -> value.isArray() && !value.toString().contains("[REDACTED]") ? replaceTagsWithPlainJson(value) : node;
+            case "set", "list" ->
+                value.isArray() && !value.toString().contains("[REDACTED]") ? replaceTagsWithPlainJson(value) : node;
             case "map" -> value.isArray() ? unwrapMapTag(node) : node;
             case "decimal", "bigint" ->
                 text.matches("-?(0|[1-9]\\d*)(\\.\\d+)?([eE][+-]?\\d+)?") ? Json.rawNode(text) : node;

@@ -39,7 +39,8 @@ final class ClientFixture implements AutoCloseable, Transport {
     final Onced onced;
     volatile Network network = SentRequest::forwardToNode;
 
-    private final HttpTransport http = new HttpTransport(null, null, TlsFiles.withKeyBesideCertificate(null, null), new Log());
+    private final HttpTransport http =
+            new HttpTransport(null, null, TlsFiles.withKeyBesideCertificate(null, null), new Log());
     private final Logger logger = Logger.getLogger("io.github.onced");
     private final Handler handler = new Handler() {
         @Override

@@ -90,9 +90,9 @@ class LeaderSearchTest {
         }
 
         String callAndReturnRespondingNode(Nodes nodes, String body) throws Exception {
-            Response response = submit(
-                            () -> nodes.newRetryingCall(body == null ? "" : "commit", "k", body, now() + 100_000, any -> true)
-                                    .send())
+            Response response = submit(() -> nodes.newRetryingCall(
+                                    body == null ? "" : "commit", "k", body, now() + 100_000, any -> true)
+                            .send())
                     .get(2, TimeUnit.MINUTES);
             ClientFixture.waitUntil("idle", () -> tasks.get() == 0);
             return response.textField("host");

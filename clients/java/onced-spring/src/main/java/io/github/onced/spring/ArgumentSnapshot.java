@@ -125,7 +125,9 @@ final class ArgumentSnapshot {
                 }
                 boolean readable = field.trySetAccessible();
                 fields.add(
-                        readable ? deepCopyMemoized(ReflectionUtils.getField(field, value), depth) : new ReferenceWithHash(value, 0));
+                        readable
+                                ? deepCopyMemoized(ReflectionUtils.getField(field, value), depth)
+                                : new ReferenceWithHash(value, 0));
             }
         }
         return fields;

@@ -126,7 +126,8 @@ final class CallTemplate {
                 return withOptions(request == null ? whole : whole.request(request.getValue(context)));
             }
             rejectMissingKeyParts(key.getAST(), new ExpressionState(context));
-            Call call = variants.apply(Integration.defaultOperation(newCallRejectingBlankKey(key.getAST(), id), defaultOperation));
+            Call call = variants.apply(
+                    Integration.defaultOperation(newCallRejectingBlankKey(key.getAST(), id), defaultOperation));
             if (request == null) {
                 return withOptions(withArgumentsAsRequest(call, Arrays.asList(arguments)));
             }
@@ -165,7 +166,8 @@ final class CallTemplate {
             if (isConcatenationOrList(operand)) {
                 rejectMissingKeyParts(operand, state);
             } else if (!(operand instanceof StringLiteral)) {
-                newCallRejectingBlankKey(operand, Arrays.asList(operand.getValue(state), "rest")); // it may be a prefix, like "pay:"
+                newCallRejectingBlankKey(
+                        operand, Arrays.asList(operand.getValue(state), "rest")); // it may be a prefix, like "pay:"
             }
         }
     }

@@ -65,7 +65,8 @@ final class Entry {
         ((ProxyMethodInvocation) invocation).setUserAttribute(ATTRIBUTE, this);
         try {
             Object result = invocation.proceed();
-            Futures.awaitEither(result, refused); // advice that gets an Error in another thread may never complete its future
+            Futures.awaitEither(
+                    result, refused); // advice that gets an Error in another thread may never complete its future
             if (refused.isDone()) { // a fallback has returned a value in place of the method
                 throw Futures.failureOf(refused);
             }
@@ -175,7 +176,9 @@ final class Entry {
     }
 
     private OncedException toFailedOrNotStarted(Throwable failure) {
-        return isOwnFailedOrNotStarted(failure) ? (OncedException) failure : verdicts.mapToFailedOrNotStarted(failure, began);
+        return isOwnFailedOrNotStarted(failure)
+                ? (OncedException) failure
+                : verdicts.mapToFailedOrNotStarted(failure, began);
     }
 
     /** One with a key comes from a nested call. */

@@ -78,7 +78,8 @@ record HttpProblem(
         }
         if (error instanceof Uncertain uncertain) {
             int status = uncertain.token().isPresent() ? 502 : UNCERTAIN.status; // 502 for the call that ran the work
-            return UNCERTAIN.withStatusRetryAndVerdict(status, uncertain.redriveUntil().isPresent() ? DEFAULT_RETRY_AFTER : null, null);
+            return UNCERTAIN.withStatusRetryAndVerdict(
+                    status, uncertain.redriveUntil().isPresent() ? DEFAULT_RETRY_AFTER : null, null);
         }
         if (error instanceof Unrecorded) {
             return UNCERTAIN.withStatusRetryAndVerdict(

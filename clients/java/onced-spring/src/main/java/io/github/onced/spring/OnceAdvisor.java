@@ -89,7 +89,10 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         }
 
         onced = SingletonSupplier.of(() -> beans.getBean(Onced.class));
-        tx = once.tx() ? SingletonSupplier.of(() -> Tx.of(onced.get(), SpringDatabase.fromTransactionalAnnotation(beans, type, method))) : null;
+        tx = once.tx()
+                ? SingletonSupplier.of(
+                        () -> Tx.of(onced.get(), SpringDatabase.fromTransactionalAnnotation(beans, type, method)))
+                : null;
     }
 
     private Type resolveAndCheckResultType() {
@@ -181,7 +184,8 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     }
 
     private Object invokeGuarded(MethodInvocation invocation) throws Throwable {
-        Call described = callTemplate.buildCallFromArguments(invocation.getArguments(), guardedBeans.cachedOperationVariantAdder(this));
+        Call described = callTemplate.buildCallFromArguments(
+                invocation.getArguments(), guardedBeans.cachedOperationVariantAdder(this));
         Call call = HAS_SERVLETS ? RequestIds.withRequestCorrelationId(described) : described;
         Entry entry = new Entry(name, verdicts, tx != null, repeats);
         try {

@@ -60,7 +60,9 @@ final class SelfCallFinder {
                         ClassUtils.getAllInterfacesForClassAsSet(bean).stream())
                 .filter(type -> type.getClassLoader() != null)
                 .toList();
-        return new SelfCallFinder(classes, guarded).findSelfCallingMethod().map(m -> m.owner().replace('/', '.') + "." + m.name());
+        return new SelfCallFinder(classes, guarded)
+                .findSelfCallingMethod()
+                .map(m -> m.owner().replace('/', '.') + "." + m.name());
     }
 
     private Optional<Member> findSelfCallingMethod() {
@@ -139,7 +141,9 @@ final class SelfCallFinder {
         if (!to.beanTypedParameters().isEmpty() && self.containsAll(to.beanTypedParameters())) {
             methodsReceivingThis.add(to);
         }
-        if (creates && methodsReceivingThis.contains(to) && !typesKnownToBeThis(to).isEmpty()) {
+        if (creates
+                && methodsReceivingThis.contains(to)
+                && !typesKnownToBeThis(to).isEmpty()) {
             classesHoldingThis.add(call.owner());
             to.writes.stream()
                     .filter(field -> siblings.stream()

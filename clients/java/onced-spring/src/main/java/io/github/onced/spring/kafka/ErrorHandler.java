@@ -178,7 +178,8 @@ final class ErrorHandler implements InvocationHandler {
         if (applicationHandler != null) {
             return applicationHandler;
         }
-        return isListenerGuarded() && ListenerContainers.whyUnsupported(container).isEmpty()
+        return isListenerGuarded()
+                        && ListenerContainers.whyUnsupported(container).isEmpty()
                 ? deadLetteringHandler
                 : springDefaultHandler;
     }

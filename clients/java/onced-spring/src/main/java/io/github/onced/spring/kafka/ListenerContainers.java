@@ -63,7 +63,8 @@ final class ListenerContainers {
                 Once once = AnnotatedElementUtils.findMergedAnnotation(method, Once.class);
                 if (once != null) {
                     whyUnsupported(container)
-                            .or(() -> findOnceMisuse(listener, method, once).map(why -> cannotGuardMessage(container, why)))
+                            .or(() -> findOnceMisuse(listener, method, once)
+                                    .map(why -> cannotGuardMessage(container, why)))
                             .ifPresent(why -> {
                                 throw new IllegalStateException(
                                         "@Once on " + bean.getSimpleName() + "." + method.getName() + ": " + why);
