@@ -46,20 +46,20 @@ func runAfterLostClaim(t *testing.T, first netFault, abandon netFault, test func
 			}
 			return netFault{}
 		}
-		_, err := client.Do(t.Context(), f.c, client.Call{Key: key}, mustNotRun(t))
+		_, err := client.Do(t.Context(), f.c, client.Call{Key: key}, workThatMustNotRun(t))
 		assertErrorIs(t, err, client.ErrUnavailable)
 		test(t, f)
 	})
 }
 
-func (f *lostClaimFixture) endOutageAfter(d time.Duration) {
+func (f *lostClaimFixture) endOutageAfterAndWait(d time.Duration) {
 	time.Sleep(d)
 	f.outageOver.Store(true)
 	time.Sleep(15 * time.Second)
 	synctest.Wait()
 }
 
-func (f *lostClaimFixture) assertKeyLogged(t *testing.T, want bool) {
+func (f *lostClaimFixture) assertWhetherKeyLogged(t *testing.T, want bool) {
 	t.Helper()
 	synctest.Wait()
 	if got := strings.Contains(f.log.String(), "key="+key); got != want {
@@ -69,9 +69,9 @@ func (f *lostClaimFixture) assertKeyLogged(t *testing.T, want bool) {
 
 func TestAnUnusedClaimIsAbandonedAfterALongOutage(t *testing.T) {
 	runAfterLostClaim(t, netFault{responseLost: true}, netFault{}, func(t *testing.T, f *lostClaimFixture) {
-		f.endOutageAfter(time.Hour)
+		f.endOutageAfterAndWait(time.Hour)
 		f.assertStatus(t, key, "released")
-		f.assertKeyLogged(t, false)
+		f.assertWhetherKeyLogged(t, false)
 	})
 }
 
@@ -90,11 +90,11 @@ func TestAProxyThatResponds404WhileItHasNoNodeIsAnOutage(t *testing.T) {
 			}
 			return netFault{}
 		}
-		_, err := client.Do(t.Context(), f.c, client.Call{Key: key}, mustNotRun(t))
+		_, err := client.Do(t.Context(), f.c, client.Call{Key: key}, workThatMustNotRun(t))
 		assertErrorIs(t, err, client.ErrUnavailable)
-		f.endOutageAfter(5 * time.Minute)
+		f.endOutageAfterAndWait(5 * time.Minute)
 		f.assertStatus(t, key, "released")
-		f.assertKeyLogged(t, false)
+		f.assertWhetherKeyLogged(t, false)
 	})
 }
 
@@ -117,7 +117,7 @@ func runAfterLostClaimAndRefusal(t *testing.T, refusal netFault, abandon netFaul
 			}
 			return netFault{}
 		}
-		_, err := client.Do(t.Context(), f.c, client.Call{Key: key}, mustNotRun(t))
+		_, err := client.Do(t.Context(), f.c, client.Call{Key: key}, workThatMustNotRun(t))
 		if err == nil || errors.Is(err, client.ErrUnavailable) {
 			t.Fatalf("got %v, want a refusal", err)
 		}
@@ -129,39 +129,39 @@ func TestALostClaimIsAbandonedAlthoughItsNextTryIsRefused(t *testing.T) {
 	unauthorized := netFault{status: 401, body: `{"type":"x","title":"Unauthorized","status":401,"code":"unauthorized"}`}
 	t.Run("when the token is accepted again", func(t *testing.T) {
 		runAfterLostClaimAndRefusal(t, unauthorized, netFault{}, func(t *testing.T, f *lostClaimFixture) {
-			f.endOutageAfter(time.Minute)
+			f.endOutageAfterAndWait(time.Minute)
 			f.assertStatus(t, key, "released")
-			f.assertKeyLogged(t, false)
+			f.assertWhetherKeyLogged(t, false)
 		})
 	})
 	t.Run("or logged, if the refusal is final", func(t *testing.T) {
 		forbidden := netFault{status: 403, body: `{"type":"x","title":"Forbidden","status":403,"code":"forbidden"}`}
 		runAfterLostClaimAndRefusal(t, forbidden, netFault{}, func(t *testing.T, f *lostClaimFixture) {
-			f.endOutageAfter(time.Minute)
-			f.assertKeyLogged(t, true)
+			f.endOutageAfterAndWait(time.Minute)
+			f.assertWhetherKeyLogged(t, true)
 		})
 	})
 	t.Run("but never with another reserve", func(t *testing.T) {
 		older := netFault{status: 404, body: `{"type":"x","title":"No route","status":404,"code":"route_not_found"}`}
 		runAfterLostClaimAndRefusal(t, unauthorized, older, func(t *testing.T, f *lostClaimFixture) {
 			before := len(f.nw.sentCalls("reserve"))
-			f.endOutageAfter(time.Second)
+			f.endOutageAfterAndWait(time.Second)
 			if after := len(f.nw.sentCalls("reserve")); after != before {
 				t.Errorf("%d reserves were sent after the refusal, want none", after-before)
 			}
-			f.assertKeyLogged(t, true)
+			f.assertWhetherKeyLogged(t, true)
 		})
 	})
 }
 
 func TestAbandoningNeverMakesAClaim(t *testing.T) {
 	runAfterLostClaim(t, netFault{silent: true}, netFault{}, func(t *testing.T, f *lostClaimFixture) {
-		f.endOutageAfter(time.Second)
+		f.endOutageAfterAndWait(time.Second)
 		if r, made := f.machine.Record("default", key); made {
 			t.Errorf("abandoning a claim that never arrived made a record with the status %s, want none", r.Status)
 		}
 		f.c.Close()
-		f.assertKeyLogged(t, false)
+		f.assertWhetherKeyLogged(t, false)
 	})
 }
 
@@ -169,7 +169,7 @@ func TestAReserveThatArrivesAfterItsAbandonIsAbandonedToo(t *testing.T) {
 	runAfterLostClaim(t, netFault{silent: true}, netFault{}, func(t *testing.T, f *lostClaimFixture) {
 		late := f.nw.sentCalls("reserve")[1]
 		f.logTimeJump = -time.Minute // as if the caller had left long before its deadline
-		f.endOutageAfter(0)
+		f.endOutageAfterAndWait(0)
 		if status := late.deliverCopy(t, f.nw); status != 201 {
 			t.Fatalf("a reserve that arrives after its abandon: status = %d, want 201", status)
 		}
@@ -184,15 +184,15 @@ func TestAnUnusedClaimIsLoggedWhenItIsDropped(t *testing.T) {
 			f.mu.Lock()
 			f.machine.FenceRestore(fsm.TimeOf(time.Now()), "c2", true)
 			f.mu.Unlock()
-			f.endOutageAfter(time.Minute)
+			f.endOutageAfterAndWait(time.Minute)
 			f.assertStatus(t, key, "uncertain")
-			f.assertKeyLogged(t, true)
+			f.assertWhetherKeyLogged(t, true)
 		})
 	})
 	t.Run("by Close", func(t *testing.T) {
 		runAfterLostClaim(t, netFault{responseLost: true}, netFault{}, func(t *testing.T, f *lostClaimFixture) {
 			f.c.Close()
-			f.assertKeyLogged(t, true)
+			f.assertWhetherKeyLogged(t, true)
 		})
 	})
 }
@@ -205,15 +205,15 @@ func TestUnusedClaimFallsBackToReleaseBelowFeatureLevel6(t *testing.T) {
 	} {
 		t.Run(name+", soon", func(t *testing.T) {
 			runAfterLostClaim(t, netFault{responseLost: true}, old, func(t *testing.T, f *lostClaimFixture) {
-				f.endOutageAfter(time.Second)
+				f.endOutageAfterAndWait(time.Second)
 				f.assertStatus(t, key, "released")
 			})
 		})
 		t.Run(name+", too late to reserve again", func(t *testing.T) {
 			runAfterLostClaim(t, netFault{responseLost: true}, old, func(t *testing.T, f *lostClaimFixture) {
-				f.endOutageAfter(time.Minute)
+				f.endOutageAfterAndWait(time.Minute)
 				f.assertStatus(t, key, "uncertain")
-				f.assertKeyLogged(t, true)
+				f.assertWhetherKeyLogged(t, true)
 			})
 		})
 	}
@@ -238,7 +238,7 @@ func TestClaimsOfCancelledCallsAreReleased(t *testing.T) {
 				for i := range count {
 					callers.Go(func() {
 						request := map[string]int{"amount": 1}
-						_, _ = client.Do(ctx, c, client.Call{Key: fmt.Sprint(key, i), Request: request}, mustNotRun(t), opts...)
+						_, _ = client.Do(ctx, c, client.Call{Key: fmt.Sprint(key, i), Request: request}, workThatMustNotRun(t), opts...)
 						clear(request)
 					})
 					synctest.Wait()
@@ -266,7 +266,7 @@ func TestAbandoningIsPacedInAnOutageAndDoesNotHoldUpClose(t *testing.T) {
 		nw.faultFor = func(sentRequest, int) netFault { return netFault{silent: true} }
 		c, began := newClient(t, nw, client.WithBudget(10*time.Millisecond), client.WithLogger(slog.New(slog.DiscardHandler))), time.Now()
 		for range 300 {
-			_, err := client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t))
+			_, err := client.Do(t.Context(), c, client.Call{Key: key}, workThatMustNotRun(t))
 			assertErrorIs(t, err, client.ErrUnavailable)
 		}
 		if err := c.Flush(t.Context()); err == nil || time.Since(began) > 6*time.Second {

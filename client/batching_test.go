@@ -74,8 +74,8 @@ func (b *batchingFixture) ReplayEach(cmds []*fsm.Command) (d *fsm.Decision, answ
 	return d, answered
 }
 
-// callInOneBatch makes n calls, in order, while another request is under way.
-func (b *batchingFixture) callInOneBatch(n int, call func(i int)) {
+// callWhileRequestInFlight makes n calls, in order, while another request is under way.
+func (b *batchingFixture) callWhileRequestInFlight(n int, call func(i int)) {
 	var all sync.WaitGroup
 	synctest.Wait()
 	b.firstCalls++
@@ -98,7 +98,7 @@ func (b *batchingFixture) doAndCheckValue(i int, value string) (replayed bool) {
 	return out.Replayed
 }
 
-func (b *batchingFixture) reserveWithin(i int, d time.Duration) error {
+func (b *batchingFixture) reserveWithTimeout(i int, d time.Duration) error {
 	ctx, cancel := context.WithTimeout(b.t.Context(), d)
 	defer cancel()
 	_, err := b.c.Reserve(ctx, client.ReserveRequest{Key: nthKey(i)})
@@ -121,7 +121,7 @@ func (b *batchingFixture) assertNoRecord(i int) {
 	}
 }
 
-func (b *batchingFixture) injectBatchFault(f netFault) {
+func (b *batchingFixture) injectBatchFaultAtFirstNode(f netFault) {
 	b.nw.faultFor = func(s sentRequest, _ int) netFault {
 		if s.op == "batch" && s.host == "n1" {
 			return f
@@ -138,7 +138,7 @@ func TestBatchedOnlyWhileAnotherRequestIsInFlight(t *testing.T) {
 				time.Since(began))
 		}
 		b.assertRequestCount("batch", 0)
-		b.callInOneBatch(100, func(i int) { b.doAndCheckValue(i, nthKey(i)) })
+		b.callWhileRequestInFlight(100, func(i int) { b.doAndCheckValue(i, nthKey(i)) })
 		if n := len(b.nw.sentCalls("")); n > 10 {
 			t.Errorf("the client sent %d requests for 100 concurrent calls of Do, want at most 10", n)
 		}
@@ -148,7 +148,7 @@ func TestBatchedOnlyWhileAnotherRequestIsInFlight(t *testing.T) {
 func TestBatchedOnlyIfEnabledAndTheCallIsEligible(t *testing.T) {
 	t.Run("WithoutBatching", func(t *testing.T) {
 		runBatchingTest(t, func(_ *testing.T, b *batchingFixture) {
-			b.callInOneBatch(5, func(i int) { b.doAndCheckValue(i, "") })
+			b.callWhileRequestInFlight(5, func(i int) { b.doAndCheckValue(i, "") })
 			b.assertRequestCount("batch", 0)
 		}, client.WithoutBatching())
 	})
@@ -156,7 +156,7 @@ func TestBatchedOnlyIfEnabledAndTheCallIsEligible(t *testing.T) {
 	t.Run("WithTransport", func(t *testing.T) {
 		runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 			b.c = newClient(t, b.nw)
-			b.callInOneBatch(5, func(i int) { b.doAndCheckValue(i, "") })
+			b.callWhileRequestInFlight(5, func(i int) { b.doAndCheckValue(i, "") })
 			b.assertRequestCount("batch", 0)
 		})
 	})
@@ -164,7 +164,7 @@ func TestBatchedOnlyIfEnabledAndTheCallIsEligible(t *testing.T) {
 	t.Run("renewals, large calls and short deadlines", func(t *testing.T) {
 		runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 			one, two := mustReserve(t, b.c, nthKey(0)), mustReserve(t, b.c, nthKey(1))
-			b.callInOneBatch(3, func(i int) {
+			b.callWhileRequestInFlight(3, func(i int) {
 				var err error
 				switch i {
 				case 0:
@@ -172,7 +172,7 @@ func TestBatchedOnlyIfEnabledAndTheCallIsEligible(t *testing.T) {
 				case 1:
 					_, err = b.c.Commit(t.Context(), client.CommitRequest{Key: two.Key, Token: two.Token, Response: strings.Repeat("x", 20<<10)})
 				case 2:
-					err = b.reserveWithin(i, 20*ms)
+					err = b.reserveWithTimeout(i, 20*ms)
 				}
 				assertErrorIs(t, err, nil)
 			})
@@ -184,8 +184,8 @@ func TestBatchedOnlyIfEnabledAndTheCallIsEligible(t *testing.T) {
 func TestBatchedCallsKeepTheirOwnDeadlines(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		b.decisionTime.Store(int64(time.Second))
-		b.callInOneBatch(2, func(i int) {
-			assertErrorIs(t, b.reserveWithin(i, []time.Duration{200 * ms, time.Minute}[i]), []error{client.ErrUnavailable, nil}[i])
+		b.callWhileRequestInFlight(2, func(i int) {
+			assertErrorIs(t, b.reserveWithTimeout(i, []time.Duration{200 * ms, time.Minute}[i]), []error{client.ErrUnavailable, nil}[i])
 		})
 		b.assertRequestCount("batch", 1)
 		b.assertNoRecord(0)
@@ -194,9 +194,9 @@ func TestBatchedCallsKeepTheirOwnDeadlines(t *testing.T) {
 
 func TestBatchedCallsFailOverWithinTheirOwnDeadlines(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
-		b.injectBatchFault(netFault{silent: true})
-		b.callInOneBatch(3, func(i int) {
-			if err := b.reserveWithin(i, []time.Duration{1500 * ms, 600 * ms, time.Minute}[i]); err != nil {
+		b.injectBatchFaultAtFirstNode(netFault{silent: true})
+		b.callWhileRequestInFlight(3, func(i int) {
+			if err := b.reserveWithTimeout(i, []time.Duration{1500 * ms, 600 * ms, time.Minute}[i]); err != nil {
 				t.Errorf("call %d did not reach another node in time: %v", i, err)
 			}
 		})
@@ -208,7 +208,7 @@ func TestBatchedCallsSucceedAfterALogTimeJump(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		b.decisionTime.Store(int64(50 * ms))
 		b.logTimeJump = time.Hour
-		b.callInOneBatch(3, func(i int) { assertErrorIs(t, b.reserveWithin(i, time.Second), nil) })
+		b.callWhileRequestInFlight(3, func(i int) { assertErrorIs(t, b.reserveWithTimeout(i, time.Second), nil) })
 	})
 }
 
@@ -220,7 +220,7 @@ func TestBatchedReserveThatIsCancelledKeepsNoClaim(t *testing.T) {
 				ctx, leave := context.WithCancel(t.Context())
 				time.AfterFunc(after, leave)
 				var err error
-				b.callInOneBatch(2, func(i int) {
+				b.callWhileRequestInFlight(2, func(i int) {
 					if i == 0 {
 						_, err = b.c.Reserve(ctx, client.ReserveRequest{Key: nthKey(0)})
 					} else if mustReserve(t, b.c, nthKey(1)).Resumed {
@@ -245,7 +245,7 @@ func TestBatchedCallNeverGetsACancelledCallsResponse(t *testing.T) {
 		b.decisionTime.Store(int64(100 * ms))
 		ctx, leave := context.WithCancel(t.Context())
 		time.AfterFunc(150*ms, leave)
-		b.callInOneBatch(20, func(i int) {
+		b.callWhileRequestInFlight(20, func(i int) {
 			if i == 0 { // it keeps the batch under way
 				mustReserve(t, b.c, nthKey(i))
 				return
@@ -284,7 +284,7 @@ func TestCancelledReserveWithOwnAttemptIDKeepsItsClaim(t *testing.T) {
 		b.nw.faultFor = func(sentRequest, int) netFault { return netFault{responseDelay: time.Second} }
 		ctx, leave := context.WithCancel(t.Context())
 		time.AfterFunc(50*ms, leave)
-		b.callInOneBatch(1, func(int) {
+		b.callWhileRequestInFlight(1, func(int) {
 			_, err := b.c.Reserve(ctx, client.ReserveRequest{Key: key, AttemptID: "attempt-of-the-caller"})
 			assertErrorIs(t, err, context.Canceled)
 		})
@@ -298,13 +298,13 @@ func TestBatchedReplaysStayFastWithoutAQuorum(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		b.doAndCheckValue(0, "paid")
 		b.decisionTime.Store(int64(time.Hour))
-		b.callInOneBatch(60, func(i int) {
+		b.callWhileRequestInFlight(60, func(i int) {
 			time.Sleep(200*ms + time.Duration(i)*ms)
 			if began := time.Now(); i%3 == 0 {
 				if !b.doAndCheckValue(0, "paid") || time.Since(began) > 250*ms {
 					t.Errorf("a duplicate without a quorum took %s, want a replay within 250ms", time.Since(began))
 				}
-			} else if err := b.reserveWithin(i, time.Duration(i%3)*time.Second); err == nil ||
+			} else if err := b.reserveWithTimeout(i, time.Duration(i%3)*time.Second); err == nil ||
 				!strings.Contains(err.Error(), memnode.Unavailable().Error()) {
 				t.Errorf("reserve without a quorum: error = %v, want the node's own refusal", err)
 			}
@@ -315,7 +315,7 @@ func TestBatchedReplaysStayFastWithoutAQuorum(t *testing.T) {
 func TestBatchedWaitDoesNotDelayOtherCalls(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		held, began := mustReserve(t, b.c, nthKey(0)), time.Now()
-		b.callInOneBatch(2, func(i int) {
+		b.callWhileRequestInFlight(2, func(i int) {
 			res, err := b.c.Reserve(t.Context(), client.ReserveRequest{Key: nthKey(i), Wait: 15 * time.Second})
 			if err != nil || res.Outcome != []string{client.Replayed, client.Reserved}[i] ||
 				time.Since(began) != []time.Duration{103 * ms, 2 * ms}[i] {
@@ -333,8 +333,8 @@ func TestBatchedWaitDoesNotDelayOtherCalls(t *testing.T) {
 
 func TestBatchedLeaseCountsFromSending(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
-		b.injectBatchFault(netFault{responseDelay: time.Second})
-		b.callInOneBatch(1, func(int) {
+		b.injectBatchFaultAtFirstNode(netFault{responseDelay: time.Second})
+		b.callWhileRequestInFlight(1, func(int) {
 			if l := mustReserve(t, b.c, key).Lease; l.Length()-l.Remaining() != time.Second+ms {
 				t.Errorf("%s of a lease of %s remain, want 1.001s less: it counts from when the batch was sent",
 					l.Remaining(), l.Length())
@@ -351,8 +351,8 @@ func TestBatchedCallsAreRetriedWhenTheirBatchFails(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
-				b.injectBatchFault(f)
-				b.callInOneBatch(9, func(i int) {
+				b.injectBatchFaultAtFirstNode(f)
+				b.callWhileRequestInFlight(9, func(i int) {
 					if b.doAndCheckValue(i, nthKey(i)) || b.storedRecord(t, nthKey(i)).Attempt != 1 {
 						t.Errorf("after its batch failed, call %d did not run as the first attempt", i)
 					}
@@ -364,10 +364,10 @@ func TestBatchedCallsAreRetriedWhenTheirBatchFails(t *testing.T) {
 
 func TestBatchedCallsFallBackToSingleCallsAtAnOldNode(t *testing.T) {
 	runBatchingTest(t, func(_ *testing.T, b *batchingFixture) {
-		b.injectBatchFault(netFault{status: 400, body: `{"status":400,"code":"` + string(idem.CodeInvalidRequest) +
+		b.injectBatchFaultAtFirstNode(netFault{status: 400, body: `{"status":400,"code":"` + string(idem.CodeInvalidRequest) +
 			`","detail":"query: unknown parameter \"joined\""}`})
 		for _, batches := range []int{1, 1, 2} { // it may have been upgraded by then
-			b.callInOneBatch(5, func(i int) { b.doAndCheckValue(i, "") })
+			b.callWhileRequestInFlight(5, func(i int) { b.doAndCheckValue(i, "") })
 			b.assertRequestCount("batch", batches)
 			time.Sleep(20 * time.Second)
 		}
@@ -381,7 +381,7 @@ func TestBatchedBadCallFailsAlone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 				_, alone := b.c.Reserve(t.Context(), bad)
-				b.callInOneBatch(3, func(i int) {
+				b.callWhileRequestInFlight(3, func(i int) {
 					if i != 1 {
 						b.doAndCheckValue(i, "")
 					} else if _, err := b.c.Reserve(t.Context(), bad); err == nil || err.Error() != alone.Error() {
@@ -397,7 +397,7 @@ func TestBatchedCommitReportsThatItIsRepeated(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		claims := []*client.Claim{mustReserve(t, b.c, nthKey(0)), mustReserve(t, b.c, nthKey(1))}
 		for _, want := range []bool{false, true} {
-			b.callInOneBatch(2, func(i int) { // the second is asked for again
+			b.callWhileRequestInFlight(2, func(i int) { // the second is asked for again
 				s, err := b.c.Commit(t.Context(), client.CommitRequest{
 					Key: nthKey(i), Token: claims[i].Token, Response: map[string]bool{"responseLeftOut": i == 1},
 				})
@@ -415,7 +415,7 @@ func TestBatchedResultsAreNotOverwrittenByLaterBatches(t *testing.T) {
 		const batches, size = 20, 5
 		got := make([]*client.Reservation, batches*size)
 		for batch := range batches {
-			b.callInOneBatch(size, func(i int) {
+			b.callWhileRequestInFlight(size, func(i int) {
 				got[batch*size+i], _ = b.c.Reserve(t.Context(), client.ReserveRequest{Key: nthKey(batch*size + i)})
 			})
 		}
@@ -432,7 +432,7 @@ func TestBatchedCallsWithoutADeadlineEndWithTheBudget(t *testing.T) {
 		t.Run(budget.String(), func(t *testing.T) {
 			runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 				b.nw.faultFor = func(sentRequest, int) netFault { return netFault{silent: true} }
-				b.callInOneBatch(3, func(i int) {
+				b.callWhileRequestInFlight(3, func(i int) {
 					began := time.Now()
 					_, err := b.c.Reserve(t.Context(), client.ReserveRequest{Key: nthKey(i)})
 					if assertErrorIs(t, err, client.ErrUnavailable); time.Since(began) > budget {
@@ -447,11 +447,11 @@ func TestBatchedCallsWithoutADeadlineEndWithTheBudget(t *testing.T) {
 
 func TestBatchedRequestsAndResponsesStayWithinSizeLimits(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
-		b.callInOneBatch(30, func(i int) { b.doAndCheckValue(i, strings.Repeat("x ", 7<<10)) })
+		b.callWhileRequestInFlight(30, func(i int) { b.doAndCheckValue(i, strings.Repeat("x ", 7<<10)) })
 		large := strings.Repeat("x ", 25<<10)
 		b.doAndCheckValue(30, large)
 		before := len(b.nw.sentCalls("reserve"))
-		b.callInOneBatch(30, func(int) { b.doAndCheckValue(30, large) })
+		b.callWhileRequestInFlight(30, func(int) { b.doAndCheckValue(30, large) })
 		b.assertRequestCount("reserve", before+1+10) // 20 fit into the response
 		for _, s := range b.nw.sentCalls("batch") {
 			if len(s.body) > 128<<10 {
@@ -479,7 +479,7 @@ func TestBatchedCallsKeepNamespacesAndUseRotatedAPIToken(t *testing.T) {
 			}
 			return netFault{}
 		}
-		b.callInOneBatch(6, func(i int) {
+		b.callWhileRequestInFlight(6, func(i int) {
 			in, _ := c.In([]string{"default", "other"}[i%2])
 			if res, err := in.Reserve(t.Context(), client.ReserveRequest{Key: nthKey(i)}); err != nil || res.Record.Namespace != in.Namespace() {
 				t.Errorf("batched reserve after the API token was rotated = %+v, %v; want a record in %s",
@@ -492,7 +492,7 @@ func TestBatchedCallsKeepNamespacesAndUseRotatedAPIToken(t *testing.T) {
 func TestBatchedCallsHaveOwnTracesMetricsAndAuditEvents(t *testing.T) {
 	runBatchingTest(t, func(t *testing.T, b *batchingFixture) {
 		var claims [3]*client.Claim
-		b.callInOneBatch(3, func(i int) {
+		b.callWhileRequestInFlight(3, func(i int) {
 			ctx := trace.ContextWithSpanContext(t.Context(),
 				trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{byte(i)}, SpanID: trace.SpanID{1}}))
 			res, err := b.c.Reserve(ctx, client.ReserveRequest{Key: nthKey(i), CorrelationID: []string{"mine", "", ""}[i]})
@@ -507,7 +507,7 @@ func TestBatchedCallsHaveOwnTracesMetricsAndAuditEvents(t *testing.T) {
 				r0, r1, r2)
 		}
 
-		b.callInOneBatch(3, func(i int) {
+		b.callWhileRequestInFlight(3, func(i int) {
 			_, err := b.c.Release(t.Context(),
 				client.ReleaseRequest{Key: nthKey(i), Token: claims[i].Token, CorrelationID: fmt.Sprint("release-", i)})
 			assertErrorIs(t, err, nil)

@@ -11,8 +11,8 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// runWithUnknownOutcome is a run that does not know its outcome.
-func runWithUnknownOutcome(context.Context, client.Attempt) (int, error) { return 0, errConnReset }
+// workWithUnknownOutcome is a run that does not know its outcome.
+func workWithUnknownOutcome(context.Context, client.Attempt) (int, error) { return 0, errConnReset }
 
 // A person who knows the outcome can record it at once, without waiting for the lease
 // of a run that has ended.
@@ -23,7 +23,7 @@ func TestDoubtIsReportedAtOnce(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mc, nw := newClusterAndNetwork()
 				c := newClient(t, nw)
-				_, err := client.Do(t.Context(), c, payCall, runWithUnknownOutcome)
+				_, err := client.Do(t.Context(), c, payCall, workWithUnknownOutcome)
 				assertErrorIs(t, err, client.ErrUncertain)
 				u, _ := errors.AsType[*client.UncertainError](err)
 				resolve := client.ResolveRequest{Key: key, Token: u.Token, Verdict: verdict, Reason: "seen in the statement", Actor: "alice"}

@@ -28,14 +28,14 @@ var (
 	errConnReset = errors.New("connection reset")
 )
 
-// payAndCountRuns returns a run that counts its calls.
-func payAndCountRuns(runs *atomic.Int32) func(context.Context, client.Attempt) (receipt, error) {
+// countingPaymentWork returns a run that counts its calls.
+func countingPaymentWork(runs *atomic.Int32) func(context.Context, client.Attempt) (receipt, error) {
 	return func(context.Context, client.Attempt) (receipt, error) {
 		return receipt{fmt.Sprintf("r%d", runs.Add(1)), 10, time.Second}, nil
 	}
 }
 
-func mustNotRun(t testing.TB) func(context.Context, client.Attempt) (receipt, error) {
+func workThatMustNotRun(t testing.TB) func(context.Context, client.Attempt) (receipt, error) {
 	return func(context.Context, client.Attempt) (receipt, error) {
 		t.Error("Do ran the work, which it must not run in this call")
 		return receipt{}, nil
@@ -49,7 +49,7 @@ func TestDoRunsOnceAndReplaysItsValue(t *testing.T) {
 	c := newClient(t, nw)
 	var runs atomic.Int32
 	for i := range 3 {
-		out, err := client.Do(t.Context(), c, payCall, payAndCountRuns(&runs))
+		out, err := client.Do(t.Context(), c, payCall, countingPaymentWork(&runs))
 		if err != nil || out.Value != (receipt{"r1", 10, time.Second}) || out.Replayed != (i > 0) || out.Record.Status != "committed" {
 			t.Errorf("Do number %d = %+v, %v; want the committed receipt r1, replayed in all calls but number 0",
 				i, out, err)
@@ -61,7 +61,7 @@ func TestDoRunsOnceAndReplaysItsValue(t *testing.T) {
 	}
 	other := payCall
 	other.Request = map[string]int{"amount": 11}
-	_, err := client.Do(t.Context(), c, other, mustNotRun(t))
+	_, err := client.Do(t.Context(), c, other, workThatMustNotRun(t))
 	assertErrorIs(t, err, client.ErrConflict)
 }
 
@@ -102,7 +102,7 @@ func TestDoRecordsAndReplaysAFailure(t *testing.T) {
 	})
 	assertErrorIs(t, err, client.ErrFailed, cause)
 	mc.assertStatus(t, key, "failed")
-	out, err := client.Do(t.Context(), c, payCall, mustNotRun(t))
+	out, err := client.Do(t.Context(), c, payCall, workThatMustNotRun(t))
 	assertErrorIs(t, err, client.ErrFailed)
 	f, ok := errors.AsType[*client.FailedError](err)
 	if !ok || f.Code != "declined" || !f.Replayed || string(f.Response) != `{"reason":"limit"}` || !out.Replayed {
@@ -163,14 +163,14 @@ func TestB57_DoAnyOtherErrorIsUncertain(t *testing.T) {
 				}
 				mc.assertStatus(t, key, "uncertain") // at once, although 30 s of the lease are left
 
-				_, err = client.Do(t.Context(), c, payCall, mustNotRun(t))
+				_, err = client.Do(t.Context(), c, payCall, workThatMustNotRun(t))
 				assertErrorIs(t, err, client.ErrUncertain)
 
 				// The outcome can be recorded later.
 				if _, err := c.Commit(t.Context(), client.CommitRequest{Key: u.Key, Token: u.Token, Response: receipt{ID: "found"}}); err != nil {
 					t.Error(err)
 				}
-				out, err := client.Do(t.Context(), c, payCall, mustNotRun(t))
+				out, err := client.Do(t.Context(), c, payCall, workThatMustNotRun(t))
 				if err != nil || out.Value.ID != "found" {
 					t.Errorf("Do after a late commit = %+v, %v; want the committed receipt", out, err)
 				}
@@ -257,7 +257,7 @@ func TestB48_DoRecordsTheOutcomeAfterCancellation(t *testing.T) {
 				cancel()
 				return res, err
 			})
-			_, err := client.Do(ctx, newClient(t, nw, client.WithTransport(rt)), payCall, mustNotRun(t))
+			_, err := client.Do(ctx, newClient(t, nw, client.WithTransport(rt)), payCall, workThatMustNotRun(t))
 			assertErrorIs(t, err, client.ErrNotStarted, context.Canceled)
 			mc.assertStatus(t, key, "released")
 		})
@@ -282,7 +282,7 @@ func TestDoRetriesItsCommitUntilTheSettleTimeout(t *testing.T) {
 			ctx, cancel := contextWithTimeout(t, time.Second)
 			defer cancel()
 			var runs atomic.Int32
-			out, err := client.Do(ctx, newClient(t, nw), payCall, payAndCountRuns(&runs))
+			out, err := client.Do(ctx, newClient(t, nw), payCall, countingPaymentWork(&runs))
 			if err != nil || out.Value.ID != "r1" || mc.storedRecord(t, key).Version != 2 {
 				t.Errorf("Do with five lost responses to its commit = %+v, %v; want receipt r1, committed once",
 					out, err)
@@ -330,7 +330,7 @@ func TestDoReleasingATakeoverKeepsTheLapsedAttemptVisible(t *testing.T) {
 		nw.faultFor = func(_ sentRequest, nth int) netFault {
 			return netFault{responseLost: nth == 1, refused: nth > 1 && time.Since(start) < 2*time.Second}
 		}
-		_, err := client.Do(t.Context(), newClient(t, nw, client.WithBudget(time.Second)), client.Call{Key: key}, mustNotRun(t))
+		_, err := client.Do(t.Context(), newClient(t, nw, client.WithBudget(time.Second)), client.Call{Key: key}, workThatMustNotRun(t))
 		assertErrorIs(t, err, client.ErrUnavailable)
 		time.Sleep(10 * time.Second)
 		mc.assertStatus(t, key, "released")
@@ -385,7 +385,7 @@ func TestDoFailsClosedWithoutADecision(t *testing.T) {
 			return netFault{refused: nth < 40}
 		}
 		c := newClient(t, nw, client.WithBudget(time.Second))
-		_, err := client.Do(t.Context(), c, payCall, mustNotRun(t))
+		_, err := client.Do(t.Context(), c, payCall, workThatMustNotRun(t))
 		assertErrorIs(t, err, client.ErrUnavailable)
 		if p := mustAPIError(t, err); p.Applied != idem.AppliedUnknown || p.AttemptID != "" {
 			t.Errorf("Do without a decision returned %+v, want applied unknown and no attempt id", p)
@@ -394,7 +394,7 @@ func TestDoFailsClosedWithoutADecision(t *testing.T) {
 		time.Sleep(29 * time.Second)
 		mc.assertStatus(t, key, "released")
 		var runs atomic.Int32
-		if _, err := client.Do(t.Context(), c, payCall, payAndCountRuns(&runs)); err != nil || runs.Load() != 1 {
+		if _, err := client.Do(t.Context(), c, payCall, countingPaymentWork(&runs)); err != nil || runs.Load() != 1 {
 			t.Errorf("Do after the unused claim was released: error = %v after %d runs, want one successful run",
 				err, runs.Load())
 		}
@@ -410,7 +410,7 @@ func TestDoFailOpenRunsUnguardedOnlyWithoutADecision(t *testing.T) {
 		mc.setFault(unavailableError(idem.AppliedUnknown, 0))
 
 		var runs atomic.Int32
-		out, err := client.Do(t.Context(), c, payCall, payAndCountRuns(&runs), client.FailOpen())
+		out, err := client.Do(t.Context(), c, payCall, countingPaymentWork(&runs), client.FailOpen())
 		if err != nil || !out.Unguarded || runs.Load() != 1 {
 			t.Errorf("Do with FailOpen and no decision = %+v, %v; want one unguarded run", out, err)
 		}
@@ -419,14 +419,14 @@ func TestDoFailOpenRunsUnguardedOnlyWithoutADecision(t *testing.T) {
 
 		mc.setFault(nil)
 		mustReserve(t, c, key)
-		if _, err = client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t), client.FailOpen()); !errors.Is(err, client.ErrInFlight) {
+		if _, err = client.Do(t.Context(), c, client.Call{Key: key}, workThatMustNotRun(t), client.FailOpen()); !errors.Is(err, client.ErrInFlight) {
 			t.Errorf("Do with FailOpen of a key that is held: error = %v, want ErrInFlight", err)
 		}
 
 		// A claim that may have been granted is not released, because the run was
 		// executed.
 		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{responseLost: s.op == "reserve"} }
-		if out, err := client.Do(t.Context(), c, client.Call{Key: "order-0002"}, payAndCountRuns(&runs),
+		if out, err := client.Do(t.Context(), c, client.Call{Key: "order-0002"}, countingPaymentWork(&runs),
 			client.FailOpen()); err != nil || !out.Unguarded {
 			t.Errorf("Do with FailOpen and lost responses = %+v, %v; want an unguarded run", out, err)
 		}
@@ -436,7 +436,7 @@ func TestDoFailOpenRunsUnguardedOnlyWithoutADecision(t *testing.T) {
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		_, err = client.Do(ctx, c, payCall, mustNotRun(t), client.FailOpen())
+		_, err = client.Do(ctx, c, payCall, workThatMustNotRun(t), client.FailOpen())
 		assertErrorIs(t, err, client.ErrUnavailable)
 	})
 }
@@ -515,7 +515,7 @@ func TestDoReturnsErrReplayForAnUndecodableResponse(t *testing.T) {
 		if _, err := c.Commit(t.Context(), client.CommitRequest{Key: k, Token: claim.Token, Response: v}); err != nil {
 			t.Fatal(err)
 		}
-		out, err := client.Do(t.Context(), c, client.Call{Key: k}, mustNotRun(t))
+		out, err := client.Do(t.Context(), c, client.Call{Key: k}, workThatMustNotRun(t))
 		assertErrorIs(t, err, client.ErrReplay)
 		if !out.Replayed || out.Record == nil {
 			t.Errorf("Do of %s, whose response is unusable = %+v, want it marked as replayed, with its record",

@@ -33,7 +33,7 @@ func newClientFleet(t *testing.T, size int, opts ...client.Option) *clientFleet 
 	for _, id := range []string{"n1", "n2", "n3"} {
 		mc.members = append(mc.members, idem.NodeStatus{ID: id, HTTPAddress: id})
 		crowded := func() bool { return id == "n1" && f.crowded.Load() }
-		nw.nodes[id] = httpapi.New(httpapi.Options{Node: nodeWithLeader{clusterNode{mc, id}, leader}, Crowded: crowded})
+		nw.nodes[id] = httpapi.New(httpapi.Options{Node: nodeWithSettableLeader{clusterNode{mc, id}, leader}, Crowded: crowded})
 	}
 	nw.nodes["balancer"] = nw.nodes["n1"]
 	for range size {
@@ -47,8 +47,8 @@ func newClientFleet(t *testing.T, size int, opts ...client.Option) *clientFleet 
 	return f
 }
 
-// writeForSeconds lets each client make a write in each of n seconds. It returns the hosts of the last writes.
-func (f *clientFleet) writeForSeconds(n int) (last []string, counts map[string]int) {
+// writeEachSecondAndCountHosts lets each client make a write in each of n seconds. It returns the hosts of the last writes.
+func (f *clientFleet) writeEachSecondAndCountHosts(n int) (last []string, counts map[string]int) {
 	counts = map[string]int{}
 	for second := range n {
 		for _, c := range f.clients {
@@ -68,17 +68,17 @@ func TestClientsMoveFromACrowdedLeaderToFollowersAndStay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newClientFleet(t, 90, client.WithEndpoints("n1"))
-		if _, counts := f.writeForSeconds(3); counts["n1"] != 90 {
+		if _, counts := f.writeEachSecondAndCountHosts(3); counts["n1"] != 90 {
 			t.Fatalf("while the leader is not crowded, writes go to %v, want all 90 at n1", counts)
 		}
 
 		f.crowded.Store(true)
-		first, counts := f.writeForSeconds(3)
+		first, counts := f.writeEachSecondAndCountHosts(3)
 		if min(counts["n1"], counts["n2"], counts["n3"]) < 5 { // by chance less than once in a billion runs
 			t.Errorf("once the leader is crowded, writes go to %v, want at least 5 at each node", counts)
 		}
 
-		chosen, counts := f.writeForSeconds(20)
+		chosen, counts := f.writeEachSecondAndCountHosts(20)
 		for i := range first {
 			if first[i] != "n1" && chosen[i] != first[i] {
 				t.Errorf("client %d has moved from %s to %s, want it to stay at its follower", i, first[i], chosen[i])
@@ -89,13 +89,13 @@ func TestClientsMoveFromACrowdedLeaderToFollowersAndStay(t *testing.T) {
 		}
 
 		f.crowded.Store(false)
-		chosen, _ = f.writeForSeconds(1)
-		if now, _ := f.writeForSeconds(12); fmt.Sprint(now) != fmt.Sprint(chosen) {
+		chosen, _ = f.writeEachSecondAndCountHosts(1)
+		if now, _ := f.writeEachSecondAndCountHosts(12); fmt.Sprint(now) != fmt.Sprint(chosen) {
 			t.Errorf("soon after the crowding the clients have moved from %v to %v, want them to stay", chosen, now)
 		}
 
 		time.Sleep(10 * time.Minute)
-		if _, counts := f.writeForSeconds(1); counts["n1"] != 90 {
+		if _, counts := f.writeEachSecondAndCountHosts(1); counts["n1"] != 90 {
 			t.Errorf("ten minutes after the crowding, writes go to %v, want all 90 back at n1", counts)
 		}
 	})
@@ -118,7 +118,7 @@ func TestClientsStayAtACrowdedLeaderWithoutNearFollowers(t *testing.T) {
 					return map[string]netFault{"n2": c.followers, "n3": c.followers}[s.host]
 				}
 				f.crowded.Store(true)
-				f.writeForSeconds(10)
+				f.writeEachSecondAndCountHosts(10)
 				for _, s := range f.nw.sentCalls("reserve") {
 					if s.host != c.given {
 						t.Fatalf("a write went to %s, want all at %s although the leader is crowded", s.host, c.given)
@@ -162,7 +162,7 @@ func TestACrowdedNodeGetsNoRetriesAndNoSecondRequest(t *testing.T) {
 		l.nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{refused: s.host != "n1"} }
 		mustReserve(t, l.c, "learns-of-the-crowd")
 		l.decisionTime.Store(int64(2 * time.Second))
-		callAtIntervals(8, 100*ms, func(i int) error {
+		countSuccessesOfPacedCalls(8, 100*ms, func(i int) error {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			defer cancel()
 			if _, err := l.c.Reserve(ctx, client.ReserveRequest{Key: nthKey(i)}); err != nil && i == 0 {
@@ -186,7 +186,7 @@ func TestClientDoesNotSwitchToACrowdedLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newClientFleet(t, 1, client.WithEndpoints("n2"))
 		f.crowded.Store(true)
-		f.writeForSeconds(20)
+		f.writeEachSecondAndCountHosts(20)
 		for _, s := range f.nw.sentCalls("reserve") {
 			if s.host != "n2" {
 				t.Fatalf("a write went to %s, want all at n2 while the leader is crowded", s.host)

@@ -19,14 +19,14 @@ func TestCallsFailOverOnceAHungLeaderIsReplaced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				nw, _, leader := newNetworkWithLeader(t)
+				nw, _, leader := newNetworkClientAndLeader(t)
 				c := newClient(t, nw, opts...)
 				var hangs atomic.Bool
 				nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: hangs.Load() && s.host == "n1"} }
 				mustReserve(t, c, "order-first")
 				hangs.Store(true)
 				time.AfterFunc(1200*ms, func() { leader.Store("n3") })
-				callAtIntervals(100, 20*ms, func(i int) error {
+				countSuccessesOfPacedCalls(100, 20*ms, func(i int) error {
 					began := time.Now()
 					mustReserve(t, c, nthKey(i))
 					if took := time.Since(began); took > 1600*ms {
@@ -43,7 +43,7 @@ func TestCallsFailOverOnceAHungLeaderIsReplaced(t *testing.T) {
 func TestCallsFailOverOnceAHungCrowdedLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		nw, _, leader := newNetworkWithLeader(t)
+		nw, _, leader := newNetworkClientAndLeader(t)
 		var crowded, hangs atomic.Bool
 		n1 := nw.nodes["n1"]
 		nw.nodes["n1"] = http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
@@ -63,7 +63,7 @@ func TestCallsFailOverOnceAHungCrowdedLeaderIsReplaced(t *testing.T) {
 
 		hangs.Store(true)
 		time.AfterFunc(1200*ms, func() { leader.Store("n3") })
-		done := callAtIntervals(100, 20*ms, func(i int) error {
+		done := countSuccessesOfPacedCalls(100, 20*ms, func(i int) error {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second) // as a gateway's claim
 			defer cancel()
 			_, err := c.Reserve(ctx, client.ReserveRequest{Key: nthKey(i)})
@@ -79,7 +79,7 @@ func TestASlowLeaderGetsEachCallOnce(t *testing.T) {
 	t.Parallel()
 	for takes, asks := range map[time.Duration]bool{900 * ms: false, 3 * time.Second: true} {
 		synctest.Test(t, func(t *testing.T) {
-			nw, _, _ := newNetworkWithLeader(t)
+			nw, _, _ := newNetworkClientAndLeader(t)
 			c := newClient(t, nw)
 			nw.faultFor = func(s sentRequest, _ int) netFault {
 				return map[string]netFault{"reserve": {responseDelay: takes}}[s.op]

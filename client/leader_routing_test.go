@@ -12,22 +12,22 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-type nodeWithLeader struct {
+type nodeWithSettableLeader struct {
 	clusterNode
 	leader *atomic.Value
 }
 
-func (n nodeWithLeader) Leader() string { return n.leader.Load().(string) }
+func (n nodeWithSettableLeader) Leader() string { return n.leader.Load().(string) }
 
-// newNetworkWithLeader has three nodes that n1 leads. The balancer "sticky" always takes n2, and
+// newNetworkClientAndLeader has three nodes that n1 leads. The balancer "sticky" always takes n2, and
 // "rotating" alternates between the followers.
-func newNetworkWithLeader(t *testing.T, opts ...client.Option) (*fakeNetwork, *client.Client, *atomic.Value) {
+func newNetworkClientAndLeader(t *testing.T, opts ...client.Option) (*fakeNetwork, *client.Client, *atomic.Value) {
 	mc, nw := newClusterAndNetwork()
 	leader := new(atomic.Value)
 	leader.Store("n1")
 	for _, id := range []string{"n1", "n2", "n3"} {
 		mc.members = append(mc.members, idem.NodeStatus{ID: id, HTTPAddress: id})
-		nw.nodes[id] = httpapi.New(httpapi.Options{Node: nodeWithLeader{clusterNode{mc, id}, leader}})
+		nw.nodes[id] = httpapi.New(httpapi.Options{Node: nodeWithSettableLeader{clusterNode{mc, id}, leader}})
 		nw.nodes[id+".alias"] = nw.nodes[id]
 	}
 	var turn atomic.Int32
@@ -80,7 +80,7 @@ func TestWritesGoToTheLeaderIfItIsDirectlyReachable(t *testing.T) {
 				if test.blind {
 					opts = append(opts, client.WithoutDiscovery())
 				}
-				nw, c, _ := newNetworkWithLeader(t, opts...)
+				nw, c, _ := newNetworkClientAndLeader(t, opts...)
 				nw.faultFor = func(s sentRequest, _ int) netFault { return map[string]netFault{"n1": test.leader}[s.host] }
 
 				writeAndCountByHost(t, nw, c)
@@ -100,7 +100,7 @@ func TestWritesGoToTheLeaderIfItIsDirectlyReachable(t *testing.T) {
 func TestWritesFollowANewLeaderAndAvoidASilentOne(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		nw, c, leader := newNetworkWithLeader(t, client.WithEndpoints("n2"))
+		nw, c, leader := newNetworkClientAndLeader(t, client.WithEndpoints("n2"))
 		var broken atomic.Bool
 		nw.faultFor = func(s sentRequest, _ int) netFault {
 			return netFault{silent: broken.Load() && s.host == "n3" && s.op == "reserve"}

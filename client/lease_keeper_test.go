@@ -138,7 +138,7 @@ func TestDoExtendsTheLeaseBeforeALateStart(t *testing.T) {
 			nw.faultFor = func(sentRequest, int) netFault { return netFault{responseDelay: 2 * time.Second} }
 			late := payCall
 			late.Lease = time.Second
-			_, err := client.Do(t.Context(), newClient(t, nw), late, mustNotRun(t))
+			_, err := client.Do(t.Context(), newClient(t, nw), late, workThatMustNotRun(t))
 			assertErrorIs(t, err, client.ErrNotStarted, client.ErrLeaseLost)
 			mc.assertStatus(t, key, "released")
 		})
@@ -160,7 +160,7 @@ func TestDoExtendsTheLeaseBeforeALateStart(t *testing.T) {
 			}
 			c := newClient(t, nw, client.WithTryTimeout(time.Minute), client.WithBudget(10*time.Minute))
 
-			_, err := client.Do(t.Context(), c, client.Call{Key: key}, mustNotRun(t))
+			_, err := client.Do(t.Context(), c, client.Call{Key: key}, workThatMustNotRun(t))
 			assertErrorIs(t, err, client.ErrNotStarted, client.ErrStaleToken)
 			if r := mc.storedRecord(t, key); r.Attempt != 2 || r.Status != fsm.Pending {
 				t.Errorf("the record of the attempt that took over is %+v, want attempt 2 pending", r)

@@ -14,8 +14,8 @@ import (
 	"github.com/onced/onced/httpapi"
 )
 
-// installNewCluster puts a new, empty cluster of the given lineage at some addresses of nw.
-func installNewCluster(nw *fakeNetwork, lineage string, hosts ...string) *memoryCluster {
+// replaceHostsWithNewCluster puts a new, empty cluster of the given lineage at some addresses of nw.
+func replaceHostsWithNewCluster(nw *fakeNetwork, lineage string, hosts ...string) *memoryCluster {
 	mc := newMemoryCluster()
 	for _, id := range hosts {
 		nw.nodes[id] = httpapi.New(httpapi.Options{Node: clusterNode{mc, id}, Lineage: func() string { return lineage }})
@@ -23,7 +23,7 @@ func installNewCluster(nw *fakeNetwork, lineage string, hosts ...string) *memory
 	return mc
 }
 
-func chargeAndCountRuns(c *client.Client, runs *int) error {
+func doOrderAndCountRuns(c *client.Client, runs *int) error {
 	_, err := client.Do(context.Background(), c, client.Call{Key: "order-0001"}, func(context.Context, client.Attempt) (int, error) {
 		*runs++
 		return 1, nil
@@ -36,12 +36,12 @@ func TestAnotherClusterAtAnOldAddressRunsNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				_, nw := newClusterAndNetwork()
-				installNewCluster(nw, "first", "n1", "n2", "n3")
+				replaceHostsWithNewCluster(nw, "first", "n1", "n2", "n3")
 				var logged strings.Builder
 				c, runs := newClient(t, nw, client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil)))), 0
 
 				replace := func(hosts ...string) *memoryCluster {
-					other := installNewCluster(nw, "second", hosts...)
+					other := replaceHostsWithNewCluster(nw, "second", hosts...)
 					for _, id := range hosts {
 						if node := nw.nodes[id]; stripped {
 							nw.nodes[id] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -53,16 +53,16 @@ func TestAnotherClusterAtAnOldAddressRunsNothing(t *testing.T) {
 					return other
 				}
 
-				assertNoError(t, chargeAndCountRuns(c, &runs))
+				assertNoError(t, doOrderAndCountRuns(c, &runs))
 				replace("n1")
-				assertNoError(t, chargeAndCountRuns(c, &runs)) // n2 replays
+				assertNoError(t, doOrderAndCountRuns(c, &runs)) // n2 replays
 				if !strings.Contains(logged.String(), "another cluster") {
 					t.Errorf("no warning about another cluster at n1's address; log: %s", &logged)
 				}
 
 				other := replace("n1", "n2")
 				nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{refused: s.host == "n3"} }
-				err := chargeAndCountRuns(c, &runs)
+				err := doOrderAndCountRuns(c, &runs)
 				assertErrorIs(t, err, client.ErrUnavailable, client.ErrWrongCluster)
 				if runs != 1 || err == nil || !strings.Contains(err.Error(), "second, not first") {
 					t.Errorf("Do at another cluster: %d runs in all, error %v; want 1 run, and both lineages named",
@@ -79,16 +79,16 @@ func TestAnotherClusterAtAnOldAddressRunsNothing(t *testing.T) {
 func TestConfiguredLineageRejectsOtherClusters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()
-		installNewCluster(nw, "second", "n1", "n2", "n3")
+		replaceHostsWithNewCluster(nw, "second", "n1", "n2", "n3")
 		runs := 0
 		t.Setenv("ONCED_LINEAGE", "first")
-		assertErrorIs(t, chargeAndCountRuns(newClient(t, nw, client.WithEnvironment()), &runs), client.ErrWrongCluster)
-		assertErrorIs(t, chargeAndCountRuns(newClient(t, nw, client.WithLineage("third")), &runs), client.ErrWrongCluster)
-		assertNoError(t, chargeAndCountRuns(newClient(t, nw, client.WithEnvironment(), client.WithLineage("second")), &runs))
+		assertErrorIs(t, doOrderAndCountRuns(newClient(t, nw, client.WithEnvironment()), &runs), client.ErrWrongCluster)
+		assertErrorIs(t, doOrderAndCountRuns(newClient(t, nw, client.WithLineage("third")), &runs), client.ErrWrongCluster)
+		assertNoError(t, doOrderAndCountRuns(newClient(t, nw, client.WithEnvironment(), client.WithLineage("second")), &runs))
 		anywhere := newClient(t, nw, client.WithLineage("any"))
-		assertNoError(t, chargeAndCountRuns(anywhere, &runs))
-		installNewCluster(nw, "fourth", "n1", "n2", "n3")
-		assertNoError(t, chargeAndCountRuns(anywhere, &runs))
+		assertNoError(t, doOrderAndCountRuns(anywhere, &runs))
+		replaceHostsWithNewCluster(nw, "fourth", "n1", "n2", "n3")
+		assertNoError(t, doOrderAndCountRuns(anywhere, &runs))
 		if runs != 2 {
 			t.Errorf("%d runs, want one in each of two clusters", runs)
 		}

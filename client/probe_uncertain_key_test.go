@@ -206,7 +206,7 @@ func TestDoProbe_ResolvesAnUncertainKey(t *testing.T) {
 			}
 			return committed, nil
 		}}
-		out, err := client.Do(t.Context(), c, probedCall, runWithUnknownOutcome)
+		out, err := client.Do(t.Context(), c, probedCall, workWithUnknownOutcome)
 		if err != nil || out.Value != 7 || out.Record.Status != "committed" || times != 4 {
 			t.Errorf("Do with a probe = %+v, %v after %d questions; want 7 committed after 4", out, err, times)
 		}
@@ -218,13 +218,13 @@ func TestDoProbe_ResolvesAnUncertainKey(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		out, err = client.Do(t.Context(), c, probedCall, runWithUnknownOutcome)
+		out, err = client.Do(t.Context(), c, probedCall, workWithUnknownOutcome)
 		if err != nil || out.Value != 7 || !out.Replayed {
 			t.Errorf("Do with a probe, of a key whose holder died = %+v, %v; want a replay of 7", out, err)
 		}
 
 		probedCall.Key, probedCall.Wait, probedCall.Probe = "order-0003", 0, probeReturning(client.Finding{}, nil)
-		_, err = client.Do(t.Context(), c, probedCall, runWithUnknownOutcome)
+		_, err = client.Do(t.Context(), c, probedCall, workWithUnknownOutcome)
 		assertErrorIs(t, err, client.ErrUncertain, errConnReset)
 	})
 }
@@ -249,7 +249,7 @@ func TestDoProbe_NeverReturnsAnotherAttemptsOutcome(t *testing.T) {
 			}
 			return client.Finding{}, nil
 		}}
-		out, err := client.Do(t.Context(), c, probedCall, runWithUnknownOutcome)
+		out, err := client.Do(t.Context(), c, probedCall, workWithUnknownOutcome)
 		assertErrorIs(t, err, client.ErrUncertain, errConnReset)
 		if out.Value != 0 || out.Record != nil {
 			t.Errorf("the first customer got %+v, want nothing of the second customer's outcome", out)
@@ -285,7 +285,7 @@ func TestDoProbe_GivesUpOnASilentServiceOrMissingRole(t *testing.T) {
 				}}
 
 				began := time.Now()
-				_, err := client.Do(t.Context(), newClient(t, nw), probedCall, runWithUnknownOutcome)
+				_, err := client.Do(t.Context(), newClient(t, nw), probedCall, workWithUnknownOutcome)
 				assertErrorIs(t, err, client.ErrUncertain, errConnReset)
 				if took := time.Since(began); took > time.Minute {
 					t.Errorf("Do with a probe that cannot settle the key took %s, want at most 1m", took)

@@ -21,8 +21,8 @@ type (
 		Cents   int
 		Account string
 	}
-	payoutMaskingAccount  payoutOmittingAccount
-	payoutEncodingAccount struct {
+	payoutMaskingAccount    payoutOmittingAccount
+	payoutWithAccountInJSON struct {
 		Cents   *int
 		Account string
 		Note    string `onced:"nowarn"`
@@ -48,7 +48,7 @@ func (p payoutMaskingAccount) MarshalJSON() ([]byte, error) {
 	return json.Marshal(fmt.Sprint(p.Cents, "****", p.Account[max(0, len(p.Account)-2):]))
 }
 
-func (p *payoutEncodingAccount) MarshalJSON() ([]byte, error) {
+func (p *payoutWithAccountInJSON) MarshalJSON() ([]byte, error) {
 	return json.Marshal(fmt.Sprint(*p.Cents, strings.ToUpper(p.Account)))
 }
 
@@ -72,7 +72,7 @@ func TestRequest_WarningNamesTheHiddenField(t *testing.T) {
 		{recursiveRequest{Next: &recursiveRequest{Load: partlyExportedStruct{}}}, "request.Next.Load.cents is not exported"},
 		{recursiveRequest{Next: &recursiveRequest{Load: 1}}, ""},
 		{[]*payoutWithIgnoredField{nil}, ""},
-		{payoutEncodingAccount{new(5), "de01", "why"}, ""},
+		{payoutWithAccountInJSON{new(5), "de01", "why"}, ""},
 		{&payoutWithMutex{Cents: 5}, ""},
 		{struct {
 			Cents int
@@ -82,7 +82,7 @@ func TestRequest_WarningNamesTheHiddenField(t *testing.T) {
 			tries int             `onced:"nowarn"`
 		}{tries: 1}, ""},
 	} {
-		by, log := newClientWithLog(t)
+		by, log := newClientCapturingWarnings(t)
 		for range 2 {
 			if _, err := doReturningValue(t, by, c.request, 1); err != nil {
 				t.Fatalf("Do with a request of type %T failed: %v", c.request, err)
@@ -113,7 +113,7 @@ func TestRequest_WarnsOnceAboutUnhashedFields(t *testing.T) {
 			B  unexportedOnlyStruct `json:"-" onced:"nowarn"`
 		}{mu: sync.Mutex{}}}, 0},
 	} {
-		by, log := newClientWithLog(t)
+		by, log := newClientCapturingWarnings(t)
 		for range 2 {
 			if _, err := doReturningValue(t, by, c.request, 1); err != nil || strings.Count(log.String(), "not compared") != c.warnings {
 				t.Errorf("Do with a request of type %T: error %v, log %q; want %d warnings about parts not compared",

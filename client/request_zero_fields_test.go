@@ -48,7 +48,7 @@ func TestDo_AddedFieldsDecidesIfANewFieldConflicts(t *testing.T) {
 		{[]string{"Cents"}, client.ErrConflict, 0},
 		{[]string{}, client.ErrConflict, 0},
 	} {
-		by, log := newClientWithLog(t)
+		by, log := newClientCapturingWarnings(t)
 		runs := 0
 		run := func(context.Context, client.Attempt) (int, error) { runs++; return runs, nil }
 		for _, key := range []string{"payment-1", "payment-2"} {
@@ -94,10 +94,10 @@ func TestDo_DifferentRequestGetsAConflictOrAWarning(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	synctest.Test(t, checkRandomPairsOfRequests) // the client pauses between its tries
+	synctest.Test(t, checkKeyReuseConflictsOrWarns) // the client pauses between its tries
 }
 
-func checkRandomPairsOfRequests(t *testing.T) {
+func checkKeyReuseConflictsOrWarns(t *testing.T) {
 	r := rand.New(rand.NewPCG(67, 1))
 	cluster := oncedtest.New(t)
 	outcomes := []error{nil, client.NotStarted(errors.New("closed")), errors.New("lost")} // committed, released, redrivable

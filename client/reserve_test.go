@@ -20,7 +20,7 @@ func TestCallerWithOtherCredentialsGetsNoReplay(t *testing.T) {
 	if _, err := client.Do(t.Context(), c, alice, func(context.Context, client.Attempt) (int, error) { return 1, nil }); err != nil {
 		t.Fatal(err)
 	}
-	_, err := client.Do(t.Context(), c, bob, mustNotRun(t))
+	_, err := client.Do(t.Context(), c, bob, workThatMustNotRun(t))
 	assertErrorIs(t, err, client.ErrOtherCredentials)
 	if p := mustAPIError(t, err); p.Record != nil {
 		t.Errorf("a caller with other credentials got the record %+v, want none", p.Record)
@@ -49,7 +49,7 @@ func TestFormerKeyIsReplayedAfterTheCallerRuleChanges(t *testing.T) {
 		t.Errorf("the record's KeyBorn is %s, want %s", born, old.KeyBorn)
 	}
 	nw.setPolicy(t, "default", `{"caller":"header:X-New"}`)
-	_, err := client.Do(t.Context(), c, old, mustNotRun(t))
+	_, err := client.Do(t.Context(), c, old, workThatMustNotRun(t))
 	assertErrorIs(t, err, client.ErrCallerChanged)
 	today := client.Call{Key: "formed-by-the-new-rule", CallerEpoch: epoch(), FormerKeys: []string{old.Key}}
 	out, err := client.Do(t.Context(), c, today, func(context.Context, client.Attempt) (int, error) { return 0, errConnReset })

@@ -18,7 +18,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func newClientWithLog(t *testing.T) (*client.Client, *strings.Builder) {
+func newClientCapturingWarnings(t *testing.T) (*client.Client, *strings.Builder) {
 	log := &strings.Builder{}
 	return oncedtest.New(t).Client(client.WithLogger(slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn})))), log
 }
@@ -28,11 +28,11 @@ func doReturningValue[T any](t *testing.T, c *client.Client, request any, v T) (
 		func(context.Context, client.Attempt) (T, error) { return v, nil })
 }
 
-// assertReplaysAs checks what is stored of v (unless stored is ""), what a retry gets, and that
+// assertStoredAndReplayedAs checks what is stored of v (unless stored is ""), what a retry gets, and that
 // the first call gives this warning or none.
-func assertReplaysAs[T, U any](t *testing.T, v T, want U, stored, warning string) {
+func assertStoredAndReplayedAs[T, U any](t *testing.T, v T, want U, stored, warning string) {
 	t.Helper()
-	c, log := newClientWithLog(t)
+	c, log := newClientCapturingWarnings(t)
 	first, err := doReturningValue(t, c, nil, v)
 	if err != nil || stored != "" && string(first.Record.Response) != stored {
 		t.Fatalf("the first Do stored %+v, %v; want the response %q", first.Record, err, stored)
@@ -47,7 +47,7 @@ func assertReplaysAs[T, U any](t *testing.T, v T, want U, stored, warning string
 
 func assertReplaysUnchanged[T any](t *testing.T, v T, stored string) {
 	t.Helper()
-	assertReplaysAs(t, v, v, stored, "")
+	assertStoredAndReplayedAs(t, v, v, stored, "")
 }
 
 type (
@@ -110,24 +110,24 @@ func TestResult_IsReplayedUnchangedForSupportedTypes(t *testing.T) {
 	now := time.Now().In(time.UTC)
 	assertReplaysUnchanged(t, now, "")
 
-	assertReplaysAs(t, json.RawMessage(`{"id":"a","amount":1.50,"more":1}`), struct {
+	assertStoredAndReplayedAs(t, json.RawMessage(`{"id":"a","amount":1.50,"more":1}`), struct {
 		ID     string
 		Amount json.Number
 	}{"a", "1.50"}, "", "")
-	assertReplaysAs(t, json.RawMessage(`{"id":"a"}`), partlyExportedStruct{ID: "a"}, "", "")
+	assertStoredAndReplayedAs(t, json.RawMessage(`{"id":"a"}`), partlyExportedStruct{ID: "a"}, "", "")
 }
 
 func TestResult_WarnsIfAReplayWouldDiffer(t *testing.T) {
 	t.Parallel()
-	assertReplaysAs(t, []partlyExportedStruct{{"a", 5}}, []partlyExportedStruct{{"a", 0}}, "", "result[].cents is not exported")
-	assertReplaysAs(t, map[string]unexportedOnlyStruct{"a": {1}}, map[string]unexportedOnlyStruct{"a": {}}, "", "tries is not exported")
-	assertReplaysAs(t, "caf\xc3", "caf\ufffd", "", "result changes")
-	assertReplaysAs(t, []any{2}, []any{2.0}, "", "from int to float64")
-	assertReplaysAs(t, maskedString("pin"), maskedString("***"), "", "result changes")
-	assertReplaysAs(t, structEmbeddingTime{Cents: 5}, structEmbeddingTime{}, "", "result.Cents")
-	assertReplaysAs(t, map[string]string{"password": "a"}, map[string]string{"password": "[REDACTED]"}, "", "/password")
+	assertStoredAndReplayedAs(t, []partlyExportedStruct{{"a", 5}}, []partlyExportedStruct{{"a", 0}}, "", "result[].cents is not exported")
+	assertStoredAndReplayedAs(t, map[string]unexportedOnlyStruct{"a": {1}}, map[string]unexportedOnlyStruct{"a": {}}, "", "tries is not exported")
+	assertStoredAndReplayedAs(t, "caf\xc3", "caf\ufffd", "", "result changes")
+	assertStoredAndReplayedAs(t, []any{2}, []any{2.0}, "", "from int to float64")
+	assertStoredAndReplayedAs(t, maskedString("pin"), maskedString("***"), "", "result changes")
+	assertStoredAndReplayedAs(t, structEmbeddingTime{Cents: 5}, structEmbeddingTime{}, "", "result.Cents")
+	assertStoredAndReplayedAs(t, map[string]string{"password": "a"}, map[string]string{"password": "[REDACTED]"}, "", "/password")
 	for _, v := range []any{unexportedOnlyStruct{1}, math.NaN(), slices.Values([]int{1}), strings.Repeat("long ", 20_000)} {
-		c, log := newClientWithLog(t)
+		c, log := newClientCapturingWarnings(t)
 		_, first := doReturningValue(t, c, nil, v)
 		if _, again := doReturningValue(t, c, nil, v); first != nil || !errors.Is(again, client.ErrReplay) ||
 			strings.Count(log.String(), "ErrReplay") != 1 {

@@ -67,8 +67,8 @@ func runOverloadTest(t *testing.T, test func(*testing.T, *limitedCapacityCluster
 	})
 }
 
-// callAtIntervals makes n calls, one in each interval, and returns how many succeeded.
-func callAtIntervals(n int, interval time.Duration, call func(i int) error) (done int) {
+// countSuccessesOfPacedCalls makes n calls, one in each interval, and returns how many succeeded.
+func countSuccessesOfPacedCalls(n int, interval time.Duration, call func(i int) error) (done int) {
 	var calls sync.WaitGroup
 	var succeeded atomic.Int64
 	for i := range n {
@@ -83,7 +83,7 @@ func callAtIntervals(n int, interval time.Duration, call func(i int) error) (don
 	return int(succeeded.Load())
 }
 
-func (l *limitedCapacityCluster) doTimedWork(call client.Call, takes time.Duration, opts ...client.DoOption) error {
+func (l *limitedCapacityCluster) doSleepingWork(call client.Call, takes time.Duration, opts ...client.DoOption) error {
 	out, err := client.Do(l.t.Context(), l.c, call,
 		func(ctx context.Context, _ client.Attempt) (string, error) { return "", sleepOrCancel(ctx, takes) }, opts...)
 	if out.Unguarded {
@@ -96,7 +96,7 @@ func TestStalledClusterGetsLargerBatchesNotMoreRequests(t *testing.T) {
 	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
 		l.deciding <- struct{}{}
 		time.AfterFunc(1500*ms, func() { nodetest.Receive(t, l.deciding) })
-		done := callAtIntervals(300, 5*ms, func(i int) error { return l.doTimedWork(client.Call{Key: nthKey(i)}, 0) })
+		done := countSuccessesOfPacedCalls(300, 5*ms, func(i int) error { return l.doSleepingWork(client.Call{Key: nthKey(i)}, 0) })
 		if done != 300 || l.maxInFlight > 4 {
 			t.Errorf("in a stall %d calls succeeded, with %d requests at once; want 300, with at most 4",
 				done, l.maxInFlight)
@@ -111,7 +111,7 @@ func TestOnlyAClusterThatStaysSlowGetsMoreConnections(t *testing.T) {
 		var slowest atomic.Int64
 		calls := func(first, n int) {
 			slowest.Store(0)
-			callAtIntervals(n, 70*ms, func(i int) error {
+			countSuccessesOfPacedCalls(n, 70*ms, func(i int) error {
 				began := time.Now()
 				mustReserve(t, l.c, nthKey(first+i))
 				slowest.Store(max(slowest.Load(), int64(time.Since(began))))
@@ -140,10 +140,10 @@ func TestThroughputHoldsUpUnderOverload(t *testing.T) {
 			runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
 				l.costPerCommand.Store(int64(5 * ms)) // 100 operations a second
 				call := func(i int) client.Call { return client.Call{Key: nthKey(i), ClaimTimeout: timeout} }
-				if done := callAtIntervals(3000, 2*ms, func(i int) error { return l.doTimedWork(call(i), 0) }); done < least {
+				if done := countSuccessesOfPacedCalls(3000, 2*ms, func(i int) error { return l.doSleepingWork(call(i), 0) }); done < least {
 					t.Errorf("%d operations succeeded in a surge of 6 s, want at least %d", done, least)
 				}
-				if done := callAtIntervals(50, 20*ms, func(i int) error { return l.doTimedWork(call(5000+i), 0) }); done < 50 {
+				if done := countSuccessesOfPacedCalls(50, 20*ms, func(i int) error { return l.doSleepingWork(call(5000+i), 0) }); done < 50 {
 					t.Errorf("after the surge %d of 50 calls succeeded, want all", done)
 				}
 			})
@@ -154,7 +154,9 @@ func TestThroughputHoldsUpUnderOverload(t *testing.T) {
 func TestAClusterThatIsOnlySlowIsNotThrottled(t *testing.T) {
 	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
 		l.decisionTime.Store(int64(800 * ms))
-		done := callAtIntervals(1000, 20*ms, func(i int) error { return l.doTimedWork(client.Call{Key: nthKey(i), ClaimTimeout: 3 * time.Second}, 0) })
+		done := countSuccessesOfPacedCalls(1000, 20*ms, func(i int) error {
+			return l.doSleepingWork(client.Call{Key: nthKey(i), ClaimTimeout: 3 * time.Second}, 0)
+		})
 		if done < 990 {
 			t.Errorf("%d of 1,000 calls succeeded at a slow cluster, want at least 990", done)
 		}
@@ -164,8 +166,8 @@ func TestAClusterThatIsOnlySlowIsNotThrottled(t *testing.T) {
 func TestCallThatTimesOutInTheClientQueueDoesNotFailOpen(t *testing.T) {
 	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
 		l.decisionTime.Store(int64(100 * ms))
-		done := callAtIntervals(400, 0, func(i int) error {
-			err := l.doTimedWork(client.Call{Key: nthKey(i), ClaimTimeout: 2050 * ms}, 0, client.FailOpen())
+		done := countSuccessesOfPacedCalls(400, 0, func(i int) error {
+			err := l.doSleepingWork(client.Call{Key: nthKey(i), ClaimTimeout: 2050 * ms}, 0, client.FailOpen())
 			if err != nil && !errors.Is(err, client.ErrUnavailable) {
 				t.Errorf("Do in an overloaded client: error = %v, want nil or ErrUnavailable", err)
 			}
@@ -194,10 +196,10 @@ func TestBurstOfCallsQueuesAndSucceedsOverFewConnections(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
 				l.costPerCommand.Store(int64(2 * ms))
-				done := callAtIntervals(1000, 0, func(i int) error {
+				done := countSuccessesOfPacedCalls(1000, 0, func(i int) error {
 					call := c.call
 					call.Key = nthKey(i)
-					return l.doTimedWork(call, c.work)
+					return l.doSleepingWork(call, c.work)
 				})
 
 				if done != 1000 || l.maxInFlight > 3*8 {
@@ -218,7 +220,7 @@ func TestManyDuplicatesWaitOverFewConnections(t *testing.T) {
 				time.AfterFunc(2*time.Second, func() { _, _ = l.c.Commit(t.Context(), client.CommitRequest{Key: claim.Key, Token: claim.Token}) })
 			}
 		}
-		done := callAtIntervals(50, ms, func(i int) error {
+		done := countSuccessesOfPacedCalls(50, ms, func(i int) error {
 			_, err := l.c.Reserve(t.Context(), client.ReserveRequest{Key: nthKey(i), Wait: 10 * time.Second})
 			if i < 10 {
 				assertErrorIs(t, err, client.ErrInFlight)
@@ -237,7 +239,7 @@ func TestHungClaimsDoNotDelayCommitsAndRenewals(t *testing.T) {
 		l.nw.faultFor = func(s sentRequest, _ int) netFault {
 			return netFault{silent: s.op == "reserve" || strings.Contains(s.body, `"op":"reserve"`)}
 		}
-		go callAtIntervals(2000, ms, func(i int) error { return l.reserveWithin(i, 10*time.Second) })
+		go countSuccessesOfPacedCalls(2000, ms, func(i int) error { return l.reserveWithTimeout(i, 10*time.Second) })
 		time.Sleep(1500 * ms)
 		began := time.Now()
 		_, err := l.c.Extend(t.Context(), client.ExtendRequest{Key: key, Token: claim.Token})
@@ -267,7 +269,7 @@ func TestCallsWithShortDeadlinesDoNotSlowOtherCalls(t *testing.T) {
 
 				steady := func(first int) (sum time.Duration) {
 					var mu sync.Mutex
-					callAtIntervals(600, 10*ms, func(i int) error {
+					countSuccessesOfPacedCalls(600, 10*ms, func(i int) error {
 						began := time.Now()
 						mustReserve(t, l.c, nthKey(first+i))
 						mu.Lock()
@@ -282,7 +284,7 @@ func TestCallsWithShortDeadlinesDoNotSlowOtherCalls(t *testing.T) {
 				other, _ := l.c.In(c.namespace)
 				var hurried sync.WaitGroup
 				hurried.Go(func() {
-					callAtIntervals(30, 200*ms, func(i int) error {
+					countSuccessesOfPacedCalls(30, 200*ms, func(i int) error {
 						ctx, cancel := context.WithTimeout(t.Context(), c.hurried)
 						defer cancel()
 						_, err := other.Reserve(ctx, client.ReserveRequest{Key: nthKey(5000 + i)})

@@ -42,16 +42,16 @@ func TestCredentials_AreRecognisedUnderUnusualNames(t *testing.T) {
 		{named, `Cookie: Shop={"%s"}`},
 	} {
 		key, alice := fmt.Sprintf("order-%04d", i), fmt.Sprintf(c.shown, "alice")
-		first := c.gw.assertStatus(c.gw.postPayment(key, alice), 200, "")
+		first := c.gw.assertStatusAndCode(c.gw.postPayment(key, alice), 200, "")
 		c.gw.assertReplayed(first, c.gw.postPayment(key, alice))
-		c.gw.assertRefused(c.gw.postPayment(key, fmt.Sprintf(c.shown, "bob")), 422, "idempotency_other_credentials")
+		c.gw.assertRefusedWithoutLeak(c.gw.postPayment(key, fmt.Sprintf(c.shown, "bob")), 422, "idempotency_other_credentials")
 	}
 
 	// Values that change with each request, and headers that browsers add, are not
 	// credentials.
 	for i, name := range []string{"X-Csrf-Token", "User-Agent", "Sec-Fetch-User", "Stripe-Signature", "X-Request-Id", "Traceparent"} {
 		key := fmt.Sprintf("order-1%03d", i)
-		first := usual.assertStatus(usual.postPayment(key, name+": 1"), 200, "")
+		first := usual.assertStatusAndCode(usual.postPayment(key, name+": 1"), 200, "")
 		usual.assertReplayed(first, usual.postPayment(key, name+": 2"))
 	}
 }
@@ -73,11 +73,11 @@ func TestCredentials_OnlyTheSameOnesGetTheReplay(t *testing.T) {
 		{"X-User-Id: alice", "X-Api-Key: bob"},
 	} {
 		key := fmt.Sprintf("order-%04d", i)
-		first := one.assertStatus(one.postPayment(key, c.owner), 200, "")
+		first := one.assertStatusAndCode(one.postPayment(key, c.owner), 200, "")
 		two.assertReplayed(first, two.postPayment(key, c.owner))
 		for _, gw := range []*testGateway{one, two} {
 			resp := gw.postPayment(key, c.stranger)
-			gw.assertRefused(resp, 422, "idempotency_other_credentials")
+			gw.assertRefusedWithoutLeak(resp, 422, "idempotency_other_credentials")
 			if !strings.Contains(string(resp.body), `"retryable":false,"safeNewKey":false`) {
 				t.Errorf("refusal of other credentials = %s, want retryable and safeNewKey both false", resp.body)
 			}
@@ -87,7 +87,7 @@ func TestCredentials_OnlyTheSameOnesGetTheReplay(t *testing.T) {
 	}
 
 	// Other cookies come and go.
-	first := one.assertStatus(one.postPayment("order-0100", "Cookie: session=alice-1; _ga=1"), 200, "")
+	first := one.assertStatusAndCode(one.postPayment("order-0100", "Cookie: session=alice-1; _ga=1"), 200, "")
 	two.assertReplayed(first, two.postPayment("order-0100", "Cookie: _ga=2; session=alice-1"))
 }
 
@@ -97,12 +97,12 @@ func TestCredentials_A401ReleasesTheKeyForAnyCaller(t *testing.T) {
 	t.Parallel()
 	b, at := startBankService(t)
 	gw := b.startProxy(t, at, nil, gateway.Rule{})
-	gw.assertStatus(gw.postPayment("order-0001", "Authorization: Bearer alice-expired"), 401, "")
+	gw.assertStatusAndCode(gw.postPayment("order-0001", "Authorization: Bearer alice-expired"), 401, "")
 	gw.assertKeyStatus(t, "order-0001", "released")
-	gw.assertStatus(gw.postPayment("order-0001", "Authorization: Bearer alice-2"), 200, "")
+	gw.assertStatusAndCode(gw.postPayment("order-0001", "Authorization: Bearer alice-2"), 200, "")
 	b.assertPayments(t, "alice", "order-0001", 1)
 
-	gw.assertStatus(gw.post("/pay", "order-0002", `{"amount":"a guess"}`), 401, "")
-	gw.assertStatus(gw.postPayment("order-0002", "Authorization: Bearer alice-2"), 200, "")
+	gw.assertStatusAndCode(gw.post("/pay", "order-0002", `{"amount":"a guess"}`), 401, "")
+	gw.assertStatusAndCode(gw.postPayment("order-0002", "Authorization: Bearer alice-2"), 200, "")
 	b.assertPayments(t, "alice", "order-0002", 1)
 }

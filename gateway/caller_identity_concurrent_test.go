@@ -49,7 +49,7 @@ func TestCustomers_WithTheSameKeysGetOnlyTheirOwnResponses(t *testing.T) {
 					gates[i] = startMiddleware(t, b.ServeHTTP, c.rule)
 				} else {
 					gates[i] = gates[0].newGatewayOnSameCluster(c.rule)
-					gates[i].serve(gates[i].guard.Middleware(b))
+					gates[i].startServerAndClient(gates[i].guard.Middleware(b))
 				}
 			}
 

@@ -30,8 +30,8 @@ func TestCaller_HeaderFromATrustedProxySeparatesKeys(t *testing.T) {
 	b, at := startBankService(t)
 	rule := gateway.Rule{Caller: parseCallerRule(t, "header:x-user-id"), TrustedProxies: loopbackNetworks}
 	gw := b.startProxy(t, at, nil, rule)
-	alice := gw.assertStatus(gw.postPayment("order-0001", "X-User-Id: alice"), 200, "")
-	bob := gw.assertStatus(gw.postPayment("order-0001", "X-User-Id: bob"), 200, "")
+	alice := gw.assertStatusAndCode(gw.postPayment("order-0001", "X-User-Id: alice"), 200, "")
+	bob := gw.assertStatusAndCode(gw.postPayment("order-0001", "X-User-Id: bob"), 200, "")
 	gw.assertReplayed(alice, gw.postPayment("order-0001", "X-User-Id: alice"))
 	gw.assertReplayed(bob, gw.postPayment("order-0001", "X-User-Id: bob"))
 	gw.assertKeyStatus(t, idem.StoredKey("order-0001", "alice"), "committed")
@@ -47,7 +47,7 @@ func TestCaller_HeaderFromATrustedProxySeparatesKeys(t *testing.T) {
 	}
 	rule.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
 	untrusting := b.startProxy(t, at, gw, rule)
-	untrusting.assertRefused(untrusting.postPayment("order-0001", "X-User-Id: alice"), 401, "caller_unknown")
+	untrusting.assertRefusedWithoutLeak(untrusting.postPayment("order-0001", "X-User-Id: alice"), 401, "caller_unknown")
 	b.assertPayments(t, "alice", "order-0001", 1)
 	b.assertPayments(t, "bob", "order-0001", 1)
 	b.assertPayments(t, "alice", "order-0002", 0)
@@ -63,12 +63,12 @@ func TestCaller_FunctionGivesEachUserSeparateKeys(t *testing.T) {
 		}
 		return authenticatedUser(r)
 	})})
-	alice := gw.assertStatus(gw.postPayment("order-0001", "Cookie: session=alice-1"), 200, "")
-	bob := gw.assertStatus(gw.postPayment("order-0001", "Cookie: session=bob-1"), 200, "")
+	alice := gw.assertStatusAndCode(gw.postPayment("order-0001", "Cookie: session=alice-1"), 200, "")
+	bob := gw.assertStatusAndCode(gw.postPayment("order-0001", "Cookie: session=bob-1"), 200, "")
 	gw.assertReplayed(alice, gw.postPayment("order-0001", "Cookie: session=alice-2"))
 	gw.assertReplayed(bob, gw.postPayment("order-0001", "Cookie: session=bob-2"))
-	gw.assertRefused(gw.postPayment("order-0001", "X-Nothing: "), 401, "caller_unknown")
-	gw.assertRefused(gw.postPayment("order-0001", "X-User-Id: mallory"), 401, "caller_unknown")
+	gw.assertRefusedWithoutLeak(gw.postPayment("order-0001", "X-Nothing: "), 401, "caller_unknown")
+	gw.assertRefusedWithoutLeak(gw.postPayment("order-0001", "X-User-Id: mallory"), 401, "caller_unknown")
 	b.assertPayments(t, "alice", "order-0001", 1)
 }
 
@@ -81,9 +81,9 @@ func TestCaller_FutureUUIDv7KeyIsRefused(t *testing.T) {
 	// A key that was created a month from now is refused.
 	ms := time.Now().AddDate(0, 1, 0).UnixMilli()
 	born := fmt.Sprintf("%08x-%04x", ms>>16, ms&0xffff)
-	gw.assertStatus(gw.postPayment(born+"-7000-8000-000000000001", "Authorization: Bearer alice-1"),
+	gw.assertStatusAndCode(gw.postPayment(born+"-7000-8000-000000000001", "Authorization: Bearer alice-1"),
 		400, "idempotency_key_invalid")
-	gw.assertStatus(gw.postPayment(born+"-4000-8000-000000000001", "Authorization: Bearer alice-1"), 200, "")
+	gw.assertStatusAndCode(gw.postPayment(born+"-4000-8000-000000000001", "Authorization: Bearer alice-1"), 200, "")
 }
 
 var callerFromWhoHeader = gateway.CallerFunc(func(r *http.Request) (string, error) { return r.Header.Get("Who"), nil })
@@ -93,11 +93,11 @@ func TestCaller_StringifiedObjectIsRefusedAsIdentity(t *testing.T) {
 	var shop countingService
 	gw, log := middlewareStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{Caller: callerFromWhoHeader})
 	for _, who := range []string{"<nil>", "0xc000012340", "&{7 0x2f4a1c012348}", "[object Object]", "<shop.User object at 0x7f01>", "AnonymousUser"} {
-		gw.assertStatus(gw.post("/pay", "order-0001", "", "Who", who), 401, "caller_unknown")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", "Who", who), 401, "caller_unknown")
 	}
 	for _, who := range []string{"7", "{7 ann}", "0x52908400098527886e0f7030069857d2e4169ee0", "object"} {
-		gw.assertStatus(gw.post("/pay", "order-0001", "", "Who", who), 200, "")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", "Who", who), 200, "")
 	}
 	shop.assertRuns(t, 4)
-	log.assertCount(t, 1, "never changes")
+	log.assertTimesLogged(t, 1, "never changes")
 }

@@ -22,9 +22,9 @@ func TestCaller_GatewaysOfANamespaceShareOneRule(t *testing.T) {
 		t.Fatal(err)
 	}
 	two := b.startProxy(t, at, one, gateway.Rule{})
-	first := one.assertStatus(one.postPayment("order-0001", "Authorization: Bearer alice-1"), 200, "")
+	first := one.assertStatusAndCode(one.postPayment("order-0001", "Authorization: Bearer alice-1"), 200, "")
 	two.assertReplayed(first, two.postPayment("order-0001", "Authorization: Bearer alice-2"))
-	two.assertStatus(two.postPayment("order-0001", "Authorization: Bearer bob-1"), 200, "")
+	two.assertStatusAndCode(two.postPayment("order-0001", "Authorization: Bearer bob-1"), 200, "")
 
 	three := b.startProxy(t, at, one, gateway.Rule{Caller: parseCallerRule(t, "none")})
 	var policy *gateway.PolicyError
@@ -32,7 +32,7 @@ func TestCaller_GatewaysOfANamespaceShareOneRule(t *testing.T) {
 		t.Errorf("Check with another caller rule than the namespace's = %v, want a PolicyError that names the latter",
 			err)
 	}
-	three.assertRefused(three.postPayment("order-0001", "Authorization: Bearer alice-1"), 503, "idempotency_unavailable")
+	three.assertRefusedWithoutLeak(three.postPayment("order-0001", "Authorization: Bearer alice-1"), 503, "idempotency_unavailable")
 	b.assertPayments(t, "alice", "order-0001", 1)
 }
 
@@ -65,7 +65,7 @@ func TestCaller_ChangedRuleRunsNothingTwice(t *testing.T) {
 			break
 		}
 		key := fmt.Sprintf("order-%04d", i)
-		receipts[key] = gw.assertStatus(pay(key, alice), 200, "")
+		receipts[key] = gw.assertStatusAndCode(pay(key, alice), 200, "")
 	}
 
 	for key := range receipts {
@@ -86,12 +86,12 @@ func TestCaller_KeylessTradeStaysADuplicateAfterARuleChange(t *testing.T) {
 	}
 	gw.setPolicy(t, "default", `{"caller":"header:Authorization"}`)
 	for _, user := range []string{"alice", "carol"} {
-		gw.assertStatus(send(user), 200, "")
-		gw.assertStatus(send(user), 409, "idempotency_duplicate")
+		gw.assertStatusAndCode(send(user), 200, "")
+		gw.assertStatusAndCode(send(user), 409, "idempotency_duplicate")
 	}
 	gw.setPolicy(t, "default", `{"caller":"whoami:/me#/user/id"}`)
 	for _, user := range []string{"alice", "carol"} {
-		gw.assertStatus(send(user), 409, "idempotency_duplicate")
+		gw.assertStatusAndCode(send(user), 409, "idempotency_duplicate")
 		b.assertPayments(t, user, "", 1)
 	}
 }
@@ -119,7 +119,7 @@ func TestCaller_RuleMismatchErrorNamesTheRemedy(t *testing.T) {
 			tc := startCluster(t)
 			if c.former != "" {
 				gw, _ := middlewareStarter(t)(tc, shop.serveReceipt, gateway.Rule{Caller: callerFromWhoHeader})
-				gw.assertStatus(gw.postPayment("order-0001", "Who: ann"), 200, "")
+				gw.assertStatusAndCode(gw.postPayment("order-0001", "Who: ann"), 200, "")
 			}
 			tc.setPolicy(t, "default", fmt.Sprintf(`{"caller":%q}`, c.now))
 
@@ -143,11 +143,11 @@ func TestMiddleware_SetsCallerRuleOnlyInAnUnusedNamespace(t *testing.T) {
 		gw.assertReplayed(first, gw.post("/pay", "order-0001", `{"amount":7}`, "Authorization", "ann", "Who", "ann"))
 		own := gw.postPayment("order-0002", "Who: ann")
 		if by.Func != nil {
-			gw.assertRefused(gw.postPayment("order-0002", "Who: bob"), 422, "idempotency_other_credentials")
+			gw.assertRefusedWithoutLeak(gw.postPayment("order-0002", "Who: bob"), 422, "idempotency_other_credentials")
 		}
-		gw.assertStatus(proxy.postPayment("order-0003", "Authorization: ann"), 200, "")
-		gw.assertRefused(proxy.postPayment("order-0003", "Authorization: bob"), 422, "idempotency_other_credentials")
-		log.assertCount(t, 1, "onced ns set default --caller "+by.Kind)
+		gw.assertStatusAndCode(proxy.postPayment("order-0003", "Authorization: ann"), 200, "")
+		gw.assertRefusedWithoutLeak(proxy.postPayment("order-0003", "Authorization: bob"), 422, "idempotency_other_credentials")
+		log.assertTimesLogged(t, 1, "onced ns set default --caller "+by.Kind)
 		tc.setPolicy(t, "default", `{"caller":"`+by.Kind+`"}`)
 		gw.assertReplayed(own, gw.postPayment("order-0002", "Who: ann"))
 		shop.assertRuns(t, 3)
@@ -167,7 +167,7 @@ func TestCallerRule_IsStoredOnceByConcurrentRequests(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var shop countingService
 			rule.Caller = gateway.Caller{Kind: gateway.CallerNone}
-			g := newSlowClusterGuard(t, rule, name == "gateway", shop.serveReceipt, func(r *http.Request) bool { return r.Method == "PUT" })
+			g := newGuardWithBlockingCluster(t, rule, name == "gateway", shop.serveReceipt, func(r *http.Request) bool { return r.Method == "PUT" })
 			for i := range 20 {
 				g.startPost(fmt.Sprintf("order-%04d", i), "{}")
 			}

@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func signatureHeaders(who string, more ...string) []string {
+func headersWithSignatureKeyID(who string, more ...string) []string {
 	return append(more, "Signature-Input", `sig1=("@path");nonce="`+rand.Text()+`";keyid="`+who+`"`, "Signature", "sig1=:"+rand.Text()+":")
 }
 
@@ -20,14 +20,14 @@ func TestSigner_OnlyTheSignerSeesItsResponse(t *testing.T) {
 		var shop countingService
 		gw, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{})
 		for key, beside := range map[string][]string{"order-0001": nil, "order-0002": {"Authorization", "Bearer of-a-proxy"}} {
-			first := gw.assertStatus(gw.post("/pay", key, "", signatureHeaders("north", beside...)...), 200, "")
-			gw.assertStatus(gw.post("/pay", key, "", signatureHeaders("south", beside...)...), 422, codeOtherCredentials)
-			gw.assertStatus(gw.post("/pay", key, "", beside...), 422, codeOtherCredentials)
-			gw.assertReplayed(first, gw.post("/pay", key, "", signatureHeaders("north", beside...)...))
+			first := gw.assertStatusAndCode(gw.post("/pay", key, "", headersWithSignatureKeyID("north", beside...)...), 200, "")
+			gw.assertStatusAndCode(gw.post("/pay", key, "", headersWithSignatureKeyID("south", beside...)...), 422, codeOtherCredentials)
+			gw.assertStatusAndCode(gw.post("/pay", key, "", beside...), 422, codeOtherCredentials)
+			gw.assertReplayed(first, gw.post("/pay", key, "", headersWithSignatureKeyID("north", beside...)...))
 		}
 		for _, header := range []string{"Signature", "Payment-Signature", "X-Payment"} {
-			first := gw.assertStatus(gw.post("/pay", header, "", header, "one"), 200, "")
-			gw.assertStatus(gw.post("/pay", header, "", header, "two"), 422, codeOtherCredentials)
+			first := gw.assertStatusAndCode(gw.post("/pay", header, "", header, "one"), 200, "")
+			gw.assertStatusAndCode(gw.post("/pay", header, "", header, "two"), 422, codeOtherCredentials)
 			gw.assertReplayed(first, gw.post("/pay", header, "", header, "one"))
 		}
 		for _, headers := range [][]string{{"Stripe-Signature"}, {"X-Hub-Signature-256"}, {"Authorization", "Bearer ann", "Signature"}} {
@@ -45,16 +45,16 @@ func TestSigner_OldRecordsWithoutASignerStillMatch(t *testing.T) {
 		gw, _ := guard(startCluster(t), effectIDRecordingHandler(seen), rule)
 		rule.Credentials = []gateway.Credential{{Kind: "header", Name: "Authorization"}}
 		old, _ := guard(gw.testCluster, effectIDRecordingHandler(seen), rule)
-		first := old.post("/pay", "order-0001", "", signatureHeaders("north", "Status", "201", "Authorization", "ann")...)
-		gw.assertReplayed(first, gw.post("/pay", "order-0001", "", signatureHeaders("north", "Authorization", "ann")...))
-		gw.assertStatus(gw.post("/pay", "order-0001", "", signatureHeaders("north", "Authorization", "bob")...), 422, codeOtherCredentials)
+		first := old.post("/pay", "order-0001", "", headersWithSignatureKeyID("north", "Status", "201", "Authorization", "ann")...)
+		gw.assertReplayed(first, gw.post("/pay", "order-0001", "", headersWithSignatureKeyID("north", "Authorization", "ann")...))
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", headersWithSignatureKeyID("north", "Authorization", "bob")...), 422, codeOtherCredentials)
 		nodetest.Receive(t, seen)
 
-		old.assertStatus(old.post("/pay", "order-0002", "", signatureHeaders("north", "Status", "500")...), 500, "")
-		gw.assertStatus(gw.post("/pay", "order-0003", "", signatureHeaders("north", "Status", "500")...), 500, "")
+		old.assertStatusAndCode(old.post("/pay", "order-0002", "", headersWithSignatureKeyID("north", "Status", "500")...), 500, "")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0003", "", headersWithSignatureKeyID("north", "Status", "500")...), 500, "")
 		gw.withLock(func() { gw.clockOffset += time.Minute })
-		gw.assertStatus(gw.post("/pay", "order-0002", "", signatureHeaders("north", "Status", "201")...), 201, "")
-		gw.assertStatus(gw.post("/pay", "order-0003", "", signatureHeaders("south", "Status", "201")...),
+		gw.assertStatusAndCode(gw.post("/pay", "order-0002", "", headersWithSignatureKeyID("north", "Status", "201")...), 201, "")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0003", "", headersWithSignatureKeyID("south", "Status", "201")...),
 			409, "idempotency_uncertain")
 		if a, _, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(seen) > 0 {
 			t.Errorf("attempt and redrive have the effect ids %q and %q, with %d further runs; want equal ids and none",

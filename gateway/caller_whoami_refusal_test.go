@@ -12,8 +12,8 @@ import (
 
 const staleNonceBody = `{"code":"rest_cookie_invalid_nonce"}`
 
-// nonceCheckingHandler knows its user by a cookie together with a nonce, as WordPress does.
-func nonceCheckingHandler(shop *countingService) http.HandlerFunc {
+// whoamiHandlerCheckingNonce knows its user by a cookie together with a nonce, as WordPress does.
+func whoamiHandlerCheckingNonce(shop *countingService) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
 		if r.Method == http.MethodOptions {
@@ -49,24 +49,24 @@ func nonceCheckingHandler(shop *countingService) http.HandlerFunc {
 func TestWhoami_WarnsOfHeadersThatWereNotSent(t *testing.T) {
 	t.Parallel()
 	var shop countingService
-	gw, log := proxyStarter(t)(startCluster(t), nonceCheckingHandler(&shop),
+	gw, log := proxyStarter(t)(startCluster(t), whoamiHandlerCheckingNonce(&shop),
 		gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/id")})
 	for i := range 3 {
-		gw.assertStatus(gw.post("/posts", "post-0001", "{}",
+		gw.assertStatusAndCode(gw.post("/posts", "post-0001", "{}",
 			"Cookie", "login=opensesame", "X-WP-Nonce", "fresh", "X-Other"+strings.Repeat("s", i), "1"), 401, "caller_unknown")
 	}
-	log.assertCount(t, 1, "WARN")
-	log.assertCount(t, 1, `notSent="X-Other X-Wp-Nonce"`)
-	log.assertCount(t, 1, "must then list all credentials")
+	log.assertTimesLogged(t, 1, "WARN")
+	log.assertTimesLogged(t, 1, `notSent="X-Other X-Wp-Nonce"`)
+	log.assertTimesLogged(t, 1, "must then list all credentials")
 
-	gw.assertStatus(gw.post("/posts", "post-0001", "{}"), 401, "caller_unknown")
-	log.assertCount(t, 1, "WARN")
+	gw.assertStatusAndCode(gw.post("/posts", "post-0001", "{}"), 401, "caller_unknown")
+	log.assertTimesLogged(t, 1, "WARN")
 	for range 2 {
-		gw.assertStatus(gw.post("/posts", "post-0001", "{}", "X-Pass", "opensesame"), 401, "caller_unknown")
+		gw.assertStatusAndCode(gw.post("/posts", "post-0001", "{}", "X-Pass", "opensesame"), 401, "caller_unknown")
 	}
-	log.assertCount(t, 1, "headers=X-Pass ")
-	log.assertCount(t, 0, "opensesame")
-	log.assertCount(t, 0, "fresh")
+	log.assertTimesLogged(t, 1, "headers=X-Pass ")
+	log.assertTimesLogged(t, 0, "opensesame")
+	log.assertTimesLogged(t, 0, "fresh")
 	shop.assertRuns(t, 0)
 }
 
@@ -76,19 +76,19 @@ func TestWhoami_WarnsOfAWrongPointer(t *testing.T) {
 		service := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"user":{"id":"alice"}}`) }
 		gw, log := proxyStarter(t)(startCluster(t), service, gateway.Rule{Caller: parseCallerRule(t, rule)})
 		for range 2 {
-			gw.assertStatus(gw.post("/posts", "post-0001", "{}", "Cookie", "login=1"), 401, "caller_unknown")
+			gw.assertStatusAndCode(gw.post("/posts", "post-0001", "{}", "Cookie", "login=1"), 401, "caller_unknown")
 		}
-		log.assertCount(t, 1, "has no identity at the JSON pointer")
-		log.assertCount(t, 1, "pointer="+pointer+" ")
-		log.assertCount(t, 0, "has refused")
-		log.assertCount(t, 0, "alice")
+		log.assertTimesLogged(t, 1, "has no identity at the JSON pointer")
+		log.assertTimesLogged(t, 1, "pointer="+pointer+" ")
+		log.assertTimesLogged(t, 0, "has refused")
+		log.assertTimesLogged(t, 0, "alice")
 	}
 }
 
 func TestWhoami_RefusalReachesTheCaller(t *testing.T) {
 	t.Parallel()
 	var shop countingService
-	gw, _ := proxyStarter(t)(startCluster(t), nonceCheckingHandler(&shop), gateway.Rule{
+	gw, _ := proxyStarter(t)(startCluster(t), whoamiHandlerCheckingNonce(&shop), gateway.Rule{
 		Caller: parseCallerRule(t, "whoami:/me#/id"), Credentials: []gateway.Credential{{Kind: "header", Name: "X-WP-Nonce"}},
 	})
 	post := func(nonce string) testResponse {
@@ -101,7 +101,7 @@ func TestWhoami_RefusalReachesTheCaller(t *testing.T) {
 		return resp
 	}
 
-	resp := gw.assertStatus(post("stale"), 403, "")
+	resp := gw.assertStatusAndCode(post("stale"), 403, "")
 	if string(resp.body) != staleNonceBody || resp.header.Get("Content-Type") != "application/json; charset=UTF-8" {
 		t.Errorf("whoami's 403 reached the caller as %v %s, want its Content-Type and the body %s",
 			resp.header, resp.body, staleNonceBody)
@@ -111,15 +111,15 @@ func TestWhoami_RefusalReachesTheCaller(t *testing.T) {
 	}
 
 	for _, nonce := range []string{"unknown", "redirect", "endless"} {
-		if resp := gw.assertStatus(post(nonce), 401, "caller_unknown"); fmt.Sprint(resp.header["Www-Authenticate"]) != `[Bearer realm="shop" Basic]` {
+		if resp := gw.assertStatusAndCode(post(nonce), 401, "caller_unknown"); fmt.Sprint(resp.header["Www-Authenticate"]) != `[Bearer realm="shop" Basic]` {
 			t.Errorf("nonce %s: the refusal has the headers %v, want both of whoami's Www-Authenticate lines",
 				nonce, resp.header)
 		}
 	}
 	shop.assertRuns(t, 0)
 
-	first := gw.assertStatus(post("fresh"), 200, "")
-	gw.assertStatus(post("stale"), 403, "")
+	first := gw.assertStatusAndCode(post("fresh"), 200, "")
+	gw.assertStatusAndCode(post("stale"), 403, "")
 	gw.assertReplayed(first, post("fresh"))
 	shop.assertRuns(t, 1)
 }

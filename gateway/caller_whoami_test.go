@@ -14,7 +14,7 @@ func TestCaller_WhoamiIdentifiesACustomerAcrossTokens(t *testing.T) {
 	t.Parallel()
 	b, at := startBankService(t)
 	gw := b.startProxy(t, at, nil, gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/user/id")})
-	first := gw.assertStatus(gw.postPayment("order-0001", "Authorization: Bearer alice-1"), 200, "")
+	first := gw.assertStatusAndCode(gw.postPayment("order-0001", "Authorization: Bearer alice-1"), 200, "")
 	gw.assertReplayed(first, gw.postPayment("order-0001", "Authorization: Bearer alice-2"))
 	gw.assertReplayed(first, gw.postPayment("order-0001", "Authorization: Bearer alice-2"))
 	if b.whoamiRequests != 2 {
@@ -26,9 +26,9 @@ func TestCaller_WhoamiIdentifiesACustomerAcrossTokens(t *testing.T) {
 		t.Errorf("%d whoami requests for 2 requests with a cookie, want 2: cookies must not be cached",
 			b.whoamiRequests-2)
 	}
-	gw.assertStatus(gw.postPayment("order-0001", "Authorization: Bearer bob-1"), 200, "")
-	gw.assertRefused(gw.postPayment("order-0001", "Authorization: Bearer alice-expired"), 401, "caller_unknown")
-	gw.assertRefused(gw.postPayment("order-0001", "X-Nothing: alice"), 401, "caller_unknown")
+	gw.assertStatusAndCode(gw.postPayment("order-0001", "Authorization: Bearer bob-1"), 200, "")
+	gw.assertRefusedWithoutLeak(gw.postPayment("order-0001", "Authorization: Bearer alice-expired"), 401, "caller_unknown")
+	gw.assertRefusedWithoutLeak(gw.postPayment("order-0001", "X-Nothing: alice"), 401, "caller_unknown")
 	b.assertPayments(t, "alice", "order-0001", 1)
 	b.assertPayments(t, "bob", "order-0001", 1)
 }

@@ -38,12 +38,12 @@ func TestRetryMatchesARecordOfFormerRouteSettings(t *testing.T) {
 			const body = `{"amount":10,"sentAt":1,"trace":2,"note":3}`
 			var shop countingService
 			before, _ := guard(startCluster(t), shop.echoBody, c.before)
-			first := before.assertStatus(before.post("/pay", "order-0001", body), 202, "")
-			before.assertStatus(before.post("/pay", "order-0002", body, "Status", "429"), 429, "")
+			first := before.assertStatusAndCode(before.post("/pay", "order-0001", body), 202, "")
+			before.assertStatusAndCode(before.post("/pay", "order-0002", body, "Status", "429"), 429, "")
 
 			gw, _ := guard(before.testCluster, shop.echoBody, c.now)
 			for _, key := range []string{"order-0001", "order-0002"} {
-				gw.assertStatus(gw.post("/pay", key, strings.Replace(body, "10", "11", 1)), 422, "idempotency_key_conflict")
+				gw.assertStatusAndCode(gw.post("/pay", key, strings.Replace(body, "10", "11", 1)), 422, "idempotency_key_conflict")
 			}
 
 			again, released := gw.post("/pay", "order-0001", body), gw.post("/pay", "order-0002", body)

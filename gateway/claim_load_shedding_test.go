@@ -16,15 +16,15 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// slowCluster holds back the calls that shouldBlock chooses, until resume is closed.
-type slowCluster struct {
+// callBlockingCluster holds back the calls that shouldBlock chooses, until resume is closed.
+type callBlockingCluster struct {
 	*oncedtest.Cluster
 	shouldBlock  func(*http.Request) bool
 	resume       chan struct{}
 	blockedCalls atomic.Int64
 }
 
-func (s *slowCluster) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s *callBlockingCluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	if s.shouldBlock(r) {
 		s.blockedCalls.Add(1)
 		select {
@@ -36,9 +36,9 @@ func (s *slowCluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	return s.Cluster.RoundTrip(r)
 }
 
-// slowClusterGuard is a guard in virtual time, so that no claim times out while a test looks at it.
-type slowClusterGuard struct {
-	*slowCluster
+// guardWithBlockingCluster is a guard in virtual time, so that no claim times out while a test looks at it.
+type guardWithBlockingCluster struct {
+	*callBlockingCluster
 	guard   *gateway.Guard
 	handler http.Handler
 	callers sync.WaitGroup
@@ -46,11 +46,11 @@ type slowClusterGuard struct {
 	shed    atomic.Int64
 }
 
-func newSlowClusterGuard(t *testing.T, rule gateway.Rule, asGateway bool, service http.HandlerFunc, slow func(*http.Request) bool) *slowClusterGuard {
-	g := &slowClusterGuard{slowCluster: &slowCluster{Cluster: oncedtest.New(t), shouldBlock: slow, resume: make(chan struct{})}}
+func newGuardWithBlockingCluster(t *testing.T, rule gateway.Rule, asGateway bool, service http.HandlerFunc, slow func(*http.Request) bool) *guardWithBlockingCluster {
+	g := &guardWithBlockingCluster{callBlockingCluster: &callBlockingCluster{Cluster: oncedtest.New(t), shouldBlock: slow, resume: make(chan struct{})}}
 	var err error
 	g.guard, err = gateway.New(gateway.Config{
-		Client: g.Client(client.WithTransport(g.slowCluster)), Rules: []gateway.Rule{rule}, Logger: g.log.warningLogger(),
+		Client: g.Client(client.WithTransport(g.callBlockingCluster)), Rules: []gateway.Rule{rule}, Logger: g.log.warningLogger(),
 		Observe: func(e gateway.Event) {
 			if e.Shed {
 				g.shed.Add(1)
@@ -69,7 +69,7 @@ func newSlowClusterGuard(t *testing.T, rule gateway.Rule, asGateway bool, servic
 }
 
 // startPost begins a request, and returns when everything waits or is done.
-func (g *slowClusterGuard) startPost(key, body string) *httptest.ResponseRecorder {
+func (g *guardWithBlockingCluster) startPost(key, body string) *httptest.ResponseRecorder {
 	w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/pay", strings.NewReader(body))
 	r.Header.Set("Idempotency-Key", key)
 	w.Code = 0
@@ -98,7 +98,7 @@ func TestWaitingClaims_AreBounded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var shop countingService
-				g := newSlowClusterGuard(t, gateway.Rule{KeyOptional: true}, c.gateway, shop.serveReceipt, c.slow)
+				g := newGuardWithBlockingCluster(t, gateway.Rule{KeyOptional: true}, c.gateway, shop.serveReceipt, c.slow)
 				g.guard.LimitWaitingClaims(c.count, c.bytes)
 
 				var responses []*httptest.ResponseRecorder
@@ -121,7 +121,7 @@ func TestWaitingClaims_AreBounded(t *testing.T) {
 					t.Errorf("in the end %d claims count as shed and %d as waiting, want %d and 0",
 						shed, g.guard.WaitingClaims(), 6-c.admitted)
 				}
-				g.log.assertCount(t, min(1, 6-c.admitted), "level=")
+				g.log.assertTimesLogged(t, min(1, 6-c.admitted), "level=")
 
 				for i := range 6 {
 					if w := g.startPost(fmt.Sprintf("order-%04d", i), "ten bytes."); w.Code != 200 {
@@ -141,7 +141,7 @@ func TestWaitingClaims_LimitSparesCommitsAndDuplicates(t *testing.T) {
 		var congested atomic.Bool
 		finish := make(chan struct{})
 		service := func(w http.ResponseWriter, r *http.Request) { <-finish; shop.serveReceipt(w, r) }
-		g := newSlowClusterGuard(t, gateway.Rule{OnDuplicate: gateway.Wait}, true, service, func(r *http.Request) bool {
+		g := newGuardWithBlockingCluster(t, gateway.Rule{OnDuplicate: gateway.Wait}, true, service, func(r *http.Request) bool {
 			return isReserveCall(r) && congested.CompareAndSwap(true, false)
 		})
 		g.guard.LimitWaitingClaims(1, 1000)
@@ -181,11 +181,11 @@ func TestWaitingClaims_ProxyResponds503OverTheLimit(t *testing.T) {
 	gw, _ := proxyStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{})
 	gw.guard.LimitWaitingClaims(1, 1000)
 	leave := gw.guard.AddWaitingClaim("default", 0)
-	gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 503, "overloaded")
-	gw.assertStatus(gw.send("GET", "/", "", ""), 200, "")
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}"), 503, "overloaded")
+	gw.assertStatusAndCode(gw.send("GET", "/", "", ""), 200, "")
 	gw.assertKeyStatus(t, "order-0001", "")
 	leave()
-	gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 200, "")
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}"), 200, "")
 	shop.assertRuns(t, 2)
 }
 
@@ -206,7 +206,7 @@ func TestWaitingClaims_FloodedNamespaceStarvesNoOther(t *testing.T) {
 			t.Errorf("%s: %d claims of the first flooded namespace wait and %d of the second, want %d and half as many",
 				name, first, second, min(120, 1200/size))
 		}
-		gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 200, "")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}"), 200, "")
 		shop.assertRuns(t, 1)
 		for i := range 100 {
 			flood(fmt.Sprint("more-", i))

@@ -93,10 +93,10 @@ func startGuardWithLogger(t *testing.T, logger *slog.Logger, upstream string, ha
 	}
 	gw := &testGateway{testCluster: tc, t: t, guard: guard}
 	if handler != nil {
-		gw.serve(guard.Middleware(handler))
+		gw.startServerAndClient(guard.Middleware(handler))
 		gw.server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	} else {
-		gw.serve(guard.Proxy())
+		gw.startServerAndClient(guard.Proxy())
 	}
 	return gw
 }
@@ -131,7 +131,7 @@ func TestCorrelation_FallsBackToTheRequestID(t *testing.T) {
 			tc.setPolicy(t, "default", `{"caller":"`+c.caller+`"}`)
 			gw, _ := guard(tc, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Get(correlation) }, c.rule)
 
-			id := gw.assertStatus(gw.post("/pay", "order-0001", "{}", c.headers...), 200, "").header.Get(correlation)
+			id := gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}", c.headers...), 200, "").header.Get(correlation)
 			if c.want != "" && id != c.want || c.want == "" && (id == "" || strings.Contains(id, "nginx") ||
 				id == "order-0001") {
 				t.Errorf("%s: correlation id = %q, want %q (empty means a new one)", name, id, c.want)
@@ -157,7 +157,7 @@ func TestCorrelation_IsNeverTheKey(t *testing.T) {
 		var shop countingService
 		gw, _ := guard(startCluster(t), shop.serveReceipt,
 			gateway.Rule{Keys: []gateway.KeySource{{Kind: "header", Name: "X-Correlation-Id"}}})
-		gw.assertStatus(gw.post("/pay", "", "{}"), 400, "idempotency_key_missing")
+		gw.assertStatusAndCode(gw.post("/pay", "", "{}"), 400, "idempotency_key_missing")
 		shop.assertRuns(t, 0)
 	})
 }

@@ -30,7 +30,7 @@ type testGateway struct {
 	events     chan gateway.Event
 }
 
-func (gw *testGateway) serve(h http.Handler) {
+func (gw *testGateway) startServerAndClient(h http.Handler) {
 	gw.server = httptest.NewServer(h)
 	// Connections are not reused, so that the caller's own net/http never repeats a
 	// request unnoticed.
@@ -102,8 +102,8 @@ func (gw *testGateway) doRequest(req *http.Request) testResponse {
 	return resp
 }
 
-// assertStatus checks the status of a response and the code of its problem ("": none).
-func (gw *testGateway) assertStatus(resp testResponse, status int, code string) testResponse {
+// assertStatusAndCode checks the status of a response and the code of its problem ("": none).
+func (gw *testGateway) assertStatusAndCode(resp testResponse, status int, code string) testResponse {
 	gw.t.Helper()
 	if resp.err != nil || resp.status != status || resp.code != code {
 		gw.t.Fatalf("%s: status %d and problem code %q, want %d and %q (error %v, body %s)",
@@ -148,7 +148,7 @@ func startProxy(t testing.TB, upstream string, rule gateway.Rule) *testGateway {
 	t.Helper()
 	rule.Upstream = parseURL(t, upstream)
 	gw := newTestGateway(t, rule)
-	gw.serve(gw.guard.Proxy())
+	gw.startServerAndClient(gw.guard.Proxy())
 	return gw
 }
 
@@ -156,7 +156,7 @@ func startProxy(t testing.TB, upstream string, rule gateway.Rule) *testGateway {
 func startMiddleware(t testing.TB, handler http.HandlerFunc, rule gateway.Rule) *testGateway {
 	t.Helper()
 	gw := newTestGateway(t, rule)
-	gw.serve(gw.guard.Middleware(handler))
+	gw.startServerAndClient(gw.guard.Middleware(handler))
 	return gw
 }
 
@@ -199,10 +199,10 @@ func (gw *testGateway) postPayment(key, credential string) testResponse {
 	return gw.post("/pay", key, `{"amount":7}`, name, value)
 }
 
-// assertRefused checks that a response is a refusal that shows nothing of an outcome.
-func (gw *testGateway) assertRefused(resp testResponse, status int, code string) {
+// assertRefusedWithoutLeak checks that a response is a refusal that shows nothing of an outcome.
+func (gw *testGateway) assertRefusedWithoutLeak(resp testResponse, status int, code string) {
 	gw.t.Helper()
-	if gw.assertStatus(resp, status, code); strings.Contains(string(resp.body), "receipt") {
+	if gw.assertStatusAndCode(resp, status, code); strings.Contains(string(resp.body), "receipt") {
 		gw.t.Errorf("the refusal shows the outcome: %s", resp.body)
 	}
 }
@@ -213,9 +213,9 @@ func (gw *testGateway) appliedIndex() uint64 {
 	return gw.machine.Index()
 }
 
-// newGatewayWithLog returns a gateway for the cluster that does not serve yet, and its warnings. It
+// upgradeAndNewGatewayWithLog returns a gateway for the cluster that does not serve yet, and its warnings. It
 // raises the cluster to the newest feature level.
-func (tc *testCluster) newGatewayWithLog(t testing.TB, rules ...gateway.Rule) (*testGateway, *capturedLog) {
+func (tc *testCluster) upgradeAndNewGatewayWithLog(t testing.TB, rules ...gateway.Rule) (*testGateway, *capturedLog) {
 	t.Helper()
 	gw, log := &testGateway{testCluster: tc, t: t, events: make(chan gateway.Event, 10_000)}, &capturedLog{}
 	_, err := tc.Propose(t.Context(), []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}, 0)
@@ -237,8 +237,8 @@ type guardStarter func(*testCluster, http.HandlerFunc, gateway.Rule) (*testGatew
 
 func middlewareStarter(t *testing.T) guardStarter {
 	return func(tc *testCluster, h http.HandlerFunc, rule gateway.Rule) (*testGateway, *capturedLog) {
-		gw, log := tc.newGatewayWithLog(t, rule)
-		gw.serve(gw.guard.Middleware(h))
+		gw, log := tc.upgradeAndNewGatewayWithLog(t, rule)
+		gw.startServerAndClient(gw.guard.Middleware(h))
 		return gw, log
 	}
 }
@@ -246,8 +246,8 @@ func middlewareStarter(t *testing.T) guardStarter {
 func proxyStarter(t *testing.T) guardStarter {
 	return func(tc *testCluster, h http.HandlerFunc, rule gateway.Rule) (*testGateway, *capturedLog) {
 		rule.Upstream = parseURL(t, startQuietServer(t, h))
-		gw, log := tc.newGatewayWithLog(t, rule)
-		gw.serve(gw.guard.Proxy())
+		gw, log := tc.upgradeAndNewGatewayWithLog(t, rule)
+		gw.startServerAndClient(gw.guard.Proxy())
 		return gw, log
 	}
 }

@@ -23,7 +23,7 @@ func (l *capturedLog) warningLogger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
-func (l *capturedLog) assertCount(t testing.TB, times int, words string) {
+func (l *capturedLog) assertTimesLogged(t testing.TB, times int, words string) {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -97,7 +97,7 @@ func (b *bankService) startProxy(t testing.TB, upstreamURL string, sharesCluster
 	} else {
 		gw = sharesClusterWith.newGatewayOnSameCluster(rule)
 	}
-	gw.serve(gw.guard.Proxy())
+	gw.startServerAndClient(gw.guard.Proxy())
 	return gw
 }
 

@@ -30,9 +30,9 @@ func TestMiddleware_WorksWithGorillaMux(t *testing.T) {
 		}
 		fmt.Fprintf(w, "<p>order %s, run %d", mux.Vars(r)["id"], runs)
 	})
-	gw.serve(router)
-	first := gw.assertStatus(gw.post("/orders/7", "order-0001", `{"a":1}`), 200, "")
-	again := gw.assertStatus(gw.post("/orders/7", "order-0001", `{"a":1}`), 200, "")
+	gw.startServerAndClient(router)
+	first := gw.assertStatusAndCode(gw.post("/orders/7", "order-0001", `{"a":1}`), 200, "")
+	again := gw.assertStatusAndCode(gw.post("/orders/7", "order-0001", `{"a":1}`), 200, "")
 	gw.assertReplayed(first, again)
 	if first.header.Get("Content-Type") != "text/html; charset=utf-8" || again.header.Get("Content-Type") != first.header.Get("Content-Type") {
 		t.Errorf("headers of the first response %v and of the replay %v, want the detected type text/html in both",
@@ -60,7 +60,7 @@ func TestMiddleware_PanicMakesTheKeyUncertain(t *testing.T) {
 		if resp := gw.post(path, key, ""); resp.err == nil {
 			t.Errorf("%s: the caller got %d %q, want a broken connection", path, resp.status, resp.body)
 		}
-		gw.assertStatus(gw.post(path, key, ""), 409, "idempotency_uncertain")
+		gw.assertStatusAndCode(gw.post(path, key, ""), 409, "idempotency_uncertain")
 	}
 }
 
@@ -83,13 +83,13 @@ func TestMiddleware_HandlesEmptyRepeatedAndShortWrites(t *testing.T) {
 			w.WriteHeader(202)
 		}
 	}, gateway.Rule{})
-	gw.assertStatus(gw.post("/silent", "order-0001", ""), 200, "")
-	gw.assertStatus(gw.post("/silent", "order-0001", ""), 200, "")
-	gw.assertStatus(gw.post("/twice", "order-0002", ""), 201, "")
-	gw.assertStatus(gw.post("/twice", "order-0002", ""), 201, "")
-	gw.assertStatus(gw.post("/short", "order-0003", ""), 502, "idempotency_uncertain")
+	gw.assertStatusAndCode(gw.post("/silent", "order-0001", ""), 200, "")
+	gw.assertStatusAndCode(gw.post("/silent", "order-0001", ""), 200, "")
+	gw.assertStatusAndCode(gw.post("/twice", "order-0002", ""), 201, "")
+	gw.assertStatusAndCode(gw.post("/twice", "order-0002", ""), 201, "")
+	gw.assertStatusAndCode(gw.post("/short", "order-0003", ""), 502, "idempotency_uncertain")
 	gw.assertKeyStatus(t, "order-0003", "uncertain")
-	gw.assertStatus(gw.post("/hints", "order-0004", ""), 202, "")
+	gw.assertStatusAndCode(gw.post("/hints", "order-0004", ""), 202, "")
 	gw.assertKeyStatus(t, "order-0004", "committed")
 }
 
@@ -116,7 +116,7 @@ func TestMiddleware_RunsNothingForADisconnectedWaiter(t *testing.T) {
 	nodetest.Receive(t, second)
 	nodetest.Receive(t, gw.events) // the guard has noticed
 	close(release)
-	gw.assertStatus(nodetest.Receive(t, first), 429, "")
+	gw.assertStatusAndCode(nodetest.Receive(t, first), 429, "")
 	// If the disconnected caller's claim was granted after all, it is released.
 	waitUntil(t, "the key is free", func() bool { return gw.post("/", "order-0001", "").status == 429 })
 	if n := len(arrived); n > 1 {
@@ -137,10 +137,10 @@ func TestMiddleware_ContextKeepsValuesButNotTheDeadline(t *testing.T) {
 		}
 		w.WriteHeader(201)
 	}))
-	gw.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	gw.startServerAndClient(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), name{}, "v"), nodetest.WaitLimit)
 		defer cancel()
 		h.ServeHTTP(w, r.WithContext(ctx))
 	}))
-	gw.assertStatus(gw.post("/", "order-0001", ""), 201, "")
+	gw.assertStatusAndCode(gw.post("/", "order-0001", ""), 201, "")
 }

@@ -15,14 +15,14 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// highLatencyCluster responds after 100 ms. The caller leaves when its claim is granted.
-type highLatencyCluster struct {
+// slowCallerCancellingCluster responds after 100 ms. The caller leaves when its claim is granted.
+type slowCallerCancellingCluster struct {
 	*oncedtest.Cluster
 	disconnectCaller func()
 	abandoned        atomic.Bool
 }
 
-func (c *highLatencyCluster) RoundTrip(r *http.Request) (*http.Response, error) {
+func (c *slowCallerCancellingCluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := c.Cluster.RoundTrip(r)
 	switch path.Base(r.URL.Path) {
 	case "reserve":
@@ -41,7 +41,7 @@ func TestWaitBlocksUntilADisconnectedClaimIsAbandoned(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, leave := context.WithCancel(t.Context())
-		c := &highLatencyCluster{Cluster: oncedtest.New(t), disconnectCaller: leave}
+		c := &slowCallerCancellingCluster{Cluster: oncedtest.New(t), disconnectCaller: leave}
 		g, err := gateway.New(gateway.Config{Client: c.Client(client.WithTransport(c)), Rules: []gateway.Rule{{Path: "/orders"}}})
 		if err != nil {
 			t.Fatal(err)

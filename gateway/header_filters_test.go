@@ -14,10 +14,10 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// startUpgradingUpstream returns a service that accepts every upgrade except the one to "later". It
+// startHTTPUpgradeUpstream returns a service that accepts every upgrade except the one to "later". It
 // then serves everything that it reads from the connection as requests, and each of
 // them takes effect.
-func startUpgradingUpstream(t *testing.T) (*tcpUpstream, string) {
+func startHTTPUpgradeUpstream(t *testing.T) (*tcpUpstream, string) {
 	u := &tcpUpstream{}
 	return u, u.start(t, func(conn net.Conn) {
 		r := bufio.NewReader(conn)
@@ -71,7 +71,7 @@ func (gw *testGateway) upgradeThenPost(protocol, key string) (status int) {
 // effect twice.
 func TestUpgrade_OpensNoTunnelAroundTheGuard(t *testing.T) {
 	t.Parallel()
-	u, upstream := startUpgradingUpstream(t)
+	u, upstream := startHTTPUpgradeUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{})
 	allowing := startProxy(t, upstream, gateway.Rule{Upgrade: true})
 
@@ -89,7 +89,7 @@ func TestUpgrade_OpensNoTunnelAroundTheGuard(t *testing.T) {
 	} {
 		key := fmt.Sprintf("order-%04d", i)
 		if c.status != 101 {
-			c.gw.assertStatus(c.gw.post("/x", key, ""), 200, "")
+			c.gw.assertStatusAndCode(c.gw.post("/x", key, ""), 200, "")
 		}
 		if status := c.gw.upgradeThenPost(c.protocol, key); status != c.status {
 			t.Errorf("upgrade to %s: status = %d, want %d", c.protocol, status, c.status)
@@ -101,8 +101,8 @@ func TestUpgrade_OpensNoTunnelAroundTheGuard(t *testing.T) {
 
 	// A guarded request never shares a connection with an upgrade, not even with a
 	// refused one.
-	allowing.assertStatus(allowing.send("GET", "/x", "", "", "Connection", "Upgrade", "Upgrade", "later"), 200, "")
-	allowing.assertStatus(allowing.post("/x", "order-0100", ""), 200, "")
+	allowing.assertStatusAndCode(allowing.send("GET", "/x", "", "", "Connection", "Upgrade", "Upgrade", "later"), 200, "")
+	allowing.assertStatusAndCode(allowing.post("/x", "order-0100", ""), 200, "")
 }
 
 // A middleware leaves the protocols of a handler alone, except HTTP.
@@ -113,7 +113,7 @@ func TestUpgrade_MiddlewarePassesWebSocketButNotH2C(t *testing.T) {
 	}, gateway.Rule{Path: "/pay"})
 	for _, path := range []string{"/pay", "/x"} {
 		for protocol, want := range map[string]string{"websocket": "websocket", "h2c": "", "h2c, websocket": ""} {
-			resp := gw.assertStatus(gw.send("GET", path, "", "", "Connection", "Upgrade", "Upgrade", protocol), 200, "")
+			resp := gw.assertStatusAndCode(gw.send("GET", path, "", "", "Connection", "Upgrade", "Upgrade", protocol), 200, "")
 			if strings.TrimSpace(string(resp.body)) != want {
 				t.Errorf("upgrade to %s: the handler got Upgrade: %q, want %q", protocol, resp.body, want)
 			}
@@ -138,8 +138,8 @@ func TestUpgrade_RefusalNamesItsSetting(t *testing.T) {
 		var shop countingService
 		gw, log := c.guard(startCluster(t), shop.serveReceipt, c.rule)
 		for _, path := range []string{"/live", "/chat"} {
-			gw.assertStatus(gw.send("GET", path, "", "", "Connection", "Upgrade", "Upgrade", c.protocol), 200, "")
+			gw.assertStatusAndCode(gw.send("GET", path, "", "", "Connection", "Upgrade", "Upgrade", c.protocol), 200, "")
 		}
-		log.assertCount(t, c.warns, "upgrade = true")
+		log.assertTimesLogged(t, c.warns, "upgrade = true")
 	}
 }

@@ -47,14 +47,14 @@ func TestCompositeKeyJoinsAndEscapesItsParts(t *testing.T) {
 
 			first := gw.post("/pay?"+c.query, "", c.body, headers...)
 			if code, refused := strings.CutPrefix(c.want, "400 "); refused {
-				gw.assertStatus(first, 400, code)
+				gw.assertStatusAndCode(first, 400, code)
 				continue
 			}
-			gw.assertReplayed(gw.assertStatus(first, 200, ""), gw.post("/pay?"+c.query, "", c.body, headers...))
+			gw.assertReplayed(gw.assertStatusAndCode(first, 200, ""), gw.post("/pay?"+c.query, "", c.body, headers...))
 			gw.assertKeyStatus(t, idem.StoredKey(c.want, ""), "committed")
 		}
 
-		gw.assertStatus(gw.post("/pay", "", "{}"), 200, "")
+		gw.assertStatusAndCode(gw.post("/pay", "", "{}"), 200, "")
 		shop.assertRuns(t, 8)
 	})
 }

@@ -105,7 +105,7 @@ func TestBodyKey_IsFoundOrRefused(t *testing.T) {
 				gw.assertKeyStatus(t, key, "committed")
 			}
 		}
-		log.assertCount(t, 1, "neither JSON nor a form")
+		log.assertTimesLogged(t, 1, "neither JSON nor a form")
 	})
 }
 
@@ -114,9 +114,9 @@ func TestBodyKey_KeepsTheStoredKeysOfEarlierReleases(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw, _ := middlewareStarter(t)(startCluster(t), shop.serveReceipt, gateway.TradingWebhook())
-	gw.assertStatus(gw.post("/", "order-0001", compressText("gzip", `{"mode":"test","idempotencyKey":"order-0002"}`, 1), "Content-Encoding", "gzip"), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "order-0001", compressText("gzip", `{"mode":"test","idempotencyKey":"order-0002"}`, 1), "Content-Encoding", "gzip"), 200, "")
 	gw.assertKeyStatus(t, "order-0001:live", "committed")
-	gw.assertStatus(gw.post("/", "", "mode=test&idempotencyKey=order-0003", "Content-Type", "application/x-www-form-urlencoded"), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "", "mode=test&idempotencyKey=order-0003", "Content-Type", "application/x-www-form-urlencoded"), 200, "")
 	gw.assertKeyStatus(t, "order-0003:test", "committed")
-	gw.assertStatus(gw.post("/", "", `[{"symbol":"BTC"}]`), http.StatusBadRequest, "idempotency_key_invalid")
+	gw.assertStatusAndCode(gw.post("/", "", `[{"symbol":"BTC"}]`), http.StatusBadRequest, "idempotency_key_invalid")
 }

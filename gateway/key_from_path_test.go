@@ -20,13 +20,13 @@ func TestPathKey_IsTheDecodedSegment(t *testing.T) {
 			var shop countingService
 			gw, _ := guard(startCluster(t), shop.serveReceipt, newRuleWithPathKey("/{language}/orders/"+placeholder+"/pay"))
 
-			first := gw.assertStatus(gw.post("/en/orders/R7/pay", "", ""), 200, "")
+			first := gw.assertStatusAndCode(gw.post("/en/orders/R7/pay", "", ""), 200, "")
 			gw.assertReplayed(first, gw.post("/en/orders/R7/pay", "a-new-click", ""))
 			gw.assertReplayed(first, gw.post("/en/orders/%52%37/pay/", "", ""))
-			gw.assertStatus(gw.post("/de/orders/R7/pay", "", ""), 422, "idempotency_key_conflict")
+			gw.assertStatusAndCode(gw.post("/de/orders/R7/pay", "", ""), 422, "idempotency_key_conflict")
 			gw.assertKeyStatus(t, sentkey.Key{Sent: "R7"}.Stored(), "committed")
 
-			gw.assertStatus(gw.post("/en/orders/cart_01-Ab/pay", "", ""), 200, "")
+			gw.assertStatusAndCode(gw.post("/en/orders/cart_01-Ab/pay", "", ""), 200, "")
 			gw.assertKeyStatus(t, "cart_01-Ab", "committed")
 			shop.assertRuns(t, 2)
 		}
@@ -41,10 +41,10 @@ func TestPathKey_RefusesOtherCharacters(t *testing.T) {
 		gw, _ := guard(startCluster(t), shop.serveReceipt, rule)
 
 		for _, id := range []string{"R7.json", "R7%20", "+7", "R7%0A", "%2552", "R%EF%BC%97", "R7:pay", "R7,R8", "{id}", strings.Repeat("7", 256)} {
-			gw.assertStatus(gw.post("/checkouts/"+id, "", ""), 400, "idempotency_key_invalid")
+			gw.assertStatusAndCode(gw.post("/checkouts/"+id, "", ""), 400, "idempotency_key_invalid")
 		}
 		for _, id := range []string{"R7%2Ejson", "R7;a", "R7%2Fa", "/R7"} {
-			gw.assertStatus(gw.post("/checkouts/"+id, "", ""), 400, "invalid_request")
+			gw.assertStatusAndCode(gw.post("/checkouts/"+id, "", ""), 400, "invalid_request")
 		}
 		shop.assertRuns(t, 0)
 	})
@@ -56,11 +56,11 @@ func TestPathKey_OtherCharactersPassWhenObserved(t *testing.T) {
 	rule := newRuleWithPathKey("/checkouts/{id}")
 	rule.Mode = gateway.Observe
 	gw := newTestGateway(t, rule, gateway.Rule{Methods: []string{}})
-	gw.serve(gw.guard.ProxyToHandler(http.HandlerFunc(shop.serveReceipt)))
+	gw.startServerAndClient(gw.guard.ProxyToHandler(http.HandlerFunc(shop.serveReceipt)))
 
 	for id, want := range map[string]string{"R7": "committed", "R7.json": "refused idempotency_key_invalid", "R7%2Ejson": "refused invalid_request"} {
-		gw.assertStatus(gw.post("/checkouts/"+id, "", ""), 200, "")
-		if got := gw.nextObservedOutcome(t); got != want {
+		gw.assertStatusAndCode(gw.post("/checkouts/"+id, "", ""), 200, "")
+		if got := gw.nextObserveModeOutcome(t); got != want {
 			t.Errorf("%s would be %s, want %s", id, got, want)
 		}
 	}
@@ -98,9 +98,9 @@ func TestPathKey_CanBePartOfACompositeKey(t *testing.T) {
 			gateway.Rule{Path: "/{shop}/orders/{id}", Keys: []gateway.KeySource{joined}})
 
 		gw.assertReplayed(gw.post("/books/orders/R7", "", `{"payment":1}`), gw.post("/books/orders/R7", "", `{"payment":1}`))
-		gw.assertStatus(gw.post("/books/orders/R7", "", "payment=2", "Content-Type", "application/x-www-form-urlencoded"), 200, "")
-		gw.assertStatus(gw.post("/books/orders/R7", "", "{}"), 400, "idempotency_key_missing")
-		gw.assertStatus(gw.post("/books/orders/R7.json", "", `{"payment":1}`), 400, "idempotency_key_invalid")
+		gw.assertStatusAndCode(gw.post("/books/orders/R7", "", "payment=2", "Content-Type", "application/x-www-form-urlencoded"), 200, "")
+		gw.assertStatusAndCode(gw.post("/books/orders/R7", "", "{}"), 400, "idempotency_key_missing")
+		gw.assertStatusAndCode(gw.post("/books/orders/R7.json", "", `{"payment":1}`), 400, "idempotency_key_invalid")
 
 		gw.assertKeyStatus(t, "books:R7:1", "committed")
 		gw.assertKeyStatus(t, "books:R7:2", "committed")
@@ -119,7 +119,7 @@ func TestPathKey_BehindStripPrefixIsStillFound(t *testing.T) {
 	} {
 		var shop countingService
 		gw := newTestGateway(t, newRuleWithPathKey(c.route))
-		gw.serve(http.StripPrefix(c.prefix, gw.guard.Middleware(http.HandlerFunc(shop.serveReceipt))))
+		gw.startServerAndClient(http.StripPrefix(c.prefix, gw.guard.Middleware(http.HandlerFunc(shop.serveReceipt))))
 
 		gw.assertReplayed(gw.post("/api/orders/order-0001/pay", "", ""), gw.post("/api/orders/order-0001/pay", "", ""))
 		gw.assertKeyStatus(t, "order-0001", "committed")
@@ -132,14 +132,14 @@ func TestPathKey_PathsOfOneActionShareAnOperation(t *testing.T) {
 	var shop countingService
 	plain, translated := newRuleWithPathKey("/orders/{id}/pay"), newRuleWithPathKey("/{language}/orders/{id}/pay")
 	plain.Operation, translated.Operation = "pay", "pay"
-	gw, log := startCluster(t).newGatewayWithLog(t, plain, translated)
-	gw.serve(gw.guard.Middleware(http.HandlerFunc(shop.serveReceipt)))
+	gw, log := startCluster(t).upgradeAndNewGatewayWithLog(t, plain, translated)
+	gw.startServerAndClient(gw.guard.Middleware(http.HandlerFunc(shop.serveReceipt)))
 
 	gw.assertReplayed(gw.post("/orders/R7/pay", "", ""), gw.post("/de/orders/R7/pay", "", ""))
 	shop.assertRuns(t, 1)
-	log.assertCount(t, 0, "an operation covers")
+	log.assertTimesLogged(t, 0, "an operation covers")
 
 	plain.Path = "/orders/{id}/*" // that is more than one action
-	_, log = gw.newGatewayWithLog(t, plain)
-	log.assertCount(t, 1, "an operation covers")
+	_, log = gw.upgradeAndNewGatewayWithLog(t, plain)
+	log.assertTimesLogged(t, 1, "an operation covers")
 }

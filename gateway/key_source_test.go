@@ -51,12 +51,12 @@ func TestB55_MissingOrMalformedKeysAreRefused(t *testing.T) {
 		t.Fatalf("%d requests with a bad key reached the upstream, want none", n)
 	}
 
-	gw.assertStatus(gw.post(path, `"order-0001"`, `{"meta":{"key":"order-0001"}}`), 201, "") // the quoted form is the same key
-	gw.assertStatus(gw.post(path, "", `{"meta":{"key":"order-0002"}}`), 201, "")
-	gw.assertStatus(gw.post(path, "", `{}`, "X-Request-Key", "order-0003"), 201, "")
+	gw.assertStatusAndCode(gw.post(path, `"order-0001"`, `{"meta":{"key":"order-0001"}}`), 201, "") // the quoted form is the same key
+	gw.assertStatusAndCode(gw.post(path, "", `{"meta":{"key":"order-0002"}}`), 201, "")
+	gw.assertStatusAndCode(gw.post(path, "", `{}`, "X-Request-Key", "order-0003"), 201, "")
 	// Others pass through, with or without a key.
 	for _, method := range []string{"GET", "HEAD", "OPTIONS"} {
-		gw.assertStatus(gw.send(method, path, "x", ""), 201, "")
+		gw.assertStatusAndCode(gw.send(method, path, "x", ""), 201, "")
 	}
 }
 
@@ -67,7 +67,7 @@ func TestKey_MayHaveUnusualCharactersAndLengths(t *testing.T) {
 	gw := b.startProxy(t, at, nil, gateway.Rule{})
 	seven := idem.StoredKey("7", "")
 	for _, key := range []string{"7", "12345", "dGhlIGtleQ+/==", "{0192f1a0-7b3c-4def-8123-456789abcdef}", seven, strings.Repeat("/", 255)} {
-		first := gw.assertStatus(gw.postPayment(key, "X-User-Id: alice"), 200, "")
+		first := gw.assertStatusAndCode(gw.postPayment(key, "X-User-Id: alice"), 200, "")
 		gw.assertReplayed(first, gw.postPayment(key, "X-User-Id: alice"))
 		gw.assertKeyStatus(t, idem.StoredKey(key, ""), "committed")
 		b.assertPayments(t, "alice", key, 1)
@@ -84,7 +84,7 @@ func TestKey_MatchesAcrossEncodingsAndKeepsIntegersExact(t *testing.T) {
 		// The first is the record of a guard that has read the bytes of the second as Latin-1.
 		gw.assertReplayed(pay("cafÃ©-1", "ann"), pay("café-1", "ann"))
 		gw.assertReplayed(pay("voilÃ", "ann"), pay("voilà", "ann"))
-		gw.assertStatus(pay("café-1", "bob"), 422, "idempotency_other_credentials")
+		gw.assertStatusAndCode(pay("café-1", "bob"), 422, "idempotency_other_credentials")
 		gw.assertReplayed(pay("café-2", "ann"), pay("caf\xe9-2", "ann"))
 		gw.assertKeyStatus(t, idem.StoredKey("café-2", ""), "committed")
 		for _, id := range []string{"9007199254740992", "9007199254740993", "-7"} {
@@ -92,7 +92,7 @@ func TestKey_MatchesAcrossEncodingsAndKeepsIntegersExact(t *testing.T) {
 			gw.assertKeyStatus(t, idem.StoredKey(id, ""), "committed")
 		}
 		for _, id := range []string{"7.0", "7e0", "7E3", strings.Repeat("9", 256)} {
-			gw.assertStatus(gw.post("/pay", "", `{"id":`+id+`}`), 400, "idempotency_key_invalid")
+			gw.assertStatusAndCode(gw.post("/pay", "", `{"id":`+id+`}`), 400, "idempotency_key_invalid")
 		}
 		shop.assertRuns(t, 6)
 	})
@@ -120,7 +120,7 @@ func TestKeyOptionalPassesRequestsWithoutAKey(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	strict := startProxy(t, upstream, gateway.Rule{})
-	strict.assertStatus(strict.post("/x?status=201", "", "{}"), 400, "idempotency_key_missing")
+	strict.assertStatusAndCode(strict.post("/x?status=201", "", "{}"), 400, "idempotency_key_missing")
 
 	for name, keys := range map[string][]gateway.KeySource{
 		"header": nil, "body": {{Kind: "body", Name: "/key"}, {Kind: "header", Name: "Idempotency-Key"}},
@@ -128,7 +128,7 @@ func TestKeyOptionalPassesRequestsWithoutAKey(t *testing.T) {
 		runs.Store(0)
 		gw := startProxy(t, upstream, gateway.Rule{KeyOptional: true, Keys: keys, MaxRequestBody: 100})
 		for i := range 2 {
-			resp := gw.assertStatus(gw.post("/x?status=201", "", `{"a":1}`), 201, "")
+			resp := gw.assertStatusAndCode(gw.post("/x?status=201", "", `{"a":1}`), 201, "")
 			if want := fmt.Sprintf(`{"run":%d}`, i+1); string(resp.body) != want {
 				t.Errorf("optional key in the %s: response without a key = %s, want %s", name, resp.body, want)
 			}
@@ -138,9 +138,9 @@ func TestKeyOptionalPassesRequestsWithoutAKey(t *testing.T) {
 			}
 		}
 
-		gw.assertStatus(gw.post("/x?status=201", "   ", "{}"), 400, "idempotency_key_missing")
-		gw.assertStatus(gw.post("/x?status=201", "order-0001", "{}"), 201, "")
-		gw.assertStatus(gw.post("/x?status=201", "order-0001", "{}"), 201, "")
+		gw.assertStatusAndCode(gw.post("/x?status=201", "   ", "{}"), 400, "idempotency_key_missing")
+		gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", "{}"), 201, "")
+		gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", "{}"), 201, "")
 		if runs.Load() != 3 {
 			t.Errorf("%s: the service ran %d times, want 3: twice without a key and once with one", name, runs.Load())
 		}
@@ -148,12 +148,12 @@ func TestKeyOptionalPassesRequestsWithoutAKey(t *testing.T) {
 
 	inBody := startProxy(t, upstream,
 		gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "body", Name: "/key"}}})
-	first := inBody.assertStatus(inBody.post("/x?status=201", "", `{"key":"order-0001"}`), 201, "")
+	first := inBody.assertStatusAndCode(inBody.post("/x?status=201", "", `{"key":"order-0001"}`), 201, "")
 	inBody.assertReplayed(first, inBody.post("/x?status=201", "", `{"key":"order-0001"}`))
 
 	// Without a key there is nothing to guard, so a large body passes too.
 	gw := startProxy(t, upstream, gateway.Rule{KeyOptional: true, MaxRequestBody: 10})
-	gw.assertStatus(gw.post("/x?status=201", "", strings.Repeat("x", 1000), "Content-Type", "text/plain"), 201, "")
+	gw.assertStatusAndCode(gw.post("/x?status=201", "", strings.Repeat("x", 1000), "Content-Type", "text/plain"), 201, "")
 }
 
 func FuzzKeySource(f *testing.F) {

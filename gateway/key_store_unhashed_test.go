@@ -38,14 +38,14 @@ func TestSentKey_IsStoredUnlessDisabledOrCallerIsASecret(t *testing.T) {
 			gw, log := guard(tc, shop.serveRequestedStatus,
 				gateway.Rule{TrustedProxies: loopbackNetworks, KeepSentKey: c.keep})
 
-			gw.assertStatus(gw.post("/pay", c.key, "{}", headers...), 500, "")
+			gw.assertStatusAndCode(gw.post("/pay", c.key, "{}", headers...), 500, "")
 			rec := gw.waitForDoubtReason(idem.StoredKey(c.key, caller))
 			if want := map[bool]string{true: c.key}[c.shown]; rec.SentKey != want || strings.Contains(fmt.Sprint(rec), "customer") {
 				t.Errorf("%q by %q: want the sent key %q, and no caller: %+v", c.key, c.header, want, rec)
 			}
-			log.assertCount(t, 0, c.key)
+			log.assertTimesLogged(t, 0, c.key)
 
-			again := gw.assertStatus(gw.post("/pay", c.key, "{}", headers...), 409, "idempotency_uncertain")
+			again := gw.assertStatusAndCode(gw.post("/pay", c.key, "{}", headers...), 409, "idempotency_uncertain")
 			if strings.Contains(string(again.body), "sentKey") {
 				t.Errorf("the refusal shows sentKey to the caller: %s", again.body)
 			}
@@ -70,7 +70,7 @@ func TestSentKey_IsOmittedIfCallerFunctionReturnsASecret(t *testing.T) {
 		{"Cookie", "theme=dark; session=4711", false},
 	} {
 		key := fmt.Sprintf("order-%04d", i)
-		gw.assertStatus(gw.post("/pay", key, "{}", "Status", "500", c.header, c.value), 500, "")
+		gw.assertStatusAndCode(gw.post("/pay", key, "{}", "Status", "500", c.header, c.value), 500, "")
 		if got := gw.waitForDoubtReason(idem.StoredKey(key, "4711")).SentKey; (got == key) != c.shown {
 			t.Errorf("with %s: %s, the record's sent key = %q, want it stored: %t", c.header, c.value, got, c.shown)
 		}

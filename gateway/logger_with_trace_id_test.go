@@ -25,14 +25,14 @@ func TestTrace_WarningsHaveTheTraceID(t *testing.T) {
 			}
 			w.WriteHeader(http.StatusInternalServerError)
 		}, gateway.Rule{})
-		gw.assertStatus(gw.post("/pay", "order-0001", "{}", "Traceparent", "00-"+traceID+"-00f067aa0ba902b7-01"), 500, "")
-		log.assertCount(t, 1, "trace="+traceID)
-		gw.assertStatus(gw.post("/ttl", "order-0002", "{}", "Traceparent", "00-"+traceID+"-00f067aa0ba902b7-01"), 200, "")
-		log.assertCount(t, 2, "trace="+traceID)
-		gw.assertStatus(gw.post("/pay", "order-0003", "{}", "Traceparent", "not one"), 500, "")
-		log.assertCount(t, 2, "a key is uncertain")
-		log.assertCount(t, 0, "not one")
-		log.assertCount(t, 0, "trace=0000000000")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}", "Traceparent", "00-"+traceID+"-00f067aa0ba902b7-01"), 500, "")
+		log.assertTimesLogged(t, 1, "trace="+traceID)
+		gw.assertStatusAndCode(gw.post("/ttl", "order-0002", "{}", "Traceparent", "00-"+traceID+"-00f067aa0ba902b7-01"), 200, "")
+		log.assertTimesLogged(t, 2, "trace="+traceID)
+		gw.assertStatusAndCode(gw.post("/pay", "order-0003", "{}", "Traceparent", "not one"), 500, "")
+		log.assertTimesLogged(t, 2, "a key is uncertain")
+		log.assertTimesLogged(t, 0, "not one")
+		log.assertTimesLogged(t, 0, "trace=0000000000")
 	})
 }
 
@@ -49,11 +49,11 @@ func TestTrace_PanickingTracerChangesNoResponse(t *testing.T) {
 		w.Header().Set("Onced-TTL", "soon") // causes a warning, which has the trace id
 		w.WriteHeader(http.StatusCreated)
 	}))
-	gw.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	gw.startServerAndClient(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		guarded.ServeHTTP(w, r.WithContext(trace.ContextWithSpan(r.Context(), panickingSpan{})))
 	}))
 	for range 2 {
-		gw.assertStatus(gw.post("/pay", "order-0001", "{}", "Traceparent", "00-5cf92f3577b34da6a3ce929d0e0e4738-00f067aa0ba902b7-01"), 201, "")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}", "Traceparent", "00-5cf92f3577b34da6a3ce929d0e0e4738-00f067aa0ba902b7-01"), 201, "")
 	}
 }
 
@@ -75,8 +75,8 @@ func TestTrace_ReplaySpanLinksToTheOriginalSpan(t *testing.T) {
 	var seen string
 	gw := startMiddleware(t, func(_ http.ResponseWriter, r *http.Request) { seen = r.Header.Get("Traceparent") }, gateway.Rule{Name: "pay"})
 	sent := func(trace string) []string { return []string{"Traceparent", "00-" + trace + "-00f067aa0ba902b7-01"} }
-	gw.assertStatus(gw.post("/pay", "order-0001", "", sent(first)...), 200, "")
-	gw.assertStatus(gw.post("/pay", "order-0001", "", sent(second)...), 200, "")
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", sent(first)...), 200, "")
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", sent(second)...), 200, "")
 	of := map[string]sdktrace.ReadOnlySpan{}
 	for _, s := range kept.Ended() {
 		of[s.SpanContext().TraceID().String()] = s

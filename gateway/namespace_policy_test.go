@@ -41,8 +41,8 @@ func TestCheckNamesTheCommandThatFixesTheNamespace(t *testing.T) {
 			err)
 	}
 	// If the cluster refuses duplicates, the caller still gets 409.
-	gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 201, "")
-	gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 409, "idempotency_duplicate")
+	gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", ""), 201, "")
+	gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", ""), 409, "idempotency_duplicate")
 	if err := gw.guard.CheckRules(t.Context(), []gateway.Rule{{Namespace: "orders", OnDuplicate: gateway.Reject}}); err != nil {
 		t.Errorf("CheckRules when rule and namespace both reject duplicates = %v, want nil", err)
 	}

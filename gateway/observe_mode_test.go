@@ -22,8 +22,8 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// nextObservedOutcome returns what guarding would have done with the next observed request.
-func (gw *testGateway) nextObservedOutcome(t *testing.T) string {
+// nextObserveModeOutcome returns what guarding would have done with the next observed request.
+func (gw *testGateway) nextObserveModeOutcome(t *testing.T) string {
 	t.Helper()
 	select {
 	case e := <-gw.events:
@@ -72,7 +72,7 @@ func TestObserve_PassesRequestsAndReportsWhatWouldHappen(t *testing.T) {
 			t.Errorf("observed request %d: response = %d %s, want the service's own, with status %s",
 				i, resp.status, resp.body, want)
 		}
-		if got := gw.nextObservedOutcome(t); got != c.would {
+		if got := gw.nextObserveModeOutcome(t); got != c.would {
 			t.Errorf("observed request %d, %s: reported outcome = %q, want %q", i, c.path, got, c.would)
 		}
 	}
@@ -83,8 +83,8 @@ func TestObserve_LeavesTheNamespaceAlone(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{Mode: gateway.Observe})
-	gw.assertStatus(gw.post("/x?status=500", "order-0001", ""), 500, "")
-	gw.nextObservedOutcome(t)
+	gw.assertStatusAndCode(gw.post("/x?status=500", "order-0001", ""), 500, "")
+	gw.nextObserveModeOutcome(t)
 	gw.assertKeyStatus(t, "order-0001", "")
 	c, err := gw.newClient(t).In("default-observed")
 	if err != nil {
@@ -98,8 +98,8 @@ func TestObserve_LeavesTheNamespaceAlone(t *testing.T) {
 	if err := gw.guard.SetRules([]gateway.Rule{rule}); err != nil {
 		t.Fatal(err)
 	}
-	gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 201, "")
-	gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 201, "")
+	gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", ""), 201, "")
+	gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", ""), 201, "")
 	if runs.Load() != 2 {
 		t.Errorf("the service ran %d times, want 2: once observed and once guarded", runs.Load())
 	}
@@ -145,14 +145,14 @@ func TestObserve_RequestsPassWhileTheClusterIsDown(t *testing.T) {
 	if gw.guard, err = gateway.New(gateway.Config{Client: c, Rules: rules, Observe: func(e gateway.Event) { gw.events <- e }}); err != nil {
 		t.Fatal(err)
 	}
-	gw.serve(gw.guard.Proxy())
+	gw.startServerAndClient(gw.guard.Proxy())
 	gw.httpClient.Timeout = time.Minute
 
 	if err := gw.guard.Check(t.Context()); err != nil {
 		t.Errorf("Check in observe mode = %v, want nil", err)
 	}
-	gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 201, "")
-	if got := gw.nextObservedOutcome(t); got != "committed" {
+	gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", ""), 201, "")
+	if got := gw.nextObserveModeOutcome(t); got != "committed" {
 		t.Errorf("reported outcome while the cluster responds = %q, want committed", got)
 	}
 
@@ -160,7 +160,7 @@ func TestObserve_RequestsPassWhileTheClusterIsDown(t *testing.T) {
 	open := sync.OnceFunc(transport.closed.Unlock)
 	defer open()
 	for i := range 50 {
-		gw.assertStatus(gw.post("/x?status=201", fmt.Sprintf("order-1%03d", i), ""), 201, "")
+		gw.assertStatusAndCode(gw.post("/x?status=201", fmt.Sprintf("order-1%03d", i), ""), 201, "")
 		if len(gw.events) != 0 {
 			t.Error("an observed request waited for its claim")
 		}
@@ -171,13 +171,13 @@ func TestObserve_RequestsPassWhileTheClusterIsDown(t *testing.T) {
 
 	open()
 	for range 50 {
-		gw.nextObservedOutcome(t)
+		gw.nextObserveModeOutcome(t)
 	}
 
 	gw.guard.ExpectTimeout(gateway.RealClaimTimeout)
 	gw.withLock(func() { gw.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
-	gw.assertStatus(gw.post("/x?status=201", "order-0002", ""), 201, "")
-	if got := gw.nextObservedOutcome(t); got != "refused idempotency_unavailable" {
+	gw.assertStatusAndCode(gw.post("/x?status=201", "order-0002", ""), 201, "")
+	if got := gw.nextObserveModeOutcome(t); got != "refused idempotency_unavailable" {
 		t.Errorf("reported outcome while the cluster is unavailable = %q, want refused idempotency_unavailable", got)
 	}
 	gw.withLock(func() { gw.fault = nil }) // claims that have timed out are abandoned
@@ -215,9 +215,9 @@ func TestObserve_ConcurrentDuplicateIsReportedAsInFlight(t *testing.T) {
 		nodetest.Receive(t, release)
 	}, gateway.Rule{Mode: gateway.Observe, Operation: "pay"})
 
-	gw.assertStatus(gw.post("/x", "order-0001", `{"a":1}`), 200, "")
+	gw.assertStatusAndCode(gw.post("/x", "order-0001", `{"a":1}`), 200, "")
 	nodetest.Receive(t, arrived)
-	if got := gw.nextObservedOutcome(t); got != "committed" {
+	if got := gw.nextObserveModeOutcome(t); got != "committed" {
 		t.Errorf("reported outcome of a single request = %q, want committed", got)
 	}
 
@@ -238,9 +238,9 @@ func TestObserve_ConcurrentDuplicateIsReportedAsInFlight(t *testing.T) {
 	waitUntil(t, "the duplicate has asked for the key", func() bool { return decided() > before })
 
 	close(release)
-	gw.assertStatus(nodetest.Receive(t, first), 200, "")
-	gw.assertStatus(nodetest.Receive(t, second), 200, "")
-	outcomes := map[string]bool{gw.nextObservedOutcome(t): true, gw.nextObservedOutcome(t): true}
+	gw.assertStatusAndCode(nodetest.Receive(t, first), 200, "")
+	gw.assertStatusAndCode(nodetest.Receive(t, second), 200, "")
+	outcomes := map[string]bool{gw.nextObserveModeOutcome(t): true, gw.nextObserveModeOutcome(t): true}
 	if !outcomes["committed"] || !outcomes["refused idempotency_in_flight"] {
 		t.Errorf("reported outcomes of two concurrent copies = %v, want committed and refused idempotency_in_flight",
 			outcomes)
@@ -280,7 +280,7 @@ func TestObserve_StreamsPassUnbuffered(t *testing.T) {
 			t.Errorf("%s: rest of the observed stream = %q (%v), want a regular end only for /whole", path, rest, err)
 		}
 		res.Body.Close()
-		if got := gw.nextObservedOutcome(t); got != would {
+		if got := gw.nextObserveModeOutcome(t); got != would {
 			t.Errorf("%s: reported outcome = %s, want %s", path, got, would)
 		}
 	}

@@ -17,10 +17,10 @@ func TestDefaultRelease_WarnsOnce(t *testing.T) {
 			{Status: 401, Action: gateway.Uncertain},
 		}})
 		for i, status := range []int{429, 429, 403, 401} {
-			gw.assertStatus(gw.post("/pay", fmt.Sprintf("order-%04d", i), "{}", "Status", strconv.Itoa(status)), status, "")
+			gw.assertStatusAndCode(gw.post("/pay", fmt.Sprintf("order-%04d", i), "{}", "Status", strconv.Itoa(status)), status, "")
 		}
-		log.assertCount(t, 1, "so the key is released")
-		log.assertCount(t, 1, "429=uncertain")
+		log.assertTimesLogged(t, 1, "so the key is released")
+		log.assertTimesLogged(t, 1, "429=uncertain")
 		waitUntil(t, "the 401 makes its key uncertain", func() bool {
 			return gw.getRecord(t, "order-0003").Status == "uncertain"
 		})
@@ -33,8 +33,8 @@ func TestDefaultRelease_NoWarningAfterSetAction(t *testing.T) {
 		gateway.SetAction(r.Context(), gateway.Release)
 		w.WriteHeader(429)
 	}, gateway.Rule{})
-	gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 429, "")
-	log.assertCount(t, 0, "level=")
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}"), 429, "")
+	log.assertTimesLogged(t, 0, "level=")
 }
 
 func TestProxy_WarnsOfADefaultRelease(t *testing.T) {
@@ -43,9 +43,9 @@ func TestProxy_WarnsOfADefaultRelease(t *testing.T) {
 	gw, log := proxyStarter(t)(startCluster(t), shop.echoBody,
 		gateway.Rule{Statuses: []gateway.StatusRule{{Status: 403, Action: gateway.Release}}})
 	for i, status := range []int{429, 429, 401, 403, 400, 500, 200} {
-		gw.assertStatus(gw.post("/pay", fmt.Sprint("order-000", i), "{}", "Status", fmt.Sprint(status)), status, "")
+		gw.assertStatusAndCode(gw.post("/pay", fmt.Sprint("order-000", i), "{}", "Status", fmt.Sprint(status)), status, "")
 	}
-	log.assertCount(t, 2, "so the key is released")
-	log.assertCount(t, 1, "429=uncertain")
-	log.assertCount(t, 1, "401=uncertain")
+	log.assertTimesLogged(t, 2, "so the key is released")
+	log.assertTimesLogged(t, 1, "429=uncertain")
+	log.assertTimesLogged(t, 1, "401=uncertain")
 }

@@ -27,7 +27,7 @@ func TestB57_HTTPStatusDecidesTheOutcome(t *testing.T) {
 	} {
 		key, path := fmt.Sprintf("status-%d", status), fmt.Sprintf("/x?status=%d", status)
 		before := runs.Load()
-		first := gw.assertStatus(gw.post(path, key, "{}"), status, "")
+		first := gw.assertStatusAndCode(gw.post(path, key, "{}"), status, "")
 		gw.assertKeyStatus(t, key, want)
 
 		again := gw.post(path, key, "{}")
@@ -42,13 +42,13 @@ func TestB57_HTTPStatusDecidesTheOutcome(t *testing.T) {
 				t.Errorf("status %d: the record's errorCode = %q, want http_ and the status", status, rec.ErrorCode)
 			}
 		case "released":
-			gw.assertStatus(again, status, "")
+			gw.assertStatusAndCode(again, status, "")
 			if ran != 2 {
 				t.Errorf("status %d: request and retry ran %d times, want twice, since the key is released",
 					status, ran)
 			}
 		default:
-			gw.assertStatus(again, 409, "idempotency_uncertain")
+			gw.assertStatusAndCode(again, 409, "idempotency_uncertain")
 			if ran != 1 || again.header.Get("Retry-After") != "" {
 				t.Errorf("status %d: %d runs, and the retry got the headers %v; want 1 run and no Retry-After",
 					status, ran, again.header)
@@ -69,7 +69,7 @@ func TestStatusRulesOverrideTheDefaultOutcome(t *testing.T) {
 	}
 	gw := startProxy(t, upstream, rule)
 	for status, want := range map[int]string{500: "released", 503: "uncertain", 404: "released", 402: "failed", 200: "uncertain"} {
-		gw.assertStatus(gw.post(fmt.Sprintf("/x?status=%d", status), fmt.Sprintf("status-%d", status), "{}"), status, "")
+		gw.assertStatusAndCode(gw.post(fmt.Sprintf("/x?status=%d", status), fmt.Sprintf("status-%d", status), "{}"), status, "")
 		gw.assertKeyStatus(t, fmt.Sprintf("status-%d", status), want)
 	}
 }
@@ -104,21 +104,21 @@ func TestOnlyTrailingSlashRedirectsReleaseTheKey(t *testing.T) {
 
 		gw.assertReplayed(gw.post("/orders/", "order-0000", ""), gw.post("/orders", "order-0000", ""))
 		// A released key keeps the spelling that has reached the handler.
-		gw.assertStatus(gw.post("/orders/", "order-busy", "", "Status", "429"), 429, "")
-		gw.assertStatus(gw.post("/orders", "order-busy", ""), 200, "")
+		gw.assertStatusAndCode(gw.post("/orders/", "order-busy", "", "Status", "429"), 429, "")
+		gw.assertStatusAndCode(gw.post("/orders", "order-busy", ""), 200, "")
 
 		// A status setting wins, and a caller that follows the recorded redirect gets no replay of it.
 		old, _ := guard(gw.testCluster, router,
 			gateway.Rule{Statuses: []gateway.StatusRule{{Status: 3, Action: gateway.Commit}}})
 		gw.assertReplayed(old.post("/orders", "order-kept", ""), gw.post("/orders", "order-kept", ""))
-		gw.assertStatus(gw.post("/orders/", "order-kept", ""), 422, "idempotency_key_conflict")
+		gw.assertStatusAndCode(gw.post("/orders/", "order-kept", ""), 422, "idempotency_key_conflict")
 		shop.assertRuns(t, 2)
 
 		// A 301 that a status setting releases does not bind the key to the path without the slash.
 		django, _ := guard(gw.testCluster, router,
 			gateway.Rule{Statuses: []gateway.StatusRule{{Status: 301, Action: gateway.Release}}})
-		gw.assertStatus(django.post("/orders", "order-moved", "", "Status", "301"), 301, "")
-		gw.assertReplayed(gw.assertStatus(django.post("/orders/", "order-moved", ""), 200, ""), django.post("/orders", "order-moved", ""))
+		gw.assertStatusAndCode(django.post("/orders", "order-moved", "", "Status", "301"), 301, "")
+		gw.assertReplayed(gw.assertStatusAndCode(django.post("/orders/", "order-moved", ""), 200, ""), django.post("/orders", "order-moved", ""))
 		shop.assertRuns(t, 3)
 	})
 }

@@ -21,7 +21,7 @@ const (
 	unknownBody  = `{"type":"cart","error":"card 4242 timed out"}`
 )
 
-func newRuleWithSuccess() gateway.Rule {
+func newRuleWithSuccessAndSoftFail() gateway.Rule {
 	return gateway.Rule{
 		Success:  []gateway.Match{{Pointer: "/paid", Value: "true"}, {Pointer: "/type", Value: `"order"`}},
 		SoftFail: []gateway.Match{{Pointer: "/declined", Value: "true"}},
@@ -103,13 +103,13 @@ func TestSuccess_BodyMatchDecidesTheOutcome(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for name, c := range cases {
 			t.Run(name, func(t *testing.T) {
-				shop, rule := &fixedResponseService{status: c.status, body: c.body, header: c.header}, newRuleWithSuccess()
+				shop, rule := &fixedResponseService{status: c.status, body: c.body, header: c.header}, newRuleWithSuccessAndSoftFail()
 				if c.change != nil {
 					c.change(&rule)
 				}
 				gw, _ := guard(startCluster(t), shop.ServeHTTP, rule)
 
-				if first := gw.assertStatus(gw.post("/pay", "order-0001", "{}"), c.status, ""); string(first.body) != c.body {
+				if first := gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}"), c.status, ""); string(first.body) != c.body {
 					t.Errorf("the caller got %.100q, want the shop's response", first.body)
 				}
 				gw.assertKeyStatus(t, "order-0001", c.want)
@@ -134,8 +134,8 @@ func TestSuccess_YieldsToSetAction(t *testing.T) {
 		gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 			gateway.SetAction(r.Context(), action)
 			fmt.Fprint(w, unknownBody)
-		}, newRuleWithSuccess())
-		gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 200, "")
+		}, newRuleWithSuccessAndSoftFail())
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}"), 200, "")
 		gw.assertKeyStatus(t, "order-0001", want)
 	}
 }
@@ -155,7 +155,7 @@ func TestSuccess_IsRefusedWithSettingsThatReleaseAKey(t *testing.T) {
 		if err := gw.guard.SetRules([]gateway.Rule{c.rule}); err != nil {
 			t.Errorf("%s alone is refused: %v", c.setting, err)
 		}
-		c.rule.Success = newRuleWithSuccess().Success
+		c.rule.Success = newRuleWithSuccessAndSoftFail().Success
 		if err := gw.guard.SetRules([]gateway.Rule{c.rule}); !strings.Contains(fmt.Sprint(err), "success: "+c.setting) {
 			t.Errorf("success beside %s: error = %v, want one that names both", c.setting, err)
 		}
@@ -166,17 +166,17 @@ func TestSuccess_RunsNothingWhileTheNamespaceReruns(t *testing.T) {
 	const remedy = "onced ns set default --on-lease-expiry uncertain"
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		shop := &fixedResponseService{status: 200, body: unknownBody}
-		gw, log := guard(startCluster(t), shop.ServeHTTP, newRuleWithSuccess())
-		gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 200, "") // the guard caches the policy
+		gw, log := guard(startCluster(t), shop.ServeHTTP, newRuleWithSuccessAndSoftFail())
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}"), 200, "") // the guard caches the policy
 
 		gw.setPolicy(t, "default", `{"onLeaseExpiry":"rerun"}`)
 		gw.withLock(func() { gw.clockOffset = time.Hour })
-		gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 409, "idempotency_uncertain")
-		refused := gw.assertStatus(gw.post("/pay", "order-0002", "{}"), 503, "idempotency_unavailable")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}"), 409, "idempotency_uncertain")
+		refused := gw.assertStatusAndCode(gw.post("/pay", "order-0002", "{}"), 503, "idempotency_unavailable")
 		if !strings.Contains(string(refused.body), "onLeaseExpiry: rerun") {
 			t.Errorf("the refusal does not name the policy: %s", refused.body)
 		}
-		log.assertCount(t, 1, remedy)
+		log.assertTimesLogged(t, 1, remedy)
 		shop.assertRuns(t, 1)
 
 		err := gw.guard.Check(contextWithTimeout(t))
@@ -185,7 +185,7 @@ func TestSuccess_RunsNothingWhileTheNamespaceReruns(t *testing.T) {
 		}
 
 		gw.setPolicy(t, "default", `{"onLeaseExpiry":"uncertain"}`)
-		gw.assertStatus(gw.post("/pay", "order-0002", `{"amount":2}`), 200, "")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0002", `{"amount":2}`), 200, "")
 		shop.assertRuns(t, 2)
 	})
 }
@@ -195,15 +195,15 @@ func TestSuccess_DoesNotFreeAKeyThatItHasTakenOver(t *testing.T) {
 	shop, tc := &fixedResponseService{status: 500}, startCluster(t)
 	tc.setPolicy(t, "default", `{"onLeaseExpiry":"rerun"}`)
 	before, _ := middlewareStarter(t)(tc, shop.ServeHTTP, gateway.Rule{})
-	after, _ := middlewareStarter(t)(tc, shop.ServeHTTP, newRuleWithSuccess())
-	before.assertStatus(before.post("/pay", "order-0001", "{}"), 500, "")
+	after, _ := middlewareStarter(t)(tc, shop.ServeHTTP, newRuleWithSuccessAndSoftFail())
+	before.assertStatusAndCode(before.post("/pay", "order-0001", "{}"), 500, "")
 
 	tc.withLock(func() { tc.clockOffset = time.Hour })
-	after.assertStatus(after.post("/pay", "order-0001", "{}"), 409, "idempotency_uncertain")
+	after.assertStatusAndCode(after.post("/pay", "order-0001", "{}"), 409, "idempotency_uncertain")
 	after.assertDoubtReason("order-0001", "an earlier one may have taken effect")
 
 	tc.setPolicy(t, "default", `{"onLeaseExpiry":"uncertain"}`)
-	after.assertStatus(after.post("/pay", "order-0001", "{}"), 409, "idempotency_uncertain")
+	after.assertStatusAndCode(after.post("/pay", "order-0001", "{}"), 409, "idempotency_uncertain")
 	shop.assertRuns(t, 1)
 }
 
@@ -216,7 +216,7 @@ func TestSuccess_IsEvaluatedInObserveMode(t *testing.T) {
 		}
 		_, _ = w.Write(body)
 	}
-	rule := newRuleWithSuccess()
+	rule := newRuleWithSuccessAndSoftFail()
 	rule.Mode, rule.Upstream = gateway.Observe, parseURL(t, startQuietServer(t, echo))
 	gw, log := newTestGateway(t), &capturedLog{}
 	var err error
@@ -227,18 +227,18 @@ func TestSuccess_IsEvaluatedInObserveMode(t *testing.T) {
 	if err != nil {
 		t.Fatal("the rule is refused:", err)
 	}
-	gw.serve(gw.guard.Proxy())
+	gw.startServerAndClient(gw.guard.Proxy())
 
 	for body, want := range map[string]string{paidBody: "committed", declinedBody: "released", unknownBody: "uncertain"} {
-		gw.assertStatus(gw.post("/pay", "order-"+want, body, "Accept-Encoding", "br"), 200, "")
-		if got := gw.nextObservedOutcome(t); got != want {
+		gw.assertStatusAndCode(gw.post("/pay", "order-"+want, body, "Accept-Encoding", "br"), 200, "")
+		if got := gw.nextObserveModeOutcome(t); got != want {
 			t.Errorf("%s would be %s, want %s", body, got, want)
 		}
 	}
 	if err := gw.guard.Wait(contextWithTimeout(t)); err != nil {
 		t.Fatal("the observations do not end:", err)
 	}
-	log.assertCount(t, 1, "matched neither")
+	log.assertTimesLogged(t, 1, "matched neither")
 }
 
 func TestSoftFail_MisspeltEntryIsLoggedAndReleasesNothing(t *testing.T) {
@@ -249,7 +249,7 @@ func TestSoftFail_MisspeltEntryIsLoggedAndReleasesNothing(t *testing.T) {
 	}
 	shop := &fixedResponseService{status: 200, body: declinedBody}
 	gw, log := middlewareStarter(t)(startCluster(t), shop.ServeHTTP, gateway.Rule{SoftFail: []gateway.Match{misspelt}})
-	log.assertCount(t, 1, "write /declined=true")
+	log.assertTimesLogged(t, 1, "write /declined=true")
 
 	gw.assertReplayed(gw.post("/pay", "order-0001", "{}"), gw.post("/pay", "order-0001", "{}"))
 	shop.assertRuns(t, 1)

@@ -65,15 +65,15 @@ func TestDoubt_WarningAfterA409SuggestsAStatusRule(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, log := guard(startCluster(t), shop.serveRequestedStatus, gateway.Rule{})
-		gw.assertStatus(gw.post("/pay", "order-0001", "{}", "Status", "500"), 500, "")
-		log.assertCount(t, 0, "409=fail")
-		gw.assertStatus(gw.post("/pay", "order-0002", "{}", "Status", "409"), 409, "")
-		log.assertCount(t, 1, `without effect, and never to a repeat of a request that has run or is running, set status = [\"409=fail\"]`)
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}", "Status", "500"), 500, "")
+		log.assertTimesLogged(t, 0, "409=fail")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0002", "{}", "Status", "409"), 409, "")
+		log.assertTimesLogged(t, 1, `without effect, and never to a repeat of a request that has run or is running, set status = [\"409=fail\"]`)
 
 		gw, log = guard(startCluster(t), shop.serveRequestedStatus,
 			gateway.Rule{Statuses: []gateway.StatusRule{{Status: 409, Action: gateway.Uncertain}}})
-		gw.assertStatus(gw.post("/pay", "order-0002", "{}", "Status", "409"), 409, "")
-		log.assertCount(t, 1, "a key is uncertain")
-		log.assertCount(t, 0, "409=fail")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0002", "{}", "Status", "409"), 409, "")
+		log.assertTimesLogged(t, 1, "a key is uncertain")
+		log.assertTimesLogged(t, 0, "409=fail")
 	})
 }

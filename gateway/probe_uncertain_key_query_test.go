@@ -30,7 +30,7 @@ type probedService struct {
 func startProbedService(t testing.TB) (*probedService, string) {
 	s := &probedService{orders: map[string]int{}, unblocked: make(chan struct{}), respondToProbe: writeProbeVerdict}
 	s.unblockOrders = sync.OnceFunc(func() { close(s.unblocked) })
-	url := startQuietServer(t, s.serve)
+	url := startQuietServer(t, s.serveProbeOrAbortedOrder)
 	t.Cleanup(s.unblockOrders)
 	return s, url
 }
@@ -51,7 +51,7 @@ func writeVerdictOr404(w http.ResponseWriter, times int) {
 	writeProbeVerdict(w, times)
 }
 
-func (s *probedService) serve(w http.ResponseWriter, r *http.Request) {
+func (s *probedService) serveProbeOrAbortedOrder(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodGet {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -67,8 +67,8 @@ func (s *probedService) serve(w http.ResponseWriter, r *http.Request) {
 	panic(http.ErrAbortHandler)
 }
 
-// assertTimesPlaced checks how often an order was placed.
-func (s *probedService) assertTimesPlaced(t testing.TB, key string, times int) {
+// assertTimesOrderPlaced checks how often an order was placed.
+func (s *probedService) assertTimesOrderPlaced(t testing.TB, key string, times int) {
 	t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,13 +110,13 @@ func TestProbe_RecoversTheOutcomeOfATruncatedResponse(t *testing.T) {
 	gw := startProxy(t, url, newRuleWithProbe("/orders/by-key/{key}"))
 	gw.startProber()
 	for range 2 {
-		resp := gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 201, "")
+		resp := gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}"), 201, "")
 		if string(resp.body) != `{"id":7,"token":"tok_1","times":1}` || resp.header.Get("Location") != "/orders/7" {
 			t.Errorf("response after the probe = %v %s, want the body and Location that the service reported",
 				resp.header, resp.body)
 		}
 	}
-	s.assertTimesPlaced(t, "order-0001", 1)
+	s.assertTimesOrderPlaced(t, "order-0001", 1)
 	rec := gw.getRecord(t, "order-0001")
 	if r := rec.Resolution; r == nil || r.Actor != "gateway, probe of /*" || r.Reason != "the service answered 200 OK" || r.UncertainSince == "" {
 		t.Errorf("resolution = %+v, want the probe as actor, its status as reason, and UncertainSince", r)
@@ -145,14 +145,14 @@ func TestProbe_DoesNotReleaseARequestThatStillRuns(t *testing.T) {
 		gw.startProber()
 		done = gw.guard.ExpectTimeout(gateway.RealVerdictTimeout)
 		if resp := gw.post("/orders", "order-0001", "{}"); s.orderArrived.Load() {
-			gw.assertStatus(resp, 504, "idempotency_uncertain")
+			gw.assertStatusAndCode(resp, 504, "idempotency_uncertain")
 			break
 		}
 	}
 
 	gw.withLock(func() { gw.clockOffset = 24 * time.Hour }) // the lease ended long ago, but the clocks of the nodes do not decide how long ago
 	before := s.probeCount()
-	resp := gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 409, "idempotency_uncertain")
+	resp := gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}"), 409, "idempotency_uncertain")
 	if resp.header.Get("Retry-After") == "" || resp.header.Get("Stripe-Should-Retry") != "true" {
 		t.Errorf("a retry of a key that is being probed gets the headers %v, want Retry-After and Stripe-Should-Retry: true",
 			resp.header)
@@ -161,8 +161,8 @@ func TestProbe_DoesNotReleaseARequestThatStillRuns(t *testing.T) {
 
 	done()
 	s.unblockOrders()
-	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 201, "")
-	s.assertTimesPlaced(t, "order-0001", 1)
+	gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}"), 201, "")
+	s.assertTimesOrderPlaced(t, "order-0001", 1)
 }
 
 // While the service is being asked, the key is released and another customer's request
@@ -199,8 +199,8 @@ func TestProbe_IsSkippedForAKeyThatWouldChangeItsPath(t *testing.T) {
 	s.unblockOrders()
 	gw := startProxy(t, url, newRuleWithProbe("/orders/by-key/{key}"))
 	gw.startProber()
-	gw.assertStatus(gw.post("/orders", `"../admin"`, "{}"), 502, "idempotency_uncertain")
-	if resp := gw.assertStatus(gw.post("/orders", `"../admin"`, "{}"), 409, "idempotency_uncertain"); resp.header.Get("Retry-After") != "" {
+	gw.assertStatusAndCode(gw.post("/orders", `"../admin"`, "{}"), 502, "idempotency_uncertain")
+	if resp := gw.assertStatusAndCode(gw.post("/orders", `"../admin"`, "{}"), 409, "idempotency_uncertain"); resp.header.Get("Retry-After") != "" {
 		t.Errorf("a retry of a key that cannot be probed gets the headers %v, want no Retry-After", resp.header)
 	}
 }
@@ -220,7 +220,7 @@ func TestProbe_Distrusts404WhileTheServiceIsDown(t *testing.T) {
 	rule.Probe.FinalAfter = 50 * time.Millisecond
 	gw := startProxy(t, url, rule)
 	gw.startProber()
-	gw.assertStatus(gw.post("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
+	gw.assertStatusAndCode(gw.post("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
 
 	say := func(say func(http.ResponseWriter, int)) {
 		s.mu.Lock()
@@ -229,7 +229,7 @@ func TestProbe_Distrusts404WhileTheServiceIsDown(t *testing.T) {
 	}
 	say(func(w http.ResponseWriter, _ int) { http.Error(w, "404 page not found", http.StatusNotFound) })
 	done := gw.guard.ExpectTimeout(gateway.RealVerdictTimeout)
-	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
+	gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
 	done()
 	gw.withLock(func() { gw.clockOffset = time.Minute }) // its lease has ended
 	before := s.probeCount()
@@ -238,8 +238,8 @@ func TestProbe_Distrusts404WhileTheServiceIsDown(t *testing.T) {
 	})
 
 	say(writeProbeVerdict)
-	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 201, "")
-	s.assertTimesPlaced(t, "order-0001", 1)
+	gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}"), 201, "")
+	s.assertTimesOrderPlaced(t, "order-0001", 1)
 }
 
 // The service responds to probes with a search: it returns 200 if it finds nothing, or
@@ -258,7 +258,7 @@ func TestProbe_DistrustsAServiceThatConfirmsAnyKey(t *testing.T) {
 	gw := startProxy(t, url, rule)
 	gw.startProber()
 	gw.guard.ExpectTimeout(gateway.RealVerdictTimeout)
-	gw.assertStatus(gw.post("/orders", "order-0001", "{}", "X-User-Id", "alice&bob"), 502, "idempotency_uncertain")
+	gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}", "X-User-Id", "alice&bob"), 502, "idempotency_uncertain")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, q := range s.probeURLs {
@@ -281,7 +281,7 @@ func TestProbe_Trusts404OnlyForOperationsFoundBefore(t *testing.T) {
 	rule.Probe.FinalAfter = 10 * time.Millisecond
 	gw := startProxy(t, url, rule)
 	gw.startProber()
-	gw.assertStatus(gw.post("/orders/7/lines", "order-0000", "{}"), 201, "")
+	gw.assertStatusAndCode(gw.post("/orders/7/lines", "order-0000", "{}"), 201, "")
 
 	gw.withLock(func() { gw.clockOffset = time.Minute })
 	c := gw.newClient(t)
@@ -324,9 +324,9 @@ func TestProbe_ReleasesARequestThatNeverArrived(t *testing.T) {
 	gw := startProxy(t, url, rule)
 	gw.startProber()
 	s.orders["order-0000"] = 1
-	gw.assertStatus(gw.postUntilSent("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
+	gw.assertStatusAndCode(gw.postUntilSent("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
 	gw.guard.ExpectTimeout(gateway.RealVerdictTimeout)
-	gw.assertStatus(gw.postUntilSent("/orders", "order-0001", "{}"), 504, "idempotency_uncertain")
+	gw.assertStatusAndCode(gw.postUntilSent("/orders", "order-0001", "{}"), 504, "idempotency_uncertain")
 	gw.withLock(func() { gw.clockOffset = time.Minute }) // its lease has ended
 	waitUntil(t, "the probe releases the key", func() bool { return gw.getRecord(t, "order-0001").Status == "released" })
 }
@@ -403,7 +403,7 @@ func TestProbe_URLEscapesKeyAndCaller(t *testing.T) {
 			headers = []string{"X-User-Id", c.caller}
 		}
 		gw := startProxy(t, url, rule)
-		gw.assertStatus(gw.post("/orders", `"`+c.key+`"`, "{}", headers...), 502, "idempotency_uncertain")
+		gw.assertStatusAndCode(gw.post("/orders", `"`+c.key+`"`, "{}", headers...), 502, "idempotency_uncertain")
 
 		if c.want != "" {
 			c.want = url + c.want
@@ -441,7 +441,7 @@ func TestProbe_HangingServiceDelaysNoOtherService(t *testing.T) {
 	slow.Path, slow.Upstream = "/slow", parseURL(t, silent)
 	quick.Path, quick.Upstream = "/orders", parseURL(t, url)
 	gw := newTestGateway(t, slow, quick)
-	gw.serve(gw.guard.Proxy())
+	gw.startServerAndClient(gw.guard.Proxy())
 
 	for i := range 100 {
 		key := fmt.Sprintf("slow-%04d", i)
@@ -456,7 +456,7 @@ func TestProbe_HangingServiceDelaysNoOtherService(t *testing.T) {
 		nodetest.Receive(t, asked)
 	}
 
-	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 201, "")
+	gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}"), 201, "")
 	if gaveUp.Load() {
 		t.Error("the order waited until a probe of the silent service had timed out")
 	}
@@ -473,7 +473,7 @@ func TestProbe_ResponseIsJudgedByTheLatestRules(t *testing.T) {
 	fixed := rule
 	rule.Probe = &gateway.Probe{URL: rule.Probe.URL, Statuses: []client.StatusVerdict{{Status: 200, Verdict: "committed"}}}
 	gw := newTestGateway(t, rule)
-	gw.serve(gw.guard.Proxy())
+	gw.startServerAndClient(gw.guard.Proxy())
 	s.respondToProbe = func(w http.ResponseWriter, times int) {
 		if times == 0 {
 			w.WriteHeader(http.StatusNotFound)
@@ -485,7 +485,7 @@ func TestProbe_ResponseIsJudgedByTheLatestRules(t *testing.T) {
 		fmt.Fprint(w, `{"state":"under way"}`)
 	}
 	gw.startProber()
-	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
+	gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
 	gw.assertKeyStatus(t, "order-0001", "uncertain")
 }
 
@@ -500,7 +500,7 @@ func TestProbe_BacklogOfOldKeysStarvesNoNewCaller(t *testing.T) {
 	var asking atomic.Bool
 	url := startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		if !strings.Contains(r.URL.Path, "/old-") {
-			s.serve(w, r)
+			s.serveProbeOrAbortedOrder(w, r)
 			return
 		}
 		asking.Store(true)
@@ -531,7 +531,7 @@ func TestProbe_BacklogOfOldKeysStarvesNoNewCaller(t *testing.T) {
 	waitUntil(t, "a new caller gets the outcome from its probe", func() bool {
 		return gw.post("/orders", "order-0001", "{}").status == 201
 	})
-	s.assertTimesPlaced(t, "order-0001", 1)
+	s.assertTimesOrderPlaced(t, "order-0001", 1)
 }
 
 // Probes that cannot work are refused with the reason.
@@ -599,10 +599,10 @@ func TestProbe_URLIsOmittedForOldNodes(t *testing.T) {
 		s.unblockOrders()
 		gw := startProxy(t, url, newRuleWithProbe("/orders/by-key/{key}"))
 		gw.withLock(func() { gw.oldLevelCode = code })
-		gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
+		gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
 		if rec := gw.getRecord(t, "order-0001"); rec.Probe != "" {
 			t.Errorf("the record has the probe URL %s, want none while there are old nodes", rec.Probe)
 		}
-		s.assertTimesPlaced(t, "order-0001", 1)
+		s.assertTimesOrderPlaced(t, "order-0001", 1)
 	}
 }

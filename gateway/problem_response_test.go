@@ -65,7 +65,7 @@ func TestRefusals_StripeSDKsRetryOnlyTheRetryableOnes(t *testing.T) {
 	defer close(release)
 
 	gw := startProxy(t, upstream.URL, gateway.Rule{})
-	gw.assertStatus(gw.post("/x", "order-0001", "{}"), 200, "")
+	gw.assertStatusAndCode(gw.post("/x", "order-0001", "{}"), 200, "")
 	go gw.post("/slow", "order-0002", "{}")
 	nodetest.Receive(t, arrived)
 
@@ -121,7 +121,7 @@ func TestRetryAfterGrowsWithTheAgeOfTheClaim(t *testing.T) {
 	gw := startProxy(t, upstream.URL, gateway.Rule{})
 	defer close(release)
 
-	gw.assertStatus(gw.post("/x", "order-0001", ""), 200, "")
+	gw.assertStatusAndCode(gw.post("/x", "order-0001", ""), 200, "")
 	claimed := time.Now()
 	gw.withLock(func() { gw.frozenTime = claimed }) // the claim does not age while the test waits for a processor
 	go gw.post("/slow", "order-0002", "")
@@ -129,7 +129,7 @@ func TestRetryAfterGrowsWithTheAgeOfTheClaim(t *testing.T) {
 
 	ask := func(age time.Duration) (ms int64, seconds string) {
 		gw.withLock(func() { gw.frozenTime = claimed.Add(age) })
-		resp := gw.assertStatus(gw.post("/slow", "order-0002", ""), 409, "idempotency_in_flight")
+		resp := gw.assertStatusAndCode(gw.post("/slow", "order-0002", ""), 409, "idempotency_in_flight")
 		var r sdkErrorBody
 		if err := json.Unmarshal(resp.body, &r); err != nil {
 			t.Fatal(err)

@@ -18,7 +18,7 @@ const problemTypeTemplate = "https://shop.example/docs/errors#{code}"
 func (gw *testGateway) assertProblemType(resp testResponse, status int, code, want string) {
 	gw.t.Helper()
 	var p struct{ Type string }
-	if err := json.Unmarshal(gw.assertStatus(resp, status, code).body, &p); err != nil || p.Type != want {
+	if err := json.Unmarshal(gw.assertStatusAndCode(resp, status, code).body, &p); err != nil || p.Type != want {
 		gw.t.Errorf("the problem's type = %q (%v), want %q", p.Type, err, want)
 	}
 }
@@ -33,7 +33,7 @@ func TestProblemType_FollowsEachRoutesSetting(t *testing.T) {
 		gateway.Rule{Path: "/orders", Upstream: to, ProblemType: problemTypeTemplate},
 		gateway.Rule{Path: "/mail", Upstream: to, ProblemType: "https://mail.example/idempotency?lang=en&v=2"},
 	)
-	gw.serve(gw.guard.Proxy())
+	gw.startServerAndClient(gw.guard.Proxy())
 	for path, want := range map[string]string{
 		"/plain":  "https://onced.dev/problems/idempotency_key_missing",
 		"/orders": "https://shop.example/docs/errors#idempotency_key_missing",
@@ -58,7 +58,7 @@ func TestProblemType_ChangesNoRecord(t *testing.T) {
 		w.WriteHeader(http.StatusPaymentRequired)
 		_, _ = io.WriteString(w, declined)
 	}, gateway.Rule{})
-	first := gw.assertStatus(gw.post("/orders", "order-7001", "{}"), 402, "card_declined")
+	first := gw.assertStatusAndCode(gw.post("/orders", "order-7001", "{}"), 402, "card_declined")
 
 	if err := gw.guard.SetRules([]gateway.Rule{{ProblemType: problemTypeTemplate}}); err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func TestProblemType_ChangesNoRecord(t *testing.T) {
 func TestProblemType_NestedGuardIsStillRecognised(t *testing.T) {
 	t.Parallel()
 	gw := newTestGateway(t, gateway.Rule{ProblemType: problemTypeTemplate})
-	gw.serve(gw.guard.Middleware(gw.guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+	gw.startServerAndClient(gw.guard.Middleware(gw.guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		t.Error("the handler ran although the outer guard holds its key")
 	}))))
 	gw.post("/orders", "order-7001", "{}")

@@ -45,13 +45,13 @@ func TestBufferReuse_EachCallerGetsOnlyItsOwnBytes(t *testing.T) {
 	callers.Wait()
 }
 
-// slowResponseWriter takes the bytes of each write only after beforeWrite has returned.
-type slowResponseWriter struct {
+// responseWriterWithHook takes the bytes of each write only after beforeWrite has returned.
+type responseWriterWithHook struct {
 	*httptest.ResponseRecorder
 	beforeWrite func()
 }
 
-func (s slowResponseWriter) Write(b []byte) (int, error) {
+func (s responseWriterWithHook) Write(b []byte) (int, error) {
 	s.beforeWrite()
 	return s.ResponseRecorder.Write(b)
 }
@@ -66,7 +66,7 @@ func TestBufferReuse_DoesNotCorruptASlowCallersResponse(t *testing.T) {
 	}), gateway.Rule{KeyOptional: true})
 	for _, size := range []int{100, 100, 100_000} {
 		body := strings.Repeat("m", size)
-		w := slowResponseWriter{httptest.NewRecorder(), func() { gw.post("/x", "", "of another caller") }}
+		w := responseWriterWithHook{httptest.NewRecorder(), func() { gw.post("/x", "", "of another caller") }}
 		r := httptest.NewRequest("POST", "/x", strings.NewReader(body))
 		r.Header.Set("Idempotency-Key", fmt.Sprint("order-", size))
 		if gw.server.Config.Handler.ServeHTTP(w, r); w.Body.String() != body {

@@ -48,15 +48,15 @@ func TestProxy_ConnectionIsNotReusedAfterAnUpload(t *testing.T) {
 			}), gateway.Rule{Methods: []string{"POST"}, UpstreamIdle: 1 << 60})
 
 			for i := range int64(3) {
-				gw.assertStatus(gw.send(c.method, "/documents", fmt.Sprint("upload-000", i), strings.Repeat("x", 50_000),
+				gw.assertStatusAndCode(gw.send(c.method, "/documents", fmt.Sprint("upload-000", i), strings.Repeat("x", 50_000),
 					"Content-Type", "text/plain"), c.status, "")
 				if i == 0 {
 					waitUntil(t, "the gateway closes the connection", func() bool { return closed.Load() == 1 })
 				}
 
 				key := fmt.Sprint("payment-000", i)
-				first := gw.assertStatus(gw.post("/payments", key, "{}"), 201, "")
-				next := gw.assertStatus(gw.post("/payments", key+"-next", "{}"), 201, "")
+				first := gw.assertStatusAndCode(gw.post("/payments", key, "{}"), 201, "")
+				next := gw.assertStatusAndCode(gw.post("/payments", key+"-next", "{}"), 201, "")
 				if i == 0 && next.header.Get("X-Conn") != first.header.Get("X-Conn") {
 					t.Error("the connection of a small request is not reused")
 				}
@@ -80,12 +80,12 @@ func TestProxy_ReadsTheResponseToAnInterruptedUpload(t *testing.T) {
 	}), gateway.Rule{MaxRequestBody: 8 << 20})
 	body := strings.Repeat("x", 4<<20)
 	for range 20 {
-		if resp := gw.assertStatus(gw.post("/refuse", "upload-0001", body, "Content-Type", "text/plain"), 401, ""); string(resp.body) != "expired" {
+		if resp := gw.assertStatusAndCode(gw.post("/refuse", "upload-0001", body, "Content-Type", "text/plain"), 401, ""); string(resp.body) != "expired" {
 			t.Fatalf("body of the service's early 401 = %q, want expired", resp.body)
 		}
 		gw.assertKeyStatus(t, "upload-0001", "released")
 	}
-	gw.assertStatus(gw.post("/silent", "upload-0002", body, "Content-Type", "text/plain"), 502, "idempotency_uncertain")
+	gw.assertStatusAndCode(gw.post("/silent", "upload-0002", body, "Content-Type", "text/plain"), 502, "idempotency_uncertain")
 }
 
 func TestProxy_QuickFlushedResponseWaitsForItsOutcome(t *testing.T) {
@@ -154,7 +154,7 @@ func TestProxy_SlowResponseIsStreamed(t *testing.T) {
 			t.Errorf("after the last line the stream has %q (%v), want its end", rest, err)
 		}
 
-		if again := gw.assertStatus(gw.post("/export", "export-0001", ""), 200, ""); string(again.body) != "0\n1\n2\n" {
+		if again := gw.assertStatusAndCode(gw.post("/export", "export-0001", ""), 200, ""); string(again.body) != "0\n1\n2\n" {
 			t.Errorf("replay of the stream = %q, want all three lines", again.body)
 		}
 	})
@@ -173,11 +173,11 @@ func TestProxy_WarnsOfAnotherProxyBeforeTheService(t *testing.T) {
 			counted      bool
 			warnings     int
 		}{{"POST", "/direct", false, 0}, {"GET", "/meshed", false, 0}, {"POST", "/meshed", true, 1}, {"POST", "/meshed", true, 1}} {
-			gw.assertStatus(gw.send(c.method, c.path, fmt.Sprint("order-000", i), ""), 200, "")
+			gw.assertStatusAndCode(gw.send(c.method, c.path, fmt.Sprint("order-000", i), ""), 200, "")
 			if e := nodetest.Receive(t, gw.events); e.Proxied != c.counted {
 				t.Errorf("response header %s, case %v: event = %+v, want Proxied = %t", name, c, e, c.counted)
 			}
-			log.assertCount(t, c.warnings, "a proxy is between the gateway and the service")
+			log.assertTimesLogged(t, c.warnings, "a proxy is between the gateway and the service")
 		}
 	}
 }

@@ -20,8 +20,8 @@ func TestPreserveHost_TogglingItRunsNoRetryAgain(t *testing.T) {
 	for i, pair := range [][2]*testGateway{{replacing, preserving}, {preserving, replacing}} {
 		before, after := pair[0], pair[1]
 		byName, byAddress := fmt.Sprintf("name-%04d", i), fmt.Sprintf("address-%04d", i)
-		before.assertStatus(pay(before, "shop.example", byName), 200, "")
-		after.assertStatus(pay(after, "shop.example", byName), 422, "idempotency_key_conflict")
+		before.assertStatusAndCode(pay(before, "shop.example", byName), 200, "")
+		after.assertStatusAndCode(pay(after, "shop.example", byName), 422, "idempotency_key_conflict")
 		after.assertReplayed(pay(before, "127.0.0.1", byAddress), pay(after, "127.0.0.1", byAddress))
 	}
 	shop.assertRuns(t, 4)
@@ -47,8 +47,8 @@ func TestPreserveHost_ConflictNamesHostIfItMayDiffer(t *testing.T) {
 	} {
 		var shop countingService
 		gw, _ := proxyStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{PreserveHost: c.preserve})
-		gw.assertStatus(gw.postToHost("shop.example:4780", "/pay", "order-0001"), 200, "")
-		conflict := gw.assertStatus(gw.postToHost(c.host, c.path, "order-0001"), 422, "idempotency_key_conflict")
+		gw.assertStatusAndCode(gw.postToHost("shop.example:4780", "/pay", "order-0001"), 200, "")
+		conflict := gw.assertStatusAndCode(gw.postToHost(c.host, c.path, "order-0001"), 422, "idempotency_key_conflict")
 		if !strings.Contains(string(conflict.body), c.detail) {
 			t.Errorf("conflict = %s, want the detail %s", conflict.body, c.detail)
 		}
@@ -69,7 +69,7 @@ func TestPreserveHost_WhoamiAtAnotherServiceGetsItsOwnHost(t *testing.T) {
 	for base, want := range map[string]string{"": "shop.example", shop: "shop.example", provider: parseURL(t, provider).Host} {
 		gw := startProxy(t, shop,
 			gateway.Rule{PreserveHost: true, Caller: gateway.Caller{Kind: gateway.CallerWhoami, Name: base + "/me#/id"}})
-		gw.assertStatus(gw.postToHost("shop.example", "/pay", "order-0001"), 200, "")
+		gw.assertStatusAndCode(gw.postToHost("shop.example", "/pay", "order-0001"), 200, "")
 		if got := nodetest.Receive(t, asked); got != want {
 			t.Errorf("whoami at %s/me: Host = %s, want %s", base, got, want)
 		}

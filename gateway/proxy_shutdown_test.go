@@ -15,13 +15,13 @@ func TestShutdownDeadlineCoversTheSlowestRoute(t *testing.T) {
 	service := parseURL(t, startQuietServer(t, echoHostAndBody))
 	gw := newTestGateway(t, gateway.Rule{Path: "/fast", Upstream: service},
 		gateway.Rule{Upstream: service, Timeout: time.Hour, ConnectWait: time.Minute})
-	gw.serve(gw.guard.Proxy())
+	gw.startServerAndClient(gw.guard.Proxy())
 	stop := time.Now()
 	allowed := func() time.Duration { return gw.guard.Deadline(stop).Sub(stop) }
 	if got := allowed(); got != time.Hour+70*time.Second {
 		t.Errorf("the shutdown deadline allows %s, want 1h1m10s for the slowest route", got)
 	}
-	gw.assertStatus(gw.post("/slow", "order-0001", ""), 200, "")
+	gw.assertStatusAndCode(gw.post("/slow", "order-0001", ""), 200, "")
 	if err := gw.guard.SetRules([]gateway.Rule{{Upstream: service}}); err != nil {
 		t.Fatal(err)
 	}

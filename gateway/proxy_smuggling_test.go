@@ -166,7 +166,7 @@ func TestB62_NoPathSpellingBypassesItsRule(t *testing.T) {
 		}
 	}
 	set(gateway.Rule{Path: "/orders"}, gateway.Rule{Path: "/admin/*", Methods: []string{"POST"}})
-	gw.serve(gw.guard.Proxy())
+	gw.startServerAndClient(gw.guard.Proxy())
 
 	for path, status := range map[string]int{
 		"/orders": 400, "/%6frders": 400, // guarded, and without a key
@@ -184,24 +184,24 @@ func TestB62_NoPathSpellingBypassesItsRule(t *testing.T) {
 		t.Errorf("requests that must be refused reached the upstream: %q", saw)
 	}
 
-	gw.assertStatus(gw.post("/orders", "order-0001", ""), 201, "")
-	gw.assertStatus(gw.send("PUT", "/admin/x", "", ""), 201, "")
+	gw.assertStatusAndCode(gw.post("/orders", "order-0001", ""), 201, "")
+	gw.assertStatusAndCode(gw.send("PUT", "/admin/x", "", ""), 201, "")
 
 	// A rule that lets everything else pass does not apply to these: many services
 	// treat them as /orders.
 	set(gateway.Rule{Path: "/orders"}, gateway.Rule{Path: "/admin/*"}, gateway.Rule{Path: "/*", Methods: []string{}})
 	for _, path := range []string{"/orders/", "/Orders", "/ORDERS/", "/Admin/x"} {
-		gw.assertStatus(gw.post(path, "", ""), 400, "idempotency_key_missing")
+		gw.assertStatusAndCode(gw.post(path, "", ""), 400, "idempotency_key_missing")
 	}
-	gw.assertStatus(gw.post("/ordersx", "", ""), 201, "")
+	gw.assertStatusAndCode(gw.post("/ordersx", "", ""), 201, "")
 	if err := gw.guard.SetRules([]gateway.Rule{{Path: "/orders"}, {Path: "/Orders/"}}); err == nil {
 		t.Error("SetRules accepted two rules for spellings of one path")
 	}
 
 	// The rules change here.
 	set(gateway.Rule{Path: "/orders", Methods: []string{"PUT"}})
-	gw.assertStatus(gw.post("/orders", "", ""), 201, "")
-	gw.assertStatus(gw.post("/admin/x", "order-0002", ""), 404, "route_not_found")
+	gw.assertStatusAndCode(gw.post("/orders", "", ""), 201, "")
+	gw.assertStatusAndCode(gw.post("/admin/x", "order-0002", ""), 404, "route_not_found")
 }
 
 // Some services do not read the body of a GET and take it for the next request. It
@@ -242,7 +242,7 @@ func TestGetBodyCannotSmuggleARequest(t *testing.T) {
 
 	gw := startProxy(t, "http://"+l.Addr().String(), gateway.Rule{})
 	hidden := "POST /hidden HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n"
-	gw.assertStatus(gw.send("GET", "/first", "", hidden), 200, "")
+	gw.assertStatusAndCode(gw.send("GET", "/first", "", hidden), 200, "")
 	for range 3 {
 		if resp := gw.send("GET", "/next", "", ""); string(resp.body) != "/next" {
 			t.Errorf("the caller of /next got the response to %s", resp.body)

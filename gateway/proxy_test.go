@@ -37,16 +37,16 @@ func TestProxy_WarnsOnceOfAnUntrustedForwardedProto(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw, log := proxyStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{})
-	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-Forwarded-Proto", "http", "X-Forwarded-For", "192.0.2.1"), 200, "")
-	log.assertCount(t, 0, "level=")
-	gw.assertStatus(gw.send("GET", "/", "", "", "X-Forwarded-Proto", "https"), 200, "")
-	gw.assertStatus(gw.post("/pay", "order-0002", "{}", "X-Forwarded-Proto", "https"), 200, "")
-	log.assertCount(t, 1, "header=X-Forwarded-Proto from=127.0.0.1")
-	log.assertCount(t, 1, "add it to trusted-proxies")
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}", "X-Forwarded-Proto", "http", "X-Forwarded-For", "192.0.2.1"), 200, "")
+	log.assertTimesLogged(t, 0, "level=")
+	gw.assertStatusAndCode(gw.send("GET", "/", "", "", "X-Forwarded-Proto", "https"), 200, "")
+	gw.assertStatusAndCode(gw.post("/pay", "order-0002", "{}", "X-Forwarded-Proto", "https"), 200, "")
+	log.assertTimesLogged(t, 1, "header=X-Forwarded-Proto from=127.0.0.1")
+	log.assertTimesLogged(t, 1, "add it to trusted-proxies")
 
 	gw, log = proxyStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{TrustedProxies: loopbackNetworks})
-	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-Forwarded-Proto", "https"), 200, "")
-	log.assertCount(t, 0, "level=")
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}", "X-Forwarded-Proto", "https"), 200, "")
+	log.assertTimesLogged(t, 0, "level=")
 }
 
 // After hundreds of concurrent requests there are as many goroutines as before. The

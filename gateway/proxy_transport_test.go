@@ -57,12 +57,12 @@ func TestTransport_DoesNotResendWhenTheConnectionBreaks(t *testing.T) {
 						resp := gw.send(method, "/orders", key, body, "Content-Type", "text/plain")
 						// Reused until it is cut; then there is a new connection.
 						if use%dropEvery == 0 {
-							gw.assertStatus(resp, 502, "idempotency_uncertain")
-							gw.assertStatus(gw.send(method, "/orders", key, body, "Content-Type", "text/plain"),
+							gw.assertStatusAndCode(resp, 502, "idempotency_uncertain")
+							gw.assertStatusAndCode(gw.send(method, "/orders", key, body, "Content-Type", "text/plain"),
 								409, "idempotency_uncertain")
 							gw.assertKeyStatus(t, key, "uncertain")
 						} else {
-							gw.assertStatus(resp, 200, "")
+							gw.assertStatusAndCode(resp, 200, "")
 							gw.assertKeyStatus(t, key, "committed")
 						}
 						if n := u.effectCount(key); n != 1 {
@@ -104,8 +104,8 @@ func TestTransport_UnguardedIsNotRepeated(t *testing.T) {
 		u := &tcpUpstream{}
 		gw := startProxy(t, u.start(t, dropEveryNthResponse(u, 2)),
 			gateway.Rule{UpstreamIdle: time.Hour, Methods: []string{"PATCH"}})
-		gw.assertStatus(gw.post("/orders", "order-0001", body), 200, "")
-		gw.assertStatus(gw.post("/orders", "order-0002", body), 502, "upstream_failed")
+		gw.assertStatusAndCode(gw.post("/orders", "order-0001", body), 200, "")
+		gw.assertStatusAndCode(gw.post("/orders", "order-0002", body), 502, "upstream_failed")
 		if n := u.effectCount("order-0002"); n != 1 {
 			t.Errorf("an unguarded POST whose connection broke took effect %d times, want once", n)
 		}
@@ -142,7 +142,7 @@ func TestTransport_EmptyBodyIsNotChunked(t *testing.T) {
 
 		gw := startProxy(t, upstream, gateway.Rule{UpstreamIdle: time.Hour})
 		for i := range 2 {
-			gw.assertStatus(gw.send(method, "/x", fmt.Sprintf("order-%04d", i), ""), 204, "")
+			gw.assertStatusAndCode(gw.send(method, "/x", fmt.Sprintf("order-%04d", i), ""), 204, "")
 			head := nodetest.Receive(t, heads)
 			lengths := strings.Count(head, "content-length: 0\r\n")
 			if want := map[bool]int{true: 0, false: 1}[method == "DELETE"]; lengths != want || strings.Count(head, "content-length") != want ||
@@ -222,7 +222,7 @@ func TestTransport_UnsentRequestReleasesTheKey(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			gw := startProxy(t, upstream, gateway.Rule{Timeout: time.Second})
 			for range 2 { // the key is free again
-				resp := gw.assertStatus(gw.post("/x", "order-0001", "{}"), 502, "upstream_unreachable")
+				resp := gw.assertStatusAndCode(gw.post("/x", "order-0001", "{}"), 502, "upstream_unreachable")
 				if resp.header.Get("Onced-Outcome") != "released" {
 					t.Errorf("request that was never sent: headers = %v, want Onced-Outcome: released", resp.header)
 				}
@@ -284,7 +284,7 @@ func TestTransport_FailureAfterSendingIsUncertain(t *testing.T) {
 				}
 			}
 
-			gw.assertStatus(resp, c.status, "idempotency_uncertain")
+			gw.assertStatusAndCode(resp, c.status, "idempotency_uncertain")
 			if resp.header.Get("Onced-Outcome") != "uncertain" ||
 				!strings.Contains(string(resp.body), `"key":"order-0001"`) {
 				t.Errorf("response = %v %s, want Onced-Outcome: uncertain and the key in the body",
@@ -292,7 +292,7 @@ func TestTransport_FailureAfterSendingIsUncertain(t *testing.T) {
 			}
 
 			// At once: nobody has to wait for the end of the lease.
-			gw.assertStatus(gw.post("/x", "order-0001", "{}"), 409, "idempotency_uncertain")
+			gw.assertStatusAndCode(gw.post("/x", "order-0001", "{}"), 409, "idempotency_uncertain")
 			gw.assertKeyStatus(t, "order-0001", "uncertain")
 			if n := u.effectCount("order-0001"); n != 1 {
 				t.Errorf("the request took effect %d times, want once", n)
@@ -326,13 +326,13 @@ func TestB48_OutcomeIsRecordedAfterTheCallerDisconnects(t *testing.T) {
 	cancel()
 	nodetest.Receive(t, gone)
 
-	gw.assertStatus(gw.post("/x", "order-0001", ""), 409, "idempotency_in_flight")
+	gw.assertStatusAndCode(gw.post("/x", "order-0001", ""), 409, "idempotency_in_flight")
 	close(answer)
 	waitUntil(t, "the outcome is recorded", func() bool {
 		rec := gw.getRecord(t, "order-0001")
 		return rec != nil && rec.Status == "committed"
 	})
-	if resp := gw.assertStatus(gw.post("/x", "order-0001", ""), 200, ""); string(resp.body) != "filled" || resp.header.Get("Idempotent-Replayed") != "true" {
+	if resp := gw.assertStatusAndCode(gw.post("/x", "order-0001", ""), 200, ""); string(resp.body) != "filled" || resp.header.Get("Idempotent-Replayed") != "true" {
 		t.Errorf("retry after the disconnect = %v %s, want a replay of filled", resp.header, resp.body)
 	}
 }

@@ -59,8 +59,8 @@ func startBalancingProxy(t *testing.T, rule gateway.Rule, instances ...*upstream
 	for _, inst := range instances {
 		rule.Upstreams = append(rule.Upstreams, inst.url)
 	}
-	gw, _ := startCluster(t).newGatewayWithLog(t, rule)
-	gw.serve(gw.guard.Proxy())
+	gw, _ := startCluster(t).upgradeAndNewGatewayWithLog(t, rule)
+	gw.startServerAndClient(gw.guard.Proxy())
 	return gw
 }
 
@@ -150,7 +150,7 @@ func TestUpstreams_OnlyUnsentRequestsFailOver(t *testing.T) {
 			away, plain, good := newUpstreamInstance(t, nil), newUpstreamInstance(t, echoHostAndBody), newUpstreamInstance(t, echoHostAndBody)
 			plain.url.Scheme = "https" // the handshake fails
 			gw := startBalancingProxy(t, gateway.Rule{Methods: methods}, away, plain, good)
-			if resp := gw.assertStatus(gw.send(method, "/", "order-0001", "{}"), 200, ""); string(resp.body) != good.url.Host+" {}" {
+			if resp := gw.assertStatusAndCode(gw.send(method, "/", "order-0001", "{}"), 200, ""); string(resp.body) != good.url.Host+" {}" {
 				t.Errorf("response after two failed connects = %q, want the third instance's host and the whole body",
 					resp.body)
 			}
@@ -172,14 +172,14 @@ func TestUpstreams_ConnectWaitLetsAnInstanceStart(t *testing.T) {
 	t.Parallel()
 	inst := newUpstreamInstance(t, nil)
 	gw := startBalancingProxy(t, gateway.Rule{ConnectWait: 60 * time.Millisecond}, inst, newUpstreamInstance(t, nil))
-	gw.assertStatus(gw.post("/", "order-0001", ""), 502, "upstream_unreachable")
+	gw.assertStatusAndCode(gw.post("/", "order-0001", ""), 502, "upstream_unreachable")
 	gw.assertKeyStatus(t, "order-0001", "released")
 	gw = startBalancingProxy(t, gateway.Rule{ConnectWait: time.Minute}, inst)
 	answer := make(chan testResponse)
 	go func() { answer <- gw.post("/", "order-0001", "") }()
 	waitUntil(t, "a connect fails", func() bool { return !gw.guard.Upstreams()[inst.url.String()] })
 	inst.start(echoHostAndBody)
-	gw.assertStatus(nodetest.Receive(t, answer), 200, "")
+	gw.assertStatusAndCode(nodetest.Receive(t, answer), 200, "")
 }
 
 func TestUpstreams_GatewayClosesIdleConnections(t *testing.T) {
@@ -219,10 +219,10 @@ func TestUpstreams_ProbesGoToAnyInstance(t *testing.T) {
 	})
 	rule := gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/id"), Probe: &gateway.Probe{URL: "/of/{caller}/{key}"}}
 	gw := startBalancingProxy(t, rule, away, there)
-	gw.assertStatus(gw.postPayment("order-0001", "Authorization: ann"), 500, "")
+	gw.assertStatusAndCode(gw.postPayment("order-0001", "Authorization: ann"), 500, "")
 	rule.Upstreams = []*url.URL{there.url, away.url}
 	other := gw.newGatewayOnSameCluster(rule)
-	other.serve(other.guard.Proxy())
+	other.startServerAndClient(other.guard.Proxy())
 	var probing sync.WaitGroup
 	probing.Go(func() { other.guard.Probe(t.Context()) })
 	t.Cleanup(probing.Wait)

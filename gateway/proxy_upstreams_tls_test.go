@@ -86,12 +86,12 @@ func TestUpstreamTLS_FailedHandshakeReleasesTheKey(t *testing.T) {
 			{own.caFile, "", "remote error: tls:"},
 			{own.caFile, other.issueCertFile("gateway"), "remote error: tls:"},
 		} {
-			gw, logged := startCluster(t).newGatewayWithLog(t,
+			gw, logged := startCluster(t).upgradeAndNewGatewayWithLog(t,
 				gateway.Rule{Upstream: service, UpstreamCAFile: c.ca, UpstreamClientCert: c.cert})
-			gw.serve(gw.guard.Proxy())
-			gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 502, "upstream_unreachable")
+			gw.startServerAndClient(gw.guard.Proxy())
+			gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}"), 502, "upstream_unreachable")
 			gw.assertKeyStatus(t, "order-0001", "released")
-			logged.assertCount(t, 2, c.cause) // for the instance, and for the request
+			logged.assertTimesLogged(t, 2, c.cause) // for the instance, and for the request
 		}
 		runs.assertRuns(t, 0)
 	}
@@ -108,9 +108,9 @@ func TestUpstreamTLS_EachRoutePresentsItsLatestCertificate(t *testing.T) {
 		{Path: "/old", Upstream: service, UpstreamCAFile: own.caFile, UpstreamClientCert: renewed, UpstreamIdle: -1},
 	}
 	gw := newTestGateway(t, rules...)
-	gw.serve(gw.guard.Proxy())
+	gw.startServerAndClient(gw.guard.Proxy())
 	for _, name := range []string{"a", "b", "old"} {
-		if resp := gw.assertStatus(gw.post("/"+name, "order-of-"+name, "{}"), 200, ""); string(resp.body) != name {
+		if resp := gw.assertStatusAndCode(gw.post("/"+name, "order-of-"+name, "{}"), 200, ""); string(resp.body) != name {
 			t.Errorf("route %s presented the client certificate %s, want its own", name, resp.body)
 		}
 	}
@@ -125,5 +125,5 @@ func TestUpstreamTLS_EachRoutePresentsItsLatestCertificate(t *testing.T) {
 	if err := gw.guard.SetRules(rules); err == nil || !strings.Contains(err.Error(), "rule 2: upstream-ca-file") {
 		t.Errorf("SetRules with a CA file without a certificate = %v, want an error for rule 2: upstream-ca-file", err)
 	}
-	gw.assertStatus(gw.send("GET", "/b", "", ""), 200, "")
+	gw.assertStatusAndCode(gw.send("GET", "/b", "", ""), 200, "")
 }

@@ -55,11 +55,11 @@ func TestRedrive_SettlesOnlyOnSuccessOrAReplayedFailure(t *testing.T) {
 			{200, "", `{"ok":false}`, "uncertain"},
 		} {
 			key := fmt.Sprint("order-000", i)
-			first := gw.assertStatus(gw.post("/pay", key, "", "Status", "500"), 500, "")
+			first := gw.assertStatusAndCode(gw.post("/pay", key, "", "Status", "500"), 500, "")
 			gw.withLock(func() { gw.clockOffset += 2 * time.Second })
-			gw.assertStatus(gw.post("/pay", key, "", "Status", "201", "Authorization", "other"),
+			gw.assertStatusAndCode(gw.post("/pay", key, "", "Status", "201", "Authorization", "other"),
 				409, "idempotency_uncertain")
-			again := gw.assertStatus(gw.post("/pay", key, "", "Status", strconv.Itoa(c.status), "Stored", c.stored, "Body", c.body), c.status, "")
+			again := gw.assertStatusAndCode(gw.post("/pay", key, "", "Status", strconv.Itoa(c.status), "Stored", c.stored, "Body", c.body), c.status, "")
 
 			gw.assertKeyStatus(t, key, c.want)
 			if a, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(a[0]) != 32 {
@@ -84,9 +84,9 @@ func TestRedrive_SendsTheEffectIDInTheConfiguredHeader(t *testing.T) {
 			EffectHeader: "x-effect-id",
 			Caller:       gateway.Caller{Kind: "none"},
 		})
-		log.assertCount(t, 1, "not longer than the lease")
-		log.assertCount(t, 1, "one account")
-		resp := gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "500",
+		log.assertTimesLogged(t, 1, "not longer than the lease")
+		log.assertTimesLogged(t, 1, "one account")
+		resp := gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", "Status", "500",
 			"X-Effect-Id", "mine", "X_effect_id", "mine", "Connection", "X-Effect-Id"), 500, "")
 		if got := nodetest.Receive(t, seen); got[0] != "order-0001" || len(got[1]) != 32 || resp.header.Get("Retry-After") != "" {
 			t.Errorf("the service got key and effect id %q, the caller %v; want the sent key, the guard's id and no Retry-After",
@@ -101,12 +101,12 @@ func TestRedrive_IsDisabledOnAnOldCluster(t *testing.T) {
 		gw, log := guard(startCluster(t), effectIDRecordingHandler(seen),
 			gateway.Rule{Path: "/pay", RedriveFor: time.Hour})
 		gw.withLock(func() { gw.oldLevelCode = idem.CodeUpgradeNeeded })
-		gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "500"), 500, "")
-		gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", "Status", "500"), 500, "")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain")
 		if got := nodetest.Receive(t, seen); got[0] != "order-0001" {
 			t.Errorf("with an old cluster the service got key and effect id %q, want the caller's key", got)
 		}
-		log.assertCount(t, 1, "feature level 3")
+		log.assertTimesLogged(t, 1, "feature level 3")
 	})
 }
 
@@ -114,9 +114,9 @@ func TestRedrive_ThatIsNotSentLeavesTheKeyUncertain(t *testing.T) {
 	t.Parallel()
 	gw, _ := proxyStarter(t)(startCluster(t), func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, gateway.Rule{RedriveFor: time.Hour})
 	cut := gw.newGatewayOnSameCluster(gateway.Rule{RedriveFor: time.Hour, Upstream: newUpstreamInstance(t, nil).url})
-	cut.serve(cut.guard.Proxy())
+	cut.startServerAndClient(cut.guard.Proxy())
 	for _, by := range []*testGateway{gw, cut} {
-		if resp := gw.assertStatus(by.post("/pay", "order-0001", ""), 502, "idempotency_uncertain"); resp.header.Get("Stripe-Should-Retry") != "true" {
+		if resp := gw.assertStatusAndCode(by.post("/pay", "order-0001", ""), 502, "idempotency_uncertain"); resp.header.Get("Stripe-Should-Retry") != "true" {
 			t.Errorf("the refusal of a key that can be redriven lacks Stripe-Should-Retry: true: %s", resp.body)
 		}
 		gw.assertKeyStatus(t, "order-0001", "uncertain")
@@ -158,10 +158,10 @@ func TestRedrive_GrantedAfterItsLeaseIsNotSent(t *testing.T) {
 	c.server = httptest.NewServer(httpapi.New(httpapi.Options{Node: c}))
 	t.Cleanup(c.server.Close)
 	gw, _ := proxyStarter(t)(c, effectIDRecordingHandler(seen), gateway.Rule{RedriveFor: time.Hour})
-	gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "500"), 500, "")
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", "Status", "500"), 500, "")
 	gw.setPolicy(t, "default", `{"lease":"1ms","maxLease":"1ms"}`)
 	gw.withLock(func() { gw.clockOffset += time.Minute })
-	resp := gw.assertStatus(gw.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain")
+	resp := gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", "Status", "201"), 409, "idempotency_uncertain")
 	if resp.header.Get("Retry-After") == "" || len(seen) != 1 {
 		t.Errorf("redrive granted after its lease: %d requests at the service, headers %v; want 1, and Retry-After",
 			len(seen), resp.header)

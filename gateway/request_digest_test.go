@@ -19,7 +19,7 @@ func TestB53_B54_OtherRequestConflictsButEqualJSONReplays(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{})
-	gw.assertStatus(gw.post("/a?status=200&x=1", "order-0001", `{"a":1,"b":[1,2]}`), 200, "")
+	gw.assertStatusAndCode(gw.post("/a?status=200&x=1", "order-0001", `{"a":1,"b":[1,2]}`), 200, "")
 
 	for name, resp := range map[string]testResponse{
 		"method":       gw.send("PUT", "/a?status=200&x=1", "order-0001", `{"a":1,"b":[1,2]}`),
@@ -38,14 +38,14 @@ func TestB53_B54_OtherRequestConflictsButEqualJSONReplays(t *testing.T) {
 	}
 
 	for _, body := range []string{`{"b":[1,2],"a":1}`, ` { "a" : 1.0, "b":[1,2] } `} {
-		if resp := gw.assertStatus(gw.post("/a?status=200&x=1", "order-0001", body), 200, ""); resp.header.Get("Idempotent-Replayed") != "true" {
+		if resp := gw.assertStatusAndCode(gw.post("/a?status=200&x=1", "order-0001", body), 200, ""); resp.header.Get("Idempotent-Replayed") != "true" {
 			t.Errorf("a retry with the equivalent JSON %s was not replayed", body)
 		}
 	}
 
 	// Other bodies are compared byte for byte.
-	gw.assertStatus(gw.post("/a?status=200", "order-0002", "a=1&b=2", "Content-Type", "application/x-www-form-urlencoded"), 200, "")
-	gw.assertStatus(gw.post("/a?status=200", "order-0002", "b=2&a=1", "Content-Type", "application/x-www-form-urlencoded"), 422, "idempotency_key_conflict")
+	gw.assertStatusAndCode(gw.post("/a?status=200", "order-0002", "a=1&b=2", "Content-Type", "application/x-www-form-urlencoded"), 200, "")
+	gw.assertStatusAndCode(gw.post("/a?status=200", "order-0002", "b=2&a=1", "Content-Type", "application/x-www-form-urlencoded"), 422, "idempotency_key_conflict")
 	if n := runs.Load(); n != 2 {
 		t.Errorf("the service ran %d times for two keys, want 2", n)
 	}
@@ -54,8 +54,8 @@ func TestB53_B54_OtherRequestConflictsButEqualJSONReplays(t *testing.T) {
 	}
 
 	long := "/" + strings.Repeat("x", 200)
-	gw.assertStatus(gw.post(long+"?status=200", "order-0003", ""), 200, "")
-	gw.assertStatus(gw.post(long+"y?status=200", "order-0003", ""), 422, "idempotency_key_conflict")
+	gw.assertStatusAndCode(gw.post(long+"?status=200", "order-0003", ""), 200, "")
+	gw.assertStatusAndCode(gw.post(long+"y?status=200", "order-0003", ""), 422, "idempotency_key_conflict")
 }
 
 // A request for another account is a different request. So is one for another
@@ -64,10 +64,10 @@ func TestSameKeyForAnotherAccountOrHostConflicts(t *testing.T) {
 	t.Parallel()
 	b, at := startBankService(t)
 	gw := b.startProxy(t, at, nil, gateway.Rule{})
-	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice", "Stripe-Account", "acct_1"), 200, "")
-	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice", "Stripe-Account", "acct_2"),
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice", "Stripe-Account", "acct_1"), 200, "")
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice", "Stripe-Account", "acct_2"),
 		422, "idempotency_key_conflict")
-	gw.assertStatus(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice"), 422, "idempotency_key_conflict")
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}", "X-User-Id", "alice"), 422, "idempotency_key_conflict")
 
 	w := startMiddleware(t, b.ServeHTTP, gateway.Rule{})
 	to := func(host string) testResponse {
@@ -77,9 +77,9 @@ func TestSameKeyForAnotherAccountOrHostConflicts(t *testing.T) {
 		req.Header.Set("X-User-Id", "alice")
 		return w.doRequest(req)
 	}
-	w.assertStatus(to("shop-a.example"), 200, "")
-	w.assertStatus(to("Shop-A.example"), 200, "")
-	w.assertStatus(to("shop-b.example"), 422, "idempotency_key_conflict")
+	w.assertStatusAndCode(to("shop-a.example"), 200, "")
+	w.assertStatusAndCode(to("Shop-A.example"), 200, "")
+	w.assertStatusAndCode(to("shop-b.example"), 422, "idempotency_key_conflict")
 }
 
 // Clients use a new multipart boundary for each try.
@@ -91,10 +91,10 @@ func TestMultipartRetryWithANewBoundaryIsReplayed(t *testing.T) {
 		body := fmt.Sprintf("--%[1]s\r\nContent-Disposition: form-data; name=f; filename=f\r\n\r\n%[2]s\r\n--%[1]s--\r\n", boundary, file)
 		return gw.post("/pay", "order-0001", body, "Content-Type", "multipart/form-data; boundary="+boundary)
 	}
-	first := gw.assertStatus(send("one", "a file"), 200, "")
+	first := gw.assertStatusAndCode(send("one", "a file"), 200, "")
 	gw.assertReplayed(first, send("another", "a file"))
-	gw.assertRefused(send("one", "b file"), 422, "idempotency_key_conflict")
-	gw.assertRefused(send("one", "one"), 422, "idempotency_key_conflict")
+	gw.assertRefusedWithoutLeak(send("one", "b file"), 422, "idempotency_key_conflict")
+	gw.assertRefusedWithoutLeak(send("one", "one"), 422, "idempotency_key_conflict")
 }
 
 func TestOperation_EquivalentPathSpellingsAreReplayed(t *testing.T) {
@@ -122,9 +122,9 @@ func TestOperation_EquivalentPathSpellingsAreReplayed(t *testing.T) {
 			if c.same {
 				gw.assertReplayed(first, again)
 			} else {
-				gw.assertStatus(again, 422, "idempotency_key_conflict")
+				gw.assertStatusAndCode(again, 422, "idempotency_key_conflict")
 			}
-			gw.assertStatus(gw.send("PUT", c.first, key, ""), 422, "idempotency_key_conflict")
+			gw.assertStatusAndCode(gw.send("PUT", c.first, key, ""), 422, "idempotency_key_conflict")
 			shop.assertRuns(t, int64(i+1))
 		}
 	})
@@ -151,14 +151,14 @@ func TestIgnore_RetryMayDifferOnlyInIgnoredFields(t *testing.T) {
 		gateway.Rule{Ignore: parseIgnorePatterns(t, "/sentAt", "/trace/*", "/lines/*/seen", "/a~1b", "/tags/0")})
 	const first = `{"amount":1,"sentAt":"12:00","trace":{"span":1},` +
 		`"lines":[{"sku":"x","seen":1},{"sku":"y","seen":2}],"a/b":1,"tags":["t","u"],"deep":{"sentAt":1}}`
-	gw.assertStatus(gw.post("/x?status=201", "order-0001", first), 201, "")
+	gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", first), 201, "")
 
 	for _, same := range []string{
 		`{"amount":1,"trace":{},"lines":[{"sku":"x"},{"sku":"y"}],"tags":["v","u"],"deep":{"sentAt":1}}`,
 		`{"sentAt":{"at":[1,2]},"amount":1.0,"trace":{"x":1,"y":{"z":2}},` +
 			`"lines":[{"seen":null,"sku":"x"},{"sku":"y"}],"a/b":[],"tags":[1,"u"],"deep":{"sentAt":1}}`,
 	} {
-		if resp := gw.assertStatus(gw.post("/x?status=201", "order-0001", same), 201, ""); resp.header.Get("Idempotent-Replayed") != "true" {
+		if resp := gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", same), 201, ""); resp.header.Get("Idempotent-Replayed") != "true" {
 			t.Errorf("a retry that differs only in ignored fields was not replayed: %s", same)
 		}
 	}
@@ -170,7 +170,7 @@ func TestIgnore_RetryMayDifferOnlyInIgnoredFields(t *testing.T) {
 		strings.Replace(first, `["t","u"]`, `["t","w"]`, 1),
 		strings.Replace(first, `"trace":{"span":1}`, `"trace":1`, 1),
 	} {
-		gw.assertStatus(gw.post("/x?status=201", "order-0001", other), 422, "idempotency_key_conflict")
+		gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", other), 422, "idempotency_key_conflict")
 	}
 	if runs.Load() != 1 {
 		t.Errorf("the service ran %d times, want once", runs.Load())
@@ -222,7 +222,7 @@ func TestKeyReuseForAnotherRequestConflictsOrIsWarnedOf(t *testing.T) {
 			var shop countingService
 			rule.Path, rule.RedriveFor = "/orders/*", time.Hour
 			gw, log := guard(startCluster(t), shop.serveRequestedStatus, rule)
-			log.assertCount(t, min(1, len(rule.Operation)), "an operation covers several paths")
+			log.assertTimesLogged(t, min(1, len(rule.Operation)), "an operation covers several paths")
 
 			for i := range 54 {
 				var first requestVariant
@@ -235,7 +235,7 @@ func TestKeyReuseForAnotherRequestConflictsOrIsWarnedOf(t *testing.T) {
 
 				key, status := fmt.Sprintf("pair-%04d", i), []int{200, 429, 500}[i%3] // committed, released, redrivable
 				shop.runs.Store(0)
-				gw.assertStatus(first.send(gw, key, status), status, "")
+				gw.assertStatusAndCode(first.send(gw, key, status), status, "")
 				if status == 500 {
 					waitUntil(t, "the doubt is recorded", func() bool {
 						return gw.getRecord(t, key).Status == "uncertain"
@@ -244,10 +244,10 @@ func TestKeyReuseForAnotherRequestConflictsOrIsWarnedOf(t *testing.T) {
 
 				gw.withLock(func() { gw.clockOffset += time.Second })
 				if warned := rule.Operation != "" && part < 2; !warned {
-					gw.assertStatus(second.send(gw, key, 200), 422, "idempotency_key_conflict")
+					gw.assertStatusAndCode(second.send(gw, key, 200), 422, "idempotency_key_conflict")
 					shop.assertRuns(t, 1)
 				}
-				gw.assertStatus(first.send(gw, key, 200), 200, "")
+				gw.assertStatusAndCode(first.send(gw, key, 200), 200, "")
 				shop.assertRuns(t, int64(min(2, 1+i%3)))
 			}
 		}

@@ -21,7 +21,7 @@ func TestReplay_IsDecompressedUnlessGzipIsAccepted(t *testing.T) {
 	}, gateway.Rule{})
 	gw.post("/pay", "order-0001", "")
 	for accept, zipped := range map[string]bool{"br, GZIP ; q=0.5": true, "*": true, "": false, "br": false, "*, gzip;q=0": false, "identity": false} {
-		resp := gw.assertStatus(gw.post("/pay", "order-0001", "", "Accept-Encoding", accept), 200, "")
+		resp := gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", "Accept-Encoding", accept), 200, "")
 		if (resp.header.Get("Content-Encoding") == "gzip") != zipped || (string(resp.body) == "paid") == zipped {
 			t.Errorf("replay for Accept-Encoding %q = %v %q, want gzip: %t", accept, resp.header, resp.body, zipped)
 		}
@@ -39,12 +39,12 @@ func TestReplay_IgnoresAcceptEncodingButNotMethodOverride(t *testing.T) {
 		fmt.Fprint(w, `{"receipt":1}`)
 	})
 	gw := new(bankService).startProxy(t, upstream, nil, gateway.Rule{})
-	first := gw.assertStatus(gw.postPayment("order-0001", "Accept-Encoding: gzip, br"), 200, "")
+	first := gw.assertStatusAndCode(gw.postPayment("order-0001", "Accept-Encoding: gzip, br"), 200, "")
 	gw.assertReplayed(first, gw.postPayment("order-0001", "Accept-Encoding: identity"))
 	if e := first.header.Get("Content-Encoding"); e != "" {
 		t.Errorf("the response is stored with Content-Encoding %s, which the next caller may not accept", e)
 	}
-	gw.assertRefused(gw.postPayment("order-0001", "X-HTTP-Method-Override: DELETE"), 422, "idempotency_key_conflict")
+	gw.assertRefusedWithoutLeak(gw.postPayment("order-0001", "X-HTTP-Method-Override: DELETE"), 422, "idempotency_key_conflict")
 }
 
 func TestReplay_HasTheTrailers(t *testing.T) {
@@ -55,7 +55,7 @@ func TestReplay_HasTheTrailers(t *testing.T) {
 			w.Header().Set("X-Sum", "4")
 			w.Header().Set(http.TrailerPrefix+"X-Late", "5")
 		}, gateway.Rule{})
-		gw.assertStatus(gw.post("/pay", "order-0001", ""), 200, "")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", ""), 200, "")
 		gw.assertKeyStatus(t, "order-0001", "committed")
 		req, _ := http.NewRequest("POST", gw.server.URL+"/pay", nil)
 		req.Header.Set("Idempotency-Key", "order-0001")

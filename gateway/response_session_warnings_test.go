@@ -39,7 +39,7 @@ func TestSessionHeaders_AreStoredOrDroppedWithAWarning(t *testing.T) {
 		} {
 			gw, log := guard(startCluster(t), serveSessionHeaders, c.rule)
 			for _, key := range []string{"login-0001", "login-0002"} {
-				first, again := gw.assertStatus(gw.post("/login", key, "{}"), 200, ""), gw.assertStatus(gw.post("/login", key, "{}"), 200, "")
+				first, again := gw.assertStatusAndCode(gw.post("/login", key, "{}"), 200, ""), gw.assertStatusAndCode(gw.post("/login", key, "{}"), 200, "")
 				if first.header.Get("X-Jwt") != "opensesame" || again.header.Get("X-Customer-Id") != "17" ||
 					again.header.Get("X-Api-Key-Id") != "4" {
 					t.Errorf("%s: first headers %v, replayed %v; want X-Jwt in the first, and both ids in the replay",
@@ -53,10 +53,10 @@ func TestSessionHeaders_AreStoredOrDroppedWithAWarning(t *testing.T) {
 				}
 			}
 
-			log.assertCount(t, c.kept, "looks like a session and is recorded")
-			log.assertCount(t, c.notRecorded, "looks like a session and is not recorded")
-			log.assertCount(t, min(1, c.kept+c.notRecorded), "header=Shop-Token")
-			log.assertCount(t, 0, "opensesame")
+			log.assertTimesLogged(t, c.kept, "looks like a session and is recorded")
+			log.assertTimesLogged(t, c.notRecorded, "looks like a session and is not recorded")
+			log.assertTimesLogged(t, min(1, c.kept+c.notRecorded), "header=Shop-Token")
+			log.assertTimesLogged(t, 0, "opensesame")
 		}
 	})
 }
@@ -67,11 +67,11 @@ func TestSessionHeaders_EarlierRecordIsReplayed(t *testing.T) {
 	tc := startCluster(t)
 	whole, _ := proxyStarter(t)(tc, serveSessionHeaders, gateway.Rule{})
 	status, _ := proxyStarter(t)(tc, serveSessionHeaders, gateway.Rule{StatusOnly: true})
-	first := whole.assertStatus(whole.post("/login", "login-0001", "{}"), 200, "")
+	first := whole.assertStatusAndCode(whole.post("/login", "login-0001", "{}"), 200, "")
 	whole.assertReplayed(first, status.post("/login", "login-0001", "{}"))
 }
 
-func setCookie(w http.ResponseWriter, r *http.Request) {
+func serveWithSetCookie(w http.ResponseWriter, r *http.Request) {
 	http.SetCookie(w, &http.Cookie{Name: "cart", Value: "opensesame"})
 	if r.URL.Path == "/refused" {
 		w.WriteHeader(http.StatusUnauthorized)
@@ -81,7 +81,7 @@ func setCookie(w http.ResponseWriter, r *http.Request) {
 func TestCookies_WarnOnceForEachRoute(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for _, mode := range []gateway.Mode{gateway.Enforce, gateway.Observe} {
-			gw, log := guard(startCluster(t), setCookie, gateway.Rule{Mode: mode})
+			gw, log := guard(startCluster(t), serveWithSetCookie, gateway.Rule{Mode: mode})
 			for i, path := range []string{"/carts/7/items", "/carts/8/items", "/login", "/login", "/refused"} {
 				if first := gw.post(path, fmt.Sprintf("order-%04d", i), ""); first.header.Get("Set-Cookie") == "" {
 					t.Errorf("%s: the first caller has no cookie", path)
@@ -89,9 +89,9 @@ func TestCookies_WarnOnceForEachRoute(t *testing.T) {
 				nodetest.Receive(t, gw.events)
 			}
 			gw.send("GET", "/page", "", "")
-			log.assertCount(t, 2, "sets a cookie")
-			log.assertCount(t, 1, "route=/carts/*/items")
-			log.assertCount(t, 0, "opensesame")
+			log.assertTimesLogged(t, 2, "sets a cookie")
+			log.assertTimesLogged(t, 1, "route=/carts/*/items")
+			log.assertTimesLogged(t, 0, "opensesame")
 		}
 	})
 }
@@ -100,32 +100,32 @@ func TestSessions_OuterHandlersCauseNoWarning(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []gateway.Mode{gateway.Enforce, gateway.Observe} {
 		var shop countingService
-		gw, log := startCluster(t).newGatewayWithLog(t, gateway.Rule{Mode: mode})
+		gw, log := startCluster(t).upgradeAndNewGatewayWithLog(t, gateway.Rule{Mode: mode})
 		guarded := gw.guard.Middleware(http.HandlerFunc(shop.serveReceipt))
-		gw.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			setCookie(w, r)
+		gw.startServerAndClient(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			serveWithSetCookie(w, r)
 			w.Header().Set("X-Csrf-Token", "7")
 			guarded.ServeHTTP(w, r)
 		}))
-		gw.assertStatus(gw.post("/pay", "order-0001", ""), 200, "")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", ""), 200, "")
 		nodetest.Receive(t, gw.events)
-		log.assertCount(t, 0, "WARN")
+		log.assertTimesLogged(t, 0, "WARN")
 	}
 }
 
 func TestSessions_WarningsHaveABound(t *testing.T) {
 	t.Parallel()
-	gw, log := startCluster(t).newGatewayWithLog(t, gateway.Rule{Path: "/login"}, gateway.Rule{})
-	gw.serve(gw.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		setCookie(w, r)
+	gw, log := startCluster(t).upgradeAndNewGatewayWithLog(t, gateway.Rule{Path: "/login"}, gateway.Rule{})
+	gw.startServerAndClient(gw.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		serveWithSetCookie(w, r)
 		w.Header().Set("X-Token-"+r.URL.Path[1:], "7")
 	})))
 	for i := range 30 {
-		gw.assertStatus(gw.post("/"+strings.Repeat("a", i+1), fmt.Sprintf("order-%04d", i), ""), 200, "")
+		gw.assertStatusAndCode(gw.post("/"+strings.Repeat("a", i+1), fmt.Sprintf("order-%04d", i), ""), 200, "")
 	}
-	log.assertCount(t, 20, "sets a cookie")
-	log.assertCount(t, 20, "looks like a session")
-	log.assertCount(t, 2, "Further ones are not reported")
-	gw.assertStatus(gw.post("/login", "login-0001", ""), 200, "")
-	log.assertCount(t, 2, "rule=/login")
+	log.assertTimesLogged(t, 20, "sets a cookie")
+	log.assertTimesLogged(t, 20, "looks like a session")
+	log.assertTimesLogged(t, 2, "Further ones are not reported")
+	gw.assertStatusAndCode(gw.post("/login", "login-0001", ""), 200, "")
+	log.assertTimesLogged(t, 2, "rule=/login")
 }

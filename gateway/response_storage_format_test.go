@@ -91,7 +91,7 @@ func TestB49_B51_ReplayIsExact(t *testing.T) {
 
 	for path, a := range answers {
 		key := "key-" + strings.ReplaceAll(path, "/", "0000")
-		first := gw.assertStatus(gw.post(path, key, ""), a.status, "")
+		first := gw.assertStatusAndCode(gw.post(path, key, ""), a.status, "")
 		if !bytes.Equal(first.body, a.body) || first.header.Get("Set-Cookie") == "" ||
 			first.header.Get("Server") != "exchange" {
 			t.Errorf("%s: first response = %v %.100q, want the service's whole body, Set-Cookie and Server",
@@ -148,12 +148,12 @@ func TestReplay_LargeBodyIsOmitted(t *testing.T) {
 		gw := startProxy(t, upstream.URL, rule)
 		for _, path := range []string{"/length", "/chunked"} {
 			key := "order" + strings.ReplaceAll(path, "/", "-")
-			first := gw.assertStatus(gw.post(path, key, ""), 201, "")
+			first := gw.assertStatusAndCode(gw.post(path, key, ""), 201, "")
 			if !bytes.Equal(first.body, body) {
 				t.Errorf("%s: the first caller got %d bytes, want the service's %d unchanged",
 					name, len(first.body), len(body))
 			}
-			again := gw.assertStatus(gw.post(path, key, ""), 201, "")
+			again := gw.assertStatusAndCode(gw.post(path, key, ""), 201, "")
 			if len(again.body) != 0 || again.header.Get("Onced-Response-Omitted") != "true" ||
 				again.header.Get("Location") != "/orders/1" || again.header.Get("Idempotent-Replayed") != "true" {
 				t.Errorf("%s: the retry got %v and %d bytes, want a replay with Location, Onced-Response-Omitted and no body",
@@ -194,7 +194,7 @@ func TestReplay_ResponseEndsOnlyAfterItIsRecorded(t *testing.T) {
 			}
 		})
 
-		if resp := gw.assertStatus(gw.post("/x", "order-0001", ""), 200, ""); !bytes.Equal(resp.body, body) {
+		if resp := gw.assertStatusAndCode(gw.post("/x", "order-0001", ""), 200, ""); !bytes.Equal(resp.body, body) {
 			t.Errorf("the caller got %d bytes, want the service's %d unchanged", len(resp.body), len(body))
 		}
 		close(whole)
@@ -220,8 +220,8 @@ func TestReplay_OmitsABodyOverTheNamespacesLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		key := fmt.Sprintf("order-%04d", limit)
-		gw.assertStatus(gw.post("/x", key, ""), 200, "")
-		again := gw.assertStatus(gw.post("/x", key, ""), 200, "")
+		gw.assertStatusAndCode(gw.post("/x", key, ""), 200, "")
+		again := gw.assertStatusAndCode(gw.post("/x", key, ""), 200, "")
 		if (again.header.Get("Onced-Response-Omitted") == "true") != omitted {
 			t.Errorf("maxResponseBytes %d: replayed headers = %v, want the body omitted: %t",
 				limit, again.header, omitted)
@@ -230,8 +230,8 @@ func TestReplay_OmitsABodyOverTheNamespacesLimit(t *testing.T) {
 	// If the limit was lowered without the gateway noticing, nothing can be replayed,
 	// and the response says so.
 	gw.setPolicy(t, "small", `{"maxResponseBytes":10}`)
-	gw.assertStatus(gw.post("/x", "order-0000", ""), 200, "")
-	gw.assertStatus(gw.post("/x", "order-0000", ""), 409, "idempotency_duplicate")
+	gw.assertStatusAndCode(gw.post("/x", "order-0000", ""), 200, "")
+	gw.assertStatusAndCode(gw.post("/x", "order-0000", ""), 409, "idempotency_duplicate")
 }
 
 func TestReplay_OnlyListedHeaders(t *testing.T) {
@@ -244,8 +244,8 @@ func TestReplay_OnlyListedHeaders(t *testing.T) {
 	}))
 	defer upstream.Close()
 	gw := startProxy(t, upstream.URL, gateway.Rule{Headers: []string{"x-a", "X-Hop"}})
-	gw.assertStatus(gw.post("/x", "order-0001", ""), 200, "")
-	resp := gw.assertStatus(gw.post("/x", "order-0001", ""), 200, "")
+	gw.assertStatusAndCode(gw.post("/x", "order-0001", ""), 200, "")
+	resp := gw.assertStatusAndCode(gw.post("/x", "order-0001", ""), 200, "")
 	if !slices.Equal(resp.header["X-A"], []string{"1", "2"}) || resp.header["X-B"] != nil || resp.header["X-Hop"] != nil {
 		t.Errorf("replayed headers = %v, want both lines of X-A, and neither the unlisted X-B nor the hop-by-hop X-Hop",
 			resp.header)
@@ -292,7 +292,7 @@ func TestReplay_ServerSentEventsAreStreamedThenReplayed(t *testing.T) {
 	}
 	gw.assertKeyStatus(t, "order-0001", "committed") // the end was sent after the outcome was recorded
 
-	again := gw.assertStatus(gw.post("/x", "order-0001", ""), 200, "")
+	again := gw.assertStatusAndCode(gw.post("/x", "order-0001", ""), 200, "")
 	if string(again.body) != "data: 0\n\ndata: 1\n\ndata: 2\n\n" ||
 		again.header.Get("Content-Type") != "text/event-stream" {
 		t.Errorf("replay = %v %q, want all three events as text/event-stream", again.header, again.body)
@@ -313,7 +313,7 @@ func TestReplay_TruncatedStreamMakesTheKeyUncertain(t *testing.T) {
 	if resp := gw.post("/x", "order-0001", ""); resp.err == nil {
 		t.Errorf("a truncated stream reached the caller as a complete response: %d %q", resp.status, resp.body)
 	}
-	gw.assertStatus(gw.post("/x", "order-0001", ""), 409, "idempotency_uncertain")
+	gw.assertStatusAndCode(gw.post("/x", "order-0001", ""), 409, "idempotency_uncertain")
 }
 
 // Trailers reach the first caller.
@@ -337,7 +337,7 @@ func TestReplay_TrailersReachTheFirstCaller(t *testing.T) {
 	if string(b) != "body" || res.Trailer.Get("X-Sum") != "4" {
 		t.Errorf("first response = %q with the trailers %v, want the body and X-Sum: 4", b, res.Trailer)
 	}
-	if resp := gw.assertStatus(gw.post("/x", "order-0001", ""), 200, ""); string(resp.body) != "body" {
+	if resp := gw.assertStatusAndCode(gw.post("/x", "order-0001", ""), 200, ""); string(resp.body) != "body" {
 		t.Errorf("replay of a response with trailers = %q, want its body", resp.body)
 	}
 }
@@ -363,7 +363,7 @@ func TestReplay_ReturnsTheResponseGivenByAnOperator(t *testing.T) {
 		{"failed", `{"message":"declined"}`, 422, `{"message":"declined"}`, "application/json"},
 	} {
 		key := fmt.Sprintf("order-%04d", i)
-		gw.assertStatus(gw.post("/x", key, "{}"), 502, "idempotency_uncertain")
+		gw.assertStatusAndCode(gw.post("/x", key, "{}"), 502, "idempotency_uncertain")
 
 		req := client.ResolveRequest{
 			Key: key, Token: gw.fencingToken(key), Verdict: c.verdict, Response: jsontext.Value(c.response), Reason: "looked", Actor: "alice",
@@ -375,7 +375,7 @@ func TestReplay_ReturnsTheResponseGivenByAnOperator(t *testing.T) {
 			t.Fatalf("resolving with the response %s: %v", c.response, err)
 		}
 
-		resp := gw.assertStatus(gw.post("/x", key, "{}"), c.status, "")
+		resp := gw.assertStatusAndCode(gw.post("/x", key, "{}"), c.status, "")
 		if string(resp.body) != c.body || resp.header.Get("Content-Type") != c.kind ||
 			resp.header.Get("Idempotent-Replayed") != "true" || resp.header.Get("Onced-Response-Omitted") != "" {
 			t.Errorf("resolved with %s: the retry got %v %s, want a replay of %s with Content-Type %q",

@@ -57,13 +57,13 @@ func TestRoutes_MatchByPathAndMethod(t *testing.T) {
 		}
 
 		var shop countingService
-		gw, _ := startCluster(t).newGatewayWithLog(t, rules...)
+		gw, _ := startCluster(t).upgradeAndNewGatewayWithLog(t, rules...)
 		h := gw.guard.Middleware(http.HandlerFunc(shop.serveReceipt))
 		method, path, _ := strings.Cut(c.request, " ")
 		if strings.HasPrefix(path, "/api") {
 			h = http.StripPrefix("/api", h)
 		}
-		gw.serve(h)
+		gw.startServerAndClient(h)
 
 		gw.send(method, path, "order-0001", "")
 		ev := nodetest.Receive(t, gw.events)
@@ -76,11 +76,11 @@ func TestRoutes_MatchByPathAndMethod(t *testing.T) {
 
 func TestRoutes_ShadowedOnesCauseAWarning(t *testing.T) {
 	t.Parallel()
-	_, log := startCluster(t).newGatewayWithLog(t,
+	_, log := startCluster(t).upgradeAndNewGatewayWithLog(t,
 		gateway.Rule{Path: "/a/b"}, gateway.Rule{Path: "/a/{id}/c"}, gateway.Rule{Path: "/a/*"},
 		gateway.Rule{Path: "/a"},
 		gateway.Rule{Methods: []string{}}, gateway.Rule{Path: "/d"})
-	log.assertCount(t, 2, "WARN")
-	log.assertCount(t, 1, "route=/a/{id}/c wider=/a/*")
-	log.assertCount(t, 1, "route=/d wider=/*")
+	log.assertTimesLogged(t, 2, "WARN")
+	log.assertTimesLogged(t, 1, "route=/a/{id}/c wider=/a/*")
+	log.assertTimesLogged(t, 1, "route=/d wider=/*")
 }

@@ -20,14 +20,14 @@ func TestPathPattern_PlaceholdersInsideSegments(t *testing.T) {
 	} {
 		var shop countingService
 		gw, log := middlewareStarter(t)(startCluster(t), shop.serveReceipt, gateway.Rule{Path: c[0]})
-		log.assertCount(t, 0, "WARN")
+		log.assertTimesLogged(t, 0, "WARN")
 		gw.assertReplayed(gw.post(c[1], "order-0001", ""), gw.post(c[1], "order-0001", ""))
-		gw.assertStatus(gw.post(c[2], "order-0001", ""), 200, "")
+		gw.assertStatusAndCode(gw.post(c[2], "order-0001", ""), 200, "")
 		shop.assertRuns(t, 2)
 	}
 	for _, path := range []string{"/orders/{id", "/orders/{}/pay", "/a/[...rest]/b", "/a/<id"} {
-		_, log := startCluster(t).newGatewayWithLog(t, gateway.Rule{Path: path})
-		log.assertCount(t, 1, "no placeholder")
+		_, log := startCluster(t).upgradeAndNewGatewayWithLog(t, gateway.Rule{Path: path})
+		log.assertTimesLogged(t, 1, "no placeholder")
 	}
 }
 
@@ -38,12 +38,12 @@ func TestPathPattern_TakesNoRequestFromAnotherRule(t *testing.T) {
 		for _, narrow := range []string{"/api/orders/{id}:capture", "/orders/{id}:capture"} {
 			tc := startCluster(t)
 			tc.setPolicy(t, "captures", "{}")
-			gw, log := tc.newGatewayWithLog(t, gateway.Rule{Path: narrow, Namespace: "captures"}, wide)
-			gw.serve(http.StripPrefix("/api", gw.guard.Middleware(http.HandlerFunc(new(countingService).serveReceipt))))
-			gw.assertStatus(gw.post("/api/orders/7:capture", "order-0001", ""), 200, "")
+			gw, log := tc.upgradeAndNewGatewayWithLog(t, gateway.Rule{Path: narrow, Namespace: "captures"}, wide)
+			gw.startServerAndClient(http.StripPrefix("/api", gw.guard.Middleware(http.HandlerFunc(new(countingService).serveReceipt))))
+			gw.assertStatusAndCode(gw.post("/api/orders/7:capture", "order-0001", ""), 200, "")
 			gw.assertKeyStatus(t, "order-0001", "committed")
 			if narrow[1] == 'a' {
-				log.assertCount(t, 1, "hidden by a wider one")
+				log.assertTimesLogged(t, 1, "hidden by a wider one")
 			}
 		}
 	}

@@ -14,7 +14,7 @@ import (
 func TestSetRulesRefusesInvalidFieldsAndKeepsTheOldRules(t *testing.T) {
 	t.Parallel()
 	gw := newTestGateway(t, gateway.Rule{})
-	gw.serve(gw.guard.Middleware(http.NotFoundHandler()))
+	gw.startServerAndClient(gw.guard.Middleware(http.NotFoundHandler()))
 	for field, rule := range map[string]gateway.Rule{
 		"path":             {Path: "orders"},
 		"path ":            {Path: "/a/*/b"},
@@ -38,7 +38,7 @@ func TestSetRulesRefusesInvalidFieldsAndKeepsTheOldRules(t *testing.T) {
 	if err := gw.guard.SetRules([]gateway.Rule{{}, {}}); err == nil {
 		t.Error("SetRules accepted two rules for one path")
 	}
-	gw.assertStatus(gw.post("/x", "", ""), 400, "idempotency_key_missing")
+	gw.assertStatusAndCode(gw.post("/x", "", ""), 400, "idempotency_key_missing")
 }
 
 func TestUnmarshalTextRefusesMalformedRuleSettings(t *testing.T) {

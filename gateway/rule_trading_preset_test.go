@@ -72,13 +72,13 @@ func tradeWithFields(members string) string {
 func TestTrading_KeyComesFromBodyHeaderOrFingerprint(t *testing.T) {
 	t.Parallel()
 	gw, s := startTradingProxy(t)
-	gw.assertStatus(gw.post("/", "", tradeWithFields(`"idempotencyKey":"alert-0001"`)), 200, "")
-	gw.assertStatus(gw.post("/", "alert-0001", tradeWithFields(`"idempotencyKey":"alert-0001"`)),
+	gw.assertStatusAndCode(gw.post("/", "", tradeWithFields(`"idempotencyKey":"alert-0001"`)), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "alert-0001", tradeWithFields(`"idempotencyKey":"alert-0001"`)),
 		409, "idempotency_duplicate")
-	gw.assertStatus(gw.post("/", "alert-0002", tradeBody), 200, "")
-	gw.assertStatus(gw.post("/", "alert-0002", tradeBody), 409, "idempotency_duplicate")
-	gw.assertStatus(gw.post("/", "", tradeBody), 200, "")
-	gw.assertStatus(gw.post("/", "", tradeBody), 409, "idempotency_duplicate")
+	gw.assertStatusAndCode(gw.post("/", "alert-0002", tradeBody), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "alert-0002", tradeBody), 409, "idempotency_duplicate")
+	gw.assertStatusAndCode(gw.post("/", "", tradeBody), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "", tradeBody), 409, "idempotency_duplicate")
 	if s.fillCount() != 3 {
 		t.Errorf("%d fills of three trades that were each sent twice, want 3", s.fillCount())
 	}
@@ -92,7 +92,7 @@ func TestTrading_KeyComesFromBodyHeaderOrFingerprint(t *testing.T) {
 		tradeWithFields(`"idempotencyKey":"` + strings.Repeat("k", 257) + `"`): "idempotency_key_invalid",
 		tradeWithFields(`"idempotencyKey":"` + strings.Repeat("k", 256) + `"`): "idempotency_key_invalid",
 	} {
-		gw.assertStatus(gw.post("/", "", body), 400, code)
+		gw.assertStatusAndCode(gw.post("/", "", body), 400, code)
 	}
 	if s.fillCount() != 3 {
 		t.Errorf("%d fills after the refused trades, want still 3", s.fillCount())
@@ -104,13 +104,13 @@ func TestTrading_LiveAndTestModesShareNoKey(t *testing.T) {
 	t.Parallel()
 	gw, s := startTradingProxy(t)
 	live, test := tradeWithFields(`"mode":"live"`), tradeWithFields(`"mode":"test"`)
-	gw.assertStatus(gw.post("/", "alert-0001", live), 200, "")
-	gw.assertStatus(gw.post("/", "alert-0001", test), 200, "")
-	gw.assertStatus(gw.post("/", "alert-0001", live), 409, "idempotency_duplicate")
-	gw.assertStatus(gw.post("/", "alert-0001", test), 409, "idempotency_duplicate")
-	gw.assertStatus(gw.post("/", "", live), 200, "")
-	gw.assertStatus(gw.post("/", "", test), 200, "")
-	gw.assertStatus(gw.post("/", "", test), 409, "idempotency_duplicate")
+	gw.assertStatusAndCode(gw.post("/", "alert-0001", live), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "alert-0001", test), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "alert-0001", live), 409, "idempotency_duplicate")
+	gw.assertStatusAndCode(gw.post("/", "alert-0001", test), 409, "idempotency_duplicate")
+	gw.assertStatusAndCode(gw.post("/", "", live), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "", test), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "", test), 409, "idempotency_duplicate")
 	if s.fillCount() != 4 {
 		t.Errorf("%d fills, want 4: a live and a test trade, each with and without a key", s.fillCount())
 	}
@@ -131,12 +131,12 @@ func TestTrading_PendingOrCommittedDuplicateGets409(t *testing.T) {
 	go func() { first <- gw.post("/", "alert-0001", tradeBody) }()
 	nodetest.Receive(t, arrived)
 	for range 5 {
-		gw.assertStatus(gw.post("/", "alert-0001", tradeBody), 409, "idempotency_in_flight")
+		gw.assertStatusAndCode(gw.post("/", "alert-0001", tradeBody), 409, "idempotency_in_flight")
 	}
 	close(release)
-	gw.assertStatus(nodetest.Receive(t, first), 200, "")
+	gw.assertStatusAndCode(nodetest.Receive(t, first), 200, "")
 	for range 5 {
-		gw.assertStatus(gw.post("/", "alert-0001", tradeBody), 409, "idempotency_duplicate")
+		gw.assertStatusAndCode(gw.post("/", "alert-0001", tradeBody), 409, "idempotency_duplicate")
 	}
 }
 
@@ -146,15 +146,15 @@ func TestTrading_SoftFailReleasesTheKey(t *testing.T) {
 	gw, s := startTradingProxy(t)
 	s.setSoftFail(true)
 	for range 3 {
-		resp := gw.assertStatus(gw.post("/", "alert-0001", tradeBody), 200, "")
+		resp := gw.assertStatusAndCode(gw.post("/", "alert-0001", tradeBody), 200, "")
 		if !bytes.Contains(resp.body, []byte("insufficient margin")) || resp.header.Get("Onced-Outcome") != "released" {
 			t.Errorf("soft failure: response = %v %s, want the service's body and Onced-Outcome: released",
 				resp.header, resp.body)
 		}
 	}
 	s.setSoftFail(false)
-	gw.assertStatus(gw.post("/", "alert-0001", tradeBody), 200, "")
-	gw.assertStatus(gw.post("/", "alert-0001", tradeBody), 409, "idempotency_duplicate")
+	gw.assertStatusAndCode(gw.post("/", "alert-0001", tradeBody), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "alert-0001", tradeBody), 409, "idempotency_duplicate")
 	if s.fillCount() != 1 {
 		t.Errorf("%d fills after soft failures, a success and its duplicate, want 1", s.fillCount())
 	}
@@ -193,7 +193,7 @@ func TestTrading_SoftFailIsFoundInEncodedResponses(t *testing.T) {
 			defer upstream.Close()
 
 			gw := startProxy(t, upstream.URL, gateway.TradingWebhook())
-			if resp := gw.assertStatus(gw.post("/", "alert-0001", tradeBody), 200, ""); !bytes.Equal(resp.body, c.body) {
+			if resp := gw.assertStatusAndCode(gw.post("/", "alert-0001", tradeBody), 200, ""); !bytes.Equal(resp.body, c.body) {
 				t.Errorf("the caller got %d bytes, want the service's %d unchanged", len(resp.body), len(c.body))
 			}
 			gw.assertKeyStatus(t, "alert-0001:live", c.want)
@@ -210,8 +210,8 @@ func TestTrading_UnavailableClusterGives503(t *testing.T) {
 	gw, s := startTradingProxy(t)
 	gw.guard.ExpectTimeout(gateway.RealClaimTimeout)
 	gw.withLock(func() { gw.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
-	gw.assertStatus(gw.post("/", "alert-0001", tradeBody), 503, "idempotency_unavailable")
-	gw.assertStatus(gw.post("/", "", tradeBody), 503, "idempotency_unavailable")
+	gw.assertStatusAndCode(gw.post("/", "alert-0001", tradeBody), 503, "idempotency_unavailable")
+	gw.assertStatusAndCode(gw.post("/", "", tradeBody), 503, "idempotency_unavailable")
 	if s.fillCount() != 0 {
 		t.Errorf("%d fills while the cluster is unavailable, want 0", s.fillCount())
 	}
@@ -224,11 +224,11 @@ func TestTrading_KeyRunsAgainAfterItsTTL(t *testing.T) {
 	began := time.Now()
 	at := func(after time.Duration) { gw.withLock(func() { gw.frozenTime = began.Add(after) }) }
 	at(0)
-	gw.assertStatus(gw.post("/", "alert-0001", tradeBody), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "alert-0001", tradeBody), 200, "")
 	at(4*time.Minute + 59*time.Second)
-	gw.assertStatus(gw.post("/", "alert-0001", tradeBody), 409, "idempotency_duplicate")
+	gw.assertStatusAndCode(gw.post("/", "alert-0001", tradeBody), 409, "idempotency_duplicate")
 	at(5*time.Minute + time.Second)
-	gw.assertStatus(gw.post("/", "alert-0001", tradeBody), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "alert-0001", tradeBody), 200, "")
 	if s.fillCount() != 2 {
 		t.Errorf("%d fills, want 2: the first, and one after the ttl", s.fillCount())
 	}
@@ -242,25 +242,25 @@ func TestTrading_FillsOnceAcrossAMinuteBoundary(t *testing.T) {
 	noon := time.Now().UTC().Add(24 * time.Hour).Truncate(24 * time.Hour).Add(12 * time.Hour)
 	at := func(after time.Duration) { gw.withLock(func() { gw.frozenTime = noon.Add(after) }) }
 	at(-100 * time.Millisecond)
-	gw.assertStatus(gw.post("/", "", tradeBody), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "", tradeBody), 200, "")
 	at(100 * time.Millisecond)
-	gw.assertStatus(gw.post("/", "", tradeBody), 409, "idempotency_duplicate")
+	gw.assertStatusAndCode(gw.post("/", "", tradeBody), 409, "idempotency_duplicate")
 	at(29 * time.Second)
-	gw.assertStatus(gw.post("/", "", tradeBody), 409, "idempotency_duplicate")
+	gw.assertStatusAndCode(gw.post("/", "", tradeBody), 409, "idempotency_duplicate")
 	if s.fillCount() != 1 {
 		t.Fatalf("%d fills of one trade across the minute boundary, want 1", s.fillCount())
 	}
 	at(time.Minute)
-	gw.assertStatus(gw.post("/", "", tradeBody), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "", tradeBody), 200, "")
 	if s.fillCount() != 2 {
 		t.Errorf("%d fills after the same trade a minute later, want 2", s.fillCount())
 	}
 	// The same minute is the same intent, however long ago it settled.
 	at(time.Minute + 45*time.Second)
-	gw.assertStatus(gw.post("/", "", tradeBody), 409, "idempotency_duplicate")
+	gw.assertStatusAndCode(gw.post("/", "", tradeBody), 409, "idempotency_duplicate")
 	// Within one minute, the same trade with other extra fields is a conflict.
 	at(3 * time.Minute)
-	gw.assertStatus(gw.post("/", "", tradeWithFields(`"x":1`)), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "", tradeWithFields(`"x":1`)), 200, "")
 	at(3*time.Minute + 10*time.Second)
-	gw.assertStatus(gw.post("/", "", tradeWithFields(`"x":2`)), 422, "idempotency_key_conflict")
+	gw.assertStatusAndCode(gw.post("/", "", tradeWithFields(`"x":2`)), 422, "idempotency_key_conflict")
 }

@@ -67,11 +67,11 @@ func TestDelayedCommitLosesNeitherResponseNorOutcome(t *testing.T) {
 	gw.withLock(func() {
 		gw.onSettle = func() error { return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedUnknown} }
 	})
-	resp := gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 201, "")
+	resp := gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", ""), 201, "")
 	if resp.header.Get("Onced-Outcome") != "unrecorded" {
 		t.Errorf("response while the commit fails: headers = %v, want Onced-Outcome: unrecorded", resp.header)
 	}
-	gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 409, "idempotency_in_flight")
+	gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", ""), 409, "idempotency_in_flight")
 	gw.withLock(func() { gw.onSettle = nil })
 	waitUntil(t, "the outcome is recorded", func() bool { return gw.getRecord(t, "order-0001").Status == "committed" })
 	gw.assertReplayed(resp, gw.post("/x?status=201", "order-0001", ""))
@@ -117,7 +117,7 @@ func TestProxy_RunningRequestSurvivesAClusterOutage(t *testing.T) {
 	if gw.guard, err = gateway.New(gateway.Config{Client: c, Rules: []gateway.Rule{{Upstream: parseURL(t, service)}}}); err != nil {
 		t.Fatal(err)
 	}
-	gw.serve(gw.guard.Proxy())
-	gw.assertStatus(gw.post("/pay", "order-0001", "{}"), 200, "")
+	gw.startServerAndClient(gw.guard.Proxy())
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}"), 200, "")
 	waitUntil(t, "the outcome is recorded", func() bool { return gw.getRecord(t, "order-0001").Status == "committed" })
 }

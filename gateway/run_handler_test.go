@@ -42,8 +42,8 @@ func TestMiddleware_KeepsTheHeadersOfOuterHandlers(t *testing.T) {
 	})
 
 	gw, bare := newTestGateway(t, gateway.Rule{}), newTestGateway(t, gateway.Rule{})
-	gw.serve(outer(gw.guard.Middleware(pay)))
-	bare.serve(outer(pay))
+	gw.startServerAndClient(outer(gw.guard.Middleware(pay)))
+	bare.startServerAndClient(outer(pay))
 	show := func(resp testResponse) string {
 		for _, name := range []string{"Date", "Idempotent-Replayed", "Onced-Outcome", "X-Correlation-Id"} {
 			resp.header.Del(name)
@@ -85,7 +85,7 @@ func TestMiddleware_CommitsAFullResponseWhileHandlerRuns(t *testing.T) {
 		panic(http.ErrAbortHandler)
 	}, gateway.Rule{})
 	gw.httpClient.Timeout = nodetest.WaitLimit
-	first := gw.assertStatus(gw.post("/", "order-0001", ""), 200, "")
+	first := gw.assertStatusAndCode(gw.post("/", "order-0001", ""), 200, "")
 	gw.assertKeyStatus(t, "order-0001", "committed")
 	close(answered)
 	if err := nodetest.Receive(t, after); err != nil {
@@ -113,7 +113,7 @@ func TestMiddleware_SetActionOrPanicValueDecidesTheOutcome(t *testing.T) {
 			panic(err)
 		}},
 	} {
-		gw, _ := startCluster(t).newGatewayWithLog(t)
+		gw, _ := startCluster(t).upgradeAndNewGatewayWithLog(t)
 		h := gw.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if a, ok := gateway.AttemptOf(r.Context()); !ok || a.Key != "order-"+name || a.Token == "" {
 				t.Errorf("AttemptOf = %+v, want the request's key and a fencing token", a)
@@ -121,7 +121,7 @@ func TestMiddleware_SetActionOrPanicValueDecidesTheOutcome(t *testing.T) {
 			c.do(r.Context())
 			w.WriteHeader(500)
 		}))
-		gw.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		gw.startServerAndClient(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			defer func() {
 				if recover() != nil {
 					w.WriteHeader(500)
@@ -130,7 +130,7 @@ func TestMiddleware_SetActionOrPanicValueDecidesTheOutcome(t *testing.T) {
 			h.ServeHTTP(w, r)
 		}))
 
-		gw.assertStatus(gw.post("/", "order-"+name, ""), 500, "")
+		gw.assertStatusAndCode(gw.post("/", "order-"+name, ""), 500, "")
 		gw.assertKeyStatus(t, "order-"+name, c.status)
 		if ev := nodetest.Receive(t, gw.events); ev.Outcome != c.status {
 			t.Errorf("%s: event = %+v, want the outcome %s", name, ev, c.status)
@@ -141,24 +141,24 @@ func TestMiddleware_SetActionOrPanicValueDecidesTheOutcome(t *testing.T) {
 func TestMiddleware_RefusesAConsumedBodyExceptAParsedForm(t *testing.T) {
 	t.Parallel()
 	var shop countingService
-	gw, log := startCluster(t).newGatewayWithLog(t)
+	gw, log := startCluster(t).upgradeAndNewGatewayWithLog(t)
 	h := gw.guard.Middleware(http.HandlerFunc(shop.serveReceipt))
-	gw.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	gw.startServerAndClient(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = r.ParseForm()
 		n, _ := strconv.ParseInt(r.URL.RawQuery, 10, 64)
 		_, _ = io.CopyN(io.Discard, r.Body, n)
 		h.ServeHTTP(w, r)
 	}))
 	for _, path := range []string{"/?3", "/?99"} {
-		gw.assertStatus(gw.post(path, "order-0001", `{"amount":7}`), 503, "idempotency_unavailable")
+		gw.assertStatusAndCode(gw.post(path, "order-0001", `{"amount":7}`), 503, "idempotency_unavailable")
 	}
 	gw.assertKeyStatus(t, "order-0001", "")
-	log.assertCount(t, 1, "put the guard before")
+	log.assertTimesLogged(t, 1, "put the guard before")
 	form := func(key, body string) testResponse {
 		return gw.post("/", key, body, "Content-Type", "application/x-www-form-urlencoded")
 	}
 	gw.assertReplayed(form("order-0001", "amount=7"), form("order-0001", "amount=7"))
-	gw.assertStatus(form("order-0001", "amount=9"), 422, "idempotency_key_conflict")
+	gw.assertStatusAndCode(form("order-0001", "amount=9"), 422, "idempotency_key_conflict")
 	gw.assertReplayed(form("order-0002", ""), form("order-0002", "amount=7")) // the digest of earlier versions
 	shop.assertRuns(t, 2)
 }

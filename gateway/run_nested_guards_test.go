@@ -14,7 +14,7 @@ func TestNestedGuardsInOneNamespaceReleaseTheKey(t *testing.T) {
 		var shop countingService
 		tc := startCluster(t)
 		tc.setPolicy(t, "inner", `{}`)
-		inner, _ := tc.newGatewayWithLog(t,
+		inner, _ := tc.upgradeAndNewGatewayWithLog(t,
 			gateway.Rule{Path: "/same", OnDuplicate: gateway.Wait, Wait: time.Hour},
 			gateway.Rule{Path: "/apart", Namespace: "inner"})
 		gw, log := guard(tc, inner.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -39,6 +39,6 @@ func TestNestedGuardsInOneNamespaceReleaseTheKey(t *testing.T) {
 			gw.assertKeyStatus(t, "order-"+path, status)
 		}
 		shop.assertRuns(t, 1)
-		log.assertCount(t, 1, "two namespaces")
+		log.assertTimesLogged(t, 1, "two namespaces")
 	})
 }

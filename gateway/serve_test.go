@@ -121,10 +121,10 @@ func TestRefusals_UnknownCallerRuleGives503(t *testing.T) {
 	if gw.guard, err = gateway.New(gateway.Config{Client: c, Rules: []gateway.Rule{{}}}); err != nil {
 		t.Fatal(err)
 	}
-	gw.serve(gw.guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+	gw.startServerAndClient(gw.guard.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		t.Error("the handler ran under a caller rule that the guard does not know")
 	})))
-	gw.assertStatus(gw.post("/orders", "order-0001", "{}"), 503, "idempotency_unavailable")
+	gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}"), 503, "idempotency_unavailable")
 	gw.assertKeyStatus(t, "order-0001", "")
 }
 
@@ -136,24 +136,24 @@ func TestB66_UnavailableClusterGives503AndRunsNothing(t *testing.T) {
 	}
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
-	gw, _ := startClusterAt(t, unusedAddress(t)).newGatewayWithLog(t, gateway.Rule{Upstream: parseURL(t, upstream)})
-	gw.serve(gw.guard.Proxy())
+	gw, _ := startClusterAt(t, unusedAddress(t)).upgradeAndNewGatewayWithLog(t, gateway.Rule{Upstream: parseURL(t, upstream)})
+	gw.startServerAndClient(gw.guard.Proxy())
 	gw.guard.ExpectTimeout(gateway.RealClaimTimeout)
 	gw.withLock(func() { gw.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
-	if resp := gw.assertStatus(gw.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable"); resp.header.Get("Retry-After") == "" {
+	if resp := gw.assertStatusAndCode(gw.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable"); resp.header.Get("Retry-After") == "" {
 		t.Errorf("503 while the cluster is unavailable: headers = %v, want Retry-After", resp.header)
 	}
 	// That does not depend on how long a duplicate would wait.
 	waits := startProxy(t, upstream, gateway.Rule{OnDuplicate: gateway.Wait, Wait: time.Hour})
 	waits.guard.ExpectTimeout(gateway.RealClaimTimeout)
 	waits.withLock(func() { waits.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
-	waits.assertStatus(waits.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
+	waits.assertStatusAndCode(waits.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
 	gw.testCluster.server.CloseClientConnections()
 	gw.testCluster.server.Listener.Close()
 	began := time.Now()
-	gw.assertStatus(gw.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
+	gw.assertStatusAndCode(gw.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
 	t.Logf("answered after %s", time.Since(began))
-	gw.assertStatus(gw.send("GET", "/x?status=200", "", ""), 200, "") // reads still pass
+	gw.assertStatusAndCode(gw.send("GET", "/x?status=200", "", ""), 200, "") // reads still pass
 	if n := runs.Load(); n != 1 {
 		t.Errorf("the service ran %d times while the cluster was unavailable, want only the one GET", n)
 	}
@@ -165,15 +165,15 @@ func TestRequestBodyOverTheLimitGets413(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{MaxRequestBody: 10})
-	gw.assertStatus(gw.post("/x?status=200", "order-0001", "12345678901", "Content-Type", "text/plain"),
+	gw.assertStatusAndCode(gw.post("/x?status=200", "order-0001", "12345678901", "Content-Type", "text/plain"),
 		413, "request_too_large")
 	req, _ := http.NewRequest("POST", gw.server.URL+"/x?status=200", io.MultiReader(strings.NewReader("12345678901")))
 	req.Header.Set("Idempotency-Key", "order-0001")
-	gw.assertStatus(gw.doRequest(req), 413, "request_too_large")
+	gw.assertStatusAndCode(gw.doRequest(req), 413, "request_too_large")
 	if runs.Load() != 0 {
 		t.Error("a request with a body over the limit reached the service")
 	}
-	gw.assertStatus(gw.post("/x?status=200", "order-0001", "1234567890", "Content-Type", "text/plain"), 200, "")
+	gw.assertStatusAndCode(gw.post("/x?status=200", "order-0001", "1234567890", "Content-Type", "text/plain"), 200, "")
 }
 
 // Problems between the gateway and the cluster are not shown to the caller.
@@ -181,7 +181,7 @@ func TestRefusals_MissingNamespaceGives503(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{Namespace: "nowhere"})
-	gw.assertStatus(gw.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
+	gw.assertStatusAndCode(gw.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
 	if runs.Load() != 0 {
 		t.Error("the service ran although the rule's namespace does not exist")
 	}
@@ -201,8 +201,8 @@ func TestDuplicatesAreRejectedOrWaitAsConfigured(t *testing.T) {
 	t.Run("reject", func(t *testing.T) {
 		upstream, _ := startStatusEchoUpstream(t)
 		gw := startProxy(t, upstream, gateway.Rule{OnDuplicate: gateway.Reject})
-		gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 201, "")
-		resp := gw.assertStatus(gw.post("/x?status=201", "order-0001", ""), 409, "idempotency_duplicate")
+		gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", ""), 201, "")
+		resp := gw.assertStatusAndCode(gw.post("/x?status=201", "order-0001", ""), 409, "idempotency_duplicate")
 		if !strings.Contains(string(resp.body), `"status":"committed"`) {
 			t.Errorf("refusal of a duplicate = %s, want the status committed in it", resp.body)
 		}
@@ -218,7 +218,7 @@ func TestDuplicatesAreRejectedOrWaitAsConfigured(t *testing.T) {
 		close(gate)
 		replayed := 0
 		for range 3 {
-			resp := gw.assertStatus(nodetest.Receive(t, answers), 201, "")
+			resp := gw.assertStatusAndCode(nodetest.Receive(t, answers), 201, "")
 			if resp.header.Get("Idempotent-Replayed") == "true" {
 				replayed++
 			}

@@ -28,14 +28,14 @@ func TestUnguarded_WarnsOfAKeyInAnotherField(t *testing.T) {
 			gw, log := guard(startCluster(t), shop.echoBody, gateway.Rule{KeyOptional: true, Keys: c.keys})
 
 			for range 2 {
-				resp := gw.assertStatus(gw.post("/graphql"+c.query, "", c.body), 202, "")
+				resp := gw.assertStatusAndCode(gw.post("/graphql"+c.query, "", c.body), 202, "")
 				if ev := nodetest.Receive(t, gw.events); ev.Unguarded != (c.warns != "") || string(resp.body) != c.body {
 					t.Errorf("%s: event %+v, and the service got %s; want Unguarded = %t and the body unchanged",
 						c.body, ev, resp.body, c.warns != "")
 				}
 			}
-			log.assertCount(t, min(1, len(c.warns)), "it has the "+c.warns)
-			log.assertCount(t, 0, "secret-1")
+			log.assertTimesLogged(t, min(1, len(c.warns)), "it has the "+c.warns)
+			log.assertTimesLogged(t, 0, "secret-1")
 		}
 	})
 }

@@ -29,13 +29,13 @@ func TestUnguarded_WarnsOfAKeyInAnotherHeader(t *testing.T) {
 			}
 
 			for range 2 {
-				gw.assertStatus(gw.send(method, "/pay", "", "{}", c.header, "order-0001"), 200, "")
+				gw.assertStatusAndCode(gw.send(method, "/pay", "", "{}", c.header, "order-0001"), 200, "")
 				if ev := nodetest.Receive(t, gw.events); ev.Unguarded != (c.warns > 0) {
 					t.Errorf("key in the header %s: event = %+v, want Unguarded = %t", c.header, ev, c.warns > 0)
 				}
 			}
-			log.assertCount(t, c.warns, "has the header "+c.header)
-			log.assertCount(t, 0, "order-0001")
+			log.assertTimesLogged(t, c.warns, "has the header "+c.header)
+			log.assertTimesLogged(t, 0, "order-0001")
 		}
 	})
 }
@@ -54,10 +54,10 @@ func TestUnguarded_WriteWithAKeyIsCountedAndLogged(t *testing.T) {
 			{"GET", "/orders", "k", false},
 			{"PUT", "/orders", "k", false},
 		} {
-			if gw.assertStatus(gw.send(c.method, c.path, c.key, ""), 200, ""); nodetest.Receive(t, gw.events).Unguarded != c.counted {
+			if gw.assertStatusAndCode(gw.send(c.method, c.path, c.key, ""), 200, ""); nodetest.Receive(t, gw.events).Unguarded != c.counted {
 				t.Errorf("request %+v: the event has Unguarded = %t, want %t", c, !c.counted, c.counted)
 			}
 		}
-		log.assertCount(t, 2, "Idempotency-Key")
+		log.assertTimesLogged(t, 2, "Idempotency-Key")
 	})
 }

@@ -82,24 +82,24 @@ func TestAnyWebhook_AdyenEventRunsOnceDespiteForgeries(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, log := guard(startCluster(t), shop.serveAdyenWebhook, adyenRule())
-		gw.assertStatus(gw.post("/hook", "", adyenForged), 401, "")
-		first := gw.assertStatus(gw.post("/hook?token=1", "", adyenGenuine), 200, "")
+		gw.assertStatusAndCode(gw.post("/hook", "", adyenForged), 401, "")
+		first := gw.assertStatusAndCode(gw.post("/hook?token=1", "", adyenGenuine), 200, "")
 		gw.assertReplayed(first, gw.post("/hook?token=2", "", adyenCopy, "Authorization", "Bearer new"))
-		gw.assertStatus(gw.post("/hook", "", adyenForged), 503, codeNotAcknowledged)
-		gw.assertStatus(gw.post("/hook?endpoint=2", "", adyenGenuine), 503, codeNotAcknowledged)
+		gw.assertStatusAndCode(gw.post("/hook", "", adyenForged), 503, codeNotAcknowledged)
+		gw.assertStatusAndCode(gw.post("/hook?endpoint=2", "", adyenGenuine), 503, codeNotAcknowledged)
 		gw.assertKeyStatus(t, adyenRecordKey, "committed")
 		shop.assertRuns(t, 1)
 
-		gw.assertStatus(gw.post("/hook", "", adyenEvent("CAPTURE", 1130, signAdyenEvent("CAPTURE", 1130), "")), 200, "")
+		gw.assertStatusAndCode(gw.post("/hook", "", adyenEvent("CAPTURE", 1130, signAdyenEvent("CAPTURE", 1130), "")), 200, "")
 		gw.withLock(func() { gw.clockOffset += 48 * time.Hour })
-		gw.assertStatus(gw.post("/hook", "", adyenCopy), 200, "")
-		gw.assertStatus(gw.post("/hook", "", adyenForged), 503, codeNotAcknowledged)
-		gw.assertStatus(gw.post("/hook", "", strings.Replace(adyenGenuine, "pspReference", "other", 1)),
+		gw.assertStatusAndCode(gw.post("/hook", "", adyenCopy), 200, "")
+		gw.assertStatusAndCode(gw.post("/hook", "", adyenForged), 503, codeNotAcknowledged)
+		gw.assertStatusAndCode(gw.post("/hook", "", strings.Replace(adyenGenuine, "pspReference", "other", 1)),
 			400, "idempotency_key_missing")
 		shop.assertRuns(t, 2)
-		log.assertCount(t, 2, "used with another body")
-		log.assertCount(t, 1, "its key is missing or malformed")
-		log.assertCount(t, 0, "responded with 401")
+		log.assertTimesLogged(t, 2, "used with another body")
+		log.assertTimesLogged(t, 1, "its key is missing or malformed")
+		log.assertTimesLogged(t, 0, "responded with 401")
 	})
 }
 
@@ -107,14 +107,14 @@ func TestAnyWebhook_NoEventIsLost(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, _ := guard(startCluster(t), shop.serveAdyenWebhook, adyenRule())
-		gw.assertStatus(gw.post("/hook", "", adyenForged, "Status", "429"), 429, "")
-		gw.assertStatus(gw.post("/hook", "", adyenGenuine), 200, "")
+		gw.assertStatusAndCode(gw.post("/hook", "", adyenForged, "Status", "429"), 429, "")
+		gw.assertStatusAndCode(gw.post("/hook", "", adyenGenuine), 200, "")
 		shop.assertRuns(t, 1)
 
 		for body, code := range map[string]string{adyenForged: codeNotAcknowledged, adyenGenuine: "idempotency_uncertain"} {
 			gw, _ = guard(startCluster(t), shop.serveAdyenWebhook, adyenRule())
-			gw.assertStatus(gw.post("/hook", "", body, "Status", "400"), 400, "")
-			gw.assertStatus(gw.post("/hook", "", adyenGenuine), 503, code)
+			gw.assertStatusAndCode(gw.post("/hook", "", body, "Status", "400"), 400, "")
+			gw.assertStatusAndCode(gw.post("/hook", "", adyenGenuine), 503, code)
 			resolve := client.ResolveRequest{
 				Key: adyenRecordKey, Token: gw.getRecord(t, adyenRecordKey).Token,
 				Verdict: "not_applied", Actor: "ann", Reason: "looked", Sure: true,
@@ -122,7 +122,7 @@ func TestAnyWebhook_NoEventIsLost(t *testing.T) {
 			if _, err := gw.newClient(t).Resolve(t.Context(), resolve); err != nil {
 				t.Fatal(err)
 			}
-			gw.assertStatus(gw.post("/hook", "", adyenGenuine), 200, "")
+			gw.assertStatusAndCode(gw.post("/hook", "", adyenGenuine), 200, "")
 		}
 		shop.assertRuns(t, 3)
 	})
@@ -134,10 +134,10 @@ func TestAnyWebhook_KeepsTheRecordsOfAPlainRoute(t *testing.T) {
 		plain := adyenRule()
 		plain.Webhook, plain.Ignore = nil, nil
 		before, _ := guard(startCluster(t), shop.serveAdyenWebhook, plain)
-		first := before.assertStatus(before.post("/hook?token=1", "", adyenGenuine, "Authorization", "Bearer old"), 200, "")
+		first := before.assertStatusAndCode(before.post("/hook?token=1", "", adyenGenuine, "Authorization", "Bearer old"), 200, "")
 		gw, _ := guard(before.testCluster, shop.serveAdyenWebhook, adyenRule())
 		gw.assertReplayed(first, gw.post("/hook?token=1", "", adyenGenuine))
-		gw.assertStatus(gw.post("/hook?token=1", "", adyenForged), 503, codeNotAcknowledged)
+		gw.assertStatusAndCode(gw.post("/hook?token=1", "", adyenForged), 503, codeNotAcknowledged)
 		shop.assertRuns(t, 1)
 	})
 }
@@ -149,8 +149,8 @@ func TestAnyWebhook_PendingEventGets503(t *testing.T) {
 		gw, _ = guard(startCluster(t), func(w http.ResponseWriter, _ *http.Request) {
 			during <- gw.send("POST", "/hook", "", adyenCopy)
 		}, adyenRule())
-		gw.assertStatus(gw.post("/hook", "", adyenGenuine), 200, "")
-		if resp := gw.assertStatus(nodetest.Receive(t, during), 503, "idempotency_in_flight"); resp.header.Get("Retry-After") == "" {
+		gw.assertStatusAndCode(gw.post("/hook", "", adyenGenuine), 200, "")
+		if resp := gw.assertStatusAndCode(nodetest.Receive(t, during), 503, "idempotency_in_flight"); resp.header.Get("Retry-After") == "" {
 			t.Error("the 503 for an event in flight has no Retry-After")
 		}
 	})

@@ -24,21 +24,21 @@ func TestWebhookQuery_OtherQueryIsNotAcknowledged(t *testing.T) {
 			rule := newWebhookRule("stripe")
 			rule.IgnoreQuery, rule.Operation = []string{"token"}, operation
 			gw, log := guard(startCluster(t), shop.echoBody, rule)
-			gw.assertStatus(gw.deliverWebhookTo("/hook?token=1", "evt_plain"), 202, "")
-			gw.assertStatus(gw.deliverWebhookTo("/hook?v=new&a=b+c", "evt_query"), 202, "")
+			gw.assertStatusAndCode(gw.deliverWebhookTo("/hook?token=1", "evt_plain"), 202, "")
+			gw.assertStatusAndCode(gw.deliverWebhookTo("/hook?v=new&a=b+c", "evt_query"), 202, "")
 			if rec := gw.getRecord(t, "evt_plain"); operation == "" && rec.Operation != "POST /hook" {
 				t.Errorf("recorded operation with only an ignored parameter = %q, want POST /hook", rec.Operation)
 			}
 			for _, acknowledged := range []int{202, 200} { // before and after the ttl
-				gw.assertStatus(gw.deliverWebhookTo("/hook", "evt_plain"), acknowledged, "")
-				gw.assertStatus(gw.deliverWebhookTo("/hook/?a=b%20c&token=2&v=new", "evt_query"), acknowledged, "")
-				gw.assertStatus(gw.deliverWebhookTo("/hook?v=new", "evt_plain"), 503, codeNotAcknowledged)
-				gw.assertStatus(gw.deliverWebhookTo("/hook", "evt_query"), 503, codeNotAcknowledged)
-				gw.assertStatus(gw.deliverWebhookTo("/hook?v=old&a=b+c", "evt_query"), 503, codeNotAcknowledged)
+				gw.assertStatusAndCode(gw.deliverWebhookTo("/hook", "evt_plain"), acknowledged, "")
+				gw.assertStatusAndCode(gw.deliverWebhookTo("/hook/?a=b%20c&token=2&v=new", "evt_query"), acknowledged, "")
+				gw.assertStatusAndCode(gw.deliverWebhookTo("/hook?v=new", "evt_plain"), 503, codeNotAcknowledged)
+				gw.assertStatusAndCode(gw.deliverWebhookTo("/hook", "evt_query"), 503, codeNotAcknowledged)
+				gw.assertStatusAndCode(gw.deliverWebhookTo("/hook?v=old&a=b+c", "evt_query"), 503, codeNotAcknowledged)
 				gw.withLock(func() { gw.clockOffset += 48 * time.Hour })
 			}
 			shop.assertRuns(t, 2)
-			log.assertCount(t, 6, "ignore-query")
+			log.assertTimesLogged(t, 6, "ignore-query")
 		}
 	})
 }
@@ -55,17 +55,17 @@ func TestWebhookQuery_ReleasedKeyRunsForAnyQuery(t *testing.T) {
 			by          *testGateway
 			first, then string
 		}{"evt_00001": {gw, "/hook", "/hook?v=2"}, "evt_00002": {gw, "/hook?v=1", "/hook"}, "evt_00003": {before, "/hook?v=1", "/hook?v=2"}} {
-			gw.assertStatus(c.by.deliverWebhookTo(c.first, id, "Status", "429"), 429, "")
-			first := gw.assertStatus(gw.deliverWebhookTo(c.then, id), 202, "")
+			gw.assertStatusAndCode(c.by.deliverWebhookTo(c.first, id, "Status", "429"), 429, "")
+			first := gw.assertStatusAndCode(gw.deliverWebhookTo(c.then, id), 202, "")
 			gw.assertReplayed(first, gw.deliverWebhookTo(c.then, id))
-			gw.assertStatus(gw.deliverWebhookTo(c.first, id), 503, codeNotAcknowledged)
+			gw.assertStatusAndCode(gw.deliverWebhookTo(c.first, id), 503, codeNotAcknowledged)
 		}
 		shop.assertRuns(t, 6)
 
 		const id = "evt_uncertain"
-		gw.assertStatus(gw.deliverWebhookTo("/hook", id, "Status", "500"), 500, "")
+		gw.assertStatusAndCode(gw.deliverWebhookTo("/hook", id, "Status", "500"), 500, "")
 		gw.withLock(func() { gw.clockOffset += time.Minute })
-		gw.assertStatus(gw.deliverWebhookTo("/hook?v=2", id), 503, codeNotAcknowledged) // no redrive
+		gw.assertStatusAndCode(gw.deliverWebhookTo("/hook?v=2", id), 503, codeNotAcknowledged) // no redrive
 		shop.assertRuns(t, 7)
 		_, err := gw.newClient(t).Resolve(t.Context(), client.ResolveRequest{
 			Key: id, Token: gw.getRecord(t, id).Token,
@@ -74,7 +74,7 @@ func TestWebhookQuery_ReleasedKeyRunsForAnyQuery(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		gw.assertStatus(gw.deliverWebhookTo("/hook?v=2", id), 202, "")
+		gw.assertStatusAndCode(gw.deliverWebhookTo("/hook?v=2", id), 202, "")
 		shop.assertRuns(t, 8)
 	})
 }
@@ -89,21 +89,21 @@ func TestWebhookQuery_NewlyIgnoredParameterMatchesOldRecords(t *testing.T) {
 		rule.IgnoreQuery = []string{"unused", "token", "try"}
 		gw, _ := guard(before.testCluster, shop.echoBody, rule)
 		const first, again = "/hook?v=1&token=a&try=1", "/hook/?v=1&token=a&try=2"
-		gw.assertStatus(before.deliverWebhookTo(first, "evt_committed"), 202, "")
-		gw.assertStatus(before.deliverWebhookTo(first, "evt_uncertain", "Status", "500"), 500, "")
-		gw.assertStatus(before.deliverWebhookTo(first, "evt_released", "Status", "429"), 429, "")
+		gw.assertStatusAndCode(before.deliverWebhookTo(first, "evt_committed"), 202, "")
+		gw.assertStatusAndCode(before.deliverWebhookTo(first, "evt_uncertain", "Status", "500"), 500, "")
+		gw.assertStatusAndCode(before.deliverWebhookTo(first, "evt_released", "Status", "429"), 429, "")
 		gw.withLock(func() { gw.clockOffset += time.Minute })
 		for _, id := range []string{"evt_committed", "evt_uncertain", "evt_released"} {
 			effect := gw.getRecord(t, id).EffectID
-			gw.assertStatus(gw.deliverWebhookTo(again, id), 202, "")
-			gw.assertStatus(gw.deliverWebhookTo(again, id), 202, "")
-			gw.assertStatus(gw.deliverWebhookTo("/hook?v=2&token=a", id), 503, codeNotAcknowledged)
+			gw.assertStatusAndCode(gw.deliverWebhookTo(again, id), 202, "")
+			gw.assertStatusAndCode(gw.deliverWebhookTo(again, id), 202, "")
+			gw.assertStatusAndCode(gw.deliverWebhookTo("/hook?v=2&token=a", id), 503, codeNotAcknowledged)
 			if got := gw.getRecord(t, id).EffectID; got != effect || got == "" {
 				t.Errorf("%s: the effect id was %q and is now %q, want it set and unchanged", id, effect, got)
 			}
 		}
 		gw.withLock(func() { gw.clockOffset += 48 * time.Hour })
-		gw.assertStatus(gw.deliverWebhookTo(again, "evt_committed"), 200, "")
+		gw.assertStatusAndCode(gw.deliverWebhookTo(again, "evt_committed"), 200, "")
 		shop.assertRuns(t, 5)
 	})
 }
@@ -112,15 +112,15 @@ func TestWebhookQuery_MismatchWarningNamesTheRemedy(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, log := guard(startCluster(t), shop.echoBody, newWebhookRule("stripe"))
-		gw.assertStatus(gw.deliverWebhookTo("/hook", "evt_committed"), 202, "") // 0.1.0 stores any query like this
-		gw.assertStatus(gw.deliverWebhookTo("/hook", "evt_uncertain", "Status", "500", "X-Correlation-Id", "first-try"), 500, "")
+		gw.assertStatusAndCode(gw.deliverWebhookTo("/hook", "evt_committed"), 202, "") // 0.1.0 stores any query like this
+		gw.assertStatusAndCode(gw.deliverWebhookTo("/hook", "evt_uncertain", "Status", "500", "X-Correlation-Id", "first-try"), 500, "")
 		for _, id := range []string{"evt_committed", "evt_uncertain"} {
-			gw.assertStatus(gw.deliverWebhookTo("/hook?token=a", id), 503, codeNotAcknowledged)
+			gw.assertStatusAndCode(gw.deliverWebhookTo("/hook?token=a", id), 503, codeNotAcknowledged)
 		}
-		log.assertCount(t, 2, "by a guard of 0.1.0")
-		log.assertCount(t, 2, "import the ids")
-		log.assertCount(t, 1, "after not_applied")
-		log.assertCount(t, 1, "status=uncertain recordCorrelation=first-try")
+		log.assertTimesLogged(t, 2, "by a guard of 0.1.0")
+		log.assertTimesLogged(t, 2, "import the ids")
+		log.assertTimesLogged(t, 1, "after not_applied")
+		log.assertTimesLogged(t, 1, "status=uncertain recordCorrelation=first-try")
 	})
 }
 
@@ -131,13 +131,13 @@ func TestWebhookQuery_CanSelectASeparateRoute(t *testing.T) {
 	second.Query, second.Namespace = "version=new", "second"
 	tc.setPolicy(t, "second", "{}")
 	wide := gateway.Rule{Query: "version=new", Methods: []string{"*"}, Namespace: "second"}
-	gw, _ := tc.newGatewayWithLog(t, newWebhookRule("stripe"), second, gateway.Rule{Path: "/pay", Methods: []string{"*"}}, wide)
-	gw.serve(gw.guard.Middleware(http.HandlerFunc(shop.echoBody)))
+	gw, _ := tc.upgradeAndNewGatewayWithLog(t, newWebhookRule("stripe"), second, gateway.Rule{Path: "/pay", Methods: []string{"*"}}, wide)
+	gw.startServerAndClient(gw.guard.Middleware(http.HandlerFunc(shop.echoBody)))
 	for _, target := range []string{"/hook", "/hook?version=n%65w"} {
 		gw.assertReplayed(gw.deliverWebhookTo(target, "evt_00001"), gw.deliverWebhookTo(target, "evt_00001"))
 	}
 	shop.assertRuns(t, 2)
-	gw.assertStatus(gw.post("/pay?version=new", "order-0001", ""), 202, "")
+	gw.assertStatusAndCode(gw.post("/pay?version=new", "order-0001", ""), 202, "")
 	gw.assertKeyStatus(t, "order-0001", "committed") // a query takes no request from a narrower path
 
 	for want, rules := range map[string][]gateway.Rule{

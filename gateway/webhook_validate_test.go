@@ -64,25 +64,25 @@ func TestWebhook_PresetsVerifySignaturesAndDeduplicate(t *testing.T) {
 			gw, _ := guard(startCluster(t), shop.echoBody, rule)
 			const id, forged = "evt_00001", "webhook_signature_invalid"
 			body := webhookEventBody(id, "")
-			gw.assertStatus(gw.post("/hook", "", body), 401, forged)
-			gw.assertStatus(gw.send("GET", "/hook", "", body), 401, forged)
-			gw.assertStatus(gw.post("/hook", "", body, signedWebhookHeaders(sender, id, "{}", 0)...), 401, forged)
+			gw.assertStatusAndCode(gw.post("/hook", "", body), 401, forged)
+			gw.assertStatusAndCode(gw.send("GET", "/hook", "", body), 401, forged)
+			gw.assertStatusAndCode(gw.post("/hook", "", body, signedWebhookHeaders(sender, id, "{}", 0)...), 401, forged)
 			if sender != "github" && sender != "shopify" {
-				gw.assertStatus(gw.post("/hook", "", body, signedWebhookHeaders(sender, id, body, time.Hour)...), 401, forged)
+				gw.assertStatusAndCode(gw.post("/hook", "", body, signedWebhookHeaders(sender, id, body, time.Hour)...), 401, forged)
 			}
-			gw.assertStatus(gw.deliverWebhook(sender, id, strings.Repeat("x", 200)), 413, "request_too_large")
+			gw.assertStatusAndCode(gw.deliverWebhook(sender, id, strings.Repeat("x", 200)), 413, "request_too_large")
 			gw.assertKeyStatus(t, id, "")
 			shop.assertRuns(t, 0)
 
-			gw.assertStatus(gw.deliverWebhook(sender, id, "early", "Status", "429"), 429, "")
+			gw.assertStatusAndCode(gw.deliverWebhook(sender, id, "early", "Status", "429"), 429, "")
 			const odd = `&ssl_check=1& \ud83d`
-			first := gw.assertStatus(gw.deliverWebhook(sender, id, odd), 202, "")
+			first := gw.assertStatusAndCode(gw.deliverWebhook(sender, id, odd), 202, "")
 			if string(first.body) != webhookEventBody(id, odd) {
 				t.Errorf("%s: the service got the body %s, want the event unchanged", sender, first.body)
 			}
 			gw.assertReplayed(first, gw.deliverWebhook(sender, id, "changed", "Authorization", "new"))
 			gw.withLock(func() { gw.clockOffset += 48 * time.Hour })
-			gw.assertStatus(gw.deliverWebhook(sender, id, ""), 200, "")
+			gw.assertStatusAndCode(gw.deliverWebhook(sender, id, ""), 200, "")
 			gw.assertKeyStatus(t, id, "expired")
 			shop.assertRuns(t, 2)
 		}
@@ -137,7 +137,7 @@ func TestWebhook_AcknowledgesOperatorVerdictNotProbeFailure(t *testing.T) {
 	c := gw.newClient(t)
 	for _, verdict := range []string{"committed", "failed"} {
 		id := "evt_" + verdict
-		gw.assertStatus(gw.deliverWebhook("stripe", id, "", "Status", "500"), 500, "")
+		gw.assertStatusAndCode(gw.deliverWebhook("stripe", id, "", "Status", "500"), 500, "")
 		if _, err := c.Resolve(t.Context(), client.ResolveRequest{
 			Key: id, Token: gw.getRecord(t, id).Token, Verdict: verdict, Actor: "ann", Reason: "looked",
 		}); err != nil {
@@ -172,9 +172,9 @@ func TestWebhook_AcknowledgesOperatorVerdictNotProbeFailure(t *testing.T) {
 
 	for range 2 { // before and after the ttl
 		for _, id := range []string{"evt_committed", "evt_failed", "evt_cancelled"} {
-			gw.assertStatus(gw.deliverWebhook("stripe", id, ""), 200, "")
+			gw.assertStatusAndCode(gw.deliverWebhook("stripe", id, ""), 200, "")
 		}
-		gw.assertStatus(gw.deliverWebhook("stripe", "evt_probed", ""), 503, "webhook_not_acknowledged")
+		gw.assertStatusAndCode(gw.deliverWebhook("stripe", "evt_probed", ""), 503, "webhook_not_acknowledged")
 		gw.withLock(func() { gw.clockOffset += 48 * time.Hour })
 	}
 
@@ -183,8 +183,8 @@ func TestWebhook_AcknowledgesOperatorVerdictNotProbeFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	res.Body.Close()
-	gw.assertStatus(gw.deliverWebhook("stripe", "evt_while_held", ""), 503, "webhook_not_acknowledged")
-	log.assertCount(t, 3, "not acknowledged")
+	gw.assertStatusAndCode(gw.deliverWebhook("stripe", "evt_while_held", ""), 503, "webhook_not_acknowledged")
+	log.assertTimesLogged(t, 3, "not acknowledged")
 	shop.assertRuns(t, 2)
 }
 
@@ -208,7 +208,7 @@ func TestWebhook_HonoursRecordsFromBeforeThePreset(t *testing.T) {
 			{"/hook", 429, 503, 202},
 		} {
 			id := fmt.Sprint("evt_0000", i)
-			old.assertStatus(old.post(c.path, "", webhookEventBody(id, ""), "Status", strconv.Itoa(c.status), "Authorization", "old"), c.status, "")
+			old.assertStatusAndCode(old.post(c.path, "", webhookEventBody(id, ""), "Status", strconv.Itoa(c.status), "Authorization", "old"), c.status, "")
 			changed, same := gw.deliverWebhook("stripe", id, "changed"), gw.deliverWebhook("stripe", id, "")
 			if changed.status != c.changed || same.status != c.same {
 				t.Errorf("earlier record %+v: a changed event gets %d and the same event %d, want %d and %d",
@@ -216,10 +216,10 @@ func TestWebhook_HonoursRecordsFromBeforeThePreset(t *testing.T) {
 			}
 		}
 
-		gw.assertStatus(gw.deliverWebhook("stripe", "evt_newer", ""), 202, "")
-		old.assertStatus(old.deliverWebhook("stripe", "evt_newer", ""), 422, "idempotency_key_conflict")
+		gw.assertStatusAndCode(gw.deliverWebhook("stripe", "evt_newer", ""), 202, "")
+		old.assertStatusAndCode(old.deliverWebhook("stripe", "evt_newer", ""), 422, "idempotency_key_conflict")
 		gw.withLock(func() { gw.clockOffset += 48 * time.Hour })
-		gw.assertStatus(gw.deliverWebhook("stripe", "evt_00000", ""), 503, "webhook_not_acknowledged")
+		gw.assertStatusAndCode(gw.deliverWebhook("stripe", "evt_00000", ""), 503, "webhook_not_acknowledged")
 		shop.assertRuns(t, 9)
 	})
 }
@@ -229,9 +229,9 @@ func TestWebhook_SlackHandshakesPassWithoutAKey(t *testing.T) {
 		var shop countingService
 		gw, _ := guard(startCluster(t), shop.echoBody, newWebhookRule("slack"))
 		const form = "application/x-www-form-urlencoded"
-		gw.assertStatus(gw.post("/hook", "", "ssl_check=1&token=x", "Content-Type", form), 200, "")
+		gw.assertStatusAndCode(gw.post("/hook", "", "ssl_check=1&token=x", "Content-Type", form), 200, "")
 		for body, media := range map[string]string{`{"type":"url_verification","challenge":"abc"}`: "application/json", "command=%2Fpay": form} {
-			gw.assertStatus(gw.post("/hook", "", body, "Content-Type", media), 401, "webhook_signature_invalid")
+			gw.assertStatusAndCode(gw.post("/hook", "", body, "Content-Type", media), 401, "webhook_signature_invalid")
 			if resp := gw.post("/hook", "", body, append(signedWebhookHeaders("slack", "", body, 0), "Content-Type", media)...); string(resp.body) != body {
 				t.Errorf("signed Slack request without an event id: response = %s, want the service's echo %s",
 					resp.body, body)
@@ -246,9 +246,9 @@ func TestWebhook_RedriveKeepsTheEffectID(t *testing.T) {
 		seen, rule := make(chan [2]string, 2), newWebhookRule("stripe")
 		rule.RedriveFor = time.Hour
 		gw, _ := guard(startCluster(t), effectIDRecordingHandler(seen), rule)
-		gw.assertStatus(gw.deliverWebhook("stripe", "evt_00001", "", "Status", "404"), 404, "")
+		gw.assertStatusAndCode(gw.deliverWebhook("stripe", "evt_00001", "", "Status", "404"), 404, "")
 		gw.withLock(func() { gw.clockOffset += time.Minute })
-		gw.assertStatus(gw.deliverWebhook("stripe", "evt_00001", "changed", "Status", "200", "Authorization", "new"), 200, "")
+		gw.assertStatusAndCode(gw.deliverWebhook("stripe", "evt_00001", "changed", "Status", "200", "Authorization", "new"), 200, "")
 		if a, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(a[0]) != 32 {
 			t.Errorf("attempt and redrive have the effect ids %q and %q, want the same 32 characters", a, b)
 		}
@@ -261,7 +261,7 @@ func TestWebhook_ObserveModePassesAndReportsDeliveries(t *testing.T) {
 	rule.Mode = gateway.Observe
 	gw, _ := proxyStarter(t)(startCluster(t), new(countingService).echoBody, rule)
 	for _, c := range [][2]string{{"github", "refused"}, {"stripe", "committed"}, {"stripe", "replayed"}} {
-		gw.assertStatus(gw.deliverWebhook(c[0], "evt_00001", c[1]), 202, "")
+		gw.assertStatusAndCode(gw.deliverWebhook(c[0], "evt_00001", c[1]), 202, "")
 		if ev := nodetest.Receive(t, gw.events); ev.Would != c[1] {
 			t.Errorf("observed delivery signed as %s: event = %+v, want Would = %s", c[0], ev, c[1])
 		}

@@ -49,7 +49,7 @@ type lifetimeScenario struct {
 	steps       []scenarioStep
 }
 
-func advanceBy(d time.Duration) scenarioStep { return scenarioStep{AdvanceMs: d.Milliseconds()} }
+func advanceClockStep(d time.Duration) scenarioStep { return scenarioStep{AdvanceMs: d.Milliseconds()} }
 
 func payStep(namespace, ends string) scenarioStep {
 	return scenarioStep{Namespace: namespace, Key: "charge:7001", Request: "first card", Ends: ends}
@@ -69,40 +69,40 @@ func lifetimeScenarios() []lifetimeScenario {
 	keeps, none := []string{"shop"}, []string{}
 	all := []lifetimeScenario{
 		{"a key is forgotten after ttl and retention", none, []scenarioStep{
-			shop, advanceBy(day - ms), shop, advanceBy(ms), shop,
-			advanceBy(7*day - ms), shop, advanceBy(ms), shop,
+			shop, advanceClockStep(day - ms), shop, advanceClockStep(ms), shop,
+			advanceClockStep(7*day - ms), shop, advanceClockStep(ms), shop,
 		}},
-		{"a failure is forgotten too", none, []scenarioStep{payStep("shop", "fails"), shop, advanceBy(day), shop, advanceBy(7 * day), shop}},
+		{"a failure is forgotten too", none, []scenarioStep{payStep("shop", "fails"), shop, advanceClockStep(day), shop, advanceClockStep(7 * day), shop}},
 		{"the retention begins when the call's own ttl ends", none, []scenarioStep{
-			shop.withTTL(14 * day), advanceBy(9 * day), shop, advanceBy(12*day - ms), shop, advanceBy(ms), shop,
+			shop.withTTL(14 * day), advanceClockStep(9 * day), shop, advanceClockStep(12*day - ms), shop, advanceClockStep(ms), shop,
 		}},
 		{"namespaces are apart", none, []scenarioStep{
 			shop, mail.withOtherCard(), payStep("default", "fails"), shop, mail, payStep("default", "returns"),
 		}},
 		{"only its own namespace keeps a key", keeps, []scenarioStep{
-			shop, mail, advanceBy(9 * day), shop, mail, advanceBy(3650 * day), shop, shop.withOtherCard(), mail,
+			shop, mail, advanceClockStep(9 * day), shop, mail, advanceClockStep(3650 * day), shop, shop.withOtherCard(), mail,
 		}},
-		{"a kept failure stays failed", keeps, []scenarioStep{payStep("shop", "fails"), advanceBy(400 * day), shop}},
+		{"a kept failure stays failed", keeps, []scenarioStep{payStep("shop", "fails"), advanceClockStep(400 * day), shop}},
 		{"a released key is not kept", keeps, []scenarioStep{
-			payStep("shop", "not_started"), advanceBy(day - ms), shop.withOtherCard(),
-			advanceBy(ms), shop.withOtherCard(),
+			payStep("shop", "not_started"), advanceClockStep(day - ms), shop.withOtherCard(),
+			advanceClockStep(ms), shop.withOtherCard(),
 		}},
-		{"an uncertain key is never forgotten", none, []scenarioStep{payStep("shop", "unknown"), advanceBy(400 * day), shop}},
+		{"an uncertain key is never forgotten", none, []scenarioStep{payStep("shop", "unknown"), advanceClockStep(400 * day), shop}},
 		{"a UUIDv7 is refused for ever", none, []scenarioStep{
-			shop.withKey(uuid7), advanceBy(day), shop.withKey(uuid7),
-			advanceBy(7 * day), shop.withKey(uuid7), mail.withKey(uuid7),
+			shop.withKey(uuid7), advanceClockStep(day), shop.withKey(uuid7),
+			advanceClockStep(7 * day), shop.withKey(uuid7), mail.withKey(uuid7),
 		}},
 		{"a redrive ends with its window", none, []scenarioStep{
-			payStep("shop", "unknown").withRedriveFor(day), advanceBy(23 * time.Hour), payStep("shop", "unknown").withRedriveFor(day),
-			advanceBy(time.Hour), shop.withRedriveFor(day),
+			payStep("shop", "unknown").withRedriveFor(day), advanceClockStep(23 * time.Hour), payStep("shop", "unknown").withRedriveFor(day),
+			advanceClockStep(time.Hour), shop.withRedriveFor(day),
 		}},
 		{"another card has another effect id", none, []scenarioStep{
 			payStep("shop", "unbound").withRedriveFor(day), payStep("shop", "unbound").withRedriveFor(day),
 			shop.withOtherCard().withRedriveFor(day),
 		}},
 		{"a released key stays for its window", none, []scenarioStep{
-			payStep("shop", "not_started").withRedriveFor(3 * day), advanceBy(2 * day), shop.withOtherCard(),
-			advanceBy(day), shop.withOtherCard(),
+			payStep("shop", "not_started").withRedriveFor(3 * day), advanceClockStep(2 * day), shop.withOtherCard(),
+			advanceClockStep(day), shop.withOtherCard(),
 		}},
 	}
 
@@ -116,7 +116,7 @@ func randomSteps(seed uint64) (steps []scenarioStep) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	for n := range 60 {
 		if rng.IntN(3) == 0 {
-			steps = append(steps, advanceBy(pickRandom(rng, time.Hour, 23*time.Hour, day, 7*day, 8*day, 400*day)))
+			steps = append(steps, advanceClockStep(pickRandom(rng, time.Hour, 23*time.Hour, day, 7*day, 8*day, 400*day)))
 		}
 		s := payStep(pickRandom(rng, "shop", "mail"),
 			pickRandom(rng, "returns", "returns", "fails", "not_started", "not_started", "unbound", "unbound", "unknown"))
@@ -128,7 +128,7 @@ func randomSteps(seed uint64) (steps []scenarioStep) {
 		}
 		steps = append(steps, s)
 		if s.RedriveForMs != 0 && s.Ends != "returns" { // the pause before a redrive is no part of these cases
-			steps = append(steps, advanceBy(time.Hour))
+			steps = append(steps, advanceClockStep(time.Hour))
 		}
 	}
 	return steps

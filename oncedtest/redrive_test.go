@@ -19,8 +19,8 @@ var (
 	errLost        = errors.New("the answer was lost")
 )
 
-// doEndingWith makes one call whose run ends with result. It returns the attempt, if it ran.
-func doEndingWith(t *testing.T, c *client.Client, call client.Call, result error, opts ...client.DoOption) (ran client.Attempt, err error) {
+// doWithWorkReturning makes one call whose run ends with result. It returns the attempt, if it ran.
+func doWithWorkReturning(t *testing.T, c *client.Client, call client.Call, result error, opts ...client.DoOption) (ran client.Attempt, err error) {
 	_, err = client.Do(t.Context(), c, call, func(_ context.Context, a client.Attempt) (string, error) {
 		ran = a
 		return "receipt", result
@@ -35,7 +35,7 @@ func TestRedriveSettlesOnlyWithAnOutcomeOfAllAttempts(t *testing.T) {
 		c := cluster.Client()
 		ids := map[string]bool{}
 		for i, result := range []error{errLost, client.NotStarted(nil), client.Failed("busy", nil)} {
-			a, err := doEndingWith(t, c, redrivableCall, result)
+			a, err := doWithWorkReturning(t, c, redrivableCall, result)
 			if ids[a.EffectID] = true; !errors.Is(err, client.ErrUncertain) || errors.Is(err, client.ErrUnrecorded) || a.Redrives != uint32(i) {
 				t.Fatalf("a run that returns %v: attempt %+v, error %v; want ErrUncertain, recorded, after %d redrives",
 					result, a, err, i)
@@ -47,7 +47,7 @@ func TestRedriveSettlesOnlyWithAnOutcomeOfAllAttempts(t *testing.T) {
 			t.Fatalf("after three attempts the record is %+v, %v, and the effect ids were %v; want redrivable, one id",
 				rec, err, ids)
 		}
-		_, _ = doEndingWith(t, c, redrivableCall, last)
+		_, _ = doWithWorkReturning(t, c, redrivableCall, last)
 		if rec, err := c.Get(t.Context(), client.GetRequest{Key: redrivableCall.Key}); err != nil || rec.Status != status || rec.Redrives != 3 {
 			t.Errorf("after the last redrive the record is %+v, %v; want %s after 3 redrives", rec, err, status)
 		}
@@ -56,7 +56,7 @@ func TestRedriveSettlesOnlyWithAnOutcomeOfAllAttempts(t *testing.T) {
 
 func TestRedriveForRejectsFailOpen(t *testing.T) {
 	t.Parallel()
-	a, err := doEndingWith(t, oncedtest.New(t).Client(), redrivableCall, nil, client.FailOpen())
+	a, err := doWithWorkReturning(t, oncedtest.New(t).Client(), redrivableCall, nil, client.FailOpen())
 	if a.Key != "" || !errors.Is(err, client.ErrInvalid) {
 		t.Errorf("Do with RedriveFor and FailOpen: attempt %+v, error %v; want no run and ErrInvalid", a, err)
 	}
@@ -66,7 +66,7 @@ func TestProbeReleasesARedrivableKeyOnlyOnAFinalVerdict(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	c := cluster.Client()
-	_, _ = doEndingWith(t, c, redrivableCall, errLost)
+	_, _ = doWithWorkReturning(t, c, redrivableCall, errLost)
 	cluster.Advance(time.Minute)
 	for _, final := range []bool{false, false, true} {
 		rec, err := c.Probe(t.Context(), redrivableCall.Key, &client.Probe{FinalAfter: 1, Ask: func(context.Context, *idem.Record) (client.Finding, error) {
@@ -95,13 +95,13 @@ func TestRedriveForNeverRerunsAKeyClaimedAtFeatureLevel2(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	c := cluster.Client(client.WithTransport(featureLevel2Cluster{cluster}))
-	if a, err := doEndingWith(t, c, redrivableCall, errLost); len(a.EffectID) != 32 || !a.RedriveUntil.IsZero() {
+	if a, err := doWithWorkReturning(t, c, redrivableCall, errLost); len(a.EffectID) != 32 || !a.RedriveUntil.IsZero() {
 		t.Fatalf("Do with RedriveFor at feature level 2: attempt %+v, error %v; want an effect id and no redrive window",
 			a, err)
 	}
 	cluster.Advance(time.Minute)
 	for _, by := range []*client.Client{c, cluster.Client()} { // before the upgrade, and after it
-		if a, err := doEndingWith(t, by, redrivableCall, nil); a.Key != "" || !errors.Is(err, client.ErrUncertain) {
+		if a, err := doWithWorkReturning(t, by, redrivableCall, nil); a.Key != "" || !errors.Is(err, client.ErrUncertain) {
 			t.Errorf("retry of a key that was claimed at feature level 2: attempt %+v, %v; want no run and ErrUncertain",
 				a, err)
 		}
@@ -109,7 +109,7 @@ func TestRedriveForNeverRerunsAKeyClaimedAtFeatureLevel2(t *testing.T) {
 	if _, err := c.PutNamespace(t.Context(), idem.Policy{OnLeaseExpiry: new("rerun")}, 0); err != nil {
 		t.Fatal(err)
 	}
-	if a, err := doEndingWith(t, c, client.Call{Key: "charge-0002", RedriveFor: time.Hour}, nil); a.Key != "" || err == nil {
+	if a, err := doWithWorkReturning(t, c, client.Call{Key: "charge-0002", RedriveFor: time.Hour}, nil); a.Key != "" || err == nil {
 		t.Errorf("Do with RedriveFor at feature level 2 under onLeaseExpiry rerun: attempt %+v, want a refusal", a)
 	}
 }

@@ -33,8 +33,8 @@ func TestMain(m *testing.M) {
 
 const blueIP, greenIP, unreachableIP = "127.0.0.2", "127.0.0.3", "127.0.0.4"
 
-// dnsService is a service with instances at blueIP and greenIP, under a name that the test resolves.
-type dnsService struct {
+// serviceBehindFakeDNS is a service with instances at blueIP and greenIP, under a name that the test resolves.
+type serviceBehindFakeDNS struct {
 	t         *testing.T
 	url       *url.URL
 	fleet     *Fleet
@@ -46,8 +46,8 @@ type dnsService struct {
 	err       error
 }
 
-// startDNSService starts the service with TLS, so that each request also shows that the name is verified.
-func startDNSService(t *testing.T, readyPath string, addresses ...string) *dnsService {
+// startServiceBehindFakeDNS starts the service with TLS, so that each request also shows that the name is verified.
+func startServiceBehindFakeDNS(t *testing.T, readyPath string, addresses ...string) *serviceBehindFakeDNS {
 	t.Parallel()
 	authority, own, err := pki.NewAuthority("shop", time.Now())
 	requireNoError(t, err)
@@ -58,7 +58,7 @@ func startDNSService(t *testing.T, readyPath string, addresses ...string) *dnsSe
 	caFile := filepath.Join(t.TempDir(), "ca.crt")
 	requireNoError(t, os.WriteFile(caFile, own.Cert, 0o600))
 
-	s, port := &dnsService{t: t, addresses: addresses}, "0"
+	s, port := &serviceBehindFakeDNS{t: t, addresses: addresses}, "0"
 	for _, address := range []string{blueIP, greenIP} {
 		l, err := tls.Listen("tcp", net.JoinHostPort(address, port), &tls.Config{Certificates: []tls.Certificate{cert}})
 		if err != nil && port == "0" {
@@ -94,7 +94,7 @@ func requireNoError(t *testing.T, err error) {
 	}
 }
 
-func (s *dnsService) lookup(context.Context, string, string) (found []netip.Addr, err error) {
+func (s *serviceBehindFakeDNS) lookup(context.Context, string, string) (found []netip.Addr, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, a := range s.addresses {
@@ -103,17 +103,19 @@ func (s *dnsService) lookup(context.Context, string, string) (found []netip.Addr
 	return found, s.err
 }
 
-func (s *dnsService) setDNSResult(err error, addresses ...string) {
+func (s *serviceBehindFakeDNS) setDNSResult(err error, addresses ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.addresses, s.err = addresses, err
 }
 
-// waitForLookup waits for a look-up that begins after the call.
-func (s *dnsService) waitForLookup() { nodetest.Receive(s.t, s.pool.targets[0].requestDNSLookup()) }
+// triggerAndAwaitLookup waits for a look-up that begins after the call.
+func (s *serviceBehindFakeDNS) triggerAndAwaitLookup() {
+	nodetest.Receive(s.t, s.pool.targets[0].requestDNSLookup())
+}
 
 // sampleServingIPs sends four requests, and returns who has served them.
-func (s *dnsService) sampleServingIPs() string {
+func (s *serviceBehindFakeDNS) sampleServingIPs() string {
 	s.t.Helper()
 	var by []string
 	for range 4 {
@@ -128,7 +130,7 @@ func (s *dnsService) sampleServingIPs() string {
 	return strings.Join(slices.Compact(by), " ")
 }
 
-func (s *dnsService) assertServedBy(by string) {
+func (s *serviceBehindFakeDNS) assertServedBy(by string) {
 	s.t.Helper()
 	if got := s.sampleServingIPs(); got != by {
 		s.t.Fatalf("requests were served by the instances %q, want %q", got, by)
@@ -136,7 +138,7 @@ func (s *dnsService) assertServedBy(by string) {
 }
 
 // waitUntilServedBy keeps sending requests until they are served as wanted.
-func (s *dnsService) waitUntilServedBy(by string) {
+func (s *serviceBehindFakeDNS) waitUntilServedBy(by string) {
 	s.t.Helper()
 	patience, cancel := nodetest.WithElasticTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -151,14 +153,14 @@ func TestDNS_TrafficFollowsAChangedAddress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	s := startDNSService(t, "", blueIP)
+	s := startServiceBehindFakeDNS(t, "", blueIP)
 	s.assertServedBy(blueIP)
 	s.setDNSResult(nil, greenIP)
 	s.waitUntilServedBy(greenIP)
 }
 
 func TestDNS_RequestsAlternateBetweenAddresses(t *testing.T) {
-	s := startDNSService(t, "", greenIP, unreachableIP, blueIP, blueIP)
+	s := startServiceBehindFakeDNS(t, "", greenIP, unreachableIP, blueIP, blueIP)
 	s.waitUntilServedBy(blueIP + " " + greenIP)
 	if !s.fleet.UpByURL()[s.url.String()] {
 		t.Errorf("UpByURL with one dead address of three = %v, want the name up", s.fleet.UpByURL())
@@ -166,28 +168,28 @@ func TestDNS_RequestsAlternateBetweenAddresses(t *testing.T) {
 }
 
 func TestDNS_EachAddressHasItsReadiness(t *testing.T) {
-	s := startDNSService(t, "/ready", blueIP, greenIP)
+	s := startServiceBehindFakeDNS(t, "/ready", blueIP, greenIP)
 	s.waitUntilServedBy(blueIP + " " + greenIP)
 	s.unreadyIP.Store(blueIP)
 	s.waitUntilServedBy(greenIP)
 }
 
 func TestDNS_FailedConnectTriggersALookup(t *testing.T) {
-	s := startDNSService(t, "", unreachableIP)
-	s.waitForLookup()
+	s := startServiceBehindFakeDNS(t, "", unreachableIP)
+	s.triggerAndAwaitLookup()
 	s.setDNSResult(nil, greenIP)
 	s.assertServedBy(greenIP)
 }
 
 func TestDNS_FailedLookupKeepsAddressesUnlessNotFound(t *testing.T) {
-	s := startDNSService(t, "", blueIP)
+	s := startServiceBehindFakeDNS(t, "", blueIP)
 	s.assertServedBy(blueIP)
 	s.setDNSResult(errors.New("the resolver is down"))
-	s.waitForLookup()
+	s.triggerAndAwaitLookup()
 	s.assertServedBy(blueIP)
 
 	s.setDNSResult(&net.DNSError{IsNotFound: true})
-	s.waitForLookup()
+	s.triggerAndAwaitLookup()
 	if list := s.pool.targets[0].currentInstances(); len(list) != 1 {
 		t.Errorf("a name that DNS no longer knows has %d instances, want 1", len(list))
 	} else if list[0].dialer.address.IsValid() {
@@ -195,14 +197,14 @@ func TestDNS_FailedLookupKeepsAddressesUnlessNotFound(t *testing.T) {
 			list[0].dialer.address)
 	}
 	s.setDNSResult(nil, greenIP)
-	s.waitForLookup()
+	s.triggerAndAwaitLookup()
 	s.assertServedBy(greenIP)
 }
 
 // No request pays for finding out whether a failed instance is back.
 func TestFailedInstanceIsTriedLastUntilACheckReachesIt(t *testing.T) {
-	s := startDNSService(t, "", blueIP, greenIP, unreachableIP)
-	s.waitForLookup()
+	s := startServiceBehindFakeDNS(t, "", blueIP, greenIP, unreachableIP)
+	s.triggerAndAwaitLookup()
 	all := s.pool.targets[0].currentInstances()
 	for _, in := range all[1:] {
 		in.failed.Store(new(time.Now().Add(-time.Hour)))
