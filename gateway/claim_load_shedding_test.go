@@ -24,16 +24,16 @@ type callBlockingCluster struct {
 	blockedCalls atomic.Int64
 }
 
-func (s *callBlockingCluster) RoundTrip(r *http.Request) (*http.Response, error) {
-	if s.shouldBlock(r) {
-		s.blockedCalls.Add(1)
+func (c *callBlockingCluster) RoundTrip(r *http.Request) (*http.Response, error) {
+	if c.shouldBlock(r) {
+		c.blockedCalls.Add(1)
 		select {
-		case <-s.resume:
+		case <-c.resume:
 		case <-r.Context().Done():
 			return nil, r.Context().Err()
 		}
 	}
-	return s.Cluster.RoundTrip(r)
+	return c.Cluster.RoundTrip(r)
 }
 
 // guardWithBlockingCluster is a guard in virtual time, so that no claim times out while a test looks at it.

@@ -51,9 +51,9 @@ type responseWriterWithHook struct {
 	beforeWrite func()
 }
 
-func (s responseWriterWithHook) Write(b []byte) (int, error) {
-	s.beforeWrite()
-	return s.ResponseRecorder.Write(b)
+func (w responseWriterWithHook) Write(b []byte) (int, error) {
+	w.beforeWrite()
+	return w.ResponseRecorder.Write(b)
 }
 
 // Another caller is served in the middle of each write, of a buffered and of a streamed response.
