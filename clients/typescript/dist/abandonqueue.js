@@ -3,14 +3,14 @@ import { refused } from "./errors.js";
 import { Stranger } from "./nodes.js";
 import { now } from "./platform.js";
 import { retryScheduler } from "./retries.js";
-import { logError, logKeys, messageOf } from "./warnings.js";
+import { logError, logErrorListingKeys, messageOf } from "./warnings.js";
 const MAX_CLAIMS = 100_000;
 const MAX_CONCURRENT_ABANDONS = 128;
 const ROUND_DURATION = 1000; // ms after which a round leaves the rest to the next one
 const REQUEST_TIMEOUT = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
 const MAX_RESERVE_DELAY = 30_000; // ms for which a reserve without a deadline may be under way
 const UNSUPPORTED_RECHECK_INTERVAL = 60_000; // ms for which a cluster that lacks abandon is not asked again
-function proxyLacksRoute(error) {
+function isProxyRouteRefusal(error) {
     const { cause } = error;
     return cause instanceof Stranger && [403, 404, 405].includes(cause.status);
 }
@@ -50,11 +50,11 @@ export class AbandonQueue {
         this.due.add(claim);
         this.lastProgressAt = now();
         if (!this.awaitsNextRound)
-            await this.runOrJoinRound();
+            await this.startOrAwaitAbandonRound();
     }
     async retry() {
         this.markScheduledClaimsDue(now());
-        await this.runOrJoinRound();
+        await this.startOrAwaitAbandonRound();
         await this.cluster.idle();
     }
     /** Asks once more for each claim, for as long as the cluster decides. A silent one gets at least `lastTry` milliseconds. */
@@ -62,7 +62,7 @@ export class AbandonQueue {
         const ends = now() + this.cluster.settleTimeout;
         await this.currentRound;
         this.markScheduledClaimsDue(Number.MAX_VALUE);
-        await this.runOrJoinRound(ends, () => Math.max(now() + Math.min(lastTry, this.requestTimeout), this.lastProgressAt + this.requestTimeout));
+        await this.startOrAwaitAbandonRound(ends, () => Math.max(now() + Math.min(lastTry, this.requestTimeout), this.lastProgressAt + this.requestTimeout));
     }
     markScheduledClaimsDue(until) {
         for (const [claim, at] of this.scheduled) {
@@ -73,7 +73,7 @@ export class AbandonQueue {
         }
     }
     /** Sends the abandons that are due, until one gets no decision. Without `deadline` each node is tried once. */
-    async runOrJoinRound(ends = now() + ROUND_DURATION, deadline) {
+    async startOrAwaitAbandonRound(ends = now() + ROUND_DURATION, deadline) {
         if (this.due.size)
             this.currentRound ??= this.abandonDueClaims(ends, deadline);
         await this.currentRound;
@@ -103,15 +103,15 @@ export class AbandonQueue {
             if (now() < this.unsupportedUntil)
                 this.releaseOnOlderCluster(claim);
             else
-                this.scheduleRecheckIfUnclaimed(claim, await this.abandonVerifyingProxyRefusal(claim, deadline, oneRound));
+                this.scheduleRecheckIfUnclaimed(claim, await this.abandonRulingOutProxyOutage(claim, deadline, oneRound));
         }
         catch (e) {
-            if (isTemporary(e) && !proxyLacksRoute(e)) {
+            if (isTemporary(e) && !isProxyRouteRefusal(e)) {
                 this.due.delete(claim);
                 this.due.add(claim); // to the end, so that it cannot block the others
                 return false;
             }
-            if (proxyLacksRoute(e) || isAbandonUnsupported(e)) {
+            if (isProxyRouteRefusal(e) || isAbandonUnsupported(e)) {
                 this.unsupportedUntil = now() + UNSUPPORTED_RECHECK_INTERVAL;
                 this.releaseOnOlderCluster(claim);
             }
@@ -124,16 +124,16 @@ export class AbandonQueue {
         return true;
     }
     /** Distinguishes a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
-    async abandonVerifyingProxyRefusal({ body }, deadline, oneRound) {
+    async abandonRulingOutProxyOutage({ body }, deadline, oneRound) {
         try {
             return await this.cluster.abandon(body, deadline, oneRound);
         }
         catch (e) {
-            if (!proxyLacksRoute(e))
+            if (!isProxyRouteRefusal(e))
                 throw e;
         }
         await this.cluster.pingWithEmptyReserve(body.attemptId, deadline, oneRound).catch((e) => {
-            if (isTemporary(e) || proxyLacksRoute(e))
+            if (isTemporary(e) || isProxyRouteRefusal(e))
                 throw refused("idempotency_unavailable", "the proxy reaches no node");
         });
         return this.cluster.abandon(body, deadline, oneRound); // the nodes may have returned just now
@@ -156,13 +156,13 @@ export class AbandonQueue {
         }));
     }
     logDroppedClaim({ body }, why) {
-        logError(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.operatorAdvice}`);
+        logError(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.manualResolveHint}`);
     }
     report() {
         const keys = [...this.due, ...this.scheduled.keys()].map(({ body }) => String(body.key));
-        logKeys("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.operatorAdvice);
+        logErrorListingKeys("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.manualResolveHint);
     }
-    get operatorAdvice() {
+    get manualResolveHint() {
         return `if such a key becomes uncertain, check that this process is its holder, and settle it with onced resolve -n ${this.cluster.namespace}`;
     }
 }

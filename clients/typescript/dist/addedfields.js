@@ -13,7 +13,7 @@ export async function digestMatcherWithoutAddedFields(request, added) {
     if (!added.length)
         return undefined;
     const named = [...new Set(added)].map((name) => ({ name, byType: new Map() }));
-    const content = await NormalizedRequest.of(request, () => undefined, (object, members) => {
+    const content = await NormalizedRequest.fromRequest(request, () => undefined, (object, members) => {
         for (const { name, byType } of named) {
             if (members[name] !== null)
                 continue;
@@ -27,13 +27,13 @@ export async function digestMatcherWithoutAddedFields(request, added) {
     const inOneType = named.flatMap(({ name, byType }) => Array.from(byType.values(), (objects) => ({ name, objects })));
     if (!everywhere.length)
         return undefined;
-    return (wanted) => anyOmissionMatchesDigest(content, fieldSetsToOmit(everywhere, inOneType), wanted);
+    return (wanted) => anyOmissionMatchesDigest(content, candidateFieldSetsToOmit(everywhere, inOneType), wanted);
 }
 /** A type may have gained a field that another type has always had. */
-function* fieldSetsToOmit(everywhere, inOneType) {
-    yield* subsets(everywhere);
+function* candidateFieldSetsToOmit(everywhere, inOneType) {
+    yield* subsetsLikeliestFirst(everywhere);
     if (inOneType.length > everywhere.length)
-        yield* subsets(inOneType);
+        yield* subsetsLikeliestFirst(inOneType);
 }
 async function anyOmissionMatchesDigest(content, candidates, wanted) {
     let tried = 0, bytes = 0, sliceEnds = -Infinity;
@@ -71,7 +71,7 @@ function setFieldsTo(fields, value) {
     }
 }
 /** New fields are usually appended, so the last ones come first, and then all other sets by their size. */
-function* subsets(items) {
+function* subsetsLikeliestFirst(items) {
     for (let count = 1; count <= items.length; count++)
         yield items.slice(-count);
     for (let count = 1; count < items.length; count++) {

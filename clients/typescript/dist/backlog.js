@@ -2,13 +2,13 @@
 import { Unavailable } from "./errors.js";
 import { now } from "./platform.js";
 import { retryScheduler } from "./retries.js";
-import { logError, logKeys, messageOf } from "./warnings.js";
+import { logError, logErrorListingKeys, messageOf } from "./warnings.js";
 const MAX_OUTCOMES = 100_000, MAX_RESPONSE_CHARACTERS = 32 << 20; // the second is for their responses
 const RESEND_TIMEOUT = 10_000; // ms; of one outcome in one round
 const MAX_CONCURRENT_RESENDS = 256;
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 export const isTemporary = (error) => error instanceof Unavailable || error?.code === "unauthorized";
-const outcomeId = ({ body }) => `${body.key} ${body.token}`;
+const keyAndTokenOf = ({ body }) => `${body.key} ${body.token}`;
 const responseSize = ({ response }) => (typeof response === "object" ? response.text.length : 0);
 const describeOutcome = ({ op, body }) => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
 export class OutcomeRetryQueue {
@@ -25,30 +25,30 @@ export class OutcomeRetryQueue {
         return this.outcomes.size;
     }
     has(key, token) {
-        return this.outcomes.has(outcomeId({ body: { key, token } }));
+        return this.outcomes.has(keyAndTokenOf({ body: { key, token } }));
     }
     /** Keeps an outcome: without its response if the responses would exceed their limit. */
     keep(outcome, retryAfter = 0) {
         this.forget(outcome);
         if (this.size >= this.maxOutcomes) {
-            logError(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.operatorAdvice}`);
+            logError(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.manualResolveHint}`);
             return;
         }
         if (this.responseCharacters + responseSize(outcome) > this.maxCharacters) {
             outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
             outcome = { ...outcome, response: "omitted" };
         }
-        this.outcomes.set(outcomeId(outcome), outcome);
+        this.outcomes.set(keyAndTokenOf(outcome), outcome);
         this.responseCharacters += responseSize(outcome);
         this.notBefore = now() + retryAfter;
         retryScheduler.addQueue(this);
     }
     /** Drops the outcome of this attempt, if one is kept. */
     forget(outcome) {
-        const kept = this.size ? this.outcomes.get(outcomeId(outcome)) : undefined;
+        const kept = this.size ? this.outcomes.get(keyAndTokenOf(outcome)) : undefined;
         if (!kept)
             return;
-        this.outcomes.delete(outcomeId(kept));
+        this.outcomes.delete(keyAndTokenOf(kept));
         this.responseCharacters -= responseSize(kept);
         if (!this.size)
             retryScheduler.removeQueue(this);
@@ -83,26 +83,26 @@ export class OutcomeRetryQueue {
             await this.cluster.record(outcome, deadline);
         }
         catch (e) {
-            if (!this.outcomes.has(outcomeId(outcome)))
+            if (!this.outcomes.has(keyAndTokenOf(outcome)))
                 return true; // it was settled meanwhile
             if (isTemporary(e)) {
                 this.notBefore = now() + e.retryAfter;
-                const kept = this.outcomes.get(outcomeId(outcome));
-                this.outcomes.delete(outcomeId(kept));
-                this.outcomes.set(outcomeId(kept), kept); // to the end, so that it cannot block the others
+                const kept = this.outcomes.get(keyAndTokenOf(outcome));
+                this.outcomes.delete(keyAndTokenOf(kept));
+                this.outcomes.set(keyAndTokenOf(kept), kept); // to the end, so that it cannot block the others
                 return false;
             }
             if (!wasRecordedByEarlierTry(outcome, e))
-                logError(`${describeOutcome(outcome)} could not be recorded (${messageOf(e)}): ${this.operatorAdvice}`);
+                logError(`${describeOutcome(outcome)} could not be recorded (${messageOf(e)}): ${this.manualResolveHint}`);
         }
         this.forget(outcome);
         return true;
     }
     /** Logs the outcomes that are left. */
     report() {
-        logKeys("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(describeOutcome), this.operatorAdvice);
+        logErrorListingKeys("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(describeOutcome), this.manualResolveHint);
     }
-    get operatorAdvice() {
+    get manualResolveHint() {
         return `check the record, and settle it with onced resolve -n ${this.cluster.namespace}`;
     }
 }

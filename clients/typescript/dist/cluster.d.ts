@@ -76,9 +76,9 @@ export declare class Cluster {
     /** Digests a request that is not plain data, and warns of the parts that the digest omits. */
     private digestRequestAndWarn;
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
-    private reserveWithFallbacks;
+    private reserveAdjustingAfterRefusals;
     /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
-    private adaptReserveToPreDeployRecord;
+    private adoptFormerDigestOrOperation;
     private reserve;
     private retryWhileKeyInFlight;
     /** Returns the record of a key. */
@@ -90,16 +90,16 @@ export declare class Cluster {
     /** Records an outcome. If the cluster is unavailable it throws, and the backlog keeps the outcome. */
     conclude(outcome: Outcome): Promise<void>;
     /** Sends an outcome, without its response if that does not fit. */
-    private sendOutcome;
-    private fetchGeneration;
+    private sendCommitOrFail;
+    private fetchRestoreGeneration;
     /** Returns the namespace, after changing its policy if one is given. */
     namespace(policy?: Namespace["policy"], version?: number): Promise<Namespace>;
     /** Abandons the claim that an attempt may hold. Its work must never begin. */
-    private abandonPossibleClaim;
+    private queueAbandonOfPossibleClaim;
     private sendAbandon;
     /**
      * Returns a function that releases a claim below feature level 6. Its time is limited, counted from now,
      * because a late reserve could take over the claim of another holder.
      */
-    private reserveThenReleaseFallback;
+    private makeReserveThenReleaseFallback;
 }

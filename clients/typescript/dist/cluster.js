@@ -9,8 +9,8 @@ import { AbandonQueue } from "./abandonqueue.js";
 import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js";
 import { Verbatim, rawJsonMember } from "./jsontext.js";
 import { VALID_KEY, INVALID_KEY_HINT } from "./keys.js";
-import { RequestClassTracker } from "./requestclasses.js";
-import { SentKeyField, isCorrelationId } from "./naming.js";
+import { RequestClassMismatchWarner } from "./requestclasses.js";
+import { SentKeyField, isValidCorrelationId } from "./naming.js";
 import { Unanswered, Unreadable } from "./nodes.js";
 import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
@@ -28,14 +28,14 @@ export class Cluster {
         this.settleTimeout = settleTimeout;
         this.warn = warn;
         this.doubtFirstSeenAt = new Map(); // when attempts were first known to be in doubt
-        this.requestClasses = new RequestClassTracker();
+        this.requestClasses = new RequestClassMismatchWarner();
         this.background = shared?.background ?? new Background();
         this.sentKeys = shared?.sentKeys ?? new SentKeyField();
         this.abortableClaims = shared?.abortableClaims ?? new Map();
         this.backlog = shared?.backlog ?? new OutcomeRetryQueue({
             namespace: nodes.namespace,
-            record: (outcome, deadline) => this.sendOutcome(outcome, deadline, true),
-            generation: (deadline) => this.fetchGeneration(deadline),
+            record: (outcome, deadline) => this.sendCommitOrFail(outcome, deadline, true),
+            generation: (deadline) => this.fetchRestoreGeneration(deadline),
             idle: () => nodes.idle(),
         });
         this.giveBacks = shared?.giveBacks ?? new AbandonQueue({
@@ -159,8 +159,8 @@ export class Cluster {
             throw refused("invalid_request", e.message, { cause: e });
         }
         if (call.sentKey !== undefined)
-            reserve.sentKey = this.sentKeys.valueForReserve(call.sentKey, call.key);
-        if (isCorrelationId(call.correlationId))
+            reserve.sentKey = this.sentKeys.sanitizeOrOmit(call.sentKey, call.key);
+        if (isValidCorrelationId(call.correlationId))
             reserve.correlationId = call.correlationId;
         else if (call.correlationId)
             this.warnAbout(call.operation)("a correlationId is left out of its record: use a string of 1 to 128 printable ASCII characters");
@@ -176,7 +176,7 @@ export class Cluster {
         reserve.attemptId = randomIdAtOnce() ?? (await randomId());
         const tries = new Unanswered(), { generation } = this.nodes;
         try {
-            const granted = await this.reserveWithFallbacks(call, reserve, tries, deadline, waitUntil);
+            const granted = await this.reserveAdjustingAfterRefusals(call, reserve, tries, deadline, waitUntil);
             if (granted.body.outcome === "replayed")
                 return { record: granted.body.record, response: () => rawJsonMember(rawJsonMember(granted.text(), "record"), "response") };
             const hold = new Hold(this, granted, call);
@@ -185,7 +185,7 @@ export class Cluster {
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }
             if (!hold.beginAtOnce())
-                await hold.begin((why) => this.abandonPossibleClaim(reserve, generation, tries, rejectWith(why)));
+                await hold.begin((why) => this.queueAbandonOfPossibleClaim(reserve, generation, tries, makeRejectingCallback(why)));
             return { hold };
         }
         catch (e) {
@@ -196,10 +196,10 @@ export class Cluster {
                 e.message += `; ${INVALID_KEY_HINT}`;
             if (tries.any && e instanceof Unavailable) {
                 e.applied = "unknown";
-                this.abandonPossibleClaim(reserve, generation, tries, this.reserveThenReleaseFallback(reserve));
+                this.queueAbandonOfPossibleClaim(reserve, generation, tries, this.makeReserveThenReleaseFallback(reserve));
             }
             else if (tries.any && !(e instanceof Conflict || e instanceof Expired)) {
-                this.abandonPossibleClaim(reserve, generation, tries, doNothing); // an earlier try may yet get the key that this one was refused
+                this.queueAbandonOfPossibleClaim(reserve, generation, tries, doNothing); // an earlier try may yet get the key that this one was refused
             }
             if (e.code === "idempotency_uncertain") {
                 const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
@@ -216,7 +216,7 @@ export class Cluster {
         return requestHash;
     }
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
-    async reserveWithFallbacks(call, reserve, tries, deadline, waitUntil) {
+    async reserveAdjustingAfterRefusals(call, reserve, tries, deadline, waitUntil) {
         for (const seen = new Set();;) {
             try {
                 return await this.reserve(reserve, deadline, waitUntil, call.signal, tries);
@@ -234,7 +234,7 @@ export class Cluster {
                     tries.any = false;
                 }
                 else if (e instanceof Conflict) {
-                    if (await this.adaptReserveToPreDeployRecord(call, reserve))
+                    if (await this.adoptFormerDigestOrOperation(call, reserve))
                         continue;
                     if (!call.formerRequest)
                         throw e;
@@ -257,7 +257,7 @@ export class Cluster {
         }
     }
     /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
-    async adaptReserveToPreDeployRecord(call, reserve) {
+    async adoptFormerDigestOrOperation(call, reserve) {
         const matchesFormerDigest = await digestMatcherWithoutAddedFields(call.request, [call.addedFields ?? []].flat()), formerOperations = [call.formerOperations ?? []].flat();
         // Records from before 0.1.0 have a digest in which every container is {}.
         const emptyContainersDigest = call.addedFields || call.formerRequest ? reserve.requestHash : await digest(call.request).catch(() => reserve.requestHash);
@@ -330,7 +330,7 @@ export class Cluster {
     /** Records an outcome. If the cluster is unavailable it throws, and the backlog keeps the outcome. */
     async conclude(outcome) {
         try {
-            await this.sendOutcome(outcome, now() + this.settleTimeout, false);
+            await this.sendCommitOrFail(outcome, now() + this.settleTimeout, false);
             this.backlog.forget(outcome);
         }
         catch (e) {
@@ -340,7 +340,7 @@ export class Cluster {
         }
     }
     /** Sends an outcome, without its response if that does not fit. */
-    async sendOutcome({ op, body, response, warn }, deadline, oneRound) {
+    async sendCommitOrFail({ op, body, response, warn }, deadline, oneRound) {
         const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", merged(body, more), deadline, oneRound);
         const warnResultDropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
         if (response instanceof Verbatim && response.text.length <= MAX_RESPONSE_BYTES) {
@@ -358,7 +358,7 @@ export class Cluster {
         if (response instanceof Verbatim)
             warnResultDropped();
     }
-    async fetchGeneration(deadline) {
+    async fetchRestoreGeneration(deadline) {
         await this.nodes.call({ op: "", method: "GET", deadline, oneRound: true }, () => undefined).catch((e) => {
             if (isTemporary(e))
                 throw e; // any other response has the generation too
@@ -374,7 +374,7 @@ export class Cluster {
         });
     }
     /** Abandons the claim that an attempt may hold. Its work must never begin. */
-    abandonPossibleClaim({ key, formerKeys, attemptId }, generation, tries, formerly) {
+    queueAbandonOfPossibleClaim({ key, formerKeys, attemptId }, generation, tries, formerly) {
         this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries, formerly });
     }
     sendAbandon(body, deadline, oneRound) {
@@ -389,7 +389,7 @@ export class Cluster {
      * Returns a function that releases a claim below feature level 6. Its time is limited, counted from now,
      * because a late reserve could take over the claim of another holder.
      */
-    reserveThenReleaseFallback(reserve) {
+    makeReserveThenReleaseFallback(reserve) {
         const deadline = now() + this.settleTimeout;
         return async () => {
             if (now() >= deadline)
@@ -403,7 +403,7 @@ export class Cluster {
     }
 }
 const doNothing = async () => undefined;
-const rejectWith = (why) => () => Promise.reject(why);
+const makeRejectingCallback = (why) => () => Promise.reject(why);
 /** Checks a 2xx response: the work may start only if this attempt was granted this key. */
 function checkReserveResponse(reserve, response) {
     const { outcome, record, attemptId, token, leaseRemainingMs } = response.body;

@@ -31,18 +31,18 @@ export class Discovery {
     /** Returns the endpoints that a call which began at `began` may wait for, in a circle from `first`. */
     usable(first, began) {
         const at = Math.max(0, this.all.indexOf(first));
-        return [...this.all.slice(at), ...this.all.slice(0, at)].filter((endpoint) => this.isEndpointReachable(endpoint, began));
+        return [...this.all.slice(at), ...this.all.slice(0, at)].filter((endpoint) => this.isConfiguredOrRecentlySeen(endpoint, began));
     }
-    isEndpointReachable(endpoint, began) {
+    isConfiguredOrRecentlySeen(endpoint, began) {
         return this.configuredEndpoints.includes(endpoint) || (this.lastResponseAt.get(endpoint) ?? -Infinity) >= began - REACHABLE_FOR;
     }
     /** Checks the other addresses. While checks run, it returns a promise for the first success, or for the end of all. */
     checkOthers(began) {
         for (const endpoint of this.all) {
             const last = this.healthChecks.get(endpoint);
-            if (this.isEndpointReachable(endpoint, began) || last?.running || (last && now() - last.began < HEALTH_CHECK_INTERVAL))
+            if (this.isConfiguredOrRecentlySeen(endpoint, began) || last?.running || (last && now() - last.began < HEALTH_CHECK_INTERVAL))
                 continue;
-            this.healthChecks.set(endpoint, { began: now(), running: this.pingEndpoint(endpoint) });
+            this.healthChecks.set(endpoint, { began: now(), running: this.pingAndNoteIfReachable(endpoint) });
         }
         if (!this.runningHealthChecks().length)
             return undefined;
@@ -55,7 +55,7 @@ export class Discovery {
     runningHealthChecks() {
         return [...this.healthChecks.values()].flatMap(({ running }) => running ?? []);
     }
-    async pingEndpoint(endpoint) {
+    async pingAndNoteIfReachable(endpoint) {
         const reached = await this.sendGet(endpoint, "/healthz", TIMEOUT).then(({ status, head }) => status === 200 || head.node !== "", () => false);
         if (reached)
             this.responded(endpoint);
@@ -68,9 +68,9 @@ export class Discovery {
     /** Asks a node that has just decided a call for the members, if they have changed. */
     refresh(endpoint, tag) {
         if (tag !== this.membersTag && now() >= this.nextFetchAt && !/\/\/.*\//.test(endpoint))
-            this.membersRequest = this.fetchMemberEndpoints(endpoint, tag);
+            this.membersRequest = this.refreshMemberEndpoints(endpoint, tag);
     }
-    async fetchMemberEndpoints(endpoint, tag) {
+    async refreshMemberEndpoints(endpoint, tag) {
         this.nextFetchAt = now() + TIMEOUT + this.pause; // an edge runtime may drop the request without a trace
         try {
             const members = new Map(), { body } = await this.sendGet(endpoint, "/v1/cluster", TIMEOUT);

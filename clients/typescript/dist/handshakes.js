@@ -14,7 +14,7 @@ export class HandshakeLimiter {
         return this.hasFreeConnection || startTimes.length < MAX_HANDSHAKES || startTimes[startTimes.length - MAX_HANDSHAKES] <= now() - STALLED_AFTER;
     }
     /** Notes a request. If it has yet to get its connection, `ended` is called when it has, or never will. */
-    noteRequestSent(connecting, ended) {
+    trackHandshakeOfRequest(connecting, ended) {
         this.hasFreeConnection = false;
         if (!connecting)
             return;
@@ -25,7 +25,7 @@ export class HandshakeLimiter {
             ended();
         });
     }
-    noteResponse() {
+    noteConnectionFreed() {
         this.hasFreeConnection = true;
         this.lastTimeout.until = 0;
     }
@@ -34,7 +34,7 @@ export class HandshakeLimiter {
         this.lastTimeout = { limit, until: now() + STALLED_AFTER };
     }
     /** Reports whether a try would not get a connection within its limit, as the last connect shows. */
-    wouldConnectTimeOut(connectTimeout = Infinity) {
+    connectTimedOutRecently(connectTimeout = Infinity) {
         return connectTimeout <= this.lastTimeout.limit && now() < this.lastTimeout.until;
     }
 }

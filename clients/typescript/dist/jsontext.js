@@ -55,7 +55,7 @@ export function rawJsonArrayItems(text) {
 export function canonicalizeJsonText(text) {
     JSON.parse(text);
     const rest = tokenizeJson(text), nextToken = () => rest.next().value[0];
-    function canonicalValue(token, depth) {
+    function canonicalizeNextJsonValue(token, depth) {
         if (token !== "[" && token !== "{")
             return /^[-\d]/.test(token) ? canonicalNumber(token) : canonical(JSON.parse(token));
         if (depth === MAX_DEPTH)
@@ -63,7 +63,7 @@ export function canonicalizeJsonText(text) {
         if (token === "[") {
             const items = [];
             for (let item = nextToken(); item !== "]"; item = nextToken())
-                items.push(canonicalValue(item, depth + 1));
+                items.push(canonicalizeNextJsonValue(item, depth + 1));
             return `[${items.join()}]`;
         }
         const members = new Map();
@@ -71,11 +71,11 @@ export function canonicalizeJsonText(text) {
             const name = JSON.parse(quoted);
             if (members.has(name))
                 throw new TypeError(`it has the field ${quoted} twice`);
-            members.set(name, canonicalValue(nextToken(), depth + 1));
+            members.set(name, canonicalizeNextJsonValue(nextToken(), depth + 1));
         }
         return `{${sortPairsByName(members).map(([name, member]) => `${canonical(name)}:${member}`).join()}}`;
     }
-    return canonicalValue(nextToken(), 0);
+    return canonicalizeNextJsonValue(nextToken(), 0);
 }
 const significantDigits = (token) => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
 /** Integers keep their digits. Other numbers must not have the form of a different one. */

@@ -1,7 +1,7 @@
 // A queue of tries of one kind for one node. It limits their connections, and batches those that wait.
 // Tries are batched, not calls: budget, retries and failover stay with each call.
 // A slow node gets larger requests, not more: the handshakes of many clients would slow the cluster down further.
-import { buildBatchRequest, batchingPauseAfterFailure, parseBatchResults, shouldRetryUnbatched } from "./batch.js";
+import { buildBatchRequest, noBatchingMsAfterFailure, parseBatchResults, shouldRetryUnbatched } from "./batch.js";
 import { HandshakeLimiter } from "./handshakes.js";
 import { setUnrefTimeout } from "./idletimer.js";
 import { nextTurn, now, onAbort } from "./platform.js";
@@ -86,7 +86,7 @@ export class BatchQueue {
         return this.inFlight === 0;
     }
     /** Whether one more try that is sent alone would have to wait for a response to another. */
-    get isFull() {
+    get isAtConnectionLimit() {
         return this.inFlight + this.unbatched.length >= this.maxConnections;
     }
     sendOrEnqueue(message, mayBatch) {
@@ -94,8 +94,9 @@ export class BatchQueue {
             const pending = new QueuedRequest(message, resolve, reject), { signal, limit, parked, body = "" } = message;
             if (signal?.aborted)
                 return pending.cancel();
-            if (!this.handshakes.allowsRequest && this.handshakes.wouldConnectTimeOut(message.connectTimeout))
+            if (!this.handshakes.allowsRequest && this.handshakes.connectTimedOutRecently(message.connectTimeout)) {
                 return pending.fail(new ConnectTimeout(Number(message.connectTimeout)));
+            }
             if (signal)
                 pending.removeAbortListener = onAbort(signal, () => pending.cancel());
             pending.timer = setTimeout(() => this.cancelIfTimedOut(pending, false), Math.ceil(limit + parked));
@@ -188,7 +189,7 @@ export class BatchQueue {
     failQueuedAfterConnectTimeout(error) {
         this.handshakes.noteConnectTimeout(error.limit);
         for (const pending of [...this.batchable, ...this.unbatched]) {
-            if (pending.expiresAt === undefined && this.handshakes.wouldConnectTimeOut(pending.message.connectTimeout))
+            if (pending.expiresAt === undefined && this.handshakes.connectTimedOutRecently(pending.message.connectTimeout))
                 pending.fail(error);
         }
     }
@@ -199,7 +200,7 @@ export class BatchQueue {
             ends = Math.max(ends, (pending.expiresAt = this.timeoutAt(pending)));
         const message = tries.length === 1 ? tries[0].message : buildBatchRequest(tries.map((pending) => pending.message), mode);
         const { response, connecting, stop } = this.endpoint.send(message, ends - now() - message.parked);
-        this.handshakes.noteRequestSent(connecting, this.sendDueRequests);
+        this.handshakes.trackHandshakeOfRequest(connecting, this.sendDueRequests);
         const result = new Promise((resolve, reject) => {
             const abortRequest = () => {
                 stop();
@@ -219,7 +220,7 @@ export class BatchQueue {
                 pending.leaveBatch = leaveBatch;
             response.then((got) => {
                 clearTimeout(lateTimer);
-                this.handshakes.noteResponse();
+                this.handshakes.noteConnectionFreed();
                 resolve(got);
             }, (e) => {
                 clearTimeout(lateTimer);
@@ -242,7 +243,7 @@ export class BatchQueue {
         }
         const results = parseBatchResults(response, tries.length), again = [];
         if (!results)
-            this.endpoint.batchingDisabledUntil = Math.max(this.endpoint.batchingDisabledUntil, now() + batchingPauseAfterFailure(response));
+            this.endpoint.batchingDisabledUntil = Math.max(this.endpoint.batchingDisabledUntil, now() + noBatchingMsAfterFailure(response));
         const common = !results && shouldRetryUnbatched(response) ? "alone" : response;
         for (const [i, pending] of tries.entries()) {
             const result = results?.[i] ?? common;

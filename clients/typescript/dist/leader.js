@@ -28,7 +28,7 @@ export class Leader {
     }
     listed(members) {
         this.members = members;
-        if (this.endpoint && !this.isUsableEndpoint(this.endpoint))
+        if (this.endpoint && !this.isUsableAsLeaderEndpoint(this.endpoint))
             this.endpoint = undefined;
     }
     drop(base) {
@@ -45,7 +45,7 @@ export class Leader {
         const { members } = this;
         // An address that the cluster does not list may be a balancer, which must not be bypassed.
         const peers = members.has(base) ? [...members.keys()].filter((other) => members.get(other) === leader) : this.configuredEndpoints.filter((other) => !members.has(other));
-        const candidates = peers.filter((other) => other !== base && this.isUsableEndpoint(other));
+        const candidates = peers.filter((other) => other !== base && this.isUsableAsLeaderEndpoint(other));
         this.forwardedWrites = 0;
         if (candidates.length)
             this.searching = this.searchForLeader(base, candidates);
@@ -53,7 +53,7 @@ export class Leader {
     async searchForLeader(preferred, candidates) {
         this.nextSearchAt = Infinity;
         for (const base of candidates) {
-            if ((await this.isNearbyLeader(base, preferred)) && this.isUsableEndpoint(base) && !this.isLoadBalancer(preferred)) {
+            if ((await this.isLowLatencyLeader(base, preferred)) && this.isUsableAsLeaderEndpoint(base) && !this.isLoadBalancer(preferred)) {
                 [this.endpoint, this.pause] = [base, FIRST_PAUSE];
                 break;
             }
@@ -61,7 +61,7 @@ export class Leader {
         [this.forwardedWrites, this.nextSearchAt] = [0, now() + this.pause];
         this.pause = Math.min(2 * this.pause, MAX_PAUSE);
     }
-    async isNearbyLeader(base, preferred) {
+    async isLowLatencyLeader(base, preferred) {
         let far = await this.pingEndpoint(base), near = Infinity; // this one also connects
         for (let i = 0; i < LATENCY_SAMPLES && far.leads; i++) {
             near = Math.min(near, (await this.pingEndpoint(preferred)).took);
@@ -74,7 +74,7 @@ export class Leader {
     isLoadBalancer(base) {
         return new URL(base).pathname !== "/" || (this.multiNodeEndpoints.has(base) && this.members.get(base) !== this.nodeIds.get(base));
     }
-    isUsableEndpoint(base) {
+    isUsableAsLeaderEndpoint(base) {
         const known = this.members.has(base) || this.configuredEndpoints.includes(base);
         return known && !this.isLoadBalancer(base) && (this.skippedUntil.get(base) ?? 0) <= now();
     }

@@ -2,14 +2,14 @@ import { now } from "./platform.js";
 const MAX_SENT_KEY_LENGTH = 255; // characters
 const OMIT_SENT_KEY_FOR = 60_000; // ms
 const MAX_CAUSE_DEPTH = 4; // errors that are looked at, each the cause of the one before
-export const isCorrelationId = (id) => typeof id === "string" && /^[ -~]{1,128}$/.test(id);
+export const isValidCorrelationId = (id) => typeof id === "string" && /^[ -~]{1,128}$/.test(id);
 /** Sends keys as their callers sent them, unless a node of 0.3.0 or older has just refused one. */
 export class SentKeyField {
     constructor() {
         this.omitUntil = -Infinity;
     }
     /** Returns the field `sentKey` of a reserve. */
-    valueForReserve(sent, stored) {
+    sanitizeOrOmit(sent, stored) {
         if (typeof sent !== "string" || !sent || sent === stored || now() < this.omitUntil)
             return undefined;
         return [...sent.slice(0, 2 * MAX_SENT_KEY_LENGTH)].slice(0, MAX_SENT_KEY_LENGTH).join("").replace(/[\p{Surrogate}\p{Cc}]/gu, "\ufffd");
@@ -30,9 +30,9 @@ export function withDoubtReason(error, reason) {
     return error;
 }
 /** Returns the reason of a doubt. It never has an error's text, which may hold secrets or a customer's data. */
-export const reasonOf = (error) => doubtReasons.get(error) ?? `the work ended with ${describeErrorTypes(error)}`;
+export const reasonOf = (error) => doubtReasons.get(error) ?? `the work ended with ${describeCauseChainTypes(error)}`;
 /** Names the types of an error and of its causes, and says if it is a timeout. */
-export function describeErrorTypes(error) {
+export function describeCauseChainTypes(error) {
     const chain = [error];
     while (chain.length < MAX_CAUSE_DEPTH) {
         const { cause } = Object(chain[chain.length - 1]);

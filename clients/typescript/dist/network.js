@@ -1,7 +1,7 @@
 // Chooses how a client reaches its nodes, by its options and its runtime.
 import { proxylessHttpTransport, httpsTransportWithCertificates } from "./nodehttp.js";
 import { env, isServer } from "./platform.js";
-import { globalDispatcher, obeysProxyVariables, sendThroughDispatcher, fetchTransport } from "./transport.js";
+import { undiciGlobalDispatcher, fetchObeysProxyEnvVars, sendThroughDispatcher, fetchTransport } from "./transport.js";
 export function networkOf(options) {
     const { fetch, batch } = options, maxConnections = options.maxConnections ?? (isServer() ? 64 : Infinity);
     if (typeof maxConnections !== "number" || !(maxConnections >= 8))
@@ -16,10 +16,10 @@ export function networkOf(options) {
         if (secure && !plain)
             return secure(request);
         // Without TLS a token is sent only to this machine, and a proxy may be on another.
-        if (plain && request.headers.Authorization && obeysProxyVariables())
+        if (plain && request.headers.Authorization && fetchObeysProxyEnvVars())
             return direct(request);
-        const dispatcher = globalDispatcher();
+        const dispatcher = undiciGlobalDispatcher();
         return dispatcher ? sendThroughDispatcher(dispatcher, request) : globalFetch(request);
     };
-    return { transport, batches: () => batch ?? (secure !== undefined || globalDispatcher() !== undefined), maxConnections };
+    return { transport, batches: () => batch ?? (secure !== undefined || undiciGlobalDispatcher() !== undefined), maxConnections };
 }

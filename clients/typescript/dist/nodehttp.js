@@ -1,6 +1,6 @@
 // Sends requests with node:http and node:https, for what fetch cannot do: use given certificates, and ignore a proxy.
 import { node, now } from "./platform.js";
-import { BadFile, newAbortError, decodeBodyChunks, startConnectTimeout } from "./transport.js";
+import { BadFile, newAbortError, joinChunksAsUtf8Text, startConnectTimeout } from "./transport.js";
 const FILE_CHECK_INTERVAL = 1000; // ms after which the files are checked again
 /** If a name has several addresses, the next one is tried after 250 ms. Idle connections are closed before a balancer does it. */
 const AGENT_OPTIONS = { keepAlive: true, timeout: 30_000, autoSelectFamily: true, autoSelectFamilyAttemptTimeout: 250 };
@@ -47,7 +47,7 @@ function pooledTransport(connected, pool) {
                 const parts = [];
                 message.on("data", (part) => parts.push(part));
                 message.on("error", reject);
-                message.on("end", () => resolve({ status: message.statusCode, header: (name) => message.headers[name.toLowerCase()], text: decodeBodyChunks(parts) }));
+                message.on("end", () => resolve({ status: message.statusCode, header: (name) => message.headers[name.toLowerCase()], text: joinChunksAsUtf8Text(parts) }));
             }));
             sent.on("error", reject);
             sent.on("socket", (socket) => {

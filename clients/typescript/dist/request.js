@@ -21,7 +21,7 @@ export const tryRequestDigestSync = (request) => (isPlainJsonData(request, 0) ? 
 export async function requestDigest(request, warn, classes) {
     if (isPlainJsonData(request, 0))
         return digest(request);
-    const content = await NormalizedRequest.of(request, warn, (object) => {
+    const content = await NormalizedRequest.fromRequest(request, warn, (object) => {
         if (!isPlainObject(object))
             classes?.add(className(object));
     });
@@ -35,7 +35,7 @@ export class NormalizedRequest {
         this.files = [];
         this.unordered = []; // the tags of sets and maps, inner ones first
     }
-    static async of(request, warn, visitObject) {
+    static async fromRequest(request, warn, visitObject) {
         const content = new NormalizedRequest(warn, visitObject);
         content.json = content.normalize(request, 0);
         for (const [file, members] of content.files)
@@ -64,30 +64,30 @@ export class NormalizedRequest {
             return container;
         }
         warnIfObjectHasUnhashedFields(value, this.warn);
-        const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeItem(item, depth)]));
+        const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeNestedValue(item, depth)]));
         this.visitObject(given, members);
         return members;
     }
-    normalizeItem(item, depth) {
+    normalizeNestedValue(item, depth) {
         return typeof item === "object" ? this.normalize(item, depth + 1) : item;
     }
     normalizePairs(given, depth) {
-        return Array.from(given, ([key, item]) => [this.normalizeItem(key, depth), this.normalizeItem(item, depth)]);
+        return Array.from(given, ([key, item]) => [this.normalizeNestedValue(key, depth), this.normalizeNestedValue(item, depth)]);
     }
     /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
     normalizeContainer(value, depth) {
         if (Array.isArray(value))
-            return value.map((item) => this.normalizeItem(item, depth));
+            return value.map((item) => this.normalizeNestedValue(item, depth));
         switch (builtinClassName(value)) {
             case "Map": {
                 const map = value, read = this.normalizePairs(map, depth);
                 // An empty one needs its tag: {} is the former digest of every Map, and would match them all.
                 if (map.size && [...map.keys()].every((key) => typeof key === "string"))
                     return Object.fromEntries(read);
-                return this.tagUnorderedContainer("map", read.map(([key, item]) => encodeMapEntry(key, item)));
+                return this.tagSetOrMapForSorting("map", read.map(([key, item]) => encodeMapEntry(key, item)));
             }
             case "Set":
-                return this.tagUnorderedContainer("set", Array.from(value, (item) => this.normalizeItem(item ?? null, depth)));
+                return this.tagSetOrMapForSorting("set", Array.from(value, (item) => this.normalizeNestedValue(item ?? null, depth)));
             case "URLSearchParams":
             case "Headers":
             case "FormData":
@@ -111,7 +111,7 @@ export class NormalizedRequest {
         }
         return undefined;
     }
-    tagUnorderedContainer(type, items) {
+    tagSetOrMapForSorting(type, items) {
         const container = withTypeTag(type, items);
         this.unordered.push(container);
         return container;

@@ -1,6 +1,6 @@
 const MAX_REMEMBERED_CALLS = 4096; // calls that are remembered
 /** Remembers the classes in the latest requests. */
-export class RequestClassTracker {
+export class RequestClassMismatchWarner {
     constructor() {
         this.classes = new Map();
     }

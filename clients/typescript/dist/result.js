@@ -1,5 +1,5 @@
 import { MAX_DEPTH } from "./canonical.js";
-import { encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasHiddenContent, isObject, isPlainObject, builtinClassName, withTypeTag } from "./tags.js";
+import { encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasStateHiddenFromJson, isObject, isPlainObject, builtinClassName, withTypeTag, } from "./tags.js";
 import { messageOf } from "./warnings.js";
 /** Refuses, before a claim, what would not do its work when it is called. */
 export function checkWork(run) {
@@ -135,7 +135,7 @@ class ResultEncoder {
         const before = this.toJsonCalls;
         const members = Object.entries(value).map(([name, item]) => ({ name, ...this.encode(item, name, depth + 1, exact) }));
         const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.replaceLoneSurrogates(member.name), member.json]));
-        const lossy = hasHiddenContent(value) || ArrayBuffer.isView(value) || (exact && !isPlainObject(value));
+        const lossy = hasStateHiddenFromJson(value) || ArrayBuffer.isView(value) || (exact && !isPlainObject(value));
         if (lossy)
             this.warnReplayWillDiffer(className(value));
         const original = lossy && this.toJsonCalls === before; // a Date in it must be a string for every caller

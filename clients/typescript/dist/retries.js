@@ -1,7 +1,7 @@
 // The rounds in which a process sends again what the cluster has not decided.
 import { setUnrefTimeout } from "./idletimer.js";
 import { now } from "./platform.js";
-import { abortedConnectTimeLeft } from "./transport.js";
+import { msUntilAbortedConnectsEnd } from "./transport.js";
 const ROUND_PAUSE = 1000; // ms between rounds, and up to as much again
 /**
  * Runs all retry queues of the process together. A request keeps the process alive and the pause
@@ -31,8 +31,9 @@ class RetryScheduler {
             void this.retryAllQueues();
     }
     scheduleNextRound() {
-        if (!this.running && this.queues.size)
-            this.timer ??= setUnrefTimeout(() => void this.retryAllQueues(), abortedConnectTimeLeft() + ROUND_PAUSE * (1 + Math.random()));
+        if (!this.running && this.queues.size) {
+            this.timer ??= setUnrefTimeout(() => void this.retryAllQueues(), msUntilAbortedConnectsEnd() + ROUND_PAUSE * (1 + Math.random()));
+        }
     }
     async retryAllQueues() {
         clearTimeout(this.timer);

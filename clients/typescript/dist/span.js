@@ -9,7 +9,7 @@ const OTEL_API = Symbol.for("opentelemetry.js.api.1");
 const ACTIVE_SPAN = Symbol.for("OpenTelemetry Context Key SPAN");
 const STATUS_ERROR = 2;
 const otelGlobals = () => globalThis[OTEL_API];
-function ignoreErrors(useTracer) {
+function callIgnoringErrors(useTracer) {
     try {
         return useTracer();
     }
@@ -23,7 +23,7 @@ function spanName(operation) {
 }
 /** Returns the header `traceparent` of the current span, unless the tracer fails or gives what no header can carry. */
 export function currentTraceparent(getTraceparent = activeTraceparent) {
-    const value = ignoreErrors(getTraceparent);
+    const value = callIgnoringErrors(getTraceparent);
     return typeof value === "string" && /^[!-~]+$/.test(value) ? value : undefined;
 }
 /** Returns OpenTelemetry's active span in the format of the header `traceparent`. */
@@ -72,7 +72,7 @@ export class CallSpan {
     }
     async end(threw) {
         await this.writeAttributesAndStatus(threw).catch(() => undefined);
-        ignoreErrors(() => this.span.end());
+        callIgnoringErrors(() => this.span.end());
     }
     /** Gives the span its name, attributes, status and link. It rejects if the tracer throws, as dd-trace does at a link. */
     async writeAttributesAndStatus(threw) {
@@ -95,7 +95,7 @@ export class CallSpan {
 /** Runs a guarded call in a span. `run` is called once, and gets no span if nothing would record it. */
 export function traceCall(namespace, operation, run) {
     let result;
-    ignoreErrors(() => otelGlobals()?.trace?.getTracer("onced", version).startActiveSpan(spanName(operation), (started) => {
+    callIgnoringErrors(() => otelGlobals()?.trace?.getTracer("onced", version).startActiveSpan(spanName(operation), (started) => {
         result ??= runInSpan(started.isRecording() ? new CallSpan(started, namespace) : undefined, run);
     }));
     return (result ??= run());

@@ -28,6 +28,6 @@ export declare class TokenFile implements Token {
     private promoteCandidateToken;
     /** Concurrent calls share one read. */
     private reload;
-    private readTokenFile;
+    private loadCandidateFromFile;
     private setCandidateToken;
 }

@@ -51,9 +51,9 @@ export class TokenFile {
     }
     /** Concurrent calls share one read. */
     reload() {
-        return (this.reading ??= this.readTokenFile().finally(() => (this.reading = undefined)));
+        return (this.reading ??= this.loadCandidateFromFile().finally(() => (this.reading = undefined)));
     }
-    async readTokenFile() {
+    async loadCandidateFromFile() {
         const { readFile } = await node("fs/promises"), { file } = this;
         try {
             const bytes = await readFile(file);

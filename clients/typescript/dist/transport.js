@@ -25,28 +25,28 @@ export const newAbortError = () => Object.assign(new Error("the request was abor
  * steps, and a step that comes late counts once: a blocked event loop must not make a healthy node look unreachable.
  */
 export function startConnectTimeout(timeout, onTimeout) {
-    let steps = CONNECT_STEPS, timer = setTimeout(countDownTimeout, timeout / CONNECT_STEPS);
-    function countDownTimeout() {
+    let steps = CONNECT_STEPS, timer = setTimeout(tickConnectTimeout, timeout / CONNECT_STEPS);
+    function tickConnectTimeout() {
         if (--steps)
-            timer = setTimeout(countDownTimeout, timeout / CONNECT_STEPS);
+            timer = setTimeout(tickConnectTimeout, timeout / CONNECT_STEPS);
         else
             onTimeout(new ConnectTimeout(timeout));
     }
     return () => clearTimeout(timer);
 }
 let decoder;
-export const decodeBodyChunks = (parts) => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : concat(parts));
+export const joinChunksAsUtf8Text = (parts) => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : concat(parts));
 let lastStoppedAt = -Infinity;
 /** Returns for how many more milliseconds a stopped request may be connecting, which keeps the process alive. */
-export const abortedConnectTimeLeft = () => Math.max(0, lastStoppedAt + UNDICI_CONNECT_TIMEOUT - now());
+export const msUntilAbortedConnectsEnd = () => Math.max(0, lastStoppedAt + UNDICI_CONNECT_TIMEOUT - now());
 export const fetchTransport = (fetch) => ({ base, path, method, headers, body }) => {
     const controller = new AbortController();
-    async function send() {
+    async function fetchAndReadResponse() {
         const reply = await fetch(base + path, { method, headers, body, signal: controller.signal, redirect: "manual" });
         return { status: reply.status, header: (name) => reply.headers.get(name), text: await reply.text() };
     }
     return {
-        response: send(),
+        response: fetchAndReadResponse(),
         stop() {
             lastStoppedAt = now();
             controller.abort();
@@ -59,7 +59,7 @@ const DISPATCHERS = [Symbol.for("undici.globalDispatcher.1"), Symbol.for("undici
 const dispatchers = globalThis;
 let seenFetch, isNodeFetch = false;
 /** Returns what the global fetch sends through, if that is Node's own and nobody has replaced it. */
-export function globalDispatcher() {
+export function undiciGlobalDispatcher() {
     if (seenFetch !== globalThis.fetch) {
         seenFetch = globalThis.fetch;
         isNodeFetch = typeof seenFetch === "function" && /internal\/deps\/undici|lazyUndici\(\)/.test(Function.prototype.toString.call(seenFetch));
@@ -69,12 +69,12 @@ export function globalDispatcher() {
     return isNodeFetch ? dispatchers[DISPATCHERS[0]] : undefined;
 }
 /** Reports whether the global fetch sends even requests for this machine to the proxy in HTTP_PROXY. */
-export function obeysProxyVariables() {
+export function fetchObeysProxyEnvVars() {
     if ("Deno" in globalThis)
         return true; // the program may not be allowed to read the variables
     if ("Bun" in globalThis)
         return ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"].some(env);
-    globalDispatcher();
+    undiciGlobalDispatcher();
     return DISPATCHERS.some((name) => dispatchers[name]?.constructor?.name === "EnvHttpProxyAgent");
 }
 /** Returns the last value of a header in a list of names and values. Only names of the right length are decoded. */
@@ -88,7 +88,7 @@ function lastHeaderValue(fields, name) {
 /** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
 export function sendThroughDispatcher(dispatcher, { base, path, method, headers, body, connectTimeout }) {
     let abort, stopped, fail, ended = false;
-    function stop(why) {
+    function abortRequest(why) {
         if (!abort)
             lastStoppedAt = now();
         fail((stopped = why));
@@ -122,7 +122,7 @@ export function sendThroughDispatcher(dispatcher, { base, path, method, headers,
                 ended = true;
                 cancelConnectTimeout?.();
                 connected?.();
-                resolve({ status, header: (name) => lastHeaderValue(fields, name), text: decodeBodyChunks(parts) });
+                resolve({ status, header: (name) => lastHeaderValue(fields, name), text: joinChunksAsUtf8Text(parts) });
             },
             onError(why) {
                 connected?.();
@@ -132,6 +132,6 @@ export function sendThroughDispatcher(dispatcher, { base, path, method, headers,
     });
     const connecting = abort || ended ? undefined : new Promise((resolve) => (connected = resolve));
     if (connecting && connectTimeout !== undefined)
-        cancelConnectTimeout = startConnectTimeout(connectTimeout, stop);
-    return { response, connecting, stop: () => stop(newAbortError()) };
+        cancelConnectTimeout = startConnectTimeout(connectTimeout, abortRequest);
+    return { response, connecting, stop: () => abortRequest(newAbortError()) };
 }

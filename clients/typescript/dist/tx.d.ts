@@ -38,7 +38,7 @@ export declare class Transaction<H> {
     /** Runs the function unless its marker exists, and settles the key. */
     settle(): Promise<unknown>;
     /** Returns the outcome of the committed marker. An error other than NotStarted is a doubt. */
-    private runOnceAndReturnMarker;
+    private runOrReplayFromMarker;
     /**
      * Begins a transaction and inserts the marker. If one is committed already, it returns its
      * outcome. Otherwise it calls `then`, and commits unless that throws.
@@ -49,7 +49,7 @@ export declare class Transaction<H> {
     /** Runs the function, and writes its result into the marker. */
     private runAndStoreResult;
     /** Settles after an error, in a new transaction, by what the marker says. */
-    private findOutcomeAfterError;
+    private settleByMarkerAfterError;
     /** Returns the text of the outcome that this attempt writes. */
-    private prepareOutcomeToWrite;
+    private encodeAndRememberOutcome;
 }

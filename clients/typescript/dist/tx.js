@@ -53,7 +53,7 @@ export class Transaction {
         const { hold } = this;
         let text, outcome;
         try {
-            text = await this.runOnceAndReturnMarker();
+            text = await this.runOrReplayFromMarker();
             outcome = JSON.parse(text || "{}");
             if (!["committed", "failed"].includes(outcome.verdict))
                 throw new Ended();
@@ -78,13 +78,13 @@ export class Transaction {
         return replay({ ...outcome, key: hold.attempt.key, status: "committed" }, hold.warn);
     }
     /** Returns the outcome of the committed marker. An error other than NotStarted is a doubt. */
-    async runOnceAndReturnMarker() {
+    async runOrReplayFromMarker() {
         try {
             return (await this.transactUnlessMarkerExists("", (tx) => this.runAndStoreResult(tx))) ?? String(this.writtenOutcome?.text);
         }
         catch (e) {
             if (this.markerSession)
-                return this.findOutcomeAfterError(e);
+                return this.settleByMarkerAfterError(e);
             throw this.markerExists ? e : asNotStartedError(e, REMEDIES[String(sqlState(e))]);
         }
     }
@@ -138,7 +138,7 @@ export class Transaction {
         try {
             attempt.signal.throwIfAborted();
             const own = await tx.lend(async (handle) => resultOf(await finished(await runMarkedAsInsideTx(() => this.run(handle, attempt))), warn));
-            const text = this.prepareOutcomeToWrite(own, { verdict: "committed", ...resultToResponseFields(own) });
+            const text = this.encodeAndRememberOutcome(own, { verdict: "committed", ...resultToResponseFields(own) });
             const previousSession = await tx.query(SQL_SWITCH, ...(this.markerSession ?? []).slice(0, 3));
             this.endedByFunction = previousSession === undefined || (await tx.query(SQL_STORE, text, this.effectId, ...JSON.parse(previousSession).slice(0, 2))) === undefined;
             if (this.endedByFunction)
@@ -150,7 +150,7 @@ export class Transaction {
         }
     }
     /** Settles after an error, in a new transaction, by what the marker says. */
-    async findOutcomeAfterError(cause) {
+    async settleByMarkerAfterError(cause) {
         if (this.endedByFunction) {
             await this.transactUnlessMarkerExists(""); // what it wrote after its ROLLBACK may be there, so a marker without an outcome must stop redrives
             throw new Ended(undefined, { cause });
@@ -159,7 +159,7 @@ export class Transaction {
             throw cause; // from another call inside the function, which had an effect outside
         if (isVerdict(cause) && cause instanceof Failed) {
             const response = cause.response === undefined ? {} : resultToResponseFields(resultOf(cause.response, this.hold.warn));
-            const text = this.prepareOutcomeToWrite(cause, { verdict: "failed", errorCode: cause.code, ...response });
+            const text = this.encodeAndRememberOutcome(cause, { verdict: "failed", errorCode: cause.code, ...response });
             try {
                 return (await this.transactUnlessMarkerExists(text)) ?? text;
             }
@@ -178,7 +178,7 @@ export class Transaction {
         }
     }
     /** Returns the text of the outcome that this attempt writes. */
-    prepareOutcomeToWrite(own, outcome) {
+    encodeAndRememberOutcome(own, outcome) {
         this.writtenOutcome = { own, text: JSON.stringify({ namespace: this.namespace, key: this.hold.attempt.key, ...outcome }) };
         return this.writtenOutcome.text;
     }

@@ -1,5 +1,5 @@
 /** Admits queries while the function runs. */
-export declare class QueryGate {
+export declare class TransactionQueryGate {
     open: boolean;
     private readonly pending;
     /** Throws if the function has ended. */
@@ -7,5 +7,5 @@ export declare class QueryGate {
     /** Sends a query of the function. */
     sendQueryIfOpen<T>(send: () => PromiseLike<T>): Promise<T>;
     /** Runs the function. Queries that it has not awaited still belong to its transaction. */
-    openWhileRunning<T>(use: () => Promise<T>): Promise<T>;
+    openWhileRunningThenDrain<T>(use: () => Promise<T>): Promise<T>;
 }

@@ -4,7 +4,7 @@ import { now } from "./platform.js";
 const DRAIN_TIMEOUT = 2000; // ms that queries may follow each other after the function has returned
 const DRAIN_MICROTASKS = 100; // microtasks in which an ORM gets a query to its connection
 /** Admits queries while the function runs. */
-export class QueryGate {
+export class TransactionQueryGate {
     constructor() {
         this.open = false;
         this.pending = new Set();
@@ -27,7 +27,7 @@ export class QueryGate {
         }
     }
     /** Runs the function. Queries that it has not awaited still belong to its transaction. */
-    async openWhileRunning(use) {
+    async openWhileRunningThenDrain(use) {
         this.open = true;
         try {
             const value = await use(), deadline = now() + DRAIN_TIMEOUT;

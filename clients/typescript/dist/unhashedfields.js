@@ -1,5 +1,5 @@
 // Warns of the parts of a request that its digest does not see.
-import { className, hasToJSON, hasHiddenContent, isPlainObject, builtinClassName } from "./tags.js";
+import { className, hasToJSON, hasStateHiddenFromJson, isPlainObject, builtinClassName } from "./tags.js";
 const MAX_LISTED_FIELDS = 5; // fields in a message
 const MAX_SEARCH_DEPTH = 4; // levels in which a value is looked for
 const MASK = /\*\*\*|redacted/i;
@@ -19,7 +19,7 @@ function warnOfUnhashedFields(value, names, warn) {
 export function warnIfObjectHasUnhashedFields(value, warn) {
     if (ArrayBuffer.isView(value))
         return;
-    if (hasHiddenContent(value)) {
+    if (hasStateHiddenFromJson(value)) {
         warn(`the request has a ${className(value)} whose content cannot all be read, ${RISK}: give it a toJSON method`);
         return;
     }

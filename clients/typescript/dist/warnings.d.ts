@@ -5,6 +5,6 @@ export declare function warnings(): Warn;
 /** Prints what needs an operator, each time. */
 export declare const logError: (message: string) => void;
 /** Prints keys that need an operator, in as many lines as they take. */
-export declare function logKeys(what: string, keys: string[], remedy: string): void;
+export declare function logErrorListingKeys(what: string, keys: string[], remedy: string): void;
 /** Returns the text of anything that was thrown. */
 export declare const messageOf: (error: unknown) => string;

@@ -17,7 +17,7 @@ export function warnings() {
 /** Prints what needs an operator, each time. */
 export const logError = (message) => console.error(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
 /** Prints keys that need an operator, in as many lines as they take. */
-export function logKeys(what, keys, remedy) {
+export function logErrorListingKeys(what, keys, remedy) {
     for (let at = 0; at < keys.length; at += MAX_LISTED_KEYS)
         logError(`${what}: ${keys.slice(at, at + MAX_LISTED_KEYS).join(", ")}; ${remedy}`);
 }

@@ -45,16 +45,16 @@ export declare class AbandonQueue implements RetryQueue {
     flush(lastTry: number): Promise<void>;
     private markScheduledClaimsDue;
     /** Sends the abandons that are due, until one gets no decision. Without `deadline` each node is tried once. */
-    private runOrJoinRound;
+    private startOrAwaitAbandonRound;
     private abandonDueClaims;
     /** Reports whether the cluster has decided. */
     private tryAbandon;
     /** Distinguishes a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
-    private abandonVerifyingProxyRefusal;
+    private abandonRulingOutProxyOutage;
     /** "No such claim" is final only once no try of the reserve can arrive any more. */
     private scheduleRecheckIfUnclaimed;
     private releaseOnOlderCluster;
     private logDroppedClaim;
     report(): void;
-    private get operatorAdvice();
+    private get manualResolveHint();
 }

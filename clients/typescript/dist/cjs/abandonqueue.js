@@ -13,7 +13,7 @@ const ROUND_DURATION = 1000; // ms after which a round leaves the rest to the ne
 const REQUEST_TIMEOUT = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
 const MAX_RESERVE_DELAY = 30_000; // ms for which a reserve without a deadline may be under way
 const UNSUPPORTED_RECHECK_INTERVAL = 60_000; // ms for which a cluster that lacks abandon is not asked again
-function proxyLacksRoute(error) {
+function isProxyRouteRefusal(error) {
     const { cause } = error;
     return cause instanceof nodes_js_1.Stranger && [403, 404, 405].includes(cause.status);
 }
@@ -53,11 +53,11 @@ class AbandonQueue {
         this.due.add(claim);
         this.lastProgressAt = (0, platform_js_1.now)();
         if (!this.awaitsNextRound)
-            await this.runOrJoinRound();
+            await this.startOrAwaitAbandonRound();
     }
     async retry() {
         this.markScheduledClaimsDue((0, platform_js_1.now)());
-        await this.runOrJoinRound();
+        await this.startOrAwaitAbandonRound();
         await this.cluster.idle();
     }
     /** Asks once more for each claim, for as long as the cluster decides. A silent one gets at least `lastTry` milliseconds. */
@@ -65,7 +65,7 @@ class AbandonQueue {
         const ends = (0, platform_js_1.now)() + this.cluster.settleTimeout;
         await this.currentRound;
         this.markScheduledClaimsDue(Number.MAX_VALUE);
-        await this.runOrJoinRound(ends, () => Math.max((0, platform_js_1.now)() + Math.min(lastTry, this.requestTimeout), this.lastProgressAt + this.requestTimeout));
+        await this.startOrAwaitAbandonRound(ends, () => Math.max((0, platform_js_1.now)() + Math.min(lastTry, this.requestTimeout), this.lastProgressAt + this.requestTimeout));
     }
     markScheduledClaimsDue(until) {
         for (const [claim, at] of this.scheduled) {
@@ -76,7 +76,7 @@ class AbandonQueue {
         }
     }
     /** Sends the abandons that are due, until one gets no decision. Without `deadline` each node is tried once. */
-    async runOrJoinRound(ends = (0, platform_js_1.now)() + ROUND_DURATION, deadline) {
+    async startOrAwaitAbandonRound(ends = (0, platform_js_1.now)() + ROUND_DURATION, deadline) {
         if (this.due.size)
             this.currentRound ??= this.abandonDueClaims(ends, deadline);
         await this.currentRound;
@@ -106,15 +106,15 @@ class AbandonQueue {
             if ((0, platform_js_1.now)() < this.unsupportedUntil)
                 this.releaseOnOlderCluster(claim);
             else
-                this.scheduleRecheckIfUnclaimed(claim, await this.abandonVerifyingProxyRefusal(claim, deadline, oneRound));
+                this.scheduleRecheckIfUnclaimed(claim, await this.abandonRulingOutProxyOutage(claim, deadline, oneRound));
         }
         catch (e) {
-            if ((0, backlog_js_1.isTemporary)(e) && !proxyLacksRoute(e)) {
+            if ((0, backlog_js_1.isTemporary)(e) && !isProxyRouteRefusal(e)) {
                 this.due.delete(claim);
                 this.due.add(claim); // to the end, so that it cannot block the others
                 return false;
             }
-            if (proxyLacksRoute(e) || isAbandonUnsupported(e)) {
+            if (isProxyRouteRefusal(e) || isAbandonUnsupported(e)) {
                 this.unsupportedUntil = (0, platform_js_1.now)() + UNSUPPORTED_RECHECK_INTERVAL;
                 this.releaseOnOlderCluster(claim);
             }
@@ -127,16 +127,16 @@ class AbandonQueue {
         return true;
     }
     /** Distinguishes a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
-    async abandonVerifyingProxyRefusal({ body }, deadline, oneRound) {
+    async abandonRulingOutProxyOutage({ body }, deadline, oneRound) {
         try {
             return await this.cluster.abandon(body, deadline, oneRound);
         }
         catch (e) {
-            if (!proxyLacksRoute(e))
+            if (!isProxyRouteRefusal(e))
                 throw e;
         }
         await this.cluster.pingWithEmptyReserve(body.attemptId, deadline, oneRound).catch((e) => {
-            if ((0, backlog_js_1.isTemporary)(e) || proxyLacksRoute(e))
+            if ((0, backlog_js_1.isTemporary)(e) || isProxyRouteRefusal(e))
                 throw (0, errors_js_1.refused)("idempotency_unavailable", "the proxy reaches no node");
         });
         return this.cluster.abandon(body, deadline, oneRound); // the nodes may have returned just now
@@ -159,13 +159,13 @@ class AbandonQueue {
         }));
     }
     logDroppedClaim({ body }, why) {
-        (0, warnings_js_1.logError)(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.operatorAdvice}`);
+        (0, warnings_js_1.logError)(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.manualResolveHint}`);
     }
     report() {
         const keys = [...this.due, ...this.scheduled.keys()].map(({ body }) => String(body.key));
-        (0, warnings_js_1.logKeys)("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.operatorAdvice);
+        (0, warnings_js_1.logErrorListingKeys)("these calls ran nothing, but may hold claims that are not given back when this process ends", keys, this.manualResolveHint);
     }
-    get operatorAdvice() {
+    get manualResolveHint() {
         return `if such a key becomes uncertain, check that this process is its holder, and settle it with onced resolve -n ${this.cluster.namespace}`;
     }
 }

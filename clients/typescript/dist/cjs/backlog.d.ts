@@ -46,5 +46,5 @@ export declare class OutcomeRetryQueue implements RetryQueue {
     private resend;
     /** Logs the outcomes that are left. */
     report(): void;
-    private get operatorAdvice();
+    private get manualResolveHint();
 }

@@ -12,7 +12,7 @@ const MAX_CONCURRENT_RESENDS = 256;
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 const isTemporary = (error) => error instanceof errors_js_1.Unavailable || error?.code === "unauthorized";
 exports.isTemporary = isTemporary;
-const outcomeId = ({ body }) => `${body.key} ${body.token}`;
+const keyAndTokenOf = ({ body }) => `${body.key} ${body.token}`;
 const responseSize = ({ response }) => (typeof response === "object" ? response.text.length : 0);
 const describeOutcome = ({ op, body }) => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
 class OutcomeRetryQueue {
@@ -29,30 +29,30 @@ class OutcomeRetryQueue {
         return this.outcomes.size;
     }
     has(key, token) {
-        return this.outcomes.has(outcomeId({ body: { key, token } }));
+        return this.outcomes.has(keyAndTokenOf({ body: { key, token } }));
     }
     /** Keeps an outcome: without its response if the responses would exceed their limit. */
     keep(outcome, retryAfter = 0) {
         this.forget(outcome);
         if (this.size >= this.maxOutcomes) {
-            (0, warnings_js_1.logError)(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.operatorAdvice}`);
+            (0, warnings_js_1.logError)(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.manualResolveHint}`);
             return;
         }
         if (this.responseCharacters + responseSize(outcome) > this.maxCharacters) {
             outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
             outcome = { ...outcome, response: "omitted" };
         }
-        this.outcomes.set(outcomeId(outcome), outcome);
+        this.outcomes.set(keyAndTokenOf(outcome), outcome);
         this.responseCharacters += responseSize(outcome);
         this.notBefore = (0, platform_js_1.now)() + retryAfter;
         retries_js_1.retryScheduler.addQueue(this);
     }
     /** Drops the outcome of this attempt, if one is kept. */
     forget(outcome) {
-        const kept = this.size ? this.outcomes.get(outcomeId(outcome)) : undefined;
+        const kept = this.size ? this.outcomes.get(keyAndTokenOf(outcome)) : undefined;
         if (!kept)
             return;
-        this.outcomes.delete(outcomeId(kept));
+        this.outcomes.delete(keyAndTokenOf(kept));
         this.responseCharacters -= responseSize(kept);
         if (!this.size)
             retries_js_1.retryScheduler.removeQueue(this);
@@ -87,26 +87,26 @@ class OutcomeRetryQueue {
             await this.cluster.record(outcome, deadline);
         }
         catch (e) {
-            if (!this.outcomes.has(outcomeId(outcome)))
+            if (!this.outcomes.has(keyAndTokenOf(outcome)))
                 return true; // it was settled meanwhile
             if ((0, exports.isTemporary)(e)) {
                 this.notBefore = (0, platform_js_1.now)() + e.retryAfter;
-                const kept = this.outcomes.get(outcomeId(outcome));
-                this.outcomes.delete(outcomeId(kept));
-                this.outcomes.set(outcomeId(kept), kept); // to the end, so that it cannot block the others
+                const kept = this.outcomes.get(keyAndTokenOf(outcome));
+                this.outcomes.delete(keyAndTokenOf(kept));
+                this.outcomes.set(keyAndTokenOf(kept), kept); // to the end, so that it cannot block the others
                 return false;
             }
             if (!wasRecordedByEarlierTry(outcome, e))
-                (0, warnings_js_1.logError)(`${describeOutcome(outcome)} could not be recorded (${(0, warnings_js_1.messageOf)(e)}): ${this.operatorAdvice}`);
+                (0, warnings_js_1.logError)(`${describeOutcome(outcome)} could not be recorded (${(0, warnings_js_1.messageOf)(e)}): ${this.manualResolveHint}`);
         }
         this.forget(outcome);
         return true;
     }
     /** Logs the outcomes that are left. */
     report() {
-        (0, warnings_js_1.logKeys)("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(describeOutcome), this.operatorAdvice);
+        (0, warnings_js_1.logErrorListingKeys)("these outcomes are not recorded, and are lost when this process ends", [...this.outcomes.values()].map(describeOutcome), this.manualResolveHint);
     }
-    get operatorAdvice() {
+    get manualResolveHint() {
         return `check the record, and settle it with onced resolve -n ${this.cluster.namespace}`;
     }
 }

@@ -3,7 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.buildBatchRequest = buildBatchRequest;
 exports.parseBatchResults = parseBatchResults;
 exports.shouldRetryUnbatched = shouldRetryUnbatched;
-exports.batchingPauseAfterFailure = batchingPauseAfterFailure;
+exports.noBatchingMsAfterFailure = noBatchingMsAfterFailure;
 // The format of a batch: many tries in one request, each with the same response as if it had come alone.
 const jsontext_js_1 = require("./jsontext.js");
 function buildBatchRequest(tries, mode) {
@@ -33,7 +33,7 @@ function shouldRetryUnbatched({ status }) {
     return status >= 400 && status < 500 && status !== 429;
 }
 /** Returns for how many milliseconds no batch is sent to a node after this response. A cluster that is slow or busy goes on getting batches. */
-function batchingPauseAfterFailure({ status, body }) {
+function noBatchingMsAfterFailure({ status, body }) {
     if ([429, 502, 503, 504].includes(status))
         return 0;
     return body?.detail === 'query: unknown parameter "joined"' ? 30_000 : 1000;

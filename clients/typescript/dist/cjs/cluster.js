@@ -31,14 +31,14 @@ class Cluster {
         this.settleTimeout = settleTimeout;
         this.warn = warn;
         this.doubtFirstSeenAt = new Map(); // when attempts were first known to be in doubt
-        this.requestClasses = new requestclasses_js_1.RequestClassTracker();
+        this.requestClasses = new requestclasses_js_1.RequestClassMismatchWarner();
         this.background = shared?.background ?? new background_js_1.Background();
         this.sentKeys = shared?.sentKeys ?? new naming_js_1.SentKeyField();
         this.abortableClaims = shared?.abortableClaims ?? new Map();
         this.backlog = shared?.backlog ?? new backlog_js_1.OutcomeRetryQueue({
             namespace: nodes.namespace,
-            record: (outcome, deadline) => this.sendOutcome(outcome, deadline, true),
-            generation: (deadline) => this.fetchGeneration(deadline),
+            record: (outcome, deadline) => this.sendCommitOrFail(outcome, deadline, true),
+            generation: (deadline) => this.fetchRestoreGeneration(deadline),
             idle: () => nodes.idle(),
         });
         this.giveBacks = shared?.giveBacks ?? new abandonqueue_js_1.AbandonQueue({
@@ -162,8 +162,8 @@ class Cluster {
             throw (0, errors_js_1.refused)("invalid_request", e.message, { cause: e });
         }
         if (call.sentKey !== undefined)
-            reserve.sentKey = this.sentKeys.valueForReserve(call.sentKey, call.key);
-        if ((0, naming_js_1.isCorrelationId)(call.correlationId))
+            reserve.sentKey = this.sentKeys.sanitizeOrOmit(call.sentKey, call.key);
+        if ((0, naming_js_1.isValidCorrelationId)(call.correlationId))
             reserve.correlationId = call.correlationId;
         else if (call.correlationId)
             this.warnAbout(call.operation)("a correlationId is left out of its record: use a string of 1 to 128 printable ASCII characters");
@@ -179,7 +179,7 @@ class Cluster {
         reserve.attemptId = (0, platform_js_1.randomIdAtOnce)() ?? (await (0, platform_js_1.randomId)());
         const tries = new nodes_js_1.Unanswered(), { generation } = this.nodes;
         try {
-            const granted = await this.reserveWithFallbacks(call, reserve, tries, deadline, waitUntil);
+            const granted = await this.reserveAdjustingAfterRefusals(call, reserve, tries, deadline, waitUntil);
             if (granted.body.outcome === "replayed")
                 return { record: granted.body.record, response: () => (0, jsontext_js_1.rawJsonMember)((0, jsontext_js_1.rawJsonMember)(granted.text(), "record"), "response") };
             const hold = new hold_js_1.Hold(this, granted, call);
@@ -188,7 +188,7 @@ class Cluster {
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }
             if (!hold.beginAtOnce())
-                await hold.begin((why) => this.abandonPossibleClaim(reserve, generation, tries, rejectWith(why)));
+                await hold.begin((why) => this.queueAbandonOfPossibleClaim(reserve, generation, tries, makeRejectingCallback(why)));
             return { hold };
         }
         catch (e) {
@@ -199,10 +199,10 @@ class Cluster {
                 e.message += `; ${keys_js_1.INVALID_KEY_HINT}`;
             if (tries.any && e instanceof errors_js_1.Unavailable) {
                 e.applied = "unknown";
-                this.abandonPossibleClaim(reserve, generation, tries, this.reserveThenReleaseFallback(reserve));
+                this.queueAbandonOfPossibleClaim(reserve, generation, tries, this.makeReserveThenReleaseFallback(reserve));
             }
             else if (tries.any && !(e instanceof errors_js_1.Conflict || e instanceof errors_js_1.Expired)) {
-                this.abandonPossibleClaim(reserve, generation, tries, doNothing); // an earlier try may yet get the key that this one was refused
+                this.queueAbandonOfPossibleClaim(reserve, generation, tries, doNothing); // an earlier try may yet get the key that this one was refused
             }
             if (e.code === "idempotency_uncertain") {
                 const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
@@ -219,7 +219,7 @@ class Cluster {
         return requestHash;
     }
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
-    async reserveWithFallbacks(call, reserve, tries, deadline, waitUntil) {
+    async reserveAdjustingAfterRefusals(call, reserve, tries, deadline, waitUntil) {
         for (const seen = new Set();;) {
             try {
                 return await this.reserve(reserve, deadline, waitUntil, call.signal, tries);
@@ -237,7 +237,7 @@ class Cluster {
                     tries.any = false;
                 }
                 else if (e instanceof errors_js_1.Conflict) {
-                    if (await this.adaptReserveToPreDeployRecord(call, reserve))
+                    if (await this.adoptFormerDigestOrOperation(call, reserve))
                         continue;
                     if (!call.formerRequest)
                         throw e;
@@ -260,7 +260,7 @@ class Cluster {
         }
     }
     /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
-    async adaptReserveToPreDeployRecord(call, reserve) {
+    async adoptFormerDigestOrOperation(call, reserve) {
         const matchesFormerDigest = await (0, addedfields_js_1.digestMatcherWithoutAddedFields)(call.request, [call.addedFields ?? []].flat()), formerOperations = [call.formerOperations ?? []].flat();
         // Records from before 0.1.0 have a digest in which every container is {}.
         const emptyContainersDigest = call.addedFields || call.formerRequest ? reserve.requestHash : await (0, canonical_js_1.digest)(call.request).catch(() => reserve.requestHash);
@@ -333,7 +333,7 @@ class Cluster {
     /** Records an outcome. If the cluster is unavailable it throws, and the backlog keeps the outcome. */
     async conclude(outcome) {
         try {
-            await this.sendOutcome(outcome, (0, platform_js_1.now)() + this.settleTimeout, false);
+            await this.sendCommitOrFail(outcome, (0, platform_js_1.now)() + this.settleTimeout, false);
             this.backlog.forget(outcome);
         }
         catch (e) {
@@ -343,7 +343,7 @@ class Cluster {
         }
     }
     /** Sends an outcome, without its response if that does not fit. */
-    async sendOutcome({ op, body, response, warn }, deadline, oneRound) {
+    async sendCommitOrFail({ op, body, response, warn }, deadline, oneRound) {
         const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", (0, platform_js_1.merged)(body, more), deadline, oneRound);
         const warnResultDropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
         if (response instanceof jsontext_js_1.Verbatim && response.text.length <= MAX_RESPONSE_BYTES) {
@@ -361,7 +361,7 @@ class Cluster {
         if (response instanceof jsontext_js_1.Verbatim)
             warnResultDropped();
     }
-    async fetchGeneration(deadline) {
+    async fetchRestoreGeneration(deadline) {
         await this.nodes.call({ op: "", method: "GET", deadline, oneRound: true }, () => undefined).catch((e) => {
             if ((0, backlog_js_1.isTemporary)(e))
                 throw e; // any other response has the generation too
@@ -377,7 +377,7 @@ class Cluster {
         });
     }
     /** Abandons the claim that an attempt may hold. Its work must never begin. */
-    abandonPossibleClaim({ key, formerKeys, attemptId }, generation, tries, formerly) {
+    queueAbandonOfPossibleClaim({ key, formerKeys, attemptId }, generation, tries, formerly) {
         this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries, formerly });
     }
     sendAbandon(body, deadline, oneRound) {
@@ -392,7 +392,7 @@ class Cluster {
      * Returns a function that releases a claim below feature level 6. Its time is limited, counted from now,
      * because a late reserve could take over the claim of another holder.
      */
-    reserveThenReleaseFallback(reserve) {
+    makeReserveThenReleaseFallback(reserve) {
         const deadline = (0, platform_js_1.now)() + this.settleTimeout;
         return async () => {
             if ((0, platform_js_1.now)() >= deadline)
@@ -407,7 +407,7 @@ class Cluster {
 }
 exports.Cluster = Cluster;
 const doNothing = async () => undefined;
-const rejectWith = (why) => () => Promise.reject(why);
+const makeRejectingCallback = (why) => () => Promise.reject(why);
 /** Checks a 2xx response: the work may start only if this attempt was granted this key. */
 function checkReserveResponse(reserve, response) {
     const { outcome, record, attemptId, token, leaseRemainingMs } = response.body;

@@ -32,10 +32,10 @@ class Connections {
      */
     async sendLongPollReserve(message) {
         const { claims, waits } = this.queues, mayBatch = this.isBatchingEnabled(), began = (0, platform_js_1.now)();
-        if (mayBatch ? !waits.isIdle : waits.isFull) {
+        if (mayBatch ? !waits.isIdle : waits.isAtConnectionLimit) {
             const response = await claims.sendOrEnqueue({ ...message, parked: 0 }, mayBatch);
             const parked = Math.trunc(message.parked - ((0, platform_js_1.now)() - began));
-            if (response.body?.code !== "idempotency_in_flight" || waits.isFull || parked < 1)
+            if (response.body?.code !== "idempotency_in_flight" || waits.isAtConnectionLimit || parked < 1)
                 return response;
             message = { ...message, parked };
         }

@@ -26,14 +26,14 @@ export declare class Discovery {
     failed(endpoint: string): void;
     /** Returns the endpoints that a call which began at `began` may wait for, in a circle from `first`. */
     usable(first: string, began: number): string[];
-    private isEndpointReachable;
+    private isConfiguredOrRecentlySeen;
     /** Checks the other addresses. While checks run, it returns a promise for the first success, or for the end of all. */
     checkOthers(began: number): Promise<void> | undefined;
     private runningHealthChecks;
-    private pingEndpoint;
+    private pingAndNoteIfReachable;
     /** Asks a node that has just decided a call for the members, if they have changed. */
     refresh(endpoint: string, tag: string): void;
-    private fetchMemberEndpoints;
+    private refreshMemberEndpoints;
     /** Waits for the requests that are in flight. */
     idle(): Promise<void>;
 }

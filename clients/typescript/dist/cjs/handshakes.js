@@ -17,7 +17,7 @@ class HandshakeLimiter {
         return this.hasFreeConnection || startTimes.length < MAX_HANDSHAKES || startTimes[startTimes.length - MAX_HANDSHAKES] <= (0, platform_js_1.now)() - STALLED_AFTER;
     }
     /** Notes a request. If it has yet to get its connection, `ended` is called when it has, or never will. */
-    noteRequestSent(connecting, ended) {
+    trackHandshakeOfRequest(connecting, ended) {
         this.hasFreeConnection = false;
         if (!connecting)
             return;
@@ -28,7 +28,7 @@ class HandshakeLimiter {
             ended();
         });
     }
-    noteResponse() {
+    noteConnectionFreed() {
         this.hasFreeConnection = true;
         this.lastTimeout.until = 0;
     }
@@ -37,7 +37,7 @@ class HandshakeLimiter {
         this.lastTimeout = { limit, until: (0, platform_js_1.now)() + STALLED_AFTER };
     }
     /** Reports whether a try would not get a connection within its limit, as the last connect shows. */
-    wouldConnectTimeOut(connectTimeout = Infinity) {
+    connectTimedOutRecently(connectTimeout = Infinity) {
         return connectTimeout <= this.lastTimeout.limit && (0, platform_js_1.now)() < this.lastTimeout.until;
     }
 }

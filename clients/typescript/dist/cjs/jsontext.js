@@ -63,7 +63,7 @@ function rawJsonArrayItems(text) {
 function canonicalizeJsonText(text) {
     JSON.parse(text);
     const rest = tokenizeJson(text), nextToken = () => rest.next().value[0];
-    function canonicalValue(token, depth) {
+    function canonicalizeNextJsonValue(token, depth) {
         if (token !== "[" && token !== "{")
             return /^[-\d]/.test(token) ? canonicalNumber(token) : (0, canonical_js_1.canonical)(JSON.parse(token));
         if (depth === canonical_js_1.MAX_DEPTH)
@@ -71,7 +71,7 @@ function canonicalizeJsonText(text) {
         if (token === "[") {
             const items = [];
             for (let item = nextToken(); item !== "]"; item = nextToken())
-                items.push(canonicalValue(item, depth + 1));
+                items.push(canonicalizeNextJsonValue(item, depth + 1));
             return `[${items.join()}]`;
         }
         const members = new Map();
@@ -79,11 +79,11 @@ function canonicalizeJsonText(text) {
             const name = JSON.parse(quoted);
             if (members.has(name))
                 throw new TypeError(`it has the field ${quoted} twice`);
-            members.set(name, canonicalValue(nextToken(), depth + 1));
+            members.set(name, canonicalizeNextJsonValue(nextToken(), depth + 1));
         }
         return `{${(0, bytes_js_1.sortPairsByName)(members).map(([name, member]) => `${(0, canonical_js_1.canonical)(name)}:${member}`).join()}}`;
     }
-    return canonicalValue(nextToken(), 0);
+    return canonicalizeNextJsonValue(nextToken(), 0);
 }
 const significantDigits = (token) => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
 /** Integers keep their digits. Other numbers must not have the form of a different one. */

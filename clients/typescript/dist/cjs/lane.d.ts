@@ -41,7 +41,7 @@ export declare class BatchQueue {
     constructor(endpoint: SharedEndpointState, maxConnections: number, mode?: BatchMode);
     get isIdle(): boolean;
     /** Whether one more try that is sent alone would have to wait for a response to another. */
-    get isFull(): boolean;
+    get isAtConnectionLimit(): boolean;
     sendOrEnqueue(message: Try, mayBatch: boolean): Promise<NodeResponse>;
     /** Sends what may be sent now, the oldest first. */
     readonly sendDueRequests: () => void;

@@ -89,7 +89,7 @@ class BatchQueue {
         return this.inFlight === 0;
     }
     /** Whether one more try that is sent alone would have to wait for a response to another. */
-    get isFull() {
+    get isAtConnectionLimit() {
         return this.inFlight + this.unbatched.length >= this.maxConnections;
     }
     sendOrEnqueue(message, mayBatch) {
@@ -97,8 +97,9 @@ class BatchQueue {
             const pending = new QueuedRequest(message, resolve, reject), { signal, limit, parked, body = "" } = message;
             if (signal?.aborted)
                 return pending.cancel();
-            if (!this.handshakes.allowsRequest && this.handshakes.wouldConnectTimeOut(message.connectTimeout))
+            if (!this.handshakes.allowsRequest && this.handshakes.connectTimedOutRecently(message.connectTimeout)) {
                 return pending.fail(new transport_js_1.ConnectTimeout(Number(message.connectTimeout)));
+            }
             if (signal)
                 pending.removeAbortListener = (0, platform_js_1.onAbort)(signal, () => pending.cancel());
             pending.timer = setTimeout(() => this.cancelIfTimedOut(pending, false), Math.ceil(limit + parked));
@@ -191,7 +192,7 @@ class BatchQueue {
     failQueuedAfterConnectTimeout(error) {
         this.handshakes.noteConnectTimeout(error.limit);
         for (const pending of [...this.batchable, ...this.unbatched]) {
-            if (pending.expiresAt === undefined && this.handshakes.wouldConnectTimeOut(pending.message.connectTimeout))
+            if (pending.expiresAt === undefined && this.handshakes.connectTimedOutRecently(pending.message.connectTimeout))
                 pending.fail(error);
         }
     }
@@ -202,7 +203,7 @@ class BatchQueue {
             ends = Math.max(ends, (pending.expiresAt = this.timeoutAt(pending)));
         const message = tries.length === 1 ? tries[0].message : (0, batch_js_1.buildBatchRequest)(tries.map((pending) => pending.message), mode);
         const { response, connecting, stop } = this.endpoint.send(message, ends - (0, platform_js_1.now)() - message.parked);
-        this.handshakes.noteRequestSent(connecting, this.sendDueRequests);
+        this.handshakes.trackHandshakeOfRequest(connecting, this.sendDueRequests);
         const result = new Promise((resolve, reject) => {
             const abortRequest = () => {
                 stop();
@@ -222,7 +223,7 @@ class BatchQueue {
                 pending.leaveBatch = leaveBatch;
             response.then((got) => {
                 clearTimeout(lateTimer);
-                this.handshakes.noteResponse();
+                this.handshakes.noteConnectionFreed();
                 resolve(got);
             }, (e) => {
                 clearTimeout(lateTimer);
@@ -245,7 +246,7 @@ class BatchQueue {
         }
         const results = (0, batch_js_1.parseBatchResults)(response, tries.length), again = [];
         if (!results)
-            this.endpoint.batchingDisabledUntil = Math.max(this.endpoint.batchingDisabledUntil, (0, platform_js_1.now)() + (0, batch_js_1.batchingPauseAfterFailure)(response));
+            this.endpoint.batchingDisabledUntil = Math.max(this.endpoint.batchingDisabledUntil, (0, platform_js_1.now)() + (0, batch_js_1.noBatchingMsAfterFailure)(response));
         const common = !results && (0, batch_js_1.shouldRetryUnbatched)(response) ? "alone" : response;
         for (const [i, pending] of tries.entries()) {
             const result = results?.[i] ?? common;

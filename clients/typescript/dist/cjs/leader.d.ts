@@ -30,7 +30,7 @@ export declare class Leader {
     /** Counts a write that the preferred endpoint has forwarded, and starts a search if one is due. */
     follow(base: string, leader: string): void;
     private searchForLeader;
-    private isNearbyLeader;
+    private isLowLatencyLeader;
     private isLoadBalancer;
-    private isUsableEndpoint;
+    private isUsableAsLeaderEndpoint;
 }

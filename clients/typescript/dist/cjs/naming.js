@@ -1,21 +1,21 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.reasonOf = exports.SentKeyField = exports.isCorrelationId = void 0;
+exports.reasonOf = exports.SentKeyField = exports.isValidCorrelationId = void 0;
 exports.withDoubtReason = withDoubtReason;
-exports.describeErrorTypes = describeErrorTypes;
+exports.describeCauseChainTypes = describeCauseChainTypes;
 const platform_js_1 = require("./platform.js");
 const MAX_SENT_KEY_LENGTH = 255; // characters
 const OMIT_SENT_KEY_FOR = 60_000; // ms
 const MAX_CAUSE_DEPTH = 4; // errors that are looked at, each the cause of the one before
-const isCorrelationId = (id) => typeof id === "string" && /^[ -~]{1,128}$/.test(id);
-exports.isCorrelationId = isCorrelationId;
+const isValidCorrelationId = (id) => typeof id === "string" && /^[ -~]{1,128}$/.test(id);
+exports.isValidCorrelationId = isValidCorrelationId;
 /** Sends keys as their callers sent them, unless a node of 0.3.0 or older has just refused one. */
 class SentKeyField {
     constructor() {
         this.omitUntil = -Infinity;
     }
     /** Returns the field `sentKey` of a reserve. */
-    valueForReserve(sent, stored) {
+    sanitizeOrOmit(sent, stored) {
         if (typeof sent !== "string" || !sent || sent === stored || (0, platform_js_1.now)() < this.omitUntil)
             return undefined;
         return [...sent.slice(0, 2 * MAX_SENT_KEY_LENGTH)].slice(0, MAX_SENT_KEY_LENGTH).join("").replace(/[\p{Surrogate}\p{Cc}]/gu, "\ufffd");
@@ -37,10 +37,10 @@ function withDoubtReason(error, reason) {
     return error;
 }
 /** Returns the reason of a doubt. It never has an error's text, which may hold secrets or a customer's data. */
-const reasonOf = (error) => doubtReasons.get(error) ?? `the work ended with ${describeErrorTypes(error)}`;
+const reasonOf = (error) => doubtReasons.get(error) ?? `the work ended with ${describeCauseChainTypes(error)}`;
 exports.reasonOf = reasonOf;
 /** Names the types of an error and of its causes, and says if it is a timeout. */
-function describeErrorTypes(error) {
+function describeCauseChainTypes(error) {
     const chain = [error];
     while (chain.length < MAX_CAUSE_DEPTH) {
         const { cause } = Object(chain[chain.length - 1]);

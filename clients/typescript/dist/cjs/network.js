@@ -19,10 +19,10 @@ function networkOf(options) {
         if (secure && !plain)
             return secure(request);
         // Without TLS a token is sent only to this machine, and a proxy may be on another.
-        if (plain && request.headers.Authorization && (0, transport_js_1.obeysProxyVariables)())
+        if (plain && request.headers.Authorization && (0, transport_js_1.fetchObeysProxyEnvVars)())
             return direct(request);
-        const dispatcher = (0, transport_js_1.globalDispatcher)();
+        const dispatcher = (0, transport_js_1.undiciGlobalDispatcher)();
         return dispatcher ? (0, transport_js_1.sendThroughDispatcher)(dispatcher, request) : globalFetch(request);
     };
-    return { transport, batches: () => batch ?? (secure !== undefined || (0, transport_js_1.globalDispatcher)() !== undefined), maxConnections };
+    return { transport, batches: () => batch ?? (secure !== undefined || (0, transport_js_1.undiciGlobalDispatcher)() !== undefined), maxConnections };
 }

@@ -51,7 +51,7 @@ function pooledTransport(connected, pool) {
                 const parts = [];
                 message.on("data", (part) => parts.push(part));
                 message.on("error", reject);
-                message.on("end", () => resolve({ status: message.statusCode, header: (name) => message.headers[name.toLowerCase()], text: (0, transport_js_1.decodeBodyChunks)(parts) }));
+                message.on("end", () => resolve({ status: message.statusCode, header: (name) => message.headers[name.toLowerCase()], text: (0, transport_js_1.joinChunksAsUtf8Text)(parts) }));
             }));
             sent.on("error", reject);
             sent.on("socket", (socket) => {

@@ -49,6 +49,6 @@ export declare class Protocol {
     private buildRequestHeaders;
     private checkAndParseResponse;
     /** A response without the header comes from a proxy, from version 0.1.0, or from a node that is starting. */
-    private checkLineage;
-    private checkGeneration;
+    private throwIfOtherClusterLineage;
+    private adoptGenerationOrThrowIfStale;
 }

@@ -63,10 +63,10 @@ class Protocol {
         return headers;
     }
     checkAndParseResponse(base, { status, header, text }, sent, parked) {
-        this.checkLineage(base, header("Onced-Lineage"));
+        this.throwIfOtherClusterLineage(base, header("Onced-Lineage"));
         const head = { node: header("Onced-Node") ?? "", leader: header("Onced-Leader") ?? "", members: header("Onced-Members") ?? "", time: header("Onced-Time") ?? "", header };
         if (head.node)
-            this.checkGeneration(base, Number(header("Onced-Generation") ?? 0));
+            this.adoptGenerationOrThrowIfStale(base, Number(header("Onced-Generation") ?? 0));
         const clusterMs = Date.parse(head.time);
         // If the call waited at the node, its log time is from long after the sending.
         if (clusterMs && (!parked || !this.clusterTimeSample
@@ -75,14 +75,14 @@ class Protocol {
         return { status, head, body: tryParseJson(text), text: () => text, sent };
     }
     /** A response without the header comes from a proxy, from version 0.1.0, or from a node that is starting. */
-    checkLineage(base, reported) {
+    throwIfOtherClusterLineage(base, reported) {
         if (!reported || this.configuredLineage === "any" || (this.lineage ??= reported) === reported)
             return;
         const remedy = this.configuredLineage ? "correct the option lineage or ONCED_LINEAGE" : "restart this program";
         throw new WrongCluster(`${base} belongs to another cluster (its lineage is ${reported}, this client expects ${this.lineage}): ` +
             `check the endpoints, or ${remedy} if the cluster was replaced on purpose`);
     }
-    checkGeneration(base, reported) {
+    adoptGenerationOrThrowIfStale(base, reported) {
         if (reported < this.generation) {
             throw new Error(`${base} was left behind when the cluster was restored (generation ${reported}, the cluster is at ${this.generation}): ` +
                 "its responses are discarded; stop it, and remove it from the endpoints");

@@ -14,14 +14,14 @@ export declare class NormalizedRequest {
     private readonly files;
     private readonly unordered;
     private constructor();
-    static of(request: unknown, warn: Warn, visitObject: ObjectVisitor): Promise<NormalizedRequest>;
+    static fromRequest(request: unknown, warn: Warn, visitObject: ObjectVisitor): Promise<NormalizedRequest>;
     /** Puts the items of sets and maps into their canonical order. */
     sortSetsAndMaps(): void;
     private normalize;
-    private normalizeItem;
+    private normalizeNestedValue;
     private normalizePairs;
     /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
     private normalizeContainer;
-    private tagUnorderedContainer;
+    private tagSetOrMapForSorting;
 }
 export {};

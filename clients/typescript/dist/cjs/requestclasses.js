@@ -1,9 +1,9 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.RequestClassTracker = void 0;
+exports.RequestClassMismatchWarner = void 0;
 const MAX_REMEMBERED_CALLS = 4096; // calls that are remembered
 /** Remembers the classes in the latest requests. */
-class RequestClassTracker {
+class RequestClassMismatchWarner {
     constructor() {
         this.classes = new Map();
     }
@@ -24,4 +24,4 @@ class RequestClassTracker {
         }
     }
 }
-exports.RequestClassTracker = RequestClassTracker;
+exports.RequestClassMismatchWarner = RequestClassMismatchWarner;

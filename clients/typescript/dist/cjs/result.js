@@ -141,7 +141,7 @@ class ResultEncoder {
         const before = this.toJsonCalls;
         const members = Object.entries(value).map(([name, item]) => ({ name, ...this.encode(item, name, depth + 1, exact) }));
         const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.replaceLoneSurrogates(member.name), member.json]));
-        const lossy = (0, tags_js_1.hasHiddenContent)(value) || ArrayBuffer.isView(value) || (exact && !(0, tags_js_1.isPlainObject)(value));
+        const lossy = (0, tags_js_1.hasStateHiddenFromJson)(value) || ArrayBuffer.isView(value) || (exact && !(0, tags_js_1.isPlainObject)(value));
         if (lossy)
             this.warnReplayWillDiffer((0, tags_js_1.className)(value));
         const original = lossy && this.toJsonCalls === before; // a Date in it must be a string for every caller

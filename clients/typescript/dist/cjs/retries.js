@@ -34,8 +34,9 @@ class RetryScheduler {
             void this.retryAllQueues();
     }
     scheduleNextRound() {
-        if (!this.running && this.queues.size)
-            this.timer ??= (0, idletimer_js_1.setUnrefTimeout)(() => void this.retryAllQueues(), (0, transport_js_1.abortedConnectTimeLeft)() + ROUND_PAUSE * (1 + Math.random()));
+        if (!this.running && this.queues.size) {
+            this.timer ??= (0, idletimer_js_1.setUnrefTimeout)(() => void this.retryAllQueues(), (0, transport_js_1.msUntilAbortedConnectsEnd)() + ROUND_PAUSE * (1 + Math.random()));
+        }
     }
     async retryAllQueues() {
         clearTimeout(this.timer);

@@ -14,7 +14,7 @@ const OTEL_API = Symbol.for("opentelemetry.js.api.1");
 const ACTIVE_SPAN = Symbol.for("OpenTelemetry Context Key SPAN");
 const STATUS_ERROR = 2;
 const otelGlobals = () => globalThis[OTEL_API];
-function ignoreErrors(useTracer) {
+function callIgnoringErrors(useTracer) {
     try {
         return useTracer();
     }
@@ -28,7 +28,7 @@ function spanName(operation) {
 }
 /** Returns the header `traceparent` of the current span, unless the tracer fails or gives what no header can carry. */
 function currentTraceparent(getTraceparent = activeTraceparent) {
-    const value = ignoreErrors(getTraceparent);
+    const value = callIgnoringErrors(getTraceparent);
     return typeof value === "string" && /^[!-~]+$/.test(value) ? value : undefined;
 }
 /** Returns OpenTelemetry's active span in the format of the header `traceparent`. */
@@ -77,7 +77,7 @@ class CallSpan {
     }
     async end(threw) {
         await this.writeAttributesAndStatus(threw).catch(() => undefined);
-        ignoreErrors(() => this.span.end());
+        callIgnoringErrors(() => this.span.end());
     }
     /** Gives the span its name, attributes, status and link. It rejects if the tracer throws, as dd-trace does at a link. */
     async writeAttributesAndStatus(threw) {
@@ -101,7 +101,7 @@ exports.CallSpan = CallSpan;
 /** Runs a guarded call in a span. `run` is called once, and gets no span if nothing would record it. */
 function traceCall(namespace, operation, run) {
     let result;
-    ignoreErrors(() => otelGlobals()?.trace?.getTracer("onced", version_js_1.version).startActiveSpan(spanName(operation), (started) => {
+    callIgnoringErrors(() => otelGlobals()?.trace?.getTracer("onced", version_js_1.version).startActiveSpan(spanName(operation), (started) => {
         result ??= runInSpan(started.isRecording() ? new CallSpan(started, namespace) : undefined, run);
     }));
     return (result ??= run());

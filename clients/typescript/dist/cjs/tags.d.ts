@@ -14,6 +14,6 @@ export declare const withTypeTag: (type: string, value: unknown, as?: string) =>
 export declare const encodeMapEntry: (key: unknown, value: unknown) => unknown;
 export declare const encodeTaggedBytes: (data: ArrayBuffer | ArrayBufferView, as?: string) => Members;
 /** Reports whether an object has content that its enumerable members do not show. */
-export declare function hasHiddenContent(value: object): boolean;
+export declare function hasStateHiddenFromJson(value: object): boolean;
 /** Returns the value that recorded JSON stands for. A tag that cannot be read stays as it is. */
 export declare function untag(json: unknown): unknown;

@@ -1,7 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.encodeTaggedBytes = exports.encodeMapEntry = exports.withTypeTag = exports.className = exports.hasToJSON = exports.isPlainObject = exports.isObject = exports.builtinClassName = void 0;
-exports.hasHiddenContent = hasHiddenContent;
+exports.hasStateHiddenFromJson = hasStateHiddenFromJson;
 exports.untag = untag;
 // Tags stand for values that JSON has no form for. clients/vectors/values.json lists them.
 const bytes_js_1 = require("./bytes.js");
@@ -26,19 +26,19 @@ exports.encodeMapEntry = encodeMapEntry;
 const encodeTaggedBytes = (data, as) => (0, exports.withTypeTag)("bytes", (0, bytes_js_1.toSpacedBase64)(ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data)), as);
 exports.encodeTaggedBytes = encodeTaggedBytes;
 /** Reports whether an object has content that its enumerable members do not show. */
-function hasHiddenContent(value) {
+function hasStateHiddenFromJson(value) {
     if ((0, exports.isPlainObject)(value) || ArrayBuffer.isView(value))
         return false;
     if (!Object.keys(value).length || (0, exports.builtinClassName)(value) !== "Object" || Object.getOwnPropertySymbols(value).length)
         return true;
     const prototype = Object.getPrototypeOf(value);
     if (!privateFieldsCache.has(prototype))
-        privateFieldsCache.set(prototype, hasPrivateFields(prototype));
+        privateFieldsCache.set(prototype, hasPrivateFieldsOrGetters(prototype));
     return privateFieldsCache.get(prototype) === true;
 }
 const privateFieldsCache = new WeakMap(); // by prototype
 /** A private field shows only in the source of its class, or by its getter. */
-function hasPrivateFields(prototype) {
+function hasPrivateFieldsOrGetters(prototype) {
     for (let type = prototype; Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
         if (/\.#\w/.test(String(type.constructor)) || Object.values(Object.getOwnPropertyDescriptors(type)).some((member) => member.get))
             return true;
@@ -52,35 +52,35 @@ function untag(json) {
     if (!(0, exports.isObject)(json))
         return json;
     if (!("$onced" in json))
-        return decodeObject(json);
+        return decodeTypeTagsInMembers(json);
     try {
-        assertWellFormedTag(Object.keys(json).every((name) => ["$onced", "value", "as", "zone"].includes(name)));
+        assertWellFormedTypeTag(Object.keys(json).every((name) => ["$onced", "value", "as", "zone"].includes(name)));
         return decodeTaggedValue(json);
     }
     catch {
         return json;
     }
 }
-function assertWellFormedTag(condition) {
+function assertWellFormedTypeTag(condition) {
     if (!condition)
         throw new TypeError("a malformed tag");
 }
-function decodeObject(json) {
-    assertWellFormedTag((0, exports.isObject)(json));
+function decodeTypeTagsInMembers(json) {
+    assertWellFormedTypeTag((0, exports.isObject)(json));
     return Object.fromEntries(Object.entries(json).map(([name, value]) => [name, untag(value)]));
 }
 function expectArray(json) {
-    assertWellFormedTag(Array.isArray(json));
+    assertWellFormedTypeTag(Array.isArray(json));
     return json;
 }
-function expectString(json, form = /^/) {
-    assertWellFormedTag(typeof json === "string" && json !== "[REDACTED]" && form.test(json));
+function expectUnredactedString(json, form = /^/) {
+    assertWellFormedTypeTag(typeof json === "string" && json !== "[REDACTED]" && form.test(json));
     return json;
 }
 function decodeMapEntries(json) {
     return expectArray(json).map((item) => {
-        const pair = Array.isArray(item) ? item.map(untag) : Object.entries(decodeObject(item)).flat();
-        assertWellFormedTag(pair.length === 2);
+        const pair = Array.isArray(item) ? item.map(untag) : Object.entries(decodeTypeTagsInMembers(item)).flat();
+        assertWellFormedTypeTag(pair.length === 2);
         return [pair[0], pair[1]];
     });
 }
@@ -88,44 +88,44 @@ function decodeTaggedValue(json) {
     const { $onced: type, value, as } = json;
     switch (type) {
         case "object":
-            return decodeObject(value);
+            return decodeTypeTagsInMembers(value);
         case "list":
             return untag(expectArray(value));
         case "map":
         case "set": {
             const decoded = type === "map" ? new Map(decodeMapEntries(value)) : new Set(expectArray(value).map(untag));
-            assertWellFormedTag(decoded.size === expectArray(value).length); // redaction can make items equal
+            assertWellFormedTypeTag(decoded.size === expectArray(value).length); // redaction can make items equal
             return decoded;
         }
         case "pairs": {
             const decoded = as === "Headers" ? new Headers() : as === "FormData" ? new FormData() : new URLSearchParams();
             for (const [name, item] of decodeMapEntries(value)) {
-                assertWellFormedTag(typeof item === "string");
-                decoded.append(expectString(name), item);
+                assertWellFormedTypeTag(typeof item === "string");
+                decoded.append(expectUnredactedString(name), item);
             }
             return decoded;
         }
         case "bytes": {
-            const bytes = (0, bytes_js_1.fromSpacedBase64)(expectString(value));
+            const bytes = (0, bytes_js_1.fromSpacedBase64)(expectUnredactedString(value));
             if (as === "Buffer")
                 return (0, platform_js_1.nodeBuffer)()?.from(bytes) ?? bytes;
             return as === "ArrayBuffer" ? bytes.buffer : as === "DataView" ? new DataView(bytes.buffer) : bytes;
         }
         case "bigint":
-            return BigInt(expectString(value, /^-?\d+$/));
+            return BigInt(expectUnredactedString(value, /^-?\d+$/));
         case "number":
-            return Number(expectString(value, /^(NaN|-?Infinity)$/));
+            return Number(expectUnredactedString(value, /^(NaN|-?Infinity)$/));
         case "datetime": {
-            const date = new Date(expectString(value, /T.*(Z|[+-]\d\d:\d\d)$/));
-            assertWellFormedTag(!Number.isNaN(date.getTime()));
+            const date = new Date(expectUnredactedString(value, /T.*(Z|[+-]\d\d:\d\d)$/));
+            assertWellFormedTypeTag(!Number.isNaN(date.getTime()));
             return date;
         }
         case "uuid":
         case "path":
         case "ip":
-            return expectString(value);
+            return expectUnredactedString(value);
         case "regexp":
-            return new RegExp(expectString(expectArray(value)[0]), expectString(expectArray(value)[1]));
+            return new RegExp(expectUnredactedString(expectArray(value)[0]), expectUnredactedString(expectArray(value)[1]));
     }
     return json;
 }

@@ -55,9 +55,9 @@ class TokenFile {
     }
     /** Concurrent calls share one read. */
     reload() {
-        return (this.reading ??= this.readTokenFile().finally(() => (this.reading = undefined)));
+        return (this.reading ??= this.loadCandidateFromFile().finally(() => (this.reading = undefined)));
     }
-    async readTokenFile() {
+    async loadCandidateFromFile() {
         const { readFile } = await (0, platform_js_1.node)("fs/promises"), { file } = this;
         try {
             const bytes = await readFile(file);

@@ -40,17 +40,17 @@ export declare const newAbortError: () => Error;
  * steps, and a step that comes late counts once: a blocked event loop must not make a healthy node look unreachable.
  */
 export declare function startConnectTimeout(timeout: number, onTimeout: (why: Error) => void): () => void;
-export declare const decodeBodyChunks: (parts: Uint8Array[]) => string;
+export declare const joinChunksAsUtf8Text: (parts: Uint8Array[]) => string;
 /** Returns for how many more milliseconds a stopped request may be connecting, which keeps the process alive. */
-export declare const abortedConnectTimeLeft: () => number;
+export declare const msUntilAbortedConnectsEnd: () => number;
 export declare const fetchTransport: (fetch: Fetch) => Transport;
 interface Dispatcher {
     dispatch(request: object, handler: object): unknown;
 }
 /** Returns what the global fetch sends through, if that is Node's own and nobody has replaced it. */
-export declare function globalDispatcher(): Dispatcher | undefined;
+export declare function undiciGlobalDispatcher(): Dispatcher | undefined;
 /** Reports whether the global fetch sends even requests for this machine to the proxy in HTTP_PROXY. */
-export declare function obeysProxyVariables(): boolean;
+export declare function fetchObeysProxyEnvVars(): boolean;
 /** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
 export declare function sendThroughDispatcher(dispatcher: Dispatcher, { base, path, method, headers, body, connectTimeout }: HttpRequest): InFlightRequest<HttpResponse>;
 export {};

@@ -1,9 +1,9 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.fetchTransport = exports.abortedConnectTimeLeft = exports.decodeBodyChunks = exports.newAbortError = exports.BadFile = exports.ConnectTimeout = exports.NotSent = void 0;
+exports.fetchTransport = exports.msUntilAbortedConnectsEnd = exports.joinChunksAsUtf8Text = exports.newAbortError = exports.BadFile = exports.ConnectTimeout = exports.NotSent = void 0;
 exports.startConnectTimeout = startConnectTimeout;
-exports.globalDispatcher = globalDispatcher;
-exports.obeysProxyVariables = obeysProxyVariables;
+exports.undiciGlobalDispatcher = undiciGlobalDispatcher;
+exports.fetchObeysProxyEnvVars = fetchObeysProxyEnvVars;
 exports.sendThroughDispatcher = sendThroughDispatcher;
 // Sends one HTTP request: through fetch, or through the dispatcher below Node's own fetch.
 const bytes_js_1 = require("./bytes.js");
@@ -36,30 +36,30 @@ exports.newAbortError = newAbortError;
  * steps, and a step that comes late counts once: a blocked event loop must not make a healthy node look unreachable.
  */
 function startConnectTimeout(timeout, onTimeout) {
-    let steps = CONNECT_STEPS, timer = setTimeout(countDownTimeout, timeout / CONNECT_STEPS);
-    function countDownTimeout() {
+    let steps = CONNECT_STEPS, timer = setTimeout(tickConnectTimeout, timeout / CONNECT_STEPS);
+    function tickConnectTimeout() {
         if (--steps)
-            timer = setTimeout(countDownTimeout, timeout / CONNECT_STEPS);
+            timer = setTimeout(tickConnectTimeout, timeout / CONNECT_STEPS);
         else
             onTimeout(new ConnectTimeout(timeout));
     }
     return () => clearTimeout(timer);
 }
 let decoder;
-const decodeBodyChunks = (parts) => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : (0, bytes_js_1.concat)(parts));
-exports.decodeBodyChunks = decodeBodyChunks;
+const joinChunksAsUtf8Text = (parts) => (decoder ??= new TextDecoder()).decode(parts.length === 1 ? parts[0] : (0, bytes_js_1.concat)(parts));
+exports.joinChunksAsUtf8Text = joinChunksAsUtf8Text;
 let lastStoppedAt = -Infinity;
 /** Returns for how many more milliseconds a stopped request may be connecting, which keeps the process alive. */
-const abortedConnectTimeLeft = () => Math.max(0, lastStoppedAt + UNDICI_CONNECT_TIMEOUT - (0, platform_js_1.now)());
-exports.abortedConnectTimeLeft = abortedConnectTimeLeft;
+const msUntilAbortedConnectsEnd = () => Math.max(0, lastStoppedAt + UNDICI_CONNECT_TIMEOUT - (0, platform_js_1.now)());
+exports.msUntilAbortedConnectsEnd = msUntilAbortedConnectsEnd;
 const fetchTransport = (fetch) => ({ base, path, method, headers, body }) => {
     const controller = new AbortController();
-    async function send() {
+    async function fetchAndReadResponse() {
         const reply = await fetch(base + path, { method, headers, body, signal: controller.signal, redirect: "manual" });
         return { status: reply.status, header: (name) => reply.headers.get(name), text: await reply.text() };
     }
     return {
-        response: send(),
+        response: fetchAndReadResponse(),
         stop() {
             lastStoppedAt = (0, platform_js_1.now)();
             controller.abort();
@@ -73,7 +73,7 @@ const DISPATCHERS = [Symbol.for("undici.globalDispatcher.1"), Symbol.for("undici
 const dispatchers = globalThis;
 let seenFetch, isNodeFetch = false;
 /** Returns what the global fetch sends through, if that is Node's own and nobody has replaced it. */
-function globalDispatcher() {
+function undiciGlobalDispatcher() {
     if (seenFetch !== globalThis.fetch) {
         seenFetch = globalThis.fetch;
         isNodeFetch = typeof seenFetch === "function" && /internal\/deps\/undici|lazyUndici\(\)/.test(Function.prototype.toString.call(seenFetch));
@@ -83,12 +83,12 @@ function globalDispatcher() {
     return isNodeFetch ? dispatchers[DISPATCHERS[0]] : undefined;
 }
 /** Reports whether the global fetch sends even requests for this machine to the proxy in HTTP_PROXY. */
-function obeysProxyVariables() {
+function fetchObeysProxyEnvVars() {
     if ("Deno" in globalThis)
         return true; // the program may not be allowed to read the variables
     if ("Bun" in globalThis)
         return ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"].some(platform_js_1.env);
-    globalDispatcher();
+    undiciGlobalDispatcher();
     return DISPATCHERS.some((name) => dispatchers[name]?.constructor?.name === "EnvHttpProxyAgent");
 }
 /** Returns the last value of a header in a list of names and values. Only names of the right length are decoded. */
@@ -102,7 +102,7 @@ function lastHeaderValue(fields, name) {
 /** Sends as Node's fetch would, without the cost of its Request, Response and streams. */
 function sendThroughDispatcher(dispatcher, { base, path, method, headers, body, connectTimeout }) {
     let abort, stopped, fail, ended = false;
-    function stop(why) {
+    function abortRequest(why) {
         if (!abort)
             lastStoppedAt = (0, platform_js_1.now)();
         fail((stopped = why));
@@ -136,7 +136,7 @@ function sendThroughDispatcher(dispatcher, { base, path, method, headers, body, 
                 ended = true;
                 cancelConnectTimeout?.();
                 connected?.();
-                resolve({ status, header: (name) => lastHeaderValue(fields, name), text: (0, exports.decodeBodyChunks)(parts) });
+                resolve({ status, header: (name) => lastHeaderValue(fields, name), text: (0, exports.joinChunksAsUtf8Text)(parts) });
             },
             onError(why) {
                 connected?.();
@@ -146,6 +146,6 @@ function sendThroughDispatcher(dispatcher, { base, path, method, headers, body, 
     });
     const connecting = abort || ended ? undefined : new Promise((resolve) => (connected = resolve));
     if (connecting && connectTimeout !== undefined)
-        cancelConnectTimeout = startConnectTimeout(connectTimeout, stop);
-    return { response, connecting, stop: () => stop((0, exports.newAbortError)()) };
+        cancelConnectTimeout = startConnectTimeout(connectTimeout, abortRequest);
+    return { response, connecting, stop: () => abortRequest((0, exports.newAbortError)()) };
 }

@@ -65,7 +65,7 @@ function prismaAdapter(db) {
         throwUnusableDatabase("Prisma", `it needs PostgreSQL, and this is ${db._activeProvider}`);
     return {
         async transact(run, isolation) {
-            const gate = new txgate_js_1.QueryGate(), cancelled = countCancelledStandbyWaits(db._engineConfig?.adapter?.externalPool);
+            const gate = new txgate_js_1.TransactionQueryGate(), cancelled = cancelledStandbyWaitCounter(db._engineConfig?.adapter?.externalPool);
             let ownStatement, txid, before = 0;
             const $allOperations = ({ args, query, __internalParams }) => {
                 if (__internalParams?.transaction?.kind === "batch")
@@ -74,7 +74,7 @@ function prismaAdapter(db) {
             };
             await db.$extends({ query: { $allOperations } }).$transaction(async (tx) => {
                 const query = (statement, ...values) => queryFirstValue(tx, (ownStatement = statement), ...values);
-                await run({ query, lend: (use) => gate.openWhileRunning(() => use(tx)) });
+                await run({ query, lend: (use) => gate.openWhileRunningThenDrain(() => use(tx)) });
                 txid = await query("SELECT txid_current()::text");
                 before = cancelled.count;
             }, { isolationLevel: isolation && PRISMA_ISOLATION_LEVELS[isolation], timeout: NO_TIMEOUT });
@@ -91,7 +91,7 @@ const watchedPools = new WeakMap();
  * Counts the cancelled waits for a standby on all connections of a pool, because Prisma shows neither warnings nor
  * the connection of a transaction. A pool that Prisma's adapter has made for itself is out of reach.
  */
-function countCancelledStandbyWaits(pool) {
+function cancelledStandbyWaitCounter(pool) {
     if (!isPool(pool))
         return { count: 0 };
     const known = watchedPools.get(pool);

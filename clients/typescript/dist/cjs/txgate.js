@@ -1,13 +1,13 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.QueryGate = void 0;
+exports.TransactionQueryGate = void 0;
 // Blocks the queries that a function of `tx` sends after it has ended. If one branch of
 // Promise.all throws, the others go on, and would write after the rollback.
 const platform_js_1 = require("./platform.js");
 const DRAIN_TIMEOUT = 2000; // ms that queries may follow each other after the function has returned
 const DRAIN_MICROTASKS = 100; // microtasks in which an ORM gets a query to its connection
 /** Admits queries while the function runs. */
-class QueryGate {
+class TransactionQueryGate {
     constructor() {
         this.open = false;
         this.pending = new Set();
@@ -30,7 +30,7 @@ class QueryGate {
         }
     }
     /** Runs the function. Queries that it has not awaited still belong to its transaction. */
-    async openWhileRunning(use) {
+    async openWhileRunningThenDrain(use) {
         this.open = true;
         try {
             const value = await use(), deadline = (0, platform_js_1.now)() + DRAIN_TIMEOUT;
@@ -47,4 +47,4 @@ class QueryGate {
         }
     }
 }
-exports.QueryGate = QueryGate;
+exports.TransactionQueryGate = TransactionQueryGate;

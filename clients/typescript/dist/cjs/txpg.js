@@ -8,13 +8,13 @@ exports.poolConnectionSource = poolConnectionSource;
 function nodePostgresAdapter(source) {
     return {
         transact(run, isolation) {
-            const end = withConnection(source, async (client) => {
+            const end = withConnectionRollbackOnError(source, async (client) => {
                 await client.query(isolation ? `BEGIN ISOLATION LEVEL ${isolation}` : "BEGIN");
                 await run({
                     query: async (statement, ...values) => Object.values((await client.query(statement, values)).rows[0] ?? {})[0],
-                    lend: (use) => new BorrowedConnection(client).runUserFunction(use, source, end),
+                    lend: (use) => new ConnectionLentToUserFunction(client).runUserFunction(use, source, end),
                 });
-                await commit(client);
+                await commitOrThrowOnWarning(client);
             });
             return end;
         },
@@ -22,7 +22,7 @@ function nodePostgresAdapter(source) {
 }
 /** Such a COMMIT succeeds, although the standby may lack the transaction. */
 exports.COMMIT_WARNING_MESSAGE = "PostgreSQL has warned at COMMIT, as it does when a wait for a synchronous standby is cancelled";
-async function commit(client) {
+async function commitOrThrowOnWarning(client) {
     const notices = client;
     let warned = false;
     const markWarned = () => { warned = true; };
@@ -38,7 +38,7 @@ async function commit(client) {
         notices.off("notice", markWarned);
     }
 }
-async function withConnection(source, use) {
+async function withConnectionRollbackOnError(source, use) {
     const client = await source.acquire();
     let broken = false;
     const markBroken = () => { broken = true; };
@@ -58,16 +58,16 @@ async function withConnection(source, use) {
 const BEGIN_STATEMENT = /^\s*(?:begin(?:\s+(?:work|transaction))?|start\s+transaction)\b([\w\s,]*)(?:;\s*)?$/i;
 const END_STATEMENT = /^\s*(?:(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?\s*(?:;\s*)?$/i;
 /** The use of a client by one function. */
-class BorrowedConnection {
+class ConnectionLentToUserFunction {
     constructor(client) {
         this.client = client;
-        this.gate = new txgate_js_1.QueryGate();
+        this.gate = new txgate_js_1.TransactionQueryGate();
         this.insideOrmWrapper = false; // an ORM is beginning or ending what it takes for its transaction
         this.inNestedTransaction = false; // the function has begun a transaction of its own
     }
     async runUserFunction(use, source, end) {
         let result;
-        const body = (handle) => (result = this.gate.openWhileRunning(() => use(handle)));
+        const body = (handle) => (result = this.gate.openWhileRunningThenDrain(() => use(handle)));
         this.insideOrmWrapper = Boolean(source.runInOrmTransaction);
         try {
             await (source.runInOrmTransaction ? source.runInOrmTransaction(this.newClientProxy(), body, end) : body(this.newClientProxy()));
@@ -88,12 +88,12 @@ class BorrowedConnection {
     }
     /** Returns the proxy that the function gets as its client. */
     newClientProxy() {
-        const own = { query: this.query.bind(this), release: () => undefined };
+        const own = { query: this.interceptUserQuery.bind(this), release: () => undefined };
         const propertyOwner = (name) => (Object.hasOwn(own, name) ? own : this.client);
         return new Proxy(this.client, { get: (_, name) => Reflect.get(propertyOwner(name), name), set: (_, name, value) => Reflect.set(propertyOwner(name), name, value) });
     }
     /** Takes the arguments of `query` in all their forms. */
-    query(config, ...more) {
+    interceptUserQuery(config, ...more) {
         const send = this.client.query.bind(this.client);
         const { text = "", callback, submit } = typeof config === "string" ? { text: config } : config;
         if (submit) { // a cursor or a stream

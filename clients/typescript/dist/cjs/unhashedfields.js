@@ -24,7 +24,7 @@ function warnOfUnhashedFields(value, names, warn) {
 function warnIfObjectHasUnhashedFields(value, warn) {
     if (ArrayBuffer.isView(value))
         return;
-    if ((0, tags_js_1.hasHiddenContent)(value)) {
+    if ((0, tags_js_1.hasStateHiddenFromJson)(value)) {
         warn(`the request has a ${(0, tags_js_1.className)(value)} whose content cannot all be read, ${RISK}: give it a toJSON method`);
         return;
     }

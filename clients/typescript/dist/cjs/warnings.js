@@ -2,7 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.messageOf = exports.logError = void 0;
 exports.warnings = warnings;
-exports.logKeys = logKeys;
+exports.logErrorListingKeys = logErrorListingKeys;
 const MAX_REMEMBERED_CAUSES = 256; // causes that are remembered
 const MAX_LISTED_KEYS = 100; // keys in a message
 const MAX_CAUSE_LENGTH = 300; // characters of a cause
@@ -23,7 +23,7 @@ function warnings() {
 const logError = (message) => console.error(`onced: ${message.replace(/\p{Cc}/gu, " ")}`);
 exports.logError = logError;
 /** Prints keys that need an operator, in as many lines as they take. */
-function logKeys(what, keys, remedy) {
+function logErrorListingKeys(what, keys, remedy) {
     for (let at = 0; at < keys.length; at += MAX_LISTED_KEYS)
         (0, exports.logError)(`${what}: ${keys.slice(at, at + MAX_LISTED_KEYS).join(", ")}; ${remedy}`);
 }

@@ -1,5 +1,5 @@
 // What a request's record may show an operator. It never shows the caller's identity, or lets anybody guess a credential.
-import { isCorrelationId } from "../naming.js";
+import { isValidCorrelationId } from "../naming.js";
 import { hex } from "../platform.js";
 import { CORRELATION_HEADER, headerValues } from "./message.js";
 const ID_HEADERS = [CORRELATION_HEADER, "X-Request-Id"];
@@ -17,7 +17,7 @@ function headerRevealsIdentity(value, identity) {
 export function readOrCreateCorrelationId(headers, keyHeader, identity = "") {
     for (const name of ID_HEADERS) {
         const sent = headerValues(headers, name).join("\n");
-        if (name !== keyHeader && isCorrelationId(sent) && !headerRevealsIdentity(sent, identity))
+        if (name !== keyHeader && isValidCorrelationId(sent) && !headerRevealsIdentity(sent, identity))
             return sent;
     }
     return hex(new Uint8Array(16).map(() => Math.random() * 256));

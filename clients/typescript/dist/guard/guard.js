@@ -8,13 +8,13 @@ import { hostForDigest, requestDigestInput, legacyRequestDigestInput } from "./d
 import { decompressUnlessAccepted, acceptsEncoding } from "./encoding.js";
 import { METHOD_OVERRIDE_HEADERS, header, headerValues } from "./message.js";
 import { readOrCreateCorrelationId, identityLooksLikeCredential } from "./correlation.js";
-import { httpOperationName, alternativeOperationNames, redirectTargetPath, isEquivalentPath } from "./operation.js";
+import { httpOperationName, operationsForPathSpellings, redirectTargetPath, isEquivalentPath } from "./operation.js";
 import { PolicyCache } from "./policy.js";
 import { problemResponse, tooLarge } from "./problem.js";
 import { OMITTED_HEADER, buildReplayResponse } from "./record.js";
-import { validateRules, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
+import { validateGuardOptions, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
 import { Run, runOfRequest } from "./run.js";
-import { deriveStoredKeys, requireCallerIdentity, parseKeyHeader } from "./sender.js";
+import { deriveKeysAndCredentialHashes, requireCallerIdentity, parseKeyHeader } from "./sender.js";
 import { SessionWarnings } from "./sessions.js";
 import { HttpStatusRules } from "./statuses.js";
 import { findKeyLikeFieldInBody, findKeyLikeFieldInText } from "./stray.js";
@@ -31,7 +31,7 @@ export class Guard {
         this.sessionWarnings = new SessionWarnings(this.warn);
         if (!client?.cluster)
             throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
-        validateRules(rules);
+        validateGuardOptions(rules);
         this.maxBody = rules.maxBody ?? 1 << 20;
         this.keyHeader = keyHeaderName(rules);
         this.methods = guardedMethods(rules);
@@ -115,12 +115,12 @@ export class Guard {
             answer = await handle(run);
         }
         catch (e) {
-            const outcome = await this.trackInBackground(run.failed(e));
+            const outcome = await this.registerAsBackgroundWork(run.failed(e));
             if (span)
                 span.outcome = outcome;
             throw e;
         }
-        const first = await this.trackInBackground(run.answered(answer));
+        const first = await this.registerAsBackgroundWork(run.answered(answer));
         if (span)
             span.outcome = first.find(([name]) => name === "Onced-Outcome")?.[1];
         if (run.omitted) {
@@ -130,7 +130,7 @@ export class Guard {
         return { first };
     }
     /** Lets Client.idle wait for an outcome whose caller may have gone. */
-    trackInBackground(work) {
+    registerAsBackgroundWork(work) {
         this.cluster.start(work);
         return work;
     }
@@ -179,7 +179,7 @@ export class Guard {
             idOptional: effectIdHeaderName(rules) === this.keyHeader, // without an id the handler still gets the caller's key
         };
         for (let tries = 1;; tries++) {
-            const policy = await this.policyCache.get(), { key, formerKeys, hashes, keyBornMs } = await deriveStoredKeys(keyDecodings, identity, policy);
+            const policy = await this.policyCache.get(), { key, formerKeys, hashes, keyBornMs } = await deriveKeysAndCredentialHashes(keyDecodings, identity, policy);
             const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
             // With shared keys, a question about this caller could settle the attempt of another.
             const probe = rules.probe && (policy.callerRule || !identity) ? { ...rules.probe, asked: { key: keyDecodings[0], caller: identity } } : undefined;
@@ -209,7 +209,7 @@ export class Guard {
                 if (!(e instanceof Conflict))
                     throw e;
                 if (!conflict && e.detail.includes("operation")) {
-                    spellings = await alternativeOperationNames(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
+                    spellings = await operationsForPathSpellings(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
                 }
                 conflict ??= e;
                 operation = spellings.shift();
@@ -225,9 +225,9 @@ export class Guard {
         const target = redirectTargetPath(request, answer);
         if (conflict && target !== undefined && isEquivalentPath(target, request.path))
             throw conflict; // its replay would loop
-        return this.rules.onOmitted === "refuse" && header(answer.headers, OMITTED_HEADER) ? this.refuseReplayWithoutBody(record, answer.status, call) : answer;
+        return this.rules.onOmitted === "refuse" && header(answer.headers, OMITTED_HEADER) ? this.refusalForOmittedBody(record, answer.status, call) : answer;
     }
-    refuseReplayWithoutBody(record, status, { correlationId = "" }) {
+    refusalForOmittedBody(record, status, { correlationId = "" }) {
         const detail = `the request was already processed (${record.status}, status ${status}), but its response was too large to store; it was not run again`;
         const answer = this.refusalResponse(new Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
         answer.headers.push([OMITTED_HEADER, "true"]);

@@ -38,7 +38,7 @@ export class Held {
         const { write, end, writeHead } = response;
         [this.originalWrite, this.originalEnd] = [write.bind(response), end.bind(response)];
         this.restoreSteps.push(() => (response.writeHead = writeHead)); // hooks of inner middleware have run
-        this.overrideResponseMethod("writeHead", (status, ...more) => this.writeHead(Number(status), more));
+        this.overrideResponseMethod("writeHead", (status, ...more) => this.bufferStatusAndHeaders(Number(status), more));
         this.overrideResponseMethod("flushHeaders", () => this.bufferChunk([]));
         this.overrideResponseMethod("write", (...args) => {
             this.bufferChunk(args);
@@ -91,7 +91,7 @@ export class Held {
     /** Sends the complete response, with more headers. */
     release(more) {
         const { response, head, body } = this;
-        this.restoreOriginalResponse();
+        this.removeResponseOverrides();
         try {
             Object.assign(response, { statusCode: head?.status, statusMessage: head?.message });
             for (const name of FOR_THE_GUARD)
@@ -106,10 +106,10 @@ export class Held {
     /** Closes the connection, so that the caller notices that the response is incomplete. */
     abort() {
         this.response.destroy();
-        this.restoreOriginalResponse();
+        this.removeResponseOverrides();
         this.afterRelease?.();
     }
-    restoreOriginalResponse() {
+    removeResponseOverrides() {
         this.released = true;
         for (const step of this.restoreSteps)
             step();
@@ -125,7 +125,7 @@ export class Held {
         Object.defineProperty(response, name, { configurable: true, get });
         this.restoreSteps.push(() => (before ? Object.defineProperty(response, name, before) : Reflect.deleteProperty(response, name)));
     }
-    writeHead(status, more) {
+    bufferStatusAndHeaders(status, more) {
         const { response } = this;
         if (this.body || this.head?.status === status)
             return response;

@@ -17,7 +17,7 @@ export const isEquivalentPath = (a, b) => [normalizePathEscaping(a), toggleTrail
  * Returns other names that the request's operation may be recorded under. `stored` is the
  * record's, if it can be read. Without it, or if it is a digest, the usual spellings are guessed.
  */
-export async function alternativeOperationNames({ method, path }, stored) {
+export async function operationsForPathSpellings({ method, path }, stored) {
     const prefix = `${method.toUpperCase()} `;
     if (stored?.startsWith(prefix) && isEquivalentPath(stored.slice(prefix.length), path))
         return [stored];

@@ -25,7 +25,7 @@ export declare class PolicyCache {
     /** Discards a policy that the cluster has called out of date. */
     invalidate(policy: Policy): void;
     /** Makes sure that the guard forms keys as its namespace says. Otherwise a retry could run again. */
-    private fetchAndCheckCallerRule;
+    private fetchPolicyEnsuringCallerRule;
     /** Writes the guard's rule into a namespace that has none, unless another guard may serve without one. */
     private setCallerRuleIfUnset;
     private isNamespaceEmpty;

@@ -15,7 +15,7 @@ export class PolicyCache {
         if (this.cached && now() - this.fetchedAt < MAX_POLICY_AGE)
             return this.cached;
         if (!this.fetching) {
-            this.fetching = this.fetchAndCheckCallerRule().then((policy) => (this.cached = policy)).finally(() => {
+            this.fetching = this.fetchPolicyEnsuringCallerRule().then((policy) => (this.cached = policy)).finally(() => {
                 this.fetching = undefined;
                 this.fetchedAt = now();
             });
@@ -29,7 +29,7 @@ export class PolicyCache {
             this.cached = undefined;
     }
     /** Makes sure that the guard forms keys as its namespace says. Otherwise a retry could run again. */
-    async fetchAndCheckCallerRule() {
+    async fetchPolicyEnsuringCallerRule() {
         const { cluster, ownRule } = this;
         const { name, policy, callerEpoch, formerCallers } = await this.setCallerRuleIfUnset(await cluster.namespace());
         const callerRule = policy.caller ?? "", formerRules = formerCallers ?? [], command = `onced ns set ${name} --caller ${ownRule}`;

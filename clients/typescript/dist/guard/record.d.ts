@@ -8,6 +8,6 @@ export declare const UNRECORDED_HEADERS: string[];
 /** Returns a response in at most limit bytes of JSON, if need be without its body and headers. */
 export declare function encodeResponseForRecord(response: Outgoing, limit: number): Members;
 /** Reports whether a recorded response lacks its body. */
-export declare const lacksBody: (recorded: Members) => boolean;
+export declare const recordedResponseLacksBody: (recorded: Members) => boolean;
 /** Returns the replay of a settled record, if it has a response. `text` returns its response as JSON. */
 export declare function buildReplayResponse(settled: KeyRecord, text: () => string): Outgoing | undefined;

@@ -28,7 +28,7 @@ export function encodeResponseForRecord(response, limit) {
     return { status: response.status, headers: [] };
 }
 /** Reports whether a recorded response lacks its body. */
-export const lacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
+export const recordedResponseLacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
 /** Yields the forms of a response, the preferred one first. */
 function* candidateResponseEncodings({ status, headers, body, trailers }, limit) {
     const perConnection = header(headers, "Connection").split(",").map((name) => headerName(name.trim()));
@@ -55,7 +55,7 @@ export function buildReplayResponse(settled, text) {
     // A Failed that a handler threw is a response even without a response.
     if ((settled.response ?? null) === null && (settled.status !== "failed" || settled.resolution))
         return undefined;
-    const { status, headers, body } = decodeRecordedResponse(settled.response) ?? decodeResponseFromResolve(settled, text());
+    const { status, headers, body } = decodeRecordedResponse(settled.response) ?? parseOperatorWrittenResponse(settled, text());
     const valid = headers.filter(([name, value]) => HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
     const kept = without(valid.map(([name, value]) => [headerName(name), value]), UNRECORDED_HEADERS);
     kept.push(["Idempotent-Replayed", "true"]);
@@ -70,7 +70,7 @@ function looksLikeHttpResponse(value, members) {
         && Object.keys(value).every((name) => name === "status" || members.includes(name));
 }
 /** Reads headers that were written as text: a list of pairs, or an object. */
-function decodeTextHeaders(given) {
+function parseRecordedPlainHeaders(given) {
     const pairs = isObject(given) ? Object.entries(given) : given ?? [];
     if (!Array.isArray(pairs) || !pairs.every((pair) => Array.isArray(pair) && pair.length === 2 && pair.every((part) => typeof part === "string")))
         return undefined;
@@ -80,7 +80,7 @@ function decodeTextHeaders(given) {
 function decodeRecordedResponse(response) {
     if (!looksLikeHttpResponse(response, ["headers", "headersBase64", "body", "bodyBase64"]) || isObject(response.headers))
         return undefined;
-    const { status, body, bodyBase64, headersBase64 } = response, headers = decodeTextHeaders(response.headers);
+    const { status, body, bodyBase64, headersBase64 } = response, headers = parseRecordedPlainHeaders(response.headers);
     if (!headers || typeof (body ?? bodyBase64 ?? "") !== "string")
         return undefined;
     try {
@@ -95,10 +95,10 @@ function decodeRecordedResponse(response) {
     }
 }
 /** Reads what a person or a probe has given: a whole response, or only a body. */
-function decodeResponseFromResolve({ status: verdict, errorCode = "", response }, text) {
+function parseOperatorWrittenResponse({ status: verdict, errorCode = "", response }, text) {
     let status = verdict === "failed" ? Number(/^http_([45]\d\d)$/.exec(errorCode)?.[1] ?? 422) : 200, headers = [];
     if (looksLikeHttpResponse(response, ["headers", "body"])) {
-        const given = decodeTextHeaders(response.headers);
+        const given = parseRecordedPlainHeaders(response.headers);
         if (given)
             [status, headers, text] = [response.status, given, rawJsonMember(text, "body")];
     }

@@ -11,7 +11,7 @@ export const effectIdHeaderName = (rules) => headerName(rules.effectHeader ?? DE
 /** Reports whether the effect id goes into a header in which callers send a key. */
 export const effectIdReplacesKeyHeader = (rules) => [DEFAULT_KEY_HEADER, keyHeaderName(rules)].includes(effectIdHeaderName(rules));
 /** Throws if the rules cannot work. */
-export function validateRules(rules) {
+export function validateGuardOptions(rules) {
     if (rules?.caller !== "none" && typeof rules?.caller !== "function") {
         throw new TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone');
     }

@@ -49,12 +49,12 @@ export declare class Run {
     answered(response: Outgoing): Promise<Fields>;
     /** Warns if the first caller gets a cookie that a replay will lack. */
     warnOfCookies(headers: Fields): void;
-    private routeName;
+    private methodAndRoute;
     /** Records what an error stands for, and returns the outcome. */
     failed(error: unknown): Promise<string>;
     private settleOrRetryInBackground;
     /** Returns undefined if the response commits, otherwise the error that it stands for. */
-    private errorForResponse;
+    private verdictErrorForResponse;
     private isBodyTruncated;
     /** Says what came back, for the record of an uncertain key. */
     private doubtReasonFor;

@@ -1,10 +1,10 @@
 import { ms } from "../duration.js";
 import { Failed, NotStarted, Unrecorded, isVerdict } from "../errors.js";
-import { describeErrorTypes, withDoubtReason } from "../naming.js";
+import { describeCauseChainTypes, withDoubtReason } from "../naming.js";
 import { logError, messageOf } from "../warnings.js";
 import { declaredLength, hasBody, header } from "./message.js";
 import { isTrailingSlashRedirect, routeOf } from "./operation.js";
-import { lacksBody, encodeResponseForRecord } from "./record.js";
+import { recordedResponseLacksBody, encodeResponseForRecord } from "./record.js";
 // Shared by all copies of this package.
 const runsByRequest = () => (globalThis[Symbol.for("onced.runs")] ??= new WeakMap());
 /** Returns the run of the nearest guard that a framework's request has passed. */
@@ -49,14 +49,14 @@ export class Run {
     async answered(response) {
         const { attempt } = this.hold;
         this.applyTtlHeader(header(response.headers, "Onced-Ttl"));
-        const recorded = encodeResponseForRecord(response, this.policy.maxResponseBytes), error = this.errorForResponse(response, recorded);
+        const recorded = encodeResponseForRecord(response, this.policy.maxResponseBytes), error = this.verdictErrorForResponse(response, recorded);
         if (error)
             withDoubtReason(error, this.doubtReasonFor(response));
         this.isRecorded = !error || (error instanceof Failed && error.response === recorded);
-        this.omitted = this.isRecorded && lacksBody(recorded);
+        this.omitted = this.isRecorded && recordedResponseLacksBody(recorded);
         this.warnOfCookies(response.headers);
         if (this.isRecorded)
-            this.guard.sessionWarnings.warnOfSessionHeaders(() => this.routeName(), response.headers);
+            this.guard.sessionWarnings.warnOfSessionHeaders(() => this.methodAndRoute(), response.headers);
         const outcome = await (error
             ? this.failed(error)
             : this.settleOrRetryInBackground((hold) => hold.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
@@ -69,9 +69,9 @@ export class Run {
     /** Warns if the first caller gets a cookie that a replay will lack. */
     warnOfCookies(headers) {
         if (this.isRecorded)
-            this.guard.sessionWarnings.warnOfCookies(() => this.routeName(), headers, this.outerHeaders);
+            this.guard.sessionWarnings.warnOfCookies(() => this.methodAndRoute(), headers, this.outerHeaders);
     }
-    routeName() {
+    methodAndRoute() {
         const route = this.route?.() ?? routeOf(this.request.path);
         return `${this.request.method} ${route.slice(0, 200)}`;
     }
@@ -101,7 +101,7 @@ export class Run {
         return outcome;
     }
     /** Returns undefined if the response commits, otherwise the error that it stands for. */
-    errorForResponse(response, recorded) {
+    verdictErrorForResponse(response, recorded) {
         const { status, headers } = response, { thrown } = this;
         const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
         if (this.blocksInner && status === 409) {
@@ -123,7 +123,7 @@ export class Run {
         if (statuses.doubts(status))
             return new Error(`the response was ${status}`);
         if (statuses.releases(status) && !this.hold.attempt.redrives)
-            statuses.warnOfRelease(this.routeName(), status);
+            statuses.warnOfRelease(this.methodAndRoute(), status);
         if (statuses.releases(status) || isTrailingSlashRedirect(this.request, response))
             return new NotStarted(`the response was ${status}`, { unbound: status < 425 });
         if (refusal && status !== 408 && status !== 409)
@@ -139,7 +139,7 @@ export class Run {
         const error = this.escapedError ?? this.thrown, reason = `the response was ${response.status}`;
         if (this.isBodyTruncated(response))
             return `${reason}, and ended before its Content-Length`;
-        return error === undefined ? reason : `${reason}, after ${describeErrorTypes(error)}`;
+        return error === undefined ? reason : `${reason}, after ${describeCauseChainTypes(error)}`;
     }
     applyTtlHeader(text) {
         if (!text)

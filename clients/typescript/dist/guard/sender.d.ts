@@ -20,4 +20,4 @@ export interface StoredKeys {
     hashes: (string | undefined)[];
     keyBornMs?: number;
 }
-export declare function deriveStoredKeys(keyDecodings: string[], identity: string, policy: Policy): Promise<StoredKeys>;
+export declare function deriveKeysAndCredentialHashes(keyDecodings: string[], identity: string, policy: Policy): Promise<StoredKeys>;

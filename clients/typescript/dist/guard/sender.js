@@ -43,7 +43,7 @@ export async function requireCallerIdentity(caller, warn) {
     }
     throw new Refused("caller_unknown", "it is not known who sent the request; nothing was run");
 }
-export async function deriveStoredKeys(keyDecodings, identity, policy) {
+export async function deriveKeysAndCredentialHashes(keyDecodings, identity, policy) {
     const names = keyDecodings.flatMap((sent) => [policy.callerRule, ...policy.formerRules].map((rule) => storedKey(sent, rule === "function" ? identity : "")));
     const [key, ...formerKeys] = new Set(await Promise.all(names)), [sent] = keyDecodings;
     const hashes = [];

@@ -53,23 +53,23 @@ export declare class Namespace {
     /** Answers one call, or throws a Refusal. `request` is the digest of a reserve's request. */
     answer(op: string | undefined, key: string | undefined, body: CallBody, request: string): [number, Record<string, unknown>];
     private updateAndGetPolicy;
-    private reserve;
+    private reserveKey;
     /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
     private newOrReusedEffectId;
     /** Prepares an uncertain record for its next attempt, or refuses that. */
-    private prepareRedrive;
+    private admitRedriveOrRefuse;
     private checkLeaseRenewable;
-    private doubt;
+    private markUncertain;
     private grantOrExtendLease;
     /** Returns the record that the token belongs to. */
     private recordForFencingToken;
     private commitOrFail;
     private requireUnsettledRecord;
-    private release;
-    private abandon;
-    private extend;
-    private resolve;
-    private getRecord;
-    private recordForResponse;
+    private releaseClaim;
+    private abandonUnusedClaim;
+    private extendLease;
+    private resolveUncertainKey;
+    private recordToDetailedJson;
+    private recordToJson;
 }
 export {};

@@ -102,22 +102,22 @@ export class Namespace {
             case undefined:
                 return [200, this.updateAndGetPolicy(body)];
             case "reserve":
-                return this.reserve(body, request);
+                return this.reserveKey(body, request);
             case "commit":
             case "fail":
                 return [200, this.commitOrFail(op === "commit" ? "committed" : "failed", body)];
             case "release":
-                return [200, this.release(body, false)];
+                return [200, this.releaseClaim(body, false)];
             case "abandon":
-                return [200, this.abandon(body)];
+                return [200, this.abandonUnusedClaim(body)];
             case "extend":
-                return [200, this.extend(body)];
+                return [200, this.extendLease(body)];
             case "doubt":
-                return [200, this.doubt(body)];
+                return [200, this.markUncertain(body)];
             case "resolve":
-                return [200, this.resolve(body)];
+                return [200, this.resolveUncertainKey(body)];
             case "records":
-                return [200, key === undefined ? { records: [...this.records.keys()].map((name) => this.recordForResponse(name)) } : this.getRecord(key)];
+                return [200, key === undefined ? { records: [...this.records.keys()].map((name) => this.recordToJson(name)) } : this.recordToDetailedJson(key)];
         }
         throw new Refusal("route_not_found", { detail: `oncedtest does not know ${op}` });
     }
@@ -131,7 +131,7 @@ export class Namespace {
         const policy = { caller, maxResponseBytes: 1 << 16, keepForever: keepForever || undefined };
         return { name: this.name, version: 1, callerEpoch: 1, callerInUse: this.callerInUse, policy };
     }
-    reserve(body, request) {
+    reserveKey(body, request) {
         const { key = "", attemptId = "", operation = "", credentialHash = "" } = body;
         if (!key.trim())
             throw new Refusal("idempotency_key_missing");
@@ -157,7 +157,7 @@ export class Namespace {
         if (record.isSettled) {
             if (record.credentials !== credentialHash)
                 throw new Refusal("idempotency_other_credentials");
-            return [200, { outcome: "replayed", record: this.recordForResponse(key) }];
+            return [200, { outcome: "replayed", record: this.recordToJson(key) }];
         }
         const resumed = status !== "released" && record.attemptId === attemptId;
         if (resumed)
@@ -171,7 +171,7 @@ export class Namespace {
                 throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 }); // a client that waits tries again soon
             this.clock.lastToken = Math.max(this.clock.lastToken + 1, this.now * 1000);
             if (status === "uncertain")
-                this.prepareRedrive(record, window, credentialHash, body.lease);
+                this.admitRedriveOrRefuse(record, window, credentialHash, body.lease);
             else
                 record.effect = window ? this.newOrReusedEffectId(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
             this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
@@ -186,7 +186,7 @@ export class Namespace {
         const effect = { effectId: record.effect?.id, ...record.redriveWindowFields };
         return [201, {
                 outcome: "reserved", ...effect, exclusive: !record.effect || undefined, token, attemptId, attempt, resumed, previousAttempt,
-                ...this.grantOrExtendLease(record, body.lease), record: this.recordForResponse(key),
+                ...this.grantOrExtendLease(record, body.lease), record: this.recordToJson(key),
             }];
     }
     /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
@@ -197,7 +197,7 @@ export class Namespace {
         return { id: this.clock.lastToken.toString(16).padStart(32, "0"), from: this.now, until: this.now + window, redrives: 0 };
     }
     /** Prepares an uncertain record for its next attempt, or refuses that. */
-    prepareRedrive(record, window, credentials, lease) {
+    admitRedriveOrRefuse(record, window, credentials, lease) {
         const { effect } = record;
         if (!effect || !window || record.credentials !== credentials) {
             throw new Refusal("idempotency_uncertain", { detail: "both attempts need redriveFor and the same credentials" });
@@ -217,11 +217,11 @@ export class Namespace {
         if (state === "doubted" || (effect?.redrives && this.now >= effect.until))
             throw new Refusal("idempotency_uncertain");
     }
-    doubt(body) {
+    markUncertain(body) {
         const record = this.requireUnsettledRecord(body, true);
         if (record.state !== "doubted")
             Object.assign(record, { state: "doubted", doubtedAt: this.now, doubtReason: body.reason });
-        return { outcome: "doubted", record: this.recordForResponse(body.key) };
+        return { outcome: "doubted", record: this.recordToJson(body.key) };
     }
     grantOrExtendLease(record, requested) {
         const maxLease = record.effect?.redrives ? record.effect.until - this.now : Infinity;
@@ -246,7 +246,7 @@ export class Namespace {
         const large = new TextEncoder().encode(JSON.stringify(response) ?? "").length > 1 << 16;
         if (record.isSettled) {
             if (record.canonicalOutcome !== canonicalOutcome)
-                throw new Refusal("idempotency_already_settled", { record: this.recordForResponse(body.key) });
+                throw new Refusal("idempotency_already_settled", { record: this.recordToJson(body.key) });
         }
         else {
             if (state === "failed" && record.effect?.redrives && !body.allAttempts)
@@ -258,17 +258,17 @@ export class Namespace {
                     + "unless the namespace has --redact false");
             }
         }
-        return { outcome: state, record: this.recordForResponse(body.key) };
+        return { outcome: state, record: this.recordToJson(body.key) };
     }
     requireUnsettledRecord(body, mustBeHeld = false) {
         const record = this.recordForFencingToken(body);
         if (record.isSettled)
-            throw new Refusal("idempotency_already_settled", { record: this.recordForResponse(body.key) });
+            throw new Refusal("idempotency_already_settled", { record: this.recordToJson(body.key) });
         if (mustBeHeld && record.state === "released")
             throw new Refusal("idempotency_stale_token");
         return record;
     }
-    release(body, resolved) {
+    releaseClaim(body, resolved) {
         const record = this.requireUnsettledRecord(body);
         if (record.state !== "released") {
             if (resolved ? record.effect && !body.allAttempts : record.effect?.redrives)
@@ -280,23 +280,23 @@ export class Namespace {
             record.settledAt = this.now;
             record.windowAtRelease = resolved ? 0 : record.effect?.until ?? 0;
         }
-        return { outcome: "released", record: this.recordForResponse(body.key) };
+        return { outcome: "released", record: this.recordToJson(body.key) };
     }
-    abandon({ key, attemptId }) {
+    abandonUnusedClaim({ key, attemptId }) {
         if (!attemptId)
             throw new Refusal("invalid_request", { detail: "attemptId is missing" });
         const record = this.records.get(key);
         if (!record || record.attemptId !== attemptId || record.isSettled)
             return { outcome: "unclaimed" };
         const own = { key, token: record.token, reason: "a redrive did not start; an earlier attempt may have taken effect" };
-        return record.state === "doubted" || (record.state === "pending" && record.effect?.redrives) ? this.doubt(own) : this.release(own, false);
+        return record.state === "doubted" || (record.state === "pending" && record.effect?.redrives) ? this.markUncertain(own) : this.releaseClaim(own, false);
     }
-    extend(body) {
+    extendLease(body) {
         const record = this.requireUnsettledRecord(body, true);
         this.checkLeaseRenewable(record);
-        return { outcome: "extended", ...this.grantOrExtendLease(record, body.lease), record: this.recordForResponse(body.key) };
+        return { outcome: "extended", ...this.grantOrExtendLease(record, body.lease), record: this.recordToJson(body.key) };
     }
-    resolve(body) {
+    resolveUncertainKey(body) {
         const record = this.recordForFencingToken(body), { verdict } = body;
         if (!verdict)
             throw new Refusal("invalid_request", { detail: "verdict is missing" });
@@ -311,26 +311,26 @@ export class Namespace {
             const ended = record.state === "released" && !dropsEffect ? record.ended : verdict;
             if (dropsEffect)
                 record.effect = undefined;
-            this.release(body, true);
+            this.releaseClaim(body, true);
             record.ended = ended;
             record.unbound ||= Boolean(body.unbound);
         }
         else if (record.state !== verdict || "response" in body || "errorCode" in body) {
             this.commitOrFail(verdict, body);
         }
-        return { outcome: "resolved", record: this.recordForResponse(body.key) };
+        return { outcome: "resolved", record: this.recordToJson(body.key) };
     }
-    getRecord(key) {
+    recordToDetailedJson(key) {
         const record = this.records.get(key);
         if (!record?.attempt)
             throw new Refusal("idempotency_not_found");
-        const shown = this.recordForResponse(key), token = shown.status === "uncertain" ? record.token : undefined;
+        const shown = this.recordToJson(key), token = shown.status === "uncertain" ? record.token : undefined;
         const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseRemaining(this.now) < effect.until) || undefined;
         const sentKey = record.state === "pending" || record.state === "doubted" ? record.sentKey : undefined;
         const names = { sentKey, correlationId: record.correlationId, doubtReason: record.state === "doubted" ? record.doubtReason : undefined };
         return { ...shown, ...names, requestHash: record.request, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
     }
-    recordForResponse(key) {
+    recordToJson(key) {
         const record = this.records.get(key), status = record.status(this.now);
         const { response, errorCode, responseOmitted } = record.outcome;
         const shown = { key, status, operation: record.operation, attempt: record.attempt, errorCode, ...record.redriveWindowFields };

@@ -21,7 +21,7 @@ function headerRevealsIdentity(value, identity) {
 function readOrCreateCorrelationId(headers, keyHeader, identity = "") {
     for (const name of ID_HEADERS) {
         const sent = (0, message_js_1.headerValues)(headers, name).join("\n");
-        if (name !== keyHeader && (0, naming_js_1.isCorrelationId)(sent) && !headerRevealsIdentity(sent, identity))
+        if (name !== keyHeader && (0, naming_js_1.isValidCorrelationId)(sent) && !headerRevealsIdentity(sent, identity))
             return sent;
     }
     return (0, platform_js_1.hex)(new Uint8Array(16).map(() => Math.random() * 256));

@@ -43,7 +43,7 @@ export declare class Guard<R> {
     serve(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>): Promise<Served>;
     private claimRunAndRespond;
     /** Lets Client.idle wait for an outcome whose caller may have gone. */
-    private trackInBackground;
+    private registerAsBackgroundWork;
     private setHandlerRequestHeaders;
     /** Reports whether a gateway that forwarded the request says that it holds this record. */
     private isKeyHeldByGateway;
@@ -55,5 +55,5 @@ export declare class Guard<R> {
     private claimOrReplay;
     /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
     private claimTryingPathAndHashVariants;
-    private refuseReplayWithoutBody;
+    private refusalForOmittedBody;
 }

@@ -34,7 +34,7 @@ class Guard {
         this.sessionWarnings = new sessions_js_1.SessionWarnings(this.warn);
         if (!client?.cluster)
             throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
-        (0, rules_js_1.validateRules)(rules);
+        (0, rules_js_1.validateGuardOptions)(rules);
         this.maxBody = rules.maxBody ?? 1 << 20;
         this.keyHeader = (0, rules_js_1.keyHeaderName)(rules);
         this.methods = (0, rules_js_1.guardedMethods)(rules);
@@ -118,12 +118,12 @@ class Guard {
             answer = await handle(run);
         }
         catch (e) {
-            const outcome = await this.trackInBackground(run.failed(e));
+            const outcome = await this.registerAsBackgroundWork(run.failed(e));
             if (span)
                 span.outcome = outcome;
             throw e;
         }
-        const first = await this.trackInBackground(run.answered(answer));
+        const first = await this.registerAsBackgroundWork(run.answered(answer));
         if (span)
             span.outcome = first.find(([name]) => name === "Onced-Outcome")?.[1];
         if (run.omitted) {
@@ -133,7 +133,7 @@ class Guard {
         return { first };
     }
     /** Lets Client.idle wait for an outcome whose caller may have gone. */
-    trackInBackground(work) {
+    registerAsBackgroundWork(work) {
         this.cluster.start(work);
         return work;
     }
@@ -182,7 +182,7 @@ class Guard {
             idOptional: (0, rules_js_1.effectIdHeaderName)(rules) === this.keyHeader, // without an id the handler still gets the caller's key
         };
         for (let tries = 1;; tries++) {
-            const policy = await this.policyCache.get(), { key, formerKeys, hashes, keyBornMs } = await (0, sender_js_1.deriveStoredKeys)(keyDecodings, identity, policy);
+            const policy = await this.policyCache.get(), { key, formerKeys, hashes, keyBornMs } = await (0, sender_js_1.deriveKeysAndCredentialHashes)(keyDecodings, identity, policy);
             const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
             // With shared keys, a question about this caller could settle the attempt of another.
             const probe = rules.probe && (policy.callerRule || !identity) ? { ...rules.probe, asked: { key: keyDecodings[0], caller: identity } } : undefined;
@@ -212,7 +212,7 @@ class Guard {
                 if (!(e instanceof errors_js_1.Conflict))
                     throw e;
                 if (!conflict && e.detail.includes("operation")) {
-                    spellings = await (0, operation_js_1.alternativeOperationNames)(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
+                    spellings = await (0, operation_js_1.operationsForPathSpellings)(request, await this.cluster.get(e.key ?? call.key).then((found) => String(found.operation), () => undefined));
                 }
                 conflict ??= e;
                 operation = spellings.shift();
@@ -228,9 +228,9 @@ class Guard {
         const target = (0, operation_js_1.redirectTargetPath)(request, answer);
         if (conflict && target !== undefined && (0, operation_js_1.isEquivalentPath)(target, request.path))
             throw conflict; // its replay would loop
-        return this.rules.onOmitted === "refuse" && (0, message_js_1.header)(answer.headers, record_js_1.OMITTED_HEADER) ? this.refuseReplayWithoutBody(record, answer.status, call) : answer;
+        return this.rules.onOmitted === "refuse" && (0, message_js_1.header)(answer.headers, record_js_1.OMITTED_HEADER) ? this.refusalForOmittedBody(record, answer.status, call) : answer;
     }
-    refuseReplayWithoutBody(record, status, { correlationId = "" }) {
+    refusalForOmittedBody(record, status, { correlationId = "" }) {
         const detail = `the request was already processed (${record.status}, status ${status}), but its response was too large to store; it was not run again`;
         const answer = this.refusalResponse(new errors_js_1.Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
         answer.headers.push([record_js_1.OMITTED_HEADER, "true"]);

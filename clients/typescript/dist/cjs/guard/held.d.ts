@@ -51,11 +51,11 @@ export declare class Held {
     release(more: Fields): void;
     /** Closes the connection, so that the caller notices that the response is incomplete. */
     abort(): void;
-    private restoreOriginalResponse;
+    private removeResponseOverrides;
     /** Replaces a method until the release. It is not put back, because inner middleware may have wrapped it. */
     private overrideResponseMethod;
     private overrideResponseGetter;
-    private writeHead;
+    private bufferStatusAndHeaders;
     private bufferChunk;
     private completeBufferedResponse;
     /** After an error, Express closes the connection of a response that looks sent. That must wait until it is. */

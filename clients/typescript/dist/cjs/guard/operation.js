@@ -2,7 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.routeOf = exports.isEquivalentPath = void 0;
 exports.httpOperationName = httpOperationName;
-exports.alternativeOperationNames = alternativeOperationNames;
+exports.operationsForPathSpellings = operationsForPathSpellings;
 exports.redirectTargetPath = redirectTargetPath;
 exports.isTrailingSlashRedirect = isTrailingSlashRedirect;
 // Paths that differ only in their escaping or in a final slash are one operation.
@@ -25,7 +25,7 @@ exports.isEquivalentPath = isEquivalentPath;
  * Returns other names that the request's operation may be recorded under. `stored` is the
  * record's, if it can be read. Without it, or if it is a digest, the usual spellings are guessed.
  */
-async function alternativeOperationNames({ method, path }, stored) {
+async function operationsForPathSpellings({ method, path }, stored) {
     const prefix = `${method.toUpperCase()} `;
     if (stored?.startsWith(prefix) && (0, exports.isEquivalentPath)(stored.slice(prefix.length), path))
         return [stored];

@@ -18,7 +18,7 @@ class PolicyCache {
         if (this.cached && (0, platform_js_1.now)() - this.fetchedAt < MAX_POLICY_AGE)
             return this.cached;
         if (!this.fetching) {
-            this.fetching = this.fetchAndCheckCallerRule().then((policy) => (this.cached = policy)).finally(() => {
+            this.fetching = this.fetchPolicyEnsuringCallerRule().then((policy) => (this.cached = policy)).finally(() => {
                 this.fetching = undefined;
                 this.fetchedAt = (0, platform_js_1.now)();
             });
@@ -32,7 +32,7 @@ class PolicyCache {
             this.cached = undefined;
     }
     /** Makes sure that the guard forms keys as its namespace says. Otherwise a retry could run again. */
-    async fetchAndCheckCallerRule() {
+    async fetchPolicyEnsuringCallerRule() {
         const { cluster, ownRule } = this;
         const { name, policy, callerEpoch, formerCallers } = await this.setCallerRuleIfUnset(await cluster.namespace());
         const callerRule = policy.caller ?? "", formerRules = formerCallers ?? [], command = `onced ns set ${name} --caller ${ownRule}`;

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.lacksBody = exports.UNRECORDED_HEADERS = exports.OMITTED_HEADER = exports.FOR_THE_GUARD = void 0;
+exports.recordedResponseLacksBody = exports.UNRECORDED_HEADERS = exports.OMITTED_HEADER = exports.FOR_THE_GUARD = void 0;
 exports.encodeResponseForRecord = encodeResponseForRecord;
 exports.buildReplayResponse = buildReplayResponse;
 // Responses as they are recorded. The forms are those of the gateway.
@@ -33,8 +33,8 @@ function encodeResponseForRecord(response, limit) {
     return { status: response.status, headers: [] };
 }
 /** Reports whether a recorded response lacks its body. */
-const lacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
-exports.lacksBody = lacksBody;
+const recordedResponseLacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
+exports.recordedResponseLacksBody = recordedResponseLacksBody;
 /** Yields the forms of a response, the preferred one first. */
 function* candidateResponseEncodings({ status, headers, body, trailers }, limit) {
     const perConnection = (0, message_js_1.header)(headers, "Connection").split(",").map((name) => (0, message_js_1.headerName)(name.trim()));
@@ -61,7 +61,7 @@ function buildReplayResponse(settled, text) {
     // A Failed that a handler threw is a response even without a response.
     if ((settled.response ?? null) === null && (settled.status !== "failed" || settled.resolution))
         return undefined;
-    const { status, headers, body } = decodeRecordedResponse(settled.response) ?? decodeResponseFromResolve(settled, text());
+    const { status, headers, body } = decodeRecordedResponse(settled.response) ?? parseOperatorWrittenResponse(settled, text());
     const valid = headers.filter(([name, value]) => message_js_1.HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
     const kept = (0, message_js_1.without)(valid.map(([name, value]) => [(0, message_js_1.headerName)(name), value]), exports.UNRECORDED_HEADERS);
     kept.push(["Idempotent-Replayed", "true"]);
@@ -76,7 +76,7 @@ function looksLikeHttpResponse(value, members) {
         && Object.keys(value).every((name) => name === "status" || members.includes(name));
 }
 /** Reads headers that were written as text: a list of pairs, or an object. */
-function decodeTextHeaders(given) {
+function parseRecordedPlainHeaders(given) {
     const pairs = (0, tags_js_1.isObject)(given) ? Object.entries(given) : given ?? [];
     if (!Array.isArray(pairs) || !pairs.every((pair) => Array.isArray(pair) && pair.length === 2 && pair.every((part) => typeof part === "string")))
         return undefined;
@@ -86,7 +86,7 @@ function decodeTextHeaders(given) {
 function decodeRecordedResponse(response) {
     if (!looksLikeHttpResponse(response, ["headers", "headersBase64", "body", "bodyBase64"]) || (0, tags_js_1.isObject)(response.headers))
         return undefined;
-    const { status, body, bodyBase64, headersBase64 } = response, headers = decodeTextHeaders(response.headers);
+    const { status, body, bodyBase64, headersBase64 } = response, headers = parseRecordedPlainHeaders(response.headers);
     if (!headers || typeof (body ?? bodyBase64 ?? "") !== "string")
         return undefined;
     try {
@@ -101,10 +101,10 @@ function decodeRecordedResponse(response) {
     }
 }
 /** Reads what a person or a probe has given: a whole response, or only a body. */
-function decodeResponseFromResolve({ status: verdict, errorCode = "", response }, text) {
+function parseOperatorWrittenResponse({ status: verdict, errorCode = "", response }, text) {
     let status = verdict === "failed" ? Number(/^http_([45]\d\d)$/.exec(errorCode)?.[1] ?? 422) : 200, headers = [];
     if (looksLikeHttpResponse(response, ["headers", "body"])) {
-        const given = decodeTextHeaders(response.headers);
+        const given = parseRecordedPlainHeaders(response.headers);
         if (given)
             [status, headers, text] = [response.status, given, (0, jsontext_js_1.rawJsonMember)(text, "body")];
     }

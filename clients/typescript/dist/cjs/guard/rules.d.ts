@@ -65,4 +65,4 @@ export declare const effectIdHeaderName: <R>(rules: Rules<R>) => string;
 /** Reports whether the effect id goes into a header in which callers send a key. */
 export declare const effectIdReplacesKeyHeader: <R>(rules: Rules<R>) => boolean;
 /** Throws if the rules cannot work. */
-export declare function validateRules<R>(rules: Rules<R>): void;
+export declare function validateGuardOptions<R>(rules: Rules<R>): void;

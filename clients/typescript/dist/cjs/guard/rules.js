@@ -2,7 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.effectIdReplacesKeyHeader = exports.effectIdHeaderName = exports.keyHeaderName = exports.MUTATING_METHODS = void 0;
 exports.guardedMethods = guardedMethods;
-exports.validateRules = validateRules;
+exports.validateGuardOptions = validateGuardOptions;
 const duration_js_1 = require("../duration.js");
 const message_js_1 = require("./message.js");
 exports.MUTATING_METHODS = ["POST", "PUT", "PATCH", "DELETE"];
@@ -19,7 +19,7 @@ exports.effectIdHeaderName = effectIdHeaderName;
 const effectIdReplacesKeyHeader = (rules) => [DEFAULT_KEY_HEADER, (0, exports.keyHeaderName)(rules)].includes((0, exports.effectIdHeaderName)(rules));
 exports.effectIdReplacesKeyHeader = effectIdReplacesKeyHeader;
 /** Throws if the rules cannot work. */
-function validateRules(rules) {
+function validateGuardOptions(rules) {
     if (rules?.caller !== "none" && typeof rules?.caller !== "function") {
         throw new TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone');
     }

@@ -54,14 +54,14 @@ class Run {
     async answered(response) {
         const { attempt } = this.hold;
         this.applyTtlHeader((0, message_js_1.header)(response.headers, "Onced-Ttl"));
-        const recorded = (0, record_js_1.encodeResponseForRecord)(response, this.policy.maxResponseBytes), error = this.errorForResponse(response, recorded);
+        const recorded = (0, record_js_1.encodeResponseForRecord)(response, this.policy.maxResponseBytes), error = this.verdictErrorForResponse(response, recorded);
         if (error)
             (0, naming_js_1.withDoubtReason)(error, this.doubtReasonFor(response));
         this.isRecorded = !error || (error instanceof errors_js_1.Failed && error.response === recorded);
-        this.omitted = this.isRecorded && (0, record_js_1.lacksBody)(recorded);
+        this.omitted = this.isRecorded && (0, record_js_1.recordedResponseLacksBody)(recorded);
         this.warnOfCookies(response.headers);
         if (this.isRecorded)
-            this.guard.sessionWarnings.warnOfSessionHeaders(() => this.routeName(), response.headers);
+            this.guard.sessionWarnings.warnOfSessionHeaders(() => this.methodAndRoute(), response.headers);
         const outcome = await (error
             ? this.failed(error)
             : this.settleOrRetryInBackground((hold) => hold.record({ json: recorded, first: undefined }).then(() => "committed", () => "unrecorded")));
@@ -74,9 +74,9 @@ class Run {
     /** Warns if the first caller gets a cookie that a replay will lack. */
     warnOfCookies(headers) {
         if (this.isRecorded)
-            this.guard.sessionWarnings.warnOfCookies(() => this.routeName(), headers, this.outerHeaders);
+            this.guard.sessionWarnings.warnOfCookies(() => this.methodAndRoute(), headers, this.outerHeaders);
     }
-    routeName() {
+    methodAndRoute() {
         const route = this.route?.() ?? (0, operation_js_1.routeOf)(this.request.path);
         return `${this.request.method} ${route.slice(0, 200)}`;
     }
@@ -106,7 +106,7 @@ class Run {
         return outcome;
     }
     /** Returns undefined if the response commits, otherwise the error that it stands for. */
-    errorForResponse(response, recorded) {
+    verdictErrorForResponse(response, recorded) {
         const { status, headers } = response, { thrown } = this;
         const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
         if (this.blocksInner && status === 409) {
@@ -128,7 +128,7 @@ class Run {
         if (statuses.doubts(status))
             return new Error(`the response was ${status}`);
         if (statuses.releases(status) && !this.hold.attempt.redrives)
-            statuses.warnOfRelease(this.routeName(), status);
+            statuses.warnOfRelease(this.methodAndRoute(), status);
         if (statuses.releases(status) || (0, operation_js_1.isTrailingSlashRedirect)(this.request, response))
             return new errors_js_1.NotStarted(`the response was ${status}`, { unbound: status < 425 });
         if (refusal && status !== 408 && status !== 409)
@@ -144,7 +144,7 @@ class Run {
         const error = this.escapedError ?? this.thrown, reason = `the response was ${response.status}`;
         if (this.isBodyTruncated(response))
             return `${reason}, and ended before its Content-Length`;
-        return error === undefined ? reason : `${reason}, after ${(0, naming_js_1.describeErrorTypes)(error)}`;
+        return error === undefined ? reason : `${reason}, after ${(0, naming_js_1.describeCauseChainTypes)(error)}`;
     }
     applyTtlHeader(text) {
         if (!text)

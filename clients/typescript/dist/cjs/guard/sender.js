@@ -2,7 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.parseKeyHeader = parseKeyHeader;
 exports.requireCallerIdentity = requireCallerIdentity;
-exports.deriveStoredKeys = deriveStoredKeys;
+exports.deriveKeysAndCredentialHashes = deriveKeysAndCredentialHashes;
 // Who sent a request, with which key, and what its record is called.
 const errors_js_1 = require("../errors.js");
 const keys_js_1 = require("../keys.js");
@@ -48,7 +48,7 @@ async function requireCallerIdentity(caller, warn) {
     }
     throw new errors_js_1.Refused("caller_unknown", "it is not known who sent the request; nothing was run");
 }
-async function deriveStoredKeys(keyDecodings, identity, policy) {
+async function deriveKeysAndCredentialHashes(keyDecodings, identity, policy) {
     const names = keyDecodings.flatMap((sent) => [policy.callerRule, ...policy.formerRules].map((rule) => (0, keys_js_1.storedKey)(sent, rule === "function" ? identity : "")));
     const [key, ...formerKeys] = new Set(await Promise.all(names)), [sent] = keyDecodings;
     const hashes = [];
