@@ -65,7 +65,7 @@ program, or else the one in PATH.`,
 
 	onced := root.PersistentFlags().String("onced", "", "the onced program to test (default: beside this program, or in PATH)")
 	root.AddCommand(runCommand(onced), matrixCommand(onced), compareCommand(onced), damageCommand(onced),
-		faultsCommand(), checkCommand(), ledgerCommand(), callersCommand(), summaryCommand())
+		faultsCommand(), checkCommand(), ledgerCommand(), surgeCallersCommand(), summaryRowCommand())
 	cmdline.AcceptDays(root)
 
 	cmd, err := root.ExecuteContextC(ctx)

@@ -39,7 +39,7 @@ run. It needs Linux and root. A cell that fails keeps its directory.`,
 			if !cmd.Flags().Changed("seed") {
 				o.Seed = uint64(rand.Uint32())
 			}
-			if err := o.validate(patterns); err != nil {
+			if err := o.validateAndSelectCells(patterns); err != nil {
 				return err
 			}
 
@@ -72,8 +72,8 @@ run. It needs Linux and root. A cell that fails keeps its directory.`,
 	return cmd
 }
 
-// validate checks the flags, and selects the cells.
-func (o *matrixOptions) validate(patterns []string) (err error) {
+// validateAndSelectCells checks the flags, and selects the cells.
+func (o *matrixOptions) validateAndSelectCells(patterns []string) (err error) {
 	switch {
 	case o.Parallel < 1:
 		return usagef("--parallel %d: use 1 or more", o.Parallel)
@@ -86,7 +86,7 @@ func (o *matrixOptions) validate(patterns []string) (err error) {
 	case o.updateDoc != "" && o.Surge.Rate > 0:
 		return usagef("--update-doc writes the table without a surge: leave out --surge")
 	}
-	if err := checkSurge(o.Surge); err != nil {
+	if err := validateSurgeFlags(o.Surge); err != nil {
 		return err
 	}
 	o.Cells, err = chaos.SelectCells(patterns)

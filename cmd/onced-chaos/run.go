@@ -46,7 +46,7 @@ func runCommand(onced *string) *cobra.Command {
 			if !cmd.Flags().Changed("seed") {
 				o.Seed = uint64(rand.Uint32())
 			}
-			if err := o.validate(); err != nil {
+			if err := o.validateAndParseFaults(); err != nil {
 				return err
 			}
 
@@ -56,7 +56,7 @@ func runCommand(onced *string) *cobra.Command {
 			if o.Program, err = os.Executable(); err != nil {
 				return err
 			}
-			if err := o.findPrograms(); err != nil {
+			if err := o.findReleaseAndSeaweedFS(); err != nil {
 				return err
 			}
 
@@ -100,8 +100,8 @@ func runCommand(onced *string) *cobra.Command {
 	return cmd
 }
 
-// validate validates the flags, and parses the faults.
-func (o *runOptions) validate() (err error) {
+// validateAndParseFaults validates the flags, and parses the faults.
+func (o *runOptions) validateAndParseFaults() (err error) {
 	switch {
 	case !slices.Contains([]string{"text", "json", "md"}, o.format):
 		return usagef("--output %q: use text, json or md", o.format)
@@ -137,14 +137,14 @@ func (o *runOptions) validate() (err error) {
 		return usagef("--kill-both-roles needs --faults, and at least two nodes")
 	}
 
-	if err := prepareTimelineFile(o.timeline); err != nil {
+	if err := prepareTimelineDir(o.timeline); err != nil {
 		return usagef("--timeline: %w", err)
 	}
-	return checkSurge(o.Surge)
+	return validateSurgeFlags(o.Surge)
 }
 
-// findPrograms checks that the programs beside onced exist.
-func (o *runOptions) findPrograms() (err error) {
+// findReleaseAndSeaweedFS checks that the programs beside onced exist.
+func (o *runOptions) findReleaseAndSeaweedFS() (err error) {
 	if o.Release != "" {
 		if _, err := exec.LookPath(o.Release); err != nil {
 			return usagef("--upgrade-from: %w", err)
@@ -205,7 +205,7 @@ func (o *runOptions) run(cmd *cobra.Command) (err error) {
 	o.Command = o.rerunCommandLine()
 	report, err := chaos.Run(cmd.Context(), o.Config)
 	if err != nil {
-		return o.explainAbortedRun(cmd.Context(), err, dirIsTemporary)
+		return o.cleanUpAndExplainAbort(cmd.Context(), err, dirIsTemporary)
 	}
 
 	report.Commit = cmp.Or(o.commit, report.Commit)
@@ -238,8 +238,8 @@ func (o *runOptions) run(cmd *cobra.Command) (err error) {
 	return nil
 }
 
-// explainAbortedRun says what is left of a run that did not come to a verdict.
-func (o *runOptions) explainAbortedRun(ctx context.Context, err error, dirIsTemporary bool) error {
+// cleanUpAndExplainAbort says what is left of a run that did not come to a verdict.
+func (o *runOptions) cleanUpAndExplainAbort(ctx context.Context, err error, dirIsTemporary bool) error {
 	switch {
 	case !errors.Is(err, chaos.ErrInterrupted) && ctx.Err() == nil:
 		return fmt.Errorf("%w: look at %s", err, o.Dir)

@@ -9,8 +9,8 @@ import (
 	"github.com/onced/onced/internal/lab/chaos"
 )
 
-// prepareTimelineFile makes the file's directory, so that a wrong path is refused before the run.
-func prepareTimelineFile(file string) error {
+// prepareTimelineDir makes the file's directory, so that a wrong path is refused before the run.
+func prepareTimelineDir(file string) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/internal/lab/docblock"
 )
 
-func summaryCommand() *cobra.Command {
+func summaryRowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "summary PAGE COMMIT MACHINE PART LAST-LINE",
 		Short:  "Put a run that has passed into the summary of a page, for scripts/chaos.sh long",

@@ -20,7 +20,7 @@ func addSurgeFlags(cmd *cobra.Command, s *chaos.Surge) {
 	f.Float64Var(&s.Cores, "cores", 0, "how much of a core each node gets under --surge; needs root (default: no limit)")
 }
 
-func checkSurge(s chaos.Surge) error {
+func validateSurgeFlags(s chaos.Surge) error {
 	switch {
 	case s.Rate < 0:
 		return usagef("--surge %d: use 1 or more", s.Rate)
@@ -40,7 +40,7 @@ func checkSurge(s chaos.Surge) error {
 	return nil
 }
 
-func callersCommand() *cobra.Command {
+func surgeCallersCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:                "callers",
 		Short:              "The clients of --surge, as a process of their own",

@@ -83,8 +83,8 @@ func (a *s3Archive) nodeFlagsAndEnv(n *Node) (flags, env []string) {
 	return flags, env
 }
 
-// ownStatus returns what a node that archives says about itself.
-func (ns *Nodes) ownStatus(ctx context.Context, n *Node) (idem.NodeStatus, error) {
+// ownStatusWithArchive returns what a node that archives says about itself.
+func (ns *Nodes) ownStatusWithArchive(ctx context.Context, n *Node) (idem.NodeStatus, error) {
 	s, err := ns.status(ctx, n)
 	if err != nil {
 		return idem.NodeStatus{}, err
@@ -109,7 +109,7 @@ func (ns *Nodes) awaitArchived(ctx context.Context) error {
 		var wanted uint64
 		var last idem.ArchiveStatus
 		err := poll(ctx, func() (bool, error) {
-			s, err := ns.ownStatus(ctx, n)
+			s, err := ns.ownStatusWithArchive(ctx, n)
 			if err != nil {
 				return false, sleepCtx(ctx, statusPollInterval)
 			}
@@ -135,7 +135,7 @@ func (ns *Nodes) awaitRestorableIndex(ctx context.Context) (index uint64, err er
 	defer cancel()
 	err = poll(ctx, func() (bool, error) {
 		for _, n := range ns.All {
-			if s, err := ns.ownStatus(ctx, n); err == nil {
+			if s, err := ns.ownStatusWithArchive(ctx, n); err == nil {
 				index = max(index, s.Archive.Index)
 			}
 		}
@@ -164,9 +164,9 @@ type restoreOutput struct {
 	UnknownAfter time.Time `json:"unknownAfter"` // the operator must find out what ran from then on
 }
 
-// restore runs onced backup restore for a node. The state must have the hash that the nodes had
+// restoreAndCheckStateHash runs onced backup restore for a node. The state must have the hash that the nodes had
 // at its index, and the index must be at least promised.
-func (r *runner) restore(
+func (r *runner) restoreAndCheckStateHash(
 	ctx context.Context, n *Node, dataDir string, promised uint64, flags ...string,
 ) (got restoreOutput, err error) {
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
@@ -211,7 +211,7 @@ func (r *runner) rehearseRestore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = r.restore(ctx, nodes.All[0], filepath.Join(r.Dir, "drill"), promised,
+	_, err = r.restoreAndCheckStateHash(ctx, nodes.All[0], filepath.Join(r.Dir, "drill"), promised,
 		"--dry-run", "--ignore-running", "--until", fmt.Sprint(promised))
 	return err
 }

@@ -31,7 +31,7 @@ func auditOutcomes(ctx context.Context, c *Caller, nodes []*Node, rng *rand.Rand
 		if o.Kind == Reserve && requests[o.Key] == "" {
 			requests[o.Key] = o.Request
 		}
-		if o.acknowledged() && o.Answer.Record.settled() {
+		if o.isAcknowledgedWrite() && o.Answer.Record.settled() {
 			keys = append(keys, o.Key)
 		}
 	}
@@ -123,9 +123,9 @@ func (h *stateHashChecker) add(node string, index uint64, hash string) {
 	at[node] = hash
 }
 
-// results returns the number of indexes at which at least two nodes were seen, and
+// countAndMismatches returns the number of indexes at which at least two nodes were seen, and
 // the differences.
-func (h *stateHashChecker) results() (n int, differ []string) {
+func (h *stateHashChecker) countAndMismatches() (n int, differ []string) {
 	h.hashesMu.Lock()
 	defer h.hashesMu.Unlock()
 	for at := range maps.Values(h.byIndex) {

@@ -74,7 +74,7 @@ func (c *Caller) Do(ctx context.Context, node *Node, o *Op) error {
 // a joined batch.
 func (c *Caller) Batch(ctx context.Context, node *Node, query string, ops []*Op) error {
 	items := make([]map[string]any, len(ops))
-	number := c.history.nextBatch()
+	number := c.history.nextBatchNumber()
 	began := c.history.now()
 	for i, o := range ops {
 		o.Node, o.Batch, o.Call = node.ID, number, began
@@ -258,7 +258,7 @@ func (o *Op) setResult(status int, header http.Header, body []byte, err error) {
 		}
 		a.Verdict = p.Verdict
 		a.Record = summarizeRecord(p.Record, nil)
-		a.noteUnreadable(p.Record)
+		a.markIfResponseUnreadable(p.Record)
 	case o.Kind == Get:
 		r := new(idem.Record)
 		if err := json.Unmarshal(body, r); err != nil {
@@ -266,7 +266,7 @@ func (o *Op) setResult(status int, header http.Header, body []byte, err error) {
 			return
 		}
 		a.Says, a.Record = "ok", summarizeRecord(r, body)
-		a.noteUnreadable(r)
+		a.markIfResponseUnreadable(r)
 	default:
 		if err := a.parseBody(body); err != nil {
 			o.Fate, o.Cause = FateUnknown, err.Error()
@@ -312,7 +312,7 @@ func (a *Answer) parseBody(body []byte) error {
 		return err
 	}
 	a.Record = summarizeRecord(r, raw.Record)
-	a.noteUnreadable(r)
+	a.markIfResponseUnreadable(r)
 	if a.Says == "reserved" { // holders read these beside the record
 		a.Record.EffectID, a.Record.Until, a.Record.Redrives = raw.EffectID, parseUnixMillis(raw.RedriveUntil), raw.Redrives
 	}
@@ -321,11 +321,11 @@ func (a *Answer) parseBody(body []byte) error {
 
 // summarizeRecord returns what the checks need of a record. text is the record as it was sent,
 // or nil if only a part of it was.
-func summarizeRecord(r *idem.Record, text []byte) *Seen {
+func summarizeRecord(r *idem.Record, text []byte) *SeenRecord {
 	if r == nil {
 		return nil
 	}
-	s := &Seen{
+	s := &SeenRecord{
 		Key: r.Key, Status: r.Status, Attempt: r.Attempt, Version: r.Version,
 		Created: parseUnixMillis(r.CreatedAt), Lease: parseUnixMillis(r.LeaseExpiresAt), Settled: parseUnixMillis(r.SettledAt),
 		Expires: parseUnixMillis(r.ExpiresAt), Retained: parseUnixMillis(r.RetainedUntil),

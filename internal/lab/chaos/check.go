@@ -54,9 +54,9 @@ func Check(ctx context.Context, ops []*Op, fills []Fill, l CheckLimits) *Finding
 	f.checkFingerprints(ops)
 	f.checkRealTimeOrder(ops)
 	f.checkTimeAndTokensRise(ops)
-	f.checkReplays(parts)
+	f.checkReplaysAndLostOutcomes(parts)
 	f.checkDoubleGrants(parts)
-	f.checkLeases(parts)
+	f.checkNoLeaseEndedEarly(parts)
 	f.checkSpentAttempts(parts)
 	f.checkEffectIDsUnique(ops)
 	f.checkFills(parts, fills)
@@ -139,9 +139,9 @@ func (f *Findings) checkTimeAndTokensRise(ops []*Op) {
 	}
 }
 
-// checkReplays compares all answers with the same outcome, byte for byte, and finds
+// checkReplaysAndLostOutcomes compares all answers with the same outcome, byte for byte, and finds
 // acknowledged outcomes that a later call did not get.
-func (f *Findings) checkReplays(parts [][]*Op) {
+func (f *Findings) checkReplaysAndLostOutcomes(parts [][]*Op) {
 	for _, part := range parts {
 		p := policyOf(part[0].NS)
 		texts := map[[2]int64]*Op{} // by version, because a settled record never changes
@@ -245,9 +245,9 @@ func (f *Findings) checkFills(parts [][]*Op, fills []Fill) {
 			}
 			if len(list) == 0 {
 				f.addViolation(&f.LostOutcomes, "%s/%s: committed in call %d, but never filled", o.NS, o.Key, o.ID)
-			} else if o.Answer.Record.Response != "" && o.Answer.Record.Response != fillResponse(list[0]) {
+			} else if o.Answer.Record.Response != "" && o.Answer.Record.Response != responseForFill(list[0]) {
 				f.addViolation(&f.DifferingReplays, "%s/%s: call %d was shown %s, the exchange has %s",
-					o.NS, o.Key, o.ID, o.Answer.Record.Response, fillResponse(list[0]))
+					o.NS, o.Key, o.ID, o.Answer.Record.Response, responseForFill(list[0]))
 			}
 			break
 		}
@@ -289,12 +289,12 @@ type heldLease struct {
 	until int64 // by the history's clock, the lease lasts at least until then
 }
 
-// checkLeases finds leases that ended early by their holder's own clock. The
+// checkNoLeaseEndedEarly finds leases that ended early by their holder's own clock. The
 // remaining time in an answer counts from the moment when the call was sent. Until
 // it is over, nobody else may be told that the key is uncertain, take it over or
 // resolve it. A holder that has said doubt has given up that right, except that only
 // a redrive may follow it.
-func (f *Findings) checkLeases(parts [][]*Op) {
+func (f *Findings) checkNoLeaseEndedEarly(parts [][]*Op) {
 	for _, part := range parts {
 		var holders []heldLease
 		doubted, settled := map[string]int64{}, map[string]int64{} // by token: when first asked for
@@ -323,7 +323,7 @@ func (f *Findings) checkLeases(parts [][]*Op) {
 			}
 			before := func(of map[string]int64, o *Op) bool { at, ok := of[token]; return ok && at < o.Return }
 			for _, o := range part {
-				if o.Fate != FateKnown || o.Return >= h.until || o.Answer.Index <= h.Answer.Index || !o.endsLease(h, token) {
+				if o.Fate != FateKnown || o.Return >= h.until || o.Answer.Index <= h.Answer.Index || !o.showsLeaseEnded(h, token) {
 					continue
 				}
 				if o.wasGranted() && o.Answer.Record.Redrives == 0 ||
@@ -337,8 +337,8 @@ func (f *Findings) checkLeases(parts [][]*Op) {
 	}
 }
 
-// endsLease reports whether the answer to o means that h no longer holds the key.
-func (o *Op) endsLease(h heldLease, token string) bool {
+// showsLeaseEnded reports whether the answer to o means that h no longer holds the key.
+func (o *Op) showsLeaseEnded(h heldLease, token string) bool {
 	r, claim := o.Answer.Record, h.Answer.Record
 	switch {
 	case o.Kind == Resolve:

@@ -51,7 +51,7 @@ func linearizeKey(ctx context.Context, part []*Op, within time.Duration) (res li
 			break
 		}
 		l := newLinearizer(ctx, part, copies)
-		res.result = porcupine.CheckOperationsTimeout(l.model(), l.operations(), left)
+		res.result = porcupine.CheckOperationsTimeout(l.porcupineModel(), l.porcupineOperations(), left)
 		if res.result == porcupine.Illegal && (ctx.Err() != nil || l.tooManyStates.Load()) {
 			res.result = porcupine.Unknown
 		}
@@ -65,8 +65,8 @@ func linearizeKey(ctx context.Context, part []*Op, within time.Duration) (res li
 	return res
 }
 
-// operations returns the known calls in porcupine's format.
-func (l *linearizer) operations() []porcupine.Operation {
+// porcupineOperations returns the known calls in porcupine's format.
+func (l *linearizer) porcupineOperations() []porcupine.Operation {
 	out := make([]porcupine.Operation, len(l.known))
 	for i, o := range l.known {
 		out[i] = porcupine.Operation{ClientId: o.Client, Input: o, Call: o.Call, Output: o, Return: o.Return}
@@ -182,7 +182,7 @@ const drawTimeout = 20 * time.Second
 // drawKeyHistory writes the picture of a key's calls, as far as the model can explain them.
 func drawKeyHistory(ctx context.Context, path string, part []*Op) error {
 	l := newLinearizer(ctx, part, anyCopies)
-	ops := l.operations()
+	ops := l.porcupineOperations()
 	clients := map[int]int{} // porcupine draws a row for each number up to the highest
 	for i := range ops {
 		n, ok := clients[ops[i].ClientId]
@@ -192,18 +192,18 @@ func drawKeyHistory(ctx context.Context, path string, part []*Op) error {
 		}
 		ops[i].ClientId = n
 	}
-	_, info := porcupine.CheckOperationsVerbose(l.model(), ops, drawTimeout)
-	info.AddAnnotations(l.annotations())
+	_, info := porcupine.CheckOperationsVerbose(l.porcupineModel(), ops, drawTimeout)
+	info.AddAnnotations(l.unknownCallAnnotations())
 	f, err := os.Create(path)
 	if err != nil {
 		return err
 	}
-	return errors.Join(porcupine.Visualize(l.model(), info, f), f.Close())
+	return errors.Join(porcupine.Visualize(l.porcupineModel(), info, f), f.Close())
 }
 
-// annotations returns the calls with an unknown result. They may have been applied
+// unknownCallAnnotations returns the calls with an unknown result. They may have been applied
 // at any time after they were sent.
-func (l *linearizer) annotations() (list []porcupine.Annotation) {
+func (l *linearizer) unknownCallAnnotations() (list []porcupine.Annotation) {
 	for _, o := range l.unknown {
 		if o.Fate == FateUnknown {
 			list = append(list, porcupine.Annotation{

@@ -31,7 +31,7 @@ func validOrderHistory(t *testing.T, keys int) (ops []*Op, fills []Fill) {
 		do(&Op{Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttemptID(rng)}) // in flight
 		fill := Fill{ID: i + 1, NS: "orders", Key: key, Attempt: r.AttemptID, Token: r.Answer.Token}
 		fills = append(fills, fill)
-		do(&Op{Key: key, Kind: Commit, Token: r.Answer.Token, Verdict: "committed", Response: fillResponse(fill)})
+		do(&Op{Key: key, Kind: Commit, Token: r.Answer.Token, Verdict: "committed", Response: responseForFill(fill)})
 		for range 3 {
 			do(&Op{Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttemptID(rng)})
 		}
@@ -123,7 +123,7 @@ func TestCheckFindsEachKindOfViolation(t *testing.T) {
 				o := findNthOp(t, ops, 5, isReplayed)
 				o.Answer = &Answer{
 					Says: "uncertain", Status: 409, Index: o.Answer.Index, Time: o.Answer.Time,
-					Record: &Seen{Status: "uncertain", Attempt: 1, Version: 1},
+					Record: &SeenRecord{Status: "uncertain", Attempt: 1, Version: 1},
 				}
 				return ops, fills
 			},
@@ -344,7 +344,7 @@ func TestCheckFindsGrantToSpentAttempt(t *testing.T) {
 	grant := func(id int, attemptID string, attempt uint32) *Op {
 		return &Op{
 			ID: id, NS: "rerun", Key: "spent-key-1", Kind: Reserve, AttemptID: attemptID, Fate: FateKnown,
-			Answer: &Answer{Says: "reserved", Status: 201, Record: &Seen{Status: "pending", Attempt: attempt, Created: 1}},
+			Answer: &Answer{Says: "reserved", Status: 201, Record: &SeenRecord{Status: "pending", Attempt: attempt, Created: 1}},
 		}
 	}
 	part := []*Op{grant(1, "attempt-one", 1), grant(2, "attempt-two", 2), grant(3, "attempt-one", 3)}

@@ -48,9 +48,9 @@ var comparedFaults = []comparedFault{
 
 // timeUntilFastWrites returns how long after from the writes of w were fast again.
 func timeUntilFastWrites(w *availabilityWriter, from, _ time.Duration) time.Duration {
-	writes := w.since(from)
+	writes := w.writesSince(from)
 	slices.SortFunc(writes, func(a, b timedWrite) int { return cmp.Compare(a.began, b.began) })
-	at, fast := firstFastWrites(writes, fastWriteLimit)
+	at, fast := startOfFirstFastStreak(writes, fastWriteLimit)
 	if !fast {
 		return comparisonDuration
 	}
@@ -136,7 +136,7 @@ func (c *comparisonCell) runRound(ctx context.Context, progress func(string, ...
 		config.Faults = append(config.Faults, &Fault{Needs: needsDisks})
 	}
 	cr := &cellRun{runner: &runner{Config: config}, result: &CellResult{Cell: Cell{&matrixFault{}, onLeader, 3}}}
-	err = c.startCluster(ctx, cr)
+	err = c.startClusterAndPickVictim(ctx, cr)
 	if err == nil {
 		err = c.measureUnderFault(ctx, cr)
 	}
@@ -147,8 +147,8 @@ func (c *comparisonCell) runRound(ctx context.Context, progress func(string, ...
 	return os.RemoveAll(dir)
 }
 
-// startCluster starts the cluster, and chooses its leader to get unhealthy.
-func (c *comparisonCell) startCluster(ctx context.Context, cr *cellRun) error {
+// startClusterAndPickVictim starts the cluster, and chooses its leader to get unhealthy.
+func (c *comparisonCell) startClusterAndPickVictim(ctx context.Context, cr *cellRun) error {
 	cr.history, _ = NewHistory("") // only its clock is used
 	cr.caller = NewCaller(cr.history, writeTimeout)
 	if err := writePID(cr.Dir); err != nil {
@@ -279,7 +279,9 @@ func (c *comparisonCell) startWriters(ctx context.Context, cr *cellRun, calls *s
 		writers = append(writers, w)
 		calls.Go(func() {
 			for sleepCtx(ctx, writeEvery) == nil {
-				calls.Go(func() { w.record(cr.history, func() error { return c.claim(ctx, cr.env.nodes, n, rand.Text()) }) })
+				calls.Go(func() {
+					w.writeAndRecord(cr.history, func() error { return c.claim(ctx, cr.env.nodes, n, rand.Text()) })
+				})
 			}
 		})
 	}

@@ -34,7 +34,7 @@ func (oncedSystem) claim(ctx context.Context, c *Nodes, n *Node, key string) err
 }
 
 func (oncedSystem) storeOldKeys(ctx context.Context, cr *cellRun) error {
-	return storeUncachedKeys(ctx, cr)
+	return storeOldKeysAndRestartVictim(ctx, cr)
 }
 
 func (oncedSystem) stateDir() string { return "state" }

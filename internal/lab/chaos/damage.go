@@ -92,7 +92,7 @@ func DamageRun(ctx context.Context, c DamageConfig) (*DamageReport, error) {
 				if n > int64(c.Times) || ctx.Err() != nil {
 					return ctx.Err()
 				}
-				what, refused, err := w.startOnDamagedCopy(ctx, rand.New(rand.NewPCG(c.Seed, uint64(n))))
+				what, refused, err := w.checkNodeOnDamagedCopy(ctx, rand.New(rand.NewPCG(c.Seed, uint64(n))))
 				if ctx.Err() != nil {
 					return ctx.Err()
 				}
@@ -187,7 +187,7 @@ func (d *damageWorker) createIntactData(ctx context.Context) error {
 		if err := d.caller.Do(ctx, d.node, o); err != nil {
 			return err
 		}
-		if !o.acknowledged() {
+		if !o.isAcknowledgedWrite() {
 			return fmt.Errorf("%s", o)
 		}
 		return nil
@@ -209,7 +209,7 @@ func (d *damageWorker) createIntactData(ctx context.Context) error {
 			}
 		}
 		if i == damageKeys*3/4 {
-			if err := d.awaitSnapshot(ctx, call, o); err != nil {
+			if err := d.writeUntilSnapshot(ctx, call, o); err != nil {
 				return err
 			}
 		}
@@ -226,8 +226,8 @@ func (d *damageWorker) createIntactData(ctx context.Context) error {
 	return copyDirOwnerOnly(d.intactDir, d.node.dataDir())
 }
 
-// awaitSnapshot waits for a snapshot. It repeats a settled call to make log entries.
-func (d *damageWorker) awaitSnapshot(ctx context.Context, call func(*Op) error, o *Op) error {
+// writeUntilSnapshot waits for a snapshot. It repeats a settled call to make log entries.
+func (d *damageWorker) writeUntilSnapshot(ctx context.Context, call func(*Op) error, o *Op) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	return poll(ctx, func() (bool, error) {
@@ -266,8 +266,8 @@ func (d *damageWorker) sendDuplicates(ctx context.Context) (map[string]string, e
 	return responses, nil
 }
 
-// startOnDamagedCopy damages a copy and starts the node on it.
-func (d *damageWorker) startOnDamagedCopy(ctx context.Context, rng *rand.Rand) (what string, refused bool, err error) {
+// checkNodeOnDamagedCopy damages a copy and starts the node on it.
+func (d *damageWorker) checkNodeOnDamagedCopy(ctx context.Context, rng *rand.Rand) (what string, refused bool, err error) {
 	if err := errors.Join(os.RemoveAll(d.node.dataDir()), os.RemoveAll(d.node.Log),
 		copyDirOwnerOnly(d.node.dataDir(), d.intactDir)); err != nil {
 		return "", false, err
@@ -310,7 +310,7 @@ func (d *damageWorker) startOnDamagedCopy(ctx context.Context, rng *rand.Rand) (
 		}
 	}
 	if !d.node.running() {
-		return what, true, d.checkRefusal()
+		return what, true, d.checkExitCodeAndLog()
 	}
 
 	for key, want := range d.want {
@@ -321,8 +321,8 @@ func (d *damageWorker) startOnDamagedCopy(ctx context.Context, rng *rand.Rand) (
 	return what, false, nil
 }
 
-// checkRefusal checks how the node ended.
-func (d *damageWorker) checkRefusal() error {
+// checkExitCodeAndLog checks how the node ended.
+func (d *damageWorker) checkExitCodeAndLog() error {
 	code := d.node.process().Cmd.ProcessState.ExitCode()
 	log, err := os.ReadFile(d.node.Log)
 	switch {

@@ -40,7 +40,7 @@ func (r *runner) destroyAllNodes(ctx context.Context) (*disasterRecovery, error)
 
 	nodes.archive.proxy.setFault(func(*http.Request, *rand.Rand) s3Handler { return neverRespond })
 	defer nodes.archive.proxy.setFault(nil)
-	if err := r.awaitNewOrders(ctx); err != nil {
+	if err := r.awaitUnarchivedOrders(ctx); err != nil {
 		return nil, err
 	}
 
@@ -64,7 +64,7 @@ func (r *runner) awaitArchivePruning(ctx context.Context) error {
 	defer cancel()
 	var deleted map[string]int
 	err := poll(ctx, func() (bool, error) {
-		deleted = r.env.nodes.archive.proxy.deletions()
+		deleted = r.env.nodes.archive.proxy.deletionsByFolder()
 		return min(deleted["bases"], deleted["files"], deleted["segments"]) > 0, nil
 	})
 	r.report.Archive.Removed = deleted["bases"] + deleted["files"] + deleted["segments"]
@@ -74,9 +74,9 @@ func (r *runner) awaitArchivePruning(ctx context.Context) error {
 	return nil
 }
 
-// awaitNewOrders waits until unarchivedOrders were granted and committed. Only keys without a
+// awaitUnarchivedOrders waits until unarchivedOrders were granted and committed. Only keys without a
 // creation time count: a restored cluster refuses the others even without the runbook.
-func (r *runner) awaitNewOrders(ctx context.Context) error {
+func (r *runner) awaitUnarchivedOrders(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	seen, granted, committed := len(r.history.Ops()), map[string]bool{}, 0
@@ -87,7 +87,7 @@ func (r *runner) awaitNewOrders(ctx context.Context) error {
 			case o.NS != "orders" || keyCreationTime(o.Key) != 0:
 			case o.wasGranted():
 				granted[o.Key] = true
-			case o.Kind == Commit && o.acknowledged() && granted[o.Key]:
+			case o.Kind == Commit && o.isAcknowledgedWrite() && granted[o.Key]:
 				committed++
 			}
 		}
@@ -114,7 +114,7 @@ func (d *disasterRecovery) restoreAndVerify(ctx context.Context) error {
 		return err
 	}
 	orders := ordersOf(d.history.Ops())
-	if err := d.openNamespace(ctx, orders); err != nil {
+	if err := d.importFillsAndOpenNamespace(ctx, orders); err != nil {
 		return err
 	}
 	if err := d.retryAllOrders(ctx, orders); err != nil {
@@ -125,7 +125,7 @@ func (d *disasterRecovery) restoreAndVerify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.afterRestore = checkRestored(d.history.Ops(), history.Ops(), fills, d.restored.Index)
+	d.afterRestore = checkOutcomesAfterRestore(d.history.Ops(), history.Ops(), fills, d.restored.Index)
 	d.report.Archive.Retried = len(orders)
 	return newStateHashChecker().awaitSameIndex(ctx, d.env.nodes)
 }
@@ -134,7 +134,7 @@ func (d *disasterRecovery) restoreAndVerify(ctx context.Context) error {
 func (d *disasterRecovery) restoreCluster(ctx context.Context) (err error) {
 	nodes := d.env.nodes
 	first := nodes.All[0]
-	if d.restored, err = d.restore(ctx, first, first.dataDir(), d.promisedIndex); err != nil {
+	if d.restored, err = d.restoreAndCheckStateHash(ctx, first, first.dataDir(), d.promisedIndex); err != nil {
 		return err
 	}
 	d.Progress("restored index %d from the base of index %d and %d segments: the nodes had that state, %s",
@@ -161,14 +161,14 @@ func ordersOf(ops []*Op) map[string]*order {
 	return orders
 }
 
-// openNamespace imports what the exchange has filled since the restored state, and ends the hold.
-func (d *disasterRecovery) openNamespace(ctx context.Context, orders map[string]*order) error {
+// importFillsAndOpenNamespace imports what the exchange has filled since the restored state, and ends the hold.
+func (d *disasterRecovery) importFillsAndOpenNamespace(ctx context.Context, orders map[string]*order) error {
 	nodes := d.env.nodes
-	ran, err := d.recentFills()
+	ran, err := d.fillsSinceRestorePoint()
 	if err != nil {
 		return err
 	}
-	if err := d.retryBeforeImport(ctx, ran, orders); err != nil {
+	if err := d.checkHoldRefusesRetries(ctx, ran, orders); err != nil {
 		return err
 	}
 	if !d.SkipImport {
@@ -181,8 +181,8 @@ func (d *disasterRecovery) openNamespace(ctx context.Context, orders map[string]
 	return nodes.runCLI(ctx, "ns", "open", "orders", "--reason", "all that ran is settled")
 }
 
-// recentFills returns the fills since the time that the restore has named.
-func (d *disasterRecovery) recentFills() (ran []Fill, err error) {
+// fillsSinceRestorePoint returns the fills since the time that the restore has named.
+func (d *disasterRecovery) fillsSinceRestorePoint() (ran []Fill, err error) {
 	since := d.restored.UnknownAfter
 	if since.IsZero() || since.After(d.restored.Time) {
 		return nil, fmt.Errorf("the restored state ends at %v, and the operator is to look for keys from %v on",
@@ -197,8 +197,8 @@ func (d *disasterRecovery) recentFills() (ran []Fill, err error) {
 	return ran, err
 }
 
-// retryBeforeImport repeats filled orders before the import, as impatient callers do. None may be granted.
-func (d *disasterRecovery) retryBeforeImport(ctx context.Context, ran []Fill, orders map[string]*order) error {
+// checkHoldRefusesRetries repeats filled orders before the import, as impatient callers do. None may be granted.
+func (d *disasterRecovery) checkHoldRefusesRetries(ctx context.Context, ran []Fill, orders map[string]*order) error {
 	rng := rand.New(rand.NewPCG(d.Seed, 1<<43))
 	for _, f := range ran {
 		o := &Op{
@@ -225,7 +225,7 @@ func (d *disasterRecovery) retryBeforeImport(ctx context.Context, ran []Fill, or
 func (d *disasterRecovery) importFills(ctx context.Context, ran []Fill) error {
 	var rows strings.Builder
 	for _, f := range ran {
-		fmt.Fprintf(&rows, `{"key":%q,"verdict":"committed","response":%s}`+"\n", f.Key, fillResponse(f))
+		fmt.Fprintf(&rows, `{"key":%q,"verdict":"committed","response":%s}`+"\n", f.Key, responseForFill(f))
 	}
 	file := filepath.Join(d.Dir, "ran.jsonl")
 	if err := os.WriteFile(file, []byte(rows.String()), 0o600); err != nil {
@@ -265,22 +265,22 @@ func (d *disasterRecovery) retryAllOrders(ctx context.Context, orders map[string
 	return nil
 }
 
-// checkRestored compares the last response for each order in the restored cluster with the
+// checkOutcomesAfterRestore compares the last response for each order in the restored cluster with the
 // exchange's ledger, and with the outcomes that were acknowledged up to the restored index.
 // Check counts the orders that were filled twice.
-func checkRestored(before, after []*Op, fills []Fill, restoredIndex uint64) *Findings {
+func checkOutcomesAfterRestore(before, after []*Op, fills []Fill, restoredIndex uint64) *Findings {
 	wanted := map[string]string{} // outcomes, by key
 	for _, o := range before {
-		if o.NS == "orders" && o.acknowledged() && o.Answer.Index <= restoredIndex &&
+		if o.NS == "orders" && o.isAcknowledgedWrite() && o.Answer.Index <= restoredIndex &&
 			o.Answer.Record.settled() && !o.Answer.Unreadable {
-			wanted[o.Key] = o.Answer.Record.outcome()
+			wanted[o.Key] = o.Answer.Record.encodedOutcome()
 		}
 	}
 
 	isFilled := map[string]bool{}
 	for _, x := range fills {
 		if wanted[x.Key] == "" {
-			wanted[x.Key] = encodeOutcome("committed", "", fillResponse(x))
+			wanted[x.Key] = encodeOutcome("committed", "", responseForFill(x))
 		}
 		isFilled[x.Key] = true
 	}
@@ -293,7 +293,7 @@ func checkRestored(before, after []*Op, fills []Fill, restoredIndex uint64) *Fin
 		switch {
 		case isDecided && !isSettled:
 			f.addViolation(&f.LostOutcomes, "orders/%s had the outcome %q, and after the restore: %s", last.Key, want, last)
-		case isDecided && last.Answer.Record.outcome() != want:
+		case isDecided && last.Answer.Record.encodedOutcome() != want:
 			f.addViolation(&f.DifferingReplays, "orders/%s had the outcome %q, and after the restore: %s", last.Key, want, last)
 		case isSettled && (last.Answer.Record.Status == "committed") != isFilled[last.Key]:
 			f.addViolation(&f.LostOutcomes, "orders/%s is %s after the restore, and the exchange's book disagrees",

@@ -41,7 +41,7 @@ func newLoopDisk(image, mount string, options ...string) (*loopDisk, error) {
 		err = runProgram("mkfs.ext4", append(append([]string{"-q", "-F", "-E", "lazy_itable_init=0"}, options...), image)...)
 	}
 	if err == nil {
-		err = d.attach()
+		err = d.attachAndMount()
 	}
 	if err != nil {
 		return nil, errors.Join(err, d.remove())
@@ -49,22 +49,22 @@ func newLoopDisk(image, mount string, options ...string) (*loopDisk, error) {
 	return d, nil
 }
 
-// attach mounts d. After an error in the file system, the kernel makes it
+// attachAndMount mounts d. After an error in the file system, the kernel makes it
 // read-only.
-func (d *loopDisk) attach() error {
+func (d *loopDisk) attachAndMount() error {
 	out, err := exec.Command("losetup", "--find", "--show", d.image).Output()
 	if err != nil {
 		return fmt.Errorf("losetup %s: %w", d.image, err)
 	}
 	d.loop = strings.TrimSpace(string(out))
 	if err := runProgram("mount", "-o", "errors=remount-ro", d.loop, d.mount); err != nil {
-		return errors.Join(err, d.detach())
+		return errors.Join(err, d.unmountAndDetach())
 	}
 	return nil
 }
 
-// detach unmounts d. Nothing may use it any more.
-func (d *loopDisk) detach() error {
+// unmountAndDetach unmounts d. Nothing may use it any more.
+func (d *loopDisk) unmountAndDetach() error {
 	if d.loop == "" {
 		return nil
 	}
@@ -96,7 +96,7 @@ func (d *loopDisk) remove() error {
 		// It must also work if the disk is frozen or cut.
 		_ = exec.Command("fsfreeze", "-u", d.mount).Run()
 	}
-	err := d.detach()
+	err := d.unmountAndDetach()
 	if err != nil {
 		err = errors.Join(err, runProgram("umount", "-l", d.mount), runProgram("losetup", "-d", d.loop))
 	}
@@ -111,19 +111,19 @@ func isMounted(path string) bool {
 // powerCut simulates a loss of power: from now on, only synced data is on the disk.
 func (d *loopDisk) powerCut() error { return runProgram("xfs_io", "-x", "-c", "shutdown", d.mount) }
 
-// powerOn mounts d again, with what is on the disk.
-func (d *loopDisk) powerOn() error {
+// remountAfterPowerCut mounts d again, with what is on the disk.
+func (d *loopDisk) remountAfterPowerCut() error {
 	if err := d.detachAndWait(); err != nil {
 		return err
 	}
-	return d.attach()
+	return d.attachAndMount()
 }
 
 // detachAndWait unmounts d, and waits until no loop device has the image. A mount namespace
 // that was made meanwhile, as for a container, has a copy of the mount, whose device would
 // write stale blocks under the next mount. Removing the mount point ends all copies.
 func (d *loopDisk) detachAndWait() error {
-	if err := d.detach(); err != nil {
+	if err := d.unmountAndDetach(); err != nil {
 		return err
 	}
 	if err := errors.Join(os.Remove(d.mount), os.Mkdir(d.mount, 0o700)); err != nil {
@@ -198,8 +198,8 @@ func (d *loopDisk) thaw() error   { return runProgram("fsfreeze", "-u", d.mount)
 // sync syncs everything that was written to d.
 func (d *loopDisk) sync() error { return runProgram("sync", "-f", d.mount) }
 
-// fill uses all free space, and returns how much that was.
-func (d *loopDisk) fill() (int64, error) {
+// fillFreeSpace uses all free space, and returns how much that was.
+func (d *loopDisk) fillFreeSpace() (int64, error) {
 	f, err := os.Create(filepath.Join(d.mount, "filler"))
 	if err != nil {
 		return 0, err
@@ -236,8 +236,8 @@ func (d *loopDisk) makeReadOnly() error {
 	return os.WriteFile("/sys/fs/ext4/"+filepath.Base(d.loop)+"/trigger_fs_error", []byte("chaos"), 0o200)
 }
 
-// repair checks and repairs d after an error, and mounts it again.
-func (d *loopDisk) repair() error {
+// fsckAndRemount checks and repairs d after an error, and mounts it again.
+func (d *loopDisk) fsckAndRemount() error {
 	if err := d.detachAndWait(); err != nil {
 		return err
 	}
@@ -248,7 +248,7 @@ func (d *loopDisk) repair() error {
 	if err != nil {
 		return fmt.Errorf("e2fsck %s: %w: %s", d.image, err, out)
 	}
-	return d.attach()
+	return d.attachAndMount()
 }
 
 // writable reports whether a file can be created on d and synced.

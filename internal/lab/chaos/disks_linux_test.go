@@ -52,7 +52,7 @@ func TestPowerCutLosesOnlyUnsyncedData(t *testing.T) {
 	if d.writable() {
 		t.Error("a disk without power takes writes")
 	}
-	if err := d.powerOn(); err != nil {
+	if err := d.remountAfterPowerCut(); err != nil {
 		t.Fatal(err)
 	}
 	if lost, err := d.lostCanaryBytes("bird"); err != nil || lost != 400 {
@@ -89,7 +89,7 @@ func TestALyingSyncLosesData(t *testing.T) {
 		if err := d.powerCut(); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.powerOn(); err != nil {
+		if err := d.remountAfterPowerCut(); err != nil {
 			t.Fatal(err)
 		}
 		b, err := os.ReadFile(path)
@@ -124,13 +124,13 @@ func TestFullDiskRefusesWrites(t *testing.T) {
 	}
 	t.Parallel()
 	d := newTestDisk(t)
-	if n, err := d.fill(); err != nil || n < diskSize/2 {
+	if n, err := d.fillFreeSpace(); err != nil || n < diskSize/2 {
 		t.Fatalf("filling the disk wrote %d bytes, error = %v; want at least %d", n, err, diskSize/2)
 	}
 	if d.writable() {
 		t.Error("a full disk takes writes")
 	}
-	if err := errors.Join(d.removeFiller(), d.powerCut(), d.powerOn()); err != nil {
+	if err := errors.Join(d.removeFiller(), d.powerCut(), d.remountAfterPowerCut()); err != nil {
 		t.Fatal(err) // once a power cut brought the filler back: the run with seed 9505
 	}
 	// The space is free once the journal is written.
@@ -165,7 +165,7 @@ func TestReadOnlyDiskRefusesWritesUntilRepaired(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitUntil(t, "writes fail", func() bool { return !d.writable() })
-	if err := d.repair(); err != nil {
+	if err := d.fsckAndRemount(); err != nil {
 		t.Fatal(err)
 	}
 	if !d.writable() {
@@ -186,7 +186,7 @@ func TestADiskIsNeverMountedTwice(t *testing.T) {
 	if _, err := made.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(d.powerCut(), d.powerOn()); err != nil {
+	if err := errors.Join(d.powerCut(), d.remountAfterPowerCut()); err != nil {
 		t.Fatal(err)
 	}
 	devices, err := exec.Command("losetup", "--associated", d.image).Output()

@@ -13,28 +13,28 @@ import (
 // Fault is one kind of fault. Inject starts it, and returns how to end it.
 type Fault struct {
 	Name  string
-	About string      // one line, for people
-	Root  bool        // needs root and the tools that it uses
-	Needs requirement // what the run must provide
+	About string           // one line, for people
+	Root  bool             // needs root and the tools that it uses
+	Needs faultRequirement // what the run must provide
 	// StopsWrites means that no writes are possible until the fault ends, so that it says
 	// nothing about fail-over.
 	StopsWrites bool
 	Inject      func(ctx context.Context, r *faultEnv, rng *rand.Rand) (*activeFault, error)
 }
 
-// requirement is what a fault requires of a run.
-type requirement int
+// faultRequirement is what a fault requires of a run.
+type faultRequirement int
 
 const (
-	needsNothing      requirement = iota
-	needsProxies                  // nodes on loopback behind proxies
-	needsNetns                    // each node in a network namespace
-	needsDisks                    // each node on a file system of its own
-	needsMovableClock             // a binary built with the tag chaos
-	needsCgroups                  // writable control groups
-	needsTLS                      // nodes that speak TLS
-	needsKeyFiles                 // nodes that have a file for encryption keys
-	needsArchive                  // nodes that archive to an S3 server behind a proxy
+	needsNothing      faultRequirement = iota
+	needsProxies                       // nodes on loopback behind proxies
+	needsNetns                         // each node in a network namespace
+	needsDisks                         // each node on a file system of its own
+	needsMovableClock                  // a binary built with the tag chaos
+	needsCgroups                       // writable control groups
+	needsTLS                           // nodes that speak TLS
+	needsKeyFiles                      // nodes that have a file for encryption keys
+	needsArchive                       // nodes that archive to an S3 server behind a proxy
 )
 
 // activeFault is an active fault.
@@ -159,7 +159,7 @@ func ParseFaults(list string) ([]*Fault, error) {
 	if len(out) == 0 {
 		return nil, nil
 	}
-	for _, onLoopback := range []requirement{needsProxies, needsArchive} {
+	for _, onLoopback := range []faultRequirement{needsProxies, needsArchive} {
 		if anyFaultNeeds(out, onLoopback) && anyFaultNeeds(out, needsNetns) {
 			return nil, fmt.Errorf("faults %s need proxies on loopback and %s network namespaces: make two runs",
 				namesOfFaultsNeeding(out, onLoopback), namesOfFaultsNeeding(out, needsNetns))
@@ -171,11 +171,11 @@ func ParseFaults(list string) ([]*Fault, error) {
 // NeedArchive reports whether a run with these faults has an archive.
 func NeedArchive(faults []*Fault) bool { return anyFaultNeeds(faults, needsArchive) }
 
-func anyFaultNeeds(faults []*Fault, n requirement) bool {
+func anyFaultNeeds(faults []*Fault, n faultRequirement) bool {
 	return slices.ContainsFunc(faults, func(f *Fault) bool { return f.Needs == n })
 }
 
-func namesOfFaultsNeeding(faults []*Fault, n requirement) string {
+func namesOfFaultsNeeding(faults []*Fault, n faultRequirement) string {
 	var names []string
 	for _, f := range faults {
 		if f.Needs == n {
@@ -262,7 +262,7 @@ func (s *faultScheduler) injectAndHeal(ctx context.Context, f *Fault) *InjectedF
 	fault, err := f.Inject(ctx, s.faultEnv, s.rng)
 	if err != nil {
 		i.Trouble = "could not be injected: " + err.Error()
-		s.repairCluster(ctx)
+		s.healNetworkAndStartNodes(ctx)
 		return i
 	}
 
@@ -300,7 +300,7 @@ func (s *faultScheduler) injectAndHeal(ctx context.Context, f *Fault) *InjectedF
 	healed := time.Now()
 	if err := s.nodes.awaitReady(ctx, recoveryTimeout, s.nodes.All...); err != nil {
 		i.Trouble = joinMessages(i.Trouble, err.Error())
-		s.repairCluster(ctx)
+		s.healNetworkAndStartNodes(ctx)
 	}
 	i.ReadyMs = time.Since(healed).Milliseconds()
 	if s.afterFault != nil && ctx.Err() == nil {
@@ -311,9 +311,9 @@ func (s *faultScheduler) injectAndHeal(ctx context.Context, f *Fault) *InjectedF
 	return i
 }
 
-// repairCluster gets the cluster working again after a failure, so that the run can be
+// healNetworkAndStartNodes gets the cluster working again after a failure, so that the run can be
 // completed and judged.
-func (s *faultScheduler) repairCluster(ctx context.Context) {
+func (s *faultScheduler) healNetworkAndStartNodes(ctx context.Context) {
 	ctx = context.WithoutCancel(ctx)
 	_ = s.network.Heal()
 	for _, n := range s.nodes.All {

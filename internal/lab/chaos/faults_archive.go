@@ -57,7 +57,7 @@ func cutRequests(r *http.Request, rng *rand.Rand) s3Handler {
 func archiveFault(s s3FaultPicker) func(context.Context, *faultEnv, *rand.Rand) (*activeFault, error) {
 	return func(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
 		a := env.nodes.archive
-		fault := &activeFault{target: "archive", effectiveAt: env.history.now(), duration: a.outageLength(rng)}
+		fault := &activeFault{target: "archive", effectiveAt: env.history.now(), duration: a.nextOutageLength(rng)}
 		a.proxy.setFault(s)
 
 		if rng.IntN(2) == 0 {
@@ -86,9 +86,9 @@ func archiveFault(s s3FaultPicker) func(context.Context, *faultEnv, *rand.Rand) 
 	}
 }
 
-// outageLength returns some seconds. After each fault has come once, every fourth outage lasts
+// nextOutageLength returns some seconds. After each fault has come once, every fourth outage lasts
 // longer than the archive keeps its objects.
-func (a *s3Archive) outageLength(rng *rand.Rand) time.Duration {
+func (a *s3Archive) nextOutageLength(rng *rand.Rand) time.Duration {
 	a.outages++
 	if a.outages%4 == 0 {
 		return randomDuration(rng, archiveKeep, 2*archiveKeep)

@@ -13,11 +13,11 @@ import (
 var clockFaults = []*Fault{
 	{
 		Name: "clockahead", About: "one node's wall clock a day ahead, and back",
-		Needs: needsMovableClock, Inject: shiftClockBy(86400),
+		Needs: needsMovableClock, Inject: clockShiftFault(86400),
 	},
 	{
 		Name: "clockbehind", About: "one node's wall clock a day behind, and back",
-		Needs: needsMovableClock, Inject: shiftClockBy(-86400),
+		Needs: needsMovableClock, Inject: clockShiftFault(-86400),
 	},
 	{
 		Name: "clockrestart", About: "one node killed, started with its wall clock a day off, and put right",
@@ -48,7 +48,7 @@ func (env *faultEnv) clockOffsetOf(ctx context.Context, n *Node) int64 {
 	return 0
 }
 
-func (env *faultEnv) clockFault(ctx context.Context, n *Node, leads bool, seconds int64, rng *rand.Rand) *activeFault {
+func (env *faultEnv) activeClockFault(ctx context.Context, n *Node, leads bool, seconds int64, rng *rand.Rand) *activeFault {
 	return &activeFault{
 		target: n.ID, hitLeader: leads, duration: randomDuration(rng, 2*time.Second, 5*time.Second),
 		heal: func(context.Context) (string, error) {
@@ -64,13 +64,13 @@ func (env *faultEnv) clockFault(ctx context.Context, n *Node, leads bool, second
 	}
 }
 
-func shiftClockBy(seconds int64) func(context.Context, *faultEnv, *rand.Rand) (*activeFault, error) {
+func clockShiftFault(seconds int64) func(context.Context, *faultEnv, *rand.Rand) (*activeFault, error) {
 	return func(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
 		n, leads := env.pickVictim(ctx, rng)
 		if err := n.setClockOffset(seconds); err != nil {
 			return nil, err
 		}
-		return env.clockFault(ctx, n, leads, seconds, rng), nil
+		return env.activeClockFault(ctx, n, leads, seconds, rng), nil
 	}
 }
 
@@ -88,7 +88,7 @@ func restartWithWrongClock(ctx context.Context, env *faultEnv, rng *rand.Rand) (
 	if err := env.nodes.awaitReady(ctx, recoveryTimeout, n); err != nil {
 		return nil, err
 	}
-	fault := env.clockFault(ctx, n, leads, seconds, rng)
+	fault := env.activeClockFault(ctx, n, leads, seconds, rng)
 	fault.effectiveAt = effectiveAt
 	return fault, nil
 }

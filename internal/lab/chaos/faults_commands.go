@@ -68,7 +68,7 @@ func withOperatorCommands(inject injectFunc) injectFunc {
 			fault.effectiveAt = env.history.now()
 		}
 
-		r := &commandRound{
+		r := &operatorCommandRound{
 			faultEnv: env, rng: rng,
 			victim: env.nodes.All[slices.IndexFunc(env.nodes.All, func(n *Node) bool { return n.ID == fault.target })],
 		}
@@ -91,8 +91,8 @@ func withOperatorCommands(inject injectFunc) injectFunc {
 	}
 }
 
-// commandRound is one round of commands at an unhealthy node.
-type commandRound struct {
+// operatorCommandRound is one round of commands at an unhealthy node.
+type operatorCommandRound struct {
 	*faultEnv
 	rng     *rand.Rand
 	victim  *Node
@@ -101,11 +101,11 @@ type commandRound struct {
 }
 
 // run gives the commands in a random order. It removes the node in one of three rounds.
-func (r *commandRound) run(ctx context.Context) error {
+func (r *operatorCommandRound) run(ctx context.Context) error {
 	if err := r.awaitWrite(ctx, "the fault"); err != nil {
 		return err
 	}
-	steps := []func(context.Context) error{r.moveLeader, r.drain, r.saveBackup}
+	steps := []func(context.Context) error{r.moveLeader, r.drainAndUndo, r.saveAndVerifyBackup}
 	r.rng.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
 	if r.rng.IntN(3) == 0 {
 		steps = append(steps, r.removeVictim)
@@ -119,7 +119,7 @@ func (r *commandRound) run(ctx context.Context) error {
 }
 
 // endpointsFlag returns the flag that names the other nodes, in a random order.
-func (r *commandRound) endpointsFlag(sickFirst bool) string {
+func (r *operatorCommandRound) endpointsFlag(sickFirst bool) string {
 	var urls []string
 	if sickFirst {
 		urls = append(urls, r.victim.url(""))
@@ -133,7 +133,7 @@ func (r *commandRound) endpointsFlag(sickFirst bool) string {
 }
 
 // tryCommand runs a command that may fail.
-func (r *commandRound) tryCommand(ctx context.Context, args ...string) {
+func (r *operatorCommandRound) tryCommand(ctx context.Context, args ...string) {
 	result := " succeeded"
 	if r.nodes.runCLI(ctx, append(args, r.endpointsFlag(false))...) != nil {
 		result = " failed"
@@ -142,7 +142,7 @@ func (r *commandRound) tryCommand(ctx context.Context, args ...string) {
 }
 
 // retryCommand repeats a command until it succeeds, as an operator would during an election.
-func (r *commandRound) retryCommand(ctx context.Context, command func() error) (err error) {
+func (r *operatorCommandRound) retryCommand(ctx context.Context, command func() error) (err error) {
 	for began := time.Now(); ; {
 		if err = command(); err == nil || time.Since(began) > recoveryTimeout || sleepCtx(ctx, 200*time.Millisecond) != nil {
 			return err
@@ -151,7 +151,7 @@ func (r *commandRound) retryCommand(ctx context.Context, command func() error) (
 }
 
 // awaitWrite waits until a write that begins now is acknowledged.
-func (r *commandRound) awaitWrite(ctx context.Context, after string) error {
+func (r *operatorCommandRound) awaitWrite(ctx context.Context, after string) error {
 	from := r.history.now()
 	ctx, cancel := context.WithTimeout(ctx, writeAfterCommandTimeout)
 	defer cancel()
@@ -162,7 +162,7 @@ func (r *commandRound) awaitWrite(ctx context.Context, after string) error {
 	return nil
 }
 
-func (r *commandRound) moveLeader(ctx context.Context) error {
+func (r *operatorCommandRound) moveLeader(ctx context.Context) error {
 	for range 1 + r.rng.IntN(3) {
 		r.tryCommand(ctx, "leader", "move", r.victim.ID)
 	}
@@ -172,8 +172,8 @@ func (r *commandRound) moveLeader(ctx context.Context) error {
 	return r.awaitWrite(ctx, "leader move")
 }
 
-// drain drains the unhealthy node, or any other, and takes that back.
-func (r *commandRound) drain(ctx context.Context) error {
+// drainAndUndo drains the unhealthy node, or any other, and takes that back.
+func (r *operatorCommandRound) drainAndUndo(ctx context.Context) error {
 	n := r.victim
 	if r.rng.IntN(2) == 0 {
 		n = r.nodes.All[r.rng.IntN(len(r.nodes.All))]
@@ -184,8 +184,8 @@ func (r *commandRound) drain(ctx context.Context) error {
 	}))
 }
 
-// saveBackup asks the unhealthy node first. The command must get a whole backup all the same.
-func (r *commandRound) saveBackup(ctx context.Context) error {
+// saveAndVerifyBackup asks the unhealthy node first. The command must get a whole backup all the same.
+func (r *operatorCommandRound) saveAndVerifyBackup(ctx context.Context) error {
 	file := filepath.Join(r.dir, "backup.onced")
 	defer os.Remove(file)
 	if err := r.retryCommand(ctx, func() error {
@@ -197,7 +197,7 @@ func (r *commandRound) saveBackup(ctx context.Context) error {
 	return errors.Join(r.nodes.runCLI(ctx, "backup", "verify", file), r.awaitWrite(ctx, "backup save"))
 }
 
-func (r *commandRound) removeVictim(ctx context.Context) error {
+func (r *operatorCommandRound) removeVictim(ctx context.Context) error {
 	err := r.retryCommand(ctx, func() error {
 		err := r.nodes.runCLI(ctx, "node", "remove", r.victim.ID, r.endpointsFlag(false))
 		if err != nil && strings.Contains(err.Error(), "there is no") {

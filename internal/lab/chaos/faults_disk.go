@@ -50,7 +50,7 @@ var diskFaults = []*Fault{
 	},
 	{
 		Name: "synclies", About: "fdatasync of one node does nothing and says yes, then its power is lost",
-		Root: true, Needs: needsDisks, Inject: injectSkippedSyncs,
+		Root: true, Needs: needsDisks, Inject: injectSkippedSyncsAndPowerCut,
 	},
 }
 
@@ -64,9 +64,9 @@ func (env *faultEnv) restartIfEnded(n *Node) (string, error) {
 	return fmt.Sprintf("it ended with %d", code), env.nodes.start(n)
 }
 
-// cutPower cuts the power of victims, and restores it while the nodes are down. It
+// cutPowerAndRemount cuts the power of victims, and restores it while the nodes are down. It
 // returns when the power was cut.
-func (env *faultEnv) cutPower(victims []*Node) (effectiveAt int64, err error) {
+func (env *faultEnv) cutPowerAndRemount(victims []*Node) (effectiveAt int64, err error) {
 	name := fmt.Sprintf("canary%d", time.Now().UnixNano()%1e9)
 	for _, n := range victims {
 		if err := n.disk.writeCanary(name); err != nil {
@@ -89,7 +89,7 @@ func (env *faultEnv) cutPower(victims []*Node) (effectiveAt int64, err error) {
 	lost := 0
 	for _, n := range victims {
 		n.kill()
-		if err := n.disk.powerOn(); err != nil {
+		if err := n.disk.remountAfterPowerCut(); err != nil {
 			return 0, err
 		}
 		bytes, err := n.disk.lostCanaryBytes(name)
@@ -105,8 +105,8 @@ func (env *faultEnv) cutPower(victims []*Node) (effectiveAt int64, err error) {
 	return effectiveAt, nil
 }
 
-func (env *faultEnv) powerFault(victims []*Node, leads bool, target string, rng *rand.Rand) (*activeFault, error) {
-	effectiveAt, err := env.cutPower(victims)
+func (env *faultEnv) startPowerCutFault(victims []*Node, leads bool, target string, rng *rand.Rand) (*activeFault, error) {
+	effectiveAt, err := env.cutPowerAndRemount(victims)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func (env *faultEnv) powerFault(victims []*Node, leads bool, target string, rng 
 
 func injectPowerCut(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
 	n, leads := env.pickVictim(ctx, rng)
-	return env.powerFault([]*Node{n}, leads, n.ID, rng)
+	return env.startPowerCutFault([]*Node{n}, leads, n.ID, rng)
 }
 
 func injectPowerCutOnTwo(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
@@ -143,11 +143,11 @@ func injectPowerCutOnTwo(ctx context.Context, env *faultEnv, rng *rand.Rand) (*a
 	for _, n := range victims {
 		names = append(names, n.ID)
 	}
-	return env.powerFault(victims, leads, strings.Join(names, "+"), rng)
+	return env.startPowerCutFault(victims, leads, strings.Join(names, "+"), rng)
 }
 
 func injectPowerCutOnAll(_ context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
-	return env.powerFault(env.nodes.All, true, "all", rng)
+	return env.startPowerCutFault(env.nodes.All, true, "all", rng)
 }
 
 func injectFullDisk(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
@@ -158,7 +158,7 @@ func injectFullDisk(ctx context.Context, env *faultEnv, rng *rand.Rand) (*active
 	}
 
 	before := complaints()
-	bytes, err := n.disk.fill()
+	bytes, err := n.disk.fillFreeSpace()
 	if err != nil {
 		return nil, err
 	}
@@ -228,7 +228,7 @@ func injectReadOnlyDisk(ctx context.Context, env *faultEnv, rng *rand.Rand) (*ac
 				fate = fmt.Sprintf("it ended with %d", n.process().Cmd.ProcessState.ExitCode())
 			}
 			n.kill()
-			if err := n.disk.repair(); err != nil {
+			if err := n.disk.fsckAndRemount(); err != nil {
 				return "", err
 			}
 			if !refused {
@@ -291,7 +291,7 @@ func (s *straceInjector) stop() (int, error) {
 	return s.injectedCount()
 }
 
-func (env *faultEnv) syncFault(ctx context.Context, rng *rand.Rand, inject, what string) (*activeFault, error) {
+func (env *faultEnv) startSyncFault(ctx context.Context, rng *rand.Rand, inject, what string) (*activeFault, error) {
 	n, leads := env.pickVictim(ctx, rng)
 	s, err := env.straceSyncs(n, inject)
 	if err != nil {
@@ -315,17 +315,17 @@ func (env *faultEnv) syncFault(ctx context.Context, rng *rand.Rand, inject, what
 }
 
 func injectFailingSyncs(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
-	return env.syncFault(ctx, rng, "error=EIO", "failed with EIO")
+	return env.startSyncFault(ctx, rng, "error=EIO", "failed with EIO")
 }
 
 func injectSlowSyncs(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
-	return env.syncFault(ctx, rng, "delay_enter=200000", "took 200 ms more")
+	return env.startSyncFault(ctx, rng, "delay_enter=200000", "took 200 ms more")
 }
 
-// injectSkippedSyncs simulates a disk that confirms syncs, but keeps the data in a cache that
+// injectSkippedSyncsAndPowerCut simulates a disk that confirms syncs, but keeps the data in a cache that
 // is lost with the power. The other nodes have the lost data, and know that this
 // node had it, so it must be replaced.
-func injectSkippedSyncs(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+func injectSkippedSyncsAndPowerCut(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
 	n, leads := env.pickVictim(ctx, rng)
 	s, err := env.straceSyncs(n, "retval=0")
 	if err != nil {
@@ -336,7 +336,7 @@ func injectSkippedSyncs(ctx context.Context, env *faultEnv, rng *rand.Rand) (*ac
 		heal: func(ctx context.Context) (string, error) {
 			s.awaitFirstInjection(ctx)
 			// Cut the power first: strace lets the node sync again when it ends.
-			_, err := env.cutPower([]*Node{n})
+			_, err := env.cutPowerAndRemount([]*Node{n})
 			times, stopped := s.stop()
 			if err := errors.Join(err, stopped); err != nil {
 				return "", err

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// logSize returns the size of a node's log.
-func (n *Node) logSize() (bytes int64) {
+// raftLogSize returns the size of a node's log.
+func (n *Node) raftLogSize() (bytes int64) {
 	files, _ := filepath.Glob(filepath.Join(n.dataDir(), "log", "*"))
 	for _, path := range files {
 		if info, err := os.Stat(path); err == nil {
@@ -31,7 +31,7 @@ func TestB24_SkippedSyncsOnOneNodeLoseNoOutcome(t *testing.T) {
 	tc := startTestCluster(t, 3, []string{})
 	tc.withWriteLoad(func() {
 		for range 2 {
-			fault, err := injectSkippedSyncs(t.Context(), tc.faultEnv, rand.New(rand.NewPCG(5, 5)))
+			fault, err := injectSkippedSyncsAndPowerCut(t.Context(), tc.faultEnv, rand.New(rand.NewPCG(5, 5)))
 			if err != nil {
 				t.Error(err)
 				return
@@ -112,9 +112,9 @@ func TestB23_B32_PowerCutAsLogGrowsLosesNoOutcome(t *testing.T) {
 			tc.withWriteLoad(func() {
 				for range 3 {
 					tc.awaitMoreAcks(40)
-					before := n.logSize()
-					waitUntil(t, "the log grows", func() bool { return n.logSize() > before })
-					if _, err := tc.cutPower(tc.nodes.All); err != nil {
+					before := n.raftLogSize()
+					waitUntil(t, "the log grows", func() bool { return n.raftLogSize() > before })
+					if _, err := tc.cutPowerAndRemount(tc.nodes.All); err != nil {
 						t.Error(err)
 						return
 					}

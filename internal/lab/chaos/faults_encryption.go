@@ -154,9 +154,9 @@ func (f *failOpenCaller) call(ctx context.Context) error {
 	return err
 }
 
-// noteUnreadable handles an answer that lacks its response because the node could not
+// markIfResponseUnreadable handles an answer that lacks its response because the node could not
 // decrypt it. It keeps what the model can compare. r may be nil.
-func (a *Answer) noteUnreadable(r *idem.Record) {
+func (a *Answer) markIfResponseUnreadable(r *idem.Record) {
 	refused := a.Says == "duplicate" && r != nil && a.Verdict == r.Status
 	if !refused && (r == nil || r.ResponseUnreadable == "" && !r.ResponseLeftOut) {
 		return
@@ -168,8 +168,8 @@ func (a *Answer) noteUnreadable(r *idem.Record) {
 	a.Record.Text, a.Record.ErrorCode, a.Record.Settled = "", "", 0
 }
 
-// checkUnreadable returns an error if a response was unreadable while all nodes had their keys.
-func checkUnreadable(ops []*Op, keyless [][2]int64) error {
+// checkUnreadableOnlyWhileKeyless returns an error if a response was unreadable while all nodes had their keys.
+func checkUnreadableOnlyWhileKeyless(ops []*Op, keyless [][2]int64) error {
 	for _, o := range ops {
 		during := func(span [2]int64) bool { return o.Return >= span[0] && o.Call <= span[1] }
 		if o.Fate == FateKnown && o.Answer.Unreadable && !slices.ContainsFunc(keyless, during) {

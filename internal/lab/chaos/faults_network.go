@@ -29,9 +29,9 @@ var linkFaults = []*Fault{
 	},
 }
 
-// describeBlockedSince returns the proof of a link fault: how much the network has blocked
+// describeTrafficBlockedSince returns the proof of a link fault: how much the network has blocked
 // since its count was before.
-func (env *faultEnv) describeBlockedSince(before int64) (string, error) {
+func (env *faultEnv) describeTrafficBlockedSince(before int64) (string, error) {
 	now, unit, err := env.network.BlockedCount()
 	if err != nil || now == before {
 		return "", err
@@ -39,8 +39,8 @@ func (env *faultEnv) describeBlockedSince(before int64) (string, error) {
 	return fmt.Sprintf("%d %s", now-before, unit), nil
 }
 
-// linkFault makes a disturbance of the network, which Heal ends.
-func (env *faultEnv) linkFault(target string, leader bool, hold time.Duration, disturb func() error) (*activeFault, error) {
+// startLinkFault makes a disturbance of the network, which Heal ends.
+func (env *faultEnv) startLinkFault(target string, leader bool, hold time.Duration, disturb func() error) (*activeFault, error) {
 	before, _, err := env.network.BlockedCount()
 	if err != nil {
 		return nil, err
@@ -51,10 +51,10 @@ func (env *faultEnv) linkFault(target string, leader bool, hold time.Duration, d
 	return &activeFault{
 		target: target, hitLeader: leader, duration: hold,
 		heal: func(ctx context.Context) (string, error) {
-			proof, err := env.describeBlockedSince(before)
+			proof, err := env.describeTrafficBlockedSince(before)
 			// Two followers seldom speak to each other.
 			for tries := 0; proof == "" && err == nil && tries < 10 && sleepCtx(ctx, 300*time.Millisecond) == nil; tries++ {
-				proof, err = env.describeBlockedSince(before)
+				proof, err = env.describeTrafficBlockedSince(before)
 			}
 			if healed := env.network.Heal(); healed != nil {
 				return proof, healed
@@ -66,7 +66,7 @@ func (env *faultEnv) linkFault(target string, leader bool, hold time.Duration, d
 
 func isolateNode(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
 	n, leads := env.pickVictim(ctx, rng)
-	return env.linkFault(n.ID, leads, randomDuration(rng, time.Second, 4*time.Second), func() error {
+	return env.startLinkFault(n.ID, leads, randomDuration(rng, time.Second, 4*time.Second), func() error {
 		return cutAllLinksOf(env.network, len(env.nodes.All), env.nodeIndex(n))
 	})
 }
@@ -75,13 +75,13 @@ func cutLinkOneWay(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeF
 	n, leads := env.pickVictim(ctx, rng)
 	from := env.nodeIndex(n)
 	to := (from + 1 + rng.IntN(len(env.nodes.All)-1)) % len(env.nodes.All)
-	return env.linkFault(n.ID+"->"+env.nodes.All[to].ID, leads, randomDuration(rng, time.Second, 4*time.Second), func() error {
+	return env.startLinkFault(n.ID+"->"+env.nodes.All[to].ID, leads, randomDuration(rng, time.Second, 4*time.Second), func() error {
 		return env.network.Cut(from, to)
 	})
 }
 
 func isolateAllNodes(_ context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
-	return env.linkFault("all", true, randomDuration(rng, time.Second, 3*time.Second), func() error {
+	return env.startLinkFault("all", true, randomDuration(rng, time.Second, 3*time.Second), func() error {
 		for i := range env.nodes.All {
 			if err := cutAllLinksOf(env.network, len(env.nodes.All), i); err != nil {
 				return err
@@ -127,7 +127,7 @@ func flapIsolation(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeF
 			if err := <-done; err != nil {
 				return "", err
 			}
-			return env.describeBlockedSince(before)
+			return env.describeTrafficBlockedSince(before)
 		},
 	}, nil
 }
@@ -138,7 +138,7 @@ func delayAllLinks(_ context.Context, env *faultEnv, rng *rand.Rand) (*activeFau
 		return nil, errUnsupported
 	}
 	d := randomDuration(rng, 40*time.Millisecond, 150*time.Millisecond)
-	return env.linkFault("all", true, randomDuration(rng, 2*time.Second, 4*time.Second), func() error {
+	return env.startLinkFault("all", true, randomDuration(rng, 2*time.Second, 4*time.Second), func() error {
 		p.SetDelay(d)
 		return nil
 	})
@@ -152,7 +152,7 @@ func resetNodeConnections(ctx context.Context, env *faultEnv, rng *rand.Rand) (*
 	n, leads := env.pickVictim(ctx, rng)
 	total := 0
 	for range 10 {
-		total += p.Reset(env.nodeIndex(n))
+		total += p.ResetConnections(env.nodeIndex(n))
 		if err := sleepCtx(ctx, randomDuration(rng, 20*time.Millisecond, 150*time.Millisecond)); err != nil {
 			return nil, err
 		}
@@ -193,7 +193,7 @@ func injectPacketLoss(_ context.Context, env *faultEnv, rng *rand.Rand) (*active
 		return nil, errUnsupported
 	}
 	percent := 20 + rng.IntN(31)
-	fault, err := env.linkFault("all", true, randomDuration(rng, 3*time.Second, 5*time.Second),
+	fault, err := env.startLinkFault("all", true, randomDuration(rng, 3*time.Second, 5*time.Second),
 		func() error { return nn.SetPacketLoss(percent) })
 	if err != nil {
 		return nil, err

@@ -23,11 +23,11 @@ var operatorFaults = []*Fault{
 	},
 	{
 		Name: "joinkill", About: "a new node joins while one node, or itself, is killed and started again; then it is removed",
-		Inject: joinUnderKills,
+		Inject: joinWhileKillingANode,
 	},
 	{
 		Name: "removeleader", About: "the leader removed while it runs, and added again with an empty disk",
-		Inject: removeLeader,
+		Inject: removeAndRejoinLeader,
 	},
 	{
 		Name: "olddata", About: "one node started on an old copy of its data: it must not take part",
@@ -39,8 +39,8 @@ var operatorFaults = []*Fault{
 	},
 }
 
-// changeMembership changes the members, and records when.
-func (env *faultEnv) changeMembership(ctx context.Context, f func(context.Context, *Node) error, n *Node) error {
+// runAndRecordMemberChange changes the members, and records when.
+func (env *faultEnv) runAndRecordMemberChange(ctx context.Context, f func(context.Context, *Node) error, n *Node) error {
 	// If there is an election, the fault before caused it.
 	if _, err := env.nodes.awaitLeader(ctx); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (env *faultEnv) changeMembership(ctx context.Context, f func(context.Contex
 
 func joinAndLeave(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
 	spare := env.nodes.Spare
-	if err := env.changeMembership(ctx, env.nodes.addMember, spare); err != nil {
+	if err := env.runAndRecordMemberChange(ctx, env.nodes.addMember, spare); err != nil {
 		return nil, err
 	}
 	proof := "it got its vote"
@@ -71,9 +71,9 @@ func joinAndLeave(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFa
 	}, nil
 }
 
-// joinUnderKills interrupts a membership change: it kills the leader, or the new
+// joinWhileKillingANode interrupts a membership change: it kills the leader, or the new
 // node before that has all data.
-func joinUnderKills(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+func joinWhileKillingANode(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
 	spare := env.nodes.Spare
 	victim, leads := env.pickVictim(ctx, rng)
 	if rng.IntN(3) == 0 {
@@ -119,13 +119,13 @@ func joinUnderKills(ctx context.Context, env *faultEnv, rng *rand.Rand) (*active
 
 // replaceNode removes a node and adds it again with an empty disk.
 func (env *faultEnv) replaceNode(ctx context.Context, n *Node) error {
-	if err := env.changeMembership(ctx, env.nodes.removeMember, n); err != nil {
+	if err := env.runAndRecordMemberChange(ctx, env.nodes.removeMember, n); err != nil {
 		return err
 	}
-	return env.changeMembership(ctx, env.nodes.addMember, n)
+	return env.runAndRecordMemberChange(ctx, env.nodes.addMember, n)
 }
 
-func removeLeader(ctx context.Context, env *faultEnv, _ *rand.Rand) (*activeFault, error) {
+func removeAndRejoinLeader(ctx context.Context, env *faultEnv, _ *rand.Rand) (*activeFault, error) {
 	effectiveAt := env.history.now()
 	n, err := env.nodes.awaitLeader(ctx)
 	if err != nil {
@@ -136,12 +136,12 @@ func removeLeader(ctx context.Context, env *faultEnv, _ *rand.Rand) (*activeFaul
 	}
 	return &activeFault{
 		effectiveAt: effectiveAt, target: n.ID, hitLeader: true,
-		heal: alreadyHealed("it ended with 78, and got a vote with an empty disk"),
+		heal: noOpHeal("it ended with 78, and got a vote with an empty disk"),
 	}, nil
 }
 
-// alreadyHealed returns the heal function of a fault that has already ended.
-func alreadyHealed(proof string) func(context.Context) (string, error) {
+// noOpHeal returns the heal function of a fault that has already ended.
+func noOpHeal(proof string) func(context.Context) (string, error) {
 	return func(context.Context) (string, error) { return proof, nil }
 }
 
@@ -210,7 +210,7 @@ func restartOnOldData(ctx context.Context, env *faultEnv, rng *rand.Rand) (*acti
 	}
 	return &activeFault{
 		effectiveAt: effectiveAt, target: n.ID, hitLeader: leads,
-		keepsMajority: othersKeptRunning, heal: alreadyHealed(proof),
+		keepsMajority: othersKeptRunning, heal: noOpHeal(proof),
 	}, nil
 }
 

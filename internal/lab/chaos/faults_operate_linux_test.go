@@ -11,7 +11,7 @@ import (
 
 // TestOperatorFaultsTakeEffectAndLoseNothing: each fault does what it says, under load, and nothing is lost.
 func TestOperatorFaultsTakeEffectAndLoseNothing(t *testing.T) {
-	injectEachUnderLoad(t, operatorFaults)
+	assertFaultsLoseNoOutcome(t, operatorFaults)
 }
 
 func TestCommandFaultsTakeEffectAndLoseNothing(t *testing.T) {
@@ -19,14 +19,14 @@ func TestCommandFaultsTakeEffectAndLoseNothing(t *testing.T) {
 	if err != nil || len(faults) != 3 {
 		t.Fatalf("ParseFaults of the set commands = %v, error %v; want 3 faults", faults, err)
 	}
-	injectEachUnderLoad(t, faults)
+	assertFaultsLoseNoOutcome(t, faults)
 }
 
 func TestEncryptionFaultsTakeEffectAndLoseNothing(t *testing.T) {
-	injectEachUnderLoad(t, append(encryptionFaults, encryptionFaults...))
+	assertFaultsLoseNoOutcome(t, append(encryptionFaults, encryptionFaults...))
 }
 
-func injectEachUnderLoad(t *testing.T, faults []*Fault) {
+func assertFaultsLoseNoOutcome(t *testing.T, faults []*Fault) {
 	t.Parallel()
 	tc := startTestCluster(t, 3, nil)
 	if anyFaultNeeds(faults, needsKeyFiles) {

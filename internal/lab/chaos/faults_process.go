@@ -210,7 +210,7 @@ func rollingRestart(ctx context.Context, env *faultEnv, _ *rand.Rand) (*activeFa
 	}
 	return &activeFault{
 		effectiveAt: effectiveAt, target: "all", hitLeader: true,
-		heal: alreadyHealed(fmt.Sprintf("%d nodes ended with exit 0, came back and led", len(env.nodes.All))),
+		heal: noOpHeal(fmt.Sprintf("%d nodes ended with exit 0, came back and led", len(env.nodes.All))),
 	}, nil
 }
 

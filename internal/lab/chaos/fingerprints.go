@@ -138,7 +138,7 @@ func claimMayHaveEnded(calls []*Op, claim *Op) bool {
 		switch {
 		case o.Fate == FateUnknown:
 			return true
-		case !o.acknowledged() || o.Answer.Index > claim.Answer.Index:
+		case !o.isAcknowledgedWrite() || o.Answer.Index > claim.Answer.Index:
 		case o.Kind == Release || o.Verdict == "not_applied":
 			return true
 		default:

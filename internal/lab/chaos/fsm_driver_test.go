@@ -30,7 +30,7 @@ func (d *fsmDriver) apply(c *fsm.Command) fsm.Result {
 func (d *fsmDriver) applyOp(op *Op) *Answer {
 	if op.Kind == Get {
 		r, ok := d.machine.Record(op.NS, op.Key)
-		a := &Answer{Says: "not_found", Status: 404, Index: d.index, Time: d.millis(d.machine.Now())}
+		a := &Answer{Says: "not_found", Status: 404, Index: d.index, Time: d.toMillis(d.machine.Now())}
 		if ok {
 			a.Says, a.Status, a.Record = "ok", 200, d.summarizeRecord(r, true)
 		}
@@ -44,7 +44,7 @@ func (d *fsmDriver) applyOp(op *Op) *Answer {
 }
 
 func (d *fsmDriver) toAnswer(res fsm.Result) *Answer {
-	a := &Answer{Index: d.index, Time: d.millis(d.machine.Now()), Status: 200, Resumed: res.Resumed}
+	a := &Answer{Index: d.index, Time: d.toMillis(d.machine.Now()), Status: 200, Resumed: res.Resumed}
 	if res.Code != "" {
 		a.Status = 409
 		a.Says = strings.TrimPrefix(strings.TrimPrefix(string(res.Code), "idempotency_"), "key_")
@@ -71,18 +71,18 @@ func (d *fsmDriver) toAnswer(res fsm.Result) *Answer {
 
 func (d *fsmDriver) clock() time.Time { return time.UnixMicro(int64(d.now)) }
 
-func (d *fsmDriver) millis(t fsm.Time) int64 { return int64(t) / 1000 }
+func (d *fsmDriver) toMillis(t fsm.Time) int64 { return int64(t) / 1000 }
 
-func (d *fsmDriver) summarizeRecord(r *fsm.Record, secret bool) *Seen {
+func (d *fsmDriver) summarizeRecord(r *fsm.Record, secret bool) *SeenRecord {
 	status, _, _ := d.machine.ViewStatus(r, d.machine.Moment())
-	s := &Seen{
+	s := &SeenRecord{
 		Status: status, Attempt: r.Attempt, Version: r.Version,
-		Created: d.millis(r.CreatedAt), Expires: d.millis(r.ExpiresAt), Retained: d.millis(r.RetainedUntil),
+		Created: d.toMillis(r.CreatedAt), Expires: d.toMillis(r.ExpiresAt), Retained: d.toMillis(r.RetainedUntil),
 	}
 	if r.Status == fsm.Pending {
-		s.Lease = d.millis(r.LeaseExpiresAt)
+		s.Lease = d.toMillis(r.LeaseExpiresAt)
 	} else {
-		s.Settled = d.millis(r.SettledAt)
+		s.Settled = d.toMillis(r.SettledAt)
 	}
 	if r.Settled() {
 		s.ErrorCode = r.ErrorCode
@@ -92,7 +92,7 @@ func (d *fsmDriver) summarizeRecord(r *fsm.Record, secret bool) *Seen {
 		s.Text = fmt.Sprintf("%s v%d %s %s at %d", r.Key, r.Version, r.ErrorCode, r.Response, r.SettledAt)
 	}
 	if e := r.Effect; e != nil {
-		s.Until, s.Redrives = d.millis(e.Until), e.Redrives
+		s.Until, s.Redrives = d.toMillis(e.Until), e.Redrives
 		if secret {
 			s.EffectID = e.ID
 		}
@@ -225,7 +225,7 @@ func toFSMCommand(o *Op) *fsm.Command {
 	c := &fsm.Command{
 		Op: opCodes[o.Kind], Namespace: o.NS, Key: o.Key, AttemptId: o.AttemptID, LeaseUs: o.Lease * 1000, TtlUs: o.TTL * 1000,
 		ErrorCode: o.ErrorCode, ExpectedVersion: o.ExpectedVersion, Verdict: verdictCodes[o.Verdict], Sure: o.Sure, Unbound: o.Unbound,
-		Response: []byte(o.Response), HasResponse: o.Response != "", OutcomeDigest: o.outcome(),
+		Response: []byte(o.Response), HasResponse: o.Response != "", OutcomeDigest: o.encodedOutcome(),
 		RedriveForUs: o.RedriveFor * 1000, CredentialDigest: o.Credential, AllAttempts: o.AllAttempts,
 	}
 	if o.Fingerprint != "" {

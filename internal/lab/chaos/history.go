@@ -56,7 +56,7 @@ func (h *History) add(o *Op) {
 	defer h.opsMu.Unlock()
 	o.ID = len(h.ops) + 1
 	h.ops = append(h.ops, o)
-	if o.acknowledged() {
+	if o.isAcknowledgedWrite() {
 		h.acks = append(h.acks, ackedWrite{o.Call, o.Return})
 	}
 	b, err := json.Marshal(o)
@@ -66,8 +66,8 @@ func (h *History) add(o *Op) {
 	h.err = errors.Join(h.err, err)
 }
 
-// nextBatch returns the number for a batch.
-func (h *History) nextBatch() int {
+// nextBatchNumber returns the number for a batch.
+func (h *History) nextBatchNumber() int {
 	h.opsMu.Lock()
 	defer h.opsMu.Unlock()
 	h.batch++
@@ -95,9 +95,9 @@ func (h *History) firstAckAfter(t int64) int64 {
 	return first
 }
 
-// longestGap returns the longest time between from and to without an acknowledged
+// longestTimeWithoutAck returns the longest time between from and to without an acknowledged
 // write.
-func (h *History) longestGap(from, to int64) time.Duration {
+func (h *History) longestTimeWithoutAck(from, to int64) time.Duration {
 	h.opsMu.Lock()
 	defer h.opsMu.Unlock()
 	longest, last := int64(0), from
@@ -252,11 +252,11 @@ type Answer struct {
 
 	Unreadable bool `json:"unreadable,omitzero"` // the node could not decrypt the response
 
-	Record *Seen `json:"record,omitempty"`
+	Record *SeenRecord `json:"record,omitempty"`
 }
 
-// Seen is a record in an answer. Times are in milliseconds; 0: none.
-type Seen struct {
+// SeenRecord is a record in an answer. Times are in milliseconds; 0: none.
+type SeenRecord struct {
 	Key       string `json:"key,omitempty"` // only if the call had none
 	Status    string `json:"status"`
 	Attempt   uint32 `json:"attempt"`
@@ -283,16 +283,18 @@ func encodeOutcome(verdict, errorCode, response string) string {
 	return verdict + "\x1f" + errorCode + "\x1f" + response
 }
 
-func (o *Op) outcome() string { return encodeOutcome(o.Verdict, o.ErrorCode, o.Response) }
+func (o *Op) encodedOutcome() string { return encodeOutcome(o.Verdict, o.ErrorCode, o.Response) }
 
-func (s *Seen) outcome() string { return encodeOutcome(s.Status, s.ErrorCode, s.Response) }
+func (s *SeenRecord) encodedOutcome() string { return encodeOutcome(s.Status, s.ErrorCode, s.Response) }
 
 // settled reports whether the record shows an outcome.
-func (s *Seen) settled() bool { return s != nil && (s.Status == "committed" || s.Status == "failed") }
+func (s *SeenRecord) settled() bool {
+	return s != nil && (s.Status == "committed" || s.Status == "failed")
+}
 
-// acknowledged reports whether the answer to o confirms a write, a new or an
+// isAcknowledgedWrite reports whether the answer to o confirms a write, a new or an
 // earlier one.
-func (o *Op) acknowledged() bool {
+func (o *Op) isAcknowledgedWrite() bool {
 	if o.Fate != FateKnown || o.Kind == Get {
 		return false
 	}

@@ -158,8 +158,8 @@ func (l *linearizer) assignRanks() {
 // kindEndOfHistory is the kind of an operation that marks the end of the history.
 const kindEndOfHistory = "end"
 
-// replaysEndedBefore returns how many replays had ended at t.
-func (l *linearizer) replaysEndedBefore(t int64) int {
+// countReplaysEndedBefore returns how many replays had ended at t.
+func (l *linearizer) countReplaysEndedBefore(t int64) int {
 	return sort.Search(len(l.replays), func(i int) bool { return l.replays[i].Return >= t })
 }
 
@@ -192,8 +192,8 @@ func (s replaySet) with(i int) replaySet {
 	return s[:j] + replaySet([]byte{byte(i >> 8), byte(i)}) + s[j:]
 }
 
-// contains reports whether s has all elements of u.
-func (s replaySet) contains(u replaySet) bool {
+// containsAll reports whether s has all elements of u.
+func (s replaySet) containsAll(u replaySet) bool {
 	for j := 0; j < len(u); j += 2 {
 		if !s.has(int(u[j])<<8 | int(u[j+1])) {
 			return false
@@ -271,8 +271,8 @@ func (s *searchState) String() string {
 	return b.String()
 }
 
-// model returns the porcupine model of l. Its inputs are *Op.
-func (l *linearizer) model() porcupine.Model {
+// porcupineModel returns the porcupine model of l. Its inputs are *Op.
+func (l *linearizer) porcupineModel() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return searchState{candidates: []candidateState{{}}, rank: -1}.withHash() },
 		StepContext: func(ctx context.Context, at, in, _ any) (bool, any) {
@@ -303,15 +303,15 @@ func newCandidateSet(capacity int) *candidateSet {
 	return &candidateSet{list: make([]candidateState, 0, capacity), similar: make(map[candidateState][]candidateState, capacity)}
 }
 
-// add adds p, and returns false if another candidate covers it.
-func (set *candidateSet) add(p candidateState) bool {
+// addUnlessCovered adds p, and returns false if another candidate covers it.
+func (set *candidateSet) addUnlessCovered(p candidateState) bool {
 	core := p
 	core.now, core.lease, core.shownLease, core.expires, core.retained = 0, timeRange{}, timeRange{}, timeRange{}, timeRange{}
 	core.since, core.explained, core.effect.from = 0, "", timeRange{}
 	for _, q := range set.similar[core] {
 		if q.now <= p.now && q.lease.contains(p.lease) && q.shownLease.contains(p.shownLease) &&
 			q.expires.contains(p.expires) && q.retained.contains(p.retained) &&
-			q.effect.from.contains(p.effect.from) && q.since <= p.since && q.explained.contains(p.explained) {
+			q.effect.from.contains(p.effect.from) && q.since <= p.since && q.explained.containsAll(p.explained) {
 			return false
 		}
 	}
@@ -349,7 +349,7 @@ func (l *linearizer) step(ctx context.Context, n *searchState, o *Op) *searchSta
 		w.before = min(w.before, u.before)
 	}
 
-	next.closed = max(n.closed, l.replaysEndedBefore(o.Call))
+	next.closed = max(n.closed, l.countReplaysEndedBefore(o.Call))
 	after := newCandidateSet(len(n.candidates))
 	stuck := o
 	for _, p := range l.reachableStates(ctx, n, w) {
@@ -363,11 +363,11 @@ func (l *linearizer) step(ctx context.Context, n *searchState, o *Op) *searchSta
 			p.since = 0 // all replays that ended before it have been placed
 		}
 		if o.Kind == kindEndOfHistory {
-			after.add(p)
+			after.addUnlessCovered(p)
 			break
 		}
-		for _, to := range p.keyState.step(o, l.policy, l.keyCreatedAt) {
-			after.add(candidateState{to, p.since, p.explained})
+		for _, to := range p.keyState.statesAfter(o, l.policy, l.keyCreatedAt) {
+			after.addUnlessCovered(candidateState{to, p.since, p.explained})
 		}
 	}
 
@@ -408,7 +408,7 @@ func (l *linearizer) markExplainedReplays(p candidateState, closed, rank int) ca
 func (l *linearizer) reachableStates(ctx context.Context, n *searchState, w unknownCallWindow) []candidateState {
 	set := newCandidateSet(len(n.candidates))
 	for _, p := range n.candidates {
-		set.add(l.markExplainedReplays(p, n.closed, w.rank))
+		set.addUnlessCovered(l.markExplainedReplays(p, n.closed, w.rank))
 	}
 
 	for from, applied := 0, 0; from < len(set.list); applied++ {
@@ -429,15 +429,15 @@ func (l *linearizer) reachableStates(ctx context.Context, n *searchState, w unkn
 					continue // not_found or stale_token: nothing changes
 				}
 
-				for _, d := range p.decide(u, timeRange{p.now, w.until}, l.policy, l.keyCreatedAt) {
+				for _, d := range p.possibleDecisions(u, timeRange{p.now, w.until}, l.policy, l.keyCreatedAt) {
 					if !d.wrote || w.overshootsVersion(d.s, l.policy) {
 						continue
 					}
-					to := candidateState{w.dropUnseenDetails(p.keyState, d.s, leaseOf(u, l.policy)), p.since, p.explained}
-					if l.replaysEndedBefore(u.Call) > n.closed {
+					to := candidateState{w.dropUnseenDetails(p.keyState, d.s, effectiveLeaseMs(u, l.policy)), p.since, p.explained}
+					if l.countReplaysEndedBefore(u.Call) > n.closed {
 						to.since = max(to.since, u.Call)
 					}
-					if !set.add(l.markExplainedReplays(to, n.closed, w.rank)) {
+					if !set.addUnlessCovered(l.markExplainedReplays(to, n.closed, w.rank)) {
 						continue
 					}
 					if applied == maxAppliedUnknownCalls || len(set.list) >= maxCandidateStates {
@@ -469,7 +469,7 @@ func (w unknownCallWindow) overshootsVersion(x keyState, p *Policy) bool {
 func (w unknownCallWindow) dropUnseenDetails(before, after keyState, lease int64) keyState {
 	if after.phase == phasePending && after.effect.redriven() {
 		// Otherwise each chain of redrives would have its own end of the lease.
-		after.shownLease = timeRange{0, max(after.shownLease.hi, after.effect.until().hi)}
+		after.shownLease = timeRange{0, max(after.shownLease.hi, after.effect.windowEnd().hi)}
 	}
 	unseen := func(x keyState) bool { return w.nextVersion == 0 || x.version > w.nextVersion }
 	if after.phase != phasePending || !unseen(after) {
@@ -493,7 +493,7 @@ func (w unknownCallWindow) dropUnseenDetails(before, after keyState, lease int64
 func (s keyState) earliestRemoval(p *Policy) int64 {
 	switch s.phase {
 	case phasePending:
-		if !p.RerunLease || s.effect.declared() {
+		if !p.RerunLease || s.effect.hasRedriveWindow() {
 			return forever
 		}
 		return s.earliestClaimRemoval()

@@ -194,7 +194,7 @@ type cellRun struct {
 	noFailureWindow [2]time.Time // no call that begins in this span may fail
 
 	nameServers map[*Node]*nameServer
-	logReaders  map[*Node]*logReader
+	logReaders  map[*Node]*logPipeReader
 	shares      map[*Node]*fileShare
 }
 
@@ -219,14 +219,14 @@ func (cr *cellRun) run(ctx context.Context) error {
 	if err := cr.setUp(ctx); err != nil {
 		return fmt.Errorf("the cluster did not start: %w", err)
 	}
-	if err := cr.chooseVictim(ctx); err != nil {
+	if err := cr.chooseAndPrepareVictim(ctx); err != nil {
 		return fmt.Errorf("the cell could not be set up: %w", err)
 	}
 	if err := cr.startSurge(ctx); err != nil {
 		return fmt.Errorf("the surge did not start: %w", err)
 	}
 
-	if err := cr.injectUnderLoad(ctx); err != nil {
+	if err := cr.injectCheckAndHealUnderLoad(ctx); err != nil {
 		return err
 	}
 
@@ -237,7 +237,7 @@ func (cr *cellRun) run(ctx context.Context) error {
 	}
 
 	cr.tearDown()
-	cr.Faults = nil // injectUnderLoad has checked that the fault had an effect
+	cr.Faults = nil // injectCheckAndHealUnderLoad has checked that the fault had an effect
 	cr.checkResults(ctx)
 	cr.result.Wrong = append(cr.result.Wrong, cr.report.Reasons...)
 	if !cr.report.Pass && len(cr.report.Reasons) == 0 {
@@ -246,8 +246,8 @@ func (cr *cellRun) run(ctx context.Context) error {
 	return nil
 }
 
-// chooseVictim picks the node that gets unhealthy.
-func (cr *cellRun) chooseVictim(ctx context.Context) error {
+// chooseAndPrepareVictim picks the node that gets unhealthy.
+func (cr *cellRun) chooseAndPrepareVictim(ctx context.Context) error {
 	leader, err := cr.env.nodes.awaitLeader(ctx)
 	if err != nil {
 		return err
@@ -273,8 +273,8 @@ func (cr *cellRun) healthyFollower(leader *Node) *Node {
 	return slices.DeleteFunc(cr.healthyNodes(), func(n *Node) bool { return n == leader })[0]
 }
 
-// injectUnderLoad injects the fault, judges the cluster and heals it, while orders are placed.
-func (cr *cellRun) injectUnderLoad(ctx context.Context) error {
+// injectCheckAndHealUnderLoad injects the fault, judges the cluster and heals it, while orders are placed.
+func (cr *cellRun) injectCheckAndHealUnderLoad(ctx context.Context) error {
 	load, stop := context.WithCancel(ctx)
 	var callers sync.WaitGroup
 	defer callers.Wait()

@@ -39,7 +39,7 @@ func (cr *cellRun) checkAvailability(ctx context.Context, writers []*availabilit
 	}
 
 	from := cr.now()
-	// A later call may still be under way when checkFaultTolerance kills a node.
+	// A later call may still be under way when checkToleranceByKillingNodes kills a node.
 	cr.noFailureWindow = [2]time.Time{
 		time.Now().Add(grace),
 		time.Now().Add(max(grace, writesResumeWithin) + steadyWritesFor - writeTimeout),
@@ -51,7 +51,7 @@ func (cr *cellRun) checkAvailability(ctx context.Context, writers []*availabilit
 	healthy := slices.DeleteFunc(slices.Clone(writers),
 		func(w *availabilityWriter) bool { return w.node != nil && w.node == cr.victim })
 	for _, w := range healthy {
-		gap, wrong := checkWrites(w, from, cr.now(), grace)
+		gap, wrong := checkWriteGapAndFailures(w, from, cr.now(), grace)
 		if gap > cr.result.LongestGap {
 			cr.result.LongestGap, cr.result.slowestWriter = gap, w.name
 		}
@@ -75,7 +75,7 @@ func (cr *cellRun) checkAvailability(ctx context.Context, writers []*availabilit
 			before.Term, status.Term)
 	}
 	if cr.victim != nil && len(cr.result.Wrong) == 0 {
-		cr.checkFaultTolerance(ctx, healthy, status)
+		cr.checkToleranceByKillingNodes(ctx, healthy, status)
 	}
 	return nil
 }
@@ -91,11 +91,11 @@ func (cr *cellRun) status(ctx context.Context) (s idem.ClusterStatus, err error)
 	return s, err
 }
 
-// checkWrites returns the longest time without a write between from and to, and what is
+// checkWriteGapAndFailures returns the longest time without a write between from and to, and what is
 // wrong, or "". Only writes that began in the first grace of that time may fail.
-func checkWrites(w *availabilityWriter, from, to, grace time.Duration) (gap time.Duration, wrong string) {
+func checkWriteGapAndFailures(w *availabilityWriter, from, to, grace time.Duration) (gap time.Duration, wrong string) {
 	gap = w.longestGap(from, to)
-	late := w.since(from + grace)
+	late := w.writesSince(from + grace)
 	failed := slices.DeleteFunc(slices.Clone(late), func(x timedWrite) bool { return x.err == nil })
 	switch {
 	case len(failed) > 0:
@@ -126,7 +126,7 @@ func (cr *cellRun) checkWritesFastAgain(ctx context.Context, writers []*availabi
 	var latest time.Duration
 	for _, w := range writers {
 		err := poll(ctx, func() (bool, error) {
-			at, fast := firstFastWrites(w.since(from+time.Second), cr.result.fastWriteLimit)
+			at, fast := startOfFirstFastStreak(w.writesSince(from+time.Second), cr.result.fastWriteLimit)
 			latest = max(latest, at-from)
 			return fast, nil
 		})
@@ -139,9 +139,9 @@ func (cr *cellRun) checkWritesFastAgain(ctx context.Context, writers []*availabi
 	cr.result.addNote("writes were fast again after %.1f s", latest.Seconds())
 }
 
-// firstFastWrites returns when the first five writes in a row began that each succeeded
+// startOfFirstFastStreak returns when the first five writes in a row began that each succeeded
 // within limit.
-func firstFastWrites(writes []timedWrite, limit time.Duration) (at time.Duration, found bool) {
+func startOfFirstFastStreak(writes []timedWrite, limit time.Duration) (at time.Duration, found bool) {
 	for i := 0; i+5 <= len(writes); i++ {
 		if !slices.ContainsFunc(writes[i:i+5], func(x timedWrite) bool { return x.err != nil || x.ended-x.began > limit }) {
 			return writes[i].began, true
@@ -172,9 +172,9 @@ func (cr *cellRun) checkReadiness(ctx context.Context, writers []*availabilityWr
 	}
 }
 
-// checkFaultTolerance tests how many nodes the status says may be lost. If the status counts the unhealthy
+// checkToleranceByKillingNodes tests how many nodes the status says may be lost. If the status counts the unhealthy
 // node, that many healthy nodes are killed, and a write must still succeed.
-func (cr *cellRun) checkFaultTolerance(ctx context.Context, writers []*availabilityWriter, status idem.ClusterStatus) {
+func (cr *cellRun) checkToleranceByKillingNodes(ctx context.Context, writers []*availabilityWriter, status idem.ClusterStatus) {
 	mayLose := status.Quorum.CanLose
 	if mayLose < cr.Nodes/2 {
 		cr.result.addNote("%s is not counted", cr.victim.ID)

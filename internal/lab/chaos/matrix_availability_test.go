@@ -36,15 +36,15 @@ func TestAvailabilityCheckFindsFailedAndSlowWrites(t *testing.T) {
 		{"a write fails again", "xxx.......................x...", writesResumeWithin, 4 * time.Second, "1 of 10 writes failed"},
 		{"a call hangs", "...............               ", writesResumeWithin, 15 * time.Second, "no write succeeded for 15.0 s"},
 	} {
-		gap, wrong := checkWrites(writerFromPattern(c.seconds), 0, 30*time.Second, c.grace)
+		gap, wrong := checkWriteGapAndFailures(writerFromPattern(c.seconds), 0, 30*time.Second, c.grace)
 		if gap != c.gap || !strings.HasPrefix(wrong, c.wrong) || (wrong == "") != (c.wrong == "") {
 			t.Errorf("%s: longest gap = %v, failure = %q; want %v, %q", c.name, gap, wrong, c.gap, c.wrong)
 		}
 	}
-	if at, fast := firstFastWrites(writerFromPattern("...x.....").writes, time.Second); !fast || at != 4*time.Second {
+	if at, fast := startOfFirstFastStreak(writerFromPattern("...x.....").writes, time.Second); !fast || at != 4*time.Second {
 		t.Errorf("five fast writes after a failed one: begin at %v, found = %t; want 4s, true", at, fast)
 	}
-	if _, fast := firstFastWrites(writerFromPattern(".........").writes, time.Second/2); fast {
+	if _, fast := startOfFirstFastStreak(writerFromPattern(".........").writes, time.Second/2); fast {
 		t.Error("slow writes count as fast")
 	}
 }

@@ -19,7 +19,7 @@ import (
 type matrixFault struct {
 	row, column string
 	about       string // a few words, for the table
-	needs       requirement
+	needs       faultRequirement
 
 	configure func(t *cellRun, nodes []*Node) error       // before the nodes start; may be nil
 	prepare   func(ctx context.Context, t *cellRun) error // before the load starts; may be nil
@@ -60,9 +60,9 @@ const (
 )
 
 var matrixFaults = []*matrixFault{
-	{row: "reads", column: modeSlow, about: "300 ms each", prepare: storeUncachedKeys, inject: diskReadFault("delay_enter=300ms")},
-	{row: "reads", column: modeHanging, about: "never return", prepare: storeUncachedKeys, inject: diskReadFault(straceHang)},
-	{row: "reads", column: modeFailing, about: "EIO", prepare: storeUncachedKeys, inject: diskReadFault(straceEIO)},
+	{row: "reads", column: modeSlow, about: "300 ms each", prepare: storeOldKeysAndRestartVictim, inject: diskReadFault("delay_enter=300ms")},
+	{row: "reads", column: modeHanging, about: "never return", prepare: storeOldKeysAndRestartVictim, inject: diskReadFault(straceHang)},
+	{row: "reads", column: modeFailing, about: "EIO", prepare: storeOldKeysAndRestartVictim, inject: diskReadFault(straceEIO)},
 	{row: "writes", column: modeSlow, about: "300 ms each", inject: syscallFault(writeSyscalls, "delay_enter=300ms")},
 	{row: "writes", column: modeHanging, about: "frozen", needs: needsDisks, inject: freezeVictimDisk},
 	{row: "writes", column: modeFailing, about: "EIO", inject: syscallFault(writeSyscalls, straceEIO)},
@@ -199,9 +199,9 @@ func incompressibleResponse() string {
 	return response.String()
 }
 
-// storeUncachedKeys stores responses and restarts the unhealthy node, which must then read them from
+// storeOldKeysAndRestartVictim stores responses and restarts the unhealthy node, which must then read them from
 // its disk, as a node with a large state does.
-func storeUncachedKeys(ctx context.Context, cr *cellRun) error {
+func storeOldKeysAndRestartVictim(ctx context.Context, cr *cellRun) error {
 	var outcomes []map[string]string
 	for i := range oldKeyCount {
 		outcomes = append(outcomes,
@@ -267,7 +267,7 @@ func freezeVictimDisk(_ context.Context, cr *cellRun) (healFunc, error) {
 }
 
 func fillVictimDisk(_ context.Context, cr *cellRun) (healFunc, error) {
-	bytes, err := cr.victim.disk.fill()
+	bytes, err := cr.victim.disk.fillFreeSpace()
 	return func() (string, error) {
 		return proofIfNonzero(int(bytes>>20), "MiB were filled"), cr.victim.disk.removeFiller()
 	}, err

@@ -89,7 +89,7 @@ func injectShareFault(ctx context.Context, cr *cellRun) (healFunc, error) {
 		return nil, err
 	}
 	return func() (string, error) {
-		restartErr := cr.restartWithFaultyShares(ctx, victims)
+		restartErr := cr.awaitWarningsAndRestartVictims(ctx, victims)
 		proof, err := heal()
 		if err = errors.Join(restartErr, err); err != nil {
 			return "", err
@@ -120,7 +120,7 @@ func (cr *cellRun) mountDeadShares(_ context.Context, victims []*Node) (healFunc
 		for s, m := range mounts {
 			err = errors.Join(err, s.pointLinkAt(s.dir), m.fail())
 		}
-		return "the status warned", err // restartWithFaultyShares has seen that
+		return "the status warned", err // awaitWarningsAndRestartVictims has seen that
 	}, nil
 }
 
@@ -158,10 +158,10 @@ func countFilesChangedSince(dir string, since time.Time) (files int) {
 	return files
 }
 
-// restartWithFaultyShares restarts the nodes one by one while their shares are unhealthy.
-func (cr *cellRun) restartWithFaultyShares(ctx context.Context, victims []*Node) error {
+// awaitWarningsAndRestartVictims restarts the nodes one by one while their shares are unhealthy.
+func (cr *cellRun) awaitWarningsAndRestartVictims(ctx context.Context, victims []*Node) error {
 	nodes := cr.env.nodes
-	if err := nodes.startAll(ctx); err != nil { // checkFaultTolerance has killed one
+	if err := nodes.startAll(ctx); err != nil { // checkToleranceByKillingNodes has killed one
 		return err
 	}
 	if cr.result.column != modeSlow {

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// logReader stands for journald or a container runtime: it copies a node's output from a
+// logPipeReader stands for journald or a container runtime: it copies a node's output from a
 // named pipe into its log file.
-type logReader struct {
+type logPipeReader struct {
 	path string // of the pipe
 	log  *os.File
 
@@ -22,7 +22,7 @@ type logReader struct {
 
 // pipeLogs makes each node write its output into a pipe.
 func pipeLogs(cr *cellRun, nodes []*Node) error {
-	cr.logReaders = map[*Node]*logReader{}
+	cr.logReaders = map[*Node]*logPipeReader{}
 	for _, n := range nodes {
 		n.output = n.Dir + ".pipe"
 		if err := syscall.Mkfifo(n.output, 0o600); err != nil {
@@ -32,7 +32,7 @@ func pipeLogs(cr *cellRun, nodes []*Node) error {
 		if err != nil {
 			return err
 		}
-		r := &logReader{path: n.output, log: log}
+		r := &logPipeReader{path: n.output, log: log}
 		cr.logReaders[n] = r
 		cr.closers = append(cr.closers, log.Close, r.close)
 		if err := r.open(); err != nil {
@@ -44,7 +44,7 @@ func pipeLogs(cr *cellRun, nodes []*Node) error {
 
 // open opens the pipe and starts to copy. It opens it for writing, too, so that it does not
 // end when the node does.
-func (r *logReader) open() (err error) {
+func (r *logPipeReader) open() (err error) {
 	r.pipe, err = os.OpenFile(r.path, os.O_RDWR, 0)
 	if err == nil {
 		r.resume()
@@ -52,26 +52,26 @@ func (r *logReader) open() (err error) {
 	return err
 }
 
-func (r *logReader) resume() {
+func (r *logPipeReader) resume() {
 	pipe := r.pipe
 	_ = pipe.SetDeadline(time.Time{})
 	r.copying.Go(func() { _, _ = io.Copy(r.log, struct{ io.Reader }{pipe}) })
 }
 
-func (r *logReader) suspend() {
+func (r *logPipeReader) suspend() {
 	_ = r.pipe.SetReadDeadline(time.Now())
 	r.copying.Wait()
 	_ = r.pipe.SetReadDeadline(time.Time{})
 }
 
-func (r *logReader) close() error {
+func (r *logPipeReader) close() error {
 	err := r.pipe.Close()
 	r.copying.Wait()
 	return err
 }
 
-// fill fills the pipe, as earlier lines would have, and returns how many bytes that took.
-func (r *logReader) fill() (bytes int, err error) {
+// fillPipe fills the pipe, as earlier lines would have, and returns how many bytes that took.
+func (r *logPipeReader) fillPipe() (bytes int, err error) {
 	fd, err := syscall.Open(r.path, syscall.O_WRONLY|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
 	if err != nil {
 		return 0, err
@@ -95,7 +95,7 @@ func injectLogReaderFault(ctx context.Context, cr *cellRun) (healFunc, error) {
 		return func() (string, error) { return "the pipe had no reader", r.open() }, r.close()
 	}
 	r.suspend()
-	bytes, err := r.fill()
+	bytes, err := r.fillPipe()
 	if err != nil {
 		return nil, err
 	}

@@ -37,12 +37,12 @@ type availabilityWriter struct {
 
 func (w *availabilityWriter) run(ctx context.Context, h *History, claim func() error) {
 	for sleepCtx(ctx, writeEvery) == nil {
-		w.record(h, claim)
+		w.writeAndRecord(h, claim)
 	}
 }
 
-// record makes one write. The writes are kept in the order of their ends.
-func (w *availabilityWriter) record(h *History, claim func() error) {
+// writeAndRecord makes one write. The writes are kept in the order of their ends.
+func (w *availabilityWriter) writeAndRecord(h *History, claim func() error) {
 	began := time.Duration(h.now())
 	err := claim()
 	w.mu.Lock()
@@ -50,8 +50,8 @@ func (w *availabilityWriter) record(h *History, claim func() error) {
 	w.writes = append(w.writes, timedWrite{began, time.Duration(h.now()), err})
 }
 
-// since returns the finished writes that began at from or later.
-func (w *availabilityWriter) since(from time.Duration) []timedWrite {
+// writesSince returns the finished writes that began at from or later.
+func (w *availabilityWriter) writesSince(from time.Duration) []timedWrite {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(w.writes), func(x timedWrite) bool { return x.began < from })
@@ -59,12 +59,12 @@ func (w *availabilityWriter) since(from time.Duration) []timedWrite {
 
 // succeededSince reports whether a write that began at from or later has succeeded.
 func (w *availabilityWriter) succeededSince(from time.Duration) bool {
-	return slices.ContainsFunc(w.since(from), func(x timedWrite) bool { return x.err == nil })
+	return slices.ContainsFunc(w.writesSince(from), func(x timedWrite) bool { return x.err == nil })
 }
 
 // longestGap returns the longest time between from and to in which no write succeeded.
 func (w *availabilityWriter) longestGap(from, to time.Duration) (longest time.Duration) {
-	for _, x := range w.since(from) {
+	for _, x := range w.writesSince(from) {
 		if x.err == nil && x.ended <= to {
 			longest, from = max(longest, x.ended-from), x.ended
 		}
@@ -100,7 +100,7 @@ func (cr *cellRun) startWriters(ctx context.Context, running *sync.WaitGroup) (w
 					Client: cr.Clients + i, NS: "orders", Kind: Reserve,
 					Key: newKey(rng, cr.Seed, false), Request: "1|place", AttemptID: newAttemptID(rng),
 				}
-				return claimAt(ctx, caller, n, o)
+				return claimAtNode(ctx, caller, n, o)
 			})
 		})
 	}
@@ -117,7 +117,7 @@ func (cr *cellRun) startWriters(ctx context.Context, running *sync.WaitGroup) (w
 	return append(writers, w), nil
 }
 
-func claimAt(ctx context.Context, c *Caller, n *Node, o *Op) error {
+func claimAtNode(ctx context.Context, c *Caller, n *Node, o *Op) error {
 	err := c.Do(ctx, n, o)
 	switch {
 	case err != nil || o.wasGranted():

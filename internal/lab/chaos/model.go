@@ -5,15 +5,15 @@ import (
 	"sort"
 )
 
-// step returns the possible states after o was answered as it was. It returns none
+// statesAfter returns the possible states after o was answered as it was. It returns none
 // if the contract does not allow the answer.
-func (s keyState) step(o *Op, p *Policy, birth int64) (out []keyState) {
+func (s keyState) statesAfter(o *Op, p *Policy, birth int64) (out []keyState) {
 	a := o.Answer
 	if a.Time < s.now {
 		return nil // log time went back
 	}
-	for _, d := range s.decide(o, exactTime(a.Time), p, birth) {
-		if n, ok := d.matches(o); ok {
+	for _, d := range s.possibleDecisions(o, exactTime(a.Time), p, birth) {
+		if n, ok := d.matchResponse(o); ok {
 			out = append(out, n)
 		}
 	}
@@ -25,11 +25,11 @@ func (s keyState) step(o *Op, p *Policy, birth int64) (out []keyState) {
 // be behind (docs/reference/semantics.md, section 7).
 func (s keyState) allowsLocalReplay(o *Op, p *Policy, birth int64) bool {
 	for _, m := range s.staleVersions() {
-		for _, d := range m.decide(o, exactTime(o.Answer.Time), p, birth) {
+		for _, d := range m.possibleDecisions(o, exactTime(o.Answer.Time), p, birth) {
 			if d.col != colSettled {
 				continue
 			}
-			if _, ok := d.matches(o); ok {
+			if _, ok := d.matchResponse(o); ok {
 				return true
 			}
 		}
@@ -37,9 +37,9 @@ func (s keyState) allowsLocalReplay(o *Op, p *Policy, birth int64) bool {
 	return false
 }
 
-// matches reports whether d is the answer to o, and returns the state with
+// matchResponse reports whether d is the answer to o, and returns the state with
 // everything that the answer shows.
-func (d decision) matches(o *Op) (keyState, bool) {
+func (d modelDecision) matchResponse(o *Op) (keyState, bool) {
 	a := o.Answer
 	n := d.s
 	if a.Says != d.says || a.Resumed != d.resumed {
@@ -56,11 +56,11 @@ func (d decision) matches(o *Op) (keyState, bool) {
 	if !d.showsRecord || a.Record == nil {
 		return n, d.showsRecord == (a.Record != nil)
 	}
-	ok := n.matchRecord(a.Record, d.status()) && (n.phase != phasePending || n.effect.matchRecord(o))
+	ok := n.narrowToRecord(a.Record, d.recordStatus()) && (n.phase != phasePending || n.effect.narrowToRecord(o))
 	return n, ok
 }
 
-func (d decision) status() string {
+func (d modelDecision) recordStatus() string {
 	switch d.s.phase {
 	case phasePending:
 		if d.says == "doubted" {
@@ -114,9 +114,9 @@ func (s *keyState) learnToken(token string, fresh bool) bool {
 	return s.token == token
 }
 
-// matchRecord compares a record with s, and returns false if they contradict each other.
+// narrowToRecord compares a record with s, and returns false if they contradict each other.
 // Otherwise it makes s more exact.
-func (s *keyState) matchRecord(r *Seen, status string) bool {
+func (s *keyState) narrowToRecord(r *SeenRecord, status string) bool {
 	if r.Status != status || r.Attempt != s.attempt || r.Version != s.version {
 		return false
 	}
@@ -146,7 +146,7 @@ func (s *keyState) matchRecord(r *Seen, status string) bool {
 	}
 	// Only the problem already_settled has the outcome.
 	if r.settled() && (r.Response != "" || r.ErrorCode != "" || r.Settled != 0) {
-		return r.outcome() == s.outcome
+		return r.encodedOutcome() == s.outcome
 	}
 	return true
 }
@@ -189,9 +189,9 @@ func groupOpsByKey(ops []*Op) [][]*Op {
 	return out
 }
 
-// decision is one possible result of a call by the contract: the state after it, and
+// modelDecision is one possible result of a call by the contract: the state after it, and
 // the answer.
-type decision struct {
+type modelDecision struct {
 	s    keyState
 	t    timeRange
 	says string
@@ -204,19 +204,19 @@ type decision struct {
 	wrote bool
 }
 
-// decide returns every possible result of o at a time within t. It is the matrix of
+// possibleDecisions returns every possible result of o at a time within t. It is the matrix of
 // docs/reference/semantics.md, section 11.
-func (s keyState) decide(o *Op, t timeRange, p *Policy, birth int64) (out []decision) {
-	for _, v := range s.views(t, p, birth) {
+func (s keyState) possibleDecisions(o *Op, t timeRange, p *Policy, birth int64) (out []modelDecision) {
+	for _, v := range s.possibleViews(t, p, birth) {
 		v.s.now = max(v.s.now, v.t.earliest())
 		from := len(out)
 		switch o.Kind {
 		case Reserve:
-			out = append(out, v.reserve(o, p)...)
+			out = append(out, v.decideReserve(o, p)...)
 		case Cancel:
-			out = append(out, v.cancel(p))
+			out = append(out, v.decideCancel(p))
 		case Get:
-			out = append(out, v.get())
+			out = append(out, v.decideGet())
 		default:
 			out = append(out, v.decideTokenCall(o, p)...)
 		}
@@ -227,81 +227,81 @@ func (s keyState) decide(o *Op, t timeRange, p *Policy, birth int64) (out []deci
 	return out
 }
 
-func (v keyView) respond(says string) decision {
-	return decision{s: v.s, t: v.t, says: says, col: v.col, showsRecord: v.s.phase != phaseAbsent}
+func (v keyView) respondUnchanged(says string) modelDecision {
+	return modelDecision{s: v.s, t: v.t, says: says, col: v.col, showsRecord: v.s.phase != phaseAbsent}
 }
 
-func (v keyView) reserve(o *Op, p *Policy) []decision {
+func (v keyView) decideReserve(o *Op, p *Policy) []modelDecision {
 	same := v.s.claimed && v.s.attemptID == o.AttemptID
 	switch v.col {
 	case colAbsent:
-		return []decision{v.claim(o, p, "")}
+		return []modelDecision{v.grantClaim(o, p, "")}
 	case colBeforeHorizon, colExpired:
-		return []decision{v.respond("expired")}
+		return []modelDecision{v.respondUnchanged("expired")}
 	case colCancelled, colCancelledAfterRelease:
-		return []decision{v.respond("cancelled")}
+		return []modelDecision{v.respondUnchanged("cancelled")}
 	case colExpiredRerun:
-		return v.claimOrSpent(o, p, "expired")
+		return v.grantOrRefuseAsSpent(o, p, "expired")
 	}
 
 	if v.s.request != o.Request && !v.s.unbound {
-		d := v.respond("conflict")
+		d := v.respondUnchanged("conflict")
 		d.showsRecord = false
-		return []decision{d}
+		return []modelDecision{d}
 	}
 
 	switch {
 	case v.col == colSettled && p.RejectRepeats:
-		return []decision{v.respond("duplicate")}
+		return []modelDecision{v.respondUnchanged("duplicate")}
 	case v.col == colSettled:
-		return []decision{v.respond("replayed")}
+		return []modelDecision{v.respondUnchanged("replayed")}
 	case v.col == colReleased && same:
-		return []decision{v.respond("attempt_spent")}
+		return []modelDecision{v.respondUnchanged("attempt_spent")}
 	case v.col == colReleased && v.s.notApplied:
-		return v.claimOrSpent(o, p, "not_applied")
+		return v.grantOrRefuseAsSpent(o, p, "not_applied")
 	case v.col == colReleased:
-		return v.claimsAfterRelease(o, p)
+		return v.decideReserveAfterRelease(o, p)
 	case same && v.s.doubted:
-		return []decision{v.respond("uncertain")}
+		return []modelDecision{v.respondUnchanged("uncertain")}
 	case same:
-		return v.withinRedriveWindow(v.renewLease(o, p,
-			func(d *decision) { d.says, d.grant, d.resumed = "reserved", true, true })...)
-	case v.col != colPending && (v.s.effect.declared() || o.RedriveFor != 0):
-		return v.redrive(o, p)
+		return v.refuseIfPastRedriveWindow(v.renewLease(o, p,
+			func(d *modelDecision) { d.says, d.grant, d.resumed = "reserved", true, true })...)
+	case v.col != colPending && (v.s.effect.hasRedriveWindow() || o.RedriveFor != 0):
+		return v.decideRedrive(o, p)
 	case v.col == colPending, v.col == colDoubted && p.RerunLease:
-		return []decision{v.respond("in_flight"), v.respond("attempt_spent")}
+		return []modelDecision{v.respondUnchanged("in_flight"), v.respondUnchanged("attempt_spent")}
 	case v.col == colLapsed:
-		return v.claimOrSpent(o, p, "lapsed")
+		return v.grantOrRefuseAsSpent(o, p, "lapsed")
 	}
-	return []decision{v.respond("uncertain")}
+	return []modelDecision{v.respondUnchanged("uncertain")}
 }
 
-// claimOrSpent returns a claim, and also the refusal for an attempt that held the key
+// grantOrRefuseAsSpent returns a claim, and also the refusal for an attempt that held the key
 // before. checkSpentAttempts decides which of the two is right.
-func (v keyView) claimOrSpent(o *Op, p *Policy, ended string) []decision {
-	return []decision{v.claim(o, p, ended), v.respond("attempt_spent")}
+func (v keyView) grantOrRefuseAsSpent(o *Op, p *Policy, ended string) []modelDecision {
+	return []modelDecision{v.grantClaim(o, p, ended), v.respondUnchanged("attempt_spent")}
 }
 
-func (v keyView) claim(o *Op, p *Policy, ended string) decision {
+func (v keyView) grantClaim(o *Op, p *Policy, ended string) modelDecision {
 	if ended == "released" && v.s.ended == "lapsed" {
 		ended = "lapsed" // the release says nothing about the lapsed attempt before it
 	}
 	n := keyState{
 		phase: phasePending, claimed: true, request: o.Request, attemptID: o.AttemptID,
 		attempt: v.s.attempt + 1, version: v.s.version + 1, ended: ended,
-		ttl: p.TTL, retention: p.Retention, lease: possibleLeaseEnd(v.t), shownLease: v.t.add(leaseOf(o, p)),
+		ttl: p.TTL, retention: p.Retention, lease: possibleLeaseEnd(v.t), shownLease: v.t.shiftedBy(effectiveLeaseMs(o, p)),
 		now: v.s.now, maxToken: v.s.maxToken, gone: v.s.gone, past: v.s.past,
 	}
 	if o.TTL != 0 {
 		n.ttl = o.TTL
 	}
-	if n.effect = v.s.effect.ended(); o.RedriveFor != 0 {
+	if n.effect = v.s.effect.withOnlyPreviousID(); o.RedriveFor != 0 {
 		n.effect.credential, n.effect.from, n.effect.window = o.Credential, v.t, o.RedriveFor
 	}
-	return decision{s: n, t: v.t, says: "reserved", col: v.col, showsRecord: true, grant: true}
+	return modelDecision{s: n, t: v.t, says: "reserved", col: v.col, showsRecord: true, grant: true}
 }
 
-func leaseOf(o *Op, p *Policy) int64 {
+func effectiveLeaseMs(o *Op, p *Policy) int64 {
 	if o.Lease == 0 {
 		return min(p.Lease, p.MaxLease)
 	}
@@ -310,175 +310,175 @@ func leaseOf(o *Op, p *Policy) int64 {
 
 // renewLease restarts the lease now, and never shortens it. Only lease time can tell
 // which end is later, so it returns both.
-func (v keyView) renewLease(o *Op, p *Policy, say func(*decision)) []decision {
-	end := v.s.effect.capLeaseEnd(v.t.add(leaseOf(o, p)))
-	later, kept := v.respond(""), v.respond("")
+func (v keyView) renewLease(o *Op, p *Policy, say func(*modelDecision)) []modelDecision {
+	end := v.s.effect.leaseEndWithinRedriveWindow(v.t.shiftedBy(effectiveLeaseMs(o, p)))
+	later, kept := v.respondUnchanged(""), v.respondUnchanged("")
 	later.s.version++
 	later.s.lease = possibleLeaseEnd(v.t)
 	later.s.shownLease = timeRange{max(end.lo, v.s.shownLease.lo), max(end.hi, v.s.shownLease.hi)}
 	say(&later)
 	if v.col == colUncertain || v.col == colLapsed { // the lease has ended, so every new end is later
-		return []decision{later}
+		return []modelDecision{later}
 	}
 	say(&kept)
-	return []decision{later, kept}
+	return []modelDecision{later, kept}
 }
 
-func (v keyView) decideTokenCall(o *Op, p *Policy) []decision {
+func (v keyView) decideTokenCall(o *Op, p *Policy) []modelDecision {
 	if v.s.phase == phaseAbsent {
-		return []decision{v.respond("not_found")}
+		return []modelDecision{v.respondUnchanged("not_found")}
 	}
 	if !v.s.claimed || v.s.token != o.Token {
-		return []decision{v.respond("stale_token")}
+		return []modelDecision{v.respondUnchanged("stale_token")}
 	}
 	switch o.Kind {
 	case Commit, Fail:
-		return []decision{v.settle(o)}
+		return []modelDecision{v.decideCommitOrFail(o)}
 	case Release:
-		return []decision{v.release(o)}
+		return []modelDecision{v.decideRelease(o)}
 	case Extend:
-		return v.extend(o, p)
+		return v.decideExtend(o, p)
 	case Doubt:
-		return []decision{v.doubt(o)}
+		return []modelDecision{v.decideDoubt(o)}
 	}
-	return []decision{v.resolve(o)}
+	return []modelDecision{v.decideResolve(o)}
 }
 
 func (v keyView) isStaleVersion(o *Op) bool {
 	return o.ExpectedVersion != 0 && o.ExpectedVersion != v.s.version
 }
 
-func (v keyView) settle(o *Op) decision {
+func (v keyView) decideCommitOrFail(o *Op) modelDecision {
 	done := map[string]string{Commit: "committed", Fail: "failed"}[o.Kind]
 	switch v.col {
 	case colSettled, colExpired, colExpiredRerun:
-		if v.s.outcome == o.outcome() {
-			return v.respond(done)
+		if v.s.outcome == o.encodedOutcome() {
+			return v.respondUnchanged(done)
 		}
-		return v.respond("already_settled")
+		return v.respondUnchanged("already_settled")
 	}
 	if v.isStaleVersion(o) {
-		return v.respond("stale_version")
+		return v.respondUnchanged("stale_version")
 	}
-	if v.s.effect.refuses(o) {
-		return v.respond("uncertain")
+	if v.s.effect.refusesSingleAttemptVerdict(o) {
+		return v.respondUnchanged("uncertain")
 	}
 	return v.markSettled(o, done)
 }
 
-func (v keyView) markSettled(o *Op, says string) decision {
-	d := v.respond(says)
+func (v keyView) markSettled(o *Op, says string) modelDecision {
+	d := v.respondUnchanged(says)
 	d.s.phase = phaseSettled
 	d.s.responseDropped, d.s.notApplied, d.s.unbound, d.s.doubted = false, false, false, false
 	d.s.version++
-	d.s.outcome = o.outcome()
-	d.s.expires = v.t.add(v.s.ttl)
-	d.s.retained = d.s.expires.add(v.s.retention)
+	d.s.outcome = o.encodedOutcome()
+	d.s.expires = v.t.shiftedBy(v.s.ttl)
+	d.s.retained = d.s.expires.shiftedBy(v.s.retention)
 	d.s.lease, d.s.shownLease = timeRange{}, timeRange{}
 	return d
 }
 
-func (v keyView) release(o *Op) decision {
+func (v keyView) decideRelease(o *Op) modelDecision {
 	switch v.col {
 	case colSettled, colExpired, colExpiredRerun:
-		return v.respond("already_settled")
+		return v.respondUnchanged("already_settled")
 	case colReleased:
-		return v.respond("released")
+		return v.respondUnchanged("released")
 	case colCancelled, colCancelledAfterRelease:
-		return v.respond("stale_token")
+		return v.respondUnchanged("stale_token")
 	}
 	if v.isStaleVersion(o) {
-		return v.respond("stale_version")
+		return v.respondUnchanged("stale_version")
 	}
-	if v.s.effect.refuses(o) {
-		return v.respond("uncertain")
+	if v.s.effect.refusesSingleAttemptVerdict(o) {
+		return v.respondUnchanged("uncertain")
 	}
 	return v.markReleased("released", o)
 }
 
-func (v keyView) markReleased(says string, o *Op) decision {
-	d := v.respond(says)
+func (v keyView) markReleased(says string, o *Op) modelDecision {
+	d := v.respondUnchanged(says)
 	d.s.phase = phaseReleased
 	d.s.notApplied, d.s.unbound, d.s.doubted = o.Kind == Resolve, o.Unbound, false
 	d.s.version++
-	d.s.expires = v.t.add(v.s.ttl)
+	d.s.expires = v.t.shiftedBy(v.s.ttl)
 	d.s.retained = d.s.expires
-	if until := d.s.effect.until(); d.s.keepsEffect() {
+	if until := d.s.effect.windowEnd(); d.s.isReleasedWithEffectID() {
 		d.s.retained = timeRange{max(d.s.expires.lo, until.lo), max(d.s.expires.hi, until.hi)}
 	}
 	d.s.lease, d.s.shownLease = timeRange{}, timeRange{}
 	return d
 }
 
-func (v keyView) extend(o *Op, p *Policy) []decision {
+func (v keyView) decideExtend(o *Op, p *Policy) []modelDecision {
 	switch v.col {
 	case colSettled, colExpired, colExpiredRerun:
-		return []decision{v.respond("already_settled")}
+		return []modelDecision{v.respondUnchanged("already_settled")}
 	case colReleased, colCancelled, colCancelledAfterRelease:
-		return []decision{v.respond("stale_token")}
+		return []modelDecision{v.respondUnchanged("stale_token")}
 	}
 	if v.s.doubted {
-		return []decision{v.respond("uncertain")}
+		return []modelDecision{v.respondUnchanged("uncertain")}
 	}
 	if v.isStaleVersion(o) {
-		return v.withinRedriveWindow(v.respond("stale_version"))
+		return v.refuseIfPastRedriveWindow(v.respondUnchanged("stale_version"))
 	}
-	return v.withinRedriveWindow(v.renewLease(o, p, func(d *decision) { d.says = "extended" })...)
+	return v.refuseIfPastRedriveWindow(v.renewLease(o, p, func(d *modelDecision) { d.says = "extended" })...)
 }
 
-func (v keyView) doubt(o *Op) decision {
+func (v keyView) decideDoubt(o *Op) modelDecision {
 	switch v.col {
 	case colSettled, colExpired, colExpiredRerun:
-		return v.respond("already_settled")
+		return v.respondUnchanged("already_settled")
 	case colReleased, colCancelled, colCancelledAfterRelease:
-		return v.respond("stale_token")
+		return v.respondUnchanged("stale_token")
 	}
 	if v.s.doubted {
-		return v.respond("doubted")
+		return v.respondUnchanged("doubted")
 	}
 	if v.isStaleVersion(o) {
-		return v.respond("stale_version")
+		return v.respondUnchanged("stale_version")
 	}
-	d := v.respond("doubted")
+	d := v.respondUnchanged("doubted")
 	d.s.doubted = true
 	d.s.version++
 	return d
 }
 
-func (v keyView) resolve(o *Op) decision {
+func (v keyView) decideResolve(o *Op) modelDecision {
 	notApplied := o.Verdict == "not_applied"
 	switch v.col {
 	case colSettled, colExpired, colExpiredRerun:
 		// A verdict alone agrees with any outcome of its kind.
 		alone := o.ErrorCode == "" && o.Response == "" && v.s.verdict() == o.Verdict
-		if !notApplied && (alone || v.s.outcome == o.outcome()) {
-			return v.respond("resolved")
+		if !notApplied && (alone || v.s.outcome == o.encodedOutcome()) {
+			return v.respondUnchanged("resolved")
 		}
-		return v.respond("already_settled")
+		return v.respondUnchanged("already_settled")
 	case colPending:
-		return v.respond("in_flight")
+		return v.respondUnchanged("in_flight")
 	case colDoubted:
 		if notApplied && !o.Sure {
-			return v.respond("in_flight")
+			return v.respondUnchanged("in_flight")
 		}
 	case colReleased:
-		if notApplied && o.AllAttempts && v.s.keepsEffect() {
-			return v.dropEffect(o)
+		if notApplied && o.AllAttempts && v.s.isReleasedWithEffectID() {
+			return v.dropEffectID(o)
 		}
 		if notApplied {
-			return v.respond("resolved")
+			return v.respondUnchanged("resolved")
 		}
 	case colCancelledAfterRelease:
 		if notApplied {
-			return v.respond("stale_token")
+			return v.respondUnchanged("stale_token")
 		}
 	}
 
 	if v.isStaleVersion(o) {
-		return v.respond("stale_version")
+		return v.respondUnchanged("stale_version")
 	}
-	if v.s.effect.refuses(o) {
-		return v.respond("uncertain")
+	if v.s.effect.refusesSingleAttemptVerdict(o) {
+		return v.respondUnchanged("uncertain")
 	}
 	if notApplied {
 		return v.markReleased("resolved", o)
@@ -486,20 +486,20 @@ func (v keyView) resolve(o *Op) decision {
 	return v.markSettled(o, "resolved")
 }
 
-func (v keyView) cancel(p *Policy) decision {
+func (v keyView) decideCancel(p *Policy) modelDecision {
 	switch v.col {
 	case colBeforeHorizon, colExpired:
-		return v.respond("expired")
+		return v.respondUnchanged("expired")
 	case colPending:
-		return v.respond("in_flight")
+		return v.respondUnchanged("in_flight")
 	case colUncertain, colLapsed, colDoubted:
-		return v.respond("uncertain")
+		return v.respondUnchanged("uncertain")
 	case colSettled:
-		return v.respond("already_settled")
+		return v.respondUnchanged("already_settled")
 	case colCancelled, colCancelledAfterRelease:
-		return v.respond("cancelled")
+		return v.respondUnchanged("cancelled")
 	}
-	d := v.respond("cancelled")
+	d := v.respondUnchanged("cancelled")
 	d.showsRecord = true
 	if v.col != colReleased { // a new record
 		d.s = keyState{
@@ -510,14 +510,14 @@ func (v keyView) cancel(p *Policy) decision {
 	d.s.phase = phaseCancelled
 	d.s.notApplied = false
 	d.s.version++
-	d.s.expires = v.t.add(p.TTL)
-	d.s.retained = d.s.expires.add(p.Retention)
+	d.s.expires = v.t.shiftedBy(p.TTL)
+	d.s.retained = d.s.expires.shiftedBy(p.Retention)
 	return d
 }
 
-func (v keyView) get() decision {
+func (v keyView) decideGet() modelDecision {
 	if v.s.phase == phaseAbsent {
-		return v.respond("not_found")
+		return v.respondUnchanged("not_found")
 	}
-	return v.respond("ok")
+	return v.respondUnchanged("ok")
 }

@@ -21,7 +21,7 @@ const forever = math.MaxInt64 / 4
 
 func exactTime(t int64) timeRange { return timeRange{t, t} }
 
-func (s timeRange) add(d int64) timeRange { return timeRange{s.lo + d, min(s.hi+d, forever)} }
+func (s timeRange) shiftedBy(d int64) timeRange { return timeRange{s.lo + d, min(s.hi+d, forever)} }
 
 func (s timeRange) empty() bool { return s.lo > s.hi }
 
@@ -31,9 +31,9 @@ func (s timeRange) contains(t timeRange) bool { return s.lo <= t.lo && t.hi <= s
 
 func (s timeRange) earliest() int64 { return s.lo }
 
-func (s timeRange) notAfter(t timeRange) timeRange { return timeRange{s.lo, min(s.hi, t.hi)} } // s where s <= t
+func (s timeRange) clampedToEndOf(t timeRange) timeRange { return timeRange{s.lo, min(s.hi, t.hi)} } // s where s <= t
 
-func (s timeRange) notBefore(t timeRange) timeRange { return timeRange{max(s.lo, t.lo), s.hi} } // s where s >= t
+func (s timeRange) clampedToStartOf(t timeRange) timeRange { return timeRange{max(s.lo, t.lo), s.hi} } // s where s >= t
 
 // keyState is one possible state of a key in the model. After calls with an unknown
 // result there can be several.
@@ -106,7 +106,7 @@ const (
 
 // possibleLeaseEnd returns when a lease that was granted within t may end, in log time.
 // Leases have a clock of their own, and after a standstill the two differ by
-// seconds, so log time cannot say more. checkLeases checks that no lease ends early
+// seconds, so log time cannot say more. checkNoLeaseEndedEarly checks that no lease ends early
 // by its holder's own clock.
 func possibleLeaseEnd(t timeRange) timeRange { return timeRange{t.lo, forever} }
 
@@ -120,16 +120,16 @@ type keyView struct {
 	s   keyState
 }
 
-// views returns every view that a call within t may find: time and sweeps may have
+// possibleViews returns every view that a call within t may find: time and sweeps may have
 // changed s by then. In each view, s and t are limited to what it assumes.
-func (s keyState) views(t timeRange, p *Policy, birth int64) (out []keyView) {
+func (s keyState) possibleViews(t timeRange, p *Policy, birth int64) (out []keyView) {
 	switch s.phase {
 	case phaseAbsent:
 		out = s.viewsAbsent(t, p, birth)
 
 	case phasePending:
 		if live, ok := viewBeforeDeadline(s, t, s.lease); ok {
-			live.s.lease = live.s.lease.notBefore(t)
+			live.s.lease = live.s.lease.clampedToStartOf(t)
 			if live.col = colPending; s.doubted {
 				live.col = colDoubted
 			}
@@ -140,8 +140,8 @@ func (s keyState) views(t timeRange, p *Policy, birth int64) (out []keyView) {
 		if !ok {
 			break
 		}
-		over.s.lease = over.s.lease.notAfter(t)
-		if over.col = colUncertain; p.RerunLease && !s.effect.declared() {
+		over.s.lease = over.s.lease.clampedToEndOf(t)
+		if over.col = colUncertain; p.RerunLease && !s.effect.hasRedriveWindow() {
 			over.col = colLapsed
 			out = append(out, s.viewsAfterRemoval(over.t, timeRange{s.earliestClaimRemoval(), forever}, false, p, birth)...)
 		}
@@ -149,7 +149,7 @@ func (s keyState) views(t timeRange, p *Policy, birth int64) (out []keyView) {
 
 	case phaseSettled:
 		if live, ok := viewBeforeDeadline(s, t, s.expires); ok {
-			live.s.expires = live.s.expires.notBefore(t)
+			live.s.expires = live.s.expires.clampedToStartOf(t)
 			live.col = colSettled
 			out = append(out, live)
 		}
@@ -158,7 +158,7 @@ func (s keyState) views(t timeRange, p *Policy, birth int64) (out []keyView) {
 		if !ok {
 			break
 		}
-		over.s.expires = over.s.expires.notAfter(t)
+		over.s.expires = over.s.expires.clampedToEndOf(t)
 		if over.col = colExpired; p.RerunExpired {
 			over.col = colExpiredRerun
 		}
@@ -238,13 +238,13 @@ func (s keyState) viewsAfterRemoval(t, due timeRange, horizon bool, p *Policy, b
 
 // viewBeforeDeadline returns s at a time in t before the deadline, if there is one.
 func viewBeforeDeadline(s keyState, t, deadline timeRange) (keyView, bool) {
-	t = t.notAfter(deadline)
+	t = t.clampedToEndOf(deadline)
 	return keyView{s: s, t: t}, !t.empty()
 }
 
 // viewAfterDeadline returns s at a time in t at or after the deadline, if there is one.
 func viewAfterDeadline(s keyState, t, deadline timeRange) (keyView, bool) {
-	t = t.notBefore(deadline)
+	t = t.clampedToStartOf(deadline)
 	return keyView{s: s, t: t}, !t.empty()
 }
 

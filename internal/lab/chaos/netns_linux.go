@@ -245,7 +245,7 @@ func (nn *netnsNetwork) runInNamespace(i int, do func()) error {
 	return nil
 }
 
-// routeClient makes an HTTP client dial from the clients' namespace.
-func (nn *netnsNetwork) routeClient(c *http.Client) {
+// useClientNamespace makes an HTTP client dial from the clients' namespace.
+func (nn *netnsNetwork) useClientNamespace(c *http.Client) {
 	c.Transport.(*http.Transport).DialContext = nn.dial
 }

@@ -9,7 +9,7 @@ type netnsNetwork struct{ Network }
 
 func newNetnsNetwork(int) (*netnsNetwork, error)          { return nil, errUnsupported }
 func (nn *netnsNetwork) newNodes(string) []*Node          { return nil }
-func (nn *netnsNetwork) routeClient(*http.Client)         {}
+func (nn *netnsNetwork) useClientNamespace(*http.Client)  {}
 func (nn *netnsNetwork) namespace(int) string             { return "" }
 func (nn *netnsNetwork) runInNamespace(int, func()) error { return errUnsupported }
 func (nn *netnsNetwork) SetPacketLoss(int) error          { return errUnsupported }

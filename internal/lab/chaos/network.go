@@ -280,9 +280,9 @@ func (p *proxyNetwork) SetDelay(d time.Duration) {
 	}
 }
 
-// Reset ends every connection of a node at once, with a reset, and returns their
+// ResetConnections ends every connection of a node at once, with a reset, and returns their
 // number.
-func (p *proxyNetwork) Reset(node int) int {
+func (p *proxyNetwork) ResetConnections(node int) int {
 	p.linksMu.Lock()
 	var conns []net.Conn
 	for c, between := range p.conns {

@@ -161,7 +161,7 @@ func TestAResetEndsConnections(t *testing.T) {
 	t.Parallel()
 	pair := newProxiedNodePair(t)
 	pair.connect()
-	if n := pair.network.Reset(0); n == 0 {
+	if n := pair.network.ResetConnections(0); n == 0 {
 		t.Fatal("no connection was reset")
 	}
 	for _, c := range []net.Conn{pair.dialerEnd, pair.listenerEnd} {

@@ -21,121 +21,121 @@ type redriveEffect struct {
 	redrives   uint32
 }
 
-func (e redriveEffect) declared() bool   { return e.window != 0 }
-func (e redriveEffect) redriven() bool   { return e.redrives > 0 }
-func (e redriveEffect) until() timeRange { return e.from.add(e.window) }
+func (e redriveEffect) hasRedriveWindow() bool { return e.window != 0 }
+func (e redriveEffect) redriven() bool         { return e.redrives > 0 }
+func (e redriveEffect) windowEnd() timeRange   { return e.from.shiftedBy(e.window) }
 
-// redrive decides a reserve of an uncertain key, if either attempt has redriveFor.
-func (v keyView) redrive(o *Op, p *Policy) []decision {
-	out := []decision{v.respond("attempt_spent")} // see claimOrSpent
+// decideRedrive decides a reserve of an uncertain key, if either attempt has redriveFor.
+func (v keyView) decideRedrive(o *Op, p *Policy) []modelDecision {
+	out := []modelDecision{v.respondUnchanged("attempt_spent")} // see grantOrRefuseAsSpent
 	e := v.s.effect
-	if !e.declared() || o.RedriveFor == 0 || o.Credential != e.credential { // rules 1 and 2
-		return append(out, v.respond("uncertain"))
+	if !e.hasRedriveWindow() || o.RedriveFor == 0 || o.Credential != e.credential { // rules 1 and 2
+		return append(out, v.respondUnchanged("uncertain"))
 	}
 
 	e.window = min(e.window, o.RedriveFor) // rule 3
 	e.redrives++
-	longest := leaseOf(o, p)
+	longest := effectiveLeaseMs(o, p)
 	if v.col == colDoubted { // log time cannot say how much is left of the earlier lease
 		longest = p.MaxLease + 1
 	}
-	if v.t.hi+longest >= e.until().lo { // rule 4
-		out = append(out, v.respond("uncertain"))
+	if v.t.hi+longest >= e.windowEnd().lo { // rule 4
+		out = append(out, v.respondUnchanged("uncertain"))
 	}
-	if v.t.lo+leaseOf(o, p) > e.until().hi {
+	if v.t.lo+effectiveLeaseMs(o, p) > e.windowEnd().hi {
 		return out
 	}
 
 	if v.s.doubted { // the pause is in lease time
-		out = append(out, v.respond("in_flight"))
+		out = append(out, v.respondUnchanged("in_flight"))
 	}
-	d := v.claim(o, p, "lapsed")
+	d := v.grantClaim(o, p, "lapsed")
 	d.s.effect = e // rule 5
 	d.s.shownLease = timeRange{max(d.s.shownLease.lo, v.s.shownLease.lo), max(d.s.shownLease.hi, v.s.shownLease.hi)}
 	return append(out, d)
 }
 
-// keepsEffect reports whether the holder has released a claim with redriveFor (rule 5).
-func (s keyState) keepsEffect() bool {
-	return s.phase == phaseReleased && !s.notApplied && s.effect.declared()
+// isReleasedWithEffectID reports whether the holder has released a claim with redriveFor (rule 5).
+func (s keyState) isReleasedWithEffectID() bool {
+	return s.phase == phaseReleased && !s.notApplied && s.effect.hasRedriveWindow()
 }
 
-// claimsAfterRelease is claimOrSpent for a key that its holder has released. The claim gets the
+// decideReserveAfterRelease is grantOrRefuseAsSpent for a key that its holder has released. The claim gets the
 // same effect if its lease ends inside the window (rule 5).
-func (v keyView) claimsAfterRelease(o *Op, p *Policy) []decision {
-	out := v.claimOrSpent(o, p, "released")
-	if !v.s.keepsEffect() || o.RedriveFor == 0 || o.Request != v.s.request {
+func (v keyView) decideReserveAfterRelease(o *Op, p *Policy) []modelDecision {
+	out := v.grantOrRefuseAsSpent(o, p, "released")
+	if !v.s.isReleasedWithEffectID() || o.RedriveFor == 0 || o.Request != v.s.request {
 		return out
 	}
 	e := v.s.effect
 	e.credential, e.window = o.Credential, min(e.window, o.RedriveFor)
-	same, end := out[0], v.t.add(leaseOf(o, p))
+	same, end := out[0], v.t.shiftedBy(effectiveLeaseMs(o, p))
 	same.s.effect = e
 	switch {
-	case end.hi < e.until().lo:
+	case end.hi < e.windowEnd().lo:
 		out[0] = same
-	case end.lo <= e.until().hi:
+	case end.lo <= e.windowEnd().hi:
 		out = append(out, same)
 	}
 	return out
 }
 
-// dropEffect decides a not_applied of all attempts on a key that keeps its effect.
-func (v keyView) dropEffect(o *Op) decision {
+// dropEffectID decides a not_applied of all attempts on a key that keeps its effect.
+func (v keyView) dropEffectID(o *Op) modelDecision {
 	if v.isStaleVersion(o) {
-		return v.respond("stale_version")
+		return v.respondUnchanged("stale_version")
 	}
-	d := v.respond("resolved")
-	d.s.notApplied, d.s.effect = true, v.s.effect.ended()
+	d := v.respondUnchanged("resolved")
+	d.s.notApplied, d.s.effect = true, v.s.effect.withOnlyPreviousID()
 	d.s.version++
 	return d
 }
 
-// ended returns what is left of e when the key has no effect any more.
-func (e redriveEffect) ended() redriveEffect {
+// withOnlyPreviousID returns what is left of e when the key has no effect any more.
+func (e redriveEffect) withOnlyPreviousID() redriveEffect {
 	return redriveEffect{previousID: cmp.Or(e.id, e.previousID)}
 }
 
-// withinRedriveWindow returns the results of a renewal, which a redrive gets only within its
+// refuseIfPastRedriveWindow returns the results of a renewal, which a redrive gets only within its
 // window (rule 4).
-func (v keyView) withinRedriveWindow(results ...decision) []decision {
+func (v keyView) refuseIfPastRedriveWindow(results ...modelDecision) []modelDecision {
 	switch e := v.s.effect; {
-	case !e.redriven() || v.t.hi < e.until().lo:
+	case !e.redriven() || v.t.hi < e.windowEnd().lo:
 		return results
-	case v.t.lo > e.until().hi:
+	case v.t.lo > e.windowEnd().hi:
 		results = nil
 	}
-	return append(results, v.respond("uncertain"))
+	return append(results, v.respondUnchanged("uncertain"))
 }
 
-// capLeaseEnd limits the end of a renewed lease (rule 4).
-func (e redriveEffect) capLeaseEnd(end timeRange) timeRange {
+// leaseEndWithinRedriveWindow limits the end of a renewed lease (rule 4).
+func (e redriveEffect) leaseEndWithinRedriveWindow(end timeRange) timeRange {
 	if !e.redriven() {
 		return end
 	}
-	return timeRange{min(end.lo, e.until().lo), min(end.hi, e.until().hi)}
+	return timeRange{min(end.lo, e.windowEnd().lo), min(end.hi, e.windowEnd().hi)}
 }
 
-// refuses reports whether o is a "no" that does not cover every attempt (rule 6).
-func (e redriveEffect) refuses(o *Op) bool {
+// refusesSingleAttemptVerdict reports whether o is a "no" that does not cover every attempt (rule 6).
+func (e redriveEffect) refusesSingleAttemptVerdict(o *Op) bool {
 	switch {
 	case o.Kind == Release:
 		return e.redriven()
 	case o.AllAttempts:
 		return false
 	}
-	return o.Verdict == "failed" && e.redriven() || o.Verdict == "not_applied" && e.declared()
+	return o.Verdict == "failed" && e.redriven() || o.Verdict == "not_applied" && e.hasRedriveWindow()
 }
 
-// matchRecord compares the pending record in the answer to o with e, like keyState.matchRecord.
-func (e *redriveEffect) matchRecord(o *Op) bool {
+// narrowToRecord compares the pending record in the answer to o with e, like keyState.narrowToRecord.
+func (e *redriveEffect) narrowToRecord(o *Op) bool {
 	a, r := o.Answer, o.Answer.Record
 	switch {
-	case o.wasGranted() && (e.declared() != (r.EffectID != "") || e.declared() != (r.Until != 0)):
+	case o.wasGranted() && (e.hasRedriveWindow() != (r.EffectID != "") || e.hasRedriveWindow() != (r.Until != 0)):
 		return false
 	case r.Until == 0: // a refusal shows only a part of the record
 		return true
-	case !e.until().has(r.Until) || r.Redrives != e.redrives || r.EffectID != "" && r.EffectID == e.previousID:
+	case !e.windowEnd().has(r.Until) || r.Redrives != e.redrives || r.EffectID != "" && r.EffectID == e.previousID:
 		return false
 	case e.redriven() && a.Left > 0 && o.Wait == 0 && a.Time+a.Left > r.Until+1: // rule 4
 		return false
@@ -168,9 +168,9 @@ func (f *Findings) checkEffectIDsUnique(ops []*Op) {
 	}
 }
 
-// askForRedrives adds the members of redrive to a random call. Now and then they break
+// randomizeRedriveFields adds the members of redrive to a random call. Now and then they break
 // a rule.
-func (o *Op) askForRedrives(rng *rand.Rand) {
+func (o *Op) randomizeRedriveFields(rng *rand.Rand) {
 	switch {
 	case o.Kind == Reserve:
 		o.TTL = 0

@@ -18,14 +18,14 @@ func (r *Report) Summary(timelineFile string) string {
 	}
 
 	add("Done:", fmt.Sprintf("clients placed orders at %s for %.0f s, under %s",
-		countOf(r.Nodes, "node"), r.LoadSeconds, countOf(len(r.Faults), "fault")))
+		pluralize(r.Nodes, "node"), r.LoadSeconds, pluralize(len(r.Faults), "fault")))
 	add("", r.describeKills()...)
 	add("Not reached:", cmp.Or(strings.Join(r.NotReached, ", "), "nothing; every kind of fault that was asked for has happened"))
 	add("Checked:", r.describeChecks()...)
 	if r.Audited == 0 && r.retriedAfterRestore() == 0 {
 		add("Not checked:", "whether all outcomes survive a restart or a restore")
 	}
-	add("Longest pause:", r.describePauses()...)
+	add("Longest pause:", r.describeWritePauses()...)
 	add("Timeline:", timelineFile)
 	return b.String()
 }
@@ -51,14 +51,14 @@ func (r *Report) describeKills() []string {
 
 // describeChecks leaves out a check that the run did not come to.
 func (r *Report) describeChecks() []string {
-	lines := []string{countOf(r.Fills, "effect") + " in the ledger, for an order that ran twice"}
+	lines := []string{pluralize(r.Fills, "effect") + " in the ledger, for an order that ran twice"}
 	if r.Audited > 0 {
-		lines = append(lines, countOf(r.Audited, "outcome")+" on every node after a restart, for one that was lost or changed")
+		lines = append(lines, pluralize(r.Audited, "outcome")+" on every node after a restart, for one that was lost or changed")
 	}
 	if retried := r.retriedAfterRestore(); retried > 0 {
-		lines = append(lines, countOf(retried, "order")+" after a restore, for an outcome that was lost or changed")
+		lines = append(lines, pluralize(retried, "order")+" after a restore, for an outcome that was lost or changed")
 	}
-	return append(lines, countOf(r.Operations, "call")+", for a response that is not linearizable")
+	return append(lines, pluralize(r.Operations, "call")+", for a response that is not linearizable")
 }
 
 func (r *Report) retriedAfterRestore() int {
@@ -68,7 +68,7 @@ func (r *Report) retriedAfterRestore() int {
 	return r.Archive.Retried
 }
 
-func (r *Report) describePauses() []string {
+func (r *Report) describeWritePauses() []string {
 	seconds := func(ms int64) string { return fmt.Sprintf("%.1f s", float64(ms)/1000) }
 	if r.Nodes < 3 {
 		return []string{seconds(r.LongestGapMs) + " without a write; fewer than three nodes cannot spare one"}
@@ -81,8 +81,8 @@ func (r *Report) describePauses() []string {
 	return lines
 }
 
-// kindsNotReached returns the names of the wanted faults that were never injected.
-func kindsNotReached(wanted []*Fault, done []*InjectedFault) (names []string) {
+// faultKindsNotInjected returns the names of the wanted faults that were never injected.
+func faultKindsNotInjected(wanted []*Fault, done []*InjectedFault) (names []string) {
 	for _, kind := range wanted {
 		if !slices.ContainsFunc(done, func(i *InjectedFault) bool { return i.Name == kind.Name && i.wasInjected() }) {
 			names = append(names, kind.Name)
@@ -91,8 +91,8 @@ func kindsNotReached(wanted []*Fault, done []*InjectedFault) (names []string) {
 	return names
 }
 
-// countOf returns a number with its noun, as "1 fault" or "2 faults".
-func countOf(n int, noun string) string {
+// pluralize returns a number with its noun, as "1 fault" or "2 faults".
+func pluralize(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

@@ -9,7 +9,7 @@ func TestSummaryClaimsOnlyWhatHappened(t *testing.T) {
 	t.Parallel()
 	done := []*InjectedFault{{Name: "kill", Target: "n1", Leader: true}, {Name: "kill-all", Trouble: "could not be injected"}}
 	wanted := []*Fault{{Name: "kill"}, {Name: "kill-all"}, {Name: "pause"}}
-	report := &Report{Nodes: 3, Faults: done, NotReached: kindsNotReached(wanted, done), MajorityGapMs: 1200}
+	report := &Report{Nodes: 3, Faults: done, NotReached: faultKindsNotInjected(wanted, done), MajorityGapMs: 1200}
 
 	summary := report.Summary("run.svg")
 	for text, want := range map[string]bool{

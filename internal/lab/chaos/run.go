@@ -162,7 +162,7 @@ func (r *runner) setUp(ctx context.Context) (err error) {
 	all[0].addRootCATo(r.caller.http)
 	nodes := newNodes(r.Binary, r.Dir, all[:r.Nodes], all[r.Nodes])
 	if nn, ok := network.(*netnsNetwork); ok {
-		nn.routeClient(nodes.http)
+		nn.useClientNamespace(nodes.http)
 	}
 	r.env = &faultEnv{nodes: nodes, network: network, history: r.history, dir: r.Dir}
 
@@ -213,11 +213,11 @@ func (r *runner) setUp(ctx context.Context) (err error) {
 // buildNetworkAndDisks creates the network and the disks that the faults need. The last node is
 // the spare node.
 func (r *runner) buildNetworkAndDisks() ([]*Node, Network, error) {
-	for _, special := range []requirement{needsMovableClock, needsArchive} {
+	for _, special := range []faultRequirement{needsMovableClock, needsArchive} {
 		if !anyFaultNeeds(r.Faults, special) {
 			continue
 		}
-		if tagged, err := hasMovableClock(r.Binary); err != nil || !tagged {
+		if tagged, err := isBuiltWithChaosTag(r.Binary); err != nil || !tagged {
 			return nil, nil, errors.Join(err, fmt.Errorf("faults %s need an onced that was built with -tags chaos",
 				namesOfFaultsNeeding(r.Faults, special)))
 		}
@@ -239,7 +239,7 @@ func (r *runner) buildNetworkAndDisks() ([]*Node, Network, error) {
 		if nn, err = newNetnsNetwork(r.Nodes + 1); err != nil {
 			return nil, nil, err
 		}
-		nn.routeClient(r.caller.http)
+		nn.useClientNamespace(r.caller.http)
 		all, network = nn.newNodes(r.Dir), nn
 		r.closers = append(r.closers, nn.Close)
 	} else if all, err = newLoopbackNodes(r.Nodes+1, r.Dir); err != nil {
@@ -372,7 +372,7 @@ func (r *runner) recordTimeline() {
 		members = append(members, n.ID)
 	}
 	r.report.timeline = newTimeline(period{r.from, r.to}, members, r.report.Faults, r.history.Ops())
-	r.report.NotReached = kindsNotReached(r.Faults, r.report.Faults)
+	r.report.NotReached = faultKindsNotInjected(r.Faults, r.report.Faults)
 
 	if r.Nodes >= 3 { // with fewer, any fault may take the majority away
 		with, without := r.report.timeline.longestPauses()
@@ -436,15 +436,15 @@ func (r *runner) checkResults(ctx context.Context) {
 		r.report.DifferingReplays += after.DifferingReplays
 		r.report.Reasons = append(r.report.Reasons, after.Reasons...)
 	}
-	if err := checkUnreadable(r.history.Ops(), r.keylessPeriods); err != nil {
+	if err := checkUnreadableOnlyWhileKeyless(r.history.Ops(), r.keylessPeriods); err != nil {
 		r.report.addFailure("%v", err)
 	}
 
 	r.report.Fills = len(fills)
 	r.report.CheckSeconds = time.Since(began).Seconds()
-	r.report.LongestGapMs = r.history.longestGap(r.from, r.to).Milliseconds()
+	r.report.LongestGapMs = r.history.longestTimeWithoutAck(r.from, r.to).Milliseconds()
 	for _, c := range r.memberChanges {
-		r.report.ChangeGapMs = max(r.report.ChangeGapMs, r.history.longestGap(c[0], c[1]).Milliseconds())
+		r.report.ChangeGapMs = max(r.report.ChangeGapMs, r.history.longestTimeWithoutAck(c[0], c[1]).Milliseconds())
 	}
 	if r.report.Changes = len(r.memberChanges); len(r.memberChanges) > 0 {
 		r.Progress("while members came and went, %d times, no more than %d ms passed without an acknowledged write",
@@ -456,7 +456,7 @@ func (r *runner) checkResults(ctx context.Context) {
 		r.report.addFailure("log time was %d ms from the true time, more than %v", r.report.WorstSkewMs, allowedLogTimeSkew)
 	}
 
-	compared, differ := r.hashes.results()
+	compared, differ := r.hashes.countAndMismatches()
 	r.report.Hashes = compared
 	for _, d := range differ {
 		r.report.addFailure("diverged: %s", d)
@@ -528,9 +528,9 @@ func buildSettingOf(program, name string) (string, error) {
 	return info.Settings[i].Value, nil
 }
 
-// hasMovableClock reports whether a program was built with the tag chaos. Such
+// isBuiltWithChaosTag reports whether a program was built with the tag chaos. Such
 // nodes read their wall clock from a file, and can trace their state hashes.
-func hasMovableClock(program string) (bool, error) {
+func isBuiltWithChaosTag(program string) (bool, error) {
 	tags, err := buildSettingOf(program, "-tags")
 	return slices.Contains(strings.Split(tags, ","), "chaos"), err
 }

@@ -73,8 +73,8 @@ func (p *s3Proxy) hasFaultedRequest() bool {
 	return p.faulted > 0
 }
 
-// deletions returns how many objects the server has deleted in each folder.
-func (p *s3Proxy) deletions() map[string]int {
+// deletionsByFolder returns how many objects the server has deleted in each folder.
+func (p *s3Proxy) deletionsByFolder() map[string]int {
 	p.faultMu.Lock()
 	defer p.faultMu.Unlock()
 	return maps.Clone(p.deleted)
@@ -133,8 +133,8 @@ func (p *s3Proxy) forward(r *http.Request, body io.Reader) (*http.Response, []by
 	return res, content, err
 }
 
-// relay forwards r, and sends the head of the response. It returns the response's body.
-func (p *s3Proxy) relay(w http.ResponseWriter, r *http.Request, body []byte) []byte {
+// forwardAndWriteHeader forwards r, and sends the head of the response. It returns the response's body.
+func (p *s3Proxy) forwardAndWriteHeader(w http.ResponseWriter, r *http.Request, body []byte) []byte {
 	res, content, err := p.forward(r, bytes.NewReader(body))
 	if err != nil {
 		panic(http.ErrAbortHandler)
@@ -145,7 +145,7 @@ func (p *s3Proxy) relay(w http.ResponseWriter, r *http.Request, body []byte) []b
 }
 
 func passThrough(p *s3Proxy, w http.ResponseWriter, r *http.Request, body []byte) {
-	_, _ = w.Write(p.relay(w, r, body))
+	_, _ = w.Write(p.forwardAndWriteHeader(w, r, body))
 }
 
 // neverRespond never responds, not even after the fault has ended: the node must give up.
@@ -171,7 +171,7 @@ func forwardThen(then s3Handler) s3Handler {
 // cutTransferHalfway breaks both connections after half of an upload or a download.
 func cutTransferHalfway(p *s3Proxy, w http.ResponseWriter, r *http.Request, body []byte) {
 	if r.Method == http.MethodGet {
-		content := p.relay(w, r, body)
+		content := p.forwardAndWriteHeader(w, r, body)
 		_, _ = w.Write(content[:len(content)/2])
 		_ = http.NewResponseController(w).Flush()
 	} else {

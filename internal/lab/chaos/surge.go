@@ -94,7 +94,7 @@ func (r *runner) startSurge(ctx context.Context) error {
 		return nil
 	}
 
-	s, err := r.addSurge(ctx, surgeNamespace)
+	s, err := r.addSurgeNamespaceAndLoad(ctx, surgeNamespace)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (r *runner) startPlainCallers(ctx context.Context) error {
 	if r.Surge.Plain == 0 {
 		return nil
 	}
-	s, err := r.addSurge(ctx, plainNamespace)
+	s, err := r.addSurgeNamespaceAndLoad(ctx, plainNamespace)
 	if err != nil {
 		return err
 	}
@@ -146,8 +146,8 @@ func (r *runner) startPlainCallers(ctx context.Context) error {
 	return nil
 }
 
-// addSurge creates a namespace, and a load for it that has no clients yet.
-func (r *runner) addSurge(ctx context.Context, namespace string) (*surgeLoad, error) {
+// addSurgeNamespaceAndLoad creates a namespace, and a load for it that has no clients yet.
+func (r *runner) addSurgeNamespaceAndLoad(ctx context.Context, namespace string) (*surgeLoad, error) {
 	nodes := r.env.nodes
 	s := &surgeLoad{Load: surge.New(r.Seed + uint64(len(r.surges))), cluster: r.surgeCluster(namespace), report: &SurgeReport{}}
 	r.surges = append(r.surges, s)

@@ -60,7 +60,7 @@ func (tc *testCluster) assertNoOutcomeLost() {
 	f := &Findings{Linearizable: true}
 	parts := groupOpsByKey(tc.history.Ops())
 	f.checkLinearizable(tc.t.Context(), parts, CheckLimits{})
-	f.checkReplays(parts)
+	f.checkReplaysAndLostOutcomes(parts)
 	for _, r := range f.Reasons {
 		tc.t.Errorf("the history breaks the contract: %s", r)
 	}

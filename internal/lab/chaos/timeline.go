@@ -29,7 +29,7 @@ func newTimeline(load period, members []string, faults []*InjectedFault, ops []*
 	}
 
 	for _, o := range ops {
-		if o.acknowledged() && o.Return >= load.from && o.Return < load.to {
+		if o.isAcknowledgedWrite() && o.Return >= load.from && o.Return < load.to {
 			t.writes = append(t.writes, o)
 		}
 	}
@@ -75,10 +75,10 @@ func (t *timeline) leaderships() (all []leadership) {
 	return all
 }
 
-// outages returns, for each fault that took the majority away, the longest period without a write
+// majorityLossOutages returns, for each fault that took the majority away, the longest period without a write
 // between its start and the time when the nodes were ready again.
-func (t *timeline) outages() (all []period) {
-	pauses := t.pauses()
+func (t *timeline) majorityLossOutages() (all []period) {
+	pauses := t.gapsBetweenWrites()
 	for _, fault := range t.faults {
 		if !fault.stopsWrites {
 			continue
@@ -96,8 +96,8 @@ func (t *timeline) outages() (all []period) {
 	return all
 }
 
-// pauses returns the periods between the acknowledged writes.
-func (t *timeline) pauses() (all []period) {
+// gapsBetweenWrites returns the periods between the acknowledged writes.
+func (t *timeline) gapsBetweenWrites() (all []period) {
 	last := t.from
 	for _, o := range t.writes {
 		all = append(all, period{last, o.Return})
@@ -109,8 +109,8 @@ func (t *timeline) pauses() (all []period) {
 // longestPauses returns the longest time without a write outside of the outages, and the
 // longest that includes a part of one. An outage excuses nothing before or after it.
 func (t *timeline) longestPauses() (withMajority, withoutMajority time.Duration) {
-	outages := t.outages()
-	for _, whole := range t.pauses() {
+	outages := t.majorityLossOutages()
+	for _, whole := range t.gapsBetweenWrites() {
 		rest := whole
 		for _, outage := range outages {
 			if outage.from < whole.to && outage.to > whole.from {

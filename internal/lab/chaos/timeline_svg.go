@@ -54,7 +54,7 @@ func (r *Report) TimelineSVG() []byte {
 	p.Text(plotLeft, 24, svg.Bold, title)
 	p.drawLegend()
 
-	for _, outage := range p.outages() {
+	for _, outage := range p.majorityLossOutages() {
 		p.drawPeriod(outage, rowsTop, p.bottom-rowsTop, outageColour)
 	}
 	p.drawFaultNames()
@@ -69,11 +69,11 @@ func (r *Report) timelineTitle() string {
 	if len(r.Reasons) > 0 {
 		return fmt.Sprintf("FAIL (seed %d): %.90s", r.Seed, r.Reasons[0])
 	}
-	return fmt.Sprintf("%s: %s, %s, %s, linearizable: %s (seed %d)", r.passOrFail(), countOf(len(r.Faults), "fault"),
-		countOf(r.DoubleGrants, "double grant"), countOf(r.LostOutcomes, "lost outcome"), r.Linearizable, r.Seed)
+	return fmt.Sprintf("%s: %s, %s, %s, linearizable: %s (seed %d)", r.passOrFail(), pluralize(len(r.Faults), "fault"),
+		pluralize(r.DoubleGrants, "double grant"), pluralize(r.LostOutcomes, "lost outcome"), r.Linearizable, r.Seed)
 }
 
-func (p timelinePicture) x(at int64) float64 {
+func (p timelinePicture) xOfTime(at int64) float64 {
 	return plotLeft + p.width*float64(at-p.from)/float64(p.length())
 }
 
@@ -82,7 +82,7 @@ func (p timelinePicture) rowTop(name string) float64 {
 }
 
 func (p timelinePicture) drawPeriod(when period, top, height float64, colour string) {
-	p.Box(p.x(when.from), top, max(1, p.x(when.to)-p.x(when.from)), height, colour)
+	p.Box(p.xOfTime(when.from), top, max(1, p.xOfTime(when.to)-p.xOfTime(when.from)), height, colour)
 }
 
 func (p timelinePicture) drawLegend() {
@@ -104,7 +104,7 @@ func (p timelinePicture) drawLegend() {
 func (p timelinePicture) drawFaultNames() {
 	freeFrom := make([]float64, labelLines)
 	for _, fault := range p.faults {
-		x := p.x(fault.active.from)
+		x := p.xOfTime(fault.active.from)
 		line := labelLines
 		for line > 0 && freeFrom[line-1] <= x {
 			line--
@@ -121,10 +121,10 @@ func (p timelinePicture) drawFaultNames() {
 }
 
 func (p timelinePicture) drawRows() {
-	p.GridLine(plotLeft, p.x(p.to), rowsTop, "")
+	p.GridLine(plotLeft, p.xOfTime(p.to), rowsTop, "")
 	for _, name := range p.rows {
 		p.Text(plotLeft-6, p.rowTop(name)+rowHeight/2+4, svg.RightAligned, name)
-		p.GridLine(plotLeft, p.x(p.to), p.rowTop(name)+rowHeight, "")
+		p.GridLine(plotLeft, p.xOfTime(p.to), p.rowTop(name)+rowHeight, "")
 	}
 
 	for _, fault := range p.faults {
@@ -149,12 +149,12 @@ func (p timelinePicture) drawRates() {
 
 	p.Text(plotLeft, p.bottom-ratesHeight-10, svg.Bold, "acknowledged writes a second")
 	for _, tick := range ticks {
-		p.GridLine(plotLeft, p.x(p.to), y(tick), fmt.Sprintf("%.0f", tick))
+		p.GridLine(plotLeft, p.xOfTime(p.to), y(tick), fmt.Sprintf("%.0f", tick))
 	}
 
 	var outline strings.Builder
 	for i, rate := range rates {
-		fmt.Fprintf(&outline, "V%.1fH%.1f", y(rate), p.x(p.from+int64(i+1)*int64(rateInterval)))
+		fmt.Fprintf(&outline, "V%.1fH%.1f", y(rate), p.xOfTime(p.from+int64(i+1)*int64(rateInterval)))
 	}
 	p.Addf(`<path d="M%d %.0f%sV%.0fz" fill="%s"/>`, plotLeft, p.bottom, &outline, p.bottom, svg.Green)
 }
@@ -166,7 +166,7 @@ func (p timelinePicture) drawTimeAxis() {
 		step = time.Second
 	}
 	for at := time.Duration(p.from).Truncate(step) + step; int64(at) <= p.to; at += step {
-		p.Box(p.x(int64(at)), p.bottom, 1, 5, svg.Grey)
-		p.Text(p.x(int64(at)), p.bottom+20, svg.Centred, fmt.Sprintf("%.0f s", at.Seconds()))
+		p.Box(p.xOfTime(int64(at)), p.bottom, 1, 5, svg.Grey)
+		p.Text(p.xOfTime(int64(at)), p.bottom+20, svg.Centred, fmt.Sprintf("%.0f s", at.Seconds()))
 	}
 }

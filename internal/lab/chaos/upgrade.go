@@ -15,13 +15,13 @@ import (
 func upgradeSteps(nodes []*Node) (steps []*Fault) {
 	for _, n := range nodes {
 		steps = append(steps, &Fault{Name: "upgrade", Inject: func(ctx context.Context, env *faultEnv, _ *rand.Rand) (*activeFault, error) {
-			return env.upgradeNode(ctx, n)
+			return env.stopNodeForUpgrade(ctx, n)
 		}})
 	}
 	return append(steps, &Fault{Name: "finish", Inject: finishUpgrade})
 }
 
-func (env *faultEnv) upgradeNode(ctx context.Context, n *Node) (*activeFault, error) {
+func (env *faultEnv) stopNodeForUpgrade(ctx context.Context, n *Node) (*activeFault, error) {
 	if err := env.nodes.awaitSafeToStop(ctx, n); err != nil {
 		return nil, err
 	}
@@ -35,23 +35,23 @@ func finishUpgrade(ctx context.Context, env *faultEnv, _ *rand.Rand) (*activeFau
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	var before idem.Upgrade
-	if err := env.nodes.upgradeCommand(ctx, "status", &before); err != nil {
+	if err := env.nodes.retryUpgradeCommand(ctx, "status", &before); err != nil {
 		return nil, err
 	}
 	var after idem.Upgrade
-	if err := env.nodes.upgradeCommand(ctx, "finish", &after); err != nil {
+	if err := env.nodes.retryUpgradeCommand(ctx, "finish", &after); err != nil {
 		return nil, err
 	}
 	// A release that has the same feature level leaves nothing to finish.
 	return &activeFault{
 		target: "all",
-		heal:   alreadyHealed(fmt.Sprintf("the feature level was %d, and is %d", before.Active, after.Active)),
+		heal:   noOpHeal(fmt.Sprintf("the feature level was %d, and is %d", before.Active, after.Active)),
 	}, nil
 }
 
-// upgradeCommand repeats a command of onced upgrade until it succeeds: the leader may not know
+// retryUpgradeCommand repeats a command of onced upgrade until it succeeds: the leader may not know
 // the version of every node yet.
-func (ns *Nodes) upgradeCommand(ctx context.Context, command string, result *idem.Upgrade) error {
+func (ns *Nodes) retryUpgradeCommand(ctx context.Context, command string, result *idem.Upgrade) error {
 	for {
 		out, err := ns.cliOutput(ctx, "upgrade", command, "-o", "json")
 		if err == nil {

@@ -328,7 +328,7 @@ func (k *pooledKey) randomOp(client int, rng *rand.Rand) *Op {
 	}
 
 	if k.ns == redriveNS {
-		o.askForRedrives(rng)
+		o.randomizeRedriveFields(rng)
 	}
 	return o
 }

@@ -36,9 +36,9 @@ const maxAdminNamespaces = 30
 func (a *administrator) run(ctx context.Context) {
 	for len(a.violations) == 0 {
 		ns := fmt.Sprint("admin-", a.rounds)
-		a.changePolicies(ctx, ns)
-		a.redact(ctx, ns)
-		a.holdAndOpen(ctx, ns)
+		a.changePoliciesBetweenClaims(ctx, ns)
+		a.redactAndVerify(ctx, ns)
+		a.verifyHoldThenOpen(ctx, ns)
 		if old := a.rounds - maxAdminNamespaces; old >= 0 {
 			// 410 answers a repeat, after the first response was lost.
 			a.callUntilDecided(ctx, http.MethodDelete, fmt.Sprint("admin-", old, "?force=true"), "",
@@ -51,8 +51,8 @@ func (a *administrator) run(ctx context.Context) {
 	}
 }
 
-// changePolicies changes the policy between the claims of keys, and leaves some claims open.
-func (a *administrator) changePolicies(ctx context.Context, ns string) {
+// changePoliciesBetweenClaims changes the policy between the claims of keys, and leaves some claims open.
+func (a *administrator) changePoliciesBetweenClaims(ctx context.Context, ns string) {
 	for range 2 {
 		a.callUntilDecided(ctx, http.MethodPut, ns, a.randomPolicy(), http.StatusOK, http.StatusCreated)
 		for i := range 3 {
@@ -77,8 +77,8 @@ func (a *administrator) randomPolicy() string {
 		a.pick("1s", "1m"), a.pick("1m", "24h"), a.pick("", "header:X-User-Id", "header:X-Tenant"))
 }
 
-// redact checks that a redacted response is gone, and that its key does not run again.
-func (a *administrator) redact(ctx context.Context, ns string) {
+// redactAndVerify checks that a redacted response is gone, and that its key does not run again.
+func (a *administrator) redactAndVerify(ctx context.Context, ns string) {
 	const key, response = "redacted-key", "to-be-forgotten"
 	token, _ := a.reserve(ctx, ns, key, `,"ttl":"1h","lease":"5m"`, http.StatusCreated)
 	a.callUntilDecided(ctx, http.MethodPost, ns+"/commit",
@@ -92,8 +92,8 @@ func (a *administrator) redact(ctx context.Context, ns string) {
 	a.reserve(ctx, ns, key, "", http.StatusOK, http.StatusConflict)
 }
 
-// holdAndOpen checks that a held namespace grants no new key.
-func (a *administrator) holdAndOpen(ctx context.Context, ns string) {
+// verifyHoldThenOpen checks that a held namespace grants no new key.
+func (a *administrator) verifyHoldThenOpen(ctx context.Context, ns string) {
 	const why = `{"reason":"a test","actor":"chaos"}`
 	a.callUntilDecided(ctx, http.MethodPost, ns+"/hold", why, http.StatusOK)
 	if _, body := a.reserve(ctx, ns, "while-held", "", http.StatusConflict); body != "" &&

@@ -61,19 +61,19 @@ func (c *keepForeverClient) run(ctx context.Context, rest time.Duration) {
 	}
 	for sleepCtx(ctx, rest) == nil {
 		if len(c.paid) > 0 && c.rng.IntN(3) > 0 {
-			c.repeatOrder(ctx, c.paid[c.rng.IntN(len(c.paid))])
+			c.checkRepeatIsRefused(ctx, c.paid[c.rng.IntN(len(c.paid))])
 			continue
 		}
 		key := newKey(c.rng, c.seed, false)
-		if a := c.pay(ctx, key); a != nil && a.Says == "committed" {
+		if a := c.reserveFillAndCommit(ctx, key); a != nil && a.Says == "committed" {
 			c.paid = append(c.paid, paidOrder{key, a.Time})
 		}
 	}
 }
 
-// repeatOrder pays an order again, which must be refused with its verdict.
-func (c *keepForeverClient) repeatOrder(ctx context.Context, o paidOrder) {
-	switch a := c.pay(ctx, o.key); {
+// checkRepeatIsRefused pays an order again, which must be refused with its verdict.
+func (c *keepForeverClient) checkRepeatIsRefused(ctx context.Context, o paidOrder) {
+	switch a := c.reserveFillAndCommit(ctx, o.key); {
 	case a == nil || a.Says != "expired":
 	case a.Verdict != "committed":
 		c.violations = append(c.violations, fmt.Sprintf("%s/%s was committed, and has expired with the verdict %q",
@@ -83,8 +83,8 @@ func (c *keepForeverClient) repeatOrder(ctx context.Context, o paidOrder) {
 	}
 }
 
-// pay returns the response to its last call, or nil if it had none.
-func (c *keepForeverClient) pay(ctx context.Context, key string) *Answer {
+// reserveFillAndCommit returns the response to its last call, or nil if it had none.
+func (c *keepForeverClient) reserveFillAndCommit(ctx context.Context, key string) *Answer {
 	grant := c.callUntilDecided(ctx,
 		&Op{NS: keepForeverNS, Key: key, Kind: Reserve, Request: "pay|", AttemptID: newAttemptID(c.rng)})
 	if grant == nil || grant.Says != "reserved" {
@@ -117,7 +117,7 @@ func (r *runner) repeatOldestKeptOrders(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	for _, o := range c.paid[:min(len(c.paid), finalRepeatCount)] {
-		c.repeatOrder(ctx, o)
+		c.checkRepeatIsRefused(ctx, o)
 	}
 	r.report.KeptRepeats = c.lateRefusals
 	r.report.Reasons = append(r.report.Reasons, c.violations...)

@@ -17,21 +17,21 @@ type order struct {
 	alive   map[string]bool
 }
 
-// markAlive and markEnded record whether the gateway of an attempt is alive. resolveUncertain must
+// markAttemptAlive and markAttemptEnded record whether the gateway of an attempt is alive. resolveUncertain must
 // know that before it says that an attempt did not run and will not.
-func (o *order) markAlive(attempt string) {
+func (o *order) markAttemptAlive(attempt string) {
 	o.aliveMu.Lock()
 	defer o.aliveMu.Unlock()
 	o.alive[attempt] = true
 }
 
-func (o *order) markEnded(attempt string) {
+func (o *order) markAttemptEnded(attempt string) {
 	o.aliveMu.Lock()
 	defer o.aliveMu.Unlock()
 	o.alive[attempt] = false
 }
 
-func (o *order) isAlive(attempt string) bool {
+func (o *order) isAttemptAlive(attempt string) bool {
 	o.aliveMu.Lock()
 	defer o.aliveMu.Unlock()
 	return o.alive[attempt]
@@ -101,9 +101,9 @@ type simulatedGateway struct {
 func (g *simulatedGateway) processOrder(ctx context.Context) {
 	for ctx.Err() == nil {
 		attempt := newAttemptID(g.rng)
-		g.order.markAlive(attempt)
+		g.order.markAttemptAlive(attempt)
 		again := g.attempt(ctx, attempt)
-		g.order.markEnded(attempt)
+		g.order.markAttemptEnded(attempt)
 		if !again {
 			return
 		}
@@ -158,18 +158,18 @@ func (g *simulatedGateway) newOp(kind string) *Op {
 // fillAndCommit does the work of a grant. Within the first 80 % of the lease, counted from
 // when it sent the reserve, it has the order filled, once, and commits.
 func (g *simulatedGateway) fillAndCommit(ctx context.Context, grant *Answer, sent time.Time, lease int64) (again bool) {
-	switch g.rollFailure() {
+	switch g.pickRandomFailure() {
 	case 0: // dies before it does anything
 		return false
 	case 1, 2: // finds out before it sends the order that it cannot
 		o := g.newOp(Release)
 		o.Token = grant.Token
-		g.settle(ctx, o)
+		g.sendUntilDecided(ctx, o)
 		return true
 	case 3: // the exchange refuses, which is an outcome, too
 		o := g.newOp(Fail)
 		o.Token, o.Verdict, o.ErrorCode, o.Response = grant.Token, "failed", "refused", `{"why":"no funds"}`
-		g.settle(ctx, o)
+		g.sendUntilDecided(ctx, o)
 		return false
 	case 4: // slow, but still within its lease
 		_ = sleepCtx(ctx, time.Duration(lease/2)*time.Millisecond)
@@ -193,31 +193,31 @@ func (g *simulatedGateway) fillAndCommit(ctx context.Context, grant *Answer, sen
 
 	fill, err := g.exchange.fill(context.WithoutCancel(ctx),
 		Fill{NS: "orders", Key: g.order.key, Attempt: grant.AttemptID, Token: grant.Token})
-	if err != nil || g.rollFailure() == 0 {
+	if err != nil || g.pickRandomFailure() == 0 {
 		return false // dies after it has placed the order
 	}
 
 	o := g.newOp(Commit)
-	o.Token, o.Verdict, o.Response = grant.Token, "committed", fillResponse(fill)
-	g.settle(ctx, o)
+	o.Token, o.Verdict, o.Response = grant.Token, "committed", responseForFill(fill)
+	g.sendUntilDecided(ctx, o)
 	return false
 }
 
-// rollFailure returns one of 40 numbers, of which the lowest stand for something that goes wrong.
-func (g *simulatedGateway) rollFailure() int {
+// pickRandomFailure returns one of 40 numbers, of which the lowest stand for something that goes wrong.
+func (g *simulatedGateway) pickRandomFailure() int {
 	if g.reliable {
 		return -1
 	}
 	return g.rng.IntN(40)
 }
 
-// fillResponse returns the response that is recorded for a fill.
-func fillResponse(f Fill) string {
+// responseForFill returns the response that is recorded for a fill.
+func responseForFill(f Fill) string {
 	return fmt.Sprintf(`{"fill":%d,"price":1.10,"by":"%s"}`, f.ID, f.Attempt)
 }
 
-// settle repeats a settling call until it has an answer.
-func (g *simulatedGateway) settle(ctx context.Context, o *Op) {
+// sendUntilDecided repeats a settling call until it has an answer.
+func (g *simulatedGateway) sendUntilDecided(ctx context.Context, o *Op) {
 	for {
 		try := *o
 		if g.call(ctx, g.rng, &try) != nil || try.Fate == FateKnown {
@@ -237,7 +237,7 @@ func (g *simulatedGateway) resolveUncertain(ctx context.Context) error {
 		return err
 	}
 	if get.Fate != FateKnown || get.Answer.Record == nil || get.Answer.Record.Status != "uncertain" ||
-		g.order.isAlive(get.Answer.Record.AttemptID) {
+		g.order.isAttemptAlive(get.Answer.Record.AttemptID) {
 		return sleepCtx(ctx, 50*time.Millisecond)
 	}
 	holder := get.Answer.Record
@@ -249,9 +249,9 @@ func (g *simulatedGateway) resolveUncertain(ctx context.Context) error {
 	o.Token, o.Verdict = holder.Token, "not_applied"
 	for _, f := range fills {
 		if f.Attempt == holder.AttemptID {
-			o.Verdict, o.Response = "committed", fillResponse(f)
+			o.Verdict, o.Response = "committed", responseForFill(f)
 		}
 	}
-	g.settle(ctx, o)
+	g.sendUntilDecided(ctx, o)
 	return ctx.Err()
 }

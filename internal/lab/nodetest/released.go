@@ -15,16 +15,16 @@ const exitWithoutHistory = 3
 // Without Git's history it ends the test as SkipForMissing does.
 func ReleasedOnced(t testing.TB, commit string) string {
 	t.Helper()
-	return filepath.Join(releaseFolder(t, commit), "onced")
+	return filepath.Join(prepareReleaseFolder(t, commit), "onced")
 }
 
 // ReleasedSource is ReleasedOnced for the release's source tree. It builds nothing.
 func ReleasedSource(t testing.TB, commit string) string {
 	t.Helper()
-	return filepath.Join(releaseFolder(t, "--source", commit), "source")
+	return filepath.Join(prepareReleaseFolder(t, "--source", commit), "source")
 }
 
-func releaseFolder(t testing.TB, args ...string) string {
+func prepareReleaseFolder(t testing.TB, args ...string) string {
 	t.Helper()
 	root, err := moduleRoot()
 	if err != nil {

@@ -88,8 +88,8 @@ func (c *Contract) Unseen() []ResponseID {
 	return out
 }
 
-// countExchange counts an exchange, and reports whether it should be checked.
-func (c *Contract) countExchange(op *Operation, status, size int) bool {
+// countAndShouldCheck counts an exchange, and reports whether it should be checked.
+func (c *Contract) countAndShouldCheck(op *Operation, status, size int) bool {
 	a := ResponseID{op.ID, op.responseKeyFor(status)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -172,7 +172,7 @@ func (c *Contract) checkExchange(r *http.Request, body []byte, res *http.Respons
 
 	template, _ := match.Route.GetPathTemplate()
 	op := c.doc.Operations[Route{asked.Method, template}]
-	if r.Method != http.MethodHead && !c.countExchange(op, res.StatusCode, len(body)+len(responseBody)) {
+	if r.Method != http.MethodHead && !c.countAndShouldCheck(op, res.StatusCode, len(body)+len(responseBody)) {
 		return nil
 	}
 

@@ -13,14 +13,14 @@ func (g *Generator) fillPutNamespace(m *fsm.Machine, c *fsm.Command) {
 	c.Policy = &fsmpb.PolicyPatch{
 		Preset: pickRarely(g, 8, new(pickOne(g, "strict", "gateway")), nil),
 		TtlUs:  new(g.randomMicros()), RetentionUs: new(g.randomMicros() - 1000),
-		LeaseUs: valueOrNil(g, g.randomMicros()), MaxLeaseUs: valueOrNil(g, 100*g.randomMicros()),
-		RerunOnLeaseExpiry: valueOrNil(g, g.oneIn(2)), RerunOnExpired: valueOrNil(g, g.oneIn(2)),
-		RejectDuplicates: valueOrNil(g, g.oneIn(3)), Redact: valueOrNil(g, g.oneIn(2)),
-		MaxResponseBytes:    valueOrNil(g, pickOne[int64](g, 0, 100, fsm.MaxResponseBytes, fsm.MaxResponseBytes)),
-		MaxRecords:          valueOrNil(g, pickRarely[int64](g, 4, 3, 0)),
-		MaxBytes:            valueOrNil(g, pickRarely[int64](g, 4, 4000, 0)),
-		FingerprintWindowUs: valueOrNil(g, g.randomMicros()), BirthLeadUs: valueOrNil(g, g.randomMicros()),
-		Caller: valueOrNil(g, pickOne(g, "", "none", "header:A", "header:B")),
+		LeaseUs: pointerOrNilAtRandom(g, g.randomMicros()), MaxLeaseUs: pointerOrNilAtRandom(g, 100*g.randomMicros()),
+		RerunOnLeaseExpiry: pointerOrNilAtRandom(g, g.oneIn(2)), RerunOnExpired: pointerOrNilAtRandom(g, g.oneIn(2)),
+		RejectDuplicates: pointerOrNilAtRandom(g, g.oneIn(3)), Redact: pointerOrNilAtRandom(g, g.oneIn(2)),
+		MaxResponseBytes:    pointerOrNilAtRandom(g, pickOne[int64](g, 0, 100, fsm.MaxResponseBytes, fsm.MaxResponseBytes)),
+		MaxRecords:          pointerOrNilAtRandom(g, pickRarely[int64](g, 4, 3, 0)),
+		MaxBytes:            pointerOrNilAtRandom(g, pickRarely[int64](g, 4, 4000, 0)),
+		FingerprintWindowUs: pointerOrNilAtRandom(g, g.randomMicros()), BirthLeadUs: pointerOrNilAtRandom(g, g.randomMicros()),
+		Caller: pointerOrNilAtRandom(g, pickOne(g, "", "none", "header:A", "header:B")),
 	}
 	g.fillKeepForever(m, c)
 	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(8) {
@@ -41,8 +41,8 @@ func (g *Generator) fillKeepForever(m *fsm.Machine, c *fsm.Command) {
 	}
 }
 
-// valueOrNil returns a field of a patch, or nil.
-func valueOrNil[T any](g *Generator, value T) *T { return pickRarely(g, 2, &value, nil) }
+// pointerOrNilAtRandom returns a field of a patch, or nil.
+func pointerOrNilAtRandom[T any](g *Generator, value T) *T { return pickRarely(g, 2, &value, nil) }
 
 func (g *Generator) fillDeleteNamespace(m *fsm.Machine, c *fsm.Command) {
 	c.Namespace, c.Force = Namespaces(m)[1], g.oneIn(2)

@@ -31,8 +31,8 @@ type Cluster struct {
 	HTTP       *http.Client // reaches and trusts the nodes
 }
 
-// environment returns the environment of a program. The programs begin with different nodes.
-func (c Cluster) environment(program int) []string {
+// callerEnvironment returns the environment of a program. The programs begin with different nodes.
+func (c Cluster) callerEnvironment(program int) []string {
 	first := program % len(c.Endpoints)
 	endpoints := slices.Concat(c.Endpoints[first:], c.Endpoints[:first])
 	return append(localcluster.CleanEnvironment(),

@@ -37,7 +37,7 @@ func (l *Load) StartGateways(
 		line := append(slices.Clone(c.CommandPrefix), onced, "gateway", "--listen", listen, "--admin-listen", admin,
 			"--upstream", "http://"+service, "--namespace", c.Namespace)
 		cmd := exec.Command(line[0], line[1:]...)
-		cmd.Env = c.environment(i)
+		cmd.Env = c.callerEnvironment(i)
 		g, err := localcluster.StartLogged(filepath.Join(c.Dir, fmt.Sprintf("gateway-%s%d.log", l.prefix, i)), cmd)
 		if err != nil {
 			return nil, err

@@ -37,12 +37,12 @@ func (l *Ledger) Run(key string, id int64) string {
 	defer l.mu.Unlock()
 	e := l.entryFor(key)
 	e.runs++
-	e.response = responseOf(id)
+	e.response = responseForCallID(id)
 	return e.response
 }
 
-// responseOf returns the response of a call's work, which has 64 bytes as JSON.
-func responseOf(id int64) string { return fmt.Sprintf("%062d", id) }
+// responseForCallID returns the response of a call's work, which has 64 bytes as JSON.
+func responseForCallID(id int64) string { return fmt.Sprintf("%062d", id) }
 
 func (l *Ledger) hasRun(key string) bool {
 	l.mu.Lock()

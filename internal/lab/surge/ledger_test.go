@@ -3,7 +3,7 @@ package surge
 import "testing"
 
 func TestJudgeCountsDoubleLostAndUnsettledKeys(t *testing.T) {
-	first, second := responseOf(1), responseOf(2)
+	first, second := responseForCallID(1), responseForCallID(2)
 	for name, c := range map[string]struct {
 		runs                    int64
 		received                []string

@@ -103,7 +103,7 @@ func (l *Load) launchProgram(c Cluster, program Program) (*callerProcess, error)
 
 	line := slices.Concat(c.CommandPrefix, program.Line)
 	cmd := exec.Command(line[0], line[1:]...)
-	cmd.Env = append(c.environment(len(l.programs)), program.Env...)
+	cmd.Env = append(c.callerEnvironment(len(l.programs)), program.Env...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = theirInput, theirOutput, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	started, err := localcluster.Start(cmd)

@@ -13,8 +13,8 @@ import (
 // callHeader brings a call to the service. The body is the same for all calls of a key.
 const callHeader = "Surge-Call"
 
-// gatewayCallers starts the service, and returns a caller for each gateway.
-func (p *program) gatewayCallers(service string, gateways []string) (callers []caller, err error) {
+// startServiceAndGatewayCallers starts the service, and returns a caller for each gateway.
+func (p *program) startServiceAndGatewayCallers(service string, gateways []string) (callers []caller, err error) {
 	if service == "" {
 		return nil, errors.New("--gateways needs --service")
 	}
@@ -36,7 +36,7 @@ func (p *program) serveOrder(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	_, _ = io.WriteString(w, p.runWork(r.Context(), c))
+	_, _ = io.WriteString(w, p.runEffectAndAwaitJobEnd(r.Context(), c))
 }
 
 func postToGateway(web *http.Client, url string, c call) (string, error) {

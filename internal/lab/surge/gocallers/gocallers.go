@@ -65,7 +65,7 @@ func Main(args []string, input io.Reader, output io.Writer) error {
 	var err error
 	switch {
 	case *gateways != "":
-		callers, err = p.gatewayCallers(*service, strings.Split(*gateways, ","))
+		callers, err = p.startServiceAndGatewayCallers(*service, strings.Split(*gateways, ","))
 	case *plain:
 		callers, err = p.plainCallers(*clients, *careful)
 	default:
@@ -84,10 +84,10 @@ func Main(args []string, input io.Reader, output io.Writer) error {
 
 	go p.writeLines(output)
 	p.lines <- "ready"
-	return p.readCalls(input, callers)
+	return p.readAndDispatchCalls(input, callers)
 }
 
-func (p *program) readCalls(input io.Reader, callers []caller) error {
+func (p *program) readAndDispatchCalls(input io.Reader, callers []caller) error {
 	lines := bufio.NewScanner(input)
 	for lines.Scan() {
 		if lines.Text() == "finish" {
@@ -143,16 +143,16 @@ func (p *program) callAndReport(c call, through caller) {
 	p.lines <- fmt.Sprintf("%s %s %d %s", outcome, c.id, began, text)
 }
 
-// runEffect notes that a call has run, and returns its response.
-func (p *program) runEffect(c call) string {
+// reportRunAndSleep notes that a call has run, and returns its response.
+func (p *program) reportRunAndSleep(c call) string {
 	p.lines <- "ran " + c.id + " " + c.key
 	time.Sleep(c.work)
 	return fmt.Sprintf("%062s", c.id)
 }
 
-// runWork is the effect of a call that may be a job. ctx ends if its lease is lost.
-func (p *program) runWork(ctx context.Context, c call) string {
-	response := p.runEffect(c)
+// runEffectAndAwaitJobEnd is the effect of a call that may be a job. ctx ends if its lease is lost.
+func (p *program) runEffectAndAwaitJobEnd(ctx context.Context, c call) string {
+	response := p.reportRunAndSleep(c)
 	if c.lease > 0 {
 		select {
 		case <-p.finished:
@@ -195,7 +195,9 @@ func (p *program) libraryCallers(
 		}
 		callers = append(callers, func(c call) (string, error) {
 			guarded := client.Call{Key: c.key, Operation: "order", ClaimTimeout: claimWithin, Wait: c.wait, Lease: c.lease}
-			work := func(ctx context.Context, _ client.Attempt) (string, error) { return p.runWork(ctx, c), nil }
+			work := func(ctx context.Context, _ client.Attempt) (string, error) {
+				return p.runEffectAndAwaitJobEnd(ctx, c), nil
+			}
 			got, err := client.Do(context.Background(), library, guarded, work)
 			return got.Value, err
 		})

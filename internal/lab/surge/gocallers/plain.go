@@ -63,7 +63,7 @@ func (p *program) plainCallers(count int, careful bool) (callers []caller, err e
 		}
 		s.lastNode.Store(int64(i % len(endpoints)))
 		callers = append(callers, func(c call) (string, error) {
-			return s.runGuarded(c, func() string { return p.runEffect(c) })
+			return s.runGuarded(c, func() string { return p.reportRunAndSleep(c) })
 		})
 	}
 	return callers, nil

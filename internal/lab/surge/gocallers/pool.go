@@ -36,7 +36,7 @@ type response struct {
 // send returns the response to a request, or an error at the deadline at the latest.
 func (p *connectionPool) send(request []byte, deadline time.Time) (response, error) {
 	for c := p.takeIdle(); c != nil; c = p.takeIdle() {
-		res, err := p.exchange(c, request, deadline)
+		res, err := p.roundTripThenKeepOrClose(c, request, deadline)
 		if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			return res, err
 		}
@@ -50,7 +50,7 @@ func (p *connectionPool) send(request []byte, deadline time.Time) (response, err
 	if p.tls != nil {
 		socket = tls.Client(socket, p.tls)
 	}
-	return p.exchange(&connection{socket, bufio.NewReader(socket)}, request, deadline)
+	return p.roundTripThenKeepOrClose(&connection{socket, bufio.NewReader(socket)}, request, deadline)
 }
 
 // takeIdle returns the idle connection that was used last, or nil.
@@ -66,8 +66,8 @@ func (p *connectionPool) takeIdle() *connection {
 	return c
 }
 
-// exchange sends one request, and then keeps or closes the connection.
-func (p *connectionPool) exchange(c *connection, request []byte, deadline time.Time) (response, error) {
+// roundTripThenKeepOrClose sends one request, and then keeps or closes the connection.
+func (p *connectionPool) roundTripThenKeepOrClose(c *connection, request []byte, deadline time.Time) (response, error) {
 	res, open, err := c.roundTrip(request, deadline)
 	if err != nil || !open {
 		c.Close()
