@@ -23,15 +23,15 @@ func TestRowMeterSumsTurnsIntoOneMeasurement(t *testing.T) {
 	}
 }
 
-// freezingSystem fails a call that reaches it while it is frozen.
-type freezingSystem struct {
+// freezableSystem fails a call that reaches it while it is frozen.
+type freezableSystem struct {
 	fakeSystem
 	running *bool
 }
 
-func (f freezingSystem) thaw() { *f.running = true }
+func (f freezableSystem) thaw() { *f.running = true }
 
-func (f freezingSystem) freeze() { *f.running = false }
+func (f freezableSystem) freeze() { *f.running = false }
 
 func TestBusySystemIsFrozenWhileOthersAreMeasured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestBusySystemIsFrozenWhileOthersAreMeasured(t *testing.T) {
 			}
 			return fakeSystem{client: systemClient{guard: call, replay: call}}
 		}
-		busy, other := freezingSystem{onlyIf(true), &running}, onlyIf(false)
+		busy, other := freezableSystem{onlyIf(true), &running}, onlyIf(false)
 		meters := []*rowMeter{{row: twoCallers, system: busy, store: busy}, {row: twoCallers, system: other, store: other}}
 		if _, err := measureRows(t.Context(), meters, roundTiming{shortestTurn, 4 * shortestTurn}, 1); err != nil {
 			t.Error(err)
