@@ -419,7 +419,8 @@ func TestDoFailOpenRunsUnguardedOnlyWithoutADecision(t *testing.T) {
 
 		mc.setFault(nil)
 		mustReserve(t, c, key)
-		if _, err = client.Do(t.Context(), c, client.Call{Key: key}, workThatMustNotRun(t), client.FailOpen()); !errors.Is(err, client.ErrInFlight) {
+		if _, err = client.Do(t.Context(), c, client.Call{Key: key},
+			workThatMustNotRun(t), client.FailOpen()); !errors.Is(err, client.ErrInFlight) {
 			t.Errorf("Do with FailOpen of a key that is held: error = %v, want ErrInFlight", err)
 		}
 

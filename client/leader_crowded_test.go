@@ -47,7 +47,8 @@ func newClientFleet(t *testing.T, size int, opts ...client.Option) *clientFleet 
 	return f
 }
 
-// writeEachSecondAndCountHosts lets each client make a write in each of n seconds. It returns the hosts of the last writes.
+// writeEachSecondAndCountHosts lets each client make a write in each of n seconds.
+// It returns the hosts of the last writes.
 func (f *clientFleet) writeEachSecondAndCountHosts(n int) (last []string, counts map[string]int) {
 	counts = map[string]int{}
 	for second := range n {

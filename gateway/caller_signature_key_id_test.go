@@ -47,7 +47,8 @@ func TestSigner_OldRecordsWithoutASignerStillMatch(t *testing.T) {
 		old, _ := guard(gw.testCluster, effectIDRecordingHandler(seen), rule)
 		first := old.post("/pay", "order-0001", "", headersWithSignatureKeyID("north", "Status", "201", "Authorization", "ann")...)
 		gw.assertReplayed(first, gw.post("/pay", "order-0001", "", headersWithSignatureKeyID("north", "Authorization", "ann")...))
-		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", headersWithSignatureKeyID("north", "Authorization", "bob")...), 422, codeOtherCredentials)
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", headersWithSignatureKeyID("north", "Authorization", "bob")...),
+			422, codeOtherCredentials)
 		nodetest.Receive(t, seen)
 
 		old.assertStatusAndCode(old.post("/pay", "order-0002", "", headersWithSignatureKeyID("north", "Status", "500")...), 500, "")

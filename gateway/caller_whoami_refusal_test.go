@@ -111,7 +111,8 @@ func TestWhoami_RefusalReachesTheCaller(t *testing.T) {
 	}
 
 	for _, nonce := range []string{"unknown", "redirect", "endless"} {
-		if resp := gw.assertStatusAndCode(post(nonce), 401, "caller_unknown"); fmt.Sprint(resp.header["Www-Authenticate"]) != `[Bearer realm="shop" Basic]` {
+		resp := gw.assertStatusAndCode(post(nonce), 401, "caller_unknown")
+		if fmt.Sprint(resp.header["Www-Authenticate"]) != `[Bearer realm="shop" Basic]` {
 			t.Errorf("nonce %s: the refusal has the headers %v, want both of whoami's Www-Authenticate lines",
 				nonce, resp.header)
 		}

@@ -46,8 +46,12 @@ type guardWithBlockingCluster struct {
 	shed    atomic.Int64
 }
 
-func newGuardWithBlockingCluster(t *testing.T, rule gateway.Rule, asGateway bool, service http.HandlerFunc, slow func(*http.Request) bool) *guardWithBlockingCluster {
-	g := &guardWithBlockingCluster{callBlockingCluster: &callBlockingCluster{Cluster: oncedtest.New(t), shouldBlock: slow, resume: make(chan struct{})}}
+func newGuardWithBlockingCluster(t *testing.T, rule gateway.Rule, asGateway bool, service http.HandlerFunc,
+	slow func(*http.Request) bool,
+) *guardWithBlockingCluster {
+	g := &guardWithBlockingCluster{callBlockingCluster: &callBlockingCluster{
+		Cluster: oncedtest.New(t), shouldBlock: slow, resume: make(chan struct{}),
+	}}
 	var err error
 	g.guard, err = gateway.New(gateway.Config{
 		Client: g.Client(client.WithTransport(g.callBlockingCluster)), Rules: []gateway.Rule{rule}, Logger: g.log.warningLogger(),

@@ -114,7 +114,8 @@ func TestBodyKey_KeepsTheStoredKeysOfEarlierReleases(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw, _ := middlewareStarter(t)(startCluster(t), shop.serveReceipt, gateway.TradingWebhook())
-	gw.assertStatusAndCode(gw.post("/", "order-0001", compressText("gzip", `{"mode":"test","idempotencyKey":"order-0002"}`, 1), "Content-Encoding", "gzip"), 200, "")
+	gw.assertStatusAndCode(gw.post("/", "order-0001",
+		compressText("gzip", `{"mode":"test","idempotencyKey":"order-0002"}`, 1), "Content-Encoding", "gzip"), 200, "")
 	gw.assertKeyStatus(t, "order-0001:live", "committed")
 	gw.assertStatusAndCode(gw.post("/", "", "mode=test&idempotencyKey=order-0003", "Content-Type", "application/x-www-form-urlencoded"), 200, "")
 	gw.assertKeyStatus(t, "order-0003:test", "committed")

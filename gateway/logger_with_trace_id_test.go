@@ -53,7 +53,8 @@ func TestTrace_PanickingTracerChangesNoResponse(t *testing.T) {
 		guarded.ServeHTTP(w, r.WithContext(trace.ContextWithSpan(r.Context(), panickingSpan{})))
 	}))
 	for range 2 {
-		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}", "Traceparent", "00-5cf92f3577b34da6a3ce929d0e0e4738-00f067aa0ba902b7-01"), 201, "")
+		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}",
+			"Traceparent", "00-5cf92f3577b34da6a3ce929d0e0e4738-00f067aa0ba902b7-01"), 201, "")
 	}
 }
 

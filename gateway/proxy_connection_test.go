@@ -80,7 +80,8 @@ func TestProxy_ReadsTheResponseToAnInterruptedUpload(t *testing.T) {
 	}), gateway.Rule{MaxRequestBody: 8 << 20})
 	body := strings.Repeat("x", 4<<20)
 	for range 20 {
-		if resp := gw.assertStatusAndCode(gw.post("/refuse", "upload-0001", body, "Content-Type", "text/plain"), 401, ""); string(resp.body) != "expired" {
+		resp := gw.assertStatusAndCode(gw.post("/refuse", "upload-0001", body, "Content-Type", "text/plain"), 401, "")
+		if string(resp.body) != "expired" {
 			t.Fatalf("body of the service's early 401 = %q, want expired", resp.body)
 		}
 		gw.assertKeyStatus(t, "upload-0001", "released")

@@ -332,7 +332,8 @@ func TestB48_OutcomeIsRecordedAfterTheCallerDisconnects(t *testing.T) {
 		rec := gw.getRecord(t, "order-0001")
 		return rec != nil && rec.Status == "committed"
 	})
-	if resp := gw.assertStatusAndCode(gw.post("/x", "order-0001", ""), 200, ""); string(resp.body) != "filled" || resp.header.Get("Idempotent-Replayed") != "true" {
+	if resp := gw.assertStatusAndCode(gw.post("/x", "order-0001", ""), 200, ""); string(resp.body) != "filled" ||
+		resp.header.Get("Idempotent-Replayed") != "true" {
 		t.Errorf("retry after the disconnect = %v %s, want a replay of filled", resp.header, resp.body)
 	}
 }

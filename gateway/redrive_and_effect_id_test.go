@@ -59,7 +59,8 @@ func TestRedrive_SettlesOnlyOnSuccessOrAReplayedFailure(t *testing.T) {
 			gw.withLock(func() { gw.clockOffset += 2 * time.Second })
 			gw.assertStatusAndCode(gw.post("/pay", key, "", "Status", "201", "Authorization", "other"),
 				409, "idempotency_uncertain")
-			again := gw.assertStatusAndCode(gw.post("/pay", key, "", "Status", strconv.Itoa(c.status), "Stored", c.stored, "Body", c.body), c.status, "")
+			again := gw.assertStatusAndCode(gw.post("/pay", key, "",
+				"Status", strconv.Itoa(c.status), "Stored", c.stored, "Body", c.body), c.status, "")
 
 			gw.assertKeyStatus(t, key, c.want)
 			if a, b := nodetest.Receive(t, seen), nodetest.Receive(t, seen); a != b || len(a[0]) != 32 {
@@ -116,7 +117,8 @@ func TestRedrive_ThatIsNotSentLeavesTheKeyUncertain(t *testing.T) {
 	cut := gw.newGatewayOnSameCluster(gateway.Rule{RedriveFor: time.Hour, Upstream: newUpstreamInstance(t, nil).url})
 	cut.startServerAndClient(cut.guard.Proxy())
 	for _, by := range []*testGateway{gw, cut} {
-		if resp := gw.assertStatusAndCode(by.post("/pay", "order-0001", ""), 502, "idempotency_uncertain"); resp.header.Get("Stripe-Should-Retry") != "true" {
+		resp := gw.assertStatusAndCode(by.post("/pay", "order-0001", ""), 502, "idempotency_uncertain")
+		if resp.header.Get("Stripe-Should-Retry") != "true" {
 			t.Errorf("the refusal of a key that can be redriven lacks Stripe-Should-Retry: true: %s", resp.body)
 		}
 		gw.assertKeyStatus(t, "order-0001", "uncertain")

@@ -38,14 +38,16 @@ func TestB53_B54_OtherRequestConflictsButEqualJSONReplays(t *testing.T) {
 	}
 
 	for _, body := range []string{`{"b":[1,2],"a":1}`, ` { "a" : 1.0, "b":[1,2] } `} {
-		if resp := gw.assertStatusAndCode(gw.post("/a?status=200&x=1", "order-0001", body), 200, ""); resp.header.Get("Idempotent-Replayed") != "true" {
+		resp := gw.assertStatusAndCode(gw.post("/a?status=200&x=1", "order-0001", body), 200, "")
+		if resp.header.Get("Idempotent-Replayed") != "true" {
 			t.Errorf("a retry with the equivalent JSON %s was not replayed", body)
 		}
 	}
 
 	// Other bodies are compared byte for byte.
 	gw.assertStatusAndCode(gw.post("/a?status=200", "order-0002", "a=1&b=2", "Content-Type", "application/x-www-form-urlencoded"), 200, "")
-	gw.assertStatusAndCode(gw.post("/a?status=200", "order-0002", "b=2&a=1", "Content-Type", "application/x-www-form-urlencoded"), 422, "idempotency_key_conflict")
+	gw.assertStatusAndCode(gw.post("/a?status=200", "order-0002", "b=2&a=1",
+		"Content-Type", "application/x-www-form-urlencoded"), 422, "idempotency_key_conflict")
 	if n := runs.Load(); n != 2 {
 		t.Errorf("the service ran %d times for two keys, want 2", n)
 	}

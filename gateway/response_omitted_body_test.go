@@ -30,11 +30,13 @@ func TestOmittedBodyIsReplayedEmptyOrRefused(t *testing.T) {
 				refuses.assertReplayed(first, send(refuses))
 				continue
 			}
-			if resp := replays.assertStatusAndCode(send(replays), first.status, ""); len(resp.body) > 0 || nodetest.Receive(t, replays.events).Omitted {
+			if resp := replays.assertStatusAndCode(send(replays), first.status, ""); len(resp.body) > 0 ||
+				nodetest.Receive(t, replays.events).Omitted {
 				t.Errorf("%s: the replay of an omitted body has %d bytes, want 0 and an event without Omitted",
 					c.key, len(resp.body))
 			}
-			if resp := refuses.assertStatusAndCode(send(refuses), 409, "idempotency_duplicate"); !strings.Contains(string(resp.body), `"verdict":"`+c.verdict) {
+			resp := refuses.assertStatusAndCode(send(refuses), 409, "idempotency_duplicate")
+			if !strings.Contains(string(resp.body), `"verdict":"`+c.verdict) {
 				t.Errorf("refusal for an omitted body = %s, want the verdict %s", resp.body, c.verdict)
 			}
 		}

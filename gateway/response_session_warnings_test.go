@@ -39,7 +39,8 @@ func TestSessionHeaders_AreStoredOrDroppedWithAWarning(t *testing.T) {
 		} {
 			gw, log := guard(startCluster(t), serveSessionHeaders, c.rule)
 			for _, key := range []string{"login-0001", "login-0002"} {
-				first, again := gw.assertStatusAndCode(gw.post("/login", key, "{}"), 200, ""), gw.assertStatusAndCode(gw.post("/login", key, "{}"), 200, "")
+				first, again := gw.assertStatusAndCode(gw.post("/login", key, "{}"), 200, ""),
+					gw.assertStatusAndCode(gw.post("/login", key, "{}"), 200, "")
 				if first.header.Get("X-Jwt") != "opensesame" || again.header.Get("X-Customer-Id") != "17" ||
 					again.header.Get("X-Api-Key-Id") != "4" {
 					t.Errorf("%s: first headers %v, replayed %v; want X-Jwt in the first, and both ids in the replay",

@@ -140,7 +140,8 @@ func TestB66_UnavailableClusterGives503AndRunsNothing(t *testing.T) {
 	gw.startServerAndClient(gw.guard.Proxy())
 	gw.guard.ExpectTimeout(gateway.RealClaimTimeout)
 	gw.withLock(func() { gw.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
-	if resp := gw.assertStatusAndCode(gw.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable"); resp.header.Get("Retry-After") == "" {
+	resp := gw.assertStatusAndCode(gw.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
+	if resp.header.Get("Retry-After") == "" {
 		t.Errorf("503 while the cluster is unavailable: headers = %v, want Retry-After", resp.header)
 	}
 	// That does not depend on how long a duplicate would wait.

@@ -208,7 +208,8 @@ func TestWebhook_HonoursRecordsFromBeforeThePreset(t *testing.T) {
 			{"/hook", 429, 503, 202},
 		} {
 			id := fmt.Sprint("evt_0000", i)
-			old.assertStatusAndCode(old.post(c.path, "", webhookEventBody(id, ""), "Status", strconv.Itoa(c.status), "Authorization", "old"), c.status, "")
+			old.assertStatusAndCode(old.post(c.path, "", webhookEventBody(id, ""),
+				"Status", strconv.Itoa(c.status), "Authorization", "old"), c.status, "")
 			changed, same := gw.deliverWebhook("stripe", id, "changed"), gw.deliverWebhook("stripe", id, "")
 			if changed.status != c.changed || same.status != c.same {
 				t.Errorf("earlier record %+v: a changed event gets %d and the same event %d, want %d and %d",

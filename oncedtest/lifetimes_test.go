@@ -72,7 +72,9 @@ func lifetimeScenarios() []lifetimeScenario {
 			shop, advanceClockStep(day - ms), shop, advanceClockStep(ms), shop,
 			advanceClockStep(7*day - ms), shop, advanceClockStep(ms), shop,
 		}},
-		{"a failure is forgotten too", none, []scenarioStep{payStep("shop", "fails"), shop, advanceClockStep(day), shop, advanceClockStep(7 * day), shop}},
+		{"a failure is forgotten too", none, []scenarioStep{
+			payStep("shop", "fails"), shop, advanceClockStep(day), shop, advanceClockStep(7 * day), shop,
+		}},
 		{"the retention begins when the call's own ttl ends", none, []scenarioStep{
 			shop.withTTL(14 * day), advanceClockStep(9 * day), shop, advanceClockStep(12*day - ms), shop, advanceClockStep(ms), shop,
 		}},
