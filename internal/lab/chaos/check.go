@@ -323,7 +323,8 @@ func (f *Findings) checkNoLeaseEndedEarly(parts [][]*Op) {
 			}
 			before := func(of map[string]int64, o *Op) bool { at, ok := of[token]; return ok && at < o.Return }
 			for _, o := range part {
-				if o.Fate != FateKnown || o.Return >= h.until || o.Answer.Index <= h.Answer.Index || !o.showsLeaseEnded(h, token) {
+				if o.Fate != FateKnown || o.Return >= h.until || o.Answer.Index <= h.Answer.Index ||
+					!o.showsLeaseEnded(h, token) {
 					continue
 				}
 				if o.wasGranted() && o.Answer.Record.Redrives == 0 ||

@@ -344,7 +344,9 @@ func TestCheckFindsGrantToSpentAttempt(t *testing.T) {
 	grant := func(id int, attemptID string, attempt uint32) *Op {
 		return &Op{
 			ID: id, NS: "rerun", Key: "spent-key-1", Kind: Reserve, AttemptID: attemptID, Fate: FateKnown,
-			Answer: &Answer{Says: "reserved", Status: 201, Record: &SeenRecord{Status: "pending", Attempt: attempt, Created: 1}},
+			Answer: &Answer{
+				Says: "reserved", Status: 201, Record: &SeenRecord{Status: "pending", Attempt: attempt, Created: 1},
+			},
 		}
 	}
 	part := []*Op{grant(1, "attempt-one", 1), grant(2, "attempt-two", 2), grant(3, "attempt-one", 3)}

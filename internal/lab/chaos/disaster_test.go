@@ -12,7 +12,8 @@ func TestOutcomesAfterARestoreAreChecked(t *testing.T) {
 	op := func(key, says string, index uint64, record *SeenRecord) []*Op {
 		return []*Op{{NS: "orders", Key: key, Kind: Reserve, Fate: FateKnown, Answer: &Answer{Says: says, Status: 200, Index: index, Record: record}}}
 	}
-	paid, declined := &SeenRecord{Status: "committed", Response: responseForFill(fill)}, &SeenRecord{Status: "failed", ErrorCode: "refused"}
+	paid := &SeenRecord{Status: "committed", Response: responseForFill(fill)}
+	declined := &SeenRecord{Status: "failed", ErrorCode: "refused"}
 
 	for name, c := range map[string]struct {
 		before, after []*Op

@@ -225,7 +225,7 @@ func (d *loopDisk) fillFreeSpace() (int64, error) {
 	return total, nil
 }
 
-// removeFiller removes what fill wrote, and syncs that: otherwise a power cut as the next
+// removeFiller removes what fillFreeSpace wrote, and syncs that: otherwise a power cut as the next
 // fault would bring the filler back.
 func (d *loopDisk) removeFiller() error {
 	return errors.Join(os.Remove(filepath.Join(d.mount, "filler")), d.sync())

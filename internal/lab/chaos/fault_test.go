@@ -12,8 +12,8 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// effectTestByFault names, for every fault, the test that shows its effect. TestRunPassesAndItsHistoryCanBeRechecked and the
-// runs of scripts/chaos.sh show it on nodes.
+// effectTestByFault names, for every fault, the test that shows its effect.
+// TestRunPassesAndItsHistoryCanBeRechecked and the runs of scripts/chaos.sh show it on nodes.
 var effectTestByFault = map[string]string{
 	"kill":            "TestAKilledProcessIsGone",
 	"kill-all":        "TestAKilledProcessIsGone",

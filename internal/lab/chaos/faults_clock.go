@@ -48,7 +48,9 @@ func (env *faultEnv) clockOffsetOf(ctx context.Context, n *Node) int64 {
 	return 0
 }
 
-func (env *faultEnv) activeClockFault(ctx context.Context, n *Node, leads bool, seconds int64, rng *rand.Rand) *activeFault {
+func (env *faultEnv) activeClockFault(
+	ctx context.Context, n *Node, leads bool, seconds int64, rng *rand.Rand,
+) *activeFault {
 	return &activeFault{
 		target: n.ID, hitLeader: leads, duration: randomDuration(rng, 2*time.Second, 5*time.Second),
 		heal: func(context.Context) (string, error) {

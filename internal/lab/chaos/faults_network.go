@@ -40,7 +40,9 @@ func (env *faultEnv) describeTrafficBlockedSince(before int64) (string, error) {
 }
 
 // startLinkFault makes a disturbance of the network, which Heal ends.
-func (env *faultEnv) startLinkFault(target string, leader bool, hold time.Duration, disturb func() error) (*activeFault, error) {
+func (env *faultEnv) startLinkFault(
+	target string, leader bool, hold time.Duration, disturb func() error,
+) (*activeFault, error) {
 	before, _, err := env.network.BlockedCount()
 	if err != nil {
 		return nil, err
@@ -75,9 +77,10 @@ func cutLinkOneWay(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeF
 	n, leads := env.pickVictim(ctx, rng)
 	from := env.nodeIndex(n)
 	to := (from + 1 + rng.IntN(len(env.nodes.All)-1)) % len(env.nodes.All)
-	return env.startLinkFault(n.ID+"->"+env.nodes.All[to].ID, leads, randomDuration(rng, time.Second, 4*time.Second), func() error {
-		return env.network.Cut(from, to)
-	})
+	return env.startLinkFault(n.ID+"->"+env.nodes.All[to].ID, leads,
+		randomDuration(rng, time.Second, 4*time.Second), func() error {
+			return env.network.Cut(from, to)
+		})
 }
 
 func isolateAllNodes(_ context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {

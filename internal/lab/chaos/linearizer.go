@@ -433,7 +433,9 @@ func (l *linearizer) reachableStates(ctx context.Context, n *searchState, w unkn
 					if !d.wrote || w.overshootsVersion(d.s, l.policy) {
 						continue
 					}
-					to := candidateState{w.dropUnseenDetails(p.keyState, d.s, effectiveLeaseMs(u, l.policy)), p.since, p.explained}
+					to := candidateState{
+						w.dropUnseenDetails(p.keyState, d.s, effectiveLeaseMs(u, l.policy)), p.since, p.explained,
+					}
 					if l.countReplaysEndedBefore(u.Call) > n.closed {
 						to.since = max(to.since, u.Call)
 					}

@@ -174,7 +174,9 @@ func (cr *cellRun) checkReadiness(ctx context.Context, writers []*availabilityWr
 
 // checkToleranceByKillingNodes tests how many nodes the status says may be lost. If the status counts the unhealthy
 // node, that many healthy nodes are killed, and a write must still succeed.
-func (cr *cellRun) checkToleranceByKillingNodes(ctx context.Context, writers []*availabilityWriter, status idem.ClusterStatus) {
+func (cr *cellRun) checkToleranceByKillingNodes(
+	ctx context.Context, writers []*availabilityWriter, status idem.ClusterStatus,
+) {
 	mayLose := status.Quorum.CanLose
 	if mayLose < cr.Nodes/2 {
 		cr.result.addNote("%s is not counted", cr.victim.ID)

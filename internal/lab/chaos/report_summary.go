@@ -53,7 +53,8 @@ func (r *Report) describeKills() []string {
 func (r *Report) describeChecks() []string {
 	lines := []string{pluralize(r.Fills, "effect") + " in the ledger, for an order that ran twice"}
 	if r.Audited > 0 {
-		lines = append(lines, pluralize(r.Audited, "outcome")+" on every node after a restart, for one that was lost or changed")
+		lines = append(lines,
+			pluralize(r.Audited, "outcome")+" on every node after a restart, for one that was lost or changed")
 	}
 	if retried := r.retriedAfterRestore(); retried > 0 {
 		lines = append(lines, pluralize(retried, "order")+" after a restore, for an outcome that was lost or changed")

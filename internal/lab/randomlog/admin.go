@@ -19,8 +19,9 @@ func (g *Generator) fillPutNamespace(m *fsm.Machine, c *fsm.Command) {
 		MaxResponseBytes:    pointerOrNilAtRandom(g, pickOne[int64](g, 0, 100, fsm.MaxResponseBytes, fsm.MaxResponseBytes)),
 		MaxRecords:          pointerOrNilAtRandom(g, pickRarely[int64](g, 4, 3, 0)),
 		MaxBytes:            pointerOrNilAtRandom(g, pickRarely[int64](g, 4, 4000, 0)),
-		FingerprintWindowUs: pointerOrNilAtRandom(g, g.randomMicros()), BirthLeadUs: pointerOrNilAtRandom(g, g.randomMicros()),
-		Caller: pointerOrNilAtRandom(g, pickOne(g, "", "none", "header:A", "header:B")),
+		FingerprintWindowUs: pointerOrNilAtRandom(g, g.randomMicros()),
+		BirthLeadUs:         pointerOrNilAtRandom(g, g.randomMicros()),
+		Caller:              pointerOrNilAtRandom(g, pickOne(g, "", "none", "header:A", "header:B")),
 	}
 	g.fillKeepForever(m, c)
 	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(8) {

@@ -184,7 +184,7 @@ func (p *callerProcess) writeInput(input *os.File) {
 		lines := p.unsent
 		p.unsent = nil
 		p.mu.Unlock()
-		_, _ = input.Write(lines) // it fails only if the program has ended, which read notices
+		_, _ = input.Write(lines) // it fails only if the program has ended, which readOutput notices
 	}
 }
 
