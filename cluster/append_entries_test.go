@@ -39,7 +39,7 @@ func testEntriesWaitForAnUnreachableFollower(t *testing.T) {
 	id, addr := raft.ServerID(c.members[down].ID), raft.ServerAddress(c.members[down].Address)
 	heartbeat := args()
 	heartbeat.PrevLogEntry, heartbeat.PrevLogTerm = 0, 0
-	c.awaitUnreachableError(leader, id, addr, heartbeat)
+	c.retryAppendUntilUnreachable(leader, id, addr, heartbeat)
 
 	done := make(chan error, 1)
 	go func() {
@@ -77,12 +77,12 @@ func testAppendEntriesStopsWaitingWhenLeadershipEnds(t *testing.T) {
 		}
 	}
 	args := &raft.AppendEntriesRequest{Term: term, PrevLogEntry: 1 << 40}
-	c.awaitUnreachableError(c.nodes[leader], "n9", raft.ServerAddress(c.members[(leader+1)%3].Address), args)
+	c.retryAppendUntilUnreachable(c.nodes[leader], "n9", raft.ServerAddress(c.members[(leader+1)%3].Address), args)
 }
 
-// awaitUnreachableError calls a node that is down until the error says so. Calls that
+// retryAppendUntilUnreachable calls a node that is down until the error says so. Calls that
 // were under way when it went down end with other errors.
-func (c *testCluster) awaitUnreachableError(from *Node, id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest) {
+func (c *testCluster) retryAppendUntilUnreachable(from *Node, id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest) {
 	c.t.Helper()
 	c.eventually("AppendEntries to a stopped node fails as unreachable", func() error {
 		err := from.net.RaftTransport().AppendEntries(id, addr, args, &raft.AppendEntriesResponse{})
@@ -200,7 +200,7 @@ func testFollowersCommitAnEntryWhileTheLeadersWriteHangs(t *testing.T) {
 		}
 		return errNoLeader
 	})
-	r, _ := mustPropose(t, other, cloneCommand(cmd))
+	r, _ := mustPropose(t, other, cloneWithoutDeadline(cmd))
 	if r.Outcome != fsm.OutcomeReserved {
 		t.Fatalf("the same attempt at the next leader: %v %s, want reserved", r.Outcome, r.Code)
 	}

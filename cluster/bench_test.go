@@ -57,9 +57,9 @@ func BenchmarkPropose(b *testing.B) {
 						if at == "leader" {
 							nodes = nodes[c.leaderIndex() : c.leaderIndex()+1]
 						}
-						before := c.totalEntries()
+						before := c.totalProposedEntries()
 						benchmarkParallelCalls(b, callers, func(i int) { mustPropose(b, nodes[i%len(nodes)], reserveCmd(benchKey())) })
-						b.ReportMetric(float64(c.totalEntries()-before)/float64(b.N), "entries/op")
+						b.ReportMetric(float64(c.totalProposedEntries()-before)/float64(b.N), "entries/op")
 					})
 				}
 			}

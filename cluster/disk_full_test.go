@@ -21,12 +21,12 @@ import (
 // reserveKeysFor makes five claims a second, which a full disk does not take.
 func (s *simCluster) reserveKeysFor(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
-		proposeAll(s.t, s.awaitLeader().node, reserveCmd(fmt.Sprint("order-", time.Now().UnixNano())))
+		mustAcceptCommands(s.t, s.awaitLeader().node, reserveCmd(fmt.Sprint("order-", time.Now().UnixNano())))
 	}
 }
 
-// restartWithShortLogs restarts the nodes with a short log, and a state of so many bytes.
-func (s *simCluster) restartWithShortLogs(stateBytes uint64) {
+// restartWithFrequentSnapshots restarts the nodes with a short log, and a state of so many bytes.
+func (s *simCluster) restartWithFrequentSnapshots(stateBytes uint64) {
 	for _, x := range s.nodes {
 		s.stopNode(x, true)
 		x.threshold, x.witnessFile = 20, filepath.Join(s.t.TempDir(), witnessFile)
@@ -43,7 +43,7 @@ func TestAFollowerWhoseDiskWasFullGetsOnlyWhatItMissed(t *testing.T) {
 	}
 	t.Parallel()
 	withSimCluster(t, func(t *testing.T, s *simCluster) {
-		s.restartWithShortLogs(1 << 30)
+		s.restartWithFrequentSnapshots(1 << 30)
 		leader, others := s.leaderAndFollowers()
 		var views atomic.Int32
 		n := leader.node
@@ -102,7 +102,7 @@ func TestNamespaceDeletionFailsIfQuorumNeedsAFullStaleNode(t *testing.T) {
 	}
 	t.Parallel()
 	withSimCluster(t, func(t *testing.T, s *simCluster) {
-		s.restartWithShortLogs(1 << 10)
+		s.restartWithFrequentSnapshots(1 << 10)
 		leader, others := s.leaderAndFollowers()
 		full, dead := others[0], others[1]
 		s.stopNode(full, false)
@@ -114,7 +114,7 @@ func TestNamespaceDeletionFailsIfQuorumNeedsAFullStaleNode(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		deletion := &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "default", Force: true}
 		want := "the disk is full on " + full.id + ": free space there; bring back " + dead.id
-		if text := refusalReason(t, leader.node, deletion); !strings.HasSuffix(text, want) {
+		if text := proposeAndGetRefusalText(t, leader.node, deletion); !strings.HasSuffix(text, want) {
 			t.Errorf("deleting a namespace: refusal %q, want it to end with %q", text, want)
 		}
 		for _, x := range []*simNode{leader, full} {
@@ -133,13 +133,13 @@ func TestAFullLeaderHandsOverToNodesThatCanCommit(t *testing.T) {
 			t.Parallel()
 			withSimCluster(t, func(t *testing.T, s *simCluster) {
 				leader, others := s.leaderAndFollowers()
-				claim := proposeAll(t, leader.node, reserveCmd("open-key-1"))[0].Record
+				claim := mustAcceptCommands(t, leader.node, reserveCmd("open-key-1"))[0].Record
 				leader.setFreeSpace(30 << 20)
 				for _, x := range others {
 					x.setFreeSpace(free)
 				}
 				time.Sleep(10 * time.Second)
-				proposeAll(t, others[0].node, commitCmd(claim.Key, claim.Token))
+				mustAcceptCommands(t, others[0].node, commitCmd(claim.Key, claim.Token))
 			})
 		})
 	}
@@ -155,8 +155,8 @@ func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
 			t.Parallel()
 			withSimCluster(t, func(t *testing.T, s *simCluster) {
 				leader, others := s.leaderAndFollowers()
-				proposeAll(t, leader.node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "reports"})
-				claims := proposeAll(t, leader.node, oldKeyReserveCmds(0, 2)...)
+				mustAcceptCommands(t, leader.node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "reports"})
+				claims := mustAcceptCommands(t, leader.node, oldKeyReserveCmds(0, 2)...)
 				commit := func(i int) *fsm.Command { return commitCmd(claims[i].Record.Key, claims[i].Record.Token) }
 				time.Sleep(time.Second)
 				for _, x := range s.nodes {
@@ -167,11 +167,11 @@ func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
 				_, _ = leader.node.Propose(t.Context(), []*fsm.Command{commit(0)}, 0) // before anybody knows
 				time.Sleep(2 * pingEvery)
 				for _, x := range s.nodes {
-					if text := refusalReason(t, x.node, commit(1)); !strings.Contains(text, "the disk is full on") {
+					if text := proposeAndGetRefusalText(t, x.node, commit(1)); !strings.Contains(text, "the disk is full on") {
 						t.Errorf("commit at %s: refusal %q, want it to name the full disks", x.id, text)
 					}
 				}
-				proposeAll(t, others[0].node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "reports", Force: true})
+				mustAcceptCommands(t, others[0].node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "reports", Force: true})
 				if s.awaitLeader() != leader {
 					t.Error("the leader has changed, although no other node has more free space")
 				}
@@ -181,7 +181,7 @@ func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 				for _, x := range s.nodes {
-					if text := refusalReason(t, x.node, reserveCmd("new-key-1")); !strings.Contains(text, "the disk is full on") ||
+					if text := proposeAndGetRefusalText(t, x.node, reserveCmd("new-key-1")); !strings.Contains(text, "the disk is full on") ||
 						strings.Contains(text, "leader") {
 						t.Errorf("new key at %s: refusal %q, want it to blame the full disks, not a missing leader",
 							x.id, text)
@@ -191,7 +191,7 @@ func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
 					x.setFreeSpace(500 << 20)
 				}
 				time.Sleep(time.Minute)
-				proposeAll(t, s.awaitLeader().node, commit(1), reserveCmd("new-key-1"))
+				mustAcceptCommands(t, s.awaitLeader().node, commit(1), reserveCmd("new-key-1"))
 			})
 		})
 	}

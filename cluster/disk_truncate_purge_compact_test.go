@@ -69,7 +69,7 @@ func TestTheLogIsKeptForAnAbsentMember(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			withSimCluster(t, func(t *testing.T, s *simCluster) {
-				s.restartWithShortLogs(1 << 30)
+				s.restartWithFrequentSnapshots(1 << 30)
 				_, others := s.leaderAndFollowers()
 				away := others[0]
 				had := away.lastLogIndex()

@@ -49,26 +49,28 @@ func (nf *nodeFaults) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-type slowDisk struct {
+type slowSyncRaftStore struct {
 	raft.LogStore
 	raft.StableStore
 	faults *nodeFaults
 }
 
-func (d slowDisk) sleepForSyncs(n int64) { time.Sleep(time.Duration(n * d.faults.syncDelay.Load())) }
+func (d slowSyncRaftStore) sleepForSyncs(n int64) {
+	time.Sleep(time.Duration(n * d.faults.syncDelay.Load()))
+}
 
-func (d slowDisk) StoreLogs(logs []*raft.Log) error {
+func (d slowSyncRaftStore) StoreLogs(logs []*raft.Log) error {
 	d.sleepForSyncs(1)
 	return d.LogStore.StoreLogs(logs)
 }
 
 // bbolt syncs twice for each change.
-func (d slowDisk) Set(k, v []byte) error {
+func (d slowSyncRaftStore) Set(k, v []byte) error {
 	d.sleepForSyncs(2)
 	return d.StableStore.Set(k, v)
 }
 
-func (d slowDisk) SetUint64(k []byte, v uint64) error {
+func (d slowSyncRaftStore) SetUint64(k []byte, v uint64) error {
 	d.sleepForSyncs(2)
 	return d.StableStore.SetUint64(k, v)
 }
@@ -91,7 +93,7 @@ func withFaultyCluster(t *testing.T, size int, f func(t *testing.T, fc *faultyCl
 			nf := &fc.faults[cfg.NodeID[1]-'1']
 			if disks[cfg.NodeID] == nil {
 				m := newInMemoryStores()
-				disk := slowDisk{m.store.Logs, m.store.Stable, nf}
+				disk := slowSyncRaftStore{m.store.Logs, m.store.Stable, nf}
 				m.store.Logs, m.store.Stable, disks[cfg.NodeID] = disk, disk, m
 			}
 			cfg.Multiplier, cfg.memory = 0, disks[cfg.NodeID]
@@ -119,7 +121,7 @@ func withFaultyCluster(t *testing.T, size int, f func(t *testing.T, fc *faultyCl
 				fc.faults[i].syncDelay.Store(0)
 			}
 			time.Sleep(10 * time.Second) // raft never answers for an entry that still waits to be applied at its end
-			fc.close()
+			fc.crashAll()
 		}()
 
 		for i := range size {
@@ -139,22 +141,22 @@ func (fc *faultyCluster) openNode(i int) {
 	}
 }
 
-// nthFollower returns the index of a node that did not lead at first; k begins at 1.
-func (fc *faultyCluster) nthFollower(k int) int { return (fc.leader + k) % len(fc.nodes) }
+// nthFollowerIndex returns the index of a node that did not lead at first; k begins at 1.
+func (fc *faultyCluster) nthFollowerIndex(k int) int { return (fc.leader + k) % len(fc.nodes) }
 
 // blockLink keeps node from from connecting to node to. The other direction works.
 func (fc *faultyCluster) blockLink(from, to int) {
-	fc.net.setBlocked(fc.members[from].Address, fc.members[to].Address, true)
+	fc.net.setDialBlocked(fc.members[from].Address, fc.members[to].Address, true)
 }
 
-func (fc *faultyCluster) closePort(i int) {
+func (fc *faultyCluster) blockInboundConnections(i int) {
 	for from := range fc.nodes {
 		fc.blockLink(from, i)
 	}
 }
 
-// reserveNewKey returns how long a claim through a node took, and whether it was granted.
-func (fc *faultyCluster) reserveNewKey(i int) (time.Duration, bool) {
+// timedReserveOfNewKey returns how long a claim through a node took, and whether it was granted.
+func (fc *faultyCluster) timedReserveOfNewKey(i int) (time.Duration, bool) {
 	began, c := time.Now(), reserveCmd("")
 	c.Key = c.AttemptId
 	d, err := fc.nodes[i].Propose(context.Background(), []*fsm.Command{c}, 0)
@@ -170,7 +172,7 @@ func (fc *faultyCluster) assertGrantsWithin(limit time.Duration, nodes ...int) {
 	began := time.Now()
 	for _, i := range nodes {
 		for granted := false; !granted; {
-			_, granted = fc.reserveNewKey(i)
+			_, granted = fc.timedReserveOfNewKey(i)
 			if time.Since(began) > limit {
 				fc.t.Fatalf("%s has granted no claim within %v of the fault; its failed checks: %v",
 					fc.members[i].ID, limit, failedReadinessChecks(fc.nodes[i]))
@@ -185,7 +187,7 @@ func (fc *faultyCluster) assertKeepsGranting(d time.Duration, nodes ...int) {
 	fc.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(300 * time.Millisecond) {
 		for _, i := range nodes {
-			if _, granted := fc.reserveNewKey(i); !granted {
+			if _, granted := fc.timedReserveOfNewKey(i); !granted {
 				fc.t.Fatalf("%s has refused a claim, want writes to go on; its failed checks: %v",
 					fc.members[i].ID, failedReadinessChecks(fc.nodes[i]))
 			}

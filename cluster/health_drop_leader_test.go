@@ -19,8 +19,8 @@ func TestALeaderThatNobodyReachesIsDropped(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			withFaultyCluster(t, size, func(t *testing.T, fc *faultyCluster) {
-				a, b := fc.nthFollower(1), fc.nthFollower(2)
-				fc.closePort(fc.leader)
+				a, b := fc.nthFollowerIndex(1), fc.nthFollowerIndex(2)
+				fc.blockInboundConnections(fc.leader)
 				fc.assertGrantsWithin(20*time.Second, a, b)
 				fc.assertKeepsGranting(2*health.DropFor, a, b)
 				fc.assertReportedUnhealthy(a, fc.leader, "")
@@ -37,11 +37,11 @@ func TestALeaderThatNobodyReachesIsDropped(t *testing.T) {
 // Nobody calls, and one follower has never been able to catch up.
 func TestAnIdleClusterDropsAnUnreachableLeader(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
-		fc.closePort(fc.leader)
-		fc.crash(fc.nthFollower(1))
-		fc.openNode(fc.nthFollower(1))
+		fc.blockInboundConnections(fc.leader)
+		fc.crash(fc.nthFollowerIndex(1))
+		fc.openNode(fc.nthFollowerIndex(1))
 		time.Sleep(17 * time.Second)
-		fc.assertGrantsWithin(time.Second, fc.nthFollower(1), fc.nthFollower(2))
+		fc.assertGrantsWithin(time.Second, fc.nthFollowerIndex(1), fc.nthFollowerIndex(2))
 	})
 }
 
@@ -49,9 +49,9 @@ func TestAnIdleClusterDropsAnUnreachableLeader(t *testing.T) {
 func TestALeaderThatHangsIsDropped(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		fc.faults[fc.leader].applyGate.shut()
-		fc.assertGrantsWithin(20*time.Second, fc.nthFollower(1))
-		fc.assertKeepsGranting(2*health.DropFor, fc.nthFollower(1), fc.nthFollower(2))
-		fc.assertReportedUnhealthy(fc.nthFollower(1), fc.leader, "has been applying one log entry")
+		fc.assertGrantsWithin(20*time.Second, fc.nthFollowerIndex(1))
+		fc.assertKeepsGranting(2*health.DropFor, fc.nthFollowerIndex(1), fc.nthFollowerIndex(2))
+		fc.assertReportedUnhealthy(fc.nthFollowerIndex(1), fc.leader, "has been applying one log entry")
 		fc.assertNotReady(fc.leader, readyCheckResponsive)
 	})
 }
@@ -69,33 +69,33 @@ func refuseForwardedCalls(n *Node) {
 func TestAnOverloadedLeaderStaysOnlyWhileItAppliesEntries(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		refuseForwardedCalls(fc.nodes[fc.leader])
-		fc.reserveNewKey(fc.nthFollower(1))
-		fc.reserveNewKey(fc.nthFollower(2))
+		fc.timedReserveOfNewKey(fc.nthFollowerIndex(1))
+		fc.timedReserveOfNewKey(fc.nthFollowerIndex(2))
 		fc.assertKeepsGranting(3*health.BusyPatience, fc.leader)
 		fc.assertLeaderUnchanged()
-		fc.assertNotReady(fc.nthFollower(1), readyCheckWrites) // although entries arrive
+		fc.assertNotReady(fc.nthFollowerIndex(1), readyCheckWrites) // although entries arrive
 		fc.faults[fc.leader].applyGate.shut()
 		time.Sleep(15 * time.Second)
-		fc.assertGrantsWithin(time.Second, fc.nthFollower(1), fc.nthFollower(2))
+		fc.assertGrantsWithin(time.Second, fc.nthFollowerIndex(1), fc.nthFollowerIndex(2))
 	})
 }
 
 func TestOneBrokenLinkDropsNoLeader(t *testing.T) {
 	for name, third := range map[string]func(fc *faultyCluster){
 		"the third node works":   func(*faultyCluster) {},
-		"the third node is down": func(fc *faultyCluster) { fc.crash(fc.nthFollower(2)) },
+		"the third node is down": func(fc *faultyCluster) { fc.crash(fc.nthFollowerIndex(2)) },
 		"the third node has a broken link and a full disk": func(fc *faultyCluster) {
-			fc.faults[fc.nthFollower(2)].diskFull.Store(true)
-			fc.blockLink(fc.nthFollower(2), fc.leader)
+			fc.faults[fc.nthFollowerIndex(2)].diskFull.Store(true)
+			fc.blockLink(fc.nthFollowerIndex(2), fc.leader)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 				third(fc)
-				fc.blockLink(fc.nthFollower(1), fc.leader)
+				fc.blockLink(fc.nthFollowerIndex(1), fc.leader)
 				fc.assertKeepsGranting(2*health.DropFor, fc.leader)
 				fc.assertLeaderUnchanged()
-				fc.assertNotReady(fc.nthFollower(1), readyCheckWrites)
+				fc.assertNotReady(fc.nthFollowerIndex(1), readyCheckWrites)
 			})
 		})
 	}
@@ -103,18 +103,18 @@ func TestOneBrokenLinkDropsNoLeader(t *testing.T) {
 
 func TestStatusNamesAFollowerThatCannotForward(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
-		fc.blockLink(fc.nthFollower(1), fc.leader)
-		fc.assertKeepsGranting(2*stalledAfter, fc.leader, fc.nthFollower(2))
-		fc.assertReportedUnhealthy(fc.leader, fc.nthFollower(1), "has had none of its calls decided")
+		fc.blockLink(fc.nthFollowerIndex(1), fc.leader)
+		fc.assertKeepsGranting(2*stalledAfter, fc.leader, fc.nthFollowerIndex(2))
+		fc.assertReportedUnhealthy(fc.leader, fc.nthFollowerIndex(1), "has had none of its calls decided")
 	})
 }
 
 func TestAMinorityCannotDropTheLeader(t *testing.T) {
 	withFaultyCluster(t, 5, func(t *testing.T, fc *faultyCluster) {
-		fc.blockLink(fc.nthFollower(1), fc.leader)
-		fc.blockLink(fc.nthFollower(2), fc.leader)
-		fc.crash(fc.nthFollower(3))
-		fc.assertKeepsGranting(health.DropFor, fc.leader, fc.nthFollower(4))
+		fc.blockLink(fc.nthFollowerIndex(1), fc.leader)
+		fc.blockLink(fc.nthFollowerIndex(2), fc.leader)
+		fc.crash(fc.nthFollowerIndex(3))
+		fc.assertKeepsGranting(health.DropFor, fc.leader, fc.nthFollowerIndex(4))
 		fc.assertLeaderUnchanged()
 	})
 }
@@ -129,10 +129,10 @@ func TestAnOlderReleaseCountsAgainstDroppingTheLeader(t *testing.T) {
 				return n.servePeerRequest(ctx, from, req)
 			})
 		}
-		fc.closePort(fc.leader)
+		fc.blockInboundConnections(fc.leader)
 		fc.assertKeepsGranting(health.DropFor, fc.leader)
 		fc.assertLeaderUnchanged()
-		if fc.nodes[fc.nthFollower(1)].facts.findings.get().Complaint == nil {
+		if fc.nodes[fc.nthFollowerIndex(1)].facts.findings.get().Complaint == nil {
 			t.Error("the follower has no complaint about its unreachable leader, so it never asked to drop it")
 		}
 	})
@@ -152,7 +152,7 @@ func TestEquallySlowNodesKeepTheirLeader(t *testing.T) {
 					slow(&fc.faults[i])
 					callers.Go(func() {
 						for time.Now().Before(end) {
-							fc.reserveNewKey(i)
+							fc.timedReserveOfNewKey(i)
 						}
 					})
 				}
@@ -163,14 +163,14 @@ func TestEquallySlowNodesKeepTheirLeader(t *testing.T) {
 	}
 }
 
-// electWithBacklog ends the leader while all others need a minute to apply their log, as they may
+// failOverWithApplyBacklog ends the leader while all others need a minute to apply their log, as they may
 // after a power failure. Each of them has a caller.
-func (fc *faultyCluster) electWithBacklog() {
+func (fc *faultyCluster) failOverWithApplyBacklog() {
 	for k := 1; k < len(fc.nodes); k++ {
-		fc.faults[fc.nthFollower(k)].applyDelay.Store(int64(500 * time.Millisecond))
+		fc.faults[fc.nthFollowerIndex(k)].applyDelay.Store(int64(500 * time.Millisecond))
 	}
 	for range 120 {
-		fc.reserveNewKey(fc.leader)
+		fc.timedReserveOfNewKey(fc.leader)
 	}
 	fc.crash(fc.leader)
 	for fc.leader = -1; fc.leader < 0; time.Sleep(time.Second) {
@@ -184,7 +184,7 @@ func (fc *faultyCluster) electWithBacklog() {
 
 func TestALeaderWithTheSameBacklogAsTheOthersStays(t *testing.T) {
 	withFaultyCluster(t, 5, func(t *testing.T, fc *faultyCluster) {
-		fc.electWithBacklog()
+		fc.failOverWithApplyBacklog()
 		time.Sleep(2 * health.BusyPatience)
 		fc.assertNotReady(fc.leader, "leader")
 		fc.assertLeaderUnchanged()
@@ -193,9 +193,9 @@ func TestALeaderWithTheSameBacklogAsTheOthersStays(t *testing.T) {
 
 func TestALeaderThatAloneHasABacklogIsDropped(t *testing.T) {
 	withFaultyCluster(t, 5, func(t *testing.T, fc *faultyCluster) {
-		fc.electWithBacklog()
+		fc.failOverWithApplyBacklog()
 		for k := 1; k < len(fc.nodes); k++ {
-			fc.faults[fc.nthFollower(k)].applyDelay.Store(0)
+			fc.faults[fc.nthFollowerIndex(k)].applyDelay.Store(0)
 		}
 		time.Sleep(2 * health.BusyPatience)
 		if term, leads := fc.nodes[fc.leader].ownLeaderTerm(); leads && term == fc.leaderTerm {
@@ -219,12 +219,12 @@ func (fc *faultyCluster) awaitLeaderDropped(i int) *health.Complaint {
 // The leader's port opens just after the drop, and the other follower dies.
 func TestADroppedLeaderIsAcceptedAgainWhenItIsNeeded(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
-		a := fc.nthFollower(1)
-		fc.closePort(fc.leader)
+		a := fc.nthFollowerIndex(1)
+		fc.blockInboundConnections(fc.leader)
 		fc.awaitLeaderDropped(a)
-		fc.crash(fc.nthFollower(2))
+		fc.crash(fc.nthFollowerIndex(2))
 		fc.nodes[fc.leader].proposeOnce(contextCancelledAfter(time.Second), nil) // with the longer log, only it can be elected
-		fc.net.setBlocked(fc.members[a].Address, fc.members[fc.leader].Address, false)
+		fc.net.setDialBlocked(fc.members[a].Address, fc.members[fc.leader].Address, false)
 		fc.assertGrantsWithin(health.DropFor/2, a, fc.leader)
 	})
 }
@@ -238,8 +238,8 @@ func TestLeaderDropsBackOffWhenTheyDoNotHelp(t *testing.T) {
 		for _, n := range fc.nodes {
 			refuseForwardedCalls(n)
 		}
-		fc.reserveNewKey(fc.nthFollower(1))
-		fc.awaitLeaderDropped(fc.nthFollower(1))
+		fc.timedReserveOfNewKey(fc.nthFollowerIndex(1))
+		fc.awaitLeaderDropped(fc.nthFollowerIndex(1))
 		term := fc.nodes[0].raft.Load().CurrentTerm
 		began := time.Now()
 		for seen, since := term(), began; time.Since(since) < 2*health.DropFor; time.Sleep(time.Second) {
@@ -258,7 +258,7 @@ func TestAReplayFromMemoryIsNotCountedAsWriteProgress(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		reserveAndCommit(t, fc.nodes[fc.leader], "old")
 		fc.awaitSameState()
-		n := fc.nodes[fc.nthFollower(1)]
+		n := fc.nodes[fc.nthFollowerIndex(1)]
 		o := n.proposeOnce(t.Context(), []*fsm.Command{reserveCmd("old")})
 		if o.fate != committed || n.writeProgress.pendingDuration() == 0 {
 			t.Errorf("forwarded replay: status %v, %v, waiting for a write for %v; want committed, and still waiting",
@@ -284,20 +284,20 @@ func TestSimulationLosesNothingWhenLeadersPortsClose(t *testing.T) {
 		for i := range int64(10) {
 			clients.Go(func() { s.runClient(ctx, i) })
 		}
-		clients.Go(func() { s.runLeaseHolder(ctx, 0) })
+		clients.Go(func() { s.runLeaseExpiryChecker(ctx, 0) })
 
 		for range 3 {
 			time.Sleep(3 * time.Second)
 			unhealthy := s.awaitLeader()
 			for _, x := range s.nodes {
-				s.net.setBlocked(x.id+":1", unhealthy.id+":1", true)
+				s.net.setDialBlocked(x.id+":1", unhealthy.id+":1", true)
 			}
 			time.Sleep(10 * time.Second)
 			if s.awaitLeader() == unhealthy {
 				t.Errorf("%s still leads 10 s after its port was closed", unhealthy.id)
 			}
 			for _, x := range s.nodes {
-				s.net.setBlocked(x.id+":1", unhealthy.id+":1", false)
+				s.net.setDialBlocked(x.id+":1", unhealthy.id+":1", false)
 			}
 			s.checkCommittedLogsMatch()
 		}

@@ -42,7 +42,7 @@ func TestAKeyFilterBuildDoesNotYieldOnANodeThatIsBehind(t *testing.T) {
 		if n.shouldThrottleKeyFilterBuild(1) {
 			t.Error("building the key filter is throttled on a quiet node")
 		}
-		defer s.keepBusy(leader.node)()
+		defer s.startBackgroundWrites(leader.node)()
 		s.waitUntil("the follower is busy", n.Busy)
 		if !n.shouldThrottleKeyFilterBuild(1) {
 			t.Error("building the key filter is not throttled on a busy node")
@@ -67,7 +67,7 @@ func TestALowMemoryFollowerIsNotReadyWithoutItsKeyFilter(t *testing.T) {
 	}
 
 	withSimCluster(t, func(t *testing.T, s *simCluster) {
-		proposeAll(t, s.awaitLeader().node, oldKeyReserveCmds(0, 10)...)
+		mustAcceptCommands(t, s.awaitLeader().node, oldKeyReserveCmds(0, 10)...)
 		time.Sleep(time.Second)
 		for _, x := range s.nodes {
 			s.stopNode(x, true)

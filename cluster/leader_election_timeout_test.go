@@ -21,8 +21,8 @@ func checkElectionOnSlowDisks(t *testing.T, size int) {
 			fc.faults[i].syncDelay.Store(int64(150 * time.Millisecond))
 		}
 		fc.crash(fc.leader)
-		fc.assertGrantsWithin(2*time.Minute, fc.nthFollower(1), fc.nthFollower(2)) // raft's timers are random
-		fc.assertKeepsGranting(maxElectionDoublings*leaderStableAfter+2*time.Second, fc.nthFollower(1))
+		fc.assertGrantsWithin(2*time.Minute, fc.nthFollowerIndex(1), fc.nthFollowerIndex(2)) // raft's timers are random
+		fc.assertKeepsGranting(maxElectionDoublings*leaderStableAfter+2*time.Second, fc.nthFollowerIndex(1))
 		for _, n := range fc.runningNodes() {
 			if got := n.electionTimeout(); got != n.cfg.electionTimeout() {
 				t.Errorf("%s has an election timeout of %v under a stable leader, want it back at %v",
@@ -35,8 +35,8 @@ func checkElectionOnSlowDisks(t *testing.T, size int) {
 func TestANodeThatWasCutOffKeepsItsElectionTimeout(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		alone := fc.nodes[fc.leader]
-		fc.crash(fc.nthFollower(1))
-		fc.crash(fc.nthFollower(2))
+		fc.crash(fc.nthFollowerIndex(1))
+		fc.crash(fc.nthFollowerIndex(2))
 		time.Sleep(30 * time.Second)
 		if got := alone.electionTimeout(); got != alone.cfg.electionTimeout() {
 			t.Errorf("election timeout of a node that reaches nobody = %v, want it unchanged at %v",

@@ -23,7 +23,7 @@ type breakableLink struct {
 	conns []net.Conn
 }
 
-func (l *breakableLink) trackConn(c net.Conn) (net.Conn, error) {
+func (l *breakableLink) trackOrRefuseConn(c net.Conn) (net.Conn, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.down {
@@ -40,7 +40,7 @@ func (l *breakableLink) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if c, err = l.trackConn(c); err == nil {
+		if c, err = l.trackOrRefuseConn(c); err == nil {
 			return c, nil
 		}
 	}
@@ -51,7 +51,7 @@ func (l *breakableLink) dial(ctx context.Context, addr string) (net.Conn, error)
 	if err != nil {
 		return nil, err
 	}
-	return l.trackConn(c)
+	return l.trackOrRefuseConn(c)
 }
 
 func (l *breakableLink) setDown(down bool) {

@@ -13,10 +13,10 @@ import (
 	"github.com/onced/onced/internal/encryption"
 )
 
-// setNodeConditions turns encryption on, and gives each node a condition: one word each, the leader's first.
+// injectDiskAndKeyringFaults turns encryption on, and gives each node a condition: one word each, the leader's first.
 // A "keyless" node lacks the current encryption key, and a "rotated" one the older key. A "tight" disk
 // is just above its reserve, and a "short" one below it. "slow" and "crawls" delay each sync.
-func (fc *faultyCluster) setNodeConditions(words string) {
+func (fc *faultyCluster) injectDiskAndKeyringFaults(words string) {
 	fc.t.Helper()
 	conditions := strings.Fields(words)
 	older, current := encryption.NewKey(), encryption.NewKey()
@@ -25,17 +25,17 @@ func (fc *faultyCluster) setNodeConditions(words string) {
 		if lines == "" {
 			lines = older.Line(time.Time{}) + "\n" + current.Line(time.Time{})
 		}
-		if err := os.WriteFile(fc.faults[fc.nthFollower(k)].keyFile, []byte(lines), 0o600); err != nil {
+		if err := os.WriteFile(fc.faults[fc.nthFollowerIndex(k)].keyFile, []byte(lines), 0o600); err != nil {
 			fc.t.Fatal(err)
 		}
-		fc.nodes[fc.nthFollower(k)].cfg.Keyring.Reload()
+		fc.nodes[fc.nthFollowerIndex(k)].cfg.Keyring.Reload()
 	}
 
 	for k := len(conditions) - 1; k >= 0; k-- {
 		if k == 0 { // the others have measured their syncs, and the leader knows how they are
 			fc.assertKeepsGranting(2*pingEvery, fc.leader)
 		}
-		switch nf := &fc.faults[fc.nthFollower(k)]; conditions[k] {
+		switch nf := &fc.faults[fc.nthFollowerIndex(k)]; conditions[k] {
 		case "tight":
 			nf.freeBytes.Store(1100 << 20)
 		case "short":
@@ -50,13 +50,13 @@ func (fc *faultyCluster) setNodeConditions(words string) {
 	leader := fc.nodes[fc.leader]
 	rotation := []*fsm.Command{{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: uint64(current.ID())}}
 	if slices.Contains(conditions, "rotated") {
-		claim := proposeAll(fc.t, leader, reserveCmd("order-old"))[0].Record
+		claim := mustAcceptCommands(fc.t, leader, reserveCmd("order-old"))[0].Record
 		commit := commitCmd(claim.Key, claim.Token)
 		commit.EncryptionKey, commit.ClearSize, commit.OutcomeDigest = uint64(older.ID()), 1, "keyed-1"
 		rotation = slices.Insert(rotation, 0, &fsm.Command{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: uint64(older.ID())}, commit)
 	}
 	for _, c := range rotation {
-		proposeAll(fc.t, leader, c)
+		mustAcceptCommands(fc.t, leader, c)
 	}
 }
 
@@ -81,9 +81,9 @@ func TestLeadershipGoesToTheHealthiestNode(t *testing.T) {
 	} {
 		t.Run(c.nodes, func(t *testing.T) {
 			withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
-				fc.setNodeConditions(c.nodes)
+				fc.injectDiskAndKeyringFaults(c.nodes)
 				if c.heirs == nil {
-					fc.assertKeepsGranting(20*time.Second, fc.nthFollower(c.via))
+					fc.assertKeepsGranting(20*time.Second, fc.nthFollowerIndex(c.via))
 					fc.assertLeaderUnchanged()
 					if tries := fc.faults[fc.leader].failedTransfers.Load(); tries > 0 {
 						t.Errorf("the leader has tried to hand over %d times, although no node is healthier", tries)
@@ -92,7 +92,7 @@ func TestLeadershipGoesToTheHealthiestNode(t *testing.T) {
 				}
 
 				for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(300 * time.Millisecond) {
-					fc.reserveNewKey(fc.nthFollower(c.via))
+					fc.timedReserveOfNewKey(fc.nthFollowerIndex(c.via))
 				}
 				fc.assertLeaderDropEvent(fc.leader, "hands over leadership: "+c.reason)
 				successor := fc.leaderIndex()
@@ -121,22 +121,22 @@ func TestALeaderThatMustGoPrefersTheHealthierNode(t *testing.T) {
 			"a stop": func(fc *faultyCluster, n *Node) { n.handOverBeforeShutdown(fc.t.Context()) },
 			"a move": func(fc *faultyCluster, n *Node) { _ = n.MoveLeader(fc.t.Context(), "") },
 			"a drain": func(fc *faultyCluster, n *Node) {
-				proposeAll(fc.t, n, &fsm.Command{Op: fsmpb.Op_OP_NODE_DRAIN, Node: &fsmpb.Node{Id: n.ID()}, Hold: true})
+				mustAcceptCommands(fc.t, n, &fsm.Command{Op: fsmpb.Op_OP_NODE_DRAIN, Node: &fsmpb.Node{Id: n.ID()}, Hold: true})
 			},
 		} {
 			t.Run(how+" of "+nodes, func(t *testing.T) {
 				withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
-					fc.setNodeConditions(nodes)
-					fc.faults[fc.nthFollower(successor)].applyDelay.Store(int64(100 * time.Millisecond)) // the worse one confirms first
+					fc.injectDiskAndKeyringFaults(nodes)
+					fc.faults[fc.nthFollowerIndex(successor)].applyDelay.Store(int64(100 * time.Millisecond)) // the worse one confirms first
 					leave(fc, fc.nodes[fc.leader])
 
-					for end := time.Now().Add(5 * time.Second); !fc.nodes[fc.nthFollower(successor)].isLeader(); time.Sleep(10 * time.Millisecond) {
+					for end := time.Now().Add(5 * time.Second); !fc.nodes[fc.nthFollowerIndex(successor)].isLeader(); time.Sleep(10 * time.Millisecond) {
 						if time.Now().After(end) {
 							t.Fatalf("%s leads after the handover, want the healthier %s",
-								fc.nodes[fc.leader].Leader(), fc.members[fc.nthFollower(successor)].ID)
+								fc.nodes[fc.leader].Leader(), fc.members[fc.nthFollowerIndex(successor)].ID)
 						}
 					}
-					if term := fc.nodes[fc.nthFollower(successor)].raft.Load().CurrentTerm(); term != fc.leaderTerm+1 {
+					if term := fc.nodes[fc.nthFollowerIndex(successor)].raft.Load().CurrentTerm(); term != fc.leaderTerm+1 {
 						t.Errorf("the handover took the term from %d to %d, want one election", fc.leaderTerm, term)
 					}
 				})
@@ -148,10 +148,10 @@ func TestALeaderThatMustGoPrefersTheHealthierNode(t *testing.T) {
 // The healthy follower has stopped taking entries, and no ping shows that yet.
 func TestHandoverFallsBackIfTheHealthiestNodeHangs(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
-		fc.setNodeConditions("well well tight")
-		fc.faults[fc.nthFollower(1)].applyGate.shut()
-		fc.reserveNewKey(fc.leader)
-		if err := fc.nodes[fc.leader].MoveLeader(t.Context(), ""); err != nil || !fc.nodes[fc.nthFollower(2)].isLeader() {
+		fc.injectDiskAndKeyringFaults("well well tight")
+		fc.faults[fc.nthFollowerIndex(1)].applyGate.shut()
+		fc.timedReserveOfNewKey(fc.leader)
+		if err := fc.nodes[fc.leader].MoveLeader(t.Context(), ""); err != nil || !fc.nodes[fc.nthFollowerIndex(2)].isLeader() {
 			t.Errorf("moving the leader while the best follower hangs: %v, and %s leads; want the other follower",
 				err, fc.nodes[fc.leader].Leader())
 		}
@@ -165,7 +165,7 @@ func TestASlowLeaderHandsOver(t *testing.T) {
 				began := time.Now()
 				fc.faults[fc.leader].syncDelay.Store(int64(sync))
 				for quick := false; !quick; {
-					took, granted := fc.reserveNewKey(fc.nthFollower(1))
+					took, granted := fc.timedReserveOfNewKey(fc.nthFollowerIndex(1))
 					quick = granted && took < health.SlowSync
 					if time.Since(began) > 20*time.Second {
 						t.Fatalf("a claim still takes %v after 20 s, want the leader with the slow disk to hand over",
@@ -174,12 +174,12 @@ func TestASlowLeaderHandsOver(t *testing.T) {
 				}
 				t.Logf("quick again after %v", time.Since(began))
 				fc.assertLeaderDropEvent(fc.leader, "hands over leadership: a sync takes "+sync.String())
-				fc.assertKeepsGranting(10*time.Second, fc.nthFollower(1), fc.nthFollower(2))
-				fc.assertReportedUnhealthy(fc.nthFollower(1), fc.leader, "has a slow disk: a sync takes "+sync.String())
+				fc.assertKeepsGranting(10*time.Second, fc.nthFollowerIndex(1), fc.nthFollowerIndex(2))
+				fc.assertReportedUnhealthy(fc.nthFollowerIndex(1), fc.leader, "has a slow disk: a sync takes "+sync.String())
 
 				fc.faults[fc.leader].syncDelay.Store(0)
 				time.Sleep(20 * time.Second)
-				if status := fc.nodes[fc.nthFollower(1)].Status(t.Context()); status.Quorum.CanLose != 1 {
+				if status := fc.nodes[fc.nthFollowerIndex(1)].Status(t.Context()); status.Quorum.CanLose != 1 {
 					t.Errorf("the idle cluster has not noticed that the disk has recovered: %+v", status.Nodes)
 				}
 			})
@@ -198,15 +198,15 @@ func TestALeaderReportsSteppingDownForAStalledDisk(t *testing.T) {
 // Every write would still wait for a slow disk.
 func TestASlowLeaderStaysWithoutAFasterMajority(t *testing.T) {
 	for name, third := range map[string]func(fc *faultyCluster){
-		"the third node is down": func(fc *faultyCluster) { fc.crash(fc.nthFollower(2)) },
-		"the third node is slow": func(fc *faultyCluster) { fc.faults[fc.nthFollower(2)].syncDelay.Store(int64(health.SlowSync)) },
+		"the third node is down": func(fc *faultyCluster) { fc.crash(fc.nthFollowerIndex(2)) },
+		"the third node is slow": func(fc *faultyCluster) { fc.faults[fc.nthFollowerIndex(2)].syncDelay.Store(int64(health.SlowSync)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 				fc.assertKeepsGranting(2*time.Second, fc.leader)
 				third(fc)
 				fc.faults[fc.leader].syncDelay.Store(int64(2 * health.SlowSync))
-				fc.assertKeepsGranting(4*health.SlowFor, fc.nthFollower(1))
+				fc.assertKeepsGranting(4*health.SlowFor, fc.nthFollowerIndex(1))
 				fc.assertLeaderUnchanged()
 			})
 		})

@@ -40,7 +40,7 @@ func withBlockableCluster(t *testing.T, f func(t *testing.T, c *blockableCluster
 			for i := range c.gates {
 				c.gates[i].open()
 			}
-			c.close()
+			c.crashAll()
 		}()
 		for i, m := range c.members {
 			if err := c.openOnListener(i, c.net.listen(m.Address)); err != nil {
@@ -53,17 +53,17 @@ func withBlockableCluster(t *testing.T, f func(t *testing.T, c *blockableCluster
 	})
 }
 
-// isolateNode stops all messages to and from a node, as a pause does.
-func (c *blockableCluster) isolateNode(i int, on bool) {
+// setIsolated stops all messages to and from a node, as a pause does.
+func (c *blockableCluster) setIsolated(i int, on bool) {
 	for _, m := range c.members {
-		c.net.setCut(c.members[i].Address, m.Address, on)
-		c.net.setCut(m.Address, c.members[i].Address, on)
+		c.net.setLinkCut(c.members[i].Address, m.Address, on)
+		c.net.setLinkCut(m.Address, c.members[i].Address, on)
 	}
 }
 
-// measureSlowestWrite writes through n until the returned function is called, which returns how
+// startWriteLatencyProbe writes through n until the returned function is called, which returns how
 // long the slowest write took, in virtual time.
-func measureSlowestWrite(n *Node) func() time.Duration {
+func startWriteLatencyProbe(n *Node) func() time.Duration {
 	var stop atomic.Bool
 	longest := make(chan time.Duration)
 	go func() {
@@ -90,7 +90,7 @@ func TestALeaderMoveToAnUnhealthyNodeBlocksNoWrite(t *testing.T) {
 		says string
 	}{
 		"dead":   {func(c *blockableCluster, i int) { c.crash(i) }, "does not respond"},
-		"paused": {func(c *blockableCluster, i int) { c.isolateNode(i, true) }, "does not respond"},
+		"paused": {func(c *blockableCluster, i int) { c.setIsolated(i, true) }, "does not respond"},
 		"behind": {func(c *blockableCluster, i int) { c.gates[i].shut() }, "is behind"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -98,7 +98,7 @@ func TestALeaderMoveToAnUnhealthyNodeBlocksNoWrite(t *testing.T) {
 				leader, unhealthy, healthy := c.nodes[c.leader], (c.leader+1)%3, c.nodes[(c.leader+2)%3]
 				x.harm(c, unhealthy)
 
-				slowest := measureSlowestWrite(leader)
+				slowest := startWriteLatencyProbe(leader)
 				for _, via := range []*Node{leader, healthy, leader} {
 					err := via.MoveLeader(t.Context(), c.members[unhealthy].ID)
 					if err == nil || !strings.Contains(err.Error(), c.members[unhealthy].ID+" "+x.says) {
@@ -124,8 +124,8 @@ func TestAStoppingLeaderHandsOverToAReachableNode(t *testing.T) {
 		t.Run("", func(t *testing.T) {
 			withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
 				leader, healthy := c.nodes[c.leader], c.nodes[(c.leader+3-next)%3]
-				c.isolateNode((c.leader+next)%3, true) // no ping has noticed that yet
-				slowest := measureSlowestWrite(healthy)
+				c.setIsolated((c.leader+next)%3, true) // no ping has noticed that yet
+				slowest := startWriteLatencyProbe(healthy)
 				leader.handOverBeforeShutdown(t.Context())
 				if took := slowest(); leader.isLeader() || took > 150*time.Millisecond {
 					t.Errorf("after the handover of a stopping leader, %q leads, and a write waited for %v; want %s, 150ms",
@@ -141,9 +141,9 @@ func TestALeaderTransferToASilentNodeTimesOutSoon(t *testing.T) {
 	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
 		leader, to := c.nodes[c.leader], c.members[(c.leader+1)%3]
 		time.Sleep(time.Second)
-		c.isolateNode((c.leader+1)%3, true)
+		c.setIsolated((c.leader+1)%3, true)
 		leader.raft.Load().LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.Address))
-		slowest := measureSlowestWrite(leader)
+		slowest := startWriteLatencyProbe(leader)
 		time.Sleep(5 * time.Second)
 		if took := slowest(); took > 600*time.Millisecond {
 			t.Errorf("a write waited for %v during a transfer to a silent node, want at most 600ms", took)
@@ -158,7 +158,7 @@ func TestALeaderThatIsStuckInATransferHalts(t *testing.T) {
 		// Now the next entry is sent twice, early and by raft, and both calls time out. That
 		// keeps raft stuck until the idle leader tries a write.
 		c.awaitLogReplicated(leader)
-		c.isolateNode((c.leader+1)%3, true)
+		c.setIsolated((c.leader+1)%3, true)
 		reserveAndCommit(t, leader, "before")
 		for range 2 {
 			time.Sleep(time.Second)
@@ -173,7 +173,7 @@ func TestALeaderThatIsStuckInATransferHalts(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Error("the leader that is stuck in a transfer has not halted within a minute")
 		}
-		c.isolateNode((c.leader+1)%3, false)
+		c.setIsolated((c.leader+1)%3, false)
 		time.Sleep(transport.RedialAtMost) // raft's transfer ends
 	})
 }

@@ -68,7 +68,7 @@ func testNotReadyUntilCaughtUp(t *testing.T) {
 
 	g.open()
 	c.waitReady()
-	c.assertHasKeys(n, "away", 16)
+	c.assertHasCommittedKeys(n, "away", 16)
 }
 
 func TestANodeCatchesUpOverASlowLink(t *testing.T) {

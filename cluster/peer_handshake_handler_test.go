@@ -34,7 +34,7 @@ func newHandshakeOnlyNodes(t *testing.T, count int, initialised bool) []*handsha
 	var members []Member
 	instances := map[string]string{}
 	for i := range nodes {
-		l := listenOnOwnPort(t)
+		l := listenOnReservedPort(t)
 		id := fmt.Sprintf("n%d", i+1)
 		members = append(members, Member{ID: id, Address: l.Addr().String()})
 		instances[id] = "instance-" + id

@@ -34,22 +34,22 @@ func proposalWithOp(namespace, credential string, op fsmpb.Op, commands int) *pr
 	return p
 }
 
-func pushUntilRefused(q *fairProposalQueue, namespace, credential string, op fsmpb.Op, commands int) {
+func fillQueueUntilRefused(q *fairProposalQueue, namespace, credential string, op fsmpb.Op, commands int) {
 	for q.push(proposalWithOp(namespace, credential, op, commands)) {
 	}
 }
 
-func nextBatch(q *fairProposalQueue) []*proposal {
+func takeNextBatch(q *fairProposalQueue) []*proposal {
 	return q.takeBatch(nil, maxEntryCommands, maxEntryBytes)
 }
 
-// countServedCommands counts the commands of 40 batches, by namespace and by credential. Before each
+// countDequeuedCommandsByGroup counts the commands of 40 batches, by namespace and by credential. Before each
 // batch, refill adds calls.
-func countServedCommands(refill func(q *fairProposalQueue)) map[string]int {
+func countDequeuedCommandsByGroup(refill func(q *fairProposalQueue)) map[string]int {
 	q, served := newFairProposalQueue(maxQueuedCommands), map[string]int{}
 	for range 40 {
 		refill(q)
-		for _, p := range nextBatch(q) {
+		for _, p := range takeNextBatch(q) {
 			served[p.queueGroupName()] += len(p.cmds)
 			served[p.basis.Credential] += len(p.cmds)
 			served["all"] += len(p.cmds)
@@ -63,7 +63,7 @@ func TestTheQueueServesOutcomesBeforeClaims(t *testing.T) {
 	for _, list := range []int{1, 64, idem.MaxListItems} {
 		q := newFairProposalQueue(maxQueuedCommands)
 		for _, namespace := range []string{"shop", "b", "c"} {
-			pushUntilRefused(q, namespace, "flood", opReserve, list)
+			fillQueueUntilRefused(q, namespace, "flood", opReserve, list)
 		}
 		for i := range 200 {
 			if !q.push(proposalWithOp("shop", "flood", outcomeOps[i%len(outcomeOps)], 1)) {
@@ -71,7 +71,7 @@ func TestTheQueueServesOutcomesBeforeClaims(t *testing.T) {
 					list, i)
 			}
 		}
-		if outcomes := countLeadingOutcomesAndRenewals(commandsOfBatch(nextBatch(q))); outcomes != 200 {
+		if outcomes := countLeadingOutcomesAndRenewals(commandsOfBatch(takeNextBatch(q))); outcomes != 200 {
 			t.Errorf("reserves in lists of %d: the next batch begins with %d outcomes, want all 200", list, outcomes)
 		}
 	}
@@ -80,10 +80,10 @@ func TestTheQueueServesOutcomesBeforeClaims(t *testing.T) {
 func TestAFloodOfOutcomesStarvesNobody(t *testing.T) {
 	t.Parallel()
 	for _, lists := range [][2]int{{1, 1}, {511, 1}, {1000, 64}, {1, 1000}} {
-		served := countServedCommands(func(q *fairProposalQueue) {
-			pushUntilRefused(q, "flood", "false", opCommit, lists[0])
-			pushUntilRefused(q, "calm", "settles", opCommit, 1)
-			pushUntilRefused(q, "flood", "claims", opReserve, lists[1])
+		served := countDequeuedCommandsByGroup(func(q *fairProposalQueue) {
+			fillQueueUntilRefused(q, "flood", "false", opCommit, lists[0])
+			fillQueueUntilRefused(q, "calm", "settles", opCommit, 1)
+			fillQueueUntilRefused(q, "flood", "claims", opReserve, lists[1])
 			if q.queuedCommands() > 3*maxQueuedCommands {
 				t.Fatalf("%d commands are queued, want at most %d", q.queuedCommands(), 3*maxQueuedCommands)
 			}
@@ -98,7 +98,7 @@ func TestAFloodOfOutcomesStarvesNobody(t *testing.T) {
 func TestAListWithOneClaimGetsNoQueuePriority(t *testing.T) {
 	t.Parallel()
 	q := newFairProposalQueue(maxQueuedCommands)
-	pushUntilRefused(q, "shop", "flood", opReserve, 1)
+	fillQueueUntilRefused(q, "shop", "flood", opReserve, 1)
 	for _, at := range []int{0, 9} {
 		p := proposalWithOp("shop", "flood", opCommit, 10)
 		p.cmds[at].Op = opReserve
@@ -119,7 +119,7 @@ func TestAnAbandonStaysBehindItsReserve(t *testing.T) {
 			q.push(p)
 			sent = append(sent, p)
 		}
-		if !slices.Equal(nextBatch(q), sent) {
+		if !slices.Equal(takeNextBatch(q), sent) {
 			t.Errorf("forwarder %q: the batch does not have the reserve first and its abandon second", forwarder)
 		}
 	}
@@ -129,8 +129,8 @@ func TestAFloodDoesNotStarveOtherCredentials(t *testing.T) {
 	t.Parallel()
 	for _, op := range []fsmpb.Op{opReserve, opCommit} {
 		q := newFairProposalQueue(maxQueuedCommands)
-		pushUntilRefused(q, "shop", "flood", op, 64)
-		pushUntilRefused(q, "other", "flood", op, 1)
+		fillQueueUntilRefused(q, "shop", "flood", op, 64)
+		fillQueueUntilRefused(q, "other", "flood", op, 1)
 		var calm []*proposal
 		for range 50 {
 			calm = append(calm, proposalWithOp("shop", "calm", op, 1))
@@ -141,7 +141,7 @@ func TestAFloodDoesNotStarveOtherCredentials(t *testing.T) {
 		if q.queuedCommands() > maxQueuedCommands+maxQueuedCommands/2 {
 			t.Errorf("%v: a second credential has enlarged its namespace's share: %d commands wait", op, q.queuedCommands())
 		}
-		if !slices.Contains(nextBatch(q), calm[49]) {
+		if !slices.Contains(takeNextBatch(q), calm[49]) {
 			t.Errorf("%v: the other credential waits behind the flood", op)
 		}
 	}
@@ -149,9 +149,9 @@ func TestAFloodDoesNotStarveOtherCredentials(t *testing.T) {
 
 func TestManyCredentialsGetTheShareOfOneNamespace(t *testing.T) {
 	t.Parallel()
-	served := countServedCommands(func(q *fairProposalQueue) {
+	served := countDequeuedCommandsByGroup(func(q *fairProposalQueue) {
 		for i := range 100 {
-			pushUntilRefused(q, "many", fmt.Sprint("token-", i), opReserve, 1)
+			fillQueueUntilRefused(q, "many", fmt.Sprint("token-", i), opReserve, 1)
 		}
 		for i := range maxEntryCommands {
 			if !q.push(proposalWithOp("one", "only", opReserve, 1)) && i < maxEntryCommands/2 {
@@ -171,12 +171,12 @@ func TestLongListsGetNoLargerQueueShare(t *testing.T) {
 	for _, namespace := range []string{"shop", "other"} {
 		list := proposalWithOp(namespace, "lists", opReserve, 0)
 		list.state.Store(proposalTaken)
-		served := countServedCommands(func(q *fairProposalQueue) {
+		served := countDequeuedCommandsByGroup(func(q *fairProposalQueue) {
 			if list.state.Load() == proposalTaken { // it sends one at a time, so its share is often empty
 				list = proposalWithOp(namespace, "lists", opReserve, 500)
 				q.push(list)
 			}
-			pushUntilRefused(q, "shop", "singles", opReserve, 1)
+			fillQueueUntilRefused(q, "shop", "singles", opReserve, 1)
 		})
 		if served["lists"] == 0 || served["lists"] > served["singles"]+500 || served["singles"] > 2*served["lists"] {
 			t.Errorf("long lists in namespace %s beside single calls: served %v, want about equal shares",

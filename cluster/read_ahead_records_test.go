@@ -11,13 +11,15 @@ func TestReplaysFromDiskDoNotDelayNewKeys(t *testing.T) {
 	t.Parallel()
 	withSimCluster(t, func(t *testing.T, s *simCluster) {
 		const read = 20 * time.Millisecond
-		s.commitKeysToSlowDisks(900, read)
+		s.commitKeysThenSlowDiskReads(900, read)
 		leader, others := s.leaderAndFollowers()
 
 		for name, duplicates := range map[string]func(){
 			"replayed by the leader": func() { leader.node.ReplayEach(oldKeyReserveCmds(0, 300)) },
-			"replayed by a follower": func() { proposeAll(t, others[0].node, oldKeyReserveCmds(300, 600)...) },
-			"decided by the log":     func() { proposeAll(t, others[1].node, append(oldKeyReserveCmds(600, 900), reserveCmd("new-key-0"))...) },
+			"replayed by a follower": func() { mustAcceptCommands(t, others[0].node, oldKeyReserveCmds(300, 600)...) },
+			"decided by the log": func() {
+				mustAcceptCommands(t, others[1].node, append(oldKeyReserveCmds(600, 900), reserveCmd("new-key-0"))...)
+			},
 		} {
 			var storm sync.WaitGroup
 			storm.Go(duplicates)

@@ -10,8 +10,8 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// keepBusy settles new keys until stop is called. It returns once the node has noticed.
-func (s *simCluster) keepBusy(n *Node) (stop func()) {
+// startBackgroundWrites settles new keys until stop is called. It returns once the node has noticed.
+func (s *simCluster) startBackgroundWrites(n *Node) (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var callers sync.WaitGroup
 	for caller := range 4 {
@@ -33,13 +33,13 @@ func TestReplaysFromDiskAreThrottledOnABusyNode(t *testing.T) {
 	t.Parallel()
 	const keys, list = 640, 160
 	for name, call := range map[string]func(*testing.T, *Node, []*fsm.Command){
-		"single calls":  func(t *testing.T, n *Node, cmds []*fsm.Command) { proposeAll(t, n, cmds...) },
+		"single calls":  func(t *testing.T, n *Node, cmds []*fsm.Command) { mustAcceptCommands(t, n, cmds...) },
 		"batched calls": func(_ *testing.T, n *Node, cmds []*fsm.Command) { n.ReplayEach(cmds) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			withSimCluster(t, func(t *testing.T, s *simCluster) {
-				s.commitKeysToSlowDisks(2*keys, 5*time.Millisecond)
+				s.commitKeysThenSlowDiskReads(2*keys, 5*time.Millisecond)
 				n := s.awaitLeader().node
 				storm := func(first int) time.Duration {
 					began := time.Now()
@@ -50,7 +50,7 @@ func TestReplaysFromDiskAreThrottledOnABusyNode(t *testing.T) {
 				}
 
 				alone := storm(0)
-				stop := s.keepBusy(n)
+				stop := s.startBackgroundWrites(n)
 				beside := storm(keys)
 				stop()
 				if beside < 2*alone || beside > (diskReplayTimeDivisor+1)*alone {

@@ -10,9 +10,9 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-// simDisk holds the state of a simulated node. The first read of a key after a start takes
+// simStateDisk holds the state of a simulated node. The first read of a key after a start takes
 // time, so other calls and entries get between a read ahead and what it was for.
-type simDisk struct {
+type simStateDisk struct {
 	cached         sync.Map     // of keys
 	delay          atomic.Int64 // of a first read, in nanoseconds
 	readsUnderLock atomic.Int64 // first reads of records and responses with the state machine's lock
@@ -20,17 +20,17 @@ type simDisk struct {
 	scanGate       atomic.Value // a channel; scans of views wait until it is closed
 }
 
-func newSimDisk() *simDisk {
-	d := &simDisk{}
+func newSimStateDisk() *simStateDisk {
+	d := &simStateDisk{}
 	d.delay.Store(int64(3 * time.Millisecond))
 	return d
 }
 
-func (d *simDisk) wrap(e fsm.Engine) fsm.Engine { return simStateEngine{e, d} }
+func (d *simStateDisk) wrapEngine(e fsm.Engine) fsm.Engine { return simStateEngine{e, d} }
 
 type simStateEngine struct {
 	fsm.Engine
-	disk *simDisk
+	disk *simStateDisk
 }
 
 func (s simStateEngine) Bytes() uint64 { return s.disk.bytes.Load() }
@@ -51,7 +51,7 @@ func (s simStateEngine) Freeze() fsm.Frozen { return simStateView{s.Engine.Freez
 
 type simStateView struct {
 	fsm.Frozen
-	disk *simDisk
+	disk *simStateDisk
 }
 
 func (v simStateView) Scan(span fsm.Span, visit func(key, value []byte) bool) {

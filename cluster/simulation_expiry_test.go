@@ -13,9 +13,9 @@ import (
 	"github.com/onced/onced/internal/sleep"
 )
 
-// expiryWatcher follows one key after the other through its whole life: it is replayed during its ttl,
+// keyExpiryChecker follows one key after the other through its whole life: it is replayed during its ttl,
 // refused during its retention, and then forgotten. Its namespace makes that take seconds.
-type expiryWatcher struct {
+type keyExpiryChecker struct {
 	*simCluster
 	random *rand.Rand
 	keys   int
@@ -25,18 +25,18 @@ type expiryWatcher struct {
 
 const expiryNamespace = "short-lived"
 
-func (s *simCluster) newExpiryWatcher() *expiryWatcher {
-	return &expiryWatcher{simCluster: s, random: rand.New(rand.NewSource(1))}
+func (s *simCluster) newKeyExpiryChecker() *keyExpiryChecker {
+	return &keyExpiryChecker{simCluster: s, random: rand.New(rand.NewSource(1))}
 }
 
-func (w *expiryWatcher) followKeys(ctx context.Context) {
-	w.createNamespace(ctx)
+func (w *keyExpiryChecker) checkKeysUntilDone(ctx context.Context) {
+	w.createShortTTLNamespace(ctx)
 	for ctx.Err() == nil {
-		w.followKey(ctx)
+		w.commitKeyAndCheckItsExpiry(ctx)
 	}
 }
 
-func (w *expiryWatcher) createNamespace(ctx context.Context) {
+func (w *keyExpiryChecker) createShortTTLNamespace(ctx context.Context) {
 	stage := fsm.Micros(5 * time.Second)
 	res, ok := w.proposeWithRetry(ctx, w.random, &fsm.Command{
 		Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: expiryNamespace, AttemptId: "create-short-lived",
@@ -47,8 +47,8 @@ func (w *expiryWatcher) createNamespace(ctx context.Context) {
 	}
 }
 
-// followKey commits a new key, and asks for it until it is granted again.
-func (w *expiryWatcher) followKey(ctx context.Context) {
+// commitKeyAndCheckItsExpiry commits a new key, and asks for it until it is granted again.
+func (w *keyExpiryChecker) commitKeyAndCheckItsExpiry(ctx context.Context) {
 	w.keys++
 	key := fmt.Sprintf("expiring-%06d", w.keys)
 	reserve := &fsm.Command{
@@ -61,7 +61,7 @@ func (w *expiryWatcher) followKey(ctx context.Context) {
 		return
 	}
 
-	response := simResponse(res.Record.Token)
+	response := responseForFencingToken(res.Record.Token)
 	res, _ = w.proposeWithRetry(ctx, w.random, &fsm.Command{
 		Op: fsmpb.Op_OP_COMMIT, Namespace: expiryNamespace, Key: key, Token: res.Record.Token,
 		OutcomeDigest: "done", Response: response, HasResponse: true,
@@ -95,13 +95,13 @@ func (w *expiryWatcher) followKey(ctx context.Context) {
 	}
 }
 
-// finish shows a whole life in the healed cluster, if the faults have left no time for one.
-func (w *expiryWatcher) finish() {
+// ensureOneFullExpirySeen shows a whole life in the healed cluster, if the faults have left no time for one.
+func (w *keyExpiryChecker) ensureOneFullExpirySeen() {
 	w.t.Logf("%d of %d keys were seen replayed, then expired, then forgotten", w.wholeLives, w.keys)
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	for w.wholeLives == 0 && ctx.Err() == nil {
-		w.followKey(ctx)
+		w.commitKeyAndCheckItsExpiry(ctx)
 	}
 	if w.wholeLives == 0 {
 		w.t.Error("no key was replayed, then expired, then forgotten")

@@ -51,7 +51,7 @@ func (s *simCluster) leaderAndFollowers() (leader *simNode, others []*simNode) {
 	return leader, others
 }
 
-func (s *simCluster) restartAll() {
+func (s *simCluster) restartNodesOneByOne() {
 	for _, x := range s.nodes {
 		s.stopNode(x, true)
 		s.restartNode(x)
@@ -76,17 +76,17 @@ func oldKeyReserveCmds(from, to int) (cmds []*fsm.Command) {
 	return cmds
 }
 
-// commitKeysToSlowDisks commits so many keys, and leaves them on disks that need some time for a read.
-func (s *simCluster) commitKeysToSlowDisks(keys int, read time.Duration) {
+// commitKeysThenSlowDiskReads commits so many keys, and leaves them on disks that need some time for a read.
+func (s *simCluster) commitKeysThenSlowDiskReads(keys int, read time.Duration) {
 	var commits []*fsm.Command
-	for _, r := range proposeAll(s.t, s.awaitLeader().node, oldKeyReserveCmds(0, keys)...) {
+	for _, r := range mustAcceptCommands(s.t, s.awaitLeader().node, oldKeyReserveCmds(0, keys)...) {
 		c := commitCmd(r.Record.Key, r.Record.Token)
 		c.Response, c.HasResponse = []byte(`{"id":1}`), true
 		commits = append(commits, c)
 	}
-	proposeAll(s.t, s.awaitLeader().node, commits...)
+	mustAcceptCommands(s.t, s.awaitLeader().node, commits...)
 	time.Sleep(time.Second)
-	s.restartAll()
+	s.restartNodesOneByOne()
 	s.awaitLeader()
 	for _, x := range s.nodes {
 		x.state.delay.Store(int64(read))

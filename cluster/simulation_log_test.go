@@ -26,8 +26,8 @@ func newSimLog(t *testing.T, seed uint64) *simLog {
 	return l
 }
 
-func (l *simLog) reopen() {
-	l.disk = l.disk.afterPowerCut(l.t, vfs.CrashCloneCfg{UnsyncedDataPercent: l.rnd.IntN(101), RNG: l.rnd})
+func (l *simLog) reopenAfterPowerCut() {
+	l.disk = l.disk.cloneAfterPowerCut(l.t, vfs.CrashCloneCfg{UnsyncedDataPercent: l.rnd.IntN(101), RNG: l.rnd})
 	_ = l.Close()
 	l.open()
 }

@@ -36,16 +36,16 @@ func newSimNet(seed int64) *simNet {
 	}
 }
 
-// setCut cuts or restores the link from one node to another.
-func (n *simNet) setCut(from, to string, cut bool) {
+// setLinkCut cuts or restores the link from one node to another.
+func (n *simNet) setLinkCut(from, to string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut[simLink{from, to}] = cut
 }
 
-// setBlocked keeps one node from connecting to another, as a firewall does. Connections that
+// setDialBlocked keeps one node from connecting to another, as a firewall does. Connections that
 // the other one opens still work.
-func (n *simNet) setBlocked(from, to string, blocked bool) {
+func (n *simNet) setDialBlocked(from, to string, blocked bool) {
 	n.mu.Lock()
 	n.blocked[simLink{from, to}] = blocked
 	n.mu.Unlock()
@@ -69,7 +69,7 @@ func (n *simNet) resetConnections(a, b string) {
 	}
 }
 
-func (n *simNet) isCut(from, to string) bool {
+func (n *simNet) isLinkCut(from, to string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.cut[simLink{from, to}]
@@ -133,8 +133,8 @@ func (l *simListener) closeBacklog() {
 
 func (l *simListener) Addr() net.Addr { return simAddr(l.addr) }
 
-// dialFrom returns the dialler of one node.
-func (n *simNet) dialFrom(from string) func(context.Context, string) (net.Conn, error) {
+// dialerFrom returns the dialler of one node.
+func (n *simNet) dialerFrom(from string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, to string) (net.Conn, error) {
 		select {
 		case <-time.After(n.randomDelay()):
@@ -145,7 +145,7 @@ func (n *simNet) dialFrom(from string) func(context.Context, string) (net.Conn, 
 		n.mu.Lock()
 		blocked := n.blocked[simLink{from, to}]
 		n.mu.Unlock()
-		if blocked || n.isCut(from, to) || n.isCut(to, from) {
+		if blocked || n.isLinkCut(from, to) || n.isLinkCut(to, from) {
 			<-ctx.Done() // the SYN or SYN-ACK is lost
 			return nil, ctx.Err()
 		}
@@ -219,12 +219,12 @@ func (c *simConn) deliverWrites() {
 				time.Sleep(time.Duration(len(b)) * time.Second / time.Duration(rate.(int)))
 			}
 
-			if c.net.isCut(c.from, c.to) {
+			if c.net.isLinkCut(c.from, c.to) {
 				// A stream has no holes: lost data breaks it later.
 				c.net.mu.Lock()
 				c.net.dropped++
 				c.net.mu.Unlock()
-				for c.net.isCut(c.from, c.to) {
+				for c.net.isLinkCut(c.from, c.to) {
 					select {
 					case <-time.After(50 * time.Millisecond): // sent again by TCP
 					case <-c.ended:
@@ -276,7 +276,7 @@ func (c *simConn) Read(b []byte) (int, error) {
 		default:
 		}
 		return 0, io.EOF
-	case <-c.deadline.passed():
+	case <-c.deadline.expiredChan():
 		return 0, os.ErrDeadlineExceeded
 	}
 }
@@ -289,7 +289,7 @@ func (c *simConn) Write(b []byte) (int, error) {
 		return 0, net.ErrClosed
 	case <-c.peer.done:
 		return 0, io.ErrClosedPipe
-	case <-c.writeBy.passed():
+	case <-c.writeBy.expiredChan():
 		return 0, os.ErrDeadlineExceeded
 	}
 }
@@ -332,7 +332,7 @@ type simDeadline struct {
 
 func newSimDeadline() *simDeadline { return &simDeadline{ch: make(chan struct{})} }
 
-func (d *simDeadline) passed() <-chan struct{} {
+func (d *simDeadline) expiredChan() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.ch

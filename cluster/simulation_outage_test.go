@@ -34,11 +34,11 @@ func (s *simCluster) awaitLeader() (leader *simNode) {
 	return leader
 }
 
-func (s *simCluster) isolate(x *simNode, on bool) {
+func (s *simCluster) setIsolated(x *simNode, on bool) {
 	for _, o := range s.nodes {
 		if o != x {
-			s.net.setCut(x.id+":1", o.id+":1", on)
-			s.net.setCut(o.id+":1", x.id+":1", on)
+			s.net.setLinkCut(x.id+":1", o.id+":1", on)
+			s.net.setLinkCut(o.id+":1", x.id+":1", on)
 		}
 	}
 }
@@ -65,15 +65,15 @@ func (s *simCluster) writeUntilLogsTruncated(index uint64) {
 	})
 }
 
-// crashUntilSnapshotNeeded makes the leader x crash with an entry that nobody else has, and keeps it away
+// crashLeaderAndRejoinBySnapshot makes the leader x crash with an entry that nobody else has, and keeps it away
 // until it needs a snapshot. The other faults are too short for that.
-func (s *simCluster) crashUntilSnapshotNeeded(x *simNode) {
-	s.isolate(x, true)
+func (s *simCluster) crashLeaderAndRejoinBySnapshot(x *simNode) {
+	s.setIsolated(x, true)
 	x.proposeTick()
 	had := x.lastLogIndex()
 	s.stopNode(x, false)
 	time.Sleep(time.Second) // what it has sent is lost
-	s.isolate(x, false)
+	s.setIsolated(x, false)
 	s.awaitLeader().proposeTick()
 	s.checkCommittedLogsMatch()
 	s.writeUntilLogsTruncated(had)
@@ -125,7 +125,7 @@ func TestAReelectedLeaderNeverSendsItsOldUncommittedEntry(t *testing.T) {
 
 		uncommitted := x.lastLogIndex() + 1
 		x.threshold = 1 << 20 // a snapshot of its own would delete the old entries
-		s.crashUntilSnapshotNeeded(x)
+		s.crashLeaderAndRejoinBySnapshot(x)
 		s.waitUntil(x.id+" leads again", func() bool {
 			return s.awaitLeader().node.MoveLeader(t.Context(), x.id) == nil && s.awaitLeader() == x
 		})

@@ -35,8 +35,8 @@ func (fs *lazySyncFS) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 	return lazy, nil
 }
 
-// afterPowerCut returns a disk with all that was synced, and a part of the rest.
-func (fs *lazySyncFS) afterPowerCut(t *testing.T, keep vfs.CrashCloneCfg) *lazySyncFS {
+// cloneAfterPowerCut returns a disk with all that was synced, and a part of the rest.
+func (fs *lazySyncFS) cloneAfterPowerCut(t *testing.T, keep vfs.CrashCloneCfg) *lazySyncFS {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	for file := range fs.open {
@@ -111,7 +111,7 @@ func TestASimulatedPowerCutLosesOnlyWhatWasNotSynced(t *testing.T) {
 				check(file, file.Close())
 			}
 
-			disk = disk.afterPowerCut(t, vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rand.New(rand.NewPCG(1, 1))})
+			disk = disk.cloneAfterPowerCut(t, vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rand.New(rand.NewPCG(1, 1))})
 			if got, err := disk.UnsafeGetFileDataBuffer("1.log"); string(got) != want {
 				t.Errorf("%d %% of the unsynced data kept, closed %t: file = %q (%v), want %q", percent, closed, got, err, want)
 			}

@@ -25,12 +25,12 @@ func (s *simCluster) newRandomCommandSender() *randomCommandSender {
 
 func (r *randomCommandSender) sendUntilDone(ctx context.Context) {
 	for sleep.For(ctx, time.Duration(r.random.Int63n(int64(r.pace)))) == nil {
-		r.send(ctx)
+		r.proposeRandomBatch(ctx)
 	}
 }
 
-// send proposes some commands at any node, once.
-func (r *randomCommandSender) send(ctx context.Context) {
+// proposeRandomBatch proposes some commands at any node, once.
+func (r *randomCommandSender) proposeRandomBatch(ctx context.Context) {
 	r.mu.Lock()
 	n := r.nodes[r.random.Intn(len(r.nodes))].node
 	r.mu.Unlock()
@@ -53,13 +53,13 @@ func (r *randomCommandSender) send(ctx context.Context) {
 	}
 }
 
-// finish sends the healed cluster what the faults have left no time for.
-func (r *randomCommandSender) finish() {
+// sendUntilAllOpsCovered sends the healed cluster what the faults have left no time for.
+func (r *randomCommandSender) sendUntilAllOpsCovered() {
 	for calls := 0; len(r.sent.Missing()) > 0; calls++ {
 		if calls == 3000 {
 			r.t.Errorf("the simulation never sends %v: teach them to internal/lab/randomlog", r.sent.Missing())
 			return
 		}
-		r.send(context.Background())
+		r.proposeRandomBatch(context.Background())
 	}
 }

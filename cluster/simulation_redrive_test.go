@@ -32,10 +32,10 @@ func (s *simCluster) newRedriveChecker(ctx context.Context) *redriveChecker {
 	return &redriveChecker{simCluster: s, ctx: ctx, random: rand.New(rand.NewSource(s.rng.Int63())), keyOf: map[string]string{}}
 }
 
-func (rc *redriveChecker) redriveKeys() {
+func (rc *redriveChecker) checkKeysUntilDone() {
 	for k := 0; rc.ctx.Err() == nil; k++ {
 		rc.checkEffectIDAfterRelease(fmt.Sprintf("released-%06d", k))
-		rc.redriveKey(fmt.Sprintf("redrive-%06d", k))
+		rc.checkRulesAcrossRedrives(fmt.Sprintf("redrive-%06d", k))
 	}
 }
 
@@ -69,8 +69,8 @@ func (rc *redriveChecker) randomReserveCmd() *fsm.Command {
 	return c
 }
 
-// redriveKey takes one key through some attempts, and commits the last.
-func (rc *redriveChecker) redriveKey(key string) {
+// checkRulesAcrossRedrives takes one key through some attempts, and commits the last.
+func (rc *redriveChecker) checkRulesAcrossRedrives(key string) {
 	first := rc.randomReserveCmd()
 	res := rc.proposeForKey(key, first)
 	if res.Outcome != fsm.OutcomeReserved {
@@ -111,14 +111,14 @@ func (rc *redriveChecker) redriveKey(key string) {
 			rc.t.Errorf("%s was redriven %v before the end of its pause", key, early)
 		}
 
-		rc.tryForbiddenCall(r, held)
+		rc.assertForbiddenCallRefused(r, held)
 		held, pauseEnd = r, time.Time{}
 		rc.redriven++
 	}
 
-	commit := &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Token: held.Token, OutcomeDigest: "last", Response: simResponse(held.Token), HasResponse: true}
+	commit := &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Token: held.Token, OutcomeDigest: "last", Response: responseForFencingToken(held.Token), HasResponse: true}
 	if res := rc.proposeForKey(key, commit); res.Outcome == fsm.OutcomeCommitted {
-		rc.recordCommit(key, commit, res)
+		rc.checkAndRecordCommit(key, commit, res)
 	}
 }
 
@@ -154,8 +154,8 @@ func (rc *redriveChecker) checkEffectIDAfterRelease(key string) {
 	}
 }
 
-// tryForbiddenCall tries one thing that the redrive r, or the attempt before it, must not do.
-func (rc *redriveChecker) tryForbiddenCall(r, before *fsm.Record) {
+// assertForbiddenCallRefused tries one thing that the redrive r, or the attempt before it, must not do.
+func (rc *redriveChecker) assertForbiddenCallRefused(r, before *fsm.Record) {
 	refused := func(rule int, c *fsm.Command) {
 		code := rc.proposeForKey(r.Key, c).Code
 		rc.assertRule(rule, r, code != "" || rc.ctx.Err() != nil)
@@ -187,9 +187,9 @@ func (rc *redriveChecker) assertRule(n int, r *fsm.Record, holds bool) bool {
 	return holds
 }
 
-// finish shows that the healed cluster grants a redrive, which a cluster that is restored
+// checkRedriveWorksUntilRestore shows that the healed cluster grants a redrive, which a cluster that is restored
 // from its state refuses (rule 8).
-func (rc *redriveChecker) finish() {
+func (rc *redriveChecker) checkRedriveWorksUntilRestore() {
 	const key = "redrive-last"
 	var cancel context.CancelFunc
 	rc.ctx, cancel = context.WithTimeout(context.Background(), 5*time.Minute)

@@ -108,7 +108,7 @@ type simNode struct {
 	disk        *inMemoryStores
 	crash       *crashingStore
 	log         *simLog
-	state       *simDisk
+	state       *simStateDisk
 	clockOffset atomic.Int64 // the error of its wall clock, in nanoseconds
 	node        *Node        // nil while it is down
 
@@ -162,7 +162,7 @@ func (s *simCluster) openNode(x *simNode) {
 		HTTPAdvertise: "http://" + x.id, Multiplier: 1, SnapshotThreshold: cmp.Or(x.threshold, 200), snapshotEvery: 5 * time.Second,
 		OnHalt: func(e *HaltError) { s.t.Errorf("%s halted: %v", x.id, e) },
 		Wall:   func() time.Time { return time.Now().Add(time.Duration(x.clockOffset.Load())) },
-		memory: x.disk, dial: s.net.dialFrom(x.id + ":1"), wrapLogs: s.wrapLogs, littleMemory: x.littleMemory, WitnessFile: x.witnessFile,
+		memory: x.disk, dial: s.net.dialerFrom(x.id + ":1"), wrapLogs: s.wrapLogs, littleMemory: x.littleMemory, WitnessFile: x.witnessFile,
 		space: func() storage.Space { return *cmp.Or(x.space.Load(), &storage.Space{Free: 1 << 40, Total: 1 << 40}) },
 		onApplied: func(index, hash uint64) {
 			s.checkStateHash(x.id, index, hash)
@@ -200,17 +200,17 @@ func (s *simCluster) runClient(ctx context.Context, seed int64) {
 			AttemptId: fmt.Sprintf("attempt-%d-%d", seed, k), TtlUs: fsm.Micros(s.ttl),
 		}
 		r, ok := s.proposeWithRetry(ctx, rng, cmd)
-		if ok && r.Outcome == fsm.OutcomeReplayed && !bytes.Equal(r.Record.Response, simResponse(r.Record.Token)) {
+		if ok && r.Outcome == fsm.OutcomeReplayed && !bytes.Equal(r.Record.Response, responseForFencingToken(r.Record.Token)) {
 			s.t.Errorf("%s is replayed with another response, of %d bytes", key, len(r.Record.Response))
 		}
 
 		if ok && r.Outcome == fsm.OutcomeReserved {
-			s.recordGrant(key, r)
+			s.recordAndCheckGrant(key, r)
 			settle := &fsm.Command{
 				Op: fsmpb.Op_OP_COMMIT, Namespace: "default", Key: key, Token: r.Record.Token,
 				OutcomeDigest: "by-" + strconv.FormatUint(r.Record.Token, 10),
 			}
-			settle.Response, settle.HasResponse = simResponse(settle.Token), true
+			settle.Response, settle.HasResponse = responseForFencingToken(settle.Token), true
 			if rng.Intn(6) == 0 {
 				settle = &fsm.Command{Op: fsmpb.Op_OP_RELEASE, Namespace: "default", Key: key, Token: r.Record.Token}
 				s.mu.Lock()
@@ -218,7 +218,7 @@ func (s *simCluster) runClient(ctx context.Context, seed int64) {
 				s.mu.Unlock()
 			}
 			if r, ok := s.proposeWithRetry(ctx, rng, settle); ok {
-				s.recordCommit(key, settle, r)
+				s.checkAndRecordCommit(key, settle, r)
 			}
 		}
 
@@ -226,9 +226,9 @@ func (s *simCluster) runClient(ctx context.Context, seed int64) {
 	}
 }
 
-// runLeaseHolder lets leases end, one after the other. Until its own clock says that a
+// runLeaseExpiryChecker lets leases end, one after the other. Until its own clock says that a
 // lease is over, counted from when the call was sent, nobody else may be told so.
-func (s *simCluster) runLeaseHolder(ctx context.Context, seed int64) {
+func (s *simCluster) runLeaseExpiryChecker(ctx context.Context, seed int64) {
 	rng := rand.New(rand.NewSource(seed))
 	for k := 0; ctx.Err() == nil; k++ {
 		ask := &fsm.Command{
@@ -256,7 +256,7 @@ func (s *simCluster) runLeaseHolder(ctx context.Context, seed int64) {
 	}
 }
 
-func (s *simCluster) recordGrant(key string, r fsm.Result) {
+func (s *simCluster) recordAndCheckGrant(key string, r fsm.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.granted[key] == nil {
@@ -272,7 +272,7 @@ func (s *simCluster) recordGrant(key string, r fsm.Result) {
 	}
 }
 
-func (s *simCluster) recordCommit(key string, c *fsm.Command, r fsm.Result) {
+func (s *simCluster) checkAndRecordCommit(key string, c *fsm.Command, r fsm.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c.Op != fsmpb.Op_OP_COMMIT {
@@ -303,7 +303,7 @@ func (s *simCluster) proposeAndGetLogTime(ctx context.Context, rng *rand.Rand, c
 			continue
 		}
 		call, cancel := context.WithTimeout(ctx, time.Duration(200+rng.Intn(3000))*time.Millisecond)
-		d, err := n.Propose(call, []*fsm.Command{cloneCommand(c)}, 0) // its deadline is set anew
+		d, err := n.Propose(call, []*fsm.Command{cloneWithoutDeadline(c)}, 0) // its deadline is set anew
 		cancel()
 		s.mu.Lock()
 		s.ops++
@@ -328,13 +328,13 @@ func (s *simCluster) injectRandomFault() {
 	long := time.Duration(100+s.rng.Intn(4000)) * time.Millisecond
 	name := []string{"isolate", "one-way", "link", "reset", "crash", "crash-in-store", "stop", "delay", "clock"}[s.rng.Intn(9)]
 	s.faults[name]++
-	cut := func(a, b *simNode, on bool) { s.net.setCut(a.id+":1", b.id+":1", on) }
+	cut := func(a, b *simNode, on bool) { s.net.setLinkCut(a.id+":1", b.id+":1", on) }
 
 	switch name {
 	case "isolate":
-		s.isolate(x, true)
+		s.setIsolated(x, true)
 		time.Sleep(long)
-		s.isolate(x, false)
+		s.setIsolated(x, false)
 	case "one-way":
 		cut(x, y, true)
 		time.Sleep(long)
@@ -390,7 +390,7 @@ func (s *simCluster) stopNode(x *simNode, graceful bool) {
 
 func (s *simCluster) restartNode(x *simNode) {
 	x.crash.dead.Store(false)
-	x.log.reopen()
+	x.log.reopenAfterPowerCut()
 	x.state.cached.Clear()
 	s.openNode(x)
 }
@@ -402,8 +402,8 @@ func (s *simCluster) start() {
 		log := newSimLog(s.t, s.rng.Uint64())
 		crash := &crashingStore{LogStore: log, StableStore: disk.store.Stable, SnapshotStore: disk.store.Snapshots}
 		crash.left.Store(-1)
-		x := &simNode{id: fmt.Sprintf("n%d", i+1), disk: disk, crash: crash, log: log, state: newSimDisk()}
-		disk.store.WrapState(x.state.wrap)
+		x := &simNode{id: fmt.Sprintf("n%d", i+1), disk: disk, crash: crash, log: log, state: newSimStateDisk()}
+		disk.store.WrapState(x.state.wrapEngine)
 		disk.store.Logs, disk.store.Stable, disk.store.Snapshots = crash, crash, crash
 		s.nodes = append(s.nodes, x)
 	}
@@ -412,8 +412,8 @@ func (s *simCluster) start() {
 	}
 }
 
-// run simulates for d with a fault every few seconds, then checks everything.
-func (s *simCluster) run(d time.Duration) {
+// runWithFaultsAndVerify simulates for d with a fault every few seconds, then checks everything.
+func (s *simCluster) runWithFaultsAndVerify(d time.Duration) {
 	s.start()
 
 	ctx, cancel := context.WithCancel(context.Background())
@@ -424,21 +424,21 @@ func (s *simCluster) run(d time.Duration) {
 		go func() { defer clients.Done(); s.runClient(ctx, seed) }()
 	}
 	for i := range int64(3) {
-		clients.Go(func() { s.runLeaseHolder(ctx, i) })
+		clients.Go(func() { s.runLeaseExpiryChecker(ctx, i) })
 	}
 	redriver := s.newRedriveChecker(ctx)
-	clients.Go(redriver.redriveKeys)
+	clients.Go(redriver.checkKeysUntilDone)
 	sender := s.newRandomCommandSender()
 	clients.Go(func() { sender.sendUntilDone(ctx) })
-	expiries := s.newExpiryWatcher()
-	clients.Go(func() { expiries.followKeys(ctx) })
+	expiries := s.newKeyExpiryChecker()
+	clients.Go(func() { expiries.checkKeysUntilDone(ctx) })
 
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(time.Duration(s.rng.Int63n(int64(10 * s.pace))))
 		if s.faults["outage"] == 0 && time.Until(end) < d/2 || s.rng.Intn(30) == 0 {
 			s.faults["outage"]++
 			began := time.Now()
-			s.crashUntilSnapshotNeeded(s.awaitLeader())
+			s.crashLeaderAndRejoinBySnapshot(s.awaitLeader())
 			end = end.Add(time.Since(began)) // it takes no time from the other faults
 		} else {
 			s.injectRandomFault()
@@ -449,10 +449,10 @@ func (s *simCluster) run(d time.Duration) {
 	time.Sleep(10 * time.Second) // all faults are over: clients finish what hangs
 	cancel()
 	clients.Wait()
-	sender.finish()
-	expiries.finish()
+	sender.sendUntilAllOpsCovered()
+	expiries.ensureOneFullExpirySeen()
 	s.checkAcknowledgedOutcomes()
-	redriver.finish()
+	redriver.checkRedriveWorksUntilRestore()
 	s.stopAll()
 }
 
@@ -485,7 +485,7 @@ func (s *simCluster) checkAcknowledgedOutcomes() {
 				} else if r.OutcomeDigest != digest {
 					s.t.Errorf("%s has outcome %q (%v, token %d, version %d) of %s, want the acknowledged %q",
 						x.id, r.OutcomeDigest, r.Status, r.Token, r.Version, key, digest)
-				} else if r.ExpiresAt > m.Now() && !bytes.Equal(r.Response, simResponse(r.Token)) {
+				} else if r.ExpiresAt > m.Now() && !bytes.Equal(r.Response, responseForFencingToken(r.Token)) {
 					s.t.Errorf("%s has another response of %s, of %d bytes", x.id, key, len(r.Response))
 				}
 			}
@@ -497,9 +497,9 @@ func (s *simCluster) checkAcknowledgedOutcomes() {
 	}
 }
 
-// simResponse returns the response of a claim: mostly small, and now and then as large as
+// responseForFencingToken returns the response of a claim: mostly small, and now and then as large as
 // the policy allows.
-func simResponse(token uint64) []byte {
+func responseForFencingToken(token uint64) []byte {
 	size := 64
 	if kind := token % 53; kind <= 10 {
 		size <<= kind
@@ -507,8 +507,8 @@ func simResponse(token uint64) []byte {
 	return bytes.Repeat([]byte{'1' + byte(token%9)}, size)
 }
 
-// cloneCommand returns c without its deadline.
-func cloneCommand(c *fsm.Command) *fsm.Command {
+// cloneWithoutDeadline returns c without its deadline.
+func cloneWithoutDeadline(c *fsm.Command) *fsm.Command {
 	c = proto.CloneOf(c)
 	c.NotAfterUs = 0
 	return c
@@ -539,7 +539,7 @@ func TestSimulation(t *testing.T) {
 	one := func(t *testing.T, seed int) {
 		s := newSimCluster(t, int64(seed))
 		s.pace, s.ttl = pace, *simTTL
-		s.run(length)
+		s.runWithFaultsAndVerify(length)
 		n := 0
 		for _, k := range s.faults {
 			n += k

@@ -53,7 +53,7 @@ func listenAt(t testing.TB, address string) (net.Listener, error) {
 // dialerOf returns Config.dial for the node that has this listener.
 func dialerOf(l net.Listener) func(context.Context, string) (net.Conn, error) {
 	if virtual, ok := l.(*simListener); ok {
-		return virtual.net.dialFrom(virtual.addr)
+		return virtual.net.dialerFrom(virtual.addr)
 	}
 	return nil
 }

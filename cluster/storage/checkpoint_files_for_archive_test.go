@@ -14,12 +14,12 @@ import (
 )
 
 func newStoreWithClusterID(t *testing.T) (*Store, *fsm.Machine) {
-	s, m := newSnapshotSender(t)
-	applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"})
+	s, m := newStoreServingSnapshots(t)
+	applyCommandAtTime(m, 0, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"})
 	return s, m
 }
 
-func linkStateFiles(t *testing.T, s *Store) (files *StateFiles, table archive.File) {
+func stateFilesAndFirstTable(t *testing.T, s *Store) (files *StateFiles, table archive.File) {
 	t.Helper()
 	files, err := s.States.Files()
 	must(t, err)
@@ -30,7 +30,7 @@ func linkStateFiles(t *testing.T, s *Store) (files *StateFiles, table archive.Fi
 func TestArchiveBaseFilesMatchTheListedIndexAndHash(t *testing.T) {
 	t.Parallel()
 	s, m := newStoreWithClusterID(t)
-	files, _ := linkStateFiles(t, s)
+	files, _ := stateFilesAndFirstTable(t, s)
 	index, hash := m.Index(), m.StateHash()
 	commitRandomResponse(m, "default", "a-later-order", 1000)
 	must(t, s.States.engine.Flush())
@@ -65,7 +65,7 @@ func TestArchiveBaseFilesMatchTheListedIndexAndHash(t *testing.T) {
 func TestDamagedTableIsRefusedForAnArchiveBase(t *testing.T) {
 	t.Parallel()
 	s, _ := newStoreWithClusterID(t)
-	files, table := linkStateFiles(t, s)
+	files, table := stateFilesAndFirstTable(t, s)
 	path := filepath.Join(files.dir, table.Name)
 	content, err := os.ReadFile(path)
 	must(t, err)
@@ -82,7 +82,7 @@ func TestATableKeepsItsStampUntilASnapshotReplacesTheState(t *testing.T) {
 	t.Parallel()
 	s, m := newStoreWithClusterID(t)
 	stamp := func() string {
-		files, table := linkStateFiles(t, s)
+		files, table := stateFilesAndFirstTable(t, s)
 		must(t, files.Close())
 		return table.Stamp
 	}
@@ -90,7 +90,7 @@ func TestATableKeepsItsStampUntilASnapshotReplacesTheState(t *testing.T) {
 	if again := stamp(); first == "" || again != first {
 		t.Errorf("an unchanged table has the stamp %q and then %q, want the same one, not empty", first, again)
 	}
-	id, err := deliverSnapshot(t, s, m.Index(), readOutgoingSnapshot(t, s, checkpointFormat))
+	id, err := storeIncomingSnapshot(t, s, m.Index(), readOutgoingSnapshot(t, s, checkpointFormat))
 	must(t, err)
 	installStoredSnapshot(t, s, id)
 	if stamp() == first {
@@ -101,7 +101,7 @@ func TestATableKeepsItsStampUntilASnapshotReplacesTheState(t *testing.T) {
 func TestStateSizeExcludesHardLinksOfAnArchiveBase(t *testing.T) {
 	t.Parallel()
 	s, _ := newStoreWithClusterID(t)
-	files, table := linkStateFiles(t, s)
+	files, table := stateFilesAndFirstTable(t, s)
 	linked := diskUsageOf(s.States.dir)
 	must(t, files.Unlink(table.Name))
 	if unlinked := diskUsageOf(s.States.dir); unlinked != linked {

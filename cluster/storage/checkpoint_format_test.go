@@ -37,7 +37,7 @@ func sampleStateDigest(t *testing.T, level uint32) string {
 	m := fsm.New(engine)
 	apply := func(c *fsm.Command) fsm.Result {
 		t.Helper()
-		r := applyCommandAt(m, time.Second, c)
+		r := applyCommandAtTime(m, time.Second, c)
 		if r.Code != "" {
 			t.Fatalf("%v was rejected with %s (%s), want it applied", c.Op, r.Code, r.Detail)
 		}

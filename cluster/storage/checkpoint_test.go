@@ -19,7 +19,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func newSnapshotSender(t *testing.T) (*Store, *fsm.Machine) {
+func newStoreServingSnapshots(t *testing.T) (*Store, *fsm.Machine) {
 	s, m := openStoreWithState(t, t.TempDir())
 	s.ServeSnapshots(m.View)
 	for i := range 60 {
@@ -53,8 +53,8 @@ func assertOneStateDir(t *testing.T, s *Store) {
 	}
 }
 
-// deliverSnapshot stores a snapshot as raft does. Its beginning comes byte by byte.
-func deliverSnapshot(t *testing.T, s *Store, index uint64, b []byte) (id string, err error) {
+// storeIncomingSnapshot stores a snapshot as raft does. Its beginning comes byte by byte.
+func storeIncomingSnapshot(t *testing.T, s *Store, index uint64, b []byte) (id string, err error) {
 	_, trans := raft.NewInmemTransport("n1")
 	sink, err := s.Snapshots.Create(1, index, 2, raft.Configuration{}, 1, trans)
 	must(t, err)
@@ -77,16 +77,16 @@ func installStoredSnapshot(t *testing.T, s *Store, id string) (m *fsm.Machine) {
 
 func TestReceivedCheckpointIsInstalledEvenAfterACrash(t *testing.T) {
 	t.Parallel()
-	from, want := newSnapshotSender(t)
+	from, want := newStoreServingSnapshots(t)
 	secret := commitRandomResponse(want, "default", "secret", 1000)
 	must(t, from.States.Compact(t.Context()))
-	applyCommandAt(want, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
+	applyCommandAtTime(want, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
 	commitRandomResponse(want, "default", "buffered", 10)
 
 	for _, ending := range []string{"installed", "crash after the mark", "crash before the mark"} {
 		dir := t.TempDir()
 		s, _ := openStoreWithState(t, dir)
-		id, err := deliverSnapshot(t, s, want.Index(), readOutgoingSnapshot(t, from, s.States.CheckpointFormat()))
+		id, err := storeIncomingSnapshot(t, s, want.Index(), readOutgoingSnapshot(t, from, s.States.CheckpointFormat()))
 		must(t, err)
 		if list, _ := s.Snapshots.List(); len(list) != 1 || !isMarkerSnapshot(list[0]) {
 			t.Fatalf("snapshots after a checkpoint was received = %v, want only a marker", list)
@@ -112,7 +112,7 @@ func TestReceivedCheckpointIsInstalledEvenAfterACrash(t *testing.T) {
 
 		must(t, s.States.Purge(t.Context()))
 		mustCloseStore(t, s)
-		if stateFilesContain(t, dir, secret) {
+		if stateFilesContainResponse(t, dir, secret) {
 			t.Errorf("%s: a redacted response stays in the receiver's files", ending)
 		}
 	}
@@ -120,7 +120,7 @@ func TestReceivedCheckpointIsInstalledEvenAfterACrash(t *testing.T) {
 
 func TestCrashWhileReceivingACheckpointKeepsTheOldState(t *testing.T) {
 	t.Parallel()
-	from, _ := newSnapshotSender(t)
+	from, _ := newStoreServingSnapshots(t)
 	b, dir := readOutgoingSnapshot(t, from, checkpointFormat), t.TempDir()
 	s, old := openStoreWithState(t, dir)
 	commitRandomResponse(old, "default", "own", 10)
@@ -145,7 +145,7 @@ func (*sinkFailingOnClose) Close() error { return io.ErrShortWrite }
 
 func TestACheckpointWithoutItsMarkerIsRemoved(t *testing.T) {
 	t.Parallel()
-	from, _ := newSnapshotSender(t)
+	from, _ := newStoreServingSnapshots(t)
 	s, _ := openStoreWithState(t, t.TempDir())
 	sink := &checkpointUnpackSink{SnapshotSink: new(sinkFailingOnClose), states: s.States}
 	_, err := sink.Write(readOutgoingSnapshot(t, from, checkpointFormat))
@@ -157,7 +157,7 @@ func TestACheckpointWithoutItsMarkerIsRemoved(t *testing.T) {
 
 func TestNodeWithAnotherCheckpointFormatGetsARecordStream(t *testing.T) {
 	t.Parallel()
-	s, m := newSnapshotSender(t)
+	s, m := newStoreServingSnapshots(t)
 	for _, format := range []uint32{0, checkpointFormat + 1} {
 		if !bytes.Equal(readOutgoingSnapshot(t, s, format), encodeSnapshotStream(t, m)) {
 			t.Errorf("a node with checkpoint format %d does not get the snapshot as a stream of records", format)
@@ -167,12 +167,12 @@ func TestNodeWithAnotherCheckpointFormatGetsARecordStream(t *testing.T) {
 
 func TestADamagedCheckpointIsRefused(t *testing.T) {
 	t.Parallel()
-	from, m := newSnapshotSender(t)
+	from, m := newStoreServingSnapshots(t)
 	good, records := readOutgoingSnapshot(t, from, checkpointFormat), encodeSnapshotStream(t, m)
 	s, _ := openStoreWithState(t, t.TempDir())
 	refused := func(why string, index uint64, b []byte) {
 		t.Helper()
-		if _, err := deliverSnapshot(t, s, index, b); err == nil || !strings.Contains(err.Error(), why) {
+		if _, err := storeIncomingSnapshot(t, s, index, b); err == nil || !strings.Contains(err.Error(), why) {
 			t.Fatalf("receiving a damaged checkpoint: err = %v, want %q", err, why)
 		}
 		if list, _ := s.Snapshots.List(); len(list) > 0 {
@@ -189,7 +189,7 @@ func TestADamagedCheckpointIsRefused(t *testing.T) {
 	from.States.engine.Commit([]fsm.Change{{Key: []byte("rdefault\x00order-7")}})
 	refused("do not add up", 1, readOutgoingSnapshot(t, from, checkpointFormat))
 
-	from, _ = newSnapshotSender(t)
+	from, _ = newStoreServingSnapshots(t)
 	c, err := from.States.createCheckpoint()
 	must(t, err)
 	tables, _ := filepath.Glob(filepath.Join(c.dir, "*.sst"))
@@ -203,7 +203,7 @@ func TestADamagedCheckpointIsRefused(t *testing.T) {
 	if s.States.CheckpointFormat() != 0 {
 		t.Error("after a damaged checkpoint the node asks for files again, want it to ask for a stream of records")
 	}
-	id, err := deliverSnapshot(t, s, m.Index(), records)
+	id, err := storeIncomingSnapshot(t, s, m.Index(), records)
 	must(t, err)
 	if installStoredSnapshot(t, s, id).StateHash() != m.StateHash() || s.States.CheckpointFormat() == 0 {
 		t.Error("after a stream of records the node must have the sender's state hash, and accept checkpoints again")

@@ -50,7 +50,7 @@ func (d *fixedSizeDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: uint64(free), TotalBytes: uint64(d.total.Load())}, nil
 }
 
-func openUnpacedState(t *testing.T, disk vfs.FS, spaceUsage *compactionSpaceUsage) *diskState {
+func openStateWithUnpacedCompaction(t *testing.T, disk vfs.FS, spaceUsage *compactionSpaceUsage) *diskState {
 	t.Helper()
 	s, err := openDiskState("state", stateOptions{
 		FS: disk, compactionSpace: spaceUsage, Logger: slog.New(slog.DiscardHandler),
@@ -78,7 +78,7 @@ var allRecordsSpan = fsm.Span{From: []byte("r"), To: []byte("s")}
 func TestAnAbortedCompactionFreesItsSpace(t *testing.T) {
 	t.Parallel()
 	disk, random := newFixedSizeDisk(1<<40), rand.NewChaCha8([32]byte{})
-	s := openUnpacedState(t, disk, new(compactionSpaceUsage))
+	s := openStateWithUnpacedCompaction(t, disk, new(compactionSpaceUsage))
 	s.fs.compactions.retryDelay = 10 * time.Millisecond
 	for range 4 {
 		flushRandomRecords(t, s, random, 4)
@@ -145,7 +145,7 @@ func TestCompactionsFitIntoTheReservedDiskSpace(t *testing.T) {
 	t.Parallel()
 	const total = 400 << 20
 	disk, random, spaceUsage := newFixedSizeDisk(total), rand.NewChaCha8([32]byte{}), new(compactionSpaceUsage)
-	s := openUnpacedState(t, disk, spaceUsage)
+	s := openStateWithUnpacedCompaction(t, disk, spaceUsage)
 	budget := Space{Total: total}.Reserve() - compactionMinFree - stateMemtableSize
 	for i := range 12 {
 		flushRandomRecords(t, s, random, 10)

@@ -116,8 +116,8 @@ func appendLogEntries(t *testing.T, s raft.LogStore, first, last uint64) {
 	}
 }
 
-// addSnapshot makes an empty snapshot: raft has one before it compacts.
-func addSnapshot(t *testing.T, dir string, index uint64) {
+// addEmptySnapshot makes an empty snapshot: raft has one before it compacts.
+func addEmptySnapshot(t *testing.T, dir string, index uint64) {
 	t.Helper()
 	snaps, err := openFileSnapshotStore(dir, hclog.NewNullLogger())
 	if err != nil {
@@ -133,7 +133,7 @@ func addSnapshot(t *testing.T, dir string, index uint64) {
 	}
 }
 
-func applyCommandAt(m *fsm.Machine, at time.Duration, c *fsm.Command) fsm.Result {
+func applyCommandAtTime(m *fsm.Machine, at time.Duration, c *fsm.Command) fsm.Result {
 	return m.Apply(m.Index()+1, &fsm.Entry{TimeUs: fsm.Micros(time.Hour + at), Commands: []*fsm.Command{c}})[0]
 }
 
@@ -141,16 +141,16 @@ func applyCommandAt(m *fsm.Machine, at time.Duration, c *fsm.Command) fsm.Result
 func commitRandomResponse(m *fsm.Machine, ns, key string, size int) []byte {
 	response := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{byte(m.Index()), byte(m.Index() >> 8)}).Read(response)
-	r := applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a"})
-	applyCommandAt(m, 0, &fsm.Command{
+	r := applyCommandAtTime(m, 0, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a"})
+	applyCommandAtTime(m, 0, &fsm.Command{
 		Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: key, Token: r.Record.Token,
 		OutcomeDigest: "d", Response: response, HasResponse: true,
 	})
 	return response
 }
 
-// stateFilesContain reports whether the state of a closed store has a part of the response.
-func stateFilesContain(t *testing.T, dir string, response []byte) bool {
+// stateFilesContainResponse reports whether the state of a closed store has a part of the response.
+func stateFilesContainResponse(t *testing.T, dir string, response []byte) bool {
 	t.Helper()
 	names, _ := filepath.Glob(filepath.Join(dir, StateDir, "*", "*"))
 	for _, name := range names {

@@ -14,11 +14,11 @@ import (
 //
 //	go test ./cluster/storage -run xxx -bench KeptKey -benchtime 1x -records 1000000
 func BenchmarkKeptKey(b *testing.B) {
-	b.Run("bare", func(b *testing.B) { measureKeptKeySize(b, false) })
-	b.Run("named", func(b *testing.B) { measureKeptKeySize(b, true) })
+	b.Run("bare", func(b *testing.B) { measureDiskPerKeyKeptForever(b, false) })
+	b.Run("named", func(b *testing.B) { measureDiskPerKeyKeptForever(b, true) })
 }
 
-func measureKeptKeySize(b *testing.B, named bool) {
+func measureDiskPerKeyKeptForever(b *testing.B, named bool) {
 	s := openStateForBenchmark(b, b.TempDir())
 	defer s.Close()
 	defer s.pacer.suspendPacing()()

@@ -123,7 +123,7 @@ func TestLogIsKeptBackToTheSecondNewestSnapshot(t *testing.T) {
 		return i
 	}
 	for _, step := range []struct{ snapshot, first uint64 }{{10, 11}, {30, 11}, {40, 31}, {45, 41}} {
-		addSnapshot(t, dir, step.snapshot)
+		addEmptySnapshot(t, dir, step.snapshot)
 		if err := s.Logs.DeleteRange(first(), step.snapshot); err != nil {
 			t.Fatal(err)
 		}

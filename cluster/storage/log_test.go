@@ -69,8 +69,8 @@ func randomLogEntries(rnd *rand.Rand, index, term uint64, n int) (logs []*raft.L
 	return logs
 }
 
-// readAllLogEntries reads a log both by walking it and entry by entry.
-func readAllLogEntries(t *testing.T, l *Log) (all []*raft.Log) {
+// readAndCrossCheckLogEntries reads a log both by walking it and entry by entry.
+func readAndCrossCheckLogEntries(t *testing.T, l *Log) (all []*raft.Log) {
 	t.Helper()
 	if err := l.Walk(func(e *raft.Log) error {
 		own := *e
@@ -173,7 +173,7 @@ func TestLogKeepsAcknowledgedEntriesAcrossPowerCuts(t *testing.T) {
 					cuts.Add(1)
 
 					l = mustOpenLog(t, disk, false)
-					m.assertMatchesLog(t, l, fmt.Sprintf("round %d", round))
+					m.assertAndAdoptRecoveredLog(t, l, fmt.Sprintf("round %d", round))
 					if err := l.Close(); err != nil {
 						t.Fatal(err)
 					}
@@ -236,9 +236,9 @@ func (m *logModel) markSynced() {
 	m.older = nil
 }
 
-func (m *logModel) assertMatchesLog(t *testing.T, l *Log, when string) {
+func (m *logModel) assertAndAdoptRecoveredLog(t *testing.T, l *Log, when string) {
 	t.Helper()
-	got := readAllLogEntries(t, l)
+	got := readAndCrossCheckLogEntries(t, l)
 	for _, w := range slices.Concat([][]*raft.Log{m.want}, m.maybe, m.older) {
 		if equalLogEntries(got, w) {
 			m.want, m.maybe, m.older = w, nil, nil
@@ -294,7 +294,7 @@ func TestLogRefusesAppendsOnAFullDiskAndRecovers(t *testing.T) {
 	if err := l.StoreLogs(randomLogEntries(rnd, 1, 1, 10)); err != nil {
 		t.Fatal(err)
 	}
-	want := readAllLogEntries(t, l)
+	want := readAndCrossCheckLogEntries(t, l)
 	disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: minFreeForWrite - 1, TotalBytes: 1 << 30})
 	if err := l.StoreLogs(randomLogEntries(rnd, 11, 1, 1)); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("append on a full disk: err = %v, want ENOSPC", err)
@@ -302,7 +302,7 @@ func TestLogRefusesAppendsOnAFullDiskAndRecovers(t *testing.T) {
 	if l.hasFreeSpace() {
 		t.Error("the log reports free space on a full disk")
 	}
-	if got := readAllLogEntries(t, l); !equalLogEntries(got, want) {
+	if got := readAndCrossCheckLogEntries(t, l); !equalLogEntries(got, want) {
 		t.Errorf("after a refused append the log holds %s, want %s", describeLogRange(got), describeLogRange(want))
 	}
 	if err := l.DeleteRange(1, 5); err != nil {
@@ -367,7 +367,7 @@ func TestLogSyncsEntriesBeforeAnAppendReturns(t *testing.T) {
 		t.Fatal(err)
 	}
 	after := mustOpenLog(t, disk.CrashClone(vfs.CrashCloneCfg{}), true)
-	if got := readAllLogEntries(t, after); len(got) != 3 {
+	if got := readAndCrossCheckLogEntries(t, after); len(got) != 3 {
 		t.Errorf("after a power cut the log holds %s, want the 3 acknowledged entries", describeLogRange(got))
 	}
 	if err := errors.Join(l.Close(), after.Close()); err != nil {

@@ -29,7 +29,7 @@ func TestPurgeBacklogReportsRedactionsAndExpiries(t *testing.T) {
 		t.Errorf("HeldByViews before any deletion = %d bytes, want at most 10,000", held)
 	}
 
-	applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
+	applyCommandAtTime(m, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
 	want("after a redaction", true, true)
 	if held := s.States.HeldByViews(); held < 50_000 {
 		t.Errorf("HeldByViews = %d bytes, want at least the 50,000 that wait for a purge", held)
@@ -37,7 +37,7 @@ func TestPurgeBacklogReportsRedactionsAndExpiries(t *testing.T) {
 
 	must(t, s.States.Purge(t.Context()))
 	want("after its purge", false, false)
-	applyCommandAt(m, 25*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_TICK})
+	applyCommandAtTime(m, 25*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_TICK})
 	want("after an expiry", true, false)
 
 	mustCloseStore(t, s)

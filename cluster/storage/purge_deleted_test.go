@@ -42,8 +42,8 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 			run := func(now, ttl time.Duration) []byte {
 				ns, key, response := fmt.Sprint("ns-", m.RecordCount()%int64(c.namespaces)), fmt.Sprint(random.Uint64()), make([]byte, 1200)
 				_, _ = random.Read(response)
-				r := applyCommandAt(m, now, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a"})
-				r = applyCommandAt(m, now, &fsm.Command{
+				r := applyCommandAtTime(m, now, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a"})
+				r = applyCommandAtTime(m, now, &fsm.Command{
 					Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: key, Token: r.Record.Token, OutcomeDigest: "d",
 					Response: response, HasResponse: true, TtlUs: fsm.Micros(ttl),
 				})
@@ -54,7 +54,7 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 			}
 
 			for i := range c.namespaces {
-				applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprint("ns-", i)})
+				applyCommandAtTime(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprint("ns-", i)})
 			}
 			minutes := nodetest.ShortOrLong(15, 120)
 			expired, kept := run(0, time.Duration(minutes)*time.Minute-step), run(0, day)
@@ -82,17 +82,17 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 					"want at most two thirds of the state, and 120 tables", each, size, tables)
 			}
 			nodetest.Eventually(t, "the response that expired last has left the files", func() bool {
-				return !stateFilesInFSContain(disk, expired)
+				return !stateInFSContainsResponse(disk, expired)
 			})
-			if !stateFilesInFSContain(disk, kept) {
+			if !stateInFSContainsResponse(disk, kept) {
 				t.Error("a response that has not expired is in no file")
 			}
 		})
 	}
 }
 
-// stateFilesInFSContain reports whether a file of the state has a part of the response.
-func stateFilesInFSContain(disk vfs.FS, response []byte) bool {
+// stateInFSContainsResponse reports whether a file of the state has a part of the response.
+func stateInFSContainsResponse(disk vfs.FS, response []byte) bool {
 	names, _ := disk.List("state")
 	return slices.ContainsFunc(names, func(name string) bool {
 		f, err := disk.Open("state/" + name)
@@ -123,7 +123,7 @@ func TestPurgeErasesDeletedResponsesFromDisk(t *testing.T) {
 
 			secret := commitRandomResponse(m, "default", "secret", 1000)
 			view := m.View()
-			applyCommandAt(m, after, c)
+			applyCommandAtTime(m, after, c)
 			kept := commitRandomResponse(m, "default", "secret-2", 1000)
 			must(t, s.States.engine.(*diskState).compactSpan(t.Context(), fsm.Span{From: []byte{0}, To: []byte{0xff}}))
 
@@ -138,9 +138,9 @@ func TestPurgeErasesDeletedResponsesFromDisk(t *testing.T) {
 			s, _ = openStoreWithState(t, dir)
 			must(t, s.States.Purge(t.Context()))
 			mustCloseStore(t, s)
-			if stateFilesContain(t, dir, secret) || !stateFilesContain(t, dir, kept) {
+			if stateFilesContainResponse(t, dir, secret) || !stateFilesContainResponse(t, dir, kept) {
 				t.Errorf("after a purge the files have the deleted response = %v and the live one = %v, "+
-					"want false and true", stateFilesContain(t, dir, secret), stateFilesContain(t, dir, kept))
+					"want false and true", stateFilesContainResponse(t, dir, secret), stateFilesContainResponse(t, dir, kept))
 			}
 		})
 	}
@@ -157,7 +157,7 @@ func TestCompactionFreesTheSpaceOfSweptRecords(t *testing.T) {
 		return s.States.engine.(*diskState).db.Metrics().Total().TablesSize
 	}
 	before := size()
-	applyCommandAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 1000})
+	applyCommandAtTime(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 1000})
 	if after := size(); m.RecordCount() != 0 || after >= before/4 {
 		t.Errorf("after a sweep and a compaction %d records take %d bytes, "+
 			"want 0 records in under a quarter of %d bytes", m.RecordCount(), after, before)
@@ -169,12 +169,12 @@ func TestSweepsNeedNoPurge(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, m := openStoreWithState(t, dir)
-	applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "team"})
+	applyCommandAtTime(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "team"})
 	for i := range 1000 {
 		commitRandomResponse(m, "team", fmt.Sprint("order-", i), 0)
 	}
 	sweep := func(limit uint32) int {
-		return applyCommandAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: limit}).Removed
+		return applyCommandAtTime(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: limit}).Removed
 	}
 	if removed := sweep(600); removed != 600 || s.States.PurgeDue() {
 		t.Errorf("the sweep removed %d records, purge due = %v; want 600 and no purge", removed, s.States.PurgeDue())
@@ -184,7 +184,7 @@ func TestSweepsNeedNoPurge(t *testing.T) {
 	if removed := sweep(399); removed != 399 || m.RecordCount() != 1 {
 		t.Errorf("the sweep after a restart removed %d records and left %d, want 399 and 1", removed, m.RecordCount())
 	}
-	applyCommandAt(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "team", Force: true})
+	applyCommandAtTime(m, 9*24*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "team", Force: true})
 	if _, noted := s.States.engine.Get(pendingPurgeKey(fsm.Span{From: []byte("tteam\x00")}), nil); !noted {
 		t.Error("the removal index of a deleted namespace stays in the files")
 	}
@@ -199,23 +199,23 @@ func TestPurgeDoesNotRewriteTheWholeState(t *testing.T) {
 	}{"100 namespaces": {100, false}, "300 namespaces": {300, false}, "redactions": {1, true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := openUnpacedState(t, vfs.NewMem(), nil)
+			s := openStateWithUnpacedCompaction(t, vfs.NewMem(), nil)
 			m, random := fsm.New(s), rand.NewChaCha8([32]byte{})
 			run := func(i int, now, ttl time.Duration) *fsm.Record {
 				ns, noise := fmt.Sprintf("ns-%03d", i%c.namespaces), make([]byte, 1000)
 				_, _ = random.Read(noise)
-				claim := applyCommandAt(m, now, &fsm.Command{
+				claim := applyCommandAtTime(m, now, &fsm.Command{
 					Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: fmt.Sprint(random.Uint64()), AttemptId: "a",
 					Holder: fmt.Sprintf("%x", noise),
 				}).Record
-				return applyCommandAt(m, now, &fsm.Command{
+				return applyCommandAtTime(m, now, &fsm.Command{
 					Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: claim.Key, Token: claim.Token, OutcomeDigest: "d",
 					Response: noise[:20], HasResponse: true, TtlUs: fsm.Micros(ttl),
 				}).Record
 			}
 
 			for i := range c.namespaces {
-				applyCommandAt(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprintf("ns-%03d", i)})
+				applyCommandAtTime(m, 0, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fmt.Sprintf("ns-%03d", i)})
 			}
 			var last *fsm.Record
 			for i := range 3000 {
@@ -234,7 +234,7 @@ func TestPurgeDoesNotRewriteTheWholeState(t *testing.T) {
 				run(i, now, time.Hour)
 			}
 			if c.redact {
-				applyCommandAt(m, now, &fsm.Command{
+				applyCommandAtTime(m, now, &fsm.Command{
 					Op: fsmpb.Op_OP_REDACT, Namespace: last.Namespace, Key: last.Key, Actor: "ops", Reason: "asked",
 				})
 			}

@@ -47,7 +47,7 @@ func TestReplicasAgreeOnRandomLogs(t *testing.T) {
 			t.Parallel()
 			s := newReplicaSet(t, uint64(seed))
 			defer s.close() // t.Cleanup would keep every log in memory until the last one ends
-			used := s.applyRandomLog(250)
+			used := s.applyRandomLogAndCompare(250)
 			mu.Lock()
 			defer mu.Unlock()
 			maps.Copy(accepted, used)
@@ -88,10 +88,10 @@ func newReplicaSet(t *testing.T, seed uint64) *replicaSet {
 	}
 	s.others = []*testReplica{
 		{name: "on pebble", fs: vfs.NewMem(), disturb: func(*testReplica) {}},
-		{name: "on pebble with crashes and purges", fs: vfs.NewMem(), disturb: s.crashOrPurge},
+		{name: "on pebble with crashes and purges", fs: vfs.NewMem(), disturb: s.maybePurgeFlushOrCrash},
 		{name: "on pebble without a filter, reading ahead", fs: vfs.NewMem(), readsAhead: true, disturb: s.maybeReopenOrCompact},
 		{name: "restarted before every entry", disturb: s.reopenAndCatchUp},
-		{name: "from snapshots", disturb: s.installSnapshot},
+		{name: "from snapshots", disturb: s.maybeInstallSnapshot},
 	}
 	for _, r := range s.others {
 		if r.engine = fsm.NewMemory(); r.fs != nil {
@@ -110,8 +110,8 @@ func (s *replicaSet) close() {
 	}
 }
 
-// applyRandomLog returns what the accepted commands have used.
-func (s *replicaSet) applyRandomLog(entries int) randomlog.Coverage {
+// applyRandomLogAndCompare returns what the accepted commands have used.
+func (s *replicaSet) applyRandomLogAndCompare(entries int) randomlog.Coverage {
 	accepted := randomlog.Coverage{}
 	for range entries {
 		e := s.commands.Entry(s.reference)
@@ -119,7 +119,7 @@ func (s *replicaSet) applyRandomLog(entries int) randomlog.Coverage {
 		s.must(err)
 		s.log = append(s.log, data)
 
-		want := s.applyNext(s.reference)
+		want := s.applyNextEntry(s.reference)
 		for i, res := range want {
 			s.kept += res.Kept
 			if s.commands.ObserveResult(res); res.Code == "" {
@@ -128,12 +128,12 @@ func (s *replicaSet) applyRandomLog(entries int) randomlog.Coverage {
 		}
 
 		for _, r := range s.others {
-			s.compareResults(r, e, s.applyTo(r, e), want)
+			s.compareResults(r, e, s.applyWithOptionalReadAhead(r, e), want)
 			r.disturb(r)
-			s.compareReads(r)
+			s.maybeCompareReads(r)
 		}
 		if s.random.IntN(400) == 0 {
-			s.restoreCluster()
+			s.fenceRestoreOnAllReplicas()
 		}
 	}
 
@@ -146,10 +146,10 @@ func (s *replicaSet) applyRandomLog(entries int) randomlog.Coverage {
 	return accepted
 }
 
-// applyTo applies the next entry, which is e. Reads ahead may come late, or beside any entry.
-func (s *replicaSet) applyTo(r *testReplica, e *fsm.Entry) []fsm.Result {
+// applyWithOptionalReadAhead applies the next entry, which is e. Reads ahead may come late, or beside any entry.
+func (s *replicaSet) applyWithOptionalReadAhead(r *testReplica, e *fsm.Entry) []fsm.Result {
 	if !r.readsAhead {
-		return s.applyNext(r.m)
+		return s.applyNextEntry(r.m)
 	}
 	states, late := &States{engine: r.engine.(*diskState)}, r.planned
 	r.planned = r.m.ColdReadsOfEntry(e, 1<<20)
@@ -157,7 +157,7 @@ func (s *replicaSet) applyTo(r *testReplica, e *fsm.Entry) []fsm.Result {
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	beside.Go(func() { states.ReadAhead(late) })
-	return s.applyNext(r.m)
+	return s.applyNextEntry(r.m)
 }
 
 // maybeReopenOrCompact empties the memory of r, and moves its records to the lowest level. There
@@ -172,7 +172,7 @@ func (s *replicaSet) maybeReopenOrCompact(r *testReplica) {
 	}
 }
 
-func (s *replicaSet) applyNext(m *fsm.Machine) []fsm.Result {
+func (s *replicaSet) applyNextEntry(m *fsm.Machine) []fsm.Result {
 	e, err := fsm.DecodeEntry(s.log[m.Index()])
 	s.must(err)
 	return m.Apply(m.Index()+1, e)
@@ -191,9 +191,9 @@ func (s *replicaSet) compareResults(r *testReplica, e *fsm.Entry, got, want []fs
 	}
 }
 
-// compareReads compares what a node serves without the log. Reads fill caches, so not every
+// maybeCompareReads compares what a node serves without the log. Reads fill caches, so not every
 // entry is followed by them.
-func (s *replicaSet) compareReads(r *testReplica) {
+func (s *replicaSet) maybeCompareReads(r *testReplica) {
 	if s.random.IntN(4) > 0 {
 		return
 	}
@@ -221,18 +221,18 @@ func (s *replicaSet) reopenAndCatchUp(r *testReplica) {
 		r.m = fsm.New(r.engine)
 	}
 	for r.m.Index() < s.reference.Index() {
-		s.applyNext(r.m)
+		s.applyNextEntry(r.m)
 	}
 }
 
-func (s *replicaSet) crashOrPurge(r *testReplica) {
+func (s *replicaSet) maybePurgeFlushOrCrash(r *testReplica) {
 	disk := r.engine.(*diskState)
 	if s.random.IntN(8) == 0 {
-		s.finishKeyFilter(r)
+		s.finishKeyFilterBuild(r)
 	}
 	switch roll := s.random.IntN(100); {
 	case roll < 2:
-		s.finishKeyFilter(r) // a purge waits for views
+		s.finishKeyFilterBuild(r) // a purge waits for views
 		s.must(disk.purge(s.t.Context()))
 	case roll < 4:
 		s.must(disk.Flush())
@@ -244,7 +244,7 @@ func (s *replicaSet) crashOrPurge(r *testReplica) {
 	}
 }
 
-func (s *replicaSet) finishKeyFilter(r *testReplica) {
+func (s *replicaSet) finishKeyFilterBuild(r *testReplica) {
 	if r.filterBuild != nil {
 		_, err := r.filterBuild.Run(func() bool { return false })
 		s.must(err)
@@ -260,12 +260,12 @@ func (s *replicaSet) openDisk(r *testReplica) {
 }
 
 func (s *replicaSet) closeDisk(r *testReplica) {
-	s.finishKeyFilter(r)
+	s.finishKeyFilterBuild(r)
 	s.must(r.engine.(*diskState).Close())
 }
 
-// installSnapshot replaces r, now and then, with the snapshot of any replica.
-func (s *replicaSet) installSnapshot(r *testReplica) {
+// maybeInstallSnapshot replaces r, now and then, with the snapshot of any replica.
+func (s *replicaSet) maybeInstallSnapshot(r *testReplica) {
 	if s.random.IntN(20) == 0 {
 		m, err := fsm.ReadSnapshot(bytes.NewReader(s.encodeSnapshot(s.others[s.random.IntN(len(s.others))].m)), fsm.NewMemory())
 		s.must(err)
@@ -273,8 +273,8 @@ func (s *replicaSet) installSnapshot(r *testReplica) {
 	}
 }
 
-// restoreCluster begins a new generation. That is not in the log, so it must be durable.
-func (s *replicaSet) restoreCluster() {
+// fenceRestoreOnAllReplicas begins a new generation. That is not in the log, so it must be durable.
+func (s *replicaSet) fenceRestoreOnAllReplicas() {
 	now, hold := s.reference.Now(), s.random.IntN(2) == 0
 	s.reference.FenceRestore(now, "restored", hold)
 	for _, r := range s.others {

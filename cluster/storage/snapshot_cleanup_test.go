@@ -22,7 +22,7 @@ func (fullDiskFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 // newSnapshotReceiverOnFullDisk returns a store that has received a stream of records, and has no space to install it.
 func newSnapshotReceiverOnFullDisk(t *testing.T, dir string) (s *Store, id string, own *fsm.Machine) {
-	_, theirs := newSnapshotSender(t)
+	_, theirs := newStoreServingSnapshots(t)
 	var stream bytes.Buffer
 	view := theirs.View()
 	defer view.Release()
@@ -31,7 +31,7 @@ func newSnapshotReceiverOnFullDisk(t *testing.T, dir string) (s *Store, id strin
 
 	s, own = openStoreWithState(t, dir)
 	commitRandomResponse(own, "default", "own", 10)
-	id, err = deliverSnapshot(t, s, theirs.Index(), stream.Bytes())
+	id, err = storeIncomingSnapshot(t, s, theirs.Index(), stream.Bytes())
 	must(t, err)
 	s.States.options.FS = fullDiskFS{vfs.Default}
 	return s, id, own

@@ -32,7 +32,7 @@ func makeDataDirWithSnapshots(t *testing.T, first, last uint64, at ...uint64) (d
 	}
 	mustCloseStore(t, s)
 	for _, i := range at {
-		addSnapshot(t, dir, i)
+		addEmptySnapshot(t, dir, i)
 	}
 	names, err := filepath.Glob(filepath.Join(dir, SnapshotsDir, fmt.Sprintf("2-%d-*", at[len(at)-1])))
 	if err != nil || len(names) != 1 {

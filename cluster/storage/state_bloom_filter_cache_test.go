@@ -32,7 +32,7 @@ func TestCachedTableFiltersSaveDiskReadsForNewKeys(t *testing.T) {
 	d.pacer.suspendPacing()
 	const records, newKeys = 6000, 500
 	reserve := func(m *fsm.Machine, key string) fsm.Result {
-		return applyCommandAt(m, 0, &fsm.Command{
+		return applyCommandAtTime(m, 0, &fsm.Command{
 			Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: key, AttemptId: fmt.Sprint(m.Index()),
 			Holder: strings.Repeat("h", 1000),
 		})

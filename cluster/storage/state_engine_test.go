@@ -183,18 +183,18 @@ func (g *randomEntryGenerator) nextEntry() *fsm.Entry {
 		e.Commands = append(e.Commands, g.nextCommand())
 	}
 	if g.team == 0 || g.rnd.IntN(50) == 0 { // another namespace replaces the last one
-		e.Commands = append(e.Commands, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: g.teamNamespace(), Force: true})
+		e.Commands = append(e.Commands, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: g.currentSecondNamespace(), Force: true})
 		g.team++
-		e.Commands = append(e.Commands, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: g.teamNamespace()}, g.nextCommand())
+		e.Commands = append(e.Commands, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: g.currentSecondNamespace()}, g.nextCommand())
 	}
 	return e
 }
 
-func (g *randomEntryGenerator) teamNamespace() string { return fmt.Sprintf("team-%d", g.team) }
+func (g *randomEntryGenerator) currentSecondNamespace() string { return fmt.Sprintf("team-%d", g.team) }
 
 func (g *randomEntryGenerator) nextCommand() *fsm.Command {
 	pick := func(s ...string) string { return s[g.rnd.IntN(len(s))] }
-	key, namespace := fmt.Sprintf("order-%08d", g.rnd.IntN(2000)), pick("default", g.teamNamespace())
+	key, namespace := fmt.Sprintf("order-%08d", g.rnd.IntN(2000)), pick("default", g.currentSecondNamespace())
 	c := &fsm.Command{
 		Op:        []fsmpb.Op{1, 1, 1, 1, 1, 2, 2, 2, 3, 4, 5, 6, 7, 15, 13}[g.rnd.IntN(15)],
 		Namespace: namespace, Key: key, Token: g.tokens[namespace+key], AttemptId: pick("a", "b", "c", fmt.Sprint(g.rnd.Uint32())),

@@ -238,7 +238,7 @@ func makeSampleDataDir(t *testing.T, killed bool) (dir string, want storedRaftSt
 	if err := s.Logs.StoreLog(&raft.Log{Index: 251, Term: 3, Type: raft.LogConfiguration, Data: []byte("whatever")}); err != nil {
 		t.Fatal(err)
 	}
-	addSnapshot(t, live, 100)
+	addEmptySnapshot(t, live, 100)
 	if err := s.Logs.DeleteRange(1, 100); err != nil {
 		t.Fatal(err)
 	}
@@ -266,10 +266,10 @@ func makeSampleDataDir(t *testing.T, killed bool) (dir string, want storedRaftSt
 	return dir, want
 }
 
-// openDamagedCopy opens a copy of dir after damage to a file of the log. It must be
+// assertDamageRefusedOrHarmless opens a copy of dir after damage to a file of the log. It must be
 // refused with one sentence, or have exactly the content want. Entries below the
 // snapshot may be missing.
-func openDamagedCopy(t *testing.T, good string, want storedRaftState, what string, damage func(dir string) error) (refused bool) {
+func assertDamageRefusedOrHarmless(t *testing.T, good string, want storedRaftState, what string, damage func(dir string) error) (refused bool) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := errors.Join(os.CopyFS(dir, os.DirFS(good)), damage(dir)); err != nil {
@@ -317,7 +317,7 @@ func TestB29_DamagedLogIsRefusedOrReadsUnchanged(t *testing.T) {
 		t.Run(fmt.Sprint("killed=", killed), func(t *testing.T) {
 			t.Parallel()
 			good, want := makeSampleDataDir(t, killed)
-			if openDamagedCopy(t, good, want, "nothing", func(string) error { return nil }) {
+			if assertDamageRefusedOrHarmless(t, good, want, "nothing", func(string) error { return nil }) {
 				t.Fatal("an undamaged log is refused as damaged")
 			}
 
@@ -337,7 +337,7 @@ func TestB29_DamagedLogIsRefusedOrReadsUnchanged(t *testing.T) {
 					continue // a lock, or a marker that is only a name
 				}
 				change := func(what string, change func(path string) error) {
-					if openDamagedCopy(t, good, want, what+" of "+name, func(dir string) error {
+					if assertDamageRefusedOrHarmless(t, good, want, what+" of "+name, func(dir string) error {
 						return change(filepath.Join(dir, strings.TrimPrefix(f, good)))
 					}) {
 						refused[strings.TrimLeft(name, "0123456789")]++
@@ -382,7 +382,7 @@ var bitFlipsPerFile = nodetest.ShortOrLong(2, 3)
 func TestB29_EmptiedLogIsRefusedAsDamaged(t *testing.T) {
 	t.Parallel()
 	good, want := makeSampleDataDir(t, true)
-	if !openDamagedCopy(t, good, want, "all removed", func(dir string) error {
+	if !assertDamageRefusedOrHarmless(t, good, want, "all removed", func(dir string) error {
 		return errors.Join(os.RemoveAll(filepath.Join(dir, LogDir)), os.Remove(filepath.Join(dir, VoteFile)))
 	}) {
 		t.Error("a store with a snapshot opened although its log and votes were removed, want it refused as damaged")
@@ -401,7 +401,7 @@ func TestStorageRefusesLogGapsAfterTheNewestSnapshot(t *testing.T) {
 		appendLogEntries(t, s.Logs, 1, 20)
 		appendLogEntries(t, s.Logs, 31, 40)
 		if snapshot > 0 {
-			addSnapshot(t, dir, snapshot)
+			addEmptySnapshot(t, dir, snapshot)
 		}
 		mustCloseStore(t, s)
 		s, err := tryOpenStore(dir, &haltRecorder{})

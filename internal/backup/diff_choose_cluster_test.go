@@ -16,7 +16,7 @@ func TestDiffAfterAnOrdinaryRestoreGivesNoWarning(t *testing.T) {
 		former, known := c, len(c.log)
 		former.reserveAndSettle(fsmpb.Op_OP_COMMIT, "payments", key, 0)
 		former.deleteNamespace("payments")
-		c = former.restoreUpTo(known)
+		c = former.newClusterRestoredUpTo(known)
 		fork := c.Fork
 		if i == 0 { // the restored cluster has not written to the archive yet
 			c.Fork = history.Fork{}
@@ -28,7 +28,7 @@ func TestDiffAfterAnOrdinaryRestoreGivesNoWarning(t *testing.T) {
 		}
 		c.Fork = fork
 		c.importRows("payments", got.rows)
-		c.openNamespace("payments")
+		c.liftNamespaceHold("payments")
 	}
 }
 
@@ -36,7 +36,7 @@ func TestDiffOfARestoredClusterWithItselfNamesItsParent(t *testing.T) {
 	t.Parallel()
 	_, former := newTestArchive(t)
 	former.reserveAndSettle(fsmpb.Op_OP_COMMIT, "default", "order-1", 0)
-	undone, whole := former.restoreUpTo(1), former.restoreUpTo(len(former.log))
+	undone, whole := former.newClusterRestoredUpTo(1), former.newClusterRestoredUpTo(len(former.log))
 	assertWarnsOf := func(what string, got diffResult, want ...string) {
 		t.Helper()
 		if !slices.Equal(got.Ancestors, want) {
@@ -44,8 +44,8 @@ func TestDiffOfARestoredClusterWithItselfNamesItsParent(t *testing.T) {
 		}
 	}
 	assertWarnsOf("its own id, while it is held", undone.diffWithArchive(undone.ID, "default"), former.ID)
-	undone.openNamespace("default")
-	whole.openNamespace("default")
+	undone.liftNamespaceHold("default")
+	whole.liftNamespaceHold("default")
 	assertWarnsOf("its own id", undone.diffWithArchive(undone.ID, "default"))
 	assertWarnsOf("no id", undone.diffWithArchive("", "default"), former.ID)
 	assertWarnsOf("no id and no namespace", undone.diffWithArchive("", ""), former.ID)

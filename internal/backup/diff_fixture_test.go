@@ -48,7 +48,7 @@ func (a *testArchive) must(err error) {
 
 func (a *testArchive) addCluster(m *fsm.Machine, fork history.Fork) *testCluster {
 	c := &testCluster{Cluster: clusterAncestryOf(m), archive: a, machine: m}
-	c.Fork, c.Date, c.Began, c.base = fork, a.now, m.Now(), c.saveBackup()
+	c.Fork, c.Date, c.Began, c.base = fork, a.now, m.Now(), c.encodeBackup()
 	a.clusters = append(a.clusters, c)
 	c.sweep()
 	return c
@@ -65,7 +65,7 @@ func (a *testArchive) clusterAncestries() (all history.Clusters) {
 	return all
 }
 
-func (c *testCluster) saveBackup() []byte {
+func (c *testCluster) encodeBackup() []byte {
 	view := c.machine.View()
 	defer view.Release()
 	var b bytes.Buffer
@@ -74,8 +74,8 @@ func (c *testCluster) saveBackup() []byte {
 	return b.Bytes()
 }
 
-// apply decides a command a minute after the last one of any cluster, when each lease has ended.
-func (c *testCluster) apply(command *fsm.Command) fsm.Result {
+// applyAMinuteLater decides a command a minute after the last one of any cluster, when each lease has ended.
+func (c *testCluster) applyAMinuteLater(command *fsm.Command) fsm.Result {
 	a := c.archive
 	a.now = a.now.Add(time.Minute)
 	entry := &fsm.Entry{TimeUs: int64(a.now), LeaseTimeUs: int64(a.now), Commands: []*fsm.Command{command}}
@@ -86,30 +86,30 @@ func (c *testCluster) apply(command *fsm.Command) fsm.Result {
 	return c.machine.Apply(c.End, entry)[0]
 }
 
-func (c *testCluster) sweep() { c.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP}) }
+func (c *testCluster) sweep() { c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP_SWEEP}) }
 
 func (c *testCluster) setPolicy(namespace string, patch *fsmpb.PolicyPatch) {
 	c.archive.t.Helper()
-	if res := c.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: namespace, Policy: patch}); res.Code != "" {
+	if res := c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: namespace, Policy: patch}); res.Code != "" {
 		c.archive.t.Fatalf("setting the policy of %s = %+v, want it accepted", namespace, res)
 	}
 }
 
-func (c *testCluster) openNamespace(namespace string) {
-	c.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_OPEN, Namespace: namespace})
+func (c *testCluster) liftNamespaceHold(namespace string) {
+	c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_OPEN, Namespace: namespace})
 }
 
 func (c *testCluster) holdNamespace(namespace string) {
-	c.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_HOLD, Namespace: namespace, Reason: "by hand"})
+	c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_HOLD, Namespace: namespace, Reason: "by hand"})
 }
 
 func (c *testCluster) deleteNamespace(namespace string) {
-	c.apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: namespace, Force: true})
+	c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: namespace, Force: true})
 }
 
 // reserve returns nil if the key is refused. A ttl of 0 is that of the namespace.
 func (c *testCluster) reserve(namespace, key string, ttl time.Duration) *fsm.Record {
-	res := c.apply(&fsm.Command{
+	res := c.applyAMinuteLater(&fsm.Command{
 		Op: fsmpb.Op_OP_RESERVE, Namespace: namespace, Key: key, RequestDigest: "d", AttemptId: fmt.Sprint(c.archive.now), TtlUs: fsm.Micros(ttl),
 	})
 	if res.Outcome != fsm.OutcomeReserved {
@@ -124,7 +124,7 @@ func (c *testCluster) reserveAndSettle(op fsmpb.Op, namespace, key string, ttl t
 	if claim == nil {
 		return nil
 	}
-	return c.apply(&fsm.Command{Op: op, Namespace: namespace, Key: key, Token: claim.Token, OutcomeDigest: "o"}).Record
+	return c.applyAMinuteLater(&fsm.Command{Op: op, Namespace: namespace, Key: key, Token: claim.Token, OutcomeDigest: "o"}).Record
 }
 
 // replayLog returns the state after so many entries. removed may be nil.
@@ -142,8 +142,8 @@ func (c *testCluster) replayLog(entries int, removed *Removals) *fsm.Machine {
 	return m
 }
 
-// restoreUpTo returns a new cluster with the state after so many entries.
-func (c *testCluster) restoreUpTo(entries int) *testCluster {
+// newClusterRestoredUpTo returns a new cluster with the state after so many entries.
+func (c *testCluster) newClusterRestoredUpTo(entries int) *testCluster {
 	a, m := c.archive, c.replayLog(entries, nil)
 	a.now = a.now.Add(time.Minute)
 	fork := history.Fork{Index: m.Index(), Time: m.Now(), Made: a.now}
@@ -161,7 +161,7 @@ type diffResult struct {
 // diffWithArchive saves a backup, and compares it with the archive.
 func (c *testCluster) diffWithArchive(clusterID, namespace string) (got diffResult) {
 	a := c.archive
-	old, err := ReadBaseline("backup", bytes.NewReader(c.saveBackup()))
+	old, err := ReadBaseline("backup", bytes.NewReader(c.encodeBackup()))
 	a.must(err)
 	got.DiffPlan, got.short = old.PlanComparison(a.clusterAncestries(), clusterID, namespace), old.WatchLifetimes(namespace)
 	other, removed := a.clusterByID(got.ClusterID), NewRemovals(got.Since)
@@ -189,7 +189,7 @@ func (c *testCluster) importRows(namespace string, rows []ImportRow) {
 		}
 		command.Settlements = append(command.Settlements, &fsmpb.Settlement{Key: row.Key, Verdict: verdict})
 	}
-	if res := c.apply(command); res.Code != "" || len(res.Unsettled) > 0 {
+	if res := c.applyAMinuteLater(command); res.Code != "" || len(res.Unsettled) > 0 {
 		c.archive.t.Fatalf("import into %s = %+v, want all keys settled", namespace, res)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// commitUUIDv7 runs a new key in the namespace shop, from a clock that is so far ahead.
-func (c *testCluster) commitUUIDv7(ahead time.Duration) (key string) {
+// commitNewUUIDv7Key runs a new key in the namespace shop, from a clock that is so far ahead.
+func (c *testCluster) commitNewUUIDv7Key(ahead time.Duration) (key string) {
 	c.archive.t.Helper()
 	ms := c.archive.now.Add(time.Second + ahead).Std().UnixMilli()
 	key = fmt.Sprintf("%08x-%04x-7000-8000-000000000000", ms>>16, ms&0xffff)
@@ -25,18 +25,22 @@ func (c *testCluster) commitUUIDv7(ahead time.Duration) (key string) {
 func (c *testCluster) expireAndSweepKey(key string) {
 	c.archive.t.Helper()
 	c.archive.now = c.archive.now.Add(9 * oneDay)
-	c.apply(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: fsm.MaxSweep})
+	c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: fsm.MaxSweep})
 	if _, found := c.machine.Record("shop", key); found {
 		c.archive.t.Fatalf("%s has a record after the sweep, want none", key)
 	}
 }
 
-func (c *testCluster) restoreAll() *testCluster { return c.restoreUpTo(len(c.log)) }
+func (c *testCluster) newClusterRestoredInFull() *testCluster {
+	return c.newClusterRestoredUpTo(len(c.log))
+}
 
-// saveUnstartedRestore returns the state of a restored node that has decided nothing yet.
-func (c *testCluster) saveUnstartedRestore(entries int) []byte { return c.restoreUpTo(entries).base }
+// backupOfUnstartedRestore returns the state of a restored node that has decided nothing yet.
+func (c *testCluster) backupOfUnstartedRestore(entries int) []byte {
+	return c.newClusterRestoredUpTo(entries).base
+}
 
-func (a *testArchive) warnsOfHorizon(target, source []byte) bool {
+func (a *testArchive) diffWarnsOfMissingHorizon(target, source []byte) bool {
 	old, err := ReadBaseline("target", bytes.NewReader(target))
 	a.must(err)
 	a.must(old.Diff("source", bytes.NewReader(source), func(Change) error { return nil }))
@@ -46,12 +50,12 @@ func (a *testArchive) warnsOfHorizon(target, source []byte) bool {
 // A horizonScenario begins with a cluster whose second entry has created the namespace shop.
 type horizonScenario func(c *testCluster) (target, source []byte)
 
-func checkHorizonScenarios(t *testing.T, want bool, scenarios map[string]horizonScenario) {
+func assertHorizonWarningPerScenario(t *testing.T, want bool, scenarios map[string]horizonScenario) {
 	for name, scenario := range scenarios {
 		t.Run(name, func(t *testing.T) {
 			a, c := newTestArchive(t)
 			c.setPolicy("shop", nil)
-			if got := a.warnsOfHorizon(scenario(c)); got != want {
+			if got := a.diffWarnsOfMissingHorizon(scenario(c)); got != want {
 				t.Errorf("warning of the horizon = %v, want %v", got, want)
 			}
 		})
@@ -60,103 +64,103 @@ func checkHorizonScenarios(t *testing.T, want bool, scenarios map[string]horizon
 
 func TestHorizonWarnsOfRemovedKeysThatTheTargetWouldRun(t *testing.T) {
 	t.Parallel()
-	checkHorizonScenarios(t, true, map[string]horizonScenario{
+	assertHorizonWarningPerScenario(t, true, map[string]horizonScenario{
 		"both sites went on": func(c *testCluster) (target, source []byte) {
-			restored := c.restoreAll()
-			c.expireAndSweepKey(c.commitUUIDv7(0))
+			restored := c.newClusterRestoredInFull()
+			c.expireAndSweepKey(c.commitNewUUIDv7Key(0))
 			restored.sweep()
-			return restored.saveBackup(), c.saveBackup()
+			return restored.encodeBackup(), c.encodeBackup()
 		},
 		"the target lacks the namespace": func(c *testCluster) (target, source []byte) {
-			target = c.restoreUpTo(1).saveBackup()
-			c.expireAndSweepKey(c.commitUUIDv7(0))
-			return target, c.saveBackup()
+			target = c.newClusterRestoredUpTo(1).encodeBackup()
+			c.expireAndSweepKey(c.commitNewUUIDv7Key(0))
+			return target, c.encodeBackup()
 		},
 		"the source has deleted the namespace": func(c *testCluster) (target, source []byte) {
-			target = c.restoreAll().saveBackup()
-			c.expireAndSweepKey(c.commitUUIDv7(0))
+			target = c.newClusterRestoredInFull().encodeBackup()
+			c.expireAndSweepKey(c.commitNewUUIDv7Key(0))
 			c.deleteNamespace("shop")
-			return target, c.saveBackup()
+			return target, c.encodeBackup()
 		},
 		"the source was restored, and then removed a key": func(c *testCluster) (target, source []byte) {
-			restored := c.restoreAll()
-			restored.openNamespace("shop")
-			restored.expireAndSweepKey(restored.commitUUIDv7(0))
-			return c.saveBackup(), restored.saveBackup()
+			restored := c.newClusterRestoredInFull()
+			restored.liftNamespaceHold("shop")
+			restored.expireAndSweepKey(restored.commitNewUUIDv7Key(0))
+			return c.encodeBackup(), restored.encodeBackup()
 		},
 		"a key came and went between two backups": func(c *testCluster) (target, source []byte) {
-			target = c.saveBackup()
-			c.expireAndSweepKey(c.commitUUIDv7(0))
-			return target, c.saveBackup()
+			target = c.encodeBackup()
+			c.expireAndSweepKey(c.commitNewUUIDv7Key(0))
+			return target, c.encodeBackup()
 		},
 		"a move whose hold was lifted for a while": func(c *testCluster) (target, source []byte) {
 			c.holdNamespace("shop")
-			target = c.saveBackup()
-			c.openNamespace("shop")
-			c.expireAndSweepKey(c.commitUUIDv7(0))
+			target = c.encodeBackup()
+			c.liftNamespaceHold("shop")
+			c.expireAndSweepKey(c.commitNewUUIDv7Key(0))
 			c.holdNamespace("shop")
-			return target, c.saveBackup()
+			return target, c.encodeBackup()
 		},
 		"a move that outlasts the lead": func(c *testCluster) (target, source []byte) {
 			c.holdNamespace("shop")
-			target = c.saveBackup()
+			target = c.encodeBackup()
 			c.archive.now = c.archive.now.Add(oneDay)
-			c.expireAndSweepKey(c.commitUUIDv7(0))
-			return target, c.saveBackup()
+			c.expireAndSweepKey(c.commitNewUUIDv7Key(0))
+			return target, c.encodeBackup()
 		},
 	})
 }
 
 func TestHorizonGivesNoNeedlessWarning(t *testing.T) {
 	t.Parallel()
-	checkHorizonScenarios(t, false, map[string]horizonScenario{
+	assertHorizonWarningPerScenario(t, false, map[string]horizonScenario{
 		"an undo": func(c *testCluster) (target, source []byte) {
-			c.expireAndSweepKey(c.commitUUIDv7(time.Hour))
+			c.expireAndSweepKey(c.commitNewUUIDv7Key(time.Hour))
 			c.deleteNamespace("shop")
-			return c.restoreUpTo(2).saveBackup(), c.saveBackup()
+			return c.newClusterRestoredUpTo(2).encodeBackup(), c.encodeBackup()
 		},
 		"an undo to before the namespace": func(c *testCluster) (target, source []byte) {
-			c.expireAndSweepKey(c.commitUUIDv7(0))
-			return c.restoreUpTo(1).saveBackup(), c.saveBackup()
+			c.expireAndSweepKey(c.commitNewUUIDv7Key(0))
+			return c.newClusterRestoredUpTo(1).encodeBackup(), c.encodeBackup()
 		},
 		"the same, before the node has started": func(c *testCluster) (target, source []byte) {
-			c.expireAndSweepKey(c.commitUUIDv7(0))
-			return c.saveUnstartedRestore(1), c.saveBackup()
+			c.expireAndSweepKey(c.commitNewUUIDv7Key(0))
+			return c.backupOfUnstartedRestore(1), c.encodeBackup()
 		},
 		"the source is a later restore": func(c *testCluster) (target, source []byte) {
-			return c.restoreAll().saveBackup(), c.restoreAll().saveBackup()
+			return c.newClusterRestoredInFull().encodeBackup(), c.newClusterRestoredInFull().encodeBackup()
 		},
 		"the source was restored without a hold": func(c *testCluster) (target, source []byte) {
 			m := c.replayLog(len(c.log), nil)
 			m.FenceRestore(c.archive.now, "copy", false)
-			return c.saveBackup(), c.archive.addCluster(m, c.Fork).saveBackup()
+			return c.encodeBackup(), c.archive.addCluster(m, c.Fork).encodeBackup()
 		},
 		"the source created the namespace after its restore": func(c *testCluster) (target, source []byte) {
-			restored := c.restoreUpTo(1)
+			restored := c.newClusterRestoredUpTo(1)
 			restored.setPolicy("shop", nil)
-			return c.saveBackup(), restored.saveBackup()
+			return c.encodeBackup(), restored.encodeBackup()
 		},
 		"the source lacks the namespace": func(c *testCluster) (target, source []byte) {
-			return c.saveBackup(), c.restoreUpTo(1).saveBackup()
+			return c.encodeBackup(), c.newClusterRestoredUpTo(1).encodeBackup()
 		},
 		"the target has deleted the namespace": func(c *testCluster) (target, source []byte) {
-			restored := c.restoreAll()
+			restored := c.newClusterRestoredInFull()
 			restored.deleteNamespace("shop")
-			c.expireAndSweepKey(c.commitUUIDv7(0))
-			return restored.saveBackup(), c.saveBackup()
+			c.expireAndSweepKey(c.commitNewUUIDv7Key(0))
+			return restored.encodeBackup(), c.encodeBackup()
 		},
 		"the earlier backup has the removed key": func(c *testCluster) (target, source []byte) {
-			key := c.commitUUIDv7(0)
-			target = c.saveBackup()
+			key := c.commitNewUUIDv7Key(0)
+			target = c.encodeBackup()
 			c.expireAndSweepKey(key)
-			return target, c.saveBackup()
+			return target, c.encodeBackup()
 		},
 		"a move, during which a key from a fast clock is removed": func(c *testCluster) (target, source []byte) {
-			key := c.commitUUIDv7(time.Hour)
+			key := c.commitNewUUIDv7Key(time.Hour)
 			c.holdNamespace("shop")
-			target = c.saveBackup()
+			target = c.encodeBackup()
 			c.expireAndSweepKey(key)
-			return target, c.saveBackup()
+			return target, c.encodeBackup()
 		},
 	})
 }
@@ -166,17 +170,17 @@ func TestHorizonIsRaisedByARestoreAfterTheImport(t *testing.T) {
 	for _, restoreAgain := range []bool{false, true} {
 		a, source := newTestArchive(t)
 		source.setPolicy("shop", nil)
-		target := source.restoreAll()
-		removed := source.commitUUIDv7(0)
+		target := source.newClusterRestoredInFull()
+		removed := source.commitNewUUIDv7Key(0)
 		source.expireAndSweepKey(removed)
 		source.reserveAndSettle(fsmpb.Op_OP_COMMIT, "shop", "order-1", 0)
 
 		target.importRows("shop", target.diffWithArchive(source.ID, "shop").rows)
 		if restoreAgain {
-			target = target.restoreAll()
+			target = target.newClusterRestoredInFull()
 		}
-		warns := a.warnsOfHorizon(target.saveBackup(), source.saveBackup())
-		target.openNamespace("shop")
+		warns := a.diffWarnsOfMissingHorizon(target.encodeBackup(), source.encodeBackup())
+		target.liftNamespaceHold("shop")
 
 		if runs := target.reserve("shop", removed, 0) != nil; runs == restoreAgain || warns == restoreAgain {
 			t.Errorf("restored again = %v: warning = %v and the removed key runs = %v, want both %v", restoreAgain, warns, runs, !restoreAgain)

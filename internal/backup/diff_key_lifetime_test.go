@@ -20,18 +20,20 @@ func TestDiffCountsKeysWhoseLifetimeAnImportWouldShorten(t *testing.T) {
 	set := func(patch *fsmpb.PolicyPatch) step { return func(c *testCluster) { c.setPolicy(ns, patch) } }
 	commitClaim := func(c *testCluster) {
 		r, _ := c.machine.Record(ns, key)
-		c.apply(&fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: key, Token: r.Token})
+		c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: key, Token: r.Token})
 	}
 	var (
 		commit, commitLong = run(fsmpb.Op_OP_COMMIT, 0), run(fsmpb.Op_OP_COMMIT, long)
 		release            = run(fsmpb.Op_OP_RELEASE, 0)
-		cancel             = func(c *testCluster) { c.apply(&fsm.Command{Op: fsmpb.Op_OP_CANCEL, Namespace: ns, Key: key}) }
-		remove             = func(c *testCluster) { c.deleteNamespace(ns) }
-		wait               = func(c *testCluster) { c.archive.now = c.archive.now.Add(long) }
-		keep               = set(&fsmpb.PolicyPatch{KeepForever: new(true)})
-		retain             = set(&fsmpb.PolicyPatch{RetentionUs: new(fsm.Micros(long))})
-		rerun              = set(&fsmpb.PolicyPatch{RerunOnExpired: new(true)})
-		reject             = set(&fsmpb.PolicyPatch{RerunOnExpired: new(false)})
+		cancel             = func(c *testCluster) {
+			c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP_CANCEL, Namespace: ns, Key: key})
+		}
+		remove = func(c *testCluster) { c.deleteNamespace(ns) }
+		wait   = func(c *testCluster) { c.archive.now = c.archive.now.Add(long) }
+		keep   = set(&fsmpb.PolicyPatch{KeepForever: new(true)})
+		retain = set(&fsmpb.PolicyPatch{RetentionUs: new(fsm.Micros(long))})
+		rerun  = set(&fsmpb.PolicyPatch{RerunOnExpired: new(true)})
+		reject = set(&fsmpb.PolicyPatch{RerunOnExpired: new(false)})
 	)
 
 	for name, row := range map[string]struct {
@@ -71,7 +73,7 @@ func TestDiffCountsKeysWhoseLifetimeAnImportWouldShorten(t *testing.T) {
 			do(former)
 		}
 
-		c := former.restoreUpTo(known)
+		c := former.newClusterRestoredUpTo(known)
 		short := c.diffWithArchive(former.ID, ns).short
 		if short.Keys != row.keys || short.WithOwnTTL != row.ownTTL {
 			t.Errorf("%s: keys whose lifetime an import would shorten = %+v, want Keys = %d and WithOwnTTL = %d",
@@ -89,7 +91,7 @@ func TestDiffCountsKeysWhoseLifetimeAnImportWouldShorten(t *testing.T) {
 func TestDiffGivesNoLifetimeWarningForKeysAfterTheBackup(t *testing.T) {
 	t.Parallel()
 	_, former := newTestArchive(t)
-	c := former.restoreUpTo(1)
+	c := former.newClusterRestoredUpTo(1)
 	former.reserveAndSettle(fsmpb.Op_OP_COMMIT, "default", "order-1", 0)
 	if got := c.diffWithArchive(former.ID, "default"); len(got.rows) != 1 || got.short.Keys != 0 {
 		t.Errorf("diff of a backup older than the key = %+v, short lifetimes = %+v; want one row and none",

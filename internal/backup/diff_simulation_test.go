@@ -49,8 +49,8 @@ func (s *restoreSimulation) newOrder() *shopOrder {
 	return o
 }
 
-// chargeOrder counts the effect, if the cluster grants the key.
-func (s *restoreSimulation) chargeOrder(o *shopOrder, ttl time.Duration) {
+// chargeOrderAndAssertOnce counts the effect, if the cluster grants the key.
+func (s *restoreSimulation) chargeOrderAndAssertOnce(o *shopOrder, ttl time.Duration) {
 	r := s.production.reserveAndSettle(fsmpb.Op_OP_COMMIT, o.namespace, o.key, ttl)
 	if r == nil {
 		return
@@ -66,7 +66,7 @@ func (s *restoreSimulation) chargeOrder(o *shopOrder, ttl time.Duration) {
 
 func (s *restoreSimulation) retryAllOrders() {
 	for _, o := range s.orders {
-		s.chargeOrder(o, 0)
+		s.chargeOrderAndAssertOnce(o, 0)
 	}
 }
 
@@ -88,48 +88,48 @@ func (s *restoreSimulation) setKeepForeverPolicy() {
 	}
 }
 
-func (s *restoreSimulation) randomEntryCount() int { return 1 + s.rand.IntN(len(s.production.log)) }
+func (s *restoreSimulation) randomRestorePoint() int { return 1 + s.rand.IntN(len(s.production.log)) }
 
 func (s *restoreSimulation) runRestoreDrill() {
-	drill := s.production.restoreUpTo(s.randomEntryCount())
-	drill.openNamespace(fsm.DefaultNamespace)
+	drill := s.production.newClusterRestoredUpTo(s.randomRestorePoint())
+	drill.liftNamespaceHold(fsm.DefaultNamespace)
 	drill.reserveAndSettle(fsmpb.Op_OP_COMMIT, fsm.DefaultNamespace, "test-"+drill.ID, 0)
 	s.drills = append(s.drills, drill.ID)
 }
 
 func (s *restoreSimulation) restoreAndImport() {
-	s.production = s.production.restoreUpTo(s.randomEntryCount())
+	s.production = s.production.newClusterRestoredUpTo(s.randomRestorePoint())
 	for s.rand.IntN(3) == 0 {
 		s.recordEvent("a second restore before the imports")
-		s.production = s.production.restoreUpTo(s.randomEntryCount())
+		s.production = s.production.newClusterRestoredUpTo(s.randomRestorePoint())
 	}
 	if s.rand.IntN(3) == 0 {
 		s.recordEvent("all namespaces are opened early, and held again")
 		for _, namespace := range s.namespaces {
-			s.production.openNamespace(namespace)
+			s.production.liftNamespaceHold(namespace)
 			s.production.holdNamespace(namespace)
 		}
 		if s.rand.IntN(3) == 0 {
 			s.recordEvent("that cluster is lost")
-			s.production = s.production.restoreUpTo(len(s.production.log))
+			s.production = s.production.newClusterRestoredUpTo(len(s.production.log))
 		}
 	}
 	for _, namespace := range s.namespaces { // those that were created later come last
 		if !s.isNamespaceDeleted(namespace) {
-			s.importAndOpen(namespace)
+			s.importLostKeysAndLiftHold(namespace)
 		}
 	}
 	s.retryAllOrders()
 }
 
-func (s *restoreSimulation) importAndOpen(namespace string) {
+func (s *restoreSimulation) importLostKeysAndLiftHold(namespace string) {
 	c := s.production
 	if _, found := c.machine.Namespace(namespace); !found {
 		s.recordEvent("a namespace is created again")
 		c.setPolicy(namespace, nil)
 	}
 	named := []string{c.Ancestors[0], ""}[s.rand.IntN(2)]
-	first := s.importFrom(named, namespace)
+	first := s.diffAndImportFromCluster(named, namespace)
 	if first.ClusterID == c.ID {
 		s.recordEvent("the choice falls on the restored cluster")
 	}
@@ -138,13 +138,13 @@ func (s *restoreSimulation) importAndOpen(namespace string) {
 			s.recordEvent("a warning names a drill")
 		} else {
 			s.recordEvent("a warning names an ancestor")
-			s.importFrom(id, namespace)
+			s.diffAndImportFromCluster(id, namespace)
 		}
 	}
-	c.openNamespace(namespace)
+	c.liftNamespaceHold(namespace)
 }
 
-func (s *restoreSimulation) importFrom(clusterID, namespace string) diffResult {
+func (s *restoreSimulation) diffAndImportFromCluster(clusterID, namespace string) diffResult {
 	got := s.production.diffWithArchive(clusterID, namespace)
 	if got.short.Keys > 0 {
 		s.recordEvent("the policy is raised")
@@ -164,12 +164,12 @@ var simulationEvents = []struct {
 	weight int
 	happen func(*restoreSimulation)
 }{
-	{"an order runs", 6, func(h *restoreSimulation) { h.chargeOrder(h.newOrder(), 0) }},
-	{"an order runs with its own ttl", 1, func(h *restoreSimulation) { h.chargeOrder(h.newOrder(), 40*oneDay) }},
+	{"an order runs", 6, func(h *restoreSimulation) { h.chargeOrderAndAssertOnce(h.newOrder(), 0) }},
+	{"an order runs with its own ttl", 1, func(h *restoreSimulation) { h.chargeOrderAndAssertOnce(h.newOrder(), 40*oneDay) }},
 	{"an order is released, and runs with its own ttl", 1, func(h *restoreSimulation) {
 		o := h.newOrder()
 		h.production.reserveAndSettle(fsmpb.Op_OP_RELEASE, o.namespace, o.key, 0)
-		h.chargeOrder(o, 40*oneDay)
+		h.chargeOrderAndAssertOnce(o, 40*oneDay)
 	}},
 	{"a namespace is created", 2, func(h *restoreSimulation) {
 		h.namespaces = append(h.namespaces, fmt.Sprint("shop-", len(h.namespaces)))
@@ -178,12 +178,12 @@ var simulationEvents = []struct {
 	}},
 	{"a namespace keeps its keys for ever", 1, (*restoreSimulation).setKeepForeverPolicy},
 	{"a namespace is deleted", 1, func(h *restoreSimulation) { h.production.deleteNamespace(h.randomNamespace()) }},
-	{"nine days pass", 1, (*restoreSimulation).passNineDays},
+	{"nine days pass", 1, (*restoreSimulation).passNineDaysAndRetryOrders},
 	{"a drill", 1, (*restoreSimulation).runRestoreDrill},
 	{"a restore", 2, (*restoreSimulation).restoreAndImport},
 }
 
-func (s *restoreSimulation) passNineDays() {
+func (s *restoreSimulation) passNineDaysAndRetryOrders() {
 	s.now = s.now.Add(9 * oneDay)
 	s.production.sweep()
 	s.retryAllOrders()
@@ -213,7 +213,7 @@ func TestRandomRestoresWithImportsChargeNothingTwice(t *testing.T) {
 			s.recordEvent(e.name)
 			e.happen(s)
 		}
-		s.passNineDays()
+		s.passNineDaysAndRetryOrders()
 	}
 
 	t.Log(seen)

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// varyEvidence returns each piece of evidence in n forms.
-func varyEvidence(all []Evidence, n int, change func(e *Evidence, i int)) (varied []Evidence) {
+// expandEvidenceVariants returns each piece of evidence in n forms.
+func expandEvidenceVariants(all []Evidence, n int, change func(e *Evidence, i int)) (varied []Evidence) {
 	for _, e := range all {
 		for i := range n {
 			next := e
@@ -39,7 +39,7 @@ func allEvidenceCombinations(nodes int) []Evidence {
 	}
 	all := []Evidence{{NodeID: "n1", Index: 7, OthersAreMajority: nodes-1 > nodes/2}}
 	for range 2 { // --witness-file and --backup-dir; the first that is set is written regularly
-		all = varyEvidence(all, len(witnesses)+1, func(e *Evidence, i int) {
+		all = expandEvidenceVariants(all, len(witnesses)+1, func(e *Evidence, i int) {
 			if i < len(witnesses) {
 				w := witnesses[i]
 				w.Regular = len(e.Witnesses) == 0
@@ -47,13 +47,13 @@ func allEvidenceCombinations(nodes int) []Evidence {
 			}
 		})
 	}
-	all = varyEvidence(all, 3, func(e *Evidence, i int) { e.Archive = []Archive{{}, {Unread: true}, {Loss: lost}}[i] })
-	all = varyEvidence(all, len(sampleFamilies), func(e *Evidence, i int) { e.Family = sampleFamilies[i] })
-	all = varyEvidence(all, 2, func(e *Evidence, i int) { e.Remembered = []Loss{{}, lost}[i] })
-	all = varyEvidence(all, 2, func(e *Evidence, i int) { e.Running = i == 1 })
-	all = varyEvidence(all, 2, func(e *Evidence, i int) { e.Disposable = i == 1 })
-	all = varyEvidence(all, 3, func(e *Evidence, i int) { e.TrustedIndex = []uint64{0, 6, 7}[i] })
-	return varyEvidence(all, nodes, func(e *Evidence, othersRunning int) { e.Vouched = othersRunning > nodes/2 })
+	all = expandEvidenceVariants(all, 3, func(e *Evidence, i int) { e.Archive = []Archive{{}, {Unread: true}, {Loss: lost}}[i] })
+	all = expandEvidenceVariants(all, len(sampleFamilies), func(e *Evidence, i int) { e.Family = sampleFamilies[i] })
+	all = expandEvidenceVariants(all, 2, func(e *Evidence, i int) { e.Remembered = []Loss{{}, lost}[i] })
+	all = expandEvidenceVariants(all, 2, func(e *Evidence, i int) { e.Running = i == 1 })
+	all = expandEvidenceVariants(all, 2, func(e *Evidence, i int) { e.Disposable = i == 1 })
+	all = expandEvidenceVariants(all, 3, func(e *Evidence, i int) { e.TrustedIndex = []uint64{0, 6, 7}[i] })
+	return expandEvidenceVariants(all, nodes, func(e *Evidence, othersRunning int) { e.Vouched = othersRunning > nodes/2 })
 }
 
 // applyRemedy returns the evidence after an operator has applied a remedy, as the decision's text describes it.

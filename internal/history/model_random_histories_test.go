@@ -47,14 +47,14 @@ func (w *worldModel) followRemediesUntilQuorum() {
 			n.hanging, n.unmounted = false, n.wrote == n.mountPoint
 		}
 	}
-	w.runChecksOnAllNodes(s)
+	w.runRollbackChecksOnAllNodes(s)
 	for _, n := range s.nodes {
 		if n.up && n.action == Wait && !s.hasQuorum() { // even a wrong --trust-data must be found out later
 			n.up, n.trusted = false, n.log.lastIndex()
 			w.startNode(s, n)
 		}
 	}
-	w.runChecksOnAllNodes(s)
+	w.runRollbackChecksOnAllNodes(s)
 	if slices.ContainsFunc(s.nodes, func(n *modelNode) bool { return n.refusal != Loss{} }) {
 		w.recoverFromRandomNode()
 		w.restartIgnoringSuccessors(w.production)
@@ -68,7 +68,7 @@ func (w *worldModel) startAllNodes(s *modelSite) {
 	for _, i := range w.rand.Perm(len(s.nodes)) {
 		w.startNode(s, s.nodes[i])
 	}
-	w.runChecksOnAllNodes(s)
+	w.runRollbackChecksOnAllNodes(s)
 }
 
 func (w *worldModel) takeDiskSnapshots() {
@@ -77,8 +77,8 @@ func (w *worldModel) takeDiskSnapshots() {
 	}
 }
 
-// revertToDiskSnapshots puts the snapshots back. After such an accident, the network is often not up yet.
-func (w *worldModel) revertToDiskSnapshots(sharesToo bool) {
+// rollBackDisksAndFollowRemedies puts the snapshots back. After such an accident, the network is often not up yet.
+func (w *worldModel) rollBackDisksAndFollowRemedies(sharesToo bool) {
 	if w.production.nodes[0].snapshot == nil {
 		return
 	}
@@ -95,7 +95,7 @@ func (w *worldModel) revertToDiskSnapshots(sharesToo bool) {
 	w.followRemediesUntilQuorum()
 }
 
-func (w *worldModel) randomNode() *modelNode {
+func (w *worldModel) randomProductionNode() *modelNode {
 	return w.production.nodes[w.rand.IntN(len(w.production.nodes))]
 }
 
@@ -104,37 +104,37 @@ var modelEvents = []struct {
 	weight int
 	happen func(*worldModel)
 }{
-	{"an order runs", 6, func(w *worldModel) { w.commitEntry(w.production, true) }},
+	{"an order runs", 6, func(w *worldModel) { w.commitEntryIfQuorum(w.production, true) }},
 	{"idle", 1, func(w *worldModel) { w.advanceTime(time.Hour) }},
 	{"power loss", 2, func(w *worldModel) { w.production.powerOff() }},
 	{"the power is back", 3, func(w *worldModel) { w.startAllNodes(w.production) }},
-	{"a node stops", 1, func(w *worldModel) { w.randomNode().up = false }},
-	{"a node starts", 2, func(w *worldModel) { w.startNode(w.production, w.randomNode()) }},
+	{"a node stops", 1, func(w *worldModel) { w.randomProductionNode().up = false }},
+	{"a node starts", 2, func(w *worldModel) { w.startNode(w.production, w.randomProductionNode()) }},
 	{"the operator acts", 3, (*worldModel).followRemediesUntilQuorum},
 	{"snapshots are taken", 1, (*worldModel).takeDiskSnapshots},
-	{"the disks go back to their snapshots", 2, func(w *worldModel) { w.revertToDiskSnapshots(false) }},
-	{"the machines go back to their snapshots", 1, func(w *worldModel) { w.revertToDiskSnapshots(true) }},
+	{"the disks go back to their snapshots", 2, func(w *worldModel) { w.rollBackDisksAndFollowRemedies(false) }},
+	{"the machines go back to their snapshots", 1, func(w *worldModel) { w.rollBackDisksAndFollowRemedies(true) }},
 	{"a drill writes to the archive", 2, (*worldModel).runRestoreDrill},
 	{"a cluster is restored", 2, func(w *worldModel) { w.restoreRandomCluster(false) }},
 	{"a cluster is restored with --until", 1, func(w *worldModel) { w.restoreRandomCluster(true) }},
 	{"a disk is recovered", 1, (*worldModel).recoverFromRandomNode},
 	{"the copies decide something", 3, (*worldModel).commitOnDrillClusters},
-	{"a site returns", 2, (*worldModel).restartFormerProduction},
-	{"a share comes or goes", 2, func(w *worldModel) { n := w.randomNode(); n.unmounted = !n.unmounted }},
+	{"a site returns", 2, (*worldModel).runOrderOnFormerProduction},
+	{"a share comes or goes", 2, func(w *worldModel) { n := w.randomProductionNode(); n.unmounted = !n.unmounted }},
 	{"all shares come or go", 2, func(w *worldModel) {
 		unmounted := w.rand.IntN(2) == 0
 		for _, n := range w.production.nodes {
 			n.unmounted, n.hanging = unmounted, false
 		}
 	}},
-	{"a share hangs or recovers", 1, func(w *worldModel) { n := w.randomNode(); n.hanging = !n.hanging }},
-	{"a volume is replaced", 1, func(w *worldModel) { *w.randomNode().share = modelWitnessFile{} }},
+	{"a share hangs or recovers", 1, func(w *worldModel) { n := w.randomProductionNode(); n.hanging = !n.hanging }},
+	{"a volume is replaced", 1, func(w *worldModel) { *w.randomProductionNode().share = modelWitnessFile{} }},
 	{"the bucket comes or goes", 3, func(w *worldModel) { w.archiveDown = !w.archiveDown }},
 	{"the archive's share comes or goes", 3, func(w *worldModel) { w.unmounted = !w.unmounted }},
 }
 
-// chooseEventKinds leaves out a third of the kinds of events. A rare order of a few is then likely in some history.
-func (w *worldModel) chooseEventKinds() []int {
+// randomWeightedEventSubset leaves out a third of the kinds of events. A rare order of a few is then likely in some history.
+func (w *worldModel) randomWeightedEventSubset() []int {
 	choices := []int{0}
 	for i, e := range modelEvents {
 		if w.rand.IntN(3) > 0 {
@@ -160,14 +160,14 @@ func TestRandomHistoriesRefuseOldDataAndReplacedClusters(t *testing.T) {
 			w.takeDiskSnapshots()
 		}
 
-		choices := w.chooseEventKinds()
+		choices := w.randomWeightedEventSubset()
 		for range 30 {
 			e := modelEvents[choices[w.rand.IntN(len(choices))]]
 			w.eventLog = append(w.eventLog, e.name)
 			e.happen(w)
-			w.runChecksOnAllNodes(w.production)
+			w.runRollbackChecksOnAllNodes(w.production)
 			for _, s := range w.sites {
-				w.runChecksOnAllNodes(s)
+				w.runRollbackChecksOnAllNodes(s)
 			}
 		}
 		w.followRemediesUntilQuorum()

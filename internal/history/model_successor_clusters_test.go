@@ -117,7 +117,7 @@ func (w *worldModel) restartIgnoringSuccessors(s *modelSite) {
 		}
 		w.startNode(s, n)
 	}
-	w.runChecksOnAllNodes(s)
+	w.runRollbackChecksOnAllNodes(s)
 }
 
 // forkCluster makes a cluster from a log of another.
@@ -138,7 +138,7 @@ func (w *worldModel) runRestoreDrill() {
 func (w *worldModel) commitOnDrillClusters() {
 	for _, s := range w.sites {
 		if s.drill {
-			w.commitEntry(s, false)
+			w.commitEntryIfQuorum(s, false)
 		}
 	}
 }
@@ -154,13 +154,15 @@ func (w *worldModel) restoreRandomCluster(until bool) {
 		first := slices.Index(from, modelEntry{at: parent.createdAt})
 		from = from[:first+1+w.rand.IntN(len(from)-first)]
 	}
-	w.replaceProduction(parent, from)
+	w.replaceProductionAndImport(parent, from)
 }
 
-func (w *worldModel) recoverFromRandomNode() { w.replaceProduction(w.production, w.randomNode().log) }
+func (w *worldModel) recoverFromRandomNode() {
+	w.replaceProductionAndImport(w.production, w.randomProductionNode().log)
+}
 
-// replaceProduction makes a new production, and imports what ran since the time that the command names.
-func (w *worldModel) replaceProduction(parent *modelSite, from modelLog) {
+// replaceProductionAndImport makes a new production, and imports what ran since the time that the command names.
+func (w *worldModel) replaceProductionAndImport(parent *modelSite, from modelLog) {
 	w.production.powerOff()
 	var copies []string
 	for _, s := range w.sites {
@@ -183,7 +185,7 @@ func (w *worldModel) replaceProduction(parent *modelSite, from modelLog) {
 			if at < from.lastTime() {
 				w.seen["imported from a fork"]++
 			}
-		case w.mayRestoreMissOrder(parent, by, order):
+		case w.isRestoreAllowedToMissOrder(parent, by, order):
 			delete(w.ran, at)
 		default:
 			w.failWithEventLog("the order of %s at %d runs again after a restore of %s: %+v", by.ID, at, parent.ID, all)
@@ -194,8 +196,8 @@ func (w *worldModel) replaceProduction(parent *modelSite, from modelLog) {
 	w.startAllNodes(w.production)
 }
 
-// mayRestoreMissOrder reports whether guarantee 7 names why a restore of parent can miss an order.
-func (w *worldModel) mayRestoreMissOrder(parent, by *modelSite, order modelEntry) bool {
+// isRestoreAllowedToMissOrder reports whether guarantee 7 names why a restore of parent can miss an order.
+func (w *worldModel) isRestoreAllowedToMissOrder(parent, by *modelSite, order modelEntry) bool {
 	if w.reverted || w.archiveDown || !slices.Contains(w.visibleArchive().longestLogOf(by), order) {
 		return true
 	}
@@ -206,10 +208,10 @@ func (w *worldModel) mayRestoreMissOrder(parent, by *modelSite, order modelEntry
 	})
 }
 
-// restartFormerProduction starts a former production, whose callers have come back with it.
-func (w *worldModel) restartFormerProduction() {
+// runOrderOnFormerProduction starts a former production, whose callers have come back with it.
+func (w *worldModel) runOrderOnFormerProduction() {
 	if s := w.sites[w.rand.IntN(len(w.sites))]; s != w.production && !s.drill {
 		w.startAllNodes(s)
-		w.commitEntry(s, true)
+		w.commitEntryIfQuorum(s, true)
 	}
 }

@@ -182,11 +182,11 @@ func (w *worldModel) startNode(s *modelSite, n *modelNode) {
 	n.started = firstNonZero(n.unseen, n.log.lastIndex())
 	n.start, n.archive = Start{Has: firstNonZero(n.unarchived, n.log.lastIndex())}, Archive{Unread: true}
 	n.unarchived, n.uptime = n.start.Has, n.uptime.BeginPause(n.log.lastTime())
-	w.runPeriodicCheck(s, n)
+	w.runAndVerifyRollbackCheck(s, n)
 }
 
-// runPeriodicCheck is what a node does every few seconds.
-func (w *worldModel) runPeriodicCheck(s *modelSite, n *modelNode) {
+// runAndVerifyRollbackCheck is what a node does every few seconds.
+func (w *worldModel) runAndVerifyRollbackCheck(s *modelSite, n *modelNode) {
 	if !n.up {
 		return
 	}
@@ -297,8 +297,8 @@ func (w *worldModel) archiveNodeLog(n *modelNode) {
 	w.visibleArchive().objects[n], n.archived = append(objects, n.log), true
 }
 
-// commitEntry adds an entry, if a majority serves.
-func (w *worldModel) commitEntry(s *modelSite, order bool) {
+// commitEntryIfQuorum adds an entry, if a majority serves.
+func (w *worldModel) commitEntryIfQuorum(s *modelSite, order bool) {
 	if !s.hasQuorum() {
 		return
 	}
@@ -312,18 +312,18 @@ func (w *worldModel) commitEntry(s *modelSite, order bool) {
 	}
 }
 
-// runChecksOnAllNodes lets the nodes of a site find each other.
-func (w *worldModel) runChecksOnAllNodes(s *modelSite) {
+// runRollbackChecksOnAllNodes lets the nodes of a site find each other.
+func (w *worldModel) runRollbackChecksOnAllNodes(s *modelSite) {
 	for range 2 {
 		for _, n := range s.nodes {
-			w.runPeriodicCheck(s, n)
+			w.runAndVerifyRollbackCheck(s, n)
 		}
 		if slices.ContainsFunc(s.servingNodes(), func(n *modelNode) bool { return n.fresh }) {
-			w.commitEntry(s, false) // otherwise an idle cluster logs nothing
+			w.commitEntryIfQuorum(s, false) // otherwise an idle cluster logs nothing
 		}
 	}
 	for _, n := range s.nodes {
-		w.runPeriodicCheck(s, n)
+		w.runAndVerifyRollbackCheck(s, n)
 	}
 }
 

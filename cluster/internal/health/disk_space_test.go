@@ -15,7 +15,7 @@ func TestClaimsAreRefusedWhenLeaderOrQuorumLacksDiskSpace(t *testing.T) {
 		"well dead short":        "n3",
 		"well well+learner full": "n3",
 	} {
-		if got := viewOfLeader("n1", parseMembers(nodes)).WhyClaimsAreRefused(); strings.TrimPrefix(got, "the disk is nearly full on ") != want {
+		if got := clusterViewAsLeader("n1", membersWithConditions(nodes)).WhyClaimsAreRefused(); strings.TrimPrefix(got, "the disk is nearly full on ") != want {
 			t.Errorf("nodes %q: reason to refuse claims = %q, want it to name the nearly full disks of %q",
 				nodes, got, want)
 		}
@@ -37,7 +37,7 @@ func TestFullDiskAdviceOffersDeletionOnlyIfItCanCommit(t *testing.T) {
 		{"well dead full", 1, true, space},
 		{"dead dead full", 0, false, "the disk is full on n3: free space there; bring back n1 or n2"},
 	} {
-		v := viewOfLeader("n1", parseMembers(c.nodes))
+		v := clusterViewAsLeader("n1", membersWithConditions(c.nodes))
 		v.Members[0].LogIndex, v.Members[2].LogIndex, v.Members[2].LacksSnapshot = 1000, 1000-c.behind, c.snapshot
 		if got := v.BlockingDisks().Full; got != c.want {
 			t.Errorf("nodes %q, n3 is %d entries behind, lacks a snapshot = %t: advice on the full disk = %q, want %q",

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// timeUntilComplaint lets probes fail until the judge complains, and returns how long that took.
-func timeUntilComplaint(j *LeaderJudge, facts *Facts, how ProbeFailure, each func(*Facts)) time.Duration {
+// timeUntilLeaderComplaint lets probes fail until the judge complains, and returns how long that took.
+func timeUntilLeaderComplaint(j *LeaderJudge, facts *Facts, how ProbeFailure, each func(*Facts)) time.Duration {
 	j.NextStep(*facts)
 	for passed := facts.Passed; passed < time.Minute; passed += facts.Passed {
 		j.RecordProbeSent(facts.FollowedLeader)
@@ -41,7 +41,7 @@ func TestFollowerComplainsOnlyOfAnUnresponsiveLeader(t *testing.T) {
 		"this node is slow too":  {NoResponse, func(facts *Facts) { facts.Busy = 2 * time.Second }, neverComplains},
 		"calls are decided":      {NoResponse, func(facts *Facts) { facts.LastDecidedIndex++ }, neverComplains},
 	} {
-		if got := timeUntilComplaint(new(LeaderJudge), initialFollowerFacts(), c.how, c.each); got != c.want {
+		if got := timeUntilLeaderComplaint(new(LeaderJudge), initialFollowerFacts(), c.how, c.each); got != c.want {
 			t.Errorf("%s: the follower complains about its leader after %v, want %v (-1ns means never)",
 				name, got, c.want)
 		}
@@ -51,7 +51,7 @@ func TestFollowerComplainsOnlyOfAnUnresponsiveLeader(t *testing.T) {
 func TestDroppingALeaderExpiresAndDoublesTheNextDelay(t *testing.T) {
 	var j LeaderJudge
 	facts := initialFollowerFacts()
-	first := timeUntilComplaint(&j, facts, NoConnection, func(*Facts) {})
+	first := timeUntilLeaderComplaint(&j, facts, NoConnection, func(*Facts) {})
 	j.DropLeader()
 	if step, _ := j.NextStep(*facts); step != ReviewDrop || !j.HasComplaintAgainst(facts.FollowedLeader) ||
 		j.HasComplaintAgainst(LeaderTerm{"n2", 8}) {
@@ -63,7 +63,7 @@ func TestDroppingALeaderExpiresAndDoublesTheNextDelay(t *testing.T) {
 		t.Errorf("after DropFor has passed: step = %d, reason = %q; want DropEnded with a reason", step, why)
 	}
 	j.EndDrop()
-	if second := timeUntilComplaint(&j, facts, NoConnection, func(*Facts) {}); second != 2*first {
+	if second := timeUntilLeaderComplaint(&j, facts, NoConnection, func(*Facts) {}); second != 2*first {
 		t.Errorf("the first complaint came after %v and the one after a drop after %v, want twice the delay",
 			first, second)
 	}

@@ -33,8 +33,8 @@ var memberConditions = map[string]func(m *Member){
 	"learner": func(m *Member) { m.Voter = false },
 }
 
-// parseMembers makes n1, n2 and so on from a word each. A plus joins the conditions of one node.
-func parseMembers(words string) (all []Member) {
+// membersWithConditions makes n1, n2 and so on from a word each. A plus joins the conditions of one node.
+func membersWithConditions(words string) (all []Member) {
 	for i, word := range strings.Fields(words) {
 		m := Member{ID: fmt.Sprint("n", i+1), Voter: true, Responds: true, Sync: time.Millisecond}
 		for condition := range strings.SplitSeq(word, "+") {
@@ -45,8 +45,8 @@ func parseMembers(words string) (all []Member) {
 	return all
 }
 
-// viewOfLeader returns the view of a node that leads.
-func viewOfLeader(self string, all []Member) View {
+// clusterViewAsLeader returns the view of a node that leads.
+func clusterViewAsLeader(self string, all []Member) View {
 	v := View{Self: self, Leader: self, Members: slices.Clone(all)}
 	for i := range v.Members {
 		v.Members[i].AlmostNearlyFull = v.Members[i].AlmostNearlyFull && v.Members[i].ID == self
@@ -106,7 +106,7 @@ func TestOnlyHealthierNodesAreHandoverCandidates(t *testing.T) {
 		{"full well full", "", ""},
 		{"full well well dead dead", "", ""},
 	} {
-		got := betterSuccessorsOf(viewOfLeader("n1", parseMembers(c.nodes)))
+		got := betterSuccessorsOf(clusterViewAsLeader("n1", membersWithConditions(c.nodes)))
 		if got.String() != c.want || len(got) > 0 && !strings.Contains(got[0][0].Why, c.why) {
 			t.Errorf("nodes %q: successors that are better than the leader n1 = %v, want %q because of %q",
 				c.nodes, [][]Successor(got), c.want, c.why)
@@ -115,7 +115,7 @@ func TestOnlyHealthierNodesAreHandoverCandidates(t *testing.T) {
 }
 
 func TestForcedHandoverRanksUnhealthyNodesToo(t *testing.T) {
-	v := viewOfLeader("n1", parseMembers("well dead drained short keyless 700ms tight well learner"))
+	v := clusterViewAsLeader("n1", membersWithConditions("well dead drained short keyless 700ms tight well learner"))
 	const want = "n8, n7, n6, n5, n4, n3, n2"
 	if got := v.Successors(func(Member) bool { return true }).String(); got != want {
 		t.Errorf("successors of a leader that must step down = %s, want %s", got, want)
@@ -123,7 +123,7 @@ func TestForcedHandoverRanksUnhealthyNodesToo(t *testing.T) {
 }
 
 func TestHandoverWaitsForBetterCandidatesToConfirm(t *testing.T) {
-	s := betterSuccessorsOf(viewOfLeader("n1", parseMembers("keyless tight well well")))
+	s := betterSuccessorsOf(clusterViewAsLeader("n1", membersWithConditions("keyless tight well well")))
 	for _, c := range []struct{ confirmed, awaited, want string }{
 		{"n2", "n3 n4", ""}, {"n2", "n4", ""}, {"n2", "", "n2"}, {"n2 n4", "n3", "n4"}, {"", "", ""},
 	} {
@@ -139,7 +139,7 @@ func TestHandoverWaitsForBetterCandidatesToConfirm(t *testing.T) {
 
 func TestASlowLeaderWaitsBeforeItHandsOver(t *testing.T) {
 	var tracker HandoverTracker
-	slow, well := viewOfLeader("n1", parseMembers("700ms well well")), viewOfLeader("n1", parseMembers("well well well"))
+	slow, well := clusterViewAsLeader("n1", membersWithConditions("700ms well well")), clusterViewAsLeader("n1", membersWithConditions("well well well"))
 	for i, v := range slices.Concat(slices.Repeat([]View{slow}, 4), []View{well}, slices.Repeat([]View{slow}, 5)) {
 		if goes := tracker.Observe(v, true, time.Second) && len(tracker.BetterSuccessors(v)) > 0; goes != (i == 9) {
 			t.Errorf("second %d: the leader hands over = %t, want a handover only after five slow seconds in a row",
@@ -152,7 +152,7 @@ func TestHandoverAttemptsBackOffUntilHealthChanges(t *testing.T) {
 	var tracker HandoverTracker
 	var tries []int
 	for second := range 100 {
-		if tracker.Observe(viewOfLeader("n1", parseMembers("keyless well well")), true, time.Second) {
+		if tracker.Observe(clusterViewAsLeader("n1", membersWithConditions("keyless well well")), true, time.Second) {
 			tries = append(tries, second)
 			tracker.RecordHandoverAttempt()
 		}
@@ -160,13 +160,13 @@ func TestHandoverAttemptsBackOffUntilHealthChanges(t *testing.T) {
 	if want := []int{0, 1, 3, 7, 15, 31, 63, 95}; !slices.Equal(tries, want) {
 		t.Errorf("handovers were tried after %v s, want %v", tries, want)
 	}
-	if !tracker.Observe(viewOfLeader("n1", parseMembers("keyless+full well well")), true, time.Second) {
+	if !tracker.Observe(clusterViewAsLeader("n1", membersWithConditions("keyless+full well well")), true, time.Second) {
 		t.Error("a leader whose disk has just become full still backs off, want a handover at once")
 	}
 }
 
-// allMemberVariants returns every combination of the facts that the ranking looks at.
-func allMemberVariants() (all []Member) {
+// allMemberHealthCombinations returns every combination of the facts that the ranking looks at.
+func allMemberHealthCombinations() (all []Member) {
 	words := []string{"well"}
 	for _, choices := range []string{"tight tighter short full", "old 30ms 100ms 700ms", "nofiles stuck dead", "keyless", "rotated"} {
 		for _, word := range slices.Clone(words) {
@@ -175,7 +175,7 @@ func allMemberVariants() (all []Member) {
 			}
 		}
 	}
-	return parseMembers(strings.Join(words, " "))
+	return membersWithConditions(strings.Join(words, " "))
 }
 
 // hasHandoverCycle reports whether leadership can come back to a node of path, whichever successors confirm.
@@ -192,7 +192,7 @@ func assertNoHandoverCycle(t *testing.T, nodes []Member, limitView func(View)) i
 		nodes[i].ID = string(rune('a' + i))
 	}
 	for _, m := range nodes {
-		v := viewOfLeader(m.ID, nodes)
+		v := clusterViewAsLeader(m.ID, nodes)
 		limitView(v)
 		if s := betterSuccessorsOf(v); m.Responds && len(s) > 0 {
 			next[m.ID] = slices.Concat(s...)
@@ -211,7 +211,7 @@ func TestLeaderHandoversNeverFormACycle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	facts, rnd, moves := allMemberVariants(), rand.New(rand.NewPCG(1, 2)), 0
+	facts, rnd, moves := allMemberHealthCombinations(), rand.New(rand.NewPCG(1, 2)), 0
 	pick := func() Member { return facts[rnd.IntN(len(facts))] }
 	for i, a := range facts { // every pair, with a third node by chance
 		for _, b := range facts[i:] {
@@ -228,7 +228,7 @@ func TestLeaderHandoversNeverFormACycle(t *testing.T) {
 
 // The slow node hears a fast majority, and the one that is low on space does not.
 func TestLeaderHandoversFormNoCycleWithABrokenLink(t *testing.T) {
-	moves := assertNoHandoverCycle(t, parseMembers("tighter 700ms drained"), func(v View) { v.Members[2].Responds = v.Self != "a" })
+	moves := assertNoHandoverCycle(t, membersWithConditions("tighter 700ms drained"), func(v View) { v.Members[2].Responds = v.Self != "a" })
 	if moves != 1 {
 		t.Errorf("%d nodes would hand over, want only the slow one", moves)
 	}

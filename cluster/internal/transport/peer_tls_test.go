@@ -23,32 +23,32 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-// testAuthority signs certificates for the nodes of a test.
-type testAuthority struct {
+// testCertAuthority signs certificates for the nodes of a test.
+type testCertAuthority struct {
 	*pki.Authority
 	t  *testing.T
 	ca []byte
 }
 
-func newTestAuthority(t *testing.T) *testAuthority {
+func newTestCertAuthority(t *testing.T) *testCertAuthority {
 	t.Helper()
 	a, ca, err := pki.NewAuthority("c-1", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &testAuthority{a, t, ca.Cert}
+	return &testCertAuthority{a, t, ca.Cert}
 }
 
 // forCluster returns the same authority, signing for another cluster.
-func (a *testAuthority) forCluster(cluster string) *testAuthority {
+func (a *testCertAuthority) forCluster(cluster string) *testCertAuthority {
 	other := *a.Authority
 	other.Cluster = cluster
-	return &testAuthority{&other, a.t, a.ca}
+	return &testCertAuthority{&other, a.t, a.ca}
 }
 
 // issueCertificate returns a certificate that was issued at the time made, in the form in
 // which a node holds it.
-func (a *testAuthority) issueCertificate(kind pki.Kind, id string, made time.Time) *pki.Source {
+func (a *testCertAuthority) issueCertificate(kind pki.Kind, id string, made time.Time) *pki.Source {
 	a.t.Helper()
 	pair, err := a.Issue(kind, id, nil, made)
 	dir := a.t.TempDir()
@@ -67,7 +67,7 @@ func (a *testAuthority) issueCertificate(kind pki.Kind, id string, made time.Tim
 	return s
 }
 
-func (a *testAuthority) nodeCertificate(id string) *pki.Source {
+func (a *testCertAuthority) nodeCertificate(id string) *pki.Source {
 	return a.issueCertificate(pki.Node, id, time.Now())
 }
 
@@ -82,7 +82,7 @@ func requestVote(t *testing.T, from, to *testNode) error {
 
 func TestPeerTLSCarriesCallsAndRaftTraffic(t *testing.T) {
 	t.Parallel()
-	a := newTestAuthority(t)
+	a := newTestCertAuthority(t)
 	nodes := newTestNodesWith(t, 2, func(n *testNode) { n.cfg.TLS = a.nodeCertificate(n.cfg.NodeID) })
 	nodes[1].net.Serve(echoHandler)
 	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(7)); err != nil ||
@@ -105,7 +105,7 @@ func TestPeerTLSCarriesCallsAndRaftTraffic(t *testing.T) {
 // of what it sends is ignored.
 func TestPeerTLSRefusesCallersWithoutAValidNodeCert(t *testing.T) {
 	t.Parallel()
-	a := newTestAuthority(t)
+	a := newTestCertAuthority(t)
 	now := time.Now()
 	for name, c := range map[string]struct {
 		shows *pki.Source // nil: plaintext
@@ -115,7 +115,7 @@ func TestPeerTLSRefusesCallersWithoutAValidNodeCert(t *testing.T) {
 		"plaintext":           {want: "the caller uses plaintext"},
 		"no certificate":      {shows: a.nodeCertificate("n1"), bare: true, want: "no certificate was presented"},
 		"a client's":          {shows: a.issueCertificate(pki.Client, "n1", now), want: "n1 is a client"},
-		"another authority's": {shows: newTestAuthority(t).nodeCertificate("n1"), want: "not signed by a trusted authority"},
+		"another authority's": {shows: newTestCertAuthority(t).nodeCertificate("n1"), want: "not signed by a trusted authority"},
 		"another cluster's":   {shows: a.forCluster("c-2").nodeCertificate("n1"), want: "n1 is a node of cluster c-2, and this is c-1"},
 		"ended":               {shows: a.issueCertificate(pki.Node, "n1", now.Add(-pki.LeafLife-time.Hour)), want: "the certificate of node n1 expired on"},
 		"another node's":      {shows: a.nodeCertificate("n3"), want: "the certificate is that of n3, the hello that of n1"},
@@ -183,9 +183,9 @@ func exchangeHelloAsN1(t *testing.T, addr string, kind byte, shows *pki.Source, 
 // A node checks the certificate of the node that it calls, too.
 func TestPeerTLSVerifiesTheCalledNodesCertificate(t *testing.T) {
 	t.Parallel()
-	a := newTestAuthority(t)
+	a := newTestCertAuthority(t)
 	for want, there := range map[string]*pki.Source{
-		"not signed by a trusted authority":            newTestAuthority(t).nodeCertificate("n2"),
+		"not signed by a trusted authority":            newTestCertAuthority(t).nodeCertificate("n2"),
 		"is a node of cluster c-2":                     a.forCluster("c-2").nodeCertificate("n2"),
 		"that of n3, the answer that of n2":            a.nodeCertificate("n3"),
 		"TLS handshake failed: tls: first record does": nil,
@@ -211,7 +211,7 @@ func TestPeerTLSVerifiesTheCalledNodesCertificate(t *testing.T) {
 // do not.
 func TestPeerTLSOptionalModeAlsoSpeaksPlaintext(t *testing.T) {
 	t.Parallel()
-	a := newTestAuthority(t)
+	a := newTestCertAuthority(t)
 	nodes := newTestNodesWith(t, 3, func(n *testNode) {
 		if n.cfg.NodeID != "n1" { // n1 has no certificate yet, and n3 is the first to require one
 			n.cfg.TLS, n.cfg.PlaintextToo = a.nodeCertificate(n.cfg.NodeID), n.cfg.NodeID == "n2"
@@ -249,7 +249,7 @@ func TestPeerTLSOptionalModeAlsoSpeaksPlaintext(t *testing.T) {
 func TestTLSHandshakesQueueAboveTheConcurrencyLimit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		a, goOn := newTestAuthority(t), make(chan struct{})
+		a, goOn := newTestCertAuthority(t), make(chan struct{})
 		ports := map[string]*pipeListener{}
 		open := func(id string, wall func() time.Time) *Network {
 			ports[id] = &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}

@@ -258,7 +258,7 @@ func TestRaftCallRetriesWhenPooledConnectionsAreStale(t *testing.T) {
 
 			for what, call := range calls {
 				fillConnectionPool(t, from, to, call)
-				to.restart(t)
+				to.reopenNetwork(t)
 				go acceptAllRaftRPCs(to.net.RaftTransport(), stop)
 				if err := call(); err != nil {
 					t.Errorf("%s request to a restarted node: %v, want a retry on a new connection", what, err)
@@ -298,8 +298,8 @@ func (n *Network) acceptedConnCount() int {
 	return n.accepted
 }
 
-// restart closes the node's port and opens it again.
-func (n *testNode) restart(t *testing.T) {
+// reopenNetwork closes the node's port and opens it again.
+func (n *testNode) reopenNetwork(t *testing.T) {
 	t.Helper()
 	n.net.Close()
 	l, err := net.Listen("tcp", n.addr())
