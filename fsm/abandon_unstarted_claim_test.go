@@ -28,20 +28,20 @@ func TestAbandonReleasesItsOwnClaimHoweverLate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			tm := newTestMachine(t)
 			key := tm.mustApply(first).Record.Key
-			tm.advance(time.Hour).mustAbandon(abandonCmd(first), OutcomeReleased)
+			tm.advanceClock(time.Hour).mustAbandon(abandonCmd(first), OutcomeReleased)
 			tm.mustRefuse(idem.CodeAttemptSpent, reserveCmd(key, "a"))
 			if res := tm.mustApply(reserveCmd(key, "b")); res.Outcome != OutcomeReserved {
 				t.Errorf("reserve by the next attempt after an abandon: outcome = %v, want reserved", res.Outcome)
 			}
-			assertConsistent(t, tm.m)
+			assertIndexesAndCountsConsistent(t, tm.m)
 		})
 	}
 }
 
 func TestAbandonFindsAClaimUnderAFormerName(t *testing.T) {
 	t.Parallel()
-	tm, _ := machineWithLapsedClaim(t, redrivableReserve("a"))
-	second := redrivableReserve("b")
+	tm, _ := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
+	second := redrivableReserveCmd("b")
 	second.Key, second.FormerKeys = "order-00000002", []string{key1}
 	tm.mustApply(second)
 	tm.mustAbandon(abandonCmd(second), OutcomeDoubted)
@@ -60,7 +60,7 @@ func TestRule_AbandonTouchesNoOtherAttempt(t *testing.T) {
 	}
 	holder := tm.mustApply(reserveCmd(key1, "a")).Record
 	for _, after := range []time.Duration{0, time.Hour} { // later a reserve would take the key over
-		tm.advance(after).mustAbandon(abandonCmd(reserveCmd(key1, "late")), OutcomeUnclaimed)
+		tm.advanceClock(after).mustAbandon(abandonCmd(reserveCmd(key1, "late")), OutcomeUnclaimed)
 		if r := tm.mustGetRecord(key1); r.Version != holder.Version {
 			t.Fatalf("the claim of another attempt has changed: %+v", r)
 		}
@@ -73,9 +73,9 @@ func TestRule_AbandonIsRefusedAfterARestore(t *testing.T) {
 	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: Level})
 	before, after := reserveCmd(key1, "a"), reserveCmd("order-00000002", "b")
 	tm.mustApply(before)
-	tm.restoreFromBackup()
-	tm.advance(time.Second).mustApply(openNamespaceCmd("default"))
-	tm.advance(time.Second).mustApply(after)
+	tm.backUpAndRestoreWithHold()
+	tm.advanceClock(time.Second).mustApply(openNamespaceCmd("default"))
+	tm.advanceClock(time.Second).mustApply(after)
 	tm.mustRefuse(idem.CodeStaleToken, abandonCmd(before))
 	tm.mustAbandon(abandonCmd(after), OutcomeReleased)
 }
@@ -87,9 +87,9 @@ func TestAnAbandonMayOvertakeItsReserveAfterARestore(t *testing.T) {
 		for known := range uint64(2) {
 			tm := newTestMachine(t)
 			tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
-			tm.restoreFromBackup()
-			tm.restoreFromBackup()
-			tm.advance(time.Second).mustApply(openNamespaceCmd("default"))
+			tm.backUpAndRestoreWithHold()
+			tm.backUpAndRestoreWithHold()
+			tm.advanceClock(time.Second).mustApply(openNamespaceCmd("default"))
 			late := reserveCmd(key1, "a")
 			early := abandonCmd(late)
 			early.Generation = known
@@ -98,7 +98,7 @@ func TestAnAbandonMayOvertakeItsReserveAfterARestore(t *testing.T) {
 			} else {
 				tm.mustAbandon(early, OutcomeUnclaimed)
 			}
-			tm.advance(time.Second).mustApply(late)
+			tm.advanceClock(time.Second).mustApply(late)
 			tm.mustAbandon(early, OutcomeReleased)
 		}
 	}

@@ -18,7 +18,7 @@ func TestAuditTrailRecordsChangesAndTrimsOldEntries(t *testing.T) {
 	tm.mustApply(c) // a repeat changes nothing and is not recorded
 	r = tm.mustApply(reserveCmd(key1, "b")).Record
 	tm.mustRefuse("idempotency_in_flight", resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED))
-	tm.advance(time.Minute).mustApply(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
+	tm.advanceClock(time.Minute).mustApply(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
 	tm.mustApply(cancelCmd(key1))
 	tm.mustApply(putNamespaceCmd("team", "c1", nil))
 	tm.mustApply(putNamespaceCmd("team", "c2", rerunPolicy()))
@@ -70,9 +70,9 @@ func TestAuditTrailRecordsChangesAndTrimsOldEntries(t *testing.T) {
 		t.Errorf("first page of the full audit trail = %v, want 5 entries, up to sequence 7", page)
 	}
 
-	tm.advance(AuditKeptFor + time.Microsecond).mustApply(cancelCmd("order-last"))
+	tm.advanceClock(AuditKeptFor + time.Microsecond).mustApply(cancelCmd("order-last"))
 	if all := tm.m.Audit(0, 1<<30); len(all) != 1 || all[0].Action != "cancel" {
 		t.Errorf("audit trail after AuditKeptFor: %d entries, from %v; want only the new cancel", len(all), all[:min(1, len(all))])
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }

@@ -21,7 +21,7 @@ import (
 
 var benchRecords = flag.Int("live", 100_000, "records in the larger of the benchmarked machines")
 
-func benchSizes() []int { return []int{10_000, *benchRecords} }
+func benchRecordCounts() []int { return []int{10_000, *benchRecords} }
 
 // cpuStopwatch counts processor time while the benchmark's timer runs.
 type cpuStopwatch struct {
@@ -76,7 +76,7 @@ func (gen commandGenerator) reserveCmd() *Command {
 	}
 }
 
-func (gen commandGenerator) holderCmd(op fsmpb.Op, r *Record) *Command {
+func (gen commandGenerator) cmdWithRecordToken(op fsmpb.Op, r *Record) *Command {
 	c := &Command{Op: op, Namespace: "default", Key: r.Key, Token: r.Token}
 	switch op {
 	case fsmpb.Op_OP_COMMIT:
@@ -110,9 +110,9 @@ func (bm *benchMachine) reserveNewKeys(n int) (commands []*Command, recs []*Reco
 	return commands, recs
 }
 
-func (bm *benchMachine) holderCmds(op fsmpb.Op, recs []*Record) (commands []*Command) {
+func (bm *benchMachine) cmdsWithRecordTokens(op fsmpb.Op, recs []*Record) (commands []*Command) {
 	for _, r := range recs {
-		commands = append(commands, bm.gen.holderCmd(op, r))
+		commands = append(commands, bm.gen.cmdWithRecordToken(op, r))
 	}
 	return commands
 }
@@ -121,7 +121,7 @@ func newBenchMachine(n int) *benchMachine {
 	bm := &benchMachine{m: New(NewMemory()), gen: newCommandGenerator(uint64(n)), now: t0}
 	for n > 0 {
 		commands, recs := bm.reserveNewKeys(min(n, 512))
-		bm.apply(bm.holderCmds(fsmpb.Op_OP_COMMIT, recs)...)
+		bm.apply(bm.cmdsWithRecordTokens(fsmpb.Op_OP_COMMIT, recs)...)
 		if n -= len(commands); len(bm.reserves) < 100_000 {
 			bm.reserves = append(bm.reserves, commands...)
 		}
@@ -139,8 +139,8 @@ func sharedBenchMachine(n int) *benchMachine {
 	return benchMachines[n]
 }
 
-func runAtEachSize(b *testing.B, f func(b *testing.B, bm *benchMachine)) {
-	for _, n := range benchSizes() {
+func runAtEachRecordCount(b *testing.B, f func(b *testing.B, bm *benchMachine)) {
+	for _, n := range benchRecordCounts() {
 		b.Run(fmt.Sprintf("live=%d", n), func(b *testing.B) { f(b, sharedBenchMachine(n)) })
 	}
 }
@@ -150,7 +150,7 @@ func entryWith512Commands() *Entry {
 	e := &Entry{TimeUs: int64(t0)}
 	for range 256 {
 		c := gen.reserveCmd()
-		e.Commands = append(e.Commands, c, gen.holderCmd(fsmpb.Op_OP_COMMIT, &Record{Key: c.Key, Token: uint64(t0)}))
+		e.Commands = append(e.Commands, c, gen.cmdWithRecordToken(fsmpb.Op_OP_COMMIT, &Record{Key: c.Key, Token: uint64(t0)}))
 	}
 	return e
 }
@@ -221,23 +221,23 @@ func BenchmarkApply(b *testing.B) {
 		}},
 		{"commit", func(bm *benchMachine, n int) []*Command {
 			_, recs := bm.reserveNewKeys(n)
-			return bm.holderCmds(fsmpb.Op_OP_COMMIT, recs)
+			return bm.cmdsWithRecordTokens(fsmpb.Op_OP_COMMIT, recs)
 		}},
 		{"fail", func(bm *benchMachine, n int) []*Command {
 			_, recs := bm.reserveNewKeys(n)
-			return bm.holderCmds(fsmpb.Op_OP_FAIL, recs)
+			return bm.cmdsWithRecordTokens(fsmpb.Op_OP_FAIL, recs)
 		}},
 		{"release", func(bm *benchMachine, n int) []*Command {
 			_, recs := bm.reserveNewKeys(n)
-			return bm.holderCmds(fsmpb.Op_OP_RELEASE, recs)
+			return bm.cmdsWithRecordTokens(fsmpb.Op_OP_RELEASE, recs)
 		}},
 		{"extend", func(bm *benchMachine, n int) []*Command {
 			_, recs := bm.reserveNewKeys(n)
-			return bm.holderCmds(fsmpb.Op_OP_EXTEND, recs)
+			return bm.cmdsWithRecordTokens(fsmpb.Op_OP_EXTEND, recs)
 		}},
 	} {
 		b.Run(op.name, func(b *testing.B) {
-			runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+			runAtEachRecordCount(b, func(b *testing.B, bm *benchMachine) {
 				sw := newCPUStopwatch(b)
 				for left := b.N; left > 0; left -= chunk {
 					one(bm, sw, op.commands(bm, min(left, chunk)))
@@ -250,7 +250,7 @@ func BenchmarkApply(b *testing.B) {
 // BenchmarkApplyEntry512 applies the entries of a busy leader: 512 reserves in one
 // entry and 512 commits in the next. One operation is one of the 1,024 commands.
 func BenchmarkApplyEntry512(b *testing.B) {
-	runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+	runAtEachRecordCount(b, func(b *testing.B, bm *benchMachine) {
 		sw := newCPUStopwatch(b)
 		for left := b.N; left > 0; left -= 1024 {
 			var reserves []*Command
@@ -263,14 +263,14 @@ func BenchmarkApplyEntry512(b *testing.B) {
 					recs = append(recs, res.Record)
 				}
 			})
-			commits := bm.holderCmds(fsmpb.Op_OP_COMMIT, recs)
+			commits := bm.cmdsWithRecordTokens(fsmpb.Op_OP_COMMIT, recs)
 			sw.measure(func() { bm.apply(commits...) })
 		}
 	})
 }
 
 func BenchmarkReplay(b *testing.B) {
-	runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+	runAtEachRecordCount(b, func(b *testing.B, bm *benchMachine) {
 		newCPUStopwatch(b).measure(func() {
 			for i := range b.N {
 				if _, ok := bm.m.Replay(bm.reserves[(i*7919)%len(bm.reserves)], bm.now); !ok {
@@ -282,7 +282,7 @@ func BenchmarkReplay(b *testing.B) {
 }
 
 func BenchmarkRecord(b *testing.B) {
-	runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+	runAtEachRecordCount(b, func(b *testing.B, bm *benchMachine) {
 		newCPUStopwatch(b).measure(func() {
 			for i := range b.N {
 				if _, ok := bm.m.Record("default", bm.reserves[(i*7919)%len(bm.reserves)].Key); !ok {
@@ -294,7 +294,7 @@ func BenchmarkRecord(b *testing.B) {
 }
 
 func BenchmarkStats(b *testing.B) {
-	bm := sharedBenchMachine(benchSizes()[1])
+	bm := sharedBenchMachine(benchRecordCounts()[1])
 	newCPUStopwatch(b).measure(func() {
 		for range b.N {
 			bm.m.Stats(bm.m.Moment())
@@ -303,7 +303,7 @@ func BenchmarkStats(b *testing.B) {
 }
 
 func BenchmarkView(b *testing.B) {
-	runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+	runAtEachRecordCount(b, func(b *testing.B, bm *benchMachine) {
 		newCPUStopwatch(b).measure(func() {
 			for range b.N {
 				bm.m.View()
@@ -315,7 +315,7 @@ func BenchmarkView(b *testing.B) {
 // BenchmarkApplyBehindView measures the first reserves after a view was taken: they
 // must copy what the view shares.
 func BenchmarkApplyBehindView(b *testing.B) {
-	bm := sharedBenchMachine(benchSizes()[1])
+	bm := sharedBenchMachine(benchRecordCounts()[1])
 	sw := newCPUStopwatch(b)
 	for range b.N {
 		bm.m.View()
@@ -325,7 +325,7 @@ func BenchmarkApplyBehindView(b *testing.B) {
 }
 
 func BenchmarkSnapshotWrite(b *testing.B) {
-	runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+	runAtEachRecordCount(b, func(b *testing.B, bm *benchMachine) {
 		v := bm.m.View()
 		newCPUStopwatch(b).measure(func() {
 			for range b.N {
@@ -340,7 +340,7 @@ func BenchmarkSnapshotWrite(b *testing.B) {
 }
 
 func BenchmarkSnapshotRead(b *testing.B) {
-	runAtEachSize(b, func(b *testing.B, bm *benchMachine) {
+	runAtEachRecordCount(b, func(b *testing.B, bm *benchMachine) {
 		raw := snapshotOf(b, bm.m)
 		b.SetBytes(int64(len(raw)))
 		newCPUStopwatch(b).measure(func() {
@@ -360,7 +360,7 @@ func BenchmarkSweep(b *testing.B) {
 	sw := newCPUStopwatch(b)
 	for range b.N {
 		if m == nil || m.namespaces["default"].records < 2*DefaultSweepLimit {
-			m = newBenchMachine(benchSizes()[1]).m
+			m = newBenchMachine(benchRecordCounts()[1]).m
 			m.Apply(m.Index()+1, &Entry{TimeUs: int64(m.now.Add(240 * time.Hour))})
 		}
 		before := sw.sum

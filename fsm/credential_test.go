@@ -69,7 +69,7 @@ func TestRule_CredentialIsValidInItsScopeUntilDeleted(t *testing.T) {
 		e[2].Detail != "gateway write orders,payments" {
 		t.Errorf("audit trail = %v, want 3 entries, the last a token.rm of gateway by admin", e)
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 // A repeated call changes nothing again, and a call that has seen another state

@@ -29,7 +29,7 @@ func TestLogGivesTheSameStateInAnotherProcess(t *testing.T) {
 	}
 	t.Parallel()
 
-	log, _ := randomLog(t, 2, 2000, 6)
+	log, _ := generateAndApplyRandomLog(t, 2, 2000, 6)
 	var b []byte
 	for _, e := range log {
 		entry := mustEncodeEntry(t, e)

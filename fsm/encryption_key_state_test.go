@@ -19,35 +19,35 @@ func setEncryptionKeyCmd(id uint64) *Command {
 	return &Command{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: id, Actor: "ann"}
 }
 
-func withEncryptedResponse(s *fsmpb.Settlement, id uint64) *fsmpb.Settlement {
+func withFakeCiphertext(s *fsmpb.Settlement, id uint64) *fsmpb.Settlement {
 	s.EncryptionKey, s.ClearSize, s.Response = id, int64(len(s.Response)), bytes.Repeat([]byte{0xfe}, 60)
 	return s
 }
 
-// commitEncrypted claims a key, and commits 10 bytes as a ciphertext of 60.
-func (tm *testMachine) commitEncrypted(id uint64, key string, ttl time.Duration) *Record {
+// reserveAndCommitEncrypted claims a key, and commits 10 bytes as a ciphertext of 60.
+func (tm *testMachine) reserveAndCommitEncrypted(id uint64, key string, ttl time.Duration) *Record {
 	tm.tb.Helper()
 	c := commitCmd(key, tm.mustApply(reserveCmd(key, "attempt-1")).Record.Token, "o1")
 	c.EncryptionKey, c.ClearSize, c.Response, c.TtlUs = id, 10, bytes.Repeat([]byte{0xfe}, 60), Micros(ttl)
 	return tm.mustApply(c).Record
 }
 
-// machineWithRotatedKey has a response in clear, one under encKeyA for an hour, and one under the
+// machineWithRotatedEncryptionKey has a response in clear, one under encKeyA for an hour, and one under the
 // current encKeyB for a minute.
-func machineWithRotatedKey(t *testing.T) *testMachine {
+func machineWithRotatedEncryptionKey(t *testing.T) *testMachine {
 	tm := newTestMachine(t)
 	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: EncryptionLevel})
 	tm.mustApply(commitCmd(key1, tm.mustApply(reserveCmd(key1, "attempt-1")).Record.Token, "o1"))
 	tm.mustApply(setEncryptionKeyCmd(encKeyA))
-	tm.commitEncrypted(encKeyA, "order-0000000a", time.Hour)
+	tm.reserveAndCommitEncrypted(encKeyA, "order-0000000a", time.Hour)
 	tm.mustApply(setEncryptionKeyCmd(encKeyB))
-	tm.commitEncrypted(encKeyB, "order-0000000b", time.Minute)
+	tm.reserveAndCommitEncrypted(encKeyB, "order-0000000b", time.Minute)
 	return tm
 }
 
 func TestRule_EncryptionKeyIsNeededUntilItsResponsesExpire(t *testing.T) {
 	t.Parallel()
-	tm := machineWithRotatedKey(t)
+	tm := machineWithRotatedEncryptionKey(t)
 	needs := func(want ...EncryptionKey) {
 		t.Helper()
 		opened, _, err := Open(tm.m.store.engine)
@@ -64,18 +64,18 @@ func TestRule_EncryptionKeyIsNeededUntilItsResponsesExpire(t *testing.T) {
 	}
 	b := EncryptionKey{encKeyB, t0.Add(time.Minute)}
 	needs(EncryptionKey{encKeyA, t0.Add(time.Hour)}, b)
-	tm.commitEncrypted(encKeyA, "order-0000000c", time.Minute)
+	tm.reserveAndCommitEncrypted(encKeyA, "order-0000000c", time.Minute)
 	needs(EncryptionKey{encKeyA, t0.Add(time.Hour)}, b)
-	tm.commitEncrypted(encKeyA, "order-0000000d", 2*time.Hour) // it was in the log when the key changed
-	tm.restoreFromBackup()
+	tm.reserveAndCommitEncrypted(encKeyA, "order-0000000d", 2*time.Hour) // it was in the log when the key changed
+	tm.backUpAndRestoreWithHold()
 	needs(EncryptionKey{encKeyA, t0.Add(2 * time.Hour)}, b)
-	tm.advance(2 * time.Hour)
+	tm.advanceClock(2 * time.Hour)
 	needs(b)
 }
 
 func TestRule_EncryptionIsAuditedAndStaysOn(t *testing.T) {
 	t.Parallel()
-	tm := machineWithRotatedKey(t)
+	tm := machineWithRotatedEncryptionKey(t)
 	if tm.mustApply(setEncryptionKeyCmd(encKeyB)).Changed {
 		t.Error("activating the current encryption key again has changed the state")
 	}
@@ -97,16 +97,16 @@ func TestRule_ResponseLimitCountsPlaintextBytes(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(10)})
-	if r := tm.commitEncrypted(encKeyA, key1, time.Minute); !r.HasResponse || r.EncryptionKey != encKeyA {
+	if r := tm.reserveAndCommitEncrypted(encKeyA, key1, time.Minute); !r.HasResponse || r.EncryptionKey != encKeyA {
 		t.Errorf("encrypted response at the limit: record = %+v, want it stored with its encryption key", r)
 	}
 	tm.putNamespace("default", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(9)})
-	if r := tm.commitEncrypted(encKeyB, "order-0000000b", time.Minute); !r.ResponseOmitted || r.EncryptionKey != 0 {
+	if r := tm.reserveAndCommitEncrypted(encKeyB, "order-0000000b", time.Minute); !r.ResponseOmitted || r.EncryptionKey != 0 {
 		t.Errorf("encrypted response over the limit: record = %+v, want it omitted, and no encryption key", r)
 	}
 	tm.mustApply(holdNamespaceCmd("default"))
 	tm.putNamespace("default", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(11)})
-	tm.mustApply(importCmd(withEncryptedResponse(importedOutcome("order-0000000c", verdictCommitted, "o1"), encKeyA)))
+	tm.mustApply(importCmd(withFakeCiphertext(importedOutcome("order-0000000c", verdictCommitted, "o1"), encKeyA)))
 	if r := tm.mustGetRecord("order-0000000c"); !r.HasResponse || r.EncryptionKey != encKeyA {
 		t.Errorf("imported encrypted response at the limit: record = %+v, want it stored with its encryption key", r)
 	}
@@ -114,7 +114,7 @@ func TestRule_ResponseLimitCountsPlaintextBytes(t *testing.T) {
 
 func TestEncryptionIsInTheStateHash(t *testing.T) {
 	t.Parallel()
-	tm := machineWithRotatedKey(t)
+	tm := machineWithRotatedEncryptionKey(t)
 	r := *tm.mustGetRecord("order-0000000a")
 	hashes := map[uint64]bool{tm.m.StateHash(): true, tm.m.hashRecord(&r): true}
 	r.EncryptionKey = encKeyB
@@ -129,11 +129,11 @@ func TestEncryptionIsInTheStateHash(t *testing.T) {
 
 func TestOnlyResponsesUnderTheCurrentKeyAreAdmitted(t *testing.T) {
 	t.Parallel()
-	off, on := newTestMachine(t).m, machineWithRotatedKey(t).m
+	off, on := newTestMachine(t).m, machineWithRotatedEncryptionKey(t).m
 	for _, id := range []uint64{0, encKeyA, encKeyB} {
 		c := commitCmd(key1, 1, "o1")
 		c.EncryptionKey = id
-		imported := importCmd(&fsmpb.Settlement{Key: key1}, withEncryptedResponse(importedOutcome(key1, verdictCommitted, "o1"), id))
+		imported := importCmd(&fsmpb.Settlement{Key: key1}, withFakeCiphertext(importedOutcome(key1, verdictCommitted, "o1"), id))
 		for _, c := range []*Command{c, imported} {
 			if (on.Outdated(Basis{}, c) == "") != (id == encKeyB) || (off.Outdated(Basis{}, c) == "") != (id == 0) {
 				t.Errorf("%v under key %x: refusal = %q with encryption on, %q with it off; "+

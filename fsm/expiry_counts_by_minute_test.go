@@ -41,7 +41,7 @@ func TestPastMinutesOfExpiryCountsTakeNoMemory(t *testing.T) {
 	tm.putNamespace("team", nil)
 	const minutes, ttl = 300, 10
 	for i := range minutes {
-		tm.advance(time.Minute)
+		tm.advanceClock(time.Minute)
 		for _, namespace := range []string{"default", "team"} {
 			claim := reserveCmd(fmt.Sprintf("order-%08d", i), "a")
 			claim.Namespace, claim.TtlUs = namespace, Micros(ttl*time.Minute)
@@ -62,15 +62,15 @@ func TestPastMinutesOfExpiryCountsTakeNoMemory(t *testing.T) {
 					name, kept, nsc.ns.Name, 3*ttl)
 			}
 		}
-		if got := m.Stats(tm.moment())["team"]; got.Expired != minutes-ttl-1 || got.Committed != ttl+1 {
+		if got := m.Stats(tm.logAndLeaseTime())["team"]; got.Expired != minutes-ttl-1 || got.Committed != ttl+1 {
 			t.Errorf("%s machine: stats = %+v, want %d expired and %d committed", name, got, minutes-ttl-1, ttl+1)
 		}
-		assertConsistent(t, m)
+		assertIndexesAndCountsConsistent(t, m)
 	}
 
-	tm.advance(7*24*time.Hour - time.Hour)
+	tm.advanceClock(7*24*time.Hour - time.Hour)
 	if tm.mustApply(sweepCmd(101)).Removed != 101 {
 		t.Fatal("the oldest records were not swept")
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }

@@ -26,16 +26,16 @@ func (tm *testMachine) reserveAndCommit(key string) (token uint64) {
 	return token
 }
 
-// machineWithKeptKeys has a kept key of each kind. The first was settled before the policy was set.
-func machineWithKeptKeys(tb testing.TB) *testMachine {
-	tm := machineAtLevel(tb, 7)
+// machineWithKeysKeptForever has a kept key of each kind. The first was settled before the policy was set.
+func machineWithKeysKeptForever(tb testing.TB) *testMachine {
+	tm := machineAtFeatureLevel(tb, 7)
 	tm.reserveAndCommit("order-earlier")
 	tm.putNamespace("default", keepForeverPolicy(true))
 	tm.reserveAndCommit("order-paid")
 	tm.mustApply(failCmd("order-failed", tm.mustApply(reserveCmd("order-failed", "a")).Record.Token, "declined"))
 	tm.mustApply(cancelCmd("order-cancelled"))
 	tm.mustApply(releaseCmd("order-released", tm.mustApply(reserveCmd("order-released", "a")).Record.Token))
-	if res := tm.advance(nineDays).mustApply(sweepCmd(0)); res.Kept != 4 || res.Removed != 1 || !res.Changed {
+	if res := tm.advanceClock(nineDays).mustApply(sweepCmd(0)); res.Kept != 4 || res.Removed != 1 || !res.Changed {
 		tb.Fatalf("sweep under keepForever = %+v, want 4 records kept and the released one removed", res)
 	}
 	return tm
@@ -53,17 +53,17 @@ func (tm *testMachine) assertKeptKeysRefused() {
 		}
 	}
 	tm.mustRefuse(idem.CodeCancelled, reserveCmd("order-cancelled", "b"))
-	assertConsistent(tm.tb, tm.m)
+	assertIndexesAndCountsConsistent(tm.tb, tm.m)
 }
 
 func TestAKeptKeyIsRefusedAfterTenYears(t *testing.T) {
 	t.Parallel()
-	tm := machineWithKeptKeys(t)
+	tm := machineWithKeysKeptForever(t)
 	for year := range 10 {
 		if _, due := tm.m.NextDue(); due {
 			t.Fatal("a kept record is due for a sweep")
 		}
-		if res := tm.advance(oneYear).mustApply(sweepCmd(0)); res.Changed {
+		if res := tm.advanceClock(oneYear).mustApply(sweepCmd(0)); res.Changed {
 			t.Fatalf("sweep over records that are kept for ever = %+v, want no change", res)
 		}
 		tm.assertKeptKeysRefused()
@@ -84,11 +84,11 @@ func TestAKeptKeyIsRefusedAfterTenYears(t *testing.T) {
 
 func TestNoLaterPolicyForgetsAKeptKey(t *testing.T) {
 	t.Parallel()
-	tm := machineWithKeptKeys(t)
+	tm := machineWithKeysKeptForever(t)
 	tm.reserveAndCommit("order-young")
 	tm.putNamespace("default", keepForeverPolicy(false))
 	tm.putNamespace("default", rerunPolicy())
-	if res := tm.advance(oneYear).mustApply(sweepCmd(0)); res.Kept != 0 || res.Removed != 1 {
+	if res := tm.advanceClock(oneYear).mustApply(sweepCmd(0)); res.Kept != 0 || res.Removed != 1 {
 		t.Fatalf("sweep after keepForever was turned off = %+v, "+
 			"want only the newest record removed, and none newly kept", res)
 	}
@@ -104,12 +104,12 @@ func TestNoLaterPolicyForgetsAKeptKey(t *testing.T) {
 
 func TestAKeyThatWasClaimedUnderRerunIsKeptToo(t *testing.T) {
 	t.Parallel()
-	tm := machineAtLevel(t, 7)
+	tm := machineAtFeatureLevel(t, 7)
 	tm.putNamespace("default", rerunPolicy())
 	tm.reserveAndCommit(key1)
 	tm.putNamespace("default", noRerunPolicy())
 	tm.putNamespace("default", keepForeverPolicy(true))
-	tm.advance(nineDays).mustApply(sweepCmd(0))
+	tm.advanceClock(nineDays).mustApply(sweepCmd(0))
 	tm.putNamespace("default", keepForeverPolicy(false))
 	tm.putNamespace("default", rerunPolicy())
 	tm.mustRefuse(idem.CodeKeyExpired, reserveCmd(key1, "b"))
@@ -131,7 +131,7 @@ func TestKeepForeverCannotBeCombinedWithRerun(t *testing.T) {
 		{&fsmpb.PolicyPatch{RerunOnLeaseExpiry: new(true)}, keepForeverPolicy(true), "keepForever: contradicts onLeaseExpiry"},
 		{nil, &fsmpb.PolicyPatch{Preset: new("gateway"), KeepForever: new(true)}, "keepForever: contradicts onExpired"},
 	} {
-		tm := machineAtLevel(t, 7)
+		tm := machineAtFeatureLevel(t, 7)
 		before := tm.mustApply(put(c.first)).Namespace
 		c.second.TtlUs = new(Micros(time.Hour))
 		if res := tm.mustRefuse(idem.CodeInvalidRequest, put(c.second)); !strings.HasPrefix(res.Detail, c.says) {
@@ -156,7 +156,7 @@ func TestOnlyItsOwnFieldTurnsKeepForeverOff(t *testing.T) {
 
 func TestKeptRecordHasItsVerdictButNoResponse(t *testing.T) {
 	t.Parallel()
-	tm := machineAtLevel(t, 7)
+	tm := machineAtFeatureLevel(t, 7)
 	tm.putNamespace("default", keepForeverPolicy(true))
 	claim := reserveCmd(key1, "a")
 	claim.CorrelationId, claim.Holder = "request-1", "a-host"
@@ -164,7 +164,7 @@ func TestKeptRecordHasItsVerdictButNoResponse(t *testing.T) {
 	done := commitCmd(key1, token, "the-first-outcome")
 	before := tm.mustApply(done).Record
 	tm.putNamespace("default", &fsmpb.PolicyPatch{Caller: new("header:A")})
-	tm.advance(nineDays).mustApply(sweepCmd(0))
+	tm.advanceClock(nineDays).mustApply(sweepCmd(0))
 
 	r := tm.mustGetRecord(key1)
 	if !r.Kept || r.Operation != "pay" || r.CorrelationID != "request-1" || r.CreatedAt != before.CreatedAt ||
@@ -173,7 +173,7 @@ func TestKeptRecordHasItsVerdictButNoResponse(t *testing.T) {
 		t.Errorf("kept record = %+v, want its operation, request id and times, the next version, no response or holder",
 			r)
 	}
-	if stats := tm.m.Stats(tm.moment())["default"]; stats.Kept != 1 || stats.Expired != 1 ||
+	if stats := tm.m.Stats(tm.logAndLeaseTime())["default"]; stats.Kept != 1 || stats.Expired != 1 ||
 		stats.Bytes > Size(before)-before.ResponseSize {
 		t.Errorf("stats = %+v, want 1 kept and expired record, whose response no longer counts", stats)
 	}
@@ -197,7 +197,7 @@ func TestKeptRecordHasItsVerdictButNoResponse(t *testing.T) {
 func TestKeysKeptByASweepAreRefusedInTheSameEntry(t *testing.T) {
 	t.Parallel()
 	for _, records := range []int{3, 2 * minSweptAsSpan} {
-		tm := machineAtLevel(t, 7)
+		tm := machineAtFeatureLevel(t, 7)
 		for i := range records {
 			if i == records/2 {
 				tm.putNamespace("default", keepForeverPolicy(true))
@@ -205,7 +205,7 @@ func TestKeysKeptByASweepAreRefusedInTheSameEntry(t *testing.T) {
 			tm.reserveAndCommit(fmt.Sprintf("order-%04d", i))
 		}
 		last := fmt.Sprintf("order-%04d", records-1)
-		results := tm.advance(nineDays).applyEntry(sweepCmd(uint32(records-1)), sweepCmd(0), reserveCmd("order-0000", "b"), reserveCmd(last, "b"))
+		results := tm.advanceClock(nineDays).applyEntry(sweepCmd(uint32(records-1)), sweepCmd(0), reserveCmd("order-0000", "b"), reserveCmd(last, "b"))
 		if results[0].Kept != records-1 || !results[0].More || results[1].Kept != 1 {
 			t.Errorf("two sweeps of %d records = %+v, want the first to keep all but one, and the second the last",
 				records, results[:2])
@@ -214,22 +214,22 @@ func TestKeysKeptByASweepAreRefusedInTheSameEntry(t *testing.T) {
 			t.Errorf("reserves in the entry that kept %d records = %+v, want both refused as expired",
 				records, results[2:])
 		}
-		assertConsistent(t, tm.m)
+		assertIndexesAndCountsConsistent(t, tm.m)
 	}
 }
 
 func TestALateCommitOfAKeptCancellationStaysKept(t *testing.T) {
 	t.Parallel()
-	tm := machineAtLevel(t, 7)
+	tm := machineAtFeatureLevel(t, 7)
 	tm.putNamespace("default", keepForeverPolicy(true))
 	token := tm.mustApply(reserveCmd(key1, "a")).Record.Token
 	tm.mustApply(releaseCmd(key1, token))
 	tm.mustApply(cancelCmd(key1))
-	tm.advance(nineDays).mustApply(sweepCmd(0))
+	tm.advanceClock(nineDays).mustApply(sweepCmd(0))
 	tm.putNamespace("default", keepForeverPolicy(false))
 	tm.mustApply(commitCmd(key1, token, "it-did-run"))
-	assertConsistent(t, tm.m)
-	tm.advance(oneYear).mustApply(sweepCmd(0))
+	assertIndexesAndCountsConsistent(t, tm.m)
+	tm.advanceClock(oneYear).mustApply(sweepCmd(0))
 	if r := tm.mustRefuse(idem.CodeKeyExpired, reserveCmd(key1, "b")).Record; r.Status != Committed {
 		t.Errorf("kept cancellation after a late commit = %+v, want it committed", r)
 	}
@@ -237,12 +237,12 @@ func TestALateCommitOfAKeptCancellationStaysKept(t *testing.T) {
 
 func TestKeptKeysStayRefusedAfterARestore(t *testing.T) {
 	t.Parallel()
-	tm := machineWithKeptKeys(t)
+	tm := machineWithKeysKeptForever(t)
 	tm.reserveAndCommit("order-young")
 	if removed := tm.m.RemovedBy(tm.now.Add(oneYear)); removed != 0 {
 		t.Errorf("a restore would report %d records as removed, want 0 under keepForever", removed)
 	}
-	tm.advance(oneYear).restoreFromBackup()
+	tm.advanceClock(oneYear).backUpAndRestoreWithHold()
 	tm.assertKeptKeysRefused()
 	tm.mustRefuse(idem.CodeKeyExpired, reserveCmd("order-young", "b"))
 	res := tm.mustApply(importCmd(
@@ -253,29 +253,29 @@ func TestKeptKeysStayRefusedAfterARestore(t *testing.T) {
 		t.Errorf("import over kept keys = %+v, want 1 recorded and only order-earlier refused", res)
 	}
 	tm.mustApply(openNamespaceCmd("default"))
-	tm.advance(oneYear).mustApply(sweepCmd(0))
+	tm.advanceClock(oneYear).mustApply(sweepCmd(0))
 	tm.assertKeptKeysRefused()
 	tm.mustRefuse(idem.CodeKeyExpired, reserveCmd("order-imported", "b"))
 }
 
 func TestDeletingANamespaceRemovesItsKeptKeys(t *testing.T) {
 	t.Parallel()
-	tm := machineAtLevel(t, 7)
+	tm := machineAtFeatureLevel(t, 7)
 	tm.putNamespace("shop", keepForeverPolicy(true))
 	withdrawn := cancelCmd(key1)
 	withdrawn.Namespace = "shop"
 	tm.mustApply(withdrawn)
-	tm.advance(nineDays).applyEntry(sweepCmd(0), &Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "shop", Force: true})
+	tm.advanceClock(nineDays).applyEntry(sweepCmd(0), &Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "shop", Force: true})
 	if tm.m.RecordCount() != 0 || len(tm.m.namespacesWithKeptForeverRecords()) != 0 {
 		t.Errorf("after deleting the namespace: %d records, want none, and no namespace with kept records",
 			tm.m.RecordCount())
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 func TestKeyFilterWithTooManyLayersIsStale(t *testing.T) {
 	t.Parallel()
-	tm, random := machineWithKeptKeys(t), rand.NewPCG(1, 1)
+	tm, random := machineWithKeysKeptForever(t), rand.NewPCG(1, 1)
 	for f := tm.m.store.filter; len(f.layers) <= maxFilterLayers; {
 		if tm.m.FilterIsStale() {
 			t.Fatalf("the key filter is stale with %d layers, want that only above %d", len(f.layers), maxFilterLayers)
@@ -289,11 +289,11 @@ func TestKeyFilterWithTooManyLayersIsStale(t *testing.T) {
 }
 
 func TestGoldenKeptKeys(t *testing.T) {
-	tm := machineWithKeptKeys(t)
+	tm := machineWithKeysKeptForever(t)
 	tm.reserveAndCommit("order-young")
-	checkGoldenState(t, "state_2_kept_forever.bin", tm.m)
+	assertStateMatchesGoldenFile(t, "state_2_kept_forever.bin", tm.m)
 	today := snapshotOf(t, tm.m)
-	stored := readGoldenFile(t, "snapshot_3_kept_forever.bin", today)
+	stored := readOrCreateGoldenFile(t, "snapshot_3_kept_forever.bin", today)
 	if !bytes.Equal(stored, today) {
 		t.Error("the snapshot with kept keys differs from its golden file")
 	}

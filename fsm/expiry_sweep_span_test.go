@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// spanCountingEngine is an engine that counts the spans that sweeps clear.
-type spanCountingEngine struct {
+// sweptSpanCountingEngine is an engine that counts the spans that sweeps clear.
+type sweptSpanCountingEngine struct {
 	Engine
 	n int
 }
 
-func (e *spanCountingEngine) Commit(changes []Change, cleared ...Span) {
+func (e *sweptSpanCountingEngine) Commit(changes []Change, cleared ...Span) {
 	for _, span := range cleared {
 		if span.Swept() {
 			e.n++
@@ -41,19 +41,19 @@ func TestLargeSweepsClearOnlyWhatTheyRemove(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e := &spanCountingEngine{Engine: NewMemory()}
+			e := &sweptSpanCountingEngine{Engine: NewMemory()}
 			tm := &testMachine{tb: t, m: New(e), now: t0}
 			for i := range records {
 				tm.mustApply(commitCmd(key(i), tm.mustApply(reserveCmd(key(i), "a")).Record.Token, digestA))
 			}
 
-			tm.advance(9 * 24 * time.Hour).applyEntry(c.entry...)
-			assertConsistent(t, tm.m)
+			tm.advanceClock(9 * 24 * time.Hour).applyEntry(c.entry...)
+			assertIndexesAndCountsConsistent(t, tm.m)
 			if removed := records - int(tm.m.RecordCount()); removed != c.removed || e.n != c.spans {
 				t.Errorf("%d removed with %d spans, want %d with %d", removed, e.n, c.removed, c.spans)
 			}
 
-			tm.advance(9 * 24 * time.Hour).mustApply(sweepCmd(MaxSweep))
+			tm.advanceClock(9 * 24 * time.Hour).mustApply(sweepCmd(MaxSweep))
 			if left := tm.m.RecordCount(); left != 0 {
 				t.Errorf("%d records are never removed", left)
 			}

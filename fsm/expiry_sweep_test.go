@@ -19,34 +19,34 @@ func TestB58_B60_SweepIsBoundedAndComplete(t *testing.T) {
 	commitManyKeys(tm, 5000)
 	// A ttl ends by time alone: nothing is due, and nothing is written.
 	before := tm.mustGetRecord("order-00000000")
-	if res := tm.advance(24 * time.Hour).mustApply(sweepCmd(0)); res.Changed || res.More {
+	if res := tm.advanceClock(24 * time.Hour).mustApply(sweepCmd(0)); res.Changed || res.More {
 		t.Fatalf("sweep at the end of the ttl = %+v, want nothing to do", res)
 	}
 	if after := tm.mustGetRecord("order-00000000"); after.Version != before.Version ||
-		matrixStateOf(tm.m, after.Key) != "E" {
+		stateLetterOfKey(tm.m, after.Key) != "E" {
 		t.Fatalf("record at the end of its ttl: version = %d, want it expired and still at version %d",
 			after.Version, before.Version)
 	}
 	if _, ok := tm.m.store.engine.Get(responseEngineKey(nil, before), nil); ok {
 		t.Fatal("the response is kept beyond its ttl")
 	}
-	tm.advance(7 * 24 * time.Hour)
+	tm.advanceClock(7 * 24 * time.Hour)
 	if res := tm.mustApply(sweepCmd(0)); res.Removed != DefaultSweepLimit || !res.More {
 		t.Fatalf("sweep without a limit = %+v, want %d removed and more due", res, DefaultSweepLimit)
 	}
 	if res := tm.mustApply(sweepCmd(1 << 31)); res.Removed != 4000 || res.More {
 		t.Fatalf("second sweep = %+v, want the other 4000 removed and no more due", res)
 	}
-	if st := tm.m.Stats(tm.moment())["default"]; st != (NamespaceStats{}) {
+	if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st != (NamespaceStats{}) {
 		t.Fatalf("stats after everything was swept = %+v, want all zero", st)
 	}
 	if _, ok := tm.m.NextDue(); ok {
 		t.Fatal("a sweep is still due after everything was swept")
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 
 	commitManyKeys(tm, 12_000)
-	tm.advance(8 * 24 * time.Hour)
+	tm.advanceClock(8 * 24 * time.Hour)
 	if res := tm.mustApply(sweepCmd(1 << 31)); res.Removed != MaxSweep {
 		t.Fatalf("sweep with a huge limit = %+v, want %d removed", res, MaxSweep)
 	}
@@ -61,7 +61,7 @@ func TestSweepRemovesRecordsInExpiryOrder(t *testing.T) {
 		r := tm.mustApply(c).Record
 		tm.mustApply(commitCmd(r.Key, r.Token, "o1"))
 	}
-	tm.advance(8 * 24 * time.Hour)
+	tm.advanceClock(8 * 24 * time.Hour)
 	for _, key := range []string{"order-00000001", "order-00000002", "order-00000000"} {
 		tm.mustApply(sweepCmd(1))
 		if _, ok := tm.m.Record("default", key); ok {
@@ -83,10 +83,10 @@ func TestUncertainClaimsDoNotDelayTheSweep(t *testing.T) {
 	for i := range 5 {
 		c := reserveCmd(fmt.Sprintf("order-%08d", i), "a")
 		c.Namespace = "team"
-		tm.advance(time.Second).mustApply(c)
+		tm.advanceClock(time.Second).mustApply(c)
 	}
 
-	tm.advance(9 * 24 * time.Hour)
+	tm.advanceClock(9 * 24 * time.Hour)
 	if at, ok := tm.m.NextDue(); !ok || at > tm.now {
 		t.Fatal("no sweep is due for lapsed claims past their retention")
 	}
@@ -104,7 +104,7 @@ func TestUncertainClaimsDoNotDelayTheSweep(t *testing.T) {
 	if res := tm.mustApply(sweepCmd(30)); res.Removed != 30 || !res.More {
 		t.Fatalf("sweep after the policy is rerun again = %+v, want 30 removed and more due", res)
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 // A node that kept running still expects the removal of a record that was claimed again
@@ -117,7 +117,7 @@ func TestSweepIsTheSameAfterARestart(t *testing.T) {
 	tm.mustApply(commitCmd(key1, tm.mustApply(reserveCmd(key1, "b")).Record.Token, "o1"))
 	restarted := &testMachine{tb: t, m: loadSnapshot(t, snapshotOf(t, tm.m)), now: tm.now}
 	for _, replica := range []*testMachine{tm, restarted} {
-		replica.advance(25 * time.Hour).mustApply(sweepCmd(MaxSweep))
+		replica.advanceClock(25 * time.Hour).mustApply(sweepCmd(MaxSweep))
 	}
 	if ns, _ := tm.m.Namespace("default"); tm.m.StateHash() != restarted.m.StateHash() || len(ns.FormerCallers) != 1 {
 		t.Errorf("running replica after the sweep: namespace = %+v, "+
@@ -136,18 +136,18 @@ func TestB28_ALateSweepFindsEverything(t *testing.T) {
 	r := tm.mustApply(reserveCmd("released-0001", "a")).Record
 	tm.mustApply(releaseCmd("released-0001", r.Token))
 	tm.mustApply(reserveCmd("uncertain-0001", "a"))
-	tm.advance(30 * 24 * time.Hour)
+	tm.advanceClock(30 * 24 * time.Hour)
 	tm.mustRefuse(idem.CodeKeyExpired, reserveCmd("order-00000000", "b"))
 	for range 2 { // DefaultSweepLimit is 1,000
 		tm.mustApply(sweepCmd(0))
 	}
-	if st := tm.m.Stats(tm.moment())["default"]; st.Records != 1 || st.Uncertain != 1 {
+	if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st.Records != 1 || st.Uncertain != 1 {
 		t.Errorf("stats after two late sweeps = %+v, want only the uncertain record left", st)
 	}
 	if res := tm.mustApply(sweepCmd(0)); res.Changed || res.More {
 		t.Errorf("third sweep = %+v, want nothing left to do", res)
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 // A key that carries its creation time has expired for ever once it may have run.
@@ -157,9 +157,9 @@ func TestSweptUUIDv7KeyStaysExpiredForEver(t *testing.T) {
 	ahead := uuidV7At(t0.Add(time.Hour), 1) // the clock of its maker is an hour ahead
 	r := tm.mustApply(reserveCmd(ahead, "a")).Record
 	tm.mustApply(commitCmd(ahead, r.Token, "o1"))
-	tm.advance(8*24*time.Hour - time.Microsecond).mustApply(sweepCmd(0))
+	tm.advanceClock(8*24*time.Hour - time.Microsecond).mustApply(sweepCmd(0))
 	tm.mustRefuse("idempotency_key_expired", reserveCmd(ahead, "b"))
-	tm.advance(time.Microsecond)
+	tm.advanceClock(time.Microsecond)
 	if res := tm.mustApply(sweepCmd(0)); res.Removed != 1 {
 		t.Fatalf("sweep at the end of the retention = %+v, want 1 removed", res)
 	}
@@ -189,7 +189,7 @@ func TestKeyCreatedTooFarInTheFutureIsRefused(t *testing.T) {
 	tm.putNamespace("default", &fsmpb.PolicyPatch{Preset: proto.String("gateway")})
 	far := uuidV7At(t0.Add(48*time.Hour), 5)
 	tm.mustApply(cancelCmd(far))
-	tm.advance(5 * time.Minute).mustApply(sweepCmd(0))
+	tm.advanceClock(5 * time.Minute).mustApply(sweepCmd(0))
 	if ns, _ := tm.m.Namespace("default"); ns.Horizon != 0 {
 		t.Fatal("a sweep under rerun has raised the horizon")
 	}
@@ -197,7 +197,7 @@ func TestKeyCreatedTooFarInTheFutureIsRefused(t *testing.T) {
 	// policy has become.
 	tm.mustApply(cancelCmd(far))
 	tm.putNamespace("default", &fsmpb.PolicyPatch{Preset: proto.String("strict")})
-	tm.advance(5 * time.Minute).mustApply(sweepCmd(0))
+	tm.advanceClock(5 * time.Minute).mustApply(sweepCmd(0))
 	if ns, _ := tm.m.Namespace("default"); ns.Horizon != tm.now.Add(-5*time.Minute) {
 		t.Fatalf("horizon after sweeping a key from the far future = %d µs from now, want its cancellation 5m ago",
 			ns.Horizon-tm.now)
@@ -213,7 +213,7 @@ func TestRandomKeyThatLooksLikeUUIDv7CountsAsUndated(t *testing.T) {
 	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: undatedLevel})
 	tm.mustRefuse("idempotency_key_invalid", reserveCmd(uuidV7At(t0.Add(undatedBeyond), 2), "a"))
 	tm.mustApply(commitCmd(random, tm.mustApply(reserveCmd(random, "a")).Record.Token, "o1"))
-	tm.advance(9 * 24 * time.Hour).mustApply(sweepCmd(0))
+	tm.advanceClock(9 * 24 * time.Hour).mustApply(sweepCmd(0))
 	if ns, _ := tm.m.Namespace("default"); ns.Horizon != t0 {
 		t.Errorf("after sweeping an undated key, the horizon is %v after its claim, want 0s", ns.Horizon.Sub(t0))
 	}
@@ -233,7 +233,7 @@ func TestSweptCancellationRaisesTheHorizonUnlessRerun(t *testing.T) {
 		set(cancelled)
 		tm.mustApply(cancelCmd(k))
 		set(today)
-		if res := tm.advance(8 * 24 * time.Hour).mustApply(sweepCmd(0)); res.Removed != 1 {
+		if res := tm.advanceClock(8 * 24 * time.Hour).mustApply(sweepCmd(0)); res.Removed != 1 {
 			t.Fatalf("sweep of a cancelled key after its retention = %+v, want 1 removed", res)
 		}
 		if ns, _ := tm.m.Namespace("default"); (ns.Horizon == 0) != (claim && cancelled && today) {
@@ -251,7 +251,7 @@ func TestHorizonAppliesToAReportedKeyCreationTime(t *testing.T) {
 	c := reserveCmd(key1, "a")
 	c.KeyBornUs = int64(t0.Add(time.Hour))
 	tm.mustApply(commitCmd(key1, tm.mustApply(c).Record.Token, "o1"))
-	tm.advance(8 * 24 * time.Hour).mustApply(sweepCmd(0))
+	tm.advanceClock(8 * 24 * time.Hour).mustApply(sweepCmd(0))
 	again := reserveCmd(key1, "b")
 	again.KeyBornUs = c.KeyBornUs
 	tm.mustRefuse("idempotency_key_expired", again)

@@ -16,15 +16,15 @@ func TestRule_FingerprintFindsItsKeyInALaterMinute(t *testing.T) {
 		t.Fatalf("key of a trade = %s, want its fingerprint and minute, and the fingerprint in the record", first.Key)
 	}
 
-	tm.advance(time.Microsecond) // the next minute
+	tm.advanceClock(time.Microsecond) // the next minute
 	tm.mustRefuse("idempotency_in_flight", reserveTradeCmd(text, "b"))
 	if res := tm.mustApply(reserveTradeCmd(text, "a")); !res.Resumed || res.Record.Key != first.Key {
 		t.Fatalf("holder's reserve in the next minute = %+v, want %s resumed", res, first.Key)
 	}
 
-	tm.advance(10*time.Minute).mustRefuse("idempotency_uncertain", reserveTradeCmd(text, "b"))
+	tm.advanceClock(10*time.Minute).mustRefuse("idempotency_uncertain", reserveTradeCmd(text, "b"))
 	tm.mustApply(commitCmd(first.Key, first.Token, "o1"))
-	tm.advance(30*time.Second - time.Microsecond)
+	tm.advanceClock(30*time.Second - time.Microsecond)
 	if res := tm.mustApply(reserveTradeCmd(text, "b")); res.Outcome != OutcomeReplayed || res.Record.Key != first.Key {
 		t.Fatalf("same trade within the window = %s, want a replay of %s", resultName(res), first.Key)
 	}
@@ -34,18 +34,18 @@ func TestRule_FingerprintFindsItsKeyInALaterMinute(t *testing.T) {
 	if second.Key == first.Key {
 		t.Fatal("the same trade after the window has got the first key again")
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 	tm.mustApply(releaseCmd(second.Key, second.Token))
-	if third := tm.advance(time.Minute).mustApply(reserveTradeCmd(text, "d")).Record; third.Key == second.Key {
+	if third := tm.advanceClock(time.Minute).mustApply(reserveTradeCmd(text, "d")).Record; third.Key == second.Key {
 		t.Fatal("a released claim binds its fingerprint")
 	}
 
-	tm.advance(9 * 24 * time.Hour).mustApply(sweepCmd(0)) // removes all but the pending one
-	if st := tm.m.Stats(tm.moment())["default"]; st.Records != 1 {
+	tm.advanceClock(9 * 24 * time.Hour).mustApply(sweepCmd(0)) // removes all but the pending one
+	if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st.Records != 1 {
 		t.Fatalf("stats after the sweep = %+v, want only the pending record", st)
 	}
 	tm.mustRefuse("idempotency_uncertain", reserveTradeCmd(text, "e"))
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 
 	// The pointer is removed with its record.
 	key, ok := tm.m.lookUpFingerprint("default", text)
@@ -53,11 +53,11 @@ func TestRule_FingerprintFindsItsKeyInALaterMinute(t *testing.T) {
 		t.Fatal("the fingerprint of a pending record is not in the index")
 	}
 	tm.mustApply(commitCmd(key, tm.mustGetRecord(key).Token, "o"))
-	tm.advance(8 * 24 * time.Hour).mustApply(sweepCmd(0))
+	tm.advanceClock(8 * 24 * time.Hour).mustApply(sweepCmd(0))
 	if _, ok := tm.m.lookUpFingerprint("default", text); ok {
 		t.Fatal("the pointer outlives its record")
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 func TestFingerprintGetsANewKeyExactlyWhenItsWindowEnds(t *testing.T) {
@@ -67,7 +67,7 @@ func TestFingerprintGetsANewKeyExactlyWhenItsWindowEnds(t *testing.T) {
 		tm.now = t0 - t0%minute + 50_000_000
 		r := tm.mustApply(reserveTradeCmd("trade:x", "a")).Record
 		tm.mustApply(commitCmd(r.Key, r.Token, "o1"))
-		tm.advance(30*time.Second + off*time.Microsecond)
+		tm.advanceClock(30*time.Second + off*time.Microsecond)
 		if res := tm.mustApply(reserveTradeCmd("trade:x", "b")); (res.Record.Key == r.Key) != same {
 			t.Errorf("same trade %d µs from the window's end: key = %s; want the first key: %t",
 				off, res.Record.Key, same)

@@ -17,7 +17,7 @@ import (
 // that needs -update for an existing file breaks every log and backup in use.
 var updateGolden = flag.Bool("update", false, "write golden files that are not there yet")
 
-func readGoldenFile(t *testing.T, name string, today []byte) []byte {
+func readOrCreateGoldenFile(t *testing.T, name string, today []byte) []byte {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	b, err := os.ReadFile(path)
@@ -36,7 +36,7 @@ func readGoldenFile(t *testing.T, name string, today []byte) []byte {
 func TestGoldenEntries(t *testing.T) {
 	for name, want := range sampleEntryPerOp() {
 		today := mustEncodeEntry(t, want)
-		b := readGoldenFile(t, "entry_"+name+".bin", today)
+		b := readOrCreateGoldenFile(t, "entry_"+name+".bin", today)
 		got, err := DecodeEntry(b)
 		if err != nil || !proto.Equal(got, want) {
 			t.Errorf("golden entry %s decodes to %v, %v; want %v", name, got, err, want)
@@ -50,16 +50,16 @@ func TestGoldenEntries(t *testing.T) {
 func TestGoldenSnapshot(t *testing.T) {
 	rich, later := populatedMachine(t), populatedMachine(t)
 	later.putNamespace("default", &fsmpb.PolicyPatch{BirthLeadUs: proto.Int64(60_000_000)})
-	later.restoreFromBackup()
+	later.backUpAndRestoreWithHold()
 	later.mustApply(importCmd(importedOutcome("order-0000000z", verdictCommitted, "o1")))
 	later.mustApply(redactCmd("order-0000000a"))
-	kept, _ := machineWithReleasedClaim(t, keptEffectLevel, false)
+	kept, _ := machineWithReleasedRedrivableKey(t, keptEffectLevel, false)
 	for name, m := range map[string]*Machine{
 		"snapshot_3.bin": rich.m, "snapshot_3_restored.bin": later.m, "snapshot_3_kept_effect.bin": kept.m,
-		"snapshot_3_encrypted.bin": machineWithRotatedKey(t).m,
+		"snapshot_3_encrypted.bin": machineWithRotatedEncryptionKey(t).m,
 	} {
 		today := snapshotOf(t, m)
-		b := readGoldenFile(t, name, today)
+		b := readOrCreateGoldenFile(t, name, today)
 		got := loadSnapshot(t, b)
 		if got.StateHash() != m.StateHash() {
 			t.Errorf("%s restores to another state", name)
@@ -67,7 +67,7 @@ func TestGoldenSnapshot(t *testing.T) {
 		if !bytes.Equal(b, snapshotOf(t, got)) || !bytes.Equal(b, today) {
 			t.Errorf("the snapshot differs from its golden file %s", name)
 		}
-		assertConsistent(t, got)
+		assertIndexesAndCountsConsistent(t, got)
 	}
 }
 
@@ -75,18 +75,18 @@ func TestGoldenSnapshot(t *testing.T) {
 // everything beside them. New fields in a packed record once moved the fields after
 // them, and every node of a rolling upgrade would have halted.
 func TestGoldenState(t *testing.T) {
-	checkGoldenState(t, "state_2.bin", populatedMachine(t).m)
-	checkGoldenState(t, "state_2_encrypted.bin", machineWithRotatedKey(t).m)
+	assertStateMatchesGoldenFile(t, "state_2.bin", populatedMachine(t).m)
+	assertStateMatchesGoldenFile(t, "state_2_encrypted.bin", machineWithRotatedEncryptionKey(t).m)
 }
 
-func checkGoldenState(t *testing.T, name string, m *Machine) {
+func assertStateMatchesGoldenFile(t *testing.T, name string, m *Machine) {
 	everything := Span{[]byte{0}, []byte{0xff}}
 	var today []byte
 	m.store.engine.Scan(everything, func(key, value []byte) bool {
 		today = protowire.AppendBytes(protowire.AppendBytes(today, key), value)
 		return true
 	})
-	b := readGoldenFile(t, name, today)
+	b := readOrCreateGoldenFile(t, name, today)
 	if !bytes.Equal(b, today) {
 		t.Errorf("the stored state differs from its golden file %s", name)
 	}

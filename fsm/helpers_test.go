@@ -73,9 +73,9 @@ func (tm *testMachine) leaseTime() LeaseTime {
 	return leaseBase + LeaseTime(tm.now-t0) - tm.leaseTimeLag
 }
 
-func (tm *testMachine) moment() Moment { return Moment{tm.now, tm.leaseTime()} }
+func (tm *testMachine) logAndLeaseTime() Moment { return Moment{tm.now, tm.leaseTime()} }
 
-func (tm *testMachine) advance(d time.Duration) *testMachine { tm.now = tm.now.Add(d); return tm }
+func (tm *testMachine) advanceClock(d time.Duration) *testMachine { tm.now = tm.now.Add(d); return tm }
 
 func (tm *testMachine) applyEntry(commands ...*Command) []Result {
 	tm.tb.Helper()
@@ -116,8 +116,8 @@ func (tm *testMachine) mustRefuse(code idem.Code, c *Command) Result {
 	return res
 }
 
-// restoreFromBackup turns the present state into a new cluster, as if from a backup.
-func (tm *testMachine) restoreFromBackup() {
+// backUpAndRestoreWithHold turns the present state into a new cluster, as if from a backup.
+func (tm *testMachine) backUpAndRestoreWithHold() {
 	tm.tb.Helper()
 	tm.m = loadSnapshot(tm.tb, snapshotOf(tm.tb, tm.m))
 	tm.m.FenceRestore(tm.now, "cluster-2", true)
@@ -147,38 +147,38 @@ func reserveTradeCmd(text, attempt string) *Command {
 	return c
 }
 
-func holderCmd(op fsmpb.Op, key string, token uint64) *Command {
+func cmdWithFencingToken(op fsmpb.Op, key string, token uint64) *Command {
 	return &Command{Op: op, Namespace: "default", Key: key, Token: token}
 }
 
 func commitCmd(key string, token uint64, digest string) *Command {
-	c := holderCmd(fsmpb.Op_OP_COMMIT, key, token)
+	c := cmdWithFencingToken(fsmpb.Op_OP_COMMIT, key, token)
 	c.OutcomeDigest, c.HasResponse, c.Response = digest, true, []byte(`{"id":"`+digest+`"}`)
 	return c
 }
 
 func failCmd(key string, token uint64, digest string) *Command {
-	c := holderCmd(fsmpb.Op_OP_FAIL, key, token)
+	c := cmdWithFencingToken(fsmpb.Op_OP_FAIL, key, token)
 	c.OutcomeDigest, c.ErrorCode = digest, "declined"
 	return c
 }
 
 func releaseCmd(key string, token uint64) *Command {
-	return holderCmd(fsmpb.Op_OP_RELEASE, key, token)
+	return cmdWithFencingToken(fsmpb.Op_OP_RELEASE, key, token)
 }
 
 func extendCmd(key string, token uint64) *Command {
-	return holderCmd(fsmpb.Op_OP_EXTEND, key, token)
+	return cmdWithFencingToken(fsmpb.Op_OP_EXTEND, key, token)
 }
 
 func doubtCmd(key string, token uint64) *Command {
-	c := holderCmd(fsmpb.Op_OP_DOUBT, key, token)
+	c := cmdWithFencingToken(fsmpb.Op_OP_DOUBT, key, token)
 	c.Reason = "the answer was cut"
 	return c
 }
 
 func resolveCmd(key string, token uint64, v fsmpb.Verdict) *Command {
-	c := holderCmd(fsmpb.Op_OP_RESOLVE, key, token)
+	c := cmdWithFencingToken(fsmpb.Op_OP_RESOLVE, key, token)
 	c.Verdict, c.Reason, c.Actor = v, "looked at the exchange", "ann"
 	return c
 }
@@ -243,9 +243,9 @@ func loadSnapshot(tb testing.TB, b []byte) *Machine {
 	return m
 }
 
-// assertConsistent compares everything that is stored twice, and checks that the engine has
+// assertIndexesAndCountsConsistent compares everything that is stored twice, and checks that the engine has
 // the whole state of the machine.
-func assertConsistent(tb testing.TB, m *Machine) {
+func assertIndexesAndCountsConsistent(tb testing.TB, m *Machine) {
 	tb.Helper()
 	e := m.store.engine
 	sum := m.audit.sum
@@ -377,7 +377,7 @@ func assertConsistent(tb testing.TB, m *Machine) {
 	}
 }
 
-func machineAtLevel(tb testing.TB, level uint32) *testMachine {
+func machineAtFeatureLevel(tb testing.TB, level uint32) *testMachine {
 	tm := newTestMachine(tb)
 	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
 	return tm

@@ -33,7 +33,7 @@ func TestImportRecordsAnOutcomeUnlessRunningOrSettled(t *testing.T) {
 				got = strings.TrimPrefix(res.Unsettled[0].Code, "idempotency_")
 			}
 			if got != want[i] {
-				t.Errorf("state %s: import of %v = %s, want %s", describeState(state.name), v, got, want[i])
+				t.Errorf("state %s: import of %v = %s, want %s", describeMatrixState(state.name), v, got, want[i])
 			}
 
 			r, is := tm.m.Record("default", k)
@@ -56,7 +56,7 @@ func TestImportRecordsAnOutcomeUnlessRunningOrSettled(t *testing.T) {
 					"want its verdict, response, actor, reason and a full ttl", state.name, v, r)
 			}
 
-			assertConsistent(t, tm.m)
+			assertIndexesAndCountsConsistent(t, tm.m)
 			tm.mustApply(openNamespaceCmd("default"))
 			if res := tm.mustApply(reserveCmd(k, "later")); res.Outcome != OutcomeReplayed {
 				t.Errorf("state %s: reserve after an import of %v: outcome = %v, want replayed",
@@ -108,5 +108,5 @@ func TestImportedOutcomeIsReplayedToAnyRequest(t *testing.T) {
 		res.Unsettled[1].Code != "idempotency_key_invalid" || res.Changed {
 		t.Errorf("import over the quota and of a future key = %+v, want quota_exceeded, key_invalid and no change", res)
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }

@@ -43,7 +43,7 @@ func TestInvalidVerdictPolicyOrVersionIsRefused(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	r := tm.mustApply(reserveCmd(key1, "a")).Record
-	tm.advance(time.Minute).mustRefuse("invalid_request", resolveCmd(key1, r.Token, 0))
+	tm.advanceClock(time.Minute).mustRefuse("invalid_request", resolveCmd(key1, r.Token, 0))
 	tm.mustRefuse("invalid_request", putNamespaceCmd("new", "c", &fsmpb.PolicyPatch{TtlUs: proto.Int64(1)}))
 	tm.mustApply(putNamespaceCmd("team", "c1", nil))
 	c := deleteNamespaceCmd("team", "d", false)
@@ -67,7 +67,7 @@ func TestApplyRefusesMalformedCommandsWithoutPanic(t *testing.T) {
 	if _, ok := tm.m.Replay(nil, tm.now); ok {
 		t.Error("a nil command was replayed from memory")
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 // No content makes Apply panic, or damages the state.
@@ -91,7 +91,7 @@ func FuzzApply(f *testing.F) {
 				m.Records(c.GetNamespace(), ListOptions{Prefix: c.GetKey(), Limit: int(c.GetLimit())}, m.Moment())
 			}
 		}
-		assertConsistent(t, m)
+		assertIndexesAndCountsConsistent(t, m)
 		m.Stats(m.Moment())
 		m.NextDue()
 		loadSnapshot(t, snapshotOf(t, m))

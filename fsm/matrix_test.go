@@ -26,7 +26,7 @@ var matrixStateWords = map[string]string{
 	"K": "cancelled after a release",
 }
 
-func describeState(letter string) string { return letter + " (" + matrixStateWords[letter] + ")" }
+func describeMatrixState(letter string) string { return letter + " (" + matrixStateWords[letter] + ")" }
 
 // The states of docs/reference/semantics.md, section 11, each made by calls alone. If the key
 // has a record, attempt "mine" claimed it with request digestA and operation "pay",
@@ -40,44 +40,47 @@ var matrixStates = []struct {
 		other := uuidV7At(t0, 99)
 		res := g.mustApply(reserveCmd(other, "gone"))
 		g.mustApply(commitCmd(other, res.Record.Token, "o1"))
-		g.advance(8 * 24 * time.Hour).mustApply(sweepCmd(0))
+		g.advanceClock(8 * 24 * time.Hour).mustApply(sweepCmd(0))
 	}},
-	{"P", func(g *testMachine, k string, v fsmpb.Op) { g.mustApply(reserveCmd(k, "mine")); g.advance(time.Second) }},
+	{"P", func(g *testMachine, k string, v fsmpb.Op) {
+		g.mustApply(reserveCmd(k, "mine"))
+		g.advanceClock(time.Second)
+	}},
 	{"U", func(g *testMachine, k string, v fsmpb.Op) {
 		g.mustApply(reserveCmd(k, "mine"))
-		g.advance(leaseWithMargin)
+		g.advanceClock(leaseWithMargin)
 	}},
 	{"L", func(g *testMachine, k string, v fsmpb.Op) {
 		g.putNamespace("default", rerunPolicy())
 		g.mustApply(reserveCmd(k, "mine"))
-		g.advance(leaseWithMargin)
+		g.advanceClock(leaseWithMargin)
 	}},
 	{"S", func(g *testMachine, k string, v fsmpb.Op) {
 		reserveAndSettle(g, k, v)
-		g.advance(24*time.Hour - time.Microsecond)
+		g.advanceClock(24*time.Hour - time.Microsecond)
 	}},
-	{"E", func(g *testMachine, k string, v fsmpb.Op) { reserveAndSettle(g, k, v); g.advance(24 * time.Hour) }},
+	{"E", func(g *testMachine, k string, v fsmpb.Op) { reserveAndSettle(g, k, v); g.advanceClock(24 * time.Hour) }},
 	{"X", func(g *testMachine, k string, v fsmpb.Op) {
 		g.putNamespace("default", rerunPolicy())
 		reserveAndSettle(g, k, v)
-		g.advance(24 * time.Hour)
+		g.advanceClock(24 * time.Hour)
 	}},
 	{"R", func(g *testMachine, k string, v fsmpb.Op) {
 		res := g.mustApply(reserveCmd(k, "mine"))
-		g.advance(time.Second).mustApply(releaseCmd(k, res.Record.Token))
+		g.advanceClock(time.Second).mustApply(releaseCmd(k, res.Record.Token))
 	}},
-	{"C", func(g *testMachine, k string, v fsmpb.Op) { g.mustApply(cancelCmd(k)); g.advance(time.Second) }},
+	{"C", func(g *testMachine, k string, v fsmpb.Op) { g.mustApply(cancelCmd(k)); g.advanceClock(time.Second) }},
 	{"K", func(g *testMachine, k string, v fsmpb.Op) {
 		res := g.mustApply(reserveCmd(k, "mine"))
 		g.mustApply(releaseCmd(k, res.Record.Token))
-		g.advance(time.Second).mustApply(cancelCmd(k))
+		g.advanceClock(time.Second).mustApply(cancelCmd(k))
 	}},
 }
 
 func reserveAndSettle(tm *testMachine, k string, v fsmpb.Op) {
 	tm.tb.Helper()
 	res := tm.mustApply(reserveCmd(k, "mine"))
-	tm.advance(time.Second).mustApply(commitOrFailCmd(v, k, res.Record.Token, "o1"))
+	tm.advanceClock(time.Second).mustApply(commitOrFailCmd(v, k, res.Record.Token, "o1"))
 }
 
 func commitOrFailCmd(v fsmpb.Op, k string, token uint64, digest string) *Command {
@@ -87,15 +90,15 @@ func commitOrFailCmd(v fsmpb.Op, k string, token uint64, digest string) *Command
 	return commitCmd(k, token, digest)
 }
 
-func otherVerdict(v fsmpb.Op) fsmpb.Op {
+func swapCommitAndFail(v fsmpb.Op) fsmpb.Op {
 	if v == fsmpb.Op_OP_FAIL {
 		return fsmpb.Op_OP_COMMIT
 	}
 	return fsmpb.Op_OP_FAIL
 }
 
-// matrixStateOf returns the column for a record.
-func matrixStateOf(m *Machine, k string) string {
+// stateLetterOfKey returns the column for a record.
+func stateLetterOfKey(m *Machine, k string) string {
 	r, ok := m.Record("default", k)
 	if !ok {
 		return "A"
@@ -202,7 +205,9 @@ func TestMatrixOfEveryCallInEveryState(t *testing.T) {
 			absent + "ok>S ok>S ok>S already_settled already_settled already_settled ok>S stale_token ok>S",
 			[]call{
 				func(k string, tok uint64, v fsmpb.Op) *Command { return commitOrFailCmd(v, k, tok, "o2") },
-				func(k string, tok uint64, v fsmpb.Op) *Command { return commitOrFailCmd(otherVerdict(v), k, tok, "o1") },
+				func(k string, tok uint64, v fsmpb.Op) *Command {
+					return commitOrFailCmd(swapCommitAndFail(v), k, tok, "o1")
+				},
 			},
 		},
 		{
@@ -252,8 +257,10 @@ func TestMatrixOfEveryCallInEveryState(t *testing.T) {
 			absent + "in_flight ok>S ok>S already_settled already_settled already_settled ok>S stale_token ok>S",
 			[]call{
 				func(k string, tok uint64, v fsmpb.Op) *Command { return stated(k, tok, v, "o2") },
-				func(k string, tok uint64, v fsmpb.Op) *Command { return stated(k, tok, otherVerdict(v), "o1") },
-				func(k string, tok uint64, v fsmpb.Op) *Command { return resolveCmd(k, tok, verdictOf(otherVerdict(v))) },
+				func(k string, tok uint64, v fsmpb.Op) *Command { return stated(k, tok, swapCommitAndFail(v), "o1") },
+				func(k string, tok uint64, v fsmpb.Op) *Command {
+					return resolveCmd(k, tok, verdictOf(swapCommitAndFail(v)))
+				},
 			},
 		},
 		{
@@ -315,7 +322,7 @@ func TestMatrixOfEveryCallInEveryState(t *testing.T) {
 		}{
 			{"", nil, func(*testMachine) {}},
 			{", held", held, func(tm *testMachine) { tm.mustApply(holdNamespaceCmd("default")) }},
-			{", restored", restored, (*testMachine).restoreFromBackup},
+			{", restored", restored, (*testMachine).backUpAndRestoreWithHold},
 		} {
 			if other := way.cells[row.name]; other != "" {
 				text = other
@@ -332,7 +339,7 @@ func TestMatrixOfEveryCallInEveryState(t *testing.T) {
 				}
 				for _, verdict := range []fsmpb.Op{fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_FAIL} {
 					for _, call := range row.calls {
-						checkMatrixCell(t, row.name+way.name, state.name, cells[i], func() *testMachine {
+						assertCallResultAndNextState(t, row.name+way.name, state.name, cells[i], func() *testMachine {
 							tm := newTestMachine(t)
 							state.build(tm, k, verdict)
 							way.then(tm)
@@ -346,7 +353,7 @@ func TestMatrixOfEveryCallInEveryState(t *testing.T) {
 	}
 }
 
-func checkMatrixCell(t *testing.T, row, state, cell string, build func() *testMachine, k string, call func(token uint64) *Command) {
+func assertCallResultAndNextState(t *testing.T, row, state, cell string, build func() *testMachine, k string, call func(token uint64) *Command) {
 	t.Helper()
 	want, next, changes := strings.Cut(cell, ">")
 	tm, twin := build(), build()
@@ -355,8 +362,8 @@ func checkMatrixCell(t *testing.T, row, state, cell string, build func() *testMa
 		before = *r
 		token = r.Token
 	}
-	if at := matrixStateOf(tm.m, k); at != state && (state != "H" || at != "A") {
-		t.Fatalf("the set-up has built state %s, want %s", describeState(at), describeState(state))
+	if at := stateLetterOfKey(tm.m, k); at != state && (state != "H" || at != "A") {
+		t.Fatalf("the set-up has built state %s, want %s", describeMatrixState(at), describeMatrixState(state))
 	}
 	if token == 0 { // never claimed: every token is a wrong one
 		token = 77
@@ -365,39 +372,39 @@ func checkMatrixCell(t *testing.T, row, state, cell string, build func() *testMa
 	res := tm.apply(call(token))
 	twin.applyEntry()
 	if got := resultName(res); got != want {
-		t.Errorf("%s, in state %s: result = %s, want %s", row, describeState(state), got, want)
+		t.Errorf("%s, in state %s: result = %s, want %s", row, describeMatrixState(state), got, want)
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 
 	after, _ := tm.m.Record("default", k)
 	if !changes {
 		if after != nil && !cmp.Equal(before, *after) {
 			t.Errorf("%s, in state %s: the record has changed, want it unchanged:\n%s",
-				row, describeState(state), cmp.Diff(before, *after))
+				row, describeMatrixState(state), cmp.Diff(before, *after))
 		}
 		if tm.m.StateHash() != twin.m.StateHash() || !bytes.Equal(snapshotOf(t, tm.m), snapshotOf(t, twin.m)) {
-			t.Errorf("%s, in state %s: the machine's state has changed, want it unchanged", row, describeState(state))
+			t.Errorf("%s, in state %s: the machine's state has changed, want it unchanged", row, describeMatrixState(state))
 		}
 		if res.Changed {
-			t.Errorf("%s, in state %s: the result reports a change, want none", row, describeState(state))
+			t.Errorf("%s, in state %s: the result reports a change, want none", row, describeMatrixState(state))
 		}
 		return
 	}
 
 	switch {
-	case after == nil || matrixStateOf(tm.m, k) != next:
+	case after == nil || stateLetterOfKey(tm.m, k) != next:
 		t.Errorf("%s, in state %s: next state = %s, want %s",
-			row, describeState(state), describeState(matrixStateOf(tm.m, k)), describeState(next))
+			row, describeMatrixState(state), describeMatrixState(stateLetterOfKey(tm.m, k)), describeMatrixState(next))
 	case !cmp.Equal(after, res.Record) || !res.Changed:
-		t.Errorf("%s, in state %s: the result lacks the stored record, or reports no change", row, describeState(state))
+		t.Errorf("%s, in state %s: the result lacks the stored record, or reports no change", row, describeMatrixState(state))
 	case after.Version != before.Version+1:
-		t.Errorf("%s, in state %s: version = %d, want %d", row, describeState(state), after.Version, before.Version+1)
+		t.Errorf("%s, in state %s: version = %d, want %d", row, describeMatrixState(state), after.Version, before.Version+1)
 	case strings.HasPrefix(want, "granted") && (after.Token <= before.Token || after.Attempt != before.Attempt+1):
 		t.Errorf("%s, in state %s: fencing token %d, attempt %d; want a token above %d and attempt %d",
-			row, describeState(state), after.Token, after.Attempt, before.Token, before.Attempt+1)
+			row, describeMatrixState(state), after.Token, after.Attempt, before.Token, before.Attempt+1)
 	case want == "resumed" && (after.Token != before.Token || after.LeaseExpiresAt != tm.now.Add(30*time.Second)):
 		t.Errorf("%s, in state %s: the resumed claim has another fencing token, or no renewed lease",
-			row, describeState(state))
+			row, describeMatrixState(state))
 	}
 }
 
@@ -435,30 +442,30 @@ func TestMatrixSweepRemovesEachStateWhenDue(t *testing.T) {
 
 		if c.due < 0 {
 			before := tm.m.sum
-			tm.advance(10 * 365 * day)
+			tm.advanceClock(10 * 365 * day)
 			if res := tm.mustApply(sweepCmd(0)); res.Removed != 0 || res.More || tm.m.sum != before {
-				t.Errorf("state %s: sweep after ten years = %+v, want no change", describeState(c.state), res)
+				t.Errorf("state %s: sweep after ten years = %+v, want no change", describeMatrixState(c.state), res)
 			}
 			continue
 		}
 
-		tm.advance(c.due - time.Microsecond)
+		tm.advanceClock(c.due - time.Microsecond)
 		if res := tm.mustApply(sweepCmd(0)); res.Removed != 0 {
-			t.Errorf("state %s: a sweep has removed the record before it was due", describeState(c.state))
+			t.Errorf("state %s: a sweep has removed the record before it was due", describeMatrixState(c.state))
 		}
 		if at, ok := tm.m.NextDue(); !ok || at != tm.now+1 {
-			t.Errorf("state %s: the next sweep is due at %d, want %d", describeState(c.state), at, tm.now+1)
+			t.Errorf("state %s: the next sweep is due at %d, want %d", describeMatrixState(c.state), at, tm.now+1)
 		}
 
-		tm.advance(time.Microsecond)
+		tm.advanceClock(time.Microsecond)
 		if res := tm.mustApply(sweepCmd(0)); res.Removed != 1 || res.More {
-			t.Errorf("state %s: sweep when due = %+v, want 1 removed and no more due", describeState(c.state), res)
+			t.Errorf("state %s: sweep when due = %+v, want 1 removed and no more due", describeMatrixState(c.state), res)
 		}
 		if ns, _ := tm.m.Namespace("default"); (ns.Horizon == t0) != c.horizon || (ns.Horizon == 0) == c.horizon {
 			t.Errorf("state %s: horizon after the sweep = %d; want it raised to the record's creation: %t",
-				describeState(c.state), ns.Horizon, c.horizon)
+				describeMatrixState(c.state), ns.Horizon, c.horizon)
 		}
-		assertConsistent(t, tm.m)
+		assertIndexesAndCountsConsistent(t, tm.m)
 	}
 }
 
@@ -476,7 +483,7 @@ func TestMatrixOfStatusAndLocalReplayInEveryState(t *testing.T) {
 
 		got := "404"
 		if r, ok := tm.m.Record("default", k); ok {
-			status, verdict, takeover := tm.m.ViewStatus(r, tm.moment())
+			status, verdict, takeover := tm.m.ViewStatus(r, tm.logAndLeaseTime())
 			got = strings.TrimSpace(status + " " + verdict)
 			if takeover {
 				got += " takeover"
@@ -488,14 +495,14 @@ func TestMatrixOfStatusAndLocalReplayInEveryState(t *testing.T) {
 			got += " no"
 		}
 		if got != want {
-			t.Errorf("state %s: status and replay from memory = %q, want %q", describeState(s.name), got, want)
+			t.Errorf("state %s: status and replay from memory = %q, want %q", describeMatrixState(s.name), got, want)
 		}
 
 		// A microsecond before the edge, the state is still the former one.
 		edge := map[string]string{"U": "pending", "L": "pending", "E": "failed", "X": "failed"}
 		if was, ok := edge[s.name]; ok {
 			if status, _, _ := tm.m.ViewStatus(tm.mustGetRecord(k), Moment{tm.now - 1, tm.leaseTime() - 1}); status != was {
-				t.Errorf("state %s: status a microsecond earlier = %s, want %s", describeState(s.name), status, was)
+				t.Errorf("state %s: status a microsecond earlier = %s, want %s", describeMatrixState(s.name), status, was)
 			}
 		}
 	}
@@ -525,5 +532,5 @@ func TestCommandsNeedAValidNamespaceKeyAndDeadline(t *testing.T) {
 	tm.mustRefuse("idempotency_unavailable", c)
 	c.NotAfterUs++
 	tm.mustApply(c)
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }

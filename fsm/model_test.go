@@ -74,10 +74,10 @@ type referenceModel struct {
 	keyNeededUntil  map[uint64]Time         // until when each encryption key is needed
 }
 
-func (rm *referenceModel) matrixColumn(ns, key string) byte {
+func (rm *referenceModel) stateLetterOfKey(ns, key string) byte {
 	r, p := rm.recs[ns+"/"+key], rm.policy[ns]
 	if r == nil {
-		return rm.columnOfAbsentKey(ns, key)
+		return rm.stateLetterOfAbsentKey(ns, key)
 	}
 	switch takeover := r.rerunLapsed && p.RerunOnLeaseExpiry; {
 	case r.state == 'P' && rm.leaseTime < r.lease && r.doubted && takeover:
@@ -94,23 +94,23 @@ func (rm *referenceModel) matrixColumn(ns, key string) byte {
 	return r.state
 }
 
-func (rm *referenceModel) columnOfAbsentKey(ns, key string) byte {
+func (rm *referenceModel) stateLetterOfAbsentKey(ns, key string) byte {
 	if born, ok := modelKeyCreationTimes[key]; ok && born <= rm.horizon[ns] {
 		return 'H'
 	}
 	return 'A'
 }
 
-// isKeyTooFarAhead reports whether a key was created further ahead than the namespace allows.
-func (rm *referenceModel) isKeyTooFarAhead(ns, key string) bool {
+// isKeyDatedTooFarAhead reports whether a key was created further ahead than the namespace allows.
+func (rm *referenceModel) isKeyDatedTooFarAhead(ns, key string) bool {
 	p := rm.policy[ns]
 	born, ok := modelKeyCreationTimes[key]
 	return ok && !p.RerunOnExpired && born > rm.now+Time(Micros(min(p.Retention, p.BirthLead)))
 }
 
-// mayHaveRun reports whether the namespace is held and the key is not certainly
+// isKeyBlockedByHold reports whether the namespace is held and the key is not certainly
 // newer.
-func (rm *referenceModel) mayHaveRun(ns, key string) bool {
+func (rm *referenceModel) isKeyBlockedByHold(ns, key string) bool {
 	p, since := rm.policy[ns], rm.heldSince[ns]
 	lead := Time(Micros(p.BirthLead))
 	born, ok := modelKeyCreationTimes[key]
@@ -127,13 +127,13 @@ var modelKeyCreationTimes = func() map[string]Time {
 	return out
 }()
 
-// removable reports whether the retention of r is over, and nothing keeps it.
-func (rm *referenceModel) removable(ns string, r *modelRecord) bool {
+// isDueForRemoval reports whether the retention of r is over, and nothing keeps it.
+func (rm *referenceModel) isDueForRemoval(ns string, r *modelRecord) bool {
 	return rm.now >= r.removeAt && !r.kept && (r.state == 'R' || !rm.policy[ns].KeepForever)
 }
 
-// keepForEver reduces r to the fields that stay for ever.
-func (r *modelRecord) keepForEver() {
+// shrinkToKeepForever reduces r to the fields that stay for ever.
+func (r *modelRecord) shrinkToKeepForever() {
 	was := *r
 	*r = modelRecord{
 		kept: true, state: was.state, operation: was.operation, outcome: was.outcome, token: was.token, claims: was.claims,
@@ -144,11 +144,11 @@ func (r *modelRecord) keepForEver() {
 	}
 }
 
-// shrinkAgainIfKept ends the change of r to an outcome. A kept record stays kept, and replays nothing.
-func (rm *referenceModel) shrinkAgainIfKept(r *modelRecord) {
+// expireAndShrinkIfKeptForever ends the change of r to an outcome. A kept record stays kept, and replays nothing.
+func (rm *referenceModel) expireAndShrinkIfKeptForever(r *modelRecord) {
 	if r.kept {
 		r.expires = rm.now
-		r.keepForEver()
+		r.shrinkToKeepForever()
 	}
 }
 
@@ -207,21 +207,21 @@ func (rm *referenceModel) applyCommand(c *Command) string {
 		}
 	}
 
-	column := rm.matrixColumn(c.Namespace, key)
-	lost := rm.mayHaveRun(c.Namespace, key)
+	column := rm.stateLetterOfKey(c.Namespace, key)
+	lost := rm.isKeyBlockedByHold(c.Namespace, key)
 	starts := c.Op == fsmpb.Op_OP_RESERVE || c.Op == fsmpb.Op_OP_CANCEL
-	if lost && starts && r != nil && r.state != 'P' && rm.removable(c.Namespace, r) {
-		column = rm.columnOfAbsentKey(c.Namespace, key)
+	if lost && starts && r != nil && r.state != 'P' && rm.isDueForRemoval(c.Namespace, r) {
+		column = rm.stateLetterOfAbsentKey(c.Namespace, key)
 	}
 
-	out := modelOutcome(c)
+	out := verdictAndDigestOf(c)
 	if (row == "settle" || row == "resolve") && r != nil && r.state == 'S' && r.outcome == out {
 		return "ok"
 	}
 	if column == 'A' && starts && lost {
 		return "held"
 	}
-	if column == 'A' && starts && rm.isKeyTooFarAhead(c.Namespace, key) {
+	if column == 'A' && starts && rm.isKeyDatedTooFarAhead(c.Namespace, key) {
 		return "invalid"
 	}
 	if r != nil && r.state == 'P' && (row == "mine" || row == "extend") && r.doubted {
@@ -328,7 +328,7 @@ func (rm *referenceModel) applyCommand(c *Command) string {
 		r.state, r.outcome, r.settled, r.expires = 'S', out, rm.now, rm.now.Add(r.ttl)
 		r.encryptionKey = c.EncryptionKey
 		r.removeAt = r.expires.Add(r.retention)
-		rm.shrinkAgainIfKept(r)
+		rm.expireAndShrinkIfKeptForever(r)
 		rm.keyNeededUntil[r.encryptionKey] = max(rm.keyNeededUntil[r.encryptionKey], r.expires)
 	case "R":
 		r.lease, r.doubted, r.unbound = 0, false, c.Unbound
@@ -387,18 +387,18 @@ func (rm *referenceModel) redriveRefusal(r *modelRecord, c *Command) string {
 // importOutcome records an outcome without a claim.
 func (rm *referenceModel) importOutcome(ns, key string, commits bool, digest string) string {
 	id := ns + "/" + key
-	r, p, column := rm.recs[id], rm.policy[ns], rm.matrixColumn(ns, key)
+	r, p, column := rm.recs[id], rm.policy[ns], rm.stateLetterOfKey(ns, key)
 	verdict := fmt.Sprint(commits)
 	switch {
 	case rm.heldSince[ns] == 0:
 		return "namespace_not_held"
-	case r == nil && rm.isKeyTooFarAhead(ns, key):
+	case r == nil && rm.isKeyDatedTooFarAhead(ns, key):
 		return "key_invalid"
 	case column == 'P':
 		return "in_flight"
-	case (column == 'S' || column == 'E') && !rm.removable(ns, r) && strings.HasPrefix(r.outcome, verdict):
+	case (column == 'S' || column == 'E') && !rm.isDueForRemoval(ns, r) && strings.HasPrefix(r.outcome, verdict):
 		return "stands"
-	case (column == 'S' || column == 'E') && !rm.removable(ns, r):
+	case (column == 'S' || column == 'E') && !rm.isDueForRemoval(ns, r):
 		return "already_settled"
 	case rm.level >= 4 && r != nil && r.state != 'S' && r.redrives > 0 && !commits:
 		return "uncertain"
@@ -409,13 +409,13 @@ func (rm *referenceModel) importOutcome(ns, key string, commits bool, digest str
 	r.lease, r.doubted, r.unbound = 0, false, r.unbound || r.token == 0
 	r.state, r.outcome, r.settled, r.expires = 'S', verdict+digest, rm.now, rm.now.Add(r.ttl)
 	r.removeAt = r.expires.Add(r.retention)
-	rm.shrinkAgainIfKept(r)
+	rm.expireAndShrinkIfKeptForever(r)
 	return "settled"
 }
 
 // redact returns the result of a redaction.
 func (rm *referenceModel) redact(ns, key string) string {
-	switch column := rm.matrixColumn(ns, key); {
+	switch column := rm.stateLetterOfKey(ns, key); {
 	case column == 'A' || column == 'H':
 		return "not_found"
 	case column == 'P':
@@ -427,7 +427,7 @@ func (rm *referenceModel) redact(ns, key string) string {
 	return "ok"
 }
 
-func modelOutcome(c *Command) string {
+func verdictAndDigestOf(c *Command) string {
 	verdict := c.Op == fsmpb.Op_OP_COMMIT || c.Verdict == fsmpb.Verdict_VERDICT_COMMITTED
 	return fmt.Sprint(verdict, c.OutcomeDigest)
 }
@@ -438,13 +438,13 @@ func (rm *referenceModel) sweep() (removed, kept int) {
 	for id, r := range rm.recs {
 		ns, key, _ := strings.Cut(id, "/")
 		lax := r.rerunExpired && rm.policy[ns].RerunOnExpired
-		switch column := rm.matrixColumn(ns, key); {
+		switch column := rm.stateLetterOfKey(ns, key); {
 		case column == 'P' || column == 'U' || column == 'D' || column == 'L' && rm.leaseTime < r.lease.Add(r.ttl+r.retention):
 			continue
 		case column != 'L' && rm.now < r.removeAt, r.kept:
 			continue
-		case column != 'L' && !rm.removable(ns, r):
-			r.keepForEver()
+		case column != 'L' && !rm.isDueForRemoval(ns, r):
+			r.shrinkToKeepForever()
 			kept++
 			continue
 		case (r.state == 'S' || r.state == 'C' || r.state == 'K') && !lax:
@@ -644,7 +644,7 @@ func TestMachineAgainstModel(t *testing.T) {
 			steps++
 		}
 
-		assertConsistent(t, tm.m)
+		assertIndexesAndCountsConsistent(t, tm.m)
 		b := snapshotOf(t, tm.m)
 		if !bytes.Equal(b, snapshotOf(t, loadSnapshot(t, b))) {
 			rt.Fatal("the snapshot of a restored machine differs from the one that it was restored from")

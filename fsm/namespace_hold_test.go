@@ -24,7 +24,7 @@ func TestHeldNamespaceRefusesNewKeysUntilOpened(t *testing.T) {
 		ns.Version != before.Version+1 {
 		t.Errorf("hold = %+v, want the namespace held since now, with the reason and the next version", res)
 	}
-	if res := tm.advance(time.Second).mustApply(holdNamespaceCmd("default")); res.Changed ||
+	if res := tm.advanceClock(time.Second).mustApply(holdNamespaceCmd("default")); res.Changed ||
 		res.Namespace.HeldSince == tm.now {
 		t.Errorf("repeated hold = %+v, want no change", res)
 	}
@@ -56,7 +56,7 @@ func TestHeldNamespaceRefusesNewKeysUntilOpened(t *testing.T) {
 	if got := strings.Join(trail, "; "); got != "namespace.hold ann the first import; namespace.open ann all is in" {
 		t.Errorf("audit trail = %q, want ann's hold and open, each with its reason", got)
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 // Only a creation time that is later than the hold by more than birthLead proves
@@ -65,11 +65,11 @@ func TestRule_HeldNamespaceGrantsOnlyKeysNewerThanTheHold(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", &fsmpb.PolicyPatch{BirthLeadUs: proto.Int64(Micros(time.Minute))})
-	tm.restoreFromBackup()
-	tm.advance(time.Hour).applyEntry() // the old cluster has certainly ended at the first decision, not at the restore
+	tm.backUpAndRestoreWithHold()
+	tm.advanceClock(time.Hour).applyEntry() // the old cluster has certainly ended at the first decision, not at the restore
 	since := tm.now
 	ms := time.Millisecond
-	tm.advance(30 * time.Second)
+	tm.advanceClock(30 * time.Second)
 	tm.mustRefuse("idempotency_held", reserveCmd(uuidV7At(since.Add(time.Second), 1), "a"))
 	tm.mustRefuse("idempotency_held", reserveCmd(uuidV7At(since.Add(time.Minute), 2), "a"))
 	late := uuidV7At(since.Add(time.Minute+ms), 3)
@@ -99,7 +99,7 @@ func TestRule_HeldNamespaceGrantsOnlyKeysNewerThanTheHold(t *testing.T) {
 	// Under onExpired rerun, the old cluster did not limit creation times.
 	tm.putNamespace("default", &fsmpb.PolicyPatch{RerunOnExpired: proto.Bool(true)})
 	tm.mustRefuse("idempotency_held", reserveCmd(uuidV7At(since.Add(time.Minute+ms), 7), "a"))
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 // If the claim may have been taken over since the backup, its holder must not go
@@ -111,7 +111,7 @@ func TestRule_RestoreStopsHoldersThatMayHaveLostTheirClaim(t *testing.T) {
 		tm := newTestMachine(t)
 		tm.putNamespace("default", &fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(rerun)})
 		r := tm.mustApply(reserveCmd(key1, "a")).Record
-		tm.restoreFromBackup()
+		tm.backUpAndRestoreWithHold()
 		tm.putNamespace("default", noRerunPolicy()) // the present policy says nothing about the past
 		tm.mustRefuse("idempotency_held", reserveCmd(key1, "a"))
 		if res := tm.apply(extendCmd(key1, r.Token)); (res.Code == "idempotency_held") != rerun {
@@ -132,12 +132,12 @@ func TestRule_RestoreStopsHoldersThatMayHaveLostTheirClaim(t *testing.T) {
 func TestRule_NamespaceCreatedSoonAfterARestoreIsHeld(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
-	tm.restoreFromBackup()
-	tm.advance(time.Minute).applyEntry()
+	tm.backUpAndRestoreWithHold()
+	tm.advanceClock(time.Minute).applyEntry()
 	since := tm.now
 	in := func(ns string, c *Command) *Command { c.Namespace = ns; return c }
 	born := uuidV7At(since.Add(-time.Second), 1)
-	tm.advance(time.Hour).putNamespace("lost", nil)
+	tm.advanceClock(time.Hour).putNamespace("lost", nil)
 	tm.mustRefuse("idempotency_held", in("lost", reserveCmd(key1, "a")))
 	tm.mustRefuse("idempotency_key_expired", in("lost", reserveCmd(born, "a")))
 	tm.mustApply(in("lost", importCmd(importedOutcome(key1, verdictCommitted, "o1"))))
@@ -147,21 +147,21 @@ func TestRule_NamespaceCreatedSoonAfterARestoreIsHeld(t *testing.T) {
 	tm.putNamespace("late", nil) // all outcomes are imported, and the callers of the lost namespace begin to complain
 	tm.mustRefuse("idempotency_held", in("late", reserveCmd(key1, "a")))
 	tm.mustApply(&Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "late"})
-	tm.advance(holdNewNamespacesFor).putNamespace("new", nil)
+	tm.advanceClock(holdNewNamespacesFor).putNamespace("new", nil)
 	tm.mustApply(in("new", reserveCmd(key1, "a")))
 	tm.mustRefuse("idempotency_key_expired", in("new", reserveCmd(born, "a")))
 	tm.mustApply(holdNamespaceCmd("new"))
 	tm.putNamespace("newer", nil)
 	tm.mustApply(in("newer", reserveCmd(key1, "a")))
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 func TestRestoreBeginsAGeneration(t *testing.T) {
 	t.Parallel()
 	tm := populatedMachine(t)
 	hash := tm.m.StateHash()
-	tm.m.FenceRestore(tm.advance(time.Hour).now, "cluster-2", true)
-	assertConsistent(t, tm.m)
+	tm.m.FenceRestore(tm.advanceClock(time.Hour).now, "cluster-2", true)
+	assertIndexesAndCountsConsistent(t, tm.m)
 	if tm.m.Generation() != 1 || tm.m.RestoredFrom() != "cluster-1" || tm.m.ClusterID() != "cluster-2" ||
 		tm.m.Level() != 2 || tm.m.Now() != tm.now {
 		t.Errorf("after a restore: generation %d, from %s, cluster %s, level %d; "+
@@ -192,8 +192,8 @@ func TestRestoreBeginsAGeneration(t *testing.T) {
 		}
 	}
 	assertAfterRestart(tm.m, 1)
-	tm.advance(time.Hour).applyEntry()
-	tm.advance(time.Hour).applyEntry()
+	tm.advanceClock(time.Hour).applyEntry()
+	tm.advanceClock(time.Hour).applyEntry()
 	if tm.m.restoredAt != tm.now.Add(-time.Hour) {
 		t.Errorf("the first decision after the restore is noted at %d, want %d",
 			tm.m.restoredAt, tm.now.Add(-time.Hour))
@@ -218,12 +218,12 @@ func TestARestoreKeepsAnEarlierHold(t *testing.T) {
 	tm.putNamespace("opened", nil)
 	tm.mustApply(holdNamespaceCmd("moving"))
 	first := tm.now
-	tm.advance(time.Hour).restoreFromBackup()
+	tm.advanceClock(time.Hour).backUpAndRestoreWithHold()
 	tm.mustApply(openNamespaceCmd("opened"))
-	between := uuidV7At(tm.advance(time.Hour).now, 0)
-	tm.advance(time.Hour).applyEntry()
+	between := uuidV7At(tm.advanceClock(time.Hour).now, 0)
+	tm.advanceClock(time.Hour).applyEntry()
 	second := tm.now
-	tm.advance(time.Hour).restoreFromBackup()
+	tm.advanceClock(time.Hour).backUpAndRestoreWithHold()
 	for name, want := range map[string][2]Time{"moving": {first, first}, "default": {first, first.Add(time.Hour)}, "opened": {second, tm.now}} {
 		ns, _ := tm.m.Namespace(name)
 		if after, ok := ns.UnknownAfter(); !ok || TimeOf(after) != want[0] || ns.HeldSince != want[1] {
@@ -269,9 +269,9 @@ func TestRule_RestoreGrantsNothingTwice(t *testing.T) {
 		},
 		func(tm *testMachine, k string) { tm.apply(cancelCmd(k)) },
 		func(tm *testMachine, _ string) { tm.putNamespace("default", rerunPolicy()) },
-		func(tm *testMachine, _ string) { tm.advance(leaseWithMargin) },
-		func(tm *testMachine, _ string) { tm.advance(24 * time.Hour).apply(sweepCmd(0)) },
-		func(tm *testMachine, _ string) { tm.advance(8 * 24 * time.Hour).apply(sweepCmd(0)) },
+		func(tm *testMachine, _ string) { tm.advanceClock(leaseWithMargin) },
+		func(tm *testMachine, _ string) { tm.advanceClock(24 * time.Hour).apply(sweepCmd(0)) },
+		func(tm *testMachine, _ string) { tm.advanceClock(8 * 24 * time.Hour).apply(sweepCmd(0)) },
 	}
 
 	for _, state := range matrixStates {
@@ -297,15 +297,15 @@ func TestRule_RestoreGrantsNothingTwice(t *testing.T) {
 				after := last(tm, k)
 				tm.m = loadSnapshot(t, backup)
 				tm.m.FenceRestore(tm.now, "cluster-2", true)
-				assertNoRerunAfterRestore(t, tm, k, after, fmt.Sprintf("%s at the backup, then moves %v", describeState(state.name), way))
+				assertNoRerunThroughImportAndOpen(t, tm, k, after, fmt.Sprintf("%s at the backup, then moves %v", describeMatrixState(state.name), way))
 			}
 		}
 	}
 }
 
-// assertNoRerunAfterRestore does what an operator would do with a key that has run since the
+// assertNoRerunThroughImportAndOpen does what an operator would do with a key that has run since the
 // backup. token is that of the run; 0: there is none any more.
-func assertNoRerunAfterRestore(t *testing.T, tm *testMachine, k string, token uint64, what string) {
+func assertNoRerunThroughImportAndOpen(t *testing.T, tm *testMachine, k string, token uint64, what string) {
 	t.Helper()
 	tm.applyEntry()
 	other := reserveCmd(k, "another")
@@ -326,7 +326,7 @@ func assertNoRerunAfterRestore(t *testing.T, tm *testMachine, k string, token ui
 	}
 
 	// All runs are found and recorded. Then the namespace can be opened.
-	tm.advance(time.Hour)
+	tm.advanceClock(time.Hour)
 	res := tm.mustApply(importCmd(importedOutcome(k, verdictCommitted, "new")))
 	if len(res.Unsettled) > 0 {
 		t.Errorf("%s: the import of the lost outcome was refused: %v", what, res.Unsettled)
@@ -347,11 +347,11 @@ func TestRestoreRaisesHorizons(t *testing.T) {
 	r := tm.mustApply(reserveCmd(born, "a")).Record
 	tm.mustApply(commitCmd(born, r.Token, "o1"))
 	tm.m = loadSnapshot(t, old)
-	tm.m.FenceRestore(tm.advance(time.Second).now, "c2", false)
+	tm.m.FenceRestore(tm.advanceClock(time.Second).now, "c2", false)
 	tm.mustRefuse("idempotency_key_expired", reserveCmd(born, "b"))
 	tm.mustApply(reserveCmd(uuidV7At(tm.now.Add(time.Millisecond), 2), "c"))
 	if tm.m.Now() != tm.now {
 		t.Fatal("log time went back")
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }

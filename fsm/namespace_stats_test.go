@@ -24,14 +24,14 @@ func TestCensusCountsInStepsAndSumsUpSmallNamespaces(t *testing.T) {
 		claim("team-007", fmt.Sprintf("order-%08d", i))
 	}
 	claim("team-100", key1)
-	tm.advance(time.Second)
+	tm.advanceClock(time.Second)
 	claim("team-200", key1)
-	tm.advance(time.Minute)
+	tm.advanceClock(time.Minute)
 	for i := range 2 {
 		claim("default", fmt.Sprintf("now-%08d", i))
 	}
 
-	c := NewCensus(tm.moment())
+	c := NewCensus(tm.logAndLeaseTime())
 	steps := 1
 	for c.Step(tm.m) {
 		claim("default", fmt.Sprintf("between-%08d", steps))

@@ -54,7 +54,7 @@ func TestNamespacePutCreatesAndUpdatesIdempotently(t *testing.T) {
 		t.Fatalf("put with a stale version = %+v, want the refusal to show version 1", res)
 	}
 	c.ExpectedVersion = 1
-	res = tm.advance(time.Second).mustApply(c)
+	res = tm.advanceClock(time.Second).mustApply(c)
 	want, _ := Preset("gateway")
 	want.TTL = time.Minute
 	if res.Outcome != OutcomeNamespaceChanged || res.Namespace.Version != 2 || res.Namespace.Policy != want ||
@@ -79,7 +79,7 @@ func TestNamespacePutCreatesAndUpdatesIdempotently(t *testing.T) {
 		tm.mustRefuse("invalid_request", putNamespaceCmd(name, "c5", nil))
 	}
 	tm.mustApply(putNamespaceCmd(strings.Repeat("a", 63), "c6", nil))
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 func TestNamespaceDeleteRemovesAllItsRecords(t *testing.T) {
@@ -107,10 +107,10 @@ func TestNamespaceDeleteRemovesAllItsRecords(t *testing.T) {
 	if _, ok := tm.m.Record("team", key); ok {
 		t.Error("Record finds a key of the deleted namespace")
 	}
-	if recs, _ := tm.m.Records("team", ListOptions{Limit: 99}, tm.moment()); len(recs) != 0 {
+	if recs, _ := tm.m.Records("team", ListOptions{Limit: 99}, tm.logAndLeaseTime()); len(recs) != 0 {
 		t.Error("Records lists keys of the deleted namespace")
 	}
-	if _, ok := tm.m.Stats(tm.moment())["team"]; ok {
+	if _, ok := tm.m.Stats(tm.logAndLeaseTime())["team"]; ok {
 		t.Error("Stats counts the deleted namespace")
 	}
 	if ns, ok := tm.m.Namespace("team"); !ok || !ns.Retired {
@@ -131,8 +131,8 @@ func TestNamespaceDeleteRemovesAllItsRecords(t *testing.T) {
 	if !bytes.Equal(snapshotOf(t, tm.m), snapshotOf(t, loadSnapshot(t, snapshotOf(t, tm.m)))) {
 		t.Error("after the deletion, a restored machine writes another snapshot")
 	}
-	assertConsistent(t, tm.m)
-	if tm.m.Stats(tm.moment())["tean"].Records != 25 {
+	assertIndexesAndCountsConsistent(t, tm.m)
+	if tm.m.Stats(tm.logAndLeaseTime())["tean"].Records != 25 {
 		t.Error("the deletion has changed the number of records in the neighbouring namespace")
 	}
 }
@@ -148,7 +148,7 @@ func TestNamespaceDeleteDropsChangesOfTheSameEntry(t *testing.T) {
 	old := tm.mustApply(in(reserveTradeCmd("trade:a", "a"))).Record
 	tm.mustApply(in(commitCmd(old.Key, old.Token, "o1")))
 
-	tm.advance(8 * 24 * time.Hour)
+	tm.advanceClock(8 * 24 * time.Hour)
 	results := tm.applyEntry(
 		in(commitCmd(key1, r.Token, "o1")), in(reserveCmd("order-00000002", "a")), in(reserveTradeCmd("trade:b", "a")), sweepCmd(1),
 		deleteNamespaceCmd("team", "d1", true), in(reserveCmd("order-00000003", "a")), sweepCmd(10),
@@ -169,7 +169,7 @@ func TestNamespaceDeleteDropsChangesOfTheSameEntry(t *testing.T) {
 		}
 		return true
 	})
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 // After a change of the caller rule, a key with a record under its former name does
@@ -216,15 +216,15 @@ func TestRule_KeyDoesNotRunAgainAfterACallerRuleChange(t *testing.T) {
 	// The former rule is forgotten with its last record.
 	tm.m = loadSnapshot(t, snapshotOf(t, tm.m))
 	tm.mustApply(commitCmd("former-held", tm.mustGetRecord("former-held").Token, "o1"))
-	tm.advance(8*24*time.Hour - time.Microsecond).mustApply(sweepCmd(0))
+	tm.advanceClock(8*24*time.Hour - time.Microsecond).mustApply(sweepCmd(0))
 	if ns, _ = tm.m.Namespace("default"); len(ns.FormerCallers) != 1 {
 		t.Fatal("the former caller rule was forgotten while it still has records")
 	}
-	tm.advance(time.Microsecond).mustApply(sweepCmd(0))
+	tm.advanceClock(time.Microsecond).mustApply(sweepCmd(0))
 	if ns, _ = tm.m.Namespace("default"); len(ns.FormerCallers) != 0 || ns.CallerEpoch != 3 {
 		t.Fatalf("namespace after the former rule's last record was swept = %+v, want epoch 3 and no former rules", ns)
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 
 	// Too many former rules are refused, and nothing changes.
 	for i := range MaxFormerKeys + 1 {
@@ -239,7 +239,7 @@ func TestRule_KeyDoesNotRunAgainAfterACallerRuleChange(t *testing.T) {
 	if res := tm.mustRefuse("invalid_request", oneMore); tm.m.sum != before || res.Changed {
 		t.Fatalf("the refusal of one caller rule too many has changed the state: %+v", res)
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 func TestClaimMarksTheDefaultCallerRuleAsInUse(t *testing.T) {

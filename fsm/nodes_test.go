@@ -29,9 +29,9 @@ func TestReplayBatchesCountOnce(t *testing.T) {
 			n.ExpiresAt != r.ExpiresAt {
 			t.Fatalf("record = %+v, want %d replays, the last at %d, and the same version and expiry", n, replays, last)
 		}
-		assertConsistent(t, tm.m)
+		assertIndexesAndCountsConsistent(t, tm.m)
 	}
-	tm.advance(time.Minute)
+	tm.advanceClock(time.Minute)
 	tm.mustApply(reserveCmd(key1, "b")) // the log answers it, and the node that serves it counts
 	check(0, 0)
 	tm.mustApply(replayCountsCmd("n1", 5, count(3, t0+7)))
@@ -52,7 +52,7 @@ func TestReplayBatchesCountOnce(t *testing.T) {
 		&fsmpb.ReplayCount{Namespace: "x", Key: key1, Count: 1}, &fsmpb.ReplayCount{Namespace: "default", Key: "x", Count: 1}))
 	check(math.MaxUint64, tm.now)
 	// Replays do not count for a later claim.
-	tm.advance(24 * time.Hour)
+	tm.advanceClock(24 * time.Hour)
 	reserveAndSettle(tm, key1, fsmpb.Op_OP_COMMIT)
 	tm.mustApply(replayCountsCmd("n1", 7, count(9, tm.now)))
 	if n := tm.mustGetRecord(key1); n.Replays != 0 {
@@ -90,7 +90,7 @@ func TestNodeInfoIsStoredAndUpdated(t *testing.T) {
 	}
 	tm.mustRefuse("invalid_request", info("", "a"))
 	tm.mustRefuse("invalid_request", &Command{Op: fsmpb.Op_OP_NODE_INFO})
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 func hashJoinToken(token string) []byte {
@@ -157,7 +157,7 @@ func TestNodeJoinsOnlyOnceAndOnlyByInvitation(t *testing.T) {
 	if n := tm.m.Node("n4"); n.Node.Instance != "disk 4" || n.Joined != 0 {
 		t.Errorf("node invited again = %v, want its old disk remembered, and not yet joined", n)
 	}
-	tm.advance(2 * time.Hour)
+	tm.advanceClock(2 * time.Hour)
 	tm.mustRefuse("forbidden", join("n4", "disk 5", "t3"))
 
 	tm.mustApply(&Command{Op: fsmpb.Op_OP_NODE_DRAIN, Node: &fsmpb.Node{Id: "n1"}, Hold: true})
@@ -166,5 +166,5 @@ func TestNodeJoinsOnlyOnceAndOnlyByInvitation(t *testing.T) {
 	}
 	tm.mustRefuse("invalid_request", wish("", fsmpb.NodeWish_NODE_WISH_GONE))
 	tm.mustRefuse("invalid_request", wish("n9", fsmpb.NodeWish_NODE_WISH_VOTER))
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }

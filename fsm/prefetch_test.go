@@ -9,8 +9,8 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// coldReadTrackingEngine is an engine that notes which of its keys a machine reads before anybody else has.
-type coldReadTrackingEngine struct {
+// prefetchMissTrackingEngine is an engine that notes which of its keys a machine reads before anybody else has.
+type prefetchMissTrackingEngine struct {
 	Engine
 	prefetching bool
 	warm        map[string]bool
@@ -18,7 +18,7 @@ type coldReadTrackingEngine struct {
 	reads       int
 }
 
-func (e *coldReadTrackingEngine) noteRead(key []byte) {
+func (e *prefetchMissTrackingEngine) noteRead(key []byte) {
 	if e.prefetching {
 		e.reads++
 	} else if !e.warm[string(key)] {
@@ -27,19 +27,19 @@ func (e *coldReadTrackingEngine) noteRead(key []byte) {
 	e.warm[string(key)] = true
 }
 
-func (e *coldReadTrackingEngine) Get(key, room []byte) ([]byte, bool) {
+func (e *prefetchMissTrackingEngine) Get(key, room []byte) ([]byte, bool) {
 	e.noteRead(key)
 	return e.Engine.Get(key, room)
 }
 
-func (e *coldReadTrackingEngine) Scan(span Span, visit func(key, value []byte) bool) {
+func (e *prefetchMissTrackingEngine) Scan(span Span, visit func(key, value []byte) bool) {
 	e.Engine.Scan(span, func(key, value []byte) bool {
 		e.noteRead(key)
 		return visit(key, value)
 	})
 }
 
-func (e *coldReadTrackingEngine) readAhead(reads []ColdRead) {
+func (e *prefetchMissTrackingEngine) readAhead(reads []ColdRead) {
 	e.prefetching = true
 	defer func() { e.prefetching = false }()
 	for ; len(reads) > 0; reads = reads[1:] {
@@ -48,7 +48,7 @@ func (e *coldReadTrackingEngine) readAhead(reads []ColdRead) {
 }
 
 // machineWithColdCache is a machine that has just started on settled keys, trades and claims.
-func machineWithColdCache(t *testing.T) (*testMachine, *coldReadTrackingEngine) {
+func machineWithColdCache(t *testing.T) (*testMachine, *prefetchMissTrackingEngine) {
 	tm := newTestMachine(t)
 	tm.putNamespace("team", rerunPolicy())
 	for i := range 5 {
@@ -60,12 +60,12 @@ func machineWithColdCache(t *testing.T) (*testMachine, *coldReadTrackingEngine) 
 		lapsing := reserveCmd(key, "a")
 		lapsing.Namespace = "team"
 		tm.mustApply(lapsing)
-		tm.advance(time.Second)
+		tm.advanceClock(time.Second)
 	}
 	last := reserveCmd("later-0001", "a")
 	last.TtlUs = Micros(30 * 24 * time.Hour)
 	tm.mustApply(commitCmd(last.Key, tm.mustApply(last).Record.Token, digestA))
-	disk := &coldReadTrackingEngine{Engine: tm.m.store.engine, warm: map[string]bool{}}
+	disk := &prefetchMissTrackingEngine{Engine: tm.m.store.engine, warm: map[string]bool{}}
 	tm.m, _, _ = Open(disk)
 	disk.missed, disk.warm = nil, map[string]bool{}
 	return tm, disk
@@ -96,11 +96,11 @@ func TestAnEntryReadsOnlyWhatWasReadAhead(t *testing.T) {
 	} {
 		tm, disk := machineWithColdCache(t)
 		if c.after > 25*time.Hour { // so that the minutes of the outcomes are past
-			tm.advance(25 * time.Hour).mustApply(reserveCmd("new-key-2", "a"))
+			tm.advanceClock(25 * time.Hour).mustApply(reserveCmd("new-key-2", "a"))
 			disk.missed, disk.warm = nil, map[string]bool{}
 		}
 
-		tm.advance(c.after)
+		tm.advanceClock(c.after)
 		e := &Entry{TimeUs: int64(tm.now), LeaseTimeUs: int64(tm.leaseTime()), Commands: c.cmds}
 		reads, before := tm.m.ColdReadsOfEntry(e, math.MaxInt), tm.m.Moment().Lease
 		if len(disk.missed) > 0 {
@@ -121,23 +121,23 @@ func TestAQueryReadsOnlyWhatWasReadAhead(t *testing.T) {
 	t.Parallel()
 	duplicate := reserveCmd("order-0001", "b")
 
-	for name, query := range map[string]func(tm *testMachine, disk *coldReadTrackingEngine){
-		"a record": func(tm *testMachine, disk *coldReadTrackingEngine) {
+	for name, query := range map[string]func(tm *testMachine, disk *prefetchMissTrackingEngine){
+		"a record": func(tm *testMachine, disk *prefetchMissTrackingEngine) {
 			disk.readAhead(tm.m.ColdReadsOfRecord("default", "order-0001"))
 			tm.mustGetRecord("order-0001")
 		},
-		"a replay of a record that is in memory without its response": func(tm *testMachine, disk *coldReadTrackingEngine) {
+		"a replay of a record that is in memory without its response": func(tm *testMachine, disk *prefetchMissTrackingEngine) {
 			tm.m.store.readRecord("default", duplicate.Key, false)
 			disk.missed = nil
 			disk.readAhead(tm.m.ColdReads([]*Command{duplicate}, math.MaxInt))
 			tm.m.Replay(duplicate, tm.now)
 		},
-		"a search": func(tm *testMachine, disk *coldReadTrackingEngine) {
+		"a search": func(tm *testMachine, disk *prefetchMissTrackingEngine) {
 			disk.readAhead(tm.m.ColdReadsOfFind("", "order-0001"))
 			tm.m.Find("", "order-0001", func(*Record) {})
 		},
-		"a census": func(tm *testMachine, disk *coldReadTrackingEngine) {
-			census := NewCensus(tm.advance(time.Hour).moment())
+		"a census": func(tm *testMachine, disk *prefetchMissTrackingEngine) {
+			census := NewCensus(tm.advanceClock(time.Hour).logAndLeaseTime())
 			disk.readAhead(census.ColdReads(tm.m))
 			census.Step(tm.m)
 		},

@@ -12,16 +12,16 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// randomLog returns a log with that many commands, at most perEntry in an entry,
+// generateAndApplyRandomLog returns a log with that many commands, at most perEntry in an entry,
 // and the machine that has applied it. Every op is in it, accepted and refused.
-func randomLog(tb testing.TB, seed uint64, commands, perEntry int) ([]*Entry, *Machine) {
+func generateAndApplyRandomLog(tb testing.TB, seed uint64, commands, perEntry int) ([]*Entry, *Machine) {
 	tb.Helper()
 	rnd := rand.New(rand.NewPCG(seed, uint64(perEntry)))
 	tm := newTestMachine(tb)
 	var log []*Entry
 	done, refused := map[fsmpb.Op]int{}, map[fsmpb.Op]int{}
 	for left := commands; left > 0; {
-		e := randomEntry(rnd, tm)
+		e := advanceClockAndDrawEntry(rnd, tm)
 		e.Commands = e.Commands[:min(len(e.Commands), perEntry, left)]
 		left -= len(e.Commands)
 		log = append(log, e)
@@ -33,7 +33,7 @@ func randomLog(tb testing.TB, seed uint64, commands, perEntry int) ([]*Entry, *M
 			}
 		}
 	}
-	assertConsistent(tb, tm.m)
+	assertIndexesAndCountsConsistent(tb, tm.m)
 
 	for number := range fsmpb.Op_name {
 		op := fsmpb.Op(number)
@@ -72,13 +72,13 @@ var weightedOps = func() (ops []fsmpb.Op) {
 	return ops
 }()
 
-// randomEntry makes calls that are likely to affect the same keys.
-func randomEntry(rnd *rand.Rand, tm *testMachine) *Entry {
+// advanceClockAndDrawEntry makes calls that are likely to affect the same keys.
+func advanceClockAndDrawEntry(rnd *rand.Rand, tm *testMachine) *Entry {
 	pick := func(s ...string) string { return s[rnd.IntN(len(s))] }
 	e := &Entry{}
-	tm.advance(time.Duration(rnd.Int64N(int64(20 * time.Second))))
+	tm.advanceClock(time.Duration(rnd.Int64N(int64(20 * time.Second))))
 	if rnd.IntN(25) == 0 {
-		tm.advance(time.Duration(rnd.Int64N(int64(4 * 24 * time.Hour))))
+		tm.advanceClock(time.Duration(rnd.Int64N(int64(4 * 24 * time.Hour))))
 	}
 	e.TimeUs, e.LeaseTimeUs = int64(tm.now), int64(tm.leaseTime())
 

@@ -18,11 +18,11 @@ func TestRule_EarlierAttemptsAreNotGrantedTheKeyAgain(t *testing.T) {
 	tm.putNamespace("default", rerunPolicy())
 	endings := []func(r *Record){
 		func(r *Record) { tm.mustApply(releaseCmd(key1, r.Token)) },
-		func(r *Record) { tm.advance(time.Minute) }, // taken over
+		func(r *Record) { tm.advanceClock(time.Minute) }, // taken over
 		func(r *Record) {
-			tm.advance(time.Minute).mustApply(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
+			tm.advanceClock(time.Minute).mustApply(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
 		},
-		func(r *Record) { tm.mustApply(commitCmd(key1, r.Token, "o1")); tm.advance(24 * time.Hour) }, // replaced after its ttl
+		func(r *Record) { tm.mustApply(commitCmd(key1, r.Token, "o1")); tm.advanceClock(24 * time.Hour) }, // replaced after its ttl
 	}
 
 	for i := range 3 * len(endings) {
@@ -42,7 +42,7 @@ func TestRule_EarlierAttemptsAreNotGrantedTheKeyAgain(t *testing.T) {
 	// While another attempt holds the key, a spent one does not wait for it either.
 	tm.mustApply(reserveCmd(key1, "holder"))
 	tm.mustRefuse("idempotency_attempt_spent", reserveCmd(key1, "attempt11"))
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 func TestRecordsAreImmutable(t *testing.T) {

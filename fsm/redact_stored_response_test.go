@@ -14,7 +14,7 @@ import (
 // Release 0.1.0 stored every pointer, also of a response that it omitted.
 func TestRedactShrinksARecordTooLargeForABackup(t *testing.T) {
 	t.Parallel()
-	tm := machineAtLevel(t, 3)
+	tm := machineAtFeatureLevel(t, 3)
 	c := commitCmd(key1, tm.mustApply(reserveCmd(key1, "a")).Record.Token, "o1")
 	c.Response, c.ResponseOmitted, c.Redacted = nil, true, slices.Repeat([]string{strings.Repeat("/x", 1000)}, 9000)
 	tm.mustApply(c)
@@ -33,7 +33,7 @@ func TestRedactShrinksARecordTooLargeForABackup(t *testing.T) {
 		t.Errorf("replay after the redaction: %v, omitted %v, %d pointers; want committed, omitted, none",
 			r.Status, r.ResponseOmitted, len(r.Redacted))
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 // A batch may ask for such a record a thousand times.
@@ -64,7 +64,7 @@ func TestRedactionPointersCountTowardsTheReplayBudget(t *testing.T) {
 func TestOmittedResponseStoresNoRedactionPointers(t *testing.T) {
 	t.Parallel()
 	for level, want := range map[uint32]int{3: 1, 4: 0} { // older nodes must get the same state
-		tm := machineAtLevel(t, level)
+		tm := machineAtFeatureLevel(t, level)
 		tm.putNamespace("default", &fsmpb.PolicyPatch{MaxResponseBytes: new(int64(1))})
 		c := commitCmd(key1, tm.mustApply(reserveCmd(key1, "a")).Record.Token, "o1")
 		c.Redacted = []string{"/password"}
@@ -112,6 +112,6 @@ func TestRedactErasesTheResponseAndKeepsTheVerdict(t *testing.T) {
 		}
 		return true
 	})
-	assertConsistent(t, tm.m)
-	assertConsistent(t, loadSnapshot(t, snapshotOf(t, tm.m)))
+	assertIndexesAndCountsConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, loadSnapshot(t, snapshotOf(t, tm.m)))
 }

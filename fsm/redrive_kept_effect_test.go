@@ -10,19 +10,19 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// machineWithReleasedClaim returns a machine one minute after the holder has released a claim with a window
+// machineWithReleasedRedrivableKey returns a machine one minute after the holder has released a claim with a window
 // of one hour, and that claim.
-func machineWithReleasedClaim(t *testing.T, level uint32, unbound bool) (*testMachine, *Record) {
-	tm := machineAtLevel(t, level)
+func machineWithReleasedRedrivableKey(t *testing.T, level uint32, unbound bool) (*testMachine, *Record) {
+	tm := machineAtFeatureLevel(t, level)
 	tm.putNamespace("default", &fsmpb.PolicyPatch{TtlUs: proto.Int64(Micros(time.Second))})
-	first := tm.mustApply(redrivableReserve("a")).Record
+	first := tm.mustApply(redrivableReserveCmd("a")).Record
 	c := releaseCmd(key1, first.Token)
 	c.Unbound = unbound
 	tm.mustApply(c)
-	return tm.advance(time.Minute), first
+	return tm.advanceClock(time.Minute), first
 }
 
-func notAppliedCmd(token uint64) *Command {
+func resolveNotAppliedCmd(token uint64) *Command {
 	return resolveCmd(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED)
 }
 
@@ -39,23 +39,26 @@ func TestKeptEffect_OnlyARetryInTheWindowInheritsTheID(t *testing.T) {
 		"with other credentials":   {4, true, func(_ *testMachine, c *Command) { c.CredentialDigest = "new" }, true},
 		"after a sweep":            {4, false, func(tm *testMachine, _ *Command) { tm.mustApply(sweepCmd(MaxSweep)) }, true},
 		"from a snapshot":          {4, false, func(tm *testMachine, _ *Command) { tm.m = loadSnapshot(tm.tb, snapshotOf(tm.tb, tm.m)) }, true},
-		"the last lease that fits": {4, false, func(tm *testMachine, _ *Command) { tm.advance(58*time.Minute + 30*time.Second) }, true},
+		"the last lease that fits": {4, false, func(tm *testMachine, _ *Command) { tm.advanceClock(58*time.Minute + 30*time.Second) }, true},
 		"a lease beyond the window": {4, false, func(tm *testMachine, _ *Command) {
-			tm.advance(58*time.Minute + 30*time.Second + time.Microsecond)
+			tm.advanceClock(58*time.Minute + 30*time.Second + time.Microsecond)
 		}, false},
 		"a shorter window":  {4, false, func(_ *testMachine, c *Command) { c.RedriveForUs = Micros(89 * time.Second) }, false},
 		"another request":   {4, true, func(_ *testMachine, c *Command) { c.RequestDigest = digestB }, false},
 		"another operation": {4, true, func(_ *testMachine, c *Command) { c.Operation = "refund" }, false},
-		"after a restore":   {4, false, func(tm *testMachine, _ *Command) { tm.restoreFromBackup(); tm.mustApply(openNamespaceCmd("default")) }, false},
-		"under a new name":  {4, false, func(_ *testMachine, c *Command) { c.Key, c.FormerKeys = "caller:1:"+key1, []string{key1} }, false},
+		"after a restore": {4, false, func(tm *testMachine, _ *Command) {
+			tm.backUpAndRestoreWithHold()
+			tm.mustApply(openNamespaceCmd("default"))
+		}, false},
+		"under a new name": {4, false, func(_ *testMachine, c *Command) { c.Key, c.FormerKeys = "caller:1:"+key1, []string{key1} }, false},
 		"after a claim without redriveFor": {4, false, func(tm *testMachine, _ *Command) {
 			tm.mustApply(releaseCmd(key1, tm.mustApply(reserveCmd(key1, "plain")).Record.Token))
 		}, false},
 		"at level 3": {3, false, func(*testMachine, *Command) {}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			tm, first := machineWithReleasedClaim(t, c.level, c.unbound)
-			next := redrivableReserve("b")
+			tm, first := machineWithReleasedRedrivableKey(t, c.level, c.unbound)
+			next := redrivableReserveCmd("b")
 			c.before(tm, next)
 
 			got := tm.mustApply(next).Record.Effect
@@ -63,14 +66,14 @@ func TestKeptEffect_OnlyARetryInTheWindowInheritsTheID(t *testing.T) {
 				t.Errorf("claim after a release: effect = %+v, earlier effect = %+v; want it inherited: %t",
 					got, first.Effect, c.same)
 			}
-			assertConsistent(t, tm.m)
+			assertIndexesAndCountsConsistent(t, tm.m)
 		})
 	}
 }
 
 func TestKeptEffect_TheRecordStaysUntilTheWindowEnds(t *testing.T) {
 	t.Parallel()
-	tm, first := machineWithReleasedClaim(t, 4, false)
+	tm, first := machineWithReleasedRedrivableKey(t, 4, false)
 	tm.now = first.Effect.Until - 1
 	early := tm.mustApply(sweepCmd(MaxSweep)).Removed
 	tm.now++
@@ -78,26 +81,26 @@ func TestKeptEffect_TheRecordStaysUntilTheWindowEnds(t *testing.T) {
 		t.Errorf("sweeps removed %d released records inside the redrive window and %d at its end, want 0 and 1",
 			early, late)
 	}
-	if tm, _ = machineWithReleasedClaim(t, 3, false); tm.mustApply(sweepCmd(MaxSweep)).Removed != 1 {
+	if tm, _ = machineWithReleasedRedrivableKey(t, 3, false); tm.mustApply(sweepCmd(MaxSweep)).Removed != 1 {
 		t.Error("at level 3 the record outlives its ttl")
 	}
 }
 
 func TestKeptEffect_TheWindowCountsFromTheFirstAttempt(t *testing.T) {
 	t.Parallel()
-	tm, first := machineWithReleasedClaim(t, 4, false)
-	e := tm.mustApply(reserveWithRedriveWindow("b", 10*time.Minute, 30*time.Second)).Record.Effect
+	tm, first := machineWithReleasedRedrivableKey(t, 4, false)
+	e := tm.mustApply(reserveCmdWithRedriveWindow("b", 10*time.Minute, 30*time.Second)).Record.Effect
 	if e.From != first.Effect.From || e.Until != e.From.Add(10*time.Minute) {
 		t.Errorf("inherited effect = %+v, want a window of 10m from the start of the first effect %+v", e, first.Effect)
 	}
-	tm.advance(8*time.Minute+31*time.Second).mustRefuseAsUncertain(redrivableReserve("c"), "after the window")
+	tm.advanceClock(8*time.Minute+31*time.Second).mustRefuseAsUncertain(redrivableReserveCmd("c"), "after the window")
 }
 
 func TestKeptEffect_ClaimAfterAReleaseIsNotARedrive(t *testing.T) {
 	t.Parallel()
-	tm, first := machineWithReleasedClaim(t, 4, false)
-	tm.mustApply(releaseCmd(key1, tm.mustApply(redrivableReserve("b")).Record.Token))
-	r := tm.mustApply(failCmd(key1, tm.mustApply(redrivableReserve("c")).Record.Token, "o1")).Record
+	tm, first := machineWithReleasedRedrivableKey(t, 4, false)
+	tm.mustApply(releaseCmd(key1, tm.mustApply(redrivableReserveCmd("b")).Record.Token))
+	r := tm.mustApply(failCmd(key1, tm.mustApply(redrivableReserveCmd("c")).Record.Token, "o1")).Record
 	if *r.Effect != *first.Effect || r.Previous.Ended != "released" {
 		t.Errorf("after two releases: effect = %+v, previous attempt = %+v; want the first effect, and released",
 			r.Effect, r.Previous)
@@ -111,49 +114,49 @@ func TestKeptEffect_ClaimAfterAReleaseIsNotARedrive(t *testing.T) {
 
 func TestKeptEffect_NotAppliedLeadsToANewID(t *testing.T) {
 	t.Parallel()
-	tm := machineAtLevel(t, 4)
-	first := tm.mustApply(redrivableReserve("a")).Record
-	tm.advance(time.Minute).mustApply(withAllAttempts(notAppliedCmd(first.Token)))
-	if e := tm.mustApply(redrivableReserve("b")).Record.Effect; e.ID == first.Effect.ID {
+	tm := machineAtFeatureLevel(t, 4)
+	first := tm.mustApply(redrivableReserveCmd("a")).Record
+	tm.advanceClock(time.Minute).mustApply(withAllAttemptsFlag(resolveNotAppliedCmd(first.Token)))
+	if e := tm.mustApply(redrivableReserveCmd("b")).Record.Effect; e.ID == first.Effect.ID {
 		t.Errorf("effect after not_applied on an uncertain attempt = %+v, want a new id", e)
 	}
 
-	tm, first = machineWithReleasedClaim(t, 4, true)
-	if tm.mustApply(notAppliedCmd(first.Token)).Changed {
+	tm, first = machineWithReleasedRedrivableKey(t, 4, true)
+	if tm.mustApply(resolveNotAppliedCmd(first.Token)).Changed {
 		t.Error("without allAttempts, the released record has changed")
 	}
-	stale := withAllAttempts(notAppliedCmd(first.Token))
+	stale := withAllAttemptsFlag(resolveNotAppliedCmd(first.Token))
 	stale.ExpectedVersion = first.Version
 	tm.mustRefuse(idem.CodeStaleVersion, stale)
-	if res := tm.mustApply(withAllAttempts(notAppliedCmd(first.Token))); !res.Changed || res.Record.Effect != nil ||
+	if res := tm.mustApply(withAllAttemptsFlag(resolveNotAppliedCmd(first.Token))); !res.Changed || res.Record.Effect != nil ||
 		!res.Record.Unbound || res.Record.Resolution.Actor != "ann" {
 		t.Errorf("released record after not_applied with allAttempts = %+v, want no effect, unbound, resolved by ann",
 			res.Record)
 	}
-	if tm.mustApply(withAllAttempts(notAppliedCmd(first.Token))).Changed {
+	if tm.mustApply(withAllAttemptsFlag(resolveNotAppliedCmd(first.Token))).Changed {
 		t.Error("the repeat has changed the record")
 	}
-	if r := tm.mustApply(redrivableReserve("b")).Record; r.Effect.ID == first.Effect.ID ||
+	if r := tm.mustApply(redrivableReserveCmd("b")).Record; r.Effect.ID == first.Effect.ID ||
 		r.Previous.Ended != "not_applied" {
 		t.Errorf("after not_applied on a released key: effect = %+v, previous attempt = %+v; "+
 			"want a new id, not_applied", r.Effect, r.Previous)
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 // The key of a fingerprint has the minute in it, and a retry may come in the next one.
 func TestKeptEffect_TradeRetriedInTheNextMinuteInheritsTheID(t *testing.T) {
 	t.Parallel()
 	for after, same := range map[time.Duration]bool{29 * time.Second: true, 30 * time.Second: false} {
-		tm := machineAtLevel(t, 4).advance(59 * time.Second)
+		tm := machineAtFeatureLevel(t, 4).advanceClock(59 * time.Second)
 		claim := func(attempt string) *Record {
-			c := redrivableReserve(attempt)
+			c := redrivableReserveCmd(attempt)
 			c.Key, c.Fingerprint = "", "trade:x"
 			return tm.mustApply(c).Record
 		}
 		first := claim("a")
 		tm.mustApply(releaseCmd(first.Key, first.Token))
-		tm.advance(after)
+		tm.advanceClock(after)
 		if second := claim("b"); (second.Effect.ID == first.Effect.ID) != same {
 			t.Errorf("%v after a release: %s has the effect id %s, and %s had %s; want the same id: %t",
 				after, second.Key, second.Effect.ID, first.Key, first.Effect.ID, same)

@@ -10,23 +10,23 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func reserveWithRedriveWindow(attempt string, window, lease time.Duration) *Command {
+func reserveCmdWithRedriveWindow(attempt string, window, lease time.Duration) *Command {
 	c := reserveCmd(key1, attempt)
 	c.RedriveForUs, c.LeaseUs = Micros(window), Micros(lease)
 	return c
 }
 
-func redrivableReserve(attempt string) *Command {
-	return reserveWithRedriveWindow(attempt, time.Hour, 30*time.Second)
+func redrivableReserveCmd(attempt string) *Command {
+	return reserveCmdWithRedriveWindow(attempt, time.Hour, 30*time.Second)
 }
 
-func withAllAttempts(c *Command) *Command { c.AllAttempts = true; return c }
+func withAllAttemptsFlag(c *Command) *Command { c.AllAttempts = true; return c }
 
 // machineWithLapsedClaim returns a machine one minute after the claim of first.
 func machineWithLapsedClaim(t *testing.T, first *Command) (*testMachine, *Record) {
 	tm := newTestMachine(t)
 	r := tm.mustApply(first).Record
-	return tm.advance(time.Minute), r
+	return tm.advanceClock(time.Minute), r
 }
 
 func (tm *testMachine) mustRefuseAsUncertain(c *Command, why string) {
@@ -38,9 +38,9 @@ func (tm *testMachine) mustRefuseAsUncertain(c *Command, why string) {
 
 func TestRedriveKeepsTheEffectAndFencesTheOldToken(t *testing.T) {
 	t.Parallel()
-	tm, first := machineWithLapsedClaim(t, redrivableReserve("a"))
+	tm, first := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
 	tm.m = loadSnapshot(t, snapshotOf(t, tm.m))
-	second := tm.mustApply(redrivableReserve("b")).Record
+	second := tm.mustApply(redrivableReserveCmd("b")).Record
 	want := *first.Effect
 	want.Redrives = 1
 	if *second.Effect != want || len(want.ID) != 32 || second.Token <= first.Token ||
@@ -52,13 +52,13 @@ func TestRedriveKeepsTheEffectAndFencesTheOldToken(t *testing.T) {
 	if trail := tm.m.Audit(0, 9); len(trail) != 1 || trail[0].Action != "redrive" || trail[0].Key != key1 {
 		t.Errorf("audit trail = %v, want one redrive of the key", trail)
 	}
-	for _, c := range []*Command{commitCmd(key1, first.Token, "o1"), releaseCmd(key1, first.Token), withAllAttempts(failCmd(key1, first.Token, "o1"))} {
+	for _, c := range []*Command{commitCmd(key1, first.Token, "o1"), releaseCmd(key1, first.Token), withAllAttemptsFlag(failCmd(key1, first.Token, "o1"))} {
 		tm.mustRefuse(idem.CodeStaleToken, c)
 	}
-	tm.mustRefuse(idem.CodeInFlight, redrivableReserve("c"))
-	tm.advance(time.Minute).mustRefuse(idem.CodeAttemptSpent, redrivableReserve("a"))
+	tm.mustRefuse(idem.CodeInFlight, redrivableReserveCmd("c"))
+	tm.advanceClock(time.Minute).mustRefuse(idem.CodeAttemptSpent, redrivableReserveCmd("a"))
 	tm.mustApply(commitCmd(key1, second.Token, "o1"))
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 func TestRedriveNeedsBothAttemptsToDeclareIt(t *testing.T) {
@@ -67,21 +67,21 @@ func TestRedriveNeedsBothAttemptsToDeclareIt(t *testing.T) {
 		tm := newTestMachine(t)
 		tm.putNamespace("default", policy)
 		tm.mustApply(reserveCmd(key1, "a"))
-		tm.advance(time.Minute).mustRefuseAsUncertain(redrivableReserve("b"), "earlier attempt had no redriveFor")
+		tm.advanceClock(time.Minute).mustRefuseAsUncertain(redrivableReserveCmd("b"), "earlier attempt had no redriveFor")
 
 		tm = newTestMachine(t)
 		tm.putNamespace("default", policy)
-		tm.mustApply(redrivableReserve("a"))
-		tm.advance(time.Minute).mustRefuseAsUncertain(reserveCmd(key1, "b"), "this attempt has no redriveFor")
-		tm.advance(MaxTTL).mustApply(sweepCmd(MaxSweep))
+		tm.mustApply(redrivableReserveCmd("a"))
+		tm.advanceClock(time.Minute).mustRefuseAsUncertain(reserveCmd(key1, "b"), "this attempt has no redriveFor")
+		tm.advanceClock(MaxTTL).mustApply(sweepCmd(MaxSweep))
 		tm.mustGetRecord(key1) // it waits for a person under every policy
 	}
 }
 
 func TestRedriveNeedsTheSameCredentials(t *testing.T) {
 	t.Parallel()
-	tm, _ := machineWithLapsedClaim(t, redrivableReserve("a"))
-	c := redrivableReserve("b")
+	tm, _ := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
+	c := redrivableReserveCmd("b")
 	c.CredentialDigest = "other"
 	tm.mustRefuseAsUncertain(c, "other credentials")
 }
@@ -89,31 +89,31 @@ func TestRedriveNeedsTheSameCredentials(t *testing.T) {
 func TestRedriveIsRefusedIfItsLeaseOutlastsTheWindow(t *testing.T) {
 	t.Parallel()
 	const over = "a new lease would end after the window"
-	tm, _ := machineWithLapsedClaim(t, redrivableReserve("a"))
-	tm.mustRefuseAsUncertain(reserveWithRedriveWindow("b", 89*time.Second, 30*time.Second), over)
-	tm.mustApply(reserveWithRedriveWindow("b", 10*time.Minute, 30*time.Second))
-	tm.advance(8*time.Minute+31*time.Second).mustRefuseAsUncertain(redrivableReserve("c"), over)
-	tm.mustApply(reserveWithRedriveWindow("c", time.Hour, 29*time.Second))
+	tm, _ := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
+	tm.mustRefuseAsUncertain(reserveCmdWithRedriveWindow("b", 89*time.Second, 30*time.Second), over)
+	tm.mustApply(reserveCmdWithRedriveWindow("b", 10*time.Minute, 30*time.Second))
+	tm.advanceClock(8*time.Minute+31*time.Second).mustRefuseAsUncertain(redrivableReserveCmd("c"), over)
+	tm.mustApply(reserveCmdWithRedriveWindow("c", time.Hour, 29*time.Second))
 
-	tm, _ = machineWithLapsedClaim(t, redrivableReserve("a")) // all nodes stand still for an hour
+	tm, _ = machineWithLapsedClaim(t, redrivableReserveCmd("a")) // all nodes stand still for an hour
 	tm.leaseTimeLag += LeaseTime(Micros(time.Hour))
-	tm.advance(time.Hour).mustRefuseAsUncertain(redrivableReserve("b"), over)
+	tm.advanceClock(time.Hour).mustRefuseAsUncertain(redrivableReserveCmd("b"), over)
 }
 
 func TestRedriveLeasesEndInsideTheWindow(t *testing.T) {
 	t.Parallel()
-	tm, first := machineWithLapsedClaim(t, reserveWithRedriveWindow("a", 2*time.Minute, 3*time.Minute))
+	tm, first := machineWithLapsedClaim(t, reserveCmdWithRedriveWindow("a", 2*time.Minute, 3*time.Minute))
 	tm.mustApply(doubtCmd(key1, first.Token))
-	tm.advance(time.Second).mustRefuseAsUncertain(redrivableReserve("b"), "lease of the earlier attempt")
+	tm.advanceClock(time.Second).mustRefuseAsUncertain(redrivableReserveCmd("b"), "lease of the earlier attempt")
 
-	tm, first = machineWithLapsedClaim(t, reserveWithRedriveWindow("a", 4*time.Minute, 3*time.Minute))
+	tm, first = machineWithLapsedClaim(t, reserveCmdWithRedriveWindow("a", 4*time.Minute, 3*time.Minute))
 	tm.mustApply(doubtCmd(key1, first.Token))
-	second := tm.advance(time.Second).mustApply(redrivableReserve("b")).Record
+	second := tm.advanceClock(time.Second).mustApply(redrivableReserveCmd("b")).Record
 	if second.LeaseEnd != first.LeaseEnd {
 		t.Errorf("the lease of the redrive ends at %d, want %d like the longer one of the earlier attempt",
 			second.LeaseEnd, first.LeaseEnd)
 	}
-	renewals := []*Command{extendCmd(key1, second.Token), redrivableReserve("b")}
+	renewals := []*Command{extendCmd(key1, second.Token), redrivableReserveCmd("b")}
 	tm.now = first.Effect.Until.Add(-time.Second)
 	for _, c := range renewals {
 		if res := tm.mustApply(c); res.LeaseRemaining != time.Second ||
@@ -122,7 +122,7 @@ func TestRedriveLeasesEndInsideTheWindow(t *testing.T) {
 				c.Op, res.LeaseRemaining, res.Record.LeaseExpiresAt, first.Effect.Until)
 		}
 	}
-	tm.advance(time.Second)
+	tm.advanceClock(time.Second)
 	for _, c := range renewals {
 		tm.mustRefuseAsUncertain(c, "not renewed")
 	}
@@ -136,7 +136,7 @@ func TestRedriveEffectIDsDifferBetweenClaimsAndClusters(t *testing.T) {
 		tm := newTestMachine(t)
 		tm.mustApply(&Command{Op: fsmpb.Op_OP_INIT, ClusterId: cluster})
 		for _, attempt := range []string{"a", "b"} {
-			r := tm.mustApply(redrivableReserve(attempt)).Record
+			r := tm.mustApply(redrivableReserveCmd(attempt)).Record
 			seen[r.Effect.ID] = true
 			tm.mustApply(releaseCmd(key1, r.Token))
 		}
@@ -152,18 +152,18 @@ func TestRedriveEffectIDsDifferBetweenClaimsAndClusters(t *testing.T) {
 func TestRedriveNeedsAllAttemptsForANegativeVerdict(t *testing.T) {
 	t.Parallel()
 	for _, no := range []func(uint64) *Command{
-		notAppliedCmd,
+		resolveNotAppliedCmd,
 		func(token uint64) *Command { return failCmd(key1, token, "o1") },
 		func(token uint64) *Command { return resolveCmd(key1, token, verdictFailed) },
 	} {
-		tm, _ := machineWithLapsedClaim(t, redrivableReserve("a"))
-		token := tm.mustApply(redrivableReserve("b")).Record.Token
-		tm.advance(time.Minute).mustRefuseAsUncertain(withAllAttempts(releaseCmd(key1, token)), "cannot release")
+		tm, _ := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
+		token := tm.mustApply(redrivableReserveCmd("b")).Record.Token
+		tm.advanceClock(time.Minute).mustRefuseAsUncertain(withAllAttemptsFlag(releaseCmd(key1, token)), "cannot release")
 		tm.mustRefuseAsUncertain(no(token), "allAttempts")
-		tm.mustApply(withAllAttempts(no(token)))
+		tm.mustApply(withAllAttemptsFlag(no(token)))
 	}
-	tm, first := machineWithLapsedClaim(t, redrivableReserve("a"))
-	tm.mustRefuseAsUncertain(notAppliedCmd(first.Token), "allAttempts")
+	tm, first := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
+	tm.mustRefuseAsUncertain(resolveNotAppliedCmd(first.Token), "allAttempts")
 	tm.mustApply(failCmd(key1, first.Token, "o1"))
 }
 
@@ -180,10 +180,10 @@ func TestRedriveCannotBeFailedByAnImport(t *testing.T) {
 		{4, "a", verdictFailed, false},
 		{3, "ab", verdictFailed, false}, // older nodes must get the same state
 	} {
-		tm := machineAtLevel(t, c.level)
+		tm := machineAtFeatureLevel(t, c.level)
 		for _, attempt := range c.attempts {
-			tm.mustApply(redrivableReserve(string(attempt)))
-			tm.advance(time.Minute)
+			tm.mustApply(redrivableReserveCmd(string(attempt)))
+			tm.advanceClock(time.Minute)
 		}
 		tm.mustApply(holdNamespaceCmd("default"))
 		res := tm.mustApply(importCmd(importedOutcome(key1, c.verdict, "o1"), importedOutcome("order-00000002", verdictFailed, "o1")))
@@ -199,19 +199,19 @@ func TestRedriveCannotBeFailedByAnImport(t *testing.T) {
 func TestRedriveStopsAtARestore(t *testing.T) {
 	t.Parallel()
 	for _, held := range []bool{true, false} {
-		tm, _ := machineWithLapsedClaim(t, redrivableReserve("a"))
+		tm, _ := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
 		tm.m.FenceRestore(tm.now, "cluster-2", held)
 		tm.mustApply(openNamespaceCmd("default"))
-		tm.mustRefuseAsUncertain(redrivableReserve("b"), "restored")
-		if tm.m.Redrivable(tm.mustGetRecord(key1), tm.moment()) {
+		tm.mustRefuseAsUncertain(redrivableReserveCmd("b"), "restored")
+		if tm.m.Redrivable(tm.mustGetRecord(key1), tm.logAndLeaseTime()) {
 			t.Error("a claim from before a restore is reported as redrivable")
 		}
 	}
-	tm, _ := machineWithLapsedClaim(t, redrivableReserve("a"))
+	tm, _ := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
 	tm.mustApply(holdNamespaceCmd("default"))
-	tm.mustRefuse(idem.CodeHeld, redrivableReserve("b"))
+	tm.mustRefuse(idem.CodeHeld, redrivableReserveCmd("b"))
 	tm.mustApply(openNamespaceCmd("default"))
-	tm.mustApply(redrivableReserve("b"))
+	tm.mustApply(redrivableReserveCmd("b"))
 }
 
 func TestRedrivePauseDoubles(t *testing.T) {
@@ -219,23 +219,23 @@ func TestRedrivePauseDoubles(t *testing.T) {
 	tm := newTestMachine(t)
 	for i, seconds := range []time.Duration{1, 2, 4, 8, 16, 32, 60, 60} {
 		pause := seconds * time.Second
-		tm.mustApply(doubtCmd(key1, tm.mustApply(redrivableReserve(fmt.Sprint(i))).Record.Token))
-		if got := tm.mustRefuse(idem.CodeInFlight, redrivableReserve("early")).RetryAfter; got != pause ||
-			tm.m.RedrivePause(tm.mustGetRecord(key1), redrivableReserve("early"), tm.leaseTime()) != pause {
+		tm.mustApply(doubtCmd(key1, tm.mustApply(redrivableReserveCmd(fmt.Sprint(i))).Record.Token))
+		if got := tm.mustRefuse(idem.CodeInFlight, redrivableReserveCmd("early")).RetryAfter; got != pause ||
+			tm.m.RedrivePause(tm.mustGetRecord(key1), redrivableReserveCmd("early"), tm.leaseTime()) != pause {
 			t.Fatalf("pause before redrive %d = %v, want %v from both the refusal and RedrivePause", i, got, pause)
 		}
-		tm.advance(pause)
+		tm.advanceClock(pause)
 	}
 }
 
 func TestRedriveWindowEndLeavesTheKeyToAnOperator(t *testing.T) {
 	t.Parallel()
-	tm, first := machineWithLapsedClaim(t, redrivableReserve("a"))
-	if st := tm.m.Stats(tm.moment())["default"]; st.Uncertain != 1 || st.Redrivable != 1 || st.OldestUncertain != 0 {
+	tm, first := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
+	if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st.Uncertain != 1 || st.Redrivable != 1 || st.OldestUncertain != 0 {
 		t.Errorf("stats inside the redrive window = %+v, want 1 uncertain and redrivable, and no OldestUncertain", st)
 	}
-	tm.advance(time.Hour)
-	if st := tm.m.Stats(tm.moment())["default"]; st.Redrivable != 0 || st.NotRedrivable != 1 ||
+	tm.advanceClock(time.Hour)
+	if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st.Redrivable != 0 || st.NotRedrivable != 1 ||
 		st.OldestUncertain != first.LeaseExpiresAt {
 		t.Errorf("stats after the redrive window = %+v, want 1 not redrivable, uncertain since the end of its lease",
 			st)

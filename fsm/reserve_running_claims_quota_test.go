@@ -10,16 +10,16 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// machineWithQuota has a quota on the namespace default.
-func machineWithQuota(t *testing.T, level uint32, maxBytes int64) *testMachine {
+// machineWithByteQuota has a quota on the namespace default.
+func machineWithByteQuota(t *testing.T, level uint32, maxBytes int64) *testMachine {
 	tm := newTestMachine(t)
 	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: level})
 	tm.putNamespace("default", &fsmpb.PolicyPatch{MaxBytes: &maxBytes})
 	return tm
 }
 
-// claimMany reserves keys in one entry, and returns the records of those that are granted.
-func (tm *testMachine) claimMany(prefix, attempt string, n int) (granted []*Record) {
+// reserveManyAndListGranted reserves keys in one entry, and returns the records of those that are granted.
+func (tm *testMachine) reserveManyAndListGranted(prefix, attempt string, n int) (granted []*Record) {
 	tm.tb.Helper()
 	var cmds []*Command
 	for i := range n {
@@ -49,20 +49,20 @@ func TestRunningClaimsCountAgainstTheQuota(t *testing.T) {
 		{5, 0, 2000},
 		{4, 5_000_000, 2000},
 	} {
-		tm := machineWithQuota(t, c.level, c.maxBytes)
-		if got := len(tm.claimMany("order", "a", 2000)); got != c.want {
+		tm := machineWithByteQuota(t, c.level, c.maxBytes)
+		if got := len(tm.reserveManyAndListGranted("order", "a", 2000)); got != c.want {
 			t.Errorf("level %d, maxBytes %d: %d claims were granted, want %d", c.level, c.maxBytes, got, c.want)
 		}
-		assertConsistent(t, tm.m)
+		assertIndexesAndCountsConsistent(t, tm.m)
 	}
 }
 
 func TestOnlyRunningClaimsAreLimited(t *testing.T) {
 	t.Parallel()
-	tm := machineWithQuota(t, 5, 5_000_000)
+	tm := machineWithByteQuota(t, 5, 5_000_000)
 	released := tm.mustApply(reserveCmd("released-0001", "a")).Record
 	tm.mustApply(&Command{Op: fsmpb.Op_OP_RELEASE, Namespace: "default", Key: released.Key, Token: released.Token})
-	first := tm.claimMany("first", "a", 1000)
+	first := tm.reserveManyAndListGranted("first", "a", 1000)
 	tm.mustRefuse(idem.CodeOverloaded, reserveCmd(key1, "a"))
 	tm.mustRefuse(idem.CodeOverloaded, reserveCmd(released.Key, "b"))
 	if !tm.mustApply(reserveCmd(first[0].Key, "a")).Resumed {
@@ -71,8 +71,8 @@ func TestOnlyRunningClaimsAreLimited(t *testing.T) {
 	tm.mustApply(commitCmd(first[0].Key, first[0].Token, digestA))
 	tm.mustApply(reserveCmd(key1, "a"))
 
-	tm.advance(time.Minute)
-	if n := len(tm.claimMany("second", "a", 1500)); n != 1000 {
+	tm.advanceClock(time.Minute)
+	if n := len(tm.reserveManyAndListGranted("second", "a", 1500)); n != 1000 {
 		t.Errorf("beside 1000 uncertain claims, %d were granted; want 1000, since only running claims count", n)
 	}
 	for _, r := range first[1:200] { // together they are beyond twice the quota

@@ -62,7 +62,7 @@ func TestSentKeyIsKeptUntilTheAttemptIsSettled(t *testing.T) {
 				t.Errorf("uncertain record after a snapshot: sent key = %q, want %q",
 					tm.mustGetRecord(key1).SentKey, c.SentKey)
 			}
-			if tm.advance(time.Hour).mustApply(end(r.Token)); tm.mustGetRecord(key1).SentKey != "" {
+			if tm.advanceClock(time.Hour).mustApply(end(r.Token)); tm.mustGetRecord(key1).SentKey != "" {
 				t.Error("the sent key outlasts its attempt")
 			}
 		})
@@ -106,9 +106,9 @@ func TestFullQuotaRefusesOnlyNewRecords(t *testing.T) {
 	tm.mustApply(commitCmd(key1, r1.Token, "o1"))
 	tm.mustApply(reserveCmd(key1, "c"))
 	// An expired record counts until it is removed.
-	tm.advance(24 * time.Hour).mustApply(sweepCmd(0))
+	tm.advanceClock(24 * time.Hour).mustApply(sweepCmd(0))
 	tm.mustRefuse("quota_exceeded", reserveCmd("order-00000003", "a"))
-	tm.advance(7 * 24 * time.Hour).mustApply(sweepCmd(0))
+	tm.advanceClock(7 * 24 * time.Hour).mustApply(sweepCmd(0))
 	tm.mustApply(reserveCmd("order-00000003", "a"))
 
 	// maxBytes, to the byte.
@@ -119,7 +119,7 @@ func TestFullQuotaRefusesOnlyNewRecords(t *testing.T) {
 	tm.putNamespace("default", &fsmpb.PolicyPatch{MaxBytes: proto.Int64(2 * size)})
 	r := tm.mustApply(reserveCmd("order-00000002", "a")).Record
 	tm.mustApply(commitCmd(r.Key, r.Token, strings.Repeat("long", 999)))
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 func TestRejectPolicyRefusesADuplicateWithItsVerdict(t *testing.T) {

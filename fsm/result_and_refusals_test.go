@@ -17,7 +17,7 @@ func TestResultSurvivesAProtobufRoundTrip(t *testing.T) {
 	tm.putNamespace("default", rerunPolicy())
 	tm.mustApply(reserveTradeCmd("trade:x", "a"))
 	results := []Result{
-		tm.advance(tenMinutes).mustApply(reserveTradeCmd("trade:x", "b")), // has a previous attempt
+		tm.advanceClock(tenMinutes).mustApply(reserveTradeCmd("trade:x", "b")), // has a previous attempt
 		tm.apply(reserveTradeCmd("trade:x", "c")),
 		tm.apply(putNamespaceCmd("team", "c1", rerunPolicy())),
 		tm.apply(sweepCmd(1)),

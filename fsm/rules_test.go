@@ -46,7 +46,7 @@ func TestRule_FencingTokensOnlyRise(t *testing.T) {
 	old := snapshotOf(t, tm.m)
 	r = next(key1, "b") // in the same microsecond
 	tm.mustApply(releaseCmd(key1, r.Token))
-	tm.advance(24 * time.Hour).mustApply(sweepCmd(0))
+	tm.advanceClock(24 * time.Hour).mustApply(sweepCmd(0))
 	next(key1, "c") // after the sweep
 	tm.m = loadSnapshot(t, snapshotOf(t, tm.m))
 	next("order-00000002", "d") // after a restart
@@ -68,17 +68,17 @@ func TestRule_TTLCountsFromTheSettlement(t *testing.T) {
 	if r.ExpiresAt != 0 || r.RetainedUntil != 0 {
 		t.Fatal("a pending claim has a ttl")
 	}
-	tm.advance(48 * time.Hour) // longer than the ttl: it can still be settled, and is still replayed
+	tm.advanceClock(48 * time.Hour) // longer than the ttl: it can still be settled, and is still replayed
 	r = tm.mustApply(commitCmd(key1, r.Token, "o1")).Record
 	if r.ExpiresAt != tm.now.Add(time.Hour) || r.RetainedUntil != tm.now.Add(time.Hour+7*24*time.Hour) {
 		t.Fatalf("late commit: expires at %d, retained until %d; want ttl and retention counted from the commit at %d",
 			r.ExpiresAt, r.RetainedUntil, tm.now)
 	}
-	tm.advance(time.Hour - time.Microsecond)
+	tm.advanceClock(time.Hour - time.Microsecond)
 	if res := tm.mustApply(reserveCmd(key1, "b")); res.Outcome != OutcomeReplayed {
 		t.Fatal("not replayed until the ttl's end")
 	}
-	tm.advance(time.Microsecond).mustRefuse("idempotency_key_expired", reserveCmd(key1, "b"))
+	tm.advanceClock(time.Microsecond).mustRefuse("idempotency_key_expired", reserveCmd(key1, "b"))
 }
 
 // Both the policy of the claim and the present one must say rerun.
@@ -91,7 +91,7 @@ func TestRule_ExpiredKeyRerunsOnlyIfOldAndNewPolicyAllow(t *testing.T) {
 		tm.putNamespace("default", &fsmpb.PolicyPatch{RerunOnExpired: &c.then})
 		reserveAndSettle(tm, key1, fsmpb.Op_OP_COMMIT)
 		tm.putNamespace("default", &fsmpb.PolicyPatch{RerunOnExpired: &c.today})
-		tm.advance(24 * time.Hour)
+		tm.advanceClock(24 * time.Hour)
 		res := tm.apply(reserveCmd(key1, "b"))
 		if (res.Outcome == OutcomeReserved) != c.granted {
 			t.Errorf("reserve of an expired key, rerun at the claim %v and now %v: result = %s, "+
@@ -116,8 +116,8 @@ func TestRule_TakeoverNeedsRerunInOldAndNewPolicy(t *testing.T) {
 		first.CorrelationId = "corr"
 		old := tm.mustApply(first).Record
 		tm.putNamespace("default", &fsmpb.PolicyPatch{RerunOnLeaseExpiry: &c.today})
-		tm.advance(leaseWithMargin-time.Microsecond).mustRefuse("idempotency_in_flight", reserveCmd(key1, "b"))
-		tm.advance(time.Microsecond)
+		tm.advanceClock(leaseWithMargin-time.Microsecond).mustRefuse("idempotency_in_flight", reserveCmd(key1, "b"))
+		tm.advanceClock(time.Microsecond)
 		res := tm.apply(reserveCmd(key1, "b"))
 		if !c.granted {
 			if res.Code != "idempotency_uncertain" {
@@ -155,7 +155,7 @@ func TestRule_ReleasedAttemptCannotReserveAgain(t *testing.T) {
 	if p := res.Record.Previous; p == nil || p.Ended != "released" || res.Record.Attempt != 2 {
 		t.Fatalf("claim after a release = %+v, want attempt 2, the previous one released", res.Record)
 	}
-	tm.advance(leaseWithMargin).mustApply(resolveCmd(key1, res.Record.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
+	tm.advanceClock(leaseWithMargin).mustApply(resolveCmd(key1, res.Record.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
 	tm.mustRefuse("idempotency_attempt_spent", reserveCmd(key1, "b"))
 	if p := tm.mustApply(reserveCmd(key1, "c")).Record.Previous; p.Ended != "not_applied" || p.Attempt != 2 {
 		t.Fatalf("previous attempt = %+v, want attempt 2, ended as not_applied", p)
@@ -169,7 +169,7 @@ func TestRule_LapsedAttemptIsStillReportedAfterARelease(t *testing.T) {
 	tm := newTestMachine(t)
 	tm.putNamespace("default", rerunPolicy())
 	tm.mustApply(reserveCmd(key1, "a"))
-	tm.advance(leaseWithMargin + time.Second)
+	tm.advanceClock(leaseWithMargin + time.Second)
 	for _, id := range []string{"b", "c"} {
 		r := tm.mustApply(reserveCmd(key1, id)).Record
 		if p := r.Previous; p == nil || p.Ended != "lapsed" || p.Attempt != 1 {
@@ -178,7 +178,7 @@ func TestRule_LapsedAttemptIsStillReportedAfterARelease(t *testing.T) {
 		tm.mustApply(releaseCmd(key1, r.Token))
 	}
 	r := tm.mustApply(reserveCmd(key1, "d")).Record
-	tm.advance(leaseWithMargin + time.Second)
+	tm.advanceClock(leaseWithMargin + time.Second)
 	if p := tm.mustApply(reserveCmd(key1, "e")).Record.Previous; p.Ended != "lapsed" || p.Attempt != r.Attempt {
 		t.Fatalf("claim of e: previous attempt = %+v, want the lapsed attempt %d", p, r.Attempt)
 	}
@@ -210,7 +210,7 @@ func TestRule_RepeatSucceedsDespiteAStaleExpectedVersion(t *testing.T) {
 	tm := newTestMachine(t)
 	r := tm.mustApply(reserveCmd(key1, "a")).Record
 	tm.mustRefuse("idempotency_stale_version", at(extendCmd(key1, r.Token), 9))
-	tm.advance(time.Minute).mustRefuse("idempotency_stale_version", at(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED), 9))
+	tm.advanceClock(time.Minute).mustRefuse("idempotency_stale_version", at(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED), 9))
 	tm.mustApply(at(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED), 1))
 	tm.mustApply(at(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED), 1))
 
@@ -226,15 +226,15 @@ func TestRule_HolderMayExtendOrResumeAfterItsLease(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	r := tm.mustApply(reserveCmd(key1, "a")).Record
-	tm.advance(time.Hour)
+	tm.advanceClock(time.Hour)
 	res := tm.mustApply(extendCmd(key1, r.Token))
 	if res.LeaseRemaining != 30*time.Second || res.Record.LeaseExpiresAt != tm.now.Add(30*time.Second) {
 		t.Fatalf("extend after the lease has ended = %+v, want a new lease of 30s", res)
 	}
-	if status, _, _ := tm.m.ViewStatus(res.Record, tm.moment()); status != "pending" {
+	if status, _, _ := tm.m.ViewStatus(res.Record, tm.logAndLeaseTime()); status != "pending" {
 		t.Fatalf("status after a late extend = %s, want pending", status)
 	}
-	res = tm.advance(time.Hour).mustApply(reserveCmd(key1, "a"))
+	res = tm.advanceClock(time.Hour).mustApply(reserveCmd(key1, "a"))
 	if !res.Resumed || res.LeaseRemaining != 30*time.Second || res.Record.Token != r.Token {
 		t.Fatalf("holder's reserve after its lease = %+v, want it resumed for 30s with the same fencing token", res)
 	}
@@ -247,7 +247,7 @@ func TestRule_LateCommitOverridesAReleaseOrCancel(t *testing.T) {
 	for name, endClaim := range map[string]func(tm *testMachine, r *Record){
 		"released": func(tm *testMachine, r *Record) { tm.mustApply(releaseCmd(key1, r.Token)) },
 		"not_applied": func(tm *testMachine, r *Record) {
-			tm.advance(time.Minute).mustApply(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
+			tm.advanceClock(time.Minute).mustApply(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
 		},
 		"cancelled": func(tm *testMachine, r *Record) {
 			tm.mustApply(releaseCmd(key1, r.Token))
@@ -264,7 +264,7 @@ func TestRule_LateCommitOverridesAReleaseOrCancel(t *testing.T) {
 		if res := tm.mustApply(reserveCmd(key1, "b")); res.Outcome != OutcomeReplayed {
 			t.Errorf("reserve after the commit of a %s key = %s, want replayed", name, resultName(res))
 		}
-		assertConsistent(t, tm.m)
+		assertIndexesAndCountsConsistent(t, tm.m)
 	}
 }
 
@@ -274,9 +274,9 @@ func TestRule_ResolveOfAnEarlierAttemptIsRefused(t *testing.T) {
 	tm := newTestMachine(t)
 	tm.putNamespace("default", rerunPolicy())
 	judged := tm.mustApply(reserveCmd(key1, "a")).Record
-	tm.advance(time.Minute)
+	tm.advanceClock(time.Minute)
 	next := tm.mustApply(reserveCmd(key1, "b")).Record
-	tm.advance(time.Minute)
+	tm.advanceClock(time.Minute)
 	for _, v := range []fsmpb.Verdict{1, 2, 3} {
 		tm.mustRefuse("idempotency_stale_token", resolveCmd(key1, judged.Token, v))
 	}
@@ -290,7 +290,7 @@ func TestRule_LogTimeNeverGoesBack(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.mustApply(reserveCmd(key1, "a"))
-	tm.advance(-time.Hour).mustRefuse("idempotency_in_flight", reserveCmd(key1, "b"))
+	tm.advanceClock(-time.Hour).mustRefuse("idempotency_in_flight", reserveCmd(key1, "b"))
 	if tm.m.Now() != t0 {
 		t.Fatalf("log time after an entry with an earlier time = %d, want still %d", tm.m.Now(), t0)
 	}
@@ -307,13 +307,13 @@ func TestRule_UncertainRecordIsNeverSwept(t *testing.T) {
 	tm.putNamespace("default", rerunPolicy()) // does not change the existing claim
 	tm.mustApply(reserveCmd("order-00000002", "a"))
 	tm.putNamespace("default", noRerunPolicy()) // does not change it either
-	tm.advance(20 * 365 * 24 * time.Hour)
+	tm.advanceClock(20 * 365 * 24 * time.Hour)
 	if res := tm.mustApply(sweepCmd(0)); res.Removed != 0 || res.More {
 		t.Fatalf("sweep of uncertain records after 20 years = %+v, want none removed or due", res)
 	}
 	tm.mustRefuse("idempotency_uncertain", reserveCmd(key1, "b"))
 	tm.mustRefuse("idempotency_uncertain", reserveCmd("order-00000002", "b"))
-	if st := tm.m.Stats(tm.moment())["default"]; st.Uncertain != 2 || st.OldestUncertain != t0.Add(30*time.Second) {
+	if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st.Uncertain != 2 || st.OldestUncertain != t0.Add(30*time.Second) {
 		t.Fatalf("stats = %+v, want 2 records, uncertain since the end of their lease", st)
 	}
 	tm.putNamespace("default", rerunPolicy())
@@ -321,7 +321,7 @@ func TestRule_UncertainRecordIsNeverSwept(t *testing.T) {
 		t.Fatalf("sweep under rerun = %+v, want only the claim that was made under rerun removed", res)
 	}
 	tm.mustGetRecord(key1)
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 // Memory answers only what can never change, and otherwise leaves it to the log.
@@ -362,7 +362,7 @@ func TestRule_OnlyImmutableOutcomesAreReplayedLocally(t *testing.T) {
 	if !ask(tm.now) {
 		t.Error("a later rerun policy stops the replay from memory of a key that was claimed under reject")
 	}
-	tm.advance(24*time.Hour + 7*24*time.Hour).mustApply(sweepCmd(0))
+	tm.advanceClock(24*time.Hour + 7*24*time.Hour).mustApply(sweepCmd(0))
 	reserveAndSettle(tm, key1, fsmpb.Op_OP_COMMIT)
 	if ask(tm.now) {
 		t.Error("a record that a rerun may replace was replayed from memory")

@@ -17,7 +17,7 @@ func TestB46_StaleTokenTouchesNothing(t *testing.T) {
 	tm := newTestMachine(t)
 	tm.putNamespace("default", rerunPolicy())
 	old := tm.mustApply(reserveCmd(key1, "a")).Record
-	tm.advance(time.Minute)
+	tm.advanceClock(time.Minute)
 	next := tm.mustApply(reserveCmd(key1, "b")).Record
 	before := tm.m.sum
 	for _, c := range []*Command{
@@ -37,7 +37,7 @@ func TestB40_ReplaysDoNotRefreshTheTTL(t *testing.T) {
 	reserveAndSettle(tm, key1, fsmpb.Op_OP_COMMIT)
 	r := tm.mustGetRecord(key1)
 	for range 5 {
-		tm.advance(4 * time.Hour)
+		tm.advanceClock(4 * time.Hour)
 		if res := tm.mustApply(reserveCmd(key1, "b")); res.Outcome != OutcomeReplayed || !cmp.Equal(res.Record, r) {
 			t.Fatal("a duplicate within the ttl was not replayed, or has changed the record")
 		}
@@ -78,7 +78,7 @@ func TestB45_TimeLimitsEndAtTheExactMicrosecond(t *testing.T) {
 			t.Errorf("reserve %+d µs from the lease's end: %s, retry after %v; "+
 				"want in_flight with 1ms only before the end", off, res.Code, res.RetryAfter)
 		}
-		if st := tm.m.Stats(tm.moment())["default"]; (st.Pending == 1) != live || (st.Uncertain == 1) == live {
+		if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; (st.Pending == 1) != live || (st.Uncertain == 1) == live {
 			t.Errorf("stats %+d µs from the lease's end = %+v, want pending before the end and uncertain from then on",
 				off, st)
 		}
@@ -179,13 +179,13 @@ func TestRule_JumpOfLogTimeEndsNoLease(t *testing.T) {
 	tm.putNamespace("default", rerunPolicy())
 	r := tm.mustApply(reserveCmd(key1, "a")).Record
 	tm.leaseTimeLag = LeaseTime(Micros(time.Hour))
-	tm.advance(time.Hour + 30*time.Second) // of log time, but 30 s of lease time
+	tm.advanceClock(time.Hour + 30*time.Second) // of log time, but 30 s of lease time
 	tm.mustRefuse("idempotency_in_flight", reserveCmd(key1, "b"))
 	tm.mustRefuse("idempotency_in_flight", resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED))
 	if res := tm.mustApply(sweepCmd(0)); res.Changed {
 		t.Fatalf("sweep while the lease lasts = %+v, want no change", res)
 	}
-	tm.advance(30 * time.Millisecond) // a lease lasts 1/1000 longer than its holder is told
+	tm.advanceClock(30 * time.Millisecond) // a lease lasts 1/1000 longer than its holder is told
 	if res := tm.mustApply(reserveCmd(key1, "b")); res.Record.Attempt != 2 {
 		t.Fatalf("reserve after the lease has ended in lease time = %+v, want attempt 2", res)
 	}
@@ -203,13 +203,13 @@ func TestRule_DoubtMakesTheKeyUncertain(t *testing.T) {
 		}
 
 		r := tm.mustApply(reserveCmd(key1, "a")).Record
-		r = tm.advance(time.Second).mustApply(doubtCmd(key1, r.Token)).Record
-		if status, _, takeover := tm.m.ViewStatus(r, tm.moment()); status != "uncertain" || takeover ||
+		r = tm.advanceClock(time.Second).mustApply(doubtCmd(key1, r.Token)).Record
+		if status, _, takeover := tm.m.ViewStatus(r, tm.logAndLeaseTime()); status != "uncertain" || takeover ||
 			tm.m.InFlight(r, tm.leaseTime()) != rerun {
 			t.Fatalf("after a doubt, rerun %v: status %s, takeover %v; "+
 				"want uncertain, no takeover, in flight only with rerun", rerun, status, takeover)
 		}
-		if st := tm.m.Stats(tm.moment())["default"]; st.Uncertain != 1 || st.OldestUncertain != waits {
+		if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st.Uncertain != 1 || st.OldestUncertain != waits {
 			t.Fatalf("stats after a doubt = %+v, want 1 uncertain and OldestUncertain %d", st, waits)
 		}
 		if res := tm.mustApply(doubtCmd(key1, r.Token)); res.Changed {
@@ -242,12 +242,12 @@ func TestRule_DoubtMakesTheKeyUncertain(t *testing.T) {
 		}
 
 		tm.m = loadSnapshot(t, before)
-		if res := tm.advance(leaseWithMargin).apply(reserveCmd(key1, "b")); (res.Code == "") != rerun ||
+		if res := tm.advanceClock(leaseWithMargin).apply(reserveCmd(key1, "b")); (res.Code == "") != rerun ||
 			rerun && res.Record.Previous.Ended != "lapsed" {
 			t.Fatalf("reserve after the lease of a doubted claim, rerun %v = %+v, want a takeover only with rerun",
 				rerun, res)
 		}
-		assertConsistent(t, tm.m)
+		assertIndexesAndCountsConsistent(t, tm.m)
 	}
 }
 

@@ -32,7 +32,7 @@ func populatedMachine(tb testing.TB) *testMachine {
 	old := uuidV7At(t0, 1)
 	r := tm.mustApply(reserveCmd(old, "a")).Record
 	tm.mustApply(commitCmd(old, r.Token, "o1"))
-	tm.advance(8 * 24 * time.Hour).mustApply(sweepCmd(0))
+	tm.advanceClock(8 * 24 * time.Hour).mustApply(sweepCmd(0))
 
 	tm.mustApply(putNamespaceCmd("team", "c1", rerunPolicy()))
 	tm.mustApply(putNamespaceCmd("gone", "c2", nil))
@@ -42,7 +42,7 @@ func populatedMachine(tb testing.TB) *testMachine {
 	tm.mustApply(deleteNamespaceCmd("gone", "d1", true))
 	tm.mustApply(deleteNamespaceCmd("empty", "d2", false))
 	tm.mustApply(in("team", reserveCmd(key1, "a")))
-	tm.advance(time.Minute).mustApply(in("team", reserveCmd(key1, "b")))
+	tm.advanceClock(time.Minute).mustApply(in("team", reserveCmd(key1, "b")))
 
 	tm.mustApply(reserveTradeCmd("trade:x", "a"))
 	for i, s := range []string{"a", "b", "c", "d", "e", "f"} {
@@ -95,14 +95,14 @@ func TestSnapshotRoundTrip(t *testing.T) {
 		m.ClusterID() != "cluster-1" || m.LastToken() != tm.m.LastToken() {
 		t.Fatal("the restored machine has another hash, index, time, cluster id or last fencing token")
 	}
-	if !cmp.Equal(m.Stats(tm.moment()), tm.m.Stats(tm.moment())) {
+	if !cmp.Equal(m.Stats(tm.logAndLeaseTime()), tm.m.Stats(tm.logAndLeaseTime())) {
 		t.Fatal("the restored machine has other stats")
 	}
 	i, h := m.LastTick()
 	if j, k := tm.m.LastTick(); i != j || h != k {
 		t.Fatal("the restored machine has another last tick")
 	}
-	assertConsistent(t, m)
+	assertIndexesAndCountsConsistent(t, m)
 
 	// An empty machine works, too, and so do readers that return a few bytes at a
 	// time.
@@ -129,7 +129,7 @@ func TestSnapshotWriteReturnsTheWritersError(t *testing.T) {
 	b := snapshotOf(t, populatedMachine(t).m)
 	full := errors.New("disk full")
 	for _, free := range []int{0, 1, 100, len(b) - 1} {
-		n, err := populatedMachine(t).m.View().WriteTo(&limitedWriter{free: free, err: full})
+		n, err := populatedMachine(t).m.View().WriteTo(&fullDiskWriter{free: free, err: full})
 		if !errors.Is(err, full) || n != int64(free) {
 			t.Errorf("WriteTo with %d bytes of free space = %d, %v; want that many bytes and the writer's error",
 				free, n, err)
@@ -137,12 +137,12 @@ func TestSnapshotWriteReturnsTheWritersError(t *testing.T) {
 	}
 }
 
-type limitedWriter struct {
+type fullDiskWriter struct {
 	free int
 	err  error
 }
 
-func (w *limitedWriter) Write(b []byte) (int, error) {
+func (w *fullDiskWriter) Write(b []byte) (int, error) {
 	if len(b) > w.free {
 		n := w.free
 		w.free = 0
@@ -203,12 +203,12 @@ func joinSnapshotFrames(tb testing.TB, list []rawSnapshotFrame) []byte {
 			t.Sha256 = sum[:]
 			f.payload, _ = proto.Marshal(&t)
 		}
-		b = appendFrame(b, f)
+		b = appendRawSnapshotFrame(b, f)
 	}
 	return b
 }
 
-func appendFrame(b []byte, f rawSnapshotFrame) []byte {
+func appendRawSnapshotFrame(b []byte, f rawSnapshotFrame) []byte {
 	start := len(b)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(f.payload)))
 	b = append(append(b, byte(f.kind)), f.payload...)
@@ -277,10 +277,10 @@ func TestB16_SnapshotWithUnknownOrMissingFramesIsRefused(t *testing.T) {
 	}
 
 	// A frame has a wrong checksum, but the SHA-256 over all is correct.
-	bad := appendFrame(append([]byte(snapshotMagic), snapshotVersion), list[0])
+	bad := appendRawSnapshotFrame(append([]byte(snapshotMagic), snapshotVersion), list[0])
 	bad[len(bad)-1]++
 	for _, f := range list[1 : len(list)-1] {
-		bad = appendFrame(bad, f)
+		bad = appendRawSnapshotFrame(bad, f)
 	}
 	var last fsmpb.SnapshotTrailer
 	if err := proto.Unmarshal(list[len(list)-1].payload, &last); err != nil {
@@ -289,7 +289,7 @@ func TestB16_SnapshotWithUnknownOrMissingFramesIsRefused(t *testing.T) {
 	sum := sha256.Sum256(bad)
 	last.Sha256 = sum[:]
 	payload, _ := proto.Marshal(&last)
-	bad = appendFrame(bad, rawSnapshotFrame{frameTrailer, payload})
+	bad = appendRawSnapshotFrame(bad, rawSnapshotFrame{frameTrailer, payload})
 	if m, err := ReadSnapshot(bytes.NewReader(bad), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
 		t.Errorf("wrong frame checksum: ReadSnapshot = %v, want ErrDamaged and no machine", err)
 	}
@@ -309,7 +309,7 @@ func TestB16_SnapshotWithUnknownOrMissingFramesIsRefused(t *testing.T) {
 		}
 		f(&tr)
 		payload, _ := proto.Marshal(&tr)
-		bad := appendFrame(bytes.Clone(b[:len(b)-frameHead-frameTail-len(list[len(list)-1].payload)]), rawSnapshotFrame{frameTrailer, payload})
+		bad := appendRawSnapshotFrame(bytes.Clone(b[:len(b)-frameHead-frameTail-len(list[len(list)-1].payload)]), rawSnapshotFrame{frameTrailer, payload})
 		if m, err := ReadSnapshot(bytes.NewReader(bad), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
 			t.Errorf("trailer with other %s: ReadSnapshot = %v, want ErrDamaged and no machine", what, err)
 		}
@@ -341,14 +341,14 @@ func TestB18_ViewDoesNotSeeLaterApplies(t *testing.T) {
 			Namespace: "default", Key: "order-00000007", Token: tm.mustGetRecord("order-00000007").Token, Count: 1,
 		}))
 	}
-	tm.advance(9 * 24 * time.Hour).mustApply(sweepCmd(MaxSweep))
+	tm.advanceClock(9 * 24 * time.Hour).mustApply(sweepCmd(MaxSweep))
 	if !bytes.Equal(nodetest.Receive(t, done), want) {
 		t.Fatal("the snapshot of a view has changed with later entries")
 	}
 	if n, err := v.WriteTo(io.Discard); err != nil || n != int64(len(want)) || v.Index() == tm.m.Index() {
 		t.Fatalf("second WriteTo of the view = %d, %v; want %d bytes, at the old index", n, err, len(want))
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
 // Taking a view costs the same at any size of the state.
@@ -371,7 +371,7 @@ func TestViewAllocationsAreConstant(t *testing.T) {
 // To replay the whole rest after each of 2,000 snapshots would take two million
 // applies. Windows prove the same. From every index i, the restored machine R
 // replays the next window. It must have the original's hash after each entry, and
-// its snapshot, byte for byte, at the end. assertConsistent then checks that everything else
+// its snapshot, byte for byte, at the end. assertIndexesAndCountsConsistent then checks that everything else
 // in R (time indexes, counts, the running sum) follows from its records. So at the
 // end of its window, R equals the machine with which the window that starts there
 // begins, and so on to the end of the log. Older ticks, which a snapshot lacks,
@@ -389,7 +389,7 @@ func TestReplayFromASnapshotAtAnyIndexGivesTheSameState(t *testing.T) {
 	}{{"one command an entry", 1}, {"several", 6}} {
 		t.Run(kind.name, func(t *testing.T) {
 			t.Parallel()
-			log, g := randomLog(t, 1, 2000, kind.commands)
+			log, g := generateAndApplyRandomLog(t, 1, 2000, kind.commands)
 			m := New(NewMemory())
 			snaps, hashes := [][]byte{snapshotOf(t, m)}, []uint64{m.StateHash()}
 			for i, e := range log {
@@ -418,7 +418,7 @@ func TestReplayFromASnapshotAtAnyIndexGivesTheSameState(t *testing.T) {
 					}
 				}
 
-				assertConsistent(t, m)
+				assertIndexesAndCountsConsistent(t, m)
 				if !bytes.Equal(snapshotOf(t, m), snaps[end]) {
 					t.Fatalf("a machine restored at index %d writes another snapshot than the original at %d", at, end)
 				}
@@ -519,7 +519,7 @@ func FuzzReadSnapshot(f *testing.F) {
 			}
 			return
 		}
-		assertConsistent(t, m)
+		assertIndexesAndCountsConsistent(t, m)
 		m.Apply(m.Index()+1, &Entry{Commands: []*Command{reserveCmd(key1, "a"), sweepCmd(0)}})
 	}
 

@@ -38,7 +38,7 @@ func TestAFilterFromTheIndexesKnowsEveryRecord(t *testing.T) {
 	for seed := range uint64(6) {
 		rnd := rand.New(rand.NewPCG(seed, 66))
 		tm := newTestMachine(t)
-		step := func() { tm.m.Apply(tm.m.Index()+1, randomEntry(rnd, tm)) }
+		step := func() { tm.m.Apply(tm.m.Index()+1, advanceClockAndDrawEntry(rnd, tm)) }
 		for range 150 {
 			step()
 			tm.m = reopenCopyWithChanges(t, tm.m)

@@ -53,7 +53,7 @@ func TestScansPassOverFewDeletedKeys(t *testing.T) {
 	const records = 2000
 	for i := range records {
 		key := fmt.Sprintf("order-%08d", i)
-		token := tm.advance(50 * time.Millisecond).mustApply(in(reserveCmd(key, "a"))).Record.Token
+		token := tm.advanceClock(50 * time.Millisecond).mustApply(in(reserveCmd(key, "a"))).Record.Token
 		tm.mustApply(in(commitCmd(key, token, "sha256-1")))
 	}
 	tm.mustApply(in(reserveCmd("held-00000001", "a")))
@@ -66,13 +66,13 @@ func TestScansPassOverFewDeletedKeys(t *testing.T) {
 		e.skipped = 0
 	}
 	e.skipped = 0
-	if got := tm.m.Stats(tm.moment())["team"]; got.Pending != 1 || got.Uncertain != 0 {
+	if got := tm.m.Stats(tm.logAndLeaseTime())["team"]; got.Pending != 1 || got.Uncertain != 0 {
 		t.Fatalf("stats = %+v, want 1 pending and none uncertain", got)
 	}
 	assertSkippedAtMost("counting", 50)
-	tm.advance(time.Hour).mustApply(in(reserveCmd("held-00000002", "a")))
+	tm.advanceClock(time.Hour).mustApply(in(reserveCmd("held-00000002", "a")))
 	e.skipped = 0
-	if got := tm.m.Stats(tm.moment())["team"]; got.Pending != 1 || got.Uncertain != 1 || got.OldestUncertain != 0 {
+	if got := tm.m.Stats(tm.logAndLeaseTime())["team"]; got.Pending != 1 || got.Uncertain != 1 || got.OldestUncertain != 0 {
 		t.Fatalf("stats = %+v, want 1 pending, 1 uncertain, and no OldestUncertain under rerun", got)
 	}
 	assertSkippedAtMost("counting what is uncertain", 50)
@@ -81,15 +81,15 @@ func TestScansPassOverFewDeletedKeys(t *testing.T) {
 	}
 	assertSkippedAtMost("the next sweep's time", 50)
 
-	tm.advance(8 * 24 * time.Hour)
+	tm.advanceClock(8 * 24 * time.Hour)
 	e.skipped = 0
 	sweeps := 0
 	for more := true; more; sweeps++ {
 		more = tm.mustApply(sweepCmd(100)).More
 	}
 	assertSkippedAtMost("the removal of what is due", 50*sweeps)
-	if n := tm.m.Stats(tm.moment())["team"].Records; n != 1 || sweeps < records/100 {
+	if n := tm.m.Stats(tm.logAndLeaseTime())["team"].Records; n != 1 || sweeps < records/100 {
 		t.Fatalf("%d records are left after %d sweeps, want 1 after at least %d", n, sweeps, records/100)
 	}
-	assertConsistent(t, tm.m)
+	assertIndexesAndCountsConsistent(t, tm.m)
 }

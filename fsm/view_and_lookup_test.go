@@ -17,13 +17,13 @@ func TestListingDoesNotSeeEntriesAppliedMeanwhile(t *testing.T) {
 		rests++
 		tm.mustApply(reserveCmd(fmt.Sprintf("order-%08d-new", 2900+rests), "a"))
 	}}
-	if recs, next := tm.m.View().Records("default", o, tm.moment()); len(recs) != 0 || next != "" {
+	if recs, next := tm.m.View().Records("default", o, tm.logAndLeaseTime()); len(recs) != 0 || next != "" {
 		t.Errorf("listing of an earlier view: %d pending records, next %q; want neither", len(recs), next)
 	}
 	if rests != 3000/restAfter {
 		t.Errorf("the listing paused %d times, want %d", rests, 3000/restAfter)
 	}
-	if recs, _ := tm.m.View().Records("default", ListOptions{Status: "pending", Limit: 10}, tm.moment()); len(recs) != rests {
+	if recs, _ := tm.m.View().Records("default", ListOptions{Status: "pending", Limit: 10}, tm.logAndLeaseTime()); len(recs) != rests {
 		t.Errorf("a new view lists %d pending records, want %d", len(recs), rests)
 	}
 }
@@ -42,14 +42,14 @@ func TestRecordsAreCountedAndListedByStatus(t *testing.T) {
 		return tm.mustApply(c).Record.Token
 	}(), "o"))
 	tm.mustApply(reserveCmd("order-uncertain", "a"))
-	tm.advance(time.Minute)
+	tm.advanceClock(time.Minute)
 	tm.mustApply(reserveCmd("order-pending", "a"))
 
 	want := NamespaceStats{Records: 7, Pending: 1, Uncertain: 1, Committed: 1, Failed: 1, Released: 1, Cancelled: 1, Expired: 1}
 	want.OldestUncertain = t0.Add(30 * time.Second)
 	check := func() {
 		t.Helper()
-		st := tm.m.Stats(tm.moment())["default"]
+		st := tm.m.Stats(tm.logAndLeaseTime())["default"]
 		want.Bytes = st.Bytes
 		if st != want {
 			t.Fatalf("stats = %+v, want %+v", st, want)
@@ -60,7 +60,7 @@ func TestRecordsAreCountedAndListedByStatus(t *testing.T) {
 	list := func(o ListOptions) string {
 		s := ""
 		for range 20 {
-			recs, next := tm.m.Records("default", o, tm.moment())
+			recs, next := tm.m.Records("default", o, tm.logAndLeaseTime())
 			for _, r := range recs {
 				s += r.Key + " "
 			}
@@ -95,7 +95,7 @@ func TestRecordsAreCountedAndListedByStatus(t *testing.T) {
 			t.Errorf("list with %+v = %q, want %q", c.o, got, c.want)
 		}
 	}
-	if recs, next := tm.m.Records("nowhere", ListOptions{Limit: 9}, tm.moment()); recs != nil || next != "" {
+	if recs, next := tm.m.Records("nowhere", ListOptions{Limit: 9}, tm.logAndLeaseTime()); recs != nil || next != "" {
 		t.Error("an unknown namespace is listed")
 	}
 }
@@ -105,12 +105,12 @@ func TestListingIsBounded(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	commitManyKeys(tm, maxVisited+500)
-	recs, next := tm.m.Records("default", ListOptions{Status: "failed", Limit: 10}, tm.moment())
+	recs, next := tm.m.Records("default", ListOptions{Status: "failed", Limit: 10}, tm.logAndLeaseTime())
 	if len(recs) != 0 || next != fmt.Sprintf("order-%08d", maxVisited-1) {
 		t.Fatalf("first page without matches: %d records, next %q; want none, and a stop after %d keys",
 			len(recs), next, maxVisited)
 	}
-	if recs, next = tm.m.Records("default", ListOptions{Status: "failed", Limit: 10, After: next}, tm.moment()); len(recs) != 0 || next != "" {
+	if recs, next = tm.m.Records("default", ListOptions{Status: "failed", Limit: 10, After: next}, tm.logAndLeaseTime()); len(recs) != 0 || next != "" {
 		t.Fatalf("last page without matches: %d records, next %q; want neither", len(recs), next)
 	}
 }

@@ -421,7 +421,7 @@ func TestMonitoringShowsOnlyTheCallersNamespaces(t *testing.T) {
 	// Otherwise holders could be guessed.
 	ts.request("GET", "/v1/uncertain?holder=gw-a", "", mine...).wantProblem(403, idem.CodeForbidden)
 
-	next := ts.followEvents("/v1/events", append(mine, "Last-Event-ID", "0-0")...)
+	next := ts.openEventStream("/v1/events", append(mine, "Last-Event-ID", "0-0")...)
 	for range 2 { // one event for the claim and one for the uncertain key
 		if ev := next(); ev.Namespace != "a" {
 			t.Errorf("a reader of namespace a got an event of another namespace: %+v", ev)

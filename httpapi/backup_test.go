@@ -22,7 +22,7 @@ func TestBackupHasAllCommitsAndRunsOneAtATime(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	token := ts.reserveKey("order-0001", attemptA)
-	ts.postOp("commit", `{"key":"order-0001","token":"`+token+`","response":{"chargeId":"ch_1"}}`).wantStatus(200)
+	ts.postKeyOp("commit", `{"key":"order-0001","token":"`+token+`","response":{"chargeId":"ch_1"}}`).wantStatus(200)
 	ts.node.withLock(func() { ts.node.reads = nil })
 	resp := ts.request("GET", BackupPath, "").wantStatus(200)
 	if reads := ts.node.reads; len(reads) != 1 || !reads[0].Strong {
@@ -88,7 +88,7 @@ func (w *slowResponseWriter) Write(b []byte) (int, error) {
 func TestABackupEndsOnlyWithoutProgressOrFreeSpace(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		node, link := &diskBackedNode{}, &slowResponseWriter{timePerWrite: backupStallTimeout / 2}
+		node, link := &fakeDiskBackedNode{}, &slowResponseWriter{timePerWrite: backupStallTimeout / 2}
 		c := &call{srv: &Server{node: node}, r: new(http.Request).WithContext(t.Context())}
 		conn := http.NewResponseController(link)
 		ctx, stop := c.abortBackupIfNodeAsks(conn)
@@ -118,7 +118,7 @@ func TestABackupIsThrottledOnlyOnABusyNode(t *testing.T) {
 	for busy, want := range map[bool]time.Duration{false: time.Second, true: 4 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			w := &throttledBackupWriter{t.Context(), &diskBackedNode{busy: busy}, io.Discard, pace.Begin(pace.Quarter)}
+			w := &throttledBackupWriter{t.Context(), &fakeDiskBackedNode{busy: busy}, io.Discard, pace.Begin(pace.Quarter)}
 			time.Sleep(time.Second)
 			if _, err := w.Write([]byte("records")); err != nil || time.Since(began) != want {
 				t.Errorf("busy %t: a second's work took %v, want %v: %v", busy, time.Since(began), want, err)

@@ -8,8 +8,8 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// batchItem returns the result of one item as if it were a response of its own.
-func (resp *testResponse) batchItem(i int) *testResponse {
+// batchItemAsResponse returns the result of one item as if it were a response of its own.
+func (resp *testResponse) batchItemAsResponse(i int) *testResponse {
 	resp.t.Helper()
 	results, _ := resp.valueAt("results").([]any)
 	if i >= len(results) {
@@ -28,7 +28,7 @@ func TestBatchRunsItemsInOrderWithAResultForEach(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	held := ts.reserveKey("batch-key-0001", attemptA)
-	resp := ts.postOp("batch", `{"operations":[
+	resp := ts.postKeyOp("batch", `{"operations":[
 		{"op":"reserve","key":"batch-key-0002","attemptId":"`+attemptA+`","request":{"a":1}},
 		{"op":"reserve","key":"batch-key-0002","attemptId":"`+attemptB+`","request":{"a":1}},
 		{"key":"batch-key-0001","token":"`+held+`","response":{"x":1.50},"op":"commit"},
@@ -53,7 +53,7 @@ func TestBatchRunsItemsInOrderWithAResultForEach(t *testing.T) {
 
 	check := func(i, status int, code idem.Code, says string) {
 		t.Helper()
-		it := resp.batchItem(i)
+		it := resp.batchItemAsResponse(i)
 		if it.status != status || it.stringAt("code") != string(code) ||
 			!strings.Contains(it.stringAt("detail"), says) {
 			t.Errorf("item %d: got %d %s, want %d with the code %q and %q in the detail",
@@ -77,11 +77,11 @@ func TestBatchRunsItemsInOrderWithAResultForEach(t *testing.T) {
 	check(10, 400, idem.CodeInvalidRequest, "object")
 	check(11, 200, "", "")
 	check(12, 201, "", "")
-	if resp.batchItem(3).stringAt("outcome") != "replayed" || !strings.Contains(resp.raw, `"response":{"x":1.50}`) {
+	if resp.batchItemAsResponse(3).stringAt("outcome") != "replayed" || !strings.Contains(resp.raw, `"response":{"x":1.50}`) {
 		t.Errorf("reserve after a commit in the same batch = %s, want a replay of the response as sent",
-			resp.batchItem(3).raw)
+			resp.batchItemAsResponse(3).raw)
 	}
-	if resp.batchItem(0).stringAt("token") == "" || resp.batchItem(12).stringAt("attemptId") == "" {
+	if resp.batchItemAsResponse(0).stringAt("token") == "" || resp.batchItemAsResponse(12).stringAt("attemptId") == "" {
 		t.Error("a grant in a batch lacks its token or attemptId")
 	}
 
@@ -92,8 +92,8 @@ func TestBatchRunsItemsInOrderWithAResultForEach(t *testing.T) {
 	ts.node.mu.Unlock()
 
 	// The same problem as in a single call, except for the position of the item.
-	alone := ts.postOp("reserve", `{"key":"short"}`)
-	if d := strings.TrimPrefix(resp.batchItem(4).stringAt("detail"), "operations[4]: "); d != alone.stringAt("detail") {
+	alone := ts.postKeyOp("reserve", `{"key":"short"}`)
+	if d := strings.TrimPrefix(resp.batchItemAsResponse(4).stringAt("detail"), "operations[4]: "); d != alone.stringAt("detail") {
 		t.Errorf("detail of an invalid key in a batch = %q, want %q as in a single call", d, alone.stringAt("detail"))
 	}
 }
@@ -109,21 +109,21 @@ func TestMalformedBatchIsRefusedAsAWhole(t *testing.T) {
 			`{"operations":[` + one + `],"more":1}`: "more", `{"operations":[` + many + `]}`: "1001",
 			`{"operations":[` + one + `}`: "body", `{"operations":[{"op":"reserve","op":"cancel"}]}`: "op",
 		} {
-			ts.postOp("batch", body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(says)
+			ts.postKeyOp("batch", body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(says)
 		}
 		for _, name := range []string{"Idempotency-Key", "If-Match"} {
-			ts.postOp("batch", `{"operations":[`+one+`]}`, name, `"batch-key-0001"`).
+			ts.postKeyOp("batch", `{"operations":[`+one+`]}`, name, `"batch-key-0001"`).
 				wantProblem(400, idem.CodeInvalidRequest).wantDetail(name)
 		}
 	})
-	resp := ts.postOp("batch", `{"operations":[`+strings.TrimSuffix(strings.Repeat(one+",", 1000), ",")+`]}`).
+	resp := ts.postKeyOp("batch", `{"operations":[`+strings.TrimSuffix(strings.Repeat(one+",", 1000), ",")+`]}`).
 		wantStatus(200)
-	if resp.batchItem(0).status != 201 || resp.batchItem(999).status != 409 {
+	if resp.batchItemAsResponse(0).status != 201 || resp.batchItemAsResponse(999).status != 409 {
 		t.Errorf("1,000 reserves of one key: the first gets %d and the last %d, want 201 and 409",
-			resp.batchItem(0).status, resp.batchItem(999).status)
+			resp.batchItemAsResponse(0).status, resp.batchItemAsResponse(999).status)
 	}
 	resp = ts.request("POST", "/v1/namespaces/nobody/batch", `{"operations":[`+one+`]}`).wantStatus(200)
-	if it := resp.batchItem(0); it.status != 404 || it.stringAt("code") != string(idem.CodeNamespaceNotFound) {
+	if it := resp.batchItemAsResponse(0); it.status != 404 || it.stringAt("code") != string(idem.CodeNamespaceNotFound) {
 		t.Errorf("item of a batch in an unknown namespace = %s, want 404 namespace_not_found", it.raw)
 	}
 }
@@ -134,16 +134,16 @@ func TestUndecidedBatchGives503OnlyToProposedItems(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.node.withLock(func() { ts.node.err = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedUnknown} })
-	resp := ts.postOp("batch", `{"operations":[{"op":"reserve","key":"batch-key-0001"},{"op":"reserve"},`+
+	resp := ts.postKeyOp("batch", `{"operations":[{"op":"reserve","key":"batch-key-0001"},{"op":"reserve"},`+
 		`{"op":"release","key":"batch-key-0002","token":"7"}]}`).wantStatus(200)
 	for i, want := range []string{"503 unknown", "400 ", "503 unknown"} {
-		it := resp.batchItem(i)
+		it := resp.batchItemAsResponse(i)
 		if have := fmt.Sprintf("%d %s", it.status, it.stringAt("applied")); have != want {
 			t.Errorf("item %d: %q, want %q: %s", i, have, want, it.raw)
 		}
 	}
-	if resp.batchItem(0).stringAt("attemptId") == "" || resp.batchItem(0).valueAt("retryAfterMs") != 1000.0 ||
-		resp.batchItem(2).valueAt("attemptId") != nil {
+	if resp.batchItemAsResponse(0).stringAt("attemptId") == "" || resp.batchItemAsResponse(0).valueAt("retryAfterMs") != 1000.0 ||
+		resp.batchItemAsResponse(2).valueAt("attemptId") != nil {
 		t.Errorf("undecided batch = %s, want retryAfterMs 1000, and an attemptId only for the reserve", resp.raw)
 	}
 }
@@ -153,7 +153,7 @@ func TestBatch_IsOneProposal(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{`"op"`, `"\u006fp"`} {
 		ts := startTestServer(t)
-		ts.postOp("batch", `{"operations":[{"op":"reserve","key":"list-key-0001"},{`+
+		ts.postKeyOp("batch", `{"operations":[{"op":"reserve","key":"list-key-0001"},{`+
 			name+`:"reserve","key":"list-key-0002"},{"op":"reserve","key":"list-key-0003"}]}`).wantStatus(200)
 		ts.node.withLock(func() {
 			if len(ts.node.waits) != 1 || len(ts.node.decided) != 3 {

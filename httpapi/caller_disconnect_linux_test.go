@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// openCallerConn returns the context of a connection and the other end of it.
-func openCallerConn(t testing.TB) (context.Context, net.Conn) {
+// newConnContextAndClientConn returns the context of a connection and the other end of it.
+func newConnContextAndClientConn(t testing.TB) (context.Context, net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -33,7 +33,7 @@ func openCallerConn(t testing.TB) (context.Context, net.Conn) {
 // is unread on it.
 func TestACallEndsWhenItsCallerDisconnects(t *testing.T) {
 	t.Parallel()
-	ctx, client := openCallerConn(t)
+	ctx, client := newConnContextAndClientConn(t)
 	if _, err := client.Write(make([]byte, 1000)); err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestACallEndsWhenItsCallerDisconnects(t *testing.T) {
 }
 
 func BenchmarkHasDisconnected(b *testing.B) {
-	ctx, _ := openCallerConn(b)
+	ctx, _ := newConnContextAndClientConn(b)
 	c := callerConnFrom(ctx)
 	for b.Loop() {
 		if c.hasDisconnected() {

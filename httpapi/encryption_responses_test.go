@@ -36,8 +36,8 @@ func newTestKeyring(t *testing.T, keys ...encryption.Key) *encryption.Keyring {
 	return ring
 }
 
-// startServerOnSameNode returns another server for the state of ts, with keys of its own.
-func startServerOnSameNode(t *testing.T, ts *testServer, keys ...encryption.Key) *testServer {
+// startSecondServerWithKeys returns another server for the state of ts, with keys of its own.
+func startSecondServerWithKeys(t *testing.T, ts *testServer, keys ...encryption.Key) *testServer {
 	other := startTestServer(t, func(o *Options) { o.Node, o.Keyring = ts.node, newTestKeyring(t, keys...) })
 	other.node = ts.node
 	return other
@@ -55,42 +55,42 @@ func (ts *testServer) storedRecord(key string) (r *fsm.Record) {
 	return r
 }
 
-func cardOutcomeMembers(key, token string) string {
+func jsonMembersWithCardResponse(key, token string) string {
 	return `"key":"` + key + `","token":"` + token + `","response":` + cardResponse
 }
 
 // waysToStoreResponse are the ways to store cardResponse. Each returns the function that makes the last call.
 var waysToStoreResponse = map[string]func(e *testServer, key string) func() *testResponse{
 	"commit": func(e *testServer, key string) func() *testResponse {
-		body := "{" + cardOutcomeMembers(key, e.reserveKey(key, "attempt-0000000001")) + "}"
-		return func() *testResponse { return e.postOp("commit", body) }
+		body := "{" + jsonMembersWithCardResponse(key, e.reserveKey(key, "attempt-0000000001")) + "}"
+		return func() *testResponse { return e.postKeyOp("commit", body) }
 	},
 	"fail": func(e *testServer, key string) func() *testResponse {
-		body := `{"errorCode":"declined",` + cardOutcomeMembers(key, e.reserveKey(key, "attempt-0000000001")) + "}"
-		return func() *testResponse { return e.postOp("fail", body) }
+		body := `{"errorCode":"declined",` + jsonMembersWithCardResponse(key, e.reserveKey(key, "attempt-0000000001")) + "}"
+		return func() *testResponse { return e.postKeyOp("fail", body) }
 	},
 	"resolve": func(e *testServer, key string) func() *testResponse {
-		body := `{"verdict":"failed","reason":"looked","actor":"ann",` + cardOutcomeMembers(key, e.reserveKey(key, "attempt-0000000001")) + "}"
+		body := `{"verdict":"failed","reason":"looked","actor":"ann",` + jsonMembersWithCardResponse(key, e.reserveKey(key, "attempt-0000000001")) + "}"
 		e.node.advanceClock(time.Minute)
-		return func() *testResponse { return e.postOp("resolve", body) }
+		return func() *testResponse { return e.postKeyOp("resolve", body) }
 	},
 	"batch": func(e *testServer, key string) func() *testResponse {
-		body := `{"operations":[{"op":"commit",` + cardOutcomeMembers(key, e.reserveKey(key, "attempt-0000000001")) + "}]}"
-		return func() *testResponse { return e.postOp("batch", body) }
+		body := `{"operations":[{"op":"commit",` + jsonMembersWithCardResponse(key, e.reserveKey(key, "attempt-0000000001")) + "}]}"
+		return func() *testResponse { return e.postKeyOp("batch", body) }
 	},
-	"import": prepareImport,
+	"import": holdNamespaceAndPrepareImport,
 	"import-of-a-claim": func(e *testServer, key string) func() *testResponse {
 		e.reserveKey(key, "attempt-0000000001")
 		e.node.advanceClock(time.Minute)
-		return prepareImport(e, key)
+		return holdNamespaceAndPrepareImport(e, key)
 	},
 }
 
-func prepareImport(ts *testServer, key string) func() *testResponse {
-	ts.postOp("hold", `{"reason":"import"}`).wantStatus(200)
+func holdNamespaceAndPrepareImport(ts *testServer, key string) func() *testResponse {
+	ts.postKeyOp("hold", `{"reason":"import"}`).wantStatus(200)
 	return func() *testResponse {
-		defer ts.postOp("open", `{"reason":"done"}`)
-		return ts.postOp("settle",
+		defer ts.postKeyOp("open", `{"reason":"done"}`)
+		return ts.postKeyOp("settle",
 			`{"reason":"import","outcomes":[{"key":"`+key+`","verdict":"committed","response":`+cardResponse+`}]}`)
 	}
 }
@@ -109,9 +109,9 @@ func TestCallersCannotTellThatResponsesAreEncrypted(t *testing.T) {
 			last := store(ts, "order-0001")
 			for _, resp := range []*testResponse{
 				last().wantStatus(200),
-				ts.postOp("reserve", `{"key":"order-0001"}`).wantStatus(200),
-				ts.postOp("batch", `{"operations":[{"op":"reserve","key":"order-0001"}]}`).wantStatus(200),
-				ts.postOp("commit",
+				ts.postKeyOp("reserve", `{"key":"order-0001"}`).wantStatus(200),
+				ts.postKeyOp("batch", `{"operations":[{"op":"reserve","key":"order-0001"}]}`).wantStatus(200),
+				ts.postKeyOp("commit",
 					`{"key":"order-0001","token":"`+idem.FormatToken(max(1, ts.storedRecord("order-0001").Token))+`"}`),
 				ts.request("GET", "/v1/namespaces/default/records/order-0001", "").wantStatus(200),
 				ts.request("GET", "/v1/namespaces/default/records", "").wantStatus(200),
@@ -134,10 +134,10 @@ func TestCallersCannotTellThatResponsesAreEncrypted(t *testing.T) {
 	}
 }
 
-// perCommandStaleFollower refuses outdated commands one by one, as a leader does.
-type perCommandStaleFollower struct{ staleFollower }
+// batchSplittingStaleFollower refuses outdated commands one by one, as a leader does.
+type batchSplittingStaleFollower struct{ staleFollower }
 
-func (n *perCommandStaleFollower) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
+func (n *batchSplittingStaleFollower) Propose(ctx context.Context, cmds []*fsm.Command, wait time.Duration) (*fsm.Decision, error) {
 	n.applyPendingChange()
 	all := &fsm.Decision{}
 	for _, c := range cmds {
@@ -155,7 +155,7 @@ func TestAResponseIsEncryptedAgainWhenTheKeyHasChanged(t *testing.T) {
 	t.Parallel()
 	keys := []encryption.Key{encryption.NewKey(), encryption.NewKey()}
 	for name, store := range waysToStoreResponse {
-		n := &perCommandStaleFollower{staleFollower{fakeNode: newFakeNode()}}
+		n := &batchSplittingStaleFollower{staleFollower{fakeNode: newFakeNode()}}
 		ts := startTestServer(t, func(o *Options) { o.Node, o.Keyring = n, newTestKeyring(t, keys...) })
 		ts.node = n.fakeNode
 		for i, next := range keys { // it is turned on, and then rotated
@@ -168,7 +168,7 @@ func TestAResponseIsEncryptedAgainWhenTheKeyHasChanged(t *testing.T) {
 				t.Fatalf("%s during a key change stores %+v and returns %s, want success under the new key",
 					name, r, resp.raw)
 			}
-			if replay := ts.postOp("reserve", `{"key":"`+key+`"}`).wantStatus(200); replay.stringAt("record", "response", "card") != "4242-4242" {
+			if replay := ts.postKeyOp("reserve", `{"key":"`+key+`"}`).wantStatus(200); replay.stringAt("record", "response", "card") != "4242-4242" {
 				t.Errorf("replay after %s during a key change = %s, want the decrypted response", name, replay.raw)
 			}
 		}
@@ -180,19 +180,19 @@ func TestBatchStaysOneLogEntryWhenTheEncryptionKeyChanges(t *testing.T) {
 	t.Parallel()
 	key := encryption.NewKey()
 	for query, second := range map[string]string{"": `{"status":503,`, "?joined=all": `{"status":307,"body":{"again":"alone"}}`} {
-		n := &perCommandStaleFollower{staleFollower{fakeNode: newFakeNode()}}
+		n := &batchSplittingStaleFollower{staleFollower{fakeNode: newFakeNode()}}
 		ts := startTestServer(t, func(o *Options) { o.Node, o.Keyring = n, newTestKeyring(t, key) })
 		ts.node = n.fakeNode
-		commit := cardOutcomeMembers("order-0001", ts.reserveKey("order-0001", "attempt-0000000001"))
+		commit := jsonMembersWithCardResponse("order-0001", ts.reserveKey("order-0001", "attempt-0000000001"))
 		n.setPendingChange(func() { ts.activateEncryptionKey(key) })
-		resp := ts.postOp("batch"+query,
+		resp := ts.postKeyOp("batch"+query,
 			`{"operations":[{"op":"reserve","key":"order-0002"},{"op":"commit",`+commit+"}]}").wantStatus(200)
 		if !strings.Contains(resp.raw, `[{"status":201,`) || !strings.Contains(resp.raw, second) ||
 			ts.storedRecord("order-0001").Settled() {
 			t.Errorf("batch%s during a key change = %s, want a grant, and the commit not applied, with %s",
 				query, resp.raw, second)
 		}
-		ts.postOp("commit", "{"+commit+"}").wantStatus(200)
+		ts.postKeyOp("commit", "{"+commit+"}").wantStatus(200)
 	}
 }
 
@@ -213,14 +213,14 @@ func TestANodeWithoutTheCurrentKeyRecordsNoResponse(t *testing.T) {
 	token := ts.reserveKey("order-0001", "attempt-0000000001")
 	ts.activateEncryptionKey(encryption.NewKey())
 	ts.node.advanceClock(time.Minute)
-	ts.postOp("resolve", `{"key":"order-0001","token":"`+token+`","verdict":"committed","reason":"looked","actor":"ann"}`).wantStatus(200)
+	ts.postKeyOp("resolve", `{"key":"order-0001","token":"`+token+`","verdict":"committed","reason":"looked","actor":"ann"}`).wantStatus(200)
 }
 
-// assertResponseWithheld checks that the server shows the verdict of a key, but not its response.
-func (ts *testServer) assertResponseWithheld(key, verdict string, id encryption.ID) {
+// assertVerdictButNoResponse checks that the server shows the verdict of a key, but not its response.
+func (ts *testServer) assertVerdictButNoResponse(key, verdict string, id encryption.ID) {
 	ts.t.Helper()
-	duplicate := ts.postOp("reserve", `{"key":"`+key+`"}`).wantProblem(409, idem.CodeDuplicate).wantDetail(id.String())
-	batch := ts.postOp("batch", `{"operations":[{"op":"reserve","key":"`+key+`"}]}`).wantStatus(200)
+	duplicate := ts.postKeyOp("reserve", `{"key":"`+key+`"}`).wantProblem(409, idem.CodeDuplicate).wantDetail(id.String())
+	batch := ts.postKeyOp("batch", `{"operations":[{"op":"reserve","key":"`+key+`"}]}`).wantStatus(200)
 	record := ts.request("GET", "/v1/namespaces/default/records/"+key, "").wantStatus(200)
 	list := ts.request("GET", "/v1/namespaces/default/records?prefix="+key, "").wantStatus(200)
 	if duplicate.stringAt("verdict") != verdict || !strings.Contains(batch.raw, `"status":409`) ||
@@ -245,13 +245,13 @@ func TestLostEncryptionKeyHidesTheResponseButNotTheVerdict(t *testing.T) {
 	waysToStoreResponse["commit"](ts, "order-0001")().wantStatus(200)
 	waysToStoreResponse["fail"](ts, "order-0002")().wantStatus(200)
 	ts.activateEncryptionKey(current)
-	other := startServerOnSameNode(t, ts, current)
-	other.assertResponseWithheld("order-0001", "committed", lost.ID())
-	other.assertResponseWithheld("order-0002", "failed", lost.ID())
+	other := startSecondServerWithKeys(t, ts, current)
+	other.assertVerdictButNoResponse("order-0001", "committed", lost.ID())
+	other.assertVerdictButNoResponse("order-0002", "failed", lost.ID())
 	token := idem.FormatToken(ts.storedRecord("order-0001").Token)
 	// A repeat of a write that was applied.
-	other.postOp("commit", "{"+cardOutcomeMembers("order-0001", token)+"}").wantStatus(200)
-	other.postOp("commit", `{"key":"order-0001","token":"`+token+`"}`).wantProblem(409, idem.CodeAlreadySettled)
+	other.postKeyOp("commit", "{"+jsonMembersWithCardResponse("order-0001", token)+"}").wantStatus(200)
+	other.postKeyOp("commit", `{"key":"order-0001","token":"`+token+`"}`).wantProblem(409, idem.CodeAlreadySettled)
 }
 
 func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
@@ -272,7 +272,7 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 		},
 		"another verdict": func(_ *testServer, c *fsm.Command) { c.Op = fsmpb.Op_OP_FAIL },
 		"of another attempt": func(ts *testServer, c *fsm.Command) {
-			ts.postOp("release", `{"key":"order-0001","token":"`+idem.FormatToken(c.Token)+`"}`).wantStatus(200)
+			ts.postKeyOp("release", `{"key":"order-0001","token":"`+idem.FormatToken(c.Token)+`"}`).wantStatus(200)
 			ts.reserveKey("order-0001", "attempt-0000000002")
 			c.Token = ts.storedRecord("order-0001").Token
 		},
@@ -281,11 +281,11 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 			ts := startTestServer(t, func(o *Options) { o.Keyring = newTestKeyring(t, key) })
 			ts.activateEncryptionKey(key)
 			waysToStoreResponse["commit"](ts, "order-0002")().wantStatus(200)
-			prepareImport(ts, "order-0003")().wantStatus(200)
+			holdNamespaceAndPrepareImport(ts, "order-0003")().wantStatus(200)
 
 			// A refused commit has encrypted its response like any other.
-			ts.postOp("commit",
-				`{"expectedVersion":9,`+cardOutcomeMembers("order-0001",
+			ts.postKeyOp("commit",
+				`{"expectedVersion":9,`+jsonMembersWithCardResponse("order-0001",
 					ts.reserveKey("order-0001", "attempt-0000000001"))+"}").wantProblem(412, idem.CodeStaleVersion)
 			var c *fsm.Command
 			ts.node.withLock(func() { c = ts.node.decided[len(ts.node.decided)-1] })
@@ -296,7 +296,7 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 				t.Fatalf("proposing the damaged ciphertext = %+v, %v, want it stored", d, err)
 			}
 
-			ts.assertResponseWithheld("order-0001", statusNames[d.Results[0].Record.Status], key.ID())
+			ts.assertVerdictButNoResponse("order-0001", statusNames[d.Results[0].Record.Status], key.ID())
 			if logs := ts.logs.String(); !strings.Contains(logs, "a stored response is damaged") ||
 				strings.Contains(logs, "4242-4242") {
 				t.Errorf("log = %s, want a report of the damaged response without its content", logs)
@@ -311,7 +311,7 @@ func TestAnImportedCiphertextBelongsToItsNamespaceAndKey(t *testing.T) {
 	key := encryption.NewKey()
 	ts := startTestServer(t, func(o *Options) { o.Keyring = newTestKeyring(t, key) })
 	ts.activateEncryptionKey(key)
-	prepareImport(ts, "order-0001")().wantStatus(200)
+	holdNamespaceAndPrepareImport(ts, "order-0001")().wantStatus(200)
 	for want, r := range map[string]fsm.Record{
 		"":          {Namespace: "default", Key: "order-0001"},
 		"key":       {Namespace: "default", Key: "order-0002"},

@@ -16,8 +16,8 @@ import (
 	"github.com/onced/onced/internal/events"
 )
 
-// followEvents reads server-sent events, except gaps and comments.
-func (ts *testServer) followEvents(path string, headers ...string) (next func() idem.Event) {
+// openEventStream reads server-sent events, except gaps and comments.
+func (ts *testServer) openEventStream(path string, headers ...string) (next func() idem.Event) {
 	ts.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	ts.t.Cleanup(cancel)
@@ -56,20 +56,20 @@ func (ts *testServer) followEvents(path string, headers ...string) (next func() 
 func TestEventStreamDeliversEventsAndResumes(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
-	next := ts.followEvents("/v1/events")
-	token := ts.postOp("reserve", `{"key":"order-0001","operation":"charge"}`).wantStatus(201).stringAt("token")
+	next := ts.openEventStream("/v1/events")
+	token := ts.postKeyOp("reserve", `{"key":"order-0001","operation":"charge"}`).wantStatus(201).stringAt("token")
 	first := next()
 	if first.Kind != "granted" || first.Key != "order-0001" || first.Operation != "charge" || first.Count != 1 {
 		t.Errorf("event after a reserve = %+v, want one grant of order-0001 for charge", first)
 	}
-	ts.postOp("commit", `{"key":"order-0001","token":"`+token+`"}`).wantStatus(200)
-	ts.postOp("reserve", `{"key":"order-0001","operation":"other"}`).wantProblem(422, idem.CodeKeyConflict)
+	ts.postKeyOp("commit", `{"key":"order-0001","token":"`+token+`"}`).wantStatus(200)
+	ts.postKeyOp("reserve", `{"key":"order-0001","operation":"other"}`).wantProblem(422, idem.CodeKeyConflict)
 	for _, want := range []string{"committed", "conflict"} {
 		if ev := next(); ev.Kind != want {
 			t.Errorf("next event = %+v, want the kind %s", ev, want)
 		}
 	}
-	again := ts.followEvents("/v1/events?kind=conflict", "Last-Event-ID", first.ID)
+	again := ts.openEventStream("/v1/events?kind=conflict", "Last-Event-ID", first.ID)
 	if ev := again(); ev.Kind != "conflict" {
 		t.Errorf("first event of a stream resumed with kind=conflict = %+v, want the conflict", ev)
 	}
@@ -85,13 +85,13 @@ func TestEventStreamDeliversEventsAndResumes(t *testing.T) {
 func TestEventStreamReportsAMissingLeader(t *testing.T) {
 	t.Parallel()
 	ts, log := startServerWithEventLog(t)
-	next := ts.followEvents("/v1/events?kind=uncertain")
+	next := ts.openEventStream("/v1/events?kind=uncertain")
 	log.See(ts.node.clock, events.NoLeader, "no leader is known")
 	if ev := next(); ev.Kind != "no_leader" {
 		t.Errorf("event on a filtered stream after the leader was lost = %+v, want no_leader", ev)
 	}
 	ts.node.withLock(func() { ts.node.leader = "" })
-	if ev := ts.followEvents("/v1/events?namespace=default")(); ev.Kind != "no_leader" || ev.ID != "" {
+	if ev := ts.openEventStream("/v1/events?namespace=default")(); ev.Kind != "no_leader" || ev.ID != "" {
 		t.Errorf("first event of a stream opened without a leader = %+v, want no_leader without an id", ev)
 	}
 }
@@ -101,8 +101,8 @@ func TestEventStreamReportsAMissingLeader(t *testing.T) {
 func TestEventStreamRestartsWithAGapAfterARestore(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
-	next := ts.followEvents("/v1/events", "Last-Event-ID", "5000000-0")
-	ts.postOp("reserve", `{"key":"order-0001"}`).wantStatus(201)
+	next := ts.openEventStream("/v1/events", "Last-Event-ID", "5000000-0")
+	ts.postKeyOp("reserve", `{"key":"order-0001"}`).wantStatus(201)
 	if ev := next(); ev.Kind != "" {
 		t.Errorf("first event for a Last-Event-ID beyond the log = %+v, want a gap", ev)
 	}
@@ -164,7 +164,7 @@ func TestEventStreamsAreLimitedPerNodeAndCredential(t *testing.T) {
 	if ts.srv.eventStreams.tryAddStream("of 1") != nil {
 		t.Error("a credential got more than maxEventStreamsPerCredential streams")
 	}
-	ts.followEvents("/v1/events")
+	ts.openEventStream("/v1/events")
 }
 
 // Events are encoded by hand, with the same bytes as other responses have.

@@ -191,9 +191,9 @@ func (n *fakeNode) withLock(f func()) {
 	f()
 }
 
-// stateSummary covers everything that is stored except the index, because each decision,
+// dumpNamespacesAndRecords covers everything that is stored except the index, because each decision,
 // including a refusal, has its own index.
-func (n *fakeNode) stateSummary() string {
+func (n *fakeNode) dumpNamespacesAndRecords() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var b strings.Builder
@@ -265,19 +265,19 @@ func (n *localReplayNode) Propose(ctx context.Context, cmds []*fsm.Command, wait
 	return n.fakeNode.Propose(ctx, cmds, wait)
 }
 
-// diskBackedNode has its records on a disk.
-type diskBackedNode struct {
+// fakeDiskBackedNode has its records on a disk.
+type fakeDiskBackedNode struct {
 	Node
 	readsAhead atomic.Int32
 	lowOnSpace atomic.Bool
 	busy       bool
 }
 
-func (n *diskBackedNode) Busy() bool { return n.busy }
+func (n *fakeDiskBackedNode) Busy() bool { return n.busy }
 
-func (n *diskBackedNode) ReadAhead(func(*fsm.Machine) []fsm.ColdRead) { n.readsAhead.Add(1) }
+func (n *fakeDiskBackedNode) ReadAhead(func(*fsm.Machine) []fsm.ColdRead) { n.readsAhead.Add(1) }
 
-func (n *diskBackedNode) BackupMustEnd() error {
+func (n *fakeDiskBackedNode) BackupMustEnd() error {
 	if n.lowOnSpace.Load() {
 		return errLowOnSpace
 	}

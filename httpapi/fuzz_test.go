@@ -20,9 +20,9 @@ var fuzzServer = sync.OnceValue(func() *Server {
 	return New(Options{Node: node})
 })
 
-// assertWellFormedResponse checks what holds for the response to any input: no 5xx except 503, no redirect, a refusal
+// serveAndAssertValidResponse checks what holds for the response to any input: no 5xx except 503, no redirect, a refusal
 // is a problem, and a body is JSON.
-func assertWellFormedResponse(t *testing.T, r *http.Request) {
+func serveAndAssertValidResponse(t *testing.T, r *http.Request) {
 	t.Helper()
 	w := httptest.NewRecorder()
 	fuzzServer().ServeHTTP(w, r)
@@ -67,7 +67,7 @@ func FuzzHTTP(f *testing.F) {
 		if err != nil {
 			t.Skip("no input that a client could send")
 		}
-		assertWellFormedResponse(t, r)
+		serveAndAssertValidResponse(t, r)
 	})
 }
 
@@ -90,7 +90,7 @@ func FuzzOperation(f *testing.F) {
 		if key != "" {
 			r.Header.Set("Idempotency-Key", key)
 		}
-		assertWellFormedResponse(t, r)
+		serveAndAssertValidResponse(t, r)
 	})
 }
 
@@ -105,6 +105,6 @@ func FuzzPath(f *testing.F) {
 		if err != nil {
 			t.Skip("no input that a client could send")
 		}
-		assertWellFormedResponse(t, r)
+		serveAndAssertValidResponse(t, r)
 	})
 }

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 		}
 	}
 	if code == 0 && ranAllTests() {
-		code = reportUntestedResponses()
+		code = reportUntestedOpenAPIResponses()
 	}
 	os.Exit(code)
 }
@@ -40,7 +40,7 @@ func flagIs(name, value string) bool {
 	return f == nil || f.Value.String() == value
 }
 
-func reportUntestedResponses() int {
+func reportUntestedOpenAPIResponses() int {
 	c, err := loadOpenAPIContract()
 	if err != nil {
 		fmt.Println(err)

@@ -4,7 +4,7 @@ import "testing"
 
 func TestQueriesOfRecordsReadAhead(t *testing.T) {
 	t.Parallel()
-	node := &diskBackedNode{}
+	node := &fakeDiskBackedNode{}
 	ts := startTestServer(t, func(o *Options) { node.Node, o.Node = o.Node, node })
 	ts.reserveKey("order-0001", attemptA)
 	for _, path := range []string{

@@ -17,7 +17,7 @@ import (
 // The types that encode themselves are compared with the types of the API, encoded by
 // the JSON library.
 
-func referenceRecord(r *fsm.Record, now fsm.Moment, secret bool) *idem.Record {
+func expectedAPIRecord(r *fsm.Record, now fsm.Moment, secret bool) *idem.Record {
 	status, verdict := recordStatusAt(r, now)
 	v := &idem.Record{
 		Namespace: r.Namespace, Key: r.Key, Operation: r.Operation, RequestHash: r.RequestDigest,
@@ -56,9 +56,9 @@ func referenceRecord(r *fsm.Record, now fsm.Moment, secret bool) *idem.Record {
 	return v
 }
 
-func referenceResponse(a *keyOperationResponse, now fsm.Moment) *idem.Answer {
+func expectedAPIResponse(a *keyOperationResponse, now fsm.Moment) *idem.Answer {
 	r := a.res.Record
-	v := &idem.Answer{Outcome: a.outcome, Record: referenceRecord(r, now, a.view.showSecrets)}
+	v := &idem.Answer{Outcome: a.outcome, Record: expectedAPIRecord(r, now, a.view.showSecrets)}
 	switch a.res.Outcome {
 	case fsm.OutcomeReserved:
 		v.Token, v.AttemptID, v.Attempt = idem.FormatToken(r.Token), r.AttemptID, r.Attempt
@@ -203,13 +203,13 @@ func TestJSONWritableMatchesTheLibrary(t *testing.T) {
 			LeaseRemaining: time.Duration(rapid.Int64().Draw(t, "remaining")),
 		}
 		view := newRecordView(r, now, rapid.Bool().Draw(t, "secret"))
-		assertSameJSONAsLibrary(t, &view, referenceRecord(r, now, view.showSecrets))
+		assertSameJSONAsLibrary(t, &view, expectedAPIRecord(r, now, view.showSecrets))
 		a := &keyOperationResponse{outcome: textGenerator.Draw(t, "outcome"), res: res, view: view}
-		assertSameJSONAsLibrary(t, a, referenceResponse(a, now))
+		assertSameJSONAsLibrary(t, a, expectedAPIResponse(a, now))
 		page := &recordPage{records: []callerRecordView{view, view}[:rapid.IntRange(0, 2).Draw(t, "page")], next: textGenerator.Draw(t, "next")}
 		list := &idem.RecordList{Records: []idem.Record{}, NextCursor: page.next}
 		for range page.records {
-			list.Records = append(list.Records, *referenceRecord(r, now, view.showSecrets))
+			list.Records = append(list.Records, *expectedAPIRecord(r, now, view.showSecrets))
 		}
 		assertSameJSONAsLibrary(t, page, list)
 
@@ -231,7 +231,7 @@ func TestJSONWritableMatchesTheLibrary(t *testing.T) {
 		newProblemReply(p, code, time.Duration(rapid.Int64Range(0, 1e12).Draw(t, "retry after")))
 		assertSameJSONAsLibrary(t, p, toReferenceProblem(p))
 		b := &batchResponse{[]batchResult{{200, a}, {400, p}}}
-		assertSameJSONAsLibrary(t, b, &referenceBatch{[]referenceBatchResult{{200, referenceResponse(a, now)}, {400, toReferenceProblem(p)}}})
+		assertSameJSONAsLibrary(t, b, &referenceBatch{[]referenceBatchResult{{200, expectedAPIResponse(a, now)}, {400, toReferenceProblem(p)}}})
 	})
 }
 

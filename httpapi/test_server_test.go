@@ -196,8 +196,8 @@ func (ts *testServer) request(method, path, body string, headers ...string) *tes
 	return resp
 }
 
-// postOp sends an operation to the default namespace.
-func (ts *testServer) postOp(op, body string, headers ...string) *testResponse {
+// postKeyOp sends an operation to the default namespace.
+func (ts *testServer) postKeyOp(op, body string, headers ...string) *testResponse {
 	ts.t.Helper()
 	return ts.request("POST", "/v1/namespaces/default/"+op, body, headers...)
 }
@@ -319,7 +319,7 @@ func (resp *testResponse) wantDetail(part string) *testResponse {
 // reserveKey claims key with attempt and returns the token.
 func (ts *testServer) reserveKey(key, attempt string) string {
 	ts.t.Helper()
-	resp := ts.postOp("reserve", `{"key":"`+key+`","attemptId":"`+attempt+`"}`).wantStatus(201)
+	resp := ts.postKeyOp("reserve", `{"key":"`+key+`","attemptId":"`+attempt+`"}`).wantStatus(201)
 	return resp.stringAt("token")
 }
 
@@ -335,9 +335,9 @@ func (ts *testServer) putNamespace(name, policy string) {
 // assertStateUnchanged runs f and fails the test if the stored state has changed.
 func (ts *testServer) assertStateUnchanged(f func()) {
 	ts.t.Helper()
-	before := ts.node.stateSummary()
+	before := ts.node.dumpNamespacesAndRecords()
 	f()
-	if after := ts.node.stateSummary(); after != before {
+	if after := ts.node.dumpNamespacesAndRecords(); after != before {
 		ts.t.Errorf("a refused call changed the state from\n%s\nto\n%s", before, after)
 	}
 }
@@ -397,7 +397,7 @@ func decodeResponseAs[T any](t *testing.T, resp *testResponse) (v T) {
 	return v
 }
 
-func startServerAtLatestLevel(t *testing.T) *testServer {
+func startServerAtTopFeatureLevel(t *testing.T) *testServer {
 	ts := startTestServer(t)
 	if _, err := ts.node.Propose(t.Context(), []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}, 0); err != nil {
 		t.Fatal(err)

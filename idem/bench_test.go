@@ -36,27 +36,27 @@ func BenchmarkHeaderKey(b *testing.B) {
 }
 
 func BenchmarkDigest(b *testing.B) {
-	benchmarkJSON(b, func(v jsontext.Value) *Error {
+	benchmarkOnSmallAndLargeJSON(b, func(v jsontext.Value) *Error {
 		_, err := Digest(v)
 		return err
 	})
 }
 
 func BenchmarkCanonical(b *testing.B) {
-	benchmarkJSON(b, func(v jsontext.Value) *Error {
+	benchmarkOnSmallAndLargeJSON(b, func(v jsontext.Value) *Error {
 		_, err := Canonical(v)
 		return err
 	})
 }
 
 func BenchmarkRedact(b *testing.B) {
-	benchmarkJSON(b, func(v jsontext.Value) *Error {
+	benchmarkOnSmallAndLargeJSON(b, func(v jsontext.Value) *Error {
 		_, _, err := Redact(v)
 		return err
 	})
 }
 
-func benchmarkJSON(b *testing.B, f func(jsontext.Value) *Error) {
+func benchmarkOnSmallAndLargeJSON(b *testing.B, f func(jsontext.Value) *Error) {
 	for name, v := range map[string]jsontext.Value{"small": smallRequest, "large": largeRequest} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()

@@ -103,7 +103,7 @@ func TestB54_DigestIgnoresMemberOrderAndEscapes(t *testing.T) {
 
 	for _, bad := range []string{`{"a":1,"a":1}`, `"\ud800"`, "1e400", "{"} {
 		_, err := Digest(jsontext.Value(bad))
-		assertErrorCode(t, bad, err, CodeInvalidRequest, "request")
+		assertErrorCodeAndDetail(t, bad, err, CodeInvalidRequest, "request")
 	}
 
 	// Output of sha256sum for the four bytes null and for {"a":1}.
@@ -114,7 +114,7 @@ func TestB54_DigestIgnoresMemberOrderAndEscapes(t *testing.T) {
 		if got := digest(in); got != want {
 			t.Errorf("%q: %s, want %s", in, got, want)
 		}
-		assertErrorCode(t, "the digest as a requestHash", CheckRequestHash(want), "")
+		assertErrorCodeAndDetail(t, "the digest as a requestHash", CheckRequestHash(want), "")
 	}
 }
 
@@ -161,7 +161,7 @@ func TestB53_DigestSeesEachPartOfTheOutcome(t *testing.T) {
 
 	// The response of an effect must be recordable, whatever numbers it contains.
 	a, err := OutcomeDigest("committed", "", jsontext.Value(`{"rate":0.1234567890123456789,"b":1}`), true)
-	assertErrorCode(t, "19 digits", err, "")
+	assertErrorCodeAndDetail(t, "19 digits", err, "")
 	b, _ = OutcomeDigest("committed", "", jsontext.Value(`{"b":1, "rate":0.1234567890123456789}`), true)
 	if a != b {
 		t.Error("the same numbers, spelled alike, make another outcome")
@@ -169,6 +169,6 @@ func TestB53_DigestSeesEachPartOfTheOutcome(t *testing.T) {
 
 	for _, bad := range []string{"", "{", `{"a":1,"a":1e400}`, `["\ud800",1e400]`, strings.Repeat("[", 65) + strings.Repeat("]", 65)} {
 		_, err := OutcomeDigest("committed", "", jsontext.Value(bad), true)
-		assertErrorCode(t, bad, err, CodeInvalidRequest, "response")
+		assertErrorCodeAndDetail(t, bad, err, CodeInvalidRequest, "response")
 	}
 }

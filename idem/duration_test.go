@@ -45,7 +45,7 @@ func TestParseDuration(t *testing.T) {
 		"9999999999999999999999999999999999999999999999h": "...",
 	} {
 		got, err := ParseDuration("ttl", s, least, most)
-		assertErrorCode(t, s, err, CodeInvalidRequest, "ttl is ", part)
+		assertErrorCodeAndDetail(t, s, err, CodeInvalidRequest, "ttl is ", part)
 		if got != 0 {
 			t.Errorf("ParseDuration(%q) = %v beside an error, want 0", s, got)
 		}
@@ -56,7 +56,7 @@ func TestParseDuration(t *testing.T) {
 		t.Error(err)
 	}
 	_, err := ParseDuration("wait", "-1ns", math.MinInt64, math.MaxInt64)
-	assertErrorCode(t, "negative whatever the bounds", err, CodeInvalidRequest, "wait")
+	assertErrorCodeAndDetail(t, "negative whatever the bounds", err, CodeInvalidRequest, "wait")
 }
 
 func TestFormatDuration(t *testing.T) {

@@ -11,14 +11,14 @@ func TestParseTokenAcceptsOnlyPositiveDecimals(t *testing.T) {
 	}
 	for _, s := range []string{"", " ", "\t"} {
 		_, err := ParseToken(s)
-		assertErrorCode(t, s, err, CodeTokenMissing, "token")
+		assertErrorCodeAndDetail(t, s, err, CodeTokenMissing, "token")
 	}
 	for _, s := range []string{
 		"0", "00", "01", "+1", "-1", " 1", "1 ", "1.0", "1e3", "0x1", "1_000", "null",
 		"18446744073709551616", "99999999999999999999", "１",
 	} {
 		got, err := ParseToken(s)
-		assertErrorCode(t, s, err, CodeInvalidRequest, "token")
+		assertErrorCodeAndDetail(t, s, err, CodeInvalidRequest, "token")
 		if got != 0 {
 			t.Errorf("ParseToken(%q) = %d beside an error, want 0", s, got)
 		}

@@ -27,7 +27,7 @@ func TestASCIIFieldsAreCheckedForLengthAndCharacters(t *testing.T) {
 			if n >= tt.min && n <= tt.max {
 				code = ""
 			}
-			assertErrorCode(t, fmt.Sprintf("%s of %d", tt.field, n), tt.check(strings.Repeat("a", n)), code, tt.field)
+			assertErrorCodeAndDetail(t, fmt.Sprintf("%s of %d", tt.field, n), tt.check(strings.Repeat("a", n)), code, tt.field)
 		}
 
 		for c := range 256 {
@@ -36,12 +36,12 @@ func TestASCIIFieldsAreCheckedForLengthAndCharacters(t *testing.T) {
 			if c > ' ' && c < 0x7f || c == ' ' && tt.spaces {
 				code, parts = "", nil
 			}
-			assertErrorCode(t, fmt.Sprintf("%s %q", tt.field, s), tt.check(s), code, parts...)
+			assertErrorCodeAndDetail(t, fmt.Sprintf("%s %q", tt.field, s), tt.check(s), code, parts...)
 		}
 	}
 
-	assertErrorCode(t, "the digest of the older documents", CheckRequestHash("req-37be50f9"), "")
-	assertErrorCode(t, "a digest of ours", CheckRequestHash("sha256-"+strings.Repeat("0", 64)), "")
+	assertErrorCodeAndDetail(t, "the digest of the older documents", CheckRequestHash("req-37be50f9"), "")
+	assertErrorCodeAndDetail(t, "a digest of ours", CheckRequestHash("sha256-"+strings.Repeat("0", 64)), "")
 }
 
 func TestCheckNamespaceAcceptsOnlyValidNames(t *testing.T) {
@@ -55,9 +55,9 @@ func TestCheckNamespaceAcceptsOnlyValidNames(t *testing.T) {
 		if ok {
 			code = ""
 		}
-		assertErrorCode(t, fmt.Sprintf("%q", s), CheckNamespace(s), code, "namespace")
+		assertErrorCodeAndDetail(t, fmt.Sprintf("%q", s), CheckNamespace(s), code, "namespace")
 	}
-	assertErrorCode(t, "offset of the bad character", CheckNamespace("teamA"), CodeInvalidRequest, "'A'", "offset 4")
+	assertErrorCodeAndDetail(t, "offset of the bad character", CheckNamespace("teamA"), CodeInvalidRequest, "'A'", "offset 4")
 }
 
 func TestReasonAndActorMustBeOneLineOfText(t *testing.T) {
@@ -88,7 +88,7 @@ func TestReasonAndActorMustBeOneLineOfText(t *testing.T) {
 			if ok {
 				code = ""
 			}
-			assertErrorCode(t, fmt.Sprintf("%s %q", field, s), tt.check(s), code, field)
+			assertErrorCodeAndDetail(t, fmt.Sprintf("%s %q", field, s), tt.check(s), code, field)
 		}
 	}
 }

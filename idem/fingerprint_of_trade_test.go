@@ -11,12 +11,12 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-func newTrade(exchange, symbol, action, quantity, mode string) *Fingerprint {
+func newTradeFingerprint(exchange, symbol, action, quantity, mode string) *Fingerprint {
 	return &Fingerprint{Kind: "trade", Exchange: exchange, Symbol: symbol, Action: action, Quantity: jsontext.Value(quantity), Mode: mode}
 }
 
-// hashedTradeForm computes the middle part as the documentation describes it.
-func hashedTradeForm(list, mode string) string {
+// hashedTradeFingerprintText computes the middle part as the documentation describes it.
+func hashedTradeFingerprintText(list, mode string) string {
 	sum := sha256.Sum256([]byte(list))
 	return "trade:h:" + hex.EncodeToString(sum[:]) + ":" + mode
 }
@@ -29,33 +29,33 @@ func TestFingerprintFormIsNormalizedOrHashed(t *testing.T) {
 		f    *Fingerprint
 		want string
 	}{
-		{"plain", newTrade("binance", "BTCUSDT", "buy", "0.5", "live"), "trade:binance:BTCUSDT:BUY:0.5:live"},
-		{"test mode", newTrade("binance", "BTCUSDT", "buy", "0.5", "test"), "trade:binance:BTCUSDT:BUY:0.5:test"},
-		{"action any case", newTrade("binance", "BTCUSDT", "cLosE_long", "1", "live"), "trade:binance:BTCUSDT:CLOSE_LONG:1:live"},
-		{"others keep their case", newTrade("Binance", "btcusdt", "BUY", "1", "live"), "trade:Binance:btcusdt:BUY:1:live"},
-		{"number 1.50", newTrade("b", "s", "BUY", "1.50", "live"), "trade:b:s:BUY:1.5:live"},
-		{"number 15e-1", newTrade("b", "s", "BUY", " 15e-1 ", "live"), "trade:b:s:BUY:1.5:live"},
-		{"number -0", newTrade("b", "s", "BUY", "-0", "live"), "trade:b:s:BUY:0:live"},
-		{"number below 0", newTrade("b", "s", "BUY", "-2", "live"), "trade:b:s:BUY:-2:live"},
-		{"number 1e-7", newTrade("b", "s", "BUY", "0.0000001", "live"), "trade:b:s:BUY:1e-7:live"},
-		{"large integer, digit for digit", newTrade("b", "s", "BUY", "9007199254740993", "live"), "trade:b:s:BUY:9007199254740993:live"},
-		{"string as it is", newTrade("b", "s", "BUY", `"1.50"`, "live"), "trade:b:s:BUY:1.50:live"},
-		{"string with escapes", newTrade("b", "s", "BUY", `"\u0031.5"`, "live"), "trade:b:s:BUY:1.5:live"},
-		{"slash", newTrade("b", "BTC/USD", "buy", "1", "live"), hashedTradeForm(`["b","BTC/USD","BUY","1"]`, "live")},
-		{"slash, test", newTrade("b", "BTC/USD", "buy", "1", "test"), hashedTradeForm(`["b","BTC/USD","BUY","1"]`, "test")},
-		{"colon", newTrade("b:c", "s", "BUY", "1", "live"), hashedTradeForm(`["b:c","s","BUY","1"]`, "live")},
-		{"quote", newTrade(`b"`, "s", "BUY", "1", "live"), hashedTradeForm(`["b\"","s","BUY","1"]`, "live")},
-		{"exponent with a plus", newTrade("b", "s", "BUY", "1e21", "live"), hashedTradeForm(`["b","s","BUY","1e+21"]`, "live")},
-		{"quantity in words", newTrade("b", "s", "BUY", `"10 %"`, "live"), hashedTradeForm(`["b","s","BUY","10 %"]`, "live")},
-		{"letters beyond ASCII", newTrade("börse", "s", "kaufen", "1", "live"), hashedTradeForm(`["börse","s","KAUFEN","1"]`, "live")},
-		{"only ASCII is upper-cased", newTrade("b", "s", "prüfen", "1", "live"), hashedTradeForm(`["b","s","PRüFEN","1"]`, "live")},
-		{"long", newTrade("b", long, "BUY", "1", "live"), hashedTradeForm(`["b","`+long+`","BUY","1"]`, "live")},
+		{"plain", newTradeFingerprint("binance", "BTCUSDT", "buy", "0.5", "live"), "trade:binance:BTCUSDT:BUY:0.5:live"},
+		{"test mode", newTradeFingerprint("binance", "BTCUSDT", "buy", "0.5", "test"), "trade:binance:BTCUSDT:BUY:0.5:test"},
+		{"action any case", newTradeFingerprint("binance", "BTCUSDT", "cLosE_long", "1", "live"), "trade:binance:BTCUSDT:CLOSE_LONG:1:live"},
+		{"others keep their case", newTradeFingerprint("Binance", "btcusdt", "BUY", "1", "live"), "trade:Binance:btcusdt:BUY:1:live"},
+		{"number 1.50", newTradeFingerprint("b", "s", "BUY", "1.50", "live"), "trade:b:s:BUY:1.5:live"},
+		{"number 15e-1", newTradeFingerprint("b", "s", "BUY", " 15e-1 ", "live"), "trade:b:s:BUY:1.5:live"},
+		{"number -0", newTradeFingerprint("b", "s", "BUY", "-0", "live"), "trade:b:s:BUY:0:live"},
+		{"number below 0", newTradeFingerprint("b", "s", "BUY", "-2", "live"), "trade:b:s:BUY:-2:live"},
+		{"number 1e-7", newTradeFingerprint("b", "s", "BUY", "0.0000001", "live"), "trade:b:s:BUY:1e-7:live"},
+		{"large integer, digit for digit", newTradeFingerprint("b", "s", "BUY", "9007199254740993", "live"), "trade:b:s:BUY:9007199254740993:live"},
+		{"string as it is", newTradeFingerprint("b", "s", "BUY", `"1.50"`, "live"), "trade:b:s:BUY:1.50:live"},
+		{"string with escapes", newTradeFingerprint("b", "s", "BUY", `"\u0031.5"`, "live"), "trade:b:s:BUY:1.5:live"},
+		{"slash", newTradeFingerprint("b", "BTC/USD", "buy", "1", "live"), hashedTradeFingerprintText(`["b","BTC/USD","BUY","1"]`, "live")},
+		{"slash, test", newTradeFingerprint("b", "BTC/USD", "buy", "1", "test"), hashedTradeFingerprintText(`["b","BTC/USD","BUY","1"]`, "test")},
+		{"colon", newTradeFingerprint("b:c", "s", "BUY", "1", "live"), hashedTradeFingerprintText(`["b:c","s","BUY","1"]`, "live")},
+		{"quote", newTradeFingerprint(`b"`, "s", "BUY", "1", "live"), hashedTradeFingerprintText(`["b\"","s","BUY","1"]`, "live")},
+		{"exponent with a plus", newTradeFingerprint("b", "s", "BUY", "1e21", "live"), hashedTradeFingerprintText(`["b","s","BUY","1e+21"]`, "live")},
+		{"quantity in words", newTradeFingerprint("b", "s", "BUY", `"10 %"`, "live"), hashedTradeFingerprintText(`["b","s","BUY","10 %"]`, "live")},
+		{"letters beyond ASCII", newTradeFingerprint("börse", "s", "kaufen", "1", "live"), hashedTradeFingerprintText(`["börse","s","KAUFEN","1"]`, "live")},
+		{"only ASCII is upper-cased", newTradeFingerprint("b", "s", "prüfen", "1", "live"), hashedTradeFingerprintText(`["b","s","PRüFEN","1"]`, "live")},
+		{"long", newTradeFingerprint("b", long, "BUY", "1", "live"), hashedTradeFingerprintText(`["b","`+long+`","BUY","1"]`, "live")},
 	} {
 		got, err := tt.f.Form()
 		if err != nil || got != tt.want {
 			t.Errorf("%s: %s, %v; want %s", tt.name, got, err, tt.want)
 		}
-		assertErrorCode(t, tt.name+" as a key", CheckKey(got+":"+strconv.FormatInt(math.MaxInt64/60_000_000, 10)), "")
+		assertErrorCodeAndDetail(t, tt.name+" as a key", CheckKey(got+":"+strconv.FormatInt(math.MaxInt64/60_000_000, 10)), "")
 	}
 }
 
@@ -65,11 +65,11 @@ func TestFingerprintLengthAllowsForTheMinute(t *testing.T) {
 	fixed := len("trade:b::BUY:1:live")
 	for n := range 300 {
 		symbol := strings.Repeat("s", n+1)
-		form, err := newTrade("b", symbol, "BUY", "1", "live").Form()
+		form, err := newTradeFingerprint("b", symbol, "BUY", "1", "live").Form()
 		if err != nil {
 			t.Fatal(err)
 		}
-		assertErrorCode(t, form, CheckKey(form+minute), "")
+		assertErrorCodeAndDetail(t, form, CheckKey(form+minute), "")
 		if plain := fixed+len(symbol) <= MaxFormLength; plain != strings.Contains(form, symbol+":") {
 			t.Errorf("symbol of %d characters: form = %s; want it unhashed: %v", n+1, form, plain)
 		}
@@ -80,21 +80,21 @@ func TestDifferentTradesHaveDifferentFingerprints(t *testing.T) {
 	t.Parallel()
 	seen := map[string]int{}
 	for i, f := range []*Fingerprint{
-		newTrade("b", "s", "BUY", "1", "live"),
-		newTrade("b", "s", "BUY", "1", "test"),
-		newTrade("b", "s", "SELL", "1", "live"),
-		newTrade("b", "s", "BUY", "2", "live"),
-		newTrade("b", "s", "BUY", `"1.0"`, "live"),
-		newTrade("s", "b", "BUY", "1", "live"),
-		newTrade("b", "s:BUY", "1", `"x"`, "live"),
-		newTrade("b:s", "BUY", "1", `"x"`, "live"),
-		newTrade("b/", "s", "BUY", "1", "live"),
-		newTrade("b", "/s", "BUY", "1", "live"),
-		newTrade("b/", "s", "BUY", "1", "test"),
-		newTrade("b", "s", "BUY", "9007199254740992", "live"),
-		newTrade("b", "s", "BUY", "9007199254740993", "live"),
-		newTrade("b", "é", "BUY", "1", "live"),
-		newTrade("b", "e\u0301", "BUY", "1", "live"),
+		newTradeFingerprint("b", "s", "BUY", "1", "live"),
+		newTradeFingerprint("b", "s", "BUY", "1", "test"),
+		newTradeFingerprint("b", "s", "SELL", "1", "live"),
+		newTradeFingerprint("b", "s", "BUY", "2", "live"),
+		newTradeFingerprint("b", "s", "BUY", `"1.0"`, "live"),
+		newTradeFingerprint("s", "b", "BUY", "1", "live"),
+		newTradeFingerprint("b", "s:BUY", "1", `"x"`, "live"),
+		newTradeFingerprint("b:s", "BUY", "1", `"x"`, "live"),
+		newTradeFingerprint("b/", "s", "BUY", "1", "live"),
+		newTradeFingerprint("b", "/s", "BUY", "1", "live"),
+		newTradeFingerprint("b/", "s", "BUY", "1", "test"),
+		newTradeFingerprint("b", "s", "BUY", "9007199254740992", "live"),
+		newTradeFingerprint("b", "s", "BUY", "9007199254740993", "live"),
+		newTradeFingerprint("b", "é", "BUY", "1", "live"),
+		newTradeFingerprint("b", "e\u0301", "BUY", "1", "live"),
 	} {
 		form, err := f.Form()
 		if err != nil {
@@ -113,31 +113,31 @@ func TestDifferentTradesHaveDifferentFingerprints(t *testing.T) {
 
 func TestFingerprintRefusesInvalidFields(t *testing.T) {
 	t.Parallel()
-	otherKind := newTrade("b", "s", "BUY", "1", "live")
+	otherKind := newTradeFingerprint("b", "s", "BUY", "1", "live")
 	otherKind.Kind = "transfer"
-	noKind := newTrade("b", "s", "BUY", "1", "live")
+	noKind := newTradeFingerprint("b", "s", "BUY", "1", "live")
 	noKind.Kind = ""
 
 	for member, list := range map[string][]*Fingerprint{
 		"fingerprint is missing": {nil},
 		"fingerprint.kind":       {otherKind, noKind, {}},
-		"fingerprint.exchange":   {newTrade("", "s", "BUY", "1", "live"), newTrade("  ", "s", "BUY", "1", "live"), newTrade("\xff", "s", "BUY", "1", "live")},
-		"fingerprint.symbol":     {newTrade("b", "", "BUY", "1", "live"), newTrade("b", "\t", "BUY", "1", "live"), newTrade("b", "\xed\xa0\x80", "BUY", "1", "live")},
-		"fingerprint.action":     {newTrade("b", "s", "", "1", "live"), newTrade("b", "s", " ", "1", "live")},
+		"fingerprint.exchange":   {newTradeFingerprint("", "s", "BUY", "1", "live"), newTradeFingerprint("  ", "s", "BUY", "1", "live"), newTradeFingerprint("\xff", "s", "BUY", "1", "live")},
+		"fingerprint.symbol":     {newTradeFingerprint("b", "", "BUY", "1", "live"), newTradeFingerprint("b", "\t", "BUY", "1", "live"), newTradeFingerprint("b", "\xed\xa0\x80", "BUY", "1", "live")},
+		"fingerprint.action":     {newTradeFingerprint("b", "s", "", "1", "live"), newTradeFingerprint("b", "s", " ", "1", "live")},
 		"fingerprint.quantity": {
-			newTrade("b", "s", "BUY", "", "live"), newTrade("b", "s", "BUY", "null", "live"), newTrade("b", "s", "BUY", `""`, "live"),
-			newTrade("b", "s", "BUY", `" "`, "live"), newTrade("b", "s", "BUY", "true", "live"), newTrade("b", "s", "BUY", "[1]", "live"),
-			newTrade("b", "s", "BUY", "{}", "live"), newTrade("b", "s", "BUY", "1e400", "live"), newTrade("b", "s", "BUY", "9007199254740993.0", "live"),
-			newTrade("b", "s", "BUY", `"\ud800"`, "live"), newTrade("b", "s", "BUY", "1 2", "live"), newTrade("b", "s", "BUY", "one", "live"),
+			newTradeFingerprint("b", "s", "BUY", "", "live"), newTradeFingerprint("b", "s", "BUY", "null", "live"), newTradeFingerprint("b", "s", "BUY", `""`, "live"),
+			newTradeFingerprint("b", "s", "BUY", `" "`, "live"), newTradeFingerprint("b", "s", "BUY", "true", "live"), newTradeFingerprint("b", "s", "BUY", "[1]", "live"),
+			newTradeFingerprint("b", "s", "BUY", "{}", "live"), newTradeFingerprint("b", "s", "BUY", "1e400", "live"), newTradeFingerprint("b", "s", "BUY", "9007199254740993.0", "live"),
+			newTradeFingerprint("b", "s", "BUY", `"\ud800"`, "live"), newTradeFingerprint("b", "s", "BUY", "1 2", "live"), newTradeFingerprint("b", "s", "BUY", "one", "live"),
 		},
 		"fingerprint.mode": {
-			newTrade("b", "s", "BUY", "1", ""), newTrade("b", "s", "BUY", "1", "LIVE"), newTrade("b", "s", "BUY", "1", "live "),
-			newTrade("b", "s", "BUY", "1", "paper"), newTrade("b/", "s", "BUY", "1", "paper"),
+			newTradeFingerprint("b", "s", "BUY", "1", ""), newTradeFingerprint("b", "s", "BUY", "1", "LIVE"), newTradeFingerprint("b", "s", "BUY", "1", "live "),
+			newTradeFingerprint("b", "s", "BUY", "1", "paper"), newTradeFingerprint("b/", "s", "BUY", "1", "paper"),
 		},
 	} {
 		for _, f := range list {
 			form, err := f.Form()
-			assertErrorCode(t, member, err, CodeInvalidRequest, member)
+			assertErrorCodeAndDetail(t, member, err, CodeInvalidRequest, member)
 			if form != "" {
 				t.Errorf("%s: Form = %q beside an error, want it empty", member, form)
 			}

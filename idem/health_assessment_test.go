@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// clusterWithRoles returns the status of nodes n1, n2 and so on. A role that ends with "?" has no vote.
-func clusterWithRoles(roles string) *ClusterStatus {
+// clusterStatusWithRoles returns the status of nodes n1, n2 and so on. A role that ends with "?" has no vote.
+func clusterStatusWithRoles(roles string) *ClusterStatus {
 	s := &ClusterStatus{ClusterID: "c-1"}
 	for i, role := range strings.Fields(roles) {
 		role, learner := strings.CutSuffix(role, "?")
@@ -50,7 +50,7 @@ func TestAssessDerivesClusterHealthFromNodeRoles(t *testing.T) {
 		{"candidate follower unreachable unreachable unreachable", HealthNoMajority, "bring back n3 or n4 or n5.", ""},
 		{"starting unreachable unreachable", HealthNotStarted, "onced check ready", "recover"},
 	} {
-		h := clusterWithRoles(c.roles).Assess()
+		h := clusterStatusWithRoles(c.roles).Assess()
 		text := h.Summary + " " + h.Detail + " " + h.Remedy
 		if h.State != c.state || !strings.Contains(text, c.says) || c.never != "" && strings.Contains(text, c.never) {
 			t.Errorf("health with the roles %s = %+v, want %s, saying %q and not %q",
@@ -68,7 +68,7 @@ func TestWarningsArePartOfTheHealthAssessment(t *testing.T) {
 		"leader follower follower":    "degraded Working, with warnings: backups fail on n1, n2. n1 leads, 3 of 3 nodes answer, 1 may be lost.",
 		"follower follower candidate": "electing Electing a leader. Calls wait for it; this takes about a second. Warnings: backups fail on n1, n2.",
 	} {
-		s := clusterWithRoles(roles)
+		s := clusterStatusWithRoles(roles)
 		s.Warnings = []Warning{{Node: "n1", Kind: "backups_fail", Summary: "backups fail"}, {Node: "n2", Kind: "backups_fail", Summary: "backups fail"}}
 		if h := s.Assess(); fmt.Sprint(h.State, " ", h.Summary, " ", h.Detail) != want {
 			t.Errorf("health with warnings and the roles %s = %+v, want %q", roles, h, want)

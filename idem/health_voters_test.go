@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// clusterWithVoters returns a cluster with a voter for each letter: w is well, n nearly full,
+// clusterStatusWithVoterHealth returns a cluster with a voter for each letter: w is well, n nearly full,
 // c catching up, f full, u unreachable and d drained.
-func clusterWithVoters(letters string) *ClusterStatus {
+func clusterStatusWithVoterHealth(letters string) *ClusterStatus {
 	s := &ClusterStatus{Quorum: Quorum{Voters: len(letters), Needed: len(letters)/2 + 1}}
 	for i, letter := range letters {
 		n := NodeStatus{
@@ -46,7 +46,7 @@ func TestOnlyHealthyVotersCountTowardsFaultTolerance(t *testing.T) {
 		{"wwwnu", 0, "---yy"},
 		{"w", 0, "-"},
 	} {
-		s := clusterWithVoters(c.voters)
+		s := clusterStatusWithVoterHealth(c.voters)
 		safe := ""
 		for i, n := range s.Nodes {
 			safe += map[bool]string{true: "y", false: "-"}[n.SafeToStop]
@@ -60,7 +60,7 @@ func TestOnlyHealthyVotersCountTowardsFaultTolerance(t *testing.T) {
 		}
 	}
 
-	s := clusterWithVoters("wwn")
+	s := clusterStatusWithVoterHealth("wwn")
 	if why := s.WhyNeeded(&s.Nodes[1], false); !strings.HasSuffix(why, "; the disk of n3 is nearly full") {
 		t.Errorf("WhyNeeded(n2) = %q, want it to end with the nearly full disk of n3", why)
 	}

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// assertErrorCode fails the test unless err has the code ("" for none) and its detail contains
+// assertErrorCodeAndDetail fails the test unless err has the code ("" for none) and its detail contains
 // every part.
-func assertErrorCode(t *testing.T, what string, err *Error, code Code, parts ...string) {
+func assertErrorCodeAndDetail(t *testing.T, what string, err *Error, code Code, parts ...string) {
 	t.Helper()
 	if code == "" {
 		if err != nil {

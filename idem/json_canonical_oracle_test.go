@@ -14,10 +14,10 @@ import (
 	"unicode/utf16"
 )
 
-// oracleCanonical implements the canonical form as RFC 8785 and ECMA-262
+// oracleCanonicalJSON implements the canonical form as RFC 8785 and ECMA-262
 // Number::toString describe it, with the decoder of the standard library. It shares
 // nothing with the code under test. The input must be valid for Canonical.
-func oracleCanonical(t testing.TB, data []byte) string {
+func oracleCanonicalJSON(t testing.TB, data []byte) string {
 	t.Helper()
 	dec := stdjson.NewDecoder(bytes.NewReader(data))
 	dec.UseNumber()
@@ -159,7 +159,7 @@ func sameNumericValue(t testing.TB, a, b string) bool {
 	return x.Cmp(y) == 0
 }
 
-func float64Of(s string) float64 {
+func parseFloatOrNaN(s string) float64 {
 	f, err := strconv.ParseFloat(s, 64)
 	if err != nil {
 		return math.NaN()

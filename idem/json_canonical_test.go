@@ -32,7 +32,7 @@ func TestCanonicalSortsAndNormalizesJSON(t *testing.T) {
 			t.Errorf("%s: %s, %v; want %s", in, got, err, want)
 			continue
 		}
-		if oracle := oracleCanonical(t, before); oracle != want {
+		if oracle := oracleCanonicalJSON(t, before); oracle != want {
 			t.Errorf("%s: the oracle's form = %s, want %s", in, oracle, want)
 		}
 	}
@@ -96,7 +96,7 @@ func TestCanonicalRefusesInvalidOrAmbiguousJSON(t *testing.T) {
 	} {
 		name := truncateForError(in)
 		got, err := Canonical(jsontext.Value(in))
-		assertErrorCode(t, name, err, CodeInvalidRequest, part)
+		assertErrorCodeAndDetail(t, name, err, CodeInvalidRequest, part)
 		if got != nil {
 			t.Errorf("%s: Canonical returns bytes beside an error, want none", name)
 		}
@@ -131,7 +131,7 @@ func TestCanonicalNumbersMatchTheOracle(t *testing.T) {
 		if want := oracleFormatNumber(t, s); string(form) != want {
 			t.Fatalf("Canonical(%s) = %s, want %s as from the oracle", s, form, want)
 		}
-		if float64Of(s) != float64Of(string(form)) {
+		if parseFloatOrNaN(s) != parseFloatOrNaN(string(form)) {
 			t.Fatalf("Canonical(%s) = %s, want the same float64", s, form)
 		}
 		if again, err := Canonical(form); err != nil || string(again) != string(form) {
@@ -232,7 +232,7 @@ func FuzzCanonical(f *testing.F) {
 			return
 		}
 
-		if want := oracleCanonical(t, data); string(form) != want {
+		if want := oracleCanonicalJSON(t, data); string(form) != want {
 			t.Fatalf("Canonical(%q) = %s, want %s as from the oracle", data, form, want)
 		}
 		if again, err := Canonical(form); err != nil || !bytes.Equal(again, form) {

@@ -23,13 +23,13 @@ var plainJSONSeeds = []string{
 	strings.Repeat("[", 16) + strings.Repeat("]", 16), strings.Repeat("[", 17) + strings.Repeat("]", 17),
 	strings.Repeat(`{"a":`, 17) + "1" + strings.Repeat("}", 17),
 	`"a\neyJhbGc.eyJzdWI.c2ln"`, `{"body":"{\"t\":\"eyJhbGc.eyJzdWI.c2ln\"}"}`, `"a\\neyJhbGc.eyJzdWI.c2ln"`,
-	objectWithMembers(31, false), objectWithMembers(32, true), objectWithMembers(33, true), objectWithMembers(33, false), objectWithMembers(99, false),
+	jsonObjectWithNMembers(31, false), jsonObjectWithNMembers(32, true), jsonObjectWithNMembers(33, true), jsonObjectWithNMembers(33, false), jsonObjectWithNMembers(99, false),
 	`{"operations":[{"op":"reserve","key":"k"},{"op":"commit"}]}`, `{"operations":[{}]}`, `{"operations":[]}`,
 	`{"operations":[1]}`, `{"operations":[{"a":1}],"x":1}`, ` { "operations" : [ {"a":{"b":[1]}} , {"a":2 } ] } `,
 }
 
-// objectWithMembers returns an object with n members, in order or reversed.
-func objectWithMembers(n int, reverse bool) string {
+// jsonObjectWithNMembers returns an object with n members, in order or reversed.
+func jsonObjectWithNMembers(n int, reverse bool) string {
 	var parts []string
 	for i := range n {
 		parts = append(parts, `"m`+strconv.Itoa(100+i)+`":`+strconv.Itoa(i))
@@ -81,7 +81,7 @@ func assertFastPathsMatchLibrary(t *testing.T, data []byte) {
 	}
 
 	if members, ok := PlainMembers(nil, data); ok {
-		if want := readMembersWithLibrary(t, data); !slices.EqualFunc(members, want, sameMember) {
+		if want := readMembersWithLibrary(t, data); !slices.EqualFunc(members, want, sameJSONMember) {
 			t.Fatalf("PlainMembers(%q) = %q, want the library's %q", data, members, want)
 		}
 	}
@@ -93,14 +93,14 @@ func assertFastPathsMatchLibrary(t *testing.T, data []byte) {
 		}
 		for i, it := range items {
 			if want := readMembersWithLibrary(t, b.Operations[i]); !bytes.Equal(it.Data, b.Operations[i]) ||
-				!slices.EqualFunc(it.Members, want, sameMember) {
+				!slices.EqualFunc(it.Members, want, sameJSONMember) {
 				t.Fatalf("PlainList(%q): item %d = %q, want the library's %q", data, i, it, want)
 			}
 		}
 	}
 }
 
-func sameMember(a, b Member) bool {
+func sameJSONMember(a, b Member) bool {
 	return bytes.Equal(a.Name, b.Name) && bytes.Equal(a.Value, b.Value)
 }
 
@@ -158,9 +158,9 @@ func TestTypicalJSONTakesTheFastPath(t *testing.T) {
 		{`{"\n":1}`, ""},
 		{"\"\xff\"", ""},
 		{`{"a":1} x`, ""},
-		{objectWithMembers(99, false), objectWithMembers(99, false)},
-		{objectWithMembers(32, true), objectWithMembers(32, false)},
-		{objectWithMembers(33, true), ""},
+		{jsonObjectWithNMembers(99, false), jsonObjectWithNMembers(99, false)},
+		{jsonObjectWithNMembers(32, true), jsonObjectWithNMembers(32, false)},
+		{jsonObjectWithNMembers(33, true), ""},
 	} {
 		form, ok := appendCanonicalIfPlain(nil, []byte(c.v))
 		if ok != (c.form != "") || ok && string(form) != c.form {

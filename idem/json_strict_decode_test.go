@@ -66,7 +66,7 @@ func TestUnmarshalRefusesInvalidBodiesAndSaysWhy(t *testing.T) {
 	} {
 		var r ReserveRequest
 		err := Unmarshal([]byte(body), &r)
-		assertErrorCode(t, truncateForError(body), err, CodeInvalidRequest, part)
+		assertErrorCodeAndDetail(t, truncateForError(body), err, CodeInvalidRequest, part)
 		if err != nil && len(err.Detail) > 500 {
 			t.Errorf("%s: the error's detail has %d bytes, want at most 500", truncateForError(body), len(err.Detail))
 		}
@@ -81,7 +81,7 @@ func TestUnmarshalRefusesInvalidBodiesAndSaysWhy(t *testing.T) {
 		`{"wait":"1s"}`:                            "wait is not a member",
 	} {
 		var s SettleRequest
-		assertErrorCode(t, body, Unmarshal([]byte(body), &s), CodeInvalidRequest, part)
+		assertErrorCodeAndDetail(t, body, Unmarshal([]byte(body), &s), CodeInvalidRequest, part)
 	}
 
 	for body, part := range map[string]string{
@@ -90,14 +90,14 @@ func TestUnmarshalRefusesInvalidBodiesAndSaysWhy(t *testing.T) {
 		`{"maxRecords":1e3}`:  "maxRecords must be a whole number",
 	} {
 		var p Policy
-		assertErrorCode(t, body, Unmarshal([]byte(body), &p), CodeInvalidRequest, part)
+		assertErrorCodeAndDetail(t, body, Unmarshal([]byte(body), &p), CodeInvalidRequest, part)
 	}
 
 	var list struct {
 		Operations []Fingerprint `json:"operations"`
 	}
-	assertErrorCode(t, "no list", Unmarshal([]byte(`{"operations":{}}`), &list), CodeInvalidRequest, "operations must be an array")
-	assertErrorCode(t, "in a list", Unmarshal([]byte(`{"operations":[{},{"mode":1}]}`), &list), CodeInvalidRequest, "/operations/1/mode must be a string")
+	assertErrorCodeAndDetail(t, "no list", Unmarshal([]byte(`{"operations":{}}`), &list), CodeInvalidRequest, "operations must be an array")
+	assertErrorCodeAndDetail(t, "in a list", Unmarshal([]byte(`{"operations":[{},{"mode":1}]}`), &list), CodeInvalidRequest, "/operations/1/mode must be a string")
 }
 
 func TestUnmarshalStopsInALongList(t *testing.T) {

@@ -52,7 +52,7 @@ func TestHeaderKeyAcceptsOneBareOrQuotedKey(t *testing.T) {
 		if !present || got != tt.key {
 			t.Errorf("%s: %q, present %v; want %q", tt.name, got, present, tt.key)
 		}
-		assertErrorCode(t, tt.name, err, tt.code, tt.part)
+		assertErrorCodeAndDetail(t, tt.name, err, tt.code, tt.part)
 		if err != nil && !strings.Contains(err.Detail, "Idempotency-Key header") {
 			t.Errorf("%s: detail %q does not name the header", tt.name, err.Detail)
 		}

@@ -14,11 +14,11 @@ func TestKeyMustHave8To256Characters(t *testing.T) {
 		if !ok {
 			code = CodeKeyInvalid
 		}
-		assertErrorCode(t, fmt.Sprintf("%d characters", n), CheckKey(strings.Repeat("k", n)), code)
+		assertErrorCodeAndDetail(t, fmt.Sprintf("%d characters", n), CheckKey(strings.Repeat("k", n)), code)
 	}
-	assertErrorCode(t, "7", CheckKey("seven-7"), CodeKeyInvalid, "key has 7 characters", "8 to 256")
-	assertErrorCode(t, "257", CheckKey(strings.Repeat("k", 257)), CodeKeyInvalid, "257 characters")
-	assertErrorCode(t, "runes", CheckKey("äöü"), CodeKeyInvalid, "3 characters", "6 bytes")
+	assertErrorCodeAndDetail(t, "7", CheckKey("seven-7"), CodeKeyInvalid, "key has 7 characters", "8 to 256")
+	assertErrorCodeAndDetail(t, "257", CheckKey(strings.Repeat("k", 257)), CodeKeyInvalid, "257 characters")
+	assertErrorCodeAndDetail(t, "runes", CheckKey("äöü"), CodeKeyInvalid, "3 characters", "6 bytes")
 }
 
 func TestCheckKeyAcceptsOnlyTheAllowedBytes(t *testing.T) {
@@ -29,10 +29,10 @@ func TestCheckKeyAcceptsOnlyTheAllowedBytes(t *testing.T) {
 		for _, at := range []int{0, 4, 8} {
 			key := "abcdefgh"[:at] + b + "abcdefgh"[at:]
 			if grammar.MatchString(b) {
-				assertErrorCode(t, fmt.Sprintf("%q", key), CheckKey(key), "")
+				assertErrorCodeAndDetail(t, fmt.Sprintf("%q", key), CheckKey(key), "")
 				continue
 			}
-			assertErrorCode(t, fmt.Sprintf("%q", key), CheckKey(key), CodeKeyInvalid,
+			assertErrorCodeAndDetail(t, fmt.Sprintf("%q", key), CheckKey(key), CodeKeyInvalid,
 				fmt.Sprintf("0x%02x", c), fmt.Sprintf("offset %d", at))
 		}
 	}
@@ -41,19 +41,19 @@ func TestCheckKeyAcceptsOnlyTheAllowedBytes(t *testing.T) {
 func TestB55_BlankKeyIsRefusedAsMissing(t *testing.T) {
 	t.Parallel()
 	for _, s := range []string{"", " ", "        ", strings.Repeat(" ", 300), "\t\n\r ", "\u00a0\u2003\u3000"} {
-		assertErrorCode(t, fmt.Sprintf("key %q", s), CheckKey(s), CodeKeyMissing, "key is missing")
+		assertErrorCodeAndDetail(t, fmt.Sprintf("key %q", s), CheckKey(s), CodeKeyMissing, "key is missing")
 		_, present, err := HeaderKey([]string{s})
 		if !present {
 			t.Errorf("header %q: an empty line counts as no line, and the fingerprint would be taken", s)
 		}
-		assertErrorCode(t, fmt.Sprintf("header %q", s), err, CodeKeyMissing, "Idempotency-Key header")
+		assertErrorCodeAndDetail(t, fmt.Sprintf("header %q", s), err, CodeKeyMissing, "Idempotency-Key header")
 	}
 	for _, s := range []string{`""`, `"   "`, ` "" `} {
 		_, present, err := HeaderKey([]string{s})
 		if !present {
 			t.Errorf("HeaderKey reports the line %q as absent", s)
 		}
-		assertErrorCode(t, "header "+s, err, CodeKeyMissing, "Idempotency-Key header")
+		assertErrorCodeAndDetail(t, "header "+s, err, CodeKeyMissing, "Idempotency-Key header")
 	}
 	var r ReserveRequest
 	if err := Unmarshal([]byte(`{"key":null}`), &r); err != nil || r.Key != nil {

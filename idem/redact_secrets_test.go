@@ -195,7 +195,7 @@ func TestRedactRefusesInvalidJSON(t *testing.T) {
 		`[{"secret":` + nest(63) + `}`: "deeper than 64",
 	} {
 		out, pointers, err := Redact(jsontext.Value(in))
-		assertErrorCode(t, truncateForError(in), err, CodeInvalidRequest, "response", part)
+		assertErrorCodeAndDetail(t, truncateForError(in), err, CodeInvalidRequest, "response", part)
 		if out != nil || pointers != nil {
 			t.Errorf("%s: Redact returns a result beside an error, want none", truncateForError(in))
 		}
@@ -208,9 +208,9 @@ func TestRedactRefusesInvalidJSON(t *testing.T) {
 	}
 }
 
-// checkRedacted checks the guarantees of Redact with the standard library's decoder and
+// assertExactlySecretsRedacted checks the guarantees of Redact with the standard library's decoder and
 // the regular expressions.
-func checkRedacted(t *testing.T, in, out jsontext.Value, pointers []string) {
+func assertExactlySecretsRedacted(t *testing.T, in, out jsontext.Value, pointers []string) {
 	t.Helper()
 	if len(pointers) == 0 && !bytes.Equal(in, out) {
 		t.Fatalf("nothing was redacted and %q became %q", in, out)
@@ -317,7 +317,7 @@ func FuzzRedact(f *testing.F) {
 			return
 		}
 
-		checkRedacted(t, data, out, pointers)
+		assertExactlySecretsRedacted(t, data, out, pointers)
 		again, same, err := Redact(out)
 		if err != nil || !bytes.Equal(again, out) {
 			t.Fatalf("redacting %q again = %q, %v; want it unchanged", out, again, err)

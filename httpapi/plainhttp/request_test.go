@@ -66,24 +66,26 @@ var plainRequests = []string{
 	postRequestPrefix + "Connection: Keep-Alive\r\nContent-Length: 3\r\nX-A: 1\r\nX-A: 2\r\nX-B:\r\nx-a: 3\r\n\r\n{ }GET /next HTTP/1.1\r\n",
 }
 
-func newRequest() *plainRequest { return &plainRequest{Request: http.Request{Header: http.Header{}}} }
+func newEmptyPlainRequest() *plainRequest {
+	return &plainRequest{Request: http.Request{Header: http.Header{}}}
+}
 
 func TestParseLeavesUnusualRequestsToNetHTTP(t *testing.T) {
 	t.Parallel()
 	for name, b := range nonPlainRequests {
-		if status, _ := newRequest().parse([]byte(b)); status != parseNotPlain {
+		if status, _ := newEmptyPlainRequest().parse([]byte(b)); status != parseNotPlain {
 			t.Errorf("%s: parse = %v, want parseNotPlain, which leaves the request to net/http", name, status)
 		}
 	}
 	for _, b := range plainRequests {
-		r := newRequest()
+		r := newEmptyPlainRequest()
 		status, n := r.parse([]byte(b))
 		if status != parsePlain {
 			t.Errorf("parse(%q) = %v, want parsePlain", b, status)
 		}
 		assertParsedLikeNetHTTP(t, r, n, []byte(b))
 		for i := range n { // every prefix of the request needs more data
-			if status, _ := newRequest().parse([]byte(b[:i])); status != parseIncomplete {
+			if status, _ := newEmptyPlainRequest().parse([]byte(b[:i])); status != parseIncomplete {
 				t.Errorf("parse(%q cut off at %d) = %v, want parseIncomplete", b, i, status)
 			}
 		}
@@ -125,7 +127,7 @@ func FuzzParse(f *testing.F) {
 		f.Add([]byte(b))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		r := newRequest()
+		r := newEmptyPlainRequest()
 		if _, n := r.parse([]byte(plainRequests[3])); n == 0 { // an earlier request leaves nothing behind
 			t.Fatal("parse did not accept a plain request")
 		}
