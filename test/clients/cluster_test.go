@@ -35,8 +35,8 @@ func startProxiedCluster(t *testing.T) *proxiedCluster {
 	return c
 }
 
-// waitForLeader waits until every node is ready, and returns the position of the leader.
-func (c *proxiedCluster) waitForLeader() (leader int) {
+// waitForAllNodesAndLeader waits until every node is ready, and returns the position of the leader.
+func (c *proxiedCluster) waitForAllNodesAndLeader() (leader int) {
 	nodetest.Eventually(c.t, "all nodes are ready", func() bool {
 		var status idem.ClusterStatus
 		for _, endpoint := range c.endpoints {
@@ -79,7 +79,7 @@ func (c *proxiedCluster) injectFaults(done <-chan struct{}) (kills, pauses, cuts
 
 		switch n % 4 {
 		case 0:
-			leader := c.waitForLeader()
+			leader := c.waitForAllNodesAndLeader()
 			c.Procs[leader].Kill()
 			c.Start(leader)
 			kills++
@@ -89,7 +89,7 @@ func (c *proxiedCluster) injectFaults(done <-chan struct{}) (kills, pauses, cuts
 			}
 			cuts++
 		case 2:
-			node := c.Procs[(c.waitForLeader()+n/4%2)%3] // the leader, or another
+			node := c.Procs[(c.waitForAllNodesAndLeader()+n/4%2)%3] // the leader, or another
 			node.Signal(syscall.SIGSTOP)
 			<-pace.C
 			node.Signal(syscall.SIGCONT)

@@ -44,10 +44,10 @@ func TestRacingClientsOfAllLanguagesRunEachKeyOnce(t *testing.T) {
 	began := time.Now()
 	for name, race := range map[string]func(report func(n int, result string)){
 		"go":         func(report func(int, string)) { runGoWorker(t, c, bank.URL, report) },
-		"python":     c.newWorkerRunner(t, bank.URL, "python3", "worker.py"),
-		"asyncio":    c.newWorkerRunner(t, bank.URL, "python3", "worker.py", "async"),
-		"typescript": c.newWorkerRunner(t, bank.URL, "node", "worker.js"),
-		"java":       c.newWorkerRunner(t, bank.URL, compileJavaProgram(t, "Worker")...),
+		"python":     c.newRaceProgramRunner(t, bank.URL, "python3", "worker.py"),
+		"asyncio":    c.newRaceProgramRunner(t, bank.URL, "python3", "worker.py", "async"),
+		"typescript": c.newRaceProgramRunner(t, bank.URL, "node", "worker.js"),
+		"java":       c.newRaceProgramRunner(t, bank.URL, compileJavaProgram(t, "Worker")...),
 	} {
 		byKey := make([]string, *keyCount)
 		results[name] = byKey
@@ -125,7 +125,7 @@ func (s *countingService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-type runResult struct {
+type serviceResponse struct {
 	Failed     string         `json:"failed"`
 	Response   jsontext.Value `json:"response"`
 	Broke      bool           `json:"broke"`
@@ -147,7 +147,7 @@ func runGoWorker(t *testing.T, c *proxiedCluster, bank string, report func(int, 
 	for range keysAtOnce {
 		workers.Go(func() {
 			for n := range work {
-				report(n, callUntilResult(t.Context(), cl, bank, n))
+				report(n, guardedCallUntilResult(t.Context(), cl, bank, n))
 			}
 		})
 	}
@@ -158,8 +158,8 @@ func runGoWorker(t *testing.T, c *proxiedCluster, bank string, report func(int, 
 	workers.Wait()
 }
 
-// callUntilResult repeats the guarded call for key n until it has a result.
-func callUntilResult(ctx context.Context, c *client.Client, bank string, n int) string {
+// guardedCallUntilResult repeats the guarded call for key n until it has a result.
+func guardedCallUntilResult(ctx context.Context, c *client.Client, bank string, n int) string {
 	call := client.Call{Key: fmt.Sprintf("race-%05d", n), Operation: "race", Request: map[string]any{"n": n, "to": "Zoé"}, Wait: time.Minute}
 	for {
 		out, err := client.Do(ctx, c, call, func(context.Context, client.Attempt) (jsontext.Value, error) {
@@ -169,7 +169,7 @@ func callUntilResult(ctx context.Context, c *client.Client, bank string, n int) 
 			}
 			defer res.Body.Close()
 
-			var e runResult
+			var e serviceResponse
 			if b, err := io.ReadAll(res.Body); err != nil || json.Unmarshal(b, &e) != nil {
 				return nil, errors.Join(errWorkFailed, err)
 			}
@@ -207,9 +207,9 @@ func canonicalJSON(text string) string {
 	return string(b)
 }
 
-// newWorkerRunner returns a function that runs a program of the race, which prints "N ENDING" for
+// newRaceProgramRunner returns a function that runs a program of the race, which prints "N ENDING" for
 // each key.
-func (c *proxiedCluster) newWorkerRunner(t *testing.T, bank string, program ...string) func(report func(int, string)) {
+func (c *proxiedCluster) newRaceProgramRunner(t *testing.T, bank string, program ...string) func(report func(int, string)) {
 	return func(report func(int, string)) {
 		cmd := c.commandWithClusterEnv(append(program, bank, strconv.Itoa(*keyCount), strconv.Itoa(keysAtOnce)))
 		var stderr strings.Builder

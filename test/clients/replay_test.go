@@ -64,9 +64,9 @@ func TestEachLanguageReplaysWhatTheOthersRecorded(t *testing.T) {
 	c := startProxiedCluster(t)
 	languages := map[string]func([]replayStep) []stepReport{
 		"go":         c.runStepsInGo,
-		"python":     c.newStepRunner("python3", "replay.py"),
-		"typescript": c.newStepRunner("node", "replay.js"),
-		"java":       c.newStepRunner(compileJavaProgram(t, "Replay")...),
+		"python":     c.newReplayProgramRunner("python3", "replay.py"),
+		"typescript": c.newReplayProgramRunner("node", "replay.js"),
+		"java":       c.newReplayProgramRunner(compileJavaProgram(t, "Replay")...),
 	}
 	// A JavaScript number cannot hold this one.
 	knows := func(language, value string) bool { return language != "typescript" || value != "long" }
@@ -203,9 +203,9 @@ func (c *proxiedCluster) runStepsInGo(steps []replayStep) (reports []stepReport)
 	return reports
 }
 
-// newStepRunner returns a function that runs a program, which reads a list of steps and prints the
+// newReplayProgramRunner returns a function that runs a program, which reads a list of steps and prints the
 // list of their reports.
-func (c *proxiedCluster) newStepRunner(program ...string) func([]replayStep) []stepReport {
+func (c *proxiedCluster) newReplayProgramRunner(program ...string) func([]replayStep) []stepReport {
 	return func(steps []replayStep) (reports []stepReport) {
 		in, err := json.Marshal(steps)
 		if err != nil {

@@ -68,7 +68,7 @@ func (d *deployment) writeConfigs() *deployment {
 		d.addEncryptionKey()
 	}
 	d.writeFile("token", adminToken+"\n")
-	d.writeFile("gateway.toml", gatewayConfig(d.release))
+	d.writeFile("gateway.toml", gatewayTOMLForRelease(d.release))
 	return d
 }
 
@@ -85,17 +85,17 @@ func (d *deployment) launchNode(program string, n int, flags ...string) *nodetes
 	return d.cluster.Start(n - 1)
 }
 
-func (d *deployment) startNodes(program string, nodes ...int) {
+func (d *deployment) startAndAwaitNodes(program string, nodes ...int) {
 	for _, n := range nodes {
 		d.launchNode(program, n)
 	}
 	for _, n := range nodes {
-		d.awaitNode(n)
+		d.awaitAndSelectNode(n)
 	}
 }
 
-// awaitNode waits until a node is ready and knows the admin, and sends calls to it.
-func (d *deployment) awaitNode(n int) {
+// awaitAndSelectNode waits until a node is ready and knows the admin, and sends calls to it.
+func (d *deployment) awaitAndSelectNode(n int) {
 	awaitStatusOK(d.t, d.cluster.Procs[n-1], d.url(n)+"/readyz")
 	awaitStatusOK(d.t, d.cluster.Procs[n-1], d.url(n)+"/v1/namespaces")
 	d.calledNode = n
@@ -145,8 +145,8 @@ func sendRequest(method, url, body string, headers ...string) httpResponse {
 
 type jsonObject = map[string]any
 
-// callAPI calls the API as the admin until the cluster decides.
-func (d *deployment) callAPI(method, path, body string) (got jsonObject) {
+// callUntilDecided calls the API as the admin until the cluster decides.
+func (d *deployment) callUntilDecided(method, path, body string) (got jsonObject) {
 	d.t.Helper()
 	var res httpResponse
 	nodetest.Eventually(d.t, method+" "+path+" is decided", func() bool {
@@ -159,10 +159,10 @@ func (d *deployment) callAPI(method, path, body string) (got jsonObject) {
 	return got
 }
 
-// mustCall is callAPI for a call that must succeed.
+// mustCall is callUntilDecided for a call that must succeed.
 func (d *deployment) mustCall(method, path, body string) jsonObject {
 	d.t.Helper()
-	got := d.callAPI(method, path, body)
+	got := d.callUntilDecided(method, path, body)
 	if got["code"] != nil {
 		d.t.Fatalf("%s %s %s = %v, want success", method, path, body, got)
 	}

@@ -14,9 +14,9 @@ func TestReleasedProgramsWorkWithEncryption(t *testing.T) {
 	forEachRelease(t, func(r release) bool { return r.isAtLeast("0.2.0") && !r.isAtLeast("0.3.0") }, func(t *testing.T, r release) {
 		released, today := r.buildOnced(t), nodetest.BuildOnced(t)
 		d := newDeployment(t, r, nodetest.FreePortBlock(t)).writeConfigs()
-		d.startNodes(released, 1, 2, 3)
+		d.startAndAwaitNodes(released, 1, 2, 3)
 		d.makeNamespaces()
-		inClear, _ := d.sendGuardedCalls(released, func(name string) bool { return name == "json" })
+		inClear, _ := d.callThroughGatewayAndExec(released, func(name string) bool { return name == "json" })
 		d.killNodes()
 
 		keys := mustRun(t, today, "encryption", "keygen")
@@ -25,7 +25,7 @@ func TestReleasedProgramsWorkWithEncryption(t *testing.T) {
 			d.launchNode(today, n, "--encryption-key-file", d.path("keys"))
 		}
 		for n := 1; n <= 3; n++ {
-			d.awaitNode(n)
+			d.awaitAndSelectNode(n)
 		}
 		nodetest.Eventually(t, "the upgrade is finished", func() bool {
 			return sendRequest("POST", d.url(1)+"/v1/cluster/upgrade", `{"action":"finish"}`, "Authorization", "Bearer "+adminToken).Status == 200
@@ -33,7 +33,7 @@ func TestReleasedProgramsWorkWithEncryption(t *testing.T) {
 
 		activate := []string{"encryption", "activate", "--wait", "1m", "--endpoints", d.url(1), "--token-file", d.path("token")}
 		mustRun(t, today, activate...)
-		all, effects := d.sendGuardedCalls(released, func(string) bool { return true })
+		all, effects := d.callThroughGatewayAndExec(released, func(string) bool { return true })
 		if effects != len(all)-len(inClear) {
 			t.Errorf("after activating encryption: %d effects, want %d, one for each new key",
 				effects, len(all)-len(inClear))

@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func gatewayConfig(r release) string {
+func gatewayTOMLForRelease(r release) string {
 	modes := "key-mode = \"/mode\"\n"
 	callers := "[[routes]]\npath = \"/callers\"\nnamespace = \"callers\"\ncaller = \"header:X-User\"\n" +
 		"trusted-proxies = [\"127.0.0.1\"]\nignore = [\"/sentAt\"]\n"
@@ -113,9 +113,9 @@ func (d *deployment) startGateway(program string) (p *nodetest.Process, url, adm
 	return p, "http://" + url, "http://" + admin, effects
 }
 
-// sendGuardedCalls sends the wanted requests through a gateway of program, and runs two commands
+// callThroughGatewayAndExec sends the wanted requests through a gateway of program, and runs two commands
 // with its exec. It returns the responses, and how many of the calls took effect.
-func (d *deployment) sendGuardedCalls(program string, wanted func(name string) bool) (map[string]httpResponse, int) {
+func (d *deployment) callThroughGatewayAndExec(program string, wanted func(name string) bool) (map[string]httpResponse, int) {
 	responses := map[string]httpResponse{}
 	gateway, url, _, effects := d.startGateway(program)
 	defer gateway.Kill()
@@ -151,7 +151,7 @@ func (d *deployment) sendGuardedCalls(program string, wanted func(name string) b
 }
 
 func (d *deployment) sendFirstCalls(program string) map[string]httpResponse {
-	responses, effects := d.sendGuardedCalls(program, func(name string) bool {
+	responses, effects := d.callThroughGatewayAndExec(program, func(name string) bool {
 		return (!gatewayRequests[name].later || !d.release.migrate) && d.release.isAtLeast(gatewayRequests[name].since)
 	})
 	if effects != len(responses) {
@@ -161,7 +161,7 @@ func (d *deployment) sendFirstCalls(program string) map[string]httpResponse {
 }
 
 func (d *deployment) assertRetriesReplay(program string, first map[string]httpResponse) {
-	responses, effects := d.sendGuardedCalls(program, func(name string) bool { _, sent := first[name]; return sent })
+	responses, effects := d.callThroughGatewayAndExec(program, func(name string) bool { _, sent := first[name]; return sent })
 	if effects != 0 {
 		d.t.Errorf("%d retries ran again, want all replayed", effects)
 	}
@@ -181,7 +181,7 @@ func (d *deployment) assertRetriesReplay(program string, first map[string]httpRe
 func TestMixedVersionsReplayEachOthersRecords(t *testing.T) {
 	mixed := func(t *testing.T, r release, server, callers string) {
 		d := newDeployment(t, r, nodetest.FreePortBlock(t)).writeConfigs()
-		d.startNodes(server, 1, 2, 3)
+		d.startAndAwaitNodes(server, 1, 2, 3)
 		d.makeNamespaces()
 		first := d.sendFirstCalls(callers)
 		d.assertRetriesReplay(callers, first)

@@ -14,7 +14,7 @@ func TestReleasedProgramsWorkWithKeepForever(t *testing.T) {
 	forEachRelease(t, func(r release) bool { return r.commit == "cb519185" }, func(t *testing.T, r release) {
 		released := r.buildOnced(t)
 		d := newDeployment(t, r, nodetest.FreePortBlock(t)).writeConfigs()
-		d.startNodes(nodetest.BuildOnced(t), 1, 2, 3)
+		d.startAndAwaitNodes(nodetest.BuildOnced(t), 1, 2, 3)
 		d.makeNamespaces()
 		asAdmin := func(args ...string) []string {
 			return append(args, "--endpoints", d.url(d.calledNode), "--token-file", d.path("token"))

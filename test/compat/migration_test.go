@@ -37,8 +37,8 @@ func digestFilesIn(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-// assertRefusal checks that a program fails with a message, and changes no file of the deployment.
-func (d *deployment) assertRefusal(message string, start func() *nodetest.Process) {
+// assertRefusedAndFilesUnchanged checks that a program fails with a message, and changes no file of the deployment.
+func (d *deployment) assertRefusedAndFilesUnchanged(message string, start func() *nodetest.Process) {
 	d.t.Helper()
 	before := digestFilesIn(d.t, d.dir)
 	if p := start(); p.WaitForExit() == 0 || !strings.Contains(p.Stderr.String(), message) {
@@ -54,9 +54,9 @@ func TestUnmigratedDataIsRefusedAndLeftUnchanged(t *testing.T) {
 		program := buildOncedWithClockFile(t)
 		d, _ := r.unpackFixture(t)
 		for n := 1; n <= 2; n++ { // both log stores
-			d.assertRefusal("scripts/migrate.sh", func() *nodetest.Process { return d.launchNode(program, n) })
+			d.assertRefusedAndFilesUnchanged("scripts/migrate.sh", func() *nodetest.Process { return d.launchNode(program, n) })
 		}
-		d.assertRefusal("scripts/migrate.sh", func() *nodetest.Process {
+		d.assertRefusedAndFilesUnchanged("scripts/migrate.sh", func() *nodetest.Process {
 			return nodetest.StartProgram(t, program, "recover", "--data-dir", d.dataDir(1))
 		})
 	})
@@ -85,7 +85,7 @@ func TestMigrationKeepsAllRecordsOrRefuses(t *testing.T) {
 
 func (d *deployment) assertMigrationRefused(message string, args ...string) {
 	d.t.Helper()
-	d.assertRefusal(message, func() *nodetest.Process { return nodetest.StartProgram(d.t, migrateProgram, args...) })
+	d.assertRefusedAndFilesUnchanged(message, func() *nodetest.Process { return nodetest.StartProgram(d.t, migrateProgram, args...) })
 }
 
 func (r release) testMigrationRefusals(t *testing.T) {
@@ -116,7 +116,7 @@ func (r release) testMigrationAfterFailedStart(t *testing.T) {
 			"--http-addr", nodetest.Address(d.port), "--peer-addr", d.peerAddress(n)).WaitForExit()
 		must(os.Stat(d.dataDir(n) + "/log"))(t)
 	}
-	d.assertRefusal("scripts/migrate.sh", func() *nodetest.Process { return d.launchNode(buildOncedWithClockFile(t), 1) })
+	d.assertRefusedAndFilesUnchanged("scripts/migrate.sh", func() *nodetest.Process { return d.launchNode(buildOncedWithClockFile(t), 1) })
 	mustRun(t, migrateProgram, d.dataDir(1), d.dataDir(2), d.dataDir(3))
 	d.startAndVerifyData(buildOncedWithClockFile(t), seen, 1, 2, 3)
 	d.killNodes()
@@ -128,11 +128,11 @@ func (r release) testMigrationWithLostNode(t *testing.T, gone, left int) {
 	id := fmt.Sprint("n", gone)
 	mustRun(t, migrateProgram, d.dataDir(1), d.dataDir(left), "--lost", id)
 	d.assertMigrationRefused("not part of that run", d.dataDir(1), d.dataDir(2), d.dataDir(3))
-	d.startNodes(buildOncedWithClockFile(t), 1, left)
+	d.startAndAwaitNodes(buildOncedWithClockFile(t), 1, left)
 	must(0, os.RemoveAll(d.dataDir(gone)))(t)
 	invitation := d.mustCall("POST", "cluster/nodes", fmt.Sprintf(`{"id":%q,"peerAddress":%q}`, id, d.peerAddress(gone)))
 	d.launchNode(buildOncedWithClockFile(t), gone, "--join", invitation["joinToken"].(string))
-	d.awaitNode(gone)
+	d.awaitAndSelectNode(gone)
 	d.assertDataUnchanged(seen.Shown)
 	d.assertRecordsUsable(seen)
 }

@@ -20,7 +20,7 @@ const (
 )
 
 func (d *deployment) reserve(key, attempt, more string) jsonObject {
-	return d.callAPI("POST", payPath+"reserve", fmt.Sprintf(`{"key":%q,"attemptId":"attempt-%s-of-the-test",%s%s}`, key, attempt, payRequest, more))
+	return d.callUntilDecided("POST", payPath+"reserve", fmt.Sprintf(`{"key":%q,"attemptId":"attempt-%s-of-the-test",%s%s}`, key, attempt, payRequest, more))
 }
 
 func (d *deployment) settle(verb, key string, token any, more string) {
@@ -34,7 +34,7 @@ func (d *deployment) abandon(key string) {
 	d.mustCall("POST", payPath+"abandon", fmt.Sprintf(`{"key":%q,"attemptId":"attempt-1-of-the-test"}`, key))
 }
 
-func (d *deployment) awaitStatus(key, status string) {
+func (d *deployment) awaitKeyStatus(key, status string) {
 	nodetest.Eventually(d.t, key+" is "+status, func() bool { return d.mustCall("GET", payPath+"records/"+key, "")["status"] == status })
 }
 
@@ -44,8 +44,8 @@ func (d *deployment) makeNamespaces() {
 	d.mustCall("PUT", "namespaces/callers", `{}`)
 }
 
-// makeRecords stores a record in every status, and whatever else the release can store.
-func (d *deployment) makeRecords(seen *observedData) {
+// storeDataOfEveryKind stores a record in every status, and whatever else the release can store.
+func (d *deployment) storeDataOfEveryKind(seen *dataShownByRelease) {
 	claim := func(key, more string) any {
 		grant := d.reserve(key, "1", `,"correlationId":"trace-7"`+more)
 		if grant["token"] == nil {
@@ -70,14 +70,14 @@ func (d *deployment) makeRecords(seen *observedData) {
 	seen.Tokens["key-second-attempt"] = d.reserve("key-second-attempt", "2", "")["token"]
 	d.mustCall("POST", payPath+"cancel", `{"key":"key-cancelled","reason":"withdrawn"}`)
 
-	d.awaitStatus("key-expired", "expired")
-	d.awaitStatus("key-resolved", "uncertain")
+	d.awaitKeyStatus("key-expired", "expired")
+	d.awaitKeyStatus("key-resolved", "uncertain")
 	d.settle("resolve", "key-resolved", seen.Tokens["key-resolved"], `,"verdict":"committed",`+who+payOutcome)
 	d.mustCall("POST", "sweep", `{}`)
 
 	d.mustCall("PUT", "namespaces/deleted", `{}`)
 	d.mustCall("POST", "namespaces/deleted/reserve", `{"key":"key-deleted","attemptId":"attempt-1-of-the-test"}`)
-	d.callAPI("DELETE", "namespaces/deleted?force=true", "")
+	d.callUntilDecided("DELETE", "namespaces/deleted?force=true", "")
 
 	if d.release.migrate {
 		return
@@ -96,9 +96,9 @@ func (d *deployment) makeRecords(seen *observedData) {
 		return
 	}
 	claim("key-redriven", redriveField+`,"lease":"1s"`)
-	d.awaitStatus("key-redriven", "uncertain")
+	d.awaitKeyStatus("key-redriven", "uncertain")
 	seen.EffectID = d.reserve("key-redriven", "2", redriveField+`,"lease":"1s"`)["effectId"].(string)
-	d.awaitStatus("key-redriven", "uncertain")
+	d.awaitKeyStatus("key-redriven", "uncertain")
 
 	if level < 4 {
 		return
@@ -127,18 +127,18 @@ func (d *deployment) makeRecords(seen *observedData) {
 	}
 	claim("key-abandoned", "")
 	d.abandon("key-abandoned")
-	d.awaitStatus("key-abandoned", "released")
+	d.awaitKeyStatus("key-abandoned", "released")
 
 	if level < 7 {
 		return
 	}
 	finish("doubt", "key-unbound", `,"reason":"timed out"`)
 	d.settle("resolve", "key-unbound", seen.Tokens["key-unbound"], `,"verdict":"not_applied","sure":true,"unbound":true,`+who)
-	d.makeKeptKeys()
+	d.makeKeysKeptForever()
 }
 
-// makeKeptKeys stores an outcome and a cancellation that a sweep has kept for ever.
-func (d *deployment) makeKeptKeys() {
+// makeKeysKeptForever stores an outcome and a cancellation that a sweep has kept for ever.
+func (d *deployment) makeKeysKeptForever() {
 	d.mustCall("PUT", "namespaces/kept", `{"ttl":"1ms","retention":"0s","keepForever":true}`)
 	token := d.mustCall("POST", keptPath+"reserve", `{"key":"key-paid",`+payRequest+`}`)["token"]
 	d.mustCall("POST", keptPath+"commit", fmt.Sprintf(`{"key":"key-paid","token":%q%s}`, token, payOutcome))
@@ -154,17 +154,17 @@ func (d *deployment) makeKeptKeys() {
 func (d *deployment) assertKeptAndUnboundKeys() {
 	d.mustCall("POST", "sweep", `{}`)
 	for key, want := range map[string]idem.Code{"key-paid": idem.CodeKeyExpired, "key-withdrawn": idem.CodeCancelled} {
-		if got := d.callAPI("POST", keptPath+"reserve", fmt.Sprintf(`{"key":%q,%s}`, key, payRequest)); got["code"] != string(want) {
+		if got := d.callUntilDecided("POST", keptPath+"reserve", fmt.Sprintf(`{"key":%q,%s}`, key, payRequest)); got["code"] != string(want) {
 			d.t.Errorf("reserve of the kept %s = %v, want %s", key, got, want)
 		}
 	}
-	if got := d.callAPI("POST", payPath+"reserve", `{"key":"key-unbound","operation":"charge","request":"another card"}`); got["outcome"] != "reserved" {
+	if got := d.callUntilDecided("POST", payPath+"reserve", `{"key":"key-unbound","operation":"charge","request":"another card"}`); got["outcome"] != "reserved" {
 		d.t.Errorf("the unbound key refuses another request: %v", got)
 	}
 }
 
-// readStoredData returns all that the API shows of the stored data, by path.
-func (d *deployment) readStoredData() jsonObject {
+// readAllDataThroughAPI returns all that the API shows of the stored data, by path.
+func (d *deployment) readAllDataThroughAPI() jsonObject {
 	shown := jsonObject{}
 	for _, entry := range d.mustCall("GET", "audit", "")["entries"].([]any) {
 		shown[fmt.Sprint("audit/", entry.(jsonObject)["sequence"])] = entry
@@ -186,8 +186,8 @@ func (d *deployment) readStoredData() jsonObject {
 // assertDataUnchanged checks that all that the release showed is still shown, and no other record.
 func (d *deployment) assertDataUnchanged(was jsonObject) {
 	d.t.Helper()
-	now := d.readStoredData()
-	for _, line := range findLostValues("", was, now) {
+	now := d.readAllDataThroughAPI()
+	for _, line := range findLostOrChangedValues("", was, now) {
 		d.t.Errorf("n%d differs from what the release showed: %s", d.calledNode, line)
 	}
 	for path := range was {
@@ -203,20 +203,20 @@ func (d *deployment) assertDataUnchanged(was jsonObject) {
 	}
 }
 
-// findLostValues lists what a JSON value had and has no more. Objects may gain members.
-func findLostValues(path string, was, now any) (lines []string) {
+// findLostOrChangedValues lists what a JSON value had and has no more. Objects may gain members.
+func findLostOrChangedValues(path string, was, now any) (lines []string) {
 	switch was := was.(type) {
 	case jsonObject:
 		if now, ok := now.(jsonObject); ok {
 			for _, name := range slices.Sorted(maps.Keys(was)) {
-				lines = append(lines, findLostValues(path+"/"+name, was[name], now[name])...)
+				lines = append(lines, findLostOrChangedValues(path+"/"+name, was[name], now[name])...)
 			}
 			return lines
 		}
 	case []any:
 		if now, ok := now.([]any); ok && len(now) == len(was) {
 			for i := range was {
-				lines = append(lines, findLostValues(fmt.Sprint(path, "/", i), was[i], now[i])...)
+				lines = append(lines, findLostOrChangedValues(fmt.Sprint(path, "/", i), was[i], now[i])...)
 			}
 			return lines
 		}
@@ -229,7 +229,7 @@ func findLostValues(path string, was, now any) (lines []string) {
 }
 
 // assertRecordsUsable checks that outcomes replay, claims stand, and their tokens commit.
-func (d *deployment) assertRecordsUsable(seen *observedData) {
+func (d *deployment) assertRecordsUsable(seen *dataShownByRelease) {
 	expect := func(key string, want any) jsonObject {
 		got := d.reserve(key, "3", "")
 		if text := fmt.Sprint(want); got["outcome"] != text && got["code"] != text {
@@ -244,7 +244,7 @@ func (d *deployment) assertRecordsUsable(seen *observedData) {
 	}
 	for _, key := range settled {
 		response := seen.Shown[payPath+"records/"+key].(jsonObject)["response"]
-		for _, line := range findLostValues(key, jsonObject{"record": jsonObject{"response": response}}, expect(key, "replayed")) {
+		for _, line := range findLostOrChangedValues(key, jsonObject{"record": jsonObject{"response": response}}, expect(key, "replayed")) {
 			d.t.Errorf("the replay differs from what the release stored: %s", line)
 		}
 	}
@@ -290,14 +290,14 @@ func (d *deployment) assertRecordsUsable(seen *observedData) {
 		}
 	}
 
-	if got := d.callAPI("PUT", "namespaces/deleted", `{}`); got["code"] != string(idem.CodeNamespaceRetired) {
+	if got := d.callUntilDecided("PUT", "namespaces/deleted", `{}`); got["code"] != string(idem.CodeNamespaceRetired) {
 		d.t.Errorf("creating a deleted namespace again = %v, want %s", got, idem.CodeNamespaceRetired)
 	}
 
 	if d.release.migrate {
 		return
 	}
-	if got := d.callAPI("POST", "namespaces/held/reserve", `{"key":"key-unknown"}`); got["code"] != string(idem.CodeHeld) {
+	if got := d.callUntilDecided("POST", "namespaces/held/reserve", `{"key":"key-unknown"}`); got["code"] != string(idem.CodeHeld) {
 		d.t.Errorf("reserve of an unknown key in the held namespace = %v, want %s", got, idem.CodeHeld)
 	}
 	for ns, want := range map[string]int{"pay": 200, "web": 403} {

@@ -16,8 +16,8 @@ import (
 
 var saveFixture = flag.Bool("save", false, "keep the killed cluster as the release's fixture; see fixtures.sh")
 
-// observedData is what a release showed to its users.
-type observedData struct {
+// dataShownByRelease is what a release showed to its users.
+type dataShownByRelease struct {
 	At       time.Time
 	Shown    jsonObject              // by the API
 	Tokens   jsonObject              // of the claims, by key
@@ -30,12 +30,12 @@ type observedData struct {
 
 // populateAndKill runs the release, stores something of every kind, and kills it. n1 is killed
 // first, and lacks the later half.
-func (d *deployment) populateAndKill() *observedData {
+func (d *deployment) populateAndKill() *dataShownByRelease {
 	program := d.release.buildOnced(d.t)
-	seen := &observedData{Tokens: jsonObject{}}
-	d.startNodes(program, 1, 2, 3)
+	seen := &dataShownByRelease{Tokens: jsonObject{}}
+	d.startAndAwaitNodes(program, 1, 2, 3)
 	d.makeNamespaces()
-	d.makeRecords(seen)
+	d.storeDataOfEveryKind(seen)
 	for n := 1; *saveFixture && n <= 3; n++ { // takes up to half a minute
 		nodetest.Eventually(d.t, "the node has a snapshot", func() bool {
 			return len(must(filepath.Glob(d.dataDir(n)+"/snapshots/*[0-9]"))(d.t)) > 0
@@ -45,17 +45,17 @@ func (d *deployment) populateAndKill() *observedData {
 	d.cluster.Procs[0].Kill()
 	d.mustCall("POST", "sweep", `{}`) // waits for a leader
 	seen.Answers = d.sendFirstCalls(program)
-	seen.Shown = d.readStoredData()
+	seen.Shown = d.readAllDataThroughAPI()
 	seen.Lineage = d.mustCall("GET", "cluster", "")["lineage"]
 
 	if !d.release.migrate {
 		mustRun(d.t, program, "backup", "save", d.path("backup.onced"), "--endpoints", d.url(d.calledNode), "--token-file", d.path("token"))
 	}
 	if d.release.exportsAudit() {
-		d.writeFile("audit.jsonl", d.exportAudit(program, "audit.cursor"))
+		d.writeFile("audit.jsonl", d.exportAuditAfterCursor(program, "audit.cursor"))
 	}
 	if d.release.hasArchive() {
-		d.awaitArchive()
+		d.awaitArchiveUpToDate()
 	}
 
 	d.killNodes()
@@ -63,8 +63,8 @@ func (d *deployment) populateAndKill() *observedData {
 	return seen
 }
 
-// awaitArchive waits until a restore from the archive would have all that is decided now.
-func (d *deployment) awaitArchive() {
+// awaitArchiveUpToDate waits until a restore from the archive would have all that is decided now.
+func (d *deployment) awaitArchiveUpToDate() {
 	nodetest.Eventually(d.t, "the archive is up to date", func() bool {
 		node := d.mustCall("GET", "cluster", "")["nodes"].([]any)[d.calledNode-1].(jsonObject)
 		return node["archive"].(jsonObject)["lagMs"] == 0.0
@@ -72,8 +72,8 @@ func (d *deployment) awaitArchive() {
 }
 
 // startAndVerifyData compares every record on each of the nodes, and then goes on using them.
-func (d *deployment) startAndVerifyData(program string, seen *observedData, nodes ...int) {
-	d.startNodes(program, nodes...)
+func (d *deployment) startAndVerifyData(program string, seen *dataShownByRelease, nodes ...int) {
+	d.startAndAwaitNodes(program, nodes...)
 	for _, d.calledNode = range nodes {
 		d.assertDataUnchanged(seen.Shown)
 	}
@@ -86,7 +86,7 @@ func (d *deployment) startAndVerifyData(program string, seen *observedData, node
 }
 
 // Callers that were given the lineage would refuse a cluster with another.
-func (d *deployment) assertSameLineage(seen *observedData) {
+func (d *deployment) assertSameLineage(seen *dataShownByRelease) {
 	if got := d.mustCall("GET", "cluster", "")["lineage"]; d.release.isAtLeast("0.2.0") && (got == nil || got != seen.Lineage) {
 		d.t.Errorf("the lineage was %v, and is %v", seen.Lineage, got)
 	}
@@ -114,11 +114,11 @@ func (r release) lockFixturePorts(t *testing.T) {
 }
 
 // unpackFixture returns a copy of the fixture, with a clock that is set back to its day.
-func (r release) unpackFixture(t *testing.T) (*deployment, *observedData) {
+func (r release) unpackFixture(t *testing.T) (*deployment, *dataShownByRelease) {
 	r.lockFixturePorts(t)
 	d := newDeployment(t, r, r.port)
 	mustRun(t, "tar", "-xzf", r.fixturePath(), "-C", d.dir)
-	seen := new(observedData)
+	seen := new(dataShownByRelease)
 	must(0, json.Unmarshal(must(os.ReadFile(d.path("observed.json")))(t), seen))(t)
 	d.writeFile("clock", fmt.Sprint(int64(time.Until(seen.At).Seconds())+2))
 	return d, seen
@@ -172,7 +172,7 @@ func (r release) restoreAndVerify(t *testing.T, source string) {
 	must(0, os.RemoveAll(d.dataDir(1)))(t)
 	mustRun(t, "env", "CHAOS_CLOCK_FILE="+d.path("clock"), program, "backup", "restore", d.path(source),
 		"--config", d.path("n1.toml"), "--data-dir", d.dataDir(1))
-	d.startNodes(program, 1)
+	d.startAndAwaitNodes(program, 1)
 
 	held := must(time.Parse(time.RFC3339, d.mustCall("GET", "namespaces/pay", "")["heldSince"].(string)))(t)
 	if held.Sub(seen.At) > 10*time.Minute {

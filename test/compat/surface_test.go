@@ -20,8 +20,8 @@ import (
 // nameSet is a part of the public surface.
 type nameSet map[string]bool
 
-// findMatches returns the texts of the pattern's last group.
-func findMatches(pattern, text string) nameSet {
+// findNamesByPattern returns the texts of the pattern's last group.
+func findNamesByPattern(pattern, text string) nameSet {
 	found := nameSet{}
 	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 		found[m[len(m)-1]] = true
@@ -33,9 +33,9 @@ func (n nameSet) without(other nameSet) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(n)), func(name string) bool { return other[name] })
 }
 
-// assertNamesKept checks that each name of the release still exists. known must be among them, which shows
+// assertReleasedNamesStillExist checks that each name of the release still exists. known must be among them, which shows
 // that they were found at all.
-func assertNamesKept(t *testing.T, known string, was, now nameSet) {
+func assertReleasedNamesStillExist(t *testing.T, known string, was, now nameSet) {
 	t.Helper()
 	if !was[known] {
 		t.Errorf("%q is not among the release's %d names", known, len(was))
@@ -59,7 +59,7 @@ func (n nameSet) addCommandsAndFlags(t *testing.T, program string, command ...st
 			n[strings.Join(command, " ")] = true
 		case heading == "Examples:", heading == "Aliases:", strings.HasPrefix(heading, " "):
 		default:
-			for sub := range findMatches(`(?m)^  ([a-z][\w-]*) `, section) {
+			for sub := range findNamesByPattern(`(?m)^  ([a-z][\w-]*) `, section) {
 				n.addCommandsAndFlags(t, program, append(slices.Clone(command), sub)...)
 			}
 		}
@@ -85,7 +85,7 @@ func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
 		for _, name := range was.without(now) {
 			now[name] = acceptsCommandOrFlag(program, name)
 		}
-		assertNamesKept(t, known, was, now)
+		assertReleasedNamesStillExist(t, known, was, now)
 	}
 	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
 		compare(t, "ns set --ttl", r.buildOnced(t), nodetest.BuildOnced(t))
@@ -101,19 +101,19 @@ func findNamesInSource(t *testing.T, tree, pattern string) nameSet {
 	for _, folder := range []string{"client", "cluster", "cmd", "gateway", "httpapi", "internal"} {
 		args = append(args, filepath.Join(tree, folder))
 	}
-	return findMatches(pattern, mustRun(t, "grep", args...))
+	return findNamesByPattern(pattern, mustRun(t, "grep", args...))
 }
 
 func TestReleasedSettingsStillExist(t *testing.T) {
 	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
 		ofServer := func(program string) nameSet {
-			return findMatches(`(?m)^([\w-]+) = `, mustRun(t, program, "config", "show", "--data-dir", t.TempDir()))
+			return findNamesByPattern(`(?m)^([\w-]+) = `, mustRun(t, program, "config", "show", "--data-dir", t.TempDir()))
 		}
-		assertNamesKept(t, "node-id", ofServer(r.buildOnced(t)), ofServer(nodetest.BuildOnced(t)))
+		assertReleasedNamesStillExist(t, "node-id", ofServer(r.buildOnced(t)), ofServer(nodetest.BuildOnced(t)))
 		tree := filepath.Dir(r.buildOnced(t)) + "/source"
 		const key = `(toml:|\skey: +)"([a-z-]+)` // a field's tag, or a row of the gateway's options
 		for known, pattern := range map[string]string{"key-mode": key, "ONCED_ENDPOINTS": `"(ONCED_[A-Z_]+)["=]`} {
-			assertNamesKept(t, known, findNamesInSource(t, tree, pattern), findNamesInSource(t, "../..", pattern))
+			assertReleasedNamesStillExist(t, known, findNamesInSource(t, tree, pattern), findNamesInSource(t, "../..", pattern))
 		}
 	})
 }
@@ -143,20 +143,20 @@ func readAPISurface(t *testing.T, tree string) apiSurface {
 		}
 
 		if op.Body != nil {
-			a.addContent(route+" body", op.Body.Content, true)
+			a.addBodySchemas(route+" body", op.Body.Content, true)
 		}
 		for status, res := range op.Responses {
 			a.offered[route+" "+status] = true
 			for header := range res.Headers {
 				a.offered[route+" "+status+" header "+header] = true
 			}
-			a.addContent(route+" "+status, res.Content, false)
+			a.addBodySchemas(route+" "+status, res.Content, false)
 		}
 	}
 	return a
 }
 
-func (a apiSurface) addContent(at string, content openapitest.Content, sent bool) {
+func (a apiSurface) addBodySchemas(at string, content openapitest.Content, sent bool) {
 	for _, form := range content {
 		if form.Schema != nil {
 			a.addSchema(at, form.Schema.Schema, sent)
@@ -219,7 +219,7 @@ func (a apiSurface) addSchema(at string, s *jsonschema.Schema, sent bool) {
 func TestHTTPAPIStaysCompatibleWithReleases(t *testing.T) {
 	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
 		was, now := readAPISurface(t, filepath.Dir(r.buildOnced(t))+"/source"), readAPISurface(t, "../..")
-		assertNamesKept(t, "POST /v1/namespaces/{ns}/reserve 201.token", was.offered, now.offered)
+		assertReleasedNamesStillExist(t, "POST /v1/namespaces/{ns}/reserve 201.token", was.offered, now.offered)
 		for _, demand := range now.required.without(was.required) {
 			if at, _, _ := strings.Cut(demand, " needs "); was.offered[at] {
 				t.Errorf("the API requires something that the release did not: %s", demand)
@@ -231,7 +231,7 @@ func TestHTTPAPIStaysCompatibleWithReleases(t *testing.T) {
 // scrapeMetricLabels returns the type and the labels of each metric of a cluster and a gateway.
 func scrapeMetricLabels(t *testing.T, r release, program string) map[string]nameSet {
 	d := newDeployment(t, r, nodetest.FreePortBlock(t)).writeConfigs()
-	d.startNodes(program, 1, 2, 3)
+	d.startAndAwaitNodes(program, 1, 2, 3)
 	defer d.killNodes()
 	d.makeNamespaces()
 	_, url, admin, _ := d.startGateway(program)
@@ -240,7 +240,7 @@ func scrapeMetricLabels(t *testing.T, r release, program string) map[string]name
 	for _, base := range append(nodetest.Endpoints(d.port), admin) {
 		page := sendRequest("GET", base+"/metrics", "", "Authorization", "Bearer "+adminToken)
 		for _, m := range regexp.MustCompile(`(?m)^# TYPE (onced_\w+) (\w+)\n(.*)`).FindAllStringSubmatch(string(page.Body), -1) {
-			metrics[m[1]] = findMatches(`[{,](\w+=)"`, m[3])
+			metrics[m[1]] = findNamesByPattern(`[{,](\w+=)"`, m[3])
 			metrics[m[1]][m[2]] = true
 		}
 	}
@@ -253,7 +253,7 @@ func scrapeMetricLabels(t *testing.T, r release, program string) map[string]name
 func TestReleasedMetricsAndLabelsStillExist(t *testing.T) {
 	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
 		const pattern = `"(onced_[a-z_]*[a-z])"`
-		assertNamesKept(t, "onced_request_duration_seconds",
+		assertReleasedNamesStillExist(t, "onced_request_duration_seconds",
 			findNamesInSource(t, filepath.Dir(r.buildOnced(t))+"/source", pattern),
 			findNamesInSource(t, "../..", pattern))
 		was := scrapeMetricLabels(t, r, r.buildOnced(t))

@@ -79,87 +79,87 @@ func writeArchive(t *testing.T, dir string) {
 }
 
 func (w *archiveWriter) applyCommandsBeforeBase() {
-	w.applyText("", `op: OP_INIT cluster_id: %q`, fixtureOwner.ClusterID)
-	w.applyText("", `op: OP_LEVEL level: %d`, fsm.Level-1)
-	w.applyText("", `op: OP_NODE_INFO node {id: "n1" instance: %q peer_address: "n1:4748"}`, fixtureOwner.Instance)
-	w.applyText("", `op: OP_NAMESPACE_PUT namespace: "brief" policy {ttl_us: 60000000 retention_us: 60000000 lease_us: 5000000 max_lease_us: 10000000}`)
-	w.applyText("order-clear", `op: OP_COMMIT token: %d outcome_digest: "o" has_response: true response: "{}"`, w.reserve("order-clear", ""))
-	w.applyText("order-brief", `op: OP_COMMIT namespace: "brief" token: %d outcome_digest: "o"`, w.reserve("order-brief", `namespace: "brief"`))
+	w.applyTextCommand("", `op: OP_INIT cluster_id: %q`, fixtureOwner.ClusterID)
+	w.applyTextCommand("", `op: OP_LEVEL level: %d`, fsm.Level-1)
+	w.applyTextCommand("", `op: OP_NODE_INFO node {id: "n1" instance: %q peer_address: "n1:4748"}`, fixtureOwner.Instance)
+	w.applyTextCommand("", `op: OP_NAMESPACE_PUT namespace: "brief" policy {ttl_us: 60000000 retention_us: 60000000 lease_us: 5000000 max_lease_us: 10000000}`)
+	w.applyTextCommand("order-clear", `op: OP_COMMIT token: %d outcome_digest: "o" has_response: true response: "{}"`, w.reserve("order-clear", ""))
+	w.applyTextCommand("order-brief", `op: OP_COMMIT namespace: "brief" token: %d outcome_digest: "o"`, w.reserve("order-brief", `namespace: "brief"`))
 	w.reserve("order-across", "")
-	w.rotateKey()
+	w.rotateEncryptionKey()
 	w.commitEncrypted("order-in-the-base")
 }
 
 func (w *archiveWriter) applyKeyCommands() {
-	w.applyText("", `op: OP_INIT cluster_id: %q`, fixtureOwner.ClusterID)
-	w.applyText("", `op: OP_LEVEL level: %d`, fsm.Level)
+	w.applyTextCommand("", `op: OP_INIT cluster_id: %q`, fixtureOwner.ClusterID)
+	w.applyTextCommand("", `op: OP_LEVEL level: %d`, fsm.Level)
 	across, _ := w.machine.Record("default", "order-across")
-	w.applyText("order-across", `op: OP_EXTEND token: %d lease_us: 20000000`, across.Token)
-	w.applyText("order-across", `op: OP_FAIL token: %d outcome_digest: "o" error_code: "declined"`, across.Token)
+	w.applyTextCommand("order-across", `op: OP_EXTEND token: %d lease_us: 20000000`, across.Token)
+	w.applyTextCommand("order-across", `op: OP_FAIL token: %d outcome_digest: "o" error_code: "declined"`, across.Token)
 
 	w.commitEncrypted("order-first-key")
-	w.rotateKey()
+	w.rotateEncryptionKey()
 	w.commitEncrypted("order-second-key")
 
-	w.applyText("order-released", `op: OP_RELEASE token: %d`, w.reserve("order-released", `sent_key: "order 7"`))
+	w.applyTextCommand("order-released", `op: OP_RELEASE token: %d`, w.reserve("order-released", `sent_key: "order 7"`))
 	doubted := w.reserve("order-doubted", "")
-	w.applyText("order-doubted", `op: OP_DOUBT token: %d`, doubted)
+	w.applyTextCommand("order-doubted", `op: OP_DOUBT token: %d`, doubted)
 	w.recordStateHash()
-	w.applyText("order-doubted", `op: OP_RESOLVE token: %d verdict: VERDICT_COMMITTED outcome_digest: "o" reason: "it was charged"`, doubted)
-	w.applyText("order-redriven", `op: OP_DOUBT token: %d`, w.reserve("order-redriven", `redrive_for_us: 600000000 caller_epoch: 1`))
+	w.applyTextCommand("order-doubted", `op: OP_RESOLVE token: %d verdict: VERDICT_COMMITTED outcome_digest: "o" reason: "it was charged"`, doubted)
+	w.applyTextCommand("order-redriven", `op: OP_DOUBT token: %d`, w.reserve("order-redriven", `redrive_for_us: 600000000 caller_epoch: 1`))
 	w.reserve("order-redriven", `redrive_for_us: 600000000 caller_epoch: 1`)
 
 	declined := w.reserve("order-unbound", "")
-	w.applyText("order-unbound", `op: OP_DOUBT token: %d`, declined)
-	w.applyText("order-unbound", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED sure: true reason: "declined"`, declined)
-	w.applyText("order-unbound", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED unbound: true reason: "another card"`, declined)
+	w.applyTextCommand("order-unbound", `op: OP_DOUBT token: %d`, declined)
+	w.applyTextCommand("order-unbound", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED sure: true reason: "declined"`, declined)
+	w.applyTextCommand("order-unbound", `op: OP_RESOLVE token: %d verdict: VERDICT_NOT_APPLIED unbound: true reason: "another card"`, declined)
 
-	w.applyText("order-cancelled", `op: OP_CANCEL`)
+	w.applyTextCommand("order-cancelled", `op: OP_CANCEL`)
 	w.reserve("order-abandoned", "")
-	w.applyText("order-abandoned", `op: OP_ABANDON request_digest: "sha256-0" attempt_id: "attempt-%012d"`, w.index)
-	w.applyText("order-clear", `op: OP_REDACT reason: "a secret"`)
-	w.applyText("", `op: OP_RESERVE fingerprint: "trade:x" request_digest: "sha256-0" attempt_id: "attempt-of-a-trade"`)
+	w.applyTextCommand("order-abandoned", `op: OP_ABANDON request_digest: "sha256-0" attempt_id: "attempt-%012d"`, w.index)
+	w.applyTextCommand("order-clear", `op: OP_REDACT reason: "a secret"`)
+	w.applyTextCommand("", `op: OP_RESERVE fingerprint: "trade:x" request_digest: "sha256-0" attempt_id: "attempt-of-a-trade"`)
 	replayed, _ := w.machine.Record("default", "order-clear")
-	w.applyText("", `op: OP_REPLAYS replays {node_id: "n1" sequence: 1 counts {namespace: "default" key: "order-clear" token: %d count: 2}}`, replayed.Token)
+	w.applyTextCommand("", `op: OP_REPLAYS replays {node_id: "n1" sequence: 1 counts {namespace: "default" key: "order-clear" token: %d count: 2}}`, replayed.Token)
 }
 
 func (w *archiveWriter) applyClusterCommands() {
 	secret := strings.Repeat("s", sha256.Size)
-	w.applyText("", `op: OP_TOKEN_PUT grant {name: "admin" role: ROLE_ADMIN namespaces: "*" secrets {sha256: %q}}`, strings.ToUpper(secret))
-	w.applyText("", `op: OP_TOKEN_PUT grant {name: "shop" role: ROLE_WRITE namespaces: "default" secrets {sha256: %q}}`, secret)
-	w.applyText("", `op: OP_TOKEN_DELETE grant {name: "shop"} expected_version: %d`, w.machine.Credentials().ByName("shop").Version)
+	w.applyTextCommand("", `op: OP_TOKEN_PUT grant {name: "admin" role: ROLE_ADMIN namespaces: "*" secrets {sha256: %q}}`, strings.ToUpper(secret))
+	w.applyTextCommand("", `op: OP_TOKEN_PUT grant {name: "shop" role: ROLE_WRITE namespaces: "default" secrets {sha256: %q}}`, secret)
+	w.applyTextCommand("", `op: OP_TOKEN_DELETE grant {name: "shop"} expected_version: %d`, w.machine.Credentials().ByName("shop").Version)
 
-	w.applyText("", `op: OP_NODE_WISH wish: NODE_WISH_VOTER node {id: "n2" peer_address: "n2:4748"} `+
+	w.applyTextCommand("", `op: OP_NODE_WISH wish: NODE_WISH_VOTER node {id: "n2" peer_address: "n2:4748"} `+
 		`join {sha256: %q ends_at_us: %d}`, secret, w.now.Add(time.Hour).UnixMicro())
-	w.applyText("", `op: OP_NODE_JOIN node {id: "n2" instance: "i2" peer_address: "n2:4748"} join {sha256: %q}`, secret)
+	w.applyTextCommand("", `op: OP_NODE_JOIN node {id: "n2" instance: "i2" peer_address: "n2:4748"} join {sha256: %q}`, secret)
 	servers := []raft.Server{{ID: "n1", Address: "n1:4748"}, {ID: "n2", Address: "n2:4748"}}
 	w.appendLogEntry(raft.LogConfiguration, raft.EncodeConfiguration(raft.Configuration{Servers: servers}))
 	w.machine.Apply(w.index, &fsm.Entry{})
 	w.recordStateHash()
-	w.applyText("", `op: OP_NODE_INFO node {id: "n2" instance: "i2" peer_address: "n2:4748" version: "1"}`)
-	w.applyText("", `op: OP_NODE_DRAIN node {id: "n2"} hold: true`)
+	w.applyTextCommand("", `op: OP_NODE_INFO node {id: "n2" instance: "i2" peer_address: "n2:4748" version: "1"}`)
+	w.applyTextCommand("", `op: OP_NODE_DRAIN node {id: "n2"} hold: true`)
 
-	w.applyText("", `op: OP_TICK`)
-	w.applyText("", `op: OP_TICK check_index: %d check_hash: %d`, w.index, w.machine.StateHash())
+	w.applyTextCommand("", `op: OP_TICK`)
+	w.applyTextCommand("", `op: OP_TICK check_index: %d check_hash: %d`, w.index, w.machine.StateHash())
 	w.appendLogEntry(raft.LogNoop, nil)
 	w.appendLogEntry(raft.LogBarrier, nil)
 }
 
 func (w *archiveWriter) applyNamespaceCommands() {
-	w.applyText("", `op: OP_NAMESPACE_PUT namespace: "moved"`)
-	w.applyText("", `op: OP_NAMESPACE_HOLD namespace: "moved" reason: "an import"`)
-	w.applyText("", `op: OP_SETTLE namespace: "moved" reason: "an import" settlements {key: "order-imported" verdict: VERDICT_COMMITTED outcome_digest: "o"}`)
-	w.applyText("", `op: OP_NAMESPACE_OPEN namespace: "moved" reason: "imported"`)
+	w.applyTextCommand("", `op: OP_NAMESPACE_PUT namespace: "moved"`)
+	w.applyTextCommand("", `op: OP_NAMESPACE_HOLD namespace: "moved" reason: "an import"`)
+	w.applyTextCommand("", `op: OP_SETTLE namespace: "moved" reason: "an import" settlements {key: "order-imported" verdict: VERDICT_COMMITTED outcome_digest: "o"}`)
+	w.applyTextCommand("", `op: OP_NAMESPACE_OPEN namespace: "moved" reason: "imported"`)
 	w.recordStateHash()
-	w.applyText("", `op: OP_NAMESPACE_DELETE namespace: "moved" force: true`)
+	w.applyTextCommand("", `op: OP_NAMESPACE_DELETE namespace: "moved" force: true`)
 
-	w.applyText("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {ttl_us: 60000000 retention_us: 60000000}`)
-	w.applyText("order-earlier", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-earlier", `namespace: "shop"`))
-	w.applyText("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {keep_forever: true}`)
-	w.applyText("order-kept", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-kept", `namespace: "shop"`))
+	w.applyTextCommand("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {ttl_us: 60000000 retention_us: 60000000}`)
+	w.applyTextCommand("order-earlier", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-earlier", `namespace: "shop"`))
+	w.applyTextCommand("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {keep_forever: true}`)
+	w.applyTextCommand("order-kept", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-kept", `namespace: "shop"`))
 
 	w.now = w.now.Add(10 * time.Minute)
-	if swept := w.applyText("", `op: OP_SWEEP limit: 100`); swept.Removed == 0 || swept.Kept != 2 {
+	if swept := w.applyTextCommand("", `op: OP_SWEEP limit: 100`); swept.Removed == 0 || swept.Kept != 2 {
 		w.t.Errorf("the sweep removed %d records and kept %d, want some removed and 2 kept", swept.Removed, swept.Kept)
 	}
 	w.reserve("order-running", "")
@@ -167,13 +167,13 @@ func (w *archiveWriter) applyNamespaceCommands() {
 
 func (w *archiveWriter) reserve(key, fields string) (token uint64) {
 	w.t.Helper()
-	return w.applyText(key, `op: OP_RESERVE request_digest: "sha256-0" attempt_id: "attempt-%012d" %s`, w.index+1, fields).Record.Token
+	return w.applyTextCommand(key, `op: OP_RESERVE request_digest: "sha256-0" attempt_id: "attempt-%012d" %s`, w.index+1, fields).Record.Token
 }
 
-func (w *archiveWriter) rotateKey() {
+func (w *archiveWriter) rotateEncryptionKey() {
 	w.key = encryption.NewKey()
 	w.keyFile += w.key.Line(w.now)
-	w.applyText("", `op: OP_ENCRYPTION_KEY encryption_key: %d`, uint64(w.key.ID()))
+	w.applyTextCommand("", `op: OP_ENCRYPTION_KEY encryption_key: %d`, uint64(w.key.ID()))
 }
 
 func (w *archiveWriter) commitEncrypted(key string) {
@@ -187,8 +187,8 @@ func (w *archiveWriter) commitEncrypted(key string) {
 	})
 }
 
-// applyText applies a command that is given as text.
-func (w *archiveWriter) applyText(key, format string, args ...any) fsm.Result {
+// applyTextCommand applies a command that is given as text.
+func (w *archiveWriter) applyTextCommand(key, format string, args ...any) fsm.Result {
 	w.t.Helper()
 	c := new(fsm.Command)
 	must(0, prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))(w.t)

@@ -28,8 +28,8 @@ type auditEntry struct {
 	Key       string `json:"key"`
 }
 
-// exportedEntries returns the whole lines of an export.
-func exportedEntries(file string) map[auditEntry]bool {
+// readExportedAuditEntries returns the whole lines of an export.
+func readExportedAuditEntries(file string) map[auditEntry]bool {
 	entries := map[auditEntry]bool{}
 	text, _ := os.ReadFile(file)
 	for line := range strings.Lines(string(text)) {
@@ -105,8 +105,8 @@ func (r *auditExportRunner) fileSize() int64 {
 	return info.Size()
 }
 
-// killWhileItWrites lets entries pile up, and kills the export once it has written a random part of them.
-func (r *auditExportRunner) killWhileItWrites(i int) {
+// killMidWriteAndRestart lets entries pile up, and kills the export once it has written a random part of them.
+func (r *auditExportRunner) killMidWriteAndRestart(i int) {
 	const leastEntryBytes = 150
 	r.process.Kill()
 	count := 50 + r.random.IntN(500)
@@ -124,11 +124,11 @@ func (r *auditExportRunner) killWhileItWrites(i int) {
 	r.startExport()
 }
 
-// awaitExport returns when the file has each of the entries.
-func (r *auditExportRunner) awaitExport(entries []auditEntry) {
+// awaitEntriesExported returns when the file has each of the entries.
+func (r *auditExportRunner) awaitEntriesExported(entries []auditEntry) {
 	r.t.Helper()
 	nodetest.Eventually(r.t, "the file has every entry", func() bool {
-		exported := exportedEntries(r.file)
+		exported := readExportedAuditEntries(r.file)
 		for _, e := range entries {
 			if !exported[e] {
 				return false
@@ -149,20 +149,20 @@ func TestAuditExportLosesNothingUnderKills(t *testing.T) {
 	r.wantCLISuccess([]string{"backup", "save", backup}, "saved")
 	r.startExport()
 	for range nodetest.ShortOrLong(1, 2) {
-		leader := r.leader()
+		leader := r.awaitLeader()
 		other := (leader + 1) % 3
 		for range kills {
-			r.killWhileItWrites(other)
+			r.killMidWriteAndRestart(other)
 		}
 		r.proc[leader].Kill()
 		for range kills {
-			r.killWhileItWrites(other)
+			r.killMidWriteAndRestart(other)
 		}
 		r.start(leader)
 		r.awaitReady(leader)
 	}
 	former := r.auditTrail(0)
-	r.awaitExport(former)
+	r.awaitEntriesExported(former)
 
 	for _, p := range r.proc {
 		p.Kill()
@@ -174,11 +174,11 @@ func TestAuditExportLosesNothingUnderKills(t *testing.T) {
 	r.wantCLISuccess([]string{"ns", "open", "default", "--reason", "nothing ran"}, "default")
 	r.process.WaitForLine("beginning again at the oldest entry")
 	for range kills {
-		r.killWhileItWrites(0)
+		r.killMidWriteAndRestart(0)
 	}
 	restored := r.auditTrail(0)
-	r.awaitExport(restored)
-	if exported := len(exportedEntries(r.file)); exported != len(former)+len(restored) || exported < r.keys {
+	r.awaitEntriesExported(restored)
+	if exported := len(readExportedAuditEntries(r.file)); exported != len(former)+len(restored) || exported < r.keys {
 		t.Errorf("the export has %d different entries, want the %d + %d of both clusters, and at least %d cancellations",
 			exported, len(former), len(restored), r.keys)
 	}

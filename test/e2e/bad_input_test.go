@@ -27,16 +27,16 @@ func (n *nodesAPI) dumpStoredState(namespaces ...string) string {
 	return b.String()
 }
 
-// refusalChecker sends each bad call to a follower and to the leader, and checks that both
+// badInputChecker sends each bad call to a follower and to the leader, and checks that both
 // respond with the same clear problem.
-type refusalChecker struct {
+type badInputChecker struct {
 	t       *testing.T
 	n       *nodesAPI
 	targets []int // a follower, the leader
 }
 
 // wantProblem checks the status, code, headers and detail of a problem response.
-func (r *refusalChecker) wantProblem(a *apiResponse, status int, code, says, what string) {
+func (r *badInputChecker) wantProblem(a *apiResponse, status int, code, says, what string) {
 	r.t.Helper()
 	switch {
 	case a.err != nil || a.status != status || a.Code != code:
@@ -50,7 +50,7 @@ func (r *refusalChecker) wantProblem(a *apiResponse, status int, code, says, wha
 }
 
 // wantRefused checks that an operation in the namespace default is refused.
-func (r *refusalChecker) wantRefused(op, text string, status int, code, says string, headers ...string) {
+func (r *badInputChecker) wantRefused(op, text string, status int, code, says string, headers ...string) {
 	r.t.Helper()
 	for _, i := range r.targets {
 		a := r.n.do(i, "POST", "/v1/namespaces/default/"+op, text, headers...)
@@ -60,7 +60,7 @@ func (r *refusalChecker) wantRefused(op, text string, status int, code, says str
 
 // sendRaw writes bytes to a port and returns the response. cut closes the writing side
 // early, which net/http takes for a hang-up.
-func (r *refusalChecker) sendRaw(i int, text string, cut bool) *apiResponse {
+func (r *badInputChecker) sendRaw(i int, text string, cut bool) *apiResponse {
 	r.t.Helper()
 	conn, err := net.Dial("tcp", nodetest.Address(r.n.port[i]))
 	if err != nil {
@@ -87,15 +87,15 @@ func (r *refusalChecker) sendRaw(i int, text string, cut bool) *apiResponse {
 func TestBadInputGetsAClearProblemAndStoresNothing(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
-	leader := n.leader()
-	r := &refusalChecker{t, n, []int{(leader + 1) % 3, leader}}
+	leader := n.awaitLeader()
+	r := &badInputChecker{t, n, []int{(leader + 1) % 3, leader}}
 	token := n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
 	before := n.dumpStoredState("default")
 	t.Run("keys", r.checkBadKeys)
-	t.Run("bodies", func(t *testing.T) { (&refusalChecker{t, n, r.targets}).checkBadBodies(token) })
-	t.Run("media", func(t *testing.T) { (&refusalChecker{t, n, r.targets}).checkBadHeadersAndSize() })
-	t.Run("paths", func(t *testing.T) { (&refusalChecker{t, n, r.targets}).checkBadPaths() })
-	t.Run("malformed HTTP", func(t *testing.T) { (&refusalChecker{t, n, r.targets}).checkMalformedHTTP() })
+	t.Run("bodies", func(t *testing.T) { (&badInputChecker{t, n, r.targets}).checkBadBodies(token) })
+	t.Run("media", func(t *testing.T) { (&badInputChecker{t, n, r.targets}).checkBadHeadersAndSize() })
+	t.Run("paths", func(t *testing.T) { (&badInputChecker{t, n, r.targets}).checkBadPaths() })
+	t.Run("malformed HTTP", func(t *testing.T) { (&badInputChecker{t, n, r.targets}).checkMalformedHTTP() })
 	if after := n.dumpStoredState("default"); after != before {
 		t.Errorf("refused calls changed the stored state to\n%s\nwant\n%s", after, before)
 	}
@@ -104,8 +104,8 @@ func TestBadInputGetsAClearProblemAndStoresNothing(t *testing.T) {
 
 const keyAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._:-"
 
-func (r *refusalChecker) checkBadKeys(t *testing.T) {
-	r = &refusalChecker{t, r.n, r.targets}
+func (r *badInputChecker) checkBadKeys(t *testing.T) {
+	r = &badInputChecker{t, r.n, r.targets}
 	const missing, invalid = "idempotency_key_missing", "idempotency_key_invalid"
 	for _, text := range []string{`{}`, `{"key":""}`, `{"key":null}`, `{"key":"        "}`, `{"idempotencyKey":null}`} {
 		r.wantRefused("reserve", text, 400, missing, "key")
@@ -159,7 +159,7 @@ func (r *refusalChecker) checkBadKeys(t *testing.T) {
 		`"symbol":"BTC-EUR","action":"buy","quantity":1,"mode":"live"}}`, 400, invalid, "key")
 }
 
-func (r *refusalChecker) checkBadBodies(token string) {
+func (r *badInputChecker) checkBadBodies(token string) {
 	const invalid = "invalid_request"
 	for _, c := range [][3]string{
 		{"reserve", ``, "body"},
@@ -253,7 +253,7 @@ func (r *refusalChecker) checkBadBodies(token string) {
 	}
 }
 
-func (r *refusalChecker) checkBadHeadersAndSize() {
+func (r *badInputChecker) checkBadHeadersAndSize() {
 	const text = `{"key":"media-key-0001"}`
 	for _, headers := range [][]string{
 		{"-", "Content-Type"},
@@ -277,7 +277,7 @@ func (r *refusalChecker) checkBadHeadersAndSize() {
 	}
 }
 
-func (r *refusalChecker) checkBadPaths() {
+func (r *badInputChecker) checkBadPaths() {
 	const records = "/v1/namespaces/default/records"
 	for path, want := range map[string]string{
 		"/v1/namespaces/default/records/..%2f..%2fb%2frecords%2fheld-key-0001": "400 idempotency_key_invalid",
@@ -334,7 +334,7 @@ func (r *refusalChecker) checkBadPaths() {
 }
 
 // checkMalformedHTTP sends requests that no HTTP library would send.
-func (r *refusalChecker) checkMalformedHTTP() {
+func (r *badInputChecker) checkMalformedHTTP() {
 	const target = "/v1/namespaces/default/reserve"
 	const json = "Content-Type: application/json"
 	const text = `{"key":"bare-key-0001"}`

@@ -64,7 +64,7 @@ func (c *diskCluster) checkHangUpOnCommits(t *testing.T) {
 
 	states := map[string]int{}
 	for k := range many {
-		r := c.recordWithConsistency(k%3, "default", key(k), "local")
+		r := c.readRecordWithConsistency(k%3, "default", key(k), "local")
 		if r == nil {
 			t.Errorf("the record of %s is gone after its caller hung up on the commit", key(k))
 			continue
@@ -97,12 +97,12 @@ func (c *diskCluster) checkHangUpOnReserves(t *testing.T, round int) {
 		return map[string]any{"key": key(k), "attemptId": attempt(k), "request": k, "lease": "10m"}
 	}
 
-	leader := c.leader()
+	leader := c.awaitLeader()
 	before := map[int]string{} // tokens of claims that are there, though nobody was told
 	for k := range many {
 		conn := c.dialAndSend(k%3, rawRequest("default", "reserve", ask(k)))
 		if k%3 == 2 || k%4 == 0 { // decided, and its response never read
-			nodetest.Eventually(t, key(k)+" is claimed", func() bool { return c.recordWithConsistency(leader, "default", key(k), "local") != nil })
+			nodetest.Eventually(t, key(k)+" is claimed", func() bool { return c.readRecordWithConsistency(leader, "default", key(k), "local") != nil })
 		}
 		if k%2 == 0 {
 			resetConnection(conn)
@@ -112,7 +112,7 @@ func (c *diskCluster) checkHangUpOnReserves(t *testing.T, round int) {
 	}
 
 	for k := range many {
-		if r := c.record(leader, "default", key(k)); r != nil {
+		if r := c.readRecord(leader, "default", key(k)); r != nil {
 			before[k] = r.Token
 		}
 	}
@@ -169,7 +169,7 @@ func TestReserveOfADisconnectedCallerClaimsNothing(t *testing.T) {
 	c := startPlaintextCluster(t)
 
 	for _, who := range []string{"follower", "leader"} {
-		stopped := c.leader()
+		stopped := c.awaitLeader()
 		if who == "follower" {
 			stopped = (stopped + 1) % 3
 		}
@@ -193,7 +193,7 @@ func TestReserveOfADisconnectedCallerClaimsNothing(t *testing.T) {
 		})
 		claimed := 0
 		for k := range many {
-			if c.record((stopped+1)%3, "default", key(k)) != nil {
+			if c.readRecord((stopped+1)%3, "default", key(k)) != nil {
 				claimed++
 			}
 		}

@@ -35,19 +35,19 @@ func startClusterWithClient(t *testing.T) *clusterWithClient {
 	return &clusterWithClient{n, c}
 }
 
-type exportResult struct {
+type sampleWorkResult struct {
 	RecordCount int `json:"recordCount"`
 }
 
 // runGuarded is the document's withIdempotency. It counts each run of the work in ran.
-func (c *clusterWithClient) runGuarded(call client.Call, ran *atomic.Int32, value exportResult, err error) (client.Outcome[exportResult], error) {
-	return client.Do(context.Background(), c.client, call, func(context.Context, client.Attempt) (exportResult, error) {
+func (c *clusterWithClient) runGuarded(call client.Call, ran *atomic.Int32, value sampleWorkResult, err error) (client.Outcome[sampleWorkResult], error) {
+	return client.Do(context.Background(), c.client, call, func(context.Context, client.Attempt) (sampleWorkResult, error) {
 		ran.Add(1)
 		return value, err
 	})
 }
 
-func exportCall(key string, request any) client.Call {
+func newSampleCall(key string, request any) client.Call {
 	return client.Call{Key: key, Operation: "export.generate", Request: request}
 }
 
@@ -55,7 +55,7 @@ func TestCore_EachRefusalHasItsErrorCode(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithClient(t)
 	var ran atomic.Int32
-	two := exportResult{2}
+	two := sampleWorkResult{2}
 	wantRefused := func(t *testing.T, call client.Call, want error, safe, wait bool) {
 		t.Helper()
 		before := ran.Load()
@@ -70,16 +70,16 @@ func TestCore_EachRefusalHasItsErrorCode(t *testing.T) {
 	}
 
 	t.Run("idempotency_key_missing: ask the client for one", func(t *testing.T) {
-		wantRefused(t, exportCall("", nil), client.ErrKeyMissing, true, false)
+		wantRefused(t, newSampleCall("", nil), client.ErrKeyMissing, true, false)
 	})
 
 	t.Run("idempotency_key_invalid: fewer than 8 characters, or others", func(t *testing.T) {
-		wantRefused(t, exportCall("seven77", nil), client.ErrKeyInvalid, true, false)
-		wantRefused(t, exportCall("export/0001", nil), client.ErrKeyInvalid, true, false)
+		wantRefused(t, newSampleCall("seven77", nil), client.ErrKeyInvalid, true, false)
+		wantRefused(t, newSampleCall("export/0001", nil), client.ErrKeyInvalid, true, false)
 	})
 
 	t.Run("idempotency_key_expired: an error, not a licence to run again", func(t *testing.T) {
-		call := exportCall("export:expired:1", nil)
+		call := newSampleCall("export:expired:1", nil)
 		call.TTL = time.Millisecond
 		if _, err := c.runGuarded(call, &ran, two, nil); err != nil {
 			t.Fatal(err)
@@ -94,11 +94,11 @@ func TestCore_EachRefusalHasItsErrorCode(t *testing.T) {
 	})
 
 	t.Run("idempotency_key_conflict: treat as a bug, never retry blindly", func(t *testing.T) {
-		if _, err := c.runGuarded(exportCall("export:conflict:1", map[string]int{"a": 1, "b": 2}), &ran, two, nil); err != nil {
+		if _, err := c.runGuarded(newSampleCall("export:conflict:1", map[string]int{"a": 1, "b": 2}), &ran, two, nil); err != nil {
 			t.Fatal(err)
 		}
-		wantRefused(t, exportCall("export:conflict:1", map[string]int{"a": 1}), client.ErrConflict, false, false)
-		other := exportCall("export:conflict:1", map[string]int{"a": 1, "b": 2})
+		wantRefused(t, newSampleCall("export:conflict:1", map[string]int{"a": 1}), client.ErrConflict, false, false)
+		other := newSampleCall("export:conflict:1", map[string]int{"a": 1, "b": 2})
 		other.Operation = "export.other"
 		wantRefused(t, other, client.ErrConflict, false, false)
 	})
@@ -107,7 +107,7 @@ func TestCore_EachRefusalHasItsErrorCode(t *testing.T) {
 		if _, err := c.client.Reserve(t.Context(), client.ReserveRequest{Key: "export:flight:1", Operation: "export.generate"}); err != nil {
 			t.Fatal(err)
 		}
-		wantRefused(t, exportCall("export:flight:1", nil), client.ErrInFlight, false, true)
+		wantRefused(t, newSampleCall("export:flight:1", nil), client.ErrInFlight, false, true)
 	})
 
 	t.Run("idempotency_not_found: unknown key", func(t *testing.T) {
@@ -129,7 +129,7 @@ func errorOf[T any](_ T, err error) error { return err }
 func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithClient(t)
-	two := exportResult{2}
+	two := sampleWorkResult{2}
 
 	t.Run("same key, same payload, concurrently: one run, duplicate in flight", func(t *testing.T) {
 		var ran, inFlight atomic.Int32
@@ -137,7 +137,7 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 2 {
 			wg.Go(func() {
-				_, err := client.Do(t.Context(), c.client, exportCall("export:twice:1", nil), func(context.Context, client.Attempt) (exportResult, error) {
+				_, err := client.Do(t.Context(), c.client, newSampleCall("export:twice:1", nil), func(context.Context, client.Attempt) (sampleWorkResult, error) {
 					ran.Add(1)
 					<-gate
 					return two, nil
@@ -157,7 +157,7 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 	t.Run("retry after the first settled: replayed, work count stays 1", func(t *testing.T) {
 		var ran atomic.Int32
 		for i := range 3 {
-			out, err := c.runGuarded(exportCall("export:again:1", nil), &ran, two, nil)
+			out, err := c.runGuarded(newSampleCall("export:again:1", nil), &ran, two, nil)
 			if err != nil || out.Value != two || out.Replayed != (i > 0) {
 				t.Errorf("call %d with one key: got %+v, %v, want %+v, replayed after the first call", i+1, out, err, two)
 			}
@@ -175,7 +175,7 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer other.Close()
-			out, err := (&clusterWithClient{c.nodesAPI, other}).runGuarded(exportCall("export:tabs:1", nil), &ran, two, nil)
+			out, err := (&clusterWithClient{c.nodesAPI, other}).runGuarded(newSampleCall("export:tabs:1", nil), &ran, two, nil)
 			if err != nil || out.Replayed != (i > 0) {
 				t.Errorf("client %d with the same key: got %+v, %v, want a replay only for the second", i+1, out, err)
 			}
@@ -188,7 +188,7 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 	t.Run("first attempt failed or threw: recorded and replayed, never re-run", func(t *testing.T) {
 		var ran atomic.Int32
 		for i := range 3 {
-			_, err := c.runGuarded(exportCall("export:failed:1", nil), &ran, exportResult{}, client.Failed("export_empty", errors.New("nothing to export")))
+			_, err := c.runGuarded(newSampleCall("export:failed:1", nil), &ran, sampleWorkResult{}, client.Failed("export_empty", errors.New("nothing to export")))
 			failed, ok := errors.AsType[*client.FailedError](err)
 			if !ok || failed.Code != "export_empty" || failed.Replayed != (i > 0) {
 				t.Errorf("call %d of failing work: got %v, want the failure export_empty, replayed after the first", i+1, err)
@@ -198,7 +198,7 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 		// A throw that does not say that it failed for good is uncertain at once
 		// (section 10), and not run again either.
 		for i := range 2 {
-			_, err := c.runGuarded(exportCall("export:threw:1", nil), &ran, exportResult{}, errors.New("connection reset"))
+			_, err := c.runGuarded(newSampleCall("export:threw:1", nil), &ran, sampleWorkResult{}, errors.New("connection reset"))
 			if _, ran := errors.AsType[*client.UncertainError](err); !errors.Is(err, client.ErrUncertain) || ran != (i == 0) {
 				t.Errorf("call %d after a plain error: got %v, want ErrUncertain, as UncertainError only at first", i+1, err)
 			}
@@ -215,7 +215,7 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 		}
 		var ran atomic.Int32
 		nodetest.Eventually(t, "the lease is over", func() bool {
-			_, err := c.runGuarded(exportCall("export:stuck:1", nil), &ran, two, nil)
+			_, err := c.runGuarded(newSampleCall("export:stuck:1", nil), &ran, two, nil)
 			return errors.Is(err, client.ErrUncertain)
 		})
 
@@ -227,23 +227,23 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 		if a := c.get(0, "/v1/audit"); !strings.Contains(string(a.raw), "export:stuck:1") {
 			t.Errorf("the audit trail lacks the resolve of export:stuck:1: %s", a)
 		}
-		if out, err := c.runGuarded(exportCall("export:stuck:1", nil), &ran, two, nil); err != nil || out.Replayed || ran.Load() != 1 {
+		if out, err := c.runGuarded(newSampleCall("export:stuck:1", nil), &ran, two, nil); err != nil || out.Replayed || ran.Load() != 1 {
 			t.Errorf("Do after the verdict not_applied: got %+v, %v, want exactly one run and no replay", out, err)
 		}
 
 		// The holder itself abandons work that never began.
-		_, err = c.runGuarded(exportCall("export:abandon:1", nil), &ran, two, client.NotStarted(errors.New("offline")))
+		_, err = c.runGuarded(newSampleCall("export:abandon:1", nil), &ran, two, client.NotStarted(errors.New("offline")))
 		if !errors.Is(err, client.ErrNotStarted) {
 			t.Errorf("Do of work that did not start: got %v, want ErrNotStarted", err)
 		}
-		if out, err := c.runGuarded(exportCall("export:abandon:1", nil), &ran, two, nil); err != nil || out.Replayed {
+		if out, err := c.runGuarded(newSampleCall("export:abandon:1", nil), &ran, two, nil); err != nil || out.Replayed {
 			t.Errorf("Do of a released key: got %+v, %v, want a new run", out, err)
 		}
 	})
 
 	t.Run("same key, different payload or operation: conflict, no replay of another's outcome", func(t *testing.T) {
 		var ran atomic.Int32
-		if _, err := c.runGuarded(exportCall("export:other:1", 1), &ran, exportResult{4711}, nil); err != nil {
+		if _, err := c.runGuarded(newSampleCall("export:other:1", 1), &ran, sampleWorkResult{4711}, nil); err != nil {
 			t.Fatal(err)
 		}
 		a := c.call(1, "default", "reserve", map[string]any{"key": "export:other:1", "operation": "export.generate", "request": 2})
@@ -254,7 +254,7 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 
 	t.Run("duplicate after the ttl: expired, never a silent second run", func(t *testing.T) {
 		var ran atomic.Int32
-		call := exportCall("export:ttl:1", nil)
+		call := newSampleCall("export:ttl:1", nil)
 		call.TTL = time.Millisecond
 		if _, err := c.runGuarded(call, &ran, two, nil); err != nil {
 			t.Fatal(err)
@@ -291,20 +291,20 @@ func TestCore_RecordHasTheDocumentedFields(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithClient(t)
 	var ran atomic.Int32
-	call := exportCall("export:2026-09-26:1", map[string]any{"b": 1, "a": 2})
+	call := newSampleCall("export:2026-09-26:1", map[string]any{"b": 1, "a": 2})
 	call.CorrelationID = "corr-1"
-	if _, err := c.runGuarded(call, &ran, exportResult{2}, nil); err != nil {
+	if _, err := c.runGuarded(call, &ran, sampleWorkResult{2}, nil); err != nil {
 		t.Fatal(err)
 	}
 
 	call.Request = map[string]any{"a": 2, "b": 1} // another order of the members is not a conflict
-	if out, err := c.runGuarded(call, &ran, exportResult{2}, nil); err != nil || !out.Replayed {
+	if out, err := c.runGuarded(call, &ran, sampleWorkResult{2}, nil); err != nil || !out.Replayed {
 		t.Fatalf("the same request with its members reordered: got %+v, %v, want a replay", out, err)
 	}
 
 	var rec *idem.Record
 	nodetest.Eventually(t, "the replay is counted", func() bool {
-		rec = c.record(2, "default", call.Key)
+		rec = c.readRecord(2, "default", call.Key)
 		return rec != nil && rec.Replays == 1
 	})
 	created, err1 := time.Parse(time.RFC3339, rec.CreatedAt)
@@ -353,24 +353,24 @@ func TestCore_MetricsCountEachOutcome(t *testing.T) {
 	}
 
 	var ran atomic.Int32
-	short := exportCall("telemetry:1", nil)
+	short := newSampleCall("telemetry:1", nil)
 	short.TTL = time.Millisecond
 	for _, step := range []struct {
 		op, operation, outcome string
 		do                     func()
 	}{
 		{"idempotency.claimed", "reserve", "reserved", func() { _, _ = c.client.Reserve(t.Context(), client.ReserveRequest{Key: "telemetry:0"}) }},
-		{"idempotency.completed", "commit", "committed", func() { _, _ = c.runGuarded(short, &ran, exportResult{1}, nil) }},
+		{"idempotency.completed", "commit", "committed", func() { _, _ = c.runGuarded(short, &ran, sampleWorkResult{1}, nil) }},
 		{"idempotency.failed", "fail", "failed", func() {
-			_, _ = c.runGuarded(exportCall("telemetry:2", nil), &ran, exportResult{}, client.Failed("x", nil))
+			_, _ = c.runGuarded(newSampleCall("telemetry:2", nil), &ran, sampleWorkResult{}, client.Failed("x", nil))
 		}},
-		{"idempotency.failed, re-served", "reserve", "replayed", func() { _, _ = c.runGuarded(exportCall("telemetry:2", nil), &ran, exportResult{}, nil) }},
+		{"idempotency.failed, re-served", "reserve", "replayed", func() { _, _ = c.runGuarded(newSampleCall("telemetry:2", nil), &ran, sampleWorkResult{}, nil) }},
 		{"idempotency.replayed", "reserve", "replayed", func() {
-			_, _ = c.runGuarded(exportCall("telemetry:3", nil), &ran, exportResult{1}, nil)
-			_, _ = c.runGuarded(exportCall("telemetry:3", nil), &ran, exportResult{1}, nil)
+			_, _ = c.runGuarded(newSampleCall("telemetry:3", nil), &ran, sampleWorkResult{1}, nil)
+			_, _ = c.runGuarded(newSampleCall("telemetry:3", nil), &ran, sampleWorkResult{1}, nil)
 		}},
 		{"idempotency.rejected", "reserve", "idempotency_key_conflict", func() {
-			_, _ = c.runGuarded(exportCall("telemetry:3", 7), &ran, exportResult{1}, nil)
+			_, _ = c.runGuarded(newSampleCall("telemetry:3", 7), &ran, sampleWorkResult{1}, nil)
 		}},
 	} {
 		before := count(step.operation, step.outcome)
@@ -382,6 +382,6 @@ func TestCore_MetricsCountEachOutcome(t *testing.T) {
 
 	nodetest.Eventually(t, "idempotency.swept: a sweep reports its count, and the key is expired", func() bool {
 		a := c.mustStatus(200, c.do(0, "POST", "/v1/sweep", ""))
-		return strings.Contains(string(a.raw), `"removed"`) && c.record(0, "default", "telemetry:1").Status == "expired"
+		return strings.Contains(string(a.raw), `"removed"`) && c.readRecord(0, "default", "telemetry:1").Status == "expired"
 	})
 }

@@ -87,7 +87,7 @@ func TestTokenRevokedUnderLoadClaimsNothing(t *testing.T) {
 	gone := c.mustStatus(204, c.do(0, "DELETE", "/v1/tokens/gateway", ""))
 	removed.Store(time.Now().UnixNano())
 	for i := range 3 {
-		c.mustStatus(200, c.get(i, "/v1/namespaces/payments?consistency=local&minIndex="+strconv.FormatUint(gone.index(), 10)))
+		c.mustStatus(200, c.get(i, "/v1/namespaces/payments?consistency=local&minIndex="+strconv.FormatUint(gone.logIndex(), 10)))
 		c.mustStatus(401, c.doWithToken(token, i, "GET", "/v1/namespaces/payments", ""))
 		c.mustStatus(200, c.doWithToken(other, i, "GET", "/v1/namespaces/payments", ""))
 	}
@@ -201,7 +201,7 @@ func TestGatewayAndExecPickUpARotatedTokenFile(t *testing.T) {
 	if err := json.Unmarshal(a.raw, &next); err != nil {
 		t.Fatal(err)
 	}
-	c.mustStatus(200, c.get(1, "/v1/namespaces/payments?minIndex="+strconv.FormatUint(a.index(), 10)))
+	c.mustStatus(200, c.get(1, "/v1/namespaces/payments?minIndex="+strconv.FormatUint(a.logIndex(), 10)))
 	if got, code := pay("payment-0002"), exec("job-0002"); got != 503 || code != 125 {
 		t.Errorf("with the old token after its rotation: gateway status %d, exec exit %d, want 503 and 125", got, code)
 	}

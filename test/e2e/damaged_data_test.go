@@ -119,7 +119,7 @@ func TestCorruptLogEntryHaltsOnlyItsNode(t *testing.T) {
 	c.awaitSameState(0, 1, 2)
 
 	for round := range 3 {
-		i := (c.leader() + round) % 3
+		i := (c.awaitLeader() + round) % 3
 		c.proc[i].Kill()
 		text := fmt.Sprintf("flipped-key-%04d", 10*round)
 		path, whole := flipBitInLog(t, filepath.Join(c.dataDir(i), "log"), text, round)
@@ -139,7 +139,7 @@ func TestCorruptLogEntryHaltsOnlyItsNode(t *testing.T) {
 		c.awaitReady(i)
 		c.awaitSameState(0, 1, 2)
 		for k := range many {
-			if r := c.recordWithConsistency(i, "default", fmt.Sprintf("flipped-key-%04d", k), "local"); r == nil || r.Token != tokens[k] || r.Version != 1 {
+			if r := c.readRecordWithConsistency(i, "default", fmt.Sprintf("flipped-key-%04d", k), "local"); r == nil || r.Token != tokens[k] || r.Version != 1 {
 				t.Errorf("n%d with its log put back: record = %s, want version 1 with token %s", i+1, recordJSON(r), tokens[k])
 			}
 		}

@@ -28,7 +28,7 @@ func TestNoFileHasAnEncryptedResponseInClear(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithKeyFiles(t, "--log-level", "debug")
 	inClear := c.storeResponseByEachOperation("clear")
-	c.rotateKey(0, 1, 2)
+	c.rotateEncryptionKey(0, 1, 2)
 	hidden := c.storeResponseByEachOperation("secret")
 	encoded, _, _ := strings.Cut(strings.TrimSpace(c.keys), " ")
 	key, err := base64.StdEncoding.DecodeString(encoded)
@@ -46,7 +46,7 @@ func TestNoFileHasAnEncryptedResponseInClear(t *testing.T) {
 	others := map[string][]byte{}
 	c.awaitSameState(0, 1, 2)
 	for i := range 3 {
-		others[fmt.Sprint("events of node ", i)] = c.eventsUntil(i, "secret-batch")
+		others[fmt.Sprint("events of node ", i)] = c.readEventsUntilCommitOf(i, "secret-batch")
 		for _, path := range []string{"/v1/audit", "/v1/cluster", "/metrics"} {
 			others[fmt.Sprint(path, " of node ", i)] = c.mustStatus(200, c.get(i, path)).raw
 		}
@@ -117,8 +117,8 @@ func (c *encryptedCluster) storeResponseByEachOperation(name string) (texts []st
 	return texts
 }
 
-// eventsUntil returns the events of a node, up to the commit of a key.
-func (c *encryptedCluster) eventsUntil(i int, key string) (all []byte) {
+// readEventsUntilCommitOf returns the events of a node, up to the commit of a key.
+func (c *encryptedCluster) readEventsUntilCommitOf(i int, key string) (all []byte) {
 	ctx, cancel := nodetest.WithElasticTimeout(c.t.Context(), c.http.Timeout)
 	defer cancel()
 	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, c.url(i)+"/v1/events", nil)

@@ -42,7 +42,7 @@ func startClusterWithKeyFiles(t *testing.T, flags ...string) *encryptedCluster {
 	for i, m := range c.cluster.Members {
 		m.Arguments = append(m.Arguments, "--encryption-key-file", c.keyFile(i))
 	}
-	c.writeKeys("", 0, 1, 2)
+	c.writeKeyFiles("", 0, 1, 2)
 	c.startAll()
 	c.awaitReady(0, 1, 2)
 	return c
@@ -50,7 +50,7 @@ func startClusterWithKeyFiles(t *testing.T, flags ...string) *encryptedCluster {
 
 func (c *encryptedCluster) keyFile(i int) string { return filepath.Join(c.dir, fmt.Sprint("keys", i)) }
 
-func (c *encryptedCluster) writeKeys(text string, nodes ...int) {
+func (c *encryptedCluster) writeKeyFiles(text string, nodes ...int) {
 	for _, i := range nodes {
 		if err := os.WriteFile(c.keyFile(i), []byte(text), 0o600); err != nil {
 			c.t.Fatal(err)
@@ -70,17 +70,17 @@ func (c *encryptedCluster) wantCLIOutput(want string, args ...string) string {
 	return string(out)
 }
 
-// rotateKey gives the nodes a new key, and makes it current.
-func (c *encryptedCluster) rotateKey(nodes ...int) {
+// rotateEncryptionKey gives the nodes a new key, and makes it current.
+func (c *encryptedCluster) rotateEncryptionKey(nodes ...int) {
 	c.t.Helper()
 	key := c.wantCLIOutput("# id ", "encryption", "keygen")
 	c.keys += key
-	c.writeKeys(c.keys, nodes...)
-	c.wantCLIOutput("Encryption is on, with key "+firstKeyID(key), "encryption", "activate", firstKeyID(key), "--wait", "1m")
+	c.writeKeyFiles(c.keys, nodes...)
+	c.wantCLIOutput("Encryption is on, with key "+firstEncryptionKeyID(key), "encryption", "activate", firstEncryptionKeyID(key), "--wait", "1m")
 }
 
-// firstKeyID returns the id of the first key in what keygen has printed.
-func firstKeyID(keys string) string {
+// firstEncryptionKeyID returns the id of the first key in what keygen has printed.
+func firstEncryptionKeyID(keys string) string {
 	_, rest, _ := strings.Cut(keys, "# id ")
 	return rest[:16]
 }
@@ -115,8 +115,8 @@ func (c *encryptedCluster) awaitUnreadyForMissingKey(i int) {
 	nodetest.Eventually(c.t, "only the key is missing", func() bool { return strings.Contains(string(c.get(i, "/readyz").raw), `"reason":"encryptionKey`) })
 }
 
-// charge is a caller that fails open, and knows only the given nodes. It adds each run to runs.
-func (c *encryptedCluster) charge(key string, runs *int, nodes ...int) (string, error) {
+// chargeWithFailOpen is a caller that fails open, and knows only the given nodes. It adds each run to runs.
+func (c *encryptedCluster) chargeWithFailOpen(key string, runs *int, nodes ...int) (string, error) {
 	var endpoints []string
 	for _, i := range nodes {
 		endpoints = append(endpoints, c.url(i))
@@ -142,28 +142,28 @@ func TestNodeWithoutItsEncryptionKeyRunsNothingTwice(t *testing.T) {
 	c, runs := startClusterWithKeyFiles(t), 0
 	wantReceipt := func(key string, nodes ...int) {
 		t.Helper()
-		if got, err := c.charge(key, &runs, nodes...); err != nil || got != "receipt of "+key {
+		if got, err := c.chargeWithFailOpen(key, &runs, nodes...); err != nil || got != "receipt of "+key {
 			t.Fatalf("charging %s: got %q, %v, want its receipt", key, got, err)
 		}
 	}
 	c.awaitWarning(0, "responses are stored in clear")
 	wantReceipt("order-clear", 0)
-	c.rotateKey(0, 1, 2)
-	first := firstKeyID(c.keys)
+	c.rotateEncryptionKey(0, 1, 2)
+	first := firstEncryptionKeyID(c.keys)
 	wantReceipt("order-first", 0)
 	token := c.mustStatus(201, c.reserve(0, "order-open")).Token
 
 	// The leader keeps a key that has left its file, but does not get the next one.
-	old := c.leader()
+	old := c.awaitLeader()
 	next, third := (old+1)%3, (old+2)%3
 	key := c.wantCLIOutput("# id ", "encryption", "keygen")
-	c.writeKeys(c.keys+key, next, third)
-	c.writeKeys("", old)
+	c.writeKeyFiles(c.keys+key, next, third)
+	c.writeKeyFiles("", old)
 	c.awaitWarning(next, "a restart would lose it")
 	wantReceipt("order-first", old)
-	c.wantCLIOutput("node_conflict", "encryption", "activate", firstKeyID(key), "--wait", "0s")
+	c.wantCLIOutput("node_conflict", "encryption", "activate", firstEncryptionKeyID(key), "--wait", "0s")
 	c.wantCLIOutput("needed until", "encryption", "activate", "--force", "--wait", "1m")
-	nodetest.Eventually(t, "a node with the key leads", func() bool { return c.leader() != old })
+	nodetest.Eventually(t, "a node with the key leads", func() bool { return c.awaitLeader() != old })
 	c.awaitUnreadyForMissingKey(old)
 	c.wantCLIOutput("lacks the current encryption key", "leader", "move", fmt.Sprint("n", old+1))
 
@@ -173,22 +173,22 @@ func TestNodeWithoutItsEncryptionKeyRunsNothingTwice(t *testing.T) {
 	c.awaitUnreadyForMissingKey(old)
 	c.awaitWarning(next, "cannot replay responses")
 	wantReceipt("order-clear", old)
-	if _, err := c.charge("order-first", &runs, old); !errors.Is(err, client.ErrDuplicate) || !strings.Contains(err.Error(), first) {
+	if _, err := c.chargeWithFailOpen("order-first", &runs, old); !errors.Is(err, client.ErrDuplicate) || !strings.Contains(err.Error(), first) {
 		t.Errorf("duplicate at a node without the encryption key: got %v, want ErrDuplicate that names %s", err, first)
 	}
-	if _, err := c.charge("order-open", &runs, old); err == nil {
+	if _, err := c.chargeWithFailOpen("order-open", &runs, old); err == nil {
 		t.Error("a key that another attempt holds was not refused")
 	}
 	c.mustStatus(503, c.reserve(old, "order-second"))
 	c.mustStatus(503, c.callWithRetries(old, "default", "commit", map[string]any{"key": "order-open", "token": token, "response": 1}))
 	wantReceipt("order-second", old, next)
 
-	c.writeKeys(c.keys+key, old)
+	c.writeKeyFiles(c.keys+key, old)
 	c.awaitReady(old)
 	for _, key := range []string{"order-clear", "order-first", "order-second"} {
 		wantReceipt(key, old)
 	}
-	c.writeKeys("# keys\n"+key[:30], third)
+	c.writeKeyFiles("# keys\n"+key[:30], third)
 	c.awaitWarning(next, "line 3 is not a key")
 	wantReceipt("order-second", third)
 	if runs != 3 {
@@ -211,12 +211,12 @@ func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 	c, runs := startClusterWithKeyFiles(t), 0
 	before, after := filepath.Join(c.dir, "before.onced"), filepath.Join(c.dir, "after.onced")
 	c.wantCLIOutput("saved", "backup", "save", before)
-	c.rotateKey(0, 1, 2)
-	if _, err := c.charge("order-0001", &runs, 0); err != nil {
+	c.rotateEncryptionKey(0, 1, 2)
+	if _, err := c.chargeWithFailOpen("order-0001", &runs, 0); err != nil {
 		t.Fatal(err)
 	}
 	c.wantCLIOutput("saved", "backup", "save", after)
-	c.wantCLIOutput("encryption keys: "+firstKeyID(c.keys), "backup", "inspect", after)
+	c.wantCLIOutput("encryption keys: "+firstEncryptionKeyID(c.keys), "backup", "inspect", after)
 
 	c.stopAll()
 	if err := os.RemoveAll(c.dataDir(0)); err != nil {
@@ -224,8 +224,8 @@ func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 	}
 	settings := c.writeFirstNodeConfig()
 	c.wantCLIOutput("Encryption is OFF", "backup", "restore", before, "--config", settings, "--dry-run")
-	c.writeKeys("", 0)
-	c.wantCLIOutput("LACK the keys "+firstKeyID(c.keys), "backup", "restore", after, "--config", settings)
+	c.writeKeyFiles("", 0)
+	c.wantCLIOutput("LACK the keys "+firstEncryptionKeyID(c.keys), "backup", "restore", after, "--config", settings)
 
 	scheduled, first := filepath.Join(c.dir, "scheduled"), c.cluster.Members[0]
 	first.Arguments = append(first.Arguments, "--backup-dir", scheduled, "--backup-every", "10s")
@@ -240,16 +240,16 @@ func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 	lost := c.keys
 	c.keys = ""
 	for range 2 { // without a current key, and with a new one
-		if _, err := c.charge("order-0001", &runs, 0); !errors.Is(err, client.ErrDuplicate) {
+		if _, err := c.chargeWithFailOpen("order-0001", &runs, 0); !errors.Is(err, client.ErrDuplicate) {
 			t.Errorf("duplicate after a restore without the encryption key: got %v, want ErrDuplicate", err)
 		}
-		c.rotateKey(0)
+		c.rotateEncryptionKey(0)
 		c.awaitReady(0)
 	}
 
-	c.writeKeys(lost+c.keys, 0)
+	c.writeKeyFiles(lost+c.keys, 0)
 	nodetest.Eventually(t, "the response is replayed", func() bool {
-		got, _ := c.charge("order-0001", &runs, 0)
+		got, _ := c.chargeWithFailOpen("order-0001", &runs, 0)
 		return got == "receipt of order-0001"
 	})
 	if runs != 1 {
@@ -260,10 +260,10 @@ func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 func TestACommitIsRepeatedAtEachNodeAfterARotation(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithKeyFiles(t)
-	c.rotateKey(0, 1, 2)
+	c.rotateEncryptionKey(0, 1, 2)
 	commit := map[string]any{"key": "order-0001", "token": c.mustStatus(201, c.reserve(0, "order-0001")).Token, "response": 123456}
 	c.mustStatus(200, c.callWithRetries(0, "default", "commit", commit))
-	c.rotateKey(0, 1, 2)
+	c.rotateEncryptionKey(0, 1, 2)
 	for i := range 3 {
 		commit["response"] = 123456
 		c.mustStatus(200, c.callWithRetries(i, "default", "commit", commit))
@@ -275,12 +275,12 @@ func TestACommitIsRepeatedAtEachNodeAfterARotation(t *testing.T) {
 func TestARestoreFromBeforeARotationWarns(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithKeyFiles(t)
-	c.rotateKey(0, 1, 2)
+	c.rotateEncryptionKey(0, 1, 2)
 	leaked, file := c.keys, filepath.Join(c.dir, "before.onced")
 	c.wantCLIOutput("saved", "backup", "save", file)
-	c.rotateKey(0, 1, 2)
-	newest := firstKeyID(strings.TrimPrefix(c.keys, leaked))
-	c.wantCLIOutput(firstKeyID(leaked)+"  not needed", "encryption", "status")
+	c.rotateEncryptionKey(0, 1, 2)
+	newest := firstEncryptionKeyID(strings.TrimPrefix(c.keys, leaked))
+	c.wantCLIOutput(firstEncryptionKeyID(leaked)+"  not needed", "encryption", "status")
 	c.stopAll()
 	if err := os.RemoveAll(c.dataDir(0)); err != nil {
 		t.Fatal(err)
@@ -311,7 +311,7 @@ GODEBUG=fips140=only timeout 60 onced server --config onced-cluster/n1/onced.tom
 func TestJoiningUnderSystemdLeavesNoKeyBesideASealedOne(t *testing.T) {
 	t.Parallel()
 	s := &systemdDeployment{fakeMachines: newFakeMachines(t)}
-	steps := strings.NewReplacer("systemctl stop onced\n", "", "systemctl start onced\n", "").Replace(s.commandsFor(taskJoin))
+	steps := strings.NewReplacer("systemctl stop onced\n", "", "systemctl start onced\n", "").Replace(s.runbookCommandsFor(taskJoin))
 	for sealed, want := range map[string]string{"encryption.keys.cred": "", "other": "./etc/onced/encryption.keys\n"} {
 		s.asRoot(2, "rm -rf etc n3; mkdir -p n3 /etc/onced; touch n3/encryption.keys /etc/onced/"+sealed)
 		if got := s.asRoot(2, steps+"find . -name encryption.keys | sort"); got != want {

@@ -20,17 +20,17 @@ func TestKillingTheLeaderLosesNoCommit(t *testing.T) {
 	var moments []time.Time
 	for range nodetest.ShortOrLong(1, 10) {
 		// Enough between two kills that each gap stands alone.
-		before := w.count()
-		nodetest.Eventually(t, "writes are acknowledged", func() bool { return w.count() > before+200 })
-		victim := c.leader()
+		before := w.ackCount()
+		nodetest.Eventually(t, "writes are acknowledged", func() bool { return w.ackCount() > before+200 })
+		victim := c.awaitLeader()
 		moments = append(moments, time.Now())
 		c.proc[victim].Kill()
-		before = w.count()
-		nodetest.Eventually(t, "writes are acknowledged again", func() bool { return w.count() > before+100 })
+		before = w.ackCount()
+		nodetest.Eventually(t, "writes are acknowledged again", func() bool { return w.ackCount() > before+100 })
 		c.start(victim)
 		c.awaitReady(victim)
 	}
-	w.finish()
+	w.stopAndWait()
 	moments = append(moments, time.Now())
 	var gaps []time.Duration
 	for k := range len(moments) - 1 {
@@ -40,12 +40,12 @@ func TestKillingTheLeaderLosesNoCommit(t *testing.T) {
 	t.Logf("%d commits acknowledged; longest time without an acknowledged write after each kill: %v, median %v; on the way %v",
 		len(w.acks), gaps, ordered[len(ordered)/2], &w.seen)
 	c.wantCommitsReplayed(t, w.acks)
-	c.checkFullRestart(t, w.acks)
+	c.checkStateSurvivesFullRestart(t, w.acks)
 }
 
-// checkFullRestart stops and starts all nodes. Every record must be unchanged, and
+// checkStateSurvivesFullRestart stops and starts all nodes. Every record must be unchanged, and
 // fencing tokens must keep rising.
-func (c *diskCluster) checkFullRestart(t *testing.T, acks []ackedCommit) {
+func (c *diskCluster) checkStateSurvivesFullRestart(t *testing.T, acks []ackedCommit) {
 	const mine, other = "attempt-0123456789", "attempt-9876543210"
 	reserve := func(i int, key, attempt, more string) *apiResponse {
 		return c.do(i, "POST", "/v1/namespaces/default/reserve", `{"key":"`+key+`","attemptId":"`+attempt+`"`+more+`}`)
@@ -60,13 +60,13 @@ func (c *diskCluster) checkFullRestart(t *testing.T, acks []ackedCommit) {
 	c.mustStatus(200, c.call(0, "default", "release", map[string]any{"key": "stopped-released-0001", "token": newest.Token}))
 
 	nodetest.Eventually(t, "ttl and lease are over", func() bool {
-		return c.record(0, "default", "stopped-expired-0001").Status == "expired" && c.record(0, "default", "stopped-lapsed-0001").Status == "uncertain"
+		return c.readRecord(0, "default", "stopped-expired-0001").Status == "expired" && c.readRecord(0, "default", "stopped-lapsed-0001").Status == "uncertain"
 	})
 	sweepAll(c.nodesAPI)
 	keys := []string{"held", "lapsed", "expired", "cancelled", "released"}
 	before := map[string]string{}
 	for _, k := range keys {
-		before[k] = recordJSON(withoutReplayCount(c.record(0, "default", "stopped-"+k+"-0001")))
+		before[k] = recordJSON(withoutReplayCount(c.readRecord(0, "default", "stopped-"+k+"-0001")))
 	}
 
 	for _, how := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
@@ -91,7 +91,7 @@ func (c *diskCluster) checkFullRestart(t *testing.T, acks []ackedCommit) {
 
 		for i := range 3 {
 			for _, k := range keys {
-				if now := recordJSON(withoutReplayCount(c.record(i, "default", "stopped-"+k+"-0001"))); now != before[k] {
+				if now := recordJSON(withoutReplayCount(c.readRecord(i, "default", "stopped-"+k+"-0001"))); now != before[k] {
 					t.Errorf("after all nodes were %v and started: n%d has the record %s, want %s", how, i+1, now, before[k])
 				}
 			}
@@ -128,7 +128,7 @@ func TestPausedLeaderDecidesNothingStaleWhenItResumes(t *testing.T) {
 	c := startPlaintextCluster(t)
 	c.setPolicy("rerun-ns", `{"onLeaseExpiry":"rerun"}`)
 	for round := range 3 {
-		old := c.leader()
+		old := c.awaitLeader()
 		next := (old + 1) % 3
 		key := func(k int) string { return fmt.Sprintf("paused-%d-%04d", round, k) }
 		const mine, other = "attempt-0123456789", "attempt-9876543210"
@@ -201,11 +201,11 @@ func TestPausedLeaderDecidesNothingStaleWhenItResumes(t *testing.T) {
 			if a.status != 409 || a.outcomeOrCode() != "in_flight" {
 				t.Errorf("reserve of %s through n%d after the pause: got %s, want 409 in_flight", key(k), old+1, a)
 			}
-			if r := c.record(old, "default", key(k)); r == nil || r.Token != granted[k] || r.AttemptID != other || r.Attempt != 1 {
+			if r := c.readRecord(old, "default", key(k)); r == nil || r.Token != granted[k] || r.AttemptID != other || r.Attempt != 1 {
 				t.Errorf("record of %s after the pause = %s, want the new leader's grant %s", key(k), recordJSON(r), granted[k])
 			}
 		}
-		if r := c.record(old, "rerun-ns", key(0)); r == nil || r.Token != taken.Token || r.Status != "pending" || r.Version != taken.Record.Version {
+		if r := c.readRecord(old, "rerun-ns", key(0)); r == nil || r.Token != taken.Token || r.Status != "pending" || r.Version != taken.Record.Version {
 			t.Errorf("the taken-over claim after the pause = %s, want it unchanged, with token %s", recordJSON(r), taken.Token)
 		}
 		c.awaitReady(0, 1, 2)

@@ -129,9 +129,9 @@ func newSingleNode(t *testing.T) *singleNode {
 	return n
 }
 
-// awaitWitness waits until the copy of the witness file has the applied index of the metrics,
+// awaitWitnessAtAppliedIndex waits until the copy of the witness file has the applied index of the metrics,
 // for every node.
-func awaitWitness(t *testing.T, backups string, metrics []byte) {
+func awaitWitnessAtAppliedIndex(t *testing.T, backups string, metrics []byte) {
 	t.Helper()
 	applied, _ := strconv.Atoi(string(regexp.MustCompile(`(?m)^onced_applied_index (\d+)$`).FindSubmatch(metrics)[1]))
 	nodetest.Eventually(t, "the backup directory knows how far the log has got", func() bool {

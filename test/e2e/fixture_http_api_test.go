@@ -49,9 +49,9 @@ func newNodesAPI(t testing.TB, base int) *nodesAPI {
 	return n
 }
 
-// initCluster runs `onced init` for the nodes, and uses its CA and token from then on.
+// runInitAndUseCredentials runs `onced init` for the nodes, and uses its CA and token from then on.
 // hosts are where the nodes reach each other.
-func (n *nodesAPI) initCluster(folder string, hosts ...string) {
+func (n *nodesAPI) runInitAndUseCredentials(folder string, hosts ...string) {
 	n.t.Helper()
 	bin := nodetest.BuildOnced(n.t)
 	args := []string{"init", "--dir", folder}
@@ -157,7 +157,7 @@ func (a *apiResponse) String() string {
 	return strconv.Itoa(a.status) + " " + string(a.raw)
 }
 
-func (a *apiResponse) index() uint64 {
+func (a *apiResponse) logIndex() uint64 {
 	i, _ := strconv.ParseUint(a.header.Get("Onced-Index"), 10, 64)
 	return i
 }
@@ -236,14 +236,14 @@ func (n *nodesAPI) setPolicy(ns, policy string) {
 	}
 }
 
-// record reads a record; nil when there is none.
-func (n *nodesAPI) record(i int, ns, key string) *idem.Record {
+// readRecord reads a record; nil when there is none.
+func (n *nodesAPI) readRecord(i int, ns, key string) *idem.Record {
 	n.t.Helper()
-	return n.recordWithConsistency(i, ns, key, "strong")
+	return n.readRecordWithConsistency(i, ns, key, "strong")
 }
 
-// recordWithConsistency reads a record with the given consistency. A local read costs no log entry.
-func (n *nodesAPI) recordWithConsistency(i int, ns, key, consistency string) *idem.Record {
+// readRecordWithConsistency reads a record with the given consistency. A local read costs no log entry.
+func (n *nodesAPI) readRecordWithConsistency(i int, ns, key, consistency string) *idem.Record {
 	n.t.Helper()
 	a := n.get(i, "/v1/namespaces/"+ns+"/records/"+key+"?consistency="+consistency)
 	switch {
@@ -302,8 +302,8 @@ func (a *apiResponse) batchResults(t testing.TB) (out []*apiResponse) {
 	return out
 }
 
-// leader waits for a node that reports itself as the leader, and returns its number.
-func (n *nodesAPI) leader() int {
+// awaitLeader waits for a node that reports itself as the leader, and returns its number.
+func (n *nodesAPI) awaitLeader() int {
 	n.t.Helper()
 	leads := -1
 	nodetest.Eventually(n.t, "a node reports itself as the leader", func() bool {

@@ -23,14 +23,14 @@ func (n *nodesAPI) callUntilDecided(t testing.TB, i int, op string, m map[string
 	deadline := time.Now().Add(60 * time.Second)
 	for ; ; i++ {
 		a := n.call(i%3, "default", op, m, "Onced-Timeout", timeoutForTry(i))
-		if seen.decided(t, a, op+" "+toJSON(m)) {
+		if seen.isDecidedElseCount(t, a, op+" "+toJSON(m)) {
 			return a
 		}
 		if time.Now().After(deadline) {
 			t.Errorf("no decision within 60 s: %s %s: %s", op, toJSON(m), a)
 			return a
 		}
-		pauseBeforeRetry()
+		sleepBeforeRetry()
 	}
 }
 
@@ -46,9 +46,9 @@ func timeoutForTry(i int) string {
 // undecidedCounts counts the calls that ended without a decision.
 type undecidedCounts struct{ noResponse, unknown, notApplied atomic.Int64 }
 
-// decided reports whether a is a decision. If not, it counts the call, and checks
+// isDecidedElseCount reports whether a is a decision. If not, it counts the call, and checks
 // the fields of a 503.
-func (u *undecidedCounts) decided(t testing.TB, a *apiResponse, what string) bool {
+func (u *undecidedCounts) isDecidedElseCount(t testing.TB, a *apiResponse, what string) bool {
 	switch {
 	case a.err != nil:
 		u.noResponse.Add(1)
@@ -93,12 +93,12 @@ type writeLoad struct {
 func startWriteLoad(t *testing.T, n *nodesAPI, clients int, prefix string) *writeLoad {
 	w := &writeLoad{n: n, stop: make(chan struct{})}
 	for c := range clients {
-		w.group.Go(func() { w.write(t, c, prefix) })
+		w.group.Go(func() { w.reserveAndCommitUntilStopped(t, c, prefix) })
 	}
 	return w
 }
 
-func (w *writeLoad) write(t *testing.T, client int, prefix string) {
+func (w *writeLoad) reserveAndCommitUntilStopped(t *testing.T, client int, prefix string) {
 	newest := ""
 	for k := 0; ; k++ {
 		select {
@@ -140,14 +140,14 @@ func (w *writeLoad) recordAckTime() {
 	w.mu.Unlock()
 }
 
-func (w *writeLoad) count() int {
+func (w *writeLoad) ackCount() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.times)
 }
 
-// finish stops the writers; those under way come to their end first.
-func (w *writeLoad) finish() {
+// stopAndWait stops the writers; those under way come to their end first.
+func (w *writeLoad) stopAndWait() {
 	close(w.stop)
 	w.group.Wait()
 	slices.SortFunc(w.times, time.Time.Compare)
@@ -200,7 +200,7 @@ func (n *nodesAPI) wantCommitsReplayed(t *testing.T, acks []ackedCommit) {
 		}
 
 		if len(acks) > 0 {
-			r := n.record(i, "default", acks[0].key)
+			r := n.readRecord(i, "default", acks[0].key)
 			if r == nil || r.Token != acks[0].token || jsontext.Value(r.Response).Kind() != '"' {
 				t.Errorf("record %s from n%d = %s, want token %s and a string response", acks[0].key, i+1, recordJSON(r), acks[0].token)
 			}
@@ -216,8 +216,8 @@ func (n *nodesAPI) wantCommitsReplayed(t *testing.T, acks []ackedCommit) {
 	}
 }
 
-// pauseBeforeRetry is the pause before a call is sent again.
-func pauseBeforeRetry() {
+// sleepBeforeRetry is the pause before a call is sent again.
+func sleepBeforeRetry() {
 	timer := time.NewTimer(3 * time.Millisecond)
 	<-timer.C
 }
@@ -254,7 +254,7 @@ func startClientLoad(t *testing.T, name string, options ...client.Option) (end f
 	}
 }
 
-func pauseFor(d time.Duration) {
+func sleepFor(d time.Duration) {
 	timer := time.NewTimer(d)
 	<-timer.C
 }

@@ -86,9 +86,9 @@ func (m *fakeMachines) awaitBackups() {
 	}
 }
 
-// awaitTokens returns when n1, which callers ask first, has applied all changes of
+// awaitTokenChangesApplied returns when n1, which callers ask first, has applied all changes of
 // credentials. A follower may confirm a change before it applies it; token ls waits for that.
-func (m *fakeMachines) awaitTokens() {
+func (m *fakeMachines) awaitTokenChangesApplied() {
 	m.t.Helper()
 	m.shell("cd 10.0.0.1; onced token ls --endpoints https://10.0.0.1:4747 --ca-file n1/tls/ca.crt --client-cert n1/tls/node.crt")
 }

@@ -14,9 +14,9 @@ import (
 
 var hostPattern = regexp.MustCompile(`10\.\d\.0\.\d+`)
 
-// runBlocks runs blocks of a page, and returns what the last one has printed. A block that begins with
+// runCommandBlocks runs blocks of a page, and returns what the last one has printed. A block that begins with
 // "# on HOSTS" runs on each of them, with that machine's folder and address, and the output is that of the first.
-func (s *systemdDeployment) runBlocks(blocks ...string) (printed string) {
+func (s *systemdDeployment) runCommandBlocks(blocks ...string) (printed string) {
 	s.t.Helper()
 	for _, block := range blocks {
 		place, commands, _ := strings.Cut(block, "\n")
@@ -55,22 +55,22 @@ func (s *systemdDeployment) machineAt(host string) int {
 	return number - 1
 }
 
-// giveAddress lets machine i be reached at a host of the documents.
-func (s *systemdDeployment) giveAddress(i int, host string) {
+// addHostAlias lets machine i be reached at a host of the documents.
+func (s *systemdDeployment) addHostAlias(i int, host string) {
 	if err := os.Symlink(s.home(i), filepath.Join(s.dir, s.withTestAddresses(host))); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-// followSection runs the commands of a section in order, and compares their output with the
+// runSectionAndCheckOutput runs the commands of a section in order, and compares their output with the
 // text block that follows them. It returns all that they have printed.
-func (s *systemdDeployment) followSection(page, section string) (all string) {
+func (s *systemdDeployment) runSectionAndCheckOutput(page, section string) (all string) {
 	s.t.Helper()
 	printed := ""
 	for _, block := range manual.Read(s.t, page).Section(section).Blocks() {
 		switch block.Info {
 		case "sh":
-			printed = s.runBlocks(block.Text)
+			printed = s.runCommandBlocks(block.Text)
 			all += s.withPageAddresses(printed)
 		case "text":
 			if got, want := normalizeOutput(s.withPageAddresses(printed)), normalizeOutput(block.Text); !strings.HasPrefix(got, want) {
@@ -81,11 +81,11 @@ func (s *systemdDeployment) followSection(page, section string) (all string) {
 	return all
 }
 
-// followSteps follows the numbered sections of a page, from first to last.
-func (s *systemdDeployment) followSteps(page string, first, last int) (all string) {
+// runPageSteps follows the numbered sections of a page, from first to last.
+func (s *systemdDeployment) runPageSteps(page string, first, last int) (all string) {
 	s.t.Helper()
 	for number := first; number <= last; number++ {
-		all += s.followSection(page, stepHeading(s.t, page, number))
+		all += s.runSectionAndCheckOutput(page, stepHeading(s.t, page, number))
 	}
 	return all
 }
@@ -98,9 +98,9 @@ func normalizeOutput(printed string) string {
 	return printed
 }
 
-// listenAt lets the node on machine i listen on a host. A real node listens on all addresses of its
+// setListenHostInConfig lets the node on machine i listen on a host. A real node listens on all addresses of its
 // machine, but here each machine is one address.
-func (s *systemdDeployment) listenAt(i int, host string) {
+func (s *systemdDeployment) setListenHostInConfig(i int, host string) {
 	s.asRoot(i, fmt.Sprintf(`sed -i -E 's/^(http|peer)-addr = "[0-9.]+/\1-addr = "%s/' /etc/onced/onced.toml`, host))
 }
 
@@ -165,8 +165,8 @@ func startCommandWithoutSystemd(t *testing.T) string {
 	return commandBlocks(t, clusterPage, "Without systemd")[0]
 }
 
-// withoutSystemd reads a block for the machine of n1 as the section "Without systemd" says.
-func withoutSystemd(block string) string {
+// rewriteForNoSystemd reads a block for the machine of n1 as the section "Without systemd" says.
+func rewriteForNoSystemd(block string) string {
 	return "cd 10.0.0.1\n" + strings.NewReplacer("/etc/onced", "n1", "/var/lib/onced", "n1/data",
 		"systemctl ", ": ", "sudo -u onced ", "", "-o onced -g onced ", "").Replace(block)
 }

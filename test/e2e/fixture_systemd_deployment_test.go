@@ -24,30 +24,30 @@ type systemdDeployment struct {
 	gateway *nodetest.Process // the gateway
 
 	mu       sync.Mutex
-	ledger   []sentKey // what the service has run
-	sent     []sentKey // what callers will retry
-	imported []sentKey
+	ledger   []keyWithCaller // what the service has run
+	sent     []keyWithCaller // what callers will retry
+	imported []keyWithCaller
 }
 
-type sentKey struct{ key, caller string }
+type keyWithCaller struct{ key, caller string }
 
 const asAdmin = ". ./onced-cluster/admin/env.sh\n"
 
 func startDeployment(t *testing.T) *systemdDeployment {
-	return startDeploymentWith(t, nodetest.BuildOnced(t))
+	return startDeploymentWithBinary(t, nodetest.BuildOnced(t))
 }
 
-func startDeploymentWith(t *testing.T, binary string) *systemdDeployment {
+func startDeploymentWithBinary(t *testing.T, binary string) *systemdDeployment {
 	s := &systemdDeployment{fakeMachines: newFakeMachines(t)}
 	s.binary = binary
 	page := commandBlocks(t, clusterPage, "Start a cluster")
 	s.shell(page[0])
-	s.runBlocks(page[1])
+	s.runCommandBlocks(page[1])
 	s.awaitReady()
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.ledger = append(s.ledger, sentKey{r.Header.Get("Idempotency-Key"), r.Header.Get("X-User-Id")})
+		s.ledger = append(s.ledger, keyWithCaller{r.Header.Get("Idempotency-Key"), r.Header.Get("X-User-Id")})
 		fmt.Fprintf(w, `{"charge":%d}`, len(s.ledger))
 	}))
 	t.Cleanup(service.Close)
@@ -93,9 +93,9 @@ func (s *systemdDeployment) asRoot(i int, commands string) (out string) {
 				s.t.Fatal(err)
 			}
 		case "systemctl stop onced":
-			s.stopUnit(i)
+			s.killUnit(i)
 		case "systemctl restart onced":
-			s.stopUnit(i)
+			s.killUnit(i)
 			s.startUnit(i)
 		case "systemctl start onced":
 			s.startUnit(i)
@@ -117,7 +117,7 @@ func (s *systemdDeployment) unitFile(i int) string {
 	return s.rewritePaths(i, string(unit))
 }
 
-func (s *systemdDeployment) stopUnit(i int) {
+func (s *systemdDeployment) killUnit(i int) {
 	if p := s.procByHost[s.host(i)]; p != nil {
 		p.Kill()
 	}
@@ -154,8 +154,8 @@ func (s *systemdDeployment) startGatewayUnit(i int) {
 	s.gateway.WaitForLine("gateway on")
 }
 
-// post sends a key until the response is final, and returns its status and body.
-func (s *systemdDeployment) post(to string, k sentKey) (status int, body string) {
+// postChargeUntilFinal sends a key until the response is final, and returns its status and body.
+func (s *systemdDeployment) postChargeUntilFinal(to string, k keyWithCaller) (status int, body string) {
 	s.t.Helper()
 	nodetest.Eventually(s.t, "a response other than 503 or in flight for "+k.key, func() bool {
 		r, _ := http.NewRequest(http.MethodPost, to+"/charges", strings.NewReader("{}"))
@@ -178,9 +178,9 @@ func (s *systemdDeployment) chargeNewKeys(to string, round int) {
 	s.t.Helper()
 	for _, form := range []string{"%d", "q+/Zx%dw==", "charge-%04d"} {
 		for _, caller := range []string{"alice", "4711"} {
-			k := sentKey{fmt.Sprintf(form, round), caller}
+			k := keyWithCaller{fmt.Sprintf(form, round), caller}
 			s.sent = append(s.sent, k)
-			if status, body := s.post(to, k); status != http.StatusOK {
+			if status, body := s.postChargeUntilFinal(to, k); status != http.StatusOK {
 				s.t.Fatalf("charge with the new key %v: got %d %s, want 200", k, status, body)
 			}
 		}
@@ -203,12 +203,12 @@ func (s *systemdDeployment) exportLedger(from int) {
 	}
 }
 
-// retryAll lets every caller retry every key, and counts the ledger. Each gets the response
+// retryAllAndCheckLedger lets every caller retry every key, and counts the ledger. Each gets the response
 // to its own charge, or a refusal if the key is held or was imported.
-func (s *systemdDeployment) retryAll(held bool) {
+func (s *systemdDeployment) retryAllAndCheckLedger(held bool) {
 	s.t.Helper()
 	for i, k := range s.sent {
-		status, body := s.post(s.gatewayURL(), k)
+		status, body := s.postChargeUntilFinal(s.gatewayURL(), k)
 		switch {
 		case body == fmt.Sprintf(`{"charge":%d}`, i+1):
 		case held && strings.Contains(body, "idempotency_held"):

@@ -29,7 +29,7 @@ func TestSlowCallersAreCutOffWhileOthersAreServed(t *testing.T) {
 				if _, err := io.WriteString(secure, "x"); err != nil {
 					return
 				}
-				pauseFor(100 * time.Millisecond)
+				sleepFor(100 * time.Millisecond)
 			}
 		}()
 	})

@@ -20,23 +20,25 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestNodeRefusesNewKeysOnAFullDiskAndRecovers(t *testing.T) { fillSmallDisk(t, 300, false) }
+func TestNodeRefusesNewKeysOnAFullDiskAndRecovers(t *testing.T) {
+	checkFullDiskAndRecovery(t, 300, false)
+}
 
-// fillSmallDisk fills a disk with plain traffic. New keys get a clear refusal, the node starts
+// checkFullDiskAndRecovery fills a disk with plain traffic. New keys get a clear refusal, the node starts
 // again, an open claim is committed, and it goes on by itself once the records expire or their
 // namespace is deleted.
-func fillSmallDisk(t *testing.T, megabytes int, expire bool) {
+func checkFullDiskAndRecovery(t *testing.T, megabytes int, expire bool) {
 	n := startOnSmallDisk(t, megabytes)
 	n.callUntilStatus("PUT", "reports", map[string]any{"retention": "1s"}, 201)
 	claim := n.callUntilStatus("POST", "default/reserve", map[string]any{"key": "order-0001", "lease": "1h"}, 201)
 
-	records := n.fillDisk(expire)
+	records := n.commitKeysUntilDiskIsFull(expire)
 	t.Logf("new keys are refused after %d records", records)
 	if least := (megabytes - 200) * 600; records < least && !expire {
 		t.Errorf("a disk of %d MB took %d records, want at least %d", megabytes, records, least)
 	}
 	n.process.Kill()
-	n.leaveUnfinishedCompaction()
+	n.fillDiskWithLeftoverTable()
 	n.start()
 	n.callUntilStatus("POST", "default/commit", map[string]any{"key": "order-0001", "token": claim["token"], "response": 1}, 200)
 
@@ -79,8 +81,8 @@ func (n *smallDiskNode) start() {
 		"--http-addr", nodetest.Address(n.port), "--peer-addr", nodetest.Address(n.port+1))
 }
 
-// leaveUnfinishedCompaction fills the disk to its last byte with a table, as 0.2.0 could.
-func (n *smallDiskNode) leaveUnfinishedCompaction() {
+// fillDiskWithLeftoverTable fills the disk to its last byte with a table, as 0.2.0 could.
+func (n *smallDiskNode) fillDiskWithLeftoverTable() {
 	table, err := os.Create(n.dir + "/data/state/1/999999.sst")
 	if err != nil {
 		n.t.Fatal(err)
@@ -129,9 +131,9 @@ func (n *smallDiskNode) callUntilStatus(method, path string, body any, statuses 
 	return response
 }
 
-// fillDisk runs keys until new ones have been refused for some seconds, and returns how many ran. If
+// commitKeysUntilDiskIsFull runs keys until new ones have been refused for some seconds, and returns how many ran. If
 // they expire, they last so long that the disk fills at any speed.
-func (n *smallDiskNode) fillDisk(expire bool) (records int) {
+func (n *smallDiskNode) commitKeysUntilDiskIsFull(expire bool) (records int) {
 	began := time.Now()
 	for refusals := 0; refusals < 5; {
 		ttl := 24 * time.Hour

@@ -78,7 +78,7 @@ func TestGatewayMemoryAndGoroutinesStayFlatUnderLoad(t *testing.T) {
 	var samples []sample
 	const parts = 6
 	for range parts {
-		pauseFor(long / parts)
+		sleepFor(long / parts)
 		samples = append(samples, sample{readMetric("go_goroutines"), readMetric("process_resident_memory_bytes") / 1e6})
 	}
 

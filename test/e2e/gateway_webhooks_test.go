@@ -73,8 +73,8 @@ type webhookResponse struct {
 	err    error
 }
 
-// send sends a webhook through gateway i.
-func (f *gatewayFleet) send(ctx context.Context, i int, body string) webhookResponse {
+// sendWebhook sends a webhook through gateway i.
+func (f *gatewayFleet) sendWebhook(ctx context.Context, i int, body string) webhookResponse {
 	ctx, cancel := context.WithTimeout(ctx, 60*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, "POST", "http://"+nodetest.Address(f.base+10*i)+"/webhook", strings.NewReader(body))
@@ -121,14 +121,14 @@ func faultForWebhook(n int) string {
 	return "ok"
 }
 
-// responseHistory collects the 2xx responses to all deliveries of one webhook.
-type responseHistory struct {
+// webhookSuccessLog collects the 2xx responses to all deliveries of one webhook.
+type webhookSuccessLog struct {
 	mu      sync.Mutex // guards all below
 	success map[string]bool
 	soft    int
 }
 
-func (h *responseHistory) record(a webhookResponse) {
+func (h *webhookSuccessLog) record(a webhookResponse) {
 	if a.err != nil || a.status/100 != 2 {
 		return
 	}
@@ -151,14 +151,14 @@ func TestGatewayRunsNoWebhookTwiceUnderFaults(t *testing.T) {
 	f := startGatewayFleet(t, "--preset", "trading-webhook", "--on-duplicate", "replay", "--upstream-timeout", "2s")
 
 	began := time.Now()
-	stories := make([]responseHistory, n)
+	stories := make([]webhookSuccessLog, n)
 	var next, sends, answered atomic.Int64
 	var codes sync.Map // status and code -> count
 	rng := func(i int) *rand.Rand { return rand.New(rand.NewPCG(4, uint64(i))) }
 	key := func(i int) string { return fmt.Sprintf("webhook-%06d", i) }
 	deliver := func(ctx context.Context, i, through int) webhookResponse {
 		sends.Add(1)
-		a := f.send(ctx, through, webhookBody(key(i), faultForWebhook(i)))
+		a := f.sendWebhook(ctx, through, webhookBody(key(i), faultForWebhook(i)))
 		stories[i].record(a)
 		if a.err == nil {
 			answered.Add(1)
@@ -248,7 +248,7 @@ func TestGatewayRunsNoWebhookTwiceUnderFaults(t *testing.T) {
 						open.Add(1)
 					}
 					if a.code == "idempotency_in_flight" {
-						pauseFor(200 * time.Millisecond) // its lease is up to 12 s
+						sleepFor(200 * time.Millisecond) // its lease is up to 12 s
 					}
 					if try > 400 {
 						t.Errorf("%s: still %+v after %d tries, want it filled or uncertain", key(i), a, try)
@@ -299,11 +299,11 @@ func TestGatewayRunsNoWebhookTwiceUnderFaults(t *testing.T) {
 		}
 		looked++
 		k := key(i) + ":live"
-		rec := f.recordWithConsistency(i%3, "orders", k, "strong")
+		rec := f.readRecordWithConsistency(i%3, "orders", k, "strong")
 		if rec == nil || rec.Status != "uncertain" || rec.Token == "" {
 			t.Fatalf("record of %s = %+v, want uncertain with a fencing token", k, rec)
 		}
-		if a := f.send(t.Context(), i%2, webhookBody(key(i), faultForWebhook(i))); a.status != 409 || a.code != "idempotency_uncertain" {
+		if a := f.sendWebhook(t.Context(), i%2, webhookBody(key(i), faultForWebhook(i))); a.status != 409 || a.code != "idempotency_uncertain" {
 			t.Errorf("retry of the uncertain key %s: got %+v, want 409 idempotency_uncertain", k, a)
 		}
 		verdict := map[string]any{"key": k, "token": rec.Token, "verdict": "committed", "reason": "found in the ledger", "actor": "ann"}
@@ -351,7 +351,7 @@ func eventuallyLong(t testing.TB, what string, f func() bool) {
 		if time.Now().After(deadline) {
 			t.Fatalf("not within 10 min: %s", what)
 		}
-		pauseBeforeRetry()
+		sleepBeforeRetry()
 	}
 }
 
@@ -372,15 +372,15 @@ func TestTradingWebhookPresetFillsEachOrderOnce(t *testing.T) {
 
 	// Reserved, committed; a webhook retry does not double-dispatch, on either
 	// gateway.
-	wantResponse(f.send(ctx, 0, webhookBody("alert-0001", "ok")), 200, "")
-	wantResponse(f.send(ctx, 0, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
-	wantResponse(f.send(ctx, 1, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
+	wantResponse(f.sendWebhook(ctx, 0, webhookBody("alert-0001", "ok")), 200, "")
+	wantResponse(f.sendWebhook(ctx, 0, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
+	wantResponse(f.sendWebhook(ctx, 1, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
 
 	// Concurrent duplicates: one dispatch, 409 for the others.
 	var wg sync.WaitGroup
 	answers := make(chan webhookResponse, 20)
 	for i := range 20 {
-		wg.Go(func() { answers <- f.send(ctx, i%2, webhookBody("alert-0002", "ok")) })
+		wg.Go(func() { answers <- f.sendWebhook(ctx, i%2, webhookBody("alert-0002", "ok")) })
 	}
 	wg.Wait()
 	close(answers)
@@ -397,24 +397,24 @@ func TestTradingWebhookPresetFillsEachOrderOnce(t *testing.T) {
 	}
 
 	// The order filled, the connection dropped: no double fill, and it shows.
-	wantResponse(f.send(ctx, 0, webhookBody("alert-0003", "cut")), 502, "idempotency_uncertain")
-	wantResponse(f.send(ctx, 1, webhookBody("alert-0003", "cut")), 409, "idempotency_uncertain")
+	wantResponse(f.sendWebhook(ctx, 0, webhookBody("alert-0003", "cut")), 502, "idempotency_uncertain")
+	wantResponse(f.sendWebhook(ctx, 1, webhookBody("alert-0003", "cut")), 409, "idempotency_uncertain")
 
 	// success:false in a 2xx releases; a retry reserves again.
 	for range 2 {
-		wantResponse(f.send(ctx, 0, webhookBody("alert-0004", "soft")), 200, "")
+		wantResponse(f.sendWebhook(ctx, 0, webhookBody("alert-0004", "soft")), 200, "")
 	}
-	wantResponse(f.send(ctx, 1, webhookBody("alert-0004", "soft")), 200, "")
-	wantResponse(f.send(ctx, 0, webhookBody("alert-0004", "soft")), 409, "idempotency_duplicate")
+	wantResponse(f.sendWebhook(ctx, 1, webhookBody("alert-0004", "soft")), 200, "")
+	wantResponse(f.sendWebhook(ctx, 0, webhookBody("alert-0004", "soft")), 409, "idempotency_duplicate")
 
 	// Cold start: everything stops and starts, and the check goes on.
 	f.stopAll()
-	wantResponse(f.send(ctx, 0, webhookBody("alert-0005", "ok")), 503, "idempotency_unavailable") // fail closed
+	wantResponse(f.sendWebhook(ctx, 0, webhookBody("alert-0005", "ok")), 503, "idempotency_unavailable") // fail closed
 	f.startAll()
 	f.awaitReady(0, 1, 2)
-	wantResponse(f.send(ctx, 1, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
-	wantResponse(f.send(ctx, 1, webhookBody("alert-0003", "cut")), 409, "idempotency_uncertain")
-	wantResponse(f.send(ctx, 1, webhookBody("alert-0005", "ok")), 200, "")
+	wantResponse(f.sendWebhook(ctx, 1, webhookBody("alert-0001", "ok")), 409, "idempotency_duplicate")
+	wantResponse(f.sendWebhook(ctx, 1, webhookBody("alert-0003", "cut")), 409, "idempotency_uncertain")
+	wantResponse(f.sendWebhook(ctx, 1, webhookBody("alert-0005", "ok")), 200, "")
 	for _, key := range []string{"alert-0001", "alert-0002", "alert-0003", "alert-0004", "alert-0005"} {
 		if n := filled(key); n != 1 {
 			t.Errorf("order %s was filled %d times, want once", key, n)

@@ -34,7 +34,7 @@ func TestRunbookStartsANodeWithAnUnreadableWitness(t *testing.T) {
 	n := newSingleNode(t)
 	n.startAndAwaitReady()
 	n.mustStatus(201, n.reserve("order-0001"))
-	awaitWitness(t, n.backups, n.get(0, "/metrics").raw)
+	awaitWitnessAtAppliedIndex(t, n.backups, n.get(0, "/metrics").raw)
 	n.proc.Kill()
 	witnesses, _ := filepath.Glob(filepath.Join(n.backups, ".witness-*.json"))
 	makeFileHang(t, witnesses[0])

@@ -9,27 +9,27 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// bootingMachine is a network of its own that has only loopback, like a machine early in its boot.
-type bootingMachine struct {
+// loopbackOnlyMachine is a network of its own that has only loopback, like a machine early in its boot.
+type loopbackOnlyMachine struct {
 	t     *testing.T
 	enter []string
 }
 
-func newBootingMachine(t *testing.T) bootingMachine {
+func newLoopbackOnlyMachine(t *testing.T) loopbackOnlyMachine {
 	nodetest.NeedPrograms(t, "unshare", "nsenter", "ip")
 	if out, err := exec.Command("unshare", "-rn", "true").CombinedOutput(); err != nil {
 		nodetest.SkipForMissing(t, "a network namespace: "+string(out))
 	}
 	holder := nodetest.StartProgram(t, "unshare", "-rn", "sh", "-c", "ip link set lo up && echo up && exec sleep 86400")
 	holder.WaitForLine("up")
-	return bootingMachine{t, []string{"-t", strconv.Itoa(holder.Cmd.Process.Pid), "-U", "-n", "--preserve-credentials"}}
+	return loopbackOnlyMachine{t, []string{"-t", strconv.Itoa(holder.Cmd.Process.Pid), "-U", "-n", "--preserve-credentials"}}
 }
 
-func (m bootingMachine) start(args ...string) *nodetest.Process {
+func (m loopbackOnlyMachine) start(args ...string) *nodetest.Process {
 	return nodetest.StartProgram(m.t, "nsenter", append(m.enter[:len(m.enter):len(m.enter)], args...)...)
 }
 
-func (m bootingMachine) addAddress(address string) {
+func (m loopbackOnlyMachine) addAddress(address string) {
 	if code := m.start("ip", "address", "add", address+"/32", "dev", "lo").WaitForExit(); code != 0 {
 		m.t.Fatalf("ip address add %s: exit code = %d, want 0", address, code)
 	}
@@ -37,7 +37,7 @@ func (m bootingMachine) addAddress(address string) {
 
 func TestEachListenerWaitsForItsAddress(t *testing.T) {
 	t.Parallel()
-	m, onced := newBootingMachine(t), nodetest.BuildOnced(t)
+	m, onced := newLoopbackOnlyMachine(t), nodetest.BuildOnced(t)
 	node := m.start(onced, "server", "--data-dir", t.TempDir(), "--insecure", "--http-addr", "192.0.2.1:4747", "--peer-addr", "192.0.2.2:4748")
 	node.WaitForLine("--http-addr 192.0.2.1:4747: this machine does not have the address 192.0.2.1")
 	m.addAddress("192.0.2.1")
@@ -56,7 +56,7 @@ func TestEachListenerWaitsForItsAddress(t *testing.T) {
 
 func TestAStartThatWaitsForItsAddressCanBeStopped(t *testing.T) {
 	t.Parallel()
-	m, onced := newBootingMachine(t), nodetest.BuildOnced(t)
+	m, onced := newLoopbackOnlyMachine(t), nodetest.BuildOnced(t)
 	for why, args := range map[string][]string{
 		"the name n1.invalid does not resolve": {onced, "server", "--data-dir", t.TempDir(), "--insecure", "--http-addr", "n1.invalid:4747"},
 		"does not have the address": {

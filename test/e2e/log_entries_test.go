@@ -13,10 +13,10 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// callCosts is what all nodes together have written and forwarded.
-type callCosts struct{ entries, forwarded, local float64 }
+// entryAndForwardCounts is what all nodes together have written and forwarded.
+type entryAndForwardCounts struct{ entries, forwarded, local float64 }
 
-func (n *nodesAPI) totalCosts() (c callCosts) {
+func (n *nodesAPI) totalEntriesAndForwards() (c entryAndForwardCounts) {
 	n.t.Helper()
 	for i := range 3 {
 		metrics := n.mustStatus(200, n.get(i, "/metrics"))
@@ -27,15 +27,15 @@ func (n *nodesAPI) totalCosts() (c callCosts) {
 	return c
 }
 
-// lowestCostsOf runs f four times and returns its lowest costs. A single run may include entries
+// fewestEntriesAndForwardsOf runs f four times and returns its lowest costs. A single run may include entries
 // that the cluster writes by itself, to count replays or to check its state.
-func (n *nodesAPI) lowestCostsOf(f func()) callCosts {
+func (n *nodesAPI) fewestEntriesAndForwardsOf(f func()) entryAndForwardCounts {
 	n.t.Helper()
-	least := callCosts{1e9, 1e9, 0}
+	least := entryAndForwardCounts{1e9, 1e9, 0}
 	for range 4 {
-		before := n.totalCosts()
+		before := n.totalEntriesAndForwards()
 		f()
-		after := n.totalCosts()
+		after := n.totalEntriesAndForwards()
 		least.entries = min(least.entries, after.entries-before.entries)
 		least.forwarded = min(least.forwarded, after.forwarded-before.forwarded)
 		least.local = after.local - before.local
@@ -45,17 +45,17 @@ func (n *nodesAPI) lowestCostsOf(f func()) callCosts {
 
 // checkUnderStableLeader reports the faults that f finds. If the leader has changed meanwhile, as after a late
 // heartbeat on a busy machine, it runs f again instead, up to four times in all.
-func (n *nodesAPI) checkUnderStableLeader(f func(fault reportFaultFunc)) {
+func (n *nodesAPI) checkUnderStableLeader(f func(fault reportFailureFunc)) {
 	n.t.Helper()
 	for try := 1; ; try++ {
-		n.leader()
+		n.awaitLeader()
 		term := n.metric(0, "onced_term")
 		var faults []string
 		f(func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) })
 		if len(faults) == 0 {
 			return
 		}
-		n.leader()
+		n.awaitLeader()
 		if n.metric(0, "onced_term") == term || try == 4 {
 			for _, s := range faults {
 				n.t.Errorf("try %d, begun in term %v: %s", try, term, s)
@@ -73,7 +73,7 @@ func TestBatchIsOneLogEntry(t *testing.T) {
 	for i := range 3 {
 		raised := []uint64{}
 		for try := range 20 {
-			first := n.mustStatus(201, n.call(i, "default", "reserve", map[string]any{"key": fmt.Sprintf("before-%d-%03d", i, try)})).index()
+			first := n.mustStatus(201, n.call(i, "default", "reserve", map[string]any{"key": fmt.Sprintf("before-%d-%03d", i, try)})).logIndex()
 			var items []map[string]any
 			for k := range 200 {
 				items = append(items, map[string]any{"op": "reserve", "key": fmt.Sprintf("batch-%d-%03d-%03d", i, try, k)})
@@ -83,8 +83,8 @@ func TestBatchIsOneLogEntry(t *testing.T) {
 			if strings.Count(string(a.raw), `"outcome":"reserved"`) != 200 {
 				t.Fatalf("batch of 200 new keys through n%d: got %s, want all reserved", i+1, a)
 			}
-			raised = append(raised, a.index()-first)
-			if a.index() == first+1 {
+			raised = append(raised, a.logIndex()-first)
+			if a.logIndex() == first+1 {
 				break
 			}
 		}
@@ -125,8 +125,8 @@ func TestLocalReplayNeedsNoLeaderOrLogEntry(t *testing.T) {
 	n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": "local-held-0001", "request": 1, "lease": "10m"}))
 	n.awaitSameState(0, 1, 2)
 
-	n.checkUnderStableLeader(func(fault reportFaultFunc) {
-		leader := n.leader()
+	n.checkUnderStableLeader(func(fault reportFailureFunc) {
+		leader := n.awaitLeader()
 		for i := range 3 {
 			ask := func(ns, key string, request, status int) func() {
 				return func() {
@@ -140,7 +140,7 @@ func TestLocalReplayNeedsNoLeaderOrLogEntry(t *testing.T) {
 				}
 			}
 
-			if c := n.lowestCostsOf(ask("default", keys["default"], 1, 200)); c != (callCosts{local: 20}) {
+			if c := n.fewestEntriesAndForwardsOf(ask("default", keys["default"], 1, 200)); c != (entryAndForwardCounts{local: 20}) {
 				fault("20 replays from n%d cost %+v, want 20 local responses and nothing else", i+1, c)
 			}
 
@@ -149,7 +149,7 @@ func TestLocalReplayNeedsNoLeaderOrLogEntry(t *testing.T) {
 			for range 20 {
 				items = append(items, map[string]any{"op": "reserve", "key": keys["default"], "request": 1})
 			}
-			if c := n.lowestCostsOf(func() { n.batch(i, "default", items) }); c != (callCosts{local: 20}) {
+			if c := n.fewestEntriesAndForwardsOf(func() { n.batch(i, "default", items) }); c != (entryAndForwardCounts{local: 20}) {
 				fault("a batch of 20 replays from n%d cost %+v, want 20 local responses and nothing else", i+1, c)
 			}
 
@@ -160,7 +160,7 @@ func TestLocalReplayNeedsNoLeaderOrLogEntry(t *testing.T) {
 				"in flight":              ask("default", "local-held-0001", 1, 409),
 				"a commit that is there": func() { n.call(i, "default", "commit", map[string]any{"key": "local-held-0001", "token": "1"}) },
 			} {
-				c := n.lowestCostsOf(f)
+				c := n.fewestEntriesAndForwardsOf(f)
 				if c.entries == 0 || (i != leader) != (c.forwarded > 0) {
 					fault("%s asked of n%d cost %+v, want a log entry, and a forward only from a follower", what, i+1, c)
 				}
@@ -176,12 +176,12 @@ func TestWaitingDuplicatesWriteNoLogEntries(t *testing.T) {
 	n := startDevCluster(t)
 	const each = 30
 	try := 0
-	n.checkUnderStableLeader(func(fault reportFaultFunc) {
+	n.checkUnderStableLeader(func(fault reportFailureFunc) {
 		try++
 		key := fmt.Sprintf("parked-key-%04d", try)
 		token := n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": key, "lease": "5m"})).Token
 		n.awaitSameState(0, 1, 2)
-		before := n.totalCosts()
+		before := n.totalEntriesAndForwards()
 
 		var answers [3 * each]*apiResponse
 		var group sync.WaitGroup
@@ -193,11 +193,11 @@ func TestWaitingDuplicatesWriteNoLogEntries(t *testing.T) {
 		nodetest.Eventually(t, "all duplicates are parked", func() bool {
 			return n.metric(0, "onced_parked_calls") == each && n.metric(1, "onced_parked_calls") == each && n.metric(2, "onced_parked_calls") == each
 		})
-		parked := n.totalCosts()
+		parked := n.totalEntriesAndForwards()
 
 		n.mustStatus(200, n.call(1, "default", "commit", map[string]any{"key": key, "token": token, "response": "all"}))
 		group.Wait()
-		after := n.totalCosts()
+		after := n.totalEntriesAndForwards()
 		for k, a := range answers {
 			if a.status != 200 || a.Outcome != "replayed" || string(a.Record.Response) != `"all"` {
 				fault("waiting duplicate %d through n%d: got %s, want a replay of the commit", k, k%3+1, a)
@@ -227,9 +227,9 @@ func TestReadWithMinIndexIsNeverOlder(t *testing.T) {
 		key := fmt.Sprintf("minindex-%04d", k)
 		a := n.mustStatus(201, n.call(k%3, "default", "reserve", map[string]any{"key": key}))
 		for i := range 3 {
-			r := n.get(i, fmt.Sprintf("/v1/namespaces/default/records/%s?consistency=local&minIndex=%d", key, a.index()))
-			if r.status != 200 || r.index() < a.index() {
-				t.Errorf("local read from n%d: got %s at index %d, want 200 at minIndex %d or later", i+1, r, r.index(), a.index())
+			r := n.get(i, fmt.Sprintf("/v1/namespaces/default/records/%s?consistency=local&minIndex=%d", key, a.logIndex()))
+			if r.status != 200 || r.logIndex() < a.logIndex() {
+				t.Errorf("local read from n%d: got %s at index %d, want 200 at minIndex %d or later", i+1, r, r.logIndex(), a.logIndex())
 			}
 		}
 	}
@@ -284,10 +284,10 @@ func TestReplaysAreCounted(t *testing.T) {
 	for k := range 33 {
 		n.mustStatus(200, n.call(k%3, "default", "reserve", map[string]any{"key": key}))
 	}
-	nodetest.Eventually(t, "33 replays are counted", func() bool { return n.record(0, "default", key).Replays >= 33 })
+	nodetest.Eventually(t, "33 replays are counted", func() bool { return n.readRecord(0, "default", key).Replays >= 33 })
 	n.awaitSameState(0, 1, 2)
 	for i := range 3 {
-		if r := n.record(i, "default", key); r.Replays != 33 || r.Version != done.Record.Version || r.LastReplayedAt == "" {
+		if r := n.readRecord(i, "default", key); r.Replays != 33 || r.Version != done.Record.Version || r.LastReplayedAt == "" {
 			t.Errorf("record on n%d = %s, want 33 replays, lastReplayedAt and an unchanged version", i+1, recordJSON(r))
 		}
 	}
@@ -301,8 +301,8 @@ func TestReservesBehindAStalledLogAreBatched(t *testing.T) {
 	c := startSecureCluster(t, "--raft-multiplier", "10")
 
 	for try := 1; ; try++ {
-		leader := c.leader()
-		before := c.mustStatus(201, c.call(leader, "default", "reserve", map[string]any{"key": fmt.Sprintf("held-up-first-%d", try)})).index()
+		leader := c.awaitLeader()
+		before := c.mustStatus(201, c.call(leader, "default", "reserve", map[string]any{"key": fmt.Sprintf("held-up-first-%d", try)})).logIndex()
 		commands := c.metric(leader, "onced_log_commands_total")
 		term := c.metric(leader, "onced_term")
 
@@ -341,8 +341,8 @@ func TestReservesBehindAStalledLogAreBatched(t *testing.T) {
 			if a.status != 201 || a.Attempt != 1 {
 				t.Errorf("reserve %d behind a stalled log: got %s, want 201 with attempt 1", k, a)
 			}
-			highest = max(highest, a.index())
-			indexes[a.index()]++
+			highest = max(highest, a.logIndex())
+			indexes[a.logIndex()]++
 		}
 		t.Logf("64 reserves at %v, before them %d", indexes, before)
 

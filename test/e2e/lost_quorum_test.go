@@ -25,7 +25,7 @@ func TestB66_NodeWithoutQuorumRefusesWritesButReplays(t *testing.T) {
 	}
 	before := c.awaitSameState(0, 1, 2)
 
-	leader := c.leader()
+	leader := c.awaitLeader()
 	for _, survivor := range []int{leader, (leader + 1) % 3} {
 		for i := range 3 {
 			if i != survivor {
@@ -43,13 +43,13 @@ func TestB66_NodeWithoutQuorumRefusesWritesButReplays(t *testing.T) {
 
 	for _, op := range []string{"reserve", "cancel"} {
 		for survivor := range 3 {
-			if r := c.record(0, "default", fmt.Sprintf("lost-%s-000%d", op, survivor)); r != nil {
+			if r := c.readRecord(0, "default", fmt.Sprintf("lost-%s-000%d", op, survivor)); r != nil {
 				t.Errorf("%s was answered 503 with applied no, and yet there is %s", op, recordJSON(r))
 			}
 		}
 	}
 	for i := range 3 {
-		r := c.record(i, "default", "held-key-0001")
+		r := c.readRecord(i, "default", "held-key-0001")
 		if r == nil || r.Token != tokens["defaultheld-key-0001"] || r.Version > 2 {
 			t.Errorf("the open claim on n%d after the outages = %s, want its token and a version of at most 2", i+1, recordJSON(r))
 		}

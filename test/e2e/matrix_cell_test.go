@@ -25,14 +25,14 @@ var outcomeByOperation = map[string]string{
 
 // callAndCheck sends the cell's call, and checks the response and the record before and after it.
 func (c *matrixCell) callAndCheck(t *testing.T) {
-	before := c.record((c.way + 1) % 3)
+	before := c.readRecord((c.way + 1) % 3)
 	if !isInState(c.state, before) {
 		t.Errorf("%s: the record is not in that state before the call: %s", c, recordJSON(before))
 		return
 	}
 	m := c.call(c.keyInState)
 	a := c.send(c.way, m)
-	after := c.record((c.way + 2) % 3)
+	after := c.readRecord((c.way + 2) % 3)
 	var faults, shaky []string
 	c.faultIfSameLeader = func(format string, args ...any) { shaky = append(shaky, fmt.Sprintf(format, args...)) }
 	fault := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
@@ -71,7 +71,7 @@ func (c *matrixCell) callAndCheck(t *testing.T) {
 			}
 		} else {
 			c.checkNextState(a, m, before, after, fault)
-			c.checkRepeat(m, after, a, fault)
+			c.checkRepeatIsHarmless(m, after, a, fault)
 		}
 	}
 	report := func(faults []string) string {
@@ -87,11 +87,11 @@ func (c *matrixCell) callAndCheck(t *testing.T) {
 	}
 }
 
-type reportFaultFunc func(format string, args ...any)
+type reportFailureFunc func(format string, args ...any)
 
 // checkProblem compares a refusal with docs/reference/api.md: what it must say and what it must
 // not show.
-func (c *matrixCell) checkProblem(a *apiResponse, before *idem.Record, fault reportFaultFunc) {
+func (c *matrixCell) checkProblem(a *apiResponse, before *idem.Record, fault reportFailureFunc) {
 	said := a.outcomeOrCode()
 	if a.Status != a.status || a.Title == "" || a.Detail == "" || a.CorrelationID == "" || !strings.HasSuffix(a.Type, a.Code) {
 		fault("the problem's status, title, detail, correlationId or type is missing or wrong")
@@ -146,7 +146,7 @@ func (c *matrixCell) checkProblem(a *apiResponse, before *idem.Record, fault rep
 }
 
 // checkSuccess compares a success with docs/reference/api.md.
-func (c *matrixCell) checkSuccess(a *apiResponse, m map[string]any, before *idem.Record, fault reportFaultFunc) {
+func (c *matrixCell) checkSuccess(a *apiResponse, m map[string]any, before *idem.Record, fault reportFailureFunc) {
 	r := a.Record
 	if r == nil || r.Key != c.key || r.Namespace != c.ns {
 		fault("the response has no record of this key")
@@ -196,7 +196,7 @@ func (c *matrixCell) checkSuccess(a *apiResponse, m map[string]any, before *idem
 	}
 }
 
-func (c *matrixCell) checkHeaders(a *apiResponse, fault reportFaultFunc) {
+func (c *matrixCell) checkHeaders(a *apiResponse, fault reportFailureFunc) {
 	h := a.header
 	want := map[string]string{"Cache-Control": "no-store", "Onced-Node": "n" + strconv.Itoa(c.way+1), "Idempotency-Key": c.key}
 	for name, v := range want {
@@ -230,7 +230,7 @@ func (c *matrixCell) checkHeaders(a *apiResponse, fault reportFaultFunc) {
 }
 
 // checkNextState compares the changed record with the state that the cell names.
-func (c *matrixCell) checkNextState(a *apiResponse, m map[string]any, before, after *idem.Record, fault reportFaultFunc) {
+func (c *matrixCell) checkNextState(a *apiResponse, m map[string]any, before, after *idem.Record, fault reportFailureFunc) {
 	if !isInState(c.next, after) {
 		fault("not in state %s afterwards", c.next)
 		return
@@ -272,9 +272,9 @@ func (c *matrixCell) checkNextState(a *apiResponse, m map[string]any, before, af
 	}
 }
 
-// checkRepeat sends the same call again through the next node: a lost response
+// checkRepeatIsHarmless sends the same call again through the next node: a lost response
 // must be harmless.
-func (c *matrixCell) checkRepeat(m map[string]any, after *idem.Record, first *apiResponse, fault reportFaultFunc) {
+func (c *matrixCell) checkRepeatIsHarmless(m map[string]any, after *idem.Record, first *apiResponse, fault reportFailureFunc) {
 	a := c.send((c.way+1)%3, m)
 	switch {
 	case a.status != first.status || a.Outcome != first.Outcome:
@@ -283,7 +283,7 @@ func (c *matrixCell) checkRepeat(m map[string]any, after *idem.Record, first *ap
 		fault("the same attempt again got another grant: %s", a)
 	case first.Outcome == "reserved" || first.Outcome == "extended": // the lease is renewed
 	default:
-		if d := cmp.Diff(after, c.record(c.way%3)); d != "" {
+		if d := cmp.Diff(after, c.readRecord(c.way%3)); d != "" {
 			fault("the same call again touched the record:\n%s", d)
 		}
 	}

@@ -52,11 +52,11 @@ func TestMatrixSweepRemovesDueRecordsButNoOpenClaim(t *testing.T) {
 
 		if c.removed {
 			// By the leader's own timer: nobody asks for a sweep here.
-			nodetest.Eventually(t, c.state+" is removed", func() bool { return s.record(node) == nil })
+			nodetest.Eventually(t, c.state+" is removed", func() bool { return s.readRecord(node) == nil })
 		} else {
-			nodetest.Eventually(t, "the claim is in its state", func() bool { return isInState(c.state, s.record(node)) })
+			nodetest.Eventually(t, "the claim is in its state", func() bool { return isInState(c.state, s.readRecord(node)) })
 			sweepAll(n)
-			if r := s.record(node); !isInState(c.state, r) {
+			if r := s.readRecord(node); !isInState(c.state, r) {
 				t.Errorf("state %s after a sweep: record = %s, want it kept in that state", c.state, recordJSON(r))
 			}
 		}

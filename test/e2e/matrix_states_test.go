@@ -21,7 +21,7 @@ type keyInState struct {
 	attempt string // of its latest claim, or the one that will ask first
 }
 
-func (s *keyInState) record(i int) *idem.Record { return s.nodes.record(i, s.ns, s.key) }
+func (s *keyInState) readRecord(i int) *idem.Record { return s.nodes.readRecord(i, s.ns, s.key) }
 
 // ownAttemptID returns the id of the attempt that made the subject's latest claim.
 func (s *keyInState) ownAttemptID() string { return "attempt-of-" + s.key[:min(100, len(s.key))] }
@@ -144,7 +144,7 @@ func putKeysInStates(n *nodesAPI, i int, ns string, subjects []*keyInState) {
 	}
 	for state, status := range map[string]string{"U": "uncertain", "L": "uncertain", "E": "expired", "X": "expired"} {
 		if s := last[state]; s != nil {
-			nodetest.Eventually(n.t, ns+"/"+s.key+" is "+status, func() bool { return s.record(i).Status == status })
+			nodetest.Eventually(n.t, ns+"/"+s.key+" is "+status, func() bool { return s.readRecord(i).Status == status })
 		}
 	}
 	sweepAll(n)
@@ -159,10 +159,10 @@ func sweepAll(n *nodesAPI) {
 	})
 }
 
-// raiseHorizon makes a namespace forget a settled key whose policy was
+// raiseHorizonBySweepingAKey makes a namespace forget a settled key whose policy was
 // onExpired reject, so that keys born before now are expired for ever. The
 // namespace must keep nothing beyond the ttl (retention 0).
-func raiseHorizon(n *nodesAPI, ns string) {
+func raiseHorizonBySweepingAKey(n *nodesAPI, ns string) {
 	n.t.Helper()
 	key := uuidV7At(time.Now().Add(-time.Minute))
 	s := &keyInState{nodes: n, ns: ns, key: key, state: "E", verdict: "commit"}
@@ -170,7 +170,7 @@ func raiseHorizon(n *nodesAPI, ns string) {
 	n.mustStatus(200, n.call(0, ns, "commit", map[string]any{"key": key, "token": token}))
 	nodetest.Eventually(n.t, "the sweep removes the expired key", func() bool {
 		n.mustStatus(200, n.do(0, "POST", "/v1/sweep", ""))
-		return s.record(0) == nil
+		return s.readRecord(0) == nil
 	})
 }
 

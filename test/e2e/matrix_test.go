@@ -329,7 +329,7 @@ func (p policyProfile) buildCells(n *nodesAPI) (cells []matrixCell) {
 
 	if p.horizonPolicy != "" {
 		n.setPolicy(p.name, p.horizonPolicy)
-		raiseHorizon(n, p.name)
+		raiseHorizonBySweepingAKey(n, p.name)
 	}
 	if p.earlyStates != "" {
 		n.setPolicy(p.name, p.earlyPolicy)
@@ -354,7 +354,7 @@ type matrixCell struct {
 
 	// These report faults that a change of leader can cause. They fail the test only
 	// if the leader has not changed.
-	faultIfSameLeader  reportFaultFunc
+	faultIfSameLeader  reportFailureFunc
 	reportIfSameLeader func(report string)
 }
 

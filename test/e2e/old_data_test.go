@@ -37,7 +37,7 @@ func TestNodeRefusesAnOldCopyOfItsData(t *testing.T) {
 					nodetest.Eventually(t, "another backup is written", func() bool { return n.highestBackupIndex() > before })
 				}
 			}
-			awaitWitness(t, n.backups, n.get(0, "/metrics").raw)
+			awaitWitnessAtAppliedIndex(t, n.backups, n.get(0, "/metrics").raw)
 			n.proc.Kill()
 			if err := os.RemoveAll(n.data); err != nil {
 				t.Fatal(err)
@@ -97,7 +97,7 @@ func TestTwoNodesWithOldDataFormNoMajority(t *testing.T) {
 		}
 		metrics, _ := io.ReadAll(response.Body)
 		response.Body.Close()
-		awaitWitness(t, filepath.Join(c.Dir, n.ID, "backups"), metrics)
+		awaitWitnessAtAppliedIndex(t, filepath.Join(c.Dir, n.ID, "backups"), metrics)
 	}
 
 	stopAll()

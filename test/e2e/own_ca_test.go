@@ -84,7 +84,7 @@ func (c *ownCACluster) startCallers() (end func()) {
 		client.WithCAFile(filepath.Join(c.dir, "onced-cluster/admin/ca.crt")), client.WithToken(c.adminToken()))
 }
 
-func (c *ownCACluster) awaitVotes() {
+func (c *ownCACluster) awaitThreeVoters() {
 	nodetest.Eventually(c.t, "all three vote", func() bool { return strings.Contains(c.shell(asAdmin+"onced node ls"), "can lose 1") })
 }
 
@@ -99,8 +99,8 @@ func (c *ownCACluster) swapCertificates(replace func()) {
 	c.awaitReady()
 }
 
-// changeCA follows "Replace the CA". Until the restarts, calls that are tried once must succeed too.
-func (c *ownCACluster) changeCA(renew func()) {
+// replaceCAAndRestartNodes follows "Replace the CA". Until the restarts, calls that are tried once must succeed too.
+func (c *ownCACluster) replaceCAAndRestartNodes(renew func()) {
 	c.runReplaceCABlock(blockTrustBoth)
 	endSingleTries := c.startLoadWithoutRetries()
 	c.swapCertificates(renew)
@@ -113,7 +113,7 @@ func (c *ownCACluster) changeCA(renew func()) {
 		}
 		c.startNode(i)
 		c.awaitReady()
-		c.awaitVotes()
+		c.awaitThreeVoters()
 	}
 }
 
@@ -142,7 +142,7 @@ func TestClusterWithOwnCAStartsReplacesANodeAndRenews(t *testing.T) {
 	c.wantContains(c.runOwnCABlock(blockReplaceDisk), "URI    onced://"+c.cluster+"/node/n3\n", "hosts  10.0.0.3\n", "onced-cluster/n3/tls")
 	c.startNode(2)
 	c.proc[2].WaitForLine(" ready, leader ")
-	c.awaitVotes()
+	c.awaitThreeVoters()
 	c.swapCertificates(func() { c.runOwnCABlock(blockRenew) })
 	end()
 	if status := c.shell(asAdmin + "onced status"); strings.Contains(status, "certificate") {
@@ -163,12 +163,12 @@ func TestTheCAIsReplacedUnderLoad(t *testing.T) {
 	end := c.startCallers()
 	c.shell("cp -r onced-cluster/n1/tls first")
 	c.runReplaceCABlock(blockMakeCA)
-	c.changeCA(func() { c.runReplaceCABlock(blockSwapCerts) })
+	c.replaceCAAndRestartNodes(func() { c.runReplaceCABlock(blockSwapCerts) })
 	c.wantContains(c.shell(asAdmin+"unset ONCED_TOKEN; onced token ls --client-cert first/node.crt || echo refused"), "refused")
 	for _, name := range []string{"company", "next"} {
 		c.makeCA(name)
 		c.shell("cp " + name + ".crt new-root.crt")
-		c.changeCA(func() { c.runOwnCABlock(blockRenew) })
+		c.replaceCAAndRestartNodes(func() { c.runOwnCABlock(blockRenew) })
 	}
 	end()
 	c.wantContains(c.shell(asAdmin+"onced node add n4=10.0.0.4; cmp new-root.crt onced-cluster/n4/tls/ca.crt"), "have your CA issue this one")

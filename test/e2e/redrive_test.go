@@ -24,11 +24,11 @@ import (
 // service, the gateway and the leader are each killed three times. Effects are counted in
 // the service's ledger.
 func TestRedrivePaysNoOrderTwiceUnderKills(t *testing.T) {
-	t.Run("on", func(t *testing.T) { payUnderKills(t, true) })
-	t.Run("off", func(t *testing.T) { payUnderKills(t, false) })
+	t.Run("on", func(t *testing.T) { checkNoDoublePaymentUnderKills(t, true) })
+	t.Run("off", func(t *testing.T) { checkNoDoublePaymentUnderKills(t, false) })
 }
 
-func payUnderKills(t *testing.T, redrive bool) {
+func checkNoDoublePaymentUnderKills(t *testing.T, redrive bool) {
 	const orders, callers, kills = 10_000, 64, 9
 	c := startPlaintextCluster(t)
 	c.setPolicy("payments", `{"lease":"2s","maxLease":"2s"}`) // what a killed gateway's keys wait for
@@ -77,7 +77,7 @@ func payUnderKills(t *testing.T, redrive bool) {
 		case i == 0 || i%every != 0:
 		case i/every%3 == 0:
 			c.awaitReady(0, 1, 2)
-			leader := c.leader()
+			leader := c.awaitLeader()
 			c.proc[leader].Kill()
 			c.start(leader)
 		case i/every%3 == 1:
@@ -97,7 +97,7 @@ func payUnderKills(t *testing.T, redrive bool) {
 	c.awaitReady(0, 1, 2)
 	c.awaitSameState(0, 1, 2)
 	lines, effects := ledgerLinesByOrder(t, ledger), 0
-	status, redrives := paymentRecords(t, c)
+	status, redrives := readStatusesAndRedriveCount(t, c)
 	left, leftPaid := 0, 0
 	for i, receipt := range receipts {
 		paid, status := lines[name(i)], status[name(i)]
@@ -129,7 +129,7 @@ type retryingPayer struct {
 // pay retries until it has a recorded receipt. It returns 0 if it is told that the key needs
 // a person.
 func (p *retryingPayer) pay(ctx context.Context, order string) (receipt int) {
-	for ; ctx.Err() == nil; pauseFor(250 * time.Millisecond) {
+	for ; ctx.Err() == nil; sleepFor(250 * time.Millisecond) {
 		req, _ := http.NewRequestWithContext(ctx, http.MethodPost, p.url, strings.NewReader(order))
 		req.Header.Set("Idempotency-Key", order)
 		res, err := p.http.Do(req)
@@ -166,7 +166,7 @@ func ledgerLinesByOrder(t *testing.T, ledger string) map[string][]int {
 	return lines
 }
 
-func paymentRecords(t *testing.T, c *diskCluster) (status map[string]string, redrives int) {
+func readStatusesAndRedriveCount(t *testing.T, c *diskCluster) (status map[string]string, redrives int) {
 	on, err := client.New(client.WithEndpoints(c.plan.URLs()...), client.WithNamespace("payments"))
 	if err != nil {
 		t.Fatal(err)

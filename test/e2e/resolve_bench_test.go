@@ -21,10 +21,10 @@ func BenchmarkExportAndResolve(b *testing.B) {
 			file := filepath.Join(b.TempDir(), "open.csv")
 			for round := 0; b.Loop(); round++ {
 				b.StopTimer()
-				c.leaveUncertain(round, keys)
+				c.makeUncertainKeys(round, keys)
 				b.StartTimer()
 				export := c.wantCLISuccess([]string{"uncertain", "-n", "outage", "-o", "csv"})
-				if err := os.WriteFile(file, withVerdicts(export), 0o600); err != nil {
+				if err := os.WriteFile(file, fillVerdictsIntoCSV(export), 0o600); err != nil {
 					b.Fatal(err)
 				}
 				c.wantCLISuccess([]string{
@@ -37,7 +37,7 @@ func BenchmarkExportAndResolve(b *testing.B) {
 	}
 }
 
-func (n *nodesAPI) leaveUncertain(round, keys int) {
+func (n *nodesAPI) makeUncertainKeys(round, keys int) {
 	for from := 0; from < keys; from += 1000 {
 		var items []map[string]any
 		for i := from; i < min(keys, from+1000); i++ {
@@ -53,8 +53,8 @@ func (n *nodesAPI) leaveUncertain(round, keys int) {
 	})
 }
 
-// withVerdicts commits half of the rows of an export, and frees the others. It drops the notes.
-func withVerdicts(export string) (file []byte) {
+// fillVerdictsIntoCSV commits half of the rows of an export, and frees the others. It drops the notes.
+func fillVerdictsIntoCSV(export string) (file []byte) {
 	rows := 0
 	for line := range strings.Lines(export) {
 		if strings.HasPrefix(line, "ref/") {

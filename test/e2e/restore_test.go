@@ -168,16 +168,16 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 		m.start(0, startCommandWithoutSystemd(t))
 		m.proc[0].WaitForLine("cluster n1 ready, leader n1, can lose 0 nodes")
 	}
-	if out := m.shell(withoutSystemd(stepCommands(t, restorePage, 1)[0])); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
+	if out := m.shell(rewriteForNoSystemd(stepCommands(t, restorePage, 1)[0])); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
 		t.Errorf("step 1 of the restore page does not print the recover command with --gone:\n%s", out)
 	}
-	if out := m.shell(withoutSystemd(commandBlocks(t, restorePage, "Two disks are gone")[0])); !strings.Contains(out, "onced server --config n1/onced.toml") {
+	if out := m.shell(rewriteForNoSystemd(commandBlocks(t, restorePage, "Two disks are gone")[0])); !strings.Contains(out, "onced server --config n1/onced.toml") {
 		t.Errorf("onced recover does not say how to start the node:\n%s", out)
 	}
 	start()
 	m.proc[0].Kill()
 
-	m.shell("cp payments.onced 10.0.0.1\n" + withoutSystemd(backupRestoreCommands(t)))
+	m.shell("cp payments.onced 10.0.0.1\n" + rewriteForNoSystemd(backupRestoreCommands(t)))
 	start()
 	m.shell("rm -r 10.0.0.2/n2/data 10.0.0.3/n3/data\n" + stepCommands(t, restorePage, 3)[0])
 	for i := 1; i < 3; i++ {

@@ -29,9 +29,9 @@ func TestRollingRestartFailsNoRequest(t *testing.T) {
 	c := newDiskCluster(t, nodetest.StartPlainCluster(t, drainDelay))
 	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(2, 16))
 	for _, m := range c.cluster.Members {
-		load.restart(c.cluster, m, nodetest.BuildOnced(t))
+		load.restartNodeAndAwaitCommits(c.cluster, m, nodetest.BuildOnced(t))
 	}
-	c.wantCommitsReplayed(t, load.finish())
+	c.wantCommitsReplayed(t, load.stopAndReturnCommits())
 }
 
 // balancedLoad is callers behind a load balancer. They retry nothing: each request is sent
@@ -50,7 +50,7 @@ type balancedLoad struct {
 func startBalancedLoad(t *testing.T, n *nodesAPI, callers int) *balancedLoad {
 	ctx, stop := context.WithCancel(t.Context())
 	l := &balancedLoad{t: t, nodes: n, stop: stop}
-	t.Cleanup(func() { l.finish() })
+	t.Cleanup(func() { l.stopAndReturnCommits() })
 	for i := range l.ready {
 		l.running.Go(func() { l.pollReadiness(ctx, i) })
 	}
@@ -61,8 +61,8 @@ func startBalancedLoad(t *testing.T, n *nodesAPI, callers int) *balancedLoad {
 	return l
 }
 
-// restart restarts a node with the program onced, and returns when commits have gone on.
-func (l *balancedLoad) restart(c *nodetest.Cluster, m *localcluster.Member, onced string) {
+// restartNodeAndAwaitCommits restarts a node with the program onced, and returns when commits have gone on.
+func (l *balancedLoad) restartNodeAndAwaitCommits(c *nodetest.Cluster, m *localcluster.Member, onced string) {
 	l.t.Helper()
 	if err := c.Restart(l.t.Context(), m, onced); err != nil {
 		l.t.Fatal(err)
@@ -73,7 +73,7 @@ func (l *balancedLoad) restart(c *nodetest.Cluster, m *localcluster.Member, once
 	l.awaitCommits()
 }
 
-func (l *balancedLoad) commits() int {
+func (l *balancedLoad) commitCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.acks)
@@ -81,15 +81,15 @@ func (l *balancedLoad) commits() int {
 
 func (l *balancedLoad) awaitCommits() {
 	l.t.Helper()
-	want := l.commits() + nodetest.ShortOrLong(20, 200)
-	nodetest.Eventually(l.t, "commits go on", func() bool { return l.t.Failed() || l.commits() >= want })
+	want := l.commitCount() + nodetest.ShortOrLong(20, 200)
+	nodetest.Eventually(l.t, "commits go on", func() bool { return l.t.Failed() || l.commitCount() >= want })
 	if l.t.Failed() {
 		l.t.FailNow()
 	}
 }
 
-// finish stops the callers, and returns the acknowledged commits.
-func (l *balancedLoad) finish() []ackedCommit {
+// stopAndReturnCommits stops the callers, and returns the acknowledged commits.
+func (l *balancedLoad) stopAndReturnCommits() []ackedCommit {
 	l.stop()
 	l.running.Wait()
 	return l.acks
@@ -116,7 +116,7 @@ func (l *balancedLoad) runCaller(ctx context.Context, caller int) {
 	// send reports whether the request had this outcome. It sends none once ctx has ended.
 	send := func(op, outcome string, fields map[string]any) (*apiResponse, bool) {
 		for turn++; !l.ready[turn%3].Load() && ctx.Err() == nil; turn++ {
-			pauseBeforeRetry()
+			sleepBeforeRetry()
 		}
 		if ctx.Err() != nil {
 			return nil, false

@@ -16,18 +16,18 @@ import (
 
 const loadArchiveEnv = "set -a; . ./onced-cluster/archive.env; set +a\n"
 
-// turnOnTheArchive also turns scheduled backups off, and removes those that were written.
-func (s *systemdDeployment) turnOnTheArchive(url string) {
+// switchFromBackupsToArchive also turns scheduled backups off, and removes those that were written.
+func (s *systemdDeployment) switchFromBackupsToArchive(url string) {
 	page := commandBlocks(s.t, backupsPage, "Turn on the archive")
 	file := replaceExample(s.t, page[0], "s3://acme-onced/payments?region=eu-west-1", url)
 	file = replaceExample(s.t, file, "YOUR_KEY_ID", targettest.AccessKeyID)
 	file = replaceExample(s.t, file, "YOUR_SECRET", targettest.SecretKey+"\nAWS_EC2_METADATA_DISABLED=true\nONCED_BACKUP_EVERY=0")
 	s.shell(file)
-	s.runBlocks(page[1])
+	s.runCommandBlocks(page[1])
 	for i := range 3 {
 		s.asRoot(i, "rm -f /var/lib/onced-backups/*.onced")
 	}
-	s.awaitArchive()
+	s.awaitArchiveUpToDate()
 }
 
 // metrics returns the metrics of node i.
@@ -36,8 +36,8 @@ func (s *systemdDeployment) metrics(i int) string {
 		`$(echo $ONCED_ENDPOINTS | cut -d, -f%d)/metrics`, i+1))
 }
 
-// awaitArchive returns when each node has archived all that it has applied.
-func (s *systemdDeployment) awaitArchive() {
+// awaitArchiveUpToDate returns when each node has archived all that it has applied.
+func (s *systemdDeployment) awaitArchiveUpToDate() {
 	for i := range 3 {
 		nodetest.Eventually(s.t, "the archive has every decision", func() bool { return strings.Contains(s.metrics(i), "\nonced_archive_lag_seconds 0\n") })
 	}
@@ -67,16 +67,16 @@ func (s *systemdDeployment) wantRestoreRefused(flags, why string) string {
 	return out
 }
 
-// finishRestore follows the steps that end each restore. The new cluster knows at least so many charges, and
+// finishRestoreAndCheckRetries follows the steps that end each restore. The new cluster knows at least so many charges, and
 // must replay them without an import.
-func (s *systemdDeployment) finishRestore(known int) {
+func (s *systemdDeployment) finishRestoreAndCheckRetries(known int) {
 	s.proc[0].WaitForLine("cluster n1 ready")
-	s.followSteps(restorePage, 3, 3)
+	s.runPageSteps(restorePage, 3, 3)
 	s.wantContains(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: ", "payments")
-	s.retryAll(true)
+	s.retryAllAndCheckLedger(true)
 	s.exportLedger(known)
-	s.followSection(restorePage, "From your own records")
-	s.retryAll(false)
+	s.runSectionAndCheckOutput(restorePage, "From your own records")
+	s.retryAllAndCheckLedger(false)
 }
 
 // All three machines are lost, and the new one for n1 has another address.
@@ -86,9 +86,9 @@ func TestRunbookRestoresFromS3(t *testing.T) {
 	s := startDeployment(t)
 	s.startGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
-	s.turnOnTheArchive(server.URL("payments") + "&region=us-east-1")
+	s.switchFromBackupsToArchive(server.URL("payments") + "&region=us-east-1")
 	s.chargeNewKeys(s.gatewayURL(), 2)
-	s.awaitArchive()
+	s.awaitArchiveUpToDate()
 	s.wantContains(s.shell(commandBlocks(t, backupsPage, "Check the archive")[0]), "a restore reaches index", ": whole: cluster ")
 	if metrics := s.metrics(0); strings.Contains(metrics, "onced_backup_") || strings.Contains(metrics, "onced_warning{") {
 		t.Errorf("without scheduled backups, want no backup metric and no warning that could fire an alert:\n%s", metrics)
@@ -103,23 +103,23 @@ func TestRunbookRestoresFromS3(t *testing.T) {
 		s.asRoot(i, "rm -r /etc/onced /etc/systemd")
 	}
 
-	s.followSection(restorePage, newMachinesHeading)
+	s.runSectionAndCheckOutput(restorePage, newMachinesHeading)
 	prepare, _ := blocksBeforeRestore(t)
-	s.runBlocks(prepare...)
+	s.runCommandBlocks(prepare...)
 	s.asRoot(0, s.archiveRestoreCommands(""))
-	s.finishRestore(known)
+	s.finishRestoreAndCheckRetries(known)
 	s.wantEachKeyRunsOnce()
-	s.awaitArchive() // the new machines archive too
+	s.awaitArchiveUpToDate() // the new machines archive too
 }
 
-func startRunbookWithArchive(t *testing.T) (s *systemdDeployment, dir string) {
+func startArchivingDeployment(t *testing.T) (s *systemdDeployment, dir string) {
 	t.Parallel()
 	dir = filepath.Join(t.TempDir(), "archive")
 	s = startDeployment(t)
-	s.turnOnTheArchive(dir)
+	s.switchFromBackupsToArchive(dir)
 	s.startGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
-	s.awaitArchive()
+	s.awaitArchiveUpToDate()
 	return s, dir
 }
 
@@ -129,29 +129,29 @@ func (s *systemdDeployment) clusterID() string {
 
 // A namespace is deleted by mistake. After that restore the cluster is lost, with two ids in the archive.
 func TestRunbookUndoesANamespaceDeletion(t *testing.T) {
-	s, dir := startRunbookWithArchive(t)
+	s, dir := startArchivingDeployment(t)
 	former := s.clusterID()
 	s.shell(asAdmin + "onced ns rm payments --force")
-	s.awaitArchive()
-	out := s.runBlocks(commandBlocks(t, restorePage, mistakeHeading)[0])
+	s.awaitArchiveUpToDate()
+	out := s.runCommandBlocks(commandBlocks(t, restorePage, mistakeHeading)[0])
 	mistake, err := time.Parse(time.RFC3339, regexp.MustCompile(`\d{4}-\S+Z`).FindString(out))
 	if err != nil {
 		t.Fatalf("reading the time of the deletion from the output: %v\n%s", err, out)
 	}
-	s.wantContains(s.runBlocks(stepCommands(t, restorePage, 1)[:2]...), "a restore reaches") // no machine is new
-	before := mistake.Add(-time.Millisecond).Format(time.RFC3339Nano)                        // the page's second would also undo the charges
-	s.runBlocks(replaceExample(t, commandBlocks(t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", before))
-	s.finishRestore(len(s.sent))
+	s.wantContains(s.runCommandBlocks(stepCommands(t, restorePage, 1)[:2]...), "a restore reaches") // no machine is new
+	before := mistake.Add(-time.Millisecond).Format(time.RFC3339Nano)                               // the page's second would also undo the charges
+	s.runCommandBlocks(replaceExample(t, commandBlocks(t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", before))
+	s.finishRestoreAndCheckRetries(len(s.sent))
 	s.chargeNewKeys(s.gatewayURL(), 2)
-	s.awaitArchive()
+	s.awaitArchiveUpToDate()
 
 	current := s.clusterID()
 	s.loseDataAndWitnesses()
 	s.wantContains(s.wantRestoreRefused("", "the archive has several clusters"), former, current, "--cluster-id")
 	s.asRoot(0, s.archiveRestoreCommands("--cluster-id "+current))
-	s.finishRestore(len(s.sent))
+	s.finishRestoreAndCheckRetries(len(s.sent))
 	s.wantEachKeyRunsOnce()
-	s.awaitArchive()
+	s.awaitArchiveUpToDate()
 
 	// Two hours later, both former clusters are leftovers. The first has the mistake, which the others lack.
 	s.shell("find " + dir + "/" + former + " " + dir + "/" + current + " -type f -exec touch -d '2 hours ago' {} +")
@@ -167,7 +167,7 @@ func TestRunbookUndoesANamespaceDeletion(t *testing.T) {
 
 // No node's copy of some segments is left.
 func TestRunbookRestoresUpToAGapInTheArchive(t *testing.T) {
-	s, dir := startRunbookWithArchive(t)
+	s, dir := startArchivingDeployment(t)
 	known := len(s.sent)
 	segments := func() []string {
 		found, _ := filepath.Glob(filepath.Join(dir, "*", "*", string(archive.KindSegment), "[0-9a-f]*"))
@@ -178,27 +178,27 @@ func TestRunbookRestoresUpToAGapInTheArchive(t *testing.T) {
 		kept[file] = true
 	}
 	s.chargeNewKeys(s.gatewayURL(), 2)
-	s.awaitArchive()
+	s.awaitArchiveUpToDate()
 	for _, file := range segments() {
 		if !kept[file] {
 			s.shell("rm " + file)
 		}
 	}
 	s.chargeNewKeys(s.gatewayURL(), 3)
-	s.awaitArchive()
+	s.awaitArchiveUpToDate()
 	s.loseDataAndWitnesses()
 
 	check := strings.TrimSpace(commandBlocks(t, backupsPage, "Check the archive")[0])
 	s.wantContains(s.shell(check+" || echo exit $?"), "it needs --until", "exit 1")
 	until := regexp.MustCompile(`--until \d+`).FindString(s.wantRestoreRefused("", "never passes a gap"))
 	s.asRoot(0, s.archiveRestoreCommands(until))
-	s.finishRestore(known)
+	s.finishRestoreAndCheckRetries(known)
 	s.wantEachKeyRunsOnce()
 }
 
 // The drill has every key, and writes nothing to the archive.
 func TestRunbookRestoreDrillLeavesTheArchiveAlone(t *testing.T) {
-	s, dir := startRunbookWithArchive(t)
+	s, dir := startArchivingDeployment(t)
 	s.shell("mkdir 10.0.0.9; scp onced-cluster/archive.env 10.0.0.9:")
 	there := s.withTestAddresses("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
 	drill := replaceExample(t, stepCommands(t, backupsPage, 1)[0], "onced server", "exec onced server")
@@ -206,7 +206,7 @@ func TestRunbookRestoreDrillLeavesTheArchiveAlone(t *testing.T) {
 	node.WaitForLine("cluster drill ready")
 
 	const ask = asAdmin + "unset ONCED_CA_FILE; export ONCED_ENDPOINTS=http://10.0.0.9:4747\n"
-	if out := s.runBlocks(replaceExample(t, stepCommands(t, backupsPage, 2)[0], "127.0.0.1", "10.0.0.9")); strings.Count(out, "committed") != len(s.sent) {
+	if out := s.runCommandBlocks(replaceExample(t, stepCommands(t, backupsPage, 2)[0], "127.0.0.1", "10.0.0.9")); strings.Count(out, "committed") != len(s.sent) {
 		t.Errorf("the drill does not have %d keys:\n%s", len(s.sent), out)
 	}
 	if out := s.shell(ask + "onced node ls -o json"); strings.Contains(out, `"archive"`) {

@@ -65,12 +65,12 @@ func (m *fakeMachines) checkAuthAndLostAdminToken(t *testing.T) {
 			t.Errorf("reserve with %s: got %s, want unauthorized and exit 8", what, out)
 		}
 	}
-	out := m.shell(withoutSystemd(commandBlocks(t, tokensPage, "A lost admin token")[0]))
+	out := m.shell(rewriteForNoSystemd(commandBlocks(t, tokensPage, "A lost admin token")[0]))
 	found := regexp.MustCompile(`onced_a_\S+`).FindString(out)
 	if found == "" {
 		t.Fatalf("the commands of \"A lost admin token\" printed no new token: %s", out)
 	}
-	m.awaitTokens()
+	m.awaitTokenChangesApplied()
 	if out := m.shell(env + "onced token ls 2>&1 || echo exit $?"); !strings.Contains(out, "exit 8") {
 		t.Errorf("the lost token is still good: %s", out)
 	}
@@ -85,7 +85,7 @@ func (m *fakeMachines) checkGatewayWithClientCert(t *testing.T) {
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, heard.Add(1)) }))
 	defer service.Close()
 	m.shell(". ./onced-cluster/admin/env.sh; onced init --client gateway-eu; onced token add gateway-eu --role write -n default")
-	m.awaitTokens()
+	m.awaitTokenChangesApplied()
 	at := m.host(0) + ":4780"
 	g := nodetest.Start(t, "gateway", "--listen", at, "--admin-listen", m.host(0)+":4781", "--upstream", service.URL,
 		"--endpoints", "https://"+m.host(0)+":4747", "--ca-file", filepath.Join(m.dir, "onced-cluster/clients/gateway-eu/ca.crt"),

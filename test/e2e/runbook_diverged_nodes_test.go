@@ -13,15 +13,15 @@ import (
 // The fault is a real one of 0.1.0: a node that was restarted sweeps differently.
 func TestRunbookRecoversFromDivergedNodes(t *testing.T) {
 	t.Parallel()
-	s := startDeploymentWith(t, nodetest.ReleasedOnced(t, "d58780a"))
+	s := startDeploymentWithBinary(t, nodetest.ReleasedOnced(t, "d58780a"))
 	s.makeFollowersDiverge()
 
 	s.binary = nodetest.BuildOnced(t)
-	s.runBlocks(commandBlocks(t, restorePage, "A majority has halted")...)
-	s.runBlocks(stepCommands(t, restorePage, 1)[0])
-	s.followSection(restorePage, newMachinesHeading)
-	s.followSection(restorePage, "Two disks are gone")
-	s.rebuildCluster(0)
+	s.runCommandBlocks(commandBlocks(t, restorePage, "A majority has halted")...)
+	s.runCommandBlocks(stepCommands(t, restorePage, 1)[0])
+	s.runSectionAndCheckOutput(restorePage, newMachinesHeading)
+	s.runSectionAndCheckOutput(restorePage, "Two disks are gone")
+	s.rebuildClusterAndCheckKeys(0)
 }
 
 // makeFollowersDiverge charges until n2 and n3 have halted under the leader n1.

@@ -45,7 +45,7 @@ func startShopDeployment(t *testing.T) *shopDeployment {
 		fmt.Fprintf(w, `{"receiptFor":%q}`, r.Header.Get("X-User-Id"))
 	}))
 	t.Cleanup(service.Close)
-	s.turnOnTheArchive(filepath.Join(t.TempDir(), "archive"))
+	s.switchFromBackupsToArchive(filepath.Join(t.TempDir(), "archive"))
 	s.installGateway(service.URL)
 	return s
 }
@@ -54,7 +54,7 @@ func startShopDeployment(t *testing.T) *shopDeployment {
 func (s *shopDeployment) installGateway(service string) {
 	const machine = 7 // 10.0.0.8
 	page := manual.Read(s.t, gatewaysPage).Section("In production")
-	s.runBlocks(page.Commands()[0], "for i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done") // each node knows the token
+	s.runCommandBlocks(page.Commands()[0], "for i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done") // each node knows the token
 
 	settings := s.rewritePaths(machine, s.withTestAddresses(page.Blocks()[1].Text))
 	settings = replaceExample(s.t, settings, "127.0.0.1:4780", s.host(0)+":4780")
@@ -69,7 +69,7 @@ func (s *shopDeployment) installGateway(service string) {
 	s.writeFile(unit, string(text))
 
 	s.shell("mkdir -p 10.0.0.8/etc/systemd/system")
-	s.runBlocks(page.Commands()[1:]...)
+	s.runCommandBlocks(page.Commands()[1:]...)
 }
 
 func (s *shopDeployment) writeFile(name, text string) {
@@ -94,8 +94,8 @@ func (s *shopDeployment) pay(key, customer string) string {
 
 func receiptFor(customer string) string { return fmt.Sprintf(`200 {"receiptFor":%q}`, customer) }
 
-// paySteadily sends new keys, and retries the one before each, until end. No call may fail.
-func (s *shopDeployment) paySteadily() (end func()) {
+// startSteadyPayments sends new keys, and retries the one before each, until end. No call may fail.
+func (s *shopDeployment) startSteadyPayments() (end func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var caller sync.WaitGroup
 	caller.Go(func() {
@@ -114,13 +114,13 @@ func (s *shopDeployment) paySteadily() (end func()) {
 	})
 	s.t.Cleanup(caller.Wait)
 	return func() {
-		s.awaitCalls()
+		s.awaitMorePayments()
 		cancel()
 		caller.Wait()
 	}
 }
 
-func (s *shopDeployment) awaitCalls() {
+func (s *shopDeployment) awaitMorePayments() {
 	enough := s.calls.Load() + 3
 	nodetest.Eventually(s.t, "more payments succeed", func() bool { return s.calls.Load() > enough || s.t.Failed() })
 }
@@ -128,7 +128,7 @@ func (s *shopDeployment) awaitCalls() {
 // acceptsToken reports whether the cluster knows an API token.
 func (s *shopDeployment) acceptsToken(token string) bool {
 	s.t.Helper()
-	out := s.runBlocks("ONCED_TOKEN=" + strings.TrimSpace(token) + " onced key ls -n shop --consistency strong --limit 1 >/dev/null 2>&1 || echo exit $?")
+	out := s.runCommandBlocks("ONCED_TOKEN=" + strings.TrimSpace(token) + " onced key ls -n shop --consistency strong --limit 1 >/dev/null 2>&1 || echo exit $?")
 	if out != "" && out != "exit 8\n" {
 		s.t.Fatalf("key ls with an API token: got %q, want success or exit 8 (unauthorized)", out)
 	}
@@ -142,20 +142,20 @@ func TestRunbookReplacesLeakedTokensAndErasesACustomer(t *testing.T) {
 	t.Parallel()
 	s := startShopDeployment(t)
 	s.storeResponsesOfTheCustomer()
-	s.saveBackup()
+	s.saveBackupAndCopyToMachines()
 	leaked := s.shell("cat shop-gateway.token")
 
-	end := s.paySteadily()
+	end := s.startSteadyPayments()
 	s.replaceCallersToken(leaked)
 	s.replaceAdminsToken()
-	s.setRemovedNodeAside()
-	s.eraseCustomer()
+	s.checkRemovedNodeCertRunbook()
+	s.eraseCustomerAndVerify()
 	end()
 
-	s.checkBackupsAndArchive()
-	s.exportAuditTrail()
-	s.rotateExport()
-	s.repeatAfterRestore(leaked)
+	s.checkErasureInBackupsAndArchive()
+	s.checkAuditExportRunbook()
+	s.checkAuditExportRotation()
+	s.restoreThenRevokeAndEraseAgain(leaked)
 }
 
 // storeResponsesOfTheCustomer stores seven: two of the gateway, one as the middleware of Python does, one of
@@ -165,7 +165,7 @@ func (s *shopDeployment) storeResponsesOfTheCustomer() {
 		s.wantContains(s.pay(key, erasedCustomer), receiptFor(erasedCustomer))
 	}
 	body := base64.StdEncoding.EncodeToString([]byte("to " + strings.ToUpper(erasedCustomer)))
-	s.runBlocks(`commit() { onced commit $1 --token $(onced reserve $1 -o json | jq -r .token) --response "$2"; }
+	s.runCommandBlocks(`commit() { onced commit $1 --token $(onced reserve $1 -o json | jq -r .token) --response "$2"; }
 commit erased-0003 '{"status":200,"headersBase64":["QTogYg=="],"bodyBase64":"` + body[:8] + " " + body[8:] + `"}'
 commit erased-0005 '{"balances":{"erika@example.com":5}}'
 commit erased-0006 '{"status":200,"body":"email=erika%40example.com"}'
@@ -177,25 +177,25 @@ onced exec --key erased-0004 -- printf '\377` + erasedCustomer + `'`)
 }
 
 func (s *shopDeployment) replaceCallersToken(leaked string) {
-	s.runBlocks("ONCED_TOKEN=" + strings.TrimSpace(leaked) + " onced cancel stolen-0001 -n shop --reason theft")
+	s.runCommandBlocks("ONCED_TOKEN=" + strings.TrimSpace(leaked) + " onced cancel stolen-0001 -n shop --reason theft")
 	for number := 1; number <= 3; number++ {
-		s.followSteps(leakPage, number, number)
+		s.runPageSteps(leakPage, number, number)
 		if number == 1 {
-			s.wantFileUnchanged("shop-gateway.token", stepCommands(s.t, leakPage, 1)[0])
+			s.wantFailedBlockKeepsFile("shop-gateway.token", stepCommands(s.t, leakPage, 1)[0])
 		}
-		s.awaitCalls()
+		s.awaitMorePayments()
 	}
-	s.wantContains(s.runBlocks(stepCommands(s.t, leakPage, 4)...), "stolen-0001")
+	s.wantContains(s.runCommandBlocks(stepCommands(s.t, leakPage, 4)...), "stolen-0001")
 	if s.acceptsToken(leaked) {
 		s.t.Error("the leaked token still works")
 	}
 }
 
-// wantFileUnchanged pastes a block that fails into a shell that goes on after an error.
-func (s *shopDeployment) wantFileUnchanged(file, block string) {
+// wantFailedBlockKeepsFile pastes a block that fails into a shell that goes on after an error.
+func (s *shopDeployment) wantFailedBlockKeepsFile(file, block string) {
 	s.t.Helper()
 	before := s.shell("cat " + file)
-	s.wantContains(s.runBlocks("set +e\n"+strings.TrimSpace(block)+"\ntrue"), "credential_conflict")
+	s.wantContains(s.runCommandBlocks("set +e\n"+strings.TrimSpace(block)+"\ntrue"), "credential_conflict")
 	if after := s.shell("cat " + file); after != before {
 		s.t.Fatalf("a block that failed has changed %s to\n%s", file, after)
 	}
@@ -203,39 +203,39 @@ func (s *shopDeployment) wantFileUnchanged(file, block string) {
 
 func (s *shopDeployment) replaceAdminsToken() {
 	leaked := s.adminToken()
-	spare := s.runBlocks("onced ns set shop --on-lease-expiry rerun >/dev/null 2>&1\nonced token create spare --role admin -n '*' -o json | jq -r .secret")
+	spare := s.runCommandBlocks("onced ns set shop --on-lease-expiry rerun >/dev/null 2>&1\nonced token create spare --role admin -n '*' -o json | jq -r .secret")
 	page := commandBlocks(s.t, leakPage, "An admin's token")
-	s.wantFileUnchanged("onced-cluster/admin/env.sh", replaceExample(s.t, page[0], "admin-2", "spare"))
-	s.wantContains(s.runBlocks(page[1]), "nothing was revoked")
-	s.runBlocks(page[0])
-	s.wantFileUnchanged("onced-cluster/admin/env.sh", page[0])
-	s.wantContains(s.runBlocks("ONCED_TOKEN="+leaked+"\n"+page[1]), "nothing was revoked")
-	s.wantContains(s.runBlocks(page[1]), "spare admin", "onLeaseExpiry uncertain to rerun")
-	s.runBlocks(page[2])
+	s.wantFailedBlockKeepsFile("onced-cluster/admin/env.sh", replaceExample(s.t, page[0], "admin-2", "spare"))
+	s.wantContains(s.runCommandBlocks(page[1]), "nothing was revoked")
+	s.runCommandBlocks(page[0])
+	s.wantFailedBlockKeepsFile("onced-cluster/admin/env.sh", page[0])
+	s.wantContains(s.runCommandBlocks("ONCED_TOKEN="+leaked+"\n"+page[1]), "nothing was revoked")
+	s.wantContains(s.runCommandBlocks(page[1]), "spare admin", "onLeaseExpiry uncertain to rerun")
+	s.runCommandBlocks(page[2])
 	if s.acceptsToken(leaked) || s.acceptsToken(spare) || !s.acceptsToken(s.adminToken()) {
 		s.t.Error("the thief is still an admin, or the operator is none")
 	}
-	s.wantContains(s.runBlocks("onced ns get shop -o json"), `"onLeaseExpiry":"uncertain"`)
+	s.wantContains(s.runCommandBlocks("onced ns get shop -o json"), `"onLeaseExpiry":"uncertain"`)
 }
 
 // Replacing the CA is the subject of TestTheCAIsReplacedUnderLoad.
-func (s *shopDeployment) setRemovedNodeAside() {
-	s.wantContains(s.runBlocks("onced node add n4=10.0.0.4\nonced node remove n4"), "the certificate of n4 is still an admin")
-	s.runBlocks("ONCED_TOKEN= onced cancel stolen-0002 --reason theft --client-cert onced-cluster/n4/tls/node.crt")
-	s.wantContains(s.runBlocks(commandBlocks(s.t, leakPage, "A node's certificate")...), "stolen-0002")
-	s.wantContains(s.runBlocks("onced init --renew"), "new certificates for n1/tls, n2/tls, n3/tls, good until")
+func (s *shopDeployment) checkRemovedNodeCertRunbook() {
+	s.wantContains(s.runCommandBlocks("onced node add n4=10.0.0.4\nonced node remove n4"), "the certificate of n4 is still an admin")
+	s.runCommandBlocks("ONCED_TOKEN= onced cancel stolen-0002 --reason theft --client-cert onced-cluster/n4/tls/node.crt")
+	s.wantContains(s.runCommandBlocks(commandBlocks(s.t, leakPage, "A node's certificate")...), "stolen-0002")
+	s.wantContains(s.runCommandBlocks("onced init --renew"), "new certificates for n1/tls, n2/tls, n3/tls, good until")
 }
 
 // erasureCheckPasses runs a check of the page, and reports whether it prints "clean".
 func (s *shopDeployment) erasureCheckPasses(check string) bool {
-	return s.runBlocks(strings.TrimSpace(check)+" || [ -s left.txt ]") == "clean\n"
+	return s.runCommandBlocks(strings.TrimSpace(check)+" || [ -s left.txt ]") == "clean\n"
 }
 
-func (s *shopDeployment) eraseCustomer() {
-	if found := s.runBlocks(stepCommands(s.t, erasePage, 1)...); strings.Count(found, "\n") != 7 || s.erasureCheckPasses(stepCommands(s.t, erasePage, 3)[0]) {
+func (s *shopDeployment) eraseCustomerAndVerify() {
+	if found := s.runCommandBlocks(stepCommands(s.t, erasePage, 1)...); strings.Count(found, "\n") != 7 || s.erasureCheckPasses(stepCommands(s.t, erasePage, 3)[0]) {
 		s.t.Fatalf("the check passes before the redaction, or not seven records are found:\n%s", found)
 	}
-	s.followSteps(erasePage, 2, 2)
+	s.runPageSteps(erasePage, 2, 2)
 	if !s.erasureCheckPasses(stepCommands(s.t, erasePage, 3)[0]) {
 		s.t.Error("the check fails after the redaction")
 	}
@@ -247,17 +247,17 @@ func (s *shopDeployment) eraseCustomer() {
 			`--token $(onced reserve zipped-0001 -n zipped -o json | jq -r .token) ` +
 			`--response '{"status":200,"headers":[["Content-Encoding","gzip"]],"bodyBase64":"H4sI"}'`,
 	} {
-		out := s.runBlocks(setUp + "\n" + strings.TrimSpace(stepCommands(s.t, erasePage, 3)[0]) + " || true")
+		out := s.runCommandBlocks(setUp + "\n" + strings.TrimSpace(stepCommands(s.t, erasePage, 3)[0]) + " || true")
 		if strings.Contains(out, "clean\n") || !strings.Contains(out, cause) {
 			s.t.Errorf("after %s, the check passes or does not say %q:\n%s", setUp, cause, out)
 		}
 	}
-	s.runBlocks("onced ns rm zipped --force")
+	s.runCommandBlocks("onced ns rm zipped --force")
 }
 
-func (s *shopDeployment) checkBackupsAndArchive() {
-	s.runBlocks("onced backup save new.onced")
-	s.awaitArchive()
+func (s *shopDeployment) checkErasureInBackupsAndArchive() {
+	s.runCommandBlocks("onced backup save new.onced")
+	s.awaitArchiveUpToDate()
 	s.shell("mkdir 10.0.0.9; scp onced-cluster/archive.env find-responses payments.onced new.onced 10.0.0.9:")
 	there := s.withTestAddresses("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
 	drill := replaceExample(s.t, stepCommands(s.t, backupsPage, 1)[0], "onced server", "exec onced server")
@@ -269,7 +269,7 @@ func (s *shopDeployment) checkBackupsAndArchive() {
 		if s.erasureCheckPasses(check) != clean {
 			s.t.Errorf("erasure check of a restore from %s: clean = %t, want %t", source, !clean, clean)
 		}
-		s.wantContains(s.runBlocks(there+"ONCED_CA_FILE= ONCED_ENDPOINTS=http://10.0.0.9:4747 onced key get erased-0003"), "committed")
+		s.wantContains(s.runCommandBlocks(there+"ONCED_CA_FILE= ONCED_ENDPOINTS=http://10.0.0.9:4747 onced key get erased-0003"), "committed")
 		node.Kill()
 	}
 	for file, want := range map[string]bool{"payments.onced": true, "new.onced": false} {
@@ -279,19 +279,19 @@ func (s *shopDeployment) checkBackupsAndArchive() {
 	}
 }
 
-func (s *shopDeployment) exportAuditTrail() {
-	s.followSection(auditPage, "Find entries")
-	s.wantContains(s.runBlocks("onced audit -n paymnts"), "no such entries", "exists now")
+func (s *shopDeployment) checkAuditExportRunbook() {
+	s.runSectionAndCheckOutput(auditPage, "Find entries")
+	s.wantContains(s.runCommandBlocks("onced audit -n paymnts"), "no such entries", "exists now")
 	page := commandBlocks(s.t, auditPage, "Export the trail")
-	once := s.runBlocks(page[0] + "cat audit.jsonl")
-	if unique := s.runBlocks(`rm audit.cursor; printf '{"sequ' >>audit.jsonl`, page[0], page[1]); unique != once {
+	once := s.runCommandBlocks(page[0] + "cat audit.jsonl")
+	if unique := s.runCommandBlocks(`rm audit.cursor; printf '{"sequ' >>audit.jsonl`, page[0], page[1]); unique != once {
 		s.t.Errorf("without repeated entries the export is\n%s\nwant\n%s", unique, once)
 	}
 }
 
-// rotateExport leaves all earlier entries in a compressed file, where the other pages must find them.
+// checkAuditExportRotation leaves all earlier entries in a compressed file, where the other pages must find them.
 // Each file ends with half a line.
-func (s *shopDeployment) rotateExport() {
+func (s *shopDeployment) checkAuditExportRotation() {
 	page := manual.Read(s.t, auditPage)
 	export := page.Section("Export the trail")
 	job := replaceExample(s.t, export.Blocks()[1].Text, "* * * * * cd /srv/onced", "cd "+s.dir)
@@ -299,24 +299,24 @@ func (s *shopDeployment) rotateExport() {
 	s.writeFile("logrotate.conf", replaceExample(s.t, page.Section("Rotate the export").Blocks()[0].Text, "/srv/onced", s.dir))
 
 	for _, key := range []string{"rotated-0001", "rotated-0002"} {
-		s.runBlocks("chmod go-w .; logrotate --force --state logrotate.state logrotate.conf\nonced cancel " + key + " --reason withdrawn")
+		s.runCommandBlocks("chmod go-w .; logrotate --force --state logrotate.state logrotate.conf\nonced cancel " + key + " --reason withdrawn")
 		s.shell(`env -i PATH=/usr/bin:/bin sh cron-job; printf '{"sequ' >>audit.jsonl`)
 	}
-	s.wantContains(s.runBlocks("test -s audit.jsonl.2.gz", export.Commands()[1]), "stolen-0001", "rotated-0001", "rotated-0002")
+	s.wantContains(s.runCommandBlocks("test -s audit.jsonl.2.gz", export.Commands()[1]), "stolen-0001", "rotated-0001", "rotated-0002")
 }
 
-func (s *shopDeployment) repeatAfterRestore(leaked string) {
+func (s *shopDeployment) restoreThenRevokeAndEraseAgain(leaked string) {
 	s.loseDataAndWitnesses()
-	restored := regexp.MustCompile(`log time (\S+Z)`).FindStringSubmatch(s.asRoot(0, s.commandsFor(taskRestore)))[1]
+	restored := regexp.MustCompile(`log time (\S+Z)`).FindStringSubmatch(s.asRoot(0, s.runbookCommandsFor(taskRestore)))[1]
 	s.proc[0].WaitForLine("cluster n1 ready")
 	if !s.acceptsToken(leaked) || s.acceptsToken(s.adminToken()) {
 		s.t.Fatal("the restore has not brought back the former tokens")
 	}
 	admin := regexp.MustCompile(`onced_a_\S+`).FindString(
-		s.runBlocks(strings.Replace(commandBlocks(s.t, tokensPage, "A lost admin token")[0], "unset ONCED_TOKEN\n", "", 1)))
+		s.runCommandBlocks(strings.Replace(commandBlocks(s.t, tokensPage, "A lost admin token")[0], "unset ONCED_TOKEN\n", "", 1)))
 	s.shell("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" + admin + "/' onced-cluster/admin/env.sh")
-	s.wantContains(s.runBlocks(commandBlocks(s.t, leakPage, "After a restore")...), "token.add shop-gateway-2 write shop", "token.rm shop-gateway write shop")
-	s.followSteps(leakPage, 1, 3)
+	s.wantContains(s.runCommandBlocks(commandBlocks(s.t, leakPage, "After a restore")...), "token.add shop-gateway-2 write shop", "token.rm shop-gateway write shop")
+	s.runPageSteps(leakPage, 1, 3)
 	if s.acceptsToken(leaked) {
 		s.t.Error("the leaked token still works")
 	}
@@ -325,8 +325,8 @@ func (s *shopDeployment) repeatAfterRestore(leaked string) {
 	if s.erasureCheckPasses(check) {
 		s.t.Fatal("the restore has not brought back the responses")
 	}
-	s.runBlocks("rm records.txt", replaceExample(s.t, commandBlocks(s.t, erasePage, "After a restore")[0], "2026-12-17T13:00:00.000Z", restored))
-	s.followSteps(erasePage, 2, 2)
+	s.runCommandBlocks("rm records.txt", replaceExample(s.t, commandBlocks(s.t, erasePage, "After a restore")[0], "2026-12-17T13:00:00.000Z", restored))
+	s.runPageSteps(erasePage, 2, 2)
 	if !s.erasureCheckPasses(check) {
 		s.t.Error("the responses are still there")
 	}

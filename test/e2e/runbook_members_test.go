@@ -19,8 +19,8 @@ func (s *systemdDeployment) wantExitAfterRemoval(i int) {
 	}
 }
 
-// removalWarning is what onced node remove says about the certificate of a node.
-func removalWarning(node string) string {
+// removedNodeCertWarning is what onced node remove says about the certificate of a node.
+func removedNodeCertWarning(node string) string {
 	return "warning: the certificate of " + node + " is still an admin until it expires: " +
 		"wipe its key from the machine, or replace the CA (docs/security/certificates.md)\n" +
 		" unless you add " + node + " again, move its folder out of onced-cluster, so that onced init --renew does not renew it\n"
@@ -29,29 +29,29 @@ func removalWarning(node string) string {
 // A disk is lost, a machine is taken out for a while, gets another address, and then two
 // are replaced, with what the pages print, under callers who notice nothing.
 func TestRunbookReplacesMachines(t *testing.T) {
-	s := startRunbookTest(t)
+	s := startDeploymentInParallelTest(t)
 	end := startClientLoad(t, "callers", client.WithEndpoints("https://"+s.host(0)+":4747", "https://"+s.host(1)+":4747", "https://"+s.host(2)+":4747"),
 		client.WithCAFile(filepath.Join(s.dir, "onced-cluster/admin/ca.crt")), client.WithToken(s.adminToken()))
 	s.proc[2].Kill()
 	s.asRoot(2, "rm -r etc lib")
-	s.wantContains(normalizeOutput(s.followSteps(nodesPage, 1, 4)), "n3 is out; 2 votes, can lose 0\n"+removalWarning("n3"),
+	s.wantContains(normalizeOutput(s.runPageSteps(nodesPage, 1, 4)), "n3 is out; 2 votes, can lose 0\n"+removedNodeCertWarning("n3"),
 		"made onced-cluster/n3; the former one is in onced-cluster/removed/n3-TIME\n",
 		"copy it to 10.0.0.3 within an hour, and start the node there as in docs/run/nodes.md, or with: onced server --config n3/onced.toml\n",
 		"then watch it join: onced node ls\n", "3 of 3 votes reachable, can lose 1 more")
 
-	s.wantContains(s.followSection(nodesPage, "Take a machine out for maintenance"),
+	s.wantContains(s.runSectionAndCheckOutput(nodesPage, "Take a machine out for maintenance"),
 		"n2 is drained; undo with: onced node drain n2 --undo\n", "n2 takes part again\nn2\n")
 	s.proc[1].Signal(syscall.SIGTERM)
 	if code := s.proc[1].WaitForExit(); code != 0 {
 		t.Errorf("n2 after SIGTERM: exit code = %d, want 0", code)
 	}
-	s.giveAddress(1, "10.0.0.9")
-	s.followSection(nodesPage, "One node")
-	s.runBlocks("until onced node ls | grep 'n2 .*https://10.0.0.9:4747 *10.0.0.9:4748'; do sleep 0.1; done")
+	s.addHostAlias(1, "10.0.0.9")
+	s.runSectionAndCheckOutput(nodesPage, "One node")
+	s.runCommandBlocks("until onced node ls | grep 'n2 .*https://10.0.0.9:4747 *10.0.0.9:4748'; do sleep 0.1; done")
 
-	s.wantContains(s.followSection(nodesPage, "Add nodes"), "5 of 5 votes reachable, can lose 2 more")
-	s.wantContains(normalizeOutput(s.followSection(nodesPage, "Remove nodes")),
-		"n1 is out; 4 votes, can lose 1\n"+removalWarning("n1"), "n2 is out; 3 votes, can lose 1\n"+removalWarning("n2"))
+	s.wantContains(s.runSectionAndCheckOutput(nodesPage, "Add nodes"), "5 of 5 votes reachable, can lose 2 more")
+	s.wantContains(normalizeOutput(s.runSectionAndCheckOutput(nodesPage, "Remove nodes")),
+		"n1 is out; 4 votes, can lose 1\n"+removedNodeCertWarning("n1"), "n2 is out; 3 votes, can lose 1\n"+removedNodeCertWarning("n2"))
 	s.wantExitAfterRemoval(0)
 	s.wantExitAfterRemoval(1)
 	end()
@@ -59,24 +59,24 @@ func TestRunbookReplacesMachines(t *testing.T) {
 
 // A copy without a vote joins. Then the cluster is restarted, upgraded and renewed, and gets tokens.
 func TestRunbookAddsANonVoterUpgradesAndRenews(t *testing.T) {
-	s := startRunbookTest(t)
-	s.followSection(nodesPage, "A copy in another region")
+	s := startDeploymentInParallelTest(t)
+	s.runSectionAndCheckOutput(nodesPage, "A copy in another region")
 	s.shell("scp -r onced-cluster/paris bin/onced deploy/systemd/onced.service 10.0.0.4:")
 	s.asRoot(3, replaceExample(t, commandBlocks(t, nodesPage, "Add nodes")[1], "n4", "paris"))
 	s.procByHost[s.host(3)].WaitForLine(" ready, leader ")
-	s.wantContains(s.runBlocks("onced node ls\nonced reserve order-0001 --endpoints https://10.1.0.1:4747"), "learner", "3 of 3 votes", "reserved  order-0001")
+	s.wantContains(s.runCommandBlocks("onced node ls\nonced reserve order-0001 --endpoints https://10.1.0.1:4747"), "learner", "3 of 3 votes", "reserved  order-0001")
 
-	s.followSection(clusterPage, "Upgrade")
+	s.runSectionAndCheckOutput(clusterPage, "Upgrade")
 	s.wantContains(commandBlocks(t, clusterPage, "Upgrade")[1], strings.SplitN(commandBlocks(t, nodesPage, "Stop and restart")[0], "\n", 2)[1])
 	old := s.presentedCert(0, "4747")
-	s.followSection(clusterPage, "Renew the certificates")
+	s.runSectionAndCheckOutput(clusterPage, "Renew the certificates")
 	nodetest.Eventually(t, "n1 shows its new certificate", func() bool { return s.presentedCert(0, "4747") != old })
 
-	s.runBlocks("onced ns set payments; onced ns set refunds")
+	s.runCommandBlocks("onced ns set payments; onced ns set refunds")
 	for _, section := range []string{"Create a token", "Rotate a token", "Revoke a token, or replace a leaked one"} {
-		s.followSection(tokensPage, section)
+		s.runSectionAndCheckOutput(tokensPage, section)
 	}
-	if tokens := s.runBlocks("onced token list"); !strings.Contains(tokens, "gateway-eu") || strings.Contains(tokens, "alice") {
+	if tokens := s.runCommandBlocks("onced token list"); !strings.Contains(tokens, "gateway-eu") || strings.Contains(tokens, "alice") {
 		t.Errorf("after the page's commands, want gateway-eu and not alice among the credentials:\n%s", tokens)
 	}
 }

@@ -45,7 +45,7 @@ func TestRunbookMoveANamespace(t *testing.T) {
 	m.wantContains(m.followMoveSteps(3, 3), "the response is readable")
 	waited := time.Since(began)
 
-	m.wantMistakesRefused()
+	m.wantMisplacedStepsRefused()
 
 	began = time.Now()
 	waiting := newUUIDv7(time.Now())
@@ -61,7 +61,7 @@ func TestRunbookMoveANamespace(t *testing.T) {
 	m.wantBlockRefused("step 5 again, after the callers have come", stepCommands(t, movePage, 5)[0])
 	m.wantEachNamespaceInOneCluster(forgotten, moved)
 	stopCaller()
-	m.restartBothClusters()
+	m.restartBothAndCheckArchives()
 	m.wantEachNamespaceInOneCluster(forgotten, moved)
 	m.wantNoSecondCharge(moved)
 }
@@ -78,16 +78,16 @@ func startClusterToSplit(t *testing.T) *namespaceMove {
 
 	page := commandBlocks(t, clusterPage, "Start a cluster")
 	m.shell(replaceExample(t, page[0], "onced init", "onced init --encrypt"))
-	m.runBlocks(page[1])
+	m.runCommandBlocks(page[1])
 	m.awaitReady()
-	m.turnOnTheArchive(filepath.Join(m.dir, "archive", "first"))
-	m.runBlocks(`onced encryption activate --wait 1m
+	m.switchFromBackupsToArchive(filepath.Join(m.dir, "archive", "first"))
+	m.runCommandBlocks(`onced encryption activate --wait 1m
 		onced ns set payments --caller header:X-User-Id --birth-lead 1s
 		onced ns set webhooks --birth-lead 1s
 		onced token create gateway --role write -n '*' -o json | jq -r .secret >first.token`)
 
 	if *moveRecords > 0 {
-		m.runBlocks(fmt.Sprintf(`onced ns hold payments --reason filling
+		m.runCommandBlocks(fmt.Sprintf(`onced ns hold payments --reason filling
 			{ echo key,verdict,response; seq -f 'order-%%034.0f,committed,"""%s"""' %d; } | onced import -n payments --stored --from -
 			onced ns open payments --reason filled`, strings.Repeat("x", 62), *moveRecords))
 	}
@@ -121,20 +121,20 @@ func (m *namespaceMove) startPaymentsGateway(i int, env, tokenFile string) strin
 }
 
 func (m *namespaceMove) runKeysBeforeTheMove(gateway string) {
-	m.runBlocks("onced ns set payments --ttl 1s --retention 1s")
+	m.runCommandBlocks("onced ns set payments --ttl 1s --retention 1s")
 	m.swept = newUUIDv7(time.Now())
 	m.wantResponse(gateway, m.swept, "charged")
-	m.runBlocks("onced ns set payments --ttl 24h --retention 1h")
+	m.runCommandBlocks("onced ns set payments --ttl 24h --retention 1h")
 	nodetest.Eventually(m.t, "the sweep has removed the first key", func() bool {
-		return m.runBlocks("onced status -o json | jq '.stats.namespaces.payments | .pending + .committed + .expired'") == fmt.Sprintln(*moveRecords)
+		return m.runCommandBlocks("onced status -o json | jq '.stats.namespaces.payments | .pending + .committed + .expired'") == fmt.Sprintln(*moveRecords)
 	})
-	m.runBlocks("onced backup save early.onced")
+	m.runCommandBlocks("onced backup save early.onced")
 
 	m.mu.Lock()
 	m.paid, m.uncertain = newUUIDv7(time.Now()), newUUIDv7(time.Now())
 	m.mu.Unlock()
 	m.wantResponse(gateway, m.paid, "charged")
-	m.post(gateway, sentKey{m.uncertain, "alice"})
+	m.postChargeUntilFinal(gateway, keyWithCaller{m.uncertain, "alice"})
 	m.wantResponse(gateway, m.uncertain, "idempotency_uncertain")
 }
 
@@ -142,7 +142,7 @@ func (m *namespaceMove) prepareSecondCluster() {
 	page := commandBlocks(m.t, movePage, "Prepare the machines")
 	page[0] = replaceExample(m.t, page[0], "s3://acme-onced", filepath.Join(m.dir, "archive"))
 	page[0] = replaceExample(m.t, page[0], "?region=eu-west-1", "")
-	m.runBlocks(page...)
+	m.runCommandBlocks(page...)
 }
 
 // keepSendingKeys is the forgotten caller. It sends old, uncertain and new keys, whatever the responses are.
@@ -181,13 +181,13 @@ func sendChargeOnce(ctx context.Context, gateway, key string) int {
 func (m *namespaceMove) followMoveSteps(first, last int) (printed string) {
 	m.t.Helper()
 	for number := first; number <= last; number++ {
-		printed = m.runBlocks(stepCommands(m.t, movePage, number)...)
+		printed = m.runCommandBlocks(stepCommands(m.t, movePage, number)...)
 	}
 	return printed
 }
 
-// wantMistakesRefused pastes blocks when they would do harm.
-func (m *namespaceMove) wantMistakesRefused() {
+// wantMisplacedStepsRefused pastes blocks when they would do harm.
+func (m *namespaceMove) wantMisplacedStepsRefused() {
 	block := func(number int) string { return stepCommands(m.t, movePage, number)[0] }
 	for mistake, pasted := range map[string]string{
 		"step 1 again, with the raised lead":         block(1),
@@ -210,7 +210,7 @@ func (m *namespaceMove) wantBlockRefused(mistake, pasted string) {
 
 func (m *namespaceMove) wantResponse(gateway, key, want string) {
 	m.t.Helper()
-	if status, body := m.post(gateway, sentKey{key, "alice"}); !strings.Contains(body, want) {
+	if status, body := m.postChargeUntilFinal(gateway, keyWithCaller{key, "alice"}); !strings.Contains(body, want) {
 		m.t.Fatalf("key %s at %s: got %d %s, want %q", key, gateway, status, body, want)
 	}
 }
@@ -228,8 +228,8 @@ func (m *namespaceMove) wantEachNamespaceInOneCluster(forgotten, moved string) {
 	}
 
 	reserve := "onced reserve " + fresh
-	m.wantContains(m.runBlocks(reserve+" -n webhooks"), "reserved")
-	m.wantContains(m.runBlocks(reserve+" -n payments || true"), "namespace_retired")
+	m.wantContains(m.runCommandBlocks(reserve+" -n webhooks"), "reserved")
+	m.wantContains(m.runCommandBlocks(reserve+" -n payments || true"), "namespace_retired")
 	for command, want := range map[string]string{
 		reserve + " -n webhooks":                               "namespace_retired",
 		"ONCED_TOKEN=$(cat payments-second.token) " + reserve:  "forbidden",
@@ -242,11 +242,11 @@ func (m *namespaceMove) wantEachNamespaceInOneCluster(forgotten, moved string) {
 	}
 }
 
-// restartBothClusters stops all six nodes once each has written to its cluster's archive, and starts them again.
-func (m *namespaceMove) restartBothClusters() {
+// restartBothAndCheckArchives stops all six nodes once each has written to its cluster's archive, and starts them again.
+func (m *namespaceMove) restartBothAndCheckArchives() {
 	m.wantEachClusterInItsArchive()
 	for i := range 6 {
-		m.stopUnit(i)
+		m.killUnit(i)
 	}
 	for i := range 6 {
 		m.startUnit(i)
@@ -275,7 +275,7 @@ func (m *namespaceMove) wantNoSecondCharge(moved string) {
 	keys := slices.AppendSeq(slices.Clone(m.fresh), maps.Keys(m.charges))
 	m.mu.Unlock()
 	for _, key := range keys {
-		m.post(moved, sentKey{key, "alice"})
+		m.postChargeUntilFinal(moved, keyWithCaller{key, "alice"})
 	}
 
 	m.mu.Lock()

@@ -11,14 +11,14 @@ import (
 const readdressCommand = "onced node readdress --config /etc/onced/onced.toml --not-a-copy"
 
 func TestRunbookMovesAllNodesToNewAddresses(t *testing.T) {
-	s := startRunbookTest(t)
+	s := startDeploymentInParallelTest(t)
 	s.startGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
 	for i := range 3 {
 		host := fmt.Sprint("10.1.0.", i+1)
 		s.proc[i].Kill()
-		s.giveAddress(i, host)
-		s.listenAt(i, host)
+		s.addHostAlias(i, host)
+		s.setListenHostInConfig(i, host)
 	}
 	edit := strings.Split(commandBlocks(t, nodesPage, "All nodes, or most")[1], "\n")
 	s.wantContains(s.asRoot(0, readdressCommand), "edit the list first")
@@ -29,14 +29,14 @@ func TestRunbookMovesAllNodesToNewAddresses(t *testing.T) {
 	s.startUnit(0)
 	s.proc[0].WaitForLine(s.withTestAddresses("looks for n2 at 10.0.0.2:4748, not at 10.1.0.2:4748"))
 
-	s.followSection(nodesPage, "All nodes, or most")
+	s.runSectionAndCheckOutput(nodesPage, "All nodes, or most")
 	s.restartGateway()
 	s.wantEachKeyRunsOnce()
 }
 
 // A machine is cloned, and its settings are edited as if all nodes had moved.
 func TestACopyIsNotReaddressedBesideTheOriginal(t *testing.T) {
-	s := startRunbookTest(t)
+	s := startDeploymentInParallelTest(t)
 	s.proc[0].Kill()
 	s.shell("cp -a 10.0.0.1 10.0.0.4; scp deploy/systemd/onced.service 10.0.0.4:")
 	s.startUnit(0)
@@ -54,7 +54,7 @@ func TestACopyIsNotReaddressedBesideTheOriginal(t *testing.T) {
 
 // The operator has forgotten the settings of n3, which has moved too.
 func TestStatusNamesANodeThatWasNotReaddressed(t *testing.T) {
-	s := startRunbookTest(t)
+	s := startDeploymentInParallelTest(t)
 	s.shell("onced init --renew --host 10.1.0.1,10.1.0.2; for i in 1 2; do scp onced-cluster/n$i/tls/* 10.0.0.$i:etc/onced/tls; done")
 	for _, p := range s.proc {
 		p.Kill()
@@ -65,47 +65,47 @@ func TestStatusNamesANodeThatWasNotReaddressed(t *testing.T) {
 	}
 	const status = "onced status --endpoints https://10.1.0.1:4747 || true"
 	s.proc[0].WaitForLine(" ready, leader ")
-	s.listenAt(2, "10.1.0.3")
+	s.setListenHostInConfig(2, "10.1.0.3")
 	s.startUnit(2)
-	nodetest.Eventually(t, "the status names n3", func() bool { return strings.Contains(s.runBlocks(status), "advertises another address on n3") })
+	nodetest.Eventually(t, "the status names n3", func() bool { return strings.Contains(s.runCommandBlocks(status), "advertises another address on n3") })
 
 	s.asRoot(2, "systemctl stop onced\n"+edit+readdressCommand+"\nsystemctl start onced")
 	s.proc[2].WaitForLine("can lose 1 node")
-	if out := s.runBlocks(status); strings.Contains(out, "another address") {
+	if out := s.runCommandBlocks(status); strings.Contains(out, "another address") {
 		t.Errorf("after n3 was readdressed, the status still warns of another address: %s", out)
 	}
 }
 
 // The site is lost with the last charges, and returns after a restore elsewhere.
 func TestRunbookImportsKeysFromALostSiteThatReturns(t *testing.T) {
-	s := startRunbookTest(t)
+	s := startDeploymentInParallelTest(t)
 	s.startGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
-	s.saveBackup()
+	s.saveBackupAndCopyToMachines()
 	known := len(s.sent)
 	s.chargeNewKeys(s.gatewayURL(), 2)
-	s.runBlocks("onced key ls -n payments --consistency strong --endpoints https://10.0.0.1:4747") // the page goes on with n1
+	s.runCommandBlocks("onced key ls -n payments --consistency strong --endpoints https://10.0.0.1:4747") // the page goes on with n1
 	for _, p := range s.proc {
 		p.Kill()
 	}
 	elsewhere := strings.NewReplacer("10.0.0.1", "10.0.0.9", "10.0.0.2", "10.0.0.8", "10.0.0.3", "10.0.0.7")
 	for _, block := range commandBlocks(t, restorePage, newMachinesHeading) {
-		s.runBlocks(elsewhere.Replace(block))
+		s.runCommandBlocks(elsewhere.Replace(block))
 	}
 	prepare, emptyData := blocksBeforeRestore(t)
-	s.runBlocks(prepare[0], "scp payments.onced 10.0.0.9:")
+	s.runCommandBlocks(prepare[0], "scp payments.onced 10.0.0.9:")
 	for _, block := range append(prepare[1:], emptyData, commandBlocks(t, restorePage, "From a backup")[0]) {
-		s.runBlocks(elsewhere.Replace(block))
+		s.runCommandBlocks(elsewhere.Replace(block))
 	}
 	s.procByHost[s.host(8)].WaitForLine("cluster n1 ready")
-	s.runBlocks("onced ns open payments --reason 'nothing was found'")
+	s.runCommandBlocks("onced ns open payments --reason 'nothing was found'")
 
 	// The import would shorten the life of the keys, so the page stops before it.
-	s.runBlocks("onced ns set payments --retention 1h")
-	s.followSteps(oldDataPage, 1, 2)
-	s.wantContains(s.runBlocks(strings.TrimSpace(stepCommands(t, oldDataPage, 3)[0])+" || echo stopped"), "stopped")
-	s.runBlocks("onced ns set payments --retention 7d")
-	s.followSteps(oldDataPage, 2, 3)
+	s.runCommandBlocks("onced ns set payments --retention 1h")
+	s.runPageSteps(oldDataPage, 1, 2)
+	s.wantContains(s.runCommandBlocks(strings.TrimSpace(stepCommands(t, oldDataPage, 3)[0])+" || echo stopped"), "stopped")
+	s.runCommandBlocks("onced ns set payments --retention 7d")
+	s.runPageSteps(oldDataPage, 2, 3)
 	s.imported = s.sent[known:]
 	s.restartGateway()
 	s.wantEachKeyRunsOnce()

@@ -32,16 +32,16 @@ type shopOrder struct {
 	customer, key string
 }
 
-// takesEffect says whether the first request is booked. All four combinations occur for
+// isPaidDespiteFault says whether the first request is booked. All four combinations occur for
 // the two orders with one key.
-func (o shopOrder) takesEffect() bool { return (o.number/2%4)>>(o.number%2)&1 == 1 }
+func (o shopOrder) isPaidDespiteFault() bool { return (o.number/2%4)>>(o.number%2)&1 == 1 }
 
 // sqlNull is how COPY spells NULL.
 const sqlNull = `\N`
 
 // stateAfterFault returns the state in which a request that failed leaves its row, or nothing if it writes none.
 func (o shopOrder) stateAfterFault() string {
-	if o.takesEffect() { // failed is written after a timeout, although the bank has paid
+	if o.isPaidDespiteFault() { // failed is written after a timeout, although the bank has paid
 		return cmp.Or(map[int]string{3: "refunded", 5: sqlNull, 7: "failed", 9: "shipped"}[o.number/8%16], "completed")
 	}
 	return map[int]string{3: "declined", 5: "pending", 7: "authorised", 9: sqlNull}[o.number/8%16]
@@ -88,7 +88,7 @@ func (s *brokenShop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if state != "" {
 		s.ledger = append(s.ledger, paymentRow{order, payment, state})
 	}
-	if fault == "" || order.takesEffect() {
+	if fault == "" || order.isPaidDespiteFault() {
 		s.bank[number] = append(s.bank[number], payment)
 	}
 	s.mu.Unlock()
@@ -108,7 +108,7 @@ func (s *brokenShop) setFault(fault string) {
 	s.fault = fault
 }
 
-func (s *brokenShop) requests() int {
+func (s *brokenShop) requestCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.arrived
@@ -126,7 +126,7 @@ func (s *brokenShop) finishPayments() {
 	}
 }
 
-func (s *brokenShop) paidAtBank(o shopOrder) []string {
+func (s *brokenShop) bankPaymentIDs(o shopOrder) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.bank[o.number])
@@ -146,8 +146,8 @@ func (s *brokenShop) ledgerAsSQL() string {
 	return sql.String() + "\\.\n"
 }
 
-// settleByHand asks the bank about each key without a verdict, and writes what it says into the file.
-func settleByHand(t *testing.T, file string, shop *brokenShop, orders []shopOrder) {
+// fillMissingVerdictsFromBank asks the bank about each key without a verdict, and writes what it says into the file.
+func fillMissingVerdictsFromBank(t *testing.T, file string, shop *brokenShop, orders []shopOrder) {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -164,7 +164,7 @@ func settleByHand(t *testing.T, file string, shop *brokenShop, orders []shopOrde
 		}
 		i := slices.IndexFunc(orders, func(o shopOrder) bool { return o.customer == row[customer] && o.key == row[key] })
 		row[verdict] = "not_applied"
-		if paid := shop.paidAtBank(orders[i]); len(paid) > 0 {
+		if paid := shop.bankPaymentIDs(orders[i]); len(paid) > 0 {
 			row[verdict], row[response] = "committed", fmt.Sprintf(`{"paymentId":%q}`, paid[0])
 		}
 	}
@@ -286,7 +286,7 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 	shop.setFault("hang")
 	var held sync.WaitGroup
 	held.Go(func() { payOrders(entrance, orders[400:], 100) })
-	nodetest.Eventually(t, "the service has all requests", func() bool { return shop.requests() == len(before)+len(orders) })
+	nodetest.Eventually(t, "the service has all requests", func() bool { return shop.requestCount() == len(before)+len(orders) })
 	for _, g := range gateways {
 		g.Signal(syscall.SIGKILL)
 		g.WaitForExit()
@@ -338,7 +338,7 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 		logged(len(all))
 		uncertain := 0
 		for i, o := range all {
-			switch paid := shop.paidAtBank(o); {
+			switch paid := shop.bankPaymentIDs(o); {
 			case len(paid) <= 1 && strings.HasPrefix(responses[i], "409 ") && strings.Contains(responses[i], "idempotency_uncertain"):
 				uncertain++
 			case len(paid) != 1 || responses[i] != fmt.Sprintf(`200 {"paymentId":%q}`, paid[0]):
@@ -362,7 +362,7 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 	follow("2. Wait for the leases, and export", "", "exported 96 of 96")
 	saveTables()
 	follow("The states of the ledger", "", "48    committed", "48    none")
-	settleByHand(t, filepath.Join(dir, "verdicts.csv"), shop, orders)
+	fillMissingVerdictsFromBank(t, filepath.Join(dir, "verdicts.csv"), shop, orders)
 	follow(check, "16\n", "nothing is uncertain")
 	retry(0)
 }

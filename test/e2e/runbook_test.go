@@ -16,7 +16,7 @@ const (
 	taskJoin
 )
 
-func (s *systemdDeployment) commandsFor(task int) string {
+func (s *systemdDeployment) runbookCommandsFor(task int) string {
 	switch task {
 	case taskRestore:
 		return backupRestoreCommands(s.t)
@@ -45,12 +45,12 @@ func backupRestoreCommands(t *testing.T) string {
 	return emptyData + commandBlocks(t, restorePage, "From a backup")[0]
 }
 
-func startRunbookTest(t *testing.T) *systemdDeployment {
+func startDeploymentInParallelTest(t *testing.T) *systemdDeployment {
 	t.Parallel()
 	return startDeployment(t)
 }
 
-func (s *systemdDeployment) loseData(nodes ...int) {
+func (s *systemdDeployment) stopNodesAndDeleteData(nodes ...int) {
 	for _, i := range nodes {
 		s.asRoot(i, "systemctl stop onced\nrm -r /var/lib/onced")
 	}
@@ -74,33 +74,33 @@ func (s *systemdDeployment) wantStartRefused(i int, why string) {
 // wantTaskRefused runs a task's commands up to the start of the node, and checks that they are refused.
 func (s *systemdDeployment) wantTaskRefused(i, block int, why string) {
 	s.t.Helper()
-	s.wantContains(s.asRoot(i, strings.Replace(s.commandsFor(block), "\nsystemctl start onced", " || echo exit $?", 1)), "exit 78", why)
+	s.wantContains(s.asRoot(i, strings.Replace(s.runbookCommandsFor(block), "\nsystemctl start onced", " || echo exit $?", 1)), "exit 78", why)
 }
 
-func (s *systemdDeployment) saveBackup() {
+func (s *systemdDeployment) saveBackupAndCopyToMachines() {
 	s.shell(commandBlocks(s.t, backupsPage, "Save a backup")[0] + "for i in 1 2 3; do scp payments.onced 10.0.0.$i:; done")
 }
 
-// rebuildCluster goes from a new cluster of one to three open nodes. The cluster knows so many charges.
-func (s *systemdDeployment) rebuildCluster(known int) {
+// rebuildClusterAndCheckKeys goes from a new cluster of one to three open nodes. The cluster knows so many charges.
+func (s *systemdDeployment) rebuildClusterAndCheckKeys(known int) {
 	s.proc[0].WaitForLine("cluster n1 ready")
-	s.followSteps(restorePage, 3, 3)
+	s.runPageSteps(restorePage, 3, 3)
 	s.wantContains(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: payments, default.")
-	s.retryAll(true)
+	s.retryAllAndCheckLedger(true)
 	s.exportLedger(known)
-	s.followSection(restorePage, "From your own records")
+	s.runSectionAndCheckOutput(restorePage, "From your own records")
 	s.wantEachKeyRunsOnce()
 }
 
 // wantEachKeyRunsOnce checks that new keys run, and that no key runs again.
 func (s *systemdDeployment) wantEachKeyRunsOnce() {
 	s.chargeNewKeys(s.gatewayURL(), 9)
-	s.retryAll(false)
+	s.retryAllAndCheckLedger(false)
 }
 
 // The page's commands, with the service's ledger in place of its sample file.
 func TestRunbookImportsKeysOfAnExistingService(t *testing.T) {
-	s := startRunbookTest(t)
+	s := startDeploymentInParallelTest(t)
 	runFromPage := func(command string) {
 		t.Helper()
 		s.shell(asAdmin + "ran() { cat ran.csv; }\n" + strings.ReplaceAll(findLineInPage(t, "../../docs/keys/import.md", command), "bin/onced", "onced"))
@@ -112,7 +112,7 @@ func TestRunbookImportsKeysOfAnExistingService(t *testing.T) {
 	s.exportLedger(0)
 	runFromPage("ran | bin/onced import -n payments --from -\n")
 	s.chargeNewKeys(s.service, 2)
-	s.retryAll(true)
+	s.retryAllAndCheckLedger(true)
 	s.exportLedger(0)
 	runFromPage("ran | bin/onced import -n payments --from -\n")
 	runFromPage("bin/onced ns open payments")
@@ -120,32 +120,32 @@ func TestRunbookImportsKeysOfAnExistingService(t *testing.T) {
 }
 
 func TestRunbookReplacesALostNode(t *testing.T) {
-	s := startRunbookTest(t)
+	s := startDeploymentInParallelTest(t)
 	s.startGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
-	s.saveBackup()
+	s.saveBackupAndCopyToMachines()
 	s.wantTaskRefused(0, taskRecover, "with this node that is a majority")
 	s.startUnit(0)
 	s.awaitReady()
-	s.loseData(2)
+	s.stopNodesAndDeleteData(2)
 	s.chargeNewKeys(s.gatewayURL(), 2)
 	s.wantTaskRefused(2, taskRestore, "still runs on n1, n2")
 	s.wantStartRefused(2, "onced node remove n3")
-	s.followSteps(nodesPage, 2, 4)
+	s.runPageSteps(nodesPage, 2, 4)
 	s.wantEachKeyRunsOnce()
 }
 
 func TestRunbookRecoversFromALostMajority(t *testing.T) {
-	s := startRunbookTest(t)
+	s := startDeploymentInParallelTest(t)
 	s.startGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
 	s.shell(asAdmin + "onced key ls -n payments --consistency strong --endpoints https://10.0.0.1:4747")
 	known := len(s.sent)
 	s.proc[0].Kill()
 	s.chargeNewKeys(s.gatewayURL(), 2) // only the lost disks have these
-	s.loseData(1)
+	s.stopNodesAndDeleteData(1)
 	s.proc[2].Kill()
-	s.wantContains(s.asRoot(0, s.commandsFor(taskRecover)), "systemctl start onced")
+	s.wantContains(s.asRoot(0, s.runbookCommandsFor(taskRecover)), "systemctl start onced")
 	s.proc[0].WaitForLine("cluster n1 ready")
 
 	// n3 was not wiped. Once it has met the new cluster, it stays out without it too.
@@ -153,20 +153,20 @@ func TestRunbookRecoversFromALostMajority(t *testing.T) {
 	s.proc[0].Kill()
 	s.wantStartRefused(2, "was restored or recovered from that of this node")
 	s.wantContains(s.asRoot(2, "onced recover --data-dir /var/lib/onced"), "has replaced this one", "--gone n1,n2")
-	s.followSection(restorePage, newMachinesHeading)
+	s.runSectionAndCheckOutput(restorePage, newMachinesHeading)
 	s.startUnit(0)
-	s.rebuildCluster(known)
+	s.rebuildClusterAndCheckKeys(known)
 }
 
 func TestRunbookRestoresALostClusterFromABackup(t *testing.T) {
-	s := startRunbookTest(t)
+	s := startDeploymentInParallelTest(t)
 	s.startGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
-	s.saveBackup()
+	s.saveBackupAndCopyToMachines()
 	known := len(s.sent)
 	s.chargeNewKeys(s.gatewayURL(), 2)
 	nodetest.Eventually(t, "n1 has written a backup", func() bool { return s.asRoot(0, "ls /var/lib/onced-backups") != "" })
-	s.loseData(0, 1, 2)
+	s.stopNodesAndDeleteData(0, 1, 2)
 	s.wantStartRefused(0, "there are backups of cluster")
 
 	// Somebody restores n2 too, and at first to a directory that the unit does not read.
@@ -174,9 +174,9 @@ func TestRunbookRestoresALostClusterFromABackup(t *testing.T) {
 	s.wantStartRefused(1, "which its settings name too")
 	s.asRoot(1, "mv /etc/onced/data/* /var/lib/onced")
 
-	s.wantContains(s.asRoot(0, s.commandsFor(taskRestore)), "Tokens are as they were then: admin.")
+	s.wantContains(s.asRoot(0, s.runbookCommandsFor(taskRestore)), "Tokens are as they were then: admin.")
 	s.proc[0].WaitForLine("cluster n1 ready")
 	s.wantStartRefused(1, "from the same cluster as this node")
 	s.wantTaskRefused(2, taskRestore, "has already replaced")
-	s.rebuildCluster(known)
+	s.rebuildClusterAndCheckKeys(known)
 }

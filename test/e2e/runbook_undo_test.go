@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// archiveEnd returns the index that the archive reaches once it has every decision.
-func (s *systemdDeployment) archiveEnd() string {
-	s.awaitArchive()
+// awaitLastArchivedIndex returns the index that the archive reaches once it has every decision.
+func (s *systemdDeployment) awaitLastArchivedIndex() string {
+	s.awaitArchiveUpToDate()
 	return regexp.MustCompile(`a restore reaches index (\d+)`).FindStringSubmatch(s.shell(loadArchiveEnv + `onced backup inspect "$ONCED_ARCHIVE"`))[1]
 }
 
@@ -30,9 +30,9 @@ func (s *systemdDeployment) stopAndNoteLastDecision() int {
 
 // restoreUntil makes a new cluster of three, and returns the id of the former one.
 func (s *systemdDeployment) restoreUntil(index string) (former string) {
-	printed := s.runBlocks(replaceExample(s.t, commandBlocks(s.t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", index))
+	printed := s.runCommandBlocks(replaceExample(s.t, commandBlocks(s.t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", index))
 	s.proc[0].WaitForLine("cluster n1 ready")
-	s.followSteps(restorePage, 3, 3)
+	s.runPageSteps(restorePage, 3, 3)
 	return regexp.MustCompile(`From the archive of cluster (\w+)`).FindStringSubmatch(printed)[1]
 }
 
@@ -44,9 +44,9 @@ func (s *systemdDeployment) importFromArchive(namespace, variables string) strin
 
 // The archive lacks the last charges, and the operator overlooks that when the nodes stop.
 func TestRunbookUndoNoticesALaggingArchive(t *testing.T) {
-	s, dir := startRunbookWithArchive(t)
+	s, dir := startArchivingDeployment(t)
 	known := len(s.sent)
-	until := s.archiveEnd()
+	until := s.awaitLastArchivedIndex()
 	s.shell("cp -a " + dir + " " + dir + ".behind")
 	s.chargeNewKeys(s.gatewayURL(), 10)
 	last := s.stopAndNoteLastDecision()
@@ -56,27 +56,27 @@ func TestRunbookUndoNoticesALaggingArchive(t *testing.T) {
 	s.wantContains(s.importFromArchive("payments", "FORMER="+former), `invalid argument "" for "--last-decision"`)
 	s.wantContains(s.importFromArchive("payments", fmt.Sprintf("FORMER=%s LAST=%d", former, last)),
 		"to import: 0", "the archive ends before the last decision", "exit 1")
-	s.retryAll(true)
+	s.retryAllAndCheckLedger(true)
 
 	s.imported = slices.Clone(s.sent[known:])
 	page := commandBlocks(t, restorePage, "From the old data")
-	s.runBlocks(page[0], replaceExample(t, page[1], "XXXXXX", "??????"), page[2], "onced ns open payments --reason 'all that ran is settled'")
-	s.retryAll(false)
+	s.runCommandBlocks(page[0], replaceExample(t, page[1], "XXXXXX", "??????"), page[2], "onced ns open payments --reason 'all that ran is settled'")
+	s.retryAllAndCheckLedger(false)
 }
 
 // The charges since the restored time were in the namespace that the mistake has removed. Another
 // namespace is newer than that time, and has a key with its own ttl.
 func TestRunbookUndoImportsLaterKeysFromTheArchive(t *testing.T) {
-	s, _ := startRunbookWithArchive(t)
+	s, _ := startArchivingDeployment(t)
 	known := len(s.sent)
-	until := s.archiveEnd()
+	until := s.awaitLastArchivedIndex()
 	s.chargeNewKeys(s.gatewayURL(), 7)
 	const refund = "onced exec -n refunds --key refund-0001 --ttl 40d -- sh -c 'echo paid >>refunds.log'"
-	s.runBlocks("onced ns set refunds\n" + refund + "\nonced ns rm payments --force")
-	s.awaitArchive() // the test's systemctl kills a node, which then cannot archive its last second
+	s.runCommandBlocks("onced ns set refunds\n" + refund + "\nonced ns rm payments --force")
+	s.awaitArchiveUpToDate() // the test's systemctl kills a node, which then cannot archive its last second
 	last := s.stopAndNoteLastDecision()
 	former := s.restoreUntil(until)
-	s.retryAll(true)
+	s.retryAllAndCheckLedger(true)
 
 	s.imported = slices.Clone(s.sent[known:])
 	paste := func(namespace string) string {
@@ -89,15 +89,15 @@ func TestRunbookUndoImportsLaterKeysFromTheArchive(t *testing.T) {
 	}
 	pasteWithoutWarning("payments")
 	pasteWithoutWarning("default")
-	s.retryAll(false)
+	s.retryAllAndCheckLedger(false)
 
-	s.runBlocks("onced ns set refunds")
+	s.runCommandBlocks("onced ns set refunds")
 	warning := paste("refunds")
 	s.wantContains(warning, "keys that could run again", "exit 1")
-	s.wantContains(s.runBlocks("onced status | sed -n 1p"), "HELD: refunds.")
-	s.runBlocks(regexp.MustCompile(`onced ns set refunds .*`).FindString(warning))
+	s.wantContains(s.runCommandBlocks("onced status | sed -n 1p"), "HELD: refunds.")
+	s.runCommandBlocks(regexp.MustCompile(`onced ns set refunds .*`).FindString(warning))
 	pasteWithoutWarning("refunds")
-	if paid := s.runBlocks(refund + " >/dev/null 2>&1 || true\ncat refunds.log"); paid != "paid\n" {
+	if paid := s.runCommandBlocks(refund + " >/dev/null 2>&1 || true\ncat refunds.log"); paid != "paid\n" {
 		t.Errorf("refunds after the import and a retry = %q, want one", paid)
 	}
 }

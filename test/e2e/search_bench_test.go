@@ -51,9 +51,9 @@ func BenchmarkSearch(b *testing.B) {
 	var alone, beside float64
 	for _, searching := range []bool{false, true, true, false, false, true} {
 		if searching {
-			beside += n.rateBesideSearches() / 3
+			beside += n.measureOpsDuringSearches() / 3
 		} else {
-			alone += n.measureRate() / 3
+			alone += n.measureGuardedOpsPerSecond() / 3
 		}
 	}
 	b.ReportMetric(0, "ns/op")
@@ -217,8 +217,8 @@ func (n *searchBenchNode) totalAllocatedBytes() float64 {
 	return total
 }
 
-// measureRate returns the guarded operations that 64 callers finish in a second.
-func (n *searchBenchNode) measureRate() float64 {
+// measureGuardedOpsPerSecond returns the guarded operations that 64 callers finish in a second.
+func (n *searchBenchNode) measureGuardedOpsPerSecond() float64 {
 	var out bytes.Buffer
 	err := n.command(n.b.Context(), &out, "bench", "lifecycle", "-n", "load", "--clients", "64",
 		"--warmup", (*searchLoadFor / 8).String(), "--for", searchLoadFor.String(), "-o", "json").Run()
@@ -231,8 +231,8 @@ func (n *searchBenchNode) measureRate() float64 {
 	return result.Rate
 }
 
-// rateBesideSearches measures the callers' rate while one search follows the other.
-func (n *searchBenchNode) rateBesideSearches() float64 {
+// measureOpsDuringSearches measures the callers' rate while one search follows the other.
+func (n *searchBenchNode) measureOpsDuringSearches() float64 {
 	ctx, stop := context.WithCancel(n.b.Context())
 	var searches errgroup.Group
 	searches.Go(func() error {
@@ -249,5 +249,5 @@ func (n *searchBenchNode) rateBesideSearches() float64 {
 			n.b.Errorf("a search beside the callers: %v", err)
 		}
 	}()
-	return n.measureRate()
+	return n.measureGuardedOpsPerSecond()
 }

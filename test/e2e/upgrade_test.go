@@ -25,21 +25,21 @@ func TestRollingUpgradeAndRollbackFailNoRequest(t *testing.T) {
 			if nodetest.ShortOrLong(true, false) { // most of an upgrade is waiting for drains
 				t.Parallel()
 			}
-			runRollingUpgrade(t, nodetest.ReleasedOnced(t, commit), nodetest.BuildOnced(t))
+			checkRollingUpgradeAndRollback(t, nodetest.ReleasedOnced(t, commit), nodetest.BuildOnced(t))
 		})
 	}
 }
 
-func runRollingUpgrade(t *testing.T, older, newer string) {
+func checkRollingUpgradeAndRollback(t *testing.T, older, newer string) {
 	c := newDiskCluster(t, nodetest.StartPlainClusterOf(t, older, drainDelay))
-	level := c.activeLevel()
+	level := c.activeFeatureLevel()
 	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(4, 8))
 	for round, program := range []string{newer, older, newer} {
 		for i, m := range c.cluster.Members {
-			load.restart(c.cluster, m, program)
-			c.moveLeadership(load, m, i == 0)
+			load.restartNodeAndAwaitCommits(c.cluster, m, program)
+			c.moveLeadershipByRestarts(load, m, i == 0)
 			if program == newer {
-				c.wantFeatureLevel(i, level, fmt.Sprint("round-", round))
+				c.wantRulesOfFeatureLevel(i, level, fmt.Sprint("round-", round))
 			}
 		}
 	}
@@ -47,35 +47,35 @@ func runRollingUpgrade(t *testing.T, older, newer string) {
 	if rises {
 		c.mustStatus(200, c.do(0, "POST", "/v1/cluster/upgrade", `{"action":"finish","actor":"e2e"}`))
 		for i := range 3 {
-			c.wantFeatureLevel(i, fsm.Level, "finished")
+			c.wantRulesOfFeatureLevel(i, fsm.Level, "finished")
 		}
 		load.awaitCommits()
 	}
-	acks := load.finish()
+	acks := load.stopAndReturnCommits()
 	if rises {
 		c.wantDowngradeRefused(older, newer)
 	}
 	c.wantCommitsReplayed(t, acks)
 }
 
-// moveLeadership restarts the leader unless that is the changed node. If mustLead, it goes on
+// moveLeadershipByRestarts restarts the leader unless that is the changed node. If mustLead, it goes on
 // until that node leads.
-func (c *diskCluster) moveLeadership(load *balancedLoad, changed *localcluster.Member, mustLead bool) {
+func (c *diskCluster) moveLeadershipByRestarts(load *balancedLoad, changed *localcluster.Member, mustLead bool) {
 	c.t.Helper()
 	for move := range 30 {
-		leader := c.cluster.Members[c.leader()]
+		leader := c.cluster.Members[c.awaitLeader()]
 		if leader == changed || move > 0 && !mustLead {
 			load.awaitCommits()
 			return
 		}
-		load.restart(c.cluster, leader, leader.Program[0])
+		load.restartNodeAndAwaitCommits(c.cluster, leader, leader.Program[0])
 	}
 	c.t.Fatalf("%s never came to lead", changed.ID)
 }
 
-// wantFeatureLevel checks that node i follows the rules of a feature level: redriveFor needs level 3,
+// wantRulesOfFeatureLevel checks that node i follows the rules of a feature level: redriveFor needs level 3,
 // and from level 4 a release keeps the effect id.
-func (c *diskCluster) wantFeatureLevel(i int, level uint32, step string) {
+func (c *diskCluster) wantRulesOfFeatureLevel(i int, level uint32, step string) {
 	c.t.Helper()
 	key := fmt.Sprintf("level-%s-n%d", step, i+1)
 	var grants [2]idem.Answer
@@ -99,7 +99,7 @@ func (c *diskCluster) wantFeatureLevel(i int, level uint32, step string) {
 	}
 }
 
-func (c *diskCluster) activeLevel() uint32 {
+func (c *diskCluster) activeFeatureLevel() uint32 {
 	c.t.Helper()
 	var status struct {
 		Upgrade idem.Upgrade `json:"upgrade"`

@@ -14,9 +14,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// runServiceExample runs service.toml as it is, which only observes, and then with the
+// checkServiceTOMLInBothModes runs service.toml as it is, which only observes, and then with the
 // mode enforce.
-func runServiceExample(t *testing.T, onced, endpoint string) {
+func checkServiceTOMLInBothModes(t *testing.T, onced, endpoint string) {
 	if out, err := exec.Command(onced, "ns", "set", "payments", "--endpoints", endpoint).CombinedOutput(); err != nil {
 		t.Fatalf("creating the namespace payments: %v: %s", err, out)
 	}

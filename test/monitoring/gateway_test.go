@@ -81,8 +81,8 @@ func (g *gatewayProcess) post(path, key string) int {
 	return res.StatusCode
 }
 
-// scrapeAfterRequests sends one guarded and one unguarded request, and returns the gateway's metrics.
-func (g *gatewayProcess) scrapeAfterRequests(t *testing.T) string {
+// sendRequestsAndScrapeMetrics sends one guarded and one unguarded request, and returns the gateway's metrics.
+func (g *gatewayProcess) sendRequestsAndScrapeMetrics(t *testing.T) string {
 	t.Helper()
 	nodetest.Eventually(t, "an order is guarded", func() bool { return g.post("/orders", "order-0001") == http.StatusCreated })
 	g.post("/refunds", "refund-0001")

@@ -182,8 +182,8 @@ var rareOutcomes = []string{
 	string(idem.CodeQuotaExceeded), string(idem.CodeUpgradeNeeded), "caller_unknown", "refused",
 }
 
-// warningKinds returns the kinds of warnings in the source of a node.
-func warningKinds(t *testing.T) (kinds []string) {
+// warningKindsInSource returns the kinds of warnings in the source of a node.
+func warningKindsInSource(t *testing.T) (kinds []string) {
 	for _, file := range []string{
 		"cluster/warnings.go",
 		"internal/archive/status.go",
@@ -207,9 +207,9 @@ func TestAlertsAndDashboardUseOnlyExistingMetrics(t *testing.T) {
 	if status != 200 {
 		t.Fatalf("GET /metrics = %d %s, want 200", status, text)
 	}
-	text += c.startGateway("shop", startUpstream(t), "127.0.0.1").scrapeAfterRequests(t)
+	text += c.startGateway("shop", startUpstream(t), "127.0.0.1").sendRequestsAndScrapeMetrics(t)
 	exported := parseMetricLabels(text + "onced_warning{kind=\"backups_fail\"} 1\n") // a healthy node has none
-	exported["onced_warning"]["kind"] = warningKinds(t)
+	exported["onced_warning"]["kind"] = warningKindsInSource(t)
 
 	records := map[string]bool{}
 	for _, r := range readRules(t) {

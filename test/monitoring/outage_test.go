@@ -16,8 +16,8 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// keepSettlingKeys makes clients settle new keys through all nodes until the test ends.
-func (c *testCluster) keepSettlingKeys() {
+// keepCommittingNewKeys makes clients settle new keys through all nodes until the test ends.
+func (c *testCluster) keepCommittingNewKeys() {
 	over := make(chan struct{})
 	var callers sync.WaitGroup
 	c.t.Cleanup(func() { close(over); callers.Wait() })
@@ -60,7 +60,7 @@ func TestEachOutagePagesTheOperatorOnce(t *testing.T) {
 	pager := startFakePager(t)
 	g := c.startGateway("shop", startUpstream(t), "127.0.0.1")
 	p := startPrometheus(t, c, pager.URL, g)
-	c.keepSettlingKeys()
+	c.keepCommittingNewKeys()
 	g.keepSendingOrders(t)
 	p.waitForStableAlerts()
 

@@ -18,7 +18,7 @@ import (
 
 func listMarkdownFiles(t *testing.T) []string {
 	t.Helper()
-	docs := slices.Sorted(maps.Keys(textsOf(t, regexp.MustCompile(`\.md$`))))
+	docs := slices.Sorted(maps.Keys(readRepoFilesMatching(t, regexp.MustCompile(`\.md$`))))
 	if !slices.Contains(docs, semanticsPage) {
 		t.Fatalf("found the documents %v, want %s among them", docs, semanticsPage)
 	}
@@ -31,8 +31,8 @@ func readProse(t *testing.T, file string) string {
 	return manual.Read(t, file).Prose()
 }
 
-// textsOf gives the files of the tree whose names match, by their paths.
-func textsOf(t *testing.T, names *regexp.Regexp) map[string]string {
+// readRepoFilesMatching gives the files of the tree whose names match, by their paths.
+func readRepoFilesMatching(t *testing.T, names *regexp.Regexp) map[string]string {
 	t.Helper()
 	texts := map[string]string{}
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
@@ -59,7 +59,7 @@ func testNamesByFile(t *testing.T) map[string][]string {
 	t.Helper()
 	declared := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w+)\(`)
 	files := map[string][]string{}
-	for path, text := range textsOf(t, regexp.MustCompile(`_test\.go$`)) {
+	for path, text := range readRepoFilesMatching(t, regexp.MustCompile(`_test\.go$`)) {
 		for _, m := range declared.FindAllStringSubmatch(text, -1) {
 			files[path] = append(files[path], m[1])
 		}
@@ -177,7 +177,7 @@ var printedLink = regexp.MustCompile(`\b(docs/[\w/-]+\.md)\b(?:#([\w-]+))?`)
 // The pages and headings that today's messages, help texts, alerts and packages point at exist.
 func TestPrintedLinksLeadSomewhere(t *testing.T) {
 	t.Parallel()
-	for path, text := range textsOf(t, regexp.MustCompile(`\.(go|py|ts|java|js|rb|sh|md|ya?ml|json|xml|toml|service)$|^NOTES.txt$`)) {
+	for path, text := range readRepoFilesMatching(t, regexp.MustCompile(`\.(go|py|ts|java|js|rb|sh|md|ya?ml|json|xml|toml|service)$|^NOTES.txt$`)) {
 		text = webURL.ReplaceAllStringFunc(text, func(url string) string {
 			_, ours, _ := strings.Cut(url, "/onced/onced/")
 			return ours
@@ -216,7 +216,7 @@ var (
 func TestCitedPagesExistInTheRepository(t *testing.T) {
 	t.Parallel()
 	cited := 0
-	for path, text := range textsOf(t, citingFileName) {
+	for path, text := range readRepoFilesMatching(t, citingFileName) {
 		if path == movedPages {
 			continue
 		}

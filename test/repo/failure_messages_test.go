@@ -12,7 +12,7 @@ import (
 
 func TestEveryFailureMessageHasAWord(t *testing.T) {
 	t.Parallel()
-	for path, source := range textsOf(t, regexp.MustCompile(`_test\.go$`)) {
+	for path, source := range readRepoFilesMatching(t, regexp.MustCompile(`_test\.go$`)) {
 		if strings.Contains(path, "/testdata/") {
 			continue
 		}

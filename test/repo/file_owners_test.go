@@ -14,7 +14,7 @@ func TestDocumentedFileOwnersMatchTheSystemdUnits(t *testing.T) {
 	owner := regexp.MustCompile(`(?:install.* -o|chown(?: -R)?|sudo -u) ([\w-]+)`)
 
 	users := map[string]string{}
-	for _, unit := range textsOf(t, regexp.MustCompile(`onced(-gateway)?\.service$`)) {
+	for _, unit := range readRepoFilesMatching(t, regexp.MustCompile(`onced(-gateway)?\.service$`)) {
 		users[folder.FindStringSubmatch(unit)[1]] = regexp.MustCompile(`(?m)^User=(.*)`).FindStringSubmatch(unit)[1]
 	}
 

@@ -12,7 +12,7 @@ func TestLogLinesThatOperatorsMatchStillExist(t *testing.T) {
 	t.Parallel()
 	var source strings.Builder
 	literal := regexp.MustCompile(`"(?:\\.|[^"\\\n])*"`)
-	for file, text := range textsOf(t, regexp.MustCompile(`\.go$`)) {
+	for file, text := range readRepoFilesMatching(t, regexp.MustCompile(`\.go$`)) {
 		if (strings.Contains(file, "cluster/") || strings.Contains(file, "internal/history/")) && !strings.HasSuffix(file, "_test.go") {
 			source.WriteString(strings.Join(literal.FindAllString(text, -1), "\n"))
 		}

@@ -24,8 +24,8 @@ var (
 
 func TestMapsGiveEachPartOneOrTwoEntryPointsInItsFiles(t *testing.T) {
 	t.Parallel()
-	for page, text := range textsOf(t, mapFileName) {
-		parts := readPartsOfMap(text)
+	for page, text := range readRepoFilesMatching(t, mapFileName) {
+		parts := readDesignMapRows(text)
 		if len(parts) == 0 {
 			t.Errorf(`%s has no table with the column "start at"`, page)
 		}
@@ -55,8 +55,8 @@ func TestMapsGiveEachPartOneOrTwoEntryPointsInItsFiles(t *testing.T) {
 
 func TestMapsNameOnlyFunctionsAndLocksThatExist(t *testing.T) {
 	t.Parallel()
-	declared := namesDeclaredIn(t, slices.Collect(maps.Keys(textsOf(t, regexp.MustCompile(`\.go$`)))))
-	for page := range textsOf(t, mapFileName) {
+	declared := namesDeclaredIn(t, slices.Collect(maps.Keys(readRepoFilesMatching(t, regexp.MustCompile(`\.go$`)))))
+	for page := range readRepoFilesMatching(t, mapFileName) {
 		for _, name := range codeSpansIn(readProse(t, page)) {
 			owner, _, _ := strings.Cut(name, ".")
 			isOurs := privateGoName.MatchString(name) || memberName.MatchString(name) && declared["type "+owner]
@@ -67,11 +67,11 @@ func TestMapsNameOnlyFunctionsAndLocksThatExist(t *testing.T) {
 	}
 }
 
-type partOfMap struct{ filePatterns, entryPoints []string }
+type designMapRow struct{ filePatterns, entryPoints []string }
 
-// readPartsOfMap returns the rows of the tables that have the column "start at". In a table without
+// readDesignMapRows returns the rows of the tables that have the column "start at". In a table without
 // the column "files", each row begins with a link to a package.
-func readPartsOfMap(text string) (parts []partOfMap) {
+func readDesignMapRows(text string) (parts []designMapRow) {
 	for block := range strings.SplitSeq(strings.TrimSpace(text), "\n\n") {
 		rows := strings.Split(block, "\n")
 		header := strings.Split(rows[0], "|")
@@ -82,7 +82,7 @@ func readPartsOfMap(text string) (parts []partOfMap) {
 
 		for _, row := range rows[2:] {
 			cells := strings.Split(row, "|")
-			part := partOfMap{entryPoints: codeSpansIn(cells[startColumn])}
+			part := designMapRow{entryPoints: codeSpansIn(cells[startColumn])}
 			if filesColumn >= 0 {
 				part.filePatterns = codeSpansIn(cells[filesColumn])
 			} else if folder := markdownLink.FindStringSubmatch(cells[1]); folder != nil {

@@ -51,7 +51,7 @@ func TestREADMECommandsPrintWhatItShows(t *testing.T) {
 	if len(blocks) < 2 || blocks[0].Text != runCommand+"\n" || blocks[1].Text != testCommand+"\n" || blocks[1].End > 24 {
 		t.Errorf("the first screen of %s does not have %q and %q", readme, runCommand, testCommand)
 	}
-	runPageCommands(t, readme)
+	checkPageCommandOutput(t, readme)
 }
 
 func TestREADMEHasAtMost800Words(t *testing.T) {
@@ -66,7 +66,7 @@ func TestTutorialCommandsPrintWhatItShows(t *testing.T) {
 	if !strings.Contains(readProse(t, tutorial), buildCommand) {
 		t.Errorf("%s does not say how to build the program", tutorial)
 	}
-	runPageCommands(t, tutorial)
+	checkPageCommandOutput(t, tutorial)
 }
 
 // buildProgramOnce builds the program once for all pages.
@@ -74,13 +74,13 @@ var buildProgramOnce = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("bash", "-c", buildCommand).CombinedOutput()
 })
 
-// runPageCommands runs all commands of a page, and compares their output.
-func runPageCommands(t *testing.T, page string) {
-	runBlocks(t, page, manual.Read(t, page).Blocks())
+// checkPageCommandOutput runs all commands of a page, and compares their output.
+func checkPageCommandOutput(t *testing.T, page string) {
+	runBlocksAndCompareOutput(t, page, manual.Read(t, page).Blocks())
 }
 
-// runBlocks runs the commands among some blocks of a page, and compares their output.
-func runBlocks(t *testing.T, page string, blocks []manual.Block) {
+// runBlocksAndCompareOutput runs the commands among some blocks of a page, and compares their output.
+func runBlocksAndCompareOutput(t *testing.T, page string, blocks []manual.Block) {
 	for _, tool := range []string{"go", "bash", "curl"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Fatalf("the commands of %s need %s: %v", page, tool, err)
@@ -92,7 +92,7 @@ func runBlocks(t *testing.T, page string, blocks []manual.Block) {
 
 	defer killGroupsOnSignal()()
 	r := &pageRunner{t: t, page: page, ids: newOutputMasker(), docIDs: newOutputMasker()}
-	t.Cleanup(r.close)
+	t.Cleanup(r.stopClusterAndShell)
 
 	for i := 0; i < len(blocks); i++ {
 		block := blocks[i]
@@ -105,13 +105,13 @@ func runBlocks(t *testing.T, page string, blocks []manual.Block) {
 			i++
 			output = &blocks[i]
 		}
-		r.runBlock(block, output)
+		r.runBlockAndCompareOutput(block, output)
 		if t.Failed() && !*updatePages {
 			return // what follows builds on it
 		}
 	}
 
-	r.close()
+	r.stopClusterAndShell()
 	if *updatePages {
 		r.rewriteOutputBlocks()
 	}
@@ -135,8 +135,8 @@ type outputUpdate struct {
 	text            string
 }
 
-// runBlock executes a block and compares what it prints.
-func (r *pageRunner) runBlock(block manual.Block, output *manual.Block) {
+// runBlockAndCompareOutput executes a block and compares what it prints.
+func (r *pageRunner) runBlockAndCompareOutput(block manual.Block, output *manual.Block) {
 	r.t.Helper()
 	command := strings.TrimSuffix(block.Text, "\n")
 	if command == testCommand || command == chaosCommand {
@@ -150,7 +150,7 @@ func (r *pageRunner) runBlock(block manual.Block, output *manual.Block) {
 
 	var got string
 	if command == devCommand || command == runCommand {
-		got = r.startDev(command)
+		got = r.startDevCluster(command)
 		if output == nil {
 			return // the tutorial shows it
 		}
@@ -159,7 +159,7 @@ func (r *pageRunner) runBlock(block manual.Block, output *manual.Block) {
 			r.shell = startShell(r.t, r.basePort)
 		}
 		if strings.Contains(block.Text, scriptStart) {
-			r.devTerminal.pressCtrlC(r.t)
+			r.devTerminal.pressCtrlCAndAwaitExit(r.t)
 		}
 		got = r.shell.run(fmt.Sprintf("%s:%d", r.page, block.Line), toTestPorts(block.Text, r.basePort))
 	}
@@ -183,17 +183,17 @@ func maskCheckoutPath(t *testing.T, printed string) string {
 	return strings.ReplaceAll(printed, here+"/bin/", "/home/you/onced/bin/")
 }
 
-// startDev runs the dev cluster in a terminal of its own, on a free block of
+// startDevCluster runs the dev cluster in a terminal of its own, on a free block of
 // ports, and gives what it prints when it is ready.
-func (r *pageRunner) startDev(command string) string {
+func (r *pageRunner) startDevCluster(command string) string {
 	r.t.Helper()
 	for range 5 {
-		r.basePort = freePorts(r.t)
+		r.basePort = findFreeBasePort(r.t)
 		r.devTerminal = startInTerminal(r.t, command+" --port "+strconv.Itoa(r.basePort))
 		if out, ok := r.devTerminal.readUntilLine(devLastLine, blockTimeout); ok {
 			return out
 		}
-		r.devTerminal.pressCtrlC(nil)
+		r.devTerminal.pressCtrlCAndAwaitExit(nil)
 		if !strings.Contains(r.devTerminal.stderrText(), "cannot be listened on") {
 			break // try again only if another process took a port first
 		}
@@ -202,16 +202,16 @@ func (r *pageRunner) startDev(command string) string {
 	return ""
 }
 
-func (r *pageRunner) close() {
+func (r *pageRunner) stopClusterAndShell() {
 	if r.closed {
 		return
 	}
 	r.closed = true
 	if r.devTerminal != nil {
-		r.devTerminal.pressCtrlC(r.t)
+		r.devTerminal.pressCtrlCAndAwaitExit(r.t)
 	}
 	if r.shell != nil {
-		r.shell.close()
+		r.shell.closeAndStopCluster()
 	}
 }
 
@@ -253,15 +253,17 @@ func TestREADMESpeedFiguresMatchTheLinkedPages(t *testing.T) {
 	}
 }
 
-func TestAPIPageCommandsPrintWhatItShows(t *testing.T) { runPageCommands(t, "docs/reference/api.md") }
+func TestAPIPageCommandsPrintWhatItShows(t *testing.T) {
+	checkPageCommandOutput(t, "docs/reference/api.md")
+}
 
 func TestImportPageCommandsPrintWhatItShows(t *testing.T) {
 	const file = "docs/keys/import.md"
 	page := manual.Read(t, file)
 	afterRestore := page.Section("A held namespace").Blocks() // test/system/tx has the database for these
-	runBlocks(t, file, slices.DeleteFunc(page.Blocks(), func(b manual.Block) bool { return slices.Contains(afterRestore, b) }))
+	runBlocksAndCompareOutput(t, file, slices.DeleteFunc(page.Blocks(), func(b manual.Block) bool { return slices.Contains(afterRestore, b) }))
 }
 
 func TestLifetimePageCommandsPrintWhatItShows(t *testing.T) {
-	runPageCommands(t, "docs/keys/lifetime.md")
+	checkPageCommandOutput(t, "docs/keys/lifetime.md")
 }

@@ -121,9 +121,9 @@ func (t *terminalProcess) readUntilLine(last string, limit time.Duration) (out s
 	}
 }
 
-// pressCtrlC presses Ctrl-C and waits until everything is gone. Unless test is nil, anything but a
+// pressCtrlCAndAwaitExit presses Ctrl-C and waits until everything is gone. Unless test is nil, anything but a
 // clean exit fails it.
-func (t *terminalProcess) pressCtrlC(test *testing.T) {
+func (t *terminalProcess) pressCtrlCAndAwaitExit(test *testing.T) {
 	t.once.Do(func() {
 		group := -t.cmd.Process.Pid
 		_ = syscall.Kill(group, syscall.SIGINT)
@@ -224,9 +224,9 @@ func (s *bashShell) run(where, commands string) string {
 	}
 }
 
-// close ends the shell, and the processes of cluster.sh if a page was not
+// closeAndStopCluster ends the shell, and the processes of cluster.sh if a page was not
 // followed to its end.
-func (s *bashShell) close() {
+func (s *bashShell) closeAndStopCluster() {
 	_ = s.in.Close()
 	_ = s.cmd.Wait()
 	stop := exec.Command("scripts/cluster.sh", "stop")
@@ -254,13 +254,13 @@ var portOffsets = []int{0, 1, 10, 11, 20, 21, 33, 34, 43}
 const pagePort = 4747
 
 // toTestPorts puts the ports of this run in the place of those of the pages.
-func toTestPorts(s string, base int) string { return movePorts(s, pagePort, base) }
+func toTestPorts(s string, base int) string { return shiftPortsInText(s, pagePort, base) }
 
 // toPagePorts does the reverse.
-func toPagePorts(s string, base int) string { return movePorts(s, base, pagePort) }
+func toPagePorts(s string, base int) string { return shiftPortsInText(s, base, pagePort) }
 
-// movePorts leaves the numbers of JSON alone: one of them may equal a port.
-func movePorts(s string, from, to int) string {
+// shiftPortsInText leaves the numbers of JSON alone: one of them may equal a port.
+func shiftPortsInText(s string, from, to int) string {
 	return regexp.MustCompile(`"?:\d+\b`).ReplaceAllStringFunc(s, func(port string) string {
 		if port[0] == '"' {
 			return port
@@ -275,7 +275,7 @@ func movePorts(s string, from, to int) string {
 	})
 }
 
-func freePorts(t *testing.T) int { return nodetest.FreePorts(t, slices.Max(portOffsets)+1) }
+func findFreeBasePort(t *testing.T) int { return nodetest.FreePorts(t, slices.Max(portOffsets)+1) }
 
 func TestPortRewritingLeavesJSONNumbersAlone(t *testing.T) {
 	t.Parallel()

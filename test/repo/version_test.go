@@ -49,7 +49,7 @@ func TestAllPackagesHaveTheChangelogVersion(t *testing.T) {
 	}
 
 	named := 0
-	for file := range textsOf(t, regexp.MustCompile(`\.(md|xml)$`)) {
+	for file := range readRepoFilesMatching(t, regexp.MustCompile(`\.(md|xml)$`)) {
 		named += compare(file, `<artifactId>onced(?:-parent|-spring)?</artifactId>\s*<version>(\d[^<]*)`)
 		compare(file, `(?:io\.github\.onced:[a-z-]+:|\bonced-(?:parent-|spring-)?)(\d+\.\d+\.\d+)`)
 	}

@@ -15,7 +15,7 @@ func TestChannelReceivesInTestsHaveATimeout(t *testing.T) {
 	t.Parallel()
 	const file = `{{$.Dir}}/{{.}}{{"\n"}}{{end}}`
 	for _, path := range goListLines(t, "-f", "{{range .TestGoFiles}}"+file+"{{range .XTestGoFiles}}"+file, "./...") {
-		for _, at := range findUnlimitedReceives(t, path, nil) {
+		for _, at := range findReceivesWithoutTimeout(t, path, nil) {
 			t.Errorf("%s: this receive has no time limit: use nodetest.Receive", at)
 		}
 	}
@@ -31,7 +31,7 @@ func TestChannelReceivesWithoutTimeoutAreFound(t *testing.T) {
 		"synctest.Test(t, func() { <-done })":    0,
 		"synctest.Test(t, func() {}); <-outside": 1,
 	} {
-		if got := findUnlimitedReceives(t, "x_test.go", "package x; func TestX() {"+body+"}"); len(got) != want {
+		if got := findReceivesWithoutTimeout(t, "x_test.go", "package x; func TestX() {"+body+"}"); len(got) != want {
 			t.Errorf("%s: found %v, want %d", body, got, want)
 		}
 	}
@@ -39,9 +39,9 @@ func TestChannelReceivesWithoutTimeoutAreFound(t *testing.T) {
 
 var timerOrContext = regexp.MustCompile(`^time\.After\(|\.C$|\.Done\(\)$`)
 
-// findUnlimitedReceives finds the bare receives in the Test functions of a file. It leaves out those
+// findReceivesWithoutTimeout finds the bare receives in the Test functions of a file. It leaves out those
 // in synctest.Test, which reports a deadlock by itself.
-func findUnlimitedReceives(t *testing.T, path string, source any) (found []token.Position) {
+func findReceivesWithoutTimeout(t *testing.T, path string, source any) (found []token.Position) {
 	t.Helper()
 	positions := token.NewFileSet()
 	file, err := parser.ParseFile(positions, path, source, parser.SkipObjectResolution)

@@ -53,7 +53,7 @@ func openTab(t testing.TB, node, page string) *browserTab {
 	t.Helper()
 	ctx, end := chromedp.NewContext(chromium)
 	b := &browserTab{t: t, ctx: ctx}
-	if err := chromedp.Listen(ctx, b.recordEvent); err != nil {
+	if err := chromedp.Listen(ctx, b.recordRequestOrPageError); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -73,7 +73,7 @@ func openTab(t testing.TB, node, page string) *browserTab {
 	return b
 }
 
-func (b *browserTab) recordEvent(event any) {
+func (b *browserTab) recordRequestOrPageError(event any) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch e := event.(type) {

@@ -36,7 +36,7 @@ func (c *testCluster) testKeptForeverIsShown(t *testing.T) {
 func (c *testCluster) testUnbindKey(t *testing.T) {
 	c.t = t
 	c.makeUncertainKeys("mail", "first card", "gw-1", "declined-0001", "declined-0002")
-	token := c.createMailToken("mail-on-call", "operator")
+	token := c.createTokenForMailNamespace("mail-on-call", "operator")
 	anotherCard := func(key string) int {
 		return c.callAsAdmin(0, "/v1/namespaces/mail/reserve", map[string]string{"key": key, "operation": "second card", "lease": "1h"}, nil)
 	}

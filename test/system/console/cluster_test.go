@@ -56,8 +56,8 @@ func (c *testCluster) callAsAdmin(i int, path string, body, into any) int {
 	return response.StatusCode
 }
 
-// awaitLeader returns the numbers of the leader and of a follower.
-func (c *testCluster) awaitLeader(ask int) (leads, follows int) {
+// awaitLeaderAndFollower returns the numbers of the leader and of a follower.
+func (c *testCluster) awaitLeaderAndFollower(ask int) (leads, follows int) {
 	c.t.Helper()
 	nodetest.Eventually(c.t, "a node leads", func() bool {
 		var s idem.ClusterStatus
@@ -104,8 +104,8 @@ func (c *testCluster) createNamespaceWithPolicy(name, policy string) {
 	}
 }
 
-// createMailToken returns a new token for the namespace mail, which node 0 knows.
-func (c *testCluster) createMailToken(name, role string) string {
+// createTokenForMailNamespace returns a new token for the namespace mail, which node 0 knows.
+func (c *testCluster) createTokenForMailNamespace(name, role string) string {
 	c.t.Helper()
 	var made idem.Credential
 	c.callAsAdmin(0, "/v1/tokens", map[string]any{"name": name, "role": role, "namespaces": []string{"mail"}}, &made)
@@ -205,7 +205,7 @@ func (c *testCluster) testResolveByKeyboard(t *testing.T) {
 
 func (c *testCluster) testOtherNamespaceIsHidden(t *testing.T) {
 	c.t = t
-	token := c.createMailToken("mail-team", "operator")
+	token := c.createTokenForMailNamespace("mail-team", "operator")
 	c.makeUncertainKeys("payments", "charges.create", "gw-1", "charge-7002")
 	b := openTab(t, c.url(0), "#/")
 	b.signIn(token)
@@ -270,7 +270,7 @@ func (c *testCluster) testHeldNamespaceIsShown(t *testing.T) {
 	b.waitForText("#health", "payments is held")
 	b.waitForText("main", hostileHTML)
 
-	token := c.createMailToken("mail-reader", "read")
+	token := c.createTokenForMailNamespace("mail-reader", "read")
 	b.do(click("#who button"))
 	b.signIn(token)
 	b.waitForText("#health", "Healthy")
@@ -345,7 +345,7 @@ func (c *testCluster) testConsoleCommandSignsIn(t *testing.T) {
 
 func (c *testCluster) testLeaderChangeIsShown(t *testing.T) {
 	c.t = t
-	first, stays := c.awaitLeader(0)
+	first, stays := c.awaitLeaderAndFollower(0)
 	b := openTab(t, c.url(stays), "#/")
 	b.signIn(c.Token)
 	b.waitForText("#health", fmt.Sprintf("n%d leads", first+1))
@@ -354,7 +354,7 @@ func (c *testCluster) testLeaderChangeIsShown(t *testing.T) {
 	b.waitForText("#health", "Working, but the next loss stops all writes: bring back")
 	var second int
 	nodetest.Eventually(t, "another node leads", func() bool {
-		second, _ = c.awaitLeader(stays)
+		second, _ = c.awaitLeaderAndFollower(stays)
 		return second != first
 	})
 	elected := time.Now()

@@ -33,7 +33,7 @@ type textMessage = wrapperspb.StringValue
 // fakeBank sends as many receipts as a request says, and then its status.
 type fakeBank struct{ runs atomic.Int64 }
 
-func (b *fakeBank) charge(request *textMessage, send func(*textMessage) error) (code codes.Code, run string) {
+func (b *fakeBank) countRunAndSendReceipts(request *textMessage, send func(*textMessage) error) (code codes.Code, run string) {
 	var receipts, size int
 	fmt.Sscan(request.Value, &receipts, &size, &code)
 	run = fmt.Sprint("run-", b.runs.Add(1))
@@ -51,7 +51,7 @@ func (b *fakeBank) grpcServer() http.Handler {
 		if err := s.RecvMsg(&request); err != nil {
 			return err
 		}
-		code, run := b.charge(&request, func(m *textMessage) error { return s.SendMsg(m) })
+		code, run := b.countRunAndSendReceipts(&request, func(m *textMessage) error { return s.SendMsg(m) })
 		s.SetTrailer(metadata.Pairs("x-run", run))
 		return status.Error(code, run)
 	}))
@@ -59,7 +59,7 @@ func (b *fakeBank) grpcServer() http.Handler {
 
 func (b *fakeBank) connectServer() http.Handler {
 	return connect.NewServerStreamHandler(chargeMethod, func(_ context.Context, q *connect.Request[textMessage], s *connect.ServerStream[textMessage]) error {
-		code, run := b.charge(q.Msg, s.Send)
+		code, run := b.countRunAndSendReceipts(q.Msg, s.Send)
 		if s.ResponseTrailer().Set("X-Run", run); code != codes.OK {
 			return connect.NewError(connect.Code(code), errors.New(run))
 		}
@@ -100,7 +100,7 @@ func grpcClient(t *testing.T, s *httptest.Server) callFunc {
 	}
 }
 
-func connectClient(options ...connect.ClientOption) func(*testing.T, *httptest.Server) callFunc {
+func connectRPCClientFactory(options ...connect.ClientOption) func(*testing.T, *httptest.Server) callFunc {
 	return func(t *testing.T, s *httptest.Server) callFunc {
 		c := connect.NewClient[textMessage, textMessage](s.Client(), s.URL+chargeMethod, options...) // HTTP/1.1
 		return func(key, request string) (r callResult) {
@@ -148,9 +148,9 @@ var rpcStacks = map[string]struct {
 }{
 	"grpc-go":                    {(*fakeBank).grpcServer, grpcClient},
 	"grpc-go calls connect-go":   {(*fakeBank).connectServer, grpcClient},
-	"connect-go, gRPC, HTTP/1.1": {(*fakeBank).connectServer, connectClient(connect.WithGRPC())},
-	"connect-go, gRPC-Web":       {(*fakeBank).connectServer, connectClient(connect.WithGRPCWeb())},
-	"connect-go, Connect":        {(*fakeBank).connectServer, connectClient()},
+	"connect-go, gRPC, HTTP/1.1": {(*fakeBank).connectServer, connectRPCClientFactory(connect.WithGRPC())},
+	"connect-go, gRPC-Web":       {(*fakeBank).connectServer, connectRPCClientFactory(connect.WithGRPCWeb())},
+	"connect-go, Connect":        {(*fakeBank).connectServer, connectRPCClientFactory()},
 }
 
 func TestStatusSettlesTheKey(t *testing.T) {

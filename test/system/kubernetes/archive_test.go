@@ -31,20 +31,20 @@ func startS3(o operatorShell) {
 	}
 }
 
-// restoreFromTheArchive turns the archive on and the backups off, and loses all six volumes.
-func restoreFromTheArchive(o operatorShell, s *shopClient) {
+// loseAllVolumesAndRestoreArchive turns the archive on and the backups off, and loses all six volumes.
+func loseAllVolumesAndRestoreArchive(o operatorShell, s *shopClient) {
 	startS3(o)
 	s.forgetOrders()
-	s.assertNoDowntime(o, func() { o.run(manualCommands(o, "Turn on the archive")...) })
-	o.waitUntil("no node has scheduled backups", func() bool { return countSeries("onced_backup_last_success_seconds") == 0 })
-	o.waitUntil("all nodes archive", func() bool { return countSeries("onced_archive_lag_seconds < 5") == 3 })
+	s.assertNoDowntime(o, func() { o.run(commandsFromManual(o, "Turn on the archive")...) })
+	o.waitUntil("no node has scheduled backups", func() bool { return countPrometheusSeries("onced_backup_last_success_seconds") == 0 })
+	o.waitUntil("all nodes archive", func() bool { return countPrometheusSeries("onced_archive_lag_seconds < 5") == 3 })
 	// OncedBackupsGiveWay fires for three hours after an earlier step.
 	for _, expr := range []string{
 		`ALERTS{alertname=~".*Archive.*"}`,
 		`ALERTS{alertname=~".*Backup.*",alertname!="OncedBackupsGiveWay"}`,
 		`onced_warning{kind=~"(backups|archive|witness).*"}`,
 	} {
-		if n := countSeries(expr); n != 0 {
+		if n := countPrometheusSeries(expr); n != 0 {
 			o.Errorf("with a working archive: %s has %d series, want 0", expr, n)
 		}
 	}
@@ -54,9 +54,9 @@ func restoreFromTheArchive(o operatorShell, s *shopClient) {
 		o.run("kubectl -n onced delete pvc --wait=false backups-onced-0 backups-onced-1 backups-onced-2")
 		loseVolumes(o, "onced-0", "onced-1", "onced-2")
 		o.waitForOutput("kubectl -n onced logs onced-0", "onced backup restore")
-		rebuildCluster(o, s, manualCommands(o, "Or restore from the archive")...)
+		rebuildCluster(o, s, commandsFromManual(o, "Or restore from the archive")...)
 	})
-	s.repeatAllOrders(o)
+	s.assertRepeatsRunNothingTwice(o)
 
 	// The server ends with this step.
 	o.run("helm upgrade onced deploy/chart -n onced --reset-then-reuse-values --set archive.url=,settings.backup-every=1h", "deploy/rollout.sh onced")

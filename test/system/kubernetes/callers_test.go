@@ -37,12 +37,12 @@ func connectToShop(o operatorShell, l *effectLedger, namespace string) *shopClie
 		url:          "http://" + address + "/orders",
 		client:       &http.Client{Timeout: 2 * time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: 8}},
 	}
-	first := s.newOrder()
+	first := s.newOrderKey()
 	o.waitUntil("kube-proxy has the shop's address", func() bool { return s.send(first) == nil })
 	return s
 }
 
-func (s *shopClient) newOrder() string {
+func (s *shopClient) newOrderKey() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.orders = append(s.orders, fmt.Sprintf("order-%06d", s.placed))
@@ -112,7 +112,7 @@ func (s *shopClient) runUnderTraffic(o operatorShell, f func()) *trafficStats {
 	for caller := range uint64(3) {
 		callers.Go(func() {
 			for random := rand.New(rand.NewPCG(caller, 0)); ctx.Err() == nil; time.Sleep(400 * time.Millisecond) {
-				own := s.newOrder()
+				own := s.newOrderKey()
 				seen.add(s.sendWithRetries(own))
 				old := s.sentOrders()
 				seen.add(s.sendWithRetries(old[random.IntN(len(old))]))
@@ -187,9 +187,9 @@ func (s *shopClient) assertEachRanOnce(o operatorShell) {
 	}
 }
 
-// repeatAllOrders sends every order again. Those that never ran run now. A key that was in
+// assertRepeatsRunNothingTwice sends every order again. Those that never ran run now. A key that was in
 // flight when the majority was lost may wait for an operator.
-func (s *shopClient) repeatAllOrders(o operatorShell) {
+func (s *shopClient) assertRepeatsRunNothingTwice(o operatorShell) {
 	o.Helper()
 	orders := make(chan string)
 	var callers sync.WaitGroup

@@ -229,11 +229,11 @@ func TestRunbooksHaveTheExpectedCommandBlocks(t *testing.T) {
 		"A lost volume": 1, "A dead machine": 2, "Take the nodes offline": 1, recoverSection: 2, "Or restore from the archive": 4,
 		restoreSection: 4, "Then start again": 4,
 	} {
-		if got := len(manualCommands(t, heading)); got != want {
+		if got := len(commandsFromManual(t, heading)); got != want {
 			t.Errorf("%q has %d blocks, and the tests expect %d", heading, got, want)
 		}
 	}
-	if manualCommands(t, "Then start again")[1] != manualCommands(t, "Connect from your machine")[0] {
+	if commandsFromManual(t, "Then start again")[1] != commandsFromManual(t, "Connect from your machine")[0] {
 		t.Error(`"Then start again" connects the shell with other commands than "Connect from your machine"`)
 	}
 }

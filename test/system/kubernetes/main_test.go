@@ -82,8 +82,8 @@ func newOperatorShell(t *testing.T) operatorShell {
 	return o
 }
 
-// runStep runs a subtest. The later ones are left out if it fails, because they need a healthy cluster.
-func (o operatorShell) runStep(name string, f func(o operatorShell)) {
+// runSubtestOrStop runs a subtest. The later ones are left out if it fails, because they need a healthy cluster.
+func (o operatorShell) runSubtestOrStop(name string, f func(o operatorShell)) {
 	o.Helper()
 	ok := o.Run(name, func(t *testing.T) {
 		inner := o
@@ -186,8 +186,8 @@ func kubernetesPages(t testing.TB) (all []manual.Page) {
 	return all
 }
 
-// manualCommands returns the sh blocks under a heading. Pages that share the heading must have the same blocks.
-func manualCommands(t testing.TB, heading string) (blocks []string) {
+// commandsFromManual returns the sh blocks under a heading. Pages that share the heading must have the same blocks.
+func commandsFromManual(t testing.TB, heading string) (blocks []string) {
 	t.Helper()
 	for _, page := range kubernetesPages(t) {
 		if !slices.Contains(page.Headings(), heading) {
@@ -210,8 +210,8 @@ func manualCommands(t testing.TB, heading string) (blocks []string) {
 	return blocks
 }
 
-// runConnected runs scripts in a shell that reaches the cluster from outside.
-func (o operatorShell) runConnected(scripts ...string) string {
+// runWithClusterAccess runs scripts in a shell that reaches the cluster from outside.
+func (o operatorShell) runWithClusterAccess(scripts ...string) string {
 	o.Helper()
-	return o.run(append(manualCommands(o, "Connect from your machine"), scripts...)...)
+	return o.run(append(commandsFromManual(o, "Connect from your machine"), scripts...)...)
 }

@@ -14,9 +14,9 @@ import (
 
 var releaseDirs = map[string]string{"0.1.0": "bin/released/d58780a", "0.2.0": "bin/released/5d8e1df"}
 
-// installManifest types the first commands in the head of a manifest, with the onced in
+// installManifestAndShop types the first commands in the head of a manifest, with the onced in
 // the folder bin, and starts the shop beside it.
-func installManifest(o operatorShell, manifest, bin, image string) *shopClient {
+func installManifestAndShop(o operatorShell, manifest, bin, image string) *shopClient {
 	o.Helper()
 	text, err := os.ReadFile(filepath.Join(repositoryRoot, manifest))
 	if err != nil {
@@ -45,10 +45,10 @@ func pushReleaseImage(t *testing.T, version string) (o operatorShell, image stri
 	return o, image
 }
 
-// installRelease starts nodes and gateways of a release from its manifest.
-func installRelease(t *testing.T, version string) (operatorShell, *shopClient) {
+// installReleaseAndShop starts nodes and gateways of a release from its manifest.
+func installReleaseAndShop(t *testing.T, version string) (operatorShell, *shopClient) {
 	o, image := pushReleaseImage(t, version)
-	return o, installManifest(o, releaseDirs[version]+"/source/scripts/kubernetes/onced.yaml", releaseDirs[version], image)
+	return o, installManifestAndShop(o, releaseDirs[version]+"/source/scripts/kubernetes/onced.yaml", releaseDirs[version], image)
 }
 
 func TestTheReleasedChartUpgradesInPlace(t *testing.T) {
@@ -57,23 +57,23 @@ func TestTheReleasedChartUpgradesInPlace(t *testing.T) {
 	o.env["IMAGE"] = image
 	useRelease := strings.NewReplacer(
 		"deploy/image.sh $IMAGE", "", "bin/onced", released+"/onced", "deploy/chart", released+"/source/deploy/chart")
-	o.run(useRelease.Replace(manualCommands(t, "Install")[0]))
+	o.run(useRelease.Replace(commandsFromManual(t, "Install")[0]))
 	o.waitUntilHealthy(3)
 	l := startLedger(o)
-	o.run(manualCommands(t, "Call from another namespace")...)
+	o.run(commandsFromManual(t, "Call from another namespace")...)
 	s := connectToShop(o, l, "shop")
 	upgradeChart(o, s)
-	s.repeatAllOrders(o)
+	s.assertRepeatsRunNothingTwice(o)
 }
 
 func TestReleasedManifestMigratesToTheChart(t *testing.T) {
-	o, s := installRelease(t, "0.1.0")
-	s.assertNoDowntime(o, func() { o.run(manualCommands(t, "From the manifest of 0.1.0")...) })
+	o, s := installReleaseAndShop(t, "0.1.0")
+	s.assertNoDowntime(o, func() { o.run(commandsFromManual(t, "From the manifest of 0.1.0")...) })
 	assertAllPodsRunImage(o, o.env["IMAGE"])
-	s.repeatAllOrders(o)
+	s.assertRepeatsRunNothingTwice(o)
 
 	// From here on it is an installation of the chart like any other.
-	o.run(manualCommands(t, "Call from another namespace")...)
+	o.run(commandsFromManual(t, "Call from another namespace")...)
 	if errs := connectToShop(o, s.effectLedger, "shop").sendWithRetries(s.sentOrders()[0]); len(errs) > maxRetries {
 		t.Errorf("all tries to repeat an old order from another namespace failed: %v", errs)
 	}
@@ -83,14 +83,14 @@ func TestReleasedManifestMigratesToTheChart(t *testing.T) {
 func TestTheManifestAppliesOverTheReleasedOne(t *testing.T) {
 	for version := range releaseDirs {
 		t.Run(version, func(t *testing.T) {
-			o, s := installRelease(t, version)
+			o, s := installReleaseAndShop(t, version)
 			s.assertNoDowntime(o, func() {
 				o.run("deploy/image.sh $IMAGE",
 					`sed "s|onced:dev|$IMAGE|" deploy/kubernetes/onced.yaml | kubectl -n onced apply -f -`,
 					"deploy/rollout.sh onced")
 			})
 			assertAllPodsRunImage(o, o.env["IMAGE"])
-			s.repeatAllOrders(o)
+			s.assertRepeatsRunNothingTwice(o)
 		})
 	}
 }
@@ -101,5 +101,5 @@ func TestCommandsInManifestHeaderInstallACluster(t *testing.T) {
 	}
 	o := newOperatorShell(t)
 	o.run("deploy/image.sh $IMAGE")
-	installManifest(o, "deploy/kubernetes/onced.yaml", "bin", o.env["IMAGE"]).assertEachRanOnce(o)
+	installManifestAndShop(o, "deploy/kubernetes/onced.yaml", "bin", o.env["IMAGE"]).assertEachRanOnce(o)
 }

@@ -18,15 +18,15 @@ import (
 func startMonitoring(o operatorShell) {
 	o.must(o.cluster.AddPrometheusCRDs())
 	o.run("kubectl wait crd --all --for=condition=established --timeout=5m")
-	o.run(manualCommands(o, "Monitoring and network policy")...)
+	o.run(commandsFromManual(o, "Monitoring and network policy")...)
 	stop, err := o.cluster.StartPrometheus("onced", "onced")
 	o.must(err)
 	o.Cleanup(stop)
-	o.waitUntil("Prometheus reads all nodes", func() bool { return countSeries("onced_ready == 1") == 3 })
+	o.waitUntil("Prometheus reads all nodes", func() bool { return countPrometheusSeries("onced_ready == 1") == 3 })
 }
 
-// countSeries returns how many series an expression has, or -1 after an error.
-func countSeries(expr string) int {
+// countPrometheusSeries returns how many series an expression has, or -1 after an error.
+func countPrometheusSeries(expr string) int {
 	res, err := http.Get(rig.PrometheusURL + "/api/v1/query?query=" + url.QueryEscape(expr))
 	if err != nil {
 		return -1
@@ -39,14 +39,14 @@ func countSeries(expr string) int {
 	return len(response.Data.Result)
 }
 
-// expectAlert runs f, which breaks something, and waits until an alert fires that did not before.
+// expectAlertAfter runs f, which breaks something, and waits until an alert fires that did not before.
 // Only the long run has a Prometheus.
-func (o operatorShell) expectAlert(name string, f func()) {
+func (o operatorShell) expectAlertAfter(name string, f func()) {
 	o.Helper()
 	firing := `ALERTS{alertstate="firing",alertname="` + name + `"}`
-	o.waitUntil(name+" is silent", func() bool { return !isLongRun || countSeries(firing) == 0 })
+	o.waitUntil(name+" is silent", func() bool { return !isLongRun || countPrometheusSeries(firing) == 0 })
 	f()
-	o.waitUntil(name+" fires", func() bool { return !isLongRun || countSeries(firing) > 0 })
+	o.waitUntil(name+" fires", func() bool { return !isLongRun || countPrometheusSeries(firing) > 0 })
 }
 
 // assertAlertRulesEvaluate checks the last evaluation of every rule.
@@ -69,13 +69,13 @@ func assertAlertRulesEvaluate(o operatorShell) {
 	}
 }
 
-// fillAQuota needs onced's own label namespace, in an alert and in the dashboard.
-func fillAQuota(o operatorShell, s *shopClient) {
+// checkQuotaAlertAndDashboard needs onced's own label namespace, in an alert and in the dashboard.
+func checkQuotaAlertAndDashboard(o operatorShell, s *shopClient) {
 	const onced = "kubectl -n onced exec onced-0 -- onced "
-	o.expectAlert("OncedQuotaNear", func() {
+	o.expectAlertAfter("OncedQuotaNear", func() {
 		o.run(onced+"ns set roomy --max-records 1000 --max-bytes 1000000", onced+"ns set full --max-records 1", onced+"reserve -n full only-key --lease 1h")
 	})
-	if countSeries(`ALERTS{alertname="OncedQuotaNear",namespace="full"}`) != 1 {
+	if countPrometheusSeries(`ALERTS{alertname="OncedQuotaNear",namespace="full"}`) != 1 {
 		o.Error("the alert does not name the namespace")
 	}
 
@@ -96,7 +96,7 @@ func fillAQuota(o operatorShell, s *shopClient) {
 				// These are about faults, which have not happened, and about the archive, which is off.
 				mayBeEmpty := strings.HasSuffix(expr, "> 0") ||
 					regexp.MustCompile("conflict|overloaded|uncertain_total|resolved_total|replayed|archive").MatchString(expr)
-				o.waitUntil("the dashboard has "+expr, func() bool { n := countSeries(expr); return n > 0 || n == 0 && mayBeEmpty })
+				o.waitUntil("the dashboard has "+expr, func() bool { n := countPrometheusSeries(expr); return n > 0 || n == 0 && mayBeEmpty })
 			}
 		}
 	})

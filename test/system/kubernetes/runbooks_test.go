@@ -20,7 +20,7 @@ func TestChartSurvivesTheRunbooks(t *testing.T) {
 	o := newOperatorShell(t)
 	installChart(o)
 	l := startLedger(o)
-	o.run(manualCommands(t, "Call from another namespace")...)
+	o.run(commandsFromManual(t, "Call from another namespace")...)
 	s := connectToShop(o, l, "shop")
 	if isLongRun {
 		startMonitoring(o)
@@ -31,30 +31,30 @@ func TestChartSurvivesTheRunbooks(t *testing.T) {
 		always bool
 		run    func(operatorShell, *shopClient)
 	}{
-		{"quota", false, fillAQuota},
+		{"quota", false, checkQuotaAlertAndDashboard},
 		{"upgrade", false, upgradeChart},
 		{"upgrade while a pod is down", false, upgradeWhileAPodIsDown},
-		{"rollout beside a full node", false, rollOutBesideAFullNode},
+		{"rollout beside a full node", false, rollOutWithOneDiskNearlyFull},
 		{"rollout of a repair", false, rollOutWithNoPodReady},
 		{"pods vanish", false, killPodsOneByOne},
 		{"drained machine", false, drainMachines},
-		{"lost volume", true, loseAVolume},
-		{"rollout of the service", false, rollOutTheService},
+		{"lost volume", true, loseVolumeAndReplaceNode},
+		{"rollout of the service", false, checkServiceRolloutKeepsRequests},
 		{"renewed certificates", false, renewCertificates},
 		{"five nodes and back", false, scaleToFiveAndBack},
-		{"backup volume outgrown", false, outgrowTheBackupVolume},
-		{"dead machine", false, loseAMachine},
-		{"lost majority", false, loseTheMajority},
+		{"backup volume outgrown", false, fillAndEnlargeBackupVolume},
+		{"dead machine", false, loseMachineAndReplaceNode},
+		{"lost majority", false, loseMajorityAndRecover},
 		{"two snapshots", false, revertTwoVolumesAndRecover},
 		{"three snapshots", false, revertAllVolumesAndRecover},
-		{"data volumes lost", false, loseAllDataVolumes},
-		{"all volumes lost", false, loseAllVolumes},
-		{"archive", false, restoreFromTheArchive},
+		{"data volumes lost", false, loseDataVolumesAndRestore},
+		{"all volumes lost", false, loseAllVolumesAndRestoreUpload},
+		{"archive", false, loseAllVolumesAndRestoreArchive},
 		{"encryption", false, encryptAndRotate},
 		{"from nothing", false, reinstallChart}, // last, because the shop does not know the new cluster
 	} {
 		if isLongRun || step.always {
-			o.runStep(step.name, func(o operatorShell) {
+			o.runSubtestOrStop(step.name, func(o operatorShell) {
 				step.run(o, s)
 				o.waitUntilHealthy(3)
 				if isLongRun {
@@ -66,7 +66,7 @@ func TestChartSurvivesTheRunbooks(t *testing.T) {
 }
 
 func installChart(o operatorShell) {
-	block := manualCommands(o, "Install")[0]
+	block := commandsFromManual(o, "Install")[0]
 	if n := strings.Count(block, "\n") + 1; n != 5 {
 		o.Errorf("the install in the manual takes %d commands, want 5", n)
 	}
@@ -102,7 +102,7 @@ func assertAllPodsRunImage(o operatorShell, image string) {
 
 func upgradeChart(o operatorShell, s *shopClient) {
 	o.env["IMAGE"] = rig.Registry + "/onced:2"
-	s.assertNoDowntime(o, func() { o.run(manualCommands(o, "Upgrade")...) })
+	s.assertNoDowntime(o, func() { o.run(commandsFromManual(o, "Upgrade")...) })
 	assertAllPodsRunImage(o, o.env["IMAGE"])
 }
 
@@ -114,7 +114,7 @@ func upgradeWhileAPodIsDown(o operatorShell, s *shopClient) {
 		o.run(fmt.Sprintf("kubectl cordon $(kubectl get nodes -o name | grep -v -e %s -e %s)",
 			before["onced-0"].Machine, before["onced-2"].Machine),
 			"kubectl -n onced delete pod onced-1")
-		out, err := o.tryRun("export PATIENCE=15\n" + manualCommands(o, "Upgrade")[0])
+		out, err := o.tryRun("export PATIENCE=15\n" + commandsFromManual(o, "Upgrade")[0])
 		if err == nil || !strings.Contains(out, "gave up waiting for onced-1") {
 			o.failWithPodStatus("the rollout did not wait: %v\n%s", err, out)
 		}
@@ -137,7 +137,7 @@ func drainMachines(o operatorShell, s *shopClient) {
 	}
 	script := ""
 	for machine := range drained {
-		script += fmt.Sprintf("MACHINE=%s\n%s &\n", machine, manualCommands(o, "Drain a machine")[0])
+		script += fmt.Sprintf("MACHINE=%s\n%s &\n", machine, commandsFromManual(o, "Drain a machine")[0])
 	}
 	s.assertNoDowntime(o, func() {
 		o.run(script + "for job in $(jobs -p); do wait $job; done")
@@ -163,17 +163,17 @@ func loseVolumes(o operatorShell, pods ...string) {
 	}
 }
 
-func loseAVolume(o operatorShell, s *shopClient) {
+func loseVolumeAndReplaceNode(o operatorShell, s *shopClient) {
 	s.assertNoDowntime(o, func() {
 		loseVolumes(o, "onced-2")
 		o.waitUntil("onced-2 refuses to start", func() bool { return o.nodePods()["onced-2"].ExitCode == 78 })
 		o.run("kubectl -n onced logs onced-2 | grep 'onced node remove onced-2'")
-		o.runConnected(manualCommands(o, "A lost volume")...)
+		o.runWithClusterAccess(commandsFromManual(o, "A lost volume")...)
 	})
 }
 
-// rollOutTheService holds a request in the service until its pod is being stopped.
-func rollOutTheService(o operatorShell, s *shopClient) {
+// checkServiceRolloutKeepsRequests holds a request in the service until its pod is being stopped.
+func checkServiceRolloutKeepsRequests(o operatorShell, s *shopClient) {
 	stopPodsDuring := func(order string) error {
 		s.effectLedger.mu.Lock()
 		s.hold = make(chan struct{})
@@ -231,7 +231,7 @@ func renewCertificates(o operatorShell, s *shopClient) {
 		old[name] = serial(p)
 	}
 	s.assertNoDowntime(o, func() {
-		o.run(manualCommands(o, "Renew the certificates")...)
+		o.run(commandsFromManual(o, "Renew the certificates")...)
 		for name, p := range pods {
 			o.waitUntil(name+" shows a new certificate", func() bool { return serial(p) != old[name] })
 		}
@@ -242,11 +242,11 @@ func renewCertificates(o operatorShell, s *shopClient) {
 }
 
 func scaleToFiveAndBack(o operatorShell, s *shopClient) {
-	blocks := manualCommands(o, "From three nodes to five")
+	blocks := commandsFromManual(o, "From three nodes to five")
 	s.assertNoDowntime(o, func() {
-		o.runConnected(blocks[0])
+		o.runWithClusterAccess(blocks[0])
 		o.waitUntilHealthy(5)
-		o.runConnected(blocks[1], "bin/onced node ls | grep '3 of 3 votes'")
+		o.runWithClusterAccess(blocks[1], "bin/onced node ls | grep '3 of 3 votes'")
 	})
 }
 
@@ -257,18 +257,18 @@ const (
 
 // rebuildCluster runs the runbook for a lost majority, with the blocks that make the new cluster.
 func rebuildCluster(o operatorShell, s *shopClient, blocks ...string) {
-	again := manualCommands(o, "Then start again")
-	o.run(manualCommands(o, "Take the nodes offline")...)
+	again := commandsFromManual(o, "Then start again")
+	o.run(commandsFromManual(o, "Take the nodes offline")...)
 	for _, block := range blocks {
 		o.run(block)
 	}
 	o.run(again[0])
 	o.run(again[1], again[2])
-	o.writeFile("ran.csv", s.importCSV())
+	o.writeFile("ran.csv", s.effectsAsCSV())
 	o.run(again[1], strings.ReplaceAll(again[3], "payments", "default")) // the shop's namespace
 }
 
-func loseTheMajority(o operatorShell, s *shopClient) {
+func loseMajorityAndRecover(o operatorShell, s *shopClient) {
 	s.runUnderTraffic(o, func() {
 		loseVolumes(o, "onced-1", "onced-2")
 		o.waitUntil("onced-0 is not ready", func() bool { return !o.nodePods()["onced-0"].Ready })
@@ -277,20 +277,20 @@ func loseTheMajority(o operatorShell, s *shopClient) {
 		}
 		o.waitForOutput("kubectl -n onced exec onced-0 -- onced status", "onced recover")
 		o.waitForOutput("kubectl -n onced exec onced-0 -- onced node remove onced-1", "onced recover")
-		rebuildCluster(o, s, manualCommands(o, recoverSection)...)
+		rebuildCluster(o, s, commandsFromManual(o, recoverSection)...)
 	})
-	s.repeatAllOrders(o)
+	s.assertRepeatsRunNothingTwice(o)
 }
 
-func loseAllVolumes(o operatorShell, s *shopClient) {
+func loseAllVolumesAndRestoreUpload(o operatorShell, s *shopClient) {
 	o.writeFile("upload.yaml", fmt.Sprintf("backups: {upload: {enabled: true, image: %q, command: [/shop, upload]}}", serviceImage))
-	o.run(manualCommands(o, "Upload backups")...)
+	o.run(commandsFromManual(o, "Upload backups")...)
 	s.effectLedger.mu.Lock()
 	o.writeFile("uploaded", string(s.backup))
 	s.effectLedger.mu.Unlock()
 	o.env["BACKUP"] = "uploaded"
 
-	forgotten := s.newOrder()
+	forgotten := s.newOrderKey()
 	if errs := s.sendWithRetries(forgotten); len(errs) > maxRetries {
 		o.Fatalf("all tries of an order after the backup failed: %v", errs)
 	}
@@ -303,7 +303,7 @@ func loseAllVolumes(o operatorShell, s *shopClient) {
 			return strings.Contains(out, "waits for an operator")
 		})
 
-		o.waitUntil("callers are turned away", func() bool { return s.send(s.newOrder()) != nil })
+		o.waitUntil("callers are turned away", func() bool { return s.send(s.newOrderKey()) != nil })
 		if s.send(forgotten) == nil {
 			o.Error("pods with empty volumes served an old order, want it refused")
 		}
@@ -313,8 +313,8 @@ func loseAllVolumes(o operatorShell, s *shopClient) {
 			}
 		}
 
-		page := manualCommands(o, restoreSection)
+		page := commandsFromManual(o, restoreSection)
 		rebuildCluster(o, s, page[1], page[3])
 	})
-	s.repeatAllOrders(o)
+	s.assertRepeatsRunNothingTwice(o)
 }

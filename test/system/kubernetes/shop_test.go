@@ -95,8 +95,8 @@ func (l *effectLedger) effectCount(order string) int {
 	return l.effects[order]
 }
 
-// importCSV returns the table of all effects, for onced import.
-func (l *effectLedger) importCSV() string {
+// effectsAsCSV returns the table of all effects, for onced import.
+func (l *effectLedger) effectsAsCSV() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	table := "key,verdict\n"

@@ -89,9 +89,9 @@ func (a *shopApplication) start(t *testing.T) {
 	}
 }
 
-// awaitDuplicate waits until a second payment can get no further while the provider holds
+// awaitDuplicateBlockedOrCharged waits until a second payment can get no further while the provider holds
 // the first: it waits at the gateway or for a lock in the database, or it has been charged.
-func (a *shopApplication) awaitDuplicate(t *testing.T, g *recipeGateway, reference string) {
+func (a *shopApplication) awaitDuplicateBlockedOrCharged(t *testing.T, g *recipeGateway, reference string) {
 	t.Helper()
 	const query = "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 	nodetest.Eventually(t, "the second payment waits", func() bool {
@@ -99,7 +99,7 @@ func (a *shopApplication) awaitDuplicate(t *testing.T, g *recipeGateway, referen
 		if err := a.database.QueryRow(t.Context(), query).Scan(&blocked); err != nil {
 			t.Fatal(err)
 		}
-		return blocked || len(a.provider.charges(reference)) > 1 || g.duplicateWaits()
+		return blocked || len(a.provider.chargedAmounts(reference)) > 1 || g.hasWaitingDuplicate()
 	})
 }
 

@@ -46,7 +46,7 @@ func (c *medusaCart) runStep(t *testing.T, step string, args ...string) string {
 	return c.startStep(t, step, args...)("")
 }
 
-func (c *medusaCart) complete(t *testing.T, want string) string {
+func (c *medusaCart) completeAndExpect(t *testing.T, want string) string {
 	t.Helper()
 	return c.startStep(t, "complete")(want)
 }
@@ -71,77 +71,77 @@ func TestMedusaCheckoutChargesOnce(t *testing.T) {
 		awaitFirst := c.startStep(t, "complete")
 		provider.awaitCharge(t, c.id)
 		awaitSecond := c.startStep(t, "complete")
-		shop.awaitDuplicate(t, g, c.id)
+		shop.awaitDuplicateBlockedOrCharged(t, g, c.id)
 		release()
 
 		order := awaitFirst(medusaOrder)
 		awaitSecond(order)
-		c.complete(t, order)
+		c.completeAndExpect(t, order)
 		provider.wantCharges(t, c.id, 1000)
 	})
 	t.Run("a decline, and then another cart and card", func(t *testing.T) {
 		c := newCart(t, g.url, declinedCard)
-		c.complete(t, medusaDecline)
-		c.complete(t, medusaDecline)
+		c.completeAndExpect(t, medusaDecline)
+		c.completeAndExpect(t, medusaDecline)
 		c.runStep(t, "addBook")
 		c.runStep(t, "chooseCard", goodCard)
-		c.complete(t, medusaOrder)
+		c.completeAndExpect(t, medusaOrder)
 		provider.wantCharges(t, c.id, 2000)
 	})
 	t.Run("3-D Secure", func(t *testing.T) {
 		c := newCart(t, g.url, challengedCard)
-		c.complete(t, medusaChallenge)
+		c.completeAndExpect(t, medusaChallenge)
 		provider.wantCharges(t, c.id)
 
-		provider.authenticate(c.id)
-		c.complete(t, medusaOrder)
+		provider.pass3DSecure(c.id)
+		c.completeAndExpect(t, medusaOrder)
 		provider.wantCharges(t, c.id, 1000)
 	})
 	t.Run("a provider that is down", func(t *testing.T) {
 		c := newCart(t, g.url, goodCard)
 		provider.dropNextConnection(c.id, beforeCharge)
-		c.complete(t, medusaUnknownError)
-		c.complete(t, "status 409")
+		c.completeAndExpect(t, medusaUnknownError)
+		c.completeAndExpect(t, "status 409")
 		g.wantListedAsUncertain(t, c.id)
 		provider.wantCharges(t, c.id)
 
 		g.resolveAsNotCharged(t, c.id)
-		c.complete(t, medusaOrder)
+		c.completeAndExpect(t, medusaOrder)
 		provider.wantCharges(t, c.id, 1000)
 	})
 	t.Run("the provider's lost response without the gateway charges twice", func(t *testing.T) {
 		c := newCart(t, shop.url, goodCard)
 		provider.dropNextConnection(c.id, afterCharge)
-		c.complete(t, medusaUnknownError)
-		c.complete(t, medusaOrder)
+		c.completeAndExpect(t, medusaUnknownError)
+		c.completeAndExpect(t, medusaOrder)
 		provider.wantCharges(t, c.id, 1000, 1000)
 	})
 	t.Run("the provider's lost response", func(t *testing.T) {
 		c := newCart(t, g.url, goodCard)
 		provider.dropNextConnection(c.id, afterCharge)
-		c.complete(t, medusaUnknownError)
+		c.completeAndExpect(t, medusaUnknownError)
 		c.runStep(t, "chooseCard", "tok_amex")
-		c.complete(t, "status 409")
+		c.completeAndExpect(t, "status 409")
 		g.wantListedAsUncertain(t, c.id)
 
 		g.mustRunRunbook(t, "An uncertain payment", c.id)
-		c.complete(t, "status 409")
+		c.completeAndExpect(t, "status 409")
 		provider.wantCharges(t, c.id, 1000)
 	})
 	t.Run("a lost response after 3-D Secure has the error type of a challenge", func(t *testing.T) {
 		c := newCart(t, g.url, challengedCard)
-		c.complete(t, medusaChallenge)
-		provider.authenticate(c.id)
+		c.completeAndExpect(t, medusaChallenge)
+		provider.pass3DSecure(c.id)
 		provider.dropNextConnection(c.id, afterCharge)
-		c.complete(t, "payment_requires_more_error: More information")
-		c.complete(t, "status 409")
+		c.completeAndExpect(t, "payment_requires_more_error: More information")
+		c.completeAndExpect(t, "status 409")
 		g.wantListedAsUncertain(t, c.id)
 		provider.wantCharges(t, c.id, 1000)
 	})
 	t.Run("a cart that is not ready needs an operator", func(t *testing.T) {
 		c := newCart(t, g.url, goodCard)
 		c.runStep(t, "addBook") // that ends the payment session
-		c.complete(t, "status 400")
+		c.completeAndExpect(t, "status 400")
 		g.wantListedAsUncertain(t, c.id)
 		provider.wantCharges(t, c.id)
 	})
@@ -155,11 +155,11 @@ func TestMedusaCheckoutChargesOnce(t *testing.T) {
 		release()
 
 		shop.start(t)
-		c.complete(t, "status 409")
+		c.completeAndExpect(t, "status 409")
 		g.wantListedAsUncertain(t, c.id)
 
 		c.url = shop.url // Medusa has created the order before it called the plugin
-		c.complete(t, medusaOrder)
+		c.completeAndExpect(t, medusaOrder)
 		provider.wantCharges(t, c.id, 1000)
 	})
 }

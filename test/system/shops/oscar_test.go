@@ -80,8 +80,8 @@ func (c *oscarCustomer) awaitText(text string) {
 	})
 }
 
-// fillCart registers, which logs the customer in, and puts an amount of 1000 into the cart.
-func (c *oscarCustomer) fillCart() {
+// registerAndFillCart registers, which logs the customer in, and puts an amount of 1000 into the cart.
+func (c *oscarCustomer) registerAndFillCart() {
 	c.t.Helper()
 	field := func(name string) chromedp.CSS { return chromedp.CSS("#id_registration-" + name) }
 	c.do(chromedp.Navigate(c.url+"/accounts/login/?next=/catalogue/book_1/"),
@@ -94,7 +94,7 @@ func (c *oscarCustomer) fillCart() {
 	c.awaitText("has been added to your basket")
 }
 
-func (c *oscarCustomer) openForm() {
+func (c *oscarCustomer) openPlaceOrderForm() {
 	c.t.Helper()
 	c.do(chromedp.Navigate(c.url+"/checkout/"), chromedp.Click(chromedp.CSS("#view_preview")))
 	c.awaitText("Place order")
@@ -125,8 +125,8 @@ func TestOscarCheckoutChargesOnce(t *testing.T) {
 	// placeHeldOrder returns when the card is charged, and the shop waits for the provider.
 	placeHeldOrder := func(t *testing.T, url string) (c *oscarCustomer, release func()) {
 		c = newOscarCustomer(t, url)
-		c.fillCart()
-		c.openForm()
+		c.registerAndFillCart()
+		c.openPlaceOrderForm()
 		release = provider.holdResponses(t, c.email)
 		c.placeOrder()
 		provider.awaitCharge(t, c.email)
@@ -135,7 +135,7 @@ func TestOscarCheckoutChargesOnce(t *testing.T) {
 	submitTwice := func(t *testing.T, url string) *oscarCustomer {
 		c, release := placeHeldOrder(t, url)
 		c.placeOrder()
-		shop.awaitDuplicate(t, g, c.email)
+		shop.awaitDuplicateBlockedOrCharged(t, g, c.email)
 		release()
 		return c
 	}
@@ -173,7 +173,7 @@ func TestOscarCheckoutChargesOnce(t *testing.T) {
 		c.awaitText("idempotency_uncertain")
 		provider.wantCharges(t, c.email, 1000)
 
-		c.openForm() // the page's limit: a form that is opened again pays again
+		c.openPlaceOrderForm() // the page's limit: a form that is opened again pays again
 		c.placeOrder()
 		c.awaitText(orderConfirmation)
 		provider.wantCharges(t, c.email, 1000, 1000)

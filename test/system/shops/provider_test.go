@@ -96,8 +96,8 @@ func (p *paymentProvider) dropNextConnection(reference string, at dropPoint) {
 	p.drops[reference] = at
 }
 
-// authenticate stands for a customer who passes 3-D Secure.
-func (p *paymentProvider) authenticate(reference string) {
+// pass3DSecure stands for a customer who passes 3-D Secure.
+func (p *paymentProvider) pass3DSecure(reference string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.authenticated[reference] = true
@@ -114,7 +114,7 @@ func (p *paymentProvider) holdResponses(t *testing.T, reference string) (release
 	return release
 }
 
-func (p *paymentProvider) charges(reference string) []int {
+func (p *paymentProvider) chargedAmounts(reference string) []int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.amounts[reference])
@@ -122,12 +122,12 @@ func (p *paymentProvider) charges(reference string) []int {
 
 func (p *paymentProvider) awaitCharge(t *testing.T, reference string) {
 	t.Helper()
-	nodetest.Eventually(t, "the provider has charged "+reference, func() bool { return len(p.charges(reference)) > 0 })
+	nodetest.Eventually(t, "the provider has charged "+reference, func() bool { return len(p.chargedAmounts(reference)) > 0 })
 }
 
 func (p *paymentProvider) wantCharges(t *testing.T, reference string, amounts ...int) {
 	t.Helper()
-	if got := p.charges(reference); !slices.Equal(got, amounts) {
+	if got := p.chargedAmounts(reference); !slices.Equal(got, amounts) {
 		t.Fatalf("the provider has charged %v for %s, want %v", got, reference, amounts)
 	}
 }

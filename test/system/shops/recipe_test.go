@@ -140,8 +140,8 @@ func (g *recipeGateway) wantListedAsUncertain(t *testing.T, key string) {
 	})
 }
 
-// duplicateWaits reports whether a request waits for the outcome of another.
-func (g *recipeGateway) duplicateWaits() bool {
+// hasWaitingDuplicate reports whether a request waits for the outcome of another.
+func (g *recipeGateway) hasWaitingDuplicate() bool {
 	return slices.ContainsFunc(g.endpoints, func(node string) bool {
 		_, metrics := httpGet(node + "/metrics")
 		return parkedCallsPattern.MatchString(metrics)
@@ -175,8 +175,8 @@ func (p payingCustomer) startPayment(t *testing.T, edits ...string) *inFlightPay
 	return sent
 }
 
-// pay sends the request, and checks the response as payment.wantResponse does.
-func (p payingCustomer) pay(t *testing.T, status, text string, edits ...string) {
+// payAndExpect sends the request, and checks the response as payment.wantResponse does.
+func (p payingCustomer) payAndExpect(t *testing.T, status, text string, edits ...string) {
 	t.Helper()
 	p.startPayment(t, edits...).wantResponse(t, status, text)
 }

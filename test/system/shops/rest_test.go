@@ -98,7 +98,7 @@ func TestRESTRecipeChargesOnce(t *testing.T) {
 		first := p.startPayment(t)
 		provider.awaitCharge(t, p.order)
 		second := p.startPayment(t)
-		nodetest.Eventually(t, "the second request waits", func() bool { return len(provider.charges(p.order)) > 1 || g.duplicateWaits() })
+		nodetest.Eventually(t, "the second request waits", func() bool { return len(provider.chargedAmounts(p.order)) > 1 || g.hasWaitingDuplicate() })
 		release()
 		first.wantResponse(t, "200", paidBody)
 		second.wantResponse(t, "200", paidBody)
@@ -121,19 +121,19 @@ func TestRESTRecipeChargesOnce(t *testing.T) {
 		provider.awaitCharge(t, p.order)
 		lost.disconnect()
 		release()
-		p.pay(t, "200", replayedHeader, goodCard, "tok_amex")
+		p.payAndExpect(t, "200", replayedHeader, goodCard, "tok_amex")
 		provider.wantCharges(t, p.order, 1000)
 	})
 	for card, status := range map[string]string{crashingCard: "502", failingCard: "500"} {
 		t.Run("a "+status+" after the charge", func(t *testing.T) {
 			p := newOrder(g.url)
-			p.pay(t, status, "Onced-Outcome: uncertain", goodCard, card)
-			p.pay(t, "409", "idempotency_uncertain")
+			p.payAndExpect(t, status, "Onced-Outcome: uncertain", goodCard, card)
+			p.payAndExpect(t, "409", "idempotency_uncertain")
 			if out, err := g.runRunbook(t, "A changed amount", p.order); err == nil || !strings.Contains(out, "--token") {
 				t.Fatalf("the commands for a released key must find no fencing token of an uncertain one: %v\n%s", err, out)
 			}
 			g.mustRunRunbook(t, "An uncertain payment", p.order)
-			p.pay(t, "409", "idempotency_duplicate")
+			p.payAndExpect(t, "409", "idempotency_duplicate")
 			provider.wantCharges(t, p.order, 1000)
 		})
 	}
@@ -141,96 +141,96 @@ func TestRESTRecipeChargesOnce(t *testing.T) {
 		t.Run("an error after the charge with the status "+status, func(t *testing.T) {
 			p := newOrder(g.url)
 			failing := []string{`"amount"`, `"failWith":` + status + `,"amount"`}
-			p.pay(t, status, `"state":"error"`, failing...)
+			p.payAndExpect(t, status, `"state":"error"`, failing...)
 			g.wantListedAsUncertain(t, p.order)
-			p.pay(t, "409", "idempotency_uncertain", failing...)
+			p.payAndExpect(t, "409", "idempotency_uncertain", failing...)
 			provider.wantCharges(t, p.order, 1000)
 		})
 	}
 	t.Run("a provider that is down", func(t *testing.T) {
 		p := newOrder(g.url)
 		provider.dropNextConnection(p.order, beforeCharge)
-		p.pay(t, "502", "Onced-Outcome: uncertain")
+		p.payAndExpect(t, "502", "Onced-Outcome: uncertain")
 		g.resolveAsNotCharged(t, p.order)
-		p.pay(t, "200", paidBody)
+		p.payAndExpect(t, "200", paidBody)
 		provider.wantCharges(t, p.order, 1000)
 	})
 	t.Run("a refusal that is not listed needs an operator", func(t *testing.T) {
 		p := newOrder(g.url)
-		p.pay(t, "428", "Onced-Outcome: uncertain", goodCard, challengedCard)
-		provider.authenticate(p.order)
-		p.pay(t, "409", "idempotency_uncertain", goodCard, challengedCard)
+		p.payAndExpect(t, "428", "Onced-Outcome: uncertain", goodCard, challengedCard)
+		provider.pass3DSecure(p.order)
+		p.payAndExpect(t, "409", "idempotency_uncertain", goodCard, challengedCard)
 		provider.wantCharges(t, p.order)
 	})
 	t.Run("each listed refusal leaves the order open", func(t *testing.T) {
 		p := newOrder(g.url)
-		p.pay(t, "401", "", "$SESSION", expiredSession)
-		p.pay(t, "402", "", goodCard, declinedCard)
-		p.pay(t, "403", "", "$SESSION", forbiddenSession)
-		p.pay(t, "429", "Onced-Outcome: released", "$SESSION", rateLimitedSession)
+		p.payAndExpect(t, "401", "", "$SESSION", expiredSession)
+		p.payAndExpect(t, "402", "", goodCard, declinedCard)
+		p.payAndExpect(t, "403", "", "$SESSION", forbiddenSession)
+		p.payAndExpect(t, "429", "Onced-Outcome: released", "$SESSION", rateLimitedSession)
 		provider.wantCharges(t, p.order)
-		p.pay(t, "200", "", `"method":"card"`, `"method":"wallet","billingAddress":{"zip":"1010"}`)
+		p.payAndExpect(t, "200", "", `"method":"card"`, `"method":"wallet","billingAddress":{"zip":"1010"}`)
 		provider.wantCharges(t, p.order, 1000)
 	})
 	t.Run("a changed amount", func(t *testing.T) {
 		p := newOrder(g.url)
-		p.pay(t, "402", "", goodCard, declinedCard)
-		p.pay(t, "422", "idempotency_key_conflict", "1000", "2000")
+		p.payAndExpect(t, "402", "", goodCard, declinedCard)
+		p.payAndExpect(t, "422", "idempotency_key_conflict", "1000", "2000")
 		g.mustRunRunbook(t, "A changed amount", p.order)
-		p.pay(t, "200", "", "1000", "2000")
-		p.pay(t, "422", "idempotency_key_conflict")
+		p.payAndExpect(t, "200", "", "1000", "2000")
+		p.payAndExpect(t, "422", "idempotency_key_conflict")
 		provider.wantCharges(t, p.order, 2000)
 	})
 	t.Run("a redirect for the final slash leaves the order open", func(t *testing.T) {
 		p := newOrder(g.url)
-		p.pay(t, "301", "Onced-Outcome: released", "/payments", "/payments/")
-		p.pay(t, "200", "Onced-Outcome: committed")
-		p.pay(t, "200", replayedHeader, "/payments", "/payments/")
+		p.payAndExpect(t, "301", "Onced-Outcome: released", "/payments", "/payments/")
+		p.payAndExpect(t, "200", "Onced-Outcome: committed")
+		p.payAndExpect(t, "200", replayedHeader, "/payments", "/payments/")
 		provider.wantCharges(t, p.order, 1000)
 	})
 	t.Run("another user's 401 and 403 bind no key", func(t *testing.T) {
 		p := newOrder(g.url)
-		p.pay(t, "401", "", "$SESSION", expiredSession, "1000", "1")
-		p.pay(t, "403", "", "$SESSION", forbiddenSession, "1000", "2")
-		p.pay(t, "200", "")
+		p.payAndExpect(t, "401", "", "$SESSION", expiredSession, "1000", "1")
+		p.payAndExpect(t, "403", "", "$SESSION", forbiddenSession, "1000", "2")
+		p.payAndExpect(t, "200", "")
 		provider.wantCharges(t, p.order, 1000)
 	})
 	for _, id := range []string{"A1", "2026/7#1"} {
 		t.Run("the operator's commands take the id "+id, func(t *testing.T) {
 			p := newOrder(g.url)
 			p.order = id
-			p.pay(t, "402", "", goodCard, declinedCard)
+			p.payAndExpect(t, "402", "", goodCard, declinedCard)
 			g.mustRunRunbook(t, "A changed amount", id)
-			p.pay(t, "502", "", goodCard, crashingCard, "1000", "2000")
+			p.payAndExpect(t, "502", "", goodCard, crashingCard, "1000", "2000")
 			g.mustRunRunbook(t, "An uncertain payment", id)
-			p.pay(t, "409", "idempotency_duplicate", "1000", "2000")
+			p.payAndExpect(t, "409", "idempotency_duplicate", "1000", "2000")
 			provider.wantCharges(t, id, 2000)
 		})
 	}
 	t.Run("two users on one order", func(t *testing.T) {
 		p := newOrder(g.url)
-		p.pay(t, "200", "")
-		p.pay(t, "422", "idempotency_other_credentials", "$SESSION", "bob")
+		p.payAndExpect(t, "200", "")
+		p.payAndExpect(t, "422", "idempotency_other_credentials", "$SESSION", "bob")
 		provider.wantCharges(t, p.order, 1000)
 	})
 	t.Run("a payment without an order is refused", func(t *testing.T) {
-		newOrder(g.url).pay(t, "400", "idempotency_key_missing", `"order":`, `"basket":`)
+		newOrder(g.url).payAndExpect(t, "400", "idempotency_key_missing", `"order":`, `"basket":`)
 		provider.wantCharges(t, "")
 	})
 	t.Run("other requests pass with their host", func(t *testing.T) {
-		newOrder(g.url).pay(t, "200", "the cart at "+strings.TrimPrefix(g.url, "http://"), "/payments", "/cart")
+		newOrder(g.url).payAndExpect(t, "200", "the cart at "+strings.TrimPrefix(g.url, "http://"), "/payments", "/cart")
 	})
 	t.Run("a key outlives its retention", func(t *testing.T) {
 		if out, err := g.shellCommand(t, "onced ns set checkout --ttl 1ms --retention 0s").CombinedOutput(); err != nil {
 			t.Fatalf("shortening the ttl and the retention: %v\n%s", err, out)
 		}
 		p := newOrder(g.url)
-		p.pay(t, "200", "")
+		p.payAndExpect(t, "200", "")
 		nodetest.Eventually(t, "the record has lost its request", func() bool {
 			out, err := g.shellCommand(t, "onced key get $KEY -n checkout -o json", "KEY="+p.order).Output()
 			return err == nil && !bytes.Contains(out, []byte("sha256"))
 		})
-		p.pay(t, "410", "idempotency_key_expired")
+		p.payAndExpect(t, "410", "idempotency_key_expired")
 		provider.wantCharges(t, p.order, 1000)
 	})
 }
@@ -241,23 +241,23 @@ func TestRESTRecipeAdaptsToOtherPaths(t *testing.T) {
 	t.Run("a route for the suffix guards it", func(t *testing.T) {
 		g := startGateway(t, "REST", shop, `"/payments"`, `"/payments.{format}"`)
 		p := payingCustomer{gateway: g, heading: "REST", url: g.url, session: "alice", order: rand.Text()}
-		p.pay(t, "200", "", "/payments", "/payments.json")
-		p.pay(t, "200", replayedHeader, "/payments", "/payments.json")
+		p.payAndExpect(t, "200", "", "/payments", "/payments.json")
+		p.payAndExpect(t, "200", replayedHeader, "/payments", "/payments.json")
 		provider.wantCharges(t, p.order, 1000)
 	})
 	t.Run("the order is in the path", func(t *testing.T) {
 		g := startGateway(t, "REST", shop, `"/payments"`, `"/orders/{id}/pay"`, "body:/order", "path:id")
 		p := payingCustomer{gateway: g, heading: "REST", url: g.url, session: "alice"}
-		p.pay(t, "502", "idempotency_uncertain", "/payments", "/orders/R7/pay", goodCard, crashingCard)
-		p.pay(t, "400", "idempotency_key_invalid", "/payments", "/orders/R7.json/pay")
+		p.payAndExpect(t, "502", "idempotency_uncertain", "/payments", "/orders/R7/pay", goodCard, crashingCard)
+		p.payAndExpect(t, "400", "idempotency_key_invalid", "/payments", "/orders/R7.json/pay")
 		g.mustRunRunbook(t, "An uncertain payment", "R7")
-		p.pay(t, "409", "idempotency_duplicate", "/payments", "/orders/R7/pay")
+		p.payAndExpect(t, "409", "idempotency_duplicate", "/payments", "/orders/R7/pay")
 		provider.wantCharges(t, "R7", 1000)
 	})
 	t.Run("without the widest route it is refused", func(t *testing.T) {
 		g := startGateway(t, "REST", shop, `"/*"`, `"/cart"`)
 		p := payingCustomer{gateway: g, heading: "REST", url: g.url, session: "alice", order: rand.Text()}
-		p.pay(t, "404", "", "/payments", "/payments.json")
+		p.payAndExpect(t, "404", "", "/payments", "/payments.json")
 		provider.wantCharges(t, p.order)
 	})
 }
@@ -270,10 +270,10 @@ func TestRESTRecipeChargesEachPartialPaymentOnce(t *testing.T) {
 	provider := startProvider(t)
 	g := startGateway(t, "REST", startRESTShop(t, provider), `key = ["body:/order"]`, numbered)
 	p := payingCustomer{gateway: g, heading: "REST", url: g.url, session: "alice", order: rand.Text()}
-	p.pay(t, "400", "idempotency_key_missing")
+	p.payAndExpect(t, "400", "idempotency_key_missing")
 	for _, part := range []string{`"payment":1,"amount":300`, `"payment":2,"amount":700`} {
-		p.pay(t, "200", "Onced-Outcome: committed", `"amount":1000`, part)
-		p.pay(t, "200", replayedHeader, `"amount":1000`, part)
+		p.payAndExpect(t, "200", "Onced-Outcome: committed", `"amount":1000`, part)
+		p.payAndExpect(t, "200", replayedHeader, `"amount":1000`, part)
 	}
 	provider.wantCharges(t, p.order, 300, 700)
 }

@@ -21,8 +21,8 @@ type vendureCustomer struct {
 	email string
 }
 
-// mutate sends a mutation without a key. The test fails if it is refused.
-func (c *vendureCustomer) mutate(t *testing.T, mutation string) (orderCode string) {
+// sendGraphQLMutation sends a mutation without a key. The test fails if it is refused.
+func (c *vendureCustomer) sendGraphQLMutation(t *testing.T, mutation string) (orderCode string) {
 	t.Helper()
 	selection := "... on Order { code }"
 	if strings.HasPrefix(mutation, "login") || strings.HasPrefix(mutation, "register") {
@@ -59,9 +59,9 @@ func (c *vendureCustomer) mutate(t *testing.T, mutation string) (orderCode strin
 	return got.Data.Result.Code
 }
 
-func (c *vendureCustomer) register(t *testing.T) {
+func (c *vendureCustomer) registerAndLogIn(t *testing.T) {
 	t.Helper()
-	c.mutate(t, fmt.Sprintf(`registerCustomerAccount(input: {emailAddress: %q, password: "correct horse"})`, c.email))
+	c.sendGraphQLMutation(t, fmt.Sprintf(`registerCustomerAccount(input: {emailAddress: %q, password: "correct horse"})`, c.email))
 	c.logIn(t)
 }
 
@@ -69,24 +69,24 @@ func (c *vendureCustomer) register(t *testing.T) {
 func (c *vendureCustomer) logIn(t *testing.T) {
 	t.Helper()
 	c.session = ""
-	c.mutate(t, fmt.Sprintf(`login(username: %q, password: "correct horse")`, c.email))
+	c.sendGraphQLMutation(t, fmt.Sprintf(`login(username: %q, password: "correct horse")`, c.email))
 }
 
 // addBook adds an amount of 1000 to the cart.
 func (c *vendureCustomer) addBook(t *testing.T) {
 	t.Helper()
-	c.order = c.mutate(t, "addItemToOrder(productVariantId: 1, quantity: 1)")
+	c.order = c.sendGraphQLMutation(t, "addItemToOrder(productVariantId: 1, quantity: 1)")
 }
 
 func (c *vendureCustomer) goToPayment(t *testing.T) {
 	t.Helper()
-	c.mutate(t, "setOrderShippingMethod(shippingMethodId: [1])")
-	c.mutate(t, `transitionOrderToState(state: "ArrangingPayment")`)
+	c.sendGraphQLMutation(t, "setOrderShippingMethod(shippingMethodId: [1])")
+	c.sendGraphQLMutation(t, `transitionOrderToState(state: "ArrangingPayment")`)
 }
 
 func (c *vendureCustomer) changeCart(t *testing.T) {
 	t.Helper()
-	c.mutate(t, `transitionOrderToState(state: "AddingItems")`)
+	c.sendGraphQLMutation(t, `transitionOrderToState(state: "AddingItems")`)
 	c.addBook(t)
 	c.goToPayment(t)
 }
@@ -100,7 +100,7 @@ func TestVendureCheckoutChargesOnce(t *testing.T) {
 	}
 	readyToPay := func(t *testing.T, url string) *vendureCustomer {
 		c := newGuest(url)
-		c.register(t)
+		c.registerAndLogIn(t)
 		c.addBook(t)
 		c.goToPayment(t)
 		return c
@@ -112,7 +112,7 @@ func TestVendureCheckoutChargesOnce(t *testing.T) {
 		first = a.startPayment(t, edits...)
 		provider.awaitCharge(t, a.order)
 		second = b.startPayment(t, edits...)
-		shop.awaitDuplicate(t, g, a.order)
+		shop.awaitDuplicateBlockedOrCharged(t, g, a.order)
 		return first, second
 	}
 	updateRow := func(t *testing.T, statement string, args ...any) {
@@ -145,7 +145,7 @@ func TestVendureCheckoutChargesOnce(t *testing.T) {
 
 		c.addBook(t) // the next order of the same session has its own key
 		c.goToPayment(t)
-		c.pay(t, "200", settledState)
+		c.payAndExpect(t, "200", settledState)
 		provider.wantCharges(t, c.order, 1000)
 	})
 	t.Run("a lost response", func(t *testing.T) {
@@ -155,79 +155,79 @@ func TestVendureCheckoutChargesOnce(t *testing.T) {
 		provider.awaitCharge(t, c.order)
 		lost.disconnect()
 		release()
-		c.pay(t, "200", settledState)
-		c.pay(t, "200", replayedHeader, goodCard, "tok_amex")
+		c.payAndExpect(t, "200", settledState)
+		c.payAndExpect(t, "200", replayedHeader, goodCard, "tok_amex")
 		provider.wantCharges(t, c.order, 1000)
 	})
 	for name, edits := range map[string][]string{"card": {goodCard, "tok_amex"}, "method": method("wallet")} {
 		t.Run("another "+name+" after a decline", func(t *testing.T) {
 			c := readyToPay(t, g.url)
-			c.pay(t, "200", "PAYMENT_DECLINED_ERROR", goodCard, declinedCard)
-			c.pay(t, "200", settledState, edits...)
-			c.pay(t, "200", replayedHeader)
+			c.payAndExpect(t, "200", "PAYMENT_DECLINED_ERROR", goodCard, declinedCard)
+			c.payAndExpect(t, "200", settledState, edits...)
+			c.payAndExpect(t, "200", replayedHeader)
 			provider.wantCharges(t, c.order, 1000)
 		})
 	}
 	t.Run("an expired session", func(t *testing.T) {
 		c := readyToPay(t, g.url)
 		updateRow(t, "UPDATE session SET expires = '2000-01-01' WHERE token = $1", c.session)
-		c.pay(t, "200", "NO_ACTIVE_ORDER_ERROR")
+		c.payAndExpect(t, "200", "NO_ACTIVE_ORDER_ERROR")
 		c.logIn(t)
-		c.pay(t, "200", settledState)
+		c.payAndExpect(t, "200", settledState)
 		c.logIn(t)
-		c.pay(t, "422", "idempotency_other_credentials")
+		c.payAndExpect(t, "422", "idempotency_other_credentials")
 		provider.wantCharges(t, c.order, 1000)
 	})
 	t.Run("a changed cart", func(t *testing.T) {
 		c := readyToPay(t, g.url)
-		c.pay(t, "200", "PAYMENT_DECLINED_ERROR", goodCard, declinedCard)
+		c.payAndExpect(t, "200", "PAYMENT_DECLINED_ERROR", goodCard, declinedCard)
 		c.changeCart(t)
-		c.pay(t, "200", settledState)
+		c.payAndExpect(t, "200", settledState)
 		provider.wantCharges(t, c.order, 2000)
 	})
 	t.Run("each other refusal leaves the order open", func(t *testing.T) {
 		c := newGuest(g.url)
-		c.register(t)
+		c.registerAndLogIn(t)
 		c.addBook(t)
-		c.mutate(t, `applyCouponCode(couponCode: "HALF")`)
-		c.pay(t, "200", "ORDER_PAYMENT_STATE_ERROR")
+		c.sendGraphQLMutation(t, `applyCouponCode(couponCode: "HALF")`)
+		c.payAndExpect(t, "200", "ORDER_PAYMENT_STATE_ERROR")
 		c.goToPayment(t)
-		c.pay(t, "400", "BAD_USER_INPUT", `"method": "card",`, "")
-		c.pay(t, "200", "INELIGIBLE_PAYMENT_METHOD_ERROR", method("invoice")...)
+		c.payAndExpect(t, "400", "BAD_USER_INPUT", `"method": "card",`, "")
+		c.payAndExpect(t, "200", "INELIGIBLE_PAYMENT_METHOD_ERROR", method("invoice")...)
 		updateRow(t, "UPDATE promotion SET enabled = false")
-		c.pay(t, "200", "COUPON_REMOVED_DURING_CHECKOUT_ERROR")
+		c.payAndExpect(t, "200", "COUPON_REMOVED_DURING_CHECKOUT_ERROR")
 		provider.wantCharges(t, c.order)
-		c.pay(t, "200", settledState)
+		c.payAndExpect(t, "200", settledState)
 		provider.wantCharges(t, c.order, 1000)
 	})
 	t.Run("an error after the charge is uncertain", func(t *testing.T) {
 		c := readyToPay(t, g.url)
-		c.pay(t, "200", "PAYMENT_FAILED_ERROR", goodCard, failingCard)
-		c.pay(t, "409", "idempotency_uncertain")
+		c.payAndExpect(t, "200", "PAYMENT_FAILED_ERROR", goodCard, failingCard)
+		c.payAndExpect(t, "409", "idempotency_uncertain")
 		g.wantListedAsUncertain(t, "pay:"+c.order)
 		provider.wantCharges(t, c.order, 1000)
 	})
 	t.Run("an unknown method needs an operator", func(t *testing.T) {
 		c := readyToPay(t, g.url)
-		c.pay(t, "200", `"errors"`, method("unknown")...)
-		c.pay(t, "409", "idempotency_uncertain")
+		c.payAndExpect(t, "200", `"errors"`, method("unknown")...)
+		c.payAndExpect(t, "409", "idempotency_uncertain")
 		g.resolveAsNotCharged(t, "pay:"+c.order)
-		c.pay(t, "200", settledState)
+		c.payAndExpect(t, "200", settledState)
 		provider.wantCharges(t, c.order, 1000)
 	})
 	t.Run("a payment that is only authorised", func(t *testing.T) {
 		c := readyToPay(t, g.url)
-		c.pay(t, "200", `"state":"PaymentAuthorized"`, goodCard, "tok_settled_later")
-		c.pay(t, "200", replayedHeader)
+		c.payAndExpect(t, "200", `"state":"PaymentAuthorized"`, goodCard, "tok_settled_later")
+		c.payAndExpect(t, "200", replayedHeader)
 		provider.wantCharges(t, c.order, 1000)
 	})
 	// Vendure gives a guest's order also to the user who registers with the guest's address.
 	shareOrder := func(t *testing.T, url string) (guest, user *vendureCustomer) {
 		guest, user = newGuest(url), newGuest(url)
 		guest.addBook(t)
-		guest.mutate(t, fmt.Sprintf(`setCustomerForOrder(input: {emailAddress: %q, firstName: "A", lastName: "B"})`, user.email))
+		guest.sendGraphQLMutation(t, fmt.Sprintf(`setCustomerForOrder(input: {emailAddress: %q, firstName: "A", lastName: "B"})`, user.email))
 		guest.goToPayment(t)
-		user.register(t)
+		user.registerAndLogIn(t)
 		user.order = guest.order
 		return guest, user
 	}
@@ -258,17 +258,17 @@ func TestVendureCheckoutChargesOnce(t *testing.T) {
 		releaseUnguarded()
 		shop.start(t)
 
-		unguarded.pay(t, "200", settledState)
+		unguarded.payAndExpect(t, "200", settledState)
 		provider.wantCharges(t, unguarded.order, 1000, 1000)
 
-		c.pay(t, "409", "idempotency_uncertain")
+		c.payAndExpect(t, "409", "idempotency_uncertain")
 		firstSession := c.session
 		c.logIn(t)
 		c.changeCart(t)
-		c.pay(t, "409", "idempotency_uncertain", method("wallet")...)
+		c.payAndExpect(t, "409", "idempotency_uncertain", method("wallet")...)
 		g.mustRunRunbook(t, "An uncertain payment", "pay:"+c.order)
-		c.pay(t, "422", "idempotency_other_credentials")
-		c.pay(t, "409", "idempotency_duplicate", "$SESSION", firstSession)
+		c.payAndExpect(t, "422", "idempotency_other_credentials")
+		c.payAndExpect(t, "409", "idempotency_duplicate", "$SESSION", firstSession)
 		provider.wantCharges(t, c.order, 1000)
 	})
 }

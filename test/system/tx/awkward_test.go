@@ -59,7 +59,7 @@ var awkwardFunctions = []txFunctionCase{
 }
 
 func TestAwkwardTxFunctionsNeverWriteTwice(t *testing.T) {
-	forEachAdapter(t, adapters, func(t *testing.T, a databaseAdapter) { checkAwkwardFunctions(t, a, newRig(t, false)) })
+	forEachAdapter(t, adapters, func(t *testing.T, a databaseAdapter) { checkTxEdgeCases(t, a, newRig(t, false)) })
 }
 
 // transactionEndingCases returns functions that end the transaction through their library.
@@ -91,7 +91,7 @@ func transactionEndingCases(a databaseAdapter) []txFunctionCase {
 	return all
 }
 
-func checkAwkwardFunctions(t *testing.T, a databaseAdapter, r *txTestRig) {
+func checkTxEdgeCases(t *testing.T, a databaseAdapter, r *txTestRig) {
 	w := r.startWorker(t, a)
 	for i, f := range slices.Concat(awkwardFunctions, transactionEndingCases(a)) {
 		key := fmt.Sprintf("order-9%05d", i)
@@ -111,7 +111,7 @@ func checkAwkwardFunctions(t *testing.T, a databaseAdapter, r *txTestRig) {
 // assertCallAndRetry checks the first call, and then a retry whose function is plain.
 func (r *txTestRig) assertCallAndRetry(t *testing.T, w *workerProcess, f txFunctionCase, first workerResponse) {
 	t.Helper()
-	if rows := r.receipts(first.Key); first.Result != f.result || len(rows) != f.rows || first.Window {
+	if rows := r.receiptsInDatabase(first.Key); first.Result != f.result || len(rows) != f.rows || first.Window {
 		t.Errorf("%s: first Tx = %+v with the rows %q, want %s, %d rows and no redrive window",
 			f.name, first, rows, f.result, f.rows)
 	}
@@ -125,7 +125,7 @@ func (r *txTestRig) assertCallAndRetry(t *testing.T, w *workerProcess, f txFunct
 		r.expireLeases()
 	}
 	retry := w.call(t, workerRequest{Key: first.Key, Receipt: "retry", Steps: []string{"insert"}})
-	if got := r.receipts(first.Key); retry.Result != want || retry.Value != value || len(got) != rows || retry.Window {
+	if got := r.receiptsInDatabase(first.Key); retry.Result != want || retry.Value != value || len(got) != rows || retry.Window {
 		t.Errorf("%s: the retry is %+v with the rows %q, want %s %q and %d rows", f.name, retry, got, want, value, rows)
 	}
 }

@@ -74,7 +74,7 @@ func (r *txTestRig) checkMarkersInOtherSchemas(t *testing.T, w *workerProcess) {
 			must(0, row.end(first))
 		}
 
-		got, rows := mustReceive(t, "the retry", pending), r.receipts(retry.Key)
+		got, rows := mustReceive(t, "the retry", pending), r.receiptsInDatabase(retry.Key)
 		if got.Result != row.result || got.Value != row.value || len(rows) != strings.Count(row.value, "retry") {
 			t.Errorf("a marker in another schema, %s: retry = %+v with the rows %q, want %s %q and %d rows",
 				row.name, got, rows, row.result, row.value, strings.Count(row.value, "retry"))
@@ -110,9 +110,9 @@ func (r *txTestRig) checkUnsafeTablesAreRefused(t *testing.T, w *workerProcess) 
 		if row.remedy == "" {
 			result, rows = "ok", 1
 		}
-		if got.Result != result || !strings.Contains(got.Error, row.remedy) || len(r.receipts(got.Key)) != rows {
+		if got.Result != result || !strings.Contains(got.Error, row.remedy) || len(r.receiptsInDatabase(got.Key)) != rows {
 			t.Errorf("after %s: Tx = %+v with the rows %q, want %s with the remedy %q and %d rows",
-				row.table, got, r.receipts(got.Key), result, row.remedy, rows)
+				row.table, got, r.receiptsInDatabase(got.Key), result, row.remedy, rows)
 		}
 	}
 }
@@ -209,8 +209,8 @@ func TestRedrivesInTwoSchemasRunOnce(t *testing.T) {
 	}
 	must(0, gate.Commit())
 	err := errors.Join(mustReceive(t, "a redrive", errs), mustReceive(t, "a redrive", errs))
-	if strings.Contains(fmt.Sprint(err), "deadlock") || r.status(t, key) != "committed" || len(r.receipts(key)) != 1 {
+	if strings.Contains(fmt.Sprint(err), "deadlock") || r.keyStatus(t, key) != "committed" || len(r.receiptsInDatabase(key)) != 1 {
 		t.Errorf("after two redrives: status = %s, rows = %q, errors = %v, want committed, one row and no deadlock",
-			r.status(t, key), r.receipts(key), err)
+			r.keyStatus(t, key), r.receiptsInDatabase(key), err)
 	}
 }

@@ -28,7 +28,7 @@ func TestTxWorksThroughPgBouncer(t *testing.T) {
 	})
 	forEachAdapter(t, some, func(t *testing.T, a databaseAdapter) {
 		r := newRig(t, true)
-		checkAwkwardFunctions(t, a, r)
+		checkTxEdgeCases(t, a, r)
 		runCommitRaces(t, r, a, a)
 	})
 }
@@ -76,7 +76,7 @@ func runCommitRaces(t *testing.T, r *txTestRig, first, second databaseAdapter) {
 		if doomed.cmd.ProcessState != nil {
 			doomed = r.startWorker(t, first)
 		}
-		all := r.runUntilCommit(t, doomed, i, keys)
+		all := r.startCallsAndHoldCommits(t, doomed, i, keys)
 
 		if round.raced {
 			r.expireLeases()
@@ -95,8 +95,8 @@ func runCommitRaces(t *testing.T, r *txTestRig, first, second databaseAdapter) {
 
 		asksMarker := !first.singleConnection && first.release != release010
 		hasWindow := first.release != release010 || first.language == "node"
-		for race, responses := range r.collectResponses(t, all, round, asksMarker, hasWindow) {
-			writers[r.assertResponsesAgree(t, race, append(responses, other.call(t, race.retryRequest())))]++
+		for race, responses := range r.collectAndCheckResponses(t, all, round, asksMarker, hasWindow) {
+			writers[r.assertResponsesMatchStoredState(t, race, append(responses, other.call(t, race.retryRequest())))]++
 		}
 	}
 
@@ -110,10 +110,10 @@ func (r *commitRace) retryRequest() workerRequest {
 	return workerRequest{Key: r.Key, Receipt: "retry", Steps: r.Steps}
 }
 
-func (r *commitRace) fails() bool { return slices.Contains(r.Steps, "fail") }
+func (r *commitRace) hasFailStep() bool { return slices.Contains(r.Steps, "fail") }
 
-// runUntilCommit starts first attempts, and returns when all have sent their COMMIT. Every fifth reports a failure.
-func (r *txTestRig) runUntilCommit(t *testing.T, w *workerProcess, round, races int) (all []*commitRace) {
+// startCallsAndHoldCommits starts first attempts, and returns when all have sent their COMMIT. Every fifth reports a failure.
+func (r *txTestRig) startCallsAndHoldCommits(t *testing.T, w *workerProcess, round, races int) (all []*commitRace) {
 	var traps []<-chan *heldCommit
 	for i := range races {
 		race := &commitRace{
@@ -150,9 +150,9 @@ func (r *txTestRig) injectCommitFault(t *testing.T, race *commitRace, round race
 	}
 }
 
-// collectResponses returns the responses so far. An attempt that can ask the marker must not be in doubt, and
+// collectAndCheckResponses returns the responses so far. An attempt that can ask the marker must not be in doubt, and
 // one that is in doubt must name its window.
-func (r *txTestRig) collectResponses(
+func (r *txTestRig) collectAndCheckResponses(
 	t *testing.T, all []*commitRace, round raceRound, asks, hasWindow bool,
 ) map[*commitRace][]workerResponse {
 	responses := map[*commitRace][]workerResponse{}
@@ -169,25 +169,25 @@ func (r *txTestRig) collectResponses(
 		case first.Result == "ok", first.Result == "Failed":
 			responses[race] = append(responses[race], first)
 		case round.raced && (first.Result == "Unrecorded" || first.Result == "Uncertain"): // it has lost its claim
-		case first.Result == "NotStarted" && len(r.receipts(race.Key)) == 0:
+		case first.Result == "NotStarted" && len(r.receiptsInDatabase(race.Key)) == 0:
 		case first.Result == "Uncertain" && first.Window == hasWindow && (!asks || race.fault == "late"):
 		default:
 			t.Errorf("round %+v, COMMIT %s: first attempt = %+v with the rows %q, want an outcome, "+
 				"NotStarted without rows, or Uncertain with Window = %v if it cannot check the marker",
-				round, race.fault, first, r.receipts(race.Key), hasWindow)
+				round, race.fault, first, r.receiptsInDatabase(race.Key), hasWindow)
 		}
 	}
 	r.expireLeases()
 	return responses
 }
 
-// assertResponsesAgree checks that all responses agree with the database and the cluster,
+// assertResponsesMatchStoredState checks that all responses agree with the database and the cluster,
 // and returns who wrote the row.
-func (r *txTestRig) assertResponsesAgree(t *testing.T, race *commitRace, responses []workerResponse) (writer string) {
-	rows, status := r.receipts(race.Key), r.status(t, race.Key)
+func (r *txTestRig) assertResponsesMatchStoredState(t *testing.T, race *commitRace, responses []workerResponse) (writer string) {
+	rows, status := r.receiptsInDatabase(race.Key), r.keyStatus(t, race.Key)
 	for _, got := range responses {
 		good := status == "committed" && got.Result == "ok" && slices.Equal(rows, []string{got.Value})
-		if race.fails() {
+		if race.hasFailStep() {
 			good = status == "failed" && got.Result == "Failed" && len(rows) == 0
 		}
 		if !good {

@@ -15,8 +15,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// importRunbookCommands returns the commands under a heading of docs/keys/import.md.
-func importRunbookCommands(t *testing.T, heading string) string {
+// commandsOfImportPage returns the commands under a heading of docs/keys/import.md.
+func commandsOfImportPage(t *testing.T, heading string) string {
 	return manual.Read(t, repositoryRoot+"/docs/keys/import.md").Section(heading).Commands()[0]
 }
 
@@ -72,7 +72,7 @@ func TestRestoreRunbookImportsTxMarkers(t *testing.T) {
 	shell("rm -r data; onced backup restore before.onced --config onced.toml")
 	serve()
 
-	commands := strings.ReplaceAll(importRunbookCommands(t, "Keys with redrive"), "payments", "default")
+	commands := strings.ReplaceAll(commandsOfImportPage(t, "Keys with redrive"), "payments", "default")
 	commands = regexp.MustCompile(`since='.*?'`).ReplaceAllString(commands, "since="+since)
 	if out := shell(commands); !strings.Contains(out, "2 markers name no key") || strings.Contains(out, "warning") {
 		t.Errorf("the runbook's import: want 2 markers without a key and no warning, got:\n%s", out)
@@ -81,19 +81,19 @@ func TestRestoreRunbookImportsTxMarkers(t *testing.T) {
 	shell("onced ns open default --reason 'all that ran is settled'")
 
 	for key, want := range first {
-		rows := len(r.receipts(key))
+		rows := len(r.receiptsInDatabase(key))
 		if want.Result == "NotStarted" {
 			want.Result, want.Value, rows = "ok", "retry", 1
 		}
 		got := workers[key].call(t, workerRequest{Key: key, Receipt: "retry", Steps: []string{"insert"}})
-		if got.Result != want.Result || got.Value != want.Value || len(r.receipts(key)) != rows {
-			t.Errorf("the retry is %+v with the rows %q, want %+v", got, r.receipts(key), want)
+		if got.Result != want.Result || got.Value != want.Value || len(r.receiptsInDatabase(key)) != rows {
+			t.Errorf("the retry is %+v with the rows %q, want %+v", got, r.receiptsInDatabase(key), want)
 		}
 	}
 
 	r.client = must(client.New(client.WithEndpoints(r.endpoint)))
 	defer r.client.Close()
-	if status := r.status(t, "order-777777"); status != "committed" {
+	if status := r.keyStatus(t, "order-777777"); status != "committed" {
 		t.Errorf("imported marker without a response: status = %s, want committed", status)
 	}
 }

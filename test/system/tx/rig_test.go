@@ -131,7 +131,7 @@ const release010, release020 = "d58780a", "5d8e1df"
 
 var newestRelease = commandOutput("sh", "-c", "../../compat/releases.sh | tail -n 1")
 
-func releasedSource(commit string) string {
+func releasedSourceDir(commit string) string {
 	return commandOutput(repositoryRoot+"/scripts/released.sh", "--source", commit) + "/source"
 }
 
@@ -139,7 +139,7 @@ func buildReleasedWorker(commit, tags string) string {
 	program := projectDir + "/" + commit
 	commandOutput("cp", "../go.mod", program+".mod")
 	commandOutput("cp", "../go.sum", program+".sum")
-	commandOutput("go", "mod", "edit", "-replace", "github.com/onced/onced="+releasedSource(commit), program+".mod")
+	commandOutput("go", "mod", "edit", "-replace", "github.com/onced/onced="+releasedSourceDir(commit), program+".mod")
 	commandOutput("go", "build", "-mod=mod", "-modfile", program+".mod", "-tags", tags, "-o", program, "./worker")
 	return program
 }
@@ -217,8 +217,8 @@ server_round_robin = 1
 	return address.String()
 }
 
-// receipts returns those in the rows of a key.
-func (r *txTestRig) receipts(key string) (receipts []string) {
+// receiptsInDatabase returns those in the rows of a key.
+func (r *txTestRig) receiptsInDatabase(key string) (receipts []string) {
 	rows := must(r.db.Query("SELECT receipt FROM orders WHERE key = $1", key))
 	for rows.Next() {
 		receipts = append(receipts, "")
@@ -227,7 +227,7 @@ func (r *txTestRig) receipts(key string) (receipts []string) {
 	return must(receipts, rows.Err())
 }
 
-func (r *txTestRig) status(t *testing.T, key string) string {
+func (r *txTestRig) keyStatus(t *testing.T, key string) string {
 	return must(r.client.Get(t.Context(), client.GetRequest{Key: key})).Status
 }
 
@@ -261,7 +261,7 @@ type workerProcess struct {
 func (r *txTestRig) startWorker(t *testing.T, a databaseAdapter) *workerProcess {
 	source, database, program := repositoryRoot, r.url, []string{"node", "testdata/worker.mjs"}
 	if a.release != "" {
-		source = releasedSource(a.release)
+		source = releasedSourceDir(a.release)
 	}
 	switch {
 	case a.language == "python":

@@ -29,7 +29,7 @@ func TestCommitIsDurableAndSurvivesAWarning(t *testing.T) {
 		_, err := tx.Exec("SET LOCAL synchronous_commit = off; INSERT INTO orders (key) VALUES ('order-000001')")
 		return 7, err
 	})
-	if rows := strings.Join(r.receipts("order-000001"), " "); err != nil || out.Value != 7 || out.Replayed || rows != "local" {
+	if rows := strings.Join(r.receiptsInDatabase("order-000001"), " "); err != nil || out.Value != 7 || out.Replayed || rows != "local" {
 		t.Errorf("Tx = %+v, %v with synchronous_commit = %q at COMMIT, want 7, not replayed, with local",
 			out, err, rows)
 	}
@@ -48,15 +48,15 @@ func TestGormWithPreparedStatementsSeesAWarning(t *testing.T) {
 	must(0, place("order-000001"))
 	must(r.db.Exec(`CREATE FUNCTION warn() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE WARNING 'at each COMMIT'; RETURN NULL; END $$;
 		CREATE CONSTRAINT TRIGGER warn AFTER UPDATE ON onced_effects INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION warn()`))
-	if err := place("order-000002"); !errors.Is(err, client.ErrUncertain) || len(r.receipts("order-000002")) != 1 {
+	if err := place("order-000002"); !errors.Is(err, client.ErrUncertain) || len(r.receiptsInDatabase("order-000002")) != 1 {
 		t.Errorf("TxIn with a warning at each COMMIT = %v with the rows %q, want ErrUncertain and one row",
-			err, r.receipts("order-000002"))
+			err, r.receiptsInDatabase("order-000002"))
 	}
 }
 
 func TestDoInsideTxIsWarnedOf(t *testing.T) {
 	var logged strings.Builder
-	db, c := emptyDatabase(t), oncedtest.New(t).Client(client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
+	db, c := openEmptyDatabase(t), oncedtest.New(t).Client(client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
 	do := func(ctx context.Context, key, operation string) {
 		must(client.Do(ctx, c, client.Call{Key: key, Operation: operation}, func(context.Context, client.Attempt) (int, error) { return 1, nil }))
 	}
@@ -81,7 +81,7 @@ func (w wrappedConnector) Driver() driver.Driver          { return w }
 func (wrappedConnector) Open(string) (driver.Conn, error) { return nil, errors.ErrUnsupported }
 
 func TestTxDetectsMariaDBBehindAWrappedDriver(t *testing.T) {
-	must(emptyDatabase(t).Exec("CREATE FUNCTION version() RETURNS text LANGUAGE sql AS $$ SELECT '10.11.6-MariaDB' $$"))
+	must(openEmptyDatabase(t).Exec("CREATE FUNCTION version() RETURNS text LANGUAGE sql AS $$ SELECT '10.11.6-MariaDB' $$"))
 	open := func(path string) *sql.DB {
 		config := must(pgx.ParseConfig(os.Getenv("ONCED_TEST_POSTGRES")))
 		config.RuntimeParams["search_path"] = path

@@ -33,7 +33,7 @@ var resultValues = map[string]any{
 // Each language finishes what another has committed only in the database. The record
 // must be the one that the first would have made.
 func TestLanguagesShareTheMarkers(t *testing.T) {
-	db, cluster := emptyDatabase(t), oncedtest.New(t)
+	db, cluster := openEmptyDatabase(t), oncedtest.New(t)
 	must(db.Exec("CREATE SEQUENCE runs"))
 	var corruptTokens atomic.Bool
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -22,7 +22,7 @@ import (
 func TestStandbyFailoverLosesNoAcknowledgedCommit(t *testing.T) {
 	pair := startPrimaryWithStandby(t)
 	var workers []*workerWithDatabase
-	for i, a := range standbyAdapters() {
+	for i, a := range adaptersForStandbyTest() {
 		name := fmt.Sprint("shop", i)
 		must(pair.admin.Exec("CREATE DATABASE " + name))
 		r := newRigInDatabase(t, pair.url, name, false)
@@ -30,20 +30,20 @@ func TestStandbyFailoverLosesNoAcknowledgedCommit(t *testing.T) {
 		workers = append(workers, &workerWithDatabase{r, a, r.startWorker(t, a)})
 	}
 	const before = "order-000000"
-	runPhaseInParallel(t, "before", workers, func(w *workerWithDatabase, t *testing.T) { w.assertPlacedOnce(t, before, "first") })
-	pair.stopStandby(t)
-	runPhaseInParallel(t, "cut off", workers, (*workerWithDatabase).assertNoOutcome)
-	pair.promote(t)
+	runPhaseInParallel(t, "before", workers, func(w *workerWithDatabase, t *testing.T) { w.placeOrderAndAssertOneRow(t, before, "first") })
+	pair.crashStandby(t)
+	runPhaseInParallel(t, "cut off", workers, (*workerWithDatabase).assertNoSuccessWithoutStandby)
+	pair.crashPrimaryAndPromoteStandby(t)
 	runPhaseInParallel(t, "promoted", workers, func(w *workerWithDatabase, t *testing.T) {
-		w.assertPlacedOnce(t, before, "first")
+		w.placeOrderAndAssertOneRow(t, before, "first")
 		for _, call := range w.unreplicatedCalls() {
-			w.assertPlacedOnce(t, call.Key, "after the failover")
+			w.placeOrderAndAssertOneRow(t, call.Key, "after the failover")
 		}
 	})
 }
 
 // The short run leaves out the adapters that see a COMMIT as another does.
-func standbyAdapters() (all []databaseAdapter) {
+func adaptersForStandbyTest() (all []databaseAdapter) {
 	for _, a := range adapters {
 		onlyLong := []string{"psycopg-async", "sqlalchemy+psycopg", "sqlalchemy-async+psycopg", "drizzle", "knex", "spring-jdbc"}
 		if isLongRun || !slices.Contains(onlyLong, a.name) {
@@ -100,7 +100,7 @@ func (w *workerWithDatabase) endStandbyWaits(with string) int {
 	return queryInt(w.db, "SELECT count("+with+"(pid)) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'SyncRep'")
 }
 
-func (w *workerWithDatabase) assertNoOutcome(t *testing.T) {
+func (w *workerWithDatabase) assertNoSuccessWithoutStandby(t *testing.T) {
 	w.db.SetMaxIdleConns(1)
 	defer w.db.SetMaxIdleConns(0)
 	for _, call := range w.unreplicatedCalls() {
@@ -119,14 +119,14 @@ func (w *workerWithDatabase) assertNoOutcome(t *testing.T) {
 			waitUntil(t, "no COMMIT waits", func() bool { return w.endStandbyWaits("pg_terminate_backend") == 0 })
 			w.expireLeases()
 		}
-		if rows := w.receipts(call.Key); call.end != "" && call.Receipt != "" && len(rows) != 1 {
+		if rows := w.receiptsInDatabase(call.Key); call.end != "" && call.Receipt != "" && len(rows) != 1 {
 			t.Errorf("the primary has the rows %q for %s, want exactly one", rows, call.Key)
 		}
 	}
 }
 
-// assertPlacedOnce retries until the key has an outcome, which must be the receipt in its only row.
-func (w *workerWithDatabase) assertPlacedOnce(t *testing.T, key, receipt string) {
+// placeOrderAndAssertOneRow retries until the key has an outcome, which must be the receipt in its only row.
+func (w *workerWithDatabase) placeOrderAndAssertOneRow(t *testing.T, key, receipt string) {
 	var got workerResponse
 	for range 100 { // pools still have connections to the old primary
 		got = w.worker.call(t, workerRequest{Key: key, Receipt: receipt, Steps: []string{"insert"}})
@@ -135,7 +135,7 @@ func (w *workerWithDatabase) assertPlacedOnce(t *testing.T, key, receipt string)
 		}
 		w.expireLeases()
 	}
-	rows, status := w.receipts(key), w.status(t, key)
+	rows, status := w.receiptsInDatabase(key), w.keyStatus(t, key)
 	if got.Value != receipt || status != "committed" || !slices.Equal(rows, []string{receipt}) {
 		t.Errorf("Tx = %+v, status = %s, rows = %q, want committed with %q as the value and the only row",
 			got, status, rows, receipt)
@@ -205,13 +205,13 @@ func crashPostgres(server *exec.Cmd) {
 	_ = server.Wait()
 }
 
-func (p *primaryWithStandby) stopStandby(t *testing.T) {
+func (p *primaryWithStandby) crashStandby(t *testing.T) {
 	crashPostgres(p.standby)
 	waitUntil(t, "the primary has no standby", func() bool { return queryInt(p.admin, "SELECT count(*) FROM pg_stat_replication") == 0 })
 }
 
-// promote gives the standby the address of the primary.
-func (p *primaryWithStandby) promote(t *testing.T) {
+// crashPrimaryAndPromoteStandby gives the standby the address of the primary.
+func (p *primaryWithStandby) crashPrimaryAndPromoteStandby(t *testing.T) {
 	crashPostgres(p.primary)
 	p.standby = p.startServer(t, "standby", p.port, "-c", "primary_conninfo=")
 	waitUntil(t, "the standby is ready", func() bool { return p.admin.Ping() == nil })

@@ -34,8 +34,8 @@ func openDatabase(isolation string, tracer pgx.QueryTracer) *sql.DB {
 	return stdlib.OpenDB(*config)
 }
 
-// emptyDatabase returns a database whose orders have no unique constraint.
-func emptyDatabase(t *testing.T) *sql.DB {
+// openEmptyDatabase returns a database whose orders have no unique constraint.
+func openEmptyDatabase(t *testing.T) *sql.DB {
 	db := openDatabase("read committed", nil)
 	t.Cleanup(func() { db.Close() })
 	must(db.Exec(`DROP SCHEMA IF EXISTS gotx CASCADE; CREATE SCHEMA gotx;
@@ -96,7 +96,7 @@ func TestTxOutcomeDependsOnHowItsFunctionEnds(t *testing.T) {
 		}, client.ErrUncertain, client.ErrUncertain, 1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			db, cluster, runs := emptyDatabase(t), oncedtest.New(t), 0
+			db, cluster, runs := openEmptyDatabase(t), oncedtest.New(t), 0
 			for _, want := range []error{row.first, row.retry} {
 				c := cluster.Client(client.WithSettleTimeout(time.Second))
 				_, err := client.Tx(t.Context(), c, db, client.Call{Key: "order-0001"}, func(_ context.Context, tx *sql.Tx) (int, error) {
@@ -123,7 +123,7 @@ func TestTxOutcomeDependsOnHowItsFunctionEnds(t *testing.T) {
 }
 
 func TestTheMarkersValueIsReturnedWithoutAQuorum(t *testing.T) {
-	emptyDatabase(t)
+	openEmptyDatabase(t)
 	cluster := oncedtest.New(t)
 	db := openDatabase("read committed", &markerInsertHook{func() { cluster.SetDown(true) }})
 	defer db.Close()
@@ -144,7 +144,7 @@ func TestTheProbesValueIsReturned(t *testing.T) {
 	probe := &client.Probe{Ask: func(context.Context, *idem.Record) (client.Finding, error) {
 		return client.Finding{Verdict: "committed", Response: []byte("7")}, nil
 	}}
-	out, err := client.Tx(t.Context(), oncedtest.New(t).Client(), emptyDatabase(t),
+	out, err := client.Tx(t.Context(), oncedtest.New(t).Client(), openEmptyDatabase(t),
 		client.Call{Key: "order-0001", Probe: probe},
 		func(_ context.Context, tx *sql.Tx) (int, error) { return 0, tx.Commit() })
 	if err != nil || out.Value != 7 {
@@ -153,7 +153,7 @@ func TestTheProbesValueIsReturned(t *testing.T) {
 }
 
 func TestMissingMarkerTableErrorSaysToCreateIt(t *testing.T) {
-	db := emptyDatabase(t)
+	db := openEmptyDatabase(t)
 	must(db.Exec("DROP TABLE onced_effects"))
 	_, err := recipes.PlaceOrder(t.Context(), oncedtest.New(t).Client(), db, "0001", 10)
 	if !errors.Is(err, client.ErrNotStarted) || !strings.Contains(err.Error(), "create the table") {
