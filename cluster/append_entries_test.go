@@ -82,7 +82,9 @@ func testAppendEntriesStopsWaitingWhenLeadershipEnds(t *testing.T) {
 
 // retryAppendUntilUnreachable calls a node that is down until the error says so. Calls that
 // were under way when it went down end with other errors.
-func (c *testCluster) retryAppendUntilUnreachable(from *Node, id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest) {
+func (c *testCluster) retryAppendUntilUnreachable(
+	from *Node, id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest,
+) {
 	c.t.Helper()
 	c.eventually("AppendEntries to a stopped node fails as unreachable", func() error {
 		err := from.net.RaftTransport().AppendEntries(id, addr, args, &raft.AppendEntriesResponse{})

@@ -171,7 +171,9 @@ func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
 						t.Errorf("commit at %s: refusal %q, want it to name the full disks", x.id, text)
 					}
 				}
-				mustAcceptCommands(t, others[0].node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "reports", Force: true})
+				mustAcceptCommands(t, others[0].node, &fsm.Command{
+					Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "reports", Force: true,
+				})
 				if s.awaitLeader() != leader {
 					t.Error("the leader has changed, although no other node has more free space")
 				}
@@ -181,7 +183,8 @@ func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 				for _, x := range s.nodes {
-					if text := proposeAndGetRefusalText(t, x.node, reserveCmd("new-key-1")); !strings.Contains(text, "the disk is full on") ||
+					text := proposeAndGetRefusalText(t, x.node, reserveCmd("new-key-1"))
+					if !strings.Contains(text, "the disk is full on") ||
 						strings.Contains(text, "leader") {
 						t.Errorf("new key at %s: refusal %q, want it to blame the full disks, not a missing leader",
 							x.id, text)

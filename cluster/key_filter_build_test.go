@@ -74,7 +74,7 @@ func TestALowMemoryFollowerIsNotReadyWithoutItsKeyFilter(t *testing.T) {
 			x.littleMemory = true
 			x.state.scanGate.Store(make(chan struct{}))
 			s.restartNode(x)
-			s.waitUntil(x.id+" has caught up", x.node.isOwnInfoInLog)
+			s.waitUntil(x.id+" has its own node info in the log", x.node.isOwnInfoInLog)
 			s.waitUntil(x.id+" has caught up", x.node.isCaughtUp)
 		}
 

@@ -121,16 +121,20 @@ func TestALeaderThatMustGoPrefersTheHealthierNode(t *testing.T) {
 			"a stop": func(fc *faultyCluster, n *Node) { n.handOverBeforeShutdown(fc.t.Context()) },
 			"a move": func(fc *faultyCluster, n *Node) { _ = n.MoveLeader(fc.t.Context(), "") },
 			"a drain": func(fc *faultyCluster, n *Node) {
-				mustAcceptCommands(fc.t, n, &fsm.Command{Op: fsmpb.Op_OP_NODE_DRAIN, Node: &fsmpb.Node{Id: n.ID()}, Hold: true})
+				mustAcceptCommands(fc.t, n, &fsm.Command{
+					Op: fsmpb.Op_OP_NODE_DRAIN, Node: &fsmpb.Node{Id: n.ID()}, Hold: true,
+				})
 			},
 		} {
 			t.Run(how+" of "+nodes, func(t *testing.T) {
 				withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 					fc.injectDiskAndKeyringFaults(nodes)
-					fc.faults[fc.nthFollowerIndex(successor)].applyDelay.Store(int64(100 * time.Millisecond)) // the worse one confirms first
+					// the worse one confirms first
+					fc.faults[fc.nthFollowerIndex(successor)].applyDelay.Store(int64(100 * time.Millisecond))
 					leave(fc, fc.nodes[fc.leader])
 
-					for end := time.Now().Add(5 * time.Second); !fc.nodes[fc.nthFollowerIndex(successor)].isLeader(); time.Sleep(10 * time.Millisecond) {
+					end := time.Now().Add(5 * time.Second)
+					for ; !fc.nodes[fc.nthFollowerIndex(successor)].isLeader(); time.Sleep(10 * time.Millisecond) {
 						if time.Now().After(end) {
 							t.Fatalf("%s leads after the handover, want the healthier %s",
 								fc.nodes[fc.leader].Leader(), fc.members[fc.nthFollowerIndex(successor)].ID)
@@ -151,7 +155,8 @@ func TestHandoverFallsBackIfTheHealthiestNodeHangs(t *testing.T) {
 		fc.injectDiskAndKeyringFaults("well well tight")
 		fc.faults[fc.nthFollowerIndex(1)].applyGate.shut()
 		fc.timedReserveOfNewKey(fc.leader)
-		if err := fc.nodes[fc.leader].MoveLeader(t.Context(), ""); err != nil || !fc.nodes[fc.nthFollowerIndex(2)].isLeader() {
+		if err := fc.nodes[fc.leader].MoveLeader(t.Context(), ""); err != nil ||
+			!fc.nodes[fc.nthFollowerIndex(2)].isLeader() {
 			t.Errorf("moving the leader while the best follower hangs: %v, and %s leads; want the other follower",
 				err, fc.nodes[fc.leader].Leader())
 		}
@@ -199,7 +204,9 @@ func TestALeaderReportsSteppingDownForAStalledDisk(t *testing.T) {
 func TestASlowLeaderStaysWithoutAFasterMajority(t *testing.T) {
 	for name, third := range map[string]func(fc *faultyCluster){
 		"the third node is down": func(fc *faultyCluster) { fc.crash(fc.nthFollowerIndex(2)) },
-		"the third node is slow": func(fc *faultyCluster) { fc.faults[fc.nthFollowerIndex(2)].syncDelay.Store(int64(health.SlowSync)) },
+		"the third node is slow": func(fc *faultyCluster) {
+			fc.faults[fc.nthFollowerIndex(2)].syncDelay.Store(int64(health.SlowSync))
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {

@@ -116,7 +116,10 @@ func (rc *redriveChecker) checkRulesAcrossRedrives(key string) {
 		rc.redriven++
 	}
 
-	commit := &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Token: held.Token, OutcomeDigest: "last", Response: responseForFencingToken(held.Token), HasResponse: true}
+	commit := &fsm.Command{
+		Op: fsmpb.Op_OP_COMMIT, Token: held.Token, OutcomeDigest: "last",
+		Response: responseForFencingToken(held.Token), HasResponse: true,
+	}
 	if res := rc.proposeForKey(key, commit); res.Outcome == fsm.OutcomeCommitted {
 		rc.checkAndRecordCommit(key, commit, res)
 	}

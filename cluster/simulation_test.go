@@ -162,7 +162,8 @@ func (s *simCluster) openNode(x *simNode) {
 		HTTPAdvertise: "http://" + x.id, Multiplier: 1, SnapshotThreshold: cmp.Or(x.threshold, 200), snapshotEvery: 5 * time.Second,
 		OnHalt: func(e *HaltError) { s.t.Errorf("%s halted: %v", x.id, e) },
 		Wall:   func() time.Time { return time.Now().Add(time.Duration(x.clockOffset.Load())) },
-		memory: x.disk, dial: s.net.dialerFrom(x.id + ":1"), wrapLogs: s.wrapLogs, littleMemory: x.littleMemory, WitnessFile: x.witnessFile,
+		memory: x.disk, dial: s.net.dialerFrom(x.id + ":1"), wrapLogs: s.wrapLogs,
+		littleMemory: x.littleMemory, WitnessFile: x.witnessFile,
 		space: func() storage.Space { return *cmp.Or(x.space.Load(), &storage.Space{Free: 1 << 40, Total: 1 << 40}) },
 		onApplied: func(index, hash uint64) {
 			s.checkStateHash(x.id, index, hash)
@@ -200,7 +201,8 @@ func (s *simCluster) runClient(ctx context.Context, seed int64) {
 			AttemptId: fmt.Sprintf("attempt-%d-%d", seed, k), TtlUs: fsm.Micros(s.ttl),
 		}
 		r, ok := s.proposeWithRetry(ctx, rng, cmd)
-		if ok && r.Outcome == fsm.OutcomeReplayed && !bytes.Equal(r.Record.Response, responseForFencingToken(r.Record.Token)) {
+		if ok && r.Outcome == fsm.OutcomeReplayed &&
+			!bytes.Equal(r.Record.Response, responseForFencingToken(r.Record.Token)) {
 			s.t.Errorf("%s is replayed with another response, of %d bytes", key, len(r.Record.Response))
 		}
 

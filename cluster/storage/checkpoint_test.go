@@ -80,7 +80,9 @@ func TestReceivedCheckpointIsInstalledEvenAfterACrash(t *testing.T) {
 	from, want := newStoreServingSnapshots(t)
 	secret := commitRandomResponse(want, "default", "secret", 1000)
 	must(t, from.States.Compact(t.Context()))
-	applyCommandAtTime(want, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
+	applyCommandAtTime(want, 0, &fsm.Command{
+		Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked",
+	})
 	commitRandomResponse(want, "default", "buffered", 10)
 
 	for _, ending := range []string{"installed", "crash after the mark", "crash before the mark"} {

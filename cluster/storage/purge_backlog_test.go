@@ -29,7 +29,9 @@ func TestPurgeBacklogReportsRedactionsAndExpiries(t *testing.T) {
 		t.Errorf("HeldByViews before any deletion = %d bytes, want at most 10,000", held)
 	}
 
-	applyCommandAtTime(m, 0, &fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked"})
+	applyCommandAtTime(m, 0, &fsm.Command{
+		Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "secret", Actor: "ops", Reason: "asked",
+	})
 	want("after a redaction", true, true)
 	if held := s.States.HeldByViews(); held < 50_000 {
 		t.Errorf("HeldByViews = %d bytes, want at least the 50,000 that wait for a purge", held)

@@ -42,7 +42,9 @@ func TestSteadyExpiryDoesNotRewriteTheState(t *testing.T) {
 			run := func(now, ttl time.Duration) []byte {
 				ns, key, response := fmt.Sprint("ns-", m.RecordCount()%int64(c.namespaces)), fmt.Sprint(random.Uint64()), make([]byte, 1200)
 				_, _ = random.Read(response)
-				r := applyCommandAtTime(m, now, &fsm.Command{Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a"})
+				r := applyCommandAtTime(m, now, &fsm.Command{
+					Op: fsmpb.Op_OP_RESERVE, Namespace: ns, Key: key, AttemptId: "a",
+				})
 				r = applyCommandAtTime(m, now, &fsm.Command{
 					Op: fsmpb.Op_OP_COMMIT, Namespace: ns, Key: key, Token: r.Record.Token, OutcomeDigest: "d",
 					Response: response, HasResponse: true, TtlUs: fsm.Micros(ttl),
@@ -140,7 +142,8 @@ func TestPurgeErasesDeletedResponsesFromDisk(t *testing.T) {
 			mustCloseStore(t, s)
 			if stateFilesContainResponse(t, dir, secret) || !stateFilesContainResponse(t, dir, kept) {
 				t.Errorf("after a purge the files have the deleted response = %v and the live one = %v, "+
-					"want false and true", stateFilesContainResponse(t, dir, secret), stateFilesContainResponse(t, dir, kept))
+					"want false and true",
+					stateFilesContainResponse(t, dir, secret), stateFilesContainResponse(t, dir, kept))
 			}
 		})
 	}

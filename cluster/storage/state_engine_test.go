@@ -183,9 +183,11 @@ func (g *randomEntryGenerator) nextEntry() *fsm.Entry {
 		e.Commands = append(e.Commands, g.nextCommand())
 	}
 	if g.team == 0 || g.rnd.IntN(50) == 0 { // another namespace replaces the last one
-		e.Commands = append(e.Commands, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: g.currentSecondNamespace(), Force: true})
+		e.Commands = append(e.Commands,
+			&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: g.currentSecondNamespace(), Force: true})
 		g.team++
-		e.Commands = append(e.Commands, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: g.currentSecondNamespace()}, g.nextCommand())
+		e.Commands = append(e.Commands,
+			&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: g.currentSecondNamespace()}, g.nextCommand())
 	}
 	return e
 }

@@ -269,7 +269,9 @@ func makeSampleDataDir(t *testing.T, killed bool) (dir string, want storedRaftSt
 // assertDamageRefusedOrHarmless opens a copy of dir after damage to a file of the log. It must be
 // refused with one sentence, or have exactly the content want. Entries below the
 // snapshot may be missing.
-func assertDamageRefusedOrHarmless(t *testing.T, good string, want storedRaftState, what string, damage func(dir string) error) (refused bool) {
+func assertDamageRefusedOrHarmless(
+	t *testing.T, good string, want storedRaftState, what string, damage func(dir string) error,
+) (refused bool) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := errors.Join(os.CopyFS(dir, os.DirFS(good)), damage(dir)); err != nil {

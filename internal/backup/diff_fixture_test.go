@@ -90,7 +90,8 @@ func (c *testCluster) sweep() { c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP
 
 func (c *testCluster) setPolicy(namespace string, patch *fsmpb.PolicyPatch) {
 	c.archive.t.Helper()
-	if res := c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: namespace, Policy: patch}); res.Code != "" {
+	res := c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: namespace, Policy: patch})
+	if res.Code != "" {
 		c.archive.t.Fatalf("setting the policy of %s = %+v, want it accepted", namespace, res)
 	}
 }
@@ -124,7 +125,9 @@ func (c *testCluster) reserveAndSettle(op fsmpb.Op, namespace, key string, ttl t
 	if claim == nil {
 		return nil
 	}
-	return c.applyAMinuteLater(&fsm.Command{Op: op, Namespace: namespace, Key: key, Token: claim.Token, OutcomeDigest: "o"}).Record
+	return c.applyAMinuteLater(&fsm.Command{
+		Op: op, Namespace: namespace, Key: key, Token: claim.Token, OutcomeDigest: "o",
+	}).Record
 }
 
 // replayLog returns the state after so many entries. removed may be nil.

@@ -47,7 +47,9 @@ func allEvidenceCombinations(nodes int) []Evidence {
 			}
 		})
 	}
-	all = expandEvidenceVariants(all, 3, func(e *Evidence, i int) { e.Archive = []Archive{{}, {Unread: true}, {Loss: lost}}[i] })
+	all = expandEvidenceVariants(all, 3, func(e *Evidence, i int) {
+		e.Archive = []Archive{{}, {Unread: true}, {Loss: lost}}[i]
+	})
 	all = expandEvidenceVariants(all, len(sampleFamilies), func(e *Evidence, i int) { e.Family = sampleFamilies[i] })
 	all = expandEvidenceVariants(all, 2, func(e *Evidence, i int) { e.Remembered = []Loss{{}, lost}[i] })
 	all = expandEvidenceVariants(all, 2, func(e *Evidence, i int) { e.Running = i == 1 })

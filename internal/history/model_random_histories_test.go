@@ -133,7 +133,8 @@ var modelEvents = []struct {
 	{"the archive's share comes or goes", 3, func(w *worldModel) { w.unmounted = !w.unmounted }},
 }
 
-// randomWeightedEventSubset leaves out a third of the kinds of events. A rare order of a few is then likely in some history.
+// randomWeightedEventSubset leaves out a third of the kinds of events.
+// A rare order of a few is then likely in some history.
 func (w *worldModel) randomWeightedEventSubset() []int {
 	choices := []int{0}
 	for i, e := range modelEvents {

@@ -15,7 +15,8 @@ func TestClaimsAreRefusedWhenLeaderOrQuorumLacksDiskSpace(t *testing.T) {
 		"well dead short":        "n3",
 		"well well+learner full": "n3",
 	} {
-		if got := clusterViewAsLeader("n1", membersWithConditions(nodes)).WhyClaimsAreRefused(); strings.TrimPrefix(got, "the disk is nearly full on ") != want {
+		got := clusterViewAsLeader("n1", membersWithConditions(nodes)).WhyClaimsAreRefused()
+		if strings.TrimPrefix(got, "the disk is nearly full on ") != want {
 			t.Errorf("nodes %q: reason to refuse claims = %q, want it to name the nearly full disks of %q",
 				nodes, got, want)
 		}

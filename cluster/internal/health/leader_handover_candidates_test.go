@@ -139,7 +139,8 @@ func TestHandoverWaitsForBetterCandidatesToConfirm(t *testing.T) {
 
 func TestASlowLeaderWaitsBeforeItHandsOver(t *testing.T) {
 	var tracker HandoverTracker
-	slow, well := clusterViewAsLeader("n1", membersWithConditions("700ms well well")), clusterViewAsLeader("n1", membersWithConditions("well well well"))
+	slow := clusterViewAsLeader("n1", membersWithConditions("700ms well well"))
+	well := clusterViewAsLeader("n1", membersWithConditions("well well well"))
 	for i, v := range slices.Concat(slices.Repeat([]View{slow}, 4), []View{well}, slices.Repeat([]View{slow}, 5)) {
 		if goes := tracker.Observe(v, true, time.Second) && len(tracker.BetterSuccessors(v)) > 0; goes != (i == 9) {
 			t.Errorf("second %d: the leader hands over = %t, want a handover only after five slow seconds in a row",
@@ -228,7 +229,9 @@ func TestLeaderHandoversNeverFormACycle(t *testing.T) {
 
 // The slow node hears a fast majority, and the one that is low on space does not.
 func TestLeaderHandoversFormNoCycleWithABrokenLink(t *testing.T) {
-	moves := assertNoHandoverCycle(t, membersWithConditions("tighter 700ms drained"), func(v View) { v.Members[2].Responds = v.Self != "a" })
+	moves := assertNoHandoverCycle(t, membersWithConditions("tighter 700ms drained"), func(v View) {
+		v.Members[2].Responds = v.Self != "a"
+	})
 	if moves != 1 {
 		t.Errorf("%d nodes would hand over, want only the slow one", moves)
 	}
