@@ -320,7 +320,7 @@ func TestAuditExportTellsARemovedLogFromATemporaryFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := (&app{stdout: file, stderr: &syncBuffer{}}).run(t.Context(), n.exportArgs()...); got != want {
-			t.Fatalf("exit code %d, want %d", got, want)
+			t.Fatalf("audit export to a removed file: exit code %d, want %d", got, want)
 		}
 	}
 

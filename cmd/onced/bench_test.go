@@ -106,7 +106,7 @@ func TestBenchExitCodeSaysWhyAllCallsFailed(t *testing.T) {
 	} {
 		node := newFakeBenchNode(t, c.status, c.body)
 		if got := node.runBenchUntil(t, node.wasCalled, c.workload); got.code != c.code || !strings.Contains(got.stderr, c.in) {
-			t.Errorf("%s: %+v, want %d and %q", c.workload, got, c.code, c.in)
+			t.Errorf("bench %s whose calls all fail: %+v, want exit code %d and %q", c.workload, got, c.code, c.in)
 		}
 	}
 }
@@ -162,7 +162,7 @@ func TestBenchPrintsOneProgressLineASecond(t *testing.T) {
 	p.finish()
 	want := "1 of 5 s: warming up\n3 of 5 s: 2000 operations a second\n4 of 5 s: 2000 operations a second, 3 errors so far\n"
 	if w.String() != want {
-		t.Errorf("got\n%swant\n%s", w.String(), want)
+		t.Errorf("bench printed the progress\n%swant\n%s", w.String(), want)
 	}
 	if f, err := os.CreateTemp(t.TempDir(), ""); err != nil || isTerminal(f) || isTerminal(&w) {
 		t.Errorf("isTerminal is true for a file or a buffer, want false (error: %v)", err)

@@ -15,14 +15,17 @@ func TestRestIsInProportionToTheLastPiece(t *testing.T) {
 			time.Sleep(work)
 			began := time.Now()
 			if p.Rest(ctx); time.Since(began) != want {
-				t.Errorf("after %v of work it rests %v, want %v", work, time.Since(began), want)
+				t.Errorf("after %v of work, Rest took %v, want %v", work, time.Since(began), want)
 			}
 		}
+
 		rests(t.Context(), time.Second, 3*time.Second)
 		rests(t.Context(), 2*time.Second, 6*time.Second)
+
 		time.Sleep(time.Hour)
 		p.Skip()
 		rests(t.Context(), time.Second, 3*time.Second)
+
 		ending, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		rests(ending, time.Second, time.Second)

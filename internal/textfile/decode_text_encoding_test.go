@@ -13,7 +13,7 @@ func TestDecode(t *testing.T) {
 		"\xff\xfea":                "\xff\xfea",
 	} {
 		if got := string(Decode([]byte(saved))); got != want {
-			t.Errorf("%q: %q, want %q", saved, got, want)
+			t.Errorf("Decode(%q) = %q, want %q", saved, got, want)
 		}
 	}
 }

@@ -17,10 +17,13 @@ func TestOnce_Bounded(t *testing.T) {
 		}
 	}
 	if firsts != maxCauses || len(o.seen) != maxCauses {
-		t.Errorf("%d reported, %d kept", firsts, len(o.seen))
+		t.Errorf("%d causes, each twice: %d were reported as new and %d are remembered, want the limit of %d for both",
+			3*maxCauses, firsts, len(o.seen), maxCauses)
 	}
+
 	if o.newest = o.newest.Add(-silenceWhenFull); !o.First("later") || len(o.seen) != 1 {
-		t.Errorf("after the silence %d are kept", len(o.seen))
+		t.Errorf("a new cause after a full Once's silence: %d causes are remembered, "+
+			"want it reported as new, and only it remembered", len(o.seen))
 	}
 }
 
@@ -29,12 +32,13 @@ func TestDefault(t *testing.T) {
 	defer slog.SetDefault(slog.Default())
 	slog.SetDefault(slog.New(slog.NewTextHandler(&out, nil)))
 	l := Default()
+
 	for i := range 4 {
 		l.Info("news")
 		l.Warn("mistake", "rule", strconv.Itoa(i%2), "cause", fmt.Errorf("try %d", i))
 		l.Error("loss")
 	}
 	if s := out.String(); strings.Contains(s, "news") || strings.Count(s, "mistake") != 2 || strings.Count(s, "loss") != 4 {
-		t.Error(s)
+		t.Errorf("the default logger wrote\n%s\nwant no info, each of the 2 distinct warnings once, and all 4 errors", s)
 	}
 }

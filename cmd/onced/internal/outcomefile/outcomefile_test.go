@@ -94,7 +94,7 @@ var sampleFiles = map[string]string{
 func TestARowIsReadOrItsFaultIsNamed(t *testing.T) {
 	for text, want := range sampleFiles {
 		if got := readRowsAsText(strings.NewReader(text)); !strings.HasPrefix(got, want) {
-			t.Errorf("%q: %q, want %q", text, got, want)
+			t.Errorf("the outcome file %q is read as %q, want that to begin with %q", text, got, want)
 		}
 	}
 }

@@ -152,7 +152,7 @@ func TestStartIsRefusedIfAPeerWasRestoredSeparately(t *testing.T) {
 	for self, want := range map[cluster.Member]string{n1: "n2 runs as cluster", {ID: "drill", Address: "127.0.0.1:2"}: "<nil>"} {
 		c := Config{NodeID: self.ID, PeerAdvertise: self.Address, Members: []cluster.Member{self}, DataDir: restore(self)}
 		if err := c.refuseUnsafeStart(t.Context(), nil, log); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%s: %v, want %s", self.ID, err, want)
+			t.Errorf("start of %s beside a separately restored n2: error = %v, want %s", self.ID, err, want)
 		}
 	}
 }
