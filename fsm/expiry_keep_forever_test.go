@@ -205,7 +205,8 @@ func TestKeysKeptByASweepAreRefusedInTheSameEntry(t *testing.T) {
 			tm.reserveAndCommit(fmt.Sprintf("order-%04d", i))
 		}
 		last := fmt.Sprintf("order-%04d", records-1)
-		results := tm.advanceClock(nineDays).applyEntry(sweepCmd(uint32(records-1)), sweepCmd(0), reserveCmd("order-0000", "b"), reserveCmd(last, "b"))
+		results := tm.advanceClock(nineDays).applyEntry(sweepCmd(uint32(records-1)), sweepCmd(0),
+			reserveCmd("order-0000", "b"), reserveCmd(last, "b"))
 		if results[0].Kept != records-1 || !results[0].More || results[1].Kept != 1 {
 			t.Errorf("two sweeps of %d records = %+v, want the first to keep all but one, and the second the last",
 				records, results[:2])

@@ -39,7 +39,8 @@ func TestEveryNewOpAndFieldHasALevel(t *testing.T) {
 		}
 		slices.Sort(names)
 
-		closed := strings.Fields(string(readOrCreateGoldenFile(t, fmt.Sprintf("level_%d.txt", level), []byte(strings.Join(names, "\n")+"\n"))))
+		closed := strings.Fields(string(readOrCreateGoldenFile(t, fmt.Sprintf("level_%d.txt", level),
+			[]byte(strings.Join(names, "\n")+"\n"))))
 		for name, c := range commands {
 			if slices.Contains(closed, name) != (LevelOf(c) <= level) {
 				t.Errorf("%s needs level %d, and level %d is closed: what is new must be in the table of features "+

@@ -353,7 +353,9 @@ func TestMatrixOfEveryCallInEveryState(t *testing.T) {
 	}
 }
 
-func assertCallResultAndNextState(t *testing.T, row, state, cell string, build func() *testMachine, k string, call func(token uint64) *Command) {
+func assertCallResultAndNextState(
+	t *testing.T, row, state, cell string, build func() *testMachine, k string, call func(token uint64) *Command,
+) {
 	t.Helper()
 	want, next, changes := strings.Cut(cell, ">")
 	tm, twin := build(), build()

@@ -297,7 +297,8 @@ func TestRule_RestoreGrantsNothingTwice(t *testing.T) {
 				after := last(tm, k)
 				tm.m = loadSnapshot(t, backup)
 				tm.m.FenceRestore(tm.now, "cluster-2", true)
-				assertNoRerunThroughImportAndOpen(t, tm, k, after, fmt.Sprintf("%s at the backup, then moves %v", describeMatrixState(state.name), way))
+				assertNoRerunThroughImportAndOpen(t, tm, k, after,
+					fmt.Sprintf("%s at the backup, then moves %v", describeMatrixState(state.name), way))
 			}
 		}
 	}

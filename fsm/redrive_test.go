@@ -52,7 +52,11 @@ func TestRedriveKeepsTheEffectAndFencesTheOldToken(t *testing.T) {
 	if trail := tm.m.Audit(0, 9); len(trail) != 1 || trail[0].Action != "redrive" || trail[0].Key != key1 {
 		t.Errorf("audit trail = %v, want one redrive of the key", trail)
 	}
-	for _, c := range []*Command{commitCmd(key1, first.Token, "o1"), releaseCmd(key1, first.Token), withAllAttemptsFlag(failCmd(key1, first.Token, "o1"))} {
+	for _, c := range []*Command{
+		commitCmd(key1, first.Token, "o1"),
+		releaseCmd(key1, first.Token),
+		withAllAttemptsFlag(failCmd(key1, first.Token, "o1")),
+	} {
 		tm.mustRefuse(idem.CodeStaleToken, c)
 	}
 	tm.mustRefuse(idem.CodeInFlight, redrivableReserveCmd("c"))

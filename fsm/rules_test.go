@@ -210,7 +210,8 @@ func TestRule_RepeatSucceedsDespiteAStaleExpectedVersion(t *testing.T) {
 	tm := newTestMachine(t)
 	r := tm.mustApply(reserveCmd(key1, "a")).Record
 	tm.mustRefuse("idempotency_stale_version", at(extendCmd(key1, r.Token), 9))
-	tm.advanceClock(time.Minute).mustRefuse("idempotency_stale_version", at(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED), 9))
+	tm.advanceClock(time.Minute).mustRefuse("idempotency_stale_version",
+		at(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED), 9))
 	tm.mustApply(at(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED), 1))
 	tm.mustApply(at(resolveCmd(key1, r.Token, fsmpb.Verdict_VERDICT_FAILED), 1))
 

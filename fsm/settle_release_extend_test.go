@@ -251,8 +251,7 @@ func TestRule_DoubtMakesTheKeyUncertain(t *testing.T) {
 	}
 }
 
-// The lease in the result is the one that was granted, and an outcome may have a
-// ttl of its own.
+// An outcome may have a ttl of its own.
 func TestCommitMaySetItsOwnTTL(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)

@@ -309,7 +309,8 @@ func TestB16_SnapshotWithUnknownOrMissingFramesIsRefused(t *testing.T) {
 		}
 		f(&tr)
 		payload, _ := proto.Marshal(&tr)
-		bad := appendRawSnapshotFrame(bytes.Clone(b[:len(b)-frameHead-frameTail-len(list[len(list)-1].payload)]), rawSnapshotFrame{frameTrailer, payload})
+		bad := appendRawSnapshotFrame(bytes.Clone(b[:len(b)-frameHead-frameTail-len(list[len(list)-1].payload)]),
+			rawSnapshotFrame{frameTrailer, payload})
 		if m, err := ReadSnapshot(bytes.NewReader(bad), NewMemory()); m != nil || !errors.Is(err, ErrDamaged) {
 			t.Errorf("trailer with other %s: ReadSnapshot = %v, want ErrDamaged and no machine", what, err)
 		}

@@ -23,7 +23,8 @@ func TestListingDoesNotSeeEntriesAppliedMeanwhile(t *testing.T) {
 	if rests != 3000/restAfter {
 		t.Errorf("the listing paused %d times, want %d", rests, 3000/restAfter)
 	}
-	if recs, _ := tm.m.View().Records("default", ListOptions{Status: "pending", Limit: 10}, tm.logAndLeaseTime()); len(recs) != rests {
+	if recs, _ := tm.m.View().Records("default", ListOptions{Status: "pending", Limit: 10},
+		tm.logAndLeaseTime()); len(recs) != rests {
 		t.Errorf("a new view lists %d pending records, want %d", len(recs), rests)
 	}
 }
@@ -110,7 +111,8 @@ func TestListingIsBounded(t *testing.T) {
 		t.Fatalf("first page without matches: %d records, next %q; want none, and a stop after %d keys",
 			len(recs), next, maxVisited)
 	}
-	if recs, next = tm.m.Records("default", ListOptions{Status: "failed", Limit: 10, After: next}, tm.logAndLeaseTime()); len(recs) != 0 || next != "" {
+	if recs, next = tm.m.Records("default", ListOptions{Status: "failed", Limit: 10, After: next},
+		tm.logAndLeaseTime()); len(recs) != 0 || next != "" {
 		t.Fatalf("last page without matches: %d records, next %q; want neither", len(recs), next)
 	}
 }

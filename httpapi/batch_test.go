@@ -142,7 +142,8 @@ func TestUndecidedBatchGives503OnlyToProposedItems(t *testing.T) {
 			t.Errorf("item %d: %q, want %q: %s", i, have, want, it.raw)
 		}
 	}
-	if resp.batchItemAsResponse(0).stringAt("attemptId") == "" || resp.batchItemAsResponse(0).valueAt("retryAfterMs") != 1000.0 ||
+	if resp.batchItemAsResponse(0).stringAt("attemptId") == "" ||
+		resp.batchItemAsResponse(0).valueAt("retryAfterMs") != 1000.0 ||
 		resp.batchItemAsResponse(2).valueAt("attemptId") != nil {
 		t.Errorf("undecided batch = %s, want retryAfterMs 1000, and an attemptId only for the reserve", resp.raw)
 	}

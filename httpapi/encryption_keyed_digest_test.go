@@ -45,7 +45,8 @@ func TestEncryptedResponsesHaveUniqueKeyedDigests(t *testing.T) {
 	}
 	// The digest of a response that is too large to keep would still confirm a guess.
 	large := `"` + strings.Repeat("x", fsm.MaxResponseBytes) + `"`
-	ts.postKeyOp("commit", `{"key":"order-large","token":"`+ts.reserveKey("order-large", "attempt-0000000001")+`","response":`+large+`}`).wantStatus(200)
+	ts.postKeyOp("commit", `{"key":"order-large","token":"`+ts.reserveKey("order-large", "attempt-0000000001")+
+		`","response":`+large+`}`).wantStatus(200)
 	keyed("order-large")
 }
 

@@ -70,12 +70,14 @@ var waysToStoreResponse = map[string]func(e *testServer, key string) func() *tes
 		return func() *testResponse { return e.postKeyOp("fail", body) }
 	},
 	"resolve": func(e *testServer, key string) func() *testResponse {
-		body := `{"verdict":"failed","reason":"looked","actor":"ann",` + jsonMembersWithCardResponse(key, e.reserveKey(key, "attempt-0000000001")) + "}"
+		body := `{"verdict":"failed","reason":"looked","actor":"ann",` +
+			jsonMembersWithCardResponse(key, e.reserveKey(key, "attempt-0000000001")) + "}"
 		e.node.advanceClock(time.Minute)
 		return func() *testResponse { return e.postKeyOp("resolve", body) }
 	},
 	"batch": func(e *testServer, key string) func() *testResponse {
-		body := `{"operations":[{"op":"commit",` + jsonMembersWithCardResponse(key, e.reserveKey(key, "attempt-0000000001")) + "}]}"
+		body := `{"operations":[{"op":"commit",` +
+			jsonMembersWithCardResponse(key, e.reserveKey(key, "attempt-0000000001")) + "}]}"
 		return func() *testResponse { return e.postKeyOp("batch", body) }
 	},
 	"import": holdNamespaceAndPrepareImport,

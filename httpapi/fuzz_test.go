@@ -20,8 +20,8 @@ var fuzzServer = sync.OnceValue(func() *Server {
 	return New(Options{Node: node})
 })
 
-// serveAndAssertValidResponse checks what holds for the response to any input: no 5xx except 503, no redirect, a refusal
-// is a problem, and a body is JSON.
+// serveAndAssertValidResponse checks what holds for the response to any input: no 5xx except 503, no
+// redirect, a refusal is a problem, and a body is JSON.
 func serveAndAssertValidResponse(t *testing.T, r *http.Request) {
 	t.Helper()
 	w := httptest.NewRecorder()

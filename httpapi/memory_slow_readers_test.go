@@ -32,7 +32,7 @@ func (ts *testServer) sendBatchWithoutReading(header, body string) net.Conn {
 }
 
 // prepareLargeReplayBatch returns a batch that replays a response of 200 KB 900 times, 180 MB in
-// all, and then claims a new key and settles it.
+// all, and then claims a new key.
 func (ts *testServer) prepareLargeReplayBatch() string {
 	ts.t.Helper()
 	ts.putNamespace("large", `{"maxResponseBytes":262144}`)

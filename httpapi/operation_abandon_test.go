@@ -21,7 +21,8 @@ func TestAbandonReleasesAClaimByItsAttemptID(t *testing.T) {
 		ts.postKeyOp("abandon", "{"+body+`,"generation":-1}`).wantStatus(400)
 	})
 	ts.postKeyOp("abandon", "{"+body+`,"generation":1}`).wantStatus(409)
-	resp := ts.postKeyOp("batch", `{"operations":[{"op":"abandon",`+body+`},{"op":"abandon","key":"abandon-0002","attemptId":"`+attemptA+`"}]}`).wantStatus(200)
+	resp := ts.postKeyOp("batch", `{"operations":[{"op":"abandon",`+body+
+		`},{"op":"abandon","key":"abandon-0002","attemptId":"`+attemptA+`"}]}`).wantStatus(200)
 	if text := string(resp.raw); !strings.Contains(text, `"outcome":"released"`) ||
 		!strings.Contains(text, `"outcome":"unclaimed"`) {
 		t.Errorf("batch that abandons a claimed and an unknown key = %s, want released and unclaimed", resp.raw)

@@ -234,7 +234,8 @@ func TestErrorDetailsThatClientsMatchKeepTheirWording(t *testing.T) {
 	// Clients learn from these two that a node is older than they are.
 	ts.postKeyOp("reserve", `{"key":"order-0002","later":1}`).
 		wantProblem(400, idem.CodeInvalidRequest).wantDetail("later is not a member")
-	if d := ts.postKeyOp("batch?later=1", `{}`).wantProblem(400, idem.CodeInvalidRequest).stringAt("detail"); d != `query: unknown parameter "later"` {
+	if d := ts.postKeyOp("batch?later=1", `{}`).wantProblem(400, idem.CodeInvalidRequest).
+		stringAt("detail"); d != `query: unknown parameter "later"` {
 		t.Errorf("detail for an unknown parameter = %q, want exactly: query: unknown parameter \"later\"", d)
 	}
 

@@ -24,7 +24,7 @@ func TestHeadersOver16KiBAreRefused(t *testing.T) {
 	}
 }
 
-// The idle and header limits are set, and the server listens on the given address.
+// The idle and header limits are set, and the write limit outlasts the longest call.
 func TestNewHTTPServerSetsItsTimeouts(t *testing.T) {
 	t.Parallel()
 	s := NewHTTPServer(New(Options{Node: newFakeNode(), RequestTimeout: time.Minute}))

@@ -39,7 +39,7 @@ type testServer struct {
 	client *http.Client
 	dial   dialFunc
 
-	mu              sync.Mutex // guards contexts
+	mu              sync.Mutex // guards requestContexts
 	requestContexts []context.Context
 }
 

@@ -38,17 +38,38 @@ func TestFingerprintFormIsNormalizedOrHashed(t *testing.T) {
 		{"number -0", newTradeFingerprint("b", "s", "BUY", "-0", "live"), "trade:b:s:BUY:0:live"},
 		{"number below 0", newTradeFingerprint("b", "s", "BUY", "-2", "live"), "trade:b:s:BUY:-2:live"},
 		{"number 1e-7", newTradeFingerprint("b", "s", "BUY", "0.0000001", "live"), "trade:b:s:BUY:1e-7:live"},
-		{"large integer, digit for digit", newTradeFingerprint("b", "s", "BUY", "9007199254740993", "live"), "trade:b:s:BUY:9007199254740993:live"},
+		{
+			"large integer, digit for digit", newTradeFingerprint("b", "s", "BUY", "9007199254740993", "live"),
+			"trade:b:s:BUY:9007199254740993:live",
+		},
 		{"string as it is", newTradeFingerprint("b", "s", "BUY", `"1.50"`, "live"), "trade:b:s:BUY:1.50:live"},
 		{"string with escapes", newTradeFingerprint("b", "s", "BUY", `"\u0031.5"`, "live"), "trade:b:s:BUY:1.5:live"},
-		{"slash", newTradeFingerprint("b", "BTC/USD", "buy", "1", "live"), hashedTradeFingerprintText(`["b","BTC/USD","BUY","1"]`, "live")},
-		{"slash, test", newTradeFingerprint("b", "BTC/USD", "buy", "1", "test"), hashedTradeFingerprintText(`["b","BTC/USD","BUY","1"]`, "test")},
+		{
+			"slash", newTradeFingerprint("b", "BTC/USD", "buy", "1", "live"),
+			hashedTradeFingerprintText(`["b","BTC/USD","BUY","1"]`, "live"),
+		},
+		{
+			"slash, test", newTradeFingerprint("b", "BTC/USD", "buy", "1", "test"),
+			hashedTradeFingerprintText(`["b","BTC/USD","BUY","1"]`, "test"),
+		},
 		{"colon", newTradeFingerprint("b:c", "s", "BUY", "1", "live"), hashedTradeFingerprintText(`["b:c","s","BUY","1"]`, "live")},
 		{"quote", newTradeFingerprint(`b"`, "s", "BUY", "1", "live"), hashedTradeFingerprintText(`["b\"","s","BUY","1"]`, "live")},
-		{"exponent with a plus", newTradeFingerprint("b", "s", "BUY", "1e21", "live"), hashedTradeFingerprintText(`["b","s","BUY","1e+21"]`, "live")},
-		{"quantity in words", newTradeFingerprint("b", "s", "BUY", `"10 %"`, "live"), hashedTradeFingerprintText(`["b","s","BUY","10 %"]`, "live")},
-		{"letters beyond ASCII", newTradeFingerprint("börse", "s", "kaufen", "1", "live"), hashedTradeFingerprintText(`["börse","s","KAUFEN","1"]`, "live")},
-		{"only ASCII is upper-cased", newTradeFingerprint("b", "s", "prüfen", "1", "live"), hashedTradeFingerprintText(`["b","s","PRüFEN","1"]`, "live")},
+		{
+			"exponent with a plus", newTradeFingerprint("b", "s", "BUY", "1e21", "live"),
+			hashedTradeFingerprintText(`["b","s","BUY","1e+21"]`, "live"),
+		},
+		{
+			"quantity in words", newTradeFingerprint("b", "s", "BUY", `"10 %"`, "live"),
+			hashedTradeFingerprintText(`["b","s","BUY","10 %"]`, "live"),
+		},
+		{
+			"letters beyond ASCII", newTradeFingerprint("börse", "s", "kaufen", "1", "live"),
+			hashedTradeFingerprintText(`["börse","s","KAUFEN","1"]`, "live"),
+		},
+		{
+			"only ASCII is upper-cased", newTradeFingerprint("b", "s", "prüfen", "1", "live"),
+			hashedTradeFingerprintText(`["b","s","PRüFEN","1"]`, "live"),
+		},
 		{"long", newTradeFingerprint("b", long, "BUY", "1", "live"), hashedTradeFingerprintText(`["b","`+long+`","BUY","1"]`, "live")},
 	} {
 		got, err := tt.f.Form()
@@ -121,18 +142,40 @@ func TestFingerprintRefusesInvalidFields(t *testing.T) {
 	for member, list := range map[string][]*Fingerprint{
 		"fingerprint is missing": {nil},
 		"fingerprint.kind":       {otherKind, noKind, {}},
-		"fingerprint.exchange":   {newTradeFingerprint("", "s", "BUY", "1", "live"), newTradeFingerprint("  ", "s", "BUY", "1", "live"), newTradeFingerprint("\xff", "s", "BUY", "1", "live")},
-		"fingerprint.symbol":     {newTradeFingerprint("b", "", "BUY", "1", "live"), newTradeFingerprint("b", "\t", "BUY", "1", "live"), newTradeFingerprint("b", "\xed\xa0\x80", "BUY", "1", "live")},
-		"fingerprint.action":     {newTradeFingerprint("b", "s", "", "1", "live"), newTradeFingerprint("b", "s", " ", "1", "live")},
+		"fingerprint.exchange": {
+			newTradeFingerprint("", "s", "BUY", "1", "live"),
+			newTradeFingerprint("  ", "s", "BUY", "1", "live"),
+			newTradeFingerprint("\xff", "s", "BUY", "1", "live"),
+		},
+		"fingerprint.symbol": {
+			newTradeFingerprint("b", "", "BUY", "1", "live"),
+			newTradeFingerprint("b", "\t", "BUY", "1", "live"),
+			newTradeFingerprint("b", "\xed\xa0\x80", "BUY", "1", "live"),
+		},
+		"fingerprint.action": {
+			newTradeFingerprint("b", "s", "", "1", "live"),
+			newTradeFingerprint("b", "s", " ", "1", "live"),
+		},
 		"fingerprint.quantity": {
-			newTradeFingerprint("b", "s", "BUY", "", "live"), newTradeFingerprint("b", "s", "BUY", "null", "live"), newTradeFingerprint("b", "s", "BUY", `""`, "live"),
-			newTradeFingerprint("b", "s", "BUY", `" "`, "live"), newTradeFingerprint("b", "s", "BUY", "true", "live"), newTradeFingerprint("b", "s", "BUY", "[1]", "live"),
-			newTradeFingerprint("b", "s", "BUY", "{}", "live"), newTradeFingerprint("b", "s", "BUY", "1e400", "live"), newTradeFingerprint("b", "s", "BUY", "9007199254740993.0", "live"),
-			newTradeFingerprint("b", "s", "BUY", `"\ud800"`, "live"), newTradeFingerprint("b", "s", "BUY", "1 2", "live"), newTradeFingerprint("b", "s", "BUY", "one", "live"),
+			newTradeFingerprint("b", "s", "BUY", "", "live"),
+			newTradeFingerprint("b", "s", "BUY", "null", "live"),
+			newTradeFingerprint("b", "s", "BUY", `""`, "live"),
+			newTradeFingerprint("b", "s", "BUY", `" "`, "live"),
+			newTradeFingerprint("b", "s", "BUY", "true", "live"),
+			newTradeFingerprint("b", "s", "BUY", "[1]", "live"),
+			newTradeFingerprint("b", "s", "BUY", "{}", "live"),
+			newTradeFingerprint("b", "s", "BUY", "1e400", "live"),
+			newTradeFingerprint("b", "s", "BUY", "9007199254740993.0", "live"),
+			newTradeFingerprint("b", "s", "BUY", `"\ud800"`, "live"),
+			newTradeFingerprint("b", "s", "BUY", "1 2", "live"),
+			newTradeFingerprint("b", "s", "BUY", "one", "live"),
 		},
 		"fingerprint.mode": {
-			newTradeFingerprint("b", "s", "BUY", "1", ""), newTradeFingerprint("b", "s", "BUY", "1", "LIVE"), newTradeFingerprint("b", "s", "BUY", "1", "live "),
-			newTradeFingerprint("b", "s", "BUY", "1", "paper"), newTradeFingerprint("b/", "s", "BUY", "1", "paper"),
+			newTradeFingerprint("b", "s", "BUY", "1", ""),
+			newTradeFingerprint("b", "s", "BUY", "1", "LIVE"),
+			newTradeFingerprint("b", "s", "BUY", "1", "live "),
+			newTradeFingerprint("b", "s", "BUY", "1", "paper"),
+			newTradeFingerprint("b/", "s", "BUY", "1", "paper"),
 		},
 	} {
 		for _, f := range list {

@@ -23,7 +23,8 @@ var plainJSONSeeds = []string{
 	strings.Repeat("[", 16) + strings.Repeat("]", 16), strings.Repeat("[", 17) + strings.Repeat("]", 17),
 	strings.Repeat(`{"a":`, 17) + "1" + strings.Repeat("}", 17),
 	`"a\neyJhbGc.eyJzdWI.c2ln"`, `{"body":"{\"t\":\"eyJhbGc.eyJzdWI.c2ln\"}"}`, `"a\\neyJhbGc.eyJzdWI.c2ln"`,
-	jsonObjectWithNMembers(31, false), jsonObjectWithNMembers(32, true), jsonObjectWithNMembers(33, true), jsonObjectWithNMembers(33, false), jsonObjectWithNMembers(99, false),
+	jsonObjectWithNMembers(31, false), jsonObjectWithNMembers(32, true), jsonObjectWithNMembers(33, true),
+	jsonObjectWithNMembers(33, false), jsonObjectWithNMembers(99, false),
 	`{"operations":[{"op":"reserve","key":"k"},{"op":"commit"}]}`, `{"operations":[{}]}`, `{"operations":[]}`,
 	`{"operations":[1]}`, `{"operations":[{"a":1}],"x":1}`, ` { "operations" : [ {"a":{"b":[1]}} , {"a":2 } ] } `,
 }

@@ -96,8 +96,10 @@ func TestUnmarshalRefusesInvalidBodiesAndSaysWhy(t *testing.T) {
 	var list struct {
 		Operations []Fingerprint `json:"operations"`
 	}
-	assertErrorCodeAndDetail(t, "no list", Unmarshal([]byte(`{"operations":{}}`), &list), CodeInvalidRequest, "operations must be an array")
-	assertErrorCodeAndDetail(t, "in a list", Unmarshal([]byte(`{"operations":[{},{"mode":1}]}`), &list), CodeInvalidRequest, "/operations/1/mode must be a string")
+	assertErrorCodeAndDetail(t, "no list", Unmarshal([]byte(`{"operations":{}}`), &list),
+		CodeInvalidRequest, "operations must be an array")
+	assertErrorCodeAndDetail(t, "in a list", Unmarshal([]byte(`{"operations":[{},{"mode":1}]}`), &list),
+		CodeInvalidRequest, "/operations/1/mode must be a string")
 }
 
 func TestUnmarshalStopsInALongList(t *testing.T) {
