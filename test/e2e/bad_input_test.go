@@ -36,35 +36,35 @@ type badInputChecker struct {
 }
 
 // wantProblem checks the status, code, headers and detail of a problem response.
-func (r *badInputChecker) wantProblem(a *apiResponse, status int, code, says, what string) {
-	r.t.Helper()
+func (bc *badInputChecker) wantProblem(a *apiResponse, status int, code, says, what string) {
+	bc.t.Helper()
 	switch {
 	case a.err != nil || a.status != status || a.Code != code:
-		r.t.Errorf("%s: %s, want %d %s", what, a, status, code)
+		bc.t.Errorf("%s: %s, want %d %s", what, a, status, code)
 	case a.header.Get("Content-Type") != "application/problem+json" || a.header.Get("Location") != "":
-		r.t.Errorf("%s: Content-Type = %q, Location = %q, want application/problem+json and no Location",
+		bc.t.Errorf("%s: Content-Type = %q, Location = %q, want application/problem+json and no Location",
 			what, a.header.Get("Content-Type"), a.header.Get("Location"))
 	case !strings.Contains(a.Detail, says):
-		r.t.Errorf("%s: detail %q does not name %s", what, a.Detail, says)
+		bc.t.Errorf("%s: detail %q does not name %s", what, a.Detail, says)
 	}
 }
 
 // wantRefused checks that an operation in the namespace default is refused.
-func (r *badInputChecker) wantRefused(op, text string, status int, code, says string, headers ...string) {
-	r.t.Helper()
-	for _, i := range r.targets {
-		a := r.n.do(i, "POST", "/v1/namespaces/default/"+op, text, headers...)
-		r.wantProblem(a, status, code, says, fmt.Sprintf("%s %.120s %v through n%d", op, text, headers, i+1))
+func (bc *badInputChecker) wantRefused(op, text string, status int, code, says string, headers ...string) {
+	bc.t.Helper()
+	for _, i := range bc.targets {
+		a := bc.n.do(i, "POST", "/v1/namespaces/default/"+op, text, headers...)
+		bc.wantProblem(a, status, code, says, fmt.Sprintf("%s %.120s %v through n%d", op, text, headers, i+1))
 	}
 }
 
 // sendRaw writes bytes to a port and returns the response. cut closes the writing side
 // early, which net/http takes for a hang-up.
-func (r *badInputChecker) sendRaw(i int, text string, cut bool) *apiResponse {
-	r.t.Helper()
-	conn, err := net.Dial("tcp", nodetest.Address(r.n.port[i]))
+func (bc *badInputChecker) sendRaw(i int, text string, cut bool) *apiResponse {
+	bc.t.Helper()
+	conn, err := net.Dial("tcp", nodetest.Address(bc.n.port[i]))
 	if err != nil {
-		r.t.Fatal(err)
+		bc.t.Fatal(err)
 	}
 	defer conn.Close()
 	_, _ = io.WriteString(conn, text)
@@ -88,14 +88,14 @@ func TestBadInputGetsAClearProblemAndStoresNothing(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	leader := n.awaitLeader()
-	r := &badInputChecker{t, n, []int{(leader + 1) % 3, leader}}
+	bc := &badInputChecker{t, n, []int{(leader + 1) % 3, leader}}
 	token := n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
 	before := n.dumpStoredState("default")
-	t.Run("keys", r.checkBadKeys)
-	t.Run("bodies", func(t *testing.T) { (&badInputChecker{t, n, r.targets}).checkBadBodies(token) })
-	t.Run("media", func(t *testing.T) { (&badInputChecker{t, n, r.targets}).checkBadHeadersAndSize() })
-	t.Run("paths", func(t *testing.T) { (&badInputChecker{t, n, r.targets}).checkBadPaths() })
-	t.Run("malformed HTTP", func(t *testing.T) { (&badInputChecker{t, n, r.targets}).checkMalformedHTTP() })
+	t.Run("keys", bc.checkBadKeys)
+	t.Run("bodies", func(t *testing.T) { (&badInputChecker{t, n, bc.targets}).checkBadBodies(token) })
+	t.Run("media", func(t *testing.T) { (&badInputChecker{t, n, bc.targets}).checkBadHeadersAndSize() })
+	t.Run("paths", func(t *testing.T) { (&badInputChecker{t, n, bc.targets}).checkBadPaths() })
+	t.Run("malformed HTTP", func(t *testing.T) { (&badInputChecker{t, n, bc.targets}).checkMalformedHTTP() })
 	if after := n.dumpStoredState("default"); after != before {
 		t.Errorf("refused calls changed the stored state to\n%s\nwant\n%s", after, before)
 	}
@@ -104,17 +104,17 @@ func TestBadInputGetsAClearProblemAndStoresNothing(t *testing.T) {
 
 const keyAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._:-"
 
-func (r *badInputChecker) checkBadKeys(t *testing.T) {
-	r = &badInputChecker{t, r.n, r.targets}
+func (bc *badInputChecker) checkBadKeys(t *testing.T) {
+	bc = &badInputChecker{t, bc.n, bc.targets}
 	const missing, invalid = "idempotency_key_missing", "idempotency_key_invalid"
 	for _, text := range []string{`{}`, `{"key":""}`, `{"key":null}`, `{"key":"        "}`, `{"idempotencyKey":null}`} {
-		r.wantRefused("reserve", text, 400, missing, "key")
+		bc.wantRefused("reserve", text, 400, missing, "key")
 	}
 
 	for _, length := range []int{1, 7, 257, 5000} {
-		r.wantRefused("reserve", `{"key":"`+strings.Repeat("k", length)+`"}`, 400, invalid, "key")
+		bc.wantRefused("reserve", `{"key":"`+strings.Repeat("k", length)+`"}`, 400, invalid, "key")
 		if length < 5000 {
-			r.wantRefused("reserve", `{}`, 400, invalid, "Idempotency-Key", "Idempotency-Key", strings.Repeat("k", length))
+			bc.wantRefused("reserve", `{}`, 400, invalid, "Idempotency-Key", "Idempotency-Key", strings.Repeat("k", length))
 		}
 	}
 
@@ -123,21 +123,21 @@ func (r *badInputChecker) checkBadKeys(t *testing.T) {
 			continue
 		}
 		if b < 0x80 {
-			r.wantRefused("reserve", fmt.Sprintf(`{"key":"forbid-\u%04x-0001"}`, b), 400, invalid, "key")
+			bc.wantRefused("reserve", fmt.Sprintf(`{"key":"forbid-\u%04x-0001"}`, b), 400, invalid, "key")
 		} else {
-			r.wantRefused("reserve", fmt.Sprintf(`{"key":"forbid-\u%04x-0001"}`, b), 400, invalid, "key")                 // a character
-			r.wantRefused("reserve", "{\"key\":\"forbid-"+string([]byte{byte(b)})+"-0001\"}", 400, "invalid_request", "") // a byte that is no UTF-8
+			bc.wantRefused("reserve", fmt.Sprintf(`{"key":"forbid-\u%04x-0001"}`, b), 400, invalid, "key")                 // a character
+			bc.wantRefused("reserve", "{\"key\":\"forbid-"+string([]byte{byte(b)})+"-0001\"}", 400, "invalid_request", "") // a byte that is no UTF-8
 		}
 
-		for _, i := range r.targets {
-			a := r.n.get(i, fmt.Sprintf("/v1/namespaces/default/records/forbid-%%%02X-0001", b))
-			r.wantProblem(a, 400, invalid, "key", fmt.Sprintf("byte %#02x in a path", b))
+		for _, i := range bc.targets {
+			a := bc.n.get(i, fmt.Sprintf("/v1/namespaces/default/records/forbid-%%%02X-0001", b))
+			bc.wantProblem(a, 400, invalid, "key", fmt.Sprintf("byte %#02x in a path", b))
 		}
 		if b >= 0x20 && b != 0x7f && b != '"' {
-			for _, i := range r.targets {
-				a := r.sendRaw(i, requestHead("POST", "/v1/namespaces/default/reserve", "Content-Type: application/json", "Content-Length: 2",
+			for _, i := range bc.targets {
+				a := bc.sendRaw(i, requestHead("POST", "/v1/namespaces/default/reserve", "Content-Type: application/json", "Content-Length: 2",
 					"Idempotency-Key: forbid-"+string([]byte{byte(b)})+"-0001")+"{}", false)
-				r.wantProblem(a, 400, invalid, "Idempotency-Key", fmt.Sprintf("byte %#02x in the header", b))
+				bc.wantProblem(a, 400, invalid, "Idempotency-Key", fmt.Sprintf("byte %#02x in the header", b))
 			}
 		}
 	}
@@ -149,17 +149,17 @@ func (r *badInputChecker) checkBadKeys(t *testing.T) {
 		{"Idempotency-Key", `"open-key-0001`},
 		{"Idempotency-Key", `"key-0000001";a=b`},
 	} {
-		r.wantRefused("reserve", `{}`, 400, invalid, "Idempotency-Key", lines...)
-		r.wantRefused("reserve", `{"key":"first-key-0001"}`, 400, invalid, "Idempotency-Key", lines...)
+		bc.wantRefused("reserve", `{}`, 400, invalid, "Idempotency-Key", lines...)
+		bc.wantRefused("reserve", `{"key":"first-key-0001"}`, 400, invalid, "Idempotency-Key", lines...)
 	}
 
-	r.wantRefused("reserve", `{"key":"body-key-0001"}`, 400, invalid, "differ", "Idempotency-Key", "other-key-0001")
-	r.wantRefused("reserve", `{"key":"body-key-0001","idempotencyKey":"other-key-0001"}`, 400, invalid, "differ")
-	r.wantRefused("reserve", `{"key":"`+strings.Repeat("k", 257)+`","fingerprint":{"kind":"trade","exchange":"kraken",`+
+	bc.wantRefused("reserve", `{"key":"body-key-0001"}`, 400, invalid, "differ", "Idempotency-Key", "other-key-0001")
+	bc.wantRefused("reserve", `{"key":"body-key-0001","idempotencyKey":"other-key-0001"}`, 400, invalid, "differ")
+	bc.wantRefused("reserve", `{"key":"`+strings.Repeat("k", 257)+`","fingerprint":{"kind":"trade","exchange":"kraken",`+
 		`"symbol":"BTC-EUR","action":"buy","quantity":1,"mode":"live"}}`, 400, invalid, "key")
 }
 
-func (r *badInputChecker) checkBadBodies(token string) {
+func (bc *badInputChecker) checkBadBodies(token string) {
 	const invalid = "invalid_request"
 	for _, c := range [][3]string{
 		{"reserve", ``, "body"},
@@ -214,15 +214,15 @@ func (r *badInputChecker) checkBadBodies(token string) {
 		{"batch", `{"operations":{}}`, "operations"},
 		{"batch", `{"operations":[` + strings.TrimSuffix(strings.Repeat(`{"op":"reserve"},`, 1001), ",") + `]}`, "operations"},
 	} {
-		r.wantRefused(c[0], c[1], 400, invalid, c[2])
+		bc.wantRefused(c[0], c[1], 400, invalid, c[2])
 	}
 
 	for _, text := range []string{`{"key":"held-key-0001"}`, `{"key":"held-key-0001","token":null}`, `{"key":"held-key-0001","token":""}`} {
-		r.wantRefused("commit", text, 400, "idempotency_token_missing", "token")
+		bc.wantRefused("commit", text, 400, "idempotency_token_missing", "token")
 	}
 
 	// In a batch, each bad item gets its own problem with its position, and the rest is still processed.
-	for _, i := range r.targets {
+	for _, i := range bc.targets {
 		items := []map[string]any{
 			{"op": "reserve", "key": "short"},
 			{"op": "reserve", "key": "good-key-0001", "wait": "1s"},
@@ -230,9 +230,9 @@ func (r *badInputChecker) checkBadBodies(token string) {
 			{"op": "explode", "key": "held-key-0001"},
 			{"key": "held-key-0001"},
 		}
-		for k, a := range r.n.batch(i, "default", items) {
+		for k, a := range bc.n.batch(i, "default", items) {
 			if a.status != 400 || !strings.Contains(a.Detail, fmt.Sprintf("operations[%d]", k)) {
-				r.t.Errorf("bad item %d of a batch: got %s, want 400 with its position in the detail", k, a)
+				bc.t.Errorf("bad item %d of a batch: got %s, want 400 with its position in the detail", k, a)
 			}
 		}
 	}
@@ -246,14 +246,14 @@ func (r *badInputChecker) checkBadBodies(token string) {
 		{`{"maxResponseBytes":262145}`, "maxResponseBytes"},
 		{`{"surprise":true}`, "surprise"},
 	} {
-		for _, i := range r.targets {
-			r.wantProblem(r.n.do(i, "PUT", "/v1/namespaces/default", put[0]), 400, invalid, put[1], "PUT "+put[0])
-			r.wantProblem(r.n.do(i, "PUT", "/v1/namespaces/Not%20One", put[0]), 400, invalid, "namespace", "PUT of a malformed name")
+		for _, i := range bc.targets {
+			bc.wantProblem(bc.n.do(i, "PUT", "/v1/namespaces/default", put[0]), 400, invalid, put[1], "PUT "+put[0])
+			bc.wantProblem(bc.n.do(i, "PUT", "/v1/namespaces/Not%20One", put[0]), 400, invalid, "namespace", "PUT of a malformed name")
 		}
 	}
 }
 
-func (r *badInputChecker) checkBadHeadersAndSize() {
+func (bc *badInputChecker) checkBadHeadersAndSize() {
 	const text = `{"key":"media-key-0001"}`
 	for _, headers := range [][]string{
 		{"-", "Content-Type"},
@@ -263,9 +263,9 @@ func (r *badInputChecker) checkBadHeadersAndSize() {
 		{"Content-Type", "application/json"},
 		{"Content-Encoding", "gzip"},
 	} {
-		r.wantRefused("reserve", text, 415, "unsupported_media_type", "Content-Type", headers...)
+		bc.wantRefused("reserve", text, 415, "unsupported_media_type", "Content-Type", headers...)
 	}
-	r.wantRefused("reserve", `{"key":"media-key-0001"`+strings.Repeat(" ", 1<<20)+`}`, 413, "request_too_large", "1 MiB")
+	bc.wantRefused("reserve", `{"key":"media-key-0001"`+strings.Repeat(" ", 1<<20)+`}`, 413, "request_too_large", "1 MiB")
 	for _, h := range [][]string{
 		{"Onced-Timeout", "soon"},
 		{"Onced-Timeout", "0s"},
@@ -273,11 +273,11 @@ func (r *badInputChecker) checkBadHeadersAndSize() {
 		{"Onced-Timeout", "1s", "Onced-Timeout", "1s"},
 		{"If-Match", `"1"`},
 	} {
-		r.wantRefused("reserve", text, 400, "invalid_request", h[0], h...)
+		bc.wantRefused("reserve", text, 400, "invalid_request", h[0], h...)
 	}
 }
 
-func (r *badInputChecker) checkBadPaths() {
+func (bc *badInputChecker) checkBadPaths() {
 	const records = "/v1/namespaces/default/records"
 	for path, want := range map[string]string{
 		"/v1/namespaces/default/records/..%2f..%2fb%2frecords%2fheld-key-0001": "400 idempotency_key_invalid",
@@ -308,16 +308,16 @@ func (r *badInputChecker) checkBadPaths() {
 		"/v1/namespaces/no-such-ns/records/held-key-0001": "404 namespace_not_found",
 		records + "/never-seen-0001":                      "404 idempotency_not_found",
 	} {
-		for _, i := range r.targets {
-			a := r.sendRaw(i, requestHead("GET", path), false)
+		for _, i := range bc.targets {
+			a := bc.sendRaw(i, requestHead("GET", path), false)
 			if got := fmt.Sprint(a.status, " ", a.Code); got != want {
-				r.t.Errorf("GET %s: %s, want %s", path, a, want)
+				bc.t.Errorf("GET %s: %s, want %s", path, a, want)
 			}
 			if a.header.Get("Location") != "" || a.header.Get("Content-Type") != "application/problem+json" {
-				r.t.Errorf("GET %s: headers = %v, want application/problem+json and no Location", path, a.header)
+				bc.t.Errorf("GET %s: headers = %v, want application/problem+json and no Location", path, a.header)
 			}
 			if a.status == 405 && !strings.Contains(a.header.Get("Allow"), "POST") {
-				r.t.Errorf("GET %s: Allow = %q in a 405, want POST in it", path, a.header.Get("Allow"))
+				bc.t.Errorf("GET %s: Allow = %q in a 405, want POST in it", path, a.header.Get("Allow"))
 			}
 		}
 	}
@@ -326,20 +326,20 @@ func (r *badInputChecker) checkBadPaths() {
 		"/v1/namespaces/default/reserve/", "/v1/namespaces/default/./reserve", "/v1/namespaces/default//reserve",
 		"/v1/namespaces/default/x/../reserve", "//v1/namespaces/default/reserve", "/v1/namespaces/default/reserve%2f",
 	} {
-		for _, i := range r.targets {
-			a := r.sendRaw(i, requestHead("POST", path, "Content-Type: application/json", "Content-Length: 23")+`{"key":"path-key-0001"}`, false)
-			r.wantProblem(a, 404, "route_not_found", "", "POST "+path)
+		for _, i := range bc.targets {
+			a := bc.sendRaw(i, requestHead("POST", path, "Content-Type: application/json", "Content-Length: 23")+`{"key":"path-key-0001"}`, false)
+			bc.wantProblem(a, 404, "route_not_found", "", "POST "+path)
 		}
 	}
 }
 
 // checkMalformedHTTP sends requests that no HTTP library would send.
-func (r *badInputChecker) checkMalformedHTTP() {
+func (bc *badInputChecker) checkMalformedHTTP() {
 	const target = "/v1/namespaces/default/reserve"
 	const json = "Content-Type: application/json"
 	const text = `{"key":"bare-key-0001"}`
 
-	for _, i := range r.targets {
+	for _, i := range bc.targets {
 		for what, c := range map[string]struct {
 			request string
 			status  int
@@ -358,9 +358,9 @@ func (r *badInputChecker) checkMalformedHTTP() {
 			"an unknown method":           {requestHead("SETTLE", target, json, "Content-Length: 23") + text, 405},
 			"a long path":                 {requestHead("GET", "/v1/namespaces/default/records/"+strings.Repeat("k", 9000)), 400},
 		} {
-			a := r.sendRaw(i, c.request, what == "a body cut short")
+			a := bc.sendRaw(i, c.request, what == "a body cut short")
 			if a.status != c.status {
-				r.t.Errorf("%s, to n%d: %s, want %d", what, i+1, a, c.status)
+				bc.t.Errorf("%s, to n%d: %s, want %d", what, i+1, a, c.status)
 			}
 		}
 	}

@@ -128,17 +128,17 @@ type webhookSuccessLog struct {
 	soft    int
 }
 
-func (h *webhookSuccessLog) record(a webhookResponse) {
+func (l *webhookSuccessLog) record(a webhookResponse) {
 	if a.err != nil || a.status/100 != 2 {
 		return
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if strings.Contains(a.body, `"success":false`) {
-		h.soft++
+		l.soft++
 		return
 	}
-	h.success[a.body] = true
+	l.success[a.body] = true
 }
 
 // Many webhooks (ten thousand in the long run), each sent several times over two gateways, while
