@@ -20,7 +20,8 @@ const (
 )
 
 func (d *deployment) reserve(key, attempt, more string) jsonObject {
-	return d.callUntilDecided("POST", payPath+"reserve", fmt.Sprintf(`{"key":%q,"attemptId":"attempt-%s-of-the-test",%s%s}`, key, attempt, payRequest, more))
+	return d.callUntilDecided("POST", payPath+"reserve",
+		fmt.Sprintf(`{"key":%q,"attemptId":"attempt-%s-of-the-test",%s%s}`, key, attempt, payRequest, more))
 }
 
 func (d *deployment) settle(verb, key string, token any, more string) {
@@ -158,7 +159,8 @@ func (d *deployment) assertKeptAndUnboundKeys() {
 			d.t.Errorf("reserve of the kept %s = %v, want %s", key, got, want)
 		}
 	}
-	if got := d.callUntilDecided("POST", payPath+"reserve", `{"key":"key-unbound","operation":"charge","request":"another card"}`); got["outcome"] != "reserved" {
+	if got := d.callUntilDecided("POST", payPath+"reserve",
+		`{"key":"key-unbound","operation":"charge","request":"another card"}`); got["outcome"] != "reserved" {
 		d.t.Errorf("the unbound key refuses another request: %v", got)
 	}
 }

@@ -82,9 +82,11 @@ func (w *archiveWriter) applyCommandsBeforeBase() {
 	w.applyTextCommand("", `op: OP_INIT cluster_id: %q`, fixtureOwner.ClusterID)
 	w.applyTextCommand("", `op: OP_LEVEL level: %d`, fsm.Level-1)
 	w.applyTextCommand("", `op: OP_NODE_INFO node {id: "n1" instance: %q peer_address: "n1:4748"}`, fixtureOwner.Instance)
-	w.applyTextCommand("", `op: OP_NAMESPACE_PUT namespace: "brief" policy {ttl_us: 60000000 retention_us: 60000000 lease_us: 5000000 max_lease_us: 10000000}`)
+	w.applyTextCommand("", `op: OP_NAMESPACE_PUT namespace: "brief" `+
+		`policy {ttl_us: 60000000 retention_us: 60000000 lease_us: 5000000 max_lease_us: 10000000}`)
 	w.applyTextCommand("order-clear", `op: OP_COMMIT token: %d outcome_digest: "o" has_response: true response: "{}"`, w.reserve("order-clear", ""))
-	w.applyTextCommand("order-brief", `op: OP_COMMIT namespace: "brief" token: %d outcome_digest: "o"`, w.reserve("order-brief", `namespace: "brief"`))
+	w.applyTextCommand("order-brief", `op: OP_COMMIT namespace: "brief" token: %d outcome_digest: "o"`,
+		w.reserve("order-brief", `namespace: "brief"`))
 	w.reserve("order-across", "")
 	w.rotateEncryptionKey()
 	w.commitEncrypted("order-in-the-base")
@@ -120,7 +122,8 @@ func (w *archiveWriter) applyKeyCommands() {
 	w.applyTextCommand("order-clear", `op: OP_REDACT reason: "a secret"`)
 	w.applyTextCommand("", `op: OP_RESERVE fingerprint: "trade:x" request_digest: "sha256-0" attempt_id: "attempt-of-a-trade"`)
 	replayed, _ := w.machine.Record("default", "order-clear")
-	w.applyTextCommand("", `op: OP_REPLAYS replays {node_id: "n1" sequence: 1 counts {namespace: "default" key: "order-clear" token: %d count: 2}}`, replayed.Token)
+	w.applyTextCommand("", `op: OP_REPLAYS replays {node_id: "n1" sequence: 1 `+
+		`counts {namespace: "default" key: "order-clear" token: %d count: 2}}`, replayed.Token)
 }
 
 func (w *archiveWriter) applyClusterCommands() {
@@ -148,13 +151,15 @@ func (w *archiveWriter) applyClusterCommands() {
 func (w *archiveWriter) applyNamespaceCommands() {
 	w.applyTextCommand("", `op: OP_NAMESPACE_PUT namespace: "moved"`)
 	w.applyTextCommand("", `op: OP_NAMESPACE_HOLD namespace: "moved" reason: "an import"`)
-	w.applyTextCommand("", `op: OP_SETTLE namespace: "moved" reason: "an import" settlements {key: "order-imported" verdict: VERDICT_COMMITTED outcome_digest: "o"}`)
+	w.applyTextCommand("", `op: OP_SETTLE namespace: "moved" reason: "an import" `+
+		`settlements {key: "order-imported" verdict: VERDICT_COMMITTED outcome_digest: "o"}`)
 	w.applyTextCommand("", `op: OP_NAMESPACE_OPEN namespace: "moved" reason: "imported"`)
 	w.recordStateHash()
 	w.applyTextCommand("", `op: OP_NAMESPACE_DELETE namespace: "moved" force: true`)
 
 	w.applyTextCommand("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {ttl_us: 60000000 retention_us: 60000000}`)
-	w.applyTextCommand("order-earlier", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-earlier", `namespace: "shop"`))
+	w.applyTextCommand("order-earlier", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`,
+		w.reserve("order-earlier", `namespace: "shop"`))
 	w.applyTextCommand("", `op: OP_NAMESPACE_PUT namespace: "shop" policy {keep_forever: true}`)
 	w.applyTextCommand("order-kept", `op: OP_COMMIT namespace: "shop" token: %d outcome_digest: "o"`, w.reserve("order-kept", `namespace: "shop"`))
 

@@ -102,7 +102,9 @@ func (c *diskCluster) checkHangUpOnReserves(t *testing.T, round int) {
 	for k := range many {
 		conn := c.dialAndSend(k%3, rawRequest("default", "reserve", ask(k)))
 		if k%3 == 2 || k%4 == 0 { // decided, and its response never read
-			nodetest.Eventually(t, key(k)+" is claimed", func() bool { return c.readRecordWithConsistency(leader, "default", key(k), "local") != nil })
+			nodetest.Eventually(t, key(k)+" is claimed", func() bool {
+				return c.readRecordWithConsistency(leader, "default", key(k), "local") != nil
+			})
 		}
 		if k%2 == 0 {
 			resetConnection(conn)

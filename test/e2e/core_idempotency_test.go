@@ -40,7 +40,9 @@ type sampleWorkResult struct {
 }
 
 // runGuarded is the document's withIdempotency. It counts each run of the work in ran.
-func (c *clusterWithClient) runGuarded(call client.Call, ran *atomic.Int32, value sampleWorkResult, err error) (client.Outcome[sampleWorkResult], error) {
+func (c *clusterWithClient) runGuarded(
+	call client.Call, ran *atomic.Int32, value sampleWorkResult, err error,
+) (client.Outcome[sampleWorkResult], error) {
 	return client.Do(context.Background(), c.client, call, func(context.Context, client.Attempt) (sampleWorkResult, error) {
 		ran.Add(1)
 		return value, err
@@ -137,11 +139,12 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 2 {
 			wg.Go(func() {
-				_, err := client.Do(t.Context(), c.client, newSampleCall("export:twice:1", nil), func(context.Context, client.Attempt) (sampleWorkResult, error) {
-					ran.Add(1)
-					<-gate
-					return two, nil
-				})
+				_, err := client.Do(t.Context(), c.client, newSampleCall("export:twice:1", nil),
+					func(context.Context, client.Attempt) (sampleWorkResult, error) {
+						ran.Add(1)
+						<-gate
+						return two, nil
+					})
 				if errors.Is(err, client.ErrInFlight) {
 					inFlight.Add(1)
 					close(gate)
@@ -188,7 +191,8 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 	t.Run("first attempt failed or threw: recorded and replayed, never re-run", func(t *testing.T) {
 		var ran atomic.Int32
 		for i := range 3 {
-			_, err := c.runGuarded(newSampleCall("export:failed:1", nil), &ran, sampleWorkResult{}, client.Failed("export_empty", errors.New("nothing to export")))
+			_, err := c.runGuarded(newSampleCall("export:failed:1", nil), &ran, sampleWorkResult{},
+				client.Failed("export_empty", errors.New("nothing to export")))
 			failed, ok := errors.AsType[*client.FailedError](err)
 			if !ok || failed.Code != "export_empty" || failed.Replayed != (i > 0) {
 				t.Errorf("call %d of failing work: got %v, want the failure export_empty, replayed after the first", i+1, err)
@@ -364,7 +368,9 @@ func TestCore_MetricsCountEachOutcome(t *testing.T) {
 		{"idempotency.failed", "fail", "failed", func() {
 			_, _ = c.runGuarded(newSampleCall("telemetry:2", nil), &ran, sampleWorkResult{}, client.Failed("x", nil))
 		}},
-		{"idempotency.failed, re-served", "reserve", "replayed", func() { _, _ = c.runGuarded(newSampleCall("telemetry:2", nil), &ran, sampleWorkResult{}, nil) }},
+		{"idempotency.failed, re-served", "reserve", "replayed", func() {
+			_, _ = c.runGuarded(newSampleCall("telemetry:2", nil), &ran, sampleWorkResult{}, nil)
+		}},
 		{"idempotency.replayed", "reserve", "replayed", func() {
 			_, _ = c.runGuarded(newSampleCall("telemetry:3", nil), &ran, sampleWorkResult{1}, nil)
 			_, _ = c.runGuarded(newSampleCall("telemetry:3", nil), &ran, sampleWorkResult{1}, nil)

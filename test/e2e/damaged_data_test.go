@@ -139,7 +139,8 @@ func TestCorruptLogEntryHaltsOnlyItsNode(t *testing.T) {
 		c.awaitReady(i)
 		c.awaitSameState(0, 1, 2)
 		for k := range many {
-			if r := c.readRecordWithConsistency(i, "default", fmt.Sprintf("flipped-key-%04d", k), "local"); r == nil || r.Token != tokens[k] || r.Version != 1 {
+			if r := c.readRecordWithConsistency(i, "default", fmt.Sprintf("flipped-key-%04d", k), "local"); r == nil ||
+				r.Token != tokens[k] || r.Version != 1 {
 				t.Errorf("n%d with its log put back: record = %s, want version 1 with token %s", i+1, recordJSON(r), tokens[k])
 			}
 		}

@@ -60,7 +60,8 @@ func (c *diskCluster) checkStateSurvivesFullRestart(t *testing.T, acks []ackedCo
 	c.mustStatus(200, c.call(0, "default", "release", map[string]any{"key": "stopped-released-0001", "token": newest.Token}))
 
 	nodetest.Eventually(t, "ttl and lease are over", func() bool {
-		return c.readRecord(0, "default", "stopped-expired-0001").Status == "expired" && c.readRecord(0, "default", "stopped-lapsed-0001").Status == "uncertain"
+		return c.readRecord(0, "default", "stopped-expired-0001").Status == "expired" &&
+			c.readRecord(0, "default", "stopped-lapsed-0001").Status == "uncertain"
 	})
 	sweepAll(c.nodesAPI)
 	keys := []string{"held", "lapsed", "expired", "cancelled", "released"}
@@ -205,7 +206,8 @@ func TestPausedLeaderDecidesNothingStaleWhenItResumes(t *testing.T) {
 				t.Errorf("record of %s after the pause = %s, want the new leader's grant %s", key(k), recordJSON(r), granted[k])
 			}
 		}
-		if r := c.readRecord(old, "rerun-ns", key(0)); r == nil || r.Token != taken.Token || r.Status != "pending" || r.Version != taken.Record.Version {
+		if r := c.readRecord(old, "rerun-ns", key(0)); r == nil || r.Token != taken.Token ||
+			r.Status != "pending" || r.Version != taken.Record.Version {
 			t.Errorf("the taken-over claim after the pause = %s, want it unchanged, with token %s", recordJSON(r), taken.Token)
 		}
 		c.awaitReady(0, 1, 2)

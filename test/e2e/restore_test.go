@@ -168,10 +168,12 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 		m.start(0, startCommandWithoutSystemd(t))
 		m.proc[0].WaitForLine("cluster n1 ready, leader n1, can lose 0 nodes")
 	}
-	if out := m.shell(rewriteForNoSystemd(stepCommands(t, restorePage, 1)[0])); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
+	firstStep := rewriteForNoSystemd(stepCommands(t, restorePage, 1)[0])
+	if out := m.shell(firstStep); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
 		t.Errorf("step 1 of the restore page does not print the recover command with --gone:\n%s", out)
 	}
-	if out := m.shell(rewriteForNoSystemd(commandBlocks(t, restorePage, "Two disks are gone")[0])); !strings.Contains(out, "onced server --config n1/onced.toml") {
+	recovery := rewriteForNoSystemd(commandBlocks(t, restorePage, "Two disks are gone")[0])
+	if out := m.shell(recovery); !strings.Contains(out, "onced server --config n1/onced.toml") {
 		t.Errorf("onced recover does not say how to start the node:\n%s", out)
 	}
 	start()

@@ -67,8 +67,8 @@ func (s *systemdDeployment) wantRestoreRefused(flags, why string) string {
 	return out
 }
 
-// finishRestoreAndCheckRetries follows the steps that end each restore. The new cluster knows at least so many charges, and
-// must replay them without an import.
+// finishRestoreAndCheckRetries follows the steps that end each restore. The new cluster knows
+// at least so many charges, and must replay them without an import.
 func (s *systemdDeployment) finishRestoreAndCheckRetries(known int) {
 	s.proc[0].WaitForLine("cluster n1 ready")
 	s.runPageSteps(restorePage, 3, 3)
@@ -206,7 +206,8 @@ func TestRunbookRestoreDrillLeavesTheArchiveAlone(t *testing.T) {
 	node.WaitForLine("cluster drill ready")
 
 	const ask = asAdmin + "unset ONCED_CA_FILE; export ONCED_ENDPOINTS=http://10.0.0.9:4747\n"
-	if out := s.runCommandBlocks(replaceExample(t, stepCommands(t, backupsPage, 2)[0], "127.0.0.1", "10.0.0.9")); strings.Count(out, "committed") != len(s.sent) {
+	listKeys := replaceExample(t, stepCommands(t, backupsPage, 2)[0], "127.0.0.1", "10.0.0.9")
+	if out := s.runCommandBlocks(listKeys); strings.Count(out, "committed") != len(s.sent) {
 		t.Errorf("the drill does not have %d keys:\n%s", len(s.sent), out)
 	}
 	if out := s.shell(ask + "onced node ls -o json"); strings.Contains(out, `"archive"`) {

@@ -54,7 +54,8 @@ func startShopDeployment(t *testing.T) *shopDeployment {
 func (s *shopDeployment) installGateway(service string) {
 	const machine = 7 // 10.0.0.8
 	page := manual.Read(s.t, gatewaysPage).Section("In production")
-	s.runCommandBlocks(page.Commands()[0], "for i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done") // each node knows the token
+	// each node knows the token
+	s.runCommandBlocks(page.Commands()[0], "for i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done")
 
 	settings := s.rewritePaths(machine, s.withTestAddresses(page.Blocks()[1].Text))
 	settings = replaceExample(s.t, settings, "127.0.0.1:4780", s.host(0)+":4780")
@@ -128,7 +129,8 @@ func (s *shopDeployment) awaitMorePayments() {
 // acceptsToken reports whether the cluster knows an API token.
 func (s *shopDeployment) acceptsToken(token string) bool {
 	s.t.Helper()
-	out := s.runCommandBlocks("ONCED_TOKEN=" + strings.TrimSpace(token) + " onced key ls -n shop --consistency strong --limit 1 >/dev/null 2>&1 || echo exit $?")
+	out := s.runCommandBlocks("ONCED_TOKEN=" + strings.TrimSpace(token) +
+		" onced key ls -n shop --consistency strong --limit 1 >/dev/null 2>&1 || echo exit $?")
 	if out != "" && out != "exit 8\n" {
 		s.t.Fatalf("key ls with an API token: got %q, want success or exit 8 (unauthorized)", out)
 	}
@@ -203,7 +205,8 @@ func (s *shopDeployment) wantFailedBlockKeepsFile(file, block string) {
 
 func (s *shopDeployment) replaceAdminsToken() {
 	leaked := s.adminToken()
-	spare := s.runCommandBlocks("onced ns set shop --on-lease-expiry rerun >/dev/null 2>&1\nonced token create spare --role admin -n '*' -o json | jq -r .secret")
+	spare := s.runCommandBlocks("onced ns set shop --on-lease-expiry rerun >/dev/null 2>&1\n" +
+		"onced token create spare --role admin -n '*' -o json | jq -r .secret")
 	page := commandBlocks(s.t, leakPage, "An admin's token")
 	s.wantFailedBlockKeepsFile("onced-cluster/admin/env.sh", replaceExample(s.t, page[0], "admin-2", "spare"))
 	s.wantContains(s.runCommandBlocks(page[1]), "nothing was revoked")
@@ -232,7 +235,8 @@ func (s *shopDeployment) erasureCheckPasses(check string) bool {
 }
 
 func (s *shopDeployment) eraseCustomerAndVerify() {
-	if found := s.runCommandBlocks(stepCommands(s.t, erasePage, 1)...); strings.Count(found, "\n") != 7 || s.erasureCheckPasses(stepCommands(s.t, erasePage, 3)[0]) {
+	if found := s.runCommandBlocks(stepCommands(s.t, erasePage, 1)...); strings.Count(found, "\n") != 7 ||
+		s.erasureCheckPasses(stepCommands(s.t, erasePage, 3)[0]) {
 		s.t.Fatalf("the check passes before the redaction, or not seven records are found:\n%s", found)
 	}
 	s.runPageSteps(erasePage, 2, 2)
@@ -315,7 +319,8 @@ func (s *shopDeployment) restoreThenRevokeAndEraseAgain(leaked string) {
 	admin := regexp.MustCompile(`onced_a_\S+`).FindString(
 		s.runCommandBlocks(strings.Replace(commandBlocks(s.t, tokensPage, "A lost admin token")[0], "unset ONCED_TOKEN\n", "", 1)))
 	s.shell("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" + admin + "/' onced-cluster/admin/env.sh")
-	s.wantContains(s.runCommandBlocks(commandBlocks(s.t, leakPage, "After a restore")...), "token.add shop-gateway-2 write shop", "token.rm shop-gateway write shop")
+	s.wantContains(s.runCommandBlocks(commandBlocks(s.t, leakPage, "After a restore")...),
+		"token.add shop-gateway-2 write shop", "token.rm shop-gateway write shop")
 	s.runPageSteps(leakPage, 1, 3)
 	if s.acceptsToken(leaked) {
 		s.t.Error("the leaked token still works")
@@ -325,7 +330,8 @@ func (s *shopDeployment) restoreThenRevokeAndEraseAgain(leaked string) {
 	if s.erasureCheckPasses(check) {
 		s.t.Fatal("the restore has not brought back the responses")
 	}
-	s.runCommandBlocks("rm records.txt", replaceExample(s.t, commandBlocks(s.t, erasePage, "After a restore")[0], "2026-12-17T13:00:00.000Z", restored))
+	s.runCommandBlocks("rm records.txt",
+		replaceExample(s.t, commandBlocks(s.t, erasePage, "After a restore")[0], "2026-12-17T13:00:00.000Z", restored))
 	s.runPageSteps(erasePage, 2, 2)
 	if !s.erasureCheckPasses(check) {
 		s.t.Error("the responses are still there")

@@ -64,7 +64,8 @@ func TestRunbookAddsANonVoterUpgradesAndRenews(t *testing.T) {
 	s.shell("scp -r onced-cluster/paris bin/onced deploy/systemd/onced.service 10.0.0.4:")
 	s.asRoot(3, replaceExample(t, commandBlocks(t, nodesPage, "Add nodes")[1], "n4", "paris"))
 	s.procByHost[s.host(3)].WaitForLine(" ready, leader ")
-	s.wantContains(s.runCommandBlocks("onced node ls\nonced reserve order-0001 --endpoints https://10.1.0.1:4747"), "learner", "3 of 3 votes", "reserved  order-0001")
+	s.wantContains(s.runCommandBlocks("onced node ls\nonced reserve order-0001 --endpoints https://10.1.0.1:4747"),
+		"learner", "3 of 3 votes", "reserved  order-0001")
 
 	s.runSectionAndCheckOutput(clusterPage, "Upgrade")
 	s.wantContains(commandBlocks(t, clusterPage, "Upgrade")[1], strings.SplitN(commandBlocks(t, nodesPage, "Stop and restart")[0], "\n", 2)[1])

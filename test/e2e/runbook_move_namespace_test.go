@@ -126,7 +126,8 @@ func (m *namespaceMove) runKeysBeforeTheMove(gateway string) {
 	m.wantResponse(gateway, m.swept, "charged")
 	m.runCommandBlocks("onced ns set payments --ttl 24h --retention 1h")
 	nodetest.Eventually(m.t, "the sweep has removed the first key", func() bool {
-		return m.runCommandBlocks("onced status -o json | jq '.stats.namespaces.payments | .pending + .committed + .expired'") == fmt.Sprintln(*moveRecords)
+		return m.runCommandBlocks("onced status -o json | jq '.stats.namespaces.payments | .pending + .committed + .expired'") ==
+			fmt.Sprintln(*moveRecords)
 	})
 	m.runCommandBlocks("onced backup save early.onced")
 

@@ -67,7 +67,9 @@ func TestStatusNamesANodeThatWasNotReaddressed(t *testing.T) {
 	s.proc[0].WaitForLine(" ready, leader ")
 	s.setListenHostInConfig(2, "10.1.0.3")
 	s.startUnit(2)
-	nodetest.Eventually(t, "the status names n3", func() bool { return strings.Contains(s.runCommandBlocks(status), "advertises another address on n3") })
+	nodetest.Eventually(t, "the status names n3", func() bool {
+		return strings.Contains(s.runCommandBlocks(status), "advertises another address on n3")
+	})
 
 	s.asRoot(2, "systemctl stop onced\n"+edit+readdressCommand+"\nsystemctl start onced")
 	s.proc[2].WaitForLine("can lose 1 node")

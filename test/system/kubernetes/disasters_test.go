@@ -141,7 +141,8 @@ func fillAndEnlargeBackupVolume(o operatorShell, s *shopClient) {
 		o.expectAlertAfter("OncedBackupsGiveWay", func() { o.must(o.disk("backups-onced-1").SetFreeSpace(leaveFree)) })
 		o.waitForOutput(firstLineOfStatus, "old backups are deleted early on onced-1")
 		o.waitUntil("backups go on", func() bool {
-			return countPrometheusSeries(`time() - onced_backup_last_success_seconds{pod="onced-1"} < 5 and changes(onced_backups_removed_early_total[20s]) > 2`) == 1
+			return countPrometheusSeries(`time() - onced_backup_last_success_seconds{pod="onced-1"} < 5 and `+
+				`changes(onced_backups_removed_early_total[20s]) > 2`) == 1
 		})
 		o.expectAlertAfter("OncedBackupsFail", func() { o.must(o.disk("backups-onced-1").SetFreeSpace(leaveFree / 2)) })
 		o.waitForOutput(firstLineOfStatus, "backups fail on onced-1")

@@ -98,7 +98,9 @@ func TestRESTRecipeChargesOnce(t *testing.T) {
 		first := p.startPayment(t)
 		provider.awaitCharge(t, p.order)
 		second := p.startPayment(t)
-		nodetest.Eventually(t, "the second request waits", func() bool { return len(provider.chargedAmounts(p.order)) > 1 || g.hasWaitingDuplicate() })
+		nodetest.Eventually(t, "the second request waits", func() bool {
+			return len(provider.chargedAmounts(p.order)) > 1 || g.hasWaitingDuplicate()
+		})
 		release()
 		first.wantResponse(t, "200", paidBody)
 		second.wantResponse(t, "200", paidBody)

@@ -112,7 +112,8 @@ func (r *commitRace) retryRequest() workerRequest {
 
 func (r *commitRace) hasFailStep() bool { return slices.Contains(r.Steps, "fail") }
 
-// startCallsAndHoldCommits starts first attempts, and returns when all have sent their COMMIT. Every fifth reports a failure.
+// startCallsAndHoldCommits starts first attempts, and returns when all have sent their COMMIT.
+// Every fifth reports a failure.
 func (r *txTestRig) startCallsAndHoldCommits(t *testing.T, w *workerProcess, round, races int) (all []*commitRace) {
 	var traps []<-chan *heldCommit
 	for i := range races {
