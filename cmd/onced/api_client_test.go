@@ -14,20 +14,20 @@ import (
 func TestB37_FailOverKeepsTheAttemptID(t *testing.T) {
 	t.Parallel()
 	dead := deadEndpoint(t)
-	breaks := newFakeNode(t, 0, "")
-	noLeader := newFakeNode(t, 503, unavailableBody)
-	good := newFakeNode(t, 201, reservedBody)
+	breaks := newFixedResponseNode(t, 0, "")
+	noLeader := newFixedResponseNode(t, 503, unavailableBody)
+	good := newFixedResponseNode(t, 201, reservedBody)
 	endpoints := strings.Join([]string{dead, breaks.URL, noLeader.URL, good.URL}, ",")
 	got := runCommand(t, []string{"ONCED_ENDPOINTS=" + endpoints}, "", "reserve", "order-0001")
 	if got.code != exitOK {
 		t.Fatalf("reserve with three failing nodes before a good one: %+v, want exit code 0", got)
 	}
-	id := good.attemptIDs(t)[0]
+	id := good.receivedAttemptIDs(t)[0]
 	if len(id) < 16 {
 		t.Errorf("reserve sent the attemptId %q, want at least 16 characters", id)
 	}
-	for _, n := range []*fakeNode{breaks, noLeader} {
-		if ids := n.attemptIDs(t); len(ids) != 1 || ids[0] != id {
+	for _, n := range []*fixedResponseNode{breaks, noLeader} {
+		if ids := n.receivedAttemptIDs(t); len(ids) != 1 || ids[0] != id {
 			t.Errorf("a failing node got the attemptIds %q, want one call with %q, as the last node got", ids, id)
 		}
 	}
@@ -36,14 +36,14 @@ func TestB37_FailOverKeepsTheAttemptID(t *testing.T) {
 // When no node responds, the user gets the attempt id with which to repeat the call.
 func TestUnavailableReportsTheAttemptID(t *testing.T) {
 	t.Parallel()
-	noLeader := newFakeNode(t, 503, unavailableBody)
+	noLeader := newFixedResponseNode(t, 503, unavailableBody)
 	got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", noLeader.URL)
-	if id := noLeader.attemptIDs(t)[0]; got.code != exitUnavailable || !strings.Contains(got.stderr, "--attempt-id "+id) {
+	if id := noLeader.receivedAttemptIDs(t)[0]; got.code != exitUnavailable || !strings.Contains(got.stderr, "--attempt-id "+id) {
 		t.Errorf("reserve without a leader: %+v, want exit code 3 and the hint --attempt-id %s", got, id)
 	}
-	breaks := newFakeNode(t, 0, "")
+	breaks := newFixedResponseNode(t, 0, "")
 	got = runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", breaks.URL)
-	if id := breaks.attemptIDs(t)[0]; got.code != exitUnavailable ||
+	if id := breaks.receivedAttemptIDs(t)[0]; got.code != exitUnavailable ||
 		!strings.Contains(got.stderr, "may have been applied") || !strings.Contains(got.stderr, id) {
 		t.Errorf("reserve over a cut connection: %+v, want exit code 3, \"may have been applied\" and the id %s",
 			got, id)
@@ -58,12 +58,12 @@ func TestUnavailableReportsTheAttemptID(t *testing.T) {
 // A response that decides ends the round: no other node is asked.
 func TestDecidedResponseEndsTheFailover(t *testing.T) {
 	t.Parallel()
-	conflict := newFakeNode(t, 422, strings.NewReplacer("503", "422", "idempotency_unavailable", "idempotency_key_conflict").Replace(unavailableBody))
-	other := newFakeNode(t, 201, reservedBody)
+	conflict := newFixedResponseNode(t, 422, strings.NewReplacer("503", "422", "idempotency_unavailable", "idempotency_key_conflict").Replace(unavailableBody))
+	other := newFixedResponseNode(t, 201, reservedBody)
 	got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", conflict.URL+","+other.URL)
-	if got.code != exitConflict || len(other.attemptIDs(t)) != 0 {
+	if got.code != exitConflict || len(other.receivedAttemptIDs(t)) != 0 {
 		t.Errorf("reserve with a conflict: %+v, and the next node got %q; want exit code 5 and no second call",
-			got, other.attemptIDs(t))
+			got, other.receivedAttemptIDs(t))
 	}
 }
 
@@ -87,12 +87,12 @@ func TestInterruptedReportsTheAttemptID(t *testing.T) {
 
 func TestCommandsFailOnAResponseOfAnotherServer(t *testing.T) {
 	t.Parallel()
-	other := newFakeNode(t, 404, "<html>nothing here</html>")
+	other := newFixedResponseNode(t, 404, "<html>nothing here</html>")
 	got := runCommand(t, nil, "", "key", "get", "order-0001", "--endpoints", other.URL)
 	if got.code != exitNotFound || !strings.Contains(got.stderr, "not from an onced node") {
 		t.Errorf("key get after a web server's 404: %+v, want exit code 4 and \"not from an onced node\"", got)
 	}
-	hello := newFakeNode(t, 200, "hello")
+	hello := newFixedResponseNode(t, 200, "hello")
 	if got := runCommand(t, nil, "", "node", "ls", "--endpoints", hello.URL); got.code != exitInternal {
 		t.Errorf("node ls after a web server's 200: %+v, want exit code 1", got)
 	}

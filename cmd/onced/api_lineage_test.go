@@ -19,7 +19,7 @@ func TestCommandsRefuseAClusterOfAnotherLineage(t *testing.T) {
 
 	kept, _ := startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)), "--data-dir", filepath.Join(t.TempDir(), "data"))
 	other, _ := startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)))
-	runCommand(t, nil, "", "status", "--endpoints", other[0]).assertExit(t, exitOK, "Lineage: dev\nCluster id: ")
+	runCommand(t, nil, "", "status", "--endpoints", other[0]).assertExitAndOutput(t, exitOK, "Lineage: dev\nCluster id: ")
 	found := regexp.MustCompile(`Lineage: ([0-9a-f]{32})\n`).FindStringSubmatch(runCommand(t, nil, "", "status", "--endpoints", kept[0]).stdout)
 	if found == nil {
 		t.Fatal("the status of a cluster on disk has no lineage")
@@ -31,7 +31,7 @@ func TestCommandsRefuseAClusterOfAnotherLineage(t *testing.T) {
 		"bench lifecycle --for 10ms --warmup 0s": exitUnavailable,
 	} {
 		got := runCommand(t, env, "", strings.Fields(line)...)
-		if got.assertExit(t, code, "another cluster", found[1]); got.stdout != "" {
+		if got.assertExitAndOutput(t, code, "another cluster", found[1]); got.stdout != "" {
 			t.Errorf("%s in a cluster of another lineage: %+v, want nothing on stdout", line, got)
 		}
 	}
@@ -46,10 +46,10 @@ func TestCommandsRefuseAClusterOfAnotherLineage(t *testing.T) {
 			break
 		}
 	}
-	refused.assertExit(t, exitExecFailed, "another cluster", found[1])
+	refused.assertExitAndOutput(t, exitExecFailed, "another cluster", found[1])
 
-	runCommand(t, env, "", "key", "get", "order-0001", "--lineage", "any").assertExit(t, exitNotFound, "idempotency_not_found")
-	runCommand(t, env, "", "exec", "--key", "order-0001", "--endpoints", other[0]+","+kept[0], "--", "echo", "ran").assertExit(t, exitOK, "ran")
-	runCommand(t, env, "", "key", "get", "order-0001", "--endpoints", other[0]+","+kept[0]).assertExit(t, exitOK, "committed")
-	runCommand(t, env, "", "status", "--lineage", "two words").assertExit(t, exitUsage, "onced status shows")
+	runCommand(t, env, "", "key", "get", "order-0001", "--lineage", "any").assertExitAndOutput(t, exitNotFound, "idempotency_not_found")
+	runCommand(t, env, "", "exec", "--key", "order-0001", "--endpoints", other[0]+","+kept[0], "--", "echo", "ran").assertExitAndOutput(t, exitOK, "ran")
+	runCommand(t, env, "", "key", "get", "order-0001", "--endpoints", other[0]+","+kept[0]).assertExitAndOutput(t, exitOK, "committed")
+	runCommand(t, env, "", "status", "--lineage", "two words").assertExitAndOutput(t, exitUsage, "onced status shows")
 }

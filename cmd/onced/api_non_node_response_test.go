@@ -156,9 +156,9 @@ func TestReserveRejectsAGrantOfAnOlderGeneration(t *testing.T) {
 // A proxy's 504 may hide a grant, so the user learns how to ask again.
 func TestProxyTimeoutReportsTheAttemptID(t *testing.T) {
 	t.Parallel()
-	proxy := newFakeNode(t, 504, "timeout")
+	proxy := newFixedResponseNode(t, 504, "timeout")
 	got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", proxy.URL)
-	if got.code != exitUnavailable || !strings.Contains(got.stderr, "--attempt-id "+proxy.attemptIDs(t)[0]) {
+	if got.code != exitUnavailable || !strings.Contains(got.stderr, "--attempt-id "+proxy.receivedAttemptIDs(t)[0]) {
 		t.Errorf("reserve after a proxy's 504: %+v, want exit code 3 and the attempt id", got)
 	}
 }

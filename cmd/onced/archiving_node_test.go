@@ -53,8 +53,8 @@ func (n *archivingNode) reserve(namespace, key string) fsm.Result {
 	return r
 }
 
-// commitAndArchiveKey reserves and commits a key, and waits until the archive has it in a segment.
-func (n *archivingNode) commitAndArchiveKey(namespace, key string) *fsm.Decision {
+// commitKeyAndAwaitArchive reserves and commits a key, and waits until the archive has it in a segment.
+func (n *archivingNode) commitKeyAndAwaitArchive(namespace, key string) *fsm.Decision {
 	n.t.Helper()
 	granted := n.reserve(namespace, key)
 	if granted.Outcome != fsm.OutcomeReserved {

@@ -10,13 +10,13 @@ import (
 func TestAuditExportRefusesAnUnusableCursorFile(t *testing.T) {
 	t.Parallel()
 	n := newAuditTrailNode(t, false)
-	all := n.cancelKeys("order", 2)
+	all := n.cancelKeysToAddEntries("order", 2)
 	if code, content := n.exportToFile(n.cursorFile); code != exitUsage || content != "" {
 		t.Errorf("audit export into its own cursor file: exit code %d, wrote %q; want 2 and nothing written",
 			code, content)
 	}
 
-	n.assertExports(all, "") // the file is empty
+	n.assertNextExportPrints(all, "") // the file is empty
 	saved, _ := os.ReadFile(n.cursorFile)
 	write := func(text string) {
 		if err := os.WriteFile(n.cursorFile, []byte(text), 0o600); err != nil {
@@ -24,7 +24,7 @@ func TestAuditExportRefusesAnUnusableCursorFile(t *testing.T) {
 		}
 	}
 	write("\ufeff" + strings.ReplaceAll(string(saved), "\n", "\r\n\r\n"))
-	n.assertExports(nil, "")
+	n.assertNextExportPrints(nil, "")
 
 	for _, other := range []string{"17", "{}", string(saved[:20]), `{"sequence":2,"time":"t","action":"cancel","clusterId":"first"}`} {
 		write(other)

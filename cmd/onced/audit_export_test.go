@@ -21,8 +21,8 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-// clusterWithID is a cluster in memory with an id.
-type clusterWithID struct {
+// memoryClusterWithID is a cluster in memory with an id.
+type memoryClusterWithID struct {
 	*oncedtest.Cluster
 	id, lineage string
 }
@@ -32,7 +32,7 @@ type auditTrailNode struct {
 	t          *testing.T
 	url        string
 	cursorFile string
-	cluster    atomic.Pointer[clusterWithID]
+	cluster    atomic.Pointer[memoryClusterWithID]
 	scoped     atomic.Bool // the caller is no admin of all namespaces
 }
 
@@ -62,11 +62,11 @@ func newAuditTrailNode(t *testing.T, older bool) *auditTrailNode {
 }
 
 func (n *auditTrailNode) replaceCluster(id, lineage string) {
-	n.cluster.Store(&clusterWithID{oncedtest.New(n.t), id, lineage})
+	n.cluster.Store(&memoryClusterWithID{oncedtest.New(n.t), id, lineage})
 }
 
-// cancelKeys makes count entries, and returns them as parseExportedEntries does.
-func (n *auditTrailNode) cancelKeys(prefix string, count int) (entries []string) {
+// cancelKeysToAddEntries makes count entries, and returns them as parseExportedEntries does.
+func (n *auditTrailNode) cancelKeysToAddEntries(prefix string, count int) (entries []string) {
 	cluster := n.cluster.Load()
 	for i := range count {
 		key := fmt.Sprintf("%s-%06d", prefix, i)
@@ -80,8 +80,8 @@ func (n *auditTrailNode) exportArgs(more ...string) []string {
 	return append([]string{"audit", "--cursor-file", n.cursorFile, "-o", "json", "--endpoints", n.url}, more...)
 }
 
-// assertExports checks that one run prints exactly these entries, and this warning or none.
-func (n *auditTrailNode) assertExports(want []string, warning string, flags ...string) {
+// assertNextExportPrints checks that one run prints exactly these entries, and this warning or none.
+func (n *auditTrailNode) assertNextExportPrints(want []string, warning string, flags ...string) {
 	n.t.Helper()
 	got := runCommand(n.t, nil, "", n.exportArgs(flags...)...)
 	if entries := parseExportedEntries(n.t, got.stdout); got.code != exitOK || !slices.Equal(entries, want) {
@@ -112,7 +112,7 @@ func parseExportedEntries(t *testing.T, lines string) (entries []string) {
 	return entries
 }
 
-func withBothNodeVersions(t *testing.T, test func(t *testing.T, n *auditTrailNode)) {
+func runOnCurrentAndOldAuditNode(t *testing.T, test func(t *testing.T, n *auditTrailNode)) {
 	t.Parallel()
 	for name, older := range map[string]bool{"current": false, "0.5.0": true} {
 		t.Run(name, func(t *testing.T) {
@@ -123,25 +123,25 @@ func withBothNodeVersions(t *testing.T, test func(t *testing.T, n *auditTrailNod
 }
 
 func TestAuditExportResumesFromItsCursor(t *testing.T) {
-	withBothNodeVersions(t, func(_ *testing.T, n *auditTrailNode) {
-		n.assertExports(nil, "")
-		n.assertExports(n.cancelKeys("before", maxPageSize+20), "")
-		n.assertExports(nil, "")
-		n.assertExports(n.cancelKeys("after", 120), "")
-		n.assertExports(n.cancelKeys("filtered", 3)[1:2], "", "--key", "filtered-000001")
-		n.assertExports(n.cancelKeys("last", 1), "")
+	runOnCurrentAndOldAuditNode(t, func(_ *testing.T, n *auditTrailNode) {
+		n.assertNextExportPrints(nil, "")
+		n.assertNextExportPrints(n.cancelKeysToAddEntries("before", maxPageSize+20), "")
+		n.assertNextExportPrints(nil, "")
+		n.assertNextExportPrints(n.cancelKeysToAddEntries("after", 120), "")
+		n.assertNextExportPrints(n.cancelKeysToAddEntries("filtered", 3)[1:2], "", "--key", "filtered-000001")
+		n.assertNextExportPrints(n.cancelKeysToAddEntries("last", 1), "")
 	})
 }
 
 func TestAuditExportStartsOverInAnotherCluster(t *testing.T) {
-	withBothNodeVersions(t, func(_ *testing.T, n *auditTrailNode) {
-		n.assertExports(n.cancelKeys("before", 5), "")
+	runOnCurrentAndOldAuditNode(t, func(_ *testing.T, n *auditTrailNode) {
+		n.assertNextExportPrints(n.cancelKeysToAddEntries("before", 5), "")
 		// The backup had all that was exported, so only the id tells the two apart.
-		n.cluster.Store(&clusterWithID{n.cluster.Load().Cluster, "second", "first"})
-		n.assertExports(append(n.cancelKeys("before", 5), n.cancelKeys("after", 1)...), "the cursor is of cluster first, and this is cluster second")
+		n.cluster.Store(&memoryClusterWithID{n.cluster.Load().Cluster, "second", "first"})
+		n.assertNextExportPrints(append(n.cancelKeysToAddEntries("before", 5), n.cancelKeysToAddEntries("after", 1)...), "the cursor is of cluster first, and this is cluster second")
 		n.replaceCluster("third", "first")
-		n.assertExports(n.cancelKeys("third", 2), "may have missed")
-		n.assertExports(nil, "")
+		n.assertNextExportPrints(n.cancelKeysToAddEntries("third", 2), "may have missed")
+		n.assertNextExportPrints(nil, "")
 	})
 }
 
@@ -150,26 +150,26 @@ func TestAuditExportStartsOverInAnOldCopy(t *testing.T) {
 	t.Parallel()
 	for _, count := range []int{2, 5, 9} {
 		n := newAuditTrailNode(t, false)
-		n.assertExports(n.cancelKeys("before", 5), "")
+		n.assertNextExportPrints(n.cancelKeysToAddEntries("before", 5), "")
 		n.replaceCluster("first", "first")
 		n.cluster.Load().Advance(time.Minute)
-		n.assertExports(n.cancelKeys("after", count), "no longer has entry")
+		n.assertNextExportPrints(n.cancelKeysToAddEntries("after", count), "no longer has entry")
 	}
 }
 
 func TestAuditExportWarnsOfDroppedEntries(t *testing.T) {
-	withBothNodeVersions(t, func(_ *testing.T, n *auditTrailNode) {
+	runOnCurrentAndOldAuditNode(t, func(_ *testing.T, n *auditTrailNode) {
 		const tooLong = 91 * 24 * time.Hour
-		n.assertExports(n.cancelKeys("exported", 2), "")
+		n.assertNextExportPrints(n.cancelKeysToAddEntries("exported", 2), "")
 		n.cluster.Load().Advance(tooLong)
-		n.assertExports(n.cancelKeys("dropped-late", 1), "")
-		n.cancelKeys("missed", 3)
+		n.assertNextExportPrints(n.cancelKeysToAddEntries("dropped-late", 1), "")
+		n.cancelKeysToAddEntries("missed", 3)
 		n.cluster.Load().Advance(tooLong)
-		n.assertExports(n.cancelKeys("kept", 2), "may have missed 3 entries: cluster first")
+		n.assertNextExportPrints(n.cancelKeysToAddEntries("kept", 2), "may have missed 3 entries: cluster first")
 		n.scoped.Store(true)
-		n.cancelKeys("hidden", 1)
+		n.cancelKeysToAddEntries("hidden", 1)
 		n.cluster.Load().Advance(tooLong)
-		n.assertExports(n.cancelKeys("seen", 1), "sees only the entries of its namespaces")
+		n.assertNextExportPrints(n.cancelKeysToAddEntries("seen", 1), "sees only the entries of its namespaces")
 	})
 }
 
@@ -178,8 +178,8 @@ func TestAuditFollowsIntoAnotherCluster(t *testing.T) {
 		t.Skip("slow")
 	}
 
-	withBothNodeVersions(t, func(t *testing.T, n *auditTrailNode) {
-		want := n.cancelKeys("before", 5)[3:]
+	runOnCurrentAndOldAuditNode(t, func(t *testing.T, n *auditTrailNode) {
+		want := n.cancelKeysToAddEntries("before", 5)[3:]
 		ctx, interrupt := context.WithCancel(t.Context())
 		var stdout, stderr syncBuffer
 		code := make(chan int)
@@ -197,7 +197,7 @@ func TestAuditFollowsIntoAnotherCluster(t *testing.T) {
 
 		for _, next := range []struct{ id, lineage string }{{"restored", "first"}, {"new", "new"}} {
 			n.replaceCluster(next.id, next.lineage)
-			want = append(want, n.cancelKeys(next.id, 2)...)
+			want = append(want, n.cancelKeysToAddEntries(next.id, 2)...)
 			waitUntilNoError(t, "audit --follow prints the entries of cluster "+next.id, isShown)
 		}
 
@@ -208,13 +208,13 @@ func TestAuditFollowsIntoAnotherCluster(t *testing.T) {
 	})
 }
 
-// failingOutput takes so many writes, and then fails.
-type failingOutput struct {
+// failAfterWritesOutput takes so many writes, and then fails.
+type failAfterWritesOutput struct {
 	writes int
 	err    error
 }
 
-func (o *failingOutput) Write(b []byte) (int, error) {
+func (o *failAfterWritesOutput) Write(b []byte) (int, error) {
 	if o.writes--; o.writes < 0 {
 		return 0, o.err
 	}
@@ -224,15 +224,15 @@ func (o *failingOutput) Write(b []byte) (int, error) {
 func TestAuditExportMovesItsCursorOnlyAfterTheOutput(t *testing.T) {
 	t.Parallel()
 	n := newAuditTrailNode(t, false)
-	want := n.cancelKeys("order", 5)
+	want := n.cancelKeysToAddEntries("order", 5)
 	for _, cause := range []error{syscall.ENOSPC, syscall.EPIPE} {
 		var stderr syncBuffer
-		if code := (&app{stdout: &failingOutput{3, cause}, stderr: &stderr}).run(t.Context(), n.exportArgs()...); code != exitOutput {
+		if code := (&app{stdout: &failAfterWritesOutput{3, cause}, stderr: &stderr}).run(t.Context(), n.exportArgs()...); code != exitOutput {
 			t.Errorf("audit export to an output that fails with %q: exit code %d, want %d: %s",
 				cause, code, exitOutput, stderr.String())
 		}
 	}
-	n.assertExports(want, "")
+	n.assertNextExportPrints(want, "")
 }
 
 // exportToFile runs an export as the shell does with >>path.
@@ -261,7 +261,7 @@ func TestAuditExportEndsATornLine(t *testing.T) {
 	}
 	var want []string
 	for _, prefix := range []string{"first", "second"} {
-		want = append(want, n.cancelKeys(prefix, 2)...)
+		want = append(want, n.cancelKeysToAddEntries(prefix, 2)...)
 		code, content := n.exportToFile(path)
 		if rest, found := strings.CutPrefix(content, torn+"\n"); code != exitOK || !found || !slices.Equal(parseExportedEntries(t, rest), want) {
 			t.Fatalf("audit export after a torn line: exit code %d, want 0 and each entry on a new line:\n%s",
@@ -283,7 +283,7 @@ func createOutputFile(t *testing.T, flags int) *os.File {
 func TestAuditFollowEndsWhenItsFileIsRemoved(t *testing.T) {
 	t.Parallel()
 	n, file := newAuditTrailNode(t, false), createOutputFile(t, os.O_TRUNC)
-	n.cancelKeys("before", 2)
+	n.cancelKeysToAddEntries("before", 2)
 	var stderr syncBuffer
 	code := make(chan int, 1)
 	go func() { code <- (&app{stdout: file, stderr: &stderr}).run(t.Context(), n.exportArgs("--follow")...) }()
@@ -296,7 +296,7 @@ func TestAuditFollowEndsWhenItsFileIsRemoved(t *testing.T) {
 	if err := os.Remove(file.Name()); err != nil {
 		t.Fatal(err)
 	}
-	want := n.cancelKeys("after", 3)
+	want := n.cancelKeysToAddEntries("after", 3)
 	nodetest.Eventually(t, "the export ends", func() bool {
 		if cursor, _ := readAuditCursor(n.cursorFile); cursor != before {
 			t.Fatalf("the cursor is %+v, want still %+v", cursor, before)
@@ -307,7 +307,7 @@ func TestAuditFollowEndsWhenItsFileIsRemoved(t *testing.T) {
 	if got := nodetest.Receive(t, code); got != exitOutput || !strings.Contains(stderr.String(), "was removed") {
 		t.Errorf("exit code %d with %q, want %d with the cause", got, stderr.String(), exitOutput)
 	}
-	n.assertExports(want, "")
+	n.assertNextExportPrints(want, "")
 }
 
 func TestAuditExportTellsARemovedLogFromATemporaryFile(t *testing.T) {
@@ -324,10 +324,10 @@ func TestAuditExportTellsARemovedLogFromATemporaryFile(t *testing.T) {
 		}
 	}
 
-	n.cancelKeys("collected", 2)
+	n.cancelKeysToAddEntries("collected", 2)
 	exportToRemovedFile(os.O_EXCL, exitOK)
 
-	want := n.cancelKeys("logged", 2)
+	want := n.cancelKeysToAddEntries("logged", 2)
 	exportToRemovedFile(os.O_APPEND, exitOutput)
-	n.assertExports(want, "")
+	n.assertNextExportPrints(want, "")
 }

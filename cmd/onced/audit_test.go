@@ -64,7 +64,7 @@ func TestAuditFollowPrintsEachNewEntryOnce(t *testing.T) {
 func TestAuditSaysWhenThereAreMore(t *testing.T) {
 	t.Parallel()
 	n := newAuditTrailNode(t, true)
-	n.cancelKeys("order", maxPageSize+1)
+	n.cancelKeysToAddEntries("order", maxPageSize+1)
 	for flags, want := range map[string]int{"": 50, "--limit 1000": 1000, "--limit 1001": 1001, "--all": 1001} {
 		for _, format := range []string{"text", "json"} {
 			got := runCommand(t, nil, "", strings.Fields("audit --action cancel --endpoints "+n.url+" -o "+format+" "+flags)...)

@@ -22,8 +22,8 @@ func TestDiffListsKeysLostByAPointInTimeRestore(t *testing.T) {
 	n := startArchivingNode(t, formerDir, url)
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "payments"})
 	n.reserve("default", "running-before")
-	known := n.commitAndArchiveKey("default", "mail-known")
-	n.commitAndArchiveKey("payments", "order-just-before")
+	known := n.commitKeyAndAwaitArchive("default", "mail-known")
+	n.commitKeyAndAwaitArchive("payments", "order-just-before")
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "payments", Force: true})
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: fsm.MaxSweep})
 	end := func(key string, c *fsm.Command) {
@@ -34,9 +34,9 @@ func TestDiffListsKeysLostByAPointInTimeRestore(t *testing.T) {
 	end("mail-released", &fsm.Command{Op: fsmpb.Op_OP_RELEASE})
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_CANCEL, Namespace: "default", Key: "mail-cancelled"})
 	n.reserve("default", "mail-running")
-	n.commitAndArchiveKey("default", "mail-sent")
+	n.commitKeyAndAwaitArchive("default", "mail-sent")
 	n.stop()
-	dataDir, _ := mustRestore(t, url, "--until", fmt.Sprint(known.Index))
+	dataDir, _ := mustRestoreToNewDir(t, url, "--until", fmt.Sprint(known.Index))
 	startArchivingNode(t, dataDir, url).stop() // the archive now has two clusters
 
 	diff := func(args ...string) commandResult {
@@ -49,7 +49,7 @@ func TestDiffListsKeysLostByAPointInTimeRestore(t *testing.T) {
 `
 	for _, newer := range []string{url, formerDir} {
 		got := diff(newer, "--for-import", "default")
-		if got.assertExit(t, exitOK, "to import: 4", `verdict "unknown", which the import refuses: 1`); got.stdout != mails {
+		if got.assertExitAndOutput(t, exitOK, "to import: 4", `verdict "unknown", which the import refuses: 1`); got.stdout != mails {
 			t.Errorf("backup diff --for-import with %s printed\n%swant\n%s", newer, got.stdout, mails)
 		}
 	}
@@ -57,28 +57,28 @@ func TestDiffListsKeysLostByAPointInTimeRestore(t *testing.T) {
 	if got.stdout != `{"namespace":"payments","key":"order-just-before","verdict":"committed"}`+"\n" || strings.Contains(got.stderr, "warning") {
 		t.Errorf("backup diff of a deleted namespace: %+v, want only order-just-before, and no warning", got)
 	}
-	diff(url).assertExit(t, exitOK, "mail-released", "compared with cluster "+n.clusterID)
-	diff(url, "--for-import", "paymnets").assertExit(t, exitNotFound, `no namespace "paymnets"`)
-	diff(formerDir, "--until", "7").assertExit(t, exitUsage, "--until is for an archive")
+	diff(url).assertExitAndOutput(t, exitOK, "mail-released", "compared with cluster "+n.clusterID)
+	diff(url, "--for-import", "paymnets").assertExitAndOutput(t, exitNotFound, `no namespace "paymnets"`)
+	diff(formerDir, "--until", "7").assertExitAndOutput(t, exitUsage, "--until is for an archive")
 
 	unrelated := filepath.Join(t.TempDir(), "archive")
 	other := startArchivingNode(t, t.TempDir(), unrelated)
 	other.stop()
-	diff(unrelated).assertExit(t, exitInternal, "has no cluster", other.clusterID)
-	diff(unrelated, "--cluster-id", other.clusterID).assertExit(t, exitInternal, "compare two of the same")
+	diff(unrelated).assertExitAndOutput(t, exitInternal, "has no cluster", other.clusterID)
+	diff(unrelated, "--cluster-id", other.clusterID).assertExitAndOutput(t, exitInternal, "compare two of the same")
 }
 
 func TestDiffWarnsOfAnArchiveThatEndsBeforeTheLastDecision(t *testing.T) {
 	t.Parallel()
 	url, formerDir := t.TempDir(), t.TempDir()
 	former := startArchivingNode(t, formerDir, url)
-	known := former.commitAndArchiveKey("default", "mail-known")
-	sent := former.commitAndArchiveKey("default", "mail-sent")
+	known := former.commitKeyAndAwaitArchive("default", "mail-known")
+	sent := former.commitKeyAndAwaitArchive("default", "mail-sent")
 	former.propose(&fsm.Command{Op: fsmpb.Op_OP_TICK})
 	former.propose(&fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: 1})
 	former.propose(&fsm.Command{Op: fsmpb.Op_OP_REPLAYS, Replays: &fsmpb.ReplayBatch{NodeId: "n1", Sequence: 1}})
 	former.stop()
-	dataDir, _ := mustRestore(t, url, "--until", fmt.Sprint(known.Index))
+	dataDir, _ := mustRestoreToNewDir(t, url, "--until", fmt.Sprint(known.Index))
 
 	preview := runCommand(t, nil, "", "recover", "--data-dir", formerDir)
 	if got := regexp.MustCompile(`last decision has index (\d+)`).FindStringSubmatch(preview.stdout); got == nil || got[1] != fmt.Sprint(sent.Index) {
@@ -89,10 +89,10 @@ func TestDiffWarnsOfAnArchiveThatEndsBeforeTheLastDecision(t *testing.T) {
 			"backup", "diff", dataDir, newer, "--for-import", "default", "--last-decision", fmt.Sprint(last),
 		}, args...)...)
 	}
-	diff(url, sent.Index, "--strict", "--until", fmt.Sprint(sent.Index)).assertExit(t, exitOK, "to import: 1")
-	diff(url, sent.Index+1, "--strict", "--until", fmt.Sprint(sent.Index)).assertExit(t, exitInternal, "to import: 1", "may lack keys that have run")
-	diff(url, sent.Index+100).assertExit(t, exitOK, "warning: the archive ends before the last decision")
-	diff(formerDir, sent.Index).assertExit(t, exitUsage, "--last-decision is for an archive")
+	diff(url, sent.Index, "--strict", "--until", fmt.Sprint(sent.Index)).assertExitAndOutput(t, exitOK, "to import: 1")
+	diff(url, sent.Index+1, "--strict", "--until", fmt.Sprint(sent.Index)).assertExitAndOutput(t, exitInternal, "to import: 1", "may lack keys that have run")
+	diff(url, sent.Index+100).assertExitAndOutput(t, exitOK, "warning: the archive ends before the last decision")
+	diff(formerDir, sent.Index).assertExitAndOutput(t, exitUsage, "--last-decision is for an archive")
 }
 
 func TestDiffFindsKeysThatASiblingClusterHasRun(t *testing.T) {
@@ -102,20 +102,20 @@ func TestDiffFindsKeysThatASiblingClusterHasRun(t *testing.T) {
 	t.Parallel()
 	url := t.TempDir()
 	parent := startArchivingNode(t, t.TempDir(), url)
-	parent.commitAndArchiveKey("default", "mail-known")
+	parent.commitKeyAndAwaitArchive("default", "mail-known")
 	parent.stop()
-	siblingDir, _ := mustRestore(t, url, "--no-hold", parent.clusterID)
+	siblingDir, _ := mustRestoreToNewDir(t, url, "--no-hold", parent.clusterID)
 	sibling := startArchivingNode(t, siblingDir, url)
-	sibling.commitAndArchiveKey("default", "mail-of-sibling")
+	sibling.commitKeyAndAwaitArchive("default", "mail-of-sibling")
 	sibling.stop()
-	dataDir, _ := mustRestore(t, url, "--cluster-id", parent.clusterID)
+	dataDir, _ := mustRestoreToNewDir(t, url, "--cluster-id", parent.clusterID)
 	startArchivingNode(t, dataDir, url).stop()
 
 	diff := func(args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, "--for-import", "default"}, args...)...)
 	}
-	diff(url).assertExit(t, exitOK, "to import: 0", "again with --cluster-id "+sibling.clusterID)
-	diff(url, "--strict").assertExit(t, exitInternal, "to import: 0", "again with --cluster-id "+sibling.clusterID, "may lack keys that have run")
+	diff(url).assertExitAndOutput(t, exitOK, "to import: 0", "again with --cluster-id "+sibling.clusterID)
+	diff(url, "--strict").assertExitAndOutput(t, exitInternal, "to import: 0", "again with --cluster-id "+sibling.clusterID, "may lack keys that have run")
 	for _, args := range [][]string{{url, "--cluster-id", sibling.clusterID}, {siblingDir}} {
 		got := diff(args...)
 		if got.code != exitOK ||
@@ -135,24 +135,24 @@ func TestDiffWithoutAHoldNamesTheFormerCluster(t *testing.T) {
 	t.Parallel()
 	url := t.TempDir()
 	former := startArchivingNode(t, t.TempDir(), url)
-	known := former.commitAndArchiveKey("default", "mail-known")
+	known := former.commitKeyAndAwaitArchive("default", "mail-known")
 	former.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "refunds"})
-	former.commitAndArchiveKey("refunds", "refund-0001")
+	former.commitKeyAndAwaitArchive("refunds", "refund-0001")
 	_, removal := former.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "refunds", Force: true})
 	former.waitUntilArchived(removal.Index)
 	former.stop()
-	dataDir, _ := mustRestore(t, url, "--until", fmt.Sprint(known.Index))
+	dataDir, _ := mustRestoreToNewDir(t, url, "--until", fmt.Sprint(known.Index))
 	n := startArchivingNode(t, dataDir, url)
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_OPEN, Namespace: "default"})
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "refunds"})
-	n.commitAndArchiveKey("default", "mail-new")
+	n.commitKeyAndAwaitArchive("default", "mail-new")
 	n.stop()
 
 	diff := func(args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, url, "--for-import", "refunds"}, args...)...)
 	}
-	diff().assertExit(t, exitOK, "warning: this compares with cluster "+n.clusterID, "again with --cluster-id "+former.clusterID)
-	diff("--strict").assertExit(t, exitInternal, "to import: 0", "may lack keys that have run")
+	diff().assertExitAndOutput(t, exitOK, "warning: this compares with cluster "+n.clusterID, "again with --cluster-id "+former.clusterID)
+	diff("--strict").assertExitAndOutput(t, exitInternal, "to import: 0", "may lack keys that have run")
 	for id, want := range map[string]string{former.clusterID: `{"namespace":"refunds","key":"refund-0001","verdict":"committed"}` + "\n", n.clusterID: ""} {
 		if got := diff("--strict", "--cluster-id", id); got.code != exitOK || got.stdout != want || strings.Contains(got.stderr, "warning") {
 			t.Errorf("backup diff --cluster-id %s: %+v, want exit code 0, the output %q and no warning", id, got, want)
@@ -167,27 +167,27 @@ func TestDiffWarnsOfKeysWhoseTTLAnImportShortens(t *testing.T) {
 	t.Parallel()
 	url, formerDir := t.TempDir(), t.TempDir()
 	former := startArchivingNode(t, formerDir, url)
-	known := former.commitAndArchiveKey("default", "mail-known")
+	known := former.commitKeyAndAwaitArchive("default", "mail-known")
 	raise := func(n *archivingNode) {
 		n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "default", Policy: &fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(960 * time.Hour))}})
 	}
 	raise(former)
-	former.commitAndArchiveKey("default", "invoices-12")
+	former.commitKeyAndAwaitArchive("default", "invoices-12")
 	former.stop()
-	dataDir, _ := mustRestore(t, url, "--until", fmt.Sprint(known.Index))
+	dataDir, _ := mustRestoreToNewDir(t, url, "--until", fmt.Sprint(known.Index))
 
 	diff := func(args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir}, args...)...)
 	}
-	diff(formerDir, "--for-import", "default").assertExit(t, exitOK, "warning: keys that could run again")
+	diff(formerDir, "--for-import", "default").assertExitAndOutput(t, exitOK, "warning: keys that could run again")
 	for _, newer := range []string{url, formerDir} {
-		diff(newer, "--for-import", "default", "--strict").assertExit(t, exitInternal,
+		diff(newer, "--for-import", "default", "--strict").assertExitAndOutput(t, exitInternal,
 			`: 1, such as "invoices-12"`, "onced ns set default --ttl 960h\n", "forgotten too early")
 	}
 	n := startArchivingNode(t, dataDir, url)
 	raise(n)
 	n.stop()
-	diff(url, "--for-import", "default", "--strict").assertExit(t, exitOK, "to import: 1")
+	diff(url, "--for-import", "default", "--strict").assertExitAndOutput(t, exitOK, "to import: 1")
 }
 
 func TestDiffWarnsOfAHorizonThatNoImportCarries(t *testing.T) {
@@ -199,26 +199,26 @@ func TestDiffWarnsOfAHorizonThatNoImportCarries(t *testing.T) {
 	former := startArchivingNode(t, formerDir, url)
 	second := new(fsm.Micros(time.Second))
 	former.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "shop", Policy: &fsmpb.PolicyPatch{TtlUs: second, RetentionUs: second}})
-	former.commitAndArchiveKey("default", "mail-known")
+	former.commitKeyAndAwaitArchive("default", "mail-known")
 	former.stop()
-	early, _ := mustRestore(t, url)
+	early, _ := mustRestoreToNewDir(t, url)
 
 	former = startArchivingNode(t, formerDir, url)
 	ms := time.Now().UnixMilli()
 	key := fmt.Sprintf("%08x-%04x-7000-8000-000000000000", ms>>16, ms&0xffff)
-	former.commitAndArchiveKey("shop", key)
+	former.commitKeyAndAwaitArchive("shop", key)
 	nodetest.Eventually(t, "the sweep has removed the key", func() bool { return former.reserve("shop", key).Record == nil })
-	former.commitAndArchiveKey("default", "mail-sent")
+	former.commitKeyAndAwaitArchive("default", "mail-sent")
 	former.stop()
-	late, _ := mustRestore(t, url)
+	late, _ := mustRestoreToNewDir(t, url)
 
 	const warning = "warning: no import carries the horizon"
 	diff := func(args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{"backup", "diff"}, args...)...)
 	}
 	for _, newer := range []string{url, formerDir} {
-		diff(early, newer, "--for-import", "shop").assertExit(t, exitOK, warning, "back up and restore")
-		diff(early, newer, "--for-import", "shop", "--strict").assertExit(t, exitInternal, warning, "lacks removed keys")
+		diff(early, newer, "--for-import", "shop").assertExitAndOutput(t, exitOK, warning, "back up and restore")
+		diff(early, newer, "--for-import", "shop", "--strict").assertExitAndOutput(t, exitInternal, warning, "lacks removed keys")
 	}
 	for name, got := range map[string]commandResult{
 		"another namespace":    diff(early, formerDir, "--strict", "--for-import", "default"),

@@ -25,8 +25,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// mustRestore runs a restore into a new directory, and returns that and the report.
-func mustRestore(t *testing.T, args ...string) (dataDir string, report restoreReport) {
+// mustRestoreToNewDir runs a restore into a new directory, and returns that and the report.
+func mustRestoreToNewDir(t *testing.T, args ...string) (dataDir string, report restoreReport) {
 	t.Helper()
 	dataDir = filepath.Join(t.TempDir(), "data")
 	got := runCommand(t, nil, "", append([]string{"backup", "restore", "--data-dir", dataDir, "-o", "json"}, args...)...)
@@ -55,7 +55,7 @@ func TestRestoreWarnsIfTheArchiveIsStillWritten(t *testing.T) {
 	t.Parallel()
 	url := t.TempDir()
 	former := startArchivingNode(t, t.TempDir(), url)
-	former.commitAndArchiveKey("default", "before-0001")
+	former.commitKeyAndAwaitArchive("default", "before-0001")
 	warnings := func(meanwhile func()) string {
 		var stderr strings.Builder
 		a := &app{stdout: io.Discard, stderr: &stderr}
@@ -65,7 +65,7 @@ func TestRestoreWarnsIfTheArchiveIsStillWritten(t *testing.T) {
 		source.addToReport(a, &restoreReport{})
 		return stderr.String()
 	}
-	if got := warnings(func() { former.commitAndArchiveKey("default", "during-0001") }); !strings.Contains(got, former.clusterID+" still runs") {
+	if got := warnings(func() { former.commitKeyAndAwaitArchive("default", "during-0001") }); !strings.Contains(got, former.clusterID+" still runs") {
 		t.Errorf("restore while the archive grows: stderr = %q, want a warning that its cluster still runs", got)
 	}
 	former.stop()
@@ -81,24 +81,24 @@ func TestArchiveRestoreKeepsKeysAndHoldsNamespaces(t *testing.T) {
 	t.Parallel()
 	url := t.TempDir()
 	former := startArchivingNode(t, t.TempDir(), url)
-	former.commitAndArchiveKey("default", "order-0001")
+	former.commitKeyAndAwaitArchive("default", "order-0001")
 	former.reserve("default", "order-running")
-	last := former.commitAndArchiveKey("default", "order-0002")
+	last := former.commitKeyAndAwaitArchive("default", "order-0002")
 	former.stop()
 
-	runCommand(t, nil, "", "backup", "inspect", url).assertExit(t, exitOK, "cluster "+former.clusterID+": a restore reaches index ", "n1 ")
-	runCommand(t, nil, "", "backup", "verify", url).assertExit(t, exitOK, ": whole: cluster "+former.clusterID, "records: 3")
+	runCommand(t, nil, "", "backup", "inspect", url).assertExitAndOutput(t, exitOK, "cluster "+former.clusterID+": a restore reaches index ", "n1 ")
+	runCommand(t, nil, "", "backup", "verify", url).assertExitAndOutput(t, exitOK, ": whole: cluster "+former.clusterID, "records: 3")
 	dry := filepath.Join(t.TempDir(), "data")
-	runCommand(t, nil, "", "backup", "restore", "file://"+url, "--data-dir", dry, "--dry-run").assertExit(t, exitOK, "records: 3", `default "order-0001"`)
+	runCommand(t, nil, "", "backup", "restore", "file://"+url, "--data-dir", dry, "--dry-run").assertExitAndOutput(t, exitOK, "records: 3", `default "order-0001"`)
 	if _, err := os.Stat(dry); err == nil {
 		t.Error("a dry run has left its directory")
 	}
-	dataDir, report := mustRestore(t, url)
+	dataDir, report := mustRestoreToNewDir(t, url)
 	if report.Index < last.Index || report.FormerClusterID != former.clusterID || report.Segments < 2 || report.UnknownAfter != report.Time {
 		t.Fatalf("restore: %+v, want cluster %s up to index %d, from 2 or more segments, unknown after its time",
 			report, former.clusterID, last.Index)
 	}
-	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dataDir).assertExit(t, exitRefused, "is not empty")
+	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dataDir).assertExitAndOutput(t, exitRefused, "is not empty")
 
 	successor := startArchivingNode(t, dataDir, url)
 	if successor.clusterID != report.ClusterID || successor.clusterID == former.clusterID {
@@ -115,16 +115,16 @@ func TestArchiveRestoreKeepsKeysAndHoldsNamespaces(t *testing.T) {
 	}
 	successor.stop()
 
-	mustFailToRestore(t, url).assertExit(t, exitRefused, former.clusterID, successor.clusterID, "--cluster-id ID", "nothing was changed")
-	mustFailToRestore(t, url, "--cluster-id", "c0ffee").assertExit(t, exitRefused, `no cluster "c0ffee"`, former.clusterID)
-	_, again := mustRestore(t, url, "--cluster-id", successor.clusterID)
+	mustFailToRestore(t, url).assertExitAndOutput(t, exitRefused, former.clusterID, successor.clusterID, "--cluster-id ID", "nothing was changed")
+	mustFailToRestore(t, url, "--cluster-id", "c0ffee").assertExitAndOutput(t, exitRefused, `no cluster "c0ffee"`, former.clusterID)
+	_, again := mustRestoreToNewDir(t, url, "--cluster-id", successor.clusterID)
 	if again.UnknownAfter != report.Time || again.Time <= report.Time {
 		t.Errorf("restore of a cluster that was still held: %+v, want a later time, and unknown after %s as before",
 			again, report.Time)
 	}
 	runCommand(t, nil, "", "backup", "restore", url, "--data-dir", dry, "--cluster-id", former.clusterID).
-		assertExit(t, exitOK, "warning: cluster "+successor.clusterID+" in this archive is newer")
-	mustFailToRestore(t, url).assertExit(t, exitRefused, "made from "+former.clusterID+" at index", "it has a base")
+		assertExitAndOutput(t, exitOK, "warning: cluster "+successor.clusterID+" in this archive is newer")
+	mustFailToRestore(t, url).assertExitAndOutput(t, exitRefused, "made from "+former.clusterID+" at index", "it has a base")
 
 	wantInspect := func(words string, want bool) {
 		t.Helper()
@@ -172,7 +172,7 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 	whole := t.TempDir()
 	n := startArchivingNode(t, t.TempDir(), whole)
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "payments"})
-	first, second := n.commitAndArchiveKey("payments", "order-0001"), n.commitAndArchiveKey("payments", "order-0002")
+	first, second := n.commitKeyAndAwaitArchive("payments", "order-0001"), n.commitKeyAndAwaitArchive("payments", "order-0002")
 	_, mistake := n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "payments", Force: true})
 	n.propose(&fsm.Command{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: 0xc0ffee})
 	n.stop()
@@ -183,32 +183,32 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 	}
 
 	t.Run("until", func(t *testing.T) {
-		if _, report := mustRestore(t, whole); slices.Contains(report.Held, "payments") {
+		if _, report := mustRestoreToNewDir(t, whole); slices.Contains(report.Held, "payments") {
 			t.Errorf("restore to the end: %+v, want it without the deleted namespace payments", report)
 		}
 		for _, until := range []string{fmt.Sprint(mistake.Index - 1), (mistake.Time - 1).Std().Format(time.RFC3339Nano)} {
-			_, report := mustRestore(t, whole, "--until", until)
+			_, report := mustRestoreToNewDir(t, whole, "--until", until)
 			if report.Index < second.Index || report.Index >= mistake.Index || !slices.Contains(report.Held, "payments") || report.UnknownAfter != report.Time {
 				t.Errorf("restore --until %s: %+v, want an index from %d to %d, and payments held from that time",
 					until, report, second.Index, mistake.Index-1)
 			}
 		}
 		for _, until := range []string{"", "0", "yesterday", "2026-12-17T13:00:00"} {
-			mustFailToRestore(t, whole, "--until", until).assertExit(t, exitUsage, "use an index, or a time with its zone")
+			mustFailToRestore(t, whole, "--until", until).assertExitAndOutput(t, exitUsage, "use an index, or a time with its zone")
 		}
 	})
 	t.Run("a directory inside the archive", func(t *testing.T) {
 		inside := filepath.Join(whole, n.clusterID)
-		mustFailToRestore(t, inside, "--until", "7").assertExit(t, exitUsage, "--until is for an archive")
-		mustFailToRestore(t, inside).assertExit(t, exitRefused, "that the nodes have in --archive")
-		runCommand(t, nil, "", "backup", "verify", inside).assertExit(t, exitInternal, "that the nodes have in --archive")
+		mustFailToRestore(t, inside, "--until", "7").assertExitAndOutput(t, exitUsage, "--until is for an archive")
+		mustFailToRestore(t, inside).assertExitAndOutput(t, exitRefused, "that the nodes have in --archive")
+		runCommand(t, nil, "", "backup", "verify", inside).assertExitAndOutput(t, exitInternal, "that the nodes have in --archive")
 	})
 	t.Run("the checks of a backup", func(t *testing.T) {
 		runCommand(t, nil, "", "backup", "restore", whole, "--data-dir", t.TempDir()).
-			assertExit(t, exitOK, "LACK the keys 0000000000c0ffee", "onced ns open default ")
+			assertExitAndOutput(t, exitOK, "LACK the keys 0000000000c0ffee", "onced ns open default ")
 		for _, dryRun := range []string{"--dry-run=false", "--dry-run"} {
-			mustFailToRestore(t, whole, dryRun, "--no-hold", "beef").assertExit(t, exitRefused, "of another cluster")
-			mustFailToRestore(t, whole, dryRun, "--not-before", time.Now().AddDate(1, 0, 0).Format(time.RFC3339)).assertExit(t, exitRefused, "--far-ahead")
+			mustFailToRestore(t, whole, dryRun, "--no-hold", "beef").assertExitAndOutput(t, exitRefused, "of another cluster")
+			mustFailToRestore(t, whole, dryRun, "--not-before", time.Now().AddDate(1, 0, 0).Format(time.RFC3339)).assertExitAndOutput(t, exitRefused, "--far-ahead")
 		}
 	})
 	t.Run("a clock behind what --until leaves out", func(t *testing.T) {
@@ -216,16 +216,16 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 		_, s := findSegmentWithIndex(t, dir, mistake.Index)
 		later := archive.Name{Owner: s.Owner, Kind: archive.KindBase, Last: 1000, Time: s.Time.Add(time.Hour)}
 		requireNoError(t, os.WriteFile(filepath.Join(dir, later.String()), nil, 0o600))
-		mustFailToRestore(t, dir, "--until", fmt.Sprint(first.Index)).assertExit(t, exitRefused, "set the clock first")
+		mustFailToRestore(t, dir, "--until", fmt.Sprint(first.Index)).assertExitAndOutput(t, exitRefused, "set the clock first")
 	})
 	t.Run("a damaged segment", func(t *testing.T) {
 		dir := copyOfArchive(t)
 		path, s := findSegmentWithIndex(t, dir, second.Index)
 		requireNoError(t, os.Truncate(path, 20))
 		before := fmt.Sprint(s.Name().First - 1)
-		mustFailToRestore(t, dir).assertExit(t, exitRefused, s.Name().String()+" is damaged", "nothing was changed", "--until "+before)
-		runCommand(t, nil, "", "backup", "verify", dir).assertExit(t, exitInternal, s.Name().String()+" is damaged", "is not whole")
-		mustRestore(t, dir, "--until", before)
+		mustFailToRestore(t, dir).assertExitAndOutput(t, exitRefused, s.Name().String()+" is damaged", "nothing was changed", "--until "+before)
+		runCommand(t, nil, "", "backup", "verify", dir).assertExitAndOutput(t, exitInternal, s.Name().String()+" is damaged", "is not whole")
+		mustRestoreToNewDir(t, dir, "--until", before)
 	})
 	t.Run("a lost end", func(t *testing.T) {
 		dir := copyOfArchive(t)
@@ -235,7 +235,7 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 				requireNoError(t, os.Remove(path))
 			}
 		}
-		if _, report := mustRestore(t, dir); report.UnknownAfter != idem.Timestamp(s.Time.Std()) || len(report.Held) != 2 {
+		if _, report := mustRestoreToNewDir(t, dir); report.UnknownAfter != idem.Timestamp(s.Time.Std()) || len(report.Held) != 2 {
 			t.Errorf("restore without the last segments: %+v, want 2 namespaces held from %v", report, s.Time.Std())
 		}
 	})
@@ -243,7 +243,7 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 		dir := copyOfArchive(t)
 		path := archiveObjectPaths(t, dir, archive.KindFile)[0]
 		requireNoError(t, os.WriteFile(path, []byte("other"), 0o600))
-		mustFailToRestore(t, dir).assertExit(t, exitRefused, filepath.Base(path)+" is damaged", "nothing was changed")
+		mustFailToRestore(t, dir).assertExitAndOutput(t, exitRefused, filepath.Base(path)+" is damaged", "nothing was changed")
 	})
 	t.Run("a node with another state", func(t *testing.T) {
 		dir := copyOfArchive(t)
@@ -259,7 +259,7 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 		}
 		requireNoError(t, os.CopyFS(filepath.Join(dir, s.ClusterID, "0", "files"), os.DirFS(filepath.Join(own, "files"))))
 		dataDir := t.TempDir()
-		runCommand(t, nil, "", "backup", "restore", dir, "--data-dir", dataDir).assertExit(t, exitOK, "another node's objects were used")
+		runCommand(t, nil, "", "backup", "restore", dir, "--data-dir", dataDir).assertExitAndOutput(t, exitOK, "another node's objects were used")
 		requireNoError(t, newRestoreOrRecoverConfig(dataDir).Backup(io.Discard))
 	})
 	t.Run("an interruption", func(t *testing.T) {

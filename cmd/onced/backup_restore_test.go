@@ -49,13 +49,13 @@ func TestRestoreChecksTheClock(t *testing.T) {
 		backup, dir := backupWithCommittedKey(t, time.Now().AddDate(0, 0, c.saved)), filepath.Join(t.TempDir(), "data")
 		args := append([]string{"backup", "restore", "-", "--data-dir", dir}, c.flags...)
 		dry := runCommand(t, nil, backup, append(args, "--dry-run")...)
-		dry.assertExit(t, c.code, c.says)
+		dry.assertExitAndOutput(t, c.code, c.says)
 		if _, err := os.Stat(dir); err == nil {
 			t.Fatal("backup restore --dry-run has made the data directory")
 		}
 
 		began := time.Now().Unix()
-		runCommand(t, nil, backup, args...).assertExit(t, c.code, c.says)
+		runCommand(t, nil, backup, args...).assertExitAndOutput(t, c.code, c.says)
 		if _, err := os.Stat(dir); (err == nil) != (c.code == exitOK) {
 			t.Errorf("backup restore %v: stat of the data directory = %v, want it to exist only after a success",
 				c.flags, err)
@@ -64,8 +64,8 @@ func TestRestoreChecksTheClock(t *testing.T) {
 			continue
 		}
 
-		dry.assertExit(t, exitOK, "records: 1", `default "order-0001"`)
-		runCommand(t, nil, backup, append(args, "--dry-run")...).assertExit(t, exitRefused, "is not empty")
+		dry.assertExitAndOutput(t, exitOK, "records: 1", `default "order-0001"`)
+		runCommand(t, nil, backup, append(args, "--dry-run")...).assertExitAndOutput(t, exitRefused, "is not empty")
 
 		var restored bytes.Buffer
 		if err := newRestoreOrRecoverConfig(dir).Backup(&restored); err != nil {
@@ -101,8 +101,8 @@ func TestRestorePrintsNextStepsForItsNamespaces(t *testing.T) {
 		RequestDigest: "sha256-0", AttemptId: "attempt-000000000001",
 	})
 	runCommand(t, nil, after, "backup", "restore", "-", "--data-dir", dir, "--backup-dir", "").
-		assertExit(t, exitOK, "--backup-dir ''", "onced import -n payments ", "onced ns open payments ")
-	runCommand(t, nil, "", "backup", "diff", file, dir).assertExit(t, exitOK, "order-0001")
+		assertExitAndOutput(t, exitOK, "--backup-dir ''", "onced import -n payments ", "onced ns open payments ")
+	runCommand(t, nil, "", "backup", "diff", file, dir).assertExitAndOutput(t, exitOK, "order-0001")
 }
 
 func TestRestoreWarnsThatMembersMayHaveMoved(t *testing.T) {
@@ -111,9 +111,9 @@ func TestRestoreWarnsThatMembersMayHaveMoved(t *testing.T) {
 		args := append([]string{"backup", "restore", "-", "--data-dir", t.TempDir(), "--node-id", "n1"}, flags...)
 		return runCommand(t, nil, backupWithCommittedKey(t, time.Now()), args...)
 	}
-	restore("--cluster", "n1=127.0.0.1:4748,n2=127.0.0.1:4758,n3=127.0.0.1:4768").assertExit(t, exitOK, "onced node add n2=", "if they have moved:")
+	restore("--cluster", "n1=127.0.0.1:4748,n2=127.0.0.1:4758,n3=127.0.0.1:4768").assertExitAndOutput(t, exitOK, "onced node add n2=", "if they have moved:")
 	alone := restore()
-	alone.assertExit(t, exitOK, "onced node add NAME=HOST")
+	alone.assertExitAndOutput(t, exitOK, "onced node add NAME=HOST")
 	if strings.Contains(alone.stdout, "moved") {
 		t.Errorf("restore of a single node: %+v, want no advice about nodes that have moved", alone)
 	}
@@ -124,6 +124,6 @@ func TestRestoreAndRecoverSayThatRedactionsAreUndone(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
 	for _, command := range [][]string{{"backup", "restore", "-", "--dry-run"}, {"backup", "restore", "-"}, {"recover", "--gone", "none"}} {
 		got := runCommand(t, nil, backupWithCommittedKey(t, time.Now()), append(command, "--data-dir", data)...)
-		got.assertExit(t, exitOK, "Redactions made after the restored point are undone", "docs/security/erase.md")
+		got.assertExitAndOutput(t, exitOK, "Redactions made after the restored point are undone", "docs/security/erase.md")
 	}
 }

@@ -237,22 +237,22 @@ func TestBackupSaveReplacesOnlyRegularFiles(t *testing.T) {
 	for _, name := range []string{"pipe", "to-pipe"} {
 		got := make(chan string, 1)
 		go func() { got <- read("pipe") }()
-		save(name).assertExit(t, exitOK, "saved")
+		save(name).assertExitAndOutput(t, exitOK, "saved")
 		if info, err := os.Stat(dir + name); t.Failed() || err != nil || info.Mode().IsRegular() || nodetest.Receive(t, got) != whole {
 			t.Fatalf("%s was replaced, or its reader got no backup", name)
 		}
 	}
 
 	for range 2 { // the link's target is missing, and then there
-		save("latest").assertExit(t, exitOK, "saved")
+		save("latest").assertExitAndOutput(t, exitOK, "saved")
 		if to, _ := os.Readlink(dir + "latest"); to != "monday" || read("monday") != whole {
 			t.Error("backup save did not write through the symbolic link")
 		}
 	}
 
-	save("").assertExit(t, exitInternal, "is a directory")
-	save("loop").assertExit(t, exitInternal, "symbolic links")
-	save("small.zst").assertExit(t, exitOK, "1 record")
+	save("").assertExitAndOutput(t, exitInternal, "is a directory")
+	save("loop").assertExitAndOutput(t, exitInternal, "symbolic links")
+	save("small.zst").assertExitAndOutput(t, exitOK, "1 record")
 	if !strings.HasPrefix(read("small.zst"), "\x28\xb5\x2f\xfd") {
 		t.Error("small.zst is not compressed")
 	}
@@ -274,13 +274,13 @@ func TestCompressedBackupsAreRead(t *testing.T) {
 		if err := os.WriteFile(file, b.Bytes(), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		runCommand(t, nil, "", "backup", "verify", file).assertExit(t, exitOK, "1 record")
-		runCommand(t, nil, b.String(), "backup", "diff", "-", file).assertExit(t, exitOK, "NAMESPACE")
-		runCommand(t, nil, b.String()[:b.Len()/2], "backup", "restore", "-", "--data-dir", file+"-data").assertExit(t, exitRefused, "damaged")
-		runCommand(t, nil, "", "backup", "restore", file, "--data-dir", file+"-data").assertExit(t, exitOK, "restored")
+		runCommand(t, nil, "", "backup", "verify", file).assertExitAndOutput(t, exitOK, "1 record")
+		runCommand(t, nil, b.String(), "backup", "diff", "-", file).assertExitAndOutput(t, exitOK, "NAMESPACE")
+		runCommand(t, nil, b.String()[:b.Len()/2], "backup", "restore", "-", "--data-dir", file+"-data").assertExitAndOutput(t, exitRefused, "damaged")
+		runCommand(t, nil, "", "backup", "restore", file, "--data-dir", file+"-data").assertExitAndOutput(t, exitOK, "restored")
 	}
 	got := runCommand(t, nil, "age-encryption.org/v1\n", "backup", "verify", "-")
-	got.assertExit(t, exitInternal, "age --decrypt")
+	got.assertExitAndOutput(t, exitInternal, "age --decrypt")
 	if strings.Contains(got.stderr, "older") {
 		t.Errorf("backup verify of an encrypted file: %q, want no advice to use an older backup", got.stderr)
 	}

@@ -58,8 +58,8 @@ func newFakeBenchNode(t *testing.T, status int, body string) *fakeBenchNode {
 
 func (n *fakeBenchNode) wasCalled() bool { return n.calls.Load() > 0 }
 
-// runBenchUntil returns the first run of onced bench that was long enough for the mock.
-func (n *fakeBenchNode) runBenchUntil(t *testing.T, enough func() bool, args ...string) (got commandResult) {
+// rerunBenchLongerUntil returns the first run of onced bench that was long enough for the mock.
+func (n *fakeBenchNode) rerunBenchLongerUntil(t *testing.T, enough func() bool, args ...string) (got commandResult) {
 	t.Helper()
 	for length := range nodetest.GrowingTimeouts(100 * time.Millisecond) {
 		got = runCommand(t, nil, "", slices.Concat([]string{"bench"}, args, []string{
@@ -77,12 +77,12 @@ func TestBenchFailsOnADoubleGrant(t *testing.T) {
 	t.Parallel()
 	const grant = `{"outcome":"reserved","token":"12345"}`
 	node := newFakeBenchNode(t, http.StatusCreated, grant)
-	got := node.runBenchUntil(t, node.keyReservedTwice.Load, "storm", "--slo", "p50<10s")
+	got := node.rerunBenchLongerUntil(t, node.keyReservedTwice.Load, "storm", "--slo", "p50<10s")
 	if got.code != exitInternal || !strings.Contains(got.stderr, "safety violation") || !strings.Contains(got.stdout, "granted_again") {
 		t.Errorf("bench storm with a key granted twice: %+v, want exit code 1 and a safety violation", got)
 	}
 	node = newFakeBenchNode(t, http.StatusCreated, grant)
-	if got := node.runBenchUntil(t, node.keyReservedTwice.Load, "storm", "-o", "json"); got.code != exitInternal ||
+	if got := node.rerunBenchLongerUntil(t, node.keyReservedTwice.Load, "storm", "-o", "json"); got.code != exitInternal ||
 		strings.Contains(got.stdout, `"doubleGrants":0`) {
 		t.Errorf("bench storm as JSON with a key granted twice: %+v, want exit code 1 and doubleGrants above 0", got)
 	}
@@ -105,7 +105,7 @@ func TestBenchExitCodeSaysWhyAllCallsFailed(t *testing.T) {
 		{"reserve", 0, "", exitUnavailable, "no call got a response"},
 	} {
 		node := newFakeBenchNode(t, c.status, c.body)
-		if got := node.runBenchUntil(t, node.wasCalled, c.workload); got.code != c.code || !strings.Contains(got.stderr, c.in) {
+		if got := node.rerunBenchLongerUntil(t, node.wasCalled, c.workload); got.code != c.code || !strings.Contains(got.stderr, c.in) {
 			t.Errorf("bench %s whose calls all fail: %+v, want exit code %d and %q", c.workload, got, c.code, c.in)
 		}
 	}

@@ -171,7 +171,7 @@ func TestConsoleLoginTicketWorksOnlyOnce(t *testing.T) {
 // something is not sent a second time.
 func TestConsoleFailsOverWithoutRepeatingAPost(t *testing.T) {
 	t.Parallel()
-	breaks, good := newFakeNode(t, 0, ""), newRequestRecordingNode(t)
+	breaks, good := newFixedResponseNode(t, 0, ""), newRequestRecordingNode(t)
 	proxy, err := (&app{}).newConsoleProxy(&apiClient{endpointList: breaks.URL + "," + good.URL, timeout: nodetest.WaitLimit})
 	if err != nil {
 		t.Fatal(err)

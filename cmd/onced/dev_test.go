@@ -46,7 +46,7 @@ func startDevCluster(t testing.TB, args ...string) (endpoints []string, stop fun
 		cancel()
 		select {
 		case code := <-done:
-			waitUntilPortsClosed(t, endpoints)
+			waitUntilNodePortsAreFree(t, endpoints)
 			return code
 		case <-time.After(nodetest.WaitLimit):
 			t.Error("dev does not end")
@@ -151,9 +151,9 @@ func TestDevClusterServesAKeysLifecycleOnAllNodes(t *testing.T) {
 	}
 }
 
-// waitUntilPortsClosed waits until the ports of nodes that ran in this process are closed. A child
+// waitUntilNodePortsAreFree waits until the ports of nodes that ran in this process are closed. A child
 // that another test is starting has a copy of every socket until its exec.
-func waitUntilPortsClosed(t testing.TB, endpoints []string) {
+func waitUntilNodePortsAreFree(t testing.TB, endpoints []string) {
 	t.Helper()
 	for _, e := range endpoints {
 		port := int(netip.MustParseAddrPort(strings.TrimPrefix(e, "http://")).Port())

@@ -110,7 +110,7 @@ func TestEventsLeaveANodeThatIsCutOff(t *testing.T) {
 func TestEventsDoNotReconnectAfterA403(t *testing.T) {
 	t.Parallel()
 	body := strings.NewReplacer("503", "403", "idempotency_unavailable", "idempotency_forbidden").Replace(unavailableBody)
-	node := newFakeNode(t, 403, body)
+	node := newFixedResponseNode(t, 403, body)
 	if got := runCommand(t, nil, "", "events", "--endpoints", node.URL); got.code != exitDenied || len(node.paths) != 1 {
 		t.Errorf("events after a 403: %+v with the calls %v, want exit code 8 after one call", got, node.paths)
 	}

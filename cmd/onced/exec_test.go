@@ -40,9 +40,9 @@ func TestExecSaysHowToSettleAnUncertainOutcome(t *testing.T) {
 	}
 }
 
-// startTokenRevokingNode serves a cluster that revokes the API token "old" once it has granted a claim and
+// startAPITokenRevokingNode serves a cluster that revokes the API token "old" once it has granted a claim and
 // due returns true. It counts the refused calls by their verb.
-func startTokenRevokingNode(t *testing.T, cluster *oncedtest.Cluster, refused map[string]*atomic.Int32, due func() bool) (url string) {
+func startAPITokenRevokingNode(t *testing.T, cluster *oncedtest.Cluster, refused map[string]*atomic.Int32, due func() bool) (url string) {
 	var revoked atomic.Bool
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		verb := path.Base(r.URL.Path)
@@ -73,7 +73,7 @@ func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) {
 
 	cluster, dir := oncedtest.New(t), t.TempDir()
 	var renewals, commits atomic.Int32
-	url := startTokenRevokingNode(t, cluster, map[string]*atomic.Int32{"extend": &renewals, "commit": &commits}, func() bool {
+	url := startAPITokenRevokingNode(t, cluster, map[string]*atomic.Int32{"extend": &renewals, "commit": &commits}, func() bool {
 		_, err := os.Stat(filepath.Join(dir, "effects")) // a grant that comes late is renewed before the start
 		return err == nil
 	})
@@ -95,18 +95,18 @@ func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) {
 	write("go", "")
 	nodetest.Eventually(t, "Close would have given up", func() bool { return commits.Load() > 13 || !first.Running() })
 	write("token", "new")
-	if got := awaitCommand(first); got.code != 0 || !strings.Contains(got.stderr, "the key is committed") || strings.Contains(got.stderr, "was not recorded") {
+	if got := awaitProcessResult(first); got.code != 0 || !strings.Contains(got.stderr, "the key is committed") || strings.Contains(got.stderr, "was not recorded") {
 		t.Fatalf("exec after its API token was replaced: %+v, want exit code 0 and the key committed", got)
 	}
 
-	replay := awaitCommand(nodetest.StartProgram(t, "onced", args...))
+	replay := awaitProcessResult(nodetest.StartProgram(t, "onced", args...))
 	if effects, _ := os.ReadFile(filepath.Join(dir, "effects")); replay.stdout != "receipt\n" || string(effects) != "paid\n" {
 		t.Errorf("the next exec: %+v with the effects %q, want the receipt replayed and one payment", replay, effects)
 	}
 }
 
 func TestExecReportsThatItsReleaseWasRefused(t *testing.T) { // not parallel: exec takes over the signals of the process
-	url := startTokenRevokingNode(t, oncedtest.New(t), nil, func() bool { return true })
+	url := startAPITokenRevokingNode(t, oncedtest.New(t), nil, func() bool { return true })
 	got := runCommand(t, []string{"ONCED_TOKEN=old"}, "",
 		"exec", "--endpoints", url, "--no-discovery", "--key", "payout-0001", "--", "no-such-command-anywhere")
 	if got.code != exitExecNotFound || !strings.Contains(got.stderr, "could not be released") {
@@ -123,7 +123,7 @@ func TestExecDoesNotRecordACommandThatItHasStopped(t *testing.T) {
 		_, err := os.Stat(filepath.Join(dir, name))
 		return err == nil
 	}
-	url := startTokenRevokingNode(t, cluster, nil, func() bool { return exists("transfer-1") && !exists("stopped") })
+	url := startAPITokenRevokingNode(t, cluster, nil, func() bool { return exists("transfer-1") && !exists("stopped") })
 	if err := os.WriteFile(filepath.Join(dir, "token"), []byte("old"), 0o600); err != nil {
 		t.Fatal("the token cannot be written:", err)
 	}
@@ -133,13 +133,13 @@ func TestExecDoesNotRecordACommandThatItHasStopped(t *testing.T) {
 		"--", "sh", "-c", `cd "$0"; trap 'touch stopped; exit 0' TERM; touch transfer-1; until [ -e stopped ]; do sleep 0.05; done; touch transfer-2`, dir,
 	}
 
-	stopped := awaitCommand(nodetest.StartProgram(t, "onced", args...))
+	stopped := awaitProcessResult(nodetest.StartProgram(t, "onced", args...))
 	if stopped.code != exitExecFailed || !strings.Contains(stopped.stderr, "did not record its exit code 0") {
 		t.Fatalf("the first exec: %+v, want exit code 125 and no record", stopped)
 	}
 
 	cluster.Advance(time.Minute)
-	if redrive := awaitCommand(nodetest.StartProgram(t, "onced", args...)); redrive.code != 0 || !exists("transfer-2") {
+	if redrive := awaitProcessResult(nodetest.StartProgram(t, "onced", args...)); redrive.code != 0 || !exists("transfer-2") {
 		t.Errorf("the next exec: %+v, want it to make the second transfer", redrive)
 	}
 }
@@ -161,7 +161,7 @@ func TestExecFinishesItsCommandAfterARestore(t *testing.T) {
 	}))
 	t.Cleanup(node.Close)
 	shell := func(script string) commandResult {
-		return awaitCommand(nodetest.StartProgram(t, "sh", "-ec", `cd "$0"; export ONCED_ENDPOINTS="$1"; `+script, dir, node.URL))
+		return awaitProcessResult(nodetest.StartProgram(t, "sh", "-ec", `cd "$0"; export ONCED_ENDPOINTS="$1"; `+script, dir, node.URL))
 	}
 	const job = `exec onced exec --no-discovery --key migrate-0042 --ttl 30d --lease 1s -- ` +
 		`sh -c 'echo 1 >>steps; until [ -e go ]; do sleep 0.05; done; echo 2 >>steps; exit 3'`

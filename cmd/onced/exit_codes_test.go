@@ -79,7 +79,7 @@ func TestAPIErrorsMapToExitCodes(t *testing.T) {
 func TestJSONOutputPrintsTheErrorBodyUnchanged(t *testing.T) {
 	t.Parallel()
 	body := strings.NewReplacer("503", "409", "idempotency_unavailable", "idempotency_stale_token").Replace(unavailableBody)
-	node := newFakeNode(t, 409, body)
+	node := newFixedResponseNode(t, 409, body)
 
 	for _, args := range [][]string{
 		{"reserve", "order-0001"},
@@ -121,7 +121,7 @@ func TestJSONOutputPrintsTheErrorBodyUnchanged(t *testing.T) {
 // tells how to go on.
 func TestUnavailableClusterGivesExitCode3(t *testing.T) {
 	t.Parallel()
-	node := newFakeNode(t, 503, unavailableBody)
+	node := newFixedResponseNode(t, 503, unavailableBody)
 	for _, args := range [][]string{
 		{"fail", "order-0001", "--token", "1", "--error-code", "x"},
 		{"extend", "order-0001", "--token", "1"},

@@ -44,7 +44,7 @@ func TestExplainSuggestsCodesForInexactInput(t *testing.T) {
 		!strings.Contains(got.stderr, "onced explain idempotency_uncertain") {
 		t.Errorf("explain of a misspelt code: %+v, want exit code 4 and the suggestion idempotency_uncertain", got)
 	}
-	runCommand(t, nil, "", "explain", "409").assertExit(t, exitNotFound, "idempotency_in_flight, idempotency_uncertain")
+	runCommand(t, nil, "", "explain", "409").assertExitAndOutput(t, exitNotFound, "idempotency_in_flight, idempotency_uncertain")
 	if got := runCommand(t, nil, "", "explain", "Uncertain"); got.code != exitOK || !strings.Contains(got.stdout, "onced resolve") {
 		t.Errorf("explain Uncertain: %+v, want exit code 0 and the explanation of idempotency_uncertain", got)
 	}

@@ -22,15 +22,15 @@ const unavailableBody = `{"type":"about:blank","title":"T","status":503,"detail"
 const uncertainBody = `{"namespace":"payments","key":"order-0001","operation":"","status":"uncertain","attempt":1,` +
 	`"version":1,"createdAt":"2026-01-01T00:00:00.000Z","uncertainSince":"2026-01-01T00:00:30.000Z","replays":0}`
 
-// fakeNode gives the same response to each call, and records the calls. With the status 0 it cuts the connection.
-type fakeNode struct {
+// fixedResponseNode gives the same response to each call, and records the calls. With the status 0 it cuts the connection.
+type fixedResponseNode struct {
 	*httptest.Server
 	mu     sync.Mutex
 	bodies []string
 	paths  []string
 }
 
-func (n *fakeNode) attemptIDs(t *testing.T) (ids []string) {
+func (n *fixedResponseNode) receivedAttemptIDs(t *testing.T) (ids []string) {
 	t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -44,8 +44,8 @@ func (n *fakeNode) attemptIDs(t *testing.T) (ids []string) {
 	return ids
 }
 
-func newFakeNode(t *testing.T, status int, body string) *fakeNode {
-	n := &fakeNode{}
+func newFixedResponseNode(t *testing.T, status int, body string) *fixedResponseNode {
+	n := &fixedResponseNode{}
 	n.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		n.mu.Lock()

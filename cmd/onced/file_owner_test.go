@@ -95,14 +95,14 @@ func TestRootKeepsTheFileOwnerInEveryCommand(t *testing.T) {
 func TestRootKeepsTheOwnerOfAClustersFolder(t *testing.T) {
 	t.Parallel()
 	folder := filepath.Join(dirOwnedByNodeUser(t), "onced-cluster")
-	runCommand(t, nil, "", "init", "n1=127.0.0.1", "--dir", folder).assertExit(t, exitOK, "n1")
+	runCommand(t, nil, "", "init", "n1=127.0.0.1", "--dir", folder).assertExitAndOutput(t, exitOK, "n1")
 	var key syscall.Stat_t
 	if err := syscall.Lstat(folder+"/ca/ca.key", &key); err != nil || key.Uid != 0 {
 		t.Errorf("the key of a new CA belongs to user %d (%v), want root", key.Uid, err)
 	}
 	requireNoError(t, filepath.WalkDir(folder, func(path string, _ fs.DirEntry, _ error) error { return os.Lchown(path, nodeUID, nodeUID) }))
 	for _, flag := range []string{"--renew", "--client=shop"} {
-		runCommand(t, nil, "", "init", flag, "--dir", folder).assertExit(t, exitOK)
+		runCommand(t, nil, "", "init", flag, "--dir", folder).assertExitAndOutput(t, exitOK)
 		assertOwnedByNodeUser(t, flag, folder)
 	}
 }
@@ -112,8 +112,8 @@ func TestRootKeepsTheOwnerOfAnAuditCursor(t *testing.T) {
 	dir, n := dirOwnedByNodeUser(t), newAuditTrailNode(t, false)
 	n.cursorFile = dir + "/audit.cursor"
 	for _, prefix := range []string{"created", "replaced"} {
-		n.cancelKeys(prefix, 1)
-		runCommand(t, nil, "", n.exportArgs()...).assertExit(t, exitOK)
+		n.cancelKeysToAddEntries(prefix, 1)
+		runCommand(t, nil, "", n.exportArgs()...).assertExitAndOutput(t, exitOK)
 		assertOwnedByNodeUser(t, "the cursor is "+prefix, n.cursorFile)
 	}
 }
@@ -121,7 +121,7 @@ func TestRootKeepsTheOwnerOfAnAuditCursor(t *testing.T) {
 func TestRootFollowsOnlyItsOwnSymlinks(t *testing.T) {
 	t.Parallel()
 	dir, rootsDir, n := dirOwnedByNodeUser(t), t.TempDir(), newAuditTrailNode(t, false)
-	n.cancelKeys("order", 1)
+	n.cancelKeysToAddEntries("order", 1)
 	whole := backupWithCommittedKey(t, time.Now())
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Onced-Node", "n1")
@@ -163,7 +163,7 @@ func TestAForbiddenFileIsNotCalledDamaged(t *testing.T) {
 
 	saved, port := t.TempDir()+"/saved.onced", nodetest.FreePorts(t, 2)
 	requireNoError(t, os.WriteFile(saved, []byte(backupWithCommittedKey(t, time.Now())), 0o644))
-	data, _ := mustRestore(t, saved)
+	data, _ := mustRestoreToNewDir(t, saved)
 
 	// Without these capabilities, the permissions of a file count for root too.
 	asPlainUser := []string{"--bounding-set=-dac_override,-dac_read_search", "--inh-caps=-all", "onced"}

@@ -70,9 +70,9 @@ func TestAnImportedResponseIsNotReplayedToAKnownCaller(t *testing.T) {
 			defer api.Close()
 			at := []string{"--endpoints", api.URL, "--timeout", "1m"}
 			file := fmt.Sprintf(`{"key":"order-0001","caller":%q,"verdict":"committed","response":{"chargeId":"ch_81"}}`, row.caller)
-			runCommand(t, nil, "", append([]string{"ns", "set", "default", "--caller", row.rule}, at...)...).assertExit(t, exitOK)
+			runCommand(t, nil, "", append([]string{"ns", "set", "default", "--caller", row.rule}, at...)...).assertExitAndOutput(t, exitOK)
 			postToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
-			runCommand(t, nil, file, append([]string{"import", "--from", "-"}, at...)...).assertExit(t, exitOK)
+			runCommand(t, nil, file, append([]string{"import", "--from", "-"}, at...)...).assertExitAndOutput(t, exitOK)
 			postToCluster(t, cluster, "open", `{"reason":"all are in","actor":"ann"}`)
 
 			rule := gateway.Rule{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}

@@ -13,8 +13,8 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// startPagingNode responds with the page for each cursor, and with refusal where it has none.
-func startPagingNode(t *testing.T, pages map[string]string, refusal http.HandlerFunc) string {
+// endpointsFlagOfPagingNode responds with the page for each cursor, and with refusal where it has none.
+func endpointsFlagOfPagingNode(t *testing.T, pages map[string]string, refusal http.HandlerFunc) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Onced-Node", "n1")
 		page, ok := pages[r.FormValue("cursor")]
@@ -50,7 +50,7 @@ func parseRecordList(t *testing.T, got commandResult) (list idem.RecordList) {
 
 func TestSearchGoesOnAfterEmptyPages(t *testing.T) {
 	t.Parallel()
-	node := startPagingNode(t, map[string]string{
+	node := endpointsFlagOfPagingNode(t, map[string]string{
 		"":     emptyFirstPage,
 		"a~k1": `{"records":[` + uncertainBody + `],"scanned":4000,"nextCursor":"a~k2"}`,
 		"a~k2": `{"records":[],"scanned":1000}`,
@@ -85,10 +85,10 @@ func TestUnfinishedSearchNeverSaysNoMatch(t *testing.T) {
 		code int
 		says string
 	}{
-		{startPagingNode(t, nil, old), exitConflict, "its version is too old"},
-		{startPagingNode(t, first, old), exitConflict, "its version is too old"},
-		{startPagingNode(t, first, fixedResponseHandler(503, unavailableBody)), exitUnavailable, "not complete, after 4,000 of 9,000 records"},
-		{startPagingNode(t, first, withoutLeader), exitUnavailable, "idempotency_unavailable"},
+		{endpointsFlagOfPagingNode(t, nil, old), exitConflict, "its version is too old"},
+		{endpointsFlagOfPagingNode(t, first, old), exitConflict, "its version is too old"},
+		{endpointsFlagOfPagingNode(t, first, fixedResponseHandler(503, unavailableBody)), exitUnavailable, "not complete, after 4,000 of 9,000 records"},
+		{endpointsFlagOfPagingNode(t, first, withoutLeader), exitUnavailable, "idempotency_unavailable"},
 	} {
 		for _, format := range []string{"-o=text", "-o=json"} {
 			got := runCommand(t, nil, "", "key", "ls", "--search=7001", format, c.node)
@@ -105,7 +105,7 @@ func TestInterruptedSearchPrintsItsCursor(t *testing.T) {
 	t.Parallel()
 	for _, format := range []string{"-o=text", "-o=json"} {
 		ctx, interrupt := context.WithCancel(t.Context())
-		node := startPagingNode(t, map[string]string{"": emptyFirstPage}, func(_ http.ResponseWriter, r *http.Request) {
+		node := endpointsFlagOfPagingNode(t, map[string]string{"": emptyFirstPage}, func(_ http.ResponseWriter, r *http.Request) {
 			interrupt()
 			<-r.Context().Done()
 		})

@@ -53,14 +53,14 @@ func runCommand(t *testing.T, environ []string, stdin string, args ...string) co
 	return commandResult{"onced " + strings.Join(args, " "), code, stdout.String(), stderr.String()}
 }
 
-// awaitCommand is runCommand for a command in a process of its own, which has started already.
-func awaitCommand(p *nodetest.Process) commandResult {
+// awaitProcessResult is runCommand for a command in a process of its own, which has started already.
+func awaitProcessResult(p *nodetest.Process) commandResult {
 	code := p.WaitForExit()
 	return commandResult{strings.Join(p.Cmd.Args, " "), code, p.Stdout.String(), p.Stderr.String()}
 }
 
-// assertExit checks the exit code, and that the output has each of the texts.
-func (r commandResult) assertExit(t *testing.T, code int, says ...string) {
+// assertExitAndOutput checks the exit code, and that the output has each of the texts.
+func (r commandResult) assertExitAndOutput(t *testing.T, code int, says ...string) {
 	t.Helper()
 	if r.code != code {
 		t.Errorf("the command ended with %+v, want exit code %d", r, code)

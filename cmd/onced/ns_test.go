@@ -33,8 +33,8 @@ func TestHeldNamespaceShowsTheTimeToImportFrom(t *testing.T) {
 	}
 }
 
-// recordIfMatch keeps the method and If-Match of each call.
-func recordIfMatch(h http.Handler, into *[]string) http.Handler {
+// ifMatchRecordingHandler keeps the method and If-Match of each call.
+func ifMatchRecordingHandler(h http.Handler, into *[]string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		*into = append(*into, r.Method+" "+r.Header.Get("If-Match"))
 		h.ServeHTTP(w, r)
@@ -44,10 +44,10 @@ func recordIfMatch(h http.Handler, into *[]string) http.Handler {
 // ns set changes only the version that it read.
 func TestNsSetSendsIfMatchWithTheVersionItRead(t *testing.T) {
 	t.Parallel()
-	node := newFakeNode(t, 200, `{"name":"x","version":7,"createdAt":"","updatedAt":"","policy":{}}`)
+	node := newFixedResponseNode(t, 200, `{"name":"x","version":7,"createdAt":"","updatedAt":"","policy":{}}`)
 	var matches []string
 	inner := node.Config.Handler
-	node.Config.Handler = recordIfMatch(inner, &matches)
+	node.Config.Handler = ifMatchRecordingHandler(inner, &matches)
 	if got := runCommand(t, nil, "", "ns", "set", "x", "--ttl", "1h", "--redact", "false", "--max-records", "0", "--endpoints", node.URL); got.code != exitOK {
 		t.Fatalf("ns set: %+v, want exit code 0", got)
 	}

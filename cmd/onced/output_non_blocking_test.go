@@ -56,7 +56,7 @@ func TestNodeAndGatewayDoNotWaitForTheirLog(t *testing.T) {
 		}
 		t.Cleanup(p.Kill)
 		for path, want := range map[string]string{"/readyz": "", "/metrics": metric + " 0"} {
-			waitUntilNoError(t, args[0]+" serves "+path, func() error { return checkURLServes("http://"+address+path, want) })
+			waitUntilNoError(t, args[0]+" serves "+path, func() error { return checkURLServesText("http://"+address+path, want) })
 		}
 		return p
 	}
@@ -77,7 +77,7 @@ func TestNodeAndGatewayDoNotWaitForTheirLog(t *testing.T) {
 	}
 }
 
-func checkURLServes(url, want string) error {
+func checkURLServesText(url, want string) error {
 	client := http.Client{Timeout: nodetest.WaitLimit, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get(url)
 	if err != nil {

@@ -50,11 +50,11 @@ func TestRecoverWarnsOfANewerArchiveBeforeItChangesAnything(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := startArchivingNode(t, dataDir, url)
-	n.commitAndArchiveKey("default", "mail-sent")
+	n.commitKeyAndAwaitArchive("default", "mail-sent")
 	n.stop()
 	for dir, want := range map[string]bool{stale: true, dataDir: false} {
 		got := runCommand(t, nil, "", "recover", "--data-dir", dir, "--archive", url)
-		if got.assertExit(t, exitOK); strings.Contains(got.stderr, "the archive is newer") != want {
+		if got.assertExitAndOutput(t, exitOK); strings.Contains(got.stderr, "the archive is newer") != want {
 			t.Errorf("recover: %+v, want a warning that the archive is newer: %t", got, want)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 func TestRequestIsSentAsTyped(t *testing.T) {
 	t.Parallel()
 	const typed = `{"b":9007199254740993,"a":1.50,"e":"\u0041\/"}`
-	good := newFakeNode(t, 201, reservedBody)
+	good := newFixedResponseNode(t, 201, reservedBody)
 	for _, args := range [][]string{
 		{"reserve", "order-0001", "-n", "pay", "--request", typed, "--lease", "90s", "--ttl", "24h", "--wait", "2s", "--operation", "op"},
 		{"reserve", "order-0001", "-n", "pay", "--request", "-"},
@@ -37,7 +37,7 @@ func TestRequestIsSentAsTyped(t *testing.T) {
 // An empty JSON value is sent like any other, and is not treated as absent.
 func TestEmptyJSONIsSent(t *testing.T) {
 	t.Parallel()
-	good := newFakeNode(t, 201, reservedBody)
+	good := newFixedResponseNode(t, 201, reservedBody)
 	for i, typed := range []string{`{}`, `[]`, `""`, `null`, `0`, `false`} {
 		runCommand(t, nil, "", "reserve", "order-0001", "--request", typed, "--endpoints", good.URL)
 		runCommand(t, nil, "", "commit", "order-0001", "--token", "17", "--response", typed, "--endpoints", good.URL)
@@ -52,7 +52,7 @@ func TestEmptyJSONIsSent(t *testing.T) {
 
 func TestReservePrintsTheCommitCommand(t *testing.T) {
 	t.Parallel()
-	good := newFakeNode(t, 201, reservedBody)
+	good := newFixedResponseNode(t, 201, reservedBody)
 	got := runCommand(t, nil, "", "reserve", "order-0001", "-n", "pay", "--endpoints", good.URL)
 	if !strings.Contains(got.stdout, "onced commit order-0001 --token 17 ") || !strings.Contains(got.stdout, "-n pay") {
 		t.Errorf("reserve printed\n%s\nwant the commit command, with the fencing token and the namespace", got.stdout)

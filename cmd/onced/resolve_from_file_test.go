@@ -33,8 +33,8 @@ func (cli *operatorCLI) run(typed string, args ...string) commandResult {
 	return runCommand(cli.t, []string{"ONCED_ENDPOINTS=" + cli.url}, typed, args...)
 }
 
-// exportRefs exports the keys, and returns their refs.
-func (cli *operatorCLI) exportRefs(args ...string) (refs []string) {
+// exportUncertainRefs exports the keys, and returns their refs.
+func (cli *operatorCLI) exportUncertainRefs(args ...string) (refs []string) {
 	cli.t.Helper()
 	got := cli.run("", append([]string{"uncertain", "-o", "csv"}, args...)...)
 	rows, err := csv.NewReader(strings.NewReader(got.stdout)).ReadAll()
@@ -64,8 +64,8 @@ func (cli *operatorCLI) getRecord(key string) *idem.Record {
 	return r
 }
 
-// assertStatuses checks the statuses of order-0001 and on.
-func (cli *operatorCLI) assertStatuses(statuses ...string) {
+// assertKeyStatuses checks the statuses of order-0001 and on.
+func (cli *operatorCLI) assertKeyStatuses(statuses ...string) {
 	cli.t.Helper()
 	for i, want := range statuses {
 		if r := cli.getRecord(fmt.Sprintf("order-%04d", i+1)); r.Status != want {
@@ -74,8 +74,8 @@ func (cli *operatorCLI) assertStatuses(statuses ...string) {
 	}
 }
 
-// assertExit checks the exit code, and that the output matches each expression.
-func (cli *operatorCLI) assertExit(got commandResult, code int, expressions ...string) {
+// assertExitAndOutput checks the exit code, and that the output matches each expression.
+func (cli *operatorCLI) assertExitAndOutput(got commandResult, code int, expressions ...string) {
 	cli.t.Helper()
 	if got.code != code {
 		cli.t.Errorf("the command ended with %+v, want exit code %d", got, code)
@@ -90,25 +90,25 @@ func (cli *operatorCLI) assertExit(got commandResult, code int, expressions ...s
 func TestResolveFromFileAppliesEachVerdictOnce(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 5))
-	ref := cli.exportRefs()
+	ref := cli.exportUncertainRefs()
 	rows := []string{
 		ref[0] + `,committed,"{""id"":10.10}"`, ref[1] + ",failed,",
 		ref[2] + ",not_applied,", ref[2] + ",not_applied,", ref[3] + ",,", "checked by alice,,",
 	}
-	cli.assertExit(cli.resolveFromFile(rows, "", "--dry-run"), exitOK,
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run"), exitOK,
 		`committed +1 +1 +0`, `no verdict, so they stay as they are: 1\n`, `without --dry-run 3 keys`)
-	cli.assertExit(cli.resolveFromFile(rows, "3\n"), exitUsage, "would free 1 keys")
-	cli.assertStatuses("uncertain", "uncertain", "uncertain", "uncertain", "uncertain")
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, "3\n"), exitUsage, "would free 1 keys")
+	cli.assertKeyStatuses("uncertain", "uncertain", "uncertain", "uncertain", "uncertain")
 
-	cli.assertExit(cli.resolveFromFile(rows, "1\n"), exitOK, `resolved +3\n +committed +1\n +failed +1\n +not_applied +1\n`)
-	cli.assertStatuses("committed", "failed", "released", "uncertain", "uncertain")
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, "1\n"), exitOK, `resolved +3\n +committed +1\n +failed +1\n +not_applied +1\n`)
+	cli.assertKeyStatuses("committed", "failed", "released", "uncertain", "uncertain")
 	first := cli.getRecord("order-0001")
 	if string(first.Response) != `{"id":10.10}` || first.Resolution.Actor != "alice" {
 		t.Errorf("the resolved record = %+v, want the response as in the file, and the actor alice", first)
 	}
 
-	cli.assertExit(cli.resolveFromFile(rows, ""), exitOK, `resolved +0\n`, `had this verdict already +3\n`)
-	cli.assertExit(cli.resolveFromFile([]string{ref[0] + ",committed,7"}, ""), exitConflict, "line 2: order-0001: skipped: .*already_settled")
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, ""), exitOK, `resolved +0\n`, `had this verdict already +3\n`)
+	cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",committed,7"}, ""), exitConflict, "line 2: order-0001: skipped: .*already_settled")
 	if again := cli.getRecord("order-0001"); again.Version != first.Version {
 		t.Errorf("the record after repeated resolves = %+v, want still version %d", again, first.Version)
 	}
@@ -117,56 +117,56 @@ func TestResolveFromFileAppliesEachVerdictOnce(t *testing.T) {
 func TestTheDryRunShowsOneResponse(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
-	ref := cli.exportRefs()
+	ref := cli.exportUncertainRefs()
 	rows := []string{ref[0] + ",not_applied,", ref[1] + ",committed,\"{\n\"\"balance\"\": \"\"9\u202e\"\"}\"", ref[2] + ",committed,7"}
-	cli.assertExit(cli.resolveFromFile(rows, "", "--dry-run"), exitOK, `line 3:\n  \{"balance":"9\\u202e"\}\n\nnothing has changed`)
-	cli.assertExit(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"), exitOK, `"sampleResponse":\{"line":3,"response":\{"balance":`)
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run"), exitOK, `line 3:\n  \{"balance":"9\\u202e"\}\n\nnothing has changed`)
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"), exitOK, `"sampleResponse":\{"line":3,"response":\{"balance":`)
 	long := []string{ref[0] + ",committed," + strings.Repeat("7", sampleLength+5)}
-	cli.assertExit(cli.resolveFromFile(long, "", "--dry-run"), exitOK, `7 and 5 more characters\n`)
+	cli.assertExitAndOutput(cli.resolveFromFile(long, "", "--dry-run"), exitOK, `7 and 5 more characters\n`)
 }
 
 func TestResolveFromFileFreesNoKeyOfAHeldNamespace(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 2))
-	ref := cli.exportRefs()
-	cli.assertExit(cli.run("", "ns", "hold", "default", "--reason", "restored", "--actor", "alice"), exitOK)
-	cli.assertExit(cli.resolveFromFile([]string{ref[0] + ",committed,", ref[1] + ",not_applied,"}, "", "--yes-all", "1"),
+	ref := cli.exportUncertainRefs()
+	cli.assertExitAndOutput(cli.run("", "ns", "hold", "default", "--reason", "restored", "--actor", "alice"), exitOK)
+	cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",committed,", ref[1] + ",not_applied,"}, "", "--yes-all", "1"),
 		exitUsage, "line 3: the namespace is held")
-	cli.assertStatuses("uncertain", "uncertain")
-	cli.assertExit(cli.resolveFromFile([]string{ref[0] + ",committed,"}, ""), exitOK, "For a committed row without a response none is recorded")
-	cli.assertStatuses("committed", "uncertain")
+	cli.assertKeyStatuses("uncertain", "uncertain")
+	cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",committed,"}, ""), exitOK, "For a committed row without a response none is recorded")
+	cli.assertKeyStatuses("committed", "uncertain")
 }
 
 func TestRepeatedResolveAcceptsTheOriginalYesAllCount(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
 	var rows []string
-	for _, ref := range cli.exportRefs() {
+	for _, ref := range cli.exportUncertainRefs() {
 		rows = append(rows, ref+",not_applied,")
 	}
-	cli.assertExit(cli.resolveFromFile(rows[:1], "", "--yes-all", "1"), exitOK)
+	cli.assertExitAndOutput(cli.resolveFromFile(rows[:1], "", "--yes-all", "1"), exitOK)
 	for _, wrong := range []string{"1", "4"} {
-		cli.assertExit(cli.resolveFromFile(rows, "", "--yes-all", wrong), exitUsage, "would free 2 keys, and the number given is "+wrong)
+		cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--yes-all", wrong), exitUsage, "would free 2 keys, and the number given is "+wrong)
 	}
-	cli.assertExit(cli.resolveFromFile(rows, ""), exitUsage, `confirm: \n`, "would free 2 keys, and that number was not confirmed", "--yes-all 2")
-	cli.assertStatuses("released", "uncertain", "uncertain")
-	cli.assertExit(cli.resolveFromFile(rows, "", "--yes-all", "3"), exitOK, `resolved +2\n`, `had this verdict already +1\n`)
-	cli.assertStatuses("released", "released", "released")
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, ""), exitUsage, `confirm: \n`, "would free 2 keys, and that number was not confirmed", "--yes-all 2")
+	cli.assertKeyStatuses("released", "uncertain", "uncertain")
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--yes-all", "3"), exitOK, `resolved +2\n`, `had this verdict already +1\n`)
+	cli.assertKeyStatuses("released", "released", "released")
 }
 
 func TestAnOldExportNeverChangesANewAttempt(t *testing.T) {
 	t.Parallel()
 	for _, verdict := range verdicts {
 		cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
-		ref := cli.exportRefs()
-		cli.assertExit(cli.resolveFromFile([]string{ref[0] + ",not_applied,"}, "1\n"), exitOK)
+		ref := cli.exportUncertainRefs()
+		cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",not_applied,"}, "1\n"), exitOK)
 		postToCluster(t, cli.Cluster, "reserve", `{"key":"order-0001","lease":"1s"}`)
 		postToCluster(t, cli.Cluster, "extend", `{"key":"order-0002","lease":"1s","token":"`+fencingTokenOf(t, cli, "order-0002")+`"}`)
 		cli.Advance(time.Minute)
 		rows := []string{ref[0] + "," + verdict + ",", ref[1] + "," + verdict + ",", ref[2] + ",failed,"}
-		cli.assertExit(cli.resolveFromFile(rows, "", "--dry-run"), exitOK, "line 2: order-0001: resolved or changed", "without --dry-run 1 keys")
-		cli.assertExit(cli.resolveFromFile(rows, ""), exitConflict, "line 2: order-0001: .*stale_token", "line 3: order-0002: .*stale_version")
-		cli.assertStatuses("uncertain", "uncertain", "failed")
+		cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run"), exitOK, "line 2: order-0001: resolved or changed", "without --dry-run 1 keys")
+		cli.assertExitAndOutput(cli.resolveFromFile(rows, ""), exitConflict, "line 2: order-0001: .*stale_token", "line 3: order-0002: .*stale_version")
+		cli.assertKeyStatuses("uncertain", "uncertain", "failed")
 	}
 }
 
@@ -177,8 +177,8 @@ func TestResolveFromFileChangesNothingIfARowIsBad(t *testing.T) {
 	cli.Advance(time.Minute)
 	postToCluster(t, cli.Cluster, "reserve", `{"key":"order-0004","lease":"30s"}`)
 	postToCluster(t, cli.Cluster, "doubt", `{"key":"order-0004","reason":"502","token":"`+fencingTokenOf(t, cli, "order-0004")+`"}`)
-	cli.assertExit(cli.run("", "uncertain", "-o", "csv"), exitOK, "1 with a lease that still runs", "1 with an effect id")
-	ref := cli.exportRefs()
+	cli.assertExitAndOutput(cli.run("", "uncertain", "-o", "csv"), exitOK, "1 with a lease that still runs", "1 with an effect id")
+	ref := cli.exportUncertainRefs()
 	cli.Advance(time.Minute) // the end of the lease does not make the old export good
 
 	good := ref[0] + ",committed,"
@@ -192,7 +192,7 @@ func TestResolveFromFileChangesNothingIfARowIsBad(t *testing.T) {
 		ref[2] + ",not_applied,": "add --all-attempts",
 		ref[3] + ",not_applied,": "the lease still ran",
 	} {
-		cli.assertExit(cli.resolveFromFile([]string{good, row}, "1\n"), exitUsage, "line 3: .*"+why, "nothing has changed")
+		cli.assertExitAndOutput(cli.resolveFromFile([]string{good, row}, "1\n"), exitUsage, "line 3: .*"+why, "nothing has changed")
 	}
 	for _, flags := range [][]string{
 		{"--sure"},
@@ -204,28 +204,28 @@ func TestResolveFromFileChangesNothingIfARowIsBad(t *testing.T) {
 		{"--actor", "a\nb"},
 		{"-n", "other"},
 	} {
-		cli.assertExit(cli.resolveFromFile([]string{good}, "", flags...), exitUsage)
+		cli.assertExitAndOutput(cli.resolveFromFile([]string{good}, "", flags...), exitUsage)
 	}
-	cli.assertStatuses("uncertain", "uncertain", "uncertain", "uncertain")
+	cli.assertKeyStatuses("uncertain", "uncertain", "uncertain", "uncertain")
 
 	rows := []string{ref[1] + ",not_applied,", ref[2] + ",not_applied,", ref[3] + ",committed,"}
-	cli.assertExit(cli.resolveFromFile(rows, "2\n", "--all-attempts"), exitOK, "1 of the 2 keys to free have an effect id")
-	cli.assertStatuses("uncertain", "released", "released", "committed")
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, "2\n", "--all-attempts"), exitOK, "1 of the 2 keys to free have an effect id")
+	cli.assertKeyStatuses("uncertain", "released", "released", "committed")
 }
 
 func TestExportAndResolveSpanPagesAndNamespaces(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, maxPageSize+2))
-	cli.assertExit(cli.run("", "ns", "set", "mail"), exitOK)
-	cli.assertExit(cli.run("", "reserve", "order-0001", "-n", "mail", "--lease", "1s"), exitOK)
+	cli.assertExitAndOutput(cli.run("", "ns", "set", "mail"), exitOK)
+	cli.assertExitAndOutput(cli.run("", "reserve", "order-0001", "-n", "mail", "--lease", "1s"), exitOK)
 	cli.Advance(time.Minute)
 	var rows []string
-	for _, ref := range cli.exportRefs() {
+	for _, ref := range cli.exportUncertainRefs() {
 		rows = append(rows, ref+",failed,")
 	}
-	cli.assertExit(cli.resolveFromFile(rows[:len(rows)-1], ""), exitOK, "250 of 1,002", `resolved +1,002`)
-	cli.assertExit(cli.run("", "uncertain", "-n", "default"), exitOK, "^nothing is uncertain in default\nin all namespaces, 1 uncertain: mail 1")
-	cli.assertExit(cli.resolveFromFile(rows, "", "-o", "json"), exitOK, `"resolved":1,"before":1002,`)
+	cli.assertExitAndOutput(cli.resolveFromFile(rows[:len(rows)-1], ""), exitOK, "250 of 1,002", `resolved +1,002`)
+	cli.assertExitAndOutput(cli.run("", "uncertain", "-n", "default"), exitOK, "^nothing is uncertain in default\nin all namespaces, 1 uncertain: mail 1")
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "-o", "json"), exitOK, `"resolved":1,"before":1002,`)
 }
 
 // clusterWithUncertainRouteKeys leaves 30 keys of one route uncertain, and one of a route that looks like it.
@@ -244,7 +244,7 @@ func clusterWithUncertainRouteKeys(t *testing.T) *oncedtest.Cluster {
 func TestResolveWarnsOfResponsesThatWillBeAltered(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 6))
-	cli.assertExit(cli.run("", "ns", "set", "default", "--max-response-bytes", "40"), exitOK)
+	cli.assertExitAndOutput(cli.run("", "ns", "set", "default", "--max-response-bytes", "40"), exitOK)
 	long := strings.Repeat("x ", 16)
 	responses := []string{
 		`{"id":"` + long + `"}`, // one byte too many
@@ -255,7 +255,7 @@ func TestResolveWarnsOfResponsesThatWillBeAltered(t *testing.T) {
 		`{"id":"` + long + long + `"}`,
 	}
 	var rows []string
-	for i, ref := range cli.exportRefs() {
+	for i, ref := range cli.exportUncertainRefs() {
 		rows = append(rows, ref+`,committed,"`+strings.ReplaceAll(responses[i], `"`, `""`)+`"`)
 	}
 
@@ -263,11 +263,11 @@ func TestResolveWarnsOfResponsesThatWillBeAltered(t *testing.T) {
 		`warning: line 4: order-0003: .*string with JSON in it.*\n` +
 		`warning: line 5: order-0004: .*REDACTED.*/password.*\n` +
 		`warning: line 7: order-0006: .*larger.*\n$`
-	cli.assertExit(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"), exitOK, `"changedResponses":\[\{"line":2,"namespace":"default","key":"order-0001"`)
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"), exitOK, `"changedResponses":\[\{"line":2,"namespace":"default","key":"order-0001"`)
 	for _, flags := range [][]string{{"--dry-run"}, nil} {
 		got := cli.resolveFromFile(rows, "", flags...)
-		cli.assertExit(got, exitOK, "cannot be replaced later: 4\n")
-		cli.assertExit(commandResult{command: got.command, stderr: got.stderr}, exitOK, warnings)
+		cli.assertExitAndOutput(got, exitOK, "cannot be replaced later: 4\n")
+		cli.assertExitAndOutput(commandResult{command: got.command, stderr: got.stderr}, exitOK, warnings)
 	}
 
 	for i, want := range []string{"", compactJSON([]byte(responses[1])), responses[2], `{"password":"[REDACTED]"}`, responses[4], ""} {
@@ -275,6 +275,6 @@ func TestResolveWarnsOfResponsesThatWillBeAltered(t *testing.T) {
 			t.Errorf("%s replays %s, want %s", r.Key, r.Response, want)
 		}
 	}
-	cli.assertExit(cli.run("key,verdict,response\norder-0007,committed,\"\"\""+long+long+"\"\"\"\n",
+	cli.assertExitAndOutput(cli.run("key,verdict,response\norder-0007,committed,\"\"\""+long+long+"\"\"\"\n",
 		"import", "--from", "-", "--dry-run", "--reason", "r"), exitOK, "line 2: the response is larger")
 }

@@ -42,7 +42,7 @@ func TestClusterScripts(t *testing.T) {
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"bench":  scriptRunBench,
 			"member": scriptSetEnvFromJSON,
-			"page":   scriptSavePageCommands,
+			"page":   scriptSaveDocPageCommands,
 			"retry":  scriptRetry,
 			"until":  scriptRunUntilOutput,
 		},
@@ -81,7 +81,7 @@ func scriptSetEnvFromJSON(ts *testscript.TestScript, neg bool, args []string) {
 
 // page FILE HEADING [PAGE]: the commands below a heading of docs/repair/alerts.md, or of
 // another page, into a file.
-func scriptSavePageCommands(ts *testscript.TestScript, neg bool, args []string) {
+func scriptSaveDocPageCommands(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 || len(args) > 3 {
 		ts.Fatalf("usage: page FILE HEADING [PAGE]")
 	}

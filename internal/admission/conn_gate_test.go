@@ -45,8 +45,8 @@ func newTestGate(t *testing.T) *testGate {
 	return g
 }
 
-// fakeHostConn is the accepted end of a connection, which claims to come from the host 10.0.0.host.
-type fakeHostConn struct {
+// connWithFakeRemoteAddr is the accepted end of a connection, which claims to come from the host 10.0.0.host.
+type connWithFakeRemoteAddr struct {
 	*net.TCPConn
 	gate   *testGate
 	name   string
@@ -54,11 +54,13 @@ type fakeHostConn struct {
 	client net.Conn
 }
 
-func (c *fakeHostConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, c.host)} }
+func (c *connWithFakeRemoteAddr) RemoteAddr() net.Addr {
+	return &net.TCPAddr{IP: net.IPv4(10, 0, 0, c.host)}
+}
 
-type recordingPendingConn struct{ *fakeHostConn }
+type recordingPendingConn struct{ *connWithFakeRemoteAddr }
 
-func (c recordingPendingConn) Conn() net.Conn { return c.fakeHostConn }
+func (c recordingPendingConn) Conn() net.Conn { return c.connWithFakeRemoteAddr }
 
 func (c recordingPendingConn) Begin(v *AdmittedConn) {
 	c.gate.recordMu.Lock()
@@ -74,7 +76,7 @@ func (c recordingPendingConn) Close() {
 }
 
 // connectCaller returns when the first bytes have arrived, and the connection has entered the gate.
-func (g *testGate) connectCaller(name string, host byte, first []byte) *fakeHostConn {
+func (g *testGate) connectCaller(name string, host byte, first []byte) *connWithFakeRemoteAddr {
 	g.t.Helper()
 	client, err := net.Dial("tcp", g.listener.Addr().String())
 	if err != nil {
@@ -88,7 +90,7 @@ func (g *testGate) connectCaller(name string, host byte, first []byte) *fakeHost
 		client.Close()
 		server.Close()
 	})
-	c := &fakeHostConn{server.(*net.TCPConn), g, name, host, client}
+	c := &connWithFakeRemoteAddr{server.(*net.TCPConn), g, name, host, client}
 	if first != nil {
 		_, _ = client.Write(first)
 		raw, _ := c.SyscallConn()
@@ -98,27 +100,27 @@ func (g *testGate) connectCaller(name string, host byte, first []byte) *fakeHost
 	return c
 }
 
-func (g *testGate) waitForConnIn(list *[]string, name string) {
+func (g *testGate) waitUntilConnIsListed(list *[]string, name string) {
 	g.t.Helper()
 	what := fmt.Sprintf("the gate to admit the connection %q", name)
 	if list == &g.closedNames {
 		what = fmt.Sprintf("the gate to close the connection %q", name)
 	}
-	waitFor(g.t, what, func() bool { return slices.Contains(g.copyNames(list), name) })
+	waitFor(g.t, what, func() bool { return slices.Contains(g.copyConnNames(list), name) })
 }
 
-func (g *testGate) copyNames(list *[]string) []string {
+func (g *testGate) copyConnNames(list *[]string) []string {
 	g.recordMu.Lock()
 	defer g.recordMu.Unlock()
 	return slices.Clone(*list)
 }
 
 // floodWithConns uses up the burst of floodHello's caller kind, and leaves n such connections waiting.
-func (g *testGate) floodWithConns(n int) (waiting []*fakeHostConn) {
+func (g *testGate) floodWithConns(n int) (waiting []*connWithFakeRemoteAddr) {
 	for i := range maxBurstConns + n {
 		c := g.connectCaller(fmt.Sprint("flood", i-maxBurstConns), 1, g.floodHello)
 		if i < maxBurstConns {
-			g.waitForConnIn(&g.admittedNames, c.name)
+			g.waitUntilConnIsListed(&g.admittedNames, c.name)
 			continue
 		}
 		waiting = append(waiting, c)
@@ -137,13 +139,13 @@ func TestConnectionFloodDelaysOnlyItsOwnCallerKind(t *testing.T) {
 	g := newTestGate(t)
 	g.floodWithConns(5)
 	g.connectCaller("another library", 1, captureClientHello(t, &tls.Config{NextProtos: []string{"h2"}}))
-	g.waitForConnIn(&g.admittedNames, "another library")
+	g.waitUntilConnIsListed(&g.admittedNames, "another library")
 	for i := range 3 * maxBurstConns {
 		for name, first := range map[string][]byte{
 			"operator": captureClientHello(t, &tls.Config{NextProtos: []string{pki.OperatorProtocol}}),
 			"outcome":  []byte("POST /v1/namespaces/a/commit HTTP/1.1\r\n"),
 		} {
-			g.waitForConnIn(&g.admittedNames, g.connectCaller(fmt.Sprint(name, i), 1, first).name)
+			g.waitUntilConnIsListed(&g.admittedNames, g.connectCaller(fmt.Sprint(name, i), 1, first).name)
 		}
 	}
 	g.assertWaitingConns(5)
@@ -157,9 +159,9 @@ func TestGateAlternatesHostsAndAdmitsTheNewestFirst(t *testing.T) {
 	g.connectCaller("flood1", 1, g.floodHello)
 	g.connectCaller("flood2", 1, g.floodHello)
 	g.pause.Store(0)
-	g.waitForConnIn(&g.admittedNames, "flood0")
+	g.waitUntilConnIsListed(&g.admittedNames, "flood0")
 	want := []string{"quiet1", "flood2", "quiet0", "flood1", "flood0"}
-	if got := g.copyNames(&g.admittedNames)[maxBurstConns:]; !slices.Equal(got, want) {
+	if got := g.copyConnNames(&g.admittedNames)[maxBurstConns:]; !slices.Equal(got, want) {
 		t.Errorf("connections were admitted in the order %v, want %v", got, want)
 	}
 }
@@ -168,7 +170,7 @@ func TestGateAlternatesHostsAndAdmitsTheNewestFirst(t *testing.T) {
 func TestHealthCheckersSkipTheConnectionQueue(t *testing.T) {
 	g := newTestGate(t)
 	request := func(name string, host byte, paths ...string) {
-		g.waitForConnIn(&g.admittedNames, g.connectCaller(name, host, g.floodHello).name)
+		g.waitUntilConnIsListed(&g.admittedNames, g.connectCaller(name, host, g.floodHello).name)
 		g.recordMu.Lock()
 		defer g.recordMu.Unlock()
 		for _, path := range paths {
@@ -202,10 +204,10 @@ func TestACallerThatHasLeftGetsNoHandshake(t *testing.T) {
 	raw, _ := gone.SyscallConn()
 	waitFor(t, "the socket to show the disconnect", func() bool { return hangup.IsClosed(raw) })
 	g.pause.Store(0)
-	g.waitForConnIn(&g.admittedNames, "flood0")
-	if _, dropped := g.Counts(); dropped != 1 || !slices.Equal(g.copyNames(&g.closedNames), []string{gone.name}) {
+	g.waitUntilConnIsListed(&g.admittedNames, "flood0")
+	if _, dropped := g.Counts(); dropped != 1 || !slices.Equal(g.copyConnNames(&g.closedNames), []string{gone.name}) {
 		t.Errorf("the gate dropped %d connections and closed %v, want only the disconnected %s",
-			dropped, g.copyNames(&g.closedNames), gone.name)
+			dropped, g.copyConnNames(&g.closedNames), gone.name)
 	}
 }
 
@@ -215,8 +217,8 @@ func TestSilentConnectionIsAdmittedOnceItSendsData(t *testing.T) {
 	g.assertWaitingConns(2)
 	_, _ = slow.client.Write(g.floodHello)
 	mute.client.Close()
-	g.waitForConnIn(&g.admittedNames, "slow")
-	g.waitForConnIn(&g.closedNames, "mute")
+	g.waitUntilConnIsListed(&g.admittedNames, "slow")
+	g.waitUntilConnIsListed(&g.closedNames, "mute")
 }
 
 func TestWaitingConnectionsTimeOut(t *testing.T) {
@@ -227,7 +229,7 @@ func TestWaitingConnectionsTimeOut(t *testing.T) {
 	}
 	g.connectCaller("silent", 1, nil)
 	waitFor(t, "every connection to be admitted or closed", func() bool {
-		return len(g.copyNames(&g.admittedNames))+len(g.copyNames(&g.closedNames)) == maxBurstConns+2
+		return len(g.copyConnNames(&g.admittedNames))+len(g.copyConnNames(&g.closedNames)) == maxBurstConns+2
 	})
 }
 
@@ -245,7 +247,7 @@ func TestWaitingConnectionsAreLimitedInAgeAndNumber(t *testing.T) {
 	g.assertWaitingConns(maxWaitingConns)
 	g.Close()
 	g.connectCaller("late", 1, g.floodHello)
-	g.waitForConnIn(&g.closedNames, "late")
+	g.waitUntilConnIsListed(&g.closedNames, "late")
 	g.assertWaitingConns(0)
 }
 
@@ -258,7 +260,7 @@ func TestNumberOfCallerKindQueuesIsBounded(t *testing.T) {
 		g.connectCaller(fmt.Sprint(i), 1, g.floodHello)
 	}
 	waitFor(t, "the first connections to be admitted",
-		func() bool { return len(g.copyNames(&g.admittedNames)) >= maxBurstConns })
+		func() bool { return len(g.copyConnNames(&g.admittedNames)) >= maxBurstConns })
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.queues) > maxCallerKinds+1 {

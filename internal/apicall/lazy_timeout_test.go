@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func isClosed(done <-chan struct{}) bool {
+func isChannelClosed(done <-chan struct{}) bool {
 	select {
 	case <-done:
 		return true
@@ -19,21 +19,21 @@ func isClosed(done <-chan struct{}) bool {
 	}
 }
 
-type lazyTestKey struct{}
+type testContextKey struct{}
 
 func TestALazyTimeoutEndsLikeThatOfTheStandardLibrary(t *testing.T) {
 	observers := []func(context.Context) string{
 		func(ctx context.Context) string { return fmt.Sprint(ctx.Err()) },
 		func(ctx context.Context) string { return fmt.Sprint(context.Cause(ctx)) },
 		func(ctx context.Context) string { return fmt.Sprint(ctx.Deadline()) },
-		func(ctx context.Context) string { return fmt.Sprint(ctx.Value(lazyTestKey{})) },
-		func(ctx context.Context) string { return fmt.Sprint(isClosed(ctx.Done())) },
+		func(ctx context.Context) string { return fmt.Sprint(ctx.Value(testContextKey{})) },
+		func(ctx context.Context) string { return fmt.Sprint(isChannelClosed(ctx.Done())) },
 	}
 
 	for seed := range uint64(1000) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
-			parent, cancelParent := context.WithCancelCause(context.WithValue(t.Context(), lazyTestKey{}, "value"))
+			parent, cancelParent := context.WithCancelCause(context.WithValue(t.Context(), testContextKey{}, "value"))
 			defer cancelParent(nil)
 			lazy, cancelLazy := WithLazyTimeout(parent, 2*time.Second)
 			defer cancelLazy()

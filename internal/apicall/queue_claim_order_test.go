@@ -17,8 +17,8 @@ const (
 	claimTimeout  = 3 * time.Second
 )
 
-// claimOverOneConnection reports whether a claim is decided before its deadline.
-func claimOverOneConnection(e *endpoint) bool {
+// simulateClaimOnOneConnection reports whether a claim is decided before its deadline.
+func simulateClaimOnOneConnection(e *endpoint) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), claimTimeout)
 	defer cancel()
 	if _, err := e.acquireConnectionSlot(ctx, &Request{Claims: true}, 1, claimTimeout); err != nil {
@@ -44,7 +44,7 @@ func TestClaimOrder_NoWorkerStarves(t *testing.T) {
 			for range workers {
 				all.Go(func() {
 					for began := time.Now(); began.Sub(recovered) < 10*claimTimeout; began = time.Now() {
-						if !claimOverOneConnection(e) && began.After(recovered) {
+						if !simulateClaimOnOneConnection(e) && began.After(recovered) {
 							failed.Add(1)
 						}
 					}
@@ -68,7 +68,7 @@ func TestClaimOrder_ThroughputHoldsUpUnderOverload(t *testing.T) {
 		var decided atomic.Int64
 		for range 3 * capacity {
 			all.Go(func() {
-				if claimOverOneConnection(e) {
+				if simulateClaimOnOneConnection(e) {
 					decided.Add(1)
 				}
 			})

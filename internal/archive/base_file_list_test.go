@@ -21,7 +21,7 @@ func FuzzDecodeBase(f *testing.F) {
 	f.Add(bytes.ReplaceAll(payload, []byte(`"size":`), []byte(`"size":900000000000000000`)))
 
 	f.Fuzz(func(t *testing.T, payload []byte) {
-		b, err := DecodeBase(wrapInEnvelope(baseMagic, payload))
+		b, err := DecodeBase(wrapWithMagicAndChecksum(baseMagic, payload))
 		if err != nil {
 			if !errors.Is(err, fsm.ErrDamaged) {
 				t.Errorf("decoding an invalid base: err = %v, want ErrDamaged", err)

@@ -36,7 +36,7 @@ func TestALostBaseIsNoticedAndReplaced(t *testing.T) {
 					})
 
 					if within == checkEvery {
-						f.node.appendCommit()
+						f.node.appendKeyCommit()
 					}
 					f.advanceTime(within)
 					if s := f.Status(); s.Index != 0 || s.Lag == 0 {
@@ -70,8 +70,8 @@ func TestBasePresenceCheckIsRateLimited(t *testing.T) {
 			}
 			return checks.Load()
 		}
-		idle, busy, failing := checksIn(30, f.node.appendTick, nil), checksIn(10, f.node.appendCommit, nil),
-			checksIn(10, f.node.appendCommit, errTargetDown)
+		idle, busy, failing := checksIn(30, f.node.appendTick, nil), checksIn(10, f.node.appendKeyCommit, nil),
+			checksIn(10, f.node.appendKeyCommit, errTargetDown)
 		if idle != 3 || busy != 10 || failing != 10 || f.node.checkpoints != 1 {
 			f.Errorf("the base was checked %d times while idle, %d while busy and %d while failing, "+
 				"with %d checkpoints; want 3, 10, 10 and 1", idle, busy, failing, f.node.checkpoints)

@@ -17,8 +17,8 @@ func TestAnHourlyBaseReadsOnlyNewFilesAlsoAfterARestart(t *testing.T) {
 			f.Errorf("the first base read the files %q, want a, b and manifest", got)
 		}
 		for i, table := range []string{"c", "d"} {
-			f.node.setTables("a", table)
-			f.node.appendCommit()
+			f.node.setTableFiles("a", table)
+			f.node.appendKeyCommit()
 			f.advanceTime(59 * time.Minute)
 			f.assertObjectCount(i+1, KindBase)
 			f.advanceTime(time.Minute)
@@ -37,12 +37,12 @@ func TestGapInTheLogTriggersANewBaseAtOnce(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		f.node.withLock(func() { f.node.state++ })
-		f.node.setTables("a", "b") // the same names and sizes
-		f.node.appendCommit()
+		f.node.setTableFiles("a", "b") // the same names and sizes
+		f.node.appendKeyCommit()
 		f.node.truncateLog()
 		f.setFileUploadHook(delayHook(time.Minute))
 		f.advanceTime(time.Second)
-		f.node.appendCommit()
+		f.node.appendKeyCommit()
 		f.advanceTime(2 * time.Minute)
 		f.assertObjectCount(1, KindSegment) // segments go on beside a base
 		if s := f.Status(); s.Index != 1 || s.Lag < 2*time.Minute {
@@ -63,7 +63,7 @@ func TestBaseIsWrittenSoonAfterATargetOutageEnds(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		f.memory.SetHook(targettest.Fail(errTargetDown))
-		f.runBusyHours(2)
+		f.advanceHoursWithWrites(2)
 		f.advanceTime(10 * time.Second)
 		f.node.truncateLog()
 		f.memory.SetHook(nil)
@@ -77,7 +77,7 @@ func TestNextBaseReuploadsMissingOrTruncatedFiles(t *testing.T) {
 		f.startWriter()
 		f.memory.Remove(objectNameForContent(f.node.tables["a"])) // as a lifecycle rule does
 		f.memory.Set(objectNameForContent(f.node.tables["b"]), []byte("table"))
-		f.node.appendCommit()
+		f.node.appendKeyCommit()
 		f.advanceTime(time.Hour)
 		f.assertFullyArchived()
 	})
@@ -90,9 +90,9 @@ func TestDamagedTableFailsTheBaseWithAWarning(t *testing.T) {
 		f.advanceTime(11 * time.Second)
 		f.assertObjectCount(0, KindBase)
 		f.assertWarning("archive_fails", "base: b is damaged; no base is whole yet")
-		if s := f.Status(); s.Index != 0 || s.Lag != 11*time.Second || len(f.node.linkedFiles()) > 0 {
+		if s := f.Status(); s.Index != 0 || s.Lag != 11*time.Second || len(f.node.checkpointFileNames()) > 0 {
 			f.Errorf("with a damaged table: status = %+v, linked files = %v; want index 0, a lag of 11s and no files",
-				s, f.node.linkedFiles())
+				s, f.node.checkpointFileNames())
 		}
 	})
 }
@@ -116,11 +116,11 @@ func TestCheckpointFilesAreUnlinkedAfterUploadOrFailure(t *testing.T) {
 				f.setFileUploadHook(delayHook(20 * time.Second))
 				f.startWriter()
 				f.advanceTime(21 * time.Second)
-				if got := f.node.linkedFiles(); !slices.Equal(got, []string{"b", "manifest"}) {
+				if got := f.node.checkpointFileNames(); !slices.Equal(got, []string{"b", "manifest"}) {
 					f.Errorf("after the first upload the checkpoint links %v, want only b and manifest", got)
 				}
 				c.fault(f)
-				if got := f.node.linkedFiles(); len(got) > 0 {
+				if got := f.node.checkpointFileNames(); len(got) > 0 {
 					f.Errorf("after the base failed, its checkpoint still links %v, want none", got)
 				}
 				f.advanceTime(time.Minute)
@@ -142,7 +142,7 @@ func TestCheckpointFilesAreUnlinkedAfterUploadOrFailure(t *testing.T) {
 
 func TestSlowFirstBaseRenewsItsCheckpointWithoutFailing(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
-		f.node.setTables("a", "b", "c", "d")
+		f.node.setTableFiles("a", "b", "c", "d")
 		f.memory.SetHook(targettest.Fail(errTargetDown))
 		f.startWriter()
 		f.setFileUploadHook(delayHook(25 * time.Minute))
@@ -150,7 +150,7 @@ func TestSlowFirstBaseRenewsItsCheckpointWithoutFailing(t *testing.T) {
 		f.assertWarning("archive_lags", "no base is whole yet")
 		f.advanceTime(time.Hour)
 		f.assertWarning("archive_lags", "no base is whole yet")
-		if got := f.node.linkedFiles(); f.node.checkpoints != 2 || !slices.Equal(got, []string{"c", "d", "manifest"}) {
+		if got := f.node.checkpointFileNames(); f.node.checkpoints != 2 || !slices.Equal(got, []string{"c", "d", "manifest"}) {
 			f.Errorf("after an hour of uploads, checkpoint %d links %v; want checkpoint 2 with c, d and manifest",
 				f.node.checkpoints, got)
 		}
@@ -163,7 +163,7 @@ func TestNoCheckpointIsMadeWhileTheTargetIsDown(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.memory.SetHook(targettest.Fail(errTargetDown))
 		f.startWriter()
-		f.runBusyHours(2)
+		f.advanceHoursWithWrites(2)
 		if f.node.checkpoints > 0 {
 			f.Errorf("%d checkpoints were made while the target was down, want 0", f.node.checkpoints)
 		}

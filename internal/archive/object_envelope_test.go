@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-func wrapInEnvelope(magic string, payload []byte) *bytes.Reader {
+func wrapWithMagicAndChecksum(magic string, payload []byte) *bytes.Reader {
 	return bytes.NewReader(appendChecksum(append(appendMagicAndVersion(nil, magic), payload...)))
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/onced/onced/internal/sleep"
 )
 
-// recordDeletions makes fault the target's hook, and records each object that is deleted.
-func (f *writerFixture) recordDeletions(fault targettest.Hook) *[]Name {
+// setHookAndRecordDeletions makes fault the target's hook, and records each object that is deleted.
+func (f *writerFixture) setHookAndRecordDeletions(fault targettest.Hook) *[]Name {
 	deleted := new([]Name)
 	f.memory.SetHook(func(ctx context.Context, op targettest.Op, object string) error {
 		if err := fault(ctx, op, object); err != nil || op != targettest.Delete {
@@ -42,7 +42,7 @@ func TestRetentionKeepsNeededAndForeignObjects(t *testing.T) {
 
 		f.settings.Keep = 3 * time.Hour
 		f.startWriter()
-		f.runBusyHours(8)
+		f.advanceHoursWithWrites(8)
 		f.assertFullyArchived()
 
 		f.assertObjectCount(3, KindBase)
@@ -66,10 +66,10 @@ func TestRetentionKeepsNeededAndForeignObjects(t *testing.T) {
 func TestRetentionDeletesBasesBeforeFilesAndSegments(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
-		f.runBusyHours(3)
+		f.advanceHoursWithWrites(3)
 		f.stopWriter()
 		f.settings.Keep = time.Hour
-		deleted := f.recordDeletions(noFaultHook)
+		deleted := f.setHookAndRecordDeletions(noFaultHook)
 		f.advanceTime(time.Minute)
 		f.startWriter()
 		var kinds []Kind
@@ -86,10 +86,10 @@ func TestRetentionKeepsTheNewestCompleteBaseAtAnyAge(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.settings.Keep = 2 * time.Hour
 		f.startWriter()
-		f.runBusyHours(2)
+		f.advanceHoursWithWrites(2)
 		f.node.withLock(func() { f.node.damagedFile = "manifest" })
 		f.memory.Remove(objectNameForContent("manifest at 3")) // the newest list lacks a file now
-		f.runBusyHours(6)
+		f.advanceHoursWithWrites(6)
 		if bases := f.objectNames(KindBase); len(bases) != 2 || bases[0].Last != 2 || f.restorableIndex() != f.node.Index() {
 			f.Errorf("after retention a restore from the bases %v reaches index %d, "+
 				"want %d, and two bases from index 2 on", bases, f.restorableIndex(), f.node.Index())
@@ -121,7 +121,7 @@ func TestRetentionDeletesNothingIfUnsureWhatIsNeeded(t *testing.T) {
 			return noFaultHook
 		}, "removal: nothing is removed while a list cannot be read (delete it if it is damaged): c0ffee/a1/bases/00000000000000000005"},
 		"a base is being written": {func(f *writerFixture) targettest.Hook {
-			f.node.appendCommit()
+			f.node.appendKeyCommit()
 			f.node.truncateLog()
 			return func(ctx context.Context, op targettest.Op, name string) error {
 				if op == targettest.Put {
@@ -134,11 +134,11 @@ func TestRetentionDeletesNothingIfUnsureWhatIsNeeded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withWriterFixture(t, func(f *writerFixture) {
 				f.startWriter()
-				f.runBusyHours(5)
+				f.advanceHoursWithWrites(5)
 				f.stopWriter()
 				f.settings.Keep = 3 * time.Hour
 
-				deleted := f.recordDeletions(c.fault(f))
+				deleted := f.setHookAndRecordDeletions(c.fault(f))
 				f.startWriter()
 				f.advanceTime(30 * time.Minute)
 				if len(*deleted) > 0 {
@@ -157,20 +157,20 @@ func TestRetentionPausesWhenANewBaseIsDue(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		for range 100 {
-			f.node.appendCommit()
+			f.node.appendKeyCommit()
 			f.advanceTime(time.Second)
 		}
 		f.advanceTime(2 * time.Hour)
 		f.stopWriter()
 		f.settings.Keep = time.Hour
-		f.recordDeletions(func(ctx context.Context, op targettest.Op, _ string) error {
+		f.setHookAndRecordDeletions(func(ctx context.Context, op targettest.Op, _ string) error {
 			if op == targettest.Delete {
 				_ = sleep.For(ctx, 9*time.Second)
 			}
 			return nil
 		})
 		f.startWriter()
-		f.node.appendCommit()
+		f.node.appendKeyCommit()
 		f.node.truncateLog()
 		f.advanceTime(removalTimeSlice + 10*time.Second)
 		f.assertFullyArchived()

@@ -18,12 +18,12 @@ func TestRestartedWriterResumesWithoutANewBase(t *testing.T) {
 			withWriterFixture(t, func(f *writerFixture) {
 				f.startWriter()
 				for range 15 {
-					f.node.appendCommit()
+					f.node.appendKeyCommit()
 					f.advanceTime(time.Second)
 				}
-				f.node.appendCommit()
+				f.node.appendKeyCommit()
 				end(f)
-				f.node.appendCommit()
+				f.node.appendKeyCommit()
 
 				f.memory.SetHook(targettest.Fail(errTargetDown))
 				f.startWriter()
@@ -66,15 +66,15 @@ func TestWriterStartsANewBaseIfItsBookmarkIsInvalid(t *testing.T) {
 			withWriterFixture(t, func(f *writerFixture) {
 				f.startWriter()
 				for range 3 {
-					f.node.appendCommit()
+					f.node.appendKeyCommit()
 					f.advanceTime(time.Second)
 				}
 				f.stopWriter()
 
-				f.node.appendCommit()
+				f.node.appendKeyCommit()
 				meanwhile(f)
 				f.startWriter()
-				f.node.appendCommit()
+				f.node.appendKeyCommit()
 				f.advanceTime(time.Second)
 
 				bases := f.objectNames(KindBase)

@@ -35,7 +35,7 @@ func FuzzDecodeSegment(f *testing.F) {
 		if compress {
 			payload = s2.Encode(nil, payload)
 		}
-		s, err := DecodeSegment(wrapInEnvelope(segmentMagic, payload))
+		s, err := DecodeSegment(wrapWithMagicAndChecksum(segmentMagic, payload))
 		if err != nil {
 			if !errors.Is(err, fsm.ErrDamaged) {
 				t.Errorf("decoding an invalid segment: err = %v, want ErrDamaged", err)

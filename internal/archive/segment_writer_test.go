@@ -16,7 +16,7 @@ func TestASegmentHasEntriesOfEveryTypeAndTheStateHash(t *testing.T) {
 		f.node.appendEntry(raft.LogConfiguration)
 		f.node.appendEntry(raft.LogBarrier)
 		f.node.appendTick()
-		last := f.node.appendCommit()
+		last := f.node.appendKeyCommit()
 		f.node.appendEntry(raft.LogNoop) // the state has no hash for it
 		f.advanceTime(time.Second)
 		f.assertFullyArchived()
@@ -32,7 +32,7 @@ func TestEveryEntryIsArchivedWithinASecond(t *testing.T) {
 		f.startWriter()
 		const perSecond = 20
 		for range 10 * perSecond {
-			last := f.node.appendCommit()
+			last := f.node.appendKeyCommit()
 			f.advanceTime(time.Second / perSecond)
 			if lost := last - f.restorableIndex(); lost >= perSecond {
 				f.Fatalf("%d entries are not archived at a rate of %d a second, want less than a second's worth",
@@ -66,9 +66,9 @@ func TestEntriesThatRaftHasNotCommittedAreNotArchived(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		f.node.withLock(func() { f.node.uncommitted = 2 })
-		committed := f.node.appendCommit()
-		f.node.appendCommit()
-		f.node.appendCommit()
+		committed := f.node.appendKeyCommit()
+		f.node.appendKeyCommit()
+		f.node.appendKeyCommit()
 		f.advanceTime(5 * time.Second)
 		if all := f.verifiedSegments(); len(all) != 1 || all[0].Name().Last != committed || all[0].StateHash != 0 {
 			f.Fatalf("segments = %+v, want one without a state hash that ends at raft's commit index %d",
@@ -84,12 +84,12 @@ func TestABacklogStaysInTheLogAndIsCutIntoSegments(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		f.memory.SetHook(targettest.Fail(errTargetDown))
-		f.node.appendCommit()
+		f.node.appendKeyCommit()
 		f.advanceTime(time.Second)
 
 		read := f.node.entriesRead
 		for _, mebibytes := range []int{3, 3, 3, 9, 1} {
-			f.node.appendCommitOfSize(mebibytes << 20)
+			f.node.appendKeyCommitOfSize(mebibytes << 20)
 			f.advanceTime(time.Minute)
 		}
 		if kept, _ := f.ResumeIndexes(); f.node.entriesRead != read || kept != 1 {
@@ -119,7 +119,7 @@ func TestASegmentWhoseResponseIsLostIsWrittenOnce(t *testing.T) {
 		f.startWriter()
 		f.memory.SetHook(targettest.Fail(errTargetDown, targettest.Stored))
 		for range 5 {
-			f.node.appendCommit()
+			f.node.appendKeyCommit()
 			f.advanceTime(time.Second)
 		}
 		f.assertObjectCount(1, KindSegment)
@@ -135,13 +135,13 @@ func TestASegmentWhoseResponseIsLostIsWrittenOnce(t *testing.T) {
 func TestStopArchivesTheLastEntriesUnlessTheTargetHangs(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
-		f.node.appendCommit()
+		f.node.appendKeyCommit()
 		f.stopWriter()
 		f.assertFullyArchived()
 
 		f.memory.SetHook(targettest.Hang)
 		f.startWriter()
-		f.node.appendCommit()
+		f.node.appendKeyCommit()
 		f.advanceTime(time.Minute)
 		began := time.Now()
 		f.stopWriter()

@@ -14,13 +14,13 @@ func TestArchiveOnTheDataDiskShrinksWhenSpaceIsLow(t *testing.T) {
 			f.Fatal(err)
 		}
 		f.startWriter()
-		f.runBusyHours(2)
-		f.node.appendCommit()
+		f.advanceHoursWithWrites(2)
+		f.node.appendKeyCommit()
 		f.advanceTime(time.Second)
 		f.assertObjectCount(3, KindBase)
 
 		f.node.withLock(func() { f.node.lowOnSpace = true })
-		f.node.appendCommit()
+		f.node.appendKeyCommit()
 		f.advanceTime(11 * time.Second)
 		f.assertWarning("archive_fails", "the archive is on the data disk")
 		f.assertObjectCount(1, KindBase)

@@ -29,7 +29,7 @@ func TestAFailingTargetShowsInTheStatusAndWarnsAfterTenSeconds(t *testing.T) {
 			withWriterFixture(t, func(f *writerFixture) {
 				f.startWriter()
 				f.memory.SetHook(fault)
-				f.node.appendCommit()
+				f.node.appendKeyCommit()
 				f.advanceTime(9 * time.Second)
 				if s := f.Status(); s.Index != 1 || s.Lag != 9*time.Second || len(f.Warnings()) > 0 {
 					f.Errorf("after 9s of failed uploads: status = %+v, warnings = %v; "+
@@ -64,7 +64,7 @@ func TestTheLagCountsWhileTheNodeIsBehindAndNotAfterwards(t *testing.T) {
 		}
 		f.node.withLock(func() { f.node.behind = false })
 		f.advanceTime(time.Second)
-		f.node.appendCommit()
+		f.node.appendKeyCommit()
 		if s := f.Status(); s.Lag > time.Second || len(f.Warnings()) > 0 {
 			f.Errorf("after the node caught up: status = %+v, warnings = %v; want a lag of at most 1s and no warning",
 				s, f.Warnings())
@@ -85,7 +85,7 @@ func TestTheStatusNeverPromisesMoreThanTheTargetHas(t *testing.T) {
 				f.settings.BaseEvery, f.settings.Keep = 20*time.Second, time.Minute
 				f.startWriter()
 				for step := range 120 {
-					f.takeRandomStep(random, step)
+					f.applyRandomFaultOrEntry(random, step)
 					f.advanceTime(time.Duration(random.IntN(4000)) * time.Millisecond)
 					s, reach := f.Status(), f.restorableIndex()
 					if s.Index > reach {
@@ -99,7 +99,7 @@ func TestTheStatusNeverPromisesMoreThanTheTargetHas(t *testing.T) {
 
 				f.memory.SetHook(nil)
 				f.node.withLock(func() { f.node.lowOnSpace = false })
-				f.node.appendCommit()
+				f.node.appendKeyCommit()
 				f.advanceTime(time.Minute)
 				f.assertFullyArchived()
 			})
@@ -107,7 +107,7 @@ func TestTheStatusNeverPromisesMoreThanTheTargetHas(t *testing.T) {
 	}
 }
 
-func (f *writerFixture) takeRandomStep(random *rand.Rand, step int) {
+func (f *writerFixture) applyRandomFaultOrEntry(random *rand.Rand, step int) {
 	ops := []targettest.Op{targettest.Put, targettest.Stored, targettest.Get, targettest.List, targettest.Delete}
 
 	switch random.IntN(16) {
@@ -124,10 +124,10 @@ func (f *writerFixture) takeRandomStep(random *rand.Rand, step int) {
 		f.memory.SetHook(nil)
 	case 5:
 		f.crashWriter()
-		f.node.appendCommit()
+		f.node.appendKeyCommit()
 		f.startWriter()
 	case 6:
-		f.node.appendCommit()
+		f.node.appendKeyCommit()
 		f.node.truncateLog()
 	case 7:
 		f.node.withLock(func() { f.node.lowOnSpace = random.IntN(3) == 0 })
@@ -136,7 +136,7 @@ func (f *writerFixture) takeRandomStep(random *rand.Rand, step int) {
 	case 9:
 		f.node.appendTick()
 	default:
-		f.node.appendCommit()
-		f.node.setTables("a", fmt.Sprint("t", step/10), fmt.Sprint("u", step))
+		f.node.appendKeyCommit()
+		f.node.setTableFiles("a", fmt.Sprint("t", step/10), fmt.Sprint("u", step))
 	}
 }

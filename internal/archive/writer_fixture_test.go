@@ -91,9 +91,9 @@ func (n *fakeNode) appendEntry(kind raft.LogType, commands ...*fsm.Command) uint
 	return index
 }
 
-func (n *fakeNode) appendCommit() uint64 { return n.appendCommitOfSize(0) }
+func (n *fakeNode) appendKeyCommit() uint64 { return n.appendKeyCommitOfSize(0) }
 
-func (n *fakeNode) appendCommitOfSize(size int) uint64 {
+func (n *fakeNode) appendKeyCommitOfSize(size int) uint64 {
 	return n.appendEntry(raft.LogCommand, &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Key: "order-0001", Response: make([]byte, size)})
 }
 
@@ -104,8 +104,8 @@ func (n *fakeNode) appendTick() uint64 {
 // truncateLog deletes all entries, as a snapshot does.
 func (n *fakeNode) truncateLog() { n.withLock(func() { n.first = n.applied + 1 }) }
 
-// setTables gives the state tables of these names. The content of each is unique to its name and state.
-func (n *fakeNode) setTables(names ...string) {
+// setTableFiles gives the state tables of these names. The content of each is unique to its name and state.
+func (n *fakeNode) setTableFiles(names ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.tables = map[string]string{}
@@ -167,8 +167,8 @@ func (n *fakeNode) Checkpoint() (Checkpoint, error) {
 	return c, nil
 }
 
-// linkedFiles returns the names of the files that a checkpoint keeps on the disk.
-func (n *fakeNode) linkedFiles() (names []string) {
+// checkpointFileNames returns the names of the files that a checkpoint keeps on the disk.
+func (n *fakeNode) checkpointFileNames() (names []string) {
 	n.withLock(func() { names = slices.Sorted(maps.Keys(n.linked)) })
 	return names
 }
@@ -231,8 +231,8 @@ func withWriterFixture(t *testing.T, test func(f *writerFixture)) {
 			dataDir: t.TempDir(), crashWriter: func() {},
 		}
 		f.settings.Target = f.memory
-		f.node.setTables("a", "b")
-		f.node.appendCommit()
+		f.node.setTableFiles("a", "b")
+		f.node.appendKeyCommit()
 		defer func() { f.crashWriter() }()
 		test(f)
 	})
@@ -263,10 +263,10 @@ func (f *writerFixture) advanceTime(d time.Duration) {
 	synctest.Wait()
 }
 
-// runBusyHours lets hours pass. In each the node decides once, and replaces one of its tables.
-func (f *writerFixture) runBusyHours(hours int) {
+// advanceHoursWithWrites lets hours pass. In each the node decides once, and replaces one of its tables.
+func (f *writerFixture) advanceHoursWithWrites(hours int) {
 	for range hours {
-		f.node.setTables("a", fmt.Sprint("t", f.node.appendCommit()))
+		f.node.setTableFiles("a", fmt.Sprint("t", f.node.appendKeyCommit()))
 		f.advanceTime(time.Hour)
 	}
 }

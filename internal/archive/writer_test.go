@@ -38,8 +38,8 @@ func checkWriterOnS3Server(t *testing.T, server *targettest.S3, readOnlyCause st
 				t.Fatal(err)
 			}
 			f.settings = *settings
-			f.node.setTables("a", "b")
-			f.node.appendCommit()
+			f.node.setTableFiles("a", "b")
+			f.node.appendKeyCommit()
 			var logged nodetest.Output
 			f.Writer = NewWriter(f.settings, "n1", f.dataDir, f.node, slog.New(slog.NewTextHandler(&logged, nil)))
 			var running sync.WaitGroup
@@ -56,7 +56,7 @@ func checkWriterOnS3Server(t *testing.T, server *targettest.S3, readOnlyCause st
 				return
 			}
 			nodetest.Eventually(t, "the first base is archived", func() bool { return f.Status().Index == 1 })
-			last := f.node.appendCommit()
+			last := f.node.appendKeyCommit()
 			nodetest.Eventually(t, "the next entry is archived", func() bool { return f.Status().Index == last })
 			if f.restorableIndex() != last || len(f.verifiedSegments()) != 1 {
 				t.Errorf("a restore from the bucket would reach index %d, want %d with one segment",

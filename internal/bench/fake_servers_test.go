@@ -30,8 +30,8 @@ func (n *inMemoryNode) Status(context.Context) idem.ClusterStatus {
 	return idem.ClusterStatus{Leader: &leader, Nodes: []idem.NodeStatus{{ID: "n1", HTTPAddress: "http://127.0.0.1:1"}}}
 }
 
-// startNode serves the product's API on a state machine of its own. wrap may be nil.
-func startNode(t *testing.T, wrap func(http.Handler) http.Handler) (endpoint string) {
+// startInMemoryNode serves the product's API on a state machine of its own. wrap may be nil.
+func startInMemoryNode(t *testing.T, wrap func(http.Handler) http.Handler) (endpoint string) {
 	t.Helper()
 	node := memnode.New(new(sync.Mutex), fsm.New(fsm.NewMemory()), func() fsm.Moment { return memnode.At(time.Now()) },
 		func([]*fsm.Command) error { return nil })

@@ -30,7 +30,7 @@ func TestStormFindsDoubleGrants(t *testing.T) {
 			h.ServeHTTP(w, r)
 		})
 	}
-	o := &Onced{Endpoints: []string{startNode(t, grantAlways)}}
+	o := &Onced{Endpoints: []string{startInMemoryNode(t, grantAlways)}}
 	start, err := o.Start("storm")
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func TestStormFindsDoubleGrants(t *testing.T) {
 		t.Errorf("%d double grants, and the storm has %+v, want 1", o.DoubleGrants(), o.Storm())
 	}
 
-	honest := &Onced{Endpoints: []string{startNode(t, nil)}}
+	honest := &Onced{Endpoints: []string{startInMemoryNode(t, nil)}}
 	if runWorkloadBriefly(t, honest, "storm", 8); honest.DoubleGrants() != 0 {
 		t.Errorf("%d double grants of a node that gave none", honest.DoubleGrants())
 	}

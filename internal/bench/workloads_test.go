@@ -72,7 +72,7 @@ func TestWorkloadCountsMatchTheServersDecisions(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			var grants, commits, replays atomic.Int64
-			e := startNode(t, outcomeCountingMiddleware(&grants, &commits, &replays))
+			e := startInMemoryNode(t, outcomeCountingMiddleware(&grants, &commits, &replays))
 			c.o.Endpoints = []string{e, e + "/"}
 			c.o.Namespace = "default"
 
@@ -143,7 +143,7 @@ func TestWrongReplayOrSecondGrantCountsAsAnError(t *testing.T) {
 		{"/batch", `{"results":[]}`, 200, true, codeBadResponse, false},
 	} {
 		var lying atomic.Bool
-		e := startNode(t, func(h http.Handler) http.Handler {
+		e := startInMemoryNode(t, func(h http.Handler) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if !lying.Load() || !strings.HasSuffix(r.URL.Path, c.path) {
 					h.ServeHTTP(w, r)

@@ -73,10 +73,10 @@ func TestMergedEventOfSeveralHoldersNamesNone(t *testing.T) {
 	for _, holder := range []string{"gw-1", "gw-2"} {
 		c := reserveCommand("order-of-"+holder, time.Second)
 		c.Holder, c.Operation = holder, "charge"
-		m.applyCommands(l, c)
+		m.applyAndLogEvents(l, c)
 	}
 	m.now = m.now.Add(time.Minute)
-	m.applyCommands(l, reserveCommand("order-0003", time.Hour))
+	m.applyAndLogEvents(l, reserveCommand("order-0003", time.Hour))
 	_, notable, _ := l.Activity(m.now, allowAllNamespaces)
 	if len(notable) != 1 || notable[0].Count != 2 || notable[0].Holder != "" || notable[0].Operation != "charge" {
 		t.Errorf("notable events = %+v, want one for 2 keys of charge, without a holder", notable)

@@ -17,7 +17,7 @@ type testStateMachine struct {
 	now fsm.Time
 }
 
-func (m *testStateMachine) applyCommands(to *Log, c ...*fsm.Command) []fsm.Result {
+func (m *testStateMachine) applyAndLogEvents(to *Log, c ...*fsm.Command) []fsm.Result {
 	e := &fsm.Entry{TimeUs: int64(m.now), LeaseTimeUs: int64(m.now), Commands: c}
 	index := m.Index() + 1
 	results := m.Apply(index, e)
@@ -27,7 +27,7 @@ func (m *testStateMachine) applyCommands(to *Log, c ...*fsm.Command) []fsm.Resul
 
 func newTestStateMachine() *testStateMachine {
 	m := &testStateMachine{fsm.New(fsm.NewMemory()), fsm.TimeOf(time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC))}
-	m.applyCommands(New(), &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
+	m.applyAndLogEvents(New(), &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
 	return m
 }
 
@@ -48,15 +48,15 @@ func TestLapsedClaimsAreReportedOnce(t *testing.T) {
 	t.Parallel()
 	m, l := newTestStateMachine(), New()
 	for i := range maxLeaseExpiryEvents + 20 {
-		m.applyCommands(l, reserveCommand(fmt.Sprintf("order-%04d", i), 10*time.Second))
+		m.applyAndLogEvents(l, reserveCommand(fmt.Sprintf("order-%04d", i), 10*time.Second))
 	}
-	settled := m.applyCommands(l, reserveCommand("order-settled", 10*time.Second))[0].Record
-	m.applyCommands(l, &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: fsm.DefaultNamespace, Key: settled.Key, Token: settled.Token})
+	settled := m.applyAndLogEvents(l, reserveCommand("order-settled", 10*time.Second))[0].Record
+	m.applyAndLogEvents(l, &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Namespace: fsm.DefaultNamespace, Key: settled.Key, Token: settled.Token})
 
 	reader, _ := l.Read(nil)
 	for range 60 {
 		m.now = m.now.Add(500 * time.Millisecond)
-		m.applyCommands(l, &fsm.Command{Op: fsmpb.Op_OP_TICK})
+		m.applyAndLogEvents(l, &fsm.Command{Op: fsmpb.Op_OP_TICK})
 	}
 
 	found, _, _ := reader.Next(ringSize, matchAllEvents)
@@ -103,7 +103,7 @@ func TestNodesNumberEventsAlike(t *testing.T) {
 			l *Log
 		}{{m, a}, {n, b}} {
 			x.m.now = x.m.now.Add(100 * time.Millisecond)
-			x.m.applyCommands(x.l, reserveCommand(fmt.Sprintf("order-%04d", i/2), time.Second), reserveCommand(fmt.Sprintf("other-%04d", i), 3*time.Second))
+			x.m.applyAndLogEvents(x.l, reserveCommand(fmt.Sprintf("order-%04d", i/2), time.Second), reserveCommand(fmt.Sprintf("other-%04d", i), 3*time.Second))
 		}
 	}
 	all := func(l *Log) (ids []string) {
@@ -138,15 +138,15 @@ func BenchmarkApplied(b *testing.B) {
 func TestLapsedClaimUnderRerunIsNotReportedAsUncertain(t *testing.T) {
 	t.Parallel()
 	m, l := newTestStateMachine(), New()
-	m.applyCommands(l, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "jobs", Policy: &fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(true)}})
+	m.applyAndLogEvents(l, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "jobs", Policy: &fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(true)}})
 	for _, ns := range []string{"jobs", fsm.DefaultNamespace} {
 		c := reserveCommand("order-0001", time.Second)
 		c.Namespace = ns
-		m.applyCommands(l, c)
+		m.applyAndLogEvents(l, c)
 	}
 	reader, _ := l.Read(nil)
 	m.now = m.now.Add(time.Minute)
-	m.applyCommands(l, &fsm.Command{Op: fsmpb.Op_OP_TICK})
+	m.applyAndLogEvents(l, &fsm.Command{Op: fsmpb.Op_OP_TICK})
 	if found, _, _ := reader.Next(10, matchAllEvents); len(found) != 1 || found[0].Namespace != fsm.DefaultNamespace {
 		t.Errorf("events after the leases ended = %+v, want one for default and none for jobs, which reruns", found)
 	}

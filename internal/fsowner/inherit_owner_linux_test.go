@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// withoutCapability runs f on a thread that lacks a capability, and ends afterwards.
-func withoutCapability(capability uint, f func() error) error {
+// runWithoutLinuxCapability runs f on a thread that lacks a capability, and ends afterwards.
+func runWithoutLinuxCapability(capability uint, f func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread()
@@ -29,7 +29,7 @@ func TestRootWithFewerRightsWarnsOnceAndGoesOn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir, warnings := newUserOwnedDir(t), collectWarnings(t)
 			mustSucceed(t, os.Chmod(dir, 0o777))
-			mustSucceed(t, withoutCapability(capability, func() error {
+			mustSucceed(t, runWithoutLinuxCapability(capability, func() error {
 				return errors.Join(MkdirAll(dir+"/a", 0o700), WriteFile(dir+"/a/file", nil), ReplaceFile(dir+"/file", nil))
 			}))
 			assertOwner(t, rootOwner, dir+"/a", dir+"/a/file", dir+"/file")

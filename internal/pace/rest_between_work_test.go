@@ -10,7 +10,7 @@ import (
 func TestRestIsInProportionToTheLastPiece(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := Begin(Quarter)
-		rests := func(ctx context.Context, work, want time.Duration) {
+		assertRestAfterWork := func(ctx context.Context, work, want time.Duration) {
 			t.Helper()
 			time.Sleep(work)
 			began := time.Now()
@@ -19,15 +19,15 @@ func TestRestIsInProportionToTheLastPiece(t *testing.T) {
 			}
 		}
 
-		rests(t.Context(), time.Second, 3*time.Second)
-		rests(t.Context(), 2*time.Second, 6*time.Second)
+		assertRestAfterWork(t.Context(), time.Second, 3*time.Second)
+		assertRestAfterWork(t.Context(), 2*time.Second, 6*time.Second)
 
 		time.Sleep(time.Hour)
 		p.Skip()
-		rests(t.Context(), time.Second, 3*time.Second)
+		assertRestAfterWork(t.Context(), time.Second, 3*time.Second)
 
 		ending, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		rests(ending, time.Second, time.Second)
+		assertRestAfterWork(ending, time.Second, time.Second)
 	})
 }

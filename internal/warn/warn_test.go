@@ -10,15 +10,15 @@ import (
 
 func TestOnce_Bounded(t *testing.T) {
 	var o Once
-	firsts := 0
+	reported := 0
 	for i := range 6 * maxCauses {
 		if o.First(strconv.Itoa(i / 2)) {
-			firsts++
+			reported++
 		}
 	}
-	if firsts != maxCauses || len(o.seen) != maxCauses {
+	if reported != maxCauses || len(o.seen) != maxCauses {
 		t.Errorf("%d causes, each twice: %d were reported as new and %d are remembered, want the limit of %d for both",
-			3*maxCauses, firsts, len(o.seen), maxCauses)
+			3*maxCauses, reported, len(o.seen), maxCauses)
 	}
 
 	if o.newest = o.newest.Add(-silenceWhenFull); !o.First("later") || len(o.seen) != 1 {

@@ -27,8 +27,8 @@ func loadSignedDeliveries(t testing.TB) (all []signedDelivery) {
 	return all
 }
 
-// verifiesWithHeader verifies d with one header replaced, and its secret between two others.
-func (d signedDelivery) verifiesWithHeader(t testing.TB, header, value string) bool {
+// isValidWithHeaderReplaced verifies d with one header replaced, and its secret between two others.
+func (d signedDelivery) isValidWithHeaderReplaced(t testing.TB, header, value string) bool {
 	v, err := NewVerifier(d.Preset, []string{"b2xk", d.Secret, "bmV3"})
 	if err != nil {
 		t.Fatal(err)
@@ -48,25 +48,25 @@ func TestVerify_AcceptsOnlyIntactSignedDeliveries(t *testing.T) {
 		timeless := d.Preset == "github-webhook" || d.Preset == "shopify-webhook"
 		for late, want := range map[int64]bool{0: true, 300: true, -300: true, 301: timeless, -301: timeless} {
 			moved := d
-			if moved.At += late; moved.verifiesWithHeader(t, "", "") != want {
+			if moved.At += late; moved.isValidWithHeaderReplaced(t, "", "") != want {
 				t.Errorf("a delivery signed by %s, after %d s: accepted = %v, want %v", d.By, late, !want, want)
 			}
 		}
 
 		body, secret := d, d
 		body.Body, secret.Secret = d.Body+" ", "b3RoZXI="
-		if body.verifiesWithHeader(t, "", "") || secret.verifiesWithHeader(t, "", "") {
+		if body.isValidWithHeaderReplaced(t, "", "") || secret.isValidWithHeaderReplaced(t, "", "") {
 			t.Errorf("%s: another body or secret is accepted", d.By)
 		}
 
 		for name, v := range d.Headers {
 			for _, bad := range []string{"", v[:len(v)-4], v + "x", strings.Replace(v, "1790000000", "1790000001", 1), strings.Replace(v, "v1=", "v0=", 1)} {
-				if bad != v && d.verifiesWithHeader(t, name, bad) {
+				if bad != v && d.isValidWithHeaderReplaced(t, name, bad) {
 					t.Errorf("a delivery signed by %s is accepted with the damaged header %s: %q", d.By, name, bad)
 				}
 			}
 			list := map[string]string{"Stripe-Signature": "v1=00,v1=?, " + v + ",v0=11", "webhook-signature": "v1a,AAAA v1,AAAA " + v + " v1,?"}[name]
-			if list != "" && !d.verifiesWithHeader(t, name, list) {
+			if list != "" && !d.isValidWithHeaderReplaced(t, name, list) {
 				t.Errorf("the list of signatures %q is refused although one of them is valid", list)
 			}
 		}
@@ -101,7 +101,7 @@ func FuzzVerify(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, i uint8, name, value string) {
 		d := all[int(i)%len(all)]
-		if d.Body += "x"; d.verifiesWithHeader(t, name, value) {
+		if d.Body += "x"; d.isValidWithHeaderReplaced(t, name, value) {
 			t.Errorf("a delivery signed by %s is accepted with a changed body", d.By)
 		}
 	})

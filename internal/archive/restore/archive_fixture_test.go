@@ -41,9 +41,9 @@ const (
 	clusterID      = "c0ffee"
 )
 
-// newArchivedHistory returns a log with that many entries, and an empty archive. Every seventh entry is a
+// newHistoryWithEmptyArchive returns a log with that many entries, and an empty archive. Every seventh entry is a
 // no-op. Some entries have the time of the one before, and some an earlier time.
-func newArchivedHistory(t testing.TB, entries uint64) *archivedHistory {
+func newHistoryWithEmptyArchive(t testing.TB, entries uint64) *archivedHistory {
 	h := &archivedHistory{Memory: new(targettest.Memory), t: t, dir: t.TempDir(), steps: make([]entryWithState, 1)}
 	engine := fsm.NewMemory()
 	m := fsm.New(engine)
@@ -53,7 +53,7 @@ func newArchivedHistory(t testing.TB, entries uint64) *archivedHistory {
 		s := entryWithState{entry: raft.Log{Index: index, Term: 1 + index/7, Type: raft.LogNoop}}
 		if index%7 != 0 {
 			now = now.Add(time.Duration(rnd.IntN(5)-1) * time.Second)
-			e := &fsm.Entry{TimeUs: now.UnixMicro(), Commands: []*fsm.Command{nextCommand(m, index)}}
+			e := &fsm.Entry{TimeUs: now.UnixMicro(), Commands: []*fsm.Command{initReserveOrCommitAt(m, index)}}
 			s.entry.Type, s.entry.Data = raft.LogCommand, must(fsm.EncodeEntry(e))
 			if r := m.Apply(index, e)[0]; r.Code != "" {
 				t.Fatalf("entry %d of the test's log was rejected: %+v", index, r)
@@ -71,7 +71,7 @@ func newArchivedHistory(t testing.TB, entries uint64) *archivedHistory {
 	return h
 }
 
-func nextCommand(m *fsm.Machine, index uint64) *fsm.Command {
+func initReserveOrCommitAt(m *fsm.Machine, index uint64) *fsm.Command {
 	if index == 1 {
 		return &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: clusterID}
 	}
@@ -149,8 +149,8 @@ func (h *archivedHistory) newRestoreJob(from target.Target, until Until) *Job {
 	return job
 }
 
-// runAndCheckJob fails the test if the job gives a state that the cluster never had.
-func (h *archivedHistory) runAndCheckJob(ctx context.Context, job *Job) (Result, error) {
+// runRestoreAndCheckState fails the test if the job gives a state that the cluster never had.
+func (h *archivedHistory) runRestoreAndCheckState(ctx context.Context, job *Job) (Result, error) {
 	h.t.Helper()
 	to := &memoryReplica{dir: h.dir}
 	got, err := job.Run(ctx, to)
@@ -167,7 +167,7 @@ func (h *archivedHistory) runAndCheckJob(ctx context.Context, job *Job) (Result,
 
 func (h *archivedHistory) restoreUntil(until Until) (Result, error) {
 	h.t.Helper()
-	return h.runAndCheckJob(h.t.Context(), h.newRestoreJob(h, until))
+	return h.runRestoreAndCheckState(h.t.Context(), h.newRestoreJob(h, until))
 }
 
 // memoryReplica is a Replica in memory, for the bases of a history.

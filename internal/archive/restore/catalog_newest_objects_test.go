@@ -110,7 +110,7 @@ func TestScanNewestFindsTheSameRangeAsAFullScan(t *testing.T) {
 
 func TestASmallArchiveIsListedWhole(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 40)
+	h := newHistoryWithEmptyArchive(t, 40)
 	h.Remove(h.archiveBaseAndSegments("n1", 5, 10, 14, 25, 40)[1].Name().String())
 	h.archiveBase("n1", 30)
 	h.Set("another/program/file", nil)

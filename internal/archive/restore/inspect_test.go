@@ -7,7 +7,7 @@ import (
 
 func TestInspectReportsRangeGapsAndInactiveInstances(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 40)
+	h := newHistoryWithEmptyArchive(t, 40)
 	h.archiveBaseAndSegments("n1-old", 5, 10, 20)
 	h.archiveBaseAndSegments("n2", 6, 12)
 	h.archiveSegment("n1-new", 18, 30)

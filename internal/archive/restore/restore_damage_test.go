@@ -12,9 +12,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// archiveAtRandom lets that many nodes archive two bases and all entries after the first of them.
+// archiveRandomBasesAndSegments lets that many nodes archive two bases and all entries after the first of them.
 // Their segments end at different entries, and some overlap.
-func (h *archivedHistory) archiveAtRandom(rnd *rand.Rand, nodes int) {
+func (h *archivedHistory) archiveRandomBasesAndSegments(rnd *rand.Rand, nodes int) {
 	end := uint64(len(h.steps) - 1)
 	for node := range nodes {
 		instance := fmt.Sprint("n", node+1)
@@ -28,7 +28,7 @@ func (h *archivedHistory) archiveAtRandom(rnd *rand.Rand, nodes int) {
 	}
 }
 
-func (h *archivedHistory) randomUntil(rnd *rand.Rand) Until {
+func (h *archivedHistory) randomRestorePoint(rnd *rand.Rand) Until {
 	index := 5 + rnd.IntN(len(h.steps)-5)
 	return []Until{{}, {Index: uint64(index)}, {Time: h.steps[index].Time}}[rnd.IntN(3)]
 }
@@ -77,7 +77,7 @@ func TestRestoreIsNeverWrongWithOneObjectLostOrDamaged(t *testing.T) {
 	}
 	t.Parallel()
 	const end = 40
-	h := newArchivedHistory(t, end)
+	h := newHistoryWithEmptyArchive(t, end)
 	empty := h.Clone()
 	outcomes := map[string]int{}
 
@@ -85,14 +85,14 @@ func TestRestoreIsNeverWrongWithOneObjectLostOrDamaged(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 66))
 		nodes := []int{1, 1, 2, 1, 3, 1}[seed%6]
 		h.Memory = empty.Clone()
-		h.archiveAtRandom(rnd, nodes)
+		h.archiveRandomBasesAndSegments(rnd, nodes)
 		whole := h.Memory
 		for _, name := range whole.Names("") {
 			for how := range damageKinds {
 				h.Memory = whole.Clone()
 				removed := h.damageOrRemoveObject(rnd, name, how)
-				until := h.randomUntil(rnd)
-				outcome, err := h.classifyRestoreOutcome(name, removed, until)
+				until := h.randomRestorePoint(rnd)
+				outcome, err := h.restoreAndClassifyOutcome(name, removed, until)
 				if err != nil || nodes > 1 && outcome != "right" {
 					t.Fatalf("seed %d, damage %d to %s, until %+v: the restore's outcome is %q (%v); "+
 						"want the right state or, without a second copy, an earlier end "+
@@ -115,13 +115,13 @@ func TestRestoreIsNeverWrongWithOneObjectLostOrDamaged(t *testing.T) {
 	}
 }
 
-// classifyRestoreOutcome restores after one object was damaged or removed.
+// restoreAndClassifyOutcome restores after one object was damaged or removed.
 // The error says why the outcome is not allowed.
-func (h *archivedHistory) classifyRestoreOutcome(name string, removed bool, until Until) (outcome string, _ error) {
+func (h *archivedHistory) restoreAndClassifyOutcome(name string, removed bool, until Until) (outcome string, _ error) {
 	object, _ := archive.ParseName(name)
 	end := uint64(len(h.steps) - 1)
 	job := h.newRestoreJob(h, until)
-	got, err := h.runAndCheckJob(h.t.Context(), job)
+	got, err := h.runRestoreAndCheckState(h.t.Context(), job)
 	refusal, refused := errors.AsType[*Refusal](err)
 	switch {
 	case err == nil && got.Index == h.expectedRestoreIndex(until, end):
@@ -156,18 +156,18 @@ func (h *archivedHistory) classifyRestoreOutcome(name string, removed bool, unti
 func FuzzRestore(f *testing.F) {
 	f.Add(uint64(1), []byte{0, 0, 7, 1, 20, 2})
 	f.Add(uint64(2), []byte{9, 0, 10, 0, 11, 4, 30, 3, 31, 1})
-	h := newArchivedHistory(f, 40)
+	h := newHistoryWithEmptyArchive(f, 40)
 	empty := h.Clone()
 	f.Fuzz(func(t *testing.T, seed uint64, harmed []byte) {
 		rnd := rand.New(rand.NewPCG(seed, 66))
 		h.t, h.Memory = t, empty.Clone()
-		h.archiveAtRandom(rnd, 2)
+		h.archiveRandomBasesAndSegments(rnd, 2)
 		for pair := range slices.Chunk(harmed[:min(len(harmed), 16)&^1], 2) {
 			names := h.Names("")
 			h.damageOrRemoveObject(rnd, names[int(pair[0])%len(names)], int(pair[1])%len(damageKinds))
 		}
 
-		_, err := h.restoreUntil(h.randomUntil(rnd))
+		_, err := h.restoreUntil(h.randomRestorePoint(rnd))
 		for err != nil {
 			refusal, refused := errors.AsType[*Refusal](err)
 			if !refused {

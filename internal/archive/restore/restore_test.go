@@ -52,7 +52,7 @@ func (h *archivedHistory) assertRestoreRefused(until Until, reach uint64, says .
 
 func TestRestoreStopsAtTheGivenIndexOrTime(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 40)
+	h := newHistoryWithEmptyArchive(t, 40)
 	h.archiveBaseAndSegments("n1", 5, 10, 14, 25, 40)
 	h.archiveBase("n1", 20)
 	for index := uint64(5); index <= 40; index++ {
@@ -75,7 +75,7 @@ func TestRestoreStopsAtTheGivenIndexOrTime(t *testing.T) {
 
 func TestRestoreRefusesToSkipMissingEntries(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 40)
+	h := newHistoryWithEmptyArchive(t, 40)
 	segments := h.archiveBaseAndSegments("n1", 5, 10, 14, 25, 40)
 	h.Remove(segments[2].Name().String())
 	h.assertRestoreRefused(Until{}, 14, "entries 15 to 25")
@@ -92,7 +92,7 @@ func TestRestoreRefusesToSkipMissingEntries(t *testing.T) {
 
 func TestRestoreFindsASegmentThatTheFirstListingMissed(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 20)
+	h := newHistoryWithEmptyArchive(t, 20)
 	late := h.archiveBaseAndSegments("n1", 5, 10, 15, 20)[1]
 	h.Remove(late.Name().String())
 	h.SetHook(func(_ context.Context, op targettest.Op, prefix string) error {
@@ -106,7 +106,7 @@ func TestRestoreFindsASegmentThatTheFirstListingMissed(t *testing.T) {
 
 func TestRestoreUsesOtherNodesCopiesOfDamagedObjects(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 40)
+	h := newHistoryWithEmptyArchive(t, 40)
 	first, second := h.archiveBaseAndSegments("n1", 5, 10, 20, 30, 40), h.archiveBaseAndSegments("n2", 5, 12, 22, 32, 40)
 	file := h.archiveBase("n1", 5).Files[1].SHA256
 	h.flipBitInObject(archiveOwnerOf("n1").File(file))
@@ -125,7 +125,7 @@ func TestRestoreUsesOtherNodesCopiesOfDamagedObjects(t *testing.T) {
 // A node whose disk has lost a record archives files with right checksums.
 func TestRestoreRejectsABaseWithWrongRecords(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 40)
+	h := newHistoryWithEmptyArchive(t, 40)
 	lacking := slices.DeleteFunc(slices.Clone(h.steps[20].state), func(c fsm.Change) bool { return string(c.Key) == "rdefault\x00order-0002" })
 	bad := h.archiveBaseWithState("n1", 20, lacking)
 	h.archiveSegment("n1", 6, 40)
@@ -142,7 +142,7 @@ func TestRestoreRejectsABaseWithWrongRecords(t *testing.T) {
 
 func TestRestoreChecksTheStateHashAfterEachSegment(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 40)
+	h := newHistoryWithEmptyArchive(t, 40)
 	s := h.archiveBaseAndSegments("n1", 5, 10, 14, 20, 40)[2] // the one before has no hash
 	s.StateHash++
 	h.Set(s.Name().String(), s.Encode())
@@ -156,7 +156,7 @@ func TestRestoreChecksTheStateHashAfterEachSegment(t *testing.T) {
 
 func TestRestoreRefusesASegmentOfANewerVersion(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 20)
+	h := newHistoryWithEmptyArchive(t, 20)
 	s := h.archiveBaseAndSegments("n1", 5, 10, 20)[1]
 	object := s.Encode()
 	object = object[:len(object)-crc32.Size]
@@ -167,7 +167,7 @@ func TestRestoreRefusesASegmentOfANewerVersion(t *testing.T) {
 
 func TestRestoreRetriesAnUnreadableObjectThenRefuses(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 60)
+	h := newHistoryWithEmptyArchive(t, 60)
 	unreadable := h.archiveBaseAndSegments("n1", 5, 10, 20, 60)[1].Name().String()
 	var failures atomic.Int64
 	h.SetHook(func(_ context.Context, op targettest.Op, name string) error {
@@ -193,7 +193,7 @@ func TestRestoreRetriesAnUnreadableObjectThenRefuses(t *testing.T) {
 
 func TestObjectsInColdStorageAreReportedAsSuch(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 20)
+	h := newHistoryWithEmptyArchive(t, 20)
 	segment := h.archiveBaseAndSegments("n1", 5, 10, 15, 20)[1].Name().String()
 	h.MoveToColdStorage(segment)
 	h.assertRestoreRefused(Until{}, 10, segment+" is in cold storage")
@@ -209,7 +209,7 @@ func TestObjectsInColdStorageAreReportedAsSuch(t *testing.T) {
 
 func TestCancelledRestoreReturnsTheContextError(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 20)
+	h := newHistoryWithEmptyArchive(t, 20)
 	h.archiveBaseAndSegments("n1", 5, 10, 20)
 	for _, at := range h.Names("") {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -220,7 +220,7 @@ func TestCancelledRestoreReturnsTheContextError(t *testing.T) {
 			cancel()
 			return targettest.Hang(ctx, op, name)
 		})
-		if _, err := h.runAndCheckJob(ctx, h.newRestoreJob(h, Until{})); !errors.Is(err, context.Canceled) {
+		if _, err := h.runRestoreAndCheckState(ctx, h.newRestoreJob(h, Until{})); !errors.Is(err, context.Canceled) {
 			t.Errorf("restore cancelled while it reads %s: err = %v, want context.Canceled", at, err)
 		}
 		cancel()
@@ -229,7 +229,7 @@ func TestCancelledRestoreReturnsTheContextError(t *testing.T) {
 
 func TestRestoreProgressRisesToItsTotal(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 40)
+	h := newHistoryWithEmptyArchive(t, 40)
 	h.archiveBaseAndSegments("n1", 5, 10, 20, 40)
 	job, last := h.newRestoreJob(h, Until{}), map[Step][2]int64{}
 	job.Progress = func(step Step, done, total int64) {
@@ -239,7 +239,7 @@ func TestRestoreProgressRisesToItsTotal(t *testing.T) {
 		}
 		last[step] = [2]int64{done, total}
 	}
-	must(h.runAndCheckJob(t.Context(), job))
+	must(h.runRestoreAndCheckState(t.Context(), job))
 	must(job.Verify(t.Context()))
 	for _, step := range []Step{Fetching, Replaying, ReadingFiles, ReadingSegments} {
 		if got := last[step]; got[0] == 0 || got[0] != got[1] {
@@ -251,7 +251,7 @@ func TestRestoreProgressRisesToItsTotal(t *testing.T) {
 // It counts the allocations of the whole process, so it is not parallel.
 func TestRestoreStreamsLargeFilesInBoundedMemory(t *testing.T) {
 	const size = 32 << 20
-	h := newArchivedHistory(t, 5)
+	h := newHistoryWithEmptyArchive(t, 5)
 	h.addFileToBase(h.archiveBase("n1", 5), "large.sst", make([]byte, size))
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -272,7 +272,7 @@ func TestRestoreFromS3FollowsPagedListings(t *testing.T) {
 
 func checkRestoreWithPagedListing(t *testing.T, server *targettest.S3, readerKeyID string) {
 	const entries = 1100
-	h := newArchivedHistory(t, entries)
+	h := newHistoryWithEmptyArchive(t, entries)
 	h.archiveBase("n1", 1)
 	for index := uint64(2); index <= entries; index++ {
 		h.archiveSegment("n1", index, index)
@@ -294,7 +294,7 @@ func checkRestoreWithPagedListing(t *testing.T, server *targettest.S3, readerKey
 	}
 
 	t.Setenv("AWS_ACCESS_KEY_ID", readerKeyID)
-	got, err := h.runAndCheckJob(t.Context(), h.newRestoreJob(must(target.Open(server.URL("paged"))), Until{}))
+	got, err := h.runRestoreAndCheckState(t.Context(), h.newRestoreJob(must(target.Open(server.URL("paged"))), Until{}))
 	if err != nil || got.Index != entries || got.Segments != entries-1 {
 		t.Errorf("restore from S3 = %+v, %v; want index %d from %d segments", got, err, entries, entries-1)
 	}

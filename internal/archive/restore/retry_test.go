@@ -19,7 +19,7 @@ var errSlowDown = errors.New("503 SlowDown")
 
 // newThreeNodeArchive returns an archive in which each node has two bases and all segments.
 func newThreeNodeArchive(t *testing.T) *archivedHistory {
-	h := newArchivedHistory(t, 40)
+	h := newHistoryWithEmptyArchive(t, 40)
 	for i, node := range []string{"n1", "n2", "n3"} {
 		h.archiveBaseAndSegments(node, uint64(3+i), 10, 20, uint64(25+i), 33, 40)
 		h.archiveBase(node, uint64(19-i))
@@ -35,7 +35,7 @@ func (h *archivedHistory) restoreWithRetries(ctx context.Context) (got Result, r
 	if err == nil {
 		job := NewJob(clusters[0])
 		job.OnRetry = onRetry
-		got, err = h.runAndCheckJob(ctx, job)
+		got, err = h.runRestoreAndCheckState(ctx, job)
 	}
 	return got, causes.Load(), err
 }
@@ -119,7 +119,7 @@ func TestRestoreStopsRetryingOnPermanentErrorsOrDeadline(t *testing.T) {
 		"is damaged (its checks": func(h *archivedHistory) { h.flipBitInObject(h.archiveSegment("n1", 11, 15).Name()) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			h := newArchivedHistory(t, 20)
+			h := newHistoryWithEmptyArchive(t, 20)
 			h.archiveBaseAndSegments("n1", 5, 10, 15, 20)
 			harm(h)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)

@@ -11,7 +11,7 @@ import (
 
 func TestVerifyIgnoresObjectsThatRetentionRemoves(t *testing.T) {
 	t.Parallel()
-	h := newArchivedHistory(t, 40)
+	h := newHistoryWithEmptyArchive(t, 40)
 	old := h.archiveBaseAndSegments("n1", 5, 20, 40)[0]
 	oldBase, kept := h.archiveBase("n1", 5), h.archiveBase("n1", 20)
 	h.SetHook(func(_ context.Context, _ targettest.Op, name string) error {

@@ -19,9 +19,9 @@ func TestDirectorySweepsOnlyAbandonedFilesOfItsOwnFolders(t *testing.T) {
 	root := t.TempDir()
 	leave := func(name string, age time.Duration) string {
 		file := filepath.Join(root, name)
-		must(t, os.MkdirAll(filepath.Dir(file), 0o700))
-		must(t, os.WriteFile(file, []byte("half"), 0o600))
-		must(t, os.Chtimes(file, time.Time{}, time.Now().Add(-age)))
+		requireNoError(t, os.MkdirAll(filepath.Dir(file), 0o700))
+		requireNoError(t, os.WriteFile(file, []byte("half"), 0o600))
+		requireNoError(t, os.Chtimes(file, time.Time{}, time.Now().Add(-age)))
 		return file
 	}
 	kept := []string{
@@ -38,7 +38,7 @@ func TestDirectorySweepsOnlyAbandonedFilesOfItsOwnFolders(t *testing.T) {
 	})
 	for _, file := range kept {
 		_, err := os.Stat(file)
-		must(t, err)
+		requireNoError(t, err)
 	}
 }
 
@@ -56,14 +56,14 @@ func TestDirectoryThatWasRemovedIsMadeAgain(t *testing.T) {
 	root := t.TempDir()
 	to := openTarget(t, root)
 	putObject(t, to, "a/1", nil)
-	must(t, os.RemoveAll(root))
+	requireNoError(t, os.RemoveAll(root))
 	putObject(t, to, "a/2", nil)
 	assertListedNames(t, to, "", "a/2")
 }
 
 func TestDirectoryThatIsAFileFailsEveryCall(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
-	must(t, os.WriteFile(file, nil, 0o600))
+	requireNoError(t, os.WriteFile(file, nil, 0o600))
 	for call, err := range tryEveryOperation(t.Context(), openTarget(t, file)) {
 		if !errors.Is(err, syscall.ENOTDIR) || !strings.Contains(err.Error(), file) {
 			t.Errorf("%s in a directory that is a file: err = %v, want ENOTDIR with the path", call, err)
@@ -75,13 +75,13 @@ func TestDirectoryThatIsAFileFailsEveryCall(t *testing.T) {
 func TestDirectoryThatHangsTimesOut(t *testing.T) {
 	root := t.TempDir()
 	pipe := filepath.Join(root, "a")
-	must(t, syscall.Mkfifo(pipe, 0o600))
+	requireNoError(t, syscall.Mkfifo(pipe, 0o600))
 	from := openTarget(t, root)
 	target.SetStallTimeout(from, 50*time.Millisecond)
 	if _, err := from.Get(t.Context(), "a"); !errors.Is(err, fsguard.ErrTimeout) {
 		t.Fatalf("Get from a directory that hangs: err = %v, want fsguard.ErrTimeout", err)
 	}
 	release, err := os.OpenFile(pipe, os.O_RDWR, 0)
-	must(t, err)
-	must(t, release.Close())
+	requireNoError(t, err)
+	requireNoError(t, release.Close())
 }

@@ -29,7 +29,7 @@ func runTargetContractOnBucket(t *testing.T, server *targettest.S3) {
 	server.Setenv(t)
 	t.Setenv("HOME", t.TempDir())
 	prefixes := 0
-	runTargetContract(t, func(t *testing.T) target.Target {
+	runTargetContractTests(t, func(t *testing.T) target.Target {
 		prefixes++
 		// Each prefix begins with the next, which must not see its objects.
 		return openTarget(t, server.URL(strings.Repeat("p", 20-prefixes)))
@@ -41,7 +41,7 @@ func TestRcloneMeetsTheTargetContract(t *testing.T) {
 	server := targettest.StartRclone(t)
 	runTargetContractOnBucket(t, server)
 	for name, check := range map[string]func(*testing.T, *targettest.S3){
-		"a cut upload leaves no part": checkCutUploadLeavesNoPart,
+		"a cut upload leaves no part": checkCutUploadLeavesNoPartialObject,
 		"a cut download is resumed":   checkCutDownloadIsResumed,
 		"a locked bucket":             checkPutToWriteOnceBucket,
 		"credentials":                 checkCredentialSources,
@@ -84,7 +84,7 @@ func startFakeS3(t *testing.T, handler http.HandlerFunc) *targettest.S3 {
 
 func writeTempFile(t *testing.T, content string) string {
 	file := filepath.Join(t.TempDir(), "file")
-	must(t, os.WriteFile(file, []byte(content), 0o600))
+	requireNoError(t, os.WriteFile(file, []byte(content), 0o600))
 	return file
 }
 
@@ -104,8 +104,8 @@ func checkCutUploadIsNeverVisible(t *testing.T, server *targettest.S3) {
 }
 
 // rclone also removes the object that a cut upload was to replace. A node sends that one again.
-func checkCutUploadLeavesNoPart(t *testing.T, server *targettest.S3) {
-	must(t, interruptUploads(t, server).List(t.Context(), "", func(o target.Object) error {
+func checkCutUploadLeavesNoPartialObject(t *testing.T, server *targettest.S3) {
+	requireNoError(t, interruptUploads(t, server).List(t.Context(), "", func(o target.Object) error {
 		if o.Name != "old" || o.Size != int64(len("before")) {
 			t.Errorf("a cut upload has left a partial object: %+v", o)
 		}
@@ -149,7 +149,7 @@ func checkCutDownloadIsResumed(t *testing.T, server *targettest.S3) {
 	}
 
 	object, err := from.Get(t.Context(), "a")
-	must(t, err)
+	requireNoError(t, err)
 	defer object.Close()
 	putObject(t, direct, "a", randomBytes(1_000_001))
 	if _, err := io.ReadAll(object); err == nil {
@@ -204,7 +204,7 @@ func checkHungServerTimesOut(t *testing.T, _ *targettest.S3) {
 	object, err := to.Get(t.Context(), "a")
 	if err == nil {
 		_, err = io.ReadAll(object)
-		must(t, object.Close())
+		requireNoError(t, object.Close())
 	}
 	assertErrorNamesCause(t, "read", err, "no progress for 200ms")
 }
@@ -244,7 +244,7 @@ func checkCredentialSources(t *testing.T, server *targettest.S3) {
 		setEnvVariables(t, append(emptyAccessKeyEnv, "AWS_SHARED_CREDENTIALS_FILE="+file, "AWS_PROFILE=onced"))
 		to := openTarget(t, server.URL("credentials"))
 		assertErrorNamesCause(t, "put", to.Put(t.Context(), "a", repeatingContent{}, 1), "secret access key from the profile onced")
-		must(t, os.WriteFile(file, []byte(profile), 0o600))
+		requireNoError(t, os.WriteFile(file, []byte(profile), 0o600))
 		putObject(t, to, "a", nil)
 	})
 }
@@ -267,7 +267,7 @@ func checkTLSVerification(t *testing.T, server *targettest.S3) {
 	t.Setenv("AWS_CA_BUNDLE", writeTempFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}))))
 	assertErrorNamesCause(t, "another name", try(strings.Replace(secure.URL, "127.0.0.1", "localhost", 1)),
 		"its certificate is not valid")
-	must(t, try(secure.URL))
+	requireNoError(t, try(secure.URL))
 }
 
 var emptyAccessKeyEnv = []string{"AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY="}
@@ -356,7 +356,7 @@ func TestObjectInColdStorageCountsAsMissing(t *testing.T) {
 	server.Setenv(t)
 	from := openTarget(t, server.URL("a")+"&region=us-east-1")
 	cold := map[string]bool{}
-	must(t, from.List(t.Context(), "", func(o target.Object) error { cold[o.Name] = o.Cold; return nil }))
+	requireNoError(t, from.List(t.Context(), "", func(o target.Object) error { cold[o.Name] = o.Cold; return nil }))
 	if got := fmt.Sprint(cold); got != "map[DEEP_ARCHIVE:true GLACIER:true GLACIER_IR:false STANDARD:false]" {
 		t.Errorf("objects listed as cold, by storage class = %s, want only DEEP_ARCHIVE and GLACIER", got)
 	}

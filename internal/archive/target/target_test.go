@@ -23,15 +23,15 @@ import (
 )
 
 func TestDirectoryMeetsTheTargetContract(t *testing.T) {
-	runTargetContract(t, func(t *testing.T) target.Target { return openTarget(t, filepath.Join(t.TempDir(), "not", "there")) })
+	runTargetContractTests(t, func(t *testing.T) target.Target { return openTarget(t, filepath.Join(t.TempDir(), "not", "there")) })
 }
 
 func TestMemoryMeetsTheTargetContract(t *testing.T) {
-	runTargetContract(t, func(*testing.T) target.Target { return new(targettest.Memory) })
+	runTargetContractTests(t, func(*testing.T) target.Target { return new(targettest.Memory) })
 }
 
-// runTargetContract checks what every target promises. fresh returns an empty one.
-func runTargetContract(t *testing.T, fresh func(*testing.T) target.Target) {
+// runTargetContractTests checks what every target promises. fresh returns an empty one.
+func runTargetContractTests(t *testing.T, fresh func(*testing.T) target.Target) {
 	for name, check := range map[string]func(*testing.T, target.Target){
 		"stores, replaces and deletes": checkPutReplaceAndDelete,
 		"lists by prefix":              checkListByPrefix,
@@ -57,14 +57,14 @@ func checkPutReplaceAndDelete(t *testing.T, to target.Target) {
 			t.Fatalf("an object of %d bytes came back changed", size)
 		}
 		var listed []target.Object
-		must(t, to.List(t.Context(), "", func(o target.Object) error { listed = append(listed, o); return nil }))
+		requireNoError(t, to.List(t.Context(), "", func(o target.Object) error { listed = append(listed, o); return nil }))
 		if len(listed) != 1 || listed[0].Size != int64(size) || time.Since(listed[0].Modified).Abs() > time.Hour {
 			t.Fatalf("an object of %d bytes is listed as %v, want it once, with that size and a recent time",
 				size, listed)
 		}
 	}
 	for range 2 {
-		must(t, to.Delete(t.Context(), "a/b"))
+		requireNoError(t, to.Delete(t.Context(), "a/b"))
 		assertListedNames(t, to, "")
 	}
 }
@@ -96,7 +96,7 @@ func checkFoldersAndListAfter(t *testing.T, to target.Target) {
 	}
 	for after, want := range map[string][]string{"a/b/00": all[:3], "a/b/02": all[1:3], "a/b/02-x": all[2:3], "a/b/11": nil} {
 		var got []string
-		must(t, target.ListAfter(t.Context(), to, "a/b/", after, func(o target.Object) error { got = append(got, o.Name); return nil }))
+		requireNoError(t, target.ListAfter(t.Context(), to, "a/b/", after, func(o target.Object) error { got = append(got, o.Name); return nil }))
 		if slices.Sort(got); !slices.Equal(got, want) {
 			t.Errorf("listing after %q = %q, want %q", after, got, want)
 		}
@@ -112,7 +112,7 @@ func checkPagedListing(t *testing.T, to target.Target) {
 		names = append(names, name)
 		puts.Go(func() error { return to.Put(t.Context(), name, strings.NewReader(""), 0) })
 	}
-	must(t, puts.Wait())
+	requireNoError(t, puts.Wait())
 	assertListedNames(t, to, "cluster/", names...)
 
 	if _, inMemory := to.(*targettest.Memory); !inMemory {
@@ -123,7 +123,7 @@ func checkPagedListing(t *testing.T, to target.Target) {
 		}
 	}
 	// As removal does.
-	must(t, to.List(t.Context(), "", func(o target.Object) error {
+	requireNoError(t, to.List(t.Context(), "", func(o target.Object) error {
 		if strings.HasSuffix(o.Name, "00") {
 			return to.Delete(t.Context(), o.Name)
 		}
@@ -164,9 +164,9 @@ func checkLargeObjectIsStreamed(t *testing.T, to target.Target) {
 	const size = 48 << 20
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	must(t, to.Put(t.Context(), "large", repeatingContent{}, size))
+	requireNoError(t, to.Put(t.Context(), "large", repeatingContent{}, size))
 	object, err := to.Get(t.Context(), "large")
-	must(t, err)
+	requireNoError(t, err)
 	defer object.Close()
 	got := sha256Of(t, object)
 	runtime.ReadMemStats(&after)
@@ -213,7 +213,7 @@ func tryEveryOperation(ctx context.Context, to target.Target) map[string]error {
 	return map[string]error{"put": put, "get": get, "list": list, "delete": remove}
 }
 
-func must(t *testing.T, err error) {
+func requireNoError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -223,7 +223,7 @@ func must(t *testing.T, err error) {
 func openTarget(t *testing.T, url string) target.Target {
 	t.Helper()
 	to, err := target.Open(url)
-	must(t, err)
+	requireNoError(t, err)
 	return to
 }
 
@@ -237,29 +237,29 @@ func sha256Of(t *testing.T, r io.Reader) string {
 	t.Helper()
 	hash := sha256.New()
 	_, err := io.Copy(hash, r)
-	must(t, err)
+	requireNoError(t, err)
 	return string(hash.Sum(nil))
 }
 
 func putObject(t *testing.T, to target.Target, name string, content []byte) {
 	t.Helper()
-	must(t, to.Put(t.Context(), name, bytes.NewReader(content), int64(len(content))))
+	requireNoError(t, to.Put(t.Context(), name, bytes.NewReader(content), int64(len(content))))
 }
 
 func getObject(t *testing.T, from target.Target, name string) []byte {
 	t.Helper()
 	object, err := from.Get(t.Context(), name)
-	must(t, err)
+	requireNoError(t, err)
 	defer object.Close()
 	content, err := io.ReadAll(object)
-	must(t, err)
+	requireNoError(t, err)
 	return content
 }
 
 func assertListedNames(t *testing.T, in target.Target, prefix string, want ...string) {
 	t.Helper()
 	var got []string
-	must(t, in.List(t.Context(), prefix, func(o target.Object) error { got = append(got, o.Name); return nil }))
+	requireNoError(t, in.List(t.Context(), prefix, func(o target.Object) error { got = append(got, o.Name); return nil }))
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
 		t.Fatalf("the prefix %q lists %d objects, want %d: %.300s", prefix, len(got), len(want), strings.Join(got, ", "))

@@ -41,13 +41,13 @@ func (n *renewalRefusingNode) RoundTrip(r *http.Request) (*http.Response, error)
 	return w.Result(), nil
 }
 
-type renewalPhase struct {
+type renewalResponsePeriod struct {
 	renewalRefusal
 	lasts time.Duration
 }
 
-// stopReasonAfterPhases plays the phases for the second attempt at a key, with a lease of 30 s.
-func stopReasonAfterPhases(t *testing.T, redriveFor time.Duration, phases []renewalPhase) (reason idem.Code) {
+// stopReasonAfterRenewals plays the phases for the second attempt at a key, with a lease of 30 s.
+func stopReasonAfterRenewals(t *testing.T, redriveFor time.Duration, phases []renewalResponsePeriod) (reason idem.Code) {
 	node := &renewalRefusingNode{Cluster: oncedtest.New(t)}
 	child := &Child{Client: node.Client(client.WithTransport(node)), Lease: 30 * time.Second}
 	call := client.Call{Key: "payouts-0001", Lease: child.Lease, RedriveFor: redriveFor}
@@ -78,8 +78,8 @@ func stopReasonAfterPhases(t *testing.T, redriveFor time.Duration, phases []rene
 }
 
 func TestOnlySomeRefusalsOfARenewalStopTheCommand(t *testing.T) {
-	long := func(status int, code idem.Code, record string) renewalPhase {
-		return renewalPhase{renewalRefusal{status, code, record}, 2 * time.Minute}
+	long := func(status int, code idem.Code, record string) renewalResponsePeriod {
+		return renewalResponsePeriod{renewalRefusal{status, code, record}, 2 * time.Minute}
 	}
 	var (
 		healthy  = long(0, "", "")
@@ -89,29 +89,29 @@ func TestOnlySomeRefusalsOfARenewalStopTheCommand(t *testing.T) {
 		takeover = long(409, idem.CodeStaleToken, `"attempt":3,"status":"pending"`)
 	)
 	for name, c := range map[string]struct {
-		phases                []renewalPhase
+		phases                []renewalResponsePeriod
 		exclusive, redrivable bool // whether the last phase stops such a job
 	}{
-		"an outage":                  {[]renewalPhase{outage}, false, false},
-		"an internal error":          {[]renewalPhase{long(500, idem.CodeInternal, "")}, false, false},
-		"a missing record":           {[]renewalPhase{missing}, false, false},
-		"a restore":                  {[]renewalPhase{outage, missing}, false, false},
-		"a missing namespace":        {[]renewalPhase{long(404, idem.CodeNamespaceNotFound, "")}, false, false},
-		"a restored earlier attempt": {[]renewalPhase{long(409, idem.CodeStaleToken, `"attempt":1,"status":"released"`)}, false, false},
-		"the same, still pending":    {[]renewalPhase{long(409, idem.CodeStaleToken, `"attempt":1,"status":"pending","leaseExpiresAt":"1999-01-01T00:00:00.000000Z"`)}, false, false},
-		"a token replaced in time":   {[]renewalPhase{outage, healthy, {revoked.renewalRefusal, 15 * time.Second}, healthy}, false, false},
+		"an outage":                  {[]renewalResponsePeriod{outage}, false, false},
+		"an internal error":          {[]renewalResponsePeriod{long(500, idem.CodeInternal, "")}, false, false},
+		"a missing record":           {[]renewalResponsePeriod{missing}, false, false},
+		"a restore":                  {[]renewalResponsePeriod{outage, missing}, false, false},
+		"a missing namespace":        {[]renewalResponsePeriod{long(404, idem.CodeNamespaceNotFound, "")}, false, false},
+		"a restored earlier attempt": {[]renewalResponsePeriod{long(409, idem.CodeStaleToken, `"attempt":1,"status":"released"`)}, false, false},
+		"the same, still pending":    {[]renewalResponsePeriod{long(409, idem.CodeStaleToken, `"attempt":1,"status":"pending","leaseExpiresAt":"1999-01-01T00:00:00.000000Z"`)}, false, false},
+		"a token replaced in time":   {[]renewalResponsePeriod{outage, healthy, {revoked.renewalRefusal, 15 * time.Second}, healthy}, false, false},
 
-		"a refused token":           {[]renewalPhase{revoked}, false, true},
-		"the same after an outage":  {[]renewalPhase{outage, healthy, revoked}, false, true},
-		"a token without the right": {[]renewalPhase{long(403, idem.CodeForbidden, "")}, false, true},
-		"a held namespace":          {[]renewalPhase{outage, long(409, idem.CodeHeld, "")}, false, true},
+		"a refused token":           {[]renewalResponsePeriod{revoked}, false, true},
+		"the same after an outage":  {[]renewalResponsePeriod{outage, healthy, revoked}, false, true},
+		"a token without the right": {[]renewalResponsePeriod{long(403, idem.CodeForbidden, "")}, false, true},
+		"a held namespace":          {[]renewalResponsePeriod{outage, long(409, idem.CodeHeld, "")}, false, true},
 
-		"a takeover":                 {[]renewalPhase{takeover}, true, true},
-		"a takeover after an outage": {[]renewalPhase{outage, takeover}, true, true},
-		"a takeover after a restore": {[]renewalPhase{missing, long(409, idem.CodeStaleToken, `"attempt":1,"status":"pending","leaseExpiresAt":"2099-01-01T00:00:00.000000Z"`)}, true, true},
-		"the verdict not_applied":    {[]renewalPhase{long(409, idem.CodeStaleToken, `"attempt":2,"status":"released"`)}, true, true},
-		"another verdict":            {[]renewalPhase{outage, long(409, idem.CodeAlreadySettled, "")}, true, true},
-		"the end of the window":      {[]renewalPhase{long(409, idem.CodeUncertain, "")}, true, true},
+		"a takeover":                 {[]renewalResponsePeriod{takeover}, true, true},
+		"a takeover after an outage": {[]renewalResponsePeriod{outage, takeover}, true, true},
+		"a takeover after a restore": {[]renewalResponsePeriod{missing, long(409, idem.CodeStaleToken, `"attempt":1,"status":"pending","leaseExpiresAt":"2099-01-01T00:00:00.000000Z"`)}, true, true},
+		"the verdict not_applied":    {[]renewalResponsePeriod{long(409, idem.CodeStaleToken, `"attempt":2,"status":"released"`)}, true, true},
+		"another verdict":            {[]renewalResponsePeriod{outage, long(409, idem.CodeAlreadySettled, "")}, true, true},
+		"the end of the window":      {[]renewalResponsePeriod{long(409, idem.CodeUncertain, "")}, true, true},
 	} {
 		for redriveFor, stops := range map[time.Duration]bool{0: c.exclusive, time.Hour: c.redrivable} {
 			synctest.Test(t, func(t *testing.T) {
@@ -119,7 +119,7 @@ func TestOnlySomeRefusalsOfARenewalStopTheCommand(t *testing.T) {
 				if stops {
 					want = c.phases[len(c.phases)-1].code
 				}
-				if got := stopReasonAfterPhases(t, redriveFor, c.phases); got != want {
+				if got := stopReasonAfterRenewals(t, redriveFor, c.phases); got != want {
 					t.Errorf("%s, --redrive-for %s: stopped for %q, want %q", name, redriveFor, got, want)
 				}
 			})

@@ -38,7 +38,7 @@ func TestUpstreamHealthCheckFollowsTheService(t *testing.T) {
 	}
 
 	var serves atomic.Bool
-	c := newGatewayConfig(t, noCluster, func(w http.ResponseWriter, _ *http.Request) {
+	c := startBackendsAndLoadConfig(t, noCluster, func(w http.ResponseWriter, _ *http.Request) {
 		if !serves.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}

@@ -42,8 +42,8 @@ func (g *runningGateway) logContains(words string) bool {
 	return strings.Contains(g.log.String(), words)
 }
 
-// newGatewayConfig returns the configuration of a gateway between these handlers.
-func newGatewayConfig(t *testing.T, node http.Handler, service http.HandlerFunc, settings string) *Config {
+// startBackendsAndLoadConfig returns the configuration of a gateway between these handlers.
+func startBackendsAndLoadConfig(t *testing.T, node http.Handler, service http.HandlerFunc, settings string) *Config {
 	n, s := httptest.NewServer(node), httptest.NewServer(service)
 	t.Cleanup(n.Close)
 	t.Cleanup(s.Close)
@@ -72,8 +72,8 @@ func startGateway(t *testing.T, c *Config) *runningGateway {
 	return g
 }
 
-// sendRequest sends a request, and returns the head of its response.
-func (g *runningGateway) sendRequest(method, path string) (*http.Response, error) {
+// sendKeyedRequest sends a request, and returns the head of its response.
+func (g *runningGateway) sendKeyedRequest(method, path string) (*http.Response, error) {
 	req, _ := http.NewRequest(method, "http://"+g.address+path, nil)
 	req.Header.Set("Idempotency-Key", "key-of-"+strings.Trim(path, "/"))
 	return (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
@@ -91,7 +91,7 @@ func (g *runningGateway) fetchMetrics() string {
 
 // openEventStream returns a stream after its first event.
 func (g *runningGateway) openEventStream(method, path string) io.Reader {
-	res, err := g.sendRequest(method, path)
+	res, err := g.sendKeyedRequest(method, path)
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -103,8 +103,8 @@ func (g *runningGateway) openEventStream(method, path string) io.Reader {
 	return stream
 }
 
-func (g *runningGateway) post(path string) int {
-	res, err := g.sendRequest("POST", path)
+func (g *runningGateway) postAndGetStatus(path string) int {
+	res, err := g.sendKeyedRequest("POST", path)
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -121,9 +121,9 @@ func TestLineageThatMatchesLetsRequestsRun(t *testing.T) {
 		t.Run(lineage, func(t *testing.T) {
 			t.Parallel()
 			var runs atomic.Int64
-			g := startGateway(t, newGatewayConfig(t, oncedtest.New(t),
+			g := startGateway(t, startBackendsAndLoadConfig(t, oncedtest.New(t),
 				func(http.ResponseWriter, *http.Request) { runs.Add(1) }, fmt.Sprintf("lineage = %q", lineage)))
-			if status := g.post("/pay"); status != 200 || runs.Load() != 1 {
+			if status := g.postAndGetStatus("/pay"); status != 200 || runs.Load() != 1 {
 				t.Errorf("POST: status %d after %d runs, want 200 after 1", status, runs.Load())
 			}
 			if g.logContains("another cluster") {
@@ -138,10 +138,10 @@ func TestLineageThatMatchesLetsRequestsRun(t *testing.T) {
 
 func TestLineageOfAnotherClusterGives503(t *testing.T) { // not parallel: it shortens the timeouts
 	for timeout := range nodetest.GrowingTimeouts(200 * time.Millisecond) {
-		c := newGatewayConfig(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) { t.Error("the request ran") }, `lineage = "production"`)
+		c := startBackendsAndLoadConfig(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) { t.Error("the request ran") }, `lineage = "production"`)
 		var g *runningGateway
 		nodetest.ShortenTimeouts(timeout, func() { g = startGateway(t, c) })
-		if status := g.post("/pay"); status != 503 {
+		if status := g.postAndGetStatus("/pay"); status != 503 {
 			t.Fatalf("status = %d, want 503", status)
 		}
 		if g.logContains("belong to another cluster") && g.logContains("production") && g.logContains("refused: an endpoint belongs to another cluster") {
@@ -156,13 +156,13 @@ func TestMembersAreDiscoveredUnlessDisabled(t *testing.T) {
 	for setting, want := range map[string]bool{"": true, "discovery = false": false} {
 		var asked atomic.Bool
 		cluster := oncedtest.New(t)
-		g := startGateway(t, newGatewayConfig(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		g := startGateway(t, startBackendsAndLoadConfig(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/v1/cluster" {
 				asked.Store(true)
 			}
 			cluster.ServeHTTP(w, r)
 		}), func(http.ResponseWriter, *http.Request) {}, setting))
-		g.post("/pay")
+		g.postAndGetStatus("/pay")
 		nodetest.Eventually(t, "the members are asked for", func() bool { return asked.Load() || !want })
 		if g.stop(); g.waitForExit() != nil || asked.Load() != want {
 			t.Errorf("with %q: discovered the members = %t, Serve returned %v; want %t and nil",

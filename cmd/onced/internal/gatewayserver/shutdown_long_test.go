@@ -17,13 +17,13 @@ func TestStop_ReportsUnrecordedOutcomes(t *testing.T) {
 	t.Parallel()
 	var down atomic.Bool
 	cluster := oncedtest.New(t)
-	g := startGateway(t, newGatewayConfig(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	g := startGateway(t, startBackendsAndLoadConfig(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if down.Load() {
 			panic(http.ErrAbortHandler)
 		}
 		cluster.ServeHTTP(w, r)
 	}), func(http.ResponseWriter, *http.Request) { down.Store(true) }, ""))
-	if status := g.post("/pay"); status != 200 {
+	if status := g.postAndGetStatus("/pay"); status != 200 {
 		t.Fatalf("POST while the cluster goes down: status = %d, want 200", status)
 	}
 	nodetest.Eventually(t, "the gauge shows the outcome", func() bool { return strings.Contains(g.fetchMetrics(), "\nonced_gateway_unrecorded_outcomes 1\n") })

@@ -28,7 +28,7 @@ func eventStreamHandler(end <-chan struct{}) http.HandlerFunc {
 func TestStop_EndsOnlyUnguardedStreams(t *testing.T) {
 	t.Parallel()
 	end := make(chan struct{})
-	g := startGateway(t, newGatewayConfig(t, oncedtest.New(t), eventStreamHandler(end), ""))
+	g := startGateway(t, startBackendsAndLoadConfig(t, oncedtest.New(t), eventStreamHandler(end), ""))
 	browser, guarded := g.openEventStream("GET", "/events"), g.openEventStream("POST", "/export")
 	g.stop()
 	if rest, err := io.ReadAll(browser); err == nil {
@@ -46,7 +46,7 @@ func TestStop_EndsOnlyUnguardedStreams(t *testing.T) {
 func TestStop_WaitsAsLongAsTheRouteAllows(t *testing.T) {
 	t.Parallel()
 	arrived, end := make(chan struct{}), make(chan struct{})
-	c := newGatewayConfig(t, oncedtest.New(t), func(w http.ResponseWriter, _ *http.Request) {
+	c := startBackendsAndLoadConfig(t, oncedtest.New(t), func(w http.ResponseWriter, _ *http.Request) {
 		close(arrived)
 		nodetest.Receive(t, end)
 		w.WriteHeader(201)
@@ -59,7 +59,7 @@ func TestStop_WaitsAsLongAsTheRouteAllows(t *testing.T) {
 		<-time.After(300 * time.Millisecond) // the work outlasts minDrainTime
 		close(end)
 	}()
-	res, err := g.sendRequest("POST", "/payout")
+	res, err := g.sendKeyedRequest("POST", "/payout")
 	if err != nil {
 		t.Fatal(err)
 	}

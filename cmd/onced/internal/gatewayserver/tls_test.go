@@ -43,7 +43,7 @@ func TestTLS_ListenerReloadsChangedCertificates(t *testing.T) {
 		write("tls.key", p.Key)
 	}
 
-	c := newGatewayConfig(t, oncedtest.New(t), func(w http.ResponseWriter, r *http.Request) {
+	c := startBackendsAndLoadConfig(t, oncedtest.New(t), func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.Header.Get("X-Forwarded-Proto"))
 	}, fmt.Sprintf("tls-dir = %q", dir))
 	if _, err := c.openListenerCertificate(nil); err == nil || !strings.Contains(err.Error(), "there is no tls.crt") {
@@ -67,7 +67,7 @@ func TestTLS_ListenerReloadsChangedCertificates(t *testing.T) {
 		return name.ID
 	}
 
-	if res, err := g.sendRequest("POST", "/plain"); err == nil && res.StatusCode != 400 {
+	if res, err := g.sendKeyedRequest("POST", "/plain"); err == nil && res.StatusCode != 400 {
 		t.Errorf("plain HTTP to the TLS listener: status = %d, want 400", res.StatusCode)
 	}
 

@@ -21,7 +21,7 @@ func BenchmarkRun(b *testing.B) {
 	for _, keys := range []int{5_000, 50_000} {
 		b.Run(fmt.Sprint("keys=", keys), func(b *testing.B) {
 			dir := b.TempDir()
-			writeOutageFiles(b, dir, keys)
+			writeExportLogAndLedger(b, dir, keys)
 			for b.Loop() {
 				result := mustReconcile(b, Input{
 					Export: openInputFile(b, dir, "open"), Log: openInputFile(b, dir, "log"),
@@ -56,7 +56,7 @@ func openInputFile(b *testing.B, dir, name string) File {
 	return File{file, name, exportTime}
 }
 
-func writeOutageFiles(b *testing.B, dir string, keys int) {
+func writeExportLogAndLedger(b *testing.B, dir string, keys int) {
 	create := func(name string) (*bufio.Writer, func()) {
 		file, err := os.Create(filepath.Join(dir, name))
 		if err != nil {

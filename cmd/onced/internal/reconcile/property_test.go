@@ -11,8 +11,8 @@ import (
 
 // randomOutage returns complete tables, whether each uncertain key was paid, and the route of
 // each row of the ledger. Customers use each other's keys, and retry.
-func randomOutage(rng *rand.Rand) (o *outageTables, paid []bool, routeOfRow []string) {
-	o = &outageTables{}
+func randomOutage(rng *rand.Rand) (o *outageInputTables, paid []bool, routeOfRow []string) {
+	o = &outageInputTables{}
 	routes := []string{"POST /payments", "POST /refunds", "POST /orders/%d/pay"}
 	customers := []string{"alice", "Bob", "00417", "98765432109876543210", "zoë@example.com"}
 	newKey := func() string {
@@ -73,8 +73,8 @@ var respellings = []func(string) string{
 	numberReformatter('E', 5), numberReformatter('E', 2), numberReformatter('f', 0), numberReformatter('f', 2), numberReformatter('g', -1),
 }
 
-// damageTables does one thing to the tables that happens on their way to an operator.
-func damageTables(rng *rand.Rand, o *outageTables, routeOfRow map[string]string) {
+// damageLogOrLedgerAtRandom does one thing to the tables that happens on their way to an operator.
+func damageLogOrLedgerAtRandom(rng *rand.Rand, o *outageInputTables, routeOfRow map[string]string) {
 	switch rng.IntN(7) {
 	case 0:
 		o.ledger = o.ledger[rng.IntN(len(o.ledger)+1):]
@@ -109,7 +109,7 @@ func TestNoPaidKeyIsFreed(t *testing.T) {
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		o, paid, routes := randomOutage(rng)
-		for i, row := range mustReconcile(t, inputFromTexts(o.csvFiles())).Rows {
+		for i, row := range mustReconcile(t, inputFromTexts(o.csvTexts())).Rows {
 			if row.Verdict != map[bool]string{true: "committed", false: "not_applied"}[paid[i]] {
 				t.Fatalf("seed %d, undamaged files: a key with paid = %v got %+v, want the true verdict",
 					seed, paid[i], row)
@@ -121,10 +121,10 @@ func TestNoPaidKeyIsFreed(t *testing.T) {
 			routeOfRow[row[2]] = routes[i]
 		}
 		for range 1 + rng.IntN(2) {
-			damageTables(rng, o, routeOfRow)
+			damageLogOrLedgerAtRandom(rng, o, routeOfRow)
 		}
 
-		for i, row := range mustReconcile(t, inputFromTexts(o.csvFiles())).Rows {
+		for i, row := range mustReconcile(t, inputFromTexts(o.csvTexts())).Rows {
 			if row.Verdict == "not_applied" {
 				freed++
 			}

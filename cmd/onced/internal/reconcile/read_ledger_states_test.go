@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// inputWithLedger returns the tables of outageWithOneKey("order-0001") with another ledger.
+// inputWithLedger returns the tables of outageWithUnappliedKey("order-0001") with another ledger.
 func inputWithLedger(ledger string) Input {
-	export, log, _ := outageWithOneKey("order-0001").csvFiles()
+	export, log, _ := outageWithUnappliedKey("order-0001").csvTexts()
 	return inputFromTexts(export, log, ledger)
 }
 
@@ -29,7 +29,9 @@ func TestOnlyADoneStateCommits(t *testing.T) {
 		notDone:  {"pending", "created", "authorised", "failed", "0", "1", "Abgelehnt", "", "NULL", "unpaid", "not paid", "402", "302", "2000", "200 declined"},
 	} {
 		for _, state := range states {
-			t.Run(state, func(t *testing.T) { assertReasons(t, inputWithLedgerStates("state", "completed", state), want) })
+			t.Run(state, func(t *testing.T) {
+				reconcileAndAssertReasons(t, inputWithLedgerStates("state", "completed", state), want)
+			})
 		}
 	}
 }
@@ -37,13 +39,13 @@ func TestOnlyADoneStateCommits(t *testing.T) {
 func TestStatus202IsDoneOnlyIfItIsNamed(t *testing.T) {
 	for _, state := range []string{"202", "202.0", "202,00", "202 OK", "202 Accepted", "HTTP 202"} {
 		t.Run(state, func(t *testing.T) {
-			assertReasons(t, inputWithLedgerStates("status", "200", state), notDone)
-			assertReasons(t, inputWithLedgerStates("status", state, state), notDone)
+			reconcileAndAssertReasons(t, inputWithLedgerStates("status", "200", state), notDone)
+			reconcileAndAssertReasons(t, inputWithLedgerStates("status", state, state), notDone)
 
 			for done, want := range map[string]Reason{"2xx": notDone, state: inLedger} {
 				in := inputWithLedgerStates("status", "200", state)
 				in.Done = []string{done}
-				assertReasons(t, in, want)
+				reconcileAndAssertReasons(t, in, want)
 			}
 		})
 	}
@@ -71,9 +73,9 @@ func TestAnHTTPStatusAsTheOnlyEvidenceIsReported(t *testing.T) {
 }
 
 func TestAllRowsOfAKeyMustBeDone(t *testing.T) {
-	assertReasons(t, inputWithLedgerStates("state", "paid", "paid", "refunded"), inLedger)
+	reconcileAndAssertReasons(t, inputWithLedgerStates("state", "paid", "paid", "refunded"), inLedger)
 	for line, states := range map[int][]string{4: {"pending", "paid"}, 5: {"paid", "pending"}} {
-		if row := assertReasons(t, inputWithLedgerStates("state", "paid", states...), notDone).Rows[0]; row.LedgerLine != line {
+		if row := reconcileAndAssertReasons(t, inputWithLedgerStates("state", "paid", states...), notDone).Rows[0]; row.LedgerLine != line {
 			t.Errorf("a key with the states %q: %+v, want ledger line %d, the pending row", states, row, line)
 		}
 	}
@@ -86,26 +88,28 @@ func TestDoneReplacesTheDefaultLedgerStates(t *testing.T) {
 	} {
 		in := inputWithLedgerStates("state", "Gebucht", state)
 		in.Done = []string{"Ausgeführt", " 1"}
-		t.Run(state, func(t *testing.T) { assertReasons(t, in, want) })
+		t.Run(state, func(t *testing.T) { reconcileAndAssertReasons(t, in, want) })
 	}
 }
 
 func TestALedgerWithOneStateCountsAsDone(t *testing.T) {
 	for _, state := range []string{"Abgeschlossen", "1", "OK", "renewed"} {
-		if got := assertReasons(t, inputWithLedgerStates("state", state, state), inLedger).States; !got.AllDone || got.Only != state {
+		if got := reconcileAndAssertReasons(t, inputWithLedgerStates("state", state, state), inLedger).States; !got.AllDone || got.Only != state {
 			t.Errorf("a ledger whose only state is %q: %+v, want AllDone, and that state as Only", state, got)
 		}
 	}
 	for _, state := range []string{"", "NULL", "(null)", "-", "Pending", "created", "authorized", "NEW", "on_hold", "card_declined", "500"} {
-		t.Run(state, func(t *testing.T) { assertReasons(t, inputWithLedgerStates("state", state, state), notDone) })
+		t.Run(state, func(t *testing.T) {
+			reconcileAndAssertReasons(t, inputWithLedgerStates("state", state, state), notDone)
+		})
 	}
-	if got := assertReasons(t, inputWithLedgerStates("state", "paid", "paid"), inLedger).States; got.AllDone {
+	if got := reconcileAndAssertReasons(t, inputWithLedgerStates("state", "paid", "paid"), inLedger).States; got.AllDone {
 		t.Errorf("a ledger whose only state is paid: %+v, want AllDone false, since that state needs no warning", got)
 	}
 	const failedOnly = "customer,key,state\nalice,order-0001,Abgelehnt\n"
-	assertReasons(t, inputWithLedger(failedOnly), notDone)
+	reconcileAndAssertReasons(t, inputWithLedger(failedOnly), notDone)
 	// The shop returns 200 for a decline, and only a row from before the log has another state.
-	assertReasons(t, inputWithLedger(failedOnly+"carol,b,Abgelehnt\ncarol,c,Abgelehnt\ndave,earlier,Gebucht\n"), notDone)
+	reconcileAndAssertReasons(t, inputWithLedger(failedOnly+"carol,b,Abgelehnt\ncarol,c,Abgelehnt\ndave,earlier,Gebucht\n"), notDone)
 }
 
 func TestTheStateColumnIsFoundByItsName(t *testing.T) {
@@ -113,10 +117,12 @@ func TestTheStateColumnIsFoundByItsName(t *testing.T) {
 		"state", "STATUS", "payment_status", "Payment Status", "paymentStatus",
 		"statusCode", "HTTPStatus", "order.state", "Status (neu)",
 	} {
-		t.Run(column, func(t *testing.T) { assertReasons(t, inputWithLedgerStates(column, "paid", "created"), notDone) })
+		t.Run(column, func(t *testing.T) {
+			reconcileAndAssertReasons(t, inputWithLedgerStates(column, "paid", "created"), notDone)
+		})
 	}
 	for _, column := range []string{"statement", "real_estate", "BankStatement", "STATEMENT_ID", "note"} {
-		if got := assertReasons(t, inputWithLedgerStates(column, "paid", "failed"), inLedger).States; !got.AllDone || got.Only != "" {
+		if got := reconcileAndAssertReasons(t, inputWithLedgerStates(column, "paid", "failed"), inLedger).States; !got.AllDone || got.Only != "" {
 			t.Errorf("a ledger with the column %s: %+v, want AllDone, as without a state column", column, got)
 		}
 	}
@@ -130,9 +136,9 @@ func TestSeveralStateColumnsCommitNothing(t *testing.T) {
 	} {
 		in := inputWithLedger(ledger + "alice,order-0001,paid,CA,0\n")
 		in.StateColumn = column
-		t.Run(column, func(t *testing.T) { assertReasons(t, in, want) })
+		t.Run(column, func(t *testing.T) { reconcileAndAssertReasons(t, in, want) })
 	}
-	assertReasons(t, inputWithLedger(ledger), notInLedger)
+	reconcileAndAssertReasons(t, inputWithLedger(ledger), notInLedger)
 }
 
 func TestStatesInJSONLedgersDecideTheVerdict(t *testing.T) {
@@ -146,7 +152,7 @@ func TestStatesInJSONLedgersDecideTheVerdict(t *testing.T) {
 		own + "}\n" + other + `,"status":"paid"}`:                     notDone,
 		own + `,"status":"paid"}` + "\n" + other + `,"state":"paid"}`: severalStateColumns,
 	} {
-		t.Run(ledger, func(t *testing.T) { assertReasons(t, inputWithLedger(ledger), want) })
+		t.Run(ledger, func(t *testing.T) { reconcileAndAssertReasons(t, inputWithLedger(ledger), want) })
 	}
 }
 
@@ -195,7 +201,7 @@ func TestNoRowThatIsNotDoneIsCommitted(t *testing.T) {
 		}
 		rng.Shuffle(len(rows), func(i, j int) { rows[i], rows[j] = rows[j], rows[i] })
 
-		export, log, _ := o.csvFiles()
+		export, log, _ := o.csvTexts()
 		column := []string{"state", "Status", "payment_status", "orderState"}[rng.IntN(4)]
 		in := inputFromTexts(export, log, formatCSV("customer,key,"+column+",response", rows))
 		if rng.IntN(2) == 0 {

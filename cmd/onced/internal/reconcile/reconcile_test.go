@@ -19,41 +19,41 @@ const payments = "POST /payments"
 
 var exportTime = time.Date(2026, 5, 3, 4, 10, 0, 0, time.UTC)
 
-// outageTables is the three tables of a service.
-type outageTables struct {
+// outageInputTables is the three tables of a service.
+type outageInputTables struct {
 	records     []idem.Record
 	log, ledger [][]string
 }
 
-func (o *outageTables) logRequest(customer, key, route, status string) (id string) {
+func (o *outageInputTables) logRequest(customer, key, route, status string) (id string) {
 	id = fmt.Sprint("request-", len(o.log))
 	o.log = append(o.log, []string{id, customer, key, route, status})
 	return id
 }
 
-func (o *outageTables) addLedgerRow(customer, key string) {
+func (o *outageInputTables) addLedgerRow(customer, key string) {
 	o.ledger = append(o.ledger, []string{customer, key, fmt.Sprint("p", len(o.ledger))})
 }
 
-func (o *outageTables) addSuccess(customer, key, route string) {
+func (o *outageInputTables) addSuccessToLogAndLedger(customer, key, route string) {
 	o.logRequest(customer, key, route, "201")
 	o.addLedgerRow(customer, key)
 }
 
 // addUncertainKey adds a request that leaves its key uncertain, in a namespace with a caller rule.
-func (o *outageTables) addUncertainKey(customer, key, route string) {
+func (o *outageInputTables) addUncertainKey(customer, key, route string) {
 	o.records = append(o.records, idem.Record{
 		Namespace: "shop", Key: idem.StoredKey(key, customer), SentKey: key, Token: "1700000000000001", Version: 2,
 		Operation: route, CorrelationID: o.logRequest(customer, key, route, "500"),
 	})
 }
 
-// outageWithOneKey returns an outage in which the ledger proves that a key of alice did not run.
-func outageWithOneKey(key string) *outageTables {
-	o := &outageTables{}
-	o.addSuccess("carol", "b", payments)
+// outageWithUnappliedKey returns an outage in which the ledger proves that a key of alice did not run.
+func outageWithUnappliedKey(key string) *outageInputTables {
+	o := &outageInputTables{}
+	o.addSuccessToLogAndLedger("carol", "b", payments)
 	o.addUncertainKey("alice", key, payments)
-	o.addSuccess("carol", "c", payments)
+	o.addSuccessToLogAndLedger("carol", "c", payments)
 	return o
 }
 
@@ -64,7 +64,7 @@ func formatCSV(header string, rows [][]string) string {
 	return text.String()
 }
 
-func (o *outageTables) csvFiles() (export, log, ledger string) {
+func (o *outageInputTables) csvTexts() (export, log, ledger string) {
 	var text strings.Builder
 	_, _ = triage.Export(&text, o.records, exportTime)
 	return text.String(), formatCSV("request_id,customer,key,route,status", o.log), formatCSV("customer,key,payment_id", o.ledger)
@@ -84,8 +84,8 @@ func mustReconcile(t testing.TB, in Input) *Result {
 	return result
 }
 
-// assertReasons checks the reason of each key, and that only two reasons come with a verdict.
-func assertReasons(t *testing.T, in Input, reasons ...Reason) *Result {
+// reconcileAndAssertReasons checks the reason of each key, and that only two reasons come with a verdict.
+func reconcileAndAssertReasons(t *testing.T, in Input, reasons ...Reason) *Result {
 	t.Helper()
 	result := mustReconcile(t, in)
 	var got []Reason
@@ -101,28 +101,28 @@ func assertReasons(t *testing.T, in Input, reasons ...Reason) *Result {
 	return result
 }
 
-// outageCase is one difference from outageWithOneKey("order-0001"), and the reasons that it leads to.
+// outageCase is one difference from outageWithUnappliedKey("order-0001"), and the reasons that it leads to.
 type outageCase struct {
 	name    string
-	modify  func(o *outageTables)
+	modify  func(o *outageInputTables)
 	reasons []Reason
 }
 
-func wantReasons(reasons ...Reason) []Reason { return reasons }
+func reasonList(reasons ...Reason) []Reason { return reasons }
 
 func runOutageCases(t *testing.T, changes []outageCase) {
 	for _, c := range changes {
 		t.Run(c.name, func(t *testing.T) {
-			o := outageWithOneKey("order-0001")
+			o := outageWithUnappliedKey("order-0001")
 			c.modify(o)
-			assertReasons(t, inputFromTexts(o.csvFiles()), c.reasons...)
+			reconcileAndAssertReasons(t, inputFromTexts(o.csvTexts()), c.reasons...)
 		})
 	}
 }
 
 func TestOnlyTheRequestsOwnRecordGetsAVerdict(t *testing.T) {
-	inner := func(key, operation string) func(o *outageTables) {
-		return func(o *outageTables) {
+	inner := func(key, operation string) func(o *outageInputTables) {
+		return func(o *outageInputTables) {
 			r := o.records[0]
 			r.Namespace, r.Key, r.SentKey, r.Operation = "payouts", key, "", operation
 			o.records = append(o.records, r)
@@ -130,34 +130,34 @@ func TestOnlyTheRequestsOwnRecordGetsAVerdict(t *testing.T) {
 	}
 
 	runOutageCases(t, []outageCase{
-		{"nothing", func(*outageTables) {}, wantReasons(notInLedger)},
-		{"no sent key", func(o *outageTables) { o.records[0].SentKey = "" }, wantReasons(notInLedger)},
-		{"no caller rule", func(o *outageTables) { o.records[0].Key, o.records[0].SentKey = "order-0001", "" }, wantReasons(notInLedger)},
-		{"key-mode", func(o *outageTables) { o.records[0].Key = idem.StoredKey("order-0001:live", "alice") }, wantReasons(notInLedger)},
-		{"a header in quotes", func(o *outageTables) { o.log[1][2] = `"order-0001"`; o.addLedgerRow("alice", `"order-0001"`) }, wantReasons(inLedger)},
-		{"an id that the export marks", func(o *outageTables) { o.log[1][0], o.records[0].CorrelationID = "007;=;'a", "007;=;'a" }, wantReasons(notInLedger)},
-		{"another name for the caller", func(o *outageTables) { o.log[1][1] = "alice@example.com" }, wantReasons(notInLedger)},
-		{"a named operation", func(o *outageTables) {
+		{"nothing", func(*outageInputTables) {}, reasonList(notInLedger)},
+		{"no sent key", func(o *outageInputTables) { o.records[0].SentKey = "" }, reasonList(notInLedger)},
+		{"no caller rule", func(o *outageInputTables) { o.records[0].Key, o.records[0].SentKey = "order-0001", "" }, reasonList(notInLedger)},
+		{"key-mode", func(o *outageInputTables) { o.records[0].Key = idem.StoredKey("order-0001:live", "alice") }, reasonList(notInLedger)},
+		{"a header in quotes", func(o *outageInputTables) { o.log[1][2] = `"order-0001"`; o.addLedgerRow("alice", `"order-0001"`) }, reasonList(inLedger)},
+		{"an id that the export marks", func(o *outageInputTables) { o.log[1][0], o.records[0].CorrelationID = "007;=;'a", "007;=;'a" }, reasonList(notInLedger)},
+		{"another name for the caller", func(o *outageInputTables) { o.log[1][1] = "alice@example.com" }, reasonList(notInLedger)},
+		{"a named operation", func(o *outageInputTables) {
 			o.records[0].Operation, o.log[0][3], o.log[1][3], o.log[2][3] = "pay", "pay", "pay", "pay"
-		}, wantReasons(notInLedger)},
-		{"a row twice", func(o *outageTables) { o.records = append(o.records, o.records[0]) }, wantReasons(notInLedger)},
-		{"another name, and no sent key", func(o *outageTables) { o.log[1][1], o.records[0].SentKey = "alice@example.com", "" }, wantReasons(otherKey)},
-		{"the log has another key", func(o *outageTables) { o.log[1][2] = "order-0002" }, wantReasons(otherKey)},
-		{"a rounded customer", func(o *outageTables) { o.log[1][1] = "1.2E+19"; o.addLedgerRow("1.2E+19", "order-0001") }, wantReasons(lostCustomer)},
-		{"no customer", func(o *outageTables) { o.log[1][1] = ""; o.addLedgerRow("", "order-0001") }, wantReasons(lostCustomer)},
-		{"an effect id", func(o *outageTables) { o.records[0].EffectID = "e1" }, wantReasons(hasEffectID)},
-		{"another id", func(o *outageTables) { o.log[1][0] = "other" }, wantReasons(notInLog)},
-		{"no id", func(o *outageTables) { o.log[1][0], o.records[0].CorrelationID = "", "" }, wantReasons(notInLog)},
-		{"one id for two customers", func(o *outageTables) {
+		}, reasonList(notInLedger)},
+		{"a row twice", func(o *outageInputTables) { o.records = append(o.records, o.records[0]) }, reasonList(notInLedger)},
+		{"another name, and no sent key", func(o *outageInputTables) { o.log[1][1], o.records[0].SentKey = "alice@example.com", "" }, reasonList(otherKey)},
+		{"the log has another key", func(o *outageInputTables) { o.log[1][2] = "order-0002" }, reasonList(otherKey)},
+		{"a rounded customer", func(o *outageInputTables) { o.log[1][1] = "1.2E+19"; o.addLedgerRow("1.2E+19", "order-0001") }, reasonList(lostCustomer)},
+		{"no customer", func(o *outageInputTables) { o.log[1][1] = ""; o.addLedgerRow("", "order-0001") }, reasonList(lostCustomer)},
+		{"an effect id", func(o *outageInputTables) { o.records[0].EffectID = "e1" }, reasonList(hasEffectID)},
+		{"another id", func(o *outageInputTables) { o.log[1][0] = "other" }, reasonList(notInLog)},
+		{"no id", func(o *outageInputTables) { o.log[1][0], o.records[0].CorrelationID = "", "" }, reasonList(notInLog)},
+		{"one id for two customers", func(o *outageInputTables) {
 			o.log = slices.Insert(o.log, 2, []string{"request-1", "bob", "order-0001", payments, "500"})
-		}, wantReasons(sharedID)},
-		{"a wrapped call", inner(idem.StoredKey("payout:a@example.com", ""), "pay_out"), wantReasons(notInLedger, notARequest)},
-		{"a wrapped call with the request's key", inner("order-0001", "pay_out"), wantReasons(notInLedger, notARequest)},
-		{"a wrapped call without an operation", inner("order-0001", ""), wantReasons(notInLedger, notARequest)},
-		{"a guard behind the service", inner("transfer-0001", payments), wantReasons(notInLedger, otherKey)},
-		{"a guard behind the service, with the same key", inner("order-0001", "POST /transfers"), wantReasons(notInLedger, notARequest)},
-		{"only that guard's namespace is exported", func(o *outageTables) { o.records[0].Operation = "POST /transfers" }, wantReasons(notARequest)},
-		{"a guard behind the service, with the same key and path", inner("order-0001", payments), wantReasons(sharedCustomerAndKey, sharedCustomerAndKey)},
+		}, reasonList(sharedID)},
+		{"a wrapped call", inner(idem.StoredKey("payout:a@example.com", ""), "pay_out"), reasonList(notInLedger, notARequest)},
+		{"a wrapped call with the request's key", inner("order-0001", "pay_out"), reasonList(notInLedger, notARequest)},
+		{"a wrapped call without an operation", inner("order-0001", ""), reasonList(notInLedger, notARequest)},
+		{"a guard behind the service", inner("transfer-0001", payments), reasonList(notInLedger, otherKey)},
+		{"a guard behind the service, with the same key", inner("order-0001", "POST /transfers"), reasonList(notInLedger, notARequest)},
+		{"only that guard's namespace is exported", func(o *outageInputTables) { o.records[0].Operation = "POST /transfers" }, reasonList(notARequest)},
+		{"a guard behind the service, with the same key and path", inner("order-0001", payments), reasonList(sharedCustomerAndKey, sharedCustomerAndKey)},
 	})
 }
 
@@ -185,98 +185,104 @@ func TestTheOperationMustBeTheLoggedRoute(t *testing.T) {
 		{"POST /transfers", "pay", notARequest},
 	} {
 		t.Run(c.operation+" as "+c.logged, func(t *testing.T) {
-			o := outageWithOneKey("order-0001")
+			o := outageWithUnappliedKey("order-0001")
 			o.records[0].Operation = c.operation
 			o.log[0][3], o.log[1][3], o.log[2][3] = c.logged, c.logged, c.logged
-			assertReasons(t, inputFromTexts(o.csvFiles()), c.want)
+			reconcileAndAssertReasons(t, inputFromTexts(o.csvTexts()), c.want)
 		})
 	}
 }
 
 func TestCommittedNeedsTheRequestsOwnLedgerRow(t *testing.T) {
 	runOutageCases(t, []outageCase{
-		{"booked", func(o *outageTables) { o.addLedgerRow("alice", "order-0001") }, wantReasons(inLedger)},
-		{"the response was lost", func(o *outageTables) { o.addLedgerRow("alice", "order-0001"); o.log[1][4] = "201" }, wantReasons(inLedger)},
-		{"a row twice", func(o *outageTables) { o.addLedgerRow("alice", "order-0001"); o.ledger = append(o.ledger, o.ledger[2]) }, wantReasons(inLedger)},
-		{"two effects", func(o *outageTables) { o.addLedgerRow("alice", "order-0001"); o.addLedgerRow("alice", "order-0001") }, wantReasons(severalRows)},
-		{"the key was used elsewhere", func(o *outageTables) { o.addSuccess("alice", "order-0001", "POST /refunds") }, wantReasons(usedAgain)},
-		{"a request elsewhere may have had the effect", func(o *outageTables) {
+		{"booked", func(o *outageInputTables) { o.addLedgerRow("alice", "order-0001") }, reasonList(inLedger)},
+		{"the response was lost", func(o *outageInputTables) { o.addLedgerRow("alice", "order-0001"); o.log[1][4] = "201" }, reasonList(inLedger)},
+		{"a row twice", func(o *outageInputTables) {
+			o.addLedgerRow("alice", "order-0001")
+			o.ledger = append(o.ledger, o.ledger[2])
+		}, reasonList(inLedger)},
+		{"two effects", func(o *outageInputTables) {
+			o.addLedgerRow("alice", "order-0001")
+			o.addLedgerRow("alice", "order-0001")
+		}, reasonList(severalRows)},
+		{"the key was used elsewhere", func(o *outageInputTables) { o.addSuccessToLogAndLedger("alice", "order-0001", "POST /refunds") }, reasonList(usedAgain)},
+		{"a request elsewhere may have had the effect", func(o *outageInputTables) {
 			o.logRequest("alice", "order-0001", "POST /refunds", "500")
 			o.addLedgerRow("alice", "order-0001")
-		}, wantReasons(usedElsewhere)},
-		{"an earlier one may have had it", func(o *outageTables) {
+		}, reasonList(usedElsewhere)},
+		{"an earlier one may have had it", func(o *outageInputTables) {
 			o.logRequest("bob", "order-0002", "POST /refunds", "504")
 			o.addLedgerRow("bob", "order-0002")
 			o.addUncertainKey("bob", "order-0002", payments)
-		}, wantReasons(noSuccessAfter, usedElsewhere)},
-		{"a request elsewhere was refused", func(o *outageTables) {
+		}, reasonList(noSuccessAfter, usedElsewhere)},
+		{"a request elsewhere was refused", func(o *outageInputTables) {
 			o.logRequest("alice", "order-0001", "POST /refunds", "422")
 			o.addLedgerRow("alice", "order-0001")
-		}, wantReasons(inLedger)},
-		{"a redirect added the final slash", func(o *outageTables) {
+		}, reasonList(inLedger)},
+		{"a redirect added the final slash", func(o *outageInputTables) {
 			o.logRequest("alice", "order-0001", payments+"/", "308")
 			o.addLedgerRow("alice", "order-0001")
-		}, wantReasons(inLedger)},
-		{"refunds have the keys of their payments", func(o *outageTables) {
+		}, reasonList(inLedger)},
+		{"refunds have the keys of their payments", func(o *outageInputTables) {
 			o.logRequest("carol", "b", "POST /refunds", "201")
 			o.addLedgerRow("bob", "paid-before-the-log")
 			o.addUncertainKey("bob", "paid-before-the-log", "POST /refunds")
 			o.addUncertainKey("bob", "paid-before-the-ledger", "POST /refunds")
-			o.addSuccess("carol", "d", payments)
+			o.addSuccessToLogAndLedger("carol", "d", payments)
 			o.logRequest("carol", "d", "POST /refunds", "201")
-		}, wantReasons(notInLedger, borrowedKeys, borrowedKeys)},
-		{"the ledger has lowered another key", func(o *outageTables) {
+		}, reasonList(notInLedger, borrowedKeys, borrowedKeys)},
+		{"the ledger has lowered another key", func(o *outageInputTables) {
 			o.logRequest("alice", "ORDER-0001", payments, "201")
 			o.addLedgerRow("alice", "order-0001")
-		}, wantReasons(nearRequest)},
+		}, reasonList(nearRequest)},
 	})
 }
 
 func TestTheLedgerMustProveCompleteForTheRoute(t *testing.T) {
-	routes := func(proven, open string) func(o *outageTables) {
-		return func(o *outageTables) {
+	routes := func(proven, open string) func(o *outageInputTables) {
+		return func(o *outageInputTables) {
 			o.log[0][3], o.log[1][3], o.log[2][3] = proven, open, proven
 			o.records[0].Operation = open
 		}
 	}
 
 	runOutageCases(t, []outageCase{
-		{"it begins late", func(o *outageTables) { o.ledger = o.ledger[1:] }, wantReasons(missesSuccesses)},
-		{"it ends early", func(o *outageTables) { o.ledger = o.ledger[:1] }, wantReasons(missesSuccesses)},
-		{"it has a gap", func(o *outageTables) { o.logRequest("bob", "order-0002", payments, "303") }, wantReasons(missesSuccesses)},
-		{"the request itself succeeded", func(o *outageTables) { o.log[1][4] = "200" }, wantReasons(missesSuccesses)},
-		{"it lacks another route", func(o *outageTables) { o.logRequest("bob", "order-0002", "POST /refunds", "201") }, wantReasons(notInLedger)},
-		{"it lacks what had no effect", func(o *outageTables) {
+		{"it begins late", func(o *outageInputTables) { o.ledger = o.ledger[1:] }, reasonList(missesSuccesses)},
+		{"it ends early", func(o *outageInputTables) { o.ledger = o.ledger[:1] }, reasonList(missesSuccesses)},
+		{"it has a gap", func(o *outageInputTables) { o.logRequest("bob", "order-0002", payments, "303") }, reasonList(missesSuccesses)},
+		{"the request itself succeeded", func(o *outageInputTables) { o.log[1][4] = "200" }, reasonList(missesSuccesses)},
+		{"it lacks another route", func(o *outageInputTables) { o.logRequest("bob", "order-0002", "POST /refunds", "201") }, reasonList(notInLedger)},
+		{"it lacks what had no effect", func(o *outageInputTables) {
 			for _, status := range []string{"307", "4.02E+02", "404.0", "409 Conflict", "503", "", "-"} {
 				o.logRequest("bob", "order-0002", payments, status)
 			}
 			o.logRequest("bob", "", payments, "200")
-		}, wantReasons(notInLedger)},
-		{"both begin late", func(o *outageTables) { o.log, o.ledger = o.log[1:], o.ledger[1:] }, wantReasons(noSuccessBefore)},
-		{"both end early", func(o *outageTables) { o.log, o.ledger = o.log[:2], o.ledger[:1] }, wantReasons(noSuccessAfter)},
-		{"only a replay follows", func(o *outageTables) { o.log[2][2], o.ledger = "b", o.ledger[:1] }, wantReasons(noSuccessAfter)},
-		{"an earlier attempt", func(o *outageTables) {
+		}, reasonList(notInLedger)},
+		{"both begin late", func(o *outageInputTables) { o.log, o.ledger = o.log[1:], o.ledger[1:] }, reasonList(noSuccessBefore)},
+		{"both end early", func(o *outageInputTables) { o.log, o.ledger = o.log[:2], o.ledger[:1] }, reasonList(noSuccessAfter)},
+		{"only a replay follows", func(o *outageInputTables) { o.log[2][2], o.ledger = "b", o.ledger[:1] }, reasonList(noSuccessAfter)},
+		{"an earlier attempt", func(o *outageInputTables) {
 			o.log = slices.Insert(o.log, 0, []string{"first", "alice", "order-0001", payments, "500"})
-		}, wantReasons(noSuccessBefore)},
-		{"a later key", func(o *outageTables) { o.addUncertainKey("bob", "order-0002", payments) }, wantReasons(noSuccessAfter, noSuccessAfter)},
-		{"ids in the path", routes("POST /orders/7/pay?a=1", "POST /orders/ord_8c1f22/pay"), wantReasons(notInLedger)},
-		{"another route", routes("POST /refunds", payments), wantReasons(noSuccessBefore)},
-		{"a digit in a route's name", routes("POST /pay/b2b", "POST /pay/p2p"), wantReasons(noSuccessBefore)},
+		}, reasonList(noSuccessBefore)},
+		{"a later key", func(o *outageInputTables) { o.addUncertainKey("bob", "order-0002", payments) }, reasonList(noSuccessAfter, noSuccessAfter)},
+		{"ids in the path", routes("POST /orders/7/pay?a=1", "POST /orders/ord_8c1f22/pay"), reasonList(notInLedger)},
+		{"another route", routes("POST /refunds", payments), reasonList(noSuccessBefore)},
+		{"a digit in a route's name", routes("POST /pay/b2b", "POST /pay/p2p"), reasonList(noSuccessBefore)},
 	})
 
-	o := outageWithOneKey("order-0001")
+	o := outageWithUnappliedKey("order-0001")
 	o.logRequest("bob", "order-0002", payments, "201")
 	o.logRequest("bob", "order-0003", "POST /refunds", "201")
-	if got := mustReconcile(t, inputFromTexts(o.csvFiles())).Misses; !slices.Equal(got, []Miss{{5, "bob", "order-0002", payments}}) {
+	if got := mustReconcile(t, inputFromTexts(o.csvTexts())).Misses; !slices.Equal(got, []Miss{{5, "bob", "order-0002", payments}}) {
 		t.Errorf("successes that the ledger lacks = %v, want only bob's order-0002 in line 5", got)
 	}
 }
 
 func TestNotAppliedNeedsAFreshAuthoritativeLedger(t *testing.T) {
-	o := outageWithOneKey("order-0001")
+	o := outageWithUnappliedKey("order-0001")
 	o.addUncertainKey("bob", "order-0002", payments)
 	o.addLedgerRow("bob", "order-0002")
-	o.addSuccess("carol", "d", payments)
+	o.addSuccessToLogAndLedger("carol", "d", payments)
 	for _, c := range []struct {
 		change func(in *Input)
 		want   Reason
@@ -288,12 +294,12 @@ func TestNotAppliedNeedsAFreshAuthoritativeLedger(t *testing.T) {
 		{func(in *Input) { in.Ledger.Saved = time.Time{} }, staleLedger},
 		{func(in *Input) { in.Export.Saved = time.Time{} }, staleLog},
 	} {
-		in := inputFromTexts(o.csvFiles())
+		in := inputFromTexts(o.csvTexts())
 		c.change(&in)
-		assertReasons(t, in, c.want, inLedger)
+		reconcileAndAssertReasons(t, in, c.want, inLedger)
 	}
 	o.records[0].LeaseRuns, o.records[1].LeaseRuns = true, true
-	assertReasons(t, inputFromTexts(o.csvFiles()), leaseRuns, inLedger)
+	reconcileAndAssertReasons(t, inputFromTexts(o.csvTexts()), leaseRuns, inLedger)
 }
 
 func TestANearMatchGivesNoVerdict(t *testing.T) {
@@ -325,9 +331,9 @@ func TestANearMatchGivesNoVerdict(t *testing.T) {
 	} {
 		for _, spelling := range booked {
 			t.Run(spelling, func(t *testing.T) {
-				o := outageWithOneKey(key)
+				o := outageWithUnappliedKey(key)
 				o.addLedgerRow("alice", spelling)
-				if row := assertReasons(t, inputFromTexts(o.csvFiles()), nearMatch).Rows[0]; row.LedgerLine != 4 {
+				if row := reconcileAndAssertReasons(t, inputFromTexts(o.csvTexts()), nearMatch).Rows[0]; row.LedgerLine != 4 {
 					t.Errorf("near match of %q: %+v, want ledger line 4", key, row)
 				}
 			})
@@ -335,40 +341,40 @@ func TestANearMatchGivesNoVerdict(t *testing.T) {
 	}
 
 	runOutageCases(t, []outageCase{
-		{"the customer", func(o *outageTables) { o.addLedgerRow("Alice ", "order-0001") }, wantReasons(nearMatch)},
-		{"as a retry spelled it", func(o *outageTables) {
+		{"the customer", func(o *outageInputTables) { o.addLedgerRow("Alice ", "order-0001") }, reasonList(nearMatch)},
+		{"as a retry spelled it", func(o *outageInputTables) {
 			o.logRequest("alice", "ORDER-1", payments, "500")
 			o.addLedgerRow("alice", "ORDER-1")
-		}, wantReasons(nearMatch)},
-		{"an unknown customer", func(o *outageTables) { o.addLedgerRow("1.2E+19", "order-0001") }, wantReasons(otherCustomer)},
-		{"no key", func(o *outageTables) { o.addLedgerRow("alice", "NULL") }, wantReasons(keyless)},
-		{"no key, and a rounded customer", func(o *outageTables) { o.log[1][1] = "123456789012345"; o.addLedgerRow("1.23457E+14", "") }, wantReasons(keyless)},
-		{"an error for a key", func(o *outageTables) { o.addLedgerRow("", "#NAME?") }, wantReasons(keyless)},
-		{"the log names the wrong customer", func(o *outageTables) {
+		}, reasonList(nearMatch)},
+		{"an unknown customer", func(o *outageInputTables) { o.addLedgerRow("1.2E+19", "order-0001") }, reasonList(otherCustomer)},
+		{"no key", func(o *outageInputTables) { o.addLedgerRow("alice", "NULL") }, reasonList(keyless)},
+		{"no key, and a rounded customer", func(o *outageInputTables) { o.log[1][1] = "123456789012345"; o.addLedgerRow("1.23457E+14", "") }, reasonList(keyless)},
+		{"an error for a key", func(o *outageInputTables) { o.addLedgerRow("", "#NAME?") }, reasonList(keyless)},
+		{"the log names the wrong customer", func(o *outageInputTables) {
 			o.log[1][1] = "anonymous"
 			o.logRequest("alice", "order-0001", payments, "503")
 			o.addLedgerRow("alice", "order-0001")
-		}, wantReasons(otherCustomer)},
-		{"a retry under another name", func(o *outageTables) {
+		}, reasonList(otherCustomer)},
+		{"a retry under another name", func(o *outageInputTables) {
 			o.logRequest("a", "order-0001", payments, "409")
 			o.addLedgerRow("a", "order-0001")
-		}, wantReasons(otherCustomer)},
-		{"another customer's own key", func(o *outageTables) { o.addSuccess("bob", "order-0001", payments) }, wantReasons(notInLedger)},
-		{"effects from before the log", func(o *outageTables) {
+		}, reasonList(otherCustomer)},
+		{"another customer's own key", func(o *outageInputTables) { o.addSuccessToLogAndLedger("bob", "order-0001", payments) }, reasonList(notInLedger)},
+		{"effects from before the log", func(o *outageInputTables) {
 			for _, key := range []string{"order-000", "order-00011", "order-0010", "1", "2026-05-03"} {
 				o.addLedgerRow("alice", key)
 			}
 			o.addLedgerRow("bob", "")
-		}, wantReasons(notInLedger)},
+		}, reasonList(notInLedger)},
 	})
 
-	o := outageWithOneKey("12345678901234567890")
+	o := outageWithUnappliedKey("12345678901234567890")
 	o.addLedgerRow("alice", "12345678901234567891")
-	assertReasons(t, inputFromTexts(o.csvFiles()), notInLedger)
+	reconcileAndAssertReasons(t, inputFromTexts(o.csvTexts()), notInLedger)
 }
 
 func TestLedgersAreReadInCommonFormats(t *testing.T) {
-	export, log, _ := outageWithOneKey("order-0001").csvFiles()
+	export, log, _ := outageWithUnappliedKey("order-0001").csvTexts()
 	const text = `{"payment id":"007"}`
 	for ledger, response := range map[string]string{
 		"\ufeffsep=;\r\nLedger of May\r\n\r\nKey;Customer;payment id;\r\nb;carol;1;\r\norder-0001;alice;007;\r\n;;;\r\n":       text,
@@ -380,18 +386,18 @@ func TestLedgersAreReadInCommonFormats(t *testing.T) {
 		`[{"customer":"alice","key":"order-0001","id":7,"card":{"last":"4242"}},{"customer":4711,"key":12345678901234567890}]`: `{"card":{"last":"4242"},"id":7}`,
 		"```csv\ncustomer,key\nalice,order-0001\n```\n":                                                                        "",
 	} {
-		if row := assertReasons(t, inputFromTexts(export, log, ledger), inLedger).Rows[0]; string(row.Response) != response {
+		if row := reconcileAndAssertReasons(t, inputFromTexts(export, log, ledger), inLedger).Rows[0]; string(row.Response) != response {
 			t.Errorf("response from the ledger %q = %s, want %s", ledger, row.Response, response)
 		}
 	}
-	o := &outageTables{}
+	o := &outageInputTables{}
 	o.addUncertainKey("total", "7", payments)
-	export, log, _ = o.csvFiles()
-	assertReasons(t, inputFromTexts(export, log, "customer,key\ntotal,7\n"), inLedger) // elsewhere that is a count of rows
+	export, log, _ = o.csvTexts()
+	reconcileAndAssertReasons(t, inputFromTexts(export, log, "customer,key\ntotal,7\n"), inLedger) // elsewhere that is a count of rows
 }
 
 func TestARowThatCannotBeReadStopsEverything(t *testing.T) {
-	export, log, ledger := outageWithOneKey("order-0001").csvFiles()
+	export, log, ledger := outageWithUnappliedKey("order-0001").csvTexts()
 	for _, c := range []struct{ export, log, ledger, want string }{
 		{ledger: ledger + "order-0001,p9\n", want: "ledger.csv: line 4: wrong number of fields"},
 		{ledger: ledger + "alice,order-00", want: "ledger.csv: line 4: wrong number of fields"},
@@ -448,18 +454,18 @@ func assertCSVRoundTrip(t *testing.T, result *Result) string {
 }
 
 func TestCellsStayTextInASpreadsheet(t *testing.T) {
-	o := &outageTables{}
+	o := &outageInputTables{}
 	o.addUncertainKey("007", "=1+1", "POST /a;=b")
 	o.ledger = [][]string{{"007", "=1+1", "x;=cmd"}}
 	const want = `,committed,"{""payment_id"":""x\u003b=cmd""}",the ledger has it,request-0,'007,'=1+1,"POST /a;'=b",2,2` + "\n"
-	if got := assertCSVRoundTrip(t, mustReconcile(t, inputFromTexts(o.csvFiles()))); !strings.HasSuffix(got, want) {
+	if got := assertCSVRoundTrip(t, mustReconcile(t, inputFromTexts(o.csvTexts()))); !strings.HasSuffix(got, want) {
 		t.Errorf("CSV with cells that look like formulas = %q, want it to end with %q", got, want)
 	}
 }
 
 // Whatever the files hold, the output can be resolved, and no key whose row is in the ledger is freed.
 func FuzzRun(f *testing.F) {
-	export, log, ledger := outageWithOneKey("order-0001").csvFiles()
+	export, log, ledger := outageWithUnappliedKey("order-0001").csvTexts()
 	f.Add(export, log, ledger, "")
 	f.Add(export, log, ledger+"bob,x,\"p8\n", "carol,d,p9\"\n")
 	f.Add(export, log, `{"customer":"alice","key":"order-0001","response":[1]}`, "")

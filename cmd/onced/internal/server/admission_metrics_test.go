@@ -29,7 +29,7 @@ func TestACrowdedNodeSaysSoAndPacesNewClaims(t *testing.T) {
 	}
 	i, err := Open(t.Context(), Options{
 		Cluster: cluster.Config{
-			NodeID: "n1", Listener: &idleListener{closed: make(chan struct{})},
+			NodeID: "n1", Listener: &neverAcceptingListener{closed: make(chan struct{})},
 			OnHalt: func(e *cluster.HaltError) { t.Errorf("the node halted: %v", e) },
 		},
 		RequestTimeout: time.Second, Logger: slog.New(slog.DiscardHandler),

@@ -12,21 +12,23 @@ import (
 	"github.com/onced/onced/cluster"
 )
 
-// idleListener accepts nothing, and takes a while to close.
-type idleListener struct {
+// neverAcceptingListener accepts nothing, and takes a while to close.
+type neverAcceptingListener struct {
 	closeDelay time.Duration
 	closed     chan struct{}
 	once       sync.Once
 }
 
-func (l *idleListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
+func (l *neverAcceptingListener) Addr() net.Addr {
+	return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
+}
 
-func (l *idleListener) Accept() (net.Conn, error) {
+func (l *neverAcceptingListener) Accept() (net.Conn, error) {
 	<-l.closed
 	return nil, net.ErrClosed
 }
 
-func (l *idleListener) Close() error {
+func (l *neverAcceptingListener) Close() error {
 	time.Sleep(l.closeDelay)
 	l.once.Do(func() { close(l.closed) })
 	return nil
@@ -37,11 +39,11 @@ func TestAStopThatHangsEnds(t *testing.T) {
 		logger := slog.New(slog.DiscardHandler)
 		i, err := Open(t.Context(), Options{
 			Cluster: cluster.Config{
-				NodeID: "n1", Listener: &idleListener{closeDelay: 2 * stopTimeout, closed: make(chan struct{})},
+				NodeID: "n1", Listener: &neverAcceptingListener{closeDelay: 2 * stopTimeout, closed: make(chan struct{})},
 				OnHalt: func(e *cluster.HaltError) { t.Errorf("the node halted: %v", e) },
 			},
 			RequestTimeout: time.Second, Logger: logger,
-			ListenHTTP: func() (net.Listener, error) { return &idleListener{closed: make(chan struct{})}, nil },
+			ListenHTTP: func() (net.Listener, error) { return &neverAcceptingListener{closed: make(chan struct{})}, nil },
 		})
 		if err != nil {
 			t.Fatal(err)
