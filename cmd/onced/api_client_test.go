@@ -58,7 +58,8 @@ func TestUnavailableReportsTheAttemptID(t *testing.T) {
 // A response that decides ends the round: no other node is asked.
 func TestDecidedResponseEndsTheFailover(t *testing.T) {
 	t.Parallel()
-	conflict := newFixedResponseNode(t, 422, strings.NewReplacer("503", "422", "idempotency_unavailable", "idempotency_key_conflict").Replace(unavailableBody))
+	conflict := newFixedResponseNode(t, 422,
+		strings.NewReplacer("503", "422", "idempotency_unavailable", "idempotency_key_conflict").Replace(unavailableBody))
 	other := newFixedResponseNode(t, 201, reservedBody)
 	got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", conflict.URL+","+other.URL)
 	if got.code != exitConflict || len(other.receivedAttemptIDs(t)) != 0 {

@@ -49,7 +49,8 @@ func TestCommandsRefuseAClusterOfAnotherLineage(t *testing.T) {
 	refused.assertExitAndOutput(t, exitExecFailed, "another cluster", found[1])
 
 	runCommand(t, env, "", "key", "get", "order-0001", "--lineage", "any").assertExitAndOutput(t, exitNotFound, "idempotency_not_found")
-	runCommand(t, env, "", "exec", "--key", "order-0001", "--endpoints", other[0]+","+kept[0], "--", "echo", "ran").assertExitAndOutput(t, exitOK, "ran")
+	runCommand(t, env, "", "exec", "--key", "order-0001", "--endpoints", other[0]+","+kept[0], "--", "echo", "ran").
+		assertExitAndOutput(t, exitOK, "ran")
 	runCommand(t, env, "", "key", "get", "order-0001", "--endpoints", other[0]+","+kept[0]).assertExitAndOutput(t, exitOK, "committed")
 	runCommand(t, env, "", "status", "--lineage", "two words").assertExitAndOutput(t, exitUsage, "onced status shows")
 }

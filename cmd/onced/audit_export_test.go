@@ -138,7 +138,8 @@ func TestAuditExportStartsOverInAnotherCluster(t *testing.T) {
 		n.assertNextExportPrints(n.cancelKeysToAddEntries("before", 5), "")
 		// The backup had all that was exported, so only the id tells the two apart.
 		n.cluster.Store(&memoryClusterWithID{n.cluster.Load().Cluster, "second", "first"})
-		n.assertNextExportPrints(append(n.cancelKeysToAddEntries("before", 5), n.cancelKeysToAddEntries("after", 1)...), "the cursor is of cluster first, and this is cluster second")
+		n.assertNextExportPrints(append(n.cancelKeysToAddEntries("before", 5), n.cancelKeysToAddEntries("after", 1)...),
+			"the cursor is of cluster first, and this is cluster second")
 		n.replaceCluster("third", "first")
 		n.assertNextExportPrints(n.cancelKeysToAddEntries("third", 2), "may have missed")
 		n.assertNextExportPrints(nil, "")

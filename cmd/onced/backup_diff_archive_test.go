@@ -90,7 +90,8 @@ func TestDiffWarnsOfAnArchiveThatEndsBeforeTheLastDecision(t *testing.T) {
 		}, args...)...)
 	}
 	diff(url, sent.Index, "--strict", "--until", fmt.Sprint(sent.Index)).assertExitAndOutput(t, exitOK, "to import: 1")
-	diff(url, sent.Index+1, "--strict", "--until", fmt.Sprint(sent.Index)).assertExitAndOutput(t, exitInternal, "to import: 1", "may lack keys that have run")
+	diff(url, sent.Index+1, "--strict", "--until", fmt.Sprint(sent.Index)).
+		assertExitAndOutput(t, exitInternal, "to import: 1", "may lack keys that have run")
 	diff(url, sent.Index+100).assertExitAndOutput(t, exitOK, "warning: the archive ends before the last decision")
 	diff(formerDir, sent.Index).assertExitAndOutput(t, exitUsage, "--last-decision is for an archive")
 }
@@ -115,7 +116,8 @@ func TestDiffFindsKeysThatASiblingClusterHasRun(t *testing.T) {
 		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, "--for-import", "default"}, args...)...)
 	}
 	diff(url).assertExitAndOutput(t, exitOK, "to import: 0", "again with --cluster-id "+sibling.clusterID)
-	diff(url, "--strict").assertExitAndOutput(t, exitInternal, "to import: 0", "again with --cluster-id "+sibling.clusterID, "may lack keys that have run")
+	diff(url, "--strict").
+		assertExitAndOutput(t, exitInternal, "to import: 0", "again with --cluster-id "+sibling.clusterID, "may lack keys that have run")
 	for _, args := range [][]string{{url, "--cluster-id", sibling.clusterID}, {siblingDir}} {
 		got := diff(args...)
 		if got.code != exitOK ||

@@ -86,10 +86,12 @@ func TestArchiveRestoreKeepsKeysAndHoldsNamespaces(t *testing.T) {
 	last := former.commitKeyAndAwaitArchive("default", "order-0002")
 	former.stop()
 
-	runCommand(t, nil, "", "backup", "inspect", url).assertExitAndOutput(t, exitOK, "cluster "+former.clusterID+": a restore reaches index ", "n1 ")
+	runCommand(t, nil, "", "backup", "inspect", url).
+		assertExitAndOutput(t, exitOK, "cluster "+former.clusterID+": a restore reaches index ", "n1 ")
 	runCommand(t, nil, "", "backup", "verify", url).assertExitAndOutput(t, exitOK, ": whole: cluster "+former.clusterID, "records: 3")
 	dry := filepath.Join(t.TempDir(), "data")
-	runCommand(t, nil, "", "backup", "restore", "file://"+url, "--data-dir", dry, "--dry-run").assertExitAndOutput(t, exitOK, "records: 3", `default "order-0001"`)
+	runCommand(t, nil, "", "backup", "restore", "file://"+url, "--data-dir", dry, "--dry-run").
+		assertExitAndOutput(t, exitOK, "records: 3", `default "order-0001"`)
 	if _, err := os.Stat(dry); err == nil {
 		t.Error("a dry run has left its directory")
 	}
@@ -115,7 +117,8 @@ func TestArchiveRestoreKeepsKeysAndHoldsNamespaces(t *testing.T) {
 	}
 	successor.stop()
 
-	mustFailToRestore(t, url).assertExitAndOutput(t, exitRefused, former.clusterID, successor.clusterID, "--cluster-id ID", "nothing was changed")
+	mustFailToRestore(t, url).
+		assertExitAndOutput(t, exitRefused, former.clusterID, successor.clusterID, "--cluster-id ID", "nothing was changed")
 	mustFailToRestore(t, url, "--cluster-id", "c0ffee").assertExitAndOutput(t, exitRefused, `no cluster "c0ffee"`, former.clusterID)
 	_, again := mustRestoreToNewDir(t, url, "--cluster-id", successor.clusterID)
 	if again.UnknownAfter != report.Time || again.Time <= report.Time {
@@ -208,7 +211,8 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 			assertExitAndOutput(t, exitOK, "LACK the keys 0000000000c0ffee", "onced ns open default ")
 		for _, dryRun := range []string{"--dry-run=false", "--dry-run"} {
 			mustFailToRestore(t, whole, dryRun, "--no-hold", "beef").assertExitAndOutput(t, exitRefused, "of another cluster")
-			mustFailToRestore(t, whole, dryRun, "--not-before", time.Now().AddDate(1, 0, 0).Format(time.RFC3339)).assertExitAndOutput(t, exitRefused, "--far-ahead")
+			mustFailToRestore(t, whole, dryRun, "--not-before", time.Now().AddDate(1, 0, 0).Format(time.RFC3339)).
+				assertExitAndOutput(t, exitRefused, "--far-ahead")
 		}
 	})
 	t.Run("a clock behind what --until leaves out", func(t *testing.T) {
@@ -223,8 +227,10 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 		path, s := findSegmentWithIndex(t, dir, second.Index)
 		requireNoError(t, os.Truncate(path, 20))
 		before := fmt.Sprint(s.Name().First - 1)
-		mustFailToRestore(t, dir).assertExitAndOutput(t, exitRefused, s.Name().String()+" is damaged", "nothing was changed", "--until "+before)
-		runCommand(t, nil, "", "backup", "verify", dir).assertExitAndOutput(t, exitInternal, s.Name().String()+" is damaged", "is not whole")
+		mustFailToRestore(t, dir).
+			assertExitAndOutput(t, exitRefused, s.Name().String()+" is damaged", "nothing was changed", "--until "+before)
+		runCommand(t, nil, "", "backup", "verify", dir).
+			assertExitAndOutput(t, exitInternal, s.Name().String()+" is damaged", "is not whole")
 		mustRestoreToNewDir(t, dir, "--until", before)
 	})
 	t.Run("a lost end", func(t *testing.T) {
@@ -259,7 +265,8 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 		}
 		requireNoError(t, os.CopyFS(filepath.Join(dir, s.ClusterID, "0", "files"), os.DirFS(filepath.Join(own, "files"))))
 		dataDir := t.TempDir()
-		runCommand(t, nil, "", "backup", "restore", dir, "--data-dir", dataDir).assertExitAndOutput(t, exitOK, "another node's objects were used")
+		runCommand(t, nil, "", "backup", "restore", dir, "--data-dir", dataDir).
+			assertExitAndOutput(t, exitOK, "another node's objects were used")
 		requireNoError(t, newRestoreOrRecoverConfig(dataDir).Backup(io.Discard))
 	})
 	t.Run("an interruption", func(t *testing.T) {

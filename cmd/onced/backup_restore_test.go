@@ -111,7 +111,8 @@ func TestRestoreWarnsThatMembersMayHaveMoved(t *testing.T) {
 		args := append([]string{"backup", "restore", "-", "--data-dir", t.TempDir(), "--node-id", "n1"}, flags...)
 		return runCommand(t, nil, backupWithCommittedKey(t, time.Now()), args...)
 	}
-	restore("--cluster", "n1=127.0.0.1:4748,n2=127.0.0.1:4758,n3=127.0.0.1:4768").assertExitAndOutput(t, exitOK, "onced node add n2=", "if they have moved:")
+	restore("--cluster", "n1=127.0.0.1:4748,n2=127.0.0.1:4758,n3=127.0.0.1:4768").
+		assertExitAndOutput(t, exitOK, "onced node add n2=", "if they have moved:")
 	alone := restore()
 	alone.assertExitAndOutput(t, exitOK, "onced node add NAME=HOST")
 	if strings.Contains(alone.stdout, "moved") {

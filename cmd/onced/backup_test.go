@@ -276,7 +276,8 @@ func TestCompressedBackupsAreRead(t *testing.T) {
 		}
 		runCommand(t, nil, "", "backup", "verify", file).assertExitAndOutput(t, exitOK, "1 record")
 		runCommand(t, nil, b.String(), "backup", "diff", "-", file).assertExitAndOutput(t, exitOK, "NAMESPACE")
-		runCommand(t, nil, b.String()[:b.Len()/2], "backup", "restore", "-", "--data-dir", file+"-data").assertExitAndOutput(t, exitRefused, "damaged")
+		runCommand(t, nil, b.String()[:b.Len()/2], "backup", "restore", "-", "--data-dir", file+"-data").
+			assertExitAndOutput(t, exitRefused, "damaged")
 		runCommand(t, nil, "", "backup", "restore", file, "--data-dir", file+"-data").assertExitAndOutput(t, exitOK, "restored")
 	}
 	got := runCommand(t, nil, "age-encryption.org/v1\n", "backup", "verify", "-")

@@ -95,7 +95,8 @@ func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) {
 	write("go", "")
 	nodetest.Eventually(t, "Close would have given up", func() bool { return commits.Load() > 13 || !first.Running() })
 	write("token", "new")
-	if got := awaitProcessResult(first); got.code != 0 || !strings.Contains(got.stderr, "the key is committed") || strings.Contains(got.stderr, "was not recorded") {
+	if got := awaitProcessResult(first); got.code != 0 || !strings.Contains(got.stderr, "the key is committed") ||
+		strings.Contains(got.stderr, "was not recorded") {
 		t.Fatalf("exec after its API token was replaced: %+v, want exit code 0 and the key committed", got)
 	}
 

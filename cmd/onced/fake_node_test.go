@@ -22,7 +22,8 @@ const unavailableBody = `{"type":"about:blank","title":"T","status":503,"detail"
 const uncertainBody = `{"namespace":"payments","key":"order-0001","operation":"","status":"uncertain","attempt":1,` +
 	`"version":1,"createdAt":"2026-01-01T00:00:00.000Z","uncertainSince":"2026-01-01T00:00:30.000Z","replays":0}`
 
-// fixedResponseNode gives the same response to each call, and records the calls. With the status 0 it cuts the connection.
+// fixedResponseNode gives the same response to each call, and records the calls.
+// With the status 0 it cuts the connection.
 type fixedResponseNode struct {
 	*httptest.Server
 	mu     sync.Mutex

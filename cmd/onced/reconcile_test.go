@@ -38,9 +38,11 @@ after,alice,order-0101,POST /orders/101/pay,201
 		return runCommand(t, nil, "", append(args, flags...)...)
 	}
 	const authoritative = "--ledger-is-authoritative"
-	cli.assertExitAndOutput(reconcile(begins+ends, 0), exitOK, `\n1 +committed .*\n29 +none +the log lacks.*\n1 +none .*`+authoritative+` was not given\n$`)
+	cli.assertExitAndOutput(reconcile(begins+ends, 0),
+		exitOK, `\n1 +committed .*\n29 +none +the log lacks.*\n1 +none .*`+authoritative+` was not given\n$`)
 	cli.assertExitAndOutput(reconcile(begins+ends, time.Second, authoritative), exitOK, `\n1 +none +the ledger is older`)
-	cli.assertExitAndOutput(reconcile(begins, 0, authoritative), exitOK, `the ledger lacks: 1\n.*\n5 +POST /orders/\*/pay +alice +order-0101\n$`)
+	cli.assertExitAndOutput(reconcile(begins, 0, authoritative),
+		exitOK, `the ledger lacks: 1\n.*\n5 +POST /orders/\*/pay +alice +order-0101\n$`)
 	bad := reconcile(begins+"alice\n"+ends, 0, authoritative)
 	if cli.assertExitAndOutput(bad, exitUsage, "no verdicts were written: .*ledger.csv: line 4: "); bad.stdout != "" {
 		t.Errorf("reconcile with a malformed ledger printed %q, want no verdicts", bad.stdout)
@@ -75,7 +77,8 @@ after,alice,order-0101,POST /orders/101/pay,201
 	}
 
 	verdicts := reconcile(begins+ends, 0, authoritative).stdout
-	cli.assertExitAndOutput(cli.run(verdicts, "resolve", "--from", "-", "--reason", "the ledger", "--actor", "alice", "--yes-all", "1"), exitOK)
+	cli.assertExitAndOutput(cli.run(verdicts, "resolve", "--from", "-", "--reason", "the ledger", "--actor", "alice", "--yes-all", "1"),
+		exitOK)
 	cli.assertKeyStatuses("committed", "released", "uncertain")
 	if got := string(cli.getRecord("order-0001").Response); got != `{"id":"p2"}` {
 		t.Errorf("response of the resolved key = %s, want the id p2 from the ledger", got)

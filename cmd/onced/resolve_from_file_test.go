@@ -108,7 +108,8 @@ func TestResolveFromFileAppliesEachVerdictOnce(t *testing.T) {
 	}
 
 	cli.assertExitAndOutput(cli.resolveFromFile(rows, ""), exitOK, `resolved +0\n`, `had this verdict already +3\n`)
-	cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",committed,7"}, ""), exitConflict, "line 2: order-0001: skipped: .*already_settled")
+	cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",committed,7"}, ""),
+		exitConflict, "line 2: order-0001: skipped: .*already_settled")
 	if again := cli.getRecord("order-0001"); again.Version != first.Version {
 		t.Errorf("the record after repeated resolves = %+v, want still version %d", again, first.Version)
 	}
@@ -119,8 +120,10 @@ func TestTheDryRunShowsOneResponse(t *testing.T) {
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
 	ref := cli.exportUncertainRefs()
 	rows := []string{ref[0] + ",not_applied,", ref[1] + ",committed,\"{\n\"\"balance\"\": \"\"9\u202e\"\"}\"", ref[2] + ",committed,7"}
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run"), exitOK, `line 3:\n  \{"balance":"9\\u202e"\}\n\nnothing has changed`)
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"), exitOK, `"sampleResponse":\{"line":3,"response":\{"balance":`)
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run"),
+		exitOK, `line 3:\n  \{"balance":"9\\u202e"\}\n\nnothing has changed`)
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"),
+		exitOK, `"sampleResponse":\{"line":3,"response":\{"balance":`)
 	long := []string{ref[0] + ",committed," + strings.Repeat("7", sampleLength+5)}
 	cli.assertExitAndOutput(cli.resolveFromFile(long, "", "--dry-run"), exitOK, `7 and 5 more characters\n`)
 }
@@ -133,7 +136,8 @@ func TestResolveFromFileFreesNoKeyOfAHeldNamespace(t *testing.T) {
 	cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",committed,", ref[1] + ",not_applied,"}, "", "--yes-all", "1"),
 		exitUsage, "line 3: the namespace is held")
 	cli.assertKeyStatuses("uncertain", "uncertain")
-	cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",committed,"}, ""), exitOK, "For a committed row without a response none is recorded")
+	cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",committed,"}, ""),
+		exitOK, "For a committed row without a response none is recorded")
 	cli.assertKeyStatuses("committed", "uncertain")
 }
 
@@ -146,9 +150,11 @@ func TestRepeatedResolveAcceptsTheOriginalYesAllCount(t *testing.T) {
 	}
 	cli.assertExitAndOutput(cli.resolveFromFile(rows[:1], "", "--yes-all", "1"), exitOK)
 	for _, wrong := range []string{"1", "4"} {
-		cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--yes-all", wrong), exitUsage, "would free 2 keys, and the number given is "+wrong)
+		cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--yes-all", wrong),
+			exitUsage, "would free 2 keys, and the number given is "+wrong)
 	}
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, ""), exitUsage, `confirm: \n`, "would free 2 keys, and that number was not confirmed", "--yes-all 2")
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, ""),
+		exitUsage, `confirm: \n`, "would free 2 keys, and that number was not confirmed", "--yes-all 2")
 	cli.assertKeyStatuses("released", "uncertain", "uncertain")
 	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--yes-all", "3"), exitOK, `resolved +2\n`, `had this verdict already +1\n`)
 	cli.assertKeyStatuses("released", "released", "released")
@@ -164,8 +170,10 @@ func TestAnOldExportNeverChangesANewAttempt(t *testing.T) {
 		postToCluster(t, cli.Cluster, "extend", `{"key":"order-0002","lease":"1s","token":"`+fencingTokenOf(t, cli, "order-0002")+`"}`)
 		cli.Advance(time.Minute)
 		rows := []string{ref[0] + "," + verdict + ",", ref[1] + "," + verdict + ",", ref[2] + ",failed,"}
-		cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run"), exitOK, "line 2: order-0001: resolved or changed", "without --dry-run 1 keys")
-		cli.assertExitAndOutput(cli.resolveFromFile(rows, ""), exitConflict, "line 2: order-0001: .*stale_token", "line 3: order-0002: .*stale_version")
+		cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run"),
+			exitOK, "line 2: order-0001: resolved or changed", "without --dry-run 1 keys")
+		cli.assertExitAndOutput(cli.resolveFromFile(rows, ""),
+			exitConflict, "line 2: order-0001: .*stale_token", "line 3: order-0002: .*stale_version")
 		cli.assertKeyStatuses("uncertain", "uncertain", "failed")
 	}
 }
@@ -224,7 +232,8 @@ func TestExportAndResolveSpanPagesAndNamespaces(t *testing.T) {
 		rows = append(rows, ref+",failed,")
 	}
 	cli.assertExitAndOutput(cli.resolveFromFile(rows[:len(rows)-1], ""), exitOK, "250 of 1,002", `resolved +1,002`)
-	cli.assertExitAndOutput(cli.run("", "uncertain", "-n", "default"), exitOK, "^nothing is uncertain in default\nin all namespaces, 1 uncertain: mail 1")
+	cli.assertExitAndOutput(cli.run("", "uncertain", "-n", "default"),
+		exitOK, "^nothing is uncertain in default\nin all namespaces, 1 uncertain: mail 1")
 	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "-o", "json"), exitOK, `"resolved":1,"before":1002,`)
 }
 
@@ -263,7 +272,8 @@ func TestResolveWarnsOfResponsesThatWillBeAltered(t *testing.T) {
 		`warning: line 4: order-0003: .*string with JSON in it.*\n` +
 		`warning: line 5: order-0004: .*REDACTED.*/password.*\n` +
 		`warning: line 7: order-0006: .*larger.*\n$`
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"), exitOK, `"changedResponses":\[\{"line":2,"namespace":"default","key":"order-0001"`)
+	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"),
+		exitOK, `"changedResponses":\[\{"line":2,"namespace":"default","key":"order-0001"`)
 	for _, flags := range [][]string{{"--dry-run"}, nil} {
 		got := cli.resolveFromFile(rows, "", flags...)
 		cli.assertExitAndOutput(got, exitOK, "cannot be replaced later: 4\n")

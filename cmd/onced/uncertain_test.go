@@ -72,8 +72,10 @@ func TestAnUncertainKeyIsFoundByItsRequest(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainRouteKeys(t))
 	postToCluster(t, cli.Cluster, "doubt", `{"key":"order-0004","reason":"status 507","token":"`+fencingTokenOf(t, cli, "order-0004")+`"}`)
-	cli.assertExitAndOutput(cli.run("", "uncertain", "--search", "sent 2"), exitOK, "2 of them match", "order-0004 .* sent 2 +request-4 +status 507\n")
-	cli.assertExitAndOutput(cli.run("", "key", "get", "--search", "request-4"), exitOK, "key +order-0004\n", "sent as +sent 2\n", "status 507")
+	cli.assertExitAndOutput(cli.run("", "uncertain", "--search", "sent 2"),
+		exitOK, "2 of them match", "order-0004 .* sent 2 +request-4 +status 507\n")
+	cli.assertExitAndOutput(cli.run("", "key", "get", "--search", "request-4"),
+		exitOK, "key +order-0004\n", "sent as +sent 2\n", "status 507")
 	cli.assertExitAndOutput(cli.run("", "key", "get", "--search", "sent 2"), exitOK, "^2 uncertain keys match", "order-0005")
 	cli.assertExitAndOutput(cli.run("", "key", "get", "--search", "sent 2", "-o", "json"), exitUsage)
 	cli.assertExitAndOutput(cli.run("", "key", "get", "--search", "request"), exitNotFound, "none of the 31 uncertain keys")

@@ -103,7 +103,8 @@ func TestNodesNumberEventsAlike(t *testing.T) {
 			l *Log
 		}{{m, a}, {n, b}} {
 			x.m.now = x.m.now.Add(100 * time.Millisecond)
-			x.m.applyAndLogEvents(x.l, reserveCommand(fmt.Sprintf("order-%04d", i/2), time.Second), reserveCommand(fmt.Sprintf("other-%04d", i), 3*time.Second))
+			x.m.applyAndLogEvents(x.l, reserveCommand(fmt.Sprintf("order-%04d", i/2), time.Second),
+				reserveCommand(fmt.Sprintf("other-%04d", i), 3*time.Second))
 		}
 	}
 	all := func(l *Log) (ids []string) {
@@ -138,7 +139,8 @@ func BenchmarkApplied(b *testing.B) {
 func TestLapsedClaimUnderRerunIsNotReportedAsUncertain(t *testing.T) {
 	t.Parallel()
 	m, l := newTestStateMachine(), New()
-	m.applyAndLogEvents(l, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "jobs", Policy: &fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(true)}})
+	m.applyAndLogEvents(l,
+		&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "jobs", Policy: &fsmpb.PolicyPatch{RerunOnLeaseExpiry: proto.Bool(true)}})
 	for _, ns := range []string{"jobs", fsm.DefaultNamespace} {
 		c := reserveCommand("order-0001", time.Second)
 		c.Namespace = ns

@@ -138,7 +138,8 @@ func TestLineageThatMatchesLetsRequestsRun(t *testing.T) {
 
 func TestLineageOfAnotherClusterGives503(t *testing.T) { // not parallel: it shortens the timeouts
 	for timeout := range nodetest.GrowingTimeouts(200 * time.Millisecond) {
-		c := startBackendsAndLoadConfig(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) { t.Error("the request ran") }, `lineage = "production"`)
+		c := startBackendsAndLoadConfig(t, oncedtest.New(t),
+			func(http.ResponseWriter, *http.Request) { t.Error("the request ran") }, `lineage = "production"`)
 		var g *runningGateway
 		nodetest.ShortenTimeouts(timeout, func() { g = startGateway(t, c) })
 		if status := g.postAndGetStatus("/pay"); status != 503 {

@@ -18,7 +18,8 @@ func TestWarnsWithoutANamespace(t *testing.T) {
 		fmt.Sprintf(routes, ""): true,
 		fmt.Sprintf(routes, "namespace = 'default'"): false,
 	} {
-		g := startGateway(t, startBackendsAndLoadConfig(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) {}, "preserve-host = true\n"+settings))
+		g := startGateway(t, startBackendsAndLoadConfig(t, oncedtest.New(t),
+			func(http.ResponseWriter, *http.Request) {}, "preserve-host = true\n"+settings))
 		if g.logContains("level=WARN") != warns || g.logContains("runs its retries again: there, --namespace default") != warns {
 			t.Errorf("start with %q: the log has the wrong warnings; want one about the unset namespace: %t",
 				settings, warns)

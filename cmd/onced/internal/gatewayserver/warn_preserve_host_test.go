@@ -20,7 +20,8 @@ func TestHost_WarnsIfNotSetEitherWay(t *testing.T) {
 		"preserve-host = false\n" + routes:       "",
 		"preset = 'webhook'\nkey = ['body:/id']": "",
 	} {
-		g := startGateway(t, startBackendsAndLoadConfig(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) {}, "namespace = 'default'\n"+settings))
+		g := startGateway(t, startBackendsAndLoadConfig(t, oncedtest.New(t),
+			func(http.ResponseWriter, *http.Request) {}, "namespace = 'default'\n"+settings))
 		if g.logContains("preserve-host is not set") != (warned != "") || warned != "" && !g.logContains("routes="+warned+" ") {
 			t.Errorf("%q: want a warning of %q:\n%s", settings, warned, &g.log)
 		}
