@@ -227,7 +227,7 @@ func TestAGracefulHandoverIsQuickAndFailsNoCall(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, s *simCluster) {
 		var worst time.Duration
 		var mu sync.Mutex // guards worst
-		for round := range nodetest.Rounds(1, 2, 5) {
+		for round := range nodetest.RaceShortOrLong(1, 2, 5) {
 			leader, others := s.leaderAndFollowers()
 			ctx, cancel := context.WithCancel(t.Context())
 			var clients sync.WaitGroup

@@ -224,7 +224,7 @@ func TestTheQueueLosesNothing(t *testing.T) {
 	}
 	t.Parallel()
 	const most = 200
-	for seed := range nodetest.Rounds[uint64](3, 20, 20) {
+	for seed := range nodetest.RaceShortOrLong[uint64](3, 20, 20) {
 		r, q, waiting := rand.New(rand.NewPCG(seed, 0)), newFairProposalQueue(most), map[*proposal]bool{}
 		take := func() {
 			for _, p := range q.takeBatch(nil, 30, maxEntryBytes) {

@@ -46,7 +46,7 @@ func reportUntestedOpenAPIResponses() int {
 		fmt.Println(err)
 		return 1
 	}
-	left := c.Unseen()
+	left := c.UnseenResponses()
 	for _, a := range left {
 		fmt.Printf("openapi.yaml describes a response that no test has seen: %s\n", a)
 	}

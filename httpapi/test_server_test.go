@@ -225,7 +225,7 @@ func (ts *testServer) assertCommonHeaders(req *http.Request, resp *testResponse)
 var loadOpenAPIContract = sync.OnceValues(func() (*openapitest.Contract, error) {
 	c, err := openapitest.Load(openAPISource)
 	if err == nil {
-		c.Sample(nodetest.ShortOrLong(20, 0)) // 0: all
+		c.LimitChecksPerResponse(nodetest.ShortOrLong(20, 0)) // 0: all
 	}
 	return c, err
 })

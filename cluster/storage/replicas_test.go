@@ -21,7 +21,7 @@ import (
 
 var (
 	replicaFirstSeed = flag.Int("replicas.first", 0, "first seed of TestReplicasAgreeOnRandomLogs")
-	replicaLogCount  = flag.Int("replicas.logs", nodetest.Rounds(5, 24, 100), "logs of TestReplicasAgreeOnRandomLogs")
+	replicaLogCount  = flag.Int("replicas.logs", nodetest.RaceShortOrLong(5, 24, 100), "logs of TestReplicasAgreeOnRandomLogs")
 )
 
 // TestReplicasAgreeOnRandomLogs applies each log to replicas with different histories. After every

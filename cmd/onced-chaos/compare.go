@@ -41,7 +41,7 @@ fault that had no effect does.`,
 			}
 
 			c.Progress = progressPrinter(cmd)
-			table, faults, err := chaos.Compare(cmd.Context(), c)
+			table, faults, err := chaos.CompareWithEtcd(cmd.Context(), c)
 			if err != nil {
 				return err
 			}

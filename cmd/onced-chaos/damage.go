@@ -38,7 +38,7 @@ sentence and exit code 70, 71 or 78, or answer for every key as it did before.`,
 			defer os.RemoveAll(c.Dir)
 
 			c.Progress = progressPrinter(cmd)
-			report, err := chaos.DamageRun(cmd.Context(), c)
+			report, err := chaos.RunOnDamagedData(cmd.Context(), c)
 			if err != nil {
 				return err
 			}

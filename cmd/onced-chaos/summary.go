@@ -38,5 +38,5 @@ func writeSummaryRow(page, commit, machine, part, lastLine string) error {
 	const columns = "| part of the long run | operations | faults | result |\n|---|--:|--:|---|\n"
 	head := fmt.Sprintf("All runs are of commit `%s`, on this machine: %s.\n\n%s", commit, machine, columns)
 	row := fmt.Sprintf("| %s | %s | %s | passed every check |\n", part, figure("operations"), figure("faults"))
-	return docblock.Chaos.WriteRowUnder(page, "summary", head, row)
+	return docblock.Chaos.WriteRowResettingOnNewHead(page, "summary", head, row)
 }

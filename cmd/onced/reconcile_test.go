@@ -89,7 +89,7 @@ after,alice,order-0101,POST /orders/101/pay,201
 func documentedReconcileFlags(t *testing.T) (all [][]string) {
 	t.Helper()
 	command := regexp.MustCompile(`onced reconcile .*--ledger \S+([^>]*)>`)
-	page := strings.Join(manual.Read(t, "../../docs/keys/outage.md").Commands(), "")
+	page := strings.Join(manual.Read(t, "../../docs/keys/outage.md").ShellBlocks(), "")
 
 	for _, text := range []string{page, new(app).reconcileCommand().Example} {
 		found := command.FindAllStringSubmatch(strings.ReplaceAll(text, "\\\n", ""), -1)

@@ -90,7 +90,7 @@ func scriptSaveDocPageCommands(ts *testscript.TestScript, neg bool, args []strin
 		file = filepath.Join("../..", args[2])
 	}
 	section := manual.Read(ts.Value("test").(testing.TB), file).Section(args[1])
-	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(strings.Join(section.Commands(), "")), 0o600))
+	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(strings.Join(section.ShellBlocks(), "")), 0o600))
 }
 
 // bench ARG...: exec onced bench ARG..., and again with a longer --for while a busy

@@ -81,7 +81,7 @@ func (c *proxiedCluster) injectFaults(done <-chan struct{}) (kills, pauses, cuts
 		case 0:
 			leader := c.waitForAllNodesAndLeader()
 			c.Procs[leader].Kill()
-			c.Start(leader)
+			c.StartNode(leader)
 			kills++
 		case 1, 3:
 			for _, p := range c.proxies {

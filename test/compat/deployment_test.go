@@ -82,7 +82,7 @@ func (d *deployment) launchNode(program string, n int, flags ...string) *nodetes
 	m := d.cluster.Members[n-1]
 	m.Program = []string{"env", "CHAOS_CLOCK_FILE=" + d.path("clock"), program}
 	m.Arguments = append([]string{"server", "--config", d.dataDir(n) + ".toml", "--data-dir", d.dataDir(n)}, flags...)
-	return d.cluster.Start(n - 1)
+	return d.cluster.StartNode(n - 1)
 }
 
 func (d *deployment) startAndAwaitNodes(program string, nodes ...int) {

@@ -20,7 +20,7 @@ type manualBootstrapCluster struct {
 
 func (c *manualBootstrapCluster) start(i int, flags ...string) *nodetest.Process {
 	c.Flags = append(flags, "--bootstrap", "manual", "--backup-dir", "")
-	return c.Start(i)
+	return c.StartNode(i)
 }
 
 // wantCLIResult runs a command against n1 with this token, and checks its exit code and output.

@@ -55,7 +55,7 @@ func newDiskCluster(t testing.TB, started *nodetest.Cluster) *diskCluster {
 // start starts node i (0 to 2) on whatever data it has.
 func (c *diskCluster) start(i int) *nodetest.Process {
 	c.t.Helper()
-	c.proc[i] = c.cluster.Start(i)
+	c.proc[i] = c.cluster.StartNode(i)
 	return c.proc[i]
 }
 

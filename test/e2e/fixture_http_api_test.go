@@ -92,7 +92,7 @@ var loadContract = sync.OnceValues(func() (*openapitest.Contract, error) {
 	}
 	c, err := openapitest.Load(source)
 	if err == nil {
-		c.Sample(5)
+		c.LimitChecksPerResponse(5)
 	}
 	return c, err
 })

@@ -118,13 +118,13 @@ const (
 // commandBlocks returns the commands of a section of a document, block by block.
 func commandBlocks(t *testing.T, document, section string) []string {
 	t.Helper()
-	return manual.Read(t, document).Section(section).Commands()
+	return manual.Read(t, document).Section(section).ShellBlocks()
 }
 
 // stepCommands returns the commands under the heading of a page that begins with a number.
 func stepCommands(t *testing.T, page string, number int) []string {
 	t.Helper()
-	return manual.Read(t, page).Section(stepHeading(t, page, number)).Commands()
+	return manual.Read(t, page).Section(stepHeading(t, page, number)).ShellBlocks()
 }
 
 func stepHeading(t *testing.T, page string, number int) string {

@@ -71,7 +71,7 @@ func TestANodeServesWhileItsCertificatesHang(t *testing.T) {
 	}
 	response.Body.Close()
 	wantCleanStop(t, c.Procs[0])
-	p := c.Start(0)
+	p := c.StartNode(0)
 	p.WaitForLine("the start waits for a file")
 	wantCleanStop(t, p)
 }

@@ -104,13 +104,13 @@ func TestTwoNodesWithOldDataFormNoMajority(t *testing.T) {
 	for i, n := range c.Nodes[:2] {
 		mustRename(t, n.Data, n.Data+".lost")
 		mustRename(t, n.Data+".snapshot", n.Data)
-		if p := c.Start(i); p.WaitForExit() != 78 || !strings.Contains(p.Stderr.String(), "no other node responds") {
+		if p := c.StartNode(i); p.WaitForExit() != 78 || !strings.Contains(p.Stderr.String(), "no other node responds") {
 			t.Fatalf("starting %s alone on old data: want exit 78 and \"no other node responds\": %s", n.ID, p.Stderr.String())
 		}
 	}
 
-	c.Start(2).WaitForLine("not ready yet")
-	if p := c.Start(0); p.WaitForExit() != 78 || !strings.Contains(p.Stderr.String(), "on n3: onced recover") {
+	c.StartNode(2).WaitForLine("not ready yet")
+	if p := c.StartNode(0); p.WaitForExit() != 78 || !strings.Contains(p.Stderr.String(), "on n3: onced recover") {
 		t.Errorf("starting n1 on old data beside n3: want exit 78 and the advice to recover n3: %s", p.Stderr.String())
 	}
 }

@@ -55,7 +55,7 @@ func (s *shopDeployment) installGateway(service string) {
 	const machine = 7 // 10.0.0.8
 	page := manual.Read(s.t, gatewaysPage).Section("In production")
 	// each node knows the token
-	s.runCommandBlocks(page.Commands()[0], "for i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done")
+	s.runCommandBlocks(page.ShellBlocks()[0], "for i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done")
 
 	settings := s.rewritePaths(machine, s.withTestAddresses(page.Blocks()[1].Text))
 	settings = replaceExample(s.t, settings, "127.0.0.1:4780", s.host(0)+":4780")
@@ -70,7 +70,7 @@ func (s *shopDeployment) installGateway(service string) {
 	s.writeFile(unit, string(text))
 
 	s.shell("mkdir -p 10.0.0.8/etc/systemd/system")
-	s.runCommandBlocks(page.Commands()[1:]...)
+	s.runCommandBlocks(page.ShellBlocks()[1:]...)
 }
 
 func (s *shopDeployment) writeFile(name, text string) {
@@ -306,7 +306,7 @@ func (s *shopDeployment) checkAuditExportRotation() {
 		s.runCommandBlocks("chmod go-w .; logrotate --force --state logrotate.state logrotate.conf\nonced cancel " + key + " --reason withdrawn")
 		s.shell(`env -i PATH=/usr/bin:/bin sh cron-job; printf '{"sequ' >>audit.jsonl`)
 	}
-	s.wantContains(s.runCommandBlocks("test -s audit.jsonl.2.gz", export.Commands()[1]), "stolen-0001", "rotated-0001", "rotated-0002")
+	s.wantContains(s.runCommandBlocks("test -s audit.jsonl.2.gz", export.ShellBlocks()[1]), "stolen-0001", "rotated-0001", "rotated-0002")
 }
 
 func (s *shopDeployment) restoreThenRevokeAndEraseAgain(leaked string) {

@@ -316,7 +316,7 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 	}
 	follow := func(heading, typed string, says ...string) {
 		t.Helper()
-		run(heading, typed, says, "bash", "-euc", strings.Join(page.Section(heading).Commands(), ""))
+		run(heading, typed, says, "bash", "-euc", strings.Join(page.Section(heading).ShellBlocks(), ""))
 	}
 	follow("1. See what is open", "", "500 uncertain: payments 500", "POST /orders/*/pay", "SENT AS", "=1+1")
 	follow("2. Wait for the leases, and export", "", "exported 500 of 500")
@@ -329,7 +329,7 @@ func TestOutageIsSettledAsThePageSays(t *testing.T) {
 	const load = `DATABASE_URL=$ONCED_TEST_POSTGRES; psql -Xq -v ON_ERROR_STOP=1 "$DATABASE_URL"; `
 	saveTables := func(says ...string) {
 		t.Helper()
-		run("the tables", shop.ledgerAsSQL(), says, postgres, "bash", "-euc", load+here(strings.Join(tables.Commands(), ""))+"wc -l log.csv")
+		run("the tables", shop.ledgerAsSQL(), says, postgres, "bash", "-euc", load+here(strings.Join(tables.ShellBlocks(), ""))+"wc -l log.csv")
 	}
 	// retry sends all orders again. Each gets its one payment at the bank, or is still uncertain.
 	retry := func(wantUncertain int) {

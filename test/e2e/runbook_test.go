@@ -35,7 +35,7 @@ const (
 
 // blocksBeforeRestore returns the blocks that give n1 a new address and its settings, and the one that moves its data aside.
 func blocksBeforeRestore(t *testing.T) (prepare []string, emptyData string) {
-	all := manual.Read(t, restorePage).Section("All disks are gone").Introduction().Commands()
+	all := manual.Read(t, restorePage).Section("All disks are gone").Introduction().ShellBlocks()
 	return all[:len(all)-1], all[len(all)-1]
 }
 

@@ -20,7 +20,7 @@ func TestDocumentedFileOwnersMatchTheSystemdUnits(t *testing.T) {
 
 	checked := map[string]bool{}
 	for _, page := range listMarkdownFiles(t) {
-		for line := range strings.Lines(strings.Join(manual.Read(t, page).Commands(), "")) {
+		for line := range strings.Lines(strings.Join(manual.Read(t, page).ShellBlocks(), "")) {
 			into, user := folder.FindStringSubmatch(line), owner.FindStringSubmatch(line)
 			if into == nil || users[into[1]] == "" || user == nil && !strings.HasPrefix(line, "install ") {
 				continue

@@ -57,7 +57,7 @@ func TestBenchmarkPagesHaveAllTablesUnedited(t *testing.T) {
 		"scenes/README.md": slices.Concat(scenes.FleetParts(), scenes.ComparedFleetParts(),
 			[]string{"surge", "surge-machine", "goodput", "gateway-memory"}),
 	} {
-		names, err := docblock.Bench.Check(page)
+		names, err := docblock.Bench.CheckUnedited(page)
 		if err != nil {
 			t.Error(err)
 		}

@@ -85,8 +85,8 @@ type comparisonCell struct {
 	rounds        []time.Duration
 }
 
-// Compare returns the table of the comparison, and the number of its faults. It needs root.
-func Compare(ctx context.Context, c CompareConfig) (table string, faults int, err error) {
+// CompareWithEtcd returns the table of the comparison, and the number of its faults. It needs root.
+func CompareWithEtcd(ctx context.Context, c CompareConfig) (table string, faults int, err error) {
 	if os.Geteuid() != 0 {
 		return "", 0, errors.New("the comparison needs root, for its network namespaces and disks")
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// DamageConfig configures DamageRun.
+// DamageConfig configures RunOnDamagedData.
 type DamageConfig struct {
 	Binary   string // the onced to run
 	Times    int    // how many data directories to damage; at least 1
@@ -29,7 +29,7 @@ type DamageConfig struct {
 	Progress func(format string, args ...any)
 }
 
-// DamageReport has the results of a DamageRun.
+// DamageReport has the results of a RunOnDamagedData.
 type DamageReport struct {
 	Seed     uint64
 	Times    int
@@ -61,11 +61,11 @@ const (
 	damagePendingKeys = 8 // of these, still claimed
 )
 
-// DamageRun creates the data of a cluster of one with acknowledged outcomes, and
+// RunOnDamagedData creates the data of a cluster of one with acknowledged outcomes, and
 // starts a node on damaged copies. Each copy has flipped bits, or one file cut
 // short, in one place. The node must refuse to start, or give the same answers as
 // before. The error means that the run itself was impossible.
-func DamageRun(ctx context.Context, c DamageConfig) (*DamageReport, error) {
+func RunOnDamagedData(ctx context.Context, c DamageConfig) (*DamageReport, error) {
 	r := &DamageReport{Seed: c.Seed, Times: c.Times}
 	workers := min(c.Times, 2*runtime.GOMAXPROCS(0))
 	base, err := localcluster.FreePorts(2 * workers)

@@ -11,7 +11,7 @@ import (
 func TestNodeOnDamagedDataRefusesOrRespondsAsBefore(t *testing.T) {
 	t.Parallel()
 	binary := buildOnced(t)
-	r, err := DamageRun(t.Context(), DamageConfig{Binary: binary, Times: 24, Seed: 3, Dir: t.TempDir(), Progress: t.Logf})
+	r, err := RunOnDamagedData(t.Context(), DamageConfig{Binary: binary, Times: 24, Seed: 3, Dir: t.TempDir(), Progress: t.Logf})
 	if err != nil {
 		t.Fatal(err)
 	}

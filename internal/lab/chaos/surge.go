@@ -110,7 +110,7 @@ func (r *runner) startSurge(ctx context.Context) error {
 		}
 	}
 
-	if err := s.Connect(ctx); err != nil {
+	if err := s.WarmUpClients(ctx); err != nil {
 		return err
 	}
 	if err := s.StartJobs(ctx, surgeJobs); err != nil {
@@ -138,7 +138,7 @@ func (r *runner) startPlainCallers(ctx context.Context) error {
 	if err := s.StartClients(ctx, s.cluster, []string{r.Program, "callers", "--plain"}, plainServices); err != nil {
 		return err
 	}
-	if err := s.Connect(ctx); err != nil {
+	if err := s.WarmUpClients(ctx); err != nil {
 		return err
 	}
 	r.report.Plain = s.report

@@ -40,8 +40,8 @@ func (k Kind) readBlocks(file string) (page string, blocks [][]string, err error
 	return page, blocks, nil
 }
 
-// Check returns the names of the blocks in a file, or an error if one was changed by hand.
-func (k Kind) Check(file string) (names []string, err error) {
+// CheckUnedited returns the names of the blocks in a file, or an error if one was changed by hand.
+func (k Kind) CheckUnedited(file string) (names []string, err error) {
 	_, blocks, err := k.readBlocks(file)
 	for _, b := range blocks {
 		if b[0] != k.formatBlock(b[1], b[2]) {
@@ -52,9 +52,9 @@ func (k Kind) Check(file string) (names []string, err error) {
 	return names, err
 }
 
-// Bodies returns the bodies of the blocks in a file by their names. Its errors are those of Check.
+// Bodies returns the bodies of the blocks in a file by their names. Its errors are those of CheckUnedited.
 func (k Kind) Bodies(file string) (map[string]string, error) {
-	if _, err := k.Check(file); err != nil {
+	if _, err := k.CheckUnedited(file); err != nil {
 		return nil, err
 	}
 	_, blocks, err := k.readBlocks(file)
@@ -73,7 +73,7 @@ func (k Kind) Write(file, name, body string) error {
 // WriteRow puts a row into the table that a block holds: in the place of the row with the
 // same first cell, or at the end. An empty block gets the head first.
 func (k Kind) WriteRow(file, name, head, row string) error {
-	if _, err := k.Check(file); err != nil {
+	if _, err := k.CheckUnedited(file); err != nil {
 		return err // the new checksum would vouch for the other rows
 	}
 	first, _, _ := strings.Cut(row, " | ")
@@ -90,9 +90,9 @@ func (k Kind) WriteRow(file, name, head, row string) error {
 	})
 }
 
-// WriteRowUnder is WriteRow for a head that says what all rows have in common, such as their
+// WriteRowResettingOnNewHead is WriteRow for a head that says what all rows have in common, such as their
 // commit. If the block has another head, its rows are removed first.
-func (k Kind) WriteRowUnder(file, name, head, row string) error {
+func (k Kind) WriteRowResettingOnNewHead(file, name, head, row string) error {
 	bodies, err := k.Bodies(file)
 	if err == nil && !strings.HasPrefix(bodies[name], head) {
 		err = k.Write(file, name, "")

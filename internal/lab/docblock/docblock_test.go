@@ -31,8 +31,8 @@ func assertFileContent(t *testing.T, file, want string) {
 func TestWriteChangesOneBlock(t *testing.T) {
 	for _, lineEnd := range []string{"\n", "\r\n"} {
 		file := writeTempPage(t, strings.ReplaceAll(pageWithBlockBody("old\n"), "\n", lineEnd))
-		if names, err := Bench.Check(file); err != nil || !slices.Equal(names, []string{"a", "b"}) {
-			t.Errorf("Check with the line end %q = %v, %v, want the blocks a and b", lineEnd, names, err)
+		if names, err := Bench.CheckUnedited(file); err != nil || !slices.Equal(names, []string{"a", "b"}) {
+			t.Errorf("CheckUnedited with the line end %q = %v, %v, want the blocks a and b", lineEnd, names, err)
 		}
 		if err := Bench.Write(file, "a", "new $1\n"); err != nil {
 			t.Fatal(err)
@@ -75,7 +75,7 @@ func TestNewTableHeaderRemovesTheOldRows(t *testing.T) {
 		{"commit 1\n", "| x | 3 |\n", "commit 1\n| x | 3 |\n| y | 2 |\n"},
 		{"commit 2\n", "| y | 4 |\n", "commit 2\n| y | 4 |\n"},
 	} {
-		if err := Bench.WriteRowUnder(file, "a", step[0], step[1]); err != nil {
+		if err := Bench.WriteRowResettingOnNewHead(file, "a", step[0], step[1]); err != nil {
 			t.Fatal(err)
 		}
 		assertFileContent(t, file, pageWithBlockBody(step[2]))

@@ -125,8 +125,8 @@ func (p Page) Blocks() (all []Block) {
 	return all
 }
 
-// Commands returns the texts of the blocks that are marked sh.
-func (p Page) Commands() (all []string) {
+// ShellBlocks returns the texts of the blocks that are marked sh.
+func (p Page) ShellBlocks() (all []string) {
 	for _, b := range p.Blocks() {
 		if b.Info == "sh" {
 			all = append(all, b.Text)

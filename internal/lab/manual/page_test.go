@@ -19,9 +19,9 @@ func TestPageIsSplitIntoSectionsBlocksAndProse(t *testing.T) {
 	one := page.Section("One")
 	for name, c := range map[string]struct{ got, want []string }{
 		"headings":     {page.Headings(), []string{"Page", "One", "Below", "Two"}},
-		"a section":    {one.Commands(), []string{"# a comment\nfirst\n", "second\n"}},
-		"its start":    {one.Introduction().Commands(), []string{"# a comment\nfirst\n"}},
-		"a subsection": {page.Section("Below").Commands(), []string{"second\n"}},
+		"a section":    {one.ShellBlocks(), []string{"# a comment\nfirst\n", "second\n"}},
+		"its start":    {one.Introduction().ShellBlocks(), []string{"# a comment\nfirst\n"}},
+		"a subsection": {page.Section("Below").ShellBlocks(), []string{"second\n"}},
 		"prose":        {strings.Fields(one.Prose()), []string{"words", "###", "Below"}},
 	} {
 		if !slices.Equal(c.got, c.want) {

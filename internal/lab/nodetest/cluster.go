@@ -73,8 +73,8 @@ func startCluster(t testing.TB, onced string, secure bool, flags []string) *Clus
 	return nil
 }
 
-// Start starts node i, counted from 0, on whatever data it has. It does not wait for it.
-func (c *Cluster) Start(i int) *Process {
+// StartNode starts node i, counted from 0, on whatever data it has. It does not wait for it.
+func (c *Cluster) StartNode(i int) *Process {
 	c.t.Helper()
 	if err := c.Begin(c.Members[i]); err != nil {
 		c.t.Fatal(err)

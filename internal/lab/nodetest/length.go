@@ -17,10 +17,10 @@ func ShortOrLong[T any](short, long T) T {
 	return short
 }
 
-// Rounds is ShortOrLong with a third value for the race detector, which makes a computation ten times
+// RaceShortOrLong is ShortOrLong with a third value for the race detector, which makes a computation ten times
 // slower. Use it where further rounds try other inputs with the same goroutines. With
 // ONCED_LONG=1 the detector gets the full length.
-func Rounds[T any](underRaceDetector, short, long T) T {
+func RaceShortOrLong[T any](underRaceDetector, short, long T) T {
 	if RaceDetector {
 		return ShortOrLong(underRaceDetector, long)
 	}

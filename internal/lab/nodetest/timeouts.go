@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/internal/timeouts"
 )
 
-// shortenedTimeout is the argument of ShortenTimeouts, or zero.
+// shortenedTimeout is the argument of WithShortTimeouts, or zero.
 var shortenedTimeout atomic.Int64
 
 // LengthenTimeouts raises to WaitLimit each timeout that the product passes through timeouts.Of.
@@ -28,9 +28,9 @@ func LengthenTimeouts() {
 // isVirtualTime relies on the documented start of the clock of testing/synctest.
 func isVirtualTime() bool { return time.Now().Year() == 2000 }
 
-// ShortenTimeouts sets the timeouts of LengthenTimeouts to short while step runs into them. That
+// WithShortTimeouts sets the timeouts of LengthenTimeouts to short while step runs into them. That
 // holds for the whole process, so call it before t.Parallel.
-func ShortenTimeouts(short time.Duration, step func()) {
+func WithShortTimeouts(short time.Duration, step func()) {
 	shortenedTimeout.Store(int64(short))
 	defer shortenedTimeout.Store(0)
 	step()

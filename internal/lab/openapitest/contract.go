@@ -49,10 +49,10 @@ func Load(source []byte) (*Contract, error) {
 	return &Contract{doc: doc, router: router, seen: map[ResponseID]int{}}, nil
 }
 
-// Sample makes the transports check only the first n exchanges with the same
+// LimitChecksPerResponse makes the transports check only the first n exchanges with the same
 // operation and status, and none of more than 32 KiB. A check takes milliseconds, which is too
 // slow for load tests. Call it before the first Transport.
-func (c *Contract) Sample(n int) { c.sample = n }
+func (c *Contract) LimitChecksPerResponse(n int) { c.sample = n }
 
 const maxSampledBytes = 32 << 10
 
@@ -72,8 +72,8 @@ func (c *Contract) Transport(base http.RoundTripper, report func(format string, 
 	return &checkingTransport{contract: c, base: base, report: report}
 }
 
-// Unseen returns the described responses that no Transport has carried, sorted.
-func (c *Contract) Unseen() []ResponseID {
+// UnseenResponses returns the described responses that no Transport has carried, sorted.
+func (c *Contract) UnseenResponses() []ResponseID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var out []ResponseID

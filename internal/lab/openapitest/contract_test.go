@@ -119,8 +119,8 @@ func TestTransportReportsEachContractViolation(t *testing.T) {
 		}
 	}
 
-	if got := fmt.Sprint(contract.Unseen()); got != "[make 204]" {
-		t.Errorf("Unseen() = %s, want [make 204]", got)
+	if got := fmt.Sprint(contract.UnseenResponses()); got != "[make 204]" {
+		t.Errorf("UnseenResponses() = %s, want [make 204]", got)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestSampleChecksOnlyTheFirstExchanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	contract.Sample(2)
+	contract.LimitChecksPerResponse(2)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {}))
 	defer server.Close()
 	faults := 0

@@ -96,7 +96,7 @@ func (c Cluster) AwaitSettled(ctx context.Context) error {
 				Uncertain int `json:"uncertain"`
 			} `json:"namespaces"`
 		}
-		if err := Pause(ctx, 500*time.Millisecond); err != nil {
+		if err := Sleep(ctx, 500*time.Millisecond); err != nil {
 			return err
 		}
 		if c.Get(ctx, "/v1/stats", &stats) != nil {

@@ -75,9 +75,9 @@ const (
 	recoveredFor     = 2 * time.Second
 )
 
-// Recovery returns how long after from the last order was due whose first call failed or was slow.
+// RecoveryTime returns how long after from the last order was due whose first call failed or was slow.
 // recovered says whether enough good orders have followed.
-func (l *Load) Recovery(from time.Time) (took time.Duration, recovered bool) {
+func (l *Load) RecoveryTime(from time.Time) (took time.Duration, recovered bool) {
 	judged := time.Now().Add(-recoveredLatency) // later orders may still be prompt
 	lastBad, lastGood := from, from
 	l.mu.Lock()
@@ -95,16 +95,16 @@ func (l *Load) Recovery(from time.Time) (took time.Duration, recovered bool) {
 	return lastBad.Sub(from), lastGood.Sub(lastBad) >= recoveredFor
 }
 
-// AwaitRecovery returns Recovery as soon as the cluster has recovered, or can no longer do so
+// AwaitRecovery returns RecoveryTime as soon as the cluster has recovered, or can no longer do so
 // within limit.
 func (l *Load) AwaitRecovery(ctx context.Context, from time.Time, limit time.Duration) (took time.Duration, recovered bool) {
 	end := from.Add(limit + recoveredFor + 2*recoveredLatency)
 	for {
-		took, recovered = l.Recovery(from)
+		took, recovered = l.RecoveryTime(from)
 		if took > limit {
 			return took, false
 		}
-		if recovered || time.Now().After(end) || Pause(ctx, 250*time.Millisecond) != nil {
+		if recovered || time.Now().After(end) || Sleep(ctx, 250*time.Millisecond) != nil {
 			return took, recovered
 		}
 	}

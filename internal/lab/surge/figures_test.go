@@ -9,7 +9,7 @@ import (
 func TestLateCallersAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(1)
-		l.Add([]Client{func(Call) Reply {
+		l.AddClientPool([]Client{func(Call) Reply {
 			time.Sleep(70 * time.Millisecond)
 			return Reply{Outcome: InFlight, Began: time.Now()}
 		}})
@@ -56,7 +56,7 @@ func TestAwaitRecoveryMeasuresTheLengthOfAnOutage(t *testing.T) {
 }
 
 func TestNoRecoveryWithoutOrders(t *testing.T) {
-	if _, recovered := New(1).Recovery(time.Now().Add(-time.Minute)); recovered {
+	if _, recovered := New(1).RecoveryTime(time.Now().Add(-time.Minute)); recovered {
 		t.Error("a load without any orders counts as recovered")
 	}
 }

@@ -16,7 +16,7 @@ import (
 // runs gocallers.Main. With its flag --plain, the clients are plain HTTP callers instead.
 func (l *Load) StartClients(ctx context.Context, c Cluster, callers []string, clients int) error {
 	line := append(slices.Clone(callers), "--clients", strconv.Itoa(clients))
-	return l.Start(ctx, c, Program{Line: line, Clients: clients}, 1)
+	return l.StartCallerPrograms(ctx, c, Program{Line: line, Clients: clients}, 1)
 }
 
 // StartGateways starts gateways with their default settings, and adds each as a client. Their
@@ -48,7 +48,7 @@ func (l *Load) StartGateways(
 	}
 
 	line := append(slices.Clone(callers), "--service", service, "--gateways", strings.Join(addresses, ","))
-	if err := l.Start(ctx, c, Program{Line: line, Clients: count}, 1); err != nil {
+	if err := l.StartCallerPrograms(ctx, c, Program{Line: line, Clients: count}, 1); err != nil {
 		return nil, err
 	}
 	l.programs[len(l.programs)-1].gateways = gateways

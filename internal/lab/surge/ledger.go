@@ -31,8 +31,8 @@ func (l *Ledger) entryFor(key string) *ledgerEntry {
 	return l.keys[key]
 }
 
-// Run notes that the work of a call has run, and returns its response.
-func (l *Ledger) Run(key string, id int64) string {
+// RecordRun notes that the work of a call has run, and returns its response.
+func (l *Ledger) RecordRun(key string, id int64) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := l.entryFor(key)

@@ -25,7 +25,7 @@ func TestJudgeCountsDoubleLostAndUnsettledKeys(t *testing.T) {
 	} {
 		var l Ledger
 		for id := range c.runs {
-			l.Run("key", id+1)
+			l.RecordRun("key", id+1)
 		}
 		for _, response := range c.received {
 			l.recordResponse("key", response)

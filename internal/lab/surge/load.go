@@ -85,7 +85,7 @@ type Load struct {
 
 	mu          sync.Mutex // guards all below
 	rng         *mathrand.Rand
-	orders      []*order // without jobs and the calls of Connect
+	orders      []*order // without jobs and the calls of WarmUpClients
 	errorCounts map[string]int
 }
 
@@ -99,11 +99,11 @@ func New(seed uint64) *Load {
 	}
 }
 
-// Add adds clients that make the same request of a key. A duplicate stays among them.
-func (l *Load) Add(pool []Client) { l.pools = append(l.pools, pool) }
+// AddClientPool adds clients that make the same request of a key. A duplicate stays among them.
+func (l *Load) AddClientPool(pool []Client) { l.pools = append(l.pools, pool) }
 
-// Clients returns the number of clients.
-func (l *Load) Clients() (n int) {
+// ClientCount returns the number of clients.
+func (l *Load) ClientCount() (n int) {
 	for _, pool := range l.pools {
 		n += len(pool)
 	}
@@ -134,13 +134,13 @@ func (l *Load) callAndRecord(through Client, c Call) Reply {
 	return r
 }
 
-// Connect returns when each client has completed a call. Only a few connect at a time.
-func (l *Load) Connect(ctx context.Context) error {
+// WarmUpClients returns when each client has completed a call. Only a few connect at a time.
+func (l *Load) WarmUpClients(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	var all errgroup.Group
 	all.SetLimit(16)
-	for i := range l.Clients() {
+	for i := range l.ClientCount() {
 		through, _ := l.clientAt(i)
 		all.Go(func() error {
 			last := "it was not called"
@@ -150,7 +150,7 @@ func (l *Load) Connect(ctx context.Context) error {
 					return nil
 				}
 				last = r.Text
-				_ = Pause(ctx, 100*time.Millisecond)
+				_ = Sleep(ctx, 100*time.Millisecond)
 			}
 			return errors.Join(fmt.Errorf("client %d has completed no call: %s", i, last), l.checkProgramsRunning())
 		})
@@ -169,7 +169,7 @@ func (l *Load) StartJobs(ctx context.Context, jobs int) error {
 			if len(ended) > 0 {
 				return fmt.Errorf("a job did not start: %s", (<-ended).Text)
 			}
-			if err := Pause(ctx, 5*time.Millisecond); err != nil {
+			if err := Sleep(ctx, 5*time.Millisecond); err != nil {
 				return err
 			}
 		}
@@ -195,8 +195,8 @@ func (l *Load) SetRate(rate float64) time.Time {
 
 	go func() {
 		defer close(stopped)
-		clients := l.Clients()
-		for due := began; Pause(ctx, time.Until(due)) == nil; {
+		clients := l.ClientCount()
+		for due := began; Sleep(ctx, time.Until(due)) == nil; {
 			l.mu.Lock()
 			client := l.rng.IntN(clients)
 			gap := time.Duration(l.rng.ExpFloat64() / rate * float64(time.Second))
@@ -208,12 +208,12 @@ func (l *Load) SetRate(rate float64) time.Time {
 	return began
 }
 
-// CallEach gives each client one order, spread evenly over a time.
-func (l *Load) CallEach(ctx context.Context, within time.Duration) error {
-	began, clients := time.Now(), l.Clients()
+// SendOneOrderPerClient gives each client one order, spread evenly over a time.
+func (l *Load) SendOneOrderPerClient(ctx context.Context, within time.Duration) error {
+	began, clients := time.Now(), l.ClientCount()
 	for i := range clients {
 		due := began.Add(within * time.Duration(i) / time.Duration(clients))
-		if err := Pause(ctx, time.Until(due)); err != nil {
+		if err := Sleep(ctx, time.Until(due)); err != nil {
 			return err
 		}
 		l.calls.Go(l.prepareOrder(i, due))
@@ -221,13 +221,13 @@ func (l *Load) CallEach(ctx context.Context, within time.Duration) error {
 	return nil
 }
 
-// Capacity returns the orders a second that callers complete if each waits for its response.
+// MeasureCapacity returns the orders a second that callers complete if each waits for its response.
 // If there are more clients than callers, each caller goes from one client to the next.
-func (l *Load) Capacity(ctx context.Context, callers int, warmup, length time.Duration) (float64, error) {
+func (l *Load) MeasureCapacity(ctx context.Context, callers int, warmup, length time.Duration) (float64, error) {
 	from := time.Now().Add(warmup)
 	to := from.Add(length)
 	step := 0
-	if l.Clients() > callers {
+	if l.ClientCount() > callers {
 		step = callers
 	}
 
@@ -235,7 +235,7 @@ func (l *Load) Capacity(ctx context.Context, callers int, warmup, length time.Du
 	for i := range callers {
 		all.Go(func() {
 			for client := i; ctx.Err() == nil && time.Now().Before(to); client += step {
-				l.prepareOrder(client%l.Clients(), time.Now())()
+				l.prepareOrder(client%l.ClientCount(), time.Now())()
 			}
 		})
 	}
@@ -355,8 +355,8 @@ func (l *Load) Close() {
 	l.cleanups = nil
 }
 
-// Pause waits for d, or until ctx ends.
-func Pause(ctx context.Context, d time.Duration) error {
+// Sleep waits for d, or until ctx ends.
+func Sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()
 	}

@@ -22,7 +22,7 @@ type fakeGuard struct {
 func newLoadWithGuard(g *fakeGuard) *Load {
 	l := New(1)
 	g.ledger, g.responses, g.calls = &l.Ledger, map[string]string{}, map[string]int{}
-	l.Add([]Client{g.call, g.call})
+	l.AddClientPool([]Client{g.call, g.call})
 	return l
 }
 
@@ -37,7 +37,7 @@ func (g *fakeGuard) call(c Call) Reply {
 		return Reply{Failed, began, "refused"}
 	}
 	if g.responses[c.Key] == "" || g.forgetful {
-		g.responses[c.Key] = g.ledger.Run(c.Key, c.ID)
+		g.responses[c.Key] = g.ledger.RecordRun(c.Key, c.ID)
 	}
 	return Reply{Done, began, g.responses[c.Key]}
 }
@@ -109,9 +109,9 @@ func TestRetriesAndDuplicatesCountAsFailedCalls(t *testing.T) {
 func TestCapacityMeasuresClosedLoopThroughput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLoadWithGuard(&fakeGuard{delay: constantDelay(100*time.Millisecond, false)})
-		got, err := l.Capacity(t.Context(), 8, time.Second, 2*time.Second)
+		got, err := l.MeasureCapacity(t.Context(), 8, time.Second, 2*time.Second)
 		if got != 80 || err != nil || l.Drain(t.Context()) != nil {
-			t.Errorf("Capacity of 8 callers with calls of 100 ms = %v, %v, want 80 and a clean drain", got, err)
+			t.Errorf("capacity of 8 callers with calls of 100 ms = %v, %v, want 80 and a clean drain", got, err)
 		}
 	})
 }

@@ -52,8 +52,8 @@ type callerProcess struct {
 	outputErr error
 }
 
-// Start starts copies of a program, and adds their clients as one pool.
-func (l *Load) Start(ctx context.Context, c Cluster, program Program, copies int) error {
+// StartCallerPrograms starts copies of a program, and adds their clients as one pool.
+func (l *Load) StartCallerPrograms(ctx context.Context, c Cluster, program Program, copies int) error {
 	var pool []Client
 	first := len(l.programs)
 	for range copies {
@@ -76,7 +76,7 @@ func (l *Load) Start(ctx context.Context, c Cluster, program Program, copies int
 			return ctx.Err()
 		}
 	}
-	l.Add(pool)
+	l.AddClientPool(pool)
 	return nil
 }
 
@@ -215,7 +215,7 @@ func (p *callerProcess) handleLine(line string) bool {
 	}
 	switch Outcome(word) {
 	case "ran":
-		p.ledger.Run(rest, id)
+		p.ledger.RecordRun(rest, id)
 		return true
 	case "lost":
 		p.ledger.recordLostLease()

@@ -14,9 +14,9 @@ func TestABrokenProgramIsAnError(t *testing.T) {
 		"echo ready; read call; echo done 99 1 x; read on": `unexpected line "done 99 1 x"`,
 	} {
 		l := New(1)
-		err := l.Start(t.Context(), Cluster{Endpoints: []string{"unused"}, Dir: t.TempDir()}, Program{Line: []string{"sh", "-c", script}, Clients: 1}, 1)
+		err := l.StartCallerPrograms(t.Context(), Cluster{Endpoints: []string{"unused"}, Dir: t.TempDir()}, Program{Line: []string{"sh", "-c", script}, Clients: 1}, 1)
 		if err == nil {
-			err = l.Connect(t.Context())
+			err = l.WarmUpClients(t.Context())
 		}
 		l.Close()
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -30,7 +30,7 @@ func TestAProgramsLostLeaseIsCounted(t *testing.T) {
 	l := New(1)
 	defer l.Close()
 	program := Program{Line: []string{"sh", "-c", script}, Clients: 1}
-	if err := l.Start(t.Context(), Cluster{Endpoints: []string{"unused"}, Dir: t.TempDir()}, program, 1); err != nil {
+	if err := l.StartCallerPrograms(t.Context(), Cluster{Endpoints: []string{"unused"}, Dir: t.TempDir()}, program, 1); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(l.StartJobs(t.Context(), 1), l.Drain(t.Context())); err != nil {

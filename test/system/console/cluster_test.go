@@ -361,7 +361,7 @@ func (c *testCluster) testLeaderChangeIsShown(t *testing.T) {
 	b.waitForText("#health", fmt.Sprintf("n%d leads", second+1))
 	t.Logf("killed, %.1f s later elected, %.1f s later on the page", elected.Sub(killed).Seconds(), time.Since(elected).Seconds())
 	b.waitForText("main", "unreachable")
-	c.Start(first)
+	c.StartNode(first)
 	c.Procs[first].WaitForLine("ready, leader")
 	b.waitForText("#health", "3 of 3 nodes answer")
 }
@@ -375,7 +375,7 @@ func (c *testCluster) testPageOutlivesItsNode(t *testing.T) {
 	b.waitForText("#health", nodetest.Address(c.Port)+" does not answer. This is the last known state")
 	b.waitForText("main", "follower") // from the last update
 	b.waitUntil(fmt.Sprintf("document.querySelector('#health a').href === %q", c.url(1)+"/"))
-	c.Start(0)
+	c.StartNode(0)
 	b.waitForText("#health", "Healthy")
 }
 

@@ -198,7 +198,7 @@ func TestDocumentedWaitsTimeOutOrPrintProgress(t *testing.T) {
 	seen := 0
 	var blocks []string
 	for _, page := range kubernetesPages(t) {
-		blocks = append(blocks, page.Commands()...)
+		blocks = append(blocks, page.ShellBlocks()...)
 	}
 	for _, block := range blocks {
 		for line := range strings.Lines(block) {

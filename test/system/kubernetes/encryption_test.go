@@ -12,7 +12,7 @@ import (
 func encryptAndRotate(o operatorShell, s *shopClient) {
 	page := manual.Read(o, filepath.Join(repositoryRoot, "docs/security/encryption.md"))
 	s.forgetOrders()
-	for _, block := range page.Section("On Kubernetes").Commands() {
+	for _, block := range page.Section("On Kubernetes").ShellBlocks() {
 		s.assertNoDowntime(o, func() { o.run(block) })
 	}
 	out := o.run("kubectl -n onced exec onced-1 -- onced encryption status")

@@ -194,7 +194,7 @@ func commandsFromManual(t testing.TB, heading string) (blocks []string) {
 			continue
 		}
 		var found []string
-		for _, block := range page.Section(heading).Introduction().Commands() {
+		for _, block := range page.Section(heading).Introduction().ShellBlocks() {
 			found = append(found, strings.TrimSuffix(block, "\n"))
 		}
 		if blocks == nil {

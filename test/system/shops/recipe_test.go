@@ -55,7 +55,7 @@ func startGateway(t *testing.T, heading, upstream string, edits ...string) *reci
 		t.Fatal(err)
 	}
 
-	setup, flags, found := strings.Cut(checkoutPageSection(t, "Start the gateway").Commands()[0], "onced gateway ")
+	setup, flags, found := strings.Cut(checkoutPageSection(t, "Start the gateway").ShellBlocks()[0], "onced gateway ")
 	if !found {
 		t.Fatal("the page starts no gateway")
 	}
@@ -107,7 +107,7 @@ func (g *recipeGateway) shellCommand(t *testing.T, script string, env ...string)
 // runRunbook runs the operator's commands under a heading of the page, for one key.
 func (g *recipeGateway) runRunbook(t *testing.T, heading, key string) (output string, err error) {
 	t.Helper()
-	out, err := g.shellCommand(t, checkoutPageSection(t, heading).Commands()[0], "KEY="+key).CombinedOutput()
+	out, err := g.shellCommand(t, checkoutPageSection(t, heading).ShellBlocks()[0], "KEY="+key).CombinedOutput()
 	return string(out), err
 }
 
@@ -126,7 +126,7 @@ func (g *recipeGateway) resolveAsNotCharged(t *testing.T, key string) {
 	if !strings.Contains(page.Prose(), verdict) || !strings.Contains(page.Prose(), "--sure") {
 		t.Fatal("the page does not have", verdict, "and --sure")
 	}
-	script := replaceEach(t, page.Commands()[0], "--verdict committed", verdict+" --sure")
+	script := replaceEach(t, page.ShellBlocks()[0], "--verdict committed", verdict+" --sure")
 	if out, err := g.shellCommand(t, script, "KEY="+key).CombinedOutput(); err != nil {
 		t.Fatalf("the verdict is refused: %v\n%s", err, out)
 	}
@@ -166,7 +166,7 @@ type inFlightPayment struct {
 // startPayment sends the request. edits are pairs of a printed text and its replacement.
 func (p payingCustomer) startPayment(t *testing.T, edits ...string) *inFlightPayment {
 	t.Helper()
-	line := replaceEach(t, checkoutPageSection(t, p.heading).Commands()[0], append([]string{documentedGatewayURL, p.url}, edits...)...)
+	line := replaceEach(t, checkoutPageSection(t, p.heading).ShellBlocks()[0], append([]string{documentedGatewayURL, p.url}, edits...)...)
 	sent := &inFlightPayment{curl: p.gateway.shellCommand(t, "exec "+line, "SESSION="+p.session, "ORDER="+p.order)}
 	sent.curl.Stdout, sent.curl.Stderr = &sent.stdout, &sent.stderr
 	if err := sent.curl.Start(); err != nil {

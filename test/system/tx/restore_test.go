@@ -17,7 +17,7 @@ import (
 
 // commandsOfImportPage returns the commands under a heading of docs/keys/import.md.
 func commandsOfImportPage(t *testing.T, heading string) string {
-	return manual.Read(t, repositoryRoot+"/docs/keys/import.md").Section(heading).Commands()[0]
+	return manual.Read(t, repositoryRoot+"/docs/keys/import.md").Section(heading).ShellBlocks()[0]
 }
 
 // Orders of all languages are placed after the backup. After the restore, the runbook's

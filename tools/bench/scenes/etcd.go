@@ -43,8 +43,8 @@ func (r *runner) rampEtcd(ctx context.Context, cores float64, c *goodputCurve) e
 		defer connection.Close()
 		pool = append(pool, etcdClient(ctx, connection, &l.Ledger))
 	}
-	l.Add(pool)
-	if err := l.Connect(ctx); err != nil {
+	l.AddClientPool(pool)
+	if err := l.WarmUpClients(ctx); err != nil {
 		return err
 	}
 
@@ -84,7 +84,7 @@ func guardWithEtcd(ctx context.Context, etcd *clientv3.Client, ledger *surge.Led
 	if !claim.Succeeded {
 		return string(claim.Responses[0].GetResponseRange().Kvs[0].Value), nil
 	}
-	response := ledger.Run(c.Key, c.ID)
+	response := ledger.RecordRun(c.Key, c.ID)
 	time.Sleep(c.Work)
 	settling, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()

@@ -52,12 +52,12 @@ func (tb *testbed) startWarmFleet(ctx context.Context, f callerFleet) (*surge.Lo
 		return nil, err
 	}
 	for range callsToFindLeader {
-		if err := l.Connect(ctx); err != nil {
+		if err := l.WarmUpClients(ctx); err != nil {
 			return nil, err
 		}
 	}
 	if f.plain() {
-		_, err = l.Capacity(ctx, usualOrQuick(tb.runner, waitingCallers, 4), 0, time.Second)
+		_, err = l.MeasureCapacity(ctx, usualOrQuick(tb.runner, waitingCallers, 4), 0, time.Second)
 	}
 	return l, err
 }
@@ -72,7 +72,7 @@ func (tb *testbed) startOtherTenant(ctx context.Context) (*surge.Load, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := l.Connect(ctx); err != nil {
+	if err := l.WarmUpClients(ctx); err != nil {
 		return nil, err
 	}
 	return l, l.StartJobs(ctx, longJobs)
@@ -100,7 +100,7 @@ func (tb *testbed) runWithFleet(ctx context.Context, f callerFleet, cores float6
 	if err := tb.divideCPU(l, cores, smallMachinePeriod); err != nil {
 		return err
 	}
-	res[capacity], err = l.Capacity(ctx, usualOrQuick(tb.runner, waitingCallers, 4),
+	res[capacity], err = l.MeasureCapacity(ctx, usualOrQuick(tb.runner, waitingCallers, 4),
 		time.Second, usualOrQuick(tb.runner, 3*time.Second, time.Second))
 	if err != nil {
 		return err
@@ -182,7 +182,7 @@ func rollingRestart(ctx context.Context, tb *testbed, cores float64, res runResu
 		}
 		tb.keepLimitsOnRestart()
 		from := l.SetRate(reached / 3)
-		_ = surge.Pause(ctx, time.Second)
+		_ = surge.Sleep(ctx, time.Second)
 		began := time.Now()
 		for _, m := range slices.Insert(followers, 0, leader) {
 			if err := tb.nodes.Restart(ctx, m, tb.build.onced); err != nil {
@@ -218,17 +218,17 @@ func measureWaitingClients(ctx context.Context, tb *testbed, cores float64, res 
 	metered := make(chan struct{})
 	go func() {
 		defer close(metered)
-		_ = surge.Pause(ctx, warmup)
+		_ = surge.Sleep(ctx, warmup)
 		tb.toggleProfiles()
 		defer tb.toggleProfiles()
 		if before, meterErr = cpuMicroseconds(pids); meterErr == nil {
-			_ = surge.Pause(ctx, length)
+			_ = surge.Sleep(ctx, length)
 			after, meterErr = cpuMicroseconds(pids)
 		}
 	}()
 
 	from := time.Now()
-	res[waitingRate], err = l.Capacity(ctx, l.Clients(), warmup, length)
+	res[waitingRate], err = l.MeasureCapacity(ctx, l.ClientCount(), warmup, length)
 	<-metered
 	if err := errors.Join(err, meterErr); err != nil {
 		return err
@@ -270,7 +270,7 @@ func pauseLeader(ctx context.Context, tb *testbed, _ float64, res runResult) err
 		return err
 	}
 	from := l.SetRate(rate)
-	_ = surge.Pause(ctx, time.Second)
+	_ = surge.Sleep(ctx, time.Second)
 	if err := leader.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
@@ -300,7 +300,7 @@ func measureBesideShortDeadlines(ctx context.Context, tb *testbed, _ float64, re
 		if err != nil {
 			return err
 		}
-		if err := l.Connect(ctx); err != nil {
+		if err := l.WarmUpClients(ctx); err != nil {
 			return err
 		}
 		_, from, to := offerLoad(ctx, l, rate, length)
@@ -338,7 +338,7 @@ func connectToSlowCluster(
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(busy.Connect(ctx), tb.chooseProfiled(ctx, busy)); err != nil {
+		if err := errors.Join(busy.WarmUpClients(ctx), tb.chooseProfiled(ctx, busy)); err != nil {
 			return err
 		}
 
@@ -347,13 +347,13 @@ func connectToSlowCluster(
 		stopped := make(chan struct{})
 		go func() {
 			defer close(stopped)
-			_, _ = busy.Capacity(working, usualOrQuick(tb.runner, 256, 4), 0, time.Hour) // it ends with working
+			_, _ = busy.MeasureCapacity(working, usualOrQuick(tb.runner, 256, 4), 0, time.Hour) // it ends with working
 		}()
-		_ = surge.Pause(ctx, busyBefore)
+		_ = surge.Sleep(ctx, busyBefore)
 
 		tb.toggleProfiles()
 		from := time.Now()
-		err = errors.Join(late.CallEach(ctx, within), late.Drain(ctx))
+		err = errors.Join(late.SendOneOrderPerClient(ctx, within), late.Drain(ctx))
 		to := time.Now()
 		tb.toggleProfiles()
 		stop()

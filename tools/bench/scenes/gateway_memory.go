@@ -90,7 +90,7 @@ func watchMemory(ctx context.Context, pid int, length time.Duration) (memorySpan
 	const samples = 60
 	span := memorySpan{from: time.Now()}
 	for i := range time.Duration(samples) {
-		if err := surge.Pause(ctx, time.Until(span.from.Add(length*(i+1)/samples))); err != nil {
+		if err := surge.Sleep(ctx, time.Until(span.from.Add(length*(i+1)/samples))); err != nil {
 			return span, err
 		}
 		resident, _, err := host.Memory(pid)

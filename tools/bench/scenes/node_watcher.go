@@ -39,7 +39,7 @@ func (tb *testbed) watchNodes(ctx context.Context) (stop func(runResult) error) 
 			for more := true; more; {
 				next := time.Now().Add(every)
 				poll()
-				more = surge.Pause(watching, time.Until(next)) == nil
+				more = surge.Sleep(watching, time.Until(next)) == nil
 			}
 		})
 	}

@@ -46,7 +46,7 @@ func (r *runner) takeProfiles(ctx context.Context) error {
 		direct.SetRate(reached / 2)
 		through.SetRate(reached / 6)
 		tb.toggleProfiles()
-		_ = surge.Pause(ctx, cmp.Or(r.For, usualOrQuick(r, 20*time.Second, 2*time.Second)))
+		_ = surge.Sleep(ctx, cmp.Or(r.For, usualOrQuick(r, 20*time.Second, 2*time.Second)))
 		tb.toggleProfiles()
 		if err := tb.saveProfiles(ctx, ""); err != nil {
 			return err

@@ -123,7 +123,7 @@ func countConnections(l *surge.Load, res runResult) (note func() error) {
 	before, errBefore := host.AcceptedConnections()
 	return func() error {
 		after, err := host.AcceptedConnections()
-		res[newConnections] = (after - before) / float64(l.Clients())
+		res[newConnections] = (after - before) / float64(l.ClientCount())
 		return cmp.Or(errBefore, err)
 	}
 }
@@ -132,7 +132,7 @@ func countConnections(l *surge.Load, res runResult) (note func() error) {
 func killLeader(rate float64) surgeAction {
 	return func(ctx context.Context, tb *testbed, l *surge.Load, res runResult) (from, to time.Time, err error) {
 		from = l.SetRate(usualOrQuick(tb.runner, rate, quickRate))
-		_ = surge.Pause(ctx, usualOrQuick(tb.runner, 2*time.Second, time.Second))
+		_ = surge.Sleep(ctx, usualOrQuick(tb.runner, 2*time.Second, time.Second))
 		leader, _, err := tb.nodes.Leader(ctx)
 		if err != nil {
 			return from, to, err
@@ -140,7 +140,7 @@ func killLeader(rate float64) surgeAction {
 		noteConnections := countConnections(l, res)
 		killed := time.Now()
 		leader.Kill()
-		_ = surge.Pause(ctx, usualOrQuick(tb.runner, 6*time.Second, 0)) // a collapse may begin after the election
+		_ = surge.Sleep(ctx, usualOrQuick(tb.runner, 6*time.Second, 0)) // a collapse may begin after the election
 		res[recovery] = secondsToRecover(ctx, l, killed)
 		to = l.SetRate(0)
 		res[offered] = l.FiguresBetween(from, to).Offered
@@ -150,7 +150,7 @@ func killLeader(rate float64) surgeAction {
 
 // measureCapacity returns the orders a second of 256 callers that wait.
 func (r *runner) measureCapacity(ctx context.Context, l *surge.Load) (float64, error) {
-	return l.Capacity(ctx, usualOrQuick(r, 256, 4), time.Second, usualOrQuick(r, 3*time.Second, 2*time.Second))
+	return l.MeasureCapacity(ctx, usualOrQuick(r, 256, 4), time.Second, usualOrQuick(r, 3*time.Second, 2*time.Second))
 }
 
 // offerLoad keeps up a rate, and returns the figures from after the callers' queues have filled.
@@ -159,7 +159,7 @@ func offerLoad(
 	ctx context.Context, l *surge.Load, rate float64, length time.Duration,
 ) (f surge.Figures, from, to time.Time) {
 	from = l.SetRate(rate).Add(min(queuesFillIn, length/2))
-	_ = surge.Pause(ctx, length)
+	_ = surge.Sleep(ctx, length)
 	to = time.Now()
 	return l.FiguresBetween(from, to), from, to
 }
@@ -193,9 +193,9 @@ func connectManyClients(ctx context.Context, tb *testbed, l *surge.Load, res run
 		return from, to, err
 	}
 	from = l.SetRate(rate)
-	_ = surge.Pause(ctx, time.Second)
+	_ = surge.Sleep(ctx, time.Second)
 	noteConnections := countConnections(newcomers, res)
-	if err := newcomers.CallEach(ctx, within); err != nil {
+	if err := newcomers.SendOneOrderPerClient(ctx, within); err != nil {
 		return from, to, err
 	}
 	arrived := time.Now()

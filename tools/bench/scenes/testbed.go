@@ -76,7 +76,7 @@ func (tb *testbed) addLoad(ctx context.Context, callers string, count int) (*sur
 		if err != nil {
 			return nil, err
 		}
-		return l, l.Start(ctx, tb.cluster, program, count)
+		return l, l.StartCallerPrograms(ctx, tb.cluster, program, count)
 	}
 	line, err := tb.buildGoCallers(ctx, tb.build)
 	if err != nil {
@@ -98,11 +98,11 @@ func (tb *testbed) connectedLoad(ctx context.Context, callers string, count int,
 	if err != nil {
 		return nil, err
 	}
-	if err := l.Connect(ctx); err != nil {
+	if err := l.WarmUpClients(ctx); err != nil {
 		return nil, err
 	}
 	if warmup := warmups[callers]; warmup > 0 {
-		if _, err := l.Capacity(ctx, 2*count, 0, warmup); err != nil {
+		if _, err := l.MeasureCapacity(ctx, 2*count, 0, warmup); err != nil {
 			return nil, err
 		}
 	}

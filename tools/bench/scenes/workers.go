@@ -34,7 +34,7 @@ func (tb *testbed) clientOfLeader(ctx context.Context, cores float64, flags []st
 	if err != nil {
 		return nil, err
 	}
-	if err := l.Connect(ctx); err != nil {
+	if err := l.WarmUpClients(ctx); err != nil {
 		return nil, err
 	}
 	return l, tb.divideCPU(l, cores, smallMachinePeriod)
@@ -51,7 +51,7 @@ func closedLoopWorkers(count int, flags ...string) func(context.Context, *testbe
 		}
 
 		from := time.Now()
-		if res[waitingRate], err = l.Capacity(ctx, usualOrQuick(tb.runner, count, 4), warmup, length); err != nil {
+		if res[waitingRate], err = l.MeasureCapacity(ctx, usualOrQuick(tb.runner, count, 4), warmup, length); err != nil {
 			return err
 		}
 		_, err = tb.finish(ctx, false)
@@ -75,7 +75,7 @@ func overloadOneClient(flags ...string) func(context.Context, *testbed, float64,
 		if err != nil {
 			return err
 		}
-		res[capacity], err = l.Capacity(ctx, usualOrQuick(tb.runner, 1000, 4), time.Second,
+		res[capacity], err = l.MeasureCapacity(ctx, usualOrQuick(tb.runner, 1000, 4), time.Second,
 			usualOrQuick(tb.runner, 3*time.Second, time.Second))
 		if err != nil {
 			return err

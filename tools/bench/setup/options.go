@@ -156,7 +156,7 @@ func (o *Options) PublishHeadline(figure, measured, anchor string) error {
 	head := fmt.Sprintf("All figures are of commit `%s`, on this machine: %s.\n\n"+
 		"| figure | measured | |\n|---|--:|---|\n", o.Commit, o.Machine.Name())
 	row := fmt.Sprintf("| %s | %s | [method](%s#%s) |\n", figure, measured, page, anchor)
-	return docblock.Bench.WriteRowUnder(o.Summary, "summary", head, row)
+	return docblock.Bench.WriteRowResettingOnNewHead(o.Summary, "summary", head, row)
 }
 
 func nameListParser(into *[]string) func(string) error {

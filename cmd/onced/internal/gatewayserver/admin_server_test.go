@@ -44,7 +44,7 @@ func TestUpstreamHealthCheckFollowsTheService(t *testing.T) {
 		}
 	}, `upstream-ready = "/ready"`)
 	var g *runningGateway
-	nodetest.ShortenTimeouts(time.Millisecond, func() { g = startGateway(t, c) }) // it waits for the cluster
+	nodetest.WithShortTimeouts(time.Millisecond, func() { g = startGateway(t, c) }) // it waits for the cluster
 	t.Parallel()
 	if with, without := status(g, "/healthz?upstream"), status(g, "/healthz"); with != 503 || without != 200 {
 		t.Errorf("while the service is not ready: /healthz?upstream = %d, /healthz = %d; want 503 and 200",

@@ -141,7 +141,7 @@ func TestLineageOfAnotherClusterGives503(t *testing.T) { // not parallel: it sho
 		c := startBackendsAndLoadConfig(t, oncedtest.New(t),
 			func(http.ResponseWriter, *http.Request) { t.Error("the request ran") }, `lineage = "production"`)
 		var g *runningGateway
-		nodetest.ShortenTimeouts(timeout, func() { g = startGateway(t, c) })
+		nodetest.WithShortTimeouts(timeout, func() { g = startGateway(t, c) })
 		if status := g.postAndGetStatus("/pay"); status != 503 {
 			t.Fatalf("status = %d, want 503", status)
 		}
