@@ -75,7 +75,7 @@ func TestAnUnusedClaimIsAbandonedAfterALongOutage(t *testing.T) {
 	})
 }
 
-func TestAProxyThatResponds404WhileItHasNoNodeIsAnOutage(t *testing.T) {
+func TestAnUnusedClaimIsAbandonedAfterAProxyStopsResponding404(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := &lostClaimFixture{}

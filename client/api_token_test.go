@@ -61,7 +61,7 @@ func TestTokenIsNotSentInTheClear(t *testing.T) {
 }
 
 // A new token in the file is used without a restart and without a failed call.
-func TestTokenFileIsReadAgain(t *testing.T) {
+func TestRotatedAPITokenFileIsUsedWithoutARestart(t *testing.T) {
 	t.Parallel()
 	_, nw := newClusterAndNetwork()
 	file := filepath.Join(t.TempDir(), "token")
@@ -104,7 +104,7 @@ func TestTokenFileIsReadAgain(t *testing.T) {
 	mustReserve(t, c, "order-0003")
 }
 
-func TestATokenFileThatGoesBadIsLogged(t *testing.T) {
+func TestBadAPITokenFileIsLoggedAndThePreviousTokenKept(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()
@@ -132,7 +132,7 @@ func TestATokenFileThatGoesBadIsLogged(t *testing.T) {
 }
 
 // The file is written in place, and read when it has only a part of the new token.
-func TestATokenStaysUntilItsSuccessorIsAccepted(t *testing.T) {
+func TestOldAPITokenIsTheFallbackUntilTheNewOneIsAccepted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()

@@ -16,7 +16,7 @@ func workWithUnknownOutcome(context.Context, client.Attempt) (int, error) { retu
 
 // A person who knows the outcome can record it at once, without waiting for the lease
 // of a run that has ended.
-func TestDoubtIsReportedAtOnce(t *testing.T) {
+func TestDoubtLetsAKeyBeResolvedBeforeItsLeaseEnds(t *testing.T) {
 	t.Parallel()
 	for verdict, sure := range map[string]bool{"committed": false, "failed": false, "not_applied": true} {
 		t.Run(verdict, func(t *testing.T) {

@@ -123,7 +123,7 @@ func TestDoRecordsAndReplaysAFailure(t *testing.T) {
 
 // TestB57: after any other error the key is uncertain and never released, because the
 // effect may have happened.
-func TestB57_DoAnyOtherErrorIsUncertain(t *testing.T) {
+func TestB57_DoLeavesTheKeyUncertainAfterAnUnclassifiedError(t *testing.T) {
 	t.Parallel()
 	inner := func(t *testing.T, c *client.Client, with error) error {
 		_, err := client.Do(t.Context(), c, client.Call{Key: "inner-0001"}, func(context.Context, client.Attempt) (int, error) { return 0, with })
@@ -374,7 +374,7 @@ func TestDoGetsAReplayAfterItsLostClaimIsTakenOver(t *testing.T) {
 
 // Fail closed: without a decision nothing is executed. If the claim was granted after
 // all, it is released, so that the key does not become uncertain.
-func TestDoFailsClosedWithoutADecision(t *testing.T) {
+func TestDoFailsClosedAndLaterReleasesItsLostClaim(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()

@@ -75,7 +75,7 @@ func TestFailOverOverRealConnections(t *testing.T) {
 
 // All machines are replaced, and the leader changes only with the last one. A client that
 // knew the first ones goes on.
-func TestNewMachinesAreDiscovered(t *testing.T) {
+func TestDiscoveryFollowsTheReplacementOfAllNodes(t *testing.T) {
 	t.Parallel()
 	mc, nodes, _ := startThreeHTTPNodes(t)
 	all := mc.members
@@ -129,7 +129,7 @@ func TestDiscoveryIsNotRepeatedForEveryCall(t *testing.T) {
 	})
 }
 
-func TestNoCallWaitsForAnAddressThatWasNeverReached(t *testing.T) {
+func TestUnreachableDiscoveredAddressesDelayNoCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mc, nw := newClusterAndNetwork()
 		mc.members = []idem.NodeStatus{{ID: "n1", HTTPAddress: "http://n1"}, {ID: "n2", HTTPAddress: "http://n2"}, {ID: "n3", HTTPAddress: "http://n3"}}

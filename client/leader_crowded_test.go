@@ -130,7 +130,7 @@ func TestClientsStayAtACrowdedLeaderWithoutNearFollowers(t *testing.T) {
 	}
 }
 
-func TestAClientThatBatchesStaysAtTheLeader(t *testing.T) {
+func TestAClientThatBatchesStaysAtACrowdedLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newClientFleet(t, 10, client.WithEndpoints("n1"))
@@ -156,7 +156,7 @@ func TestAClientThatBatchesStaysAtTheLeader(t *testing.T) {
 }
 
 // Each call takes 2 s of its 3, and the client makes one every 100 ms.
-func TestACrowdedNodeGetsNoRetriesAndNoSecondRequest(t *testing.T) {
+func TestACrowdedNodeGetsOneRequestAtATimeAndNoRetries(t *testing.T) {
 	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
 		h := httpapi.New(httpapi.Options{Node: l, Crowded: func() bool { return true }})
 		l.nw.nodes = map[string]http.Handler{"n1": h}

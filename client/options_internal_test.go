@@ -14,7 +14,7 @@ import (
 )
 
 // A crowded node has only the handshake to tell the clients of two namespaces apart.
-func TestTheHandshakeNamesTheNamespace(t *testing.T) {
+func TestTLSHandshakeNamesTheNamespaceInALPN(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	named := errors.New("the namespace is named")

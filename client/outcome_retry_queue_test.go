@@ -78,7 +78,7 @@ func TestQueuedOutcomesAreRecordedAfterAnOutage(t *testing.T) {
 	})
 }
 
-func TestOnlyQueuedCommitsAreSentAfterARestore(t *testing.T) {
+func TestAfterARestoreQueuedCommitsAreSentButFailuresOnlyLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
 		o.startOutageDuringRuns(t, "paid", errDeclined, nil)

@@ -231,7 +231,7 @@ func TestDoProbe_ResolvesAnUncertainKey(t *testing.T) {
 
 // While the service was asked, the key was released and another customer's request was
 // executed with it. The first caller must not get that outcome.
-func TestDoProbe_NeverReturnsAnotherAttemptsOutcome(t *testing.T) {
+func TestDoProbe_NeverReturnsAnotherCallersOutcome(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, nw := newClusterAndNetwork()

@@ -58,7 +58,7 @@ func (p *payoutWithMutex) MarshalJSON() ([]byte, error) {
 	return json.Marshal(p.Cents)
 }
 
-func TestRequest_WarningNamesTheHiddenField(t *testing.T) {
+func TestRequest_WarningNamesTheFieldMissingFromItsJSON(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		request any

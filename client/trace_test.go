@@ -94,7 +94,7 @@ func TestPanickingTracerDoesNotChangeResults(t *testing.T) {
 	}
 }
 
-func TestASpanNameHasNoPath(t *testing.T) {
+func TestSpanNameHasTheOperationWithoutItsURLPath(t *testing.T) {
 	t.Parallel()
 	installPanickingTracer()
 	for operation, want := range map[string]string{

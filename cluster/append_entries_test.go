@@ -15,15 +15,15 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// TestEntriesWaitForAnUnreachableFollower checks that a follower that was down gets
+// TestAppendEntriesWaitsUntilAnUnreachableFollowerReturns checks that a follower that was down gets
 // entries as soon as it is back. raft must not count its absence as a row of
 // failures: it would go on pausing for up to 10 s.
-func TestEntriesWaitForAnUnreachableFollower(t *testing.T) {
+func TestAppendEntriesWaitsUntilAnUnreachableFollowerReturns(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testEntriesWaitForAnUnreachableFollower)
+	inVirtualTime(t, testAppendEntriesWaitsUntilAnUnreachableFollowerReturns)
 }
 
-func testEntriesWaitForAnUnreachableFollower(t *testing.T) {
+func testAppendEntriesWaitsUntilAnUnreachableFollowerReturns(t *testing.T) {
 	c := startTestCluster(t, 3, t.TempDir(), nil)
 	leader, down := c.nodes[c.leaderIndex()], c.followerIndex()
 	r := leader.raft.Load()

@@ -126,7 +126,7 @@ func TestNamespaceDeletionFailsIfQuorumNeedsAFullStaleNode(t *testing.T) {
 	})
 }
 
-func TestAFullLeaderHandsOverToNodesThatCanCommit(t *testing.T) {
+func TestALeaderWithAFullDiskHandsOverToNodesLowOnSpace(t *testing.T) {
 	t.Parallel()
 	for name, free := range map[string]uint64{"only their reserve": 70 << 20, "less than twice their reserve": 150 << 20} {
 		t.Run(name, func(t *testing.T) {
@@ -145,7 +145,7 @@ func TestAFullLeaderHandsOverToNodesThatCanCommit(t *testing.T) {
 	}
 }
 
-func TestANamespaceIsDeletedOnFullDisks(t *testing.T) {
+func TestFullDisksRefuseWritesButAllowNamespaceDeletion(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

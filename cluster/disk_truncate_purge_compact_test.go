@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/fsm"
 )
 
-func TestAnIdleClusterFreesDiskSpace(t *testing.T) {
+func TestAnIdleClusterDeletesOldLogAndExpiredResponses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -36,7 +36,7 @@ func TestAnIdleClusterFreesDiskSpace(t *testing.T) {
 	})
 }
 
-func TestTheLogIsKeptForAnAbsentMember(t *testing.T) {
+func TestLogIsKeptForAnAbsentMemberUnlessStateOrSpaceIsSmall(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

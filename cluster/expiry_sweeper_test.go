@@ -72,7 +72,7 @@ func TestSweepsGrowWithTheWriteRate(t *testing.T) {
 	}
 }
 
-func TestSweepsGrowWithImports(t *testing.T) {
+func TestSweepSizeGrowsWithTheNumberOfImportedKeys(t *testing.T) {
 	t.Parallel()
 	withSimCluster(t, func(t *testing.T, s *simCluster) {
 		leader, _ := s.leaderAndFollowers()

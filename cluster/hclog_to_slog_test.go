@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestRaftLogsReachSlog(t *testing.T) {
+func TestHclogAdapterPassesLevelsAndFieldsToSlog(t *testing.T) {
 	t.Parallel()
 	var buf bytes.Buffer
 	l := newHclogToSlogAdapter(slog.New(slog.NewTextHandler(&buf, nil)))

@@ -119,7 +119,7 @@ func TestAMinorityCannotDropTheLeader(t *testing.T) {
 	})
 }
 
-func TestAnOlderReleaseCountsAgainstDroppingTheLeader(t *testing.T) {
+func TestTheLeaderIsNotDroppedIfPeersAreTooOldToAgree(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 		for _, n := range fc.nodes {
 			n.net.Serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {

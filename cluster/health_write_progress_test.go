@@ -33,7 +33,7 @@ func TestAnIdleClusterIsHealthy(t *testing.T) {
 
 // Both nodes respond and know the leader, and nobody calls, but the leader stores nothing.
 // It cannot be dropped, because the third node is down.
-func TestAClusterThatDecidesNothingIsNotHealthy(t *testing.T) {
+func TestStalledWritesFailReadinessAndShowInTheStatus(t *testing.T) {
 	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
 		leader := c.nodes[c.leader]
 		c.crash((c.leader + 1) % 3)

@@ -88,7 +88,7 @@ func TestIdentityInMemoryIsUniqueAndUpdatable(t *testing.T) {
 	}
 }
 
-func TestIdentityUpdateWritesOnlyChanges(t *testing.T) {
+func TestIdentityFileIsNotRewrittenIfNothingChanged(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := mustOpenIdentity(t, dir, "n1")

@@ -61,12 +61,12 @@ func TestTheElectionTimeoutRisesByStepsToALimit(t *testing.T) {
 // A node that reaches nobody does not raise its term, however often it asks for
 // votes. With a higher term it would depose the leader when it is back. This is
 // pre-vote, through the product's own transport: raft silently turns it off if a wrapper hides it.
-func TestANodeAloneKeepsItsTerm(t *testing.T) {
+func TestPreVoteKeepsAnIsolatedNodeFromRaisingItsTerm(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testANodeAloneKeepsItsTerm)
+	inVirtualTime(t, testPreVoteKeepsAnIsolatedNodeFromRaisingItsTerm)
 }
 
-func testANodeAloneKeepsItsTerm(t *testing.T) {
+func testPreVoteKeepsAnIsolatedNodeFromRaisingItsTerm(t *testing.T) {
 	logs := map[string]*lockedBuffer{"n1": {}, "n2": {}, "n3": {}}
 	c := startTestCluster(t, 3, "", func(cfg *Config) {
 		quickElections(cfg)

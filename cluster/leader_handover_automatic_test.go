@@ -112,7 +112,7 @@ func TestLeadershipGoesToTheHealthiestNode(t *testing.T) {
 	}
 }
 
-func TestALeaderThatMustGoPrefersTheHealthierNode(t *testing.T) {
+func TestAStoppedMovedOrDrainedLeaderPicksTheHealthierSuccessor(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -163,7 +163,7 @@ func TestHandoverFallsBackIfTheHealthiestNodeHangs(t *testing.T) {
 	})
 }
 
-func TestASlowLeaderHandsOver(t *testing.T) {
+func TestALeaderWithASlowDiskHandsOver(t *testing.T) {
 	for _, sync := range []time.Duration{300 * time.Millisecond, 700 * time.Millisecond} {
 		t.Run(sync.String(), func(t *testing.T) {
 			withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {

@@ -84,7 +84,7 @@ func contextCancelledAfter(d time.Duration) context.Context {
 	return ctx
 }
 
-func TestALeaderMoveToAnUnhealthyNodeBlocksNoWrite(t *testing.T) {
+func TestALeaderMoveToAnUnhealthyNodeIsRefusedAndBlocksNoWrite(t *testing.T) {
 	for name, x := range map[string]struct {
 		harm func(c *blockableCluster, i int)
 		says string

@@ -87,7 +87,7 @@ func TestANodeCatchesUpOverASlowLink(t *testing.T) {
 }
 
 // A snapshot brings today's state under the index of an older mark.
-func TestANodeCountsForQuorumOnlyOnceItHasTheLog(t *testing.T) {
+func TestStatusCountsANodeForQuorumOnlyOnceItHasTheLog(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -127,12 +127,12 @@ func TestANodeCountsForQuorumOnlyOnceItHasTheLog(t *testing.T) {
 	})
 }
 
-func TestANodeReplaysNothingBeforeItHasCaughtUp(t *testing.T) {
+func TestANodeReplaysNoResponseBeforeItHasCaughtUp(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testANodeReplaysNothingBeforeItHasCaughtUp)
+	inVirtualTime(t, testANodeReplaysNoResponseBeforeItHasCaughtUp)
 }
 
-func testANodeReplaysNothingBeforeItHasCaughtUp(t *testing.T) {
+func testANodeReplaysNoResponseBeforeItHasCaughtUp(t *testing.T) {
 	n := startTestCluster(t, 1, "", nil).nodes[0]
 	reserveAndCommit(t, n, "settled")
 	duplicate := []*fsm.Command{reserveCmd("settled")}

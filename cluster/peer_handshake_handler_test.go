@@ -97,12 +97,12 @@ func grantVotes(tr raft.Transport, stop <-chan struct{}) {
 }
 
 // A node with a wiped disk can neither start nor accept a raft connection.
-func TestRaftRefusesUnknownPeers(t *testing.T) {
+func TestRaftRefusesWipedForeignOrUninitialisedPeers(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testRaftRefusesUnknownPeers)
+	inVirtualTime(t, testRaftRefusesWipedForeignOrUninitialisedPeers)
 }
 
-func testRaftRefusesUnknownPeers(t *testing.T) {
+func testRaftRefusesWipedForeignOrUninitialisedPeers(t *testing.T) {
 	nodes := newHandshakeOnlyNodes(t, 3, true)
 	n1, n3 := nodes[0], nodes[2]
 	vote := func(from, to *handshakeOnlyNode) error {
@@ -182,12 +182,12 @@ func testHandshakeBetweenMembersSucceeds(t *testing.T) {
 	}
 }
 
-func TestNothingIsSentToOrFromAWipedDisk(t *testing.T) {
+func TestPeerCallsToOrFromANodeWithAWipedDiskAreNotSent(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testNothingIsSentToOrFromAWipedDisk)
+	inVirtualTime(t, testPeerCallsToOrFromANodeWithAWipedDiskAreNotSent)
 }
 
-func testNothingIsSentToOrFromAWipedDisk(t *testing.T) {
+func testPeerCallsToOrFromANodeWithAWipedDiskAreNotSent(t *testing.T) {
 	nodes := newHandshakeOnlyNodes(t, 2, true)
 	if err := nodes[1].id.update(func(id *nodeIdentity) { id.Instance = "wiped" }); err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 )
 
 // A killed node starts with a state from any earlier moment.
-func TestAnOlderStateDoesNotReadmitAReplacedDisk(t *testing.T) {
+func TestStaleMemberStateDoesNotReadmitAPeersReplacedDisk(t *testing.T) {
 	t.Parallel()
 	var history []*fsmpb.NodeState
 	for i, instance := range []string{"first", "second"} {

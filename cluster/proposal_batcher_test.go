@@ -28,14 +28,14 @@ func (c *testCluster) waitUntilQueued(n *Node, commands int) {
 	})
 }
 
-// TestWaitingCommandsShareAnEntry blocks the log under 64 reserves. One entry is in
+// TestQueuedCommandsAreBatchedIntoOneLogEntry blocks the log under 64 reserves. One entry is in
 // flight, and the next takes all the others.
-func TestWaitingCommandsShareAnEntry(t *testing.T) {
+func TestQueuedCommandsAreBatchedIntoOneLogEntry(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testWaitingCommandsShareAnEntry)
+	inVirtualTime(t, testQueuedCommandsAreBatchedIntoOneLogEntry)
 }
 
-func testWaitingCommandsShareAnEntry(t *testing.T) {
+func testQueuedCommandsAreBatchedIntoOneLogEntry(t *testing.T) {
 	g := &blockingGate{}
 	c := startTestCluster(t, 1, "", func(cfg *Config) {
 		cfg.wrapLogs = func(s raft.LogStore) raft.LogStore { return blockableLogStore{s, g} }
@@ -76,12 +76,12 @@ func testWaitingCommandsShareAnEntry(t *testing.T) {
 	}
 }
 
-func TestTheQueueIsBounded(t *testing.T) {
+func TestAFullProposalQueueRefusesCallsAsOverloaded(t *testing.T) {
 	t.Parallel()
-	inVirtualTime(t, testTheQueueIsBounded)
+	inVirtualTime(t, testAFullProposalQueueRefusesCallsAsOverloaded)
 }
 
-func testTheQueueIsBounded(t *testing.T) {
+func testAFullProposalQueueRefusesCallsAsOverloaded(t *testing.T) {
 	g := &blockingGate{}
 	c := startTestCluster(t, 1, "", func(cfg *Config) {
 		cfg.wrapLogs = func(s raft.LogStore) raft.LogStore { return blockableLogStore{s, g} }

@@ -108,7 +108,7 @@ func TestAListWithOneClaimGetsNoQueuePriority(t *testing.T) {
 	}
 }
 
-func TestAnAbandonStaysBehindItsReserve(t *testing.T) {
+func TestAnAbandonDoesNotOvertakeItsReserveInTheQueue(t *testing.T) {
 	t.Parallel()
 	for _, forwarder := range []string{"", "n2"} {
 		q := newFairProposalQueue(maxQueuedCommands)
@@ -147,7 +147,7 @@ func TestAFloodDoesNotStarveOtherCredentials(t *testing.T) {
 	}
 }
 
-func TestManyCredentialsGetTheShareOfOneNamespace(t *testing.T) {
+func TestManyCredentialsDoNotEnlargeANamespacesQueueShare(t *testing.T) {
 	t.Parallel()
 	served := countDequeuedCommandsByGroup(func(q *fairProposalQueue) {
 		for i := range 100 {
@@ -218,7 +218,7 @@ func TestEachFollowerHasItsOwnQueueShare(t *testing.T) {
 }
 
 // Whatever is pushed, the queue stays bounded, hands out each proposal once, and ends empty.
-func TestTheQueueLosesNothing(t *testing.T) {
+func TestTheQueueHandsOutEachRandomProposalExactlyOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -284,7 +284,7 @@ func TestAFIFOThatIsNeverEmptyDoesNotGrow(t *testing.T) {
 	}
 }
 
-func TestTheQueueAllocatesNothing(t *testing.T) {
+func TestTheProposalQueueAllocatesNothing(t *testing.T) {
 	proposals := []*proposal{
 		reserveProposal(t.Context(), "order-1"),
 		proposalWithOp("a", "x", opCommit, 1),
@@ -385,7 +385,7 @@ func TestOutcomesOvertakeAFloodOfClaimsAtEveryNode(t *testing.T) {
 }
 
 // A follower's message begins with a call of the flood, and has calls of others behind it.
-func TestAFloodDoesNotKeepAFollowersMessagesOut(t *testing.T) {
+func TestAFloodOfLocalCallsDoesNotStarveForwardedOnes(t *testing.T) {
 	t.Parallel()
 	q := newFairProposalQueue(maxQueuedCommands)
 	for _, namespace := range []string{"flood", "b", "c", "d", "e", "f"} {

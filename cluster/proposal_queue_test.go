@@ -81,7 +81,7 @@ func TestQueueNeverHoldsTwiceItsBound(t *testing.T) {
 	}
 }
 
-func TestBatchesAreBounded(t *testing.T) {
+func TestProposalBatchesAreLimitedInCommandsAndBytes(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name     string
@@ -206,7 +206,7 @@ func TestAStormOnOneKeyDoesNotFillTheQueue(t *testing.T) {
 	}
 }
 
-func TestQueueWakesItsTakers(t *testing.T) {
+func TestProposalQueuePushWakesGoroutinesWaitingForABatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newFairProposalQueue(10)
 		got := make(chan int, 2)
@@ -227,7 +227,7 @@ func TestQueueWakesItsTakers(t *testing.T) {
 	})
 }
 
-func TestTheQueueIsBoundedInBytes(t *testing.T) {
+func TestTheProposalQueueIsBoundedInBytes(t *testing.T) {
 	t.Parallel()
 	q, c, held := newFairProposalQueue(maxQueuedCommands), commitCmd("large-1", 1), 0
 	c.Response = make([]byte, 256<<10)

@@ -38,7 +38,7 @@ func TestAbandonReleasesItsOwnClaimHoweverLate(t *testing.T) {
 	}
 }
 
-func TestAbandonFindsAClaimUnderAFormerName(t *testing.T) {
+func TestAbandonFindsAClaimUnderAFormerKeyName(t *testing.T) {
 	t.Parallel()
 	tm, _ := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
 	second := redrivableReserveCmd("b")
@@ -67,7 +67,7 @@ func TestRule_AbandonTouchesNoOtherAttempt(t *testing.T) {
 	}
 }
 
-func TestRule_AbandonIsRefusedAfterARestore(t *testing.T) {
+func TestRule_AbandonOfAClaimFromBeforeARestoreIsRefused(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: Level})

@@ -269,7 +269,7 @@ func BenchmarkApplyEntry512(b *testing.B) {
 	})
 }
 
-func BenchmarkReplay(b *testing.B) {
+func BenchmarkReplayFromMemory(b *testing.B) {
 	runAtEachRecordCount(b, func(b *testing.B, bm *benchMachine) {
 		newCPUStopwatch(b).measure(func() {
 			for i := range b.N {
@@ -281,7 +281,7 @@ func BenchmarkReplay(b *testing.B) {
 	})
 }
 
-func BenchmarkRecord(b *testing.B) {
+func BenchmarkRecordLookup(b *testing.B) {
 	runAtEachRecordCount(b, func(b *testing.B, bm *benchMachine) {
 		newCPUStopwatch(b).measure(func() {
 			for i := range b.N {
@@ -312,9 +312,9 @@ func BenchmarkView(b *testing.B) {
 	})
 }
 
-// BenchmarkApplyBehindView measures the first reserves after a view was taken: they
+// BenchmarkApplyAfterTakingAView measures the first reserves after a view was taken: they
 // must copy what the view shares.
-func BenchmarkApplyBehindView(b *testing.B) {
+func BenchmarkApplyAfterTakingAView(b *testing.B) {
 	bm := sharedBenchMachine(benchRecordCounts()[1])
 	sw := newCPUStopwatch(b)
 	for range b.N {

@@ -114,7 +114,7 @@ func TestRule_StaleOrConflictingCredentialChangesAreRefused(t *testing.T) {
 
 // While two secrets are valid a third one is refused: otherwise one that somebody
 // uses would end.
-func TestRotationLeavesAtMostTwoValidSecrets(t *testing.T) {
+func TestCredentialRotationLeavesAtMostTwoValidSecrets(t *testing.T) {
 	t.Parallel()
 	c := &Credential{Credential: newTestCredential("gateway", RoleWrite, "one", "orders")}
 	now := t0
@@ -142,7 +142,7 @@ func TestRotationLeavesAtMostTwoValidSecrets(t *testing.T) {
 	}
 }
 
-func TestCheckCredential(t *testing.T) {
+func TestCheckCredentialRefusesInvalidFields(t *testing.T) {
 	t.Parallel()
 	for field, p := range map[string]*fsmpb.Credential{
 		"name":       newTestCredential("No", RoleRead, "s", "orders"),

@@ -127,7 +127,7 @@ func TestEncryptionIsInTheStateHash(t *testing.T) {
 	}
 }
 
-func TestOnlyResponsesUnderTheCurrentKeyAreAdmitted(t *testing.T) {
+func TestOnlyResponsesUnderTheCurrentEncryptionKeyAreAdmitted(t *testing.T) {
 	t.Parallel()
 	off, on := newTestMachine(t).m, machineWithRotatedEncryptionKey(t).m
 	for _, id := range []uint64{0, encKeyA, encKeyB} {

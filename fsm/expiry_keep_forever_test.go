@@ -56,7 +56,7 @@ func (tm *testMachine) assertKeptKeysRefused() {
 	assertIndexesAndCountsConsistent(tm.tb, tm.m)
 }
 
-func TestAKeptKeyIsRefusedAfterTenYears(t *testing.T) {
+func TestKeyKeptForeverIsStillRefusedAfterTenYears(t *testing.T) {
 	t.Parallel()
 	tm := machineWithKeysKeptForever(t)
 	for year := range 10 {
@@ -82,7 +82,7 @@ func TestAKeptKeyIsRefusedAfterTenYears(t *testing.T) {
 	tm.mustApply(reserveCmd("order-released", "b"))
 }
 
-func TestNoLaterPolicyForgetsAKeptKey(t *testing.T) {
+func TestKeyKeptForeverSurvivesLaterPolicyChanges(t *testing.T) {
 	t.Parallel()
 	tm := machineWithKeysKeptForever(t)
 	tm.reserveAndCommit("order-young")
@@ -102,7 +102,7 @@ func TestNoLaterPolicyForgetsAKeptKey(t *testing.T) {
 	}
 }
 
-func TestAKeyThatWasClaimedUnderRerunIsKeptToo(t *testing.T) {
+func TestKeepForeverAlsoKeepsAKeyClaimedUnderARerunPolicy(t *testing.T) {
 	t.Parallel()
 	tm := machineAtFeatureLevel(t, 7)
 	tm.putNamespace("default", rerunPolicy())
@@ -144,7 +144,7 @@ func TestKeepForeverCannotBeCombinedWithRerun(t *testing.T) {
 	}
 }
 
-func TestOnlyItsOwnFieldTurnsKeepForeverOff(t *testing.T) {
+func TestPatchOfOtherPolicyFieldsLeavesKeepForeverOn(t *testing.T) {
 	t.Parallel()
 	on, _ := ApplyPatch(Policy{}, &fsmpb.PolicyPatch{Preset: new("strict"), KeepForever: new(true)})
 	for _, patch := range []*fsmpb.PolicyPatch{nil, {}, {Preset: new("strict")}, {RetentionUs: new(int64(0))}} {
@@ -154,7 +154,7 @@ func TestOnlyItsOwnFieldTurnsKeepForeverOff(t *testing.T) {
 	}
 }
 
-func TestKeptRecordHasItsVerdictButNoResponse(t *testing.T) {
+func TestRecordKeptForeverHasItsVerdictButNoResponse(t *testing.T) {
 	t.Parallel()
 	tm := machineAtFeatureLevel(t, 7)
 	tm.putNamespace("default", keepForeverPolicy(true))
@@ -194,7 +194,7 @@ func TestKeptRecordHasItsVerdictButNoResponse(t *testing.T) {
 }
 
 // A sweep rewrites records without reading them, and from 256 on it clears the index as a span.
-func TestKeysKeptByASweepAreRefusedInTheSameEntry(t *testing.T) {
+func TestKeysKeptForeverByASweepAreRefusedInTheSameLogEntry(t *testing.T) {
 	t.Parallel()
 	for _, records := range []int{3, 2 * minSweptAsSpan} {
 		tm := machineAtFeatureLevel(t, 7)
@@ -219,7 +219,7 @@ func TestKeysKeptByASweepAreRefusedInTheSameEntry(t *testing.T) {
 	}
 }
 
-func TestALateCommitOfAKeptCancellationStaysKept(t *testing.T) {
+func TestCancelledKeyStaysKeptForeverAfterALateCommit(t *testing.T) {
 	t.Parallel()
 	tm := machineAtFeatureLevel(t, 7)
 	tm.putNamespace("default", keepForeverPolicy(true))
@@ -236,7 +236,7 @@ func TestALateCommitOfAKeptCancellationStaysKept(t *testing.T) {
 	}
 }
 
-func TestKeptKeysStayRefusedAfterARestore(t *testing.T) {
+func TestKeysKeptForeverStayRefusedAfterARestore(t *testing.T) {
 	t.Parallel()
 	tm := machineWithKeysKeptForever(t)
 	tm.reserveAndCommit("order-young")
@@ -259,7 +259,7 @@ func TestKeptKeysStayRefusedAfterARestore(t *testing.T) {
 	tm.mustRefuse(idem.CodeKeyExpired, reserveCmd("order-imported", "b"))
 }
 
-func TestDeletingANamespaceRemovesItsKeptKeys(t *testing.T) {
+func TestDeletingANamespaceRemovesItsKeysKeptForever(t *testing.T) {
 	t.Parallel()
 	tm := machineAtFeatureLevel(t, 7)
 	tm.putNamespace("shop", keepForeverPolicy(true))
@@ -289,7 +289,7 @@ func TestKeyFilterWithTooManyLayersIsStale(t *testing.T) {
 	}
 }
 
-func TestGoldenKeptKeys(t *testing.T) {
+func TestGoldenStateWithKeysKeptForever(t *testing.T) {
 	tm := machineWithKeysKeptForever(t)
 	tm.reserveAndCommit("order-young")
 	assertStateMatchesGoldenFile(t, "state_2_kept_forever.bin", tm.m)

@@ -23,7 +23,7 @@ func (e *sweptSpanCountingEngine) Commit(changes []Change, cleared ...Span) {
 
 // A record that the sweep leaves must keep its place in the removal index, or it would
 // stay for ever.
-func TestLargeSweepsClearOnlyWhatTheyRemove(t *testing.T) {
+func TestSweepRangeDeletesOnlyIndexEntriesOfRemovedRecords(t *testing.T) {
 	t.Parallel()
 	const records = 3 * minSweptAsSpan
 	key := func(i int) string { return fmt.Sprintf("order-%08d", i) }

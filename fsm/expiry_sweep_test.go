@@ -221,7 +221,7 @@ func TestRandomKeyThatLooksLikeUUIDv7CountsAsUndated(t *testing.T) {
 
 // The removal of a cancelled key raises the horizon, unless all three say rerun:
 // the claim that was released, the policy at the cancellation, and the present one.
-func TestSweptCancellationRaisesTheHorizonUnlessRerun(t *testing.T) {
+func TestSweptCancellationRaisesTheHorizonUnlessPolicyIsRerun(t *testing.T) {
 	t.Parallel()
 	for i := range 8 {
 		claim, cancelled, today := i&1 != 0, i&2 != 0, i&4 != 0
@@ -245,7 +245,7 @@ func TestSweptCancellationRaisesTheHorizonUnlessRerun(t *testing.T) {
 
 // A key that does not carry its creation time, but whose caller has sent it, is
 // refused by the horizon, too.
-func TestHorizonAppliesToAReportedKeyCreationTime(t *testing.T) {
+func TestSweptKeyWithAReportedCreationTimeStaysExpired(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	c := reserveCmd(key1, "a")

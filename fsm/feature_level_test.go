@@ -11,10 +11,10 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// TestEveryNewOpAndFieldHasALevel checks that everything in a command that level 1 lacks
+// TestEveryNewOpAndFieldHasAFeatureLevel checks that everything in a command that level 1 lacks
 // is in the table of features: a version that knows only level 1 halts at it.
 // The files testdata/level_N.txt of closed levels must never change.
-func TestEveryNewOpAndFieldHasALevel(t *testing.T) {
+func TestEveryNewOpAndFieldHasAFeatureLevel(t *testing.T) {
 	t.Parallel()
 	commands := map[string]*Command{}
 	for op := range fsmpb.Op_name {
@@ -85,7 +85,7 @@ func visitCommandFields(at func() (*Command, protoreflect.Message), visit func(n
 	}
 }
 
-func TestLevelRisesAndNeverFalls(t *testing.T) {
+func TestFeatureLevelRisesUnlessHeldAndNeverFalls(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	levelCmd := func(level uint32, force bool) *Command {

@@ -156,7 +156,7 @@ func TestRule_NamespaceCreatedSoonAfterARestoreIsHeld(t *testing.T) {
 	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
-func TestRestoreBeginsAGeneration(t *testing.T) {
+func TestRestoreBeginsAGenerationAndHoldsNamespaces(t *testing.T) {
 	t.Parallel()
 	tm := populatedMachine(t)
 	hash := tm.m.StateHash()
@@ -211,7 +211,7 @@ func TestRestoreBeginsAGeneration(t *testing.T) {
 	tm.mustApply(reserveCmd("order-of-no-hold", "a"))
 }
 
-func TestARestoreKeepsAnEarlierHold(t *testing.T) {
+func TestARestoreKeepsAnEarlierNamespaceHold(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("moving", nil)
@@ -340,7 +340,7 @@ func assertNoRerunThroughImportAndOpen(t *testing.T, tm *testMachine, k string, 
 	}
 }
 
-func TestRestoreRaisesHorizons(t *testing.T) {
+func TestUUIDv7KeyFromBeforeARestoreIsRefusedAsExpired(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	old := snapshotOf(t, tm.m)

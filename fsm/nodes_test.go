@@ -14,7 +14,7 @@ func replayCountsCmd(node string, seq uint64, counts ...*fsmpb.ReplayCount) *Com
 	return &Command{Op: fsmpb.Op_OP_REPLAYS, Replays: &fsmpb.ReplayBatch{NodeId: node, Sequence: seq, Counts: counts}}
 }
 
-func TestReplayBatchesCountOnce(t *testing.T) {
+func TestRepeatedBatchOfReplayCountsIsCountedOnce(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", rerunPolicy())

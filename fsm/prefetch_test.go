@@ -71,7 +71,7 @@ func machineWithColdCache(t *testing.T) (*testMachine, *prefetchMissTrackingEngi
 	return tm, disk
 }
 
-func TestAnEntryReadsOnlyWhatWasReadAhead(t *testing.T) {
+func TestApplyingAnEntryReadsOnlyPrefetchedKeys(t *testing.T) {
 	t.Parallel()
 	renamed := reserveCmd("new-name-1", "b")
 	renamed.FormerKeys = []string{"order-0002"}
@@ -117,7 +117,7 @@ func TestAnEntryReadsOnlyWhatWasReadAhead(t *testing.T) {
 	}
 }
 
-func TestAQueryReadsOnlyWhatWasReadAhead(t *testing.T) {
+func TestAQueryReadsOnlyPrefetchedKeys(t *testing.T) {
 	t.Parallel()
 	duplicate := reserveCmd("order-0001", "b")
 

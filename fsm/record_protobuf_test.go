@@ -37,7 +37,7 @@ func TestRecordEncodingMatchesTheProtobufLibrary(t *testing.T) {
 
 // For any bytes, our decoder returns what protobuf returns. It refuses what
 // protobuf refuses or does not know.
-func FuzzRecordFrame(f *testing.F) {
+func FuzzParseRecordProtobuf(f *testing.F) {
 	f.Add(appendRecordProtobuf(nil, typicalCommittedRecord()))
 	f.Add([]byte{0x0a, 1, 0xff})             // not UTF-8
 	f.Add([]byte{0x28, 1, 0x28, 2})          // a field twice

@@ -45,7 +45,7 @@ func TestRule_EarlierAttemptsAreNotGrantedTheKeyAgain(t *testing.T) {
 	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
-func TestRecordsAreImmutable(t *testing.T) {
+func TestReturnedRecordIsNotChangedByALaterCommit(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	r := tm.mustApply(reserveCmd(key1, "a")).Record

@@ -71,7 +71,7 @@ func TestKeptEffect_OnlyARetryInTheWindowInheritsTheID(t *testing.T) {
 	}
 }
 
-func TestKeptEffect_TheRecordStaysUntilTheWindowEnds(t *testing.T) {
+func TestKeptEffect_ReleasedRecordStaysUntilTheRedriveWindowEnds(t *testing.T) {
 	t.Parallel()
 	tm, first := machineWithReleasedRedrivableKey(t, 4, false)
 	tm.now = first.Effect.Until - 1
@@ -86,7 +86,7 @@ func TestKeptEffect_TheRecordStaysUntilTheWindowEnds(t *testing.T) {
 	}
 }
 
-func TestKeptEffect_TheWindowCountsFromTheFirstAttempt(t *testing.T) {
+func TestKeptEffect_RedriveWindowCountsFromTheFirstAttempt(t *testing.T) {
 	t.Parallel()
 	tm, first := machineWithReleasedRedrivableKey(t, 4, false)
 	e := tm.mustApply(reserveCmdWithRedriveWindow("b", 10*time.Minute, 30*time.Second)).Record.Effect

@@ -36,7 +36,7 @@ func (tm *testMachine) mustRefuseAsUncertain(c *Command, why string) {
 	}
 }
 
-func TestRedriveKeepsTheEffectAndFencesTheOldToken(t *testing.T) {
+func TestRedriveKeepsTheEffectIDAndFencesTheOldToken(t *testing.T) {
 	t.Parallel()
 	tm, first := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
 	tm.m = loadSnapshot(t, snapshotOf(t, tm.m))
@@ -153,7 +153,7 @@ func TestRedriveEffectIDsDifferBetweenClaimsAndClusters(t *testing.T) {
 	}
 }
 
-func TestRedriveNeedsAllAttemptsForANegativeVerdict(t *testing.T) {
+func TestRedriveNeedsTheAllAttemptsFlagForFailOrNotApplied(t *testing.T) {
 	t.Parallel()
 	for _, no := range []func(uint64) *Command{
 		resolveNotAppliedCmd,
@@ -200,7 +200,7 @@ func TestRedriveCannotBeFailedByAnImport(t *testing.T) {
 	}
 }
 
-func TestRedriveStopsAtARestore(t *testing.T) {
+func TestRedriveIsRefusedAfterARestoreOrInAHeldNamespace(t *testing.T) {
 	t.Parallel()
 	for _, held := range []bool{true, false} {
 		tm, _ := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
@@ -232,7 +232,7 @@ func TestRedrivePauseDoubles(t *testing.T) {
 	}
 }
 
-func TestRedriveWindowEndLeavesTheKeyToAnOperator(t *testing.T) {
+func TestRedriveWindowEndCountsTheKeyAsNotRedrivableInStats(t *testing.T) {
 	t.Parallel()
 	tm, first := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
 	if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st.Uncertain != 1 || st.Redrivable != 1 || st.OldestUncertain != 0 {

@@ -37,7 +37,7 @@ func (tm *testMachine) reserveManyAndListGranted(prefix, attempt string, n int) 
 	return granted
 }
 
-func TestRunningClaimsCountAgainstTheQuota(t *testing.T) {
+func TestByteQuotaLimitsTheNumberOfRunningClaims(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		level    uint32
@@ -57,7 +57,7 @@ func TestRunningClaimsCountAgainstTheQuota(t *testing.T) {
 	}
 }
 
-func TestOnlyRunningClaimsAreLimited(t *testing.T) {
+func TestClaimLimitIgnoresUncertainAndSettledKeys(t *testing.T) {
 	t.Parallel()
 	tm := machineWithByteQuota(t, 5, 5_000_000)
 	released := tm.mustApply(reserveCmd("released-0001", "a")).Record

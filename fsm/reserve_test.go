@@ -13,7 +13,7 @@ import (
 // The probe stays in the record until the outcome is known, also over a restart.
 // Under onExpired rerun it is never stored: the service would answer for the
 // earlier order.
-func TestRule_ProbeIsStoredUntilSettledAndNeverUnderRerun(t *testing.T) {
+func TestRule_ProbeURLIsStoredUntilSettledAndNeverUnderRerun(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	reserveWithProbe := func(key string) *Command {

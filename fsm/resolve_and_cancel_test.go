@@ -19,7 +19,7 @@ func withOtherRequestDigest(c *Command) *Command {
 	return c
 }
 
-func TestAnOperatorUnbindsAKey(t *testing.T) {
+func TestResolveWithUnboundLetsAnotherRequestUseTheKey(t *testing.T) {
 	t.Parallel()
 	for _, later := range []bool{false, true} {
 		tm := machineAtFeatureLevel(t, unbindLevel)
@@ -47,7 +47,7 @@ func TestAnOperatorUnbindsAKey(t *testing.T) {
 	}
 }
 
-func TestUnbindingAKeyWithAnEffectIDNeedsAllAttempts(t *testing.T) {
+func TestUnbindingAKeyWithAnEffectIDNeedsTheAllAttemptsFlag(t *testing.T) {
 	t.Parallel()
 	tm := machineAtFeatureLevel(t, unbindLevel)
 	claim := reserveCmd(key1, "a")
@@ -65,7 +65,7 @@ func TestUnbindingAKeyWithAnEffectIDNeedsAllAttempts(t *testing.T) {
 }
 
 // Nodes of 0.4.0 know the field, and would apply such a command otherwise.
-func TestUnbindingNeedsItsLevel(t *testing.T) {
+func TestUnbindingAKeyNeedsFeatureLevel7(t *testing.T) {
 	t.Parallel()
 	if got := LevelOf(resolveAndUnbindCmd(key1, 1)); got != 7 {
 		t.Errorf("feature level of an unbind = %d, want 7", got)

@@ -50,7 +50,7 @@ func machineWithLargeResponses(t *testing.T, n int) (tm *testMachine, e *byteCou
 	return tm, e, duplicates
 }
 
-func TestCountingAReplayLeavesTheResponseAlone(t *testing.T) {
+func TestCountingAReplayNeitherReadsNorWritesTheResponse(t *testing.T) {
 	t.Parallel()
 	tm, e, _ := machineWithLargeResponses(t, 1)
 	for i, cache := range []string{"cold", "warm"} {
@@ -70,7 +70,7 @@ func TestCountingAReplayLeavesTheResponseAlone(t *testing.T) {
 	}
 }
 
-func TestResponsesAreReadWithinABudget(t *testing.T) {
+func TestReplaysLoadResponsesOnlyWithinAByteBudget(t *testing.T) {
 	t.Parallel()
 	for name, ask := range map[string]func(m *Machine, cmds []*Command, budget int) []Result{
 		"through the log": func(m *Machine, cmds []*Command, budget int) []Result {
@@ -115,7 +115,7 @@ func TestReplayBeforeARedactionInOneEntryHasTheResponse(t *testing.T) {
 	}
 }
 
-func TestRestoresAndPagesAreLimitedInBytes(t *testing.T) {
+func TestSnapshotRestoreBatchesAndListPagesAreLimitedInBytes(t *testing.T) {
 	t.Parallel()
 	tm, _, _ := machineWithLargeResponses(t, 100)
 	e := &byteCountingEngine{Engine: NewMemory()}

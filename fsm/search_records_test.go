@@ -10,7 +10,7 @@ import (
 )
 
 // A search skips through a packed record by itself, so it must follow each change of packRecord.
-func TestSearchReadsWhatWasPacked(t *testing.T) {
+func TestSearchReadsOperationAndRequestIDFromAPackedRecord(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		r := randomRecord(rt)
@@ -83,7 +83,7 @@ func TestSearchPagesHaveEachMatchOnce(t *testing.T) {
 }
 
 // It is not parallel, because it counts allocations.
-func TestSearchPausesAndAllocatesOnlyForMatches(t *testing.T) {
+func TestSearchCanStopAtAPauseAndAllocatesOnlyForMatches(t *testing.T) {
 	records := make([]*Record, 3*pauseAfter)
 	for i := range records {
 		records[i] = &Record{Key: fmt.Sprintf("order-%06d", i), Operation: "POST /pay", CorrelationID: uuidV7At(t0, i)}

@@ -6,7 +6,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-func TestTicksFindDivergence(t *testing.T) {
+func TestStateHashInATickRevealsADivergedReplica(t *testing.T) {
 	t.Parallel()
 	tm, replica := newTestMachine(t), newTestMachine(t)
 	tick := func(tm *testMachine, index, hash uint64) {

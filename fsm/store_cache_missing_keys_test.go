@@ -18,7 +18,7 @@ func (e *lookupCountingEngine) Get(key, room []byte) ([]byte, bool) {
 	return e.Engine.Get(key, room)
 }
 
-func TestWithoutTheFilterANewKeyIsSearchedTwice(t *testing.T) {
+func TestWithoutTheKeyFilterANewKeyCostsOnlyTwoDiskLookups(t *testing.T) {
 	t.Parallel()
 	tm, disk := machineWithColdCache(t)
 	counted := &lookupCountingEngine{Engine: disk.Engine}

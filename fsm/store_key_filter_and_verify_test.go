@@ -7,7 +7,7 @@ import (
 )
 
 // Each false positive is a read from the disk, and each layer adds some.
-func TestTheFilterOfALargeStateHasFewLayers(t *testing.T) {
+func TestLargeKeyFilterHasFewLayersAndFalsePositives(t *testing.T) {
 	t.Parallel()
 	const records, asked = 1 << 20, 100_000
 	f, added, others := newKeyFilter(records), rand.NewPCG(1, 1), rand.NewPCG(2, 2)
@@ -40,7 +40,7 @@ func TestTheFilterOfALargeStateHasFewLayers(t *testing.T) {
 }
 
 // Building the key filter adds hashes by the thousand, so the counts lie around that.
-func TestABuiltFilterKnowsEveryKey(t *testing.T) {
+func TestKeyFilterBuiltFromRecordsContainsEveryKey(t *testing.T) {
 	t.Parallel()
 	for _, records := range []int{1, 999, 1000, 1001, 2500} {
 		tm := newTestMachine(t)

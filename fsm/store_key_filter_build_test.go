@@ -32,7 +32,7 @@ func storedEntriesOfKind(m *Machine, kind byte) (found []Change) {
 }
 
 // A key that the filter lacks is granted a second time. The log goes on during each build.
-func TestAFilterFromTheIndexesKnowsEveryRecord(t *testing.T) {
+func TestKeyFilterBuiltFromIndexesContainsEveryKey(t *testing.T) {
 	t.Parallel()
 	seen := map[Status]int{}
 	for seed := range uint64(6) {

@@ -41,10 +41,10 @@ func (e *tombstoneCountingEngine) Scan(span Span, visit func(key, value []byte) 
 	}
 }
 
-// TestScansPassOverFewDeletedKeys: sweeps of 100,000 records took up to a second
+// TestSweepsAndStatsScanFewTombstones: sweeps of 100,000 records took up to a second
 // each, because they started before everything that earlier sweeps had removed.
 // Counting claims took as long as there had ever been claims.
-func TestScansPassOverFewDeletedKeys(t *testing.T) {
+func TestSweepsAndStatsScanFewTombstones(t *testing.T) {
 	t.Parallel()
 	e := &tombstoneCountingEngine{Engine: NewMemory(), deleted: map[string]bool{}}
 	tm := &testMachine{tb: t, m: New(e), now: t0}

@@ -102,7 +102,7 @@ func TestRecordsAreCountedAndListedByStatus(t *testing.T) {
 }
 
 // A filter that matches nothing cannot block the machine.
-func TestListingIsBounded(t *testing.T) {
+func TestListPageWithoutMatchesStopsAtTheScanLimit(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	commitManyKeys(tm, maxVisited+500)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestSignatureKeyIDs(t *testing.T) {
+func TestKeyIDsAreParsedFromTheSignatureInputHeader(t *testing.T) {
 	for line, want := range map[string][]string{
 		`sig1=("@method");created=1;keyid="north"`:                   {"north"},
 		`b=();keyid="z", a=();keyid="y;\"x";alg="a", c=();keyid="z"`: {`y;\"x`, "z"},

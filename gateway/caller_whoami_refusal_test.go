@@ -46,7 +46,7 @@ func whoamiHandlerCheckingNonce(shop *countingService) http.HandlerFunc {
 	}
 }
 
-func TestWhoami_WarnsOfHeadersThatWereNotSent(t *testing.T) {
+func TestWhoami_RefusalLogsTheHeadersNotForwardedToIt(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw, log := proxyStarter(t)(startCluster(t), whoamiHandlerCheckingNonce(&shop),
@@ -70,7 +70,7 @@ func TestWhoami_WarnsOfHeadersThatWereNotSent(t *testing.T) {
 	shop.assertRuns(t, 0)
 }
 
-func TestWhoami_WarnsOfAWrongPointer(t *testing.T) {
+func TestWhoami_WarnsIfTheJSONPointerFindsNoIdentity(t *testing.T) {
 	t.Parallel()
 	for rule, pointer := range map[string]string{"whoami:/me#/uid": "/uid", "whoami:/me#/user": "/user"} {
 		service := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"user":{"id":"alice"}}`) }

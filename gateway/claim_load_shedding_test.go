@@ -84,7 +84,7 @@ func (g *guardWithBlockingCluster) startPost(key, body string) *httptest.Respons
 
 func isReserveCall(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/reserve") }
 
-func TestWaitingClaims_AreBounded(t *testing.T) {
+func TestWaitingClaims_OverTheCountOrByteLimitAreShed(t *testing.T) {
 	t.Parallel()
 	readsPolicy := func(r *http.Request) bool { return r.Method == "GET" }
 	for name, c := range map[string]struct {

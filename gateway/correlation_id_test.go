@@ -152,7 +152,7 @@ func TestCorrelation_FallsBackToTheRequestID(t *testing.T) {
 }
 
 // A new correlation id must not stand in for a missing key, or each retry would run.
-func TestCorrelation_IsNeverTheKey(t *testing.T) {
+func TestCorrelation_GeneratedIDNeverReplacesAMissingKey(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, _ := guard(startCluster(t), shop.serveReceipt,

@@ -37,7 +37,7 @@ func (c *slowCallerCancellingCluster) RoundTrip(r *http.Request) (*http.Response
 	return res, err
 }
 
-func TestWaitBlocksUntilADisconnectedClaimIsAbandoned(t *testing.T) {
+func TestGuardWaitEndsAfterADisconnectedCallersClaimIsAbandoned(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, leave := context.WithCancel(t.Context())

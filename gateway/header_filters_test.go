@@ -121,7 +121,7 @@ func TestUpgrade_MiddlewarePassesWebSocketButNotH2C(t *testing.T) {
 	}
 }
 
-func TestUpgrade_RefusalNamesItsSetting(t *testing.T) {
+func TestUpgrade_BlockedWebSocketLogsTheSettingThatAllowsIt(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		guard    guardStarter

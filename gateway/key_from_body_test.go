@@ -34,7 +34,7 @@ func multipartBody(disposition, value string) string {
 	return "--b\r\nContent-Disposition: form-data; " + disposition + "\r\n\r\n" + value + "\r\n--b--\r\n"
 }
 
-func TestBodyKey_IsFoundOrRefused(t *testing.T) {
+func TestBodyKey_IsFoundOrRefusedInEachFormatAndEncoding(t *testing.T) {
 	const (
 		asJSON, asForm, asParts = "application/json", "application/x-www-form-urlencoded", "multipart/form-data; boundary=b"
 		call                    = `{"variables":{"key":"KEY"}}`

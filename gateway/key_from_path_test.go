@@ -33,7 +33,7 @@ func TestPathKey_IsTheDecodedSegment(t *testing.T) {
 	})
 }
 
-func TestPathKey_RefusesOtherCharacters(t *testing.T) {
+func TestPathKey_RefusesSpecialCharactersAndOverlongIDs(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		rule := newRuleWithPathKey("/checkouts/{id}")
@@ -50,7 +50,7 @@ func TestPathKey_RefusesOtherCharacters(t *testing.T) {
 	})
 }
 
-func TestPathKey_OtherCharactersPassWhenObserved(t *testing.T) {
+func TestPathKey_SpecialCharactersPassInObserveMode(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	rule := newRuleWithPathKey("/checkouts/{id}")
@@ -67,7 +67,7 @@ func TestPathKey_OtherCharactersPassWhenObserved(t *testing.T) {
 	shop.assertRuns(t, 3)
 }
 
-func TestPathKey_NeedsOneWholeSegment(t *testing.T) {
+func TestPathKey_RuleNeedsOnePlaceholderThatFillsASegment(t *testing.T) {
 	t.Parallel()
 	gw := newTestGateway(t)
 	for _, path := range []string{

@@ -98,7 +98,7 @@ func TestKey_MatchesAcrossEncodingsAndKeepsIntegersExact(t *testing.T) {
 	})
 }
 
-func TestKey_Latin1AndUTF8MatchOnlyWithinOneMode(t *testing.T) {
+func TestKey_Latin1AndUTF8MatchButNotAcrossLiveAndTestMode(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw := startMiddleware(t, shop.serveReceipt, gateway.Rule{KeyMode: "/mode"})
@@ -107,7 +107,7 @@ func TestKey_Latin1AndUTF8MatchOnlyWithinOneMode(t *testing.T) {
 	shop.assertRuns(t, 2)
 }
 
-func TestKey_HeaderNameInAnyCase(t *testing.T) {
+func TestKey_HeaderNameIsCaseInsensitive(t *testing.T) {
 	t.Parallel()
 	gw := startMiddleware(t, new(countingService).serveReceipt,
 		gateway.Rule{KeyOptional: true, Keys: []gateway.KeySource{{Kind: "header", Name: "X-Request-ID"}}})

@@ -79,7 +79,7 @@ func TestObserve_PassesRequestsAndReportsWhatWouldHappen(t *testing.T) {
 }
 
 // Observing leaves nothing behind that would affect guarded requests later.
-func TestObserve_LeavesTheNamespaceAlone(t *testing.T) {
+func TestObserve_RecordsKeysInASeparateNamespace(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{Mode: gateway.Observe})

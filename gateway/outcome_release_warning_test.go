@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func TestDefaultRelease_WarnsOnce(t *testing.T) {
+func TestDefaultRelease_WarnsOnceOfAStatusWithoutARule(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, log := guard(startCluster(t), shop.serveRequestedStatus, gateway.Rule{Statuses: []gateway.StatusRule{
@@ -37,7 +37,7 @@ func TestDefaultRelease_NoWarningAfterSetAction(t *testing.T) {
 	log.assertTimesLogged(t, 0, "level=")
 }
 
-func TestProxy_WarnsOfADefaultRelease(t *testing.T) {
+func TestProxy_WarnsOncePerStatusThatReleasesAKeyByDefault(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	gw, log := proxyStarter(t)(startCluster(t), shop.echoBody,

@@ -128,7 +128,7 @@ func TestSuccess_BodyMatchDecidesTheOutcome(t *testing.T) {
 	})
 }
 
-func TestSuccess_YieldsToSetAction(t *testing.T) {
+func TestSuccess_BodyMatchIsOverriddenBySetAction(t *testing.T) {
 	t.Parallel()
 	for action, want := range map[gateway.Action]string{gateway.Commit: "committed", gateway.Release: "released"} {
 		gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
@@ -162,7 +162,7 @@ func TestSuccess_IsRefusedWithSettingsThatReleaseAKey(t *testing.T) {
 	}
 }
 
-func TestSuccess_RunsNothingWhileTheNamespaceReruns(t *testing.T) {
+func TestSuccess_RouteRefusesRequestsIfOnLeaseExpiryIsRerun(t *testing.T) {
 	const remedy = "onced ns set default --on-lease-expiry uncertain"
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		shop := &fixedResponseService{status: 200, body: unknownBody}
@@ -190,7 +190,7 @@ func TestSuccess_RunsNothingWhileTheNamespaceReruns(t *testing.T) {
 	})
 }
 
-func TestSuccess_DoesNotFreeAKeyThatItHasTakenOver(t *testing.T) {
+func TestSuccess_RouteLeavesATakenOverKeyUncertain(t *testing.T) {
 	t.Parallel()
 	shop, tc := &fixedResponseService{status: 500}, startCluster(t)
 	tc.setPolicy(t, "default", `{"onLeaseExpiry":"rerun"}`)

@@ -48,7 +48,7 @@ func TestProblemType_FollowsEachRoutesSetting(t *testing.T) {
 }
 
 // The setting is no part of a record, and a service's own problem keeps its type.
-func TestProblemType_ChangesNoRecord(t *testing.T) {
+func TestProblemType_LeavesReplaysAndServiceProblemsUnchanged(t *testing.T) {
 	t.Parallel()
 	const declined = `{"type":"https://onced.dev/problems/card_declined","code":"card_declined"}`
 	var runs atomic.Int32

@@ -89,7 +89,7 @@ func TestProxy_ReadsTheResponseToAnInterruptedUpload(t *testing.T) {
 	gw.assertStatusAndCode(gw.post("/silent", "upload-0002", body, "Content-Type", "text/plain"), 502, "idempotency_uncertain")
 }
 
-func TestProxy_QuickFlushedResponseWaitsForItsOutcome(t *testing.T) {
+func TestProxy_QuickFlushedResponseStillGetsTheOutcomeHeader(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		gw, _ := guard(startCluster(t), func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/broken" {

@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestPreserveHost_TogglingItRunsNoRetryAgain(t *testing.T) {
+func TestPreserveHost_TogglingItRunsNothingTwice(t *testing.T) {
 	t.Parallel()
 	var shop countingService
 	tc := startCluster(t)

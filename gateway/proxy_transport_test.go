@@ -98,7 +98,7 @@ func TestTransport_PlainNetHTTPResendsARequest(t *testing.T) {
 }
 
 // Unguarded requests that are not safe are not repeated either.
-func TestTransport_UnguardedIsNotRepeated(t *testing.T) {
+func TestTransport_UnguardedPostIsNotResentOnABrokenConnection(t *testing.T) {
 	t.Parallel()
 	for _, body := range []string{"", "abc"} {
 		u := &tcpUpstream{}

@@ -186,7 +186,7 @@ func TestRedrive_InvalidSettingsAreRefused(t *testing.T) {
 	}
 }
 
-func TestRedrive_NoRerunWithoutAnEffectID(t *testing.T) {
+func TestRedrive_OldClusterThatRerunsNeedsAKeyInTheEffectHeader(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		tc := startCluster(t)
 		tc.setPolicy(t, "reruns", `{"onLeaseExpiry":"rerun"}`)
@@ -208,7 +208,7 @@ func TestRedrive_NoRerunWithoutAnEffectID(t *testing.T) {
 	})
 }
 
-func TestRedrive_ServiceGetsTheRecordsKey(t *testing.T) {
+func TestRedrive_RecordHeaderHasTheStoredKeyAndCannotBeForged(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		show := func(w http.ResponseWriter, r *http.Request) {
 			w.Write([]byte(r.Header.Get("Onced-Record") + r.Header.Get("Onced_record")))

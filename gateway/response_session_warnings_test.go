@@ -63,7 +63,7 @@ func TestSessionHeaders_AreStoredOrDroppedWithAWarning(t *testing.T) {
 }
 
 // A record that has a session header is replayed as it is, also after the route has begun to drop it.
-func TestSessionHeaders_EarlierRecordIsReplayed(t *testing.T) {
+func TestSessionHeaders_FullRecordIsReplayedByAStatusOnlyRoute(t *testing.T) {
 	t.Parallel()
 	tc := startCluster(t)
 	whole, _ := proxyStarter(t)(tc, serveSessionHeaders, gateway.Rule{})
@@ -79,7 +79,7 @@ func serveWithSetCookie(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func TestCookies_WarnOnceForEachRoute(t *testing.T) {
+func TestCookies_SetByTheServiceCauseOneWarningPerRoute(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for _, mode := range []gateway.Mode{gateway.Enforce, gateway.Observe} {
 			gw, log := guard(startCluster(t), serveWithSetCookie, gateway.Rule{Mode: mode})
@@ -97,7 +97,7 @@ func TestCookies_WarnOnceForEachRoute(t *testing.T) {
 	})
 }
 
-func TestSessions_OuterHandlersCauseNoWarning(t *testing.T) {
+func TestSessions_CookieOrTokenOfAnOuterHandlerCausesNoWarning(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []gateway.Mode{gateway.Enforce, gateway.Observe} {
 		var shop countingService
@@ -114,7 +114,7 @@ func TestSessions_OuterHandlersCauseNoWarning(t *testing.T) {
 	}
 }
 
-func TestSessions_WarningsHaveABound(t *testing.T) {
+func TestSessions_CookieAndHeaderWarningsAreCappedPerRule(t *testing.T) {
 	t.Parallel()
 	gw, log := startCluster(t).upgradeAndNewGatewayWithLog(t, gateway.Rule{Path: "/login"}, gateway.Rule{})
 	gw.startServerAndClient(gw.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

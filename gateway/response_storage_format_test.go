@@ -234,7 +234,7 @@ func TestReplay_OmitsABodyOverTheNamespacesLimit(t *testing.T) {
 	gw.assertStatusAndCode(gw.post("/x", "order-0000", ""), 409, "idempotency_duplicate")
 }
 
-func TestReplay_OnlyListedHeaders(t *testing.T) {
+func TestReplay_HasOnlyTheHeadersThatTheRuleLists(t *testing.T) {
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header()["X-A"], w.Header()["X-B"] = []string{"1", "2"}, []string{"3"}

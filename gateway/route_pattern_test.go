@@ -7,7 +7,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func TestPathPattern_PlaceholdersInsideSegments(t *testing.T) {
+func TestPathPattern_PlaceholderMatchesPartOfASegment(t *testing.T) {
 	t.Parallel()
 	for _, c := range [][3]string{ // the route, a path that it guards, and one that it does not
 		{"/orders/{id}:capture", "/Orders/a:b:Capture/", "/orders/:capture"},
@@ -32,7 +32,7 @@ func TestPathPattern_PlaceholdersInsideSegments(t *testing.T) {
 }
 
 // 0.1.0 has guarded these requests by the wider rule, whose namespace has their records.
-func TestPathPattern_TakesNoRequestFromAnotherRule(t *testing.T) {
+func TestPathPattern_WiderRuleWinsOverAPartialSegmentPattern(t *testing.T) {
 	t.Parallel()
 	for _, wide := range []gateway.Rule{{Path: "/api/orders/{id}"}, {Path: "/api/*", Methods: []string{"*"}}} {
 		for _, narrow := range []string{"/api/orders/{id}:capture", "/orders/{id}:capture"} {

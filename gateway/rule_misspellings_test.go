@@ -67,7 +67,7 @@ func TestMisspeltCondition_IsLoggedInSoftFailAndRefusedInSuccess(t *testing.T) {
 	}
 }
 
-func TestMisspeltSetting_IsLoggedWithItsSpelling(t *testing.T) {
+func TestMisspeltSetting_IsLoggedWithItsCorrection(t *testing.T) {
 	t.Parallel()
 	for remedy, r := range map[string]Rule{
 		"write /payments without":   {Path: "/payments "},

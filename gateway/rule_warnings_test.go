@@ -46,7 +46,7 @@ func TestOperation_RemovedNameStillReplaysItsRecords(t *testing.T) {
 	})
 }
 
-func TestIgnore_SaysThatItNeedsJSON(t *testing.T) {
+func TestIgnore_FormConflictWarnsThatOnlyJSONFieldsAreIgnored(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		rule := gateway.Rule{Keys: []gateway.KeySource{{Kind: "body", Name: "/id"}}, Ignore: []gateway.Pattern{"/at"}}

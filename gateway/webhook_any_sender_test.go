@@ -103,7 +103,7 @@ func TestAnyWebhook_AdyenEventRunsOnceDespiteForgeries(t *testing.T) {
 	})
 }
 
-func TestAnyWebhook_NoEventIsLost(t *testing.T) {
+func TestAnyWebhook_GenuineEventRunsOnceItsKeyIsReleased(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		gw, _ := guard(startCluster(t), shop.serveAdyenWebhook, adyenRule())
@@ -128,7 +128,7 @@ func TestAnyWebhook_NoEventIsLost(t *testing.T) {
 	})
 }
 
-func TestAnyWebhook_KeepsTheRecordsOfAPlainRoute(t *testing.T) {
+func TestAnyWebhook_ReplaysRecordsFromBeforeThePreset(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService
 		plain := adyenRule()

@@ -17,7 +17,7 @@ func (gw *testGateway) deliverWebhookTo(target, id string, headers ...string) te
 	return gw.post(target, "", body, append(signedWebhookHeaders("stripe", id, body, 0), headers...)...)
 }
 
-func TestWebhookQuery_OtherQueryIsNotAcknowledged(t *testing.T) {
+func TestWebhookQuery_DuplicateWithAnotherQueryIsNotAcknowledged(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for _, operation := range []string{"", strings.Repeat("o", 128)} {
 			var shop countingService

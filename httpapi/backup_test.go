@@ -85,7 +85,7 @@ func (w *slowResponseWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestABackupEndsOnlyWithoutProgressOrFreeSpace(t *testing.T) {
+func TestBackupIsAbortedOnlyIfItStallsOrDiskSpaceIsLow(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		node, link := &fakeDiskBackedNode{}, &slowResponseWriter{timePerWrite: backupStallTimeout / 2}

@@ -29,7 +29,7 @@ func (n responseOmittingNode) ProposeSparingly(ctx context.Context, cmds []*fsm.
 	return d, err
 }
 
-func TestABatchReadsTheResponsesThatItHasMemoryFor(t *testing.T) {
+func TestBatchLoadsStoredResponsesOnlyWithinItsMemoryBudget(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t, func(o *Options) { o.Node = responseOmittingNode{o.Node} })
 	response := strings.Repeat("x", 1000)
@@ -52,7 +52,7 @@ func TestABatchReadsTheResponsesThatItHasMemoryFor(t *testing.T) {
 
 // 55 KB of duplicates once caused a response of 60 MB. Responses beyond 16 MiB are left out, but
 // never a status or a token.
-func TestBatchResponseIsBounded(t *testing.T) {
+func TestBatchLeavesOutStoredResponsesBeyondItsSizeLimit(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	body := ts.prepareLargeReplayBatch()

@@ -137,7 +137,7 @@ func errorCodeOf(err *idem.Error) idem.Code {
 	return err.Code
 }
 
-func TestNodeThatIsCatchingUpDoesNotCountForQuorum(t *testing.T) {
+func TestMaintenanceCheckDoesNotCountANodeThatIsCatchingUp(t *testing.T) {
 	t.Parallel()
 	status := &idem.ClusterStatus{Nodes: []idem.NodeStatus{
 		{ID: "n1", Role: "leader", Voter: true}, {ID: "n2", Role: "follower", Voter: true}, {ID: "n3", Role: "follower", Voter: true, CatchingUp: true},

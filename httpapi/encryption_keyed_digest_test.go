@@ -50,7 +50,7 @@ func TestEncryptedResponsesHaveUniqueKeyedDigests(t *testing.T) {
 	keyed("order-large")
 }
 
-func TestRepeatedOutcomeSucceedsAfterAKeyRotation(t *testing.T) {
+func TestRepeatedOutcomeSucceedsAfterAnEncryptionKeyRotation(t *testing.T) {
 	t.Parallel()
 	first, second := encryption.NewKey(), encryption.NewKey()
 	for name, store := range waysToStoreResponse {
@@ -80,7 +80,7 @@ func TestRepeatedOutcomeSucceedsAfterAKeyRotation(t *testing.T) {
 	}
 }
 
-func TestAnotherOutcomeIsStillRefusedAfterARotation(t *testing.T) {
+func TestDifferentOutcomeIsRefusedAfterAnEncryptionKeyRotation(t *testing.T) {
 	t.Parallel()
 	first, second := encryption.NewKey(), encryption.NewKey()
 	ts := startServerWithKeyring(t, fsm.KeyedDigestLevel, first, second)

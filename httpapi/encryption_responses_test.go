@@ -153,7 +153,7 @@ func (n *batchSplittingStaleFollower) Propose(ctx context.Context, cmds []*fsm.C
 	return all, nil
 }
 
-func TestAResponseIsEncryptedAgainWhenTheKeyHasChanged(t *testing.T) {
+func TestResponseIsReencryptedIfTheKeyRotatesDuringTheCall(t *testing.T) {
 	t.Parallel()
 	keys := []encryption.Key{encryption.NewKey(), encryption.NewKey()}
 	for name, store := range waysToStoreResponse {
@@ -198,7 +198,7 @@ func TestBatchStaysOneLogEntryWhenTheEncryptionKeyChanges(t *testing.T) {
 	}
 }
 
-func TestANodeWithoutTheCurrentKeyRecordsNoResponse(t *testing.T) {
+func TestNodeWithoutTheEncryptionKeyRefusesOutcomesWithAResponse(t *testing.T) {
 	t.Parallel()
 	for name, store := range waysToStoreResponse {
 		ts := startTestServer(t)
@@ -308,7 +308,7 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 }
 
 // Imports have no fencing token, so only their names keep their ciphertexts apart.
-func TestAnImportedCiphertextBelongsToItsNamespaceAndKey(t *testing.T) {
+func TestImportedCiphertextDecryptsOnlyUnderItsNamespaceAndKey(t *testing.T) {
 	t.Parallel()
 	key := encryption.NewKey()
 	ts := startTestServer(t, func(o *Options) { o.Keyring = newTestKeyring(t, key) })

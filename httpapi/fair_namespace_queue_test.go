@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 )
 
-func TestNamespacesAlternateAtListing(t *testing.T) {
+func TestListingQueueAlternatesBetweenNamespaces(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var queue fairNamespaceQueue

@@ -10,12 +10,12 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func TestLargeBodiesShareOneLimit(t *testing.T) {
+func TestLargeBodyIsRefusedIfItsNamespaceHasNoMemoryBudgetLeft(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testLargeBodiesShareOneLimit)
+	synctest.Test(t, testLargeBodyIsRefusedIfItsNamespaceHasNoMemoryBudgetLeft)
 }
 
-func testLargeBodiesShareOneLimit(t *testing.T) {
+func testLargeBodyIsRefusedIfItsNamespaceHasNoMemoryBudgetLeft(t *testing.T) {
 	ts := startServerOnPipes(t, func(o *Options) { o.RequestTimeout = time.Second })
 	large := func(key string) string {
 		return fmt.Sprintf(`{"key":%q,"wait":"1s","request":%q}`, key, strings.Repeat("x", 2*largeBodyThreshold))

@@ -105,7 +105,7 @@ func TestNamespacesComeInPages(t *testing.T) {
 	}
 }
 
-func TestPresetKeepsTheCallerRule(t *testing.T) {
+func TestPresetResetsThePolicyButKeepsTheCallerRule(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	patch := &fsmpb.PolicyPatch{Preset: new("strict")}

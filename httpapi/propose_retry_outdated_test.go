@@ -96,7 +96,7 @@ func TestRevokedAPITokenFailsOnAStaleFollower(t *testing.T) {
 	}
 }
 
-func TestACallIsDecidedAgainAfterItsCredentialChanged(t *testing.T) {
+func TestCallIsAuthorizedAgainIfItsCredentialChangesMeanwhile(t *testing.T) {
 	t.Parallel()
 	ts, n, root := startServerOnStaleFollower(t)
 	alice := ts.createAPIToken(root, "alice", "operator", "a")
@@ -142,7 +142,7 @@ func TestRetriedProposalWaitsOnlyTheRemainingTime(t *testing.T) {
 	}
 }
 
-func TestAResponseIsRedactedByTheLeadersPolicy(t *testing.T) {
+func TestStaleFollowerRedactsSecretsByTheLeadersPolicy(t *testing.T) {
 	t.Parallel()
 	ts, n, root := startServerOnStaleFollower(t)
 	do := func(method, path, body string) *testResponse {
@@ -179,7 +179,7 @@ func TestAResponseIsRedactedByTheLeadersPolicy(t *testing.T) {
 	}
 }
 
-func TestANodeThatIsNotCurrentAsksTheLeaderForLocalReads(t *testing.T) {
+func TestLaggingNodeChecksAPITokensWithTheLeaderOnLocalReads(t *testing.T) {
 	t.Parallel()
 	ts, n, root := startServerOnStaleFollower(t)
 	alice := ts.createAPIToken(root, "alice", "read", "a")

@@ -145,7 +145,7 @@ func TestListingsRunOneAtATime(t *testing.T) {
 
 // A page of records contains only what there is memory for, and its bytes are counted before it is
 // encoded. Before that, 1,500 listings at once increased a node's memory from 0.1 to 1.6 GB.
-func TestPagesReserveTheirMemoryFirst(t *testing.T) {
+func TestRecordPageShrinksToTheFreeMemoryBudget(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for _, key := range []string{"page-key-0001", "page-key-0002", "page-key-0003"} {

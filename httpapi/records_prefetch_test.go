@@ -2,7 +2,7 @@ package httpapi
 
 import "testing"
 
-func TestQueriesOfRecordsReadAhead(t *testing.T) {
+func TestRecordQueriesPrefetchFromDisk(t *testing.T) {
 	t.Parallel()
 	node := &fakeDiskBackedNode{}
 	ts := startTestServer(t, func(o *Options) { node.Node, o.Node = o.Node, node })

@@ -162,7 +162,7 @@ func unmarshalOperation(in *undecodedOperation, withOp, without any) *idem.Error
 // operation knows. Such a body is read member by member, without reflection, into the
 // same struct that idem.Unmarshal fills. In every other case, such as an unknown member
 // or a value of another type, idem.Unmarshal decodes the whole body from the start. So
-// it alone refuses bodies and words the errors. FuzzPlainBody compares the two.
+// it alone refuses bodies and words the errors. FuzzPlainBodyMatchesTheStrictDecoder compares the two.
 
 // fieldDecoder is a body that can be read member by member. decodeField reads one member; if it
 // returns false, idem.Unmarshal decodes the whole body.

@@ -102,9 +102,9 @@ func decodeOperationAndDescribe(s *Server, op string, in *undecodedOperation) st
 	return fmt.Sprintf("%q %x wait %v made %q key %q correlation %q", fault, cmd, it.wait, it.generatedAttemptID, it.key, it.correlationID)
 }
 
-// FuzzPlainBody: reading a body member by member gives the same command or refusal as
+// FuzzPlainBodyMatchesTheStrictDecoder: reading a body member by member gives the same command or refusal as
 // the strict decoder, in a single call and in a batch.
-func FuzzPlainBody(f *testing.F) {
+func FuzzPlainBodyMatchesTheStrictDecoder(f *testing.F) {
 	for _, s := range plainBodies {
 		f.Add([]byte(s), "")
 		f.Add([]byte(s), "plain-key-0001")

@@ -148,7 +148,7 @@ func TestUnavailableNodeGives503WithRetryAdvice(t *testing.T) {
 
 // If the state machine refuses a late command, that command did nothing. If an earlier try is
 // uncertain, the response says so.
-func TestLateCommandReportsWhetherItMayHaveApplied(t *testing.T) {
+func TestCommandPastItsDeadlineReportsWhetherItMayHaveApplied(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for unknown, applied := range map[bool]string{false: "no", true: "unknown"} {

@@ -118,7 +118,7 @@ func TestB54_DigestIgnoresMemberOrderAndEscapes(t *testing.T) {
 	}
 }
 
-func TestB53_DigestSeesEachPartOfTheOutcome(t *testing.T) {
+func TestB53_OutcomeDigestCoversVerdictErrorCodeAndResponse(t *testing.T) {
 	t.Parallel()
 	type outcome struct {
 		kind, code, response string

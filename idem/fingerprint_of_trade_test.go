@@ -80,7 +80,7 @@ func TestFingerprintFormIsNormalizedOrHashed(t *testing.T) {
 	}
 }
 
-func TestFingerprintLengthAllowsForTheMinute(t *testing.T) {
+func TestFingerprintPlusMinuteSuffixFitsTheKeyLengthLimit(t *testing.T) {
 	t.Parallel()
 	minute := ":" + strconv.FormatInt(math.MaxInt64/60_000_000, 10) // the last minute of log time
 	fixed := len("trade:b::BUY:1:live")

@@ -102,7 +102,7 @@ func TestUnmarshalRefusesInvalidBodiesAndSaysWhy(t *testing.T) {
 		CodeInvalidRequest, "/operations/1/mode must be a string")
 }
 
-func TestUnmarshalStopsInALongList(t *testing.T) {
+func TestUnmarshalRefusesAnOverlongListWithoutReadingItAll(t *testing.T) {
 	t.Parallel()
 	full := strings.Repeat(`{"n":1},`, MaxListItems-1) + `{"n":2}`
 	for list, want := range map[string]string{

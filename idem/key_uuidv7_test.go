@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestBirthOfUUIDv7(t *testing.T) {
+func TestCreationTimeIsReadOnlyFromAValidUUIDv7(t *testing.T) {
 	t.Parallel()
 	// The example of RFC 9562, appendix A.6: 2022-02-22T19:22:22Z.
 	const rfc = "017f22e2-79b0-7cc3-98c4-dc0c0c07398f"

@@ -269,7 +269,7 @@ func assertExactlySecretsRedacted(t *testing.T, in, out jsontext.Value, pointers
 }
 
 // The list of pointers has limits. The redaction has none.
-func TestRedactBoundsItsPointers(t *testing.T) {
+func TestRedactCapsItsPointerListButRedactsEverySecret(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, secrets, listed int }{
 		{1, MaxRedactedPointers, MaxRedactedPointers},

@@ -1,5 +1,5 @@
 // A module of its own, so that "go test ./..." in the product starts no cluster of real processes.
-// TestModulesHaveTheSameVersions keeps its libraries equal to those of the product.
+// TestProductAndTestModulesShareDependencyVersions keeps its libraries equal to those of the product.
 module github.com/onced/onced/test
 
 go 1.26.0

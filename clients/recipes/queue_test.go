@@ -64,7 +64,7 @@ func TestEachConsumerHandlesAMessageOnce(t *testing.T) {
 	}
 }
 
-func TestAMessageIsDeliveredAgainWhileItCanBeRedriven(t *testing.T) {
+func TestAnUncertainMessageIsAcknowledgedOnlyAfterItsRedriveWindow(t *testing.T) {
 	t.Parallel()
 	cluster, people := oncedtest.New(t), 0
 	var ids []string

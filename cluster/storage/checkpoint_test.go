@@ -145,7 +145,7 @@ type sinkFailingOnClose struct{ raft.DiscardSnapshotSink }
 
 func (*sinkFailingOnClose) Close() error { return io.ErrShortWrite }
 
-func TestACheckpointWithoutItsMarkerIsRemoved(t *testing.T) {
+func TestAReceivedCheckpointIsRemovedIfWritingItsMarkerFails(t *testing.T) {
 	t.Parallel()
 	from, _ := newStoreServingSnapshots(t)
 	s, _ := openStoreWithState(t, t.TempDir())
@@ -167,7 +167,7 @@ func TestNodeWithAnotherCheckpointFormatGetsARecordStream(t *testing.T) {
 	}
 }
 
-func TestADamagedCheckpointIsRefused(t *testing.T) {
+func TestADamagedCheckpointFromAPeerIsRefused(t *testing.T) {
 	t.Parallel()
 	from, m := newStoreServingSnapshots(t)
 	good, records := readOutgoingSnapshot(t, from, checkpointFormat), encodeSnapshotStream(t, m)

@@ -108,7 +108,7 @@ func TestAnAbortedCompactionFreesItsSpace(t *testing.T) {
 	}
 }
 
-func TestTheLogCountsCompactionOutputAsFree(t *testing.T) {
+func TestLogAppendsCountCompactionOutputAsFreeDiskSpace(t *testing.T) {
 	t.Parallel()
 	disk, spaceUsage := vfs.NewMem(), new(compactionSpaceUsage)
 	l, err := OpenLog("log", LogOptions{

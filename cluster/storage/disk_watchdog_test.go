@@ -12,7 +12,7 @@ import (
 
 // The watchdog of a store on a disk counts its stalls where the transport looks for
 // them, as the one in memory does: a leader with a hung disk stops sending (B04).
-func TestB04_AStoreOnADiskReportsStalls(t *testing.T) {
+func TestB04_DiskWatchdogUsesTheStoresStallCounter(t *testing.T) {
 	t.Parallel()
 	for name, dir := range map[string]string{"memory": "", "disk": t.TempDir()} {
 		s, _ := mustOpenStore(t, dir)

@@ -88,7 +88,7 @@ func TestLogKeepsOnlyEntriesThatMatchAReceivedSnapshot(t *testing.T) {
 	}
 }
 
-func TestTheFirstAppendAfterASnapshotCanBeRepeated(t *testing.T) {
+func TestGetLogReturnsAPlaceholderAtAReceivedSnapshotsIndex(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, _ := openStoreWithState(t, dir)

@@ -168,7 +168,7 @@ func TestCompactionFreesTheSpaceOfSweptRecords(t *testing.T) {
 }
 
 // Under load there are many sweeps a second, and a purge compacts each noted span by itself.
-func TestSweepsNeedNoPurge(t *testing.T) {
+func TestSweepsScheduleNoPurgeButNamespaceDeletionDoes(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, m := openStoreWithState(t, dir)

@@ -37,7 +37,7 @@ func newSnapshotReceiverOnFullDisk(t *testing.T, dir string) (s *Store, id strin
 	return s, id, own
 }
 
-func TestASnapshotThatDoesNotFitIsRemoved(t *testing.T) {
+func TestAReceivedSnapshotThatDoesNotFitOnDiskIsDiscarded(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s, id, own := newSnapshotReceiverOnFullDisk(t, dir)

@@ -287,10 +287,10 @@ func TestSnapshotChecksumIsWrittenBeforeTheRename(t *testing.T) {
 	}
 }
 
-// TestSnapshotIsSyncedInPieces checks that little of a snapshot is left for its
+// TestSnapshotIsFsyncedPeriodicallyWhileItIsWritten checks that little of a snapshot is left for its
 // last sync, because log entries would have to wait for that. If a sync fails,
 // nothing of the snapshot remains.
-func TestSnapshotIsSyncedInPieces(t *testing.T) {
+func TestSnapshotIsFsyncedPeriodicallyWhileItIsWritten(t *testing.T) {
 	t.Parallel()
 	snaps, err := openFileSnapshotStore(t.TempDir(), hclog.NewNullLogger())
 	if err != nil {

@@ -107,7 +107,7 @@ func TestFailedWriteOfAVoteHaltsTheNode(t *testing.T) {
 }
 
 // A vote that is lost in a power cut could elect two leaders in one term.
-func TestVotesAreSynced(t *testing.T) {
+func TestTheVoteFileIsOpenedWithFsyncEnabled(t *testing.T) {
 	t.Parallel()
 	s, _ := mustOpenStore(t, t.TempDir())
 	db := reflect.ValueOf(s.stable.file).Elem().FieldByName("conn").Elem()

@@ -34,7 +34,7 @@ func TestB37_FailOverKeepsTheAttemptID(t *testing.T) {
 }
 
 // When no node responds, the user gets the attempt id with which to repeat the call.
-func TestUnavailableReportsTheAttemptID(t *testing.T) {
+func TestReservePrintsItsAttemptIDIfClusterIsUnavailable(t *testing.T) {
 	t.Parallel()
 	noLeader := newFixedResponseNode(t, 503, unavailableBody)
 	got := runCommand(t, nil, "", "reserve", "order-0001", "--endpoints", noLeader.URL)
@@ -56,7 +56,7 @@ func TestUnavailableReportsTheAttemptID(t *testing.T) {
 }
 
 // A response that decides ends the round: no other node is asked.
-func TestDecidedResponseEndsTheFailover(t *testing.T) {
+func TestConflictIsNotRetriedAtTheNextNode(t *testing.T) {
 	t.Parallel()
 	conflict := newFixedResponseNode(t, 422,
 		strings.NewReplacer("503", "422", "idempotency_unavailable", "idempotency_key_conflict").Replace(unavailableBody))
@@ -68,7 +68,7 @@ func TestDecidedResponseEndsTheFailover(t *testing.T) {
 	}
 }
 
-func TestInterruptedReportsTheAttemptID(t *testing.T) {
+func TestInterruptedReservePrintsItsAttemptID(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	node := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -86,7 +86,7 @@ func TestInterruptedReportsTheAttemptID(t *testing.T) {
 	}
 }
 
-func TestCommandsFailOnAResponseOfAnotherServer(t *testing.T) {
+func TestCommandsFailOnAResponseOfANonOncedServer(t *testing.T) {
 	t.Parallel()
 	other := newFixedResponseNode(t, 404, "<html>nothing here</html>")
 	got := runCommand(t, nil, "", "key", "get", "order-0001", "--endpoints", other.URL)

@@ -147,7 +147,7 @@ func TestAuditExportStartsOverInAnotherCluster(t *testing.T) {
 }
 
 // An old copy of the data has the cluster's id, and uses sequence numbers again.
-func TestAuditExportStartsOverInAnOldCopy(t *testing.T) {
+func TestAuditExportStartsOverAfterDataIsRolledBack(t *testing.T) {
 	t.Parallel()
 	for _, count := range []int{2, 5, 9} {
 		n := newAuditTrailNode(t, false)
@@ -158,7 +158,7 @@ func TestAuditExportStartsOverInAnOldCopy(t *testing.T) {
 	}
 }
 
-func TestAuditExportWarnsOfDroppedEntries(t *testing.T) {
+func TestAuditExportWarnsOfEntriesThatExpiredUnexported(t *testing.T) {
 	runOnCurrentAndOldAuditNode(t, func(_ *testing.T, n *auditTrailNode) {
 		const tooLong = 91 * 24 * time.Hour
 		n.assertNextExportPrints(n.cancelKeysToAddEntries("exported", 2), "")
@@ -174,7 +174,7 @@ func TestAuditExportWarnsOfDroppedEntries(t *testing.T) {
 	})
 }
 
-func TestAuditFollowsIntoAnotherCluster(t *testing.T) {
+func TestAuditFollowContinuesAfterTheClusterIsReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -249,7 +249,7 @@ func (n *auditTrailNode) exportToFile(path string) (code int, content string) {
 	return code, string(b)
 }
 
-func TestAuditExportEndsATornLine(t *testing.T) {
+func TestAuditExportAddsANewlineAfterAPartialLastLine(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat("/proc/self/fd"); err != nil {
 		t.Skip("only Linux can open the standard output again to read it")
@@ -281,7 +281,7 @@ func createOutputFile(t *testing.T, flags int) *os.File {
 	return file
 }
 
-func TestAuditFollowEndsWhenItsFileIsRemoved(t *testing.T) {
+func TestAuditFollowFailsWhenItsOutputFileIsRemoved(t *testing.T) {
 	t.Parallel()
 	n, file := newAuditTrailNode(t, false), createOutputFile(t, os.O_TRUNC)
 	n.cancelKeysToAddEntries("before", 2)
@@ -311,7 +311,7 @@ func TestAuditFollowEndsWhenItsFileIsRemoved(t *testing.T) {
 	n.assertNextExportPrints(want, "")
 }
 
-func TestAuditExportTellsARemovedLogFromATemporaryFile(t *testing.T) {
+func TestAuditExportRefusesARemovedLogButNotAnUnlinkedTempFile(t *testing.T) {
 	t.Parallel()
 	n := newAuditTrailNode(t, false)
 	exportToRemovedFile := func(flags, want int) {

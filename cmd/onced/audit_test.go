@@ -61,7 +61,7 @@ func TestAuditFollowPrintsEachNewEntryOnce(t *testing.T) {
 	}
 }
 
-func TestAuditSaysWhenThereAreMore(t *testing.T) {
+func TestAuditSaysWhenMoreEntriesExistThanItsLimit(t *testing.T) {
 	t.Parallel()
 	n := newAuditTrailNode(t, true)
 	n.cancelKeysToAddEntries("order", maxPageSize+1)

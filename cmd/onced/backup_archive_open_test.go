@@ -15,7 +15,7 @@ import (
 )
 
 // A shell makes these of an archive.env that lacks quotes, or has Windows line ends.
-func TestAnEmptyArgumentOrACarriageReturnIsNamed(t *testing.T) {
+func TestBackupErrorsNameAnEmptyPathOrACarriageReturn(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	saved := filepath.Join(dir, "named\r") // a file that has such a name still opens

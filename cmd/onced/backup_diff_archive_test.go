@@ -130,7 +130,7 @@ func TestDiffFindsKeysThatASiblingClusterHasRun(t *testing.T) {
 }
 
 // No hold says that refunds, which came and went after the restored time, lacks anything.
-func TestDiffWithoutAHoldNamesTheFormerCluster(t *testing.T) {
+func TestDiffSuggestsTheFormerClusterIDIfNoNamespaceIsHeld(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -192,7 +192,7 @@ func TestDiffWarnsOfKeysWhoseTTLAnImportShortens(t *testing.T) {
 	diff(url, "--for-import", "default", "--strict").assertExitAndOutput(t, exitOK, "to import: 1")
 }
 
-func TestDiffWarnsOfAHorizonThatNoImportCarries(t *testing.T) {
+func TestDiffWarnsThatSweptKeysCannotBeImported(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -30,7 +30,7 @@ func backupWithCommittedKey(t *testing.T, at time.Time) string {
 	return b.String()
 }
 
-func TestRestoreChecksTheClock(t *testing.T) {
+func TestRestoreRefusesATimeBehindTheBackupOrFarAhead(t *testing.T) {
 	t.Parallel()
 	day := func(n int) string { return time.Now().AddDate(0, 0, n).Format(time.RFC3339) }
 	for _, c := range []struct {

@@ -124,7 +124,7 @@ func TestB19_PartialBackupIsNotSaved(t *testing.T) {
 }
 
 // Only the node knows why it has cut off a backup, so the command points to its log.
-func TestBackupThatIsCutOffPointsToTheLog(t *testing.T) {
+func TestTruncatedBackupErrorPointsToTheNodesLogs(t *testing.T) {
 	t.Parallel()
 	whole := backupWithOneKeyPerDay(t, 3)
 	for _, sent := range []int{0, len(whole) / 2} {
@@ -211,7 +211,7 @@ func TestBackupDownloadTimesOutOnlyWhenStalled(t *testing.T) {
 	})
 }
 
-func TestBackupSaveReplacesOnlyRegularFiles(t *testing.T) {
+func TestBackupSaveWritesThroughPipesAndSymlinks(t *testing.T) {
 	t.Parallel()
 	whole := backupWithCommittedKey(t, time.Now())
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

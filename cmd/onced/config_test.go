@@ -104,7 +104,7 @@ func TestSettingsFileAcceptsNumbersBooleansAndLists(t *testing.T) {
 	}
 }
 
-func TestSettingsRefuseUnknownKeysAndWarnOfVariables(t *testing.T) {
+func TestSettingsRefuseUnknownKeysAndWarnOfUnknownEnvVars(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ file, message, hint string }{
 		{`node_id = "n1"`, `unknown key "node_id"`, "did you mean: node-id"},

@@ -24,7 +24,7 @@ func TestOnlyOlderEncryptionKeysAreShownAsNotNeeded(t *testing.T) {
 	}
 }
 
-func TestWarningNamesANodeOnceForTwoMissingKeys(t *testing.T) {
+func TestWarningNamesANodeOnceForTwoMissingEncryptionKeys(t *testing.T) {
 	t.Parallel()
 	var warnings []idem.Warning
 	for _, node := range []string{"n10", "n10", "n1", "n1"} {

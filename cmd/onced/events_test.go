@@ -77,7 +77,7 @@ func TestEventsResumeAtAnotherNode(t *testing.T) {
 }
 
 // A node that is cut off keeps its stream open and sends nothing, which would look like an idle cluster.
-func TestEventsLeaveANodeThatIsCutOff(t *testing.T) {
+func TestEventsSwitchAwayFromANodeWithoutALeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

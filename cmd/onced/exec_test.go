@@ -65,7 +65,7 @@ func startAPITokenRevokingNode(t *testing.T, cluster *oncedtest.Cluster, refused
 }
 
 // The API token is refused for longer than the lease, and for longer than a client's Close waits.
-func TestExecKeepsItsOutcomeWhileItsTokenIsRefused(t *testing.T) {
+func TestExecRetriesItsCommitUntilARefusedAPITokenIsReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -184,7 +184,7 @@ func TestExecFinishesItsCommandAfterARestore(t *testing.T) {
 	}
 }
 
-func TestExecNamesAClaimThatItCouldNotAbandon(t *testing.T) {
+func TestExecWarnsOfAnUnusedClaimThatItCouldNotAbandon(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -151,7 +151,7 @@ func TestRootFollowsOnlyItsOwnSymlinks(t *testing.T) {
 	}
 }
 
-func TestAForbiddenFileIsNotCalledDamaged(t *testing.T) {
+func TestPermissionErrorIsNotReportedAsDamagedData(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

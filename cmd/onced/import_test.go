@@ -54,7 +54,7 @@ func TestImportRefusesToMarkARedrivenKeyFailed(t *testing.T) {
 }
 
 // An imported record does not say who may see its response, and a caller rule does not change that.
-func TestAnImportedResponseIsNotReplayedToAKnownCaller(t *testing.T) {
+func TestImportedResponseIsNotReplayedToAnIdentifiedCaller(t *testing.T) {
 	t.Parallel()
 	for name, row := range map[string]struct {
 		rule, caller, authorization, want string

@@ -14,7 +14,7 @@ import (
 
 // The holder of a key chooses its probe URL. Whatever that is, the printed command
 // runs nothing else when it is pasted.
-func TestPrintedProbeIsQuoted(t *testing.T) {
+func TestKeyGetShellQuotesTheProbeURLInItsResolveCommand(t *testing.T) {
 	t.Parallel()
 	shell, err := exec.LookPath("sh")
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 )
 
 // After a 503, commands tell their user to look for the cause in onced node ls.
-func TestNodeListSaysWhyARespondingNodeDoesNotCount(t *testing.T) {
+func TestNodeListNamesAMissingEncryptionKeyOrANearlyFullDisk(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	a := &app{stdout: &out}

@@ -39,7 +39,7 @@ func fullPipe(t *testing.T) *os.File {
 	return w
 }
 
-func TestNodeAndGatewayDoNotWaitForTheirLog(t *testing.T) {
+func TestNodeAndGatewayServeAndStopWhileLogOutputIsBlocked(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // A table that is too wide for the screen loses prose, and no name that somebody copies.
-func TestListingsFitTheScreen(t *testing.T) {
+func TestTablesFitTheScreenWithoutTruncatingKeys(t *testing.T) {
 	t.Parallel()
 	key := "order-" + strings.Repeat("7", 30)
 	lines := []string{

@@ -14,7 +14,7 @@ import (
 )
 
 // While no node responds, --watch shows the last frame and says how old it is.
-func TestWatchKeepsTheLastFrame(t *testing.T) {
+func TestWatchKeepsTheLastFrameWhileNoNodeResponds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/internal/lab/manual"
 )
 
-func TestReconcileWritesAFileToResolve(t *testing.T) {
+func TestReconcilePrintsVerdictsThatResolveAccepts(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainRouteKeys(t))
 	dir, saved := t.TempDir(), time.Now()

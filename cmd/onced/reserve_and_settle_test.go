@@ -6,7 +6,7 @@ import (
 )
 
 // What is sent is what was typed: digits, member order and escapes.
-func TestRequestIsSentAsTyped(t *testing.T) {
+func TestJSONArgumentsAreSentVerbatim(t *testing.T) {
 	t.Parallel()
 	const typed = `{"b":9007199254740993,"a":1.50,"e":"\u0041\/"}`
 	good := newFixedResponseNode(t, 201, reservedBody)
@@ -35,7 +35,7 @@ func TestRequestIsSentAsTyped(t *testing.T) {
 }
 
 // An empty JSON value is sent like any other, and is not treated as absent.
-func TestEmptyJSONIsSent(t *testing.T) {
+func TestEmptyJSONValuesAreSentAndNotOmitted(t *testing.T) {
 	t.Parallel()
 	good := newFixedResponseNode(t, 201, reservedBody)
 	for i, typed := range []string{`{}`, `[]`, `""`, `null`, `0`, `false`} {

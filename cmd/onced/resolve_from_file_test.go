@@ -115,7 +115,7 @@ func TestResolveFromFileAppliesEachVerdictOnce(t *testing.T) {
 	}
 }
 
-func TestTheDryRunShowsOneResponse(t *testing.T) {
+func TestResolveDryRunShowsOneSampleResponse(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
 	ref := cli.exportUncertainRefs()
@@ -160,7 +160,7 @@ func TestRepeatedResolveAcceptsTheOriginalYesAllCount(t *testing.T) {
 	cli.assertKeyStatuses("released", "released", "released")
 }
 
-func TestAnOldExportNeverChangesANewAttempt(t *testing.T) {
+func TestResolveFromAStaleExportNeverChangesANewAttempt(t *testing.T) {
 	t.Parallel()
 	for _, verdict := range verdicts {
 		cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))

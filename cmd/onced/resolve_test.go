@@ -90,7 +90,7 @@ func TestResolveByProbeAppliesOnlyFinalVerdicts(t *testing.T) {
 	}
 }
 
-func TestResolveSaysWhatToDoAboutAHolderThatHangs(t *testing.T) {
+func TestResolveDuringALeaseAdvisesStoppingTheHolder(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)

@@ -95,7 +95,7 @@ func TestStatusSaysOnceThatANodeIsDrained(t *testing.T) {
 	}
 }
 
-func TestStatusCountsAFullNodeBesideTwoDeadOnes(t *testing.T) {
+func TestHealthLineNamesBothAFullDiskAndTwoDeadNodes(t *testing.T) {
 	t.Parallel()
 	got := clusterHealthLine(&idem.ClusterStatus{Quorum: idem.Quorum{Voters: 3, Needed: 2}, Nodes: []idem.NodeStatus{
 		{ID: "n1", Voter: true, Role: "diskFull"}, {ID: "n2", Voter: true, Role: "unreachable"}, {ID: "n3", Voter: true, Role: "unreachable"},

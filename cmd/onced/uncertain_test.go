@@ -68,7 +68,7 @@ func startOldNodeWithoutPatterns(t *testing.T, cluster http.Handler) string {
 	return node.URL
 }
 
-func TestAnUncertainKeyIsFoundByItsRequest(t *testing.T) {
+func TestSearchFindsAnUncertainKeyBySentKeyOrRequestID(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainRouteKeys(t))
 	postToCluster(t, cli.Cluster, "doubt", `{"key":"order-0004","reason":"status 507","token":"`+fencingTokenOf(t, cli, "order-0004")+`"}`)

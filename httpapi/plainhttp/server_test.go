@@ -219,7 +219,7 @@ func TestPipelinedRequestsAreServedInOrder(t *testing.T) {
 
 // An empty line after a POST is skipped, as net/http does. What a handler sets in one
 // request is not in the next one.
-func TestEmptyLineAndFormDoNotAffectTheNextRequest(t *testing.T) {
+func TestTrailingCRLFAndParsedFormDoNotAffectTheNextRequest(t *testing.T) {
 	t.Parallel()
 	addr, _ := startTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = r.ParseForm()

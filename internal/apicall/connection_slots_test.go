@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestSettlementsNeverWaitBehindClaims(t *testing.T) {
+func TestEachRequestKindHasItsOwnConnectionSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &endpoint{}
 		for _, r := range []*Request{{Claims: true, Wait: time.Second}, {Claims: true}, {Op: "extend"}, {}} {

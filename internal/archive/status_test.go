@@ -53,7 +53,7 @@ func TestAFailingTargetShowsInTheStatusAndWarnsAfterTenSeconds(t *testing.T) {
 	}
 }
 
-func TestTheLagCountsWhileTheNodeIsBehindAndNotAfterwards(t *testing.T) {
+func TestArchiveLagGrowsOnlyWhileTheNodeTrailsItsCluster(t *testing.T) {
 	withWriterFixture(t, func(f *writerFixture) {
 		f.startWriter()
 		f.node.withLock(func() { f.node.behind = true })

@@ -32,7 +32,7 @@ func TestDiffAfterAnOrdinaryRestoreGivesNoWarning(t *testing.T) {
 	}
 }
 
-func TestDiffOfARestoredClusterWithItselfNamesItsParent(t *testing.T) {
+func TestDiffOfARestoredClusterWithItselfWarnsOfItsParent(t *testing.T) {
 	t.Parallel()
 	_, former := newTestArchive(t)
 	former.reserveAndSettle(fsmpb.Op_OP_COMMIT, "default", "order-1", 0)

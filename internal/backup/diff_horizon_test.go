@@ -111,7 +111,7 @@ func TestHorizonWarnsOfRemovedKeysThatTheTargetWouldRun(t *testing.T) {
 	})
 }
 
-func TestHorizonGivesNoNeedlessWarning(t *testing.T) {
+func TestHorizonGivesNoWarningIfNoRemovedKeyCouldRunAgain(t *testing.T) {
 	t.Parallel()
 	assertHorizonWarningPerScenario(t, false, map[string]horizonScenario{
 		"an undo": func(c *testCluster) (target, source []byte) {

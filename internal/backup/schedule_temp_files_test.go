@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestNodesMayShareABackupDirectory(t *testing.T) {
+func TestNodesSharingABackupDirKeepEachOthersFreshTempFiles(t *testing.T) {
 	t.Parallel()
 	s, writer := newTestSchedule(t)
 	other, n := newTestSchedule(t)

@@ -313,7 +313,7 @@ func TestHungBackupWarnsAndReleasesItsStateView(t *testing.T) {
 	})
 }
 
-func TestAScheduleStopsWhileItsDirectoryHangs(t *testing.T) {
+func TestAScheduleCanBeCancelledWhileItsDirectoryHangs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s, n := newViewCountingSchedule(t)

@@ -111,7 +111,7 @@ func TestConnSkipsDeadAddressesAndFailsIfAllAreDead(t *testing.T) {
 }
 
 // A call ends with its context.
-func TestConnEndsWithItsContext(t *testing.T) {
+func TestRoundTripEndsWhenItsContextIsCancelled(t *testing.T) {
 	t.Parallel()
 	asked := make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

@@ -30,7 +30,7 @@ func assertInRange(t *testing.T, what string, got, least, most float64) {
 
 // If a server hangs for a second, all calls that should have been sent in that
 // second must show it, not only the one that was sent.
-func TestOpenLoopCountsFromWhenACallWasDue(t *testing.T) {
+func TestOpenLoopMeasuresLatencyFromWhenACallWasDue(t *testing.T) {
 	t.Parallel()
 	hangs := func(call int) time.Duration {
 		if call == 300 {

@@ -50,7 +50,7 @@ func TestHungCallsDoNotPileUp(t *testing.T) {
 	})
 }
 
-func TestACallWaitsForOneThatWasCancelled(t *testing.T) {
+func TestCallWaitsForACancelledCallOnTheSamePath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var g Guard
 		var last atomic.Value

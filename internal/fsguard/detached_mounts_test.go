@@ -57,7 +57,7 @@ func TestAHungPathIsTriedAgainOnlyWhenItsMountHasChanged(t *testing.T) {
 	}
 }
 
-func TestTheMountsOfThisMachineAreRead(t *testing.T) {
+func TestRealMountTableShowsProcAsItsOwnMount(t *testing.T) {
 	now := new(Guard).currentMountTable()
 	if runtime.GOOS == "linux" && now.mountIDsOnPath("/proc/self") == now.mountIDsOnPath("/") {
 		t.Errorf("/proc is not recognised as a mount of its own in:\n%s", now.table)

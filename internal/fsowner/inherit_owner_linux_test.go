@@ -24,7 +24,7 @@ func runWithoutLinuxCapability(capability uint, f func() error) error {
 	return <-done
 }
 
-func TestRootWithFewerRightsWarnsOnceAndGoesOn(t *testing.T) {
+func TestRootWithoutCapabilitiesWarnsOnceAndStillCreatesFiles(t *testing.T) {
 	for name, capability := range map[string]uint{"no chown": unix.CAP_CHOWN, "no access to files of others": unix.CAP_DAC_OVERRIDE} {
 		t.Run(name, func(t *testing.T) {
 			dir, warnings := newUserOwnedDir(t), collectWarnings(t)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestRestIsInProportionToTheLastPiece(t *testing.T) {
+func TestRestSleepsInProportionToThePrecedingWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := Begin(Quarter)
 		assertRestAfterWork := func(ctx context.Context, work, want time.Duration) {

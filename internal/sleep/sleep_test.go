@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/internal/sleep"
 )
 
-func TestFor(t *testing.T) {
+func TestForSleepsUntilItsDurationOrContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

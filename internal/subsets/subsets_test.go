@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestOf(t *testing.T) {
+func TestOfYieldsSuffixesFirstAndLimitsTheNumberOfSubsets(t *testing.T) {
 	listed := ""
 	for set := range Of(3, 100) {
 		listed += fmt.Sprint(set)

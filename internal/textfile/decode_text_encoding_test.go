@@ -2,7 +2,7 @@ package textfile
 
 import "testing"
 
-func TestDecode(t *testing.T) {
+func TestDecodeStripsTheBOMAndConvertsValidUTF16(t *testing.T) {
 	for saved, want := range map[string]string{
 		"":                         "",
 		"ä":                        "ä",

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestOnce_Bounded(t *testing.T) {
+func TestOnceLimitsRememberedCausesAndResetsAfterAnHour(t *testing.T) {
 	var o Once
 	reported := 0
 	for i := range 6 * maxCauses {
@@ -27,7 +27,7 @@ func TestOnce_Bounded(t *testing.T) {
 	}
 }
 
-func TestDefault(t *testing.T) {
+func TestDefaultLoggerDropsInfoAndRepeatedWarningsButNoErrors(t *testing.T) {
 	var out strings.Builder
 	defer slog.SetDefault(slog.Default())
 	slog.SetDefault(slog.New(slog.NewTextHandler(&out, nil)))

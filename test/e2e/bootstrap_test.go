@@ -34,7 +34,7 @@ func (c *manualBootstrapCluster) wantCLIResult(token string, code int, says stri
 	}
 }
 
-func TestOnlyAnOperatorFoundsAManualCluster(t *testing.T) {
+func TestManualBootstrapWaitsForAnAdminsCommand(t *testing.T) {
 	t.Parallel()
 	plan, err := localcluster.FreePlan(filepath.Join(t.TempDir(), "cluster"), 3)
 	if err == nil {

@@ -206,7 +206,7 @@ func (c *encryptedCluster) writeFirstNodeConfig() string {
 	return settings
 }
 
-func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
+func TestBackupRestoresWithoutItsEncryptionKeyAndReplaysWithIt(t *testing.T) {
 	t.Parallel()
 	c, runs := startClusterWithKeyFiles(t), 0
 	before, after := filepath.Join(c.dir, "before.onced"), filepath.Join(c.dir, "after.onced")
@@ -257,7 +257,7 @@ func TestABackupRestoresWithAndWithoutItsKey(t *testing.T) {
 	}
 }
 
-func TestACommitIsRepeatedAtEachNodeAfterARotation(t *testing.T) {
+func TestRepeatedCommitIsRecognizedAfterEncryptionKeyRotation(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithKeyFiles(t)
 	c.rotateEncryptionKey(0, 1, 2)
@@ -272,7 +272,7 @@ func TestACommitIsRepeatedAtEachNodeAfterARotation(t *testing.T) {
 	}
 }
 
-func TestARestoreFromBeforeARotationWarns(t *testing.T) {
+func TestRestoreWarnsThatANewerEncryptionKeyIsNotActive(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithKeyFiles(t)
 	c.rotateEncryptionKey(0, 1, 2)
@@ -295,7 +295,7 @@ func TestARestoreFromBeforeARotationWarns(t *testing.T) {
 	}
 }
 
-func TestStrictFIPSModeRefusesAKeyFile(t *testing.T) {
+func TestStrictFIPSModeRefusesAnEncryptionKeyFile(t *testing.T) {
 	t.Parallel()
 	m := newFakeMachines(t)
 	out := m.shell(`onced init --encrypt n1=10.0.0.1
@@ -308,7 +308,7 @@ GODEBUG=fips140=only timeout 60 onced server --config onced-cluster/n1/onced.tom
 	}
 }
 
-func TestJoiningUnderSystemdLeavesNoKeyBesideASealedOne(t *testing.T) {
+func TestJoinStepsLeaveNoPlainKeyFileBesideASystemdCredential(t *testing.T) {
 	t.Parallel()
 	s := &systemdDeployment{fakeMachines: newFakeMachines(t)}
 	steps := strings.NewReplacer("systemctl stop onced\n", "", "systemctl start onced\n", "").Replace(s.runbookCommandsFor(taskJoin))

@@ -30,9 +30,9 @@ type orderWebhook struct {
 	Plan     string `json:"plan"` // what goes wrong
 }
 
-// TestGatewayExchangeProcess is no test: it is the exchange's own process, which
+// TestGatewayFakeExchangeHelperProcess is no test: it is the exchange's own process, which
 // fills orders into an append-only ledger, each synced before its response.
-func TestGatewayExchangeProcess(t *testing.T) {
+func TestGatewayFakeExchangeHelperProcess(t *testing.T) {
 	path := os.Getenv(exchangeLedgerEnv)
 	if path == "" {
 		return // not started as the exchange
@@ -127,7 +127,7 @@ func (e *fakeExchange) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func startFakeExchange(t testing.TB, ledger, listen string) {
 	t.Helper()
 	nodetest.StartProgram(t, "env", exchangeLedgerEnv+"="+ledger, exchangeListenEnv+"="+listen,
-		os.Args[0], "-test.run=^TestGatewayExchangeProcess$", "-test.timeout=0").WaitForLine("exchange ready")
+		os.Args[0], "-test.run=^TestGatewayFakeExchangeHelperProcess$", "-test.timeout=0").WaitForLine("exchange ready")
 }
 
 // countFillsByKey counts the lines of the ledger by key.

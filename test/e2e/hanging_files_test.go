@@ -59,7 +59,7 @@ func TestRunbookStartsANodeWithAnUnreadableWitness(t *testing.T) {
 	wantCleanStop(t, n.proc)
 }
 
-func TestANodeServesWhileItsCertificatesHang(t *testing.T) {
+func TestANodeServesWhileReadingItsCertificateFileHangs(t *testing.T) {
 	t.Parallel()
 	c := nodetest.StartCluster(t)
 	makeFileHang(t, filepath.Join(c.Dir, "n1", "tls", "ca.crt"))
@@ -76,7 +76,7 @@ func TestANodeServesWhileItsCertificatesHang(t *testing.T) {
 	wantCleanStop(t, p)
 }
 
-func TestAStartNamesTheFileThatItWaitsFor(t *testing.T) {
+func TestStartupLogsWhichFileReadHangs(t *testing.T) {
 	t.Parallel()
 	for _, line := range []string{"server --config", "gateway --config", "gateway --upstream http://127.0.0.1:1 --endpoints http://127.0.0.1:1 --token-file"} {
 		t.Run(line, func(t *testing.T) {

@@ -35,7 +35,7 @@ func (m loopbackOnlyMachine) addAddress(address string) {
 	}
 }
 
-func TestEachListenerWaitsForItsAddress(t *testing.T) {
+func TestEachListenerWaitsUntilTheMachineHasItsIPAddress(t *testing.T) {
 	t.Parallel()
 	m, onced := newLoopbackOnlyMachine(t), nodetest.BuildOnced(t)
 	node := m.start(onced, "server", "--data-dir", t.TempDir(), "--insecure", "--http-addr", "192.0.2.1:4747", "--peer-addr", "192.0.2.2:4748")

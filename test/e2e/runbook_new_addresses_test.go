@@ -35,7 +35,7 @@ func TestRunbookMovesAllNodesToNewAddresses(t *testing.T) {
 }
 
 // A machine is cloned, and its settings are edited as if all nodes had moved.
-func TestACopyIsNotReaddressedBesideTheOriginal(t *testing.T) {
+func TestReaddressRefusesAClonedNodeWhileItsClusterRuns(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
 	s.proc[0].Kill()
 	s.shell("cp -a 10.0.0.1 10.0.0.4; scp deploy/systemd/onced.service 10.0.0.4:")

@@ -239,7 +239,7 @@ func payOrders(entrance string, orders []shopOrder, atOnce int) []string {
 // Killed gateways and 5xx leave 500 keys uncertain, of which half took effect. The operator has
 // only nginx's log, a ledger in PostgreSQL, and the commands of docs/keys/outage.md. Some rows are
 // under way, or do not say what the bank did, so it takes two rounds.
-func TestOutageIsSettledAsThePageSays(t *testing.T) {
+func TestOutageRunbookResolvesUncertainKeysFromTheLedger(t *testing.T) {
 	nodetest.NeedPrograms(t, "nginx", "jq", "psql")
 	t.Parallel()
 	n := startDevCluster(t)

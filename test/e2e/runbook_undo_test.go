@@ -102,7 +102,7 @@ func TestRunbookUndoImportsLaterKeysFromTheArchive(t *testing.T) {
 	}
 }
 
-func TestKubernetesUndoesAMistakeWithTheSameCommands(t *testing.T) {
+func TestKubernetesAndRestorePagesHaveTheSameImportCommands(t *testing.T) {
 	_, want, _ := strings.Cut(commandBlocks(t, restorePage, archiveImportHeading)[0], "\n") // the first line sets the variables
 	got := commandBlocks(t, "../../docs/repair/kubernetes.md", "A namespace was deleted")[1]
 	if strings.NewReplacer("bin/onced", "onced", "$ARCHIVE", "$ONCED_ARCHIVE").Replace(got) != want {
@@ -111,7 +111,7 @@ func TestKubernetesUndoesAMistakeWithTheSameCommands(t *testing.T) {
 }
 
 // The volumes may be healthy, and the only place that has the data.
-func TestTheKubernetesRunbookRehearsesBeforeItDeletes(t *testing.T) {
+func TestKubernetesRunbookHasADryRunBeforeItDeletesVolumes(t *testing.T) {
 	for _, heading := range []string{"Or restore from the archive", "Or restore a backup"} {
 		commands := strings.Join(commandBlocks(t, "../../docs/repair/kubernetes.md", heading), "")
 		before, _, deletes := strings.Cut(commands, "delete pvc")

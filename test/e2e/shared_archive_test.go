@@ -143,7 +143,7 @@ func TestDrillsAndRestoresOfOneArchiveChargeNothingTwice(t *testing.T) {
 
 // Version 0.4.0 writes the witness and the archive without the notes of a later one. It has also
 // restored a copy, whose fork nobody knows.
-func TestAWitnessAndAnArchiveSurviveARollback(t *testing.T) {
+func TestWitnessAndArchiveSurviveAVersionDowngrade(t *testing.T) {
 	t.Parallel()
 	older, newer := nodetest.ReleasedOnced(t, "cb519185"), nodetest.BuildOnced(t)
 	f := &sharedArchiveFixture{t, t.TempDir(), map[string]int{}}

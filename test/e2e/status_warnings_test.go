@@ -13,7 +13,7 @@ import (
 )
 
 // Faults that do not stop a node are named in the first line of the status, by every node.
-func TestStatusNamesWarnings(t *testing.T) {
+func TestStatusWarnsOfFailingBackupsAndUnusableCertificates(t *testing.T) {
 	t.Parallel()
 	c := nodetest.StartCluster(t, "--backup-every", "1s")
 	awaitStatus := func(begin string, parts ...string) {

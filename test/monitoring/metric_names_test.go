@@ -69,7 +69,7 @@ func readDashboardPanels(t *testing.T) []dashboardPanel {
 }
 
 // Each alert says what it means, and has a link to an explanation that exists.
-func TestEachAlertIsExplained(t *testing.T) {
+func TestEachAlertHasSeverityTextsAndARunbookSection(t *testing.T) {
 	t.Parallel()
 	const page = "https://github.com/onced/onced/blob/main/docs/"
 	handbook := readFile(t, "../../docs/repair/alerts.md")

@@ -157,7 +157,7 @@ func TestDocumentLinksLeadSomewhere(t *testing.T) {
 
 // Operators follow the links of released alerts, so those must stay. If such a page moves,
 // leave a stub with those headings.
-func TestReleasedLinksLeadSomewhere(t *testing.T) {
+func TestDocLinksInReleasedAlertsStillResolve(t *testing.T) {
 	t.Parallel()
 	list, err := os.ReadFile("test/repo/testdata/released-links.txt")
 	if err != nil {
@@ -175,7 +175,7 @@ func TestReleasedLinksLeadSomewhere(t *testing.T) {
 var printedLink = regexp.MustCompile(`\b(docs/[\w/-]+\.md)\b(?:#([\w-]+))?`)
 
 // The pages and headings that today's messages, help texts, alerts and packages point at exist.
-func TestPrintedLinksLeadSomewhere(t *testing.T) {
+func TestDocLinksInSourceAndMessagesResolve(t *testing.T) {
 	t.Parallel()
 	for path, text := range readRepoFilesMatching(t, regexp.MustCompile(`\.(go|py|ts|java|js|rb|sh|md|ya?ml|json|xml|toml|service)$|^NOTES.txt$`)) {
 		text = webURL.ReplaceAllStringFunc(text, func(url string) string {

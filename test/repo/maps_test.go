@@ -22,7 +22,7 @@ var (
 	memberName    = regexp.MustCompile(`^[a-z]*[A-Z]\w*\.\w+$`)
 )
 
-func TestMapsGiveEachPartOneOrTwoEntryPointsInItsFiles(t *testing.T) {
+func TestDesignMapsGiveEachPartOneOrTwoEntryPointsInItsFiles(t *testing.T) {
 	t.Parallel()
 	for page, text := range readRepoFilesMatching(t, mapFileName) {
 		parts := readDesignMapRows(text)
@@ -53,7 +53,7 @@ func TestMapsGiveEachPartOneOrTwoEntryPointsInItsFiles(t *testing.T) {
 	}
 }
 
-func TestMapsNameOnlyFunctionsAndLocksThatExist(t *testing.T) {
+func TestDesignMapsNameOnlyFunctionsAndLocksThatExist(t *testing.T) {
 	t.Parallel()
 	declared := namesDeclaredIn(t, slices.Collect(maps.Keys(readRepoFilesMatching(t, regexp.MustCompile(`\.go$`)))))
 	for page := range readRepoFilesMatching(t, mapFileName) {

@@ -10,7 +10,7 @@ import (
 )
 
 // The tests must run with the libraries that the product is built with.
-func TestModulesHaveTheSameVersions(t *testing.T) {
+func TestProductAndTestModulesShareDependencyVersions(t *testing.T) {
 	t.Parallel()
 	const format = "{{with .Module}}{{.Path}}@{{.Version}}{{end}}"
 	product := map[string]string{}
@@ -37,7 +37,7 @@ func TestModulesHaveTheSameVersions(t *testing.T) {
 }
 
 // Each further version of a library has everything that imports it compiled and linted again.
-func TestSideModulesHaveTheSameVersions(t *testing.T) {
+func TestSystemBenchAndDeployModulesShareDependencyVersions(t *testing.T) {
 	t.Parallel()
 	type requirement struct{ file, version string }
 	seen := map[string]requirement{}

@@ -29,7 +29,7 @@ func init() {
 }
 
 // A killed process that still holds its ports and files has not ended.
-func TestClusterScriptWaitsForTheLastThread(t *testing.T) {
+func TestClusterScriptCountsAZombieWithALiveThreadAsRunning(t *testing.T) {
 	t.Parallel()
 	c := newClusterScript(t)
 	zombie := exec.Command(os.Args[0])

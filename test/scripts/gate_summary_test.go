@@ -83,7 +83,7 @@ last three sh -c 'seq 100; echo no such package; false'`, []string{"KEEP_GOING=1
 }
 
 // The runner begins to wait only when the step has started.
-func TestTheGateEndsAStepAtItsLimit(t *testing.T) {
+func TestTheGateEndsAStepAtItsTimeLimit(t *testing.T) {
 	t.Parallel()
 	nodetest.NeedPrograms(t, "pgrep", "ps")
 	for _, kind := range []string{"step", "last", "beside", "first", "aside"} {

@@ -83,7 +83,7 @@ func TestTheGateRefusesAnUnknownStep(t *testing.T) {
 	}
 }
 
-func TestTheGateSeesEachWayToFail(t *testing.T) {
+func TestTheGateNoticesFailedPipesSubshellsAndKilledSteps(t *testing.T) {
 	t.Parallel()
 	for _, body := range []string{"false | cat", "x=$(false; echo)", "kill 0"} {
 		out, passed := runGateSteps(t, "broken() { "+body+"; }\nstep broken broken\nstep later true")
@@ -119,7 +119,7 @@ step tidy tidy`)
 }
 
 // The DEBUG trap interrupts the runner before the first command that follows the start of a job.
-func TestTheGateEndsAStepThatHasJustStarted(t *testing.T) {
+func TestTheGateKillsAJustStartedStepWhenInterrupted(t *testing.T) {
 	t.Parallel()
 	out, passed := runGateSteps(t, `mkfifo started
 exec 3>&1

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestQuickTestIsRepeatedUntilStoppedOftenEnough(t *testing.T) {
+func TestQuickTestIsRepeatedUntilPausedOftenEnough(t *testing.T) {
 	t.Parallel()
 	plan := stressPlan{tests: "TestEndsAfterAStop", stops: 5, stopFor: 20 * time.Millisecond}
 	done, err := plan.stressPackage(t.Context(), "testdata/sample")

@@ -15,7 +15,7 @@ type endlessReader struct{}
 func (endlessReader) Read(b []byte) (int, error) { return len(b), nil }
 
 // It takes real TCP: the kernel ends a connection whose window stays closed.
-func TestASnapshotOutlastsAPauseOfTheReceiver(t *testing.T) {
+func TestASnapshotTransferSurvivesAPauseOfTheReceiver(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

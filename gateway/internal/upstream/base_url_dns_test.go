@@ -167,7 +167,7 @@ func TestDNS_RequestsAlternateBetweenAddresses(t *testing.T) {
 	}
 }
 
-func TestDNS_EachAddressHasItsReadiness(t *testing.T) {
+func TestDNS_UnreadyAddressGetsNoTraffic(t *testing.T) {
 	s := startServiceBehindFakeDNS(t, "/ready", blueIP, greenIP)
 	s.waitUntilServedBy(blueIP + " " + greenIP)
 	s.unreadyIP.Store(blueIP)

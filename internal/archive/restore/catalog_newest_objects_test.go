@@ -108,7 +108,7 @@ func TestScanNewestFindsTheSameRangeAsAFullScan(t *testing.T) {
 	}
 }
 
-func TestASmallArchiveIsListedWhole(t *testing.T) {
+func TestScanNewestListsASmallArchiveCompletely(t *testing.T) {
 	t.Parallel()
 	h := newHistoryWithEmptyArchive(t, 40)
 	h.Remove(h.archiveBaseAndSegments("n1", 5, 10, 14, 25, 40)[1].Name().String())

@@ -40,7 +40,7 @@ func (h *archivedHistory) restoreWithRetries(ctx context.Context) (got Result, r
 	return got, causes.Load(), err
 }
 
-func TestARestoreOutlastsTenMinutesWithoutItsBucket(t *testing.T) {
+func TestRestoreSurvivesATenMinuteBucketOutage(t *testing.T) {
 	t.Parallel()
 	h := newThreeNodeArchive(t)
 	for _, failing := range []string{"", "/bases/", "/files/", "/segments/"} {

@@ -15,7 +15,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestDirectorySweepsOnlyAbandonedFilesOfItsOwnFolders(t *testing.T) {
+func TestDirectoryRemovesOldTempFilesOnlyInFoldersItWrites(t *testing.T) {
 	root := t.TempDir()
 	leave := func(name string, age time.Duration) string {
 		file := filepath.Join(root, name)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestRestoredStatesAreComparedWithTheTrace(t *testing.T) {
+func TestRestoredStateHashMustMatchWhatNodesRecorded(t *testing.T) {
 	t.Parallel()
 	const seven, eight = "0000000000000007", "0000000000000008"
 	dir := t.TempDir()

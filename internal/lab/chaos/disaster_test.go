@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestOutcomesAfterARestoreAreChecked(t *testing.T) {
+func TestRestoreCheckFindsLostOrChangedOutcomes(t *testing.T) {
 	t.Parallel()
 	const plain, uuid = "order-1", "019b6000-0000-7000-8000-000000000000"
 	fill := Fill{ID: 1, NS: "orders", Key: plain, Attempt: "first"}

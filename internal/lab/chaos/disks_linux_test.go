@@ -63,9 +63,9 @@ func TestPowerCutLosesOnlyUnsyncedData(t *testing.T) {
 	}
 }
 
-// TestALyingSyncLosesData: if fdatasync did nothing, the data that it confirmed is
+// TestSkippedSyncLosesDataInAPowerCut: if fdatasync did nothing, the data that it confirmed is
 // lost with the power. Otherwise the data is there.
-func TestALyingSyncLosesData(t *testing.T) {
+func TestSkippedSyncLosesDataInAPowerCut(t *testing.T) {
 	t.Parallel()
 	d := newTestDisk(t)
 	needRoot(t, "strace", "dd")
@@ -174,7 +174,7 @@ func TestReadOnlyDiskRefusesWritesUntilRepaired(t *testing.T) {
 }
 
 // A mount namespace that is made during a run has copies of the mounts.
-func TestADiskIsNeverMountedTwice(t *testing.T) {
+func TestRemountLeavesOneLoopDeviceDespiteACopiedMount(t *testing.T) {
 	d := newTestDisk(t)
 	needRoot(t, "unshare")
 	other := exec.CommandContext(t.Context(), "unshare", "--mount", "sh", "-c", "echo made; exec sleep 600")

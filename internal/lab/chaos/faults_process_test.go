@@ -19,7 +19,7 @@ func TestAKilledProcessIsGone(t *testing.T) {
 	}
 }
 
-func TestAStoppedProcessDoesNothing(t *testing.T) {
+func TestSIGSTOPPausesAProcessUntilSIGCONT(t *testing.T) {
 	t.Parallel()
 	p := startTestProcess(t, "sh", "-c", "while :; do :; done")
 	if err := p.Signal(syscall.SIGSTOP); err != nil {

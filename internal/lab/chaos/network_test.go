@@ -91,9 +91,9 @@ func byteArrives(t *testing.T, from, to net.Conn, within time.Duration) bool {
 // quietPeriod is how long a cut link must carry nothing.
 const quietPeriod = 100 * time.Millisecond
 
-// TestACutLinkCarriesNothing cuts each direction alone. The data is counted, and is
+// TestOneWayCutHoldsDataUntilHealed cuts each direction alone. The data is counted, and is
 // delivered when the cut ends, as with TCP.
-func TestACutLinkCarriesNothing(t *testing.T) {
+func TestOneWayCutHoldsDataUntilHealed(t *testing.T) {
 	t.Parallel()
 	pair := newProxiedNodePair(t)
 	pair.connect()

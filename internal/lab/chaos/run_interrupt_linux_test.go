@@ -108,8 +108,8 @@ func TestAnInterruptedRunLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestAnInterruptedCheckEnds: a signal ends a long check.
-func TestAnInterruptedCheckEnds(t *testing.T) {
+// TestInterruptedCheckCommandExitsWith130: a signal ends a long check.
+func TestInterruptedCheckCommandExitsWith130(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	f, err := os.Create(filepath.Join(dir, "history.jsonl"))

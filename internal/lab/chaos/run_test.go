@@ -92,7 +92,7 @@ func TestRunPassesAndItsHistoryCanBeRechecked(t *testing.T) {
 }
 
 // The time is over before the first fault, as on a very slow machine.
-func TestRunKillsBothRolesAfterItsTimeIsOver(t *testing.T) {
+func TestRunKillsLeaderAndFollowerEvenIfItsTimeIsOver(t *testing.T) {
 	dir, binary := t.TempDir(), buildOnced(t)
 	faults, err := ParseFaults("pause,isolate,restart")
 	if err != nil {
@@ -120,8 +120,8 @@ func TestRunKillsBothRolesAfterItsTimeIsOver(t *testing.T) {
 	}
 }
 
-// TestRunFindsAForgottenKey pastes the manual's commands, which run nodes whose sweep ignores keepForever.
-func TestRunFindsAForgottenKey(t *testing.T) {
+// TestRunFailsIfNodesSweepAKeepForeverKey pastes the manual's commands, which run nodes whose sweep ignores keepForever.
+func TestRunFailsIfNodesSweepAKeepForeverKey(t *testing.T) {
 	dir := t.TempDir()
 	printed := manual.Read(t, "../../../docs/chaos.md").Section("See it fail").ShellBlocks()[0]
 	cmd := exec.Command("bash", "-ec", strings.ReplaceAll(printed, "bin/", dir+"/"))

@@ -17,7 +17,7 @@ func tenSecondTimeline(faults []*InjectedFault, ops ...*Op) *timeline {
 	return newTimeline(periodInMs(0, 10_000), []string{"n1", "n2", "n3"}, faults, ops)
 }
 
-func TestLeaderIsKnownOnlyFromTimelyWrites(t *testing.T) {
+func TestTimelineTakesLeadersOnlyFromInOrderAckedWrites(t *testing.T) {
 	t.Parallel()
 	late, replay := ackedWriteAt(1250, "n1"), ackedWriteAt(1260, "n1")
 	late.Answer.Index, replay.Answer.Says = 301, "replayed"

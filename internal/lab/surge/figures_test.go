@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestLateCallersAreReported(t *testing.T) {
+func TestFiguresReportHowLateCallsBegan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := New(1)
 		l.AddClientPool([]Client{func(Call) Reply {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestABrokenProgramIsAnError(t *testing.T) {
+func TestCallerProgramCrashOrBadOutputIsAnError(t *testing.T) {
 	for script, want := range map[string]string{
 		"echo no client >&2; exit 3":                       "no client",
 		"echo hello; read call":                            `unexpected line "hello"`,

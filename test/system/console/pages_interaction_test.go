@@ -33,9 +33,9 @@ func startInterceptedNode(t testing.TB, state string, intercept func(http.Respon
 	return f, server.URL
 }
 
-// TestLateResponseKeepsTheNextKeysForm: if the user opens the next key before a
+// TestLateVerdictResponseKeepsTextTypedForTheNextKey: if the user opens the next key before a
 // verdict is answered, the text typed there is kept.
-func TestLateResponseKeepsTheNextKeysForm(t *testing.T) {
+func TestLateVerdictResponseKeepsTextTypedForTheNextKey(t *testing.T) {
 	t.Parallel()
 	arrived, answer := make(chan struct{}), make(chan struct{})
 	_, node := startInterceptedNode(t, "healthy", func(_ http.ResponseWriter, r *http.Request) bool {
@@ -286,7 +286,7 @@ func TestIsolatedNodeLinksToTheOtherNodes(t *testing.T) {
 	b.waitUntil(`document.querySelector('#health a')?.textContent === 'n2'`)
 }
 
-func TestACommitWithoutAResponseSaysWhatCallersGet(t *testing.T) {
+func TestVerdictFormWarnsOf409ForACommitWithoutAResponse(t *testing.T) {
 	t.Parallel()
 	_, node := startFakeNode(t, "healthy")
 	b := openTab(t, node, "#/key/payments/charge-20391")

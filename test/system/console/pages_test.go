@@ -249,10 +249,10 @@ func TestKeyboardShortcutsWork(t *testing.T) {
 	b.waitForText("main", "7 keys")
 }
 
-// TestOnlyWhatWasSelectedIsSettled: a group is settled as it was when it was counted,
+// TestBulkResolveSkipsKeysThatBecameUncertainLater: a group is settled as it was when it was counted,
 // without keys that became uncertain later. To release keys, the user must type their
 // number.
-func TestOnlyWhatWasSelectedIsSettled(t *testing.T) {
+func TestBulkResolveSkipsKeysThatBecameUncertainLater(t *testing.T) {
 	t.Parallel()
 	f, node := startFakeNode(t, "healthy")
 	status := func(key string) string {

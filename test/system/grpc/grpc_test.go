@@ -153,7 +153,7 @@ var rpcStacks = map[string]struct {
 	"connect-go, Connect":        {(*fakeBank).connectServer, connectRPCClientFactory()},
 }
 
-func TestStatusSettlesTheKey(t *testing.T) {
+func TestRPCStatusSettlesReleasesOrLeavesTheKeyUncertain(t *testing.T) {
 	for name, stack := range rpcStacks {
 		t.Run(name, func(t *testing.T) {
 			var b fakeBank
@@ -199,7 +199,7 @@ func TestStatusSettlesTheKey(t *testing.T) {
 	}
 }
 
-func TestResponseWithoutItsBodyIsNotReplayed(t *testing.T) {
+func TestDuplicateOfAResponseAboveMaxBodyGetsAnError(t *testing.T) {
 	for name, stack := range rpcStacks {
 		t.Run(name, func(t *testing.T) {
 			var b fakeBank

@@ -72,7 +72,7 @@ func TestChartValuesAppearInRenderedObjects(t *testing.T) {
 	}
 }
 
-func TestIssuedCertificatesReachAllObjects(t *testing.T) {
+func TestChartUsesExternalTLSSecretsInAllObjects(t *testing.T) {
 	const render = `helm template keys deploy/chart -n pay --set image=onced:1,tlsSecretSuffix=-tls,monitoring.tokenSecret=scrape \
 		--set backups.upload.enabled=true,backups.upload.image=x,backups.upload.command={x} `
 	for flags, wants := range map[string][]string{

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestRouteWithoutProgressFails(t *testing.T) {
+func TestAwaitProgressFailsForARouteThatOnlyReplays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCallers(1, burstRoutes(allGuards), nil, io.Discard)
 		for _, via := range c.burst {

@@ -14,7 +14,7 @@ func testProcessAsProgram() *program {
 	return &program{Process: &localcluster.Process{Cmd: &exec.Cmd{Process: &os.Process{Pid: os.Getpid()}}}}
 }
 
-func TestFaultWithoutEffectFails(t *testing.T) {
+func TestNetworkFaultThatHitsNoTrafficIsAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{callers: newCallers(1, nil, nil, io.Discard)}
 		for _, kind := range []string{"cut", "isolate", "reset", "hangup"} {

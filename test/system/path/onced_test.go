@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestGuardWithoutBatchesIsFound(t *testing.T) {
+func TestMetricsRevealGuardsThatSentNoBatchedCalls(t *testing.T) {
 	const metrics = `onced_requests_total{namespace="gateway",operation="batch",outcome="batch"} 10
 onced_requests_total{namespace="python",operation="batch",outcome="batch"} 0
 onced_requests_total{namespace="typescript",operation="batch",outcome="invalid_request"} 7

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestChooseGuards(t *testing.T) {
+func TestChooseGuardsNeedsTheGatewayAndKnownUniqueNames(t *testing.T) {
 	if guards, err := chooseGuards("java,gateway"); err != nil || !slices.Equal(guards, []string{"gateway", "java"}) {
 		t.Errorf("chooseGuards of java,gateway = %v, %v, want [gateway java]", guards, err)
 	}

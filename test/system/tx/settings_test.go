@@ -20,7 +20,7 @@ import (
 )
 
 // A deferred trigger shows the settings of COMMIT, and warns as a cancelled wait does.
-func TestCommitIsDurableAndSurvivesAWarning(t *testing.T) {
+func TestTxForcesSynchronousCommitAndSurvivesOneWarning(t *testing.T) {
 	r := newRig(t, false)
 	must(r.db.Exec(`CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
 		UPDATE orders SET receipt = current_setting('synchronous_commit'); RAISE WARNING 'noted'; RETURN NULL; END $$;
@@ -35,7 +35,7 @@ func TestCommitIsDurableAndSurvivesAWarning(t *testing.T) {
 	}
 }
 
-func TestGormWithPreparedStatementsSeesAWarning(t *testing.T) {
+func TestCommitWarningLeavesAPreparedGormTxUncertain(t *testing.T) {
 	r := newRig(t, false)
 	db := must(gorm.Open(postgres.Open(r.directURL), &gorm.Config{PrepareStmt: true}))
 	defer must(db.DB()).Close()

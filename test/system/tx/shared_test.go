@@ -32,7 +32,7 @@ var resultValues = map[string]any{
 
 // Each language finishes what another has committed only in the database. The record
 // must be the one that the first would have made.
-func TestLanguagesShareTheMarkers(t *testing.T) {
+func TestEachLanguageRecoversOutcomesFromTheOthersMarkers(t *testing.T) {
 	db, cluster := openEmptyDatabase(t), oncedtest.New(t)
 	must(db.Exec("CREATE SEQUENCE runs"))
 	var corruptTokens atomic.Bool

@@ -140,7 +140,7 @@ func TestTheMarkersValueIsReturnedWithoutAQuorum(t *testing.T) {
 	}
 }
 
-func TestTheProbesValueIsReturned(t *testing.T) {
+func TestUncertainTxReturnsTheValueThatItsProbeFinds(t *testing.T) {
 	probe := &client.Probe{Ask: func(context.Context, *idem.Record) (client.Finding, error) {
 		return client.Finding{Verdict: "committed", Response: []byte("7")}, nil
 	}}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAProxyThatRunsTheServiceTwiceEndsTheRun(t *testing.T) {
+func TestVerifyFailsIfAProxyRunsTheServiceTwice(t *testing.T) {
 	var p proxy
 	if err := p.startService(); err != nil {
 		t.Fatal(err)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestARowShowsTheWorstRun(t *testing.T) {
+func TestSurgeRowShowsTheMedianAndTheWorstRun(t *testing.T) {
 	runs := []runResult{
 		{capacity: 900, goodput: 1, failedCalls: 0, recovery: 1, elections: 0},
 		{capacity: 1000, goodput: 0.2, failedCalls: 1300, recovery: math.Inf(1), elections: 0},

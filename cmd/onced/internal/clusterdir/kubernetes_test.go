@@ -64,7 +64,7 @@ func TestEachPodGetsASecretWithItsCertificate(t *testing.T) {
 	}
 }
 
-func TestInvalidHelmReleasesAreRefused(t *testing.T) {
+func TestInvalidHelmReleaseNamesAndReplicaCountsAreRefused(t *testing.T) {
 	t.Parallel()
 	for _, arg := range []string{"", "Shop", "a.b", "shop/", "shop/1st", "shop/a/b", "/onced", "shop/" + strings.Repeat("a", 46)} {
 		if r, err := ParseRelease(arg); err == nil {

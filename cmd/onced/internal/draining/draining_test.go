@@ -10,7 +10,7 @@ import (
 )
 
 // A caller without a load balancer makes 100 requests a second, and connects again whenever it is told to.
-func TestADrainCostsFewConnections(t *testing.T) {
+func TestDrainWithADelayForcesFewReconnects(t *testing.T) {
 	for delay, want := range map[time.Duration]int{4 * time.Second: 2, 0: 400} {
 		synctest.Test(t, func(t *testing.T) {
 			var c Connections

@@ -11,7 +11,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestExecOutputWaitsForItsReader(t *testing.T) {
+func TestExecLosesNoOutputWithASlowReader(t *testing.T) {
 	t.Parallel()
 	r, w := io.Pipe()
 	p, err := newRecordingOutputPipe("output", w, 100)

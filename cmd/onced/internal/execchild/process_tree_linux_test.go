@@ -51,7 +51,7 @@ func stopScriptAndReadOutput(t *testing.T, script string) string {
 	return string(rest)
 }
 
-func TestAStoppedCommandLeavesNoPipelineBehind(t *testing.T) {
+func TestStoppingACommandEndsAllProcessesOfItsPipeline(t *testing.T) {
 	const script = `echo | { sh -c 'echo ready; exec sleep 300'; echo next transfer; }; echo end`
 	if got := stopScriptAndReadOutput(t, script); got != "" {
 		t.Errorf("after the stop the script printed %q, want nothing", got)

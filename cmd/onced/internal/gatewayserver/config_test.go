@@ -55,7 +55,7 @@ redrive-for = "0s"
 	}
 }
 
-func TestLoad_NamesInvisibleCharacters(t *testing.T) {
+func TestLoad_ErrorNamesInvisibleCharactersInTheConfig(t *testing.T) {
 	for text, want := range map[string]string{"# a\rttl = '1s'\r": "CR alone", "\r\nttl =\u00a0'1s'\r\n": "no-break space"} {
 		if _, err := loadConfigText(t, text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("loading %q: error = %v, want %q in it", text, err, want)
@@ -113,7 +113,7 @@ func TestLoad_RouteKeepSentKeyOverridesTheFlag(t *testing.T) {
 	}
 }
 
-func TestLoad_WrongTypeListsNoOtherKey(t *testing.T) {
+func TestLoad_TypeErrorNamesItsLineAndNoOtherSetting(t *testing.T) {
 	for _, text := range []string{"\naccounts = [[]]", "\nlisten = {}", "[[routes]]\nmax-body = []", "\nroutes = 1"} {
 		_, err := loadConfigText(t, text)
 		if err == nil || !strings.Contains(err.Error(), "line 2: ") || strings.Contains(err.Error(), "keep-sent-key") {

@@ -2,7 +2,7 @@ package gatewayserver
 
 import "testing"
 
-func TestOptions_EachRowIsComplete(t *testing.T) {
+func TestOptions_EachHasAUniqueKeyAUsageAndOneScope(t *testing.T) {
 	seen := map[string]bool{"routes": true}
 	for _, o := range options {
 		if seen[o.key] || o.usage == "" || (o.route == nil) == (o.process == nil) {

@@ -43,7 +43,7 @@ func TestStop_EndsOnlyUnguardedStreams(t *testing.T) {
 	}
 }
 
-func TestStop_WaitsAsLongAsTheRouteAllows(t *testing.T) {
+func TestStop_WaitsForARequestWithinItsUpstreamTimeout(t *testing.T) {
 	t.Parallel()
 	arrived, end := make(chan struct{}), make(chan struct{})
 	c := startBackendsAndLoadConfig(t, oncedtest.New(t), func(w http.ResponseWriter, _ *http.Request) {

@@ -9,7 +9,7 @@ import (
 	"github.com/onced/onced/oncedtest"
 )
 
-func TestHost_WarnsIfNotSetEitherWay(t *testing.T) {
+func TestHost_WarnsIfPreserveHostIsUnset(t *testing.T) {
 	t.Parallel()
 	const routes = "[[routes]]\npath = '/pay'\npreserve-host = true\n[[routes]]\npath = '/*'\nmethods = []\n"
 	for settings, warned := range map[string]string{

@@ -27,7 +27,7 @@ func TestAReaderThatKeepsUpHasEachLineAtOnce(t *testing.T) {
 	})
 }
 
-func TestNobodyWaitsForAReaderThatHangs(t *testing.T) {
+func TestHungReaderCausesDroppedLinesInsteadOfBlocking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got bytes.Buffer
 		q := New(writerFunc(func(b []byte) (int, error) {
@@ -53,7 +53,7 @@ func TestNobodyWaitsForAReaderThatHangs(t *testing.T) {
 	})
 }
 
-func TestASlowReaderCostsLittleTime(t *testing.T) {
+func TestSlowReaderDelaysTheWriterOnlyBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New(writerFunc(func(b []byte) (int, error) {
 			time.Sleep(maxWait / 2)
@@ -70,7 +70,7 @@ func TestASlowReaderCostsLittleTime(t *testing.T) {
 	})
 }
 
-func TestLinesForAReaderThatIsGoneAreCounted(t *testing.T) {
+func TestLinesForAClosedReaderAreCountedAsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New(writerFunc(func([]byte) (int, error) { return 0, io.ErrClosedPipe }))
 		q.OnDrop(func(uint64) { t.Error("OnDrop was called although the reader is gone, so its report is lost too") })

@@ -42,7 +42,7 @@ func TestVerdictFilesAreReadInCommonFormats(t *testing.T) {
 	}
 }
 
-func TestBadVerdictsAreNamed(t *testing.T) {
+func TestVerdictFileErrorsNameTheLineAndCause(t *testing.T) {
 	const header = "ref,verdict,response\n"
 	for file, want := range map[string]string{
 		header + "r1,#N/A,\n":               `line 2: the verdict is "#n/a"`,

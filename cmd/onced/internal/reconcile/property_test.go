@@ -104,7 +104,7 @@ func damageLogOrLedgerAtRandom(rng *rand.Rand, o *outageInputTables, routeOfRow 
 	}
 }
 
-func TestNoPaidKeyIsFreed(t *testing.T) {
+func TestDamagedInputsNeverMarkAPaidKeyNotApplied(t *testing.T) {
 	freed := 0
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 0))

@@ -23,7 +23,7 @@ func inputWithLedgerStates(column, ofSuccesses string, ofUncertain ...string) In
 	return inputWithLedger(formatCSV("customer,key,"+column+",response", rows))
 }
 
-func TestOnlyADoneStateCommits(t *testing.T) {
+func TestOnlyADoneLedgerStateGivesTheVerdictCommitted(t *testing.T) {
 	for want, states := range map[Reason][]string{
 		inLedger: {"completed", "Succeeded", " PAID ", "captured", "settled", "refunded", "disputed", "200", "201.0", "201 Created"},
 		notDone:  {"pending", "created", "authorised", "failed", "0", "1", "Abgelehnt", "", "NULL", "unpaid", "not paid", "402", "302", "2000", "200 declined"},
@@ -36,7 +36,7 @@ func TestOnlyADoneStateCommits(t *testing.T) {
 	}
 }
 
-func TestStatus202IsDoneOnlyIfItIsNamed(t *testing.T) {
+func TestStatus202CountsAsDoneOnlyIfTheDoneFlagListsIt(t *testing.T) {
 	for _, state := range []string{"202", "202.0", "202,00", "202 OK", "202 Accepted", "HTTP 202"} {
 		t.Run(state, func(t *testing.T) {
 			reconcileAndAssertReasons(t, inputWithLedgerStates("status", "200", state), notDone)
@@ -81,7 +81,7 @@ func TestAllRowsOfAKeyMustBeDone(t *testing.T) {
 	}
 }
 
-func TestDoneReplacesTheDefaultLedgerStates(t *testing.T) {
+func TestDoneFlagReplacesTheDefaultDoneStates(t *testing.T) {
 	for state, want := range map[string]Reason{
 		"AUSGEFU\u0308HRT": inLedger, "1": inLedger,
 		"-1": notDone, "completed": notDone, "200": notDone, "Gebucht": notDone,

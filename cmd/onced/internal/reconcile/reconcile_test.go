@@ -238,7 +238,7 @@ func TestCommittedNeedsTheRequestsOwnLedgerRow(t *testing.T) {
 	})
 }
 
-func TestTheLedgerMustProveCompleteForTheRoute(t *testing.T) {
+func TestNotAppliedNeedsALedgerThatIsCompleteForTheRoute(t *testing.T) {
 	routes := func(proven, open string) func(o *outageInputTables) {
 		return func(o *outageInputTables) {
 			o.log[0][3], o.log[1][3], o.log[2][3] = proven, open, proven
@@ -396,7 +396,7 @@ func TestLedgersAreReadInCommonFormats(t *testing.T) {
 	reconcileAndAssertReasons(t, inputFromTexts(export, log, "customer,key\ntotal,7\n"), inLedger) // elsewhere that is a count of rows
 }
 
-func TestARowThatCannotBeReadStopsEverything(t *testing.T) {
+func TestMalformedRowFailsTheWholeReconciliation(t *testing.T) {
 	export, log, ledger := outageWithUnappliedKey("order-0001").csvTexts()
 	for _, c := range []struct{ export, log, ledger, want string }{
 		{ledger: ledger + "order-0001,p9\n", want: "ledger.csv: line 4: wrong number of fields"},
@@ -453,7 +453,7 @@ func assertCSVRoundTrip(t *testing.T, result *Result) string {
 	return text.String()
 }
 
-func TestCellsStayTextInASpreadsheet(t *testing.T) {
+func TestCSVEscapesCellsThatLookLikeFormulasOrNumbers(t *testing.T) {
 	o := &outageInputTables{}
 	o.addUncertainKey("007", "=1+1", "POST /a;=b")
 	o.ledger = [][]string{{"007", "=1+1", "x;=cmd"}}

@@ -19,7 +19,7 @@ import (
 )
 
 // The node shares this process, so goroutines of the test can crowd it.
-func TestACrowdedNodeSaysSoAndPacesNewClaims(t *testing.T) {
+func TestOverloadedNodeSetsTheCrowdedHeaderAndQueuesClaims(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

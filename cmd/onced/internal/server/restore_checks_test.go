@@ -58,7 +58,7 @@ func TestRestoreRefusesOrWarnsIfOldNodesStillRun(t *testing.T) {
 	}
 }
 
-func TestADrillOnAnotherPortReceivesNoMembersTraffic(t *testing.T) {
+func TestRestoreOnAnotherPortOccupiesNoMembersPeerAddress(t *testing.T) {
 	t.Parallel()
 	m := cluster.Member{ID: "n1", Address: "127.0.0.1:8111"}
 	for listen, want := range map[string]bool{":8111": true, "127.0.0.1:4748": true, "127.0.0.1:8222": false} {

@@ -20,7 +20,7 @@ func TestMemoryLimitYieldsToTheEnvironment(t *testing.T) {
 }
 
 // The limit stays well above the live heap, however large that is.
-func TestMemoryLimitAllowsForGarbage(t *testing.T) {
+func TestMemoryLimitStaysWellAboveTheLiveHeap(t *testing.T) {
 	for _, live := range []int64{0, 100 << 20, 400 << 20, 4 << 30} {
 		if got := computeMemoryLimit(live, 0); got < memoryLimit || got < live+live/2 {
 			t.Errorf("memory limit for %d live bytes = %d, want at least 1.5 times as much, and at least %d",

@@ -34,7 +34,7 @@ func (l *neverAcceptingListener) Close() error {
 	return nil
 }
 
-func TestAStopThatHangsEnds(t *testing.T) {
+func TestHungShutdownTimesOutWithAHaltError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		logger := slog.New(slog.DiscardHandler)
 		i, err := Open(t.Context(), Options{

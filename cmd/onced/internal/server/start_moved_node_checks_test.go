@@ -10,7 +10,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func TestACopyIsRefusedWhileItsOriginalRuns(t *testing.T) {
+func TestCopiedNodeRefusesToStartWhileItsOriginalRuns(t *testing.T) {
 	t.Parallel()
 	port := nodetest.FreePorts(t, 2)
 	l, err := net.Listen("tcp", nodetest.Address(port))
