@@ -375,6 +375,9 @@ func TestProbe_ResolvesTheKeysOfAKilledGateway(t *testing.T) {
 	for _, key := range []string{"order-0003", "order-0004", "order-0005"} {
 		gw.assertKeyStatus(t, key, "uncertain")
 	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, q := range s.probeURLs {
 		if !strings.HasPrefix(q, "/orders/by-key/") {
 			t.Errorf("the gateway probed %s, a URL from a record that does not match the route's probe", q)

@@ -119,9 +119,7 @@ func TestTransport_EmptyBodyIsNotChunked(t *testing.T) {
 	for _, method := range []string{"POST", "PUT", "PATCH", "DELETE"} {
 		u := &tcpUpstream{}
 		heads := make(chan string, 2)
-		conns := 0
 		upstream := u.start(t, func(conn net.Conn) {
-			conns++
 			r := bufio.NewReader(conn)
 			for {
 				head := ""

@@ -4,12 +4,10 @@ import (
 	"bufio"
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -47,21 +45,6 @@ func newNodesAPI(t testing.TB, base int) *nodesAPI {
 	}
 	t.Cleanup(n.http.CloseIdleConnections)
 	return n
-}
-
-// runInitAndUseCredentials runs `onced init` for the nodes, and uses its CA and token from then on.
-// hosts are where the nodes reach each other.
-func (n *nodesAPI) runInitAndUseCredentials(folder string, hosts ...string) {
-	n.t.Helper()
-	bin := nodetest.BuildOnced(n.t)
-	args := []string{"init", "--dir", folder}
-	for i, host := range hosts {
-		args = append(args, fmt.Sprintf("n%d=%s:%d", i+1, host, n.port[i]))
-	}
-	if out, err := exec.Command(bin, args...).CombinedOutput(); err != nil {
-		n.t.Fatalf("onced init: %v: %s", err, out)
-	}
-	n.useCredentialsIn(folder)
 }
 
 // useCredentialsIn makes later calls go over TLS, with the CA and the admin's token in folder.
