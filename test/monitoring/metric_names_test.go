@@ -190,7 +190,7 @@ func warningKindsInSource(t *testing.T) (kinds []string) {
 		"internal/backup/schedule_warnings.go",
 		"cmd/onced/internal/server/publish_warnings.go",
 	} {
-		for _, m := range regexp.MustCompile(`Kind: "(\w+)"`).FindAllStringSubmatch(readFile(t, "../../"+file), -1) {
+		for _, m := range regexp.MustCompile(`Kind: +"(\w+)"`).FindAllStringSubmatch(readFile(t, "../../"+file), -1) {
 			kinds = append(kinds, m[1])
 		}
 	}
