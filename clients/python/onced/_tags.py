@@ -125,13 +125,13 @@ def _decode_tagged_value(tagged: Dict[str, Any]) -> Any:
         if kind in ("complex", "range"):
             return (complex if kind == "complex" else range)(*value)
         if kind in ("map", "set", "list"):
-            container = cls(dict(map(_decode_map_entry, value)) if kind == "map" else decode_type_tags(value))
+            container = cls(dict(map(_decode_tagged_map_entry, value)) if kind == "map" else decode_type_tags(value))
             if len(container) == len(value):  # otherwise items that differed have become one
                 return container
     return tagged
 
 
-def _decode_map_entry(written: Any) -> Any:
+def _decode_tagged_map_entry(written: Any) -> Any:
     if isinstance(written, dict):
         (name, value), = written.items()
         return name, decode_type_tags(value)

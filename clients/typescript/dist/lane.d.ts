@@ -53,7 +53,7 @@ export declare class BatchQueue {
     private timeoutAt;
     private cancelIfTimedOut;
     /** Occupies one connection until the tries are answered. */
-    private sendBatchUntilDone;
+    private sendBatchAndResendDeferred;
     /** Fails the queued tries whose own connect would have timed out too, so that they go to another node. */
     private failQueuedAfterConnectTimeout;
     /** Sends tries with the longest of their timeouts. The request occupies its connection until the result is settled. */

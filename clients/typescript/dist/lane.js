@@ -72,9 +72,9 @@ export class BatchQueue {
                 if (!this.handshakes.allowsRequest)
                     return this.scheduleSendIn(LINGER);
                 if (delay <= 0 && !(unbatched[0]?.queuedAt < batchable[0].queuedAt))
-                    void this.sendBatchUntilDone(alone ? [batchable.shift()] : batchable.splice(0, this.nextBatchSize()), !alone);
+                    void this.sendBatchAndResendDeferred(alone ? [batchable.shift()] : batchable.splice(0, this.nextBatchSize()), !alone);
                 else if (unbatched.length)
-                    void this.sendBatchUntilDone([unbatched.shift()], false);
+                    void this.sendBatchAndResendDeferred([unbatched.shift()], false);
                 else
                     return this.scheduleSendIn(Math.min(delay, LINGER));
             }
@@ -148,7 +148,7 @@ export class BatchQueue {
             pending.cancel();
     }
     /** Occupies one connection until the tries are answered. */
-    async sendBatchUntilDone(tries, holdsBack) {
+    async sendBatchAndResendDeferred(tries, holdsBack) {
         const began = now(), batched = tries.length > 1;
         let longPollCancelled = false; // a duplicate has left while it waited
         let decided = false;

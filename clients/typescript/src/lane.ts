@@ -124,10 +124,10 @@ export class BatchQueue {
       const at = now(), alone = at < this.endpoint.batchingDisabledUntil;
       const delay = !batchable.length ? Infinity : alone ? 0 : this.nextSendTime() - at;
       if (!this.handshakes.allowsRequest) return this.scheduleSendIn(LINGER);
-      if (delay <= 0 && !(unbatched[0]?.queuedAt < batchable[0].queuedAt)) void this.sendBatchUntilDone(
+      if (delay <= 0 && !(unbatched[0]?.queuedAt < batchable[0].queuedAt)) void this.sendBatchAndResendDeferred(
         alone ? [batchable.shift()!] : batchable.splice(0, this.nextBatchSize()), !alone,
       );
-      else if (unbatched.length) void this.sendBatchUntilDone([unbatched.shift()!], false);
+      else if (unbatched.length) void this.sendBatchAndResendDeferred([unbatched.shift()!], false);
       else return this.scheduleSendIn(Math.min(delay, LINGER));
     }
     clearTimeout(this.timer);
@@ -174,7 +174,7 @@ export class BatchQueue {
   }
 
   /** Occupies one connection until the tries are answered. */
-  private async sendBatchUntilDone(tries: QueuedRequest[], holdsBack: boolean): Promise<void> {
+  private async sendBatchAndResendDeferred(tries: QueuedRequest[], holdsBack: boolean): Promise<void> {
     const began = now(), batched = tries.length > 1;
     let longPollCancelled = false; // a duplicate has left while it waited
     let decided = false;

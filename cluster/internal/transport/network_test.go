@@ -200,7 +200,7 @@ func TestGarbageOnThePeerPortCausesNoPanicOrLeak(t *testing.T) { // not parallel
 		defer nodes[1].net.connsMu.Unlock()
 		return len(nodes[1].net.conns) == 0
 	})
-	if _, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); err != nil {
+	if _, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(1)); err != nil {
 		t.Error(err)
 	}
 
@@ -227,7 +227,7 @@ func TestNetworkCloseEndsCallsAndGoroutines(t *testing.T) { // not parallel: it 
 	defer silent.Close()
 	done := make(chan error)
 	go func() {
-		_, err := nodes[0].net.Call(context.Background(), nodes[1].addr(), numberedRequest(1))
+		_, err := nodes[0].net.Call(context.Background(), nodes[1].addr(), numberedFenceRequest(1))
 		done <- err
 	}()
 	nodetest.Receive(t, inside)

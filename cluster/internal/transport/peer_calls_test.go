@@ -16,8 +16,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// numberedRequest returns a request that the test handlers recognise by its number.
-func numberedRequest(number int64) *peerpb.Request {
+// numberedFenceRequest returns a request that the test handlers recognise by its number.
+func numberedFenceRequest(number int64) *peerpb.Request {
 	return &peerpb.Request{Body: &peerpb.Request_Fence{Fence: &peerpb.Fence{BudgetUs: number}}}
 }
 
@@ -50,7 +50,7 @@ func TestPeerCallsShareAConnection(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range int64(50) {
 		wg.Go(func() {
-			resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(i))
+			resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(i))
 			if err != nil || resp.GetDecision().GetTimeUs() != i {
 				t.Errorf("concurrent call %d = %v, %v; want the response with its own number", i, resp, err)
 			}
@@ -71,12 +71,12 @@ func TestPeerCallsShareAConnection(t *testing.T) {
 func TestPeerRefusesCallsBeforeServeOrWithoutABody(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
-	resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1))
+	resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(1))
 	if err != nil || resp.GetRefusal().GetReason() != peerpb.Refusal_NOT_READY {
 		t.Fatalf("call before Serve = %v, %v; want the refusal NOT_READY", resp, err)
 	}
 	nodes[1].net.Serve(func(context.Context, string, *peerpb.Request) *peerpb.Response { return nil })
-	if resp, err = nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); err != nil ||
+	if resp, err = nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(1)); err != nil ||
 		resp.GetUnknown() == nil {
 		t.Fatalf("call for which the handler returns nil = %v, %v; want the response Unknown", resp, err)
 	}
@@ -93,20 +93,20 @@ func TestPeerCallThatNeverLeftReturnsErrNotSent(t *testing.T) {
 	n1 := nodes[0].net
 	nodes[1].net.Serve(echoHandler)
 
-	_, err := n1.Call(contextWithTestTimeout(t), nodetest.Address(nodetest.FreePorts(t, 1)), numberedRequest(1))
+	_, err := n1.Call(contextWithTestTimeout(t), nodetest.Address(nodetest.FreePorts(t, 1)), numberedFenceRequest(1))
 	if !errors.Is(err, ErrNotSent) {
 		t.Errorf("call to a closed port: err = %v, want ErrNotSent", err)
 	}
 
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err = n1.Call(over, nodes[1].addr(), numberedRequest(1)); !errors.Is(err, ErrNotSent) ||
+	if _, err = n1.Call(over, nodes[1].addr(), numberedFenceRequest(1)); !errors.Is(err, ErrNotSent) ||
 		!errors.Is(err, context.Canceled) {
 		t.Errorf("call with a cancelled context: err = %v, want ErrNotSent and context.Canceled", err)
 	}
 
 	nodes[2].cfg.NodeID = ""
-	if _, err = nodes[2].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); !errors.Is(err, ErrNotSent) {
+	if _, err = nodes[2].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(1)); !errors.Is(err, ErrNotSent) {
 		t.Errorf("call whose hello is refused: err = %v, want ErrNotSent", err)
 	}
 
@@ -117,12 +117,12 @@ func TestPeerCallThatNeverLeftReturnsErrNotSent(t *testing.T) {
 		!errors.Is(err, errFrameTooLarge) {
 		t.Errorf("call above the frame limit: err = %v, want ErrNotSent and errFrameTooLarge", err)
 	}
-	if resp, err := n1.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); err != nil {
+	if resp, err := n1.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(1)); err != nil {
 		t.Errorf("valid call after the failed ones = %v, %v; want a response", resp, err)
 	}
 
 	n1.Close()
-	if _, err = n1.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); !errors.Is(err, ErrNotSent) {
+	if _, err = n1.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(1)); !errors.Is(err, ErrNotSent) {
 		t.Errorf("call on a closed network: err = %v, want ErrNotSent", err)
 	}
 }
@@ -146,7 +146,7 @@ func TestB35_CallCutAfterSendingFailsAndIsNotResent(t *testing.T) {
 	errs := make(chan error, 2)
 	for i := range int64(2) {
 		go func() {
-			_, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(i))
+			_, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(i))
 			errs <- err
 		}()
 	}
@@ -165,7 +165,7 @@ func TestB35_CallCutAfterSendingFailsAndIsNotResent(t *testing.T) {
 		}
 	}
 
-	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(10)); err != nil ||
+	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(10)); err != nil ||
 		resp.GetDecision().GetTimeUs() != 10 {
 		t.Errorf("call after the connection was cut = %v, %v; want response 10 over a new connection", resp, err)
 	}
@@ -190,13 +190,13 @@ func TestPeerCallEndsWithItsContext(t *testing.T) {
 		nodetest.Receive(t, inside)
 		cancel()
 	}()
-	_, err := nodes[0].net.Call(ctx, nodes[1].addr(), numberedRequest(1))
+	_, err := nodes[0].net.Call(ctx, nodes[1].addr(), numberedFenceRequest(1))
 	if !errors.Is(err, context.Canceled) || errors.Is(err, ErrNotSent) {
 		t.Errorf("call cancelled while its handler runs: err = %v, want context.Canceled without ErrNotSent", err)
 	}
 	close(release) // the late reply is dropped
 	for i := int64(2); i < 5; i++ {
-		if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(i)); err != nil ||
+		if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(i)); err != nil ||
 			resp.GetDecision().GetTimeUs() != i {
 			t.Errorf("call after a cancelled one = %v, %v; want response %d", resp, err, i)
 		}
@@ -217,7 +217,7 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 	})
 
 	// The silence counts from the request, so a dial must not take from the time below.
-	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(0)); err != nil {
+	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(0)); err != nil {
 		t.Fatalf("first call = %v, %v; want a response", resp, err)
 	}
 
@@ -225,7 +225,7 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 	for timeToSend := range nodetest.GrowingTimeouts(100 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(t.Context(), timeToSend+quietAfter)
 		deadline, _ := ctx.Deadline()
-		_, err := nodes[0].net.Call(ctx, nodes[1].addr(), numberedRequest(1))
+		_, err := nodes[0].net.Call(ctx, nodes[1].addr(), numberedFenceRequest(1))
 		cancel()
 		link := nodes[0].net.connSlotForAddress(nodes[1].addr())
 		link.linkMu.Lock()
@@ -247,7 +247,7 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 		defer nodes[0].net.connsMu.Unlock()
 		return len(nodes[0].net.conns) == 0
 	})
-	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(2)); err != nil {
+	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(2)); err != nil {
 		t.Errorf("call after the silent connection was retired = %v, %v; want a response", resp, err)
 	}
 }
@@ -274,7 +274,7 @@ func TestPeerCallRedialsIfConnectionEndsBeforeSending(t *testing.T) {
 
 	done := make(chan error, 1)
 	go func() {
-		resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(5))
+		resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(5))
 		if err == nil && resp.GetDecision().GetTimeUs() != 5 {
 			err = fmt.Errorf("response = %v, want number 5", resp)
 		}
@@ -298,7 +298,7 @@ func TestPeerCallsReachARestartedNode(t *testing.T) {
 	nodes[1].net.Serve(echoHandler)
 	for round := range int64(5) {
 		nodetest.Eventually(t, "a call reaches the restarted node", func() bool {
-			resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(round))
+			resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(round))
 			return err == nil && resp.GetDecision().GetTimeUs() == round
 		})
 		nodes[1].net.Close()
@@ -327,13 +327,13 @@ func TestPeerRefusesCallsWhenOverloaded(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 2 {
 		wg.Go(func() {
-			if _, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1)); err != nil {
+			if _, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(1)); err != nil {
 				t.Error(err)
 			}
 		})
 		nodetest.Receive(t, inside)
 	}
-	resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(1))
+	resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(1))
 	if err != nil || resp.GetRefusal().GetReason() != peerpb.Refusal_OVERLOADED {
 		t.Errorf("third call while both handler slots are busy = %v, %v; want the refusal OVERLOADED", resp, err)
 	}

@@ -85,7 +85,7 @@ func TestPeerTLSCarriesCallsAndRaftTraffic(t *testing.T) {
 	a := newTestCertAuthority(t)
 	nodes := newTestNodesWith(t, 2, func(n *testNode) { n.cfg.TLS = a.nodeCertificate(n.cfg.NodeID) })
 	nodes[1].net.Serve(echoHandler)
-	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedRequest(7)); err != nil ||
+	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(7)); err != nil ||
 		resp.GetDecision().GetTimeUs() != 7 {
 		t.Errorf("call over TLS = %v, %v; want response 7", resp, err)
 	}
@@ -196,7 +196,7 @@ func TestPeerTLSVerifiesTheCalledNodesCertificate(t *testing.T) {
 			}
 		})
 		if _, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(),
-			numberedRequest(1)); !errors.Is(err, ErrNotSent) || !strings.Contains(err.Error(), want) {
+			numberedFenceRequest(1)); !errors.Is(err, ErrNotSent) || !strings.Contains(err.Error(), want) {
 			t.Errorf("call to a node without the right certificate: err = %v, want ErrNotSent with %q", err, want)
 		}
 		var gone *UnreachableError
@@ -225,7 +225,7 @@ func TestPeerTLSOptionalModeAlsoSpeaksPlaintext(t *testing.T) {
 		from, to int
 		ok       bool
 	}{{0, 1, true}, {1, 0, true}, {1, 2, true}, {2, 1, true}, {0, 2, false}, {2, 0, false}} {
-		_, err := nodes[way.from].net.Call(contextWithTestTimeout(t), nodes[way.to].addr(), numberedRequest(1))
+		_, err := nodes[way.from].net.Call(contextWithTestTimeout(t), nodes[way.to].addr(), numberedFenceRequest(1))
 		if (err == nil) != way.ok {
 			t.Errorf("call from n%d to n%d (n1 has no TLS, n2 allows both, n3 requires it): err = %v, "+
 				"want success = %t", way.from+1, way.to+1, err, way.ok)

@@ -18,7 +18,7 @@ import (
 var diskFaults = []*Fault{
 	{
 		Name: "powercut", About: "power lost under one node: what it did not sync is gone",
-		Root: true, Needs: needsDisks, Inject: injectPowerCut,
+		Root: true, Needs: needsDisks, Inject: injectPowerCutOnOne,
 	},
 	{
 		Name: "powercut-two", About: "power lost under two nodes at once",
@@ -126,7 +126,7 @@ func (env *faultEnv) startPowerCutFault(victims []*Node, leads bool, target stri
 	}, nil
 }
 
-func injectPowerCut(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+func injectPowerCutOnOne(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
 	n, leads := env.pickVictim(ctx, rng)
 	return env.startPowerCutFault([]*Node{n}, leads, n.ID, rng)
 }

@@ -36,7 +36,7 @@ func (cov Coverage) addFields(m protoreflect.Message) {
 
 // Missing returns the operations and fields of commands in fsm.proto that were never used.
 func (cov Coverage) Missing() []string {
-	names := fieldNamesOf(new(fsm.Command).ProtoReflect().Descriptor())
+	names := protoFieldNamesOf(new(fsm.Command).ProtoReflect().Descriptor())
 	for number, name := range fsmpb.Op_name {
 		if fsm.KnownOp(fsmpb.Op(number)) {
 			names = append(names, name)
@@ -46,12 +46,12 @@ func (cov Coverage) Missing() []string {
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return cov[name] })
 }
 
-func fieldNamesOf(m protoreflect.MessageDescriptor) (names []string) {
+func protoFieldNamesOf(m protoreflect.MessageDescriptor) (names []string) {
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
 		names = append(names, string(f.FullName()))
 		if f.Message() != nil {
-			names = append(names, fieldNamesOf(f.Message())...)
+			names = append(names, protoFieldNamesOf(f.Message())...)
 		}
 	}
 	return names
