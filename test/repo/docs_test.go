@@ -103,6 +103,20 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 	}
 }
 
+// go test succeeds if its pattern selects nothing.
+func TestDocumentedRunPatternsSelectATest(t *testing.T) {
+	t.Parallel()
+	all := slices.Concat(slices.Collect(maps.Values(testNamesByFile(t)))...)
+	selection := regexp.MustCompile(`(?: -run | -bench |stress .*TESTS=)'?(\^?[A-Z]\w*\$?)`)
+	for doc, text := range readRepoFilesMatching(t, regexp.MustCompile(`\.md$`)) {
+		for _, m := range selection.FindAllStringSubmatch(text, -1) {
+			if !slices.ContainsFunc(all, regexp.MustCompile(m[1]).MatchString) {
+				t.Errorf("%s: the pattern %s selects no test", doc, m[1])
+			}
+		}
+	}
+}
+
 var markdownLink = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 
 // movedPages is the only page that may name the former pages.

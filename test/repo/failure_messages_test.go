@@ -27,6 +27,7 @@ func TestWordlessFailuresAreFound(t *testing.T) {
 	for statement, want := range map[string]int{
 		`t.Fatalf("%+v, %v", got, err)`:          1,
 		`c.t.Errorf("%-8s:\n\t%.2f", name, got)`: 1,
+		`t.Fatal()`:                              1,
 		`b.Fatal(got, err)`:                      1,
 		`t.Errorf("status = %d, want 200", got)`: 0,
 		`t.Errorf("%s: " + "no response", name)`: 0,
@@ -54,7 +55,8 @@ func findWordlessFailures(t *testing.T, path, source string) (found []token.Posi
 	positions := token.NewFileSet()
 	file, err := parser.ParseFile(positions, path, source, parser.SkipObjectResolution)
 	if err != nil {
-		t.Fatal(err)
+		t.Error(err)
+		return nil
 	}
 
 	for node := range ast.Preorder(file) {
@@ -62,7 +64,7 @@ func findWordlessFailures(t *testing.T, path, source string) (found []token.Posi
 		if !ok || !failureCall.MatchString(types.ExprString(call.Fun)) {
 			continue
 		}
-		if len(call.Args) > 1 && !call.Ellipsis.IsValid() && !hasWordInLiteral(call.Args...) {
+		if len(call.Args) != 1 && !call.Ellipsis.IsValid() && !hasWordInLiteral(call.Args...) {
 			found = append(found, positions.Position(call.Pos()))
 		}
 	}

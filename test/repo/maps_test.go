@@ -1,6 +1,7 @@
 package repotest
 
 import (
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -25,7 +26,7 @@ var (
 func TestDesignMapsGiveEachPartOneOrTwoEntryPointsInItsFiles(t *testing.T) {
 	t.Parallel()
 	for page, text := range readRepoFilesMatching(t, mapFileName) {
-		parts := readDesignMapRows(text)
+		parts := readDesignMapRows(t, page, text)
 		if len(parts) == 0 {
 			t.Errorf(`%s has no table with the column "start at"`, page)
 		}
@@ -36,17 +37,17 @@ func TestDesignMapsGiveEachPartOneOrTwoEntryPointsInItsFiles(t *testing.T) {
 				files, _ := filepath.Glob(filepath.Join(filepath.Dir(page), pattern))
 				names := namesDeclaredIn(t, files)
 				if len(names) == 0 {
-					t.Errorf("%s: no source file matches %s", page, pattern)
+					t.Errorf("%s: no source file matches %s", part.position, pattern)
 				}
 				maps.Copy(declared, names)
 			}
 
 			if n := len(part.entryPoints); n < 1 || n > 2 {
-				t.Errorf("%s: %v has %d entry points, want one or two", page, part.filePatterns, n)
+				t.Errorf("%s: the part has %d entry points, want one or two", part.position, n)
 			}
 			for _, name := range part.entryPoints {
 				if !declared[name] {
-					t.Errorf("%s: %s is not declared in %v", page, name, part.filePatterns)
+					t.Errorf("%s: %s is not declared in %v: update the map", part.position, name, part.filePatterns)
 				}
 			}
 		}
@@ -61,35 +62,50 @@ func TestDesignMapsNameOnlyFunctionsAndLocksThatExist(t *testing.T) {
 			owner, _, _ := strings.Cut(name, ".")
 			isOurs := privateGoName.MatchString(name) || memberName.MatchString(name) && declared["type "+owner]
 			if isOurs && !declared[name] {
-				t.Errorf("%s names %s, which no source file declares", page, name)
+				t.Errorf("%s names %s, which no source file declares: update the map", page, name)
 			}
 		}
 	}
 }
 
-type designMapRow struct{ filePatterns, entryPoints []string }
+type designMapRow struct {
+	position                  string // file:line
+	filePatterns, entryPoints []string
+}
 
 // readDesignMapRows returns the rows of the tables that have the column "start at". In a table without
 // the column "files", each row begins with a link to a package.
-func readDesignMapRows(text string) (parts []designMapRow) {
-	for block := range strings.SplitSeq(strings.TrimSpace(text), "\n\n") {
-		rows := strings.Split(block, "\n")
-		header := strings.Split(rows[0], "|")
+func readDesignMapRows(t *testing.T, page, text string) (parts []designMapRow) {
+	t.Helper()
+	var header []string
+	lines := strings.Split(text+"\n", "\n")
+	for i, line := range lines {
+		if !strings.HasPrefix(line, "|") || strings.HasPrefix(line, "|-") {
+			continue
+		}
+		cells := strings.Split(line, "|")
+		if strings.HasPrefix(lines[i+1], "|-") {
+			header = cells
+			continue
+		}
 		filesColumn, startColumn := slices.Index(header, " files "), slices.Index(header, " start at ")
 		if startColumn < 0 {
 			continue
 		}
 
-		for _, row := range rows[2:] {
-			cells := strings.Split(row, "|")
-			part := designMapRow{entryPoints: codeSpansIn(cells[startColumn])}
-			if filesColumn >= 0 {
-				part.filePatterns = codeSpansIn(cells[filesColumn])
-			} else if folder := markdownLink.FindStringSubmatch(cells[1]); folder != nil {
-				part.filePatterns = []string{folder[1] + "/*.go"}
-			}
-			parts = append(parts, part)
+		part := designMapRow{position: fmt.Sprintf("%s:%d", page, i+1)}
+		if len(cells) != len(header) {
+			t.Errorf("%s: the row has %d cells, want %d", part.position, len(cells)-2, len(header)-2)
+			continue
 		}
+
+		part.entryPoints = codeSpansIn(cells[startColumn])
+		if filesColumn >= 0 {
+			part.filePatterns = codeSpansIn(cells[filesColumn])
+		} else if folder := markdownLink.FindStringSubmatch(cells[1]); folder != nil {
+			part.filePatterns = []string{folder[1] + "/*.go"}
+		}
+		parts = append(parts, part)
 	}
 	return parts
 }
@@ -112,7 +128,8 @@ func namesDeclaredIn(t *testing.T, paths []string) map[string]bool {
 		}
 		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 		if err != nil {
-			t.Fatal(err)
+			t.Error(err)
+			continue
 		}
 
 		add := func(prefix string, names ...*ast.Ident) {
