@@ -87,6 +87,7 @@ func (v *View) WriteTo(w io.Writer) (int64, error) {
 			Key:         string(value),
 		})
 	})
+
 	f.copyEngineValuesAsFrames(v, kindAudit, frameAudit)
 	f.copyEngineValuesAsFrames(v, kindCredential, frameCredential)
 

@@ -285,6 +285,7 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 	}
 
 	r.latency = &latencyAverage{}
+
 	if r.SoftFailAction == 0 {
 		r.SoftFailAction = Release
 	}

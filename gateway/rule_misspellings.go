@@ -35,12 +35,14 @@ func (g *Guard) warnOfMisspeltSettings(r *Rule) {
 			warn("methods", method, "write each method in an entry of its own")
 		}
 	}
+
 	checkPath("key-mode", r.KeyMode)
 	for _, k := range r.sources {
 		if k.Kind == FromBody {
 			checkPath("key", k.Name)
 		}
 	}
+
 	for _, p := range r.Ignore {
 		checkPath("ignore", string(p))
 	}
