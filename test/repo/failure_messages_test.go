@@ -32,6 +32,7 @@ func TestWordlessFailuresAreFound(t *testing.T) {
 		`t.Errorf("status = %d, want 200", got)`: 0,
 		`t.Errorf("%s: " + "no response", name)`: 0,
 		`t.Error("the handler ran again:", n)`:   0,
+		`err := f.Error()`:                       0,
 		`t.Fatal(err)`:                           0,
 		`t.Fatalf(format, args...)`:              0,
 		`use(fmt.Errorf("%w", err))`:             0,
@@ -60,7 +61,11 @@ func findWordlessFailures(t *testing.T, path, source string) (found []token.Posi
 	}
 
 	for node := range ast.Preorder(file) {
-		call, ok := node.(*ast.CallExpr)
+		statement, ok := node.(*ast.ExprStmt)
+		if !ok {
+			continue
+		}
+		call, ok := statement.X.(*ast.CallExpr)
 		if !ok || !failureCall.MatchString(types.ExprString(call.Fun)) {
 			continue
 		}
