@@ -87,7 +87,7 @@ class Defaulted:
             for item, item_content in list(_pair_mapping_values_with_json(value, content)):
                 await self._collect_fields_at_default(item, item_content)
         elif isinstance(content, dict):
-            for attribute, alias, default in _field_names_and_defaults(value):
+            for attribute, alias, default in _field_names_aliases_and_defaults(value):
                 name = attribute if attribute in content else alias
                 if name in content:
                     await self._collect_fields_at_default(getattr(value, attribute), content[name])
@@ -128,7 +128,7 @@ def _constant_factory(value: Any) -> _DefaultFactory:
     return lambda: value
 
 
-def _field_names_and_defaults(value: Any) -> Iterator[tuple[str, str, _DefaultFactory]]:
+def _field_names_aliases_and_defaults(value: Any) -> Iterator[tuple[str, str, _DefaultFactory]]:
     """Yields the name, alias and default of each field. Without a default of its own, it is None."""
     if dataclasses.is_dataclass(value):
         for field in dataclasses.fields(value):

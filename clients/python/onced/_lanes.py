@@ -132,7 +132,7 @@ class _BatchQueue:
                 slots, request.wait = self._slots, 0.0
                 await slots.acquire(request.ends - (1 - _MAX_QUEUED_FRACTION) * request.timeout)
             try:
-                return await self._send_http_request(request, in_flight)
+                return await self._send_single_or_batch_request(request, in_flight)
             finally:
                 slots.release()
         finally:
@@ -141,7 +141,7 @@ class _BatchQueue:
             if in_flight:
                 self._remove_in_flight_and_wake_senders(in_flight)
 
-    async def _send_http_request(self, request: Try, in_flight: _InFlightRequest | None) -> Answer:
+    async def _send_single_or_batch_request(self, request: Try, in_flight: _InFlightRequest | None) -> Answer:
         try:
             response = await self._link.exchange(request)
         except _TRANSPORT_ERRORS:
@@ -232,7 +232,7 @@ class _BatchQueue:
                 with self._lock:
                     requests = self._drop_cancelled_and_mark_sent(batch)
                 if requests:
-                    self._deliver_responses_or_resend(batch, await self._send_http_request(self._build_batch_request(requests, batch.mode), batch.in_flight))
+                    self._deliver_responses_or_resend(batch, await self._send_single_or_batch_request(self._build_batch_request(requests, batch.mode), batch.in_flight))
             finally:
                 self._slots.release()
         except _TRANSPORT_ERRORS as e:

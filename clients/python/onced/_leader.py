@@ -69,7 +69,7 @@ class Leader:
 
     async def search(self, preferred: str, candidates: Sequence[str], ping: PingEndpoint) -> None:
         for endpoint in candidates:
-            if await _is_low_latency_leader(endpoint, preferred, ping) and self._is_usable_as_leader_endpoint(endpoint) and not self._is_load_balancer(preferred):
+            if await _is_leader_as_near_as_preferred(endpoint, preferred, ping) and self._is_usable_as_leader_endpoint(endpoint) and not self._is_load_balancer(preferred):
                 self.endpoint, self._backoff = endpoint, _MIN_SEARCH_BACKOFF
                 break
         self._forwarded_writes, self._search_at = 0, monotonic() + self._backoff
@@ -83,7 +83,7 @@ class Leader:
         return known and not self._is_load_balancer(endpoint) and self._skipped_until.get(endpoint, 0.0) <= monotonic()
 
 
-async def _is_low_latency_leader(endpoint: str, preferred: str, ping: PingEndpoint) -> bool:
+async def _is_leader_as_near_as_preferred(endpoint: str, preferred: str, ping: PingEndpoint) -> bool:
     leads, _ = await ping(endpoint)  # this one also connects
     preferred_latency = ASK_TIMEOUT
     for _ in range(_PING_SAMPLES):

@@ -9,7 +9,7 @@ from ._current import Attempt
 from ._http import Answer
 from ._log import log
 from ._nodes import read
-from ._sender import Sender
+from ._sender import ReserveAndSettleSender
 from ._values import Duration, written
 from .errors import Refused
 
@@ -28,7 +28,7 @@ _PROCESS_PAUSE_THRESHOLD = 0.25  # a try that ends this many seconds after its d
 class Lease:
     """Times count from the moment at which the reserve or the extend was sent."""
 
-    def __init__(self, cluster: Sender, attempt: Attempt, grant: dict[str, Any], sent_at: float, requested_length: Duration | None) -> None:
+    def __init__(self, cluster: ReserveAndSettleSender, attempt: Attempt, grant: dict[str, Any], sent_at: float, requested_length: Duration | None) -> None:
         self.length: float = grant["leaseRemainingMs"] / 1000
         self.exclusive = grant.get("exclusive") is True  #: no other attempt gets the key when the lease ends
         self.on_loss: Callable[[], Any] | None = None  #: stops the work

@@ -57,7 +57,7 @@ def content(value: Any, dumped: Any, reveal: Callable[[Any], Any], unseen: Set[F
 
     if is_model(value) or dataclasses.is_dataclass(value):
         _unseen.note_missing(value, (), unseen)
-    elif field and not _unseen.is_lossless_dump(value, dumped):
+    elif field and not _unseen.is_lossless_encoding_of_value(value, dumped):
         unseen.add(field)
     return dumped
 
@@ -118,7 +118,7 @@ def _rename_fields_to_aliases(kind: Any, value: Any) -> Any:
         return _rename_fields_to_aliases(args[0], value)
     if origin in (Union, getattr(types, "UnionType", Union)):
         for arg in args:
-            if isinstance(value, dict) and is_model(arg) and {*_field_aliases_and_types(arg), *_computed_fields(arg)} == set(value):
+            if isinstance(value, dict) and is_model(arg) and {*_field_aliases_and_types(arg), *_computed_fields_by_name(arg)} == set(value):
                 return _rename_fields_to_aliases(arg, value)
         return next((renamed for renamed in (_rename_fields_to_aliases(arg, value) for arg in args) if renamed != value), value)
     if is_model(kind):
@@ -126,7 +126,7 @@ def _rename_fields_to_aliases(kind: Any, value: Any) -> Any:
         if "__root__" in fields or getattr(kind, "__pydantic_root_model__", False):
             return _rename_fields_to_aliases(next(iter(fields.values()))[1], value)
         if isinstance(value, dict):
-            members = ((fields.get(name, (name, Any)), v) for name, v in value.items() if name not in _computed_fields(kind))
+            members = ((fields.get(name, (name, Any)), v) for name, v in value.items() if name not in _computed_fields_by_name(kind))
             return {alias: _rename_fields_to_aliases(inner, v) for (alias, inner), v in members}
     elif args and isinstance(value, dict):
         return {name: _rename_fields_to_aliases(args[-1], v) for name, v in value.items()}
@@ -136,6 +136,6 @@ def _rename_fields_to_aliases(kind: Any, value: Any) -> Any:
     return value
 
 
-def _computed_fields(model: Any) -> Dict[str, Any]:
+def _computed_fields_by_name(model: Any) -> Dict[str, Any]:
     computed = getattr(model, "model_computed_fields", None)
     return computed if isinstance(computed, dict) else {}

@@ -12,7 +12,7 @@ from typing import Any
 
 from ._log import log
 from ._results import OMITTED, Result
-from ._sender import Sender
+from ._sender import ReserveAndSettleSender
 from ._values import Verbatim, json_bytes
 from .errors import Refused, Unavailable
 
@@ -43,7 +43,7 @@ class _UnrecordedOutcome:
     response_dropped: bool = False  #: an earlier try had the response
 
     @property
-    def key_and_token(self) -> tuple[str, str]:
+    def key_and_fencing_token(self) -> tuple[str, str]:
         return self.body["key"], self.body["token"]
 
     @property
@@ -59,7 +59,7 @@ class Outbox:
     """One thread or task sends the outcomes. If it cannot be started, or ends with its event
     loop, the client's next call starts another."""
 
-    def __init__(self, cluster: Sender) -> None:
+    def __init__(self, cluster: ReserveAndSettleSender) -> None:
         self._cluster = cluster
         self._reset_for_this_process()
 
@@ -90,13 +90,13 @@ class Outbox:
         fields = {name: Verbatim(json_bytes(value)) if name == "response" and not isinstance(value, Verbatim) else value
                   for name, value in result.members.items()}
         outcome = _UnrecordedOutcome(op, body, fields, generation, now, now + retry_after)
-        self.forget(*outcome.key_and_token)
+        self.forget(*outcome.key_and_fencing_token)
         with self._get_lock_resetting_after_fork():
             full = len(self._pending) >= _MAX_OUTCOMES
             if not full:
                 if outcome.response_size and self._response_bytes + outcome.response_size > _MAX_RESPONSE_BYTES:
                     outcome.fields, outcome.response_dropped = OMITTED, True
-                self._pending[outcome.key_and_token] = outcome
+                self._pending[outcome.key_and_fencing_token] = outcome
                 self._response_bytes += outcome.response_size
         if full:
             log.error("%s: the outcome (%s) is dropped, because %d others wait for the cluster: use onced resolve",
@@ -172,10 +172,10 @@ class Outbox:
 
     async def _resend_outcome(self, outcome: _UnrecordedOutcome, deadline: float) -> bool:
         """Reports whether the outcome needs no further try."""
-        cluster, (key, token) = self._cluster, outcome.key_and_token
+        cluster, (key, token) = self._cluster, outcome.key_and_fencing_token
         if outcome.not_before > time.monotonic():
             await cluster.world.sleep(outcome.not_before - time.monotonic())
-        if self._pending.get(outcome.key_and_token) is not outcome:
+        if self._pending.get(outcome.key_and_fencing_token) is not outcome:
             return True
         if time.monotonic() >= deadline:
             return False

@@ -36,7 +36,7 @@ def result_of(value: Any, operation: str = "", converted: bool = False) -> Resul
         return value
     lost_types: Set[str] = set()
     try:
-        returned, response = _result_for_caller_and_record(value, lost_types, operation)
+        returned, response = _result_as_returned_and_as_json(value, lost_types, operation)
         data = json_bytes(response)
         if len(data) > _MAX_RESULT_BYTES:
             raise ValueError(f"it has more than {_MAX_RESULT_BYTES} bytes")
@@ -50,7 +50,7 @@ def result_of(value: Any, operation: str = "", converted: bool = False) -> Resul
     return Result({"response": response}, decode_type_tags(response) if converted else returned)
 
 
-def _result_for_caller_and_record(value: Any, lost_types: Set[str], operation: str) -> Tuple[Any, Any]:
+def _result_as_returned_and_as_json(value: Any, lost_types: Set[str], operation: str) -> Tuple[Any, Any]:
     """Returns a value for its first caller, and for its record."""
     try:
         return _copy_plain_json(value), _copy_plain_json(value)

@@ -8,7 +8,7 @@ from ._nodes import Nodes
 from ._results import Result
 
 
-class Sender(Protocol):
+class ReserveAndSettleSender(Protocol):
     """Sends calls to a cluster, within a client's time limits."""
 
     nodes: Nodes

@@ -19,7 +19,7 @@ from ._log import log
 from ._results import OMITTED, Result, not_replayable_error, result_of
 from ._tags import decode_type_tags
 from ._tx_commit_warning import raise_on_postgres_warning
-from ._tx_fence import Fence, Run, reserve_connection_for_tx
+from ._tx_fence import Fence, Run, restrict_connection_to_tx
 from ._tx_http_errors import merge_not_started_with_http_cause
 from ._values import json_bytes, member_text
 from .errors import Error, Failed, NotStarted, Uncertain
@@ -93,7 +93,7 @@ def isolated(get_adapter: Callable[..., Database], isolation: Optional[str]) -> 
 
 async def transact(cluster: Cluster, call: Call, db: Database, function: Callable[[], Awaitable[Any]]) -> Any:
     """Claims the key, and settles it with the outcome in the marker."""
-    with _use_connection_exclusively(db), reserve_connection_for_tx(db.fence) as run:
+    with _use_connection_exclusively(db), restrict_connection_to_tx(db.fence) as run:
         try:
             value = await cluster.once(call, _TxAttempt(cluster, call, db, run, function).run)
         except Uncertain as doubt:
@@ -159,7 +159,7 @@ class _TxAttempt:
             found = await self._transact_unless_marker_exists("", self._run_function_and_store_result)
         except Exception as e:
             if self._marker_session:
-                return await self._settle_by_marker_after_error(e)
+                return await self._outcome_by_marker_after_error(e)
             if self._found_other_marker:
                 raise
             remedy = _REMEDIES.get(_sqlstate_of_error(e), "")
@@ -249,7 +249,7 @@ class _TxAttempt:
                 self._ended_by_function = self._ended_by_function or _sqlstate_of_error(e) in _SAVEPOINT_GONE
             raise
 
-    async def _settle_by_marker_after_error(self, error: Exception) -> Outcome:
+    async def _outcome_by_marker_after_error(self, error: Exception) -> Outcome:
         """Settles after an error, in a new transaction, by what the marker says."""
         if self._ended_by_function:
             # What it wrote after its ROLLBACK may be there. A marker without an outcome stops redrives.

@@ -73,7 +73,7 @@ class Run:
 
 
 @contextlib.contextmanager
-def reserve_connection_for_tx(fence: Fence) -> Iterator[Run]:
+def restrict_connection_to_tx(fence: Fence) -> Iterator[Run]:
     """Reserves the connection for one tx."""
     fence.admit()
     fence.run = Run(fence)

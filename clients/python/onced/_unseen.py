@@ -41,7 +41,7 @@ def note_missing(value: Any, seen: Collection[str], unseen: set[Field]) -> None:
     for name, item in _instance_attributes(value):
         if name in seen or item is None or name.startswith("__") or _is_cached_property(kind, name):
             continue
-        if not name.startswith("_") or _is_data_type_model_or_secret(item):  # a private lock or connection is no part of a request
+        if not name.startswith("_") or _is_stdlib_data_model_or_secret(item):  # a private lock or connection is no part of a request
             unseen.add((kind, name))
 
 
@@ -54,16 +54,16 @@ def note_additions(value: Any, unseen: set[Field]) -> None:
         return
     for name, item in _instance_attributes(value):
         is_entry = isinstance(value, dict) and name in value
-        if not (name.startswith("_") or is_entry or _is_cached_property(kind, name)) and _is_data_type_model_or_secret(item):
+        if not (name.startswith("_") or is_entry or _is_cached_property(kind, name)) and _is_stdlib_data_model_or_secret(item):
             unseen.add((kind, name))
 
 
-def is_lossless_dump(value: Any, dumped: Any) -> bool:
+def is_lossless_encoding_of_value(value: Any, dumped: Any) -> bool:
     """Reports whether what a model has written for a value is a form that loses nothing of it."""
     if type(value) in (Decimal, uuid.UUID) and str(value) == dumped:  # the usual case, which is much faster
         return True
     if isinstance(value, enum.Enum):
-        return bool(dumped == value.name) or is_lossless_dump(value.value, dumped)
+        return bool(dumped == value.name) or is_lossless_encoding_of_value(value.value, dumped)
     with contextlib.suppress(Exception):  # the value has no such form
         return any(form == dumped for form in _lossless_json_encodings(value))
     return False
@@ -123,5 +123,5 @@ def _is_dataclass_or_model(value: Any) -> bool:
     return dataclasses.is_dataclass(value) or hasattr(type(value), "__pydantic_fields_set__") or hasattr(type(value), "__fields_set__")
 
 
-def _is_data_type_model_or_secret(value: Any) -> bool:
+def _is_stdlib_data_model_or_secret(value: Any) -> bool:
     return isinstance(value, _DATA_TYPES) or _is_dataclass_or_model(value) or hasattr(type(value), "get_secret_value")

@@ -17,7 +17,7 @@ from ._http import Answer, Unreadable
 from ._log import log
 from ._nodes import Stranger, Tracked, log_time
 from ._outbox import Outbox, is_temporary
-from ._sender import Sender
+from ._sender import ReserveAndSettleSender
 from .errors import Refused, refused
 
 _MAX_CLAIMS = 100_000
@@ -56,7 +56,7 @@ class Unused:
     """The queue of claims to abandon. One thread or task sends them, and keeps no program alive. If it
     ends with its event loop, the client's next call starts another."""
 
-    def __init__(self, cluster: Sender, outbox: Outbox) -> None:
+    def __init__(self, cluster: ReserveAndSettleSender, outbox: Outbox) -> None:
         self._cluster, self._outbox = cluster, outbox
         self._abandon_disabled_until = 0.0
         self._reset_for_this_process()

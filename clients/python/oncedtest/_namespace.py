@@ -15,7 +15,7 @@ from onced import canonical
 from onced._log import warn_once
 from onced._values import seconds
 
-from ._secrets import has_secret
+from ._secrets import json_contains_secret
 
 _DAY = 86400.0
 _RETENTION = 7 * _DAY
@@ -202,7 +202,7 @@ class Namespace:
             if status == "uncertain":
                 self._admit_redrive_or_refuse(record, body, window)
             else:
-                record.effect = self._reuse_or_create_effect_id(record, identity, body, window) if window else None
+                record.effect = self._reuse_or_create_effect_and_window(record, identity, body, window) if window else None
             self._caller_in_use |= bool(body.get("callerEpoch")) and not self._caller
             record.attempt, record.token, record.attempt_id = record.attempt + 1, self._clock.next_fencing_token(), attempt_id
             record.state, record.unbound, record.identity = "pending", False, identity
@@ -221,7 +221,7 @@ class Namespace:
             response["previousAttempt"] = {"attempt": record.attempt - 1, "ended": record.ended}
         return 201, response
 
-    def _reuse_or_create_effect_id(self, record: Record, identity: Tuple[str, str], body: Dict[str, Any], window: float) -> _EffectIdAndRedriveWindow:
+    def _reuse_or_create_effect_and_window(self, record: Record, identity: Tuple[str, str], body: Dict[str, Any], window: float) -> _EffectIdAndRedriveWindow:
         """Returns the effect of a new claim. It is the same after a release by the holder, which may have been wrong."""
         effect = record.effect
         if effect and record.ended == "released" and record.identity == identity:
@@ -277,12 +277,12 @@ class Namespace:
         else:
             record.state, record.outcome, record.canonical_outcome, record.settled = state, outcome, canonical_outcome, self._now
             record.ttl = seconds(body.get("ttl") or record.ttl)
-            if has_secret(outcome.get("response")):
+            if json_contains_secret(outcome.get("response")):
                 warn_once('oncedtest does not redact the result of %r, but in a real cluster a retry gets "[REDACTED]" in place of its secrets, '
                           "unless the namespace has --redact false", record.identity[1])
         return 200, {"outcome": state, "record": self._record_to_json(body["key"], record)}
 
-    def _get_unsettled_record(self, body: Dict[str, Any], error_if_released: str = "") -> Record:
+    def _record_unless_committed_or_failed(self, body: Dict[str, Any], error_if_released: str = "") -> Record:
         record = self._record_for_fencing_token(body)
         if record.state in ("committed", "failed"):
             raise Refusal("idempotency_already_settled", record=self._record_to_json(body["key"], record))
@@ -291,7 +291,7 @@ class Namespace:
         return record
 
     def _release_claim(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
-        record = self._get_unsettled_record(body)
+        record = self._record_unless_committed_or_failed(body)
         if record.state != "released":
             if record.was_redriven() if op == "release" else record.effect and not body.get("allAttempts"):
                 raise Refusal("idempotency_uncertain", "another attempt with the effect id may have run: see allAttempts")
@@ -302,13 +302,13 @@ class Namespace:
         return 200, {"outcome": "released", "record": self._record_to_json(body["key"], record)}
 
     def _extend_lease(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
-        record = self._get_unsettled_record(body, "idempotency_stale_token")
+        record = self._record_unless_committed_or_failed(body, "idempotency_stale_token")
         if record.state == "doubted":
             raise Refusal("idempotency_uncertain")
         return 200, {"outcome": "extended", **self._grant_or_extend_lease(record, body), "record": self._record_to_json(body["key"], record)}
 
     def _mark_uncertain(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
-        record = self._get_unsettled_record(body, "idempotency_stale_token")
+        record = self._record_unless_committed_or_failed(body, "idempotency_stale_token")
         if record.state != "doubted":
             record.state, record.doubted = "doubted", self._now
             record.operator_fields["doubtReason"] = body.get("reason", "")

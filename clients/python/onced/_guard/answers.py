@@ -28,10 +28,10 @@ _MAX_DECOMPRESSED_BYTES = 64 << 20
 
 def record(response: Response, limit: int) -> Dict[str, Any]:
     """Returns a response as it is recorded, without its body if that is too large."""
-    return next((form for form in _candidate_response_encodings(response, limit) if len(json_bytes(form)) <= limit), {"status": response.status, "headers": []})
+    return next((form for form in _storable_forms_of_response(response, limit) if len(json_bytes(form)) <= limit), {"status": response.status, "headers": []})
 
 
-def _candidate_response_encodings(response: Response, limit: int) -> Iterator[Dict[str, Any]]:
+def _storable_forms_of_response(response: Response, limit: int) -> Iterator[Dict[str, Any]]:
     """Yields the forms that redaction does not change, the preferred one first."""
     hop_by_hop = (header_name(name.strip()) for name in response.header("Connection").split(","))
     kept = sorted(response.without(*UNRECORDED_HEADERS, *hop_by_hop).headers, key=lambda line: line[0])
@@ -69,12 +69,12 @@ def replay(settled: Dict[str, Any], request: Request) -> Optional[Response]:
     return response
 
 
-def _looks_like_http_response(stored: Any, *members: str) -> bool:
+def _is_dict_with_http_status(stored: Any, *members: str) -> bool:
     return isinstance(stored, dict) and stored.keys() <= {"status", *members} and isinstance(stored.get("status"), int) and 200 <= stored["status"] <= 599
 
 
 def _decode_stored_response(stored: Any) -> Optional[Response]:
-    if not _looks_like_http_response(stored, "headers", "headersBase64", "body", "bodyBase64") or isinstance(stored.get("headers"), dict):
+    if not _is_dict_with_http_status(stored, "headers", "headersBase64", "body", "bodyBase64") or isinstance(stored.get("headers"), dict):
         return None
     try:
         lines = [(name.encode(), value.encode()) for name, value in stored.get("headers") or ()]
@@ -95,7 +95,7 @@ def _parse_operator_written_response(settled: Dict[str, Any]) -> Response:
     if settled["status"] == "failed":
         code = re.fullmatch(r"(?:http_)?([45]\d\d)", settled.get("errorCode") or "")
         status = int(code[1]) if code else 422
-    if _looks_like_http_response(body, "headers", "body"):
+    if _is_dict_with_http_status(body, "headers", "body"):
         try:
             written_headers = body.get("headers") or {}
             headers = _filter_replayable_headers((name.encode(), value.encode())

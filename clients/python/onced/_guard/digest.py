@@ -25,9 +25,9 @@ _ESCAPES = dict(zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"'))
 
 def digested(request: Request) -> Dict[str, Any]:
     """Returns what counts of a request: its query, its body, and the account that it chooses."""
-    fields = _query_and_headers_for_digest(request, _decode_utf8_or_quote)
+    fields = _query_and_headers_for_digest(request, _decode_utf8_or_backslash_quote)
     types = list(dict.fromkeys(request.lines("Content-Type")))  # some WSGI servers pass it on twice
-    fields["contentType"] = [_decode_utf8_or_quote(line) for line in types]
+    fields["contentType"] = [_decode_utf8_or_backslash_quote(line) for line in types]
     kind, parameters = _parse_content_type(types[0] if types else "")
     boundary = parameters.pop("boundary", "") if len(types) == 1 and kind.startswith("multipart/") else ""
     rest = "".join(_format_media_type_parameter(name, value) for name, value in sorted(parameters.items()))
@@ -41,7 +41,7 @@ def formerly_digested(request: Request) -> Dict[str, Any]:
     media = types[0] if len(types) == 1 else ""
     kind = media.split(";")[0].strip().lower()
     boundary = re.fullmatch(r'multipart/[\w.+-]+; *boundary="?([^";]+)"?', media)
-    return {**fields, **_body_digest_fields(request, kind, _parse_float_if_repr_round_trips, boundary[1].encode() if boundary else b"", kind)}
+    return {**fields, **_body_digest_fields(request, kind, _parse_float_refusing_repr_change, boundary[1].encode() if boundary else b"", kind)}
 
 
 @functools.lru_cache(maxsize=512)
@@ -98,7 +98,7 @@ def _parse_float_refusing_precision_loss(text: str) -> float:
     return value
 
 
-def _parse_float_if_repr_round_trips(text: str) -> float:
+def _parse_float_refusing_repr_change(text: str) -> float:
     if Decimal(repr(float(text))) != Decimal(text):
         raise ValueError("a number that a float cannot hold")
     return float(text)
@@ -126,7 +126,7 @@ def _format_media_type_parameter(name: str, value: str) -> str:
     return "; {}*=utf-8{}".format(name, "'" * 2 + quote(value, "!#$&+^`{|}", "latin-1", "replace"))
 
 
-def _decode_utf8_or_quote(value: str) -> str:
+def _decode_utf8_or_backslash_quote(value: str) -> str:
     """Returns the bytes of a header as text: UTF-8, or else quoted as by Go's QuoteToASCII."""
     if value.isascii() or max(value) > "\xff":
         return value

@@ -16,13 +16,13 @@ _MAX_FORMER_KEYS = 4
 _CREDENTIAL_HEADER = re.compile("authorization|cookie|token|secret|passw|session|credential|api-?key|access-?key", re.IGNORECASE)
 
 
-class StoredKeyAndCredentialHashes(NamedTuple):
+class RecordKeyWithCredentialHashes(NamedTuple):
     key: str
     members: Dict[str, Any]  #: of the reserve
     hashes: List[str]  #: this caller's credentialHash, then those that other guards and former rules gave it
 
 
-def names_of(key_spellings: List[str], identity: str, policy: NamespacePolicy) -> StoredKeyAndCredentialHashes:
+def names_of(key_spellings: List[str], identity: str, policy: NamespacePolicy) -> RecordKeyWithCredentialHashes:
     rules = [(sent, rule) for sent in key_spellings for rule in (policy.rule, *policy.former_rules)]
     key, *former_keys = dict.fromkeys(stored_key(sent, identity if rule == "function" else "") for sent, rule in rules)
     hashes = list(dict.fromkeys(_compute_credential_hash(sent, identity) if identity and rule != "none" else "" for sent, rule in rules))
@@ -32,7 +32,7 @@ def names_of(key_spellings: List[str], identity: str, policy: NamespacePolicy) -
     sent = key_spellings[0]
     if key != sent and re.fullmatch(r"[\da-fA-F]{8}-[\da-fA-F]{4}-7[\da-fA-F]{3}-[89abAB][\da-fA-F]{3}-[\da-fA-F]{12}", sent):
         members["keyBornMs"] = int(sent[:13].replace("-", ""), 16)  # a UUIDv7 contains the time when it was created
-    return StoredKeyAndCredentialHashes(key, members, hashes)
+    return RecordKeyWithCredentialHashes(key, members, hashes)
 
 
 def is_credential(identity: str, headers: Headers) -> bool:

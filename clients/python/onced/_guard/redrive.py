@@ -42,7 +42,7 @@ class Redrive:
             warn_once('with caller="none", a retry with other credentials is redriven too: all callers must use one account at the receiver')
 
     def window(self, path: str, prefix: str) -> Optional[float]:
-        return next((length for paths, length in self._windows if paths.matches_any(path_spellings_for_matching(path, prefix))), None)
+        return next((length for paths, length in self._windows if paths.matches_any_spelling(path_spellings_for_matching(path, prefix))), None)
 
     def headers(self, attempt: Attempt) -> Dict[str, Optional[str]]:
         """Returns what replaces the caller's headers. Without an id only its key stays."""

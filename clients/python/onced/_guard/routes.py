@@ -45,7 +45,7 @@ class PathPrefixMatcher:
         for prefix in self._padded:
             warn_once("the path %r matches only requests that have its white space too: write %r", prefix, _strip_spaces_around_segments(prefix))
 
-    def matches_any(self, spellings: Iterable[str]) -> bool:
+    def matches_any_spelling(self, spellings: Iterable[str]) -> bool:
         return any(map(self._pattern.match, spellings))
 
 
@@ -77,13 +77,13 @@ class Routes:
         self._paths.warn_of_stray_brackets_or_spaces()
 
     def cover(self, method: str, path: str, prefix: str) -> bool:
-        return method.upper() in self._methods and (self._paths.matches_any([path]) or self._paths.matches_any(path_spellings_for_matching(path, prefix)))
+        return method.upper() in self._methods and (self._paths.matches_any_spelling([path]) or self._paths.matches_any_spelling(path_spellings_for_matching(path, prefix)))
 
     def may_cover(self, methods: Iterable[str], path: str, prefix: str) -> bool:
         """Reports whether a lenient router would take a request for a guarded one."""
         spellings = {s for p in path_spellings_for_matching(path, prefix) for s in (p.lower(), posixpath.normpath(p.lower()))}
         return any(m.strip().upper() in self._methods for m in methods) and (
-            self._lowercase_paths.matches_any(spellings) or self._paths_without_final_slash.matches_any(spellings))
+            self._lowercase_paths.matches_any_spelling(spellings) or self._paths_without_final_slash.matches_any_spelling(spellings))
 
     def warn(self, method: str, path: str, header: str, remedy: str, kind: str = "header") -> None:
         """Warns once for each route and header that a key has no effect."""
