@@ -232,7 +232,8 @@ class _BatchQueue:
                 with self._lock:
                     requests = self._drop_cancelled_and_mark_sent(batch)
                 if requests:
-                    self._deliver_responses_or_resend(batch, await self._send_single_or_batch_request(self._build_batch_request(requests, batch.mode), batch.in_flight))
+                    self._deliver_responses_or_resend(
+                        batch, await self._send_single_or_batch_request(self._build_batch_request(requests, batch.mode), batch.in_flight))
             finally:
                 self._slots.release()
         except _TRANSPORT_ERRORS as e:

@@ -69,7 +69,8 @@ class Leader:
 
     async def search(self, preferred: str, candidates: Sequence[str], ping: PingEndpoint) -> None:
         for endpoint in candidates:
-            if await _is_leader_as_near_as_preferred(endpoint, preferred, ping) and self._is_usable_as_leader_endpoint(endpoint) and not self._is_load_balancer(preferred):
+            if (await _is_leader_as_near_as_preferred(endpoint, preferred, ping) and self._is_usable_as_leader_endpoint(endpoint)
+                    and not self._is_load_balancer(preferred)):
                 self.endpoint, self._backoff = endpoint, _MIN_SEARCH_BACKOFF
                 break
         self._forwarded_writes, self._search_at = 0, monotonic() + self._backoff

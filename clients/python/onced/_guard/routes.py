@@ -77,7 +77,8 @@ class Routes:
         self._paths.warn_of_stray_brackets_or_spaces()
 
     def cover(self, method: str, path: str, prefix: str) -> bool:
-        return method.upper() in self._methods and (self._paths.matches_any_spelling([path]) or self._paths.matches_any_spelling(path_spellings_for_matching(path, prefix)))
+        return method.upper() in self._methods and (
+            self._paths.matches_any_spelling([path]) or self._paths.matches_any_spelling(path_spellings_for_matching(path, prefix)))
 
     def may_cover(self, methods: Iterable[str], path: str, prefix: str) -> bool:
         """Reports whether a lenient router would take a request for a guarded one."""
