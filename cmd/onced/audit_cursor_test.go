@@ -11,7 +11,7 @@ func TestAuditExportRefusesAnUnusableCursorFile(t *testing.T) {
 	t.Parallel()
 	n := newAuditTrailNode(t, false)
 	all := n.cancelKeysToAddEntries("order", 2)
-	if code, content := n.exportToFile(n.cursorFile); code != exitUsage || content != "" {
+	if code, content := n.appendExportToFile(n.cursorFile); code != exitUsage || content != "" {
 		t.Errorf("audit export into its own cursor file: exit code %d, wrote %q; want 2 and nothing written",
 			code, content)
 	}

@@ -65,7 +65,7 @@ func (n *auditTrailNode) replaceCluster(id, lineage string) {
 	n.cluster.Store(&memoryClusterWithID{oncedtest.New(n.t), id, lineage})
 }
 
-// cancelKeysToAddEntries makes count entries, and returns them as parseExportedEntries does.
+// cancelKeysToAddEntries makes count entries, and returns them as parseCancellationsInAuditExport does.
 func (n *auditTrailNode) cancelKeysToAddEntries(prefix string, count int) (entries []string) {
 	cluster := n.cluster.Load()
 	for i := range count {
@@ -84,7 +84,7 @@ func (n *auditTrailNode) exportArgs(more ...string) []string {
 func (n *auditTrailNode) assertNextExportPrints(want []string, warning string, flags ...string) {
 	n.t.Helper()
 	got := runCommand(n.t, nil, "", n.exportArgs(flags...)...)
-	if entries := parseExportedEntries(n.t, got.stdout); got.code != exitOK || !slices.Equal(entries, want) {
+	if entries := parseCancellationsInAuditExport(n.t, got.stdout); got.code != exitOK || !slices.Equal(entries, want) {
 		n.t.Fatalf("audit export: exit code %d with %d entries, want 0 with %d: %s\ngot  %.300q\nwant %.300q",
 			got.code, len(entries), len(want), got.stderr, fmt.Sprint(entries), fmt.Sprint(want))
 	}
@@ -93,8 +93,8 @@ func (n *auditTrailNode) assertNextExportPrints(want []string, warning string, f
 	}
 }
 
-// parseExportedEntries returns the cluster and the key of each cancellation in JSON lines.
-func parseExportedEntries(t *testing.T, lines string) (entries []string) {
+// parseCancellationsInAuditExport returns the cluster and the key of each cancellation in JSON lines.
+func parseCancellationsInAuditExport(t *testing.T, lines string) (entries []string) {
 	t.Helper()
 	for line := range strings.Lines(lines) {
 		var e struct {
@@ -189,7 +189,7 @@ func TestAuditFollowContinuesAfterTheClusterIsReplaced(t *testing.T) {
 		}()
 
 		isShown := func() error {
-			if got := parseExportedEntries(t, stdout.String()); !slices.Equal(got, want) {
+			if got := parseCancellationsInAuditExport(t, stdout.String()); !slices.Equal(got, want) {
 				return fmt.Errorf("shown are %v, want %v; %s", got, want, stderr.String())
 			}
 			return nil
@@ -236,8 +236,8 @@ func TestAuditExportMovesItsCursorOnlyAfterTheOutput(t *testing.T) {
 	n.assertNextExportPrints(want, "")
 }
 
-// exportToFile runs an export as the shell does with >>path.
-func (n *auditTrailNode) exportToFile(path string) (code int, content string) {
+// appendExportToFile runs an export as the shell does with >>path.
+func (n *auditTrailNode) appendExportToFile(path string) (code int, content string) {
 	n.t.Helper()
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
@@ -263,8 +263,8 @@ func TestAuditExportAddsANewlineAfterAPartialLastLine(t *testing.T) {
 	var want []string
 	for _, prefix := range []string{"first", "second"} {
 		want = append(want, n.cancelKeysToAddEntries(prefix, 2)...)
-		code, content := n.exportToFile(path)
-		if rest, found := strings.CutPrefix(content, torn+"\n"); code != exitOK || !found || !slices.Equal(parseExportedEntries(t, rest), want) {
+		code, content := n.appendExportToFile(path)
+		if rest, found := strings.CutPrefix(content, torn+"\n"); code != exitOK || !found || !slices.Equal(parseCancellationsInAuditExport(t, rest), want) {
 			t.Fatalf("audit export after a torn line: exit code %d, want 0 and each entry on a new line:\n%s",
 				code, content)
 		}

@@ -24,8 +24,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// backupWithOneKeyPerDay gives a backup of a cluster that is so many days old.
-func backupWithOneKeyPerDay(t *testing.T, days int) []byte {
+// backupBytesWithOneKeyPerDay gives a backup of a cluster that is so many days old.
+func backupBytesWithOneKeyPerDay(t *testing.T, days int) []byte {
 	t.Helper()
 	n := fsm.New(fsm.NewMemory())
 	for day := range days + 1 {
@@ -50,7 +50,7 @@ func backupWithOneKeyPerDay(t *testing.T, days int) []byte {
 // and leaves an older file of that name alone.
 func TestB19_PartialBackupIsNotSaved(t *testing.T) {
 	t.Parallel()
-	whole := backupWithOneKeyPerDay(t, 3)
+	whole := backupBytesWithOneKeyPerDay(t, 3)
 	sends := whole
 	breaks := false
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -126,7 +126,7 @@ func TestB19_PartialBackupIsNotSaved(t *testing.T) {
 // Only the node knows why it has cut off a backup, so the command points to its log.
 func TestTruncatedBackupErrorPointsToTheNodesLogs(t *testing.T) {
 	t.Parallel()
-	whole := backupWithOneKeyPerDay(t, 3)
+	whole := backupBytesWithOneKeyPerDay(t, 3)
 	for _, sent := range []int{0, len(whole) / 2} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Onced-Node", "n1")
@@ -157,7 +157,7 @@ func TestBackupInspectAndDiffShowTheContents(t *testing.T) {
 		}
 		return file
 	}
-	old, next := write("old", backupWithOneKeyPerDay(t, 1)), write("new", backupWithOneKeyPerDay(t, 3))
+	old, next := write("old", backupBytesWithOneKeyPerDay(t, 1)), write("new", backupBytesWithOneKeyPerDay(t, 3))
 
 	for _, c := range []struct {
 		args []string
@@ -188,7 +188,7 @@ func TestBackupInspectAndDiffShowTheContents(t *testing.T) {
 		}
 	}
 
-	if got := runCommand(t, nil, string(backupWithOneKeyPerDay(t, 1)), "backup", "verify", "-"); got.code != exitOK {
+	if got := runCommand(t, nil, string(backupBytesWithOneKeyPerDay(t, 1)), "backup", "verify", "-"); got.code != exitOK {
 		t.Errorf("backup verify from stdin: %+v, want exit code 0", got)
 	}
 }

@@ -56,7 +56,7 @@ func newFakeBenchNode(t *testing.T, status int, body string) *fakeBenchNode {
 	return node
 }
 
-func (n *fakeBenchNode) wasCalled() bool { return n.calls.Load() > 0 }
+func (n *fakeBenchNode) receivedAnyCall() bool { return n.calls.Load() > 0 }
 
 // rerunBenchLongerUntil returns the first run of onced bench that was long enough for the mock.
 func (n *fakeBenchNode) rerunBenchLongerUntil(t *testing.T, enough func() bool, args ...string) (got commandResult) {
@@ -105,7 +105,7 @@ func TestBenchExitCodeSaysWhyAllCallsFailed(t *testing.T) {
 		{"reserve", 0, "", exitUnavailable, "no call got a response"},
 	} {
 		node := newFakeBenchNode(t, c.status, c.body)
-		if got := node.rerunBenchLongerUntil(t, node.wasCalled, c.workload); got.code != c.code || !strings.Contains(got.stderr, c.in) {
+		if got := node.rerunBenchLongerUntil(t, node.receivedAnyCall, c.workload); got.code != c.code || !strings.Contains(got.stderr, c.in) {
 			t.Errorf("bench %s whose calls all fail: %+v, want exit code %d and %q", c.workload, got, c.code, c.in)
 		}
 	}

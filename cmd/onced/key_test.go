@@ -116,7 +116,7 @@ func TestPrintedResolveFailsIfTheRecordHasChanged(t *testing.T) {
 		return append(strings.Fields(strings.NewReplacer(`"$USER"`, "alice", "'"+reasonPlaceholder+"'", "looked").Replace(last)), "--endpoints", node.URL)
 	}
 	seen := printedResolveArgs()
-	postToCluster(t, cluster, "extend", `{"key":"order-0001","token":"`+fencingTokenOf(t, cluster, "order-0001")+`"}`)
+	postToCluster(t, cluster, "extend", `{"key":"order-0001","token":"`+fetchFencingTokenOfKey(t, cluster, "order-0001")+`"}`)
 	cluster.Advance(time.Hour)
 	if got := runCommand(t, nil, "", seen...); got.code != exitConflict || !strings.Contains(got.stderr, "idempotency_stale_version") {
 		t.Errorf("%s after the record has changed: %+v, want exit code 5 and idempotency_stale_version", seen, got)

@@ -38,49 +38,49 @@ after,alice,order-0101,POST /orders/101/pay,201
 		return runCommand(t, nil, "", append(args, flags...)...)
 	}
 	const authoritative = "--ledger-is-authoritative"
-	cli.assertExitAndOutput(reconcile(begins+ends, 0),
+	cli.assertResultMatches(reconcile(begins+ends, 0),
 		exitOK, `\n1 +committed .*\n29 +none +the log lacks.*\n1 +none .*`+authoritative+` was not given\n$`)
-	cli.assertExitAndOutput(reconcile(begins+ends, time.Second, authoritative), exitOK, `\n1 +none +the ledger is older`)
-	cli.assertExitAndOutput(reconcile(begins, 0, authoritative),
+	cli.assertResultMatches(reconcile(begins+ends, time.Second, authoritative), exitOK, `\n1 +none +the ledger is older`)
+	cli.assertResultMatches(reconcile(begins, 0, authoritative),
 		exitOK, `the ledger lacks: 1\n.*\n5 +POST /orders/\*/pay +alice +order-0101\n$`)
 	bad := reconcile(begins+"alice\n"+ends, 0, authoritative)
-	if cli.assertExitAndOutput(bad, exitUsage, "no verdicts were written: .*ledger.csv: line 4: "); bad.stdout != "" {
+	if cli.assertResultMatches(bad, exitUsage, "no verdicts were written: .*ledger.csv: line 4: "); bad.stdout != "" {
 		t.Errorf("reconcile with a malformed ledger printed %q, want no verdicts", bad.stdout)
 	}
-	cli.assertExitAndOutput(runCommand(t, nil, "", "reconcile", export, "--log", log), exitUsage, "--ledger are required")
+	cli.assertResultMatches(runCommand(t, nil, "", "reconcile", export, "--log", log), exitUsage, "--ledger are required")
 
 	const mixed = "customer,key,state\nalice,order-0100,paid\nalice,order-0001,Gebucht\nalice,order-0002,\nalice,order-0101,paid\n"
-	cli.assertExitAndOutput(reconcile(mixed, 0, authoritative), exitOK, `^ref,.*\n(.*,,,.*\n)+KEYS`,
+	cli.assertResultMatches(reconcile(mixed, 0, authoritative), exitOK, `^ref,.*\n(.*,,,.*\n)+KEYS`,
 		`column state:\n.*\n1 +no +\(empty\)\n1 +no +Gebucht\n\n.*--done.*\nDo not remove`)
-	cli.assertExitAndOutput(reconcile(mixed, 0, "--done", "paid, gebucht"), exitOK, `\n1 +committed `, `\n1 +yes +Gebucht\n`)
-	cli.assertExitAndOutput(reconcile(begins, 0), exitOK, "warning: every row counts as done, because the ledger has no state column")
-	cli.assertExitAndOutput(reconcile("customer,key,state\nalice,order-0100,OK\nalice,order-0001,OK\n", 0), exitOK,
+	cli.assertResultMatches(reconcile(mixed, 0, "--done", "paid, gebucht"), exitOK, `\n1 +committed `, `\n1 +yes +Gebucht\n`)
+	cli.assertResultMatches(reconcile(begins, 0), exitOK, "warning: every row counts as done, because the ledger has no state column")
+	cli.assertResultMatches(reconcile("customer,key,state\nalice,order-0100,OK\nalice,order-0001,OK\n", 0), exitOK,
 		`warning: every row counts as done.* "OK"`, `\n1 +committed `)
 	const two = "customer,key,status,billing_state\nalice,order-0001,paid,CA\n"
-	cli.assertExitAndOutput(reconcile(two, 0), exitOK, "warning: nothing is committed.*: status, billing_state")
-	cli.assertExitAndOutput(reconcile(two, 0, "--state-column", "status"), exitOK, `\n1 +committed `)
-	cli.assertExitAndOutput(reconcile(begins, 0, "--done", "paid"), exitUsage, "no verdicts were written: .*--done needs a state column")
-	cli.assertExitAndOutput(reconcile(mixed, 0, "--done", "paid", "--state-column", "none"), exitUsage, "--state-column is none")
-	cli.assertExitAndOutput(reconcile(mixed, 0, "--done", "paid,"), exitUsage, "--done has an empty state")
-	cli.assertExitAndOutput(reconcile(mixed, 0, "--done", ""), exitUsage, "--done has an empty state")
-	cli.assertExitAndOutput(reconcile(mixed, 0, "--state-column", ""), exitUsage, "--state-column is empty")
+	cli.assertResultMatches(reconcile(two, 0), exitOK, "warning: nothing is committed.*: status, billing_state")
+	cli.assertResultMatches(reconcile(two, 0, "--state-column", "status"), exitOK, `\n1 +committed `)
+	cli.assertResultMatches(reconcile(begins, 0, "--done", "paid"), exitUsage, "no verdicts were written: .*--done needs a state column")
+	cli.assertResultMatches(reconcile(mixed, 0, "--done", "paid", "--state-column", "none"), exitUsage, "--state-column is none")
+	cli.assertResultMatches(reconcile(mixed, 0, "--done", "paid,"), exitUsage, "--done has an empty state")
+	cli.assertResultMatches(reconcile(mixed, 0, "--done", ""), exitUsage, "--done has an empty state")
+	cli.assertResultMatches(reconcile(mixed, 0, "--state-column", ""), exitUsage, "--state-column is empty")
 
 	const responses = "customer,key,http_status,resultCode\nalice,order-0001,200,Refused\n"
-	cli.assertExitAndOutput(reconcile(responses, 0), exitOK, "warning: .* http_status has a 2xx", `\n1 +committed `)
+	cli.assertResultMatches(reconcile(responses, 0), exitOK, "warning: .* http_status has a 2xx", `\n1 +committed `)
 	for _, flags := range documentedReconcileFlags(t) {
-		cli.assertExitAndOutput(reconcile(responses, 0, flags...), exitUsage, `no column "state".* has http_status, resultCode`)
-		cli.assertExitAndOutput(reconcile("customer,key\nalice,order-0001\n", 0, flags...), exitUsage, `no column "state": save`)
+		cli.assertResultMatches(reconcile(responses, 0, flags...), exitUsage, `no column "state".* has http_status, resultCode`)
+		cli.assertResultMatches(reconcile("customer,key\nalice,order-0001\n", 0, flags...), exitUsage, `no column "state": save`)
 		for state, done := range map[string]string{"completed": "yes", "200": "no", "Abgelehnt": "no"} {
 			ledger := "customer,key,state\nalice,order-0100," + state + "\nalice,order-0001," + state + "\n"
-			cli.assertExitAndOutput(reconcile(ledger, 0, flags...), exitOK, `\n1 +`+done+` +`+state)
+			cli.assertResultMatches(reconcile(ledger, 0, flags...), exitOK, `\n1 +`+done+` +`+state)
 		}
 	}
 
 	verdicts := reconcile(begins+ends, 0, authoritative).stdout
-	cli.assertExitAndOutput(cli.run(verdicts, "resolve", "--from", "-", "--reason", "the ledger", "--actor", "alice", "--yes-all", "1"),
+	cli.assertResultMatches(cli.run(verdicts, "resolve", "--from", "-", "--reason", "the ledger", "--actor", "alice", "--yes-all", "1"),
 		exitOK)
 	cli.assertKeyStatuses("committed", "released", "uncertain")
-	if got := string(cli.getRecord("order-0001").Response); got != `{"id":"p2"}` {
+	if got := string(cli.getRecordWithGoClient("order-0001").Response); got != `{"id":"p2"}` {
 		t.Errorf("response of the resolved key = %s, want the id p2 from the ledger", got)
 	}
 }

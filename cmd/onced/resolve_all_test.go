@@ -16,7 +16,7 @@ func TestResolveAllSkipsKeysThatChangedMeanwhile(t *testing.T) {
 	cluster := clusterWithUncertainKeys(t, 5)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/batch") {
-			token := func(key string) string { return fencingTokenOf(t, cluster, key) }
+			token := func(key string) string { return fetchFencingTokenOfKey(t, cluster, key) }
 			postToCluster(t, cluster, "commit", `{"key":"order-0002","token":"`+token("order-0002")+`","response":{"id":7}}`)
 			postToCluster(t, cluster, "doubt", `{"key":"order-0004","token":"`+token("order-0004")+`","reason":"the bank says maybe"}`)
 		}
@@ -46,7 +46,7 @@ func TestResolveAllReportsKeysThatOthersResolvedFirst(t *testing.T) {
 		if strings.HasSuffix(r.URL.Path, "/batch") {
 			for _, key := range []string{"order-0001", "order-0003"} {
 				postToCluster(t, cluster, "resolve",
-					`{"key":"`+key+`","token":"`+fencingTokenOf(t, cluster, key)+`","verdict":"failed","reason":"r","actor":"bob"}`)
+					`{"key":"`+key+`","token":"`+fetchFencingTokenOfKey(t, cluster, key)+`","verdict":"failed","reason":"r","actor":"bob"}`)
 			}
 		}
 		cluster.ServeHTTP(w, r)

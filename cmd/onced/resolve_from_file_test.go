@@ -55,7 +55,7 @@ func (cli *operatorCLI) resolveFromFile(rows []string, typed string, flags ...st
 	return cli.run(typed, append([]string{"resolve", "--from", file, "--reason", "the ledger", "--actor", "alice"}, flags...)...)
 }
 
-func (cli *operatorCLI) getRecord(key string) *idem.Record {
+func (cli *operatorCLI) getRecordWithGoClient(key string) *idem.Record {
 	cli.t.Helper()
 	r, err := cli.Client().Get(cli.t.Context(), client.GetRequest{Key: key})
 	if err != nil {
@@ -68,14 +68,14 @@ func (cli *operatorCLI) getRecord(key string) *idem.Record {
 func (cli *operatorCLI) assertKeyStatuses(statuses ...string) {
 	cli.t.Helper()
 	for i, want := range statuses {
-		if r := cli.getRecord(fmt.Sprintf("order-%04d", i+1)); r.Status != want {
+		if r := cli.getRecordWithGoClient(fmt.Sprintf("order-%04d", i+1)); r.Status != want {
 			cli.t.Errorf("%s is %s, want %s", r.Key, r.Status, want)
 		}
 	}
 }
 
-// assertExitAndOutput checks the exit code, and that the output matches each expression.
-func (cli *operatorCLI) assertExitAndOutput(got commandResult, code int, expressions ...string) {
+// assertResultMatches checks the exit code, and that the output matches each expression.
+func (cli *operatorCLI) assertResultMatches(got commandResult, code int, expressions ...string) {
 	cli.t.Helper()
 	if got.code != code {
 		cli.t.Errorf("the command ended with %+v, want exit code %d", got, code)
@@ -95,22 +95,22 @@ func TestResolveFromFileAppliesEachVerdictOnce(t *testing.T) {
 		ref[0] + `,committed,"{""id"":10.10}"`, ref[1] + ",failed,",
 		ref[2] + ",not_applied,", ref[2] + ",not_applied,", ref[3] + ",,", "checked by alice,,",
 	}
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run"), exitOK,
+	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run"), exitOK,
 		`committed +1 +1 +0`, `no verdict, so they stay as they are: 1\n`, `without --dry-run 3 keys`)
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, "3\n"), exitUsage, "would free 1 keys")
+	cli.assertResultMatches(cli.resolveFromFile(rows, "3\n"), exitUsage, "would free 1 keys")
 	cli.assertKeyStatuses("uncertain", "uncertain", "uncertain", "uncertain", "uncertain")
 
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, "1\n"), exitOK, `resolved +3\n +committed +1\n +failed +1\n +not_applied +1\n`)
+	cli.assertResultMatches(cli.resolveFromFile(rows, "1\n"), exitOK, `resolved +3\n +committed +1\n +failed +1\n +not_applied +1\n`)
 	cli.assertKeyStatuses("committed", "failed", "released", "uncertain", "uncertain")
-	first := cli.getRecord("order-0001")
+	first := cli.getRecordWithGoClient("order-0001")
 	if string(first.Response) != `{"id":10.10}` || first.Resolution.Actor != "alice" {
 		t.Errorf("the resolved record = %+v, want the response as in the file, and the actor alice", first)
 	}
 
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, ""), exitOK, `resolved +0\n`, `had this verdict already +3\n`)
-	cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",committed,7"}, ""),
+	cli.assertResultMatches(cli.resolveFromFile(rows, ""), exitOK, `resolved +0\n`, `had this verdict already +3\n`)
+	cli.assertResultMatches(cli.resolveFromFile([]string{ref[0] + ",committed,7"}, ""),
 		exitConflict, "line 2: order-0001: skipped: .*already_settled")
-	if again := cli.getRecord("order-0001"); again.Version != first.Version {
+	if again := cli.getRecordWithGoClient("order-0001"); again.Version != first.Version {
 		t.Errorf("the record after repeated resolves = %+v, want still version %d", again, first.Version)
 	}
 }
@@ -120,23 +120,23 @@ func TestResolveDryRunShowsOneSampleResponse(t *testing.T) {
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
 	ref := cli.exportUncertainRefs()
 	rows := []string{ref[0] + ",not_applied,", ref[1] + ",committed,\"{\n\"\"balance\"\": \"\"9\u202e\"\"}\"", ref[2] + ",committed,7"}
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run"),
+	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run"),
 		exitOK, `line 3:\n  \{"balance":"9\\u202e"\}\n\nnothing has changed`)
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"),
+	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"),
 		exitOK, `"sampleResponse":\{"line":3,"response":\{"balance":`)
 	long := []string{ref[0] + ",committed," + strings.Repeat("7", sampleLength+5)}
-	cli.assertExitAndOutput(cli.resolveFromFile(long, "", "--dry-run"), exitOK, `7 and 5 more characters\n`)
+	cli.assertResultMatches(cli.resolveFromFile(long, "", "--dry-run"), exitOK, `7 and 5 more characters\n`)
 }
 
 func TestResolveFromFileFreesNoKeyOfAHeldNamespace(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 2))
 	ref := cli.exportUncertainRefs()
-	cli.assertExitAndOutput(cli.run("", "ns", "hold", "default", "--reason", "restored", "--actor", "alice"), exitOK)
-	cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",committed,", ref[1] + ",not_applied,"}, "", "--yes-all", "1"),
+	cli.assertResultMatches(cli.run("", "ns", "hold", "default", "--reason", "restored", "--actor", "alice"), exitOK)
+	cli.assertResultMatches(cli.resolveFromFile([]string{ref[0] + ",committed,", ref[1] + ",not_applied,"}, "", "--yes-all", "1"),
 		exitUsage, "line 3: the namespace is held")
 	cli.assertKeyStatuses("uncertain", "uncertain")
-	cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",committed,"}, ""),
+	cli.assertResultMatches(cli.resolveFromFile([]string{ref[0] + ",committed,"}, ""),
 		exitOK, "For a committed row without a response none is recorded")
 	cli.assertKeyStatuses("committed", "uncertain")
 }
@@ -148,15 +148,15 @@ func TestRepeatedResolveAcceptsTheOriginalYesAllCount(t *testing.T) {
 	for _, ref := range cli.exportUncertainRefs() {
 		rows = append(rows, ref+",not_applied,")
 	}
-	cli.assertExitAndOutput(cli.resolveFromFile(rows[:1], "", "--yes-all", "1"), exitOK)
+	cli.assertResultMatches(cli.resolveFromFile(rows[:1], "", "--yes-all", "1"), exitOK)
 	for _, wrong := range []string{"1", "4"} {
-		cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--yes-all", wrong),
+		cli.assertResultMatches(cli.resolveFromFile(rows, "", "--yes-all", wrong),
 			exitUsage, "would free 2 keys, and the number given is "+wrong)
 	}
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, ""),
+	cli.assertResultMatches(cli.resolveFromFile(rows, ""),
 		exitUsage, `confirm: \n`, "would free 2 keys, and that number was not confirmed", "--yes-all 2")
 	cli.assertKeyStatuses("released", "uncertain", "uncertain")
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--yes-all", "3"), exitOK, `resolved +2\n`, `had this verdict already +1\n`)
+	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--yes-all", "3"), exitOK, `resolved +2\n`, `had this verdict already +1\n`)
 	cli.assertKeyStatuses("released", "released", "released")
 }
 
@@ -165,14 +165,14 @@ func TestResolveFromAStaleExportNeverChangesANewAttempt(t *testing.T) {
 	for _, verdict := range verdicts {
 		cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 3))
 		ref := cli.exportUncertainRefs()
-		cli.assertExitAndOutput(cli.resolveFromFile([]string{ref[0] + ",not_applied,"}, "1\n"), exitOK)
+		cli.assertResultMatches(cli.resolveFromFile([]string{ref[0] + ",not_applied,"}, "1\n"), exitOK)
 		postToCluster(t, cli.Cluster, "reserve", `{"key":"order-0001","lease":"1s"}`)
-		postToCluster(t, cli.Cluster, "extend", `{"key":"order-0002","lease":"1s","token":"`+fencingTokenOf(t, cli, "order-0002")+`"}`)
+		postToCluster(t, cli.Cluster, "extend", `{"key":"order-0002","lease":"1s","token":"`+fetchFencingTokenOfKey(t, cli, "order-0002")+`"}`)
 		cli.Advance(time.Minute)
 		rows := []string{ref[0] + "," + verdict + ",", ref[1] + "," + verdict + ",", ref[2] + ",failed,"}
-		cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run"),
+		cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run"),
 			exitOK, "line 2: order-0001: resolved or changed", "without --dry-run 1 keys")
-		cli.assertExitAndOutput(cli.resolveFromFile(rows, ""),
+		cli.assertResultMatches(cli.resolveFromFile(rows, ""),
 			exitConflict, "line 2: order-0001: .*stale_token", "line 3: order-0002: .*stale_version")
 		cli.assertKeyStatuses("uncertain", "uncertain", "failed")
 	}
@@ -184,8 +184,8 @@ func TestResolveFromFileChangesNothingIfARowIsBad(t *testing.T) {
 	postToCluster(t, cli.Cluster, "reserve", `{"key":"order-0003","lease":"1s","redriveFor":"1h"}`)
 	cli.Advance(time.Minute)
 	postToCluster(t, cli.Cluster, "reserve", `{"key":"order-0004","lease":"30s"}`)
-	postToCluster(t, cli.Cluster, "doubt", `{"key":"order-0004","reason":"502","token":"`+fencingTokenOf(t, cli, "order-0004")+`"}`)
-	cli.assertExitAndOutput(cli.run("", "uncertain", "-o", "csv"), exitOK, "1 with a lease that still runs", "1 with an effect id")
+	postToCluster(t, cli.Cluster, "doubt", `{"key":"order-0004","reason":"502","token":"`+fetchFencingTokenOfKey(t, cli, "order-0004")+`"}`)
+	cli.assertResultMatches(cli.run("", "uncertain", "-o", "csv"), exitOK, "1 with a lease that still runs", "1 with an effect id")
 	ref := cli.exportUncertainRefs()
 	cli.Advance(time.Minute) // the end of the lease does not make the old export good
 
@@ -200,7 +200,7 @@ func TestResolveFromFileChangesNothingIfARowIsBad(t *testing.T) {
 		ref[2] + ",not_applied,": "add --all-attempts",
 		ref[3] + ",not_applied,": "the lease still ran",
 	} {
-		cli.assertExitAndOutput(cli.resolveFromFile([]string{good, row}, "1\n"), exitUsage, "line 3: .*"+why, "nothing has changed")
+		cli.assertResultMatches(cli.resolveFromFile([]string{good, row}, "1\n"), exitUsage, "line 3: .*"+why, "nothing has changed")
 	}
 	for _, flags := range [][]string{
 		{"--sure"},
@@ -212,29 +212,29 @@ func TestResolveFromFileChangesNothingIfARowIsBad(t *testing.T) {
 		{"--actor", "a\nb"},
 		{"-n", "other"},
 	} {
-		cli.assertExitAndOutput(cli.resolveFromFile([]string{good}, "", flags...), exitUsage)
+		cli.assertResultMatches(cli.resolveFromFile([]string{good}, "", flags...), exitUsage)
 	}
 	cli.assertKeyStatuses("uncertain", "uncertain", "uncertain", "uncertain")
 
 	rows := []string{ref[1] + ",not_applied,", ref[2] + ",not_applied,", ref[3] + ",committed,"}
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, "2\n", "--all-attempts"), exitOK, "1 of the 2 keys to free have an effect id")
+	cli.assertResultMatches(cli.resolveFromFile(rows, "2\n", "--all-attempts"), exitOK, "1 of the 2 keys to free have an effect id")
 	cli.assertKeyStatuses("uncertain", "released", "released", "committed")
 }
 
 func TestExportAndResolveSpanPagesAndNamespaces(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, maxPageSize+2))
-	cli.assertExitAndOutput(cli.run("", "ns", "set", "mail"), exitOK)
-	cli.assertExitAndOutput(cli.run("", "reserve", "order-0001", "-n", "mail", "--lease", "1s"), exitOK)
+	cli.assertResultMatches(cli.run("", "ns", "set", "mail"), exitOK)
+	cli.assertResultMatches(cli.run("", "reserve", "order-0001", "-n", "mail", "--lease", "1s"), exitOK)
 	cli.Advance(time.Minute)
 	var rows []string
 	for _, ref := range cli.exportUncertainRefs() {
 		rows = append(rows, ref+",failed,")
 	}
-	cli.assertExitAndOutput(cli.resolveFromFile(rows[:len(rows)-1], ""), exitOK, "250 of 1,002", `resolved +1,002`)
-	cli.assertExitAndOutput(cli.run("", "uncertain", "-n", "default"),
+	cli.assertResultMatches(cli.resolveFromFile(rows[:len(rows)-1], ""), exitOK, "250 of 1,002", `resolved +1,002`)
+	cli.assertResultMatches(cli.run("", "uncertain", "-n", "default"),
 		exitOK, "^nothing is uncertain in default\nin all namespaces, 1 uncertain: mail 1")
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "-o", "json"), exitOK, `"resolved":1,"before":1002,`)
+	cli.assertResultMatches(cli.resolveFromFile(rows, "", "-o", "json"), exitOK, `"resolved":1,"before":1002,`)
 }
 
 // clusterWithUncertainRouteKeys leaves 30 keys of one route uncertain, and one of a route that looks like it.
@@ -253,7 +253,7 @@ func clusterWithUncertainRouteKeys(t *testing.T) *oncedtest.Cluster {
 func TestResolveWarnsOfResponsesThatWillBeAltered(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainKeys(t, 6))
-	cli.assertExitAndOutput(cli.run("", "ns", "set", "default", "--max-response-bytes", "40"), exitOK)
+	cli.assertResultMatches(cli.run("", "ns", "set", "default", "--max-response-bytes", "40"), exitOK)
 	long := strings.Repeat("x ", 16)
 	responses := []string{
 		`{"id":"` + long + `"}`, // one byte too many
@@ -272,19 +272,19 @@ func TestResolveWarnsOfResponsesThatWillBeAltered(t *testing.T) {
 		`warning: line 4: order-0003: .*string with JSON in it.*\n` +
 		`warning: line 5: order-0004: .*REDACTED.*/password.*\n` +
 		`warning: line 7: order-0006: .*larger.*\n$`
-	cli.assertExitAndOutput(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"),
+	cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run", "-o", "json"),
 		exitOK, `"changedResponses":\[\{"line":2,"namespace":"default","key":"order-0001"`)
 	for _, flags := range [][]string{{"--dry-run"}, nil} {
 		got := cli.resolveFromFile(rows, "", flags...)
-		cli.assertExitAndOutput(got, exitOK, "cannot be replaced later: 4\n")
-		cli.assertExitAndOutput(commandResult{command: got.command, stderr: got.stderr}, exitOK, warnings)
+		cli.assertResultMatches(got, exitOK, "cannot be replaced later: 4\n")
+		cli.assertResultMatches(commandResult{command: got.command, stderr: got.stderr}, exitOK, warnings)
 	}
 
 	for i, want := range []string{"", compactJSON([]byte(responses[1])), responses[2], `{"password":"[REDACTED]"}`, responses[4], ""} {
-		if r := cli.getRecord(fmt.Sprintf("order-%04d", i+1)); string(r.Response) != want {
+		if r := cli.getRecordWithGoClient(fmt.Sprintf("order-%04d", i+1)); string(r.Response) != want {
 			t.Errorf("%s replays %s, want %s", r.Key, r.Response, want)
 		}
 	}
-	cli.assertExitAndOutput(cli.run("key,verdict,response\norder-0007,committed,\"\"\""+long+long+"\"\"\"\n",
+	cli.assertResultMatches(cli.run("key,verdict,response\norder-0007,committed,\"\"\""+long+long+"\"\"\"\n",
 		"import", "--from", "-", "--dry-run", "--reason", "r"), exitOK, "line 2: the response is larger")
 }

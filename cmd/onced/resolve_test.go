@@ -35,7 +35,7 @@ func postToCluster(t *testing.T, cluster *oncedtest.Cluster, verb, body string) 
 	return w.Body.String()
 }
 
-func fencingTokenOf(t *testing.T, cluster http.Handler, key string) string {
+func fetchFencingTokenOfKey(t *testing.T, cluster http.Handler, key string) string {
 	t.Helper()
 	w := httptest.NewRecorder()
 	cluster.ServeHTTP(w, httptest.NewRequest("GET", "/v1/namespaces/default/records/"+key, nil))

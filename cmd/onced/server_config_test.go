@@ -7,8 +7,8 @@ import (
 	"github.com/onced/onced/cmd/onced/internal/server"
 )
 
-// serverSettingsWith gives the defaults of all settings, changed by "name=value".
-func serverSettingsWith(changes ...string) map[string]string {
+// serverDefaultsWithOverrides gives the defaults of all settings, changed by "name=value".
+func serverDefaultsWithOverrides(changes ...string) map[string]string {
 	values := map[string]string{}
 	for _, s := range serverSettings {
 		values[s.name] = s.defaultValue
@@ -58,7 +58,7 @@ func TestServerConfigRefusesInvalidSettings(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			_, err := server.ParseConfig(serverSettingsWith(strings.Fields(tc.changes)...))
+			_, err := server.ParseConfig(serverDefaultsWithOverrides(strings.Fields(tc.changes)...))
 			if e := asExitError(err); e == nil || e.code != exitRefused || !strings.Contains(e.msg+" "+e.hint, tc.message) {
 				t.Errorf("got %#v, want exit 78 and %q", err, tc.message)
 			}
@@ -79,7 +79,7 @@ func TestServerConfigDerivesAdvertisedAddresses(t *testing.T) {
 		{"by flag", "peer-advertise=n1.example:1 http-advertise=https://n1.example/", "https://n1.example", "n1.example:1"},
 		{"loopback by name", "peer-addr=localhost:4748 cluster=n1=localhost:4748,n2=localhost:4758", "http://127.0.0.1:4747", "localhost:4748"},
 	} {
-		c, err := server.ParseConfig(serverSettingsWith(strings.Fields(tc.changes)...))
+		c, err := server.ParseConfig(serverDefaultsWithOverrides(strings.Fields(tc.changes)...))
 		if err != nil || c.HTTPAdvertise != tc.http || c.PeerAdvertise != tc.peer {
 			t.Errorf("%s: %s and %s, %v; want %s and %s", tc.name, c.HTTPAdvertise, c.PeerAdvertise, err, tc.http, tc.peer)
 		}
@@ -102,7 +102,7 @@ func TestCredentialsAreRequiredWithTLSOrABootstrapToken(t *testing.T) {
 		{[]string{"tls-dir=tls", "http-tls=optional"}, false}, // on the way to TLS
 		{[]string{"tls-dir=tls", "http-tls=optional", hash}, true},
 	} {
-		c, err := server.ParseConfig(serverSettingsWith(tc.changes...))
+		c, err := server.ParseConfig(serverDefaultsWithOverrides(tc.changes...))
 		if err != nil || c.RequiresCredentials() != tc.want {
 			t.Errorf("RequiresCredentials with %v = %t, %v; want %t", tc.changes, c.RequiresCredentials(), err, tc.want)
 		}

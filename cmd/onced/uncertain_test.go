@@ -29,9 +29,9 @@ func TestUncertainGroupPatternSelectsKeysToResolve(t *testing.T) {
 	for _, old := range []bool{false, true} {
 		cli := newOperatorCLI(t, clusterWithUncertainRouteKeys(t))
 		if old {
-			cli.url = startOldNodeWithoutPatterns(t, cli)
+			cli.url = startOldNodeWithoutRoutePatterns(t, cli)
 		}
-		cli.assertExitAndOutput(cli.run("", "uncertain"), exitOK, `\n30 .* POST /orders/\*/pay .*\n1 .* POST /orders/bulk/pay`)
+		cli.assertResultMatches(cli.run("", "uncertain"), exitOK, `\n30 .* POST /orders/\*/pay .*\n1 .* POST /orders/bulk/pay`)
 		all := []string{"resolve", "--all-of", "default", "--verdict", "failed", "--reason", "r", "--actor", "alice"}
 		for _, filter := range [][]string{
 			{"--operation", "POST /orders/*/pay"},
@@ -39,19 +39,19 @@ func TestUncertainGroupPatternSelectsKeysToResolve(t *testing.T) {
 			{"--holder", "nobody"},
 			{"--older-than", "1h"},
 		} {
-			cli.assertExitAndOutput(cli.run("", append(all, filter...)...), exitOK, "^31 uncertain: .*\n0 of them match\n")
-			cli.assertExitAndOutput(cli.run("", append(append(all, "-o", "json"), filter...)...), exitOK, `"unmatched":31`)
+			cli.assertResultMatches(cli.run("", append(all, filter...)...), exitOK, "^31 uncertain: .*\n0 of them match\n")
+			cli.assertResultMatches(cli.run("", append(append(all, "-o", "json"), filter...)...), exitOK, `"unmatched":31`)
 		}
-		cli.assertExitAndOutput(cli.run("", append(all, "--pattern", "")...), exitUsage)
-		cli.assertExitAndOutput(cli.run("", append(all, "--pattern", "POST /orders/*/pay")...), exitOK, `failed +30\n`)
+		cli.assertResultMatches(cli.run("", append(all, "--pattern", "")...), exitUsage)
+		cli.assertResultMatches(cli.run("", append(all, "--pattern", "POST /orders/*/pay")...), exitOK, `failed +30\n`)
 		if left := cli.exportUncertainRefs(); len(left) != 1 || !strings.Contains(left[0], "order-0031") {
 			t.Errorf("uncertain keys after resolve --pattern = %q, want only order-0031", left)
 		}
 	}
 }
 
-// startOldNodeWithoutPatterns returns the URL of a node that lists uncertain keys as those of 0.3.0 do.
-func startOldNodeWithoutPatterns(t *testing.T, cluster http.Handler) string {
+// startOldNodeWithoutRoutePatterns returns the URL of a node that lists uncertain keys as those of 0.3.0 do.
+func startOldNodeWithoutRoutePatterns(t *testing.T, cluster http.Handler) string {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("pattern") || r.URL.Query().Has("search") {
 			t.Errorf("the command requested %s, want no pattern or search, which an old node refuses", r.URL)
@@ -71,15 +71,15 @@ func startOldNodeWithoutPatterns(t *testing.T, cluster http.Handler) string {
 func TestSearchFindsAnUncertainKeyBySentKeyOrRequestID(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainRouteKeys(t))
-	postToCluster(t, cli.Cluster, "doubt", `{"key":"order-0004","reason":"status 507","token":"`+fencingTokenOf(t, cli, "order-0004")+`"}`)
-	cli.assertExitAndOutput(cli.run("", "uncertain", "--search", "sent 2"),
+	postToCluster(t, cli.Cluster, "doubt", `{"key":"order-0004","reason":"status 507","token":"`+fetchFencingTokenOfKey(t, cli, "order-0004")+`"}`)
+	cli.assertResultMatches(cli.run("", "uncertain", "--search", "sent 2"),
 		exitOK, "2 of them match", "order-0004 .* sent 2 +request-4 +status 507\n")
-	cli.assertExitAndOutput(cli.run("", "key", "get", "--search", "request-4"),
+	cli.assertResultMatches(cli.run("", "key", "get", "--search", "request-4"),
 		exitOK, "key +order-0004\n", "sent as +sent 2\n", "status 507")
-	cli.assertExitAndOutput(cli.run("", "key", "get", "--search", "sent 2"), exitOK, "^2 uncertain keys match", "order-0005")
-	cli.assertExitAndOutput(cli.run("", "key", "get", "--search", "sent 2", "-o", "json"), exitUsage)
-	cli.assertExitAndOutput(cli.run("", "key", "get", "--search", "request"), exitNotFound, "none of the 31 uncertain keys")
-	cli.assertExitAndOutput(cli.run("", "key", "get", "--search", "request-4", "--sent", "sent 2"), exitUsage)
+	cli.assertResultMatches(cli.run("", "key", "get", "--search", "sent 2"), exitOK, "^2 uncertain keys match", "order-0005")
+	cli.assertResultMatches(cli.run("", "key", "get", "--search", "sent 2", "-o", "json"), exitUsage)
+	cli.assertResultMatches(cli.run("", "key", "get", "--search", "request"), exitNotFound, "none of the 31 uncertain keys")
+	cli.assertResultMatches(cli.run("", "key", "get", "--search", "request-4", "--sent", "sent 2"), exitUsage)
 	cli = newOperatorCLI(t, clusterWithUncertainKeys(t, 1))
-	cli.assertExitAndOutput(cli.run("", "uncertain", "--search", "sent 2"), exitOK, "0 of them match", "from feature level 6 on")
+	cli.assertResultMatches(cli.run("", "uncertain", "--search", "sent 2"), exitOK, "0 of them match", "from feature level 6 on")
 }

@@ -100,7 +100,7 @@ func (g *testGate) connectCaller(name string, host byte, first []byte) *connWith
 	return c
 }
 
-func (g *testGate) waitUntilConnIsListed(list *[]string, name string) {
+func (g *testGate) waitUntilConnAdmittedOrClosed(list *[]string, name string) {
 	g.t.Helper()
 	what := fmt.Sprintf("the gate to admit the connection %q", name)
 	if list == &g.closedNames {
@@ -120,7 +120,7 @@ func (g *testGate) floodWithConns(n int) (waiting []*connWithFakeRemoteAddr) {
 	for i := range maxBurstConns + n {
 		c := g.connectCaller(fmt.Sprint("flood", i-maxBurstConns), 1, g.floodHello)
 		if i < maxBurstConns {
-			g.waitUntilConnIsListed(&g.admittedNames, c.name)
+			g.waitUntilConnAdmittedOrClosed(&g.admittedNames, c.name)
 			continue
 		}
 		waiting = append(waiting, c)
@@ -128,7 +128,7 @@ func (g *testGate) floodWithConns(n int) (waiting []*connWithFakeRemoteAddr) {
 	return waiting
 }
 
-func (g *testGate) assertWaitingConns(n int) {
+func (g *testGate) assertWaitingConnCount(n int) {
 	g.t.Helper()
 	if got, _ := g.Counts(); got != n {
 		g.t.Errorf("%d connections wait, want %d", got, n)
@@ -139,16 +139,16 @@ func TestConnectionFloodDelaysOnlyItsOwnCallerKind(t *testing.T) {
 	g := newTestGate(t)
 	g.floodWithConns(5)
 	g.connectCaller("another library", 1, captureClientHello(t, &tls.Config{NextProtos: []string{"h2"}}))
-	g.waitUntilConnIsListed(&g.admittedNames, "another library")
+	g.waitUntilConnAdmittedOrClosed(&g.admittedNames, "another library")
 	for i := range 3 * maxBurstConns {
 		for name, first := range map[string][]byte{
 			"operator": captureClientHello(t, &tls.Config{NextProtos: []string{pki.OperatorProtocol}}),
 			"outcome":  []byte("POST /v1/namespaces/a/commit HTTP/1.1\r\n"),
 		} {
-			g.waitUntilConnIsListed(&g.admittedNames, g.connectCaller(fmt.Sprint(name, i), 1, first).name)
+			g.waitUntilConnAdmittedOrClosed(&g.admittedNames, g.connectCaller(fmt.Sprint(name, i), 1, first).name)
 		}
 	}
-	g.assertWaitingConns(5)
+	g.assertWaitingConnCount(5)
 }
 
 func TestGateAlternatesHostsAndAdmitsTheNewestFirst(t *testing.T) {
@@ -159,7 +159,7 @@ func TestGateAlternatesHostsAndAdmitsTheNewestFirst(t *testing.T) {
 	g.connectCaller("flood1", 1, g.floodHello)
 	g.connectCaller("flood2", 1, g.floodHello)
 	g.pause.Store(0)
-	g.waitUntilConnIsListed(&g.admittedNames, "flood0")
+	g.waitUntilConnAdmittedOrClosed(&g.admittedNames, "flood0")
 	want := []string{"quiet1", "flood2", "quiet0", "flood1", "flood0"}
 	if got := g.copyConnNames(&g.admittedNames)[maxBurstConns:]; !slices.Equal(got, want) {
 		t.Errorf("connections were admitted in the order %v, want %v", got, want)
@@ -170,7 +170,7 @@ func TestGateAlternatesHostsAndAdmitsTheNewestFirst(t *testing.T) {
 func TestHealthCheckersSkipTheConnectionQueue(t *testing.T) {
 	g := newTestGate(t)
 	request := func(name string, host byte, paths ...string) {
-		g.waitUntilConnIsListed(&g.admittedNames, g.connectCaller(name, host, g.floodHello).name)
+		g.waitUntilConnAdmittedOrClosed(&g.admittedNames, g.connectCaller(name, host, g.floodHello).name)
 		g.recordMu.Lock()
 		defer g.recordMu.Unlock()
 		for _, path := range paths {
@@ -191,7 +191,7 @@ func TestHealthCheckersSkipTheConnectionQueue(t *testing.T) {
 	for i := range 3 * maxBurstConns {
 		request(fmt.Sprint("probe", i), 2, "/readyz")
 	}
-	g.assertWaitingConns(3)
+	g.assertWaitingConnCount(3)
 }
 
 func TestACallerThatHasLeftGetsNoHandshake(t *testing.T) {
@@ -204,7 +204,7 @@ func TestACallerThatHasLeftGetsNoHandshake(t *testing.T) {
 	raw, _ := gone.SyscallConn()
 	waitFor(t, "the socket to show the disconnect", func() bool { return hangup.IsClosed(raw) })
 	g.pause.Store(0)
-	g.waitUntilConnIsListed(&g.admittedNames, "flood0")
+	g.waitUntilConnAdmittedOrClosed(&g.admittedNames, "flood0")
 	if _, dropped := g.Counts(); dropped != 1 || !slices.Equal(g.copyConnNames(&g.closedNames), []string{gone.name}) {
 		t.Errorf("the gate dropped %d connections and closed %v, want only the disconnected %s",
 			dropped, g.copyConnNames(&g.closedNames), gone.name)
@@ -214,11 +214,11 @@ func TestACallerThatHasLeftGetsNoHandshake(t *testing.T) {
 func TestSilentConnectionIsAdmittedOnceItSendsData(t *testing.T) {
 	g := newTestGate(t)
 	slow, mute := g.connectCaller("slow", 1, nil), g.connectCaller("mute", 1, nil)
-	g.assertWaitingConns(2)
+	g.assertWaitingConnCount(2)
 	_, _ = slow.client.Write(g.floodHello)
 	mute.client.Close()
-	g.waitUntilConnIsListed(&g.admittedNames, "slow")
-	g.waitUntilConnIsListed(&g.closedNames, "mute")
+	g.waitUntilConnAdmittedOrClosed(&g.admittedNames, "slow")
+	g.waitUntilConnAdmittedOrClosed(&g.closedNames, "mute")
 }
 
 func TestWaitingConnectionsTimeOut(t *testing.T) {
@@ -238,17 +238,17 @@ func TestWaitingConnectionsAreLimitedInAgeAndNumber(t *testing.T) {
 	g.floodWithConns(3)
 	g.connectCaller("silent", 1, nil)
 	g.closeConnsOlderThan(time.Now().Add(time.Second))
-	g.assertWaitingConns(0)
+	g.assertWaitingConnCount(0)
 
 	crowd := g.connectCaller("crowd", 1, g.floodHello)
 	for range maxWaitingConns {
 		g.addConnAndEvictExcess(&waitingConn{PendingConn: recordingPendingConn{crowd}, at: time.Now()})
 	}
-	g.assertWaitingConns(maxWaitingConns)
+	g.assertWaitingConnCount(maxWaitingConns)
 	g.Close()
 	g.connectCaller("late", 1, g.floodHello)
-	g.waitUntilConnIsListed(&g.closedNames, "late")
-	g.assertWaitingConns(0)
+	g.waitUntilConnAdmittedOrClosed(&g.closedNames, "late")
+	g.assertWaitingConnCount(0)
 }
 
 // Otherwise callers with ever new hellos would each get a burst.

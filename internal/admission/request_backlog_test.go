@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// backlogReleaseOrder queues the named waiters, and returns the order in which they leave the backlog after so long.
-func backlogReleaseOrder(after time.Duration, queue func(b *Backlog, named func(string) backlogWaiter)) (names []string) {
+// waiterOrderLeavingBacklog queues the named waiters, and returns the order in which they leave the backlog after so long.
+func waiterOrderLeavingBacklog(after time.Duration, queue func(b *Backlog, named func(string) backlogWaiter)) (names []string) {
 	var b Backlog
 	since, nameByChannel := time.Now(), map[chan struct{}]string{}
 	queue(&b, func(name string) backlogWaiter {
@@ -38,7 +38,7 @@ func TestBacklogReleasesResponsesFirstAndAlternatesPaths(t *testing.T) {
 		2 * oldestFirstAgainAfter: {"claim1", "renewal", "claim2", "claim3"},
 	} {
 		want := append([]string{"grant1", "ready", "grant2"}, requests...)
-		if got := backlogReleaseOrder(after, flood); !slices.Equal(got, want) {
+		if got := waiterOrderLeavingBacklog(after, flood); !slices.Equal(got, want) {
 			t.Errorf("after %s, waiters leave the backlog in the order %v, want %v", after, got, want)
 		}
 	}

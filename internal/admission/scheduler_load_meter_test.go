@@ -10,8 +10,8 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// simulateSteadyLoad returns the load after 5 s with so much waiting and so many responses in each second.
-func simulateSteadyLoad(m *Meter, start time.Time, perSecond schedulerWaitTotals) *loadReading {
+// meterReadingAfterSteadyLoad returns the load after 5 s with so much waiting and so many responses in each second.
+func meterReadingAfterSteadyLoad(m *Meter, start time.Time, perSecond schedulerWaitTotals) *loadReading {
 	for i := range 100 {
 		total := schedulerWaitTotals{m.total.seconds + perSecond.seconds/20, m.total.responses + perSecond.responses/20}
 		m.updateLoadReading(total, start.Add(time.Duration(i)*time.Second/20))
@@ -34,7 +34,7 @@ func TestMeterDerivesOverloadAndPauseFromSchedulerWait(t *testing.T) {
 	} {
 		var m Meter
 		start := time.Now()
-		l := simulateSteadyLoad(&m, start, c.perSecond)
+		l := meterReadingAfterSteadyLoad(&m, start, c.perSecond)
 		if l.Crowded() != c.crowded || l.pause < c.least || l.pause > c.most {
 			t.Errorf("%s: load = %+v, crowded %t, pause %s, want crowded %t and a pause of %s to %s",
 				name, l, l.Crowded(), l.pause, c.crowded, c.least, c.most)

@@ -17,8 +17,8 @@ const (
 	claimTimeout  = 3 * time.Second
 )
 
-// simulateClaimOnOneConnection reports whether a claim is decided before its deadline.
-func simulateClaimOnOneConnection(e *endpoint) bool {
+// simulatedClaimMeetsDeadline reports whether a claim is decided before its deadline.
+func simulatedClaimMeetsDeadline(e *endpoint) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), claimTimeout)
 	defer cancel()
 	if _, err := e.acquireConnectionSlot(ctx, &Request{Claims: true}, 1, claimTimeout); err != nil {
@@ -44,7 +44,7 @@ func TestClaimOrder_NoWorkerStarves(t *testing.T) {
 			for range workers {
 				all.Go(func() {
 					for began := time.Now(); began.Sub(recovered) < 10*claimTimeout; began = time.Now() {
-						if !simulateClaimOnOneConnection(e) && began.After(recovered) {
+						if !simulatedClaimMeetsDeadline(e) && began.After(recovered) {
 							failed.Add(1)
 						}
 					}
@@ -68,7 +68,7 @@ func TestClaimOrder_ThroughputHoldsUpUnderOverload(t *testing.T) {
 		var decided atomic.Int64
 		for range 3 * capacity {
 			all.Go(func() {
-				if simulateClaimOnOneConnection(e) {
+				if simulatedClaimMeetsDeadline(e) {
 					decided.Add(1)
 				}
 			})
@@ -93,7 +93,7 @@ func TestClaimOrder_BatchPrefersOldestClaimsNotOverdue(t *testing.T) {
 		"the oldest outcomes":     {false, []int{9, 6, 4, 1}, []int{9, 6}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s, err := New([]string{"http://127.0.0.1:1"}, Config{Transport: refusingTransport{}, Token: &Token{}})
+			s, err := New([]string{"http://127.0.0.1:1"}, Config{Transport: alwaysFailingTransport{}, Token: &Token{}})
 			if err != nil {
 				t.Fatalf("New failed: %v", err)
 			}

@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-type refusingTransport struct{}
+type alwaysFailingTransport struct{}
 
-func (refusingTransport) RoundTrip(*http.Request) (*http.Response, error) {
+func (alwaysFailingTransport) RoundTrip(*http.Request) (*http.Response, error) {
 	return nil, errors.ErrUnsupported
 }
 
 // Two nodes were silent, so the try at the third is short. That node decides nothing, but can replay.
 func TestQueuedTryIsSentBeforeItsShortTimeoutEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := New([]string{"http://127.0.0.1:1"}, Config{Transport: refusingTransport{}, Token: &Token{}, Batch: true})
+		s, err := New([]string{"http://127.0.0.1:1"}, Config{Transport: alwaysFailingTransport{}, Token: &Token{}, Batch: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +41,7 @@ func TestQueuedTryIsSentBeforeItsShortTimeoutEnds(t *testing.T) {
 // The queues of another endpoint can shrink the window between nextSendTime and startBatch.
 func TestBatchCompletesIfTheCongestionWindowShrinksAtSend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := New([]string{"http://127.0.0.1:1"}, Config{Transport: refusingTransport{}, Token: &Token{}})
+		s, err := New([]string{"http://127.0.0.1:1"}, Config{Transport: alwaysFailingTransport{}, Token: &Token{}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -39,7 +39,7 @@ func TestGapInTheLogTriggersANewBaseAtOnce(t *testing.T) {
 		f.node.withLock(func() { f.node.state++ })
 		f.node.setTableFiles("a", "b") // the same names and sizes
 		f.node.appendKeyCommit()
-		f.node.truncateLog()
+		f.node.dropAllAppliedLogEntries()
 		f.setFileUploadHook(delayHook(time.Minute))
 		f.advanceTime(time.Second)
 		f.node.appendKeyCommit()
@@ -65,7 +65,7 @@ func TestBaseIsWrittenSoonAfterATargetOutageEnds(t *testing.T) {
 		f.memory.SetHook(targettest.Fail(errTargetDown))
 		f.advanceHoursWithWrites(2)
 		f.advanceTime(10 * time.Second)
-		f.node.truncateLog()
+		f.node.dropAllAppliedLogEntries()
 		f.memory.SetHook(nil)
 		f.advanceTime(time.Second + shortenedRetryDelay)
 		f.assertFullyArchived()

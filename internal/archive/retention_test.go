@@ -122,7 +122,7 @@ func TestRetentionDeletesNothingIfUnsureWhatIsNeeded(t *testing.T) {
 		}, "removal: nothing is removed while a list cannot be read (delete it if it is damaged): c0ffee/a1/bases/00000000000000000005"},
 		"a base is being written": {func(f *writerFixture) targettest.Hook {
 			f.node.appendKeyCommit()
-			f.node.truncateLog()
+			f.node.dropAllAppliedLogEntries()
 			return func(ctx context.Context, op targettest.Op, name string) error {
 				if op == targettest.Put {
 					return targettest.Hang(ctx, op, name)
@@ -171,7 +171,7 @@ func TestRetentionPausesWhenANewBaseIsDue(t *testing.T) {
 		})
 		f.startWriter()
 		f.node.appendKeyCommit()
-		f.node.truncateLog()
+		f.node.dropAllAppliedLogEntries()
 		f.advanceTime(removalTimeSlice + 10*time.Second)
 		f.assertFullyArchived()
 		f.advanceTime(20 * time.Minute)

@@ -57,7 +57,7 @@ func TestWriterStartsANewBaseIfItsBookmarkIsInvalid(t *testing.T) {
 		"a segment is deleted":    func(f *writerFixture) { f.memory.Remove(f.objectNames(KindSegment)[1].String()) },
 		"a file is deleted":       func(f *writerFixture) { f.memory.Remove(objectNameForContent(f.node.tables["a"])) },
 		"the list is damaged":     func(f *writerFixture) { f.memory.Set(f.objectNames(KindBase)[0].String(), []byte("x")) },
-		"the log is cut":          func(f *writerFixture) { f.node.truncateLog() },
+		"the log is cut":          func(f *writerFixture) { f.node.dropAllAppliedLogEntries() },
 		"the bookmark is damaged": bookmark("{"),
 		"the bookmark is ahead":   bookmark(`{"target":"memory","clusterId":"c0ffee","instance":"a1","index":900}`),
 		"the cluster is restored": bookmark(`{"target":"memory","clusterId":"01d","instance":"a1","index":1}`),

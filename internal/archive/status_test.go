@@ -128,7 +128,7 @@ func (f *writerFixture) applyRandomFaultOrEntry(random *rand.Rand, step int) {
 		f.startWriter()
 	case 6:
 		f.node.appendKeyCommit()
-		f.node.truncateLog()
+		f.node.dropAllAppliedLogEntries()
 	case 7:
 		f.node.withLock(func() { f.node.lowOnSpace = random.IntN(3) == 0 })
 	case 8:

@@ -101,8 +101,8 @@ func (n *fakeNode) appendTick() uint64 {
 	return n.appendEntry(raft.LogCommand, &fsm.Command{Op: fsmpb.Op_OP_TICK})
 }
 
-// truncateLog deletes all entries, as a snapshot does.
-func (n *fakeNode) truncateLog() { n.withLock(func() { n.first = n.applied + 1 }) }
+// dropAllAppliedLogEntries deletes all entries, as a snapshot does.
+func (n *fakeNode) dropAllAppliedLogEntries() { n.withLock(func() { n.first = n.applied + 1 }) }
 
 // setTableFiles gives the state tables of these names. The content of each is unique to its name and state.
 func (n *fakeNode) setTableFiles(names ...string) {

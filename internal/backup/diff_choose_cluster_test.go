@@ -10,7 +10,7 @@ import (
 
 func TestDiffAfterAnOrdinaryRestoreGivesNoWarning(t *testing.T) {
 	t.Parallel()
-	_, c := newTestArchive(t)
+	_, c := newTestArchiveWithOneCluster(t)
 	c.setPolicy("payments", nil)
 	for i, key := range []string{"order-1", "order-2", "order-3"} {
 		former, known := c, len(c.log)
@@ -34,7 +34,7 @@ func TestDiffAfterAnOrdinaryRestoreGivesNoWarning(t *testing.T) {
 
 func TestDiffOfARestoredClusterWithItselfWarnsOfItsParent(t *testing.T) {
 	t.Parallel()
-	_, former := newTestArchive(t)
+	_, former := newTestArchiveWithOneCluster(t)
 	former.reserveAndSettle(fsmpb.Op_OP_COMMIT, "default", "order-1", 0)
 	undone, whole := former.newClusterRestoredUpTo(1), former.newClusterRestoredUpTo(len(former.log))
 	assertWarnsOf := func(what string, got diffResult, want ...string) {

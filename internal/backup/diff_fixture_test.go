@@ -29,8 +29,8 @@ type testCluster struct {
 	log     [][]byte
 }
 
-// newTestArchive returns an archive with one cluster.
-func newTestArchive(t *testing.T) (*testArchive, *testCluster) {
+// newTestArchiveWithOneCluster returns an archive with one cluster.
+func newTestArchiveWithOneCluster(t *testing.T) (*testArchive, *testCluster) {
 	a := &testArchive{t: t, now: fsm.TimeOf(time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC))}
 	m := fsm.New(fsm.NewMemory())
 	m.Apply(1, &fsm.Entry{TimeUs: int64(a.now), Commands: []*fsm.Command{

@@ -47,13 +47,13 @@ func (a *testArchive) diffWarnsOfMissingHorizon(target, source []byte) bool {
 	return old.MissingHorizon("shop") != 0
 }
 
-// A horizonScenario begins with a cluster whose second entry has created the namespace shop.
-type horizonScenario func(c *testCluster) (target, source []byte)
+// A horizonBackupPairBuilder begins with a cluster whose second entry has created the namespace shop.
+type horizonBackupPairBuilder func(c *testCluster) (target, source []byte)
 
-func assertHorizonWarningPerScenario(t *testing.T, want bool, scenarios map[string]horizonScenario) {
+func assertHorizonWarningPerScenario(t *testing.T, want bool, scenarios map[string]horizonBackupPairBuilder) {
 	for name, scenario := range scenarios {
 		t.Run(name, func(t *testing.T) {
-			a, c := newTestArchive(t)
+			a, c := newTestArchiveWithOneCluster(t)
 			c.setPolicy("shop", nil)
 			if got := a.diffWarnsOfMissingHorizon(scenario(c)); got != want {
 				t.Errorf("warning of the horizon = %v, want %v", got, want)
@@ -64,7 +64,7 @@ func assertHorizonWarningPerScenario(t *testing.T, want bool, scenarios map[stri
 
 func TestHorizonWarnsOfRemovedKeysThatTheTargetWouldRun(t *testing.T) {
 	t.Parallel()
-	assertHorizonWarningPerScenario(t, true, map[string]horizonScenario{
+	assertHorizonWarningPerScenario(t, true, map[string]horizonBackupPairBuilder{
 		"both sites went on": func(c *testCluster) (target, source []byte) {
 			restored := c.newClusterRestoredInFull()
 			c.expireAndSweepKey(c.commitNewUUIDv7Key(0))
@@ -113,7 +113,7 @@ func TestHorizonWarnsOfRemovedKeysThatTheTargetWouldRun(t *testing.T) {
 
 func TestHorizonGivesNoWarningIfNoRemovedKeyCouldRunAgain(t *testing.T) {
 	t.Parallel()
-	assertHorizonWarningPerScenario(t, false, map[string]horizonScenario{
+	assertHorizonWarningPerScenario(t, false, map[string]horizonBackupPairBuilder{
 		"an undo": func(c *testCluster) (target, source []byte) {
 			c.expireAndSweepKey(c.commitNewUUIDv7Key(time.Hour))
 			c.deleteNamespace("shop")
@@ -168,7 +168,7 @@ func TestHorizonGivesNoWarningIfNoRemovedKeyCouldRunAgain(t *testing.T) {
 func TestHorizonIsRaisedByARestoreAfterTheImport(t *testing.T) {
 	t.Parallel()
 	for _, restoreAgain := range []bool{false, true} {
-		a, source := newTestArchive(t)
+		a, source := newTestArchiveWithOneCluster(t)
 		source.setPolicy("shop", nil)
 		target := source.newClusterRestoredInFull()
 		removed := source.commitNewUUIDv7Key(0)

@@ -63,7 +63,7 @@ func TestDiffCountsKeysWhoseLifetimeAnImportWouldShorten(t *testing.T) {
 		"a known release has a shorter ttl":  {before: []step{release}, after: []step{commitLong}, keys: 1, ownTTL: 1},
 		"a known outcome is over, and rerun": {before: []step{commit}, after: []step{wait, (*testCluster).sweep, commit}},
 	} {
-		_, former := newTestArchive(t)
+		_, former := newTestArchiveWithOneCluster(t)
 		former.setPolicy(ns, nil)
 		for _, do := range row.before {
 			do(former)
@@ -90,7 +90,7 @@ func TestDiffCountsKeysWhoseLifetimeAnImportWouldShorten(t *testing.T) {
 // The former site has run the key after the backup was saved, so the import is later still.
 func TestDiffGivesNoLifetimeWarningForKeysAfterTheBackup(t *testing.T) {
 	t.Parallel()
-	_, former := newTestArchive(t)
+	_, former := newTestArchiveWithOneCluster(t)
 	c := former.newClusterRestoredUpTo(1)
 	former.reserveAndSettle(fsmpb.Op_OP_COMMIT, "default", "order-1", 0)
 	if got := c.diffWithArchive(former.ID, "default"); len(got.rows) != 1 || got.short.Keys != 0 {

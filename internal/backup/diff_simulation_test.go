@@ -207,7 +207,7 @@ func TestRandomRestoresWithImportsChargeNothingTwice(t *testing.T) {
 			eventLog:   []string{fmt.Sprint("seed ", seed)},
 			seen:       seen,
 		}
-		s.testArchive, s.production = newTestArchive(t)
+		s.testArchive, s.production = newTestArchiveWithOneCluster(t)
 		for range 16 {
 			e := simulationEvents[choices[s.rand.IntN(len(choices))]]
 			s.recordEvent(e.name)

@@ -15,7 +15,7 @@ import (
 func (w *worldModel) checkRollbackDecision(s *modelSite, n *modelNode, e Evidence, d Decision) {
 	f := n.visibleWitnessFile()
 	witnessKnows := !n.hanging && !f.log.isPrefixOf(n.log)
-	archiveKnows := !w.archiveDown && n.lacksArchivedEntries(w.visibleArchive()) && !n.staleArchive
+	archiveKnows := !w.archiveDown && n.lacksEntriesItOnceArchived(w.visibleArchive()) && !n.staleArchive
 	ownWitness := !n.hanging && (n.wrote == nil || n.wrote == f && f.id == n.witnessRecord.ID)
 	switch {
 	case len(d.Successors) > 0:
@@ -115,8 +115,8 @@ var modelEvents = []struct {
 	{"the disks go back to their snapshots", 2, func(w *worldModel) { w.rollBackDisksAndFollowRemedies(false) }},
 	{"the machines go back to their snapshots", 1, func(w *worldModel) { w.rollBackDisksAndFollowRemedies(true) }},
 	{"a drill writes to the archive", 2, (*worldModel).runRestoreDrill},
-	{"a cluster is restored", 2, func(w *worldModel) { w.restoreRandomCluster(false) }},
-	{"a cluster is restored with --until", 1, func(w *worldModel) { w.restoreRandomCluster(true) }},
+	{"a cluster is restored", 2, func(w *worldModel) { w.restoreRandomClusterAsProduction(false) }},
+	{"a cluster is restored with --until", 1, func(w *worldModel) { w.restoreRandomClusterAsProduction(true) }},
 	{"a disk is recovered", 1, (*worldModel).recoverFromRandomNode},
 	{"the copies decide something", 3, (*worldModel).commitOnDrillClusters},
 	{"a site returns", 2, (*worldModel).runOrderOnFormerProduction},

@@ -143,8 +143,8 @@ func (w *worldModel) commitOnDrillClusters() {
 	}
 }
 
-// restoreRandomCluster takes any cluster of the archive, as an operator in a hurry may.
-func (w *worldModel) restoreRandomCluster(until bool) {
+// restoreRandomClusterAsProduction takes any cluster of the archive, as an operator in a hurry may.
+func (w *worldModel) restoreRandomClusterAsProduction(until bool) {
 	parent := w.sites[w.rand.IntN(len(w.sites))]
 	from := w.visibleArchive().longestLogOf(parent)
 	if from == nil || w.archiveDown {

@@ -199,7 +199,7 @@ func (w *worldModel) runAndVerifyRollbackCheck(s *modelSite, n *modelNode) {
 		}, n.started)
 	}
 	witness.Regular = true
-	w.checkArchiveForLoss(n)
+	w.detectNodeRollbackFromArchive(n)
 
 	e := Evidence{
 		NodeID: n.id, Index: n.log.lastIndex(), Running: n.isServing(), OthersAreMajority: len(s.nodes) > 1,
@@ -256,7 +256,7 @@ func (w *worldModel) writeWitness(n *modelNode, state WitnessState) {
 	f.log, n.wrote = n.log, f
 }
 
-func (w *worldModel) checkArchiveForLoss(n *modelNode) {
+func (w *worldModel) detectNodeRollbackFromArchive(n *modelNode) {
 	if w.archiveDown {
 		return
 	}
@@ -278,13 +278,13 @@ func (w *worldModel) checkArchiveForLoss(n *modelNode) {
 	n.archive.Unread, n.unarchived = false, 0
 	if n.archived && len(objects) == 0 {
 		n.emptyStarts = n.emptyStarts.With(n.start)
-	} else if n.lacksArchivedEntries(w.bucket) || n.lacksArchivedEntries(w.mountPoint) {
+	} else if n.lacksEntriesItOnceArchived(w.bucket) || n.lacksEntriesItOnceArchived(w.mountPoint) {
 		n.staleArchive = true
 	}
 }
 
-// lacksArchivedEntries reports whether the node has archived what its data does not have.
-func (n *modelNode) lacksArchivedEntries(in *modelArchive) bool {
+// lacksEntriesItOnceArchived reports whether the node has archived what its data does not have.
+func (n *modelNode) lacksEntriesItOnceArchived(in *modelArchive) bool {
 	return slices.ContainsFunc(in.objects[n], func(o modelLog) bool { return !o.isPrefixOf(n.log) })
 }
 

@@ -53,7 +53,7 @@ func newHistoryWithEmptyArchive(t testing.TB, entries uint64) *archivedHistory {
 		s := entryWithState{entry: raft.Log{Index: index, Term: 1 + index/7, Type: raft.LogNoop}}
 		if index%7 != 0 {
 			now = now.Add(time.Duration(rnd.IntN(5)-1) * time.Second)
-			e := &fsm.Entry{TimeUs: now.UnixMicro(), Commands: []*fsm.Command{initReserveOrCommitAt(m, index)}}
+			e := &fsm.Entry{TimeUs: now.UnixMicro(), Commands: []*fsm.Command{commandForLogIndex(m, index)}}
 			s.entry.Type, s.entry.Data = raft.LogCommand, must(fsm.EncodeEntry(e))
 			if r := m.Apply(index, e)[0]; r.Code != "" {
 				t.Fatalf("entry %d of the test's log was rejected: %+v", index, r)
@@ -71,7 +71,7 @@ func newHistoryWithEmptyArchive(t testing.TB, entries uint64) *archivedHistory {
 	return h
 }
 
-func initReserveOrCommitAt(m *fsm.Machine, index uint64) *fsm.Command {
+func commandForLogIndex(m *fsm.Machine, index uint64) *fsm.Command {
 	if index == 1 {
 		return &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: clusterID}
 	}

@@ -27,8 +27,8 @@ func newThreeNodeArchive(t *testing.T) *archivedHistory {
 	return h
 }
 
-// restoreWithRetries scans and restores, and returns how many retries were reported.
-func (h *archivedHistory) restoreWithRetries(ctx context.Context) (got Result, retries int64, err error) {
+// restoreAndCountRetries scans and restores, and returns how many retries were reported.
+func (h *archivedHistory) restoreAndCountRetries(ctx context.Context) (got Result, retries int64, err error) {
 	var causes atomic.Int64
 	onRetry := RetryNotifier(func(error) { causes.Add(1) })
 	clusters, err := onRetry.Scan(ctx, h, func(int64) {})
@@ -67,7 +67,7 @@ func TestRestoreSurvivesATenMinuteBucketOutage(t *testing.T) {
 					return nil
 				})
 
-				got, retries, err := h.restoreWithRetries(t.Context())
+				got, retries, err := h.restoreAndCountRetries(t.Context())
 				if err != nil || got.Index != 40 || got.Base.Index != 19 ||
 					!ends.IsZero() && (retries == 0 || time.Since(ends) > time.Minute) {
 					t.Fatalf("outage of %q from call %d: restore = %+v, %v, with %d retries reported; "+
@@ -101,7 +101,7 @@ func TestRestoreUsesOtherNodesCopiesInsteadOfWaiting(t *testing.T) {
 			})
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
-			if got, _, err := h.restoreWithRetries(ctx); err != nil || got.Index != 40 || len(got.Faults) == 0 {
+			if got, _, err := h.restoreAndCountRetries(ctx); err != nil || got.Index != 40 || len(got.Faults) == 0 {
 				t.Errorf("restore while %s fails = %+v, %v; "+
 					"want index 40 from the other nodes' copies, and the faults listed", failing, got, err)
 			}
@@ -124,7 +124,7 @@ func TestRestoreStopsRetryingOnPermanentErrorsOrDeadline(t *testing.T) {
 			harm(h)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
-			if _, _, err := h.restoreWithRetries(ctx); !strings.Contains(fmt.Sprint(err), want) {
+			if _, _, err := h.restoreAndCountRetries(ctx); !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("restore with retries and a lasting fault: err = %v, want %q", err, want)
 			}
 		})

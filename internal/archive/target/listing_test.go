@@ -12,7 +12,7 @@ import (
 // rclone sorts a listing by time.
 func TestUnsortedListingRestartsAfterAFailedPage(t *testing.T) {
 	var failed atomic.Bool
-	server := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
+	server := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, r *http.Request) {
 		page := "<IsTruncated>true</IsTruncated><NextContinuationToken>more</NextContinuationToken>" +
 			"<Contents><Key>a/3</Key></Contents><Contents><Key>a/2</Key></Contents>"
 		switch query := r.URL.Query(); {
@@ -38,7 +38,7 @@ func TestUnsortedListingRestartsAfterAFailedPage(t *testing.T) {
 }
 
 func TestAListingResumesAtThePageThatFailed(t *testing.T) {
-	server := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
+	server := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("continuation-token") {
 			writeS3Error(w, http.StatusConflict, "OperationAborted")
 			return

@@ -29,7 +29,7 @@ func TestEachRegionHasItsOwnHost(t *testing.T) {
 
 // If it may not ask for the region, the library tries us-east-1.
 func TestDeniedBucketLocationErrorSuggestsTheRegion(t *testing.T) {
-	server := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
+	server := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("location") {
 			writeS3Error(w, http.StatusForbidden, "AccessDenied")
 			return

@@ -76,7 +76,7 @@ func proxyTo(server *targettest.S3) *httputil.ReverseProxy {
 	return proxy
 }
 
-func startFakeS3(t *testing.T, handler http.HandlerFunc) *targettest.S3 {
+func serveHandlerAsS3Endpoint(t *testing.T, handler http.HandlerFunc) *targettest.S3 {
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
 	return &targettest.S3{Endpoint: server.URL}
@@ -96,7 +96,7 @@ func truncateBody(body io.ReadCloser, size int64) io.ReadCloser {
 }
 
 func checkCutUploadIsNeverVisible(t *testing.T, server *targettest.S3) {
-	direct := interruptUploads(t, server)
+	direct := attemptUploadsThatAreCutOff(t, server)
 	assertListedNames(t, direct, "", "old")
 	if got := getObject(t, direct, "old"); string(got) != "before" {
 		t.Fatalf("a cut upload has changed the earlier object: it has %d bytes, want its 6", len(got))
@@ -105,7 +105,7 @@ func checkCutUploadIsNeverVisible(t *testing.T, server *targettest.S3) {
 
 // rclone also removes the object that a cut upload was to replace. A node sends that one again.
 func checkCutUploadLeavesNoPartialObject(t *testing.T, server *targettest.S3) {
-	requireNoError(t, interruptUploads(t, server).List(t.Context(), "", func(o target.Object) error {
+	requireNoError(t, attemptUploadsThatAreCutOff(t, server).List(t.Context(), "", func(o target.Object) error {
 		if o.Name != "old" || o.Size != int64(len("before")) {
 			t.Errorf("a cut upload has left a partial object: %+v", o)
 		}
@@ -113,13 +113,13 @@ func checkCutUploadLeavesNoPartialObject(t *testing.T, server *targettest.S3) {
 	}))
 }
 
-// interruptUploads cuts the upload of a new object, and of one that replaces the object old.
-func interruptUploads(t *testing.T, server *targettest.S3) (direct target.Target) {
+// attemptUploadsThatAreCutOff cuts the upload of a new object, and of one that replaces the object old.
+func attemptUploadsThatAreCutOff(t *testing.T, server *targettest.S3) (direct target.Target) {
 	direct = openTarget(t, server.URL("cut"))
 	putObject(t, direct, "old", []byte("before"))
 	// A proxy that buffers may pass on what it has got as a whole request.
 	for name, looksWhole := range map[string]bool{"old": false, "new": true} {
-		cutting := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
+		cutting := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodPut {
 				r.Body = truncateBody(r.Body, 100_000)
 				if looksWhole {
@@ -143,7 +143,7 @@ func checkCutDownloadIsResumed(t *testing.T, server *targettest.S3) {
 		r.Body = truncateBody(r.Body, 300_000)
 		return nil
 	}
-	from := openTarget(t, startFakeS3(t, proxy.ServeHTTP).URL("resumed"))
+	from := openTarget(t, serveHandlerAsS3Endpoint(t, proxy.ServeHTTP).URL("resumed"))
 	if !bytes.Equal(getObject(t, from, "a"), content) {
 		t.Fatal("the object came back changed")
 	}
@@ -166,7 +166,7 @@ func writeS3Error(w http.ResponseWriter, status int, code string) {
 // The bucket replaces no object, and its response to the first write is lost.
 func checkPutToWriteOnceBucket(t *testing.T, server *targettest.S3) {
 	var written atomic.Bool
-	locked := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
+	locked := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.Method != http.MethodPut:
 			proxyTo(server).ServeHTTP(w, r)
@@ -186,7 +186,7 @@ func checkPutToWriteOnceBucket(t *testing.T, server *targettest.S3) {
 
 func checkHungServerTimesOut(t *testing.T, _ *targettest.S3) {
 	var midway atomic.Bool
-	hanging := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
+	hanging := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, r *http.Request) {
 		if midway.Load() {
 			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 			w.Header().Set("Content-Length", "10")
@@ -212,7 +212,7 @@ func checkHungServerTimesOut(t *testing.T, _ *targettest.S3) {
 func checkCredentialSources(t *testing.T, server *targettest.S3) {
 	id, secret := targettest.AccessKeyID, targettest.SecretKey
 	expires := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
-	service := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
+	service := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.FormValue("WebIdentityToken") == "token":
 			fmt.Fprintf(w, `<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>
@@ -280,11 +280,11 @@ func setEnvVariables(t *testing.T, variables []string) {
 }
 
 func checkWrongSettingsNameTheCause(t *testing.T, server *targettest.S3) {
-	page := startFakeS3(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html><body>Welcome</body></html>") })
-	echo := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
+	page := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html><body>Welcome</body></html>") })
+	echo := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "refused\n"+r.Header.Get("Authorization")+r.Header.Get("X-Amz-Security-Token"), http.StatusBadRequest)
 	})
-	forbidden := startFakeS3(t, func(http.ResponseWriter, *http.Request) { t.Error("AWS_EC2_METADATA_DISABLED was ignored") })
+	forbidden := serveHandlerAsS3Endpoint(t, func(http.ResponseWriter, *http.Request) { t.Error("AWS_EC2_METADATA_DISABLED was ignored") })
 	closed := &targettest.S3{Endpoint: "http://" + nodetest.Address(nodetest.FreePorts(t, 1))}
 	for name, c := range map[string]struct {
 		url       string
@@ -303,7 +303,7 @@ func checkWrongSettingsNameTheCause(t *testing.T, server *targettest.S3) {
 		"bucket":         {url: "s3://no-such-bucket?endpoint=" + server.Endpoint, want: "the bucket no-such-bucket does not exist"},
 		"closed port":    {url: closed.URL("a"), want: "connection refused"},
 		"web page":       {url: page.URL("a"), want: "not that of an S3 server"},
-		"web server":     {url: startFakeS3(t, http.NotFound).URL("a") + "&region=us-east-1", want: "not that of an S3 server"},
+		"web server":     {url: serveHandlerAsS3Endpoint(t, http.NotFound).URL("a") + "&region=us-east-1", want: "not that of an S3 server"},
 		"echo":           {url: echo.URL("a"), variables: []string{"AWS_ACCESS_KEY_ID=HUSH-HUSH", "AWS_SESSION_TOKEN=HUSH-TOKEN"}, want: "refused AWS4"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -341,7 +341,7 @@ func assertErrorNamesCause(t *testing.T, call string, err error, want string) {
 }
 
 func TestObjectInColdStorageCountsAsMissing(t *testing.T) {
-	server := startFakeS3(t, func(w http.ResponseWriter, r *http.Request) {
+	server := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, r *http.Request) {
 		if !r.URL.Query().Has("list-type") {
 			writeS3Error(w, http.StatusForbidden, "InvalidObjectState")
 			return
@@ -370,7 +370,7 @@ func TestThrottlingAndServerErrorsAreRetryable(t *testing.T) {
 		t.Skip("slow")
 	}
 	for status, code := range map[int]string{400: "RequestTimeout", 429: "TooManyRequests", 500: "InternalError", 503: "SlowDown"} {
-		server := startFakeS3(t, func(w http.ResponseWriter, _ *http.Request) { writeS3Error(w, status, code) })
+		server := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, _ *http.Request) { writeS3Error(w, status, code) })
 		server.Setenv(t)
 		_, err := openTarget(t, server.URL("a")+"&region=us-east-1").Get(t.Context(), "a")
 		if assertErrorNamesCause(t, "get", err, code); target.IsRefusal(err) {

@@ -23,15 +23,15 @@ func TestRowMeterSumsTurnsIntoOneMeasurement(t *testing.T) {
 	}
 }
 
-// freezableSystem fails a call that reaches it while it is frozen.
-type freezableSystem struct {
+// systemThatFailsWhileFrozen fails a call that reaches it while it is frozen.
+type systemThatFailsWhileFrozen struct {
 	fakeSystem
 	running *bool
 }
 
-func (f freezableSystem) thaw() { *f.running = true }
+func (f systemThatFailsWhileFrozen) thaw() { *f.running = true }
 
-func (f freezableSystem) freeze() { *f.running = false }
+func (f systemThatFailsWhileFrozen) freeze() { *f.running = false }
 
 func TestBusySystemIsFrozenWhileOthersAreMeasured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestBusySystemIsFrozenWhileOthersAreMeasured(t *testing.T) {
 			}
 			return fakeSystem{client: systemClient{guard: call, replay: call}}
 		}
-		busy, other := freezableSystem{onlyIf(true), &running}, onlyIf(false)
+		busy, other := systemThatFailsWhileFrozen{onlyIf(true), &running}, onlyIf(false)
 		meters := []*rowMeter{{row: twoCallers, system: busy, store: busy}, {row: twoCallers, system: other, store: other}}
 		if _, err := measureRows(t.Context(), meters, roundTiming{shortestTurn, 4 * shortestTurn}, 1); err != nil {
 			t.Error(err)

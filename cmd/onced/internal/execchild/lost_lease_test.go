@@ -41,13 +41,13 @@ func (n *renewalRefusingNode) RoundTrip(r *http.Request) (*http.Response, error)
 	return w.Result(), nil
 }
 
-type renewalResponsePeriod struct {
+type renewalScenarioPhase struct {
 	renewalRefusal
 	lasts time.Duration
 }
 
 // stopReasonAfterRenewals plays the phases for the second attempt at a key, with a lease of 30 s.
-func stopReasonAfterRenewals(t *testing.T, redriveFor time.Duration, phases []renewalResponsePeriod) (reason idem.Code) {
+func stopReasonAfterRenewals(t *testing.T, redriveFor time.Duration, phases []renewalScenarioPhase) (reason idem.Code) {
 	node := &renewalRefusingNode{Cluster: oncedtest.New(t)}
 	child := &Child{Client: node.Client(client.WithTransport(node)), Lease: 30 * time.Second}
 	call := client.Call{Key: "payouts-0001", Lease: child.Lease, RedriveFor: redriveFor}
@@ -78,8 +78,8 @@ func stopReasonAfterRenewals(t *testing.T, redriveFor time.Duration, phases []re
 }
 
 func TestOnlySomeRefusalsOfARenewalStopTheCommand(t *testing.T) {
-	long := func(status int, code idem.Code, record string) renewalResponsePeriod {
-		return renewalResponsePeriod{renewalRefusal{status, code, record}, 2 * time.Minute}
+	long := func(status int, code idem.Code, record string) renewalScenarioPhase {
+		return renewalScenarioPhase{renewalRefusal{status, code, record}, 2 * time.Minute}
 	}
 	var (
 		healthy  = long(0, "", "")
@@ -89,29 +89,29 @@ func TestOnlySomeRefusalsOfARenewalStopTheCommand(t *testing.T) {
 		takeover = long(409, idem.CodeStaleToken, `"attempt":3,"status":"pending"`)
 	)
 	for name, c := range map[string]struct {
-		phases                []renewalResponsePeriod
+		phases                []renewalScenarioPhase
 		exclusive, redrivable bool // whether the last phase stops such a job
 	}{
-		"an outage":                  {[]renewalResponsePeriod{outage}, false, false},
-		"an internal error":          {[]renewalResponsePeriod{long(500, idem.CodeInternal, "")}, false, false},
-		"a missing record":           {[]renewalResponsePeriod{missing}, false, false},
-		"a restore":                  {[]renewalResponsePeriod{outage, missing}, false, false},
-		"a missing namespace":        {[]renewalResponsePeriod{long(404, idem.CodeNamespaceNotFound, "")}, false, false},
-		"a restored earlier attempt": {[]renewalResponsePeriod{long(409, idem.CodeStaleToken, `"attempt":1,"status":"released"`)}, false, false},
-		"the same, still pending":    {[]renewalResponsePeriod{long(409, idem.CodeStaleToken, `"attempt":1,"status":"pending","leaseExpiresAt":"1999-01-01T00:00:00.000000Z"`)}, false, false},
-		"a token replaced in time":   {[]renewalResponsePeriod{outage, healthy, {revoked.renewalRefusal, 15 * time.Second}, healthy}, false, false},
+		"an outage":                  {[]renewalScenarioPhase{outage}, false, false},
+		"an internal error":          {[]renewalScenarioPhase{long(500, idem.CodeInternal, "")}, false, false},
+		"a missing record":           {[]renewalScenarioPhase{missing}, false, false},
+		"a restore":                  {[]renewalScenarioPhase{outage, missing}, false, false},
+		"a missing namespace":        {[]renewalScenarioPhase{long(404, idem.CodeNamespaceNotFound, "")}, false, false},
+		"a restored earlier attempt": {[]renewalScenarioPhase{long(409, idem.CodeStaleToken, `"attempt":1,"status":"released"`)}, false, false},
+		"the same, still pending":    {[]renewalScenarioPhase{long(409, idem.CodeStaleToken, `"attempt":1,"status":"pending","leaseExpiresAt":"1999-01-01T00:00:00.000000Z"`)}, false, false},
+		"a token replaced in time":   {[]renewalScenarioPhase{outage, healthy, {revoked.renewalRefusal, 15 * time.Second}, healthy}, false, false},
 
-		"a refused token":           {[]renewalResponsePeriod{revoked}, false, true},
-		"the same after an outage":  {[]renewalResponsePeriod{outage, healthy, revoked}, false, true},
-		"a token without the right": {[]renewalResponsePeriod{long(403, idem.CodeForbidden, "")}, false, true},
-		"a held namespace":          {[]renewalResponsePeriod{outage, long(409, idem.CodeHeld, "")}, false, true},
+		"a refused token":           {[]renewalScenarioPhase{revoked}, false, true},
+		"the same after an outage":  {[]renewalScenarioPhase{outage, healthy, revoked}, false, true},
+		"a token without the right": {[]renewalScenarioPhase{long(403, idem.CodeForbidden, "")}, false, true},
+		"a held namespace":          {[]renewalScenarioPhase{outage, long(409, idem.CodeHeld, "")}, false, true},
 
-		"a takeover":                 {[]renewalResponsePeriod{takeover}, true, true},
-		"a takeover after an outage": {[]renewalResponsePeriod{outage, takeover}, true, true},
-		"a takeover after a restore": {[]renewalResponsePeriod{missing, long(409, idem.CodeStaleToken, `"attempt":1,"status":"pending","leaseExpiresAt":"2099-01-01T00:00:00.000000Z"`)}, true, true},
-		"the verdict not_applied":    {[]renewalResponsePeriod{long(409, idem.CodeStaleToken, `"attempt":2,"status":"released"`)}, true, true},
-		"another verdict":            {[]renewalResponsePeriod{outage, long(409, idem.CodeAlreadySettled, "")}, true, true},
-		"the end of the window":      {[]renewalResponsePeriod{long(409, idem.CodeUncertain, "")}, true, true},
+		"a takeover":                 {[]renewalScenarioPhase{takeover}, true, true},
+		"a takeover after an outage": {[]renewalScenarioPhase{outage, takeover}, true, true},
+		"a takeover after a restore": {[]renewalScenarioPhase{missing, long(409, idem.CodeStaleToken, `"attempt":1,"status":"pending","leaseExpiresAt":"2099-01-01T00:00:00.000000Z"`)}, true, true},
+		"the verdict not_applied":    {[]renewalScenarioPhase{long(409, idem.CodeStaleToken, `"attempt":2,"status":"released"`)}, true, true},
+		"another verdict":            {[]renewalScenarioPhase{outage, long(409, idem.CodeAlreadySettled, "")}, true, true},
+		"the end of the window":      {[]renewalScenarioPhase{long(409, idem.CodeUncertain, "")}, true, true},
 	} {
 		for redriveFor, stops := range map[time.Duration]bool{0: c.exclusive, time.Hour: c.redrivable} {
 			synctest.Test(t, func(t *testing.T) {

@@ -29,10 +29,10 @@ func TestExecLosesNoOutputWithASlowReader(t *testing.T) {
 	}
 }
 
-// writerWithUnwrap is a writer in front of a file, like the standard output of a command of onced.
-type writerWithUnwrap struct{ io.Writer }
+// unwrappableStdout is a writer in front of a file, like the standard output of a command of onced.
+type unwrappableStdout struct{ io.Writer }
 
-func (w writerWithUnwrap) Unwrap() io.Writer { return w.Writer }
+func (w unwrappableStdout) Unwrap() io.Writer { return w.Writer }
 
 func TestExecBackgroundOutputReachesAFileOrWarns(t *testing.T) {
 	t.Parallel()
@@ -42,7 +42,7 @@ func TestExecBackgroundOutputReachesAFileOrWarns(t *testing.T) {
 	}
 	defer log.Close()
 
-	for to, warns := range map[io.Writer]bool{writerWithUnwrap{log}: false, io.Discard: true} {
+	for to, warns := range map[io.Writer]bool{unwrappableStdout{log}: false, io.Discard: true} {
 		p, err := newRecordingOutputPipe("output", to, 100)
 		if err != nil {
 			t.Fatal(err)

@@ -169,8 +169,8 @@ func TestAStateColumnThatIsMissingIsRefused(t *testing.T) {
 	}
 }
 
-// randomLedgerStates returns the states of one shop. Those that are not done have no word of the default.
-func randomLedgerStates(rng *rand.Rand) (done, others []string) {
+// randomDoneAndNotDoneStates returns the states of one shop. Those that are not done have no word of the default.
+func randomDoneAndNotDoneStates(rng *rand.Rand) (done, others []string) {
 	words := []string{"Gebucht", "Abgelehnt", "0", "1", "-1", "t", "f", "已支付", "en attente", "ok", "paid?", "not completed", "a,b", "302"}
 	for range 4 {
 		words = append(words, fmt.Sprintf("%c%x", 'a'+rng.IntN(26), rng.Uint32()))
@@ -187,7 +187,7 @@ func TestNoRowThatIsNotDoneIsCommitted(t *testing.T) {
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		o, _, _ := randomOutage(rng)
-		done, others := randomLedgerStates(rng)
+		done, others := randomDoneAndNotDoneStates(rng)
 		all := slices.Concat(done, others)
 
 		rows := [][]string{{"dave", "earlier-1", done[0], "1"}, {"dave", "earlier-2", others[0], "1"}} // so the states are mixed

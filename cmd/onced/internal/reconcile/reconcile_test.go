@@ -101,8 +101,8 @@ func reconcileAndAssertReasons(t *testing.T, in Input, reasons ...Reason) *Resul
 	return result
 }
 
-// outageCase is one difference from outageWithUnappliedKey("order-0001"), and the reasons that it leads to.
-type outageCase struct {
+// outageEditAndExpectedReasons is one difference from outageWithUnappliedKey("order-0001"), and the reasons that it leads to.
+type outageEditAndExpectedReasons struct {
 	name    string
 	modify  func(o *outageInputTables)
 	reasons []Reason
@@ -110,7 +110,7 @@ type outageCase struct {
 
 func reasonList(reasons ...Reason) []Reason { return reasons }
 
-func runOutageCases(t *testing.T, changes []outageCase) {
+func runOutageCases(t *testing.T, changes []outageEditAndExpectedReasons) {
 	for _, c := range changes {
 		t.Run(c.name, func(t *testing.T) {
 			o := outageWithUnappliedKey("order-0001")
@@ -129,7 +129,7 @@ func TestOnlyTheRequestsOwnRecordGetsAVerdict(t *testing.T) {
 		}
 	}
 
-	runOutageCases(t, []outageCase{
+	runOutageCases(t, []outageEditAndExpectedReasons{
 		{"nothing", func(*outageInputTables) {}, reasonList(notInLedger)},
 		{"no sent key", func(o *outageInputTables) { o.records[0].SentKey = "" }, reasonList(notInLedger)},
 		{"no caller rule", func(o *outageInputTables) { o.records[0].Key, o.records[0].SentKey = "order-0001", "" }, reasonList(notInLedger)},
@@ -194,7 +194,7 @@ func TestTheOperationMustBeTheLoggedRoute(t *testing.T) {
 }
 
 func TestCommittedNeedsTheRequestsOwnLedgerRow(t *testing.T) {
-	runOutageCases(t, []outageCase{
+	runOutageCases(t, []outageEditAndExpectedReasons{
 		{"booked", func(o *outageInputTables) { o.addLedgerRow("alice", "order-0001") }, reasonList(inLedger)},
 		{"the response was lost", func(o *outageInputTables) { o.addLedgerRow("alice", "order-0001"); o.log[1][4] = "201" }, reasonList(inLedger)},
 		{"a row twice", func(o *outageInputTables) {
@@ -246,7 +246,7 @@ func TestNotAppliedNeedsALedgerThatIsCompleteForTheRoute(t *testing.T) {
 		}
 	}
 
-	runOutageCases(t, []outageCase{
+	runOutageCases(t, []outageEditAndExpectedReasons{
 		{"it begins late", func(o *outageInputTables) { o.ledger = o.ledger[1:] }, reasonList(missesSuccesses)},
 		{"it ends early", func(o *outageInputTables) { o.ledger = o.ledger[:1] }, reasonList(missesSuccesses)},
 		{"it has a gap", func(o *outageInputTables) { o.logRequest("bob", "order-0002", payments, "303") }, reasonList(missesSuccesses)},
@@ -340,7 +340,7 @@ func TestANearMatchGivesNoVerdict(t *testing.T) {
 		}
 	}
 
-	runOutageCases(t, []outageCase{
+	runOutageCases(t, []outageEditAndExpectedReasons{
 		{"the customer", func(o *outageInputTables) { o.addLedgerRow("Alice ", "order-0001") }, reasonList(nearMatch)},
 		{"as a retry spelled it", func(o *outageInputTables) {
 			o.logRequest("alice", "ORDER-1", payments, "500")
@@ -428,8 +428,8 @@ func TestMalformedRowFailsTheWholeReconciliation(t *testing.T) {
 	}
 }
 
-// assertCSVRoundTrip returns the CSV of a result, and checks that resolve --from reads the same verdicts from it.
-func assertCSVRoundTrip(t *testing.T, result *Result) string {
+// assertVerdictsReadBackFromCSV returns the CSV of a result, and checks that resolve --from reads the same verdicts from it.
+func assertVerdictsReadBackFromCSV(t *testing.T, result *Result) string {
 	t.Helper()
 	var text strings.Builder
 	if err := result.WriteCSV(&text); err != nil {
@@ -458,7 +458,7 @@ func TestCSVEscapesCellsThatLookLikeFormulasOrNumbers(t *testing.T) {
 	o.addUncertainKey("007", "=1+1", "POST /a;=b")
 	o.ledger = [][]string{{"007", "=1+1", "x;=cmd"}}
 	const want = `,committed,"{""payment_id"":""x\u003b=cmd""}",the ledger has it,request-0,'007,'=1+1,"POST /a;'=b",2,2` + "\n"
-	if got := assertCSVRoundTrip(t, mustReconcile(t, inputFromTexts(o.csvTexts()))); !strings.HasSuffix(got, want) {
+	if got := assertVerdictsReadBackFromCSV(t, mustReconcile(t, inputFromTexts(o.csvTexts()))); !strings.HasSuffix(got, want) {
 		t.Errorf("CSV with cells that look like formulas = %q, want it to end with %q", got, want)
 	}
 }
@@ -471,7 +471,7 @@ func FuzzRun(f *testing.F) {
 	f.Add(export, log, `{"customer":"alice","key":"order-0001","response":[1]}`, "")
 	f.Fuzz(func(t *testing.T, anyExport, anyLog, before, after string) {
 		if result, err := Run(inputFromTexts(anyExport, anyLog, before+after)); err == nil {
-			assertCSVRoundTrip(t, result)
+			assertVerdictsReadBackFromCSV(t, result)
 		}
 		result, err := Run(inputFromTexts(export, log, ledger+before+"\nalice,order-0001,p7\n"+after))
 		if err == nil && result.Rows[0].Verdict == "not_applied" {

@@ -17,13 +17,13 @@ func TestARestoreWarnsOfANewerArchive(t *testing.T) {
 		cluster string
 		says    string
 	}{
-		"it is newer":          {RestoreChecker{Config: Config{archive: archiveUpToIndex(8, now)}}, "c0ffee", "cluster c0ffee up to index 8"},
-		"it is as old":         {RestoreChecker{Config: Config{archive: archiveUpToIndex(7, now)}}, "c0ffee", ""},
-		"a later cluster":      {RestoreChecker{Config: Config{archive: archiveUpToIndex(2, now.Add(time.Second))}}, "beef", "cluster c0ffee up to index 2"},
-		"an earlier cluster":   {RestoreChecker{Config: Config{archive: archiveUpToIndex(8, now.Add(-time.Second))}}, "beef", ""},
-		"it is unknown":        {RestoreChecker{Config: Config{archive: unreadableArchive()}}, "c0ffee", "may be newer"},
-		"it is the source":     {RestoreChecker{Config: Config{archive: archiveUpToIndex(8, now)}, FromArchive: "memory"}, "c0ffee", ""},
-		"a copy is the source": {RestoreChecker{Config: Config{archive: archiveUpToIndex(8, now)}, FromArchive: "/mnt/copy"}, "c0ffee", "the archive is newer"},
+		"it is newer":          {RestoreChecker{Config: Config{archive: fakeArchiveEndingAtIndex(8, now)}}, "c0ffee", "cluster c0ffee up to index 8"},
+		"it is as old":         {RestoreChecker{Config: Config{archive: fakeArchiveEndingAtIndex(7, now)}}, "c0ffee", ""},
+		"a later cluster":      {RestoreChecker{Config: Config{archive: fakeArchiveEndingAtIndex(2, now.Add(time.Second))}}, "beef", "cluster c0ffee up to index 2"},
+		"an earlier cluster":   {RestoreChecker{Config: Config{archive: fakeArchiveEndingAtIndex(8, now.Add(-time.Second))}}, "beef", ""},
+		"it is unknown":        {RestoreChecker{Config: Config{archive: settingsOfUnreadableArchive()}}, "c0ffee", "may be newer"},
+		"it is the source":     {RestoreChecker{Config: Config{archive: fakeArchiveEndingAtIndex(8, now)}, FromArchive: "memory"}, "c0ffee", ""},
+		"a copy is the source": {RestoreChecker{Config: Config{archive: fakeArchiveEndingAtIndex(8, now)}, FromArchive: "/mnt/copy"}, "c0ffee", "the archive is newer"},
 	} {
 		var warned string
 		c.checker.Context, c.checker.Clock, c.checker.Warn = t.Context(), now, func(s string) { warned += s }

@@ -67,7 +67,7 @@ func TestFirstStartChecksForAnEarlierCluster(t *testing.T) {
 	if err := os.Symlink(unreadable, unreadable); err != nil {
 		t.Fatal(err)
 	}
-	archived, archiveDir := archiveUpToIndex(7, time.Now()), t.TempDir()
+	archived, archiveDir := fakeArchiveEndingAtIndex(7, time.Now()), t.TempDir()
 	firstFile := filepath.Join(archiveDir, archive.Owner{ClusterID: "beef", Instance: "i1"}.File(strings.Repeat("0", 64)).String())
 	if err := errors.Join(os.MkdirAll(filepath.Dir(firstFile), 0o700), os.WriteFile(firstFile, nil, 0o600)); err != nil {
 		t.Fatal(err)
@@ -101,9 +101,9 @@ func TestFirstStartChecksForAnEarlierCluster(t *testing.T) {
 		"an archive of no cluster":         {Config{archive: &archive.Settings{Target: foreign}}, "<nil>"},
 		"an archive, and a new cluster":    {Config{archive: archived, newCluster: true}, "<nil>"},
 		"an archive, and a started member": {Config{archive: archived, Members: n2.Members}, "<nil>"},
-		"an unknown archive":               {Config{archive: unreadableArchive()}, "cannot tell whether a cluster has run before: the archive cannot be read: permission denied"},
-		"an unknown archive, and backups":  {Config{archive: unreadableArchive(), backups: backups}, "backups of cluster c0ffee"},
-		"an unknown archive, and a joiner": {Config{archive: unreadableArchive(), joinToken: "token"}, "<nil>"},
+		"an unknown archive":               {Config{archive: settingsOfUnreadableArchive()}, "cannot tell whether a cluster has run before: the archive cannot be read: permission denied"},
+		"an unknown archive, and backups":  {Config{archive: settingsOfUnreadableArchive(), backups: backups}, "backups of cluster c0ffee"},
+		"an unknown archive, and a joiner": {Config{archive: settingsOfUnreadableArchive(), joinToken: "token"}, "<nil>"},
 	} {
 		c.DataDir = t.TempDir()
 		if err := c.refuseUnsafeStart(t.Context(), nil, slog.New(slog.DiscardHandler)); !strings.Contains(fmt.Sprint(err), c.says) {
@@ -115,15 +115,15 @@ func TestFirstStartChecksForAnEarlierCluster(t *testing.T) {
 	}
 }
 
-// archiveUpToIndex returns an archive whose listing ends at that index and time.
-func archiveUpToIndex(index uint64, at time.Time) *archive.Settings {
+// fakeArchiveEndingAtIndex returns an archive whose listing ends at that index and time.
+func fakeArchiveEndingAtIndex(index uint64, at time.Time) *archive.Settings {
 	store := new(targettest.Memory)
 	owner := archive.Owner{ClusterID: "c0ffee", Instance: "i1"}
 	store.Set(archive.Name{Owner: owner, Kind: archive.KindBase, Last: index, Time: fsm.TimeOf(at)}.String(), nil)
 	return &archive.Settings{Target: store}
 }
 
-func unreadableArchive() *archive.Settings {
+func settingsOfUnreadableArchive() *archive.Settings {
 	store := new(targettest.Memory)
 	store.SetHook(targettest.Fail(os.ErrPermission))
 	return &archive.Settings{Target: store}

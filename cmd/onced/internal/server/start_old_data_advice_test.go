@@ -59,7 +59,7 @@ func TestRecoveryAdviceForOldData(t *testing.T) {
 }
 
 func TestOldDataAdviceIsToRestoreANewerArchive(t *testing.T) {
-	c := Config{archive: archiveUpToIndex(80, time.Now())}
+	c := Config{archive: fakeArchiveEndingAtIndex(80, time.Now())}
 	own := cluster.Standing{NodeID: "n1", ClusterID: "c0ffee", Members: []cluster.Member{{ID: "n1"}}}
 	for has, want := range map[uint64]string{79: "onced backup restore memory --cluster-id c0ffee", 80: "onced recover --gone none"} {
 		if got := c.recoveryAdviceForOldData(own, &cluster.OldCopyError{Had: 100, Has: has}, nil); !strings.Contains(got, want) {
@@ -69,7 +69,7 @@ func TestOldDataAdviceIsToRestoreANewerArchive(t *testing.T) {
 }
 
 func TestNoRecoverIsAdvisedIfTheArchiveIsUnreadable(t *testing.T) {
-	c := Config{archive: unreadableArchive()}
+	c := Config{archive: settingsOfUnreadableArchive()}
 	three := []cluster.Member{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}
 	behind := cluster.Standing{NodeID: "n3", ClusterID: "c0ffee", Started: true, Members: three, Progress: 90}
 	own := cluster.Standing{NodeID: "n1", ClusterID: "c0ffee", Members: three}
