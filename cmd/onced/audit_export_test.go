@@ -264,7 +264,8 @@ func TestAuditExportAddsANewlineAfterAPartialLastLine(t *testing.T) {
 	for _, prefix := range []string{"first", "second"} {
 		want = append(want, n.cancelKeysToAddEntries(prefix, 2)...)
 		code, content := n.appendExportToFile(path)
-		if rest, found := strings.CutPrefix(content, torn+"\n"); code != exitOK || !found || !slices.Equal(parseCancellationsInAuditExport(t, rest), want) {
+		if rest, found := strings.CutPrefix(content, torn+"\n"); code != exitOK || !found ||
+			!slices.Equal(parseCancellationsInAuditExport(t, rest), want) {
 			t.Fatalf("audit export after a torn line: exit code %d, want 0 and each entry on a new line:\n%s",
 				code, content)
 		}

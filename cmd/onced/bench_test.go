@@ -105,7 +105,8 @@ func TestBenchExitCodeSaysWhyAllCallsFailed(t *testing.T) {
 		{"reserve", 0, "", exitUnavailable, "no call got a response"},
 	} {
 		node := newFakeBenchNode(t, c.status, c.body)
-		if got := node.rerunBenchLongerUntil(t, node.receivedAnyCall, c.workload); got.code != c.code || !strings.Contains(got.stderr, c.in) {
+		if got := node.rerunBenchLongerUntil(t, node.receivedAnyCall, c.workload); got.code != c.code ||
+			!strings.Contains(got.stderr, c.in) {
 			t.Errorf("bench %s whose calls all fail: %+v, want exit code %d and %q", c.workload, got, c.code, c.in)
 		}
 	}

@@ -167,7 +167,8 @@ func TestResolveFromAStaleExportNeverChangesANewAttempt(t *testing.T) {
 		ref := cli.exportUncertainRefs()
 		cli.assertResultMatches(cli.resolveFromFile([]string{ref[0] + ",not_applied,"}, "1\n"), exitOK)
 		postToCluster(t, cli.Cluster, "reserve", `{"key":"order-0001","lease":"1s"}`)
-		postToCluster(t, cli.Cluster, "extend", `{"key":"order-0002","lease":"1s","token":"`+fetchFencingTokenOfKey(t, cli, "order-0002")+`"}`)
+		postToCluster(t, cli.Cluster, "extend",
+			`{"key":"order-0002","lease":"1s","token":"`+fetchFencingTokenOfKey(t, cli, "order-0002")+`"}`)
 		cli.Advance(time.Minute)
 		rows := []string{ref[0] + "," + verdict + ",", ref[1] + "," + verdict + ",", ref[2] + ",failed,"}
 		cli.assertResultMatches(cli.resolveFromFile(rows, "", "--dry-run"),
@@ -184,7 +185,8 @@ func TestResolveFromFileChangesNothingIfARowIsBad(t *testing.T) {
 	postToCluster(t, cli.Cluster, "reserve", `{"key":"order-0003","lease":"1s","redriveFor":"1h"}`)
 	cli.Advance(time.Minute)
 	postToCluster(t, cli.Cluster, "reserve", `{"key":"order-0004","lease":"30s"}`)
-	postToCluster(t, cli.Cluster, "doubt", `{"key":"order-0004","reason":"502","token":"`+fetchFencingTokenOfKey(t, cli, "order-0004")+`"}`)
+	postToCluster(t, cli.Cluster, "doubt",
+		`{"key":"order-0004","reason":"502","token":"`+fetchFencingTokenOfKey(t, cli, "order-0004")+`"}`)
 	cli.assertResultMatches(cli.run("", "uncertain", "-o", "csv"), exitOK, "1 with a lease that still runs", "1 with an effect id")
 	ref := cli.exportUncertainRefs()
 	cli.Advance(time.Minute) // the end of the lease does not make the old export good

@@ -71,7 +71,8 @@ func startOldNodeWithoutRoutePatterns(t *testing.T, cluster http.Handler) string
 func TestSearchFindsAnUncertainKeyBySentKeyOrRequestID(t *testing.T) {
 	t.Parallel()
 	cli := newOperatorCLI(t, clusterWithUncertainRouteKeys(t))
-	postToCluster(t, cli.Cluster, "doubt", `{"key":"order-0004","reason":"status 507","token":"`+fetchFencingTokenOfKey(t, cli, "order-0004")+`"}`)
+	postToCluster(t, cli.Cluster, "doubt",
+		`{"key":"order-0004","reason":"status 507","token":"`+fetchFencingTokenOfKey(t, cli, "order-0004")+`"}`)
 	cli.assertResultMatches(cli.run("", "uncertain", "--search", "sent 2"),
 		exitOK, "2 of them match", "order-0004 .* sent 2 +request-4 +status 507\n")
 	cli.assertResultMatches(cli.run("", "key", "get", "--search", "request-4"),

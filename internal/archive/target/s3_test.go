@@ -280,11 +280,15 @@ func setEnvVariables(t *testing.T, variables []string) {
 }
 
 func checkWrongSettingsNameTheCause(t *testing.T, server *targettest.S3) {
-	page := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html><body>Welcome</body></html>") })
+	page := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, "<html><body>Welcome</body></html>")
+	})
 	echo := serveHandlerAsS3Endpoint(t, func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "refused\n"+r.Header.Get("Authorization")+r.Header.Get("X-Amz-Security-Token"), http.StatusBadRequest)
 	})
-	forbidden := serveHandlerAsS3Endpoint(t, func(http.ResponseWriter, *http.Request) { t.Error("AWS_EC2_METADATA_DISABLED was ignored") })
+	forbidden := serveHandlerAsS3Endpoint(t, func(http.ResponseWriter, *http.Request) {
+		t.Error("AWS_EC2_METADATA_DISABLED was ignored")
+	})
 	closed := &targettest.S3{Endpoint: "http://" + nodetest.Address(nodetest.FreePorts(t, 1))}
 	for name, c := range map[string]struct {
 		url       string
