@@ -2,7 +2,7 @@
 // fields that the user names may be missing: to any other, null may mean "remove it" and absence "leave it".
 import { canonical } from "./canonical.js";
 import { isServer, nextTurn, now, sha256 } from "./platform.js";
-import { NormalizedRequest } from "./request.js";
+import { NormalizedPayload } from "./request.js";
 import { isPlainObject } from "./tags.js";
 const MAX_DIGESTS = 1024; // digests: all subsets of 10 fields, or any 3 of 17
 const MIN_DIGESTS = 16; // however large the request is
@@ -13,7 +13,7 @@ export async function digestMatcherWithoutAddedFields(request, added) {
     if (!added.length)
         return undefined;
     const named = [...new Set(added)].map((name) => ({ name, byType: new Map() }));
-    const content = await NormalizedRequest.fromRequest(request, () => undefined, (object, members) => {
+    const content = await NormalizedPayload.fromPayload(request, () => undefined, (object, members) => {
         for (const { name, byType } of named) {
             if (members[name] !== null)
                 continue;
@@ -42,10 +42,10 @@ async function anyOmissionMatchesDigest(content, candidates, wanted) {
             await yieldToEventLoop();
             sliceEnds = now() + TIME_SLICE;
         }
-        setFieldsTo(dropped, undefined);
+        omitOrRestoreNullFields(dropped, undefined);
         content.sortSetsAndMaps();
         const text = canonical(content.json);
-        setFieldsTo(dropped, null);
+        omitOrRestoreNullFields(dropped, null);
         if (`sha256-${await sha256(text)}` === wanted)
             return true;
         tried++;
@@ -64,7 +64,7 @@ function yieldToEventLoop() {
     lastTurn = lastTurn.then(turn);
     return lastTurn;
 }
-function setFieldsTo(fields, value) {
+function omitOrRestoreNullFields(fields, value) {
     for (const { name, objects } of fields) {
         for (const object of objects)
             object[name] = value;

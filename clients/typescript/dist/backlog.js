@@ -8,8 +8,8 @@ const RESEND_TIMEOUT = 10_000; // ms; of one outcome in one round
 const MAX_CONCURRENT_RESENDS = 256;
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 export const isTemporary = (error) => error instanceof Unavailable || error?.code === "unauthorized";
-const keyAndTokenOf = ({ body }) => `${body.key} ${body.token}`;
-const responseSize = ({ response }) => (typeof response === "object" ? response.text.length : 0);
+const outcomeQueueId = ({ body }) => `${body.key} ${body.token}`;
+const resultJsonLength = ({ response }) => (typeof response === "object" ? response.text.length : 0);
 const describeOutcome = ({ op, body }) => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
 export class OutcomeRetryQueue {
     constructor(cluster, maxOutcomes = MAX_OUTCOMES, maxCharacters = MAX_RESPONSE_CHARACTERS) {
@@ -25,7 +25,7 @@ export class OutcomeRetryQueue {
         return this.outcomes.size;
     }
     has(key, token) {
-        return this.outcomes.has(keyAndTokenOf({ body: { key, token } }));
+        return this.outcomes.has(outcomeQueueId({ body: { key, token } }));
     }
     /** Keeps an outcome: without its response if the responses would exceed their limit. */
     keep(outcome, retryAfter = 0) {
@@ -34,22 +34,22 @@ export class OutcomeRetryQueue {
             logError(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.manualResolveHint}`);
             return;
         }
-        if (this.responseCharacters + responseSize(outcome) > this.maxCharacters) {
+        if (this.responseCharacters + resultJsonLength(outcome) > this.maxCharacters) {
             outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
             outcome = { ...outcome, response: "omitted" };
         }
-        this.outcomes.set(keyAndTokenOf(outcome), outcome);
-        this.responseCharacters += responseSize(outcome);
+        this.outcomes.set(outcomeQueueId(outcome), outcome);
+        this.responseCharacters += resultJsonLength(outcome);
         this.notBefore = now() + retryAfter;
         retryScheduler.addQueue(this);
     }
     /** Drops the outcome of this attempt, if one is kept. */
     forget(outcome) {
-        const kept = this.size ? this.outcomes.get(keyAndTokenOf(outcome)) : undefined;
+        const kept = this.size ? this.outcomes.get(outcomeQueueId(outcome)) : undefined;
         if (!kept)
             return;
-        this.outcomes.delete(keyAndTokenOf(kept));
-        this.responseCharacters -= responseSize(kept);
+        this.outcomes.delete(outcomeQueueId(kept));
+        this.responseCharacters -= resultJsonLength(kept);
         if (!this.size)
             retryScheduler.removeQueue(this);
     }
@@ -83,13 +83,13 @@ export class OutcomeRetryQueue {
             await this.cluster.record(outcome, deadline);
         }
         catch (e) {
-            if (!this.outcomes.has(keyAndTokenOf(outcome)))
+            if (!this.outcomes.has(outcomeQueueId(outcome)))
                 return true; // it was settled meanwhile
             if (isTemporary(e)) {
                 this.notBefore = now() + e.retryAfter;
-                const kept = this.outcomes.get(keyAndTokenOf(outcome));
-                this.outcomes.delete(keyAndTokenOf(kept));
-                this.outcomes.set(keyAndTokenOf(kept), kept); // to the end, so that it cannot block the others
+                const kept = this.outcomes.get(outcomeQueueId(outcome));
+                this.outcomes.delete(outcomeQueueId(kept));
+                this.outcomes.set(outcomeQueueId(kept), kept); // to the end, so that it cannot block the others
                 return false;
             }
             if (!wasRecordedByEarlierTry(outcome, e))

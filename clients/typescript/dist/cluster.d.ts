@@ -79,7 +79,7 @@ export declare class Cluster {
     private reserveAdjustingAfterRefusals;
     /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */
     private adoptFormerDigestOrOperation;
-    private reserve;
+    private reserveWaitingIfInFlight;
     private retryWhileKeyInFlight;
     /** Returns the record of a key. */
     get(key: string): Promise<KeyRecord>;

@@ -2,7 +2,7 @@ import { Background } from "./background.js";
 import { OutcomeRetryQueue, isTemporary } from "./backlog.js";
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
-import { effectIdOf } from "./effectid.js";
+import { attemptEffectIdWithoutWarning } from "./effectid.js";
 import { Conflict, Expired, NotStarted, Refused, Unavailable, Uncertain, refused } from "./errors.js";
 import { digestMatcherWithoutAddedFields } from "./addedfields.js";
 import { AbandonQueue } from "./abandonqueue.js";
@@ -10,7 +10,7 @@ import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js
 import { Verbatim, rawJsonMember } from "./jsontext.js";
 import { VALID_KEY, INVALID_KEY_HINT } from "./keys.js";
 import { RequestClassMismatchWarner } from "./requestclasses.js";
-import { SentKeyField, isValidCorrelationId } from "./naming.js";
+import { CallersOriginalKeyField, isValidCorrelationId } from "./naming.js";
 import { Unanswered, Unreadable } from "./nodes.js";
 import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
@@ -30,7 +30,7 @@ export class Cluster {
         this.doubtFirstSeenAt = new Map(); // when attempts were first known to be in doubt
         this.requestClasses = new RequestClassMismatchWarner();
         this.background = shared?.background ?? new Background();
-        this.sentKeys = shared?.sentKeys ?? new SentKeyField();
+        this.sentKeys = shared?.sentKeys ?? new CallersOriginalKeyField();
         this.abortableClaims = shared?.abortableClaims ?? new Map();
         this.backlog = shared?.backlog ?? new OutcomeRetryQueue({
             namespace: nodes.namespace,
@@ -180,7 +180,7 @@ export class Cluster {
             if (granted.body.outcome === "replayed")
                 return { record: granted.body.record, response: () => rawJsonMember(rawJsonMember(granted.text(), "record"), "response") };
             const hold = new Hold(this, granted, call);
-            if (call.redriveFor !== undefined && !effectIdOf(hold.attempt) && !call.idOptional) {
+            if (call.redriveFor !== undefined && !attemptEffectIdWithoutWarning(hold.attempt) && !call.idOptional) {
                 hold.attempt.effectId = await randomId();
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }
@@ -219,7 +219,7 @@ export class Cluster {
     async reserveAdjustingAfterRefusals(call, reserve, tries, deadline, waitUntil) {
         for (const seen = new Set();;) {
             try {
-                return await this.reserve(reserve, deadline, waitUntil, call.signal, tries);
+                return await this.reserveWaitingIfInFlight(reserve, deadline, waitUntil, call.signal, tries);
             }
             catch (e) {
                 if (e instanceof Refused && this.sentKeys.dropIfUnsupported(e, reserve))
@@ -284,7 +284,7 @@ export class Cluster {
         reserve.requestHash = record.requestHash;
         return true;
     }
-    reserve(reserve, deadline, waitUntil, signal, unanswered) {
+    reserveWaitingIfInFlight(reserve, deadline, waitUntil, signal, unanswered) {
         const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal, unanswered }, (response) => checkReserveResponse(reserve, response));
         return now() < waitUntil ? this.retryWhileKeyInFlight(send, waitUntil, signal) : send();
     }
@@ -394,7 +394,7 @@ export class Cluster {
         return async () => {
             if (now() >= deadline)
                 throw refused("idempotency_unavailable", "it is too late for a cluster below feature level 6");
-            const { body } = await this.reserve(merged(reserve, { sentKey: undefined }), deadline, 0);
+            const { body } = await this.reserveWaitingIfInFlight(merged(reserve, { sentKey: undefined }), deadline, 0);
             if (body.outcome !== "reserved")
                 return;
             const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release

@@ -29,7 +29,7 @@ export class Connections {
      */
     async sendLongPollReserve(message) {
         const { claims, waits } = this.queues, mayBatch = this.isBatchingEnabled(), began = now();
-        if (mayBatch ? !waits.isIdle : waits.isAtConnectionLimit) {
+        if (mayBatch ? !waits.hasNoRequestInFlight : waits.isAtConnectionLimit) {
             const response = await claims.sendOrEnqueue({ ...message, parked: 0 }, mayBatch);
             const parked = Math.trunc(message.parked - (now() - began));
             if (response.body?.code !== "idempotency_in_flight" || waits.isAtConnectionLimit || parked < 1)

@@ -1,6 +1,6 @@
 // The base URLs of nodes: as users write them, and as the cluster lists them.
 import { env } from "./platform.js";
-import { isObject, builtinClassName } from "./tags.js";
+import { isNonArrayObject, builtinClassName } from "./tags.js";
 const DEFAULT_ENDPOINT = "http://127.0.0.1:4747";
 const URL_WITH_PATH = /^\s*(\w+:\/\/)?[^/,]*[^/,:]\/[^:]*$/; // one URL, even if its path has a comma
 /** Parses a list of endpoints in the format of ONCED_ENDPOINTS. */
@@ -13,7 +13,7 @@ function toEndpointList(given) {
         return [given.href];
     if (Array.isArray(given) || given instanceof Set)
         return [...given].flatMap(toEndpointList);
-    const hint = isObject(given) ? ": options come second, as in onced(endpoints, options)" : "";
+    const hint = isNonArrayObject(given) ? ": options come second, as in onced(endpoints, options)" : "";
     throw new TypeError(`endpoints: pass a text such as "http://127.0.0.1:4747", or an array of them, not ${builtinClassName(given)}${hint}`);
 }
 /** Returns the endpoints of a client. An empty list never stands for the default address, where another cluster may run. */
@@ -26,9 +26,9 @@ export function configuredEndpoints(given, warn) {
         if (given !== undefined)
             warn("the list of endpoints is empty, so ONCED_ENDPOINTS is used: pass undefined if that is intended");
     }
-    return list.length ? [...new Set(list.map(parseEndpoint))] : [DEFAULT_ENDPOINT];
+    return list.length ? [...new Set(list.map(normalizeEndpointUrl))] : [DEFAULT_ENDPOINT];
 }
-function parseEndpoint(text) {
+function normalizeEndpointUrl(text) {
     const base = (text.includes("://") ? text : `http://${text}`).trim().replace(/\/+$/, "");
     let url;
     try {
@@ -43,9 +43,9 @@ function parseEndpoint(text) {
     return base;
 }
 /** Reports whether base is valid only on the machine itself, such as localhost. */
-const isLocalOnlyHost = (base) => /^(localhost|127\.\d+\.\d+\.\d+|0\.0\.0\.0|\[::1?\])$/.test(new URL(base).hostname);
+const isLocalhostUrl = (base) => /^(localhost|127\.\d+\.\d+\.\d+|0\.0\.0\.0|\[::1?\])$/.test(new URL(base).hostname);
 /** Reports whether others on the network could read what is sent to base. */
-export const exposes = (base) => !base.startsWith("https:") && !isLocalOnlyHost(base);
+export const exposes = (base) => !base.startsWith("https:") && !isLocalhostUrl(base);
 /**
  * Returns the endpoint of a node that another node has listed. Returns undefined if this client
  * cannot use the address, or must not trust it: another scheme could send the token over an
@@ -56,8 +56,8 @@ export function neighbour(node, address) {
         return undefined;
     const { protocol } = new URL(node);
     try {
-        const base = parseEndpoint(address.includes("://") ? address : `${protocol}//${address}`), url = new URL(base);
-        return url.protocol !== protocol || url.pathname !== "/" || (isLocalOnlyHost(base) && !isLocalOnlyHost(node)) ? undefined : base;
+        const base = normalizeEndpointUrl(address.includes("://") ? address : `${protocol}//${address}`), url = new URL(base);
+        return url.protocol !== protocol || url.pathname !== "/" || (isLocalhostUrl(base) && !isLocalhostUrl(node)) ? undefined : base;
     }
     catch {
         return undefined;

@@ -77,16 +77,16 @@ export function canonicalizeJsonText(text) {
     }
     return canonicalizeNextJsonValue(nextToken(), 0);
 }
-const significantDigits = (token) => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
+const extractSignificantDigits = (token) => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
 /** Integers keep their digits. Other numbers must not have the form of a different one. */
 function canonicalNumber(token) {
     const value = Number(token), form = canonical(value);
     if (/^-?\d+$/.test(token))
         return value === 0 ? "0" : token;
-    const digits = significantDigits(token);
+    const digits = extractSignificantDigits(token);
     if (!digits || (digits.length === 17 && Math.abs(value) >= 2 ** -1022 && !Number.isInteger(value)))
         return form;
-    if (digits.length > 17 || significantDigits(value.toExponential(digits.length - 1)) !== digits)
+    if (digits.length > 17 || extractSignificantDigits(value.toExponential(digits.length - 1)) !== digits)
         throw new TypeError(`no float holds ${token}`);
     return form;
 }

@@ -82,7 +82,7 @@ export class BatchQueue {
             this.timer = undefined;
         };
     }
-    get isIdle() {
+    get hasNoRequestInFlight() {
         return this.inFlight === 0;
     }
     /** Whether one more try that is sent alone would have to wait for a response to another. */

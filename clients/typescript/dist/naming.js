@@ -4,7 +4,7 @@ const OMIT_SENT_KEY_FOR = 60_000; // ms
 const MAX_CAUSE_DEPTH = 4; // errors that are looked at, each the cause of the one before
 export const isValidCorrelationId = (id) => typeof id === "string" && /^[ -~]{1,128}$/.test(id);
 /** Sends keys as their callers sent them, unless a node of 0.3.0 or older has just refused one. */
-export class SentKeyField {
+export class CallersOriginalKeyField {
     constructor() {
         this.omitUntil = -Infinity;
     }

@@ -21,22 +21,22 @@ export const tryRequestDigestSync = (request) => (isPlainJsonData(request, 0) ? 
 export async function requestDigest(request, warn, classes) {
     if (isPlainJsonData(request, 0))
         return digest(request);
-    const content = await NormalizedRequest.fromRequest(request, warn, (object) => {
+    const content = await NormalizedPayload.fromPayload(request, warn, (object) => {
         if (!isPlainObject(object))
             classes?.add(className(object));
     });
     return digest(content.json);
 }
 /** The parts of a request that its digest covers. */
-export class NormalizedRequest {
+export class NormalizedPayload {
     constructor(warn, visitObject) {
         this.warn = warn;
         this.visitObject = visitObject;
         this.files = [];
         this.unordered = []; // the tags of sets and maps, inner ones first
     }
-    static async fromRequest(request, warn, visitObject) {
-        const content = new NormalizedRequest(warn, visitObject);
+    static async fromPayload(request, warn, visitObject) {
+        const content = new NormalizedPayload(warn, visitObject);
         content.json = content.normalize(request, 0);
         for (const [file, members] of content.files)
             members.sha256 = await sha256(new Uint8Array(await file.arrayBuffer()));
@@ -58,7 +58,7 @@ export class NormalizedRequest {
             return value;
         if (depth === MAX_DEPTH)
             throw new TypeError(`the request nests deeper than ${MAX_DEPTH} levels`);
-        const container = this.normalizeContainer(value, depth);
+        const container = this.normalizeIfBuiltinClass(value, depth);
         if (container !== undefined) {
             warnIfContainerHasExtraFields(value, this.warn);
             return container;
@@ -75,7 +75,7 @@ export class NormalizedRequest {
         return Array.from(given, ([key, item]) => [this.normalizeNestedValue(key, depth), this.normalizeNestedValue(item, depth)]);
     }
     /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
-    normalizeContainer(value, depth) {
+    normalizeIfBuiltinClass(value, depth) {
         if (Array.isArray(value))
             return value.map((item) => this.normalizeNestedValue(item, depth));
         switch (builtinClassName(value)) {

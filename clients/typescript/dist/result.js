@@ -1,5 +1,5 @@
 import { MAX_DEPTH } from "./canonical.js";
-import { encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasStateHiddenFromJson, isObject, isPlainObject, builtinClassName, withTypeTag, } from "./tags.js";
+import { encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasStateHiddenFromJson, isNonArrayObject, isPlainObject, builtinClassName, withTypeTag, } from "./tags.js";
 import { messageOf } from "./warnings.js";
 /** Refuses, before a claim, what would not do its work when it is called. */
 export function checkWork(run) {
@@ -23,7 +23,7 @@ export async function finished(value) {
         let inside = [];
         if (Array.isArray(item) || item instanceof Map || item instanceof Set)
             inside = item.values();
-        else if (isObject(item) && isPlainObject(item))
+        else if (isNonArrayObject(item) && isPlainObject(item))
             inside = Object.values(Object.getOwnPropertyDescriptors(item)).map((member) => member.value);
         for (const inner of inside)
             if (typeof inner === "object")
@@ -72,7 +72,7 @@ class ResultEncoder {
                 this.toJsonCalls++;
             value = value.toJSON(name);
         }
-        if (isObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(builtinClassName(value)))
+        if (isNonArrayObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(builtinClassName(value)))
             value = value.valueOf();
         if (typeof value !== "object" || value === null)
             return { json: this.encodeScalar(value, exact), first: value === 0 ? 0 : value }; // JSON writes -0 as 0

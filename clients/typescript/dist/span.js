@@ -96,11 +96,11 @@ export class CallSpan {
 export function traceCall(namespace, operation, run) {
     let result;
     callIgnoringErrors(() => otelGlobals()?.trace?.getTracer("onced", version).startActiveSpan(spanName(operation), (started) => {
-        result ??= runInSpan(started.isRecording() ? new CallSpan(started, namespace) : undefined, run);
+        result ??= runThenEndSpan(started.isRecording() ? new CallSpan(started, namespace) : undefined, run);
     }));
     return (result ??= run());
 }
-async function runInSpan(span, run) {
+async function runThenEndSpan(span, run) {
     let threw = false;
     try {
         return await run(span);

@@ -2,7 +2,7 @@ export type Members = Record<string, unknown>;
 export type Pairs = Iterable<[string, unknown]>;
 /** Returns the built-in class of a value. Unlike instanceof it works across realms. */
 export declare const builtinClassName: (value: unknown) => string;
-export declare const isObject: (value: unknown) => value is Members;
+export declare const isNonArrayObject: (value: unknown) => value is Members;
 /** Reports whether an object has no class. */
 export declare const isPlainObject: (value: object) => boolean;
 export declare const hasToJSON: (value: unknown) => value is {

@@ -3,7 +3,7 @@ import { toSpacedBase64, fromSpacedBase64 } from "./bytes.js";
 import { nodeBuffer } from "./platform.js";
 /** Returns the built-in class of a value. Unlike instanceof it works across realms. */
 export const builtinClassName = (value) => Object.prototype.toString.call(value).slice(8, -1);
-export const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
+export const isNonArrayObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
 /** Reports whether an object has no class. */
 export const isPlainObject = (value) => Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
 export const hasToJSON = (value) => typeof value?.toJSON === "function";
@@ -36,7 +36,7 @@ function hasPrivateFieldsOrGetters(prototype) {
 export function untag(json) {
     if (Array.isArray(json))
         return json.map(untag);
-    if (!isObject(json))
+    if (!isNonArrayObject(json))
         return json;
     if (!("$onced" in json))
         return decodeTypeTagsInMembers(json);
@@ -53,7 +53,7 @@ function assertWellFormedTypeTag(condition) {
         throw new TypeError("a malformed tag");
 }
 function decodeTypeTagsInMembers(json) {
-    assertWellFormedTypeTag(isObject(json));
+    assertWellFormedTypeTag(isNonArrayObject(json));
     return Object.fromEntries(Object.entries(json).map(([name, value]) => [name, untag(value)]));
 }
 function expectArray(json) {

@@ -25,11 +25,11 @@ class Ended extends Error {
         this.message = "the function ended the transaction itself, so a part of its work may be committed: check that, then run onced resolve. Leave COMMIT and ROLLBACK to tx";
     }
 }
-const resultToResponseFields = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
+const resultToMarkerFields = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
 const sqlState = (error) => error?.code;
-const asNotStartedError = (cause, remedy = "") => cause instanceof NotStarted ? cause : Object.assign(new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause }), httpErrorFields(cause));
+const asNotStartedError = (cause, remedy = "") => cause instanceof NotStarted ? cause : Object.assign(new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause }), webFrameworkErrorFields(cause));
 /** Returns the fields by which frameworks and guards know an error of http-errors or Hono, so that a 404 does not become a 500 or a doubt. */
-function httpErrorFields(error) {
+function webFrameworkErrorFields(error) {
     const { status, statusCode, expose, headers, res, getResponse } = Object(error);
     if (typeof getResponse === "function")
         return { status, res, getResponse: getResponse.bind(error) };
@@ -138,7 +138,7 @@ export class Transaction {
         try {
             attempt.signal.throwIfAborted();
             const own = await tx.lend(async (handle) => resultOf(await finished(await runMarkedAsInsideTx(() => this.run(handle, attempt))), warn));
-            const text = this.encodeAndRememberOutcome(own, { verdict: "committed", ...resultToResponseFields(own) });
+            const text = this.encodeAndRememberOutcome(own, { verdict: "committed", ...resultToMarkerFields(own) });
             const previousSession = await tx.query(SQL_SWITCH, ...(this.markerSession ?? []).slice(0, 3));
             this.endedByFunction = previousSession === undefined || (await tx.query(SQL_STORE, text, this.effectId, ...JSON.parse(previousSession).slice(0, 2))) === undefined;
             if (this.endedByFunction)
@@ -158,7 +158,7 @@ export class Transaction {
         if (cause instanceof OncedError && cause.key)
             throw cause; // from another call inside the function, which had an effect outside
         if (isVerdict(cause) && cause instanceof Failed) {
-            const response = cause.response === undefined ? {} : resultToResponseFields(resultOf(cause.response, this.hold.warn));
+            const response = cause.response === undefined ? {} : resultToMarkerFields(resultOf(cause.response, this.hold.warn));
             const text = this.encodeAndRememberOutcome(cause, { verdict: "failed", errorCode: cause.code, ...response });
             try {
                 return (await this.transactUnlessMarkerExists(text)) ?? text;

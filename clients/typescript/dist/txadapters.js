@@ -62,7 +62,7 @@ function prismaAdapter(db) {
         throwUnusableDatabase("Prisma", `it needs PostgreSQL, and this is ${db._activeProvider}`);
     return {
         async transact(run, isolation) {
-            const gate = new TransactionQueryGate(), cancelled = cancelledStandbyWaitCounter(db._engineConfig?.adapter?.externalPool);
+            const gate = new TransactionQueryGate(), cancelled = cancelledPgReplicationWaitCounter(db._engineConfig?.adapter?.externalPool);
             let ownStatement, txid, before = 0;
             const $allOperations = ({ args, query, __internalParams }) => {
                 if (__internalParams?.transaction?.kind === "batch")
@@ -88,7 +88,7 @@ const watchedPools = new WeakMap();
  * Counts the cancelled waits for a standby on all connections of a pool, because Prisma shows neither warnings nor
  * the connection of a transaction. A pool that Prisma's adapter has made for itself is out of reach.
  */
-function cancelledStandbyWaitCounter(pool) {
+function cancelledPgReplicationWaitCounter(pool) {
     if (!isPool(pool))
         return { count: 0 };
     const known = watchedPools.get(pool);

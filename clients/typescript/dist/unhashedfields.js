@@ -64,14 +64,14 @@ export function warnIfToJsonOmitsFields(value, json, warn) {
 }
 function fieldsOmittedByToJson(value, json) {
     try {
-        return typeof json === "object" && json !== null ? fieldsMissingFromJsonObject(value, json) : fieldsMissingFromJsonString(value, String(json));
+        return typeof json === "object" && json !== null ? fieldsOmittedByToJsonObject(value, json) : fieldsOmittedByToJsonString(value, String(json));
     }
     catch {
         return ["a field that cannot be read"]; // its getter must not fail the call
     }
 }
 /** Returns the fields that the object from toJSON lacks. One may have another name there, or another type. */
-function fieldsMissingFromJsonObject(value, json) {
+function fieldsOmittedByToJsonObject(value, json) {
     const members = json, unhashed = [];
     let shown;
     for (const [name, field] of Object.entries(value)) {
@@ -89,7 +89,7 @@ function fieldsMissingFromJsonObject(value, json) {
     return [...unhashed, ...privateFieldsOmittedByToJson(value).filter((name) => !(name.slice(1) in json))];
 }
 /** Returns the fields that the text from toJSON lacks. Numbers do not count, since dates and decimals keep theirs in other forms. */
-function fieldsMissingFromJsonString(value, json) {
+function fieldsOmittedByToJsonString(value, json) {
     const texts = Object.entries(value).filter(([, field]) => typeof field === "string" && !json.toLowerCase().includes(field.toLowerCase()));
     if (texts.length && typeof value.valueOf?.() !== "number")
         return texts.map(([name]) => name);

@@ -2,7 +2,7 @@
 // fields that the user names may be missing: to any other, null may mean "remove it" and absence "leave it".
 import { canonical } from "./canonical.js";
 import { isServer, nextTurn, now, sha256 } from "./platform.js";
-import { NormalizedRequest } from "./request.js";
+import { NormalizedPayload } from "./request.js";
 import { Members, isPlainObject } from "./tags.js";
 
 const MAX_DIGESTS = 1024; // digests: all subsets of 10 fields, or any 3 of 17
@@ -20,7 +20,7 @@ interface NullField {
 export async function digestMatcherWithoutAddedFields(request: unknown, added: readonly string[]): Promise<((wanted: unknown) => Promise<boolean>) | undefined> {
   if (!added.length) return undefined;
   const named = [...new Set(added)].map((name) => ({ name, byType: new Map<unknown, Members[]>() }));
-  const content = await NormalizedRequest.fromRequest(request, () => undefined, (object, members) => {
+  const content = await NormalizedPayload.fromPayload(request, () => undefined, (object, members) => {
     for (const { name, byType } of named) {
       if (members[name] !== null) continue;
       const type = isPlainObject(object) ? Object.keys(members).sort().join() : Object.getPrototypeOf(object);
@@ -40,17 +40,17 @@ function* candidateFieldSetsToOmit(everywhere: NullField[], inOneType: NullField
   if (inOneType.length > everywhere.length) yield* subsetsLikeliestFirst(inOneType);
 }
 
-async function anyOmissionMatchesDigest(content: NormalizedRequest, candidates: Iterable<NullField[]>, wanted: unknown): Promise<boolean> {
+async function anyOmissionMatchesDigest(content: NormalizedPayload, candidates: Iterable<NullField[]>, wanted: unknown): Promise<boolean> {
   let tried = 0, bytes = 0, sliceEnds = -Infinity;
   for (const dropped of candidates) {
     if (now() >= sliceEnds) {
       await yieldToEventLoop();
       sliceEnds = now() + TIME_SLICE;
     }
-    setFieldsTo(dropped, undefined);
+    omitOrRestoreNullFields(dropped, undefined);
     content.sortSetsAndMaps();
     const text = canonical(content.json);
-    setFieldsTo(dropped, null);
+    omitOrRestoreNullFields(dropped, null);
     if (`sha256-${await sha256(text)}` === wanted) return true;
     tried++;
     bytes += text.length;
@@ -69,7 +69,7 @@ function yieldToEventLoop(): Promise<void> {
   return lastTurn;
 }
 
-function setFieldsTo(fields: NullField[], value: null | undefined): void {
+function omitOrRestoreNullFields(fields: NullField[], value: null | undefined): void {
   for (const { name, objects } of fields) {
     for (const object of objects) object[name] = value;
   }

@@ -34,8 +34,8 @@ export interface OutcomeRecorder {
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 export const isTemporary = (error: unknown): boolean => error instanceof Unavailable || (error as Refused | undefined)?.code === "unauthorized";
 
-const keyAndTokenOf = ({ body }: Pick<Outcome, "body">): string => `${body.key} ${body.token}`;
-const responseSize = ({ response }: Outcome): number => (typeof response === "object" ? response.text.length : 0);
+const outcomeQueueId = ({ body }: Pick<Outcome, "body">): string => `${body.key} ${body.token}`;
+const resultJsonLength = ({ response }: Outcome): number => (typeof response === "object" ? response.text.length : 0);
 const describeOutcome = ({ op, body }: Outcome): string => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
 
 export class OutcomeRetryQueue implements RetryQueue {
@@ -51,7 +51,7 @@ export class OutcomeRetryQueue implements RetryQueue {
   }
 
   has(key: string, token: string): boolean {
-    return this.outcomes.has(keyAndTokenOf({ body: { key, token } }));
+    return this.outcomes.has(outcomeQueueId({ body: { key, token } }));
   }
 
   /** Keeps an outcome: without its response if the responses would exceed their limit. */
@@ -61,22 +61,22 @@ export class OutcomeRetryQueue implements RetryQueue {
       logError(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.manualResolveHint}`);
       return;
     }
-    if (this.responseCharacters + responseSize(outcome) > this.maxCharacters) {
+    if (this.responseCharacters + resultJsonLength(outcome) > this.maxCharacters) {
       outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
       outcome = { ...outcome, response: "omitted" };
     }
-    this.outcomes.set(keyAndTokenOf(outcome), outcome);
-    this.responseCharacters += responseSize(outcome);
+    this.outcomes.set(outcomeQueueId(outcome), outcome);
+    this.responseCharacters += resultJsonLength(outcome);
     this.notBefore = now() + retryAfter;
     retryScheduler.addQueue(this);
   }
 
   /** Drops the outcome of this attempt, if one is kept. */
   forget(outcome: Outcome): void {
-    const kept = this.size ? this.outcomes.get(keyAndTokenOf(outcome)) : undefined;
+    const kept = this.size ? this.outcomes.get(outcomeQueueId(outcome)) : undefined;
     if (!kept) return;
-    this.outcomes.delete(keyAndTokenOf(kept));
-    this.responseCharacters -= responseSize(kept);
+    this.outcomes.delete(outcomeQueueId(kept));
+    this.responseCharacters -= resultJsonLength(kept);
     if (!this.size) retryScheduler.removeQueue(this);
   }
 
@@ -106,12 +106,12 @@ export class OutcomeRetryQueue implements RetryQueue {
       if (outcome.op === "fail" && (await generation()) > outcome.generation) throw new Error("the cluster was restored from a backup since");
       await this.cluster.record(outcome, deadline);
     } catch (e) {
-      if (!this.outcomes.has(keyAndTokenOf(outcome))) return true; // it was settled meanwhile
+      if (!this.outcomes.has(outcomeQueueId(outcome))) return true; // it was settled meanwhile
       if (isTemporary(e)) {
         this.notBefore = now() + (e as Refused).retryAfter;
-        const kept = this.outcomes.get(keyAndTokenOf(outcome))!;
-        this.outcomes.delete(keyAndTokenOf(kept));
-        this.outcomes.set(keyAndTokenOf(kept), kept); // to the end, so that it cannot block the others
+        const kept = this.outcomes.get(outcomeQueueId(outcome))!;
+        this.outcomes.delete(outcomeQueueId(kept));
+        this.outcomes.set(outcomeQueueId(kept), kept); // to the end, so that it cannot block the others
         return false;
       }
       if (!wasRecordedByEarlierTry(outcome, e)) logError(`${describeOutcome(outcome)} could not be recorded (${messageOf(e)}): ${this.manualResolveHint}`);

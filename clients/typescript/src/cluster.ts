@@ -2,7 +2,7 @@ import { Background } from "./background.js";
 import { OutcomeRetryQueue, Outcome, isTemporary } from "./backlog.js";
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
-import { effectIdOf } from "./effectid.js";
+import { attemptEffectIdWithoutWarning } from "./effectid.js";
 import { Conflict, Expired, NotStarted, Refused, Unavailable, Uncertain, refused } from "./errors.js";
 import { digestMatcherWithoutAddedFields } from "./addedfields.js";
 import { AbandonQueue } from "./abandonqueue.js";
@@ -10,7 +10,7 @@ import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js
 import { Verbatim, rawJsonMember } from "./jsontext.js";
 import { VALID_KEY, INVALID_KEY_HINT } from "./keys.js";
 import { RequestClassMismatchWarner } from "./requestclasses.js";
-import { SentKeyField, isValidCorrelationId } from "./naming.js";
+import { CallersOriginalKeyField, isValidCorrelationId } from "./naming.js";
 import { Answer, Nodes, Unanswered, Unreadable } from "./nodes.js";
 import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
@@ -53,12 +53,12 @@ export class Cluster {
   readonly background: Background;
   readonly backlog: OutcomeRetryQueue;
   readonly giveBacks: AbandonQueue;
-  private readonly sentKeys: SentKeyField;
+  private readonly sentKeys: CallersOriginalKeyField;
   private readonly abortableClaims: Map<Promise<unknown>, AbortSignal>;
 
   constructor(readonly nodes: Nodes, readonly budget: number, readonly settleTimeout: number, readonly warn: Warn, shared?: Cluster) {
     this.background = shared?.background ?? new Background();
-    this.sentKeys = shared?.sentKeys ?? new SentKeyField();
+    this.sentKeys = shared?.sentKeys ?? new CallersOriginalKeyField();
     this.abortableClaims = shared?.abortableClaims ?? new Map();
     this.backlog = shared?.backlog ?? new OutcomeRetryQueue({
       namespace: nodes.namespace,
@@ -201,7 +201,7 @@ export class Cluster {
       if (granted.body.outcome === "replayed") return { record: granted.body.record, response: () => rawJsonMember(rawJsonMember(granted.text(), "record"), "response") };
 
       const hold = new Hold(this, granted, call);
-      if (call.redriveFor !== undefined && !effectIdOf(hold.attempt) && !call.idOptional) {
+      if (call.redriveFor !== undefined && !attemptEffectIdWithoutWarning(hold.attempt) && !call.idOptional) {
         hold.attempt.effectId = await randomId();
         this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
       }
@@ -241,7 +241,7 @@ export class Cluster {
   ): Promise<Answer> {
     for (const seen = new Set<string>(); ; ) {
       try {
-        return await this.reserve(reserve, deadline, waitUntil, call.signal, tries);
+        return await this.reserveWaitingIfInFlight(reserve, deadline, waitUntil, call.signal, tries);
       } catch (e) {
         if (e instanceof Refused && this.sentKeys.dropIfUnsupported(e, reserve)) continue;
         if (!(e instanceof Refused) || seen.has(e.code)) throw e;
@@ -294,7 +294,7 @@ export class Cluster {
     return true;
   }
 
-  private reserve(reserve: Record<string, unknown>, deadline: number, waitUntil: number, signal?: AbortSignal, unanswered?: Unanswered): Promise<Answer> {
+  private reserveWaitingIfInFlight(reserve: Record<string, unknown>, deadline: number, waitUntil: number, signal?: AbortSignal, unanswered?: Unanswered): Promise<Answer> {
     const send = (): Promise<Answer> =>
       this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal, unanswered }, (response) => checkReserveResponse(reserve, response));
     return now() < waitUntil ? this.retryWhileKeyInFlight(send, waitUntil, signal) : send();
@@ -404,7 +404,7 @@ export class Cluster {
     const deadline = now() + this.settleTimeout;
     return async () => {
       if (now() >= deadline) throw refused("idempotency_unavailable", "it is too late for a cluster below feature level 6");
-      const { body } = await this.reserve(merged(reserve, { sentKey: undefined }), deadline, 0);
+      const { body } = await this.reserveWaitingIfInFlight(merged(reserve, { sentKey: undefined }), deadline, 0);
       if (body.outcome !== "reserved") return;
       const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release
       await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the response to the claim was lost; nothing ran" });

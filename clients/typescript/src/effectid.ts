@@ -4,7 +4,7 @@ import type { Warn } from "./warnings.js";
 const MISSING_ID_HINT = "only a call with redriveFor has one, and it does not pass to the guarded calls inside";
 
 /** Returns the effect id of an attempt, without a warning if it has none. */
-export const effectIdOf = (attempt: Pick<Attempt, "effectId">): string | undefined => ("effectId" in attempt ? attempt.effectId : undefined);
+export const attemptEffectIdWithoutWarning = (attempt: Pick<Attempt, "effectId">): string | undefined => ("effectId" in attempt ? attempt.effectId : undefined);
 
 /**
  * Returns the effect id and the suffix, with nothing between them. Send it as the receiver's
@@ -13,14 +13,14 @@ export const effectIdOf = (attempt: Pick<Attempt, "effectId">): string | undefin
 export function effectIdWith(attempt: Pick<Attempt, "key" | "effectId"> | undefined, suffix = ""): string {
   if (typeof suffix !== "string") throw new TypeError(`the suffix of an effect id is a string, not ${String(suffix)}`);
   if (typeof attempt !== "object" || attempt === null) throw new Error(`there is no attempt, and so no effect id: ${MISSING_ID_HINT}`);
-  const id = effectIdOf(attempt);
+  const id = attemptEffectIdWithoutWarning(attempt);
   // Not NotStarted: the work may have had other effects by now.
   if (!id) throw new Error(`${attempt.key} has no effect id: ${MISSING_ID_HINT}`);
   return id + suffix;
 }
 
 /** Warns when a missing id is read: in a template, it is the same text for every key. */
-class MissingEffectIdWarner implements ProxyHandler<Attempt> {
+class UndefinedEffectIdReadWarner implements ProxyHandler<Attempt> {
   constructor(private readonly warn: Warn) {}
 
   get(attempt: Attempt, name: string | symbol): unknown {
@@ -33,4 +33,4 @@ class MissingEffectIdWarner implements ProxyHandler<Attempt> {
 }
 
 /** Returns an attempt without an effect id as its work gets it. A getter would make `"effectId" in attempt` true. */
-export const warningOfMissingId = (attempt: Attempt, warn: Warn): Attempt => new Proxy(attempt, new MissingEffectIdWarner(warn));
+export const warningOfMissingId = (attempt: Attempt, warn: Warn): Attempt => new Proxy(attempt, new UndefinedEffectIdReadWarner(warn));

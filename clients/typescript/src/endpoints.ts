@@ -1,6 +1,6 @@
 // The base URLs of nodes: as users write them, and as the cluster lists them.
 import { env } from "./platform.js";
-import { isObject, builtinClassName } from "./tags.js";
+import { isNonArrayObject, builtinClassName } from "./tags.js";
 import type { Warn } from "./warnings.js";
 
 const DEFAULT_ENDPOINT = "http://127.0.0.1:4747";
@@ -14,7 +14,7 @@ function toEndpointList(given: unknown): string[] {
   if (typeof given === "string") return URL_WITH_PATH.test(given) ? [given] : splitEndpointList(given).length ? splitEndpointList(given) : [""];
   if (given instanceof URL) return [given.href];
   if (Array.isArray(given) || given instanceof Set) return [...given].flatMap(toEndpointList);
-  const hint = isObject(given) ? ": options come second, as in onced(endpoints, options)" : "";
+  const hint = isNonArrayObject(given) ? ": options come second, as in onced(endpoints, options)" : "";
   throw new TypeError(`endpoints: pass a text such as "http://127.0.0.1:4747", or an array of them, not ${builtinClassName(given)}${hint}`);
 }
 
@@ -26,10 +26,10 @@ export function configuredEndpoints(given: unknown, warn: Warn): string[] {
     if (given !== undefined && !list.length) throw new TypeError("endpoints: the list is empty: name a node, or pass undefined to use ONCED_ENDPOINTS or the default address");
     if (given !== undefined) warn("the list of endpoints is empty, so ONCED_ENDPOINTS is used: pass undefined if that is intended");
   }
-  return list.length ? [...new Set(list.map(parseEndpoint))] : [DEFAULT_ENDPOINT];
+  return list.length ? [...new Set(list.map(normalizeEndpointUrl))] : [DEFAULT_ENDPOINT];
 }
 
-function parseEndpoint(text: string): string {
+function normalizeEndpointUrl(text: string): string {
   const base = (text.includes("://") ? text : `http://${text}`).trim().replace(/\/+$/, "");
   let url: URL | undefined;
   try {
@@ -44,10 +44,10 @@ function parseEndpoint(text: string): string {
 }
 
 /** Reports whether base is valid only on the machine itself, such as localhost. */
-const isLocalOnlyHost = (base: string): boolean => /^(localhost|127\.\d+\.\d+\.\d+|0\.0\.0\.0|\[::1?\])$/.test(new URL(base).hostname);
+const isLocalhostUrl = (base: string): boolean => /^(localhost|127\.\d+\.\d+\.\d+|0\.0\.0\.0|\[::1?\])$/.test(new URL(base).hostname);
 
 /** Reports whether others on the network could read what is sent to base. */
-export const exposes = (base: string): boolean => !base.startsWith("https:") && !isLocalOnlyHost(base);
+export const exposes = (base: string): boolean => !base.startsWith("https:") && !isLocalhostUrl(base);
 
 /**
  * Returns the endpoint of a node that another node has listed. Returns undefined if this client
@@ -58,8 +58,8 @@ export function neighbour(node: string, address?: string): string | undefined {
   if (!address) return undefined;
   const { protocol } = new URL(node);
   try {
-    const base = parseEndpoint(address.includes("://") ? address : `${protocol}//${address}`), url = new URL(base);
-    return url.protocol !== protocol || url.pathname !== "/" || (isLocalOnlyHost(base) && !isLocalOnlyHost(node)) ? undefined : base;
+    const base = normalizeEndpointUrl(address.includes("://") ? address : `${protocol}//${address}`), url = new URL(base);
+    return url.protocol !== protocol || url.pathname !== "/" || (isLocalhostUrl(base) && !isLocalhostUrl(node)) ? undefined : base;
   } catch {
     return undefined;
   }

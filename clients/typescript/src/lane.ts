@@ -91,7 +91,7 @@ export class BatchQueue {
 
   constructor(private readonly endpoint: SharedEndpointState, private readonly maxConnections: number, private readonly mode: BatchMode = "all") {}
 
-  get isIdle(): boolean {
+  get hasNoRequestInFlight(): boolean {
     return this.inFlight === 0;
   }
 

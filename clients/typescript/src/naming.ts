@@ -9,7 +9,7 @@ const MAX_CAUSE_DEPTH = 4; // errors that are looked at, each the cause of the o
 export const isValidCorrelationId = (id: unknown): id is string => typeof id === "string" && /^[ -~]{1,128}$/.test(id);
 
 /** Sends keys as their callers sent them, unless a node of 0.3.0 or older has just refused one. */
-export class SentKeyField {
+export class CallersOriginalKeyField {
   private omitUntil = -Infinity;
 
   /** Returns the field `sentKey` of a reserve. */

@@ -23,7 +23,7 @@ export const tryRequestDigestSync = (request: unknown): string | undefined => (i
 /** Returns the digest of a request in which containers count by their content. It adds the names of its classes to `classes`. */
 export async function requestDigest(request: unknown, warn: Warn, classes?: Set<string>): Promise<string> {
   if (isPlainJsonData(request, 0)) return digest(request);
-  const content = await NormalizedRequest.fromRequest(request, warn, (object) => {
+  const content = await NormalizedPayload.fromPayload(request, warn, (object) => {
     if (!isPlainObject(object)) classes?.add(className(object));
   });
   return digest(content.json);
@@ -33,15 +33,15 @@ export async function requestDigest(request: unknown, warn: Warn, classes?: Set<
 type ObjectVisitor = (object: object, members: Members) => void;
 
 /** The parts of a request that its digest covers. */
-export class NormalizedRequest {
+export class NormalizedPayload {
   json: unknown;
   private readonly files: [Blob, Members][] = [];
   private readonly unordered: Members[] = []; // the tags of sets and maps, inner ones first
 
   private constructor(private readonly warn: Warn, private readonly visitObject: ObjectVisitor) {}
 
-  static async fromRequest(request: unknown, warn: Warn, visitObject: ObjectVisitor): Promise<NormalizedRequest> {
-    const content = new NormalizedRequest(warn, visitObject);
+  static async fromPayload(request: unknown, warn: Warn, visitObject: ObjectVisitor): Promise<NormalizedPayload> {
+    const content = new NormalizedPayload(warn, visitObject);
     content.json = content.normalize(request, 0);
     for (const [file, members] of content.files) members.sha256 = await sha256(new Uint8Array(await file.arrayBuffer()));
     content.sortSetsAndMaps();
@@ -61,7 +61,7 @@ export class NormalizedRequest {
     }
     if (typeof value !== "object" || value === null) return value;
     if (depth === MAX_DEPTH) throw new TypeError(`the request nests deeper than ${MAX_DEPTH} levels`);
-    const container = this.normalizeContainer(value, depth);
+    const container = this.normalizeIfBuiltinClass(value, depth);
     if (container !== undefined) {
       warnIfContainerHasExtraFields(value, this.warn);
       return container;
@@ -81,7 +81,7 @@ export class NormalizedRequest {
   }
 
   /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
-  private normalizeContainer(value: object, depth: number): unknown {
+  private normalizeIfBuiltinClass(value: object, depth: number): unknown {
     if (Array.isArray(value)) return value.map((item) => this.normalizeNestedValue(item, depth));
 
     switch (builtinClassName(value)) {

@@ -1,6 +1,6 @@
 import { MAX_DEPTH } from "./canonical.js";
 import {
-  Members, Pairs, encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasStateHiddenFromJson, isObject, isPlainObject, builtinClassName, withTypeTag,
+  Members, Pairs, encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasStateHiddenFromJson, isNonArrayObject, isPlainObject, builtinClassName, withTypeTag,
 } from "./tags.js";
 import { Warn, messageOf } from "./warnings.js";
 
@@ -30,7 +30,7 @@ export async function finished(value: unknown): Promise<unknown> {
   for (const item of found) {
     let inside: Iterable<unknown> = [];
     if (Array.isArray(item) || item instanceof Map || item instanceof Set) inside = item.values();
-    else if (isObject(item) && isPlainObject(item)) inside = Object.values(Object.getOwnPropertyDescriptors(item)).map((member) => member.value);
+    else if (isNonArrayObject(item) && isPlainObject(item)) inside = Object.values(Object.getOwnPropertyDescriptors(item)).map((member) => member.value);
     for (const inner of inside) if (typeof inner === "object") found.add(inner);
   }
   const promises = [...found].filter((item) => builtinClassName(item) === "Promise");
@@ -72,7 +72,7 @@ class ResultEncoder {
       else this.toJsonCalls++;
       value = value.toJSON(name);
     }
-    if (isObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(builtinClassName(value))) value = value.valueOf();
+    if (isNonArrayObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(builtinClassName(value))) value = value.valueOf();
     if (typeof value !== "object" || value === null) return { json: this.encodeScalar(value, exact), first: value === 0 ? 0 : value }; // JSON writes -0 as 0
     if (depth === MAX_DEPTH) throw new TypeError(`it is circular, or nests deeper than ${MAX_DEPTH} levels`);
     if (Array.isArray(value)) {

@@ -124,12 +124,12 @@ export class CallSpan {
 export function traceCall<T>(namespace: string, operation: string | undefined, run: (span?: CallSpan) => Promise<T>): Promise<T> {
   let result: Promise<T> | undefined;
   callIgnoringErrors(() => otelGlobals()?.trace?.getTracer("onced", version).startActiveSpan(spanName(operation), (started) => {
-    result ??= runInSpan(started.isRecording() ? new CallSpan(started, namespace) : undefined, run);
+    result ??= runThenEndSpan(started.isRecording() ? new CallSpan(started, namespace) : undefined, run);
   }));
   return (result ??= run());
 }
 
-async function runInSpan<T>(span: CallSpan | undefined, run: (span?: CallSpan) => Promise<T>): Promise<T> {
+async function runThenEndSpan<T>(span: CallSpan | undefined, run: (span?: CallSpan) => Promise<T>): Promise<T> {
   let threw = false;
   try {
     return await run(span);

@@ -8,7 +8,7 @@ export type Pairs = Iterable<[string, unknown]>;
 /** Returns the built-in class of a value. Unlike instanceof it works across realms. */
 export const builtinClassName = (value: unknown): string => Object.prototype.toString.call(value).slice(8, -1);
 
-export const isObject = (value: unknown): value is Members => typeof value === "object" && value !== null && !Array.isArray(value);
+export const isNonArrayObject = (value: unknown): value is Members => typeof value === "object" && value !== null && !Array.isArray(value);
 
 /** Reports whether an object has no class. */
 export const isPlainObject = (value: object): boolean => Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
@@ -47,7 +47,7 @@ function hasPrivateFieldsOrGetters(prototype: object): boolean {
 /** Returns the value that recorded JSON stands for. A tag that cannot be read stays as it is. */
 export function untag(json: unknown): unknown {
   if (Array.isArray(json)) return json.map(untag);
-  if (!isObject(json)) return json;
+  if (!isNonArrayObject(json)) return json;
   if (!("$onced" in json)) return decodeTypeTagsInMembers(json);
   try {
     assertWellFormedTypeTag(Object.keys(json).every((name) => ["$onced", "value", "as", "zone"].includes(name)));
@@ -62,7 +62,7 @@ function assertWellFormedTypeTag(condition: boolean): asserts condition {
 }
 
 function decodeTypeTagsInMembers(json: unknown): Members {
-  assertWellFormedTypeTag(isObject(json));
+  assertWellFormedTypeTag(isNonArrayObject(json));
   return Object.fromEntries(Object.entries(json).map(([name, value]) => [name, untag(value)]));
 }
 

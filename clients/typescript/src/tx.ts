@@ -58,15 +58,15 @@ class Ended extends Error {
   override message = "the function ended the transaction itself, so a part of its work may be committed: check that, then run onced resolve. Leave COMMIT and ROLLBACK to tx";
 }
 
-const resultToResponseFields = ({ json }: Result): Partial<MarkerOutcome> => (json === undefined ? { responseOmitted: true } : { response: json });
+const resultToMarkerFields = ({ json }: Result): Partial<MarkerOutcome> => (json === undefined ? { responseOmitted: true } : { response: json });
 
 const sqlState = (error: unknown): unknown => (error as { code?: unknown } | undefined)?.code;
 
 const asNotStartedError = (cause: unknown, remedy = ""): NotStarted =>
-  cause instanceof NotStarted ? cause : Object.assign(new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause }), httpErrorFields(cause));
+  cause instanceof NotStarted ? cause : Object.assign(new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause }), webFrameworkErrorFields(cause));
 
 /** Returns the fields by which frameworks and guards know an error of http-errors or Hono, so that a 404 does not become a 500 or a doubt. */
-function httpErrorFields(error: unknown): object {
+function webFrameworkErrorFields(error: unknown): object {
   const { status, statusCode, expose, headers, res, getResponse } = Object(error) as Record<string, unknown>;
   if (typeof getResponse === "function") return { status, res, getResponse: getResponse.bind(error) };
   return typeof expose === "boolean" && typeof status === "number" && status === statusCode ? { status, statusCode, expose: false, headers } : {};
@@ -167,7 +167,7 @@ export class Transaction<H> {
     try {
       attempt.signal.throwIfAborted();
       const own = await tx.lend(async (handle) => resultOf(await finished(await runMarkedAsInsideTx(() => this.run(handle, attempt))), warn));
-      const text = this.encodeAndRememberOutcome(own, { verdict: "committed", ...resultToResponseFields(own) });
+      const text = this.encodeAndRememberOutcome(own, { verdict: "committed", ...resultToMarkerFields(own) });
       const previousSession = await tx.query(SQL_SWITCH, ...(this.markerSession ?? []).slice(0, 3));
       this.endedByFunction = previousSession === undefined || (await tx.query(SQL_STORE, text, this.effectId, ...JSON.parse(previousSession).slice(0, 2))) === undefined;
       if (this.endedByFunction) throw new Error("the marker is not in the transaction any more");
@@ -185,7 +185,7 @@ export class Transaction<H> {
     }
     if (cause instanceof OncedError && cause.key) throw cause; // from another call inside the function, which had an effect outside
     if (isVerdict(cause) && cause instanceof Failed) {
-      const response = cause.response === undefined ? {} : resultToResponseFields(resultOf(cause.response, this.hold.warn));
+      const response = cause.response === undefined ? {} : resultToMarkerFields(resultOf(cause.response, this.hold.warn));
       const text = this.encodeAndRememberOutcome(cause, { verdict: "failed", errorCode: cause.code, ...response });
       try {
         return (await this.transactUnlessMarkerExists(text)) ?? text;

@@ -95,7 +95,7 @@ function prismaAdapter(db: Prisma): Database<unknown> {
   if (!/^postgres/.test(db._activeProvider ?? "postgresql")) throwUnusableDatabase("Prisma", `it needs PostgreSQL, and this is ${db._activeProvider}`);
   return {
     async transact(run, isolation) {
-      const gate = new TransactionQueryGate(), cancelled = cancelledStandbyWaitCounter(db._engineConfig?.adapter?.externalPool);
+      const gate = new TransactionQueryGate(), cancelled = cancelledPgReplicationWaitCounter(db._engineConfig?.adapter?.externalPool);
       let ownStatement: string | undefined, txid: string | undefined, before = 0;
       const $allOperations = ({ args, query, __internalParams }: PrismaOperation): PromiseLike<unknown> => {
         if (__internalParams?.transaction?.kind === "batch") throw new Error(QUERIES_MOVED_MESSAGE);
@@ -124,7 +124,7 @@ const watchedPools = new WeakMap<object, { count: number }>();
  * Counts the cancelled waits for a standby on all connections of a pool, because Prisma shows neither warnings nor
  * the connection of a transaction. A pool that Prisma's adapter has made for itself is out of reach.
  */
-function cancelledStandbyWaitCounter(pool: unknown): { count: number } {
+function cancelledPgReplicationWaitCounter(pool: unknown): { count: number } {
   if (!isPool(pool)) return { count: 0 };
   const known = watchedPools.get(pool);
   if (known) return known;

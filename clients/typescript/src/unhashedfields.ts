@@ -65,14 +65,14 @@ export function warnIfToJsonOmitsFields(value: unknown, json: unknown, warn: War
 
 function fieldsOmittedByToJson(value: object, json: unknown): string[] {
   try {
-    return typeof json === "object" && json !== null ? fieldsMissingFromJsonObject(value, json) : fieldsMissingFromJsonString(value, String(json));
+    return typeof json === "object" && json !== null ? fieldsOmittedByToJsonObject(value, json) : fieldsOmittedByToJsonString(value, String(json));
   } catch {
     return ["a field that cannot be read"]; // its getter must not fail the call
   }
 }
 
 /** Returns the fields that the object from toJSON lacks. One may have another name there, or another type. */
-function fieldsMissingFromJsonObject(value: object, json: object): string[] {
+function fieldsOmittedByToJsonObject(value: object, json: object): string[] {
   const members = json as Members, unhashed: string[] = [];
   let shown: Set<unknown> | undefined;
   for (const [name, field] of Object.entries(value)) {
@@ -88,7 +88,7 @@ function fieldsMissingFromJsonObject(value: object, json: object): string[] {
 }
 
 /** Returns the fields that the text from toJSON lacks. Numbers do not count, since dates and decimals keep theirs in other forms. */
-function fieldsMissingFromJsonString(value: object, json: string): string[] {
+function fieldsOmittedByToJsonString(value: object, json: string): string[] {
   const texts = Object.entries(value).filter(([, field]) => typeof field === "string" && !json.toLowerCase().includes(field.toLowerCase()));
   if (texts.length && typeof value.valueOf?.() !== "number") return texts.map(([name]) => name);
   return MASK.test(json) && builtinClassName(value) === "Object" ? ["its value"] : [];

@@ -16,7 +16,7 @@ async function digestMatcherWithoutAddedFields(request, added) {
     if (!added.length)
         return undefined;
     const named = [...new Set(added)].map((name) => ({ name, byType: new Map() }));
-    const content = await request_js_1.NormalizedRequest.fromRequest(request, () => undefined, (object, members) => {
+    const content = await request_js_1.NormalizedPayload.fromPayload(request, () => undefined, (object, members) => {
         for (const { name, byType } of named) {
             if (members[name] !== null)
                 continue;
@@ -45,10 +45,10 @@ async function anyOmissionMatchesDigest(content, candidates, wanted) {
             await yieldToEventLoop();
             sliceEnds = (0, platform_js_1.now)() + TIME_SLICE;
         }
-        setFieldsTo(dropped, undefined);
+        omitOrRestoreNullFields(dropped, undefined);
         content.sortSetsAndMaps();
         const text = (0, canonical_js_1.canonical)(content.json);
-        setFieldsTo(dropped, null);
+        omitOrRestoreNullFields(dropped, null);
         if (`sha256-${await (0, platform_js_1.sha256)(text)}` === wanted)
             return true;
         tried++;
@@ -67,7 +67,7 @@ function yieldToEventLoop() {
     lastTurn = lastTurn.then(turn);
     return lastTurn;
 }
-function setFieldsTo(fields, value) {
+function omitOrRestoreNullFields(fields, value) {
     for (const { name, objects } of fields) {
         for (const object of objects)
             object[name] = value;

@@ -33,7 +33,7 @@ class Cluster {
         this.doubtFirstSeenAt = new Map(); // when attempts were first known to be in doubt
         this.requestClasses = new requestclasses_js_1.RequestClassMismatchWarner();
         this.background = shared?.background ?? new background_js_1.Background();
-        this.sentKeys = shared?.sentKeys ?? new naming_js_1.SentKeyField();
+        this.sentKeys = shared?.sentKeys ?? new naming_js_1.CallersOriginalKeyField();
         this.abortableClaims = shared?.abortableClaims ?? new Map();
         this.backlog = shared?.backlog ?? new backlog_js_1.OutcomeRetryQueue({
             namespace: nodes.namespace,
@@ -183,7 +183,7 @@ class Cluster {
             if (granted.body.outcome === "replayed")
                 return { record: granted.body.record, response: () => (0, jsontext_js_1.rawJsonMember)((0, jsontext_js_1.rawJsonMember)(granted.text(), "record"), "response") };
             const hold = new hold_js_1.Hold(this, granted, call);
-            if (call.redriveFor !== undefined && !(0, effectid_js_1.effectIdOf)(hold.attempt) && !call.idOptional) {
+            if (call.redriveFor !== undefined && !(0, effectid_js_1.attemptEffectIdWithoutWarning)(hold.attempt) && !call.idOptional) {
                 hold.attempt.effectId = await (0, platform_js_1.randomId)();
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }
@@ -222,7 +222,7 @@ class Cluster {
     async reserveAdjustingAfterRefusals(call, reserve, tries, deadline, waitUntil) {
         for (const seen = new Set();;) {
             try {
-                return await this.reserve(reserve, deadline, waitUntil, call.signal, tries);
+                return await this.reserveWaitingIfInFlight(reserve, deadline, waitUntil, call.signal, tries);
             }
             catch (e) {
                 if (e instanceof errors_js_1.Refused && this.sentKeys.dropIfUnsupported(e, reserve))
@@ -287,7 +287,7 @@ class Cluster {
         reserve.requestHash = record.requestHash;
         return true;
     }
-    reserve(reserve, deadline, waitUntil, signal, unanswered) {
+    reserveWaitingIfInFlight(reserve, deadline, waitUntil, signal, unanswered) {
         const send = () => this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal, unanswered }, (response) => checkReserveResponse(reserve, response));
         return (0, platform_js_1.now)() < waitUntil ? this.retryWhileKeyInFlight(send, waitUntil, signal) : send();
     }
@@ -397,7 +397,7 @@ class Cluster {
         return async () => {
             if ((0, platform_js_1.now)() >= deadline)
                 throw (0, errors_js_1.refused)("idempotency_unavailable", "it is too late for a cluster below feature level 6");
-            const { body } = await this.reserve((0, platform_js_1.merged)(reserve, { sentKey: undefined }), deadline, 0);
+            const { body } = await this.reserveWaitingIfInFlight((0, platform_js_1.merged)(reserve, { sentKey: undefined }), deadline, 0);
             if (body.outcome !== "reserved")
                 return;
             const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release

@@ -32,7 +32,7 @@ class Connections {
      */
     async sendLongPollReserve(message) {
         const { claims, waits } = this.queues, mayBatch = this.isBatchingEnabled(), began = (0, platform_js_1.now)();
-        if (mayBatch ? !waits.isIdle : waits.isAtConnectionLimit) {
+        if (mayBatch ? !waits.hasNoRequestInFlight : waits.isAtConnectionLimit) {
             const response = await claims.sendOrEnqueue({ ...message, parked: 0 }, mayBatch);
             const parked = Math.trunc(message.parked - ((0, platform_js_1.now)() - began));
             if (response.body?.code !== "idempotency_in_flight" || waits.isAtConnectionLimit || parked < 1)

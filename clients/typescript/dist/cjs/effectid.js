@@ -1,11 +1,11 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.warningOfMissingId = exports.effectIdOf = void 0;
+exports.warningOfMissingId = exports.attemptEffectIdWithoutWarning = void 0;
 exports.effectIdWith = effectIdWith;
 const MISSING_ID_HINT = "only a call with redriveFor has one, and it does not pass to the guarded calls inside";
 /** Returns the effect id of an attempt, without a warning if it has none. */
-const effectIdOf = (attempt) => ("effectId" in attempt ? attempt.effectId : undefined);
-exports.effectIdOf = effectIdOf;
+const attemptEffectIdWithoutWarning = (attempt) => ("effectId" in attempt ? attempt.effectId : undefined);
+exports.attemptEffectIdWithoutWarning = attemptEffectIdWithoutWarning;
 /**
  * Returns the effect id and the suffix, with nothing between them. Send it as the receiver's
  * idempotency key, with another suffix for each effect. Throws an ordinary error if there is no id.
@@ -15,14 +15,14 @@ function effectIdWith(attempt, suffix = "") {
         throw new TypeError(`the suffix of an effect id is a string, not ${String(suffix)}`);
     if (typeof attempt !== "object" || attempt === null)
         throw new Error(`there is no attempt, and so no effect id: ${MISSING_ID_HINT}`);
-    const id = (0, exports.effectIdOf)(attempt);
+    const id = (0, exports.attemptEffectIdWithoutWarning)(attempt);
     // Not NotStarted: the work may have had other effects by now.
     if (!id)
         throw new Error(`${attempt.key} has no effect id: ${MISSING_ID_HINT}`);
     return id + suffix;
 }
 /** Warns when a missing id is read: in a template, it is the same text for every key. */
-class MissingEffectIdWarner {
+class UndefinedEffectIdReadWarner {
     constructor(warn) {
         this.warn = warn;
     }
@@ -35,5 +35,5 @@ class MissingEffectIdWarner {
     }
 }
 /** Returns an attempt without an effect id as its work gets it. A getter would make `"effectId" in attempt` true. */
-const warningOfMissingId = (attempt, warn) => new Proxy(attempt, new MissingEffectIdWarner(warn));
+const warningOfMissingId = (attempt, warn) => new Proxy(attempt, new UndefinedEffectIdReadWarner(warn));
 exports.warningOfMissingId = warningOfMissingId;

@@ -18,7 +18,7 @@ function toEndpointList(given) {
         return [given.href];
     if (Array.isArray(given) || given instanceof Set)
         return [...given].flatMap(toEndpointList);
-    const hint = (0, tags_js_1.isObject)(given) ? ": options come second, as in onced(endpoints, options)" : "";
+    const hint = (0, tags_js_1.isNonArrayObject)(given) ? ": options come second, as in onced(endpoints, options)" : "";
     throw new TypeError(`endpoints: pass a text such as "http://127.0.0.1:4747", or an array of them, not ${(0, tags_js_1.builtinClassName)(given)}${hint}`);
 }
 /** Returns the endpoints of a client. An empty list never stands for the default address, where another cluster may run. */
@@ -31,9 +31,9 @@ function configuredEndpoints(given, warn) {
         if (given !== undefined)
             warn("the list of endpoints is empty, so ONCED_ENDPOINTS is used: pass undefined if that is intended");
     }
-    return list.length ? [...new Set(list.map(parseEndpoint))] : [DEFAULT_ENDPOINT];
+    return list.length ? [...new Set(list.map(normalizeEndpointUrl))] : [DEFAULT_ENDPOINT];
 }
-function parseEndpoint(text) {
+function normalizeEndpointUrl(text) {
     const base = (text.includes("://") ? text : `http://${text}`).trim().replace(/\/+$/, "");
     let url;
     try {
@@ -48,9 +48,9 @@ function parseEndpoint(text) {
     return base;
 }
 /** Reports whether base is valid only on the machine itself, such as localhost. */
-const isLocalOnlyHost = (base) => /^(localhost|127\.\d+\.\d+\.\d+|0\.0\.0\.0|\[::1?\])$/.test(new URL(base).hostname);
+const isLocalhostUrl = (base) => /^(localhost|127\.\d+\.\d+\.\d+|0\.0\.0\.0|\[::1?\])$/.test(new URL(base).hostname);
 /** Reports whether others on the network could read what is sent to base. */
-const exposes = (base) => !base.startsWith("https:") && !isLocalOnlyHost(base);
+const exposes = (base) => !base.startsWith("https:") && !isLocalhostUrl(base);
 exports.exposes = exposes;
 /**
  * Returns the endpoint of a node that another node has listed. Returns undefined if this client
@@ -62,8 +62,8 @@ function neighbour(node, address) {
         return undefined;
     const { protocol } = new URL(node);
     try {
-        const base = parseEndpoint(address.includes("://") ? address : `${protocol}//${address}`), url = new URL(base);
-        return url.protocol !== protocol || url.pathname !== "/" || (isLocalOnlyHost(base) && !isLocalOnlyHost(node)) ? undefined : base;
+        const base = normalizeEndpointUrl(address.includes("://") ? address : `${protocol}//${address}`), url = new URL(base);
+        return url.protocol !== protocol || url.pathname !== "/" || (isLocalhostUrl(base) && !isLocalhostUrl(node)) ? undefined : base;
     }
     catch {
         return undefined;

@@ -39,7 +39,7 @@ export declare class BatchQueue {
     private timer?;
     private readonly handshakes;
     constructor(endpoint: SharedEndpointState, maxConnections: number, mode?: BatchMode);
-    get isIdle(): boolean;
+    get hasNoRequestInFlight(): boolean;
     /** Whether one more try that is sent alone would have to wait for a response to another. */
     get isAtConnectionLimit(): boolean;
     sendOrEnqueue(message: Try, mayBatch: boolean): Promise<NodeResponse>;

@@ -1,7 +1,7 @@
 import type { Refused } from "./errors.js";
 export declare const isValidCorrelationId: (id: unknown) => id is string;
 /** Sends keys as their callers sent them, unless a node of 0.3.0 or older has just refused one. */
-export declare class SentKeyField {
+export declare class CallersOriginalKeyField {
     private omitUntil;
     /** Returns the field `sentKey` of a reserve. */
     sanitizeOrOmit(sent: unknown, stored: string): string | undefined;

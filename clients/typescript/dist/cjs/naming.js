@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.reasonOf = exports.SentKeyField = exports.isValidCorrelationId = void 0;
+exports.reasonOf = exports.CallersOriginalKeyField = exports.isValidCorrelationId = void 0;
 exports.withDoubtReason = withDoubtReason;
 exports.describeCauseChainTypes = describeCauseChainTypes;
 const platform_js_1 = require("./platform.js");
@@ -10,7 +10,7 @@ const MAX_CAUSE_DEPTH = 4; // errors that are looked at, each the cause of the o
 const isValidCorrelationId = (id) => typeof id === "string" && /^[ -~]{1,128}$/.test(id);
 exports.isValidCorrelationId = isValidCorrelationId;
 /** Sends keys as their callers sent them, unless a node of 0.3.0 or older has just refused one. */
-class SentKeyField {
+class CallersOriginalKeyField {
     constructor() {
         this.omitUntil = -Infinity;
     }
@@ -29,7 +29,7 @@ class SentKeyField {
         return true;
     }
 }
-exports.SentKeyField = SentKeyField;
+exports.CallersOriginalKeyField = CallersOriginalKeyField;
 const doubtReasons = new WeakMap();
 /** Gives an error that this package has made the reason to record if it leaves a key uncertain. */
 function withDoubtReason(error, reason) {

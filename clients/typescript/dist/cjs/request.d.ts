@@ -7,21 +7,21 @@ export declare function requestDigest(request: unknown, warn: Warn, classes?: Se
 /** Gets each object with fields, and the copy that stands for it. */
 type ObjectVisitor = (object: object, members: Members) => void;
 /** The parts of a request that its digest covers. */
-export declare class NormalizedRequest {
+export declare class NormalizedPayload {
     private readonly warn;
     private readonly visitObject;
     json: unknown;
     private readonly files;
     private readonly unordered;
     private constructor();
-    static fromRequest(request: unknown, warn: Warn, visitObject: ObjectVisitor): Promise<NormalizedRequest>;
+    static fromPayload(request: unknown, warn: Warn, visitObject: ObjectVisitor): Promise<NormalizedPayload>;
     /** Puts the items of sets and maps into their canonical order. */
     sortSetsAndMaps(): void;
     private normalize;
     private normalizeNestedValue;
     private normalizePairs;
     /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
-    private normalizeContainer;
+    private normalizeIfBuiltinClass;
     private tagSetOrMapForSorting;
 }
 export {};

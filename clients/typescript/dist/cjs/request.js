@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.NormalizedRequest = exports.tryRequestDigestSync = void 0;
+exports.NormalizedPayload = exports.tryRequestDigestSync = void 0;
 exports.requestDigest = requestDigest;
 const bytes_js_1 = require("./bytes.js");
 const canonical_js_1 = require("./canonical.js");
@@ -26,22 +26,22 @@ exports.tryRequestDigestSync = tryRequestDigestSync;
 async function requestDigest(request, warn, classes) {
     if (isPlainJsonData(request, 0))
         return (0, canonical_js_1.digest)(request);
-    const content = await NormalizedRequest.fromRequest(request, warn, (object) => {
+    const content = await NormalizedPayload.fromPayload(request, warn, (object) => {
         if (!(0, tags_js_1.isPlainObject)(object))
             classes?.add((0, tags_js_1.className)(object));
     });
     return (0, canonical_js_1.digest)(content.json);
 }
 /** The parts of a request that its digest covers. */
-class NormalizedRequest {
+class NormalizedPayload {
     constructor(warn, visitObject) {
         this.warn = warn;
         this.visitObject = visitObject;
         this.files = [];
         this.unordered = []; // the tags of sets and maps, inner ones first
     }
-    static async fromRequest(request, warn, visitObject) {
-        const content = new NormalizedRequest(warn, visitObject);
+    static async fromPayload(request, warn, visitObject) {
+        const content = new NormalizedPayload(warn, visitObject);
         content.json = content.normalize(request, 0);
         for (const [file, members] of content.files)
             members.sha256 = await (0, platform_js_1.sha256)(new Uint8Array(await file.arrayBuffer()));
@@ -63,7 +63,7 @@ class NormalizedRequest {
             return value;
         if (depth === canonical_js_1.MAX_DEPTH)
             throw new TypeError(`the request nests deeper than ${canonical_js_1.MAX_DEPTH} levels`);
-        const container = this.normalizeContainer(value, depth);
+        const container = this.normalizeIfBuiltinClass(value, depth);
         if (container !== undefined) {
             (0, unhashedfields_js_1.warnIfContainerHasExtraFields)(value, this.warn);
             return container;
@@ -80,7 +80,7 @@ class NormalizedRequest {
         return Array.from(given, ([key, item]) => [this.normalizeNestedValue(key, depth), this.normalizeNestedValue(item, depth)]);
     }
     /** Returns the content of a built-in class, or undefined for an object that counts by its fields. */
-    normalizeContainer(value, depth) {
+    normalizeIfBuiltinClass(value, depth) {
         if (Array.isArray(value))
             return value.map((item) => this.normalizeNestedValue(item, depth));
         switch ((0, tags_js_1.builtinClassName)(value)) {
@@ -122,4 +122,4 @@ class NormalizedRequest {
         return container;
     }
 }
-exports.NormalizedRequest = NormalizedRequest;
+exports.NormalizedPayload = NormalizedPayload;

@@ -29,7 +29,7 @@ async function finished(value) {
         let inside = [];
         if (Array.isArray(item) || item instanceof Map || item instanceof Set)
             inside = item.values();
-        else if ((0, tags_js_1.isObject)(item) && (0, tags_js_1.isPlainObject)(item))
+        else if ((0, tags_js_1.isNonArrayObject)(item) && (0, tags_js_1.isPlainObject)(item))
             inside = Object.values(Object.getOwnPropertyDescriptors(item)).map((member) => member.value);
         for (const inner of inside)
             if (typeof inner === "object")
@@ -78,7 +78,7 @@ class ResultEncoder {
                 this.toJsonCalls++;
             value = value.toJSON(name);
         }
-        if ((0, tags_js_1.isObject)(value) && ["Number", "String", "Boolean", "BigInt"].includes((0, tags_js_1.builtinClassName)(value)))
+        if ((0, tags_js_1.isNonArrayObject)(value) && ["Number", "String", "Boolean", "BigInt"].includes((0, tags_js_1.builtinClassName)(value)))
             value = value.valueOf();
         if (typeof value !== "object" || value === null)
             return { json: this.encodeScalar(value, exact), first: value === 0 ? 0 : value }; // JSON writes -0 as 0

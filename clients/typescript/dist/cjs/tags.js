@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.encodeTaggedBytes = exports.encodeMapEntry = exports.withTypeTag = exports.className = exports.hasToJSON = exports.isPlainObject = exports.isObject = exports.builtinClassName = void 0;
+exports.encodeTaggedBytes = exports.encodeMapEntry = exports.withTypeTag = exports.className = exports.hasToJSON = exports.isPlainObject = exports.isNonArrayObject = exports.builtinClassName = void 0;
 exports.hasStateHiddenFromJson = hasStateHiddenFromJson;
 exports.untag = untag;
 // Tags stand for values that JSON has no form for. clients/vectors/values.json lists them.
@@ -9,8 +9,8 @@ const platform_js_1 = require("./platform.js");
 /** Returns the built-in class of a value. Unlike instanceof it works across realms. */
 const builtinClassName = (value) => Object.prototype.toString.call(value).slice(8, -1);
 exports.builtinClassName = builtinClassName;
-const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
-exports.isObject = isObject;
+const isNonArrayObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
+exports.isNonArrayObject = isNonArrayObject;
 /** Reports whether an object has no class. */
 const isPlainObject = (value) => Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
 exports.isPlainObject = isPlainObject;
@@ -49,7 +49,7 @@ function hasPrivateFieldsOrGetters(prototype) {
 function untag(json) {
     if (Array.isArray(json))
         return json.map(untag);
-    if (!(0, exports.isObject)(json))
+    if (!(0, exports.isNonArrayObject)(json))
         return json;
     if (!("$onced" in json))
         return decodeTypeTagsInMembers(json);
@@ -66,7 +66,7 @@ function assertWellFormedTypeTag(condition) {
         throw new TypeError("a malformed tag");
 }
 function decodeTypeTagsInMembers(json) {
-    assertWellFormedTypeTag((0, exports.isObject)(json));
+    assertWellFormedTypeTag((0, exports.isNonArrayObject)(json));
     return Object.fromEntries(Object.entries(json).map(([name, value]) => [name, untag(value)]));
 }
 function expectArray(json) {

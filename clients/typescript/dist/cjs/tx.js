@@ -28,11 +28,11 @@ class Ended extends Error {
         this.message = "the function ended the transaction itself, so a part of its work may be committed: check that, then run onced resolve. Leave COMMIT and ROLLBACK to tx";
     }
 }
-const resultToResponseFields = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
+const resultToMarkerFields = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
 const sqlState = (error) => error?.code;
-const asNotStartedError = (cause, remedy = "") => cause instanceof errors_js_1.NotStarted ? cause : Object.assign(new errors_js_1.NotStarted(`nothing was committed: ${(0, warnings_js_1.messageOf)(cause)}${remedy}`, { cause }), httpErrorFields(cause));
+const asNotStartedError = (cause, remedy = "") => cause instanceof errors_js_1.NotStarted ? cause : Object.assign(new errors_js_1.NotStarted(`nothing was committed: ${(0, warnings_js_1.messageOf)(cause)}${remedy}`, { cause }), webFrameworkErrorFields(cause));
 /** Returns the fields by which frameworks and guards know an error of http-errors or Hono, so that a 404 does not become a 500 or a doubt. */
-function httpErrorFields(error) {
+function webFrameworkErrorFields(error) {
     const { status, statusCode, expose, headers, res, getResponse } = Object(error);
     if (typeof getResponse === "function")
         return { status, res, getResponse: getResponse.bind(error) };
@@ -141,7 +141,7 @@ class Transaction {
         try {
             attempt.signal.throwIfAborted();
             const own = await tx.lend(async (handle) => (0, result_js_1.resultOf)(await (0, result_js_1.finished)(await (0, txnested_js_1.runMarkedAsInsideTx)(() => this.run(handle, attempt))), warn));
-            const text = this.encodeAndRememberOutcome(own, { verdict: "committed", ...resultToResponseFields(own) });
+            const text = this.encodeAndRememberOutcome(own, { verdict: "committed", ...resultToMarkerFields(own) });
             const previousSession = await tx.query(txstatements_js_1.SQL_SWITCH, ...(this.markerSession ?? []).slice(0, 3));
             this.endedByFunction = previousSession === undefined || (await tx.query(txstatements_js_1.SQL_STORE, text, this.effectId, ...JSON.parse(previousSession).slice(0, 2))) === undefined;
             if (this.endedByFunction)
@@ -161,7 +161,7 @@ class Transaction {
         if (cause instanceof errors_js_1.OncedError && cause.key)
             throw cause; // from another call inside the function, which had an effect outside
         if ((0, errors_js_1.isVerdict)(cause) && cause instanceof errors_js_1.Failed) {
-            const response = cause.response === undefined ? {} : resultToResponseFields((0, result_js_1.resultOf)(cause.response, this.hold.warn));
+            const response = cause.response === undefined ? {} : resultToMarkerFields((0, result_js_1.resultOf)(cause.response, this.hold.warn));
             const text = this.encodeAndRememberOutcome(cause, { verdict: "failed", errorCode: cause.code, ...response });
             try {
                 return (await this.transactUnlessMarkerExists(text)) ?? text;

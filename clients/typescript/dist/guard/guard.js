@@ -1,5 +1,5 @@
 import { ms } from "../duration.js";
-import { effectIdOf } from "../effectid.js";
+import { attemptEffectIdWithoutWarning } from "../effectid.js";
 import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
 import { merged, sha256 } from "../platform.js";
 import { traceCall } from "../span.js";
@@ -14,8 +14,8 @@ import { problemResponse, tooLarge } from "./problem.js";
 import { OMITTED_HEADER, buildReplayResponse } from "./record.js";
 import { validateGuardOptions, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
 import { Run, runOfRequest } from "./run.js";
-import { deriveKeysAndCredentialHashes, requireCallerIdentity, parseKeyHeader } from "./sender.js";
-import { SessionWarnings } from "./sessions.js";
+import { deriveKeysAndCredentialHashes, requireCallerIdentity, keyHeaderAsLatin1AndUtf8 } from "./sender.js";
+import { CookieAndCredentialWarner } from "./sessions.js";
 import { HttpStatusRules } from "./statuses.js";
 import { findKeyLikeFieldInBody, findKeyLikeFieldInText } from "./stray.js";
 import { warnIfUnguardedHasKey, warnOfIgnoredIdempotencyKey } from "./unguarded.js";
@@ -28,7 +28,7 @@ export class Guard {
         this.client = client;
         this.rules = rules;
         this.warn = warnings(); // apart from the client's, because callers choose the paths
-        this.sessionWarnings = new SessionWarnings(this.warn);
+        this.sessionWarnings = new CookieAndCredentialWarner(this.warn);
         if (!client?.cluster)
             throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
         validateGuardOptions(rules);
@@ -147,7 +147,7 @@ export class Guard {
         if (this.rules.redriveFor === undefined)
             return;
         changes.set(RECORD_HEADER, hold.attempt.key);
-        const effectId = effectIdOf(hold.attempt);
+        const effectId = attemptEffectIdWithoutWarning(hold.attempt);
         if (effectId || !effectIdReplacesKeyHeader(this.rules))
             changes.set(effectIdHeaderName(this.rules), effectId);
     }
@@ -162,7 +162,7 @@ export class Guard {
     }
     /** Returns who sent a request, and with which key. Throws refusals. */
     async readKeyAndCaller(request, of) {
-        const { rules } = this, { caller } = rules, keyDecodings = parseKeyHeader(this.keyHeader, headerValues(request.headers, this.keyHeader));
+        const { rules } = this, { caller } = rules, keyDecodings = keyHeaderAsLatin1AndUtf8(this.keyHeader, headerValues(request.headers, this.keyHeader));
         if (request.body.length > this.maxBody)
             throw tooLarge(this.maxBody);
         const identity = caller === "none" ? "" : await requireCallerIdentity(() => caller.call(rules, of), this.cluster.warn);

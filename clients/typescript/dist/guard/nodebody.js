@@ -3,7 +3,7 @@ import { concat, toUtf8 } from "../bytes.js";
 import { canonical } from "../canonical.js";
 import { Refused } from "../errors.js";
 import { override, sleep } from "../platform.js";
-import { isObject } from "../tags.js";
+import { isNonArrayObject } from "../tags.js";
 import { messageOf } from "../warnings.js";
 import { cutBody, tooLarge } from "./problem.js";
 const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept");
@@ -79,7 +79,7 @@ function isBodyFullyParsed(request) {
     const { body, headers } = request, type = headers["content-type"] ?? "";
     if (body === undefined || request.complete === false)
         return false;
-    if (!isObject(body))
+    if (!isNonArrayObject(body))
         return true;
     if (/^\s*multipart\//i.test(type))
         return false; // the files are elsewhere

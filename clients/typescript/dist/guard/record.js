@@ -1,7 +1,7 @@
 // Responses as they are recorded. The forms are those of the gateway.
 import { toBase64, sortPairsByName, fromLatin1, fromUtf8, toSpacedBase64, toLatin1, fromSpacedBase64, toUtf8 } from "../bytes.js";
 import { rawJsonMember } from "../jsontext.js";
-import { isObject } from "../tags.js";
+import { isNonArrayObject } from "../tags.js";
 import { HEADER_NAME, decodeHeaderAsUtf8, header, headerName, without } from "./message.js";
 /** Headers of a response that are meant for the guard, and do not reach the caller. */
 export const FOR_THE_GUARD = ["Onced-Ttl", "Onced-Guard"];
@@ -20,7 +20,7 @@ function survivesRedaction(text) {
 }
 /** Returns a response in at most limit bytes of JSON, if need be without its body and headers. */
 export function encodeResponseForRecord(response, limit) {
-    for (const form of candidateResponseEncodings(response, limit)) {
+    for (const form of storableResponseFormsBestFirst(response, limit)) {
         const text = JSON.stringify(form);
         if (3 * text.length <= limit || toUtf8(text).length <= limit)
             return form;
@@ -30,7 +30,7 @@ export function encodeResponseForRecord(response, limit) {
 /** Reports whether a recorded response lacks its body. */
 export const recordedResponseLacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
 /** Yields the forms of a response, the preferred one first. */
-function* candidateResponseEncodings({ status, headers, body, trailers }, limit) {
+function* storableResponseFormsBestFirst({ status, headers, body, trailers }, limit) {
     const perConnection = header(headers, "Connection").split(",").map((name) => headerName(name.trim()));
     const kept = sortPairsByName(without(headers, [...UNRECORDED_HEADERS, ...perConnection]));
     if (trailers?.length)
@@ -55,7 +55,7 @@ export function buildReplayResponse(settled, text) {
     // A Failed that a handler threw is a response even without a response.
     if ((settled.response ?? null) === null && (settled.status !== "failed" || settled.resolution))
         return undefined;
-    const { status, headers, body } = decodeRecordedResponse(settled.response) ?? parseOperatorWrittenResponse(settled, text());
+    const { status, headers, body } = decodeRecordedResponse(settled.response) ?? parseOperatorOrProbeResponse(settled, text());
     const valid = headers.filter(([name, value]) => HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
     const kept = without(valid.map(([name, value]) => [headerName(name), value]), UNRECORDED_HEADERS);
     kept.push(["Idempotent-Replayed", "true"]);
@@ -66,19 +66,19 @@ export function buildReplayResponse(settled, text) {
 }
 /** Distinguishes a response from a body that happens to have a member `status`. */
 function looksLikeHttpResponse(value, members) {
-    return isObject(value) && typeof value.status === "number" && /^[2-5]\d\d$/.test(String(value.status))
+    return isNonArrayObject(value) && typeof value.status === "number" && /^[2-5]\d\d$/.test(String(value.status))
         && Object.keys(value).every((name) => name === "status" || members.includes(name));
 }
 /** Reads headers that were written as text: a list of pairs, or an object. */
 function parseRecordedPlainHeaders(given) {
-    const pairs = isObject(given) ? Object.entries(given) : given ?? [];
+    const pairs = isNonArrayObject(given) ? Object.entries(given) : given ?? [];
     if (!Array.isArray(pairs) || !pairs.every((pair) => Array.isArray(pair) && pair.length === 2 && pair.every((part) => typeof part === "string")))
         return undefined;
     return pairs.map(([name, value]) => [headerName(name), fromLatin1(toUtf8(value))]);
 }
 /** Reads what a guard has recorded. */
 function decodeRecordedResponse(response) {
-    if (!looksLikeHttpResponse(response, ["headers", "headersBase64", "body", "bodyBase64"]) || isObject(response.headers))
+    if (!looksLikeHttpResponse(response, ["headers", "headersBase64", "body", "bodyBase64"]) || isNonArrayObject(response.headers))
         return undefined;
     const { status, body, bodyBase64, headersBase64 } = response, headers = parseRecordedPlainHeaders(response.headers);
     if (!headers || typeof (body ?? bodyBase64 ?? "") !== "string")
@@ -95,7 +95,7 @@ function decodeRecordedResponse(response) {
     }
 }
 /** Reads what a person or a probe has given: a whole response, or only a body. */
-function parseOperatorWrittenResponse({ status: verdict, errorCode = "", response }, text) {
+function parseOperatorOrProbeResponse({ status: verdict, errorCode = "", response }, text) {
     let status = verdict === "failed" ? Number(/^http_([45]\d\d)$/.exec(errorCode)?.[1] ?? 422) : 200, headers = [];
     if (looksLikeHttpResponse(response, ["headers", "body"])) {
         const given = parseRecordedPlainHeaders(response.headers);

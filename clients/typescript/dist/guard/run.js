@@ -111,7 +111,7 @@ export class Run {
         // An error handler that answers with a success may have done the work in another way.
         if (isVerdict(thrown) && !success)
             return thrown instanceof Failed && refusal ? new Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
-        if (this.isBodyTruncated(response))
+        if (this.isBodyShorterThanContentLength(response))
             return new Error("the response ended before its Content-Length");
         if (this.escapedError !== undefined && (refusal || isTrailingSlashRedirect(this.request, response))) {
             const name = this.escapedError.constructor?.name ?? "an error";
@@ -131,13 +131,13 @@ export class Run {
         // In a redrive, a redirect says nothing about the earlier attempts.
         return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the response was ${status}`);
     }
-    isBodyTruncated({ status, headers, body }) {
+    isBodyShorterThanContentLength({ status, headers, body }) {
         return hasBody(status) && this.request.method !== "HEAD" && body.length < (declaredLength(headers) ?? 0);
     }
     /** Says what came back, for the record of an uncertain key. */
     doubtReasonFor(response) {
         const error = this.escapedError ?? this.thrown, reason = `the response was ${response.status}`;
-        if (this.isBodyTruncated(response))
+        if (this.isBodyShorterThanContentLength(response))
             return `${reason}, and ended before its Content-Length`;
         return error === undefined ? reason : `${reason}, after ${describeCauseChainTypes(error)}`;
     }

@@ -9,7 +9,7 @@ export interface KeyAndCaller {
  * Returns the decodings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
  */
-export declare function parseKeyHeader(name: string, lines: string[]): string[];
+export declare function keyHeaderAsLatin1AndUtf8(name: string, lines: string[]): string[];
 /** Returns the identity that the caller function gives. Refuses one that names nobody. */
 export declare function requireCallerIdentity(caller: () => unknown, warn: Warn): Promise<string>;
 /** How a request is known to the cluster. */

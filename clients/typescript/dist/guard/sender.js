@@ -9,7 +9,7 @@ const MAX_FORMER_KEYS = 4;
  * Returns the decodings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
  */
-export function parseKeyHeader(name, lines) {
+export function keyHeaderAsLatin1AndUtf8(name, lines) {
     if (!lines.length)
         throw new Refused("idempotency_key_missing", `the request has no ${name} header: send one that names this intent`);
     const text = lines[0].trim(), quoted = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/.exec(text);

@@ -1,7 +1,7 @@
 import type { Warn } from "../warnings.js";
 import type { Fields } from "./message.js";
 /** Its methods take the headers of a response that is recorded. They never log a value. */
-export declare class SessionWarnings {
+export declare class CookieAndCredentialWarner {
     private readonly warn;
     private readonly warnedRoutes;
     private readonly warnedHeaders;

@@ -2,7 +2,7 @@ import { UNRECORDED_HEADERS } from "./record.js";
 const MAX_WARNINGS = 20; // of each kind: callers choose the paths, and a handler may echo their headers
 const SESSION_HEADER = /auth|token|session|secret|password|jwt/i;
 /** Its methods take the headers of a response that is recorded. They never log a value. */
-export class SessionWarnings {
+export class CookieAndCredentialWarner {
     constructor(warn) {
         this.warn = warn;
         this.warnedRoutes = new Set();

@@ -1,5 +1,5 @@
 // Finds a key in the query or body of a request that passes unguarded for lack of one.
-import { isObject } from "../tags.js";
+import { isNonArrayObject } from "../tags.js";
 /** The bytes of a body that are searched. */
 export const MOST_SEARCHED = 64 << 10;
 const MAX_SEARCHED_VALUES = 2000; // of a parsed body
@@ -16,7 +16,7 @@ export function findKeyLikeFieldInBody(body) {
         const inText = typeof value === "string" && findKeyLikeFieldInText(value.slice(0, MOST_SEARCHED));
         if (inText)
             return inText;
-        if (!isObject(value) && !Array.isArray(value))
+        if (!isNonArrayObject(value) && !Array.isArray(value))
             continue;
         for (const [name, member] of Object.entries(value)) {
             const hasValue = typeof member === "number" || (typeof member === "string" && member !== "");

@@ -55,7 +55,7 @@ export declare class Namespace {
     private updateAndGetPolicy;
     private reserveKey;
     /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
-    private newOrReusedEffectId;
+    private newOrReusedEffectIdAndWindow;
     /** Prepares an uncertain record for its next attempt, or refuses that. */
     private admitRedriveOrRefuse;
     private checkLeaseRenewable;

@@ -173,7 +173,7 @@ export class Namespace {
             if (status === "uncertain")
                 this.admitRedriveOrRefuse(record, window, credentialHash, body.lease);
             else
-                record.effect = window ? this.newOrReusedEffectId(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
+                record.effect = window ? this.newOrReusedEffectIdAndWindow(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
             this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
             Object.assign(record, {
                 attempt: record.attempt + 1, attemptId, token: String(this.clock.lastToken), state: "pending", unbound: false,
@@ -190,7 +190,7 @@ export class Namespace {
             }];
     }
     /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
-    newOrReusedEffectId(released, window, lease) {
+    newOrReusedEffectIdAndWindow(released, window, lease) {
         const until = released ? Math.min(released.until, released.from + window) : 0;
         if (released && this.now + cappedLeaseMs(lease) <= until)
             return { ...released, until };

@@ -1,6 +1,6 @@
 import type { ClaimRequest, ClaimResult, Cluster } from "../cluster.js";
 import { ms } from "../duration.js";
-import { effectIdOf } from "../effectid.js";
+import { attemptEffectIdWithoutWarning } from "../effectid.js";
 import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
 import type { Client } from "../index.js";
 import { merged, sha256 } from "../platform.js";
@@ -17,8 +17,8 @@ import { problemResponse, tooLarge } from "./problem.js";
 import { OMITTED_HEADER, buildReplayResponse } from "./record.js";
 import { Rules, validateGuardOptions, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
 import { Run, runOfRequest } from "./run.js";
-import { KeyAndCaller, deriveKeysAndCredentialHashes, requireCallerIdentity, parseKeyHeader } from "./sender.js";
-import { SessionWarnings } from "./sessions.js";
+import { KeyAndCaller, deriveKeysAndCredentialHashes, requireCallerIdentity, keyHeaderAsLatin1AndUtf8 } from "./sender.js";
+import { CookieAndCredentialWarner } from "./sessions.js";
 import { HttpStatusRules } from "./statuses.js";
 import { findKeyLikeFieldInBody, findKeyLikeFieldInText } from "./stray.js";
 import { warnIfUnguardedHasKey, warnOfIgnoredIdempotencyKey } from "./unguarded.js";
@@ -41,7 +41,7 @@ export class Guard<R> {
   private readonly policyCache: PolicyCache;
   private readonly methods: string[];
   private readonly warn = warnings(); // apart from the client's, because callers choose the paths
-  readonly sessionWarnings = new SessionWarnings(this.warn);
+  readonly sessionWarnings = new CookieAndCredentialWarner(this.warn);
 
   constructor(private readonly client: Client, private readonly rules: Rules<R>) {
     if (!client?.cluster) throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
@@ -151,7 +151,7 @@ export class Guard<R> {
     for (const [name] of headers) if (name === RECORD_HEADER || name === "Onced_record") changes.set(name, undefined);
     if (this.rules.redriveFor === undefined) return;
     changes.set(RECORD_HEADER, hold.attempt.key);
-    const effectId = effectIdOf(hold.attempt);
+    const effectId = attemptEffectIdWithoutWarning(hold.attempt);
     if (effectId || !effectIdReplacesKeyHeader(this.rules)) changes.set(effectIdHeaderName(this.rules), effectId);
   }
 
@@ -168,7 +168,7 @@ export class Guard<R> {
 
   /** Returns who sent a request, and with which key. Throws refusals. */
   private async readKeyAndCaller(request: Incoming, of: R): Promise<KeyAndCaller> {
-    const { rules } = this, { caller } = rules, keyDecodings = parseKeyHeader(this.keyHeader, headerValues(request.headers, this.keyHeader));
+    const { rules } = this, { caller } = rules, keyDecodings = keyHeaderAsLatin1AndUtf8(this.keyHeader, headerValues(request.headers, this.keyHeader));
     if (request.body.length > this.maxBody) throw tooLarge(this.maxBody);
     const identity = caller === "none" ? "" : await requireCallerIdentity(() => caller.call(rules, of), this.cluster.warn);
     return { keyDecodings, identity };

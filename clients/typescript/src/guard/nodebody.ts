@@ -3,7 +3,7 @@ import { concat, toUtf8 } from "../bytes.js";
 import { canonical } from "../canonical.js";
 import { Refused } from "../errors.js";
 import { override, sleep } from "../platform.js";
-import { isObject } from "../tags.js";
+import { isNonArrayObject } from "../tags.js";
 import { messageOf } from "../warnings.js";
 import type { Incoming } from "./message.js";
 import { cutBody, tooLarge } from "./problem.js";
@@ -107,7 +107,7 @@ export async function bodyOf(request: NodeRequest, limit: number): Promise<Pick<
 function isBodyFullyParsed(request: NodeRequest): boolean {
   const { body, headers } = request, type = headers["content-type"] ?? "";
   if (body === undefined || request.complete === false) return false;
-  if (!isObject(body)) return true;
+  if (!isNonArrayObject(body)) return true;
   if (/^\s*multipart\//i.test(type)) return false; // the files are elsewhere
   if (Object.keys(body).length || "_body" in request) return true;
   // The parsers of Express 4 leave {}, and no _body, if they skip a body. Those of Express 5 leave undefined.

@@ -9,7 +9,7 @@ import { Fields, Incoming, Outgoing, declaredLength, hasBody, header } from "./m
 import { isTrailingSlashRedirect, routeOf } from "./operation.js";
 import type { Policy } from "./policy.js";
 import { recordedResponseLacksBody, encodeResponseForRecord } from "./record.js";
-import type { SessionWarnings } from "./sessions.js";
+import type { CookieAndCredentialWarner } from "./sessions.js";
 import type { HttpStatusRules } from "./statuses.js";
 
 // Shared by all copies of this package.
@@ -41,7 +41,7 @@ export class Run {
   private isRecorded = false;
 
   constructor(
-    readonly guard: { readonly statuses: HttpStatusRules; readonly sessionWarnings: SessionWarnings },
+    readonly guard: { readonly statuses: HttpStatusRules; readonly sessionWarnings: CookieAndCredentialWarner },
     readonly cluster: Cluster, readonly hold: Hold, private readonly policy: Policy, private readonly request: Incoming,
   ) {}
 
@@ -124,7 +124,7 @@ export class Run {
     }
     // An error handler that answers with a success may have done the work in another way.
     if (isVerdict(thrown) && !success) return thrown instanceof Failed && refusal ? new Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
-    if (this.isBodyTruncated(response)) return new Error("the response ended before its Content-Length");
+    if (this.isBodyShorterThanContentLength(response)) return new Error("the response ended before its Content-Length");
     if (this.escapedError !== undefined && (refusal || isTrailingSlashRedirect(this.request, response))) {
       const name = (this.escapedError as object).constructor?.name ?? "an error";
       this.cluster.warn(`${name} left a handler and became a ${status}. The work may have run, so its key is uncertain. If this error is a refusal, `
@@ -140,14 +140,14 @@ export class Run {
     return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the response was ${status}`);
   }
 
-  private isBodyTruncated({ status, headers, body }: Outgoing): boolean {
+  private isBodyShorterThanContentLength({ status, headers, body }: Outgoing): boolean {
     return hasBody(status) && this.request.method !== "HEAD" && body.length < (declaredLength(headers) ?? 0);
   }
 
   /** Says what came back, for the record of an uncertain key. */
   private doubtReasonFor(response: Outgoing): string {
     const error = this.escapedError ?? this.thrown, reason = `the response was ${response.status}`;
-    if (this.isBodyTruncated(response)) return `${reason}, and ended before its Content-Length`;
+    if (this.isBodyShorterThanContentLength(response)) return `${reason}, and ended before its Content-Length`;
     return error === undefined ? reason : `${reason}, after ${describeCauseChainTypes(error)}`;
   }
 

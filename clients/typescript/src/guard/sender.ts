@@ -18,7 +18,7 @@ export interface KeyAndCaller {
  * Returns the decodings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
  */
-export function parseKeyHeader(name: string, lines: string[]): string[] {
+export function keyHeaderAsLatin1AndUtf8(name: string, lines: string[]): string[] {
   if (!lines.length) throw new Refused("idempotency_key_missing", `the request has no ${name} header: send one that names this intent`);
   const text = lines[0].trim(), quoted = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/.exec(text);
   // There is no fallback: a part of a key, or one of two keys, would be a different key.

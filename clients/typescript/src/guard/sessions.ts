@@ -7,7 +7,7 @@ const MAX_WARNINGS = 20; // of each kind: callers choose the paths, and a handle
 const SESSION_HEADER = /auth|token|session|secret|password|jwt/i;
 
 /** Its methods take the headers of a response that is recorded. They never log a value. */
-export class SessionWarnings {
+export class CookieAndCredentialWarner {
   private readonly warnedRoutes = new Set<string>();
   private readonly warnedHeaders = new Set<string>();
 

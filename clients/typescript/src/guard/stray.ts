@@ -1,5 +1,5 @@
 // Finds a key in the query or body of a request that passes unguarded for lack of one.
-import { isObject } from "../tags.js";
+import { isNonArrayObject } from "../tags.js";
 
 /** The bytes of a body that are searched. */
 export const MOST_SEARCHED = 64 << 10;
@@ -18,7 +18,7 @@ export function findKeyLikeFieldInBody(body: unknown): string | undefined {
     if (value instanceof Uint8Array) return findKeyLikeFieldInText(new TextDecoder().decode(value.subarray(0, MOST_SEARCHED)));
     const inText = typeof value === "string" && findKeyLikeFieldInText(value.slice(0, MOST_SEARCHED));
     if (inText) return inText;
-    if (!isObject(value) && !Array.isArray(value)) continue;
+    if (!isNonArrayObject(value) && !Array.isArray(value)) continue;
     for (const [name, member] of Object.entries(value)) {
       const hasValue = typeof member === "number" || (typeof member === "string" && member !== "");
       if (hasValue && /^[\w-]{0,32}dempoten[\w-]{0,24}$/i.test(name)) return name;

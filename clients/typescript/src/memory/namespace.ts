@@ -206,7 +206,7 @@ export class Namespace {
       if (status === "pending") throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 }); // a client that waits tries again soon
       this.clock.lastToken = Math.max(this.clock.lastToken + 1, this.now * 1000);
       if (status === "uncertain") this.admitRedriveOrRefuse(record, window, credentialHash, body.lease);
-      else record.effect = window ? this.newOrReusedEffectId(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
+      else record.effect = window ? this.newOrReusedEffectIdAndWindow(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
       this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
       Object.assign(record, {
         attempt: record.attempt + 1, attemptId, token: String(this.clock.lastToken), state: "pending", unbound: false,
@@ -225,7 +225,7 @@ export class Namespace {
   }
 
   /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
-  private newOrReusedEffectId(released: KeyState["effect"], window: number, lease?: Duration): KeyState["effect"] {
+  private newOrReusedEffectIdAndWindow(released: KeyState["effect"], window: number, lease?: Duration): KeyState["effect"] {
     const until = released ? Math.min(released.until, released.from + window) : 0;
     if (released && this.now + cappedLeaseMs(lease) <= until) return { ...released, until };
     return { id: this.clock.lastToken.toString(16).padStart(32, "0"), from: this.now, until: this.now + window, redrives: 0 };

@@ -2,7 +2,7 @@ import type { Client } from "../index.js";
 import { Fields, Incoming, Outgoing } from "./message.js";
 import { Rules } from "./rules.js";
 import { Run } from "./run.js";
-import { SessionWarnings } from "./sessions.js";
+import { CookieAndCredentialWarner } from "./sessions.js";
 import { HttpStatusRules } from "./statuses.js";
 /** The headers to add to the handler's response, or the response if the handler did not run. */
 export type Served = {
@@ -23,7 +23,7 @@ export declare class Guard<R> {
     private readonly policyCache;
     private readonly methods;
     private readonly warn;
-    readonly sessionWarnings: SessionWarnings;
+    readonly sessionWarnings: CookieAndCredentialWarner;
     constructor(client: Client, rules: Rules<R>);
     /** Reports whether a request must go through serve. */
     guards(method: string, keyed: boolean): boolean;

@@ -31,7 +31,7 @@ class Guard {
         this.client = client;
         this.rules = rules;
         this.warn = (0, warnings_js_1.warnings)(); // apart from the client's, because callers choose the paths
-        this.sessionWarnings = new sessions_js_1.SessionWarnings(this.warn);
+        this.sessionWarnings = new sessions_js_1.CookieAndCredentialWarner(this.warn);
         if (!client?.cluster)
             throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
         (0, rules_js_1.validateGuardOptions)(rules);
@@ -150,7 +150,7 @@ class Guard {
         if (this.rules.redriveFor === undefined)
             return;
         changes.set(RECORD_HEADER, hold.attempt.key);
-        const effectId = (0, effectid_js_1.effectIdOf)(hold.attempt);
+        const effectId = (0, effectid_js_1.attemptEffectIdWithoutWarning)(hold.attempt);
         if (effectId || !(0, rules_js_1.effectIdReplacesKeyHeader)(this.rules))
             changes.set((0, rules_js_1.effectIdHeaderName)(this.rules), effectId);
     }
@@ -165,7 +165,7 @@ class Guard {
     }
     /** Returns who sent a request, and with which key. Throws refusals. */
     async readKeyAndCaller(request, of) {
-        const { rules } = this, { caller } = rules, keyDecodings = (0, sender_js_1.parseKeyHeader)(this.keyHeader, (0, message_js_1.headerValues)(request.headers, this.keyHeader));
+        const { rules } = this, { caller } = rules, keyDecodings = (0, sender_js_1.keyHeaderAsLatin1AndUtf8)(this.keyHeader, (0, message_js_1.headerValues)(request.headers, this.keyHeader));
         if (request.body.length > this.maxBody)
             throw (0, problem_js_1.tooLarge)(this.maxBody);
         const identity = caller === "none" ? "" : await (0, sender_js_1.requireCallerIdentity)(() => caller.call(rules, of), this.cluster.warn);

@@ -85,7 +85,7 @@ function isBodyFullyParsed(request) {
     const { body, headers } = request, type = headers["content-type"] ?? "";
     if (body === undefined || request.complete === false)
         return false;
-    if (!(0, tags_js_1.isObject)(body))
+    if (!(0, tags_js_1.isNonArrayObject)(body))
         return true;
     if (/^\s*multipart\//i.test(type))
         return false; // the files are elsewhere

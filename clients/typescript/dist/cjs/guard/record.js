@@ -25,7 +25,7 @@ function survivesRedaction(text) {
 }
 /** Returns a response in at most limit bytes of JSON, if need be without its body and headers. */
 function encodeResponseForRecord(response, limit) {
-    for (const form of candidateResponseEncodings(response, limit)) {
+    for (const form of storableResponseFormsBestFirst(response, limit)) {
         const text = JSON.stringify(form);
         if (3 * text.length <= limit || (0, bytes_js_1.toUtf8)(text).length <= limit)
             return form;
@@ -36,7 +36,7 @@ function encodeResponseForRecord(response, limit) {
 const recordedResponseLacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
 exports.recordedResponseLacksBody = recordedResponseLacksBody;
 /** Yields the forms of a response, the preferred one first. */
-function* candidateResponseEncodings({ status, headers, body, trailers }, limit) {
+function* storableResponseFormsBestFirst({ status, headers, body, trailers }, limit) {
     const perConnection = (0, message_js_1.header)(headers, "Connection").split(",").map((name) => (0, message_js_1.headerName)(name.trim()));
     const kept = (0, bytes_js_1.sortPairsByName)((0, message_js_1.without)(headers, [...exports.UNRECORDED_HEADERS, ...perConnection]));
     if (trailers?.length)
@@ -61,7 +61,7 @@ function buildReplayResponse(settled, text) {
     // A Failed that a handler threw is a response even without a response.
     if ((settled.response ?? null) === null && (settled.status !== "failed" || settled.resolution))
         return undefined;
-    const { status, headers, body } = decodeRecordedResponse(settled.response) ?? parseOperatorWrittenResponse(settled, text());
+    const { status, headers, body } = decodeRecordedResponse(settled.response) ?? parseOperatorOrProbeResponse(settled, text());
     const valid = headers.filter(([name, value]) => message_js_1.HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
     const kept = (0, message_js_1.without)(valid.map(([name, value]) => [(0, message_js_1.headerName)(name), value]), exports.UNRECORDED_HEADERS);
     kept.push(["Idempotent-Replayed", "true"]);
@@ -72,19 +72,19 @@ function buildReplayResponse(settled, text) {
 }
 /** Distinguishes a response from a body that happens to have a member `status`. */
 function looksLikeHttpResponse(value, members) {
-    return (0, tags_js_1.isObject)(value) && typeof value.status === "number" && /^[2-5]\d\d$/.test(String(value.status))
+    return (0, tags_js_1.isNonArrayObject)(value) && typeof value.status === "number" && /^[2-5]\d\d$/.test(String(value.status))
         && Object.keys(value).every((name) => name === "status" || members.includes(name));
 }
 /** Reads headers that were written as text: a list of pairs, or an object. */
 function parseRecordedPlainHeaders(given) {
-    const pairs = (0, tags_js_1.isObject)(given) ? Object.entries(given) : given ?? [];
+    const pairs = (0, tags_js_1.isNonArrayObject)(given) ? Object.entries(given) : given ?? [];
     if (!Array.isArray(pairs) || !pairs.every((pair) => Array.isArray(pair) && pair.length === 2 && pair.every((part) => typeof part === "string")))
         return undefined;
     return pairs.map(([name, value]) => [(0, message_js_1.headerName)(name), (0, bytes_js_1.fromLatin1)((0, bytes_js_1.toUtf8)(value))]);
 }
 /** Reads what a guard has recorded. */
 function decodeRecordedResponse(response) {
-    if (!looksLikeHttpResponse(response, ["headers", "headersBase64", "body", "bodyBase64"]) || (0, tags_js_1.isObject)(response.headers))
+    if (!looksLikeHttpResponse(response, ["headers", "headersBase64", "body", "bodyBase64"]) || (0, tags_js_1.isNonArrayObject)(response.headers))
         return undefined;
     const { status, body, bodyBase64, headersBase64 } = response, headers = parseRecordedPlainHeaders(response.headers);
     if (!headers || typeof (body ?? bodyBase64 ?? "") !== "string")
@@ -101,7 +101,7 @@ function decodeRecordedResponse(response) {
     }
 }
 /** Reads what a person or a probe has given: a whole response, or only a body. */
-function parseOperatorWrittenResponse({ status: verdict, errorCode = "", response }, text) {
+function parseOperatorOrProbeResponse({ status: verdict, errorCode = "", response }, text) {
     let status = verdict === "failed" ? Number(/^http_([45]\d\d)$/.exec(errorCode)?.[1] ?? 422) : 200, headers = [];
     if (looksLikeHttpResponse(response, ["headers", "body"])) {
         const given = parseRecordedPlainHeaders(response.headers);

@@ -3,7 +3,7 @@ import type { Hold } from "../hold.js";
 import type { Attempt } from "../types.js";
 import { Fields, Incoming, Outgoing } from "./message.js";
 import type { Policy } from "./policy.js";
-import type { SessionWarnings } from "./sessions.js";
+import type { CookieAndCredentialWarner } from "./sessions.js";
 import type { HttpStatusRules } from "./statuses.js";
 /** Returns the run of the nearest guard that a framework's request has passed. */
 export declare const runOfRequest: (request: unknown) => Run | undefined;
@@ -13,7 +13,7 @@ export declare const attemptOf: (request: object) => Attempt | undefined;
 export declare class Run {
     readonly guard: {
         readonly statuses: HttpStatusRules;
-        readonly sessionWarnings: SessionWarnings;
+        readonly sessionWarnings: CookieAndCredentialWarner;
     };
     readonly cluster: Cluster;
     readonly hold: Hold;
@@ -37,7 +37,7 @@ export declare class Run {
     private isRecorded;
     constructor(guard: {
         readonly statuses: HttpStatusRules;
-        readonly sessionWarnings: SessionWarnings;
+        readonly sessionWarnings: CookieAndCredentialWarner;
     }, cluster: Cluster, hold: Hold, policy: Policy, request: Incoming);
     /** Lets attemptOf and inner guards find this run by the framework's request. */
     attach(request: unknown): void;
@@ -55,7 +55,7 @@ export declare class Run {
     private settleOrRetryInBackground;
     /** Returns undefined if the response commits, otherwise the error that it stands for. */
     private verdictErrorForResponse;
-    private isBodyTruncated;
+    private isBodyShorterThanContentLength;
     /** Says what came back, for the record of an uncertain key. */
     private doubtReasonFor;
     private applyTtlHeader;

@@ -116,7 +116,7 @@ class Run {
         // An error handler that answers with a success may have done the work in another way.
         if ((0, errors_js_1.isVerdict)(thrown) && !success)
             return thrown instanceof errors_js_1.Failed && refusal ? new errors_js_1.Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
-        if (this.isBodyTruncated(response))
+        if (this.isBodyShorterThanContentLength(response))
             return new Error("the response ended before its Content-Length");
         if (this.escapedError !== undefined && (refusal || (0, operation_js_1.isTrailingSlashRedirect)(this.request, response))) {
             const name = this.escapedError.constructor?.name ?? "an error";
@@ -136,13 +136,13 @@ class Run {
         // In a redrive, a redirect says nothing about the earlier attempts.
         return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the response was ${status}`);
     }
-    isBodyTruncated({ status, headers, body }) {
+    isBodyShorterThanContentLength({ status, headers, body }) {
         return (0, message_js_1.hasBody)(status) && this.request.method !== "HEAD" && body.length < ((0, message_js_1.declaredLength)(headers) ?? 0);
     }
     /** Says what came back, for the record of an uncertain key. */
     doubtReasonFor(response) {
         const error = this.escapedError ?? this.thrown, reason = `the response was ${response.status}`;
-        if (this.isBodyTruncated(response))
+        if (this.isBodyShorterThanContentLength(response))
             return `${reason}, and ended before its Content-Length`;
         return error === undefined ? reason : `${reason}, after ${(0, naming_js_1.describeCauseChainTypes)(error)}`;
     }

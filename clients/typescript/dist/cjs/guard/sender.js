@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.parseKeyHeader = parseKeyHeader;
+exports.keyHeaderAsLatin1AndUtf8 = keyHeaderAsLatin1AndUtf8;
 exports.requireCallerIdentity = requireCallerIdentity;
 exports.deriveKeysAndCredentialHashes = deriveKeysAndCredentialHashes;
 // Who sent a request, with which key, and what its record is called.
@@ -14,7 +14,7 @@ const MAX_FORMER_KEYS = 4;
  * Returns the decodings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
  */
-function parseKeyHeader(name, lines) {
+function keyHeaderAsLatin1AndUtf8(name, lines) {
     if (!lines.length)
         throw new errors_js_1.Refused("idempotency_key_missing", `the request has no ${name} header: send one that names this intent`);
     const text = lines[0].trim(), quoted = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/.exec(text);

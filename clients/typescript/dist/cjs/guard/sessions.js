@@ -1,11 +1,11 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.SessionWarnings = void 0;
+exports.CookieAndCredentialWarner = void 0;
 const record_js_1 = require("./record.js");
 const MAX_WARNINGS = 20; // of each kind: callers choose the paths, and a handler may echo their headers
 const SESSION_HEADER = /auth|token|session|secret|password|jwt/i;
 /** Its methods take the headers of a response that is recorded. They never log a value. */
-class SessionWarnings {
+class CookieAndCredentialWarner {
     constructor(warn) {
         this.warn = warn;
         this.warnedRoutes = new Set();
@@ -35,4 +35,4 @@ class SessionWarnings {
         this.warn(message + (warned.size === MAX_WARNINGS ? ". Further ones are not reported" : ""));
     }
 }
-exports.SessionWarnings = SessionWarnings;
+exports.CookieAndCredentialWarner = CookieAndCredentialWarner;

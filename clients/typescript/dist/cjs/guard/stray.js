@@ -21,7 +21,7 @@ function findKeyLikeFieldInBody(body) {
         const inText = typeof value === "string" && (0, exports.findKeyLikeFieldInText)(value.slice(0, exports.MOST_SEARCHED));
         if (inText)
             return inText;
-        if (!(0, tags_js_1.isObject)(value) && !Array.isArray(value))
+        if (!(0, tags_js_1.isNonArrayObject)(value) && !Array.isArray(value))
             continue;
         for (const [name, member] of Object.entries(value)) {
             const hasValue = typeof member === "number" || (typeof member === "string" && member !== "");
