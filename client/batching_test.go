@@ -65,7 +65,7 @@ func (b *batchingFixture) Propose(ctx context.Context, cmds []*fsm.Command, wait
 func (b *batchingFixture) ReplayEach(cmds []*fsm.Command) (d *fsm.Decision, answered []int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	d = &fsm.Decision{Time: b.now().Time}
+	d = &fsm.Decision{Time: b.currentMoment().Time}
 	for i, c := range cmds {
 		if r, ok := b.machine.ReplayWithin(c, d.Time, new(1<<30)); ok {
 			d.Results, answered = append(d.Results, r), append(answered, i)

@@ -43,7 +43,7 @@ func TestDeadlineHeaderHasTheCallersDeadlineInLogTime(t *testing.T) {
 				time.Sleep(1234567 * time.Microsecond)
 				ctx, cancel := contextWithTimeout(t, 7*time.Second)
 				defer cancel()
-				over := mc.now().Time.Std().Add(7 * time.Second)
+				over := mc.currentMoment().Time.Std().Add(7 * time.Second)
 				if _, err := c.Reserve(ctx, client.ReserveRequest{Key: "order-0002"}); err != nil {
 					t.Error(err)
 				}

@@ -42,8 +42,8 @@ func KeepLeaseRenewed(ctx context.Context, c *Client, claim *Claim) error {
 	return newLeaseKeeper(c, claim, 0).renewLoop(ctx)
 }
 
-// WithConnections turns the limit on requests under way on again after WithTransport.
-func WithConnections(n int) Option {
+// WithInFlightRequestLimit turns the limit on requests under way on again after WithTransport.
+func WithInFlightRequestLimit(n int) Option {
 	return func(c *config) error {
 		c.Connections = n
 		return nil

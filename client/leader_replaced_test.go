@@ -15,11 +15,11 @@ func TestCallsFailOverOnceAHungLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	for name, opts := range map[string][]client.Option{
 		"own transport": nil,
-		"default":       {client.WithConnections(8), client.WithBatching()},
+		"default":       {client.WithInFlightRequestLimit(8), client.WithBatching()},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				nw, _, leader := newNetworkClientAndLeader(t)
+				nw, _, leader := newClientWithSettableLeader(t)
 				c := newClient(t, nw, opts...)
 				var hangs atomic.Bool
 				nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: hangs.Load() && s.host == "n1"} }
@@ -43,7 +43,7 @@ func TestCallsFailOverOnceAHungLeaderIsReplaced(t *testing.T) {
 func TestCallsFailOverOnceAHungCrowdedLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		nw, _, leader := newNetworkClientAndLeader(t)
+		nw, _, leader := newClientWithSettableLeader(t)
 		var crowded, hangs atomic.Bool
 		n1 := nw.nodes["n1"]
 		nw.nodes["n1"] = http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
@@ -53,7 +53,7 @@ func TestCallsFailOverOnceAHungCrowdedLeaderIsReplaced(t *testing.T) {
 			n1.ServeHTTP(rw, r)
 		})
 		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: hangs.Load() && s.host == "n1"} }
-		c := newClient(t, nw, client.WithConnections(8), client.WithBatching())
+		c := newClient(t, nw, client.WithInFlightRequestLimit(8), client.WithBatching())
 
 		crowded.Store(true)
 		mustReserve(t, c, "order-in-the-peak")
@@ -79,7 +79,7 @@ func TestASlowLeaderGetsEachCallOnce(t *testing.T) {
 	t.Parallel()
 	for takes, asks := range map[time.Duration]bool{900 * ms: false, 3 * time.Second: true} {
 		synctest.Test(t, func(t *testing.T) {
-			nw, _, _ := newNetworkClientAndLeader(t)
+			nw, _, _ := newClientWithSettableLeader(t)
 			c := newClient(t, nw)
 			nw.faultFor = func(s sentRequest, _ int) netFault {
 				return map[string]netFault{"reserve": {responseDelay: takes}}[s.op]

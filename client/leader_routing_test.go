@@ -19,9 +19,9 @@ type nodeWithSettableLeader struct {
 
 func (n nodeWithSettableLeader) Leader() string { return n.leader.Load().(string) }
 
-// newNetworkClientAndLeader has three nodes that n1 leads. The balancer "sticky" always takes n2, and
+// newClientWithSettableLeader has three nodes that n1 leads. The balancer "sticky" always takes n2, and
 // "rotating" alternates between the followers.
-func newNetworkClientAndLeader(t *testing.T, opts ...client.Option) (*fakeNetwork, *client.Client, *atomic.Value) {
+func newClientWithSettableLeader(t *testing.T, opts ...client.Option) (*fakeNetwork, *client.Client, *atomic.Value) {
 	mc, nw := newClusterAndNetwork()
 	leader := new(atomic.Value)
 	leader.Store("n1")
@@ -80,7 +80,7 @@ func TestWritesGoToTheLeaderIfItIsDirectlyReachable(t *testing.T) {
 				if test.blind {
 					opts = append(opts, client.WithoutDiscovery())
 				}
-				nw, c, _ := newNetworkClientAndLeader(t, opts...)
+				nw, c, _ := newClientWithSettableLeader(t, opts...)
 				nw.faultFor = func(s sentRequest, _ int) netFault { return map[string]netFault{"n1": test.leader}[s.host] }
 
 				writeAndCountByHost(t, nw, c)
@@ -100,7 +100,7 @@ func TestWritesGoToTheLeaderIfItIsDirectlyReachable(t *testing.T) {
 func TestWritesFollowANewLeaderAndAvoidASilentOne(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		nw, c, leader := newNetworkClientAndLeader(t, client.WithEndpoints("n2"))
+		nw, c, leader := newClientWithSettableLeader(t, client.WithEndpoints("n2"))
 		var broken atomic.Bool
 		nw.faultFor = func(s sentRequest, _ int) netFault {
 			return netFault{silent: broken.Load() && s.host == "n3" && s.op == "reserve"}

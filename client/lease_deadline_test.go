@@ -64,7 +64,7 @@ func TestLeaseCountsFromTheRetryAfterALostResponse(t *testing.T) {
 		if got := claim.Lease.Deadline().Sub(start); got != 32*time.Second {
 			t.Errorf("the lease ends %s after the first try, want 32s, counted from the second try", got)
 		}
-		if end := mc.storedRecord(t, key).LeaseExpiresAt; mc.now().Time.Std().Add(claim.Lease.Remaining()).After(end.Std()) {
+		if end := mc.storedRecord(t, key).LeaseExpiresAt; mc.currentMoment().Time.Std().Add(claim.Lease.Remaining()).After(end.Std()) {
 			t.Error("the client holds the lease for longer than the cluster")
 		}
 	})

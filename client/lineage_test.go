@@ -104,7 +104,7 @@ func TestClientIgnoresNodesFromBeforeARestore(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		now, before := newMemoryCluster(), newMemoryCluster()
-		now.machine.FenceRestore(now.now().Time, "c2", false)
+		now.machine.FenceRestore(now.currentMoment().Time, "c2", false)
 		nw := &fakeNetwork{nodes: map[string]http.Handler{"restored": now.nodeHandler("n1"), "left": before.nodeHandler("n2")}}
 		c, err := client.New(client.WithTransport(nw), client.WithEndpoints("http://left", "http://restored"),
 			client.WithoutDiscovery(), client.WithBudget(300*time.Millisecond))

@@ -30,11 +30,11 @@ const clockOffset = 26 * 365 * 24 * time.Hour
 
 func newMemoryCluster() *memoryCluster {
 	mc := &memoryCluster{machine: fsm.New(fsm.NewMemory()), began: time.Now()}
-	mc.Node = memnode.New(&mc.mu, mc.machine, mc.now, func([]*fsm.Command) error { return mc.fault })
+	mc.Node = memnode.New(&mc.mu, mc.machine, mc.currentMoment, func([]*fsm.Command) error { return mc.fault })
 	return mc
 }
 
-func (mc *memoryCluster) now() fsm.Moment {
+func (mc *memoryCluster) currentMoment() fsm.Moment {
 	return fsm.Moment{Time: fsm.TimeOf(time.Now().Add(clockOffset + mc.logTimeJump)), Lease: fsm.LeaseTime(time.Since(mc.began).Microseconds())}
 }
 
@@ -92,7 +92,7 @@ func (mc *memoryCluster) keyStatus(t testing.TB, key string) string {
 	r := mc.storedRecord(t, key)
 	mc.mu.Lock()
 	defer mc.mu.Unlock()
-	s, _, _ := mc.machine.ViewStatus(r, mc.now())
+	s, _, _ := mc.machine.ViewStatus(r, mc.currentMoment())
 	return s
 }
 

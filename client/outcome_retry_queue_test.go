@@ -32,8 +32,8 @@ func newOutageFixture(t *testing.T) *outageFixture {
 	return o
 }
 
-// startOutageDuringRuns makes the calls order-0000 and so on, which end with results once the cluster is unreachable.
-func (o *outageFixture) startOutageDuringRuns(t *testing.T, response string, results ...error) {
+// runCallsThatEndInOutage makes the calls order-0000 and so on, which end with results once the cluster is unreachable.
+func (o *outageFixture) runCallsThatEndInOutage(t *testing.T, response string, results ...error) {
 	var claimed, calls sync.WaitGroup
 	claimed.Add(len(results))
 	for i, result := range results {
@@ -60,7 +60,7 @@ var errDeclined = client.Failed("declined", errors.New("no funds"))
 func TestQueuedOutcomesAreRecordedAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
-		o.startOutageDuringRuns(t, "paid", nil, errDeclined, client.NotStarted(nil))
+		o.runCallsThatEndInOutage(t, "paid", nil, errDeclined, client.NotStarted(nil))
 		time.Sleep(time.Hour)
 		if n := o.c.Unrecorded(); n != 2 {
 			t.Errorf("%d outcomes are kept, want all but the release", n)
@@ -81,9 +81,9 @@ func TestQueuedOutcomesAreRecordedAfterAnOutage(t *testing.T) {
 func TestAfterARestoreQueuedCommitsAreSentButFailuresOnlyLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
-		o.startOutageDuringRuns(t, "paid", errDeclined, nil)
+		o.runCallsThatEndInOutage(t, "paid", errDeclined, nil)
 		o.mu.Lock()
-		o.machine.FenceRestore(o.now().Time, "restored", false)
+		o.machine.FenceRestore(o.currentMoment().Time, "restored", false)
 		o.mu.Unlock()
 		o.endOutageAndFlush(t)
 		o.assertStatus(t, "order-0001", "committed")
@@ -97,7 +97,7 @@ func TestAfterARestoreQueuedCommitsAreSentButFailuresOnlyLogged(t *testing.T) {
 func TestQueuedOutcomeThatIsRefusedIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
-		o.startOutageDuringRuns(t, "paid", nil)
+		o.runCallsThatEndInOutage(t, "paid", nil)
 		o.setFault(client.ErrStaleToken)
 		o.endOutageAndFlush(t)
 		if text := o.logged.String(); !strings.Contains(text, "key=order-0000 verdict=committed") || !strings.Contains(text, "stale_token") {
@@ -128,7 +128,7 @@ func TestQueuedOutcomesAreRetriedAfterUnauthorized(t *testing.T) {
 func TestCloseLogsUnrecordedOutcomes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
-		o.startOutageDuringRuns(t, "paid", nil, errDeclined)
+		o.runCallsThatEndInOutage(t, "paid", nil, errDeclined)
 		began := time.Now()
 		if o.c.Flush(t.Context()) == nil {
 			t.Error("Flush succeeded although two outcomes are not recorded")
@@ -145,7 +145,7 @@ func TestFullOutcomeQueueDropsResponsesButKeepsVerdicts(t *testing.T) {
 	client.SetMaxUnrecordedBytes(t, 2500)
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
-		o.startOutageDuringRuns(t, strings.Repeat("x", 1000), nil, nil, nil, nil, nil)
+		o.runCallsThatEndInOutage(t, strings.Repeat("x", 1000), nil, nil, nil, nil, nil)
 		o.endOutageAndFlush(t)
 		omitted := 0
 		for i := range 5 {

@@ -82,7 +82,7 @@ func TestProbe_MeasuresDoubtAgeByTheClientsClock(t *testing.T) {
 		happens func(*memoryCluster)
 	}{
 		"log time jumps":  {time.Minute, func(mc *memoryCluster) { mc.logTimeJump = time.Hour }},
-		"it was restored": {time.Hour, func(mc *memoryCluster) { mc.machine.FenceRestore(mc.now().Time, "c2", false) }},
+		"it was restored": {time.Hour, func(mc *memoryCluster) { mc.machine.FenceRestore(mc.currentMoment().Time, "c2", false) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

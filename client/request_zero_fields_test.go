@@ -18,7 +18,7 @@ import (
 )
 
 type (
-	captureRequest struct {
+	paymentCapturePayload struct {
 		Payment string
 		Cents   int
 	}
@@ -27,9 +27,9 @@ type (
 		Cents   int
 		Reason  string `json:"why"`
 	}
-	voidRequest     captureRequest
+	voidRequest     paymentCapturePayload
 	transferRequest struct {
-		captureRequest
+		paymentCapturePayload
 		Fee   *int
 		Lines []basketLine
 	}
@@ -52,7 +52,7 @@ func TestDo_AddedFieldsDecidesIfANewFieldConflicts(t *testing.T) {
 		runs := 0
 		run := func(context.Context, client.Attempt) (int, error) { runs++; return runs, nil }
 		for _, key := range []string{"payment-1", "payment-2"} {
-			client.Do(t.Context(), by, client.Call{Key: key, Operation: "apply", Request: captureRequest{key, 10}}, run)
+			client.Do(t.Context(), by, client.Call{Key: key, Operation: "apply", Request: paymentCapturePayload{key, 10}}, run)
 			call := client.Call{Key: key, Operation: "apply", Request: refund{key, 10, ""}, AddedFields: c.added}
 			if _, err := client.Do(t.Context(), by, call, run); !errors.Is(err, c.want) {
 				t.Errorf("retry with a new field and AddedFields %#v: error = %v, want %v", c.added, err, c.want)
@@ -68,10 +68,10 @@ func TestDo_AddedFieldsDecidesIfANewFieldConflicts(t *testing.T) {
 	}
 }
 
-// randomRequest draws from few values, so that many pairs differ only in their type or in one field.
-func randomRequest(r *rand.Rand) any {
+// randomPaymentPayload draws from few values, so that many pairs differ only in their type or in one field.
+func randomPaymentPayload(r *rand.Rand) any {
 	text := func() string { return []string{"", "a"}[r.IntN(2)] }
-	base := captureRequest{"7001", r.IntN(2)}
+	base := paymentCapturePayload{"7001", r.IntN(2)}
 	commands := []any{
 		base,
 		voidRequest(base),
@@ -103,7 +103,7 @@ func checkKeyReuseConflictsOrWarns(t *testing.T) {
 	outcomes := []error{nil, client.NotStarted(errors.New("closed")), errors.New("lost")} // committed, released, redrivable
 	seen := map[string]int{}
 	for i := range 900 {
-		first, second := randomRequest(r), randomRequest(r)
+		first, second := randomPaymentPayload(r), randomPaymentPayload(r)
 		added := [][]string{nil, {}}[r.IntN(2)]
 		var log strings.Builder
 		by := cluster.Client(client.WithLogger(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))))

@@ -163,7 +163,7 @@ func TestMiddleware_SetsCallerRuleOnlyInAnUnusedNamespace(t *testing.T) {
 
 func TestCallerRule_IsStoredOnceByConcurrentRequests(t *testing.T) {
 	t.Parallel()
-	for name, rule := range map[string]gateway.Rule{"middleware": {}, "gateway": {Upstream: parseURL(t, "http://127.0.0.1:1")}} {
+	for name, rule := range map[string]gateway.Rule{"middleware": {}, "gateway": {Upstream: parseURLOrFail(t, "http://127.0.0.1:1")}} {
 		synctest.Test(t, func(t *testing.T) {
 			var shop countingService
 			rule.Caller = gateway.Caller{Kind: gateway.CallerNone}

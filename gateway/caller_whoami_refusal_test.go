@@ -12,8 +12,8 @@ import (
 
 const staleNonceBody = `{"code":"rest_cookie_invalid_nonce"}`
 
-// whoamiHandlerCheckingNonce knows its user by a cookie together with a nonce, as WordPress does.
-func whoamiHandlerCheckingNonce(shop *countingService) http.HandlerFunc {
+// whoamiRequiringCookieAndNonce knows its user by a cookie together with a nonce, as WordPress does.
+func whoamiRequiringCookieAndNonce(shop *countingService) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
 		if r.Method == http.MethodOptions {
@@ -49,7 +49,7 @@ func whoamiHandlerCheckingNonce(shop *countingService) http.HandlerFunc {
 func TestWhoami_RefusalLogsTheHeadersNotForwardedToIt(t *testing.T) {
 	t.Parallel()
 	var shop countingService
-	gw, log := proxyStarter(t)(startCluster(t), whoamiHandlerCheckingNonce(&shop),
+	gw, log := proxyStarter(t)(startCluster(t), whoamiRequiringCookieAndNonce(&shop),
 		gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/id")})
 	for i := range 3 {
 		gw.assertStatusAndCode(gw.post("/posts", "post-0001", "{}",
@@ -88,7 +88,7 @@ func TestWhoami_WarnsIfTheJSONPointerFindsNoIdentity(t *testing.T) {
 func TestWhoami_RefusalReachesTheCaller(t *testing.T) {
 	t.Parallel()
 	var shop countingService
-	gw, _ := proxyStarter(t)(startCluster(t), whoamiHandlerCheckingNonce(&shop), gateway.Rule{
+	gw, _ := proxyStarter(t)(startCluster(t), whoamiRequiringCookieAndNonce(&shop), gateway.Rule{
 		Caller: parseCallerRule(t, "whoami:/me#/id"), Credentials: []gateway.Credential{{Kind: "header", Name: "X-WP-Nonce"}},
 	})
 	post := func(nonce string) testResponse {

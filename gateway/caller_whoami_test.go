@@ -68,7 +68,7 @@ func TestCaller_FailedWhoamiClaimsNothing(t *testing.T) {
 
 			gw := new(bankService).startProxy(t, upstream, nil,
 				gateway.Rule{Caller: parseCallerRule(t, "whoami:/me#/id")})
-			gw.guard.ExpectTimeout(gateway.RealWhoamiTimeout)
+			gw.guard.ExpectTimeout(gateway.SetRealWhoamiTimeout)
 			if resp := gw.postPayment("order-0001", "Authorization: Bearer alice-1"); resp.status != 401 && resp.status != 503 {
 				t.Errorf("payment after a failed whoami: response = %d %s, want 401 or 503", resp.status, resp.body)
 			}

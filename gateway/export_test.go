@@ -37,10 +37,10 @@ func (g *Guard) ProxyToHandler(service http.Handler) http.Handler {
 }
 
 // The arguments of ExpectTimeout.
-func RealClaimTimeout(t *guardTimeouts)   { t.claim = claimTimeout }
-func RealWhoamiTimeout(t *guardTimeouts)  { t.whoami = whoamiTimeout }
-func RealSettleTimeout(t *guardTimeouts)  { t.settle = settleWait }
-func RealVerdictTimeout(t *guardTimeouts) { t.verdict = verdictWait }
+func SetRealClaimTimeout(t *guardTimeouts)   { t.claim = claimTimeout }
+func SetRealWhoamiTimeout(t *guardTimeouts)  { t.whoami = whoamiTimeout }
+func SetRealSettleTimeout(t *guardTimeouts)  { t.settle = settleWait }
+func SetRealVerdictTimeout(t *guardTimeouts) { t.verdict = verdictWait }
 
 // ExpectTimeout gives one timeout the product's value, for requests that must run into it. All
 // others stay at nodetest.WaitLimit, and so does this one after done.

@@ -48,9 +48,9 @@ type testCluster struct {
 // chosen would not do: once it is closed, the server of another test may get it.
 func unusedAddress(t testing.TB) string { return nodetest.Address(nodetest.FreePortBlock(t)) }
 
-func startCluster(t testing.TB) *testCluster { return startClusterAt(t, "127.0.0.1:0") }
+func startCluster(t testing.TB) *testCluster { return startClusterOnAddress(t, "127.0.0.1:0") }
 
-func startClusterAt(t testing.TB, address string) *testCluster {
+func startClusterOnAddress(t testing.TB, address string) *testCluster {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		t.Fatal(err)

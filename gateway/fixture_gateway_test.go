@@ -125,7 +125,7 @@ func (gw *testGateway) assertReplayed(first, again testResponse) {
 	}
 }
 
-func parseURL(t testing.TB, s string) *url.URL {
+func parseURLOrFail(t testing.TB, s string) *url.URL {
 	t.Helper()
 	u, err := url.Parse(s)
 	if err != nil {
@@ -146,7 +146,7 @@ func mustParseURL(t *testing.T, s string) *url.URL {
 // startProxy puts a reverse proxy with one rule in front of upstream.
 func startProxy(t testing.TB, upstream string, rule gateway.Rule) *testGateway {
 	t.Helper()
-	rule.Upstream = parseURL(t, upstream)
+	rule.Upstream = parseURLOrFail(t, upstream)
 	gw := newTestGateway(t, rule)
 	gw.startServerAndClient(gw.guard.Proxy())
 	return gw
@@ -245,7 +245,7 @@ func middlewareStarter(t *testing.T) guardStarter {
 
 func proxyStarter(t *testing.T) guardStarter {
 	return func(tc *testCluster, h http.HandlerFunc, rule gateway.Rule) (*testGateway, *capturedLog) {
-		rule.Upstream = parseURL(t, startQuietServer(t, h))
+		rule.Upstream = parseURLOrFail(t, startQuietServer(t, h))
 		gw, log := tc.upgradeAndNewGatewayWithLog(t, rule)
 		gw.startServerAndClient(gw.guard.Proxy())
 		return gw, log

@@ -43,9 +43,9 @@ func startHTTPUpgradeUpstream(t *testing.T) (*tcpUpstream, string) {
 	})
 }
 
-// upgradeThenPost asks for an upgrade, and sends a guarded request over the resulting
+// postOverUpgradedConnection asks for an upgrade, and sends a guarded request over the resulting
 // connection.
-func (gw *testGateway) upgradeThenPost(protocol, key string) (status int) {
+func (gw *testGateway) postOverUpgradedConnection(protocol, key string) (status int) {
 	gw.t.Helper()
 	conn, err := net.Dial("tcp", gw.server.Listener.Addr().String())
 	if err != nil {
@@ -91,7 +91,7 @@ func TestUpgrade_OpensNoTunnelAroundTheGuard(t *testing.T) {
 		if c.status != 101 {
 			c.gw.assertStatusAndCode(c.gw.post("/x", key, ""), 200, "")
 		}
-		if status := c.gw.upgradeThenPost(c.protocol, key); status != c.status {
+		if status := c.gw.postOverUpgradedConnection(c.protocol, key); status != c.status {
 			t.Errorf("upgrade to %s: status = %d, want %d", c.protocol, status, c.status)
 		}
 		if n := u.effectCount(key); n != 1 {

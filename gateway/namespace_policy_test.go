@@ -52,7 +52,7 @@ func TestCheckNamesTheCommandThatFixesTheNamespace(t *testing.T) {
 		t.Error(err)
 	}
 
-	gw.guard.ExpectTimeout(gateway.RealClaimTimeout)
+	gw.guard.ExpectTimeout(gateway.SetRealClaimTimeout)
 	gw.withLock(func() { gw.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()

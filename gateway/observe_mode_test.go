@@ -94,7 +94,7 @@ func TestObserve_RecordsKeysInASeparateNamespace(t *testing.T) {
 	if err != nil || rec.Status != "failed" {
 		t.Errorf("record in default-observed = %+v, %v; want the status failed", rec, err)
 	}
-	rule := gateway.Rule{Upstream: parseURL(t, upstream)}
+	rule := gateway.Rule{Upstream: parseURLOrFail(t, upstream)}
 	if err := gw.guard.SetRules([]gateway.Rule{rule}); err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func TestObserve_RecordsKeysInASeparateNamespace(t *testing.T) {
 func TestObserve_AmbiguousPathBypassesNoEnforcedRule(t *testing.T) {
 	t.Parallel()
 	upstream, _ := startStatusEchoUpstream(t)
-	u := parseURL(t, upstream)
+	u := parseURLOrFail(t, upstream)
 	gw := startProxy(t, upstream, gateway.Rule{})
 	for mode, want := range map[gateway.Mode]int{gateway.Enforce: 400, gateway.Observe: 201} {
 		err := gw.guard.SetRules([]gateway.Rule{
@@ -141,7 +141,7 @@ func TestObserve_RequestsPassWhileTheClusterIsDown(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	rules := []gateway.Rule{{Mode: gateway.Observe, Upstream: parseURL(t, upstream)}}
+	rules := []gateway.Rule{{Mode: gateway.Observe, Upstream: parseURLOrFail(t, upstream)}}
 	if gw.guard, err = gateway.New(gateway.Config{Client: c, Rules: rules, Observe: func(e gateway.Event) { gw.events <- e }}); err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +174,7 @@ func TestObserve_RequestsPassWhileTheClusterIsDown(t *testing.T) {
 		gw.nextObserveModeOutcome(t)
 	}
 
-	gw.guard.ExpectTimeout(gateway.RealClaimTimeout)
+	gw.guard.ExpectTimeout(gateway.SetRealClaimTimeout)
 	gw.withLock(func() { gw.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	gw.assertStatusAndCode(gw.post("/x?status=201", "order-0002", ""), 201, "")
 	if got := gw.nextObserveModeOutcome(t); got != "refused idempotency_unavailable" {

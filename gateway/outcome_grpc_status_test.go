@@ -9,7 +9,7 @@ func encodeRPCFrame(flags byte, text string) string {
 	return string([]byte{flags, 0, 0, 0, byte(len(text))}) + text
 }
 
-func factsFromRPCResponse(p rpcProtocol, body string) attemptFacts {
+func attemptFactsFromRPCBody(p rpcProtocol, body string) attemptFacts {
 	response := &capturedResponse{status: 200, sent: http.Header{}, maxBody: 1000}
 	response.appendBody([]byte(body))
 	return p.gatherResponseFacts(response, nil)
@@ -21,8 +21,8 @@ func FuzzRPCFrames(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body string, kind uint8) {
 		p := grpcWeb + rpcProtocol(kind%3)
 		if p == grpcWebText {
-			factsFromRPCResponse(p, body)
-		} else if got := factsFromRPCResponse(p, encodeRPCFrame(0, "message")+body); !got.inconclusive && got.status != 200 {
+			attemptFactsFromRPCBody(p, body)
+		} else if got := attemptFactsFromRPCBody(p, encodeRPCFrame(0, "message")+body); !got.inconclusive && got.status != 200 {
 			t.Errorf("an RPC error after a message gives the facts %+v, want them inconclusive", got)
 		}
 	})
@@ -48,7 +48,7 @@ func TestRPC_StatusInTheBodyDecidesTheOutcome(t *testing.T) {
 		{connectStream, encodeRPCFrame(2, `{"error":{"code":"unauthenticated"}}`), Release},
 		{connectStream, encodeRPCFrame(2, `{"error":{"code":"ok"}}`), Uncertain},
 	} {
-		if got := new(Rule).decideSettlement(factsFromRPCResponse(c.protocol, c.body)).action; got != c.want {
+		if got := new(Rule).decideSettlement(attemptFactsFromRPCBody(c.protocol, c.body)).action; got != c.want {
 			t.Errorf("action for the RPC response %q = %v, want %v", c.body, got, c.want)
 		}
 	}

@@ -217,7 +217,7 @@ func TestSuccess_IsEvaluatedInObserveMode(t *testing.T) {
 		_, _ = w.Write(body)
 	}
 	rule := newRuleWithSuccessAndSoftFail()
-	rule.Mode, rule.Upstream = gateway.Observe, parseURL(t, startQuietServer(t, echo))
+	rule.Mode, rule.Upstream = gateway.Observe, parseURLOrFail(t, startQuietServer(t, echo))
 	gw, log := newTestGateway(t), &capturedLog{}
 	var err error
 	gw.guard, err = gateway.New(gateway.Config{

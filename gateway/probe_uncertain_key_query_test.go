@@ -143,7 +143,7 @@ func TestProbe_DoesNotReleaseARequestThatStillRuns(t *testing.T) {
 		s.respondToProbe = writeVerdictOr404
 		gw = startProxy(t, url, rule)
 		gw.startProber()
-		done = gw.guard.ExpectTimeout(gateway.RealVerdictTimeout)
+		done = gw.guard.ExpectTimeout(gateway.SetRealVerdictTimeout)
 		if resp := gw.post("/orders", "order-0001", "{}"); s.orderArrived.Load() {
 			gw.assertStatusAndCode(resp, 504, "idempotency_uncertain")
 			break
@@ -228,7 +228,7 @@ func TestProbe_Distrusts404WhileTheServiceIsDown(t *testing.T) {
 		s.respondToProbe = say
 	}
 	say(func(w http.ResponseWriter, _ int) { http.Error(w, "404 page not found", http.StatusNotFound) })
-	done := gw.guard.ExpectTimeout(gateway.RealVerdictTimeout)
+	done := gw.guard.ExpectTimeout(gateway.SetRealVerdictTimeout)
 	gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
 	done()
 	gw.withLock(func() { gw.clockOffset = time.Minute }) // its lease has ended
@@ -257,7 +257,7 @@ func TestProbe_DistrustsAServiceThatConfirmsAnyKey(t *testing.T) {
 	s.respondToProbe = func(w http.ResponseWriter, _ int) { fmt.Fprint(w, `{"orders":[]}`) }
 	gw := startProxy(t, url, rule)
 	gw.startProber()
-	gw.guard.ExpectTimeout(gateway.RealVerdictTimeout)
+	gw.guard.ExpectTimeout(gateway.SetRealVerdictTimeout)
 	gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}", "X-User-Id", "alice&bob"), 502, "idempotency_uncertain")
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -325,7 +325,7 @@ func TestProbe_ReleasesARequestThatNeverArrived(t *testing.T) {
 	gw.startProber()
 	s.orders["order-0000"] = 1
 	gw.assertStatusAndCode(gw.postUntilSent("/orders", "order-0000", "{}"), 201, "") // the service is known to know this order
-	gw.guard.ExpectTimeout(gateway.RealVerdictTimeout)
+	gw.guard.ExpectTimeout(gateway.SetRealVerdictTimeout)
 	gw.assertStatusAndCode(gw.postUntilSent("/orders", "order-0001", "{}"), 504, "idempotency_uncertain")
 	gw.withLock(func() { gw.clockOffset = time.Minute }) // its lease has ended
 	waitUntil(t, "the probe releases the key", func() bool { return gw.getRecord(t, "order-0001").Status == "released" })
@@ -366,7 +366,7 @@ func TestProbe_ResolvesTheKeysOfAKilledGateway(t *testing.T) {
 	s.mu.Lock()
 	s.respondToProbe = func(w http.ResponseWriter, _ int) { fmt.Fprint(w, `{"verdict":"not_applied","final":true}`) }
 	s.mu.Unlock()
-	rule.Upstream = parseURL(t, url)
+	rule.Upstream = parseURLOrFail(t, url)
 	gw.newGatewayOnSameCluster(rule).startProber()
 	waitUntil(t, "the key that the service refuses is released", func() bool {
 		return gw.getRecord(t, "order-0002").Status == "released"
@@ -441,8 +441,8 @@ func TestProbe_HangingServiceDelaysNoOtherService(t *testing.T) {
 	t.Cleanup(func() { close(gone) })
 
 	slow, quick := newRuleWithProbe("/by-key/{key}"), newRuleWithProbe("/orders/by-key/{key}")
-	slow.Path, slow.Upstream = "/slow", parseURL(t, silent)
-	quick.Path, quick.Upstream = "/orders", parseURL(t, url)
+	slow.Path, slow.Upstream = "/slow", parseURLOrFail(t, silent)
+	quick.Path, quick.Upstream = "/orders", parseURLOrFail(t, url)
 	gw := newTestGateway(t, slow, quick)
 	gw.startServerAndClient(gw.guard.Proxy())
 
@@ -472,7 +472,7 @@ func TestProbe_ResponseIsJudgedByTheLatestRules(t *testing.T) {
 	s, url := startProbedService(t)
 	s.unblockOrders()
 	rule := newRuleWithProbe("/orders/by-key/{key}")
-	rule.Upstream = parseURL(t, url)
+	rule.Upstream = parseURLOrFail(t, url)
 	fixed := rule
 	rule.Probe = &gateway.Probe{URL: rule.Probe.URL, Statuses: []client.StatusVerdict{{Status: 200, Verdict: "committed"}}}
 	gw := newTestGateway(t, rule)
@@ -552,7 +552,7 @@ func TestProbe_InvalidSettingsAreRefused(t *testing.T) {
 		{gateway.Probe{URL: "/{key}", Statuses: []client.StatusVerdict{{Status: 500, Verdict: "failed"}}}, "500"},
 	} {
 		tc := startCluster(t)
-		_, err := gateway.New(gateway.Config{Client: tc.newClient(t), Rules: []gateway.Rule{{Upstream: parseURL(t, "http://shop"), Probe: &c.probe}}})
+		_, err := gateway.New(gateway.Config{Client: tc.newClient(t), Rules: []gateway.Rule{{Upstream: parseURLOrFail(t, "http://shop"), Probe: &c.probe}}})
 		if err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("New with the probe %s = %v, want an error with %q", c.probe.URL, err, c.says)
 		}

@@ -71,7 +71,7 @@ func TestRefusals_StripeSDKsRetryOnlyTheRetryableOnes(t *testing.T) {
 
 	noUpstream := startProxy(t, "http://"+unusedAddress(t), gateway.Rule{})
 	clusterDown := startProxy(t, upstream.URL, gateway.Rule{})
-	clusterDown.guard.ExpectTimeout(gateway.RealClaimTimeout)
+	clusterDown.guard.ExpectTimeout(gateway.SetRealClaimTimeout)
 	clusterDown.withLock(func() { clusterDown.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	oldCluster := startProxy(t, upstream.URL, gateway.Rule{})
 	oldCluster.withLock(func() { oldCluster.fault = &idem.Error{Code: idem.CodeUpgradeNeeded, Applied: idem.AppliedNo} })

@@ -27,7 +27,7 @@ func TestProblemType_FollowsEachRoutesSetting(t *testing.T) {
 	t.Parallel()
 	service := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer service.Close()
-	to := parseURL(t, service.URL)
+	to := parseURLOrFail(t, service.URL)
 	gw := newTestGateway(t,
 		gateway.Rule{Path: "/plain", Upstream: to},
 		gateway.Rule{Path: "/orders", Upstream: to, ProblemType: problemTypeTemplate},

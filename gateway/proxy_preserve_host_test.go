@@ -66,7 +66,7 @@ func TestPreserveHost_WhoamiAtAnotherServiceGetsItsOwnHost(t *testing.T) {
 	}
 	shop, provider := startQuietServer(t, identify), startQuietServer(t, identify)
 
-	for base, want := range map[string]string{"": "shop.example", shop: "shop.example", provider: parseURL(t, provider).Host} {
+	for base, want := range map[string]string{"": "shop.example", shop: "shop.example", provider: parseURLOrFail(t, provider).Host} {
 		gw := startProxy(t, shop,
 			gateway.Rule{PreserveHost: true, Caller: gateway.Caller{Kind: gateway.CallerWhoami, Name: base + "/me#/id"}})
 		gw.assertStatusAndCode(gw.postToHost("shop.example", "/pay", "order-0001"), 200, "")

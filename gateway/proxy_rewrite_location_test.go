@@ -15,7 +15,7 @@ func TestProxy_RewritesUpstreamURLsInLocation(t *testing.T) {
 		w.WriteHeader(307)
 	}
 	at := startQuietServer(t, redirect)
-	host := parseURL(t, at).Host
+	host := parseURLOrFail(t, at).Host
 	gw := startProxy(t, at+"/base/", gateway.Rule{})
 	raw, _ := middlewareStarter(t)(gw.testCluster, redirect, gateway.Rule{}) // records it unchanged
 

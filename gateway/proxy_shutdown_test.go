@@ -12,7 +12,7 @@ import (
 
 func TestShutdownDeadlineCoversTheSlowestRoute(t *testing.T) {
 	t.Parallel()
-	service := parseURL(t, startQuietServer(t, echoHostAndBody))
+	service := parseURLOrFail(t, startQuietServer(t, echoHostAndBody))
 	gw := newTestGateway(t, gateway.Rule{Path: "/fast", Upstream: service},
 		gateway.Rule{Upstream: service, Timeout: time.Hour, ConnectWait: time.Minute})
 	gw.startServerAndClient(gw.guard.Proxy())

@@ -17,9 +17,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// dropEveryNthResponse returns a connection handler that executes each order. If the number of an order is a
+// connHandlerDroppingEveryNthResponse returns a connection handler that executes each order. If the number of an order is a
 // multiple of n, it closes the connection instead of responding.
-func dropEveryNthResponse(u *tcpUpstream, n int) func(net.Conn) {
+func connHandlerDroppingEveryNthResponse(u *tcpUpstream, n int) func(net.Conn) {
 	return func(conn net.Conn) {
 		r := bufio.NewReader(conn)
 		for {
@@ -50,7 +50,7 @@ func TestTransport_DoesNotResendWhenTheConnectionBreaks(t *testing.T) {
 				t.Run(fmt.Sprintf("%s %d bytes, use %d", method, len(body), dropEvery), func(t *testing.T) {
 					t.Parallel()
 					u := &tcpUpstream{}
-					gw := startProxy(t, u.start(t, dropEveryNthResponse(u, dropEvery)), gateway.Rule{UpstreamIdle: time.Hour})
+					gw := startProxy(t, u.start(t, connHandlerDroppingEveryNthResponse(u, dropEvery)), gateway.Rule{UpstreamIdle: time.Hour})
 
 					for use := 1; use <= dropEvery+1; use++ {
 						key := fmt.Sprintf("order-%04d", use)
@@ -80,7 +80,7 @@ func TestTransport_DoesNotResendWhenTheConnectionBreaks(t *testing.T) {
 func TestTransport_PlainNetHTTPResendsARequest(t *testing.T) {
 	t.Parallel()
 	u := &tcpUpstream{}
-	upstream := u.start(t, dropEveryNthResponse(u, 2))
+	upstream := u.start(t, connHandlerDroppingEveryNthResponse(u, 2))
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()
 	for use := 1; use <= 2; use++ {
@@ -102,7 +102,7 @@ func TestTransport_UnguardedPostIsNotResentOnABrokenConnection(t *testing.T) {
 	t.Parallel()
 	for _, body := range []string{"", "abc"} {
 		u := &tcpUpstream{}
-		gw := startProxy(t, u.start(t, dropEveryNthResponse(u, 2)),
+		gw := startProxy(t, u.start(t, connHandlerDroppingEveryNthResponse(u, 2)),
 			gateway.Rule{UpstreamIdle: time.Hour, Methods: []string{"PATCH"}})
 		gw.assertStatusAndCode(gw.post("/orders", "order-0001", body), 200, "")
 		gw.assertStatusAndCode(gw.post("/orders", "order-0002", body), 502, "upstream_failed")

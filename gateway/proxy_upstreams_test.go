@@ -27,8 +27,8 @@ type upstreamInstance struct {
 	served  atomic.Int64
 }
 
-// newUpstreamInstance returns an instance, which is stopped if h is nil.
-func newUpstreamInstance(t *testing.T, h http.HandlerFunc) *upstreamInstance {
+// newUpstreamStartedIfHandlerSet returns an instance, which is stopped if h is nil.
+func newUpstreamStartedIfHandlerSet(t *testing.T, h http.HandlerFunc) *upstreamInstance {
 	inst := &upstreamInstance{t: t, url: &url.URL{Scheme: "http", Host: nodetest.Address(nodetest.FreePortBlock(t))}}
 	if h != nil {
 		inst.start(h)
@@ -83,7 +83,7 @@ func TestUpstreams_RollingRestartLosesAndRepeatsNothing(t *testing.T) {
 		<-time.After(20 * time.Millisecond) // the work
 		echoHostAndBody(w, r)
 	}
-	instances := []*upstreamInstance{newUpstreamInstance(t, order), newUpstreamInstance(t, order)}
+	instances := []*upstreamInstance{newUpstreamStartedIfHandlerSet(t, order), newUpstreamStartedIfHandlerSet(t, order)}
 	gw := startBalancingProxy(t, gateway.Rule{UpstreamReady: "/ready", ConnectWait: 20 * time.Second}, instances...)
 
 	load, stop := context.WithCancel(t.Context())
@@ -147,7 +147,7 @@ func TestUpstreams_OnlyUnsentRequestsFailOver(t *testing.T) {
 	t.Parallel()
 	for _, methods := range [][]string{{"PUT", "GET"}, {}} {
 		for _, method := range []string{"PUT", "GET"} {
-			away, plain, good := newUpstreamInstance(t, nil), newUpstreamInstance(t, echoHostAndBody), newUpstreamInstance(t, echoHostAndBody)
+			away, plain, good := newUpstreamStartedIfHandlerSet(t, nil), newUpstreamStartedIfHandlerSet(t, echoHostAndBody), newUpstreamStartedIfHandlerSet(t, echoHostAndBody)
 			plain.url.Scheme = "https" // the handshake fails
 			gw := startBalancingProxy(t, gateway.Rule{Methods: methods}, away, plain, good)
 			if resp := gw.assertStatusAndCode(gw.send(method, "/", "order-0001", "{}"), 200, ""); string(resp.body) != good.url.Host+" {}" {
@@ -158,7 +158,7 @@ func TestUpstreams_OnlyUnsentRequestsFailOver(t *testing.T) {
 				t.Errorf("Upstreams = %v, want the stopped instance down and the serving one up", up)
 			}
 
-			dies := newUpstreamInstance(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+			dies := newUpstreamStartedIfHandlerSet(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 			gw = startBalancingProxy(t, gateway.Rule{Methods: methods, ConnectWait: time.Minute}, dies, good)
 			if resp := gw.send(method, "/", "order-0001", ""); resp.status != 502 || dies.served.Load() != 1 || good.served.Load() != 1 {
 				t.Errorf("%s (guarded: %q) to an instance that aborts: status %d, want 502 and no second send",
@@ -170,8 +170,8 @@ func TestUpstreams_OnlyUnsentRequestsFailOver(t *testing.T) {
 
 func TestUpstreams_ConnectWaitLetsAnInstanceStart(t *testing.T) {
 	t.Parallel()
-	inst := newUpstreamInstance(t, nil)
-	gw := startBalancingProxy(t, gateway.Rule{ConnectWait: 60 * time.Millisecond}, inst, newUpstreamInstance(t, nil))
+	inst := newUpstreamStartedIfHandlerSet(t, nil)
+	gw := startBalancingProxy(t, gateway.Rule{ConnectWait: 60 * time.Millisecond}, inst, newUpstreamStartedIfHandlerSet(t, nil))
 	gw.assertStatusAndCode(gw.post("/", "order-0001", ""), 502, "upstream_unreachable")
 	gw.assertKeyStatus(t, "order-0001", "released")
 	gw = startBalancingProxy(t, gateway.Rule{ConnectWait: time.Minute}, inst)
@@ -204,7 +204,7 @@ func TestUpstreams_GatewayClosesIdleConnections(t *testing.T) {
 // that asks.
 func TestUpstreams_ProbesGoToAnyInstance(t *testing.T) {
 	t.Parallel()
-	away, there := newUpstreamInstance(t, nil), newUpstreamInstance(t, func(w http.ResponseWriter, r *http.Request) {
+	away, there := newUpstreamStartedIfHandlerSet(t, nil), newUpstreamStartedIfHandlerSet(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		switch r.URL.Path {
 		case "/me":

@@ -32,11 +32,11 @@ func newTestCA(t *testing.T) *testCA {
 	}
 	c := &testCA{t: t, authority: a, roots: x509.NewCertPool()}
 	c.roots.AppendCertsFromPEM(own.Cert)
-	c.caFile = c.writePEMFile(own.Cert)
+	c.caFile = c.writeTextToTempPEMFile(own.Cert)
 	return c
 }
 
-func (c *testCA) writePEMFile(text []byte) string {
+func (c *testCA) writeTextToTempPEMFile(text []byte) string {
 	name := filepath.Join(c.t.TempDir(), "file.pem")
 	if err := os.WriteFile(name, text, 0o600); err != nil {
 		c.t.Fatal(err)
@@ -50,7 +50,7 @@ func (c *testCA) issueCertFile(id string) string {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return c.writePEMFile(append(p.Cert, p.Key...))
+	return c.writeTextToTempPEMFile(append(p.Cert, p.Key...))
 }
 
 // startMutualTLSService starts a service that needs a client certificate, and responds with its name.
@@ -79,7 +79,7 @@ func TestUpstreamTLS_FailedHandshakeReleasesTheKey(t *testing.T) {
 	own, other := newTestCA(t), newTestCA(t)
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		runs := &countingService{}
-		service := parseURL(t, own.startMutualTLSService(version, runs))
+		service := parseURLOrFail(t, own.startMutualTLSService(version, runs))
 		for _, c := range []struct{ ca, cert, cause string }{
 			{"", own.issueCertFile("gateway"), "x509: certificate signed by unknown authority"},
 			{other.caFile, own.issueCertFile("gateway"), "x509: certificate signed by unknown authority"},
@@ -101,7 +101,7 @@ func TestUpstreamTLS_FailedHandshakeReleasesTheKey(t *testing.T) {
 func TestUpstreamTLS_EachRoutePresentsItsLatestCertificate(t *testing.T) {
 	t.Parallel()
 	own := newTestCA(t)
-	service, renewed := parseURL(t, own.startMutualTLSService(0, &countingService{})), own.issueCertFile("old")
+	service, renewed := parseURLOrFail(t, own.startMutualTLSService(0, &countingService{})), own.issueCertFile("old")
 	rules := []gateway.Rule{
 		{Path: "/a", Upstream: service, UpstreamCAFile: own.caFile, UpstreamClientCert: own.issueCertFile("a")},
 		{Path: "/b", Upstream: service, UpstreamCAFile: own.caFile, UpstreamClientCert: own.issueCertFile("b")},
@@ -121,7 +121,7 @@ func TestUpstreamTLS_EachRoutePresentsItsLatestCertificate(t *testing.T) {
 		<-time.After(100 * time.Millisecond) // handshakes are expensive
 		return string(gw.send("GET", "/old", "", "").body) == "new"
 	})
-	rules[1].UpstreamCAFile = own.writePEMFile([]byte("no PEM"))
+	rules[1].UpstreamCAFile = own.writeTextToTempPEMFile([]byte("no PEM"))
 	if err := gw.guard.SetRules(rules); err == nil || !strings.Contains(err.Error(), "rule 2: upstream-ca-file") {
 		t.Errorf("SetRules with a CA file without a certificate = %v, want an error for rule 2: upstream-ca-file", err)
 	}

@@ -114,7 +114,7 @@ func TestRedrive_IsDisabledOnAnOldCluster(t *testing.T) {
 func TestRedrive_ThatIsNotSentLeavesTheKeyUncertain(t *testing.T) {
 	t.Parallel()
 	gw, _ := proxyStarter(t)(startCluster(t), func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, gateway.Rule{RedriveFor: time.Hour})
-	cut := gw.newGatewayOnSameCluster(gateway.Rule{RedriveFor: time.Hour, Upstream: newUpstreamInstance(t, nil).url})
+	cut := gw.newGatewayOnSameCluster(gateway.Rule{RedriveFor: time.Hour, Upstream: newUpstreamStartedIfHandlerSet(t, nil).url})
 	cut.startServerAndClient(cut.guard.Proxy())
 	for _, by := range []*testGateway{gw, cut} {
 		resp := gw.assertStatusAndCode(by.post("/pay", "order-0001", ""), 502, "idempotency_uncertain")

@@ -11,13 +11,15 @@ import (
 	"time"
 )
 
-// readDeadlineWriter gives readRequestBody the deadlines of a connection.
-type readDeadlineWriter struct {
+// writerForwardingReadDeadline gives readRequestBody the deadlines of a connection.
+type writerForwardingReadDeadline struct {
 	http.ResponseWriter
 	conn net.Conn
 }
 
-func (w readDeadlineWriter) SetReadDeadline(t time.Time) error { return w.conn.SetReadDeadline(t) }
+func (w writerForwardingReadDeadline) SetReadDeadline(t time.Time) error {
+	return w.conn.SetReadDeadline(t)
+}
 
 func TestUpload_TimesOutOnlyIfStalledOrTooSlow(t *testing.T) {
 	for _, c := range []struct {
@@ -43,7 +45,7 @@ func TestUpload_TimesOutOnlyIfStalledOrTooSlow(t *testing.T) {
 			}()
 
 			began := time.Now()
-			in, e := readRequestBody(readDeadlineWriter{conn: server}, httptest.NewRequest("POST", "/", server), 1<<20)
+			in, e := readRequestBody(writerForwardingReadDeadline{conn: server}, httptest.NewRequest("POST", "/", server), 1<<20)
 			if took := time.Since(began); c.cutAfter == 0 && (e != nil || len(in.body) != c.parts*c.size) ||
 				c.cutAfter > 0 && (e == nil || e.Code != CodeRequestTimeout || !isRetryable(e) || (took-c.cutAfter).Abs() > time.Second) {
 				t.Errorf("upload %+v: error %v after %s, want a retryable timeout at cutAfter, or the whole body if that is 0",

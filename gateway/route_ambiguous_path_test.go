@@ -11,7 +11,7 @@ import (
 func TestAmbiguousPath_PassesOnlyIfEveryReadingIsUnguarded(t *testing.T) {
 	t.Parallel()
 	var reached atomic.Int64
-	shop := parseURL(t, startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+	shop := parseURLOrFail(t, startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		reached.Add(1)
 		w.Header().Set("Seen-Target", r.RequestURI)
 	}))

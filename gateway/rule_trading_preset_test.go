@@ -208,7 +208,7 @@ func TestTrading_UnavailableClusterGives503(t *testing.T) {
 	}
 	t.Parallel()
 	gw, s := startTradingProxy(t)
-	gw.guard.ExpectTimeout(gateway.RealClaimTimeout)
+	gw.guard.ExpectTimeout(gateway.SetRealClaimTimeout)
 	gw.withLock(func() { gw.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	gw.assertStatusAndCode(gw.post("/", "alert-0001", tradeBody), 503, "idempotency_unavailable")
 	gw.assertStatusAndCode(gw.post("/", "", tradeBody), 503, "idempotency_unavailable")

@@ -63,7 +63,7 @@ func TestDelayedCommitLosesNeitherResponseNorOutcome(t *testing.T) {
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
 	gw := startProxy(t, upstream, gateway.Rule{})
-	gw.guard.ExpectTimeout(gateway.RealSettleTimeout)
+	gw.guard.ExpectTimeout(gateway.SetRealSettleTimeout)
 	gw.withLock(func() {
 		gw.onSettle = func() error { return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedUnknown} }
 	})
@@ -114,7 +114,7 @@ func TestProxy_RunningRequestSurvivesAClusterOutage(t *testing.T) {
 		waitUntil(t, "the lease is renewed", func() bool { return gw.getRecord(t, "order-0001").Version > 1 })
 		fmt.Fprint(w, "paid")
 	})
-	if gw.guard, err = gateway.New(gateway.Config{Client: c, Rules: []gateway.Rule{{Upstream: parseURL(t, service)}}}); err != nil {
+	if gw.guard, err = gateway.New(gateway.Config{Client: c, Rules: []gateway.Rule{{Upstream: parseURLOrFail(t, service)}}}); err != nil {
 		t.Fatal(err)
 	}
 	gw.startServerAndClient(gw.guard.Proxy())

@@ -93,10 +93,10 @@ func TestRefusals_BadRequestNeitherClaimsNorRuns(t *testing.T) {
 	}
 }
 
-// unknownCallerRuleTransport shows the caller rule none as one that this version does not know.
-type unknownCallerRuleTransport struct{ http.Transport }
+// callerRuleRewritingTransport shows the caller rule none as one that this version does not know.
+type callerRuleRewritingTransport struct{ http.Transport }
 
-func (u *unknownCallerRuleTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (u *callerRuleRewritingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := u.Transport.RoundTrip(r)
 	if err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func TestRefusals_UnknownCallerRuleGives503(t *testing.T) {
 	gw := &testGateway{testCluster: startCluster(t), t: t}
 	gw.setPolicy(t, "default", `{"caller":"none"}`)
 	c, err := client.New(client.WithEndpoints(gw.testCluster.server.URL), client.WithoutDiscovery(),
-		client.WithTransport(&unknownCallerRuleTransport{http.Transport{DisableKeepAlives: true}}))
+		client.WithTransport(&callerRuleRewritingTransport{http.Transport{DisableKeepAlives: true}}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,9 +136,9 @@ func TestB66_UnavailableClusterGives503AndRunsNothing(t *testing.T) {
 	}
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
-	gw, _ := startClusterAt(t, unusedAddress(t)).upgradeAndNewGatewayWithLog(t, gateway.Rule{Upstream: parseURL(t, upstream)})
+	gw, _ := startClusterOnAddress(t, unusedAddress(t)).upgradeAndNewGatewayWithLog(t, gateway.Rule{Upstream: parseURLOrFail(t, upstream)})
 	gw.startServerAndClient(gw.guard.Proxy())
-	gw.guard.ExpectTimeout(gateway.RealClaimTimeout)
+	gw.guard.ExpectTimeout(gateway.SetRealClaimTimeout)
 	gw.withLock(func() { gw.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	resp := gw.assertStatusAndCode(gw.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
 	if resp.header.Get("Retry-After") == "" {
@@ -146,7 +146,7 @@ func TestB66_UnavailableClusterGives503AndRunsNothing(t *testing.T) {
 	}
 	// That does not depend on how long a duplicate would wait.
 	waits := startProxy(t, upstream, gateway.Rule{OnDuplicate: gateway.Wait, Wait: time.Hour})
-	waits.guard.ExpectTimeout(gateway.RealClaimTimeout)
+	waits.guard.ExpectTimeout(gateway.SetRealClaimTimeout)
 	waits.withLock(func() { waits.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })
 	waits.assertStatusAndCode(waits.post("/x?status=200", "order-0001", ""), 503, "idempotency_unavailable")
 	gw.testCluster.server.CloseClientConnections()

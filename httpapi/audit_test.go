@@ -11,7 +11,7 @@ func TestAuditListCanBeReversedAndFiltered(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for i := range 5 {
-		ts.postKeyOp("cancel", fmt.Sprintf(`{"key":"order-000%d","reason":"sold out"}`, i%3)).wantStatus(200)
+		ts.postOp("cancel", fmt.Sprintf(`{"key":"order-000%d","reason":"sold out"}`, i%3)).wantStatus(200)
 	}
 
 	all := decodeResponseAs[auditPage](t, ts.request("GET", "/v1/audit", "").wantStatus(200)).Entries

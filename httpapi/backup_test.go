@@ -22,7 +22,7 @@ func TestBackupHasAllCommitsAndRunsOneAtATime(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	token := ts.reserveKey("order-0001", attemptA)
-	ts.postKeyOp("commit", `{"key":"order-0001","token":"`+token+`","response":{"chargeId":"ch_1"}}`).wantStatus(200)
+	ts.postOp("commit", `{"key":"order-0001","token":"`+token+`","response":{"chargeId":"ch_1"}}`).wantStatus(200)
 	ts.node.withLock(func() { ts.node.reads = nil })
 	resp := ts.request("GET", BackupPath, "").wantStatus(200)
 	if reads := ts.node.reads; len(reads) != 1 || !reads[0].Strong {

@@ -18,15 +18,15 @@ func TestIndependentBatchCallsHaveTheirOwnDeadlines(t *testing.T) {
 {"op":"reserve","key":"batch-key-0003","deadline":"1999-01-01T00:00:00.000Z"},
 {"op":"reserve","key":"batch-key-0004","traceparent":"\u006eone"},` + commit + `,` + commit + `]}`
 	ts.assertStateUnchanged(func() {
-		ts.postKeyOp("batch?joined=yes", list).wantProblem(400, idem.CodeInvalidRequest).wantDetail("joined must be")
+		ts.postOp("batch?joined=yes", list).wantProblem(400, idem.CodeInvalidRequest).wantDetail("joined must be")
 	})
-	resp := ts.postKeyOp("batch?joined=all", list).wantStatus(200)
+	resp := ts.postOp("batch?joined=all", list).wantStatus(200)
 	for i, want := range []int{307, 400, 503, 201, 200, 200} {
 		if got := resp.batchItemAsResponse(i); got.status != want {
 			t.Errorf("item %d of a batch of independent calls: got %d %s, want %d", i, got.status, got.raw, want)
 		}
 	}
-	ts.postKeyOp("batch", list).batchItemAsResponse(2).wantDetail("only in a joined batch")
-	ts.postKeyOp("reserve", `{"key":"batch-key-0005","deadline":"2999-01-01T00:00:00.000Z"}`).
+	ts.postOp("batch", list).batchItemAsResponse(2).wantDetail("only in a joined batch")
+	ts.postOp("reserve", `{"key":"batch-key-0005","deadline":"2999-01-01T00:00:00.000Z"}`).
 		wantProblem(400, idem.CodeInvalidRequest)
 }

@@ -35,12 +35,12 @@ func TestBatchLoadsStoredResponsesOnlyWithinItsMemoryBudget(t *testing.T) {
 	response := strings.Repeat("x", 1000)
 	var ops []string
 	for _, key := range []string{"kept-0001", "lost-0001", "kept-0002"} {
-		token := ts.postKeyOp("reserve", fmt.Sprintf(`{"key":%q}`, key)).wantStatus(201).stringAt("token")
-		ts.postKeyOp("commit", fmt.Sprintf(`{"key":%q,"token":%q,"response":%q}`, key, token, response)).wantStatus(200)
+		token := ts.postOp("reserve", fmt.Sprintf(`{"key":%q}`, key)).wantStatus(201).stringAt("token")
+		ts.postOp("commit", fmt.Sprintf(`{"key":%q,"token":%q,"response":%q}`, key, token, response)).wantStatus(200)
 		ops = append(ops, fmt.Sprintf(`{"op":"reserve","key":%q}`, key))
 	}
 	ts.srv.responseBudget.acquireUpTo("default", maxUnsentResponseBytes-2500)
-	for i, result := range ts.postKeyOp("batch", `{"operations":[`+strings.Join(ops, ",")+`]}`).wantStatus(200).valueAt("results").([]any) {
+	for i, result := range ts.postOp("batch", `{"operations":[`+strings.Join(ops, ",")+`]}`).wantStatus(200).valueAt("results").([]any) {
 		r := result.(map[string]any)["body"].(map[string]any)["record"].(map[string]any)
 		if (r["response"] == response) != (i == 0) || (r["responseLeftOut"] == true) != (i > 0) ||
 			r["responseOmitted"] != nil {
@@ -110,9 +110,9 @@ func TestBatchOfOneReplayAlwaysIncludesTheResponse(t *testing.T) {
 		key := fmt.Sprintf("one-key-%04d", i)
 		// The password gives the record a list of redacted members too.
 		response := `{"password":"p","text":"` + strings.Repeat("x", size) + `"}`
-		ts.postKeyOp("commit", `{"key":"`+key+`","token":"`+ts.reserveKey(key, attemptA)+`","response":`+response+`}`).
+		ts.postOp("commit", `{"key":"`+key+`","token":"`+ts.reserveKey(key, attemptA)+`","response":`+response+`}`).
 			wantStatus(200)
-		resp := ts.postKeyOp("batch", `{"operations":[{"op":"reserve","key":"`+key+`"}]}`).wantStatus(200)
+		resp := ts.postOp("batch", `{"operations":[{"op":"reserve","key":"`+key+`"}]}`).wantStatus(200)
 		if !strings.Contains(resp.raw, strings.Repeat("x", size)+`"}`) ||
 			!strings.Contains(resp.raw, `"redacted":["/password"]`) || strings.Contains(resp.raw, "responseLeftOut") {
 			t.Errorf("batch that replays %d bytes = %.600s, want the whole response with /password redacted",

@@ -28,7 +28,7 @@ func TestBatchRunsItemsInOrderWithAResultForEach(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	held := ts.reserveKey("batch-key-0001", attemptA)
-	resp := ts.postKeyOp("batch", `{"operations":[
+	resp := ts.postOp("batch", `{"operations":[
 		{"op":"reserve","key":"batch-key-0002","attemptId":"`+attemptA+`","request":{"a":1}},
 		{"op":"reserve","key":"batch-key-0002","attemptId":"`+attemptB+`","request":{"a":1}},
 		{"key":"batch-key-0001","token":"`+held+`","response":{"x":1.50},"op":"commit"},
@@ -92,7 +92,7 @@ func TestBatchRunsItemsInOrderWithAResultForEach(t *testing.T) {
 	ts.node.mu.Unlock()
 
 	// The same problem as in a single call, except for the position of the item.
-	alone := ts.postKeyOp("reserve", `{"key":"short"}`)
+	alone := ts.postOp("reserve", `{"key":"short"}`)
 	if d := strings.TrimPrefix(resp.batchItemAsResponse(4).stringAt("detail"), "operations[4]: "); d != alone.stringAt("detail") {
 		t.Errorf("detail of an invalid key in a batch = %q, want %q as in a single call", d, alone.stringAt("detail"))
 	}
@@ -109,14 +109,14 @@ func TestMalformedBatchIsRefusedAsAWhole(t *testing.T) {
 			`{"operations":[` + one + `],"more":1}`: "more", `{"operations":[` + many + `]}`: "1001",
 			`{"operations":[` + one + `}`: "body", `{"operations":[{"op":"reserve","op":"cancel"}]}`: "op",
 		} {
-			ts.postKeyOp("batch", body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(says)
+			ts.postOp("batch", body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(says)
 		}
 		for _, name := range []string{"Idempotency-Key", "If-Match"} {
-			ts.postKeyOp("batch", `{"operations":[`+one+`]}`, name, `"batch-key-0001"`).
+			ts.postOp("batch", `{"operations":[`+one+`]}`, name, `"batch-key-0001"`).
 				wantProblem(400, idem.CodeInvalidRequest).wantDetail(name)
 		}
 	})
-	resp := ts.postKeyOp("batch", `{"operations":[`+strings.TrimSuffix(strings.Repeat(one+",", 1000), ",")+`]}`).
+	resp := ts.postOp("batch", `{"operations":[`+strings.TrimSuffix(strings.Repeat(one+",", 1000), ",")+`]}`).
 		wantStatus(200)
 	if resp.batchItemAsResponse(0).status != 201 || resp.batchItemAsResponse(999).status != 409 {
 		t.Errorf("1,000 reserves of one key: the first gets %d and the last %d, want 201 and 409",
@@ -134,7 +134,7 @@ func TestUndecidedBatchGives503OnlyToProposedItems(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.node.withLock(func() { ts.node.err = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedUnknown} })
-	resp := ts.postKeyOp("batch", `{"operations":[{"op":"reserve","key":"batch-key-0001"},{"op":"reserve"},`+
+	resp := ts.postOp("batch", `{"operations":[{"op":"reserve","key":"batch-key-0001"},{"op":"reserve"},`+
 		`{"op":"release","key":"batch-key-0002","token":"7"}]}`).wantStatus(200)
 	for i, want := range []string{"503 unknown", "400 ", "503 unknown"} {
 		it := resp.batchItemAsResponse(i)
@@ -154,7 +154,7 @@ func TestBatch_IsOneProposal(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{`"op"`, `"\u006fp"`} {
 		ts := startTestServer(t)
-		ts.postKeyOp("batch", `{"operations":[{"op":"reserve","key":"list-key-0001"},{`+
+		ts.postOp("batch", `{"operations":[{"op":"reserve","key":"list-key-0001"},{`+
 			name+`:"reserve","key":"list-key-0002"},{"op":"reserve","key":"list-key-0003"}]}`).wantStatus(200)
 		ts.node.withLock(func() {
 			if len(ts.node.waits) != 1 || len(ts.node.decided) != 3 {

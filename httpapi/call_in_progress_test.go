@@ -120,7 +120,7 @@ func testCallUsesTheShorterOfServerAndCallerTimeout(t *testing.T) {
 	// deadline.
 	ts.node.withLock(func() { ts.node.blockProposals = make(chan struct{}) })
 	for _, h := range [][]string{{"Onced-Timeout", "1ms"}, {"Onced-Timeout", "24h"}, nil} {
-		ts.postKeyOp("commit", `{"key":"dead-key-0001","token":"5"}`, h...)
+		ts.postOp("commit", `{"key":"dead-key-0001","token":"5"}`, h...)
 	}
 	ts.node.mu.Lock()
 	defer ts.node.mu.Unlock()

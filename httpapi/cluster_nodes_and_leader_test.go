@@ -92,10 +92,10 @@ func TestMaintenanceIsRefusedOnlyIfQuorumIsAtRisk(t *testing.T) {
 		"n3": {}, "n4": {},
 		"n5": {idem.CodeNodeNotFound, idem.CodeNodeNotFound},
 	} {
-		if got := errorCodeOf(checkQuorumWithoutNode(&status, id, false)); got != want.stopped {
+		if got := errorCodeOrEmptyIfNil(checkQuorumWithoutNode(&status, id, false)); got != want.stopped {
 			t.Errorf("%s stopped: %q, want %q", id, got, want.stopped)
 		}
-		if got := errorCodeOf(checkQuorumWithoutNode(&status, id, true)); got != want.removed {
+		if got := errorCodeOrEmptyIfNil(checkQuorumWithoutNode(&status, id, true)); got != want.removed {
 			t.Errorf("%s removed: %q, want %q", id, got, want.removed)
 		}
 	}
@@ -107,7 +107,7 @@ func TestMaintenanceIsRefusedOnlyIfQuorumIsAtRisk(t *testing.T) {
 
 	// A drained node may be stopped at any time, so nobody else may.
 	status.Nodes[1].Drained = true
-	if err := checkQuorumWithoutNode(&status, "n1", false); errorCodeOf(err) != idem.CodeQuorumAtRisk ||
+	if err := checkQuorumWithoutNode(&status, "n1", false); errorCodeOrEmptyIfNil(err) != idem.CodeQuorumAtRisk ||
 		!strings.HasSuffix(err.Detail, "; n2 is drained") {
 		t.Errorf("stopping n1 while n2 is drained: error = %v, want quorum_at_risk that names n2", err)
 	}
@@ -116,21 +116,21 @@ func TestMaintenanceIsRefusedOnlyIfQuorumIsAtRisk(t *testing.T) {
 	}
 
 	status.Nodes[1].Drained, status.Nodes[2].Role = false, "diskFull"
-	if err := checkQuorumWithoutNode(&status, "n1", false); errorCodeOf(err) != idem.CodeQuorumAtRisk ||
+	if err := checkQuorumWithoutNode(&status, "n1", false); errorCodeOrEmptyIfNil(err) != idem.CodeQuorumAtRisk ||
 		!strings.HasSuffix(err.Detail, "; the disk of n3 is full") {
 		t.Errorf("stopping n1 while the disk of n3 is full: error = %v, want quorum_at_risk that names n3", err)
 	}
 
 	// Of two nodes, one can be removed, but none can be stopped.
 	status.Nodes, status.Quorum.Voters = status.Nodes[:2], 2
-	if stopped, removed := errorCodeOf(checkQuorumWithoutNode(&status, "n2", false)),
-		errorCodeOf(checkQuorumWithoutNode(&status, "n2", true)); stopped != idem.CodeQuorumAtRisk || removed != "" {
+	if stopped, removed := errorCodeOrEmptyIfNil(checkQuorumWithoutNode(&status, "n2", false)),
+		errorCodeOrEmptyIfNil(checkQuorumWithoutNode(&status, "n2", true)); stopped != idem.CodeQuorumAtRisk || removed != "" {
 		t.Errorf("one of two nodes: stopping gives %q and removing %q, want quorum_at_risk only for stopping",
 			stopped, removed)
 	}
 }
 
-func errorCodeOf(err *idem.Error) idem.Code {
+func errorCodeOrEmptyIfNil(err *idem.Error) idem.Code {
 	if err == nil {
 		return ""
 	}

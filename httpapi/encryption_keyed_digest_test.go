@@ -45,7 +45,7 @@ func TestEncryptedResponsesHaveUniqueKeyedDigests(t *testing.T) {
 	}
 	// The digest of a response that is too large to keep would still confirm a guess.
 	large := `"` + strings.Repeat("x", fsm.MaxResponseBytes) + `"`
-	ts.postKeyOp("commit", `{"key":"order-large","token":"`+ts.reserveKey("order-large", "attempt-0000000001")+
+	ts.postOp("commit", `{"key":"order-large","token":"`+ts.reserveKey("order-large", "attempt-0000000001")+
 		`","response":`+large+`}`).wantStatus(200)
 	keyed("order-large")
 }
@@ -66,7 +66,7 @@ func TestRepeatedOutcomeSucceedsAfterAnEncryptionKeyRotation(t *testing.T) {
 			send().wantStatus(200)
 			if name == "import-of-a-claim" { // the holder comes late
 				send = func() *testResponse {
-					return ts.postKeyOp("commit",
+					return ts.postOp("commit",
 						"{"+jsonMembersWithCardResponse("order-0001", idem.FormatToken(ts.storedRecord("order-0001").Token))+"}")
 				}
 			}
@@ -86,14 +86,14 @@ func TestDifferentOutcomeIsRefusedAfterAnEncryptionKeyRotation(t *testing.T) {
 	ts := startServerWithKeyring(t, fsm.KeyedDigestLevel, first, second)
 	ts.activateEncryptionKey(first)
 	same := jsonMembersWithCardResponse("order-0001", ts.reserveKey("order-0001", "attempt-0000000001"))
-	ts.postKeyOp("commit", "{"+same+"}").wantStatus(200)
+	ts.postOp("commit", "{"+same+"}").wantStatus(200)
 	ts.activateEncryptionKey(second)
-	ts.postKeyOp("resolve", `{"verdict":"committed","reason":"looked","actor":"ann",`+same+"}").wantStatus(200)
+	ts.postOp("resolve", `{"verdict":"committed","reason":"looked","actor":"ann",`+same+"}").wantStatus(200)
 	for what, resp := range map[string]*testResponse{
-		"another response": ts.postKeyOp("commit", "{"+strings.Replace(same, "4242-4242", "4242-4243", 1)+"}"),
-		"no response":      ts.postKeyOp("commit", "{"+same[:strings.Index(same, `,"response"`)]+"}"),
-		"another verdict":  ts.postKeyOp("fail", `{"errorCode":"declined",`+same+"}"),
-		"without the key":  startSecondServerWithKeys(t, ts, second).postKeyOp("commit", "{"+same+"}"),
+		"another response": ts.postOp("commit", "{"+strings.Replace(same, "4242-4242", "4242-4243", 1)+"}"),
+		"no response":      ts.postOp("commit", "{"+same[:strings.Index(same, `,"response"`)]+"}"),
+		"another verdict":  ts.postOp("fail", `{"errorCode":"declined",`+same+"}"),
+		"without the key":  startSecondServerWithKeyring(t, ts, second).postOp("commit", "{"+same+"}"),
 	} {
 		if !strings.Contains(resp.wantStatus(409).raw, string(idem.CodeAlreadySettled)) {
 			t.Errorf("settling again after a key rotation (%s) = %s, want idempotency_already_settled", what, resp.raw)
@@ -110,14 +110,14 @@ func TestKeyedDigestsStartAtTheirFeatureLevel(t *testing.T) {
 	ts := startServerWithKeyring(t, fsm.KeyedDigestLevel-1, key)
 	ts.activateEncryptionKey(key)
 	body := `{"key":"order-0001","token":"` + ts.reserveKey("order-0001", "attempt-0000000001") + `","response":7}`
-	ts.postKeyOp("commit", body).wantStatus(200)
+	ts.postOp("commit", body).wantStatus(200)
 	plain, _ := idem.OutcomeDigest(kindCommitted, "", jsontext.Value("7"), true)
 	if got := ts.storedRecord("order-0001").OutcomeDigest; got != plain {
 		t.Errorf("outcome digest below KeyedDigestLevel = %s, want the plain %s, which old nodes can compare",
 			got, plain)
 	}
 	ts.raiseFeatureLevel(fsm.KeyedDigestLevel)
-	ts.postKeyOp("commit", body).wantStatus(200)
+	ts.postOp("commit", body).wantStatus(200)
 
 	// A node that has not applied the new level yet would send this.
 	behind := &fsm.Command{HasResponse: true, Response: []byte{1}, EncryptionKey: uint64(key.ID()), OutcomeDigest: plain}

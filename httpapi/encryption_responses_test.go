@@ -36,8 +36,8 @@ func newTestKeyring(t *testing.T, keys ...encryption.Key) *encryption.Keyring {
 	return ring
 }
 
-// startSecondServerWithKeys returns another server for the state of ts, with keys of its own.
-func startSecondServerWithKeys(t *testing.T, ts *testServer, keys ...encryption.Key) *testServer {
+// startSecondServerWithKeyring returns another server for the state of ts, with keys of its own.
+func startSecondServerWithKeyring(t *testing.T, ts *testServer, keys ...encryption.Key) *testServer {
 	other := startTestServer(t, func(o *Options) { o.Node, o.Keyring = ts.node, newTestKeyring(t, keys...) })
 	other.node = ts.node
 	return other
@@ -63,36 +63,36 @@ func jsonMembersWithCardResponse(key, token string) string {
 var waysToStoreResponse = map[string]func(e *testServer, key string) func() *testResponse{
 	"commit": func(e *testServer, key string) func() *testResponse {
 		body := "{" + jsonMembersWithCardResponse(key, e.reserveKey(key, "attempt-0000000001")) + "}"
-		return func() *testResponse { return e.postKeyOp("commit", body) }
+		return func() *testResponse { return e.postOp("commit", body) }
 	},
 	"fail": func(e *testServer, key string) func() *testResponse {
 		body := `{"errorCode":"declined",` + jsonMembersWithCardResponse(key, e.reserveKey(key, "attempt-0000000001")) + "}"
-		return func() *testResponse { return e.postKeyOp("fail", body) }
+		return func() *testResponse { return e.postOp("fail", body) }
 	},
 	"resolve": func(e *testServer, key string) func() *testResponse {
 		body := `{"verdict":"failed","reason":"looked","actor":"ann",` +
 			jsonMembersWithCardResponse(key, e.reserveKey(key, "attempt-0000000001")) + "}"
 		e.node.advanceClock(time.Minute)
-		return func() *testResponse { return e.postKeyOp("resolve", body) }
+		return func() *testResponse { return e.postOp("resolve", body) }
 	},
 	"batch": func(e *testServer, key string) func() *testResponse {
 		body := `{"operations":[{"op":"commit",` +
 			jsonMembersWithCardResponse(key, e.reserveKey(key, "attempt-0000000001")) + "}]}"
-		return func() *testResponse { return e.postKeyOp("batch", body) }
+		return func() *testResponse { return e.postOp("batch", body) }
 	},
-	"import": holdNamespaceAndPrepareImport,
+	"import": holdNamespaceAndReturnImportFunc,
 	"import-of-a-claim": func(e *testServer, key string) func() *testResponse {
 		e.reserveKey(key, "attempt-0000000001")
 		e.node.advanceClock(time.Minute)
-		return holdNamespaceAndPrepareImport(e, key)
+		return holdNamespaceAndReturnImportFunc(e, key)
 	},
 }
 
-func holdNamespaceAndPrepareImport(ts *testServer, key string) func() *testResponse {
-	ts.postKeyOp("hold", `{"reason":"import"}`).wantStatus(200)
+func holdNamespaceAndReturnImportFunc(ts *testServer, key string) func() *testResponse {
+	ts.postOp("hold", `{"reason":"import"}`).wantStatus(200)
 	return func() *testResponse {
-		defer ts.postKeyOp("open", `{"reason":"done"}`)
-		return ts.postKeyOp("settle",
+		defer ts.postOp("open", `{"reason":"done"}`)
+		return ts.postOp("settle",
 			`{"reason":"import","outcomes":[{"key":"`+key+`","verdict":"committed","response":`+cardResponse+`}]}`)
 	}
 }
@@ -111,9 +111,9 @@ func TestCallersCannotTellThatResponsesAreEncrypted(t *testing.T) {
 			last := store(ts, "order-0001")
 			for _, resp := range []*testResponse{
 				last().wantStatus(200),
-				ts.postKeyOp("reserve", `{"key":"order-0001"}`).wantStatus(200),
-				ts.postKeyOp("batch", `{"operations":[{"op":"reserve","key":"order-0001"}]}`).wantStatus(200),
-				ts.postKeyOp("commit",
+				ts.postOp("reserve", `{"key":"order-0001"}`).wantStatus(200),
+				ts.postOp("batch", `{"operations":[{"op":"reserve","key":"order-0001"}]}`).wantStatus(200),
+				ts.postOp("commit",
 					`{"key":"order-0001","token":"`+idem.FormatToken(max(1, ts.storedRecord("order-0001").Token))+`"}`),
 				ts.request("GET", "/v1/namespaces/default/records/order-0001", "").wantStatus(200),
 				ts.request("GET", "/v1/namespaces/default/records", "").wantStatus(200),
@@ -170,7 +170,7 @@ func TestResponseIsReencryptedIfTheKeyRotatesDuringTheCall(t *testing.T) {
 				t.Fatalf("%s during a key change stores %+v and returns %s, want success under the new key",
 					name, r, resp.raw)
 			}
-			if replay := ts.postKeyOp("reserve", `{"key":"`+key+`"}`).wantStatus(200); replay.stringAt("record", "response", "card") != "4242-4242" {
+			if replay := ts.postOp("reserve", `{"key":"`+key+`"}`).wantStatus(200); replay.stringAt("record", "response", "card") != "4242-4242" {
 				t.Errorf("replay after %s during a key change = %s, want the decrypted response", name, replay.raw)
 			}
 		}
@@ -187,14 +187,14 @@ func TestBatchStaysOneLogEntryWhenTheEncryptionKeyChanges(t *testing.T) {
 		ts.node = n.fakeNode
 		commit := jsonMembersWithCardResponse("order-0001", ts.reserveKey("order-0001", "attempt-0000000001"))
 		n.setPendingChange(func() { ts.activateEncryptionKey(key) })
-		resp := ts.postKeyOp("batch"+query,
+		resp := ts.postOp("batch"+query,
 			`{"operations":[{"op":"reserve","key":"order-0002"},{"op":"commit",`+commit+"}]}").wantStatus(200)
 		if !strings.Contains(resp.raw, `[{"status":201,`) || !strings.Contains(resp.raw, second) ||
 			ts.storedRecord("order-0001").Settled() {
 			t.Errorf("batch%s during a key change = %s, want a grant, and the commit not applied, with %s",
 				query, resp.raw, second)
 		}
-		ts.postKeyOp("commit", "{"+commit+"}").wantStatus(200)
+		ts.postOp("commit", "{"+commit+"}").wantStatus(200)
 	}
 }
 
@@ -215,14 +215,14 @@ func TestNodeWithoutTheEncryptionKeyRefusesOutcomesWithAResponse(t *testing.T) {
 	token := ts.reserveKey("order-0001", "attempt-0000000001")
 	ts.activateEncryptionKey(encryption.NewKey())
 	ts.node.advanceClock(time.Minute)
-	ts.postKeyOp("resolve", `{"key":"order-0001","token":"`+token+`","verdict":"committed","reason":"looked","actor":"ann"}`).wantStatus(200)
+	ts.postOp("resolve", `{"key":"order-0001","token":"`+token+`","verdict":"committed","reason":"looked","actor":"ann"}`).wantStatus(200)
 }
 
 // assertVerdictButNoResponse checks that the server shows the verdict of a key, but not its response.
 func (ts *testServer) assertVerdictButNoResponse(key, verdict string, id encryption.ID) {
 	ts.t.Helper()
-	duplicate := ts.postKeyOp("reserve", `{"key":"`+key+`"}`).wantProblem(409, idem.CodeDuplicate).wantDetail(id.String())
-	batch := ts.postKeyOp("batch", `{"operations":[{"op":"reserve","key":"`+key+`"}]}`).wantStatus(200)
+	duplicate := ts.postOp("reserve", `{"key":"`+key+`"}`).wantProblem(409, idem.CodeDuplicate).wantDetail(id.String())
+	batch := ts.postOp("batch", `{"operations":[{"op":"reserve","key":"`+key+`"}]}`).wantStatus(200)
 	record := ts.request("GET", "/v1/namespaces/default/records/"+key, "").wantStatus(200)
 	list := ts.request("GET", "/v1/namespaces/default/records?prefix="+key, "").wantStatus(200)
 	if duplicate.stringAt("verdict") != verdict || !strings.Contains(batch.raw, `"status":409`) ||
@@ -247,13 +247,13 @@ func TestLostEncryptionKeyHidesTheResponseButNotTheVerdict(t *testing.T) {
 	waysToStoreResponse["commit"](ts, "order-0001")().wantStatus(200)
 	waysToStoreResponse["fail"](ts, "order-0002")().wantStatus(200)
 	ts.activateEncryptionKey(current)
-	other := startSecondServerWithKeys(t, ts, current)
+	other := startSecondServerWithKeyring(t, ts, current)
 	other.assertVerdictButNoResponse("order-0001", "committed", lost.ID())
 	other.assertVerdictButNoResponse("order-0002", "failed", lost.ID())
 	token := idem.FormatToken(ts.storedRecord("order-0001").Token)
 	// A repeat of a write that was applied.
-	other.postKeyOp("commit", "{"+jsonMembersWithCardResponse("order-0001", token)+"}").wantStatus(200)
-	other.postKeyOp("commit", `{"key":"order-0001","token":"`+token+`"}`).wantProblem(409, idem.CodeAlreadySettled)
+	other.postOp("commit", "{"+jsonMembersWithCardResponse("order-0001", token)+"}").wantStatus(200)
+	other.postOp("commit", `{"key":"order-0001","token":"`+token+`"}`).wantProblem(409, idem.CodeAlreadySettled)
 }
 
 func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
@@ -274,7 +274,7 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 		},
 		"another verdict": func(_ *testServer, c *fsm.Command) { c.Op = fsmpb.Op_OP_FAIL },
 		"of another attempt": func(ts *testServer, c *fsm.Command) {
-			ts.postKeyOp("release", `{"key":"order-0001","token":"`+idem.FormatToken(c.Token)+`"}`).wantStatus(200)
+			ts.postOp("release", `{"key":"order-0001","token":"`+idem.FormatToken(c.Token)+`"}`).wantStatus(200)
 			ts.reserveKey("order-0001", "attempt-0000000002")
 			c.Token = ts.storedRecord("order-0001").Token
 		},
@@ -283,10 +283,10 @@ func TestAChangedOrMovedCiphertextIsNeverReplayed(t *testing.T) {
 			ts := startTestServer(t, func(o *Options) { o.Keyring = newTestKeyring(t, key) })
 			ts.activateEncryptionKey(key)
 			waysToStoreResponse["commit"](ts, "order-0002")().wantStatus(200)
-			holdNamespaceAndPrepareImport(ts, "order-0003")().wantStatus(200)
+			holdNamespaceAndReturnImportFunc(ts, "order-0003")().wantStatus(200)
 
 			// A refused commit has encrypted its response like any other.
-			ts.postKeyOp("commit",
+			ts.postOp("commit",
 				`{"expectedVersion":9,`+jsonMembersWithCardResponse("order-0001",
 					ts.reserveKey("order-0001", "attempt-0000000001"))+"}").wantProblem(412, idem.CodeStaleVersion)
 			var c *fsm.Command
@@ -313,7 +313,7 @@ func TestImportedCiphertextDecryptsOnlyUnderItsNamespaceAndKey(t *testing.T) {
 	key := encryption.NewKey()
 	ts := startTestServer(t, func(o *Options) { o.Keyring = newTestKeyring(t, key) })
 	ts.activateEncryptionKey(key)
-	holdNamespaceAndPrepareImport(ts, "order-0001")().wantStatus(200)
+	holdNamespaceAndReturnImportFunc(ts, "order-0001")().wantStatus(200)
 	for want, r := range map[string]fsm.Record{
 		"":          {Namespace: "default", Key: "order-0001"},
 		"key":       {Namespace: "default", Key: "order-0002"},

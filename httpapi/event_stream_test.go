@@ -57,13 +57,13 @@ func TestEventStreamDeliversEventsAndResumes(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
 	next := ts.openEventStream("/v1/events")
-	token := ts.postKeyOp("reserve", `{"key":"order-0001","operation":"charge"}`).wantStatus(201).stringAt("token")
+	token := ts.postOp("reserve", `{"key":"order-0001","operation":"charge"}`).wantStatus(201).stringAt("token")
 	first := next()
 	if first.Kind != "granted" || first.Key != "order-0001" || first.Operation != "charge" || first.Count != 1 {
 		t.Errorf("event after a reserve = %+v, want one grant of order-0001 for charge", first)
 	}
-	ts.postKeyOp("commit", `{"key":"order-0001","token":"`+token+`"}`).wantStatus(200)
-	ts.postKeyOp("reserve", `{"key":"order-0001","operation":"other"}`).wantProblem(422, idem.CodeKeyConflict)
+	ts.postOp("commit", `{"key":"order-0001","token":"`+token+`"}`).wantStatus(200)
+	ts.postOp("reserve", `{"key":"order-0001","operation":"other"}`).wantProblem(422, idem.CodeKeyConflict)
 	for _, want := range []string{"committed", "conflict"} {
 		if ev := next(); ev.Kind != want {
 			t.Errorf("next event = %+v, want the kind %s", ev, want)
@@ -102,7 +102,7 @@ func TestEventStreamRestartsWithAGapAfterARestore(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
 	next := ts.openEventStream("/v1/events", "Last-Event-ID", "5000000-0")
-	ts.postKeyOp("reserve", `{"key":"order-0001"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"order-0001"}`).wantStatus(201)
 	if ev := next(); ev.Kind != "" {
 		t.Errorf("first event for a Last-Event-ID beyond the log = %+v, want a gap", ev)
 	}

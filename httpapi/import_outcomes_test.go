@@ -40,12 +40,12 @@ func TestOutcomesImportedIntoAHeldNamespaceAreReplayed(t *testing.T) {
 	}
 
 	ts.assertStateUnchanged(func() {
-		resp := ts.postKeyOp("reserve", `{"key":"order-0001"}`).
+		resp := ts.postOp("reserve", `{"key":"order-0001"}`).
 			wantProblem(409, idem.CodeHeld).wantDetail("the first import").wantDetail("onced import")
 		if resp.valueAt("retryable") != false || resp.valueAt("safeNewKey") != false {
 			t.Errorf("reserve in a held namespace = %s, want retryable and safeNewKey false", resp.raw)
 		}
-		ts.postKeyOp("cancel", `{"key":"order-0001","reason":"x"}`).wantProblem(409, idem.CodeHeld)
+		ts.postOp("cancel", `{"key":"order-0001","reason":"x"}`).wantProblem(409, idem.CodeHeld)
 		for body, says := range map[string]string{
 			``: "body", `{"outcomes":[]}`: "outcomes", `{"outcomes":[{"key":"order-0001","verdict":"committed"}]}`: "reason",
 			importBody(`{"key":1}`): "key", importBody(`{"key":"order-0001","token":"1"}`): "token", importBody(``): "outcomes",
@@ -81,18 +81,18 @@ func TestOutcomesImportedIntoAHeldNamespaceAreReplayed(t *testing.T) {
 
 	ts.request("POST", ns+"open", `{"reason":"all are in"}`, "If-Match", `"1"`).wantProblem(412, idem.CodeStaleVersion)
 	ts.request("POST", ns+"open", `{"reason":"all are in"}`, "If-Match", `"2"`).wantStatus(200)
-	resp = ts.postKeyOp("reserve", `{"key":"order-0001","request":{"amount":1}}`).wantStatus(200)
+	resp = ts.postOp("reserve", `{"key":"order-0001","request":{"amount":1}}`).wantStatus(200)
 	if resp.stringAt("record", "response", "id") != "ch_1" ||
 		resp.stringAt("record", "response", "secret") != "[REDACTED]" ||
 		resp.stringAt("record", "resolution", "actor") != "ann" {
 		t.Errorf("replay of an imported commit = %s, want ch_1, the secret redacted, and the actor ann", resp.raw)
 	}
-	if resp := ts.postKeyOp("reserve", `{"key":"order-0002"}`).
+	if resp := ts.postOp("reserve", `{"key":"order-0002"}`).
 		wantStatus(200); resp.stringAt("record", "status") != "failed" ||
 		resp.stringAt("record", "errorCode") != "declined" {
 		t.Errorf("replay of an imported failure = %s, want failed with the errorCode declined", resp.raw)
 	}
-	ts.postKeyOp("reserve", `{"key":"order-0003"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"order-0003"}`).wantStatus(201)
 
 	var actions []string
 	for _, x := range ts.request("GET", "/v1/audit", "").wantStatus(200).valueAt("entries").([]any) {

@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 	nodetest.LengthenTimeouts()
 	flag.Parse()
 	code := m.Run()
-	if code == 0 && flagIs("test.fuzz", "") {
+	if code == 0 && flagIsUndefinedOrEquals("test.fuzz", "") {
 		if err := goleak.Find(goleak.IgnoreAnyFunction(nodetest.HTTPLinger)); err != nil {
 			fmt.Println(err)
 			code = 1
@@ -31,11 +31,11 @@ func TestMain(m *testing.M) {
 
 // ranAllTests reports whether all tests were run.
 func ranAllTests() bool {
-	return flagIs("test.run", "") && flagIs("test.skip", "") && flagIs("test.list", "") && flagIs("test.fuzz", "") &&
+	return flagIsUndefinedOrEquals("test.run", "") && flagIsUndefinedOrEquals("test.skip", "") && flagIsUndefinedOrEquals("test.list", "") && flagIsUndefinedOrEquals("test.fuzz", "") &&
 		!testing.Short()
 }
 
-func flagIs(name, value string) bool {
+func flagIsUndefinedOrEquals(name, value string) bool {
 	f := flag.Lookup(name)
 	return f == nil || f.Value.String() == value
 }

@@ -20,17 +20,17 @@ func testLargeBodyIsRefusedIfItsNamespaceHasNoMemoryBudgetLeft(t *testing.T) {
 	large := func(key string) string {
 		return fmt.Sprintf(`{"key":%q,"wait":"1s","request":%q}`, key, strings.Repeat("x", 2*largeBodyThreshold))
 	}
-	ts.postKeyOp("reserve", large("large-0001")).wantStatus(201)
-	ts.postKeyOp("reserve", large("large-0001")+"]").wantProblem(400, idem.CodeInvalidRequest)
+	ts.postOp("reserve", large("large-0001")).wantStatus(201)
+	ts.postOp("reserve", large("large-0001")+"]").wantProblem(400, idem.CodeInvalidRequest)
 	if ts.srv.bodyBudget.acquireUpTo("default", maxLargeBodyBytes) != maxLargeBodyBytes {
 		t.Fatal("the body of a finished call still counts against the budget")
 	}
 	ts.assertStateUnchanged(func() {
-		ts.postKeyOp("reserve", large("large-0002")).wantProblem(503, idem.CodeOverloaded)
+		ts.postOp("reserve", large("large-0002")).wantProblem(503, idem.CodeOverloaded)
 	})
-	ts.postKeyOp("reserve", `{"key":"small-0001"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"small-0001"}`).wantStatus(201)
 	ts.putNamespace("other", `{}`)
 	ts.request("POST", "/v1/namespaces/other/reserve", large("large-0002")).wantStatus(201)
 	ts.srv.bodyBudget.release("default", maxLargeBodyBytes)
-	ts.postKeyOp("reserve", large("large-0002")).wantStatus(201)
+	ts.postOp("reserve", large("large-0002")).wantStatus(201)
 }

@@ -16,15 +16,15 @@ func TestOutcomesHaveTheirOwnBodyMemoryBudget(t *testing.T) {
 			strings.Repeat("x", 2*largeBodyThreshold))
 	}
 	ts.srv.bodyBudget.acquireUpTo("default", maxLargeBodyBytes)
-	ts.postKeyOp("commit", `{`+members("order-0001")+`}`).wantStatus(200)
-	ts.postKeyOp("fail", `{"errorCode":"declined",`+members("order-0002")+`}`).wantStatus(200)
-	batch := ts.postKeyOp("batch", ` { "operations": [ {"op":"commit",`+members("order-0003")+`}]}`).wantStatus(200)
+	ts.postOp("commit", `{`+members("order-0001")+`}`).wantStatus(200)
+	ts.postOp("fail", `{"errorCode":"declined",`+members("order-0002")+`}`).wantStatus(200)
+	batch := ts.postOp("batch", ` { "operations": [ {"op":"commit",`+members("order-0003")+`}]}`).wantStatus(200)
 	if !strings.Contains(batch.raw, `"outcome":"committed"`) {
 		t.Errorf("large commit in a batch while the body budget is used up = %.200s, want committed", batch.raw)
 	}
 	ts.srv.bodyBudget.release("default", maxLargeBodyBytes)
 	ts.srv.outcomeBodyBudget.acquireUpTo("default", maxOutcomeBodyBytes)
-	ts.postKeyOp("batch", fmt.Sprintf(`{"operations":[{"op":"reserve","key":"order-0004","request":%q}]}`,
+	ts.postOp("batch", fmt.Sprintf(`{"operations":[{"op":"reserve","key":"order-0004","request":%q}]}`,
 		strings.Repeat("x", 2*largeBodyThreshold))).wantStatus(200)
 }
 
@@ -35,16 +35,16 @@ func TestOutcomesHaveTheirOwnResponseMemoryBudget(t *testing.T) {
 		ts.reserveKey("order-0001", attemptA))
 	ts.srv.responseBudget.acquireUpTo("default", maxUnsentResponseBytes)
 	ts.assertStateUnchanged(func() {
-		ts.postKeyOp("batch", `{"operations":[`+commit+`,{"op":"reserve","key":"order-0002"}]}`).
+		ts.postOp("batch", `{"operations":[`+commit+`,{"op":"reserve","key":"order-0002"}]}`).
 			wantProblem(503, idem.CodeOverloaded)
 	})
-	if batch := ts.postKeyOp("batch", `{"operations":[`+commit+`]}`).wantStatus(200); !strings.Contains(batch.raw, `"outcome":"committed"`) {
+	if batch := ts.postOp("batch", `{"operations":[`+commit+`]}`).wantStatus(200); !strings.Contains(batch.raw, `"outcome":"committed"`) {
 		t.Errorf("commit in a batch while the response budget is used up = %s, want committed", batch.raw)
 	}
 	waitFor(t, "the commit's response to release its memory",
 		func() bool { return ts.srv.outcomeResponseBudget.usedBytes() == 0 })
 	ts.srv.outcomeResponseBudget.acquireUpTo("default", maxOutcomeResponseBytes)
-	ts.postKeyOp("batch", `{"operations":[`+commit+`]}`).wantProblem(503, idem.CodeOverloaded)
+	ts.postOp("batch", `{"operations":[`+commit+`]}`).wantProblem(503, idem.CodeOverloaded)
 }
 
 // The beginning of a batch has the op of its first item, or none. Looking at it changes nothing.

@@ -70,7 +70,7 @@ func TestUnreadResponsesCannotExhaustMemory(t *testing.T) {
 	ts.request("GET", "/v1/namespaces/large/records/large-key-0900", "").wantProblem(404, idem.CodeNotFound)
 	ts.request("POST", "/v1/namespaces/large/reserve", `{"key":"large-key-0900"}`).wantStatus(201)
 	// Another namespace is not affected.
-	ts.postKeyOp("batch", `{"operations":[{"op":"reserve","key":"other-key-0001"}]}`).wantStatus(200)
+	ts.postOp("batch", `{"operations":[{"op":"reserve","key":"other-key-0001"}]}`).wantStatus(200)
 }
 
 // A caller that does not read a large response is disconnected, and its bytes no longer count.

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// assertBlockingUncertainMinutes checks the gauge in whole minutes. -1 means that it is absent.
-func (ts *testServer) assertBlockingUncertainMinutes(t *testing.T, minutes float64) {
+// assertBlockingUncertainGauge checks the gauge in whole minutes. -1 means that it is absent.
+func (ts *testServer) assertBlockingUncertainGauge(t *testing.T, minutes float64) {
 	t.Helper()
 	got := -1.0
 	if m := regexp.MustCompile(`(?m)^onced_blocking_uncertain_seconds\S* (\S+)$`).
@@ -26,35 +26,35 @@ func (ts *testServer) assertBlockingUncertainMinutes(t *testing.T, minutes float
 func TestBlockingGaugeTracksOnlyRetriedUncertainKeys(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	first := ts.postKeyOp("reserve", `{"key":"order-0001","lease":"1s"}`).wantStatus(201).stringAt("token")
-	second := ts.postKeyOp("reserve", `{"key":"order-0002","lease":"1s"}`).wantStatus(201).stringAt("token")
-	ts.postKeyOp("reserve", `{"key":"order-0001"}`).wantStatus(409) // in flight
-	ts.assertBlockingUncertainMinutes(t, -1)
+	first := ts.postOp("reserve", `{"key":"order-0001","lease":"1s"}`).wantStatus(201).stringAt("token")
+	second := ts.postOp("reserve", `{"key":"order-0002","lease":"1s"}`).wantStatus(201).stringAt("token")
+	ts.postOp("reserve", `{"key":"order-0001"}`).wantStatus(409) // in flight
+	ts.assertBlockingUncertainGauge(t, -1)
 	ts.node.advanceClock(time.Minute)
-	ts.postKeyOp("reserve", `{"key":"order-0001"}`).wantStatus(409)
+	ts.postOp("reserve", `{"key":"order-0001"}`).wantStatus(409)
 	ts.node.advanceClock(19 * time.Minute)
-	ts.postKeyOp("commit", `{"key":"order-0001","token":"`+second+`"}`).wantStatus(409)
-	ts.assertBlockingUncertainMinutes(t, 1) // nobody has come back since
+	ts.postOp("commit", `{"key":"order-0001","token":"`+second+`"}`).wantStatus(409)
+	ts.assertBlockingUncertainGauge(t, 1) // nobody has come back since
 
-	ts.postKeyOp("reserve", `{"key":"order-0001","request":"another card"}`).wantStatus(422)
-	ts.assertBlockingUncertainMinutes(t, 20)
+	ts.postOp("reserve", `{"key":"order-0001","request":"another card"}`).wantStatus(422)
+	ts.assertBlockingUncertainGauge(t, 20)
 	ts.node.advanceClock(10 * time.Minute)
-	ts.postKeyOp("batch", `{"operations":[{"op":"reserve","key":"order-0002"}]}`).wantStatus(200)
+	ts.postOp("batch", `{"operations":[{"op":"reserve","key":"order-0002"}]}`).wantStatus(200)
 	for i := range 2 * maxBlockingKeysPerLabel { // ordinary errors, each retried at once
 		body := fmt.Sprintf(`{"key":"error-%04d","lease":"1s"}`, i)
-		ts.postKeyOp("reserve", body).wantStatus(201)
+		ts.postOp("reserve", body).wantStatus(201)
 		ts.node.advanceClock(2 * time.Second)
-		ts.postKeyOp("reserve", body).wantStatus(409)
+		ts.postOp("reserve", body).wantStatus(409)
 	}
-	ts.assertBlockingUncertainMinutes(t, 30)
+	ts.assertBlockingUncertainGauge(t, 30)
 
-	ts.postKeyOp("resolve", `{"key":"order-0002","token":"`+second+`","verdict":"not_applied","reason":"r","actor":"a"}`).
+	ts.postOp("resolve", `{"key":"order-0002","token":"`+second+`","verdict":"not_applied","reason":"r","actor":"a"}`).
 		wantStatus(200)
-	ts.postKeyOp("reserve", `{"key":"order-0002","lease":"1s"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"order-0002","lease":"1s"}`).wantStatus(201)
 	ts.node.advanceClock(time.Minute) // the new attempt is uncertain too, and nobody waits for it
-	ts.assertBlockingUncertainMinutes(t, 20)
-	ts.postKeyOp("commit", `{"key":"order-0001","token":"`+first+`"}`).wantStatus(200)
-	ts.assertBlockingUncertainMinutes(t, 0)
+	ts.assertBlockingUncertainGauge(t, 20)
+	ts.postOp("commit", `{"key":"order-0001","token":"`+first+`"}`).wantStatus(200)
+	ts.assertBlockingUncertainGauge(t, 0)
 }
 
 func TestBlockingGaugeIgnoresKeysThatARetryCanRerun(t *testing.T) {
@@ -62,12 +62,12 @@ func TestBlockingGaugeIgnoresKeysThatARetryCanRerun(t *testing.T) {
 	ts := startTestServer(t)
 	ts.putNamespace("jobs", `{"onLeaseExpiry":"rerun"}`)
 	ts.request("POST", "/v1/namespaces/jobs/reserve", `{"key":"job-00001","lease":"1s"}`).wantStatus(201)
-	ts.postKeyOp("reserve", `{"key":"order-0001","lease":"1s","redriveFor":"1h"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"order-0001","lease":"1s","redriveFor":"1h"}`).wantStatus(201)
 	ts.node.advanceClock(20 * time.Minute)
 	ts.request("POST", "/v1/namespaces/jobs/reserve", `{"key":"job-00001","request":2}`).wantStatus(422)
-	ts.postKeyOp("reserve", `{"key":"order-0001","request":2}`).wantStatus(422)
-	ts.assertBlockingUncertainMinutes(t, -1)
+	ts.postOp("reserve", `{"key":"order-0001","request":2}`).wantStatus(422)
+	ts.assertBlockingUncertainGauge(t, -1)
 	ts.node.advanceClock(45 * time.Minute)
-	ts.postKeyOp("reserve", `{"key":"order-0001","redriveFor":"1h"}`).wantStatus(409)
-	ts.assertBlockingUncertainMinutes(t, 5) // since the end of the window
+	ts.postOp("reserve", `{"key":"order-0001","redriveFor":"1h"}`).wantStatus(409)
+	ts.assertBlockingUncertainGauge(t, 5) // since the end of the window
 }

@@ -115,7 +115,7 @@ func TestLatencyMetricExcludesWaitingForAnotherAttempt(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	ts.node.withLock(func() { ts.node.mutateDecision = func(d *fsm.Decision) { d.Parked = time.Hour } })
-	ts.postKeyOp("reserve", `{"key":"parked-key-0001","wait":"1s"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"parked-key-0001","wait":"1s"}`).wantStatus(201)
 	text := ts.request("GET", "/metrics", "").wantStatus(200).raw
 	for _, line := range []string{`_sum{operation="reserve"} 0`, `_count{operation="reserve"} 1`} {
 		if !strings.Contains(text, "onced_request_duration_seconds"+line+"\n") {

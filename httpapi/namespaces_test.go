@@ -142,8 +142,8 @@ func TestKeepForeverKeepsVerdictsPastTheirRetention(t *testing.T) {
 			resp.raw)
 	}
 
-	token := ts.postKeyOp("reserve", `{"key":"order-7001"}`).wantStatus(201).stringAt("token")
-	ts.postKeyOp("fail", `{"key":"order-7001","token":"`+token+`","errorCode":"declined"}`).wantStatus(200)
+	token := ts.postOp("reserve", `{"key":"order-7001"}`).wantStatus(201).stringAt("token")
+	ts.postOp("fail", `{"key":"order-7001","token":"`+token+`","errorCode":"declined"}`).wantStatus(200)
 	for _, body := range []string{`{"keepForever":true}`, `{}`, `{"keepForever":null}`, `{"preset":"strict"}`, `{"retention":"1h"}`} {
 		if resp := ts.request("PUT", namespace, body).wantStatus(200); !strings.Contains(string(resp.raw), `"keepForever":true`) {
 			t.Errorf("namespace after PUT %s = %s, want keepForever true", body, resp.raw)
@@ -174,7 +174,7 @@ func TestKeepForeverKeepsVerdictsPastTheirRetention(t *testing.T) {
 		resp.valueAt("retainedUntil") != nil {
 		t.Errorf("record after its retention = %s, want keptForever and no retainedUntil", resp.raw)
 	}
-	if resp := ts.postKeyOp("reserve", `{"key":"order-7001"}`).wantStatus(410); resp.stringAt("verdict") != "failed" {
+	if resp := ts.postOp("reserve", `{"key":"order-7001"}`).wantStatus(410); resp.stringAt("verdict") != "failed" {
 		t.Errorf("reserve of a key that is kept forever = %s, want the verdict failed", resp.raw)
 	}
 	if resp := ts.request("GET", "/v1/stats", "").wantStatus(200); !strings.Contains(string(resp.raw), `"expiredFailed":1,"kept":1`) {

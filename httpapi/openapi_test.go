@@ -102,13 +102,13 @@ func TestOpenAPIMatchesErrorCodesAndRequestMembers(t *testing.T) {
 			if name == "op" {
 				continue
 			}
-			resp := ts.postKeyOp(op, `{"`+name+`":null}`)
+			resp := ts.postOp(op, `{"`+name+`":null}`)
 			if strings.Contains(resp.stringAt("detail"), "not a member") {
 				t.Errorf("%s: described member %s is refused: %s", op, name, resp.raw)
 			}
 		}
-		ts.postKeyOp(op, `{"op":"`+op+`"}`).wantProblem(400, "invalid_request").wantDetail("op")
-		ts.postKeyOp(op, `{"surprise":1}`).wantProblem(400, "invalid_request").wantDetail("surprise")
+		ts.postOp(op, `{"op":"`+op+`"}`).wantProblem(400, "invalid_request").wantDetail("op")
+		ts.postOp(op, `{"surprise":1}`).wantProblem(400, "invalid_request").wantDetail("surprise")
 	}
 }
 

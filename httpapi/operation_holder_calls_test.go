@@ -16,7 +16,7 @@ import (
 func TestDoubtMakesAKeyUncertainAndResolvableAtOnce(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	resp := ts.postKeyOp("reserve",
+	resp := ts.postOp("reserve",
 		`{"key":"doubt-key-0001","attemptId":"`+attemptA+`","lease":90000,"holder":"host-1, 42, v1"}`).wantStatus(201)
 	if resp.stringAt("leaseRemaining") != "1m30s" || resp.valueAt("leaseRemainingMs") != 90000.0 ||
 		resp.stringAt("record", "ttl") != "24h" {
@@ -24,26 +24,26 @@ func TestDoubtMakesAKeyUncertainAndResolvableAtOnce(t *testing.T) {
 	}
 
 	held := `"key":"doubt-key-0001","token":"` + resp.stringAt("token") + `"`
-	resp = ts.postKeyOp("reserve", `{"key":"doubt-key-0001"}`).wantProblem(409, idem.CodeInFlight)
+	resp = ts.postOp("reserve", `{"key":"doubt-key-0001"}`).wantProblem(409, idem.CodeInFlight)
 	if resp.stringAt("record", "holder") != "host-1, 42, v1" {
 		t.Errorf("in-flight problem = %s, want it to name the holder", resp.raw)
 	}
-	ts.postKeyOp("resolve", `{`+held+`,"verdict":"committed","reason":"r","actor":"ann"}`).
+	ts.postOp("resolve", `{`+held+`,"verdict":"committed","reason":"r","actor":"ann"}`).
 		wantProblem(409, idem.CodeInFlight)
 
 	ts.node.advanceClock(time.Second)
-	ts.postKeyOp("doubt", `{"key":"doubt-key-0001","token":"1","reason":"r"}`).wantProblem(409, idem.CodeStaleToken)
-	ts.postKeyOp("doubt", `{`+held+`,"reason":"r","expectedVersion":9}`).wantProblem(412, idem.CodeStaleVersion)
-	resp = ts.postKeyOp("doubt", `{`+held+`,"reason":"the answer was cut"}`).wantStatus(200)
+	ts.postOp("doubt", `{"key":"doubt-key-0001","token":"1","reason":"r"}`).wantProblem(409, idem.CodeStaleToken)
+	ts.postOp("doubt", `{`+held+`,"reason":"r","expectedVersion":9}`).wantProblem(412, idem.CodeStaleVersion)
+	resp = ts.postOp("doubt", `{`+held+`,"reason":"the answer was cut"}`).wantStatus(200)
 	if resp.stringAt("outcome") != "doubted" || resp.stringAt("record", "status") != "uncertain" ||
 		resp.stringAt("record", "doubtReason") != "the answer was cut" {
 		t.Errorf("doubt = %s, want the outcome doubted and an uncertain record with the reason", resp.raw)
 	}
 
-	ts.postKeyOp("reserve", `{"key":"doubt-key-0001"}`).wantProblem(409, idem.CodeUncertain)
-	ts.postKeyOp("resolve", `{`+held+`,"verdict":"not_applied","reason":"r","actor":"ann"}`).
+	ts.postOp("reserve", `{"key":"doubt-key-0001"}`).wantProblem(409, idem.CodeUncertain)
+	ts.postOp("resolve", `{`+held+`,"verdict":"not_applied","reason":"r","actor":"ann"}`).
 		wantProblem(409, idem.CodeInFlight)
-	resp = ts.postKeyOp("resolve",
+	resp = ts.postOp("resolve",
 		`{`+held+`,"verdict":"committed","response":{"id":1},"reason":"in the books","actor":"ann"}`).wantStatus(200)
 	for name, want := range map[string]string{
 		"actor": "ann", "reason": "in the books", "at": "2026-11-30T10:00:01.000Z", "uncertainSince": "2026-11-30T10:00:01.000Z",
@@ -84,11 +84,11 @@ func TestRepeatedSettlementNeedsAnEquivalentOutcome(t *testing.T) {
 	ts := startTestServer(t)
 	token := ts.reserveKey("same-key-0001", attemptA)
 	head := `{"key":"same-key-0001","token":"` + token + `"`
-	ts.postKeyOp("fail", head+`,"errorCode":"x","response":{"a":1,"b":2}}`).wantStatus(200)
-	ts.postKeyOp("fail", head+`,"errorCode":"x","response":{ "b":2.0, "a":1e0 }}`).wantStatus(200)
-	ts.postKeyOp("fail", head+`,"errorCode":"y","response":{"a":1,"b":2}}`).wantProblem(409, idem.CodeAlreadySettled)
-	ts.postKeyOp("fail", head+`,"errorCode":"x","response":{"a":1,"b":3}}`).wantProblem(409, idem.CodeAlreadySettled)
-	ts.postKeyOp("commit", head+`,"response":{"a":1,"b":2}}`).wantProblem(409, idem.CodeAlreadySettled)
+	ts.postOp("fail", head+`,"errorCode":"x","response":{"a":1,"b":2}}`).wantStatus(200)
+	ts.postOp("fail", head+`,"errorCode":"x","response":{ "b":2.0, "a":1e0 }}`).wantStatus(200)
+	ts.postOp("fail", head+`,"errorCode":"y","response":{"a":1,"b":2}}`).wantProblem(409, idem.CodeAlreadySettled)
+	ts.postOp("fail", head+`,"errorCode":"x","response":{"a":1,"b":3}}`).wantProblem(409, idem.CodeAlreadySettled)
+	ts.postOp("commit", head+`,"response":{"a":1,"b":2}}`).wantProblem(409, idem.CodeAlreadySettled)
 	// The digests must stay the same in all versions, and with them these kinds.
 	want, _ := idem.OutcomeDigest("failed", "x", jsontext.Value(`{"a":1,"b":2}`), true)
 	wantCommitted, _ := idem.OutcomeDigest("committed", "", jsontext.Value(`{"a":1,"b":2}`), true)
@@ -155,7 +155,7 @@ func TestListOfRedactedSecretsIsBounded(t *testing.T) {
 	ts := startTestServer(t)
 	for key, c := range map[string]struct{ secrets, pointers int }{"kept-0001": {2000, 3}, "omitted-0001": {20_000, 0}} {
 		response := `{"` + strings.Repeat("x", 2000) + `":[` + strings.Repeat(`{"seed":1},`, c.secrets) + `0]}`
-		resp := ts.postKeyOp("commit",
+		resp := ts.postOp("commit",
 			fmt.Sprintf(`{"key":%q,"token":%q,"response":%s}`, key, ts.reserveKey(key, attemptA), response)).
 			wantStatus(200)
 		if pointers, _ := resp.valueAt("record", "redacted").([]any); len(pointers) != c.pointers ||
@@ -177,14 +177,14 @@ func TestOversizedResponseIsOmittedButStillCommits(t *testing.T) {
 			return `{"key":"` + name + `","token":"` + token + `","response":"` + strings.Repeat(c, size-2) + `"}`
 		}
 		for range 2 {
-			resp := ts.postKeyOp("commit", body("x")).wantStatus(200)
+			resp := ts.postOp("commit", body("x")).wantStatus(200)
 			if resp.valueAt("record", "responseOmitted") != true || resp.valueAt("record", "response") != nil {
 				t.Errorf("commit of %s with too large a response = %.300s, want responseOmitted and no response",
 					name, resp.raw)
 			}
 		}
-		ts.postKeyOp("commit", body("y")).wantProblem(409, idem.CodeAlreadySettled)
-		resp := ts.postKeyOp("reserve", `{"key":"`+name+`"}`).wantStatus(200)
+		ts.postOp("commit", body("y")).wantProblem(409, idem.CodeAlreadySettled)
+		resp := ts.postOp("reserve", `{"key":"`+name+`"}`).wantStatus(200)
 		if resp.valueAt("record", "responseOmitted") != true {
 			t.Errorf("replay of too large a response = %s, want responseOmitted", resp.raw)
 		}
@@ -202,17 +202,17 @@ func TestOversizedResponseIsOmittedButStillCommits(t *testing.T) {
 	// having no response.
 	token := ts.reserveKey("not-sent-0001", attemptA)
 	omitted := `{"key":"not-sent-0001","token":"` + token + `","responseOmitted":true`
-	ts.postKeyOp("commit", omitted+`,"response":1}`).wantProblem(400, idem.CodeInvalidRequest)
+	ts.postOp("commit", omitted+`,"response":1}`).wantProblem(400, idem.CodeInvalidRequest)
 	for range 2 {
-		if resp := ts.postKeyOp("commit", omitted+`}`).wantStatus(200); resp.valueAt("record", "responseOmitted") != true {
+		if resp := ts.postOp("commit", omitted+`}`).wantStatus(200); resp.valueAt("record", "responseOmitted") != true {
 			t.Errorf("commit with responseOmitted = %s, want responseOmitted in the record", resp.raw)
 		}
 	}
-	ts.postKeyOp("commit", `{"key":"not-sent-0001","token":"`+token+`"}`).wantProblem(409, idem.CodeAlreadySettled)
+	ts.postOp("commit", `{"key":"not-sent-0001","token":"`+token+`"}`).wantProblem(409, idem.CodeAlreadySettled)
 
 	// Exactly the limit fits, counted without white space between tokens.
 	token = ts.reserveKey("just-fits-0001", attemptA)
-	resp := ts.postKeyOp("commit",
+	resp := ts.postOp("commit",
 		`{"key":"just-fits-0001","token":"`+token+`","response": [  "`+strings.Repeat("x", 64<<10-4)+`"  ] }`).
 		wantStatus(200)
 	if resp.valueAt("record", "responseOmitted") != nil {

@@ -31,7 +31,7 @@ func TestGrantIsExclusiveOnlyIfNobodyCanTakeItOver(t *testing.T) {
 
 			for _, policy := range []string{c.atClaim, safe, rerun} { // the same attempt resumes its claim
 				ts.request("PUT", "/v1/namespaces/default", policy).wantStatus(200)
-				resp := ts.postKeyOp("reserve", `{"key":"exclusive-0001","attemptId":"`+attemptA+`"`+c.more+`}`).
+				resp := ts.postOp("reserve", `{"key":"exclusive-0001","attemptId":"`+attemptA+`"`+c.more+`}`).
 					wantStatus(201)
 				if got := resp.valueAt("exclusive"); (got == true) != c.exclusive || got == false {
 					t.Errorf("grant under the policy %s = %s, want exclusive = %t (left out if false)",
@@ -44,7 +44,7 @@ func TestGrantIsExclusiveOnlyIfNobodyCanTakeItOver(t *testing.T) {
 			if c.exclusive {
 				want = 409
 			}
-			if resp := ts.postKeyOp("reserve", `{"key":"exclusive-0001"`+c.more+`}`); resp.status != want {
+			if resp := ts.postOp("reserve", `{"key":"exclusive-0001"`+c.more+`}`); resp.status != want {
 				t.Errorf("reserve by another attempt after the lease = %s, want status %d", resp.raw, want)
 			}
 		})
@@ -56,7 +56,7 @@ const tradeFingerprint = `{"kind":"trade","exchange":"kraken","symbol":"BTC-EUR"
 func TestReserveDerivesItsKeyFromAFingerprint(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	resp := ts.postKeyOp("reserve", `{"fingerprint":`+tradeFingerprint+`,"attemptId":"`+attemptA+`"}`).wantStatus(201)
+	resp := ts.postOp("reserve", `{"fingerprint":`+tradeFingerprint+`,"attemptId":"`+attemptA+`"}`).wantStatus(201)
 	key := resp.stringAt("record", "key")
 	if !strings.HasPrefix(key, "trade:kraken:BTC-EUR:BUY:1.5:live:") || resp.header.Get("Idempotency-Key") != key {
 		t.Errorf("reserve by fingerprint: key = %q, header = %q, want the key of the normalised trade in both",
@@ -65,13 +65,13 @@ func TestReserveDerivesItsKeyFromAFingerprint(t *testing.T) {
 
 	// A minute later it is still the same record, and the response names it.
 	ts.node.advanceClock(61 * time.Second)
-	resp = ts.postKeyOp("reserve", `{"fingerprint":`+tradeFingerprint+`}`).wantProblem(409, idem.CodeUncertain)
+	resp = ts.postOp("reserve", `{"fingerprint":`+tradeFingerprint+`}`).wantProblem(409, idem.CodeUncertain)
 	if resp.stringAt("key") != key {
 		t.Errorf("the refusal names key %q, want %q", resp.stringAt("key"), key)
 	}
 
 	// A key takes precedence over a fingerprint.
-	resp = ts.postKeyOp("reserve", `{"key":"own-key-0001","fingerprint":`+tradeFingerprint+`}`).wantStatus(201)
+	resp = ts.postOp("reserve", `{"key":"own-key-0001","fingerprint":`+tradeFingerprint+`}`).wantStatus(201)
 	if resp.stringAt("record", "key") != "own-key-0001" {
 		t.Errorf("reserve with a key and a fingerprint = %s, want the key own-key-0001", resp.raw)
 	}
@@ -85,7 +85,7 @@ func TestReserveDerivesItsKeyFromAFingerprint(t *testing.T) {
 			"symbol":   strings.Replace(tradeFingerprint, `"BTC-EUR"`, `7`, 1),
 			"surprise": strings.Replace(tradeFingerprint, `{`, `{"surprise":1,`, 1),
 		} {
-			ts.postKeyOp("reserve", `{"fingerprint":`+bad+`}`).wantProblem(400, idem.CodeInvalidRequest).wantDetail(member)
+			ts.postOp("reserve", `{"fingerprint":`+bad+`}`).wantProblem(400, idem.CodeInvalidRequest).wantDetail(member)
 		}
 	})
 }
@@ -113,7 +113,7 @@ func TestB54_OnlyEquivalentJSONCountsAsTheSameRequest(t *testing.T) {
 		if request != "" {
 			member = `,"request":` + request
 		}
-		return ts.postKeyOp("reserve", `{"key":"`+key+`","attemptId":"`+attemptA+`"`+member+`}`)
+		return ts.postOp("reserve", `{"key":"`+key+`","attemptId":"`+attemptA+`"`+member+`}`)
 	}
 
 	for i, group := range same {
@@ -133,8 +133,8 @@ func TestB54_OnlyEquivalentJSONCountsAsTheSameRequest(t *testing.T) {
 func TestReservePassesItsWaitToTheNode(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	ts.postKeyOp("reserve", `{"key":"wait-key-0001","wait":"1m"}`).wantStatus(201)
-	ts.postKeyOp("reserve", `{"key":"wait-key-0002"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"wait-key-0001","wait":"1m"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"wait-key-0002"}`).wantStatus(201)
 	ts.node.mu.Lock()
 	defer ts.node.mu.Unlock()
 	if ts.node.waits[0] != time.Minute || ts.node.waits[1] != 0 {
@@ -146,10 +146,10 @@ func TestReservePassesItsWaitToTheNode(t *testing.T) {
 func TestOutcomeIsNotReplayedToOtherCredentials(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	resp := ts.postKeyOp("reserve", `{"key":"cred-key-0001","credentialHash":"alice"}`).wantStatus(201)
-	ts.postKeyOp("commit", `{"key":"cred-key-0001","token":"`+resp.stringAt("token")+`","response":{"secret":"of alice"},"ttl":"1m"}`).wantStatus(200)
-	ts.postKeyOp("reserve", `{"key":"cred-key-0001","credentialHash":"alice"}`).wantStatus(200)
-	resp = ts.postKeyOp("reserve", `{"key":"cred-key-0001"}`).wantProblem(422, idem.CodeOtherCredentials)
+	resp := ts.postOp("reserve", `{"key":"cred-key-0001","credentialHash":"alice"}`).wantStatus(201)
+	ts.postOp("commit", `{"key":"cred-key-0001","token":"`+resp.stringAt("token")+`","response":{"secret":"of alice"},"ttl":"1m"}`).wantStatus(200)
+	ts.postOp("reserve", `{"key":"cred-key-0001","credentialHash":"alice"}`).wantStatus(200)
+	resp = ts.postOp("reserve", `{"key":"cred-key-0001"}`).wantProblem(422, idem.CodeOtherCredentials)
 	if _, shown := resp.json["record"]; shown {
 		t.Errorf("reserve with other credentials = %s, want no record in it", resp.raw)
 	}
@@ -168,7 +168,7 @@ func TestReserveSanitisesSentKeyInsteadOfRefusingIt(t *testing.T) {
 		"sent-empty":   {`""`, nil},
 		"sent-null":    {`null`, nil},
 	} {
-		if resp := ts.postKeyOp("reserve", `{"key":"`+key+`","sentKey":`+c.sent+`}`).wantStatus(201); resp.valueAt("record", "sentKey") != c.want {
+		if resp := ts.postOp("reserve", `{"key":"`+key+`","sentKey":`+c.sent+`}`).wantStatus(201); resp.valueAt("record", "sentKey") != c.want {
 			t.Errorf("reserve of %s = %s, want the sentKey %#v", key, resp.raw, c.want)
 		}
 	}
@@ -180,12 +180,12 @@ func TestReplayHasTheTraceparentOfTheFirstCall(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	const first, second = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
-	resp := ts.postKeyOp("reserve", `{"key":"order-0001"}`, "Traceparent", first).wantStatus(201)
-	ts.postKeyOp("commit", `{"key":"order-0001","token":"`+resp.stringAt("token")+`"}`).wantStatus(200)
-	if resp = ts.postKeyOp("reserve", `{"key":"order-0001"}`, "Traceparent", second).wantStatus(200); resp.valueAt("record", "traceparent") != first {
+	resp := ts.postOp("reserve", `{"key":"order-0001"}`, "Traceparent", first).wantStatus(201)
+	ts.postOp("commit", `{"key":"order-0001","token":"`+resp.stringAt("token")+`"}`).wantStatus(200)
+	if resp = ts.postOp("reserve", `{"key":"order-0001"}`, "Traceparent", second).wantStatus(200); resp.valueAt("record", "traceparent") != first {
 		t.Errorf("replay = %s, want the first call's traceparent %s", resp.raw, first)
 	}
-	if resp = ts.postKeyOp("reserve", `{"key":"order-0002"}`, "Traceparent", "00-nonsense").
+	if resp = ts.postOp("reserve", `{"key":"order-0002"}`, "Traceparent", "00-nonsense").
 		wantStatus(201); resp.valueAt("record", "traceparent") != nil {
 		t.Errorf("reserve with an invalid Traceparent = %s, want none in the record", resp.raw)
 	}

@@ -14,21 +14,21 @@ func TestRedactRemovesTheResponseAndKeepsTheVerdict(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	token := ts.reserveKey("order-0001", attemptA)
-	ts.postKeyOp("redact", `{"key":"order-0001","reason":"x"}`).wantProblem(409, idem.CodeInFlight)
-	ts.postKeyOp("commit", `{"key":"order-0001","token":"`+token+`","response":{"name":"Ada"}}`).wantStatus(200)
+	ts.postOp("redact", `{"key":"order-0001","reason":"x"}`).wantProblem(409, idem.CodeInFlight)
+	ts.postOp("commit", `{"key":"order-0001","token":"`+token+`","response":{"name":"Ada"}}`).wantStatus(200)
 	ts.assertStateUnchanged(func() {
-		ts.postKeyOp("redact", `{"key":"order-0001"}`).wantProblem(400, idem.CodeInvalidRequest).wantDetail("reason")
-		ts.postKeyOp("redact", `{"key":"order-0001","reason":"x"}`, "If-Match", `"2"`).
+		ts.postOp("redact", `{"key":"order-0001"}`).wantProblem(400, idem.CodeInvalidRequest).wantDetail("reason")
+		ts.postOp("redact", `{"key":"order-0001","reason":"x"}`, "If-Match", `"2"`).
 			wantProblem(400, idem.CodeInvalidRequest).wantDetail("If-Match")
-		ts.postKeyOp("redact", `{"key":"order-0002","reason":"x"}`).wantProblem(404, idem.CodeNotFound)
+		ts.postOp("redact", `{"key":"order-0002","reason":"x"}`).wantProblem(404, idem.CodeNotFound)
 	})
-	resp := ts.postKeyOp("redact", `{"key":"order-0001","reason":"the customer asked for it"}`).wantStatus(200)
+	resp := ts.postOp("redact", `{"key":"order-0001","reason":"the customer asked for it"}`).wantStatus(200)
 	if resp.stringAt("outcome") != "redacted" || resp.valueAt("record", "response") != nil ||
 		resp.valueAt("record", "responseOmitted") != true || resp.header.Get("Idempotent-Replayed") != "false" {
 		t.Errorf("redact = %s, want the outcome redacted, the response omitted, and Idempotent-Replayed false",
 			resp.raw)
 	}
-	if resp := ts.postKeyOp("reserve", `{"key":"order-0001"}`).wantStatus(200); strings.Contains(resp.raw, "Ada") ||
+	if resp := ts.postOp("reserve", `{"key":"order-0001"}`).wantStatus(200); strings.Contains(resp.raw, "Ada") ||
 		resp.valueAt("record", "responseOmitted") != true || resp.stringAt("record", "status") != "committed" {
 		t.Errorf("replay after redact = %s, want committed with the response omitted", resp.raw)
 	}

@@ -21,16 +21,16 @@ func TestB55_MissingKeyIsRefused(t *testing.T) {
 			`{}`, `{"key":""}`, `{"key":null}`, `{"key":"  "}`, `{"key":"\t\n"}`, `{"idempotencyKey":null}`, `{"idempotencyKey":""}`,
 			`{"key":null,"idempotencyKey":"good-key-0001"}`,
 		} {
-			resp := ts.postKeyOp("reserve", body)
+			resp := ts.postOp("reserve", body)
 			resp.wantProblem(400, idem.CodeKeyMissing)
 		}
 		// null does not mean that the header or the fingerprint is used instead.
-		ts.postKeyOp("reserve", `{"key":null}`, "Idempotency-Key", "good-key-0001").wantProblem(400, idem.CodeKeyMissing)
-		ts.postKeyOp("reserve", `{"key":"","fingerprint":`+tradeFingerprint+`}`).wantProblem(400, idem.CodeKeyMissing)
-		ts.postKeyOp("reserve", `{"fingerprint":`+tradeFingerprint+`}`, "Idempotency-Key", "").
+		ts.postOp("reserve", `{"key":null}`, "Idempotency-Key", "good-key-0001").wantProblem(400, idem.CodeKeyMissing)
+		ts.postOp("reserve", `{"key":"","fingerprint":`+tradeFingerprint+`}`).wantProblem(400, idem.CodeKeyMissing)
+		ts.postOp("reserve", `{"fingerprint":`+tradeFingerprint+`}`, "Idempotency-Key", "").
 			wantProblem(400, idem.CodeKeyMissing)
 		for _, op := range []string{"commit", "fail", "release", "extend", "cancel", "resolve"} {
-			ts.postKeyOp(op, `{}`).wantProblem(400, idem.CodeKeyMissing)
+			ts.postOp(op, `{}`).wantProblem(400, idem.CodeKeyMissing)
 		}
 	})
 }
@@ -39,12 +39,12 @@ func TestKeysOfInvalidLengthOrCharactersAreRefused(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for _, n := range []int{8, 256} {
-		ts.postKeyOp("reserve", `{"key":"`+strings.Repeat("k", n)+`"}`).wantStatus(201)
+		ts.postOp("reserve", `{"key":"`+strings.Repeat("k", n)+`"}`).wantStatus(201)
 	}
 
 	ts.assertStateUnchanged(func() {
 		for _, n := range []int{1, 7, 257, 5000} {
-			ts.postKeyOp("reserve", `{"key":"`+strings.Repeat("k", n)+`"}`).
+			ts.postOp("reserve", `{"key":"`+strings.Repeat("k", n)+`"}`).
 				wantProblem(400, idem.CodeKeyInvalid).wantDetail("key")
 		}
 
@@ -55,7 +55,7 @@ func TestKeysOfInvalidLengthOrCharactersAreRefused(t *testing.T) {
 			}
 			if c < 0x80 {
 				body := fmt.Sprintf(`{"key":"forbid-%s-0001"}`, fmt.Sprintf(`\u%04x`, c))
-				ts.postKeyOp("reserve", body).wantProblem(400, idem.CodeKeyInvalid).wantDetail("key")
+				ts.postOp("reserve", body).wantProblem(400, idem.CodeKeyInvalid).wantDetail("key")
 			}
 			// The same byte in a path is refused too, escaped or not.
 			path := "/v1/namespaces/default/records/" + fmt.Sprintf("forbid-%%%02X-0001", c)
@@ -65,7 +65,7 @@ func TestKeysOfInvalidLengthOrCharactersAreRefused(t *testing.T) {
 		}
 
 		// The fingerprint is never used silently instead.
-		ts.postKeyOp("reserve", `{"key":"`+strings.Repeat("k", 257)+`","fingerprint":`+tradeFingerprint+`}`).
+		ts.postOp("reserve", `{"key":"`+strings.Repeat("k", 257)+`","fingerprint":`+tradeFingerprint+`}`).
 			wantProblem(400, idem.CodeKeyInvalid)
 	})
 }
@@ -146,7 +146,7 @@ func TestB48_DisconnectCancelsAReserveButNotACommit(t *testing.T) {
 func TestErrorsReplaysAndListsHideAttemptIDAndToken(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	resp := ts.postKeyOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptA+`"}`).wantStatus(201)
+	resp := ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptA+`"}`).wantStatus(201)
 	token := resp.stringAt("token")
 	shows := func(name string, resp *testResponse, want bool) {
 		t.Helper()
@@ -160,33 +160,33 @@ func TestErrorsReplaysAndListsHideAttemptIDAndToken(t *testing.T) {
 
 	holder := `"key":"secret-key-0001","token":"` + token + `"`
 	shows("reserve", resp, true)
-	shows("extend", ts.postKeyOp("extend", `{`+holder+`,"lease":"40s"}`).wantStatus(200), true)
+	shows("extend", ts.postOp("extend", `{`+holder+`,"lease":"40s"}`).wantStatus(200), true)
 	shows("record", ts.request("GET", "/v1/namespaces/default/records/secret-key-0001", "").wantStatus(200), true)
 	shows("list", ts.request("GET", "/v1/namespaces/default/records", "").wantStatus(200), false)
-	shows("in flight", ts.postKeyOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptB+`"}`).
+	shows("in flight", ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptB+`"}`).
 		wantProblem(409, idem.CodeInFlight), false)
-	shows("conflict", ts.postKeyOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptB+`","request":1}`).
+	shows("conflict", ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptB+`","request":1}`).
 		wantProblem(422, idem.CodeKeyConflict), false)
-	shows("stale token", ts.postKeyOp("commit", `{"key":"secret-key-0001","token":"1"}`).
+	shows("stale token", ts.postOp("commit", `{"key":"secret-key-0001","token":"1"}`).
 		wantProblem(409, idem.CodeStaleToken), false)
-	shows("cancel of a held key", ts.postKeyOp("cancel", `{"key":"secret-key-0001","reason":"r"}`).
+	shows("cancel of a held key", ts.postOp("cancel", `{"key":"secret-key-0001","reason":"r"}`).
 		wantProblem(409, idem.CodeInFlight), false)
-	shows("stale version", ts.postKeyOp("commit", `{`+holder+`,"expectedVersion":99}`).
+	shows("stale version", ts.postOp("commit", `{`+holder+`,"expectedVersion":99}`).
 		wantProblem(412, idem.CodeStaleVersion), false)
 
-	shows("commit", ts.postKeyOp("commit", `{`+holder+`,"response":{"id":"r-1"}}`).wantStatus(200), true)
-	shows("commit again", ts.postKeyOp("commit", `{`+holder+`,"response":{"id":"r-1"}}`).wantStatus(200), true)
-	shows("already settled", ts.postKeyOp("fail", `{`+holder+`,"errorCode":"x"}`).
+	shows("commit", ts.postOp("commit", `{`+holder+`,"response":{"id":"r-1"}}`).wantStatus(200), true)
+	shows("commit again", ts.postOp("commit", `{`+holder+`,"response":{"id":"r-1"}}`).wantStatus(200), true)
+	shows("already settled", ts.postOp("fail", `{`+holder+`,"errorCode":"x"}`).
 		wantProblem(409, idem.CodeAlreadySettled), false)
-	shows("replay to another", ts.postKeyOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptB+`"}`).
+	shows("replay to another", ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptB+`"}`).
 		wantStatus(200), false)
-	shows("replay to the same", ts.postKeyOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptA+`"}`).
+	shows("replay to the same", ts.postOp("reserve", `{"key":"secret-key-0001","attemptId":"`+attemptA+`"}`).
 		wantStatus(200), false)
-	shows("replay in a batch", ts.postKeyOp("batch", `{"operations":[{"op":"reserve","key":"secret-key-0001"}]}`).
+	shows("replay in a batch", ts.postOp("batch", `{"operations":[{"op":"reserve","key":"secret-key-0001"}]}`).
 		wantStatus(200), false)
 
 	ts.node.advanceClock(25 * time.Hour)
-	shows("expired", ts.postKeyOp("reserve", `{"key":"secret-key-0001"}`).wantProblem(410, idem.CodeKeyExpired), false)
+	shows("expired", ts.postOp("reserve", `{"key":"secret-key-0001"}`).wantProblem(410, idem.CodeKeyExpired), false)
 	if logs := ts.logs.String(); strings.Contains(logs, token) || strings.Contains(logs, attemptA) ||
 		strings.Contains(logs, "secret-key-0001") {
 		t.Error("the log shows a token, an attemptId or a key")
@@ -195,12 +195,12 @@ func TestErrorsReplaysAndListsHideAttemptIDAndToken(t *testing.T) {
 	// The attemptId of a released key that a person resolved stays the holder's secret.
 	token = ts.reserveKey("secret-key-0002", attemptA)
 	ts.node.advanceClock(time.Hour)
-	shows("resolve", ts.postKeyOp("resolve",
+	shows("resolve", ts.postOp("resolve",
 		`{"key":"secret-key-0002","token":"`+token+`","verdict":"not_applied","reason":"r","actor":"a"}`).
 		wantStatus(200), false)
-	shows("release", ts.postKeyOp("release", `{"key":"secret-key-0002","token":"`+token+`"}`).wantStatus(200), true)
-	shows("spent", ts.postKeyOp("reserve", `{"key":"secret-key-0002","attemptId":"`+attemptA+`"}`).
+	shows("release", ts.postOp("release", `{"key":"secret-key-0002","token":"`+token+`"}`).wantStatus(200), true)
+	shows("spent", ts.postOp("reserve", `{"key":"secret-key-0002","attemptId":"`+attemptA+`"}`).
 		wantProblem(409, idem.CodeAttemptSpent), false)
-	shows("cancel", ts.postKeyOp("cancel", `{"key":"secret-key-0002","reason":"r"}`).wantStatus(200), false)
-	shows("cancelled", ts.postKeyOp("reserve", `{"key":"secret-key-0002"}`).wantProblem(409, idem.CodeCancelled), false)
+	shows("cancel", ts.postOp("cancel", `{"key":"secret-key-0002","reason":"r"}`).wantStatus(200), false)
+	shows("cancelled", ts.postOp("reserve", `{"key":"secret-key-0002"}`).wantProblem(409, idem.CodeCancelled), false)
 }

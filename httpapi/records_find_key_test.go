@@ -11,7 +11,7 @@ import (
 func TestFindLocatesARecordByTheKeyThatWasSent(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	ts.postKeyOp("reserve", `{"key":"shared-0001"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"shared-0001"}`).wantStatus(201)
 	ts.request("PUT", "/v1/namespaces/default", `{"caller":"header:X-User"}`).wantStatus(200)
 	if resp := ts.request("GET", "/v1/find?sent=shared-0001&caller=alice", "").wantStatus(200); !strings.Contains(resp.raw, "shared-0001") {
 		t.Errorf("find of a key from before the caller rule = %s, want shared-0001", resp.raw)
@@ -25,7 +25,7 @@ func TestFindLocatesARecordByTheKeyThatWasSent(t *testing.T) {
 		{"né", "", "nÃ©"},
 	} {
 		key := idem.StoredKey(c.guarded, c.caller)
-		ts.postKeyOp("reserve", `{"key":"`+key+`"}`).wantStatus(201)
+		ts.postOp("reserve", `{"key":"`+key+`"}`).wantStatus(201)
 		query := url.Values{"sent": {c.sent}}
 		if c.caller != "" {
 			query.Set("caller", c.caller)

@@ -15,7 +15,7 @@ func TestRecordListFiltersAndPaginates(t *testing.T) {
 	for _, key := range []string{"list-a-0001", "list-a-0002", "list-b-0001", "list-b-0002", "other-0001"} {
 		token := ts.reserveKey(key, attemptA)
 		if strings.HasPrefix(key, "list-a") {
-			ts.postKeyOp("commit", `{"key":"`+key+`","token":"`+token+`"}`).wantStatus(200)
+			ts.postOp("commit", `{"key":"`+key+`","token":"`+token+`"}`).wantStatus(200)
 		}
 	}
 
@@ -117,7 +117,7 @@ func TestReadsAreStrongUnlessLocalIsRequested(t *testing.T) {
 		t.Error("stats used a strong read, want a local one")
 	}
 
-	ts.postKeyOp("commit", `{"key":"fresh-key-0001","token":"5","response":1}`).wantStatus(409)
+	ts.postOp("commit", `{"key":"fresh-key-0001","token":"5","response":1}`).wantStatus(409)
 	if o := lastReadOptions(); o.Strong {
 		t.Error("a commit looked up a known namespace with a strong read, want a local one")
 	}
@@ -138,7 +138,7 @@ func TestListingsRunOneAtATime(t *testing.T) {
 		ts.request("GET", path, "", "Onced-Timeout", "20ms").
 			wantProblem(503, idem.CodeOverloaded).wantDetail("busy with other listings")
 	}
-	ts.postKeyOp("reserve", `{"key":"order-key-0001"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"order-key-0001"}`).wantStatus(201)
 	nodetest.Receive(t, ts.srv.listingSlot)
 	ts.request("GET", "/v1/namespaces/default/records", "").wantStatus(200)
 }

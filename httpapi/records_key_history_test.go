@@ -11,7 +11,7 @@ import (
 func TestKeyHistoryListsClaimDoubtAndResolve(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
-	token := ts.postKeyOp("reserve", `{"key":"order-0001","holder":"gw-1","lease":"10s"}`).
+	token := ts.postOp("reserve", `{"key":"order-0001","holder":"gw-1","lease":"10s"}`).
 		wantStatus(201).stringAt("token")
 	ts.node.advanceClock(time.Minute)
 	story := func() string {
@@ -24,8 +24,8 @@ func TestKeyHistoryListsClaimDoubtAndResolve(t *testing.T) {
 	if got, want := story(), "claimed lapsed"; got != want {
 		t.Errorf("history of a key after its lease = %s, want %s", got, want)
 	}
-	ts.postKeyOp("doubt", `{"key":"order-0001","token":"`+token+`","reason":"no answer"}`).wantStatus(200)
-	ts.postKeyOp("resolve", `{"key":"order-0001","token":"`+token+`","verdict":"committed","actor":"ada","reason":"in the ledger"}`).wantStatus(200)
+	ts.postOp("doubt", `{"key":"order-0001","token":"`+token+`","reason":"no answer"}`).wantStatus(200)
+	ts.postOp("resolve", `{"key":"order-0001","token":"`+token+`","verdict":"committed","actor":"ada","reason":"in the ledger"}`).wantStatus(200)
 	if got, want := story(), "claimed lapsed doubted resolved"; got != want && got != "claimed doubted resolved" {
 		t.Errorf("history of a resolved key = %s, want %s", got, want)
 	}

@@ -48,7 +48,7 @@ func TestSearchMatchesPartsOfKeyOperationAndRequestID(t *testing.T) {
 	} {
 		ts.request("POST", "/v1/namespaces/"+r.namespace+"/reserve", r.body, "X-Correlation-ID", r.id).wantStatus(201)
 	}
-	ts.postKeyOp("cancel", `{"key":"order-7001:ship","reason":"r"}`, "X-Correlation-ID", "request-c").wantStatus(200)
+	ts.postOp("cancel", `{"key":"order-7001:ship","reason":"r"}`, "X-Correlation-ID", "request-c").wantStatus(200)
 
 	for query, want := range map[string]string{
 		"text=7001":                  "default/order-7001 default/order-7001:ship shop/caller:aa shop/caller:bb",
@@ -136,7 +136,7 @@ func TestSearchLeavesOutLargeResponses(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	for key, response := range map[string]string{"order-small": "ch_81", "order-large": strings.Repeat("x", 5000)} {
-		ts.postKeyOp("commit", `{"key":"`+key+`","token":"`+ts.reserveKey(key, attemptA)+`","response":"`+response+`"}`).
+		ts.postOp("commit", `{"key":"`+key+`","token":"`+ts.reserveKey(key, attemptA)+`","response":"`+response+`"}`).
 			wantStatus(200)
 	}
 	if resp := ts.request("GET", "/v1/search?text=order", ""); !strings.Contains(resp.raw, "ch_81") ||

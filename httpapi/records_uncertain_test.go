@@ -15,7 +15,7 @@ func TestUncertainKeysAreGroupedByPatternAndSearched(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
 	for i, order := range []string{"7", "8", "bulk"} {
-		ts.postKeyOp("reserve", fmt.Sprintf(`{"key":"digest-000%d","sentKey":"sent %s","operation":"POST /orders/%s/pay",`+
+		ts.postOp("reserve", fmt.Sprintf(`{"key":"digest-000%d","sentKey":"sent %s","operation":"POST /orders/%s/pay",`+
 			`"correlationId":"request-%d","lease":"1s"}`, i, order, order, i)).wantStatus(201)
 	}
 	ts.node.advanceClock(time.Minute)
@@ -60,9 +60,9 @@ func TestOnlyOperatorsCanSearchBySentKey(t *testing.T) {
 func TestUncertainListShowsWhetherTheLeaseIsActive(t *testing.T) {
 	t.Parallel()
 	ts, _ := startServerWithEventLog(t)
-	claim := decodeResponseAs[idem.Answer](t, ts.postKeyOp("reserve", `{"key":"order-0001","lease":"10s"}`).
+	claim := decodeResponseAs[idem.Answer](t, ts.postOp("reserve", `{"key":"order-0001","lease":"10s"}`).
 		wantStatus(201))
-	ts.postKeyOp("doubt", `{"key":"order-0001","token":"`+claim.Token+`","reason":"502"}`).wantStatus(200)
+	ts.postOp("doubt", `{"key":"order-0001","token":"`+claim.Token+`","reason":"502"}`).wantStatus(200)
 	for _, want := range []bool{true, false} {
 		if got := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain", "").wantStatus(200)); got.Records[0].LeaseRuns != want {
 			t.Errorf("doubted record = %+v, want leaseRuns %t", got.Records[0], want)
@@ -85,7 +85,7 @@ func TestUncertainListCoversAllNamespacesOldestFirst(t *testing.T) {
 			fmt.Sprintf(`{"key":"order-000%d","operation":"op-%s","holder":"gw-%d","lease":"%ds"}`, i, ns, i, 10+i)).
 			wantStatus(201)
 	}
-	ts.postKeyOp("reserve", `{"key":"held-long","lease":"1m"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"held-long","lease":"1m"}`).wantStatus(201)
 	if got := decodeResponseAs[idem.UncertainList](t, ts.request("GET", "/v1/uncertain", "").
 		wantStatus(200)); got.Total != 0 || len(got.Records) != 0 || got.Oldest != "" {
 		t.Fatalf("uncertain keys before any lease ended = %+v, want none", got)

@@ -283,18 +283,18 @@ func TestInvalidBodyIsRefusedNamingTheMember(t *testing.T) {
 			{"resolve", `{` + held + `,"verdict":"not_applied","reason":"r","actor":"a","response":1}`, "not_applied"},
 			{"resolve", `{` + held + `,"verdict":"committed","reason":"r","actor":"a","errorCode":"x"}`, "errorCode"},
 		} {
-			ts.postKeyOp(c.op, c.body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(c.says)
+			ts.postOp(c.op, c.body).wantProblem(400, idem.CodeInvalidRequest).wantDetail(c.says)
 		}
-		ts.postKeyOp("reserve", "").wantProblem(400, idem.CodeInvalidRequest).wantDetail("body")
-		ts.postKeyOp("commit", `{"key":"held-key-0001","token":""}`).wantProblem(400, idem.CodeTokenMissing)
-		ts.postKeyOp("commit", `{"key":"held-key-0001","token":null}`).wantProblem(400, idem.CodeTokenMissing)
+		ts.postOp("reserve", "").wantProblem(400, idem.CodeInvalidRequest).wantDetail("body")
+		ts.postOp("commit", `{"key":"held-key-0001","token":""}`).wantProblem(400, idem.CodeTokenMissing)
+		ts.postOp("commit", `{"key":"held-key-0001","token":null}`).wantProblem(400, idem.CodeTokenMissing)
 	})
 
 	// The longest and shortest values that are accepted.
-	ts.postKeyOp("reserve", `{"key":"good-key-0001","ttl":"1ms","lease":"1ms","wait":"0s","operation":""}`).wantStatus(201)
-	ts.postKeyOp("reserve", `{"key":"good-key-0002","ttl":"8760h","lease":"8760h","wait":"60s"}`).wantStatus(201)
-	ts.postKeyOp("reserve", `{"key":"good-key-0004","ttl":1,"lease":31536000000,"wait":0}`).wantStatus(201)
-	ts.postKeyOp("reserve", `{"key":"good-key-0003","ttl":null,"lease":null,"wait":null,"attemptId":null,"operation":null}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"good-key-0001","ttl":"1ms","lease":"1ms","wait":"0s","operation":""}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"good-key-0002","ttl":"8760h","lease":"8760h","wait":"60s"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"good-key-0004","ttl":1,"lease":31536000000,"wait":0}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"good-key-0003","ttl":null,"lease":null,"wait":null,"attemptId":null,"operation":null}`).wantStatus(201)
 }
 
 func TestWrongMediaTypeOrBodySizeIsRefused(t *testing.T) {
@@ -302,9 +302,9 @@ func TestWrongMediaTypeOrBodySizeIsRefused(t *testing.T) {
 	ts := startTestServer(t)
 	const body = `{"key":"media-key-0001","attemptId":"` + attemptA + `"}`
 	for _, ct := range []string{"application/json", "Application/JSON", "application/json; charset=utf-8", `application/json;charset="UTF-8"`} {
-		ts.postKeyOp("reserve", body, "Content-Type", "-", "Content-Type", ct).wantStatus(201)
+		ts.postOp("reserve", body, "Content-Type", "-", "Content-Type", ct).wantStatus(201)
 	}
-	ts.postKeyOp("reserve", body, "Accept", "text/html").wantStatus(201)
+	ts.postOp("reserve", body, "Accept", "text/html").wantStatus(201)
 
 	ts.assertStateUnchanged(func() {
 		for _, headers := range [][]string{
@@ -319,12 +319,12 @@ func TestWrongMediaTypeOrBodySizeIsRefused(t *testing.T) {
 			{"Content-Type", "application/json"}, // a second Content-Type
 			{"Content-Encoding", "gzip"},
 		} {
-			ts.postKeyOp("reserve", body, headers...).
+			ts.postOp("reserve", body, headers...).
 				wantProblem(415, idem.CodeUnsupportedMediaType).wantDetail("Content-Type")
 		}
 
 		bodyOfSize := func(n int) string { return `{"key":"media-key-0002"` + strings.Repeat(" ", n-24) + `}` }
-		ts.postKeyOp("reserve", bodyOfSize(MaxBodyBytes+1)).wantProblem(413, idem.CodeRequestTooLarge).wantDetail("1 MiB")
+		ts.postOp("reserve", bodyOfSize(MaxBodyBytes+1)).wantProblem(413, idem.CodeRequestTooLarge).wantDetail("1 MiB")
 		// Refused because of its Content-Length, before it is read.
 		if res := ts.sendRawRequest("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\n" +
 			"Content-Type: application/json\r\nContent-Length: 1048577\r\n\r\n"); res.StatusCode != 413 {
@@ -348,12 +348,12 @@ func TestWrongMediaTypeOrBodySizeIsRefused(t *testing.T) {
 		_, _ = io.WriteString(conn, "POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\n"+
 			"Content-Type: application/json\r\nContent-Length: 99\r\n\r\n"+body)
 		_ = conn.(*net.TCPConn).CloseWrite()
-		if res := readResponse(t, conn); res.StatusCode != 400 {
+		if res := readHTTPResponseFromConn(t, conn); res.StatusCode != 400 {
 			t.Errorf("body shorter than its Content-Length: status = %d, want 400", res.StatusCode)
 		}
 	})
 
-	resp := ts.postKeyOp("reserve", `{"key":"media-key-0003"`+strings.Repeat(" ", MaxBodyBytes-24)+`}`)
+	resp := ts.postOp("reserve", `{"key":"media-key-0003"`+strings.Repeat(" ", MaxBodyBytes-24)+`}`)
 	resp.wantStatus(201)
 }
 
@@ -375,7 +375,7 @@ func testBodyTimeoutEndsSlowBodiesButNotWaitingCalls(t *testing.T) {
 	token := ts.reserveKey("parked-key-0001", attemptA)
 	answered := make(chan *testResponse, 1)
 	go func() {
-		answered <- ts.postKeyOp("reserve", `{"key":"parked-key-0001","attemptId":"`+attemptB+`","wait":"20s"}`)
+		answered <- ts.postOp("reserve", `{"key":"parked-key-0001","attemptId":"`+attemptB+`","wait":"20s"}`)
 	}()
 	waitFor(t, "the duplicate to reach the node", func() bool {
 		ts.node.mu.Lock()
@@ -386,7 +386,7 @@ func testBodyTimeoutEndsSlowBodiesButNotWaitingCalls(t *testing.T) {
 	// Longer than the limit for bodies, to show that it no longer applies.
 	timer := time.NewTimer(4 * ts.srv.bodyTimeout)
 	<-timer.C
-	ts.postKeyOp("commit", `{"key":"parked-key-0001","token":"`+token+`"}`).wantStatus(200)
+	ts.postOp("commit", `{"key":"parked-key-0001","token":"`+token+`"}`).wantStatus(200)
 	if resp := nodetest.Receive(t, answered); resp.status != 200 || resp.stringAt("outcome") != "replayed" {
 		t.Errorf("duplicate that waited beyond the body timeout: got %d %s, want a replay", resp.status, resp.raw)
 	}

@@ -12,15 +12,15 @@ import (
 func TestIdempotencyKeyHeaderIsParsedStrictly(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	token := ts.postKeyOp("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", "header-key-0001").
+	token := ts.postOp("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", "header-key-0001").
 		wantStatus(201).stringAt("token")
 	for _, h := range []string{`"header-key-0001"`, "header-key-0001"} {
-		resp := ts.postKeyOp("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", h).wantStatus(201)
+		resp := ts.postOp("reserve", `{"attemptId":"`+attemptA+`"}`, "Idempotency-Key", h).wantStatus(201)
 		if resp.stringAt("token") != token || resp.header.Get("Idempotency-Key") != "header-key-0001" {
 			t.Errorf("reserve with Idempotency-Key %s = %s, want the claim of header-key-0001 resumed", h, resp.raw)
 		}
 	}
-	ts.postKeyOp("reserve", `{"key":"header-key-0001","attemptId":"`+attemptA+`"}`, "Idempotency-Key",
+	ts.postOp("reserve", `{"key":"header-key-0001","attemptId":"`+attemptA+`"}`, "Idempotency-Key",
 		`"header-key-0001"`).wantStatus(201)
 
 	ts.assertStateUnchanged(func() {
@@ -32,19 +32,19 @@ func TestIdempotencyKeyHeaderIsParsedStrictly(t *testing.T) {
 			{"Idempotency-Key", `"open-key-0001`},
 			{"Idempotency-Key", "short"},
 		} {
-			ts.postKeyOp("reserve", `{}`, lines...).wantProblem(400, idem.CodeKeyInvalid).wantDetail("Idempotency-Key")
+			ts.postOp("reserve", `{}`, lines...).wantProblem(400, idem.CodeKeyInvalid).wantDetail("Idempotency-Key")
 			// A key in the body does not make up for a bad header.
-			ts.postKeyOp("reserve", `{"key":"first-key-0001"}`, lines...).wantProblem(400, idem.CodeKeyInvalid)
+			ts.postOp("reserve", `{"key":"first-key-0001"}`, lines...).wantProblem(400, idem.CodeKeyInvalid)
 		}
-		ts.postKeyOp("reserve", `{"key":"body-key-0001"}`, "Idempotency-Key", "other-key-0001").
+		ts.postOp("reserve", `{"key":"body-key-0001"}`, "Idempotency-Key", "other-key-0001").
 			wantProblem(400, idem.CodeKeyInvalid).wantDetail("differ")
-		ts.postKeyOp("reserve", `{"key":"body-key-0001","idempotencyKey":"other-key-0001"}`).
+		ts.postOp("reserve", `{"key":"body-key-0001","idempotencyKey":"other-key-0001"}`).
 			wantProblem(400, idem.CodeKeyInvalid).wantDetail("differ")
-		ts.postKeyOp("reserve", `{"key":"body-key-0001"}`, "Idempotency-Key", "").wantProblem(400, idem.CodeKeyMissing)
+		ts.postOp("reserve", `{"key":"body-key-0001"}`, "Idempotency-Key", "").wantProblem(400, idem.CodeKeyMissing)
 	})
 
 	// Settling calls accept the header as well.
-	ts.postKeyOp("commit", `{"token":"`+token+`"}`, "Idempotency-Key", "header-key-0001").wantStatus(200)
+	ts.postOp("commit", `{"token":"`+token+`"}`, "Idempotency-Key", "header-key-0001").wantStatus(200)
 
 	// net/http accepts a raw 0xFF, but this API does not.
 	ts.assertStateUnchanged(func() {
@@ -106,16 +106,16 @@ func TestInvalidQueryParametersAndHeadersAreRefused(t *testing.T) {
 		{"Onced-Timeout", "soon"}, {"Onced-Timeout", "0s"}, {"Onced-Timeout", ""}, {"Onced-Timeout", "1s", "Onced-Timeout", "1s"},
 	} {
 		ts.assertStateUnchanged(func() {
-			ts.postKeyOp("reserve", `{"key":"query-key-0009"}`, h...).
+			ts.postOp("reserve", `{"key":"query-key-0009"}`, h...).
 				wantProblem(400, idem.CodeInvalidRequest).wantDetail("Onced-Timeout")
 		})
 	}
 
 	for _, tag := range []string{`1`, `W/"1"`, `*`, `"1", "2"`, `"x"`, `"0"`, `"01"`, `""`, `"+1"`} {
-		ts.postKeyOp("commit", `{"key":"query-key-0001","token":"1"}`, "If-Match", tag).
+		ts.postOp("commit", `{"key":"query-key-0001","token":"1"}`, "If-Match", tag).
 			wantProblem(400, idem.CodeInvalidRequest).wantDetail("If-Match")
 	}
-	ts.postKeyOp("reserve", `{"key":"query-key-0009"}`, "If-Match", `"1"`).
+	ts.postOp("reserve", `{"key":"query-key-0009"}`, "If-Match", `"1"`).
 		wantProblem(400, idem.CodeInvalidRequest).wantDetail("If-Match")
 }
 
@@ -123,20 +123,20 @@ func TestInvalidQueryParametersAndHeadersAreRefused(t *testing.T) {
 func TestCallPastItsDeadlineHeaderChangesNothing(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	ts.postKeyOp("reserve", `{"key":"late-key-0001"}`, "Onced-Deadline", "soon").
+	ts.postOp("reserve", `{"key":"late-key-0001"}`, "Onced-Deadline", "soon").
 		wantProblem(400, idem.CodeInvalidRequest).wantDetail("Onced-Deadline")
 	for _, op := range []string{"reserve", "cancel"} {
 		body := `{"key":"late-key-0001"}`
 		if op == "cancel" {
 			body = `{"key":"late-key-0001","reason":"r"}`
 		}
-		resp := ts.postKeyOp(op, body, "Onced-Deadline", "2026-11-30T09:59:59.999Z").wantProblem(503, idem.CodeUnavailable)
+		resp := ts.postOp(op, body, "Onced-Deadline", "2026-11-30T09:59:59.999Z").wantProblem(503, idem.CodeUnavailable)
 		if resp.stringAt("applied") != "no" {
 			t.Errorf("%s after its Onced-Deadline = %s, want applied \"no\"", op, resp.raw)
 		}
 	}
 	ts.request("GET", "/v1/namespaces/default/records/late-key-0001", "").wantProblem(404, idem.CodeNotFound)
-	ts.postKeyOp("reserve", `{"key":"late-key-0001"}`, "Onced-Deadline", "2026-11-30T10:00:00.000Z").wantStatus(201)
+	ts.postOp("reserve", `{"key":"late-key-0001"}`, "Onced-Deadline", "2026-11-30T10:00:00.000Z").wantStatus(201)
 }
 
 func TestIfMatchRefusesAStaleVersion(t *testing.T) {
@@ -154,24 +154,24 @@ func TestIfMatchRefusesAStaleVersion(t *testing.T) {
 		}
 
 		ts.assertStateUnchanged(func() {
-			resp := ts.postKeyOp(op, body+`}`, "If-Match", `"7"`).wantProblem(412, idem.CodeStaleVersion).wantDetail("7")
+			resp := ts.postOp(op, body+`}`, "If-Match", `"7"`).wantProblem(412, idem.CodeStaleVersion).wantDetail("7")
 			resp.wantDetail("1")
-			ts.postKeyOp(op, body+`,"expectedVersion":7}`).wantProblem(412, idem.CodeStaleVersion).wantDetail("7")
-			ts.postKeyOp(op, body+`,"expectedVersion":1}`, "If-Match", `"7"`).
+			ts.postOp(op, body+`,"expectedVersion":7}`).wantProblem(412, idem.CodeStaleVersion).wantDetail("7")
+			ts.postOp(op, body+`,"expectedVersion":1}`, "If-Match", `"7"`).
 				wantProblem(400, idem.CodeInvalidRequest).wantDetail("differ")
-			ts.postKeyOp(op, body+`,"expectedVersion":7}`, "If-Match", `"1"`).
+			ts.postOp(op, body+`,"expectedVersion":7}`, "If-Match", `"1"`).
 				wantProblem(400, idem.CodeInvalidRequest).wantDetail("differ")
 		})
 
-		ts.postKeyOp(op, body+`,"expectedVersion":1}`, "If-Match", `"1"`).wantStatus(200)
+		ts.postOp(op, body+`,"expectedVersion":1}`, "If-Match", `"1"`).wantStatus(200)
 		if op != "extend" { // for a repeated settlement the version is not compared
-			ts.postKeyOp(op, body+`}`, "If-Match", `"1"`).wantStatus(200)
+			ts.postOp(op, body+`}`, "If-Match", `"1"`).wantStatus(200)
 		}
 	}
 
 	token := ts.reserveKey("match-key-0009", attemptA)
 	ts.node.advanceClock(time.Hour)
 	body := `{"key":"match-key-0009","token":"` + token + `","verdict":"committed","reason":"r","actor":"a"}`
-	ts.postKeyOp("resolve", body, "If-Match", `"7"`).wantProblem(412, idem.CodeStaleVersion)
-	ts.postKeyOp("resolve", body, "If-Match", `"1"`).wantStatus(200)
+	ts.postOp("resolve", body, "If-Match", `"7"`).wantProblem(412, idem.CodeStaleVersion)
+	ts.postOp("resolve", body, "If-Match", `"1"`).wantStatus(200)
 }

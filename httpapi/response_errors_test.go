@@ -18,10 +18,10 @@ func TestEachDocumentedErrorHasItsStatusAndCode(t *testing.T) {
 	ts := startTestServer(t)
 	token := ts.reserveKey("held-key-0001", attemptA)
 	settled := ts.reserveKey("settled-key-0001", attemptA)
-	ts.postKeyOp("commit", `{"key":"settled-key-0001","token":"`+settled+`","response":{"n":1}}`).wantStatus(200)
+	ts.postOp("commit", `{"key":"settled-key-0001","token":"`+settled+`","response":{"n":1}}`).wantStatus(200)
 	released := ts.reserveKey("released-key-0001", attemptA)
-	ts.postKeyOp("release", `{"key":"released-key-0001","token":"`+released+`"}`).wantStatus(200)
-	ts.postKeyOp("cancel", `{"key":"cancelled-key-0001","reason":"test"}`).wantStatus(200)
+	ts.postOp("release", `{"key":"released-key-0001","token":"`+released+`"}`).wantStatus(200)
+	ts.postOp("cancel", `{"key":"cancelled-key-0001","reason":"test"}`).wantStatus(200)
 	ts.putNamespace("gate", `{"preset":"gateway"}`)
 	gate := ts.request("POST", "/v1/namespaces/gate/reserve", `{"key":"gate-key-0001","attemptId":"`+attemptA+`"}`).
 		wantStatus(201)
@@ -83,9 +83,9 @@ func TestEachDocumentedErrorHasItsStatusAndCode(t *testing.T) {
 		})
 	}
 	ts.node.advanceClock(time.Minute)
-	ts.postKeyOp("reserve", `{"key":"held-key-0001"}`).wantProblem(409, idem.CodeUncertain)
+	ts.postOp("reserve", `{"key":"held-key-0001"}`).wantProblem(409, idem.CodeUncertain)
 	ts.node.advanceClock(25 * time.Hour)
-	resp := ts.postKeyOp("reserve", `{"key":"settled-key-0001"}`).wantProblem(410, idem.CodeKeyExpired)
+	resp := ts.postOp("reserve", `{"key":"settled-key-0001"}`).wantProblem(410, idem.CodeKeyExpired)
 	if resp.stringAt("verdict") != "committed" || resp.stringAt("record", "status") != "expired" {
 		t.Errorf("reserve of an expired key = %s, want the verdict committed and the status expired", resp.raw)
 	}
@@ -102,7 +102,7 @@ func TestUnavailableNodeGives503WithRetryAdvice(t *testing.T) {
 				RetryAfter: 1199*time.Millisecond + time.Microsecond,
 			}
 		})
-		resp := ts.postKeyOp("reserve", `{"key":"some-key-0001","operation":"op"}`).wantProblem(503, idem.CodeUnavailable)
+		resp := ts.postOp("reserve", `{"key":"some-key-0001","operation":"op"}`).wantProblem(503, idem.CodeUnavailable)
 		if resp.stringAt("applied") != string(applied) || resp.header.Get("Retry-After") != "2" ||
 			resp.valueAt("retryAfterMs") != 1200.0 {
 			t.Errorf("503 = %s with Retry-After %s, want applied %q, retryAfterMs 1200 and Retry-After 2",
@@ -113,12 +113,12 @@ func TestUnavailableNodeGives503WithRetryAdvice(t *testing.T) {
 			t.Errorf("the 503 lacks the generated attemptId: %s", resp.raw)
 		}
 
-		resp = ts.postKeyOp("reserve", `{"key":"some-key-0001","attemptId":"`+attemptB+`"}`).
+		resp = ts.postOp("reserve", `{"key":"some-key-0001","attemptId":"`+attemptB+`"}`).
 			wantProblem(503, idem.CodeUnavailable)
 		if resp.valueAt("attemptId") != nil {
 			t.Errorf("the 503 repeats the caller's own attemptId: %s", resp.raw)
 		}
-		resp = ts.postKeyOp("commit", `{"key":"held-key-0001","token":"`+token+`"}`).wantProblem(503, idem.CodeUnavailable)
+		resp = ts.postOp("commit", `{"key":"held-key-0001","token":"`+token+`"}`).wantProblem(503, idem.CodeUnavailable)
 		if strings.Contains(resp.raw, token) {
 			t.Errorf("the 503 reveals the fencing token: %s", resp.raw)
 		}
@@ -135,7 +135,7 @@ func TestUnavailableNodeGives503WithRetryAdvice(t *testing.T) {
 	}
 
 	ts.node.withLock(func() { ts.node.err = &idem.Error{Code: idem.CodeOverloaded} })
-	resp := ts.postKeyOp("reserve", `{"key":"some-key-0001"}`).wantProblem(503, idem.CodeOverloaded)
+	resp := ts.postOp("reserve", `{"key":"some-key-0001"}`).wantProblem(503, idem.CodeOverloaded)
 	if resp.stringAt("applied") != "no" {
 		t.Errorf("reserve on an overloaded node: applied = %q, want \"no\"", resp.stringAt("applied"))
 	}
@@ -157,7 +157,7 @@ func TestCommandPastItsDeadlineReportsWhetherItMayHaveApplied(t *testing.T) {
 				d.Results[0] = fsm.Result{Code: idem.CodeUnavailable, Unknown: unknown}
 			}
 		})
-		resp := ts.postKeyOp("reserve", `{"key":"some-key-0001"}`).wantProblem(503, idem.CodeUnavailable)
+		resp := ts.postOp("reserve", `{"key":"some-key-0001"}`).wantProblem(503, idem.CodeUnavailable)
 		if resp.stringAt("applied") != applied || resp.stringAt("attemptId") == "" {
 			t.Errorf("reserve that was too late when applied = %s, want applied %q and an attemptId", resp.raw, applied)
 		}
@@ -181,7 +181,7 @@ func TestInternalErrorIsLoggedButNotRevealed(t *testing.T) {
 			ts := startTestServer(t)
 			ts.node.withLock(func() { setUp(ts.node) })
 
-			resp := ts.postKeyOp("reserve", `{"key":"some-key-0001"}`, "X-Correlation-ID", "corr-77").
+			resp := ts.postOp("reserve", `{"key":"some-key-0001"}`, "X-Correlation-ID", "corr-77").
 				wantProblem(500, idem.CodeInternal)
 			if strings.Contains(resp.raw, "secret") || strings.Contains(resp.raw, ".go") {
 				t.Errorf("the 500 reveals internals: %s", resp.raw)
@@ -194,7 +194,7 @@ func TestInternalErrorIsLoggedButNotRevealed(t *testing.T) {
 			}
 
 			ts.node.withLock(func() { ts.node.panics, ts.node.err, ts.node.mutateDecision = false, nil, nil })
-			ts.postKeyOp("reserve", `{"key":"some-key-0002"}`).wantStatus(201)
+			ts.postOp("reserve", `{"key":"some-key-0002"}`).wantStatus(201)
 		})
 	}
 }
@@ -222,32 +222,32 @@ func TestFullNamespaceRefusesOnlyNewRecords(t *testing.T) {
 func TestErrorDetailsThatClientsMatchKeepTheirWording(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
-	ts.postKeyOp("reserve", `{"key":"order-0001","operation":"a","request":1}`).wantStatus(201)
-	if d := ts.postKeyOp("reserve", `{"key":"order-0001","operation":"b","request":1}`).
+	ts.postOp("reserve", `{"key":"order-0001","operation":"a","request":1}`).wantStatus(201)
+	if d := ts.postOp("reserve", `{"key":"order-0001","operation":"b","request":1}`).
 		wantProblem(422, idem.CodeKeyConflict).stringAt("detail"); !strings.HasSuffix(d, "used with another operation") {
 		t.Errorf("detail of a conflict by operation = %q, want it to end in \"used with another operation\"", d)
 	}
-	if d := ts.postKeyOp("reserve", `{"key":"order-0001","operation":"a","request":2}`).
+	if d := ts.postOp("reserve", `{"key":"order-0001","operation":"a","request":2}`).
 		wantProblem(422, idem.CodeKeyConflict).stringAt("detail"); strings.Contains(d, "operation") {
 		t.Errorf("another request must not read as another operation: %q", d)
 	}
 	// Clients learn from these two that a node is older than they are.
-	ts.postKeyOp("reserve", `{"key":"order-0002","later":1}`).
+	ts.postOp("reserve", `{"key":"order-0002","later":1}`).
 		wantProblem(400, idem.CodeInvalidRequest).wantDetail("later is not a member")
-	if d := ts.postKeyOp("batch?later=1", `{}`).wantProblem(400, idem.CodeInvalidRequest).
+	if d := ts.postOp("batch?later=1", `{}`).wantProblem(400, idem.CodeInvalidRequest).
 		stringAt("detail"); d != `query: unknown parameter "later"` {
 		t.Errorf("detail for an unknown parameter = %q, want exactly: query: unknown parameter \"later\"", d)
 	}
 
 	claim := func(who string) *testResponse {
-		return ts.postKeyOp("reserve",
+		return ts.postOp("reserve",
 			`{"key":"order-0003","lease":"1s","redriveFor":"1h","credentialHash":"`+strings.Repeat(who, 64)+`"}`)
 	}
 	claim("a").wantStatus(201)
 	ts.node.advanceClock(time.Minute)
 	claim("b").wantProblem(409, idem.CodeUncertain).wantDetail("credentials")
 	token := claim("a").wantStatus(201).stringAt("token")
-	ts.postKeyOp("fail", `{"key":"order-0003","token":"`+token+`","errorCode":"declined"}`).
+	ts.postOp("fail", `{"key":"order-0003","token":"`+token+`","errorCode":"declined"}`).
 		wantProblem(409, idem.CodeUncertain).wantDetail("allAttempts")
 }
 
@@ -260,13 +260,13 @@ func TestErrorResponseShowsOnlyAllowedRecordFields(t *testing.T) {
 		m, _ := resp.valueAt("record").(map[string]any)
 		return strings.Join(sortedKeys(m), " ")
 	}
-	if m := members(ts.postKeyOp("reserve", `{"key":"shown-key-0001"}`)); m != "attempt createdAt leaseExpiresAt status version" {
+	if m := members(ts.postOp("reserve", `{"key":"shown-key-0001"}`)); m != "attempt createdAt leaseExpiresAt status version" {
 		t.Errorf("record in an in-flight problem has %q, want attempt createdAt leaseExpiresAt status version", m)
 	}
 
 	holder := `"key":"shown-key-0001","token":"` + token + `"`
-	ts.postKeyOp("fail", `{`+holder+`,"errorCode":"declined","response":{"why":"no funds"}}`).wantStatus(200)
-	resp := ts.postKeyOp("commit", `{`+holder+`}`).wantProblem(409, idem.CodeAlreadySettled)
+	ts.postOp("fail", `{`+holder+`,"errorCode":"declined","response":{"why":"no funds"}}`).wantStatus(200)
+	resp := ts.postOp("commit", `{`+holder+`}`).wantProblem(409, idem.CodeAlreadySettled)
 	if m := members(resp); m != "attempt createdAt errorCode expiresAt response settledAt status version" {
 		t.Errorf("record in an already-settled problem has %q, want %q",
 			m, "attempt createdAt errorCode expiresAt response settledAt status version")
@@ -276,11 +276,11 @@ func TestErrorResponseShowsOnlyAllowedRecordFields(t *testing.T) {
 	}
 
 	// A conflict reveals nothing about the outcome of the other request (B53).
-	resp = ts.postKeyOp("reserve", `{"key":"shown-key-0001","request":{"other":1}}`).wantProblem(422, idem.CodeKeyConflict)
+	resp = ts.postOp("reserve", `{"key":"shown-key-0001","request":{"other":1}}`).wantProblem(422, idem.CodeKeyConflict)
 	if resp.valueAt("record") != nil || strings.Contains(resp.raw, "declined") || strings.Contains(resp.raw, "failed") {
 		t.Errorf("a conflict reveals the outcome of the other request: %s", resp.raw)
 	}
-	resp = ts.postKeyOp("reserve", `{"key":"shown-key-0001","attemptId":"`+attemptB+`"}`).wantStatus(200)
+	resp = ts.postOp("reserve", `{"key":"shown-key-0001","attemptId":"`+attemptB+`"}`).wantStatus(200)
 	if resp.stringAt("record", "errorCode") != "declined" {
 		t.Errorf("replay of a failure = %s, want the errorCode declined", resp.raw)
 	}
@@ -289,9 +289,9 @@ func TestErrorResponseShowsOnlyAllowedRecordFields(t *testing.T) {
 	ts.node.advanceClock(24 * time.Hour)
 	for name, resp := range map[string]*testResponse{
 		"record": ts.request("GET", "/v1/namespaces/default/records/shown-key-0001", "").wantStatus(200),
-		"repeated fail": ts.postKeyOp("fail", `{`+holder+`,"errorCode":"declined","response":{"why":"no funds"}}`).
+		"repeated fail": ts.postOp("fail", `{`+holder+`,"errorCode":"declined","response":{"why":"no funds"}}`).
 			wantStatus(200),
-		"already settled": ts.postKeyOp("commit", `{`+holder+`}`).wantProblem(409, idem.CodeAlreadySettled),
+		"already settled": ts.postOp("commit", `{`+holder+`}`).wantProblem(409, idem.CodeAlreadySettled),
 	} {
 		if strings.Contains(resp.raw, "no funds") || !strings.Contains(resp.raw, `"expired"`) {
 			t.Errorf("%s after the ttl = %s, want expired, without the response", name, resp.raw)
@@ -307,23 +307,23 @@ func TestSafeNewKeyIsSetOnlyIfTheKeyCanNeverHaveRun(t *testing.T) {
 	// Created 25 h ahead of log time: refused today, granted tomorrow.
 	ms := time.Date(2026, 11, 30, 10, 0, 0, 0, time.UTC).Add(25 * time.Hour).UnixMilli()
 	ahead := fmt.Sprintf("%08x-%04x-7000-8000-000000000001", ms>>16, ms&0xffff)
-	resp := ts.postKeyOp("reserve", `{"key":"`+ahead+`"}`).
+	resp := ts.postOp("reserve", `{"key":"`+ahead+`"}`).
 		wantProblem(400, idem.CodeKeyInvalid).wantDetail("creation time is ahead")
 	if resp.valueAt("safeNewKey") != false {
 		t.Errorf("reserve of a key that can be granted tomorrow = %s, want safeNewKey false", resp.raw)
 	}
 	// Cancelled after an attempt released its claim: the holder may have executed it.
 	token := ts.reserveKey("given-back-0001", attemptA)
-	ts.postKeyOp("release", `{"key":"given-back-0001","token":"`+token+`"}`).wantStatus(200)
-	ts.postKeyOp("cancel", `{"key":"given-back-0001","reason":"r"}`).wantStatus(200)
-	resp = ts.postKeyOp("reserve", `{"key":"given-back-0001"}`).wantProblem(409, idem.CodeCancelled)
+	ts.postOp("release", `{"key":"given-back-0001","token":"`+token+`"}`).wantStatus(200)
+	ts.postOp("cancel", `{"key":"given-back-0001","reason":"r"}`).wantStatus(200)
+	resp = ts.postOp("reserve", `{"key":"given-back-0001"}`).wantProblem(409, idem.CodeCancelled)
 	if resp.valueAt("safeNewKey") != false || strings.Contains(resp.stringAt("detail"), "before it could start") {
 		t.Errorf("reserve of a key cancelled after a claim = %s, want safeNewKey false and no promise that it never ran",
 			resp.raw)
 	}
 	// Cancelled before any claim: certainly never executed.
-	ts.postKeyOp("cancel", `{"key":"never-claimed-1","reason":"r"}`).wantStatus(200)
-	if resp = ts.postKeyOp("reserve", `{"key":"never-claimed-1"}`).wantProblem(409, idem.CodeCancelled); resp.valueAt("safeNewKey") != true {
+	ts.postOp("cancel", `{"key":"never-claimed-1","reason":"r"}`).wantStatus(200)
+	if resp = ts.postOp("reserve", `{"key":"never-claimed-1"}`).wantProblem(409, idem.CodeCancelled); resp.valueAt("safeNewKey") != true {
 		t.Errorf("reserve of a key cancelled before any claim = %s, want safeNewKey true", resp.raw)
 	}
 }

@@ -24,7 +24,7 @@ func TestEachKindOfResponseHasItsHeaders(t *testing.T) {
 		}
 	}
 
-	resp := ts.postKeyOp("reserve", `{"key":"head-key-0001","attemptId":"`+attemptA+`"}`, "X-Correlation-ID", "corr-1",
+	resp := ts.postOp("reserve", `{"key":"head-key-0001","attemptId":"`+attemptA+`"}`, "X-Correlation-ID", "corr-1",
 		"Idempotency-Key", `"head-key-0001"`).wantStatus(201)
 	token := resp.stringAt("token")
 	wantHeaders("reserve", resp, "Idempotency-Key", "head-key-0001", "Idempotent-Replayed", "false",
@@ -36,32 +36,32 @@ func TestEachKindOfResponseHasItsHeaders(t *testing.T) {
 	}
 
 	ts.node.advanceClock(1500 * time.Millisecond)
-	resp = ts.postKeyOp("reserve", `{"key":"head-key-0001"}`).wantProblem(409, idem.CodeInFlight)
+	resp = ts.postOp("reserve", `{"key":"head-key-0001"}`).wantProblem(409, idem.CodeInFlight)
 	wantHeaders("in flight", resp, "Idempotency-Key", "head-key-0001", "Idempotent-Replayed", "", "Retry-After", "2",
 		"Onced-Index", "2", "Onced-Time", "2026-11-30T10:00:01.500Z")
 	if resp.valueAt("retryAfterMs") != 1500.0 { // the age of the claim
 		t.Errorf("duplicate of a claim that is 1.5 s old: retryAfterMs = %v, want 1500", resp.valueAt("retryAfterMs"))
 	}
 
-	ts.postKeyOp("reserve", `{"key":"head-key-short","attemptId":"`+attemptA+`","lease":"1200ms"}`).wantStatus(201)
-	resp = ts.postKeyOp("reserve", `{"key":"head-key-short"}`).wantProblem(409, idem.CodeInFlight)
+	ts.postOp("reserve", `{"key":"head-key-short","attemptId":"`+attemptA+`","lease":"1200ms"}`).wantStatus(201)
+	resp = ts.postOp("reserve", `{"key":"head-key-short"}`).wantProblem(409, idem.CodeInFlight)
 	if resp.valueAt("retryAfterMs") != 50.0 || resp.header.Get("Retry-After") != "1" {
 		t.Errorf("duplicate of a new claim: retryAfterMs = %v, Retry-After = %q, want 50 and 1",
 			resp.valueAt("retryAfterMs"), resp.header.Get("Retry-After"))
 	}
 
-	resp = ts.postKeyOp("extend", `{"key":"head-key-0001","token":"`+token+`","lease":"1h30m"}`).wantStatus(200)
+	resp = ts.postOp("extend", `{"key":"head-key-0001","token":"`+token+`","lease":"1h30m"}`).wantStatus(200)
 	wantHeaders("extend", resp, "Idempotent-Replayed", "false")
 	if resp.stringAt("leaseRemaining") != "1h" { // shortened to maxLease
 		t.Errorf("extend beyond maxLease: leaseRemaining = %q, want 1h", resp.stringAt("leaseRemaining"))
 	}
 
 	commit := `{"key":"head-key-0001","token":"` + token + `"}`
-	wantHeaders("commit", ts.postKeyOp("commit", commit).
+	wantHeaders("commit", ts.postOp("commit", commit).
 		wantStatus(200), "Idempotent-Replayed", "false", "Idempotency-Expires", "2026-12-01T10:00:01.500Z")
-	wantHeaders("commit again", ts.postKeyOp("commit", commit).
+	wantHeaders("commit again", ts.postOp("commit", commit).
 		wantStatus(200), "Idempotent-Replayed", "true", "Idempotency-Expires", "2026-12-01T10:00:01.500Z")
-	wantHeaders("replay", ts.postKeyOp("reserve", `{"key":"head-key-0001"}`).
+	wantHeaders("replay", ts.postOp("reserve", `{"key":"head-key-0001"}`).
 		wantStatus(200), "Idempotent-Replayed", "true", "Idempotency-Expires", "2026-12-01T10:00:01.500Z")
 
 	resp = ts.request("GET", "/v1/namespaces/default/records/head-key-0001", "").wantStatus(200)
@@ -76,7 +76,7 @@ func TestEachKindOfResponseHasItsHeaders(t *testing.T) {
 
 	// The correlation id is that of the body, else that of the header, else a generated
 	// one.
-	resp = ts.postKeyOp("reserve", `{"key":"head-key-0002","correlationId":"from-body"}`, "X-Correlation-ID",
+	resp = ts.postOp("reserve", `{"key":"head-key-0002","correlationId":"from-body"}`, "X-Correlation-ID",
 		"from-header").wantStatus(201)
 	wantHeaders("correlationId in the body", resp, "X-Correlation-ID", "from-body")
 	for _, bad := range []string{"", strings.Repeat("c", 129), "gr\u00fcn"} {
@@ -124,7 +124,7 @@ func TestResponsesHaveAGenerationHeaderAfterARestore(t *testing.T) {
 	if resp := ts.request("GET", "/v1/stats", "").wantStatus(200); !strings.Contains(resp.raw, `"held":[{"namespace":"default","since":`) {
 		t.Errorf("stats after a restore = %s, want the default namespace listed as held", resp.raw)
 	}
-	if resp := ts.postKeyOp("reserve", `{"key":"order-0001"}`).wantProblem(409, idem.CodeHeld); resp.header.Get("Onced-Generation") != "1" {
+	if resp := ts.postOp("reserve", `{"key":"order-0001"}`).wantProblem(409, idem.CodeHeld); resp.header.Get("Onced-Generation") != "1" {
 		t.Errorf("headers of a refusal after a restore = %v, want Onced-Generation 1", resp.header)
 	}
 }

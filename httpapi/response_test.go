@@ -9,8 +9,8 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// storedResponseJSON returns the stored response in an HTTP response as it was sent.
-func storedResponseJSON(t *testing.T, resp *testResponse) string {
+// cutStoredResponseFromBody returns the stored response in an HTTP response as it was sent.
+func cutStoredResponseFromBody(t *testing.T, resp *testResponse) string {
 	t.Helper()
 	_, rest, ok := strings.Cut(resp.raw, `"response":`)
 	if !ok {
@@ -49,14 +49,14 @@ func TestB49_ResponseIsKeptAsSent(t *testing.T) {
 		key := "kept-key-000" + string(rune('a'+i))
 		token := ts.reserveKey(key, attemptA)
 		commit := `{"key":"` + key + `","token":"` + token + `","response":` + c.sent + `}`
-		if got := storedResponseJSON(t, ts.postKeyOp("commit", commit).wantStatus(200)); got != c.kept {
+		if got := cutStoredResponseFromBody(t, ts.postOp("commit", commit).wantStatus(200)); got != c.kept {
 			t.Errorf("commit of the response %s returns %s, want %s", c.sent, got, c.kept)
 		}
-		ts.postKeyOp("commit", commit).wantStatus(200)
-		if got := storedResponseJSON(t, ts.postKeyOp("reserve", `{"key":"`+key+`"}`).wantStatus(200)); got != c.kept {
+		ts.postOp("commit", commit).wantStatus(200)
+		if got := cutStoredResponseFromBody(t, ts.postOp("reserve", `{"key":"`+key+`"}`).wantStatus(200)); got != c.kept {
 			t.Errorf("the response %s is replayed as %s, want %s", c.sent, got, c.kept)
 		}
-		if got := storedResponseJSON(t, ts.request("GET", "/v1/namespaces/default/records/"+key, "").wantStatus(200)); got != c.kept {
+		if got := cutStoredResponseFromBody(t, ts.request("GET", "/v1/namespaces/default/records/"+key, "").wantStatus(200)); got != c.kept {
 			t.Errorf("the response %s is read as %s, want %s", c.sent, got, c.kept)
 		}
 	}
@@ -64,13 +64,13 @@ func TestB49_ResponseIsKeptAsSent(t *testing.T) {
 	// No response, null and {} are three different outcomes.
 	token := ts.reserveKey("kept-key-0100", attemptA)
 	head := `{"key":"kept-key-0100","token":"` + token + `"`
-	resp := ts.postKeyOp("commit", head+`}`).wantStatus(200)
+	resp := ts.postOp("commit", head+`}`).wantStatus(200)
 	if strings.Contains(resp.raw, `"response"`) {
 		t.Errorf("commit without a response = %s, want no member \"response\"", resp.raw)
 	}
-	ts.postKeyOp("commit", head+`}`).wantStatus(200)
-	ts.postKeyOp("commit", head+`,"response":null}`).wantProblem(409, idem.CodeAlreadySettled)
-	ts.postKeyOp("commit", head+`,"response":{}}`).wantProblem(409, idem.CodeAlreadySettled)
+	ts.postOp("commit", head+`}`).wantStatus(200)
+	ts.postOp("commit", head+`,"response":null}`).wantProblem(409, idem.CodeAlreadySettled)
+	ts.postOp("commit", head+`,"response":{}}`).wantProblem(409, idem.CodeAlreadySettled)
 }
 
 // B51: all 256 byte values are returned as they were sent, both in base64, as gateways
@@ -96,8 +96,8 @@ func TestB51_AllByteValuesAreReplayedUnchanged(t *testing.T) {
 		token := ts.reserveKey(key, attemptA)
 		want := `"response":` + response
 		for _, resp := range []*testResponse{
-			ts.postKeyOp("commit", `{"key":"`+key+`","token":"`+token+`","response":`+response+`}`).wantStatus(200),
-			ts.postKeyOp("reserve", `{"key":"`+key+`"}`).wantStatus(200),
+			ts.postOp("commit", `{"key":"`+key+`","token":"`+token+`","response":`+response+`}`).wantStatus(200),
+			ts.postOp("reserve", `{"key":"`+key+`"}`).wantStatus(200),
 			ts.request("GET", "/v1/namespaces/default/records/"+key, "").wantStatus(200),
 		} {
 			if !strings.Contains(resp.raw, want) {

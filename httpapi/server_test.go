@@ -46,9 +46,9 @@ func TestCallersCannotInjectLogLines(t *testing.T) {
 		`{"key":"` + nasty + `"}`, `{"key":"nasty-key-0001","operation":"` + nasty + `"}`,
 		`{"key":"nasty-key-0001","attemptId":"` + nasty + `"}`, `{"` + nasty + `":1}`,
 	} {
-		ts.postKeyOp("reserve", body)
+		ts.postOp("reserve", body)
 	}
-	ts.postKeyOp("reserve", `{"key":"nasty-key-0002"}`, "X-Correlation-ID", `level=ERROR msg="OWNED"`)
+	ts.postOp("reserve", `{"key":"nasty-key-0002"}`, "X-Correlation-ID", `level=ERROR msg="OWNED"`)
 	ts.request("GET", "/OWNED%0aOWNED", "")
 	ts.request("GET", "/v1/stats?OWNED%0aOWNED=1", "")
 	for _, line := range strings.Split(strings.TrimSpace(ts.logs.String()), "\n") {

@@ -12,7 +12,7 @@ func TestSweepAndAuditListObeyTheirLimits(t *testing.T) {
 	ts := startTestServer(t)
 	for _, key := range []string{"swept-key-0001", "swept-key-0002"} {
 		token := ts.reserveKey(key, attemptA)
-		ts.postKeyOp("commit", `{"key":"`+key+`","token":"`+token+`","response":1}`).wantStatus(200)
+		ts.postOp("commit", `{"key":"`+key+`","token":"`+token+`","response":1}`).wantStatus(200)
 	}
 	ts.node.advanceClock(9 * 24 * time.Hour)
 
@@ -35,7 +35,7 @@ func TestSweepAndAuditListObeyTheirLimits(t *testing.T) {
 	}
 
 	for _, key := range []string{"audit-key-0001", "audit-key-0002", "audit-key-0003"} {
-		ts.postKeyOp("cancel", `{"key":"`+key+`","reason":"because \"so\""}`, "X-Correlation-ID", "corr-"+key).
+		ts.postOp("cancel", `{"key":"`+key+`","reason":"because \"so\""}`, "X-Correlation-ID", "corr-"+key).
 			wantStatus(200)
 	}
 	resp = ts.request("GET", "/v1/audit?limit=2", "").wantStatus(200)

@@ -15,7 +15,7 @@ func TestSweepResponseKeepsItsLegacyFields(t *testing.T) {
 			ts.node.advanceClock(30 * 24 * time.Hour)
 		}
 		key := fmt.Sprintf("swept-key-%04d", i)
-		ts.postKeyOp("commit", `{"key":"`+key+`","token":"`+ts.reserveKey(key, attemptA)+`"}`).wantStatus(200)
+		ts.postOp("commit", `{"key":"`+key+`","token":"`+ts.reserveKey(key, attemptA)+`"}`).wantStatus(200)
 		ts.request("POST", "/v1/namespaces/jobs/reserve", `{"key":"`+key+`"}`).wantStatus(201)
 	}
 	for _, remaining := range []float64{4, 2, 0} {

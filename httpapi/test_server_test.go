@@ -196,8 +196,8 @@ func (ts *testServer) request(method, path, body string, headers ...string) *tes
 	return resp
 }
 
-// postKeyOp sends an operation to the default namespace.
-func (ts *testServer) postKeyOp(op, body string, headers ...string) *testResponse {
+// postOp sends an operation to the default namespace.
+func (ts *testServer) postOp(op, body string, headers ...string) *testResponse {
 	ts.t.Helper()
 	return ts.request("POST", "/v1/namespaces/default/"+op, body, headers...)
 }
@@ -319,7 +319,7 @@ func (resp *testResponse) wantDetail(part string) *testResponse {
 // reserveKey claims key with attempt and returns the token.
 func (ts *testServer) reserveKey(key, attempt string) string {
 	ts.t.Helper()
-	resp := ts.postKeyOp("reserve", `{"key":"`+key+`","attemptId":"`+attempt+`"}`).wantStatus(201)
+	resp := ts.postOp("reserve", `{"key":"`+key+`","attemptId":"`+attempt+`"}`).wantStatus(201)
 	return resp.stringAt("token")
 }
 
@@ -355,7 +355,7 @@ func (ts *testServer) sendRawRequest(request string) *http.Response {
 	if _, err := io.WriteString(conn, request); err != nil {
 		ts.t.Fatal(err)
 	}
-	return readResponse(ts.t, conn)
+	return readHTTPResponseFromConn(ts.t, conn)
 }
 
 const (
@@ -380,7 +380,7 @@ func waitFor(t testing.TB, what string, cond func() bool) {
 	}
 }
 
-func readResponse(t testing.TB, conn net.Conn) *http.Response {
+func readHTTPResponseFromConn(t testing.TB, conn net.Conn) *http.Response {
 	t.Helper()
 	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {

@@ -24,10 +24,10 @@ const (
 // resolveKey gives a verdict as the command does. members are those of the JSON body.
 func resolveKey(t *testing.T, cluster *oncedtest.Cluster, key, members string) {
 	t.Helper()
-	postCallWithRecordsToken(t, cluster, "resolve", key, `"actor":"alice","reason":"checked",`+members)
+	postOpWithKeysFencingToken(t, cluster, "resolve", key, `"actor":"alice","reason":"checked",`+members)
 }
 
-func postCallWithRecordsToken(t *testing.T, cluster *oncedtest.Cluster, call, key, members string) {
+func postOpWithKeysFencingToken(t *testing.T, cluster *oncedtest.Cluster, call, key, members string) {
 	t.Helper()
 	record, err := cluster.Client().Get(t.Context(), client.GetRequest{Key: key})
 	if err != nil {
@@ -79,7 +79,7 @@ func TestOrderResumesAfterItsUncertainStepIsCommitted(t *testing.T) {
 	} {
 		o := newOrderWithUncertainStep(t)
 		o.Advance(3 * day)
-		postCallWithRecordsToken(t, o.Cluster, call, mailKey, members)
+		postOpWithKeysFencingToken(t, o.Cluster, call, mailKey, members)
 		for _, pause := range []time.Duration{3 * day, time.Hour, 14 * day} {
 			o.Advance(pause)
 			if err := o.retry(); err != nil {
@@ -96,7 +96,7 @@ func TestOrderResumesAfterItsUncertainStepIsCommitted(t *testing.T) {
 func TestAFailedStepFailsTheOrderAlsoAfterItsTTL(t *testing.T) {
 	t.Parallel()
 	o := newOrderWithUncertainStep(t)
-	postCallWithRecordsToken(t, o.Cluster, "fail", mailKey, `"errorCode":"bounced","ttl":"1s"`)
+	postOpWithKeysFencingToken(t, o.Cluster, "fail", mailKey, `"errorCode":"bounced","ttl":"1s"`)
 	o.Advance(time.Hour)
 	if err := o.retry(); !errors.Is(err, client.ErrFailed) || errors.Is(err, client.ErrUncertain) || len(o.runs) != 2 {
 		t.Errorf("retry of an order with a failed step: error %v after the steps %v, want ErrFailed after two",

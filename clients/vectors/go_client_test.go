@@ -23,7 +23,7 @@ var errWorkFailed = errors.New("it broke")
 func TestGoClientPassesTheConformanceVectors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newPipeNetwork(t)
-		s, err := newSimulator(vectorsJSON, network.listen, deadAddress{url: "http://127.0.0.1:1"})
+		s, err := newSimulator(vectorsJSON, network.startHTTPServer, deadAddress{url: "http://127.0.0.1:1"})
 		if err != nil {
 			t.Fatal(err)
 		}

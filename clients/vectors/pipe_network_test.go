@@ -23,7 +23,7 @@ func newPipeNetwork(t *testing.T) *pipeNetwork {
 	return &pipeNetwork{t: t, listeners: map[string]*pipeListener{}}
 }
 
-func (n *pipeNetwork) listen(h http.Handler) (url string, err error) {
+func (n *pipeNetwork) startHTTPServer(h http.Handler) (url string, err error) {
 	address := fmt.Sprint("127.0.0.1:", 1024+len(n.listeners))
 	l := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 	n.listeners[address] = l
