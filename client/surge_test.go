@@ -60,7 +60,9 @@ func runOverloadTest(t *testing.T, test func(*testing.T, *limitedCapacityCluster
 		l.decisionTime.Store(int64(ms))
 		h := httpapi.New(httpapi.Options{Node: l})
 		l.nw = &fakeNetwork{nodes: map[string]http.Handler{"n1": h, "n2": h, "n3": h}}
-		l.c = newClient(t, l.nw, append([]client.Option{client.WithTransport(l), client.WithInFlightRequestLimit(8), client.WithBatching()}, opts...)...)
+		l.c = newClient(t, l.nw, append([]client.Option{
+			client.WithTransport(l), client.WithInFlightRequestLimit(8), client.WithBatching(),
+		}, opts...)...)
 		mustReserve(t, l.c, "learns-log-time")
 		test(t, l)
 		time.Sleep(time.Minute)

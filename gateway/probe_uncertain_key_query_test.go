@@ -552,7 +552,10 @@ func TestProbe_InvalidSettingsAreRefused(t *testing.T) {
 		{gateway.Probe{URL: "/{key}", Statuses: []client.StatusVerdict{{Status: 500, Verdict: "failed"}}}, "500"},
 	} {
 		tc := startCluster(t)
-		_, err := gateway.New(gateway.Config{Client: tc.newClient(t), Rules: []gateway.Rule{{Upstream: parseURLOrFail(t, "http://shop"), Probe: &c.probe}}})
+		_, err := gateway.New(gateway.Config{
+			Client: tc.newClient(t),
+			Rules:  []gateway.Rule{{Upstream: parseURLOrFail(t, "http://shop"), Probe: &c.probe}},
+		})
 		if err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("New with the probe %s = %v, want an error with %q", c.probe.URL, err, c.says)
 		}

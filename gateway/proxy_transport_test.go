@@ -50,7 +50,8 @@ func TestTransport_DoesNotResendWhenTheConnectionBreaks(t *testing.T) {
 				t.Run(fmt.Sprintf("%s %d bytes, use %d", method, len(body), dropEvery), func(t *testing.T) {
 					t.Parallel()
 					u := &tcpUpstream{}
-					gw := startProxy(t, u.start(t, connHandlerDroppingEveryNthResponse(u, dropEvery)), gateway.Rule{UpstreamIdle: time.Hour})
+					gw := startProxy(t, u.start(t, connHandlerDroppingEveryNthResponse(u, dropEvery)),
+						gateway.Rule{UpstreamIdle: time.Hour})
 
 					for use := 1; use <= dropEvery+1; use++ {
 						key := fmt.Sprintf("order-%04d", use)

@@ -147,7 +147,9 @@ func TestUpstreams_OnlyUnsentRequestsFailOver(t *testing.T) {
 	t.Parallel()
 	for _, methods := range [][]string{{"PUT", "GET"}, {}} {
 		for _, method := range []string{"PUT", "GET"} {
-			away, plain, good := newUpstreamStartedIfHandlerSet(t, nil), newUpstreamStartedIfHandlerSet(t, echoHostAndBody), newUpstreamStartedIfHandlerSet(t, echoHostAndBody)
+			away := newUpstreamStartedIfHandlerSet(t, nil)
+			plain := newUpstreamStartedIfHandlerSet(t, echoHostAndBody)
+			good := newUpstreamStartedIfHandlerSet(t, echoHostAndBody)
 			plain.url.Scheme = "https" // the handshake fails
 			gw := startBalancingProxy(t, gateway.Rule{Methods: methods}, away, plain, good)
 			if resp := gw.assertStatusAndCode(gw.send(method, "/", "order-0001", "{}"), 200, ""); string(resp.body) != good.url.Host+" {}" {
@@ -204,7 +206,8 @@ func TestUpstreams_GatewayClosesIdleConnections(t *testing.T) {
 // that asks.
 func TestUpstreams_ProbesGoToAnyInstance(t *testing.T) {
 	t.Parallel()
-	away, there := newUpstreamStartedIfHandlerSet(t, nil), newUpstreamStartedIfHandlerSet(t, func(w http.ResponseWriter, r *http.Request) {
+	away := newUpstreamStartedIfHandlerSet(t, nil)
+	there := newUpstreamStartedIfHandlerSet(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		switch r.URL.Path {
 		case "/me":

@@ -136,7 +136,8 @@ func TestB66_UnavailableClusterGives503AndRunsNothing(t *testing.T) {
 	}
 	t.Parallel()
 	upstream, runs := startStatusEchoUpstream(t)
-	gw, _ := startClusterOnAddress(t, unusedAddress(t)).upgradeAndNewGatewayWithLog(t, gateway.Rule{Upstream: parseURLOrFail(t, upstream)})
+	gw, _ := startClusterOnAddress(t, unusedAddress(t)).upgradeAndNewGatewayWithLog(t,
+		gateway.Rule{Upstream: parseURLOrFail(t, upstream)})
 	gw.startServerAndClient(gw.guard.Proxy())
 	gw.guard.ExpectTimeout(gateway.SetRealClaimTimeout)
 	gw.withLock(func() { gw.fault = &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo} })

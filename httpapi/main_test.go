@@ -31,7 +31,8 @@ func TestMain(m *testing.M) {
 
 // ranAllTests reports whether all tests were run.
 func ranAllTests() bool {
-	return flagIsUndefinedOrEquals("test.run", "") && flagIsUndefinedOrEquals("test.skip", "") && flagIsUndefinedOrEquals("test.list", "") && flagIsUndefinedOrEquals("test.fuzz", "") &&
+	return flagIsUndefinedOrEquals("test.run", "") && flagIsUndefinedOrEquals("test.skip", "") &&
+		flagIsUndefinedOrEquals("test.list", "") && flagIsUndefinedOrEquals("test.fuzz", "") &&
 		!testing.Short()
 }
 

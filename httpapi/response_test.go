@@ -56,7 +56,8 @@ func TestB49_ResponseIsKeptAsSent(t *testing.T) {
 		if got := cutStoredResponseFromBody(t, ts.postOp("reserve", `{"key":"`+key+`"}`).wantStatus(200)); got != c.kept {
 			t.Errorf("the response %s is replayed as %s, want %s", c.sent, got, c.kept)
 		}
-		if got := cutStoredResponseFromBody(t, ts.request("GET", "/v1/namespaces/default/records/"+key, "").wantStatus(200)); got != c.kept {
+		if got := cutStoredResponseFromBody(t,
+			ts.request("GET", "/v1/namespaces/default/records/"+key, "").wantStatus(200)); got != c.kept {
 			t.Errorf("the response %s is read as %s, want %s", c.sent, got, c.kept)
 		}
 	}
