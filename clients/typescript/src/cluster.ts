@@ -294,7 +294,9 @@ export class Cluster {
     return true;
   }
 
-  private reserveWaitingIfInFlight(reserve: Record<string, unknown>, deadline: number, waitUntil: number, signal?: AbortSignal, unanswered?: Unanswered): Promise<Answer> {
+  private reserveWaitingIfInFlight(
+    reserve: Record<string, unknown>, deadline: number, waitUntil: number, signal?: AbortSignal, unanswered?: Unanswered,
+  ): Promise<Answer> {
     const send = (): Promise<Answer> =>
       this.nodes.call({ op: "reserve", body: reserve, deadline, waitUntil, signal, unanswered }, (response) => checkReserveResponse(reserve, response));
     return now() < waitUntil ? this.retryWhileKeyInFlight(send, waitUntil, signal) : send();

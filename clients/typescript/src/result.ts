@@ -1,6 +1,7 @@
 import { MAX_DEPTH } from "./canonical.js";
 import {
-  Members, Pairs, encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasStateHiddenFromJson, isNonArrayObject, isPlainObject, builtinClassName, withTypeTag,
+  Members, Pairs, encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasStateHiddenFromJson,
+  isNonArrayObject, isPlainObject, builtinClassName, withTypeTag,
 } from "./tags.js";
 import { Warn, messageOf } from "./warnings.js";
 

@@ -63,7 +63,9 @@ const resultToMarkerFields = ({ json }: Result): Partial<MarkerOutcome> => (json
 const sqlState = (error: unknown): unknown => (error as { code?: unknown } | undefined)?.code;
 
 const asNotStartedError = (cause: unknown, remedy = ""): NotStarted =>
-  cause instanceof NotStarted ? cause : Object.assign(new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause }), webFrameworkErrorFields(cause));
+  cause instanceof NotStarted
+    ? cause
+    : Object.assign(new NotStarted(`nothing was committed: ${messageOf(cause)}${remedy}`, { cause }), webFrameworkErrorFields(cause));
 
 /** Returns the fields by which frameworks and guards know an error of http-errors or Hono, so that a 404 does not become a 500 or a doubt. */
 function webFrameworkErrorFields(error: unknown): object {

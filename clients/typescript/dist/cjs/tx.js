@@ -30,7 +30,9 @@ class Ended extends Error {
 }
 const resultToMarkerFields = ({ json }) => (json === undefined ? { responseOmitted: true } : { response: json });
 const sqlState = (error) => error?.code;
-const asNotStartedError = (cause, remedy = "") => cause instanceof errors_js_1.NotStarted ? cause : Object.assign(new errors_js_1.NotStarted(`nothing was committed: ${(0, warnings_js_1.messageOf)(cause)}${remedy}`, { cause }), webFrameworkErrorFields(cause));
+const asNotStartedError = (cause, remedy = "") => cause instanceof errors_js_1.NotStarted
+    ? cause
+    : Object.assign(new errors_js_1.NotStarted(`nothing was committed: ${(0, warnings_js_1.messageOf)(cause)}${remedy}`, { cause }), webFrameworkErrorFields(cause));
 /** Returns the fields by which frameworks and guards know an error of http-errors or Hono, so that a 404 does not become a 500 or a doubt. */
 function webFrameworkErrorFields(error) {
     const { status, statusCode, expose, headers, res, getResponse } = Object(error);

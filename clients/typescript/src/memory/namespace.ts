@@ -206,7 +206,9 @@ export class Namespace {
       if (status === "pending") throw new Refusal("idempotency_in_flight", { retryAfterMs: 10 }); // a client that waits tries again soon
       this.clock.lastToken = Math.max(this.clock.lastToken + 1, this.now * 1000);
       if (status === "uncertain") this.admitRedriveOrRefuse(record, window, credentialHash, body.lease);
-      else record.effect = window ? this.newOrReusedEffectIdAndWindow(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
+      else record.effect = window
+        ? this.newOrReusedEffectIdAndWindow(same && record.ended === "released" ? record.effect : undefined, window, body.lease)
+        : undefined;
       this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
       Object.assign(record, {
         attempt: record.attempt + 1, attemptId, token: String(this.clock.lastToken), state: "pending", unbound: false,

@@ -177,7 +177,9 @@ class Namespace {
             if (status === "uncertain")
                 this.admitRedriveOrRefuse(record, window, credentialHash, body.lease);
             else
-                record.effect = window ? this.newOrReusedEffectIdAndWindow(same && record.ended === "released" ? record.effect : undefined, window, body.lease) : undefined;
+                record.effect = window
+                    ? this.newOrReusedEffectIdAndWindow(same && record.ended === "released" ? record.effect : undefined, window, body.lease)
+                    : undefined;
             this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
             Object.assign(record, {
                 attempt: record.attempt + 1, attemptId, token: String(this.clock.lastToken), state: "pending", unbound: false,
