@@ -209,7 +209,7 @@ func (o *runOptions) run(cmd *cobra.Command) (err error) {
 	}
 
 	report.Commit = cmp.Or(o.commit, report.Commit)
-	o.saveTimelineAndSummarize(report, dirIsTemporary)
+	o.saveTimelineAndPrintSummary(report, dirIsTemporary)
 	for _, reason := range report.Reasons {
 		o.Progress("wrong: %s", reason)
 	}

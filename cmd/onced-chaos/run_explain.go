@@ -20,9 +20,9 @@ func prepareTimelineDir(file string) error {
 	return nil
 }
 
-// saveTimelineAndSummarize saves the timeline, and prints the summary. A timeline that cannot be
+// saveTimelineAndPrintSummary saves the timeline, and prints the summary. A timeline that cannot be
 // saved does not change the verdict.
-func (o *runOptions) saveTimelineAndSummarize(report *chaos.Report, dirIsTemporary bool) {
+func (o *runOptions) saveTimelineAndPrintSummary(report *chaos.Report, dirIsTemporary bool) {
 	usualFile := filepath.Join(o.Dir, "timeline.svg")
 	if dirIsTemporary {
 		usualFile = o.Dir + ".svg"

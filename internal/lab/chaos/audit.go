@@ -16,12 +16,12 @@ import (
 // auditClientID is the client number of the auditor in the history.
 const auditClientID = 1_000_000
 
-// auditOutcomes asks every node for every acknowledged outcome, as a duplicate would, in
+// replayOutcomesAtAllNodes asks every node for every acknowledged outcome, as a duplicate would, in
 // the namespaces that keep outcomes through the run. It adds the answers to the
 // history, and the checks compare them. newest limits it to the outcomes that were
 // acknowledged last; 0: all. It returns how many it asked for, and an error if a
 // node did not answer in time.
-func auditOutcomes(ctx context.Context, c *Caller, nodes []*Node, rng *rand.Rand, newest int) (int, error) {
+func replayOutcomesAtAllNodes(ctx context.Context, c *Caller, nodes []*Node, rng *rand.Rand, newest int) (int, error) {
 	requests := map[string]string{}
 	var keys []string
 	for _, o := range c.history.Ops() {
@@ -51,7 +51,7 @@ func auditOutcomes(ctx context.Context, c *Caller, nodes []*Node, rng *rand.Rand
 		}
 		group.Go(func() error {
 			for i, n := range nodes {
-				if err := auditKeyAtNode(ctx, c, n, key, requests[key], attempts[i]); err != nil {
+				if err := replayKeyAtNode(ctx, c, n, key, requests[key], attempts[i]); err != nil {
 					return err
 				}
 			}
@@ -61,7 +61,7 @@ func auditOutcomes(ctx context.Context, c *Caller, nodes []*Node, rng *rand.Rand
 	return len(keys), group.Wait()
 }
 
-func auditKeyAtNode(ctx context.Context, c *Caller, n *Node, key, request, attempt string) error {
+func replayKeyAtNode(ctx context.Context, c *Caller, n *Node, key, request, attempt string) error {
 	for tries := 0; ; tries++ {
 		o := &Op{Client: auditClientID, NS: "orders", Key: key, Kind: Reserve, Request: request, AttemptID: attempt}
 		err := c.Do(ctx, n, o)

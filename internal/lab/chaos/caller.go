@@ -127,7 +127,7 @@ func (o *Op) requestBody() map[string]any {
 	if o.Fingerprint == "" {
 		m["key"] = o.Key
 	} else {
-		m["fingerprint"] = tradeFingerprint(o.Fingerprint)
+		m["fingerprint"] = fingerprintFieldsForSymbol(o.Fingerprint)
 	}
 
 	put := func(name, value string) {
@@ -368,7 +368,7 @@ func parseUnixMillis(s string) int64 {
 // real ones do. It protects nothing.
 const clusterToken = "onced_a_chaos-on-loopback-and-nowhere-else"
 
-func tokenHash() string {
+func apiTokenSHA256() string {
 	sum := sha256.Sum256([]byte(clusterToken))
 	return hex.EncodeToString(sum[:])
 }

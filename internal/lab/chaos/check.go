@@ -48,10 +48,10 @@ func (f *Findings) addViolation(count *int, format string, args ...any) {
 // ends within the limits, or soon after ctx.
 func Check(ctx context.Context, ops []*Op, fills []Fill, l CheckLimits) *Findings {
 	f := &Findings{Operations: len(ops), Linearizable: true}
-	parts := groupOpsByKey(expandUnknownFingerprintCalls(ops))
+	parts := groupOpsByKey(copyUnknownCallsPerFingerprintKey(ops))
 	f.Keys = len(parts)
 	f.checkLinearizable(ctx, parts, l)
-	f.checkFingerprints(ops)
+	f.checkFingerprintKeyWindows(ops)
 	f.checkRealTimeOrder(ops)
 	f.checkTimeAndTokensRise(ops)
 	f.checkReplaysAndLostOutcomes(parts)

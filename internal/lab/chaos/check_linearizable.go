@@ -44,7 +44,7 @@ type linearizeResult struct {
 func linearizeKey(ctx context.Context, part []*Op, within time.Duration) (res linearizeResult) {
 	res = linearizeResult{ops: part}
 	until := time.Now().Add(within)
-	for _, copies := range []copyMode{noCopies, earlyCopies, anyCopies} {
+	for _, copies := range []repeatedCallPlacement{noCopies, earlyCopies, anyCopies} {
 		left := time.Until(until)
 		if left <= 0 {
 			res.result = porcupine.Unknown

@@ -30,7 +30,7 @@ func (oncedSystem) start(ctx context.Context, c *Nodes) error { return c.startAl
 func (oncedSystem) leads(ctx context.Context, c *Nodes, n *Node) bool { return c.leads(ctx, n) }
 
 func (oncedSystem) claim(ctx context.Context, c *Nodes, n *Node, key string) error {
-	return c.send(ctx, http.MethodPost, n, "/v1/namespaces/default/reserve", toJSON(map[string]string{"key": key}))
+	return c.httpSend(ctx, http.MethodPost, n, "/v1/namespaces/default/reserve", toJSON(map[string]string{"key": key}))
 }
 
 func (oncedSystem) storeOldKeys(ctx context.Context, cr *cellRun) error {
@@ -68,13 +68,13 @@ func (etcdSystem) start(_ context.Context, c *Nodes) (err error) {
 }
 
 func (etcdSystem) leads(ctx context.Context, c *Nodes, n *Node) bool {
-	metrics, _ := c.get(ctx, n, "/metrics")
+	metrics, _ := c.httpGet(ctx, n, "/metrics")
 	return strings.Contains(string(metrics), "\netcd_server_is_leader 1\n")
 }
 
 func (etcdSystem) claim(ctx context.Context, c *Nodes, n *Node, key string) error {
 	k := toJSON([]byte(key))
-	return c.send(ctx, http.MethodPost, n, "/v3/kv/txn", fmt.Sprintf(`{
+	return c.httpSend(ctx, http.MethodPost, n, "/v3/kv/txn", fmt.Sprintf(`{
 		"compare": [{"key": %s, "target": "CREATE", "createRevision": 0}],
 		"success": [{"requestPut": {"key": %[1]s, "value": %[1]s}}],
 		"failure": [{"requestRange": {"key": %[1]s}}]}`, k))
@@ -89,13 +89,13 @@ func (etcdSystem) storeOldKeys(ctx context.Context, cr *cellRun) error {
 		})
 	}
 	for some := range slices.Chunk(puts, 100) { // a transaction takes up to 128
-		if err := cr.env.nodes.send(ctx, http.MethodPost, cr.victim, "/v3/kv/txn",
+		if err := cr.env.nodes.httpSend(ctx, http.MethodPost, cr.victim, "/v3/kv/txn",
 			toJSON(map[string]any{"success": some})); err != nil {
 			return err
 		}
 	}
 	// Before it computes a hash, etcd moves them from its buffer to its file.
-	return cr.env.nodes.send(ctx, http.MethodPost, cr.victim, "/v3/maintenance/hash", "{}")
+	return cr.env.nodes.httpSend(ctx, http.MethodPost, cr.victim, "/v3/maintenance/hash", "{}")
 }
 
 func (etcdSystem) stateDir() string { return "member/snap" }

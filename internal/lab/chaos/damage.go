@@ -179,7 +179,7 @@ func (d *damageWorker) createIntactData(ctx context.Context) error {
 	if err := d.nodes.startAll(ctx); err != nil {
 		return err
 	}
-	if err := d.nodes.put(ctx, d.node, "/v1/namespaces/orders", policyOf("orders").json()); err != nil {
+	if err := d.nodes.httpPut(ctx, d.node, "/v1/namespaces/orders", policyOf("orders").json()); err != nil {
 		return err
 	}
 
@@ -217,7 +217,7 @@ func (d *damageWorker) createIntactData(ctx context.Context) error {
 			&Op{NS: "orders", Key: key, Kind: Reserve, Request: "a|", AttemptID: newAttemptID(d.rng)})
 	}
 
-	responses, err := d.sendDuplicates(ctx)
+	responses, err := d.collectResponsesToDuplicates(ctx)
 	if err != nil {
 		return err
 	}
@@ -240,12 +240,12 @@ func (d *damageWorker) writeUntilSnapshot(ctx context.Context, call func(*Op) er
 				return false, err
 			}
 		}
-		return len(finishedSnapshots(d.node.dataDir())) > 0, nil
+		return len(finishedSnapshotStateFiles(d.node.dataDir())) > 0, nil
 	})
 }
 
-// sendDuplicates returns the present answer to a duplicate of every key.
-func (d *damageWorker) sendDuplicates(ctx context.Context) (map[string]string, error) {
+// collectResponsesToDuplicates returns the present answer to a duplicate of every key.
+func (d *damageWorker) collectResponsesToDuplicates(ctx context.Context) (map[string]string, error) {
 	ops := make([]*Op, len(d.duplicates))
 	for i, o := range d.duplicates {
 		ops[i] = o.cloneForRetry()
@@ -292,14 +292,14 @@ func (d *damageWorker) checkNodeOnDamagedCopy(ctx context.Context, rng *rand.Ran
 		if !d.node.running() {
 			return true, nil
 		}
-		_, err := d.nodes.get(within, d.node, "/readyz")
+		_, err := d.nodes.httpGet(within, d.node, "/readyz")
 		return err == nil, nil
 	})
 	if err != nil {
 		return what, false, fmt.Errorf("%w after %v: %s", errNeitherEndedNorReady, damagedStartTimeout, d.node.lastLogMessage())
 	}
 
-	responses, err := d.sendDuplicates(ctx)
+	responses, err := d.collectResponsesToDuplicates(ctx)
 	if d.node.running() {
 		// It answers, but may be about to end because of damage that it has just
 		// found.

@@ -10,7 +10,7 @@ import (
 // makes a thousand.
 func TestNodeOnDamagedDataRefusesOrRespondsAsBefore(t *testing.T) {
 	t.Parallel()
-	binary := buildOnced(t)
+	binary := buildOncedAndChaosTool(t)
 	r, err := RunOnDamagedData(t.Context(), DamageConfig{Binary: binary, Times: 24, Seed: 3, Dir: t.TempDir(), Progress: t.Logf})
 	if err != nil {
 		t.Fatal(err)

@@ -140,8 +140,8 @@ func (d *loopDisk) detachAndWait() error {
 	}
 }
 
-// writeCanary writes two files, and syncs only the first.
-func (d *loopDisk) writeCanary(name string) error {
+// writeSyncedAndUnsyncedCanary writes two files, and syncs only the first.
+func (d *loopDisk) writeSyncedAndUnsyncedCanary(name string) error {
 	for _, sync := range []bool{true, false} {
 		f, err := os.Create(d.canaryPath(name, sync))
 		if err != nil {

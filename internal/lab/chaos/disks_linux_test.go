@@ -43,7 +43,7 @@ func newTestDisk(t *testing.T) *loopDisk {
 func TestPowerCutLosesOnlyUnsyncedData(t *testing.T) {
 	t.Parallel()
 	d := newTestDisk(t)
-	if err := d.writeCanary("bird"); err != nil {
+	if err := d.writeSyncedAndUnsyncedCanary("bird"); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.powerCut(); err != nil {

@@ -280,7 +280,7 @@ func (s *faultScheduler) injectAndHeal(ctx context.Context, f *Fault) *InjectedF
 	if fault.cleanUp != nil {
 		defer func() {
 			if err := fault.cleanUp(); err != nil {
-				i.Trouble = joinMessages(i.Trouble, "left something behind: "+err.Error())
+				i.Trouble = joinTwoMessages(i.Trouble, "left something behind: "+err.Error())
 			}
 		}()
 	}
@@ -299,13 +299,13 @@ func (s *faultScheduler) injectAndHeal(ctx context.Context, f *Fault) *InjectedF
 
 	healed := time.Now()
 	if err := s.nodes.awaitReady(ctx, recoveryTimeout, s.nodes.All...); err != nil {
-		i.Trouble = joinMessages(i.Trouble, err.Error())
+		i.Trouble = joinTwoMessages(i.Trouble, err.Error())
 		s.healNetworkAndStartNodes(ctx)
 	}
 	i.ReadyMs = time.Since(healed).Milliseconds()
 	if s.afterFault != nil && ctx.Err() == nil {
 		if err := s.afterFault(ctx); err != nil {
-			i.Trouble = joinMessages(i.Trouble, err.Error())
+			i.Trouble = joinTwoMessages(i.Trouble, err.Error())
 		}
 	}
 	return i
@@ -324,7 +324,7 @@ func (s *faultScheduler) healNetworkAndStartNodes(ctx context.Context) {
 	_ = s.nodes.awaitReady(ctx, recoveryTimeout, s.nodes.All...)
 }
 
-func joinMessages(a, b string) string {
+func joinTwoMessages(a, b string) string {
 	if a == "" {
 		return b
 	}

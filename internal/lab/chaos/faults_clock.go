@@ -48,7 +48,7 @@ func (env *faultEnv) clockOffsetOf(ctx context.Context, n *Node) int64 {
 	return 0
 }
 
-func (env *faultEnv) activeClockFault(
+func (env *faultEnv) newActiveClockFault(
 	ctx context.Context, n *Node, leads bool, seconds int64, rng *rand.Rand,
 ) *activeFault {
 	return &activeFault{
@@ -72,7 +72,7 @@ func clockShiftFault(seconds int64) func(context.Context, *faultEnv, *rand.Rand)
 		if err := n.setClockOffset(seconds); err != nil {
 			return nil, err
 		}
-		return env.activeClockFault(ctx, n, leads, seconds, rng), nil
+		return env.newActiveClockFault(ctx, n, leads, seconds, rng), nil
 	}
 }
 
@@ -90,7 +90,7 @@ func restartWithWrongClock(ctx context.Context, env *faultEnv, rng *rand.Rand) (
 	if err := env.nodes.awaitReady(ctx, recoveryTimeout, n); err != nil {
 		return nil, err
 	}
-	fault := env.activeClockFault(ctx, n, leads, seconds, rng)
+	fault := env.newActiveClockFault(ctx, n, leads, seconds, rng)
 	fault.effectiveAt = effectiveAt
 	return fault, nil
 }

@@ -69,7 +69,7 @@ func (env *faultEnv) restartIfEnded(n *Node) (string, error) {
 func (env *faultEnv) cutPowerAndRemount(victims []*Node) (effectiveAt int64, err error) {
 	name := fmt.Sprintf("canary%d", time.Now().UnixNano()%1e9)
 	for _, n := range victims {
-		if err := n.disk.writeCanary(name); err != nil {
+		if err := n.disk.writeSyncedAndUnsyncedCanary(name); err != nil {
 			return 0, err
 		}
 	}
@@ -397,16 +397,16 @@ func fileDamageFault(
 	}
 }
 
-// finishedSnapshots returns the state file of each snapshot in dir. It leaves out those
+// finishedSnapshotStateFiles returns the state file of each snapshot in dir. It leaves out those
 // that end in .tmp: they lack files, and a node removes them when it starts.
-func finishedSnapshots(dir string) []string {
+func finishedSnapshotStateFiles(dir string) []string {
 	found, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*[0-9]", "state.bin"))
 	return found
 }
 
 // damageRandomFile damages a random file in dir.
 func damageRandomFile(dir string, damage func(string, *rand.Rand) (string, error), rng *rand.Rand) (string, error) {
-	snapshots := finishedSnapshots(dir)
+	snapshots := finishedSnapshotStateFiles(dir)
 	files := []string{filepath.Join(dir, "identity.json"), filepath.Join(dir, "raft.db")}
 	log, _ := filepath.Glob(filepath.Join(dir, "log", "*"))
 	for _, path := range log {
@@ -465,7 +465,7 @@ func (env *faultEnv) startOrReplaceDamaged(ctx context.Context, n *Node, what st
 		if !n.running() {
 			return true, nil
 		}
-		_, err := env.nodes.get(call, n, "/readyz")
+		_, err := env.nodes.httpGet(call, n, "/readyz")
 		ready = err == nil
 		return ready, nil
 	})

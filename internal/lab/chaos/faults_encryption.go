@@ -36,10 +36,10 @@ func (env *faultEnv) createKeyFiles() error {
 	for _, n := range env.nodes.allWithSpare() {
 		n.args = append(n.args, "--encryption-key-file", env.keyFile(n))
 	}
-	return env.writeKeys(nil, env.nodes.allWithSpare()...)
+	return env.writeEncryptionKeyFiles(nil, env.nodes.allWithSpare()...)
 }
 
-func (env *faultEnv) writeKeys(text []byte, nodes ...*Node) error {
+func (env *faultEnv) writeEncryptionKeyFiles(text []byte, nodes ...*Node) error {
 	for _, n := range nodes {
 		if err := os.WriteFile(env.keyFile(n), text, 0o600); err != nil {
 			return err
@@ -52,7 +52,7 @@ func (env *faultEnv) writeKeys(text []byte, nodes ...*Node) error {
 func (env *faultEnv) rotateEncryptionKey(ctx context.Context, rng *rand.Rand) (encryption.ID, error) {
 	key := encryption.NewKey()
 	env.keys = append(env.keys, key.Line(time.Now())...)
-	if err := env.writeKeys(env.keys, env.nodes.allWithSpare()...); err != nil {
+	if err := env.writeEncryptionKeyFiles(env.keys, env.nodes.allWithSpare()...); err != nil {
 		return 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
@@ -60,7 +60,7 @@ func (env *faultEnv) rotateEncryptionKey(ctx context.Context, rng *rand.Rand) (e
 	n := env.nodes.All[rng.IntN(len(env.nodes.All))]
 	var refusal error
 	err := poll(ctx, func() (bool, error) {
-		refusal = env.nodes.send(ctx, http.MethodPost, n, "/v1/cluster/encryption", fmt.Sprintf(`{"key":"%s"}`, key.ID()))
+		refusal = env.nodes.httpSend(ctx, http.MethodPost, n, "/v1/cluster/encryption", fmt.Sprintf(`{"key":"%s"}`, key.ID()))
 		return refusal == nil, nil
 	})
 	return key.ID(), errors.Join(err, refusal)
@@ -98,13 +98,13 @@ func restartWithoutKeys(ctx context.Context, env *faultEnv, rng *rand.Rand) (*ac
 
 	effectiveAt := env.history.now()
 	n.kill()
-	if err := errors.Join(env.writeKeys(nil, n), env.nodes.start(n), env.awaitKeyless(ctx, n)); err != nil {
+	if err := errors.Join(env.writeEncryptionKeyFiles(nil, n), env.nodes.start(n), env.awaitKeyless(ctx, n)); err != nil {
 		return nil, errors.Join(err, caller.client.Close())
 	}
 
 	heal := func(ctx context.Context) (string, error) {
 		refusal := caller.call(ctx)
-		err := errors.Join(caller.client.Close(), env.writeKeys(env.keys, n), env.nodes.awaitReady(ctx, recoveryTimeout, n))
+		err := errors.Join(caller.client.Close(), env.writeEncryptionKeyFiles(env.keys, n), env.nodes.awaitReady(ctx, recoveryTimeout, n))
 		env.keylessPeriods = append(env.keylessPeriods, [2]int64{effectiveAt, env.history.now()})
 		if caller.runs != 1 || !errors.Is(refusal, client.ErrDuplicate) {
 			err = errors.Join(err, fmt.Errorf("a caller that fails open ran its work %d times, and was told: %v",
@@ -123,7 +123,7 @@ func (env *faultEnv) awaitKeyless(ctx context.Context, n *Node) error {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	return poll(ctx, func() (bool, error) {
-		_, why := env.nodes.get(ctx, n, "/readyz")
+		_, why := env.nodes.httpGet(ctx, n, "/readyz")
 		return why != nil && strings.Contains(why.Error(), `"reason":"encryptionKey`), nil
 	})
 }

@@ -216,7 +216,7 @@ func injectPacketLoss(_ context.Context, env *faultEnv, rng *rand.Rand) (*active
 func (env *faultEnv) unreachable(n *Node) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel()
-	_, err := env.nodes.get(ctx, n, "/healthz")
+	_, err := env.nodes.httpGet(ctx, n, "/healthz")
 	return err != nil
 }
 

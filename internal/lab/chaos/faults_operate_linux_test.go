@@ -87,7 +87,7 @@ func TestMaintenanceCheckPredictsIfWritesGoOn(t *testing.T) {
 		if round%2 == 1 {
 			missing.kill()
 		}
-		_, err := tc.nodes.get(t.Context(), asked, "/v1/cluster/maintenance?node="+n.ID)
+		_, err := tc.nodes.httpGet(t.Context(), asked, "/v1/cluster/maintenance?node="+n.ID)
 		if err != nil && !strings.HasPrefix(err.Error(), "412 ") {
 			t.Fatalf("maintenance check for %s: %v, want status 200 or 412", n.ID, err)
 		}

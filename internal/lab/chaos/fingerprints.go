@@ -12,24 +12,24 @@ import (
 // The namespace of trades. Reserves there have a fingerprint instead of a key, and
 // the answer says which key that was. For the search for orders, such a call is one
 // on that key. If its result is unknown, it may have been on any key of its
-// fingerprint. checkFingerprints checks that the keys were the right ones.
+// fingerprint. checkFingerprintKeyWindows checks that the keys were the right ones.
 const (
 	tradesNS            = "trades"
 	fingerprintWindowMs = 400 // milliseconds
 	activeFingerprints  = 6   // fingerprints in use at the same time
 )
 
-// tradeFingerprint returns the members of the fingerprint for a symbol.
-func tradeFingerprint(symbol string) map[string]any {
+// fingerprintFieldsForSymbol returns the members of the fingerprint for a symbol.
+func fingerprintFieldsForSymbol(symbol string) map[string]any {
 	return map[string]any{
 		"kind": "trade", "exchange": "chaos", "symbol": symbol,
 		"action": "BUY", "quantity": "1", "mode": "live",
 	}
 }
 
-// minuteOfKey returns the minute at the end of a fingerprint's key, or -1 for other
+// minuteOfFingerprintKey returns the minute at the end of a fingerprint's key, or -1 for other
 // keys.
-func minuteOfKey(key string) int64 {
+func minuteOfFingerprintKey(key string) int64 {
 	n, err := strconv.ParseInt(key[strings.LastIndexByte(key, ':')+1:], 10, 64)
 	if err != nil {
 		return -1
@@ -83,11 +83,11 @@ func (lg *loadGenerator) tradeByFingerprint(ctx context.Context, client int, rng
 	_ = lg.call(ctx, rng, settle)
 }
 
-// checkFingerprints compares the keys of fingerprints with the contract. While the latest
+// checkFingerprintKeyWindows compares the keys of fingerprints with the contract. While the latest
 // claim is pending or uncertain, or was settled less than the window ago, a
 // fingerprint stands for the key of that claim. Otherwise it stands for the key
 // with the present minute.
-func (f *Findings) checkFingerprints(ops []*Op) {
+func (f *Findings) checkFingerprintKeyWindows(ops []*Op) {
 	claims := map[string][]*Op{}
 	byKey := map[string][]*Op{}
 	for _, o := range ops {
@@ -107,7 +107,7 @@ func (f *Findings) checkFingerprints(ops []*Op) {
 		}
 
 		now := o.Answer.Time / 60_000
-		switch m := minuteOfKey(o.Key); {
+		switch m := minuteOfFingerprintKey(o.Key); {
 		case m > now || m < 0:
 			f.addViolation(nil, "call %d by the fingerprint %s was decided in minute %d, and told the key %s",
 				o.ID, o.Fingerprint, now, o.Key)
@@ -154,9 +154,9 @@ func claimMayHaveEnded(calls []*Op, claim *Op) bool {
 	return false
 }
 
-// expandUnknownFingerprintCalls returns ops. It repeats every call with a fingerprint and an unknown
+// copyUnknownCallsPerFingerprintKey returns ops. It repeats every call with a fingerprint and an unknown
 // result, once for each key of that fingerprint.
-func expandUnknownFingerprintCalls(ops []*Op) []*Op {
+func copyUnknownCallsPerFingerprintKey(ops []*Op) []*Op {
 	keys := map[string]map[string]bool{}
 	for _, o := range ops {
 		if o.Fingerprint != "" && o.Key != "" {

@@ -60,7 +60,7 @@ func TestCheckFindsDoubleClaimsOfAFingerprint(t *testing.T) {
 		}, true},
 	} {
 		f := &Findings{Linearizable: true}
-		f.checkFingerprints(c.spoil(validFingerprintHistory(t)))
+		f.checkFingerprintKeyWindows(c.spoil(validFingerprintHistory(t)))
 		if bad := len(f.Reasons) > 0; bad != c.bad {
 			t.Errorf("%s: the check of fingerprints reports %q, want a violation: %v", name, f.Reasons, c.bad)
 		}

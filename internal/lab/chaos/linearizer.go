@@ -29,7 +29,7 @@ type linearizer struct {
 	ctx          context.Context
 	policy       *Policy
 	keyCreatedAt int64
-	copies       copyMode
+	copies       repeatedCallPlacement
 	known        []*Op // decided by the log
 	rank         map[*Op]int
 	ranks        []logRank
@@ -57,17 +57,17 @@ const (
 	maxCandidateStates     = 20000 // possible states of the key
 )
 
-// copyMode says where a call that a node has repeated may be in the log once more. Each value
+// repeatedCallPlacement says where a call that a node has repeated may be in the log once more. Each value
 // allows all orders of the one before it, and makes the search much longer.
-type copyMode int
+type repeatedCallPlacement int
 
 const (
-	noCopies    copyMode = iota
-	earlyCopies          // before the entry that answered it, as nearly all are
+	noCopies    repeatedCallPlacement = iota
+	earlyCopies                       // before the entry that answered it, as nearly all are
 	anyCopies
 )
 
-func newLinearizer(ctx context.Context, part []*Op, copies copyMode) *linearizer {
+func newLinearizer(ctx context.Context, part []*Op, copies repeatedCallPlacement) *linearizer {
 	l := &linearizer{
 		ctx: ctx, copies: copies,
 		policy: policyOf(part[0].NS), keyCreatedAt: keyCreationTime(part[0].Key), rank: map[*Op]int{},
@@ -309,9 +309,9 @@ func (set *candidateSet) addUnlessCovered(p candidateState) bool {
 	core.now, core.lease, core.shownLease, core.expires, core.retained = 0, timeRange{}, timeRange{}, timeRange{}, timeRange{}
 	core.since, core.explained, core.effect.from = 0, "", timeRange{}
 	for _, q := range set.similar[core] {
-		if q.now <= p.now && q.lease.contains(p.lease) && q.shownLease.contains(p.shownLease) &&
-			q.expires.contains(p.expires) && q.retained.contains(p.retained) &&
-			q.effect.from.contains(p.effect.from) && q.since <= p.since && q.explained.containsAll(p.explained) {
+		if q.now <= p.now && q.lease.containsRange(p.lease) && q.shownLease.containsRange(p.shownLease) &&
+			q.expires.containsRange(p.expires) && q.retained.containsRange(p.retained) &&
+			q.effect.from.containsRange(p.effect.from) && q.since <= p.since && q.explained.containsAll(p.explained) {
 			return false
 		}
 	}

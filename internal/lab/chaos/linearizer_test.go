@@ -17,7 +17,7 @@ func TestLinearizerAllowsRetriedCallsTwiceInLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for copies, want := range map[copyMode]bool{noCopies: false, earlyCopies: true} {
+	for copies, want := range map[repeatedCallPlacement]bool{noCopies: false, earlyCopies: true} {
 		l := newLinearizer(t.Context(), ops, copies)
 		if got := porcupine.CheckOperations(l.porcupineModel(), l.porcupineOperations()); got != want {
 			t.Errorf("search with copy mode %d: found an order = %v, want %v", copies, got, want)

@@ -167,7 +167,7 @@ func (cr *cellRun) checkReadiness(ctx context.Context, writers []*availabilityWr
 		cr.result.addNote("%s serves", cr.victim.ID)
 		return
 	}
-	if _, err := cr.env.nodes.get(ctx, cr.victim, "/readyz"); err == nil {
+	if _, err := cr.env.nodes.httpGet(ctx, cr.victim, "/readyz"); err == nil {
 		cr.result.addFailure("%s says that it is ready, but no write succeeds through it", cr.victim.ID)
 	}
 }

@@ -60,9 +60,9 @@ const (
 )
 
 var matrixFaults = []*matrixFault{
-	{row: "reads", column: modeSlow, about: "300 ms each", prepare: storeOldKeysAndRestartVictim, inject: diskReadFault("delay_enter=300ms")},
-	{row: "reads", column: modeHanging, about: "never return", prepare: storeOldKeysAndRestartVictim, inject: diskReadFault(straceHang)},
-	{row: "reads", column: modeFailing, about: "EIO", prepare: storeOldKeysAndRestartVictim, inject: diskReadFault(straceEIO)},
+	{row: "reads", column: modeSlow, about: "300 ms each", prepare: storeOldKeysAndRestartVictim, inject: diskReadFaultWithDuplicates("delay_enter=300ms")},
+	{row: "reads", column: modeHanging, about: "never return", prepare: storeOldKeysAndRestartVictim, inject: diskReadFaultWithDuplicates(straceHang)},
+	{row: "reads", column: modeFailing, about: "EIO", prepare: storeOldKeysAndRestartVictim, inject: diskReadFaultWithDuplicates(straceEIO)},
 	{row: "writes", column: modeSlow, about: "300 ms each", inject: syscallFault(writeSyscalls, "delay_enter=300ms")},
 	{row: "writes", column: modeHanging, about: "frozen", needs: needsDisks, inject: freezeVictimDisk},
 	{row: "writes", column: modeFailing, about: "EIO", inject: syscallFault(writeSyscalls, straceEIO)},
@@ -214,11 +214,11 @@ func storeOldKeysAndRestartVictim(ctx context.Context, cr *cellRun) error {
 		if step == "settle" {
 			body["outcomes"] = outcomes
 		}
-		if err := nodes.send(ctx, http.MethodPost, cr.victim, "/v1/namespaces/default/"+step, toJSON(body)); err != nil {
+		if err := nodes.httpSend(ctx, http.MethodPost, cr.victim, "/v1/namespaces/default/"+step, toJSON(body)); err != nil {
 			return err
 		}
 	}
-	if _, err := nodes.get(ctx, cr.victim, "/v1/namespaces/default/records/"+oldKey(0)); err != nil { // it has applied them
+	if _, err := nodes.httpGet(ctx, cr.victim, "/v1/namespaces/default/records/"+oldKey(0)); err != nil { // it has applied them
 		return err
 	}
 
@@ -231,14 +231,14 @@ func storeOldKeysAndRestartVictim(ctx context.Context, cr *cellRun) error {
 	return nodes.moveLeader(ctx, cr.victim)
 }
 
-// diskReadFault changes the node's reads, and sends it a duplicate of an old key each second.
-func diskReadFault(inject string) matrixInjector {
+// diskReadFaultWithDuplicates changes the node's reads, and sends it a duplicate of an old key each second.
+func diskReadFaultWithDuplicates(inject string) matrixInjector {
 	return func(ctx context.Context, cr *cellRun) (healFunc, error) {
 		nodes := cr.env.nodes
 		c, err := cr.straceNode(ctx, cr.victim, readSyscalls, inject)
 		go func() {
 			for i := 1; ctx.Err() == nil; i += 7 {
-				_ = nodes.send(ctx, http.MethodPost, cr.victim, "/v1/namespaces/default/reserve", `{"key":"`+oldKey(i)+`"}`)
+				_ = nodes.httpSend(ctx, http.MethodPost, cr.victim, "/v1/namespaces/default/reserve", `{"key":"`+oldKey(i)+`"}`)
 				_ = sleepCtx(ctx, time.Second)
 			}
 		}()

@@ -24,7 +24,7 @@ func (s keyState) statesAfter(o *Op, p *Policy, birth int64) (out []keyState) {
 // outcome that can never change, at the time by the node's own estimate, which may
 // be behind (docs/reference/semantics.md, section 7).
 func (s keyState) allowsLocalReplay(o *Op, p *Policy, birth int64) bool {
-	for _, m := range s.staleVersions() {
+	for _, m := range s.statesOnLaggingNodes() {
 		for _, d := range m.possibleDecisions(o, exactTime(o.Answer.Time), p, birth) {
 			if d.col != colSettled {
 				continue
@@ -77,7 +77,7 @@ func (d modelDecision) recordStatus() string {
 		if d.col == colExpired || d.col == colExpiredRerun {
 			return "expired"
 		}
-		return d.s.verdict()
+		return d.s.outcomeVerdict()
 	case phaseReleased:
 		return "released"
 	case phaseCancelled:
@@ -86,7 +86,7 @@ func (d modelDecision) recordStatus() string {
 	return ""
 }
 
-func (s *keyState) verdict() string {
+func (s *keyState) outcomeVerdict() string {
 	for i := range s.outcome {
 		if s.outcome[i] == '\x1f' {
 			return s.outcome[:i]
@@ -131,7 +131,7 @@ func (s *keyState) narrowToRecord(r *SeenRecord, status string) bool {
 		if shown == 0 {
 			return true
 		}
-		if !known.has(shown) {
+		if !known.containsTime(shown) {
 			return false
 		}
 		*known = exactTime(shown)
@@ -195,7 +195,7 @@ type modelDecision struct {
 	s    keyState
 	t    timeRange
 	says string
-	col  contractColumn // the state that the call found
+	col  semanticsMatrixColumn // the state that the call found
 	// showsRecord means that the answer has the record.
 	showsRecord bool
 	// grant means that the answer grants a claim, a new one or a resumed one.
@@ -450,7 +450,7 @@ func (v keyView) decideResolve(o *Op) modelDecision {
 	switch v.col {
 	case colSettled, colExpired, colExpiredRerun:
 		// A verdict alone agrees with any outcome of its kind.
-		alone := o.ErrorCode == "" && o.Response == "" && v.s.verdict() == o.Verdict
+		alone := o.ErrorCode == "" && o.Response == "" && v.s.outcomeVerdict() == o.Verdict
 		if !notApplied && (alone || v.s.outcome == o.encodedOutcome()) {
 			return v.respondUnchanged("resolved")
 		}
@@ -463,7 +463,7 @@ func (v keyView) decideResolve(o *Op) modelDecision {
 		}
 	case colReleased:
 		if notApplied && o.AllAttempts && v.s.isReleasedWithEffectID() {
-			return v.dropEffectID(o)
+			return v.decideNotAppliedDroppingEffectID(o)
 		}
 		if notApplied {
 			return v.respondUnchanged("resolved")

@@ -25,9 +25,9 @@ func (s timeRange) shiftedBy(d int64) timeRange { return timeRange{s.lo + d, min
 
 func (s timeRange) empty() bool { return s.lo > s.hi }
 
-func (s timeRange) has(t int64) bool { return s.lo <= t && t <= s.hi }
+func (s timeRange) containsTime(t int64) bool { return s.lo <= t && t <= s.hi }
 
-func (s timeRange) contains(t timeRange) bool { return s.lo <= t.lo && t.hi <= s.hi }
+func (s timeRange) containsRange(t timeRange) bool { return s.lo <= t.lo && t.hi <= s.hi }
 
 func (s timeRange) earliest() int64 { return s.lo }
 
@@ -86,22 +86,22 @@ func tokenLess(a, b string) bool {
 	return a < b
 }
 
-// contractColumn is a column of the matrix of docs/reference/semantics.md, section 11.
-type contractColumn byte
+// semanticsMatrixColumn is a column of the matrix of docs/reference/semantics.md, section 11.
+type semanticsMatrixColumn byte
 
 const (
-	colAbsent                contractColumn = 'A' // absent
-	colBeforeHorizon         contractColumn = 'H' // absent, created at or before the horizon
-	colPending               contractColumn = 'P' // pending, lease not over
-	colDoubted               contractColumn = 'D' // the same, but its holder is in doubt
-	colUncertain             contractColumn = 'U' // pending, lease over, may not be taken over
-	colLapsed                contractColumn = 'L' // pending, lease over, may be taken over
-	colSettled               contractColumn = 'S' // settled, ttl not over
-	colExpired               contractColumn = 'E' // settled, ttl over
-	colExpiredRerun          contractColumn = 'X' // settled, ttl over, may run again
-	colReleased              contractColumn = 'R' // released
-	colCancelled             contractColumn = 'C' // cancelled, never claimed
-	colCancelledAfterRelease contractColumn = 'K' // cancelled after a release
+	colAbsent                semanticsMatrixColumn = 'A' // absent
+	colBeforeHorizon         semanticsMatrixColumn = 'H' // absent, created at or before the horizon
+	colPending               semanticsMatrixColumn = 'P' // pending, lease not over
+	colDoubted               semanticsMatrixColumn = 'D' // the same, but its holder is in doubt
+	colUncertain             semanticsMatrixColumn = 'U' // pending, lease over, may not be taken over
+	colLapsed                semanticsMatrixColumn = 'L' // pending, lease over, may be taken over
+	colSettled               semanticsMatrixColumn = 'S' // settled, ttl not over
+	colExpired               semanticsMatrixColumn = 'E' // settled, ttl over
+	colExpiredRerun          semanticsMatrixColumn = 'X' // settled, ttl over, may run again
+	colReleased              semanticsMatrixColumn = 'R' // released
+	colCancelled             semanticsMatrixColumn = 'C' // cancelled, never claimed
+	colCancelledAfterRelease semanticsMatrixColumn = 'K' // cancelled after a release
 )
 
 // possibleLeaseEnd returns when a lease that was granted within t may end, in log time.
@@ -115,7 +115,7 @@ func (s keyState) earliestClaimRemoval() int64 { return s.lease.lo + (s.ttl+s.re
 
 // keyView is a state at a time, as a call finds it.
 type keyView struct {
-	col contractColumn
+	col semanticsMatrixColumn
 	t   timeRange
 	s   keyState
 }
@@ -208,8 +208,8 @@ func (s keyState) beforeResponseDropped() keyState {
 	return s
 }
 
-// staleVersions returns the versions of s that a node that is behind may remember.
-func (s keyState) staleVersions() []keyState {
+// statesOnLaggingNodes returns the versions of s that a node that is behind may remember.
+func (s keyState) statesOnLaggingNodes() []keyState {
 	out := []keyState{s.beforeResponseDropped()}
 	if x := s.past; x.version != 0 {
 		out = append(out, keyState{

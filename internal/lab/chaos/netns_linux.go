@@ -40,7 +40,7 @@ var netnsNetworkCount atomic.Int64
 
 // newNetnsNetwork creates the namespaces for n nodes, at 10.99.0.1 and up.
 func newNetnsNetwork(n int) (*netnsNetwork, error) {
-	removeStaleNamespaces()
+	removeStaleNetns()
 	prefix := fmt.Sprintf("%s%d-%d-", netnsPrefix, os.Getpid(), netnsNetworkCount.Add(1))
 	nn := &netnsNetwork{prefix: prefix, nodes: n, cuts: map[nodePair]bool{}}
 	if err := nn.build(); err != nil {
@@ -184,7 +184,7 @@ func (nn *netnsNetwork) BlockedCount() (int64, string, error) {
 // rules.
 func (nn *netnsNetwork) Close() error {
 	var errs error
-	for _, ns := range netnsNames() {
+	for _, ns := range listChaosNetnsNames() {
 		if strings.HasPrefix(ns, nn.prefix) {
 			errs = errors.Join(errs, runProgram("ip", "netns", "del", ns))
 		}
@@ -192,7 +192,7 @@ func (nn *netnsNetwork) Close() error {
 	return errs
 }
 
-func netnsNames() (names []string) {
+func listChaosNetnsNames() (names []string) {
 	entries, _ := os.ReadDir("/var/run/netns")
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), netnsPrefix) {
@@ -203,9 +203,9 @@ func netnsNames() (names []string) {
 	return names
 }
 
-// removeStaleNamespaces removes the namespaces of killed runs.
-func removeStaleNamespaces() {
-	for _, ns := range netnsNames() {
+// removeStaleNetns removes the namespaces of killed runs.
+func removeStaleNetns() {
+	for _, ns := range listChaosNetnsNames() {
 		pid, _, _ := strings.Cut(strings.TrimPrefix(ns, netnsPrefix), "-")
 		if isProcessDead(pid) {
 			_ = runProgram("ip", "netns", "del", ns)

@@ -24,7 +24,7 @@ func TestNetnsNetworkCutsLinksAndDropsPackets(t *testing.T) {
 		if err := nn.Close(); err != nil {
 			t.Error(err)
 		}
-		for _, name := range netnsNames() {
+		for _, name := range listChaosNetnsNames() {
 			if strings.HasPrefix(name, nn.prefix) {
 				t.Errorf("the namespace %s is still there", name)
 			}

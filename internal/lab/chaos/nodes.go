@@ -96,7 +96,7 @@ func newNodes(binary, dir string, all []*Node, spare *Node) *Nodes {
 		n.args = localcluster.Node{ID: n.ID, HTTP: n.HTTP, Peer: n.Peer, Data: n.dataDir()}.Args(
 			"--peer-advertise", n.advertise,
 			"--snapshot-threshold", "3000", "--drain-delay", "300ms",
-			"--bootstrap-token-hash", tokenHash(),
+			"--bootstrap-token-hash", apiTokenSHA256(),
 		)
 		n.args = append(n.args, n.flags...)
 		if !n.defaultTimeouts {
@@ -271,7 +271,7 @@ func (ns *Nodes) awaitReady(ctx context.Context, within time.Duration, nodes ...
 			if !n.running() {
 				return false, fmt.Errorf("%s ended instead of getting ready: %s", n.ID, n.lastLogMessage())
 			}
-			_, err := ns.get(ctx, n, "/readyz")
+			_, err := ns.httpGet(ctx, n, "/readyz")
 			if err != nil {
 				return false, sleepCtx(ctx, ns.readyPollInterval)
 			}
@@ -279,7 +279,7 @@ func (ns *Nodes) awaitReady(ctx context.Context, within time.Duration, nodes ...
 		})
 
 		if errors.Is(err, context.DeadlineExceeded) {
-			_, why := ns.get(context.WithoutCancel(ctx), n, "/readyz")
+			_, why := ns.httpGet(context.WithoutCancel(ctx), n, "/readyz")
 			err = fmt.Errorf("%s is not ready after %v: %v", n.ID, within, why)
 		}
 		if err != nil {
@@ -294,7 +294,7 @@ func (ns *Nodes) checkAllRunning() error {
 	ended := ""
 	for _, n := range ns.All {
 		if p := n.process(); !p.Running() {
-			ended = joinMessages(ended, fmt.Sprintf("%s has ended (%v)", n.ID, p.Cmd.ProcessState))
+			ended = joinTwoMessages(ended, fmt.Sprintf("%s has ended (%v)", n.ID, p.Cmd.ProcessState))
 		}
 	}
 	if ended != "" {
@@ -315,8 +315,8 @@ func (n *Node) lastLogMessage() string {
 	return lines[len(lines)-1]
 }
 
-// get reads a page of a node's API. Any status but 200 is an error.
-func (ns *Nodes) get(ctx context.Context, n *Node, path string) ([]byte, error) {
+// httpGet reads a page of a node's API. Any status but 200 is an error.
+func (ns *Nodes) httpGet(ctx context.Context, n *Node, path string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.url(path), nil)
 	if err != nil {
 		return nil, err
@@ -334,12 +334,12 @@ func (ns *Nodes) get(ctx context.Context, n *Node, path string) ([]byte, error) 
 	return b, err
 }
 
-// put sends a PUT request to a node's API.
-func (ns *Nodes) put(ctx context.Context, n *Node, path, text string) error {
-	return ns.send(ctx, http.MethodPut, n, path, text)
+// httpPut sends a PUT request to a node's API.
+func (ns *Nodes) httpPut(ctx context.Context, n *Node, path, text string) error {
+	return ns.httpSend(ctx, http.MethodPut, n, path, text)
 }
 
-func (ns *Nodes) send(ctx context.Context, method string, n *Node, path, text string) error {
+func (ns *Nodes) httpSend(ctx context.Context, method string, n *Node, path, text string) error {
 	req, err := http.NewRequestWithContext(ctx, method, n.url(path), strings.NewReader(text))
 	if err != nil {
 		return err
@@ -361,7 +361,7 @@ func (ns *Nodes) send(ctx context.Context, method string, n *Node, path, text st
 // status returns the cluster's status as a node sees it.
 func (ns *Nodes) status(ctx context.Context, n *Node) (idem.ClusterStatus, error) {
 	var s idem.ClusterStatus
-	b, err := ns.get(ctx, n, "/v1/cluster")
+	b, err := ns.httpGet(ctx, n, "/v1/cluster")
 	if err == nil {
 		err = json.Unmarshal(b, &s)
 	}

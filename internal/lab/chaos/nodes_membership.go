@@ -108,7 +108,7 @@ func (ns *Nodes) moveLeader(ctx context.Context, n *Node) error {
 	defer cancel()
 	// Raft gives a transfer one election timeout, and the answer then asks for a retry.
 	for {
-		err := ns.send(ctx, http.MethodPost, n, "/v1/cluster/leader", `{"to":"`+n.ID+`"}`)
+		err := ns.httpSend(ctx, http.MethodPost, n, "/v1/cluster/leader", `{"to":"`+n.ID+`"}`)
 		if err == nil {
 			break
 		}
@@ -129,7 +129,7 @@ func (ns *Nodes) awaitSafeToStop(ctx context.Context, n *Node) error {
 	defer cancel()
 	var last error
 	err := poll(ctx, func() (bool, error) {
-		_, err := ns.get(ctx, n, "/v1/cluster/maintenance?node="+n.ID)
+		_, err := ns.httpGet(ctx, n, "/v1/cluster/maintenance?node="+n.ID)
 		if ctx.Err() == nil {
 			last = err
 		}

@@ -80,8 +80,8 @@ func (v keyView) decideReserveAfterRelease(o *Op, p *Policy) []modelDecision {
 	return out
 }
 
-// dropEffectID decides a not_applied of all attempts on a key that keeps its effect.
-func (v keyView) dropEffectID(o *Op) modelDecision {
+// decideNotAppliedDroppingEffectID decides a not_applied of all attempts on a key that keeps its effect.
+func (v keyView) decideNotAppliedDroppingEffectID(o *Op) modelDecision {
 	if v.isStaleVersion(o) {
 		return v.respondUnchanged("stale_version")
 	}
@@ -135,7 +135,7 @@ func (e *redriveEffect) narrowToRecord(o *Op) bool {
 		return false
 	case r.Until == 0: // a refusal shows only a part of the record
 		return true
-	case !e.windowEnd().has(r.Until) || r.Redrives != e.redrives || r.EffectID != "" && r.EffectID == e.previousID:
+	case !e.windowEnd().containsTime(r.Until) || r.Redrives != e.redrives || r.EffectID != "" && r.EffectID == e.previousID:
 		return false
 	case e.redriven() && a.Left > 0 && o.Wait == 0 && a.Time+a.Left > r.Until+1: // rule 4
 		return false

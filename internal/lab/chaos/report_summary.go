@@ -22,7 +22,7 @@ func (r *Report) Summary(timelineFile string) string {
 	add("", r.describeKills()...)
 	add("Not reached:", cmp.Or(strings.Join(r.NotReached, ", "), "nothing; every kind of fault that was asked for has happened"))
 	add("Checked:", r.describeChecks()...)
-	if r.Audited == 0 && r.retriedAfterRestore() == 0 {
+	if r.Audited == 0 && r.countOrdersRetriedAfterRestore() == 0 {
 		add("Not checked:", "whether all outcomes survive a restart or a restore")
 	}
 	add("Longest pause:", r.describeWritePauses()...)
@@ -56,13 +56,13 @@ func (r *Report) describeChecks() []string {
 		lines = append(lines,
 			pluralize(r.Audited, "outcome")+" on every node after a restart, for one that was lost or changed")
 	}
-	if retried := r.retriedAfterRestore(); retried > 0 {
+	if retried := r.countOrdersRetriedAfterRestore(); retried > 0 {
 		lines = append(lines, pluralize(retried, "order")+" after a restore, for an outcome that was lost or changed")
 	}
 	return append(lines, pluralize(r.Operations, "call")+", for a response that is not linearizable")
 }
 
-func (r *Report) retriedAfterRestore() int {
+func (r *Report) countOrdersRetriedAfterRestore() int {
 	if r.Archive == nil {
 		return 0
 	}

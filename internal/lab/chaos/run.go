@@ -188,7 +188,7 @@ func (r *runner) setUp(ctx context.Context) (err error) {
 		return err
 	}
 	for _, p := range policies {
-		if err := nodes.put(ctx, nodes.All[0], "/v1/namespaces/"+p.Name, p.json()); err != nil {
+		if err := nodes.httpPut(ctx, nodes.All[0], "/v1/namespaces/"+p.Name, p.json()); err != nil {
 			return err
 		}
 	}
@@ -304,7 +304,7 @@ func (r *runner) runLoadAndFaults(ctx context.Context) {
 	go func() { defer all.Done(); r.load.run(load, r.Workload, r.Clients) }()
 	go func() { defer all.Done(); r.hashes.watch(load, r.env.nodes, max(r.Rest, 100*time.Millisecond)) }()
 	for i, n := range r.env.nodes.All {
-		all.Go(func() { r.load.placeOrdersAt(load, n, r.Clients+i) })
+		all.Go(func() { r.load.placeOrdersThroughNode(load, n, r.Clients+i) })
 	}
 
 	admin := &administrator{
@@ -322,7 +322,7 @@ func (r *runner) runLoadAndFaults(ctx context.Context) {
 		faultEnv: r.env, faults: r.Faults, rng: rng, progress: r.Progress, pacer: r.load.pacer,
 		afterFault: func(ctx context.Context) error {
 			slow := r.awaitSurgeRecovery(ctx)
-			_, err := auditOutcomes(ctx, r.caller, r.env.nodes.All, rng, 20)
+			_, err := replayOutcomesAtAllNodes(ctx, r.caller, r.env.nodes.All, rng, 20)
 			return errors.Join(slow, err, r.rehearseRestore(ctx))
 		},
 	}
@@ -375,7 +375,7 @@ func (r *runner) recordTimeline() {
 	r.report.NotReached = faultKindsNotInjected(r.Faults, r.report.Faults)
 
 	if r.Nodes >= 3 { // with fewer, any fault may take the majority away
-		with, without := r.report.timeline.longestPauses()
+		with, without := r.report.timeline.longestPauseWithoutAndWithOutage()
 		r.report.MajorityGapMs, r.report.NoMajorityGapMs = with.Milliseconds(), without.Milliseconds()
 	}
 }
@@ -410,7 +410,7 @@ func (r *runner) restartAndAudit(ctx context.Context) {
 	}
 
 	began := time.Now()
-	n, err := auditOutcomes(ctx, r.caller, r.env.nodes.All, rng, 0)
+	n, err := replayOutcomesAtAllNodes(ctx, r.caller, r.env.nodes.All, rng, 0)
 	trouble(err)
 	r.report.Audited, r.report.AuditSeconds = n, time.Since(began).Seconds()
 	trouble(r.hashes.awaitSameIndex(ctx, r.env.nodes))

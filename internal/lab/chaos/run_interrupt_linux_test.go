@@ -24,7 +24,7 @@ import (
 // stderr contains until. It returns the exit code and the output.
 func runAndInterrupt(t *testing.T, s syscall.Signal, until string, args ...string) (code, pid int, said string) {
 	t.Helper()
-	binary := buildOnced(t)
+	binary := buildOncedAndChaosTool(t)
 	cmd := exec.Command(binary+"-chaos", args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	stderr, err := cmd.StderrPipe()
@@ -86,7 +86,7 @@ func TestAnInterruptedRunLeavesNothing(t *testing.T) {
 				t.Errorf("interrupted run: exit code = %d, want 130: %s", code, said)
 			}
 
-			for _, ns := range netnsNames() {
+			for _, ns := range listChaosNetnsNames() {
 				if strings.HasPrefix(ns, fmt.Sprintf("%s%d-", netnsPrefix, pid)) {
 					t.Errorf("the namespace %s is still there", ns)
 				}

@@ -17,9 +17,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// buildOnced builds the product as the fault runs do, with a wall clock that can be
+// buildOncedAndChaosTool builds the product as the fault runs do, with a wall clock that can be
 // moved, and onced-chaos beside it.
-func buildOnced(t *testing.T) string {
+func buildOncedAndChaosTool(t *testing.T) string {
 	t.Helper()
 	return filepath.Join(nodetest.Build(t, "chaos", "-tags=chaos", "./cmd/onced", "./cmd/onced-chaos"), "onced")
 }
@@ -27,7 +27,7 @@ func buildOnced(t *testing.T) string {
 // TestRunPassesAndItsHistoryCanBeRechecked makes a short run on real nodes and checks that its report is consistent.
 func TestRunPassesAndItsHistoryCanBeRechecked(t *testing.T) {
 	dir := t.TempDir()
-	binary := buildOnced(t)
+	binary := buildOncedAndChaosTool(t)
 	faults, err := ParseFaults("kill,pause,isolate,reset,restart")
 	if err != nil {
 		t.Fatal(err)
@@ -93,7 +93,7 @@ func TestRunPassesAndItsHistoryCanBeRechecked(t *testing.T) {
 
 // The time is over before the first fault, as on a very slow machine.
 func TestRunKillsLeaderAndFollowerEvenIfItsTimeIsOver(t *testing.T) {
-	dir, binary := t.TempDir(), buildOnced(t)
+	dir, binary := t.TempDir(), buildOncedAndChaosTool(t)
 	faults, err := ParseFaults("pause,isolate,restart")
 	if err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 
 // TestRunWithSurgeSurvivesNodeKill kills a node under a small load from clients, a gateway and plain callers.
 func TestRunWithSurgeSurvivesNodeKill(t *testing.T) {
-	binary := buildOnced(t)
+	binary := buildOncedAndChaosTool(t)
 	faults, err := ParseFaults("kill")
 	if err != nil {
 		t.Fatal(err)

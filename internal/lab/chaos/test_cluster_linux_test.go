@@ -50,7 +50,7 @@ func (tc *testCluster) withWriteLoad(until func()) {
 // assertNoOutcomeLost asks every node for every acknowledged outcome, and checks all calls.
 func (tc *testCluster) assertNoOutcomeLost() {
 	tc.t.Helper()
-	n, err := auditOutcomes(tc.t.Context(), tc.caller, tc.nodes.All, rand.New(rand.NewPCG(1, 1)), 0)
+	n, err := replayOutcomesAtAllNodes(tc.t.Context(), tc.caller, tc.nodes.All, rand.New(rand.NewPCG(1, 1)), 0)
 	if err != nil {
 		tc.t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func (tc *testCluster) awaitMoreAcks(n int) {
 // startTestCluster starts n nodes. If mkfs is not nil, each has a disk of its own.
 func startTestCluster(t *testing.T, n int, mkfs []string) *testCluster {
 	t.Helper()
-	binary := buildOnced(t)
+	binary := buildOncedAndChaosTool(t)
 	dir := t.TempDir()
 	h, err := NewHistory("")
 	if err != nil {
@@ -123,7 +123,7 @@ func startTestCluster(t *testing.T, n int, mkfs []string) *testCluster {
 	if err := nodes.startAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := nodes.put(t.Context(), all[0], "/v1/namespaces/orders", policyOf("orders").json()); err != nil {
+	if err := nodes.httpPut(t.Context(), all[0], "/v1/namespaces/orders", policyOf("orders").json()); err != nil {
 		t.Fatal(err)
 	}
 

@@ -106,9 +106,9 @@ func (t *timeline) gapsBetweenWrites() (all []period) {
 	return append(all, period{last, t.to})
 }
 
-// longestPauses returns the longest time without a write outside of the outages, and the
+// longestPauseWithoutAndWithOutage returns the longest time without a write outside of the outages, and the
 // longest that includes a part of one. An outage excuses nothing before or after it.
-func (t *timeline) longestPauses() (withMajority, withoutMajority time.Duration) {
+func (t *timeline) longestPauseWithoutAndWithOutage() (withMajority, withoutMajority time.Duration) {
 	outages := t.majorityLossOutages()
 	for _, whole := range t.gapsBetweenWrites() {
 		rest := whole

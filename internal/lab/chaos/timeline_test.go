@@ -54,7 +54,7 @@ func TestWritePausesAreSplitByWhetherMajorityWasUp(t *testing.T) {
 		}
 		fault := &InjectedFault{Target: "all", stopsWrites: c.takesMajority, active: periodInMs(3000, 5000), ReadyMs: 1000}
 
-		with, without := tenSecondTimeline([]*InjectedFault{fault}, ops...).longestPauses()
+		with, without := tenSecondTimeline([]*InjectedFault{fault}, ops...).longestPauseWithoutAndWithOutage()
 		if with != c.with*time.Second || without != c.without*time.Second {
 			t.Errorf("%s: the pauses are %v with a majority and %v without, want %d s and %d s", name, with, without, c.with, c.without)
 		}

@@ -18,7 +18,7 @@ func upgradeSteps(nodes []*Node) (steps []*Fault) {
 			return env.stopNodeForUpgrade(ctx, n)
 		}})
 	}
-	return append(steps, &Fault{Name: "finish", Inject: finishUpgrade})
+	return append(steps, &Fault{Name: "finish", Inject: runUpgradeFinish})
 }
 
 func (env *faultEnv) stopNodeForUpgrade(ctx context.Context, n *Node) (*activeFault, error) {
@@ -31,7 +31,7 @@ func (env *faultEnv) stopNodeForUpgrade(ctx context.Context, n *Node) (*activeFa
 	return fault, n.stop(ctx)
 }
 
-func finishUpgrade(ctx context.Context, env *faultEnv, _ *rand.Rand) (*activeFault, error) {
+func runUpgradeFinish(ctx context.Context, env *faultEnv, _ *rand.Rand) (*activeFault, error) {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	var before idem.Upgrade

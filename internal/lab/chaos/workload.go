@@ -317,7 +317,7 @@ func (k *pooledKey) randomOp(client int, rng *rand.Rand) *Op {
 		}
 	case roll < 90:
 		o.Kind, o.Token, o.Verdict = Commit, token, "committed"
-		o.Response = fmt.Sprintf(`{"n":%d%s}`, rng.IntN(1000), randomPadding(rng))
+		o.Response = fmt.Sprintf(`{"n":%d%s}`, rng.IntN(1000), randomPaddingJSONField(rng))
 		if rng.IntN(2) == 0 {
 			o.ExpectedVersion = max(1, k.version-min(k.version, uint64(rng.IntN(3)/2)))
 		}
@@ -333,9 +333,9 @@ func (k *pooledKey) randomOp(client int, rng *rand.Rand) *Op {
 	return o
 }
 
-// randomPadding returns a member that makes one response in eight larger, up to nearly the
+// randomPaddingJSONField returns a member that makes one response in eight larger, up to nearly the
 // default maxResponseBytes.
-func randomPadding(rng *rand.Rand) string {
+func randomPaddingJSONField(rng *rand.Rand) string {
 	if rng.IntN(8) > 0 {
 		return ""
 	}

@@ -59,22 +59,22 @@ func (a *administrator) changePoliciesBetweenClaims(ctx context.Context, ns stri
 			key := fmt.Sprint("changing-", i)
 			// A key of the first pass may be settled, claimed or expired by now.
 			token, _ := a.reserve(ctx, ns, key, "", http.StatusCreated, http.StatusOK, http.StatusConflict, http.StatusGone)
-			if op := a.pick("release", "release", "commit", "commit", "doubt", ""); token != "" && op != "" {
+			if op := a.pickOneOf("release", "release", "commit", "commit", "doubt", ""); token != "" && op != "" {
 				a.callUntilDecided(ctx, http.MethodPost, ns+"/"+op, fmt.Sprintf(`{"key":%q,"token":%q}`, key, token))
 			}
 		}
 	}
 }
 
-func (a *administrator) pick(values ...string) string { return values[a.rng.IntN(len(values))] }
+func (a *administrator) pickOneOf(values ...string) string { return values[a.rng.IntN(len(values))] }
 
 func (a *administrator) randomPolicy() string {
 	return fmt.Sprintf(`{"ttl":%q,"retention":%q,"lease":%q,"onLeaseExpiry":%q,"onExpired":%q,"onDuplicate":%q,`+
 		`"redact":%s,"maxResponseBytes":%s,"maxRecords":%s,"fingerprintWindow":%q,"birthLead":%q,"caller":%q}`,
-		a.pick("1s", "3s", "8s"), a.pick("0s", "2s", "1h"), a.pick("200ms", "30s"),
-		a.pick("uncertain", "rerun"), a.pick("reject", "rerun"), a.pick("replay", "reject"),
-		a.pick("true", "false"), a.pick("1024", "65536"), a.pick("0", "100"),
-		a.pick("1s", "1m"), a.pick("1m", "24h"), a.pick("", "header:X-User-Id", "header:X-Tenant"))
+		a.pickOneOf("1s", "3s", "8s"), a.pickOneOf("0s", "2s", "1h"), a.pickOneOf("200ms", "30s"),
+		a.pickOneOf("uncertain", "rerun"), a.pickOneOf("reject", "rerun"), a.pickOneOf("replay", "reject"),
+		a.pickOneOf("true", "false"), a.pickOneOf("1024", "65536"), a.pickOneOf("0", "100"),
+		a.pickOneOf("1s", "1m"), a.pickOneOf("1m", "24h"), a.pickOneOf("", "header:X-User-Id", "header:X-Tenant"))
 }
 
 // redactAndVerify checks that a redacted response is gone, and that its key does not run again.

@@ -54,7 +54,7 @@ func (r *runner) newKeepForeverClient() (*keepForeverClient, error) {
 
 // run works until ctx ends. In a run with an upgrade, it begins when the feature level allows it.
 func (c *keepForeverClient) run(ctx context.Context, rest time.Duration) {
-	for c.nodes.put(ctx, c.nodes.randomNode(c.rng), "/v1/namespaces/"+keepForeverNS, keepForeverPolicy) != nil {
+	for c.nodes.httpPut(ctx, c.nodes.randomNode(c.rng), "/v1/namespaces/"+keepForeverNS, keepForeverPolicy) != nil {
 		if sleepCtx(ctx, 250*time.Millisecond) != nil {
 			return
 		}

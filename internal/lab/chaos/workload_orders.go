@@ -74,9 +74,9 @@ func (lg *loadGenerator) placeOrder(ctx context.Context, client int, rng *rand.R
 	all.Wait()
 }
 
-// placeOrdersAt places new orders through one node until ctx ends. The other clients call random
+// placeOrdersThroughNode places new orders through one node until ctx ends. The other clients call random
 // nodes, so they soon all wait for one that hangs, and that would look like a pause of the cluster.
-func (lg *loadGenerator) placeOrdersAt(ctx context.Context, n *Node, client int) {
+func (lg *loadGenerator) placeOrdersThroughNode(ctx context.Context, n *Node, client int) {
 	rng := rand.New(rand.NewPCG(lg.seed, uint64(client)+1))
 	atNode := &loadGenerator{caller: lg.caller, nodes: lg.nodes, exchange: lg.exchange, onlyNode: n}
 

@@ -23,15 +23,15 @@ func (g *Generator) fillPutNamespace(m *fsm.Machine, c *fsm.Command) {
 		BirthLeadUs:         pointerOrNilAtRandom(g, g.randomMicros()),
 		Caller:              pointerOrNilAtRandom(g, pickOne(g, "", "none", "header:A", "header:B")),
 	}
-	g.fillKeepForever(m, c)
+	g.fillKeepForeverPolicy(m, c)
 	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(8) {
 		c.ExpectedVersion = ns.Version
 	}
 }
 
-// fillKeepForever turns that policy on or off, mostly without contradicting the other settings. A kept
+// fillKeepForeverPolicy turns that policy on or off, mostly without contradicting the other settings. A kept
 // key is never granted again, so it leaves the busier namespace alone.
-func (g *Generator) fillKeepForever(m *fsm.Machine, c *fsm.Command) {
+func (g *Generator) fillKeepForeverPolicy(m *fsm.Machine, c *fsm.Command) {
 	if g.Level < 7 || c.Namespace == Namespaces(m)[0] {
 		return
 	}

@@ -138,11 +138,11 @@ func (g *Generator) Command(m *fsm.Machine) *fsm.Command {
 // ObserveResult tells the generator a result, so that it learns the keys of fingerprints.
 func (g *Generator) ObserveResult(res fsm.Result) {
 	if res.Changed && res.Record != nil && res.Record.Fingerprint != "" {
-		g.rememberKey(res.Record.Key)
+		g.rememberFingerprintKey(res.Record.Key)
 	}
 }
 
-func (g *Generator) rememberKey(key string) {
+func (g *Generator) rememberFingerprintKey(key string) {
 	g.derivedKeys = append(g.derivedKeys[max(0, len(g.derivedKeys)-2):], key)
 }
 
@@ -180,7 +180,7 @@ func (g *Generator) fillReserve(m *fsm.Machine, c *fsm.Command) {
 	case 7:
 		ms := max(0, int64(born)/1000)
 		c.Key = fmt.Sprintf("%08x-%04x-7000-8000-000000000000", ms>>16, ms&0xffff)
-		g.rememberKey(c.Key)
+		g.rememberFingerprintKey(c.Key)
 	}
 }
 
@@ -212,7 +212,7 @@ func (g *Generator) fillHolderCall(m *fsm.Machine, c *fsm.Command) {
 
 func (g *Generator) fillSettlement(m *fsm.Machine, c *fsm.Command) {
 	g.fillHolderCall(m, c)
-	s := g.randomOutcome()
+	s := g.randomSettlement()
 	c.Response, c.HasResponse, c.ResponseOmitted = s.Response, s.HasResponse, s.ResponseOmitted
 	c.OutcomeDigest, c.Redacted, c.ErrorCode = s.OutcomeDigest, s.Redacted, s.ErrorCode
 	c.EncryptionKey, c.ClearSize = s.EncryptionKey, s.ClearSize
@@ -223,7 +223,7 @@ func (g *Generator) fillSettlement(m *fsm.Machine, c *fsm.Command) {
 	}
 }
 
-func (g *Generator) randomOutcome() *fsmpb.Settlement {
+func (g *Generator) randomSettlement() *fsmpb.Settlement {
 	s := &fsmpb.Settlement{
 		Key: g.randomKey(), Verdict: pickOne(g, fsmpb.Verdict_VERDICT_COMMITTED, fsmpb.Verdict_VERDICT_FAILED),
 		OutcomeDigest: pickOne(g, "o1", "o2"), ErrorCode: pickOne(g, "", "declined"),
@@ -241,7 +241,7 @@ func (g *Generator) randomOutcome() *fsmpb.Settlement {
 
 func (g *Generator) fillImport(_ *fsm.Machine, c *fsm.Command) {
 	for range 1 + g.rnd.IntN(3) {
-		c.Settlements = append(c.Settlements, g.randomOutcome())
+		c.Settlements = append(c.Settlements, g.randomSettlement())
 	}
 }
 

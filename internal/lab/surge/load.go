@@ -201,7 +201,7 @@ func (l *Load) SetRate(rate float64) time.Time {
 			client := l.rng.IntN(clients)
 			gap := time.Duration(l.rng.ExpFloat64() / rate * float64(time.Second))
 			l.mu.Unlock()
-			l.calls.Go(l.prepareOrder(client, due))
+			l.calls.Go(l.newOrderStarter(client, due))
 			due = due.Add(gap)
 		}
 	}()
@@ -216,7 +216,7 @@ func (l *Load) SendOneOrderPerClient(ctx context.Context, within time.Duration) 
 		if err := Sleep(ctx, time.Until(due)); err != nil {
 			return err
 		}
-		l.calls.Go(l.prepareOrder(i, due))
+		l.calls.Go(l.newOrderStarter(i, due))
 	}
 	return nil
 }
@@ -235,7 +235,7 @@ func (l *Load) MeasureCapacity(ctx context.Context, callers int, warmup, length 
 	for i := range callers {
 		all.Go(func() {
 			for client := i; ctx.Err() == nil && time.Now().Before(to); client += step {
-				l.prepareOrder(client%l.ClientCount(), time.Now())()
+				l.newOrderStarter(client%l.ClientCount(), time.Now())()
 			}
 		})
 	}
@@ -248,9 +248,9 @@ func (l *Load) MeasureCapacity(ctx context.Context, callers int, warmup, length 
 	return f.Goodput, ctx.Err()
 }
 
-// prepareOrder returns a function that makes the first call of a new order. The other calls follow
+// newOrderStarter returns a function that makes the first call of a new order. The other calls follow
 // in the background.
-func (l *Load) prepareOrder(client int, due time.Time) (place func()) {
+func (l *Load) newOrderStarter(client int, due time.Time) (place func()) {
 	o := &order{key: l.newKey(), due: due}
 	through, pool := l.clientAt(client)
 

@@ -42,7 +42,7 @@ func (g *fakeGuard) call(c Call) Reply {
 	return Reply{Done, began, g.responses[c.Key]}
 }
 
-func (g *fakeGuard) statuses() map[string]string {
+func (g *fakeGuard) statusByKey() map[string]string {
 	all := map[string]string{}
 	for key := range g.responses {
 		all[key] = "committed"
@@ -74,7 +74,7 @@ func TestOrdersDoNotWaitForResponses(t *testing.T) {
 		if !isRoughlyEqual(f.Offered, 200) || !isRoughlyEqual(f.Goodput, 100) || f.Failed != 0 || f.Late != 0 {
 			t.Errorf("with calls of 5 s: %+v, want about 200 offered, a goodput of 100, and none failed or late", f)
 		}
-		if v := l.Ledger.Judge(g.statuses()); v.Err() != nil || v.Effects != f.Orders {
+		if v := l.Ledger.Judge(g.statusByKey()); v.Err() != nil || v.Effects != f.Orders {
 			t.Errorf("Judge = %+v, want one effect for each of %d orders", v, f.Orders)
 		}
 	})
@@ -85,7 +85,7 @@ func TestDuplicatesExposeAGuardThatForgets(t *testing.T) {
 		g := &fakeGuard{delay: constantDelay(0, false), forgetful: true}
 		l := newLoadWithGuard(g)
 		f := runLoadAtRate(t, l, 1000, 10*time.Second)
-		if v := l.Ledger.Judge(g.statuses()); !isRoughlyEqual(float64(v.Double), float64(f.Orders)/duplicateOneIn) || v.Err() == nil {
+		if v := l.Ledger.Judge(g.statusByKey()); !isRoughlyEqual(float64(v.Double), float64(f.Orders)/duplicateOneIn) || v.Err() == nil {
 			t.Errorf("Judge = %+v, want an error, and about one in %d of %d orders double", v, duplicateOneIn, f.Orders)
 		}
 	})
