@@ -104,7 +104,11 @@ func restartWithoutKeys(ctx context.Context, env *faultEnv, rng *rand.Rand) (*ac
 
 	heal := func(ctx context.Context) (string, error) {
 		refusal := caller.call(ctx)
-		err := errors.Join(caller.client.Close(), env.writeEncryptionKeyFiles(env.keys, n), env.nodes.awaitReady(ctx, recoveryTimeout, n))
+		err := errors.Join(
+			caller.client.Close(),
+			env.writeEncryptionKeyFiles(env.keys, n),
+			env.nodes.awaitReady(ctx, recoveryTimeout, n),
+		)
 		env.keylessPeriods = append(env.keylessPeriods, [2]int64{effectiveAt, env.history.now()})
 		if caller.runs != 1 || !errors.Is(refusal, client.ErrDuplicate) {
 			err = errors.Join(err, fmt.Errorf("a caller that fails open ran its work %d times, and was told: %v",

@@ -218,7 +218,8 @@ func storeOldKeysAndRestartVictim(ctx context.Context, cr *cellRun) error {
 			return err
 		}
 	}
-	if _, err := nodes.httpGet(ctx, cr.victim, "/v1/namespaces/default/records/"+oldKey(0)); err != nil { // it has applied them
+	// This read shows that the node has applied them.
+	if _, err := nodes.httpGet(ctx, cr.victim, "/v1/namespaces/default/records/"+oldKey(0)); err != nil {
 		return err
 	}
 
@@ -238,7 +239,8 @@ func diskReadFaultWithDuplicates(inject string) matrixInjector {
 		c, err := cr.straceNode(ctx, cr.victim, readSyscalls, inject)
 		go func() {
 			for i := 1; ctx.Err() == nil; i += 7 {
-				_ = nodes.httpSend(ctx, http.MethodPost, cr.victim, "/v1/namespaces/default/reserve", `{"key":"`+oldKey(i)+`"}`)
+				_ = nodes.httpSend(ctx, http.MethodPost, cr.victim, "/v1/namespaces/default/reserve",
+					`{"key":"`+oldKey(i)+`"}`)
 				_ = sleepCtx(ctx, time.Second)
 			}
 		}()

@@ -85,7 +85,8 @@ func TestDuplicatesExposeAGuardThatForgets(t *testing.T) {
 		g := &fakeGuard{delay: constantDelay(0, false), forgetful: true}
 		l := newLoadWithGuard(g)
 		f := runLoadAtRate(t, l, 1000, 10*time.Second)
-		if v := l.Ledger.Judge(g.statusByKey()); !isRoughlyEqual(float64(v.Double), float64(f.Orders)/duplicateOneIn) || v.Err() == nil {
+		if v := l.Ledger.Judge(g.statusByKey()); !isRoughlyEqual(float64(v.Double), float64(f.Orders)/duplicateOneIn) ||
+			v.Err() == nil {
 			t.Errorf("Judge = %+v, want an error, and about one in %d of %d orders double", v, duplicateOneIn, f.Orders)
 		}
 	})
