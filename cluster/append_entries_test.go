@@ -49,7 +49,7 @@ func testAppendEntriesWaitsUntilAnUnreachableFollowerReturns(t *testing.T) {
 		reserveAndCommit(t, leader, "meanwhile-"+randomHex(leader.cfg.Rand, 8))
 	}
 
-	if err := c.start(down); err != nil {
+	if err := c.startNode(down); err != nil {
 		t.Fatal(err)
 	}
 	c.waitReady()
@@ -202,7 +202,7 @@ func testFollowersCommitAnEntryWhileTheLeadersWriteHangs(t *testing.T) {
 		}
 		return errNoLeader
 	})
-	r, _ := mustPropose(t, other, cloneWithoutDeadline(cmd))
+	r, _ := mustPropose(t, other, cloneCommandWithoutDeadline(cmd))
 	if r.Outcome != fsm.OutcomeReserved {
 		t.Fatalf("the same attempt at the next leader: %v %s, want reserved", r.Outcome, r.Code)
 	}

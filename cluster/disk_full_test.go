@@ -18,10 +18,10 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// reserveKeysFor makes five claims a second, which a full disk does not take.
-func (s *simCluster) reserveKeysFor(d time.Duration) {
+// keepReservingForDuration makes five claims a second, which a full disk does not take.
+func (s *simCluster) keepReservingForDuration(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
-		mustAcceptCommands(s.t, s.awaitLeader().node, reserveCmd(fmt.Sprint("order-", time.Now().UnixNano())))
+		mustProposeUnrefused(s.t, s.awaitLeader().node, reserveCmd(fmt.Sprint("order-", time.Now().UnixNano())))
 	}
 }
 
@@ -31,7 +31,7 @@ func (s *simCluster) restartWithFrequentSnapshots(stateBytes uint64) {
 		s.stopNode(x, true)
 		x.threshold, x.witnessFile = 20, filepath.Join(s.t.TempDir(), witnessFile)
 		x.state.bytes.Store(stateBytes)
-		s.restartNode(x)
+		s.reopenStoppedNode(x)
 		s.waitUntil(x.id+" is ready", x.isReady)
 	}
 	time.Sleep(2 * pingEvery)
@@ -48,9 +48,9 @@ func TestAFollowerWhoseDiskWasFullGetsOnlyWhatItMissed(t *testing.T) {
 		var views atomic.Int32
 		n := leader.node
 		n.store.ServeSnapshots(func() *fsm.View { views.Add(1); return n.View() })
-		s.reserveKeysFor(15 * time.Second)
+		s.keepReservingForDuration(15 * time.Second)
 		others[0].setFreeSpace(10 << 20)
-		s.reserveKeysFor(time.Minute)
+		s.keepReservingForDuration(time.Minute)
 		others[0].setFreeSpace(500 << 20)
 		missed := leader.lastLogIndex()
 		s.waitUntil("the follower whose disk was full has caught up", func() bool { return others[0].lastLogIndex() >= missed })
@@ -86,8 +86,8 @@ func TestEntriesRefusedByAFullDiskDoNotCountForQuorum(t *testing.T) {
 				committed, now)
 		}
 
-		s.restartNode(others[1]) // now entries are committed without the full disk
-		s.reserveKeysFor(10 * time.Second)
+		s.reopenStoppedNode(others[1]) // now entries are committed without the full disk
+		s.keepReservingForDuration(10 * time.Second)
 		witnessed := n.rollback.witness.highestIndexOfNode(full.id, n.id.get().Instances[full.id])
 		if confirmed := n.net.Commits().FollowerCommitIndexes()[full.id]; confirmed > had || witnessed > had {
 			t.Errorf("the log on the full disk ends at %d, but the leader counts %d as confirmed, and its witness %d",
@@ -106,9 +106,9 @@ func TestNamespaceDeletionFailsIfQuorumNeedsAFullStaleNode(t *testing.T) {
 		leader, others := s.leaderAndFollowers()
 		full, dead := others[0], others[1]
 		s.stopNode(full, false)
-		s.reserveKeysFor(30 * time.Second)
+		s.keepReservingForDuration(30 * time.Second)
 		full.setFreeSpace(30 << 20)
-		s.restartNode(full)
+		s.reopenStoppedNode(full)
 		full.setFreeSpace(30 << 20)
 		s.stopNode(dead, false)
 		time.Sleep(30 * time.Second)
@@ -133,13 +133,13 @@ func TestALeaderWithAFullDiskHandsOverToNodesLowOnSpace(t *testing.T) {
 			t.Parallel()
 			withSimCluster(t, func(t *testing.T, s *simCluster) {
 				leader, others := s.leaderAndFollowers()
-				claim := mustAcceptCommands(t, leader.node, reserveCmd("open-key-1"))[0].Record
+				claim := mustProposeUnrefused(t, leader.node, reserveCmd("open-key-1"))[0].Record
 				leader.setFreeSpace(30 << 20)
 				for _, x := range others {
 					x.setFreeSpace(free)
 				}
 				time.Sleep(10 * time.Second)
-				mustAcceptCommands(t, others[0].node, commitCmd(claim.Key, claim.Token))
+				mustProposeUnrefused(t, others[0].node, commitCmd(claim.Key, claim.Token))
 			})
 		})
 	}
@@ -155,8 +155,8 @@ func TestFullDisksRefuseWritesButAllowNamespaceDeletion(t *testing.T) {
 			t.Parallel()
 			withSimCluster(t, func(t *testing.T, s *simCluster) {
 				leader, others := s.leaderAndFollowers()
-				mustAcceptCommands(t, leader.node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "reports"})
-				claims := mustAcceptCommands(t, leader.node, oldKeyReserveCmds(0, 2)...)
+				mustProposeUnrefused(t, leader.node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "reports"})
+				claims := mustProposeUnrefused(t, leader.node, reserveCmdsForKeyRange(0, 2)...)
 				commit := func(i int) *fsm.Command { return commitCmd(claims[i].Record.Key, claims[i].Record.Token) }
 				time.Sleep(time.Second)
 				for _, x := range s.nodes {
@@ -171,7 +171,7 @@ func TestFullDisksRefuseWritesButAllowNamespaceDeletion(t *testing.T) {
 						t.Errorf("commit at %s: refusal %q, want it to name the full disks", x.id, text)
 					}
 				}
-				mustAcceptCommands(t, others[0].node, &fsm.Command{
+				mustProposeUnrefused(t, others[0].node, &fsm.Command{
 					Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "reports", Force: true,
 				})
 				if s.awaitLeader() != leader {
@@ -194,7 +194,7 @@ func TestFullDisksRefuseWritesButAllowNamespaceDeletion(t *testing.T) {
 					x.setFreeSpace(500 << 20)
 				}
 				time.Sleep(time.Minute)
-				mustAcceptCommands(t, s.awaitLeader().node, commit(1), reserveCmd("new-key-1"))
+				mustProposeUnrefused(t, s.awaitLeader().node, commit(1), reserveCmd("new-key-1"))
 			})
 		})
 	}

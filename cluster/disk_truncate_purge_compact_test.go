@@ -50,7 +50,7 @@ func TestLogIsKeptForAnAbsentMemberUnlessStateOrSpaceIsSmall(t *testing.T) {
 			for _, x := range s.nodes {
 				if x != away {
 					s.stopNode(x, true)
-					s.restartNode(x)
+					s.reopenStoppedNode(x)
 					s.awaitLeader()
 				}
 			}
@@ -91,7 +91,7 @@ func TestLogIsKeptForAnAbsentMemberUnlessStateOrSpaceIsSmall(t *testing.T) {
 						n.store.ServeSnapshots(func() *fsm.View { views.Add(1); return n.View() })
 					}
 				}
-				s.restartNode(away)
+				s.reopenStoppedNode(away)
 				s.waitUntil("the returning node has caught up", away.isReady)
 				if sent := views.Load() > 0; sent != c.snapshot {
 					t.Errorf("the returning node was sent a snapshot: %v, want %v", sent, c.snapshot)

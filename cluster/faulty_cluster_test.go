@@ -80,7 +80,7 @@ func withFaultyCluster(t *testing.T, size int, f func(t *testing.T, fc *faultyCl
 	inVirtualTime(t, func(t *testing.T) {
 		fc := &faultyCluster{
 			testCluster: &testCluster{t: t, nodes: make([]*Node, size), halts: make(chan *HaltError, 16)},
-			net:         virtualNet(t),
+			net:         lookUpSimNetOfTest(t),
 			faults:      make([]nodeFaults, size),
 		}
 		for i := range size {
@@ -144,14 +144,14 @@ func (fc *faultyCluster) openNode(i int) {
 // nthFollowerIndex returns the index of a node that did not lead at first; k begins at 1.
 func (fc *faultyCluster) nthFollowerIndex(k int) int { return (fc.leader + k) % len(fc.nodes) }
 
-// blockLink keeps node from from connecting to node to. The other direction works.
-func (fc *faultyCluster) blockLink(from, to int) {
+// blockDialsFromTo keeps node from from connecting to node to. The other direction works.
+func (fc *faultyCluster) blockDialsFromTo(from, to int) {
 	fc.net.setDialBlocked(fc.members[from].Address, fc.members[to].Address, true)
 }
 
 func (fc *faultyCluster) blockInboundConnections(i int) {
 	for from := range fc.nodes {
-		fc.blockLink(from, i)
+		fc.blockDialsFromTo(from, i)
 	}
 }
 

@@ -86,13 +86,13 @@ func TestOneBrokenLinkDropsNoLeader(t *testing.T) {
 		"the third node is down": func(fc *faultyCluster) { fc.crash(fc.nthFollowerIndex(2)) },
 		"the third node has a broken link and a full disk": func(fc *faultyCluster) {
 			fc.faults[fc.nthFollowerIndex(2)].diskFull.Store(true)
-			fc.blockLink(fc.nthFollowerIndex(2), fc.leader)
+			fc.blockDialsFromTo(fc.nthFollowerIndex(2), fc.leader)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
 				third(fc)
-				fc.blockLink(fc.nthFollowerIndex(1), fc.leader)
+				fc.blockDialsFromTo(fc.nthFollowerIndex(1), fc.leader)
 				fc.assertKeepsGranting(2*health.DropFor, fc.leader)
 				fc.assertLeaderUnchanged()
 				fc.assertNotReady(fc.nthFollowerIndex(1), readyCheckWrites)
@@ -103,7 +103,7 @@ func TestOneBrokenLinkDropsNoLeader(t *testing.T) {
 
 func TestStatusNamesAFollowerThatCannotForward(t *testing.T) {
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
-		fc.blockLink(fc.nthFollowerIndex(1), fc.leader)
+		fc.blockDialsFromTo(fc.nthFollowerIndex(1), fc.leader)
 		fc.assertKeepsGranting(2*stalledAfter, fc.leader, fc.nthFollowerIndex(2))
 		fc.assertReportedUnhealthy(fc.leader, fc.nthFollowerIndex(1), "has had none of its calls decided")
 	})
@@ -111,8 +111,8 @@ func TestStatusNamesAFollowerThatCannotForward(t *testing.T) {
 
 func TestAMinorityCannotDropTheLeader(t *testing.T) {
 	withFaultyCluster(t, 5, func(t *testing.T, fc *faultyCluster) {
-		fc.blockLink(fc.nthFollowerIndex(1), fc.leader)
-		fc.blockLink(fc.nthFollowerIndex(2), fc.leader)
+		fc.blockDialsFromTo(fc.nthFollowerIndex(1), fc.leader)
+		fc.blockDialsFromTo(fc.nthFollowerIndex(2), fc.leader)
 		fc.crash(fc.nthFollowerIndex(3))
 		fc.assertKeepsGranting(health.DropFor, fc.leader, fc.nthFollowerIndex(4))
 		fc.assertLeaderUnchanged()

@@ -15,7 +15,7 @@ func failedReadinessChecks(n *Node) []idem.Check {
 }
 
 func TestAnIdleClusterIsHealthy(t *testing.T) {
-	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+	withBlockableLogCluster(t, func(t *testing.T, c *blockableLogCluster) {
 		before := c.nodes[c.leader].fsm.lastAppliedIndex()
 		for range 120 {
 			time.Sleep(time.Second)
@@ -34,7 +34,7 @@ func TestAnIdleClusterIsHealthy(t *testing.T) {
 // Both nodes respond and know the leader, and nobody calls, but the leader stores nothing.
 // It cannot be dropped, because the third node is down.
 func TestStalledWritesFailReadinessAndShowInTheStatus(t *testing.T) {
-	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+	withBlockableLogCluster(t, func(t *testing.T, c *blockableLogCluster) {
 		leader := c.nodes[c.leader]
 		c.crash((c.leader + 1) % 3)
 		c.gates[c.leader].shut()

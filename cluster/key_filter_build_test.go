@@ -67,13 +67,13 @@ func TestALowMemoryFollowerIsNotReadyWithoutItsKeyFilter(t *testing.T) {
 	}
 
 	withSimCluster(t, func(t *testing.T, s *simCluster) {
-		mustAcceptCommands(t, s.awaitLeader().node, oldKeyReserveCmds(0, 10)...)
+		mustProposeUnrefused(t, s.awaitLeader().node, reserveCmdsForKeyRange(0, 10)...)
 		time.Sleep(time.Second)
 		for _, x := range s.nodes {
 			s.stopNode(x, true)
 			x.littleMemory = true
 			x.state.scanGate.Store(make(chan struct{}))
-			s.restartNode(x)
+			s.reopenStoppedNode(x)
 			s.waitUntil(x.id+" has its own node info in the log", x.node.isOwnInfoInLog)
 			s.waitUntil(x.id+" has caught up", x.node.isCaughtUp)
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// breakableLink is the network of one node, which a test can cut.
-type breakableLink struct {
+// breakableNodeNetwork is the network of one node, which a test can cut.
+type breakableNodeNetwork struct {
 	net.Listener
 
 	mu    sync.Mutex // guards both
@@ -23,7 +23,7 @@ type breakableLink struct {
 	conns []net.Conn
 }
 
-func (l *breakableLink) trackOrRefuseConn(c net.Conn) (net.Conn, error) {
+func (l *breakableNodeNetwork) trackOrRefuseConn(c net.Conn) (net.Conn, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.down {
@@ -34,7 +34,7 @@ func (l *breakableLink) trackOrRefuseConn(c net.Conn) (net.Conn, error) {
 	return c, nil
 }
 
-func (l *breakableLink) Accept() (net.Conn, error) {
+func (l *breakableNodeNetwork) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
 		if err != nil {
@@ -46,15 +46,15 @@ func (l *breakableLink) Accept() (net.Conn, error) {
 	}
 }
 
-func (l *breakableLink) dial(ctx context.Context, addr string) (net.Conn, error) {
-	c, err := dialerOf(l.Listener)(ctx, addr)
+func (l *breakableNodeNetwork) dial(ctx context.Context, addr string) (net.Conn, error) {
+	c, err := dialerForListener(l.Listener)(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
 	return l.trackOrRefuseConn(c)
 }
 
-func (l *breakableLink) setDown(down bool) {
+func (l *breakableNodeNetwork) setDown(down bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.down = down; down {
@@ -77,11 +77,11 @@ func TestB10_TwoNodesElectAfterTheLeadersLinkFlaps(t *testing.T) {
 }
 
 func testB10_TwoNodesElectAfterTheLeadersLinkFlaps(t *testing.T) {
-	links := map[string]*breakableLink{}
+	links := map[string]*breakableNodeNetwork{}
 	var mu sync.Mutex // guards links
 	c := startTestCluster(t, 3, "", func(cfg *Config) {
 		quickElections(cfg)
-		l := &breakableLink{Listener: cfg.Listener}
+		l := &breakableNodeNetwork{Listener: cfg.Listener}
 		mu.Lock()
 		defer mu.Unlock()
 		links[cfg.NodeID] = l

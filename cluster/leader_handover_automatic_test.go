@@ -50,13 +50,13 @@ func (fc *faultyCluster) injectDiskAndKeyringFaults(words string) {
 	leader := fc.nodes[fc.leader]
 	rotation := []*fsm.Command{{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: uint64(current.ID())}}
 	if slices.Contains(conditions, "rotated") {
-		claim := mustAcceptCommands(fc.t, leader, reserveCmd("order-old"))[0].Record
+		claim := mustProposeUnrefused(fc.t, leader, reserveCmd("order-old"))[0].Record
 		commit := commitCmd(claim.Key, claim.Token)
 		commit.EncryptionKey, commit.ClearSize, commit.OutcomeDigest = uint64(older.ID()), 1, "keyed-1"
 		rotation = slices.Insert(rotation, 0, &fsm.Command{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: uint64(older.ID())}, commit)
 	}
 	for _, c := range rotation {
-		mustAcceptCommands(fc.t, leader, c)
+		mustProposeUnrefused(fc.t, leader, c)
 	}
 }
 
@@ -121,7 +121,7 @@ func TestAStoppedMovedOrDrainedLeaderPicksTheHealthierSuccessor(t *testing.T) {
 			"a stop": func(fc *faultyCluster, n *Node) { n.handOverBeforeShutdown(fc.t.Context()) },
 			"a move": func(fc *faultyCluster, n *Node) { _ = n.MoveLeader(fc.t.Context(), "") },
 			"a drain": func(fc *faultyCluster, n *Node) {
-				mustAcceptCommands(fc.t, n, &fsm.Command{
+				mustProposeUnrefused(fc.t, n, &fsm.Command{
 					Op: fsmpb.Op_OP_NODE_DRAIN, Node: &fsmpb.Node{Id: n.ID()}, Hold: true,
 				})
 			},

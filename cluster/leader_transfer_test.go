@@ -17,18 +17,18 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// blockableCluster is three nodes in virtual time. Unlike those of the simulation, they may halt.
-type blockableCluster struct {
+// blockableLogCluster is three nodes in virtual time. Unlike those of the simulation, they may halt.
+type blockableLogCluster struct {
 	*testCluster
 	net    *simNet
 	gates  [3]blockingGate // in front of each log
 	leader int
 }
 
-func withBlockableCluster(t *testing.T, f func(t *testing.T, c *blockableCluster)) {
+func withBlockableLogCluster(t *testing.T, f func(t *testing.T, c *blockableLogCluster)) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		c := &blockableCluster{testCluster: &testCluster{t: t, nodes: make([]*Node, 3), halts: make(chan *HaltError, 16)}, net: virtualNet(t)}
+		c := &blockableLogCluster{testCluster: &testCluster{t: t, nodes: make([]*Node, 3), halts: make(chan *HaltError, 16)}, net: lookUpSimNetOfTest(t)}
 		for _, id := range []string{"n1", "n2", "n3"} {
 			c.members = append(c.members, Member{ID: id, Address: id + ":1"})
 		}
@@ -54,16 +54,16 @@ func withBlockableCluster(t *testing.T, f func(t *testing.T, c *blockableCluster
 }
 
 // setIsolated stops all messages to and from a node, as a pause does.
-func (c *blockableCluster) setIsolated(i int, on bool) {
+func (c *blockableLogCluster) setIsolated(i int, on bool) {
 	for _, m := range c.members {
 		c.net.setLinkCut(c.members[i].Address, m.Address, on)
 		c.net.setLinkCut(m.Address, c.members[i].Address, on)
 	}
 }
 
-// startWriteLatencyProbe writes through n until the returned function is called, which returns how
+// startMaxWriteLatencyProbe writes through n until the returned function is called, which returns how
 // long the slowest write took, in virtual time.
-func startWriteLatencyProbe(n *Node) func() time.Duration {
+func startMaxWriteLatencyProbe(n *Node) func() time.Duration {
 	var stop atomic.Bool
 	longest := make(chan time.Duration)
 	go func() {
@@ -86,19 +86,19 @@ func contextCancelledAfter(d time.Duration) context.Context {
 
 func TestALeaderMoveToAnUnhealthyNodeIsRefusedAndBlocksNoWrite(t *testing.T) {
 	for name, x := range map[string]struct {
-		harm func(c *blockableCluster, i int)
+		harm func(c *blockableLogCluster, i int)
 		says string
 	}{
-		"dead":   {func(c *blockableCluster, i int) { c.crash(i) }, "does not respond"},
-		"paused": {func(c *blockableCluster, i int) { c.setIsolated(i, true) }, "does not respond"},
-		"behind": {func(c *blockableCluster, i int) { c.gates[i].shut() }, "is behind"},
+		"dead":   {func(c *blockableLogCluster, i int) { c.crash(i) }, "does not respond"},
+		"paused": {func(c *blockableLogCluster, i int) { c.setIsolated(i, true) }, "does not respond"},
+		"behind": {func(c *blockableLogCluster, i int) { c.gates[i].shut() }, "is behind"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+			withBlockableLogCluster(t, func(t *testing.T, c *blockableLogCluster) {
 				leader, unhealthy, healthy := c.nodes[c.leader], (c.leader+1)%3, c.nodes[(c.leader+2)%3]
 				x.harm(c, unhealthy)
 
-				slowest := startWriteLatencyProbe(leader)
+				slowest := startMaxWriteLatencyProbe(leader)
 				for _, via := range []*Node{leader, healthy, leader} {
 					err := via.MoveLeader(t.Context(), c.members[unhealthy].ID)
 					if err == nil || !strings.Contains(err.Error(), c.members[unhealthy].ID+" "+x.says) {
@@ -122,10 +122,10 @@ func TestALeaderMoveToAnUnhealthyNodeIsRefusedAndBlocksNoWrite(t *testing.T) {
 func TestAStoppingLeaderHandsOverToAReachableNode(t *testing.T) {
 	for _, next := range []int{1, 2} {
 		t.Run("", func(t *testing.T) {
-			withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+			withBlockableLogCluster(t, func(t *testing.T, c *blockableLogCluster) {
 				leader, healthy := c.nodes[c.leader], c.nodes[(c.leader+3-next)%3]
 				c.setIsolated((c.leader+next)%3, true) // no ping has noticed that yet
-				slowest := startWriteLatencyProbe(healthy)
+				slowest := startMaxWriteLatencyProbe(healthy)
 				leader.handOverBeforeShutdown(t.Context())
 				if took := slowest(); leader.isLeader() || took > 150*time.Millisecond {
 					t.Errorf("after the handover of a stopping leader, %q leads, and a write waited for %v; want %s, 150ms",
@@ -138,12 +138,12 @@ func TestAStoppingLeaderHandsOverToAReachableNode(t *testing.T) {
 
 // The target stops responding after it has confirmed the entry.
 func TestALeaderTransferToASilentNodeTimesOutSoon(t *testing.T) {
-	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+	withBlockableLogCluster(t, func(t *testing.T, c *blockableLogCluster) {
 		leader, to := c.nodes[c.leader], c.members[(c.leader+1)%3]
 		time.Sleep(time.Second)
 		c.setIsolated((c.leader+1)%3, true)
 		leader.raft.Load().LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.Address))
-		slowest := startWriteLatencyProbe(leader)
+		slowest := startMaxWriteLatencyProbe(leader)
 		time.Sleep(5 * time.Second)
 		if took := slowest(); took > 600*time.Millisecond {
 			t.Errorf("a write waited for %v during a transfer to a silent node, want at most 600ms", took)
@@ -153,7 +153,7 @@ func TestALeaderTransferToASilentNodeTimesOutSoon(t *testing.T) {
 
 // Two transfers to a paused node, past all checks, leave raft rejecting every entry.
 func TestALeaderThatIsStuckInATransferHalts(t *testing.T) {
-	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+	withBlockableLogCluster(t, func(t *testing.T, c *blockableLogCluster) {
 		leader, to := c.nodes[c.leader], c.members[(c.leader+1)%3]
 		// Now the next entry is sent twice, early and by raft, and both calls time out. That
 		// keeps raft stuck until the idle leader tries a write.
@@ -180,7 +180,7 @@ func TestALeaderThatIsStuckInATransferHalts(t *testing.T) {
 
 // A node has handed over, and leads again. None of its entries has had a result since.
 func TestATransferOfAnEarlierTermDoesNotHaltTheLeader(t *testing.T) {
-	withBlockableCluster(t, func(t *testing.T, c *blockableCluster) {
+	withBlockableLogCluster(t, func(t *testing.T, c *blockableLogCluster) {
 		leader := c.nodes[c.leader]
 		time.Sleep(time.Minute) // the entries of the start are over
 		if _, err := leader.commitEmptyEntry(t.Context()); err != nil {

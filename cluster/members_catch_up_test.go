@@ -38,7 +38,7 @@ func testNotReadyUntilCaughtUp(t *testing.T) {
 	g := gates[c.members[away].ID]
 	g.shut()
 	t.Cleanup(g.open)
-	if err := c.start(away); err != nil {
+	if err := c.startNode(away); err != nil {
 		t.Fatal(err)
 	}
 
@@ -111,7 +111,7 @@ func TestStatusCountsANodeForQuorumOnlyOnceItHasTheLog(t *testing.T) {
 		}
 
 		s.net.slow.Store(far.id+":1", 200_000)
-		s.restartNode(far)
+		s.reopenStoppedNode(far)
 		s.waitUntil("the returning node has the leader's state", func() bool { return far.node.fsm.lastAppliedIndex() >= end })
 		st := leader.node.Status(t.Context())
 		if x := st.Nodes[slices.Index(s.nodes, far)]; far.isReady() || !x.CatchingUp || x.Lag == 0 || st.Quorum.CanLose != 0 {

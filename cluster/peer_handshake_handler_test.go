@@ -39,7 +39,7 @@ func newHandshakeOnlyNodes(t *testing.T, count int, initialised bool) []*handsha
 		members = append(members, Member{ID: id, Address: l.Addr().String()})
 		instances[id] = "instance-" + id
 		nodes[i] = &handshakeOnlyNode{cfg: Config{NodeID: id, Listener: l, PeerAdvertise: l.Addr().String(), OnHalt: func(*HaltError) {}}}
-		nodes[i].cfg.dial = dialerOf(l)
+		nodes[i].cfg.dial = dialerForListener(l)
 	}
 
 	for i, n := range nodes {

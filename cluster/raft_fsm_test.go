@@ -19,7 +19,7 @@ func newFSMRecordingHalts() (*raftFSM, *[]*HaltError) {
 	return newRaftFSM(func(e *HaltError) { halts = append(halts, e) }), &halts
 }
 
-func logEntryAtIndex(t *testing.T, index uint64, cmds ...*fsm.Command) *raft.Log {
+func newRaftLogEntry(t *testing.T, index uint64, cmds ...*fsm.Command) *raft.Log {
 	t.Helper()
 	b, err := fsm.EncodeEntry(&fsm.Entry{TimeUs: 1_800_000_000_000_000, Commands: cmds})
 	if err != nil {
@@ -32,7 +32,7 @@ func logEntryAtIndex(t *testing.T, index uint64, cmds ...*fsm.Command) *raft.Log
 // skipped: nothing after it is applied, and no snapshot is taken.
 func TestAnUnreadableEntryHalts(t *testing.T) {
 	t.Parallel()
-	good := logEntryAtIndex(t, 1, reserveCmd("order-0001"))
+	good := newRaftLogEntry(t, 1, reserveCmd("order-0001"))
 	later := bytes.Clone(good.Data)
 	later[0] = 200 // a version of the future
 	flipped := bytes.Clone(good.Data)
@@ -43,7 +43,7 @@ func TestAnUnreadableEntryHalts(t *testing.T) {
 			t.Fatal("a good entry is refused")
 		}
 		a.Apply(&raft.Log{Index: 2, Term: 1, Type: raft.LogCommand, Data: data})
-		a.Apply(logEntryAtIndex(t, 3, reserveCmd("order-0002")))
+		a.Apply(newRaftLogEntry(t, 3, reserveCmd("order-0002")))
 		if got := a.lastAppliedIndex(); got != 1 {
 			t.Errorf("unreadable entry 2 (%s): applied up to %d, want 1", name, got)
 		}
@@ -65,11 +65,11 @@ func TestADivergedReplicaHalts(t *testing.T) {
 	t.Parallel()
 	for _, off := range []uint64{0, 1} {
 		a, halts := newFSMRecordingHalts()
-		a.Apply(logEntryAtIndex(t, 1, &fsm.Command{Op: fsmpb.Op_OP_TICK}))
+		a.Apply(newRaftLogEntry(t, 1, &fsm.Command{Op: fsmpb.Op_OP_TICK}))
 		var index, hash uint64
 		a.withReadLock(func(m *fsm.Machine) { index, hash = m.LastTick() })
-		a.Apply(logEntryAtIndex(t, 2, &fsm.Command{Op: fsmpb.Op_OP_TICK, CheckIndex: index, CheckHash: hash + off}))
-		a.Apply(logEntryAtIndex(t, 3, reserveCmd("order-0001")))
+		a.Apply(newRaftLogEntry(t, 2, &fsm.Command{Op: fsmpb.Op_OP_TICK, CheckIndex: index, CheckHash: hash + off}))
+		a.Apply(newRaftLogEntry(t, 3, reserveCmd("order-0001")))
 		switch {
 		case off == 0 && (len(*halts) != 0 || a.lastAppliedIndex() != 3):
 			t.Errorf("the same state hash as the leader: halts %v at index %d, want no halt and index 3",
@@ -107,14 +107,14 @@ func (s *limitedSnapshotSink) Cancel() error { s.cancelled++; return nil }
 func TestSnapshotsAreWrittenAndRestoredAtomically(t *testing.T) {
 	t.Parallel()
 	a, halts := newFSMRecordingHalts()
-	a.Apply(logEntryAtIndex(t, 1, reserveCmd("order-0001"), reserveCmd("order-0002")))
+	a.Apply(newRaftLogEntry(t, 1, reserveCmd("order-0001"), reserveCmd("order-0002")))
 	frozen, err := a.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
 	var stream bytes.Buffer
 	view := a.frozenView()
-	a.Apply(logEntryAtIndex(t, 2, reserveCmd("order-0003"))) // later than the view
+	a.Apply(newRaftLogEntry(t, 2, reserveCmd("order-0003"))) // later than the view
 	if _, err := view.WriteTo(&stream); err != nil {
 		t.Fatal(err)
 	}
@@ -131,7 +131,7 @@ func TestSnapshotsAreWrittenAndRestoredAtomically(t *testing.T) {
 	frozen.Release()
 
 	b, _ := newFSMRecordingHalts()
-	b.Apply(logEntryAtIndex(t, 1, reserveCmd("order-0009")))
+	b.Apply(newRaftLogEntry(t, 1, reserveCmd("order-0009")))
 	whole := stream.Bytes()
 	for _, cut := range []int{0, 1, len(whole) / 2, len(whole) - 1} {
 		if err := b.Restore(io.NopCloser(bytes.NewReader(whole[:cut]))); !errors.Is(err, fsm.ErrDamaged) {

@@ -15,10 +15,10 @@ func TestReplaysFromDiskDoNotDelayNewKeys(t *testing.T) {
 		leader, others := s.leaderAndFollowers()
 
 		for name, duplicates := range map[string]func(){
-			"replayed by the leader": func() { leader.node.ReplayEach(oldKeyReserveCmds(0, 300)) },
-			"replayed by a follower": func() { mustAcceptCommands(t, others[0].node, oldKeyReserveCmds(300, 600)...) },
+			"replayed by the leader": func() { leader.node.ReplayEach(reserveCmdsForKeyRange(0, 300)) },
+			"replayed by a follower": func() { mustProposeUnrefused(t, others[0].node, reserveCmdsForKeyRange(300, 600)...) },
 			"decided by the log": func() {
-				mustAcceptCommands(t, others[1].node, append(oldKeyReserveCmds(600, 900), reserveCmd("new-key-0"))...)
+				mustProposeUnrefused(t, others[1].node, append(reserveCmdsForKeyRange(600, 900), reserveCmd("new-key-0"))...)
 			},
 		} {
 			var storm sync.WaitGroup

@@ -34,7 +34,7 @@ func testB13_StrongReadsAreNeverStaleDuringAStart(t *testing.T) {
 	var readers sync.WaitGroup
 	var seen, refusals atomic.Int64
 	for i := range c.nodes {
-		if err := c.start(i); err != nil {
+		if err := c.startNode(i); err != nil {
 			t.Fatal(err)
 		}
 		n := c.nodes[i]

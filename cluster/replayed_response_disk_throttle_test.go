@@ -33,7 +33,7 @@ func TestReplaysFromDiskAreThrottledOnABusyNode(t *testing.T) {
 	t.Parallel()
 	const keys, list = 640, 160
 	for name, call := range map[string]func(*testing.T, *Node, []*fsm.Command){
-		"single calls":  func(t *testing.T, n *Node, cmds []*fsm.Command) { mustAcceptCommands(t, n, cmds...) },
+		"single calls":  func(t *testing.T, n *Node, cmds []*fsm.Command) { mustProposeUnrefused(t, n, cmds...) },
 		"batched calls": func(_ *testing.T, n *Node, cmds []*fsm.Command) { n.ReplayEach(cmds) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -44,7 +44,7 @@ func TestReplaysFromDiskAreThrottledOnABusyNode(t *testing.T) {
 				storm := func(first int) time.Duration {
 					began := time.Now()
 					for from := first; from < first+keys; from += list {
-						call(t, n, oldKeyReserveCmds(from, from+list))
+						call(t, n, reserveCmdsForKeyRange(from, from+list))
 					}
 					return time.Since(began)
 				}
@@ -70,10 +70,10 @@ func TestOnlyListsOfMostlyDiskReplaysAreThrottled(t *testing.T) {
 		found int
 		want  bool
 	}{
-		"an old key":         {oldKeyReserveCmds(0, 1), 1, true},
-		"a new key":          {oldKeyReserveCmds(0, 1), 0, false},
-		"half of them new":   {oldKeyReserveCmds(0, 100), 50, false},
-		"a commit with them": {append(oldKeyReserveCmds(0, 99), commitCmd("a-claim", 1)), 100, false},
+		"an old key":         {reserveCmdsForKeyRange(0, 1), 1, true},
+		"a new key":          {reserveCmdsForKeyRange(0, 1), 0, false},
+		"half of them new":   {reserveCmdsForKeyRange(0, 100), 50, false},
+		"a commit with them": {append(reserveCmdsForKeyRange(0, 99), commitCmd("a-claim", 1)), 100, false},
 		"no commands":        {nil, 0, false},
 	} {
 		if got := areMostlyDuplicatesOnDisk(c.cmds, c.found); got != c.want {

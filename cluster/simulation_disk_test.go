@@ -26,16 +26,16 @@ func newSimStateDisk() *simStateDisk {
 	return d
 }
 
-func (d *simStateDisk) wrapEngine(e fsm.Engine) fsm.Engine { return simStateEngine{e, d} }
+func (d *simStateDisk) withSlowFirstReads(e fsm.Engine) fsm.Engine { return slowFirstReadEngine{e, d} }
 
-type simStateEngine struct {
+type slowFirstReadEngine struct {
 	fsm.Engine
 	disk *simStateDisk
 }
 
-func (s simStateEngine) Bytes() uint64 { return s.disk.bytes.Load() }
+func (s slowFirstReadEngine) Bytes() uint64 { return s.disk.bytes.Load() }
 
-func (s simStateEngine) Get(key, room []byte) ([]byte, bool) {
+func (s slowFirstReadEngine) Get(key, room []byte) ([]byte, bool) {
 	if _, cached := s.disk.cached.Load(string(key)); !cached && (key[0] == 'r' || key[0] == 'b') {
 		if calledByStateMachine() {
 			s.disk.readsUnderLock.Add(1) // virtual time would stand still while others wait for the lock
@@ -47,14 +47,14 @@ func (s simStateEngine) Get(key, room []byte) ([]byte, bool) {
 	return s.Engine.Get(key, room)
 }
 
-func (s simStateEngine) Freeze() fsm.Frozen { return simStateView{s.Engine.Freeze(), s.disk} }
+func (s slowFirstReadEngine) Freeze() fsm.Frozen { return slowFirstReadView{s.Engine.Freeze(), s.disk} }
 
-type simStateView struct {
+type slowFirstReadView struct {
 	fsm.Frozen
 	disk *simStateDisk
 }
 
-func (v simStateView) Scan(span fsm.Span, visit func(key, value []byte) bool) {
+func (v slowFirstReadView) Scan(span fsm.Span, visit func(key, value []byte) bool) {
 	if wait, ok := v.disk.scanGate.Load().(chan struct{}); ok {
 		<-wait
 	}

@@ -54,7 +54,7 @@ func (s *simCluster) leaderAndFollowers() (leader *simNode, others []*simNode) {
 func (s *simCluster) restartNodesOneByOne() {
 	for _, x := range s.nodes {
 		s.stopNode(x, true)
-		s.restartNode(x)
+		s.reopenStoppedNode(x)
 		s.waitUntil(x.id+" is ready", x.isReady)
 	}
 }
@@ -69,7 +69,7 @@ func (n *simNode) isReady() bool {
 	return !slices.ContainsFunc(n.node.Ready(), func(c idem.Check) bool { return !c.OK })
 }
 
-func oldKeyReserveCmds(from, to int) (cmds []*fsm.Command) {
+func reserveCmdsForKeyRange(from, to int) (cmds []*fsm.Command) {
 	for i := from; i < to; i++ {
 		cmds = append(cmds, reserveCmd(fmt.Sprintf("old-key-%06d", i)))
 	}
@@ -79,12 +79,12 @@ func oldKeyReserveCmds(from, to int) (cmds []*fsm.Command) {
 // commitKeysThenSlowDiskReads commits so many keys, and leaves them on disks that need some time for a read.
 func (s *simCluster) commitKeysThenSlowDiskReads(keys int, read time.Duration) {
 	var commits []*fsm.Command
-	for _, r := range mustAcceptCommands(s.t, s.awaitLeader().node, oldKeyReserveCmds(0, keys)...) {
+	for _, r := range mustProposeUnrefused(s.t, s.awaitLeader().node, reserveCmdsForKeyRange(0, keys)...) {
 		c := commitCmd(r.Record.Key, r.Record.Token)
 		c.Response, c.HasResponse = []byte(`{"id":1}`), true
 		commits = append(commits, c)
 	}
-	mustAcceptCommands(s.t, s.awaitLeader().node, commits...)
+	mustProposeUnrefused(s.t, s.awaitLeader().node, commits...)
 	time.Sleep(time.Second)
 	s.restartNodesOneByOne()
 	s.awaitLeader()

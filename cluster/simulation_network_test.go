@@ -50,12 +50,12 @@ func (n *simNet) setDialBlocked(from, to string, blocked bool) {
 	n.blocked[simLink{from, to}] = blocked
 	n.mu.Unlock()
 	if blocked {
-		n.resetConnections(from, to)
+		n.resetConnectionsBetween(from, to)
 	}
 }
 
-// resetConnections breaks all connections between two nodes.
-func (n *simNet) resetConnections(a, b string) {
+// resetConnectionsBetween breaks all connections between two nodes.
+func (n *simNet) resetConnectionsBetween(a, b string) {
 	n.mu.Lock()
 	var broken []*simConn
 	for c := range n.conns {

@@ -77,7 +77,7 @@ func (s *simCluster) crashLeaderAndRejoinBySnapshot(x *simNode) {
 	s.awaitLeader().proposeTick()
 	s.checkCommittedLogsMatch()
 	s.writeUntilLogsTruncated(had)
-	s.restartNode(x)
+	s.reopenStoppedNode(x)
 	s.waitUntil(x.id+" has caught up", x.node.caughtUp.Load)
 }
 
@@ -136,7 +136,7 @@ func TestAReelectedLeaderNeverSendsItsOldUncommittedEntry(t *testing.T) {
 			s.hashes[uncommitted] = 0 // the next leader's first entry, which no state machine sees
 		}
 		s.mu.Unlock()
-		s.restartNode(far)
+		s.reopenStoppedNode(far)
 		s.waitUntil("the learner has caught up", far.node.caughtUp.Load)
 	})
 }

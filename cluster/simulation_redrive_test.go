@@ -50,7 +50,7 @@ func (rc *redriveChecker) randomDuration(most time.Duration) time.Duration {
 	return time.Duration(1+rc.random.Int63n(most.Milliseconds())) * time.Millisecond
 }
 
-func (rc *redriveChecker) newReserveCmd(window, lease time.Duration) *fsm.Command {
+func (rc *redriveChecker) reserveCmdForNewAttempt(window, lease time.Duration) *fsm.Command {
 	rc.calls++
 	return &fsm.Command{
 		Op: fsmpb.Op_OP_RESERVE, RequestDigest: "d", AttemptId: fmt.Sprint("redriver-", rc.calls),
@@ -59,7 +59,7 @@ func (rc *redriveChecker) newReserveCmd(window, lease time.Duration) *fsm.Comman
 }
 
 func (rc *redriveChecker) randomReserveCmd() *fsm.Command {
-	c := rc.newReserveCmd(time.Second+rc.randomDuration(20*time.Second), rc.randomDuration(4*time.Second))
+	c := rc.reserveCmdForNewAttempt(time.Second+rc.randomDuration(20*time.Second), rc.randomDuration(4*time.Second))
 	switch rc.random.Intn(10) {
 	case 0:
 		c.RedriveForUs = 0
@@ -130,7 +130,7 @@ func (rc *redriveChecker) checkRulesAcrossRedrives(key string) {
 func (rc *redriveChecker) checkEffectIDAfterRelease(key string) {
 	received := map[string]bool{}
 	attempt := func() *fsm.Record {
-		c := rc.newReserveCmd(idem.MaxRedriveFor, time.Hour) // longer than any jump of log time
+		c := rc.reserveCmdForNewAttempt(idem.MaxRedriveFor, time.Hour) // longer than any jump of log time
 		c.CredentialDigest = fmt.Sprint("API token ", rc.calls)
 		res := rc.proposeForKey(key, c)
 		if res.Outcome != fsm.OutcomeReserved {
@@ -201,8 +201,8 @@ func (rc *redriveChecker) checkRedriveWorksUntilRestore() {
 		rc.t.Error("no claim after a release has got its effect id")
 	}
 
-	rc.proposeForKey(key, rc.newReserveCmd(idem.MaxRedriveFor, time.Second))
-	again := rc.newReserveCmd(idem.MaxRedriveFor, time.Second)
+	rc.proposeForKey(key, rc.reserveCmdForNewAttempt(idem.MaxRedriveFor, time.Second))
+	again := rc.reserveCmdForNewAttempt(idem.MaxRedriveFor, time.Second)
 	res := rc.proposeForKey(key, again)
 	for ; res.Code == idem.CodeInFlight; res = rc.proposeForKey(key, again) {
 		_ = sleep.For(rc.ctx, time.Second)

@@ -305,7 +305,7 @@ func (s *simCluster) proposeAndGetLogTime(ctx context.Context, rng *rand.Rand, c
 			continue
 		}
 		call, cancel := context.WithTimeout(ctx, time.Duration(200+rng.Intn(3000))*time.Millisecond)
-		d, err := n.Propose(call, []*fsm.Command{cloneWithoutDeadline(c)}, 0) // its deadline is set anew
+		d, err := n.Propose(call, []*fsm.Command{cloneCommandWithoutDeadline(c)}, 0) // its deadline is set anew
 		cancel()
 		s.mu.Lock()
 		s.ops++
@@ -348,7 +348,7 @@ func (s *simCluster) injectRandomFault() {
 		cut(x, y, false)
 		cut(y, x, false)
 	case "reset":
-		s.net.resetConnections(x.id+":1", y.id+":1")
+		s.net.resetConnectionsBetween(x.id+":1", y.id+":1")
 	case "delay":
 		s.net.mu.Lock()
 		s.net.delay = 150 * time.Millisecond
@@ -367,7 +367,7 @@ func (s *simCluster) injectRandomFault() {
 	case "crash", "stop":
 		s.stopNode(x, name == "stop")
 		time.Sleep(long)
-		s.restartNode(x)
+		s.reopenStoppedNode(x)
 	}
 }
 
@@ -390,7 +390,7 @@ func (s *simCluster) stopNode(x *simNode, graceful bool) {
 	s.mu.Unlock()
 }
 
-func (s *simCluster) restartNode(x *simNode) {
+func (s *simCluster) reopenStoppedNode(x *simNode) {
 	x.crash.dead.Store(false)
 	x.log.reopenAfterPowerCut()
 	x.state.cached.Clear()
@@ -405,7 +405,7 @@ func (s *simCluster) start() {
 		crash := &crashingStore{LogStore: log, StableStore: disk.store.Stable, SnapshotStore: disk.store.Snapshots}
 		crash.left.Store(-1)
 		x := &simNode{id: fmt.Sprintf("n%d", i+1), disk: disk, crash: crash, log: log, state: newSimStateDisk()}
-		disk.store.WrapState(x.state.wrapEngine)
+		disk.store.WrapState(x.state.withSlowFirstReads)
 		disk.store.Logs, disk.store.Stable, disk.store.Snapshots = crash, crash, crash
 		s.nodes = append(s.nodes, x)
 	}
@@ -509,8 +509,8 @@ func responseForFencingToken(token uint64) []byte {
 	return bytes.Repeat([]byte{'1' + byte(token%9)}, size)
 }
 
-// cloneWithoutDeadline returns c without its deadline.
-func cloneWithoutDeadline(c *fsm.Command) *fsm.Command {
+// cloneCommandWithoutDeadline returns c without its deadline.
+func cloneCommandWithoutDeadline(c *fsm.Command) *fsm.Command {
 	c = proto.CloneOf(c)
 	c.NotAfterUs = 0
 	return c

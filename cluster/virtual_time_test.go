@@ -33,8 +33,8 @@ func inVirtualTime(t *testing.T, test func(*testing.T)) {
 	})
 }
 
-// virtualNet returns nil for a test that runs in real time.
-func virtualNet(t testing.TB) *simNet {
+// lookUpSimNetOfTest returns nil for a test that runs in real time.
+func lookUpSimNetOfTest(t testing.TB) *simNet {
 	found, _ := virtualNets.Load(t)
 	network, _ := found.(*simNet)
 	return network
@@ -44,14 +44,14 @@ func newVirtualAddress() string { return fmt.Sprint("127.0.0.1:", 1024+lastVirtu
 
 // listenAt listens in the test's network.
 func listenAt(t testing.TB, address string) (net.Listener, error) {
-	if network := virtualNet(t); network != nil {
+	if network := lookUpSimNetOfTest(t); network != nil {
 		return network.listen(address), nil
 	}
 	return net.Listen("tcp", address)
 }
 
-// dialerOf returns Config.dial for the node that has this listener.
-func dialerOf(l net.Listener) func(context.Context, string) (net.Conn, error) {
+// dialerForListener returns Config.dial for the node that has this listener.
+func dialerForListener(l net.Listener) func(context.Context, string) (net.Conn, error) {
 	if virtual, ok := l.(*simListener); ok {
 		return virtual.net.dialerFrom(virtual.addr)
 	}

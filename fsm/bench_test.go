@@ -52,14 +52,14 @@ func processorTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// commandGenerator makes commands that never repeat.
-type commandGenerator struct{ rnd *rand.Rand }
+// benchCommandGenerator makes commands that never repeat.
+type benchCommandGenerator struct{ rnd *rand.Rand }
 
-func newCommandGenerator(seed uint64) commandGenerator {
-	return commandGenerator{rand.New(rand.NewPCG(seed, 0))}
+func newBenchCommandGenerator(seed uint64) benchCommandGenerator {
+	return benchCommandGenerator{rand.New(rand.NewPCG(seed, 0))}
 }
 
-func (gen commandGenerator) randomHex(n int) string {
+func (gen benchCommandGenerator) randomHex(n int) string {
 	b := make([]byte, n/2)
 	for i := range b {
 		b[i] = byte(gen.rnd.Uint32())
@@ -67,7 +67,7 @@ func (gen commandGenerator) randomHex(n int) string {
 	return hex.EncodeToString(b)
 }
 
-func (gen commandGenerator) reserveCmd() *Command {
+func (gen benchCommandGenerator) reserveCmd() *Command {
 	id := gen.randomHex(32)
 	return &Command{
 		Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: "order-" + gen.randomHex(34), Operation: "pay",
@@ -76,7 +76,7 @@ func (gen commandGenerator) reserveCmd() *Command {
 	}
 }
 
-func (gen commandGenerator) cmdWithRecordToken(op fsmpb.Op, r *Record) *Command {
+func (gen benchCommandGenerator) cmdWithRecordToken(op fsmpb.Op, r *Record) *Command {
 	c := &Command{Op: op, Namespace: "default", Key: r.Key, Token: r.Token}
 	switch op {
 	case fsmpb.Op_OP_COMMIT:
@@ -90,7 +90,7 @@ func (gen commandGenerator) cmdWithRecordToken(op fsmpb.Op, r *Record) *Command 
 // benchMachine is a machine with committed records, one batch a millisecond.
 type benchMachine struct {
 	m        *Machine
-	gen      commandGenerator
+	gen      benchCommandGenerator
 	now      Time
 	reserves []*Command // the reserves of some records
 }
@@ -118,7 +118,7 @@ func (bm *benchMachine) cmdsWithRecordTokens(op fsmpb.Op, recs []*Record) (comma
 }
 
 func newBenchMachine(n int) *benchMachine {
-	bm := &benchMachine{m: New(NewMemory()), gen: newCommandGenerator(uint64(n)), now: t0}
+	bm := &benchMachine{m: New(NewMemory()), gen: newBenchCommandGenerator(uint64(n)), now: t0}
 	for n > 0 {
 		commands, recs := bm.reserveNewKeys(min(n, 512))
 		bm.apply(bm.cmdsWithRecordTokens(fsmpb.Op_OP_COMMIT, recs)...)
@@ -146,7 +146,7 @@ func runAtEachRecordCount(b *testing.B, f func(b *testing.B, bm *benchMachine)) 
 }
 
 func entryWith512Commands() *Entry {
-	gen := newCommandGenerator(1)
+	gen := newBenchCommandGenerator(1)
 	e := &Entry{TimeUs: int64(t0)}
 	for range 256 {
 		c := gen.reserveCmd()
@@ -297,7 +297,7 @@ func BenchmarkStats(b *testing.B) {
 	bm := sharedBenchMachine(benchRecordCounts()[1])
 	newCPUStopwatch(b).measure(func() {
 		for range b.N {
-			bm.m.Stats(bm.m.Moment())
+			bm.m.StatsByNamespace(bm.m.Moment())
 		}
 	})
 }

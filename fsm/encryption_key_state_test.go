@@ -19,7 +19,7 @@ func setEncryptionKeyCmd(id uint64) *Command {
 	return &Command{Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: id, Actor: "ann"}
 }
 
-func withFakeCiphertext(s *fsmpb.Settlement, id uint64) *fsmpb.Settlement {
+func settlementWithFakeCiphertext(s *fsmpb.Settlement, id uint64) *fsmpb.Settlement {
 	s.EncryptionKey, s.ClearSize, s.Response = id, int64(len(s.Response)), bytes.Repeat([]byte{0xfe}, 60)
 	return s
 }
@@ -106,7 +106,7 @@ func TestRule_ResponseLimitCountsPlaintextBytes(t *testing.T) {
 	}
 	tm.mustApply(holdNamespaceCmd("default"))
 	tm.putNamespace("default", &fsmpb.PolicyPatch{MaxResponseBytes: proto.Int64(11)})
-	tm.mustApply(importCmd(withFakeCiphertext(importedOutcome("order-0000000c", verdictCommitted, "o1"), encKeyA)))
+	tm.mustApply(importCmd(settlementWithFakeCiphertext(importedOutcome("order-0000000c", verdictCommitted, "o1"), encKeyA)))
 	if r := tm.mustGetRecord("order-0000000c"); !r.HasResponse || r.EncryptionKey != encKeyA {
 		t.Errorf("imported encrypted response at the limit: record = %+v, want it stored with its encryption key", r)
 	}
@@ -133,7 +133,7 @@ func TestOnlyResponsesUnderTheCurrentEncryptionKeyAreAdmitted(t *testing.T) {
 	for _, id := range []uint64{0, encKeyA, encKeyB} {
 		c := commitCmd(key1, 1, "o1")
 		c.EncryptionKey = id
-		imported := importCmd(&fsmpb.Settlement{Key: key1}, withFakeCiphertext(importedOutcome(key1, verdictCommitted, "o1"), id))
+		imported := importCmd(&fsmpb.Settlement{Key: key1}, settlementWithFakeCiphertext(importedOutcome(key1, verdictCommitted, "o1"), id))
 		for _, c := range []*Command{c, imported} {
 			if (on.Outdated(Basis{}, c) == "") != (id == encKeyB) || (off.Outdated(Basis{}, c) == "") != (id == 0) {
 				t.Errorf("%v under key %x: refusal = %q with encryption on, %q with it off; "+

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// assertExpiryCounts compares the counts of a namespace, stored and in memory, with those of its
+// assertOutcomeCountsByExpiry compares the counts of a namespace, stored and in memory, with those of its
 // records. They are outside of the state hash, so nothing else would notice an error.
-func assertExpiryCounts(tb testing.TB, m *Machine, namespace string, want map[int64]outcomeCounts) {
+func assertOutcomeCountsByExpiry(tb testing.TB, m *Machine, namespace string, want map[int64]outcomeCounts) {
 	tb.Helper()
 	stored := map[int64]outcomeCounts{}
 	m.store.engine.Scan(timeIndexID{kindExpiring, namespace}.span(), func(key, value []byte) bool {
@@ -62,7 +62,7 @@ func TestPastMinutesOfExpiryCountsTakeNoMemory(t *testing.T) {
 					name, kept, nsc.ns.Name, 3*ttl)
 			}
 		}
-		if got := m.Stats(tm.logAndLeaseTime())["team"]; got.Expired != minutes-ttl-1 || got.Committed != ttl+1 {
+		if got := m.StatsByNamespace(tm.logAndLeaseTime())["team"]; got.Expired != minutes-ttl-1 || got.Committed != ttl+1 {
 			t.Errorf("%s machine: stats = %+v, want %d expired and %d committed", name, got, minutes-ttl-1, ttl+1)
 		}
 		assertIndexesAndCountsConsistent(t, m)

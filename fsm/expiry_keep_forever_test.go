@@ -173,7 +173,7 @@ func TestRecordKeptForeverHasItsVerdictButNoResponse(t *testing.T) {
 		t.Errorf("kept record = %+v, want its operation, request id and times, the next version, no response or holder",
 			r)
 	}
-	if stats := tm.m.Stats(tm.logAndLeaseTime())["default"]; stats.Kept != 1 || stats.Expired != 1 ||
+	if stats := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; stats.Kept != 1 || stats.Expired != 1 ||
 		stats.Bytes > Size(before)-before.ResponseSize {
 		t.Errorf("stats = %+v, want 1 kept and expired record, whose response no longer counts", stats)
 	}

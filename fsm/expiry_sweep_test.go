@@ -37,7 +37,7 @@ func TestB58_B60_SweepIsBoundedAndComplete(t *testing.T) {
 	if res := tm.mustApply(sweepCmd(1 << 31)); res.Removed != 4000 || res.More {
 		t.Fatalf("second sweep = %+v, want the other 4000 removed and no more due", res)
 	}
-	if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st != (NamespaceStats{}) {
+	if st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; st != (NamespaceStats{}) {
 		t.Fatalf("stats after everything was swept = %+v, want all zero", st)
 	}
 	if _, ok := tm.m.NextDue(); ok {
@@ -141,7 +141,7 @@ func TestB28_ALateSweepFindsEverything(t *testing.T) {
 	for range 2 { // DefaultSweepLimit is 1,000
 		tm.mustApply(sweepCmd(0))
 	}
-	if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st.Records != 1 || st.Uncertain != 1 {
+	if st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; st.Records != 1 || st.Uncertain != 1 {
 		t.Errorf("stats after two late sweeps = %+v, want only the uncertain record left", st)
 	}
 	if res := tm.mustApply(sweepCmd(0)); res.Changed || res.More {

@@ -11,40 +11,40 @@ func TestRule_FingerprintFindsItsKeyInALaterMinute(t *testing.T) {
 	const text = "trade:kraken:BTC-USD:BUY:1:live"
 	tm := newTestMachine(t)
 	tm.now = t0 - t0%minute + minute - 1 // the last microsecond of a minute
-	first := tm.mustApply(reserveTradeCmd(text, "a")).Record
+	first := tm.mustApply(reserveByFingerprintCmd(text, "a")).Record
 	if first.Key != text+":30000000" || first.Fingerprint != text {
 		t.Fatalf("key of a trade = %s, want its fingerprint and minute, and the fingerprint in the record", first.Key)
 	}
 
 	tm.advanceClock(time.Microsecond) // the next minute
-	tm.mustRefuse("idempotency_in_flight", reserveTradeCmd(text, "b"))
-	if res := tm.mustApply(reserveTradeCmd(text, "a")); !res.Resumed || res.Record.Key != first.Key {
+	tm.mustRefuse("idempotency_in_flight", reserveByFingerprintCmd(text, "b"))
+	if res := tm.mustApply(reserveByFingerprintCmd(text, "a")); !res.Resumed || res.Record.Key != first.Key {
 		t.Fatalf("holder's reserve in the next minute = %+v, want %s resumed", res, first.Key)
 	}
 
-	tm.advanceClock(10*time.Minute).mustRefuse("idempotency_uncertain", reserveTradeCmd(text, "b"))
+	tm.advanceClock(10*time.Minute).mustRefuse("idempotency_uncertain", reserveByFingerprintCmd(text, "b"))
 	tm.mustApply(commitCmd(first.Key, first.Token, "o1"))
 	tm.advanceClock(30*time.Second - time.Microsecond)
-	if res := tm.mustApply(reserveTradeCmd(text, "b")); res.Outcome != OutcomeReplayed || res.Record.Key != first.Key {
+	if res := tm.mustApply(reserveByFingerprintCmd(text, "b")); res.Outcome != OutcomeReplayed || res.Record.Key != first.Key {
 		t.Fatalf("same trade within the window = %s, want a replay of %s", resultName(res), first.Key)
 	}
 
 	tm.now += minute - 30_000_000 // another minute, after the window
-	second := tm.mustApply(reserveTradeCmd(text, "c")).Record
+	second := tm.mustApply(reserveByFingerprintCmd(text, "c")).Record
 	if second.Key == first.Key {
 		t.Fatal("the same trade after the window has got the first key again")
 	}
 	assertIndexesAndCountsConsistent(t, tm.m)
 	tm.mustApply(releaseCmd(second.Key, second.Token))
-	if third := tm.advanceClock(time.Minute).mustApply(reserveTradeCmd(text, "d")).Record; third.Key == second.Key {
+	if third := tm.advanceClock(time.Minute).mustApply(reserveByFingerprintCmd(text, "d")).Record; third.Key == second.Key {
 		t.Fatal("a released claim binds its fingerprint")
 	}
 
 	tm.advanceClock(9 * 24 * time.Hour).mustApply(sweepCmd(0)) // removes all but the pending one
-	if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st.Records != 1 {
+	if st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; st.Records != 1 {
 		t.Fatalf("stats after the sweep = %+v, want only the pending record", st)
 	}
-	tm.mustRefuse("idempotency_uncertain", reserveTradeCmd(text, "e"))
+	tm.mustRefuse("idempotency_uncertain", reserveByFingerprintCmd(text, "e"))
 	assertIndexesAndCountsConsistent(t, tm.m)
 
 	// The pointer is removed with its record.
@@ -65,10 +65,10 @@ func TestFingerprintGetsANewKeyExactlyWhenItsWindowEnds(t *testing.T) {
 	for off, same := range map[time.Duration]bool{-1: true, 0: false, 1: false} {
 		tm := newTestMachine(t)
 		tm.now = t0 - t0%minute + 50_000_000
-		r := tm.mustApply(reserveTradeCmd("trade:x", "a")).Record
+		r := tm.mustApply(reserveByFingerprintCmd("trade:x", "a")).Record
 		tm.mustApply(commitCmd(r.Key, r.Token, "o1"))
 		tm.advanceClock(30*time.Second + off*time.Microsecond)
-		if res := tm.mustApply(reserveTradeCmd("trade:x", "b")); (res.Record.Key == r.Key) != same {
+		if res := tm.mustApply(reserveByFingerprintCmd("trade:x", "b")); (res.Record.Key == r.Key) != same {
 			t.Errorf("same trade %d µs from the window's end: key = %s; want the first key: %t",
 				off, res.Record.Key, same)
 		}

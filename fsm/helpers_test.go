@@ -38,8 +38,8 @@ type testMachine struct {
 	leaseTimeLag LeaseTime // how far lease time has fallen behind
 }
 
-// Records returns a page, from a view like all callers.
-func (m *Machine) Records(ns string, o ListOptions, now Moment) ([]*Record, string) {
+// RecordsPage returns a page, from a view like all callers.
+func (m *Machine) RecordsPage(ns string, o ListOptions, now Moment) ([]*Record, string) {
 	return m.View().Records(ns, o, now)
 }
 
@@ -49,8 +49,8 @@ func (m *Machine) Namespaces() []*Namespace {
 	return list
 }
 
-// Stats runs all steps of a census.
-func (m *Machine) Stats(now Moment) map[string]NamespaceStats {
+// StatsByNamespace runs all steps of a census.
+func (m *Machine) StatsByNamespace(now Moment) map[string]NamespaceStats {
 	c := NewCensus(now)
 	for c.Step(m) {
 	}
@@ -141,7 +141,7 @@ func reserveCmd(key, attempt string) *Command {
 	return &Command{Op: fsmpb.Op_OP_RESERVE, Namespace: "default", Key: key, AttemptId: attempt, RequestDigest: digestA, Operation: "pay"}
 }
 
-func reserveTradeCmd(text, attempt string) *Command {
+func reserveByFingerprintCmd(text, attempt string) *Command {
 	c := reserveCmd("", attempt)
 	c.Fingerprint = text
 	return c
@@ -345,7 +345,7 @@ func assertIndexesAndCountsConsistent(tb testing.TB, m *Machine) {
 			nsc.count != c.count || !maps.Equal(nsc.epochs, c.epochs) {
 			tb.Fatalf("namespace %s: running counts = %+v, want %+v as in its records", name, nsc, c)
 		}
-		assertExpiryCounts(tb, m, name, c.expiries.added)
+		assertOutcomeCountsByExpiry(tb, m, name, c.expiries.added)
 	}
 
 	again, ok, err := Open(e)
@@ -361,7 +361,7 @@ func assertIndexesAndCountsConsistent(tb testing.TB, m *Machine) {
 			o.bytes != nsc.bytes || o.count != nsc.count || !maps.Equal(o.epochs, nsc.epochs) {
 			tb.Fatalf("namespace %s: counts after reopening = %+v, want %+v", name, o, nsc)
 		}
-		assertExpiryCounts(tb, again, name, want[name].expiries.added)
+		assertOutcomeCountsByExpiry(tb, again, name, want[name].expiries.added)
 	}
 
 	indexed := again.Fill()

@@ -39,7 +39,7 @@ func sampleEntryPerOp() map[string]*Entry {
 			Op: fsmpb.Op_OP_COMMIT, Key: key1, Token: 1, Response: []byte{1, 0xff, 0}, HasResponse: true, OutcomeDigest: "o1",
 			EncryptionKey: 1 << 63, ClearSize: 2,
 		},
-		"settle_encrypted": importCmd(withFakeCiphertext(importedOutcome(key1, verdictCommitted, "o1"), encKeyA)),
+		"settle_encrypted": importCmd(settlementWithFakeCiphertext(importedOutcome(key1, verdictCommitted, "o1"), encKeyA)),
 		"reserve_keyless":  {Op: fsmpb.Op_OP_RESERVE, Key: key1, AttemptId: "attempt-0000000001", LacksEncryptionKey: true},
 		"reserve_sent_key": {Op: fsmpb.Op_OP_RESERVE, Key: key1, AttemptId: "attempt-0000000001", SentKey: "order 7/é"},
 		"abandon":          {Op: fsmpb.Op_OP_ABANDON, Key: key1, AttemptId: "attempt-0000000001", FormerKeys: []string{"former-0001"}, Generation: 2},

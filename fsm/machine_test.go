@@ -88,11 +88,11 @@ func FuzzApply(f *testing.F) {
 			}
 			for _, c := range e.Commands {
 				m.Replay(c, m.Now())
-				m.Records(c.GetNamespace(), ListOptions{Prefix: c.GetKey(), Limit: int(c.GetLimit())}, m.Moment())
+				m.RecordsPage(c.GetNamespace(), ListOptions{Prefix: c.GetKey(), Limit: int(c.GetLimit())}, m.Moment())
 			}
 		}
 		assertIndexesAndCountsConsistent(t, m)
-		m.Stats(m.Moment())
+		m.StatsByNamespace(m.Moment())
 		m.NextDue()
 		loadSnapshot(t, snapshotOf(t, m))
 	})

@@ -144,8 +144,8 @@ func (r *modelRecord) shrinkToKeepForever() {
 	}
 }
 
-// expireAndShrinkIfKeptForever ends the change of r to an outcome. A kept record stays kept, and replays nothing.
-func (rm *referenceModel) expireAndShrinkIfKeptForever(r *modelRecord) {
+// reshrinkIfKeptForever ends the change of r to an outcome. A kept record stays kept, and replays nothing.
+func (rm *referenceModel) reshrinkIfKeptForever(r *modelRecord) {
 	if r.kept {
 		r.expires = rm.now
 		r.shrinkToKeepForever()
@@ -157,8 +157,8 @@ func (rm *referenceModel) passesOnEffectID(r *modelRecord) bool {
 	return rm.level >= 4 && r.state == 'R' && !r.byVerdict && r.effect != 0
 }
 
-// keyOfCommand returns the key that a reserve means.
-func (rm *referenceModel) keyOfCommand(c *Command) string {
+// idempotencyKeyOfCommand returns the key that a reserve means.
+func (rm *referenceModel) idempotencyKeyOfCommand(c *Command) string {
 	if c.Fingerprint == "" {
 		return c.Key
 	}
@@ -178,7 +178,7 @@ func (rm *referenceModel) applyCommand(c *Command) string {
 		return rm.abandon(c)
 	}
 
-	key := rm.keyOfCommand(c)
+	key := rm.idempotencyKeyOfCommand(c)
 	id := c.Namespace + "/" + key
 	r, p := rm.recs[id], rm.policy[c.Namespace]
 	row := ""
@@ -214,7 +214,7 @@ func (rm *referenceModel) applyCommand(c *Command) string {
 		column = rm.stateLetterOfAbsentKey(c.Namespace, key)
 	}
 
-	out := verdictAndDigestOf(c)
+	out := commandOutcomeText(c)
 	if (row == "settle" || row == "resolve") && r != nil && r.state == 'S' && r.outcome == out {
 		return "ok"
 	}
@@ -328,7 +328,7 @@ func (rm *referenceModel) applyCommand(c *Command) string {
 		r.state, r.outcome, r.settled, r.expires = 'S', out, rm.now, rm.now.Add(r.ttl)
 		r.encryptionKey = c.EncryptionKey
 		r.removeAt = r.expires.Add(r.retention)
-		rm.expireAndShrinkIfKeptForever(r)
+		rm.reshrinkIfKeptForever(r)
 		rm.keyNeededUntil[r.encryptionKey] = max(rm.keyNeededUntil[r.encryptionKey], r.expires)
 	case "R":
 		r.lease, r.doubted, r.unbound = 0, false, c.Unbound
@@ -350,7 +350,7 @@ func (rm *referenceModel) applyCommand(c *Command) string {
 
 // abandon is a release with the attempt's own token, or a doubt if the attempt is a redrive.
 func (rm *referenceModel) abandon(c *Command) string {
-	key := rm.keyOfCommand(c)
+	key := rm.idempotencyKeyOfCommand(c)
 	r := rm.recs[c.Namespace+"/"+key]
 	switch {
 	case c.Generation < rm.generation && rm.level >= 7 && (r == nil || r.attempt != c.AttemptId):
@@ -409,7 +409,7 @@ func (rm *referenceModel) importOutcome(ns, key string, commits bool, digest str
 	r.lease, r.doubted, r.unbound = 0, false, r.unbound || r.token == 0
 	r.state, r.outcome, r.settled, r.expires = 'S', verdict+digest, rm.now, rm.now.Add(r.ttl)
 	r.removeAt = r.expires.Add(r.retention)
-	rm.expireAndShrinkIfKeptForever(r)
+	rm.reshrinkIfKeptForever(r)
 	return "settled"
 }
 
@@ -427,7 +427,7 @@ func (rm *referenceModel) redact(ns, key string) string {
 	return "ok"
 }
 
-func verdictAndDigestOf(c *Command) string {
+func commandOutcomeText(c *Command) string {
 	verdict := c.Op == fsmpb.Op_OP_COMMIT || c.Verdict == fsmpb.Verdict_VERDICT_COMMITTED
 	return fmt.Sprint(verdict, c.OutcomeDigest)
 }

@@ -92,7 +92,7 @@ func TestRule_HeldNamespaceGrantsOnlyKeysNewerThanTheHold(t *testing.T) {
 	tm.mustRefuse("idempotency_held", dated)
 	dated.KeyBornUs++
 	tm.mustApply(dated)
-	signal := reserveTradeCmd("trade:x", "a")
+	signal := reserveByFingerprintCmd("trade:x", "a")
 	signal.KeyBornUs = dated.KeyBornUs
 	tm.mustRefuse("idempotency_held", signal)
 
@@ -297,16 +297,16 @@ func TestRule_RestoreGrantsNothingTwice(t *testing.T) {
 				after := last(tm, k)
 				tm.m = loadSnapshot(t, backup)
 				tm.m.FenceRestore(tm.now, "cluster-2", true)
-				assertNoRerunThroughImportAndOpen(t, tm, k, after,
+				assertNoRerunAsHoldIsLifted(t, tm, k, after,
 					fmt.Sprintf("%s at the backup, then moves %v", describeMatrixState(state.name), way))
 			}
 		}
 	}
 }
 
-// assertNoRerunThroughImportAndOpen does what an operator would do with a key that has run since the
+// assertNoRerunAsHoldIsLifted does what an operator would do with a key that has run since the
 // backup. token is that of the run; 0: there is none any more.
-func assertNoRerunThroughImportAndOpen(t *testing.T, tm *testMachine, k string, token uint64, what string) {
+func assertNoRerunAsHoldIsLifted(t *testing.T, tm *testMachine, k string, token uint64, what string) {
 	t.Helper()
 	tm.applyEntry()
 	other := reserveCmd(k, "another")

@@ -90,7 +90,7 @@ func TestNamespaceDeleteRemovesAllItsRecords(t *testing.T) {
 	tm.mustRefuse("namespace_not_found", deleteNamespaceCmd("nowhere", "d", false))
 	in := func(ns string, c *Command) *Command { c.Namespace = ns; return c }
 	for i := range 25 {
-		tm.mustApply(in("team", reserveTradeCmd("trade:"+string(rune('a'+i)), "a")))
+		tm.mustApply(in("team", reserveByFingerprintCmd("trade:"+string(rune('a'+i)), "a")))
 		tm.mustApply(in("tean", reserveCmd(key1+string(rune('a'+i)), "a")))
 	}
 
@@ -107,10 +107,10 @@ func TestNamespaceDeleteRemovesAllItsRecords(t *testing.T) {
 	if _, ok := tm.m.Record("team", key); ok {
 		t.Error("Record finds a key of the deleted namespace")
 	}
-	if recs, _ := tm.m.Records("team", ListOptions{Limit: 99}, tm.logAndLeaseTime()); len(recs) != 0 {
+	if recs, _ := tm.m.RecordsPage("team", ListOptions{Limit: 99}, tm.logAndLeaseTime()); len(recs) != 0 {
 		t.Error("Records lists keys of the deleted namespace")
 	}
-	if _, ok := tm.m.Stats(tm.logAndLeaseTime())["team"]; ok {
+	if _, ok := tm.m.StatsByNamespace(tm.logAndLeaseTime())["team"]; ok {
 		t.Error("Stats counts the deleted namespace")
 	}
 	if ns, ok := tm.m.Namespace("team"); !ok || !ns.Retired {
@@ -132,7 +132,7 @@ func TestNamespaceDeleteRemovesAllItsRecords(t *testing.T) {
 		t.Error("after the deletion, a restored machine writes another snapshot")
 	}
 	assertIndexesAndCountsConsistent(t, tm.m)
-	if tm.m.Stats(tm.logAndLeaseTime())["tean"].Records != 25 {
+	if tm.m.StatsByNamespace(tm.logAndLeaseTime())["tean"].Records != 25 {
 		t.Error("the deletion has changed the number of records in the neighbouring namespace")
 	}
 }
@@ -145,12 +145,12 @@ func TestNamespaceDeleteDropsChangesOfTheSameEntry(t *testing.T) {
 	tm.mustApply(putNamespaceCmd("team", "c1", nil))
 	in := func(c *Command) *Command { c.Namespace = "team"; return c }
 	r := tm.mustApply(in(reserveCmd(key1, "a"))).Record
-	old := tm.mustApply(in(reserveTradeCmd("trade:a", "a"))).Record
+	old := tm.mustApply(in(reserveByFingerprintCmd("trade:a", "a"))).Record
 	tm.mustApply(in(commitCmd(old.Key, old.Token, "o1")))
 
 	tm.advanceClock(8 * 24 * time.Hour)
 	results := tm.applyEntry(
-		in(commitCmd(key1, r.Token, "o1")), in(reserveCmd("order-00000002", "a")), in(reserveTradeCmd("trade:b", "a")), sweepCmd(1),
+		in(commitCmd(key1, r.Token, "o1")), in(reserveCmd("order-00000002", "a")), in(reserveByFingerprintCmd("trade:b", "a")), sweepCmd(1),
 		deleteNamespaceCmd("team", "d1", true), in(reserveCmd("order-00000003", "a")), sweepCmd(10),
 	)
 	if swept := results[3]; swept.Removed != 1 {

@@ -54,7 +54,7 @@ func machineWithColdCache(t *testing.T) (*testMachine, *prefetchMissTrackingEngi
 	for i := range 5 {
 		key := fmt.Sprint("order-000", i)
 		tm.mustApply(commitCmd(key, tm.mustApply(reserveCmd(key, "a")).Record.Token, digestA))
-		traded := tm.mustApply(reserveTradeCmd(fmt.Sprint("trade-", i), "a")).Record
+		traded := tm.mustApply(reserveByFingerprintCmd(fmt.Sprint("trade-", i), "a")).Record
 		tm.mustApply(commitCmd(traded.Key, traded.Token, digestA))
 		tm.mustApply(reserveCmd(fmt.Sprint("claim-000", i), "a"))
 		lapsing := reserveCmd(key, "a")
@@ -86,8 +86,8 @@ func TestApplyingAnEntryReadsOnlyPrefetchedKeys(t *testing.T) {
 		"a duplicate":        {0, []*Command{reserveCmd("order-0001", "b")}},
 		"a new key":          {0, []*Command{reserveCmd("new-key-1", "b")}},
 		"a former name":      {0, []*Command{renamed}},
-		"a known trade":      {0, []*Command{reserveTradeCmd("trade-1", "b")}},
-		"a new trade":        {0, []*Command{reserveTradeCmd("trade-9", "b")}},
+		"a known trade":      {0, []*Command{reserveByFingerprintCmd("trade-1", "b")}},
+		"a new trade":        {0, []*Command{reserveByFingerprintCmd("trade-9", "b")}},
 		"a commit":           {0, []*Command{commitCmd("claim-0001", 1, digestA)}},
 		"counts of replays":  {0, []*Command{replays}},
 		"an import":          {0, []*Command{holdNamespaceCmd("default"), importCmd(importedOutcome("order-0004", fsmpb.Verdict_VERDICT_COMMITTED, digestA))}},

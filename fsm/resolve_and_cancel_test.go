@@ -8,7 +8,7 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-func resolveAndUnbindCmd(key string, token uint64) *Command {
+func resolveAndUnbindRequestCmd(key string, token uint64) *Command {
 	c := resolveCmd(key, token, fsmpb.Verdict_VERDICT_NOT_APPLIED)
 	c.Unbound = true
 	return c
@@ -24,14 +24,14 @@ func TestResolveWithUnboundLetsAnotherRequestUseTheKey(t *testing.T) {
 	for _, later := range []bool{false, true} {
 		tm := machineAtFeatureLevel(t, unbindLevel)
 		token := tm.mustApply(reserveCmd(key1, "a")).Record.Token
-		tm.mustRefuse(idem.CodeInFlight, resolveAndUnbindCmd(key1, token))
+		tm.mustRefuse(idem.CodeInFlight, resolveAndUnbindRequestCmd(key1, token))
 		tm.advanceClock(time.Minute)
 		if later {
 			tm.mustApply(resolveCmd(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
 			tm.mustRefuse(idem.CodeKeyConflict, withOtherRequestDigest(reserveCmd(key1, "b")))
 		}
-		tm.mustRefuse(idem.CodeStaleToken, resolveAndUnbindCmd(key1, token+1))
-		if !tm.mustApply(resolveAndUnbindCmd(key1, token)).Changed || tm.mustApply(resolveAndUnbindCmd(key1, token)).Changed {
+		tm.mustRefuse(idem.CodeStaleToken, resolveAndUnbindRequestCmd(key1, token+1))
+		if !tm.mustApply(resolveAndUnbindRequestCmd(key1, token)).Changed || tm.mustApply(resolveAndUnbindRequestCmd(key1, token)).Changed {
 			t.Errorf("later %t: only the first unbind must change the record", later)
 		}
 		trail := tm.m.Audit(0, 100)
@@ -39,10 +39,10 @@ func TestResolveWithUnboundLetsAnotherRequestUseTheKey(t *testing.T) {
 			t.Errorf("later %t: last audit entry = %v, want ann's not_applied, unbound", later, last)
 		}
 		second := tm.mustApply(withOtherRequestDigest(reserveCmd(key1, "b"))).Record.Token
-		tm.mustRefuse(idem.CodeStaleToken, resolveAndUnbindCmd(key1, token))
+		tm.mustRefuse(idem.CodeStaleToken, resolveAndUnbindRequestCmd(key1, token))
 		tm.mustRefuse(idem.CodeKeyConflict, reserveCmd(key1, "c"))
 		tm.mustApply(commitCmd(key1, second, "o1"))
-		tm.mustRefuse(idem.CodeAlreadySettled, resolveAndUnbindCmd(key1, second))
+		tm.mustRefuse(idem.CodeAlreadySettled, resolveAndUnbindRequestCmd(key1, second))
 		assertIndexesAndCountsConsistent(t, tm.m)
 	}
 }
@@ -54,7 +54,7 @@ func TestUnbindingAKeyWithAnEffectIDNeedsTheAllAttemptsFlag(t *testing.T) {
 	claim.RedriveForUs = Micros(time.Hour)
 	first := tm.mustApply(claim).Record
 	tm.mustApply(releaseCmd(key1, first.Token))
-	c := resolveAndUnbindCmd(key1, first.Token)
+	c := resolveAndUnbindRequestCmd(key1, first.Token)
 	tm.mustRefuse(idem.CodeUncertain, c)
 	c.AllAttempts = true
 	tm.mustApply(c)
@@ -67,7 +67,7 @@ func TestUnbindingAKeyWithAnEffectIDNeedsTheAllAttemptsFlag(t *testing.T) {
 // Nodes of 0.4.0 know the field, and would apply such a command otherwise.
 func TestUnbindingAKeyNeedsFeatureLevel7(t *testing.T) {
 	t.Parallel()
-	if got := LevelOf(resolveAndUnbindCmd(key1, 1)); got != 7 {
+	if got := LevelOf(resolveAndUnbindRequestCmd(key1, 1)); got != 7 {
 		t.Errorf("feature level of an unbind = %d, want 7", got)
 	}
 }
@@ -85,7 +85,7 @@ func TestB43_DeadHoldersKeyIsUncertainUntilResolved(t *testing.T) {
 		tm.advanceClock(later).mustApply(sweepCmd(MaxSweep))
 		tm.mustRefuse(idem.CodeUncertain, reserveCmd(key1, "b"))
 		tm.mustRefuse(idem.CodeUncertain, cancelCmd(key1))
-		if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st.Uncertain != 1 || st.OldestUncertain != t0.Add(30*time.Second) {
+		if st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; st.Uncertain != 1 || st.OldestUncertain != t0.Add(30*time.Second) {
 			t.Fatalf("stats %v later = %+v, want 1 record, uncertain since the end of its lease", later, st)
 		}
 	}

@@ -124,7 +124,7 @@ func TestSnapshotRestoreBatchesAndListPagesAreLimitedInBytes(t *testing.T) {
 		t.Fatalf("restore: largest batch = %d bytes, error = %v; want at most %d",
 			e.largestBatch, err, restoreBatch+largeResponseSize)
 	}
-	page, next := m.Records(DefaultNamespace, ListOptions{Limit: 100, Bytes: 2 * largeResponseSize}, tm.logAndLeaseTime())
+	page, next := m.RecordsPage(DefaultNamespace, ListOptions{Limit: 100, Bytes: 2 * largeResponseSize}, tm.logAndLeaseTime())
 	if len(page) != 2 || next != largeResponseKey(1) || !bytes.Equal(page[1].Response, largeResponse(1)) {
 		t.Errorf("page limited to the bytes of 2 responses: %d records, next %q; want 2 whole ones, next %q",
 			len(page), next, largeResponseKey(1))

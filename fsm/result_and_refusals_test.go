@@ -15,10 +15,10 @@ func TestResultSurvivesAProtobufRoundTrip(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	tm.putNamespace("default", rerunPolicy())
-	tm.mustApply(reserveTradeCmd("trade:x", "a"))
+	tm.mustApply(reserveByFingerprintCmd("trade:x", "a"))
 	results := []Result{
-		tm.advanceClock(tenMinutes).mustApply(reserveTradeCmd("trade:x", "b")), // has a previous attempt
-		tm.apply(reserveTradeCmd("trade:x", "c")),
+		tm.advanceClock(tenMinutes).mustApply(reserveByFingerprintCmd("trade:x", "b")), // has a previous attempt
+		tm.apply(reserveByFingerprintCmd("trade:x", "c")),
 		tm.apply(putNamespaceCmd("team", "c1", rerunPolicy())),
 		tm.apply(sweepCmd(1)),
 		tm.apply(reserveCmd(key1, "")),

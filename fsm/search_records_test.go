@@ -21,8 +21,8 @@ func TestSearchReadsOperationAndRequestIDFromAPackedRecord(t *testing.T) {
 	})
 }
 
-// viewWithRecords returns a view whose namespace default has these records.
-func viewWithRecords(t testing.TB, records []*Record) *View {
+// viewWithGivenRecords returns a view whose namespace default has these records.
+func viewWithGivenRecords(t testing.TB, records []*Record) *View {
 	m := newTestMachine(t).m
 	if _, ok := m.Namespace("default"); !ok {
 		m.sortedNamespaces.Set(&Namespace{Name: "default"})
@@ -62,7 +62,7 @@ func TestSearchPagesHaveEachMatchOnce(t *testing.T) {
 			}
 		}
 
-		v := viewWithRecords(t, records)
+		v := viewWithGivenRecords(t, records)
 		var got []string
 		for after, more := "", true; more; {
 			s := Search{Text: text, Prefix: prefix, Limit: rapid.IntRange(1, 4).Draw(rt, "limit"), MostScanned: rapid.IntRange(1, 9).Draw(rt, "most")}
@@ -88,7 +88,7 @@ func TestSearchCanStopAtAPauseAndAllocatesOnlyForMatches(t *testing.T) {
 	for i := range records {
 		records[i] = &Record{Key: fmt.Sprintf("order-%06d", i), Operation: "POST /pay", CorrelationID: uuidV7At(t0, i)}
 	}
-	v := viewWithRecords(t, records)
+	v := viewWithGivenRecords(t, records)
 	pauses := 0
 	s := Search{Text: "refund", Limit: 1, MostScanned: len(records), Pause: func() bool { pauses++; return pauses < 2 }}
 	if next, more := s.In(v, "default", "", Moment{}); !more || next != records[2*pauseAfter-1].Key {

@@ -78,7 +78,7 @@ func TestB45_TimeLimitsEndAtTheExactMicrosecond(t *testing.T) {
 			t.Errorf("reserve %+d µs from the lease's end: %s, retry after %v; "+
 				"want in_flight with 1ms only before the end", off, res.Code, res.RetryAfter)
 		}
-		if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; (st.Pending == 1) != live || (st.Uncertain == 1) == live {
+		if st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; (st.Pending == 1) != live || (st.Uncertain == 1) == live {
 			t.Errorf("stats %+d µs from the lease's end = %+v, want pending before the end and uncertain from then on",
 				off, st)
 		}
@@ -209,7 +209,7 @@ func TestRule_DoubtMakesTheKeyUncertain(t *testing.T) {
 			t.Fatalf("after a doubt, rerun %v: status %s, takeover %v; "+
 				"want uncertain, no takeover, in flight only with rerun", rerun, status, takeover)
 		}
-		if st := tm.m.Stats(tm.logAndLeaseTime())["default"]; st.Uncertain != 1 || st.OldestUncertain != waits {
+		if st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; st.Uncertain != 1 || st.OldestUncertain != waits {
 			t.Fatalf("stats after a doubt = %+v, want 1 uncertain and OldestUncertain %d", st, waits)
 		}
 		if res := tm.mustApply(doubtCmd(key1, r.Token)); res.Changed {

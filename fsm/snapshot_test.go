@@ -44,7 +44,7 @@ func populatedMachine(tb testing.TB) *testMachine {
 	tm.mustApply(in("team", reserveCmd(key1, "a")))
 	tm.advanceClock(time.Minute).mustApply(in("team", reserveCmd(key1, "b")))
 
-	tm.mustApply(reserveTradeCmd("trade:x", "a"))
+	tm.mustApply(reserveByFingerprintCmd("trade:x", "a"))
 	for i, s := range []string{"a", "b", "c", "d", "e", "f"} {
 		key := "order-0000000" + s
 		r := tm.mustApply(reserveCmd(key, "at-"+s)).Record
@@ -95,7 +95,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 		m.ClusterID() != "cluster-1" || m.LastToken() != tm.m.LastToken() {
 		t.Fatal("the restored machine has another hash, index, time, cluster id or last fencing token")
 	}
-	if !cmp.Equal(m.Stats(tm.logAndLeaseTime()), tm.m.Stats(tm.logAndLeaseTime())) {
+	if !cmp.Equal(m.StatsByNamespace(tm.logAndLeaseTime()), tm.m.StatsByNamespace(tm.logAndLeaseTime())) {
 		t.Fatal("the restored machine has other stats")
 	}
 	i, h := m.LastTick()
@@ -462,7 +462,7 @@ func TestSnapshotReaderReturnsAllRecordsAndFindsDamage(t *testing.T) {
 
 	ids, err := read(b)
 	all := int64(0)
-	for _, s := range m.Stats(m.Moment()) {
+	for _, s := range m.StatsByNamespace(m.Moment()) {
 		all += s.Records
 	}
 	if !errors.Is(err, io.EOF) || !slices.IsSorted(ids) || int64(len(ids)) != all {

@@ -66,13 +66,13 @@ func TestSweepsAndStatsScanFewTombstones(t *testing.T) {
 		e.skipped = 0
 	}
 	e.skipped = 0
-	if got := tm.m.Stats(tm.logAndLeaseTime())["team"]; got.Pending != 1 || got.Uncertain != 0 {
+	if got := tm.m.StatsByNamespace(tm.logAndLeaseTime())["team"]; got.Pending != 1 || got.Uncertain != 0 {
 		t.Fatalf("stats = %+v, want 1 pending and none uncertain", got)
 	}
 	assertSkippedAtMost("counting", 50)
 	tm.advanceClock(time.Hour).mustApply(in(reserveCmd("held-00000002", "a")))
 	e.skipped = 0
-	if got := tm.m.Stats(tm.logAndLeaseTime())["team"]; got.Pending != 1 || got.Uncertain != 1 || got.OldestUncertain != 0 {
+	if got := tm.m.StatsByNamespace(tm.logAndLeaseTime())["team"]; got.Pending != 1 || got.Uncertain != 1 || got.OldestUncertain != 0 {
 		t.Fatalf("stats = %+v, want 1 pending, 1 uncertain, and no OldestUncertain under rerun", got)
 	}
 	assertSkippedAtMost("counting what is uncertain", 50)
@@ -88,7 +88,7 @@ func TestSweepsAndStatsScanFewTombstones(t *testing.T) {
 		more = tm.mustApply(sweepCmd(100)).More
 	}
 	assertSkippedAtMost("the removal of what is due", 50*sweeps)
-	if n := tm.m.Stats(tm.logAndLeaseTime())["team"].Records; n != 1 || sweeps < records/100 {
+	if n := tm.m.StatsByNamespace(tm.logAndLeaseTime())["team"].Records; n != 1 || sweeps < records/100 {
 		t.Fatalf("%d records are left after %d sweeps, want 1 after at least %d", n, sweeps, records/100)
 	}
 	assertIndexesAndCountsConsistent(t, tm.m)

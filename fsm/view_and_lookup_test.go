@@ -50,7 +50,7 @@ func TestRecordsAreCountedAndListedByStatus(t *testing.T) {
 	want.OldestUncertain = t0.Add(30 * time.Second)
 	check := func() {
 		t.Helper()
-		st := tm.m.Stats(tm.logAndLeaseTime())["default"]
+		st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]
 		want.Bytes = st.Bytes
 		if st != want {
 			t.Fatalf("stats = %+v, want %+v", st, want)
@@ -61,7 +61,7 @@ func TestRecordsAreCountedAndListedByStatus(t *testing.T) {
 	list := func(o ListOptions) string {
 		s := ""
 		for range 20 {
-			recs, next := tm.m.Records("default", o, tm.logAndLeaseTime())
+			recs, next := tm.m.RecordsPage("default", o, tm.logAndLeaseTime())
 			for _, r := range recs {
 				s += r.Key + " "
 			}
@@ -96,7 +96,7 @@ func TestRecordsAreCountedAndListedByStatus(t *testing.T) {
 			t.Errorf("list with %+v = %q, want %q", c.o, got, c.want)
 		}
 	}
-	if recs, next := tm.m.Records("nowhere", ListOptions{Limit: 9}, tm.logAndLeaseTime()); recs != nil || next != "" {
+	if recs, next := tm.m.RecordsPage("nowhere", ListOptions{Limit: 9}, tm.logAndLeaseTime()); recs != nil || next != "" {
 		t.Error("an unknown namespace is listed")
 	}
 }
@@ -106,12 +106,12 @@ func TestListPageWithoutMatchesStopsAtTheScanLimit(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)
 	commitManyKeys(tm, maxVisited+500)
-	recs, next := tm.m.Records("default", ListOptions{Status: "failed", Limit: 10}, tm.logAndLeaseTime())
+	recs, next := tm.m.RecordsPage("default", ListOptions{Status: "failed", Limit: 10}, tm.logAndLeaseTime())
 	if len(recs) != 0 || next != fmt.Sprintf("order-%08d", maxVisited-1) {
 		t.Fatalf("first page without matches: %d records, next %q; want none, and a stop after %d keys",
 			len(recs), next, maxVisited)
 	}
-	if recs, next = tm.m.Records("default", ListOptions{Status: "failed", Limit: 10, After: next},
+	if recs, next = tm.m.RecordsPage("default", ListOptions{Status: "failed", Limit: 10, After: next},
 		tm.logAndLeaseTime()); len(recs) != 0 || next != "" {
 		t.Fatalf("last page without matches: %d records, next %q; want neither", len(recs), next)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-func newTradeFingerprint(exchange, symbol, action, quantity, mode string) *Fingerprint {
+func tradeFingerprintFromFields(exchange, symbol, action, quantity, mode string) *Fingerprint {
 	return &Fingerprint{Kind: "trade", Exchange: exchange, Symbol: symbol, Action: action, Quantity: jsontext.Value(quantity), Mode: mode}
 }
 
@@ -29,48 +29,48 @@ func TestFingerprintFormIsNormalizedOrHashed(t *testing.T) {
 		f    *Fingerprint
 		want string
 	}{
-		{"plain", newTradeFingerprint("binance", "BTCUSDT", "buy", "0.5", "live"), "trade:binance:BTCUSDT:BUY:0.5:live"},
-		{"test mode", newTradeFingerprint("binance", "BTCUSDT", "buy", "0.5", "test"), "trade:binance:BTCUSDT:BUY:0.5:test"},
-		{"action any case", newTradeFingerprint("binance", "BTCUSDT", "cLosE_long", "1", "live"), "trade:binance:BTCUSDT:CLOSE_LONG:1:live"},
-		{"others keep their case", newTradeFingerprint("Binance", "btcusdt", "BUY", "1", "live"), "trade:Binance:btcusdt:BUY:1:live"},
-		{"number 1.50", newTradeFingerprint("b", "s", "BUY", "1.50", "live"), "trade:b:s:BUY:1.5:live"},
-		{"number 15e-1", newTradeFingerprint("b", "s", "BUY", " 15e-1 ", "live"), "trade:b:s:BUY:1.5:live"},
-		{"number -0", newTradeFingerprint("b", "s", "BUY", "-0", "live"), "trade:b:s:BUY:0:live"},
-		{"number below 0", newTradeFingerprint("b", "s", "BUY", "-2", "live"), "trade:b:s:BUY:-2:live"},
-		{"number 1e-7", newTradeFingerprint("b", "s", "BUY", "0.0000001", "live"), "trade:b:s:BUY:1e-7:live"},
+		{"plain", tradeFingerprintFromFields("binance", "BTCUSDT", "buy", "0.5", "live"), "trade:binance:BTCUSDT:BUY:0.5:live"},
+		{"test mode", tradeFingerprintFromFields("binance", "BTCUSDT", "buy", "0.5", "test"), "trade:binance:BTCUSDT:BUY:0.5:test"},
+		{"action any case", tradeFingerprintFromFields("binance", "BTCUSDT", "cLosE_long", "1", "live"), "trade:binance:BTCUSDT:CLOSE_LONG:1:live"},
+		{"others keep their case", tradeFingerprintFromFields("Binance", "btcusdt", "BUY", "1", "live"), "trade:Binance:btcusdt:BUY:1:live"},
+		{"number 1.50", tradeFingerprintFromFields("b", "s", "BUY", "1.50", "live"), "trade:b:s:BUY:1.5:live"},
+		{"number 15e-1", tradeFingerprintFromFields("b", "s", "BUY", " 15e-1 ", "live"), "trade:b:s:BUY:1.5:live"},
+		{"number -0", tradeFingerprintFromFields("b", "s", "BUY", "-0", "live"), "trade:b:s:BUY:0:live"},
+		{"number below 0", tradeFingerprintFromFields("b", "s", "BUY", "-2", "live"), "trade:b:s:BUY:-2:live"},
+		{"number 1e-7", tradeFingerprintFromFields("b", "s", "BUY", "0.0000001", "live"), "trade:b:s:BUY:1e-7:live"},
 		{
-			"large integer, digit for digit", newTradeFingerprint("b", "s", "BUY", "9007199254740993", "live"),
+			"large integer, digit for digit", tradeFingerprintFromFields("b", "s", "BUY", "9007199254740993", "live"),
 			"trade:b:s:BUY:9007199254740993:live",
 		},
-		{"string as it is", newTradeFingerprint("b", "s", "BUY", `"1.50"`, "live"), "trade:b:s:BUY:1.50:live"},
-		{"string with escapes", newTradeFingerprint("b", "s", "BUY", `"\u0031.5"`, "live"), "trade:b:s:BUY:1.5:live"},
+		{"string as it is", tradeFingerprintFromFields("b", "s", "BUY", `"1.50"`, "live"), "trade:b:s:BUY:1.50:live"},
+		{"string with escapes", tradeFingerprintFromFields("b", "s", "BUY", `"\u0031.5"`, "live"), "trade:b:s:BUY:1.5:live"},
 		{
-			"slash", newTradeFingerprint("b", "BTC/USD", "buy", "1", "live"),
+			"slash", tradeFingerprintFromFields("b", "BTC/USD", "buy", "1", "live"),
 			hashedTradeFingerprintText(`["b","BTC/USD","BUY","1"]`, "live"),
 		},
 		{
-			"slash, test", newTradeFingerprint("b", "BTC/USD", "buy", "1", "test"),
+			"slash, test", tradeFingerprintFromFields("b", "BTC/USD", "buy", "1", "test"),
 			hashedTradeFingerprintText(`["b","BTC/USD","BUY","1"]`, "test"),
 		},
-		{"colon", newTradeFingerprint("b:c", "s", "BUY", "1", "live"), hashedTradeFingerprintText(`["b:c","s","BUY","1"]`, "live")},
-		{"quote", newTradeFingerprint(`b"`, "s", "BUY", "1", "live"), hashedTradeFingerprintText(`["b\"","s","BUY","1"]`, "live")},
+		{"colon", tradeFingerprintFromFields("b:c", "s", "BUY", "1", "live"), hashedTradeFingerprintText(`["b:c","s","BUY","1"]`, "live")},
+		{"quote", tradeFingerprintFromFields(`b"`, "s", "BUY", "1", "live"), hashedTradeFingerprintText(`["b\"","s","BUY","1"]`, "live")},
 		{
-			"exponent with a plus", newTradeFingerprint("b", "s", "BUY", "1e21", "live"),
+			"exponent with a plus", tradeFingerprintFromFields("b", "s", "BUY", "1e21", "live"),
 			hashedTradeFingerprintText(`["b","s","BUY","1e+21"]`, "live"),
 		},
 		{
-			"quantity in words", newTradeFingerprint("b", "s", "BUY", `"10 %"`, "live"),
+			"quantity in words", tradeFingerprintFromFields("b", "s", "BUY", `"10 %"`, "live"),
 			hashedTradeFingerprintText(`["b","s","BUY","10 %"]`, "live"),
 		},
 		{
-			"letters beyond ASCII", newTradeFingerprint("börse", "s", "kaufen", "1", "live"),
+			"letters beyond ASCII", tradeFingerprintFromFields("börse", "s", "kaufen", "1", "live"),
 			hashedTradeFingerprintText(`["börse","s","KAUFEN","1"]`, "live"),
 		},
 		{
-			"only ASCII is upper-cased", newTradeFingerprint("b", "s", "prüfen", "1", "live"),
+			"only ASCII is upper-cased", tradeFingerprintFromFields("b", "s", "prüfen", "1", "live"),
 			hashedTradeFingerprintText(`["b","s","PRüFEN","1"]`, "live"),
 		},
-		{"long", newTradeFingerprint("b", long, "BUY", "1", "live"), hashedTradeFingerprintText(`["b","`+long+`","BUY","1"]`, "live")},
+		{"long", tradeFingerprintFromFields("b", long, "BUY", "1", "live"), hashedTradeFingerprintText(`["b","`+long+`","BUY","1"]`, "live")},
 	} {
 		got, err := tt.f.Form()
 		if err != nil || got != tt.want {
@@ -86,7 +86,7 @@ func TestFingerprintPlusMinuteSuffixFitsTheKeyLengthLimit(t *testing.T) {
 	fixed := len("trade:b::BUY:1:live")
 	for n := range 300 {
 		symbol := strings.Repeat("s", n+1)
-		form, err := newTradeFingerprint("b", symbol, "BUY", "1", "live").Form()
+		form, err := tradeFingerprintFromFields("b", symbol, "BUY", "1", "live").Form()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -101,21 +101,21 @@ func TestDifferentTradesHaveDifferentFingerprints(t *testing.T) {
 	t.Parallel()
 	seen := map[string]int{}
 	for i, f := range []*Fingerprint{
-		newTradeFingerprint("b", "s", "BUY", "1", "live"),
-		newTradeFingerprint("b", "s", "BUY", "1", "test"),
-		newTradeFingerprint("b", "s", "SELL", "1", "live"),
-		newTradeFingerprint("b", "s", "BUY", "2", "live"),
-		newTradeFingerprint("b", "s", "BUY", `"1.0"`, "live"),
-		newTradeFingerprint("s", "b", "BUY", "1", "live"),
-		newTradeFingerprint("b", "s:BUY", "1", `"x"`, "live"),
-		newTradeFingerprint("b:s", "BUY", "1", `"x"`, "live"),
-		newTradeFingerprint("b/", "s", "BUY", "1", "live"),
-		newTradeFingerprint("b", "/s", "BUY", "1", "live"),
-		newTradeFingerprint("b/", "s", "BUY", "1", "test"),
-		newTradeFingerprint("b", "s", "BUY", "9007199254740992", "live"),
-		newTradeFingerprint("b", "s", "BUY", "9007199254740993", "live"),
-		newTradeFingerprint("b", "é", "BUY", "1", "live"),
-		newTradeFingerprint("b", "e\u0301", "BUY", "1", "live"),
+		tradeFingerprintFromFields("b", "s", "BUY", "1", "live"),
+		tradeFingerprintFromFields("b", "s", "BUY", "1", "test"),
+		tradeFingerprintFromFields("b", "s", "SELL", "1", "live"),
+		tradeFingerprintFromFields("b", "s", "BUY", "2", "live"),
+		tradeFingerprintFromFields("b", "s", "BUY", `"1.0"`, "live"),
+		tradeFingerprintFromFields("s", "b", "BUY", "1", "live"),
+		tradeFingerprintFromFields("b", "s:BUY", "1", `"x"`, "live"),
+		tradeFingerprintFromFields("b:s", "BUY", "1", `"x"`, "live"),
+		tradeFingerprintFromFields("b/", "s", "BUY", "1", "live"),
+		tradeFingerprintFromFields("b", "/s", "BUY", "1", "live"),
+		tradeFingerprintFromFields("b/", "s", "BUY", "1", "test"),
+		tradeFingerprintFromFields("b", "s", "BUY", "9007199254740992", "live"),
+		tradeFingerprintFromFields("b", "s", "BUY", "9007199254740993", "live"),
+		tradeFingerprintFromFields("b", "é", "BUY", "1", "live"),
+		tradeFingerprintFromFields("b", "e\u0301", "BUY", "1", "live"),
 	} {
 		form, err := f.Form()
 		if err != nil {
@@ -134,48 +134,48 @@ func TestDifferentTradesHaveDifferentFingerprints(t *testing.T) {
 
 func TestFingerprintRefusesInvalidFields(t *testing.T) {
 	t.Parallel()
-	otherKind := newTradeFingerprint("b", "s", "BUY", "1", "live")
+	otherKind := tradeFingerprintFromFields("b", "s", "BUY", "1", "live")
 	otherKind.Kind = "transfer"
-	noKind := newTradeFingerprint("b", "s", "BUY", "1", "live")
+	noKind := tradeFingerprintFromFields("b", "s", "BUY", "1", "live")
 	noKind.Kind = ""
 
 	for member, list := range map[string][]*Fingerprint{
 		"fingerprint is missing": {nil},
 		"fingerprint.kind":       {otherKind, noKind, {}},
 		"fingerprint.exchange": {
-			newTradeFingerprint("", "s", "BUY", "1", "live"),
-			newTradeFingerprint("  ", "s", "BUY", "1", "live"),
-			newTradeFingerprint("\xff", "s", "BUY", "1", "live"),
+			tradeFingerprintFromFields("", "s", "BUY", "1", "live"),
+			tradeFingerprintFromFields("  ", "s", "BUY", "1", "live"),
+			tradeFingerprintFromFields("\xff", "s", "BUY", "1", "live"),
 		},
 		"fingerprint.symbol": {
-			newTradeFingerprint("b", "", "BUY", "1", "live"),
-			newTradeFingerprint("b", "\t", "BUY", "1", "live"),
-			newTradeFingerprint("b", "\xed\xa0\x80", "BUY", "1", "live"),
+			tradeFingerprintFromFields("b", "", "BUY", "1", "live"),
+			tradeFingerprintFromFields("b", "\t", "BUY", "1", "live"),
+			tradeFingerprintFromFields("b", "\xed\xa0\x80", "BUY", "1", "live"),
 		},
 		"fingerprint.action": {
-			newTradeFingerprint("b", "s", "", "1", "live"),
-			newTradeFingerprint("b", "s", " ", "1", "live"),
+			tradeFingerprintFromFields("b", "s", "", "1", "live"),
+			tradeFingerprintFromFields("b", "s", " ", "1", "live"),
 		},
 		"fingerprint.quantity": {
-			newTradeFingerprint("b", "s", "BUY", "", "live"),
-			newTradeFingerprint("b", "s", "BUY", "null", "live"),
-			newTradeFingerprint("b", "s", "BUY", `""`, "live"),
-			newTradeFingerprint("b", "s", "BUY", `" "`, "live"),
-			newTradeFingerprint("b", "s", "BUY", "true", "live"),
-			newTradeFingerprint("b", "s", "BUY", "[1]", "live"),
-			newTradeFingerprint("b", "s", "BUY", "{}", "live"),
-			newTradeFingerprint("b", "s", "BUY", "1e400", "live"),
-			newTradeFingerprint("b", "s", "BUY", "9007199254740993.0", "live"),
-			newTradeFingerprint("b", "s", "BUY", `"\ud800"`, "live"),
-			newTradeFingerprint("b", "s", "BUY", "1 2", "live"),
-			newTradeFingerprint("b", "s", "BUY", "one", "live"),
+			tradeFingerprintFromFields("b", "s", "BUY", "", "live"),
+			tradeFingerprintFromFields("b", "s", "BUY", "null", "live"),
+			tradeFingerprintFromFields("b", "s", "BUY", `""`, "live"),
+			tradeFingerprintFromFields("b", "s", "BUY", `" "`, "live"),
+			tradeFingerprintFromFields("b", "s", "BUY", "true", "live"),
+			tradeFingerprintFromFields("b", "s", "BUY", "[1]", "live"),
+			tradeFingerprintFromFields("b", "s", "BUY", "{}", "live"),
+			tradeFingerprintFromFields("b", "s", "BUY", "1e400", "live"),
+			tradeFingerprintFromFields("b", "s", "BUY", "9007199254740993.0", "live"),
+			tradeFingerprintFromFields("b", "s", "BUY", `"\ud800"`, "live"),
+			tradeFingerprintFromFields("b", "s", "BUY", "1 2", "live"),
+			tradeFingerprintFromFields("b", "s", "BUY", "one", "live"),
 		},
 		"fingerprint.mode": {
-			newTradeFingerprint("b", "s", "BUY", "1", ""),
-			newTradeFingerprint("b", "s", "BUY", "1", "LIVE"),
-			newTradeFingerprint("b", "s", "BUY", "1", "live "),
-			newTradeFingerprint("b", "s", "BUY", "1", "paper"),
-			newTradeFingerprint("b/", "s", "BUY", "1", "paper"),
+			tradeFingerprintFromFields("b", "s", "BUY", "1", ""),
+			tradeFingerprintFromFields("b", "s", "BUY", "1", "LIVE"),
+			tradeFingerprintFromFields("b", "s", "BUY", "1", "live "),
+			tradeFingerprintFromFields("b", "s", "BUY", "1", "paper"),
+			tradeFingerprintFromFields("b/", "s", "BUY", "1", "paper"),
 		},
 	} {
 		for _, f := range list {

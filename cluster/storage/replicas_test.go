@@ -119,7 +119,7 @@ func (s *replicaSet) applyRandomLogAndCompare(entries int) randomlog.Coverage {
 		s.must(err)
 		s.log = append(s.log, data)
 
-		want := s.applyNextEntry(s.reference)
+		want := s.applyNextEntryToMachine(s.reference)
 		for i, res := range want {
 			s.kept += res.Kept
 			if s.commands.ObserveResult(res); res.Code == "" {
@@ -149,7 +149,7 @@ func (s *replicaSet) applyRandomLogAndCompare(entries int) randomlog.Coverage {
 // applyWithOptionalReadAhead applies the next entry, which is e. Reads ahead may come late, or beside any entry.
 func (s *replicaSet) applyWithOptionalReadAhead(r *testReplica, e *fsm.Entry) []fsm.Result {
 	if !r.readsAhead {
-		return s.applyNextEntry(r.m)
+		return s.applyNextEntryToMachine(r.m)
 	}
 	states, late := &States{engine: r.engine.(*diskState)}, r.planned
 	r.planned = r.m.ColdReadsOfEntry(e, 1<<20)
@@ -157,7 +157,7 @@ func (s *replicaSet) applyWithOptionalReadAhead(r *testReplica, e *fsm.Entry) []
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	beside.Go(func() { states.ReadAhead(late) })
-	return s.applyNextEntry(r.m)
+	return s.applyNextEntryToMachine(r.m)
 }
 
 // maybeReopenOrCompact empties the memory of r, and moves its records to the lowest level. There
@@ -172,7 +172,7 @@ func (s *replicaSet) maybeReopenOrCompact(r *testReplica) {
 	}
 }
 
-func (s *replicaSet) applyNextEntry(m *fsm.Machine) []fsm.Result {
+func (s *replicaSet) applyNextEntryToMachine(m *fsm.Machine) []fsm.Result {
 	e, err := fsm.DecodeEntry(s.log[m.Index()])
 	s.must(err)
 	return m.Apply(m.Index()+1, e)
@@ -221,7 +221,7 @@ func (s *replicaSet) reopenAndCatchUp(r *testReplica) {
 		r.m = fsm.New(r.engine)
 	}
 	for r.m.Index() < s.reference.Index() {
-		s.applyNextEntry(r.m)
+		s.applyNextEntryToMachine(r.m)
 	}
 }
 

@@ -117,7 +117,7 @@ func TestConnectionWithoutATimelyHelloIsClosed(t *testing.T) {
 				node.openNetwork()
 				n := node.net
 				defer n.Close()
-				n.Serve(echoHandler)
+				n.Serve(echoFenceNumberHandler)
 
 				near, far := net.Pipe()
 				l.conns <- far
@@ -165,7 +165,7 @@ func encodeHello(t testing.TB, kind byte, change func(*peerpb.Hello)) []byte {
 func TestGarbageOnThePeerPortCausesNoPanicOrLeak(t *testing.T) { // not parallel: it counts goroutines
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	nodes := newTestNodes(t, 2)
-	nodes[1].net.Serve(echoHandler)
+	nodes[1].net.Serve(echoFenceNumberHandler)
 
 	good := slices.Clip(encodeHello(t, ConnPeer, nil)) // so that each append makes a copy
 	for i, b := range [][]byte{

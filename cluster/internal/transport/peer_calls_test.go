@@ -25,7 +25,7 @@ func numberedResponse(number int64) *peerpb.Response {
 	return &peerpb.Response{Body: &peerpb.Response_Decision{Decision: &peerpb.Decision{TimeUs: number}}}
 }
 
-func echoHandler(_ context.Context, _ string, req *peerpb.Request) *peerpb.Response {
+func echoFenceNumberHandler(_ context.Context, _ string, req *peerpb.Request) *peerpb.Response {
 	return numberedResponse(req.GetFence().GetBudgetUs())
 }
 
@@ -44,7 +44,7 @@ func TestPeerCallsShareAConnection(t *testing.T) {
 		case <-all:
 		case <-ctx.Done():
 		}
-		return echoHandler(ctx, who, req)
+		return echoFenceNumberHandler(ctx, who, req)
 	})
 
 	var wg sync.WaitGroup
@@ -91,7 +91,7 @@ func TestPeerCallThatNeverLeftReturnsErrNotSent(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 3)
 	n1 := nodes[0].net
-	nodes[1].net.Serve(echoHandler)
+	nodes[1].net.Serve(echoFenceNumberHandler)
 
 	_, err := n1.Call(contextWithTestTimeout(t), nodetest.Address(nodetest.FreePorts(t, 1)), numberedFenceRequest(1))
 	if !errors.Is(err, ErrNotSent) {
@@ -140,7 +140,7 @@ func TestB35_CallCutAfterSendingFailsAndIsNotResent(t *testing.T) {
 			inside <- struct{}{}
 			<-ctx.Done() // ends with the connection
 		}
-		return echoHandler(ctx, "", req)
+		return echoFenceNumberHandler(ctx, "", req)
 	})
 
 	errs := make(chan error, 2)
@@ -183,7 +183,7 @@ func TestPeerCallEndsWithItsContext(t *testing.T) {
 			close(inside)
 			nodetest.Receive(t, release)
 		}
-		return echoHandler(ctx, "", req)
+		return echoFenceNumberHandler(ctx, "", req)
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
@@ -213,7 +213,7 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 			arrived.Store(new(time.Now()))
 			<-ctx.Done()
 		}
-		return echoHandler(ctx, "", req)
+		return echoFenceNumberHandler(ctx, "", req)
 	})
 
 	// The silence counts from the request, so a dial must not take from the time below.
@@ -257,7 +257,7 @@ func TestPeerSilentConnectionIsRetired(t *testing.T) {
 func TestPeerCallRedialsIfConnectionEndsBeforeSending(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
-	nodes[1].net.Serve(echoHandler)
+	nodes[1].net.Serve(echoFenceNumberHandler)
 
 	near, far := net.Pipe()
 	defer far.Close()
@@ -295,7 +295,7 @@ func TestPeerCallRedialsIfConnectionEndsBeforeSending(t *testing.T) {
 func TestPeerCallsReachARestartedNode(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 2)
-	nodes[1].net.Serve(echoHandler)
+	nodes[1].net.Serve(echoFenceNumberHandler)
 	for round := range int64(5) {
 		nodetest.Eventually(t, "a call reaches the restarted node", func() bool {
 			resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(round))
@@ -308,7 +308,7 @@ func TestPeerCallsReachARestartedNode(t *testing.T) {
 			return err == nil
 		})
 		nodes[1].openNetwork()
-		nodes[1].net.Serve(echoHandler)
+		nodes[1].net.Serve(echoFenceNumberHandler)
 	}
 	nodes[1].net.Close()
 }
@@ -322,7 +322,7 @@ func TestPeerRefusesCallsWhenOverloaded(t *testing.T) {
 	nodes[1].net.Serve(func(ctx context.Context, who string, req *peerpb.Request) *peerpb.Response {
 		inside <- struct{}{}
 		nodetest.Receive(t, release)
-		return echoHandler(ctx, who, req)
+		return echoFenceNumberHandler(ctx, who, req)
 	})
 	var wg sync.WaitGroup
 	for range 2 {

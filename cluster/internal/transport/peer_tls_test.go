@@ -84,7 +84,7 @@ func TestPeerTLSCarriesCallsAndRaftTraffic(t *testing.T) {
 	t.Parallel()
 	a := newTestCertAuthority(t)
 	nodes := newTestNodesWith(t, 2, func(n *testNode) { n.cfg.TLS = a.nodeCertificate(n.cfg.NodeID) })
-	nodes[1].net.Serve(echoHandler)
+	nodes[1].net.Serve(echoFenceNumberHandler)
 	if resp, err := nodes[0].net.Call(contextWithTestTimeout(t), nodes[1].addr(), numberedFenceRequest(7)); err != nil ||
 		resp.GetDecision().GetTimeUs() != 7 {
 		t.Errorf("call over TLS = %v, %v; want response 7", resp, err)
@@ -218,7 +218,7 @@ func TestPeerTLSOptionalModeAlsoSpeaksPlaintext(t *testing.T) {
 		}
 	})
 	for _, n := range nodes {
-		n.net.Serve(echoHandler)
+		n.net.Serve(echoFenceNumberHandler)
 	}
 
 	for _, way := range []struct {
