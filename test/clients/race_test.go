@@ -125,7 +125,7 @@ func (s *countingService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-type serviceResponse struct {
+type workInstruction struct {
 	Failed     string         `json:"failed"`
 	Response   jsontext.Value `json:"response"`
 	Broke      bool           `json:"broke"`
@@ -169,7 +169,7 @@ func guardedCallUntilResult(ctx context.Context, c *client.Client, bank string, 
 			}
 			defer res.Body.Close()
 
-			var e serviceResponse
+			var e workInstruction
 			if b, err := io.ReadAll(res.Body); err != nil || json.Unmarshal(b, &e) != nil {
 				return nil, errors.Join(errWorkFailed, err)
 			}

@@ -20,8 +20,8 @@ const auditPage = "../../docs/security/audit.md"
 
 var exportSeed = flag.Uint64("export.seed", 1, "seed of the kills in TestAuditExportLosesNothingUnderKills")
 
-// auditEntry identifies an entry of the audit trail.
-type auditEntry struct {
+// auditEntryID identifies an entry of the audit trail.
+type auditEntryID struct {
 	ClusterID string `json:"clusterId"`
 	Sequence  uint64 `json:"sequence"`
 	Action    string `json:"action"`
@@ -29,11 +29,11 @@ type auditEntry struct {
 }
 
 // readExportedAuditEntries returns the whole lines of an export.
-func readExportedAuditEntries(file string) map[auditEntry]bool {
-	entries := map[auditEntry]bool{}
+func readExportedAuditEntries(file string) map[auditEntryID]bool {
+	entries := map[auditEntryID]bool{}
 	text, _ := os.ReadFile(file)
 	for line := range strings.Lines(string(text)) {
-		var e auditEntry
+		var e auditEntryID
 		if json.Unmarshal([]byte(line), &e) == nil {
 			entries[e] = true
 		}
@@ -42,7 +42,7 @@ func readExportedAuditEntries(file string) map[auditEntry]bool {
 }
 
 // auditTrail returns all entries that the cluster has, as node i shows them.
-func (n *nodesAPI) auditTrail(i int) (all []auditEntry) {
+func (n *nodesAPI) auditTrail(i int) (all []auditEntryID) {
 	n.t.Helper()
 	for cursor := "0"; cursor != ""; {
 		var a *apiResponse
@@ -51,9 +51,9 @@ func (n *nodesAPI) auditTrail(i int) (all []auditEntry) {
 			return a.status == 200
 		})
 		var page struct {
-			Entries    []auditEntry `json:"entries"`
-			NextCursor string       `json:"nextCursor"`
-			ClusterID  string       `json:"clusterId"`
+			Entries    []auditEntryID `json:"entries"`
+			NextCursor string         `json:"nextCursor"`
+			ClusterID  string         `json:"clusterId"`
 		}
 		if err := json.Unmarshal(a.raw, &page); err != nil || page.ClusterID == "" {
 			n.t.Fatalf("GET /v1/audit: got %s (%v), want a page with a cluster id", a, err)
@@ -91,7 +91,7 @@ func (r *auditExportRunner) cancelKeys(i, count int) {
 			items = append(items, map[string]any{"op": "cancel", "key": fmt.Sprintf("order-%06d", r.keys), "reason": "withdrawn"})
 		}
 		nodetest.Eventually(r.t, "a batch is decided", func() bool {
-			a := r.call(i, "default", "batch", map[string]any{"operations": items})
+			a := r.callOperation(i, "default", "batch", map[string]any{"operations": items})
 			return a.status == 200 && !slices.ContainsFunc(a.batchResults(r.t), func(item *apiResponse) bool { return item.status != 200 })
 		})
 	}
@@ -125,7 +125,7 @@ func (r *auditExportRunner) killMidWriteAndRestart(i int) {
 }
 
 // awaitEntriesExported returns when the file has each of the entries.
-func (r *auditExportRunner) awaitEntriesExported(entries []auditEntry) {
+func (r *auditExportRunner) awaitEntriesExported(entries []auditEntryID) {
 	r.t.Helper()
 	nodetest.Eventually(r.t, "the file has every entry", func() bool {
 		exported := readExportedAuditEntries(r.file)

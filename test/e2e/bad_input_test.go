@@ -12,16 +12,16 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// dumpStoredState returns all stored state that callers can see, apart from counted replays.
-func (n *nodesAPI) dumpStoredState(namespaces ...string) string {
+// dumpStateVisibleThroughAPI returns all stored state that callers can see, apart from counted replays.
+func (n *nodesAPI) dumpStateVisibleThroughAPI(namespaces ...string) string {
 	n.t.Helper()
 	var b strings.Builder
 	for _, path := range []string{"/v1/namespaces", "/v1/audit"} {
-		b.Write(n.mustStatus(200, n.get(0, path)).raw)
+		b.Write(n.requireResponseStatus(200, n.get(0, path)).raw)
 		b.WriteByte('\n')
 	}
 	for _, ns := range namespaces {
-		b.Write(n.mustStatus(200, n.get(0, "/v1/namespaces/"+ns+"/records?limit=1000")).raw)
+		b.Write(n.requireResponseStatus(200, n.get(0, "/v1/namespaces/"+ns+"/records?limit=1000")).raw)
 		b.WriteByte('\n')
 	}
 	return b.String()
@@ -89,14 +89,14 @@ func TestBadInputGetsAClearProblemAndStoresNothing(t *testing.T) {
 	n := startDevCluster(t)
 	leader := n.awaitLeader()
 	bc := &badInputChecker{t, n, []int{(leader + 1) % 3, leader}}
-	token := n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
-	before := n.dumpStoredState("default")
+	token := n.requireResponseStatus(201, n.callOperation(0, "default", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
+	before := n.dumpStateVisibleThroughAPI("default")
 	t.Run("keys", bc.checkBadKeys)
 	t.Run("bodies", func(t *testing.T) { (&badInputChecker{t, n, bc.targets}).checkBadBodies(token) })
 	t.Run("media", func(t *testing.T) { (&badInputChecker{t, n, bc.targets}).checkBadHeadersAndSize() })
 	t.Run("paths", func(t *testing.T) { (&badInputChecker{t, n, bc.targets}).checkBadPaths() })
 	t.Run("malformed HTTP", func(t *testing.T) { (&badInputChecker{t, n, bc.targets}).checkMalformedHTTP() })
-	if after := n.dumpStoredState("default"); after != before {
+	if after := n.dumpStateVisibleThroughAPI("default"); after != before {
 		t.Errorf("refused calls changed the stored state to\n%s\nwant\n%s", after, before)
 	}
 	n.awaitSameState(0, 1, 2)

@@ -131,7 +131,7 @@ func (c *diskCluster) checkHangUpOnReserves(t *testing.T, round int) {
 		node := (leader + 1 + k%2) % 3
 		var a *apiResponse
 		for a == nil || a.status == 0 || a.status == 503 {
-			a = c.call(node, "default", "reserve", ask(k), "Onced-Timeout", "2s")
+			a = c.callOperation(node, "default", "reserve", ask(k), "Onced-Timeout", "2s")
 		}
 		switch token, there := before[k]; {
 		case a.status != 201 || a.Attempt != 1 || a.AttemptID != attempt(k):
@@ -143,7 +143,7 @@ func (c *diskCluster) checkHangUpOnReserves(t *testing.T, round int) {
 		}
 
 		// Another attempt finds it held, whoever held it first.
-		if a := c.call((leader+1)%3, "default", "reserve", map[string]any{"key": key(k), "attemptId": "another-attempt-0001", "request": k}); a.status != 409 {
+		if a := c.callOperation((leader+1)%3, "default", "reserve", map[string]any{"key": key(k), "attemptId": "another-attempt-0001", "request": k}); a.status != 409 {
 			t.Errorf("another attempt at the claimed key %s: got %s, want 409", key(k), a)
 		}
 	}
@@ -177,7 +177,7 @@ func TestReserveOfADisconnectedCallerClaimsNothing(t *testing.T) {
 		}
 		key := func(k int) string { return fmt.Sprintf("left-%s-%04d", who, k) }
 		const answered = `onced_request_duration_seconds_count{operation="reserve"}`
-		c.mustStatus(201, c.call(stopped, "default", "reserve", map[string]any{"key": key(many + 1)}))
+		c.requireResponseStatus(201, c.callOperation(stopped, "default", "reserve", map[string]any{"key": key(many + 1)}))
 		before := c.metric(stopped, answered)
 
 		c.proc[stopped].Signal(syscall.SIGSTOP)

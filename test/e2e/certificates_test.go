@@ -98,7 +98,7 @@ func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 	m, _ := deployWithoutSystemd(t)
 	end := m.startLoadWithoutRetries()
 	old := m.presentedCert(0, "4747")
-	m.shell(commandBlocks(t, clusterPage, "Renew the certificates")[0])
+	m.runOnAdminMachine(commandBlocks(t, clusterPage, "Renew the certificates")[0])
 	var now [3]string
 	for i := range 3 {
 		b, err := os.ReadFile(filepath.Join(m.home(i), fmt.Sprintf("n%d/tls/node.crt", i+1)))
@@ -141,7 +141,7 @@ func TestInterNodePortRefusesUnauthenticatedPeers(t *testing.T) {
 		nodetest.SkipForMissing(t, "openssl")
 	}
 	m, _ := deployWithoutSystemd(t)
-	m.shell("onced init --client gateway-eu; onced init --dir other n1=10.0.0.1")
+	m.runOnAdminMachine("onced init --client gateway-eu; onced init --dir other n1=10.0.0.1")
 
 	clusterDir := filepath.Join(m.dir, "onced-cluster")
 	ca, err := pki.ReadAuthority(pki.Pair{Cert: mustBytes(os.ReadFile(clusterDir + "/ca/ca.crt")), Key: mustBytes(os.ReadFile(clusterDir + "/ca/ca.key"))})
@@ -159,7 +159,7 @@ func TestInterNodePortRefusesUnauthenticatedPeers(t *testing.T) {
 	}
 
 	m.awaitBackups() // each costs a line and a log entry
-	before := m.shell(". ./onced-cluster/admin/env.sh; onced node ls | grep leader")
+	before := m.runOnAdminMachine(". ./onced-cluster/admin/env.sh; onced node ls | grep leader")
 	log := &m.proc[0].Stderr
 	for _, x := range []struct{ cert, want string }{
 		{"", "no certificate was presented"},
@@ -171,7 +171,7 @@ func TestInterNodePortRefusesUnauthenticatedPeers(t *testing.T) {
 		at := m.host(0) + ":4748"
 		lines := strings.Count(log.String(), "\n")
 		if x.cert == "plaintext" {
-			m.shell("exec 3<>/dev/tcp/10.0.0.1/4748; printf R >&3; cat <&3")
+			m.runOnAdminMachine("exec 3<>/dev/tcp/10.0.0.1/4748; printf R >&3; cat <&3")
 		} else {
 			args := []string{"s_client", "-connect", at}
 			if x.cert != "" {
@@ -195,7 +195,7 @@ func TestInterNodePortRefusesUnauthenticatedPeers(t *testing.T) {
 		}
 	}
 
-	if after := m.shell(". ./onced-cluster/admin/env.sh; onced node ls | grep leader"); after != before {
+	if after := m.runOnAdminMachine(". ./onced-cluster/admin/env.sh; onced node ls | grep leader"); after != before {
 		t.Errorf("refused peers changed the leader's line in node ls to %s, want %s", after, before)
 	}
 }

@@ -250,7 +250,7 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 		if _, err := c.runGuarded(newSampleCall("export:other:1", 1), &ran, sampleWorkResult{4711}, nil); err != nil {
 			t.Fatal(err)
 		}
-		a := c.call(1, "default", "reserve", map[string]any{"key": "export:other:1", "operation": "export.generate", "request": 2})
+		a := c.callOperation(1, "default", "reserve", map[string]any{"key": "export:other:1", "operation": "export.generate", "request": 2})
 		if a.Code != "idempotency_key_conflict" || strings.Contains(string(a.raw), "4711") {
 			t.Errorf("reserve with another request: got %s, want a conflict without the first response", a)
 		}
@@ -267,7 +267,7 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 			_, err := c.runGuarded(call, &ran, two, nil)
 			return errors.Is(err, client.ErrExpired)
 		})
-		c.mustStatus(200, c.do(0, "POST", "/v1/sweep", ""))
+		c.requireResponseStatus(200, c.do(0, "POST", "/v1/sweep", ""))
 		if _, err := c.runGuarded(call, &ran, two, nil); !errors.Is(err, client.ErrExpired) || ran.Load() != 1 {
 			t.Errorf("Do of an expired key after a sweep: got %v and %d runs, want ErrExpired and 1 run", err, ran.Load())
 		}
@@ -387,7 +387,7 @@ func TestCore_MetricsCountEachOutcome(t *testing.T) {
 	}
 
 	nodetest.Eventually(t, "idempotency.swept: a sweep reports its count, and the key is expired", func() bool {
-		a := c.mustStatus(200, c.do(0, "POST", "/v1/sweep", ""))
+		a := c.requireResponseStatus(200, c.do(0, "POST", "/v1/sweep", ""))
 		return strings.Contains(string(a.raw), `"removed"`) && c.readRecord(0, "default", "telemetry:1").Status == "expired"
 	})
 }

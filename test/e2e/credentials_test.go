@@ -36,7 +36,7 @@ func (n *nodesAPI) doWithToken(token string, i int, method, path, text string) *
 // createToken creates a credential through node i, and returns its API token once all nodes know it.
 func (n *nodesAPI) createToken(i int, name, role string, namespaces ...string) string {
 	n.t.Helper()
-	a := n.mustStatus(201, n.do(i, "POST", "/v1/tokens", toJSON(map[string]any{"name": name, "role": role, "namespaces": namespaces})))
+	a := n.requireResponseStatus(201, n.do(i, "POST", "/v1/tokens", toJSON(map[string]any{"name": name, "role": role, "namespaces": namespaces})))
 	var made struct {
 		Secret string `json:"secret"`
 	}
@@ -84,12 +84,12 @@ func TestTokenRevokedUnderLoadClaimsNothing(t *testing.T) {
 		})
 	}
 	nodetest.Eventually(t, "the token is in use", func() bool { return calls.Load() > 200 })
-	gone := c.mustStatus(204, c.do(0, "DELETE", "/v1/tokens/gateway", ""))
+	gone := c.requireResponseStatus(204, c.do(0, "DELETE", "/v1/tokens/gateway", ""))
 	removed.Store(time.Now().UnixNano())
 	for i := range 3 {
-		c.mustStatus(200, c.get(i, "/v1/namespaces/payments?consistency=local&minIndex="+strconv.FormatUint(gone.logIndex(), 10)))
-		c.mustStatus(401, c.doWithToken(token, i, "GET", "/v1/namespaces/payments", ""))
-		c.mustStatus(200, c.doWithToken(other, i, "GET", "/v1/namespaces/payments", ""))
+		c.requireResponseStatus(200, c.get(i, "/v1/namespaces/payments?consistency=local&minIndex="+strconv.FormatUint(gone.logIndex(), 10)))
+		c.requireResponseStatus(401, c.doWithToken(token, i, "GET", "/v1/namespaces/payments", ""))
+		c.requireResponseStatus(200, c.doWithToken(other, i, "GET", "/v1/namespaces/payments", ""))
 	}
 	stop.Store(true)
 	load.Wait()
@@ -104,9 +104,9 @@ func TestTokenRevokedUnderLoadClaimsNothing(t *testing.T) {
 	var texts bytes.Buffer
 	for i := range 3 {
 		a := c.get(i, "/metrics")
-		texts.Write(c.mustStatus(http.StatusOK, a).raw)
-		texts.Write(c.mustStatus(http.StatusOK, c.get(i, "/v1/audit?limit=1000")).raw)
-		texts.Write(c.mustStatus(http.StatusOK, c.get(i, "/v1/tokens")).raw)
+		texts.Write(c.requireResponseStatus(http.StatusOK, a).raw)
+		texts.Write(c.requireResponseStatus(http.StatusOK, c.get(i, "/v1/audit?limit=1000")).raw)
+		texts.Write(c.requireResponseStatus(http.StatusOK, c.get(i, "/v1/tokens")).raw)
 		texts.WriteString(c.proc[i].Stderr.String())
 	}
 	c.stopAll()
@@ -140,16 +140,16 @@ func TestCredentialsOutliveARestart(t *testing.T) {
 	c := startClusterWithNamespaces(t)
 	token := c.createToken(0, "reader", "read", "payments")
 	root := c.createToken(0, "second", "admin", "*")
-	c.mustStatus(204, c.doWithToken(root, 1, "DELETE", "/v1/tokens/admin", ""))
+	c.requireResponseStatus(204, c.doWithToken(root, 1, "DELETE", "/v1/tokens/admin", ""))
 	c.stopAll()
 	c.startAll()
 	c.awaitReady(0, 1, 2)
 	for i := range 3 {
-		c.mustStatus(401, c.get(i, "/v1/tokens"))
-		c.mustStatus(200, c.doWithToken(token, i, "GET", "/v1/namespaces/payments", ""))
-		c.mustStatus(403, c.doWithToken(token, i, "GET", "/v1/namespaces/refunds", ""))
-		c.mustStatus(401, c.do(i, "GET", "/v1/namespaces/payments", "", "-", "Authorization"))
-		c.mustStatus(200, c.doWithToken(root, i, "GET", "/v1/tokens", ""))
+		c.requireResponseStatus(401, c.get(i, "/v1/tokens"))
+		c.requireResponseStatus(200, c.doWithToken(token, i, "GET", "/v1/namespaces/payments", ""))
+		c.requireResponseStatus(403, c.doWithToken(token, i, "GET", "/v1/namespaces/refunds", ""))
+		c.requireResponseStatus(401, c.do(i, "GET", "/v1/namespaces/payments", "", "-", "Authorization"))
+		c.requireResponseStatus(200, c.doWithToken(root, i, "GET", "/v1/tokens", ""))
 	}
 }
 
@@ -197,11 +197,11 @@ func TestGatewayAndExecPickUpARotatedTokenFile(t *testing.T) {
 	var next struct {
 		Secret string `json:"secret"`
 	}
-	a := c.mustStatus(200, c.do(0, "POST", "/v1/tokens/gateway/rotate", `{"overlap":"0s"}`))
+	a := c.requireResponseStatus(200, c.do(0, "POST", "/v1/tokens/gateway/rotate", `{"overlap":"0s"}`))
 	if err := json.Unmarshal(a.raw, &next); err != nil {
 		t.Fatal(err)
 	}
-	c.mustStatus(200, c.get(1, "/v1/namespaces/payments?minIndex="+strconv.FormatUint(a.logIndex(), 10)))
+	c.requireResponseStatus(200, c.get(1, "/v1/namespaces/payments?minIndex="+strconv.FormatUint(a.logIndex(), 10)))
 	if got, code := pay("payment-0002"), exec("job-0002"); got != 503 || code != 125 {
 		t.Errorf("with the old token after its rotation: gateway status %d, exec exit %d, want 503 and 125", got, code)
 	}

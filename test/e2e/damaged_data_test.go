@@ -37,7 +37,7 @@ func TestB09_NodeWithLostDataRefusesToStart(t *testing.T) {
 	t.Parallel()
 	c := startSecureCluster(t)
 	const held = `{"key":"damage-key-0001","attemptId":"attempt-0123456789","lease":"10m"}`
-	token := c.mustStatus(201, c.do(0, "POST", "/v1/namespaces/default/reserve", held)).Token
+	token := c.requireResponseStatus(201, c.do(0, "POST", "/v1/namespaces/default/reserve", held)).Token
 	check := func(i int, when string) {
 		t.Helper()
 		if a := c.do(i, "POST", "/v1/namespaces/default/reserve", held); a.status != 201 || a.Token != token || !*a.Resumed {
@@ -114,7 +114,7 @@ func TestCorruptLogEntryHaltsOnlyItsNode(t *testing.T) {
 	var tokens [many]string
 	for k := range many {
 		key := fmt.Sprintf("flipped-key-%04d", k)
-		tokens[k] = c.mustStatus(201, c.call(k%3, "default", "reserve", map[string]any{"key": key, "attemptId": "attempt-0123456789", "lease": "10m"})).Token
+		tokens[k] = c.requireResponseStatus(201, c.callOperation(k%3, "default", "reserve", map[string]any{"key": key, "attemptId": "attempt-0123456789", "lease": "10m"})).Token
 	}
 	c.awaitSameState(0, 1, 2)
 
@@ -129,7 +129,7 @@ func TestCorruptLogEntryHaltsOnlyItsNode(t *testing.T) {
 		// A second start is refused too.
 		c.start(i)
 		c.wantStartRefused(t, i, 70, "damaged")
-		a := c.call((i+1)%3, "default", "reserve", map[string]any{"key": fmt.Sprintf("flipped-more-%04d", round), "lease": "10m"})
+		a := c.callOperation((i+1)%3, "default", "reserve", map[string]any{"key": fmt.Sprintf("flipped-more-%04d", round), "lease": "10m"})
 		if a.status != 201 {
 			t.Errorf("reserve while the damaged node is down: got %s, want 201", a)
 		}

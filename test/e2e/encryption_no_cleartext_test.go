@@ -48,7 +48,7 @@ func TestNoFileHasAnEncryptedResponseInClear(t *testing.T) {
 	for i := range 3 {
 		others[fmt.Sprint("events of node ", i)] = c.readEventsUntilCommitOf(i, "secret-batch")
 		for _, path := range []string{"/v1/audit", "/v1/cluster", "/metrics"} {
-			others[fmt.Sprint(path, " of node ", i)] = c.mustStatus(200, c.get(i, path)).raw
+			others[fmt.Sprint(path, " of node ", i)] = c.requireResponseStatus(200, c.get(i, path)).raw
 		}
 	}
 	c.stopAll()
@@ -89,10 +89,10 @@ func (c *encryptedCluster) storeResponseByEachOperation(name string) (texts []st
 		texts = append(texts, value, member)
 		response := map[string]any{"card": strings.Repeat(value, 20), member: map[string]any{"password": "hunter2"}}
 
-		token := c.mustStatus(201, c.reserve(node, key)).Token
+		token := c.requireResponseStatus(201, c.reserve(node, key)).Token
 		body := map[string]any{"key": key, "token": token, "response": response}
 		if op == "resolve" || op == "settle" {
-			c.mustStatus(200, c.callWithRetries(node, "default", "doubt", map[string]any{"key": key, "token": token}))
+			c.requireResponseStatus(200, c.callWithRetries(node, "default", "doubt", map[string]any{"key": key, "token": token}))
 		}
 
 		switch op {
@@ -101,16 +101,16 @@ func (c *encryptedCluster) storeResponseByEachOperation(name string) (texts []st
 		case "resolve":
 			maps.Copy(body, map[string]any{"verdict": "committed", "reason": "looked", "actor": "ann"})
 		case "settle":
-			c.mustStatus(200, c.callWithRetries(node, "default", "hold", map[string]any{"reason": "import"}))
+			c.requireResponseStatus(200, c.callWithRetries(node, "default", "hold", map[string]any{"reason": "import"}))
 			body = map[string]any{"reason": "import", "outcomes": []any{map[string]any{"key": key, "verdict": "committed", "response": response}}}
 		case "batch":
 			body["op"] = "commit"
 			body = map[string]any{"operations": []any{body}}
 		}
 
-		c.mustStatus(200, c.callWithRetries(node, "default", op, body))
-		c.mustStatus(200, c.callWithRetries(node, "default", "open", map[string]any{"reason": "imported"}))
-		if replay := c.mustStatus(200, c.reserve((node+1)%3, key)); !bytes.Contains(replay.raw, []byte(value)) {
+		c.requireResponseStatus(200, c.callWithRetries(node, "default", op, body))
+		c.requireResponseStatus(200, c.callWithRetries(node, "default", "open", map[string]any{"reason": "imported"}))
+		if replay := c.requireResponseStatus(200, c.reserve((node+1)%3, key)); !bytes.Contains(replay.raw, []byte(value)) {
 			c.t.Fatalf("replay of %s: got %s, want a response with %q", key, replay, value)
 		}
 	}

@@ -89,7 +89,7 @@ func firstEncryptionKeyID(keys string) string {
 func (c *encryptedCluster) callWithRetries(i int, ns, op string, members map[string]any) (a *apiResponse) {
 	c.t.Helper()
 	nodetest.Eventually(c.t, op+" is decided", func() bool {
-		a = c.call(i, ns, op, members)
+		a = c.callOperation(i, ns, op, members)
 		return a.err == nil && (a.status != 503 || strings.Contains(a.Detail, "lacks the current"))
 	})
 	return a
@@ -151,7 +151,7 @@ func TestNodeWithoutItsEncryptionKeyRunsNothingTwice(t *testing.T) {
 	c.rotateEncryptionKey(0, 1, 2)
 	first := firstEncryptionKeyID(c.keys)
 	wantReceipt("order-first", 0)
-	token := c.mustStatus(201, c.reserve(0, "order-open")).Token
+	token := c.requireResponseStatus(201, c.reserve(0, "order-open")).Token
 
 	// The leader keeps a key that has left its file, but does not get the next one.
 	old := c.awaitLeader()
@@ -179,8 +179,8 @@ func TestNodeWithoutItsEncryptionKeyRunsNothingTwice(t *testing.T) {
 	if _, err := c.chargeWithFailOpen("order-open", &runs, old); err == nil {
 		t.Error("a key that another attempt holds was not refused")
 	}
-	c.mustStatus(503, c.reserve(old, "order-second"))
-	c.mustStatus(503, c.callWithRetries(old, "default", "commit", map[string]any{"key": "order-open", "token": token, "response": 1}))
+	c.requireResponseStatus(503, c.reserve(old, "order-second"))
+	c.requireResponseStatus(503, c.callWithRetries(old, "default", "commit", map[string]any{"key": "order-open", "token": token, "response": 1}))
 	wantReceipt("order-second", old, next)
 
 	c.writeKeyFiles(c.keys+key, old)
@@ -261,14 +261,14 @@ func TestRepeatedCommitIsRecognizedAfterEncryptionKeyRotation(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithKeyFiles(t)
 	c.rotateEncryptionKey(0, 1, 2)
-	commit := map[string]any{"key": "order-0001", "token": c.mustStatus(201, c.reserve(0, "order-0001")).Token, "response": 123456}
-	c.mustStatus(200, c.callWithRetries(0, "default", "commit", commit))
+	commit := map[string]any{"key": "order-0001", "token": c.requireResponseStatus(201, c.reserve(0, "order-0001")).Token, "response": 123456}
+	c.requireResponseStatus(200, c.callWithRetries(0, "default", "commit", commit))
 	c.rotateEncryptionKey(0, 1, 2)
 	for i := range 3 {
 		commit["response"] = 123456
-		c.mustStatus(200, c.callWithRetries(i, "default", "commit", commit))
+		c.requireResponseStatus(200, c.callWithRetries(i, "default", "commit", commit))
 		commit["response"] = 123457
-		c.mustStatus(409, c.callWithRetries(i, "default", "commit", commit))
+		c.requireResponseStatus(409, c.callWithRetries(i, "default", "commit", commit))
 	}
 }
 
@@ -298,7 +298,7 @@ func TestRestoreWarnsThatANewerEncryptionKeyIsNotActive(t *testing.T) {
 func TestStrictFIPSModeRefusesAnEncryptionKeyFile(t *testing.T) {
 	t.Parallel()
 	m := newFakeMachines(t)
-	out := m.shell(`onced init --encrypt n1=10.0.0.1
+	out := m.runOnAdminMachine(`onced init --encrypt n1=10.0.0.1
 GODEBUG=fips140=on onced config validate --config onced-cluster/n1/onced.toml
 GODEBUG=fips140=only timeout 60 onced server --config onced-cluster/n1/onced.toml || echo exit $?`)
 	for _, want := range []string{"ok: node n1", "cannot be encrypted with GODEBUG=fips140=only", "exit 78"} {
@@ -311,7 +311,7 @@ GODEBUG=fips140=only timeout 60 onced server --config onced-cluster/n1/onced.tom
 func TestJoinStepsLeaveNoPlainKeyFileBesideASystemdCredential(t *testing.T) {
 	t.Parallel()
 	s := &systemdDeployment{fakeMachines: newFakeMachines(t)}
-	steps := strings.NewReplacer("systemctl stop onced\n", "", "systemctl start onced\n", "").Replace(s.runbookCommandsFor(taskJoin))
+	steps := strings.NewReplacer("systemctl stop onced\n", "", "systemctl start onced\n", "").Replace(s.recoveryTaskCommands(taskJoin))
 	for sealed, want := range map[string]string{"encryption.keys.cred": "", "other": "./etc/onced/encryption.keys\n"} {
 		s.asRoot(2, "rm -rf etc n3; mkdir -p n3 /etc/onced; touch n3/encryption.keys /etc/onced/"+sealed)
 		if got := s.asRoot(2, steps+"find . -name encryption.keys | sort"); got != want {
@@ -326,7 +326,7 @@ func TestRunbookTurnsEncryptionOnAndRotates(t *testing.T) {
 	m, _ := deployWithoutSystemd(t)
 	wantOutput := func(commands string, all ...string) {
 		t.Helper()
-		out := m.shell(asAdmin + commands)
+		out := m.runOnAdminMachine(asAdmin + commands)
 		for _, want := range all {
 			if !strings.Contains(out, want) {
 				t.Fatalf("running\n%s\nwant %q in the output:\n%s", commands, want, out)
@@ -339,7 +339,7 @@ func TestRunbookTurnsEncryptionOnAndRotates(t *testing.T) {
 	steps := manual.Read(t, encryptionPage).Section("Turn it on").Introduction().Blocks()
 	wantOutput(report("report-0001")+steps[0].Text, "done")
 	for i, p := range m.proc {
-		m.shell(fmt.Sprintf("cat >>10.0.0.%d/n%[1]d/onced.toml <<END\n%sEND", i+1, steps[1].Text))
+		m.runOnAdminMachine(fmt.Sprintf("cat >>10.0.0.%d/n%[1]d/onced.toml <<END\n%sEND", i+1, steps[1].Text))
 		p.Signal(syscall.SIGTERM)
 		p.WaitForExit()
 		m.start(i, "onced server --config n1/onced.toml")
@@ -359,7 +359,7 @@ func TestRunbookTurnsEncryptionOnAndRotates(t *testing.T) {
 func TestInitMakesAnEncryptionKey(t *testing.T) {
 	t.Parallel()
 	m := newFakeMachines(t)
-	out := m.shell(`onced init --encrypt n1=10.0.0.1 n2=10.0.0.2
+	out := m.runOnAdminMachine(`onced init --encrypt n1=10.0.0.1 n2=10.0.0.2
 cmp onced-cluster/{,n2/}encryption.keys
 stat -c 'mode %a' onced-cluster/{,n2/}encryption.keys | uniq
 onced config validate --config onced-cluster/n2/onced.toml

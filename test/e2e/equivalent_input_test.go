@@ -17,19 +17,19 @@ func TestEquivalentSpellingsNameTheSameKeyOrRequest(t *testing.T) {
 			strings.Repeat("k", 7) + string(rune('0'+i)), strings.Repeat("k", 255) + string(rune('0'+i)),
 			keyAlphabet[:40] + string(rune('0'+i)), keyAlphabet[40:] + string(rune('0'+i)), "........" + string(rune('0'+i)),
 		} {
-			token := n.mustStatus(201, n.call(i, "default", "reserve", map[string]any{"key": key, "attemptId": attempt})).Token
+			token := n.requireResponseStatus(201, n.callOperation(i, "default", "reserve", map[string]any{"key": key, "attemptId": attempt})).Token
 			for what, headers := range map[string][]string{
 				"bare": {"Idempotency-Key", key}, "quoted": {"Idempotency-Key", `"` + key + `"`}, "spaced": {"Idempotency-Key", "  " + key + "\t"},
 			} {
-				a := n.call((i+1)%3, "default", "reserve", map[string]any{"attemptId": attempt}, headers...)
+				a := n.callOperation((i+1)%3, "default", "reserve", map[string]any{"attemptId": attempt}, headers...)
 				if a.status != 201 || a.Token != token || !*a.Resumed || a.header.Get("Idempotency-Key") != key {
 					t.Errorf("%s header key %s: %s, want the grant %s", what, key, a, token)
 				}
-				if a := n.call((i+2)%3, "default", "reserve", map[string]any{"key": key, "attemptId": attempt}, headers...); a.Token != token {
+				if a := n.callOperation((i+2)%3, "default", "reserve", map[string]any{"key": key, "attemptId": attempt}, headers...); a.Token != token {
 					t.Errorf("reserve with the body and a %s header naming key %s: got %s, want the grant %s", what, key, a, token)
 				}
 			}
-			if a := n.call(i, "default", "reserve", map[string]any{"idempotencyKey": key, "attemptId": attempt}); a.Token != token {
+			if a := n.callOperation(i, "default", "reserve", map[string]any{"idempotencyKey": key, "attemptId": attempt}); a.Token != token {
 				t.Errorf("reserve with idempotencyKey %s: got %s, want the grant %s", key, a, token)
 			}
 
@@ -63,7 +63,7 @@ func TestEquivalentSpellingsNameTheSameKeyOrRequest(t *testing.T) {
 			return n.do(i%3, "POST", "/v1/namespaces/default/reserve", `{"key":"`+key+`"`+request+`}`)
 		}
 
-		n.mustStatus(201, ask(k, c.first[0]))
+		n.requireResponseStatus(201, ask(k, c.first[0]))
 		for i, same := range c.same {
 			if a := ask(k+i, same); a.status != 409 || a.Code != "idempotency_in_flight" {
 				t.Errorf("%s after %s: %s, want the same request", same, c.first[0], a)

@@ -51,13 +51,13 @@ func (c *diskCluster) checkStateSurvivesFullRestart(t *testing.T, acks []ackedCo
 		return c.do(i, "POST", "/v1/namespaces/default/reserve", `{"key":"`+key+`","attemptId":"`+attempt+`"`+more+`}`)
 	}
 
-	held := c.mustStatus(201, reserve(0, "stopped-held-0001", mine, `,"lease":"10m"`))
-	lapsed := c.mustStatus(201, reserve(1, "stopped-lapsed-0001", mine, `,"lease":"1ms"`))
-	expired := c.mustStatus(201, reserve(2, "stopped-expired-0001", mine, `,"ttl":"1ms"`))
-	c.mustStatus(200, c.call(0, "default", "commit", map[string]any{"key": "stopped-expired-0001", "token": expired.Token, "response": 1}))
-	c.mustStatus(200, c.call(0, "default", "cancel", map[string]any{"key": "stopped-cancelled-0001", "reason": "r"}))
-	newest := c.mustStatus(201, reserve(0, "stopped-released-0001", mine, ""))
-	c.mustStatus(200, c.call(0, "default", "release", map[string]any{"key": "stopped-released-0001", "token": newest.Token}))
+	held := c.requireResponseStatus(201, reserve(0, "stopped-held-0001", mine, `,"lease":"10m"`))
+	lapsed := c.requireResponseStatus(201, reserve(1, "stopped-lapsed-0001", mine, `,"lease":"1ms"`))
+	expired := c.requireResponseStatus(201, reserve(2, "stopped-expired-0001", mine, `,"ttl":"1ms"`))
+	c.requireResponseStatus(200, c.callOperation(0, "default", "commit", map[string]any{"key": "stopped-expired-0001", "token": expired.Token, "response": 1}))
+	c.requireResponseStatus(200, c.callOperation(0, "default", "cancel", map[string]any{"key": "stopped-cancelled-0001", "reason": "r"}))
+	newest := c.requireResponseStatus(201, reserve(0, "stopped-released-0001", mine, ""))
+	c.requireResponseStatus(200, c.callOperation(0, "default", "release", map[string]any{"key": "stopped-released-0001", "token": newest.Token}))
 
 	nodetest.Eventually(t, "ttl and lease are over", func() bool {
 		return c.readRecord(0, "default", "stopped-expired-0001").Status == "expired" &&
@@ -109,7 +109,7 @@ func (c *diskCluster) checkStateSurvivesFullRestart(t *testing.T, acks []ackedCo
 			if a := reserve(i, "stopped-held-0001", mine, ""); a.status != 201 || a.Token != held.Token || !*a.Resumed {
 				t.Errorf("%v: the holder's reserve through n%d: got %s, want 201, resumed, token %s", how, i+1, a, held.Token)
 			}
-			fresh := c.mustStatus(201, reserve(i, fmt.Sprintf("stopped-fresh-%d-%d", i, how), mine, ""))
+			fresh := c.requireResponseStatus(201, reserve(i, fmt.Sprintf("stopped-fresh-%d-%d", i, how), mine, ""))
 			if !isHigherToken(fresh.Token, newest.Token) {
 				t.Errorf("%v: fencing token after the restart = %s, want one above %s", how, fresh.Token, newest.Token)
 			}
@@ -118,8 +118,8 @@ func (c *diskCluster) checkStateSurvivesFullRestart(t *testing.T, acks []ackedCo
 	}
 
 	// The holder of the lapsed claim can still commit it.
-	c.mustStatus(200, c.call(2, "default", "commit", map[string]any{"key": "stopped-lapsed-0001", "token": lapsed.Token}))
-	c.mustStatus(200, reserve(1, "stopped-lapsed-0001", other, ""))
+	c.requireResponseStatus(200, c.callOperation(2, "default", "commit", map[string]any{"key": "stopped-lapsed-0001", "token": lapsed.Token}))
+	c.requireResponseStatus(200, reserve(1, "stopped-lapsed-0001", other, ""))
 }
 
 // TestPausedLeaderDecidesNothingStaleWhenItResumes: a paused leader is replaced, and decides nothing from
@@ -133,9 +133,9 @@ func TestPausedLeaderDecidesNothingStaleWhenItResumes(t *testing.T) {
 		next := (old + 1) % 3
 		key := func(k int) string { return fmt.Sprintf("paused-%d-%04d", round, k) }
 		const mine, other = "attempt-0123456789", "attempt-9876543210"
-		held := c.mustStatus(201, c.call(next, "rerun-ns", "reserve", map[string]any{"key": key(0), "attemptId": mine, "lease": "500ms"}))
-		settledKey := c.mustStatus(201, c.call(next, "default", "reserve", map[string]any{"key": key(0), "attemptId": mine}))
-		c.mustStatus(200, c.call(next, "default", "commit", map[string]any{"key": key(0), "token": settledKey.Token, "response": 1}))
+		held := c.requireResponseStatus(201, c.callOperation(next, "rerun-ns", "reserve", map[string]any{"key": key(0), "attemptId": mine, "lease": "500ms"}))
+		settledKey := c.requireResponseStatus(201, c.callOperation(next, "default", "reserve", map[string]any{"key": key(0), "attemptId": mine}))
+		c.requireResponseStatus(200, c.callOperation(next, "default", "commit", map[string]any{"key": key(0), "token": settledKey.Token, "response": 1}))
 		c.awaitSameState(0, 1, 2)
 
 		began := time.Now()
@@ -153,17 +153,17 @@ func TestPausedLeaderDecidesNothingStaleWhenItResumes(t *testing.T) {
 		var seen undecidedCounts
 		var first *apiResponse
 		nodetest.Eventually(t, "a write is acknowledged by the others", func() bool {
-			first = c.call(next, "default", "reserve", map[string]any{"key": key(1), "attemptId": other}, "Onced-Timeout", "300ms")
+			first = c.callOperation(next, "default", "reserve", map[string]any{"key": key(1), "attemptId": other}, "Onced-Timeout", "300ms")
 			return first.status == 201
 		})
 		t.Logf("next acknowledged write %v after the leader was paused", time.Since(began).Round(time.Millisecond))
 		granted := map[int]string{1: first.Token}
 		for k := 2; k <= waiting; k++ {
-			granted[k] = c.call(next, "default", "reserve", map[string]any{"key": key(k), "attemptId": other}).Token
+			granted[k] = c.callOperation(next, "default", "reserve", map[string]any{"key": key(k), "attemptId": other}).Token
 		}
 		var taken *apiResponse
 		nodetest.Eventually(t, "the lapsed claim is taken over", func() bool {
-			taken = c.call((old+2)%3, "rerun-ns", "reserve", map[string]any{"key": key(0), "attemptId": other, "lease": "5m"}, "Onced-Timeout", "1s")
+			taken = c.callOperation((old+2)%3, "rerun-ns", "reserve", map[string]any{"key": key(0), "attemptId": other, "lease": "5m"}, "Onced-Timeout", "1s")
 			return taken.status == 201
 		})
 		if taken.Attempt != 2 || taken.PreviousAttempt == nil || taken.PreviousAttempt.Ended != "lapsed" || !isHigherToken(taken.Token, held.Token) {
@@ -194,7 +194,7 @@ func TestPausedLeaderDecidesNothingStaleWhenItResumes(t *testing.T) {
 			}
 		}
 		// The former leader replays the settled key, and does not grant the others again.
-		if a := c.call(old, "default", "reserve", map[string]any{"key": key(0)}); a.status != 200 {
+		if a := c.callOperation(old, "default", "reserve", map[string]any{"key": key(0)}); a.status != 200 {
 			t.Errorf("reserve of the settled key at the former leader: got %s, want 200", a)
 		}
 		for k := 1; k <= waiting; k++ {

@@ -90,8 +90,8 @@ func openAPIContract(t testing.TB) *openapitest.Contract {
 	return c
 }
 
-// responseBody has the fields of any success or problem response.
-type responseBody struct {
+// decodedResponseBody has the fields of any success or problem response.
+type decodedResponseBody struct {
 	Outcome         string                `json:"outcome"`
 	Token           string                `json:"token"`
 	AttemptID       string                `json:"attemptId"`
@@ -122,7 +122,7 @@ type apiResponse struct {
 	status int
 	header http.Header
 	raw    []byte
-	responseBody
+	decodedResponseBody
 }
 
 // outcomeOrCode is the outcome or the code without its prefixes.
@@ -183,14 +183,14 @@ func (n *nodesAPI) do(i int, method, path, text string, headers ...string) *apiR
 // decodeBody decodes the body if it is JSON.
 func (a *apiResponse) decodeBody() {
 	if ct := a.header.Get("Content-Type"); ct == "application/json" || ct == "application/problem+json" {
-		_ = json.Unmarshal(a.raw, &a.responseBody)
+		_ = json.Unmarshal(a.raw, &a.decodedResponseBody)
 	}
 }
 
 func (n *nodesAPI) get(i int, path string) *apiResponse { return n.do(i, "GET", path, "") }
 
-// call posts an operation in a namespace to node i.
-func (n *nodesAPI) call(i int, ns, op string, members map[string]any, headers ...string) *apiResponse {
+// callOperation posts an operation in a namespace to node i.
+func (n *nodesAPI) callOperation(i int, ns, op string, members map[string]any, headers ...string) *apiResponse {
 	return n.do(i, "POST", "/v1/namespaces/"+ns+"/"+op, toJSON(members), headers...)
 }
 
@@ -202,8 +202,8 @@ func toJSON(v any) string {
 	return string(b)
 }
 
-// mustStatus ends the test unless the response has this status.
-func (n *nodesAPI) mustStatus(status int, a *apiResponse) *apiResponse {
+// requireResponseStatus ends the test unless the response has this status.
+func (n *nodesAPI) requireResponseStatus(status int, a *apiResponse) *apiResponse {
 	n.t.Helper()
 	if a.status != status {
 		n.t.Fatalf("the node responded %s, want status %d", a, status)
@@ -252,7 +252,7 @@ func (n *nodesAPI) batch(i int, ns string, items []map[string]any) []*apiRespons
 	for len(items) > 0 {
 		part := items[:min(len(items), 1000)]
 		items = items[len(part):]
-		a := n.mustStatus(200, n.call(i, ns, "batch", map[string]any{"operations": part}))
+		a := n.requireResponseStatus(200, n.callOperation(i, ns, "batch", map[string]any{"operations": part}))
 		results := a.batchResults(n.t)
 		if len(results) != len(part) {
 			n.t.Fatalf("a batch of %d items has %d results, want one each", len(part), len(results))
@@ -279,7 +279,7 @@ func (a *apiResponse) batchResults(t testing.TB) (out []*apiResponse) {
 	}
 	for _, r := range got.Results {
 		item := &apiResponse{status: r.Status, header: a.header, raw: r.Body}
-		_ = json.Unmarshal(r.Body, &item.responseBody)
+		_ = json.Unmarshal(r.Body, &item.decodedResponseBody)
 		out = append(out, item)
 	}
 	return out
@@ -411,7 +411,7 @@ func withoutField(m map[string]any, name string) map[string]any {
 // metric reads the value of one metric from node i.
 func (n *nodesAPI) metric(i int, name string) float64 {
 	n.t.Helper()
-	return n.parseMetric(i, n.mustStatus(200, n.get(i, "/metrics")), name)
+	return n.parseMetric(i, n.requireResponseStatus(200, n.get(i, "/metrics")), name)
 }
 
 // parseMetric finds the value of one metric in a response of node i to /metrics.

@@ -22,7 +22,7 @@ import (
 func (n *nodesAPI) callUntilDecided(t testing.TB, i int, op string, m map[string]any, seen *undecidedCounts) *apiResponse {
 	deadline := time.Now().Add(60 * time.Second)
 	for ; ; i++ {
-		a := n.call(i%3, "default", op, m, "Onced-Timeout", timeoutForTry(i))
+		a := n.callOperation(i%3, "default", op, m, "Onced-Timeout", timeoutForTry(i))
 		if seen.isDecidedElseCount(t, a, op+" "+toJSON(m)) {
 			return a
 		}
@@ -193,7 +193,7 @@ func (n *nodesAPI) wantCommitsReplayed(t *testing.T, acks []ackedCommit) {
 
 		// Some are also sent as single calls, in case only batches replay them.
 		for k := 0; k < len(acks); k += max(1, len(acks)/50) {
-			a := n.call(i, "default", "reserve", map[string]any{"key": acks[k].key, "request": acks[k].request})
+			a := n.callOperation(i, "default", "reserve", map[string]any{"key": acks[k].key, "request": acks[k].request})
 			if a.status != 200 || string(a.Record.Response) != strconv.Quote(acks[k].response) {
 				t.Errorf("acknowledged commit of %s, from n%d: got %s, want a replay of %q", acks[k].key, i+1, a, acks[k].response)
 			}

@@ -41,8 +41,8 @@ func (m *fakeMachines) withPageAddresses(text string) string {
 	return strings.NewReplacer(m.net, "10.0.0.", m.remoteNet, "10.1.0.").Replace(text)
 }
 
-// shell runs commands of a page on the administrator's machine.
-func (m *fakeMachines) shell(commands string) string {
+// runOnAdminMachine runs commands of a page on the administrator's machine.
+func (m *fakeMachines) runOnAdminMachine(commands string) string {
 	m.t.Helper()
 	bin := cmp.Or(m.binary, nodetest.BuildOnced(m.t))
 	cmd := exec.Command("bash", "-e", "-c", "machines="+m.dir+remoteCommands+m.withTestAddresses(commands))
@@ -90,13 +90,13 @@ func (m *fakeMachines) awaitBackups() {
 // credentials. A follower may confirm a change before it applies it; token ls waits for that.
 func (m *fakeMachines) awaitTokenChangesApplied() {
 	m.t.Helper()
-	m.shell("cd 10.0.0.1; onced token ls --endpoints https://10.0.0.1:4747 --ca-file n1/tls/ca.crt --client-cert n1/tls/node.crt")
+	m.runOnAdminMachine("cd 10.0.0.1; onced token ls --endpoints https://10.0.0.1:4747 --ca-file n1/tls/ca.crt --client-cert n1/tls/node.crt")
 }
 
 // adminToken returns the admin's API token.
 func (m *fakeMachines) adminToken() string {
 	m.t.Helper()
-	return strings.TrimSpace(m.shell(". ./onced-cluster/admin/env.sh; echo $ONCED_TOKEN"))
+	return strings.TrimSpace(m.runOnAdminMachine(". ./onced-cluster/admin/env.sh; echo $ONCED_TOKEN"))
 }
 
 // All machines listen on the same ports, so each test takes the next net.
@@ -117,7 +117,7 @@ func newFakeMachines(t *testing.T) *fakeMachines {
 			t.Fatal(err)
 		}
 	}
-	m.shell("mkdir -p bin deploy/systemd; touch bin/onced deploy/systemd/onced.service") // for scp
+	m.runOnAdminMachine("mkdir -p bin deploy/systemd; touch bin/onced deploy/systemd/onced.service") // for scp
 	return m
 }
 
@@ -149,7 +149,7 @@ func deployWithoutSystemd(t *testing.T) (m *fakeMachines, then string) {
 	if len(typed) < 3 {
 		t.Fatalf("\"Start a cluster\" has %d blocks of commands, want at least 3", len(typed))
 	}
-	if out := m.shell(typed[0]); !strings.Contains(out, "made onced-cluster for cluster c-") {
+	if out := m.runOnAdminMachine(typed[0]); !strings.Contains(out, "made onced-cluster for cluster c-") {
 		t.Errorf("onced init printed %s, want the folder and the cluster name", out)
 	}
 	for i := range 3 {

@@ -21,7 +21,7 @@ func (s *systemdDeployment) runCommandBlocks(blocks ...string) (printed string) 
 	for _, block := range blocks {
 		place, commands, _ := strings.Cut(block, "\n")
 		if !strings.HasPrefix(place, "# on ") {
-			printed = s.shell(asAdmin + block)
+			printed = s.runOnAdminMachine(asAdmin + block)
 			continue
 		}
 		hosts := hostPattern.FindAllString(place, -1)

@@ -41,7 +41,7 @@ func startDeploymentWithBinary(t *testing.T, binary string) *systemdDeployment {
 	s := &systemdDeployment{fakeMachines: newFakeMachines(t)}
 	s.binary = binary
 	page := commandBlocks(t, clusterPage, "Start a cluster")
-	s.shell(page[0])
+	s.runOnAdminMachine(page[0])
 	s.runCommandBlocks(page[1])
 	s.awaitReady()
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -57,8 +57,8 @@ func startDeploymentWithBinary(t *testing.T, binary string) *systemdDeployment {
 
 func (s *systemdDeployment) gatewayURL() string { return "http://" + s.host(0) + ":4780" }
 
-func (s *systemdDeployment) startGateway() {
-	s.shell(asAdmin + "onced ns set payments --caller header:X-User-Id")
+func (s *systemdDeployment) setCallerRuleAndStartGateway() {
+	s.runOnAdminMachine(asAdmin + "onced ns set payments --caller header:X-User-Id")
 	s.restartGateway()
 }
 
@@ -89,7 +89,7 @@ func (s *systemdDeployment) asRoot(i int, commands string) (out string) {
 		case "systemctl enable onced", "systemctl disable onced":
 		case "install -m 644 onced.service /etc/systemd/system/":
 			s.asRoot(i, "test -e onced.service && mkdir -p /etc/systemd/system")
-			if err := os.WriteFile(s.rewritePaths(i, "/etc/systemd/system/onced.service"), []byte(s.unitFile(i)), 0o600); err != nil {
+			if err := os.WriteFile(s.rewritePaths(i, "/etc/systemd/system/onced.service"), []byte(s.unitFileText(i)), 0o600); err != nil {
 				s.t.Fatal(err)
 			}
 		case "systemctl stop onced":
@@ -102,14 +102,14 @@ func (s *systemdDeployment) asRoot(i int, commands string) (out string) {
 		case "systemctl enable --now onced-gateway":
 			s.startGatewayUnit(i)
 		default:
-			out += s.shell("cd " + s.home(i) + "\n" + s.rewritePaths(i, oneUser.Replace(line)))
+			out += s.runOnAdminMachine("cd " + s.home(i) + "\n" + s.rewritePaths(i, oneUser.Replace(line)))
 		}
 	}
 	return out
 }
 
-// unitFile returns the systemd unit as machine i has it.
-func (s *systemdDeployment) unitFile(i int) string {
+// unitFileText returns the systemd unit as machine i has it.
+func (s *systemdDeployment) unitFileText(i int) string {
 	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
 	if err != nil {
 		s.t.Fatal(err)
@@ -125,7 +125,7 @@ func (s *systemdDeployment) killUnit(i int) {
 
 // startUnit starts node i with the command, environment and directories of the unit.
 func (s *systemdDeployment) startUnit(i int) {
-	unit := s.unitFile(i)
+	unit := s.unitFileText(i)
 	values := func(name string) (all []string) {
 		for _, m := range regexp.MustCompile("(?m)^"+name+"=(.*)$").FindAllStringSubmatch(unit, -1) {
 			all = append(all, strings.Fields(m[1])...)
@@ -135,7 +135,7 @@ func (s *systemdDeployment) startUnit(i int) {
 	for _, dir := range values("StateDirectory") {
 		s.asRoot(i, "mkdir -p /var/lib/"+dir)
 	}
-	s.shell(strings.ReplaceAll(strings.Join(values("ExecStartPre"), " "), "chown onced:", "test -d")[1:]) // without its +
+	s.runOnAdminMachine(strings.ReplaceAll(strings.Join(values("ExecStartPre"), " "), "chown onced:", "test -d")[1:]) // without its +
 	// The last arguments are the node's command. The file is optional, and its variables win.
 	const start = `set -a; [ ! -e "$0" ] || . "$0"; exec "$@"`
 	file := strings.TrimPrefix(values("EnvironmentFile")[0], "-")

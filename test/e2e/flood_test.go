@@ -89,9 +89,9 @@ func (n *nodesAPI) measureReserveP99(t *testing.T, ns, prefix string, calls int)
 			for k := caller; k < calls; k += 4 {
 				began := time.Now()
 				body := map[string]any{"key": fmt.Sprintf("%s-%06d", prefix, k), "attemptId": fmt.Sprintf("%s-attempt-%06d", prefix, k)}
-				a := n.call(k%3, ns, "reserve", body, "Connection", "close")
+				a := n.callOperation(k%3, ns, "reserve", body, "Connection", "close")
 				for try := 0; a.err != nil && try < 2; try++ {
-					a = n.call(k%3, ns, "reserve", body, "Connection", "close")
+					a = n.callOperation(k%3, ns, "reserve", body, "Connection", "close")
 				}
 				if a.status != 201 {
 					t.Errorf("phase %s, reserve of new key %d: got %s, want 201", prefix, k, a)
@@ -121,7 +121,7 @@ func TestBusyNamespaceDoesNotStarveOthers(t *testing.T) {
 					return
 				default:
 				}
-				c.call(k%3, "greedy", "reserve", map[string]any{"key": fmt.Sprintf("greedy-%02d-%06d", caller, k)})
+				c.callOperation(k%3, "greedy", "reserve", map[string]any{"key": fmt.Sprintf("greedy-%02d-%06d", caller, k)})
 				greedy.Add(1)
 			}
 		})

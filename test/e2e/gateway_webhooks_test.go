@@ -310,7 +310,7 @@ func TestGatewayRunsNoWebhookTwiceUnderFaults(t *testing.T) {
 		if filled[key(i)] == 0 {
 			verdict["verdict"], verdict["sure"] = "not_applied", true // the exchange is at rest
 		}
-		f.mustStatus(200, f.call(i%3, "orders", "resolve", verdict))
+		f.requireResponseStatus(200, f.callOperation(i%3, "orders", "resolve", verdict))
 	}
 	for k, count := range countFillsByKey(t, f.ledger) {
 		if count != filled[k] {

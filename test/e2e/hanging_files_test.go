@@ -33,7 +33,7 @@ func TestRunbookStartsANodeWithAnUnreadableWitness(t *testing.T) {
 	t.Parallel()
 	n := newSingleNode(t)
 	n.startAndAwaitReady()
-	n.mustStatus(201, n.reserve("order-0001"))
+	n.requireResponseStatus(201, n.reserve("order-0001"))
 	awaitWitnessAtAppliedIndex(t, n.backups, n.get(0, "/metrics").raw)
 	n.proc.Kill()
 	witnesses, _ := filepath.Glob(filepath.Join(n.backups, ".witness-*.json"))
@@ -45,7 +45,7 @@ func TestRunbookStartsANodeWithAnUnreadableWitness(t *testing.T) {
 	if ready := n.get(0, "/readyz?verbose"); ready.status != 503 || !strings.Contains(string(ready.raw), value) {
 		t.Errorf("/readyz with an unreadable witness: got %s, want 503 that names %s", ready, value)
 	}
-	n.mustStatus(503, n.reserve("order-0002"))
+	n.requireResponseStatus(503, n.reserve("order-0002"))
 	wantCleanStop(t, n.proc)
 
 	config := filepath.Join(t.TempDir(), "onced.toml")
@@ -54,8 +54,8 @@ func TestRunbookStartsANodeWithAnUnreadableWitness(t *testing.T) {
 	}
 	command := commandBlocks(t, oldDataPage, "An unreadable witness")[0]
 	n.startAndAwaitReady(strings.Fields(strings.NewReplacer("onced.toml", config, "n1:4711", value).Replace(command))[2:]...)
-	n.mustStatus(409, n.reserve("order-0001"))
-	n.mustStatus(201, n.reserve("order-0003"))
+	n.requireResponseStatus(409, n.reserve("order-0001"))
+	n.requireResponseStatus(201, n.reserve("order-0003"))
 	wantCleanStop(t, n.proc)
 }
 

@@ -19,7 +19,7 @@ type entryAndForwardCounts struct{ entries, forwarded, local float64 }
 func (n *nodesAPI) totalEntriesAndForwards() (c entryAndForwardCounts) {
 	n.t.Helper()
 	for i := range 3 {
-		metrics := n.mustStatus(200, n.get(i, "/metrics"))
+		metrics := n.requireResponseStatus(200, n.get(i, "/metrics"))
 		c.entries += n.parseMetric(i, metrics, "onced_log_entries_total")
 		c.forwarded += n.parseMetric(i, metrics, "onced_forwarded_total")
 		c.local += n.parseMetric(i, metrics, "onced_local_answers_total")
@@ -73,13 +73,13 @@ func TestBatchIsOneLogEntry(t *testing.T) {
 	for i := range 3 {
 		raised := []uint64{}
 		for try := range 20 {
-			first := n.mustStatus(201, n.call(i, "default", "reserve", map[string]any{"key": fmt.Sprintf("before-%d-%03d", i, try)})).logIndex()
+			first := n.requireResponseStatus(201, n.callOperation(i, "default", "reserve", map[string]any{"key": fmt.Sprintf("before-%d-%03d", i, try)})).logIndex()
 			var items []map[string]any
 			for k := range 200 {
 				items = append(items, map[string]any{"op": "reserve", "key": fmt.Sprintf("batch-%d-%03d-%03d", i, try, k)})
 			}
 
-			a := n.mustStatus(200, n.call(i, "default", "batch", map[string]any{"operations": items}))
+			a := n.requireResponseStatus(200, n.callOperation(i, "default", "batch", map[string]any{"operations": items}))
 			if strings.Count(string(a.raw), `"outcome":"reserved"`) != 200 {
 				t.Fatalf("batch of 200 new keys through n%d: got %s, want all reserved", i+1, a)
 			}
@@ -94,7 +94,7 @@ func TestBatchIsOneLogEntry(t *testing.T) {
 	}
 
 	// Each item sees those before it, and the whole list has one time.
-	a := n.call(1, "default", "batch", map[string]any{"operations": []map[string]any{
+	a := n.callOperation(1, "default", "batch", map[string]any{"operations": []map[string]any{
 		{"op": "reserve", "key": "batch-seen-0001", "attemptId": "attempt-0123456789"},
 		{"op": "reserve", "key": "batch-seen-0001", "attemptId": "attempt-9876543210"},
 		{"op": "cancel", "key": "batch-seen-0002", "reason": "r"},
@@ -119,10 +119,10 @@ func TestLocalReplayNeedsNoLeaderOrLogEntry(t *testing.T) {
 	n.setPolicy("rerun-ns", `{"onExpired":"rerun"}`)
 	keys := map[string]string{"default": "local-key-0001", "rerun-ns": "local-key-0001"}
 	for ns, key := range keys {
-		token := n.mustStatus(201, n.call(0, ns, "reserve", map[string]any{"key": key, "request": 1})).Token
-		n.mustStatus(200, n.call(0, ns, "commit", map[string]any{"key": key, "token": token, "response": "r"}))
+		token := n.requireResponseStatus(201, n.callOperation(0, ns, "reserve", map[string]any{"key": key, "request": 1})).Token
+		n.requireResponseStatus(200, n.callOperation(0, ns, "commit", map[string]any{"key": key, "token": token, "response": "r"}))
 	}
-	n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": "local-held-0001", "request": 1, "lease": "10m"}))
+	n.requireResponseStatus(201, n.callOperation(0, "default", "reserve", map[string]any{"key": "local-held-0001", "request": 1, "lease": "10m"}))
 	n.awaitSameState(0, 1, 2)
 
 	n.checkUnderStableLeader(func(fault reportFailureFunc) {
@@ -131,7 +131,7 @@ func TestLocalReplayNeedsNoLeaderOrLogEntry(t *testing.T) {
 			ask := func(ns, key string, request, status int) func() {
 				return func() {
 					for range 20 {
-						a := n.mustStatus(status, n.call(i, ns, "reserve", map[string]any{"key": key, "request": request}))
+						a := n.requireResponseStatus(status, n.callOperation(i, ns, "reserve", map[string]any{"key": key, "request": request}))
 						if a.header.Get("Onced-Leader") != "n"+strconv.Itoa(leader+1) || a.header.Get("Onced-Node") != "n"+strconv.Itoa(i+1) {
 							fault("n%d responded with Onced-Node %s, Onced-Leader %s, want itself and n%d",
 								i+1, a.header.Get("Onced-Node"), a.header.Get("Onced-Leader"), leader+1)
@@ -155,10 +155,12 @@ func TestLocalReplayNeedsNoLeaderOrLogEntry(t *testing.T) {
 
 			// A node never refuses from its local state, and never replays from it under the rerun policy.
 			for what, f := range map[string]func(){
-				"a conflict":             ask("default", keys["default"], 2, 422),
-				"a replay under rerun":   ask("rerun-ns", keys["rerun-ns"], 1, 200),
-				"in flight":              ask("default", "local-held-0001", 1, 409),
-				"a commit that is there": func() { n.call(i, "default", "commit", map[string]any{"key": "local-held-0001", "token": "1"}) },
+				"a conflict":           ask("default", keys["default"], 2, 422),
+				"a replay under rerun": ask("rerun-ns", keys["rerun-ns"], 1, 200),
+				"in flight":            ask("default", "local-held-0001", 1, 409),
+				"a commit that is there": func() {
+					n.callOperation(i, "default", "commit", map[string]any{"key": "local-held-0001", "token": "1"})
+				},
 			} {
 				c := n.fewestEntriesAndForwardsOf(f)
 				if c.entries == 0 || (i != leader) != (c.forwarded > 0) {
@@ -179,7 +181,7 @@ func TestWaitingDuplicatesWriteNoLogEntries(t *testing.T) {
 	n.checkUnderStableLeader(func(fault reportFailureFunc) {
 		try++
 		key := fmt.Sprintf("parked-key-%04d", try)
-		token := n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": key, "lease": "5m"})).Token
+		token := n.requireResponseStatus(201, n.callOperation(0, "default", "reserve", map[string]any{"key": key, "lease": "5m"})).Token
 		n.awaitSameState(0, 1, 2)
 		before := n.totalEntriesAndForwards()
 
@@ -187,7 +189,7 @@ func TestWaitingDuplicatesWriteNoLogEntries(t *testing.T) {
 		var group sync.WaitGroup
 		for k := range answers {
 			group.Go(func() {
-				answers[k] = n.call(k%3, "default", "reserve", map[string]any{"key": key, "wait": "60s"})
+				answers[k] = n.callOperation(k%3, "default", "reserve", map[string]any{"key": key, "wait": "60s"})
 			})
 		}
 		nodetest.Eventually(t, "all duplicates are parked", func() bool {
@@ -195,7 +197,7 @@ func TestWaitingDuplicatesWriteNoLogEntries(t *testing.T) {
 		})
 		parked := n.totalEntriesAndForwards()
 
-		n.mustStatus(200, n.call(1, "default", "commit", map[string]any{"key": key, "token": token, "response": "all"}))
+		n.requireResponseStatus(200, n.callOperation(1, "default", "commit", map[string]any{"key": key, "token": token, "response": "all"}))
 		group.Wait()
 		after := n.totalEntriesAndForwards()
 		for k, a := range answers {
@@ -225,7 +227,7 @@ func TestReadWithMinIndexIsNeverOlder(t *testing.T) {
 	n := startDevCluster(t)
 	for k := range 60 {
 		key := fmt.Sprintf("minindex-%04d", k)
-		a := n.mustStatus(201, n.call(k%3, "default", "reserve", map[string]any{"key": key}))
+		a := n.requireResponseStatus(201, n.callOperation(k%3, "default", "reserve", map[string]any{"key": key}))
 		for i := range 3 {
 			r := n.get(i, fmt.Sprintf("/v1/namespaces/default/records/%s?consistency=local&minIndex=%d", key, a.logIndex()))
 			if r.status != 200 || r.logIndex() < a.logIndex() {
@@ -251,14 +253,14 @@ func TestB61_AllNodesReplayTheSameRecord(t *testing.T) {
 	for k := range 30 {
 		key := fmt.Sprintf("round-robin-%04d", k)
 		ask := func(i int) *apiResponse {
-			return n.call(i%3, "default", "reserve", map[string]any{"key": key, "request": map[string]any{"k": k}})
+			return n.callOperation(i%3, "default", "reserve", map[string]any{"key": key, "request": map[string]any{"k": k}})
 		}
-		grant := n.mustStatus(201, ask(k))
-		n.mustStatus(200, n.do((k+1)%3, "POST", "/v1/namespaces/default/commit",
+		grant := n.requireResponseStatus(201, ask(k))
+		n.requireResponseStatus(200, n.do((k+1)%3, "POST", "/v1/namespaces/default/commit",
 			`{"key":"`+key+`","token":"`+grant.Token+`","response":{ "n" : 1.50, "s":"\u00e9\/", "big":12345678901234567890 }}`))
 		var first []byte
 		for i := range 9 {
-			a := n.mustStatus(200, ask(k+1+i))
+			a := n.requireResponseStatus(200, ask(k+1+i))
 			at := bytes.Index(a.raw, []byte(`"record":`))
 			record, _, _ := bytes.Cut(a.raw[at:], []byte(`"replays":`)) // replays are counted as they come
 			if first == nil {
@@ -279,10 +281,10 @@ func TestReplaysAreCounted(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	const key = "counted-key-0001"
-	token := n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": key})).Token
-	done := n.mustStatus(200, n.call(1, "default", "commit", map[string]any{"key": key, "token": token}))
+	token := n.requireResponseStatus(201, n.callOperation(0, "default", "reserve", map[string]any{"key": key})).Token
+	done := n.requireResponseStatus(200, n.callOperation(1, "default", "commit", map[string]any{"key": key, "token": token}))
 	for k := range 33 {
-		n.mustStatus(200, n.call(k%3, "default", "reserve", map[string]any{"key": key}))
+		n.requireResponseStatus(200, n.callOperation(k%3, "default", "reserve", map[string]any{"key": key}))
 	}
 	nodetest.Eventually(t, "33 replays are counted", func() bool { return n.readRecord(0, "default", key).Replays >= 33 })
 	n.awaitSameState(0, 1, 2)
@@ -302,7 +304,7 @@ func TestReservesBehindAStalledLogAreBatched(t *testing.T) {
 
 	for try := 1; ; try++ {
 		leader := c.awaitLeader()
-		before := c.mustStatus(201, c.call(leader, "default", "reserve", map[string]any{"key": fmt.Sprintf("held-up-first-%d", try)})).logIndex()
+		before := c.requireResponseStatus(201, c.callOperation(leader, "default", "reserve", map[string]any{"key": fmt.Sprintf("held-up-first-%d", try)})).logIndex()
 		commands := c.metric(leader, "onced_log_commands_total")
 		term := c.metric(leader, "onced_term")
 
@@ -316,7 +318,7 @@ func TestReservesBehindAStalledLogAreBatched(t *testing.T) {
 		var group sync.WaitGroup
 		for k := range answers {
 			group.Go(func() {
-				answers[k] = c.call(leader, "default", "reserve", map[string]any{"key": fmt.Sprintf("held-up-%d-%04d", try, k), "lease": "10m"})
+				answers[k] = c.callOperation(leader, "default", "reserve", map[string]any{"key": fmt.Sprintf("held-up-%d-%04d", try, k), "lease": "10m"})
 			})
 		}
 

@@ -19,9 +19,9 @@ func TestB66_NodeWithoutQuorumRefusesWritesButReplays(t *testing.T) {
 	tokens := map[string]string{}
 	for _, ns := range []string{"default", "rerun-ns"} {
 		for _, key := range []string{"settled-key-0001", "held-key-0001"} {
-			tokens[ns+key] = c.mustStatus(201, c.call(0, ns, "reserve", map[string]any{"key": key, "request": 1, "lease": "10m"})).Token
+			tokens[ns+key] = c.requireResponseStatus(201, c.callOperation(0, ns, "reserve", map[string]any{"key": key, "request": 1, "lease": "10m"})).Token
 		}
-		c.mustStatus(200, c.call(1, ns, "commit", map[string]any{"key": "settled-key-0001", "token": tokens[ns+"settled-key-0001"], "response": "kept"}))
+		c.requireResponseStatus(200, c.callOperation(1, ns, "commit", map[string]any{"key": "settled-key-0001", "token": tokens[ns+"settled-key-0001"], "response": "kept"}))
 	}
 	before := c.awaitSameState(0, 1, 2)
 
@@ -55,7 +55,7 @@ func TestB66_NodeWithoutQuorumRefusesWritesButReplays(t *testing.T) {
 		}
 	}
 
-	c.mustStatus(200, c.call(0, "default", "commit", map[string]any{"key": "held-key-0001", "token": tokens["defaultheld-key-0001"]}))
+	c.requireResponseStatus(200, c.callOperation(0, "default", "commit", map[string]any{"key": "held-key-0001", "token": tokens["defaultheld-key-0001"]}))
 	if after := c.awaitSameState(0, 1, 2); after.index <= before.index {
 		t.Errorf("applied index after the outages and a commit = %d, want above %d", after.index, before.index)
 	}
@@ -104,7 +104,7 @@ func (c *diskCluster) checkNodeWithoutQuorum(t *testing.T, i int, held string) {
 		})
 	}
 	post := func(op string, m map[string]any) {
-		ask(op+" "+toJSON(m), func() *apiResponse { return c.call(i, "default", op, m, "Onced-Timeout", "1s") })
+		ask(op+" "+toJSON(m), func() *apiResponse { return c.callOperation(i, "default", op, m, "Onced-Timeout", "1s") })
 	}
 
 	lost := fmt.Sprintf("lost-%%s-000%d", i)
@@ -119,7 +119,7 @@ func (c *diskCluster) checkNodeWithoutQuorum(t *testing.T, i int, held string) {
 	post("resolve", with(hold, "verdict", "failed", "reason", "r", "actor", "a"))
 
 	ask("a replay under rerun", func() *apiResponse {
-		return c.call(i, "rerun-ns", "reserve", map[string]any{"key": "settled-key-0001", "request": 1}, "Onced-Timeout", "1s")
+		return c.callOperation(i, "rerun-ns", "reserve", map[string]any{"key": "settled-key-0001", "request": 1}, "Onced-Timeout", "1s")
 	})
 	ask("a namespace", func() *apiResponse { return c.do(i, "PUT", "/v1/namespaces/lost-ns", `{}`, "Onced-Timeout", "1s") })
 	ask("a sweep", func() *apiResponse { return c.do(i, "POST", "/v1/sweep", "", "Onced-Timeout", "1s") })
@@ -128,7 +128,7 @@ func (c *diskCluster) checkNodeWithoutQuorum(t *testing.T, i int, held string) {
 	}
 
 	group.Go(func() {
-		a := c.call(i, "default", "reserve", map[string]any{"key": fmt.Sprintf(lost, "reserve")}, "Onced-Timeout", "1s")
+		a := c.callOperation(i, "default", "reserve", map[string]any{"key": fmt.Sprintf(lost, "reserve")}, "Onced-Timeout", "1s")
 		if a.status != 503 || len(a.AttemptID) < 16 {
 			t.Errorf("reserve without an attemptId and without a quorum: got %s, want 503 with a generated attemptId", a)
 		}
@@ -136,7 +136,7 @@ func (c *diskCluster) checkNodeWithoutQuorum(t *testing.T, i int, held string) {
 
 	group.Go(func() {
 		for range 20 {
-			a := c.call(i, "default", "reserve", map[string]any{"key": "settled-key-0001", "request": 1})
+			a := c.callOperation(i, "default", "reserve", map[string]any{"key": "settled-key-0001", "request": 1})
 			if a.status != 200 || string(a.Record.Response) != `"kept"` {
 				t.Errorf("reserve of a settled key with two of three down: got %s, want a replay", a)
 			}
@@ -151,7 +151,7 @@ func (c *diskCluster) checkNodeWithoutQuorum(t *testing.T, i int, held string) {
 			}
 		}
 
-		batch := c.call(i, "default", "batch", map[string]any{"operations": []map[string]any{
+		batch := c.callOperation(i, "default", "batch", map[string]any{"operations": []map[string]any{
 			{"op": "reserve", "key": "settled-key-0001", "request": 1}, with(hold, "op", "commit"), {"op": "reserve", "key": "short"},
 		}}, "Onced-Timeout", "1s")
 		for k, a := range batch.batchResults(t) {

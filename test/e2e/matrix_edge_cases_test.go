@@ -36,18 +36,18 @@ func TestMatrixSweepRemovesDueRecordsButNoOpenClaim(t *testing.T) {
 		s := &keyInState{nodes: n, ns: ns, key: uuidV7At(time.Now().Add(-time.Minute)), state: c.state, verdict: "commit"}
 		s.token = "77"
 		if c.state != "C" {
-			s.token = n.mustStatus(201, n.call(node, ns, "reserve", withoutField(reserveBodyFor(c.state, s.key, s.ownAttemptID()), "op"))).Token
+			s.token = n.requireResponseStatus(201, n.callOperation(node, ns, "reserve", withoutField(reserveBodyLeadingToState(c.state, s.key, s.ownAttemptID()), "op"))).Token
 		}
 
 		switch c.state {
 		case "S", "X":
-			n.mustStatus(200, n.call(node, ns, "commit", map[string]any{"key": s.key, "token": s.token, "response": 1}))
+			n.requireResponseStatus(200, n.callOperation(node, ns, "commit", map[string]any{"key": s.key, "token": s.token, "response": 1}))
 		case "R", "K":
-			n.mustStatus(200, n.call(node, ns, "release", map[string]any{"key": s.key, "token": s.token}))
+			n.requireResponseStatus(200, n.callOperation(node, ns, "release", map[string]any{"key": s.key, "token": s.token}))
 		}
 		if c.state == "C" || c.state == "K" {
 			// A released record may be swept before it is cancelled: then it is C.
-			n.mustStatus(200, n.call(node, ns, "cancel", map[string]any{"key": s.key, "reason": "sweep"}))
+			n.requireResponseStatus(200, n.callOperation(node, ns, "cancel", map[string]any{"key": s.key, "reason": "sweep"}))
 		}
 
 		if c.removed {
@@ -66,11 +66,11 @@ func TestMatrixSweepRemovesDueRecordsButNoOpenClaim(t *testing.T) {
 		if c.horizon {
 			want = 410
 		}
-		if a := n.call((node+1)%3, ns, "reserve", map[string]any{"key": probe}); a.status != want {
+		if a := n.callOperation((node+1)%3, ns, "reserve", map[string]any{"key": probe}); a.status != want {
 			t.Errorf("%s: a key born before it was removed: %s, want %d", c.state, a, want)
 		}
 		if c.horizon {
-			a := n.call((node+2)%3, ns, "reserve", map[string]any{"key": s.key})
+			a := n.callOperation((node+2)%3, ns, "reserve", map[string]any{"key": s.key})
 			if a.status != 410 || a.Code != "idempotency_key_expired" || a.SafeNewKey {
 				t.Errorf("state %s, reserve of the swept key: got %s, want 410 idempotency_key_expired, no safeNewKey", c.state, a)
 			}
@@ -85,8 +85,8 @@ func TestEveryCallRefusesBadNamespacesAndKeys(t *testing.T) {
 	n := startDevCluster(t)
 	n.setPolicy("gone-ns", `{}`)
 	n.setPolicy("held-ns", `{}`)
-	n.mustStatus(204, n.do(1, "DELETE", "/v1/namespaces/gone-ns", ""))
-	token := n.mustStatus(201, n.call(0, "held-ns", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
+	n.requireResponseStatus(204, n.do(1, "DELETE", "/v1/namespaces/gone-ns", ""))
+	token := n.requireResponseStatus(201, n.callOperation(0, "held-ns", "reserve", map[string]any{"key": "held-key-0001", "lease": "1h"})).Token
 
 	if a := n.do(2, "DELETE", "/v1/namespaces/held-ns", ""); a.status != 409 || a.Code != "namespace_not_empty" {
 		t.Errorf("DELETE of a namespace with a record: got %s, want 409 namespace_not_empty", a)
@@ -99,12 +99,12 @@ func TestEveryCallRefusesBadNamespacesAndKeys(t *testing.T) {
 		"reserve": {}, "cancel": {"reason": "no"}, "commit": {"token": token}, "fail": {"token": token, "errorCode": "E"},
 		"release": {"token": token}, "extend": {"token": token}, "resolve": {"token": token, "verdict": "committed", "reason": "r", "actor": "a"},
 	}
-	before := n.dumpStoredState("default", "held-ns")
+	before := n.dumpStateVisibleThroughAPI("default", "held-ns")
 	for op, m := range calls {
 		m["key"] = "held-key-0001"
 		for i := range 3 {
 			for ns, want := range map[string]string{"no-such-ns": "404 namespace_not_found", "gone-ns": "410 namespace_retired"} {
-				a := n.call(i, ns, op, m)
+				a := n.callOperation(i, ns, op, m)
 				if got := fmt.Sprint(a.status, " ", a.Code); got != want || a.Detail == "" || a.Retryable || a.SafeNewKey {
 					t.Errorf("%s in %s through n%d: %s, want %s", op, ns, i+1, a, want)
 				}
@@ -115,10 +115,10 @@ func TestEveryCallRefusesBadNamespacesAndKeys(t *testing.T) {
 				bad[k] = v
 			}
 			bad["key"] = "short"
-			if a := n.call(i, "held-ns", op, bad); a.status != 400 || a.Code != "idempotency_key_invalid" {
+			if a := n.callOperation(i, "held-ns", op, bad); a.status != 400 || a.Code != "idempotency_key_invalid" {
 				t.Errorf("%s with a malformed key through n%d: got %s, want 400 idempotency_key_invalid", op, i+1, a)
 			}
-			if a := n.call(i, "held-ns", op, withoutField(m, "key")); a.status != 400 || a.Code != "idempotency_key_missing" {
+			if a := n.callOperation(i, "held-ns", op, withoutField(m, "key")); a.status != 400 || a.Code != "idempotency_key_missing" {
 				t.Errorf("%s without a key through n%d: got %s, want 400 idempotency_key_missing", op, i+1, a)
 			}
 		}
@@ -126,13 +126,13 @@ func TestEveryCallRefusesBadNamespacesAndKeys(t *testing.T) {
 
 	for i := range 3 {
 		// Born more than min(24h, retention) ahead.
-		a := n.call(i, "held-ns", "reserve", map[string]any{"key": uuidV7At(time.Now().Add(25 * time.Hour))})
+		a := n.callOperation(i, "held-ns", "reserve", map[string]any{"key": uuidV7At(time.Now().Add(25 * time.Hour))})
 		if a.status != 400 || a.Code != "idempotency_key_invalid" {
 			t.Errorf("reserve of a UUIDv7 dated tomorrow through n%d: got %s, want 400 idempotency_key_invalid", i+1, a)
 		}
 	}
 
-	if after := n.dumpStoredState("default", "held-ns"); after != before {
+	if after := n.dumpStateVisibleThroughAPI("default", "held-ns"); after != before {
 		t.Errorf("refused calls changed the state:\n%s\nwas\n%s", after, before)
 	}
 }
@@ -144,12 +144,12 @@ func TestFullNamespaceRefusesOnlyNewKeys(t *testing.T) {
 	n := startDevCluster(t)
 	n.setPolicy("full-ns", `{"maxRecords":3}`)
 	reserve := func(i int, key, attempt string) *apiResponse {
-		return n.call(i, "full-ns", "reserve", map[string]any{"key": key, "attemptId": attempt})
+		return n.callOperation(i, "full-ns", "reserve", map[string]any{"key": key, "attemptId": attempt})
 	}
 	tokens := map[string]string{}
 	for i := range 3 {
 		key := fmt.Sprintf("full-key-000%d", i)
-		tokens[key] = n.mustStatus(201, reserve(i, key, "attempt-0123456789")).Token
+		tokens[key] = n.requireResponseStatus(201, reserve(i, key, "attempt-0123456789")).Token
 	}
 	for i := range 3 {
 		a := reserve(i, "full-key-0009", "attempt-0123456789")
@@ -157,15 +157,15 @@ func TestFullNamespaceRefusesOnlyNewKeys(t *testing.T) {
 			t.Errorf("reserve beyond maxRecords through n%d: got %s, want a retryable 429 quota_exceeded "+
 				"with Retry-After and without safeNewKey", i+1, a)
 		}
-		if a := n.call(i, "full-ns", "cancel", map[string]any{"key": "full-key-0009", "reason": "r"}); a.status != 429 {
+		if a := n.callOperation(i, "full-ns", "cancel", map[string]any{"key": "full-key-0009", "reason": "r"}); a.status != 429 {
 			t.Errorf("cancel of a new key beyond maxRecords through n%d: got %s, want 429", i+1, a)
 		}
 		key := fmt.Sprintf("full-key-000%d", i)
 		if a := reserve((i+1)%3, key, "attempt-0123456789"); a.status != 201 || !*a.Resumed || a.Token != tokens[key] {
 			t.Errorf("the holder's reserve in a full namespace: got %s, want 201, resumed, token %s", a, tokens[key])
 		}
-		n.mustStatus(200, n.call((i+2)%3, "full-ns", "commit", map[string]any{"key": key, "token": tokens[key]}))
-		n.mustStatus(200, reserve(i, key, "attempt-9876543210"))
+		n.requireResponseStatus(200, n.callOperation((i+2)%3, "full-ns", "commit", map[string]any{"key": key, "token": tokens[key]}))
+		n.requireResponseStatus(200, reserve(i, key, "attempt-9876543210"))
 	}
 }
 
@@ -185,20 +185,20 @@ func TestWaitingDuplicateIsWokenOnAnyNode(t *testing.T) {
 				wait = "50ms"
 			}
 
-			token := n.mustStatus(201, n.call(0, "default", "reserve", map[string]any{"key": key, "attemptId": "first-attempt-0001", "lease": lease})).Token
+			token := n.requireResponseStatus(201, n.callOperation(0, "default", "reserve", map[string]any{"key": key, "attemptId": "first-attempt-0001", "lease": lease})).Token
 			parked := n.startWaitingReserve(i, map[string]any{"key": key, "attemptId": "second-attempt-001", "wait": wait},
 				end != "lapse" && end != "cancelled wait")
 
 			want := ""
 			switch end {
 			case "commit":
-				n.mustStatus(200, n.call(1, "default", "commit", map[string]any{"key": key, "token": token, "response": "done"}))
+				n.requireResponseStatus(200, n.callOperation(1, "default", "commit", map[string]any{"key": key, "token": token, "response": "done"}))
 				want = "200 replayed"
 			case "fail":
-				n.mustStatus(200, n.call(1, "default", "fail", map[string]any{"key": key, "token": token, "errorCode": "NO"}))
+				n.requireResponseStatus(200, n.callOperation(1, "default", "fail", map[string]any{"key": key, "token": token, "errorCode": "NO"}))
 				want = "200 replayed"
 			case "release":
-				n.mustStatus(200, n.call(1, "default", "release", map[string]any{"key": key, "token": token}))
+				n.requireResponseStatus(200, n.callOperation(1, "default", "release", map[string]any{"key": key, "token": token}))
 				want = "201 reserved"
 			case "lapse":
 				want = "409 uncertain"
@@ -223,7 +223,7 @@ func (n *nodesAPI) startWaitingReserve(i int, m map[string]any, sure bool) <-cha
 	n.t.Helper()
 	before := n.metric(i, "onced_parked_calls")
 	out := make(chan *apiResponse, 1)
-	go func() { out <- n.call(i, "default", "reserve", m) }()
+	go func() { out <- n.callOperation(i, "default", "reserve", m) }()
 	if sure {
 		nodetest.Eventually(n.t, "the call is parked", func() bool { return n.metric(i, "onced_parked_calls") > before })
 	}

@@ -47,9 +47,9 @@ func uuidV7At(at time.Time) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
 }
 
-// reserveBodyFor returns the reserve that leads to a state. Its lease or ttl is tiny if
+// reserveBodyLeadingToState returns the reserve that leads to a state. Its lease or ttl is tiny if
 // the state begins when that has ended.
-func reserveBodyFor(state, key, attempt string) map[string]any {
+func reserveBodyLeadingToState(state, key, attempt string) map[string]any {
 	m := map[string]any{
 		"op": "reserve", "key": key, "attemptId": attempt,
 		"operation": "pay", "request": map[string]any{"amount": 10}, "lease": "2m",
@@ -117,7 +117,7 @@ func putKeysInStates(n *nodesAPI, i int, ns string, subjects []*keyInState) {
 		case "A", "H", "C":
 			return nil
 		}
-		return reserveBodyFor(s.state, s.key, s.ownAttemptID())
+		return reserveBodyLeadingToState(s.state, s.key, s.ownAttemptID())
 	})
 
 	step(200, func(s *keyInState) map[string]any {
@@ -154,7 +154,7 @@ func putKeysInStates(n *nodesAPI, i int, ns string, subjects []*keyInState) {
 func sweepAll(n *nodesAPI) {
 	n.t.Helper()
 	nodetest.Eventually(n.t, "nothing is left to sweep", func() bool {
-		a := n.mustStatus(200, n.do(0, "POST", "/v1/sweep", ""))
+		a := n.requireResponseStatus(200, n.do(0, "POST", "/v1/sweep", ""))
 		return strings.TrimSpace(string(a.raw)) == `{"removed":0,"more":false,"dropped":0,"tombstoned":0,"remaining":0}`
 	})
 }
@@ -166,10 +166,10 @@ func raiseHorizonBySweepingAKey(n *nodesAPI, ns string) {
 	n.t.Helper()
 	key := uuidV7At(time.Now().Add(-time.Minute))
 	s := &keyInState{nodes: n, ns: ns, key: key, state: "E", verdict: "commit"}
-	token := n.mustStatus(201, n.call(0, ns, "reserve", withoutField(reserveBodyFor("E", key, s.ownAttemptID()), "op"))).Token
-	n.mustStatus(200, n.call(0, ns, "commit", map[string]any{"key": key, "token": token}))
+	token := n.requireResponseStatus(201, n.callOperation(0, ns, "reserve", withoutField(reserveBodyLeadingToState("E", key, s.ownAttemptID()), "op"))).Token
+	n.requireResponseStatus(200, n.callOperation(0, ns, "commit", map[string]any{"key": key, "token": token}))
 	nodetest.Eventually(n.t, "the sweep removes the expired key", func() bool {
-		n.mustStatus(200, n.do(0, "POST", "/v1/sweep", ""))
+		n.requireResponseStatus(200, n.do(0, "POST", "/v1/sweep", ""))
 		return s.readRecord(0) == nil
 	})
 }

@@ -56,17 +56,17 @@ var policyProfiles = []policyProfile{
 
 const matrixColumns = "A H P U L S E X R C K"
 
-// matrixRow is one row of docs/reference/semantics.md, section 11: what each state answers, in the
+// matrixCallRow is one row of docs/reference/semantics.md, section 11: what each state answers, in the
 // order of matrixColumns, and ">P" where the record changes, to which state.
-type matrixRow struct {
+type matrixCallRow struct {
 	name  string
 	cells string
 	calls []func(s *keyInState) map[string]any
 }
 
-func reserveCall(attempt func(s *keyInState) string, more ...any) func(s *keyInState) map[string]any {
+func reserveBodyBuilder(attempt func(s *keyInState) string, more ...any) func(s *keyInState) map[string]any {
 	return func(s *keyInState) map[string]any {
-		m := reserveBodyFor("", s.key, attempt(s))
+		m := reserveBodyLeadingToState("", s.key, attempt(s))
 		m["lease"] = "5m"
 		for i := range len(more) / 2 {
 			m[more[2*i].(string)] = more[2*i+1]
@@ -77,8 +77,8 @@ func reserveCall(attempt func(s *keyInState) string, more ...any) func(s *keyInS
 
 func otherAttemptID(s *keyInState) string { return "another-" + s.ownAttemptID() }
 
-// holderCall is commit, fail, release, extend or resolve with a token.
-func holderCall(op string, token func(s *keyInState) string, more ...any) func(s *keyInState) map[string]any {
+// fencedBodyBuilder is commit, fail, release, extend or resolve with a token.
+func fencedBodyBuilder(op string, token func(s *keyInState) string, more ...any) func(s *keyInState) map[string]any {
 	return func(s *keyInState) map[string]any {
 		m := map[string]any{"op": op, "key": s.key}
 		if t := token(s); t != "" {
@@ -102,8 +102,8 @@ func holderCall(op string, token func(s *keyInState) string, more ...any) func(s
 func lastToken(s *keyInState) string { return s.token }
 func noToken(*keyInState) string     { return "" }
 
-// staleToken is a token that no claim of the key ever had.
-func staleToken(s *keyInState) string {
+// neverIssuedToken is a token that no claim of the key ever had.
+func neverIssuedToken(s *keyInState) string {
 	b := []byte(s.token)
 	b[len(b)-1] = '0' + (b[len(b)-1]-'0'+1)%10
 	return string(b)
@@ -116,8 +116,8 @@ func otherVerdict(v string) string {
 	return "fail"
 }
 
-// settleCall builds a commit or a fail, with the subject's verdict or the other one.
-func settleCall(id string, another bool, more ...any) func(s *keyInState) map[string]any {
+// settleBodyBuilder builds a commit or a fail, with the subject's verdict or the other one.
+func settleBodyBuilder(id string, another bool, more ...any) func(s *keyInState) map[string]any {
 	return func(s *keyInState) map[string]any {
 		v := s.verdict
 		if another {
@@ -131,9 +131,9 @@ func settleCall(id string, another bool, more ...any) func(s *keyInState) map[st
 	}
 }
 
-// resolveCall builds a resolve with the subject's verdict or the other one. With an id
+// resolveBodyBuilder builds a resolve with the subject's verdict or the other one. With an id
 // it carries the whole outcome, and otherwise only the verdict.
-func resolveCall(id string, another bool, token func(s *keyInState) string) func(s *keyInState) map[string]any {
+func resolveBodyBuilder(id string, another bool, token func(s *keyInState) string) func(s *keyInState) map[string]any {
 	return func(s *keyInState) map[string]any {
 		v := s.verdict
 		if another {
@@ -152,80 +152,80 @@ func resolveCall(id string, another bool, token func(s *keyInState) string) func
 
 const absent = "not_found not_found "
 
-var matrixRows = []matrixRow{
+var matrixRows = []matrixCallRow{
 	{
 		"reserve, last attemptId, same request",
 		"granted>P expired resumed>P resumed>P resumed>P replayed expired granted+1>P attempt_spent cancelled cancelled",
-		[]func(*keyInState) map[string]any{reserveCall((*keyInState).ownAttemptID)},
+		[]func(*keyInState) map[string]any{reserveBodyBuilder((*keyInState).ownAttemptID)},
 	},
 	{
 		"reserve, other attemptId, same request",
 		"granted>P expired in_flight uncertain granted+1>P replayed expired granted+1>P granted+1>P cancelled cancelled",
-		[]func(*keyInState) map[string]any{reserveCall(otherAttemptID), reserveCall(otherAttemptID, "request", map[string]any{"amount": 10.0})},
+		[]func(*keyInState) map[string]any{reserveBodyBuilder(otherAttemptID), reserveBodyBuilder(otherAttemptID, "request", map[string]any{"amount": 10.0})},
 	},
 	{
 		"reserve, other request or operation, any attemptId",
 		"granted>P expired conflict conflict conflict conflict expired granted+1>P conflict cancelled cancelled",
 		[]func(*keyInState) map[string]any{
-			reserveCall(otherAttemptID, "request", 7), reserveCall((*keyInState).ownAttemptID, "request", 7),
-			reserveCall(otherAttemptID, "operation", "refund"), reserveCall((*keyInState).ownAttemptID, "operation", ""),
+			reserveBodyBuilder(otherAttemptID, "request", 7), reserveBodyBuilder((*keyInState).ownAttemptID, "request", 7),
+			reserveBodyBuilder(otherAttemptID, "operation", "refund"), reserveBodyBuilder((*keyInState).ownAttemptID, "operation", ""),
 		},
 	},
 	{
 		"commit / fail, last token, first time or same outcome",
 		absent + "ok>S ok>S ok>S ok ok ok ok>S stale_token ok>S",
-		[]func(*keyInState) map[string]any{settleCall("o1", false)},
+		[]func(*keyInState) map[string]any{settleBodyBuilder("o1", false)},
 	},
 	{
 		"commit / fail, last token, another outcome",
 		absent + "ok>S ok>S ok>S already_settled already_settled already_settled ok>S stale_token ok>S",
-		[]func(*keyInState) map[string]any{settleCall("o2", false), settleCall("o1", true)},
+		[]func(*keyInState) map[string]any{settleBodyBuilder("o2", false), settleBodyBuilder("o1", true)},
 	},
 	{
 		"release, last token",
 		absent + "ok>R ok>R ok>R already_settled already_settled already_settled ok stale_token stale_token",
-		[]func(*keyInState) map[string]any{holderCall("release", lastToken)},
+		[]func(*keyInState) map[string]any{fencedBodyBuilder("release", lastToken)},
 	},
 	{
 		"extend, last token",
 		absent + "ok>P ok>P ok>P already_settled already_settled already_settled stale_token stale_token stale_token",
-		[]func(*keyInState) map[string]any{holderCall("extend", lastToken)},
+		[]func(*keyInState) map[string]any{fencedBodyBuilder("extend", lastToken)},
 	},
 	{
 		"any of these four, another token",
 		absent + strings.Repeat("stale_token ", 9),
 		[]func(*keyInState) map[string]any{
-			holderCall("commit", staleToken), holderCall("fail", staleToken), holderCall("release", staleToken), holderCall("extend", staleToken),
-			settleCall("o1", false, "token", "1"), // the recorded outcome, by nobody
+			fencedBodyBuilder("commit", neverIssuedToken), fencedBodyBuilder("fail", neverIssuedToken), fencedBodyBuilder("release", neverIssuedToken), fencedBodyBuilder("extend", neverIssuedToken),
+			settleBodyBuilder("o1", false, "token", "1"), // the recorded outcome, by nobody
 		},
 	},
 	{
 		"any of these four, and resolve, no token",
 		strings.Repeat("token_missing ", 11),
 		[]func(*keyInState) map[string]any{
-			holderCall("commit", noToken), holderCall("fail", noToken), holderCall("release", noToken), holderCall("extend", noToken),
-			holderCall("resolve", noToken, "verdict", "committed"),
+			fencedBodyBuilder("commit", noToken), fencedBodyBuilder("fail", noToken), fencedBodyBuilder("release", noToken), fencedBodyBuilder("extend", noToken),
+			fencedBodyBuilder("resolve", noToken, "verdict", "committed"),
 		},
 	},
 	{
 		"resolve committed / failed, last token, same verdict",
 		absent + "in_flight ok>S ok>S ok ok ok ok>S stale_token ok>S",
-		[]func(*keyInState) map[string]any{resolveCall("o1", false, lastToken), resolveCall("", false, lastToken)},
+		[]func(*keyInState) map[string]any{resolveBodyBuilder("o1", false, lastToken), resolveBodyBuilder("", false, lastToken)},
 	},
 	{
 		"resolve committed / failed, last token, another outcome",
 		absent + "in_flight ok>S ok>S already_settled already_settled already_settled ok>S stale_token ok>S",
-		[]func(*keyInState) map[string]any{resolveCall("o2", false, lastToken), resolveCall("o1", true, lastToken), resolveCall("", true, lastToken)},
+		[]func(*keyInState) map[string]any{resolveBodyBuilder("o2", false, lastToken), resolveBodyBuilder("o1", true, lastToken), resolveBodyBuilder("", true, lastToken)},
 	},
 	{
 		"resolve not_applied, last token",
 		absent + "in_flight ok>R ok>R already_settled already_settled already_settled ok stale_token stale_token",
-		[]func(*keyInState) map[string]any{holderCall("resolve", lastToken, "verdict", "not_applied")},
+		[]func(*keyInState) map[string]any{fencedBodyBuilder("resolve", lastToken, "verdict", "not_applied")},
 	},
 	{
 		"resolve, another token",
 		absent + strings.Repeat("stale_token ", 9),
-		[]func(*keyInState) map[string]any{resolveCall("o1", false, staleToken), holderCall("resolve", staleToken, "verdict", "not_applied")},
+		[]func(*keyInState) map[string]any{resolveBodyBuilder("o1", false, neverIssuedToken), fencedBodyBuilder("resolve", neverIssuedToken, "verdict", "not_applied")},
 	},
 	{
 		"cancel",
@@ -237,12 +237,12 @@ var matrixRows = []matrixRow{
 	{
 		"commit, last token, a wrong expectedVersion: after the repeat, before any change",
 		absent + "stale_version stale_version stale_version ok ok ok stale_version stale_token stale_version",
-		[]func(*keyInState) map[string]any{settleCall("o1", false, "expectedVersion", 99)},
+		[]func(*keyInState) map[string]any{settleBodyBuilder("o1", false, "expectedVersion", 99)},
 	},
 	{
 		"release, last token, a wrong expectedVersion",
 		absent + "stale_version stale_version stale_version already_settled already_settled already_settled ok stale_token stale_token",
-		[]func(*keyInState) map[string]any{holderCall("release", lastToken, "expectedVersion", 99)},
+		[]func(*keyInState) map[string]any{fencedBodyBuilder("release", lastToken, "expectedVersion", 99)},
 	},
 }
 
@@ -346,7 +346,7 @@ func (p policyProfile) buildCells(n *nodesAPI) (cells []matrixCell) {
 // item of a batch (3).
 type matrixCell struct {
 	profile policyProfile
-	row     *matrixRow
+	row     *matrixCallRow
 	*keyInState
 	way        int
 	want, next string
@@ -368,5 +368,5 @@ func (c *matrixCell) send(way int, m map[string]any) *apiResponse {
 	if way == 3 {
 		return c.nodes.batch(len(c.key)%3, c.ns, []map[string]any{m})[0]
 	}
-	return c.nodes.call(way, c.ns, m["op"].(string), withoutField(m, "op"))
+	return c.nodes.callOperation(way, c.ns, m["op"].(string), withoutField(m, "op"))
 }

@@ -30,7 +30,7 @@ func TestNodeRefusesAnOldCopyOfItsData(t *testing.T) {
 				t.Fatal(err)
 			}
 			n.startAndAwaitReady("--backup-every", every) // a crash alone is not refused
-			n.mustStatus(201, n.reserve("forgotten-0001"))
+			n.requireResponseStatus(201, n.reserve("forgotten-0001"))
 			if every == "1s" {
 				for range 2 { // the second has begun after the key
 					before := n.highestBackupIndex()

@@ -41,7 +41,7 @@ func newOwnCACluster(t *testing.T) *ownCACluster {
 		nodetest.SkipForMissing(t, "openssl")
 	}
 	c := &ownCACluster{fakeMachines: newFakeMachines(t)}
-	c.cluster = regexp.MustCompile(`for cluster (\S+),`).FindStringSubmatch(c.shell(c.initAndCopyCommands()[0]))[1]
+	c.cluster = regexp.MustCompile(`for cluster (\S+),`).FindStringSubmatch(c.runOnAdminMachine(c.initAndCopyCommands()[0]))[1]
 	return c
 }
 
@@ -52,7 +52,7 @@ func (c *ownCACluster) initAndCopyCommands() []string {
 // makeCA writes the root NAME.crt, and an intermediate that signs from now on.
 func (c *ownCACluster) makeCA(name string) {
 	c.ca = name
-	c.shell(fmt.Sprintf(`new='openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650'
+	c.runOnAdminMachine(fmt.Sprintf(`new='openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650'
 $new -subj /CN=%s -keyout %[1]s.key -out %[1]s.crt
 $new -subj /CN=issuing -CA %[1]s.crt -CAkey %[1]s.key -keyout %[1]s-issuing.key -out %[1]s-issuing.crt`, name))
 }
@@ -62,17 +62,17 @@ func (c *ownCACluster) runOwnCABlock(block int) string {
 	c.t.Helper()
 	page := commandBlocks(c.t, certificatesPage, "Your own CA")
 	sign := fmt.Sprintf("sign() { openssl x509 -req -copy_extensions copy -days 3 -CA %s.crt -CAkey %[1]s.key; cat %[1]s.crt; }\n", c.ca+"-issuing")
-	return c.shell(asAdmin + "CLUSTER=" + c.cluster + "\n" + sign + page[blockIssue] + page[block])
+	return c.runOnAdminMachine(asAdmin + "CLUSTER=" + c.cluster + "\n" + sign + page[blockIssue] + page[block])
 }
 
 func (c *ownCACluster) runReplaceCABlock(block int) {
-	c.shell(commandBlocks(c.t, certificatesPage, "Replace the CA")[block])
+	c.runOnAdminMachine(commandBlocks(c.t, certificatesPage, "Replace the CA")[block])
 }
 
 func (c *ownCACluster) startNode(i int) { c.start(i, startCommandWithoutSystemd(c.t)) }
 
-func (c *ownCACluster) startAll() {
-	c.shell(c.initAndCopyCommands()[1])
+func (c *ownCACluster) copyFilesAndStartAll() {
+	c.runOnAdminMachine(c.initAndCopyCommands()[1])
 	for i := range 3 {
 		c.startNode(i)
 	}
@@ -85,7 +85,7 @@ func (c *ownCACluster) startCallers() (end func()) {
 }
 
 func (c *ownCACluster) awaitThreeVoters() {
-	nodetest.Eventually(c.t, "all three vote", func() bool { return strings.Contains(c.shell(asAdmin+"onced node ls"), "can lose 1") })
+	nodetest.Eventually(c.t, "all three vote", func() bool { return strings.Contains(c.runOnAdminMachine(asAdmin+"onced node ls"), "can lose 1") })
 }
 
 // swapCertificates runs what replaces the certificates, sends SIGHUP as a hook does, and waits for the new ones.
@@ -132,26 +132,26 @@ func TestClusterWithOwnCAStartsReplacesANodeAndRenews(t *testing.T) {
 	t.Parallel()
 	c := newOwnCACluster(t)
 	c.makeCA("root")
-	c.shell("cp -r onced-cluster/ca unused-ca")
+	c.runOnAdminMachine("cp -r onced-cluster/ca unused-ca")
 	c.runOwnCABlock(blockFoundCluster)
-	c.startAll()
+	c.copyFilesAndStartAll()
 	end := c.startCallers()
 
 	c.proc[2].Kill()
-	c.shell("rm -r 10.0.0.3/n3")
+	c.runOnAdminMachine("rm -r 10.0.0.3/n3")
 	c.wantContains(c.runOwnCABlock(blockReplaceDisk), "URI    onced://"+c.cluster+"/node/n3\n", "hosts  10.0.0.3\n", "onced-cluster/n3/tls")
 	c.startNode(2)
 	c.proc[2].WaitForLine(" ready, leader ")
 	c.awaitThreeVoters()
 	c.swapCertificates(func() { c.runOwnCABlock(blockRenew) })
 	end()
-	if status := c.shell(asAdmin + "onced status"); strings.Contains(status, "certificate") {
+	if status := c.runOnAdminMachine(asAdmin + "onced status"); strings.Contains(status, "certificate") {
 		t.Errorf("the status warns of certificates that were just issued for 72 hours: %s", status)
 	}
 
 	// The authority of onced init has the right cluster, and nobody trusts it.
-	c.wantContains(c.shell(asAdmin+"onced node add n4=10.0.0.4 --ca unused-ca || test ! -e onced-cluster/n4"), "has not signed the certificate of n")
-	c.wantContains(c.shell(asAdmin+"mv unused-ca onced-cluster/ca; onced node add n4=10.0.0.4 --host lb.example; ls onced-cluster/n4/tls | xargs echo files"),
+	c.wantContains(c.runOnAdminMachine(asAdmin+"onced node add n4=10.0.0.4 --ca unused-ca || test ! -e onced-cluster/n4"), "has not signed the certificate of n")
+	c.wantContains(c.runOnAdminMachine(asAdmin+"mv unused-ca onced-cluster/ca; onced node add n4=10.0.0.4 --host lb.example; ls onced-cluster/n4/tls | xargs echo files"),
 		"hosts  10.0.0.4, lb.example\n", "files ca.crt\n")
 }
 
@@ -159,17 +159,17 @@ func TestClusterWithOwnCAStartsReplacesANodeAndRenews(t *testing.T) {
 func TestTheCAIsReplacedUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := newOwnCACluster(t)
-	c.startAll()
+	c.copyFilesAndStartAll()
 	end := c.startCallers()
-	c.shell("cp -r onced-cluster/n1/tls first")
+	c.runOnAdminMachine("cp -r onced-cluster/n1/tls first")
 	c.runReplaceCABlock(blockMakeCA)
 	c.replaceCAAndRestartNodes(func() { c.runReplaceCABlock(blockSwapCerts) })
-	c.wantContains(c.shell(asAdmin+"unset ONCED_TOKEN; onced token ls --client-cert first/node.crt || echo refused"), "refused")
+	c.wantContains(c.runOnAdminMachine(asAdmin+"unset ONCED_TOKEN; onced token ls --client-cert first/node.crt || echo refused"), "refused")
 	for _, name := range []string{"company", "next"} {
 		c.makeCA(name)
-		c.shell("cp " + name + ".crt new-root.crt")
+		c.runOnAdminMachine("cp " + name + ".crt new-root.crt")
 		c.replaceCAAndRestartNodes(func() { c.runOwnCABlock(blockRenew) })
 	}
 	end()
-	c.wantContains(c.shell(asAdmin+"onced node add n4=10.0.0.4; cmp new-root.crt onced-cluster/n4/tls/ca.crt"), "have your CA issue this one")
+	c.wantContains(c.runOnAdminMachine(asAdmin+"onced node add n4=10.0.0.4; cmp new-root.crt onced-cluster/n4/tls/ca.crt"), "have your CA issue this one")
 }

@@ -64,7 +64,7 @@ func TestMovingFromPlaintextToTLSFailsNoCall(t *testing.T) {
 	var made struct {
 		Secret string `json:"secret"`
 	}
-	a := c.mustStatus(http.StatusCreated, c.do(0, "POST", "/v1/tokens", `{"name":"caller","role":"write","namespaces":["default"]}`))
+	a := c.requireResponseStatus(http.StatusCreated, c.do(0, "POST", "/v1/tokens", `{"name":"caller","role":"write","namespaces":["default"]}`))
 	if err := json.Unmarshal(a.raw, &made); err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ import (
 func TestProbeResolvesAKeyAfterGatewaysAreKilled(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithNamespaces(t)
-	c.mustStatus(200, c.do(0, "PUT", "/v1/namespaces/payments", `{"maxLease":"1s","lease":"1s","caller":"header:X-User-Id"}`))
+	c.requireResponseStatus(200, c.do(0, "PUT", "/v1/namespaces/payments", `{"maxLease":"1s","lease":"1s","caller":"header:X-User-Id"}`))
 	folder := t.TempDir()
 	file := func(name, text string) string {
 		mustWriteFile(t, filepath.Join(folder, name), []byte(text+"\n"))
@@ -86,7 +86,7 @@ func TestProbeResolvesAKeyAfterGatewaysAreKilled(t *testing.T) {
 	if n := paid.Load(); n != 1 {
 		t.Errorf("the service paid %d times, want once", n)
 	}
-	trail := string(c.mustStatus(200, c.get(0, "/v1/audit?limit=1000")).raw)
+	trail := string(c.requireResponseStatus(200, c.get(0, "/v1/audit?limit=1000")).raw)
 	if !strings.Contains(trail, `"actor":"gateway, probe of /*"`) || !strings.Contains(trail, `"credential":"prober"`) {
 		t.Errorf("the audit trail does not name the probe and its credential: %s\n%s", trail, third.Stderr.Tail())
 	}

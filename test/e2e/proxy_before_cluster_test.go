@@ -45,7 +45,7 @@ type proxyBeforeCluster struct {
 func newProxyBeforeCluster(t *testing.T, c *nodetest.Cluster) *proxyBeforeCluster {
 	p := &proxyBeforeCluster{t: t, cluster: c, dir: t.TempDir(), address: nodetest.Address(nodetest.FreePorts(t, 1))}
 	for _, member := range c.Members {
-		p.nodes = append(p.nodes, p.countConnectionsTo(member.HTTP))
+		p.nodes = append(p.nodes, p.startConnectionCountingRelay(member.HTTP))
 	}
 	return p
 }
@@ -55,10 +55,10 @@ func (p *proxyBeforeCluster) certificateFile(extension string) string {
 }
 
 func (p *proxyBeforeCluster) startNginx(settings string) {
-	p.startNginxWithProcesses(settings, "master_process off")
+	p.startNginxWithProcessDirective(settings, "master_process off")
 }
 
-func (p *proxyBeforeCluster) startNginxWithProcesses(settings, processes string) {
+func (p *proxyBeforeCluster) startNginxWithProcessDirective(settings, processes string) {
 	settings = replaceExample(p.t, settings, "listen 4747", "listen "+p.address+" reuseport") // spreads callers over the workers
 	settings = replaceExample(p.t, settings, "/etc/nginx/onced/ca.crt", p.cluster.CAFile)
 	settings = replaceExample(p.t, settings, "/etc/nginx/onced/proxy", p.certificateFile(""))
@@ -98,8 +98,8 @@ func (p *proxyBeforeCluster) startProgram(settings, program string, args ...stri
 	})
 }
 
-// countConnectionsTo returns an address that counts its connections, and passes them on to a node.
-func (p *proxyBeforeCluster) countConnectionsTo(node string) string {
+// startConnectionCountingRelay returns an address that counts its connections, and passes them on to a node.
+func (p *proxyBeforeCluster) startConnectionCountingRelay(node string) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		p.t.Fatal(err)
@@ -256,7 +256,7 @@ func checkNginxSettings(t *testing.T, c *nodetest.Cluster) {
 	p.expectResponse("GET", proxiedNamespace, c.Token, "", http.StatusBadGateway, "nginx")
 
 	p = newProxyBeforeCluster(t, c)
-	p.expectHungNodeToBeAvoided(func() { p.startNginxWithProcesses(settings, "worker_processes 6") })
+	p.expectHungNodeToBeAvoided(func() { p.startNginxWithProcessDirective(settings, "worker_processes 6") })
 }
 
 func checkHAProxySettings(t *testing.T, c *nodetest.Cluster) {

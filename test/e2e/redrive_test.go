@@ -96,7 +96,7 @@ func checkNoDoublePaymentUnderKills(t *testing.T, redrive bool) {
 
 	c.awaitReady(0, 1, 2)
 	c.awaitSameState(0, 1, 2)
-	lines, effects := ledgerLinesByOrder(t, ledger), 0
+	lines, effects := ledgerLineNumbersByOrder(t, ledger), 0
 	status, redrives := readStatusesAndRedriveCount(t, c)
 	left, leftPaid := 0, 0
 	for i, receipt := range receipts {
@@ -152,8 +152,8 @@ func (p *retryingPayer) pay(ctx context.Context, order string) (receipt int) {
 	return 0
 }
 
-// ledgerLinesByOrder returns the numbers of the lines in which each order was paid.
-func ledgerLinesByOrder(t *testing.T, ledger string) map[string][]int {
+// ledgerLineNumbersByOrder returns the numbers of the lines in which each order was paid.
+func ledgerLineNumbersByOrder(t *testing.T, ledger string) map[string][]int {
 	text, err := os.ReadFile(ledger)
 	if err != nil {
 		t.Fatal(err)

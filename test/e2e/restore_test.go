@@ -55,13 +55,13 @@ func startBackedUpCluster(t *testing.T) *backedUpCluster {
 	c := &backedUpCluster{diskCluster: startSecureCluster(t)}
 	c.backup = filepath.Join(c.dir, "payments.onced")
 	const claim, commit = "/v1/namespaces/default/reserve", "/v1/namespaces/default/commit"
-	token := c.mustStatus(201, c.do(0, "POST", claim, `{"key":"settled-0001"}`)).Token
-	c.mustStatus(200, c.do(1, "POST", commit, `{"key":"settled-0001","token":"`+token+`","response":{"chargeId":"ch_1"}}`))
-	c.heldToken = c.mustStatus(201, c.do(2, "POST", claim, `{"key":"held-0001","lease":"10m"}`)).Token
+	token := c.requireResponseStatus(201, c.do(0, "POST", claim, `{"key":"settled-0001"}`)).Token
+	c.requireResponseStatus(200, c.do(1, "POST", commit, `{"key":"settled-0001","token":"`+token+`","response":{"chargeId":"ch_1"}}`))
+	c.heldToken = c.requireResponseStatus(201, c.do(2, "POST", claim, `{"key":"held-0001","lease":"10m"}`)).Token
 	c.commitBody = `{"key":"held-0001","token":"` + c.heldToken + `"}`
 	c.wantCLISuccess([]string{"backup", "save", c.backup}, "saved: index ", "2 records", "read back and whole")
-	c.afterBackupToken = c.mustStatus(201, c.do(0, "POST", claim, `{"key":"after-0001"}`)).Token
-	c.mustStatus(200, c.do(1, "POST", commit, `{"key":"after-0001","token":"`+c.afterBackupToken+`"}`))
+	c.afterBackupToken = c.requireResponseStatus(201, c.do(0, "POST", claim, `{"key":"after-0001"}`)).Token
+	c.requireResponseStatus(200, c.do(1, "POST", commit, `{"key":"after-0001","token":"`+c.afterBackupToken+`"}`))
 	c.awaitSameState(0, 1, 2) // the majority that has the commit may be without n1
 	return c
 }
@@ -71,11 +71,11 @@ func (c *backedUpCluster) startAndCheckFirstNode() {
 	c.t.Helper()
 	c.start(0)
 	c.awaitReady(0)
-	a := c.mustStatus(200, c.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"settled-0001"}`))
+	a := c.requireResponseStatus(200, c.do(0, "POST", "/v1/namespaces/default/reserve", `{"key":"settled-0001"}`))
 	if !strings.Contains(string(a.raw), `{"chargeId":"ch_1"}`) {
 		c.t.Errorf("replay in the new cluster: got %s, want the response with ch_1", a)
 	}
-	c.mustStatus(200, c.do(0, "POST", "/v1/namespaces/default/commit", c.commitBody))
+	c.requireResponseStatus(200, c.do(0, "POST", "/v1/namespaces/default/commit", c.commitBody))
 }
 
 // wantFormerNodesRefused starts the former cluster's other nodes, which must exit at once.
@@ -146,10 +146,10 @@ func TestRunbookBacksUpAndRestoresWithoutSystemd(t *testing.T) {
 	t.Parallel()
 	m, _ := deployWithoutSystemd(t)
 	const env = ". ./onced-cluster/admin/env.sh\n"
-	m.shell(env + "onced ns set payments")
+	m.runOnAdminMachine(env + "onced ns set payments")
 	backups := commandBlocks(t, backupsPage, "Save a backup")
 	for i, want := range []string{"whole: index ", "", "-: whole: index "} {
-		out := m.shell(env + `gpg() { if [ "$1" = --decrypt ]; then cat "$2"; else cat; fi; }
+		out := m.runOnAdminMachine(env + `gpg() { if [ "$1" = --decrypt ]; then cat "$2"; else cat; fi; }
 rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 ` + backups[i])
 		if !strings.Contains(out, want) {
@@ -169,33 +169,35 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 		m.proc[0].WaitForLine("cluster n1 ready, leader n1, can lose 0 nodes")
 	}
 	firstStep := rewriteForNoSystemd(stepCommands(t, restorePage, 1)[0])
-	if out := m.shell(firstStep); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
+	if out := m.runOnAdminMachine(firstStep); !strings.Contains(out, "onced recover --config n1/onced.toml --gone n2,n3") {
 		t.Errorf("step 1 of the restore page does not print the recover command with --gone:\n%s", out)
 	}
 	recovery := rewriteForNoSystemd(commandBlocks(t, restorePage, "Two disks are gone")[0])
-	if out := m.shell(recovery); !strings.Contains(out, "onced server --config n1/onced.toml") {
+	if out := m.runOnAdminMachine(recovery); !strings.Contains(out, "onced server --config n1/onced.toml") {
 		t.Errorf("onced recover does not say how to start the node:\n%s", out)
 	}
 	start()
 	m.proc[0].Kill()
 
-	m.shell("cp payments.onced 10.0.0.1\n" + rewriteForNoSystemd(backupRestoreCommands(t)))
+	m.runOnAdminMachine("cp payments.onced 10.0.0.1\n" + rewriteForNoSystemd(backupRestoreCommands(t)))
 	start()
-	m.shell("rm -r 10.0.0.2/n2/data 10.0.0.3/n3/data\n" + stepCommands(t, restorePage, 3)[0])
+	m.runOnAdminMachine("rm -r 10.0.0.2/n2/data 10.0.0.3/n3/data\n" + stepCommands(t, restorePage, 3)[0])
 	for i := 1; i < 3; i++ {
 		m.start(i, startCommandWithoutSystemd(t))
 	}
-	nodetest.Eventually(t, "all three vote", func() bool { return strings.Contains(m.shell(env+"onced node ls"), "3 of 3 votes reachable") })
+	nodetest.Eventually(t, "all three vote", func() bool {
+		return strings.Contains(m.runOnAdminMachine(env+"onced node ls"), "3 of 3 votes reachable")
+	})
 	const reserve = "\nonced reserve -n payments order-0002 2>&1 || true"
-	if out := m.shell(env + reserve); !strings.Contains(out, "idempotency_held") {
+	if out := m.runOnAdminMachine(env + reserve); !strings.Contains(out, "idempotency_held") {
 		t.Errorf("reserve of a new key after the restore: got %s, want idempotency_held", out)
 	}
-	if out := m.shell(env + `onced status; curl -s --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" ` +
+	if out := m.runOnAdminMachine(env + `onced status; curl -s --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" ` +
 		`https://10.0.0.1:4747/metrics | grep _held`); !strings.HasPrefix(out, "HELD: default, payments.") ||
 		strings.Contains(out, "Healthy") || !strings.Contains(out, "\nonced_namespaces_held 2\n") {
 		t.Errorf("after the restore, want the status HELD and not Healthy, and onced_namespaces_held 2: %s", out)
 	}
-	out := m.shell(env + "printf 'key,verdict\\norder-0001,committed\\n' >ran.csv\n" +
+	out := m.runOnAdminMachine(env + "printf 'key,verdict\\norder-0001,committed\\n' >ran.csv\n" +
 		commandBlocks(t, restorePage, "From your own records")[0] + reserve + "\nonced reserve -n payments order-0001")
 	if !strings.Contains(out, "reserved  order-0002") || !strings.Contains(out, "\nreplayed ") {
 		t.Errorf("after the import and the opening, want order-0002 reserved and order-0001 replayed:\n%s", out)

@@ -22,7 +22,7 @@ func (s *systemdDeployment) switchFromBackupsToArchive(url string) {
 	file := replaceExample(s.t, page[0], "s3://acme-onced/payments?region=eu-west-1", url)
 	file = replaceExample(s.t, file, "YOUR_KEY_ID", targettest.AccessKeyID)
 	file = replaceExample(s.t, file, "YOUR_SECRET", targettest.SecretKey+"\nAWS_EC2_METADATA_DISABLED=true\nONCED_BACKUP_EVERY=0")
-	s.shell(file)
+	s.runOnAdminMachine(file)
 	s.runCommandBlocks(page[1])
 	for i := range 3 {
 		s.asRoot(i, "rm -f /var/lib/onced-backups/*.onced")
@@ -32,7 +32,7 @@ func (s *systemdDeployment) switchFromBackupsToArchive(url string) {
 
 // metrics returns the metrics of node i.
 func (s *systemdDeployment) metrics(i int) string {
-	return s.shell(asAdmin + fmt.Sprintf(`curl -s --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" `+
+	return s.runOnAdminMachine(asAdmin + fmt.Sprintf(`curl -s --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" `+
 		`$(echo $ONCED_ENDPOINTS | cut -d, -f%d)/metrics`, i+1))
 }
 
@@ -72,7 +72,7 @@ func (s *systemdDeployment) wantRestoreRefused(flags, why string) string {
 func (s *systemdDeployment) finishRestoreAndCheckRetries(known int) {
 	s.proc[0].WaitForLine("cluster n1 ready")
 	s.runPageSteps(restorePage, 3, 3)
-	s.wantContains(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: ", "payments")
+	s.wantContains(s.runOnAdminMachine(asAdmin+"onced status | sed -n 1p"), "HELD: ", "payments")
 	s.retryAllAndCheckLedger(true)
 	s.exportLedger(known)
 	s.runSectionAndCheckOutput(restorePage, "From your own records")
@@ -84,12 +84,12 @@ func TestRunbookRestoresFromS3(t *testing.T) {
 	t.Parallel()
 	server := targettest.StartS3(t)
 	s := startDeployment(t)
-	s.startGateway()
+	s.setCallerRuleAndStartGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
 	s.switchFromBackupsToArchive(server.URL("payments") + "&region=us-east-1")
 	s.chargeNewKeys(s.gatewayURL(), 2)
 	s.awaitArchiveUpToDate()
-	s.wantContains(s.shell(commandBlocks(t, backupsPage, "Check the archive")[0]), "a restore reaches index", ": whole: cluster ")
+	s.wantContains(s.runOnAdminMachine(commandBlocks(t, backupsPage, "Check the archive")[0]), "a restore reaches index", ": whole: cluster ")
 	if metrics := s.metrics(0); strings.Contains(metrics, "onced_backup_") || strings.Contains(metrics, "onced_warning{") {
 		t.Errorf("without scheduled backups, want no backup metric and no warning that could fire an alert:\n%s", metrics)
 	}
@@ -117,21 +117,21 @@ func startArchivingDeployment(t *testing.T) (s *systemdDeployment, dir string) {
 	dir = filepath.Join(t.TempDir(), "archive")
 	s = startDeployment(t)
 	s.switchFromBackupsToArchive(dir)
-	s.startGateway()
+	s.setCallerRuleAndStartGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
 	s.awaitArchiveUpToDate()
 	return s, dir
 }
 
 func (s *systemdDeployment) clusterID() string {
-	return regexp.MustCompile(`"clusterId": ?"(\w+)"`).FindStringSubmatch(s.shell(asAdmin + "onced node ls -o json"))[1]
+	return regexp.MustCompile(`"clusterId": ?"(\w+)"`).FindStringSubmatch(s.runOnAdminMachine(asAdmin + "onced node ls -o json"))[1]
 }
 
 // A namespace is deleted by mistake. After that restore the cluster is lost, with two ids in the archive.
 func TestRunbookUndoesANamespaceDeletion(t *testing.T) {
 	s, dir := startArchivingDeployment(t)
 	former := s.clusterID()
-	s.shell(asAdmin + "onced ns rm payments --force")
+	s.runOnAdminMachine(asAdmin + "onced ns rm payments --force")
 	s.awaitArchiveUpToDate()
 	out := s.runCommandBlocks(commandBlocks(t, restorePage, mistakeHeading)[0])
 	mistake, err := time.Parse(time.RFC3339, regexp.MustCompile(`\d{4}-\S+Z`).FindString(out))
@@ -154,15 +154,15 @@ func TestRunbookUndoesANamespaceDeletion(t *testing.T) {
 	s.awaitArchiveUpToDate()
 
 	// Two hours later, both former clusters are leftovers. The first has the mistake, which the others lack.
-	s.shell("find " + dir + "/" + former + " " + dir + "/" + current + " -type f -exec touch -d '2 hours ago' {} +")
-	out = s.shell(loadArchiveEnv + `onced backup inspect "$ONCED_ARCHIVE"`)
+	s.runOnAdminMachine("find " + dir + "/" + former + " " + dir + "/" + current + " -type f -exec touch -d '2 hours ago' {} +")
+	out = s.runOnAdminMachine(loadArchiveEnv + `onced backup inspect "$ONCED_ARCHIVE"`)
 	s.wantContains(out, "import first")
 	left := regexp.MustCompile(`(?m)^ +rm -r .*\n`).FindAllString(out, -1)
-	s.shell(strings.Join(left, ""))
+	s.runOnAdminMachine(strings.Join(left, ""))
 	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 2 || clusters[0].Name() != s.clusterID() && clusters[1].Name() != s.clusterID() {
 		t.Errorf("after %q the archive has %v (%v), want two clusters, including the current one", left, clusters, err)
 	}
-	s.shell(commandBlocks(t, backupsPage, "Check the archive")[0])
+	s.runOnAdminMachine(commandBlocks(t, backupsPage, "Check the archive")[0])
 }
 
 // No node's copy of some segments is left.
@@ -181,7 +181,7 @@ func TestRunbookRestoresUpToAGapInTheArchive(t *testing.T) {
 	s.awaitArchiveUpToDate()
 	for _, file := range segments() {
 		if !kept[file] {
-			s.shell("rm " + file)
+			s.runOnAdminMachine("rm " + file)
 		}
 	}
 	s.chargeNewKeys(s.gatewayURL(), 3)
@@ -189,7 +189,7 @@ func TestRunbookRestoresUpToAGapInTheArchive(t *testing.T) {
 	s.loseDataAndWitnesses()
 
 	check := strings.TrimSpace(commandBlocks(t, backupsPage, "Check the archive")[0])
-	s.wantContains(s.shell(check+" || echo exit $?"), "it needs --until", "exit 1")
+	s.wantContains(s.runOnAdminMachine(check+" || echo exit $?"), "it needs --until", "exit 1")
 	until := regexp.MustCompile(`--until \d+`).FindString(s.wantRestoreRefused("", "never passes a gap"))
 	s.asRoot(0, s.archiveRestoreCommands(until))
 	s.finishRestoreAndCheckRetries(known)
@@ -199,7 +199,7 @@ func TestRunbookRestoresUpToAGapInTheArchive(t *testing.T) {
 // The drill has every key, and writes nothing to the archive.
 func TestRunbookRestoreDrillLeavesTheArchiveAlone(t *testing.T) {
 	s, dir := startArchivingDeployment(t)
-	s.shell("mkdir 10.0.0.9; scp onced-cluster/archive.env 10.0.0.9:")
+	s.runOnAdminMachine("mkdir 10.0.0.9; scp onced-cluster/archive.env 10.0.0.9:")
 	there := s.withTestAddresses("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
 	drill := replaceExample(t, stepCommands(t, backupsPage, 1)[0], "onced server", "exec onced server")
 	node := nodetest.StartProgram(t, "bash", "-ec", "PATH="+filepath.Dir(s.binary)+":"+os.Getenv("PATH")+"\n"+there+drill)
@@ -210,7 +210,7 @@ func TestRunbookRestoreDrillLeavesTheArchiveAlone(t *testing.T) {
 	if out := s.runCommandBlocks(listKeys); strings.Count(out, "committed") != len(s.sent) {
 		t.Errorf("the drill does not have %d keys:\n%s", len(s.sent), out)
 	}
-	if out := s.shell(ask + "onced node ls -o json"); strings.Contains(out, `"archive"`) {
+	if out := s.runOnAdminMachine(ask + "onced node ls -o json"); strings.Contains(out, `"archive"`) {
 		t.Errorf("the drill has an archive: %s", out)
 	}
 	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 1 {

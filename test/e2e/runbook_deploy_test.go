@@ -18,7 +18,7 @@ import (
 func TestRunbookStartsASecureCluster(t *testing.T) {
 	t.Parallel()
 	m, then := deployWithoutSystemd(t)
-	out := m.shell(then)
+	out := m.runOnAdminMachine(then)
 	for _, want := range []string{"3 of 3 votes reachable", "https://" + m.host(2) + ":4747", "it works", `"key":"check-0001"`, `"status":"committed"`} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the pages' checks of a new cluster: want %q in the output:\n%s", want, out)
@@ -27,7 +27,7 @@ func TestRunbookStartsASecureCluster(t *testing.T) {
 
 	// TLS also works for exec, which uses the Go client, and for bench, which has its own HTTP code.
 	const env = ". ./onced-cluster/admin/env.sh\n"
-	if out := m.shell(env + strings.Repeat("onced exec --key report-0001 -- sh -c 'echo by $$'\n", 2)); len(out) < 8 || out[:len(out)/2] != out[len(out)/2:] {
+	if out := m.runOnAdminMachine(env + strings.Repeat("onced exec --key report-0001 -- sh -c 'echo by $$'\n", 2)); len(out) < 8 || out[:len(out)/2] != out[len(out)/2:] {
 		t.Errorf("two execs with one key printed %q, want the same line twice", out)
 	}
 
@@ -36,7 +36,7 @@ func TestRunbookStartsASecureCluster(t *testing.T) {
 		// take all of a short run. Then a longer one follows.
 		var out string
 		for _, length := range []string{"100ms", "1s", "5s"} {
-			out = m.shell(env + "onced bench lifecycle --clients 4 --warmup 0s -o json --for " + length + " --target " + spread)
+			out = m.runOnAdminMachine(env + "onced bench lifecycle --clients 4 --warmup 0s -o json --for " + length + " --target " + spread)
 			if !strings.Contains(out, `"errors":{}`) || strings.Contains(out, `"serverCpuUs":`) {
 				break
 			}
@@ -60,21 +60,21 @@ func (m *fakeMachines) checkAuthAndLostAdminToken(t *testing.T) {
 		"a certificate without a credential": "unset ONCED_TOKEN; onced init --client nobody; export ONCED_CLIENT_CERT=onced-cluster/clients/nobody/client.crt",
 		"a certificate of another cluster":   "unset ONCED_TOKEN; onced init --dir other n1=10.0.0.1; export ONCED_CLIENT_CERT=other/n1/tls/node.crt",
 	} {
-		out := m.shell(env + set + "\nonced reserve order-0009 2>&1 || echo exit $?")
+		out := m.runOnAdminMachine(env + set + "\nonced reserve order-0009 2>&1 || echo exit $?")
 		if !strings.Contains(out, "unauthorized") || !strings.Contains(out, "exit 8") {
 			t.Errorf("reserve with %s: got %s, want unauthorized and exit 8", what, out)
 		}
 	}
-	out := m.shell(rewriteForNoSystemd(commandBlocks(t, tokensPage, "A lost admin token")[0]))
+	out := m.runOnAdminMachine(rewriteForNoSystemd(commandBlocks(t, tokensPage, "A lost admin token")[0]))
 	found := regexp.MustCompile(`onced_a_\S+`).FindString(out)
 	if found == "" {
 		t.Fatalf("the commands of \"A lost admin token\" printed no new token: %s", out)
 	}
 	m.awaitTokenChangesApplied()
-	if out := m.shell(env + "onced token ls 2>&1 || echo exit $?"); !strings.Contains(out, "exit 8") {
+	if out := m.runOnAdminMachine(env + "onced token ls 2>&1 || echo exit $?"); !strings.Contains(out, "exit 8") {
 		t.Errorf("the lost token is still good: %s", out)
 	}
-	m.shell("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" + found + "/' onced-cluster/admin/env.sh\n" + env + "onced token ls")
+	m.runOnAdminMachine("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" + found + "/' onced-cluster/admin/env.sh\n" + env + "onced token ls")
 }
 
 // checkGatewayWithClientCert checks that a service behind a gateway gets a key only once. The gateway
@@ -84,7 +84,7 @@ func (m *fakeMachines) checkGatewayWithClientCert(t *testing.T) {
 	var heard atomic.Int32
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, heard.Add(1)) }))
 	defer service.Close()
-	m.shell(". ./onced-cluster/admin/env.sh; onced init --client gateway-eu; onced token add gateway-eu --role write -n default")
+	m.runOnAdminMachine(". ./onced-cluster/admin/env.sh; onced init --client gateway-eu; onced token add gateway-eu --role write -n default")
 	m.awaitTokenChangesApplied()
 	at := m.host(0) + ":4780"
 	g := nodetest.Start(t, "gateway", "--listen", at, "--admin-listen", m.host(0)+":4781", "--upstream", service.URL,

@@ -29,21 +29,21 @@ func (s *systemdDeployment) makeFollowersDiverge() {
 	const ttl = 25 * time.Second
 	reserve := "token=$(onced reserve retried-key -n payments -o json | grep -o '\"token\":\"[0-9]*' | head -1 | tr -dc 0-9)\n"
 	began := time.Now()
-	s.shell(asAdmin + "onced ns set payments --ttl " + ttl.String() + "\n" + reserve + "onced release retried-key -n payments --token $token\n" +
+	s.runOnAdminMachine(asAdmin + "onced ns set payments --ttl " + ttl.String() + "\n" + reserve + "onced release retried-key -n payments --token $token\n" +
 		"onced ns set payments --ttl 24h --caller header:X-User-Id\n" + reserve + "onced commit retried-key -n payments --token $token")
 	s.proc[0].Signal(syscall.SIGTERM)
 	s.proc[0].WaitForExit()
 	s.startUnit(0)
 	s.awaitReady()
-	s.shell(asAdmin + "onced leader move n1 || onced leader move n1")
+	s.runOnAdminMachine(asAdmin + "onced leader move n1 || onced leader move n1")
 	if took := time.Since(began); took > ttl {
 		s.t.Fatalf("n1 must lead before the released key is due, but that took %v", took)
 	}
-	s.startGateway()
+	s.setCallerRuleAndStartGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
 	time.Sleep(time.Until(began.Add(ttl))) // the ttl is real time
 	nodetest.Eventually(s.t, "n2 and n3 have halted", func() bool {
-		s.shell(asAdmin + "onced sweep --timeout 1s || true")
+		s.runOnAdminMachine(asAdmin + "onced sweep --timeout 1s || true")
 		return !s.proc[1].Running() && !s.proc[2].Running()
 	})
 	for _, p := range s.proc[1:3] {

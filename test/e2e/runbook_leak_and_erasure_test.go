@@ -69,7 +69,7 @@ func (s *shopDeployment) installGateway(service string) {
 	}
 	s.writeFile(unit, string(text))
 
-	s.shell("mkdir -p 10.0.0.8/etc/systemd/system")
+	s.runOnAdminMachine("mkdir -p 10.0.0.8/etc/systemd/system")
 	s.runCommandBlocks(page.ShellBlocks()[1:]...)
 }
 
@@ -93,7 +93,9 @@ func (s *shopDeployment) pay(key, customer string) string {
 	return fmt.Sprintf("%d %s", res.StatusCode, body)
 }
 
-func receiptFor(customer string) string { return fmt.Sprintf(`200 {"receiptFor":%q}`, customer) }
+func receiptResponseForCustomer(customer string) string {
+	return fmt.Sprintf(`200 {"receiptFor":%q}`, customer)
+}
 
 // startSteadyPayments sends new keys, and retries the one before each, until end. No call may fail.
 func (s *shopDeployment) startSteadyPayments() (end func()) {
@@ -104,7 +106,7 @@ func (s *shopDeployment) startSteadyPayments() (end func()) {
 		defer pace.Stop()
 		for n := 1; ctx.Err() == nil; n++ {
 			for _, key := range []string{fmt.Sprint("steady-", n), fmt.Sprint("steady-", n-1)} {
-				if got := s.pay(key, otherCustomer); got != receiptFor(otherCustomer) {
+				if got := s.pay(key, otherCustomer); got != receiptResponseForCustomer(otherCustomer) {
 					s.t.Errorf("steady payment %s: got %s, want 200 with the customer's receipt", key, got)
 					return
 				}
@@ -145,7 +147,7 @@ func TestRunbookReplacesLeakedTokensAndErasesACustomer(t *testing.T) {
 	s := startShopDeployment(t)
 	s.storeResponsesOfTheCustomer()
 	s.saveBackupAndCopyToMachines()
-	leaked := s.shell("cat shop-gateway.token")
+	leaked := s.runOnAdminMachine("cat shop-gateway.token")
 
 	end := s.startSteadyPayments()
 	s.replaceCallersToken(leaked)
@@ -164,7 +166,7 @@ func TestRunbookReplacesLeakedTokensAndErasesACustomer(t *testing.T) {
 // exec, one with the address as a member's name, and two with escapes.
 func (s *shopDeployment) storeResponsesOfTheCustomer() {
 	for _, key := range []string{"erased-0001", "erased-0002"} {
-		s.wantContains(s.pay(key, erasedCustomer), receiptFor(erasedCustomer))
+		s.wantContains(s.pay(key, erasedCustomer), receiptResponseForCustomer(erasedCustomer))
 	}
 	body := base64.StdEncoding.EncodeToString([]byte("to " + strings.ToUpper(erasedCustomer)))
 	s.runCommandBlocks(`commit() { onced commit $1 --token $(onced reserve $1 -o json | jq -r .token) --response "$2"; }
@@ -196,9 +198,9 @@ func (s *shopDeployment) replaceCallersToken(leaked string) {
 // wantFailedBlockKeepsFile pastes a block that fails into a shell that goes on after an error.
 func (s *shopDeployment) wantFailedBlockKeepsFile(file, block string) {
 	s.t.Helper()
-	before := s.shell("cat " + file)
+	before := s.runOnAdminMachine("cat " + file)
 	s.wantContains(s.runCommandBlocks("set +e\n"+strings.TrimSpace(block)+"\ntrue"), "credential_conflict")
-	if after := s.shell("cat " + file); after != before {
+	if after := s.runOnAdminMachine("cat " + file); after != before {
 		s.t.Fatalf("a block that failed has changed %s to\n%s", file, after)
 	}
 }
@@ -262,7 +264,7 @@ func (s *shopDeployment) eraseCustomerAndVerify() {
 func (s *shopDeployment) checkErasureInBackupsAndArchive() {
 	s.runCommandBlocks("onced backup save new.onced")
 	s.awaitArchiveUpToDate()
-	s.shell("mkdir 10.0.0.9; scp onced-cluster/archive.env find-responses payments.onced new.onced 10.0.0.9:")
+	s.runOnAdminMachine("mkdir 10.0.0.9; scp onced-cluster/archive.env find-responses payments.onced new.onced 10.0.0.9:")
 	there := s.withTestAddresses("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
 	drill := replaceExample(s.t, stepCommands(s.t, backupsPage, 1)[0], "onced server", "exec onced server")
 	check := there + replaceExample(s.t, stepCommands(s.t, erasePage, 3)[1], "127.0.0.1", "10.0.0.9")
@@ -304,21 +306,21 @@ func (s *shopDeployment) checkAuditExportRotation() {
 
 	for _, key := range []string{"rotated-0001", "rotated-0002"} {
 		s.runCommandBlocks("chmod go-w .; logrotate --force --state logrotate.state logrotate.conf\nonced cancel " + key + " --reason withdrawn")
-		s.shell(`env -i PATH=/usr/bin:/bin sh cron-job; printf '{"sequ' >>audit.jsonl`)
+		s.runOnAdminMachine(`env -i PATH=/usr/bin:/bin sh cron-job; printf '{"sequ' >>audit.jsonl`)
 	}
 	s.wantContains(s.runCommandBlocks("test -s audit.jsonl.2.gz", export.ShellBlocks()[1]), "stolen-0001", "rotated-0001", "rotated-0002")
 }
 
 func (s *shopDeployment) restoreThenRevokeAndEraseAgain(leaked string) {
 	s.loseDataAndWitnesses()
-	restored := regexp.MustCompile(`log time (\S+Z)`).FindStringSubmatch(s.asRoot(0, s.runbookCommandsFor(taskRestore)))[1]
+	restored := regexp.MustCompile(`log time (\S+Z)`).FindStringSubmatch(s.asRoot(0, s.recoveryTaskCommands(taskRestore)))[1]
 	s.proc[0].WaitForLine("cluster n1 ready")
 	if !s.acceptsToken(leaked) || s.acceptsToken(s.adminToken()) {
 		s.t.Fatal("the restore has not brought back the former tokens")
 	}
 	admin := regexp.MustCompile(`onced_a_\S+`).FindString(
 		s.runCommandBlocks(strings.Replace(commandBlocks(s.t, tokensPage, "A lost admin token")[0], "unset ONCED_TOKEN\n", "", 1)))
-	s.shell("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" + admin + "/' onced-cluster/admin/env.sh")
+	s.runOnAdminMachine("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" + admin + "/' onced-cluster/admin/env.sh")
 	s.wantContains(s.runCommandBlocks(commandBlocks(s.t, leakPage, "After a restore")...),
 		"token.add shop-gateway-2 write shop", "token.rm shop-gateway write shop")
 	s.runPageSteps(leakPage, 1, 3)

@@ -61,7 +61,7 @@ func TestRunbookReplacesMachines(t *testing.T) {
 func TestRunbookAddsANonVoterUpgradesAndRenews(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
 	s.runSectionAndCheckOutput(nodesPage, "A copy in another region")
-	s.shell("scp -r onced-cluster/paris bin/onced deploy/systemd/onced.service 10.0.0.4:")
+	s.runOnAdminMachine("scp -r onced-cluster/paris bin/onced deploy/systemd/onced.service 10.0.0.4:")
 	s.asRoot(3, replaceExample(t, commandBlocks(t, nodesPage, "Add nodes")[1], "n4", "paris"))
 	s.procByHost[s.host(3)].WaitForLine(" ready, leader ")
 	s.wantContains(s.runCommandBlocks("onced node ls\nonced reserve order-0001 --endpoints https://10.1.0.1:4747"),

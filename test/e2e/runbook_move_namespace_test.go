@@ -45,7 +45,7 @@ func TestRunbookMoveANamespace(t *testing.T) {
 	m.wantContains(m.followMoveSteps(3, 3), "the response is readable")
 	waited := time.Since(began)
 
-	m.wantMisplacedStepsRefused()
+	m.wantWrongOrderOrClusterRefused()
 
 	began = time.Now()
 	waiting := newUUIDv7(time.Now())
@@ -77,7 +77,7 @@ func startClusterToSplit(t *testing.T) *namespaceMove {
 	m.service = service.URL
 
 	page := commandBlocks(t, clusterPage, "Start a cluster")
-	m.shell(replaceExample(t, page[0], "onced init", "onced init --encrypt"))
+	m.runOnAdminMachine(replaceExample(t, page[0], "onced init", "onced init --encrypt"))
 	m.runCommandBlocks(page[1])
 	m.awaitReady()
 	m.switchFromBackupsToArchive(filepath.Join(m.dir, "archive", "first"))
@@ -113,7 +113,7 @@ func newUUIDv7(born time.Time) string {
 
 // startPaymentsGateway starts a gateway on machine i for the cluster of env, and returns its URL.
 func (m *namespaceMove) startPaymentsGateway(i int, env, tokenFile string) string {
-	m.shell(env + `for node in ${ONCED_ENDPOINTS//,/ }; do onced token ls --endpoints $node; done`) // each has applied the token
+	m.runOnAdminMachine(env + `for node in ${ONCED_ENDPOINTS//,/ }; do onced token ls --endpoints $node; done`) // each has applied the token
 	nodetest.StartProgram(m.t, "bash", "-c", `cd "$0"; `+env+`unset ONCED_TOKEN; exec "$@"`, m.dir, m.binary, "gateway",
 		"--namespace", "payments", "--token-file", tokenFile, "--upstream", m.service, "--trusted-proxies", "127.0.0.0/8",
 		"--listen", m.host(i)+":4780", "--admin-listen", m.host(i)+":4781").WaitForLine("gateway on")
@@ -187,8 +187,8 @@ func (m *namespaceMove) followMoveSteps(first, last int) (printed string) {
 	return printed
 }
 
-// wantMisplacedStepsRefused pastes blocks when they would do harm.
-func (m *namespaceMove) wantMisplacedStepsRefused() {
+// wantWrongOrderOrClusterRefused pastes blocks when they would do harm.
+func (m *namespaceMove) wantWrongOrderOrClusterRefused() {
 	block := func(number int) string { return stepCommands(m.t, movePage, number)[0] }
 	for mistake, pasted := range map[string]string{
 		"step 1 again, with the raised lead":         block(1),
@@ -204,7 +204,7 @@ func (m *namespaceMove) wantMisplacedStepsRefused() {
 
 func (m *namespaceMove) wantBlockRefused(mistake, pasted string) {
 	m.t.Helper()
-	if out := m.shell("set +e\n" + pasted + "echo exit $?"); !strings.HasSuffix(out, "exit 1\n") {
+	if out := m.runOnAdminMachine("set +e\n" + pasted + "echo exit $?"); !strings.HasSuffix(out, "exit 1\n") {
 		m.t.Fatalf("%s: got this output, want exit 1:\n%s", mistake, out)
 	}
 }
@@ -239,7 +239,7 @@ func (m *namespaceMove) wantEachNamespaceInOneCluster(forgotten, moved string) {
 		"onced ns get payments -o json | jq .policy.birthLead": `"1s"`,
 		"onced encryption status":                              "Encryption is on",
 	} {
-		m.wantContains(m.shell(asSecondAdmin+command+" || true"), want)
+		m.wantContains(m.runOnAdminMachine(asSecondAdmin+command+" || true"), want)
 	}
 }
 
@@ -263,10 +263,10 @@ func (m *namespaceMove) wantEachClusterInItsArchive() {
 	for name, folder := range map[string]string{"first": ".", "second": "second"} {
 		inFolder := "cd " + folder + "\n"
 		nodetest.Eventually(m.t, "each node of the "+name+" cluster has archived every decision", func() bool {
-			return strings.Count(m.shell(inFolder+asAdmin+metrics), "\nonced_archive_lag_seconds 0\n") == 3
+			return strings.Count(m.runOnAdminMachine(inFolder+asAdmin+metrics), "\nonced_archive_lag_seconds 0\n") == 3
 		})
-		id := strings.TrimSpace(m.shell("cat " + name + ".id"))
-		m.wantContains(m.shell(inFolder+commandBlocks(m.t, backupsPage, "Check the archive")[0]), ": whole: cluster "+id)
+		id := strings.TrimSpace(m.runOnAdminMachine("cat " + name + ".id"))
+		m.wantContains(m.runOnAdminMachine(inFolder+commandBlocks(m.t, backupsPage, "Check the archive")[0]), ": whole: cluster "+id)
 	}
 }
 

@@ -12,7 +12,7 @@ const readdressCommand = "onced node readdress --config /etc/onced/onced.toml --
 
 func TestRunbookMovesAllNodesToNewAddresses(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
-	s.startGateway()
+	s.setCallerRuleAndStartGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
 	for i := range 3 {
 		host := fmt.Sprint("10.1.0.", i+1)
@@ -38,7 +38,7 @@ func TestRunbookMovesAllNodesToNewAddresses(t *testing.T) {
 func TestReaddressRefusesAClonedNodeWhileItsClusterRuns(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
 	s.proc[0].Kill()
-	s.shell("cp -a 10.0.0.1 10.0.0.4; scp deploy/systemd/onced.service 10.0.0.4:")
+	s.runOnAdminMachine("cp -a 10.0.0.1 10.0.0.4; scp deploy/systemd/onced.service 10.0.0.4:")
 	s.startUnit(0)
 	s.awaitReady()
 	s.asRoot(3, "install -m 644 onced.service /etc/systemd/system/\nsed -i s/10.0.0./10.1.0./g /etc/onced/onced.toml")
@@ -55,7 +55,7 @@ func TestReaddressRefusesAClonedNodeWhileItsClusterRuns(t *testing.T) {
 // The operator has forgotten the settings of n3, which has moved too.
 func TestStatusNamesANodeThatWasNotReaddressed(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
-	s.shell("onced init --renew --host 10.1.0.1,10.1.0.2; for i in 1 2; do scp onced-cluster/n$i/tls/* 10.0.0.$i:etc/onced/tls; done")
+	s.runOnAdminMachine("onced init --renew --host 10.1.0.1,10.1.0.2; for i in 1 2; do scp onced-cluster/n$i/tls/* 10.0.0.$i:etc/onced/tls; done")
 	for _, p := range s.proc {
 		p.Kill()
 	}
@@ -81,7 +81,7 @@ func TestStatusNamesANodeThatWasNotReaddressed(t *testing.T) {
 // The site is lost with the last charges, and returns after a restore elsewhere.
 func TestRunbookImportsKeysFromALostSiteThatReturns(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
-	s.startGateway()
+	s.setCallerRuleAndStartGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
 	s.saveBackupAndCopyToMachines()
 	known := len(s.sent)

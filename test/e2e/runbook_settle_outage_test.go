@@ -39,8 +39,8 @@ func (o shopOrder) isPaidDespiteFault() bool { return (o.number/2%4)>>(o.number%
 // sqlNull is how COPY spells NULL.
 const sqlNull = `\N`
 
-// stateAfterFault returns the state in which a request that failed leaves its row, or nothing if it writes none.
-func (o shopOrder) stateAfterFault() string {
+// paymentRowStateAfterFault returns the state in which a request that failed leaves its row, or nothing if it writes none.
+func (o shopOrder) paymentRowStateAfterFault() string {
 	if o.isPaidDespiteFault() { // failed is written after a timeout, although the bank has paid
 		return cmp.Or(map[int]string{3: "refunded", 5: sqlNull, 7: "failed", 9: "shipped"}[o.number/8%16], "completed")
 	}
@@ -83,7 +83,7 @@ func (s *brokenShop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.arrived++
 	state := "completed"
 	if fault != "" {
-		state = order.stateAfterFault()
+		state = order.paymentRowStateAfterFault()
 	}
 	if state != "" {
 		s.ledger = append(s.ledger, paymentRow{order, payment, state})

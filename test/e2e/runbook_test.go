@@ -16,7 +16,7 @@ const (
 	taskJoin
 )
 
-func (s *systemdDeployment) runbookCommandsFor(task int) string {
+func (s *systemdDeployment) recoveryTaskCommands(task int) string {
 	switch task {
 	case taskRestore:
 		return backupRestoreCommands(s.t)
@@ -71,21 +71,21 @@ func (s *systemdDeployment) wantStartRefused(i int, why string) {
 	s.wantContains(fmt.Sprintln("exit", s.proc[i].WaitForExit(), s.proc[i].Stderr.String()), "exit 78", why)
 }
 
-// wantTaskRefused runs a task's commands up to the start of the node, and checks that they are refused.
-func (s *systemdDeployment) wantTaskRefused(i, block int, why string) {
+// wantRecoveryTaskRefused runs a task's commands up to the start of the node, and checks that they are refused.
+func (s *systemdDeployment) wantRecoveryTaskRefused(i, block int, why string) {
 	s.t.Helper()
-	s.wantContains(s.asRoot(i, strings.Replace(s.runbookCommandsFor(block), "\nsystemctl start onced", " || echo exit $?", 1)), "exit 78", why)
+	s.wantContains(s.asRoot(i, strings.Replace(s.recoveryTaskCommands(block), "\nsystemctl start onced", " || echo exit $?", 1)), "exit 78", why)
 }
 
 func (s *systemdDeployment) saveBackupAndCopyToMachines() {
-	s.shell(commandBlocks(s.t, backupsPage, "Save a backup")[0] + "for i in 1 2 3; do scp payments.onced 10.0.0.$i:; done")
+	s.runOnAdminMachine(commandBlocks(s.t, backupsPage, "Save a backup")[0] + "for i in 1 2 3; do scp payments.onced 10.0.0.$i:; done")
 }
 
 // rebuildClusterAndCheckKeys goes from a new cluster of one to three open nodes. The cluster knows so many charges.
 func (s *systemdDeployment) rebuildClusterAndCheckKeys(known int) {
 	s.proc[0].WaitForLine("cluster n1 ready")
 	s.runPageSteps(restorePage, 3, 3)
-	s.wantContains(s.shell(asAdmin+"onced status | sed -n 1p"), "HELD: payments, default.")
+	s.wantContains(s.runOnAdminMachine(asAdmin+"onced status | sed -n 1p"), "HELD: payments, default.")
 	s.retryAllAndCheckLedger(true)
 	s.exportLedger(known)
 	s.runSectionAndCheckOutput(restorePage, "From your own records")
@@ -103,12 +103,12 @@ func TestRunbookImportsKeysOfAnExistingService(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
 	runFromPage := func(command string) {
 		t.Helper()
-		s.shell(asAdmin + "ran() { cat ran.csv; }\n" + strings.ReplaceAll(findLineInPage(t, "../../docs/keys/import.md", command), "bin/onced", "onced"))
+		s.runOnAdminMachine(asAdmin + "ran() { cat ran.csv; }\n" + strings.ReplaceAll(findLineInPage(t, "../../docs/keys/import.md", command), "bin/onced", "onced"))
 	}
 	s.chargeNewKeys(s.service, 1)
 	runFromPage("bin/onced ns set payments")
 	runFromPage("bin/onced ns hold payments")
-	s.startGateway()
+	s.setCallerRuleAndStartGateway()
 	s.exportLedger(0)
 	runFromPage("ran | bin/onced import -n payments --from -\n")
 	s.chargeNewKeys(s.service, 2)
@@ -121,15 +121,15 @@ func TestRunbookImportsKeysOfAnExistingService(t *testing.T) {
 
 func TestRunbookReplacesALostNode(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
-	s.startGateway()
+	s.setCallerRuleAndStartGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
 	s.saveBackupAndCopyToMachines()
-	s.wantTaskRefused(0, taskRecover, "with this node that is a majority")
+	s.wantRecoveryTaskRefused(0, taskRecover, "with this node that is a majority")
 	s.startUnit(0)
 	s.awaitReady()
 	s.stopNodesAndDeleteData(2)
 	s.chargeNewKeys(s.gatewayURL(), 2)
-	s.wantTaskRefused(2, taskRestore, "still runs on n1, n2")
+	s.wantRecoveryTaskRefused(2, taskRestore, "still runs on n1, n2")
 	s.wantStartRefused(2, "onced node remove n3")
 	s.runPageSteps(nodesPage, 2, 4)
 	s.wantEachKeyRunsOnce()
@@ -137,15 +137,15 @@ func TestRunbookReplacesALostNode(t *testing.T) {
 
 func TestRunbookRecoversFromALostMajority(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
-	s.startGateway()
+	s.setCallerRuleAndStartGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
-	s.shell(asAdmin + "onced key ls -n payments --consistency strong --endpoints https://10.0.0.1:4747")
+	s.runOnAdminMachine(asAdmin + "onced key ls -n payments --consistency strong --endpoints https://10.0.0.1:4747")
 	known := len(s.sent)
 	s.proc[0].Kill()
 	s.chargeNewKeys(s.gatewayURL(), 2) // only the lost disks have these
 	s.stopNodesAndDeleteData(1)
 	s.proc[2].Kill()
-	s.wantContains(s.asRoot(0, s.runbookCommandsFor(taskRecover)), "systemctl start onced")
+	s.wantContains(s.asRoot(0, s.recoveryTaskCommands(taskRecover)), "systemctl start onced")
 	s.proc[0].WaitForLine("cluster n1 ready")
 
 	// n3 was not wiped. Once it has met the new cluster, it stays out without it too.
@@ -160,7 +160,7 @@ func TestRunbookRecoversFromALostMajority(t *testing.T) {
 
 func TestRunbookRestoresALostClusterFromABackup(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
-	s.startGateway()
+	s.setCallerRuleAndStartGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
 	s.saveBackupAndCopyToMachines()
 	known := len(s.sent)
@@ -174,9 +174,9 @@ func TestRunbookRestoresALostClusterFromABackup(t *testing.T) {
 	s.wantStartRefused(1, "which its settings name too")
 	s.asRoot(1, "mv /etc/onced/data/* /var/lib/onced")
 
-	s.wantContains(s.asRoot(0, s.runbookCommandsFor(taskRestore)), "Tokens are as they were then: admin.")
+	s.wantContains(s.asRoot(0, s.recoveryTaskCommands(taskRestore)), "Tokens are as they were then: admin.")
 	s.proc[0].WaitForLine("cluster n1 ready")
 	s.wantStartRefused(1, "from the same cluster as this node")
-	s.wantTaskRefused(2, taskRestore, "has already replaced")
+	s.wantRecoveryTaskRefused(2, taskRestore, "has already replaced")
 	s.rebuildClusterAndCheckKeys(known)
 }

@@ -12,11 +12,11 @@ import (
 // awaitLastArchivedIndex returns the index that the archive reaches once it has every decision.
 func (s *systemdDeployment) awaitLastArchivedIndex() string {
 	s.awaitArchiveUpToDate()
-	return regexp.MustCompile(`a restore reaches index (\d+)`).FindStringSubmatch(s.shell(loadArchiveEnv + `onced backup inspect "$ONCED_ARCHIVE"`))[1]
+	return regexp.MustCompile(`a restore reaches index (\d+)`).FindStringSubmatch(s.runOnAdminMachine(loadArchiveEnv + `onced backup inspect "$ONCED_ARCHIVE"`))[1]
 }
 
-// stopAndNoteLastDecision stops the nodes as the page says, and returns the middle one of the indexes that they print.
-func (s *systemdDeployment) stopAndNoteLastDecision() int {
+// stopNodesAndReadMedianIndex stops the nodes as the page says, and returns the middle one of the indexes that they print.
+func (s *systemdDeployment) stopNodesAndReadMedianIndex() int {
 	_, commands, _ := strings.Cut(stepCommands(s.t, restorePage, 1)[0], "\n")
 	var indexes []int
 	for i := range 3 {
@@ -39,7 +39,7 @@ func (s *systemdDeployment) restoreUntil(index string) (former string) {
 // importFromArchive pastes the block that lists, imports and opens. The output ends with its exit code.
 func (s *systemdDeployment) importFromArchive(namespace, variables string) string {
 	block := replaceExample(s.t, commandBlocks(s.t, restorePage, archiveImportHeading)[0], "payments", namespace)
-	return s.shell("set +eu; " + variables + "\n" + block + "echo exit $?")
+	return s.runOnAdminMachine("set +eu; " + variables + "\n" + block + "echo exit $?")
 }
 
 // The archive lacks the last charges, and the operator overlooks that when the nodes stop.
@@ -47,10 +47,10 @@ func TestRunbookUndoNoticesALaggingArchive(t *testing.T) {
 	s, dir := startArchivingDeployment(t)
 	known := len(s.sent)
 	until := s.awaitLastArchivedIndex()
-	s.shell("cp -a " + dir + " " + dir + ".behind")
+	s.runOnAdminMachine("cp -a " + dir + " " + dir + ".behind")
 	s.chargeNewKeys(s.gatewayURL(), 10)
-	last := s.stopAndNoteLastDecision()
-	s.shell("rm -r " + dir + " && mv " + dir + ".behind " + dir) // permissions would not stop root
+	last := s.stopNodesAndReadMedianIndex()
+	s.runOnAdminMachine("rm -r " + dir + " && mv " + dir + ".behind " + dir) // permissions would not stop root
 	former := s.restoreUntil(until)
 
 	s.wantContains(s.importFromArchive("payments", "FORMER="+former), `invalid argument "" for "--last-decision"`)
@@ -74,7 +74,7 @@ func TestRunbookUndoImportsLaterKeysFromTheArchive(t *testing.T) {
 	const refund = "onced exec -n refunds --key refund-0001 --ttl 40d -- sh -c 'echo paid >>refunds.log'"
 	s.runCommandBlocks("onced ns set refunds\n" + refund + "\nonced ns rm payments --force")
 	s.awaitArchiveUpToDate() // the test's systemctl kills a node, which then cannot archive its last second
-	last := s.stopAndNoteLastDecision()
+	last := s.stopNodesAndReadMedianIndex()
 	former := s.restoreUntil(until)
 	s.retryAllAndCheckLedger(true)
 

@@ -98,7 +98,7 @@ func (n *searchBenchNode) commitOrders(from, to int) {
 					`"requestHash":"sha256-%[1]x","lease":"10m","correlationId":"%[3]x-%x-%x-%x-%x"}`,
 					sum, order, sum[16:20], sum[20:22], sum[22:24], sum[24:26], sum[26:]))
 			}
-			granted, err := n.batch(reserves)
+			granted, err := n.batchForFencingTokens(reserves)
 			if err != nil {
 				return err
 			}
@@ -108,7 +108,7 @@ func (n *searchBenchNode) commitOrders(from, to int) {
 					`{"op":"commit","key":%q,"token":%q,"response":{"status":201,"headers":[],"body":"charged ch_%d"}}`,
 					keys[i], token, first+i))
 			}
-			_, err = n.batch(commits)
+			_, err = n.batchForFencingTokens(commits)
 			return err
 		})
 	}
@@ -118,8 +118,8 @@ func (n *searchBenchNode) commitOrders(from, to int) {
 	}
 }
 
-// batch returns the fencing token of each operation.
-func (n *searchBenchNode) batch(operations []string) (tokens []string, err error) {
+// batchForFencingTokens returns the fencing token of each operation.
+func (n *searchBenchNode) batchForFencingTokens(operations []string) (tokens []string, err error) {
 	r, err := http.NewRequest(http.MethodPost, n.url+"/v1/namespaces/shop/batch", strings.NewReader(`{"operations":[`+strings.Join(operations, ",")+`]}`))
 	if err != nil {
 		return nil, err

@@ -38,7 +38,7 @@ func (f *sharedArchiveFixture) charge(n *singleNode, key string) {
 		Token string `json:"token"`
 	}
 	_ = json.Unmarshal(a.raw, &claim)
-	n.mustStatus(200, n.do(0, "POST", "/v1/namespaces/default/commit", fmt.Sprintf(`{"key":%q,"token":%q}`, key, claim.Token)))
+	n.requireResponseStatus(200, n.do(0, "POST", "/v1/namespaces/default/commit", fmt.Sprintf(`{"key":%q,"token":%q}`, key, claim.Token)))
 }
 
 func (f *sharedArchiveFixture) awaitArchived(n *singleNode) {
@@ -92,7 +92,7 @@ func TestDrillsAndRestoresOfOneArchiveChargeNothingTwice(t *testing.T) {
 	mustRename(t, production.backups, production.backups+".away")
 	production.start()
 	production.proc.WaitForLine("the witness cannot be read")
-	production.mustStatus(503, production.reserve("order-0003"))
+	production.requireResponseStatus(503, production.reserve("order-0003"))
 	mustRename(t, production.backups+".away", production.backups)
 	production.proc.WaitForLine("ready, leader")
 	f.awaitArchived(production)

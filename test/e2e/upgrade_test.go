@@ -45,7 +45,7 @@ func checkRollingUpgradeAndRollback(t *testing.T, older, newer string) {
 	}
 	rises := level < fsm.Level
 	if rises {
-		c.mustStatus(200, c.do(0, "POST", "/v1/cluster/upgrade", `{"action":"finish","actor":"e2e"}`))
+		c.requireResponseStatus(200, c.do(0, "POST", "/v1/cluster/upgrade", `{"action":"finish","actor":"e2e"}`))
 		for i := range 3 {
 			c.wantRulesOfFeatureLevel(i, fsm.Level, "finished")
 		}
@@ -80,17 +80,17 @@ func (c *diskCluster) wantRulesOfFeatureLevel(i int, level uint32, step string) 
 	key := fmt.Sprintf("level-%s-n%d", step, i+1)
 	var grants [2]idem.Answer
 	for k := range grants {
-		a := c.call(i, "default", "reserve", map[string]any{"key": key, "redriveFor": "10m"})
+		a := c.callOperation(i, "default", "reserve", map[string]any{"key": key, "redriveFor": "10m"})
 		if level < 3 {
-			if c.mustStatus(409, a).Code != "upgrade_needed" {
+			if c.requireResponseStatus(409, a).Code != "upgrade_needed" {
 				c.t.Fatalf("at level %d, reserve with redriveFor at n%d: got %s, want upgrade_needed", level, i+1, a)
 			}
 			return
 		}
-		if err := json.Unmarshal(c.mustStatus(201, a).raw, &grants[k]); err != nil {
+		if err := json.Unmarshal(c.requireResponseStatus(201, a).raw, &grants[k]); err != nil {
 			c.t.Fatal(err)
 		}
-		c.mustStatus(200, c.call(i, "default", "release", map[string]any{"key": key, "token": a.Token}))
+		c.requireResponseStatus(200, c.callOperation(i, "default", "release", map[string]any{"key": key, "token": a.Token}))
 	}
 	kept := grants[0].EffectID == grants[1].EffectID
 	if kept != (level >= 4) {
@@ -104,7 +104,7 @@ func (c *diskCluster) activeFeatureLevel() uint32 {
 	var status struct {
 		Upgrade idem.Upgrade `json:"upgrade"`
 	}
-	if err := json.Unmarshal(c.mustStatus(200, c.get(0, "/v1/cluster")).raw, &status); err != nil {
+	if err := json.Unmarshal(c.requireResponseStatus(200, c.get(0, "/v1/cluster")).raw, &status); err != nil {
 		c.t.Fatal(err)
 	}
 	return status.Upgrade.Active

@@ -95,7 +95,7 @@ func TestExamplesWorkAgainstARealCluster(t *testing.T) {
 
 	t.Run("service.toml", func(t *testing.T) {
 		t.Parallel()
-		checkServiceTOMLInBothModes(t, onced, endpoint)
+		checkServiceTOMLObserveThenEnforce(t, onced, endpoint)
 	})
 
 	for file, c := range map[string]struct {

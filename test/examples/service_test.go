@@ -14,9 +14,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// checkServiceTOMLInBothModes runs service.toml as it is, which only observes, and then with the
+// checkServiceTOMLObserveThenEnforce runs service.toml as it is, which only observes, and then with the
 // mode enforce.
-func checkServiceTOMLInBothModes(t *testing.T, onced, endpoint string) {
+func checkServiceTOMLObserveThenEnforce(t *testing.T, onced, endpoint string) {
 	if out, err := exec.Command(onced, "ns", "set", "payments", "--endpoints", endpoint).CombinedOutput(); err != nil {
 		t.Fatalf("creating the namespace payments: %v: %s", err, out)
 	}

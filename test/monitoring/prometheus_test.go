@@ -80,7 +80,7 @@ func startFakePager(t *testing.T) *fakePager {
 	return p
 }
 
-type timeSeries struct {
+type seriesLabels struct {
 	Metric map[string]string `json:"metric"`
 }
 
@@ -108,9 +108,9 @@ func (p *prometheusServer) get(path string, data any) bool {
 	return err == nil && res.StatusCode == http.StatusOK
 }
 
-func (p *prometheusServer) query(expr string) []timeSeries {
+func (p *prometheusServer) query(expr string) []seriesLabels {
 	var data struct {
-		Result []timeSeries `json:"result"`
+		Result []seriesLabels `json:"result"`
 	}
 	p.get("/api/v1/query?query="+url.QueryEscape(expr), &data)
 	return data.Result

@@ -52,7 +52,7 @@ func loseAllVolumesAndRestoreArchive(o operatorShell, s *shopClient) {
 
 	s.runUnderTraffic(o, func() {
 		o.run("kubectl -n onced delete pvc --wait=false backups-onced-0 backups-onced-1 backups-onced-2")
-		loseVolumes(o, "onced-0", "onced-1", "onced-2")
+		emptyDataVolumesAndAwaitRestart(o, "onced-0", "onced-1", "onced-2")
 		o.waitForOutput("kubectl -n onced logs onced-0", "onced backup restore")
 		rebuildCluster(o, s, commandsFromManual(o, "Or restore from the archive")...)
 	})

@@ -11,7 +11,7 @@ import (
 
 // The steps of this file break something with the rig, and fix it only with the commands of the manual.
 
-func (o operatorShell) disk(claim string) rig.Disk {
+func (o operatorShell) diskOfVolumeClaim(claim string) rig.Disk {
 	o.Helper()
 	d, err := o.cluster.Disk("onced", claim)
 	o.must(err)
@@ -36,15 +36,15 @@ func killPodsOneByOne(o operatorShell, s *shopClient) {
 			o.must(o.cluster.KillPod("onced", name))
 			o.run("kubectl -n onced delete pod --force " + name)
 			o.waitUntil(name+" has another address", func() bool { p := o.nodePods()[name]; return p.Ready && p.IP != before.IP })
-			o.waitUntilHealthy(3)
+			o.waitUntilEvictionIsAllowed(3)
 		}
 	})
 }
 
 func loseMachineAndReplaceNode(o operatorShell, s *shopClient) {
 	machine := o.nodePods()["onced-2"].Machine
-	o.must(o.disk("data-onced-2").PinToMachine(machine))
-	o.must(o.disk("backups-onced-2").PinToMachine(machine))
+	o.must(o.diskOfVolumeClaim("data-onced-2").PinToMachine(machine))
+	o.must(o.diskOfVolumeClaim("backups-onced-2").PinToMachine(machine))
 	o.env["MACHINE"] = machine
 	page := commandsFromManual(o, "A dead machine")
 	s.runUnderTraffic(o, func() {
@@ -76,7 +76,7 @@ func loseMachineAndReplaceNode(o operatorShell, s *shopClient) {
 func revertVolumesAndAwaitRefusal(o operatorShell, s *shopClient, pods ...string) {
 	o.Helper()
 	for _, name := range pods {
-		o.must(o.disk("data-" + name).Snapshot(name))
+		o.must(o.diskOfVolumeClaim("data-" + name).Snapshot(name))
 	}
 	forgotten := s.newOrderKey()
 	if errs := s.sendWithRetries(forgotten); len(errs) > maxRetries {
@@ -87,7 +87,7 @@ func revertVolumesAndAwaitRefusal(o operatorShell, s *shopClient, pods ...string
 		o.waitUntil("all pods have stopped", func() bool { return len(o.nodePods()) == 0 })
 	})
 	for _, name := range pods {
-		o.must(o.disk("data-" + name).RestoreSnapshot())
+		o.must(o.diskOfVolumeClaim("data-" + name).RestoreSnapshot())
 	}
 	o.run("kubectl -n onced scale statefulset/onced --replicas=3")
 	for _, name := range pods {
@@ -122,7 +122,7 @@ func revertAllVolumesAndRecover(o operatorShell, s *shopClient) {
 func loseDataVolumesAndRestore(o operatorShell, s *shopClient) {
 	o.waitUntil("all nodes have a backup", func() bool { return countPrometheusSeries("onced_backup_last_success_seconds > 0") == 3 })
 	s.runUnderTraffic(o, func() {
-		o.expectAlertAfter("OncedNoMajority", func() { loseVolumes(o, "onced-0", "onced-1", "onced-2") })
+		o.expectAlertAfter("OncedNoMajority", func() { emptyDataVolumesAndAwaitRestart(o, "onced-0", "onced-1", "onced-2") })
 		o.waitForOutput("kubectl -n onced logs onced-0", "onced backup restore")
 		page := commandsFromManual(o, restoreSection)
 		rebuildCluster(o, s, page[0], page[1], page[2])
@@ -137,14 +137,14 @@ func fillAndEnlargeBackupVolume(o operatorShell, s *shopClient) {
 	s.assertNoDowntime(o, func() {
 		o.run(change+"2s", "deploy/rollout.sh onced")
 		// Backups grow under traffic, so the space of one or two would not hold the next.
-		o.waitUntil("onced-1 has ten backups", func() bool { return o.disk("backups-onced-1").CountFiles("[0-9a-f]*.onced") >= 10 })
-		o.expectAlertAfter("OncedBackupsGiveWay", func() { o.must(o.disk("backups-onced-1").SetFreeSpace(leaveFree)) })
+		o.waitUntil("onced-1 has ten backups", func() bool { return o.diskOfVolumeClaim("backups-onced-1").CountFiles("[0-9a-f]*.onced") >= 10 })
+		o.expectAlertAfter("OncedBackupsGiveWay", func() { o.must(o.diskOfVolumeClaim("backups-onced-1").SetFreeSpace(leaveFree)) })
 		o.waitForOutput(firstLineOfStatus, "old backups are deleted early on onced-1")
 		o.waitUntil("backups go on", func() bool {
 			return countPrometheusSeries(`time() - onced_backup_last_success_seconds{pod="onced-1"} < 5 and `+
 				`changes(onced_backups_removed_early_total[20s]) > 2`) == 1
 		})
-		o.expectAlertAfter("OncedBackupsFail", func() { o.must(o.disk("backups-onced-1").SetFreeSpace(leaveFree / 2)) })
+		o.expectAlertAfter("OncedBackupsFail", func() { o.must(o.diskOfVolumeClaim("backups-onced-1").SetFreeSpace(leaveFree / 2)) })
 		o.waitForOutput(firstLineOfStatus, "backups fail on onced-1")
 		before := o.nodePods()
 		o.run(commandsFromManual(o, "Enlarge the volumes")...)
@@ -161,7 +161,7 @@ func fillAndEnlargeBackupVolume(o operatorShell, s *shopClient) {
 // rollOutWithOneDiskNearlyFull: the disruption budget counts a node that is nearly full, and onced does not.
 func rollOutWithOneDiskNearlyFull(o operatorShell, s *shopClient) {
 	s.assertNoDowntime(o, func() {
-		data := o.disk("data-onced-2")
+		data := o.diskOfVolumeClaim("data-onced-2")
 		o.expectAlertAfter("OncedDiskFull", func() { o.must(data.SetFreeSpace(150 << 20)) }) // it hands over if it leads
 		o.expectAlertAfter("OncedCanLoseNone", func() { o.must(data.SetFreeSpace(90 << 20)) })
 		o.waitForOutput(firstLineOfStatus, "the disk of onced-2 is nearly full")

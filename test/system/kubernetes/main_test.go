@@ -159,8 +159,8 @@ func (o operatorShell) writeFile(name, content string) {
 
 func (o operatorShell) nodePods() map[string]rig.PodState { return o.cluster.Pods("onced", "onced") }
 
-// waitUntilHealthy waits until the budget allows an eviction among so many nodes.
-func (o operatorShell) waitUntilHealthy(nodes int) {
+// waitUntilEvictionIsAllowed waits until the budget allows an eviction among so many nodes.
+func (o operatorShell) waitUntilEvictionIsAllowed(nodes int) {
 	o.Helper()
 	o.waitUntil("all nodes are ready", func() bool {
 		pods := o.nodePods()

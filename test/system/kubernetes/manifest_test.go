@@ -26,7 +26,7 @@ func installManifestAndShop(o operatorShell, manifest, bin, image string) *shopC
 	head := strings.ReplaceAll(regexp.MustCompile(`(?m)(^#   .*\n)+`).FindString(string(text)), "#   ", "")
 	head = strings.ReplaceAll(head, "kubectl exec onced-0 -- onced node ls\n", "") // 0.1.0 does not wait before it
 	o.run("kubectl create namespace onced", `kubectl() { command kubectl -n onced "$@"; }`, "PATH=$PWD/"+bin+":$PATH", head)
-	o.waitUntilHealthy(3)
+	o.waitUntilEvictionIsAllowed(3)
 	l := startLedger(o)
 	o.run(`token=$(kubectl -n onced exec onced-0 -- onced token add old-shop --role write -n default -o json | jq -r .secret)
 kubectl -n onced create secret generic onced --from-file=onced-cluster/admin/ca.crt --from-literal=token=$token
@@ -58,7 +58,7 @@ func TestTheReleasedChartUpgradesInPlace(t *testing.T) {
 	useRelease := strings.NewReplacer(
 		"deploy/image.sh $IMAGE", "", "bin/onced", released+"/onced", "deploy/chart", released+"/source/deploy/chart")
 	o.run(useRelease.Replace(commandsFromManual(t, "Install")[0]))
-	o.waitUntilHealthy(3)
+	o.waitUntilEvictionIsAllowed(3)
 	l := startLedger(o)
 	o.run(commandsFromManual(t, "Call from another namespace")...)
 	s := connectToShop(o, l, "shop")

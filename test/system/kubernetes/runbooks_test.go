@@ -56,7 +56,7 @@ func TestChartSurvivesTheRunbooks(t *testing.T) {
 		if isLongRun || step.always {
 			o.runSubtestOrStop(step.name, func(o operatorShell) {
 				step.run(o, s)
-				o.waitUntilHealthy(3)
+				o.waitUntilEvictionIsAllowed(3)
 				if isLongRun {
 					assertAlertRulesEvaluate(o)
 				}
@@ -71,7 +71,7 @@ func installChart(o operatorShell) {
 		o.Errorf("the install in the manual takes %d commands, want 5", n)
 	}
 	o.run(block)
-	o.waitUntilHealthy(3)
+	o.waitUntilEvictionIsAllowed(3)
 
 	machines := map[string]bool{}
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
@@ -141,7 +141,7 @@ func drainMachines(o operatorShell, s *shopClient) {
 	}
 	s.assertNoDowntime(o, func() {
 		o.run(script + "for job in $(jobs -p); do wait $job; done")
-		o.waitUntilHealthy(3)
+		o.waitUntilEvictionIsAllowed(3)
 	})
 	for name, p := range o.nodePods() {
 		if drained[p.Machine] {
@@ -151,9 +151,9 @@ func drainMachines(o operatorShell, s *shopClient) {
 	o.run("kubectl uncordon $(kubectl get nodes -o name)")
 }
 
-// loseVolumes takes the data of pods away without a warning, and waits until they have
+// emptyDataVolumesAndAwaitRestart takes the data of pods away without a warning, and waits until they have
 // started again on empty volumes.
-func loseVolumes(o operatorShell, pods ...string) {
+func emptyDataVolumesAndAwaitRestart(o operatorShell, pods ...string) {
 	o.Helper()
 	before := o.nodePods()
 	o.run("kubectl -n onced delete pvc --wait=false data-"+strings.Join(pods, " data-"),
@@ -165,7 +165,7 @@ func loseVolumes(o operatorShell, pods ...string) {
 
 func loseVolumeAndReplaceNode(o operatorShell, s *shopClient) {
 	s.assertNoDowntime(o, func() {
-		loseVolumes(o, "onced-2")
+		emptyDataVolumesAndAwaitRestart(o, "onced-2")
 		o.waitUntil("onced-2 refuses to start", func() bool { return o.nodePods()["onced-2"].ExitCode == 78 })
 		o.run("kubectl -n onced logs onced-2 | grep 'onced node remove onced-2'")
 		o.runWithClusterAccess(commandsFromManual(o, "A lost volume")...)
@@ -245,7 +245,7 @@ func scaleToFiveAndBack(o operatorShell, s *shopClient) {
 	blocks := commandsFromManual(o, "From three nodes to five")
 	s.assertNoDowntime(o, func() {
 		o.runWithClusterAccess(blocks[0])
-		o.waitUntilHealthy(5)
+		o.waitUntilEvictionIsAllowed(5)
 		o.runWithClusterAccess(blocks[1], "bin/onced node ls | grep '3 of 3 votes'")
 	})
 }
@@ -270,7 +270,7 @@ func rebuildCluster(o operatorShell, s *shopClient, blocks ...string) {
 
 func loseMajorityAndRecover(o operatorShell, s *shopClient) {
 	s.runUnderTraffic(o, func() {
-		loseVolumes(o, "onced-1", "onced-2")
+		emptyDataVolumesAndAwaitRestart(o, "onced-1", "onced-2")
 		o.waitUntil("onced-0 is not ready", func() bool { return !o.nodePods()["onced-0"].Ready })
 		if errs := s.sendWithRetries(s.sentOrders()[0]); len(errs) > maxRetries {
 			o.Errorf("repeating an old order without a majority: got %v, want a replay", errs)
@@ -297,7 +297,7 @@ func loseAllVolumesAndRestoreUpload(o operatorShell, s *shopClient) {
 
 	s.runUnderTraffic(o, func() {
 		o.run("kubectl -n onced delete pvc --wait=false backups-onced-0 backups-onced-1 backups-onced-2")
-		loseVolumes(o, "onced-0", "onced-1", "onced-2")
+		emptyDataVolumesAndAwaitRestart(o, "onced-0", "onced-1", "onced-2")
 		o.waitUntil("the pods say what they wait for", func() bool {
 			out, _ := o.tryRun("kubectl -n onced logs onced-0")
 			return strings.Contains(out, "waits for an operator")

@@ -46,7 +46,7 @@ func TestPartitionDelaysOrResetsConnections(t *testing.T) {
 	r.network.heal()
 
 	for _, reset := range []bool{false, true} {
-		calls, cut := server.calls.Load(), r.network.startPartition(servers, newPartitionSide(testProcessAsProgram()), reset)
+		calls, cut := server.calls.Load(), r.network.startPartition(servers, newPartitionSide(currentProcessAsProgram()), reset)
 		c.Write(b)
 		must(waitUntil(t.Context(), "the cut", func() bool { return cut.held.Load() == 1 }))
 		arrived := server.calls.Load() > calls

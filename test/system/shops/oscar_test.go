@@ -49,17 +49,17 @@ func newOscarCustomer(t *testing.T, url string) *oscarCustomer {
 	return &oscarCustomer{t: t, ctx: ctx, url: url, email: newEmail()}
 }
 
-func (c *oscarCustomer) do(steps ...chromedp.Action[chromedp.Void]) {
+func (c *oscarCustomer) runBrowserActions(steps ...chromedp.Action[chromedp.Void]) {
 	c.t.Helper()
 	ctx, cancel := nodetest.WithElasticTimeout(c.ctx, 2*time.Minute)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
-		c.t.Fatalf("a step in the browser failed: %v\nThe page says:\n%s", err, c.pageText())
+		c.t.Fatalf("a step in the browser failed: %v\nThe page says:\n%s", err, c.currentPageText())
 	}
 }
 
-// pageText returns "" while the browser changes the page.
-func (c *oscarCustomer) pageText() string {
+// currentPageText returns "" while the browser changes the page.
+func (c *oscarCustomer) currentPageText() string {
 	ctx, cancel := nodetest.WithElasticTimeout(c.ctx, 5*time.Second)
 	defer cancel()
 	text, _ := chromedp.Run(ctx, chromedp.Evaluate[string](`document.readyState === "complete" ? document.body.innerText : ""`))
@@ -75,7 +75,7 @@ func (c *oscarCustomer) awaitText(text string) {
 		}
 	}()
 	nodetest.Eventually(c.t, "the page says "+text, func() bool {
-		page = c.pageText()
+		page = c.currentPageText()
 		return strings.Contains(page, text)
 	})
 }
@@ -84,19 +84,19 @@ func (c *oscarCustomer) awaitText(text string) {
 func (c *oscarCustomer) registerAndFillCart() {
 	c.t.Helper()
 	field := func(name string) chromedp.CSS { return chromedp.CSS("#id_registration-" + name) }
-	c.do(chromedp.Navigate(c.url+"/accounts/login/?next=/catalogue/book_1/"),
+	c.runBrowserActions(chromedp.Navigate(c.url+"/accounts/login/?next=/catalogue/book_1/"),
 		chromedp.SetValue(field("email"), c.email),
 		chromedp.SetValue(field("password1"), "correct horse"),
 		chromedp.SetValue(field("password2"), "correct horse"),
 		chromedp.Click(chromedp.CSS("[name=registration_submit]")))
 	c.awaitText("Add to basket")
-	c.do(chromedp.Click(chromedp.CSS("#add_to_basket_form button")))
+	c.runBrowserActions(chromedp.Click(chromedp.CSS("#add_to_basket_form button")))
 	c.awaitText("has been added to your basket")
 }
 
 func (c *oscarCustomer) openPlaceOrderForm() {
 	c.t.Helper()
-	c.do(chromedp.Navigate(c.url+"/checkout/"), chromedp.Click(chromedp.CSS("#view_preview")))
+	c.runBrowserActions(chromedp.Navigate(c.url+"/checkout/"), chromedp.Click(chromedp.CSS("#view_preview")))
 	c.awaitText("Place order")
 	const center = `{ const r = document.getElementById("place-order").getBoundingClientRect(); [r.x + r.width / 2, r.y + r.height / 2] }`
 	at, err := chromedp.Run(c.ctx, chromedp.Evaluate[[2]float64](center))
@@ -109,7 +109,7 @@ func (c *oscarCustomer) openPlaceOrderForm() {
 // placeOrder clicks by position, because a page cannot be searched while its form is being sent.
 func (c *oscarCustomer) placeOrder() {
 	c.t.Helper()
-	c.do(chromedp.MouseClickXY(c.button.X, c.button.Y))
+	c.runBrowserActions(chromedp.MouseClickXY(c.button.X, c.button.Y))
 }
 
 func TestOscarCheckoutChargesOnce(t *testing.T) {
@@ -152,7 +152,7 @@ func TestOscarCheckoutChargesOnce(t *testing.T) {
 	})
 	t.Run("a lost response", func(t *testing.T) {
 		c, release := placeHeldOrder(t, g.url)
-		c.do(chromedp.Stop())
+		c.runBrowserActions(chromedp.Stop())
 		release()
 		nodetest.Eventually(t, "the order is placed", func() bool {
 			const query = "SELECT FROM order_order o JOIN auth_user u ON u.id = o.user_id WHERE u.email = $1"
@@ -168,7 +168,7 @@ func TestOscarCheckoutChargesOnce(t *testing.T) {
 		release()
 		c.awaitText(`"status":502`)
 		shop.start(t)
-		c.do(chromedp.Reload())
+		c.runBrowserActions(chromedp.Reload())
 		c.awaitText(`"status":409`)
 		c.awaitText("idempotency_uncertain")
 		provider.wantCharges(t, c.email, 1000)

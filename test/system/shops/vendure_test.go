@@ -84,7 +84,7 @@ func (c *vendureCustomer) goToPayment(t *testing.T) {
 	c.sendGraphQLMutation(t, `transitionOrderToState(state: "ArrangingPayment")`)
 }
 
-func (c *vendureCustomer) changeCart(t *testing.T) {
+func (c *vendureCustomer) reopenCartAndAddBook(t *testing.T) {
 	t.Helper()
 	c.sendGraphQLMutation(t, `transitionOrderToState(state: "AddingItems")`)
 	c.addBook(t)
@@ -181,7 +181,7 @@ func TestVendureCheckoutChargesOnce(t *testing.T) {
 	t.Run("a changed cart", func(t *testing.T) {
 		c := readyToPay(t, g.url)
 		c.payAndExpect(t, "200", "PAYMENT_DECLINED_ERROR", goodCard, declinedCard)
-		c.changeCart(t)
+		c.reopenCartAndAddBook(t)
 		c.payAndExpect(t, "200", settledState)
 		provider.wantCharges(t, c.order, 2000)
 	})
@@ -264,7 +264,7 @@ func TestVendureCheckoutChargesOnce(t *testing.T) {
 		c.payAndExpect(t, "409", "idempotency_uncertain")
 		firstSession := c.session
 		c.logIn(t)
-		c.changeCart(t)
+		c.reopenCartAndAddBook(t)
 		c.payAndExpect(t, "409", "idempotency_uncertain", method("wallet")...)
 		g.mustRunRunbook(t, "An uncertain payment", "pay:"+c.order)
 		c.payAndExpect(t, "422", "idempotency_other_credentials")

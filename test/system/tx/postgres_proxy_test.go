@@ -44,7 +44,7 @@ func startPostgresProxy(t *testing.T, server string) *postgresProxy {
 				caller.Close()
 				continue
 			}
-			go p.serve(&heldCommit{caller: caller, server: conn, responded: make(chan struct{}), resume: make(chan struct{}, 1)})
+			go p.forwardRequestsAndHoldCommit(&heldCommit{caller: caller, server: conn, responded: make(chan struct{}), resume: make(chan struct{}, 1)})
 		}
 	}()
 	return p
@@ -71,7 +71,7 @@ func awaitHeldCommit(t *testing.T, key string, trap <-chan *heldCommit, pending 
 	return nil
 }
 
-func (p *postgresProxy) serve(c *heldCommit) {
+func (p *postgresProxy) forwardRequestsAndHoldCommit(c *heldCommit) {
 	defer c.server.Close()
 	go c.forwardResponses()
 	key := ""

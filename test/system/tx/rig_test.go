@@ -58,8 +58,8 @@ func init() {
 	}
 }
 
-// javaCommand returns the command that starts a class among the tests of onced-spring.
-func javaCommand(adapter, class string) []string {
+// springTestClassCommand returns the command that starts a class among the tests of onced-spring.
+func springTestClassCommand(adapter, class string) []string {
 	jars := projectDir + "/boot3"
 	if strings.HasSuffix(adapter, "boot4") {
 		jars = projectDir + "/boot4"
@@ -267,7 +267,7 @@ func (r *txTestRig) startWorker(t *testing.T, a databaseAdapter) *workerProcess 
 	case a.language == "python":
 		program = []string{"python", "testdata/worker.py"}
 	case a.language == "java":
-		program = javaCommand(a.name, "Worker")
+		program = springTestClassCommand(a.name, "Worker")
 	case a.language == "go" && a.release != "":
 		program = []string{releasedGoWorkers[a.release]()}
 	case a.language == "go":

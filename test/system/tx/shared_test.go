@@ -58,7 +58,7 @@ func TestEachLanguageRecoversOutcomesFromTheOthersMarkers(t *testing.T) {
 	languages := map[string]func(keys []string){
 		"python": program("python", "testdata/shared.py"),
 		"node":   program("node", "testdata/shared.mjs"),
-		"java":   program(javaCommand("jdbc", "Shared")...),
+		"java":   program(springTestClassCommand("jdbc", "Shared")...),
 		"go": func(keys []string) {
 			for _, key := range keys {
 				_, _ = client.Tx(t.Context(), c, db, client.Call{Key: key, Operation: "place", Request: key}, func(_ context.Context, tx *sql.Tx) (any, error) {

@@ -30,13 +30,13 @@ func TestStandbyFailoverLosesNoAcknowledgedCommit(t *testing.T) {
 		workers = append(workers, &workerWithDatabase{r, a, r.startWorker(t, a)})
 	}
 	const before = "order-000000"
-	runPhaseInParallel(t, "before", workers, func(w *workerWithDatabase, t *testing.T) { w.placeOrderAndAssertOneRow(t, before, "first") })
+	runSubtestPerWorkerInParallel(t, "before", workers, func(w *workerWithDatabase, t *testing.T) { w.placeOrderAndAssertOneRow(t, before, "first") })
 	pair.crashStandby(t)
-	runPhaseInParallel(t, "cut off", workers, (*workerWithDatabase).assertNoSuccessWithoutStandby)
+	runSubtestPerWorkerInParallel(t, "cut off", workers, (*workerWithDatabase).assertNoSuccessWithoutStandby)
 	pair.crashPrimaryAndPromoteStandby(t)
-	runPhaseInParallel(t, "promoted", workers, func(w *workerWithDatabase, t *testing.T) {
+	runSubtestPerWorkerInParallel(t, "promoted", workers, func(w *workerWithDatabase, t *testing.T) {
 		w.placeOrderAndAssertOneRow(t, before, "first")
-		for _, call := range w.unreplicatedCalls() {
+		for _, call := range w.callsToMakeWithoutStandby() {
 			w.placeOrderAndAssertOneRow(t, call.Key, "after the failover")
 		}
 	})
@@ -64,7 +64,7 @@ type workerWithDatabase struct {
 	worker  *workerProcess
 }
 
-func runPhaseInParallel(t *testing.T, phase string, workers []*workerWithDatabase, test func(*workerWithDatabase, *testing.T)) {
+func runSubtestPerWorkerInParallel(t *testing.T, phase string, workers []*workerWithDatabase, test func(*workerWithDatabase, *testing.T)) {
 	var all sync.WaitGroup
 	for _, w := range workers {
 		name := phase + " " + strings.ReplaceAll(w.adapter.name, "/", "-")
@@ -76,19 +76,19 @@ func runPhaseInParallel(t *testing.T, phase string, workers []*workerWithDatabas
 	all.Wait()
 }
 
-// unreplicatedCall is made while the standby is away.
-type unreplicatedCall struct {
+// callWithoutStandby is made while the standby is away.
+type callWithoutStandby struct {
 	workerRequest
 	end string // the function that ends its waits; "" if the caller times out
 }
 
-func (w *workerWithDatabase) unreplicatedCalls() []unreplicatedCall {
+func (w *workerWithDatabase) callsToMakeWithoutStandby() []callWithoutStandby {
 	order := workerRequest{Key: "order-000001", Receipt: "lost", Steps: []string{"insert"}}
 	if w.adapter.shortTimeout {
-		return []unreplicatedCall{{order, ""}}
+		return []callWithoutStandby{{order, ""}}
 	}
 	quiet := []string{"insert", "sql:SET LOCAL client_min_messages = error"}
-	return []unreplicatedCall{
+	return []callWithoutStandby{
 		{order, "pg_terminate_backend"},
 		{workerRequest{Key: "order-000002", Receipt: "lost", Steps: quiet}, "pg_cancel_backend"},
 		{workerRequest{Key: "order-000003", Steps: []string{"insert", "fail"}}, "pg_cancel_backend"},
@@ -103,7 +103,7 @@ func (w *workerWithDatabase) endStandbyWaits(with string) int {
 func (w *workerWithDatabase) assertNoSuccessWithoutStandby(t *testing.T) {
 	w.db.SetMaxIdleConns(1)
 	defer w.db.SetMaxIdleConns(0)
-	for _, call := range w.unreplicatedCalls() {
+	for _, call := range w.callsToMakeWithoutStandby() {
 		for attempt := 1; attempt <= 2; attempt++ {
 			pending := w.worker.send(call.workerRequest)
 			for deadline := time.Now().Add(waitTimeout); call.end != "" && len(pending) == 0 && time.Now().Before(deadline); {

@@ -27,7 +27,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func openDatabase(isolation string, tracer pgx.QueryTracer) *sql.DB {
+func openDatabaseWithIsolation(isolation string, tracer pgx.QueryTracer) *sql.DB {
 	config := must(pgx.ParseConfig(os.Getenv("ONCED_TEST_POSTGRES")))
 	config.Tracer = tracer
 	config.RuntimeParams["search_path"], config.RuntimeParams["default_transaction_isolation"] = "gotx", isolation
@@ -36,7 +36,7 @@ func openDatabase(isolation string, tracer pgx.QueryTracer) *sql.DB {
 
 // openEmptyDatabase returns a database whose orders have no unique constraint.
 func openEmptyDatabase(t *testing.T) *sql.DB {
-	db := openDatabase("read committed", nil)
+	db := openDatabaseWithIsolation("read committed", nil)
 	t.Cleanup(func() { db.Close() })
 	must(db.Exec(`DROP SCHEMA IF EXISTS gotx CASCADE; CREATE SCHEMA gotx;
 		CREATE TABLE orders (id text, amount int, receipt serial);
@@ -125,7 +125,7 @@ func TestTxOutcomeDependsOnHowItsFunctionEnds(t *testing.T) {
 func TestTheMarkersValueIsReturnedWithoutAQuorum(t *testing.T) {
 	openEmptyDatabase(t)
 	cluster := oncedtest.New(t)
-	db := openDatabase("read committed", &markerInsertHook{func() { cluster.SetDown(true) }})
+	db := openDatabaseWithIsolation("read committed", &markerInsertHook{func() { cluster.SetDown(true) }})
 	defer db.Close()
 	for i := range 2 {
 		c := cluster.Client(client.WithSettleTimeout(100 * time.Millisecond))
