@@ -28,7 +28,10 @@ type blockableLogCluster struct {
 func withBlockableLogCluster(t *testing.T, f func(t *testing.T, c *blockableLogCluster)) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
-		c := &blockableLogCluster{testCluster: &testCluster{t: t, nodes: make([]*Node, 3), halts: make(chan *HaltError, 16)}, net: lookUpSimNetOfTest(t)}
+		c := &blockableLogCluster{
+			testCluster: &testCluster{t: t, nodes: make([]*Node, 3), halts: make(chan *HaltError, 16)},
+			net:         lookUpSimNetOfTest(t),
+		}
 		for _, id := range []string{"n1", "n2", "n3"} {
 			c.members = append(c.members, Member{ID: id, Address: id + ":1"})
 		}

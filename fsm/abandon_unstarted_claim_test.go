@@ -24,7 +24,10 @@ func (tm *testMachine) mustAbandon(c *Command, want Outcome) {
 
 func TestAbandonReleasesItsOwnClaimHoweverLate(t *testing.T) {
 	t.Parallel()
-	for name, first := range map[string]*Command{"key": reserveCmd(key1, "a"), "fingerprint": reserveByFingerprintCmd("trade:x", "a")} {
+	for name, first := range map[string]*Command{
+		"key":         reserveCmd(key1, "a"),
+		"fingerprint": reserveByFingerprintCmd("trade:x", "a"),
+	} {
 		t.Run(name, func(t *testing.T) {
 			tm := newTestMachine(t)
 			key := tm.mustApply(first).Record.Key

@@ -133,7 +133,8 @@ func TestOnlyResponsesUnderTheCurrentEncryptionKeyAreAdmitted(t *testing.T) {
 	for _, id := range []uint64{0, encKeyA, encKeyB} {
 		c := commitCmd(key1, 1, "o1")
 		c.EncryptionKey = id
-		imported := importCmd(&fsmpb.Settlement{Key: key1}, settlementWithFakeCiphertext(importedOutcome(key1, verdictCommitted, "o1"), id))
+		imported := importCmd(&fsmpb.Settlement{Key: key1},
+			settlementWithFakeCiphertext(importedOutcome(key1, verdictCommitted, "o1"), id))
 		for _, c := range []*Command{c, imported} {
 			if (on.Outdated(Basis{}, c) == "") != (id == encKeyB) || (off.Outdated(Basis{}, c) == "") != (id == 0) {
 				t.Errorf("%v under key %x: refusal = %q with encryption on, %q with it off; "+

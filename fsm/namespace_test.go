@@ -150,7 +150,8 @@ func TestNamespaceDeleteDropsChangesOfTheSameEntry(t *testing.T) {
 
 	tm.advanceClock(8 * 24 * time.Hour)
 	results := tm.applyEntry(
-		in(commitCmd(key1, r.Token, "o1")), in(reserveCmd("order-00000002", "a")), in(reserveByFingerprintCmd("trade:b", "a")), sweepCmd(1),
+		in(commitCmd(key1, r.Token, "o1")), in(reserveCmd("order-00000002", "a")),
+		in(reserveByFingerprintCmd("trade:b", "a")), sweepCmd(1),
 		deleteNamespaceCmd("team", "d1", true), in(reserveCmd("order-00000003", "a")), sweepCmd(10),
 	)
 	if swept := results[3]; swept.Removed != 1 {

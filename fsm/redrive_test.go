@@ -235,7 +235,8 @@ func TestRedrivePauseDoubles(t *testing.T) {
 func TestRedriveWindowEndCountsTheKeyAsNotRedrivableInStats(t *testing.T) {
 	t.Parallel()
 	tm, first := machineWithLapsedClaim(t, redrivableReserveCmd("a"))
-	if st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; st.Uncertain != 1 || st.Redrivable != 1 || st.OldestUncertain != 0 {
+	if st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; st.Uncertain != 1 || st.Redrivable != 1 ||
+		st.OldestUncertain != 0 {
 		t.Errorf("stats inside the redrive window = %+v, want 1 uncertain and redrivable, and no OldestUncertain", st)
 	}
 	tm.advanceClock(time.Hour)

@@ -15,7 +15,8 @@ func TestOnlyNewClaimsAndImportsNeedFreeSpace(t *testing.T) {
 	renamed := reserveCmd("new-name-1", "a")
 	renamed.FormerKeys = []string{largeResponseKey(0)}
 	for c, want := range map[*Command]bool{
-		reserveCmd("unknown-1", "a"): true, reserveCmd("released-1", "b"): true, reserveByFingerprintCmd("trade:two", "a"): true, importCmd(): true,
+		reserveCmd("unknown-1", "a"): true, reserveCmd("released-1", "b"): true,
+		reserveByFingerprintCmd("trade:two", "a"): true, importCmd(): true,
 		again[0]: false, renamed: false, reserveByFingerprintCmd("trade:one", "b"): false, reserveCmd("pending-1", "a"): false,
 		commitCmd("pending-1", token, "sha256-1"): false, redactCmd(largeResponseKey(0)): false, sweepCmd(1): false,
 	} {

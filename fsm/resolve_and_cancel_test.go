@@ -31,7 +31,8 @@ func TestResolveWithUnboundLetsAnotherRequestUseTheKey(t *testing.T) {
 			tm.mustRefuse(idem.CodeKeyConflict, withOtherRequestDigest(reserveCmd(key1, "b")))
 		}
 		tm.mustRefuse(idem.CodeStaleToken, resolveAndUnbindRequestCmd(key1, token+1))
-		if !tm.mustApply(resolveAndUnbindRequestCmd(key1, token)).Changed || tm.mustApply(resolveAndUnbindRequestCmd(key1, token)).Changed {
+		if !tm.mustApply(resolveAndUnbindRequestCmd(key1, token)).Changed ||
+			tm.mustApply(resolveAndUnbindRequestCmd(key1, token)).Changed {
 			t.Errorf("later %t: only the first unbind must change the record", later)
 		}
 		trail := tm.m.Audit(0, 100)
@@ -85,7 +86,8 @@ func TestB43_DeadHoldersKeyIsUncertainUntilResolved(t *testing.T) {
 		tm.advanceClock(later).mustApply(sweepCmd(MaxSweep))
 		tm.mustRefuse(idem.CodeUncertain, reserveCmd(key1, "b"))
 		tm.mustRefuse(idem.CodeUncertain, cancelCmd(key1))
-		if st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; st.Uncertain != 1 || st.OldestUncertain != t0.Add(30*time.Second) {
+		if st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; st.Uncertain != 1 ||
+			st.OldestUncertain != t0.Add(30*time.Second) {
 			t.Fatalf("stats %v later = %+v, want 1 record, uncertain since the end of its lease", later, st)
 		}
 	}

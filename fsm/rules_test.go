@@ -314,7 +314,8 @@ func TestRule_UncertainRecordIsNeverSwept(t *testing.T) {
 	}
 	tm.mustRefuse("idempotency_uncertain", reserveCmd(key1, "b"))
 	tm.mustRefuse("idempotency_uncertain", reserveCmd("order-00000002", "b"))
-	if st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; st.Uncertain != 2 || st.OldestUncertain != t0.Add(30*time.Second) {
+	if st := tm.m.StatsByNamespace(tm.logAndLeaseTime())["default"]; st.Uncertain != 2 ||
+		st.OldestUncertain != t0.Add(30*time.Second) {
 		t.Fatalf("stats = %+v, want 2 records, uncertain since the end of their lease", st)
 	}
 	tm.putNamespace("default", rerunPolicy())

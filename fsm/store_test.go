@@ -72,7 +72,8 @@ func TestSweepsAndStatsScanFewTombstones(t *testing.T) {
 	assertSkippedAtMost("counting", 50)
 	tm.advanceClock(time.Hour).mustApply(in(reserveCmd("held-00000002", "a")))
 	e.skipped = 0
-	if got := tm.m.StatsByNamespace(tm.logAndLeaseTime())["team"]; got.Pending != 1 || got.Uncertain != 1 || got.OldestUncertain != 0 {
+	if got := tm.m.StatsByNamespace(tm.logAndLeaseTime())["team"]; got.Pending != 1 || got.Uncertain != 1 ||
+		got.OldestUncertain != 0 {
 		t.Fatalf("stats = %+v, want 1 pending, 1 uncertain, and no OldestUncertain under rerun", got)
 	}
 	assertSkippedAtMost("counting what is uncertain", 50)
