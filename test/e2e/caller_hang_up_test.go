@@ -143,7 +143,8 @@ func (c *diskCluster) checkHangUpOnReserves(t *testing.T, round int) {
 		}
 
 		// Another attempt finds it held, whoever held it first.
-		if a := c.callOperation((leader+1)%3, "default", "reserve", map[string]any{"key": key(k), "attemptId": "another-attempt-0001", "request": k}); a.status != 409 {
+		if a := c.callOperation((leader+1)%3, "default", "reserve",
+			map[string]any{"key": key(k), "attemptId": "another-attempt-0001", "request": k}); a.status != 409 {
 			t.Errorf("another attempt at the claimed key %s: got %s, want 409", key(k), a)
 		}
 	}

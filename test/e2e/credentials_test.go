@@ -36,7 +36,8 @@ func (n *nodesAPI) doWithToken(token string, i int, method, path, text string) *
 // createToken creates a credential through node i, and returns its API token once all nodes know it.
 func (n *nodesAPI) createToken(i int, name, role string, namespaces ...string) string {
 	n.t.Helper()
-	a := n.requireResponseStatus(201, n.do(i, "POST", "/v1/tokens", toJSON(map[string]any{"name": name, "role": role, "namespaces": namespaces})))
+	a := n.requireResponseStatus(201, n.do(i, "POST", "/v1/tokens",
+		toJSON(map[string]any{"name": name, "role": role, "namespaces": namespaces})))
 	var made struct {
 		Secret string `json:"secret"`
 	}

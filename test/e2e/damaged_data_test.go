@@ -114,7 +114,8 @@ func TestCorruptLogEntryHaltsOnlyItsNode(t *testing.T) {
 	var tokens [many]string
 	for k := range many {
 		key := fmt.Sprintf("flipped-key-%04d", k)
-		tokens[k] = c.requireResponseStatus(201, c.callOperation(k%3, "default", "reserve", map[string]any{"key": key, "attemptId": "attempt-0123456789", "lease": "10m"})).Token
+		tokens[k] = c.requireResponseStatus(201, c.callOperation(k%3, "default", "reserve",
+			map[string]any{"key": key, "attemptId": "attempt-0123456789", "lease": "10m"})).Token
 	}
 	c.awaitSameState(0, 1, 2)
 

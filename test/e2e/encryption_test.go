@@ -180,7 +180,8 @@ func TestNodeWithoutItsEncryptionKeyRunsNothingTwice(t *testing.T) {
 		t.Error("a key that another attempt holds was not refused")
 	}
 	c.requireResponseStatus(503, c.reserve(old, "order-second"))
-	c.requireResponseStatus(503, c.callWithRetries(old, "default", "commit", map[string]any{"key": "order-open", "token": token, "response": 1}))
+	c.requireResponseStatus(503, c.callWithRetries(old, "default", "commit",
+		map[string]any{"key": "order-open", "token": token, "response": 1}))
 	wantReceipt("order-second", old, next)
 
 	c.writeKeyFiles(c.keys+key, old)

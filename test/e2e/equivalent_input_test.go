@@ -17,7 +17,8 @@ func TestEquivalentSpellingsNameTheSameKeyOrRequest(t *testing.T) {
 			strings.Repeat("k", 7) + string(rune('0'+i)), strings.Repeat("k", 255) + string(rune('0'+i)),
 			keyAlphabet[:40] + string(rune('0'+i)), keyAlphabet[40:] + string(rune('0'+i)), "........" + string(rune('0'+i)),
 		} {
-			token := n.requireResponseStatus(201, n.callOperation(i, "default", "reserve", map[string]any{"key": key, "attemptId": attempt})).Token
+			token := n.requireResponseStatus(201, n.callOperation(i, "default", "reserve",
+				map[string]any{"key": key, "attemptId": attempt})).Token
 			for what, headers := range map[string][]string{
 				"bare": {"Idempotency-Key", key}, "quoted": {"Idempotency-Key", `"` + key + `"`}, "spaced": {"Idempotency-Key", "  " + key + "\t"},
 			} {
@@ -25,7 +26,8 @@ func TestEquivalentSpellingsNameTheSameKeyOrRequest(t *testing.T) {
 				if a.status != 201 || a.Token != token || !*a.Resumed || a.header.Get("Idempotency-Key") != key {
 					t.Errorf("%s header key %s: %s, want the grant %s", what, key, a, token)
 				}
-				if a := n.callOperation((i+2)%3, "default", "reserve", map[string]any{"key": key, "attemptId": attempt}, headers...); a.Token != token {
+				if a := n.callOperation((i+2)%3, "default", "reserve",
+					map[string]any{"key": key, "attemptId": attempt}, headers...); a.Token != token {
 					t.Errorf("reserve with the body and a %s header naming key %s: got %s, want the grant %s", what, key, a, token)
 				}
 			}

@@ -54,10 +54,12 @@ func (c *diskCluster) checkStateSurvivesFullRestart(t *testing.T, acks []ackedCo
 	held := c.requireResponseStatus(201, reserve(0, "stopped-held-0001", mine, `,"lease":"10m"`))
 	lapsed := c.requireResponseStatus(201, reserve(1, "stopped-lapsed-0001", mine, `,"lease":"1ms"`))
 	expired := c.requireResponseStatus(201, reserve(2, "stopped-expired-0001", mine, `,"ttl":"1ms"`))
-	c.requireResponseStatus(200, c.callOperation(0, "default", "commit", map[string]any{"key": "stopped-expired-0001", "token": expired.Token, "response": 1}))
+	c.requireResponseStatus(200, c.callOperation(0, "default", "commit",
+		map[string]any{"key": "stopped-expired-0001", "token": expired.Token, "response": 1}))
 	c.requireResponseStatus(200, c.callOperation(0, "default", "cancel", map[string]any{"key": "stopped-cancelled-0001", "reason": "r"}))
 	newest := c.requireResponseStatus(201, reserve(0, "stopped-released-0001", mine, ""))
-	c.requireResponseStatus(200, c.callOperation(0, "default", "release", map[string]any{"key": "stopped-released-0001", "token": newest.Token}))
+	c.requireResponseStatus(200, c.callOperation(0, "default", "release",
+		map[string]any{"key": "stopped-released-0001", "token": newest.Token}))
 
 	nodetest.Eventually(t, "ttl and lease are over", func() bool {
 		return c.readRecord(0, "default", "stopped-expired-0001").Status == "expired" &&
@@ -133,9 +135,12 @@ func TestPausedLeaderDecidesNothingStaleWhenItResumes(t *testing.T) {
 		next := (old + 1) % 3
 		key := func(k int) string { return fmt.Sprintf("paused-%d-%04d", round, k) }
 		const mine, other = "attempt-0123456789", "attempt-9876543210"
-		held := c.requireResponseStatus(201, c.callOperation(next, "rerun-ns", "reserve", map[string]any{"key": key(0), "attemptId": mine, "lease": "500ms"}))
-		settledKey := c.requireResponseStatus(201, c.callOperation(next, "default", "reserve", map[string]any{"key": key(0), "attemptId": mine}))
-		c.requireResponseStatus(200, c.callOperation(next, "default", "commit", map[string]any{"key": key(0), "token": settledKey.Token, "response": 1}))
+		held := c.requireResponseStatus(201, c.callOperation(next, "rerun-ns", "reserve",
+			map[string]any{"key": key(0), "attemptId": mine, "lease": "500ms"}))
+		settledKey := c.requireResponseStatus(201, c.callOperation(next, "default", "reserve",
+			map[string]any{"key": key(0), "attemptId": mine}))
+		c.requireResponseStatus(200, c.callOperation(next, "default", "commit",
+			map[string]any{"key": key(0), "token": settledKey.Token, "response": 1}))
 		c.awaitSameState(0, 1, 2)
 
 		began := time.Now()
@@ -163,7 +168,8 @@ func TestPausedLeaderDecidesNothingStaleWhenItResumes(t *testing.T) {
 		}
 		var taken *apiResponse
 		nodetest.Eventually(t, "the lapsed claim is taken over", func() bool {
-			taken = c.callOperation((old+2)%3, "rerun-ns", "reserve", map[string]any{"key": key(0), "attemptId": other, "lease": "5m"}, "Onced-Timeout", "1s")
+			taken = c.callOperation((old+2)%3, "rerun-ns", "reserve",
+				map[string]any{"key": key(0), "attemptId": other, "lease": "5m"}, "Onced-Timeout", "1s")
 			return taken.status == 201
 		})
 		if taken.Attempt != 2 || taken.PreviousAttempt == nil || taken.PreviousAttempt.Ended != "lapsed" || !isHigherToken(taken.Token, held.Token) {

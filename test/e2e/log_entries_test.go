@@ -73,7 +73,8 @@ func TestBatchIsOneLogEntry(t *testing.T) {
 	for i := range 3 {
 		raised := []uint64{}
 		for try := range 20 {
-			first := n.requireResponseStatus(201, n.callOperation(i, "default", "reserve", map[string]any{"key": fmt.Sprintf("before-%d-%03d", i, try)})).logIndex()
+			first := n.requireResponseStatus(201, n.callOperation(i, "default", "reserve",
+				map[string]any{"key": fmt.Sprintf("before-%d-%03d", i, try)})).logIndex()
 			var items []map[string]any
 			for k := range 200 {
 				items = append(items, map[string]any{"op": "reserve", "key": fmt.Sprintf("batch-%d-%03d-%03d", i, try, k)})
@@ -122,7 +123,8 @@ func TestLocalReplayNeedsNoLeaderOrLogEntry(t *testing.T) {
 		token := n.requireResponseStatus(201, n.callOperation(0, ns, "reserve", map[string]any{"key": key, "request": 1})).Token
 		n.requireResponseStatus(200, n.callOperation(0, ns, "commit", map[string]any{"key": key, "token": token, "response": "r"}))
 	}
-	n.requireResponseStatus(201, n.callOperation(0, "default", "reserve", map[string]any{"key": "local-held-0001", "request": 1, "lease": "10m"}))
+	n.requireResponseStatus(201, n.callOperation(0, "default", "reserve",
+		map[string]any{"key": "local-held-0001", "request": 1, "lease": "10m"}))
 	n.awaitSameState(0, 1, 2)
 
 	n.checkUnderStableLeader(func(fault reportFailureFunc) {
@@ -304,7 +306,8 @@ func TestReservesBehindAStalledLogAreBatched(t *testing.T) {
 
 	for try := 1; ; try++ {
 		leader := c.awaitLeader()
-		before := c.requireResponseStatus(201, c.callOperation(leader, "default", "reserve", map[string]any{"key": fmt.Sprintf("held-up-first-%d", try)})).logIndex()
+		before := c.requireResponseStatus(201, c.callOperation(leader, "default", "reserve",
+			map[string]any{"key": fmt.Sprintf("held-up-first-%d", try)})).logIndex()
 		commands := c.metric(leader, "onced_log_commands_total")
 		term := c.metric(leader, "onced_term")
 
@@ -318,7 +321,8 @@ func TestReservesBehindAStalledLogAreBatched(t *testing.T) {
 		var group sync.WaitGroup
 		for k := range answers {
 			group.Go(func() {
-				answers[k] = c.callOperation(leader, "default", "reserve", map[string]any{"key": fmt.Sprintf("held-up-%d-%04d", try, k), "lease": "10m"})
+				answers[k] = c.callOperation(leader, "default", "reserve",
+					map[string]any{"key": fmt.Sprintf("held-up-%d-%04d", try, k), "lease": "10m"})
 			})
 		}
 

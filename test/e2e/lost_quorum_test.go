@@ -19,9 +19,11 @@ func TestB66_NodeWithoutQuorumRefusesWritesButReplays(t *testing.T) {
 	tokens := map[string]string{}
 	for _, ns := range []string{"default", "rerun-ns"} {
 		for _, key := range []string{"settled-key-0001", "held-key-0001"} {
-			tokens[ns+key] = c.requireResponseStatus(201, c.callOperation(0, ns, "reserve", map[string]any{"key": key, "request": 1, "lease": "10m"})).Token
+			tokens[ns+key] = c.requireResponseStatus(201, c.callOperation(0, ns, "reserve",
+				map[string]any{"key": key, "request": 1, "lease": "10m"})).Token
 		}
-		c.requireResponseStatus(200, c.callOperation(1, ns, "commit", map[string]any{"key": "settled-key-0001", "token": tokens[ns+"settled-key-0001"], "response": "kept"}))
+		c.requireResponseStatus(200, c.callOperation(1, ns, "commit",
+			map[string]any{"key": "settled-key-0001", "token": tokens[ns+"settled-key-0001"], "response": "kept"}))
 	}
 	before := c.awaitSameState(0, 1, 2)
 
@@ -55,7 +57,8 @@ func TestB66_NodeWithoutQuorumRefusesWritesButReplays(t *testing.T) {
 		}
 	}
 
-	c.requireResponseStatus(200, c.callOperation(0, "default", "commit", map[string]any{"key": "held-key-0001", "token": tokens["defaultheld-key-0001"]}))
+	c.requireResponseStatus(200, c.callOperation(0, "default", "commit",
+		map[string]any{"key": "held-key-0001", "token": tokens["defaultheld-key-0001"]}))
 	if after := c.awaitSameState(0, 1, 2); after.index <= before.index {
 		t.Errorf("applied index after the outages and a commit = %d, want above %d", after.index, before.index)
 	}

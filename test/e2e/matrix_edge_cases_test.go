@@ -36,7 +36,8 @@ func TestMatrixSweepRemovesDueRecordsButNoOpenClaim(t *testing.T) {
 		s := &keyInState{nodes: n, ns: ns, key: uuidV7At(time.Now().Add(-time.Minute)), state: c.state, verdict: "commit"}
 		s.token = "77"
 		if c.state != "C" {
-			s.token = n.requireResponseStatus(201, n.callOperation(node, ns, "reserve", withoutField(reserveBodyLeadingToState(c.state, s.key, s.ownAttemptID()), "op"))).Token
+			s.token = n.requireResponseStatus(201, n.callOperation(node, ns, "reserve",
+				withoutField(reserveBodyLeadingToState(c.state, s.key, s.ownAttemptID()), "op"))).Token
 		}
 
 		switch c.state {
@@ -185,17 +186,20 @@ func TestWaitingDuplicateIsWokenOnAnyNode(t *testing.T) {
 				wait = "50ms"
 			}
 
-			token := n.requireResponseStatus(201, n.callOperation(0, "default", "reserve", map[string]any{"key": key, "attemptId": "first-attempt-0001", "lease": lease})).Token
+			token := n.requireResponseStatus(201, n.callOperation(0, "default", "reserve",
+				map[string]any{"key": key, "attemptId": "first-attempt-0001", "lease": lease})).Token
 			parked := n.startWaitingReserve(i, map[string]any{"key": key, "attemptId": "second-attempt-001", "wait": wait},
 				end != "lapse" && end != "cancelled wait")
 
 			want := ""
 			switch end {
 			case "commit":
-				n.requireResponseStatus(200, n.callOperation(1, "default", "commit", map[string]any{"key": key, "token": token, "response": "done"}))
+				n.requireResponseStatus(200, n.callOperation(1, "default", "commit",
+					map[string]any{"key": key, "token": token, "response": "done"}))
 				want = "200 replayed"
 			case "fail":
-				n.requireResponseStatus(200, n.callOperation(1, "default", "fail", map[string]any{"key": key, "token": token, "errorCode": "NO"}))
+				n.requireResponseStatus(200, n.callOperation(1, "default", "fail",
+					map[string]any{"key": key, "token": token, "errorCode": "NO"}))
 				want = "200 replayed"
 			case "release":
 				n.requireResponseStatus(200, n.callOperation(1, "default", "release", map[string]any{"key": key, "token": token}))

@@ -166,7 +166,8 @@ func raiseHorizonBySweepingAKey(n *nodesAPI, ns string) {
 	n.t.Helper()
 	key := uuidV7At(time.Now().Add(-time.Minute))
 	s := &keyInState{nodes: n, ns: ns, key: key, state: "E", verdict: "commit"}
-	token := n.requireResponseStatus(201, n.callOperation(0, ns, "reserve", withoutField(reserveBodyLeadingToState("E", key, s.ownAttemptID()), "op"))).Token
+	token := n.requireResponseStatus(201, n.callOperation(0, ns, "reserve",
+		withoutField(reserveBodyLeadingToState("E", key, s.ownAttemptID()), "op"))).Token
 	n.requireResponseStatus(200, n.callOperation(0, ns, "commit", map[string]any{"key": key, "token": token}))
 	nodetest.Eventually(n.t, "the sweep removes the expired key", func() bool {
 		n.requireResponseStatus(200, n.do(0, "POST", "/v1/sweep", ""))

@@ -161,7 +161,10 @@ var matrixRows = []matrixCallRow{
 	{
 		"reserve, other attemptId, same request",
 		"granted>P expired in_flight uncertain granted+1>P replayed expired granted+1>P granted+1>P cancelled cancelled",
-		[]func(*keyInState) map[string]any{reserveBodyBuilder(otherAttemptID), reserveBodyBuilder(otherAttemptID, "request", map[string]any{"amount": 10.0})},
+		[]func(*keyInState) map[string]any{
+			reserveBodyBuilder(otherAttemptID),
+			reserveBodyBuilder(otherAttemptID, "request", map[string]any{"amount": 10.0}),
+		},
 	},
 	{
 		"reserve, other request or operation, any attemptId",
@@ -195,7 +198,10 @@ var matrixRows = []matrixCallRow{
 		"any of these four, another token",
 		absent + strings.Repeat("stale_token ", 9),
 		[]func(*keyInState) map[string]any{
-			fencedBodyBuilder("commit", neverIssuedToken), fencedBodyBuilder("fail", neverIssuedToken), fencedBodyBuilder("release", neverIssuedToken), fencedBodyBuilder("extend", neverIssuedToken),
+			fencedBodyBuilder("commit", neverIssuedToken),
+			fencedBodyBuilder("fail", neverIssuedToken),
+			fencedBodyBuilder("release", neverIssuedToken),
+			fencedBodyBuilder("extend", neverIssuedToken),
 			settleBodyBuilder("o1", false, "token", "1"), // the recorded outcome, by nobody
 		},
 	},
@@ -203,7 +209,10 @@ var matrixRows = []matrixCallRow{
 		"any of these four, and resolve, no token",
 		strings.Repeat("token_missing ", 11),
 		[]func(*keyInState) map[string]any{
-			fencedBodyBuilder("commit", noToken), fencedBodyBuilder("fail", noToken), fencedBodyBuilder("release", noToken), fencedBodyBuilder("extend", noToken),
+			fencedBodyBuilder("commit", noToken),
+			fencedBodyBuilder("fail", noToken),
+			fencedBodyBuilder("release", noToken),
+			fencedBodyBuilder("extend", noToken),
 			fencedBodyBuilder("resolve", noToken, "verdict", "committed"),
 		},
 	},
@@ -215,7 +224,11 @@ var matrixRows = []matrixCallRow{
 	{
 		"resolve committed / failed, last token, another outcome",
 		absent + "in_flight ok>S ok>S already_settled already_settled already_settled ok>S stale_token ok>S",
-		[]func(*keyInState) map[string]any{resolveBodyBuilder("o2", false, lastToken), resolveBodyBuilder("o1", true, lastToken), resolveBodyBuilder("", true, lastToken)},
+		[]func(*keyInState) map[string]any{
+			resolveBodyBuilder("o2", false, lastToken),
+			resolveBodyBuilder("o1", true, lastToken),
+			resolveBodyBuilder("", true, lastToken),
+		},
 	},
 	{
 		"resolve not_applied, last token",
@@ -225,7 +238,10 @@ var matrixRows = []matrixCallRow{
 	{
 		"resolve, another token",
 		absent + strings.Repeat("stale_token ", 9),
-		[]func(*keyInState) map[string]any{resolveBodyBuilder("o1", false, neverIssuedToken), fencedBodyBuilder("resolve", neverIssuedToken, "verdict", "not_applied")},
+		[]func(*keyInState) map[string]any{
+			resolveBodyBuilder("o1", false, neverIssuedToken),
+			fencedBodyBuilder("resolve", neverIssuedToken, "verdict", "not_applied"),
+		},
 	},
 	{
 		"cancel",

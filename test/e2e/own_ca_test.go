@@ -85,7 +85,9 @@ func (c *ownCACluster) startCallers() (end func()) {
 }
 
 func (c *ownCACluster) awaitThreeVoters() {
-	nodetest.Eventually(c.t, "all three vote", func() bool { return strings.Contains(c.runOnAdminMachine(asAdmin+"onced node ls"), "can lose 1") })
+	nodetest.Eventually(c.t, "all three vote", func() bool {
+		return strings.Contains(c.runOnAdminMachine(asAdmin+"onced node ls"), "can lose 1")
+	})
 }
 
 // swapCertificates runs what replaces the certificates, sends SIGHUP as a hook does, and waits for the new ones.
@@ -150,8 +152,10 @@ func TestClusterWithOwnCAStartsReplacesANodeAndRenews(t *testing.T) {
 	}
 
 	// The authority of onced init has the right cluster, and nobody trusts it.
-	c.wantContains(c.runOnAdminMachine(asAdmin+"onced node add n4=10.0.0.4 --ca unused-ca || test ! -e onced-cluster/n4"), "has not signed the certificate of n")
-	c.wantContains(c.runOnAdminMachine(asAdmin+"mv unused-ca onced-cluster/ca; onced node add n4=10.0.0.4 --host lb.example; ls onced-cluster/n4/tls | xargs echo files"),
+	c.wantContains(c.runOnAdminMachine(asAdmin+"onced node add n4=10.0.0.4 --ca unused-ca || test ! -e onced-cluster/n4"),
+		"has not signed the certificate of n")
+	c.wantContains(c.runOnAdminMachine(asAdmin+
+		"mv unused-ca onced-cluster/ca; onced node add n4=10.0.0.4 --host lb.example; ls onced-cluster/n4/tls | xargs echo files"),
 		"hosts  10.0.0.4, lb.example\n", "files ca.crt\n")
 }
 
@@ -171,5 +175,6 @@ func TestTheCAIsReplacedUnderLoad(t *testing.T) {
 		c.replaceCAAndRestartNodes(func() { c.runOwnCABlock(blockRenew) })
 	}
 	end()
-	c.wantContains(c.runOnAdminMachine(asAdmin+"onced node add n4=10.0.0.4; cmp new-root.crt onced-cluster/n4/tls/ca.crt"), "have your CA issue this one")
+	c.wantContains(c.runOnAdminMachine(asAdmin+"onced node add n4=10.0.0.4; cmp new-root.crt onced-cluster/n4/tls/ca.crt"),
+		"have your CA issue this one")
 }

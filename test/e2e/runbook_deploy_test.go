@@ -27,7 +27,8 @@ func TestRunbookStartsASecureCluster(t *testing.T) {
 
 	// TLS also works for exec, which uses the Go client, and for bench, which has its own HTTP code.
 	const env = ". ./onced-cluster/admin/env.sh\n"
-	if out := m.runOnAdminMachine(env + strings.Repeat("onced exec --key report-0001 -- sh -c 'echo by $$'\n", 2)); len(out) < 8 || out[:len(out)/2] != out[len(out)/2:] {
+	if out := m.runOnAdminMachine(env +
+		strings.Repeat("onced exec --key report-0001 -- sh -c 'echo by $$'\n", 2)); len(out) < 8 || out[:len(out)/2] != out[len(out)/2:] {
 		t.Errorf("two execs with one key printed %q, want the same line twice", out)
 	}
 
@@ -74,7 +75,8 @@ func (m *fakeMachines) checkAuthAndLostAdminToken(t *testing.T) {
 	if out := m.runOnAdminMachine(env + "onced token ls 2>&1 || echo exit $?"); !strings.Contains(out, "exit 8") {
 		t.Errorf("the lost token is still good: %s", out)
 	}
-	m.runOnAdminMachine("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" + found + "/' onced-cluster/admin/env.sh\n" + env + "onced token ls")
+	m.runOnAdminMachine("sed -i 's/^export ONCED_TOKEN=.*/export ONCED_TOKEN=" +
+		found + "/' onced-cluster/admin/env.sh\n" + env + "onced token ls")
 }
 
 // checkGatewayWithClientCert checks that a service behind a gateway gets a key only once. The gateway

@@ -29,7 +29,8 @@ func (s *systemdDeployment) makeFollowersDiverge() {
 	const ttl = 25 * time.Second
 	reserve := "token=$(onced reserve retried-key -n payments -o json | grep -o '\"token\":\"[0-9]*' | head -1 | tr -dc 0-9)\n"
 	began := time.Now()
-	s.runOnAdminMachine(asAdmin + "onced ns set payments --ttl " + ttl.String() + "\n" + reserve + "onced release retried-key -n payments --token $token\n" +
+	s.runOnAdminMachine(asAdmin + "onced ns set payments --ttl " + ttl.String() + "\n" +
+		reserve + "onced release retried-key -n payments --token $token\n" +
 		"onced ns set payments --ttl 24h --caller header:X-User-Id\n" + reserve + "onced commit retried-key -n payments --token $token")
 	s.proc[0].Signal(syscall.SIGTERM)
 	s.proc[0].WaitForExit()

@@ -74,7 +74,9 @@ func (s *systemdDeployment) wantStartRefused(i int, why string) {
 // wantRecoveryTaskRefused runs a task's commands up to the start of the node, and checks that they are refused.
 func (s *systemdDeployment) wantRecoveryTaskRefused(i, block int, why string) {
 	s.t.Helper()
-	s.wantContains(s.asRoot(i, strings.Replace(s.recoveryTaskCommands(block), "\nsystemctl start onced", " || echo exit $?", 1)), "exit 78", why)
+	s.wantContains(s.asRoot(i, strings.Replace(s.recoveryTaskCommands(block),
+		"\nsystemctl start onced", " || echo exit $?", 1)),
+		"exit 78", why)
 }
 
 func (s *systemdDeployment) saveBackupAndCopyToMachines() {
@@ -103,7 +105,8 @@ func TestRunbookImportsKeysOfAnExistingService(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
 	runFromPage := func(command string) {
 		t.Helper()
-		s.runOnAdminMachine(asAdmin + "ran() { cat ran.csv; }\n" + strings.ReplaceAll(findLineInPage(t, "../../docs/keys/import.md", command), "bin/onced", "onced"))
+		s.runOnAdminMachine(asAdmin + "ran() { cat ran.csv; }\n" + strings.ReplaceAll(findLineInPage(t, "../../docs/keys/import.md", command),
+			"bin/onced", "onced"))
 	}
 	s.chargeNewKeys(s.service, 1)
 	runFromPage("bin/onced ns set payments")

@@ -12,7 +12,8 @@ import (
 // awaitLastArchivedIndex returns the index that the archive reaches once it has every decision.
 func (s *systemdDeployment) awaitLastArchivedIndex() string {
 	s.awaitArchiveUpToDate()
-	return regexp.MustCompile(`a restore reaches index (\d+)`).FindStringSubmatch(s.runOnAdminMachine(loadArchiveEnv + `onced backup inspect "$ONCED_ARCHIVE"`))[1]
+	return regexp.MustCompile(`a restore reaches index (\d+)`).FindStringSubmatch(
+		s.runOnAdminMachine(loadArchiveEnv + `onced backup inspect "$ONCED_ARCHIVE"`))[1]
 }
 
 // stopNodesAndReadMedianIndex stops the nodes as the page says, and returns the middle one of the indexes that they print.

@@ -18,7 +18,11 @@ func TestNetworkFaultThatHitsNoTrafficIsAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{callers: newCallers(1, nil, nil, io.Discard)}
 		for _, kind := range []string{"cut", "isolate", "reset", "hangup"} {
-			if proof, err := injectorsByKind[kind](faultInjection{r, fault{kind: kind}, []*program{currentProcessAsProgram()}}, t.Context()); err == nil {
+			if proof, err := injectorsByKind[kind](faultInjection{
+				r,
+				fault{kind: kind},
+				[]*program{currentProcessAsProgram()},
+			}, t.Context()); err == nil {
 				t.Errorf("the fault %s without traffic reported %q, want an error", kind, proof)
 			}
 		}

@@ -44,7 +44,9 @@ func startPostgresProxy(t *testing.T, server string) *postgresProxy {
 				caller.Close()
 				continue
 			}
-			go p.forwardRequestsAndHoldCommit(&heldCommit{caller: caller, server: conn, responded: make(chan struct{}), resume: make(chan struct{}, 1)})
+			go p.forwardRequestsAndHoldCommit(&heldCommit{
+				caller: caller, server: conn, responded: make(chan struct{}), resume: make(chan struct{}, 1),
+			})
 		}
 	}()
 	return p

@@ -30,7 +30,9 @@ func TestStandbyFailoverLosesNoAcknowledgedCommit(t *testing.T) {
 		workers = append(workers, &workerWithDatabase{r, a, r.startWorker(t, a)})
 	}
 	const before = "order-000000"
-	runSubtestPerWorkerInParallel(t, "before", workers, func(w *workerWithDatabase, t *testing.T) { w.placeOrderAndAssertOneRow(t, before, "first") })
+	runSubtestPerWorkerInParallel(t, "before", workers, func(w *workerWithDatabase, t *testing.T) {
+		w.placeOrderAndAssertOneRow(t, before, "first")
+	})
 	pair.crashStandby(t)
 	runSubtestPerWorkerInParallel(t, "cut off", workers, (*workerWithDatabase).assertNoSuccessWithoutStandby)
 	pair.crashPrimaryAndPromoteStandby(t)
