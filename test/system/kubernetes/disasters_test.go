@@ -137,7 +137,9 @@ func fillAndEnlargeBackupVolume(o operatorShell, s *shopClient) {
 	s.assertNoDowntime(o, func() {
 		o.run(change+"2s", "deploy/rollout.sh onced")
 		// Backups grow under traffic, so the space of one or two would not hold the next.
-		o.waitUntil("onced-1 has ten backups", func() bool { return o.diskOfVolumeClaim("backups-onced-1").CountFiles("[0-9a-f]*.onced") >= 10 })
+		o.waitUntil("onced-1 has ten backups", func() bool {
+			return o.diskOfVolumeClaim("backups-onced-1").CountFiles("[0-9a-f]*.onced") >= 10
+		})
 		o.expectAlertAfter("OncedBackupsGiveWay", func() { o.must(o.diskOfVolumeClaim("backups-onced-1").SetFreeSpace(leaveFree)) })
 		o.waitForOutput(firstLineOfStatus, "old backups are deleted early on onced-1")
 		o.waitUntil("backups go on", func() bool {
