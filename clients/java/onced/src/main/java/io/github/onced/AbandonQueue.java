@@ -73,7 +73,7 @@ final class AbandonQueue {
      * abandon may have overtaken the reserve.
      */
     synchronized boolean shouldDelayClose() {
-        long now = loop.now();
+        long now = loop.nowMillis();
         return all.stream().anyMatch(claim -> claim.unclaimedResponses < 2 && now < claim.deadline);
     }
 
@@ -98,19 +98,19 @@ final class AbandonQueue {
     }
 
     private synchronized void add(UnusedClaim claim) {
-        if (loop.now() < abandonUnsupportedUntil) {
+        if (loop.nowMillis() < abandonUnsupportedUntil) {
             claim.fallback.run();
         } else if (closed || all.size() >= maxClaims) {
             logUnreleasedClaim(claim, closed ? "the client is closed" : maxClaims + " such keys already wait");
         } else {
             all.add(claim);
             atExit.setEnabled(true);
-            scheduleAbandon(claim, loop.now());
+            enqueueWithDueTime(claim, loop.nowMillis());
             scheduleNextRound();
         }
     }
 
-    private void scheduleAbandon(UnusedClaim claim, long moment) {
+    private void enqueueWithDueTime(UnusedClaim claim, long moment) {
         claim.due = moment;
         waiting.add(claim);
     }
@@ -125,14 +125,14 @@ final class AbandonQueue {
             timer.cancel(false);
         }
         if (!sending && !closed && !waiting.isEmpty()) {
-            timer = loop.runAfter(Math.max(notBefore, waiting.peek().due) - loop.now(), this::sendDueAbandons);
+            timer = loop.runAfter(Math.max(notBefore, waiting.peek().due) - loop.nowMillis(), this::sendDueAbandons);
         }
     }
 
     /** While the cluster does not decide, a round has one call. Queued outcomes slow the rounds, so that they go first. */
     private void sendDueAbandons() {
         List<UnusedClaim> batch = new ArrayList<>();
-        while (batch.size() < (failing ? 1 : MAX_PER_ROUND) && !waiting.isEmpty() && waiting.peek().due <= loop.now()) {
+        while (batch.size() < (failing ? 1 : MAX_PER_ROUND) && !waiting.isEmpty() && waiting.peek().due <= loop.nowMillis()) {
             batch.add(waiting.remove());
         }
         sending = true;
@@ -143,18 +143,18 @@ final class AbandonQueue {
                     long pause = slow
                             ? OUTAGE_PAUSE_MS + ThreadLocalRandom.current().nextLong(OUTAGE_PAUSE_MS)
                             : ROUND_PAUSE_MS;
-                    notBefore = Math.max(notBefore, loop.now() + pause);
+                    notBefore = Math.max(notBefore, loop.nowMillis() + pause);
                     sending = false;
                     scheduleNextRound();
                 });
     }
 
     private CompletableFuture<?> tryAbandon(UnusedClaim claim) {
-        if (loop.now() < abandonUnsupportedUntil) {
-            fallBackToReserveAndRelease(claim);
+        if (loop.nowMillis() < abandonUnsupportedUntil) {
+            runFallbackAndRemoveClaim(claim);
             return CompletableFuture.completedFuture(null);
         }
-        long deadline = loop.now() + ROUND_TIMEOUT_MS;
+        long deadline = loop.nowMillis() + ROUND_TIMEOUT_MS;
         CompletableFuture<Response> first = sendAbandon(claim, deadline);
         return EventLoop.handleAndCompose(
                         first,
@@ -208,11 +208,11 @@ final class AbandonQueue {
         } else if (Errors.isUnavailableOrUnauthorized(error) && !isRouteRejectedByProxy(error)) {
             failing = true;
             long retryAfterMs = ((Refused) error).retryAfter().toMillis();
-            notBefore = Math.max(notBefore, loop.now() + Math.min(retryAfterMs, MAX_PAUSE_MS));
-            scheduleAbandon(claim, loop.now());
+            notBefore = Math.max(notBefore, loop.nowMillis() + Math.min(retryAfterMs, MAX_PAUSE_MS));
+            enqueueWithDueTime(claim, loop.nowMillis());
         } else if (isAbandonUnsupported(error) || isRouteRejectedByProxy(error)) {
-            abandonUnsupportedUntil = loop.now() + ClusterClient.MISSING_FEATURE_CACHE_MS;
-            fallBackToReserveAndRelease(claim);
+            abandonUnsupportedUntil = loop.nowMillis() + ClusterClient.MISSING_FEATURE_CACHE_MS;
+            runFallbackAndRemoveClaim(claim);
         } else {
             remove(claim);
             logUnreleasedClaim(claim, error.getMessage());
@@ -235,7 +235,7 @@ final class AbandonQueue {
             left = Duration.between(time, tries.latestDeadline).toMillis() + ROUND_PAUSE_MS;
         }
         claim.unclaimedResponses++;
-        scheduleAbandon(claim, loop.now() + Math.min(left, claim.pause));
+        enqueueWithDueTime(claim, loop.nowMillis() + Math.min(left, claim.pause));
         claim.pause = Math.min(20 * claim.pause, MAX_PAUSE_MS);
     }
 
@@ -252,14 +252,14 @@ final class AbandonQueue {
                 || code.equals("invalid_request") && error.getMessage().contains("op must be");
     }
 
-    private void fallBackToReserveAndRelease(UnusedClaim claim) {
+    private void runFallbackAndRemoveClaim(UnusedClaim claim) {
         claim.fallback.run();
         remove(claim);
     }
 
     /** A reserve can make a claim, and take over another holder's. So it is sent only for a short time. */
     private void repeatReserveThenRelease(UnusedClaim claim, Call call, String reserve) {
-        if (loop.now() >= claim.deadline) {
+        if (loop.nowMillis() >= claim.deadline) {
             logUnreleasedClaim(claim, "the cluster was away for too long");
             return;
         }

@@ -50,7 +50,7 @@ final class BatchQueue {
     /** A try whose caller waits. */
     private final class QueuedRequest extends CompletableFuture<Response> {
         final CallTry callTry;
-        final long queuedAt = loop.now();
+        final long queuedAt = loop.nowMillis();
         long responseDeadline; // 0 until it is sent
         Future<?> timer;
         Runnable onGiveUp = () -> {};
@@ -68,7 +68,7 @@ final class BatchQueue {
         }
 
         void timeOutIfDue() {
-            long left = timeoutAt() - loop.now();
+            long left = timeoutAt() - loop.nowMillis();
             if (left > 0) {
                 timer = loop.runAfter(left, this::timeOutIfDue);
             } else {
@@ -135,8 +135,8 @@ final class BatchQueue {
         while (true) {
             QueuedRequest firstBatchable = dropFinishedAndPeek(batchable);
             QueuedRequest firstUnbatched = dropFinishedAndPeek(unbatched);
-            boolean alone = loop.now() < node.batchingDisabledUntil;
-            long delay = alone || firstBatchable == null ? 0 : nextBatchSendTime() - loop.now();
+            boolean alone = loop.nowMillis() < node.batchingDisabledUntil;
+            long delay = alone || firstBatchable == null ? 0 : nextBatchSendTime() - loop.nowMillis();
             boolean awaitsCallers = !alone && batchable.size() < MAX_BATCH_ITEMS && node.shouldWaitForMoreCalls(this);
             boolean batchIsDue = firstBatchable != null
                     && delay <= 0
@@ -219,7 +219,7 @@ final class BatchQueue {
 
     /** Occupies one connection until the tries have their responses. */
     private void sendAndReleaseSlot(ConnectionSlots.Slot slot, List<QueuedRequest> tries, boolean delaysNextBatch) {
-        Long sentAt = loop.now();
+        Long sentAt = loop.nowMillis();
         if (delaysNextBatch) {
             inFlightSince.add(sentAt);
         }
@@ -231,7 +231,7 @@ final class BatchQueue {
             }
             slot.release(error == null);
             boolean delayedOthers = delaysNextBatch && dropFinishedAndPeek(batchable) != null;
-            if (error == null && delayedOthers && last.status() < 500 && loop.now() - sentAt >= LINGER_MS) {
+            if (error == null && delayedOthers && last.status() < 500 && loop.nowMillis() - sentAt >= LINGER_MS) {
                 node.slowResponses++;
             } else if (error != null && !(EventLoop.unwrapFutureError(error) instanceof CancellationException)) {
                 node.slowResponses = 0; // the connections may all be gone
@@ -252,11 +252,11 @@ final class BatchQueue {
         for (QueuedRequest request : tries) {
             request.responseDeadline = request.timeoutAt();
             // If the tries of a long queue all went out with no time left, the node would never decide one.
-            long useful = Math.min(loop.now() + request.callTry.timeoutMs() / 2, request.callTry.deadline());
+            long useful = Math.min(loop.nowMillis() + request.callTry.timeoutMs() / 2, request.callTry.deadline());
             timeoutAt = Math.max(timeoutAt, Math.max(request.responseDeadline, useful));
         }
         Message message = tries.size() == 1 ? tries.get(0).callTry.message() : encodeBatch(tries, mode);
-        long timeout = timeoutAt - loop.now() - message.longPollMs();
+        long timeout = timeoutAt - loop.nowMillis() - message.longPollMs();
         CompletableFuture<Response> sent =
                 node.sendWithoutQueueing(message, timeout, () -> slot.connected.complete(null));
         Runnable onGiveUp = () -> {
@@ -268,7 +268,7 @@ final class BatchQueue {
         };
         tries.forEach(request -> request.onGiveUp = onGiveUp);
         return sent.thenCompose(response -> {
-            List<QueuedRequest> toResend = completeOrRequeueRequests(tries, response, mode);
+            List<QueuedRequest> toResend = completeTriesOrReturnForResend(tries, response, mode);
             return toResend.isEmpty() ? CompletableFuture.completedFuture(response) : sendBatch(slot, toResend, "all");
         });
     }
@@ -284,10 +284,10 @@ final class BatchQueue {
     }
 
     /** Gives each try its response, and returns those that must be sent in another batch. */
-    private List<QueuedRequest> completeOrRequeueRequests(List<QueuedRequest> tries, Response response, String mode) {
+    private List<QueuedRequest> completeTriesOrReturnForResend(List<QueuedRequest> tries, Response response, String mode) {
         int status = response.status();
-        node.lastResponseAt = loop.now();
-        lastDecisionAt = status < 500 ? loop.now() : lastDecisionAt;
+        node.lastResponseAt = loop.nowMillis();
+        lastDecisionAt = status < 500 ? loop.nowMillis() : lastDecisionAt;
 
         JsonNode results = response.body().path("results");
         if (tries.size() == 1) {
@@ -325,7 +325,7 @@ final class BatchQueue {
         int status = response.status();
         if (status != 503) {
             boolean olderNode = response.textField("detail").equals("query: unknown parameter \"joined\"");
-            node.batchingDisabledUntil = loop.now() + (olderNode ? 30_000 : 1000);
+            node.batchingDisabledUntil = loop.nowMillis() + (olderNode ? 30_000 : 1000);
         }
         boolean alone = status >= 400 && status < 500 && status != 429
                 || response.textField("code").equals("overloaded");

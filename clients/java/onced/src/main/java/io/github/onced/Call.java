@@ -182,7 +182,7 @@ public final class Call {
     /** Sets how long the outcome is replayed. The default is set in the namespace. */
     public Call ttl(Duration ttl) {
         return new Call(
-                key, identity, transactional, requireDurationAtLeast(1, "ttl", ttl), lease, wait, redriveFor, delivery);
+                key, identity, transactional, requireDurationInRange(1, "ttl", ttl), lease, wait, redriveFor, delivery);
     }
 
     /** Sets how long the key stays claimed if this program dies. The default is set in the namespace. */
@@ -192,7 +192,7 @@ public final class Call {
                 identity,
                 transactional,
                 ttl,
-                requireDurationAtLeast(1, "lease", lease),
+                requireDurationInRange(1, "lease", lease),
                 wait,
                 redriveFor,
                 delivery);
@@ -206,7 +206,7 @@ public final class Call {
                 transactional,
                 ttl,
                 lease,
-                requireDurationAtLeast(0, "waitFor", wait),
+                requireDurationInRange(0, "waitFor", wait),
                 redriveFor,
                 delivery);
     }
@@ -224,7 +224,7 @@ public final class Call {
                 ttl,
                 lease,
                 wait,
-                requireDurationAtLeast(1000, "redriveFor", window),
+                requireDurationInRange(1000, "redriveFor", window),
                 delivery);
     }
 
@@ -234,7 +234,7 @@ public final class Call {
         return new Call(key, identity, transactional, ttl, lease, wait, redriveFor, delivery);
     }
 
-    static Duration requireDurationAtLeast(long millis, String name, Duration d) {
+    static Duration requireDurationInRange(long millis, String name, Duration d) {
         if (d == null || d.compareTo(Duration.ofMillis(millis)) < 0 || d.toDays() > 36_500) {
             throw new IllegalArgumentException(name + " must be between " + millis + " ms and 100 years, not " + d);
         }

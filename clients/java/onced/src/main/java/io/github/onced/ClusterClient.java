@@ -35,7 +35,7 @@ final class ClusterClient {
     }
 
     long settleDeadline() {
-        return loop.now() + settings.settleTimeout();
+        return loop.nowMillis() + settings.settleTimeout();
     }
 
     /** Makes close wait for a task. */
@@ -70,7 +70,7 @@ final class ClusterClient {
 
     /** Reads the record of a key. */
     CompletableFuture<JsonNode> getRecord(String key) {
-        long deadline = loop.now() + settings.budget();
+        long deadline = loop.nowMillis() + settings.budget();
         return nodes.newRetryingCall(
                         "records/" + key,
                         key,

@@ -33,9 +33,9 @@ final class ConnectionSlots {
         void markOverdueAndScheduleCancel(CompletableFuture<?> request) {
             if (overdueRequest == null && !request.isDone()) {
                 overdueRequest = request;
-                overdueSince = loop.now();
+                overdueSince = loop.nowMillis();
                 timer = loop.runAfter(OVERDUE_GRACE_MS, () -> request.cancel(true));
-                loop.run(wakeQueue);
+                loop.runSoon(wakeQueue);
             }
         }
 
@@ -89,13 +89,13 @@ final class ConnectionSlots {
         boolean waitsForHandshake = connecting >= maxHandshakes && freedConnections == 0;
         boolean blocked = waitsForHandshake || used.size() >= maxConnections;
         if (blocked || silent) {
-            if (loop.now() < nextProbeAt || blocked && !cancelOldestOverdueRequest(waitsForHandshake)) {
+            if (loop.nowMillis() < nextProbeAt || blocked && !cancelOldestOverdueRequest(waitsForHandshake)) {
                 if (waitsForHandshake) {
                     wakeQueueAfterHandshakes();
                 }
                 return null;
             }
-            nextProbeAt = loop.now() + PROBE_INTERVAL_MS;
+            nextProbeAt = loop.nowMillis() + PROBE_INTERVAL_MS;
         } else if (connecting >= maxHandshakes) {
             freedConnections--;
         }
@@ -109,7 +109,7 @@ final class ConnectionSlots {
         for (Slot slot : used) {
             if (slot.overdueRequest != null && !(inHandshake && slot.connected.isDone())) {
                 slot.release(false);
-                loop.run(() -> slot.overdueRequest.cancel(true));
+                loop.runSoon(() -> slot.overdueRequest.cancel(true));
                 return true;
             }
         }
@@ -120,7 +120,7 @@ final class ConnectionSlots {
         for (Slot slot : used) {
             if (!slot.watched) { // if it has connected just now, this wakes the queue at once
                 slot.watched = true;
-                slot.connected.thenRun(() -> loop.run(wakeQueue));
+                slot.connected.thenRun(() -> loop.runSoon(wakeQueue));
             }
         }
     }

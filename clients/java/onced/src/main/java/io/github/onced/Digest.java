@@ -35,7 +35,7 @@ final class Digest {
     private Digest() {}
 
     static JsonMapper.Builder mapperBuilder() {
-        return JacksonCodec.mapperBuilder()
+        return JacksonCodec.baseMapperBuilder()
                 .visibility(PropertyAccessor.FIELD, Visibility.ANY)
                 .addModule(JacksonCodec.serializerModule("content", Digest::customWriterFor));
     }

@@ -49,7 +49,7 @@ final class EndpointDiscovery {
     }
 
     void markReachable(String endpoint) {
-        lastResponseAt.put(endpoint, loop.now());
+        lastResponseAt.put(endpoint, loop.nowMillis());
     }
 
     void markUnverified(String endpoint) {
@@ -72,7 +72,7 @@ final class EndpointDiscovery {
     CompletableFuture<Void> pingUnverifiedEndpoints(long began) {
         for (String endpoint : all) {
             if (!isConfiguredOrRecentlyReached(endpoint, began)
-                    && nextPingAt.getOrDefault(endpoint, 0L) <= loop.now()) {
+                    && nextPingAt.getOrDefault(endpoint, 0L) <= loop.nowMillis()) {
                 pingEndpoint(endpoint);
             }
         }
@@ -80,7 +80,7 @@ final class EndpointDiscovery {
     }
 
     private void pingEndpoint(String endpoint) {
-        long next = loop.now() + PING_INTERVAL_MS;
+        long next = loop.nowMillis() + PING_INTERVAL_MS;
         nextPingAt.put(endpoint, Long.MAX_VALUE);
         pingsInFlight++;
         nodes.sendGetToEndpoint(endpoint, "/healthz", TIMEOUT_MS).whenComplete((response, error) -> {
@@ -100,14 +100,14 @@ final class EndpointDiscovery {
 
     /** Asks a node that has just decided a call for the members, if they have changed. */
     void discoverMembersIfDue(String endpoint, String reportedTag) {
-        if (reportedTag.equals(membersTag) || loop.now() < nextDiscoveryAt || Endpoints.hasPath(endpoint)) {
+        if (reportedTag.equals(membersTag) || loop.nowMillis() < nextDiscoveryAt || Endpoints.hasPath(endpoint)) {
             return;
         }
         nextDiscoveryAt = Long.MAX_VALUE;
         nodes.sendGetToEndpoint(endpoint, "/v1/cluster", TIMEOUT_MS).whenComplete((response, error) -> {
             membersRequested = true;
             if (error != null || !response.body().path("nodes").isArray()) {
-                nextDiscoveryAt = loop.now() + pause;
+                nextDiscoveryAt = loop.nowMillis() + pause;
                 pause = Math.min(2 * pause, 30_000);
                 return;
             }

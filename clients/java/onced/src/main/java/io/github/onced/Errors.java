@@ -43,7 +43,7 @@ final class Errors {
     }
 
     /** Names the type of an error, and that of its deepest cause. Their texts may have a customer's data. */
-    static String describeErrorTypes(Throwable error) {
+    static String errorAndRootCauseTypeNames(Throwable error) {
         Throwable root = error;
         for (int depth = 0; root.getCause() != null && depth < 100; depth++) {
             root = root.getCause();

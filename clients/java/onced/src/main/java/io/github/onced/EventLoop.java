@@ -44,7 +44,7 @@ class EventLoop {
     }
 
     /** Returns the monotonic clock in milliseconds. Zero is long ago. */
-    long now() {
+    long nowMillis() {
         return (System.nanoTime() - ORIGIN) / 1_000_000;
     }
 
@@ -53,7 +53,7 @@ class EventLoop {
         return pool.submit(request);
     }
 
-    void run(Runnable task) {
+    void runSoon(Runnable task) {
         runAfter(0, task);
     }
 

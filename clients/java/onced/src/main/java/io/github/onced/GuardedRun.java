@@ -110,7 +110,7 @@ final class GuardedRun {
 
     private void reserveThenRunOrReplay() {
         reserveCall.start();
-        runStepWhenComplete(reserveCall.result, outcome::completeExceptionally, reservation -> {
+        runOffLoopWhenComplete(reserveCall.result, outcome::completeExceptionally, reservation -> {
             if (reservation.leaseKeeper() == null) {
                 outcome.complete(results.decodeReplayedOutcome(reservation.record(), type));
             } else {
@@ -120,7 +120,7 @@ final class GuardedRun {
         });
     }
 
-    private <V> void runStepWhenComplete(CompletableFuture<V> after, Consumer<Throwable> failed, Consumer<V> next) {
+    private <V> void runOffLoopWhenComplete(CompletableFuture<V> after, Consumer<Throwable> failed, Consumer<V> next) {
         after.whenComplete((value, error) -> {
             Runnable step = () -> {
                 try {
@@ -133,16 +133,16 @@ final class GuardedRun {
                     outcome.completeExceptionally(e);
                 }
             };
-            submitStepRetryingOnOom(step);
+            runOffLoopRetryingOnOom(step);
         });
     }
 
     /** If no thread can be started, a step waits for one. */
-    private void submitStepRetryingOnOom(Runnable step) {
+    private void runOffLoopRetryingOnOom(Runnable step) {
         try {
             stepExecutor.execute(step);
         } catch (OutOfMemoryError e) {
-            loop.runAfter(100, () -> submitStepRetryingOnOom(step));
+            loop.runAfter(100, () -> runOffLoopRetryingOnOom(step));
         }
     }
 
@@ -163,7 +163,7 @@ final class GuardedRun {
                 runWork();
             }
         } else if (refreshes < MAX_LEASE_REFRESHES && phase.get() == Phase.CLAIMING) {
-            runStepWhenComplete(
+            runOffLoopWhenComplete(
                     loop.submit(leaseKeeper::ensureFreshLease),
                     this::releaseClaimAndFailCall,
                     none -> submitWork(refreshes + 1));
@@ -187,7 +187,7 @@ final class GuardedRun {
             if (blocking) {
                 commitResult(value);
             } else if (value instanceof CompletionStage<?> stage) {
-                runStepWhenComplete(
+                runOffLoopWhenComplete(
                         ResultEncoding.toCompletableFuture(stage), this::settleAfterError, this::commitResult);
             } else {
                 throw new NullPointerException("the work of onceAsync returned null instead of a future");
@@ -207,7 +207,7 @@ final class GuardedRun {
             settleAfterError(e);
             return;
         }
-        runStepWhenComplete(loop.submit(() -> leaseKeeper.commit(result)), outcome::completeExceptionally, error -> {
+        runOffLoopWhenComplete(loop.submit(() -> leaseKeeper.commit(result)), outcome::completeExceptionally, error -> {
             if (error != null) {
                 throw error;
             }
@@ -224,7 +224,7 @@ final class GuardedRun {
             Thread.currentThread().interrupt(); // throwing it has cleared the flag
         }
         if (error instanceof NotStarted none && none.key() == null) {
-            settleAndFailCall(() -> leaseKeeper.releaseOrDoubt(none));
+            settleAndFailCall(() -> leaseKeeper.releaseOrDoubtIfRedriven(none));
         } else if (error instanceof Failed own && own.key() == null) {
             EncodedResult response;
             try {
@@ -238,9 +238,9 @@ final class GuardedRun {
             boolean replayed = own.replayed() || response != null && response.replayed();
             Failed failure = new Failed(
                     leaseKeeper.key(), own.code(), response, own.getCause(), own.allAttempts, replayed, results);
-            settleAndFailCall(() -> leaseKeeper.recordFailureOrDoubt(failure));
+            settleAndFailCall(() -> leaseKeeper.recordFailureOrDoubtIfRedriven(failure));
         } else {
-            runStepWhenComplete(
+            runOffLoopWhenComplete(
                     loop.submit(() -> leaseKeeper.doubtAndReturnUncertain(error)),
                     outcome::completeExceptionally,
                     uncertain -> outcome.completeExceptionally(error instanceof Error ? error : uncertain));
@@ -248,6 +248,6 @@ final class GuardedRun {
     }
 
     private void settleAndFailCall(Supplier<CompletableFuture<OncedException>> settle) {
-        runStepWhenComplete(loop.submit(settle), outcome::completeExceptionally, outcome::completeExceptionally);
+        runOffLoopWhenComplete(loop.submit(settle), outcome::completeExceptionally, outcome::completeExceptionally);
     }
 }

@@ -47,12 +47,12 @@ final class HttpTransport implements Transport {
     }
 
     @Override
-    public Reply send(String url, Map<String, String> headers, String body) throws IOException, InterruptedException {
-        return send(url, headers, body, () -> {});
+    public Reply sendBlocking(String url, Map<String, String> headers, String body) throws IOException, InterruptedException {
+        return sendBlocking(url, headers, body, () -> {});
     }
 
     @Override
-    public Reply send(String url, Map<String, String> headers, String body, Runnable connected)
+    public Reply sendBlocking(String url, Map<String, String> headers, String body, Runnable connected)
             throws IOException, InterruptedException {
         if (body == null) {
             connected.run(); // HttpClient shows its progress only by asking for a body

@@ -23,7 +23,7 @@ import java.util.function.Function;
 /** The codec for a mapper of Jackson 2. */
 record JacksonCodec(ObjectMapper mapper) implements Codec {
     /** Keeps digits, scales, offsets and zones. It ignores unknown fields, which a newer program may have written. */
-    static final ObjectMapper EXACT = mapperBuilder()
+    static final ObjectMapper EXACT = baseMapperBuilder()
             .enable(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
             .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
             .disable(DeserializationFeature.ACCEPT_FLOAT_AS_INT)
@@ -35,7 +35,7 @@ record JacksonCodec(ObjectMapper mapper) implements Codec {
     static final Codec STANDARD = new JacksonCodec(EXACT);
 
     /** Returns what the mappers of requests and of results have in common. */
-    static JsonMapper.Builder mapperBuilder() {
+    static JsonMapper.Builder baseMapperBuilder() {
         JsonValueWriter refuse = (value, out) -> {
             throw new Lazy.Refusal(value.getClass());
         };

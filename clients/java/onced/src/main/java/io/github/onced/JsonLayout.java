@@ -77,7 +77,7 @@ record JsonLayout(
             if (property == null && known && !entries) {
                 ignored.add(field.getName());
             } else if (canHoldTextNumberOrObject(field.getType()) && field.trySetAccessible()) {
-                writtenFields.add(describeWrittenField(field, property));
+                writtenFields.add(newWrittenField(field, property));
             }
         }
 
@@ -121,7 +121,7 @@ record JsonLayout(
         return fields;
     }
 
-    private static WrittenField describeWrittenField(Field field, BeanPropertyDefinition property) {
+    private static WrittenField newWrittenField(Field field, BeanPropertyDefinition property) {
         JavaType type = Digest.MAPPER.constructType(field.getGenericType());
         JavaType item = type;
         for (int depth = 0; depth < MAX_DEPTH && item.getContentType() != null; depth++) {

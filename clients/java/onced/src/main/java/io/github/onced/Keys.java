@@ -56,7 +56,7 @@ final class Keys {
     }
 
     /** Returns as much of a key as a record keeps. */
-    static String truncateSentKey(String key) {
+    static String truncateOriginalKeyForRecord(String key) {
         boolean fits = key.codePointCount(0, key.length()) <= MAX_SENT_KEY_LENGTH;
         return fits ? key : key.substring(0, key.offsetByCodePoints(0, MAX_SENT_KEY_LENGTH));
     }

@@ -38,7 +38,7 @@ final class LeaderSearch {
 
     /** Returns where writes go first, or null. */
     String leaderEndpoint() {
-        if (leaderEndpoint != null && !isUsable(leaderEndpoint)) {
+        if (leaderEndpoint != null && !isLeaderCandidate(leaderEndpoint)) {
             leaderEndpoint = null;
         }
         return leaderEndpoint;
@@ -59,13 +59,13 @@ final class LeaderSearch {
     }
 
     void avoidTemporarily(String endpoint) {
-        avoidUntil.put(endpoint, loop.now() + AVOID_FOR_MS);
+        avoidUntil.put(endpoint, loop.nowMillis() + AVOID_FOR_MS);
     }
 
     /** Counts a write that the preferred endpoint has forwarded, and starts a search if one is due. */
     void searchForLeaderIfDue(String endpoint, String leader) {
         if (++forwardedWrites < FORWARDED_WRITES_BEFORE_SEARCH
-                || loop.now() < nextSearchAt
+                || loop.nowMillis() < nextSearchAt
                 || leaderEndpoint != null
                 || isLoadBalancer(endpoint)) {
             return;
@@ -76,34 +76,34 @@ final class LeaderSearch {
         List<String> candidates = discovery.all.stream()
                 .filter(other ->
                         members.containsKey(endpoint) ? leader.equals(members.get(other)) : !members.containsKey(other))
-                .filter(other -> !other.equals(endpoint) && isUsable(other))
+                .filter(other -> !other.equals(endpoint) && isLeaderCandidate(other))
                 .toList();
         if (!candidates.isEmpty()) {
             nextSearchAt = Long.MAX_VALUE;
-            findLowLatencyLeader(endpoint, candidates.iterator());
+            adoptFirstLowLatencyLeader(endpoint, candidates.iterator());
         }
     }
 
-    private void findLowLatencyLeader(String preferred, Iterator<String> candidates) {
+    private void adoptFirstLowLatencyLeader(String preferred, Iterator<String> candidates) {
         String endpoint = candidates.next();
         pingEndpoint(endpoint) // this one also connects
-                .thenCompose(ping -> probeForLowLatencyLeader(
+                .thenCompose(ping -> checkIsLowLatencyLeader(
                         endpoint, preferred, ping.isLeader() ? LATENCY_SAMPLES : 0, PING_TIMEOUT_MS))
                 .thenAccept(near -> {
-                    if (near && isUsable(endpoint) && !isLoadBalancer(preferred)) {
+                    if (near && isLeaderCandidate(endpoint) && !isLoadBalancer(preferred)) {
                         leaderEndpoint = endpoint;
                         pause = 1000;
                     } else if (candidates.hasNext()) {
-                        findLowLatencyLeader(preferred, candidates);
+                        adoptFirstLowLatencyLeader(preferred, candidates);
                         return;
                     }
                     forwardedWrites = 0;
-                    nextSearchAt = loop.now() + pause;
+                    nextSearchAt = loop.nowMillis() + pause;
                     pause = Math.min(2 * pause, 30_000);
                 });
     }
 
-    private CompletableFuture<Boolean> probeForLowLatencyLeader(
+    private CompletableFuture<Boolean> checkIsLowLatencyLeader(
             String endpoint, String preferred, int samples, long fastest) {
         if (samples == 0) {
             return CompletableFuture.completedFuture(false);
@@ -112,7 +112,7 @@ final class LeaderSearch {
                 .thenCompose(preferredPing -> pingEndpoint(endpoint).thenCompose(ping -> {
                     long near = Math.min(fastest, preferredPing.latencyMs());
                     return ping.isLeader() && ping.latencyMs() > near + MAX_EXTRA_LATENCY_MS
-                            ? probeForLowLatencyLeader(endpoint, preferred, samples - 1, near)
+                            ? checkIsLowLatencyLeader(endpoint, preferred, samples - 1, near)
                             : CompletableFuture.completedFuture(ping.isLeader());
                 }));
     }
@@ -127,7 +127,7 @@ final class LeaderSearch {
             boolean leads = response.status() == 200
                     && !nodeId.isEmpty()
                     && nodeId.equals(response.headers().leader());
-            return new PingResult(leads, loop.now() - response.sentAt());
+            return new PingResult(leads, loop.nowMillis() - response.sentAt());
         });
     }
 
@@ -137,9 +137,9 @@ final class LeaderSearch {
                         && !nodeIds.get(endpoint).equals(discovery.members.get(endpoint));
     }
 
-    private boolean isUsable(String endpoint) {
+    private boolean isLeaderCandidate(String endpoint) {
         return discovery.all.contains(endpoint)
                 && !isLoadBalancer(endpoint)
-                && avoidUntil.getOrDefault(endpoint, 0L) <= loop.now();
+                && avoidUntil.getOrDefault(endpoint, 0L) <= loop.nowMillis();
     }
 }

@@ -64,21 +64,21 @@ final class LeaseKeeper implements Attempt {
 
     private void scheduleRenewal(long moment) {
         if (!ended) {
-            renewalTimer = loop.runAfter(Math.max(1, moment - loop.now()), this::renew);
+            renewalTimer = loop.runAfter(Math.max(1, moment - loop.nowMillis()), this::renew);
         }
     }
 
     /** Returns whether the work may start now: in the first 80 % of the lease. */
     boolean markStartedIfLeaseFresh() {
         Lease now = lease;
-        started = !lost.isDone() && loop.now() - now.sentAt() < now.length() * 0.8;
+        started = !lost.isDone() && loop.nowMillis() - now.sentAt() < now.length() * 0.8;
         return started;
     }
 
     /** Renews the lease for work that could not begin. It fails if the lease is lost. */
     CompletableFuture<Void> ensureFreshLease() {
         Lease now = lease;
-        if (!lost.isDone() && renewal.isDone() && loop.now() - now.sentAt() >= now.length() / 3) {
+        if (!lost.isDone() && renewal.isDone() && loop.nowMillis() - now.sentAt() >= now.length() / 3) {
             renewalTimer.cancel(false);
             renew();
         }
@@ -91,7 +91,7 @@ final class LeaseKeeper implements Attempt {
      * try: the cluster grants it unless the key has gone to somebody else.
      */
     private void renew() {
-        long now = loop.now();
+        long now = loop.nowMillis();
         long ends = lease.sentAt() + lease.length();
         boolean expired = now >= ends;
         if (expired && started && !grant.path("exclusive").asBoolean()) { // another attempt may be running by now
@@ -109,10 +109,10 @@ final class LeaseKeeper implements Attempt {
                 lost.complete(error);
                 // Work that runs on through an outage keeps its key if the cluster comes back in time.
                 if (!Errors.isClaimLost(error)) {
-                    scheduleRenewal(loop.now() + Math.max(LATE_RENEWAL_TIMEOUT_MS, lease.length() / 3));
+                    scheduleRenewal(loop.nowMillis() + Math.max(LATE_RENEWAL_TIMEOUT_MS, lease.length() / 3));
                 }
             } else {
-                scheduleRenewal(Math.min(loop.now() + lease.length() / 10, ends));
+                scheduleRenewal(Math.min(loop.nowMillis() + lease.length() / 10, ends));
             }
             return null;
         });
@@ -135,7 +135,7 @@ final class LeaseKeeper implements Attempt {
     CompletableFuture<OncedException> releaseUnusedClaim(Throwable why) {
         unused = true;
         NotStarted error = new NotStarted("nothing was started, and the key was given back (" + why + ")", why);
-        return releaseOrDoubt(error).thenApply(callerError -> {
+        return releaseOrDoubtIfRedriven(error).thenApply(callerError -> {
             if (callerError instanceof Unrecorded) {
                 cluster.abandonQueue.addUnreleasedClaim(
                         call.key, grant.path("attemptId").asText(), generation);
@@ -154,7 +154,7 @@ final class LeaseKeeper implements Attempt {
     }
 
     /** Records a failure, whose response is encoded and whose key is set. Returns the error for the caller. */
-    CompletableFuture<OncedException> recordFailureOrDoubt(Failed failure) {
+    CompletableFuture<OncedException> recordFailureOrDoubtIfRedriven(Failed failure) {
         if (redrives() > 0 && !failure.allAttempts) { // an earlier attempt may have succeeded
             return doubtAndReturnUncertain(failure);
         }
@@ -174,7 +174,7 @@ final class LeaseKeeper implements Attempt {
     }
 
     /** Releases the key, and returns the error for the caller. */
-    CompletableFuture<OncedException> releaseOrDoubt(NotStarted error) {
+    CompletableFuture<OncedException> releaseOrDoubtIfRedriven(NotStarted error) {
         if (redrives() > 0) { // an earlier attempt may have run
             return doubtAndReturnUncertain(error);
         }
@@ -201,7 +201,7 @@ final class LeaseKeeper implements Attempt {
         stopRenewing();
         CompletableFuture<Void> sentOrTimedOut = loop.sleep(DOUBT_WAIT_MS, new EventLoop.Cancellation());
         String reason =
-                "the run does not know whether it took effect: it failed with " + Errors.describeErrorTypes(cause);
+                "the run does not know whether it took effect: it failed with " + Errors.errorAndRootCauseTypeNames(cause);
         sendDoubt(reason).whenComplete((r, e) -> sentOrTimedOut.complete(null));
         return sentOrTimedOut.thenApply(
                 none -> new Uncertain(call.key, token, redriveUntil().orElse(null), cause));

@@ -30,7 +30,7 @@ public final class MemoryCluster {
 
     /** Lets a namespace never forget a key, as {@code onced ns set NAME --keep-forever} does. Returns this cluster. */
     public MemoryCluster keepForever(String namespace) {
-        getOrCreateNamespace(Onced.Builder.requireValidNamespaceName(namespace)).keepForever();
+        getOrCreateNamespace(Onced.Builder.requireValidNamespaceName(namespace)).keepSettledRecordsForever();
         return this;
     }
 

@@ -35,7 +35,7 @@ final class MemoryNamespace implements Transport {
         this.now = now;
     }
 
-    synchronized void keepForever() {
+    synchronized void keepSettledRecordsForever() {
         keepsForever = true;
     }
 
@@ -77,7 +77,7 @@ final class MemoryNamespace implements Transport {
     }
 
     @Override
-    public synchronized Reply send(String url, Map<String, String> headers, String body) throws IOException {
+    public synchronized Reply sendBlocking(String url, Map<String, String> headers, String body) throws IOException {
         String last = url.substring(url.lastIndexOf('/') + 1);
         if (body == null) {
             return records.containsKey(last)
@@ -124,7 +124,7 @@ final class MemoryNamespace implements Transport {
                 isInRedriveWindow(call, record)
                         ? grantClaim(call, record, true)
                         : problemReply(409, "idempotency_uncertain");
-            default -> jsonReply(200, outcomeBody("replayed", record));
+            default -> jsonReply(200, successReplyBody("replayed", record));
         };
     }
 
@@ -158,7 +158,7 @@ final class MemoryNamespace implements Transport {
             record.put("redrives", redrive ? old.path("redrives").asInt() + 1 : 0);
         }
         records.put(call.get("key").asText(), record);
-        ObjectNode grant = outcomeBody("reserved", record).put("exclusive", true);
+        ObjectNode grant = successReplyBody("reserved", record).put("exclusive", true);
         copyFields(record, grant, List.of("token", "attemptId", "attempt", "effectId", "redriveUntil", "redrives"));
         if (old.has("attempt")) {
             grant.putObject("previousAttempt")
@@ -194,7 +194,7 @@ final class MemoryNamespace implements Transport {
                     409, status.equals("released") ? "idempotency_stale_token" : "idempotency_already_settled");
         }
         String outcome = op.equals("doubt") ? "doubted" : next;
-        return jsonReply(200, outcomeBody(op.equals("extend") ? "extended" : outcome, record));
+        return jsonReply(200, successReplyBody(op.equals("extend") ? "extended" : outcome, record));
     }
 
     private void setExpiryAndRemovalTimes(JsonNode call, ObjectNode record) {
@@ -210,7 +210,7 @@ final class MemoryNamespace implements Transport {
         names.stream().filter(from::has).forEach(name -> to.set(name, from.get(name)));
     }
 
-    private static ObjectNode outcomeBody(String outcome, ObjectNode record) {
+    private static ObjectNode successReplyBody(String outcome, ObjectNode record) {
         return Json.newObject()
                 .put("outcome", outcome)
                 .put("leaseRemainingMs", LEASE_MS)

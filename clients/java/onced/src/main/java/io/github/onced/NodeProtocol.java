@@ -70,23 +70,23 @@ final class NodeProtocol {
             headers.put("Onced-Deadline", message.notAfter().toString());
         }
 
-        long sent = loop.now();
+        long sent = loop.nowMillis();
         CompletableFuture<Response> result = new CompletableFuture<>();
         Runnable exchange = () -> {
             try {
-                Transport.Reply reply = transport.send(url, headers, message.body(), connected);
+                Transport.Reply reply = transport.sendBlocking(url, headers, message.body(), connected);
                 Response response = new Response(
                         reply.status(), Response.Headers.of(reply.headers()), parseJson(reply.text()), sent);
-                loop.run(() -> {
+                loop.runSoon(() -> {
                     try {
                         result.complete(checkClusterAndSyncClock(
-                                endpoint, response, message.longPollMs() > 0 || loop.now() > sent + timeout));
+                                endpoint, response, message.longPollMs() > 0 || loop.nowMillis() > sent + timeout));
                     } catch (IOException | RuntimeException e) {
                         result.completeExceptionally(e);
                     }
                 });
             } catch (IOException | InterruptedException | RuntimeException | Error e) {
-                loop.run(() -> result.completeExceptionally(e));
+                loop.runSoon(() -> result.completeExceptionally(e));
             }
         };
 
@@ -94,7 +94,7 @@ final class NodeProtocol {
             Future<?> running = loop.runOnWorkerThread(exchange);
             result.whenComplete((response, error) -> running.cancel(result.isCancelled()));
         } catch (OutOfMemoryError e) {
-            loop.run(() -> result.completeExceptionally(new Transport.NotSent("no thread could be started", e)));
+            loop.runSoon(() -> result.completeExceptionally(new Transport.NotSent("no thread could be started", e)));
         }
         return result;
     }
@@ -126,11 +126,11 @@ final class NodeProtocol {
                         + ", the cluster is at " + generation + "): stop it, and remove it from the endpoints");
             }
             generation = reported;
-            lastDecisionAt = response.status() < 500 ? loop.now() : lastDecisionAt;
+            lastDecisionAt = response.status() < 500 ? loop.nowMillis() : lastDecisionAt;
         }
         Instant time = parseInstant(headers.time());
         // If the call waited at the node or came late, its time is from long after the sending.
-        if (time != null && (!slow || clockOffset == null || loop.now() + clockOffset < time.toEpochMilli())) {
+        if (time != null && (!slow || clockOffset == null || loop.nowMillis() + clockOffset < time.toEpochMilli())) {
             clockOffset = time.toEpochMilli() - response.sentAt();
         }
         return response;

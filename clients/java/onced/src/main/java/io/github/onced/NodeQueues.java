@@ -79,14 +79,14 @@ final class NodeQueues {
     }
 
     CompletableFuture<Response> enqueue(BatchQueue.CallTry callTry) {
-        CompletableFuture<Response> response = enqueueByOperation(callTry);
+        CompletableFuture<Response> response = enqueueByApiRoute(callTry);
         if (followUpTimer != null && --awaitedCallers <= 0) {
             stopWaitingAndSendBatches();
         }
         return response;
     }
 
-    private CompletableFuture<Response> enqueueByOperation(BatchQueue.CallTry callTry) {
+    private CompletableFuture<Response> enqueueByApiRoute(BatchQueue.CallTry callTry) {
         return switch (callTry.message().op()) {
             case "reserve" ->
                 callTry.message().longPollMs() > 0 ? enqueueLongPoll(callTry) : claims.enqueue(callTry, batching);
@@ -106,9 +106,9 @@ final class NodeQueues {
         if (batching ? longPolls.isIdle() : !longPolls.areAllConnectionsTaken()) {
             return longPolls.enqueue(withLongPoll(callTry, longPollMs), false);
         }
-        long until = loop.now() + longPollMs;
+        long until = loop.nowMillis() + longPollMs;
         return claims.enqueue(withLongPoll(callTry, 0), batching).thenCompose(response -> {
-            long left = until - loop.now();
+            long left = until - loop.nowMillis();
             return response.textField("code").equals("idempotency_in_flight")
                             && !longPolls.areAllConnectionsTaken()
                             && left > 0

@@ -52,7 +52,7 @@ final class Nodes {
         BatchQueue.Message message = new BatchQueue.Message(path, null, null, 0);
         return queuesFor(endpoint)
                 .enqueue(new BatchQueue.CallTry(
-                        message, timeoutMs, loop.now() + timeoutMs, new EventLoop.Cancellation()));
+                        message, timeoutMs, loop.nowMillis() + timeoutMs, new EventLoop.Cancellation()));
     }
 
     private NodeQueues queuesFor(String endpoint) {
@@ -81,7 +81,7 @@ final class Nodes {
         private final long deadline;
         private final Predicate<Response> isExpected;
         private final CompletableFuture<Response> result = new CompletableFuture<>();
-        private final long began = loop.now();
+        private final long began = loop.nowMillis();
         private final String firstEndpoint;
         private final String leaderEndpoint;
         private final Map<String, Long> notBefore = new HashMap<>(); // when each node that was tried may be asked again
@@ -137,7 +137,7 @@ final class Nodes {
                 return;
             }
 
-            long now = loop.now();
+            long now = loop.nowMillis();
             long left = deadline - now;
             long longPollMs =
                     Math.max(0, Math.min(Math.min(waitUntil - now, MAX_LONG_POLL_MS), left - Math.min(1000, left / 4)));
@@ -186,7 +186,7 @@ final class Nodes {
                 Instant time = NodeProtocol.parseInstant(response.headers().time());
                 boolean jumped = notAfter != null && time != null && time.isAfter(notAfter);
                 notBefore.put(
-                        node, jumped ? 0 : loop.now() + problem.retryAfter().toMillis());
+                        node, jumped ? 0 : loop.nowMillis() + problem.retryAfter().toMillis());
             } else {
                 updateRoutingFromResponse(node, response);
                 result.completeExceptionally(problem);
@@ -311,14 +311,14 @@ final class Nodes {
                 return;
             }
             CompletableFuture<Void> pingedOrTimedOut =
-                    loop.sleep(Math.min(PING_WAIT_MS, deadline - loop.now()), cancellation);
+                    loop.sleep(Math.min(PING_WAIT_MS, deadline - loop.nowMillis()), cancellation);
             checks.thenRun(() -> pingedOrTimedOut.complete(null));
             pingedOrTimedOut.thenRun(this::tryNextEndpoint);
         }
 
         private String firstUntriedEndpoint() {
             return discovery.usableInTryOrder(firstEndpoint, began).stream()
-                    .filter(node -> !tried.contains(node) && notBefore.getOrDefault(node, 0L) <= loop.now())
+                    .filter(node -> !tried.contains(node) && notBefore.getOrDefault(node, 0L) <= loop.nowMillis())
                     .findFirst()
                     .orElse(null);
         }
@@ -326,7 +326,7 @@ final class Nodes {
         /** Tries the next node, after a pause if the round is over. */
         private void tryNextEndpoint() {
             String untried = firstUntriedEndpoint();
-            if (untried != null && loop.now() < deadline) {
+            if (untried != null && loop.nowMillis() < deadline) {
                 tryEndpoint(untried);
                 return;
             }
@@ -336,12 +336,12 @@ final class Nodes {
                     .orElseThrow();
             long jitter = ThreadLocalRandom.current()
                     .nextLong(Math.min(FIRST_PAUSE_MS << Math.min(rounds++, 10), MAX_PAUSE_MS));
-            long resume = Math.max(loop.now(), notBefore.getOrDefault(soonest, 0L)) + 1 + jitter;
+            long resume = Math.max(loop.nowMillis(), notBefore.getOrDefault(soonest, 0L)) + 1 + jitter;
             if (oneRound || resume >= deadline) {
                 giveUp();
                 return;
             }
-            loop.sleep(resume - loop.now(), cancellation).thenRun(() -> {
+            loop.sleep(resume - loop.nowMillis(), cancellation).thenRun(() -> {
                 tried.clear();
                 tryEndpoint(discovery.usableInTryOrder(firstEndpoint, began).stream()
                         .filter(node -> !notBefore.containsKey(node))

@@ -268,12 +268,12 @@ public final class Onced implements AutoCloseable {
         }
         int own = GuardedRun.CURRENT_ATTEMPT.get() != null || COMPLETING.get() ? 1 : 0;
         long deadline = cluster.settleDeadline();
-        long busy = loop.now();
-        while (loop.now() < deadline) {
+        long busy = loop.nowMillis();
+        while (loop.nowMillis() < deadline) {
             if (activeCalls.get() > own) {
-                busy = loop.now();
+                busy = loop.nowMillis();
             } else if (runOnLoopAndWait(() -> CompletableFuture.completedFuture(cluster.hasNoBackgroundWork()))
-                    || loop.now() > Math.max(busy, cluster.nodes.protocol.lastDecisionAt) + MAX_SILENCE_MS) {
+                    || loop.nowMillis() > Math.max(busy, cluster.nodes.protocol.lastDecisionAt) + MAX_SILENCE_MS) {
                 break;
             }
             runOnLoopAndWait(() -> loop.sleep(5, new EventLoop.Cancellation()));
@@ -382,19 +382,19 @@ public final class Onced implements AutoCloseable {
 
         /** Sets how long a claim may take to be decided, besides its wait. The default is 10 s. */
         public Builder budget(Duration budget) {
-            this.budget = Call.requireDurationAtLeast(1, "budget", budget);
+            this.budget = Call.requireDurationInRange(1, "budget", budget);
             return this;
         }
 
         /** Sets after how long the next node is tried. The default is 5 s. */
         public Builder tryTimeout(Duration timeout) {
-            tryTimeout = Call.requireDurationAtLeast(1, "tryTimeout", timeout);
+            tryTimeout = Call.requireDurationInRange(1, "tryTimeout", timeout);
             return this;
         }
 
         /** Sets how long a call waits until its outcome is recorded, before {@link Unrecorded}. The default is 30 s. */
         public Builder settleTimeout(Duration timeout) {
-            settleTimeout = Call.requireDurationAtLeast(1, "settleTimeout", timeout);
+            settleTimeout = Call.requireDurationInRange(1, "settleTimeout", timeout);
             return this;
         }
 

@@ -50,7 +50,7 @@ final class OutcomeRetryQueue {
         Outcome kept = fits ? outcome : outcome.withoutResponse();
         outcomes.put(kept.keyAndFencingTokenLabel(), kept);
         queuedCharacters += kept.responseSize();
-        notBefore = cluster.loop.now() + retryAfter;
+        notBefore = cluster.loop.nowMillis() + retryAfter;
         if (!retrying) {
             setRetryingAndExitHook(true);
             scheduleRetry();
@@ -63,11 +63,11 @@ final class OutcomeRetryQueue {
     }
 
     private void scheduleRetry() {
-        long pause = Math.max(ROUND_PAUSE_MS, notBefore - cluster.loop.now())
+        long pause = Math.max(ROUND_PAUSE_MS, notBefore - cluster.loop.nowMillis())
                 + ThreadLocalRandom.current().nextLong(ROUND_PAUSE_MS);
         cluster.loop.runAfter(
                 pause,
-                () -> flush(1, SEND_TIMEOUT_MS).whenComplete((none, error) -> {
+                () -> resendUntilOneIsUndecided(1, SEND_TIMEOUT_MS).whenComplete((none, error) -> {
                     if (size() > 0) {
                         scheduleRetry();
                     } else {
@@ -77,11 +77,11 @@ final class OutcomeRetryQueue {
     }
 
     /** Sends outcomes until one gets no decision. It begins with one, so an outage costs one call in each round. */
-    private synchronized CompletableFuture<Void> flush(int count, long timeout) {
+    private synchronized CompletableFuture<Void> resendUntilOneIsUndecided(int count, long timeout) {
         if (outcomes.isEmpty()) {
             return CompletableFuture.completedFuture(null);
         }
-        long deadline = cluster.loop.now() + timeout;
+        long deadline = cluster.loop.nowMillis() + timeout;
         List<Outcome> batch = outcomes.values().stream().limit(count).toList();
         // Before a failure is sent, a response must show whether the cluster was restored.
         CompletableFuture<?> generationChecked =
@@ -95,7 +95,7 @@ final class OutcomeRetryQueue {
                                 : CompletableFuture.allOf(batch.stream()
                                         .map(outcome -> resend(outcome, deadline))
                                         .toArray(CompletableFuture<?>[]::new)))
-                .thenCompose(none -> cluster.loop.submit(() -> flush(MAX_CONCURRENT_SENDS, timeout)));
+                .thenCompose(none -> cluster.loop.submit(() -> resendUntilOneIsUndecided(MAX_CONCURRENT_SENDS, timeout)));
     }
 
     private CompletableFuture<Void> resend(Outcome outcome, long deadline) {
@@ -136,12 +136,12 @@ final class OutcomeRetryQueue {
 
     /** Gives the outcomes one more try, unless a node has asked for a long pause, and logs those that are left. */
     CompletableFuture<Void> flushAndClose() {
-        long pause = size() == 0 ? 0 : notBefore - cluster.loop.now();
+        long pause = size() == 0 ? 0 : notBefore - cluster.loop.nowMillis();
         CompletableFuture<Void> tried = pause > 2 * ROUND_PAUSE_MS
                 ? CompletableFuture.completedFuture(null)
                 : cluster.loop
                         .sleep(pause, new EventLoop.Cancellation())
-                        .thenCompose(none -> flush(1, 2 * ROUND_PAUSE_MS));
+                        .thenCompose(none -> resendUntilOneIsUndecided(1, 2 * ROUND_PAUSE_MS));
         return tried.handle((none, error) -> {
             synchronized (this) {
                 closed = true;

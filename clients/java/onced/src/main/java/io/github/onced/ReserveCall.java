@@ -53,7 +53,7 @@ final class ReserveCall {
         putDuration(fields, "lease", call.lease);
         putDuration(fields, "redriveFor", call.redriveFor);
         resetWithNewAttemptId();
-        waitUntil = loop.now() + call.wait.toMillis();
+        waitUntil = loop.nowMillis() + call.wait.toMillis();
     }
 
     private void setOperationAndDigest(String operation, String requestHash) {
@@ -78,13 +78,13 @@ final class ReserveCall {
         attemptId = UUID.randomUUID().toString();
         fields.put("attemptId", attemptId);
         tries = null;
-        encodeBody();
+        rebuildBodyString();
     }
 
-    private void encodeBody() {
+    private void rebuildBodyString() {
         CallIdentity identity = call.identity;
-        if (identity.keepSentKey && identity.sentKey != null && loop.now() >= cluster.sentKeyUnsupportedUntil) {
-            fields.put("sentKey", Keys.truncateSentKey(identity.sentKey));
+        if (identity.keepSentKey && identity.sentKey != null && loop.nowMillis() >= cluster.sentKeyUnsupportedUntil) {
+            fields.put("sentKey", Keys.truncateOriginalKeyForRecord(identity.sentKey));
         } else {
             fields.remove("sentKey");
         }
@@ -92,7 +92,7 @@ final class ReserveCall {
     }
 
     void start() {
-        loop.run(this::reserve);
+        loop.runSoon(this::reserve);
     }
 
     /** Ends the claim, from any thread, and releases in the background what it was or will be granted. */
@@ -106,7 +106,7 @@ final class ReserveCall {
     }
 
     private void reserve() {
-        long sentAt = loop.now();
+        long sentAt = loop.nowMillis();
         if (tries == null) {
             tries = new SentTries(cluster.nodes.protocol.generation);
         }
@@ -157,7 +157,7 @@ final class ReserveCall {
 
     private void retryOrFailAfterRefusal(Throwable error, long sentAt) {
         String code = Errors.codeOf(error);
-        long now = loop.now();
+        long now = loop.nowMillis();
 
         if (error instanceof InFlight busy && now < waitUntil) {
             // If a node does not wait as long as it was asked to, do not call it in a tight loop.
@@ -173,7 +173,7 @@ final class ReserveCall {
             reserve();
         } else if (fields.has("sentKey") && isUnknownFieldError("sentKey", error)) {
             cluster.sentKeyUnsupportedUntil = now + ClusterClient.MISSING_FEATURE_CACHE_MS;
-            encodeBody();
+            rebuildBodyString();
             reserve();
         } else if (fields.has("redriveFor")
                 && (code.equals("upgrade_needed") || isUnknownFieldError("redriveFor", error))) {
@@ -215,7 +215,7 @@ final class ReserveCall {
                 })
                 .exceptionally(thrown -> {
                     Throwable error = EventLoop.unwrapFutureError(thrown);
-                    loop.run(() -> result.completeExceptionally(error instanceof Unavailable ? error : conflict));
+                    loop.runSoon(() -> result.completeExceptionally(error instanceof Unavailable ? error : conflict));
                     return null;
                 });
     }
@@ -224,7 +224,7 @@ final class ReserveCall {
         if (finding == PreDeployRecordCheck.Finding.CONFLICT) {
             throw conflict;
         }
-        loop.run(() -> {
+        loop.runSoon(() -> {
             if (finding == PreDeployRecordCheck.Finding.ANOTHER_COPY) {
                 call = call.withKeyOfMessageCopy();
                 fields.put("key", call.key);
@@ -246,7 +246,7 @@ final class ReserveCall {
 
     /** Reserves again for a cluster below feature level 3, unless that would repeat the work with another effect id. */
     private void reserveWithoutRedrive() {
-        cluster.getNamespace(call.key, loop.now() + cluster.settings.budget(), false)
+        cluster.getNamespace(call.key, loop.nowMillis() + cluster.settings.budget(), false)
                 .whenComplete((response, error) -> {
                     if (error != null) {
                         failAndAbandonPossibleClaim(EventLoop.unwrapFutureError(error));
@@ -263,7 +263,7 @@ final class ReserveCall {
                         cluster.log.warnOnce(
                                 "redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys need an operator");
                         fields.remove("redriveFor");
-                        encodeBody();
+                        rebuildBodyString();
                         reserve();
                     }
                 });

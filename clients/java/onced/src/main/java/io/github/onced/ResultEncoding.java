@@ -100,7 +100,7 @@ final class ResultEncoding {
 
     private EncodedResult encodeOrOmit(Object value, Type type) {
         try {
-            String json = value == null || KotlinTypes.isUnit(value.getClass()) ? "null" : toJson(value, type);
+            String json = value == null || KotlinTypes.isUnit(value.getClass()) ? "null" : toJsonString(value, type);
             if (codec != JacksonCodec.STANDARD || json.contains(TypeTags.TAG_FIELD)) {
                 json = TypeTags.escapeObjectsWithTagField(Json.read(json))
                         .toString(); // which also shows that it is one JSON value
@@ -116,7 +116,7 @@ final class ResultEncoding {
         }
     }
 
-    private String toJson(Object value, Type type) throws Exception {
+    private String toJsonString(Object value, Type type) throws Exception {
         if (type instanceof ParameterizedType) {
             try {
                 return codec.encode(value, type);

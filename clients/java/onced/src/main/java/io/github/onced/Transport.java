@@ -18,13 +18,13 @@ interface Transport {
     }
 
     /** Sends a POST, or without a body a GET. */
-    Reply send(String url, Map<String, String> headers, String body) throws IOException, InterruptedException;
+    Reply sendBlocking(String url, Map<String, String> headers, String body) throws IOException, InterruptedException;
 
     /** The same, and tells when the request has a connection whose handshake is over, if it gets one. */
-    default Reply send(String url, Map<String, String> headers, String body, Runnable connected)
+    default Reply sendBlocking(String url, Map<String, String> headers, String body, Runnable connected)
             throws IOException, InterruptedException {
         connected.run();
-        return send(url, headers, body);
+        return sendBlocking(url, headers, body);
     }
 
     /** Gives up the connections. A later request opens new ones. */

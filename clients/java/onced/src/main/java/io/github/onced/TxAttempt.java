@@ -77,8 +77,8 @@ final class TxAttempt {
     /** Returns the result in the committed marker. An exception other than Failed and NotStarted is a doubt. */
     EncodedResult run(Tx.Work<?> work, Type type) throws Exception {
         try {
-            return runOnceAndReturnMarker((connection, flush) -> runWorkAndStoreResult(connection, flush, work, type))
-                    .resultOrThrow();
+            return transactOrRecoverMarker((connection, flush) -> runWorkAndStoreResult(connection, flush, work, type))
+                    .resultOrThrowStoredFailure();
         } catch (Error e) {
             if (endedByWork) {
                 writeEmptyMarkerToStopRedrives(e);
@@ -95,7 +95,7 @@ final class TxAttempt {
                 Object value = work.run(guard.guardedConnection);
                 flush.run(); // first, so that the result has the ids and versions that the database has
                 writtenMarker =
-                        TxMarker.fromOutcome(onced.namespace(), key, onced.results.awaitAndEncode(value, type), null);
+                        TxMarker.fromResultOrFailure(onced.namespace(), key, onced.results.awaitAndEncode(value, type), null);
             }
 
             String switched = queryFirstValue(
@@ -129,7 +129,7 @@ final class TxAttempt {
     }
 
     /** Returns the committed marker, of this attempt or of another. */
-    private TxMarker runOnceAndReturnMarker(Database.Body work) throws Exception {
+    private TxMarker transactOrRecoverMarker(Database.Body work) throws Exception {
         try {
             return transactUnlessMarkerExists("", work);
         } catch (Ended e) {
@@ -159,7 +159,7 @@ final class TxAttempt {
         if (writtenMarker == null && cause instanceof Failed failed && failed.key() == null) {
             EncodedResult response = failed.givenResponse == null ? null : onced.results.encode(failed.givenResponse);
             Failed forAll = new Failed(failed.code(), response, failed.getCause()).allAttempts();
-            writtenMarker = TxMarker.fromOutcome(onced.namespace(), key, response, forAll);
+            writtenMarker = TxMarker.fromResultOrFailure(onced.namespace(), key, response, forAll);
             try {
                 return transactUnlessMarkerExists(writtenMarker.text(), COMMIT);
             } catch (SQLException | RuntimeException e) {

@@ -27,7 +27,7 @@ record TxMarker(String text, EncodedResult response, Failed failure) {
             .build();
 
     /** Makes the marker of this attempt. The restore runbook needs the namespace first, and one line. */
-    static TxMarker fromOutcome(String namespace, String key, EncodedResult response, Failed failure)
+    static TxMarker fromResultOrFailure(String namespace, String key, EncodedResult response, Failed failure)
             throws IOException {
         StringWriter text = new StringWriter();
         try (JsonGenerator json = JSON.createGenerator(text)) {
@@ -65,7 +65,7 @@ record TxMarker(String text, EncodedResult response, Failed failure) {
                     case "verdict" -> verdict = json.getText();
                     case "errorCode" -> code = json.getText();
                     case "response" -> response = new EncodedResult(text.substring(from, to), null, true);
-                    case "responseOmitted" -> response = value == JsonToken.VALUE_TRUE ? omittedResult() : response;
+                    case "responseOmitted" -> response = value == JsonToken.VALUE_TRUE ? newOmittedEncodedResult() : response;
                     default -> {}
                 }
             }
@@ -76,11 +76,11 @@ record TxMarker(String text, EncodedResult response, Failed failure) {
             return new TxMarker(text, response, new Failed(null, code, response, null, true, true, results));
         }
         return "committed".equals(verdict)
-                ? new TxMarker(text, response == null ? omittedResult() : response, null)
+                ? new TxMarker(text, response == null ? newOmittedEncodedResult() : response, null)
                 : null;
     }
 
-    private static EncodedResult omittedResult() {
+    private static EncodedResult newOmittedEncodedResult() {
         return new EncodedResult(null, null, true);
     }
 
@@ -97,7 +97,7 @@ record TxMarker(String text, EncodedResult response, Failed failure) {
     }
 
     /** Ends as the work of a guarded call does. */
-    EncodedResult resultOrThrow() {
+    EncodedResult resultOrThrowStoredFailure() {
         if (failure != null) {
             throw failure;
         }

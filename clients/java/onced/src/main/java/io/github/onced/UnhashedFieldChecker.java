@@ -50,12 +50,12 @@ final class UnhashedFieldChecker {
         }
         layout.writtenFields().stream()
                 .filter(WrittenField::hasSubtypesWithSameJson)
-                .forEach(field -> warnOfUnhashedClass(field.qualifiedName()));
+                .forEach(field -> warnThatDigestLacksClassName(field.qualifiedName()));
         layouts.put(type, layout);
         return layout;
     }
 
-    private void warnOfUnhashedClass(String name) {
+    private void warnThatDigestLacksClassName(String name) {
         warnOfDigestGap("does not show the class of " + name);
     }
 
@@ -121,9 +121,9 @@ final class UnhashedFieldChecker {
             Class<?> type = value.getClass();
             JsonLayout layout = loadLayoutAndWarnOnce(type);
             if (layout.hasLookalike() && depth == 0 && layout.hasTypeInfoWithoutId()) {
-                warnOfUnhashedClass(type.getName());
+                warnThatDigestLacksClassName(type.getName());
             } else if (layout.hasLookalike() && field != null && isClassMissingFromJson(field, outer, type)) {
-                warnOfUnhashedClass(field.qualifiedName());
+                warnThatDigestLacksClassName(field.qualifiedName());
             }
             for (WrittenField inner : layout.writtenFields()) {
                 boolean trusted = inner.checkCount().get() >= MAX_CHECKS && isScalar(inner.declared());

@@ -28,7 +28,7 @@ class BatchQueueTest {
         int most;
 
         @Override
-        long now() {
+        long nowMillis() {
             return clock;
         }
 
@@ -44,7 +44,7 @@ class BatchQueueTest {
         }
 
         @Override
-        void run(Runnable task) {
+        void runSoon(Runnable task) {
             runAfter(nextDelay, task);
             nextDelay = 0;
         }
@@ -56,7 +56,7 @@ class BatchQueueTest {
         }
 
         @Override
-        public Reply send(String url, Map<String, String> headers, String body) throws IOException {
+        public Reply sendBlocking(String url, Map<String, String> headers, String body) throws IOException {
             sent.add(clock - START);
             most = Math.max(most, ++active);
             nextDelay = takes + (body.contains("\"wait\"") ? 20_000 : 0);
@@ -86,9 +86,9 @@ class BatchQueueTest {
     void scheduleCall(long after, String op, String key, long limit, long longPollMs) {
         BatchQueue.Message message = new BatchQueue.Message(op, "{\"key\":\"" + key + "\"}", null, longPollMs);
         node.runAfter(after, () -> {
-            long began = node.now();
+            long began = node.nowMillis();
             queues.enqueue(new BatchQueue.CallTry(message, limit, began + 30_000, new EventLoop.Cancellation()))
-                    .thenRun(() -> took.add(node.now() - began));
+                    .thenRun(() -> took.add(node.nowMillis() - began));
         });
     }
 

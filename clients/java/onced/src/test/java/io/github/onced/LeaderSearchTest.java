@@ -44,13 +44,13 @@ class LeaderSearchTest {
         volatile String leader = "n3";
 
         @Override
-        long now() {
+        long nowMillis() {
             return clock.get();
         }
 
         @Override
-        void run(Runnable response) {
-            super.run(() -> {
+        void runSoon(Runnable response) {
+            super.runSoon(() -> {
                 response.run();
                 tasks.decrementAndGet();
             });
@@ -91,7 +91,7 @@ class LeaderSearchTest {
 
         String callAndReturnRespondingNode(Nodes nodes, String body) throws Exception {
             Response response = submit(() -> nodes.newRetryingCall(
-                                    body == null ? "" : "commit", "k", body, now() + 100_000, any -> true)
+                                    body == null ? "" : "commit", "k", body, nowMillis() + 100_000, any -> true)
                             .send())
                     .get(2, TimeUnit.MINUTES);
             ClientFixture.waitUntil("idle", () -> tasks.get() == 0);
@@ -99,7 +99,7 @@ class LeaderSearchTest {
         }
 
         @Override
-        public Reply send(String url, Map<String, String> headers, String body) throws IOException {
+        public Reply sendBlocking(String url, Map<String, String> headers, String body) throws IOException {
             String host = URI.create(url).getHost();
             asked.add(host);
             if (body != null) {

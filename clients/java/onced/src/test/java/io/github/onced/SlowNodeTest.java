@@ -133,19 +133,19 @@ class SlowNodeTest {
         try (ClientFixture fixture = new ClientFixture(builderThroughProxy("http"))) {
             Transport network = new Transport() {
                 @Override
-                public Reply send(String url, Map<String, String> headers, String body) {
+                public Reply sendBlocking(String url, Map<String, String> headers, String body) {
                     throw new AssertionError();
                 }
 
                 @Override
-                public Reply send(String url, Map<String, String> headers, String body, Runnable ready)
+                public Reply sendBlocking(String url, Map<String, String> headers, String body, Runnable ready)
                         throws IOException, InterruptedException {
                     if (body.contains(second.storedKey())) {
                         connecting.countDown();
                         connected.await();
                     }
                     ready.run();
-                    Reply reply = fixture.send(url, headers, body);
+                    Reply reply = fixture.sendBlocking(url, headers, body);
                     connecting.await();
                     return reply;
                 }

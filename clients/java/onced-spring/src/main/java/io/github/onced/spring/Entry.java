@@ -19,7 +19,7 @@ final class Entry {
     /** The innermost advice. Clones of an invocation share its attributes, in whichever thread they proceed. */
     static final MethodInterceptor GATE = invocation -> {
         Entry entry = (Entry) ((ProxyMethodInvocation) invocation).getUserAttribute(ATTRIBUTE);
-        return entry.enterMethodOnce(AdviceChain.cloneInvocationAndStepBack(invocation));
+        return entry.runMethodOrReuseFirstResult(AdviceChain.cloneInvocationAndStepBack(invocation));
     };
 
     /** An Error, because advice for retries would wait and try again after an exception. No caller gets it. */
@@ -65,7 +65,7 @@ final class Entry {
         ((ProxyMethodInvocation) invocation).setUserAttribute(ATTRIBUTE, this);
         try {
             Object result = invocation.proceed();
-            Futures.awaitEither(
+            Futures.awaitUnlessOtherFails(
                     result, refused); // advice that gets an Error in another thread may never complete its future
             if (refused.isDone()) { // a fallback has returned a value in place of the method
                 throw Futures.failureOf(refused);
@@ -80,7 +80,7 @@ final class Entry {
         }
     }
 
-    private Object enterMethodOnce(MethodInvocation invocation) throws Throwable {
+    private Object runMethodOrReuseFirstResult(MethodInvocation invocation) throws Throwable {
         Object given = repeats.isPresent() ? ArgumentSnapshot.of(invocation.getArguments()) : null;
         synchronized (this) {
             while (state == MethodState.RUNNING && !closed) {
@@ -91,7 +91,7 @@ final class Entry {
             if (state == MethodState.ENDED && failure == null && !rolledBack) {
                 if (given == null || !given.equals(arguments)) {
                     repeats.markPresent(); // in case the advice was added to the running application
-                    throw recordAndReturnRefusal(
+                    throw signalAndReturnBarredError(
                             "has called the method again with other arguments, and that work was not done. Give the"
                                     + " advice a lower order than transactions and each of its calls a key of its own, or"
                                     + " move its loop into the method");
@@ -102,7 +102,7 @@ final class Entry {
 
             boolean again = state == MethodState.ENDED && !tx && toFailedOrNotStarted(failure) instanceof NotStarted;
             if (closed || state != MethodState.OUTSIDE && !again) {
-                throw recordAndReturnRefusal("may not run the method again, nor after the claim has ended");
+                throw signalAndReturnBarredError("may not run the method again, nor after the claim has ended");
             }
             state = MethodState.RUNNING;
             arguments = given;
@@ -122,7 +122,7 @@ final class Entry {
         }
     }
 
-    private Barred recordAndReturnRefusal(String why) {
+    private Barred signalAndReturnBarredError(String why) {
         Barred refusal = new Barred(name, why);
         refused.completeExceptionally(refusal);
         return refusal;

@@ -12,7 +12,7 @@ final class Futures {
     private Futures() {}
 
     /** Waits if the value is a future, and throws what that fails with. It stops waiting if the other one fails. */
-    static void awaitEither(Object value, CompletableFuture<?> other) throws Throwable {
+    static void awaitUnlessOtherFails(Object value, CompletableFuture<?> other) throws Throwable {
         Future<?> future = asFutureOrNull(value);
         try {
             if (future instanceof CompletableFuture<?> stage) {

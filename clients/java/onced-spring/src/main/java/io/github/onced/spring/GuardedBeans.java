@@ -57,20 +57,20 @@ final class GuardedBeans {
                 .map(Class::getTypeName)
                 .collect(Collectors.joining(",", "(", ")"));
         String bean = "@" + advisor.bean;
-        boolean overloaded = allAdvisors().stream().anyMatch(other -> shareDefaultOperation(advisor, other));
+        boolean overloaded = allAdvisors().stream().anyMatch(other -> methodsShareDefaultOperation(advisor, other));
         boolean sharesClass = !advisor.bean.startsWith("(inner bean)") // whose name changes with each start
-                && beanNamesOfClass(advisor.type).size() > 1;
+                && springBeanNamesOfClass(advisor.type).size() > 1;
         return call -> Integration.variant(Integration.variant(call, parameters, overloaded), bean, sharesClass);
     }
 
-    private static boolean shareDefaultOperation(OnceAdvisor one, OnceAdvisor other) {
+    private static boolean methodsShareDefaultOperation(OnceAdvisor one, OnceAdvisor other) {
         return (one.type != other.type || !one.method.equals(other.method))
                 && other.defaultOperationOrNull() != null
                 && other.defaultOperationOrNull().equals(one.defaultOperationOrNull());
     }
 
     /** Those that do not exist yet count too, as far as their definitions show their class. */
-    private Set<String> beanNamesOfClass(Class<?> type) {
+    private Set<String> springBeanNamesOfClass(Class<?> type) {
         Set<String> names = new HashSet<>();
         for (String name : beans.getBeanNamesForType(type, true, false)) {
             Class<?> declared = beans.getType(name, false);

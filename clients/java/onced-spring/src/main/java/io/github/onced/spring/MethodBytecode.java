@@ -49,7 +49,7 @@ final class MethodBytecode extends MethodVisitor {
                 .toList();
     }
 
-    boolean passesBeanAsArgument(Member call) {
+    boolean calleeHasBeanTypedParameter(Member call) {
         return call.parameters().stream().map(Type::getDescriptor).anyMatch(beanTypes::contains);
     }
 

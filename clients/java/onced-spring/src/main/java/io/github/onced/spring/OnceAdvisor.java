@@ -76,14 +76,14 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
             throw newMisuseError(method, e);
         }
 
-        if (isBeforeCommitEventListener() && !hasAnnotation("Async")) {
+        if (isBeforeCommitEventListener() && !methodOrClassHasAnnotation("Async")) {
             throw newMisuseError(
                     method, "in the phase BEFORE_COMMIT the transaction can still roll back: use AFTER_COMMIT");
         }
         if (once.tx() && !isClassPresent("org.springframework.jdbc.datasource.ConnectionHolder")) {
             throw newMisuseError(method, "tx = true needs spring-jdbc, which the starters for JDBC and JPA have");
         }
-        if (once.tx() && isFuture(method.getReturnType()) && !hasAnnotation("Async")) {
+        if (once.tx() && isFuture(method.getReturnType()) && !methodOrClassHasAnnotation("Async")) {
             throw newMisuseError(
                     method, "with tx = true, the work of a returned future would be outside the transaction");
         }
@@ -142,7 +142,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         return callTemplate.recordedOperation;
     }
 
-    private boolean hasAnnotation(String simpleName) {
+    private boolean methodOrClassHasAnnotation(String simpleName) {
         return Stream.of(method, type)
                 .flatMap(element -> MergedAnnotations.from(element, SearchStrategy.TYPE_HIERARCHY).stream())
                 .anyMatch(annotation -> annotation.getType().getSimpleName().equals(simpleName));

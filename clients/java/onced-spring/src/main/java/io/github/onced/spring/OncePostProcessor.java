@@ -114,7 +114,7 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
 
     private OnceAdvisor newAdvisorRejectingSelfCalls(String name, Class<?> type, Method method, Once once) {
         OnceAdvisor advisor = new OnceAdvisor(beans, guardedBeans, name, type, method, once);
-        SelfCallFinder.findCallingMethod(type, called -> advisor.matches(called, type))
+        SelfCallFinder.findSelfCallerOfGuardedMethod(type, called -> advisor.matches(called, type))
                 .ifPresent(caller -> {
                     throw OnceAdvisor.newMisuseError(
                             method,

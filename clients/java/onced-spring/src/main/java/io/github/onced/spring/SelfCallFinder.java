@@ -54,7 +54,7 @@ final class SelfCallFinder {
     }
 
     /** Returns a method that calls a guarded one on the bean's own object. */
-    static Optional<String> findCallingMethod(Class<?> bean, Predicate<Method> guarded) {
+    static Optional<String> findSelfCallerOfGuardedMethod(Class<?> bean, Predicate<Method> guarded) {
         List<Class<?>> classes = Stream.concat(
                         Stream.<Class<?>>iterate(bean, type -> type != null, Class::getSuperclass),
                         ClassUtils.getAllInterfacesForClassAsSet(bean).stream())
@@ -76,7 +76,7 @@ final class SelfCallFinder {
             for (MethodBytecode body : reached) {
                 Set<String> self = typesKnownToBeThis(body);
                 for (Member call : body.calls) {
-                    if (self.contains(descriptorOf(call.owner()))
+                    if (self.contains(classDescriptorOf(call.owner()))
                             && guardedMethods.contains(call.name() + call.descriptor())) {
                         return Optional.of(body.method);
                     }
@@ -101,20 +101,20 @@ final class SelfCallFinder {
         Set<String> types = new HashSet<>(body.beanTypedParameters());
         body.reads.forEach(field -> types.add(field.descriptor()));
         if (!body.isStatic && isBeanType(body.method.owner())) {
-            types.add(descriptorOf(body.method.owner()));
+            types.add(classDescriptorOf(body.method.owner()));
         }
         return types;
     }
 
     private void followThisIntoCall(MethodBytecode from, Set<String> self, Member call) {
         boolean creates = call.name().equals("<init>");
-        String outer = descriptorOf(from.method.owner());
+        String outer = classDescriptorOf(from.method.owner());
         boolean mayBeInner = creates
                 && call.descriptor().startsWith("(" + outer)
                 && !from.isStatic
                 && classesHoldingThis.contains(from.method.owner())
                 && !(from.mayNameOuterInstance && self.isEmpty());
-        if (!mayBeInner && (self.isEmpty() || !from.passesBeanAsArgument(call))) {
+        if (!mayBeInner && (self.isEmpty() || !from.calleeHasBeanTypedParameter(call))) {
             return;
         }
 
@@ -154,10 +154,10 @@ final class SelfCallFinder {
     }
 
     private boolean isBeanType(String className) {
-        return beanTypes.contains(descriptorOf(className));
+        return beanTypes.contains(classDescriptorOf(className));
     }
 
-    private static String descriptorOf(String className) {
+    private static String classDescriptorOf(String className) {
         return Type.getObjectType(className).getDescriptor();
     }
 

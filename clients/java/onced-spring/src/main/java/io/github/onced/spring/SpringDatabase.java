@@ -124,7 +124,7 @@ public final class SpringDatabase implements Database {
 
     private void inNewTransaction(Body body) throws Exception {
         TransactionStatus status = manager.getTransaction(definition);
-        SuspendAndCommitGuard guard;
+        SuspendGuardAndCommitVerifier guard;
         try {
             if (!status.isNewTransaction()
                     || !(TransactionSynchronizationManager.getResource(dataSource)
@@ -134,7 +134,7 @@ public final class SpringDatabase implements Database {
             }
 
             TransactionSynchronizationManager.setCurrentTransactionIsolationLevel(isolation < 0 ? null : isolation);
-            guard = new SuspendAndCommitGuard(holder.getConnection());
+            guard = new SuspendGuardAndCommitVerifier(holder.getConnection());
             TransactionSynchronizationManager.registerSynchronization(guard);
 
             body.run(guard.connection, () -> {
@@ -159,12 +159,12 @@ public final class SpringDatabase implements Database {
     }
 
     /** Keeps the work inside one transaction, and finds out whether a callback has aborted that. */
-    private static final class SuspendAndCommitGuard implements TransactionSynchronization {
+    private static final class SuspendGuardAndCommitVerifier implements TransactionSynchronization {
         final Connection connection;
         SQLException aborted;
         private boolean ending;
 
-        SuspendAndCommitGuard(Connection connection) {
+        SuspendGuardAndCommitVerifier(Connection connection) {
             this.connection = connection;
         }
 

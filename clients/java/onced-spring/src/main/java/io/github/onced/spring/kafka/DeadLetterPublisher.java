@@ -68,7 +68,7 @@ final class DeadLetterPublisher {
     }
 
     /** The future succeeds once all in-sync replicas have the copy. */
-    Future<?> send(TopicPartition source, long offset, Reason reason) {
+    Future<?> publishInBackground(TopicPartition source, long offset, Reason reason) {
         return thread.submit(() -> {
             try {
                 copyToDeadLetterTopic(source, offset, reason);

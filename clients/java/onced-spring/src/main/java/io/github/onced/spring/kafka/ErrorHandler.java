@@ -86,7 +86,7 @@ final class ErrorHandler implements InvocationHandler {
 
     private boolean isListenerGuarded() {
         if (guarded == null) {
-            boolean uses = ListenerContainers.usesKafkaCall(container);
+            boolean uses = ListenerContainers.usesOnceOrKafkaCall(container);
             synchronized (this) {
                 guarded = uses || Boolean.TRUE.equals(guarded);
             }
@@ -240,7 +240,7 @@ final class ErrorHandler implements InvocationHandler {
         LOG.error("the future for " + partition + "@" + record.offset() + " has failed", thrown);
         Verdicts.behind(thrown).ifPresent(error -> {
             ListenerContainers.whyUnsupported(container).ifPresent(LOG::error);
-            deadLetters.send(partition, record.offset(), deadLetterReason(error));
+            deadLetters.publishInBackground(partition, record.offset(), deadLetterReason(error));
         });
     }
 

@@ -63,7 +63,7 @@ public final class KafkaCall {
                 Call.key(parts.toArray()).request(record.value()),
                 SOURCE_PREFIX + position,
                 inKey,
-                earlier -> isDuplicateMessage(position, earlier, deadLetters));
+                earlier -> hasSameBytesAsSourceRecord(position, earlier, deadLetters));
         String topic = RecordPosition.originalOf(record).topic();
         Header header = record.headers().lastHeader(DeadLetterPublisher.GROUP_HEADER);
         String failedGroup = header == null || header.value() == null ? null : new String(header.value(), UTF_8);
@@ -78,7 +78,7 @@ public final class KafkaCall {
     }
 
     /** A message that was sent twice has the same bytes, even if the listener reads more of them by now. */
-    private static boolean isDuplicateMessage(RecordPosition position, String source, DeadLetterPublisher broker) {
+    private static boolean hasSameBytesAsSourceRecord(RecordPosition position, String source, DeadLetterPublisher broker) {
         return source.startsWith(SOURCE_PREFIX)
                 && RecordPosition.parse(source.substring(SOURCE_PREFIX.length()))
                         .filter(earlier -> earlier.topic().equals(position.topic()))

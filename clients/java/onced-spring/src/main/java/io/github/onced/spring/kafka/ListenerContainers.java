@@ -75,7 +75,7 @@ final class ListenerContainers {
     }
 
     /** Returns whether the listener has {@link Once}, or its code shows that it uses {@link KafkaCall}. */
-    static boolean usesKafkaCall(AbstractMessageListenerContainer<?, ?> container) {
+    static boolean usesOnceOrKafkaCall(AbstractMessageListenerContainer<?, ?> container) {
         for (Object listener : listenerAndDelegates(container)) {
             List<HandlerMethod> handlers = handlerMethods(listener);
             if (handlers.isEmpty() && new KafkaCallFinder(listener).usesKafkaCall()) {

@@ -112,7 +112,7 @@ final class WaitingRecords {
          */
         synchronized boolean deadLetterOrPause(DeadLetterPublisher.Reason reason, Duration timeout) {
             if (pendingDeadLetter == null) {
-                pendingDeadLetter = deadLetters.send(partition, offset, reason);
+                pendingDeadLetter = deadLetters.publishInBackground(partition, offset, reason);
             }
             String topic = deadLetters.topicFor(partition);
             String detail = "the dead-letter topic " + topic + " has not taken it yet";
