@@ -132,7 +132,9 @@ final class AbandonQueue {
     /** While the cluster does not decide, a round has one call. Queued outcomes slow the rounds, so that they go first. */
     private void sendDueAbandons() {
         List<UnusedClaim> batch = new ArrayList<>();
-        while (batch.size() < (failing ? 1 : MAX_PER_ROUND) && !waiting.isEmpty() && waiting.peek().due <= loop.nowMillis()) {
+        while (batch.size() < (failing ? 1 : MAX_PER_ROUND)
+                && !waiting.isEmpty()
+                && waiting.peek().due <= loop.nowMillis()) {
             batch.add(waiting.remove());
         }
         sending = true;

@@ -284,7 +284,8 @@ final class BatchQueue {
     }
 
     /** Gives each try its response, and returns those that must be sent in another batch. */
-    private List<QueuedRequest> completeTriesOrReturnForResend(List<QueuedRequest> tries, Response response, String mode) {
+    private List<QueuedRequest> completeTriesOrReturnForResend(
+            List<QueuedRequest> tries, Response response, String mode) {
         int status = response.status();
         node.lastResponseAt = loop.nowMillis();
         lastDecisionAt = status < 500 ? loop.nowMillis() : lastDecisionAt;

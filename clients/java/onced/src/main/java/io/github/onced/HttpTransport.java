@@ -47,7 +47,8 @@ final class HttpTransport implements Transport {
     }
 
     @Override
-    public Reply sendBlocking(String url, Map<String, String> headers, String body) throws IOException, InterruptedException {
+    public Reply sendBlocking(String url, Map<String, String> headers, String body)
+            throws IOException, InterruptedException {
         return sendBlocking(url, headers, body, () -> {});
     }
 

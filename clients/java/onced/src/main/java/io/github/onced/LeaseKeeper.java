@@ -200,8 +200,8 @@ final class LeaseKeeper implements Attempt {
     CompletableFuture<OncedException> doubtAndReturnUncertain(Throwable cause) {
         stopRenewing();
         CompletableFuture<Void> sentOrTimedOut = loop.sleep(DOUBT_WAIT_MS, new EventLoop.Cancellation());
-        String reason =
-                "the run does not know whether it took effect: it failed with " + Errors.errorAndRootCauseTypeNames(cause);
+        String reason = "the run does not know whether it took effect: it failed with "
+                + Errors.errorAndRootCauseTypeNames(cause);
         sendDoubt(reason).whenComplete((r, e) -> sentOrTimedOut.complete(null));
         return sentOrTimedOut.thenApply(
                 none -> new Uncertain(call.key, token, redriveUntil().orElse(null), cause));

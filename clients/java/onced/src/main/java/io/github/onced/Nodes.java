@@ -186,7 +186,8 @@ final class Nodes {
                 Instant time = NodeProtocol.parseInstant(response.headers().time());
                 boolean jumped = notAfter != null && time != null && time.isAfter(notAfter);
                 notBefore.put(
-                        node, jumped ? 0 : loop.nowMillis() + problem.retryAfter().toMillis());
+                        node,
+                        jumped ? 0 : loop.nowMillis() + problem.retryAfter().toMillis());
             } else {
                 updateRoutingFromResponse(node, response);
                 result.completeExceptionally(problem);

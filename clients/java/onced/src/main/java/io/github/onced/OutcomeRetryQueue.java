@@ -95,7 +95,8 @@ final class OutcomeRetryQueue {
                                 : CompletableFuture.allOf(batch.stream()
                                         .map(outcome -> resend(outcome, deadline))
                                         .toArray(CompletableFuture<?>[]::new)))
-                .thenCompose(none -> cluster.loop.submit(() -> resendUntilOneIsUndecided(MAX_CONCURRENT_SENDS, timeout)));
+                .thenCompose(
+                        none -> cluster.loop.submit(() -> resendUntilOneIsUndecided(MAX_CONCURRENT_SENDS, timeout)));
     }
 
     private CompletableFuture<Void> resend(Outcome outcome, long deadline) {

@@ -94,8 +94,8 @@ final class TxAttempt {
             try (TxConnectionGuard guard = new TxConnectionGuard(connection)) {
                 Object value = work.run(guard.guardedConnection);
                 flush.run(); // first, so that the result has the ids and versions that the database has
-                writtenMarker =
-                        TxMarker.fromResultOrFailure(onced.namespace(), key, onced.results.awaitAndEncode(value, type), null);
+                writtenMarker = TxMarker.fromResultOrFailure(
+                        onced.namespace(), key, onced.results.awaitAndEncode(value, type), null);
             }
 
             String switched = queryFirstValue(

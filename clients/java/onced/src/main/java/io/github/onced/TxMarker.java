@@ -65,7 +65,8 @@ record TxMarker(String text, EncodedResult response, Failed failure) {
                     case "verdict" -> verdict = json.getText();
                     case "errorCode" -> code = json.getText();
                     case "response" -> response = new EncodedResult(text.substring(from, to), null, true);
-                    case "responseOmitted" -> response = value == JsonToken.VALUE_TRUE ? newOmittedEncodedResult() : response;
+                    case "responseOmitted" ->
+                        response = value == JsonToken.VALUE_TRUE ? newOmittedEncodedResult() : response;
                     default -> {}
                 }
             }

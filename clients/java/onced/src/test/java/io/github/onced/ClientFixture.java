@@ -98,8 +98,10 @@ final class ClientFixture implements AutoCloseable, Transport {
     }
 
     @Override
-    public Reply sendBlocking(String url, Map<String, String> headers, String body) throws IOException, InterruptedException {
-        SentRequest request = new SentRequest(url, body == null ? "" : body, none -> http.sendBlocking(url, headers, body));
+    public Reply sendBlocking(String url, Map<String, String> headers, String body)
+            throws IOException, InterruptedException {
+        SentRequest request =
+                new SentRequest(url, body == null ? "" : body, none -> http.sendBlocking(url, headers, body));
         sent.add(request);
         try {
             return network.handle(request);

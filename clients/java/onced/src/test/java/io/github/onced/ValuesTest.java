@@ -265,7 +265,8 @@ class ValuesTest {
                 .writeValueAsString(request);
         String body = "{\"key\":\"" + ClientFixture.randomCall().storedKey() + "\",\"request\":"
                 + json.replace("4.9E-324", "5e-324") + "}";
-        String reply = fixture.sendBlocking(cluster.endpoints().get(0) + "/v1/namespaces/default/reserve", Map.of(), body)
+        String reply = fixture.sendBlocking(
+                        cluster.endpoints().get(0) + "/v1/namespaces/default/reserve", Map.of(), body)
                 .text();
         assertEquals(digest(request), Json.read(reply).at("/record/requestHash").asText(), reply);
     }

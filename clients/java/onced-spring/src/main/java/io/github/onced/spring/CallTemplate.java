@@ -145,7 +145,9 @@ final class CallTemplate {
     private Call withArgumentsAsRequest(Call call, List<Object> arguments) {
         Call result = Integration.classes(call.request(arguments), arguments, parameterClasses, false);
         Class<?>[] types = method.getParameterTypes();
-        for (int last = arguments.size() - 1; last >= 0 && isNullZeroFalseOrEmptyOptional(arguments.get(last), types[last]); last--) {
+        for (int last = arguments.size() - 1;
+                last >= 0 && isNullZeroFalseOrEmptyOptional(arguments.get(last), types[last]);
+                last--) {
             List<String> omitted = parameters.subList(last, arguments.size());
             result = Integration.withoutParameters(result, arguments.subList(0, last), omitted);
         }

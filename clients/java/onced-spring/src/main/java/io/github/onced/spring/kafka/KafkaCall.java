@@ -78,7 +78,8 @@ public final class KafkaCall {
     }
 
     /** A message that was sent twice has the same bytes, even if the listener reads more of them by now. */
-    private static boolean hasSameBytesAsSourceRecord(RecordPosition position, String source, DeadLetterPublisher broker) {
+    private static boolean hasSameBytesAsSourceRecord(
+            RecordPosition position, String source, DeadLetterPublisher broker) {
         return source.startsWith(SOURCE_PREFIX)
                 && RecordPosition.parse(source.substring(SOURCE_PREFIX.length()))
                         .filter(earlier -> earlier.topic().equals(position.topic()))
