@@ -56,11 +56,11 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// markerInsertHook is called just before the marker is inserted.
-type markerInsertHook struct{ do func() }
+// beforeMarkerInsertHook is called just before the marker is inserted.
+type beforeMarkerInsertHook struct{ do func() }
 
-func (h *markerInsertHook) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
-func (h *markerInsertHook) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQueryStartData) context.Context {
+func (h *beforeMarkerInsertHook) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+func (h *beforeMarkerInsertHook) TraceQueryStart(ctx context.Context, _ *pgx.Conn, q pgx.TraceQueryStartData) context.Context {
 	if strings.HasPrefix(q.SQL, "INSERT INTO onced_effects") {
 		h.do()
 	}
@@ -125,7 +125,7 @@ func TestTxOutcomeDependsOnHowItsFunctionEnds(t *testing.T) {
 func TestTheMarkersValueIsReturnedWithoutAQuorum(t *testing.T) {
 	openEmptyDatabase(t)
 	cluster := oncedtest.New(t)
-	db := openDatabaseWithIsolation("read committed", &markerInsertHook{func() { cluster.SetDown(true) }})
+	db := openDatabaseWithIsolation("read committed", &beforeMarkerInsertHook{func() { cluster.SetDown(true) }})
 	defer db.Close()
 	for i := range 2 {
 		c := cluster.Client(client.WithSettleTimeout(100 * time.Millisecond))

@@ -25,7 +25,7 @@ func (p *program) startServiceAndGatewayCallers(service string, gateways []strin
 	go func() { _ = http.Serve(listener, http.HandlerFunc(p.serveOrder)) }()
 	web := &http.Client{Timeout: 35 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 10_000}}
 	for _, address := range gateways {
-		callers = append(callers, func(c call) (string, error) { return postToGateway(web, "http://"+address+"/orders", c) })
+		callers = append(callers, func(c callParameters) (string, error) { return postToGateway(web, "http://"+address+"/orders", c) })
 	}
 	return callers, nil
 }
@@ -39,7 +39,7 @@ func (p *program) serveOrder(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, p.runEffectAndAwaitJobEnd(r.Context(), c))
 }
 
-func postToGateway(web *http.Client, url string, c call) (string, error) {
+func postToGateway(web *http.Client, url string, c callParameters) (string, error) {
 	req, err := http.NewRequest(http.MethodPost, url, strings.NewReader(`"`+c.key+`"`))
 	if err != nil {
 		return "", err

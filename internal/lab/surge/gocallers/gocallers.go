@@ -30,14 +30,14 @@ const shortDeadline = 100 * time.Millisecond
 // errInFlight means that a gateway or a node has said that another call holds the key.
 var errInFlight = errors.New("in flight")
 
-type call struct {
+type callParameters struct {
 	id, key           string
 	client            int
 	work, wait, lease time.Duration
 }
 
 // caller makes a call, and returns its response.
-type caller func(call) (string, error)
+type caller func(callParameters) (string, error)
 
 type program struct {
 	lines    chan string   // for the output
@@ -103,10 +103,10 @@ func (p *program) readAndDispatchCalls(input io.Reader, callers []caller) error 
 	return lines.Err()
 }
 
-func parseCall(line string) (call, error) {
+func parseCall(line string) (callParameters, error) {
 	fields := strings.Fields(line)
 	if len(fields) != 6 {
-		return call{}, errors.New("not six fields")
+		return callParameters{}, errors.New("not six fields")
 	}
 	var errs error
 	number := func(field int) int {
@@ -115,7 +115,7 @@ func parseCall(line string) (call, error) {
 		return n
 	}
 	span := func(field int) time.Duration { return time.Duration(number(field)) * time.Millisecond }
-	c := call{id: fields[0], client: number(1), key: fields[2], work: span(3), wait: span(4), lease: span(5)}
+	c := callParameters{id: fields[0], client: number(1), key: fields[2], work: span(3), wait: span(4), lease: span(5)}
 	return c, errs
 }
 
@@ -129,7 +129,7 @@ func (p *program) writeLines(output io.Writer) {
 	}
 }
 
-func (p *program) callAndReport(c call, through caller) {
+func (p *program) callAndReport(c callParameters, through caller) {
 	began := time.Now().UnixMicro()
 	text, err := through(c)
 	outcome := "done"
@@ -144,14 +144,14 @@ func (p *program) callAndReport(c call, through caller) {
 }
 
 // reportRunAndSleep notes that a call has run, and returns its response.
-func (p *program) reportRunAndSleep(c call) string {
+func (p *program) reportRunAndSleep(c callParameters) string {
 	p.lines <- "ran " + c.id + " " + c.key
 	time.Sleep(c.work)
 	return fmt.Sprintf("%062s", c.id)
 }
 
 // runEffectAndAwaitJobEnd is the effect of a call that may be a job. ctx ends if its lease is lost.
-func (p *program) runEffectAndAwaitJobEnd(ctx context.Context, c call) string {
+func (p *program) runEffectAndAwaitJobEnd(ctx context.Context, c callParameters) string {
 	response := p.reportRunAndSleep(c)
 	if c.lease > 0 {
 		select {
@@ -193,7 +193,7 @@ func (p *program) libraryCallers(
 		if hurriedEvery > 0 {
 			go p.sendShortDeadlineCalls(library, hurriedEvery)
 		}
-		callers = append(callers, func(c call) (string, error) {
+		callers = append(callers, func(c callParameters) (string, error) {
 			guarded := client.Call{Key: c.key, Operation: "order", ClaimTimeout: claimWithin, Wait: c.wait, Lease: c.lease}
 			work := func(ctx context.Context, _ client.Attempt) (string, error) {
 				return p.runEffectAndAwaitJobEnd(ctx, c), nil

@@ -62,7 +62,7 @@ func (p *program) plainCallers(count int, careful bool) (callers []caller, err e
 			return nil, err
 		}
 		s.lastNode.Store(int64(i % len(endpoints)))
-		callers = append(callers, func(c call) (string, error) {
+		callers = append(callers, func(c callParameters) (string, error) {
 			return s.runGuarded(c, func() string { return p.reportRunAndSleep(c) })
 		})
 	}
@@ -103,7 +103,7 @@ func newPlainService(endpoints []string, trust *x509.CertPool, careful bool) (*p
 }
 
 // runGuarded reserves the key, runs the work if it gets the key, and commits.
-func (s *plainService) runGuarded(c call, work func() string) (string, error) {
+func (s *plainService) runGuarded(c callParameters, work func() string) (string, error) {
 	select {
 	case s.threads <- struct{}{}:
 		defer func() { <-s.threads }()
@@ -130,7 +130,7 @@ func (s *plainService) runGuarded(c call, work func() string) (string, error) {
 	return result, nil
 }
 
-func (s *plainService) reserve(c call) (int, responseBody, error) {
+func (s *plainService) reserve(c callParameters) (int, responseBody, error) {
 	if s.reserves != nil {
 		select {
 		case s.reserves <- struct{}{}:

@@ -74,7 +74,7 @@ func TestPlainServiceStaysWithTheNodeThatResponded(t *testing.T) {
 	})
 	s := n.newPlainService(t, false)
 	for range 2 {
-		if got, err := s.runGuarded(call{key: "k"}, func() string { return "done" }); got != "done" || err != nil {
+		if got, err := s.runGuarded(callParameters{key: "k"}, func() string { return "done" }); got != "done" || err != nil {
 			t.Fatalf("guarded call while node a is unavailable = %q, %v, want done", got, err)
 		}
 	}
@@ -97,7 +97,7 @@ func TestAPlainServiceRunsTheWorkOnlyWithAGrant(t *testing.T) {
 		{201, `{"token":`, "", true},
 	} {
 		n := startFakeNodes(t, func(string, *http.Request) (int, string) { return c.status, c.body })
-		got, err := n.newPlainService(t, false).runGuarded(call{key: "k"}, func() string {
+		got, err := n.newPlainService(t, false).runGuarded(callParameters{key: "k"}, func() string {
 			t.Errorf("the work ran without a grant, after the response %s", c.body)
 			return ""
 		})
@@ -119,7 +119,7 @@ func TestOnlyACarefulServiceRepeatsACommitBeyondItsTries(t *testing.T) {
 			}
 			return 200, "{}"
 		})
-		_, err := n.newPlainService(t, careful).runGuarded(call{key: "k"}, func() string { return "done" })
+		_, err := n.newPlainService(t, careful).runGuarded(callParameters{key: "k"}, func() string { return "done" })
 		if (err == nil) != careful {
 			t.Errorf("careful %v: error = %v after %d commits, want only the careful service to succeed",
 				careful, err, commits.Load())
