@@ -50,7 +50,8 @@ func TestDecideSettlement(t *testing.T) {
 		{plain, attemptFacts{redrive: true, status: 200, softFailed: true, chosen: Commit}, other},
 	} {
 		if got := c.rule.decideSettlement(c.f); got != c.want {
-			t.Errorf("row %d: decideSettlement(%+v) = %+v, want %+v", i, c.f, got, c.want)
+			t.Errorf("row %d: the action for %+v is %s (%+v), want %s (%+v)",
+				i, c.f, got.action, got, c.want.action, c.want)
 		}
 	}
 }
