@@ -26,10 +26,10 @@ type gatewayFile struct {
 }
 
 // configSection holds the values of a route, or those above the routes, by their keys. Each value
-// has the type inFile of its row in options. A missing value is nil.
+// has the type that its parser in options gives it. A missing value is nil.
 type configSection map[string]any
 
-// valueOfKey returns the value of a key, or nil. T is the type inFile of the key's row in options.
+// valueOfKey returns the value of a key, or nil.
 func valueOfKey[T any](s configSection, key string) (value T) {
 	if s[key] == nil {
 		return value
@@ -55,16 +55,9 @@ func newTOMLTargetStruct() reflect.Value {
 	return reflect.New(reflect.StructOf(append(top, routes)))
 }
 
-// goFieldNameForKey returns TLSDir for tls-dir. Some messages of the TOML library name the field.
-func goFieldNameForKey(key string) (name string) {
-	for word := range strings.SplitSeq(key, "-") {
-		capitals := 1
-		if word == "ca" || word == "tls" || word == "ttl" {
-			capitals = len(word)
-		}
-		name += strings.ToUpper(word[:capitals]) + word[capitals:]
-	}
-	return name
+// goFieldNameForKey returns the name of an exported field: TLS_DIR for tls-dir.
+func goFieldNameForKey(key string) string {
+	return strings.ToUpper(strings.ReplaceAll(key, "-", "_"))
 }
 
 // gatewayFileFromStruct converts a struct from newTOMLTargetStruct, after it was decoded.
@@ -78,9 +71,13 @@ func gatewayFileFromStruct(document reflect.Value) *gatewayFile {
 
 func sectionFromStruct(decoded reflect.Value) configSection {
 	s := configSection{}
-	for field, value := range decoded.Fields() {
-		if !value.IsZero() {
-			s[field.Tag.Get("toml")] = value.Interface()
+	for _, o := range options {
+		switch value := decoded.FieldByName(goFieldNameForKey(o.key)); {
+		case !value.IsValid() || value.IsZero():
+		case o.route != nil:
+			s[o.key] = o.route.fromFile(value)
+		default:
+			s[o.key] = value.Interface()
 		}
 	}
 	return s
@@ -98,9 +95,8 @@ func readGatewayFile(name string, nearest func(string, []string) string) (*gatew
 
 	d := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields()
 	document := newTOMLTargetStruct()
-	err = decodeTOMLWithoutPanic(d, document)
+	err = d.Decode(document.Interface())
 	var unknown *toml.StrictMissingError
-	var malformed *toml.DecodeError
 	switch {
 	case err == nil:
 		return gatewayFileFromStruct(document), text, nil
@@ -114,41 +110,25 @@ func readGatewayFile(name string, nearest func(string, []string) string) (*gatew
 			return nil, nil, &ConfigError{msg, "did you mean: " + near}
 		}
 		return nil, nil, &ConfigError{msg, "the keys are in docs/reference/settings.md#gateway"}
-	case errors.As(err, &malformed):
-		line, _ := malformed.Position()
-		reason := tomlErrorMessage(malformed)
-		if m := wrongTypePattern.FindStringSubmatch(reason); m != nil {
-			reason = "a TOML " + m[1] + " is not a valid value for this key"
-		}
-		return nil, nil, configErrorf("--config %s, line %d: %s", name, line, reason+invisibleCharacterHint(text, line))
 	}
-	return nil, nil, configErrorf("--config %s, line %d: %s", name, findTOMLErrorLine(text, err), tomlErrorMessage(err))
+	line := findTOMLErrorLine(text, err)
+	return nil, nil, configErrorf("--config %s, line %d: %s", name, line, tomlErrorMessage(err)+invisibleCharacterHint(text, line))
 }
 
-var errDate = errors.New("a TOML date or time is not a valid value for this key: put it in quotes")
+// wrongTypePattern matches the library's messages about a value of the wrong type.
+var wrongTypePattern = regexp.MustCompile(`^cannot (?:decode TOML|store an?) (?:local )?([a-z ]+?) in(?:to)? `)
 
-// decodeTOMLWithoutPanic turns the library's panic at a date or a time into an error. A running
-// gateway reads the file again at SIGHUP, and must survive that.
-func decodeTOMLWithoutPanic(d *toml.Decoder, document reflect.Value) (err error) {
-	defer func() {
-		switch cause := recover(); {
-		case cause == nil:
-		case strings.HasPrefix(fmt.Sprint(cause), "reflect.Set: value of type"):
-			err = errDate
-		default:
-			err = fmt.Errorf("the TOML library cannot read this: %v", cause)
-		}
-	}()
-	return d.Decode(document.Interface())
-}
-
-// tomlErrorMessage returns the library's message. That may quote the types of newTOMLTargetStruct,
-// which have no names and would list every key.
+// tomlErrorMessage returns the library's message, without the Go types that it may name.
 func tomlErrorMessage(err error) string {
-	document := newTOMLTargetStruct().Elem()
-	route := document.FieldByName("Routes").Type().Elem()
-	names := strings.NewReplacer(document.Type().String(), "gatewayserver.gatewayFile", route.String(), "gatewayserver.routeFile")
-	return names.Replace(strings.TrimPrefix(err.Error(), "toml: "))
+	message := strings.TrimPrefix(err.Error(), "toml: ")
+	match := wrongTypePattern.FindStringSubmatch(message)
+	if match == nil {
+		return message
+	}
+	if slices.Contains([]string{"date", "time", "datetime"}, match[1]) {
+		return "a TOML date or time is not a valid value for this key: put it in quotes"
+	}
+	return "a TOML " + match[1] + " is not a valid value for this key"
 }
 
 // invisibleCharacterHint names a character in a line that TOML refuses and that editors do not show.
@@ -163,15 +143,18 @@ func invisibleCharacterHint(text []byte, line int) string {
 	return ""
 }
 
-// wrongTypePattern matches the library's message about a value of the wrong type.
-var wrongTypePattern = regexp.MustCompile(`^cannot decode TOML (\w+) into`)
-
-// findTOMLErrorLine returns the line of an error that does not name it, for example a duplicate
-// key. It parses more and more lines until the error appears.
+// findTOMLErrorLine returns the line of an error. The library names none for ttl = 30, and the
+// first line for a nested array. Then more and more lines are parsed, until the error appears.
 func findTOMLErrorLine(text []byte, want error) int {
+	if malformed, ok := errors.AsType[*toml.DecodeError](want); ok {
+		if line, _ := malformed.Position(); line > 1 {
+			return line
+		}
+	}
+
 	lines := bytes.SplitAfter(text, []byte("\n"))
 	for n := range lines {
-		err := decodeTOMLWithoutPanic(toml.NewDecoder(bytes.NewReader(bytes.Join(lines[:n+1], nil))), newTOMLTargetStruct())
+		err := toml.Unmarshal(bytes.Join(lines[:n+1], nil), newTOMLTargetStruct().Interface())
 		if err != nil && err.Error() == want.Error() {
 			return n + 1
 		}

@@ -122,6 +122,29 @@ func TestLoad_TypeErrorNamesItsLineAndNoOtherSetting(t *testing.T) {
 	}
 }
 
+func TestLoad_RefusesAValueThatOnlyFitsTheGoType(t *testing.T) {
+	for line, want := range map[string]string{
+		`ttl = 30`:                    `"30" is not a duration`,
+		`connect-wait = 5`:            `"5" is not a duration`,
+		`soft-fail-action = 2`:        `"2" is not an action`,
+		`record = true`:               `"true": use whole`,
+		`preset = "stripe"`:           `"stripe" is not a preset`,
+		`ignore = ["/a", "b"]`:        `"b" is not a JSON pointer`,
+		`preset = ["stripe-webhook"]`: "a TOML array is not a valid value",
+		`mode = ["observe"]`:          "a TOML array is not a valid value",
+		`caller = ["header:X-User"]`:  "a TOML array is not a valid value",
+		`status = [{}]`:               "a TOML inline table is not a valid value",
+		`upstream.host = "a.example"`: "a TOML table is not a valid value",
+	} {
+		for _, firstLine := range []string{"# above the routes\n", "[[routes]]\n"} {
+			_, err := loadConfigText(t, firstLine+line+"\nname = 'pay'\n")
+			if err == nil || !strings.Contains(err.Error(), "line 2: "+want) {
+				t.Errorf("loading %q: error = %v, want %q for line 2", firstLine+line, err, want)
+			}
+		}
+	}
+}
+
 func TestLoad_NamesTheLineOfAnUnquotedDate(t *testing.T) {
 	for _, value := range []string{"1979-05-27", "07:32:00", "1979-05-27T07:32:00", "1979-05-27T07:32:00Z", "[1979-05-27]"} {
 		for _, o := range options {

@@ -13,8 +13,10 @@ import (
 )
 
 // routeOptionParser says how an option of a route is read, and where it goes in the rule.
+// The option's value is a pointer or a slice.
 type routeOptionParser struct {
-	inFile   reflect.Type // a pointer or a slice; the functions use the same type
+	inFile   reflect.Type // what the TOML library decodes into
+	fromFile func(decoded reflect.Value) any
 	fromFlag func(text string) (any, error)
 	apply    func(rule *gateway.Rule, value any)
 }
@@ -22,7 +24,8 @@ type routeOptionParser struct {
 // newScalarRouteOption returns the parser of an option with a single value.
 func newScalarRouteOption[T any](apply func(*gateway.Rule, T)) *routeOptionParser {
 	return &routeOptionParser{
-		inFile: reflect.TypeFor[*T](),
+		inFile:   reflect.PointerTo(typeInFile[T]()),
+		fromFile: func(decoded reflect.Value) any { return new(valueFromFile[T](decoded.Elem())) },
 		fromFlag: func(text string) (any, error) {
 			value := new(T)
 			return value, parseFlagValueInto(value, text)
@@ -35,7 +38,14 @@ func newScalarRouteOption[T any](apply func(*gateway.Rule, T)) *routeOptionParse
 // comma-separated in a flag.
 func newListRouteOption[T any](apply func(*gateway.Rule, []T)) *routeOptionParser {
 	return &routeOptionParser{
-		inFile: reflect.TypeFor[[]T](),
+		inFile: reflect.SliceOf(typeInFile[T]()),
+		fromFile: func(decoded reflect.Value) any {
+			values := make([]T, decoded.Len())
+			for i := range values {
+				values[i] = valueFromFile[T](decoded.Index(i))
+			}
+			return values
+		},
 		fromFlag: func(text string) (any, error) {
 			parts := cmdline.List(text)
 			if len(parts) == 0 {
@@ -51,6 +61,33 @@ func newListRouteOption[T any](apply func(*gateway.Rule, []T)) *routeOptionParse
 		},
 		apply: func(rule *gateway.Rule, value any) { apply(rule, value.([]T)) },
 	}
+}
+
+// parsedText holds a T that was read by its UnmarshalText. It is a function because the TOML library
+// fills numbers, strings and structs without that method: ttl = 30 would be 30 nanoseconds.
+type parsedText[T any] func() T
+
+// UnmarshalText reads the T.
+func (p *parsedText[T]) UnmarshalText(text []byte) error {
+	var value T
+	*p = func() T { return value }
+	return any(&value).(encoding.TextUnmarshaler).UnmarshalText(text)
+}
+
+// typeInFile returns the type into which the TOML library decodes a T.
+func typeInFile[T any]() reflect.Type {
+	if _, isText := any(new(T)).(encoding.TextUnmarshaler); isText {
+		return reflect.TypeFor[parsedText[T]]()
+	}
+	return reflect.TypeFor[T]()
+}
+
+// valueFromFile returns the T in a value of the type that typeInFile has returned.
+func valueFromFile[T any](decoded reflect.Value) T {
+	if parsed, isText := decoded.Interface().(parsedText[T]); isText {
+		return parsed()
+	}
+	return decoded.Interface().(T)
 }
 
 // parseFlagValueInto reads the text of a flag into the value that into points to.
