@@ -335,6 +335,9 @@ func (f bomAwareConfigFile) ReadBytes() ([]byte, error) {
 	return textfile.Decode(b), err
 }
 
+// listSettings may be arrays in the file.
+var listSettings = []string{"cluster", "learners"}
+
 // loadSettings combines flags, environment and file. It returns a warning for each
 // ONCED_ variable that is unknown. These are not errors, because orchestrators set such
 // variables.
@@ -356,7 +359,8 @@ func loadSettings(
 			var malformed interface{ Position() (line, column int) }
 			if errors.As(err, &malformed) {
 				line, _ := malformed.Position()
-				err = fmt.Errorf("%w (line %d)", err, line)
+				text, _ := textfile.Read(configFile)
+				err = fmt.Errorf("%w (line %d)%s", err, line, textfile.LookalikeHint(text, line))
 			}
 			return nil, nil, startRefusedErrorf("--config %s: %v", configFile, err)
 		}
@@ -373,6 +377,12 @@ func loadSettings(
 		}
 
 		for _, s := range settings {
+			if _, isList := k.Get(s.name).([]any); isList && !slices.Contains(listSettings, s.name) {
+				return nil, nil, &exitError{
+					exitRefused, fmt.Sprintf("--config %s: %s takes one value, and not a list", configFile, s.name),
+					fmt.Sprintf("if a node has run with this file, it has used %s = %q", s.name, k.String(s.name)),
+				}
+			}
 			if path := k.String(s.name); s.isPathValue(path) && !filepath.IsAbs(path) {
 				if err := k.Set(s.name, filepath.Join(filepath.Dir(configFile), path)); err != nil {
 					return nil, nil, startRefusedErrorf("--config %s: %s: %v", configFile, s.name, err)
@@ -380,7 +390,7 @@ func loadSettings(
 			}
 		}
 
-		for _, name := range []string{"cluster", "learners"} {
+		for _, name := range listSettings {
 			list, ok := k.Get(name).([]any)
 			if !ok {
 				continue

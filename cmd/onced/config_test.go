@@ -112,6 +112,8 @@ func TestSettingsRefuseUnknownKeysAndWarnOfUnknownEnvVars(t *testing.T) {
 		{`colour = "red"`, `unknown key "colour"`, "onced server --help"},
 		{"[cluster]\nn1 = \"a:1\"", `unknown key "cluster.n1"`, ""},
 		{`node-id = `, "onced.toml", ""},
+		{`data-dir = ["data"]`, "data-dir takes one value", `data-dir = "[data]"`},
+		{"\nlog-level = “debug”", "(line 2) (the line has curly quotes", ""},
 	} {
 		_, _, err := loadServerSettings(t, tc.file, nil, nil)
 		e, ok := err.(*exitError)

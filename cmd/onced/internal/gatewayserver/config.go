@@ -33,6 +33,7 @@ type Config struct {
 	DroppedLines func() uint64
 
 	source              Source
+	fileHasSettings     bool
 	deprecationWarnings []string // one for each setting that has another name now
 	listen, admin       string
 	tlsDir              string
@@ -62,6 +63,7 @@ func Load(from Source) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	fileHasSettings := len(f.top)+len(f.routes) > 0
 	notes, err := f.migrateDeprecatedSettings()
 	if err != nil {
 		return nil, configErrorf("--config %s: %v", configFile, err)
@@ -83,7 +85,7 @@ func Load(from Source) (*Config, error) {
 		return nil, err
 	}
 
-	c := &Config{source: from, deprecationWarnings: notes, minDrainTime: defaultMinDrainTime}
+	c := &Config{source: from, fileHasSettings: fileHasSettings, deprecationWarnings: notes, minDrainTime: defaultMinDrainTime}
 	for _, o := range options {
 		if o.process == nil {
 			continue
@@ -124,6 +126,16 @@ func Load(from Source) (*Config, error) {
 		return nil, err
 	}
 	return c, nil
+}
+
+// loadAgain reads the configuration for a reload. A file that has become empty is being written,
+// or its generator has failed. Without its namespace and key sources, retries would run again.
+func (c *Config) loadAgain() (*Config, error) {
+	next, err := Load(c.source)
+	if err == nil && c.fileHasSettings && !next.fileHasSettings {
+		return nil, configErrorf("--config %s has no settings any more: if that is intended, restart the gateway", c.source.File)
+	}
+	return next, err
 }
 
 // overrideWithFlags replaces the file's settings for all routes with those from flags and

@@ -5,10 +5,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
@@ -83,6 +83,48 @@ func sectionFromStruct(decoded reflect.Value) configSection {
 	return s
 }
 
+// decodeGatewayFile decodes the text of the file.
+func decodeGatewayFile(text []byte) (*gatewayFile, error) {
+	var table map[string]any
+	if err := toml.Unmarshal(text, &table); err != nil {
+		return nil, err
+	}
+	if err := rejectAmbiguousKeys(table); err != nil {
+		return nil, err
+	}
+
+	document := newTOMLTargetStruct()
+	if err := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(document.Interface()); err != nil {
+		return nil, err
+	}
+	return gatewayFileFromStruct(document), nil
+}
+
+// rejectAmbiguousKeys refuses what the library would fit into the struct by a guess. It ignores the
+// case of keys, so that [[Routes]] would replace all [[routes]], and it takes a table for a list.
+func rejectAmbiguousKeys(table map[string]any) error {
+	spellings := map[string]string{}
+	for _, key := range slices.Sorted(maps.Keys(table)) {
+		lower := strings.ToLower(key)
+		if other, seen := spellings[lower]; seen {
+			return fmt.Errorf("%s and %s are the same key: use only %s", other, key, lower)
+		}
+		spellings[lower] = key
+
+		list, isList := table[key].([]any)
+		if lower == "routes" && !isList {
+			return errors.New("routes is a list: begin each route with [[routes]]")
+		}
+		for _, item := range list {
+			route, _ := item.(map[string]any)
+			if err := rejectAmbiguousKeys(route); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // readGatewayFile reads the file. Its errors name the line.
 func readGatewayFile(name string, nearest func(string, []string) string) (*gatewayFile, []byte, error) {
 	if name == "" {
@@ -93,85 +135,11 @@ func readGatewayFile(name string, nearest func(string, []string) string) (*gatew
 		return nil, nil, configErrorf("--config %s: %v", name, cmp.Or(errors.Unwrap(err), err))
 	}
 
-	d := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields()
-	document := newTOMLTargetStruct()
-	err = d.Decode(document.Interface())
-	var unknown *toml.StrictMissingError
-	switch {
-	case err == nil:
-		return gatewayFileFromStruct(document), text, nil
-	case errors.As(err, &unknown):
-		e := &unknown.Errors[0]
-		line, _ := e.Position()
-		key := strings.Join(e.Key(), ".")
-		msg := fmt.Sprintf("--config %s, line %d: unknown key %s", name, line, strconv.Quote(key))
-		last := e.Key()[len(e.Key())-1]
-		if near := nearest(last, configKeysForTypoSuggestions()); near != "" {
-			return nil, nil, &ConfigError{msg, "did you mean: " + near}
-		}
-		return nil, nil, &ConfigError{msg, "the keys are in docs/reference/settings.md#gateway"}
+	file, err := decodeGatewayFile(text)
+	if err != nil {
+		return nil, nil, explainDecodeError(name, text, err, nearest)
 	}
-	line := findTOMLErrorLine(text, err)
-	return nil, nil, configErrorf("--config %s, line %d: %s", name, line, tomlErrorMessage(err)+invisibleCharacterHint(text, line))
-}
-
-// wrongTypePattern matches the library's messages about a value of the wrong type.
-var wrongTypePattern = regexp.MustCompile(`^cannot (?:decode TOML|store an?) (?:local )?([a-z ]+?) in(?:to)? `)
-
-// tomlErrorMessage returns the library's message, without the Go types that it may name.
-func tomlErrorMessage(err error) string {
-	message := strings.TrimPrefix(err.Error(), "toml: ")
-	match := wrongTypePattern.FindStringSubmatch(message)
-	if match == nil {
-		return message
-	}
-	if slices.Contains([]string{"date", "time", "datetime"}, match[1]) {
-		return "a TOML date or time is not a valid value for this key: put it in quotes"
-	}
-	return "a TOML " + match[1] + " is not a valid value for this key"
-}
-
-// invisibleCharacterHint names a character in a line that TOML refuses and that editors do not show.
-func invisibleCharacterHint(text []byte, line int) string {
-	lines := strings.Split(string(text), "\n")
-	switch s := lines[min(max(line, 1), len(lines))-1]; {
-	case strings.Contains(s, "\u00a0"):
-		return " (the line has a no-break space: use a plain one)"
-	case strings.Contains(strings.TrimSuffix(s, "\r"), "\r"):
-		return " (lines end with CR alone: save the file with LF or CRLF)"
-	}
-	return ""
-}
-
-// findTOMLErrorLine returns the line of an error. The library names none for ttl = 30, and the
-// first line for a nested array. Then more and more lines are parsed, until the error appears.
-func findTOMLErrorLine(text []byte, want error) int {
-	if malformed, ok := errors.AsType[*toml.DecodeError](want); ok {
-		if line, _ := malformed.Position(); line > 1 {
-			return line
-		}
-	}
-
-	lines := bytes.SplitAfter(text, []byte("\n"))
-	for n := range lines {
-		err := toml.Unmarshal(bytes.Join(lines[:n+1], nil), newTOMLTargetStruct().Interface())
-		if err != nil && err.Error() == want.Error() {
-			return n + 1
-		}
-	}
-	return len(lines)
-}
-
-// configKeysForTypoSuggestions returns the keys of the file. Of several keys that are equally near to a
-// misspelt one, the first is suggested.
-func configKeysForTypoSuggestions() (keys []string) {
-	firstOfRoute := slices.IndexFunc(options, func(o option) bool { return o.route != nil })
-	all := slices.Insert(slices.Clone(options), firstOfRoute, option{key: "routes"})
-	slices.SortStableFunc(all, func(a, b option) int { return a.hint - b.hint })
-	for _, o := range all {
-		keys = append(keys, o.key)
-	}
-	return keys
+	return file, text, nil
 }
 
 // buildRules returns the rules of the file, and for each the line of its route.

@@ -145,6 +145,43 @@ func TestLoad_RefusesAValueThatOnlyFitsTheGoType(t *testing.T) {
 	}
 }
 
+func TestLoad_RefusesAmbiguousAndMisplacedKeys(t *testing.T) {
+	for text, want := range map[string]string{
+		"[[routes]]\npath = '/a'\n[[Routes]]\npath = '/b'\n": "line 3: Routes and routes are the same key",
+		"[[routes]]\nmode = 'enforce'\nMode = 'observe'\n":   "line 3: Mode and mode are the same key",
+		"\n[routes]\npath = '/a'\n":                          "line 2: routes is a list",
+		"\n[routes.pay]\npath = '/a'\n":                      "line 2: routes is a list",
+		"[[routes]]\nlisten = '127.0.0.1:1'\n":               "move it above the routes",
+	} {
+		_, err := loadConfigText(t, text, "upstream", "http://a.example")
+		if refusal, ok := err.(*ConfigError); !ok || !strings.Contains(refusal.Message+refusal.Hint, want) {
+			t.Errorf("loading %q: error = %#v, want %q in it", text, err, want)
+		}
+	}
+}
+
+func TestLoad_ReadsKeysInAnyLetterCase(t *testing.T) {
+	c, err := loadConfigText(t, "Upstream = 'http://a.example'\n[[Routes]]\nPATH = '/a'\n[[Routes]]\npath = '/b'\n")
+	if err != nil || len(c.rules) != 2 || c.rules[0].Path != "/a" {
+		t.Errorf("Load = %+v, %v; want the routes /a and /b", c, err)
+	}
+}
+
+func TestLoadAgain_RefusesAFileThatHasBecomeEmpty(t *testing.T) {
+	for atStart, wantRefusal := range map[string]bool{"namespace = 'shop'\n": true, "[[routes]]\n": true, "": false} {
+		c, err := loadConfigText(t, atStart, "upstream", "http://a.example")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(c.source.File, []byte("# generated\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.loadAgain(); (err != nil) != wantRefusal {
+			t.Errorf("reloading after %q was emptied: error = %v, want a refusal: %t", atStart, err, wantRefusal)
+		}
+	}
+}
+
 func TestLoad_NamesTheLineOfAnUnquotedDate(t *testing.T) {
 	for _, value := range []string{"1979-05-27", "07:32:00", "1979-05-27T07:32:00", "1979-05-27T07:32:00Z", "[1979-05-27]"} {
 		for _, o := range options {

@@ -222,7 +222,7 @@ func (g *gatewayProcess) reloadAndWarnIfSlow(ctx context.Context, old *Config) {
 // reloadRules reads the file again and applies its rules. If there is an error, it logs the
 // reason and keeps the old rules.
 func (g *gatewayProcess) reloadRules(ctx context.Context, old *Config) {
-	c, err := Load(old.source)
+	c, err := old.loadAgain()
 	if err == nil {
 		if _, err = g.validateRulesLocally(c); err == nil {
 			err = g.checkRulesWithCluster(ctx, c.rules)
