@@ -41,7 +41,9 @@ for (const name of ["express", "express4"]) {
   });
 }
 
-test("Hono: a finished request is freed", async () => {
+const honoKeepsRequests = process.env.ONCED_FRAMEWORKS === "oldest" && "Hono 4.0 keeps them until a full collection, also without a guard";
+
+test("Hono: a finished request is freed", { skip: honoKeepsRequests }, async () => {
   const pay = guarded(new Cluster().client(), { caller: "none" }, (_, context) => {
     context.set("ballast", newBallast());
     return context.text("paid");
