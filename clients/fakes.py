@@ -18,6 +18,13 @@ JUMPS = ["1ms", "1s", "20s", "31s", "30m", "25h"] * 3 + ["193h"]
 NAMESPACES = ["default", "shop"]  # the second is created by its first use, and keeps its keys for ever at times
 
 
+class RoughMilliseconds(int):
+    """Equals a time that is less than 10 ms away. Rounding would separate neighbours such as 125 and 126."""
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, int) and abs(self - other) < 10
+
+
 class Server:
     def __init__(self, url):
         self.url = url
@@ -47,7 +54,7 @@ class Server:
         if status < 300:
             seen.update({name: record.get(name) for name in ("status", "response", "errorCode", "responseOmitted", "attempt")})
         if "leaseRemainingMs" in told:
-            seen["lease"] = round(told["leaseRemainingMs"], -1)
+            seen["lease"] = RoughMilliseconds(told["leaseRemainingMs"])
         seen["before"] = (told.get("previousAttempt") or {}).get("ended")
         return status, seen
 
