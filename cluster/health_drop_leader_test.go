@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/onced/onced/cluster/internal/health"
@@ -273,7 +272,7 @@ func TestSimulationLosesNothingWhenLeadersPortsClose(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		s := newSimCluster(t, 1)
 		s.pace = time.Second
 		s.start()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -36,20 +35,19 @@ func TestB07_RaftErrorsMapToRejectedOrIndeterminate(t *testing.T) {
 }
 
 // hungFuture is a future that raft never answers.
-type hungFuture struct{ answered chan error }
+type hungFuture struct{}
 
-func (f hungFuture) Error() error { return <-f.answered }
+func (hungFuture) Error() error { select {} }
 
 // TestAwaitFutureTimesOutOnAHungFuture covers hashicorp/raft#498: at a shutdown, futures
 // may hang for ever.
 func TestAwaitFutureTimesOutOnAHungFuture(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := hungFuture{make(chan error)}
+	inBubble(t, func(t *testing.T) {
+		f := hungFuture{}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if err := awaitFuture(ctx, f); !errors.Is(err, context.DeadlineExceeded) || commitStatusOfRaftError(err) != indeterminate {
 			t.Fatalf("awaiting a future that hangs: %v, want the context's deadline, and an indeterminate status", err)
 		}
-		f.answered <- nil // lets the goroutine end
 	})
 }

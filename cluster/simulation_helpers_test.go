@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -26,7 +25,7 @@ func withSimCluster(t *testing.T, f func(t *testing.T, s *simCluster)) {
 // withSimClusterWrappingLogs is withSimCluster with wrap around each node's log.
 func withSimClusterWrappingLogs(t *testing.T, wrap func(raft.LogStore) raft.LogStore, f func(t *testing.T, s *simCluster)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		s := newSimCluster(t, 1)
 		s.wrapLogs = wrap
 		s.start()

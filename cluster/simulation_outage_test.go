@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -109,7 +108,7 @@ func (s *simCluster) checkCommittedLogsMatch() {
 // entries, of which the last was never committed. checkStateHash notices if it gets that.
 func TestAReelectedLeaderNeverSendsItsOldUncommittedEntry(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		s := newSimCluster(t, 1)
 		s.learners = 1
 		s.start()
