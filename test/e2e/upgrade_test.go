@@ -14,8 +14,8 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// The default is the last release with a lower feature level, 0.4.0, and the newest release, 0.6.0.
-var upgradeFrom = flag.String("upgrade.from", "cb519185 95900047", "the releases that TestRollingUpgradeAndRollbackFailNoRequest starts from, with spaces between them")
+// The default is the last release with a lower feature level, 0.4.0, and the newest release, 0.7.0.
+var upgradeFrom = flag.String("upgrade.from", "cb519185 633739de", "the releases that TestRollingUpgradeAndRollbackFailNoRequest starts from, with spaces between them")
 
 // The nodes change their program one by one under load: up, down, and up again. Then the
 // feature level rises. No node halts, no request is refused, and no commit is lost.
