@@ -62,7 +62,9 @@ check for them before you resolve the key as not_applied.
 With --redrive-for, a later exec runs the command again if the key is uncertain.
 Set it only if every effect of the command goes to a receiver that deduplicates by
 $ONCED_EFFECT_ID. In such a rerun only exit code 0 is recorded; any other leaves
-the key uncertain, and exec exits with 125.
+the key uncertain, and exec exits with 125. With --redrive-for, no exit code is recorded
+either if exec gets SIGTERM while the command runs, or SIGTERM kills the command, as
+at a reboot. The next exec then finishes the job.
 
 If the cluster is unavailable or refuses the API token when the command ends, exec keeps
 the outcome for two minutes, and reads --token-file again meanwhile.
@@ -290,6 +292,14 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 					"onced key get " + o.key + nsFlag,
 			}
 		}
+		if child.Terminated {
+			return &exitError{
+				exitExecFailed,
+				fmt.Sprintf("SIGTERM interrupted the command, which may be half done, so exec did not record its %v", u.Err),
+				"to finish it, run the same command with the same key before " + u.RedriveUntil.UTC().Format(time.RFC3339) +
+					"; or " + resolve(u.Token),
+			}
+		}
 		if child.Redriven || !child.Started {
 			return &exitError{
 				exitExecFailed,
@@ -321,7 +331,7 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 		hint = resolve("TOKEN") + "\n  for its fencing token: onced key get " + o.key + nsFlag
 	case idem.CodeKeyConflict:
 		sentence = "the key was used for another command or other arguments (" + string(p.Code) + ")"
-		hint = "use another key for another run; inspect this one: onced key get " + o.key + nsFlag
+		hint = "use another key only for other work; the earlier job may be done or half done, so inspect it: onced key get " + o.key + nsFlag
 	case idem.CodeUnavailable, idem.CodeOverloaded:
 		sentence = "the cluster is unavailable, so nothing ran (" + string(p.Code) + ")"
 		hint = "see why: onced node ls; then run the same command again"

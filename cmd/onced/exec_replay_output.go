@@ -39,7 +39,8 @@ func (a *app) replayRecordedExecOutput(r *execchild.Result, rec *idem.Record) er
 	}
 	if r.ExitCode != 0 { // a success adds nothing, because cron mails all output
 		fmt.Fprintf(a.stderr,
-			"onced: it ran before and ended with exit code %d at %s; to run it again, use another --key\n",
+			"onced: it ran before and ended with exit code %d at %s; the job may be half done: "+
+				"check what it did before you use another --key, which repeats all of it\n",
 			r.ExitCode, rec.SettledAt)
 	}
 	return silentExitError(r.ExitCode)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -142,6 +143,48 @@ func TestExecDoesNotRecordACommandThatItHasStopped(t *testing.T) {
 	cluster.Advance(time.Minute)
 	if redrive := awaitProcessResult(nodetest.StartProgram(t, "onced", args...)); redrive.code != 0 || !exists("transfer-2") {
 		t.Errorf("the next exec: %+v, want it to make the second transfer", redrive)
+	}
+}
+
+// The first run of the job is interrupted. A second run, if there is one, ends with 0.
+func TestExecLeavesAJobToItsRedriveOnlyAfterSIGTERM(t *testing.T) {
+	t.Parallel()
+	const wait = "; while :; do sleep 0.05; done"
+	for name, c := range map[string]struct {
+		window, interruption string
+		first, next          int
+		runs                 string
+	}{
+		"exec gets SIGTERM":         {"1h", "kill $PPID" + wait, exitExecFailed, 0, "xx"},
+		"the command handles it":    {"1h", "trap 'exit 0' TERM; kill $PPID" + wait, exitExecFailed, 0, "xx"},
+		"only the command gets it":  {"1h", "kill $$", exitExecFailed, 0, "xx"},
+		"the command exits 143":     {"1h", "exit 143", 143, 143, "x"},
+		"another signal kills it":   {"1h", "kill -USR1 $PPID" + wait, 128 + int(syscall.SIGUSR1), 128 + int(syscall.SIGUSR1), "x"},
+		"no window":                 {"0s", "kill $PPID" + wait, 143, 143, "x"},
+		"no window, and it exits 0": {"0s", "trap 'exit 0' TERM; kill $PPID" + wait, 0, 0, "x"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster, runs := oncedtest.New(t), filepath.Join(t.TempDir(), "runs")
+			node := httptest.NewServer(cluster)
+			defer node.Close()
+			args := []string{
+				"exec", "--endpoints", node.URL, "--no-discovery", "--key", "payout-0001", "--redrive-for", c.window,
+				"--", "sh", "-c", `printf x >>"$0"; [ $(cat "$0") = x ] || exit 0; ` + c.interruption, runs,
+			}
+
+			first := awaitProcessResult(nodetest.StartProgram(t, "onced", args...))
+			cluster.Advance(time.Minute)
+			next := awaitProcessResult(nodetest.StartProgram(t, "onced", args...))
+
+			if got, _ := os.ReadFile(runs); first.code != c.first || next.code != c.next || string(got) != c.runs {
+				t.Errorf("two execs: %+v and %+v after the runs %q, want the exit codes %d and %d after %q",
+					first, next, got, c.first, c.next, c.runs)
+			}
+			if said := first.stderr + next.stderr; c.first != 0 && !strings.Contains(said, "may be half done") {
+				t.Errorf("the execs said %q, want that the job may be half done", said)
+			}
+		})
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"os/exec"
 	"runtime"
 	"syscall"
@@ -32,13 +33,14 @@ type Child struct {
 	Started    bool     // Run was called
 	Result     *Result  // nil: it has no outcome
 	StoppedFor error    // why exec has stopped it; nil: it has not
+	Terminated bool     // a SIGTERM may have cut it short, and a redrive can finish it
 	Redriven   bool     // an earlier run may have taken effect
 	OutputLost bool     // a part of its output was lost
 	Notes      []string // to print when the outcome is recorded, because stderr may block
 }
 
 // Run executes the command until it ends. Every exit code is an outcome, not an error,
-// except in a redrive, and after exec has stopped the command.
+// except in a redrive, after exec has stopped the command, and after a SIGTERM if a redrive may follow.
 func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	var none Result
 	c.Started, c.Redriven = true, a.Redrives > 0
@@ -80,6 +82,7 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	err = cmd.Wait()
 	c.StoppedFor = finishWatch()
 	c.Signals.running <- nil
+	c.Terminated = !a.RedriveUntil.IsZero() && (killingSignal(cmd.ProcessState) == syscall.SIGTERM || c.Signals.gotSIGTERM())
 	drained := c.waitForOutput(stdout, stderr)
 
 	state := cmd.ProcessState
@@ -87,12 +90,15 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 		return none, fmt.Errorf("waiting for the command: %w", err)
 	}
 	result := Result{ExitCode: state.ExitCode(), OutputOmitted: !drained}
-	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		result.ExitCode = 128 + int(status.Signal())
+	if sig := killingSignal(state); sig != 0 {
+		result.ExitCode = 128 + int(sig)
 	}
 
 	if c.StoppedFor != nil { // even 0 may only mean that it has stopped in good order
 		return none, unrecordedExitError{result.ExitCode, "exec sent SIGTERM to the command for a lost lease"}
+	}
+	if c.Terminated {
+		return none, unrecordedExitError{result.ExitCode, "SIGTERM interrupted the command"}
 	}
 	if c.Redriven && result.ExitCode != 0 {
 		return none, unrecordedExitError{result.ExitCode, "exec ran the command again"}
@@ -103,6 +109,17 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	}
 	c.Result = &result
 	return result, nil
+}
+
+// killingSignal returns the signal that has killed a process, or 0.
+func killingSignal(state *os.ProcessState) syscall.Signal {
+	if state == nil {
+		return 0
+	}
+	if status, ok := state.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		return status.Signal()
+	}
+	return 0
 }
 
 // unrecordedExitError is an exit code that does not count as an outcome.

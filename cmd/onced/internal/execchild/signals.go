@@ -6,6 +6,9 @@ import (
 	"os/signal"
 	"sync/atomic"
 	"syscall"
+	"time"
+
+	"github.com/onced/onced/internal/sleep"
 )
 
 // forwardedSignals maps each signal that exec forwards to whether it was ignored when the process
@@ -28,6 +31,18 @@ type Signals struct {
 	ended    chan struct{}
 	waiting  context.Context // ends when a signal arrives before or after the command runs
 	starting atomic.Bool     // the command may already run, although running has not received it
+
+	terminated context.Context // ends at the first SIGTERM
+}
+
+// sigtermLag is how long after the end of the command a SIGTERM may still be its cause. A shutdown
+// signals all processes one by one, and the command can exit before exec has handled its own signal.
+const sigtermLag = 100 * time.Millisecond
+
+// gotSIGTERM reports whether exec was asked to terminate. Call it as soon as the command has ended.
+func (s *Signals) gotSIGTERM() bool {
+	_ = sleep.For(s.terminated, sigtermLag)
+	return s.terminated.Err() != nil
 }
 
 // Interrupted reports whether a signal has arrived while the command did not run.
@@ -38,12 +53,15 @@ func (s *Signals) Interrupted() bool { return s.waiting.Err() != nil }
 // except those that a terminal has sent to it too.
 func HandleSignals(ctx context.Context, stdinIsTerminal func() bool) (context.Context, *Signals) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	terminated, markTerminated := context.WithCancel(context.Background())
 	s := &Signals{
 		incoming: make(chan os.Signal, 8),
 		running:  make(chan *os.Process),
 		done:     make(chan struct{}),
 		ended:    make(chan struct{}),
 		waiting:  ctx,
+
+		terminated: terminated,
 	}
 
 	// main's own handler would end the process at the second signal.
@@ -71,6 +89,9 @@ func HandleSignals(ctx context.Context, stdinIsTerminal func() bool) (context.Co
 					}
 				}
 			case sig := <-s.incoming:
+				if sig == syscall.SIGTERM {
+					markTerminated()
+				}
 				switch {
 				case child == nil && (sig == syscall.SIGUSR1 || sig == syscall.SIGUSR2):
 					if s.starting.Load() { // these signals do not ask exec to stop

@@ -1,10 +1,13 @@
 package execchild
 
 import (
+	"context"
 	"io"
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/internal/lab/nodetest"
@@ -43,4 +46,16 @@ func TestExecForwardsASignalThatArrivesDuringStart(t *testing.T) { // not parall
 	if got, want := nodetest.Receive(t, ended).ExitCode, 128+int(syscall.SIGUSR2); got != want {
 		t.Errorf("the command ended with %d, want %d", got, want)
 	}
+}
+
+func TestASIGTERMCountsIfTheExitOfTheCommandHasOvertakenIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for lag, want := range map[time.Duration]bool{0: true, 20 * time.Millisecond: true, time.Second: false} {
+			terminated, cancel := context.WithTimeout(t.Context(), lag)
+			if got := (&Signals{terminated: terminated}).gotSIGTERM(); got != want {
+				t.Errorf("a SIGTERM %v after the command's exit counts: %v, want %v", lag, got, want)
+			}
+			cancel()
+		}
+	})
 }
