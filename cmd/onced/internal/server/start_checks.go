@@ -61,6 +61,9 @@ func (c *Config) refuseUnsafeStart(ctx context.Context, certificates *pki.Source
 	}
 
 	refusal := c.refuseBootstrapIfClusterExisted(ctx, unknown)
+	if refusal == nil {
+		refusal = c.refuseBootstrapIfBackupDirUnwritable(ctx)
+	}
 	hasStarted := func(s cluster.Standing) bool { return s.Started }
 	if refusal == nil || slices.ContainsFunc(c.surveyOtherNodesClusterState(ctx, certificates, c.Members), hasStarted) {
 		return nil // if a member has started, this node will not bootstrap a cluster
@@ -87,7 +90,8 @@ func (c *Config) refuseBootstrapIfClusterExisted(ctx context.Context, unknown er
 			return &ConfigError{
 				fmt.Sprintf("%s has no data in %s, but %s: an empty start would run every key again",
 					c.NodeID, c.DataDir, evidence.found),
-				fmt.Sprintf("if other nodes have their data, start them, then: "+
+				fmt.Sprintf("is its data disk not mounted? Then mount it, and start the node again"+
+					"\n  if other nodes have their data, start them, then: "+
 					"onced node remove %s, and add it again; without a majority: onced recover"+
 					"\n  if all data is lost, on ONE node: onced backup restore %s%s\n  %s",
 					c.NodeID, cmdline.Quote(evidence.restore), c.Flags, startAnywayHint),
@@ -102,7 +106,7 @@ func (c *Config) refuseBootstrapIfClusterExisted(ctx context.Context, unknown er
 	}
 	return &ConfigError{
 		fmt.Sprintf("%s has no data in %s, and cannot tell whether a cluster has run before: %v", c.NodeID, c.DataDir, unknown),
-		"repair that, and start the node again: " +
+		"is a disk not mounted? Repair that, and start the node again: " +
 			"after a loss of its data, an empty start would run every key again\n  " + startAnywayHint,
 	}
 }

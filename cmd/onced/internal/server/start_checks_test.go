@@ -72,6 +72,7 @@ func TestFirstStartChecksForAnEarlierCluster(t *testing.T) {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(firstFile), 0o700), os.WriteFile(firstFile, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
+	unwritable := backup.Plan{Dir: filepath.Join(data, "identity.json")} // also for root
 	foreign := new(targettest.Memory)
 	foreign.Set("notes.txt", nil)
 	for what, c := range map[string]struct {
@@ -88,12 +89,18 @@ func TestFirstStartChecksForAnEarlierCluster(t *testing.T) {
 		"another node's data":   {Config{NodeID: "n1", Overridden: []map[string]string{{"data-dir": data}}}, "<nil>"},
 
 		"a missing directory":           {Config{backups: backup.Plan{Dir: filepath.Join(data, "none")}}, "<nil>"},
-		"a file as the directory":       {Config{backups: backup.Plan{Dir: filepath.Join(data, "identity.json")}}, "<nil>"},
 		"unknown backups":               {Config{backups: backup.Plan{Dir: unreadable}}, "cannot tell whether"},
 		"unknown data elsewhere":        {Config{Overridden: []map[string]string{{"data-dir": unreadable}}}, "cannot tell whether"},
 		"unknown, and a new cluster":    {Config{backups: backup.Plan{Dir: unreadable}, newCluster: true}, "<nil>"},
 		"unknown, and a joiner":         {Config{backups: backup.Plan{Dir: unreadable}, joinToken: "token"}, "<nil>"},
 		"unknown, and a started member": {Config{backups: backup.Plan{Dir: unreadable}, Members: n2.Members}, "<nil>"},
+
+		"an unwritable directory":            {Config{backups: unwritable}, "is a disk not mounted?"},
+		"unwritable, and a manual bootstrap": {Config{backups: unwritable, manualBootstrap: true}, "is a disk not mounted?"},
+		"unwritable, and a new cluster":      {Config{backups: unwritable, newCluster: true}, "<nil>"},
+		"unwritable, and a joiner":           {Config{backups: unwritable, joinToken: "token"}, "<nil>"},
+		"unwritable, and a started member":   {Config{backups: unwritable, Members: n2.Members}, "<nil>"},
+		"unwritable, but overridden":         {Config{Overridden: []map[string]string{{"backup-dir": unwritable.Dir}}}, "<nil>"},
 
 		"an archive":                       {Config{archive: archived}, "archive of cluster c0ffee"},
 		"an archive before backups":        {Config{archive: archived, backups: backups}, "archive of cluster c0ffee"},
@@ -112,6 +119,11 @@ func TestFirstStartChecksForAnEarlierCluster(t *testing.T) {
 		if left, _ := os.ReadDir(c.DataDir); len(left) > 0 {
 			t.Errorf("%s: the check left %v in the data directory, want it empty for a restore", what, left)
 		}
+	}
+
+	withData := Config{NodeID: "n2", DataDir: data, PeerAdvertise: n2.Members[0].Address, backups: unwritable}
+	if err := withData.refuseUnsafeStart(t.Context(), nil, slog.New(slog.DiscardHandler)); err != nil {
+		t.Errorf("start with data and an unwritable backup directory: error = %v, want none", err)
 	}
 }
 
