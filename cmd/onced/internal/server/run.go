@@ -174,6 +174,7 @@ func (i *Instance) runUntilStopped(
 		go i.publishWarningsLoop(watch, "backups", backups.Warnings)
 		go i.runScheduledBackups(watch, backups)
 	}
+	go i.warnOfPrivateTmp(c, logger)
 	go func() {
 		status, err := i.WaitUntilReady(watch, func(why string) { fmt.Fprintf(out, "not ready yet: %s\n", why) })
 		if err != nil {
