@@ -97,8 +97,8 @@ func HoldsNothing(dir string) error {
 		switch e.Name() {
 		case lockFile, draftDir, "lost+found":
 		default:
-			return Refusef("data directory %s is not empty, it holds %s: move its content aside, or name an empty one",
-				dir, e.Name())
+			return Refusef("data directory %s is not empty, it holds %s: "+
+				"move its content aside, into a folder under its lost+found, or name an empty one", dir, e.Name())
 		}
 	}
 	return nil

@@ -24,7 +24,7 @@ func (e *HaltError) Error() string { return e.Err.Error() }
 func (e *HaltError) Unwrap() error { return e.Err }
 
 // SeeDamaged ends every message of a node that cannot continue with its data.
-const SeeDamaged = `keep the other nodes running and see OPERATIONS, "A damaged node"`
+const SeeDamaged = `keep the other nodes running and see "A damaged node" in docs/repair/node.md#a-damaged-node`
 
 // Refusef returns the error of a node that must not start.
 func Refusef(format string, args ...any) error {
