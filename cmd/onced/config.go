@@ -26,12 +26,12 @@ import (
 func (a *app) configCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "config",
-		Short:   "Show or validate the server's configuration",
+		Short:   "Show, validate or reload a configuration",
 		Example: "  onced config show --config onced.toml\n  onced config validate --config onced.toml",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    showHelpOrRejectSubcommand,
 	}
-	cmd.AddCommand(a.configShowCommand(), a.configValidateCommand())
+	cmd.AddCommand(a.configShowCommand(), a.configValidateCommand(), a.configReloadCommand())
 	return cmd
 }
 
@@ -100,48 +100,6 @@ and file. The output is a valid file for --config.`,
 	addSettingFlags(cmd, serverSettings)
 	addConfigFlag(cmd, &configFile)
 	out.addFlag(cmd)
-	return cmd
-}
-
-func (a *app) configValidateCommand() *cobra.Command {
-	var configFile string
-	cmd := &cobra.Command{
-		Use:   "validate",
-		Short: "Validate the server's configuration; exit code 0 or 78",
-		Long: `Validate the configuration that onced server would use, given the same flags,
-environment and file. Exit code 78 names the invalid setting. Ports and the data
-directory are not checked.`,
-		Example: "  onced config validate --config onced.toml",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			values, err := a.loadServerSettings(cmd, configFile)
-			if err != nil {
-				return err
-			}
-			c, err := server.ParseConfig(values)
-			if err != nil {
-				return err
-			}
-
-			if _, err := c.Certificates(nil); err != nil {
-				return err
-			}
-			keyring, err := c.Keyring()
-			if err != nil {
-				return err
-			}
-
-			_, err = fmt.Fprintf(a.stdout, "ok: node %s, API %s, other nodes at %s, data in %s\n",
-				c.NodeID, c.HTTPAdvertise, c.PeerAdvertise, c.DataDir)
-			if keyring != nil && err == nil {
-				_, err = fmt.Fprintln(a.stdout, "encryption keys:", keyring.InFile())
-			}
-			return err
-		},
-	}
-
-	addSettingFlags(cmd, serverSettings)
-	addConfigFlag(cmd, &configFile)
 	return cmd
 }
 

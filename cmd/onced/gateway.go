@@ -10,6 +10,7 @@ import (
 
 	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/cmd/onced/internal/listen"
+	"github.com/onced/onced/cmd/onced/internal/systemdunit"
 	"github.com/onced/onced/internal/fsguard"
 )
 
@@ -70,7 +71,9 @@ with onced resolve, or by asking the service at --probe.
 The flags configure one route. For several, give --config a TOML file with [[routes]].
 Some settings, such as status, credentials and record, exist only in that file.
 SIGHUP reloads that file; if it is invalid, the error is logged and the old routes
-stay. On SIGTERM, /readyz returns 503 for --drain-delay, then unguarded streams are
+stay. onced config reload does the same, and reports the result.
+
+On SIGTERM, /readyz returns 503 for --drain-delay, then unguarded streams are
 closed, other requests get the time that their routes allow, and it exits 0.`,
 		Example: `  onced gateway --upstream http://127.0.0.1:8080 --preserve-host --namespace shop
   onced gateway --upstream http://127.0.0.1:8080 --preset trading-webhook --namespace trading
@@ -88,30 +91,52 @@ closed, other requests get the time that their routes allow, and it exits 0.`,
 	return cmd
 }
 
-func (a *app) runGateway(cmd *cobra.Command, configFile string) error {
+// loadGatewayConfig reads the settings of a gateway from the flags of cmd, the environment and the file.
+func (a *app) loadGatewayConfig(cmd *cobra.Command, configFile string) (c *gatewayserver.Config, warnings []string, err error) {
 	values, warnings, err := loadSettings(cmd, gatewaySettings(), "", a.environ)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	source := gatewayserver.Source{
+	c, err = gatewayserver.Load(gatewayserver.Source{
 		File: configFile, Values: values, Token: a.apiTokenClientOption,
 		IsSet:   func(name string) bool { return cmd.Flags().Changed(name) || a.getenv(envVariableName(name)) != "" },
 		Nearest: suggestSpelling,
+	})
+	return c, warnings, err
+}
+
+// reportStartToSystemd lets systemctl start succeed. A gateway does that once it serves, and also when it
+// begins to wait for a file or an address: systemd would otherwise hold up the boot, and then kill it.
+func (a *app) reportStartToSystemd(status string) {
+	if err := systemdunit.NotifyReady(a.getenv("NOTIFY_SOCKET"), status); err != nil {
+		fmt.Fprintf(a.stderr, "warning: the start cannot be reported to systemd: %v\n", err)
 	}
+}
+
+func (a *app) runGateway(cmd *cobra.Command, configFile string) error {
+	var warnings []string
 	names := strings.TrimPrefix(configFile+" or a secret-file", " or ")
-	c, err := fsguard.Await(cmd.Context(), names, a.reportSlowFileAtStart, func() (*gatewayserver.Config, error) {
-		return gatewayserver.Load(source)
+	waits := func(err error) {
+		a.reportSlowFileAtStart(err)
+		a.reportStartToSystemd(err.Error())
+	}
+	c, err := fsguard.Await(cmd.Context(), names, waits, func() (c *gatewayserver.Config, err error) {
+		c, warnings, err = a.loadGatewayConfig(cmd, configFile)
+		return c, err
 	})
 	if err != nil {
 		return err
 	}
+
 	logger := newLogger(a.stderr, c.LogLevel, c.LogJSON)
 	c.DroppedLines = a.reportDroppedLogLines(logger)
+	c.StartWaits = a.reportStartToSystemd
 	for _, w := range warnings {
 		logger.Warn(w)
 	}
 	return gatewayserver.Serve(cmd.Context(), c, logger, func(summary string) {
 		fmt.Fprintf(a.stdout, "onced %s: %s\n", buildVersion(), summary)
+		a.reportStartToSystemd("serving")
 	})
 }
 

@@ -12,7 +12,8 @@ import (
 func (a *app) warnOfIgnoredNamespaceEnv(cmd *cobra.Command) {
 	wanted := strings.TrimSpace(a.getenv("ONCED_NAMESPACE"))
 	flag := cmd.Flags().Lookup("namespace")
-	if wanted == "" || flag == nil || flag.Changed || flag.DefValue == wanted || cmd.GroupID == "run" {
+	isGatewayFlag := cmd.GroupID == "run" || cmd.Name() == "validate"
+	if wanted == "" || flag == nil || flag.Changed || flag.DefValue == wanted || isGatewayFlag {
 		return
 	}
 	if cmd.Flags().Changed("all-of") || cmd.Flags().Changed("from") {

@@ -31,11 +31,15 @@ type Config struct {
 	// DroppedLines counts the lines that the log has lost; nil: it loses none. It is no
 	// setting: the caller of Serve adds it.
 	DroppedLines func() uint64
+	// StartWaits is called while the start waits for a file or an address, which has no time
+	// limit. It does nothing, unless the caller of Serve replaces it.
+	StartWaits func(why string)
 
 	source              Source
 	fileHasSettings     bool
 	deprecationWarnings []string // one for each setting that has another name now
 	listen, admin       string
+	reloadSocket        string
 	tlsDir              string
 	endpoints           []string
 	lineage             string
@@ -86,6 +90,7 @@ func Load(from Source) (*Config, error) {
 	}
 
 	c := &Config{source: from, fileHasSettings: fileHasSettings, deprecationWarnings: notes, minDrainTime: defaultMinDrainTime}
+	c.StartWaits = func(string) {}
 	for _, o := range options {
 		if o.process == nil {
 			continue

@@ -104,6 +104,11 @@ var options = []option{
 		process: newProcessWideOptionParser[string]((*Config).setDrainDelay),
 	},
 	{
+		key: "reload-socket", group: processFlags,
+		usage:   "Unix socket to create for onced config reload; the systemd unit sets it (default: none)",
+		process: newStringOption(func(c *Config) *string { return &c.reloadSocket }),
+	},
+	{
 		key:   "name",
 		usage: "name of the route in logs and metrics (default: its path)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v string) { r.Name = v }),

@@ -1,6 +1,6 @@
 // Package gatewayserver is the process of onced gateway. It reads the configuration from flags,
 // environment and file, serves callers on one port and health and metrics on another, reloads the
-// rules at SIGHUP, and stops gracefully. Package gateway guards the requests.
+// rules on request, and stops gracefully. Package gateway guards the requests.
 package gatewayserver
 
 import (
@@ -42,14 +42,16 @@ type gatewayProcess struct {
 	guard  *gateway.Guard
 	admin  *adminServer
 
+	startWaits func(why string)
+
 	warnedNamespaceRoutes string // the routes without a namespace that were last warned of
 	warnedHostRoutes      string // the same for those without preserve-host
 }
 
 // Serve runs the gateway until ctx ends, and then stops it gracefully. It calls started
-// once both ports are served. SIGHUP reloads the rules.
+// once both ports are served. SIGHUP and Reload reload the rules.
 func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(summary string)) error {
-	g := &gatewayProcess{logger: logger, admin: newAdminServer()}
+	g := &gatewayProcess{logger: logger, admin: newAdminServer(), startWaits: c.StartWaits}
 	go tuneGCPercent(ctx)
 	for _, note := range c.deprecationWarnings {
 		logger.Warn(note)
@@ -112,6 +114,13 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	if err != nil {
 		return err
 	}
+	reloads, err := openReloadSocket(ctx, c.reloadSocket)
+	if err != nil {
+		public.Close()
+		private.Close()
+		return err
+	}
+	defer reloads.server.Close()
 
 	// Probing continues while requests in progress end, because some wait for its
 	// result.
@@ -143,6 +152,8 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 		select {
 		case <-hangups:
 			g.reloadAndWarnIfSlow(ctx, c)
+		case reply := <-reloads.requests:
+			reply <- g.reloadAndWarnIfSlow(ctx, c)
 		case err := <-failed:
 			server.Close()
 			admin.Close()
@@ -155,6 +166,7 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 
 func (g *gatewayProcess) warnStartupBlockedOnFile(err error) {
 	g.logger.Warn("the start waits for a file", "error", err)
+	g.startWaits(err.Error())
 }
 
 // listTokenAndTLSFiles names the files that a client with this token file reads.
@@ -171,7 +183,10 @@ func (g *gatewayProcess) listen(ctx context.Context, c *Config) (public, private
 	if err != nil {
 		return nil, nil, err
 	}
-	waits := func(why string) { g.logger.Warn(why) }
+	waits := func(why string) {
+		g.logger.Warn(why)
+		g.startWaits(why)
+	}
 	public, err = listen.Port{Flag: "--listen", Address: c.listen, Report: waits}.Open(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -205,69 +220,4 @@ func (g *gatewayProcess) checkRulesWithCluster(ctx context.Context, rules []gate
 		g.logger.Warn("the cluster does not respond: requests are rejected until it does", "cause", err)
 	}
 	return nil
-}
-
-// reloadAndWarnIfSlow calls reload. If reading a file hangs, it logs a warning, and still returns
-// when ctx ends.
-func (g *gatewayProcess) reloadAndWarnIfSlow(ctx context.Context, old *Config) {
-	waits := func(err error) {
-		g.logger.Warn("the reload waits for a file, and the old rules stay meanwhile", "error", err)
-	}
-	_, _ = fsguard.Await(ctx, "the configuration, or a file that it names", waits, func() (struct{}, error) {
-		g.reloadRules(ctx, old)
-		return struct{}{}, nil
-	})
-}
-
-// reloadRules reads the file again and applies its rules. If there is an error, it logs the
-// reason and keeps the old rules.
-func (g *gatewayProcess) reloadRules(ctx context.Context, old *Config) {
-	c, err := old.loadAgain()
-	if err == nil {
-		if _, err = g.validateRulesLocally(c); err == nil {
-			err = g.checkRulesWithCluster(ctx, c.rules)
-		}
-	}
-	if err == nil {
-		if err = g.guard.SetRules(c.rules); err != nil {
-			err = c.ruleError(err)
-		}
-	}
-	if err != nil {
-		g.admin.reloads.WithLabelValues("refused").Inc()
-		hint := ""
-		if e, ok := errors.AsType[*ConfigError](err); ok {
-			hint = e.Hint
-		}
-		g.logger.Error("reload refused, the old rules stay", "reason", err, "hint", hint)
-		return
-	}
-
-	g.admin.reloads.WithLabelValues("ok").Inc()
-	g.warnIfNamespaceUnset(c.rules)
-	g.warnIfPreserveHostUnset(c.hostUnset)
-
-	needsRestart := c.listen != old.listen || c.admin != old.admin || c.tlsDir != old.tlsDir ||
-		c.tokenFile != old.tokenFile || c.probeTokenFile != old.probeTokenFile || c.clusterTLS != old.clusterTLS ||
-		c.batching != old.batching || c.lineage != old.lineage || c.discovery != old.discovery ||
-		c.drainDelay != old.drainDelay || c.LogLevel != old.LogLevel || c.LogJSON != old.LogJSON ||
-		fmt.Sprint(c.endpoints) != fmt.Sprint(old.endpoints)
-	if needsRestart {
-		g.logger.Warn("listen, admin-listen, tls-dir, endpoints, lineage, discovery, batching, token-file, probe-token-file, ca-file, client-cert, drain-delay, log-level and log-format change only at a restart")
-	}
-	g.logger.Info("reloaded", "rules", describeRules(c.rules))
-}
-
-// validateRulesLocally validates the rules without asking the cluster.
-func (g *gatewayProcess) validateRulesLocally(c *Config) (*gateway.Guard, error) {
-	cl, err := c.newClusterClient(g.logger)
-	if err != nil {
-		return nil, err
-	}
-	defer cl.Close()
-	guard, err := gateway.New(gateway.Config{Client: cl, Rules: c.rules, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		return nil, c.ruleError(err)
-	}
-	return guard, nil
 }

@@ -1,0 +1,149 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+
+	"github.com/knadh/koanf/parsers/toml/v2"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
+	"github.com/onced/onced/cmd/onced/internal/server"
+	"github.com/onced/onced/internal/fsguard"
+	"github.com/onced/onced/internal/textfile"
+)
+
+func (a *app) configValidateCommand() *cobra.Command {
+	var configFile string
+	cmd := &cobra.Command{
+		Use:   "validate",
+		Short: "Validate the configuration of a node or a gateway; exit code 0 or 78",
+		Long: `Validate the configuration that onced server would use, given the same flags,
+environment and file. Exit code 78 names the invalid setting. Ports and the data
+directory are not checked.
+
+If the keys of the file are those of onced gateway, validate that gateway's
+configuration. Its flags work here too, and settings from a pipe need one of them.
+The cluster is not asked, so a start or a reload can still refuse a namespace.`,
+		Example: "  onced config validate --config onced.toml\n  onced config validate --config gateway.toml",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			waits := func(err error) { fmt.Fprintf(a.stderr, "the validation waits for a file: %v\n", err) }
+			summary, err := fsguard.Await(cmd.Context(), "the configuration, or a file that it names", waits, func() (string, error) {
+				if file := cmp.Or(configFile, a.getenv("ONCED_CONFIG")); isGatewayConfig(cmd, file) {
+					return a.validateGatewayConfig(cmd, file)
+				}
+				return a.validateNodeConfig(cmd, configFile)
+			})
+			if errors.Is(err, context.Canceled) {
+				return silentExitError(exitInterrupted)
+			}
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintln(a.stdout, "ok:", summary)
+			return err
+		},
+	}
+
+	addSettingFlags(cmd, serverSettings)
+	addConfigFlag(cmd, &configFile)
+	for _, s := range gatewaySettings() {
+		if !isNodeSetting(s.name) {
+			addSettingFlags(cmd, []serverSetting{s})
+			cmd.Flag(s.name).Hidden = true // onced gateway --help has them
+		}
+	}
+	return cmd
+}
+
+func isNodeSetting(name string) bool {
+	return slices.ContainsFunc(serverSettings, func(s serverSetting) bool { return s.name == name })
+}
+
+// isGatewayConfig reports whether more of the flags and of the file's keys fit a gateway than a node.
+// So one misplaced key is reported as that.
+func isGatewayConfig(cmd *cobra.Command, configFile string) bool {
+	lead := 0
+	count := func(name string) {
+		if gatewayserver.IsFileKey(name) {
+			lead++
+		}
+		if isNodeSetting(name) {
+			lead--
+		}
+	}
+
+	cmd.Flags().Visit(func(f *pflag.Flag) { count(f.Name) })
+	if info, err := os.Stat(configFile); err == nil && info.Mode().IsRegular() { // a pipe can be read only once
+		text, _ := textfile.Read(configFile)
+		table, _ := toml.Parser().Unmarshal(text) // the validation reports both errors
+		for key := range table {
+			count(key)
+		}
+	}
+	return lead > 0
+}
+
+// copyGivenFlags sets the flags of target that were given to cmd.
+func copyGivenFlags(cmd, target *cobra.Command) (err error) {
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if target.Flags().Set(f.Name, f.Value.String()) != nil {
+			err = usageErrorf("--%s is no flag of onced %s", f.Name, target.Name())
+		}
+	})
+	return err
+}
+
+func (a *app) validateNodeConfig(cmd *cobra.Command, configFile string) (summary string, err error) {
+	node := a.serverCommand()
+	if err := copyGivenFlags(cmd, node); err != nil {
+		return "", err
+	}
+	values, err := a.loadServerSettings(node, configFile)
+	if err != nil {
+		return "", err
+	}
+	c, err := server.ParseConfig(values)
+	if err != nil {
+		return "", err
+	}
+
+	if _, err := c.Certificates(nil); err != nil {
+		return "", err
+	}
+	keyring, err := c.Keyring()
+	if err != nil {
+		return "", err
+	}
+
+	summary = fmt.Sprintf("node %s, API %s, other nodes at %s, data in %s", c.NodeID, c.HTTPAdvertise, c.PeerAdvertise, c.DataDir)
+	if keyring != nil {
+		summary += fmt.Sprintf("\nencryption keys: %v", keyring.InFile())
+	}
+	return summary, nil
+}
+
+func (a *app) validateGatewayConfig(cmd *cobra.Command, configFile string) (summary string, err error) {
+	gateway := a.gatewayCommand()
+	if err := copyGivenFlags(cmd, gateway); err != nil {
+		return "", err
+	}
+	c, warnings, err := a.loadGatewayConfig(gateway, configFile)
+	if err != nil {
+		return "", gatewayExitError(err)
+	}
+
+	logger := newLogger(a.stderr, slog.LevelWarn, false)
+	for _, w := range warnings {
+		logger.Warn(w)
+	}
+	summary, err = c.Validate(logger)
+	return summary, gatewayExitError(err)
+}

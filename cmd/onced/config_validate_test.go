@@ -1,0 +1,53 @@
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestConfigValidateTakesTheFileOfANodeOrAGateway(t *testing.T) {
+	t.Parallel()
+	unused := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("the validation has requested %s, want no request", r.URL)
+	}))
+	defer unused.Close()
+	const gateway = "endpoints = ['URL']\nupstream = 'URL'\nupstream-ready = '/ready'\n"
+
+	for _, c := range []struct {
+		text, flags string
+		code        int
+		says        string
+	}{
+		{gateway, "", exitOK, "ok: gateway on 127.0.0.1:4780"},
+		{"\ufeff[[Routes]]\r\npath = '/a'\r\nupstream = 'URL'\r\n", "--endpoints URL", exitOK, "/a -> http"},
+		{"log-level = 'warn'", "--upstream URL --endpoints URL --preserve-host", exitOK, "ok: gateway"},
+		{gateway + "[[routes]]\nupstream-timout = '1s'", "", exitRefused, "did you mean: upstream-timeout"},
+		{gateway + "[[routes]]\npath = '/a'\n[[routes]]\npath = '/a'", "", exitRefused, "line 6: path /a"},
+		{gateway + "[[routes]", "", exitRefused, "line 4"},
+		{gateway + "token-file = 'missing'", "", exitRefused, "--token-file"},
+		{gateway + "probe-token-file = 'missing'", "", exitRefused, "--probe-token-file"},
+		{gateway + "tls-dir = 'missing'", "", exitRefused, "--tls-dir missing"},
+		{gateway + "data-dir = 'd'", "", exitRefused, `unknown key "data-dir"`},
+		{gateway, "--node-id n1", exitUsage, "--node-id is no flag of onced gateway"},
+
+		{"data-dir = 'd'", "", exitOK, "ok: node n1"},
+		{"data-dir = 'd'\nlisten = ':1'", "", exitRefused, `unknown key "listen"`},
+		{"data-dir = 'd'", "--listen :1", exitUsage, "--listen is no flag of onced server"},
+		{"", "", exitRefused, "--data-dir is required"},
+	} {
+		file := filepath.Join(t.TempDir(), "settings.toml")
+		if err := os.WriteFile(file, []byte(strings.ReplaceAll(c.text, "URL", unused.URL)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		flags := strings.Fields(strings.ReplaceAll(c.flags, "URL", unused.URL))
+
+		got := runCommand(t, nil, "", append([]string{"config", "validate", "--config", file}, flags...)...)
+		if got.code != c.code || !strings.Contains(got.stdout+got.stderr, c.says) {
+			t.Errorf("validate %q %s: %+v, want exit code %d and %q", c.text, c.flags, got, c.code, c.says)
+		}
+	}
+}
