@@ -13,6 +13,7 @@ import (
 
 	"github.com/go-json-experiment/json"
 
+	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -79,7 +80,7 @@ type auditExportRunner struct {
 func (r *auditExportRunner) startExport() {
 	line := commandBlocks(r.t.(*testing.T), auditPage, "Export the trail")[0]
 	r.process = nodetest.StartProgram(r.t, "env", "ONCED_ENDPOINTS="+r.url(0)+","+r.url(1)+","+r.url(2), "ONCED_CA_FILE="+r.caFile(), "ONCED_TOKEN="+r.token,
-		"sh", "-c", `cd "$1"; exec "$0"`+replaceExample(r.t.(*testing.T), line, "onced audit", " audit --follow"), nodetest.BuildOnced(r.t), filepath.Dir(r.file))
+		"sh", "-c", `cd "$1"; exec "$0"`+manual.ReplaceExample(r.t.(*testing.T), line, "onced audit", " audit --follow"), nodetest.BuildOnced(r.t), filepath.Dir(r.file))
 }
 
 // cancelKeys makes so many entries through node i.

@@ -12,37 +12,20 @@ import (
 	"github.com/onced/onced/internal/lab/manual"
 )
 
-var hostPattern = regexp.MustCompile(`10\.\d\.0\.\d+`)
-
 // runCommandBlocks runs blocks of a page, and returns what the last one has printed. A block that begins with
 // "# on HOSTS" runs on each of them, with that machine's folder and address, and the output is that of the first.
 func (s *systemdDeployment) runCommandBlocks(blocks ...string) (printed string) {
 	s.t.Helper()
 	for _, block := range blocks {
-		place, commands, _ := strings.Cut(block, "\n")
-		if !strings.HasPrefix(place, "# on ") {
-			printed = s.runOnAdminMachine(asAdmin + block)
-			continue
-		}
-		hosts := hostPattern.FindAllString(place, -1)
-		printed = s.asRoot(s.machineAt(hosts[0]), commands)
-		for _, host := range hosts[1:] {
-			s.asRoot(s.machineAt(host), rewriteForHost(commands, hosts[0], host))
+		for i, paste := range manual.Pastes(block) {
+			if paste.Host == "" {
+				printed = s.runOnAdminMachine(asAdmin + paste.Commands)
+			} else if out := s.asRoot(s.machineAt(paste.Host), paste.Commands); i == 0 {
+				printed = out
+			}
 		}
 	}
 	return printed
-}
-
-// rewriteForHost puts the folder and the address of a host in the place of those of the first one.
-func rewriteForHost(commands, first, host string) (own string) {
-	folder := func(host string) string { return "n" + filepath.Ext(host)[1:] }
-	for line := range strings.Lines(commands) {
-		if !strings.Contains(line, "cluster = ") { // the same on all
-			line = strings.NewReplacer(first, host, folder(first), folder(host)).Replace(line)
-		}
-		own += line
-	}
-	return own
 }
 
 // machineAt returns the index of the machine that has an address of the documents.
@@ -85,7 +68,7 @@ func (s *systemdDeployment) runSectionAndCheckOutput(page, section string) (all 
 func (s *systemdDeployment) runPageSteps(page string, first, last int) (all string) {
 	s.t.Helper()
 	for number := first; number <= last; number++ {
-		all += s.runSectionAndCheckOutput(page, stepHeading(s.t, page, number))
+		all += s.runSectionAndCheckOutput(page, manual.Read(s.t, page).StepHeading(number))
 	}
 	return all
 }
@@ -124,27 +107,7 @@ func commandBlocks(t *testing.T, document, section string) []string {
 // stepCommands returns the commands under the heading of a page that begins with a number.
 func stepCommands(t *testing.T, page string, number int) []string {
 	t.Helper()
-	return manual.Read(t, page).Section(stepHeading(t, page, number)).ShellBlocks()
-}
-
-func stepHeading(t *testing.T, page string, number int) string {
-	t.Helper()
-	for _, heading := range manual.Read(t, page).Headings() {
-		if strings.HasPrefix(heading, fmt.Sprint(number, ". ")) {
-			return heading
-		}
-	}
-	t.Fatalf("%s has no step %d", page, number)
-	return ""
-}
-
-// replaceExample replaces an example in a page's text by the test's value. The example must be there.
-func replaceExample(t *testing.T, text, example, value string) string {
-	t.Helper()
-	if !strings.Contains(text, example) {
-		t.Fatalf("the page's text lacks the example %q, which the test replaces:\n%s", example, text)
-	}
-	return strings.ReplaceAll(text, example, value)
+	return manual.Read(t, page).Step(number).ShellBlocks()
 }
 
 // findLineInPage returns the first line of a page that begins so.

@@ -59,16 +59,16 @@ func (p *proxyBeforeCluster) startNginx(settings string) {
 }
 
 func (p *proxyBeforeCluster) startNginxWithProcessDirective(settings, processes string) {
-	settings = replaceExample(p.t, settings, "listen 4747", "listen "+p.address+" reuseport") // spreads callers over the workers
-	settings = replaceExample(p.t, settings, "/etc/nginx/onced/ca.crt", p.cluster.CAFile)
-	settings = replaceExample(p.t, settings, "/etc/nginx/onced/proxy", p.certificateFile(""))
+	settings = manual.ReplaceExample(p.t, settings, "listen 4747", "listen "+p.address+" reuseport") // spreads callers over the workers
+	settings = manual.ReplaceExample(p.t, settings, "/etc/nginx/onced/ca.crt", p.cluster.CAFile)
+	settings = manual.ReplaceExample(p.t, settings, "/etc/nginx/onced/proxy", p.certificateFile(""))
 	p.startProgram(fmt.Sprintf(nginxConfigTemplate, processes, settings), "nginx", "-p", p.dir, "-e", "stderr", "-c")
 }
 
 func (p *proxyBeforeCluster) startHAProxy(settings string) {
-	settings = replaceExample(p.t, settings, "bind :4747", "bind "+p.address)
-	settings = replaceExample(p.t, settings, "/etc/haproxy/onced/ca.crt", p.cluster.CAFile)
-	settings = replaceExample(p.t, settings, "/etc/haproxy/onced/proxy.pem", p.certificateFile(".crt"))
+	settings = manual.ReplaceExample(p.t, settings, "bind :4747", "bind "+p.address)
+	settings = manual.ReplaceExample(p.t, settings, "/etc/haproxy/onced/ca.crt", p.cluster.CAFile)
+	settings = manual.ReplaceExample(p.t, settings, "/etc/haproxy/onced/proxy.pem", p.certificateFile(".crt"))
 
 	const global = "global\n maxconn 200\n nbthread 2\n ssl-load-extra-del-ext\n" // finds node.key beside node.crt
 	p.startProgram(global+settings, "haproxy", "-db", "-f")
@@ -77,7 +77,7 @@ func (p *proxyBeforeCluster) startHAProxy(settings string) {
 // startProgram adds the file with the settings to the arguments.
 func (p *proxyBeforeCluster) startProgram(settings, program string, args ...string) {
 	for i, node := range p.nodes {
-		settings = replaceExample(p.t, settings, fmt.Sprintf("10.0.0.%d:4747", i+1), node)
+		settings = manual.ReplaceExample(p.t, settings, fmt.Sprintf("10.0.0.%d:4747", i+1), node)
 	}
 	file := filepath.Join(p.dir, "proxy.conf")
 	if err := os.WriteFile(file, []byte(settings), 0o600); err != nil {
@@ -252,7 +252,7 @@ func checkNginxSettings(t *testing.T, c *nodetest.Cluster) {
 	}
 
 	p = newProxyBeforeCluster(t, c)
-	p.startNginx(replaceExample(t, settings, "proxy_ssl_name localhost", "proxy_ssl_name other.example"))
+	p.startNginx(manual.ReplaceExample(t, settings, "proxy_ssl_name localhost", "proxy_ssl_name other.example"))
 	p.expectResponse("GET", proxiedNamespace, c.Token, "", http.StatusBadGateway, "nginx")
 
 	p = newProxyBeforeCluster(t, c)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/onced/onced/internal/archive"
 	"github.com/onced/onced/internal/archive/target/targettest"
+	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -19,9 +20,9 @@ const loadArchiveEnv = "set -a; . ./onced-cluster/archive.env; set +a\n"
 // switchFromBackupsToArchive also turns scheduled backups off, and removes those that were written.
 func (s *systemdDeployment) switchFromBackupsToArchive(url string) {
 	page := commandBlocks(s.t, backupsPage, "Turn on the archive")
-	file := replaceExample(s.t, page[0], "s3://acme-onced/payments?region=eu-west-1", url)
-	file = replaceExample(s.t, file, "YOUR_KEY_ID", targettest.AccessKeyID)
-	file = replaceExample(s.t, file, "YOUR_SECRET", targettest.SecretKey+"\nAWS_EC2_METADATA_DISABLED=true\nONCED_BACKUP_EVERY=0")
+	file := manual.ReplaceExample(s.t, page[0], "s3://acme-onced/payments?region=eu-west-1", url)
+	file = manual.ReplaceExample(s.t, file, "YOUR_KEY_ID", targettest.AccessKeyID)
+	file = manual.ReplaceExample(s.t, file, "YOUR_SECRET", targettest.SecretKey+"\nAWS_EC2_METADATA_DISABLED=true\nONCED_BACKUP_EVERY=0")
 	s.runOnAdminMachine(file)
 	s.runCommandBlocks(page[1])
 	for i := range 3 {
@@ -56,13 +57,13 @@ func (s *systemdDeployment) loseDataAndWitnesses() {
 // archiveRestoreCommands returns the commands that restore the archive, with further flags where the page wants them.
 func (s *systemdDeployment) archiveRestoreCommands(flags string) string {
 	_, emptyData := blocksBeforeRestore(s.t)
-	return emptyData + replaceExample(s.t, commandBlocks(s.t, restorePage, "From the archive")[0], "'\n", " "+flags+"'\n")
+	return emptyData + manual.ReplaceExample(s.t, commandBlocks(s.t, restorePage, "From the archive")[0], "'\n", " "+flags+"'\n")
 }
 
 // wantRestoreRefused checks that a restore with these flags is refused, and returns its output.
 func (s *systemdDeployment) wantRestoreRefused(flags, why string) string {
 	s.t.Helper()
-	out := s.asRoot(0, replaceExample(s.t, s.archiveRestoreCommands(flags), "\nsystemctl start onced", " || echo exit $?"))
+	out := s.asRoot(0, manual.ReplaceExample(s.t, s.archiveRestoreCommands(flags), "\nsystemctl start onced", " || echo exit $?"))
 	s.wantContains(out, "exit 78", why, "nothing was changed")
 	return out
 }
@@ -140,7 +141,7 @@ func TestRunbookUndoesANamespaceDeletion(t *testing.T) {
 	}
 	s.wantContains(s.runCommandBlocks(stepCommands(t, restorePage, 1)[:2]...), "a restore reaches") // no machine is new
 	before := mistake.Add(-time.Millisecond).Format(time.RFC3339Nano)                               // the page's second would also undo the charges
-	s.runCommandBlocks(replaceExample(t, commandBlocks(t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", before))
+	s.runCommandBlocks(manual.ReplaceExample(t, commandBlocks(t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", before))
 	s.finishRestoreAndCheckRetries(len(s.sent))
 	s.chargeNewKeys(s.gatewayURL(), 2)
 	s.awaitArchiveUpToDate()
@@ -201,12 +202,12 @@ func TestRunbookRestoreDrillLeavesTheArchiveAlone(t *testing.T) {
 	s, dir := startArchivingDeployment(t)
 	s.runOnAdminMachine("mkdir 10.0.0.9; scp onced-cluster/archive.env 10.0.0.9:")
 	there := s.withTestAddresses("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
-	drill := replaceExample(t, stepCommands(t, backupsPage, 1)[0], "onced server", "exec onced server")
+	drill := manual.ReplaceExample(t, stepCommands(t, backupsPage, 1)[0], "onced server", "exec onced server")
 	node := nodetest.StartProgram(t, "bash", "-ec", "PATH="+filepath.Dir(s.binary)+":"+os.Getenv("PATH")+"\n"+there+drill)
 	node.WaitForLine("cluster drill ready")
 
 	const ask = asAdmin + "unset ONCED_CA_FILE; export ONCED_ENDPOINTS=http://10.0.0.9:4747\n"
-	listKeys := replaceExample(t, stepCommands(t, backupsPage, 2)[0], "127.0.0.1", "10.0.0.9")
+	listKeys := manual.ReplaceExample(t, stepCommands(t, backupsPage, 2)[0], "127.0.0.1", "10.0.0.9")
 	if out := s.runCommandBlocks(listKeys); strings.Count(out, "committed") != len(s.sent) {
 		t.Errorf("the drill does not have %d keys:\n%s", len(s.sent), out)
 	}

@@ -58,9 +58,9 @@ func (s *shopDeployment) installGateway(service string) {
 	s.runCommandBlocks(page.ShellBlocks()[0], "for i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done")
 
 	settings := s.rewritePaths(machine, s.withTestAddresses(page.Blocks()[1].Text))
-	settings = replaceExample(s.t, settings, "127.0.0.1:4780", s.host(0)+":4780")
-	settings = replaceExample(s.t, settings, "127.0.0.1:4781", s.host(0)+":4781")
-	s.writeFile("gateway.toml", replaceExample(s.t, settings, "http://127.0.0.1:8080", service))
+	settings = manual.ReplaceExample(s.t, settings, "127.0.0.1:4780", s.host(0)+":4780")
+	settings = manual.ReplaceExample(s.t, settings, "127.0.0.1:4781", s.host(0)+":4781")
+	s.writeFile("gateway.toml", manual.ReplaceExample(s.t, settings, "http://127.0.0.1:8080", service))
 
 	const unit = "deploy/systemd/onced-gateway.service"
 	text, err := os.ReadFile("../../" + unit)
@@ -210,7 +210,7 @@ func (s *shopDeployment) replaceAdminsToken() {
 	spare := s.runCommandBlocks("onced ns set shop --on-lease-expiry rerun >/dev/null 2>&1\n" +
 		"onced token create spare --role admin -n '*' -o json | jq -r .secret")
 	page := commandBlocks(s.t, leakPage, "An admin's token")
-	s.wantFailedBlockKeepsFile("onced-cluster/admin/env.sh", replaceExample(s.t, page[0], "admin-2", "spare"))
+	s.wantFailedBlockKeepsFile("onced-cluster/admin/env.sh", manual.ReplaceExample(s.t, page[0], "admin-2", "spare"))
 	s.wantContains(s.runCommandBlocks(page[1]), "nothing was revoked")
 	s.runCommandBlocks(page[0])
 	s.wantFailedBlockKeepsFile("onced-cluster/admin/env.sh", page[0])
@@ -266,11 +266,11 @@ func (s *shopDeployment) checkErasureInBackupsAndArchive() {
 	s.awaitArchiveUpToDate()
 	s.runOnAdminMachine("mkdir 10.0.0.9; scp onced-cluster/archive.env find-responses payments.onced new.onced 10.0.0.9:")
 	there := s.withTestAddresses("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
-	drill := replaceExample(s.t, stepCommands(s.t, backupsPage, 1)[0], "onced server", "exec onced server")
-	check := there + replaceExample(s.t, stepCommands(s.t, erasePage, 3)[1], "127.0.0.1", "10.0.0.9")
+	drill := manual.ReplaceExample(s.t, stepCommands(s.t, backupsPage, 1)[0], "onced server", "exec onced server")
+	check := there + manual.ReplaceExample(s.t, stepCommands(s.t, erasePage, 3)[1], "127.0.0.1", "10.0.0.9")
 	for source, clean := range map[string]bool{"payments.onced": false, "new.onced": true, `"$ONCED_ARCHIVE"`: true} {
 		node := nodetest.StartProgram(s.t, "bash", "-ec",
-			"PATH="+filepath.Dir(s.binary)+":$PATH\n"+there+"rm -rf drill\n"+replaceExample(s.t, drill, `"$ONCED_ARCHIVE"`, source))
+			"PATH="+filepath.Dir(s.binary)+":$PATH\n"+there+"rm -rf drill\n"+manual.ReplaceExample(s.t, drill, `"$ONCED_ARCHIVE"`, source))
 		node.WaitForLine("cluster drill ready")
 		if s.erasureCheckPasses(check) != clean {
 			s.t.Errorf("erasure check of a restore from %s: clean = %t, want %t", source, !clean, clean)
@@ -300,9 +300,9 @@ func (s *shopDeployment) checkAuditExportRunbook() {
 func (s *shopDeployment) checkAuditExportRotation() {
 	page := manual.Read(s.t, auditPage)
 	export := page.Section("Export the trail")
-	job := replaceExample(s.t, export.Blocks()[1].Text, "* * * * * cd /srv/onced", "cd "+s.dir)
-	s.writeFile("cron-job", replaceExample(s.t, job, "/usr/local/bin/onced", s.binary))
-	s.writeFile("logrotate.conf", replaceExample(s.t, page.Section("Rotate the export").Blocks()[0].Text, "/srv/onced", s.dir))
+	job := manual.ReplaceExample(s.t, export.Blocks()[1].Text, "* * * * * cd /srv/onced", "cd "+s.dir)
+	s.writeFile("cron-job", manual.ReplaceExample(s.t, job, "/usr/local/bin/onced", s.binary))
+	s.writeFile("logrotate.conf", manual.ReplaceExample(s.t, page.Section("Rotate the export").Blocks()[0].Text, "/srv/onced", s.dir))
 
 	for _, key := range []string{"rotated-0001", "rotated-0002"} {
 		s.runCommandBlocks("chmod go-w .; logrotate --force --state logrotate.state logrotate.conf\nonced cancel " + key + " --reason withdrawn")
@@ -333,7 +333,7 @@ func (s *shopDeployment) restoreThenRevokeAndEraseAgain(leaked string) {
 		s.t.Fatal("the restore has not brought back the responses")
 	}
 	s.runCommandBlocks("rm records.txt",
-		replaceExample(s.t, commandBlocks(s.t, erasePage, "After a restore")[0], "2026-12-17T13:00:00.000Z", restored))
+		manual.ReplaceExample(s.t, commandBlocks(s.t, erasePage, "After a restore")[0], "2026-12-17T13:00:00.000Z", restored))
 	s.runPageSteps(erasePage, 2, 2)
 	if !s.erasureCheckPasses(check) {
 		s.t.Error("the responses are still there")

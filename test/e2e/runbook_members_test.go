@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -62,7 +63,7 @@ func TestRunbookAddsANonVoterUpgradesAndRenews(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
 	s.runSectionAndCheckOutput(nodesPage, "A copy in another region")
 	s.runOnAdminMachine("scp -r onced-cluster/paris bin/onced deploy/systemd/onced.service 10.0.0.4:")
-	s.asRoot(3, replaceExample(t, commandBlocks(t, nodesPage, "Add nodes")[1], "n4", "paris"))
+	s.asRoot(3, manual.ReplaceExample(t, commandBlocks(t, nodesPage, "Add nodes")[1], "n4", "paris"))
 	s.procByHost[s.host(3)].WaitForLine(" ready, leader ")
 	s.wantContains(s.runCommandBlocks("onced node ls\nonced reserve order-0001 --endpoints https://10.1.0.1:4747"),
 		"learner", "3 of 3 votes", "reserved  order-0001")

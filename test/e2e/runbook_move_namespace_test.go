@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -77,7 +78,7 @@ func startClusterToSplit(t *testing.T) *namespaceMove {
 	m.service = service.URL
 
 	page := commandBlocks(t, clusterPage, "Start a cluster")
-	m.runOnAdminMachine(replaceExample(t, page[0], "onced init", "onced init --encrypt"))
+	m.runOnAdminMachine(manual.ReplaceExample(t, page[0], "onced init", "onced init --encrypt"))
 	m.runCommandBlocks(page[1])
 	m.awaitReady()
 	m.switchFromBackupsToArchive(filepath.Join(m.dir, "archive", "first"))
@@ -141,8 +142,8 @@ func (m *namespaceMove) runKeysBeforeTheMove(gateway string) {
 
 func (m *namespaceMove) prepareSecondCluster() {
 	page := commandBlocks(m.t, movePage, "Prepare the machines")
-	page[0] = replaceExample(m.t, page[0], "s3://acme-onced", filepath.Join(m.dir, "archive"))
-	page[0] = replaceExample(m.t, page[0], "?region=eu-west-1", "")
+	page[0] = manual.ReplaceExample(m.t, page[0], "s3://acme-onced", filepath.Join(m.dir, "archive"))
+	page[0] = manual.ReplaceExample(m.t, page[0], "?region=eu-west-1", "")
 	m.runCommandBlocks(page...)
 }
 
@@ -193,9 +194,9 @@ func (m *namespaceMove) wantWrongOrderOrClusterRefused() {
 	for mistake, pasted := range map[string]string{
 		"step 1 again, with the raised lead":         block(1),
 		"step 2 again, after the restore":            block(2),
-		"step 4 with keys that ran after the backup": replaceExample(m.t, block(4), "move.onced", "early.onced"),
-		"step 4 at the second cluster":               replaceExample(m.t, block(4), "./onced-cluster", "./second/onced-cluster"),
-		"step 5 at the first cluster":                replaceExample(m.t, block(5), "./second/onced-cluster", "./onced-cluster"),
+		"step 4 with keys that ran after the backup": manual.ReplaceExample(m.t, block(4), "move.onced", "early.onced"),
+		"step 4 at the second cluster":               manual.ReplaceExample(m.t, block(4), "./onced-cluster", "./second/onced-cluster"),
+		"step 5 at the first cluster":                manual.ReplaceExample(m.t, block(5), "./second/onced-cluster", "./onced-cluster"),
 		"step 6 before the deletion":                 block(6),
 	} {
 		m.wantBlockRefused(mistake, pasted)

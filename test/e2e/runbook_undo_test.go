@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/onced/onced/internal/lab/manual"
 )
 
 // awaitLastArchivedIndex returns the index that the archive reaches once it has every decision.
@@ -31,7 +33,7 @@ func (s *systemdDeployment) stopNodesAndReadMedianIndex() int {
 
 // restoreUntil makes a new cluster of three, and returns the id of the former one.
 func (s *systemdDeployment) restoreUntil(index string) (former string) {
-	printed := s.runCommandBlocks(replaceExample(s.t, commandBlocks(s.t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", index))
+	printed := s.runCommandBlocks(manual.ReplaceExample(s.t, commandBlocks(s.t, restorePage, mistakeHeading)[1], "2026-12-17T13:00:00Z", index))
 	s.proc[0].WaitForLine("cluster n1 ready")
 	s.runPageSteps(restorePage, 3, 3)
 	return regexp.MustCompile(`From the archive of cluster (\w+)`).FindStringSubmatch(printed)[1]
@@ -39,7 +41,7 @@ func (s *systemdDeployment) restoreUntil(index string) (former string) {
 
 // importFromArchive pastes the block that lists, imports and opens. The output ends with its exit code.
 func (s *systemdDeployment) importFromArchive(namespace, variables string) string {
-	block := replaceExample(s.t, commandBlocks(s.t, restorePage, archiveImportHeading)[0], "payments", namespace)
+	block := manual.ReplaceExample(s.t, commandBlocks(s.t, restorePage, archiveImportHeading)[0], "payments", namespace)
 	return s.runOnAdminMachine("set +eu; " + variables + "\n" + block + "echo exit $?")
 }
 
@@ -61,7 +63,7 @@ func TestRunbookUndoNoticesALaggingArchive(t *testing.T) {
 
 	s.imported = slices.Clone(s.sent[known:])
 	page := commandBlocks(t, restorePage, "From the old data")
-	s.runCommandBlocks(page[0], replaceExample(t, page[1], "XXXXXX", "??????"), page[2], "onced ns open payments --reason 'all that ran is settled'")
+	s.runCommandBlocks(page[0], manual.ReplaceExample(t, page[1], "XXXXXX", "??????"), page[2], "onced ns open payments --reason 'all that ran is settled'")
 	s.retryAllAndCheckLedger(false)
 }
 
