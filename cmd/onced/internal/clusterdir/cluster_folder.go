@@ -143,13 +143,14 @@ func (f Folder) renderAdminEnvScript(nodes []NodeAddress, token string) string {
 	}
 	return fmt.Sprintf(`# For the commands of onced: . admin/env.sh
 onced_admin=%s
-# bash knows where this file is now, other shells where it was made.
+# bash knows where this file is now, other shells where it was made. After a move, they try the current folder.
+[ -e "$onced_admin/ca.crt" ] || onced_admin=$PWD/%s/admin
 [ -z "${BASH_VERSION:-}" ] || eval 'onced_admin=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)'
 export ONCED_ENDPOINTS=%s
 export ONCED_CA_FILE="$onced_admin/ca.crt"
 export ONCED_TOKEN=%s
 unset onced_admin
-`, cmdline.Quote(here), strings.Join(endpoints, ","), token)
+`, cmdline.Quote(here), cmdline.Quote(filepath.Base(filepath.Dir(here))), strings.Join(endpoints, ","), token)
 }
 
 // ShellPath returns the folder as the user types it in a shell. It begins with / or ., so

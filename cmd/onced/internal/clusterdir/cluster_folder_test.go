@@ -2,6 +2,7 @@ package clusterdir
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 )
@@ -23,5 +24,16 @@ func TestFoldersReplacedInOneSecondGetUniqueNames(t *testing.T) {
 				former, err)
 		}
 		kept[former] = true
+	}
+}
+
+func TestAPlainShellFindsTheCAAfterTheFolderHasMoved(t *testing.T) {
+	t.Parallel()
+	shell := exec.Command("sh", "-ec", `mkdir -p "my cluster/admin"; printf moved >"my cluster/admin/ca.crt"
+		printf %s "$0" >"my cluster/admin/env.sh"; . "./my cluster/admin/env.sh"; cd /; cat "$ONCED_CA_FILE"`,
+		Folder(t.TempDir()+"/my cluster").renderAdminEnvScript(nil, "token"))
+	shell.Dir = t.TempDir()
+	if out, err := shell.CombinedOutput(); string(out) != "moved" {
+		t.Errorf("reading ONCED_CA_FILE after a move: got %q (%v), want the moved certificate", out, err)
 	}
 }
