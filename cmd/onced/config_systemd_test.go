@@ -2,9 +2,12 @@ package main
 
 import (
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // Commands in a shell use the directories of the service, and installations without the unit keep theirs.
@@ -76,6 +79,35 @@ func TestSystemdUnitFitsTheConfigThatInitWrites(t *testing.T) {
 		waits := slices.Contains([]string{"StateDirectory", "ReadWritePaths", "BindPaths", "RequiresMountsFor"}, name)
 		if waits && line != "StateDirectory=onced\n" {
 			t.Errorf("a start must wait only for the data directory, but the unit has %s", line)
+		}
+	}
+}
+
+func TestReloadOfTheNodesUnitFailsOnlyForInvalidSettings(t *testing.T) {
+	t.Parallel()
+	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	reload := regexp.MustCompile(`(?m)^ExecReload=(.*)`).FindStringSubmatch(string(unit))[1]
+	reload = strings.NewReplacer("/usr/local/bin/", "", "/etc/onced", dir, "$$", "$").Replace(reload)
+
+	for _, c := range []struct {
+		settings, credential string
+		want                 int
+	}{
+		{"", "", exitOK},
+		{"log-levl = 'info'", "", exitRefused},
+		{"encryption-key-file = 'missing'", "", exitRefused},
+		{"encryption-key-file = 'missing'", dir + "/hidden", exitOK},
+	} {
+		if err := os.WriteFile(dir+"/onced.toml", []byte(c.settings), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p := nodetest.StartProgram(t, "env", "ONCED_DATA_DIR="+dir+"/data", "ONCED_ENCRYPTION_KEY_FILE="+c.credential, "sh", "-c", reload)
+		if got := awaitProcessResult(p); got.code != c.want {
+			t.Errorf("reload with %q and the credential %q: %+v, want exit code %d", c.settings, c.credential, got, c.want)
 		}
 	}
 }
