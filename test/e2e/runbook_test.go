@@ -159,6 +159,7 @@ func TestRunbookRecoversFromALostMajority(t *testing.T) {
 	s.runSectionAndCheckOutput(restorePage, newMachinesHeading)
 	s.startUnit(0)
 	s.rebuildClusterAndCheckKeys(known)
+	s.wantContains(s.asRoot(2, "onced recover --data-dir /var/lib/onced/lost+found/old.*"), "Its last decision has index")
 }
 
 func TestRunbookRestoresALostClusterFromABackup(t *testing.T) {
