@@ -23,6 +23,6 @@ if [ "$1" = vet ]; then
 	lint deploy long ./...
 	lint test/system long ./...
 else
-	lint test/system long ./path
+	lint test/system long ./path ./hosts
 fi
 exit "$failed"

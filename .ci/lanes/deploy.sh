@@ -13,5 +13,6 @@ if $soak; then
 	step "console" scripts/console.sh
 	step "shops" scripts/shops.sh
 	step "kubernetes" env ONCED_LONG=1 deploy/test.sh
+	step "hosts" scripts/hosts.sh
 	step "upgrades" scripts/upgrade.sh
 fi

@@ -1,0 +1,163 @@
+//go:build linux && long
+
+package hosts
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/onced/onced/internal/lab/manual"
+)
+
+// release is a binary with the units that belong to it.
+type release struct{ binary, units string }
+
+var (
+	repositoryRoot, _ = filepath.Abs("../../..")
+
+	thisVersion = release{repositoryRoot + "/bin/test/hosts/onced", repositoryRoot + "/deploy/systemd"}
+	lastRelease = release{os.Getenv("HOSTS_RELEASE") + "/onced", os.Getenv("HOSTS_RELEASE") + "/source/deploy/systemd"}
+)
+
+// adminProfile begins each shell on the admin's machine, as the manual says.
+const adminProfile = "PATH=$PWD/bin:$PATH; [ ! -e onced-cluster ] || . ./onced-cluster/admin/env.sh\n"
+
+// site has the machines of the manual, and a load from callers to a service.
+type site struct {
+	t              *testing.T
+	nodes          []*host
+	gateway, admin *host
+	byAddress      map[string]*host
+	load           *load
+}
+
+// newSite boots machines without onced. The admin has ssh to all of them.
+func newSite(t *testing.T) *site {
+	s, share := &site{t: t, byAddress: map[string]*host{}}, t.TempDir()
+	add := func(address string, disks ...string) *host {
+		s.byAddress[address] = newHost(t, address, share, disks...)
+		return s.byAddress[address]
+	}
+	for _, address := range []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"} {
+		s.nodes = append(s.nodes, add(address, "data", "backups", "spare"))
+	}
+	s.gateway, s.admin = add("10.0.0.8"), add("10.0.0.100")
+	boot(append([]*host{s.gateway, s.admin}, s.nodes...)...)
+
+	key := s.asAdmin(`mkdir .ssh; ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; cat .ssh/id_ed25519.pub
+		echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >.ssh/known_hosts`)
+	for _, h := range s.byAddress {
+		h.writeFile("/home/ops/.ssh/authorized_keys", key)
+	}
+	s.nodes[1].asRoot("useradd --system agent") // real hosts differ in their next free uid
+	return s
+}
+
+// deploySite returns a site with a cluster and a gateway of a release, under load.
+func deploySite(t *testing.T, r release) *site {
+	s := newSite(t)
+	s.checkOut(r)
+	s.deployCluster()
+	s.deployGateway()
+	s.load = startLoad(t)
+	s.load.wantEachOrderPaidOnce()
+	return s
+}
+
+// checkOut puts a release into the admin's clone.
+func (s *site) checkOut(r release) {
+	s.admin.outside(fmt.Sprintf("install -D %q root/home/ops/bin/onced; install -D -m 644 -t root/home/ops/deploy/systemd %q/*", r.binary, r.units))
+}
+
+func (s *site) deployCluster() {
+	page := s.section("run/deploy.md", "Start a cluster")
+	mount := regexp.MustCompile("`([^`]*mount -a)`").FindStringSubmatch(page.Prose())
+	if mount == nil {
+		s.t.Fatal("the deploy page does not say how to mount the disks")
+	}
+	fstab := manual.ReplaceExample(s.t, page.FirstBlock("text"), "UUID=DATA", "/disks/data")
+	for _, h := range s.nodes {
+		h.writeFile("/etc/fstab", manual.ReplaceExample(s.t, fstab, "UUID=BACKUPS", "/disks/backups"))
+		h.asRoot(mount[1])
+	}
+
+	s.paste(page.ShellBlocks()[:2]...)
+	s.awaitHealthyCluster()
+	s.wantContains(s.paste(page.ShellBlocks()[2]), "it works", `"status":"committed"`)
+}
+
+// deployGateway changes only the addresses in the page's file, because callers and service are in this process.
+func (s *site) deployGateway() {
+	page := s.section("gateway/start.md", "In production")
+	settings := manual.ReplaceExample(s.t, page.FirstBlock("toml"), "127.0.0.1:4780", gatewayAddress)
+	settings = manual.ReplaceExample(s.t, settings, "127.0.0.1:8080", serviceAddress)
+	s.admin.writeFile("gateway.toml", manual.ReplaceExample(s.t, settings, `["127.0.0.1"]`, `["10.0.0.254"]`))
+	s.paste(page.ShellBlocks()...)
+}
+
+// awaitHealthyCluster waits until all nodes are ready, and each has a backup and a witness on its backup disk.
+func (s *site) awaitHealthyCluster() {
+	s.t.Helper()
+	for _, h := range s.nodes {
+		s.awaitAsAdmin(fmt.Sprintf("onced check ready --endpoints https://%[1]s:4747 || ssh %[1]s systemctl is-failed onced", h.address))
+		h.asRoot("systemctl is-active onced; mountpoint /var/lib/onced; mountpoint /var/lib/onced-backups")
+		h.await("root", "cd /var/lib/onced-backups; ls *.onced .witness-*.json")
+	}
+}
+
+// do runs a step. After it, new orders must be paid, and no earlier one again.
+func (s *site) do(name string, step func()) {
+	s.t.Helper()
+	s.t.Log(name)
+	step()
+	s.awaitHealthyCluster()
+	s.load.wantEachOrderPaidOnce()
+}
+
+func (s *site) section(page, heading string) manual.Page {
+	s.t.Helper()
+	return manual.Read(s.t, repositoryRoot+"/docs/"+page).Section(heading)
+}
+
+// paste runs blocks of the manual where they say, and returns all that they print.
+func (s *site) paste(blocks ...string) (printed string) {
+	s.t.Helper()
+	for _, block := range blocks {
+		for _, p := range manual.Pastes(block) {
+			if p.Host == "" {
+				printed += s.asAdmin(p.Commands)
+			} else {
+				printed += s.byAddress[p.Host].asRoot(p.Commands)
+			}
+		}
+	}
+	return printed
+}
+
+func (s *site) follow(page, heading string) string {
+	s.t.Helper()
+	return s.paste(s.section(page, heading).ShellBlocks()...)
+}
+
+func (s *site) asAdmin(script string) string {
+	s.t.Helper()
+	return s.admin.run("ops", adminProfile+script)
+}
+
+func (s *site) awaitAsAdmin(script string) {
+	s.t.Helper()
+	s.admin.await("ops", adminProfile+script)
+}
+
+func (s *site) wantContains(printed string, all ...string) {
+	s.t.Helper()
+	for _, want := range all {
+		if !strings.Contains(printed, want) {
+			s.t.Fatalf("want %q in this output:\n%s", want, printed)
+		}
+	}
+}

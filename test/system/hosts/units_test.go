@@ -1,0 +1,113 @@
+//go:build linux && long
+
+package hosts
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/onced/onced/internal/lab/manual"
+)
+
+const (
+	nodeFile    = "/etc/onced/onced.toml"
+	gatewayFile = "/etc/onced-gateway/gateway.toml"
+)
+
+func TestUnitsReportARefusedFile(t *testing.T) {
+	s := deploySite(t, thisVersion)
+	const refunds = "[[routes]]\npath = \"/refunds/*\"\n"
+
+	s.do("a typing error at a node", func() { s.checkRefusedFile(s.nodes[0], "onced", nodeFile, "log-levl = 1", "did you mean: log-level") })
+	s.do("a missing key file", func() {
+		s.checkRefusedFile(s.nodes[1], "onced", nodeFile, `encryption-key-file = "none"`, "/etc/onced/none")
+	})
+	s.do("a typing error at the gateway", func() {
+		s.checkRefusedFile(s.gateway, "onced-gateway", gatewayFile, refunds+`upstream-timout = "1s"`, "did you mean: upstream-timeout")
+	})
+	s.do("a route that only the cluster can refuse", func() {
+		s.checkRefusedFile(s.gateway, "onced-gateway", gatewayFile, refunds+`caller = "none"`, "and this gateway by none")
+	})
+	s.do("a correct route", func() {
+		s.gateway.asRoot(fmt.Sprintf("echo '%s' >>%s; onced config validate --config %[2]s; systemctl reload onced-gateway", refunds, gatewayFile))
+		for range 2 {
+			if status, body := s.load.post("/refunds/1", "refund-0001"); status != http.StatusOK {
+				t.Fatalf("a refund after the reload: got %d %s, want 200", status, body)
+			}
+		}
+	})
+}
+
+// checkRefusedFile adds text to a unit's file, and then corrects it.
+func (s *site) checkRefusedFile(h *host, unit, file, text, why string) {
+	s.t.Helper()
+	h.asRoot(fmt.Sprintf("cp %[1]s correct.toml; echo '%s' >>%[1]s", file, text))
+
+	// A unit that systemd is about to start again is "activating", and would reach its start limit.
+	for _, c := range []struct{ verb, state string }{{"reload", "active"}, {"restart", "failed"}, {"start", "failed"}} {
+		h.markJournal()
+		if out, err := h.try("root", "systemctl "+c.verb+" "+unit); err == nil {
+			s.t.Fatalf("systemctl %s %s succeeded with %q in the file: %s", c.verb, unit, text, out)
+		}
+		s.wantContains(h.asRoot("systemctl show -p ActiveState "+unit), "="+c.state+"\n")
+		h.awaitJournal(unit, why)
+	}
+
+	h.asRoot(fmt.Sprintf("cp correct.toml %s; systemctl start %s; systemctl reload %[2]s", file, unit))
+}
+
+func TestUnitsStartWithoutWhatMayComeLater(t *testing.T) {
+	s := deploySite(t, thisVersion)
+
+	s.do("no cluster", func() {
+		s.gateway.asRoot("systemctl stop onced-gateway")
+		cutPower(s.nodes[1:]...)
+		s.nodes[0].asRoot("systemctl restart onced")
+		s.gateway.asRoot("systemctl start onced-gateway; systemctl reload onced-gateway")
+		boot(s.nodes[1:]...)
+	})
+	s.do("a certificate that hangs", func() {
+		s.nodes[0].asRoot("cd /etc/onced/tls; systemctl stop onced; mv ca.crt saved; mkfifo -m 644 ca.crt; systemctl start onced")
+		s.nodes[0].await("root", "journalctl -u onced | grep 'the start waits for a file'")
+		s.nodes[0].asRoot("cd /etc/onced/tls; { mv saved ca.crt; cat ca.crt; } >ca.crt")
+	})
+	s.do("no address", func() {
+		s.gateway.asRoot("systemctl stop onced-gateway")
+		s.gateway.outside("ip -n $name address flush dev eth0")
+		s.gateway.asRoot("systemctl start onced-gateway; systemctl status onced-gateway | grep 'Status:.*does not have the address'")
+		s.gateway.outside("ip -n $name address add $address/24 dev eth0")
+	})
+}
+
+func TestUnitsAreTightAndTheirOptionalLinesWork(t *testing.T) {
+	s := deploySite(t, thisVersion)
+	for unit, h := range map[string]*host{"onced": s.nodes[0], "onced-gateway": s.gateway} {
+		t.Log(h.asRoot("set -o pipefail; systemd-analyze security --threshold 25 " + unit + " | tail -n 1"))
+	}
+
+	s.do("a low port", func() {
+		s.gateway.asRoot("sed -i s/:4781/:81/ " + gatewayFile + "; ! systemctl restart onced-gateway")
+		s.gateway.asRoot(`sed -i s/^#Ambient/Ambient/ /etc/systemd/system/onced-gateway.service
+			systemctl daemon-reload; systemctl start onced-gateway; curl -f http://127.0.0.1:81/healthz`)
+	})
+	s.do("sealed keys", s.sealKeys)
+	s.do("an archive in the private tmp", func() {
+		s.turnOnArchive("/var/tmp/archive")
+		s.awaitAsAdmin(`onced status | grep "/var/tmp/archive: that is in the unit's private copy"`)
+	})
+}
+
+// sealKeys uses the host's key, because there is no TPM.
+func (s *site) sealKeys() {
+	s.asAdmin("onced encryption keygen >onced-cluster/encryption.keys")
+	seal := manual.ReplaceExample(s.t, s.section("security/encryption.md", "Under systemd").FirstBlock("sh"), "key=tpm2", "key=host")
+	for _, h := range s.nodes {
+		h.asRoot(`sed -i -E 's/^#(\w+=.*encryption.keys)/\1/' /etc/systemd/system/onced.service; systemctl daemon-reload`)
+		s.asAdmin(manual.ReplaceExample(s.t, seal, "root@10.0.0.1", h.address+" sudo"))
+	}
+
+	s.follow("run/nodes.md", "Stop and restart")
+	s.asAdmin("onced encryption activate --wait 1m")
+	s.nodes[0].asRoot("systemctl reload onced")
+}
