@@ -85,8 +85,14 @@ func (s *systemdDeployment) asRoot(i int, commands string) (out string) {
 		"-o onced-gateway -g onced-gateway ", "", "chown -R onced-gateway:", "test -d",
 		"install -m 755 onced /usr/local/bin/", "test -e onced", "useradd ", ": ")
 	for line := range strings.Lines(commands) {
-		switch strings.TrimSpace(line) {
-		case "systemctl enable onced", "systemctl disable onced":
+		// A line that fails ends the test, so each one is a condition for the next.
+		line = strings.TrimSuffix(strings.TrimSpace(line), " &&")
+		if condition, ok := strings.CutSuffix(line, "; then"); ok {
+			line = strings.TrimPrefix(condition, "if ") + " >/dev/null"
+		}
+
+		switch line {
+		case "fi", "systemctl enable onced", "systemctl disable onced":
 		case "install -m 644 onced.service /etc/systemd/system/":
 			s.asRoot(i, "test -e onced.service && mkdir -p /etc/systemd/system")
 			if err := os.WriteFile(s.rewritePaths(i, "/etc/systemd/system/onced.service"), []byte(s.unitFileText(i)), 0o600); err != nil {

@@ -57,13 +57,13 @@ func (s *systemdDeployment) loseDataAndWitnesses() {
 // archiveRestoreCommands returns the commands that restore the archive, with further flags where the page wants them.
 func (s *systemdDeployment) archiveRestoreCommands(flags string) string {
 	_, emptyData := blocksBeforeRestore(s.t)
-	return emptyData + manual.ReplaceExample(s.t, commandBlocks(s.t, restorePage, "From the archive")[0], "'\n", " "+flags+"'\n")
+	return emptyData + manual.ReplaceExample(s.t, commandBlocks(s.t, restorePage, "From the archive")[0], "' &&", " "+flags+"' &&")
 }
 
 // wantRestoreRefused checks that a restore with these flags is refused, and returns its output.
 func (s *systemdDeployment) wantRestoreRefused(flags, why string) string {
 	s.t.Helper()
-	out := s.asRoot(0, manual.ReplaceExample(s.t, s.archiveRestoreCommands(flags), "\nsystemctl start onced", " || echo exit $?"))
+	out := s.asRoot(0, manual.ReplaceExample(s.t, s.archiveRestoreCommands(flags), " &&\n  systemctl start onced", " || echo exit $?"))
 	s.wantContains(out, "exit 78", why, "nothing was changed")
 	return out
 }

@@ -75,7 +75,7 @@ func (s *systemdDeployment) wantStartRefused(i int, why string) {
 func (s *systemdDeployment) wantRecoveryTaskRefused(i, block int, why string) {
 	s.t.Helper()
 	s.wantContains(s.asRoot(i, strings.Replace(s.recoveryTaskCommands(block),
-		"\nsystemctl start onced", " || echo exit $?", 1)),
+		" &&\n  systemctl start onced", " || echo exit $?", 1)),
 		"exit 78", why)
 }
 

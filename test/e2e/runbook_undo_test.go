@@ -63,7 +63,7 @@ func TestRunbookUndoNoticesALaggingArchive(t *testing.T) {
 
 	s.imported = slices.Clone(s.sent[known:])
 	page := commandBlocks(t, restorePage, "From the old data")
-	s.runCommandBlocks(page[0], manual.ReplaceExample(t, page[1], "XXXXXX", "??????"), page[2], "onced ns open payments --reason 'all that ran is settled'")
+	s.runCommandBlocks(page[0], manual.ReplaceExample(t, page[1], "XXXXXX", "*"), page[2], "onced ns open payments --reason 'all that ran is settled'")
 	s.retryAllAndCheckLedger(false)
 }
 

@@ -173,7 +173,7 @@ func (h *host) try(user, script string) (string, error) {
 	if !found {
 		return "", fmt.Errorf("the host does not run (%v)", err)
 	}
-	return runProgram("nsenter", "--all", "--target", systemd, "/usr/bin/env", "-i", "-C", "/home/ops",
+	return runProgram("nsenter", "--all", "--target", systemd, "/usr/bin/env", "-i", "-C", "/home/ops", "LANG=C",
 		"/usr/bin/sudo", "-u", user, "bash", "-ec", script)
 }
 

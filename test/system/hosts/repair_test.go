@@ -19,6 +19,7 @@ func TestPagesRepairAClusterOnRealHosts(t *testing.T) {
 		s.load.wantEachOrderPaidOnce()
 		s.replaceThirdNode()
 	})
+	s.do("paste the node's block again", func() { s.follow("run/nodes.md", "3. Start it with empty data") })
 	s.do("replace more data than the root disk takes", s.replaceLargeData)
 	s.do("restore a backup beside the old data", s.restoreBackup)
 	s.do("recover after a halt", s.recoverAfterHalt)
@@ -29,6 +30,24 @@ func TestPagesRepairAClusterOnRealHosts(t *testing.T) {
 		s.admin.asRoot(adminProfile + s.section("run/backups.md", "Check the archive").FirstBlock("sh"))
 	})
 	s.do("restore the archive to new disks", s.restoreArchive)
+}
+
+// A terminal goes on after an error, and so may an operator.
+func TestPagesStartNoNodeAfterAFailedRestore(t *testing.T) {
+	s := deploySite(t, thisVersion)
+	replaceDisks(s.nodes, "data", "backups")
+	s.nodes[0].writeFile("payments.onced", "damaged")
+
+	s.prepareFirstNode()
+	join := s.section(restorePage, "3. Let the other nodes join").ShellBlocks()
+	for _, block := range []string{s.section(restorePage, "From a backup").FirstBlock("sh"), join[0], join[1]} {
+		first, rest, _ := strings.Cut(block, "\n")
+		s.paste(first + "\nset +e\n" + rest + "true")
+	}
+
+	for _, h := range s.nodes {
+		h.asRoot("! systemctl is-active onced")
+	}
 }
 
 // replaceDisks boots hosts with new disks, and waits until their nodes have refused to start. One with a
@@ -71,11 +90,12 @@ func (s *site) restoreBackup() {
 	s.load.wantEachOrderPaidOnce() // the backup lacks these
 
 	s.paste(s.section(restorePage, "1. Stop the old cluster").FirstBlock("sh"))
-	s.restoreFirstNode("From a backup")
+	s.prepareFirstNode()
+	s.follow(restorePage, "From a backup")
 	s.rebuildCluster(known)
 
 	for _, block := range s.section(restorePage, "From the old data").ShellBlocks()[:2] {
-		s.paste(strings.NewReplacer("XXXXXX", "??????", "payments", "shop").Replace(block))
+		s.paste(strings.NewReplacer("XXXXXX", "*", "payments", "shop").Replace(block))
 	}
 	s.wantContains(s.nodes[0].asRoot("cat *.jsonl; onced recover --data-dir /var/lib/onced/lost+found/old.*"), "Its last decision has index")
 }
@@ -99,13 +119,13 @@ func (s *site) restoreArchive() {
 	stop := s.section(restorePage, "1. Stop the old cluster").ShellBlocks()
 	s.paste(strings.TrimSpace(stop[0]) + " || true") // there is no data to describe
 	s.admin.asRoot(adminProfile + stop[1])
-	s.restoreFirstNode("From the archive")
+	s.prepareFirstNode()
+	s.follow(restorePage, "From the archive")
 	s.rebuildCluster(known)
 }
 
-func (s *site) restoreFirstNode(source string) {
+func (s *site) prepareFirstNode() {
 	s.paste(s.section(restorePage, "All disks are gone").Introduction().ShellBlocks()[1:]...) // n1 keeps its address
-	s.follow(restorePage, source)
 }
 
 // rebuildCluster goes from one node to three, and imports the payments from a row of the ledger on.

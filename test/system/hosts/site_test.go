@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/onced/onced/internal/lab/manual"
 )
@@ -112,7 +113,7 @@ func (s *site) awaitHealthyCluster() {
 // do runs a step. After it, new orders must be paid, and no earlier one again.
 func (s *site) do(name string, step func()) {
 	s.t.Helper()
-	s.t.Log(name)
+	s.t.Log(time.Now().Format(time.TimeOnly), name)
 	step()
 	s.awaitHealthyCluster()
 	s.load.wantEachOrderPaidOnce()
