@@ -57,7 +57,7 @@ func (a *app) reloadGateway(ctx context.Context, socket string) error {
 	case err != nil:
 		return &exitError{
 			exitUnavailable, fmt.Sprintf("no gateway responds at %s: %v", socket, rootCause(err)),
-			"run this as the gateway's user; if the gateway is still starting, or was started without this socket, restart it",
+			"if the gateway still waits to start, or was started without this socket, restart it; only its user and root may reload it",
 		}
 	case result.Refusal != "":
 		return &exitError{exitRefused, "reload refused, the old routes stay: " + result.Refusal, result.Hint}

@@ -46,6 +46,11 @@ func TestCommandsUseTheDirectoriesOfTheSystemdUnit(t *testing.T) {
 	must(os.MkdirAll(root+"/etc/onced/data", 0o700))
 	must(os.WriteFile(root+"/etc/onced/data/identity.json", []byte("even if it is damaged"), 0o600))
 	assertDirs(nil, "/etc/onced/data", "/etc/onced/backups")
+
+	must(os.WriteFile(root+"/etc/onced/onced.toml", []byte("upstream = 'http://127.0.0.1:1'"), 0o600))
+	if got := runCommand(t, nil, "", "config", "validate", "--config", root+"/etc/onced/onced.toml"); got.code != exitRefused {
+		t.Errorf("validate with a gateway's settings in the file of the node's unit: %+v, want exit code 78", got)
+	}
 }
 
 // The unit runs what init makes, with the data where systemd has it.
@@ -100,7 +105,8 @@ func TestReloadOfTheNodesUnitFailsOnlyForInvalidSettings(t *testing.T) {
 		{"", "", exitOK},
 		{"log-levl = 'info'", "", exitRefused},
 		{"encryption-key-file = 'missing'", "", exitRefused},
-		{"encryption-key-file = 'missing'", dir + "/hidden", exitOK},
+		{"encryption-key-file = 'missing'", "/run/credentials/test.service/hidden", exitOK},
+		{"", dir + "/missing", exitRefused},
 	} {
 		if err := os.WriteFile(dir+"/onced.toml", []byte(c.settings), 0o600); err != nil {
 			t.Fatal(err)

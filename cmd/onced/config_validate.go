@@ -15,6 +15,7 @@ import (
 
 	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/cmd/onced/internal/server"
+	"github.com/onced/onced/cmd/onced/internal/systemdunit"
 	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/textfile"
 )
@@ -70,6 +71,10 @@ func isNodeSetting(name string) bool {
 // isGatewayConfig reports whether more of the flags and of the file's keys fit a gateway than a node.
 // So one misplaced key is reported as that.
 func isGatewayConfig(cmd *cobra.Command, configFile string) bool {
+	if systemdunit.Environment(configFile)[envVariableName("data-dir")] != "" { // a node's unit runs this file
+		return false
+	}
+
 	lead := 0
 	count := func(name string) {
 		if gatewayserver.IsFileKey(name) {

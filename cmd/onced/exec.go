@@ -50,7 +50,7 @@ func (a *app) execCommand() *cobra.Command {
 it. The others wait, then print its recorded output and exit with its code. So does
 every later exec with the same key, until --ttl expires.
 
-Every exit code of the command is recorded and replayed (128 + N for signal N).
+The exit code of the command is recorded and replayed (128 + N for signal N).
 exec's own exit codes are 127 (command not found) and 126 (cannot be run), which
 both release the key, and 125 for any other error.
 
@@ -62,9 +62,10 @@ check for them before you resolve the key as not_applied.
 With --redrive-for, a later exec runs the command again if the key is uncertain.
 Set it only if every effect of the command goes to a receiver that deduplicates by
 $ONCED_EFFECT_ID. In such a rerun only exit code 0 is recorded; any other leaves
-the key uncertain, and exec exits with 125. With --redrive-for, no exit code is recorded
-either if exec gets SIGTERM while the command runs, or SIGTERM kills the command, as
-at a reboot. The next exec then finishes the job.
+the key uncertain, and exec exits with 125.
+
+With --redrive-for, exec records no exit code if it gets SIGTERM while the command
+runs, or if SIGTERM kills the command, as at a reboot. The next exec finishes the job.
 
 If the cluster is unavailable or refuses the API token when the command ends, exec keeps
 the outcome for two minutes, and reads --token-file again meanwhile.
@@ -296,8 +297,7 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 			return &exitError{
 				exitExecFailed,
 				fmt.Sprintf("SIGTERM interrupted the command, which may be half done, so exec did not record its %v", u.Err),
-				"to finish it, run the same command with the same key before " + u.RedriveUntil.UTC().Format(time.RFC3339) +
-					"; or " + resolve(u.Token),
+				finishByRedriveHint(u.RedriveUntil) + resolve(u.Token),
 			}
 		}
 		if child.Redriven || !child.Started {
@@ -350,6 +350,14 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 		}
 	}
 	return &exitError{exitExecFailed, sentence, hint}
+}
+
+// finishByRedriveHint begins the hint for an interrupted job. until is the last start of a redrive.
+func finishByRedriveHint(until time.Time) string {
+	if time.Now().After(until) {
+		return "the window of --redrive-for is over, so "
+	}
+	return "to finish it, run the same command with the same key before " + until.UTC().Format(time.RFC3339) + "; or "
 }
 
 // unwrapProcessStartError returns err without the program's name, which the message already has.

@@ -188,6 +188,17 @@ func TestExecLeavesAJobToItsRedriveOnlyAfterSIGTERM(t *testing.T) {
 	}
 }
 
+func TestExecOffersARedriveOnlyInItsWindow(t *testing.T) {
+	t.Parallel()
+	for left, want := range map[time.Duration]string{time.Hour: "run the same command", -time.Second: "is over"} {
+		err := &client.UncertainError{Err: errors.New("exit code 0"), RedriveUntil: time.Now().Add(left)}
+		e := asExitError(new(app).explainExecFailure(err, execOptions{}, &execchild.Child{Started: true, Terminated: true}))
+		if !strings.Contains(e.hint, want) {
+			t.Errorf("hint after SIGTERM with %v of the window left = %q, want %q in it", left, e.hint, want)
+		}
+	}
+}
+
 // A restore is played by a second cluster, which does not know the key.
 func TestExecFinishesItsCommandAfterARestore(t *testing.T) {
 	t.Parallel()

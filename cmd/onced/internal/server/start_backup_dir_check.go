@@ -29,7 +29,8 @@ func (c *Config) refuseBootstrapIfBackupDirUnwritable(ctx context.Context) error
 			c.NodeID, c.DataDir, dir, err),
 		fmt.Sprintf("check both directories with findmnt, and mount what is missing: "+
 			"if this cluster has run before, an empty start would run every key again"+
-			"\n  only if the disks are mounted and the cluster is new, make the directory writable, as with: chown %d:%d %s",
+			"\n  only if the disks are mounted and the cluster is new, make the directory writable; "+
+			"for \"permission denied\": chown %d:%d %s",
 			os.Geteuid(), os.Getegid(), cmdline.Quote(dir)),
 	}
 }
