@@ -75,7 +75,7 @@ func (s *systemdDeployment) restartGateway() {
 
 // rewritePaths moves the absolute paths of a text into machine i.
 func (s *systemdDeployment) rewritePaths(i int, text string) string {
-	return strings.NewReplacer("/etc/", s.home(i)+"/etc/", "/var/lib", s.home(i)+"/lib", "%S", s.home(i)+"/lib", "/usr/local/bin/onced", s.binary).Replace(text)
+	return strings.NewReplacer("/etc/", s.home(i)+"/etc/", "/var/lib", s.home(i)+"/lib", "%S/", s.home(i)+"/lib/", "/usr/local/bin/onced", s.binary).Replace(text)
 }
 
 // asRoot runs commands on machine i. The test stands in for systemctl, and has one user.
