@@ -23,6 +23,7 @@ go_exports() {
 	"$apidiff" -m -incompatible "$work/released.api" "$work/today.api" >changes 2> >(grep -v '^Ignoring internal' >&2)
 	# The levels are meant to rise. Nobody can import a command, or a package of tests alone.
 	printf -- '- ./fsm.%s: value changed\n' Level ClosedLevel >allowed
+	echo '- ./cluster/storage.SeeDamaged: value changed' >>allowed # it names a page of today's manual
 	printf -- "- package $module/%s: removed\n" clients/race test/clients >>allowed # tests, and a file with their package comment
 	go list -C "$released" -f '{{if or (eq .Name "main") (not .GoFiles)}}- package {{.ImportPath}}: removed{{end}}' ./... | grep . >>allowed
 	! grep -v -F -f allowed changes
