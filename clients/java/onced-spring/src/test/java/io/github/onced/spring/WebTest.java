@@ -189,7 +189,7 @@ class WebTest {
     }
 
     @ParameterizedTest
-    @CsvSource({"c-1, r-1, c-1", "'', r-1, r-1", "LONG, r-1, r-1", "KEY, r-1, r-1", "'', KEY, ''", "'', '', ''"})
+    @CsvSource({"x-1, r-1, x-1", "'', r-1, r-1", "LONG, r-1, r-1", "KEY, r-1, r-1", "'', KEY, ''", "'', '', ''"})
     void anUncertainRecordNamesItsRequest(String correlation, String request, String expected) throws Exception {
         String sent = "ada@" + key;
         HttpResponse<String> response = get(
