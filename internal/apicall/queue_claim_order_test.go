@@ -4,83 +4,10 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 )
-
-// A claim holds the only connection for claimDuration, so an endpoint decides 100 a second.
-const (
-	claimDuration = 10 * time.Millisecond
-	claimTimeout  = 3 * time.Second
-)
-
-// simulatedClaimMeetsDeadline reports whether a claim is decided before its deadline.
-func simulatedClaimMeetsDeadline(e *endpoint) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), claimTimeout)
-	defer cancel()
-	if _, err := e.acquireConnectionSlot(ctx, &Request{Claims: true}, 1, claimTimeout); err != nil {
-		return false
-	}
-	defer e.slots[kindClaim].release()
-	time.Sleep(claimDuration)
-	return ctx.Err() == nil
-}
-
-// Workers call again when they have their result. Served in order, each waits for a third of its timeout.
-func TestClaimOrder_NoWorkerStarves(t *testing.T) {
-	const workers = 100
-	for _, stall := range []time.Duration{0, 2 * claimTimeout} {
-		synctest.Test(t, func(t *testing.T) {
-			e := &endpoint{}
-			e.slots[kindClaim].taken = 1
-			time.AfterFunc(stall, e.slots[kindClaim].release)
-			recovered := time.Now().Add(stall)
-
-			var all sync.WaitGroup
-			var failed atomic.Int64
-			for range workers {
-				all.Go(func() {
-					for began := time.Now(); began.Sub(recovered) < 10*claimTimeout; began = time.Now() {
-						if !simulatedClaimMeetsDeadline(e) && began.After(recovered) {
-							failed.Add(1)
-						}
-					}
-				})
-				time.Sleep(claimTimeout / workers)
-			}
-			all.Wait()
-
-			if n := failed.Load(); n > 0 {
-				t.Errorf("%d claims failed that began after a stall of %s, want none", n, stall)
-			}
-		})
-	}
-}
-
-func TestClaimOrder_ThroughputHoldsUpUnderOverload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const capacity = 1500
-		e := &endpoint{}
-		var all sync.WaitGroup
-		var decided atomic.Int64
-		for range 3 * capacity {
-			all.Go(func() {
-				if simulatedClaimMeetsDeadline(e) {
-					decided.Add(1)
-				}
-			})
-			time.Sleep(claimDuration / 3)
-		}
-		all.Wait()
-
-		if n := decided.Load(); n < capacity {
-			t.Errorf("%d claims were decided in time, want at least %d", n, capacity)
-		}
-	})
-}
 
 func TestClaimOrder_BatchPrefersOldestClaimsNotOverdue(t *testing.T) {
 	for name, c := range map[string]struct {

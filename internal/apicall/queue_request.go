@@ -1,7 +1,6 @@
 package apicall
 
 import (
-	"container/list"
 	"context"
 	"errors"
 	"strings"
@@ -25,7 +24,8 @@ type queuedRequest struct {
 	patience    time.Duration   // how long it stays queued while nothing is decided
 	sharedTimer <-chan struct{} // closed when it needs a timer of its own
 
-	element    *list.Element    // in its unsentRequestList; nil once it has left that
+	queuePosition // in its unsentRequestList
+
 	batch      *inFlightRequest // nil while it waits
 	ends       time.Time        // when the try times out; set with batch
 	sent       bool             // a node may apply it
@@ -40,10 +40,6 @@ type queuedRequest struct {
 }
 
 func (qr *queuedRequest) size() int { return len(qr.body) + itemOverhead }
-
-func (qr *queuedRequest) isOverdue(now time.Time) bool {
-	return qr.claims && now.After(overdueAt(qr.ctx, qr.queued, qr.limit))
-}
 
 // maxQueueWait is the patience of qr, unless that would leave it no time to be sent. Patience follows
 // from the first try of a call, and each silent node halves the timeout of the next try.
