@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/internal/cmdline"
 )
 
 // addDeprecatedFlags lets run or damage take the flags that it had under onced chaos. They
@@ -20,6 +22,7 @@ func addDeprecatedFlags(cmd *cobra.Command, o *runOptions) {
 	addFlag("log-store", "has no effect: a node always keeps its log in a write-ahead log", new(string))
 	if o != nil {
 		addFlag("into", "is now --update-doc", &o.updateDoc)
+		cmdline.MarkAlias(cmd, "into", "update-doc")
 		addFlag("commit", "can be left out: the commit is read from the onced program", &o.commit)
 	}
 }

@@ -55,6 +55,14 @@ program, or else the one in PATH.`,
 		Version:       build.Read().String(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
+
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
+			warning, err := cmdline.CheckRepeatedFlags(cmd, args)
+			if warning != "" {
+				fmt.Fprintln(stderr, "onced-chaos: warning:", warning)
+			}
+			return err
+		},
 	}
 
 	root.SetVersionTemplate("{{.Name}} {{.Version}}\n")

@@ -311,6 +311,10 @@ func loadSettings(
 		}
 	}
 
+	if warning := cmd.Annotations[repeatedFlagsWarning]; warning != "" {
+		warnings = append(warnings, warning)
+	}
+
 	k := koanf.New(".")
 	if configFile != "" {
 		if err := k.Load(bomAwareConfigFile{file.Provider(configFile)}, toml.Parser()); err != nil {

@@ -8,6 +8,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/internal/cmdline"
 )
 
 // This file keeps what former releases had. All of it works, is hidden from the help,
@@ -37,6 +39,7 @@ func addDeprecatedBenchFlags(cmd *cobra.Command) {
 	names := [][2]string{{"spread", "target"}, {"storm-beside", "hot-key-clients"}}
 	for _, n := range names {
 		cmd.Flags().VarPF(cmd.Flag(n[1]).Value, n[0], "", "").Hidden = true
+		cmdline.MarkAlias(cmd, n[0], n[1])
 	}
 	cmd.PreRun = func(*cobra.Command, []string) {
 		for _, n := range names {

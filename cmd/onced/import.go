@@ -17,6 +17,7 @@ import (
 
 	"github.com/onced/onced/cmd/onced/internal/outcomefile"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/cmdline"
 )
 
 // The limits of one call of the route settle, and the number of calls at once. While a node
@@ -120,6 +121,7 @@ To settle an uncertain key, use onced resolve instead.`,
 
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&from, "from", "", "file to import, or - for standard input (required)")
+	cmdline.RefuseSecondValue(cmd, "from", "nothing was imported; run the command once for each file")
 	addNamespaceFlag(cmd, &namespace)
 	cmd.Flags().StringVar(&reason, "reason", "", "source of the outcomes, for the audit trail (default: the file name)")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the file, show counts and the first keys, and change nothing")

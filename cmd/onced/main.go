@@ -33,6 +33,7 @@ type app struct {
 	stdout  io.Writer
 	stderr  io.Writer
 	environ []string // KEY=VALUE, as os.Environ returns it
+	args    []string // the command line, without the program
 
 	logQueue *logqueue.Queue // behind stderr in a node or a gateway; otherwise nil
 
@@ -79,6 +80,7 @@ func newSignalContext() context.Context {
 func (a *app) run(ctx context.Context, args ...string) int {
 	out := &errorTrackingStdout{w: newTerminalEscapingWriter(a.stdout)}
 	mine := *a
+	mine.args = args
 	mine.stdout, mine.stderr, mine.observed = out, newTerminalEscapingWriter(a.stderr), &apicall.ObservedCluster{}
 	root := mine.rootCommand()
 	root.SetArgs(args)
@@ -116,6 +118,9 @@ clone. docs/chaos.md explains that test, and docs/README.md lists the manual.`,
 		RunE:          showHelpOrRejectSubcommand,
 
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
+			if err := a.warnOfOrRefuseRepeatedFlags(cmd); err != nil {
+				return err
+			}
 			a.warnOfIgnoredNamespaceEnv(cmd)
 			return a.refuseEmptyEndpoints(cmd, args)
 		},

@@ -84,6 +84,9 @@ See docs/keys/outage.md.`,
 	flags := cmd.Flags()
 	flags.StringVar(&in.Log.Name, "log", "", "the `FILE` with the guarded requests (required)")
 	flags.StringVar(&in.Ledger.Name, "ledger", "", "the `FILE` with the effects and their states (required)")
+	for _, name := range []string{"log", "ledger"} {
+		cmdline.RefuseSecondValue(cmd, name, "put all rows into one file, because a run with only some of them can free a key that has run")
+	}
 	flags.BoolVar(&in.Authoritative, "ledger-is-authoritative", false,
 		"no effect can exist without its row in the ledger; without this, no key gets not_applied")
 	flags.StringSliceVar(&in.Done, "done", nil,

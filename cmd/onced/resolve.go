@@ -11,6 +11,7 @@ import (
 	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/cmdline"
 )
 
 var verdicts = []string{"committed", "failed", "not_applied"}
@@ -220,6 +221,7 @@ onced reconcile writes such a file from a ledger.`,
 	flags.StringVar(&from, "from", "",
 		"resolve the keys in this file, instead of KEY: an export of onced uncertain -o csv with verdicts, "+
 			"or - for standard input")
+	cmdline.RefuseSecondValue(cmd, "from", "nothing was resolved; run the command once for each file")
 	all.addFlags(cmd)
 	client.addFlags(cmd)
 	_ = cmd.RegisterFlagCompletionFunc(verdictFlag, cobra.FixedCompletions(verdicts, cobra.ShellCompDirectiveNoFileComp))

@@ -95,7 +95,9 @@ func flagsOf(commands []command, name string) []flag {
 const commonFlagThreshold = 10
 
 func writeCommands(p *page, commands []command) {
-	p.add("# Commands", "This is what `onced COMMAND --help` prints. See also the [exit codes](errors.md#exit-codes).")
+	p.add("# Commands", "This is what `onced COMMAND --help` prints. See also the [exit codes](errors.md#exit-codes).",
+		"If you repeat a flag that does not accumulate, its last value counts, with a warning. "+
+			"A second `--from`, `--ledger` or `--log` is refused.")
 	p.table("command", "purpose")
 	common := map[flag]int{}
 	for _, c := range commands {

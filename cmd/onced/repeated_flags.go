@@ -1,0 +1,26 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/internal/cmdline"
+)
+
+// repeatedFlagsWarning is the annotation of a command that loadSettings adds to its warnings.
+const repeatedFlagsWarning = "onced_repeated_flags_warning"
+
+// warnOfOrRefuseRepeatedFlags runs before every command. The stderr of a node or a gateway is its
+// log, which may be JSON, so these log the warning with those about their settings.
+func (a *app) warnOfOrRefuseRepeatedFlags(cmd *cobra.Command) error {
+	warning, err := cmdline.CheckRepeatedFlags(cmd, a.args)
+	switch {
+	case warning == "":
+	case cmd.Name() == "server" || cmd.Name() == "gateway":
+		cmd.Annotations = map[string]string{repeatedFlagsWarning: warning}
+	default:
+		fmt.Fprintln(a.stderr, "onced: warning:", warning)
+	}
+	return err
+}
