@@ -167,7 +167,7 @@ func (p *Policy) checkKeepForeverConflict(before Policy) error {
 		return nil
 	case before.KeepForever:
 		return &FieldError{reruns[0], "rerun lets a key run again, which contradicts keepForever: " +
-			"use another namespace for such keys, or turn keepForever off"}
+			"turn keepForever off, or give only new work a namespace of its own, where the keys of this one would run again"}
 	}
 	return &FieldError{"keepForever", "contradicts " + strings.Join(reruns, ": rerun and ") +
 		": rerun, under which a key can run again: also set " + strings.Join(instead, " and ")}

@@ -199,7 +199,8 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 	case idem.CodeNamespaceNotHeld:
 		return "hold it first: onced ns hold " + subject.namespace + " --reason WHY"
 	case idem.CodeNamespaceRetired:
-		return "a deleted namespace's name cannot be reused: choose another; list namespaces with: onced ns ls"
+		return "a deleted namespace's name cannot be reused, and in another namespace its keys run again: " +
+			"use the cluster that it has moved to, or restore it (docs/repair/restore.md); choose another name only for new work"
 	case idem.CodeNamespaceNotEmpty:
 		return "let its records expire (kept keys never do), or delete them and their outcomes with it: " +
 			"onced ns rm " + subject.namespace + " --force"

@@ -197,7 +197,8 @@ var All = []*Entry{
 		Code: idem.CodeNamespaceRetired, Exit: ExitNotFound,
 		Node:   &NodeResponse{410, "Namespace retired", "namespace: it was deleted, and its name cannot be used again", 0},
 		Causes: "The namespace was deleted. Its name cannot be used again.",
-		Remedy: "Use another name.",
+		Remedy: "If it has moved, use its new cluster. If it was deleted by mistake, restore it. " +
+			"Choose another name only for new work: in another namespace, retries run again.",
 	},
 	{
 		Code: idem.CodeNamespaceNotEmpty, Exit: ExitConflict,

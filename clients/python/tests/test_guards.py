@@ -601,6 +601,7 @@ class Namespaces(unittest.TestCase):
             with self.assertLogs("onced") as logged:
                 self.assertEqual(self.post(mock.AsyncMock(return_value=7)).status, 503)
             self.assertEqual("--caller function" in str(logged.output), helps, logged.output)
+            self.assertIn("Do not move one that has served requests", str(logged.output))
 
     def test_no_probe_settles_the_attempt_of_another_caller(self):
         self.set_caller_rule("")

@@ -139,6 +139,7 @@ test("a new caller rule is recommended only if it would help", async (t) => {
     await callNamespaceApi("PUT", client.cluster.nodes.namespace, JSON.stringify({ caller }));
     assert.equal((await idempotent(client, { caller: () => 7 }, mustNotRun)(newKeyedRequest(newKey()))).status, 503);
     assert.equal(logged.at(-1).includes("--caller function"), helps, logged.at(-1));
+    assert.match(logged.at(-1), /Do not move one that has served requests/);
   }
 });
 

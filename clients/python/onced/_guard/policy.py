@@ -14,6 +14,7 @@ from .._log import warn_once
 from ..errors import Refused
 
 _REFRESH_INTERVAL = 30.0  # seconds after which a policy is read again
+_DO_NOT_MOVE = "Only a new service may take a namespace of its own. Do not move one that has served requests: its retries would run again"
 
 
 class NamespacePolicy(NamedTuple):
@@ -62,10 +63,11 @@ class Policies:
         differs = rule not in ("", self._rule)
         if foreign:
             warn_once('namespace %s names records by the caller rule "%s", so this service with "%s" would run their retries again. '
-                      "Serve it by that rule while it has such records, or use another namespace", name, foreign[0], self._rule, level=logging.ERROR)
+                      "Serve it by that rule while it has such records. %s", name, foreign[0], self._rule, _DO_NOT_MOVE, level=logging.ERROR)
         elif differs:  # beside foreign records, the command would only stop the guards that wrote them
-            warn_once('namespace %s tells callers apart by "%s", and this service by "%s". Use another namespace, or: onced ns set %s --caller %s',
-                      name, rule, self._rule, name, self._rule, level=logging.ERROR)
+            warn_once('namespace %s tells callers apart by "%s", and this service by "%s". %s. '
+                      "Serve it by the namespace's rule, or if all its guards can follow this one: onced ns set %s --caller %s",
+                      name, rule, self._rule, _DO_NOT_MOVE, name, self._rule, level=logging.ERROR)
         if foreign or differs:
             raise Refused("idempotency_unavailable", "the service and its namespace identify callers in different ways; nothing was run")
         if not rule:

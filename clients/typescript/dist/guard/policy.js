@@ -1,6 +1,7 @@
 import { Refused } from "../errors.js";
 import { now } from "../platform.js";
 const MAX_POLICY_AGE = 30_000; // ms
+const DO_NOT_MOVE = "Only a new service may take a namespace of its own. Do not move one that has served requests: its retries would run again";
 /**
  * Keeps the last policy, so that replays go on without a quorum. An old one is safe: a reserve
  * names its epoch, and is refused if the caller rule has changed.
@@ -36,10 +37,12 @@ export class PolicyCache {
         const foreign = [callerRule, ...formerRules].find((other) => !["", "none", ownRule].includes(other)), differs = callerRule && callerRule !== ownRule;
         if (foreign) {
             cluster.warn(`namespace ${name} names records by the caller rule "${foreign}", so this service with "${ownRule}" would run their retries again. `
-                + "Serve it by that rule while it has such records, or use another namespace");
+                + `Serve it by that rule while it has such records. ${DO_NOT_MOVE}`);
         }
-        if (differs && !foreign)
-            cluster.warn(`namespace ${name} identifies callers by "${callerRule}", and this service by "${ownRule}": use another namespace, or ${command}`);
+        else if (differs) {
+            cluster.warn(`namespace ${name} identifies callers by "${callerRule}", and this service by "${ownRule}". ${DO_NOT_MOVE}. `
+                + `Serve it by the namespace's rule, or if all its guards can follow this one: ${command}`);
+        }
         if (foreign || differs) {
             throw new Refused("idempotency_unavailable", "the service and its namespace identify callers in different ways; nothing was run");
         }
