@@ -383,10 +383,10 @@ unless a double run is harmless.`,
 			}
 
 			subject := errorHintSubject{verb: "ns set", namespace: name}
-			did := "changed"
 			pinned := cmd.Flags().Changed("expected-version")
 			ns := idem.Namespace{Name: name}
-			if !pinned || p.Preset != nil || policyKeepsKeysForever(p) {
+			mustRead := !pinned || p.Preset != nil || policyKeepsKeysForever(p)
+			if mustRead || p.TTL != nil || p.Retention != nil { // the former periods serve only a warning
 				r, err := client.do(cmd.Context(), a, "GET", namespaceAPIPath(name), nil, 0)
 				switch problem, _ := errors.AsType[*apicall.Refusal](err); {
 				case err == nil:
@@ -400,7 +400,7 @@ unless a double run is harmless.`,
 						p.Caller = ns.Policy.Caller // nodes up to 0.3.0 would remove it
 					}
 				case problem != nil && problem.Problem.Code == idem.CodeNamespaceNotFound:
-				default:
+				case mustRead:
 					return a.explainCallError(err, subject, client.out)
 				}
 			}
@@ -422,9 +422,15 @@ unless a double run is harmless.`,
 				return a.explainCallError(err, subject, client.out)
 			}
 			if r.Status == http.StatusCreated {
-				did = "made"
+				return a.printNamespace(r, "made", client.out)
 			}
-			return a.printNamespace(r, did, client.out)
+
+			err = a.printNamespace(r, "changed", client.out)
+			var changed idem.Namespace
+			if ns.Version != 0 && unmarshalResponse(r, &changed) == nil {
+				a.warnThatStoredKeysKeepTheirPeriods(cmd.Context(), &client, &ns, &changed)
+			}
+			return err
 		},
 	}
 

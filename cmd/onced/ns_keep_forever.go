@@ -26,20 +26,24 @@ func formatRetention(p *idem.Policy) string {
 
 // describeWhenKeysAreForgotten says when a namespace that does not keep its keys forgets one, and how to keep them.
 func describeWhenKeysAreForgotten(ns *idem.Namespace) string {
-	p := &ns.Policy
-	after, _ := idem.DurationOf(stringOrDash(p.TTL)) // a node has formatted it
-	keep := "onced ns set " + ns.Name + " --keep-forever"
-	if stringOrDash(p.OnExpired) == "rerun" {
-		keep += " --on-expired reject"
-	} else {
-		retention, _ := idem.DurationOf(stringOrDash(p.Retention))
-		after += retention
-	}
-	if stringOrDash(p.OnLeaseExpiry) == "rerun" {
-		keep += " --on-lease-expiry uncertain"
+	after := ttlPlusRetention(&ns.Policy)
+	if stringOrDash(ns.Policy.OnExpired) == "rerun" {
+		after = parsePolicyPeriod(ns.Policy.TTL)
 	}
 	return "A key is forgotten " + idem.FormatDuration(after) +
-		" after it is settled, and can then run again. To keep keys for ever: " + keep
+		" after it is settled, and can then run again. To keep keys for ever: " + keepForeverCommandLine(ns)
+}
+
+// keepForeverCommandLine returns the command that turns keepForever on, and turns off what contradicts it.
+func keepForeverCommandLine(ns *idem.Namespace) string {
+	line := "onced ns set " + ns.Name + " --keep-forever"
+	if stringOrDash(ns.Policy.OnExpired) == "rerun" {
+		line += " --on-expired reject"
+	}
+	if stringOrDash(ns.Policy.OnLeaseExpiry) == "rerun" {
+		line += " --on-lease-expiry uncertain"
+	}
+	return line
 }
 
 // keepForeverPrompt asks before keepForever makes something permanent that would otherwise end.
