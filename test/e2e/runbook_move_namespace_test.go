@@ -47,6 +47,7 @@ func TestRunbookMoveANamespace(t *testing.T) {
 	waited := time.Since(began)
 
 	m.wantWrongOrderOrClusterRefused()
+	m.wantNoDeletionWithoutAMove()
 
 	began = time.Now()
 	waiting := newUUIDv7(time.Now())
@@ -54,11 +55,19 @@ func TestRunbookMoveANamespace(t *testing.T) {
 	if out := m.followMoveSteps(4, 4); strings.Contains(out, "warning") {
 		t.Errorf("the move's diff printed a warning, want none:\n%s", out)
 	}
+	waited += time.Since(began)
+
+	m.wantOnlyCopyKept()
+
+	began = time.Now()
 	m.followMoveSteps(5, 6)
 	moved := m.startPaymentsGateway(3, asSecondAdmin, "payments-second.token")
 	m.wantResponse(moved, waiting, "charged "+waiting)
 	t.Logf("with %d further records, new keys waited %.1f s", *moveRecords, (waited + time.Since(began)).Seconds())
 
+	m.wantOnlyCopyKept()
+	m.wantBlockRefused("calling off at a first cluster that has the namespace again, as after a restore",
+		strings.ReplaceAll(m.callOffBlock(), "payments", "webhooks"))
 	m.wantBlockRefused("step 5 again, after the callers have come", stepCommands(t, movePage, 5)[0])
 	m.wantEachNamespaceInOneCluster(forgotten, moved)
 	stopCaller()
@@ -203,10 +212,35 @@ func (m *namespaceMove) wantWrongOrderOrClusterRefused() {
 	}
 }
 
+func (m *namespaceMove) callOffBlock() string {
+	return commandBlocks(m.t, movePage, "Call the move off")[0]
+}
+
+// wantNoDeletionWithoutAMove pastes step 4 for namespaces that only the first cluster can serve.
+func (m *namespaceMove) wantNoDeletionWithoutAMove() {
+	deletion := stepCommands(m.t, movePage, 4)[0]
+	m.runCommandBlocks("onced ns hold webhooks --reason moving")
+	m.wantContains(m.runCommandBlocks(strings.ReplaceAll(m.callOffBlock(), "payments", "webhooks")), "The move is off.")
+	m.wantBlockRefused("step 4 after the move was called off", strings.ReplaceAll(deletion, "payments", "webhooks"))
+
+	m.runCommandBlocks("onced ns set late; onced ns hold late --reason moving; onced backup save late.onced")
+	m.wantBlockRefused("step 4 for a namespace that the second cluster lacks",
+		strings.NewReplacer("payments", "late", "move.onced", "late.onced").Replace(deletion))
+}
+
+// wantOnlyCopyKept pastes step 4 after the deletion. No diff may run, because its warning would call the move off.
+func (m *namespaceMove) wantOnlyCopyKept() {
+	if out := m.followMoveSteps(4, 4); !strings.HasPrefix(out, "Step 4 is already done") {
+		m.t.Errorf("step 4 again printed this, want only that it is done:\n%s", out)
+	}
+	m.wantBlockRefused("calling off after the deletion", m.callOffBlock())
+}
+
 func (m *namespaceMove) wantBlockRefused(mistake, pasted string) {
 	m.t.Helper()
-	if out := m.runOnAdminMachine("set +e\n" + pasted + "echo exit $?"); !strings.HasSuffix(out, "exit 1\n") {
-		m.t.Fatalf("%s: got this output, want exit 1:\n%s", mistake, out)
+	if out := m.runOnAdminMachine("set +e\n" + pasted + "echo exit $?"); !strings.HasSuffix(out, "exit 1\n") &&
+		!strings.HasSuffix(out, "exit 4\n") {
+		m.t.Fatalf("%s: got this output, want exit 1, or 4 for a missing namespace:\n%s", mistake, out)
 	}
 }
 
