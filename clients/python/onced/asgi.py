@@ -31,6 +31,7 @@ from ._guard.dependencies import ends_after_response
 from ._guard.environ import cut
 from ._guard.escapes import note_asgi, watched_scope
 from ._guard.messages import GUARD, TTL, named
+from ._guard.method_field import MethodFieldCheck
 from .client import AsyncOnced
 from .errors import Refused, _note
 from .web import Guard, Headers, Request, Response
@@ -56,6 +57,9 @@ class Idempotent:
             return await self._app(scope, receive, send)  # type: ignore[no-any-return]
         headers, prefix = _decoded(scope["headers"]), scope.get("root_path") or getattr(self._app, "root_path", "") or ""
         if not self._guard.guards(scope["method"], scope["path"], bool(self._guard.key_header.lines(headers)), prefix=prefix, headers=lambda: headers):
+            check = self._guard.method_field_check(scope["method"], scope["path"], lambda: headers, prefix=prefix)
+            if check:
+                return await self._pass_unless_refused(check, scope, receive, send)
             search = self._guard.search(scope["method"], scope["path"], scope.get("query_string", b""), prefix=prefix)
             return await self._app(scope, search.receiver(receive) if search else receive, send)  # type: ignore[no-any-return]
         try:
@@ -88,6 +92,25 @@ class Idempotent:
         finally:
             run.sent.set()
         await run.ended()
+
+    async def _pass_unless_refused(self, check: MethodFieldCheck, scope: Message, receive: Callable[[], Any], send: Callable[[Message], Any]) -> None:
+        responding = False
+
+        async def send_unless_refused(message: Message) -> None:
+            nonlocal responding
+            if responding or not check.refusal:
+                responding = True
+                await send(message)
+
+        try:
+            check.check_urlencoded(scope.get("query_string", b"").decode("latin-1"))
+            await self._app(scope, await check.checked_receive(receive, self._guard.max_body) if check.is_form else receive, send_unless_refused)
+        except Exception:
+            if responding or not check.refusal:
+                raise
+        if check.refusal and not responding:
+            with contextlib.suppress(OSError):  # the caller may be gone
+                await _give(self._guard.refuse(check.refusal, _decoded(scope["headers"])), send)
 
     async def _read(self, receive: Callable[[], Any], length: str) -> bytes:
         body = bytearray()

@@ -32,6 +32,7 @@ from django.utils.module_loading import import_string
 from ._guard import environ
 from ._guard.escapes import note_escape
 from ._guard.messages import GUARD, named
+from ._guard.method_field import MethodFieldCheck
 from ._guard.stray import MOST_SEARCHED
 from ._nodes import nodes_of
 from ._tx import isolated
@@ -73,6 +74,9 @@ class Idempotent:
         meta, prefix = request.META, request.path.removesuffix(request.path_info) if request.path.endswith(request.path_info) else ""
         prefix = prefix or meta.get("SCRIPT_NAME", "")
         if not self._guard.guards(request.method, request.path, self._guard.key_header.variable in meta, prefix=prefix, headers=lambda: environ.headers_of(meta)):
+            check = self._guard.method_field_check(request.method, request.path, lambda: environ.headers_of(meta), prefix=prefix)
+            if check:
+                return self._pass_unless_refused(check, request)
             search = self._guard.search(request.method, request.path, meta.get("QUERY_STRING", "").encode("latin-1", "replace"), prefix=prefix)
             if search:
                 search.feed(_small_body(request))
@@ -115,6 +119,18 @@ class Idempotent:
             given.setdefault(name, value)
         return given
 
+    def _pass_unless_refused(self, check: MethodFieldCheck, request: Any) -> Any:
+        try:
+            check.check_urlencoded(request.META.get("QUERY_STRING", ""))
+            if check.is_form:
+                _check_form(check, request, self._guard.max_body)
+            response = self._get_response(request)
+            if check.refusal:  # Django has made an error page of it
+                raise check.refusal
+        except Refused as e:
+            return _response(self._guard.refuse(e, environ.headers_of(request.META)))
+        return response
+
     def process_exception(self, request: Any, exception: BaseException) -> None:
         _note(exception)
         note_escape(exception, getattr(request.resolver_match, "func", None))
@@ -122,6 +138,21 @@ class Idempotent:
 
 def _session_is_modified(request: Any) -> bool:
     return bool(getattr(getattr(request, "session", None), "modified", False))
+
+
+def _check_form(check: MethodFieldCheck, request: Any, held_back: int) -> None:
+    """Is never the first to read request.POST: the view could then neither read the body nor choose its upload handlers."""
+    if hasattr(request, "_body"):
+        check.check_chunk(request.body, last=True)
+    elif request._read_started:
+        for name, values in request.POST.lists():
+            for value in values:
+                check.check_field(name, value)
+    else:
+        length = environ.length_of(request.META)
+        request._stream = check.checked_input(request._stream, length, held_back)
+        if length and "wsgi.input" in request.META:
+            request.META["wsgi.input"] = request._stream
 
 
 def _small_body(request: Any) -> bytes:

@@ -17,12 +17,14 @@ from typing import Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, S
 from urllib.parse import unquote
 
 from . import _span
+from ._current import _attempt
 from ._given import check_client
 from ._guard import answers, stray, thrown
 from ._guard.digest import compares_host, digested, formerly_digested
 from ._guard.escapes import Early, Escaped
 from ._guard.key_header import KeyHeader
 from ._guard.messages import GUARD, KEY, OMITTED, OVERRIDES, RECORD, TTL, Headers, Request, Response, as_utf8, correlation_of, header_name
+from ._guard.method_field import MethodFieldCheck
 from ._guard.naming import identity_of, is_credential, names_of, sent_keys
 from ._guard.policy import Policies
 from ._guard.problems import problem
@@ -57,7 +59,7 @@ class Guard:
     paths: prefixes of the guarded paths, with or without the prefix that the application is mounted
         at. They may end in ``*``, and ``{id}``, ``:id``, ``<id>`` or ``[id]`` is any segment or
         a part of one. Default: all paths.
-    methods: the guarded methods.
+    methods: the guarded methods. Without POST, a POST whose ``_method`` names one of them is refused.
     key_required: whether a request without a key is refused. Otherwise it passes unguarded.
     key_header: the request header that carries the key.
     ttl: how long an answer is replayed.
@@ -132,6 +134,16 @@ class Guard:
         if name:
             self._routes.warn(method.upper(), path, name, remedy, "query parameter")
         return stray.Search(lambda field: self._routes.warn(method.upper(), path, field, remedy, "field"))
+
+    def method_field_check(self, method: str, path: str, headers: Callable[[], Headers], *, prefix: str = "") -> Optional[MethodFieldCheck]:
+        """Is for a request that is not guarded. Returns a check if _method could make a guarded one of it."""
+        if method.upper() != "POST":
+            return None
+        lines = headers()
+        if GUARD in dict(lines) and _attempt.get(None) is not None:  # an outer guard has claimed it
+            return None
+        methods = self._routes.methods_guarded_without_post(path, prefix, bool(self.key_header.lines(lines)))
+        return MethodFieldCheck(methods, dict(lines).get("Content-Type", "")) if methods else None
 
     def refuse(self, error: Error, headers: Optional[Headers] = None) -> Response:
         """Returns the answer for a request with these headers that is not run."""

@@ -20,9 +20,10 @@ import io
 from typing import Any, Callable, Dict, Iterable, Iterator, Optional, Union
 from urllib.parse import quote
 
-from ._guard.environ import headers_of, read, replace, sent_path
+from ._guard.environ import headers_of, length_of, read, replace, sent_path
 from ._guard.escapes import watch_flask
 from ._guard.messages import named
+from ._guard.method_field import MethodFieldCheck
 from ._guard.routes import PATH_SAFE
 from ._guard.stray import SearchedInput
 from ._log import log
@@ -46,6 +47,9 @@ class Idempotent:
         prefix = environ.get("SCRIPT_NAME", "")
         method, path = environ["REQUEST_METHOD"], prefix + environ.get("PATH_INFO", "")
         if not self._guard.guards(method, path, self._guard.key_header.variable in environ, prefix=prefix, headers=lambda: headers_of(environ)):
+            check = self._guard.method_field_check(method, path, lambda: headers_of(environ), prefix=prefix)
+            if check:
+                return self._pass_unless_refused(check, environ, start_response)
             search = self._guard.search(method, path, environ.get("QUERY_STRING", "").encode("latin-1", "replace"), prefix=prefix)
             if search and "wsgi.input" in environ:
                 environ["wsgi.input"] = SearchedInput(environ["wsgi.input"], search)
@@ -78,6 +82,29 @@ class Idempotent:
         except BaseException:
             app.close()
             raise
+
+    def _pass_unless_refused(self, check: MethodFieldCheck, environ: Dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        def start_unless_refused(*head: Any, **more: Any) -> Any:
+            if check.refusal:  # the application has made an error page of it
+                raise check.refusal
+            return start_response(*head, **more)
+
+        def refuse(refusal: Refused) -> Iterable[bytes]:
+            return _Run(self._app).give(self._guard.refuse(refusal, headers_of(environ)), start_response)
+
+        try:
+            check.check_urlencoded(environ.get("QUERY_STRING", ""))
+            if check.is_form and (length_of(environ) or environ.get("wsgi.input_terminated")):
+                environ["wsgi.input"] = check.checked_input(environ["wsgi.input"], length_of(environ), self._guard.max_body)
+        except Refused as e:
+            return refuse(e)
+
+        try:
+            return self._app(environ, start_unless_refused)  # type: ignore[no-any-return]
+        except Exception:
+            if not check.refusal:
+                raise
+            return refuse(check.refusal)
 
 
 class _Run:

@@ -16,6 +16,10 @@ PATH_SAFE = "/:@!$&'()*+,;=~"  # what a path may have without escapes
 
 _PLACEHOLDER = re.compile(r"(\{[^/]+?\}+|<[^/>]+>|(?<=/)\[\[\.\.\.[^/\[\]]+\]\]$|\[[^/\[\]]+\]|(?<=/):\w+|\*)")
 MAX_WARNINGS = 200
+#: those of IANA's registry, and PURGE
+_KNOWN_METHODS = """ACL BASELINE-CONTROL BIND CHECKIN CHECKOUT CONNECT COPY DELETE GET HEAD LABEL LINK LOCK MERGE MKACTIVITY MKCALENDAR
+    MKCOL MKREDIRECTREF MKWORKSPACE MOVE OPTIONS ORDERPATCH PATCH POST PRI PROPFIND PROPPATCH PURGE PUT QUERY REBIND REPORT
+    SEARCH TRACE UNBIND UNCHECKOUT UNLINK UNLOCK UPDATE UPDATEREDIRECTREF VERSION-CONTROL""".split()
 
 
 class PathPrefixMatcher:
@@ -25,6 +29,7 @@ class PathPrefixMatcher:
         patterns = ["(?!)"]
         self.with_stray_bracket: List[str] = []  #: prefixes with a bracket that belongs to no placeholder
         self._padded: List[str] = []  # prefixes with white space around a segment
+        self._with_variable: List[str] = []
         for prefix in prefixes:
             if not isinstance(prefix, str):
                 raise TypeError(f'paths: {prefix!r} is no text such as "/payments/"')
@@ -33,6 +38,8 @@ class PathPrefixMatcher:
                 self.with_stray_bracket.append(prefix)
             if _strip_spaces_around_segments(prefix) != prefix:
                 self._padded.append(prefix)
+            if "${" in prefix:
+                self._with_variable.append(prefix)
             pieces[::2] = map(re.escape, pieces[::2])
             pieces[1::2] = (".*" if p.startswith(("<path:", "[...", "[[...")) or p.endswith(":path}") else "[^/]+" for p in pieces[1::2])
             end = r"(?:/|\Z)" if whole_segments and not prefix.endswith(("/", "*")) else ""
@@ -42,6 +49,8 @@ class PathPrefixMatcher:
     def warn_of_stray_brackets_or_spaces(self) -> None:
         for prefix in self.with_stray_bracket:
             warn_once("the path %s has a bracket that belongs to no placeholder such as {id}, so it matches only that very text", prefix)
+        for prefix in self._with_variable:
+            warn_once("${...} is not replaced in the path %s: write the variable's value, or for a placeholder, {id} without the $", prefix)
         for prefix in self._padded:
             warn_once("the path %r matches only requests that have its white space too: write %r", prefix, _strip_spaces_around_segments(prefix))
 
@@ -74,6 +83,8 @@ class Routes:
         self._paths, self._lowercase_paths = PathPrefixMatcher(paths), PathPrefixMatcher(p.lower() for p in paths)
         self._paths_without_final_slash = PathPrefixMatcher((p.lower().rstrip("/") for p in paths if p.endswith("/")), whole_segments=True)
         self._warned: Set[str] = set()
+        for method in sorted(named.difference(_KNOWN_METHODS, ("*", "ALL", ""))):
+            warn_once("methods has the unknown method %r: unless your service has such a method, write POST, PUT, PATCH or DELETE", method)
         self._paths.warn_of_stray_brackets_or_spaces()
 
     def cover(self, method: str, path: str, prefix: str) -> bool:
@@ -85,6 +96,12 @@ class Routes:
         spellings = {s for p in path_spellings_for_matching(path, prefix) for s in (p.lower(), posixpath.normpath(p.lower()))}
         return any(m.strip().upper() in self._methods for m in methods) and (
             self._lowercase_paths.matches_any_spelling(spellings) or self._paths_without_final_slash.matches_any_spelling(spellings))
+
+    def methods_guarded_without_post(self, path: str, prefix: str, keyed: bool) -> Set[str]:
+        """Returns the methods that are guarded on a path, unless POST is one of them."""
+        if "POST" in self._methods:
+            return set()
+        return {m for m in self._methods if m and (self.cover(m, path, prefix) or keyed and self.may_cover([m], path, prefix))}
 
     def warn(self, method: str, path: str, header: str, remedy: str, kind: str = "header") -> None:
         """Warns once for each route and header that a key has no effect."""
