@@ -15,6 +15,7 @@
 import { concat } from "./bytes.js";
 import { Guard, Served } from "./guard/guard.js";
 import { Fields, Outgoing, declaredLength, hasBody, header, headerName, withOuter, without } from "./guard/message.js";
+import type { MethodFieldCheck } from "./guard/methodfield.js";
 import { cutBody, tooLarge } from "./guard/problem.js";
 import { FOR_THE_GUARD } from "./guard/record.js";
 import type { Rules } from "./guard/rules.js";
@@ -53,9 +54,22 @@ export function idempotent<R extends Request, A extends unknown[]>(
     const url = new URL(request.url), headers = running.get(request) ?? fieldsOf(request.headers), hono = more.find(isHono);
     if (!header(headers, "Host")) headers.push(["Host", url.host]);
     const head = { method: request.method, path: url.pathname, query: url.search.slice(1), host: url.host, headers };
+    const give = (answer: Outgoing): Response => response({ ...answer, headers: withOuter(outerHeadersOf(hono), answer.headers) });
     if (!guard.covers(head)) {
-      if (guard.guards(head.method, true)) void beginningOf(request).then((body) => guard.search(head, body));
-      return handler(request, ...more);
+      if (guard.guards(head.method, true)) void beginningOf(request, MOST_SEARCHED).then((body) => guard.search(head, body));
+      const check = guard.methodFieldCheck(head, request);
+      if (!check) return handler(request, ...more);
+
+      check.checkUrlEncoded(head.query);
+      const checked = check.isForm ? await withCheckedForm(request, check, guard.maxBody) : request;
+      if (hono?.req.raw === request) hono.req.raw = checked;
+      try {
+        const passed = check.refusal ? undefined : await handler(checked, ...more);
+        if (!check.refusal) return passed!;
+      } catch (e) {
+        if (!check.refusal) throw e;
+      }
+      return give(guard.refuse(check.refusal, headers).answer);
     }
     let first!: Response, answer!: Outgoing, thrown: unknown, ran: Run | undefined;
     const handle = (run: Run): Promise<Outgoing> => withChanges(request, run, async (changed) => {
@@ -76,7 +90,7 @@ export function idempotent<R extends Request, A extends unknown[]>(
     }).finally(() => running.delete(request));
     const served: Served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => guard.refuse(e, headers));
     if (ran) ran.route = undefined; // the map of runs would keep the request alive until a full collection
-    if ("answer" in served) return response({ ...served.answer, headers: withOuter(outerHeadersOf(hono), served.answer.headers) });
+    if ("answer" in served) return give(served.answer);
     if (thrown) throw thrown;
     if (first.status < 200) return first;
     const own = without(answer.headers, [...FOR_THE_GUARD, ...served.first.map(([name]) => name)]);
@@ -88,14 +102,35 @@ export function idempotent<R extends Request, A extends unknown[]>(
 const isHttpException = (error: unknown): boolean => typeof (error as { getResponse?: unknown }).getResponse === "function";
 
 /** Returns the beginning of a body if it can be read, and leaves all of it to the handler. */
-async function beginningOf(request: Request): Promise<Uint8Array | undefined> {
+async function beginningOf(request: Request, enough: number): Promise<Uint8Array | undefined> {
   try {
-    const copy = request.clone().body, body = await read(copy, MOST_SEARCHED);
+    const copy = request.clone().body, body = await read(copy, enough);
     copy?.cancel().catch(() => undefined);
     return body;
   } catch {
     return undefined;
   }
+}
+
+/** Checks a form. If it is over the limit, returns a copy of the request, whose body fails at a refused field. */
+async function withCheckedForm<R extends Request>(request: R, check: MethodFieldCheck, limit: number): Promise<R> {
+  const start = await beginningOf(request, limit + 1);
+  if (start) check.checkChunk(start, start.length <= limit);
+  if (!start || start.length <= limit || check.refusal) return request;
+
+  check.rewind();
+  let reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
+  const body = new ReadableStream<Uint8Array>({
+    async pull(stream) {
+      const { done, value } = await (reader ??= request.body!.getReader()).read();
+      check.checkChunk(value ?? new Uint8Array(), done);
+      if (check.refusal) throw check.refusal;
+      return done ? stream.close() : stream.enqueue(value);
+    },
+    cancel: (reason) => reader?.cancel(reason),
+  }, { highWaterMark: 0 }); // a framework that has kept the original can still read that
+  const { url, method, headers, signal } = request;
+  return new (request.constructor as typeof Request)(url, { method, headers, signal, body, duplex: "half" } as RequestInit) as R;
 }
 
 const fieldsOf = (headers: Headers): Fields => Array.from(headers, ([name, value]) => [headerName(name), value]);

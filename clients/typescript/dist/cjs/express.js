@@ -37,7 +37,8 @@ function idempotent(client, rules) {
         if (!guard.guards(request.method, request.headers[keyHeader] !== undefined) && !guard.covers(head)) {
             if (guard.guards(request.method, true))
                 response.once("close", () => guard.search(head, request.body)); // when its parser has run
-            return next();
+            const check = guard.methodFieldCheck(head, request);
+            return check ? void passUnlessRefused(guard, check, head, request, response, next).catch(next) : next();
         }
         if (rules.redriveFor !== undefined && !request.route && !request.baseUrl) {
             return next(new TypeError("onced: redriveFor would run every handler again: use it on the routes that pass the effect id on, as in app.post(path, idempotent(...), handler)"));
@@ -45,6 +46,46 @@ function idempotent(client, rules) {
         passed.add(request); // it may be mounted on both the application and a route
         serve(guard, head, request, response, next).catch(next);
     };
+}
+async function passUnlessRefused(guard, check, head, request, response, next) {
+    const refuse = (error) => send(response, guard.refuse(error, head.headers).answer);
+    check.checkUrlEncoded(head.query);
+    if (check.isForm)
+        check.checkParsed(request.body);
+    if (check.isForm && (0, nodebody_js_1.canPeek)(request) && (Number(request.headers["content-length"]) > 0 || request.headers["transfer-encoding"])) {
+        response.once("finish", () => request.resume()); // Node discards only a body that nobody has touched
+        try {
+            check.checkChunk(await (0, nodebody_js_1.peekBody)(request, guard.maxBody), request.complete);
+        }
+        catch (e) {
+            return refuse(e);
+        }
+        if (!request.complete && !check.refusal)
+            checkRestOfForm(check, request, response, refuse);
+    }
+    return check.refusal ? refuse(check.refusal) : next();
+}
+/** Checks each chunk before it enters the stream. To the application, a refusal looks like a hang-up in the middle of the body. */
+function checkRestOfForm(check, request, response, refuse) {
+    const { push } = request;
+    (0, platform_js_1.override)(request, "push", (chunk) => {
+        check.checkChunk(chunk ?? new Uint8Array(), !chunk);
+        if (!check.refusal)
+            return push.call(request, chunk);
+        if (chunk)
+            return true; // discarded: closing a socket with unread bytes can lose the response
+        if (response.headersSent)
+            request.destroy(check.refusal);
+        else {
+            response.once("close", () => request.destroy(check.refusal));
+            response.setHeader("Connection", "close");
+            refuse(check.refusal);
+            // The application's own error page must not throw.
+            for (const name of ["setHeader", "appendHeader", "removeHeader", "writeHead"])
+                (0, platform_js_1.override)(response, name, () => response);
+        }
+        return false;
+    });
 }
 async function serve(guard, head, request, response, next) {
     asDictionary(request);

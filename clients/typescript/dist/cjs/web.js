@@ -45,10 +45,27 @@ function idempotent(client, rules, handler) {
         if (!(0, message_js_1.header)(headers, "Host"))
             headers.push(["Host", url.host]);
         const head = { method: request.method, path: url.pathname, query: url.search.slice(1), host: url.host, headers };
+        const give = (answer) => response({ ...answer, headers: (0, message_js_1.withOuter)(outerHeadersOf(hono), answer.headers) });
         if (!guard.covers(head)) {
             if (guard.guards(head.method, true))
-                void beginningOf(request).then((body) => guard.search(head, body));
-            return handler(request, ...more);
+                void beginningOf(request, stray_js_1.MOST_SEARCHED).then((body) => guard.search(head, body));
+            const check = guard.methodFieldCheck(head, request);
+            if (!check)
+                return handler(request, ...more);
+            check.checkUrlEncoded(head.query);
+            const checked = check.isForm ? await withCheckedForm(request, check, guard.maxBody) : request;
+            if (hono?.req.raw === request)
+                hono.req.raw = checked;
+            try {
+                const passed = check.refusal ? undefined : await handler(checked, ...more);
+                if (!check.refusal)
+                    return passed;
+            }
+            catch (e) {
+                if (!check.refusal)
+                    throw e;
+            }
+            return give(guard.refuse(check.refusal, headers).answer);
         }
         let first, answer, thrown, ran;
         const handle = (run) => withChanges(request, run, async (changed) => {
@@ -74,7 +91,7 @@ function idempotent(client, rules, handler) {
         if (ran)
             ran.route = undefined; // the map of runs would keep the request alive until a full collection
         if ("answer" in served)
-            return response({ ...served.answer, headers: (0, message_js_1.withOuter)(outerHeadersOf(hono), served.answer.headers) });
+            return give(served.answer);
         if (thrown)
             throw thrown;
         if (first.status < 200)
@@ -86,15 +103,37 @@ function idempotent(client, rules, handler) {
 /** Reports whether an error is Hono's HTTPException, or another that Hono takes for a response. */
 const isHttpException = (error) => typeof error.getResponse === "function";
 /** Returns the beginning of a body if it can be read, and leaves all of it to the handler. */
-async function beginningOf(request) {
+async function beginningOf(request, enough) {
     try {
-        const copy = request.clone().body, body = await read(copy, stray_js_1.MOST_SEARCHED);
+        const copy = request.clone().body, body = await read(copy, enough);
         copy?.cancel().catch(() => undefined);
         return body;
     }
     catch {
         return undefined;
     }
+}
+/** Checks a form. If it is over the limit, returns a copy of the request, whose body fails at a refused field. */
+async function withCheckedForm(request, check, limit) {
+    const start = await beginningOf(request, limit + 1);
+    if (start)
+        check.checkChunk(start, start.length <= limit);
+    if (!start || start.length <= limit || check.refusal)
+        return request;
+    check.rewind();
+    let reader;
+    const body = new ReadableStream({
+        async pull(stream) {
+            const { done, value } = await (reader ??= request.body.getReader()).read();
+            check.checkChunk(value ?? new Uint8Array(), done);
+            if (check.refusal)
+                throw check.refusal;
+            return done ? stream.close() : stream.enqueue(value);
+        },
+        cancel: (reason) => reader?.cancel(reason),
+    }, { highWaterMark: 0 }); // a framework that has kept the original can still read that
+    const { url, method, headers, signal } = request;
+    return new request.constructor(url, { method, headers, signal, body, duplex: "half" });
 }
 const fieldsOf = (headers) => Array.from(headers, ([name, value]) => [(0, message_js_1.headerName)(name), value]);
 /** Returns the response headers that Hono's outer middleware has set so far. */

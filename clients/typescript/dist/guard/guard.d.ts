@@ -1,5 +1,6 @@
 import type { Client } from "../index.js";
 import { Fields, Incoming, Outgoing } from "./message.js";
+import { MethodFieldCheck } from "./methodfield.js";
 import { Rules } from "./rules.js";
 import { Run } from "./run.js";
 import { CookieAndCredentialWarner } from "./sessions.js";
@@ -29,6 +30,8 @@ export declare class Guard<R> {
     guards(method: string, keyed: boolean): boolean;
     /** Like guards, but it also reads method overrides, and warns if a key has no effect. */
     covers(request: Omit<Incoming, "body">): boolean;
+    /** Returns a check for a request that is not covered, if _method could make a guarded one of it and no outer guard has claimed it. */
+    methodFieldCheck({ method, headers }: Omit<Incoming, "body">, of: unknown): MethodFieldCheck | undefined;
     /** Warns of a key in the query or body of a request that has passed for lack of one. `body` is text, bytes or parsed. */
     search(request: Omit<Incoming, "body">, body: unknown): void;
     /** Returns the response for the refusal of a request with these headers. Any other error is thrown on. */

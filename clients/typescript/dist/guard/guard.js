@@ -7,12 +7,13 @@ import { warnings } from "../warnings.js";
 import { hostForDigest, requestDigestInput, legacyRequestDigestInput } from "./digest.js";
 import { decompressUnlessAccepted, acceptsEncoding } from "./encoding.js";
 import { METHOD_OVERRIDE_HEADERS, header, headerValues } from "./message.js";
+import { MethodFieldCheck } from "./methodfield.js";
 import { readOrCreateCorrelationId, identityLooksLikeCredential } from "./correlation.js";
 import { httpOperationName, operationsForPathSpellings, redirectTargetPath, isEquivalentPath } from "./operation.js";
 import { PolicyCache } from "./policy.js";
 import { problemResponse, tooLarge } from "./problem.js";
 import { OMITTED_HEADER, buildReplayResponse } from "./record.js";
-import { validateGuardOptions, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
+import { KNOWN_METHODS, validateGuardOptions, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
 import { Run, runOfRequest } from "./run.js";
 import { deriveKeysAndCredentialHashes, requireCallerIdentity, keyHeaderAsLatin1AndUtf8 } from "./sender.js";
 import { CookieAndCredentialWarner } from "./sessions.js";
@@ -35,6 +36,10 @@ export class Guard {
         this.maxBody = rules.maxBody ?? 1 << 20;
         this.keyHeader = keyHeaderName(rules);
         this.methods = guardedMethods(rules);
+        for (const method of this.methods) {
+            if (method && !KNOWN_METHODS.includes(method))
+                this.warn(`methods has the unknown method ${method}: unless your service has such a method, write POST, PUT, PATCH or DELETE`);
+        }
         this.statuses = new HttpStatusRules(rules.uncertainStatuses, this.warn);
         this.cluster = client.cluster.within(DECISION_TIMEOUT);
         this.policyCache = new PolicyCache(this.cluster, rules.caller === "none" ? "none" : "function");
@@ -61,6 +66,12 @@ export class Guard {
             this.warn(`${method} ${request.path.slice(0, 200)} overrides its method, has no key, and is not guarded: add ${method} to methods`, `override ${method}`);
         warnIfUnguardedHasKey(request, this.keyHeader, this.guards(method, true), this.warn);
         return false;
+    }
+    /** Returns a check for a request that is not covered, if _method could make a guarded one of it and no outer guard has claimed it. */
+    methodFieldCheck({ method, headers }, of) {
+        if (method.toUpperCase() !== "POST" || this.methods.includes("POST") || runOfRequest(of))
+            return undefined;
+        return new MethodFieldCheck(this.methods, header(headers, "Content-Type"), this.warn);
     }
     /** Warns of a key in the query or body of a request that has passed for lack of one. `body` is text, bytes or parsed. */
     search(request, body) {

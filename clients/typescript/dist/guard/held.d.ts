@@ -12,6 +12,7 @@ export interface NodeResponse extends Record<"write" | "end" | "writeHead" | "fl
     /** The lines that addTrailers has made. */
     readonly _trailer?: string;
     readonly destroyed: boolean;
+    readonly headersSent?: boolean;
     readonly socket: {
         destroy: Method;
     } | null;

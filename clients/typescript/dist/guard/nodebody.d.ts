@@ -1,5 +1,5 @@
 import type { Incoming } from "./message.js";
-declare const BYTES: unique symbol, KEPT: unique symbol;
+declare const BYTES: unique symbol, KEPT: unique symbol, PUT_BACK: unique symbol;
 /** What is used of Node's Socket. */
 interface NodeSocket {
     /** How many bodies are kept on it: requests can be pipelined. */
@@ -14,6 +14,8 @@ export interface NodeRequest {
     body?: unknown;
     /** What an earlier guard has read. */
     [BYTES]?: Uint8Array;
+    /** How many bytes a guard has read and put back. */
+    [PUT_BACK]?: number;
     /** Whether a guard keeps the body. */
     [KEPT]?: boolean;
     readonly socket?: NodeSocket;
@@ -26,6 +28,7 @@ export interface NodeRequest {
     readonly readableLength: number;
     read(): Uint8Array;
     unshift(bytes: Uint8Array): void;
+    push(bytes: Uint8Array | null): boolean;
     resume(): unknown;
     destroy(error?: unknown): unknown;
     on(event: string, listener: () => void): unknown;
@@ -43,4 +46,8 @@ export declare const bodyLost: (request: NodeRequest) => boolean;
  */
 export declare function keepBody(request: NodeRequest, answer: Promise<unknown>): void;
 export declare function bodyOf(request: NodeRequest, limit: number): Promise<Pick<Incoming, "body" | "json">>;
+/** Reports whether the stream still has the body from its first byte. */
+export declare const canPeek: (request: NodeRequest) => boolean;
+/** Reads the body until it is whole or over the limit, and puts it back before the stream ends. */
+export declare function peekBody(request: NodeRequest, limit: number): Promise<Uint8Array>;
 export {};

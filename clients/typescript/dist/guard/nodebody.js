@@ -6,7 +6,7 @@ import { override, sleep } from "../platform.js";
 import { isNonArrayObject } from "../tags.js";
 import { messageOf } from "../warnings.js";
 import { cutBody, tooLarge } from "./problem.js";
-const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept");
+const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept"), PUT_BACK = Symbol.for("onced.putBack");
 /**
  * Reports whether a body that was put back can no longer reach its parser. Those of Express 5 skip
  * it as soon as the socket has ended, which is before the request is destroyed.
@@ -57,10 +57,13 @@ export async function bodyOf(request, limit) {
         return { body: request[BYTES] };
     if (ArrayBuffer.isView(body))
         return { body: body };
-    if (request.readableEnded === false && !request.readableDidRead && !request.readableFlowing && !request.readableEncoding) {
+    if (canPeek(request)) {
         if (length > limit)
             throw tooLarge(limit);
-        return { body: (request[BYTES] = await peekWholeBody(request, limit)) };
+        const bytes = await peekBody(request, limit);
+        if (bytes.length > limit)
+            throw tooLarge(limit);
+        return { body: (request[BYTES] = bytes) };
     }
     if (request.complete === false && request.destroyed)
         throw cutBody();
@@ -88,10 +91,14 @@ function isBodyFullyParsed(request) {
     // The parsers of Express 4 leave {}, and no _body, if they skip a body. Those of Express 5 leave undefined.
     return /json/i.test(type) && (Boolean(headers["content-encoding"]) || !(Number(headers["content-length"]) >= '{"a":1}'.length));
 }
-/** Reads the whole body, and puts it back before the stream ends. */
-async function peekWholeBody(request, limit) {
-    if (request.headers["transfer-encoding"])
-        await sleep(0); // it may be empty, and then listening would end it
+/** Reports whether the stream still has the body from its first byte. */
+export const canPeek = (request) => request.readableEnded === false && !request.readableFlowing && !request.readableEncoding &&
+    (!request.readableDidRead || request.readableLength >= (request[PUT_BACK] ?? Infinity));
+/** Reads the body until it is whole or over the limit, and puts it back before the stream ends. */
+export async function peekBody(request, limit) {
+    // A chunked body may be empty, and then listening would end it. After a peek, Node must first see that its listener is gone.
+    if (request.headers["transfer-encoding"] || request[PUT_BACK])
+        await sleep(0);
     if (request.destroyed)
         throw cutBody();
     if (request.complete && !request.readableLength && !request.headers["content-length"])
@@ -111,10 +118,9 @@ async function peekWholeBody(request, limit) {
             request.off("close", readAvailableChunks);
             if (request.destroyed)
                 return reject(cutBody());
-            if (size > limit)
-                return reject(tooLarge(limit));
             const bytes = concat(parts);
             request.unshift(bytes);
+            request[PUT_BACK] = size;
             resolve(bytes);
         };
         request.on("readable", readAvailableChunks);

@@ -1,6 +1,10 @@
 import { ms } from "../duration.js";
 import { HEADER_NAME, headerName } from "./message.js";
 export const MUTATING_METHODS = ["POST", "PUT", "PATCH", "DELETE"];
+/** Those of IANA's registry, and PURGE. */
+export const KNOWN_METHODS = `ACL BASELINE-CONTROL BIND CHECKIN CHECKOUT CONNECT COPY DELETE GET HEAD LABEL LINK LOCK MERGE MKACTIVITY MKCALENDAR
+  MKCOL MKREDIRECTREF MKWORKSPACE MOVE OPTIONS ORDERPATCH PATCH POST PRI PROPFIND PROPPATCH PURGE PUT QUERY REBIND REPORT
+  SEARCH TRACE UNBIND UNCHECKOUT UNLINK UNLOCK UPDATE UPDATEREDIRECTREF VERSION-CONTROL`.split(/\s+/);
 /** Returns the guarded methods in upper case. */
 export function guardedMethods({ methods = MUTATING_METHODS }) {
     return String(methods ?? MUTATING_METHODS).toUpperCase().split(/[\s,|]+/).flatMap((method) => (method === "*" || method === "ALL" ? MUTATING_METHODS : [method]));

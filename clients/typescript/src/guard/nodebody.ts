@@ -8,7 +8,7 @@ import { messageOf } from "../warnings.js";
 import type { Incoming } from "./message.js";
 import { cutBody, tooLarge } from "./problem.js";
 
-const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept");
+const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept"), PUT_BACK = Symbol.for("onced.putBack");
 
 /** What is used of Node's Socket. */
 interface NodeSocket {
@@ -25,6 +25,8 @@ export interface NodeRequest {
   body?: unknown;
   /** What an earlier guard has read. */
   [BYTES]?: Uint8Array;
+  /** How many bytes a guard has read and put back. */
+  [PUT_BACK]?: number;
   /** Whether a guard keeps the body. */
   [KEPT]?: boolean;
   readonly socket?: NodeSocket;
@@ -37,6 +39,7 @@ export interface NodeRequest {
   readonly readableLength: number;
   read(): Uint8Array;
   unshift(bytes: Uint8Array): void;
+  push(bytes: Uint8Array | null): boolean;
   resume(): unknown;
   destroy(error?: unknown): unknown;
   on(event: string, listener: () => void): unknown;
@@ -88,9 +91,11 @@ export async function bodyOf(request: NodeRequest, limit: number): Promise<Pick<
   }
   if (request[BYTES]) return { body: request[BYTES] };
   if (ArrayBuffer.isView(body)) return { body: body as Uint8Array };
-  if (request.readableEnded === false && !request.readableDidRead && !request.readableFlowing && !request.readableEncoding) {
+  if (canPeek(request)) {
     if (length > limit) throw tooLarge(limit);
-    return { body: (request[BYTES] = await peekWholeBody(request, limit)) };
+    const bytes = await peekBody(request, limit);
+    if (bytes.length > limit) throw tooLarge(limit);
+    return { body: (request[BYTES] = bytes) };
   }
   if (request.complete === false && request.destroyed) throw cutBody();
   if (!isBodyFullyParsed(request)) {
@@ -114,9 +119,15 @@ function isBodyFullyParsed(request: NodeRequest): boolean {
   return /json/i.test(type) && (Boolean(headers["content-encoding"]) || !(Number(headers["content-length"]) >= '{"a":1}'.length));
 }
 
-/** Reads the whole body, and puts it back before the stream ends. */
-async function peekWholeBody(request: NodeRequest, limit: number): Promise<Uint8Array> {
-  if (request.headers["transfer-encoding"]) await sleep(0); // it may be empty, and then listening would end it
+/** Reports whether the stream still has the body from its first byte. */
+export const canPeek = (request: NodeRequest): boolean =>
+  request.readableEnded === false && !request.readableFlowing && !request.readableEncoding &&
+  (!request.readableDidRead || request.readableLength >= (request[PUT_BACK] ?? Infinity));
+
+/** Reads the body until it is whole or over the limit, and puts it back before the stream ends. */
+export async function peekBody(request: NodeRequest, limit: number): Promise<Uint8Array> {
+  // A chunked body may be empty, and then listening would end it. After a peek, Node must first see that its listener is gone.
+  if (request.headers["transfer-encoding"] || request[PUT_BACK]) await sleep(0);
   if (request.destroyed) throw cutBody();
   if (request.complete && !request.readableLength && !request.headers["content-length"]) return new Uint8Array();
 
@@ -134,9 +145,9 @@ async function peekWholeBody(request: NodeRequest, limit: number): Promise<Uint8
       request.off("readable", readAvailableChunks);
       request.off("close", readAvailableChunks);
       if (request.destroyed) return reject(cutBody());
-      if (size > limit) return reject(tooLarge(limit));
       const bytes = concat(parts);
       request.unshift(bytes);
+      request[PUT_BACK] = size;
       resolve(bytes);
     };
 

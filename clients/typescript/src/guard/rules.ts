@@ -12,7 +12,7 @@ export interface Rules<R> {
    * A replay does not reach the handler, so the caller must be authenticated here or before.
    */
   caller: "none" | ((request: R) => string | number | null | undefined | Promise<string | number | null | undefined>);
-  /** The guarded methods. Default: POST, PUT, PATCH and DELETE, for which "*" and "ALL" stand too. */
+  /** The guarded methods. Default: POST, PUT, PATCH and DELETE, for which "*" and "ALL" stand too. Without POST, a POST whose `_method` names one of them is refused. */
   methods?: string[] | undefined;
   /**
    * Whether a request without a key is refused. If false, it passes unguarded. Default: true.
@@ -61,6 +61,11 @@ export interface Rules<R> {
 }
 
 export const MUTATING_METHODS = ["POST", "PUT", "PATCH", "DELETE"];
+
+/** Those of IANA's registry, and PURGE. */
+export const KNOWN_METHODS = `ACL BASELINE-CONTROL BIND CHECKIN CHECKOUT CONNECT COPY DELETE GET HEAD LABEL LINK LOCK MERGE MKACTIVITY MKCALENDAR
+  MKCOL MKREDIRECTREF MKWORKSPACE MOVE OPTIONS ORDERPATCH PATCH POST PRI PROPFIND PROPPATCH PURGE PUT QUERY REBIND REPORT
+  SEARCH TRACE UNBIND UNCHECKOUT UNLINK UNLOCK UPDATE UPDATEREDIRECTREF VERSION-CONTROL`.split(/\s+/);
 
 /** Returns the guarded methods in upper case. */
 export function guardedMethods<R>({ methods = MUTATING_METHODS }: Rules<R>): string[] {

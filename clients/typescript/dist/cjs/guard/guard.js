@@ -10,6 +10,7 @@ const warnings_js_1 = require("../warnings.js");
 const digest_js_1 = require("./digest.js");
 const encoding_js_1 = require("./encoding.js");
 const message_js_1 = require("./message.js");
+const methodfield_js_1 = require("./methodfield.js");
 const correlation_js_1 = require("./correlation.js");
 const operation_js_1 = require("./operation.js");
 const policy_js_1 = require("./policy.js");
@@ -38,6 +39,10 @@ class Guard {
         this.maxBody = rules.maxBody ?? 1 << 20;
         this.keyHeader = (0, rules_js_1.keyHeaderName)(rules);
         this.methods = (0, rules_js_1.guardedMethods)(rules);
+        for (const method of this.methods) {
+            if (method && !rules_js_1.KNOWN_METHODS.includes(method))
+                this.warn(`methods has the unknown method ${method}: unless your service has such a method, write POST, PUT, PATCH or DELETE`);
+        }
         this.statuses = new statuses_js_1.HttpStatusRules(rules.uncertainStatuses, this.warn);
         this.cluster = client.cluster.within(DECISION_TIMEOUT);
         this.policyCache = new policy_js_1.PolicyCache(this.cluster, rules.caller === "none" ? "none" : "function");
@@ -64,6 +69,12 @@ class Guard {
             this.warn(`${method} ${request.path.slice(0, 200)} overrides its method, has no key, and is not guarded: add ${method} to methods`, `override ${method}`);
         (0, unguarded_js_1.warnIfUnguardedHasKey)(request, this.keyHeader, this.guards(method, true), this.warn);
         return false;
+    }
+    /** Returns a check for a request that is not covered, if _method could make a guarded one of it and no outer guard has claimed it. */
+    methodFieldCheck({ method, headers }, of) {
+        if (method.toUpperCase() !== "POST" || this.methods.includes("POST") || (0, run_js_1.runOfRequest)(of))
+            return undefined;
+        return new methodfield_js_1.MethodFieldCheck(this.methods, (0, message_js_1.header)(headers, "Content-Type"), this.warn);
     }
     /** Warns of a key in the query or body of a request that has passed for lack of one. `body` is text, bytes or parsed. */
     search(request, body) {

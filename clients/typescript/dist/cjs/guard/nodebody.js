@@ -1,8 +1,9 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.bodyLost = void 0;
+exports.canPeek = exports.bodyLost = void 0;
 exports.keepBody = keepBody;
 exports.bodyOf = bodyOf;
+exports.peekBody = peekBody;
 // The body of a request in Express: as a parser left it, or read here and put back.
 const bytes_js_1 = require("../bytes.js");
 const canonical_js_1 = require("../canonical.js");
@@ -11,7 +12,7 @@ const platform_js_1 = require("../platform.js");
 const tags_js_1 = require("../tags.js");
 const warnings_js_1 = require("../warnings.js");
 const problem_js_1 = require("./problem.js");
-const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept");
+const BYTES = Symbol.for("onced.body"), KEPT = Symbol.for("onced.kept"), PUT_BACK = Symbol.for("onced.putBack");
 /**
  * Reports whether a body that was put back can no longer reach its parser. Those of Express 5 skip
  * it as soon as the socket has ended, which is before the request is destroyed.
@@ -63,10 +64,13 @@ async function bodyOf(request, limit) {
         return { body: request[BYTES] };
     if (ArrayBuffer.isView(body))
         return { body: body };
-    if (request.readableEnded === false && !request.readableDidRead && !request.readableFlowing && !request.readableEncoding) {
+    if ((0, exports.canPeek)(request)) {
         if (length > limit)
             throw (0, problem_js_1.tooLarge)(limit);
-        return { body: (request[BYTES] = await peekWholeBody(request, limit)) };
+        const bytes = await peekBody(request, limit);
+        if (bytes.length > limit)
+            throw (0, problem_js_1.tooLarge)(limit);
+        return { body: (request[BYTES] = bytes) };
     }
     if (request.complete === false && request.destroyed)
         throw (0, problem_js_1.cutBody)();
@@ -94,10 +98,15 @@ function isBodyFullyParsed(request) {
     // The parsers of Express 4 leave {}, and no _body, if they skip a body. Those of Express 5 leave undefined.
     return /json/i.test(type) && (Boolean(headers["content-encoding"]) || !(Number(headers["content-length"]) >= '{"a":1}'.length));
 }
-/** Reads the whole body, and puts it back before the stream ends. */
-async function peekWholeBody(request, limit) {
-    if (request.headers["transfer-encoding"])
-        await (0, platform_js_1.sleep)(0); // it may be empty, and then listening would end it
+/** Reports whether the stream still has the body from its first byte. */
+const canPeek = (request) => request.readableEnded === false && !request.readableFlowing && !request.readableEncoding &&
+    (!request.readableDidRead || request.readableLength >= (request[PUT_BACK] ?? Infinity));
+exports.canPeek = canPeek;
+/** Reads the body until it is whole or over the limit, and puts it back before the stream ends. */
+async function peekBody(request, limit) {
+    // A chunked body may be empty, and then listening would end it. After a peek, Node must first see that its listener is gone.
+    if (request.headers["transfer-encoding"] || request[PUT_BACK])
+        await (0, platform_js_1.sleep)(0);
     if (request.destroyed)
         throw (0, problem_js_1.cutBody)();
     if (request.complete && !request.readableLength && !request.headers["content-length"])
@@ -117,10 +126,9 @@ async function peekWholeBody(request, limit) {
             request.off("close", readAvailableChunks);
             if (request.destroyed)
                 return reject((0, problem_js_1.cutBody)());
-            if (size > limit)
-                return reject((0, problem_js_1.tooLarge)(limit));
             const bytes = (0, bytes_js_1.concat)(parts);
             request.unshift(bytes);
+            request[PUT_BACK] = size;
             resolve(bytes);
         };
         request.on("readable", readAvailableChunks);

@@ -10,7 +10,7 @@ export interface Rules<R> {
      * A replay does not reach the handler, so the caller must be authenticated here or before.
      */
     caller: "none" | ((request: R) => string | number | null | undefined | Promise<string | number | null | undefined>);
-    /** The guarded methods. Default: POST, PUT, PATCH and DELETE, for which "*" and "ALL" stand too. */
+    /** The guarded methods. Default: POST, PUT, PATCH and DELETE, for which "*" and "ALL" stand too. Without POST, a POST whose `_method` names one of them is refused. */
     methods?: string[] | undefined;
     /**
      * Whether a request without a key is refused. If false, it passes unguarded. Default: true.
@@ -58,6 +58,8 @@ export interface Rules<R> {
     maxBody?: number | undefined;
 }
 export declare const MUTATING_METHODS: string[];
+/** Those of IANA's registry, and PURGE. */
+export declare const KNOWN_METHODS: string[];
 /** Returns the guarded methods in upper case. */
 export declare function guardedMethods<R>({ methods }: Rules<R>): string[];
 export declare const keyHeaderName: <R>(rules: Rules<R>) => string;

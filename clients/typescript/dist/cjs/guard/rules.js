@@ -1,11 +1,15 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.effectIdReplacesKeyHeader = exports.effectIdHeaderName = exports.keyHeaderName = exports.MUTATING_METHODS = void 0;
+exports.effectIdReplacesKeyHeader = exports.effectIdHeaderName = exports.keyHeaderName = exports.KNOWN_METHODS = exports.MUTATING_METHODS = void 0;
 exports.guardedMethods = guardedMethods;
 exports.validateGuardOptions = validateGuardOptions;
 const duration_js_1 = require("../duration.js");
 const message_js_1 = require("./message.js");
 exports.MUTATING_METHODS = ["POST", "PUT", "PATCH", "DELETE"];
+/** Those of IANA's registry, and PURGE. */
+exports.KNOWN_METHODS = `ACL BASELINE-CONTROL BIND CHECKIN CHECKOUT CONNECT COPY DELETE GET HEAD LABEL LINK LOCK MERGE MKACTIVITY MKCALENDAR
+  MKCOL MKREDIRECTREF MKWORKSPACE MOVE OPTIONS ORDERPATCH PATCH POST PRI PROPFIND PROPPATCH PURGE PUT QUERY REBIND REPORT
+  SEARCH TRACE UNBIND UNCHECKOUT UNLINK UNLOCK UPDATE UPDATEREDIRECTREF VERSION-CONTROL`.split(/\s+/);
 /** Returns the guarded methods in upper case. */
 function guardedMethods({ methods = exports.MUTATING_METHODS }) {
     return String(methods ?? exports.MUTATING_METHODS).toUpperCase().split(/[\s,|]+/).flatMap((method) => (method === "*" || method === "ALL" ? exports.MUTATING_METHODS : [method]));

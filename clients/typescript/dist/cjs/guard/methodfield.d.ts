@@ -1,0 +1,22 @@
+import { Refused } from "../errors.js";
+import type { Warn } from "../warnings.js";
+/** Checks one request. */
+export declare class MethodFieldCheck {
+    private readonly methods;
+    private readonly warn;
+    /** Set once a field has named a guarded method. */
+    refusal: Refused | undefined;
+    readonly isForm: boolean;
+    private readonly separator;
+    private unfinished;
+    constructor(methods: string[], contentType: string, warn: Warn);
+    checkUrlEncoded(text: string): void;
+    /** Checks a form as a parser has left it. */
+    checkParsed(body: unknown): void;
+    /** Checks the fields that end in these bytes of the form. */
+    checkChunk(bytes: Uint8Array, last: boolean): void;
+    /** Expects the form again from its first byte. */
+    rewind(): void;
+    private checkPart;
+    private checkField;
+}
