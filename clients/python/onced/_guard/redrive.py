@@ -26,7 +26,7 @@ class Redrive:
         self.replaces_key = self._effect_header == key_header  #: without an effect id, the handler then gets the caller's key
         self._is_key_header = self._effect_header in (KEY, key_header)
         for covered, _ in self._windows:
-            covered.warn_of_stray_brackets_or_spaces()
+            covered.warn_of_misspellings()
         if not windows:
             return
         if any(not path.strip("/*") for path in windows):

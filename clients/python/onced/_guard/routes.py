@@ -46,7 +46,7 @@ class PathPrefixMatcher:
             patterns += [re.escape(prefix) + end, "".join(pieces) + end]
         self._pattern = re.compile("|".join(patterns), re.DOTALL)
 
-    def warn_of_stray_brackets_or_spaces(self) -> None:
+    def warn_of_misspellings(self) -> None:
         for prefix in self.with_stray_bracket:
             warn_once("the path %s has a bracket that belongs to no placeholder such as {id}, so it matches only that very text", prefix)
         for prefix in self._with_variable:
@@ -85,7 +85,7 @@ class Routes:
         self._warned: Set[str] = set()
         for method in sorted(named.difference(_KNOWN_METHODS, ("*", "ALL", ""))):
             warn_once("methods has the unknown method %r: unless your service has such a method, write POST, PUT, PATCH or DELETE", method)
-        self._paths.warn_of_stray_brackets_or_spaces()
+        self._paths.warn_of_misspellings()
 
     def cover(self, method: str, path: str, prefix: str) -> bool:
         return method.upper() in self._methods and (
