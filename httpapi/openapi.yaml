@@ -9,6 +9,7 @@ info:
     If the cluster has credentials, every call needs a token or a client certificate, except those for health, the console and this document. Without credentials every caller is an admin.
     A call that the token does not allow is refused in the same way whether or not the key or the namespace exists.
     Unknown fields, unknown query parameters and duplicate fields are rejected. An optional field that is null counts as absent.
+    A later release may add fields to any response.
   license: {name: Apache-2.0, identifier: Apache-2.0}
 servers:
   - url: /
@@ -1705,7 +1706,7 @@ paths:
             application/json:
               schema:
                 type: object
-                additionalProperties: false
+                additionalProperties: true
                 required: [founded]
                 properties:
                   founded: {type: boolean, description: False if it existed before this call.}
@@ -2118,7 +2119,7 @@ components:
       name: minIndex
       in: query
       description: Wait until this log index, from an earlier Onced-Index, is applied. If that takes too long, the response is 503.
-      schema: {type: integer, minimum: 0}
+      schema: {type: integer, format: int64, minimum: 0}
     limit:
       name: limit
       in: query
@@ -2233,6 +2234,7 @@ components:
       pattern: "^([0-9]+(\\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+$|^0$"
     DurationOrMs:
       type: [string, integer, "null"]
+      format: int64
       description: Like Duration, or a number of milliseconds; null counts as absent.
       pattern: "^([0-9]+(\\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+$|^0$"
       minimum: 0
@@ -2244,6 +2246,7 @@ components:
       enum: [pending, uncertain, committed, failed, released, cancelled, expired]
     Version:
       type: integer
+      format: int64
       minimum: 1
     AttemptID:
       type: string
@@ -2257,6 +2260,7 @@ components:
       pattern: "^([0-9]+(\\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+$|^0$"
     VersionOrNull:
       type: [integer, "null"]
+      format: int64
       minimum: 1
     AttemptIDOrNull:
       type: [string, "null"]
@@ -2300,7 +2304,7 @@ components:
         credentialHash: {type: [string, "null"], minLength: 1, maxLength: 128, description: "Hash of the credentials that came with the request. Callers with other credentials do not get the outcome. It does not decide who may run."}
         callerEpoch: {$ref: "#/components/schemas/VersionOrNull", description: "For gateways: the namespace's callerEpoch for which the key was formed."}
         formerKeys: {type: [array, "null"], maxItems: 4, items: {$ref: "#/components/schemas/Key"}, description: "For gateways: the names of the key under the namespace's formerCallers. If one of them has a record that is not released, that record decides."}
-        keyBornMs: {type: [integer, "null"], minimum: 0, description: "For gateways: when the caller's key was created, in milliseconds since 1970, if the formed key does not show it."}
+        keyBornMs: {type: [integer, "null"], format: int64, minimum: 0, description: "For gateways: when the caller's key was created, in milliseconds since 1970, if the formed key does not show it."}
         probe: {type: [string, "null"], minLength: 1, maxLength: 2048, description: "An http or https URL at which the service tells the outcome of the attempt, if nobody else can. Kept while the key is pending; never kept in a namespace with onExpired: rerun. Nodes do not call it: gateways and operators do."}
         correlationId: {$ref: "#/components/schemas/CorrelationIDOrNull"}
         redriveFor: {$ref: "#/components/schemas/DurationOrMs", description: "1s to 30 days. For so long after the first attempt, a retry that has it too is granted the key if it is uncertain. Only for a receiver that runs an effectId once. Needs feature level 3."}
@@ -2371,11 +2375,11 @@ components:
         fingerprint: {$ref: "#/components/schemas/FingerprintOrNull"}
         formerKeys: {type: [array, "null"], maxItems: 4, items: {$ref: "#/components/schemas/Key"}, description: Those of the reserve.}
         attemptId: {$ref: "#/components/schemas/AttemptID"}
-        generation: {type: [integer, "null"], minimum: 0, description: "The highest Onced-Generation that the caller knew when the reserve began. If the cluster was restored since, the response is 409."}
+        generation: {type: [integer, "null"], format: int64, minimum: 0, description: "The highest Onced-Generation that the caller knew when the reserve began. If the cluster was restored since, the response is 409."}
         correlationId: {$ref: "#/components/schemas/CorrelationIDOrNull"}
     Abandoned:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [outcome]
       properties:
         outcome: {enum: [released, doubted, unclaimed]}
@@ -2462,16 +2466,16 @@ components:
               errorCode: {type: [string, "null"], description: "As in Fail; only with verdict failed."}
     ToldAnswer:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [recorded, unchanged, refused]
       properties:
-        recorded: {type: integer, minimum: 0}
-        unchanged: {type: integer, minimum: 0, description: How many had the same verdict already.}
+        recorded: {type: integer, format: int64, minimum: 0}
+        unchanged: {type: integer, format: int64, minimum: 0, description: How many had the same verdict already.}
         refused:
           type: array
           items:
             type: object
-            additionalProperties: false
+            additionalProperties: true
             required: [key, code, detail]
             properties:
               key: {type: string}
@@ -2506,14 +2510,14 @@ components:
               - $ref: "#/components/schemas/Redact"
     BatchAnswer:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [results]
       properties:
         results:
           type: array
           items:
             type: object
-            additionalProperties: false
+            additionalProperties: true
             required: [status, body]
             properties:
               status: {type: integer}
@@ -2524,42 +2528,42 @@ components:
                   - $ref: "#/components/schemas/Abandoned"
                   - $ref: "#/components/schemas/Problem"
                   - type: object
-                    additionalProperties: false
+                    additionalProperties: true
                     required: [again]
                     properties:
                       again: {enum: [joined, alone], description: "With status 307: send the item again with joined=all, or in a request of its own."}
     Answer:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [outcome, record]
       properties:
         outcome: {enum: [reserved, replayed, committed, failed, released, extended, doubted, cancelled, resolved, redacted]}
         token: {$ref: "#/components/schemas/Token"}
         attemptId: {$ref: "#/components/schemas/AttemptID"}
-        attempt: {type: integer, minimum: 1}
+        attempt: {type: integer, format: int64, minimum: 1}
         resumed: {type: boolean, description: The same attempt reserved the key again; its lease was renewed.}
         leaseRemaining: {$ref: "#/components/schemas/Duration", description: Counted from the time when the call was sent.}
-        leaseRemainingMs: {type: integer, minimum: 0, description: The same in milliseconds.}
+        leaseRemainingMs: {type: integer, format: int64, minimum: 0, description: The same in milliseconds.}
         previousAttempt: {$ref: "#/components/schemas/PreviousAttempt"}
         record: {$ref: "#/components/schemas/Record"}
         effectId: {type: string, pattern: "^[0-9a-f]{32}$", description: "With redriveFor: the id to send to the receiver. Only for those who may see the token."}
         redriveUntil: {$ref: "#/components/schemas/Time", description: The end of the window for redrives.}
-        redrives: {type: integer, minimum: 1, description: Earlier attempts with this effectId.}
+        redrives: {type: integer, format: int64, minimum: 1, description: Earlier attempts with this effectId.}
         exclusive: {type: boolean, description: "In a grant: no reserve is granted the key when this lease runs out, whatever the policy becomes. If it is absent, assume that a takeover is possible."}
     PreviousAttempt:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [attempt, ended, claimedAt, leaseExpiresAt]
       description: "The claim before this one. If that claim was released and an earlier one had lapsed, it is the earlier one. If ended is lapsed, that attempt may have run: check before you start."
       properties:
-        attempt: {type: integer, minimum: 1}
+        attempt: {type: integer, format: int64, minimum: 1}
         ended: {enum: [lapsed, released, not_applied, expired]}
         claimedAt: {$ref: "#/components/schemas/Time"}
         leaseExpiresAt: {$ref: "#/components/schemas/Time"}
         correlationId: {$ref: "#/components/schemas/CorrelationID"}
     Record:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [namespace, key, operation, status, attempt, version, createdAt, replays]
       description: Fields that do not apply to the status are absent. attemptId and token are for the holder and the admin role.
       properties:
@@ -2578,7 +2582,7 @@ components:
         errorCode: {type: string}
         attemptId: {$ref: "#/components/schemas/AttemptID"}
         token: {$ref: "#/components/schemas/Token"}
-        attempt: {type: integer, minimum: 0}
+        attempt: {type: integer, format: int64, minimum: 0}
         version: {$ref: "#/components/schemas/Version"}
         createdAt: {$ref: "#/components/schemas/Time"}
         leaseExpiresAt: {$ref: "#/components/schemas/Time"}
@@ -2592,7 +2596,7 @@ components:
         retainedUntil: {$ref: "#/components/schemas/Time", description: "The end of its retention. Absent once it is kept for ever."}
         keptForever: {type: boolean, description: "It is never removed. While it still has retainedUntil, that holds only if the namespace has keepForever at that time, and only reads say it."}
         unbound: {type: boolean, description: "In reads, with status released: the next claim may have another request or operation."}
-        replays: {type: integer, minimum: 0}
+        replays: {type: integer, format: int64, minimum: 0}
         lastReplayedAt: {$ref: "#/components/schemas/Time"}
         holder: {type: string, description: Who claimed it; for the holder and the admin role.}
         sentKey: {type: string, description: "While pending: the key as the caller sent it. Only for those who may see the token."}
@@ -2602,11 +2606,11 @@ components:
         traceparent: {type: string, description: "The span in which the latest attempt claimed the key, as the caller sent it in the header of that name."}
         effectId: {type: string, pattern: "^[0-9a-f]{32}$", description: "With redriveFor: the id to send to the receiver. Only for those who may see the token."}
         redriveUntil: {$ref: "#/components/schemas/Time", description: The end of the window for redrives.}
-        redrives: {type: integer, minimum: 1, description: Earlier attempts with this effectId.}
+        redrives: {type: integer, format: int64, minimum: 1, description: Earlier attempts with this effectId.}
         redrivable: {type: boolean, description: "With status uncertain: a retry before redriveUntil may settle it. Otherwise it needs an operator."}
     Resolution:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [actor, reason, at]
       description: Who reported the outcome of the attempt, if it was not the holder.
       properties:
@@ -2616,23 +2620,23 @@ components:
         uncertainSince: {$ref: "#/components/schemas/Time"}
     RecordList:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [records]
       properties:
         records: {type: array, items: {$ref: "#/components/schemas/Record"}}
         nextCursor: {type: string}
     SearchPage:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [records, scanned]
       properties:
         records: {type: array, items: {$ref: "#/components/schemas/Record"}}
-        scanned: {type: integer, description: The number of records that this call has looked at.}
-        total: {type: integer, description: On the first page only. The number of records in the namespaces that are searched.}
+        scanned: {type: integer, format: int64, description: The number of records that this call has looked at.}
+        total: {type: integer, format: int64, description: On the first page only. The number of records in the namespaces that are searched.}
         nextCursor: {type: string, description: Absent when the search is complete.}
     Problem:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [type, title, status, code, retryable, safeNewKey, correlationId]
       properties:
         type: {type: string, format: uri}
@@ -2689,16 +2693,16 @@ components:
         attemptId: {$ref: "#/components/schemas/AttemptID", description: "Generated for this call: repeat the call with it."}
         verdict: {enum: [committed, failed], description: With idempotency_key_expired.}
         record: {$ref: "#/components/schemas/ProblemRecord"}
-        retryAfterMs: {type: integer, minimum: 1}
+        retryAfterMs: {type: integer, format: int64, minimum: 1}
         correlationId: {$ref: "#/components/schemas/CorrelationID"}
     ProblemRecord:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [status, attempt, version, createdAt]
       description: Never contains an attemptId or a token. settledAt and the fields after it come only with idempotency_already_settled.
       properties:
         status: {$ref: "#/components/schemas/Status"}
-        attempt: {type: integer, minimum: 0}
+        attempt: {type: integer, format: int64, minimum: 0}
         version: {$ref: "#/components/schemas/Version"}
         createdAt: {$ref: "#/components/schemas/Time"}
         leaseExpiresAt: {$ref: "#/components/schemas/Time"}
@@ -2726,15 +2730,15 @@ components:
         onDuplicate: {enum: [replay, reject, null]}
         redact: {type: [boolean, "null"]}
         maxResponseBytes: {type: [integer, "null"], minimum: 0, maximum: 262144}
-        maxRecords: {type: [integer, "null"], minimum: 0, description: 0 means no limit.}
-        maxBytes: {type: [integer, "null"], minimum: 0, description: 0 means no limit.}
+        maxRecords: {type: [integer, "null"], format: int64, minimum: 0, description: 0 means no limit.}
+        maxBytes: {type: [integer, "null"], format: int64, minimum: 0, description: 0 means no limit.}
         fingerprintWindow: {$ref: "#/components/schemas/DurationOrNull"}
         birthLead: {$ref: "#/components/schemas/DurationOrNull", description: "How far the creation time of a key may be ahead of the cluster's time, at most 24h."}
         caller: {type: [string, "null"], maxLength: 512, description: "How gateways identify callers: header:NAME, whoami:PATH#POINTER, function or none. If it is empty, they do not."}
         keepForever: {type: [boolean, "null"], description: "Committed, failed and cancelled keys stay for ever after their retention. A preset does not change it, and false removes no key that is already kept. Not together with onExpired or onLeaseExpiry rerun. Needs feature level 7."}
     Policy:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       properties:
         ttl: {$ref: "#/components/schemas/Duration"}
         retention: {$ref: "#/components/schemas/Duration"}
@@ -2745,15 +2749,15 @@ components:
         onDuplicate: {enum: [replay, reject]}
         redact: {type: boolean}
         maxResponseBytes: {type: integer, minimum: 0, maximum: 262144}
-        maxRecords: {type: integer, minimum: 0, description: 0 means no limit.}
-        maxBytes: {type: integer, minimum: 0, description: 0 means no limit.}
+        maxRecords: {type: integer, format: int64, minimum: 0, description: 0 means no limit.}
+        maxBytes: {type: integer, format: int64, minimum: 0, description: 0 means no limit.}
         fingerprintWindow: {$ref: "#/components/schemas/Duration"}
         birthLead: {$ref: "#/components/schemas/Duration"}
         caller: {type: string}
         keepForever: {type: boolean, description: "Absent while it is off."}
     Namespace:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [name, version, createdAt, updatedAt, policy, callerEpoch]
       properties:
         name: {type: string}
@@ -2768,7 +2772,7 @@ components:
         callerInUse: {type: boolean, description: "A guard has claimed a key under the empty caller rule, so no middleware changes that rule. Absent below feature level 3."}
     NamespaceList:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [namespaces]
       properties:
         namespaces: {type: array, items: {$ref: "#/components/schemas/Namespace"}}
@@ -2780,25 +2784,25 @@ components:
         limit: {type: [integer, "null"], minimum: 1, maximum: 10000, description: 1000 by default.}
     SweepAnswer:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [removed, more]
       properties:
-        removed: {type: integer, minimum: 0, description: How many records it removed.}
-        kept: {type: integer, minimum: 1, description: "How many records were due, and are now kept for ever."}
+        removed: {type: integer, format: int64, minimum: 0, description: How many records it removed.}
+        kept: {type: integer, format: int64, minimum: 1, description: "How many records were due, and are now kept for ever."}
         more: {type: boolean, description: More records are due and were left to the next sweep.}
-        dropped: {type: integer, minimum: 0, deprecated: true, description: The former name of `removed`.}
-        tombstoned: {type: integer, minimum: 0, deprecated: true, description: "Always 0: the end of a ttl needs no sweep."}
-        remaining: {type: integer, minimum: 0, deprecated: true, description: "Use `more`. The due records that are left, counted up to 10,000."}
+        dropped: {type: integer, format: int64, minimum: 0, deprecated: true, description: The former name of `removed`.}
+        tombstoned: {type: integer, format: int64, minimum: 0, deprecated: true, description: "Always 0: the end of a ttl needs no sweep."}
+        remaining: {type: integer, format: int64, minimum: 0, deprecated: true, description: "Use `more`. The due records that are left, counted up to 10,000."}
     Role: {type: string, enum: [read, write, operator, admin], description: Each role includes the rights of those before it.}
     CredentialList:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [tokens]
       properties:
         tokens: {type: array, items: {$ref: "#/components/schemas/Credential"}}
     Credential:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [name, role, namespaces, secrets, createdAt]
       properties:
         name: {type: string}
@@ -2821,11 +2825,11 @@ components:
       type: object
       additionalProperties: false
       properties:
-        overlap: {type: [string, integer, "null"], description: "How long the previous token stays valid, up to 720h; 24h by default."}
+        overlap: {type: [string, integer, "null"], format: int64, description: "How long the previous token stays valid, up to 720h; 24h by default."}
         secretHash: {type: [string, "null"], pattern: "^[0-9a-fA-F]{64}$"}
     Identity:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [credentials, name, role, namespaces]
       properties:
         credentials: {type: boolean, description: Whether the cluster requires credentials.}
@@ -2834,54 +2838,54 @@ components:
         namespaces: {type: array, items: {type: string}, description: "* means all."}
     UncertainList:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [total, namespaces, groups, grouped, records]
       properties:
-        total: {type: integer, minimum: 0}
+        total: {type: integer, format: int64, minimum: 0}
         oldest: {$ref: "#/components/schemas/Time"}
         namespaces: {type: array, items: {$ref: "#/components/schemas/UncertainNamespace"}}
         groups: {type: array, items: {$ref: "#/components/schemas/UncertainGroup"}}
         patterns: {type: array, items: {$ref: "#/components/schemas/UncertainPattern"}}
-        grouped: {type: integer, minimum: 0, description: How many records the groups cover.}
+        grouped: {type: integer, format: int64, minimum: 0, description: How many records the groups cover.}
         records: {type: array, items: {$ref: "#/components/schemas/Record"}}
         nextCursor: {type: string}
-        redrivable: {type: integer, minimum: 1, description: "Of the grouped records, those that a retry may still settle."}
+        redrivable: {type: integer, format: int64, minimum: 1, description: "Of the grouped records, those that a retry may still settle."}
     UncertainNamespace:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [name, count, oldest]
       properties:
         name: {type: string}
-        count: {type: integer, minimum: 0}
+        count: {type: integer, format: int64, minimum: 0}
         oldest: {$ref: "#/components/schemas/Time"}
     UncertainPattern:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [namespace, pattern, count, oldest, newest]
       properties:
         namespace: {type: string}
         pattern: {type: string, description: "The operation, with `*` for each segment of its path that looks like an id."}
         holder: {type: string, description: Only for the roles operator and admin.}
-        count: {type: integer, minimum: 0}
+        count: {type: integer, format: int64, minimum: 0}
         oldest: {$ref: "#/components/schemas/Time"}
         newest: {$ref: "#/components/schemas/Time"}
-        redrivable: {type: integer, minimum: 1, description: "Those that a retry may still settle."}
+        redrivable: {type: integer, format: int64, minimum: 1, description: "Those that a retry may still settle."}
     UncertainGroup:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [namespace, operation, count, oldest]
       properties:
         namespace: {type: string}
         operation: {type: string}
         holder: {type: string, description: Only for the roles operator and admin.}
-        count: {type: integer, minimum: 0}
+        count: {type: integer, format: int64, minimum: 0}
         oldest: {$ref: "#/components/schemas/Time"}
-        redrivable: {type: integer, minimum: 1, description: "Those that a retry may still settle."}
+        redrivable: {type: integer, format: int64, minimum: 1, description: "Those that a retry may still settle."}
     EventKind:
       enum: [granted, duplicate, conflict, committed, failed, released, cancelled, doubted, uncertain, resolved, redacted, namespace, leader, no_leader, node_lost, node_back, leader_dropped]
     Event:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [id, time, kind, count]
       properties:
         id: {type: string}
@@ -2891,11 +2895,11 @@ components:
         key: {type: string, description: Absent if the event covers several keys.}
         operation: {type: string}
         holder: {type: string, description: Only for the roles operator and admin.}
-        count: {type: integer, minimum: 1}
+        count: {type: integer, format: int64, minimum: 1}
         detail: {type: string}
     Activity:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [until, stepSeconds, namespaces, events]
       properties:
         until: {$ref: "#/components/schemas/Time"}
@@ -2905,34 +2909,34 @@ components:
         events: {type: array, items: {$ref: "#/components/schemas/Event"}}
     NamespaceActivity:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [granted, duplicates, conflicts, settled, uncertain]
       properties:
-        granted: {type: array, items: {type: integer, minimum: 0}}
-        duplicates: {type: array, items: {type: integer, minimum: 0}}
-        conflicts: {type: array, items: {type: integer, minimum: 0}}
-        settled: {type: array, items: {type: integer, minimum: 0}}
-        uncertain: {type: array, items: {type: integer, minimum: 0}}
+        granted: {type: array, items: {type: integer, format: int64, minimum: 0}}
+        duplicates: {type: array, items: {type: integer, format: int64, minimum: 0}}
+        conflicts: {type: array, items: {type: integer, format: int64, minimum: 0}}
+        settled: {type: array, items: {type: integer, format: int64, minimum: 0}}
+        uncertain: {type: array, items: {type: integer, format: int64, minimum: 0}}
     Story:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [events]
       properties:
         events: {type: array, items: {$ref: "#/components/schemas/StoryEvent"}}
     StoryEvent:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [time, kind]
       properties:
         time: {$ref: "#/components/schemas/Time"}
         kind: {enum: [claimed, lapsed, doubted, committed, failed, released, cancelled, resolved, redacted, replayed]}
         actor: {type: string}
-        attempt: {type: integer, minimum: 1}
-        count: {type: integer, minimum: 1, description: Only with replayed.}
+        attempt: {type: integer, format: int64, minimum: 1}
+        count: {type: integer, format: int64, minimum: 1, description: Only with replayed.}
         detail: {type: string}
     AuditPage:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [entries]
       properties:
         entries: {type: array, items: {$ref: "#/components/schemas/AuditEntry"}}
@@ -2940,12 +2944,12 @@ components:
         clusterId: {type: string, description: The cluster whose trail this is. A restore or a recovery changes it.}
     AuditEntry:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [sequence, time, index, action]
       properties:
-        sequence: {type: integer, minimum: 1}
+        sequence: {type: integer, format: int64, minimum: 1}
         time: {$ref: "#/components/schemas/Time"}
-        index: {type: integer, minimum: 0}
+        index: {type: integer, format: int64, minimum: 0}
         action: {type: string}
         namespace: {type: string}
         key: {type: string}
@@ -2956,57 +2960,57 @@ components:
         correlationId: {type: string}
     Stats:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [namespaces, appliedIndex, stateHash, heapBytes, logBytes, stateBytes]
       properties:
         namespaces:
           type: object
           additionalProperties:
             type: object
-            additionalProperties: false
+            additionalProperties: true
             required: [pending, uncertain, committed, failed, released, cancelled, expired, bytes]
             properties:
-              pending: {type: integer}
-              uncertain: {type: integer}
-              committed: {type: integer}
-              failed: {type: integer}
-              released: {type: integer}
-              cancelled: {type: integer}
-              expired: {type: integer}
-              bytes: {type: integer}
-              redrivable: {type: integer, minimum: 1, description: "Of the uncertain records, those that a retry may still settle."}
-              expiredFailed: {type: integer, minimum: 1, description: "Of the expired records, those that failed."}
-              kept: {type: integer, minimum: 1, description: "Of the expired and cancelled records, those that are kept for ever."}
+              pending: {type: integer, format: int64}
+              uncertain: {type: integer, format: int64}
+              committed: {type: integer, format: int64}
+              failed: {type: integer, format: int64}
+              released: {type: integer, format: int64}
+              cancelled: {type: integer, format: int64}
+              expired: {type: integer, format: int64}
+              bytes: {type: integer, format: int64}
+              redrivable: {type: integer, format: int64, minimum: 1, description: "Of the uncertain records, those that a retry may still settle."}
+              expiredFailed: {type: integer, format: int64, minimum: 1, description: "Of the expired records, those that failed."}
+              kept: {type: integer, format: int64, minimum: 1, description: "Of the expired and cancelled records, those that are kept for ever."}
         held:
           type: array
           description: The held namespaces that the caller may see; absent if there is none.
           items:
             type: object
-            additionalProperties: false
+            additionalProperties: true
             required: [namespace, since]
             properties:
               namespace: {type: string}
               since: {type: string, format: date-time}
               reason: {type: string}
-        appliedIndex: {type: integer}
+        appliedIndex: {type: integer, format: int64}
         stateHash: {type: string, pattern: "^[0-9a-f]{16}$"}
-        heapBytes: {type: integer}
-        logBytes: {type: integer}
-        stateBytes: {type: integer}
+        heapBytes: {type: integer, format: int64}
+        logBytes: {type: integer, format: int64}
+        stateBytes: {type: integer, format: int64}
     Cluster:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [clusterId, leader, term, quorum, nodes, upgrade]
       properties:
         clusterId: {type: string}
         lineage: {type: string, description: "As in the header Onced-Lineage."}
         leader: {type: [string, "null"]}
-        term: {type: integer}
+        term: {type: integer, format: int64}
         quorum: {$ref: "#/components/schemas/Quorum"}
         health:
           type: object
           description: "The verdict that `onced status` and the console show. Nodes up to 0.3.0 do not send it."
-          additionalProperties: false
+          additionalProperties: true
           required: [state, summary, detail]
           properties:
             state: {type: string, description: "One of `healthy`, `degraded`, `electing`, `noNewKeys`, `noWrites`, `noMajority` and `notStarted`. In the last four, calls are refused until somebody acts. Held namespaces do not count."}
@@ -3021,7 +3025,7 @@ components:
           description: Faults that do not stop a node yet, and need an operator. Absent if there are none.
           items:
             type: object
-            additionalProperties: false
+            additionalProperties: true
             required: [node, kind, summary, detail, remedy]
             properties:
               node: {type: string}
@@ -3033,7 +3037,7 @@ components:
           type: array
           items:
             type: object
-            additionalProperties: false
+            additionalProperties: true
             required: [id, httpAddress, peerAddress, role, voter, lastContactMs, appliedIndex, lag, clockOffsetMs]
             properties:
               id: {type: string}
@@ -3041,13 +3045,13 @@ components:
               peerAddress: {type: string}
               role: {enum: [leader, follower, learner, candidate, unreachable, invited, starting, stopping, halted, diskFull]}
               voter: {type: boolean}
-              lastContactMs: {type: integer}
-              appliedIndex: {type: integer}
-              lag: {type: integer}
+              lastContactMs: {type: integer, format: int64}
+              appliedIndex: {type: integer, format: int64}
+              lag: {type: integer, format: int64}
               stateHash: {type: string}
               version: {type: string}
               level: {type: integer, description: The highest feature level that the node knows.}
-              clockOffsetMs: {type: integer}
+              clockOffsetMs: {type: integer, format: int64}
               drained: {type: boolean, description: "The node does not lead, and callers are sent to other nodes."}
               sickness: {type: string, description: "What is wrong with a node that runs, as far as that is known. Such a voter does not count."}
               catchingUp: {type: boolean, description: "The node has a vote, but is too far behind to confirm a write."}
@@ -3061,16 +3065,17 @@ components:
         upgrade: {$ref: "#/components/schemas/Upgrade"}
     Archive:
       type: object
+      additionalProperties: true
       description: How far a restore from one node's part of the archive would reach. Absent if the node has no archive, or does not respond.
       required: [index, lagMs]
       properties:
-        index: {type: integer, description: "The last log entry that a restore would reach; 0 while no base is known to be whole."}
+        index: {type: integer, format: int64, description: "The last log entry that a restore would reach; 0 while no base is known to be whole."}
         time: {type: string, format: date-time, description: The log time of that entry.}
-        lagMs: {type: integer, description: "For how long there have been decisions that a restore would lose; 0 if there are none. It also counts while the node has no leader or is behind it."}
+        lagMs: {type: integer, format: int64, description: "For how long there have been decisions that a restore would lose; 0 if there are none. It also counts while the node has no leader or is behind it."}
         error: {type: string, description: "Why the last segment, base or removal failed."}
     Quorum:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [voters, reachable, needed, canLose]
       properties:
         voters: {type: integer}
@@ -3079,7 +3084,7 @@ components:
         canLose: {type: integer}
     Encryption:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       description: Absent while no key is current and no node has one.
       required: [keys]
       properties:
@@ -3089,7 +3094,7 @@ components:
           description: The keys that are current, that a response needs, or that a node has.
           items:
             type: object
-            additionalProperties: false
+            additionalProperties: true
             required: [id]
             properties:
               id: {type: string}
@@ -3106,7 +3111,7 @@ components:
         actor: {type: string, description: For the audit trail.}
     Upgrade:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [active, possible, held]
       properties:
         active: {type: integer, description: The active feature level of the cluster.}
@@ -3133,7 +3138,7 @@ components:
         tokenHash: {type: string, description: SHA-256 of the join token in hexadecimal.}
     Invitation:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [id, peerAddress, learner, endsAt]
       properties:
         id: {type: string}
@@ -3153,7 +3158,7 @@ components:
         to: {type: string}
     Health:
       type: object
-      additionalProperties: false
+      additionalProperties: true
       required: [status]
       properties:
         status: {enum: [ok, ready, not ready]}
@@ -3162,7 +3167,7 @@ components:
           type: array
           items:
             type: object
-            additionalProperties: false
+            additionalProperties: true
             required: [name, ok]
             properties:
               name: {type: string}

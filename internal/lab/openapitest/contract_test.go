@@ -30,7 +30,7 @@ paths:
           headers: {X-Count: {schema: {type: string, pattern: "^[0-9]+$"}}}
           content:
             application/json:
-              schema: {type: object, required: [ok], properties: {ok: {type: boolean}}}
+              schema: {type: object, required: [ok], additionalProperties: true, properties: {ok: {type: boolean}}}
         "204": {description: Nothing to do.}
         "400": {description: No., content: {text/plain: {schema: {type: string}}}}
     get:
@@ -78,6 +78,7 @@ func TestTransportReportsEachContractViolation(t *testing.T) {
 		{"forbidden and failed", "POST", "/things/A", `{}`, reply{500, "text/plain", "", "oh"}, "forbids the request"},
 		{"undescribed status", "POST", "/things/a", `{}`, reply{201, "application/json", "", `{"ok":true}`}, "status is not supported"},
 		{"other body", "POST", "/things/a", `{}`, reply{200, "application/json", "7", `{}`}, "ok"},
+		{"undescribed field", "POST", "/things/a", `{}`, reply{200, "application/json", "7", `{"ok":true,"later":1}`}, "later"},
 		{"other type", "POST", "/things/a", `{}`, reply{200, "text/html", "7", `{"ok":true}`}, "text/html"},
 		{"other header", "POST", "/things/a", `{}`, reply{200, "application/json", "x", `{"ok":true}`}, "X-Count"},
 		{"unknown path, refused", "POST", "/other", `{}`, reply{404, "text/plain", "", ""}, ""},

@@ -70,7 +70,8 @@ type Content map[string]struct {
 // Schema is a compiled JSON Schema.
 type Schema struct{ *jsonschema.Schema }
 
-// Read parses a document, YAML or JSON.
+// Read parses a document, YAML or JSON. It takes "additionalProperties: true" for false: that
+// allows the fields of later releases, while this release must describe all that it sends.
 func Read(source []byte) (*Document, error) {
 	var tree any
 	if err := yaml.Unmarshal(source, &tree); err != nil {
@@ -80,6 +81,7 @@ func Read(source []byte) (*Document, error) {
 	if err != nil {
 		return nil, err
 	}
+	text = bytes.ReplaceAll(text, []byte(`"additionalProperties":true`), []byte(`"additionalProperties":false`))
 
 	compiling, err := schemaCompilerOption(text)
 	if err != nil {
