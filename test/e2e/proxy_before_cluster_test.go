@@ -174,32 +174,36 @@ func (p *proxyBeforeCluster) expectCallsToPass(prefix string) {
 	p.expectResponse("GET", "/metrics", "", "", http.StatusUnauthorized, `"code"`)
 }
 
-// expectHungNodeToBeAvoided starts the proxy before three mock nodes, of which one responds only to
-// health checks. Each request has a new connection, and is sent when the one before has ended or is stuck.
-func (p *proxyBeforeCluster) expectHungNodeToBeAvoided(start func()) (healthChecks *atomic.Int64) {
+// useMockNodes puts mocks in the place of the nodes. serve gets the index of the one that is called.
+func (p *proxyBeforeCluster) useMockNodes(serve func(node int, w http.ResponseWriter, r *http.Request)) (mocks []*httptest.Server) {
 	certificate, err := tls.LoadX509KeyPair(p.certificateFile(".crt"), p.certificateFile(".key"))
 	if err != nil {
 		p.t.Fatal(err)
 	}
+	for i := range p.nodes {
+		mock := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serve(i, w, r) }))
+		mock.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}}
+		mock.StartTLS()
+		p.t.Cleanup(mock.Close)
+		p.nodes[i] = mock.Listener.Addr().String()
+		mocks = append(mocks, mock)
+	}
+	return mocks
+}
+
+// expectHungNodeToBeAvoided starts the proxy before three mock nodes, of which one responds only to
+// health checks. Each request has a new connection, and is sent when the one before has ended or is stuck.
+func (p *proxyBeforeCluster) expectHungNodeToBeAvoided(start func()) {
 	ctx, cancel := context.WithCancel(p.t.Context())
 	defer cancel()
 
-	healthChecks = new(atomic.Int64)
 	outcomes := make(chan string, 2*proxiedRequests)
-	for i := range p.nodes {
-		node := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == "/healthz" {
-				healthChecks.Add(1)
-			} else if i == 0 {
-				outcomes <- "stuck"
-				<-ctx.Done()
-			}
-		}))
-		node.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}}
-		node.StartTLS()
-		p.t.Cleanup(node.Close)
-		p.nodes[i] = node.Listener.Addr().String()
-	}
+	p.useMockNodes(func(node int, _ http.ResponseWriter, r *http.Request) {
+		if node == 0 && r.URL.Path == proxiedNamespace {
+			outcomes <- "stuck"
+			<-ctx.Done()
+		}
+	})
 	start()
 
 	counts := map[string]int{}
@@ -211,7 +215,6 @@ func (p *proxyBeforeCluster) expectHungNodeToBeAvoided(start func()) (healthChec
 	if counts["stuck"] == 0 || counts["200 OK"] < proxiedRequests-mostStuck {
 		p.t.Errorf("the requests are %v, want 1 to %d stuck, and 200 for the others", counts, mostStuck)
 	}
-	return healthChecks
 }
 
 // getOnNewConnection returns the status or the error of one request.
@@ -268,6 +271,66 @@ func checkHAProxySettings(t *testing.T, c *nodetest.Cluster) {
 	p.expectCallsToPass("refunds")
 
 	p = newProxyBeforeCluster(t, c)
-	healthChecks := p.expectHungNodeToBeAvoided(func() { p.startHAProxy(settings) })
-	nodetest.Eventually(t, "HAProxy checks the nodes", func() bool { return healthChecks.Load() > 0 })
+	p.expectHungNodeToBeAvoided(func() { p.startHAProxy(settings) })
+
+	checkingEvery := func(interval string) string {
+		return manual.ReplaceExample(t, settings, "default-server check", "default-server check inter "+interval)
+	}
+	newProxyBeforeCluster(t, c).expectHAProxyToPreferReadyNodes(checkingEvery("100ms"))
+	newProxyBeforeCluster(t, c).expectHAProxyToMoveOnlyUnsentRequests(checkingEvery("1h"))
+}
+
+func (p *proxyBeforeCluster) expectHAProxyToPreferReadyNodes(settings string) {
+	const ready, cutOff, broken = http.StatusOK, http.StatusAccepted, http.StatusInternalServerError // each is the status of a call
+	var saidNotReady atomic.Bool
+	var states atomic.Value
+	states.Store([3]int{cutOff, ready, ready})
+	p.useMockNodes(func(node int, w http.ResponseWriter, r *http.Request) {
+		status := states.Load().([3]int)[node]
+		if r.URL.Path == "/readyz" && status != ready {
+			status = http.StatusServiceUnavailable
+			saidNotReady.Store(true)
+		}
+		w.WriteHeader(status)
+	})
+	allRequestsGet := func(status string) func() bool {
+		return func() bool {
+			for range 3 * len(p.nodes) {
+				if p.getOnNewConnection(p.t.Context()) != status {
+					return false
+				}
+			}
+			return true
+		}
+	}
+
+	p.startHAProxy(settings)
+	nodetest.Eventually(p.t, "HAProxy checks readiness", saidNotReady.Load)
+	nodetest.Eventually(p.t, "only ready nodes get requests", allRequestsGet("200 OK"))
+
+	states.Store([3]int{cutOff, broken, broken})
+	nodetest.Eventually(p.t, "without a quorum, the live node gets all requests", allRequestsGet("202 Accepted"))
+}
+
+// One node refuses connections before a health check notices. The others fail each request that they get.
+func (p *proxyBeforeCluster) expectHAProxyToMoveOnlyUnsentRequests(settings string) {
+	var arrived atomic.Int64
+	mocks := p.useMockNodes(func(_ int, w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path != proxiedNamespace: // a health check
+		case arrived.Add(1)%2 == 0:
+			panic(http.ErrAbortHandler)
+		default:
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	})
+	p.startHAProxy(settings)
+	mocks[2].Close()
+
+	for sent := int64(1); sent <= 9; sent++ {
+		outcome := p.getOnNewConnection(p.t.Context())
+		if got := arrived.Load(); got != sent {
+			p.t.Fatalf("%d requests arrived %d times, want once each; the last got %s", sent, got, outcome)
+		}
+	}
 }
