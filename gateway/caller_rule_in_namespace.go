@@ -100,15 +100,16 @@ func (n *namespaceClient) reconcileCallerRule(ctx context.Context, p *namespaceP
 	return p, nil
 }
 
+const otherNamespaceAdvice = ". Another service needs a namespace of its own. " +
+	"Do not move the same service there: its retries would run again"
+
 // adviceForUnusableCallerRule says what a guard needs that cannot identify callers by c.
 func adviceForUnusableCallerRule(c Caller) string {
-	const elsewhere = ". Another service needs a namespace of its own. " +
-		"Do not move the same service there: its retries would run again"
 	switch c.Kind {
 	case CallerFunction:
-		return "a middleware that has the caller function, in place of this guard" + elsewhere
+		return "a middleware that has the caller function, in place of this guard" + otherNamespaceAdvice
 	case CallerWhoami:
-		return "a gateway, in place of this middleware" + elsewhere
+		return "a gateway, in place of this middleware" + otherNamespaceAdvice
 	}
 	return "--trusted-proxies, and the addresses of the proxies that set " + c.Name
 }
@@ -189,7 +190,7 @@ func (n *namespaceClient) storeCallerRuleUnlessInUse(
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.skippedRules[own] != p.callers.epoch {
-		n.log.Warn("the namespace has no caller rule, and another guard may serve by that: it is left so, and callers share their keys. Set the rule if all its guards can follow it, or use a namespace of its own",
+		n.log.Warn("the namespace has no caller rule, and another guard may serve by that: it is left so, and callers share their keys. Set the rule if all its guards can follow it"+otherNamespaceAdvice,
 			"namespace", n.Namespace(), "command", "onced ns set "+n.Namespace()+" --caller "+own)
 	}
 	n.skippedRules[own] = p.callers.epoch
@@ -225,7 +226,7 @@ func (n *namespaceClient) logCallerRuleOnce(c *callerIdentityRules, own string) 
 	switch {
 	case logged, own != "" && c.current.Kind == "":
 	case own == "" && (c.current.Kind == CallerNone || changed && c.current.Kind != ""):
-		n.log.Warn("this guard has no caller setting and follows the rule of its namespace, so it does not compare credentials. Set caller to confirm that, or use a namespace of its own",
+		n.log.Warn("this guard has no caller setting and follows the rule of its namespace, so it does not compare credentials. Set caller to confirm that"+otherNamespaceAdvice,
 			"namespace", n.Namespace(), "caller", c.current.String())
 	case c.current.Kind == "":
 		n.log.Info("callers share their keys, and a response is replayed only to the first caller's credentials: a client that changes its token between retries gets 422. Set caller to identify them, unless the key is an order that several callers may pay: each could then pay it again",

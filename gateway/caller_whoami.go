@@ -109,9 +109,22 @@ func (r *Rule) copyHeadersForWhoami(ask, q *http.Request) (credentials []byte) {
 	return credentials
 }
 
-// isAnotherService reports whether the rule has upstreams, and u is at none of them.
+// isAnotherService reports whether the rule has upstreams, and u is at none that gets the caller's Host from any rule.
 func (r *Rule) isAnotherService(u *url.URL) bool {
-	return r.Upstream != nil && !slices.ContainsFunc(r.Upstreams, func(own *url.URL) bool { return sameHostAndPort(own, u) })
+	return r.Upstream != nil && !slices.ContainsFunc(r.sharesHostWith, func(own *url.URL) bool { return sameHostAndPort(own, u) })
+}
+
+// findUpstreamsWithCallersHost sets sharesHostWith in each rule.
+func (rs *ruleset) findUpstreamsWithCallersHost() {
+	var upstreams []*url.URL
+	for i := range rs.rules {
+		if rs.rules[i].PreserveHost {
+			upstreams = append(upstreams, rs.rules[i].Upstreams...)
+		}
+	}
+	for i := range rs.rules {
+		rs.rules[i].sharesHostWith = upstreams
+	}
 }
 
 // sendWhoamiRequest sends the question and returns the value at pointer in the response.

@@ -105,5 +105,8 @@ func (c *claim) logClusterFailure(why string, cause error) {
 	if errors.Is(cause, client.ErrWrongCluster) {
 		why = "an endpoint belongs to another cluster"
 	}
+	if errors.Is(cause, client.ErrForbidden) || errors.Is(cause, client.ErrUnauthorized) {
+		why = "the cluster refuses the API token"
+	}
 	c.g.loggerForRequest(c.in.r).Warn("refused: "+why, "rule", c.rule.Name, "cause", cause)
 }

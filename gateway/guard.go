@@ -126,6 +126,8 @@ type ruleset struct {
 	onlyObserves        bool
 	needsExtendedSyntax bool // a path needs the extended syntax
 	hasQueryRule        bool // a rule has a query
+
+	methods []string // all that a rule may guard
 }
 
 // New returns a Guard with the rules in cfg. It does not use the network. If a rule is
@@ -170,7 +172,8 @@ func New(cfg Config) (*Guard, error) {
 }
 
 // SetRules replaces all rules at once. Requests in progress keep their old rule. If
-// there is an error, nothing changes.
+// there is an error, nothing changes. It only warns of rules that give guarded requests
+// other keys: to refuse those, call CompareRules first.
 func (g *Guard) SetRules(rules []Rule) error {
 	set, err := buildRuleset(rules)
 	if err != nil {
@@ -191,7 +194,9 @@ func (g *Guard) SetRules(rules []Rule) error {
 		return err
 	}
 
+	g.logNewRules(g.rules.Load(), set)
 	set.warnOfShadowedRules(g.log)
+	set.warnOfTiedRules(g.log)
 	g.warnOfSharedOperationNames(set)
 	for i := range set.rules {
 		g.warnOfMisspeltSettings(&set.rules[i])
@@ -248,6 +253,8 @@ func buildRuleset(rules []Rule) (*ruleset, error) {
 	}
 
 	set.dependsOnPath = len(set.rules) != 1 || !set.rules[0].matchesAllPaths()
+	set.methods = methodsNamedBy(set.rules)
+	set.findUpstreamsWithCallersHost()
 	return set, nil
 }
 
@@ -287,7 +294,7 @@ func (g *Guard) namespaceForRule(r *Rule) (*namespaceClient, error) {
 
 // Check asks the cluster whether the namespaces have the policies that the current
 // rules need. It returns a *PolicyError if one does not, and another error if the
-// cluster does not respond.
+// cluster does not respond or refuses the API token. Rules that guard nothing are left out.
 func (g *Guard) Check(ctx context.Context) error {
 	return g.checkNamespacePolicies(ctx, g.rules.Load())
 }
@@ -305,7 +312,7 @@ func (g *Guard) checkNamespacePolicies(ctx context.Context, set *ruleset) error 
 	rules := map[*namespaceClient][]*Rule{}
 	var order []*namespaceClient
 	for i := range set.rules {
-		if set.rules[i].Mode == Observe {
+		if !set.rules[i].enforcesAnyMethod() {
 			continue // its requests pass in any case
 		}
 		n, err := g.namespaceForRule(&set.rules[i])

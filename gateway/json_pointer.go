@@ -46,9 +46,10 @@ func (m *Match) UnmarshalText(b []byte) error {
 // matchesJSON reports whether the JSON document body satisfies the condition.
 func (m *Match) matchesJSON(body jsontext.Value) bool {
 	v, ok := lookupJSONPointer(body, m.Pointer)
-	if !ok {
-		return false
-	}
+	return ok && m.equalsValue(v)
+}
+
+func (m *Match) equalsValue(v jsontext.Value) bool {
 	form, refused := idem.Canonical(v)
 	return refused == nil && string(form) == m.Value
 }

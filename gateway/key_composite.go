@@ -5,11 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/onced/onced/idem"
 )
+
+// fixedText is the kind of a part of a join that is the same in every request. It is no source of a key.
+const fixedText = "text"
+
+var errOnlyFixedText = errors.New("fixed text alone would give every request the same key: " +
+	"join it with a field, as in join:text:order + body:/order")
+
+func (k KeySource) isFixedText() bool { return k.Kind == fixedText }
 
 // splitComposite returns the sources that a FromJoin source joins, or else the source itself.
 func (k KeySource) splitComposite() []KeySource {
@@ -32,17 +41,26 @@ func (r *Rule) flattenKeySources() (all []KeySource) {
 	for _, k := range r.Keys {
 		all = append(all, k.splitComposite()...)
 	}
-	return all
+	return slices.DeleteFunc(all, KeySource.isFixedText)
 }
 
 func (k KeySource) validateComposite() error {
 	parts := k.splitComposite()
+	if !slices.ContainsFunc(parts, func(part KeySource) bool { return !part.isFixedText() }) {
+		return errOnlyFixedText
+	}
 	if len(parts) < 2 {
 		return errors.New("join needs two or more sources, as in join:body:/type + body:/id")
 	}
 	for _, part := range parts {
+		if part.isFixedText() {
+			if !pathKeyText.MatchString(part.Name) {
+				return fmt.Errorf("join: the text %q must consist of ASCII letters, digits, - and _, as in text:order", part.Name)
+			}
+			continue
+		}
 		if part.Kind != FromHeader && part.Kind != FromBody && part.Kind != FromQuery && part.Kind != FromPath {
-			return fmt.Errorf("join: %q is not header:NAME, body:POINTER, query:NAME or path:NAME; "+
+			return fmt.Errorf("join: %q is not header:NAME, body:POINTER, query:NAME, path:NAME or text:WORD; "+
 				"a + separates the sources", strings.TrimSuffix(part.String(), ":"))
 		}
 		if err := part.validate(); err != nil {
@@ -61,7 +79,12 @@ func (k KeySource) readCompositeKey(r *Rule, in *bufferedRequest) (key string, p
 	var values []string
 	var missing []KeySource
 	for _, part := range k.splitComposite() {
+		if part.isFixedText() {
+			values = append(values, part.Name)
+			continue
+		}
 		value, found, refused := part.readKey(r, in)
+		present = present || found
 		switch {
 		case refused != nil:
 			return "", true, refused
@@ -72,7 +95,7 @@ func (k KeySource) readCompositeKey(r *Rule, in *bufferedRequest) (key string, p
 		}
 	}
 
-	if len(values) == 0 {
+	if !present {
 		return "", false, nil
 	}
 	if len(missing) > 0 {

@@ -58,3 +58,25 @@ func TestCompositeKeyJoinsAndEscapesItsParts(t *testing.T) {
 		shop.assertRuns(t, 8)
 	})
 }
+
+func TestFixedTextAloneIsNeverAKey(t *testing.T) {
+	for _, text := range []string{"text:order", "join:text:order", "join:text:a + text:b", "join:text: + body:/id", "join:text:a:b + body:/id"} {
+		if err := new(gateway.KeySource).UnmarshalText([]byte(text)); err == nil {
+			t.Errorf("the key %s is accepted", text)
+		}
+	}
+
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		keys := []gateway.KeySource{{Kind: gateway.FromJoin, Name: "text:order + body:/id"}}
+		required, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{Keys: keys})
+		required.assertStatusAndCode(required.post("/pay", "", "{}"), 400, "idempotency_key_missing")
+		required.assertStatusAndCode(required.post("/pay", "", "id=7001", "Content-Type", urlEncodedType), 200, "")
+		required.assertKeyStatus(t, "order:7001", "committed")
+
+		optional, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{Keys: keys, KeyOptional: true})
+		optional.post("/pay", "", "{}")
+		optional.post("/pay", "", "{}")
+		shop.assertRuns(t, 3)
+	})
+}

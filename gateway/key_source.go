@@ -16,7 +16,7 @@ import (
 type KeySource struct {
 	Kind string // one of FromHeader, FromBody, FromQuery, FromPath, FromJoin and FromFingerprint
 	// Name is that of the header, parameter or placeholder, a JSON pointer into the body, or "trade". For
-	// FromJoin it lists the sources that make up the key, as in "body:/type + body:/id".
+	// FromJoin it lists the sources that make up the key, as in "body:/type + body:/id" or "text:order + body:/id".
 	Name string
 }
 
@@ -68,6 +68,8 @@ func (k KeySource) validate() error {
 		return nil
 	case FromJoin:
 		return k.validateComposite()
+	case fixedText:
+		return errOnlyFixedText
 	case FromFingerprint:
 		if k.Name != "trade" {
 			return fmt.Errorf("fingerprint %q is not known: use fingerprint:trade", k.Name)

@@ -25,7 +25,7 @@ type attemptFacts struct {
 	softFailed    bool   // a 2xx matches a soft-fail rule
 	unreadable    bool   // a 2xx could not be searched for a soft failure
 	inconclusive  bool   // the gRPC status is missing, or may have come after the effect
-	unrecognised  string // with Rule.Success: why a 2xx is neither that nor a soft failure
+	unrecognised  string // why a 2xx is neither a clear success nor a clear soft failure
 
 	tookOver bool // with notExclusive: an earlier attempt has ended without an outcome
 	redrive  bool // an earlier attempt had the same effect id

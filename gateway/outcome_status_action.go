@@ -135,8 +135,10 @@ func (r *Rule) gatherResponseFacts(q *http.Request, response *capturedResponse, 
 
 	body, readable := response.decodedBody()
 	f.unreadable = !readable
-	f.softFailed = body.IsValid(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)) &&
-		matchesAny(r.SoftFail, body)
+	var inDoubt bool
+	if f.softFailed, inDoubt = r.matchSoftFail(body); inDoubt {
+		f.unrecognised = softFailInDoubt
+	}
 	if len(r.Success) > 0 {
 		f.unrecognised = r.whyBodyIsUnrecognised(body, f)
 	}

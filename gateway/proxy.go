@@ -111,11 +111,13 @@ func (g *Guard) handleUpstreamError(w http.ResponseWriter, r *http.Request, err 
 	if errors.As(err, &timeout) && timeout.Timeout() {
 		status = http.StatusGatewayTimeout
 	}
-	if r.Context().Err() == nil {
-		g.loggerForRequest(r).Warn("the upstream did not respond", "rule", ruleFromRequestContext(r).Name, "cause", err)
-	}
 
 	e := &idem.Error{Code: CodeUpstreamFailed, Detail: "the upstream did not respond"}
+	if override, ok := errors.AsType[methodOverrideError](err); ok {
+		status, e = http.StatusBadRequest, override.refusal
+	} else if r.Context().Err() == nil {
+		g.loggerForRequest(r).Warn("the upstream did not respond", "rule", ruleFromRequestContext(r).Name, "cause", err)
+	}
 	if upstream.IsSafeMethod(r.Method) {
 		e.Applied = idem.AppliedNo
 	}

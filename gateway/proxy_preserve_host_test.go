@@ -75,3 +75,24 @@ func TestPreserveHost_WhoamiAtAnotherServiceGetsItsOwnHost(t *testing.T) {
 		}
 	}
 }
+
+func TestPreserveHost_WhoamiAtAnotherRoutesUpstreamGetsTheCallersHostIfBothPreserveIt(t *testing.T) {
+	t.Parallel()
+	asked := make(chan string, 2)
+	accounts := parseURLOrFail(t, startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+		asked <- r.Host
+		fmt.Fprint(w, `{"id":7}`)
+	}))
+	shop := parseURLOrFail(t, startQuietServer(t, new(countingService).serveReceipt))
+
+	for preserves, want := range map[[2]bool]string{{true, true}: "shop.example", {true, false}: accounts.Host, {false, true}: accounts.Host} {
+		gw := newTestGateway(t,
+			gateway.Rule{Path: "/pay", Upstream: shop, PreserveHost: preserves[0], Caller: parseCallerRule(t, "whoami:"+accounts.String()+"/me#/id")},
+			gateway.Rule{Path: "/accounts/*", Upstream: accounts, PreserveHost: preserves[1], Methods: []string{}})
+		gw.startServerAndClient(gw.guard.Proxy())
+		gw.assertStatusAndCode(gw.postToHost("shop.example", "/pay", "order-0001"), 200, "")
+		if got := nodetest.Receive(t, asked); got != want || len(asked) > 0 {
+			t.Errorf("with preserve-host = %v: whoami had the Host %s, want only %s", preserves, got, want)
+		}
+	}
+}

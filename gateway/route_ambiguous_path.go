@@ -93,14 +93,24 @@ func withoutLeadingHost(p string) string { return cmp.Or(leadingHost.ReplaceAllS
 
 // mayGuardAmbiguousPath reports whether some router could take an ambiguous path for a guarded one.
 func (rs *ruleset) mayGuardAmbiguousPath(q *http.Request) bool {
+	return rs.findRuleForAmbiguousPath(q) != nil
+}
+
+// findRuleForAmbiguousPath returns a rule that guards q as some router reads its path, or nil.
+func (rs *ruleset) findRuleForAmbiguousPath(q *http.Request) *Rule {
 	if !slices.ContainsFunc(rs.rules, func(r Rule) bool { return r.guardsMethodOrOverride(q) }) {
-		return false
+		return nil
 	}
 	sent := originalRequestURL(q)
 	readings := addRouterReadings([]string{
 		q.URL.Path, normalizePathEscapes(q.URL.EscapedPath()), sent.Path, normalizePathEscapes(sent.EscapedPath()),
 	})
-	return slices.ContainsFunc(readings, func(p string) bool { return rs.matchRule(q, p).guardsMethodOrOverride(q) })
+	for _, p := range readings {
+		if r := rs.matchRule(q, p); r.guardsMethodOrOverride(q) {
+			return r
+		}
+	}
+	return nil
 }
 
 // addRouterReadings adds the paths that routers take the given ones for.

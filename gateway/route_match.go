@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"log/slog"
 	"net/http"
 	"net/url"
 	"slices"
@@ -10,6 +9,14 @@ import (
 
 // mutatingMethods are the methods that a rule guards by default.
 var mutatingMethods = []string{http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete}
+
+// chooseRule returns the rule for a request to a middleware or a proxy, or nil.
+func (rs *ruleset) chooseRule(q *http.Request, middleware bool) *Rule {
+	if middleware {
+		return rs.matchWithStrippedPrefix(q)
+	}
+	return rs.matchRule(q, q.URL.Path)
+}
 
 // matchRule returns the rule for a request with this path, or nil.
 func (rs *ruleset) matchRule(q *http.Request, path string) *Rule {
@@ -121,59 +128,15 @@ func (r *Rule) guardsMethodOrOverride(q *http.Request) bool {
 	return r != nil && (r.guardsRequest(q) || r.findMethodOverrideHeader(q) != "")
 }
 
-// warnOfShadowedRules logs the rules that do not get all the requests that their path suggests.
-func (rs *ruleset) warnOfShadowedRules(log *slog.Logger) {
-	for i := range rs.rules {
-		if rs.warnOfBadPlaceholders(&rs.rules[i], log) {
-			continue
-		}
-
-		for j := range rs.rules {
-			narrow, wide := &rs.rules[i], &rs.rules[j]
-			n, w := narrow.patterns[extendedSyntax], wide.patterns[extendedSyntax]
-			if !w.isWiderThan(n) ||
-				w.matchesSubpaths && !n.matchesSubpaths &&
-					len(w.segments) == len(n.segments) && !wide.matchesAllPaths() {
-				continue
-			}
-			keeps := wide.Mode == Enforce && !w.containsAnyChar(wildcard) &&
-				slices.ContainsFunc(mutatingMethods, wide.listsMethod)
-			switch {
-			case keeps && (j < i || n.containsAnyChar(wildcard)):
-				log.Warn("a route is hidden by a wider one, which keeps the methods that it guards",
-					"route", narrow.Path, "wider", wide.Path,
-					"next", `give the wider route methods = ["*"]; `+
-						`if the two differ in namespace or key, retries of earlier requests then run again`)
-			case j < i:
-				log.Warn("a route is listed after a wider one, and takes effect all the same: list it first",
-					"route", narrow.Path, "wider", wide.Path)
-			}
-		}
-	}
+// enforces reports whether the rule, which may be nil, guards a request and does not only observe it.
+func (r *Rule) enforces(q *http.Request) bool {
+	return r != nil && r.Mode == Enforce && r.guardsRequest(q)
 }
 
-// warnOfBadPlaceholders warns if a path has brackets that are no placeholder, or if a wider rule takes
-// the requests for its extended placeholders. It reports whether it has warned.
-func (rs *ruleset) warnOfBadPlaceholders(r *Rule, log *slog.Logger) bool {
-	if r.patterns[extendedSyntax].containsAnyChar("{}[]<>") {
-		log.Warn("a route's path has brackets that are no placeholder, and match only themselves", "route", r.Path,
-			"next", "write a placeholder as {id}, and all that is below a path as /*")
-		return true
-	}
-	for _, method := range mutatingMethods {
-		q, path := r.exampleRequest(method)
-		other := rs.matchRule(q, path)
-		if r.needsExtendedPlaceholderSyntax() && r.guardsMethod(method) &&
-			other != r && other.guardsMethodOrOverride(q) {
-			log.Warn("a route is hidden by a wider one, which keeps the requests that it guards",
-				"route", r.Path, "wider", other.Path,
-				"next", "narrow the wider route's path or methods; "+
-					"if the two differ in namespace or key, retries of earlier requests then run again")
-			return true
-		}
-	}
-	return false
-}
+func (r *Rule) enforcesAnyMethod() bool { return r.Mode == Enforce && len(r.Methods) > 0 }
+
+// pathAndQuery names the rule among those of its list.
+func (r *Rule) pathAndQuery() string { return strings.TrimSuffix(r.Path+"?"+r.Query, "?") }
 
 func (r *Rule) needsExtendedPlaceholderSyntax() bool {
 	return !r.patterns[basicSyntax].equal(r.patterns[extendedSyntax])

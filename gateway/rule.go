@@ -143,6 +143,7 @@ type Rule struct {
 	webhookVerifier *webhook.Verifier               // nil without a Webhook
 	patterns        [extendedSyntax + 1]pathPattern // of the path, by syntax
 	pool            *upstream.Pool                  // nil without an upstream
+	sharesHostWith  []*url.URL                      // the upstreams of all rules in its list that have PreserveHost
 	latency         *latencyAverage                 // how long the executed requests took
 	// Upgrade allows unguarded requests to change to another protocol, such as
 	// websocket.

@@ -33,7 +33,12 @@ func (g *Guard) warnOfMisspeltSettings(r *Rule) {
 	for _, method := range r.Methods {
 		if strings.Contains(method, "|") {
 			warn("methods", method, "write each method in an entry of its own")
+		} else if !slices.Contains(knownMethods, method) {
+			warn("methods", method, "unless your service has such a method, write POST, PUT, PATCH or DELETE")
 		}
+	}
+	if strings.Contains(r.Query, "${") {
+		warn("query", r.Query, variableRemedy)
 	}
 
 	checkPath("key-mode", r.KeyMode)
@@ -72,6 +77,14 @@ var (
 	indexInToken = regexp.MustCompile(`/?\[(\d+)\]`)
 )
 
+// knownMethods are those of HTTP and WebDAV, and the two names for the default ones.
+var knownMethods = slices.Concat(mutatingMethods, readOnlyMethods,
+	strings.Fields(`* ALL ACL BASELINE-CONTROL BIND CHECKIN CHECKOUT COPY LABEL LINK LOCK MERGE MKACTIVITY MKCALENDAR MKCOL
+		MKREDIRECTREF MKWORKSPACE MOVE ORDERPATCH PROPFIND PROPPATCH PURGE REBIND REPORT SEARCH UNBIND UNCHECKOUT UNLINK
+		UNLOCK UPDATE UPDATEREDIRECTREF VERSION-CONTROL`))
+
+const variableRemedy = "${...} is not replaced: write the variable's value, or for a placeholder in a path, {id} without the $"
+
 const quoteMarks = "\"'`‘’“”„"
 
 // isBlank is also true for the invisible characters that come along with copied text.
@@ -89,6 +102,9 @@ func trimEachSegment(path string) string {
 
 // remedyIfPathIsMisspelt says how to write a route's path or a JSON pointer, or returns "" if it seems right.
 func remedyIfPathIsMisspelt(path string) string {
+	if strings.Contains(path, "${") {
+		return variableRemedy
+	}
 	if secondEntry.MatchString(path) {
 		return "write each of them in a route or an entry of its own"
 	}

@@ -76,6 +76,8 @@ func TestMisspeltSetting_IsLoggedWithItsCorrection(t *testing.T) {
 		"or optional part":          {Path: "/payments(.:format)"},
 		"a path has no $":           {Path: "/payments$"},
 		"write each method":         {Methods: []string{"POST|PUT"}},
+		"has such a method":         {Methods: []string{"PSOT"}},
+		"${...} is not replaced":    {Path: "/${PREFIX}/pay"},
 		"write /card without":       {Ignore: []Pattern{"/card\t"}},
 		"write /mode without":       {KeyMode: "/mode "},
 		"write /order/id without":   {Keys: []KeySource{{FromJoin, "body:/order /id + query:n"}}},

@@ -22,16 +22,18 @@ const settleWait = 3 * time.Second
 func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched http.Handler, middleware bool) {
 	began := time.Now()
 	set := g.rules.Load()
-	var rule *Rule
-	if middleware {
-		rule = set.matchWithStrippedPrefix(r)
-	} else {
-		rule = set.matchRule(r, r.URL.Path)
+	rule := set.chooseRule(r, middleware)
+	if !middleware {
 		r = set.keepEscapesIfUnguarded(r, rule)
+	}
+	var overridden *idem.Error
+	if !rule.enforces(r) {
+		r, overridden = g.refuseMethodOverride(r, set, rule, middleware)
 	}
 
 	ambiguous := set.hasAmbiguousPath(r, rule)
-	if middleware && r.Method != "PRI" && !rule.guardsMethodOrOverride(r) && (!ambiguous || !set.mayGuardAmbiguousPath(r)) {
+	if middleware && r.Method != "PRI" && overridden == nil &&
+		!rule.guardsMethodOrOverride(r) && (!ambiguous || !set.mayGuardAmbiguousPath(r)) {
 		g.passUnguarded(w, stripDisallowedUpgrade(r, rule, true), rule, next)
 		return
 	}
@@ -41,7 +43,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 	}
 	r = stripDisallowedUpgrade(r, rule, middleware)
 	correlation := assignCorrelationID(w, r, rule)
-	if rule != nil && rule.Mode == Observe && (set.onlyObserves || !ambiguous) {
+	if rule != nil && rule.Mode == Observe && overridden == nil && (set.onlyObserves || !ambiguous) {
 		g.serveInObserveMode(w, withCorrelationHeader(r, rule, correlation), rule, next, ambiguous)
 		return
 	}
@@ -90,13 +92,20 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		return
 	}
 
+	if rule != nil {
+		ev.Rule = rule.Name
+	}
+	if overridden != nil {
+		refuse(0, overridden)
+		return
+	}
+
 	if rule == nil {
 		ev.Outcome, ev.Unguarded = "passed", g.warnIfUnguardedHasKey(r, rule)
 		unmatched.ServeHTTP(w, withCorrelationHeader(r, rule, correlation))
 		return
 	}
 
-	ev.Rule = rule.Name
 	if e := rule.rejectAmbiguousHeaders(r); e != nil {
 		refuse(0, e)
 		return
@@ -108,13 +117,14 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		return
 	}
 
-	g.serveGuarded(w, r, rule, next, middleware, &ev, &refusal, refuse)
+	g.serveGuarded(w, r, set, rule, next, middleware, &ev, &refusal, refuse)
 }
 
 // serveGuarded handles a request whose method and path a rule guards.
 func (g *Guard) serveGuarded(
 	w http.ResponseWriter,
 	r *http.Request,
+	set *ruleset,
 	rule *Rule,
 	next http.Handler,
 	middleware bool,
@@ -122,8 +132,15 @@ func (g *Guard) serveGuarded(
 	refusal *whoamiRefusal,
 	refuse func(int, *idem.Error),
 ) {
+	passUnlessOverridden := func(q *http.Request, in *bufferedRequest) {
+		if q, e := g.refuseMethodOverride(q, set, rule, middleware); e != nil {
+			refuse(0, e)
+		} else {
+			g.passWithoutKey(w, q, rule, next, in, ev)
+		}
+	}
 	if rule.canPassWithoutKey(r) {
-		g.passWithoutKey(w, r, rule, next, nil, ev)
+		passUnlessOverridden(r, nil)
 		return
 	}
 
@@ -146,7 +163,7 @@ func (g *Guard) serveGuarded(
 	in.r = refusal.attachToRequest(in.r)
 	claim, e := g.newClaim(in, rule, w.Header().Get(correlationHeader))
 	if claim == nil && e == nil {
-		g.passWithoutKey(w, r, rule, next, in, ev)
+		passUnlessOverridden(withBufferedBody(r, in.body), in)
 		return
 	}
 	if e == nil {

@@ -114,6 +114,17 @@ func (r *Rule) canPassWithoutKey(q *http.Request) bool {
 	return true
 }
 
+// withBufferedBody returns a copy of q whose body, which has been read, can be read again.
+func withBufferedBody(q *http.Request, body []byte) *http.Request {
+	again := *q
+	again.Body, again.ContentLength = http.NoBody, int64(len(body))
+	if len(body) > 0 {
+		again.Body = io.NopCloser(bytes.NewReader(body))
+	}
+	again.Trailer, again.TransferEncoding = nil, nil
+	return &again
+}
+
 // passWithoutKey passes a request without a key to next, unguarded. in is nil if the body
 // has not been read.
 func (g *Guard) passWithoutKey(
@@ -128,11 +139,6 @@ func (g *Guard) passWithoutKey(
 	}
 
 	if in != nil {
-		q.Body, q.ContentLength = http.NoBody, int64(len(in.body))
-		if len(in.body) > 0 {
-			q.Body = io.NopCloser(bytes.NewReader(in.body))
-		}
-		q.Trailer, q.TransferEncoding = nil, nil
 		ev.Unguarded = ev.Unguarded || g.warnIfKeyInUnreadField(q, r, in.decompressedBody(r.MaxRequestBody))
 		next.ServeHTTP(w, q)
 		return

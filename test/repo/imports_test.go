@@ -20,7 +20,7 @@ var allowedImports = map[string][]string{
 	"httpapi":                          {"internal/errcode", "idem", "fsm", "internal/events", "internal/handshake", "internal/admission", "internal/hangup", "internal/sentkey", "internal/encryption", "internal/pace", "internal/triage", "internal/timeouts"},
 	"internal/apicall":                 {"idem", "internal/warn", "internal/pki", "internal/textfile", "internal/fsguard"},
 	"client":                           {"idem", "internal/apicall", "internal/pki", "internal/warn", "internal/subsets", "internal/timeouts"},
-	"gateway":                          {"internal/errcode", "client", "idem", "internal/warn", "internal/webhook", "internal/sentkey", "gateway/internal/upstream", "internal/pki", "internal/subsets", "internal/timeouts"},
+	"gateway":                          {"internal/errcode", "client", "idem", "internal/warn", "internal/webhook", "internal/sentkey", "gateway/internal/upstream", "internal/pki", "internal/subsets", "internal/timeouts", "internal/textfile"},
 	"gateway/internal/upstream":        {"internal/pki", "internal/sleep", "internal/timeouts"},
 	"internal/webhook":                 {},
 	"cmd/onced/internal/listen":        {"internal/sleep"},

@@ -1,0 +1,113 @@
+package gateway
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+)
+
+// RuleChange is one way in which new rules treat guarded requests differently from the old ones.
+type RuleChange struct {
+	// MovesKeys means that the requests get another key or namespace, so that their retries run again.
+	// Otherwise they are no longer guarded, or their rule has gained or lost a key source.
+	MovesKeys bool
+	// Description names the routes, the setting, and one such request.
+	Description string
+}
+
+// CompareRules returns what becomes of the requests that before guards, if after replaces it. namespace
+// is that of the rules that name none. It reads no file, and does not use the network.
+func CompareRules(before, after []Rule, namespace string) ([]RuleChange, error) {
+	old, err := buildRuleset(before)
+	if err != nil {
+		return nil, fmt.Errorf("the old rules: %w", err)
+	}
+	next, err := buildRuleset(after)
+	if err != nil {
+		return nil, err
+	}
+	return compareRulesets(old, next, namespace)
+}
+
+func compareRulesets(before, after *ruleset, namespace string) (changes []RuleChange, err error) {
+	paths, err := samplePathsOfRules(slices.Concat(before.rules, after.rules))
+	if err != nil {
+		return nil, err
+	}
+
+	reported := map[RuleChange]bool{}
+	for _, path := range paths {
+		old, next := before.narrowedToPath(path), after.narrowedToPath(path)
+		for q := range sampleRequests(path, slices.Concat(old.rules, next.rules)) {
+			was := old.matchRule(q, path)
+			if !was.enforces(q) {
+				continue
+			}
+			if change := compareRulesOfRequest(q, was, next.matchRule(q, path), namespace); change.Description != "" && !reported[change] {
+				reported[change] = true
+				change.Description += " (example: " + describeSampleRequest(q) + ")"
+				changes = append(changes, change)
+			}
+		}
+	}
+	return changes, nil
+}
+
+// compareRulesOfRequest returns what changes for a request that was guards, or the zero value. now may be nil.
+func compareRulesOfRequest(q *http.Request, was, now *Rule, namespace string) (change RuleChange) {
+	if now == nil {
+		return RuleChange{Description: "route " + was.pathAndQuery() + ": requests that it guarded match no route's path"}
+	}
+
+	switch from, to := cmp.Or(was.Namespace, namespace), cmp.Or(now.Namespace, namespace); {
+	case now.Mode == Observe:
+		change.Description = "mode changes to observe, so requests pass unguarded"
+	case !now.guardsRequest(q) && now.guardsMethodOrOverride(q):
+		return change // it is refused for its header
+	case !now.guardsRequest(q):
+		change.Description = fmt.Sprintf("with methods = %v, requests pass unguarded", now.Methods)
+	case from != to:
+		change = RuleChange{true, "namespace changes from " + from + " to " + to}
+	default:
+		change = compareKeys(was, now)
+	}
+
+	switch {
+	case change.Description == "":
+	case now.pathAndQuery() == was.pathAndQuery():
+		change.Description = "route " + was.pathAndQuery() + ": " + change.Description
+	default:
+		change.Description = "route " + now.pathAndQuery() + " takes requests from " + was.pathAndQuery() + ": " + change.Description
+	}
+	return change
+}
+
+// logNewRules logs where each guarded route has its keys, and what that changes. old is nil at the start.
+func (g *Guard) logNewRules(old, set *ruleset) {
+	for i := range set.rules {
+		r := &set.rules[i]
+		if !r.enforcesAnyMethod() {
+			continue
+		}
+		facts := []any{
+			"route", r.pathAndQuery(), "methods", r.Methods,
+			"namespace", cmp.Or(r.Namespace, g.client.Namespace()), "key", formatKeySources(r.Keys),
+		}
+		if r.KeyMode != "" {
+			facts = append(facts, "key-mode", r.KeyMode)
+		}
+		g.log.Info("a route is guarded", facts...)
+	}
+	if old == nil {
+		return
+	}
+
+	changes, err := compareRulesets(old, set, g.client.Namespace())
+	if err != nil {
+		g.log.Warn("the new routes may give requests other keys", "cause", err)
+	}
+	for _, change := range changes {
+		g.log.Warn("retries of earlier requests may run again: " + change.Description)
+	}
+}

@@ -1,0 +1,166 @@
+package gateway
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"io"
+	"mime"
+	"mime/multipart"
+	"net/http"
+	"strings"
+
+	"github.com/onced/onced/idem"
+)
+
+// This file finds the field _method in a form of any size.
+
+const (
+	// maxFormHeldBack is how much of a form is searched before the service hears of it.
+	maxFormHeldBack = DefaultMaxRequestBody
+	// maxMethodField is how much of each field is looked at.
+	maxMethodField = 256
+)
+
+// methodCheck returns an error if a request must not name this method.
+type methodCheck func(method string) *idem.Error
+
+// isMethodField reports whether a framework may take a field for _method. PHP turns a dot into an underscore.
+func isMethodField(name string) bool {
+	name, _, _ = strings.Cut(strings.TrimSpace(name), "[") // Express takes the first of _method[]
+	return strings.EqualFold(name, "_method") || strings.EqualFold(name, ".method")
+}
+
+// checkURLEncodedMethodFields checks each _method in a query or form. Rack 2 also separates fields by a semicolon.
+func checkURLEncodedMethodFields(form io.ByteReader, check methodCheck) *idem.Error {
+	var field []byte
+	for {
+		c, err := form.ReadByte()
+		if err == nil && c != '&' && c != ';' {
+			field = append(field[:min(len(field), maxMethodField)], c)
+			continue
+		}
+
+		if name, value, _ := strings.Cut(string(field), "="); isMethodField(queryUnescapeOrKeep(name)) {
+			if e := check(queryUnescapeOrKeep(value)); e != nil {
+				return e
+			}
+		}
+		if err != nil {
+			return nil
+		}
+		field = field[:0]
+	}
+}
+
+func checkMultipartMethodFields(parts *multipart.Reader, check methodCheck) *idem.Error {
+	for {
+		part, err := parts.NextPart()
+		if err != nil {
+			return nil
+		}
+		if isMethodField(part.FormName()) && part.FileName() == "" {
+			value, _ := io.ReadAll(io.LimitReader(part, maxMethodField)) // the service gets that error
+			if e := check(string(value)); e != nil {
+				return e
+			}
+		}
+	}
+}
+
+// newFormSearch returns the search for a body of this type, or nil if that is no form. To Rack, a body without a type is one.
+func newFormSearch(contentType string, check methodCheck) func(io.Reader) *idem.Error {
+	switch media := strings.ToLower(strings.TrimSpace(contentType)); {
+	case media == "", strings.HasPrefix(media, "application/x-www-form-urlencoded"):
+		return func(form io.Reader) *idem.Error { return checkURLEncodedMethodFields(bufio.NewReader(form), check) }
+	case strings.HasPrefix(media, "multipart/"):
+		_, params, err := mime.ParseMediaType(contentType)
+		boundary := params["boundary"]
+		if err != nil { // as for a boundary with = and without quotes, which services accept
+			_, boundary, _ = strings.Cut(contentType, "boundary=")
+			boundary, _, _ = strings.Cut(boundary, ";")
+		}
+		return func(form io.Reader) *idem.Error {
+			return checkMultipartMethodFields(multipart.NewReader(form, boundary), check)
+		}
+	}
+	return nil
+}
+
+// checkMethodFieldsInBody checks each _method in the form of q, and returns q with a body that can be read again.
+func checkMethodFieldsInBody(q *http.Request, check methodCheck) (*http.Request, *idem.Error) {
+	search := newFormSearch(q.Header.Get("Content-Type"), check)
+	if search == nil || q.Body == nil || q.Body == http.NoBody {
+		return q, nil
+	}
+
+	start, err := io.ReadAll(io.LimitReader(q.Body, maxFormHeldBack))
+	plain, undecoded := decompress(start, q.Header["Content-Encoding"], maxFormHeldBack)
+	if undecoded != nil {
+		plain = start
+	}
+	if e := search(bytes.NewReader(plain)); e != nil {
+		return q, e
+	}
+
+	var body io.Reader = bytes.NewReader(start)
+	switch {
+	case err != nil:
+		body = io.MultiReader(body, failingReader{err})
+	case len(start) == maxFormHeldBack:
+		body = searchWhileReading(q.Context(), io.MultiReader(body, q.Body), search)
+	}
+	passed := *q
+	passed.Body = struct {
+		io.Reader
+		io.Closer
+	}{body, q.Body}
+	return &passed, nil
+}
+
+type failingReader struct{ err error }
+
+// Read implements io.Reader.
+func (r failingReader) Read([]byte) (int, error) { return 0, r.err }
+
+// searchedUpload passes on only what its search has seen, so a service never gets the end of a refused form.
+type searchedUpload struct {
+	body     *bufio.Reader
+	toSearch *io.PipeWriter
+	ended    chan struct{}
+	refusal  *idem.Error // valid once ended is closed
+}
+
+func searchWhileReading(ctx context.Context, body io.Reader, search func(io.Reader) *idem.Error) *searchedUpload {
+	form, toSearch := io.Pipe()
+	u := &searchedUpload{body: bufio.NewReader(body), toSearch: toSearch, ended: make(chan struct{})}
+	go func() {
+		defer close(u.ended)
+		defer form.Close()
+		defer context.AfterFunc(ctx, func() { form.Close() })()
+		u.refusal = search(form)
+		if u.refusal == nil && ctx.Err() != nil {
+			u.refusal = &idem.Error{Code: idem.CodeInvalidRequest, Detail: "the request has ended before its body"}
+		}
+	}()
+	return u
+}
+
+// Read implements io.Reader.
+func (u *searchedUpload) Read(p []byte) (int, error) {
+	n, err := u.body.Read(p)
+	if err == nil {
+		_, err = u.body.Peek(1) // so that the last bytes come with their EOF
+	}
+
+	_, _ = u.toSearch.Write(p[:n])
+	_, closed := u.toSearch.Write(nil) // returns once the search asks for more, or has ended
+	if err != nil || closed != nil {
+		u.toSearch.Close()
+		<-u.ended
+		if u.refusal != nil {
+			return 0, methodOverrideError{u.refusal}
+		}
+	}
+	return n, err
+}
