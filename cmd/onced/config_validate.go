@@ -16,6 +16,7 @@ import (
 	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/cmd/onced/internal/systemdunit"
+	"github.com/onced/onced/internal/cmdline"
 	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/textfile"
 )
@@ -31,9 +32,13 @@ directory are not checked.
 
 If the keys of the file are those of onced gateway, validate that gateway's
 configuration. Its flags work here too, and settings from a pipe need one of them.
-The cluster is not asked, so a start or a reload can still refuse a namespace.`,
-		Example: "  onced config validate --config onced.toml\n  onced config validate --config gateway.toml",
-		Args:    cobra.NoArgs,
+The cluster is not asked, so a start or a reload can still refuse a namespace.
+
+With --against, also refuse a gateway's file that gives guarded requests another key
+or namespace, as a reload does. Flags and the environment apply to both files.`,
+		Example: `  onced config validate --config onced.toml
+  onced config validate --config gateway.toml --against deployed.toml`,
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			waits := func(err error) { fmt.Fprintf(a.stderr, "the validation waits for a file: %v\n", err) }
 			summary, err := fsguard.Await(cmd.Context(), "the configuration, or a file that it names", waits, func() (string, error) {
@@ -55,6 +60,8 @@ The cluster is not asked, so a start or a reload can still refuse a namespace.`,
 
 	addSettingFlags(cmd, serverSettings)
 	addConfigFlag(cmd, &configFile)
+	cmd.Flags().String("against", "", "the gateway's file that --config replaces")
+	cmdline.RefuseSecondValue(cmd, "against", "run the command once for each file")
 	for _, s := range gatewaySettings() {
 		if !isNodeSetting(s.name) {
 			addSettingFlags(cmd, []serverSetting{s})
@@ -71,6 +78,9 @@ func isNodeSetting(name string) bool {
 // isGatewayConfig reports whether more of the flags and of the file's keys fit a gateway than a node.
 // So one misplaced key is reported as that.
 func isGatewayConfig(cmd *cobra.Command, configFile string) bool {
+	if cmd.Flags().Changed("against") {
+		return true
+	}
 	if systemdunit.Environment(configFile)[envVariableName("data-dir")] != "" { // a node's unit runs this file
 		return false
 	}
@@ -99,7 +109,7 @@ func isGatewayConfig(cmd *cobra.Command, configFile string) bool {
 // copyGivenFlags sets the flags of target that were given to cmd.
 func copyGivenFlags(cmd, target *cobra.Command) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if target.Flags().Set(f.Name, f.Value.String()) != nil {
+		if f.Name != "against" && target.Flags().Set(f.Name, f.Value.String()) != nil {
 			err = usageErrorf("--%s is no flag of onced %s", f.Name, target.Name())
 		}
 	})
@@ -150,5 +160,11 @@ func (a *app) validateGatewayConfig(cmd *cobra.Command, configFile string) (summ
 		logger.Warn(w)
 	}
 	summary, err = c.Validate(logger)
+	if old := cmd.Flag("against"); err == nil && old.Changed {
+		warnings, err = c.CompareWithFile(old.Value.String())
+		for _, w := range warnings {
+			logger.Warn(w)
+		}
+	}
 	return summary, gatewayExitError(err)
 }

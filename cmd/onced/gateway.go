@@ -70,8 +70,8 @@ with onced resolve, or by asking the service at --probe.
 
 The flags configure one route. For several, give --config a TOML file with [[routes]].
 Some settings, such as status, credentials and record, exist only in that file.
-SIGHUP reloads that file; if it is invalid, the error is logged and the old routes
-stay. onced config reload does the same, and reports the result.
+SIGHUP reloads that file. If it is invalid, or gives guarded requests another key or
+namespace, the old routes stay. onced config reload also reports the result.
 
 On SIGTERM, /readyz returns 503 for --drain-delay, then unguarded streams are
 closed, other requests get the time that their routes allow, and it exits 0.`,

@@ -418,6 +418,17 @@ groups:
             stops first, an operator must resolve their keys. Restore its way to the cluster.
           runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedgatewayunrecorded
 
+      - alert: OncedGatewayReloadRefused
+        expr: max by (job, instance) (onced_gateway_reload_refused) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "onced {{ $labels.job }}: put the old file back: the gateway {{ $labels.instance }} has refused a reload"
+          description: >-
+            Put the old file back, because any restart, also after a crash, applies this one. Retries can then run again, or
+            the gateway does not start. Then reload. The gateway's log names the route and the setting, after "reload refused".
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedgatewayreloadrefused
+
       # The counter of a route appears with its first request, which increase() does not see.
       - alert: OncedGatewayUnguarded
         expr: >-

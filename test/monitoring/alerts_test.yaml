@@ -444,3 +444,17 @@ tests:
       - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
         eval_time: 1h
         exp_samples: [{labels: '{alertname="OncedNoGateway",job="shop"}', value: 1}]
+
+  - name: a gateway refuses a reload, and accepts one after 90 minutes
+    interval: 15s
+    input_series:
+      - *up
+      - *info
+      - *ready
+      - *known
+      - {series: 'onced_gateway_reload_refused{job="shop",instance="g"}', values: '0x20 1x340 0x40'}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 89m
+        exp_samples: [{labels: '{alertname="OncedGatewayReloadRefused",instance="g"}', value: 1}]
+      - {expr: 'ALERTS{alertname="OncedGatewayReloadRefused"}', eval_time: 93m, exp_samples: []}

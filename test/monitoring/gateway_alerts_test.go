@@ -7,9 +7,11 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -77,10 +79,15 @@ func TestGatewayAlertsFire(t *testing.T) {
 	distrustful.keepSendingOrders(t)
 	killed.Kill()
 	revoked.post("/refunds", "refund-0001") // a single one is enough
-	textByAlert := p.waitForGatewayAlerts("OncedGatewayRefusing", "OncedGatewayCallersUnknown", "OncedGatewayDown", "OncedGatewayUnguarded")
-	if len(textByAlert) != 4 || !strings.Contains(textByAlert["OncedGatewayDown"], killed.admin) ||
+	if err := os.WriteFile(distrustful.configFile, []byte(readFile(t, distrustful.configFile)+`key = ["body:/order"]`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	distrustful.Signal(syscall.SIGHUP)
+	textByAlert := p.waitForGatewayAlerts(
+		"OncedGatewayRefusing", "OncedGatewayCallersUnknown", "OncedGatewayDown", "OncedGatewayUnguarded", "OncedGatewayReloadRefused")
+	if len(textByAlert) != 5 || !strings.Contains(textByAlert["OncedGatewayDown"], killed.admin) ||
 		!strings.Contains(textByAlert["OncedGatewayRefusing"], "idempotency_unavailable at "+revoked.admin) {
-		t.Errorf("the alerts say %q, want four, with %s down and %s refusing", textByAlert, killed.admin, revoked.admin)
+		t.Errorf("the alerts say %q, want five, with %s down and %s refusing", textByAlert, killed.admin, revoked.admin)
 	}
 
 	go healthy.post("/orders", "order-in-flight")

@@ -20,6 +20,7 @@ import (
 type gatewayProcess struct {
 	*nodetest.Process
 	listen, admin string
+	configFile    string
 }
 
 // startUpstream starts a service that responds to every request with 201.
@@ -43,7 +44,7 @@ func (c *testCluster) startGateway(name, upstream, trustedProxy string) *gateway
 	}
 
 	dir, port := t.TempDir(), nodetest.FreePorts(t, 2)
-	g := &gatewayProcess{listen: nodetest.Address(port), admin: nodetest.Address(port + 1)}
+	g := &gatewayProcess{listen: nodetest.Address(port), admin: nodetest.Address(port + 1), configFile: filepath.Join(dir, "gateway.toml")}
 	settings := fmt.Sprintf(`listen = %q
 admin-listen = %q
 endpoints = ["%s"]

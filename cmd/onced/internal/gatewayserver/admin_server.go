@@ -36,6 +36,8 @@ type adminServer struct {
 	omitted   *prometheus.CounterVec
 	shed      *prometheus.CounterVec
 	reloads   *prometheus.CounterVec
+
+	reloadRefused prometheus.Gauge
 }
 
 func newAdminServer() *adminServer {
@@ -78,9 +80,12 @@ func newAdminServer() *adminServer {
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_reloads_total", Help: "Configuration reloads by result: ok or refused.",
 		}, []string{"result"}),
+		reloadRefused: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "onced_gateway_reload_refused", Help: "1 from a refused reload until one succeeds, else 0.",
+		}),
 	}
 
-	a.registry.MustRegister(a.requests, a.observed, a.overhead, a.upstream, a.reloads,
+	a.registry.MustRegister(a.requests, a.observed, a.overhead, a.upstream, a.reloads, a.reloadRefused,
 		a.unguarded, a.omitted, a.proxied, a.shed, upstreamHealthCollector{a},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return a
@@ -158,7 +163,7 @@ func (a *adminServer) whyNotReady(ctx context.Context) string {
 		return err.Error()
 	}
 	if err != nil {
-		return fmt.Sprintf("the cluster does not respond: %v", err)
+		return fmt.Sprintf("%s: %v", describeClusterFault(err), err)
 	}
 	return ""
 }

@@ -22,6 +22,8 @@ type Source struct {
 	Token  func(file string) client.Option // returns the token for a value of token-file
 	// Nearest returns the known word that a misspelt one stands for, or "".
 	Nearest func(word string, known []string) string
+
+	skipSecrets bool // the rules are only compared, and serve nothing
 }
 
 type clusterTLSFiles struct{ caFile, clientCert string }
@@ -110,7 +112,7 @@ func Load(from Source) (*Config, error) {
 		}
 		return configErrorf("--config %s, line %d: %v", configFile, lines[ruleErr.Index], ruleErr.Err)
 	}
-	if err := f.applyWebhookPresets(c.rules); err != nil {
+	if err := f.applyWebhookPresets(c.rules, from.skipSecrets); err != nil {
 		return nil, c.ruleError(err)
 	}
 	c.hostUnset = f.routesWithoutPreserveHost(c.rules)
@@ -138,7 +140,8 @@ func Load(from Source) (*Config, error) {
 func (c *Config) loadAgain() (*Config, error) {
 	next, err := Load(c.source)
 	if err == nil && c.fileHasSettings && !next.fileHasSettings {
-		return nil, configErrorf("--config %s has no settings any more: if that is intended, restart the gateway", c.source.File)
+		return nil, withAdviceToPutFileBack(
+			configErrorf("--config %s has no settings any more: if that is intended, restart the gateway", c.source.File))
 	}
 	return next, err
 }

@@ -2,6 +2,7 @@ package gatewayserver
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,14 +15,14 @@ import (
 )
 
 // applyWebhookPresets gives the rules of the file their senders and secrets.
-func (f *gatewayFile) applyWebhookPresets(rules []gateway.Rule) error {
+func (f *gatewayFile) applyWebhookPresets(rules []gateway.Rule, skipSecrets bool) error {
 	used := false
 	for i := range rules {
 		route := configSection{}
 		if len(f.routes) > 0 {
 			route = f.routes[i]
 		}
-		if err := f.applyWebhookPreset(route, &rules[i]); err != nil {
+		if err := f.applyWebhookPreset(route, &rules[i], skipSecrets); err != nil {
 			return &gateway.RuleError{Index: i, Err: err}
 		}
 		used = used || rules[i].Webhook != nil && rules[i].Webhook.Secrets != nil
@@ -35,7 +36,7 @@ func (f *gatewayFile) applyWebhookPresets(rules []gateway.Rule) error {
 var errNoSender = errors.New(
 	"secret-file: no signature is checked without a preset that knows the sender: use one of " + webhook.Presets())
 
-func (f *gatewayFile) applyWebhookPreset(route configSection, rule *gateway.Rule) error {
+func (f *gatewayFile) applyWebhookPreset(route configSection, rule *gateway.Rule, skipSecrets bool) error {
 	sender := webhook.Find(f.presetForRoute(route))
 	file := cmp.Or(valueOfKey[*string](route, "secret-file"), valueOfKey[*string](f.top, "secret-file"))
 	switch {
@@ -62,6 +63,10 @@ func (f *gatewayFile) applyWebhookPreset(route configSection, rule *gateway.Rule
 		rule.Keys = nil
 	}
 
+	if skipSecrets { // a rule needs one to be valid
+		rule.Webhook = &gateway.Webhook{Preset: sender.Preset, Secrets: []string{rand.Text()}}
+		return nil
+	}
 	secrets, err := readWebhookSecrets(*file)
 	if err != nil {
 		return fmt.Errorf("secret-file %s: %w", *file, err)

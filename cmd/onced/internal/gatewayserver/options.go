@@ -175,7 +175,7 @@ var options = []option{
 		key: "key", group: keyFlags,
 		usage: "where to read the idempotency key, in order: " +
 			"header:NAME, body:POINTER, query:NAME, path:NAME for the {NAME} of a route's path in --config, " +
-			"join:SOURCE+SOURCE for a key of several fields, fingerprint:trade (default header:Idempotency-Key)",
+			"join:SOURCE+SOURCE for a key of several fields or with a fixed text:WORD, fingerprint:trade (default header:Idempotency-Key)",
 		route: newListRouteOption(func(r *gateway.Rule, v []gateway.KeySource) { r.Keys = v }),
 	},
 	{

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 
+	"github.com/onced/onced/client"
 	"github.com/onced/onced/internal/fsguard"
 )
 
@@ -41,18 +43,9 @@ func (g *gatewayProcess) reloadAndWarnIfSlow(ctx context.Context, old *Config) R
 // reloadRules reads the file again and applies its rules. If there is an error, it logs the
 // reason and keeps the old rules.
 func (g *gatewayProcess) reloadRules(ctx context.Context, old *Config) ReloadResult {
-	c, err := old.loadAgain()
-	if err == nil {
-		if err = c.validateRulesLocally(slog.New(slog.DiscardHandler)); err == nil {
-			err = g.checkRulesWithCluster(ctx, c.rules)
-		}
-	}
-	if err == nil {
-		if err = g.guard.SetRules(c.rules); err != nil {
-			err = c.ruleError(err)
-		}
-	}
+	c, warnings, err := g.loadAndApplyRules(ctx, old)
 	if err != nil {
+		g.admin.reloadRefused.Set(1)
 		g.admin.reloads.WithLabelValues("refused").Inc()
 		hint := ""
 		if e, ok := errors.AsType[*ConfigError](err); ok {
@@ -62,6 +55,7 @@ func (g *gatewayProcess) reloadRules(ctx context.Context, old *Config) ReloadRes
 		return ReloadResult{Refusal: err.Error(), Hint: hint}
 	}
 
+	g.admin.reloadRefused.Set(0)
 	g.admin.reloads.WithLabelValues("ok").Inc()
 	g.warnIfNamespaceUnset(c.rules)
 	g.warnIfPreserveHostUnset(c.hostUnset)
@@ -71,11 +65,54 @@ func (g *gatewayProcess) reloadRules(ctx context.Context, old *Config) ReloadRes
 		c.batching != old.batching || c.lineage != old.lineage || c.discovery != old.discovery ||
 		c.drainDelay != old.drainDelay || c.LogLevel != old.LogLevel || c.LogJSON != old.LogJSON ||
 		fmt.Sprint(c.endpoints) != fmt.Sprint(old.endpoints)
-	result := ReloadResult{Routes: describeRules(c.rules)}
 	if needsRestart {
-		result.Warning = restartNeededWarning
+		warnings = append(warnings, restartNeededWarning)
 		g.logger.Warn(restartNeededWarning)
 	}
+	result := ReloadResult{Routes: describeRules(c.rules), Warning: strings.Join(warnings, "; ")}
 	g.logger.Info("reloaded", "rules", result.Routes)
 	return result
+}
+
+// loadAndApplyRules returns the configuration whose rules it has applied. The guard has logged the warnings.
+func (g *gatewayProcess) loadAndApplyRules(ctx context.Context, old *Config) (c *Config, warnings []string, err error) {
+	if c, err = old.loadAgain(); err != nil {
+		return nil, nil, err
+	}
+	if err := c.validateRulesLocally(slog.New(slog.DiscardHandler)); err != nil {
+		return nil, nil, err
+	}
+
+	// This comes before the cluster's check, whose advice would be to create the wrong namespace.
+	if warnings, err = c.compareWithOldRules(g.rules); err != nil {
+		return nil, nil, withAdviceToPutFileBack(err)
+	}
+
+	err = g.checkRulesWithCluster(ctx, c.rules)
+	if errors.Is(err, client.ErrForbidden) {
+		return nil, nil, &ConfigError{
+			describeClusterFault(err) + ": " + err.Error(),
+			"correct the namespace, or first put an API token that has it into the gateway's token-file",
+		}
+	}
+	if err := g.logUnlessConfigError(err); err != nil {
+		return nil, nil, err
+	}
+
+	if err := g.guard.SetRules(c.rules); err != nil {
+		return nil, nil, c.ruleError(err)
+	}
+	g.rules = c.rules
+	return c, warnings, nil
+}
+
+// withAdviceToPutFileBack is for a file that a reload refuses, and that a start would accept.
+func withAdviceToPutFileBack(err error) error {
+	refusal := &ConfigError{
+		Message: "put the old file back, because any restart, also after a crash, applies this one. Cause: " + err.Error(),
+	}
+	if e, ok := errors.AsType[*ConfigError](err); ok {
+		refusal.Hint = e.Hint
+	}
+	return refusal
 }

@@ -27,11 +27,7 @@ import (
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/pki"
-	"github.com/onced/onced/internal/timeouts"
 )
-
-// ruleCheckTimeout is how long a start or a reload waits for the cluster to check the rules.
-const ruleCheckTimeout = 3 * time.Second
 
 // gatewayProcess is a running gateway.
 type gatewayProcess struct {
@@ -41,6 +37,7 @@ type gatewayProcess struct {
 	client *client.Client
 	guard  *gateway.Guard
 	admin  *adminServer
+	rules  []gateway.Rule // those that the guard has now
 
 	startWaits func(why string)
 
@@ -51,7 +48,7 @@ type gatewayProcess struct {
 // Serve runs the gateway until ctx ends, and then stops it gracefully. It calls started
 // once both ports are served. SIGHUP and Reload reload the rules.
 func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(summary string)) error {
-	g := &gatewayProcess{logger: logger, admin: newAdminServer(), startWaits: c.StartWaits}
+	g := &gatewayProcess{logger: logger, admin: newAdminServer(), rules: c.rules, startWaits: c.StartWaits}
 	go tuneGCPercent(ctx)
 	for _, note := range c.deprecationWarnings {
 		logger.Warn(note)
@@ -101,7 +98,7 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 		}, func() float64 { return float64(c.DroppedLines()) }))
 	}
 
-	if err := g.checkRulesWithCluster(ctx, c.rules); err != nil {
+	if err := g.logUnlessConfigError(g.checkRulesWithCluster(ctx, c.rules)); err != nil {
 		return err
 	}
 	g.warnIfNamespaceUnset(c.rules)
@@ -202,22 +199,4 @@ func (g *gatewayProcess) listen(ctx context.Context, c *Config) (public, private
 		public = tls.NewListener(public, newListenerTLSConfig(certificate))
 	}
 	return public, private, nil
-}
-
-// checkRulesWithCluster asks the cluster whether the rules can work. If the cluster does not respond,
-// that is not an error: the gateway refuses requests until it does, and /readyz says
-// so.
-func (g *gatewayProcess) checkRulesWithCluster(ctx context.Context, rules []gateway.Rule) error {
-	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(ruleCheckTimeout))
-	defer cancel()
-	err := g.guard.CheckRules(ctx, rules)
-	if policy, ok := errors.AsType[*gateway.PolicyError](err); ok {
-		return &ConfigError{"namespace " + policy.Namespace + " " + policy.Problem, "set it with: " + policy.Command}
-	}
-	if errors.Is(err, client.ErrWrongCluster) {
-		g.logger.Error("the endpoints belong to another cluster: requests are refused", "cause", err)
-	} else if err != nil {
-		g.logger.Warn("the cluster does not respond: requests are rejected until it does", "cause", err)
-	}
-	return nil
 }

@@ -1,0 +1,53 @@
+package gatewayserver
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/onced/onced/client"
+	"github.com/onced/onced/gateway"
+)
+
+// movedKeysHint follows the refusal of routes that give guarded requests other keys.
+const movedKeysHint = "keep the namespace and key of a live route, and repeat them in a narrower one. " +
+	"If no earlier request can come again, or its key is imported, apply the file by a restart (docs/reference/gateway.md#change-live-routes)"
+
+// compareWithOldRules returns a *ConfigError if c gives requests that old guards another key or namespace.
+// Its warnings describe all other changes for those requests.
+func (c *Config) compareWithOldRules(old []gateway.Rule) (warnings []string, err error) {
+	changes, err := gateway.CompareRules(old, c.rules, client.DefaultNamespace)
+	if err != nil {
+		return nil, configErrorf("%v", err)
+	}
+
+	var moves []string
+	for _, change := range changes {
+		if change.MovesKeys {
+			moves = append(moves, change.Description)
+		} else {
+			warnings = append(warnings, change.Description)
+		}
+	}
+	if moves != nil {
+		return warnings, &ConfigError{"retries of earlier requests would run again: " + strings.Join(moves, "; "), movedKeysHint}
+	}
+	return warnings, nil
+}
+
+// CompareWithFile compares c with the file that it replaces, as a reload does. The flags and the environment
+// apply to both. The files that the old one names need not exist any more.
+func (c *Config) CompareWithFile(name string) (warnings []string, err error) {
+	source := c.source
+	source.File, source.skipSecrets = name, true
+	old, err := Load(source)
+	if e, ok := errors.AsType[*ConfigError](err); ok {
+		return nil, &ConfigError{"--against " + strings.TrimPrefix(e.Message, "--config "), e.Hint}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !old.fileHasSettings {
+		return nil, configErrorf("--against %q has no settings: give the file that the gateways use now", name)
+	}
+	return c.compareWithOldRules(old.rules)
+}
