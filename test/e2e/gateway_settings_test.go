@@ -117,3 +117,33 @@ func TestGatewayRefusesToStartWithBadSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestConfigValidateComparesAFileWithTheOneThatItReplaces(t *testing.T) {
+	t.Parallel()
+	file := func(text string) string {
+		name := filepath.Join(t.TempDir(), "gateway.toml")
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return name
+	}
+	const pay = "[[routes]]\npath = '/pay'\n"
+	next := file(pay)
+
+	for _, c := range []struct {
+		old, says string
+		code      int
+	}{
+		{file(pay + "namespace = 'shop'"), "ok: gateway", 0},
+		{file(pay + "namespace = 'checkout'"), "route /pay: namespace changes from checkout to shop", 78},
+		{file(pay + "[[routes]]\npath = '/hook'\npreset = 'standard-webhook'\nsecret-file = 'deleted'"), "route /hook: requests that it guarded", 0},
+		{file("namspace = 'a'"), "--against ", 78},
+		{file(""), "has no settings", 78},
+		{"", "has no settings", 78},
+	} {
+		p := nodetest.Start(t, "config", "validate", "--config", next, "--against", c.old, "--namespace", "shop", "--upstream", "http://127.0.0.1:1")
+		if code, said := p.WaitForExit(), p.Stdout.String()+p.Stderr.String(); code != c.code || !strings.Contains(said, c.says) {
+			t.Errorf("exit code %d with %q, want %d with %q", code, said, c.code, c.says)
+		}
+	}
+}
