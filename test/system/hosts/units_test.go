@@ -37,6 +37,16 @@ func TestUnitsReportARefusedFile(t *testing.T) {
 			}
 		}
 	})
+	s.do("another key for that route", func() {
+		s.gateway.asRoot(fmt.Sprintf(`cp %s correct.toml; echo 'key-mode = "/mode"' >>%[1]s`, gatewayFile))
+		if out, err := s.gateway.try("root", "systemctl reload onced-gateway"); err == nil {
+			t.Fatalf("systemctl reload succeeded: %s", out)
+		}
+		s.gateway.await("root", "journalctl -u onced-gateway | grep 'put the old file back.*key-mode changes'")
+		s.load.post("/refunds/1", "refund-0001")
+		s.load.wantEachOrderPaidOnce()
+		s.gateway.asRoot("cp correct.toml " + gatewayFile + "; systemctl reload onced-gateway")
+	})
 }
 
 // checkRefusedFile adds text to a unit's file, and then corrects it.
