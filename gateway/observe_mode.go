@@ -292,6 +292,7 @@ func createObserveNamespace(ctx context.Context, of *namespaceClient, observed *
 	}
 	policy, rerun, replay := ns.Policy, "rerun", "replay"
 	policy.OnLeaseExpiry, policy.OnDuplicate, policy.Caller = &rerun, &replay, nil
+	policy.KeepForever = nil // it contradicts rerun
 	_, err = observed.PutNamespace(ctx, policy, 0)
 	return err
 }

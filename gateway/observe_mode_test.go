@@ -105,6 +105,15 @@ func TestObserve_RecordsKeysInASeparateNamespace(t *testing.T) {
 	}
 }
 
+func TestObserve_WorksForANamespaceThatKeepsItsKeysForever(t *testing.T) {
+	t.Parallel()
+	gw, log := proxyStarter(t)(startCluster(t), new(countingService).serveReceipt, gateway.Rule{Mode: gateway.Observe, Namespace: "checkout"})
+	gw.setPolicy(t, "checkout", `{"keepForever":true}`)
+	gw.post("/pay", "order-0001", "")
+	gw.nextObserveModeOutcome(t)
+	log.assertTimesLogged(t, 0, "observing is not possible")
+}
+
 // An ambiguous path passes if nothing is guarded, and never bypasses another rule.
 func TestObserve_AmbiguousPathBypassesNoEnforcedRule(t *testing.T) {
 	t.Parallel()
