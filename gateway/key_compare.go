@@ -25,6 +25,10 @@ func compareKeys(was, now *Rule) RuleChange {
 		return RuleChange{true, setting}
 	}
 
+	if slices.ContainsFunc(added, now.contradictsAnotherSource) {
+		return RuleChange{true, setting + ", which never agree: requests get 400, and new keys once the old source is removed"}
+	}
+
 	var effects []string
 	if len(removed) > 0 {
 		fate := "get 400"
@@ -46,6 +50,16 @@ func compareKeys(was, now *Rule) RuleChange {
 		return RuleChange{}
 	}
 	return RuleChange{Description: setting + ", so " + strings.Join(effects, ", and ")}
+}
+
+// contradictsAnotherSource reports whether k joins another source of the rule with more parts, or the reverse.
+func (r *Rule) contradictsAnotherSource(k KeySource) bool {
+	extends := func(long, short []KeySource) bool {
+		return len(long) > len(short) && !slices.ContainsFunc(short, func(part KeySource) bool { return !slices.Contains(long, part) })
+	}
+	return slices.ContainsFunc(r.Keys, func(other KeySource) bool {
+		return extends(k.splitComposite(), other.splitComposite()) || extends(other.splitComposite(), k.splitComposite())
+	})
 }
 
 // splitKeysBySharing returns the key sources of r that other has too, and the rest.

@@ -20,6 +20,10 @@ var errOnlyFixedText = errors.New("fixed text alone would give every request the
 
 func (k KeySource) isFixedText() bool { return k.Kind == fixedText }
 
+func (k KeySource) hasFixedText() bool {
+	return slices.ContainsFunc(k.splitComposite(), KeySource.isFixedText)
+}
+
 // splitComposite returns the sources that a FromJoin source joins, or else the source itself.
 func (k KeySource) splitComposite() []KeySource {
 	if k.Kind != FromJoin {

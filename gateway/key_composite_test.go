@@ -59,6 +59,17 @@ func TestCompositeKeyJoinsAndEscapesItsParts(t *testing.T) {
 	})
 }
 
+func TestFixedTextRulesOutAProbe(t *testing.T) {
+	t.Parallel()
+	err := newTestGateway(t).guard.SetRules([]gateway.Rule{{
+		Keys:  []gateway.KeySource{{Kind: gateway.FromJoin, Name: "text:order + body:/id"}},
+		Probe: &gateway.Probe{URL: "http://127.0.0.1:1/orders/{key}"},
+	}})
+	if !strings.Contains(fmt.Sprint(err), "fixed text") {
+		t.Errorf("error = %v, want one that names the fixed text", err)
+	}
+}
+
 func TestFixedTextAloneIsNeverAKey(t *testing.T) {
 	for _, text := range []string{"text:order", "join:text:order", "join:text:a + text:b", "join:text: + body:/id", "join:text:a:b + body:/id"} {
 		if err := new(gateway.KeySource).UnmarshalText([]byte(text)); err == nil {

@@ -92,6 +92,9 @@ func (r *Rule) validateUncertainKeyProbe() error {
 	case r.KeyMode != "":
 		return errors.New("probe: with key-mode a live and a test request may have the same key, " +
 			"and the probe would find the other one")
+	case len(r.Methods) > 0 && slices.ContainsFunc(r.Keys, KeySource.hasFixedText):
+		return errors.New("probe: the service does not know the fixed text in the key, " +
+			"so it would report a request that has run as not applied: remove probe")
 	case p.FinalAfter < 0:
 		return fmt.Errorf("probe-final-after: %s is below zero", p.FinalAfter)
 	}

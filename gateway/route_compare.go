@@ -10,7 +10,7 @@ import (
 // RuleChange is one way in which new rules treat guarded requests differently from the old ones.
 type RuleChange struct {
 	// MovesKeys means that the requests get another key or namespace, so that their retries run again.
-	// Otherwise they are no longer guarded, or their rule has gained or lost a key source.
+	// Otherwise they are no longer guarded, or their keys can change only in the case that is described.
 	MovesKeys bool
 	// Description names the routes, the setting, and one such request.
 	Description string
@@ -71,6 +71,9 @@ func compareRulesOfRequest(q *http.Request, was, now *Rule, namespace string) (c
 		change = RuleChange{true, "namespace changes from " + from + " to " + to}
 	default:
 		change = compareKeys(was, now)
+		if change.Description == "" && was.Caller.Kind == CallerWhoami && was.PreserveHost != now.PreserveHost {
+			change.Description = "preserve-host changes, so callers get other keys if their identity at whoami depends on Host"
+		}
 	}
 
 	switch {

@@ -44,7 +44,9 @@ func parseRoutes(text string) (rules []Rule) {
 			case "webhook":
 				r.Webhook = &Webhook{Preset: "webhook"}
 			case "caller":
-				r.Caller = Caller{Kind: value}
+				r.Caller.Kind, r.Caller.Name, _ = strings.Cut(value, ":")
+			case "preserve-host":
+				r.PreserveHost = true
 			default:
 				panic("unknown setting " + word)
 			}
@@ -66,12 +68,14 @@ func TestCompareRules_NamesTheRouteAndTheSetting(t *testing.T) {
 		{"/v{n}/pay", "/{n}.beta/pay ns=a; /v{n}/pay", moves + "route /{n}.beta/pay takes"},
 		{"/pay key=body:/id", "/pay key=join:text:order+body:/id", moves + "route /pay: key changes from body:/id to join:"},
 		{"/{a}/{b} key=path:a", "/{b}/{a} key=path:a", moves + "route /{b}/{a} takes requests from /{a}/{b}: key changes"},
+		{"/pay key=body:/id", "/pay key=body:/id,join:text:order+body:/id", moves + "route /pay: key changes"},
 		{"/pay", "/pay key-mode=/m", moves + "route /pay: key-mode changes from none to /m"},
 		{"/pay key=fingerprint:trade", "/pay key=body:/id,fingerprint:trade", moves + "route /pay: key changes"},
 
 		{"/pay" + rest, "/pay/*" + rest, warns + "route /* takes requests from /pay: with methods = [], requests pass unguarded"},
 		{"/pay", "/pay observe ns=a", warns + "route /pay: mode changes to observe"},
 		{"/pay", "/pay methods=POST", warns + "route /pay: with methods = [POST], requests pass unguarded (example: PUT /pay)"},
+		{"/pay caller=whoami:http://a.example/me#/id", "/pay preserve-host", warns + "route /pay: preserve-host changes"},
 		{"/pay; /tip", "/pay", warns + "route /tip: requests that it guarded match no route"},
 		{"/pay key=query:a,query:b", "/pay key=query:a optional", warns + "route /pay: key changes"},
 		{"/pay key=body:/id", "/pay key=body:/id,query:id", warns + "route /pay: key changes"},

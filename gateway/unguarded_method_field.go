@@ -8,6 +8,7 @@ import (
 	"mime"
 	"mime/multipart"
 	"net/http"
+	"regexp"
 	"strings"
 
 	"github.com/onced/onced/idem"
@@ -25,11 +26,12 @@ const (
 // methodCheck returns an error if a request must not name this method.
 type methodCheck func(method string) *idem.Error
 
-// isMethodField reports whether a framework may take a field for _method. PHP turns a dot into an underscore.
-func isMethodField(name string) bool {
-	name, _, _ = strings.Cut(strings.TrimSpace(name), "[") // Express takes the first of _method[]
-	return strings.EqualFold(name, "_method") || strings.EqualFold(name, ".method")
-}
+var (
+	// methodFieldName has the names that frameworks take for _method: PHP's .method, Rack's [_method] and Express's _method[].
+	methodFieldName = regexp.MustCompile(`(?i)^[\s\[\]]*[_.]method\s*($|[\[\]])`)
+	// nameOfPart is more lenient than package mime, as services are.
+	nameOfPart = regexp.MustCompile(`(?i);\s*name=["']?([^"';]*)`)
+)
 
 // checkURLEncodedMethodFields checks each _method in a query or form. Rack 2 also separates fields by a semicolon.
 func checkURLEncodedMethodFields(form io.ByteReader, check methodCheck) *idem.Error {
@@ -41,7 +43,7 @@ func checkURLEncodedMethodFields(form io.ByteReader, check methodCheck) *idem.Er
 			continue
 		}
 
-		if name, value, _ := strings.Cut(string(field), "="); isMethodField(queryUnescapeOrKeep(name)) {
+		if name, value, _ := strings.Cut(string(field), "="); methodFieldName.MatchString(queryUnescapeOrKeep(name)) {
 			if e := check(queryUnescapeOrKeep(value)); e != nil {
 				return e
 			}
@@ -59,7 +61,11 @@ func checkMultipartMethodFields(parts *multipart.Reader, check methodCheck) *ide
 		if err != nil {
 			return nil
 		}
-		if isMethodField(part.FormName()) && part.FileName() == "" {
+		name := part.FormName()
+		if m := nameOfPart.FindStringSubmatch(part.Header.Get("Content-Disposition")); m != nil && !methodFieldName.MatchString(name) {
+			name = m[1]
+		}
+		if methodFieldName.MatchString(name) && part.FileName() == "" {
 			value, _ := io.ReadAll(io.LimitReader(part, maxMethodField)) // the service gets that error
 			if e := check(string(value)); e != nil {
 				return e
@@ -68,10 +74,12 @@ func checkMultipartMethodFields(parts *multipart.Reader, check methodCheck) *ide
 	}
 }
 
-// newFormSearch returns the search for a body of this type, or nil if that is no form. To Rack, a body without a type is one.
+// newFormSearch returns the search for a body of this type, or nil if that is no form.
+// Rack reads a body without a type or a boundary as urlencoded.
 func newFormSearch(contentType string, check methodCheck) func(io.Reader) *idem.Error {
 	switch media := strings.ToLower(strings.TrimSpace(contentType)); {
-	case media == "", strings.HasPrefix(media, "application/x-www-form-urlencoded"):
+	case media == "", strings.HasPrefix(media, "application/x-www-form-urlencoded"),
+		strings.HasPrefix(media, "multipart/") && !strings.Contains(media, "boundary"):
 		return func(form io.Reader) *idem.Error { return checkURLEncodedMethodFields(bufio.NewReader(form), check) }
 	case strings.HasPrefix(media, "multipart/"):
 		_, params, err := mime.ParseMediaType(contentType)

@@ -63,8 +63,10 @@ func (g *Guard) refuseMethodOverride(q *http.Request, set *ruleset, own *Rule, m
 	}
 
 	named := slices.Clone(q.PostForm["_method"]) // an outer handler may have consumed the body
-	for _, header := range methodOverrideHeaders {
-		named = append(named, q.Header[header]...)
+	for name, lines := range q.Header {
+		if slices.ContainsFunc(methodOverrideHeaders, func(header string) bool { return isSameHeaderName(name, header) }) {
+			named = append(named, lines...)
+		}
 	}
 	for _, method := range named {
 		if e := check(method); e != nil {

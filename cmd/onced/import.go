@@ -56,7 +56,8 @@ has at most 2 MiB:
   order-0002,failed,
 
 verdict is committed or failed. response (JSON) and errorCode are optional. key is the
-key as the client sent it. If the namespace has a caller rule, add the column caller.
+key as the client sent it, or as a gateway has joined it, such as order:ID.
+If the namespace has a caller rule, add the column caller.
 If the route has key-mode, add the column mode: live or test.
 
 A key that already has the same verdict is skipped. A key that has another verdict, or

@@ -139,7 +139,8 @@ func TestConfigValidateComparesAFileWithTheOneThatItReplaces(t *testing.T) {
 		{file(pay + "[[routes]]\npath = '/hook'\npreset = 'standard-webhook'\nsecret-file = 'deleted'"), "route /hook: requests that it guarded", 0},
 		{file("namspace = 'a'"), "--against ", 78},
 		{file(""), "has no settings", 78},
-		{"", "has no settings", 78},
+		{"", "names no file", 78},
+		{file("endpoints = ['http://127.0.0.1:1']\n" + pay), "all endpoints change", 0},
 	} {
 		p := nodetest.Start(t, "config", "validate", "--config", next, "--against", c.old, "--namespace", "shop", "--upstream", "http://127.0.0.1:1")
 		if code, said := p.WaitForExit(), p.Stdout.String()+p.Stderr.String(); code != c.code || !strings.Contains(said, c.says) {

@@ -2,6 +2,7 @@ package gatewayserver
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/onced/onced/client"
@@ -37,6 +38,9 @@ func (c *Config) compareWithOldRules(old []gateway.Rule) (warnings []string, err
 // CompareWithFile compares c with the file that it replaces, as a reload does. The flags and the environment
 // apply to both. The files that the old one names need not exist any more.
 func (c *Config) CompareWithFile(name string) (warnings []string, err error) {
+	if name == "" {
+		return nil, configErrorf("--against names no file")
+	}
 	source := c.source
 	source.File, source.skipSecrets = name, true
 	old, err := Load(source)
@@ -49,5 +53,10 @@ func (c *Config) CompareWithFile(name string) (warnings []string, err error) {
 	if !old.fileHasSettings {
 		return nil, configErrorf("--against %q has no settings: give the file that the gateways use now", name)
 	}
-	return c.compareWithOldRules(old.rules)
+
+	warnings, err = c.compareWithOldRules(old.rules)
+	if !slices.ContainsFunc(c.endpoints, func(node string) bool { return slices.Contains(old.endpoints, node) }) {
+		warnings = append(warnings, "all endpoints change: unless their cluster has the old keys, retries run again")
+	}
+	return warnings, err
 }

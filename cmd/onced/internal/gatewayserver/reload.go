@@ -74,7 +74,7 @@ func (g *gatewayProcess) reloadRules(ctx context.Context, old *Config) ReloadRes
 	return result
 }
 
-// loadAndApplyRules returns the configuration whose rules it has applied. The guard has logged the warnings.
+// loadAndApplyRules returns the configuration whose rules it has applied. Its warnings are in the log already.
 func (g *gatewayProcess) loadAndApplyRules(ctx context.Context, old *Config) (c *Config, warnings []string, err error) {
 	if c, err = old.loadAgain(); err != nil {
 		return nil, nil, err
@@ -97,6 +97,9 @@ func (g *gatewayProcess) loadAndApplyRules(ctx context.Context, old *Config) (c 
 	}
 	if err := g.logUnlessConfigError(err); err != nil {
 		return nil, nil, err
+	}
+	if err != nil {
+		warnings = append(warnings, "the routes' namespaces are not checked, because "+describeClusterFault(err))
 	}
 
 	if err := g.guard.SetRules(c.rules); err != nil {

@@ -18,6 +18,12 @@ import (
 func startReloadableGateway(t *testing.T, service http.HandlerFunc, routes string) (*runningGateway, func(string) ReloadResult) {
 	cluster := oncedtest.New(t)
 	c := startBackendsAndLoadConfig(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if filepath.Base(r.URL.Path) == "broken" {
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusUnauthorized)
+			fmt.Fprint(w, `{"status":401,"code":"unauthorized","applied":"no"}`)
+			return
+		}
 		if name := filepath.Base(r.URL.Path); name != "default" && name != "forbidden" {
 			cluster.ServeHTTP(w, r)
 			return
@@ -88,6 +94,14 @@ func TestReloadThatMovesKeysIsRefusedAndRunsNothingTwice(t *testing.T) {
 	}
 	if !g.logContains("namespace=shop key=header:Idempotency-Key") {
 		t.Error("the log does not name the route's namespace and key")
+	}
+}
+
+func TestReloadSaysThatTheClusterHasNotCheckedIt(t *testing.T) {
+	t.Parallel()
+	_, reload := startReloadableGateway(t, http.NotFound, passTheRest)
+	if got := reload(routeInNamespace("/pay", "broken")); got.Refusal != "" || !strings.Contains(got.Warning, "not checked") {
+		t.Errorf("reload = %+v, want only a warning", got)
 	}
 }
 
