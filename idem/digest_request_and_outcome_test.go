@@ -106,10 +106,12 @@ func TestB54_DigestIgnoresMemberOrderAndEscapes(t *testing.T) {
 		assertErrorCodeAndDetail(t, bad, err, CodeInvalidRequest, "request")
 	}
 
-	// Output of sha256sum for the four bytes null and for {"a":1}.
+	// Output of sha256sum for the four bytes null, for {"a":1} and for ["é<\n",1.5].
 	for in, want := range map[string]string{
 		"":         "sha256-74234e98afe7498fb5daf1f36ac2d78acc339464f950703b8c019892f982b90b",
 		`{"a": 1}`: "sha256-015abd7f5cc57a2dd94b7590f04ad8084273905ee33ec5cebeae62276a97f862",
+
+		`["\u00e9<\n", 15e-1]`: "sha256-c6e71a6ae289019822ee070fde6b5529f072d9894a6df6782868d5916cf88e25",
 	} {
 		if got := digest(in); got != want {
 			t.Errorf("%q: %s, want %s", in, got, want)
@@ -170,5 +172,25 @@ func TestB53_OutcomeDigestCoversVerdictErrorCodeAndResponse(t *testing.T) {
 	for _, bad := range []string{"", "{", `{"a":1,"a":1e400}`, `["\ud800",1e400]`, strings.Repeat("[", 65) + strings.Repeat("]", 65)} {
 		_, err := OutcomeDigest("committed", "", jsontext.Value(bad), true)
 		assertErrorCodeAndDetail(t, bad, err, CodeInvalidRequest, "response")
+	}
+}
+
+// Records store these digests. If one changed, a repeated commit would count as another outcome.
+func TestOutcomeDigestsAreStable(t *testing.T) {
+	t.Parallel()
+	for _, o := range []struct{ kind, code, response, sum string }{
+		{"committed", "", ``, "0affefc08bfa25ad6bdc3084026acf40769d84f2e350a633a10280691c7a9380"},
+		{"committed", "", `null`, "2504e6bb19fe074ab4ea1d5870711025bd323606ec6ee7513b9a9a537d498812"},
+		{"committed", "", `{"b":[2],"a":1}`, "e1813c175f379d44309f2219b80a2ee18a47e7a8d9e93b6d5cb8fa3d409b3ddb"},
+		{"committed", "", `{"b":"\u00e9<\n", "a":1.50e0}`, "c9f9523752c4d8bafe3d108fbec25da6cce8d2e19e96262ce58c86b30c50ed14"},
+		{"committed", "", `{"c":9007199254740993, "b":1E400, "a":1.50}`, "ec78438727157abc1f2cff69ce0e5d75ecb967db382a2c61003d237067100f5d"},
+		{"failed", "declined", ``, "b2da262a5dd311293fb697fa6a1780085f204c8c5a18ef375e5986cbbb0d6f74"},
+		{"failed", "declined", `{"a":1}`, "19248d3522fe1892d90c1606307e429ef56ce49dfca6327582e53de844c0d9ce"},
+	} {
+		got, err := OutcomeDigest(o.kind, o.code, jsontext.Value(o.response), o.response != "")
+		if want := "sha256-" + o.sum; err != nil || got != want {
+			t.Errorf("%s with the code %q and the response %q: digest = %s, %v; want %s",
+				o.kind, o.code, o.response, got, err, want)
+		}
 	}
 }

@@ -3,7 +3,9 @@ package idem
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -24,6 +26,9 @@ func hashedTradeFingerprintText(list, mode string) string {
 func TestFingerprintFormIsNormalizedOrHashed(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("S", 300)
+	ofAlice := tradeFingerprintFromFields("b", "s", "buy", "1", "live")
+	ofAlice.Caller = "alice"
+
 	for _, tt := range []struct {
 		name string
 		f    *Fingerprint
@@ -71,12 +76,41 @@ func TestFingerprintFormIsNormalizedOrHashed(t *testing.T) {
 			hashedTradeFingerprintText(`["b","s","PRüFEN","1"]`, "live"),
 		},
 		{"long", tradeFingerprintFromFields("b", long, "BUY", "1", "live"), hashedTradeFingerprintText(`["b","`+long+`","BUY","1"]`, "live")},
+		{"243 bytes", tradeFingerprintFromFields("b", long[:224], "BUY", "1", "live"), "trade:b:" + long[:224] + ":BUY:1:live"},
+		{
+			"244 bytes", tradeFingerprintFromFields("b", long[:225], "BUY", "1", "live"),
+			hashedTradeFingerprintText(`["b","`+long[:225]+`","BUY","1"]`, "live"),
+		},
+		{"with a caller", ofAlice, hashedTradeFingerprintText(`["b","s","BUY","1","alice"]`, "live")},
 	} {
 		got, err := tt.f.Form()
 		if err != nil || got != tt.want {
 			t.Errorf("%s: %s, %v; want %s", tt.name, got, err, tt.want)
 		}
 		assertErrorCodeAndDetail(t, tt.name+" as a key", CheckKey(got+":"+strconv.FormatInt(math.MaxInt64/60_000_000, 10)), "")
+	}
+}
+
+// A form is the key of a stored record. If it changed, the retry of a trade would run again.
+func TestFingerprintFormIsStableForEveryPrintableASCIICharacter(t *testing.T) {
+	t.Parallel()
+	verbatim := regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
+	for c := ' '; c <= '~'; c++ {
+		text := string(c) + "1" + string(c)
+		for i, member := range []string{"exchange", "symbol", "action", "quantity"} {
+			v := []string{"b", "s", "buy", "1"}
+			v[i] = text
+			action := strings.ToUpper(v[2])
+			want := fmt.Sprintf("trade:%s:%s:%s:%s:live", v[0], v[1], action, v[3])
+			if !verbatim.MatchString(text) {
+				want = hashedTradeFingerprintText(fmt.Sprintf("[%q,%q,%q,%q]", v[0], v[1], action, v[3]), "live")
+			}
+
+			got, err := tradeFingerprintFromFields(v[0], v[1], v[2], strconv.Quote(v[3]), "live").Form()
+			if err != nil || got != want {
+				t.Errorf("%s %q: form = %s, %v; want %s", member, text, got, err, want)
+			}
+		}
 	}
 }
 
