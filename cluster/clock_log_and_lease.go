@@ -1,11 +1,13 @@
 package cluster
 
 import (
+	"slices"
 	"sort"
 	"sync"
 	"time"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 )
 
 // How log time follows the wall clocks (docs/reference/semantics.md, section 6).
@@ -261,4 +263,13 @@ func leaseTimeOfEntry(e *fsm.Entry, term uint64) int64 {
 		return 0
 	}
 	return e.LeaseTimeUs
+}
+
+// mayGrantShortLease reports whether an entry that the log holds in term grants or extends a lease without
+// a lease time of its own. That lease counts from the entry before, and may be over already. So its
+// holder must not learn of it. Once the entry is sent again, the lease is renewed in full or refused.
+func mayGrantShortLease(e *fsm.Entry, term uint64) bool {
+	return e.LeaseTerm != term && slices.ContainsFunc(e.Commands, func(c *fsm.Command) bool {
+		return c.GetOp() == fsmpb.Op_OP_RESERVE || c.GetOp() == fsmpb.Op_OP_EXTEND
+	})
 }

@@ -312,6 +312,9 @@ func (n *Node) stampAndCommitEntry(ctx context.Context, e *fsm.Entry) proposalOu
 		n.net.Commits().OnCommit(len(e.Commands))
 	}
 
+	if mayGrantShortLease(e, d.term) {
+		return proposalOutcome{fate: indeterminate, err: errTermChanged}
+	}
 	return proposalOutcome{
 		fate:     committed,
 		decision: &fsm.Decision{Index: f.Index(), Time: d.at.Time, Lease: d.at.Lease, Results: d.results},

@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 )
 
@@ -124,4 +128,80 @@ func testAFullProposalQueueRefusesCallsAsOverloaded(t *testing.T) {
 	cancel()
 	g.open()
 	done.Wait()
+}
+
+// nameTermInNextLeaseEntry makes the leader's next entry with that key name a term, as if
+// its batcher had read the term, and had then stood still while the node was elected again.
+func nameTermInNextLeaseEntry(n *Node, key string, term uint64) {
+	synctest.Wait()
+	n.entryBatcher.send = func(ctx context.Context, batch []*proposal) proposalOutcome {
+		cmds := commandsOfBatch(batch)
+		if !slices.ContainsFunc(cmds, func(c *fsm.Command) bool { return c.Key == key }) {
+			return n.commitBatch(ctx, batch)
+		}
+		n.entryBatcher.send = n.commitBatch
+		return n.stampAndCommitEntry(ctx, &fsm.Entry{LeaseTerm: term, Commands: cmds})
+	}
+}
+
+func TestALeaseFromAnEntryOfAnotherTermLastsInFull(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		const lease = 5 * time.Second
+		c := startTestCluster(t, 3, "", nil)
+		leader, follower := c.nodes[c.leaderIndex()], c.nodes[c.followerIndex()]
+		mustPropose(t, leader, reserveCmd("first-key"))
+		earlier := leader.readyTerm.Load() - 1
+
+		for _, call := range []struct {
+			key    string
+			at     *Node
+			term   uint64
+			extend bool
+		}{
+			{"reserve-of-an-earlier-term", leader, earlier, false},
+			{"reserve-of-no-term", leader, 0, false},
+			{"forwarded-reserve", follower, earlier, false},
+			{"extend-of-an-earlier-term", leader, earlier, true},
+			{"forwarded-extend-of-no-term", follower, 0, true},
+		} {
+			cmd := reserveCmd(call.key)
+			cmd.LeaseUs = fsm.Micros(lease)
+			if call.extend {
+				claim, _ := mustPropose(t, leader, cmd)
+				cmd = &fsm.Command{
+					Op: fsmpb.Op_OP_EXTEND, Namespace: "default", Key: call.key, Token: claim.Record.Token, LeaseUs: cmd.LeaseUs,
+				}
+			}
+			time.Sleep(3 * time.Second) // no entry tells of this time
+			nameTermInNextLeaseEntry(leader, call.key, call.term)
+
+			sent := time.Now()
+			if r := mustProposeUnrefused(t, call.at, cmd)[0]; r.LeaseRemaining != lease || r.Record.Attempt != 1 {
+				t.Fatalf("%s: attempt %d has a lease of %v, want attempt 1 with %v", call.key, r.Record.Attempt, r.LeaseRemaining, lease)
+			}
+
+			time.Sleep(time.Until(sent.Add(lease - time.Millisecond)))
+			if r, _ := mustPropose(t, leader, reserveCmd(call.key)); r.Code != idem.CodeInFlight {
+				t.Errorf("%s: a duplicate just before the lease ends got %q, want in flight", call.key, r.Code)
+			}
+		}
+	})
+}
+
+func TestOnlyLeasesMakeAnEntryOfAnotherTermIndeterminate(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		n := startTestCluster(t, 1, "", nil).nodes[0]
+		claim, _ := mustPropose(t, n, reserveCmd("first-key"))
+		e := &fsm.Entry{Commands: []*fsm.Command{{Op: fsmpb.Op_OP_TICK}, commitCmd("first-key", claim.Record.Token)}}
+		if o := n.stampAndCommitEntry(t.Context(), e); o.fate != committed {
+			t.Errorf("a tick and a commit: error = %v, want them committed", o.err)
+		}
+
+		e.Commands = append(e.Commands, reserveCmd("second-key"))
+		if o := n.stampAndCommitEntry(t.Context(), e); o.fate != indeterminate {
+			t.Errorf("with a reserve behind them: fate = %d, want indeterminate, since the entry was applied", o.fate)
+		}
+	})
 }

@@ -41,6 +41,7 @@ var (
 	errNoResponse      = errors.New("no response before the deadline")
 	errHungUp          = errors.New("the client closed the connection")
 	errLeaderWasPaused = errors.New("the leader was paused while the call waited there")
+	errTermChanged     = errors.New("an election took place while the call waited at the leader")
 	errNoClock         = errors.New("the wall clocks of a majority are not known yet")
 )
 

@@ -83,6 +83,7 @@ func newRaftFSM(halt func(*HaltError)) *raftFSM {
 
 // applyResult is the response of an entry's future.
 type applyResult struct {
+	term    uint64 // in which the log holds the entry
 	at      fsm.Moment
 	results []fsm.Result
 }
@@ -152,7 +153,7 @@ func (rf *raftFSM) Apply(l *raft.Log) any {
 	}
 
 	rf.applied.advanceAndWakeWaiters(l.Index)
-	return applyResult{now, results}
+	return applyResult{l.Term, now, results}
 }
 
 // decodeEntry reads an entry, or returns why this version must halt.
