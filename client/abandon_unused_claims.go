@@ -71,6 +71,7 @@ func (c *Client) abandonPossibleClaim(req ReserveRequest, err error) {
 	req.FormerKeys = slices.Clone(req.FormerKeys)
 	if req.Fingerprint != nil {
 		req.Fingerprint = new(*req.Fingerprint)
+		req.Fingerprint.Quantity = req.Fingerprint.Quantity.Clone()
 	}
 	w, invalid := req.toWire(c)
 	if invalid != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
 )
 
 // lostClaimFixture is a client whose claim of key got no decision, and a cluster that is still unreachable.
@@ -26,14 +27,38 @@ type lostClaimFixture struct {
 	log        bytes.Buffer // read it only after synctest.Wait
 }
 
+func newLostClaimFixture(t *testing.T) *lostClaimFixture {
+	f := &lostClaimFixture{}
+	f.memoryCluster, f.nw = newClusterAndNetwork()
+	f.c = newClient(t, f.nw, client.WithLogger(slog.New(slog.NewTextHandler(&f.log, nil))))
+	return f
+}
+
+// loseClaimsDuringOutage loses the response to each reserve, and gives all other calls the fault others.
+func (f *lostClaimFixture) loseClaimsDuringOutage(others netFault) {
+	f.nw.faultFor = func(s sentRequest, _ int) netFault {
+		switch {
+		case f.outageOver.Load():
+			return netFault{}
+		case s.op == "reserve":
+			return netFault{responseLost: true}
+		}
+		return others
+	}
+}
+
+func (f *lostClaimFixture) doWithoutDecision(t *testing.T, call client.Call) {
+	t.Helper()
+	_, err := client.Do(t.Context(), f.c, call, workThatMustNotRun(t))
+	assertErrorIs(t, err, client.ErrUnavailable)
+}
+
 // runAfterLostClaim runs test after a call of Do whose first try had the fault first. Connections are then refused
 // until the outage is over, and after that each abandon has the fault abandon.
 func runAfterLostClaim(t *testing.T, first netFault, abandon netFault, test func(*testing.T, *lostClaimFixture)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := &lostClaimFixture{}
-		f.memoryCluster, f.nw = newClusterAndNetwork()
-		f.c = newClient(t, f.nw, client.WithLogger(slog.New(slog.NewTextHandler(&f.log, nil))))
+		f := newLostClaimFixture(t)
 		mustReserve(t, f.c, "learns-log-time")
 		f.nw.faultFor = func(s sentRequest, nth int) netFault {
 			switch {
@@ -78,9 +103,7 @@ func TestAnUnusedClaimIsAbandonedAfterALongOutage(t *testing.T) {
 func TestAnUnusedClaimIsAbandonedAfterAProxyStopsResponding404(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := &lostClaimFixture{}
-		f.memoryCluster, f.nw = newClusterAndNetwork()
-		f.c = newClient(t, f.nw, client.WithLogger(slog.New(slog.NewTextHandler(&f.log, nil))))
+		f := newLostClaimFixture(t)
 		f.nw.faultFor = func(_ sentRequest, nth int) netFault {
 			switch {
 			case nth == 1:
@@ -103,9 +126,7 @@ func TestAnUnusedClaimIsAbandonedAfterAProxyStopsResponding404(t *testing.T) {
 func runAfterLostClaimAndRefusal(t *testing.T, refusal netFault, abandon netFault, test func(*testing.T, *lostClaimFixture)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := &lostClaimFixture{}
-		f.memoryCluster, f.nw = newClusterAndNetwork()
-		f.c = newClient(t, f.nw, client.WithLogger(slog.New(slog.NewTextHandler(&f.log, nil))))
+		f := newLostClaimFixture(t)
 		f.nw.faultFor = func(s sentRequest, nth int) netFault {
 			switch {
 			case nth == 1:
@@ -175,6 +196,75 @@ func TestAReserveThatArrivesAfterItsAbandonIsAbandonedToo(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		f.assertStatus(t, key, "released")
+		f.assertWhetherKeyLogged(t, false)
+	})
+}
+
+func TestAnAbandonIsRepeatedAfterAResponseThatIsNotItsOwn(t *testing.T) {
+	for name, other := range map[string]netFault{
+		"a page":          {status: 200, body: "<html>"},
+		"another outcome": {status: 200, body: `{"outcome":"committed"}`},
+		"another status":  {status: 202, body: `{"outcome":"released"}`},
+		"cut off":         {status: 200, body: `{"outcome":"released",`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newLostClaimFixture(t)
+				f.loseClaimsDuringOutage(other)
+				f.doWithoutDecision(t, client.Call{Key: key})
+
+				f.endOutageAfterAndWait(time.Second)
+				f.assertStatus(t, key, "released")
+			})
+		})
+	}
+}
+
+func TestAFullQueueOfUnusedClaimsLogsFurtherOnesUntilItHasSpace(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newLostClaimFixture(t)
+		f.c.LeaveSpaceForUnusedClaims(1)
+		f.loseClaimsDuringOutage(netFault{refused: true})
+		f.doWithoutDecision(t, client.Call{Key: "fills-the-queue"})
+		f.doWithoutDecision(t, client.Call{Key: key})
+
+		f.endOutageAfterAndWait(time.Minute)
+		f.assertStatus(t, "fills-the-queue", "released")
+		f.assertStatus(t, key, "uncertain")
+		f.assertWhetherKeyLogged(t, true)
+
+		f.outageOver.Store(false)
+		f.doWithoutDecision(t, client.Call{Key: "next-outage"})
+		f.endOutageAfterAndWait(0)
+		f.assertStatus(t, "next-outage", "released")
+	})
+}
+
+func TestAnUnusedClaimIsAbandonedAlthoughTheCallerReusesItsCall(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newLostClaimFixture(t)
+		f.loseClaimsDuringOutage(netFault{refused: true})
+		newTrade := func() *idem.Fingerprint {
+			return &idem.Fingerprint{Kind: "trade", Exchange: "b", Symbol: "s", Action: "buy", Quantity: []byte("1"), Mode: "live"}
+		}
+		trade, formerKeys := newTrade(), []string{"former-0001"}
+		f.doWithoutDecision(t, client.Call{Fingerprint: trade})
+		f.doWithoutDecision(t, client.Call{Key: key, FormerKeys: formerKeys})
+
+		synctest.Wait()
+		trade.Action, trade.Quantity[0], formerKeys[0] = "sell", '2', "former-0002"
+		f.endOutageAfterAndWait(time.Minute)
+
+		if _, err := f.c.Reserve(t.Context(), client.ReserveRequest{Fingerprint: newTrade()}); err != nil {
+			t.Errorf("reserve of the same trade after the outage: error = %v, want a claim", err)
+		}
+		for _, s := range f.nw.sentCalls("abandon") {
+			if strings.Contains(s.body, "former-0002") {
+				t.Fatalf("an abandon has the body %s, want the former key that its reserve had", s.body)
+			}
+		}
 	})
 }
 

@@ -37,6 +37,13 @@ func SetMaxUnrecordedBytes(t *testing.T, bytes int) {
 	t.Cleanup(func() { maxUnrecordedBytes = usual })
 }
 
+// LeaveSpaceForUnusedClaims makes the empty queue of unused claims full after n of them.
+func (c *Client) LeaveSpaceForUnusedClaims(n int) {
+	c.unusedClaims.mu.Lock()
+	defer c.unusedClaims.mu.Unlock()
+	c.unusedClaims.count = maxUnusedClaims - n
+}
+
 // KeepLeaseRenewed keeps the lease of claim until ctx ends, or returns why it was lost.
 func KeepLeaseRenewed(ctx context.Context, c *Client, claim *Claim) error {
 	return newLeaseKeeper(c, claim, 0).renewLoop(ctx)
