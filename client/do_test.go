@@ -192,10 +192,12 @@ func TestDoPropagatesAPanicAndLeavesTheKeyUncertain(t *testing.T) {
 				c := newClient(t, nw)
 
 				var got any
+				var runCtx context.Context
 				var wg sync.WaitGroup
 				wg.Go(func() {
 					defer func() { got = recover() }()
-					_, _ = client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (int, error) {
+					_, _ = client.Do(t.Context(), c, payCall, func(ctx context.Context, _ client.Attempt) (int, error) {
+						runCtx = ctx
 						end()
 						return 0, nil
 					})
@@ -209,6 +211,12 @@ func TestDoPropagatesAPanicAndLeavesTheKeyUncertain(t *testing.T) {
 				mc.assertStatus(t, key, "uncertain")
 				if why := mc.storedRecord(t, key).DoubtReason; why != "the run panicked" {
 					t.Errorf("after a panic the doubt's reason is %q, want \"the run panicked\"", why)
+				}
+
+				time.Sleep(time.Minute)
+				if n := len(nw.sentCalls("extend")); n != 0 || runCtx.Err() == nil {
+					t.Errorf("after a panic: %d renewals, error of the run's context = %v; want no renewal, and an ended context",
+						n, runCtx.Err())
 				}
 			})
 		})
@@ -414,7 +422,13 @@ func TestDoFailOpenRunsUnguardedOnlyWithoutADecision(t *testing.T) {
 		if err != nil || !out.Unguarded || runs.Load() != 1 {
 			t.Errorf("Do with FailOpen and no decision = %+v, %v; want one unguarded run", out, err)
 		}
-		_, err = client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (int, error) { return 0, errConnReset }, client.FailOpen())
+		_, err = client.Do(t.Context(), c, payCall, func(_ context.Context, a client.Attempt) (int, error) {
+			a.SetTTL(time.Hour)
+			if a.Lease() != (client.Lease{}) || a.Exclusive() {
+				t.Errorf("unguarded run: lease = %+v, exclusive = %t; want the zero lease and false", a.Lease(), a.Exclusive())
+			}
+			return 0, errConnReset
+		}, client.FailOpen())
 		assertErrorIs(t, err, client.ErrUncertain, errConnReset)
 
 		mc.setFault(nil)

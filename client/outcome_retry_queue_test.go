@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/go-json-experiment/json/jsontext"
+
 	"github.com/onced/onced/client"
 )
 
@@ -156,6 +158,47 @@ func TestFullOutcomeQueueDropsResponsesButKeepsVerdicts(t *testing.T) {
 		}
 		if omitted != 3 {
 			t.Errorf("%d responses are omitted, want 3", omitted)
+		}
+	})
+}
+
+func TestRecordedOutcomesFreeTheirSpaceInTheQueue(t *testing.T) {
+	client.SetMaxUnrecordedBytes(t, 1500)
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutageFixture(t)
+		for i := range 3 {
+			_, err := client.Do(t.Context(), o.c, client.Call{Key: nthKey(i)}, func(context.Context, client.Attempt) (string, error) {
+				o.unreachable.Store(true)
+				return strings.Repeat("x", 1000), nil
+			})
+			assertErrorIs(t, err, client.ErrUnrecorded)
+
+			o.endOutageAndFlush(t)
+			o.assertStatus(t, nthKey(i), "committed")
+			if o.storedRecord(t, nthKey(i)).ResponseOmitted {
+				t.Errorf("outage %d: the only queued outcome has lost its response, want it kept", i+1)
+			}
+		}
+	})
+}
+
+func TestQueuedOutcomeKeepsItsResponseWhenTheCallerReusesTheBuffer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutageFixture(t)
+		buffer := jsontext.Value(`{"amount":10}`)
+		for i, result := range []error{nil, client.FailedWith("declined", nil, buffer)} {
+			copy(buffer, `{"amount":10}`)
+			_, err := client.Do(t.Context(), o.c, client.Call{Key: nthKey(i)}, func(context.Context, client.Attempt) (jsontext.Value, error) {
+				o.unreachable.Store(true)
+				return buffer, result
+			})
+			assertErrorIs(t, err, client.ErrUnrecorded)
+
+			copy(buffer, `{"amount":99}`)
+			o.endOutageAndFlush(t)
+			if r := o.storedRecord(t, nthKey(i)); string(r.Response) != `{"amount":10}` {
+				t.Errorf("the key is %s with the response %s, want the amount 10 that the run returned", r.Status, r.Response)
+			}
 		}
 	})
 }
