@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
 # Removes one safeguard from the product at a time, and shows which test fails. A mutant
 # that no test notices is a failure, because nothing would protect that safeguard. So is
-# a mutant that does not apply or does not build.
+# a mutant that does not apply or does not build, or whose tests do not pass without it.
+# Catches by a panic or a timeout are listed apart, because an assertion may be missing.
 # Usage: scripts/mutants.sh [--list] [NAME...]
 #        scripts/mutants.sh --build FILE NAME     builds onced with one mutant
 #        scripts/mutants.sh --apply               only checks that each patch applies
+#
+# Write a mutant by hand only if tools/mutate cannot make it.
 #
 # A mutant is a patch, PACKAGE/testdata/mutants/NAME.patch. The lines above the diff say
 # what the product does without the safeguard, and which tests of PACKAGE must notice:
@@ -46,6 +49,44 @@ patched() {
 	fi
 }
 
+# build_tests compiles the tests of $package into the file $1, with further flags of go test.
+# Most of the time goes into compiling, so the package is not optimised.
+build_tests() {
+	go test "${@:2}" -vet=off -gcflags='-N -l -dwarf=false' -ldflags='-s -w' -c -o "$1" "$package" >"$log" 2>&1
+}
+
+# run_tests runs $tests with the file $1, and with further flags.
+run_tests() {
+	(cd "$package" && "$@" -test.failfast -test.timeout 120s -test.run "$tests") >"$log" 2>&1 </dev/null
+}
+
+# check_without_mutant fails unless $tests pass on the unchanged product. A test that always
+# fails would catch every mutant. Mutants of one package share the build, and each pass.
+check_without_mutant() {
+	if [ "$built_package" != "$package" ]; then
+		if ! build_tests "$tmp/unchanged"; then
+			echo "$name: $package DOES NOT BUILD WITHOUT THE MUTANT"
+			tail -n 5 "$log"
+			return 1
+		fi
+		built_package=$package
+		: >"$tmp/passed"
+	fi
+	if grep -qxF -e "$tests" "$tmp/passed"; then return; fi
+
+	if ! run_tests "$tmp/unchanged" -test.v; then
+		echo "$name: $tests FAILS WITHOUT THE MUTANT"
+		tail -n 20 "$log"
+		return 1
+	fi
+	# A test passes, with this warning, if the pattern selects none of its subtests.
+	if [ -z "$tests" ] || ! grep -q '^--- PASS: ' "$log" || grep -q '^testing: warning: no tests to run' "$log"; then
+		echo "$name: NO TEST RUNS for '$tests': it was renamed or skipped. Correct the line 'Tests: ' in $patch."
+		return 1
+	fi
+	echo "$tests" >>"$tmp/passed"
+}
+
 if [ "${1:-}" = --build ]; then
 	name=${3:?name the file and the mutant}
 	patch=$(find . -path ./bin -prune -o -path "*/testdata/mutants/$name.patch" -print)
@@ -63,6 +104,7 @@ for name; do
 		{ echo "no mutant is named $name: see scripts/mutants.sh --list" >&2 && exit 2; }
 done
 began=$SECONDS total=0 caught=0 applied=0
+built_package='' by_panic=() by_timeout=()
 while read -r patch; do
 	name=$(basename "$patch" .patch)
 	if [ $# -gt 0 ]; then
@@ -79,19 +121,28 @@ while read -r patch; do
 	patched || continue
 	applied=$((applied + 1))
 	[ -z "$only_apply" ] || continue
+	check_without_mutant || continue
+
 	since=$SECONDS
-	# Most of the time goes into compiling, so the package is not optimised.
-	if ! go test -overlay "$tmp/overlay" -vet=off -gcflags='-N -l -dwarf=false' -ldflags='-s -w' -c -o "$tmp/test" "$package" >"$log" 2>&1; then
+	if ! build_tests "$tmp/test" -overlay "$tmp/overlay"; then
 		echo "$name: DOES NOT BUILD. Make $patch fit the code as it is now."
 		tail -n 5 "$log"
 		continue
 	fi
-	if (cd "$package" && "$tmp/test" -test.failfast -test.timeout 120s -test.run "$tests") >"$log" 2>&1 </dev/null; then
+	if run_tests "$tmp/test"; then
 		echo "$name: NOT CAUGHT by $tests ($what)"
 		continue
 	fi
-	by=$(sed -n 's/^ *--- FAIL: \([^ ]*\).*/\1/p; s/^panic: test timed out.*/a test that hangs/p; s/^panic: .*/a panic/p' "$log" | head -n 1)
-	if [ -z "$by" ]; then
+
+	# A test that panics is printed as failed too, so the panic is looked for first.
+	by=$(sed -n 's/^ *--- FAIL: \([^ ]*\).*/\1/p' "$log" | head -n 1)
+	if grep -q '^panic: test timed out' "$log"; then
+		by='a timeout'
+		by_timeout+=("$name")
+	elif grep -qE '^(panic|fatal error): ' "$log"; then
+		by="a panic${by:+ in $by}"
+		by_panic+=("$name")
+	elif [ -z "$by" ]; then
 		echo "$name: NOT CAUGHT: the tests did not end as tests do"
 		tail -n 5 "$log"
 		continue
@@ -105,5 +156,7 @@ if [ -n "$only_apply" ]; then
 	[ "$total" -gt 0 ] && [ "$applied" -eq "$total" ]
 	exit
 fi
+[ ${#by_panic[@]} -eq 0 ] || echo "${#by_panic[@]} caught by a panic: ${by_panic[*]}"
+[ ${#by_timeout[@]} -eq 0 ] || echo "${#by_timeout[@]} caught by a timeout: ${by_timeout[*]}"
 echo "$caught of $total mutants caught in $((SECONDS - began)) s"
 [ "$total" -gt 0 ] && [ "$caught" -eq "$total" ]
