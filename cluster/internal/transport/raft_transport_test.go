@@ -128,22 +128,26 @@ func acceptAllRaftRPCs(tr raft.Transport, stop <-chan struct{}) {
 	for {
 		select {
 		case rpc := <-tr.Consumer():
-			switch c := rpc.Command.(type) {
-			case *raft.RequestVoteRequest:
-				rpc.Respond(&raft.RequestVoteResponse{RPCHeader: c.RPCHeader, Term: c.Term, Granted: true}, nil)
-			case *raft.RequestPreVoteRequest:
-				rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: c.RPCHeader, Term: c.Term, Granted: true}, nil)
-			case *raft.AppendEntriesRequest:
-				rpc.Respond(&raft.AppendEntriesResponse{
-					RPCHeader: c.RPCHeader, Term: c.Term, Success: true,
-					LastLog: c.PrevLogEntry + uint64(len(c.Entries)),
-				}, nil)
-			default:
-				rpc.Respond(nil, errors.New("not played"))
-			}
+			acceptRaftRPC(rpc)
 		case <-stop:
 			return
 		}
+	}
+}
+
+func acceptRaftRPC(rpc raft.RPC) {
+	switch c := rpc.Command.(type) {
+	case *raft.RequestVoteRequest:
+		rpc.Respond(&raft.RequestVoteResponse{RPCHeader: c.RPCHeader, Term: c.Term, Granted: true}, nil)
+	case *raft.RequestPreVoteRequest:
+		rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: c.RPCHeader, Term: c.Term, Granted: true}, nil)
+	case *raft.AppendEntriesRequest:
+		rpc.Respond(&raft.AppendEntriesResponse{
+			RPCHeader: c.RPCHeader, Term: c.Term, Success: true,
+			LastLog: c.PrevLogEntry + uint64(len(c.Entries)),
+		}, nil)
+	default:
+		rpc.Respond(nil, errors.New("not played"))
 	}
 }
 

@@ -1,0 +1,219 @@
+package transport
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+)
+
+// replicationLink joins the leader n1 and the follower n2 by pipes, in virtual time.
+type replicationLink struct {
+	t        *testing.T
+	leader   *switchableNode
+	follower *testNode
+
+	unreachable atomic.Bool   // dials fail
+	appends     chan raft.RPC // what a scripted follower has received, and the test has not yet taken
+}
+
+// switchableNode is a node whose disk and leadership the test controls.
+type switchableNode struct {
+	*testNode
+	stalled, deposed atomic.Bool
+}
+
+func (n *switchableNode) DiskStalls() bool { return n.stalled.Load() }
+
+func (n *switchableNode) LeadsAt(uint64, raft.ServerID, raft.ServerAddress) bool {
+	return !n.deposed.Load()
+}
+
+func newReplicationLink(t *testing.T) *replicationLink {
+	listen := func() *pipeListener { return &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})} }
+	port := listen()
+	leader, follower := &switchableNode{testNode: newNodeOnListener(listen(), "n1")}, newNodeOnListener(port, "n2")
+	l := &replicationLink{t: t, leader: leader, follower: follower, appends: make(chan raft.RPC, 16)}
+
+	leader.cfg.PeerAdvertise, follower.cfg.PeerAdvertise = "n1:1", "n2:1"
+	follower.cfg.Dial = func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
+	leader.cfg.Dial = func(_ context.Context, addr string) (net.Conn, error) {
+		if l.unreachable.Load() || addr != follower.addr() {
+			return nil, syscall.ECONNREFUSED
+		}
+		near, far := net.Pipe()
+		port.conns <- far
+		return near, nil
+	}
+
+	follower.openNetwork()
+	t.Cleanup(follower.net.Close)
+	leader.net = Open(leader.cfg, leader, leader.log, hclog.NewNullLogger())
+	t.Cleanup(leader.net.Close)
+	return l
+}
+
+// withScriptedFollower runs test in virtual time. The follower grants votes and accepts heartbeats.
+// Every other append waits for the test's response: see expectAppend.
+func withScriptedFollower(t *testing.T, test func(*testing.T, *replicationLink)) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newReplicationLink(t)
+		go func() {
+			for {
+				select {
+				case rpc := <-l.follower.net.RaftTransport().Consumer():
+					if a, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && summarizeAppend(a) != (appendSummary{}) {
+						l.appends <- rpc
+					} else {
+						acceptRaftRPC(rpc)
+					}
+				case <-t.Context().Done():
+					return
+				}
+			}
+		}()
+		test(t, l)
+	})
+}
+
+// appendSummary is what an append tells a follower. That of a heartbeat is empty.
+type appendSummary struct {
+	prev, prevTerm uint64
+	entries        int
+	commit         uint64
+}
+
+func summarizeAppend(a *raft.AppendEntriesRequest) appendSummary {
+	return appendSummary{a.PrevLogEntry, a.PrevLogTerm, len(a.Entries), a.LeaderCommitIndex}
+}
+
+// expectAppend returns the follower's next call, which must arrive before any time passes.
+func (l *replicationLink) expectAppend(when string, want appendSummary) *raft.RPC {
+	l.t.Helper()
+	synctest.Wait()
+	if len(l.appends) == 0 {
+		l.t.Fatalf("%s: the follower gets no append, want %+v", when, want)
+	}
+	rpc := <-l.appends
+	if got := summarizeAppend(rpc.Command.(*raft.AppendEntriesRequest)); got != want {
+		l.t.Fatalf("%s: the follower gets the append %+v, want %+v", when, got, want)
+	}
+	return &rpc
+}
+
+// acceptAppend is expectAppend with a success, which the leader has seen when it returns.
+func (l *replicationLink) acceptAppend(when string, want appendSummary) {
+	l.t.Helper()
+	acceptRaftRPC(*l.expectAppend(when, want))
+	synctest.Wait()
+}
+
+func (l *replicationLink) expectNoAppend(when string) {
+	l.t.Helper()
+	synctest.Wait()
+	if len(l.appends) > 0 {
+		rpc := <-l.appends
+		l.t.Fatalf("%s: the follower gets the append %+v, want none", when, summarizeAppend(rpc.Command.(*raft.AppendEntriesRequest)))
+	}
+}
+
+// appendResult is what raft learns from a call.
+type appendResult struct {
+	failed  bool   // with an error; raft then reads nothing else
+	term    uint64 // of the follower
+	success bool
+	counted int // the entries that count towards the quorum
+}
+
+// startAppend makes a call in raft's place. The function that it returns waits for the result.
+func (l *replicationLink) startAppend(args raft.AppendEntriesRequest) func() appendResult {
+	args.RPCHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n1"), Addr: []byte(l.leader.addr())}
+	done := make(chan appendResult, 1)
+	go func() {
+		resp := raft.AppendEntriesResponse{Success: true} // raft reuses the response of its last call
+		switch err := l.leader.net.RaftTransport().AppendEntries("n2", raft.ServerAddress(l.follower.addr()), &args, &resp); {
+		case err != nil:
+			done <- appendResult{failed: true}
+		case resp.Success:
+			done <- appendResult{term: resp.Term, success: true, counted: len(args.Entries)}
+		default:
+			done <- appendResult{term: resp.Term}
+		}
+	}()
+	return func() appendResult { return <-done }
+}
+
+// startRaft runs raft on n, with entry 1 of term 1 in its log. raft's own timers send only heartbeats.
+func (l *replicationLink) startRaft(n *testNode, logs raft.LogStore) *raft.Raft {
+	l.t.Helper()
+	conf, stable, snaps := raftConfigWithLongTimeouts(n.cfg.NodeID), raft.NewInmemStore(), raft.NewInmemSnapshotStore()
+	conf.CommitTimeout = time.Hour
+	var running atomic.Pointer[raft.Raft]
+	logs = n.net.NewParallelLogStore(logs, running.Load)
+	members := raftConfigurationOf([]*testNode{l.leader.testNode, l.follower})
+	if err := raft.BootstrapCluster(conf, logs, stable, snaps, n.net.RaftTransport(), members); err != nil {
+		l.t.Fatal(err)
+	}
+
+	r, err := raft.NewRaft(conf, noopFSM{}, logs, stable, snaps, n.net.RaftTransport())
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	running.Store(r)
+	l.t.Cleanup(func() {
+		stopped := r.Shutdown()
+		n.net.Close()
+		_ = stopped.Error()
+	})
+	synctest.Wait()
+	return r
+}
+
+// electLeader makes n1 the leader of term 2. Entry 2 is committed then, but the follower does not know that.
+func (l *replicationLink) electLeader() (*raft.Raft, *holdableLogStore) {
+	l.t.Helper()
+	disk := &holdableLogStore{LogStore: raft.NewInmemStore(), result: make(chan error), stop: l.t.Context().Done()}
+	r := l.startRaft(l.leader.testNode, disk)
+
+	disk.holdNextWrite() // or it would race with raft's first call
+	startElection(l.t, r)
+	l.acceptAppend("after the election", appendSummary{prev: 1, prevTerm: 1})
+	disk.finishWrite(nil)
+	l.acceptAppend("the term's first entry", appendSummary{prev: 1, prevTerm: 1, entries: 1})
+	return r, disk
+}
+
+// holdableLogStore is a log whose next write can be held until the test gives it a result.
+type holdableLogStore struct {
+	raft.LogStore
+	hold   atomic.Bool
+	result chan error
+	stop   <-chan struct{}
+}
+
+func (s *holdableLogStore) holdNextWrite() { s.hold.Store(true) }
+
+func (s *holdableLogStore) finishWrite(err error) {
+	synctest.Wait()
+	s.result <- err
+	synctest.Wait()
+}
+
+func (s *holdableLogStore) StoreLogs(logs []*raft.Log) error {
+	if s.hold.Swap(false) {
+		select {
+		case err := <-s.result:
+			if err != nil {
+				return err
+			}
+		case <-s.stop:
+		}
+	}
+	return s.LogStore.StoreLogs(logs)
+}
