@@ -15,7 +15,6 @@ func TestCommandsRefuseAClusterOfAnotherLineage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	t.Parallel()
 
 	kept, _ := startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)), "--data-dir", filepath.Join(t.TempDir(), "data"))
 	other, _ := startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)))
@@ -26,6 +25,21 @@ func TestCommandsRefuseAClusterOfAnotherLineage(t *testing.T) {
 	}
 
 	env := []string{"ONCED_LINEAGE=" + found[1], "ONCED_ENDPOINTS=" + other[0]}
+	var refused commandResult
+	for timeout := range nodetest.GrowingTimeouts(500 * time.Millisecond) { // exec looks for its cluster until then
+		nodetest.WithShortTimeouts(timeout, func() { // and as long for the policy
+			refused = runCommand(t, env, "", "exec", "--key", "order-0001", "--timeout", timeout.String(), "--", "echo", "ran")
+		})
+		if refused.code != exitExecFailed || refused.stdout != "" {
+			t.Fatalf("exec in another cluster: %+v, want exit code %d and no run", refused, exitExecFailed)
+		}
+		if strings.Contains(refused.stderr, "another cluster") {
+			break
+		}
+	}
+	refused.assertExitAndOutput(t, exitExecFailed, "another cluster", found[1])
+
+	t.Parallel()
 	for line, code := range map[string]int{
 		"reserve order-0001": exitUnavailable, "ns set pay": exitUnavailable, "status": exitUnavailable,
 		"bench lifecycle --for 10ms --warmup 0s": exitUnavailable,
@@ -35,18 +49,6 @@ func TestCommandsRefuseAClusterOfAnotherLineage(t *testing.T) {
 			t.Errorf("%s in a cluster of another lineage: %+v, want nothing on stdout", line, got)
 		}
 	}
-
-	var refused commandResult
-	for timeout := range nodetest.GrowingTimeouts(500 * time.Millisecond) { // exec looks for its cluster until then
-		refused = runCommand(t, env, "", "exec", "--key", "order-0001", "--timeout", timeout.String(), "--", "echo", "ran")
-		if refused.code != exitExecFailed || refused.stdout != "" {
-			t.Fatalf("exec in another cluster: %+v, want exit code %d and no run", refused, exitExecFailed)
-		}
-		if strings.Contains(refused.stderr, "another cluster") {
-			break
-		}
-	}
-	refused.assertExitAndOutput(t, exitExecFailed, "another cluster", found[1])
 
 	runCommand(t, env, "", "key", "get", "order-0001", "--lineage", "any").assertExitAndOutput(t, exitNotFound, "idempotency_not_found")
 	runCommand(t, env, "", "exec", "--key", "order-0001", "--endpoints", other[0]+","+kept[0], "--", "echo", "ran").

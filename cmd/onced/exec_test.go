@@ -246,6 +246,10 @@ func TestExecWarnsOfAnUnusedClaimThatItCouldNotAbandon(t *testing.T) {
 	cluster := oncedtest.New(t)
 	var reserved atomic.Bool
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet { // exec reads the policy first
+			cluster.ServeHTTP(w, r)
+			return
+		}
 		if path.Base(r.URL.Path) == "reserve" {
 			cluster.ServeHTTP(httptest.NewRecorder(), r)
 			reserved.Store(true)
