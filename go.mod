@@ -17,6 +17,9 @@ require (
 	github.com/google/renameio/v2 v2.0.2
 	github.com/gorilla/mux v1.8.1
 	github.com/hashicorp/go-hclog v1.6.3
+	// We rely on raft's inner workings: it counts the entries left in a request after the call, counts
+	// none before StoreLogs returns, steps down if that fails, and keeps three keys in its stable store.
+	// Before you move this pin, check the whole list in docs/internals/raft.md, and run its tests.
 	github.com/hashicorp/raft v1.7.3
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/klauspost/compress v1.20.1
