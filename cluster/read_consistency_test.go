@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
@@ -68,4 +70,95 @@ func testB13_StrongReadsAreNeverStaleDuringAStart(t *testing.T) {
 
 	readers.Wait()
 	t.Logf("%d reads saw all, %d were refused", seen.Load(), refusals.Load())
+}
+
+func assertReadFinds(t *testing.T, n *Node, o fsm.ReadOptions, key string) {
+	t.Helper()
+	found := false
+	_, _, err := n.Read(t.Context(), o, func(m *fsm.Machine, _ fsm.Moment) { _, found = m.Record("default", key) })
+	if err != nil || !found {
+		t.Errorf("read of %s with %+v: found = %t, error = %v; want the record", key, o, found, err)
+	}
+}
+
+// assertReadUnavailable fails unless a read without a deadline is refused within the default timeout.
+func assertReadUnavailable(t *testing.T, n *Node, o fsm.ReadOptions, key string) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer time.AfterFunc(2*defaultCallTimeout, cancel).Stop()
+
+	began, found := time.Now(), false
+	_, _, err := n.Read(ctx, o, func(m *fsm.Machine, _ fsm.Moment) { _, found = m.Record("default", key) })
+	if e, ok := errors.AsType[*idem.Error](err); !ok || e.Code != idem.CodeUnavailable {
+		t.Errorf("read of %s with %+v: found = %t, error = %v; want unavailable", key, o, found, err)
+	}
+	if took := time.Since(began); took > defaultCallTimeout {
+		t.Errorf("read of %s without a deadline: took %v, want at most %v", key, took, defaultCallTimeout)
+	}
+}
+
+func TestADeposedLeaderServesNoStaleRead(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c := startTestCluster(t, 3, "", nil)
+		old := c.leaderIndex()
+		deposed, next, third := c.nodes[old], (old+1)%3, (old+2)%3
+		c.awaitLogReplicated(deposed)
+		cutOff := func(cut bool) {
+			for _, other := range []int{next, third} {
+				lookUpSimNetOfTest(t).setLinkCut(c.members[old].Address, c.members[other].Address, cut)
+				lookUpSimNetOfTest(t).setLinkCut(c.members[other].Address, c.members[old].Address, cut)
+			}
+		}
+
+		// TimeoutNow starts an election at once, long before the leader misses its followers.
+		cutOff(true)
+		request := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+		if err := c.nodes[third].net.RaftTransport().TimeoutNow(raft.ServerID(c.members[next].ID),
+			raft.ServerAddress(c.members[next].Address), request, &raft.TimeoutNowResponse{}); err != nil {
+			t.Fatal(err)
+		}
+		c.eventually("another node leads", c.nodes[next].checkIsEstablishedLeader)
+		reserveAndCommit(t, c.nodes[next], "order-0001")
+		if err := deposed.checkIsEstablishedLeader(); err != nil {
+			t.Fatalf("the former leader before the read: %v, want it to believe that it leads", err)
+		}
+
+		strong := fsm.ReadOptions{Strong: true}
+		assertReadUnavailable(t, deposed, strong, "order-0001")
+
+		cutOff(false)
+		c.awaitSameState()
+		c.waitReady()
+		assertReadFinds(t, deposed, strong, "order-0001")
+	})
+}
+
+func TestALaggingFollowerServesNoStaleRead(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		c, gates := startClusterWithLogGates(t)
+		leader, follower := c.nodes[c.leaderIndex()], c.nodes[c.followerIndex()]
+
+		gates[follower.ID()].shut()
+		_, granted := mustPropose(t, leader, reserveCmd("order-0001"))
+		assertReadUnavailable(t, follower, fsm.ReadOptions{Strong: true}, "order-0001")
+		assertReadUnavailable(t, follower, fsm.ReadOptions{MinIndex: granted.Index}, "order-0001")
+
+		gates[follower.ID()].open()
+		c.awaitSameState()
+		assertReadFinds(t, follower, fsm.ReadOptions{MinIndex: granted.Index}, "order-0001")
+	})
+}
+
+func TestAHaltedNodeServesNoLocalRead(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		n := startTestCluster(t, 1, "", nil).nodes[0]
+		reserveAndCommit(t, n, "order-0001")
+		assertReadFinds(t, n, fsm.ReadOptions{}, "order-0001")
+
+		n.halt(&HaltError{ExitCode: ExitHalted, Err: errors.New("the state is damaged")})
+		assertReadUnavailable(t, n, fsm.ReadOptions{}, "order-0001")
+	})
 }
