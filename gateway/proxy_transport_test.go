@@ -8,8 +8,10 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -159,8 +161,41 @@ func TestTransport_EmptyBodyIsNotChunked(t *testing.T) {
 	}
 }
 
-// If an idle connection became stale and nothing was written on it, the outcome is
-// certain: the request is sent again, or the key is released.
+// The service closes an idle connection when a request has been given it, and has not been written yet.
+func TestTransport_UnwrittenRequestMovesToANewConnection(t *testing.T) {
+	t.Parallel()
+	var runs, staleConns atomic.Int32
+	service := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { runs.Add(1) }))
+	defer service.Close()
+	closeIfReused := func(got httptrace.GotConnInfo) {
+		if got.Reused && got.Conn.RemoteAddr().String() == service.Listener.Addr().String() {
+			staleConns.Add(1)
+			service.CloseClientConnections()
+			waitUntil(t, "the gateway has closed its end", func() bool { return got.Conn.SetDeadline(time.Time{}) != nil })
+		}
+	}
+
+	gw := newTestGateway(t, gateway.Rule{Upstream: parseURLOrFail(t, service.URL), UpstreamIdle: time.Hour})
+	proxy := gw.guard.Proxy()
+	gw.startServerAndClient(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		proxy.ServeHTTP(w, r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{GotConn: closeIfReused})))
+	}))
+
+	// On a busy machine, net/http may not keep a connection.
+	for sent := int32(1); staleConns.Load() == 0; sent++ {
+		key := fmt.Sprintf("order-%04d", sent)
+		gw.assertStatusAndCode(gw.post("/x", key, "{}"), 200, "")
+		gw.assertKeyStatus(t, key, "committed")
+		if runs.Load() != sent {
+			t.Fatalf("%d requests took effect %d times, want once each", sent, runs.Load())
+		}
+		if sent == 100 {
+			t.Fatal("none of 100 requests has reused a connection")
+		}
+	}
+}
+
+// The service closes each connection after its response, while the next request is on its way.
 func TestTransport_StaleConnectionRunsNothingTwice(t *testing.T) {
 	t.Parallel()
 	u := &tcpUpstream{}
@@ -186,8 +221,8 @@ func TestTransport_StaleConnectionRunsNothingTwice(t *testing.T) {
 		}
 
 		// The close may arrive before or after the next request is written. In both
-		// cases nothing is executed twice, and a request that was not written is not
-		// uncertain.
+		// cases nothing is executed twice. Only the gateway knows whether it has written,
+		// so "uncertain" is allowed here.
 		if resp.status == 502 && resp.code == "upstream_unreachable" {
 			gw.assertKeyStatus(t, key, "released")
 			if u.effectCount(key) != 0 {
