@@ -157,9 +157,17 @@ func (c *diskCluster) checkNodeWithoutQuorum(t *testing.T, i int, held string) {
 		batch := c.callOperation(i, "default", "batch", map[string]any{"operations": []map[string]any{
 			{"op": "reserve", "key": "settled-key-0001", "request": 1}, with(hold, "op", "commit"), {"op": "reserve", "key": "short"},
 		}}, "Onced-Timeout", "1s")
-		for k, a := range batch.batchResults(t) {
+		items := batch.batchResults(t)
+		if len(items) != 3 {
+			t.Errorf("batch with two of three down: got %s, want 200 with a result for each of its 3 items", batch)
+			return
+		}
+		for k, a := range items {
 			if want := []int{503, 503, 400}[k]; a.status != want {
 				t.Errorf("item %d of a batch with two of three down: %s, want %d", k, a, want)
+			}
+			if a.status == 503 && (a.Code != "idempotency_unavailable" || a.Applied != "no") {
+				t.Errorf("item %d of a batch with two of three down: %s, want idempotency_unavailable with applied no", k, a)
 			}
 		}
 	})

@@ -204,12 +204,40 @@ rclone() { if [ "$1" = rcat ]; then cat >uploaded; else cat uploaded; fi; }
 	}
 }
 
+// killRestoreMidway kills a restore that has begun to write its state, and waits for the second half of its backup.
+func killRestoreMidway(t *testing.T, backup []byte, data string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), nodetest.BuildOnced(t), "backup", "restore", "-", "--data-dir", data)
+	cmd.Env = []string{}
+	stdin, err := cmd.StdinPipe()
+	if err := errors.Join(err, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := stdin.Write(backup[:len(backup)/2]); err != nil {
+		t.Fatalf("sending half of the backup to the restore: %v", err)
+	}
+	nodetest.Eventually(t, "the restore has begun to write its state", func() (begun bool) {
+		_ = filepath.WalkDir(data, func(path string, _ os.DirEntry, _ error) error {
+			begun = begun || filepath.Base(filepath.Dir(path)) == "state"
+			return nil
+		})
+		return begun
+	})
+
+	_ = cmd.Process.Kill()
+	if err := cmd.Wait(); cmd.ProcessState.Exited() {
+		t.Fatalf("the restore of half a backup ended by itself (%v), want it killed", err)
+	}
+}
+
 // A killed restore leaves either all of the data, or nothing, so that it can be repeated.
 func TestKilledRestoreLeavesAllOrNothing(t *testing.T) {
 	t.Parallel()
 	n := startDevCluster(t)
 	dir := t.TempDir()
-	backup := filepath.Join(dir, "large.onced")
+	empty, backup := filepath.Join(dir, "empty.onced"), filepath.Join(dir, "large.onced")
+	n.wantCLISuccess([]string{"backup", "save", empty}, "saved")
 	for part := range 5 {
 		items := make([]map[string]any, 1000)
 		for i := range items {
@@ -217,7 +245,7 @@ func TestKilledRestoreLeavesAllOrNothing(t *testing.T) {
 		}
 		n.batch(0, "default", items)
 	}
-	n.wantCLISuccess([]string{"backup", "save", backup}, "5000 records")
+	n.wantCLISuccess([]string{"backup", "save", backup, "--compression", "none"}, "5000 records")
 
 	// B19: a backup that runs out of space leaves no file, not even a partial one.
 	full := exec.Command("sh", "-c", `ulimit -f 16 && exec "$0" backup save "$1/cut/f"`, nodetest.BuildOnced(t), dir)
@@ -235,6 +263,19 @@ func TestKilledRestoreLeavesAllOrNothing(t *testing.T) {
 	n.wantCLISuccess(restore(filepath.Join(dir, "whole")), "restored")
 	took := time.Since(began)
 
+	wantAllKeys := func(data string) {
+		t.Helper()
+		if keys := strings.Count(n.wantCLISuccess([]string{"backup", "diff", empty, data}), " large-"); keys != 5000 {
+			t.Errorf("%s has %d keys after a killed restore, want all 5000", data, keys)
+		}
+	}
+
+	midway := filepath.Join(dir, "midway")
+	killRestoreMidway(t, mustReadFile(t, backup), midway)
+	n.wantCLISuccess(restore(midway), "restored")
+	wantAllKeys(midway)
+
+	// These kills hit other moments, which depend on the machine.
 	const rounds = 40
 	whole := 0
 	for round := range rounds {
@@ -248,6 +289,7 @@ func TestKilledRestoreLeavesAllOrNothing(t *testing.T) {
 		case code == 0: // there was nothing
 		case code == 78 && strings.Contains(out, "is not empty"):
 			whole++
+			wantAllKeys(data)
 		default:
 			t.Fatalf("round %d, restore after a killed one: exit %d, %s, want 0, or 78 as it is not empty", round, code, out)
 		}
