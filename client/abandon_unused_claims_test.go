@@ -175,6 +175,25 @@ func TestALostClaimIsAbandonedAlthoughItsNextTryIsRefused(t *testing.T) {
 	})
 }
 
+// Below feature level 6 an abandon is a reserve, which could take over the claim of another holder.
+func TestNothingIsAbandonedIfNoClaimCanHaveBeenGranted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newLostClaimFixture(t)
+		mustReserve(t, f.c, key)
+		_, err := client.Do(t.Context(), f.c, client.Call{Key: key}, workThatMustNotRun(t))
+		assertErrorIs(t, err, client.ErrInFlight)
+
+		f.setFault(unavailableError(idem.AppliedNo, time.Second))
+		f.doWithoutDecision(t, client.Call{Key: key})
+
+		time.Sleep(time.Second)
+		if n := len(f.nw.sentCalls("abandon")); n != 0 {
+			t.Errorf("%d abandons were sent after reserves that were not applied, want none", n)
+		}
+	})
+}
+
 func TestAbandoningNeverMakesAClaim(t *testing.T) {
 	runAfterLostClaim(t, netFault{silent: true}, netFault{}, func(t *testing.T, f *lostClaimFixture) {
 		f.endOutageAfterAndWait(time.Second)
@@ -279,6 +298,14 @@ func TestAnUnusedClaimIsLoggedWhenItIsDropped(t *testing.T) {
 			f.assertWhetherKeyLogged(t, true)
 		})
 	})
+	t.Run("by Close while its reserve may still arrive", func(t *testing.T) {
+		runAfterLostClaim(t, netFault{silent: true}, netFault{}, func(t *testing.T, f *lostClaimFixture) {
+			f.logTimeJump = -time.Minute
+			f.endOutageAfterAndWait(0)
+			f.c.Close()
+			f.assertWhetherKeyLogged(t, true)
+		})
+	})
 	t.Run("by Close", func(t *testing.T) {
 		runAfterLostClaim(t, netFault{responseLost: true}, netFault{}, func(t *testing.T, f *lostClaimFixture) {
 			f.c.Close()
@@ -304,6 +331,26 @@ func TestUnusedClaimFallsBackToReleaseBelowFeatureLevel6(t *testing.T) {
 				f.endOutageAfterAndWait(time.Minute)
 				f.assertStatus(t, key, "uncertain")
 				f.assertWhetherKeyLogged(t, true)
+			})
+		})
+	}
+}
+
+func TestFallbackBelowFeatureLevel6LeavesTheKeyOfAnotherAttemptAlone(t *testing.T) {
+	older := netFault{status: 404, body: `{"status":404,"code":"route_not_found"}`}
+	for _, status := range []string{"pending", "committed"} {
+		t.Run(status, func(t *testing.T) {
+			runAfterLostClaim(t, netFault{silent: true}, older, func(t *testing.T, f *lostClaimFixture) {
+				other := newClient(t, &fakeNetwork{nodes: f.nw.nodes})
+				claim := mustReserve(t, other, key)
+				if status == "committed" {
+					_, err := other.Commit(t.Context(), client.CommitRequest{Key: key, Token: claim.Token})
+					assertNoError(t, err)
+				}
+
+				f.endOutageAfterAndWait(0)
+				f.assertStatus(t, key, status)
+				f.assertWhetherKeyLogged(t, false)
 			})
 		})
 	}

@@ -91,6 +91,22 @@ func TestDoReleasesTheKeyAfterNotStarted(t *testing.T) {
 	}
 }
 
+func TestDoReportsNotStartedIfItsClaimIsGoneBeforeTheRelease(t *testing.T) {
+	t.Parallel()
+	for _, gone := range []error{client.ErrStaleToken, client.ErrNotFound} {
+		synctest.Test(t, func(t *testing.T) {
+			mc, nw := newClusterAndNetwork()
+			_, err := client.Do(t.Context(), newClient(t, nw), payCall, func(context.Context, client.Attempt) (int, error) {
+				mc.setFault(gone)
+				return 0, client.NotStarted(errConnReset)
+			})
+			if _, ok := err.(*client.NotStartedError); !ok {
+				t.Errorf("Do whose release gets %v: error %T: %v, want a NotStartedError", gone, err, err)
+			}
+		})
+	}
+}
+
 // Failed is recorded, and every later call gets the same failure.
 func TestDoRecordsAndReplaysAFailure(t *testing.T) {
 	t.Parallel()
@@ -101,6 +117,9 @@ func TestDoRecordsAndReplaysAFailure(t *testing.T) {
 		return receipt{}, client.FailedWith("declined", cause, map[string]string{"reason": "limit"})
 	})
 	assertErrorIs(t, err, client.ErrFailed, cause)
+	if f, ok := errors.AsType[*client.FailedError](err); !ok || string(f.Response) != `{"reason":"limit"}` {
+		t.Errorf("Do whose run failed returned %#v, want the response that a replay has", f)
+	}
 	mc.assertStatus(t, key, "failed")
 	out, err := client.Do(t.Context(), c, payCall, workThatMustNotRun(t))
 	assertErrorIs(t, err, client.ErrFailed)
@@ -269,6 +288,46 @@ func TestB48_DoRecordsTheOutcomeAfterCancellation(t *testing.T) {
 			assertErrorIs(t, err, client.ErrNotStarted, context.Canceled)
 			mc.assertStatus(t, key, "released")
 		})
+	})
+}
+
+func TestDoDetachedLetsTheRunFinishAfterItsCallerHasLeft(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		mc, nw := newClusterAndNetwork()
+		ctx, leave := context.WithCancel(t.Context())
+		_, err := client.Do(ctx, newClient(t, nw), payCall, func(run context.Context, _ client.Attempt) (int, error) {
+			leave()
+			return 1, run.Err()
+		}, client.Detached())
+		assertNoError(t, err)
+		mc.assertStatus(t, key, "committed")
+	})
+}
+
+func TestDoWithAClaimTimeoutWaitsOnlyWhileTheKeyIsInFlight(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, nw := newClusterAndNetwork()
+		nw.faultFor = func(sentRequest, int) netFault { return netFault{responseDelay: 100 * ms} }
+		c := newClient(t, nw)
+		call := client.Call{Key: key, ClaimTimeout: time.Second, Wait: 5 * time.Second}
+
+		_, err := client.Do(t.Context(), c, call, func(context.Context, client.Attempt) (int, error) {
+			if n := len(nw.sentCalls("reserve")); n != 1 {
+				t.Errorf("a free key was claimed with %d reserves, want 1", n)
+			}
+
+			ctx, cancel := contextWithTimeout(t, time.Minute)
+			defer cancel()
+			began := time.Now()
+			_, err := client.Do(ctx, c, call, workThatMustNotRun(t))
+			if took := time.Since(began).Round(time.Second); took != call.Wait || !errors.Is(err, client.ErrInFlight) {
+				t.Errorf("a duplicate returned %v after %s, want ErrInFlight after %s", err, took, call.Wait)
+			}
+			return 1, nil
+		})
+		assertNoError(t, err)
 	})
 }
 

@@ -37,6 +37,12 @@ func SetMaxUnrecordedBytes(t *testing.T, bytes int) {
 	t.Cleanup(func() { maxUnrecordedBytes = usual })
 }
 
+// FillOutcomeQueue fills the empty queue of c with placeholders that are never sent.
+func FillOutcomeQueue(t *testing.T, c *Client) {
+	c.unrecorded.queue = make([]*outcomeToRecord, maxUnrecordedOutcomes)
+	t.Cleanup(func() { c.unrecorded.queue = nil })
+}
+
 // LeaveSpaceForUnusedClaims makes the empty queue of unused claims full after n of them.
 func (c *Client) LeaveSpaceForUnusedClaims(n int) {
 	c.unusedClaims.mu.Lock()

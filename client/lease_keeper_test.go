@@ -3,6 +3,8 @@ package client_test
 import (
 	"context"
 	"errors"
+	"net/http"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,6 +29,10 @@ func TestDo_OutlastLeaseKeepsTheRunAliveThroughAnOutage(t *testing.T) {
 			cluster := oncedtest.New(t)
 			call := client.Call{Key: "order-7001", Lease: 30 * time.Second, RedriveFor: c.redriveFor}
 			client.Do(t.Context(), cluster.Client(), call, func(ctx context.Context, a client.Attempt) (int, error) {
+				if want := c.redriveFor == 0; a.Exclusive() != want {
+					t.Errorf("%s: Exclusive = %t, want %t", name, a.Exclusive(), want)
+				}
+
 				cluster.SetDown(true)
 				time.Sleep(2 * time.Minute)
 				cluster.Advance(2 * time.Minute)
@@ -41,6 +47,79 @@ func TestDo_OutlastLeaseKeepsTheRunAliveThroughAnOutage(t *testing.T) {
 			}, c.opts...)
 		})
 	}
+}
+
+// The cluster says only once that the claim is lost, and is unreachable before and after that.
+func TestDo_OutlastLeaseCancelsTheRunWhenItsClaimIsLost(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct{ outage, processPause time.Duration }{
+		"within the lease":            {},
+		"after the lease":             {outage: 40 * time.Second},
+		"while the process is paused": {processPause: 30 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			_, nw := newClusterAndNetwork()
+			began := time.Now()
+			var reported atomic.Bool
+			nw.faultFor = func(s sentRequest, _ int) netFault {
+				if s.op == "extend" && time.Since(began) > test.outage && !reported.Swap(true) {
+					return netFault{status: 409, body: `{"status":409,"code":"idempotency_stale_token"}`}
+				}
+				return netFault{refused: s.op == "extend"}
+			}
+			c := newClient(t, nw, client.WithTransport(roundTripperFunc(func(req *http.Request) (*http.Response, error) {
+				res, err := nw.RoundTrip(req)
+				if err == nil && res.StatusCode == http.StatusConflict {
+					time.Sleep(test.processPause)
+				}
+				return res, err
+			})))
+
+			_, err := client.Do(t.Context(), c, payCall, func(run context.Context, _ client.Attempt) (int, error) {
+				time.Sleep(time.Minute)
+				if cause := context.Cause(run); !errors.Is(cause, client.ErrStaleToken) {
+					t.Errorf("claim lost %s: the run's context has the cause %v, want ErrStaleToken", name, cause)
+				}
+				return 0, errConnReset
+			}, client.OutlastLease())
+			assertErrorIs(t, err, client.ErrUncertain, client.ErrLeaseLost)
+		})
+	}
+}
+
+func TestDo_OutlastLeaseRecordsARunThatEndsWhileRenewalsFail(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		mc, nw := newClusterAndNetwork()
+		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: s.op == "extend"} }
+		_, err := client.Do(t.Context(), newClient(t, nw), payCall, func(run context.Context, _ client.Attempt) (int, error) {
+			time.Sleep(time.Minute)
+			return 1, run.Err()
+		}, client.OutlastLease())
+		assertNoError(t, err)
+		mc.assertStatus(t, key, "committed")
+	})
+}
+
+// Either may come first, so the test has many runs.
+func TestDoRecordsARunThatEndsJustAsItsRenewalsStart(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		mc, nw := newClusterAndNetwork()
+		nw.faultFor = func(s sentRequest, _ int) netFault { return netFault{silent: s.op == "extend"} }
+		c := newClient(t, nw)
+		for i := range 40 {
+			began := time.Now()
+			_, err := client.Do(t.Context(), c, client.Call{Key: nthKey(i)}, func(context.Context, client.Attempt) (int, error) {
+				time.Sleep(10 * time.Second)
+				return 1, nil
+			})
+			if took := time.Since(began); err != nil || took != 10*time.Second {
+				t.Fatalf("Do with a run of 10s returned %v after %s, want success as soon as the run has ended", err, took)
+			}
+			mc.assertStatus(t, nthKey(i), "committed")
+		}
+	})
 }
 
 func TestLeaseRenewalIsTriedEvenAfterTheLeaseHasEnded(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 // outageFixture is a cluster that becomes unreachable while runs work.
 type outageFixture struct {
 	*memoryCluster
+	nw          *fakeNetwork
 	c           *client.Client
 	unreachable atomic.Bool
 	logged      strings.Builder
@@ -27,7 +28,7 @@ type outageFixture struct {
 
 func newOutageFixture(t *testing.T) *outageFixture {
 	mc, nw := newClusterAndNetwork()
-	o := &outageFixture{memoryCluster: mc}
+	o := &outageFixture{memoryCluster: mc, nw: nw}
 	nw.setPolicy(t, "default", `{"maxResponseBytes":262144}`)
 	nw.faultFor = func(sentRequest, int) netFault { return netFault{refused: o.unreachable.Load()} }
 	o.c = newClient(t, nw, client.WithLogger(slog.New(slog.NewTextHandler(&o.logged, &slog.HandlerOptions{Level: slog.LevelError}))))
@@ -96,6 +97,24 @@ func TestAfterARestoreQueuedCommitsAreSentButFailuresOnlyLogged(t *testing.T) {
 	})
 }
 
+func TestQueuedFailureWaitsUntilAReadHasRuledOutARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutageFixture(t)
+		var writesPass atomic.Bool
+		o.nw.faultFor = func(s sentRequest, _ int) netFault {
+			return netFault{refused: o.unreachable.Load() && (s.body == "" || !writesPass.Load())}
+		}
+		o.runCallsThatEndInOutage(t, "", errDeclined)
+
+		writesPass.Store(true)
+		time.Sleep(time.Minute)
+		o.assertStatus(t, "order-0000", "uncertain")
+
+		o.endOutageAndFlush(t)
+		o.assertStatus(t, "order-0000", "failed")
+	})
+}
+
 func TestQueuedOutcomeThatIsRefusedIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
@@ -141,6 +160,53 @@ func TestCloseLogsUnrecordedOutcomes(t *testing.T) {
 				took, &o.logged)
 		}
 	})
+}
+
+// One at a time, these outcomes would take longer than Close waits.
+func TestCloseRecordsAllQueuedOutcomesAtASlowCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutageFixture(t)
+		o.nw.faultFor = func(s sentRequest, _ int) netFault {
+			if s.op != "commit" {
+				return netFault{}
+			}
+			return netFault{silent: o.unreachable.Load(), requestDelay: 3 * time.Second}
+		}
+		// With a single endpoint, one try may take the whole timeout of a resend.
+		var err error
+		if o.c, err = client.New(client.WithTransport(o.nw), client.WithoutDiscovery(), client.WithEndpoints("http://n1")); err != nil {
+			t.Fatal(err)
+		}
+
+		const count = 15
+		o.runCallsThatEndInOutage(t, "paid", make([]error, count)...)
+
+		o.unreachable.Store(false)
+		o.c.Close()
+		for i := range count {
+			o.assertStatus(t, fmt.Sprintf("order-%04d", i), "committed")
+		}
+	})
+}
+
+func TestOutcomeThatCannotBeQueuedIsLogged(t *testing.T) {
+	for name, prepare := range map[string]func(*testing.T, *client.Client){
+		"the client is closed": func(_ *testing.T, c *client.Client) { c.Close() },
+		"the queue is full":    client.FillOutcomeQueue,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			o := newOutageFixture(t)
+			prepare(t, o.c)
+			before := o.c.Unrecorded()
+			o.runCallsThatEndInOutage(t, "paid", nil)
+
+			synctest.Wait()
+			queued, lines := o.c.Unrecorded()-before, strings.Count(o.logged.String(), "key=order-0000 verdict=committed")
+			if queued != 0 || lines != 1 {
+				t.Errorf("%s: the outcome is queued %d times and logged %d times, want it only logged, once", name, queued, lines)
+			}
+		})
+	}
 }
 
 func TestFullOutcomeQueueDropsResponsesButKeepsVerdicts(t *testing.T) {

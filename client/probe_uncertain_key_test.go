@@ -324,3 +324,23 @@ func TestProbe_RecordsTheVerdictDespiteMalformedDetails(t *testing.T) {
 		})
 	}
 }
+
+func TestDoProbe_IsNotAskedIfTheRunKnowsItsOutcome(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, nw := newClusterAndNetwork()
+		c := newClient(t, nw)
+		probe := probeReturning(client.Finding{Verdict: "committed"}, nil)
+		for i, run := range []struct{ result, want error }{
+			{nil, nil}, {errDeclined, client.ErrFailed}, {client.NotStarted(nil), client.ErrNotStarted},
+		} {
+			before := len(nw.sentCalls(""))
+			_, err := client.Do(t.Context(), c, client.Call{Key: nthKey(i), Probe: probe},
+				func(context.Context, client.Attempt) (int, error) { return 7, run.result })
+			if n := len(nw.sentCalls("")) - before; n != 2 {
+				t.Fatalf("Do whose run returns %v made %d calls, want one to claim and one to settle", run.result, n)
+			}
+			assertErrorIs(t, err, run.want)
+		}
+	})
+}

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +12,12 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 )
+
+func newClusterThatRedrives() (*memoryCluster, *fakeNetwork) {
+	mc, nw := newClusterAndNetwork()
+	mc.machine.Apply(1, &fsm.Entry{Commands: []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}})
+	return mc, nw
+}
 
 // A caller who is told that nothing was started may try again with a new key.
 func TestNotStartedIsUncertainOnceARedriveHasRun(t *testing.T) {
@@ -23,8 +30,7 @@ func TestNotStartedIsUncertainOnceARedriveHasRun(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				mc, nw := newClusterAndNetwork()
-				mc.machine.Apply(1, &fsm.Entry{Commands: []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}})
+				mc, nw := newClusterThatRedrives()
 				nw.faultFor = func(_ sentRequest, nth int) netFault { return faults[nth] }
 				call := client.Call{Key: key, Lease: lease, RedriveFor: time.Hour}
 				slow := newClient(t, nw, client.WithTryTimeout(3*lease), client.WithBudget(time.Minute))
@@ -50,4 +56,68 @@ func TestNotStartedIsUncertainOnceARedriveHasRun(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestARedriveThatCannotStartIsUncertain(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		mc, nw := newClusterThatRedrives()
+		c := newClient(t, nw)
+		call := client.Call{Key: key, Lease: time.Second, RedriveFor: time.Hour}
+		_, err := client.Do(t.Context(), c, call, workWithUnknownOutcome)
+		assertErrorIs(t, err, client.ErrUncertain)
+		time.Sleep(time.Minute)
+
+		nw.faultFor = func(sentRequest, int) netFault { return netFault{responseDelay: 2 * call.Lease} }
+		_, err = client.Do(t.Context(), c, call, workThatMustNotRun(t))
+		if _, ok := err.(*client.UncertainError); !ok {
+			t.Errorf("a redrive whose lease ends before its start: error %T: %v, want an UncertainError", err, err)
+		}
+		mc.assertStatus(t, key, "uncertain")
+	})
+}
+
+func TestAFailureHoldsForAllAttemptsOnlyIfMarkedAndWithAnEffectID(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		redriveFor time.Duration
+		failure    error
+		want       bool
+	}{
+		"marked":       {time.Hour, client.AllAttempts(errDeclined), true},
+		"not marked":   {time.Hour, errDeclined, false},
+		"no effect id": {0, client.AllAttempts(errDeclined), false}, // an older node would refuse the field
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			mc, nw := newClusterThatRedrives()
+			_, err := client.Do(t.Context(), newClient(t, nw), client.Call{Key: key, RedriveFor: test.redriveFor},
+				func(context.Context, client.Attempt) (int, error) { return 0, test.failure })
+			assertErrorIs(t, err, client.ErrFailed)
+
+			mc.assertStatus(t, key, "failed")
+			if got := nw.sentCalls("fail")[0].bodyField(t, "allAttempts") == "true"; got != test.want {
+				t.Errorf("%s: the failure was sent with allAttempts = %t, want %t", name, got, test.want)
+			}
+		})
+	}
+}
+
+// A random id in place of the program's own would differ in each attempt, so the receiver would run each.
+func TestOwnEffectIDLeavesTheIDEmptyIfTheClusterCannotRedrive(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, nw := newClusterAndNetwork()
+		nw.faultFor = func(s sentRequest, _ int) netFault {
+			if strings.Contains(s.body, "redriveFor") {
+				return netFault{status: 409, body: `{"status":409,"code":"upgrade_needed"}`}
+			}
+			return netFault{}
+		}
+
+		out, err := client.Do(t.Context(), newClient(t, nw), client.Call{Key: key, RedriveFor: time.Hour},
+			func(_ context.Context, a client.Attempt) (string, error) { return a.EffectID, nil }, client.OwnEffectID())
+		if err != nil || out.Value != "" {
+			t.Errorf("Do with OwnEffectID: effect id = %q, error = %v; want a run without an id", out.Value, err)
+		}
+	})
 }
