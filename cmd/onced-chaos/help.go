@@ -21,6 +21,10 @@ and syncs each fill to its ledger. There are two workloads:
               the model knows rules 1 to 7, and the simulation checks all eight. In other
               namespaces an administrator changes policies, redacts, holds and opens.
 
+Beside either, one client makes every kind of call in a fixed order, also with wrong fencing
+tokens, and reads each write back. The run counts what has succeeded, and under mixed the
+swept records. While a count is zero, it goes on for up to 30 s, and then fails.
+
 Faults come one after the other, and each kind comes once before any is repeated. Each
 prints the proof of its effect. After each fault, every node is asked for the latest
 acknowledged outcomes. "onced-chaos faults" lists the faults.

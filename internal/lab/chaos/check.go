@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"sort"
 	"time"
 )
@@ -272,6 +273,9 @@ func CheckStoredRun(ctx context.Context, dir string, l CheckLimits) (*Report, er
 	}
 	r := &Report{Linearizable: "no"}
 	r.addFindings(f)
+	if !slices.ContainsFunc(ops, (*Op).isAcknowledgedWrite) {
+		r.addFailure("the history has no acknowledged write")
+	}
 	r.decidePass()
 	if len(f.Unexplained) > 0 {
 		err = drawKeyHistory(ctx, filepath.Join(dir, "linearizability.html"), f.Unexplained[0])

@@ -111,6 +111,7 @@ type CellResult struct {
 	LongestGap time.Duration // without a write, through any healthy node or the client
 	Notes      []string      // the proof that the fault had an effect, and what else was seen
 	Wrong      []string      // why the cell fails
+	Successes  Successes
 
 	slowestWriter string // the writer that had LongestGap
 }
@@ -131,6 +132,9 @@ func (r *CellResult) String() string {
 	}
 	line := fmt.Sprintf("%-5s %-32s %4.1f s without a write (%s); %s",
 		word, r.Name(), r.LongestGap.Seconds(), r.slowestWriter, strings.Join(r.Notes, "; "))
+	if len(r.Successes) > 0 {
+		line += "\n      succeeded: " + r.Successes.String()
+	}
 	return strings.Join(append([]string{line}, r.Wrong...), "\n      wrong: ")
 }
 
@@ -307,7 +311,15 @@ func (cr *cellRun) injectCheckAndHealUnderLoad(ctx context.Context) error {
 
 	cr.result.Notes = slices.Insert(cr.result.Notes, 0, proof)
 	cr.to = cr.history.now()
-	return cr.restartEndedNodes(ctx)
+	if err := cr.restartEndedNodes(ctx); err != nil {
+		return err
+	}
+
+	// The script begins only now: more calls could help the nodes to notice the fault.
+	callers.Go(func() { cr.load.runScript(load, cr.Workload) })
+	cr.awaitSuccesses(ctx)
+	cr.result.Successes = cr.report.Successes
+	return nil
 }
 
 // restartEndedNodes starts the nodes that have ended, as a service manager would. One may still be

@@ -262,10 +262,14 @@ type Policy struct {
 	Window        int64 // fingerprintWindow; 0: the default
 }
 
+const lastingNS = "lasting"
+
 // The namespaces of the workloads.
 var policies = []*Policy{
 	// For orders: nothing runs twice, and everything is kept.
 	{Name: "orders", TTL: 24 * 3600_000, Retention: 7 * 24 * 3600_000, Lease: 30_000, MaxLease: 3600_000},
+	// For the callScript, in a workload whose keys do not expire.
+	{Name: lastingNS, TTL: 1800_000, Retention: 24 * 3600_000, Lease: 500, MaxLease: 5000},
 	// For trades, with fingerprints.
 	{Name: tradesNS, TTL: 1800_000, Retention: 1800_000, Lease: 500, MaxLease: 5000, Window: fingerprintWindowMs},
 	// The same rules with short times: leases end, outcomes expire, and records are

@@ -47,7 +47,8 @@ type Report struct {
 	Faults  []*InjectedFault `json:"faults"`
 	Reasons []string         `json:"reasons,omitempty"` // why it failed
 
-	NotReached []string `json:"faultsNotReached"` // kinds that were asked for, and never injected
+	Successes  Successes `json:"successes"`        // none if a fault has failed the run
+	NotReached []string  `json:"faultsNotReached"` // kinds that were asked for, and never injected
 
 	timeline *timeline
 }
@@ -162,6 +163,7 @@ func (r *Report) Markdown() string {
 	line("|---|---|")
 	line("| nodes, workload, load | %d, %s, %.0f s |", r.Nodes, r.Workload, r.LoadSeconds)
 	line("| client operations, all checked | %d on %d keys |", r.Operations, r.Keys)
+	line("| successes | %s |", r.Successes)
 	line("| orders filled at the exchange | %d |", r.Fills)
 	if r.KeptRepeats > 0 {
 		line("| repeats of kept keys, refused after their retention | %d |", r.KeptRepeats)

@@ -21,6 +21,7 @@ func (r *Report) Summary(timelineFile string) string {
 		pluralize(r.Nodes, "node"), r.LoadSeconds, pluralize(len(r.Faults), "fault")))
 	add("", r.describeKills()...)
 	add("Not reached:", cmp.Or(strings.Join(r.NotReached, ", "), "nothing; every kind of fault that was asked for has happened"))
+	add("Succeeded:", r.describeSuccesses()...)
 	add("Checked:", r.describeChecks()...)
 	if r.Audited == 0 && r.countOrdersRetriedAfterRestore() == 0 {
 		add("Not checked:", "whether all outcomes survive a restart or a restore")
@@ -47,6 +48,14 @@ func (r *Report) describeKills() []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("kills: %d of the leader, %d of a follower, %d of all nodes", leader, follower, all)}
+}
+
+func (r *Report) describeSuccesses() (lines []string) {
+	const countsPerLine = 5
+	for counts := range slices.Chunk(r.Successes, countsPerLine) {
+		lines = append(lines, counts.String())
+	}
+	return lines
 }
 
 // describeChecks leaves out a check that the run did not come to.

@@ -10,6 +10,7 @@ func TestSummaryClaimsOnlyWhatHappened(t *testing.T) {
 	done := []*InjectedFault{{Name: "kill", Target: "n1", Leader: true}, {Name: "kill-all", Trouble: "could not be injected"}}
 	wanted := []*Fault{{Name: "kill"}, {Name: "kill-all"}, {Name: "pause"}}
 	report := &Report{Nodes: 3, Faults: done, NotReached: faultKindsNotInjected(wanted, done), MajorityGapMs: 1200}
+	report.Successes = Successes{{Commit, 7}, {countSwept, 0}}
 
 	summary := report.Summary("run.svg")
 	for text, want := range map[string]bool{
@@ -17,6 +18,7 @@ func TestSummaryClaimsOnlyWhatHappened(t *testing.T) {
 		"Not reached:   kill-all, pause\n":                 true,
 		"1.2 s without a write while the faults":           true,
 		"took the majority away":                           false,
+		"Succeeded:     commit=7 swept=0\n":                true,
 		"Not checked:":                                     true,
 		"outcomes on every node":                           false,
 	} {

@@ -120,6 +120,7 @@ type runner struct {
 	ledgerPath     string // the ledger's file
 	load           *loadGenerator
 	keepForever    *keepForeverClient // nil unless the workload is Mixed
+	admin          *administrator     // the same
 	surges         []*surgeLoad       // none without a Surge
 	hashes         *stateHashChecker
 	closers        []func() error
@@ -306,14 +307,15 @@ func (r *runner) runLoadAndFaults(ctx context.Context) {
 	for i, n := range r.env.nodes.All {
 		all.Go(func() { r.load.placeOrdersThroughNode(load, n, r.Clients+i) })
 	}
+	all.Go(func() { r.load.runScript(load, r.Workload) })
 
-	admin := &administrator{
-		nodes:        r.env.nodes,
-		rng:          rand.New(rand.NewPCG(r.Seed, 1<<41)),
-		callInterval: max(r.Rest/8, 20*time.Millisecond),
-	}
 	if r.Workload == Mixed {
-		all.Go(func() { admin.run(load) })
+		r.admin = &administrator{
+			nodes:        r.env.nodes,
+			rng:          rand.New(rand.NewPCG(r.Seed, 1<<41)),
+			callInterval: max(r.Rest/8, 20*time.Millisecond),
+		}
+		all.Go(func() { r.admin.run(load) })
 		all.Go(func() { r.keepForever.run(load, max(r.Rest/8, 20*time.Millisecond)) })
 	}
 
@@ -338,10 +340,13 @@ func (r *runner) runLoadAndFaults(ctx context.Context) {
 	r.memberChanges, r.keylessPeriods = r.env.memberChanges, r.env.keylessPeriods
 	// Calls that are under way after the last fault may still get an answer.
 	_ = sleepCtx(ctx, time.Second)
+	troubled := slices.ContainsFunc(r.report.Faults, func(i *InjectedFault) bool { return i.Trouble != "" })
+	if !troubled {
+		r.awaitSuccesses(ctx)
+	}
 	r.to = r.history.now()
 
 	// After a fault that has failed the run, the disks stay as evidence.
-	troubled := slices.ContainsFunc(r.report.Faults, func(i *InjectedFault) bool { return i.Trouble != "" })
 	if anyFaultNeeds(r.Faults, needsArchive) && !troubled {
 		var err error
 		if r.disaster, err = r.destroyAllNodes(ctx); err != nil {
@@ -351,11 +356,12 @@ func (r *runner) runLoadAndFaults(ctx context.Context) {
 
 	stop()
 	all.Wait()
-	if r.report.AdminRounds = admin.rounds; r.Workload == Mixed {
-		r.Progress("policies were changed, a response redacted, and a namespace held and opened in %d rounds", admin.rounds)
-	}
-	for _, why := range admin.violations {
-		r.report.addFailure("administration: %s", why)
+	if r.admin != nil {
+		r.report.AdminRounds = int(r.admin.rounds.Load())
+		r.Progress("policies were changed, a response redacted, and a namespace held and opened in %d rounds", r.report.AdminRounds)
+		for _, why := range r.admin.violations {
+			r.report.addFailure("administration: %s", why)
+		}
 	}
 
 	for _, i := range r.report.Faults {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/onced/onced/internal/lab/cgroup"
@@ -59,7 +60,23 @@ type surgeLoad struct {
 	cluster  surge.Cluster
 	report   *SurgeReport
 	settles  bool // its callers leave no key pending or uncertain
+	rate     int  // orders a second
 	from, to time.Time
+}
+
+// minRateForReplays is the rate at which about 30 duplicates are sent within successTimeout.
+const minRateForReplays = 20
+
+func (s *surgeLoad) begin(rate int) { s.rate, s.from = rate, s.SetRate(float64(rate)) }
+
+func (s *surgeLoad) successes() Successes {
+	name := strings.ReplaceAll(s.cluster.Namespace, "-", "_")
+	orders, replays := s.CountSuccesses()
+	all := Successes{{name + "_order", orders}}
+	if s.rate >= minRateForReplays {
+		all = append(all, Success{name + "_replay", replays})
+	}
+	return all
 }
 
 // prepareForSurge gives the nodes their default timeouts, and each a control group without a limit.
@@ -121,7 +138,7 @@ func (r *runner) startSurge(ctx context.Context) error {
 	}
 
 	r.report.Surge = s.report
-	s.from = s.SetRate(float64(r.Surge.Rate))
+	s.begin(r.Surge.Rate)
 	return r.limitNodeCores(r.Surge.Cores)
 }
 
@@ -142,7 +159,7 @@ func (r *runner) startPlainCallers(ctx context.Context) error {
 		return err
 	}
 	r.report.Plain = s.report
-	s.from = s.SetRate(float64(r.Surge.Plain))
+	s.begin(r.Surge.Plain)
 	return nil
 }
 

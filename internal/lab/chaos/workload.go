@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// The workloads.
+// The workloads. A callScript runs beside each.
 const (
 	// OrderOnce: gateways compete to place orders, and each order may be filled
 	// once. Some gateways die before they place the order, and some after it. A
@@ -29,6 +29,9 @@ const (
 
 // Workloads lists the names of the workloads.
 var Workloads = []string{OrderOnce, Mixed}
+
+// firstTradingClient is the first client of Mixed that reserves by fingerprint.
+const firstTradingClient = 4
 
 // loadGenerator is a running workload.
 type loadGenerator struct {
@@ -59,7 +62,7 @@ func (lg *loadGenerator) run(ctx context.Context, workload string, clients int) 
 			defer all.Done()
 			for ctx.Err() == nil {
 				switch {
-				case workload == Mixed && i%8 == 4:
+				case workload == Mixed && i%8 == firstTradingClient:
 					lg.tradeByFingerprint(ctx, i, rng)
 				case workload == Mixed && i%4 != 0:
 					lg.sendRandomCall(ctx, i, rng)
@@ -86,6 +89,17 @@ func (lg *loadGenerator) call(ctx context.Context, rng *rand.Rand, o *Op) error 
 			return err
 		}
 	}
+}
+
+// callUntilDecided repeats a call until it is decided. It returns nil if ctx ends first.
+func (lg *loadGenerator) callUntilDecided(ctx context.Context, rng *rand.Rand, o *Op) *Answer {
+	for ; lg.call(ctx, rng, o) == nil; o = o.cloneForRetry() {
+		if o.Fate == FateKnown {
+			return o.Answer
+		}
+		_ = sleepCtx(ctx, 10*time.Millisecond)
+	}
+	return nil
 }
 
 // newKey returns a key that carries its creation time (a UUIDv7) if uuidV7 is true,

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -25,8 +26,8 @@ type administrator struct {
 	rng          *rand.Rand
 	callInterval time.Duration // between two calls
 
-	rounds     int      // that were completed
-	violations []string // responses that break the contract
+	rounds     atomic.Int64 // that were completed
+	violations []string     // responses that break the contract
 }
 
 // maxAdminNamespaces is how many namespaces of earlier rounds are kept.
@@ -35,11 +36,11 @@ const maxAdminNamespaces = 30
 // run makes rounds until ctx ends.
 func (a *administrator) run(ctx context.Context) {
 	for len(a.violations) == 0 {
-		ns := fmt.Sprint("admin-", a.rounds)
+		ns := fmt.Sprint("admin-", a.rounds.Load())
 		a.changePoliciesBetweenClaims(ctx, ns)
 		a.redactAndVerify(ctx, ns)
 		a.verifyHoldThenOpen(ctx, ns)
-		if old := a.rounds - maxAdminNamespaces; old >= 0 {
+		if old := a.rounds.Load() - maxAdminNamespaces; old >= 0 {
 			// 410 answers a repeat, after the first response was lost.
 			a.callUntilDecided(ctx, http.MethodDelete, fmt.Sprint("admin-", old, "?force=true"), "",
 				http.StatusOK, http.StatusNoContent, http.StatusNotFound, http.StatusGone)
@@ -47,7 +48,7 @@ func (a *administrator) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		a.rounds++
+		a.rounds.Add(1)
 	}
 }
 

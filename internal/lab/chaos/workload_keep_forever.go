@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 )
 
@@ -30,7 +31,7 @@ type keepForeverClient struct {
 	rng  *rand.Rand
 	paid []paidOrder
 
-	lateRefusals int // repeats that were refused although the order was older than sweptAfter
+	lateRefusals atomic.Int64 // repeats that were refused although the order was older than sweptAfter
 	violations   []string
 }
 
@@ -79,13 +80,13 @@ func (c *keepForeverClient) checkRepeatIsRefused(ctx context.Context, o paidOrde
 		c.violations = append(c.violations, fmt.Sprintf("%s/%s was committed, and has expired with the verdict %q",
 			keepForeverNS, o.key, a.Verdict))
 	case a.Time > o.at+sweptAfter.Milliseconds():
-		c.lateRefusals++
+		c.lateRefusals.Add(1)
 	}
 }
 
 // reserveFillAndCommit returns the response to its last call, or nil if it had none.
 func (c *keepForeverClient) reserveFillAndCommit(ctx context.Context, key string) *Answer {
-	grant := c.callUntilDecided(ctx,
+	grant := c.callUntilDecided(ctx, c.rng,
 		&Op{NS: keepForeverNS, Key: key, Kind: Reserve, Request: "pay|", AttemptID: newAttemptID(c.rng)})
 	if grant == nil || grant.Says != "reserved" {
 		return grant
@@ -94,18 +95,7 @@ func (c *keepForeverClient) reserveFillAndCommit(ctx context.Context, key string
 	if _, err := c.exchange.fill(context.WithoutCancel(ctx), fill); err != nil {
 		return nil
 	}
-	return c.callUntilDecided(ctx, &Op{NS: keepForeverNS, Key: key, Kind: Commit, Token: grant.Token, Verdict: "committed"})
-}
-
-// callUntilDecided repeats a call until it is decided. It returns nil if ctx ends first.
-func (c *keepForeverClient) callUntilDecided(ctx context.Context, o *Op) *Answer {
-	for ; c.call(ctx, c.rng, o) == nil; o = o.cloneForRetry() {
-		if o.Fate == FateKnown {
-			return o.Answer
-		}
-		_ = sleepCtx(ctx, 10*time.Millisecond)
-	}
-	return nil
+	return c.callUntilDecided(ctx, c.rng, &Op{NS: keepForeverNS, Key: key, Kind: Commit, Token: grant.Token, Verdict: "committed"})
 }
 
 // repeatOldestKeptOrders repeats the oldest orders in the cluster as it is at the end: restarted or restored.
@@ -119,11 +109,8 @@ func (r *runner) repeatOldestKeptOrders(ctx context.Context) {
 	for _, o := range c.paid[:min(len(c.paid), finalRepeatCount)] {
 		c.checkRepeatIsRefused(ctx, o)
 	}
-	r.report.KeptRepeats = c.lateRefusals
+	r.report.KeptRepeats = int(c.lateRefusals.Load())
 	r.report.Reasons = append(r.report.Reasons, c.violations...)
 	r.Progress("%d orders were paid where keys are kept for ever, and %d repeats were refused after their retention",
-		len(c.paid), c.lateRefusals)
-	if c.lateRefusals == 0 && r.Release == "" && r.For >= 5*sweptAfter {
-		r.report.addFailure("no repeat of a kept key was refused after its retention")
-	}
+		len(c.paid), r.report.KeptRepeats)
 }

@@ -55,6 +55,13 @@ func (l *Load) FiguresBetween(from, to time.Time) (f Figures) {
 	return f
 }
 
+// CountSuccesses returns how many orders have had their response, and how many further calls got it too.
+func (l *Load) CountSuccesses() (orders, replays int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.completed, l.replays
+}
+
 // CommonestError describes the error that calls have had most often.
 func (l *Load) CommonestError() string {
 	l.mu.Lock()

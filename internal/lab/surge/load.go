@@ -87,6 +87,8 @@ type Load struct {
 	rng         *mathrand.Rand
 	orders      []*order // without jobs and the calls of WarmUpClients
 	errorCounts map[string]int
+	completed   int // orders
+	replays     int // calls that got the response of an order that was completed
 }
 
 // New returns a load without clients. The seed decides its schedule.
@@ -303,6 +305,9 @@ func (l *Load) recordReply(o *order, r Reply, first bool) {
 	}
 	if r.Outcome == Done && o.done.IsZero() {
 		o.done = now
+		l.completed++
+	} else if r.Outcome == Done {
+		l.replays++
 	}
 	if r.Outcome != Failed {
 		return

@@ -77,6 +77,13 @@ func TestOrdersDoNotWaitForResponses(t *testing.T) {
 		if v := l.Ledger.Judge(g.statusByKey()); v.Err() != nil || v.Effects != f.Orders {
 			t.Errorf("Judge = %+v, want one effect for each of %d orders", v, f.Orders)
 		}
+		duplicates := -f.Orders
+		for _, n := range g.calls {
+			duplicates += n
+		}
+		if orders, replays := l.CountSuccesses(); orders != f.Orders || replays != duplicates {
+			t.Errorf("successes = %d orders and %d replays, want %d and %d", orders, replays, f.Orders, duplicates)
+		}
 	})
 }
 
