@@ -33,6 +33,7 @@ var allViolations = []violation{doubleRun, lostEffect, wrongResponse, forgottenO
 // judgement counts orders.
 type judgement struct {
 	orders, paid  int
+	replayed      int // a duplicate got the receipt
 	listed        int
 	held          int // their outcomes were kept through the outage
 	lostResponses int // a caller had a receipt, and a retry got another or none
@@ -81,6 +82,9 @@ func (j *judgement) count(o *order) {
 		return
 	}
 	j.paid++
+	if slices.ContainsFunc(o.Answers, func(resp response) bool { return resp.paid() && resp.Replayed }) {
+		j.replayed++
+	}
 	hasOtherReceipt := func(resp response) bool { return resp.paid() && resp.Receipt != o.Answers[first].Receipt }
 	if o.State != keyCommitted || slices.ContainsFunc(o.Answers, hasOtherReceipt) {
 		j.lostResponses++
@@ -132,6 +136,23 @@ func (o *order) violations(receipts []string) map[violation]string {
 		}
 	}
 	return found
+}
+
+// routesWithoutReplay returns the routes on which no duplicate got its receipt. A guard that
+// calls every duplicate uncertain breaks no other rule.
+func routesWithoutReplay(guards []string, orders []*order) (names []string) {
+	for _, guard := range guards {
+		for _, via := range routesOf[guard] {
+			if judgeOrders(ordersOfGuard(guard, orders), nil, via.Path).replayed == 0 {
+				names = append(names, guard+"/"+via.Path)
+			}
+		}
+	}
+	return names
+}
+
+func ordersOfGuard(guard string, all []*order) []*order {
+	return slices.DeleteFunc(slices.Clone(all), func(o *order) bool { return o.Route.Guard != guard })
 }
 
 // idleWriters returns the programs that have written no line.

@@ -79,6 +79,15 @@ func TestJudge_FindsAProgramWithoutLedgerEntries(t *testing.T) {
 	}
 }
 
+func TestJudge_FindsARouteWithoutReplays(t *testing.T) {
+	h := validHistory()
+	h.orders[0].Answers[1].Replayed = true
+	h.orders[4].Route.Path = redrivenPath
+	if got := routesWithoutReplay([]string{"gateway"}, h.orders); !slices.Equal(got, []string{"gateway/redriven"}) {
+		t.Errorf("routes without a replay = %v, want [gateway/redriven]", got)
+	}
+}
+
 func TestJudge_FindsDroppedAndDeadLetteredMessages(t *testing.T) {
 	number := kgo.RecordHeader{Key: "message", Value: []byte("0")}
 	reply := &kgo.Record{Topic: repliesTopic, Headers: []kgo.RecordHeader{number}, Value: []byte(`{"receipt":"order 0 line 1;","body":"order 0 line 1;"}`)}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/onced/onced/internal/lab/docblock"
@@ -29,6 +28,9 @@ func runAndReport(
 	res, err := runUnderFaults(ctx, o, dir, newSystem)
 	if ctx.Err() != nil {
 		return res, errors.Join(ctx.Err(), os.RemoveAll(dir))
+	}
+	if routes := routesWithoutReplay(o.guards, res.orders); err == nil && len(routes) > 0 {
+		err = fmt.Errorf("no duplicate got a replay on %v", routes)
 	}
 	if len(res.idle) > 0 {
 		err = errors.Join(err, fmt.Errorf("the ledger has no line of %v", res.idle))
@@ -63,12 +65,12 @@ func runAndReport(
 
 // summarizeGuard says what became of the orders of one tier of guards.
 func summarizeGuard(guard string, res runResult) string {
-	orders := slices.DeleteFunc(slices.Clone(res.orders), func(o *order) bool { return o.Route.Guard != guard })
+	orders := ordersOfGuard(guard, res.orders)
 	text := fmt.Sprintf("%-10s", guard)
 	for _, via := range routesOf[guard] {
 		j := judgeOrders(orders, res.ledger, via.Path)
-		text += fmt.Sprintf(" %s: %d orders, %d paid, %d for an operator, %d held through the outage;",
-			via.Path, j.orders, j.paid, j.listed, j.held)
+		text += fmt.Sprintf(" %s: %d orders, %d paid, %d replayed, %d for an operator, %d held through the outage;",
+			via.Path, j.orders, j.paid, j.replayed, j.listed, j.held)
 	}
 	return strings.TrimSuffix(text, ";")
 }
