@@ -268,6 +268,9 @@ func TestFollowerCommitsNoEntryBeyondThoseOfTheAppend(t *testing.T) {
 				t.Fatalf("append with %s: result = %+v, the follower's commit index = %d; want success and %d",
 					step.name, got, follower.CommitIndex(), step.want)
 			}
+			if got := follower.LastIndex(); got != 3 {
+				t.Fatalf("append with %s: the follower's last index = %d, want 3, since no entry conflicts", step.name, got)
+			}
 		}
 	})
 }
@@ -543,4 +546,33 @@ func TestFollowerCommitIndexFollowsItsAcknowledgements(t *testing.T) {
 		c.finishNotification("n2", notification, true)
 		expect("its disk was replaced", 0)
 	})
+}
+
+// Otherwise a strong read through that follower would wait for raft's CommitTimeout.
+func TestFollowerThatMissedACommitWakesTheNotifier(t *testing.T) {
+	t.Parallel()
+	c := newCommitNotifier()
+	acknowledge := func(index uint64) {
+		c.recordFollowerAck("n2", "n2:1", &raft.AppendEntriesRequest{Term: 3, Entries: []*raft.Log{{Index: index, Term: 3}}})
+	}
+	expectWake := func(after string) {
+		t.Helper()
+		select {
+		case <-c.wake:
+		default:
+			t.Errorf("after %s: the notifier sleeps, want it woken", after)
+		}
+	}
+
+	acknowledge(7)
+	upToSeven := c.prepareDueNotifications(3, 8)["n2"]
+	if len(c.wake) > 0 {
+		t.Error("after an ordinary acknowledgement: the notifier is woken, want it asleep")
+	}
+
+	acknowledge(8)
+	expectWake("a late acknowledgement of a committed entry")
+
+	c.finishNotification("n2", upToSeven, true)
+	expectWake("a notification that lacked that entry")
 }
