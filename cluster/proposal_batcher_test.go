@@ -130,20 +130,20 @@ func testAFullProposalQueueRefusesCallsAsOverloaded(t *testing.T) {
 	done.Wait()
 }
 
-// nameTermInNextLeaseEntry makes the leader's next entry with that key name a term, as if
-// its batcher had read the term, and had then stood still while the node was elected again.
-func nameTermInNextLeaseEntry(n *Node, key string, term uint64) {
+// interceptEntriesWithKey lets decide stand in for the leader in each batch that has the key. try counts from 1.
+func interceptEntriesWithKey(leader *Node, key string, decide func(try int, batch []*proposal) proposalOutcome) {
 	synctest.Wait()
-	n.entryBatcher.send = func(ctx context.Context, batch []*proposal) proposalOutcome {
-		cmds := commandsOfBatch(batch)
-		if !slices.ContainsFunc(cmds, func(c *fsm.Command) bool { return c.Key == key }) {
-			return n.commitBatch(ctx, batch)
+	send, try := leader.entryBatcher.send, 0
+	leader.entryBatcher.send = func(ctx context.Context, batch []*proposal) proposalOutcome {
+		if !slices.ContainsFunc(commandsOfBatch(batch), func(c *fsm.Command) bool { return c.Key == key }) {
+			return send(ctx, batch)
 		}
-		n.entryBatcher.send = n.commitBatch
-		return n.stampAndCommitEntry(ctx, &fsm.Entry{LeaseTerm: term, Commands: cmds})
+		try++
+		return decide(try, batch)
 	}
 }
 
+// The entry names another term, as if the batcher had stood still while its node was elected again.
 func TestALeaseFromAnEntryOfAnotherTermLastsInFull(t *testing.T) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
@@ -173,8 +173,13 @@ func TestALeaseFromAnEntryOfAnotherTermLastsInFull(t *testing.T) {
 					Op: fsmpb.Op_OP_EXTEND, Namespace: "default", Key: call.key, Token: claim.Record.Token, LeaseUs: cmd.LeaseUs,
 				}
 			}
-			time.Sleep(3 * time.Second) // no entry tells of this time
-			nameTermInNextLeaseEntry(leader, call.key, call.term)
+			time.Sleep(3 * time.Second) // idle time, which no entry has counted
+			interceptEntriesWithKey(leader, call.key, func(try int, batch []*proposal) proposalOutcome {
+				if try > 1 {
+					return leader.commitBatch(t.Context(), batch)
+				}
+				return leader.stampAndCommitEntry(t.Context(), &fsm.Entry{LeaseTerm: call.term, Commands: commandsOfBatch(batch)})
+			})
 
 			sent := time.Now()
 			if r := mustProposeUnrefused(t, call.at, cmd)[0]; r.LeaseRemaining != lease || r.Record.Attempt != 1 {
@@ -202,6 +207,20 @@ func TestOnlyLeasesMakeAnEntryOfAnotherTermIndeterminate(t *testing.T) {
 		e.Commands = append(e.Commands, reserveCmd("second-key"))
 		if o := n.stampAndCommitEntry(t.Context(), e); o.fate != indeterminate {
 			t.Errorf("with a reserve behind them: fate = %d, want indeterminate, since the entry was applied", o.fate)
+		}
+	})
+}
+
+func TestAnEntryThatAHaltedLeaderDidNotApplyIsIndeterminate(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		n := startTestCluster(t, 1, "", nil).nodes[0]
+		claim, _ := mustPropose(t, n, reserveCmd("first-key"))
+
+		n.fsm.halted.Store(true)
+		e := &fsm.Entry{LeaseTerm: n.readyTerm.Load(), Commands: []*fsm.Command{commitCmd("first-key", claim.Record.Token)}}
+		if o := n.stampAndCommitEntry(t.Context(), e); o.fate != indeterminate {
+			t.Errorf("a commit that is in the log, but was not applied: fate = %d, want indeterminate", o.fate)
 		}
 	})
 }
