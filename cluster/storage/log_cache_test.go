@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"runtime"
 	"testing"
 	"weak"
@@ -71,6 +72,29 @@ func TestLogCacheIsBounded(t *testing.T) {
 		if err := c.GetLog(want.index, &l); err != nil || l.Index != want.index || l.Data[0] != byte(want.term) {
 			t.Errorf("GetLog(%d) = entry %d of term %d, %v; want the entry of term %d",
 				want.index, l.Index, l.Term, err, want.term)
+		}
+	}
+}
+
+// A leader would send a deleted or misplaced entry to its followers, and a follower would apply it.
+func TestLogCacheReturnsOnlyWhatTheLogHas(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*logCache) error{
+		"deleting the first entry": func(c *logCache) error { return c.DeleteRange(1, 2) },
+		"deleting the last entry":  func(c *logCache) error { return c.DeleteRange(4, 4) },
+		"an append":                func(c *logCache) error { return c.StoreLog(&raft.Log{Index: 5, Term: 3}) },
+		"an append after a gap":    func(c *logCache) error { return c.StoreLog(&raft.Log{Index: 6, Term: 3}) },
+	} {
+		c := &logCache{LogStore: raft.NewInmemStore()}
+		appendLogEntries(t, c, 2, 4)
+		must(t, change(c))
+
+		for index := range uint64(8) {
+			var got, want raft.Log
+			err, wantErr := c.GetLog(index, &got), c.LogStore.GetLog(index, &want)
+			if !errors.Is(err, wantErr) || !equalLogEntries([]*raft.Log{&got}, []*raft.Log{&want}) {
+				t.Errorf("after %s: GetLog(%d) = entry %d, %v; want entry %d, %v", name, index, got.Index, err, want.Index, wantErr)
+			}
 		}
 	}
 }

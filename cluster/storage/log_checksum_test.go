@@ -1,7 +1,10 @@
 package storage
 
 import (
+	"encoding/binary"
 	"errors"
+	"hash/crc32"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -55,6 +58,12 @@ func TestB29_ReadingADamagedEntryHaltsTheNode(t *testing.T) {
 		"index":          func(l *raft.Log) { l.Index = 3 },
 		"checksum":       func(l *raft.Log) { l.Extensions = nil },
 		"other checksum": func(l *raft.Log) { l.Extensions = append([]byte{2}, l.Extensions[1:]...) },
+		"link to the entry before": func(l *raft.Log) {
+			l.Extensions = append([]byte(nil), l.Extensions...)
+			l.Extensions[1] ^= 1
+		},
+		"the next entry":                  func(l *raft.Log) { _ = mem.GetLog(3, l) },
+		"the next entry under this index": func(l *raft.Log) { _ = mem.GetLog(3, l); l.Index = 2 },
 		"checksum made again": func(l *raft.Log) {
 			l.Data = append([]byte(nil), l.Data...)
 			l.Data[len(l.Data)-1] ^= 1
@@ -137,6 +146,11 @@ func TestLogIsKeptBackToTheSecondNewestSnapshot(t *testing.T) {
 	if last, _ := s.Logs.LastIndex(); last != 41 {
 		t.Fatalf("last index after deleting the entries 42 to 50 = %d, want 41", last)
 	}
+
+	must(t, s.Logs.DeleteRange(41, 41)) // even if it is the whole log
+	if last, _ := s.Logs.LastIndex(); last != 0 {
+		t.Fatalf("last index after deleting the only entry = %d, want 0", last)
+	}
 }
 
 // An entry that was replaced must not come back, although it is undamaged: the
@@ -167,4 +181,121 @@ func TestChecksumChainDetectsAReappearedOldEntry(t *testing.T) {
 	mustCloseStore(t, s)
 	_, err := tryOpenStore(dir, &haltRecorder{})
 	assertHaltError(t, err, ExitHalted, "log entry 6 does not follow on the one before")
+}
+
+// failingLogStore is a log of which one method fails.
+type failingLogStore struct {
+	raft.LogStore
+	method string
+}
+
+func (s *failingLogStore) FirstIndex() (uint64, error) {
+	if s.method == "FirstIndex" {
+		return 0, syscall.EIO
+	}
+	return s.LogStore.FirstIndex()
+}
+
+func (s *failingLogStore) LastIndex() (uint64, error) {
+	if s.method == "LastIndex" {
+		return 0, syscall.EIO
+	}
+	return s.LogStore.LastIndex()
+}
+
+func (s *failingLogStore) GetLog(index uint64, l *raft.Log) error {
+	if s.method == "GetLog" {
+		return syscall.EIO
+	}
+	return s.LogStore.GetLog(index, l)
+}
+
+func (s *failingLogStore) StoreLogs(logs []*raft.Log) error {
+	if s.method == "StoreLogs" {
+		return syscall.EIO
+	}
+	return s.LogStore.StoreLogs(logs)
+}
+
+func (s *failingLogStore) DeleteRange(first, last uint64) error {
+	if s.method == "DeleteRange" {
+		return syscall.EIO
+	}
+	return s.LogStore.DeleteRange(first, last)
+}
+
+// raft takes a call without an error for done, and acknowledges it.
+func TestLogStoreReturnsEveryFailureOfTheLog(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		call  func(raft.LogStore) error
+		needs []string
+	}{
+		"append": {
+			func(s raft.LogStore) error { return s.StoreLog(&raft.Log{Index: 6, Term: 2, Type: raft.LogNoop}) },
+			[]string{"GetLog", "StoreLogs"},
+		},
+		"read":       {func(s raft.LogStore) error { return s.GetLog(3, new(raft.Log)) }, []string{"GetLog"}},
+		"truncation": {func(s raft.LogStore) error { return s.DeleteRange(4, 5) }, []string{"FirstIndex", "LastIndex", "DeleteRange"}},
+		"compaction": {func(s raft.LogStore) error { return s.DeleteRange(1, 2) }, []string{"deletable"}},
+	} {
+		for _, method := range c.needs {
+			mem := raft.NewInmemStore()
+			appendLogEntries(t, &checksumLogStore{inner: mem}, 1, 5)
+			s := &logCache{LogStore: &checksumLogStore{
+				inner:     &failingLogStore{mem, method},
+				watchdog:  diskWatchdog{onDamage: func(error) {}},
+				deletable: func() (uint64, error) { return 0, syscall.EIO },
+			}}
+
+			if err := c.call(s); !errors.Is(err, syscall.EIO) {
+				t.Errorf("%s while %s fails: err = %v, want EIO", name, method, err)
+			}
+			if s.GetLog(6, new(raft.Log)) == nil {
+				t.Errorf("%s while %s fails: entry 6 can be read, want it missing", name, method)
+			}
+		}
+	}
+}
+
+// Otherwise the next start would refuse the log as damaged.
+func TestChecksumChainContinuesAfterTheLogsEndIsReplaced(t *testing.T) {
+	t.Parallel()
+	l := mustOpenLog(t, vfs.NewMem(), false)
+	defer l.Close()
+	s := &checksumLogStore{inner: l}
+	appendLogEntries(t, s, 1, 5)
+	must(t, s.DeleteRange(4, 5))
+	appendLogEntries(t, s, 4, 6)
+
+	if _, err := CheckLog(l); err != nil {
+		t.Errorf("checking a log whose end was replaced: %v, want no damage", err)
+	}
+}
+
+// The node must start, and report that it is too old. As damaged, its data would be thrown away.
+func TestEntryOfALaterVersionIsNotDamage(t *testing.T) {
+	t.Parallel()
+	const laterFormat = 99
+	data := binary.BigEndian.AppendUint32([]byte{laterFormat}, crc32.Checksum([]byte{laterFormat}, castagnoli))
+	l := &raft.Log{Index: 1, Term: 2, Data: data}
+	l.Extensions = encodeEntryChecksum(l, 0)
+
+	if err := verifyAndStripEntryChecksum(1, l); err != nil {
+		t.Errorf("verifying an entry in a later format: %v, want no damage", err)
+	}
+}
+
+func TestClosedLogFailsWithoutReportingDamage(t *testing.T) {
+	t.Parallel()
+	l, halts := mustOpenLog(t, vfs.NewMem(), false), &haltRecorder{}
+	s := &checksumLogStore{inner: l, watchdog: diskWatchdog{onDamage: halts.add}}
+	appendLogEntries(t, s, 1, 2)
+	must(t, s.DeleteRange(2, 2))
+	must(t, l.Close())
+
+	read, write := s.GetLog(1, new(raft.Log)), s.StoreLog(&raft.Log{Index: 2, Term: 3, Type: raft.LogNoop})
+	if !errors.Is(read, errLogClosed) || !errors.Is(write, errLogClosed) || len(halts.all()) > 0 {
+		t.Errorf("after Close: read = %v, append = %v, halts = %v; want errLogClosed twice and no halt", read, write, halts.all())
+	}
 }

@@ -415,3 +415,115 @@ func TestFullDiskAcceptsABatchThatEndsInADeletion(t *testing.T) {
 		must(t, l.Close())
 	}
 }
+
+// diskFault fails one kind of operation on the files with a suffix, while it is on.
+type diskFault struct {
+	kind   errorfs.OpKind
+	suffix string
+	on     atomic.Bool
+}
+
+func (f *diskFault) MaybeError(op errorfs.Op) error {
+	if f.on.Load() && op.Kind == f.kind && strings.HasSuffix(op.Path, f.suffix) {
+		return syscall.EIO
+	}
+	return nil
+}
+
+func (f *diskFault) String() string { return "disk fault" }
+
+// Entries that conflict with the leader's must not come back, and the loss of the others must still be noticed.
+func TestDeletionOfTheLogsEndIsDurableWhenItReturns(t *testing.T) {
+	t.Parallel()
+	disk, entries := newCrashableDisk(t), randomLogEntries(rand.New(rand.NewPCG(1, 1)), 1, 1, 3)
+	l := mustOpenLog(t, disk, false)
+	defer l.Close()
+	must(t, l.StoreLogs(entries))
+
+	for _, c := range []struct {
+		first, last uint64
+		lastEntry   []byte
+	}{{3, 3, encodeLastEntry(2, entries[1].Extensions)}, {1, 2, nil}} {
+		must(t, l.DeleteRange(c.first, c.last))
+		if got := lastEntryAfterPowerCut(t, disk); !bytes.Equal(got, c.lastEntry) {
+			t.Errorf("after a deletion from %d on and a power cut: last entry = %x, want %x", c.first, got, c.lastEntry)
+		}
+
+		after := mustOpenLog(t, disk.CrashClone(vfs.CrashCloneCfg{}), true)
+		if got, want := readAndCrossCheckLogEntries(t, after), entries[:c.first-1]; !equalLogEntries(got, want) {
+			t.Errorf("after a deletion from %d on and a power cut the log holds %s, want %s",
+				c.first, describeLogRange(got), describeLogRange(want))
+		}
+		must(t, after.Close())
+	}
+}
+
+func TestDeletionOfTheLogsEndFailsWithTheDisk(t *testing.T) {
+	t.Parallel()
+	for name, fault := range map[string]*diskFault{
+		"write of the last entry": {kind: errorfs.OpFileWriteAt, suffix: lastEntryFileName},
+		"sync of the last entry":  {kind: errorfs.OpFileSyncData, suffix: lastEntryFileName},
+		"sync of the deletion":    {kind: errorfs.OpFileSyncData, suffix: ".log"},
+	} {
+		l, err := tryOpenLog(errorfs.Wrap(vfs.NewMem(), fault), false, func(error) {})
+		must(t, err)
+		must(t, l.StoreLogs(randomLogEntries(rand.New(rand.NewPCG(1, 1)), 1, 1, 3)))
+
+		fault.on.Store(true)
+		if err := l.DeleteRange(2, 3); !errors.Is(err, syscall.EIO) {
+			t.Errorf("deleting the log's end with a failed %s: err = %v, want EIO", name, err)
+		}
+		_ = l.Close()
+	}
+}
+
+// An entry that cannot be read must not pass for a missing one, or for the end of the log.
+func TestLogReturnsAnErrorForAnUnreadableEntry(t *testing.T) {
+	t.Parallel()
+	for name, stored := range map[string][]byte{
+		"a failing disk": nil,
+		"a cut header":   make([]byte, entryHeaderLen-1),
+		"cut extensions": append(make([]byte, entryHeaderLen-1), checksumLen),
+	} {
+		fault := &diskFault{kind: errorfs.OpFileReadAt, suffix: ".sst"}
+		l, err := tryOpenLog(errorfs.Wrap(vfs.NewMem(), fault), false, func(error) {})
+		must(t, err)
+		must(t, l.StoreLogs(randomLogEntries(rand.New(rand.NewPCG(1, 1)), 1, 1, 3)))
+		if stored != nil {
+			must(t, l.db.Set(encodeLogIndexKey(2), stored, nil))
+		} else {
+			must(t, l.db.Flush())
+			fault.on.Store(true)
+		}
+
+		for call, err := range map[string]error{
+			"GetLog":                  l.GetLog(2, new(raft.Log)),
+			"Walk":                    l.Walk(func(*raft.Log) error { return nil }),
+			"deleting the next entry": l.DeleteRange(3, 3),
+		} {
+			if err == nil || errors.Is(err, raft.ErrLogNotFound) {
+				t.Errorf("%s with %s: err = %v, want a failure to read", call, name, err)
+			}
+		}
+		_ = l.Close()
+	}
+}
+
+// pebble can refuse a write without an error of the disk. Here it does so because it is read-only.
+func TestLogWritesNothingAfterPebbleHasRefusedAWrite(t *testing.T) {
+	t.Parallel()
+	halts := &haltRecorder{}
+	l, err := tryOpenLog(vfs.NewMem(), false, halts.add)
+	must(t, err)
+	defer l.Close()
+
+	for _, readOnly := range []bool{true, false} {
+		must(t, l.db.Close())
+		must(t, l.openDB(LogOptions{Logger: slog.New(slog.DiscardHandler)}, readOnly))
+		err := l.StoreLog(&raft.Log{Index: 1, Term: 1})
+		if got := readAndCrossCheckLogEntries(t, l); err == nil || len(halts.all()) != 1 || len(got) > 0 {
+			t.Errorf("append (read-only = %t): err = %v, reported = %v, the log holds %s; want an error, one report and nothing",
+				readOnly, err, halts.all(), describeLogRange(got))
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -37,6 +38,8 @@ func TestLogKeepsOnlyEntriesThatMatchAReceivedSnapshot(t *testing.T) {
 		restart   bool
 	}{
 		"ends below":      {log: []IndexRange{{1, 19}}, term: 3},
+		"one entry below": {log: []IndexRange{{8, 8}}, term: 3},
+		"ends with it":    {log: []IndexRange{{15, 20}}, term: 2, want: []IndexRange{{15, 20}}},
 		"another term":    {log: []IndexRange{{1, 25}}, term: 3, restart: true},
 		"the same term":   {log: []IndexRange{{1, 25}}, term: 2, want: []IndexRange{{1, 25}}},
 		"begins after it": {log: []IndexRange{{21, 25}}, term: 2, want: []IndexRange{{21, 25}}},
@@ -104,4 +107,33 @@ func TestGetLogReturnsAPlaceholderAtAReceivedSnapshotsIndex(t *testing.T) {
 	if other, _ := openStoreWithState(t, ""); other.Logs.StoreLog(&previous) == nil {
 		t.Error("another node has stored the placeholder for a snapshot's last entry, want it refused")
 	}
+
+	must(t, s.forceDeleteLogRange(21, 21))
+	for _, index := range []uint64{20, 21} {
+		if err := s.Logs.GetLog(index, &previous); !errors.Is(err, raft.ErrLogNotFound) {
+			t.Errorf("GetLog(%d) after entry 21 was compacted: err = %v, want ErrLogNotFound", index, err)
+		}
+	}
 }
+
+// Otherwise the node would go on with entries that were never committed, and could send them to others.
+func TestNodeHaltsIfUnprovenEntriesCannotBeDeleted(t *testing.T) {
+	t.Parallel()
+	for _, method := range []string{"List", "FirstIndex", "LastIndex", "GetLog", "DeleteRange"} {
+		s, _ := openStoreWithState(t, "")
+		appendLogEntries(t, s.Logs, 1, 19)
+		receiveEmptySnapshot(t, s, 20, 3)
+
+		s.entries.inner = &failingLogStore{s.entries.inner, method}
+		if method == "List" {
+			s.snaps.SnapshotStore = unlistableSnapshotStore{s.snaps.SnapshotStore}
+		}
+		if halt := s.Installed(); halt == nil || !errors.Is(halt, syscall.EIO) {
+			t.Errorf("installing a snapshot while %s fails: halt = %v, want one for EIO", method, halt)
+		}
+	}
+}
+
+type unlistableSnapshotStore struct{ raft.SnapshotStore }
+
+func (unlistableSnapshotStore) List() ([]*raft.SnapshotMeta, error) { return nil, syscall.EIO }

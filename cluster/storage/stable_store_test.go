@@ -2,11 +2,13 @@ package storage
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -81,6 +83,46 @@ func TestB29_DamagedVoteFileIsRefusedOrReadsUnchanged(t *testing.T) {
 
 	if refused == 0 || refused > times/2 { // most flips hit free pages
 		t.Errorf("%d of %d damaged copies of raft.db were refused, want at least one and at most half", refused, times)
+	}
+}
+
+// Random flips seldom hit the few bytes whose damage would change a vote, or bring back the one before.
+func TestVoteFileIsRefusedIfItsVoteOrAMetaPageIsDamaged(t *testing.T) {
+	t.Parallel()
+	dir, vote := t.TempDir(), []byte("candidate")
+	s, err := openStableStore(filepath.Join(dir, VoteFile), diskWatchdog{})
+	must(t, err)
+	must(t, s.Set([]byte("LastVoteCand"), vote))
+	must(t, s.file.Close())
+	good, err := os.ReadFile(filepath.Join(dir, VoteFile))
+	must(t, err)
+	flip := func(at int) []byte {
+		bad := bytes.Clone(good)
+		bad[at] ^= 1
+		return bad
+	}
+
+	const transactionIDAt = 64 // in a meta page
+	page := os.Getpagesize()
+	for name, c := range map[string]struct {
+		content []byte
+		want    string
+	}{
+		"a flip in the vote":         {flip(bytes.Index(good, vote)), "term and vote have a wrong checksum"},
+		"a flip in meta page 0":      {flip(transactionIDAt), "meta page 0"},
+		"a flip in meta page 1":      {flip(page + transactionIDAt), "meta page 1"},
+		"a cut in a meta page":       {good[:transactionIDAt], "truncated"},
+		"a cut after the meta pages": {good[:2*page], "truncated"},
+	} {
+		path := filepath.Join(dir, name)
+		must(t, os.WriteFile(path, c.content, 0o600))
+		if _, err := openStableStore(path, diskWatchdog{}); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("opening raft.db after %s: err = %v, want %q", name, err, c.want)
+		}
+	}
+
+	if err := verifyBoltMetaPages(dir); !errors.Is(err, syscall.EISDIR) {
+		t.Errorf("checking a file that cannot be read: err = %v, want EISDIR", err)
 	}
 }
 
