@@ -12,14 +12,14 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// effectTestByFault names, for every fault, the test that shows its effect.
-// TestRunPassesAndItsHistoryCanBeRechecked and the runs of scripts/chaos.sh show it on nodes.
+// effectTestByFault names, for every fault, the test that shows its effect. Those that end in LoseNothing inject
+// it into a cluster. The others check only its mechanism, and the runs of scripts/chaos.sh inject it.
 var effectTestByFault = map[string]string{
 	"kill":            "TestAKilledProcessIsGone",
 	"kill-all":        "TestAKilledProcessIsGone",
-	"restart":         "TestRunPassesAndItsHistoryCanBeRechecked",
-	"rolling":         "TestRunPassesAndItsHistoryCanBeRechecked",
-	"stop-all":        "TestRunPassesAndItsHistoryCanBeRechecked",
+	"restart":         "TestRestartsAndAWipeTakeEffectAndLoseNothing",
+	"rolling":         "TestRestartsAndAWipeTakeEffectAndLoseNothing",
+	"stop-all":        "TestRestartsAndAWipeTakeEffectAndLoseNothing",
 	"pause":           "TestSIGSTOPPausesAProcessUntilSIGCONT",
 	"throttle":        "TestSIGSTOPPausesAProcessUntilSIGCONT",
 	"oversleep":       "TestSIGSTOPPausesAProcessUntilSIGCONT",
@@ -43,7 +43,7 @@ var effectTestByFault = map[string]string{
 	"synclies":        "TestSkippedSyncLosesDataInAPowerCut",
 	"bitflip":         "TestBitFlipsAndTruncationChangeTheFile",
 	"truncate":        "TestBitFlipsAndTruncationChangeTheFile",
-	"wipe":            "TestBitFlipsAndTruncationChangeTheFile",
+	"wipe":            "TestRestartsAndAWipeTakeEffectAndLoseNothing",
 	"fds":             "TestDescriptorLimitMakesOpenFail",
 	"cpu":             "TestCPULimitThrottlesProcess",
 	"memory":          "TestProcessHitsCgroupMemoryLimit",

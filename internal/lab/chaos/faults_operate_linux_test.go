@@ -5,6 +5,7 @@ package chaos
 import (
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -26,8 +27,22 @@ func TestEncryptionFaultsTakeEffectAndLoseNothing(t *testing.T) {
 	assertFaultsLoseNoOutcome(t, append(encryptionFaults, encryptionFaults...))
 }
 
+func TestRestartsAndAWipeTakeEffectAndLoseNothing(t *testing.T) {
+	faults, err := ParseFaults("restart,rolling,stop-all,wipe")
+	if err != nil {
+		t.Fatal(err)
+	}
+	assertFaultsLoseNoOutcome(t, faults)
+}
+
 func assertFaultsLoseNoOutcome(t *testing.T, faults []*Fault) {
 	t.Parallel()
+	for name, test := range effectTestByFault {
+		if test == t.Name() && !slices.ContainsFunc(faults, func(f *Fault) bool { return f.Name == name }) {
+			t.Errorf("the fault %s is credited to this test, which does not inject it", name)
+		}
+	}
+
 	tc := startTestCluster(t, 3, nil)
 	if anyFaultNeeds(faults, needsKeyFiles) {
 		tc.nodes.killAll()
