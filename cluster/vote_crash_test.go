@@ -100,3 +100,19 @@ func TestB12_ACrashDuringAVoteAllowsNoSecondVote(t *testing.T) {
 		}
 	})
 }
+
+// raft repeats a stored vote without comparing logs, so the new term must never be stored with the last term's candidate.
+func TestB12_ACrashDuringAVoteElectsNoCandidateWithAShorterLog(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		dir := t.TempDir()
+		if !startVoterAndRequestVote(t, dir, voteRequest{"n1", 2, 1}, writesPerVote) {
+			t.Fatal("first vote: refused, want granted")
+		}
+
+		startVoterAndRequestVote(t, dir, voteRequest{"n2", 3, 1}, writesPerVote-1)
+		if startVoterAndRequestVote(t, dir, voteRequest{"n1", 3, 0}, writesPerVote) {
+			t.Error("vote for a candidate with a shorter log, after a crash: granted, want refused")
+		}
+	})
+}

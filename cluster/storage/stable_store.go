@@ -125,6 +125,12 @@ func (s *stableStore) Set(key, val []byte) error {
 	defer s.mu.Unlock()
 	next := maps.Clone(s.values)
 	next[string(key)] = slices.Clone(val)
+	// raft stores a vote's term first, and then its candidate. After a crash in between, it would take
+	// the last term's candidate for the one that it has voted for, and vote without comparing logs.
+	if string(key) == "LastVoteTerm" && !slices.Equal(val, s.values["LastVoteTerm"]) {
+		delete(next, "LastVoteCand")
+	}
+
 	b := make([]byte, 4)
 	for _, k := range stableKeys {
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(next[k]))), next[k]...)
