@@ -25,16 +25,16 @@ const (
 
 type result struct {
 	verdict verdict
-	test    string // the one that caught the mutant, if known
+	detail  string // the test that caught the mutant, if known, or what a survivor has not met
 }
 
 func (r result) caught() bool {
 	return r.verdict == failed || r.verdict == panicked || r.verdict == timedOut
 }
 
-func (r result) String() string { return string(r.verdict) + "\t" + r.test }
+func (r result) String() string { return strings.TrimSpace(string(r.verdict) + "\t" + r.detail) }
 
-// resultTable has the results by the mutants' names. Its file has a line for each: place, kind, code, verdict and test.
+// resultTable has the results by the mutants' names. Its file has a line for each: place, kind, code, verdict and detail.
 type resultTable struct {
 	file   string // optional
 	mu     sync.Mutex
@@ -106,7 +106,7 @@ func (t *resultTable) print(out io.Writer, mutants []mutant) {
 	for _, m := range mutants {
 		r, folder := t.of(m), filepath.Dir(m.file.name)
 		if !r.caught() {
-			fmt.Fprintf(out, "%s\t%s\n", m.name, r.verdict)
+			fmt.Fprintf(out, "%s\t%s\n", m.name, r)
 		}
 		if counts[folder] == nil {
 			counts[folder] = map[verdict]int{}

@@ -91,7 +91,11 @@ func (s suite) testMutant(ctx context.Context, id string, tests []tracedTest) (r
 	}
 
 	var spent time.Duration
-	for size := firstBatch; len(left) > 0 && spent < s.budget; size *= 3 {
+	for size := firstBatch; len(left) > 0; size *= 3 {
+		if spent >= s.budget {
+			return result{verdict: survived, detail: fmt.Sprintf("%d more tests are over -budget", len(left))}, nil
+		}
+
 		batch, usual := []string{left[0].name}, left[0].took
 		for left = left[1:]; len(left) > 0 && usual+left[0].took < min(size, s.budget-spent); left = left[1:] {
 			batch, usual = append(batch, left[0].name), usual+left[0].took
@@ -100,7 +104,7 @@ func (s suite) testMutant(ctx context.Context, id string, tests []tracedTest) (r
 
 		r, err := s.runWithMutant(ctx, id, batch, usual)
 		if err == nil && r.caught() {
-			r, err = s.confirm(ctx, id, batch, r.test)
+			r, err = s.confirm(ctx, id, batch, r.detail)
 		}
 		if err != nil || r.caught() {
 			return r, err

@@ -100,7 +100,7 @@ func classifyFailure(output string) result {
 		r.verdict = panicked
 	}
 	if match := failedTest.FindStringSubmatch(output); match != nil {
-		r.test = match[1]
+		r.detail = match[1]
 	}
 	return r
 }
