@@ -87,6 +87,10 @@ func TestEntriesAreSentEarlyOnlyToCaughtUpFollowers(t *testing.T) {
 // takes a reply as a sign that the follower is alive now.
 func TestStaleResponseToAnEarlyAppendIsNotReused(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testStaleResponseToAnEarlyAppendIsNotReused)
+}
+
+func testStaleResponseToAnEarlyAppendIsNotReused(t *testing.T) {
 	for _, tt := range []struct {
 		ok   bool
 		age  time.Duration
