@@ -4,8 +4,8 @@
 # verdict. The script prints a summary, and exits with 0 only if all runs have passed.
 # docs/chaos.md explains the output, and the timelines in bin/chaos.
 #
-#   scripts/chaos.sh quick       60 s of kills, stops and lost connections. It always kills
-#                                the leader and a follower; no root
+#   scripts/chaos.sh quick       60 s of kills, stops and lost connections, under every kind of
+#                                call and sweeps. It always kills the leader and a follower; no root
 #   scripts/chaos.sh oversleep   60 s in which nodes lead after they were paused; no root
 #   scripts/chaos.sh operate     60 s in which nodes are added, removed and replaced,
 #                                get old data and new certificates; no root
@@ -170,7 +170,7 @@ summarize() { # PART, which has just run
 set -o pipefail
 began=$SECONDS
 case $mode in
-quick) run quick 60s basic order-once 0 --kill-both-roles ;;
+quick) run quick 60s basic mixed 0 --kill-both-roles ;;
 oversleep) run oversleep 60s oversleep mixed 0 ;;
 operate) run operate 60s operate mixed 0 ;;
 commands) run commands 90s commands mixed 0 ;;
@@ -241,7 +241,7 @@ long)
 	;;
 soak)
 	while [ $((SECONDS - began)) -lt $((${SOAK_MINUTES:-60} * 60)) ]; do
-		run quick 5m basic order-once 0
+		run order-once 5m basic order-once 0
 		run failover 5m kill,pause,isolate order-once 0
 		run oversleep 5m oversleep mixed 0
 		run links 5m basic mixed 0
