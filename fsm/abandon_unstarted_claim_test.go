@@ -81,6 +81,12 @@ func TestRule_AbandonOfAClaimFromBeforeARestoreIsRefused(t *testing.T) {
 	tm.advanceClock(time.Second).mustApply(after)
 	tm.mustRefuse(idem.CodeStaleToken, abandonCmd(before))
 	tm.mustAbandon(abandonCmd(after), OutcomeReleased)
+
+	// If the new cluster's clock is behind, its first decision has the log time of the backup's last claim.
+	tm = machineAtFeatureLevel(t, Level)
+	tm.mustApply(before)
+	tm.backUpAndRestoreWithHold()
+	tm.mustRefuse(idem.CodeStaleToken, abandonCmd(before))
 }
 
 // A new client knows no generation, and an older one may know that before the last restore.

@@ -74,3 +74,39 @@ func TestFingerprintGetsANewKeyExactlyWhenItsWindowEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestReleasedOrCancelledTradeGetsANewKeyInTheNextMinute(t *testing.T) {
+	t.Parallel()
+	for _, cancelled := range []bool{false, true} {
+		tm := newTestMachine(t).advanceClock(59 * time.Second)
+		first := tm.mustApply(reserveByFingerprintCmd("trade:x", "a")).Record
+		tm.mustApply(releaseCmd(first.Key, first.Token))
+		if cancelled {
+			tm.mustApply(cancelCmd(first.Key))
+		}
+
+		if r := tm.advanceClock(time.Second).mustApply(reserveByFingerprintCmd("trade:x", "b")).Record; r.Key == first.Key {
+			t.Errorf("same trade a second later, cancelled %t: key = %s, want that of the next minute", cancelled, r.Key)
+		}
+	}
+}
+
+func TestRule_TradeIsFoundUnderItsFormerFingerprint(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	tm.mustApply(reserveByFingerprintCmd("trade:x", "a"))
+
+	retry := reserveByFingerprintCmd("caller:1:trade:x", "b")
+	retry.FormerKeys = []string{"trade:x"}
+	tm.advanceClock(time.Minute).mustRefuse("idempotency_uncertain", retry)
+}
+
+func TestRule_FingerprintStillFindsAKeyThatWasClaimedAgainByName(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	first := tm.mustApply(reserveByFingerprintCmd("trade:x", "a")).Record
+	tm.mustApply(releaseCmd(first.Key, first.Token))
+	tm.mustApply(reserveCmd(first.Key, "b"))
+
+	tm.advanceClock(time.Minute).mustRefuse("idempotency_uncertain", reserveByFingerprintCmd("trade:x", "c"))
+}

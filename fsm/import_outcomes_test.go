@@ -110,3 +110,29 @@ func TestImportedOutcomeIsReplayedToAnyRequest(t *testing.T) {
 	}
 	assertIndexesAndCountsConsistent(t, tm.m)
 }
+
+func TestImportAfterAnUnboundReleaseIsReplayedToAnyRequest(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	release := releaseCmd(key1, tm.mustApply(reserveCmd(key1, "a")).Record.Token)
+	release.Unbound = true
+	tm.mustApply(release)
+	tm.backUpAndRestoreWithHold()
+	tm.mustApply(importCmd(importedOutcome(key1, verdictCommitted, "o1")))
+
+	if res := tm.apply(withOtherRequestDigest(reserveCmd(key1, "b"))); res.Outcome != OutcomeReplayed {
+		t.Errorf("another request, which may be the one that ran: result = %s, want replayed", resultName(res))
+	}
+}
+
+func TestImportSettlesAClaimedKeyWhateverItsCreationTime(t *testing.T) {
+	t.Parallel()
+	ahead := uuidV7At(t0.Add(time.Hour), 1)
+	tm, _ := machineWithLapsedClaim(t, reserveCmd(ahead, "a"))
+	tm.putNamespace("default", &fsmpb.PolicyPatch{BirthLeadUs: proto.Int64(Micros(time.Minute))})
+	tm.mustApply(holdNamespaceCmd("default"))
+
+	if res := tm.mustApply(importCmd(importedOutcome(ahead, verdictCommitted, "o1"))); res.Recorded != 1 {
+		t.Errorf("import of a claimed key beyond the birthLead: refused as %v, want it recorded", res.Unsettled)
+	}
+}

@@ -102,6 +102,26 @@ func TestRule_HeldNamespaceGrantsOnlyKeysNewerThanTheHold(t *testing.T) {
 	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
+// A released key may have run after the backup. Its record proves that it is older than the hold.
+func TestRule_RetryCannotPassAHoldByReportingALaterCreationTime(t *testing.T) {
+	t.Parallel()
+	for _, recorded := range []Time{0, t0} {
+		tm := newTestMachine(t)
+		tm.putNamespace("default", &fsmpb.PolicyPatch{BirthLeadUs: proto.Int64(Micros(time.Minute))})
+		first := reserveCmd(key1, "a")
+		first.KeyBornUs = int64(recorded)
+		tm.mustApply(releaseCmd(key1, tm.mustApply(first).Record.Token))
+		tm.backUpAndRestoreWithHold()
+		tm.applyEntry()
+
+		tm.advanceClock(time.Hour)
+		for _, c := range []*Command{reserveCmd(key1, "b"), cancelCmd(key1)} {
+			c.KeyBornUs = int64(tm.now)
+			tm.mustRefuse("idempotency_held", c)
+		}
+	}
+}
+
 // If the claim may have been taken over since the backup, its holder must not go
 // on. If nobody can have taken it over, the holder may. But the holder may have
 // released it, so its attempt cannot resume.
@@ -154,6 +174,37 @@ func TestRule_NamespaceCreatedSoonAfterARestoreIsHeld(t *testing.T) {
 	tm.putNamespace("newer", nil)
 	tm.mustApply(in("newer", reserveCmd(key1, "a")))
 	assertIndexesAndCountsConsistent(t, tm.m)
+}
+
+func TestRule_NewNamespaceIsHeldWhileARestoreStillHoldsAnother(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	tm.backUpAndRestoreWithHold()
+	tm.applyEntry()
+	tm.advanceClock(2*holdNewNamespacesFor).putNamespace("lost", nil)
+
+	c := reserveCmd(key1, "a")
+	c.Namespace = "lost"
+	tm.mustRefuse("idempotency_held", c)
+}
+
+func TestHorizonOfANewNamespaceIsKnownBeforeItIsCreated(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	create := func(name string) {
+		t.Helper()
+		got := tm.m.HorizonOfNewNamespace()
+		if want := tm.mustApply(putNamespaceCmd(name, "", nil)).Namespace.Horizon; got != want {
+			t.Errorf("namespace %s: predicted horizon = %d, want %d", name, got, want)
+		}
+		tm.advanceClock(time.Hour).applyEntry()
+	}
+
+	tm.applyEntry()
+	create("before-a-restore")
+	tm.backUpAndRestoreWithHold()
+	create("in-the-first-decision")
+	create("an-hour-later")
 }
 
 func TestRestoreBeginsAGenerationAndHoldsNamespaces(t *testing.T) {

@@ -55,3 +55,30 @@ func TestReturnedRecordIsNotChangedByALaterCommit(t *testing.T) {
 		t.Fatal("a record that was handed out has changed")
 	}
 }
+
+// The holder of an exclusive claim may go on after its lease.
+func TestRule_ClaimIsExclusiveOnlyIfNoRetryGetsTheKey(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		policy   *fsmpb.PolicyPatch
+		window   time.Duration
+		released bool
+	}{
+		"plain":       {},
+		"under rerun": {policy: rerunPolicy()},
+		"redrivable":  {window: time.Hour},
+		"released":    {released: true},
+	} {
+		tm := newTestMachine(t)
+		tm.putNamespace("default", c.policy)
+		r := tm.mustApply(reserveCmdWithRedriveWindow("a", c.window, time.Second)).Record
+		if c.released {
+			r = tm.mustApply(releaseCmd(key1, r.Token)).Record
+		}
+
+		retry := tm.advanceClock(time.Minute).apply(reserveCmdWithRedriveWindow("b", c.window, time.Second))
+		if want := retry.Outcome != OutcomeReserved; r.Exclusive() != want {
+			t.Errorf("claim that is %s: exclusive = %t, want %t, since a retry is %s", name, r.Exclusive(), want, resultName(retry))
+		}
+	}
+}

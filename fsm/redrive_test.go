@@ -218,6 +218,33 @@ func TestRedriveIsRefusedAfterARestoreOrInAHeldNamespace(t *testing.T) {
 	tm.mustApply(redrivableReserveCmd("b"))
 }
 
+// A key that counts as redrivable is left to its retries, and not to an operator.
+func TestKeyIsRedrivableOnlyWhileUncertainInItsWindowAndNotHeld(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		window, after time.Duration
+		held, want    bool
+	}{
+		"in its window":       {window: time.Hour, after: time.Minute, want: true},
+		"without a window":    {after: time.Minute},
+		"under its lease":     {window: time.Hour},
+		"at its window's end": {window: time.Hour, after: time.Hour},
+		"in a held namespace": {window: time.Hour, after: time.Minute, held: true},
+	} {
+		tm := newTestMachine(t)
+		r := tm.mustApply(reserveCmdWithRedriveWindow("a", c.window, time.Second)).Record
+		if c.held {
+			tm.mustApply(holdNamespaceCmd("default"))
+		}
+
+		now, view := tm.advanceClock(c.after).logAndLeaseTime(), tm.m.View()
+		if got, inView := tm.m.Redrivable(r, now), view.Redrivable(r, now); got != c.want || inView != c.want {
+			t.Errorf("claim %s: redrivable = %t, and %t in a view; want %t", name, got, inView, c.want)
+		}
+		view.Release()
+	}
+}
+
 func TestRedrivePauseDoubles(t *testing.T) {
 	t.Parallel()
 	tm := newTestMachine(t)

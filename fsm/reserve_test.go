@@ -164,3 +164,56 @@ func TestRule_OutcomeIsReplayedOnlyToTheSameCredentials(t *testing.T) {
 		t.Fatalf("duplicate with the same credentials = %+v, want replayed", res)
 	}
 }
+
+func TestRule_ClaimOrOutcomeUnderEitherNameOfAKeyStopsARetry(t *testing.T) {
+	t.Parallel()
+	const present = "caller:1:" + key1
+	retry := reserveCmd(present, "retry")
+	retry.FormerKeys = []string{"never-used", key1}
+
+	// A release under the present name does not hide a claim under the former one.
+	tm := newTestMachine(t)
+	tm.putNamespace("default", rerunPolicy())
+	tm.mustApply(reserveCmd(key1, "a"))
+	token := tm.mustApply(reserveCmd(present, "b")).Record.Token
+	tm.mustApply(releaseCmd(present, token))
+	tm.mustRefuse("idempotency_in_flight", retry)
+
+	// Nor does a lapsed claim under the former name hide an outcome under the present one.
+	tm.mustApply(commitCmd(present, token, "o1"))
+	if res := tm.advanceClock(time.Minute).apply(retry); res.Outcome != OutcomeReplayed {
+		t.Errorf("retry of a key that is committed under its present name = %s, want replayed", resultName(res))
+	}
+}
+
+// Without the former rule, guards would no longer ask for the name that has the record.
+func TestRule_TakeoverUnderAFormerNameKeepsItsCallerRule(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	tm.putNamespace("default", rerunPolicy())
+	tm.mustApply(cancelCmd("order-to-sweep"))
+	tm.advanceClock(nineDays).mustApply(reserveCmd(key1, "a"))
+	tm.putNamespace("default", &fsmpb.PolicyPatch{Caller: proto.String("header:X-User")})
+
+	retry := reserveCmd("caller:1:"+key1, "b")
+	retry.FormerKeys = []string{key1}
+	tm.advanceClock(time.Minute).mustApply(retry)
+	tm.mustApply(sweepCmd(0))
+
+	if ns, _ := tm.m.Namespace("default"); len(ns.FormerCallers) != 1 {
+		t.Errorf("former caller rules after a takeover and a sweep = %v, want the one that named the key", ns.FormerCallers)
+	}
+}
+
+// The caller's estimate of log time may be behind the entry that removed the response.
+func TestOutcomeWhoseResponseIsGoneIsNotReplayedLocally(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	reserveAndSettle(tm, key1, fsmpb.Op_OP_COMMIT)
+	estimate := tm.now
+	tm.advanceClock(25 * time.Hour).applyEntry()
+
+	if res, ok := reopenMachine(t, tm.m).Replay(reserveCmd(key1, "b"), estimate); ok {
+		t.Errorf("duplicate from memory = %s with the response %q, want it left to the log", resultName(res), res.Record.Response)
+	}
+}

@@ -27,7 +27,9 @@ func TestResolveWithUnboundLetsAnotherRequestUseTheKey(t *testing.T) {
 		tm.mustRefuse(idem.CodeInFlight, resolveAndUnbindRequestCmd(key1, token))
 		tm.advanceClock(time.Minute)
 		if later {
-			tm.mustApply(resolveCmd(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
+			for range 2 { // a repeat does not unbind it either
+				tm.mustApply(resolveCmd(key1, token, fsmpb.Verdict_VERDICT_NOT_APPLIED))
+			}
 			tm.mustRefuse(idem.CodeKeyConflict, withOtherRequestDigest(reserveCmd(key1, "b")))
 		}
 		tm.mustRefuse(idem.CodeStaleToken, resolveAndUnbindRequestCmd(key1, token+1))
@@ -103,4 +105,17 @@ func TestB43_DeadHoldersKeyIsUncertainUntilResolved(t *testing.T) {
 			res.Record)
 	}
 	tm.mustRefuse(idem.CodeStaleToken, commitCmd(key1, token, "o1")) // the dead holder wakes up
+}
+
+func TestResolveOfASettledKeyIsRefusedIfItBringsAnotherOutcome(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	token := tm.mustApply(reserveCmd(key1, "a")).Record.Token
+	tm.mustApply(commitCmd(key1, token, "o1"))
+
+	c := resolveCmd(key1, token, verdictCommitted)
+	c.OutcomeDigest = "o2"
+	tm.mustApply(c) // a verdict alone agrees
+	c.ResponseOmitted = true
+	tm.mustRefuse(idem.CodeAlreadySettled, c)
 }
