@@ -10,6 +10,7 @@ func TestDecideSettlement(t *testing.T) {
 	plain := &Rule{SoftFailAction: Release}
 	lenient := &Rule{SoftFailAction: Fail, Statuses: []StatusRule{{5, Release}, {202, Release}, {502, Uncertain}}}
 	hook := &Rule{webhookVerifier: &webhook.Verifier{}}
+	strict := &Rule{Success: []Match{{Pointer: "/paid", Value: "true"}}}
 	other := settleDecision{action: Uncertain, otherAttempt: true}
 
 	for i, c := range []struct {
@@ -31,12 +32,18 @@ func TestDecideSettlement(t *testing.T) {
 		{plain, attemptFacts{end: blockedByInnerGuard}, settleDecision{action: Release, unbound: true}},
 		{plain, attemptFacts{end: panicked}, settleDecision{action: Uncertain}},
 		{plain, attemptFacts{end: panicked, reported: Release}, settleDecision{action: Release}},
+		{plain, attemptFacts{end: panicked, reported: Fail}, settleDecision{action: Fail}},
+		{plain, attemptFacts{end: notExclusive}, settleDecision{action: Release, unbound: true}},
+		{plain, attemptFacts{end: notExclusive, tookOver: true}, other},
 		{plain, attemptFacts{status: 429, reported: Uncertain}, other},
+		{plain, attemptFacts{status: 401, chosen: Fail}, settleDecision{action: Fail}},
 		{lenient, attemptFacts{status: 503}, settleDecision{action: Release}},
 		{lenient, attemptFacts{status: 502}, settleDecision{action: Uncertain}},
 		{lenient, attemptFacts{status: 202, softFailed: true}, settleDecision{action: Release}},
 		{lenient, attemptFacts{end: noResponse, status: 503}, settleDecision{action: Uncertain}},
 		{lenient, attemptFacts{end: truncated, status: 200, chosen: Commit}, settleDecision{action: Uncertain}},
+		{strict, attemptFacts{status: 200}, settleDecision{action: Commit}},
+		{strict, attemptFacts{status: 303}, settleDecision{action: Uncertain}},
 		{hook, attemptFacts{status: 422}, settleDecision{action: Uncertain}},
 		{hook, attemptFacts{status: 307, slashRedirect: true}, settleDecision{action: Uncertain}},
 		{plain, attemptFacts{redrive: true, status: 201}, settleDecision{action: Commit}},
@@ -46,6 +53,8 @@ func TestDecideSettlement(t *testing.T) {
 		{plain, attemptFacts{redrive: true, status: 500}, settleDecision{action: Uncertain}},
 		{plain, attemptFacts{redrive: true, status: 500, chosen: Fail, replayed: true}, other},
 		{plain, attemptFacts{redrive: true, status: 429}, other},
+		{plain, attemptFacts{redrive: true, status: 429, replayed: true}, other},
+		{lenient, attemptFacts{redrive: true, status: 202}, other},
 		{plain, attemptFacts{redrive: true, end: notSent}, other},
 		{plain, attemptFacts{redrive: true, status: 200, softFailed: true, chosen: Commit}, other},
 	} {

@@ -1,7 +1,13 @@
 package gateway
 
 import (
+	"compress/gzip"
+	"encoding/base64"
+	"fmt"
+	"io"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 )
 
@@ -40,16 +46,145 @@ func TestRPC_StatusInTheBodyDecidesTheOutcome(t *testing.T) {
 		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 3"), Fail},
 		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 8"), Uncertain},
 		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 17"), Uncertain},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: -1"), Uncertain},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 1"), Uncertain},
+		{grpcWeb, encodeRPCFrame(0x80, "grpc-status: 16")[:19], Uncertain},
+		{grpcWeb, encodeRPCFrame(0x80, "{}"), Uncertain},
 		{grpcWeb, message + encodeRPCFrame(0x80, "grpc-status: 16"), Uncertain},
 		{grpcWeb, message, Uncertain},
 		{grpcWeb, "", Uncertain},
 		{grpcWebText, "AAAAAAIIBw==gAAAAA9ncnBjLXN0YXR1czowDQo=", Commit},
+		{grpcWebText, "!!!!gAAAAA9ncnBjLXN0YXR1czowDQo=", Uncertain},
 		{connectStream, message + encodeRPCFrame(2, "{}"), Commit},
 		{connectStream, encodeRPCFrame(2, `{"error":{"code":"unauthenticated"}}`), Release},
 		{connectStream, encodeRPCFrame(2, `{"error":{"code":"ok"}}`), Uncertain},
+		{connectStream, encodeRPCFrame(2, "broken"), Uncertain},
 	} {
 		if got := new(Rule).decideSettlement(attemptFactsFromRPCBody(c.protocol, c.body)).action; got != c.want {
 			t.Errorf("action for the RPC response %q = %v, want %v", c.body, got, c.want)
+		}
+	}
+}
+
+// headerOf takes pairs of name and value.
+func headerOf(pairs ...string) http.Header {
+	h := http.Header{}
+	for i := 0; i < len(pairs); i += 2 {
+		h.Add(pairs[i], pairs[i+1])
+	}
+	return h
+}
+
+func TestRPC_HeadersSayWhereTheStatusIs(t *testing.T) {
+	const native, web, connect = "application/grpc", "application/grpc-web+proto", "application/connect+json"
+	compress := func(text string) string {
+		var b strings.Builder
+		zip := gzip.NewWriter(&b)
+		_, _ = io.WriteString(zip, text)
+		zip.Close()
+		return b.String()
+	}
+	message, refusal := encodeRPCFrame(0, "receipt"), encodeRPCFrame(0x80, "grpc-status: 16")
+	ok, refused := headerOf("Grpc-Status", "0"), headerOf("Grpc-Status", "16")
+
+	for _, c := range []struct {
+		name, media    string
+		head, trailers http.Header
+		body           string
+		want           Action
+	}{
+		{"success in a trailer", native, headerOf(), ok, message, Commit},
+		{"a refusal in a trailer", native, headerOf(), refused, "", Release},
+		{"a refusal after a message", native, headerOf(), refused, message, Uncertain},
+		{"no status", native, headerOf(), nil, message, Uncertain},
+		{"a frame of another protocol", native, headerOf(), ok, refusal, Commit},
+		{"a refusal in a header", web, refused, nil, "", Release},
+		{"a refusal in a frame", web, headerOf(), nil, refusal, Release},
+		{"a refusal in base64", "application/grpc-web-text", headerOf(), nil, base64.StdEncoding.EncodeToString([]byte(refusal)), Release},
+		{"a compressed body", web, headerOf("Content-Encoding", "gzip"), nil, compress(refusal), Release},
+		{"a body in an unknown encoding", web, headerOf("Content-Encoding", "br"), refused, refusal, Uncertain},
+		{"a body that is too large", web, headerOf(), nil, refusal + strings.Repeat(message, 100), Uncertain},
+		{"a compressed frame", web, headerOf("Grpc-Encoding", "gzip"), nil, encodeRPCFrame(0x81, compress("grpc-status: 0")), Commit},
+		{"a frame that is left uncompressed", web, headerOf("Grpc-Encoding", "gzip"), nil, refusal, Release},
+		{"a frame in an unknown encoding", web, headerOf("Grpc-Encoding", "br"), refused, encodeRPCFrame(0x81, "?"), Uncertain},
+		{"a compressed frame", connect, headerOf("Connect-Content-Encoding", "gzip"), nil, encodeRPCFrame(3, compress("{}")), Commit},
+		{"an error", connect, headerOf(), nil, encodeRPCFrame(2, `{"error":{"code":"internal"}}`), Uncertain},
+	} {
+		rule, response := new(Rule), &capturedResponse{status: 200, sent: c.head.Clone(), maxBody: 1000}
+		response.sent.Set("Content-Type", c.media)
+		response.appendBody([]byte(c.body))
+
+		facts := rule.gatherResponseFacts(httptest.NewRequest("POST", "/pay", nil), response, c.trailers)
+		if got := rule.decideSettlement(facts).action; got != c.want {
+			t.Errorf("%s with %s: action = %v, want %v", c.media, c.name, got, c.want)
+		}
+	}
+}
+
+// Connect sends 429 and 499 after the effect too. A proxy's 429, which is not JSON, comes before it.
+func TestRPC_HTTPErrorDecidesUnlessItMayFollowTheEffect(t *testing.T) {
+	connect := headerOf("Connect-Protocol-Version", "1")
+	for _, c := range []struct {
+		request http.Header
+		status  int
+		media   string
+		rules   []StatusRule
+		want    Action
+	}{
+		{connect, 429, "application/json", nil, Uncertain},
+		{connect, 499, "application/json", nil, Uncertain},
+		{connect, 429, "application/json", []StatusRule{{4, Release}}, Uncertain},
+		{connect, 429, "application/json", []StatusRule{{429, Release}}, Release},
+		{connect, 429, "text/plain", nil, Release},
+		{connect, 200, "application/json", nil, Commit},
+		{connect, 400, "application/json", nil, Fail},
+		{nil, 429, "application/json", nil, Release},
+		{nil, 401, "application/grpc", nil, Release},
+	} {
+		rule, q := &Rule{Statuses: c.rules}, httptest.NewRequest("POST", "/pay", nil)
+		q.Header = c.request
+
+		facts := rule.gatherResponseFacts(q, &capturedResponse{status: c.status, sent: headerOf("Content-Type", c.media)}, nil)
+		if got := rule.decideSettlement(facts).action; got != c.want {
+			t.Errorf("%d as %s to a request with %v, under the rules %v: action = %v, want %v",
+				c.status, c.media, c.request, c.rules, got, c.want)
+		}
+	}
+}
+
+func TestRPC_RecordKeepsTheStatusAndTheTrailers(t *testing.T) {
+	grpc, late := headerOf("Content-Type", "application/grpc", "X-Id", "7"), http.TrailerPrefix
+	for _, c := range []struct {
+		name        string
+		head, final http.Header
+		listed      []string
+		want        string
+	}{
+		{
+			"all headers", grpc, headerOf(late+"Grpc-Status", "3", "X-Id", "7"), nil,
+			"[[Content-Type application/grpc] [X-Id 7] [Trailer Grpc-Status] [Grpc-Status 3]]",
+		},
+		{
+			"a list without the status", grpc, headerOf(late+"Grpc-Status", "3"),
+			[]string{"Location"},
+			"[[Content-Type application/grpc] [Trailer Grpc-Status] [Grpc-Status 3]]",
+		},
+		{
+			"a list, and no RPC", headerOf("Content-Type", "text/plain", "X-Id", "7"), headerOf(late+"X-Sum", "4"),
+			[]string{"X-Id"},
+			"[[X-Id 7]]",
+		},
+		{
+			"a status that was set twice", headerOf("Trailer", "Grpc-Status", "Grpc-Status", "0"), headerOf("Grpc-Status", "3"), nil,
+			"[[Trailer Grpc-Status] [Grpc-Status 3]]",
+		},
+	} {
+		before := fmt.Sprint(c.head)
+		if got := fmt.Sprint(headersAndTrailersToRecord(c.head, extractTrailers(c.head, c.final), c.listed)); got != c.want {
+			t.Errorf("%s: recorded headers = %s, want %s", c.name, got, c.want)
+		}
+		if after := fmt.Sprint(c.head); after != before {
+			t.Errorf("%s: the first caller's headers = %s, want %s", c.name, after, before)
 		}
 	}
 }

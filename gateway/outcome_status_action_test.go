@@ -122,3 +122,16 @@ func TestOnlyTrailingSlashRedirectsReleaseTheKey(t *testing.T) {
 		shop.assertRuns(t, 3)
 	})
 }
+
+func TestRPC_StatusIsFoundAfterMessagesThatAreTooLargeToRecord(t *testing.T) {
+	t.Parallel()
+	const media = "application/grpc-web"
+	shop := &fixedResponseService{
+		status: 200, header: http.Header{"Content-Type": {media}},
+		body: "\x00\x00\x02\x00\x00" + strings.Repeat("x", 0x20000) + "\x80\x00\x00\x00\x0dgrpc-status:0",
+	}
+	gw := startMiddleware(t, shop.ServeHTTP, gateway.Rule{})
+
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", "Content-Type", media), 200, "")
+	gw.assertKeyStatus(t, "order-0001", "committed")
+}

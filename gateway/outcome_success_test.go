@@ -93,12 +93,18 @@ func TestSuccess_BodyMatchDecidesTheOutcome(t *testing.T) {
 			status: 200, body: paidBody, header: http.Header{"Content-Encoding": {"br"}},
 			want: "uncertain", reason: "cannot be decompressed",
 		},
+		"an unknown encoding, and nothing to match": {
+			status: 200, body: paidBody, header: http.Header{"Content-Encoding": {"br"}},
+			change: func(r *gateway.Rule) { r.Success, r.SoftFail = nil, nil }, want: "committed",
+		},
 		"a redirect":               {status: 303, body: paidBody, want: "uncertain", reason: "redirect"},
 		"a redirect with a rule":   {status: 303, change: withStatus(303, gateway.Commit), want: "committed"},
 		"a redirect for the slash": {status: 308, header: http.Header{"Location": {"/pay/"}}, want: "released"},
 		"a gRPC success":           {status: 200, header: grpc("0"), want: "uncertain", reason: "gRPC"},
 		"a gRPC refusal":           {status: 200, header: grpc("16"), want: "released"},
 		"a 4xx":                    {status: 422, body: paidBody, want: "failed"},
+		"a 4xx that is declined":   {status: 422, body: declinedBody, want: "failed"},
+		"a 4xx with a rule":        {status: 422, change: withStatus(422, gateway.Release), want: "released"},
 	}
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for name, c := range cases {
@@ -177,6 +183,7 @@ func TestSuccess_RouteRefusesRequestsIfOnLeaseExpiryIsRerun(t *testing.T) {
 			t.Errorf("the refusal does not name the policy: %s", refused.body)
 		}
 		log.assertTimesLogged(t, 1, remedy)
+		gw.assertStatusAndCode(gw.post("/pay", "order-0002", "{}"), 503, "idempotency_unavailable") // a released key is no takeover
 		shop.assertRuns(t, 1)
 
 		err := gw.guard.Check(contextWithTimeout(t))

@@ -48,7 +48,7 @@ func TestUnmarshalTextRefusesMalformedRuleSettings(t *testing.T) {
 			t.Errorf("the invalid key source %q is accepted", bad)
 		}
 	}
-	for _, bad := range []string{"", "409", "409=maybe", "1xx=commit", "600=fail", "=fail", "abc=fail"} {
+	for _, bad := range []string{"", "409", "409=", "409=maybe", "1xx=commit", "600=fail", "=fail", "abc=fail"} {
 		if err := new(gateway.StatusRule).UnmarshalText([]byte(bad)); err == nil {
 			t.Errorf("the invalid status rule %q is accepted", bad)
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/onced/onced/client"
@@ -120,4 +121,79 @@ func TestProxy_RunningRequestSurvivesAClusterOutage(t *testing.T) {
 	gw.startServerAndClient(gw.guard.Proxy())
 	gw.assertStatusAndCode(gw.post("/pay", "order-0001", "{}"), 200, "")
 	waitUntil(t, "the outcome is recorded", func() bool { return gw.getRecord(t, "order-0001").Status == "committed" })
+}
+
+// A new caller rule makes the guard fetch the policy again, after it has chosen how much of the response to keep.
+func TestPartOfABodyIsNotRecordedUnderALimitThatHasJustRisen(t *testing.T) {
+	t.Parallel()
+	var shop countingService
+	gw := startMiddleware(t, shop.echoBody, gateway.Rule{})
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", ""), 202, "") // the guard caches the policy
+	gw.setPolicy(t, "default", `{"caller":"none","maxResponseBytes":200000}`)
+
+	body := strings.Repeat("x", 70_000)
+	gw.assertStatusAndCode(gw.post("/pay", "order-0002", body), 202, "")
+
+	replay := gw.assertStatusAndCode(gw.post("/pay", "order-0002", body), 202, "")
+	if string(replay.body) != body && replay.header.Get("Onced-Response-Omitted") != "true" {
+		t.Errorf("the replay has %d bytes, want all %d or Onced-Response-Omitted", len(replay.body), len(body))
+	}
+	shop.assertRuns(t, 2)
+}
+
+func TestSmallBodyIsRecordedOnlyWithinTheRulesLimit(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		rule gateway.Rule
+		want string
+	}{
+		"at max-body":   {gateway.Rule{MaxBody: 4}, "paid"},
+		"over max-body": {gateway.Rule{MaxBody: 3}, ""},
+		"status only":   {gateway.Rule{StatusOnly: true}, ""},
+	} {
+		gw := startMiddleware(t, new(countingService).echoBody, c.rule)
+		gw.post("/pay", "order-0001", "paid")
+
+		if replay := gw.assertStatusAndCode(gw.post("/pay", "order-0001", "paid"), 202, ""); string(replay.body) != c.want {
+			t.Errorf("%s: replayed body = %q, want %q", name, replay.body, c.want)
+		}
+	}
+}
+
+func TestProblemReplacesATruncatedResponse(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		shop := &fixedResponseService{status: 200, body: "receipt", header: http.Header{"Content-Length": {"99"}}}
+		g := newGuardWithBlockingCluster(t, gateway.Rule{}, false, shop.ServeHTTP, func(*http.Request) bool { return false })
+
+		w := g.startPost("order-0001", "{}")
+		g.callers.Wait()
+
+		if w.Code != 502 || strings.Contains(w.Body.String(), shop.body) {
+			t.Errorf("response = %d %s, want 502 and nothing of the handler's body", w.Code, w.Body)
+		}
+	})
+}
+
+func TestProbe_ChecksA404OnlyAgainstACommittedRequest(t *testing.T) {
+	t.Parallel()
+	asked := make(chan string, 1000)
+	rule := newRuleWithProbe("/by-key/{key}")
+	rule.Probe.Statuses, rule.Probe.FinalAfter = []client.StatusVerdict{{Status: 404, Verdict: "not_applied"}}, time.Nanosecond
+	gw, _ := proxyStarter(t)(startCluster(t), func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == "POST" {
+			new(countingService).serveRequestedStatus(w, r)
+			return
+		}
+		asked <- strings.TrimPrefix(r.URL.Path, "/by-key/")
+		w.WriteHeader(404)
+	}, rule)
+	for _, status := range []string{"201", "402", "429", "500"} {
+		gw.post("/pay", "order-"+status, "", "Status", status)
+	}
+
+	gw.startProber()
+	if got, want := [2]string{nodetest.Receive(t, asked), nodetest.Receive(t, asked)}, [2]string{"order-500", "order-201"}; got != want {
+		t.Errorf("the service was asked about %q, want the uncertain key and then the committed one: %q", got, want)
+	}
 }

@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strconv"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/onced/onced/client"
@@ -74,6 +77,7 @@ func TestMiddleware_CommitsAFullResponseWhileHandlerRuns(t *testing.T) {
 	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 		rc := http.NewResponseController(w)
 		w.Header().Set("Content-Length", "4")
+		w.Header().Set(http.TrailerPrefix+"X-Unsent", "1")
 		fmt.Fprint(w, "paid")
 		err := errors.Join(rc.SetWriteDeadline(time.Now().Add(time.Hour)), rc.Flush())
 		w.Header().Set("X-Late", "1")
@@ -87,12 +91,163 @@ func TestMiddleware_CommitsAFullResponseWhileHandlerRuns(t *testing.T) {
 	gw.httpClient.Timeout = nodetest.WaitLimit
 	first := gw.assertStatusAndCode(gw.post("/", "order-0001", ""), 200, "")
 	gw.assertKeyStatus(t, "order-0001", "committed")
+	if recorded := string(gw.getRecord(t, "order-0001").Response); strings.Contains(recorded, "X-Unsent") {
+		t.Errorf("recorded response = %s, want no trailer from a handler that may still change it", recorded)
+	}
 	close(answered)
 	if err := nodetest.Receive(t, after); err != nil {
 		t.Error(err)
 	}
 	nodetest.Receive(t, gw.events)
 	gw.assertReplayed(first, gw.post("/", "order-0001", ""))
+}
+
+// postAndRecover calls h as a server does, and returns the value that it panics with.
+func postAndRecover(h http.Handler, key string) (panicValue any) {
+	defer func() { panicValue = recover() }()
+	r := httptest.NewRequest("POST", "/pay", nil)
+	r.Header.Set("Idempotency-Key", key)
+	h.ServeHTTP(httptest.NewRecorder(), r)
+	return nil
+}
+
+// A handler that has begun its response has started, whatever its panic says.
+func TestMiddleware_PanicAfterTheStatusIsPassedOnAndReleasesNothing(t *testing.T) {
+	t.Parallel()
+	gw, _ := startCluster(t).upgradeAndNewGatewayWithLog(t)
+	for key, c := range map[string]struct {
+		flushes    bool
+		panicValue any
+		want       string
+	}{
+		"flushed-and-returned": {true, nil, "committed"},
+		"flushed-and-panicked": {true, client.NotStarted(io.EOF), "committed"},
+		"begun-and-panicked":   {false, client.NotStarted(io.EOF), "uncertain"},
+	} {
+		h := gw.guard.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(204)
+			if c.flushes {
+				w.(http.Flusher).Flush()
+			}
+			if c.panicValue != nil {
+				panic(c.panicValue)
+			}
+		}))
+
+		if got := postAndRecover(h, key); got != c.panicValue {
+			t.Errorf("%s: the server recovered %v, want %v", key, got, c.panicValue)
+		}
+		gw.assertKeyStatus(t, key, c.want)
+	}
+}
+
+func TestProxy_PanicMakesTheKeyUncertain(t *testing.T) {
+	t.Parallel()
+	gw, _ := startCluster(t).upgradeAndNewGatewayWithLog(t)
+	proxy := gw.guard.ProxyToHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, "half")
+		panic(http.ErrAbortHandler)
+	}))
+
+	if got := postAndRecover(proxy, "order-0001"); got != http.ErrAbortHandler {
+		t.Errorf("the server recovered %v, want %v", got, http.ErrAbortHandler)
+	}
+	gw.assertKeyStatus(t, "order-0001", "uncertain")
+}
+
+func TestMiddleware_ContextEndsWhenTheClaimIsLost(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var attempt client.Attempt
+		var cause error
+		g := newGuardWithBlockingCluster(t, gateway.Rule{}, false, func(_ http.ResponseWriter, r *http.Request) {
+			attempt, _ = gateway.AttemptOf(r.Context())
+			select {
+			case <-r.Context().Done():
+			case <-time.After(time.Hour):
+			}
+			cause = context.Cause(r.Context())
+		}, func(*http.Request) bool { return false })
+		g.startPost("order-0001", "{}")
+
+		if _, err := g.Client().Release(t.Context(), client.ReleaseRequest{Key: attempt.Key, Token: attempt.Token}); err != nil {
+			t.Fatal("releasing the running attempt:", err)
+		}
+		g.callers.Wait()
+
+		if !errors.Is(cause, client.ErrLeaseLost) {
+			t.Errorf("cause of the handler's context = %v, want %v", cause, client.ErrLeaseLost)
+		}
+	})
+}
+
+func TestFlushedResponseOfAFinishedHandlerWaitsForItsCommit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var shop countingService
+		g := newGuardWithBlockingCluster(t, gateway.Rule{}, false, shop.echoBody,
+			func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/commit") })
+
+		w := g.startPost("order-0001", "paid")
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if w.Body.Len() > 0 {
+			t.Errorf("response before the commit = %q, want nothing", w.Body)
+		}
+
+		close(g.resume)
+		g.callers.Wait()
+		if w.Body.String() != "paid" {
+			t.Errorf("response after the commit = %q, want paid", w.Body)
+		}
+	})
+}
+
+// An outer handler that repeats the request must find the caller's key in it, and not the effect id.
+func TestHandlerGetsABufferedCopyOfTheRequest(t *testing.T) {
+	t.Parallel()
+	gw, _ := startCluster(t).upgradeAndNewGatewayWithLog(t, gateway.Rule{Path: "/pay", RedriveFor: time.Hour})
+	show := func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		fmt.Fprintf(w, "%s, length %d, encoding %v, expect %v", body, r.ContentLength, r.TransferEncoding, r.Header["Expect"])
+	}
+	showAndEdit := func(w http.ResponseWriter, r *http.Request) {
+		show(w, r)
+		r.Header["Authorization"][0] = "redacted"
+	}
+
+	for key, h := range map[string]http.Handler{
+		"to-the-middleware": gw.guard.Middleware(http.HandlerFunc(showAndEdit)),
+		"to-the-proxy":      gw.guard.ProxyToHandler(http.HandlerFunc(show)),
+	} {
+		sent := http.Header{"Idempotency-Key": {key}, "Authorization": {"Bearer alice"}, "Expect": {"100-continue"}}
+		w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/pay", strings.NewReader("order"))
+		r.Header, r.ContentLength, r.TransferEncoding = sent.Clone(), -1, []string{"chunked"}
+		h.ServeHTTP(w, r)
+
+		if got, want := w.Body.String(), "order, length 5, encoding [], expect []"; got != want {
+			t.Errorf("%s: the handler got %q, want %q", key, got, want)
+		}
+		if fmt.Sprint(r.Header) != fmt.Sprint(sent) {
+			t.Errorf("%s: the caller's headers after the run = %v, want %v", key, r.Header, sent)
+		}
+	}
+}
+
+func TestMiddleware_InvalidActionLeavesTheKeyUncertain(t *testing.T) {
+	t.Parallel()
+	for _, action := range []gateway.Action{0, gateway.Uncertain + 1} {
+		gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
+			gateway.SetAction(r.Context(), action)
+			w.WriteHeader(429)
+		}, gateway.Rule{})
+
+		resp := gw.assertStatusAndCode(gw.post("/pay", "order-0001", ""), 429, "")
+		if got := resp.header.Get("Onced-Outcome"); got != "uncertain" {
+			t.Errorf("%v: Onced-Outcome = %q, want uncertain", action, got)
+		}
+		gw.assertKeyStatus(t, "order-0001", "uncertain")
+	}
 }
 
 func TestMiddleware_SetActionOrPanicValueDecidesTheOutcome(t *testing.T) {
