@@ -216,6 +216,14 @@ func TestRedriveIsRefusedAfterARestoreOrInAHeldNamespace(t *testing.T) {
 	tm.mustRefuse(idem.CodeHeld, redrivableReserveCmd("b"))
 	tm.mustApply(openNamespaceCmd("default"))
 	tm.mustApply(redrivableReserveCmd("b"))
+
+	// A key that is newer than the hold is granted, but not redriven.
+	tm = newTestMachine(t)
+	tm.mustApply(holdNamespaceCmd("default"))
+	newer := redrivableReserveCmd("a")
+	newer.KeyBornUs = int64(tm.advanceClock(2 * maxBirthLead).now)
+	tm.mustApply(newer)
+	tm.advanceClock(time.Minute).mustRefuse(idem.CodeHeld, redrivableReserveCmd("b"))
 }
 
 // A key that counts as redrivable is left to its retries, and not to an operator.

@@ -286,3 +286,14 @@ func TestUnboundReleaseLetsAnotherRequestUseTheKey(t *testing.T) {
 	}
 	tm.mustRefuse("idempotency_key_conflict", reserveCmd(key1, "d"))
 }
+
+func TestCommitAndFailReportTheirOwnVerdict(t *testing.T) {
+	t.Parallel()
+	for op, want := range map[fsmpb.Op]Outcome{fsmpb.Op_OP_COMMIT: OutcomeCommitted, fsmpb.Op_OP_FAIL: OutcomeFailed} {
+		tm := newTestMachine(t)
+		c := cmdWithFencingToken(op, key1, tm.mustApply(reserveCmd(key1, "a")).Record.Token)
+		if first, repeat := tm.mustApply(c).Outcome, tm.mustApply(c).Outcome; first != want || repeat != want {
+			t.Errorf("%v and its repeat: outcomes = %v and %v, want %v", op, first, repeat, want)
+		}
+	}
+}
