@@ -1,0 +1,153 @@
+package fsm_test
+
+import (
+	"bufio"
+	"cmp"
+	"compress/gzip"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/onced/onced/fsm"
+)
+
+// Nodes of two versions apply the same log, so no rule of a released level may change, not even by a
+// microsecond. test/compat/rules.sh has a release write these fixtures. Each has many logs, in
+// lines whose fields are separated by tabs:
+//
+//	log      its name
+//	entry    the entry in hex                the state hash after it    each command's result
+//	restore  its time, and whether it holds  the state hash after it
+func TestRulesDecideAsInTheRelease(t *testing.T) {
+	t.Parallel()
+	fixtures, _ := filepath.Glob("testdata/rules_*.log.gz")
+	if len(fixtures) == 0 {
+		t.Fatal("testdata has no fixture of a release's rules")
+	}
+	for _, path := range fixtures {
+		t.Run(filepath.Base(path), func(t *testing.T) { replayFixture(t, path) })
+	}
+}
+
+// A log that reaches one of these limits would be too large for a fixture.
+func TestLimitsThatEntriesDependOnStayAsReleased(t *testing.T) {
+	for name, limit := range map[string]struct{ got, want int }{
+		"MaxSweep":                {fsm.MaxSweep, 10_000},
+		"MaxCredentials":          {fsm.MaxCredentials, 10_000},
+		"MaxCredentialNamespaces": {fsm.MaxCredentialNamespaces, 100},
+		"AuditKept":               {fsm.AuditKept, 10_000},
+		"AuditKeptPeople":         {fsm.AuditKeptPeople, 100_000},
+	} {
+		if limit.got != limit.want {
+			t.Errorf("%s = %d, want %d: another limit needs a new feature level", name, limit.got, limit.want)
+		}
+	}
+}
+
+func replayFixture(t *testing.T, path string) {
+	file, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	text, err := gzip.NewReader(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var log *replayedLog
+	lines := bufio.NewScanner(text)
+	lines.Buffer(nil, 1<<20)
+	for lines.Scan() {
+		switch fields := strings.Split(lines.Text(), "\t"); fields[0] {
+		case "log":
+			log = &replayedLog{t: t, name: fields[1], m: fsm.New(fsm.NewMemory())}
+		case "entry":
+			log.checkEntry(fields[1], fields[2], fields[3:])
+		case "restore":
+			log.checkRestore(fields[1], fields[2])
+		default:
+			t.Fatalf("a line begins with %q, want log, entry or restore", fields[0])
+		}
+	}
+	if err := lines.Err(); err != nil || log == nil {
+		t.Fatalf("reading the fixture: error %v, want none and at least one log", err)
+	}
+}
+
+// replayedLog is one log of a fixture, as far as this version has applied it.
+type replayedLog struct {
+	t    *testing.T
+	name string
+	m    *fsm.Machine
+}
+
+func (l *replayedLog) checkEntry(inHex, wantHash string, wantResults []string) {
+	encoded, err := hex.DecodeString(inHex)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	entry, err := fsm.DecodeEntry(encoded)
+	if err != nil {
+		l.reportDifference("decoding the next entry: %v", err)
+	}
+
+	for i, res := range l.m.Apply(l.m.Index()+1, entry) {
+		if got := summarizeResult(l.t, res); got != wantResults[i] {
+			l.reportDifference("command %d: result = %s, want %s\ncommand: %v\nresult: %v",
+				i+1, got, wantResults[i], entry.Commands[i], res.Proto())
+		}
+	}
+	if got := formatStateHash(l.m); got != wantHash {
+		l.reportDifference("state hash = %s, want %s, although the results agree\nentry: %v", got, wantHash, entry)
+	}
+}
+
+func (l *replayedLog) checkRestore(arguments, wantHash string) {
+	var now fsm.Time
+	var hold bool
+	if _, err := fmt.Sscan(arguments, &now, &hold); err != nil {
+		l.t.Fatal(err)
+	}
+
+	l.m.FenceRestore(now, restoredClusterID, hold)
+	if got := formatStateHash(l.m); got != wantHash {
+		l.reportDifference("the restore after it: state hash = %s, want %s", got, wantHash)
+	}
+}
+
+func (l *replayedLog) reportDifference(format string, args ...any) {
+	l.t.Helper()
+	l.t.Fatalf("the release decides differently, and a new rule needs a new feature level\nlog: %s\nentry %d at level %d: %s",
+		l.name, l.m.Index(), l.m.Level(), fmt.Sprintf(format, args...))
+}
+
+const restoredClusterID = "restored"
+
+func formatStateHash(m *fsm.Machine) string { return fmt.Sprintf("%016x", m.StateHash()) }
+
+// summarizeResult returns the refusal or outcome of res, and a checksum of all its fields except the
+// sentences for people. That includes the record's Size, which decides quotas but is in no state hash.
+func summarizeResult(t *testing.T, res fsm.Result) string {
+	p := res.Proto()
+	p.Detail = ""
+	for _, key := range p.Unsettled {
+		key.Detail = ""
+	}
+
+	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(p)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if res.Record != nil {
+		b = binary.AppendVarint(b, fsm.Size(res.Record))
+	}
+	return fmt.Sprintf("%s/%08x", cmp.Or(p.Code, p.Outcome.String()), crc32.ChecksumIEEE(b))
+}
