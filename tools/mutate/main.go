@@ -41,7 +41,7 @@ func main() {
 	flag.Uint64Var(&p.seed, "seed", 1, "the seed of the draw")
 	flag.StringVar(&p.testFolders, "tests", "", "run the tests in these `folders`, as ./fsm,./cluster (default: the mutant's own)")
 	flag.StringVar(&p.testPattern, "run", ".", "only the top-level tests that match this `pattern`")
-	flag.DurationVar(&p.budget, "budget", time.Minute, "a mutant survives once it has passed this much test time in a package")
+	flag.DurationVar(&p.budget, "budget", time.Hour, "a mutant survives once it has passed this much test time in a package")
 	flag.IntVar(&p.parallel, "parallel", runtime.GOMAXPROCS(0), "test processes at once")
 	flag.StringVar(&p.resultsFile, "results", "", "keep the results in this `file`, and skip the mutants that it lists as caught")
 	flag.Usage = func() {
