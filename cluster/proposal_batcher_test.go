@@ -224,3 +224,46 @@ func TestAnEntryThatAHaltedLeaderDidNotApplyIsIndeterminate(t *testing.T) {
 		}
 	})
 }
+
+func TestEachProposalOfABatchGetsItsOwnResults(t *testing.T) {
+	t.Parallel()
+	var batch []*proposal
+	for i, size := range []int{2, 0, 1, 3} {
+		batch = append(batch, newProposal(t.Context(), reserveCmdsForKeyRange(10*i, 10*i+size)))
+	}
+	d := &fsm.Decision{}
+	for _, c := range commandsOfBatch(batch) {
+		d.Results = append(d.Results, fsm.Result{Detail: c.Key})
+	}
+
+	deliverBatchOutcome(batch, proposalOutcome{fate: committed, decision: d})
+	for i, p := range batch {
+		if !slices.EqualFunc(p.cmds, p.out.decision.Results, func(c *fsm.Command, r fsm.Result) bool { return c.Key == r.Detail }) {
+			t.Errorf("proposal %d got %+v, want the results of %v", i, p.out.decision.Results, p.cmds)
+		}
+	}
+}
+
+func TestACallThatTimesOutIsRejectedOnlyIfNoBatchHasTakenIt(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		n := startTestCluster(t, 1, "", nil).nodes[0]
+		mustPropose(t, n, reserveCmd("first-key"))
+		interceptEntriesWithKey(n, "taken-key", func(_ int, batch []*proposal) proposalOutcome {
+			time.Sleep(time.Second)
+			return n.commitBatch(t.Context(), batch)
+		})
+		fateAfterTimeout := func(key string) proposalCommitStatus {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			defer cancel()
+			return n.proposeOnce(ctx, []*fsm.Command{reserveCmd(key)}).fate
+		}
+
+		if taken, queued := fateAfterTimeout("taken-key"), fateAfterTimeout("queued-key"); taken != indeterminate || queued != rejected {
+			t.Errorf("fates of a taken and a queued call = %d and %d, want indeterminate and rejected", taken, queued)
+		}
+		if r, _ := mustPropose(t, n, reserveCmd("queued-key")); r.Outcome != fsm.OutcomeReserved {
+			t.Errorf("retry of the rejected call: %v %s, want reserved", r.Outcome, r.Code)
+		}
+	})
+}
