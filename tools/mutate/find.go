@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"hash/crc32"
 	"os"
 	"regexp"
 	"slices"
@@ -23,7 +24,7 @@ type mutant struct {
 
 type sourceFile struct {
 	name, packageName string
-	text              string
+	text, checksum    string
 	positions         *token.File
 	mutants           []mutant
 }
@@ -43,6 +44,7 @@ func findMutants(name string) ([]mutant, error) {
 	}
 
 	f := &sourceFile{name: name, packageName: tree.Name.Name, text: string(text), positions: set.File(tree.Pos())}
+	f.checksum = fmt.Sprintf("crc%08x", crc32.ChecksumIEEE(text))
 	ast.Inspect(tree, f.visit)
 	slices.SortStableFunc(f.mutants, func(a, b mutant) int { return a.from - b.from })
 	return f.mutants, nil

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"go/build"
 	"io"
 	"math/rand/v2"
 	"os"
@@ -75,6 +76,10 @@ func (p plan) run(ctx context.Context, report, progress io.Writer) error {
 		return err
 	}
 
+	if slices.ContainsFunc(mutants, func(m mutant) bool { return results.of(m).caught() }) {
+		fmt.Fprintf(progress, "the mutants that %s lists as caught are not run again\n", p.resultsFile)
+	}
+
 	work, err := os.MkdirTemp("", "mutate")
 	if err != nil {
 		return err
@@ -100,24 +105,46 @@ func (p plan) run(ctx context.Context, report, progress io.Writer) error {
 	}
 
 	results.print(report, mutants)
+	if !slices.ContainsFunc(mutants, func(m mutant) bool { return results.of(m).verdict != unreached }) {
+		return errors.New("no mutant was tested: the tests fail, are skipped, or do not run these files")
+	}
 	return nil
 }
 
-// chooseMutants leaves out test files, so that a pattern such as fsm/*.go works.
-func (p plan) chooseMutants() ([]mutant, error) {
-	var names []string
+// sourceNames returns each file once, relative to the working directory. It leaves out tests and files
+// that need a build tag, so that a pattern such as fsm/*.go works.
+func (p plan) sourceNames() (names []string, err error) {
+	here, err := os.Getwd()
+	if err != nil {
+		return nil, err
+	}
 	for _, name := range p.files {
 		if !strings.HasSuffix(name, ".go") {
 			return nil, fmt.Errorf("%s is not a Go file: give the flags first, and then files such as fsm/*.go", name)
 		}
-		if !strings.HasSuffix(name, "_test.go") {
+		if relative, err := filepath.Rel(here, name); err == nil {
+			name = relative
+		}
+		compiled, err := build.Default.MatchFile(filepath.Split(name))
+		if err != nil {
+			return nil, err
+		}
+		if compiled && !strings.HasSuffix(name, "_test.go") {
 			names = append(names, filepath.Clean(name))
 		}
 	}
 	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+func (p plan) chooseMutants() ([]mutant, error) {
+	names, err := p.sourceNames()
+	if err != nil {
+		return nil, err
+	}
 
 	var mutants []mutant
-	for _, name := range slices.Compact(names) {
+	for _, name := range names {
 		found, err := findMutants(name)
 		if err != nil {
 			return nil, err
@@ -125,7 +152,7 @@ func (p plan) chooseMutants() ([]mutant, error) {
 		mutants = append(mutants, found...)
 	}
 	if len(mutants) == 0 {
-		return nil, errors.New("these files have no mutants")
+		return nil, errors.New("these files have no mutants, are tests, or need a build tag")
 	}
 
 	var chosen []mutant

@@ -37,7 +37,7 @@ func TestOnlyAFailureThatTheMutantCausesIsACatch(t *testing.T) {
 	}
 
 	want := sampleFile + ":6:57\tdrop-and\t!blocked\tunreached\n" +
-		sampleFile + ":17:22\tdelete\t*n++\tsurvived\n" +
+		sampleFile + ":17:22\tdelete\t*n++\tsurvived\tfailed only once: TestFailsOnce\n" +
 		"testdata/sample: 5 of 7 caught (2 by a panic, 1 by a timeout), 1 survived, 1 unreached\n"
 	if report.String() != want {
 		t.Errorf("the report after two runs:\n%s\nwant:\n%s", &report, want)
@@ -73,5 +73,38 @@ func TestAnotherFileIsNotOverwrittenWithResults(t *testing.T) {
 	err := p.run(t.Context(), io.Discard, io.Discard)
 	if text, _ := os.ReadFile(p.resultsFile); err == nil || string(text) != "package fsm\n" {
 		t.Errorf("a source file as -results: error = %v, text = %q, want it refused and unchanged", err, text)
+	}
+}
+
+func TestARunInWhichNoTestPassesFails(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	p := samplePlan(t)
+	p.testPattern = "AlwaysFails"
+	if err := p.run(t.Context(), io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), "no mutant was tested") {
+		t.Errorf("a run with one broken test: error = %v, want that no mutant was tested", err)
+	}
+}
+
+func TestACatchDoesNotCountForAChangedFile(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "count.go")
+	mutantOf := func(function string) mutant {
+		if err := os.WriteFile(name, []byte("package p\nfunc "+function+"(n *int) {\n*n++ }"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		mutants, err := findMutants(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return mutants[0]
+	}
+
+	results := &resultTable{byName: map[string]result{}}
+	if err := results.record(mutantOf("tested"), result{verdict: failed}); err != nil {
+		t.Fatal(err)
+	}
+	if same, changed := results.of(mutantOf("tested")), results.of(mutantOf("untested")); !same.caught() || changed.caught() {
+		t.Errorf("results for the same and for a changed file = %q and %q, want only the first caught", same, changed)
 	}
 }

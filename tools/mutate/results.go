@@ -25,7 +25,7 @@ const (
 
 type result struct {
 	verdict verdict
-	detail  string // the test that caught the mutant, if known, or what a survivor has not met
+	detail  string // the test that caught the mutant, if known, or why a survivor deserves another run
 }
 
 func (r result) caught() bool {
@@ -34,7 +34,7 @@ func (r result) caught() bool {
 
 func (r result) String() string { return strings.TrimSpace(string(r.verdict) + "\t" + r.detail) }
 
-// resultTable has the results by the mutants' names. Its file has a line for each: place, kind, code, verdict and detail.
+// resultTable has the results by resultName. Its file has a line for each: the source's checksum, place, kind, code, verdict and detail.
 type resultTable struct {
 	file   string // optional
 	mu     sync.Mutex
@@ -53,24 +53,27 @@ func openResults(file string) (*resultTable, error) {
 		if line = strings.TrimSpace(line); line == "" {
 			continue
 		}
-		var fields [5]string
+		var fields [6]string
 		copy(fields[:], strings.SplitN(line, "\t", len(fields)))
-		r := result{verdict(fields[3]), fields[4]}
+		r := result{verdict(fields[4]), fields[5]}
 		if !r.caught() && r.verdict != survived && r.verdict != unreached {
 			return nil, fmt.Errorf("%s:%d is not the result of a mutant: give -results another file", file, i+1)
 		}
-		t.set(strings.Join(fields[:3], "\t"), r)
+		t.set(strings.Join(fields[:4], "\t"), r)
 	}
 	return t, t.save()
 }
 
-func (t *resultTable) of(m mutant) result { return t.byName[m.name] }
+// resultName changes with the source file, so that no result outlives the code that it is about.
+func resultName(m mutant) string { return m.file.checksum + "\t" + m.name }
+
+func (t *resultTable) of(m mutant) result { return t.byName[resultName(m)] }
 
 // record may be called from several goroutines.
 func (t *resultTable) record(m mutant, r result) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.set(m.name, r)
+	t.set(resultName(m), r)
 	return t.save()
 }
 

@@ -90,6 +90,7 @@ func (s suite) testMutant(ctx context.Context, id string, tests []tracedTest) (r
 		return result{verdict: unreached}, nil
 	}
 
+	survivor := result{verdict: survived}
 	var spent time.Duration
 	for size := firstBatch; len(left) > 0; size *= 3 {
 		if spent >= s.budget {
@@ -104,13 +105,14 @@ func (s suite) testMutant(ctx context.Context, id string, tests []tracedTest) (r
 
 		r, err := s.runWithMutant(ctx, id, batch, usual)
 		if err == nil && r.caught() {
+			survivor.detail = "failed only once: " + cmp.Or(r.detail, string(r.verdict))
 			r, err = s.confirm(ctx, id, batch, r.detail)
 		}
 		if err != nil || r.caught() {
 			return r, err
 		}
 	}
-	return result{verdict: survived}, nil
+	return survivor, nil
 }
 
 // confirm keeps a flaky test or a busy machine from counting as a catch. The test that has

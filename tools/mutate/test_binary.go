@@ -33,6 +33,7 @@ func (s suite) compile(ctx context.Context, overlay string) ([]string, error) {
 	_ = os.Remove(s.binary()) // go test writes none for a package without tests
 	build := exec.CommandContext(ctx, "go", "test", "-vet=off", "-overlay", overlay, "-c", "-o", s.binary())
 	build.Dir = s.folder
+	build.Env = append(build.Environ(), "GOTMPDIR="+s.work)
 	if out, err := build.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("compile the tests: %w\n%s", err, out)
 	}
