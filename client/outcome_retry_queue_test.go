@@ -97,6 +97,23 @@ func TestAfterARestoreQueuedCommitsAreSentButFailuresOnlyLogged(t *testing.T) {
 	})
 }
 
+func TestTheQueueGoesOnAfterAFailureFromBeforeARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutageFixture(t)
+		o.runCallsThatEndInOutage(t, "paid", errDeclined, errDeclined)
+		o.mu.Lock()
+		o.machine.FenceRestore(o.currentMoment().Time, "restored", false)
+		o.mu.Unlock()
+
+		o.endOutageAndFlush(t)
+		for _, key := range []string{"order-0000", "order-0001"} {
+			if !strings.Contains(o.logged.String(), "key="+key+" verdict=failed") {
+				t.Errorf("the failure of %s is not in the log: %s", key, &o.logged)
+			}
+		}
+	})
+}
+
 func TestQueuedFailureWaitsUntilAReadHasRuledOutARestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
