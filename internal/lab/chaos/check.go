@@ -23,24 +23,34 @@ type Findings struct {
 
 	// The keys whose calls no order explains, for the picture.
 	Unexplained [][]*Op
+
+	violationsByFormat map[string]int
 }
 
 // longTTLMs is the ttl, in milliseconds, from which on no outcome expires within a
 // run.
 const longTTLMs = 3600_000
 
+// maxReasonsOfOneKind keeps a frequent violation from hiding the others.
+const maxReasonsOfOneKind = 8
+
 func (f *Findings) addViolation(count *int, format string, args ...any) {
 	if count != nil {
 		*count++
 	}
-	switch n := len(f.Reasons); {
-	case n < 40:
+	if f.violationsByFormat == nil {
+		f.violationsByFormat = map[string]int{}
+	}
+	f.violationsByFormat[format]++
+
+	switch n := f.violationsByFormat[format]; {
+	case n <= maxReasonsOfOneKind:
 		s := fmt.Sprintf(format, args...)
 		if len(s) > 600 {
 			s = s[:600] + "..."
 		}
 		f.Reasons = append(f.Reasons, s)
-	case n == 40:
+	case n == maxReasonsOfOneKind+1:
 		f.Reasons = append(f.Reasons, "and more")
 	}
 }

@@ -407,3 +407,15 @@ func TestCheckRejectsStoredViolations(t *testing.T) {
 		}
 	}
 }
+
+func TestAFrequentViolationHidesNoOther(t *testing.T) {
+	t.Parallel()
+	var f Findings
+	for i := range 100 {
+		f.addViolation(nil, "call %d fits nowhere", i)
+	}
+	f.addViolation(&f.DoubleGrants, "granted twice")
+	if last := f.Reasons[len(f.Reasons)-1]; last != "granted twice" || len(f.Reasons) > 20 {
+		t.Errorf("reasons = %q, want a few of the first kind, and the double grant", f.Reasons)
+	}
+}

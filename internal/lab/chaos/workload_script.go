@@ -30,6 +30,7 @@ type callScript struct {
 	seed uint64
 	rng  *rand.Rand
 	send func(*Op) // returns when the call is decided, or the load has ended
+	wait func(time.Duration)
 }
 
 // playRound takes new keys to each of their ends, and returns the one that it has committed.
@@ -44,7 +45,7 @@ func (s *callScript) playRound() (committed string) {
 	s.reserve(committed)
 
 	failed := s.newKey()
-	s.sendWithToken(Fail, failed, s.reserve(failed))
+	s.sendWithToken(Fail, failed, s.holdBeyondFirstLease(failed))
 
 	resolved := s.newKey()
 	holder = s.reserve(resolved)
@@ -53,6 +54,16 @@ func (s *callScript) playRound() (committed string) {
 
 	s.send(s.newOp(Cancel, s.newKey()))
 	return committed
+}
+
+// holdBeyondFirstLease extends a short lease in time, and sends a duplicate once only the extension holds the key.
+func (s *callScript) holdBeyondFirstLease(key string) (token string) {
+	const firstLease = 100 * time.Millisecond
+	token = s.reserveFor(key, firstLease)
+	s.sendWithToken(Extend, key, token)
+	s.wait(firstLease)
+	s.reserve(key)
+	return token
 }
 
 // sendWrongTokens makes each fenced call with the former holder's fencing token, and one of them
@@ -73,9 +84,11 @@ func (s *callScript) newOp(kind, key string) *Op {
 }
 
 // reserve makes a new attempt. The fencing token is empty unless the key was granted.
-func (s *callScript) reserve(key string) (token string) {
+func (s *callScript) reserve(key string) (token string) { return s.reserveFor(key, 0) }
+
+func (s *callScript) reserveFor(key string, lease time.Duration) (token string) {
 	o := s.newOp(Reserve, key)
-	o.Request, o.AttemptID = "script|", newAttemptID(s.rng)
+	o.Request, o.AttemptID, o.Lease = "script|", newAttemptID(s.rng), lease.Milliseconds()
 	s.send(o)
 	if !o.wasGranted() {
 		return ""
@@ -103,6 +116,7 @@ func (s *callScript) sendWithToken(kind, key, token string) {
 // once, at one node after the other: a follower has often not applied it by then.
 func (lg *loadGenerator) runScript(ctx context.Context, workload string) {
 	s := &callScript{ns: lastingNS, seed: lg.seed, rng: rand.New(rand.NewPCG(lg.seed, 1<<46))}
+	s.wait = func(d time.Duration) { _ = sleepCtx(ctx, d) }
 	reads := 0
 	s.send = func(o *Op) {
 		if ctx.Err() != nil {

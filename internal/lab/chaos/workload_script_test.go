@@ -21,6 +21,7 @@ func scriptHistory(t *testing.T, apply func(*fsmDriver, *Op) *Answer) (ops []*Op
 		o.Call, o.Return = int64(2*o.ID), int64(2*o.ID+1)
 		o.Answer = apply(d, o)
 	}}
+	s.wait = func(pause time.Duration) { d.now = d.now.Add(pause + time.Millisecond) }
 
 	key := s.playRound()
 	for _, node = range []string{"n1", "n2"} {
@@ -48,5 +49,26 @@ func TestOneRoundOfTheScriptExposesEachCallThatIgnoresItsFencingToken(t *testing
 		if want := careless == "no call"; f.Linearizable != want {
 			t.Errorf("%s ignores its fencing token: linearizable = %t, want %t: %q", careless, f.Linearizable, want, f.Reasons)
 		}
+	}
+}
+
+func TestOneRoundOfTheScriptExposesAnExtendThatKeepsTheOldLease(t *testing.T) {
+	t.Parallel()
+	ops := scriptHistory(t, func(d *fsmDriver, o *Op) *Answer {
+		if o.Kind != Extend {
+			return d.applyOp(o)
+		}
+		applied := *o
+		applied.Lease = 1
+		a := d.applyOp(&applied)
+		if a.Says == "extended" {
+			a.Left = policyOf(o.NS).Lease
+		}
+		return a
+	})
+
+	var f Findings
+	if f.checkNoLeaseEndedEarly(groupOpsByKey(ops)); len(f.Reasons) == 0 {
+		t.Error("an extend reported a lease that it did not grant, and no lease was seen to end early")
 	}
 }
