@@ -157,3 +157,26 @@ func TestTheVoteFileIsOpenedWithFsyncEnabled(t *testing.T) {
 		t.Error("raft.db is opened with NoSync, so a power cut can lose a vote")
 	}
 }
+
+func TestAVoteKeepsItsCandidateOnlyWithinItsTerm(t *testing.T) {
+	t.Parallel()
+	s, err := openStableStore(filepath.Join(t.TempDir(), VoteFile), diskWatchdog{onDamage: func(error) {}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.file.Close()
+	if err := errors.Join(s.SetUint64([]byte("LastVoteTerm"), 2), s.Set([]byte("LastVoteCand"), []byte("n2"))); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, step := range []struct {
+		key  string
+		term uint64
+		want string
+	}{{"LastVoteTerm", 2, "n2"}, {keyTerm, 3, "n2"}, {"LastVoteTerm", 3, ""}} {
+		err := s.SetUint64([]byte(step.key), step.term)
+		if got, _ := s.Get([]byte("LastVoteCand")); err != nil || string(got) != step.want {
+			t.Errorf("after %s = %d: candidate = %q, error = %v, want %q", step.key, step.term, got, err, step.want)
+		}
+	}
+}
