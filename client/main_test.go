@@ -9,6 +9,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	nodetest.CollectGarbageLessOften()
 	nodetest.LengthenTimeouts()
 	nodetest.SetParallelism(4)
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger))

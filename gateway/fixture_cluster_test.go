@@ -24,6 +24,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	nodetest.CollectGarbageLessOften()
 	nodetest.LengthenTimeouts()
 	nodetest.SetParallelism(8)
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(nodetest.HTTPLinger))

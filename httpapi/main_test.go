@@ -14,6 +14,7 @@ import (
 // TestMain checks what no single test can see: goroutines that are still running, and responses in
 // openapi.yaml that no test has received.
 func TestMain(m *testing.M) {
+	nodetest.CollectGarbageLessOften()
 	nodetest.LengthenTimeouts()
 	flag.Parse()
 	code := m.Run()

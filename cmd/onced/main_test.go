@@ -14,6 +14,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	nodetest.CollectGarbageLessOften()
 	nodetest.LengthenTimeouts()
 	nodetest.SetParallelism(6)
 	testscript.Main(m, map[string]func(){"onced": main})

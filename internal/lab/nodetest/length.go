@@ -3,7 +3,10 @@ package nodetest
 import (
 	"flag"
 	"os"
+	"runtime/debug"
+	"slices"
 	"strconv"
+	"strings"
 )
 
 // isLongRun reads a variable, because a build tag here would have every test compiled twice.
@@ -33,5 +36,16 @@ func RaceShortOrLong[T any](underRaceDetector, short, long T) T {
 func SetParallelism(n int) {
 	if !isLongRun() {
 		_ = flag.Set("test.parallel", strconv.Itoa(n))
+	}
+}
+
+// CollectGarbageLessOften saves processor time in a package whose tests have a small heap, and in
+// the programs that they start. Call it in TestMain; GOGC has precedence.
+func CollectGarbageLessOften() {
+	const percent = 400
+	benchmarks := slices.ContainsFunc(os.Args, func(arg string) bool { return strings.HasPrefix(arg, "-test.bench") })
+	if os.Getenv("GOGC") == "" && !RaceDetector && !isLongRun() && !benchmarks {
+		debug.SetGCPercent(percent)
+		_ = os.Setenv("GOGC", strconv.Itoa(percent))
 	}
 }
