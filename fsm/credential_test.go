@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"crypto/sha256"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -139,6 +140,26 @@ func TestCredentialRotationLeavesAtMostTwoValidSecrets(t *testing.T) {
 	if p, err := c.Rotated(hashSecret("three"), later, later.Add(time.Hour)); err != nil || len(p.Secrets) != 2 ||
 		credentialHasSecretHash(p, hashSecret("one")) {
 		t.Errorf("rotation after the first secret has ended = %v, %v; want two secrets, without the first", p, err)
+	}
+}
+
+func TestRule_OnlyNewCredentialsAreRefusedAtTheLimit(t *testing.T) {
+	t.Parallel()
+	tm := newTestMachine(t)
+	for i := range MaxCredentials - 1 { // without commands, each of which would compare all secrets
+		name := "c" + strconv.Itoa(i)
+		tm.m.putCredential(newTestCredential(name, RoleRead, name, "orders"))
+	}
+	tm.mustApply(putCredentialCmd(newTestCredential("last", RoleRead, "one", "orders"), 0))
+	version := tm.m.Index()
+
+	res := tm.apply(putCredentialCmd(newTestCredential("beyond", RoleRead, "two", "orders"), 0))
+	if res.Code != idem.CodeCredentialConflict || len(tm.m.Credentials().List()) != MaxCredentials {
+		t.Errorf("a credential beyond the limit: code = %q with %d credentials, want %s with %d",
+			res.Code, len(tm.m.Credentials().List()), idem.CodeCredentialConflict, MaxCredentials)
+	}
+	if res := tm.apply(putCredentialCmd(newTestCredential("last", RoleRead, "three", "orders"), version)); !res.Changed {
+		t.Errorf("a new secret at the limit: result = %+v, want a change", res)
 	}
 }
 

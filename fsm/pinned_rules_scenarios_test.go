@@ -1,6 +1,7 @@
 package fsm_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -10,7 +11,9 @@ import (
 //
 //	COMMIT ttl_us:5    an entry with one command, in protobuf's text format
 //	RESERVE & CANCEL   an entry with two commands
-//	9 times CANCEL     nine commands, in which # counts from 0
+//	9 times CANCEL     nine commands, in which # counts from 0, and ##### does so with five digits
+//	large CANCEL       an entry that the fixture stores as this text, and that moves no clock
+//	slow               as the first step: only ONCED_LONG=1 replays this log
 //	at 10s             sets both clocks to so long after the start
 //	jump 10s           moves log time, but not lease time
 //	restore            a restore with a hold, or without one if "open" follows
@@ -18,10 +21,10 @@ import (
 // [a|b] makes one log with a and one with b. ~ makes three: a microsecond less, the exact time, and
 // a microsecond more. <10s> and <start+10s> become microseconds. Unless a command says otherwise, it
 // has the namespace "default", the attempt "a", and the key and fencing token of the latest claim.
-// The first key is "k".
+// The first key is "k". In the field redacted, "9 bytes" stands for a text of that length.
 var ruleScenarios = slices.Concat(
 	keyScenarios, redriveScenarios, fingerprintScenarios, expiryScenarios, holdScenarios,
-	quotaScenarios, namespaceScenarios, clusterScenarios,
+	quotaScenarios, namespaceScenarios, clusterScenarios, limitScenarios,
 )
 
 // putScenarioPolicy comes before each scenario. With its margin, the lease ends after 1001ms.
@@ -260,4 +263,25 @@ var clusterScenarios = []string{
 	`NODE_WISH wish:NODE_WISH_VOTER node{id:"n" [|peer_address:"n:1"]} join{[|` + secret1 + `] [|ends_at_us:1]}`,
 	invite + `[at 1s~|NODE_INFO node{id:"other" peer_address:"n:1"}];` + join,
 	`2 times NODE_DRAIN node{id:"n"} hold:true; [NODE_DRAIN node{id:"n"}|` + invite + `]`,
+}
+
+var limitScenarios = []string{
+	// The most that a sweep removes, and the audit entries that are kept of programs and of people.
+	`TICK; large 10001 times CANCEL key:"#"; at 20s; TICK; large SWEEP limit:10001`,
+	`slow; TICK; large 100001 times NAMESPACE_PUT policy{max_records:1#}`,
+
+	// Credentials, and the namespaces of one.
+	`slow; TICK; large 10001 times TOKEN_PUT grant{name:"c#" role:1 namespaces:"n" secrets{sha256:"111111111111111111111111111#####"}};
+		TOKEN_PUT grant{name:"c0" role:1 namespaces:"n" secrets{` + secret2 + `}} expected_version:3`,
+	`TOKEN_PUT grant{name:"a" role:1 ` + formatNamespaces(100) + `[|namespaces:"z"] secrets{` + secret1 + `}}`,
+
+	// A record that just fits into a frame of a snapshot, and one that does not.
+	`RESERVE; large COMMIT response_omitted:true redacted:"[16776686|16776687] bytes"; large REDACT`,
+}
+
+func formatNamespaces(count int) (fields string) {
+	for i := range count {
+		fields += fmt.Sprintf(`namespaces:"n%03d" `, i)
+	}
+	return fields
 }

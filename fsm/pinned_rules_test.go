@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // Nodes of two versions apply the same log, so no rule of a released level may change, not even by a
@@ -25,6 +26,9 @@ import (
 //	log      its name
 //	entry    the entry in hex                the state hash after it    each command's result
 //	restore  its time, and whether it holds  the state hash after it
+//	step     a step of a scenario            the state hash after it    a checksum of its results
+//
+// A step stands for an entry that is too large to store. It has the time of the entry before it.
 func TestRulesDecideAsInTheRelease(t *testing.T) {
 	t.Parallel()
 	fixtures, _ := filepath.Glob("testdata/rules_*.log.gz")
@@ -36,18 +40,11 @@ func TestRulesDecideAsInTheRelease(t *testing.T) {
 	}
 }
 
-// A log that reaches one of these limits would be too large for a fixture.
-func TestLimitsThatEntriesDependOnStayAsReleased(t *testing.T) {
-	for name, limit := range map[string]struct{ got, want int }{
-		"MaxSweep":                {fsm.MaxSweep, 10_000},
-		"MaxCredentials":          {fsm.MaxCredentials, 10_000},
-		"MaxCredentialNamespaces": {fsm.MaxCredentialNamespaces, 100},
-		"AuditKept":               {fsm.AuditKept, 10_000},
-		"AuditKeptPeople":         {fsm.AuditKeptPeople, 100_000},
-	} {
-		if limit.got != limit.want {
-			t.Errorf("%s = %d, want %d: another limit needs a new feature level", name, limit.got, limit.want)
-		}
+// Only the soak replays the slow logs, which reach these limits.
+func TestLimitsOfTheSlowLogsStayAsReleased(t *testing.T) {
+	if fsm.MaxCredentials != 10_000 || fsm.AuditKeptPeople != 100_000 {
+		t.Errorf("MaxCredentials = %d and AuditKeptPeople = %d, want 10000 and 100000: another limit needs a new feature level",
+			fsm.MaxCredentials, fsm.AuditKeptPeople)
 	}
 }
 
@@ -63,18 +60,29 @@ func replayFixture(t *testing.T, path string) {
 	}
 
 	var log *replayedLog
+	skipsLog := false
 	lines := bufio.NewScanner(text)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
-		switch fields := strings.Split(lines.Text(), "\t"); fields[0] {
+		fields := strings.Split(lines.Text(), "\t")
+		if fields[0] == "log" {
+			skipsLog = strings.HasPrefix(fields[1], "slow;") && nodetest.ShortOrLong(true, false)
+		}
+		if skipsLog {
+			continue
+		}
+
+		switch fields[0] {
 		case "log":
 			log = &replayedLog{t: t, name: fields[1], m: fsm.New(fsm.NewMemory())}
 		case "entry":
 			log.checkEntry(fields[1], fields[2], fields[3:])
 		case "restore":
 			log.checkRestore(fields[1], fields[2])
+		case "step":
+			log.checkStep(fields[1], fields[2], fields[3])
 		default:
-			t.Fatalf("a line begins with %q, want log, entry or restore", fields[0])
+			t.Fatalf("a line begins with %q, want log, entry, restore or step", fields[0])
 		}
 	}
 	if err := lines.Err(); err != nil || log == nil {
@@ -120,6 +128,15 @@ func (l *replayedLog) checkRestore(arguments, wantHash string) {
 	l.m.FenceRestore(now, restoredClusterID, hold)
 	if got := formatStateHash(l.m); got != wantHash {
 		l.reportDifference("the restore after it: state hash = %s, want %s", got, wantHash)
+	}
+}
+
+func (l *replayedLog) checkStep(step, wantHash, wantResults string) {
+	if got := applyLargeStep(l.t, l.m, step); got != wantResults {
+		l.reportDifference("checksum of the results = %s, want %s\nstep: %s", got, wantResults, step)
+	}
+	if got := formatStateHash(l.m); got != wantHash {
+		l.reportDifference("state hash = %s, want %s, although the results agree\nstep: %s", got, wantHash, step)
 	}
 }
 

@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"fmt"
+	"hash/crc32"
 	"os"
 	"regexp"
 	"slices"
@@ -122,8 +123,10 @@ type logWriter struct {
 // scenarioStart is the log time of the first step of each scenario, on a full minute.
 const scenarioStart fsm.Time = 1_800_000_000_000_000
 
+const firstKey = "k"
+
 func newLogWriter(t *testing.T, name string, level uint32) *logWriter {
-	w := &logWriter{t: t, m: fsm.New(fsm.NewMemory()), lines: []byte("log\t" + name + "\n"), key: "k"}
+	w := &logWriter{t: t, m: fsm.New(fsm.NewMemory()), lines: []byte("log\t" + name + "\n"), key: firstKey}
 	w.runStep(fmt.Sprintf("LEVEL level:%d & %s", level, putScenarioPolicy))
 	w.results = nil // only those of the steps are compared between levels
 	w.now.Time = scenarioStart
@@ -149,6 +152,17 @@ func (w *logWriter) applyEntry(e *fsm.Entry) []fsm.Result {
 	return results
 }
 
+// applyLargeStep returns one checksum of all results. It uses only what the machine knows, so that
+// the reader of the fixture builds the same entry.
+func applyLargeStep(t *testing.T, m *fsm.Machine, step string) string {
+	parser := &logWriter{t: t, m: m, now: m.Moment(), key: firstKey}
+	sum := crc32.NewIEEE()
+	for _, res := range m.Apply(m.Index()+1, parser.parseEntry(step)) {
+		fmt.Fprintln(sum, summarizeResult(t, res))
+	}
+	return fmt.Sprintf("%08x", sum.Sum32())
+}
+
 func (w *logWriter) runStep(step string) {
 	switch verb, rest, _ := strings.Cut(step, " "); verb {
 	case "at":
@@ -160,6 +174,11 @@ func (w *logWriter) runStep(step string) {
 		hold := rest != "open"
 		w.m.FenceRestore(w.now.Time, restoredClusterID, hold)
 		w.lines = fmt.Appendf(w.lines, "restore\t%d %t\t%s\n", w.now.Time, hold, formatStateHash(w.m))
+	case "slow": // the reader finds it in the log's name
+	case "large":
+		checksum := applyLargeStep(w.t, w.m, rest)
+		w.results = append(w.results, checksum)
+		w.lines = fmt.Appendf(w.lines, "step\t%s\t%s\t%s\n", rest, formatStateHash(w.m), checksum)
 	default:
 		w.applyEntry(w.parseEntry(step))
 	}
@@ -174,7 +193,8 @@ func (w *logWriter) parseEntry(step string) *fsm.Entry {
 			times, command = 1, text
 		}
 		for i := range times {
-			e.Commands = append(e.Commands, w.parseCommand(strings.ReplaceAll(command, "#", strconv.Itoa(i))))
+			numbered := strings.ReplaceAll(command, "#####", fmt.Sprintf("%05d", i))
+			e.Commands = append(e.Commands, w.parseCommand(strings.ReplaceAll(numbered, "#", strconv.Itoa(i))))
 		}
 	}
 	return e
@@ -190,6 +210,12 @@ func (w *logWriter) parseCommand(text string) *fsm.Command {
 	c := new(fsm.Command)
 	if err := prototext.Unmarshal([]byte("op:OP_"+text), c); err != nil {
 		w.t.Fatalf("parsing %s: %v", text, err)
+	}
+
+	for i, pointer := range c.Redacted {
+		if n, err := strconv.Atoi(strings.TrimSuffix(pointer, " bytes")); err == nil {
+			c.Redacted[i] = strings.Repeat("x", n)
+		}
 	}
 
 	lacks := func(field string) bool { return !strings.Contains(text, " "+field+":") }
