@@ -93,25 +93,37 @@ func scriptSaveDocPageCommands(ts *testscript.TestScript, neg bool, args []strin
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(strings.Join(section.ShellBlocks(), "")), 0o600))
 }
 
-// bench ARG...: exec onced bench ARG..., and again with a longer --for while a busy
-// machine has let it finish no call, or has cost the cluster its leader.
+// bench [-until=TEXT] ARG...: exec onced bench ARG..., and again with a longer --for while a busy
+// machine has let it finish no call, or has cost the cluster its leader. With -until, the run is
+// also too short while stdout lacks TEXT. That is for figures that only some of its calls cause.
 func scriptRunBench(ts *testscript.TestScript, neg bool, args []string) {
-	idle := regexp.MustCompile(`(?m)"(operations|keys)":0,|^(operations|storm) +0\b`)
+	until, hasUntil := strings.CutPrefix(args[0], "-until=")
+	if hasUntil {
+		args = args[1:]
+	}
 	at := slices.Index(args, "--for") + 1
-	length, err := time.ParseDuration(args[at])
+	first, err := time.ParseDuration(args[at])
 	ts.Check(err)
-	for ; ; length *= 4 {
+
+	for length := range nodetest.GrowingTimeouts(first) {
 		args[at] = length.String()
 		err = ts.Exec("onced", append([]string{"bench"}, args...)...)
 		out := ts.ReadFile("stdout")
-		starved := strings.Contains(out+ts.ReadFile("stderr"), "idempotency_unavailable") || idle.MatchString(out) && !strings.Contains(out, "\nerror ")
-		if !starved || length > 5*time.Second {
+		lostLeader := strings.Contains(out+ts.ReadFile("stderr"), "idempotency_unavailable")
+		if !lostLeader && !benchFinishedNoCall(out) && (!hasUntil || strings.Contains(out, until)) {
 			break
 		}
 	}
 	if (err != nil) != neg {
 		ts.Fatalf("onced bench: error = %v, want a failure: %t", err, neg)
 	}
+}
+
+// benchFinishedNoCall reports whether a run has neither an operation nor an error of a call that it sent.
+func benchFinishedNoCall(stdout string) bool {
+	noOperations := regexp.MustCompile(`(?m)"operations":0,|^operations +0\b`).MatchString(stdout)
+	errorKinds := strings.Count(stdout, "\nerror ") - strings.Count(stdout, " not_sent ")
+	return noOperations && errorKinds == 0
 }
 
 // retry COMMAND...: exec, until it succeeds; with !, until it fails for another reason than
