@@ -90,6 +90,7 @@ func (p plan) run(ctx context.Context, report, progress io.Writer) error {
 		return err
 	}
 
+	var failingTests []string
 	for _, folder := range p.folders(mutants) {
 		open := slices.DeleteFunc(slices.Clone(mutants), func(m mutant) bool {
 			return results.of(m).caught() || p.testFolders == "" && filepath.Dir(m.file.name) != folder
@@ -99,14 +100,20 @@ func (p plan) run(ctx context.Context, report, progress io.Writer) error {
 		}
 
 		s := suite{plan: p, folder: folder, work: work, progress: progress}
-		if err := s.testMutants(ctx, overlay, open, results); err != nil {
+		failing, err := s.testMutants(ctx, overlay, open, results)
+		if err != nil {
 			return fmt.Errorf("%s: %w", folder, err)
 		}
+		failingTests = append(failingTests, failing...)
 	}
 
 	results.print(report, mutants)
+	if len(failingTests) > 0 {
+		return fmt.Errorf("these tests fail without a mutant and were left out, so some survivors may be false: %s",
+			strings.Join(failingTests, ", "))
+	}
 	if !slices.ContainsFunc(mutants, func(m mutant) bool { return results.of(m).verdict != unreached }) {
-		return errors.New("no mutant was tested: the tests fail, are skipped, or do not run these files")
+		return errors.New("no mutant was tested: the tests are skipped, or do not run these files")
 	}
 	return nil
 }

@@ -28,8 +28,8 @@ func TestOnlyAFailureThatTheMutantCausesIsACatch(t *testing.T) {
 	var report, progress strings.Builder
 
 	p.testPattern = "Affordable|MayPay|First|Fails"
-	if err := p.run(t.Context(), io.Discard, &progress); err != nil {
-		t.Fatal(err)
+	if err := p.run(t.Context(), io.Discard, &progress); err == nil || !strings.HasSuffix(err.Error(), "false: TestAlwaysFails") {
+		t.Fatalf("a run with one broken test: error = %v, want it to name that test", err)
 	}
 	p.testPattern, p.hangAfter = "Finish|Affordable", 50*time.Millisecond
 	if err := p.run(t.Context(), &report, &progress); err != nil {
@@ -76,14 +76,14 @@ func TestAnotherFileIsNotOverwrittenWithResults(t *testing.T) {
 	}
 }
 
-func TestARunInWhichNoTestPassesFails(t *testing.T) {
+func TestARunThatReachesNoMutantFails(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	p := samplePlan(t)
-	p.testPattern = "AlwaysFails"
+	p.testPattern = "Nothing"
 	if err := p.run(t.Context(), io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), "no mutant was tested") {
-		t.Errorf("a run with one broken test: error = %v, want that no mutant was tested", err)
+		t.Errorf("a run whose only test calls nothing: error = %v, want that no mutant was tested", err)
 	}
 }
 

@@ -30,14 +30,16 @@ type suite struct {
 // tracedTest is what a test did without a mutant.
 type tracedTest struct {
 	name    string
+	fails   bool
 	took    time.Duration
 	reaches []string // ids of mutants
 }
 
-func (s suite) testMutants(ctx context.Context, overlay string, mutants []mutant, results *resultTable) error {
+// testMutants returns the tests that it has left out, because they fail without a mutant.
+func (s suite) testMutants(ctx context.Context, overlay string, mutants []mutant, results *resultTable) (failing []string, err error) {
 	names, err := s.compile(ctx, overlay)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	fmt.Fprintf(s.progress, "%s: running %d tests without a mutant\n", s.folder, len(names))
@@ -47,11 +49,16 @@ func (s suite) testMutants(ctx context.Context, overlay string, mutants []mutant
 		return err
 	})
 	if err != nil {
-		return err
+		return nil, err
+	}
+	for _, t := range tests {
+		if t.fails {
+			failing = append(failing, t.name)
+		}
 	}
 	slices.SortFunc(tests, func(a, b tracedTest) int { return cmp.Compare(a.took, b.took) })
 
-	return s.inParallel(ctx, len(mutants), func(ctx context.Context, i int) error {
+	return failing, s.inParallel(ctx, len(mutants), func(ctx context.Context, i int) error {
 		r, err := s.testMutant(ctx, strconv.Itoa(mutants[i].id), tests)
 		if err != nil {
 			return err
@@ -76,7 +83,7 @@ func (s suite) trace(ctx context.Context, name string) (tracedTest, error) {
 	}
 	if r.caught() {
 		fmt.Fprintf(s.progress, "%s FAILS WITHOUT A MUTANT, and is left out\n", name)
-		return tracedTest{name: name}, nil
+		return tracedTest{name: name, fails: true}, nil
 	}
 
 	ids, err := io.ReadAll(file)

@@ -26,6 +26,8 @@ func TestFinish(*testing.T) {
 	}
 }
 
+func TestNothing(*testing.T) {}
+
 func TestAlwaysFails(t *testing.T) {
 	count(new(int))
 	t.Error("it always fails")
