@@ -43,6 +43,10 @@ patched() {
 	done < <(sed -n 's|^--- a/||p' "$patch")
 	echo '}}' >>"$tmp/overlay"
 	if ! (cd "$tmp/copies" && GIT_CEILING_DIRECTORIES=$tmp git apply --whitespace=nowarn - 2>"$log") <"$patch"; then
+		if git apply --reverse --check "$patch" 2>/dev/null; then
+			echo "$name: IS APPLIED to the source already. Undo that: git apply --reverse $patch"
+			return 1
+		fi
 		echo "$name: DOES NOT APPLY, because the code around the safeguard has changed. Make $patch anew."
 		cat "$log"
 		return 1
@@ -87,10 +91,24 @@ check_without_mutant() {
 	echo "$tests" >>"$tmp/passed"
 }
 
+list_patches() { find . -path ./bin -prune -o -path '*/testdata/mutants/*.patch' -print | LC_ALL=C sort; }
+
+# find_patch prints the path of the one mutant that has exactly the name $1.
+find_patch() {
+	local file found=()
+	while read -r file; do
+		if [ "${file##*/}" = "$1.patch" ]; then found+=("$file"); fi
+	done < <(list_patches)
+	case ${#found[@]} in
+	0) echo "no mutant is named $1: see scripts/mutants.sh --list" >&2 && return 2 ;;
+	1) echo "${found[0]}" ;;
+	*) echo "several mutants are named $1: rename all but one of ${found[*]}" >&2 && return 2 ;;
+	esac
+}
+
 if [ "${1:-}" = --build ]; then
 	name=${3:?name the file and the mutant}
-	patch=$(find . -path ./bin -prune -o -path "*/testdata/mutants/$name.patch" -print)
-	[ -f "$patch" ] || { echo "no mutant is named $name: see scripts/mutants.sh --list" >&2 && exit 2; }
+	patch=$(find_patch "$name")
 	patched
 	go build -overlay "$tmp/overlay" -ldflags=-s -o "$2" ./cmd/onced
 	exit
@@ -99,10 +117,7 @@ fi
 list='' only_apply=''
 if [ "${1:-}" = --list ]; then list=yes && shift; fi
 if [ "${1:-}" = --apply ]; then only_apply=yes && shift; fi
-for name; do
-	[ -n "$(find . -path ./bin -prune -o -path "*/testdata/mutants/$name.patch" -print)" ] ||
-		{ echo "no mutant is named $name: see scripts/mutants.sh --list" >&2 && exit 2; }
-done
+for name; do find_patch "$name" >/dev/null; done
 began=$SECONDS total=0 caught=0 applied=0
 built_package='' by_panic=() by_timeout=()
 while read -r patch; do
@@ -149,7 +164,7 @@ while read -r patch; do
 	fi
 	caught=$((caught + 1))
 	echo "$name: caught by $by in $((SECONDS - since)) s ($what)"
-done < <(find . -path ./bin -prune -o -path '*/testdata/mutants/*.patch' -print | LC_ALL=C sort)
+done < <(list_patches)
 [ -z "$list" ] || exit 0
 if [ -n "$only_apply" ]; then
 	echo "$applied of $total mutants apply"
