@@ -171,6 +171,7 @@ var expiryScenarios = []string{
 	`CANCEL; at 2160h~; NAMESPACE_HOLD`,
 	`ENCRYPTION_KEY encryption_key:1; RESERVE;` + commit + `encryption_key:1; at 10s~; ENCRYPTION_KEY encryption_key:[0|1|2 [|force:true]];
 		REPLAYS replays{node_id:"n" sequence:1 counts{namespace:"default" key:"k" token:<start> count:1}}`,
+	`ENCRYPTION_KEY encryption_key:1; RESERVE ttl_us:<10s~>;` + commit + `encryption_key:1; RESERVE key:"l";` + commit + `encryption_key:1`,
 	`[|RESERVE; [|COMMIT|RELEASE]];` + retry + `lacks_encryption_key:true`,
 }
 
@@ -215,6 +216,7 @@ var quotaScenarios = []string{
 	`NAMESPACE_PUT policy{max_bytes:600000 max_response_bytes:1000}; 1001 times RESERVE key:"#";
 		NAMESPACE_PUT policy{max_bytes:758444}; RESERVE key:"k"; NAMESPACE_PUT policy{max_bytes:758445}; RESERVE key:"k";
 		at 2s-1us; RESERVE key:"l"; at 2s; RESERVE key:"l"`,
+	`NAMESPACE_PUT policy{max_bytes:0}; large 1001 times RESERVE key:"#"`,
 }
 
 var namespaceScenarios = []string{
@@ -226,7 +228,9 @@ var namespaceScenarios = []string{
 	`CANCEL key:"1"; NAMESPACE_PUT policy{caller:"2"}; CANCEL key:"2"; NAMESPACE_PUT policy{caller:"3"}; at 1s; CANCEL key:"3";
 		NAMESPACE_PUT policy{caller:"4"}; CANCEL key:"4"; NAMESPACE_PUT policy{caller:"5"}; [|CANCEL key:"5"];` + changeRule + `at 20s; SWEEP`,
 
+	`NAMESPACE_PUT namespace:["a.b_c-9"|"9"|"-a"|"a/b"|"` + strings.Repeat("x", 63) + `[|x]"]`,
 	`NAMESPACE_DELETE [|namespace:"none"]`,
+	`NAMESPACE_PUT namespace:"n" attempt_id:"put"; NAMESPACE_DELETE namespace:"n" attempt_id:["put"|"one"]; NAMESPACE_DELETE namespace:"n" attempt_id:"two"`,
 	`NAMESPACE_PUT namespace:"n"; [|` + claimTrade + `namespace:"n" & NAMESPACE_PUT namespace:"n" policy{caller:"new"}]; at 1s;
 		2 times NAMESPACE_DELETE namespace:"n" [|force:true] [|attempt_id:"call"|expected_version:[1|2]]; NAMESPACE_PUT namespace:"n" & RESERVE namespace:"n"`,
 	`NAMESPACE_PUT namespace:"n"; RESERVE namespace:"n"; COMMIT namespace:"n"; NAMESPACE_DELETE namespace:"n" force:true [;|&]
@@ -236,6 +240,7 @@ var namespaceScenarios = []string{
 const (
 	secret1 = `sha256:"11111111111111111111111111111111" `
 	secret2 = `sha256:"22222222222222222222222222222222" `
+	secret3 = `sha256:"33333333333333333333333333333333" `
 	invite  = `NODE_WISH wish:NODE_WISH_VOTER node{id:"n" peer_address:"n:1"} join{` + secret1 + `ends_at_us:<start+1s>};`
 	join    = `NODE_JOIN node{id:"n" instance:"disk" peer_address:"n:1"} join{` + secret1 + `};`
 	remove  = `NODE_WISH wish:NODE_WISH_GONE node{id:"n"};`
@@ -254,12 +259,19 @@ var clusterScenarios = []string{
 	`TOKEN_PUT grant{name:["a"|"A"] role:[0|1|5] namespaces:"n" secrets{` + secret1 + `}}`,
 	`TOKEN_PUT grant{name:"a" role:1 [|namespaces:["*"|"N"|"m"|"n"|"o"] namespaces:"n"|` + strings.Repeat(`namespaces:"n" `, 101) + `] secrets{` + secret1 + `}}`,
 	`TOKEN_PUT grant{name:"a" role:1 namespaces:"n" [|secrets{` + secret1 + `ends_at_us:1}] [|secrets{[|` + secret1 + `|` + secret2 + `]}]}`,
+	`TOKEN_PUT grant{name:"a" role:1 namespaces:"n" secrets{` + secret1 + `ends_at_us:1} secrets{` + secret2 + `ends_at_us:1} secrets{` + secret3 + `}}`,
+	`TOKEN_PUT grant{name:"a" role:1 namespaces:"n" secrets{` + secret1 + `}};
+		TOKEN_PUT grant{name:"a" role:1 namespaces:"m" secrets{` + secret1 + `}} expected_version:2`,
 
 	// Nodes.
 	`[|NODE_INFO node{id:["n"|"other"] instance:"disk" peer_address:"n:1"}|` + invite + `[|` + join + `[|` + remove + `[|NODE_WISH wish:NODE_WISH_OUT node{id:"n"}]]]];
 		[` + invite + `|NODE_WISH wish:[0|1|2|3|4] node{id:"n" peer_address:"n:1"} join{` + secret2 + `ends_at_us:1}
 		|NODE_[INFO|JOIN] node{id:"n" instance:["disk"|"other"] peer_address:"n:1"} join{` + secret1 + `}]`,
+	invite + join + remove + `[|NODE_WISH wish:NODE_WISH_OUT node{id:"n"};]
+		[NODE_WISH wish:NODE_WISH_VOTER node{id:"other" peer_address:"n:1"} join{` + secret2 + `ends_at_us:1}
+		|2 times NODE_WISH wish:NODE_WISH_VOTER node{id:"n" peer_address:"n:1"} join{sha256:"111111111111111111111111111#####" ends_at_us:1}]`,
 	`NODE_[INFO|WISH|JOIN|DRAIN]`,
+	`NODE_JOIN node{id:"n" instance:"disk"}`,
 	`NODE_WISH wish:NODE_WISH_VOTER node{id:"n" [|peer_address:"n:1"]} join{[|` + secret1 + `] [|ends_at_us:1]}`,
 	invite + `[at 1s~|NODE_INFO node{id:"other" peer_address:"n:1"}];` + join,
 	`2 times NODE_DRAIN node{id:"n"} hold:true; [NODE_DRAIN node{id:"n"}|` + invite + `]`,
@@ -268,6 +280,8 @@ var clusterScenarios = []string{
 var limitScenarios = []string{
 	// The most that a sweep removes, and the audit entries that are kept of programs and of people.
 	`TICK; large 10001 times CANCEL key:"#"; at 20s; TICK; large SWEEP limit:10001`,
+	`LEVEL level:7;` + redriven + `RESERVE key:"r"; RELEASE; RESERVE key:"l"; DOUBT; RESOLVE verdict:VERDICT_COMMITTED has_response:true; REDACT;
+		NAMESPACE_HOLD; NAMESPACE_OPEN; large 10000 times CANCEL key:"#"`,
 	`slow; TICK; large 100001 times NAMESPACE_PUT policy{max_records:1#}`,
 
 	// Credentials, and the namespaces of one.

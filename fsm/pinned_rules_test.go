@@ -1,13 +1,15 @@
 package fsm_test
 
 import (
-	"bufio"
+	"bytes"
 	"cmp"
 	"compress/gzip"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,6 +29,7 @@ import (
 //	entry    the entry in hex                the state hash after it    each command's result
 //	restore  its time, and whether it holds  the state hash after it
 //	step     a step of a scenario            the state hash after it    a checksum of its results
+//	end      a checksum of all lines before it
 //
 // A step stands for an entry that is too large to store. It has the time of the entry before it.
 func TestRulesDecideAsInTheRelease(t *testing.T) {
@@ -48,23 +51,40 @@ func TestLimitsOfTheSlowLogsStayAsReleased(t *testing.T) {
 	}
 }
 
-func replayFixture(t *testing.T, path string) {
-	file, err := os.Open(path)
+// readFixture returns the lines before the last. Damage must not pass, nor look like a changed rule.
+func readFixture(path string) (string, error) {
+	compressed, err := os.ReadFile(path)
 	if err != nil {
-		t.Fatal(err)
+		return "", err
 	}
-	defer file.Close()
-	text, err := gzip.NewReader(file)
+	reader, err := gzip.NewReader(bytes.NewReader(compressed))
 	if err != nil {
-		t.Fatal(err)
+		return "", err
+	}
+	text, err := io.ReadAll(reader)
+	if err != nil {
+		return "", err
+	}
+
+	logs := text[:bytes.LastIndex(text, []byte("\nend\t"))+1]
+	if len(logs) == 0 || string(text[len(logs):]) != formatLastLine(logs) {
+		return "", errors.New("its last line is not the checksum of the others")
+	}
+	return string(logs), nil
+}
+
+func formatLastLine(logs []byte) string { return fmt.Sprintf("end\t%08x\n", crc32.ChecksumIEEE(logs)) }
+
+func replayFixture(t *testing.T, path string) {
+	logs, err := readFixture(path)
+	if err != nil {
+		t.Fatalf("%s is damaged, so restore it from Git: %v", path, err)
 	}
 
 	var log *replayedLog
 	skipsLog := false
-	lines := bufio.NewScanner(text)
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		fields := strings.Split(lines.Text(), "\t")
+	for line := range strings.Lines(logs) {
+		fields := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
 		if fields[0] == "log" {
 			skipsLog = strings.HasPrefix(fields[1], "slow;") && nodetest.ShortOrLong(true, false)
 		}
@@ -84,9 +104,6 @@ func replayFixture(t *testing.T, path string) {
 		default:
 			t.Fatalf("a line begins with %q, want log, entry, restore or step", fields[0])
 		}
-	}
-	if err := lines.Err(); err != nil || log == nil {
-		t.Fatalf("reading the fixture: error %v, want none and at least one log", err)
 	}
 }
 

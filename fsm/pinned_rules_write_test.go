@@ -36,7 +36,7 @@ func TestWritePinnedRules(t *testing.T) {
 		out = append(out, writeSeededLog(t, level)...)
 	}
 
-	if err := os.WriteFile(path, out, 0o644); err != nil {
+	if err := os.WriteFile(path, append(out, formatLastLine(out)...), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
