@@ -72,6 +72,7 @@ var keyScenarios = []string{
 	`[RESERVE|NAMESPACE_HOLD] not_after_us:<start~>`,
 	`RESERVE; at 2s; [COMMIT|RELEASE|EXTEND|DOUBT|` + notApplied + `] expected_version:[1|2]`,
 	claimEffect + `; RELEASE; [CANCEL|` + notApplied + `[all_attempts:true|unbound:true]] expected_version:[1|2]`,
+	claimEffect + `; RELEASE; RESOLVE verdict:VERDICT_COMMITTED [all_attempts:true|unbound:true]`,
 
 	// Leases and ttls, and the policies of the claim and of the present.
 	`[|` + rerun + `] RESERVE; [|DOUBT]; at 1001ms~; [` + retry + `|` + notApplied + `|CANCEL]`,
@@ -202,6 +203,7 @@ var holdScenarios = []string{
 	// What a restore changes, and namespaces that are created after it.
 	`INIT cluster_id:"first" & NODE_INFO node{id:"n" instance:"disk"}; [|NAMESPACE_HOLD [|reason:["why"|"2027-01-01T00:00:00Z"]]|restore; TICK];
 		at 1s; restore [|open]; NODE_INFO node{id:"n" instance:"disk"} & LEVEL level:2 & RESERVE`,
+	`restore; at 5s; TICK; restore`,
 	`jump -start+1h; NAMESPACE_PUT namespace:"n"`, // a clock that was never set is no restore
 	`restore [|open]; [TICK|NAMESPACE_OPEN|NAMESPACE_OPEN; at 1us; NAMESPACE_HOLD]; at 24h~; NAMESPACE_PUT namespace:"n"`,
 	`NAMESPACE_PUT namespace:"n"; [NAMESPACE_DELETE namespace:"n"; restore|restore; NAMESPACE_[DELETE|OPEN] namespace:"n"]; [TICK|NAMESPACE_OPEN];
