@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/onced/onced/internal/lab/linkdelay"
 	"github.com/onced/onced/internal/localcluster"
 )
 
@@ -89,25 +90,6 @@ func serveDelayedLink(listener net.Listener, target string, roundTrip time.Durat
 
 // copyWithDelay copies bytes, each a delay after it has arrived. At their end it closes to.
 func copyWithDelay(to, from net.Conn, delay time.Duration) {
-	type packet struct {
-		data []byte
-		due  time.Time
-	}
-	packets := make(chan packet, 4096)
-	go func() {
-		defer close(packets)
-		buffer := make([]byte, 32<<10)
-		for {
-			n, err := from.Read(buffer)
-			packets <- packet{slices.Clone(buffer[:n]), time.Now().Add(delay)}
-			if err != nil {
-				return
-			}
-		}
-	}()
-	for p := range packets {
-		time.Sleep(time.Until(p.due))
-		_, _ = to.Write(p.data) // if it fails, the other direction ends too, and closes from
-	}
+	linkdelay.Copy(to, from, delay)
 	to.Close()
 }
