@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -25,6 +26,15 @@ type simNet struct {
 	blocked   map[simLink]bool // from cannot connect to to
 	delay     time.Duration    // the longest, for each message
 	dropped   int              // messages that a cut swallowed
+
+	distances    map[simLink]time.Duration // one way
+	allDistances time.Duration             // of the links that distances lacks
+}
+
+// simPacket is what one write has sent.
+type simPacket struct {
+	data    []byte
+	arrives time.Time
 }
 
 type simLink struct{ from, to string }
@@ -33,6 +43,7 @@ func newSimNet(seed int64) *simNet {
 	return &simNet{
 		rng: rand.New(rand.NewSource(seed)), listeners: map[string]*simListener{},
 		cut: map[simLink]bool{}, blocked: map[simLink]bool{}, conns: map[*simConn]bool{}, delay: 2 * time.Millisecond,
+		distances: map[simLink]time.Duration{},
 	}
 }
 
@@ -73,6 +84,47 @@ func (n *simNet) isLinkCut(from, to string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.cut[simLink{from, to}]
+}
+
+// setRoundTrip puts distance between two nodes. Unlike delay, it holds up no later message.
+func (n *simNet) setRoundTrip(a, b string, roundTrip time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.distances[simLink{a, b}], n.distances[simLink{b, a}] = roundTrip/2, roundTrip/2
+}
+
+// setAllRoundTrips puts the same distance between all nodes.
+func (n *simNet) setAllRoundTrips(roundTrip time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	clear(n.distances)
+	n.allDistances = roundTrip / 2
+}
+
+// setLongestDelay sets the random delay of each message.
+func (n *simNet) setLongestDelay(d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.delay = d
+}
+
+// travelTime returns how long the next message needs for the distance, with up to a tenth of jitter.
+func (n *simNet) travelTime(from, to string) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	d := n.distanceOf(simLink{from, to})
+	if d == 0 {
+		return 0
+	}
+	return d + time.Duration(n.rng.Int63n(int64(d/10)+1))
+}
+
+// distanceOf needs n.mu.
+func (n *simNet) distanceOf(link simLink) time.Duration {
+	if d, ok := n.distances[link]; ok {
+		return d
+	}
+	return n.allDistances
 }
 
 func (n *simNet) randomDelay() time.Duration {
@@ -137,7 +189,7 @@ func (l *simListener) Addr() net.Addr { return simAddr(l.addr) }
 func (n *simNet) dialerFrom(from string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, to string) (net.Conn, error) {
 		select {
-		case <-time.After(n.randomDelay()):
+		case <-time.After(n.randomDelay() + n.travelTime(from, to) + n.travelTime(to, from)):
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -181,8 +233,8 @@ type simConn struct {
 	net      *simNet
 	from, to string
 	peer     *simConn
-	out      chan []byte // to deliverWrites
-	in       chan []byte // from the other end's deliverWrites
+	out      chan simPacket // to deliverWrites
+	in       chan []byte    // from the other end's deliverWrites
 	done     chan struct{}
 	ended    chan struct{} // nothing more arrives at the other end
 	once     sync.Once
@@ -196,7 +248,7 @@ type simConn struct {
 func (n *simNet) newConnPair(from, to string) (*simConn, *simConn) {
 	mk := func(from, to string) *simConn {
 		return &simConn{
-			net: n, from: from, to: to, out: make(chan []byte, 256), in: make(chan []byte, 256),
+			net: n, from: from, to: to, out: make(chan simPacket, 256), in: make(chan []byte, 256),
 			done: make(chan struct{}), ended: make(chan struct{}), deadline: newSimDeadline(), writeBy: newSimDeadline(),
 		}
 	}
@@ -213,8 +265,9 @@ func (n *simNet) newConnPair(from, to string) (*simConn, *simConn) {
 func (c *simConn) deliverWrites() {
 	for {
 		select {
-		case b := <-c.out:
-			time.Sleep(c.net.randomDelay())
+		case packet := <-c.out:
+			b := packet.data
+			time.Sleep(max(0, time.Until(packet.arrives)) + c.net.randomDelay())
 			if rate, ok := c.net.slow.Load(c.to); ok {
 				time.Sleep(time.Duration(len(b)) * time.Second / time.Duration(rate.(int)))
 			}
@@ -283,7 +336,7 @@ func (c *simConn) Read(b []byte) (int, error) {
 
 func (c *simConn) Write(b []byte) (int, error) {
 	select {
-	case c.out <- append([]byte(nil), b...):
+	case c.out <- simPacket{bytes.Clone(b), time.Now().Add(c.net.travelTime(c.from, c.to))}:
 		return len(b), nil
 	case <-c.done:
 		return 0, net.ErrClosed
@@ -301,7 +354,8 @@ func (c *simConn) Close() error {
 		defer c.net.mu.Unlock()
 		delete(c.net.conns, c)
 		if c.net.lingers {
-			time.AfterFunc(time.Duration(len(c.out)+2)*c.net.delay, func() { close(c.ended) })
+			underWay := time.Duration(len(c.out)+2)*c.net.delay + 2*c.net.distanceOf(simLink{c.from, c.to})
+			time.AfterFunc(underWay, func() { close(c.ended) })
 		} else {
 			close(c.ended)
 		}

@@ -125,8 +125,9 @@ type simCluster struct {
 	net   *simNet
 	nodes []*simNode
 
-	learners int               // nodes beside the three voters
-	terms    map[uint64]uint64 // of the committed entries, by index
+	learners int                 // nodes beside the three voters
+	terms    map[uint64]uint64   // of the committed entries, by index
+	stores   *storedEntryChecker // nil: the stores are not checked
 
 	mu       sync.Mutex
 	hashes   map[uint64]uint64                 // state hash by index, from the first node that applied it
@@ -140,6 +141,7 @@ type simCluster struct {
 	ops      int
 	unknowns int
 	lapsed   int // leases that have ended
+	large    int // entries of nearly the largest size
 	faults   map[string]int
 }
 
@@ -154,7 +156,7 @@ func newSimCluster(t *testing.T, seed int64) *simCluster {
 func (s *simCluster) openNode(x *simNode) {
 	var members []Member
 	for i, y := range s.nodes {
-		members = append(members, Member{ID: y.id, Address: y.id + ":1", Learner: i >= 3})
+		members = append(members, Member{ID: y.id, Address: y.id + ":1", Learner: i >= simVoters})
 	}
 	n, err := Open(context.Background(), Config{
 		NodeID: x.id, Members: members, Listener: s.net.listen(x.id + ":1"), PeerAdvertise: x.id + ":1",
@@ -166,6 +168,7 @@ func (s *simCluster) openNode(x *simNode) {
 		space: func() storage.Space { return *cmp.Or(x.space.Load(), &storage.Space{Free: 1 << 40, Total: 1 << 40}) },
 		onApplied: func(index, hash uint64) {
 			s.checkStateHash(x.id, index, hash)
+			s.stores.checkApplied(x, index)
 			_ = x.crash.callOrCrash(func() error { return nil }) // a crash between two applies
 		},
 	})
@@ -313,6 +316,7 @@ func (s *simCluster) proposeAndGetLogTime(ctx context.Context, rng *rand.Rand, c
 		}
 		s.mu.Unlock()
 		if err == nil && d.Results[0].Code != idem.CodeUnavailable {
+			s.stores.checkAcknowledged(d.Index)
 			return d.Results[0], d.Time, true
 		}
 	}
@@ -327,7 +331,8 @@ func (s *simCluster) injectRandomFault() {
 		y = s.nodes[s.rng.Intn(len(s.nodes))]
 	}
 	long := time.Duration(100+s.rng.Intn(4000)) * time.Millisecond
-	name := []string{"isolate", "one-way", "link", "reset", "crash", "crash-in-store", "stop", "delay", "clock"}[s.rng.Intn(9)]
+	names := []string{"isolate", "one-way", "link", "reset", "crash", "crash-in-store", "stop", "delay", "clock", "move"}
+	name := names[s.rng.Intn(len(names))]
 	s.faults[name]++
 	cut := func(a, b *simNode, on bool) { s.net.setLinkCut(a.id+":1", b.id+":1", on) }
 
@@ -349,13 +354,11 @@ func (s *simCluster) injectRandomFault() {
 	case "reset":
 		s.net.resetConnectionsBetween(x.id+":1", y.id+":1")
 	case "delay":
-		s.net.mu.Lock()
-		s.net.delay = 150 * time.Millisecond
-		s.net.mu.Unlock()
+		s.net.setLongestDelay(150 * time.Millisecond)
 		time.Sleep(long)
-		s.net.mu.Lock()
-		s.net.delay = 2 * time.Millisecond
-		s.net.mu.Unlock()
+		s.net.setLongestDelay(2 * time.Millisecond)
+	case "move":
+		s.placeNodesAtRandom(s.rng.Intn(3) > 0)
 	case "clock":
 		x.clockOffset.Store(s.rng.Int63n(int64(2*simMaxClockOffset)) - int64(simMaxClockOffset))
 	case "crash-in-store":
@@ -396,9 +399,12 @@ func (s *simCluster) reopenStoppedNode(x *simNode) {
 	s.openNode(x)
 }
 
-// start opens three voters and the learners.
+// simVoters is how many of the first nodes vote.
+const simVoters = 3
+
+// start opens the voters and the learners.
 func (s *simCluster) start() {
-	for i := range 3 + s.learners {
+	for i := range simVoters + s.learners {
 		disk := newInMemoryStores()
 		log := newSimLog(s.t, s.rng.Uint64())
 		crash := &crashingStore{LogStore: log, StableStore: disk.store.Stable, SnapshotStore: disk.store.Snapshots}
@@ -415,7 +421,9 @@ func (s *simCluster) start() {
 
 // runWithFaultsAndVerify simulates for d with a fault every few seconds, then checks everything.
 func (s *simCluster) runWithFaultsAndVerify(d time.Duration) {
+	s.stores = newStoredEntryChecker(s)
 	s.start()
+	s.placeNodesAtRandom(true)
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var clients sync.WaitGroup
@@ -427,6 +435,7 @@ func (s *simCluster) runWithFaultsAndVerify(d time.Duration) {
 	for i := range int64(3) {
 		clients.Go(func() { s.runLeaseExpiryChecker(ctx, i) })
 	}
+	clients.Go(func() { s.sendLargeEntries(ctx) })
 	redriver := s.newRedriveChecker(ctx)
 	clients.Go(redriver.checkKeysUntilDone)
 	sender := s.newRandomCommandSender()
@@ -525,7 +534,8 @@ var (
 
 // TestSimulation runs the product's own cluster in virtual time under faults: cuts
 // in one or both directions, resets, delays, crashes before and after each store
-// call, stops, wrong clocks, and outages that end with a snapshot.
+// call, stops, wrong clocks, and outages that end with a snapshot. The distances between
+// the nodes are unequal, and change.
 //
 // A seed keeps three states in memory, with every response whose ttl is not over. So
 // give a seed of more than an hour a short -sim.ttl.
@@ -545,9 +555,9 @@ func TestSimulation(t *testing.T) {
 		for _, k := range s.faults {
 			n += k
 		}
-		if len(s.acked) == 0 || n == 0 || s.lapsed == 0 {
-			t.Errorf("the simulation had %d acknowledged outcomes, %d faults and %d ended leases, want some of each",
-				len(s.acked), n, s.lapsed)
+		if len(s.acked) == 0 || n == 0 || s.lapsed == 0 || s.large == 0 {
+			t.Errorf("the simulation had %d acknowledged outcomes, %d faults, %d ended leases and %d large entries, want some of each",
+				len(s.acked), n, s.lapsed, s.large)
 		}
 		t.Logf("%d operations, %d of them undecided, %d acknowledged outcomes, %d entries, %d messages cut off, faults %v",
 			s.ops, s.unknowns, len(s.acked), len(s.hashes), s.net.dropped, s.faults)
