@@ -7,7 +7,9 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -133,6 +135,31 @@ func withFaultyCluster(t *testing.T, size int, f func(t *testing.T, fc *faultyCl
 		fc.leaderTerm = fc.nodes[fc.leader].raft.Load().CurrentTerm()
 		f(t, fc)
 	})
+}
+
+// moveApart puts a round trip between all nodes, with no other delay, and lets each notice it at once.
+func (fc *faultyCluster) moveApart(roundTrip time.Duration) {
+	fc.t.Helper()
+	fc.net.setLongestDelay(0)
+	fc.net.setAllRoundTrips(roundTrip)
+	var pings sync.WaitGroup
+	for _, n := range fc.runningNodes() {
+		for _, s := range slices.Repeat(n.peers.otherServers(), roundTripsKept) {
+			pings.Go(func() { n.peers.ping(fc.t.Context(), s) })
+		}
+	}
+	pings.Wait()
+	time.Sleep(pingEvery + 2*roundTrip)
+	fc.assertDistance(roundTrip)
+}
+
+func (fc *faultyCluster) assertDistance(roundTrip time.Duration) {
+	fc.t.Helper()
+	for _, n := range fc.runningNodes() {
+		if got := n.peers.meter.distance(); got < roundTrip || got > roundTrip+roundTrip/10 {
+			fc.t.Fatalf("%s measures a distance of %v, want %v", n.ID(), got, roundTrip)
+		}
+	}
 }
 
 func (fc *faultyCluster) openNode(i int) {

@@ -31,6 +31,7 @@ const (
 // writeProgressTracker knows for how long a node has waited for a decision.
 type writeProgressTracker struct {
 	waitingSince     atomic.Pointer[time.Time] // the first proposal since the last decision; nil: none
+	openProposals    atomic.Int64              // of this node's own calls, without an outcome yet
 	lastDecidedIndex atomic.Uint64             // the index of the last decision
 	probeRequested   atomic.Bool               // another voter has asked about the leader
 	rejectedIn       atomic.Uint64             // the term in which raft rejected this node's last entry for a transfer, or 0
@@ -41,6 +42,20 @@ func (w *writeProgressTracker) markWritePending() {
 	if w.waitingSince.Load() == nil {
 		now := time.Now()
 		w.waitingSince.CompareAndSwap(nil, &now)
+	}
+}
+
+func (w *writeProgressTracker) beginProposal() {
+	w.openProposals.Add(1)
+	w.markWritePending()
+}
+
+func (w *writeProgressTracker) endProposal() { w.openProposals.Add(-1) }
+
+// markOpenProposalsPending renews the wait that the decision of an older proposal has cleared.
+func (w *writeProgressTracker) markOpenProposalsPending() {
+	if w.openProposals.Load() > 0 {
+		w.markWritePending()
 	}
 }
 
@@ -109,6 +124,7 @@ func (n *Node) watchWriteProgress(ctx context.Context) {
 		if now := n.fsm.lastAppliedIndex(); now != index {
 			index, quietSince, rejections = now, time.Now(), 0
 		}
+		n.writeProgress.markOpenProposalsPending()
 		for range len(failures) {
 			f := <-failures
 			judge.RecordProbeFailure(f.to, classifyLeaderProbeFailure(f.cause), f.cause)

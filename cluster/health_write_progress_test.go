@@ -1,12 +1,14 @@
 package cluster
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/idem"
 )
 
@@ -49,5 +51,26 @@ func TestStalledWritesFailReadinessAndShowInTheStatus(t *testing.T) {
 		}
 		c.gates[c.leader].open()
 		c.waitReady()
+	})
+}
+
+func TestAnOlderDecisionDoesNotHideANewerCallThatHangs(t *testing.T) {
+	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		fc.moveApart(regionsApart)
+		index := fc.nthFollowerIndex(1)
+		follower, leader := fc.nodes[index], fc.nodes[fc.leader]
+		leader.net.Serve(func(ctx context.Context, from string, req *peerpb.Request) *peerpb.Response {
+			if cmds := req.GetPropose().GetCommands(); len(cmds) > 0 && cmds[0].Key == "hanging-key" {
+				<-ctx.Done()
+			}
+			return leader.servePeerRequest(ctx, from, req)
+		})
+
+		time.AfterFunc(regionsApart/2, func() { _ = tryPropose(follower, reserveCmd("hanging-key")) })
+		fc.assertGrantsWithin(time.Second, index)
+		time.Sleep(progressEvery + time.Millisecond)
+		if follower.writeProgress.pendingDuration() == 0 {
+			t.Error("the follower waits for no decision, although one of its calls hangs")
+		}
 	})
 }

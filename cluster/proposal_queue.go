@@ -14,7 +14,7 @@ const commandBytes = 16 << 10
 
 // fairProposalQueue holds the proposals that wait for a batch, and chooses those of the next one, so that no
 // namespace, credential or key can crowd out the others. Each proposalBatcher has one. The goroutine of
-// each call adds its proposal with push, and the batcher's goroutines call waitForBatch. The queue has no
+// each call adds its proposal with push, and the batcher's goroutine calls waitForBatch. The queue has no
 // goroutine. mu guards the whole tree, and nothing blocks under it.
 //
 // The tree has three levels of roundRobinGroup: a class, the namespaces in it, and the credentials in each
@@ -24,8 +24,8 @@ const commandBytes = 16 << 10
 // There are two classes, each with its own limit:
 //   - urgent has outcomes and renewals. They go first, because their work has run or is running.
 //     Forwarded messages are urgent too, whatever they hold: the follower's own queue has chosen
-//     their calls by the same rules, and the follower sends no more outcomes until it has a
-//     response. A follower has few messages under way, so they cannot pile up in front of anything.
+//     their calls by the same rules, and its outcomes wait behind them. A follower has at most
+//     two full messages' worth under way (batchWindow), so they cannot pile up in front of anything.
 //   - others has claims, strong reads and all else. Anybody with an API token can send false
 //     outcomes, so this class may fill the first half of every second batch.
 //

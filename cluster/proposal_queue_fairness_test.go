@@ -397,7 +397,7 @@ func TestAFloodOfLocalCallsDoesNotStarveForwardedOnes(t *testing.T) {
 		p.forwarder = "n2"
 		return p
 	}
-	for range forwardsInFlight {
+	for range forwardsWhenNear {
 		if !q.push(message(idem.MaxListItems)) {
 			t.Fatal("a follower's message is refused because local calls flood the queue")
 		}

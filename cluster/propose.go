@@ -324,7 +324,8 @@ func (n *Node) sleepOrUntilLeaderChange(ctx context.Context, d time.Duration, ch
 // proposeOnce proposes once: here if this node leads, otherwise through the leader.
 // Without commands it gets an index for a strong read.
 func (n *Node) proposeOnce(ctx context.Context, cmds []*fsm.Command) proposalOutcome {
-	n.writeProgress.markWritePending()
+	n.writeProgress.beginProposal()
+	defer n.writeProgress.endProposal()
 	return n.leaderOrFollowerBatcher().submit(ctx, newProposal(ctx, cmds))
 }
 

@@ -37,6 +37,9 @@ type simPacket struct {
 	arrives time.Time
 }
 
+// beyondSimJitter is a round trip that the usual delay of messages does not reach, but setRoundTrip does.
+const beyondSimJitter = 5 * time.Millisecond
+
 type simLink struct{ from, to string }
 
 func newSimNet(seed int64) *simNet {

@@ -164,7 +164,7 @@ func (s *simCluster) openNode(x *simNode) {
 		OnHalt: func(e *HaltError) { s.t.Errorf("%s halted: %v", x.id, e) },
 		Wall:   func() time.Time { return time.Now().Add(time.Duration(x.clockOffset.Load())) },
 		memory: x.disk, dial: s.net.dialerFrom(x.id + ":1"), wrapLogs: s.wrapLogs,
-		littleMemory: x.littleMemory, WitnessFile: x.witnessFile,
+		littleMemory: x.littleMemory, WitnessFile: x.witnessFile, distantFrom: beyondSimJitter,
 		space: func() storage.Space { return *cmp.Or(x.space.Load(), &storage.Space{Free: 1 << 40, Total: 1 << 40}) },
 		onApplied: func(index, hash uint64) {
 			s.checkStateHash(x.id, index, hash)
