@@ -41,7 +41,12 @@ func (s *simCluster) sendLargeEntries(ctx context.Context) {
 			}
 		}
 		lists.Wait()
-		_ = sleep.For(ctx, time.Duration(rng.Int63n(int64(30*s.pace))))
+
+		pause := 50*s.pace + time.Duration(rng.Int63n(int64(50*s.pace))) // the disks in memory keep a dozen copies of each
+		if s.large == 0 {
+			pause = s.pace
+		}
+		_ = sleep.For(ctx, pause)
 	}
 }
 
