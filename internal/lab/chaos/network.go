@@ -76,7 +76,8 @@ const helloTimeout = 5 * time.Second
 type proxyNetwork struct {
 	nodes     []*Node
 	listeners []net.Listener
-	blocked   atomic.Int64 // bytes that were held or delayed, and connections that were reset
+	linkDelay time.Duration // of every link in each direction, for the whole run; no disturbance
+	blocked   atomic.Int64  // bytes that were held or delayed, and connections that were reset
 	tasks     sync.WaitGroup
 
 	linksMu sync.Mutex // guards all below
@@ -91,12 +92,12 @@ type nodePair struct{ from, to int }
 // proxyLink is one direction between two nodes.
 type proxyLink struct {
 	cut   bool
-	delay time.Duration
+	delay time.Duration // of the fault, on top of linkDelay
 	open  chan struct{} // closed when a cut ends
 }
 
-func newProxyNetwork(nodes []*Node) (*proxyNetwork, error) {
-	p := &proxyNetwork{nodes: nodes, links: map[[2]int]*proxyLink{}, conns: map[net.Conn]nodePair{}}
+func newProxyNetwork(nodes []*Node, linkDelay time.Duration) (*proxyNetwork, error) {
+	p := &proxyNetwork{nodes: nodes, linkDelay: linkDelay, links: map[[2]int]*proxyLink{}, conns: map[net.Conn]nodePair{}}
 	for i, n := range nodes {
 		for j := range nodes {
 			p.links[[2]int{i, j}] = &proxyLink{}
@@ -161,7 +162,8 @@ func (p *proxyNetwork) serveConn(in net.Conn, to int) {
 		return
 	}
 
-	// Opening a connection needs both directions.
+	// Opening a connection needs both directions, and takes a round trip.
+	time.Sleep(2 * p.linkDelay)
 	if !p.awaitLink(from, to, len(hello)) || !p.awaitLink(to, from, 0) {
 		return
 	}
@@ -183,6 +185,10 @@ func (p *proxyNetwork) serveConn(in net.Conn, to int) {
 			Certificates:       []tls.Certificate{*c.Get().Cert},
 			InsecureSkipVerify: true,
 		})
+	}
+	if p.linkDelay > 0 {
+		p.relayWithDelay(caller, called, hello, nodePair{from, to})
+		return
 	}
 	if _, err := called.Write(hello); err != nil {
 		return
@@ -271,7 +277,7 @@ func (p *proxyNetwork) Cut(from, to int) error {
 	return nil
 }
 
-// SetDelay delays everything on every link by d, in each direction.
+// SetDelay delays everything on every link by d, in each direction, until Heal.
 func (p *proxyNetwork) SetDelay(d time.Duration) {
 	p.linksMu.Lock()
 	defer p.linksMu.Unlock()

@@ -23,6 +23,11 @@ type proxiedNodePair struct {
 
 func newProxiedNodePair(t *testing.T) *proxiedNodePair {
 	t.Helper()
+	return newDelayedNodePair(t, 0)
+}
+
+func newDelayedNodePair(t *testing.T, linkDelay time.Duration) *proxiedNodePair {
+	t.Helper()
 	pair := &proxiedNodePair{t: t, accepted: make(chan net.Conn, 4)}
 	nodes := []*Node{{ID: "n1"}, {ID: "n2"}}
 	for _, n := range nodes {
@@ -43,7 +48,7 @@ func newProxiedNodePair(t *testing.T) *proxiedNodePair {
 		}()
 	}
 	var err error
-	if pair.network, err = newProxyNetwork(nodes); err != nil {
+	if pair.network, err = newProxyNetwork(nodes, linkDelay); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { pair.network.Close() })

@@ -253,7 +253,7 @@ func (r *runner) buildNetworkAndDisks() ([]*Node, Network, error) {
 		}
 	}
 	if network == nil {
-		if network, err = newProxyNetwork(all); err != nil {
+		if network, err = newProxyNetwork(all, 0); err != nil {
 			return nil, nil, err
 		}
 		r.closers = append(r.closers, network.Close)

@@ -96,7 +96,7 @@ func startTestCluster(t *testing.T, n int, mkfs []string) *testCluster {
 	if err := issueCertificates(binary, filepath.Join(dir, "cluster"), all); err != nil {
 		t.Fatal(err)
 	}
-	network, err := newProxyNetwork(all)
+	network, err := newProxyNetwork(all, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
