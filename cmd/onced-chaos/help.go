@@ -34,6 +34,10 @@ rehearsed after each fault. At the end all nodes and disks are destroyed under l
 cluster is restored, the missing keys are imported from the ledger, and all orders are
 retried. This needs an onced that was built with -tags chaos.
 
+--link-delay lasts for the whole run, and faults come on top of it. Opening a connection
+takes a round trip. The run fails if a write is acknowledged in less than a round trip. The
+flag needs three nodes, and the proxies: it excludes loss, linkdown and linkflap.
+
 The calls of --surge are not in the history, and are checked by their effects. With it, the
 nodes have their default timeouts.
 

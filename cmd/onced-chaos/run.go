@@ -78,6 +78,8 @@ func runCommand(onced *string) *cobra.Command {
 	f.IntVar(&o.Clients, "clients", 24, "clients at work at once")
 	f.DurationVar(&o.Rest, "rest", 0,
 		"how long clients rest between two steps, except when a fault begins; keeps the history of a long run small")
+	f.DurationVar(&o.LinkDelay, "link-delay", 0,
+		fmt.Sprintf("constant delay of every link between nodes, in each direction; at most %v", chaos.MaxLinkDelay))
 	addSurgeFlags(cmd, &o.Surge)
 	f.StringVar(&o.Release, "upgrade-from", "",
 		"the onced program of a release: the nodes start with it, and are upgraded between the first faults")
@@ -137,6 +139,9 @@ func (o *runOptions) validateAndParseFaults() (err error) {
 		return usagef("--kill-both-roles needs --faults, and at least two nodes")
 	}
 
+	if err := o.ValidateLinkDelay(); err != nil {
+		return usagef("%w", err)
+	}
 	if err := prepareTimelineDir(o.timeline); err != nil {
 		return usagef("--timeline: %w", err)
 	}
@@ -170,6 +175,9 @@ func (o *runOptions) rerunCommandLine() string {
 	more := ""
 	if o.Rest > 0 {
 		more = fmt.Sprintf(" --rest %v", o.Rest)
+	}
+	if o.LinkDelay > 0 {
+		more += fmt.Sprintf(" --link-delay %v", o.LinkDelay)
 	}
 	if o.onced != "" {
 		more += " --onced " + o.onced

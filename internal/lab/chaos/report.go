@@ -36,6 +36,10 @@ type Report struct {
 	MajorityGapMs   int64 `json:"majorityGapMs,omitzero"`
 	NoMajorityGapMs int64 `json:"noMajorityGapMs,omitzero"`
 
+	// Only with a Config.LinkDelay. The fastest acknowledged write shows that the delay was there.
+	LinkDelayMs    float64 `json:"linkDelayMs,omitzero"`
+	FastestWriteMs float64 `json:"fastestWriteMs,omitzero"`
+
 	LoadSeconds  float64 `json:"loadSeconds"`
 	AuditSeconds float64 `json:"auditSeconds"`
 	CheckSeconds float64 `json:"checkSeconds"`
@@ -56,7 +60,7 @@ type Report struct {
 func newReport(c Config) *Report {
 	return &Report{
 		Seed: c.Seed, Commit: buildCommitOf(c.Binary), Command: c.Command, Workload: c.Workload, Nodes: c.Nodes,
-		Seconds: c.For.Seconds(), Linearizable: "no",
+		Seconds: c.For.Seconds(), LinkDelayMs: fractionalMillis(c.LinkDelay), Linearizable: "no",
 	}
 }
 
@@ -94,6 +98,9 @@ func (r *Report) Verdict() string {
 	line := fmt.Sprintf("%s seed=%d operations=%d faults=%d double_grants=%d lost_outcomes=%d differing_replays=%d linearizable=%s longest_gap_ms=%d",
 		r.passOrFail(), r.Seed, r.Operations, len(r.Faults),
 		r.DoubleGrants, r.LostOutcomes, r.DifferingReplays, r.Linearizable, r.LongestGapMs)
+	if r.LinkDelayMs > 0 {
+		line += fmt.Sprintf(" link_delay_ms=%g", r.LinkDelayMs)
+	}
 	if r.Surge != nil {
 		line += fmt.Sprintf(" %s recovery_ms=%d", r.Surge, r.Surge.RecoveryMs)
 	}
@@ -162,6 +169,9 @@ func (r *Report) Markdown() string {
 	line("| figure | reached |")
 	line("|---|---|")
 	line("| nodes, workload, load | %d, %s, %.0f s |", r.Nodes, r.Workload, r.LoadSeconds)
+	if r.LinkDelayMs > 0 {
+		line("| delay of each link, each way; fastest acknowledged write | %g ms; %.1f ms |", r.LinkDelayMs, r.FastestWriteMs)
+	}
 	line("| client operations, all checked | %d on %d keys |", r.Operations, r.Keys)
 	line("| successes | %s |", r.Successes)
 	line("| orders filled at the exchange | %d |", r.Fills)

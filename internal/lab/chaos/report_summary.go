@@ -20,6 +20,9 @@ func (r *Report) Summary(timelineFile string) string {
 	add("Done:", fmt.Sprintf("clients placed orders at %s for %.0f s, under %s",
 		pluralize(r.Nodes, "node"), r.LoadSeconds, pluralize(len(r.Faults), "fault")))
 	add("", r.describeKills()...)
+	if r.LinkDelayMs > 0 {
+		add("Link delay:", fmt.Sprintf("%g ms each way; the fastest write took %.1f ms", r.LinkDelayMs, r.FastestWriteMs))
+	}
 	add("Not reached:", cmp.Or(strings.Join(r.NotReached, ", "), "nothing; every kind of fault that was asked for has happened"))
 	add("Succeeded:", r.describeSuccesses()...)
 	add("Checked:", r.describeChecks()...)

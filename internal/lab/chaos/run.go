@@ -54,6 +54,7 @@ type Config struct {
 	SkipImport bool   // the operator leaves out a step of the runbook, so the run must fail
 
 	Rest        time.Duration // of each client between two steps, at most; see pacer
+	LinkDelay   time.Duration // of every link between nodes, in each direction; see ValidateLinkDelay
 	Surge       Surge
 	Plaintext   bool          // no TLS between nodes or with clients
 	CheckWithin time.Duration // Limits.Within
@@ -72,6 +73,10 @@ const allowedLogTimeSkew = 2 * time.Second
 // fails, its Report has no Pass. The error means that the run itself was
 // impossible. When Run returns, everything that it has started has ended.
 func Run(ctx context.Context, c Config) (*Report, error) {
+	if err := c.ValidateLinkDelay(); err != nil {
+		return nil, err
+	}
+
 	r := &runner{Config: c, report: newReport(c), hashes: newStateHashChecker()}
 	defer r.close()
 	if err := r.setUp(ctx); err != nil {
@@ -253,7 +258,7 @@ func (r *runner) buildNetworkAndDisks() ([]*Node, Network, error) {
 		}
 	}
 	if network == nil {
-		if network, err = newProxyNetwork(all, 0); err != nil {
+		if network, err = newProxyNetwork(all, r.LinkDelay); err != nil {
 			return nil, nil, err
 		}
 		r.closers = append(r.closers, network.Close)
@@ -445,6 +450,7 @@ func (r *runner) checkResults(ctx context.Context) {
 	if err := checkUnreadableOnlyWhileKeyless(r.history.Ops(), r.keylessPeriods); err != nil {
 		r.report.addFailure("%v", err)
 	}
+	r.checkLinkDelay()
 
 	r.report.Fills = len(fills)
 	r.report.CheckSeconds = time.Since(began).Seconds()
