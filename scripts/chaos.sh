@@ -41,6 +41,8 @@
 #                                the first four need no root
 #   scripts/chaos.sh soak        ci, archive, matrix and path repeatedly, for SOAK_MINUTES (60)
 #
+# The run links delays every link between nodes: by 5 ms in brief, ci and soak, and by 20 ms in long.
+#
 # SEED=N sets the first seed; the default is random. DAMAGES is the number of damaged
 # copies in ci. WRITE=1 makes successful runs write their rows into
 # cmd/onced-chaos/README.md or test/system/path/README.md, and the parts of long also into
@@ -80,10 +82,11 @@ figure() { # NAME: a figure in the last verdict
 }
 
 run() { # ROW LENGTH FAULTS WORKLOAD AT_LEAST [FLAG]: runs until there were AT_LEAST faults, however long that takes
-	local into=() row=$1 table=runs
+	local into=() row=$1 table=runs delay=
+	if [[ $* =~ --link-delay[\ =]([^ ]+) ]]; then delay=", links delayed by ${BASH_REMATCH[1]}"; fi
 	if [[ ,$3, == *,archive,* ]]; then table=archive; fi
 	if [ "${WRITE:-}" = 1 ]; then into=(--update-doc "$page#$table/$row" ${commit:+--commit "$commit"}); fi
-	echo "=== $row: $2 of $3 under $4, seed $seed"
+	echo "=== $row: $2 of $3 under $4$delay, seed $seed"
 	proof "$work/onced-chaos" run --for "$2" --at-least "$5" --faults "$3" --workload "$4" --seed "$seed" \
 		--timeline "bin/chaos/$row.svg" "${@:6}" ${into[@]+"${into[@]}"}
 	operations=$((operations + $(figure operations)))
@@ -148,7 +151,7 @@ long_part() {
 	case $1 in
 	archive) archive long-archive 20m "$archive_faults" 150 "${check[@]}" ;;
 	orders) run orders 30m basic,encrypt,keyless order-once 430 --clients 12 --rest 400ms "${check[@]}" ;;
-	links) run long-links 15m basic,operate,commands mixed 100 --rest 400ms "${check[@]}" ;;
+	links) run long-links 15m basic,operate,commands mixed 100 --rest 400ms --link-delay 20ms "${check[@]}" ;;
 	machine)
 		need_root_tools
 		run long-machine 20m net,disk,damage,limit,clock mixed 140 --rest 400ms "${check[@]}"
@@ -178,14 +181,14 @@ ci)
 	damage "${DAMAGES:-1000}"
 	run failover 40s kill,pause,isolate order-once 13
 	run oversleep 40s oversleep mixed 5 --plaintext
-	run links 60s basic mixed 16
+	run links 60s basic mixed 16 --link-delay 5ms
 	run operate 45s operate mixed 10
 	run commands 60s commands mixed 6
 	if $root; then as_root 60s 14 25; else echo "=== network namespaces, disks, limits and clocks: skipped, they need root"; fi
 	;;
 brief)
 	damage "${DAMAGES:-100}"
-	run links 25s basic mixed 7
+	run links 25s basic mixed 7 --link-delay 5ms
 	run oversleep 15s oversleep mixed 2 --plaintext
 	run operate 20s operate mixed 5
 	if $root; then as_root 20s 5 8; else echo "=== network namespaces, disks, limits and clocks: skipped, they need root"; fi
@@ -244,7 +247,7 @@ soak)
 		run order-once 5m basic order-once 0
 		run failover 5m kill,pause,isolate order-once 0
 		run oversleep 5m oversleep mixed 0
-		run links 5m basic mixed 0
+		run links 5m basic mixed 0 --link-delay 5ms
 		run operate 5m operate mixed 0
 		run commands 5m commands mixed 0
 		archive archive 10m "$archive_faults" 0
