@@ -41,7 +41,7 @@
 #                                the first four need no root
 #   scripts/chaos.sh soak        ci, archive, matrix and path repeatedly, for SOAK_MINUTES (60)
 #
-# The run links delays every link between nodes: by 5 ms in brief, ci and soak, and by 20 ms in long.
+# The run "links" has a constant delay between nodes: 5 ms in brief, ci and soak, and 20 ms in long.
 #
 # SEED=N sets the first seed; the default is random. DAMAGES is the number of damaged
 # copies in ci. WRITE=1 makes successful runs write their rows into
