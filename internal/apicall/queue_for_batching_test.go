@@ -3,6 +3,7 @@ package apicall
 import (
 	"errors"
 	"net/http"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,6 +34,41 @@ func TestQueuedTryIsSentBeforeItsShortTimeoutEnds(t *testing.T) {
 			_, err := s.sendOrEnqueue(t.Context(), e, r, began.Add(2*limit), limit)
 			if waited := time.Since(began); !errors.Is(err, errors.ErrUnsupported) || waited != want {
 				t.Errorf("a try of %v ended after %v with %v, want it sent after %v", limit, waited, err, want)
+			}
+		}
+	})
+}
+
+func TestHowLongRequestsInFlightHoldBackAClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		now := time.Now()
+		claim, outcome := &inFlightRequest{began: now, claims: 1}, &inFlightRequest{began: now}
+		batch := &inFlightRequest{began: now, claims: 2, cancel: func(error) {}}
+		for _, tt := range []struct {
+			name     string
+			spare    int
+			crowded  bool
+			inFlight []*inFlightRequest
+			want     time.Duration
+		}{
+			{"a claim at a quick cluster", 0, false, []*inFlightRequest{claim}, maxLinger},
+			{"an outcome at a quick cluster", 0, false, []*inFlightRequest{outcome}, linger},
+			{"an outcome at a slow cluster", 1, false, []*inFlightRequest{outcome}, 0},
+			{"which is crowded", 1, true, []*inFlightRequest{outcome}, linger},
+			{"one request is left", 1, false, []*inFlightRequest{claim}, linger},
+			{"none is left", 1, false, []*inFlightRequest{claim, claim}, maxLinger},
+			{"three single tries", 7, false, []*inFlightRequest{claim, outcome, claim}, 0},
+			{"four single tries", 7, false, []*inFlightRequest{claim, outcome, claim, outcome}, linger},
+			{"a batch", 7, false, []*inFlightRequest{batch, claim}, linger},
+			{"seven batches", 7, false, slices.Repeat([]*inFlightRequest{batch}, 7), linger},
+		} {
+			q := &batchQueue{e: &endpoint{}, inFlight: tt.inFlight}
+			q.e.queues.concurrency.spare = tt.spare
+			if tt.crowded {
+				q.e.liveness.crowded = now
+			}
+			if at, _ := q.heldByInFlightUntil(true); max(0, at.Sub(now)) != tt.want {
+				t.Errorf("%s: the claim is held for %v, want %v", tt.name, max(0, at.Sub(now)), tt.want)
 			}
 		}
 	})
