@@ -28,8 +28,11 @@ func Copy(to io.Writer, from io.Reader, delay time.Duration) {
 		}
 	}()
 
+	timer := newPreciseTimer()
+	defer timer.close()
 	for p := range packets {
-		time.Sleep(time.Until(p.due))
+		timer.sleep(time.Until(p.due))
+		time.Sleep(time.Until(p.due)) // for a system without such a timer, and for virtual time
 		if len(p.data) > 0 {
 			_, _ = to.Write(p.data)
 		}
