@@ -70,11 +70,11 @@ func childrenCPU(roots []int) (used time.Duration, err error) {
 func AwaitIdle(pids []int, limit time.Duration) error {
 	const window = 10 * time.Millisecond
 	const idle = window / 4
-	before, err := exactCPU(pids)
+	before, err := ExactCPU(pids)
 	for end := time.Now().Add(limit); err == nil && time.Now().Before(end); {
 		time.Sleep(window)
 		var now time.Duration
-		now, err = exactCPU(pids)
+		now, err = ExactCPU(pids)
 		if now-before <= idle {
 			break
 		}
@@ -83,8 +83,8 @@ func AwaitIdle(pids []int, limit time.Duration) error {
 	return err
 }
 
-// exactCPU returns the processor time of processes by their clocks, which are finer than a tick.
-func exactCPU(pids []int) (used time.Duration, err error) {
+// ExactCPU returns the processor time of processes by their clocks, which are finer than a tick.
+func ExactCPU(pids []int) (used time.Duration, err error) {
 	for _, pid := range pids {
 		clock := int32(^pid<<3 | 2) // as clock_getcpuclockid(3) makes it on Linux
 		var t unix.Timespec
