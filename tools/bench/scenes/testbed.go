@@ -3,7 +3,6 @@ package scenes
 import (
 	"context"
 	"errors"
-	"net"
 	"os"
 	"slices"
 	"time"
@@ -11,22 +10,23 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/surge"
 	"github.com/onced/onced/internal/localcluster"
+	"github.com/onced/onced/tools/bench/delay"
 	"github.com/onced/onced/tools/bench/peers"
 )
 
 // testbed is a new cluster with TLS and tokens, and its callers.
 type testbed struct {
 	*runner
-	part      string
-	build     *oncedBuild
-	nodes     *localcluster.Cluster
-	cluster   surge.Cluster
-	limits    cpuLimits
-	loads     []*surge.Load
-	tenants   map[*surge.Load]surge.Cluster // where the keys of a fleet are
-	profiled  map[string]*localcluster.Process
-	gateways  []*localcluster.Process
-	listeners []net.Listener // of slow links
+	part     string
+	build    *oncedBuild
+	nodes    *localcluster.Cluster
+	cluster  surge.Cluster
+	limits   cpuLimits
+	loads    []*surge.Load
+	tenants  map[*surge.Load]surge.Cluster // where the keys of a fleet are
+	profiled map[string]*localcluster.Process
+	gateways []*localcluster.Process
+	delays   delay.Delays
 }
 
 // withTestbed calls play with a new testbed, and then stops all its processes. The nodes also get flags.
@@ -48,9 +48,7 @@ func (r *runner) withTestbed(ctx context.Context, b *oncedBuild, play func(*test
 	defer func() {
 		tb.closeLoads()
 		tb.limits.removeAfter(nodes.Kill)
-		for _, l := range tb.listeners {
-			l.Close()
-		}
+		tb.delays.Close()
 	}()
 	return play(tb)
 }
