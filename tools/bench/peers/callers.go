@@ -27,6 +27,9 @@ type systemClient struct {
 	close  func()
 }
 
+// noWork is the work of callers that measure only the calls around it.
+func noWork() {}
+
 // lateCallTimeout is how long a call may still take after its turn has ended.
 const lateCallTimeout = 10 * time.Second
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/pki"
+	"github.com/onced/onced/tools/bench/delay"
 )
 
 // etcd is a cluster of three nodes.
@@ -26,6 +28,7 @@ type etcd struct {
 	endpoints []string
 	secure    bool // with TLS for clients and between the nodes
 	tls       *tls.Config
+	delays    *delay.Delays // may be nil
 }
 
 func (e *etcd) start(ctx context.Context, dir string) error {
@@ -49,14 +52,23 @@ func (e *etcd) start(ctx context.Context, dir string) error {
 
 	for i, member := range members {
 		name, peer, _ := strings.Cut(member, "=")
+		program, listen := []string{e.bin}, peer
+		if e.delays != nil {
+			hidden, err := e.delays.OpenLink(strings.TrimPrefix(peer, scheme))
+			if err != nil {
+				return err
+			}
+			program, listen = slices.Concat(e.delays.Wrapper, program), scheme+hidden
+		}
+
 		args := []string{
 			"--name", name, "--data-dir", name + ".data",
 			"--listen-client-urls", e.endpoints[i], "--advertise-client-urls", e.endpoints[i],
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+			"--listen-peer-urls", listen, "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new",
 			"--logger", "zap", "--log-level", "warn", "--quota-backend-bytes", etcdQuotaBytes,
 		}
-		p, err := startProcess(dir, name, nil, e.bin, append(args, tlsArgs...)...)
+		p, err := startProcess(dir, name, nil, program[0], slices.Concat(program[1:], args, tlsArgs)...)
 		if err != nil {
 			return err
 		}
@@ -121,36 +133,44 @@ func (e *etcd) dial(endpoint string) (*clientv3.Client, error) {
 
 // leader returns the endpoint of the leader, once all three nodes respond.
 func (e *etcd) leader(ctx context.Context) (string, error) {
+	status, err := e.status(ctx)
+	return status.Leader, err
+}
+
+func (e *etcd) status(ctx context.Context) (status RaftStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	leads := ""
 	for _, endpoint := range e.endpoints {
 		c, err := e.dial(endpoint)
 		if err != nil {
-			return "", err
+			return status, err
 		}
 		s, err := c.Status(ctx, endpoint)
 		c.Close()
 		if err != nil {
-			return "", err
+			return status, err
 		}
 		if s.Leader != 0 && s.Leader == s.Header.MemberId {
-			leads = endpoint
+			status.Leader, status.Term, status.AppliedIndex = endpoint, s.RaftTerm, s.RaftAppliedIndex
+		} else {
+			status.Followers = append(status.Followers, endpoint)
 		}
 	}
-	if leads == "" {
-		return "", errors.New("no node leads")
+	if status.Leader == "" {
+		return status, errors.New("no node leads")
 	}
-	return leads, nil
+	return status, nil
 }
 
-// etcdGuard is a guarded operation: it claims the key, and settles it if nobody has changed it since.
-func etcdGuard(ctx context.Context, c *clientv3.Client, key string) error {
+// etcdGuard is a guarded operation: it claims the key, calls work, and settles the key if nobody has
+// changed it since.
+func etcdGuard(ctx context.Context, c *clientv3.Client, key string, work func()) error {
 	claimed, err := c.Txn(ctx).If(clientv3.Compare(clientv3.Version(key), "=", 0)).
 		Then(clientv3.OpPut(key, claimValue(key))).Else(clientv3.OpGet(key)).Commit()
 	if err != nil {
 		return err
 	}
+	work()
 	settled, err := c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", claimed.Header.Revision)).
 		Then(clientv3.OpPut(key, responseTo(key))).Commit()
 	return checkResponse(err, err == nil && claimed.Succeeded && settled.Succeeded)
@@ -171,7 +191,7 @@ func (e *etcd) connect(ctx context.Context, j callerJob) (callers, error) {
 	return connectGoroutines(ctx, j, j.work == guardSeparateClients, func() (systemClient, error) {
 		c, err := e.dial(leader)
 		return systemClient{
-			guard:  func(ctx context.Context, key string) error { return etcdGuard(ctx, c, key) },
+			guard:  func(ctx context.Context, key string) error { return etcdGuard(ctx, c, key, noWork) },
 			replay: func(ctx context.Context, key string) error { return etcdReplay(ctx, c, key) },
 			close:  func() { c.Close() },
 		}, err

@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,17 +12,20 @@ import (
 	"strings"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/bench"
 	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/pki"
+	"github.com/onced/onced/tools/bench/delay"
 )
 
 // onced is a cluster of three nodes with the real binary, called by the Go client.
 type onced struct {
-	bin       string   // an absolute path
-	args      []string // additional arguments for each node
-	secure    bool     // with TLS and tokens
-	encrypted bool     // responses are encrypted
+	bin       string        // an absolute path
+	args      []string      // additional arguments for each node
+	secure    bool          // with TLS and tokens
+	encrypted bool          // responses are encrypted
+	delays    *delay.Delays // may be nil
 	cluster   *localcluster.Cluster
 	trust     *pki.Source
 	token     string // of the callers
@@ -36,6 +40,12 @@ func (o *onced) start(ctx context.Context, dir string) error {
 		return err
 	}
 	o.cluster = localcluster.NewCluster(plan, o.bin, o.args...)
+	if o.delays != nil {
+		if err := o.addDelays(); err != nil {
+			return err
+		}
+	}
+
 	if o.encrypted {
 		return o.startEncrypted(ctx, dir)
 	}
@@ -46,6 +56,19 @@ func (o *onced) start(ctx context.Context, dir string) error {
 		return err
 	}
 	return awaitReady(ctx, "the token", nil, o.addToken)
+}
+
+// addDelays gives the nodes their slow links and syncs, before they start.
+func (o *onced) addDelays() error {
+	for _, m := range o.cluster.Members {
+		hidden, err := o.delays.OpenLink(m.Peer)
+		if err != nil {
+			return err
+		}
+		m.Program = slices.Concat(o.delays.Wrapper, m.Program)
+		m.Arguments = append(m.Arguments, "--peer-addr", hidden)
+	}
+	return nil
 }
 
 // startEncrypted starts the nodes with a new key, and makes that the current one.
@@ -118,6 +141,32 @@ func (o *onced) endpoints(ctx context.Context) ([]string, error) {
 	return urls, err
 }
 
+// status needs a cluster without tokens.
+func (o *onced) status(ctx context.Context) (RaftStatus, error) {
+	leader, followers, err := o.cluster.Leader(ctx)
+	if err != nil {
+		return RaftStatus{}, err
+	}
+	res, err := o.cluster.Client.Get(leader.URL + "/v1/cluster")
+	if err != nil {
+		return RaftStatus{}, err
+	}
+	defer res.Body.Close()
+
+	var reported idem.ClusterStatus
+	err = json.NewDecoder(res.Body).Decode(&reported)
+	at := slices.IndexFunc(reported.Nodes, func(n idem.NodeStatus) bool { return n.ID == leader.ID })
+	if err != nil || at < 0 {
+		return RaftStatus{}, errors.Join(fmt.Errorf("%s reports no status of its own: %s", leader.ID, res.Status), err)
+	}
+
+	status := RaftStatus{Leader: leader.URL, Term: reported.Term, AppliedIndex: reported.Nodes[at].AppliedIndex}
+	for _, m := range followers {
+		status.Followers = append(status.Followers, m.URL)
+	}
+	return status, nil
+}
+
 func (o *onced) connect(ctx context.Context, j callerJob) (callers, error) {
 	urls, err := o.endpoints(ctx)
 	if err != nil {
@@ -133,18 +182,19 @@ func (o *onced) connect(ctx context.Context, j callerJob) (callers, error) {
 	return connectGoroutines(ctx, j, j.work == guardSeparateClients, func() (systemClient, error) {
 		c, err := client.New(opts...)
 		return systemClient{
-			guard:  func(ctx context.Context, key string) error { return oncedDo(ctx, c, key, 1) },
-			replay: func(ctx context.Context, key string) error { return oncedDo(ctx, c, key, 0) },
+			guard:  func(ctx context.Context, key string) error { return oncedDo(ctx, c, key, 1, noWork) },
+			replay: func(ctx context.Context, key string) error { return oncedDo(ctx, c, key, 0, noWork) },
 			close:  func() { c.Close() },
 		}, err
 	})
 }
 
 // oncedDo calls client.Do, which must run the work wantRuns times.
-func oncedDo(ctx context.Context, c *client.Client, key string, wantRuns int) error {
+func oncedDo(ctx context.Context, c *client.Client, key string, wantRuns int, work func()) error {
 	runs, want := 0, responseTo(key)
 	got, err := client.Do(ctx, c, client.Call{Key: key}, func(context.Context, client.Attempt) (string, error) {
 		runs++
+		work()
 		return want, nil
 	})
 	return checkResponse(err, runs == wantRuns && got.Replayed == (runs == 0) && got.Value == want)
