@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/onced/onced/tools/bench/delay"
+	"github.com/onced/onced/tools/bench/distance"
 	"github.com/onced/onced/tools/bench/host"
 	"github.com/onced/onced/tools/bench/overview"
 	"github.com/onced/onced/tools/bench/peers"
@@ -29,6 +31,8 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
             They need etcd 3.7 and Valkey 9.1 or newer, and Debian's postgresql, nginx,
             python3-venv, nodejs, npm, default-jdk and maven.
   diom      beside Svix Diom, which you build from its source; 3 minutes
+  distance  latency beside etcd, with 2 to 40 ms between the nodes and slow syncs; 5 minutes.
+            It needs strace, and keeps its data in /dev/shm. --against adds a third system.
   steady    three nodes that remove as many records as they add; 4 minutes
   processor one node's processor time for a record's whole life, at 1,000 a second; 4 minutes
   keeping   the same if they keep their keys for ever; 3 minutes
@@ -56,7 +60,7 @@ These have a load that does not wait. All but profile need root and control grou
   profile          CPU profiles of the nodes, the callers and a gateway, into --profiles; 30 seconds
 
 To compare any part with a release: --against "$(scripts/released.sh COMMIT)/onced".
-All data goes to TMPDIR, which must be on a disk.
+All other data goes to TMPDIR, which must be on a disk.
 
 `
 
@@ -87,6 +91,10 @@ func run(args []string) error {
 	if slices.Equal(args, []string{peers.EchoCommand}) {
 		return peers.ServeEcho()
 	}
+	if slices.Equal(args, []string{delay.SyncProbeCommand}) {
+		return delay.PrintSyncTime()
+	}
+
 	o, parts, err := parseArguments(args)
 	if err != nil {
 		return err
@@ -109,7 +117,7 @@ func run(args []string) error {
 	}
 
 	err = errors.Join(peers.Run(ctx, o.ForPackage("peers"), parts), scale.Run(ctx, o.ForPackage("scale"), parts),
-		scenes.Run(ctx, o.ForPackage("scenes"), parts))
+		scenes.Run(ctx, o.ForPackage("scenes"), parts), distance.Run(ctx, o.ForPackage("distance"), parts))
 	if o.Summary != "" {
 		err = errors.Join(err, sizing.Write(o.Root()), overview.Write(o.Root()))
 	}
@@ -139,7 +147,7 @@ func parseArguments(args []string) (o setup.Options, parts []string, err error) 
 	if o.Only != nil {
 		named = o.Only
 	}
-	known := slices.Concat(peers.Parts(), scale.Parts(), scenes.Parts(), []string{"sizing"})
+	known := slices.Concat(peers.Parts(), scale.Parts(), scenes.Parts(), []string{distance.Part, "sizing"})
 	for _, name := range named {
 		switch {
 		case partGroups[name] != nil:

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/internal/lab/docblock"
+	"github.com/onced/onced/tools/bench/distance"
 	"github.com/onced/onced/tools/bench/peers"
 	"github.com/onced/onced/tools/bench/scenes"
 )
@@ -53,6 +54,7 @@ func TestBenchmarkPagesHaveAllTablesUnedited(t *testing.T) {
 	for page, want := range map[string][]string{
 		"../../docs/reference/benchmarks.md": {"summary"},
 		"peers/README.md":                    append(peers.Parts(), "machine"),
+		"distance/README.md":                 {distance.Part},
 		"scale/README.md":                    {"steady", "processor", "keeping", "archive", "depth", "count", "bytes", "upkeep", "age", "life"},
 		"scenes/README.md": slices.Concat(scenes.FleetParts(), scenes.ComparedFleetParts(),
 			[]string{"surge", "surge-machine", "goodput", "gateway-memory"}),

@@ -67,9 +67,9 @@ func (o *Options) Flags() *flag.FlagSet {
 
 	f.BoolVar(&o.Quick, "quick", false, "a trial: one short round with few records")
 	f.IntVar(&o.Rounds, "rounds", 0, "rounds of each measurement")
-	f.DurationVar(&o.For, "for", 0, "time of each system in a round beside the peers (default 1.2s); "+
+	f.DurationVar(&o.For, "for", 0, "time of each system in a round beside the peers (default 1.2s, in distance 3s); "+
 		"of an overload, a step of goodput, a profile, or the part life")
-	f.DurationVar(&o.Warmup, "warmup", 0, "warm-up before each (default 400ms)")
+	f.DurationVar(&o.Warmup, "warmup", 0, "warm-up before each (default 400ms, in distance 6s)")
 	f.Float64Var(&o.Cores, "cores", 0,
 		"how much of a core each node gets under a load that does not wait (default: by the part)")
 
