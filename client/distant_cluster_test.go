@@ -79,3 +79,17 @@ func TestBatchesDoNotQueueForTheConnectionsOfAProcessWithFewFiles(t *testing.T) 
 		}
 	}, client.WithInFlightRequestLimit(4))
 }
+
+func TestANearClusterThatTurnsSlowIsNotTakenForADistantOne(t *testing.T) {
+	runOverloadTest(t, func(t *testing.T, l *limitedCapacityCluster) {
+		l.decisionTime.Store(int64(2 * ms))
+		l.waitsOfRandomCalls(0, 10, 20*ms)
+		l.decisionTime.Store(int64(200 * ms))
+		l.waitsOfRandomCalls(1000, 2000, 10*ms)
+		sent, began := len(l.nw.sentCalls("")), time.Now()
+		l.waitsOfRandomCalls(3000, 400, 5*ms)
+		if requests, most := len(l.nw.sentCalls(""))-sent, 2*3*int(time.Since(began)/(200*ms)); requests > most {
+			t.Errorf("the client sent %d requests, want at most %d: three of each kind for each decision", requests, most)
+		}
+	}, client.WithInFlightRequestLimit(64))
+}

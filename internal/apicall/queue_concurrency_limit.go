@@ -13,6 +13,8 @@ const (
 	maxSpareRequests           = 7
 	// unusedLimitKept is how long the limit may go unreached before it falls by one. Idle connections last longer.
 	unusedLimitKept = time.Minute
+	// fastestWriteKept is long, so that an overload is not soon taken for distance.
+	fastestWriteKept = 10 * time.Minute
 )
 
 // adaptiveInFlightLimit says how many requests of one kind a batch queue may have in flight at an
@@ -44,6 +46,27 @@ func (l *adaptiveInFlightLimit) adjustAfterResponse(took time.Duration, inFlight
 	default:
 		l.spare, l.slow = l.spare+1, 0
 	}
+}
+
+// fastestWrite tells distance from load. A distant cluster is never quick, and takes a request at
+// each linger. A loaded one has been quicker, and is better off with fewer and larger requests.
+type fastestWrite struct {
+	took time.Duration
+	at   time.Time // zero: there was none yet
+}
+
+func (w *fastestWrite) record(took time.Duration, now time.Time) {
+	if took <= w.took || now.Sub(w.at) > fastestWriteKept {
+		w.took, w.at = took, now
+	}
+}
+
+// excessRequests returns how many of those in flight would have ended if every write were as fast.
+func (w *fastestWrite) excessRequests(inFlight int) int {
+	if w.at.IsZero() {
+		return 0
+	}
+	return max(0, inFlight-1-int(w.took/linger))
 }
 
 // hasConnectionsFor reports whether so many requests of each kind can be in flight. Batches with claims and

@@ -52,3 +52,27 @@ func TestTheInFlightLimitGrowsAndStaysOnlyWhileItIsReached(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyRequestsThatTheFastestWriteDoesNotExplainAreInExcess(t *testing.T) {
+	var w fastestWrite
+	if excess := w.excessRequests(8); excess != 0 {
+		t.Errorf("before any write: %d of 8 requests are in excess, want none", excess)
+	}
+	now := time.Now()
+	for _, step := range []struct {
+		name        string
+		after, took time.Duration
+		excessOf8   int
+	}{
+		{"a very distant cluster", 0, 90 * time.Millisecond, 0},
+		{"a distant one", 0, 45 * time.Millisecond, 3},
+		{"a near one", 0, linger - 1, 7},
+		{"ten minutes of overload", fastestWriteKept, time.Second, 7},
+		{"it stays slow", time.Second, time.Second, 0},
+	} {
+		now = now.Add(step.after)
+		if w.record(step.took, now); w.excessRequests(8) != step.excessOf8 {
+			t.Errorf("%s: %d of 8 requests are in excess, want %d", step.name, w.excessRequests(8), step.excessOf8)
+		}
+	}
+}
