@@ -11,7 +11,7 @@ import (
 // its active level. The log raises that level only when every node knows the next
 // one. Until then nothing new is used, so the previous version can read all data
 // and continue with it. Every version works at every level from 1.
-const Level = 7
+const Level = 8
 
 // ClosedLevel is the highest level that gains no more rules. An existing cluster
 // rises beyond it only if a person asks for that.
@@ -27,6 +27,10 @@ const (
 
 // SentKeyLevel is the level from which a claim keeps its key as the caller sent it.
 const SentKeyLevel = 6
+
+// OverlapLevel is the level from which a leader may have several entries under way. It changes no rule for keys.
+// A node of an earlier release takes only one of them on a full disk, and then none that would free space.
+const OverlapLevel = 8
 
 // unbindLevel is the level from which a resolve can unbind a key.
 const unbindLevel = 7

@@ -19,6 +19,7 @@ var checkpointDigests = map[[2]uint32]string{
 	{1, 5}: "fcbf1b5dd8c0a97cedb4b271",
 	{1, 6}: "b91fc7100f90d00bdf0807b6",
 	{1, 7}: "ca47ba0e1c8d6d81e0d02d20",
+	{1, 8}: "370a7020b12bbec4d6fa703c",
 }
 
 // A node takes another's files as they are if both name the same format. So the format

@@ -66,12 +66,20 @@ func isNamespaceDeleteOrRedact(c *fsm.Command) bool {
 	return c.GetOp() == fsmpb.Op_OP_NAMESPACE_DELETE || c.GetOp() == fsmpb.Op_OP_REDACT
 }
 
-// canAppendOnFullDisk reports whether a full disk takes entries. A follower cannot take one without
-// those before it. So a batch with a deletion is taken whole. The other commands that pass a full disk
-// come all the time, so a batch of them may have only one ordinary entry: the one that was under way
-// when the disks became full.
-func canAppendOnFullDisk(entries []*raft.Log) bool {
-	others := 0
+// MaxEntriesUnderWay is how many entries a leader may have without a decision, from fsm.OverlapLevel on.
+const MaxEntriesUnderWay = 16
+
+// maxWindowBytesOnFullDisk is enough for the windows that a leader makes until it learns of the full disks. The
+// others may go on without this node, which must then not follow them until even a deletion does not fit.
+const maxWindowBytesOnFullDisk = 4 << 20
+
+// canAppendOnFullDisk reports whether a full disk takes entries, and how many of their bytes count towards
+// maxWindowBytesOnFullDisk. A follower cannot take an entry without those before it. So a batch with a deletion
+// is taken whole. The other commands that pass a full disk come all the time, so a batch of them may have only the
+// ordinary entries that were under way when the disks became full: a window, and a change of members. That holds
+// at every feature level, because the entry that raises it may not be applied yet.
+func canAppendOnFullDisk(entries []*raft.Log) (windowBytes int64, ok bool) {
+	ordinary := 0
 	for _, l := range entries {
 		if l.Type == raft.LogNoop && len(l.Data) == 0 {
 			continue
@@ -79,10 +87,13 @@ func canAppendOnFullDisk(entries []*raft.Log) bool {
 		e, err := fsm.DecodeEntry(l.Data)
 		switch {
 		case err != nil || slices.ContainsFunc(e.Commands, func(c *fsm.Command) bool { return !PassesFullDisk(c) }):
-			others++
+			ordinary, windowBytes = ordinary+1, windowBytes+int64(len(l.Data))
 		case slices.ContainsFunc(e.Commands, isNamespaceDeleteOrRedact):
-			return true
+			return 0, true
 		}
 	}
-	return others == 0 || others == 1 && len(entries) > 1
+	if ordinary == 1 {
+		windowBytes = 0
+	}
+	return windowBytes, ordinary < len(entries) && ordinary <= MaxEntriesUnderWay+1
 }

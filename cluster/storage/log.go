@@ -50,6 +50,7 @@ type Log struct {
 	tailDeleted atomic.Bool           // the end was deleted, and nothing was appended since
 	broken      atomic.Pointer[error] // why db can no longer be used
 	first, last atomic.Uint64         // 0: there are no entries
+	windowBytes atomic.Int64          // see canAppendOnFullDisk; since the disk became full
 }
 
 // OpenLog opens the log in dir, or creates an empty one. If the log lacks entries
@@ -262,8 +263,17 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 		return l.append(entries, minFreeForDelete)
 	}
 	err := l.append(entries, minFreeForWrite)
-	if isDiskFullError(err) && canAppendOnFullDisk(entries) {
-		return l.append(entries, minFreeForMaintenance)
+	if !isDiskFullError(err) {
+		l.windowBytes.Store(0)
+		return err
+	}
+
+	bytes, ok := canAppendOnFullDisk(entries)
+	if !ok || l.windowBytes.Load()+bytes > maxWindowBytesOnFullDisk {
+		return err
+	}
+	if err = l.append(entries, minFreeForMaintenance); err == nil {
+		l.windowBytes.Add(bytes)
 	}
 	return err
 }

@@ -391,6 +391,7 @@ func TestFullDiskAcceptsSweepsButRefusesReserves(t *testing.T) {
 func TestFullDiskAcceptsABatchThatEndsInADeletion(t *testing.T) {
 	t.Parallel()
 	const commit, tick, deletion = fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_TICK, fsmpb.Op_OP_NAMESPACE_DELETE
+	window := slices.Repeat([]fsmpb.Op{commit}, MaxEntriesUnderWay)
 	for _, c := range []struct {
 		ops  []fsmpb.Op
 		pass bool
@@ -399,8 +400,11 @@ func TestFullDiskAcceptsABatchThatEndsInADeletion(t *testing.T) {
 		{[]fsmpb.Op{fsmpb.Op_OP_REDACT}, true},
 		{[]fsmpb.Op{commit}, false},
 		{[]fsmpb.Op{commit, tick}, true},
-		{[]fsmpb.Op{commit, commit, tick}, false},
-		{[]fsmpb.Op{commit, commit, deletion}, true},
+		{window, false},
+		{slices.Concat(window, []fsmpb.Op{tick}), true},
+		{slices.Concat([]fsmpb.Op{tick}, window, []fsmpb.Op{commit}), true},
+		{slices.Concat(window, []fsmpb.Op{commit, commit, tick}), false},
+		{slices.Concat(window, []fsmpb.Op{commit, commit, deletion}), true},
 	} {
 		var entries []*raft.Log
 		for i, op := range c.ops {
@@ -413,6 +417,47 @@ func TestFullDiskAcceptsABatchThatEndsInADeletion(t *testing.T) {
 			t.Errorf("appending %v on a full disk: err = %v, want success = %t", c.ops, err, c.pass)
 		}
 		must(t, l.Close())
+	}
+}
+
+// The others go on without it. If it followed them, it would soon have no space left for a deletion.
+func TestAFullDiskTakesOnlyAFewWindowsUntilItHasSpaceAgain(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewMem()
+	l := mustOpenLog(t, disk, false)
+	defer l.Close()
+	large := &fsm.Command{Op: fsmpb.Op_OP_COMMIT, Response: make([]byte, maxWindowBytesOnFullDisk/8-1<<10)}
+	tick := &fsm.Command{Op: fsmpb.Op_OP_TICK}
+	window := []*fsm.Command{large, large, tick}
+	const tooFull, full, ample = minFreeForMaintenance - 1, minFreeForMaintenance, 1 << 29
+
+	for _, step := range []struct {
+		name        string
+		free        uint64
+		commands    []*fsm.Command
+		tries, want int
+	}{
+		{"no room for any", tooFull, window, 5, 0},
+		{"windows", full, window, 6, 4},
+		{"single entries", full, window[1:], 3, 3},
+		{"a deletion", full, []*fsm.Command{large, large, {Op: fsmpb.Op_OP_NAMESPACE_DELETE}}, 1, 1},
+		{"space is freed", ample, window, 1, 1},
+		{"it is full again", full, window, 6, 4},
+	} {
+		disk.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: step.free, TotalBytes: 1 << 30})
+		taken := 0
+		for range step.tries {
+			var entries []*raft.Log
+			for i, c := range step.commands {
+				entries = append(entries, commandEntry(t, l.last.Load()+uint64(i)+1, c))
+			}
+			if l.StoreLogs(entries) == nil {
+				taken++
+			}
+		}
+		if taken != step.want {
+			t.Errorf("%s: %d of %d appends are taken, want %d", step.name, taken, step.tries, step.want)
+		}
 	}
 }
 

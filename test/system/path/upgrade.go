@@ -12,7 +12,7 @@ import (
 )
 
 // The feature levels of the release and of this version.
-const releaseFeatureLevel, currentFeatureLevel = 6, 7
+const releaseFeatureLevel, currentFeatureLevel = 7, 8
 
 func (r *rig) binaryOf(old bool) string {
 	if old {
