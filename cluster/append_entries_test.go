@@ -137,7 +137,7 @@ func (c *testCluster) awaitLogReplicated(leader *Node) (last uint64) {
 	c.t.Helper()
 	c.eventually("the followers have acknowledged the whole log", func() error {
 		last = leader.raft.Load().LastIndex()
-		confirmed := leader.net.Commits().FollowerCommitIndexes()
+		confirmed := leader.net.Followers().CommitIndexes()
 		if len(confirmed) < len(c.members)-1 {
 			return fmt.Errorf("only %d have responded", len(confirmed))
 		}

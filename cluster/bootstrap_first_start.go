@@ -238,7 +238,7 @@ func (n *Node) createFirstAdmin(ctx context.Context) proposalCommitStatus {
 	if n.checkCommandsFeatureLevel(commands) != nil {
 		return committed // not yet: the cluster's feature level has no credentials
 	}
-	o := n.stampAndCommitEntry(ctx, &fsm.Entry{Commands: commands})
+	o := n.stampAndAppendEntry(ctx, &fsm.Entry{Commands: commands}).wait()
 	if o.fate != committed {
 		return o.fate
 	}

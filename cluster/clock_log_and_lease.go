@@ -23,7 +23,7 @@ const (
 // have a clock of their own, leaseClock.
 //
 // The estimate is an anchor plus the monotonic time since it was set. Three callers set the anchor:
-// stampAndCommitEntry for the leader's own entries, raft's goroutine for the entries of a follower that has caught
+// stampAndAppendEntry for the leader's own entries, raft's goroutine for the entries of a follower that has caught
 // up, and the peerMonitor for the time in the leader's pong. Entries that a node applies while it catches
 // up are old, and set none. Until the first anchor, the estimate is only as new as the data on the disk,
 // so the node replays nothing and is not ready.
@@ -91,6 +91,9 @@ func (c *logClock) anchorAtAppliedEntry(stamp fsm.Time, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.anchored {
+		if at.Before(c.at) {
+			return // the results of overlapping entries come in any order
+		}
 		stamp = max(stamp, c.lowestPossibleTime(at))
 	}
 	c.setAnchor(stamp, at)

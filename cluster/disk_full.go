@@ -35,18 +35,18 @@ func (n *Node) fullDiskErrorOr(cause error) error {
 	return cause
 }
 
-// shouldBypassQueueOnFullDisk reports whether p gets an entry or a message of its own. The batch that is
-// under way may be waiting for free space, and followers take it along with this one.
+// shouldBypassQueueOnFullDisk reports whether p gets an entry or a message of its own. The batches that are
+// under way may be waiting for free space, and followers take them along with this one.
 func (n *Node) shouldBypassQueueOnFullDisk(p *proposal) bool {
 	needsSpace := func(c *fsm.Command) bool { return !storage.PassesFullDisk(c) }
 	return !slices.ContainsFunc(p.cmds, needsSpace) && n.describeFullDisks() != ""
 }
 
-// sendUnbatched sends p as a batch of its own, beside the one that is under way.
+// sendUnbatched sends p as a batch of its own, beside those that are under way.
 func (b *proposalBatcher) sendUnbatched(p *proposal) proposalOutcome {
 	if p.takeIfCallerStillWaits() {
 		batch := []*proposal{p}
-		deliverBatchOutcome(batch, b.send(p.ctx, batch))
+		deliverBatchOutcome(batch, b.send(p.ctx, batch).wait())
 	}
 	return p.out
 }

@@ -96,10 +96,10 @@ func (n *Node) nodesWithNearlyFullDisks() string {
 	return short
 }
 
-// commitBatchRefusingNewClaims is commitBatch while the disks of the nodes in short are nearly full.
-// All earlier entries are applied, so the state says which commands would add records.
+// appendBatchRefusingNewClaims is appendBatch while the disks of the nodes in short are nearly full.
+// All earlier entries are applied (entryGoesAlone), so the state says which commands would add records.
 // Once the disks are full, it refuses every command that a full disk would not store.
-func (n *Node) commitBatchRefusingNewClaims(ctx context.Context, term uint64, batch []*proposal, short string) proposalOutcome {
+func (n *Node) appendBatchRefusingNewClaims(ctx context.Context, term uint64, batch []*proposal, short string) pendingOutcome {
 	cmds := commandsOfBatch(batch)
 	d := &fsm.Decision{Results: make([]fsm.Result, len(cmds))}
 	e := &fsm.Entry{LeaseTerm: term}
@@ -128,17 +128,9 @@ func (n *Node) commitBatchRefusingNewClaims(ctx context.Context, term uint64, ba
 
 	if len(positions) == 0 {
 		if !slices.ContainsFunc(batch, (*proposal).includesStrongRead) {
-			return proposalOutcome{fate: committed, decision: d}
+			return atOnce(proposalOutcome{fate: committed, decision: d})
 		}
 		e.Commands = []*fsm.Command{{Op: fsmpb.Op_OP_TICK}} // strong reads need an entry
 	}
-
-	o := n.stampAndCommitEntry(ctx, e)
-	if o.fate == committed {
-		for from, to := range positions {
-			d.Results[to] = o.decision.Results[from]
-		}
-		o.decision.Results = d.Results
-	}
-	return o
+	return n.stampAndAppendEntry(ctx, e).withResultsAt(positions, d.Results)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/encryption"
 	"github.com/onced/onced/internal/events"
+	"github.com/onced/onced/internal/sleep"
 )
 
 // faultyCluster is a cluster in virtual time, with the default timeouts, whose nodes can be given faults.
@@ -29,6 +30,8 @@ type faultyCluster struct {
 	faults     []nodeFaults
 	leader     int    // the index of the first leader
 	leaderTerm uint64 // its term
+
+	quietLog atomic.Bool // keepEntriesOverlapping makes no further entries
 }
 
 // nodeFaults has the faults of one node.
@@ -77,7 +80,60 @@ func (d slowSyncRaftStore) SetUint64(k []byte, v uint64) error {
 	return d.StableStore.SetUint64(k, v)
 }
 
+// withFaultyCluster runs f twice: with near nodes, and with distant ones whose entries overlap now and then.
 func withFaultyCluster(t *testing.T, size int, f func(t *testing.T, fc *faultyCluster)) {
+	t.Parallel()
+	t.Run("near", func(t *testing.T) { withNearFaultyCluster(t, size, f) })
+	t.Run("distant", func(t *testing.T) {
+		withDistantFaultyCluster(t, size, zonesApart, func(t *testing.T, fc *faultyCluster) {
+			defer fc.keepEntriesOverlapping()()
+			f(t, fc)
+		})
+	})
+}
+
+const zonesApart, regionsApart = 10 * time.Millisecond, 40 * time.Millisecond
+
+func withDistantFaultyCluster(t *testing.T, size int, roundTrip time.Duration, f func(t *testing.T, fc *faultyCluster)) {
+	withNearFaultyCluster(t, size, func(t *testing.T, fc *faultyCluster) {
+		fc.moveApart(roundTrip)
+		f(t, fc)
+	})
+}
+
+// keepEntriesOverlapping has the first leader make a few entries in one round trip, every second. It returns
+// when the first are under way. stop fails unless they have overlapped.
+func (fc *faultyCluster) keepEntriesOverlapping() (stop func()) {
+	leader := fc.nodes[fc.leader]
+	ctx, cancel := context.WithCancel(fc.t.Context())
+	var all sync.WaitGroup
+	burst := func() {
+		for range 3 {
+			all.Go(func() { leader.entryBatcher.submit(ctx, newProposal(ctx, nil)) })
+			time.Sleep(2 * time.Millisecond)
+		}
+	}
+	burst()
+	all.Go(func() {
+		for sleep.For(ctx, time.Second) == nil && !fc.quietLog.Load() {
+			burst()
+		}
+	})
+	return func() {
+		cancel()
+		all.Wait()
+		assertEntriesOverlapped(fc.t, leader)
+	}
+}
+
+func assertEntriesOverlapped(t testing.TB, leader *Node) {
+	t.Helper()
+	if leader.entryWindow.overlapped.Load() == 0 {
+		t.Errorf("no entries of %s have overlapped", leader.ID())
+	}
+}
+
+func withNearFaultyCluster(t *testing.T, size int, f func(t *testing.T, fc *faultyCluster), changes ...func(*Config)) {
 	t.Parallel()
 	inVirtualTime(t, func(t *testing.T) {
 		fc := &faultyCluster{
@@ -113,6 +169,9 @@ func withFaultyCluster(t *testing.T, size int, f func(t *testing.T, fc *faultyCl
 			cfg.onApplied = func(uint64, uint64) {
 				time.Sleep(time.Duration(nf.applyDelay.Load()))
 				nf.applyGate.waitUntilOpen()
+			}
+			for _, change := range changes {
+				change(cfg)
 			}
 		}
 

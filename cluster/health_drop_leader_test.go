@@ -234,6 +234,7 @@ func TestLeaderDropsBackOffWhenTheyDoNotHelp(t *testing.T) {
 		t.Skip("slow")
 	}
 	withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		fc.quietLog.Store(true) // or the leader would count as overloaded
 		for _, n := range fc.nodes {
 			refuseForwardedCalls(n)
 		}

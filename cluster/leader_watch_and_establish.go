@@ -186,7 +186,7 @@ func (n *Node) establishLeadership(ctx context.Context) (stop func()) {
 			})
 			e.Commands = append(e.Commands, &fsm.Command{Op: fsmpb.Op_OP_TICK})
 
-			o := n.stampAndCommitEntry(ctx, e)
+			o := n.stampAndAppendEntry(ctx, e).wait()
 			if o.fate == committed && n.createFirstAdmin(ctx) == committed {
 				n.caughtUp.Store(true)
 				n.behind.Store(false)

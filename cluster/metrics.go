@@ -57,6 +57,8 @@ func newMetricsCollector(n *Node) *metricsCollector {
 	add("onced_term", "Current Raft term of this node.")
 
 	add("onced_log_entries_total", "Log entries that this node proposed.")
+	add("onced_overlapping_entries_total", "Log entries that this node proposed while an earlier one was under way. "+
+		"Only distant nodes do that, from feature level 8.")
 	add("onced_log_commands_total", "Commands in the log entries that this node proposed.")
 	add("onced_abandoned_entries_total", "Proposed log entries whose result was still unknown when this node stopped.")
 	add("onced_waiting_commands", "Commands queued for a log entry on this node. A large command counts once per 16 KiB.")
@@ -200,6 +202,7 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 
 	counter("onced_leader_changes_total", n.leader.changes.Load())
 	counter("onced_log_entries_total", n.entries.Load())
+	counter("onced_overlapping_entries_total", n.entryWindow.overlapped.Load())
 	counter("onced_log_commands_total", n.commands.Load())
 	counter("onced_abandoned_entries_total", n.abandoned.Load())
 	counter("onced_forwarded_total", n.forwarded.Load())

@@ -71,7 +71,7 @@ func TestOnlyHalfAMinuteOfSlowPingsMakesANodeDistant(t *testing.T) {
 }
 
 func TestDistanceFollowsLinksThatChange(t *testing.T) {
-	withFaultyCluster(t, 3, func(_ *testing.T, fc *faultyCluster) {
+	withNearFaultyCluster(t, 3, func(_ *testing.T, fc *faultyCluster) {
 		fc.net.setLongestDelay(0)
 		for _, link := range []struct{ roundTrip, noticedAfter time.Duration }{
 			{40 * time.Millisecond, 33 * time.Second}, {10 * time.Millisecond, 3 * time.Second}, {0, 3 * time.Second},

@@ -3,6 +3,7 @@ package cluster
 import (
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -105,7 +106,16 @@ func (h nodeAsTransportHost) LeadsAt(term uint64, id raft.ServerID, address raft
 		slices.ContainsFunc(h.node.raftServers(), func(s raft.Server) bool { return s.ID == id && s.Address == address })
 }
 
+func (h nodeAsTransportHost) Term() uint64 {
+	if r := h.node.raft.Load(); r != nil {
+		return r.CurrentTerm()
+	}
+	return 0
+}
+
 func (h nodeAsTransportHost) DiskStalls() bool { return h.node.store.Stalls.Load() > 0 }
+
+func (h nodeAsTransportHost) OverlapDistance() time.Duration { return entryOverlapDistance(h.node) }
 
 // transportConfig returns the settings of the port between nodes.
 func (c Config) transportConfig() transport.Config {

@@ -82,6 +82,10 @@ func (stubFollower) LeadsAt(uint64, raft.ServerID, raft.ServerAddress) bool { re
 
 func (stubFollower) DiskStalls() bool { return false }
 
+func (stubFollower) OverlapDistance() time.Duration { return 0 }
+
+func (stubFollower) Term() uint64 { return 0 }
+
 var pingRequest = &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{}}}
 
 // grantVotes plays a voter.

@@ -134,12 +134,12 @@ func testAFullProposalQueueRefusesCallsAsOverloaded(t *testing.T) {
 func interceptEntriesWithKey(leader *Node, key string, decide func(try int, batch []*proposal) proposalOutcome) {
 	synctest.Wait()
 	send, try := leader.entryBatcher.send, 0
-	leader.entryBatcher.send = func(ctx context.Context, batch []*proposal) proposalOutcome {
+	leader.entryBatcher.send = func(ctx context.Context, batch []*proposal) pendingOutcome {
 		if !slices.ContainsFunc(commandsOfBatch(batch), func(c *fsm.Command) bool { return c.Key == key }) {
 			return send(ctx, batch)
 		}
 		try++
-		return decide(try, batch)
+		return atOnce(decide(try, batch))
 	}
 }
 
@@ -176,9 +176,9 @@ func TestALeaseFromAnEntryOfAnotherTermLastsInFull(t *testing.T) {
 			time.Sleep(3 * time.Second) // idle time, which no entry has counted
 			interceptEntriesWithKey(leader, call.key, func(try int, batch []*proposal) proposalOutcome {
 				if try > 1 {
-					return leader.commitBatch(t.Context(), batch)
+					return leader.appendBatch(t.Context(), batch).wait()
 				}
-				return leader.stampAndCommitEntry(t.Context(), &fsm.Entry{LeaseTerm: call.term, Commands: commandsOfBatch(batch)})
+				return leader.stampAndAppendEntry(t.Context(), &fsm.Entry{LeaseTerm: call.term, Commands: commandsOfBatch(batch)}).wait()
 			})
 
 			sent := time.Now()
@@ -200,12 +200,12 @@ func TestOnlyLeasesMakeAnEntryOfAnotherTermIndeterminate(t *testing.T) {
 		n := startTestCluster(t, 1, "", nil).nodes[0]
 		claim, _ := mustPropose(t, n, reserveCmd("first-key"))
 		e := &fsm.Entry{Commands: []*fsm.Command{{Op: fsmpb.Op_OP_TICK}, commitCmd("first-key", claim.Record.Token)}}
-		if o := n.stampAndCommitEntry(t.Context(), e); o.fate != committed {
+		if o := n.stampAndAppendEntry(t.Context(), e).wait(); o.fate != committed {
 			t.Errorf("a tick and a commit: error = %v, want them committed", o.err)
 		}
 
 		e.Commands = append(e.Commands, reserveCmd("second-key"))
-		if o := n.stampAndCommitEntry(t.Context(), e); o.fate != indeterminate {
+		if o := n.stampAndAppendEntry(t.Context(), e).wait(); o.fate != indeterminate {
 			t.Errorf("with a reserve behind them: fate = %d, want indeterminate, since the entry was applied", o.fate)
 		}
 	})
@@ -219,7 +219,7 @@ func TestAnEntryThatAHaltedLeaderDidNotApplyIsIndeterminate(t *testing.T) {
 
 		n.fsm.halted.Store(true)
 		e := &fsm.Entry{LeaseTerm: n.readyTerm.Load(), Commands: []*fsm.Command{commitCmd("first-key", claim.Record.Token)}}
-		if o := n.stampAndCommitEntry(t.Context(), e); o.fate != indeterminate {
+		if o := n.stampAndAppendEntry(t.Context(), e).wait(); o.fate != indeterminate {
 			t.Errorf("a commit that is in the log, but was not applied: fate = %d, want indeterminate", o.fate)
 		}
 	})
@@ -251,7 +251,7 @@ func TestACallThatTimesOutIsRejectedOnlyIfNoBatchHasTakenIt(t *testing.T) {
 		mustPropose(t, n, reserveCmd("first-key"))
 		interceptEntriesWithKey(n, "taken-key", func(_ int, batch []*proposal) proposalOutcome {
 			time.Sleep(time.Second)
-			return n.commitBatch(t.Context(), batch)
+			return n.appendBatch(t.Context(), batch).wait()
 		})
 		fateAfterTimeout := func(key string) proposalCommitStatus {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)

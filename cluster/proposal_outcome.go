@@ -27,6 +27,30 @@ type proposalOutcome struct {
 	err      error         // if rejected or indeterminate
 }
 
+// pendingOutcome is the outcome of a batch that has left. Its place in the log, if it gets one, is settled.
+type pendingOutcome func() proposalOutcome
+
+// wait returns the outcome. Call it once.
+func (p pendingOutcome) wait() proposalOutcome { return p() }
+
+// atOnce returns an outcome for which nobody has to wait.
+func atOnce(o proposalOutcome) pendingOutcome { return func() proposalOutcome { return o } }
+
+// withResultsAt is for an entry that has only some commands of a batch. It puts their results at their
+// positions among all.
+func (p pendingOutcome) withResultsAt(positions []int, all []fsm.Result) pendingOutcome {
+	return func() proposalOutcome {
+		o := p.wait()
+		if o.fate == committed {
+			for from, to := range positions {
+				all[to] = o.decision.Results[from]
+			}
+			o.decision.Results = all
+		}
+		return o
+	}
+}
+
 // Why a proposal was rejected or is indeterminate. These errors stay inside this
 // package; callers get an *idem.Error.
 var (

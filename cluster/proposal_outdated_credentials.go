@@ -13,7 +13,7 @@ import (
 // A node checks API tokens and redacts responses by its own state, which may be old. So every command
 // travels with its fsm.Basis, the version of the credential and the redaction setting that its node relied
 // on. The leader keeps outdated ones out of the log. The leader has applied every acknowledged change by
-// then, because it makes one entry at a time.
+// then, and has no other in its log: such a change holds back the next entry (entryGoesAlone).
 
 // Current reports whether this node may show callers what it has in its own state. It may
 // not before it has caught up since its start, because it can have forgotten a revocation,
@@ -95,14 +95,14 @@ func (p *proposal) findOutdatedCredentials(m *fsm.Machine) (reasons map[int]stri
 	return reasons
 }
 
-// commitBatchCheckingCredentials is commitBatch for those commands of a batch whose basis is not outdated.
+// appendBatchCheckingCredentials is appendBatch for those commands of a batch whose basis is not outdated.
 // Each of the others gets a refusal as its result.
-func (n *Node) commitBatchCheckingCredentials(ctx context.Context, batch []*proposal) proposalOutcome {
+func (n *Node) appendBatchCheckingCredentials(ctx context.Context, batch []*proposal) pendingOutcome {
 	if err := n.checkIsEstablishedLeader(); err != nil {
-		return proposalOutcome{fate: rejected, err: err}
+		return atOnce(proposalOutcome{fate: rejected, err: err})
 	}
 	if !n.hasOutdatedCredentialBasis(batch...) {
-		return n.commitBatch(ctx, batch)
+		return n.appendBatch(ctx, batch)
 	}
 
 	d := &fsm.Decision{}
@@ -124,18 +124,9 @@ func (n *Node) commitBatchCheckingCredentials(ctx context.Context, batch []*prop
 		}
 	})
 	if len(rest.cmds) == 0 && !rest.hasStrongReads {
-		return proposalOutcome{fate: committed, decision: d}
+		return atOnce(proposalOutcome{fate: committed, decision: d})
 	}
-
-	o := n.commitBatch(ctx, []*proposal{rest})
-	if o.fate != committed {
-		return o
-	}
-	for from, to := range positions {
-		d.Results[to] = o.decision.Results[from]
-	}
-	o.decision.Results = d.Results
-	return o
+	return n.appendBatch(ctx, []*proposal{rest}).withResultsAt(positions, d.Results)
 }
 
 func (n *Node) hasOutdatedCredentialBasis(batch ...*proposal) (found bool) {

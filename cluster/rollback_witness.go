@@ -210,7 +210,7 @@ func (c *rollbackChecker) runLocalWitnessWriter(ctx context.Context) {
 func (c *rollbackChecker) recordIndexesInWitness() {
 	self := c.id.get()
 	c.witness.recordNodeCommittedIndex(self.NodeID, self.Instance, c.host.appliedIndex())
-	for id, index := range c.host.network().Commits().FollowerCommitIndexes() {
+	for id, index := range c.host.network().Followers().CommitIndexes() {
 		c.witness.recordNodeCommittedIndex(id, self.Instances[id], index)
 	}
 }

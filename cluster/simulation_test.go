@@ -143,6 +143,8 @@ type simCluster struct {
 	lapsed   int // leases that have ended
 	large    int // entries of nearly the largest size
 	faults   map[string]int
+
+	overlapped uint64 // entries of the nodes that have stopped
 }
 
 func newSimCluster(t *testing.T, seed int64) *simCluster {
@@ -389,6 +391,7 @@ func (s *simCluster) stopNode(x *simNode, graceful bool) {
 	cancel()
 	s.mu.Lock()
 	x.node = nil
+	s.overlapped += n.entryWindow.overlapped.Load()
 	s.mu.Unlock()
 }
 
@@ -555,12 +558,12 @@ func TestSimulation(t *testing.T) {
 		for _, k := range s.faults {
 			n += k
 		}
-		if len(s.acked) == 0 || n == 0 || s.lapsed == 0 || s.large == 0 {
-			t.Errorf("the simulation had %d acknowledged outcomes, %d faults, %d ended leases and %d large entries, want some of each",
-				len(s.acked), n, s.lapsed, s.large)
+		if len(s.acked) == 0 || n == 0 || s.lapsed == 0 || s.large == 0 || s.overlapped == 0 {
+			t.Errorf("the simulation had %d acknowledged outcomes, %d faults, %d ended leases, %d large entries and %d that overlapped, "+
+				"want some of each", len(s.acked), n, s.lapsed, s.large, s.overlapped)
 		}
-		t.Logf("%d operations, %d of them undecided, %d acknowledged outcomes, %d entries, %d messages cut off, faults %v",
-			s.ops, s.unknowns, len(s.acked), len(s.hashes), s.net.dropped, s.faults)
+		t.Logf("%d operations, %d of them undecided, %d acknowledged outcomes, %d entries (%d overlapped), %d messages cut off, faults %v",
+			s.ops, s.unknowns, len(s.acked), len(s.hashes), s.overlapped, s.net.dropped, s.faults)
 		ops.Add(int64(s.ops))
 		faults.Add(int64(n))
 	}

@@ -327,7 +327,7 @@ func (n *Node) syncIdentityFromState(ctx context.Context) {
 		next.Joining = next.Joining && !next.isMember(next.NodeID)
 		for id, instance := range was.Instances {
 			if next.Instances[id] != instance {
-				n.net.Commits().ForgetFollower(id) // another disk had confirmed that
+				n.net.Followers().Forget(id) // another disk had confirmed that
 			}
 		}
 

@@ -46,6 +46,7 @@ type Network struct {
 	trans      raftTransport
 	handler    atomic.Pointer[peerHandler]
 	served     chan struct{} // holds one token for each request under way
+	followers  *Followers
 	commits    *CommitNotifier
 	handshakes handshake.Limiter // of TLS handshakes in both directions, so that repeated elections cannot pile them up
 	dns        dnsCache
@@ -81,6 +82,7 @@ func Open(cfg Config, node Node, logger *slog.Logger, hlog hclog.Logger) *Networ
 		links: map[string]*sharedPeerConnSlot{}, addresses: map[string]string{},
 		commits: newCommitNotifier(),
 	}
+	n.followers = n.commits.followers
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.layer = &raftStreamLayer{n: n, conns: make(chan net.Conn), done: make(chan struct{})}
 	n.trans = newRaftTransport(n.layer, hlog)

@@ -32,8 +32,12 @@ type Node interface {
 	Refuses(id string) string
 	// LeadsAt reports whether the node leads in term, with the server id at address.
 	LeadsAt(term uint64, id raft.ServerID, address raft.ServerAddress) bool
+	// Term returns raft's current term, or 0 before raft runs.
+	Term() uint64
 	// DiskStalls reports whether the node's disk has not responded in time.
 	DiskStalls() bool
+	// OverlapDistance returns the round trip to a majority if the node's entries may overlap, and otherwise 0.
+	OverlapDistance() time.Duration
 }
 
 // Config has the settings of a Network. The fields mean what they do in package cluster.

@@ -70,6 +70,8 @@ func (*testNode) ObserveHelloReply(*peerpb.HelloReply)                   {}
 func (*testNode) Refuses(string) string                                  { return "" }
 func (*testNode) LeadsAt(uint64, raft.ServerID, raft.ServerAddress) bool { return false }
 func (*testNode) DiskStalls() bool                                       { return false }
+func (*testNode) OverlapDistance() time.Duration                         { return 0 }
+func (*testNode) Term() uint64                                           { return 0 }
 
 // newTestNodes returns nodes n1, n2 and so on.
 func newTestNodes(t *testing.T, count int) []*testNode {

@@ -26,11 +26,11 @@ func (t raftTransport) handleFollowerStoreFailure(
 		return nil // it has another log, or another leader
 	}
 	_ = sleep.For(t.n.ctx, refusedPause)
-	if _, again := t.n.commits.refused.LoadAndDelete(id); again {
+	if _, again := t.n.followers.refused.LoadAndDelete(id); again {
 		args.Entries = nil // raft counts what is left here as stored
 		reply.Success = true
 		return nil
 	}
-	t.n.commits.refused.Store(id, true)
+	t.n.followers.refused.Store(id, true)
 	return errEntriesRefused
 }

@@ -35,6 +35,12 @@ var (
 // SetHeartbeatHandler does nothing: this disables the heartbeat fast path.
 func (t raftTransport) SetHeartbeatHandler(func(raft.RPC)) {}
 
+// AppendEntriesPipeline keeps raft from its own pipeline. That wedges after a follower's disk stall (raft#612),
+// and would bypass the limits in AppendEntries.
+func (raftTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
+
 // RequestVote implements raft.Transport.
 func (t raftTransport) RequestVote(
 	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
@@ -84,9 +90,8 @@ func newRaftTransport(layer *raftStreamLayer, hlog hclog.Logger) raftTransport {
 		Logger:  hlog.Named("transport"),
 		Stream:  layer,
 		MaxPool: keptConnections,
-		// No pipeline: it wedges after a follower's disk stall (raft#612) and
-		// costs latency under load (raft#541).
-		MaxRPCsInFlight: 1,
+		// Only for appendStream. The library's queues hold two calls fewer than this.
+		MaxRPCsInFlight: maxStreamCalls + 2,
 		Timeout:         raftTimeout,
 	})
 	return raftTransport{trans, layer.n}

@@ -2,6 +2,8 @@ package transport
 
 import (
 	"context"
+	"errors"
+	"io"
 	"net"
 	"sync/atomic"
 	"syscall"
@@ -11,6 +13,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/internal/lab/linkdelay"
 )
 
 // replicationLink joins the leader n1 and the follower n2 by pipes, in virtual time.
@@ -27,7 +31,13 @@ type replicationLink struct {
 type switchableNode struct {
 	*testNode
 	stalled, deposed atomic.Bool
+	distance         atomic.Int64
+	term             atomic.Uint64
 }
+
+func (n *switchableNode) Term() uint64 { return n.term.Load() }
+
+func (n *switchableNode) OverlapDistance() time.Duration { return time.Duration(n.distance.Load()) }
 
 func (n *switchableNode) DiskStalls() bool { return n.stalled.Load() }
 
@@ -49,7 +59,7 @@ func newReplicationLink(t *testing.T) *replicationLink {
 		}
 		near, far := net.Pipe()
 		port.conns <- far
-		return near, nil
+		return bufferWrites(near), nil
 	}
 
 	follower.openNetwork()
@@ -58,6 +68,22 @@ func newReplicationLink(t *testing.T) *replicationLink {
 	t.Cleanup(leader.net.Close)
 	return l
 }
+
+// bufferedConn takes writes at once, as a socket does.
+type bufferedConn struct {
+	net.Conn
+	buffer *io.PipeWriter
+}
+
+func bufferWrites(c net.Conn) net.Conn {
+	from, buffer := io.Pipe()
+	go linkdelay.Copy(c, from, 0)
+	return bufferedConn{c, buffer}
+}
+
+func (c bufferedConn) Write(b []byte) (int, error) { return c.buffer.Write(b) }
+
+func (c bufferedConn) Close() error { return errors.Join(c.buffer.Close(), c.Conn.Close()) }
 
 // withScriptedFollower runs test in virtual time. The follower grants votes and accepts heartbeats.
 // Every other append waits for the test's response: see expectAppend.

@@ -1,0 +1,101 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
+)
+
+// How a leader makes a log entry of a batch.
+
+// appendBatch puts the commands of a leader's batch into one entry. A batch that has only strong reads gets a Tick.
+func (n *Node) appendBatch(ctx context.Context, batch []*proposal) pendingOutcome {
+	term := n.readyTerm.Load()
+	if err := n.checkIsEstablishedLeader(); err != nil {
+		return atOnce(proposalOutcome{fate: rejected, err: err})
+	}
+	if short := n.nodesWithNearlyFullDisks(); short != "" {
+		return n.appendBatchRefusingNewClaims(ctx, term, batch, short)
+	}
+	e := &fsm.Entry{LeaseTerm: term, Commands: commandsOfBatch(batch)}
+	if len(e.Commands) == 0 {
+		e.Commands = []*fsm.Command{{Op: fsmpb.Op_OP_TICK}}
+	}
+
+	outcome := n.stampAndAppendEntry(ctx, e)
+	if !slices.ContainsFunc(batch, (*proposal).includesStrongRead) {
+		return outcome
+	}
+	return func() proposalOutcome {
+		defer n.net.Commits().Wake() // a follower may be waiting to apply it
+		return outcome.wait()
+	}
+}
+
+// stampAndAppendEntry stamps an entry and gives it to raft, which logs entries in that order. The
+// entry carries lease time only if it names the term in which this node is ready.
+func (n *Node) stampAndAppendEntry(ctx context.Context, e *fsm.Entry) pendingOutcome {
+	r := n.raft.Load()
+	if r == nil {
+		return atOnce(proposalOutcome{fate: rejected, err: errStarting})
+	}
+
+	stamp, at, ok := n.clock.nextTimestamp(n.fsm.lastAppliedTime().Time)
+	if !ok {
+		return atOnce(proposalOutcome{fate: rejected, err: errNoClock})
+	}
+	e.TimeUs = int64(stamp)
+	n.leases.stampEntry(e)
+	data, err := fsm.EncodeEntry(e) // not from a pool: raft keeps a reference
+	if err != nil {
+		return atOnce(proposalOutcome{fate: rejected, err: err})
+	}
+
+	n.net.Commits().OnProposal()
+	n.entries.Add(1)
+	n.commands.Add(uint64(len(e.Commands)))
+	n.writes.Add(maxRecordsCreatedBy(e.Commands))
+
+	term := r.CurrentTerm()
+	f := r.Apply(data, enqueueTimeout)
+	return func() proposalOutcome {
+		err := awaitFuture(ctx, f)
+		n.writeProgress.recordIfRejectedByTransfer(term, err)
+		if err != nil {
+			n.writeProgress.markWritePending()
+			n.net.Commits().Wake() // this entry was to carry the commit index
+			if ctx.Err() != nil {
+				n.abandoned.Add(1)
+			}
+			if commitStatusOfRaftError(err) == indeterminate && !errors.Is(err, raft.ErrLeadershipLost) {
+				n.log.Warn("the result of a log entry is unknown", "error", err)
+			}
+			return proposalOutcome{fate: commitStatusOfRaftError(err), err: err}
+		}
+
+		d, ok := f.Response().(applyResult)
+		if !ok {
+			return proposalOutcome{fate: indeterminate, err: errHalted}
+		}
+		n.writeProgress.recordDecidedWrite(f.Index(), 0)
+		// Anchor the clock at the moment when the timestamp was made. Otherwise log
+		// time would lose the time that the entry took.
+		if d.at.Time == stamp {
+			n.clock.anchorAtAppliedEntry(stamp, at)
+		}
+		n.net.Commits().OnCommit(len(e.Commands), n.entryBatcher.queue.queuedCommands() > 0)
+
+		if mayGrantShortLease(e, d.term) {
+			return proposalOutcome{fate: indeterminate, err: errTermChanged}
+		}
+		return proposalOutcome{
+			fate:     committed,
+			decision: &fsm.Decision{Index: f.Index(), Time: d.at.Time, Lease: d.at.Lease, Results: d.results},
+		}
+	}
+}
