@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/go-json-experiment/json"
 
@@ -14,24 +15,26 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// The default is the last release with a lower feature level, 0.4.0, and the newest release, 0.7.0.
-var upgradeFrom = flag.String("upgrade.from", "cb519185 633739de", "the releases that TestRollingUpgradeAndRollbackFailNoRequest starts from, with spaces between them")
+// The default is 0.7.0, which is both the newest release and the last one with a lower feature level.
+var upgradeFrom = flag.String("upgrade.from", "633739de", "the releases that TestRollingUpgradeAndRollbackFailNoRequest starts from, with spaces between them")
 
 // The nodes change their program one by one under load: up, down, and up again. Then the
-// feature level rises. No node halts, no request is refused, and no commit is lost.
+// feature level rises, and the entries of distant nodes begin to overlap. No node halts, no request is refused, and no commit is lost.
 func TestRollingUpgradeAndRollbackFailNoRequest(t *testing.T) {
 	for commit := range strings.FieldsSeq(*upgradeFrom) {
-		t.Run(commit, func(t *testing.T) {
-			if nodetest.ShortOrLong(true, false) { // most of an upgrade is waiting for drains
-				t.Parallel()
-			}
-			checkRollingUpgradeAndRollback(t, nodetest.ReleasedOnced(t, commit), nodetest.BuildOnced(t))
-		})
+		for name, roundTrip := range map[string]time.Duration{"near": 0, "distant": 10 * time.Millisecond} {
+			t.Run(commit+"/"+name, func(t *testing.T) {
+				if nodetest.ShortOrLong(true, false) { // most of an upgrade is waiting for drains
+					t.Parallel()
+				}
+				checkRollingUpgradeAndRollback(t, nodetest.ReleasedOnced(t, commit), nodetest.BuildOnced(t), roundTrip)
+			})
+		}
 	}
 }
 
-func checkRollingUpgradeAndRollback(t *testing.T, older, newer string) {
-	c := newDiskCluster(t, nodetest.StartPlainClusterOf(t, older, drainDelay))
+func checkRollingUpgradeAndRollback(t *testing.T, older, newer string, roundTrip time.Duration) {
+	c := newDiskCluster(t, nodetest.StartDistantClusterOf(t, older, roundTrip, drainDelay))
 	level := c.activeFeatureLevel()
 	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(4, 8))
 	for round, program := range []string{newer, older, newer} {
@@ -43,6 +46,10 @@ func checkRollingUpgradeAndRollback(t *testing.T, older, newer string) {
 			}
 		}
 	}
+	if got := c.overlappingEntries(); level < fsm.OverlapLevel && got > 0 {
+		t.Errorf("at level %d, %v entries have overlapped, want none", level, got)
+	}
+
 	rises := level < fsm.Level
 	if rises {
 		c.requireResponseStatus(200, c.do(0, "POST", "/v1/cluster/upgrade", `{"action":"finish","actor":"e2e"}`))
@@ -51,11 +58,22 @@ func checkRollingUpgradeAndRollback(t *testing.T, older, newer string) {
 		}
 		load.awaitCommits()
 	}
+	if roundTrip > 0 {
+		nodetest.Eventually(t, "entries overlap", func() bool { return c.overlappingEntries() >= 20 })
+	}
+
 	acks := load.stopAndReturnCommits()
 	if rises {
 		c.wantDowngradeRefused(older, newer)
 	}
 	c.wantCommitsReplayed(t, acks)
+}
+
+func (c *diskCluster) overlappingEntries() (sum float64) {
+	for i := range c.cluster.Members {
+		sum += c.metric(i, "onced_overlapping_entries_total")
+	}
+	return sum
 }
 
 // moveLeadershipByRestarts restarts the leader unless that is the changed node. If mustLead, it goes on

@@ -69,7 +69,7 @@ var allowedImports = map[string][]string{
 	"internal/lab/docblock":            {},
 	"internal/events":                  {"idem", "fsm"},
 	"internal/lab/manual":              {},
-	"internal/lab/nodetest":            {"internal/localcluster", "internal/timeouts"},
+	"internal/lab/nodetest":            {"internal/localcluster", "internal/lab/linkdelay", "internal/timeouts"},
 	"internal/lab/openapitest":         {},
 	"internal/lab/randomlog":           {"fsm"},
 	"cmd/onced":                        {"internal/errcode", "idem", "fsm", "cluster", "httpapi", "client", "gateway", "internal/bench", "internal/build", "cmd/onced/internal/gatewayserver", "internal/pki", "internal/backup", "internal/netaddr", "internal/cmdline", "cmd/onced/internal/server", "cmd/onced/internal/clusterdir", "internal/apicall", "internal/localcluster", "internal/textfile", "internal/sentkey", "cmd/onced/internal/listen", "cmd/onced/internal/systemdunit", "cmd/onced/internal/consoleproxy", "cmd/onced/internal/logqueue", "cmd/onced/internal/outcomefile", "cmd/onced/internal/reconcile", "internal/encryption", "internal/triage", "internal/archive", "internal/fsguard", "internal/history", "internal/fsowner", "cmd/onced/internal/execchild", "internal/timeouts"},

@@ -1,11 +1,14 @@
 package nodetest
 
 import (
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/onced/onced/internal/lab/linkdelay"
 	"github.com/onced/onced/internal/localcluster"
 )
 
@@ -33,20 +36,25 @@ func NewCluster(t testing.TB, plan *localcluster.Plan, onced string, flags ...st
 // StartCluster starts three nodes with TLS and a token, and returns when all are ready.
 // Each node also gets flags.
 func StartCluster(t testing.TB, flags ...string) *Cluster {
-	return startCluster(t, BuildOnced(t), true, flags)
+	return startCluster(t, BuildOnced(t), true, 0, flags)
 }
 
 // StartPlainCluster does the same without TLS and token.
 func StartPlainCluster(t testing.TB, flags ...string) *Cluster {
-	return startCluster(t, BuildOnced(t), false, flags)
+	return startCluster(t, BuildOnced(t), false, 0, flags)
 }
 
 // StartPlainClusterOf is StartPlainCluster with another build of onced.
 func StartPlainClusterOf(t testing.TB, onced string, flags ...string) *Cluster {
-	return startCluster(t, onced, false, flags)
+	return startCluster(t, onced, false, 0, flags)
 }
 
-func startCluster(t testing.TB, onced string, secure bool, flags []string) *Cluster {
+// StartDistantClusterOf is StartPlainClusterOf with a round trip between each two nodes. 0 adds none.
+func StartDistantClusterOf(t testing.TB, onced string, roundTrip time.Duration, flags ...string) *Cluster {
+	return startCluster(t, onced, false, roundTrip, flags)
+}
+
+func startCluster(t testing.TB, onced string, secure bool, roundTrip time.Duration, flags []string) *Cluster {
 	t.Helper()
 	for range 5 {
 		plan, err := localcluster.FreePlan(filepath.Join(t.TempDir(), "cluster"), 3)
@@ -58,6 +66,9 @@ func startCluster(t testing.TB, onced string, secure bool, flags []string) *Clus
 		}
 
 		c := NewCluster(t, plan, onced, flags...)
+		if roundTrip > 0 {
+			c.delayLinks(roundTrip)
+		}
 		err = c.Cluster.Start(t.Context(), c.Members...)
 		if err == nil {
 			return c
@@ -71,6 +82,23 @@ func startCluster(t testing.TB, onced string, secure bool, flags []string) *Clus
 	}
 	t.Fatal("five free blocks of ports were taken by others")
 	return nil
+}
+
+// delayLinks lets the nodes reach each other through proxies.
+func (c *Cluster) delayLinks(roundTrip time.Duration) {
+	var members []string
+	for _, m := range c.Members {
+		link, err := net.Listen("tcp", localcluster.Address(0))
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		c.t.Cleanup(func() { link.Close() })
+		go linkdelay.Serve(link, m.Peer, roundTrip)
+		members = append(members, m.ID+"="+link.Addr().String())
+	}
+	for _, m := range c.Members {
+		m.Arguments = m.Node.Args("--cluster", strings.Join(members, ","))
+	}
 }
 
 // StartNode starts node i, counted from 0, on whatever data it has. It does not wait for it.

@@ -4,6 +4,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/onced/onced/internal/lab/linkdelay"
 	"github.com/onced/onced/internal/localcluster"
 )
 
@@ -28,7 +29,7 @@ func (d *Delays) OpenLink(advertised string) (hidden string, err error) {
 	}
 	d.links = append(d.links, link)
 	hidden = localcluster.Address(port)
-	go serveLink(link, hidden, d.RoundTrip)
+	go linkdelay.Serve(link, hidden, d.RoundTrip)
 	return hidden, nil
 }
 

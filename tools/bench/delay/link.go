@@ -15,33 +15,6 @@ import (
 // samples is how often a delay is measured.
 const samples = 51
 
-// serveLink carries each connection to target, with half a round trip in each direction, until
-// the listener is closed.
-func serveLink(listener net.Listener, target string, roundTrip time.Duration) {
-	for {
-		near, err := listener.Accept()
-		if err != nil {
-			return
-		}
-		go func() {
-			time.Sleep(roundTrip) // the handshake of TCP
-			far, err := net.Dial("tcp", target)
-			if err != nil {
-				near.Close()
-				return
-			}
-			go copyAndClose(near, far, roundTrip/2)
-			copyAndClose(far, near, roundTrip/2)
-		}()
-	}
-}
-
-// copyAndClose copies bytes, each a delay after it has arrived. At their end it closes to.
-func copyAndClose(to, from net.Conn, delay time.Duration) {
-	linkdelay.Copy(to, from, delay)
-	to.Close()
-}
-
 // MeasureRoundTrip returns the median time of an echo through a link.
 func MeasureRoundTrip(ctx context.Context, roundTrip time.Duration) (time.Duration, error) {
 	echo, err := net.Listen("tcp", localcluster.Address(0))
@@ -56,7 +29,7 @@ func MeasureRoundTrip(ctx context.Context, roundTrip time.Duration) (time.Durati
 		return 0, err
 	}
 	defer link.Close()
-	go serveLink(link, echo.Addr().String(), roundTrip)
+	go linkdelay.Serve(link, echo.Addr().String(), roundTrip)
 
 	c, err := net.Dial("tcp", link.Addr().String())
 	if err != nil {
