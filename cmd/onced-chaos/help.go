@@ -36,7 +36,8 @@ retried. This needs an onced that was built with -tags chaos.
 
 --link-delay lasts for the whole run, and faults come on top of it. Opening a connection
 takes a round trip. The run fails if a write is acknowledged in less than a round trip. The
-flag needs three nodes, and the proxies: it excludes loss, linkdown and linkflap.
+flag needs three nodes, and the proxies: it excludes loss, linkdown and linkflap. Distant
+nodes let their log entries overlap. From 1ms, and with --force-overlap, the run fails if none did.
 
 The calls of --surge are not in the history, and are checked by their effects. With it, the
 nodes have their default timeouts.
@@ -46,6 +47,8 @@ the checker cannot decide within --check-within fails the run. A failed run keep
 directory, with the history, the nodes' logs and the ledger, and prints the command that
 repeats it. If no order of calls explains the responses, it adds a picture of them.
 "onced-chaos check DIRECTORY" checks a kept history again.`
+
+const forceOverlapHelp = "let log entries overlap as between distant nodes, without a delay; needs an onced built with -tags chaos"
 
 const faultsHelp = `List the faults that a run can inject. Name them in "onced-chaos run --faults", or name
 one of these sets:

@@ -66,6 +66,7 @@ run. It needs Linux and root. A cell that fails keeps its directory.`,
 	f.BoolVar(&o.list, "list", false, "print the names of the cells, and run none")
 	f.IntVar(&o.sample, "sample", 0, "run only this many of the cells, chosen by the seed")
 	f.IntVar(&o.Parallel, "parallel", 5, "cells that run at once")
+	f.BoolVar(&o.ForceOverlap, "force-overlap", false, forceOverlapHelp)
 	addSurgeFlags(cmd, &o.Surge)
 	f.Uint64Var(&o.Seed, "seed", 0, "of the sample and the workload (default: any)")
 	f.StringVar(&o.updateDoc, "update-doc", "", "FILE#BLOCK: if all cells pass, put their table into that block of a document")
@@ -85,6 +86,8 @@ func (o *matrixOptions) validateAndSelectCells(patterns []string) (err error) {
 		return usagef("--update-doc needs all cells: leave out --sample and the names of cells")
 	case o.updateDoc != "" && o.Surge.Rate > 0:
 		return usagef("--update-doc writes the table without a surge: leave out --surge")
+	case o.updateDoc != "" && o.ForceOverlap:
+		return usagef("--update-doc writes the table of near nodes: leave out --force-overlap")
 	}
 	if err := validateSurgeFlags(o.Surge); err != nil {
 		return err
@@ -110,8 +113,12 @@ func (o *matrixOptions) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	if failed := report.Failed(); len(failed) > 0 {
+		flags := o.Surge.Flags()
+		if o.ForceOverlap {
+			flags += " --force-overlap"
+		}
 		o.Progress("kept: %s\nagain: onced-chaos matrix%s --seed %d %s",
-			o.Dir, o.Surge.Flags(), o.Seed, strings.Join(failed, " "))
+			o.Dir, flags, o.Seed, strings.Join(failed, " "))
 		fmt.Fprintln(cmd.OutOrStdout(), report.Verdict())
 		return errFailed
 	}

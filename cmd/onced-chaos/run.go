@@ -80,6 +80,7 @@ func runCommand(onced *string) *cobra.Command {
 		"how long clients rest between two steps, except when a fault begins; keeps the history of a long run small")
 	f.DurationVar(&o.LinkDelay, "link-delay", 0,
 		fmt.Sprintf("constant delay of every link between nodes, in each direction; at most %v", chaos.MaxLinkDelay))
+	f.BoolVar(&o.ForceOverlap, "force-overlap", false, forceOverlapHelp)
 	addSurgeFlags(cmd, &o.Surge)
 	f.StringVar(&o.Release, "upgrade-from", "",
 		"the onced program of a release: the nodes start with it, and are upgraded between the first faults")
@@ -178,6 +179,9 @@ func (o *runOptions) rerunCommandLine() string {
 	}
 	if o.LinkDelay > 0 {
 		more += fmt.Sprintf(" --link-delay %v", o.LinkDelay)
+	}
+	if o.ForceOverlap {
+		more += " --force-overlap"
 	}
 	if o.onced != "" {
 		more += " --onced " + o.onced

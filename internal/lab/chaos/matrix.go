@@ -102,6 +102,8 @@ type MatrixConfig struct {
 	Seed     uint64
 	Dir      string // gets a directory for each cell, which stays if the cell fails
 
+	ForceOverlap bool // as in Config
+
 	Progress func(format string, args ...any)
 }
 
@@ -167,7 +169,10 @@ func (c MatrixConfig) runCell(ctx context.Context, cell Cell) *CellResult {
 		Binary: c.Binary, Program: c.Program, Nodes: cell.nodes, Seed: c.Seed, Dir: dir,
 		Faults:   []*Fault{{Needs: needsNetns}, {Needs: cell.needs}},
 		Workload: OrderOnce, Clients: 2, Rest: time.Second, CheckWithin: DefaultCheckTimeout, Surge: c.Surge,
-		Progress: func(string, ...any) {},
+		ForceOverlap: c.ForceOverlap, Progress: func(string, ...any) {},
+	}
+	if c.ForceOverlap {
+		config.Clients, config.Rest = 6, 200*time.Millisecond // or calls would seldom meet
 	}
 	cr := &cellRun{
 		runner: &runner{Config: config, report: newReport(config), hashes: newStateHashChecker()},
@@ -243,6 +248,9 @@ func (cr *cellRun) run(ctx context.Context) error {
 	cr.tearDown()
 	cr.Faults = nil // injectCheckAndHealUnderLoad has checked that the fault had an effect
 	cr.checkResults(ctx)
+	if cr.ForceOverlap {
+		cr.result.addNote("%d entries overlapped", cr.report.OverlappingEntries)
+	}
 	cr.result.Wrong = append(cr.result.Wrong, cr.report.Reasons...)
 	if !cr.report.Pass && len(cr.report.Reasons) == 0 {
 		cr.result.addFailure("%s", cr.report.Verdict())
@@ -284,6 +292,7 @@ func (cr *cellRun) injectCheckAndHealUnderLoad(ctx context.Context) error {
 	defer callers.Wait()
 	defer stop()
 	callers.Go(func() { cr.load.run(load, cr.Workload, cr.Clients) })
+	callers.Go(func() { cr.countOverlappingEntries(load) })
 	w, err := cr.startWriters(load, &callers)
 	if err != nil {
 		return err

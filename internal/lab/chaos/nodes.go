@@ -68,6 +68,7 @@ type Nodes struct {
 	members           string // the first members, for --cluster
 	http              *http.Client
 	readyPollInterval time.Duration // after each poll of a node that is not ready
+	feignedRoundTrip  time.Duration // in builds with the tag chaos, the nodes add it to their pings
 	archive           *s3Archive    // nil: the nodes have none
 }
 
@@ -171,7 +172,7 @@ func (ns *Nodes) start(n *Node) error {
 		args = append(args, "--config", n.joinConfig)
 	}
 
-	env := []string{"CHAOS_CLOCK_FILE=" + n.Clock, "GOTRACEBACK=all"}
+	env := []string{"CHAOS_CLOCK_FILE=" + n.Clock, "CHAOS_ROUND_TRIP=" + ns.feignedRoundTrip.String(), "GOTRACEBACK=all"}
 	if ns.archive != nil && n.releaseBinary == "" {
 		flags, variables := ns.archive.nodeFlagsAndEnv(n)
 		args, env = append(args, flags...), append(env, variables...)

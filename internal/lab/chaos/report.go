@@ -40,6 +40,9 @@ type Report struct {
 	LinkDelayMs    float64 `json:"linkDelayMs,omitzero"`
 	FastestWriteMs float64 `json:"fastestWriteMs,omitzero"`
 
+	// Only for distant nodes: at least so many entries were made while another was under way.
+	OverlappingEntries int `json:"overlappingEntries,omitzero"`
+
 	LoadSeconds  float64 `json:"loadSeconds"`
 	AuditSeconds float64 `json:"auditSeconds"`
 	CheckSeconds float64 `json:"checkSeconds"`
@@ -100,6 +103,9 @@ func (r *Report) Verdict() string {
 		r.DoubleGrants, r.LostOutcomes, r.DifferingReplays, r.Linearizable, r.LongestGapMs)
 	if r.LinkDelayMs > 0 {
 		line += fmt.Sprintf(" link_delay_ms=%g", r.LinkDelayMs)
+	}
+	if r.OverlappingEntries > 0 {
+		line += fmt.Sprintf(" overlapping_entries=%d", r.OverlappingEntries)
 	}
 	if r.Surge != nil {
 		line += fmt.Sprintf(" %s recovery_ms=%d", r.Surge, r.Surge.RecoveryMs)

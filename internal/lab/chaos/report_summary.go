@@ -23,6 +23,9 @@ func (r *Report) Summary(timelineFile string) string {
 	if r.LinkDelayMs > 0 {
 		add("Link delay:", fmt.Sprintf("%g ms each way; the fastest write took %.1f ms", r.LinkDelayMs, r.FastestWriteMs))
 	}
+	if r.OverlappingEntries > 0 {
+		add("Overlap:", fmt.Sprintf("at least %d log entries were made while another was under way", r.OverlappingEntries))
+	}
 	add("Not reached:", cmp.Or(strings.Join(r.NotReached, ", "), "nothing; every kind of fault that was asked for has happened"))
 	add("Succeeded:", r.describeSuccesses()...)
 	add("Checked:", r.describeChecks()...)

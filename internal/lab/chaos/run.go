@@ -47,6 +47,8 @@ type Config struct {
 
 	KillBothRoles bool // the leader and a follower are killed among the first faults, however long that takes
 
+	ForceOverlap bool // the nodes let entries overlap as distant ones do, although no link is delayed
+
 	Release string // the onced that the nodes run at first, and are upgraded from; "": Binary
 
 	// With faults of the archive, the run ends with a disaster.
@@ -128,6 +130,7 @@ type runner struct {
 	admin          *administrator     // the same
 	surges         []*surgeLoad       // none without a Surge
 	hashes         *stateHashChecker
+	overlaps       overlapCounter
 	closers        []func() error
 	memberChanges  [][2]int64 // see faultEnv
 	keylessPeriods [][2]int64
@@ -185,6 +188,9 @@ func (r *runner) setUp(ctx context.Context) (err error) {
 	for _, n := range nodes.All {
 		n.releaseBinary = r.Release
 	}
+	if r.ForceOverlap {
+		nodes.feignedRoundTrip = forcedRoundTrip
+	}
 
 	exchange, err := r.startLedger(ctx)
 	if err != nil {
@@ -226,6 +232,11 @@ func (r *runner) buildNetworkAndDisks() ([]*Node, Network, error) {
 		if tagged, err := isBuiltWithChaosTag(r.Binary); err != nil || !tagged {
 			return nil, nil, errors.Join(err, fmt.Errorf("faults %s need an onced that was built with -tags chaos",
 				namesOfFaultsNeeding(r.Faults, special)))
+		}
+	}
+	if r.ForceOverlap {
+		if tagged, err := isBuiltWithChaosTag(r.Binary); err != nil || !tagged {
+			return nil, nil, errors.Join(err, errors.New("--force-overlap needs an onced that was built with -tags chaos"))
 		}
 	}
 	if anyFaultNeeds(r.Faults, needsTLS) && r.Plaintext {
@@ -313,6 +324,7 @@ func (r *runner) runLoadAndFaults(ctx context.Context) {
 		all.Go(func() { r.load.placeOrdersThroughNode(load, n, r.Clients+i) })
 	}
 	all.Go(func() { r.load.runScript(load, r.Workload) })
+	all.Go(func() { r.countOverlappingEntries(load) })
 
 	if r.Workload == Mixed {
 		r.admin = &administrator{
@@ -451,6 +463,7 @@ func (r *runner) checkResults(ctx context.Context) {
 		r.report.addFailure("%v", err)
 	}
 	r.checkLinkDelay()
+	r.checkOverlap()
 
 	r.report.Fills = len(fills)
 	r.report.CheckSeconds = time.Since(began).Seconds()
