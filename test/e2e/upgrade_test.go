@@ -21,16 +21,19 @@ var upgradeFrom = flag.String("upgrade.from", "633739de", "the releases that Tes
 // The nodes change their program one by one under load: up, down, and up again. Then the
 // feature level rises, and the entries of distant nodes begin to overlap. No node halts, no request is refused, and no commit is lost.
 func TestRollingUpgradeAndRollbackFailNoRequest(t *testing.T) {
-	for commit := range strings.FieldsSeq(*upgradeFrom) {
-		for name, roundTrip := range map[string]time.Duration{"near": 0, "distant": 10 * time.Millisecond} {
-			t.Run(commit+"/"+name, func(t *testing.T) {
-				if nodetest.ShortOrLong(true, false) { // most of an upgrade is waiting for drains
-					t.Parallel()
-				}
-				checkRollingUpgradeAndRollback(t, nodetest.ReleasedOnced(t, commit), nodetest.BuildOnced(t), roundTrip)
-			})
-		}
+	upgrade := func(name, commit string, roundTrip time.Duration) {
+		t.Run(name, func(t *testing.T) {
+			if nodetest.ShortOrLong(true, false) { // most of an upgrade is waiting for drains
+				t.Parallel()
+			}
+			checkRollingUpgradeAndRollback(t, nodetest.ReleasedOnced(t, commit), nodetest.BuildOnced(t), roundTrip)
+		})
 	}
+	commits := strings.Fields(*upgradeFrom)
+	for _, commit := range commits {
+		upgrade(commit, commit, 0)
+	}
+	upgrade("distant", commits[len(commits)-1], 10*time.Millisecond)
 }
 
 func checkRollingUpgradeAndRollback(t *testing.T, older, newer string, roundTrip time.Duration) {

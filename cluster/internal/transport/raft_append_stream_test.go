@@ -33,12 +33,19 @@ func applyOneByOne(r *raft.Raft, entries int, data []byte) {
 	}
 }
 
-// acceptAllAppends returns the number of entries in each call.
-func (l *replicationLink) acceptAllAppends() (entries []int) {
+func (l *replicationLink) acceptAndSummarizeAllAppends() (calls []appendSummary) {
 	for synctest.Wait(); len(l.appends) > 0; synctest.Wait() {
 		rpc := <-l.appends
-		entries = append(entries, len(rpc.Command.(*raft.AppendEntriesRequest).Entries))
+		calls = append(calls, summarizeAppend(rpc.Command.(*raft.AppendEntriesRequest)))
 		acceptRaftRPC(rpc)
+	}
+	return calls
+}
+
+// acceptAllAppends returns the number of entries in each call.
+func (l *replicationLink) acceptAllAppends() (entries []int) {
+	for _, call := range l.acceptAndSummarizeAllAppends() {
+		entries = append(entries, call.entries)
 	}
 	return entries
 }
@@ -181,12 +188,10 @@ func TestADeposedLeaderFillsNoGapWithAnotherLeadersEntries(t *testing.T) {
 				if err := change(disk); err != nil {
 					t.Fatal(err)
 				}
-				for synctest.Wait(); len(l.appends) > 0; synctest.Wait() { // raft may repeat a call that it had begun
-					rpc := <-l.appends
-					if got := summarizeAppend(rpc.Command.(*raft.AppendEntriesRequest)); got.prev+uint64(got.entries) > 5 {
+				for _, got := range l.acceptAndSummarizeAllAppends() { // raft may repeat a call that it had begun
+					if got.prev+uint64(got.entries) > 5 {
 						t.Errorf("the follower gets the append %+v, want none beyond entry 5", got)
 					}
-					acceptRaftRPC(rpc)
 				}
 
 				own := l.startAppend(raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 5, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 6, Term: 3}}})
@@ -253,8 +258,7 @@ func TestAStreamStartsAgainOnlyWhenRaftHasGotAnEntryThrough(t *testing.T) {
 		l.expectNoAppend("entry 5, after the refusal")
 
 		acceptRaftRPC(*own)
-		<-l.appends // raft's call with entry 5
-		synctest.Wait()
+		l.expectAppend("raft's call with entry 5", appendSummary{prev: 4, prevTerm: 2, entries: 1, commit: 4})
 		r.Apply(nil, 0)
 		l.expectAppend("a new stream, beside raft's call", appendSummary{prev: 4, prevTerm: 2, entries: 2, commit: 4})
 	})
