@@ -189,15 +189,15 @@ func restartOnOldData(ctx context.Context, env *faultEnv, rng *rand.Rand) (*acti
 		return nil, err
 	}
 
-	othersKeptRunning := true
-	for _, other := range env.nodes.All {
-		if other != n && !other.running() {
-			othersKeptRunning = false
-			// Nobody else can be removed until it answers.
-			if err := errors.Join(env.nodes.start(other), env.nodes.awaitReady(ctx, recoveryTimeout, other)); err != nil {
-				return nil, err
-			}
+	// Nobody else can be removed until they answer. None is ready before a majority runs.
+	stopped := slices.DeleteFunc(slices.Clone(env.nodes.All), func(other *Node) bool { return other == n || other.running() })
+	for _, other := range stopped {
+		if err := env.nodes.start(other); err != nil {
+			return nil, err
 		}
+	}
+	if err := env.nodes.awaitReady(ctx, recoveryTimeout, stopped...); err != nil {
+		return nil, err
 	}
 
 	if rng.IntN(2) == 0 {
@@ -210,7 +210,7 @@ func restartOnOldData(ctx context.Context, env *faultEnv, rng *rand.Rand) (*acti
 	}
 	return &activeFault{
 		effectiveAt: effectiveAt, target: n.ID, hitLeader: leads,
-		keepsMajority: othersKeptRunning, heal: noOpHeal(proof),
+		keepsMajority: len(stopped) == 0, heal: noOpHeal(proof),
 	}, nil
 }
 
