@@ -13,8 +13,6 @@ const (
 	maxStreamCalls = 10
 	// maxStreamEntries limits one call, as raft does its own.
 	maxStreamEntries = 64
-	// streamReplyMaxAge is how long a reply counts as current: raft takes it as a sign that the follower is alive now.
-	streamReplyMaxAge = 50 * time.Millisecond
 )
 
 // appendStream sends the entries that a leader makes in one term to one follower, in order and over one connection.
@@ -85,17 +83,17 @@ func (s *appendStream) offer(logs []*raft.Log, commit uint64, distance time.Dura
 
 // answerFromStream answers raft's own call, if the stream carries its first entry. It cuts args to the
 // entries that the follower has acknowledged, because raft counts those that are left as stored.
+//
+// raft also takes the answer as a sign of life, although the reply may be as old as the leader's own write. That only
+// delays a step-down. Waiting for a newer reply would take a second sync, and make leaders with slow disks step down.
 func (s *appendStream) answerFromStream(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for ; len(args.Entries) > 0 && s.offered > args.PrevLogEntry && s.ctx.Err() == nil; s.changed.Wait() {
-		if s.stored > args.PrevLogEntry && time.Since(s.repliedAt) < streamReplyMaxAge {
+		if s.stored > args.PrevLogEntry {
 			args.Entries = args.Entries[:min(uint64(len(args.Entries)), s.stored-args.PrevLogEntry)]
 			*resp = raft.AppendEntriesResponse{Term: s.to.term, LastLog: s.stored, Success: true}
 			return true
-		}
-		if s.stored == s.offered {
-			break // no further reply will come
 		}
 	}
 	return false

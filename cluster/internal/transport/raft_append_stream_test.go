@@ -230,6 +230,24 @@ func TestRaftWaitsForNoStreamThatHasLostItsPurpose(t *testing.T) {
 	}
 }
 
+// With slow disks everywhere, the follower's next reply would come after the leader's lease has ended.
+func TestRaftGetsAReplyThatCameDuringTheLeadersWriteWhenThatEnds(t *testing.T) {
+	t.Parallel()
+	withScriptedFollower(t, func(t *testing.T, l *replicationLink) {
+		r, disk := l.electDistantLeader(regionsApart, time.Millisecond)
+		disk.holdNextWrite()
+		r.Apply(nil, 0)
+		l.acceptAppend("during the leader's write", appendSummary{prev: 3, prevTerm: 2, entries: 1, commit: 3})
+		l.leader.net.followers.byID["n2"].stream.offer([]*raft.Log{{Index: 5, Term: 2}}, 3, regionsApart)
+		l.expectAppend("the next call, which gets no reply", appendSummary{prev: 4, prevTerm: 2, entries: 1, commit: 3})
+
+		time.Sleep(150 * time.Millisecond)
+		if disk.finishWrite(nil); r.CommitIndex() != 4 {
+			t.Errorf("after both writes: commit index = %d, want 4", r.CommitIndex())
+		}
+	})
+}
+
 func TestRaftTakesOverFromAStreamThatAStallHasEnded(t *testing.T) {
 	t.Parallel()
 	withScriptedFollower(t, func(t *testing.T, l *replicationLink) {

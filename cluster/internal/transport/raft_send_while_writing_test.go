@@ -22,7 +22,7 @@ func TestEarlyAppendCountsOnlyOnceBothNodesHaveStoredIt(t *testing.T) {
 		sentAgain  bool
 	}{
 		"stored":          {resp: stored},
-		"stored long ago": {resp: stored, writeTakes: 2 * streamReplyMaxAge, sentAgain: true},
+		"stored long ago": {resp: stored, writeTakes: 150 * time.Millisecond},
 		"refused":         {resp: raft.AppendEntriesResponse{Term: 2}, sentAgain: true},
 		"failed":          {resp: stored, err: errors.New("broken"), sentAgain: true},
 		"in another term": {resp: raft.AppendEntriesResponse{Term: 1, Success: true}, sentAgain: true},
@@ -44,7 +44,7 @@ func TestEarlyAppendCountsOnlyOnceBothNodesHaveStoredIt(t *testing.T) {
 				time.Sleep(c.writeTakes)
 				expectCommitIndex("during the leader's write", 2)
 				confirmed := l.leader.net.Followers().CommitIndexes()["n2"] == 2
-				if want := !c.sentAgain || c.writeTakes > 0; confirmed != want {
+				if want := !c.sentAgain; confirmed != want {
 					t.Errorf("the early append is recorded as acknowledged = %t, want %t", confirmed, want)
 				}
 
