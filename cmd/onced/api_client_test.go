@@ -55,6 +55,21 @@ func TestReservePrintsItsAttemptIDIfClusterIsUnavailable(t *testing.T) {
 	}
 }
 
+// A deletion that waits in the leader's log is applied when full disks have space again.
+func TestAChangeWithoutADecisionSaysThatItMayStillBeApplied(t *testing.T) {
+	t.Parallel()
+	undecided := newFixedResponseNode(t, 503, strings.Replace(unavailableBody, `"applied":"no"`, `"applied":"unknown"`, 1))
+	refuses := newFixedResponseNode(t, 503, unavailableBody)
+	for _, command := range []string{"ns rm trial", "node drain n2", "upgrade finish", "upgrade hold --reason why"} {
+		for node, want := range map[*fixedResponseNode]bool{undecided: true, refuses: false} {
+			got := runCommand(t, nil, "", append(strings.Fields(command), "--endpoints", node.URL)...)
+			if got.code != exitUnavailable || strings.Contains(got.stderr, "may still be") != want {
+				t.Errorf("%s: %+v, want exit code 3, and that it may still be applied = %t", command, got, want)
+			}
+		}
+	}
+}
+
 // A response that decides ends the round: no other node is asked.
 func TestConflictIsNotRetriedAtTheNextNode(t *testing.T) {
 	t.Parallel()

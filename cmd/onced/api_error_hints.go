@@ -114,6 +114,12 @@ func nonNodeResponseHint(e *apicall.NotFromNodeError) string {
 	return "check --endpoints and ONCED_ENDPOINTS"
 }
 
+// commandThatShowsEffectOf has, for changes that are no call about a key, the command that shows whether they were made.
+var commandThatShowsEffectOf = map[string]string{
+	"ns rm": "ns ls", "node drain": "node ls", "encryption activate": "encryption status",
+	"upgrade finish": "upgrade status", "upgrade hold": "upgrade status",
+}
+
 // retryHint says how to repeat a call without running anything twice. unknown means that the
 // call may have been applied.
 func (a *app) retryHint(subject errorHintSubject, unknown bool) string {
@@ -124,6 +130,8 @@ func (a *app) retryHint(subject errorHintSubject, unknown bool) string {
 		return "retry, preferably with the same --attempt-id " + subject.attemptID
 	case subject.verb == "node remove" || subject.verb == "node add":
 		return "members change only with a majority: see onced status; if a majority is lost for good, see: onced recover --help"
+	case unknown && commandThatShowsEffectOf[subject.verb] != "":
+		return "the change may have been applied, or may still be once the cluster recovers: see onced " + commandThatShowsEffectOf[subject.verb]
 	case subject.verb == "ns set":
 		return "check the current policy, and set it again if needed: onced ns get " + subject.namespace
 	case subject.verb == "commit" || subject.verb == "fail" || subject.verb == "release" ||

@@ -135,7 +135,7 @@ their keys, and encryption cannot be turned off again.`,
 
 			state, err := a.activateEncryptionKeyWithRetries(cmd.Context(), &client, body, wait)
 			if err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "encryption"}, client.out)
+				return a.explainCallError(err, errorHintSubject{verb: "encryption activate"}, client.out)
 			}
 
 			var status idem.ClusterStatus

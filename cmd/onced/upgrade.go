@@ -52,7 +52,7 @@ func (a *app) upgradeSubcommand(verb, short string) *cobra.Command {
 			}
 			r, err := client.do(cmd.Context(), a, method, path, body, 0)
 			if err != nil {
-				return a.explainCallError(err, errorHintSubject{verb: "upgrade"}, client.out)
+				return a.explainCallError(err, errorHintSubject{verb: "upgrade " + verb}, client.out)
 			}
 
 			var status idem.ClusterStatus
