@@ -82,3 +82,17 @@ func TestDistanceFollowsLinksThatChange(t *testing.T) {
 		}
 	})
 }
+
+// docs/run/sizing.md asks for another --raft-multiplier only beyond this distance.
+func TestDefaultTimeoutsKeepAndReplaceALeaderBetweenContinents(t *testing.T) {
+	withDistantFaultyCluster(t, 3, 100*time.Millisecond, func(t *testing.T, fc *faultyCluster) {
+		for i := range fc.faults {
+			fc.faults[i].syncDelay.Store(int64(10 * time.Millisecond))
+		}
+		fc.assertKeepsGranting(20*time.Second, 0, 1, 2)
+		fc.assertLeaderUnchanged()
+
+		fc.setIsolated(fc.leader, true)
+		fc.assertGrantsWithin(20*time.Second, fc.nthFollowerIndex(1), fc.nthFollowerIndex(2))
+	})
+}
