@@ -147,9 +147,10 @@ func TestClusterWithOwnCAStartsReplacesANodeAndRenews(t *testing.T) {
 	c.awaitThreeVoters()
 	c.swapCertificates(func() { c.runOwnCABlock(blockRenew) })
 	end()
-	if status := c.runOnAdminMachine(asAdmin + "onced status"); strings.Contains(status, "certificate") {
-		t.Errorf("the status warns of certificates that were just issued for 72 hours: %s", status)
-	}
+	// tar removes each file before it writes it. A node that has read them just then warns for a moment.
+	nodetest.Eventually(t, "the status does not warn of certificates that were just issued for 72 hours", func() bool {
+		return !strings.Contains(c.runOnAdminMachine(asAdmin+"onced status"), "certificate")
+	})
 
 	// The authority of onced init has the right cluster, and nobody trusts it.
 	c.wantContains(c.runOnAdminMachine(asAdmin+"onced node add n4=10.0.0.4 --ca unused-ca || test ! -e onced-cluster/n4"),
