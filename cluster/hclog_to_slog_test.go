@@ -6,11 +6,12 @@ import (
 	"io"
 	"log/slog"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 func TestHclogAdapterPassesLevelsAndFieldsToSlog(t *testing.T) {
@@ -32,7 +33,7 @@ func TestHclogAdapterPassesLevelsAndFieldsToSlog(t *testing.T) {
 // A real warning of raft: a transport that hides pre-vote.
 func TestRaftWarnReachesSlog(t *testing.T) {
 	t.Parallel()
-	var buf lockedBuffer
+	var buf testio.Buffer
 	c := raft.DefaultConfig()
 	c.LocalID, c.Logger = "n1", newHclogToSlogAdapter(slog.New(slog.NewTextHandler(&buf, nil)))
 	_, inner := raft.NewInmemTransport("")
@@ -47,23 +48,6 @@ func TestRaftWarnReachesSlog(t *testing.T) {
 	if got := buf.String(); !strings.Contains(got, "level=WARN") || !strings.Contains(got, "pre-vote is disabled") {
 		t.Fatalf("slog's output is %q, want raft's warning that pre-vote is disabled", got)
 	}
-}
-
-type lockedBuffer struct {
-	mu  sync.Mutex // guards buf
-	buf bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
 }
 
 // noopFSM is a state machine that stores nothing.

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 func TestNodesWithSlowDisksStillElectALeader(t *testing.T) {
@@ -67,7 +69,7 @@ func TestPreVoteKeepsAnIsolatedNodeFromRaisingItsTerm(t *testing.T) {
 }
 
 func testPreVoteKeepsAnIsolatedNodeFromRaisingItsTerm(t *testing.T) {
-	logs := map[string]*lockedBuffer{"n1": {}, "n2": {}, "n3": {}}
+	logs := map[string]*testio.Buffer{"n1": {}, "n2": {}, "n3": {}}
 	c := startTestCluster(t, 3, "", func(cfg *Config) {
 		quickElections(cfg)
 		cfg.Logger = slog.New(slog.NewTextHandler(logs[cfg.NodeID], nil))

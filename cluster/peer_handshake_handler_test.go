@@ -17,6 +17,7 @@ import (
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // handshakeOnlyNode is a node without raft and state machine: identity and network only.
@@ -214,27 +215,6 @@ func (c closeNotifyingConn) Close() error {
 	return c.Conn.Close()
 }
 
-// pipeListener accepts the connections that a test gives it, so that the test can
-// use virtual time.
-type pipeListener struct {
-	conns chan net.Conn
-	done  chan struct{}
-	once  sync.Once
-}
-
-func (l *pipeListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.conns:
-		return c, nil
-	case <-l.done:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *pipeListener) Close() error { l.once.Do(func() { close(l.done) }); return nil }
-
-func (l *pipeListener) Addr() net.Addr { return simAddr("n2:1") }
-
 // twoNodeClusterIdentity is n2 in a cluster of n1 and n2.
 func twoNodeClusterIdentity() nodeIdentity {
 	return nodeIdentity{
@@ -274,7 +254,7 @@ func FuzzPeerConn(f *testing.F) {
 			return
 		}
 
-		l := &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
+		l := testio.NewPipeListener()
 		cfg, err := (Config{NodeID: "n2", Listener: l, OnHalt: func(*HaltError) {}}).validateWithDefaults()
 		if err != nil {
 			t.Fatal(err)
@@ -285,7 +265,7 @@ func FuzzPeerConn(f *testing.F) {
 
 		near, far := net.Pipe()
 		ended := make(chan struct{})
-		l.conns <- closeNotifyingConn{far, sync.OnceFunc(func() { close(ended) })}
+		l.Connect(closeNotifyingConn{far, sync.OnceFunc(func() { close(ended) })})
 		read := make(chan struct{})
 		go func() {
 			defer close(read)

@@ -13,6 +13,7 @@ import (
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // The correlation id goes to the service, back to the caller, into the record, and into
@@ -32,7 +33,7 @@ func TestCorrelation_IDReachesServiceCallerRecordAndLog(t *testing.T) {
 	}
 	upstream := httptest.NewServer(http.HandlerFunc(service))
 	defer upstream.Close()
-	log := &logBuffer{}
+	log := &testio.Buffer{}
 	logger := slog.New(slog.NewTextHandler(log, nil))
 
 	for name, gw := range map[string]*testGateway{
@@ -71,7 +72,7 @@ func TestCorrelation_IDReachesServiceCallerRecordAndLog(t *testing.T) {
 							name, again.header)
 					}
 				}
-				if n := log.countLinesWith("a key is uncertain", id, "rule=/*", "onced resolve", "onced key get"); n != want {
+				if n := log.CountLinesWith("a key is uncertain", id, "rule=/*", "onced resolve", "onced key get"); n != want {
 					t.Errorf("%s %s: %d log lines report the uncertain key with its correlation id, want %d:\n%s",
 						name, path, n, want, log)
 				}

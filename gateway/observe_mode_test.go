@@ -19,6 +19,7 @@ import (
 	"github.com/onced/onced/gateway"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -303,7 +304,7 @@ func TestObserve_LogIsRateLimited(t *testing.T) {
 
 func testObserve_LogIsRateLimited(t *testing.T) {
 	var runs atomic.Int32
-	log := &logBuffer{}
+	log := &testio.Buffer{}
 	guard, err := gateway.New(gateway.Config{
 		Client: oncedtest.New(t).Client(), Rules: []gateway.Rule{{Mode: gateway.Observe, Name: "pay"}}, Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
@@ -320,7 +321,7 @@ func testObserve_LogIsRateLimited(t *testing.T) {
 	if err := guard.Wait(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	n := log.countLinesWith("would have been refused", "rule=pay", "code=idempotency_key_missing", "correlation=")
+	n := log.CountLinesWith("would have been refused", "rule=pay", "code=idempotency_key_missing", "correlation=")
 	if n != 10 || runs.Load() != 200 {
 		t.Errorf("%d log lines for %d observed requests, want 10 for 200", n, runs.Load())
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // duplexPipeConn is the server's end of two pipes, one for each direction. So a client can
@@ -44,7 +45,7 @@ func (c *duplexPipeConn) SetDeadline(t time.Time) error {
 type connContextKey struct{}
 
 // startWireFuzzServer runs the product's HTTP server on a listener of pipes.
-func startWireFuzzServer(tb testing.TB) *pipeListener {
+func startWireFuzzServer(tb testing.TB) *testio.PipeListener {
 	node := newFakeNode()
 	node.noWait = true
 	api := New(Options{Node: node})
@@ -57,7 +58,7 @@ func startWireFuzzServer(tb testing.TB) *pipeListener {
 	srv.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
 		return context.WithValue(ctx, connContextKey{}, c)
 	}
-	l := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+	l := testio.NewPipeListener()
 	done := make(chan error, 1)
 	go func() { done <- srv.Serve(l) }()
 	tb.Cleanup(func() {
@@ -103,7 +104,7 @@ func FuzzWire(f *testing.F) {
 		out, clientReader := net.Pipe()
 		defer clientReader.Close()
 		conn := &duplexPipeConn{in: in, out: out}
-		l.conns <- conn
+		l.Connect(conn)
 		_ = clientReader.SetReadDeadline(time.Now().Add(nodetest.WaitLimit))
 		go func() {
 			_, _ = clientWriter.Write(raw) // the server may close the connection early

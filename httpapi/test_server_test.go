@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -26,6 +25,7 @@ import (
 	"github.com/onced/onced/internal/events"
 	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/lab/openapitest"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // testServer is a running HTTP server and its node.
@@ -35,29 +35,12 @@ type testServer struct {
 	srv    *Server
 	url    string
 	addr   string
-	logs   *lockedBuffer
+	logs   *testio.Buffer
 	client *http.Client
 	dial   dialFunc
 
 	mu              sync.Mutex // guards requestContexts
 	requestContexts []context.Context
-}
-
-type lockedBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
 }
 
 func startTestServer(t testing.TB, options ...func(*Options)) *testServer {
@@ -73,10 +56,10 @@ func startTestServer(t testing.TB, options ...func(*Options)) *testServer {
 func startServerOnPipes(t testing.TB, options ...func(*Options)) *testServer {
 	t.Helper()
 	t.Cleanup(func() { time.Sleep(time.Minute) }) // the server's timers end
-	l := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+	l := testio.NewPipeListener()
 	return startServerOnListener(t, l, func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
-		l.conns <- far
+		l.Connect(far)
 		return near, nil
 	}, options...)
 }
@@ -85,7 +68,7 @@ type dialFunc func(ctx context.Context, network, address string) (net.Conn, erro
 
 func startServerOnListener(t testing.TB, l net.Listener, dial dialFunc, options ...func(*Options)) *testServer {
 	t.Helper()
-	ts := &testServer{t: t, dial: dial, node: newFakeNode(), logs: &lockedBuffer{}}
+	ts := &testServer{t: t, dial: dial, node: newFakeNode(), logs: &testio.Buffer{}}
 	ids := 0
 	var mu sync.Mutex
 	o := Options{
@@ -418,23 +401,3 @@ func marshalToString(v any) (string, error) {
 	b, err := json.Marshal(v)
 	return string(b), err
 }
-
-// pipeListener accepts the connections that are put into it, until it is closed.
-type pipeListener struct {
-	conns  chan net.Conn
-	closed chan struct{}
-	once   sync.Once
-}
-
-func (l *pipeListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.conns:
-		return c, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *pipeListener) Close() error { l.once.Do(func() { close(l.closed) }); return nil }
-
-func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)} }

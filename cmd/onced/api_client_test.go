@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // A dead node, one that breaks off and one without a leader are passed over,
@@ -92,7 +94,7 @@ func TestInterruptedReservePrintsItsAttemptID(t *testing.T) {
 		<-r.Context().Done()
 	}))
 	defer node.Close()
-	var stdout, stderr syncBuffer
+	var stdout, stderr testio.Buffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 	code := a.run(ctx, "reserve", "order-0001", "--attempt-id", "attempt-0123456789", "--endpoints", node.URL)
 	if code != exitInterrupted || !strings.Contains(stderr.String(), "--attempt-id attempt-0123456789") {

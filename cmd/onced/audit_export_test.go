@@ -18,6 +18,7 @@ import (
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -182,7 +183,7 @@ func TestAuditFollowContinuesAfterTheClusterIsReplaced(t *testing.T) {
 	runOnCurrentAndOldAuditNode(t, func(t *testing.T, n *auditTrailNode) {
 		want := n.cancelKeysToAddEntries("before", 5)[3:]
 		ctx, interrupt := context.WithCancel(t.Context())
-		var stdout, stderr syncBuffer
+		var stdout, stderr testio.Buffer
 		code := make(chan int)
 		go func() {
 			code <- (&app{stdout: &stdout, stderr: &stderr}).run(ctx, "audit", "--follow", "--limit", "2", "-o", "json", "--endpoints", n.url)
@@ -227,7 +228,7 @@ func TestAuditExportMovesItsCursorOnlyAfterTheOutput(t *testing.T) {
 	n := newAuditTrailNode(t, false)
 	want := n.cancelKeysToAddEntries("order", 5)
 	for _, cause := range []error{syscall.ENOSPC, syscall.EPIPE} {
-		var stderr syncBuffer
+		var stderr testio.Buffer
 		if code := (&app{stdout: &failAfterWritesOutput{3, cause}, stderr: &stderr}).run(t.Context(), n.exportArgs()...); code != exitOutput {
 			t.Errorf("audit export to an output that fails with %q: exit code %d, want %d: %s",
 				cause, code, exitOutput, stderr.String())
@@ -244,7 +245,7 @@ func (n *auditTrailNode) appendExportToFile(path string) (code int, content stri
 		n.t.Fatal(err)
 	}
 	defer file.Close()
-	code = (&app{stdout: file, stderr: &syncBuffer{}}).run(n.t.Context(), n.exportArgs()...)
+	code = (&app{stdout: file, stderr: &testio.Buffer{}}).run(n.t.Context(), n.exportArgs()...)
 	b, _ := os.ReadFile(path)
 	return code, string(b)
 }
@@ -286,7 +287,7 @@ func TestAuditFollowFailsWhenItsOutputFileIsRemoved(t *testing.T) {
 	t.Parallel()
 	n, file := newAuditTrailNode(t, false), createOutputFile(t, os.O_TRUNC)
 	n.cancelKeysToAddEntries("before", 2)
-	var stderr syncBuffer
+	var stderr testio.Buffer
 	code := make(chan int, 1)
 	go func() { code <- (&app{stdout: file, stderr: &stderr}).run(t.Context(), n.exportArgs("--follow")...) }()
 	var before auditCursor
@@ -321,7 +322,7 @@ func TestAuditExportRefusesARemovedLogButNotAnUnlinkedTempFile(t *testing.T) {
 		if err := os.Remove(file.Name()); err != nil {
 			t.Fatal(err)
 		}
-		if got := (&app{stdout: file, stderr: &syncBuffer{}}).run(t.Context(), n.exportArgs()...); got != want {
+		if got := (&app{stdout: file, stderr: &testio.Buffer{}}).run(t.Context(), n.exportArgs()...); got != want {
 			t.Fatalf("audit export to a removed file: exit code %d, want %d", got, want)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -29,7 +30,7 @@ func TestAuditFollowPrintsEachNewEntryOnce(t *testing.T) {
 	cancel("order-0001", "order-0002", "order-0003")
 
 	ctx, interrupt := context.WithCancel(t.Context())
-	var stdout, stderr syncBuffer
+	var stdout, stderr testio.Buffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 	code := make(chan int, 1)
 	go func() { code <- a.run(ctx, "audit", "--follow", "--limit", "2", "--endpoints", node.URL) }()

@@ -17,6 +17,7 @@ import (
 
 	"github.com/onced/onced/internal/bench"
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // fakeBenchNode responds to every POST with one status and body, and to health checks with 200.
@@ -118,7 +119,7 @@ func TestInterruptedBenchPrintsPartialResults(t *testing.T) {
 	node := newFakeBenchNode(t, http.StatusCreated, `{"outcome":"reserved","token":"12345"}`)
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	defer cancel()
-	var stdout, stderr syncBuffer
+	var stdout, stderr testio.Buffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 	done := make(chan int, 1)
 	go func() {
@@ -147,7 +148,7 @@ func TestInterruptedBenchPrintsPartialResults(t *testing.T) {
 // time alone.
 func TestBenchPrintsOneProgressLineASecond(t *testing.T) {
 	t.Parallel()
-	var w syncBuffer
+	var w testio.Buffer
 	p := newBenchProgress(&w, "xterm")
 	for _, at := range []int{500, 1000, 1500, 2000, 2100, 2600, 3100, 4200} {
 		d := time.Duration(at) * time.Millisecond

@@ -15,6 +15,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // requestRecordingNode responds to whoami, and records every other request with its credentials.
@@ -50,7 +51,7 @@ func (n *requestRecordingNode) takeRequests() (asked []string) {
 func startConsole(t *testing.T, endpoints string) string {
 	t.Helper()
 	ctx, interrupt := context.WithCancel(context.WithoutCancel(t.Context()))
-	var stdout, stderr syncBuffer
+	var stdout, stderr testio.Buffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: []string{"ONCED_TOKEN=secret-of-ops"}}
 	code := make(chan int, 1)
 	go func() { code <- a.run(ctx, "console", "-o", "json", "--endpoints", endpoints) }()

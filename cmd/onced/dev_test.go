@@ -17,6 +17,7 @@ import (
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/internal/netaddr"
 )
@@ -25,7 +26,7 @@ import (
 // endpoints once it has printed them.
 func startDevCluster(t testing.TB, args ...string) (endpoints []string, stop func() int) {
 	t.Helper()
-	var stdout, stderr syncBuffer
+	var stdout, stderr testio.Buffer
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("dev wrote:\n%s", stderr.String())
@@ -173,7 +174,7 @@ func waitUntilNodePortsAreFree(t testing.TB, endpoints []string) {
 func TestDevExampleCommandsRunOnceAndThenReplay(t *testing.T) {
 	t.Parallel()
 	cmd := exec.Command("onced", "dev", "--port", strconv.Itoa(freePortBlock(t, 3)))
-	var stdout, stderr syncBuffer
+	var stdout, stderr testio.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // startEventStreamNode sends the lines to each caller, and then ends the stream or keeps it open.
@@ -49,7 +50,7 @@ func TestEventsResumeAtAnotherNode(t *testing.T) {
 			`{"id":"9-0","time":"2026-03-03T03:12:05Z","kind":"leader","detail":"n2 leads"}` + "\n"},
 	} {
 		ctx, interrupt := context.WithCancel(t.Context())
-		var stdout, stderr syncBuffer
+		var stdout, stderr testio.Buffer
 		a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 		code := make(chan int, 1)
 		go func() {
@@ -88,7 +89,7 @@ func TestEventsSwitchAwayFromANodeWithoutALeader(t *testing.T) {
 	whole, _ := startEventStreamNode(t, false, "id: 9-0\nevent: granted\ndata: {\"id\":\"9-0\",\"time\":\"2026-03-03T03:12:05Z\","+
 		"\"kind\":\"granted\",\"namespace\":\"payments\",\"key\":\"order-0001\"}\n\n")
 	ctx, interrupt := context.WithCancel(t.Context())
-	var stdout, stderr syncBuffer
+	var stdout, stderr testio.Buffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 	code := make(chan int, 1)
 	go func() { code <- a.run(ctx, "events", "--endpoints", cutOff+","+another+","+whole) }()

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -61,7 +62,7 @@ func TestGatewayReadsPreserveHostFromEverySource(t *testing.T) {
 		{environ: []string{"ONCED_PRESERVE_HOST=true"}, preserves: true},
 		{environ: []string{"ONCED_PRESERVE_HOST=false"}},
 	} {
-		var stdout, stderr syncBuffer
+		var stdout, stderr testio.Buffer
 		a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr, environ: c.environ}
 		ctx, stop := context.WithCancel(t.Context())
 		exited := make(chan int, 1)

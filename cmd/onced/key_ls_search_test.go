@@ -11,6 +11,7 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // endpointsFlagOfPagingNode responds with the page for each cursor, and with refusal where it has none.
@@ -109,7 +110,7 @@ func TestInterruptedSearchPrintsItsCursor(t *testing.T) {
 			interrupt()
 			<-r.Context().Done()
 		})
-		var stdout, stderr syncBuffer
+		var stdout, stderr testio.Buffer
 		a := &app{stdout: &stdout, stderr: &stderr}
 		got := commandResult{"onced key ls", a.run(ctx, "key", "ls", "--search=order-0001", format, node), stdout.String(), stderr.String()}
 		if got.code != exitInterrupted || !strings.Contains(got.stderr, "a~k1") {

@@ -1,16 +1,15 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 func TestMain(m *testing.M) {
@@ -18,24 +17,6 @@ func TestMain(m *testing.M) {
 	nodetest.LengthenTimeouts()
 	nodetest.SetParallelism(6)
 	testscript.Main(m, map[string]func(){"onced": main})
-}
-
-// syncBuffer is an output that a test may read while the command still writes.
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *syncBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *syncBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
 }
 
 // commandResult is one command line with its exit code and output.
@@ -48,7 +29,7 @@ type commandResult struct {
 // runCommand runs one command line in this process.
 func runCommand(t *testing.T, environ []string, stdin string, args ...string) commandResult {
 	t.Helper()
-	var stdout, stderr syncBuffer
+	var stdout, stderr testio.Buffer
 	a := &app{stdin: strings.NewReader(stdin), stdout: &stdout, stderr: &stderr, environ: environ}
 	code := a.run(context.WithoutCancel(t.Context()), args...)
 	return commandResult{"onced " + strings.Join(args, " "), code, stdout.String(), stderr.String()}

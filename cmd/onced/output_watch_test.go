@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // While no node responds, --watch shows the last frame and says how old it is.
@@ -30,7 +31,7 @@ func TestWatchKeepsTheLastFrameWhileNoNodeResponds(t *testing.T) {
 	defer node.Close()
 
 	ctx, interrupt := context.WithCancel(t.Context())
-	var stdout, stderr syncBuffer
+	var stdout, stderr testio.Buffer
 	a := &app{stdin: strings.NewReader(""), stdout: &stdout, stderr: &stderr}
 	code := make(chan int, 1)
 	go func() {
@@ -62,7 +63,7 @@ func TestWatchKeepsTheLastFrameWhileNoNodeResponds(t *testing.T) {
 // A frame replaces the one before, and takes no more rows than the screen has.
 func TestWatchFramesFitTheScreen(t *testing.T) {
 	t.Parallel()
-	var out syncBuffer
+	var out testio.Buffer
 	a := &app{stdout: &out}
 	if err := a.drawWatchFrame("one\n"+strings.Repeat("x", 25)+"\nthree\nfour\nfive\n", 10, 7); err != nil {
 		t.Fatal(err)

@@ -10,39 +10,24 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/onced/onced/internal/lab/testio"
 )
-
-// pipeListener is a listener whose connections are in memory, so that it works with the clock of a test.
-type pipeListener struct {
-	conns  chan net.Conn
-	opened atomic.Int64
-}
-
-func (p *pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
-
-func (p *pipeListener) Close() error { close(p.conns); return nil }
-
-func (p *pipeListener) Accept() (net.Conn, error) {
-	if c, ok := <-p.conns; ok {
-		return c, nil
-	}
-	return nil, net.ErrClosed
-}
-
-func (p *pipeListener) dial(context.Context, string, string) (net.Conn, error) {
-	near, far := net.Pipe()
-	p.opened.Add(1)
-	p.conns <- far
-	return near, nil
-}
 
 func TestATimeoutKeepsItsConnectionAndACancellationClosesIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := &pipeListener{conns: make(chan net.Conn)}
+		network := testio.NewPipeListener()
 		node := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(2 * time.Second) })}
 		go node.Serve(network)
 		defer node.Close()
-		s, _ := New([]string{"n1"}, Config{Transport: &http.Transport{DialContext: network.dial}, Token: &Token{}, Connections: 4, Log: slog.Default()})
+		var opened atomic.Int64
+		dial := func(context.Context, string, string) (net.Conn, error) {
+			near, far := net.Pipe()
+			opened.Add(1)
+			network.Connect(far)
+			return near, nil
+		}
+		s, _ := New([]string{"n1"}, Config{Transport: &http.Transport{DialContext: dial}, Token: &Token{}, Connections: 4, Log: slog.Default()})
 		defer s.Close()
 		ask := func(ctx context.Context) error {
 			defer time.Sleep(2 * time.Second)
@@ -54,13 +39,13 @@ func TestATimeoutKeepsItsConnectionAndACancellationClosesIt(t *testing.T) {
 				t.Fatalf("a try with a late response: error = %v, want a timeout of a request that was sent", err)
 			}
 		}
-		if n := network.opened.Load(); n != 2 { // the first timeout shows that the node is late
+		if n := opened.Load(); n != 2 { // the first timeout shows that the node is late
 			t.Errorf("five late responses took %d connections, want 2", n)
 		}
 		ctx, leave := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, leave)
 		_, _ = ask(ctx), ask(t.Context())
-		if n := network.opened.Load(); n != 3 {
+		if n := opened.Load(); n != 3 {
 			t.Errorf("%d connections were opened after a cancelled try and one more, want 3", n)
 		}
 	})

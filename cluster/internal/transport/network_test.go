@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // At the limit of connections, the oldest connection without a hello is closed. Those
@@ -70,27 +70,6 @@ func TestMembersEvictUnauthenticatedPeersAtConnLimit(t *testing.T) {
 	}
 }
 
-// pipeListener accepts the connections that a test gives it, so that the test can
-// use virtual time.
-type pipeListener struct {
-	conns chan net.Conn
-	done  chan struct{}
-	once  sync.Once
-}
-
-func (l *pipeListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.conns:
-		return c, nil
-	case <-l.done:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *pipeListener) Close() error { l.once.Do(func() { close(l.done) }); return nil }
-
-func (l *pipeListener) Addr() net.Addr { return hostPortAddr("n2:1") }
-
 // A connection without a hello in time is closed. After the hello it may be silent
 // for long.
 func TestConnectionWithoutATimelyHelloIsClosed(t *testing.T) {
@@ -112,7 +91,7 @@ func TestConnectionWithoutATimelyHelloIsClosed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				l := &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
+				l := testio.NewPipeListener()
 				node := newNodeOnListener(l, "n2")
 				node.openNetwork()
 				n := node.net
@@ -120,7 +99,7 @@ func TestConnectionWithoutATimelyHelloIsClosed(t *testing.T) {
 				n.Serve(echoFenceNumberHandler)
 
 				near, far := net.Pipe()
-				l.conns <- far
+				l.Connect(far)
 				ended := make(chan struct{})
 				go func() {
 					defer close(ended)
@@ -245,7 +224,7 @@ func TestAcceptLoopEndsQuietlyOnAClosedListener(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = l.Close()
-	var log lockedBuffer
+	var log testio.Buffer
 	n := &Network{cfg: Config{Listener: l}, ctx: t.Context(), log: slog.New(slog.NewTextHandler(&log, nil))}
 	n.acceptLoop()
 	if log.String() != "" {

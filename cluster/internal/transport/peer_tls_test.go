@@ -20,6 +20,7 @@ import (
 
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -123,7 +124,7 @@ func TestPeerTLSRefusesCallersWithoutAValidNodeCert(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			log := &lockedBuffer{}
+			log := &testio.Buffer{}
 			nodes := newTestNodesWith(t, 2, func(n *testNode) {
 				n.cfg.TLS, n.log = a.nodeCertificate(n.cfg.NodeID), slog.New(slog.NewTextHandler(log, nil))
 			})
@@ -250,14 +251,14 @@ func TestTLSHandshakesQueueAboveTheConcurrencyLimit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		a, goOn := newTestCertAuthority(t), make(chan struct{})
-		ports := map[string]*pipeListener{}
+		ports := map[string]*testio.PipeListener{}
 		open := func(id string, wall func() time.Time) *Network {
-			ports[id] = &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
+			ports[id] = testio.NewPipeListener()
 			n := newNodeOnListener(ports[id], id)
 			n.cfg.TLS, n.cfg.Wall = a.nodeCertificate(id), wall
 			n.cfg.Dial = func(_ context.Context, addr string) (net.Conn, error) {
 				near, far := net.Pipe()
-				ports[addr].conns <- far
+				ports[addr].Connect(far)
 				return near, nil
 			}
 			n.openNetwork()

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/internal/lab/nodetest"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // raftConfigWithLongTimeouts has timeouts that outlast the pauses of a busy machine.
@@ -42,10 +43,10 @@ func TestRaftElectsAndReplicatesOverThePeerPort(t *testing.T) {
 	t.Parallel()
 	nodes := newTestNodes(t, 3)
 	var rafts []*raft.Raft
-	var logs []*lockedBuffer
+	var logs []*testio.Buffer
 	for _, n := range nodes {
 		conf := raftConfigWithLongTimeouts(n.cfg.NodeID)
-		buf := &lockedBuffer{}
+		buf := &testio.Buffer{}
 		conf.Logger = hclog.New(&hclog.LoggerOptions{Output: buf, Level: hclog.Debug})
 		logs = append(logs, buf)
 		mem := raft.NewInmemStore()

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/internal/lab/linkdelay"
+	"github.com/onced/onced/internal/lab/testio"
 )
 
 // replicationLink joins the leader n1 and the follower n2 by pipes, in virtual time.
@@ -46,9 +47,8 @@ func (n *switchableNode) LeadsAt(uint64, raft.ServerID, raft.ServerAddress) bool
 }
 
 func newReplicationLink(t *testing.T) *replicationLink {
-	listen := func() *pipeListener { return &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})} }
-	port := listen()
-	leader, follower := &switchableNode{testNode: newNodeOnListener(listen(), "n1")}, newNodeOnListener(port, "n2")
+	port := testio.NewPipeListener()
+	leader, follower := &switchableNode{testNode: newNodeOnListener(testio.NewPipeListener(), "n1")}, newNodeOnListener(port, "n2")
 	l := &replicationLink{t: t, leader: leader, follower: follower, appends: make(chan raft.RPC, 16)}
 
 	leader.cfg.PeerAdvertise, follower.cfg.PeerAdvertise = "n1:1", "n2:1"
@@ -58,7 +58,7 @@ func newReplicationLink(t *testing.T) *replicationLink {
 			return nil, syscall.ECONNREFUSED
 		}
 		near, far := net.Pipe()
-		port.conns <- far
+		port.Connect(far)
 		return bufferWrites(near), nil
 	}
 

@@ -1,15 +1,14 @@
 package nodetest
 
 import (
-	"bytes"
 	"context"
 	"os/exec"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/onced/onced/internal/lab/testio"
 	"github.com/onced/onced/internal/localcluster"
 )
 
@@ -111,22 +110,7 @@ func (p *Process) WaitForLine(text string) (line string) {
 }
 
 // Output is the output of a process. It can be read while the process runs.
-type Output struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (o *Output) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.Write(p)
-}
-
-func (o *Output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.String()
-}
+type Output struct{ testio.Buffer }
 
 // Tail returns the last 25 lines, for the message of a failed test.
 func (o *Output) Tail() string {
