@@ -2,8 +2,6 @@
 # race, mutants and release (bash and git) and generate (protoc 3.21 or newer).
 
 GO ?= go
-# The Go that go.mod names; GOTOOLCHAIN=local would ignore it.
-build: export GOTOOLCHAIN = $(shell sed -n 's/^toolchain //p' go.mod)
 
 # With the toolchain and the flags of the gate, so that both share what they compile.
 AS_GATE := . scripts/go-env.sh &&
@@ -26,7 +24,7 @@ BASELINE := bin/bench-baseline.txt
 .PHONY: build release quick test test-packages race stress lint smoke mutants fuzz bench bench-compare bench-baseline generate reference ci
 
 build: ## bin/onced, and bin/onced-chaos, which tests it
-	$(GO) build -o bin/ ./cmd/onced ./cmd/onced-chaos
+	$(AS_GATE) $(GO) build -o bin/ ./cmd/onced ./cmd/onced-chaos
 
 release: ## archives for four platforms and the clients' packages, in bin/release
 	scripts/release.sh $(VERSION)
@@ -83,8 +81,8 @@ generate: ## fsm/fsmpb and cluster/peerpb from their .proto files, then the refe
 	$(MAKE) reference
 
 reference: ## docs/reference, from the code
-	$(GO) build -o bin/ ./cmd/onced
-	$(GO) run ./tools/reference bin/onced
+	$(AS_GATE) $(GO) build -o bin/ ./cmd/onced
+	$(AS_GATE) $(GO) run ./tools/reference bin/onced
 
 ci:
 	.ci/run
