@@ -43,5 +43,5 @@ func (l *PipeListener) Close() error {
 	return nil
 }
 
-// Addr returns a loopback address at which nothing listens.
-func (l *PipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)} }
+// Addr returns a made-up address.
+func (l *PipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
