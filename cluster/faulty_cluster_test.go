@@ -20,6 +20,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/internal/encryption"
 	"github.com/onced/onced/internal/events"
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/sleep"
 )
 
@@ -83,7 +84,9 @@ func (d slowSyncRaftStore) SetUint64(k []byte, v uint64) error {
 // withFaultyCluster runs f twice: with near nodes, and with distant ones whose entries overlap now and then.
 func withFaultyCluster(t *testing.T, size int, f func(t *testing.T, fc *faultyCluster)) {
 	t.Parallel()
-	t.Run("near", func(t *testing.T) { withNearFaultyCluster(t, size, f) })
+	if !nodetest.RaceDetector { // the distant run has all goroutines of this one
+		t.Run("near", func(t *testing.T) { withNearFaultyCluster(t, size, f) })
+	}
 	t.Run("distant", func(t *testing.T) {
 		withDistantFaultyCluster(t, size, zonesApart, func(t *testing.T, fc *faultyCluster) {
 			defer fc.keepEntriesOverlapping()()

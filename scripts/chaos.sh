@@ -20,7 +20,7 @@
 #   scripts/chaos.sh matrix-ci   a minute: three of those cells: the leader's reads, syncs and port
 #   scripts/chaos.sh matrix-compare  four minutes: a sick leader in onced and in etcd, in
 #                                one table; as root; ETCD names the program, or PATH has it
-#   scripts/chaos.sh overlap     half an hour: 300 faults and the matrix, while log entries overlap
+#   scripts/chaos.sh overlap     50 minutes: 300 faults and the matrix, while log entries overlap
 #                                as between distant nodes; as root
 #   scripts/chaos.sh surge       90 s of kills, pauses and rolling restarts, under 400 orders
 #                                a second from 100 clients and 4 gateways, and 100 from plain
@@ -206,7 +206,7 @@ overlap)
 	run overlap-five 1m basic,operate,commands mixed 80 --rest 100ms --link-delay 5ms --nodes 5
 	run overlap-regions 1m basic,operate,oversleep mixed 90 --rest 100ms --link-delay 20ms
 	run overlap-net 1m net,clock mixed 50 --rest 100ms --force-overlap
-	matrix --force-overlap
+	PARALLEL=${PARALLEL:-3} matrix --force-overlap # these cells have more callers
 	;;
 surge)
 	$root || { echo "chaos: limiting the nodes needs root" >&2 && exit 2; }
