@@ -283,3 +283,20 @@ func FuzzPeerConn(f *testing.F) {
 		n.Close()
 	})
 }
+
+// By its term, the transport keeps a deposed leader from sending what it has read of the next one's log.
+func TestTheTransportKnowsTheTermAndWhomItsNodeLeads(t *testing.T) {
+	withNearFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+		other := fc.members[fc.nthFollowerIndex(1)]
+		id, address := raft.ServerID(other.ID), raft.ServerAddress(other.Address)
+		for i, n := range fc.nodes {
+			host := nodeAsTransportHost{node: n}
+			if term, leads := host.Term(), host.LeadsAt(fc.leaderTerm, id, address); term != fc.leaderTerm || leads != (i == fc.leader) {
+				t.Errorf("%s has the term %d, and leads = %t; want %d and %t", n.ID(), term, leads, fc.leaderTerm, i == fc.leader)
+			}
+			if host.LeadsAt(fc.leaderTerm-1, id, address) || host.LeadsAt(fc.leaderTerm, "n9", address) || host.LeadsAt(fc.leaderTerm, id, "moved:1") {
+				t.Errorf("%s leads in another term, or a node with another id or address; want neither", n.ID())
+			}
+		}
+	})
+}
