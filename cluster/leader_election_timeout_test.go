@@ -23,7 +23,14 @@ func checkElectionOnSlowDisks(t *testing.T, size int) {
 			fc.faults[i].syncDelay.Store(int64(150 * time.Millisecond))
 		}
 		fc.crash(fc.leader)
-		fc.assertGrantsWithin(2*time.Minute, fc.nthFollowerIndex(1), fc.nthFollowerIndex(2)) // raft's timers are random
+
+		// A rival that is still storing its vote when the winner's first heartbeat comes may begin another term.
+		for began := time.Now(); !fc.allFollowOneLeader(); time.Sleep(fastTickEvery) {
+			if time.Since(began) > 2*time.Minute { // raft's timers are random
+				t.Fatal("the nodes have not agreed on a leader")
+			}
+		}
+		fc.assertGrantsWithin(5*time.Second, fc.nthFollowerIndex(1), fc.nthFollowerIndex(2))
 		fc.assertKeepsGranting(maxElectionDoublings*leaderStableAfter+2*time.Second, fc.nthFollowerIndex(1))
 		for _, n := range fc.runningNodes() {
 			if got := n.electionTimeout(); got != n.cfg.electionTimeout() {
@@ -32,6 +39,19 @@ func checkElectionOnSlowDisks(t *testing.T, size int) {
 			}
 		}
 	})
+}
+
+// allFollowOneLeader reports whether all running nodes know the same leader, in a later term than the first one's.
+func (fc *faultyCluster) allFollowOneLeader() bool {
+	first := fc.runningNodes()[0].raft.Load()
+	_, leader := first.LeaderWithID()
+	for _, n := range fc.runningNodes() {
+		r := n.raft.Load()
+		if _, id := r.LeaderWithID(); id != leader || r.CurrentTerm() != first.CurrentTerm() {
+			return false
+		}
+	}
+	return leader != "" && first.CurrentTerm() > fc.leaderTerm
 }
 
 func TestANodeThatWasCutOffKeepsItsElectionTimeout(t *testing.T) {
