@@ -300,3 +300,57 @@ func TestTheTransportKnowsTheTermAndWhomItsNodeLeads(t *testing.T) {
 		}
 	})
 }
+
+func TestANodeThatWaitsForItsWitnessAcceptsCallsButNoRaft(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		nodes := newHandshakeOnlyNodes(t, 3, true)
+		waiter := &handshakeHandler{cfg: nodes[1].cfg, id: nodes[1].id, rollback: &rollbackChecker{}}
+		hello := nodes[0].handshakes.Hello(nodes[1].addr())
+		for _, c := range []struct {
+			waits   bool
+			kind    byte
+			refusal string
+		}{
+			{true, transport.ConnRaft, "n2 waits for its witness"},
+			{true, transport.ConnPeer, ""},
+			{false, transport.ConnRaft, ""},
+		} {
+			waiter.rollback.waiting.Store(c.waits)
+			if got := waiter.RespondToHello(c.kind, hello).Refused; got != c.refusal {
+				t.Errorf("waits %v, connection of kind %d: refusal = %q, want %q", c.waits, c.kind, got, c.refusal)
+			}
+		}
+	})
+}
+
+// Only what a member knows of this very disk proves that it was rolled back.
+func TestOnlyAMemberThatKnowsItsDiskHaltsANode(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		nodes := newHandshakeOnlyNodes(t, 3, true)
+		if err := nodes[1].id.update(func(id *nodeIdentity) { id.ClusterID = "ours" }); err != nil {
+			t.Fatal(err)
+		}
+		var halted bool
+		halt := func(string) { halted = true }
+		h := &handshakeHandler{cfg: nodes[1].cfg, id: nodes[1].id}
+		h.mustHalt.Store(&halt)
+		for name, c := range map[string]struct {
+			change func(*peerpb.Hello)
+			halts  bool
+		}{
+			"a member":          {func(*peerpb.Hello) {}, true},
+			"of another disk":   {func(h *peerpb.Hello) { h.KnownInstance = "an earlier disk" }, false},
+			"a foreign cluster": {func(h *peerpb.Hello) { h.ClusterId = "another" }, false},
+		} {
+			hello := nodes[0].handshakes.Hello(nodes[1].addr())
+			hello.KnownIndex, halted = 100, false
+			c.change(hello)
+			h.RespondToHello(transport.ConnPeer, hello)
+			if halted != c.halts {
+				t.Errorf("%s: halted = %v, want %v", name, halted, c.halts)
+			}
+		}
+	})
+}
