@@ -35,7 +35,8 @@
 #   scripts/chaos.sh path        six minutes of faults in every tier, from the callers to
 #                                a ledger in PostgreSQL; Linux; --help lists its flags;
 #                                GUARDS=gateway,python,typescript,orm,java chooses tiers
-#   scripts/chaos.sh path-compare  the same with onced, Redis and etcd, in one table
+#   scripts/chaos.sh path-compare  45 minutes: the same with onced, Valkey and etcd, five seeds each,
+#                                in one table; PATH must have valkey-server
 #   scripts/chaos.sh path-ci     the tests of path, a broken guard, and a shorter run
 #   scripts/chaos.sh path-brief  the tests of path, an upgrade, and a kill in every tier
 #   scripts/chaos.sh long        two hours and at least 1,000 faults; as root. PART chooses some of

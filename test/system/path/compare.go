@@ -8,47 +8,62 @@ import (
 	"github.com/onced/onced/internal/lab/docblock"
 )
 
+// contender is one way to guard keys, with the results of its runs.
+type contender struct {
+	name      string
+	newSystem func(*rig) system
+	accept    func(judgement) bool
+	runs      []runResult
+}
+
 // isAcceptableForLock accepts what a lock cannot prevent. Anything else would be a fault of our
-// lockGuard, and must not be published as one of Redis or etcd.
+// lockGuard, and must not be published as one of Valkey or etcd.
 func isAcceptableForLock(j judgement) bool {
 	return j.paid > 0 && len(j.found[lostEffect])+len(j.found[wrongResponse])+len(j.found[stuckKey]) == 0
 }
 
-// compareSystems makes the same run with each system, and writes one table.
-func compareSystems(ctx context.Context, o options) error {
-	rows := map[string]string{}
-	for _, s := range []struct {
+// findContenders fails at once if a server is missing.
+func findContenders(ctx context.Context) ([]*contender, error) {
+	all := []*contender{{name: "onced", newSystem: newOnced, accept: judgement.passed}}
+	for _, store := range []struct {
 		name, server string
-		newSystem    func(*rig) system
-		accept       func(judgement) bool
-	}{
-		{"onced", "", newOnced, judgement.passed},
-		{"Redis", "redis-server", newRedis, isAcceptableForLock},
-		{"etcd", "etcd", newEtcd, isAcceptableForLock},
-	} {
-		if s.server != "" {
-			said, err := new(program).output(ctx, s.server, "--version")
+		newSystem    func(*rig, claimKind) system
+	}{{"Valkey", valkeyServer, newRedis}, {"etcd", "etcd", newEtcd}} {
+		said, err := new(program).output(ctx, store.server, "--version")
+		if err != nil {
+			return nil, fmt.Errorf("the comparison needs %s in PATH: %w", store.server, err)
+		}
+		for _, kind := range []claimKind{expiringLock, permanentClaim} {
+			all = append(all, &contender{
+				name:      fmt.Sprintf("%s %s, %s", store.name, regexp.MustCompile(`\d+\.\d+\.\d+`).Find(said), kind),
+				newSystem: func(r *rig) system { return store.newSystem(r, kind) },
+				accept:    isAcceptableForLock,
+			})
+		}
+	}
+	return all, nil
+}
+
+// compareSystems makes the same runs with each contender, and writes one table. They take turns,
+// so that a busy spell of the machine does not hit one alone.
+func compareSystems(ctx context.Context, o options) error {
+	contenders, err := findContenders(ctx)
+	if err != nil {
+		return err
+	}
+	for range o.seeds {
+		for _, c := range contenders {
+			res, err := runAndReport(ctx, o, c.name, c.newSystem, c.accept)
 			if err != nil {
 				return err
 			}
-			s.name += " " + string(regexp.MustCompile(`\d+\.\d+\.\d+`).Find(said))
+			c.runs = append(c.runs, res)
 		}
-
-		res, err := runAndReport(ctx, o, s.name, s.newSystem, s.accept)
-		if err != nil {
-			return err
-		}
-		for path, receiver := range map[string]string{plainPath: "takes no id", redrivenPath: "honours ids"} {
-			j := judgeOrders(res.orders, res.ledger, path)
-			rows[path] += fmt.Sprintf("| %s | %s | %d | %d | %d | %d | %d | %.1f s |\n",
-				receiver, s.name, j.orders, len(j.found[doubleRun]), j.lostResponses, j.omitted, j.listed, res.outage.Seconds())
-		}
+		o.seed++
 	}
 
-	table := fmt.Sprintf("`%s` at commit %s, with %d faults for each system:\n\n", o.command, o.commit, o.rounds*len(o.faults)) +
-		"| the receiver | keys in | operations | double runs | lost answers | " +
-		"replayed without body | keys for an operator | longest outage |\n" +
-		"|---|---|--:|--:|--:|--:|--:|--:|\n" + rows[plainPath] + rows[redrivenPath]
+	table := fmt.Sprintf("`%s` at commit %s. Runs of each system: %d, with %d faults in each.\n\n",
+		o.command, o.commit, o.seeds, o.rounds*len(o.faults)) + comparisonTable(contenders)
 	fmt.Print("\n", table)
 
 	if o.document == "" {

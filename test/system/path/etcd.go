@@ -12,9 +12,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// etcdLock is a key with a lease, created in a transaction as etcd's own mutex does.
+// etcdLock is a key, with a lease if it expires. It is created in a transaction as etcd's own mutex does.
 type etcdLock struct {
 	*etcd.Client
+	kind       claimKind
 	key, owner string
 	lease      etcd.LeaseID
 }
@@ -28,17 +29,21 @@ func withEtcd(endpoints []string, use func(*etcd.Client) error) error {
 	return use(c)
 }
 
-func runEtcdGuard(ctx context.Context, endpoints []string) error {
+func runEtcdGuard(ctx context.Context, kind claimKind, endpoints []string) error {
 	return withEtcd(endpoints, func(c *etcd.Client) error {
-		return runLockGuard(ctx, func(key, owner string) keyLock { return &etcdLock{Client: c, key: key, owner: owner} })
+		return runLockGuard(ctx, kind, func(key, owner string) keyLock {
+			return &etcdLock{Client: c, kind: kind, key: key, owner: owner}
+		})
 	})
 }
 
 func (l *etcdLock) absent() etcd.Cmp { return etcd.Compare(etcd.CreateRevision(l.key), "=", 0) }
 
+func (l *etcdLock) owned() etcd.Cmp { return etcd.Compare(etcd.Value(l.key), "=", l.owner) }
+
 func (l *etcdLock) take(ctx context.Context) (string, error) {
 	ctx = etcd.WithRequireLeader(ctx)
-	if l.lease == etcd.NoLease {
+	if l.kind == expiringLock && l.lease == etcd.NoLease {
 		granted, err := l.Grant(ctx, int64(lease.Seconds()))
 		if err != nil {
 			return "", err
@@ -61,13 +66,18 @@ func (l *etcdLock) renew(ctx context.Context) error {
 
 func (l *etcdLock) storeOutcome(ctx context.Context, value string) (bool, error) {
 	put := etcd.OpPut(l.key, value)
-	res, err := l.Txn(etcd.WithRequireLeader(ctx)).If(etcd.Compare(etcd.Value(l.key), "=", l.owner)).Then(put).
+	res, err := l.Txn(etcd.WithRequireLeader(ctx)).If(l.owned()).Then(put).
 		Else(etcd.OpTxn([]etcd.Cmp{l.absent()}, []etcd.Op{put}, nil), etcd.OpGet(l.key)).Commit()
 	return err == nil && (res.Succeeded || string(res.Responses[1].GetResponseRange().Kvs[0].Value) == value), err
 }
 
 func (l *etcdLock) release(ctx context.Context) error {
-	_, err := l.Revoke(etcd.WithRequireLeader(ctx), l.lease)
+	ctx = etcd.WithRequireLeader(ctx)
+	if l.kind == permanentClaim {
+		_, err := l.Txn(ctx).If(l.owned()).Then(etcd.OpDelete(l.key)).Commit()
+		return err
+	}
+	_, err := l.Revoke(ctx, l.lease)
 	return ignoreError(err, rpctypes.ErrLeaseNotFound)
 }
 
@@ -79,9 +89,12 @@ func ignoreError(err, harmless error) error {
 }
 
 // etcdSystem is three nodes with the default times, and the pre-vote of etcd 3.5.
-type etcdSystem struct{ *rig }
+type etcdSystem struct {
+	*rig
+	kind claimKind
+}
 
-func newEtcd(r *rig) system { return etcdSystem{r} }
+func newEtcd(r *rig, kind claimKind) system { return etcdSystem{r, kind} }
 
 func peerURL(node *program) string { return "http://" + node.links[1].front }
 
@@ -103,7 +116,7 @@ func (s etcdSystem) start(ctx context.Context) error {
 	if err := startAndAwaitReady(ctx, s.programsIn("node")...); err != nil {
 		return err
 	}
-	return s.startLockGuards(ctx, "etcd-guard", s.urls("", "node"))
+	return s.startLockGuards(ctx, "etcd-guard", s.kind, s.urls("", "node"))
 }
 
 func (s etcdSystem) isLeader(ctx context.Context, node *program) (leads bool) {
@@ -163,7 +176,7 @@ func (s etcdSystem) readKeyStates(ctx context.Context, orders []*order) error {
 			values[string(kv.Key)] = string(kv.Value)
 		}
 		for _, o := range orders {
-			o.State = stateOfLockValue(values[lockName(o.Customer, o.Key)])
+			o.State = s.kind.stateOf(values[lockName(o.Customer, o.Key)])
 		}
 		return nil
 	})

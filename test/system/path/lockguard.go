@@ -16,9 +16,9 @@ import (
 	"time"
 )
 
-// keyLock is one attempt's claim on a key in Redis or etcd. Each method may be repeated.
+// keyLock is one attempt's claim on a key in Valkey or etcd. Each method may be repeated.
 type keyLock interface {
-	// take sets the key to the owner for a lease if it is absent, and returns its value.
+	// take sets the key to the owner if it is absent, and returns its value.
 	take(ctx context.Context) (string, error)
 	renew(ctx context.Context) error
 	// storeOutcome stores a value for good, unless somebody else has the key.
@@ -27,6 +27,14 @@ type keyLock interface {
 	release(ctx context.Context) error
 }
 
+// claimKind says what becomes of a key whose guard has gone.
+type claimKind string
+
+const (
+	expiringLock   claimKind = "lock"  // the key is free after a lease
+	permanentClaim claimKind = "claim" // the key stays taken, until an operator frees it
+)
+
 // A key's value is an owner, a doubt, or a storedResponse in JSON.
 const ownerPrefix, inDoubt = "owner:", "doubt"
 
@@ -34,11 +42,25 @@ type storedResponse struct{ Receipt, Body string }
 
 func lockName(customer, key string) string { return customer + "/" + key }
 
-func stateOfLockValue(value string) keyState {
+// newOwner has the time of the claim, by which others see that a permanent one is left over.
+func newOwner(now time.Time) string {
+	return fmt.Sprintf("%s%d %s", ownerPrefix, now.UnixMilli(), rand.Text())
+}
+
+// needsOperator says whether a caller should stop retrying a key with this value.
+func (k claimKind) needsOperator(value string, now time.Time) bool {
+	var claimed int64
+	if _, err := fmt.Sscanf(value, ownerPrefix+"%d", &claimed); err != nil {
+		return value == inDoubt
+	}
+	return k == permanentClaim && now.Sub(time.UnixMilli(claimed)) > 2*lease
+}
+
+func (k claimKind) stateOf(value string) keyState {
 	switch {
 	case value == "":
 		return keyFree
-	case value == inDoubt:
+	case k.needsOperator(value, time.Now()):
 		return keyListedUncertain
 	case strings.HasPrefix(value, ownerPrefix):
 		return "locked"
@@ -52,20 +74,21 @@ const decideTimeout, settleTimeout, connectWait = 3 * time.Second, 30 * time.Sec
 // lockGuard stands where onced's gateway does, and is as careful as a lock allows: it
 // sends a request once, and frees a key only if a second run is harmless.
 type lockGuard struct {
+	kind     claimKind
 	newLock  func(key, owner string) keyLock
 	services []string
 	down     [2]atomic.Bool
 	turn     atomic.Uint32
 }
 
-func (r *rig) startLockGuards(ctx context.Context, mode string, store []string) error {
+func (r *rig) startLockGuards(ctx context.Context, mode string, kind claimKind, store []string) error {
 	r.addServerPair("gateway", []string{"SERVICES=" + strings.Join(r.urls("http://", "service"), ",")},
-		append([]string{r.self, mode}, store...)...)
+		append([]string{r.self, mode, string(kind)}, store...)...)
 	return startAndAwaitReady(ctx, r.programsIn("gateway")...)
 }
 
-func runLockGuard(stopping context.Context, newLock func(key, owner string) keyLock) error {
-	g := &lockGuard{newLock: newLock, services: strings.Split(os.Getenv("SERVICES"), ",")}
+func runLockGuard(stopping context.Context, kind claimKind, newLock func(key, owner string) keyLock) error {
+	g := &lockGuard{kind: kind, newLock: newLock, services: strings.Split(os.Getenv("SERVICES"), ",")}
 	for i, url := range g.services {
 		go func() {
 			for sleep(stopping, time.Second) {
@@ -106,7 +129,7 @@ func (g *lockGuard) handle(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 
-	key, owner := lockName(r.Header.Get("X-Customer"), r.Header.Get("Idempotency-Key")), ownerPrefix+rand.Text()
+	key, owner := lockName(r.Header.Get("X-Customer"), r.Header.Get("Idempotency-Key")), newOwner(time.Now())
 	if r.URL.Path == "/"+redrivenPath {
 		r.Header.Set("X-Effect-Id", key)
 	}
@@ -118,13 +141,14 @@ func (g *lockGuard) handle(w http.ResponseWriter, r *http.Request) {
 	})
 
 	var kept storedResponse
+	mayExpireSoon := g.kind == expiringLock && time.Since(asked) > lease/2
 	switch {
-	case err != nil, value == owner && time.Since(asked) > lease/2: // too little of the lease may be left
-		go func() { _ = retryWithin(lease, l.release) }()
+	case err != nil, value == owner && mayExpireSoon:
+		go func() { _ = retryWithin(settleTimeout, l.release) }()
 		writeRefusal(w, http.StatusServiceUnavailable, "idempotency_unavailable")
 	case value == owner:
 		g.run(w, r, body, l)
-	case value == inDoubt:
+	case g.kind.needsOperator(value, time.Now()):
 		writeRefusal(w, http.StatusConflict, "idempotency_uncertain")
 	case json.Unmarshal([]byte(value), &kept) == nil:
 		w.Header().Set("Idempotent-Replayed", "true")
@@ -134,12 +158,12 @@ func (g *lockGuard) handle(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// run renews the lock until the outcome is stored.
+// run renews a lock until the outcome is stored.
 func (g *lockGuard) run(w http.ResponseWriter, r *http.Request, body []byte, l keyLock) {
 	held, stop := context.WithCancel(context.Background())
 	defer stop()
 	go func() {
-		for sleep(held, lease/4) {
+		for g.kind == expiringLock && sleep(held, lease/4) {
 			go func() { _ = retryWithin(lease/4, l.renew) }()
 		}
 	}()
@@ -159,7 +183,7 @@ func (g *lockGuard) run(w http.ResponseWriter, r *http.Request, body []byte, l k
 		}
 		a.write(w)
 	case status == http.StatusTooManyRequests, r.Header.Get("X-Effect-Id") != "":
-		_ = retryWithin(lease, l.release)
+		_ = retryWithin(settleTimeout, l.release)
 		w.WriteHeader(status)
 	default:
 		keep(inDoubt)

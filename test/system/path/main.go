@@ -17,6 +17,7 @@ import (
 
 type options struct {
 	seed      uint64
+	seeds     int // of a comparison, from seed upwards
 	length    time.Duration
 	rounds    int
 	rate      int
@@ -38,7 +39,9 @@ type options struct {
 func parseOptions(mode string, args []string) (o options, err error) {
 	o.comparing = mode == "path-compare"
 	flags := flag.NewFlagSet("scripts/chaos.sh "+mode, flag.ExitOnError)
-	if !o.comparing { // there the number of faults must not depend on a system's speed
+	if o.comparing { // the number of faults must not depend on a system's speed
+		flags.IntVar(&o.seeds, "seeds", 5, "run each system with so many seeds, from $SEED upwards")
+	} else {
 		flags.DurationVar(&o.length, "for", 2*time.Minute, "inject faults for at least this long")
 		flags.DurationVar(&o.outage, "outage", 70*time.Second, "how long all nodes are down, once in the run; 0 leaves that out")
 	}
@@ -66,6 +69,8 @@ func parseOptions(mode string, args []string) (o options, err error) {
 		return o, fmt.Errorf("%q is no flag: see --help", flags.Arg(0))
 	case o.rate < 1 || o.rounds < 1 || o.length < 0 || o.outage < 0:
 		return o, errors.New("--rate and --rounds must be at least 1, and --for and --outage cannot be negative")
+	case o.comparing && o.seeds < 1:
+		return o, errors.New("--seeds must be at least 1")
 	}
 
 	o.command = fmt.Sprintf("SEED=%d scripts/chaos.sh %s", o.seed, mode)
@@ -85,7 +90,7 @@ func parseOptions(mode string, args []string) (o options, err error) {
 		}
 	}
 
-	for _, name := range []string{"for", "outage", "rounds", "rate", "faults"} {
+	for _, name := range []string{"for", "outage", "rounds", "rate", "faults", "seeds"} {
 		if f := flags.Lookup(name); f != nil && f.Value.String() != f.DefValue {
 			o.command += fmt.Sprintf(" --%s %s", name, f.Value)
 		}
@@ -109,9 +114,9 @@ func dispatch(ctx context.Context, args []string) error {
 	case "service":
 		return runService(ctx)
 	case "redis-guard":
-		return runRedisGuard(ctx, args[1:])
+		return runRedisGuard(ctx, claimKind(args[1]), args[2:])
 	case "etcd-guard":
-		return runEtcdGuard(ctx, args[1:])
+		return runEtcdGuard(ctx, claimKind(args[1]), args[2:])
 	}
 	o, err := parseOptions(args[0], args[1:])
 	if err != nil {

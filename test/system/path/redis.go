@@ -6,17 +6,20 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
 )
 
-const redisGroup = "keys"
+const valkeyServer, redisGroup = "valkey-server", "keys"
 
-// redisLock follows "Distributed Locks with Redis" for a single primary.
+// redisLock follows "Distributed Locks with Redis" for a single primary. It also waits until
+// a replica has synced each write, as the benchmark does.
 type redisLock struct {
 	*redis.Client
+	kind       claimKind
 	key, owner string
 }
 
@@ -26,49 +29,72 @@ func dialRedis(sentinels []string) *redis.Client {
 	})
 }
 
-func runRedisGuard(ctx context.Context, sentinels []string) error {
+func runRedisGuard(ctx context.Context, kind claimKind, sentinels []string) error {
 	c := dialRedis(sentinels)
 	defer c.Close()
-	return runLockGuard(ctx, func(key, owner string) keyLock { return redisLock{c, key, owner} })
+	return runLockGuard(ctx, kind, func(key, owner string) keyLock { return redisLock{c, kind, key, owner} })
 }
 
+// take writes again if the key is its owner's, because WAIT covers only its own connection.
 func (l redisLock) take(ctx context.Context) (string, error) {
-	value, err := l.Do(ctx, "SET", l.key, l.owner, "NX", "PX", lease.Milliseconds(), "GET").Text()
-	if errors.Is(err, redis.Nil) {
-		return l.owner, nil
+	set := "'SET', KEYS[1], ARGV[1]"
+	if l.kind == expiringLock {
+		set += ", 'PX', ARGV[2]"
+	}
+	ran, value, err := l.runIf(ctx, "not v or v == ARGV[1]", set, lease.Milliseconds())
+	if ran {
+		return l.owner, err
 	}
 	return value, err
 }
 
-// runIf runs a command if the key's value v meets a condition.
-func (l redisLock) runIf(ctx context.Context, condition, command string, argument any) (bool, error) {
-	script := "local v = redis.call('GET', KEYS[1]) if " + condition + " then redis.call(" + command + ") return 1 end return 0"
-	return l.Eval(ctx, script, []string{l.key}, l.owner, argument).Bool()
+// runIf runs a command if the key's value v meets a condition, and otherwise returns the value.
+// It fails unless the primary and a replica have synced what it ran.
+func (l redisLock) runIf(ctx context.Context, condition, command string, argument any) (ran bool, value string, err error) {
+	script := "local v = redis.call('GET', KEYS[1]) if " + condition + " then redis.call(" + command + ") return 1 end return v or ''"
+	timeoutMs := (lease / 5).Milliseconds() // twice, within a call of lease/2
+
+	p := l.Pipeline()
+	result := p.Eval(ctx, script, []string{l.key}, l.owner, argument)
+	p.Do(ctx, "WAIT", 1, timeoutMs) // without it, a replica reports its syncs only once a second
+	synced := p.Do(ctx, "WAITAOF", 1, 1, timeoutMs)
+	if _, err := p.Exec(ctx); err != nil {
+		return false, "", err
+	}
+	if value, refused := result.Val().(string); refused {
+		return false, value, nil
+	}
+	if counts, err := synced.Int64Slice(); err != nil || slices.Contains(counts, 0) {
+		return false, "", errors.Join(err, fmt.Errorf("WAITAOF 1 1 timed out with %v", counts))
+	}
+	return true, "", nil
 }
 
 func (l redisLock) renew(ctx context.Context) error {
-	_, err := l.runIf(ctx, "v == ARGV[1]", "'PEXPIRE', KEYS[1], ARGV[2]", lease.Milliseconds())
+	_, _, err := l.runIf(ctx, "v == ARGV[1]", "'PEXPIRE', KEYS[1], ARGV[2]", lease.Milliseconds())
 	return err
 }
 
 func (l redisLock) storeOutcome(ctx context.Context, value string) (bool, error) {
-	return l.runIf(ctx, "not v or v == ARGV[1] or v == ARGV[2]", "'SET', KEYS[1], ARGV[2]", value)
+	ran, _, err := l.runIf(ctx, "not v or v == ARGV[1] or v == ARGV[2]", "'SET', KEYS[1], ARGV[2]", value)
+	return ran, err
 }
 
 func (l redisLock) release(ctx context.Context) error {
-	_, err := l.runIf(ctx, "v == ARGV[1]", "'DEL', KEYS[1]", "")
+	_, _, err := l.runIf(ctx, "v == ARGV[1]", "'DEL', KEYS[1]", "")
 	return err
 }
 
-// redisSystem is a primary, two replicas and three sentinels. No fault hits a sentinel.
+// redisSystem is Valkey: a primary, two replicas and three sentinels. No fault hits a sentinel.
 type redisSystem struct {
 	*rig
+	kind      claimKind
 	sentinels []string
 }
 
-func newRedis(r *rig) system {
+func newRedis(r *rig, kind claimKind) system {
 	logging.Disable()
-	return &redisSystem{rig: r}
+	return &redisSystem{rig: r, kind: kind}
 }
 
 func askRedis(ctx context.Context, address string, command ...any) (string, error) {
@@ -102,7 +128,7 @@ repl-diskless-sync-delay 0
 func (s *redisSystem) start(ctx context.Context) error {
 	for range 3 {
 		p := s.addProgram("node", 1)
-		p.args = []string{"redis-server", filepath.Join(s.dir, p.name+".conf")}
+		p.args = []string{valkeyServer, filepath.Join(s.dir, p.name+".conf")}
 		p.ready = func(ctx context.Context) error {
 			info, err := askRedis(ctx, p.links[0].back, "INFO", "replication")
 			if err == nil && !strings.Contains(info, "master_link_status:up") && strings.Count(info, "state=online") != 2 {
@@ -127,17 +153,19 @@ func (s *redisSystem) start(ctx context.Context) error {
 		return err
 	}
 
-	return s.startLockGuards(ctx, "redis-guard", s.sentinels)
+	return s.startLockGuards(ctx, "redis-guard", s.kind, s.sentinels)
 }
 
 // addSentinel adds one that suspects the primary after a second, as etcd does its leader.
 func (s *redisSystem) addSentinel() error {
 	p, address := s.addProgram("sentinel", 0), s.nextAddress()
 	s.sentinels = append(s.sentinels, address)
-	p.args = []string{"redis-server", filepath.Join(s.dir, p.name+".conf"), "--sentinel"}
+	p.args = []string{valkeyServer, filepath.Join(s.dir, p.name+".conf"), "--sentinel"}
 	p.ready = func(ctx context.Context) error {
 		for list, healthy := range map[string]string{"REPLICAS": "flags slave ", "SENTINELS": "flags sentinel "} {
-			if known, err := askRedis(ctx, address, "SENTINEL", list, redisGroup); strings.Count(known, healthy) != 2 {
+			known, err := askRedis(ctx, address, "SENTINEL", list, redisGroup)
+			// Valkey still shows what the other sentinels said of the former primary.
+			if strings.Count(strings.ReplaceAll(known, ",master_down", ""), healthy) != 2 {
 				return errors.Join(err, errors.New(known))
 			}
 		}
@@ -183,11 +211,11 @@ func (s *redisSystem) readKeyStates(ctx context.Context, orders []*order) error 
 	c := dialRedis(s.sentinels)
 	defer c.Close()
 	for _, o := range orders {
-		value, err := c.GetRange(ctx, lockName(o.Customer, o.Key), 0, 15).Result()
+		value, err := c.GetRange(ctx, lockName(o.Customer, o.Key), 0, 31).Result()
 		if err != nil {
 			return err
 		}
-		o.State = stateOfLockValue(value)
+		o.State = s.kind.stateOf(value)
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ case $1 in
 path) run "$@" ;;
 path-compare)
 	etcd=$(scripts/etcd.sh)
-	GUARDS=gateway PATH=$PATH:${etcd%/*} DEBIAN="nginx redis-server" run "$@"
+	GUARDS=gateway PATH=$PATH:${etcd%/*} run "$@"
 	;;
 path-brief)
 	go test -C test/system/path .
