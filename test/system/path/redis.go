@@ -156,7 +156,8 @@ func (s *redisSystem) start(ctx context.Context) error {
 	return s.startLockGuards(ctx, "redis-guard", s.kind, s.sentinels)
 }
 
-// addSentinel adds one that suspects the primary after a second, as etcd does its leader.
+// addSentinel adds one that suspects the primary after 1.5 s, as etcd does its leader on average.
+// With 1 s it would suspect each new primary, whose first ping it sends only after a second.
 func (s *redisSystem) addSentinel() error {
 	p, address := s.addProgram("sentinel", 0), s.nextAddress()
 	s.sentinels = append(s.sentinels, address)
@@ -174,7 +175,7 @@ func (s *redisSystem) addSentinel() error {
 	return s.writeFile(p.name+".conf", fmt.Sprintf(`bind 127.0.0.1
 port %s
 sentinel monitor %s 127.0.0.1 %s 2
-sentinel down-after-milliseconds %[2]s 1000
+sentinel down-after-milliseconds %[2]s 1500
 sentinel failover-timeout %[2]s 3000
 sentinel parallel-syncs %[2]s 2
 `, portOf(address), redisGroup, portOf(s.programsIn("node")[0].links[0].front)))
