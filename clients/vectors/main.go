@@ -1,6 +1,6 @@
 // Command vectors simulates a cluster that follows the script in vectors.json, and
 // checks that a client makes the expected calls. It prints the URL from which a driver,
-// in any language, gets the test cases (docs/code/write-a-client.md).
+// in any language, gets the test cases (README.md).
 package main
 
 import (

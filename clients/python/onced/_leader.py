@@ -1,4 +1,4 @@
-"""Finds the leader's endpoint, by the rules of docs/code/write-a-client.md. A write that goes
+"""Finds the leader's endpoint, by the rules of clients/TUNING.md. A write that goes
 there saves the hop through a follower."""
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ const FORWARDED_WRITES_BEFORE_SEARCH = 8; // writes that pass a follower before 
 const MAX_EXTRA_LATENCY = 5; // ms that the leader may be further away: replays are best at the nearest node
 const LATENCY_SAMPLES = 5; // on a busy machine a single round trip says little
 /**
- * Finds the leader's endpoint, by the rules of docs/code/write-a-client.md. A write that goes there
+ * Finds the leader's endpoint, by the rules of clients/TUNING.md. A write that goes there
  * saves the hop through a follower.
  */
 export class Leader {

@@ -13,7 +13,7 @@ export interface Health {
 }
 
 /**
- * Finds the leader's endpoint, by the rules of docs/code/write-a-client.md. A write that goes there
+ * Finds the leader's endpoint, by the rules of clients/TUNING.md. A write that goes there
  * saves the hop through a follower.
  */
 export class Leader {

@@ -8,7 +8,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
-/** Finds the leader's endpoint, by the rules of docs/code/write-a-client.md. A write that goes there saves a hop. */
+/** Finds the leader's endpoint, by the rules of clients/TUNING.md. A write that goes there saves a hop. */
 final class LeaderSearch {
     private static final long PING_TIMEOUT_MS = 1000;
     private static final long AVOID_FOR_MS = 30_000;
