@@ -6,6 +6,7 @@
 #
 #   scripts/chaos.sh quick       60 s of kills, stops and lost connections, under every kind of
 #                                call and sweeps. It always kills the leader and a follower; no root
+#   scripts/chaos.sh kills       30 s in which one node at a time is killed; no root
 #   scripts/chaos.sh oversleep   60 s in which nodes lead after they were paused; no root
 #   scripts/chaos.sh operate     60 s in which nodes are added, removed and replaced,
 #                                get old data and new certificates; no root
@@ -177,6 +178,7 @@ set -o pipefail
 began=$SECONDS
 case $mode in
 quick) run quick 60s basic mixed 0 --kill-both-roles ;;
+kills) run kills 30s kill order-once 0 --kill-both-roles ;;
 oversleep) run oversleep 60s oversleep mixed 0 ;;
 operate) run operate 60s operate mixed 0 ;;
 commands) run commands 90s commands mixed 0 ;;
