@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Follows the README in a copy of this commit without Git: the development cluster,
-# the calls with curl, and the test command. It sets no variable, so it needs the README's ports.
+# the shop and its gateway, the calls with curl, and the test command.
+# It sets no variable, so it needs the README's ports.
 # Usage: scripts/fresh-clone.sh
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -20,23 +21,30 @@ in_background() {
 	set +m
 }
 
-in_background bash -c "$(block 1)" >"$work/cluster.log" 2>&1
-cluster=$!
-deadline=$((SECONDS + 1200)) # it may have to compile everything
-until grep -qs ONCED_ENDPOINTS "$work/cluster.log"; do
-	if ! kill -0 "$cluster" 2>/dev/null || [ "$SECONDS" -gt "$deadline" ]; then
-		cat "$work/cluster.log"
-		echo "fresh-clone: the development cluster did not start" >&2
-		exit 1
-	fi
-	sleep 0.5
-done
+# start_server BLOCK NAME READY...: runs that block until the script ends, and waits until READY succeeds.
+start_server() {
+	local server deadline=$((SECONDS + 1200)) # it may have to compile everything
+	in_background bash -c "$(block "$1")" >"$work/$2.log" 2>&1
+	server=$!
+	until "${@:3}" >/dev/null; do
+		if ! kill -0 "$server" 2>/dev/null || [ "$SECONDS" -gt "$deadline" ]; then
+			cat "$work/$2.log"
+			echo "fresh-clone: the $2 did not start" >&2
+			exit 1
+		fi
+		sleep 0.5
+	done
+}
 
-in_background bash -ec "$(block 3)" >"$work/example"
+start_server 1 cluster grep -s ONCED_ENDPOINTS "$work/cluster.log"
+start_server 3 shop grep -s 'listening on' "$work/shop.log"
+start_server 4 gateway curl -sf http://127.0.0.1:4781/readyz
+
+in_background bash -ec "$(block 5 && block 6)" >"$work/example"
 wait $!
 cat "$work/example"
-if ! grep -q '"outcome":"replayed"' "$work/example"; then
-	echo "fresh-clone: the retry got no replay" >&2
+if [ "$(grep -c -x -e '{"order":1}' -e '"outcome":"replayed"' "$work/example")" -ne 3 ]; then
+	echo "fresh-clone: a retry got no replay" >&2
 	exit 1
 fi
 

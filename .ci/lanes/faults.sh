@@ -43,6 +43,7 @@ step "surge" scripts/chaos.sh "$(length surge-ci surge)"
 await "runtimes"
 step "whole path" scripts/chaos.sh "$(length path-brief path-ci)"
 if $soak; then
+	step "kills of the README" scripts/chaos.sh kills
 	step "overlap" scripts/chaos.sh overlap
 	step "whole path, long" scripts/chaos.sh path
 	beside "steady life" scripts/bench.sh life --document '' -o bin/life.jsonl

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/internal/lab/manual"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // This file runs the README, the tutorial and some other pages. Every fenced
@@ -31,7 +32,7 @@ var updatePages = flag.Bool("update", false, "write what the commands of README.
 const (
 	runCommand   = "go run ./cmd/onced dev"
 	testCommand  = "go test ./..."
-	chaosCommand = "scripts/chaos.sh quick"
+	chaosCommand = "scripts/chaos.sh kills"
 	// The other pages use a program that was built first.
 	buildCommand = "go build -o bin/ ./cmd/onced"
 	devCommand   = "bin/onced dev"
@@ -44,6 +45,22 @@ const (
 	blockTimeout = 2 * time.Minute
 	endTimeout   = 20 * time.Second
 )
+
+// A pageServer keeps a terminal to itself, beside the dev cluster.
+type pageServer struct {
+	commandPrefix string
+	testFlags     string // its default addresses, which the test must move
+	readyURL      string
+}
+
+var pageServers = []pageServer{
+	{"go run ./examples/middleware ", "", "http://127.0.0.1:4790/placed"},
+	{
+		"go run ./cmd/onced gateway ",
+		" --listen 127.0.0.1:4780 --admin-listen 127.0.0.1:4781 --endpoints http://127.0.0.1:4747 --drain-delay 0s",
+		"http://127.0.0.1:4781/readyz",
+	},
+}
 
 // The README's first commands are those that a new user types.
 func TestREADMECommandsPrintWhatItShows(t *testing.T) {
@@ -123,6 +140,7 @@ type pageRunner struct {
 	page        string
 	basePort    int              // the port that stands for 4747
 	devTerminal *terminalProcess // runs the dev cluster
+	servers     []*terminalProcess
 	shell       *bashShell
 	ids         *outputMasker // of what was printed
 	docIDs      *outputMasker // of what the page shows
@@ -140,7 +158,13 @@ func (r *pageRunner) runBlockAndCompareOutput(block manual.Block, output *manual
 	r.t.Helper()
 	command := strings.TrimSuffix(block.Text, "\n")
 	if command == testCommand || command == chaosCommand {
-		return // the gate runs it
+		return // .ci/run runs it
+	}
+	for _, server := range pageServers {
+		if strings.HasPrefix(command, server.commandPrefix) {
+			r.startServer(server, command)
+			return
+		}
 	}
 
 	want := ""
@@ -202,11 +226,31 @@ func (r *pageRunner) startDevCluster(command string) string {
 	return ""
 }
 
+// startServer runs a command in a terminal of its own, and waits until it is ready.
+func (r *pageRunner) startServer(server pageServer, command string) {
+	r.t.Helper()
+	terminal := startInTerminal(r.t, toTestPorts(command+server.testFlags, r.basePort))
+	r.servers = append(r.servers, terminal)
+
+	readyURL := toTestPorts(server.readyURL, r.basePort)
+	nodetest.Eventually(r.t, command+" is ready", func() bool {
+		select {
+		case <-terminal.ended:
+			r.t.Fatalf("%s has ended:\n%s", command, terminal.stderrText())
+		default:
+		}
+		return exec.Command("curl", "-sf", readyURL).Run() == nil
+	})
+}
+
 func (r *pageRunner) stopClusterAndShell() {
 	if r.closed {
 		return
 	}
 	r.closed = true
+	for _, server := range slices.Backward(r.servers) {
+		server.pressCtrlCAndAwaitExit(r.t)
+	}
 	if r.devTerminal != nil {
 		r.devTerminal.pressCtrlCAndAwaitExit(r.t)
 	}
@@ -249,6 +293,23 @@ func TestREADMESpeedFiguresMatchTheLinkedPages(t *testing.T) {
 			if !regexp.MustCompile(`[ *]` + regexp.QuoteMeta(figure[1]) + `[ *]`).MatchString(page) {
 				t.Errorf("%s does not have the README's %s", row[1], figure[1])
 			}
+		}
+	}
+}
+
+func TestREADMEComparisonMatchesTheMeasuredTable(t *testing.T) {
+	t.Parallel()
+	const page = "test/system/path/README.md"
+	rangesAndVersions := regexp.MustCompile(` \(\d+–\d+\)| \d+\.\d+\.\d+`)
+	measured := rangesAndVersions.ReplaceAllString(readProse(t, page), "")
+
+	rows := regexp.MustCompile(`(?m)^\| (?:onced|Valkey|etcd)\b.*$`).FindAllString(readProse(t, readme), -1)
+	if want := strings.Count(measured, "| takes no id |"); len(rows) != want || want == 0 {
+		t.Fatalf("the README compares %d systems, and %s compares %d", len(rows), page, want)
+	}
+	for _, row := range rows {
+		if !strings.Contains(measured, "| takes no id "+row) {
+			t.Errorf("%s does not have the README's row %s", page, row)
 		}
 	}
 }
