@@ -32,7 +32,7 @@ var updatePages = flag.Bool("update", false, "write what the commands of README.
 const (
 	runCommand   = "go run ./cmd/onced dev"
 	testCommand  = "go test ./..."
-	chaosCommand = "scripts/chaos.sh kills"
+	chaosCommand = "SEED=1 scripts/chaos.sh kills"
 	// The other pages use a program that was built first.
 	buildCommand = "go build -o bin/ ./cmd/onced"
 	devCommand   = "bin/onced dev"
