@@ -11,7 +11,7 @@ export DEBIAN=nginx PYTHONDONTWRITEBYTECODE=1
 unset ONCED_TEST_KAFKA # each run needs empty topics
 PATH=$(scripts/postgres.sh --programs):$PATH
 commit=$(git rev-parse --short=8 HEAD)
-if [ -n "$(git status --porcelain -- . ':!*.md')" ]; then commit+=" and changes"; fi
+if [ -n "$(git status --porcelain -- . ':!*.md' ':!*.svg')" ]; then commit+=" and changes"; fi
 go build -C test/system/path -ldflags=-s -o "$work/chaospath" .
 
 takes_part() { [[ -z ${GUARDS:-} || ,$GUARDS, == *,$1,* ]]; }
