@@ -62,6 +62,10 @@ func Check(ctx context.Context, ops []*Op, fills []Fill, l CheckLimits) *Finding
 	parts := groupOpsByKey(copyUnknownCallsPerFingerprintKey(ops))
 	f.Keys = len(parts)
 	f.checkLinearizable(ctx, parts, l)
+	if ctx.Err() != nil {
+		f.addViolation(nil, "the check was interrupted")
+		return f
+	}
 	f.checkFingerprintKeyWindows(ops)
 	f.checkRealTimeOrder(ops)
 	f.checkTimeAndTokensRise(ops)

@@ -46,7 +46,7 @@ func linearizeKey(ctx context.Context, part []*Op, within time.Duration) (res li
 	until := time.Now().Add(within)
 	for _, copies := range []repeatedCallPlacement{noCopies, earlyCopies, anyCopies} {
 		left := time.Until(until)
-		if left <= 0 {
+		if left <= 0 || ctx.Err() != nil {
 			res.result = porcupine.Unknown
 			break
 		}
@@ -58,7 +58,7 @@ func linearizeKey(ctx context.Context, part []*Op, within time.Duration) (res li
 		if stuck := l.stuck.Load(); stuck != nil && stuck.Kind != kindEndOfHistory {
 			res.stuck = stuck.Op
 		}
-		if res.result == porcupine.Ok || ctx.Err() != nil {
+		if res.result == porcupine.Ok {
 			break
 		}
 	}

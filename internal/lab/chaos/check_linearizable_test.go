@@ -3,6 +3,7 @@ package chaos
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 )
@@ -24,5 +25,25 @@ func TestCheckIsUndecidedAfterTimeoutOrCancel(t *testing.T) {
 	cancel()
 	if f := Check(ctx, ops, nil, CheckLimits{}); f.Undecided != 1 || len(f.Unexplained) != 1 {
 		t.Errorf("cancelled check = %+v, want one key undecided and unexplained", f)
+	}
+}
+
+func TestInterruptedCheckPreparesNoFurtherKey(t *testing.T) {
+	ops := newFSMDriver(t).contendedHistory(rand.New(rand.NewPCG(1, 13)), "rerun", 150)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if n := testing.AllocsPerRun(10_000, func() { linearizeKey(ctx, ops, time.Hour) }); n > 0 {
+		t.Errorf("a key after the interrupt took %.0f allocations, want none", n)
+	}
+}
+
+func TestInterruptedCheckSkipsTheOtherChecksAndFails(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	filledTwice := []Fill{{NS: "orders", Key: "a"}, {NS: "orders", Key: "a"}}
+	f := Check(ctx, nil, filledTwice, CheckLimits{})
+	if want := []string{"the check was interrupted"}; !slices.Equal(f.Reasons, want) {
+		t.Errorf("interrupted check: reasons = %q, want %q", f.Reasons, want)
 	}
 }

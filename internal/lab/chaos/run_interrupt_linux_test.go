@@ -4,6 +4,7 @@ package chaos
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -39,8 +40,9 @@ func runAndInterrupt(t *testing.T, s syscall.Signal, until string, args ...strin
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	stuck := time.AfterFunc(90*time.Second, func() { _ = cmd.Process.Kill() })
-	defer stuck.Stop()
+	limit, cancel := nodetest.WithElasticTimeout(t.Context(), 90*time.Second)
+	defer cancel()
+	context.AfterFunc(limit, func() { _ = cmd.Process.Kill() })
 
 	var text strings.Builder
 	sent := false
