@@ -86,7 +86,7 @@ func TestRunbookImportsKeysFromALostSiteThatReturns(t *testing.T) {
 	s.saveBackupAndCopyToMachines()
 	known := len(s.sent)
 	s.chargeNewKeys(s.gatewayURL(), 2)
-	s.runCommandBlocks("onced key ls -n payments --consistency strong --endpoints https://10.0.0.1:4747") // the page goes on with n1
+	s.awaitFirstNodeUpToDate()
 	for _, p := range s.proc {
 		p.Kill()
 	}

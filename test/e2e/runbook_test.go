@@ -50,6 +50,12 @@ func startDeploymentInParallelTest(t *testing.T) *systemdDeployment {
 	return startDeployment(t)
 }
 
+// awaitFirstNodeUpToDate returns when n1 has every acknowledged decision. The pages take n1 for the
+// newest node, but n2 and n3 are a majority without it.
+func (s *systemdDeployment) awaitFirstNodeUpToDate() {
+	s.runOnAdminMachine(asAdmin + "onced key ls -n payments --consistency strong --endpoints https://10.0.0.1:4747")
+}
+
 func (s *systemdDeployment) stopNodesAndDeleteData(nodes ...int) {
 	for _, i := range nodes {
 		s.asRoot(i, "systemctl stop onced\nrm -r /var/lib/onced")
@@ -142,7 +148,7 @@ func TestRunbookRecoversFromALostMajority(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
 	s.setCallerRuleAndStartGateway()
 	s.chargeNewKeys(s.gatewayURL(), 1)
-	s.runOnAdminMachine(asAdmin + "onced key ls -n payments --consistency strong --endpoints https://10.0.0.1:4747")
+	s.awaitFirstNodeUpToDate()
 	known := len(s.sent)
 	s.proc[0].Kill()
 	s.chargeNewKeys(s.gatewayURL(), 2) // only the lost disks have these

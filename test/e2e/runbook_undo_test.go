@@ -52,6 +52,7 @@ func TestRunbookUndoNoticesALaggingArchive(t *testing.T) {
 	until := s.awaitLastArchivedIndex()
 	s.runOnAdminMachine("cp -a " + dir + " " + dir + ".behind")
 	s.chargeNewKeys(s.gatewayURL(), 10)
+	s.awaitFirstNodeUpToDate()
 	last := s.stopNodesAndReadMedianIndex()
 	s.runOnAdminMachine("rm -r " + dir + " && mv " + dir + ".behind " + dir) // permissions would not stop root
 	former := s.restoreUntil(until)
