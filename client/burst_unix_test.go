@@ -20,6 +20,9 @@ import (
 
 var burstCalls = nodetest.ShortOrLong(1000, 5000)
 
+// The last call waits behind all others, so its budget grows with their number.
+var burstBudget = time.Duration(burstCalls/1000) * nodetest.WaitLimit
+
 // The calls are made by a process of their own, because the limit holds for a process.
 func TestBurstOfCallsSucceedsUnderALowOpenFileLimit(t *testing.T) {
 	if url := os.Getenv("BURST_AT"); url != "" {
@@ -43,7 +46,7 @@ func TestBurstOfCallsSucceedsUnderALowOpenFileLimit(t *testing.T) {
 func runBurstWithFileLimit(t *testing.T, url string) {
 	assertNoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 256, Max: 256}))
 	for round, options := range [][]client.Option{nil, {client.WithoutBatching()}} {
-		c, err := client.New(append(options, client.WithEndpoints(url), client.WithBudget(time.Minute))...)
+		c, err := client.New(append(options, client.WithEndpoints(url), client.WithBudget(burstBudget))...)
 		assertNoError(t, err)
 		var calls sync.WaitGroup
 		var runs atomic.Int64
