@@ -5,10 +5,12 @@ package chaos
 import (
 	"context"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -120,6 +122,11 @@ func startTestCluster(t *testing.T, n int, mkfs []string) *testCluster {
 
 	nodes := newNodes(binary, dir, all[:n], all[n])
 	t.Cleanup(nodes.killAll)
+	t.Cleanup(func() {
+		if t.Failed() {
+			logStacksAndOutput(t, all)
+		}
+	})
 	if err := nodes.startAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -133,5 +140,18 @@ func startTestCluster(t *testing.T, n int, mkfs []string) *testCluster {
 	return &testCluster{
 		t: t, caller: c, faultEnv: &faultEnv{nodes: nodes, network: network, history: h, dir: dir},
 		load: &loadGenerator{caller: c, nodes: nodes, seed: 1},
+	}
+}
+
+// logStacksAndOutput ends the running nodes so that they print their goroutines, and logs the
+// end of each node's output, which is removed with the test's directory.
+func logStacksAndOutput(t *testing.T, nodes []*Node) {
+	for _, n := range nodes {
+		if n.running() && n.process().Signal(syscall.SIGQUIT) == nil {
+			n.process().Wait(refusalTimeout)
+		}
+		if output, err := os.ReadFile(n.Log); err == nil {
+			t.Logf("the output of %s ends with:\n%s", n.ID, output[max(0, len(output)-200<<10):])
+		}
 	}
 }
