@@ -13,9 +13,8 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/google/renameio/v2"
-
 	"github.com/onced/onced/cluster/storage"
+	"github.com/onced/onced/internal/fsowner"
 	"github.com/onced/onced/internal/oldrelease"
 )
 
@@ -27,6 +26,7 @@ const (
 	movingDir        = oldDir + ".part" // oldDir, until all old files are in it
 	receiptFile      = "migration.json" // in oldDir
 	draftsDir        = "migration.part"
+	draftSuffix      = ".part" // of a file, until it is whole
 )
 
 var (
@@ -205,12 +205,20 @@ func (d directory) chownAndSync(tree string) error {
 	})
 }
 
+// write replaces a file atomically. Its draft has a fixed name, so that the repetition of a killed
+// run leaves none among the old files.
 func (d directory) write(name string, b []byte) error {
-	folder := filepath.Dir(d.path(name))
-	if err := renameio.WriteFile(d.path(name), b, 0o600, renameio.WithTempDir(folder)); err != nil {
+	draft := d.path(name + draftSuffix)
+	if err := fsowner.WriteFile(draft, b); err != nil {
 		return err
 	}
-	return errors.Join(storage.SyncDir(folder), storage.SyncDir(string(d)))
+	if err := storage.SyncDir(draft); err != nil { // works for files, too
+		return err
+	}
+	if err := renameAndSync(draft, d.path(name)); err != nil {
+		return err
+	}
+	return storage.SyncDir(string(d))
 }
 
 func renameAndSync(from, to string) error {
