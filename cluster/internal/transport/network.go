@@ -48,8 +48,10 @@ type Network struct {
 	served     chan struct{} // holds one token for each request under way
 	followers  *Followers
 	commits    *CommitNotifier
-	handshakes handshake.Limiter // of TLS handshakes in both directions, so that repeated elections cannot pile them up
+	handshakes handshake.Limiter // of TLS handshakes in both directions, so that they leave processors for heartbeats
 	dns        dnsCache
+
+	raftHandshakes latestHandshakes // of the raft connections that this node dials
 
 	silencedAt atomic.Pointer[time.Time] // when this leader last kept silent because of its disk
 
@@ -270,9 +272,9 @@ func (n *Network) dialAndExchangeHello(ctx context.Context, kind byte, addr stri
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
 
-	c, who, err := n.dialWithOptionalTLS(ctx, addr, n.cfg.TLS != nil)
+	c, who, err := n.dialWithOptionalTLS(ctx, kind, addr, n.cfg.TLS != nil)
 	if n.cfg.PlaintextToo && isPlaintextPeerError(err) {
-		c, who, err = n.dialWithOptionalTLS(ctx, addr, false)
+		c, who, err = n.dialWithOptionalTLS(ctx, kind, addr, false)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -321,11 +323,14 @@ func (n *Network) dialAndHelloTimeout() time.Duration {
 	return timeouts.Of(dialTimeout)
 }
 
-// dialWithOptionalTLS opens a connection to addr, with or without TLS.
-func (n *Network) dialWithOptionalTLS(ctx context.Context, addr string, withTLS bool) (c *trackedConn, who string, err error) {
+// dialWithOptionalTLS opens a connection to addr, with or without TLS. ctx must end with the handshake.
+func (n *Network) dialWithOptionalTLS(ctx context.Context, kind byte, addr string, withTLS bool) (c *trackedConn, who string, err error) {
 	raw, err := n.resolveAndDialTCP(ctx, addr)
 	if err != nil {
 		return nil, "", err
+	}
+	if kind == ConnRaft {
+		n.raftHandshakes.begin(addr, ctx.Done())
 	}
 	setTCPUserTimeout(raw, ackTimeout)
 	if c, err = n.trackConn(raw, false); err != nil {

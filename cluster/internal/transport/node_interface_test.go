@@ -78,7 +78,10 @@ func newTestNodesWith(t *testing.T, count int, change func(*testNode)) []*testNo
 }
 
 func newNodeOnListener(l net.Listener, id string) *testNode {
-	return &testNode{cfg: Config{NodeID: id, Listener: l, PeerAdvertise: l.Addr().String(), Wall: time.Now}, log: slog.New(slog.DiscardHandler)}
+	return &testNode{
+		cfg: Config{NodeID: id, Listener: l, PeerAdvertise: l.Addr().String(), Wall: time.Now, ElectionTimeout: nodetest.WaitLimit},
+		log: slog.New(slog.DiscardHandler),
+	}
 }
 
 func (n *testNode) openNetwork() { n.net = Open(n.cfg, n, n.log, hclog.NewNullLogger()) }

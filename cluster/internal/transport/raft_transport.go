@@ -41,20 +41,6 @@ func (raftTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (r
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// RequestVote implements raft.Transport.
-func (t raftTransport) RequestVote(
-	id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
-) error {
-	return retryOnBrokenConn(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
-}
-
-// RequestPreVote implements raft.WithPreVote.
-func (t raftTransport) RequestPreVote(
-	id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
-) error {
-	return retryOnBrokenConn(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
-}
-
 // retryOnBrokenConn repeats a call over another connection if the first one is broken. The
 // library keeps connections, and those to a node that has restarted since fail at
 // their first use. raft asks for a vote only once, so an election, and a leadership
