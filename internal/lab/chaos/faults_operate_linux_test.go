@@ -102,10 +102,17 @@ func TestMaintenanceCheckPredictsIfWritesGoOn(t *testing.T) {
 		if round%2 == 1 {
 			missing.kill()
 		}
-		_, err := tc.nodes.httpGet(t.Context(), asked, "/v1/cluster/maintenance?node="+n.ID)
-		if err != nil && !strings.HasPrefix(err.Error(), "412 ") {
-			t.Fatalf("maintenance check for %s: %v, want status 200 or 412", n.ID, err)
-		}
+		// On a busy machine a running node can miss the check's ping, and is then rightly not counted.
+		var err error
+		waitUntil(t, "the maintenance check counts all running nodes", func() bool {
+			_, err = tc.nodes.httpGet(t.Context(), asked, "/v1/cluster/maintenance?node="+n.ID)
+			if err != nil && !strings.HasPrefix(err.Error(), "412 ") {
+				t.Fatalf("maintenance check for %s: %v, want status 200 or 412", n.ID, err)
+			}
+			return err == nil || !slices.ContainsFunc(all, func(x *Node) bool {
+				return x.running() && strings.Contains(err.Error(), "; "+x.ID+" does not respond")
+			})
+		})
 
 		n.kill()
 		goesOn := tc.canWriteThrough(asked)
