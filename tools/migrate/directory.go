@@ -14,7 +14,6 @@ import (
 	"syscall"
 
 	"github.com/onced/onced/cluster/storage"
-	"github.com/onced/onced/internal/fsowner"
 	"github.com/onced/onced/internal/oldrelease"
 )
 
@@ -209,10 +208,15 @@ func (d directory) chownAndSync(tree string) error {
 // run leaves none among the old files.
 func (d directory) write(name string, b []byte) error {
 	draft := d.path(name + draftSuffix)
-	if err := fsowner.WriteFile(draft, b); err != nil {
+	if err := os.RemoveAll(draft); err != nil {
 		return err
 	}
-	if err := storage.SyncDir(draft); err != nil { // works for files, too
+	f, err := os.OpenFile(draft, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // follows no link
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(b)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
 	if err := renameAndSync(draft, d.path(name)); err != nil {
