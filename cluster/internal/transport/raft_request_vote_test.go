@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"errors"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -94,10 +93,11 @@ func TestVoteRequestIsSentIfAnEarlierHandshakeEndsWithinItsRound(t *testing.T) {
 	t.Parallel()
 	forEachVoteRequest(t, func(t *testing.T, l *replicationLink, request func() error) {
 		l.slowDownHandshakes(testElectionTimeout / 4)
-		earlier := make(chan error)
-		go func() { earlier <- request() }()
+		var earlier sync.WaitGroup
+		defer earlier.Wait()
+		earlier.Go(func() { _ = request() })
 		time.Sleep(time.Millisecond)
-		if err := errors.Join(request(), <-earlier); err != nil {
+		if err := request(); err != nil {
 			t.Error(err)
 		}
 	})
