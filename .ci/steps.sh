@@ -2,7 +2,6 @@
 # Runs the steps of .ci/run. The lanes declare them, each as NAME COMMAND...
 #
 #   step    runs when the step before it has ended.
-#   last    is a step that follows those of all lanes, so that an aside has time to compile for it.
 #   beside  runs together with the next step. It is for a step that mostly waits.
 #   first   runs in a second queue, from the start. It is for downloads.
 #   aside   follows in that queue at the lowest priority, so it takes only processor time that
@@ -32,7 +31,6 @@ declare_step() { # KIND NAME COMMAND...
 	lane_commands+=("$lane_command")
 }
 step() { declare_step step "$@"; }
-last() { declare_step last "$@"; }
 beside() { declare_step beside "$@"; }
 aside() { declare_step aside "$@"; }
 first() { declare_step first "$@"; }
@@ -168,7 +166,7 @@ report() {
 	for i in "${!names[@]}"; do
 		[[ -f $work/$i.result && ! -f $work/$i.reported ]] || continue
 		touch "$work/$i.reported"
-		if [[ ! ${kinds[i]} =~ step|last && -s $work/$i.log ]]; then echo "=== ${names[i]}" && cat "$work/$i.log"; fi
+		if [[ ${kinds[i]} != step && -s $work/$i.log ]]; then echo "=== ${names[i]}" && cat "$work/$i.log"; fi
 		read -r code seconds _ <"$work/$i.result"
 		if [ "$code" -eq 0 ]; then
 			echo "=== ${names[i]}: ok, $seconds s"
@@ -244,10 +242,6 @@ run_steps() {
 	done
 	finish_steps
 	report
-
-	for i in "${!names[@]}"; do
-		if [ "${kinds[i]}" = last ]; then run_step "$i"; fi
-	done
 	finish_asides
 	conclude
 }

@@ -78,7 +78,7 @@ func TestTheGateExplainsSeveralFailuresIn40Lines(t *testing.T) {
 	assertGateFailsWith(t, `many() { seq -f "FAIL: test_$1_%g" 100; false; }
 step one many one
 aside two many two
-last three sh -c 'seq 100; echo no such package; false'`, []string{"KEEP_GOING=1"},
+step three sh -c 'seq 100; echo no such package; false'`, []string{"KEEP_GOING=1"},
 		"STEPS='one'", "test_one_1", "STEPS='two'", "test_two_1", "STEPS='three'", "no such package")
 }
 
@@ -86,7 +86,7 @@ last three sh -c 'seq 100; echo no such package; false'`, []string{"KEEP_GOING=1
 func TestTheGateEndsAStepAtItsTimeLimit(t *testing.T) {
 	t.Parallel()
 	nodetest.NeedPrograms(t, "pgrep", "ps")
-	for _, kind := range []string{"step", "last", "beside", "first", "aside"} {
+	for _, kind := range []string{"step", "beside", "first", "aside"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			assertGateFailsWith(t, `limit=0

@@ -38,7 +38,7 @@ func runGateSteps(t *testing.T, lane string, env ...string) (out string, passed 
 
 func TestTheGateFailsWithAnyKindOfStep(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []string{"step", "last", "beside", "first", "aside"} {
+	for _, kind := range []string{"step", "beside", "first", "aside"} {
 		lane := "broken() { echo the cause; false; echo unreachable; }\n" + kind + " broken broken\nstep later true"
 		out, passed := runGateSteps(t, lane, "KEEP_GOING=1")
 		table := regexp.MustCompile(`(?m)^broken +` + kind + ` +FAILED .*\nlater +step +ok `)
@@ -61,7 +61,6 @@ func TestTheGateStopsAtAFailure(t *testing.T) {
 func TestTheGateKeepsTheOrderOfItsSteps(t *testing.T) {
 	t.Parallel()
 	out, passed := runGateSteps(t, `mkfifo pipe
-last final test -f written
 aside lint test -f downloaded
 first download touch downloaded
 await download
@@ -69,8 +68,8 @@ step use test -f downloaded
 beside writer sh -c 'echo >pipe && touch written'
 step reader cat pipe
 step after test -f written`)
-	if !passed || strings.Count(out, ": ok, ") != 7 {
-		t.Errorf("passed = %t, want all 7 steps ok, each after those that it needs\n%s", passed, out)
+	if !passed || strings.Count(out, ": ok, ") != 6 {
+		t.Errorf("passed = %t, want all 6 steps ok, each after those that it needs\n%s", passed, out)
 	}
 }
 
