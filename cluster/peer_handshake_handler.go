@@ -9,6 +9,7 @@ import (
 
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
+	"github.com/onced/onced/fsm"
 )
 
 // What the port between nodes knows of this node.
@@ -116,6 +117,11 @@ func (h nodeAsTransportHost) Term() uint64 {
 func (h nodeAsTransportHost) DiskStalls() bool { return h.node.store.Stalls.Load() > 0 }
 
 func (h nodeAsTransportHost) OverlapDistance() time.Duration { return entryOverlapDistance(h.node) }
+
+func (h nodeAsTransportHost) AppendLatency(id raft.ServerID) time.Duration {
+	last, _ := h.node.peers.lastPong(string(id))
+	return h.node.peers.meter.latestRoundTripTo(id) + fsm.Duration(last.pong.GetSyncUs())
+}
 
 // transportConfig returns the settings of the port between nodes.
 func (c Config) transportConfig() transport.Config {

@@ -85,6 +85,8 @@ func (stubFollower) DiskStalls() bool { return false }
 
 func (stubFollower) OverlapDistance() time.Duration { return 0 }
 
+func (stubFollower) AppendLatency(raft.ServerID) time.Duration { return 0 }
+
 func (stubFollower) Term() uint64 { return 0 }
 
 var pingRequest = &peerpb.Request{Body: &peerpb.Request_Ping{Ping: &peerpb.Ping{}}}

@@ -45,7 +45,8 @@ type Network struct {
 	layer      *raftStreamLayer
 	trans      raftTransport
 	handler    atomic.Pointer[peerHandler]
-	served     chan struct{} // holds one token for each request under way
+	served     chan struct{}            // holds one token for each request under way
+	raftLog    sendWhileWritingLogStore // set before raft starts
 	followers  *Followers
 	commits    *CommitNotifier
 	handshakes handshake.Limiter // of TLS handshakes in both directions, so that they leave processors for heartbeats

@@ -38,6 +38,9 @@ type Node interface {
 	DiskStalls() bool
 	// OverlapDistance returns the round trip to a majority if the node's entries may overlap, and otherwise 0.
 	OverlapDistance() time.Duration
+	// AppendLatency returns how long even the smallest append to the server id takes: a round trip, and a sync of
+	// its disk. It is 0 if that is unknown.
+	AppendLatency(id raft.ServerID) time.Duration
 }
 
 // Config has the settings of a Network. The fields mean what they do in package cluster.

@@ -52,6 +52,7 @@ func (*testNode) Refuses(string) string                                  { retur
 func (*testNode) LeadsAt(uint64, raft.ServerID, raft.ServerAddress) bool { return false }
 func (*testNode) DiskStalls() bool                                       { return false }
 func (*testNode) OverlapDistance() time.Duration                         { return 0 }
+func (*testNode) AppendLatency(raft.ServerID) time.Duration              { return 0 }
 func (*testNode) Term() uint64                                           { return 0 }
 
 // newTestNodes returns nodes n1, n2 and so on.

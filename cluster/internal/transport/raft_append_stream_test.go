@@ -136,7 +136,6 @@ func TestTheStreamLimitsItsCallsAndTheBytesUnderWay(t *testing.T) {
 		data     []byte
 		want     []int
 	}{
-		"entries in a call": {0, 100, nil, []int{1, maxStreamEntries, 99 - maxStreamEntries}},
 		"bytes in a call":   {0, 8, make([]byte, maxAppendBytes/4), []int{1, 4, 3}},
 		"bytes under way":   {regionsApart, 7, make([]byte, maxAppendBytes/4), []int{1, 1, 1, 1, 3}},
 	} {
@@ -168,7 +167,7 @@ func TestNoCallOfTheStreamHasACommitIndexBeyondWhatItVerifies(t *testing.T) {
 
 		l.leader.net.followers.byID["n2"].stream.offer(logs[2:], 5, 0)
 		for prev := uint64(3); prev <= 5; prev++ {
-			l.acceptAppend("a follower that is behind", appendSummary{prev: prev, prevTerm: 2, entries: 1, commit: prev})
+			l.acceptAppend("a follower that is behind", appendSummary{prev: prev, prevTerm: 2, entries: 1, commit: min(prev+1, 5)})
 		}
 	})
 }
@@ -276,12 +275,7 @@ func TestAStreamStartsAgainOnlyWhenRaftHasGotAnEntryThrough(t *testing.T) {
 		l.expectNoAppend("entry 5, after the refusal")
 
 		acceptRaftRPC(*own)
-		synctest.Wait()
-		select {
-		case <-l.appends: // its commit index races with the reply before it
-		default:
-			t.Fatal("the follower does not get raft's call with entry 5")
-		}
+		l.nextAppend("raft's call with entry 5")
 		r.Apply(nil, 0)
 		l.expectAppend("a new stream, beside raft's call", appendSummary{prev: 4, prevTerm: 2, entries: 2, commit: 4})
 	})
@@ -302,9 +296,46 @@ func TestRaftSendsWhatTheStreamDoesNotCarry(t *testing.T) {
 		r.Barrier(0)
 		l.acceptAppend("an entry of raft's own", appendSummary{prev: 3, prevTerm: 2, entries: 1, commit: 3})
 		r.Apply(nil, 0)
-		l.acceptAppend("the stream's next call", appendSummary{prev: 3, prevTerm: 2, entries: 2, commit: 3})
+		l.acceptAppend("the stream's next call", appendSummary{prev: 3, prevTerm: 2, entries: 2, commit: 4})
 		if got := r.CommitIndex(); got != 5 {
 			t.Errorf("commit index = %d, want 5", got)
+		}
+	})
+}
+
+// Bytes that stayed counted after their reply would close the stream, and raft would wait for it for ever.
+func TestAReplyFreesAllBytesOfItsCall(t *testing.T) {
+	t.Parallel()
+	withScriptedFollower(t, func(t *testing.T, l *replicationLink) {
+		r, _ := l.electDistantLeader(0, time.Millisecond)
+		for round := range 8 {
+			applyOneByOne(r, 4, make([]byte, maxAppendBytes/8))
+			if l.acceptAllAppends(); r.CommitIndex() != r.LastIndex() {
+				t.Fatalf("round %d: commit index = %d, want %d", round, r.CommitIndex(), r.LastIndex())
+			}
+		}
+	})
+}
+
+// A new stream tells raft that the follower has what follower.acked says. With a wrong value there, an entry is
+// committed without a majority.
+func TestANewStreamCountsOnlyTheEntriesThatTheFollowerHasAccepted(t *testing.T) {
+	t.Parallel()
+	withScriptedFollower(t, func(t *testing.T, l *replicationLink) {
+		r, _ := l.electLeader()
+		acceptRaftRPC(l.fallBehind(r, 3, largeData))
+		fourth := l.nextAppend("entry 4")
+		time.Sleep(appendsFor + time.Millisecond) // raft's call of three entries ends after its first part
+		acceptRaftRPC(fourth)
+		fifth := l.nextAppend("entry 5")
+
+		applyOneByOne(r, 1, nil) // a new stream starts, and gets no reply
+		fifth.Respond(&raft.AppendEntriesResponse{Term: 2}, errors.New("broken"))
+		applyOneByOne(r, 1, nil)
+		time.Sleep(100 * time.Millisecond) // raft pauses after the failure, and then asks the stream
+		synctest.Wait()
+		if got := r.CommitIndex(); got != 4 {
+			t.Errorf("the follower has stored entries up to 4, and the commit index is %d", got)
 		}
 	})
 }

@@ -33,12 +33,17 @@ type switchableNode struct {
 	*testNode
 	stalled, deposed atomic.Bool
 	distance         atomic.Int64
+	appendLatency    atomic.Int64
 	term             atomic.Uint64
 }
 
 func (n *switchableNode) Term() uint64 { return n.term.Load() }
 
 func (n *switchableNode) OverlapDistance() time.Duration { return time.Duration(n.distance.Load()) }
+
+func (n *switchableNode) AppendLatency(raft.ServerID) time.Duration {
+	return time.Duration(n.appendLatency.Load())
+}
 
 func (n *switchableNode) DiskStalls() bool { return n.stalled.Load() }
 
@@ -131,6 +136,16 @@ func (l *replicationLink) expectAppend(when string, want appendSummary) *raft.RP
 		l.t.Fatalf("%s: the follower gets the append %+v, want %+v", when, got, want)
 	}
 	return &rpc
+}
+
+// nextAppend is expectAppend for a call whose commit index races with the reply before it.
+func (l *replicationLink) nextAppend(when string) raft.RPC {
+	l.t.Helper()
+	synctest.Wait()
+	if len(l.appends) == 0 {
+		l.t.Fatalf("%s: the follower gets no append", when)
+	}
+	return <-l.appends
 }
 
 // acceptAppend is expectAppend with a success, which the leader has seen when it returns.

@@ -1,0 +1,68 @@
+package transport
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// How many entries one call to a follower carries.
+
+const (
+	maxAppendBytes = 1 << 20 // in one call, which must cross a slow link within raftTimeout
+	// raftAppendEntries is raft's own limit for a call. Raising that would make raft read so many entries of any size.
+	raftAppendEntries = 64
+	// timePerEntry is less than a leader needs to make an entry, and more than a follower needs to apply a small one.
+	timePerEntry = 100 * time.Microsecond
+)
+
+// entryLimit returns how many entries a call to a follower may carry. The limit grows with the time that any call
+// takes, so a far or slow follower gets entries faster than the leader makes them. A near follower gets no larger
+// calls, because it responds to no heartbeat while it applies one.
+func (n *Network) entryLimit(to *follower) int {
+	return raftAppendEntries + int(min(n.node.AppendLatency(to.id), time.Second)/timePerEntry)
+}
+
+// addEntriesForCatchUp adds further entries of the leader's log to a call that raft has filled to its own limit.
+// Unlike a stream, it also takes entries of earlier terms, as raft does.
+func (n *Network) addEntriesForCatchUp(to *follower, args *raft.AppendEntriesRequest) error {
+	// A follower with another log or a full disk refuses call after call.
+	if len(args.Entries) < raftAppendEntries || !n.followers.acceptsAppends(to) {
+		return nil
+	}
+
+	index, bytes := args.Entries[len(args.Entries)-1].Index+1, dataBytes(args.Entries)
+	last := min(n.raftLog.lastWrittenIndex(), args.PrevLogEntry+uint64(n.entryLimit(to)))
+	for ; index <= last && bytes < maxAppendBytes; index++ {
+		l := new(raft.Log)
+		if n.raftLog.GetLog(index, l) != nil {
+			break // raft's next call meets the failure
+		}
+		if bytes += len(l.Data); bytes <= maxAppendBytes {
+			args.Entries = append(args.Entries, l)
+		}
+	}
+
+	if args.Term < n.node.Term() { // the next leader may have rewritten the log meanwhile
+		return errTermEnded
+	}
+	return nil
+}
+
+// entriesFittingOneAppend returns the entries that fit into one call: at least one, if there is any.
+func entriesFittingOneAppend(entries []*raft.Log) []*raft.Log {
+	bytes := 0
+	for i, l := range entries {
+		if bytes += len(l.Data); bytes > maxAppendBytes && i > 0 {
+			return entries[:i]
+		}
+	}
+	return entries
+}
+
+func dataBytes(entries []*raft.Log) (bytes int) {
+	for _, l := range entries {
+		bytes += len(l.Data)
+	}
+	return bytes
+}
