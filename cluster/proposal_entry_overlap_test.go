@@ -226,6 +226,25 @@ func TestNoOutdatedCommandFollowsAChangeThatIsUnderWay(t *testing.T) {
 	})
 }
 
+// Under load, a change is hardly ever the first command of its batch.
+func TestAChangeAnywhereInABatchMakesItsEntryGoAlone(t *testing.T) {
+	withOverlappingLeader(t, 3, func(t *testing.T, _ *faultyCluster, leader *Node) {
+		for changeAt := -1; changeAt < 6; changeAt++ {
+			cmds := reservesOfKeys("order", 6)
+			if changeAt >= 0 {
+				cmds[changeAt] = &fsm.Command{Op: fsmpb.Op_OP_TOKEN_DELETE, Grant: &fsmpb.Credential{Name: "alice"}}
+			}
+			var batch []*proposal
+			for pair := range slices.Chunk(cmds, 2) {
+				batch = append(batch, newProposal(t.Context(), pair))
+			}
+			if got, want := entryGoesAlone(leader, batch), changeAt >= 0; got != want {
+				t.Errorf("three proposals of two commands, with a revocation at position %d: goes alone = %t, want %t", changeAt, got, want)
+			}
+		}
+	})
+}
+
 func TestOnlyCommandsOnKeysAndTheLeadersRoutineOverlap(t *testing.T) {
 	t.Parallel()
 	var overlap []string

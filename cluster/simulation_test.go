@@ -142,6 +142,7 @@ type simCluster struct {
 	unknowns int
 	lapsed   int // leases that have ended
 	large    int // entries of nearly the largest size
+	keptUp   int // checks of a far node in which the load was high enough to show something
 	faults   map[string]int
 
 	overlapped uint64 // entries of the nodes that have stopped
@@ -448,12 +449,16 @@ func (s *simCluster) runWithFaultsAndVerify(d time.Duration) {
 
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(time.Duration(s.rng.Int63n(int64(10 * s.pace))))
-		if s.faults["outage"] == 0 && time.Until(end) < d/2 || s.rng.Intn(30) == 0 {
+		switch began := time.Now(); {
+		case s.faults["outage"] == 0 && time.Until(end) < d/2 || s.rng.Intn(30) == 0:
 			s.faults["outage"]++
-			began := time.Now()
 			s.crashLeaderAndRejoinBySnapshot(s.awaitLeader())
 			end = end.Add(time.Since(began)) // it takes no time from the other faults
-		} else {
+		case s.keptUp == 0 && s.faults["far"] < 5 || s.rng.Intn(60) == 0:
+			s.faults["far"]++
+			s.checkNodesKeepUpWithOneFarAway()
+			end = end.Add(time.Since(began))
+		default:
 			s.injectRandomFault()
 		}
 		s.checkCommittedLogsMatch()
@@ -538,7 +543,7 @@ var (
 // TestSimulation runs the product's own cluster in virtual time under faults: cuts
 // in one or both directions, resets, delays, crashes before and after each store
 // call, stops, wrong clocks, and outages that end with a snapshot. The distances between
-// the nodes are unequal, and change.
+// the nodes are unequal, and change. Now and then one node is far away, and all must keep up under load.
 //
 // A seed keeps three states in memory, with every response whose ttl is not over. So
 // give a seed of more than an hour a short -sim.ttl.
@@ -558,9 +563,9 @@ func TestSimulation(t *testing.T) {
 		for _, k := range s.faults {
 			n += k
 		}
-		if len(s.acked) == 0 || n == 0 || s.lapsed == 0 || s.large == 0 || s.overlapped == 0 {
-			t.Errorf("the simulation had %d acknowledged outcomes, %d faults, %d ended leases, %d large entries and %d that overlapped, "+
-				"want some of each", len(s.acked), n, s.lapsed, s.large, s.overlapped)
+		if len(s.acked) == 0 || n == 0 || s.lapsed == 0 || s.large == 0 || s.overlapped == 0 || s.keptUp == 0 {
+			t.Errorf("the simulation had %d acknowledged outcomes, %d faults, %d ended leases, %d large entries, %d that overlapped, "+
+				"and %d checks of a far node; want some of each", len(s.acked), n, s.lapsed, s.large, s.overlapped, s.keptUp)
 		}
 		t.Logf("%d operations, %d of them undecided, %d acknowledged outcomes, %d entries (%d overlapped), %d messages cut off, faults %v",
 			s.ops, s.unknowns, len(s.acked), len(s.hashes), s.overlapped, s.net.dropped, s.faults)
