@@ -53,6 +53,7 @@ type Network struct {
 	dns        dnsCache
 
 	raftHandshakes latestHandshakes // of the raft connections that this node dials
+	spares         spareConns
 
 	silencedAt atomic.Pointer[time.Time] // when this leader last kept silent because of its disk
 

@@ -169,12 +169,14 @@ func newOutboundPeerConn(l *sharedPeerConnSlot, c *trackedConn) *outboundPeerCon
 
 func (p *outboundPeerConn) isClosed() bool { return isClosed(p.gone) }
 
-// closeWithError closes the connection and fails all calls that wait on it.
+// closeWithError closes the connection and fails all calls that wait on it. The spare raft connections end too:
+// the other machine may have been reverted to a snapshot, which only a new handshake shows.
 func (p *outboundPeerConn) closeWithError(err error) {
 	p.goneOnce.Do(func() {
 		p.goneErr = err
 		close(p.gone)
 		_ = p.conn.Close()
+		p.link.n.spares.closeAll(p.link.addr)
 	})
 }
 

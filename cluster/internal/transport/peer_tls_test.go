@@ -90,8 +90,13 @@ func TestPeerTLSCarriesCallsAndRaftTraffic(t *testing.T) {
 		resp.GetDecision().GetTimeUs() != 7 {
 		t.Errorf("call over TLS = %v, %v; want response 7", resp, err)
 	}
-	if err := requestVote(t, nodes[0], nodes[1]); err != nil {
-		t.Error(err)
+	// raft takes a spare connection by ending a read on it, which TLS must survive.
+	if err := nodes[0].net.OpenSpareConn(contextWithTestTimeout(t), nodes[1].addr()); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.Eventually(t, "the connection is kept", func() bool { return nodes[0].net.spares.count(nodes[1].addr()) == 1 })
+	if err := requestVote(t, nodes[0], nodes[1]); err != nil || nodes[1].net.acceptedConnCount() != 2 {
+		t.Errorf("vote over a spare connection: error = %v, with %d connections in all; want none, and 2", err, nodes[1].net.acceptedConnCount())
 	}
 	nodes[0].net.connsMu.Lock()
 	defer nodes[0].net.connsMu.Unlock()

@@ -136,8 +136,8 @@ func TestTheStreamLimitsItsCallsAndTheBytesUnderWay(t *testing.T) {
 		data     []byte
 		want     []int
 	}{
-		"bytes in a call":   {0, 8, make([]byte, maxAppendBytes/4), []int{1, 4, 3}},
-		"bytes under way":   {regionsApart, 7, make([]byte, maxAppendBytes/4), []int{1, 1, 1, 1, 3}},
+		"bytes in a call": {0, 8, make([]byte, maxAppendBytes/4), []int{1, 4, 3}},
+		"bytes under way": {regionsApart, 7, make([]byte, maxAppendBytes/4), []int{1, 1, 1, 1, 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withScriptedFollower(t, func(t *testing.T, l *replicationLink) {

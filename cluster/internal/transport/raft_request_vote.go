@@ -27,9 +27,9 @@ func (t raftTransport) RequestPreVote(
 // requestAfterHandshake makes a candidate's request once no raft handshake with target is under way,
 // and gives up after an election timeout. raft does not wait for the requests of one round before it starts
 // the next. If each dialled, nodes that are short of processor time would share it among so many handshakes
-// that none ends in time.
+// that none ends in time. A request that finds a spare connection dials none, and need not wait.
 func (t raftTransport) requestAfterHandshake(target raft.ServerAddress, request func() error) error {
-	if ended := t.n.raftHandshakes.underWay(string(target)); ended != nil {
+	if ended := t.n.raftHandshakes.underWay(string(target)); ended != nil && t.n.spares.count(string(target)) == 0 {
 		select {
 		case <-ended:
 		case <-time.After(t.n.cfg.ElectionTimeout):
