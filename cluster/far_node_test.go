@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -217,6 +218,26 @@ func TestWritesGoOnWhenTheNearFollowerDiesLongAfterTheFarLinkWasReset(t *testing
 		pause := c.load.longestTimeWithoutOperation()
 		if t.Logf("the longest pause was %v", pause); pause > time.Second {
 			t.Errorf("no operation ended for %v, want a pause of a few round trips", pause)
+		}
+	})
+}
+
+func TestTheStatusWarnsOfALearnerOnlyWhileItLags(t *testing.T) {
+	withFarNode(t, farNodeLayout{farRoundTrip: 300 * time.Millisecond, learner: true}, func(t *testing.T, c *farNodeCluster) {
+		c.assertFarNodeCatchesUp(5 * time.Second)
+		if got := c.warningsOfKind(c.near, "learner_lags"); len(got) > 0 {
+			t.Errorf("beside a far learner that keeps up, the warnings are %v, want none", got)
+		}
+
+		c.faults[c.far].applyDelay.Store(int64(20 * time.Millisecond))
+		time.Sleep(time.Second)
+		status := c.nodes[c.near].Status(t.Context())
+		const want = "a learner lags on n4"
+		if h := status.Assess(); !strings.Contains(h.Summary, want) || h.State.Failing() || status.Quorum.CanLose != 1 {
+			t.Errorf("beside a learner that lags: %+v, and %d may be lost; want %q, and 1", h, status.Quorum.CanLose, want)
+		}
+		if failed := failedReadinessChecks(c.nodes[c.near]); len(failed) > 0 {
+			t.Errorf("beside a learner that lags, a voter fails the checks %v, want none", failed)
 		}
 	})
 }

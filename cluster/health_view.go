@@ -53,6 +53,7 @@ func (n *Node) healthView() health.View {
 // healthViewFromPongs is healthView for these servers. pongs may have a newer reply of each, or nil for none.
 func (n *Node) healthViewFromPongs(servers []raft.Server, pongs []*peerpb.Pong) health.View {
 	v := health.View{Self: n.cfg.NodeID, Leader: n.Leader(), Members: make([]health.Member, len(servers))}
+	formerLeaders := n.leader.former.ids()
 	for i, s := range servers {
 		last, known := n.peers.lastPong(string(s.ID))
 		m := &v.Members[i]
@@ -67,6 +68,13 @@ func (n *Node) healthViewFromPongs(servers []raft.Server, pongs []*peerpb.Pong) 
 			m.Responds = !last.missed && pongs == nil
 		}
 		m.ID, m.Voter = string(s.ID), s.Suffrage == raft.Voter
+		if m.Responds { // the last pong of a node that is gone would count for ever
+			formerLeaders = append(formerLeaders, last.pong.GetFormerLeaders()...)
+		}
+	}
+
+	for i := range v.Members {
+		v.Members[i].LedLately = slices.Contains(formerLeaders, v.Members[i].ID)
 	}
 	return v
 }
@@ -87,7 +95,7 @@ func (n *Node) healthViewForTransfer() health.View {
 func (n *Node) ownHealth() health.Member {
 	disk := n.facts.disk.get()
 	return health.Member{
-		Responds: true, Halted: n.isHalted(),
+		Responds: true, Halted: n.isHalted(), Index: n.fsm.lastAppliedIndex(), AvoidsLeading: n.cfg.AvoidLeading,
 		FreeSpace: disk.freeSpace, AlmostNearlyFull: disk.almostNearlyFull, Full: disk.full,
 		LacksSnapshot: disk.lacksSnapshot, LogIndex: n.lastLogIndex(),
 		Sync: n.syncs.median(), Waited: n.writeProgress.pendingDuration(),
@@ -102,6 +110,7 @@ func (n *Node) ownHealth() health.Member {
 func (n *Node) peerHealthFromPong(p *peerpb.Pong) health.Member {
 	m := health.Member{
 		Halted: p.Role == "halted", FreeSpace: freeSpaceFromProto[p.Room], Full: p.Role == "diskFull", LogIndex: p.LogIndex,
+		Run: p.Run, Index: minOfAppliedAndLogIndex(p), AvoidsLeading: p.AvoidsLeading,
 		LacksSnapshot: slices.ContainsFunc(p.Warnings, func(w *peerpb.Warning) bool {
 			return w.Kind == snapshotSpaceWarningKind
 		}),

@@ -70,6 +70,7 @@ func (n *Node) transferLeadership(ctx context.Context, choose nextLeaderChooser)
 		n.log.Warn("this node hands over leadership", "reason", why, "to", to.ID)
 		n.recordEvent(events.LeaderDropped, n.cfg.NodeID+" hands over leadership: "+why)
 	}
+	n.leader.former.add(string(to.ID)) // it may fail before any node has heard from it
 	if err := awaitFuture(ctx, n.raft.Load().LeadershipTransferToServer(to.ID, to.Address)); err != nil {
 		n.writeProgress.markWritePending() // raft may still reject writes
 		return fmt.Errorf("the leadership transfer to %s failed: %w", to.ID, err)

@@ -75,13 +75,13 @@ func (p *peerMonitor) waitForPeerIndex(ctx context.Context, s raft.Server, index
 	}
 }
 
-// findLaggingVoters reports for each server whether it is a voter that has sent a pong, but does not reach
+// findLaggingNodes reports for each server whether it runs and has sent a pong, but does not reach
 // the index newest within a short time.
-func (p *peerMonitor) findLaggingVoters(ctx context.Context, servers []raft.Server, pongs []*peerpb.Pong, newest uint64) []bool {
+func (p *peerMonitor) findLaggingNodes(ctx context.Context, servers []raft.Server, pongs []*peerpb.Pong, newest uint64) []bool {
 	late := make([]bool, len(servers))
 	var asked sync.WaitGroup
 	for i, s := range servers {
-		if pong := pongs[i]; pong != nil && s.Suffrage == raft.Voter && pong.Votes() && minOfAppliedAndLogIndex(pong) < newest {
+		if pong := pongs[i]; pong != nil && pong.Votes() && minOfAppliedAndLogIndex(pong) < newest {
 			asked.Go(func() {
 				_, ok := p.waitForPeerIndex(ctx, s, newest)
 				late[i] = !ok

@@ -75,13 +75,19 @@ func (p *proposal) queueGroupName() string {
 // must not overtake the reserve that it takes back.
 func countLeadingOutcomesAndRenewals(cmds []*fsm.Command) int {
 	for i, c := range cmds {
-		switch c.Op {
-		case fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_FAIL, fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_DOUBT, fsmpb.Op_OP_EXTEND:
-		default:
+		if !isOutcomeOrRenewal(c) {
 			return i
 		}
 	}
 	return len(cmds)
+}
+
+func isOutcomeOrRenewal(c *fsm.Command) bool {
+	switch c.Op {
+	case fsmpb.Op_OP_COMMIT, fsmpb.Op_OP_FAIL, fsmpb.Op_OP_RELEASE, fsmpb.Op_OP_DOUBT, fsmpb.Op_OP_EXTEND:
+		return true
+	}
+	return false
 }
 
 // priorityClassOf returns the class that p waits in.

@@ -137,21 +137,24 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 	}
 	st.Quorum.Needed = health.Majority(st.Quorum.Voters)
 
-	late := n.peers.findLaggingVoters(ctx, servers, pongs, newest)
+	st.Warnings = warningsFromPongs(pongs)
+	late := n.peers.findLaggingNodes(ctx, servers, pongs, newest)
 	view := n.healthViewFromPongs(servers, pongs)
 	for i, s := range servers {
 		st.Nodes[i] = n.memberStatus(s, pongs[i], known[string(s.ID)], newest)
 		st.Nodes[i].Sickness = view.WhyUnhealthy(string(s.ID), n.whyLeaderWasDropped(string(s.ID)))
-		if x := &st.Nodes[i]; late[i] {
+		switch x := &st.Nodes[i]; {
+		case late[i] && x.Voter:
 			x.CatchingUp, x.Detail = true, cmp.Or(x.Detail, "is catching up, and cannot confirm writes yet")
-		} else if x.NearlyFull {
+		case late[i] && known[x.ID].GetWish() != fsmpb.NodeWish_NODE_WISH_VOTER: // a new voter says that it is catching up
+			st.Warnings = append(st.Warnings, newLaggingLearnerWarning(x))
+		case x.NearlyFull:
 			x.Detail = cmp.Or(x.Detail, "its disk is nearly full")
 		}
 		delete(known, string(s.ID))
 	}
 
 	st.WritesStalled, st.NewKeysRefused = n.writeProgress.describeStall(), view.WhyClaimsAreRefused()
-	st.Warnings = warningsFromPongs(pongs)
 	n.addEncryptionToStatus(&st, pongs)
 	for _, x := range known {
 		if s, ok := joiningOrLeavingNodeStatus(x); ok {
@@ -222,6 +225,7 @@ func (n *Node) memberStatus(s raft.Server, p *peerpb.Pong, known *fsmpb.NodeStat
 	x.StateHash = fmt.Sprintf("%016x", p.StateHash)
 	x.LastContactMs = 0
 	x.Archive = archiveStatusFromProto(p.Archive)
+	x.AvoidsLeading = p.AvoidsLeading
 	x.NearlyFull = p.Room == peerpb.Room_ROOM_SHORT
 	if off, ok := n.clock.peerClockOffset(id); ok && id != n.cfg.NodeID {
 		x.ClockOffsetMs = off.Milliseconds()

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -73,5 +74,15 @@ func newLowDiskSpaceWarning(p *peerpb.Pong) idem.Warning {
 	return idem.Warning{
 		Node: p.NodeId, Kind: "little_room", Summary: "little disk space", Detail: detail,
 		Remedy: "free space on that disk, or enlarge it: see docs/repair/node.md#a-full-disk",
+	}
+}
+
+func newLaggingLearnerWarning(learner *idem.NodeStatus) idem.Warning {
+	return idem.Warning{
+		Node: learner.ID, Kind: "learner_lags", Summary: "a learner lags",
+		Detail: fmt.Sprintf("the learner is %d log entries and more than %v behind. No write waits for it, "+
+			"but after a recovery from its disk the keys in those entries could run again", learner.Lag, catchUpWithin),
+		Remedy: "wait if the learner has just started. If it stays behind, check its disk and its link to the leader: " +
+			"see docs/run/sizing.md#distance",
 	}
 }

@@ -349,6 +349,8 @@ type NodeStatus struct {
 
 	CatchingUp bool `json:"catchingUp,omitzero"` // it has a vote, but is too far behind to confirm a write
 
+	AvoidsLeading bool `json:"avoidsLeading,omitzero"` // it has the setting avoid-leading
+
 	// Sickness says what is wrong with a node that runs, in words that follow its id.
 	Sickness   string `json:"sickness,omitempty"`
 	NearlyFull bool   `json:"nearlyFull,omitzero"` // its disk has too little free space for new keys

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -28,30 +29,40 @@ func (a *app) leaderShowCommand() *cobra.Command {
 		Short:   "Print the id of the leader",
 		Example: "  onced leader show",
 		Args:    cobra.NoArgs,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.showLeader(cmd, &client) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			_, err := a.showLeader(cmd, &client)
+			return err
+		},
 	}
 	cmd.Flags().SortFlags = false
 	client.addFlags(cmd)
 	return cmd
 }
 
-func (a *app) showLeader(cmd *cobra.Command, client *apiClient) error {
+// showLeader prints the leader, and returns the status that names it.
+func (a *app) showLeader(cmd *cobra.Command, client *apiClient) (*idem.ClusterStatus, error) {
 	r, err := client.do(cmd.Context(), a, "GET", "/v1/cluster", nil, 0)
 	if err != nil {
-		return a.explainCallError(err, errorHintSubject{verb: "leader"}, client.out)
+		return nil, a.explainCallError(err, errorHintSubject{verb: "leader"}, client.out)
 	}
 	var status idem.ClusterStatus
 	if err := unmarshalResponse(r, &status); err != nil {
-		return err
+		return nil, err
 	}
 	if status.Leader == nil {
-		return &exitError{exitUnavailable, "the cluster has no leader", "see which nodes are missing: onced node ls"}
+		return nil, &exitError{exitUnavailable, "the cluster has no leader", "see which nodes are missing: onced node ls"}
 	}
 	if client.out.json {
-		return a.printJSON(map[string]any{"leader": *status.Leader, "term": status.Term})
+		return &status, a.printJSON(map[string]any{"leader": *status.Leader, "term": status.Term})
 	}
 	_, err = fmt.Fprintln(a.stdout, *status.Leader)
-	return err
+	return &status, err
+}
+
+// leaderWillHandOver reports whether the leader has the setting avoid-leading, and another voter may lack it.
+func leaderWillHandOver(s *idem.ClusterStatus) bool {
+	return slices.ContainsFunc(s.Nodes, func(n idem.NodeStatus) bool { return n.ID == *s.Leader && n.AvoidsLeading }) &&
+		slices.ContainsFunc(s.Nodes, func(n idem.NodeStatus) bool { return n.Voter && !n.AvoidsLeading })
 }
 
 func (a *app) leaderMoveCommand() *cobra.Command {
@@ -81,7 +92,13 @@ func (a *app) leaderMoveCommand() *cobra.Command {
 			if _, err := singleNode.do(cmd.Context(), a, "POST", "/v1/cluster/leader", body, 0); err != nil {
 				return a.explainCallError(err, errorHintSubject{verb: "leader move"}, client.out)
 			}
-			return a.showLeader(cmd, knowsLeader)
+
+			status, err := a.showLeader(cmd, knowsLeader)
+			if err == nil && leaderWillHandOver(status) {
+				fmt.Fprintf(a.stderr, "%s has the setting avoid-leading, so leadership will return to another voter after a minute or more, "+
+					"unless %[1]s restarts without the setting.\n", *status.Leader)
+			}
+			return err
 		},
 	}
 

@@ -29,3 +29,27 @@ func TestFailedLeaderMoveIsNotRetriedAtTheNextNode(t *testing.T) {
 			moves.Load(), got)
 	}
 }
+
+func TestLeaderMoveSaysWhetherLeadershipWillReturn(t *testing.T) {
+	t.Parallel()
+	const avoids = `,"avoidsLeading":true`
+	for name, tt := range map[string]struct {
+		n1, n3  string
+		returns bool
+	}{
+		"only the target avoids leading": {"", avoids, true},
+		"another voter avoids leading":   {avoids, "", false},
+		"all voters avoid leading":       {avoids, avoids, false},
+	} {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Onced-Node", "n1")
+			io.WriteString(w, `{"leader":"n3","quorum":{"voters":2,"reachable":2,"needed":2},"nodes":[`+
+				`{"id":"n1","voter":true`+tt.n1+`},{"id":"n2"},{"id":"n3","voter":true`+tt.n3+`}]}`)
+		}))
+		got := runCommand(t, nil, "", "leader", "move", "n3", "--endpoints", node.URL)
+		node.Close()
+		if got.code != 0 || got.stdout != "n3\n" || strings.Contains(got.stderr, "unless n3 restarts without the setting") != tt.returns {
+			t.Errorf("%s: %+v, want success, n3, and a note that leadership returns: %t", name, got, tt.returns)
+		}
+	}
+}

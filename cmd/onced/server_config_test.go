@@ -28,6 +28,7 @@ func TestServerConfigRefusesInvalidSettings(t *testing.T) {
 		{"multiplier 0", "raft-multiplier=0", "--raft-multiplier"},
 		{"multiplier 11", "raft-multiplier=11", "--raft-multiplier"},
 		{"multiplier word", "raft-multiplier=x", "--raft-multiplier"},
+		{"avoid leading", "avoid-leading=perhaps", "--avoid-leading"},
 		{"threshold 0", "snapshot-threshold=0", "--snapshot-threshold"},
 		{"threshold negative", "snapshot-threshold=-1", "--snapshot-threshold"},
 		{"timeout", "request-timeout=5", "--request-timeout"},

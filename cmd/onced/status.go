@@ -235,6 +235,9 @@ func (a *app) printNodeHealthTable(s *idem.ClusterStatus) {
 		if n.Drained && !strings.HasPrefix(detail, "drained") {
 			role += ", drained"
 		}
+		if n.AvoidsLeading {
+			role += ", avoids leading"
+		}
 		if detail != "" {
 			role += ", " + detail
 		}

@@ -29,6 +29,11 @@ type Member struct {
 	Leaving  bool // it is drained, or being removed
 	Responds bool // it has responded to the last ping
 	Halted   bool
+	Run      uint64 // changes when it restarts or was paused
+	Index    uint64 // up to which it has both state and log
+
+	AvoidsLeading bool // its setting avoid-leading
+	LedLately     bool // it has lost leadership or was given it a short time ago, as far as any node knows
 
 	FreeSpace        FreeSpace
 	AlmostNearlyFull bool   // less than 1.25 disk reserves are left; a node knows this only of itself

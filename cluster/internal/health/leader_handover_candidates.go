@@ -73,6 +73,8 @@ type HandoverTracker struct {
 	handicaps handicapBits  // at the last check
 	pause     time.Duration // after the last try at that rank
 	wait      time.Duration // what is left of that pause
+
+	followers steadyFollowers // nil unless it leads, and avoids that
 }
 
 // Observe takes the view after some time has passed. It reports whether this node leads and has
@@ -82,6 +84,12 @@ func (t *HandoverTracker) Observe(v View, leads bool, passed time.Duration) (ail
 	if !leads || !v.SelfIsSlow() {
 		t.slow = 0
 	}
+	if leads && v.Member(v.Self).AvoidsLeading {
+		t.followers = t.followers.after(v, passed)
+	} else {
+		t.followers = nil
+	}
+
 	t.wait = max(t.wait-passed, 0)
 	if now := v.leaderHandicapsOf(v.Member(v.Self)); now != t.handicaps {
 		t.handicaps, t.pause, t.wait = now, 0, 0
@@ -108,6 +116,11 @@ func (t *HandoverTracker) BetterSuccessors(v View) SuccessorRanking {
 		}
 	}
 	return v.rankNextLeaderCandidates(func(m Member) (string, bool) {
+		endured := endured
+		if !t.followers.canRelieve(m) {
+			endured |= own & avoidsLeadingBit
+		}
+
 		theirs := v.leaderHandicapsOf(m)
 		if !m.canLeadNow() || m.Leaving || theirs >= own || theirs&^endured >= own&^endured {
 			return "", false

@@ -30,6 +30,8 @@ var memberConditions = map[string]func(m *Member){
 	"dead":    func(m *Member) { m.Responds = false },
 	"halted":  func(m *Member) { m.Halted = true },
 	"drained": func(m *Member) { m.Leaving = true },
+	"avoids":  func(m *Member) { m.AvoidsLeading = true },
+	"led":     func(m *Member) { m.LedLately = true },
 	"learner": func(m *Member) { m.Voter = false },
 }
 
@@ -56,8 +58,12 @@ func clusterViewAsLeader(self string, all []Member) View {
 
 // betterSuccessorsOf returns the successors of a leader whose facts have long been the same.
 func betterSuccessorsOf(v View) SuccessorRanking {
-	var tracker HandoverTracker
-	if !tracker.Observe(v, true, time.Minute) {
+	tracker := HandoverTracker{followers: steadyFollowers{}}
+	for _, m := range v.Members {
+		tracker.followers[m.ID] = steadyFollower{steady: SteadyFor}
+	}
+	tracker.slow = SlowFor
+	if !tracker.Observe(v, true, time.Second) {
 		return nil
 	}
 	return tracker.BetterSuccessors(v)
@@ -213,10 +219,14 @@ func TestLeaderHandoversNeverFormACycle(t *testing.T) {
 		t.Skip("slow")
 	}
 	facts, rnd, moves := allMemberHealthCombinations(), rand.New(rand.NewPCG(1, 2)), 0
-	pick := func() Member { return facts[rnd.IntN(len(facts))] }
+	withSettingByChance := func(m Member) Member {
+		m.AvoidsLeading = rnd.IntN(3) == 0
+		return m
+	}
+	pick := func() Member { return withSettingByChance(facts[rnd.IntN(len(facts))]) }
 	for i, a := range facts { // every pair, with a third node by chance
 		for _, b := range facts[i:] {
-			moves += assertNoHandoverCycle(t, []Member{a, b, pick()}, func(View) {})
+			moves += assertNoHandoverCycle(t, []Member{withSettingByChance(a), withSettingByChance(b), pick()}, func(View) {})
 		}
 	}
 	for range 20000 {

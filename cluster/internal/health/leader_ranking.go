@@ -28,6 +28,10 @@ type leaderHandicap struct {
 // handicaps is the ranking of leaders. It goes from the mildest to the gravest.
 var handicaps = []leaderHandicap{
 	{
+		has:      func(_ View, m Member) bool { return m.AvoidsLeading },
+		describe: fixedHandicapDescription("it has the setting avoid-leading"),
+	},
+	{
 		// A leader counts itself as low on space later than the others do. With one threshold,
 		// disks that fill at the same pace would pass leadership to and fro.
 		has: func(v View, m Member) bool {
@@ -73,6 +77,9 @@ func fixedHandicapDescription(text string) func(Member) string {
 // handicapBits has a bit for each of the handicaps that a node has, and 0 is healthy. So the
 // gravest handicap decides which of two nodes is better, and one that both have hides no other.
 type handicapBits uint
+
+// avoidsLeadingBit is that of the first row.
+const avoidsLeadingBit handicapBits = 1
 
 func (v View) leaderHandicapsOf(m Member) (r handicapBits) {
 	for row, a := range handicaps {

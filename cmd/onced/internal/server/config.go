@@ -43,6 +43,7 @@ type Config struct {
 	httpPlaintext     bool   // callers without TLS are served too
 	peerPlaintext     bool
 	multiplier        int
+	avoidLeading      bool
 	snapshotThreshold uint64
 	RequestTimeout    time.Duration
 	drainDelay        time.Duration
@@ -153,6 +154,7 @@ func ParseConfig(values map[string]string) (Config, error) {
 // parseStartupSettings parses the settings that say whether and how the node starts.
 func (c *Config) parseStartupSettings(values map[string]string) (err error) {
 	for name, to := range map[string]*bool{
+		"avoid-leading":      &c.avoidLeading,
 		"new-cluster":        &c.newCluster,
 		"offline":            &c.offline,
 		"witness-disposable": &c.witnessDisposable,
