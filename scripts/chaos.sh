@@ -23,6 +23,8 @@
 #                                one table; as root; ETCD names the program, or PATH has it
 #   scripts/chaos.sh overlap     50 minutes: 300 faults and the matrix, while log entries overlap
 #                                as between distant nodes; as root
+#   scripts/chaos.sh far         two minutes with one node 300 ms away, under a steady load: its links
+#                                are reset, and 30 s later the near follower is killed; no root
 #   scripts/chaos.sh surge       90 s of kills, pauses and rolling restarts, under 400 orders
 #                                a second from 100 clients and 4 gateways, and 100 from plain
 #                                HTTP callers; as root
@@ -182,6 +184,7 @@ kills) run kills 30s kill order-once 0 --kill-both-roles ;;
 oversleep) run oversleep 60s oversleep mixed 0 ;;
 operate) run operate 60s operate mixed 0 ;;
 commands) run commands 90s commands mixed 0 ;;
+far) run far 1s far order-once 2 --clients 4 ;;
 ci)
 	damage "${DAMAGES:-1000}"
 	run failover 40s kill,pause,isolate order-once 13

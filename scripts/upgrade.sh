@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Rolls three nodes under load from each release of test/compat/releases.txt to this version,
-# back, and forward again. Then it raises the feature level. The newest release is also rolled with delayed links.
+# back, and forward again. Then it raises the feature level. Two more runs have distant nodes, and one far node.
 # SOME=1 takes only the newest release.
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

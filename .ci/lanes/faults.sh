@@ -45,6 +45,7 @@ step "whole path" scripts/chaos.sh "$(length path-brief path-ci)"
 if $soak; then
 	step "kills of the README" scripts/chaos.sh kills
 	step "overlap" scripts/chaos.sh overlap
+	step "far node" scripts/chaos.sh far
 	step "whole path, long" scripts/chaos.sh path
 	beside "steady life" scripts/bench.sh life --document '' -o bin/life.jsonl
 	step "mutants" scripts/mutants.sh

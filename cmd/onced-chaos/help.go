@@ -39,6 +39,10 @@ takes a round trip. The run fails if a write is acknowledged in less than a roun
 flag needs three nodes, and the proxies: it excludes loss, linkdown and linkflap. Distant
 nodes let their log entries overlap. From 1ms, and with --force-overlap, the run fails if none did.
 
+With the fault far, n3 is 300 ms from the others for the whole run, the nodes have
+--raft-multiplier 6, and 250 further orders a second go through n1. The run fails if writes
+pause for more than 3 s when n2 is killed.
+
 The calls of --surge are not in the history, and are checked by their effects. With it, the
 nodes have their default timeouts.
 

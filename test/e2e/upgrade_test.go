@@ -3,6 +3,7 @@ package e2e
 import (
 	"flag"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,31 +16,39 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// The default is 0.7.0, which is both the newest release and the last one with a lower feature level.
-var upgradeFrom = flag.String("upgrade.from", "633739de", "the releases that TestRollingUpgradeAndRollbackFailNoRequest starts from, with spaces between them")
+// beforeOverlap is 0.7.0, the last release whose entries do not overlap.
+const beforeOverlap = "633739de"
+
+// The default is the last release with a lower feature level. The newest release, 0.8.0, is always upgraded, with a far node.
+var upgradeFrom = flag.String("upgrade.from", beforeOverlap, "the releases that TestRollingUpgradeAndRollbackFailNoRequest starts from, with spaces between them")
 
 // The nodes change their program one by one under load: up, down, and up again. Then the
 // feature level rises, and the entries of distant nodes begin to overlap. No node halts, no request is refused, and no commit is lost.
 func TestRollingUpgradeAndRollbackFailNoRequest(t *testing.T) {
-	upgrade := func(name, commit string, roundTrip time.Duration) {
+	upgrade := func(name, commit string, roundTrips [3]time.Duration) {
 		t.Run(name, func(t *testing.T) {
 			if nodetest.ShortOrLong(true, false) { // most of an upgrade is waiting for drains
 				t.Parallel()
 			}
-			checkRollingUpgradeAndRollback(t, nodetest.ReleasedOnced(t, commit), nodetest.BuildOnced(t), roundTrip)
+			checkRollingUpgradeAndRollback(t, nodetest.ReleasedOnced(t, commit), nodetest.BuildOnced(t), roundTrips)
 		})
 	}
-	commits := strings.Fields(*upgradeFrom)
-	for _, commit := range commits {
-		upgrade(commit, commit, 0)
+	for commit := range strings.FieldsSeq(*upgradeFrom) {
+		upgrade(commit, commit, [3]time.Duration{})
 	}
-	upgrade("distant", commits[len(commits)-1], 10*time.Millisecond)
+	const zones, far = 10 * time.Millisecond, 150 * time.Millisecond
+	upgrade("distant", beforeOverlap, [3]time.Duration{zones, zones, zones})
+	upgrade("far node", "588f5943", [3]time.Duration{0, 0, far})
 }
 
-func checkRollingUpgradeAndRollback(t *testing.T, older, newer string, roundTrip time.Duration) {
-	c := newDiskCluster(t, nodetest.StartDistantClusterOf(t, older, roundTrip, drainDelay))
+func checkRollingUpgradeAndRollback(t *testing.T, older, newer string, roundTrips [3]time.Duration) {
+	c := newDiskCluster(t, nodetest.StartDistantClusterOf(t, older, roundTrips, drainDelay))
 	level := c.activeFeatureLevel()
-	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(4, 8))
+	var pace <-chan time.Time
+	if roundTrips[2] > roundTrips[0] { // 0.8.0 sends a far node only 64 entries in a round trip
+		pace = time.Tick(roundTrips[2] / 8)
+	}
+	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(4, 8), pace)
 	for round, program := range []string{newer, older, newer} {
 		for i, m := range c.cluster.Members {
 			load.restartNodeAndAwaitCommits(c.cluster, m, program)
@@ -61,7 +70,7 @@ func checkRollingUpgradeAndRollback(t *testing.T, older, newer string, roundTrip
 		}
 		load.awaitCommits()
 	}
-	if roundTrip > 0 {
+	if slices.Min(roundTrips[:]) > 0 {
 		nodetest.Eventually(t, "entries overlap", func() bool { return c.overlappingEntries() >= 20 })
 	}
 

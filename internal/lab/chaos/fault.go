@@ -35,6 +35,7 @@ const (
 	needsTLS                           // nodes that speak TLS
 	needsKeyFiles                      // nodes that have a file for encryption keys
 	needsArchive                       // nodes that archive to an S3 server behind a proxy
+	needsFarNode                       // one of three nodes far from the others, by the proxies
 )
 
 // activeFault is an active fault.
@@ -53,6 +54,8 @@ type activeFault struct {
 	// cleanUp, unless nil, completes the verdict on the fault. It is called when all
 	// nodes are ready, or have failed to become ready.
 	cleanUp func() error
+	// violation says which promise the cluster has broken under the fault, once heal has returned.
+	violation string
 }
 
 // faultEnv has everything that faults use.
@@ -91,7 +94,7 @@ func randomDuration(rng *rand.Rand, lo, hi time.Duration) time.Duration {
 // Faults returns all faults, in the order of the documents.
 func Faults() []*Fault {
 	return slices.Concat(processFaults, linkFaults, networkFaults, diskFaults, damageFaults, limitFaults,
-		clockFaults, operatorFaults, encryptionFaults, commandFaults, archiveFaults)
+		clockFaults, operatorFaults, encryptionFaults, commandFaults, archiveFaults, farNodeFaults)
 }
 
 // FaultNames returns the names of all faults.
@@ -159,7 +162,7 @@ func ParseFaults(list string) ([]*Fault, error) {
 	if len(out) == 0 {
 		return nil, nil
 	}
-	for _, onLoopback := range []faultRequirement{needsProxies, needsArchive} {
+	for _, onLoopback := range []faultRequirement{needsProxies, needsArchive, needsFarNode} {
 		if anyFaultNeeds(out, onLoopback) && anyFaultNeeds(out, needsNetns) {
 			return nil, fmt.Errorf("faults %s need proxies on loopback and %s network namespaces: make two runs",
 				namesOfFaultsNeeding(out, onLoopback), namesOfFaultsNeeding(out, needsNetns))
@@ -292,6 +295,8 @@ func (s *faultScheduler) injectAndHeal(ctx context.Context, f *Fault) *InjectedF
 		i.Trouble = "could not be ended: " + err.Error()
 	case i.Proof == "":
 		i.Trouble = "had no effect"
+	default:
+		i.Trouble = fault.violation
 	}
 	if ctx.Err() != nil {
 		return i // the run was cancelled

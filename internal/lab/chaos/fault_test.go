@@ -29,6 +29,7 @@ var effectTestByFault = map[string]string{
 	"flap":            "TestOneWayCutHoldsDataUntilHealed",
 	"delay":           "TestADelayedLinkIsLate",
 	"reset":           "TestAResetEndsConnections",
+	"far":             "TestOnlyTheLinksOfTheFarNodeAreLonger",
 	"loss":            "TestNetnsNetworkCutsLinksAndDropsPackets",
 	"linkdown":        "TestNetnsNetworkCutsLinksAndDropsPackets",
 	"linkflap":        "TestNetnsNetworkCutsLinksAndDropsPackets",
@@ -107,7 +108,7 @@ func TestParseFaults(t *testing.T) {
 			t.Errorf("ParseFaults(%q) = %d faults, error %v; want %d", list, len(got), err, want)
 		}
 	}
-	for list, says := range map[string]string{"kil": `"kil"`, "delay,loss": "two runs", "archive,loss": "two runs"} {
+	for list, says := range map[string]string{"kil": `"kil"`, "delay,loss": "two runs", "archive,loss": "two runs", "far,loss": "two runs"} {
 		if _, err := ParseFaults(list); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("ParseFaults(%q): error = %v, want one with %s", list, err, says)
 		}

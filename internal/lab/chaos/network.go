@@ -91,6 +91,8 @@ type nodePair struct{ from, to int }
 
 // proxyLink is one direction between two nodes.
 type proxyLink struct {
+	distance time.Duration // on top of linkDelay; it never changes
+
 	cut   bool
 	delay time.Duration // of the fault, on top of linkDelay
 	open  chan struct{} // closed when a cut ends
@@ -99,9 +101,11 @@ type proxyLink struct {
 func newProxyNetwork(nodes []*Node, linkDelay time.Duration) (*proxyNetwork, error) {
 	p := &proxyNetwork{nodes: nodes, linkDelay: linkDelay, links: map[[2]int]*proxyLink{}, conns: map[net.Conn]nodePair{}}
 	for i, n := range nodes {
-		for j := range nodes {
-			p.links[[2]int{i, j}] = &proxyLink{}
+		for j, other := range nodes {
+			p.links[[2]int{i, j}] = &proxyLink{distance: max(n.distance, other.distance)}
 		}
+	}
+	for i, n := range nodes {
 		l, err := net.Listen("tcp", n.advertise)
 		if err != nil {
 			p.Close()
@@ -163,7 +167,8 @@ func (p *proxyNetwork) serveConn(in net.Conn, to int) {
 	}
 
 	// Opening a connection needs both directions, and takes a round trip.
-	time.Sleep(2 * p.linkDelay)
+	delay := p.constantDelay(nodePair{from, to})
+	time.Sleep(2 * delay)
 	if !p.awaitLink(from, to, len(hello)) || !p.awaitLink(to, from, 0) {
 		return
 	}
@@ -186,7 +191,7 @@ func (p *proxyNetwork) serveConn(in net.Conn, to int) {
 			InsecureSkipVerify: true,
 		})
 	}
-	if p.linkDelay > 0 {
+	if delay > 0 {
 		p.relayWithDelay(caller, called, hello, nodePair{from, to})
 		return
 	}

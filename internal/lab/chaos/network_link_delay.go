@@ -5,15 +5,21 @@ import (
 	"io"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/onced/onced/internal/lab/linkdelay"
 )
 
-// relayWithDelay carries the hello and both directions of a connection, each byte p.linkDelay late.
+// constantDelay returns what the link between two nodes takes in each direction, without any fault.
+func (p *proxyNetwork) constantDelay(between nodePair) time.Duration {
+	return p.linkDelay + p.links[[2]int{between.from, between.to}].distance
+}
+
+// relayWithDelay carries the hello and both directions of a connection, each byte its constantDelay late.
 // When one direction has ended and delivered its last byte, both end.
 func (p *proxyNetwork) relayWithDelay(caller, called net.Conn, hello []byte, between nodePair) {
 	relay := func(dst net.Conn, src io.Reader) {
-		linkdelay.Copy(dst, src, p.linkDelay)
+		linkdelay.Copy(dst, src, p.constantDelay(between))
 		caller.Close()
 		called.Close()
 	}

@@ -45,6 +45,8 @@ type Node struct {
 	joinConfig    string // the settings from its invitation; "": it is one of the first members
 	releaseBinary string // the program that it runs until its upgrade; "": the one under test
 
+	distance time.Duration // what its links take in each direction, on top of Config.LinkDelay
+
 	defaultTimeouts bool     // it runs with raft's default timeouts, not the shortest
 	output          string   // where its output goes; "": to Log
 	flags           []string // further settings

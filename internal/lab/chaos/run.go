@@ -268,6 +268,11 @@ func (r *runner) buildNetworkAndDisks() ([]*Node, Network, error) {
 			return nil, nil, err
 		}
 	}
+	if anyFaultNeeds(r.Faults, needsFarNode) {
+		if err := r.placeThirdNodeFarAway(all); err != nil {
+			return nil, nil, err
+		}
+	}
 	if network == nil {
 		if network, err = newProxyNetwork(all, r.LinkDelay); err != nil {
 			return nil, nil, err
@@ -322,6 +327,9 @@ func (r *runner) runLoadAndFaults(ctx context.Context) {
 	go func() { defer all.Done(); r.hashes.watch(load, r.env.nodes, max(r.Rest, 100*time.Millisecond)) }()
 	for i, n := range r.env.nodes.All {
 		all.Go(func() { r.load.placeOrdersThroughNode(load, n, r.Clients+i) })
+	}
+	if anyFaultNeeds(r.Faults, needsFarNode) {
+		all.Go(func() { r.load.placeOrdersAtSteadyRate(load, r.env.nodes.All[0], r.Clients+r.Nodes) })
 	}
 	all.Go(func() { r.load.runScript(load, r.Workload) })
 	all.Go(func() { r.countOverlappingEntries(load) })

@@ -78,14 +78,17 @@ func (lg *loadGenerator) placeOrder(ctx context.Context, client int, rng *rand.R
 // nodes, so they soon all wait for one that hangs, and that would look like a pause of the cluster.
 func (lg *loadGenerator) placeOrdersThroughNode(ctx context.Context, n *Node, client int) {
 	rng := rand.New(rand.NewPCG(lg.seed, uint64(client)+1))
-	atNode := &loadGenerator{caller: lg.caller, nodes: lg.nodes, exchange: lg.exchange, onlyNode: n}
-
 	for sleepCtx(ctx, 50*time.Millisecond) == nil {
-		o := &order{key: newKey(rng, lg.seed, true), request: "0|place", alive: map[string]bool{}}
-		g := &simulatedGateway{loadGenerator: atNode, order: o, client: client, rng: rng, reliable: true}
-		g.processOrder(ctx)
+		lg.placeOneOrderThroughNode(ctx, n, client, rng)
 		lg.pacer.wait(ctx)
 	}
+}
+
+func (lg *loadGenerator) placeOneOrderThroughNode(ctx context.Context, n *Node, client int, rng *rand.Rand) {
+	atNode := &loadGenerator{caller: lg.caller, nodes: lg.nodes, exchange: lg.exchange, onlyNode: n}
+	o := &order{key: newKey(rng, lg.seed, true), request: "0|place", alive: map[string]bool{}}
+	g := &simulatedGateway{loadGenerator: atNode, order: o, client: client, rng: rng, reliable: true}
+	g.processOrder(ctx)
 }
 
 // simulatedGateway is one gateway that works on one order.

@@ -36,25 +36,25 @@ func NewCluster(t testing.TB, plan *localcluster.Plan, onced string, flags ...st
 // StartCluster starts three nodes with TLS and a token, and returns when all are ready.
 // Each node also gets flags.
 func StartCluster(t testing.TB, flags ...string) *Cluster {
-	return startCluster(t, BuildOnced(t), true, 0, flags)
+	return startCluster(t, BuildOnced(t), true, [3]time.Duration{}, flags)
 }
 
 // StartPlainCluster does the same without TLS and token.
 func StartPlainCluster(t testing.TB, flags ...string) *Cluster {
-	return startCluster(t, BuildOnced(t), false, 0, flags)
+	return startCluster(t, BuildOnced(t), false, [3]time.Duration{}, flags)
 }
 
 // StartPlainClusterOf is StartPlainCluster with another build of onced.
 func StartPlainClusterOf(t testing.TB, onced string, flags ...string) *Cluster {
-	return startCluster(t, onced, false, 0, flags)
+	return startCluster(t, onced, false, [3]time.Duration{}, flags)
 }
 
-// StartDistantClusterOf is StartPlainClusterOf with a round trip between each two nodes. 0 adds none.
-func StartDistantClusterOf(t testing.TB, onced string, roundTrip time.Duration, flags ...string) *Cluster {
-	return startCluster(t, onced, false, roundTrip, flags)
+// StartDistantClusterOf is StartPlainClusterOf with a round trip on the connections to each node. 0 adds none.
+func StartDistantClusterOf(t testing.TB, onced string, roundTrips [3]time.Duration, flags ...string) *Cluster {
+	return startCluster(t, onced, false, roundTrips, flags)
 }
 
-func startCluster(t testing.TB, onced string, secure bool, roundTrip time.Duration, flags []string) *Cluster {
+func startCluster(t testing.TB, onced string, secure bool, roundTrips [3]time.Duration, flags []string) *Cluster {
 	t.Helper()
 	for range 5 {
 		plan, err := localcluster.FreePlan(filepath.Join(t.TempDir(), "cluster"), 3)
@@ -66,8 +66,8 @@ func startCluster(t testing.TB, onced string, secure bool, roundTrip time.Durati
 		}
 
 		c := NewCluster(t, plan, onced, flags...)
-		if roundTrip > 0 {
-			c.delayLinks(roundTrip)
+		if slices.Max(roundTrips[:]) > 0 {
+			c.delayLinks(roundTrips)
 		}
 		err = c.Cluster.Start(t.Context(), c.Members...)
 		if err == nil {
@@ -85,15 +85,15 @@ func startCluster(t testing.TB, onced string, secure bool, roundTrip time.Durati
 }
 
 // delayLinks lets the nodes reach each other through proxies.
-func (c *Cluster) delayLinks(roundTrip time.Duration) {
+func (c *Cluster) delayLinks(roundTrips [3]time.Duration) {
 	var members []string
-	for _, m := range c.Members {
+	for i, m := range c.Members {
 		link, err := net.Listen("tcp", localcluster.Address(0))
 		if err != nil {
 			c.t.Fatal(err)
 		}
 		c.t.Cleanup(func() { link.Close() })
-		go linkdelay.Serve(link, m.Peer, roundTrip)
+		go linkdelay.Serve(link, m.Peer, roundTrips[i])
 		members = append(members, m.ID+"="+link.Addr().String())
 	}
 	for _, m := range c.Members {
