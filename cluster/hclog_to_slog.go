@@ -2,9 +2,12 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
 )
@@ -23,6 +26,9 @@ type slogSink struct{ log *slog.Logger }
 // Accept implements hclog.SinkAdapter.
 func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	ctx, to := context.Background(), slogLevel(level)
+	if slices.ContainsFunc(args, isOwnCloseError) {
+		to = slog.LevelDebug
+	}
 	if !s.log.Enabled(ctx, to) {
 		return
 	}
@@ -41,6 +47,13 @@ func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any
 		attrs = append(attrs, slog.Any("extra", formatHclogValue(args[0])))
 	}
 	s.log.LogAttrs(ctx, to, msg, attrs...)
+}
+
+// isOwnCloseError reports whether v is the error of a connection that this node has closed itself. raft logs
+// one for each connection at a stop.
+func isOwnCloseError(v any) bool {
+	err, ok := v.(error)
+	return ok && errors.Is(err, net.ErrClosed)
 }
 
 // formatHclogValue formats hclog's deferred values, which slog does not know.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net"
 	"strings"
 	"testing"
 
@@ -20,13 +21,14 @@ func TestHclogAdapterPassesLevelsAndFieldsToSlog(t *testing.T) {
 	l := newHclogToSlogAdapter(slog.New(slog.NewTextHandler(&buf, nil)))
 	l.Named("transport").With("peer", "n2").Warn("slow", "error", errors.New("late"), "servers", hclog.Fmt("%d of %d", 2, 3), "odd")
 	l.Debug("not wanted at this level")
+	l.Error("not wanted at a stop", "error", &net.OpError{Op: "read", Err: net.ErrClosed})
 	for _, want := range []string{"level=WARN", "msg=slow", "component=transport", "peer=n2", "error=late", `servers="2 of 3"`, "odd"} {
 		if !strings.Contains(buf.String(), want) {
 			t.Errorf("raft's warning lacks %q in slog's output: %s", want, buf.String())
 		}
 	}
 	if strings.Contains(buf.String(), "not wanted") {
-		t.Errorf("raft's debug message was logged at level info: %s", buf.String())
+		t.Errorf("a debug message, or a connection that the node has closed, was logged at level info: %s", buf.String())
 	}
 }
 
