@@ -82,11 +82,19 @@ func runSpareConnDialer(t *testing.T, term func(int) uint64, dial func(string, i
 
 func TestOnlyVotersKeepSpareConnsAndOnlyToVoters(t *testing.T) {
 	withNearFaultyCluster(t, 4, func(t *testing.T, fc *faultyCluster) {
-		time.Sleep(5 * time.Second)
-		for from, n := range fc.nodes {
-			for to, m := range fc.members {
-				if got, want := !n.net.LacksSpareConn(m.Address), from != to && from < 3 && to < 3; got != want {
-					t.Errorf("%s has its spare connections to %s: %t, want %t", n.ID(), m.ID, got, want)
+		var hadAll [4][4]bool // the leader uses some up
+		for range 15 {
+			time.Sleep(spareDialEvery)
+			for from, n := range fc.nodes {
+				for to, m := range fc.members {
+					hadAll[from][to] = hadAll[from][to] || !n.net.LacksSpareConn(m.Address)
+				}
+			}
+		}
+		for from, row := range hadAll {
+			for to, got := range row {
+				if want := from != to && from < 3 && to < 3; got != want {
+					t.Errorf("n%d has had all its spare connections to n%d: %t, want %t", from+1, to+1, got, want)
 				}
 			}
 		}
