@@ -16,8 +16,10 @@ import (
 const (
 	outcomeLateAfter = 2 * time.Second
 	// lateOutcomesWarnAfter is longer than an election, or a surge that the cluster works off.
-	lateOutcomesWarnAfter = 10 * time.Second
-	lateOutcomesEndAfter  = 5 * time.Second // without a late one
+	lateOutcomesWarnAfter   = 10 * time.Second
+	longestGapBeforeWarning = 5 * time.Second // between two late outcomes of one period
+	// longestGapDuringWarning bridges the pauses in which a gateway sheds its load, so the warning does not flicker.
+	longestGapDuringWarning = 20 * time.Second
 )
 
 // lateOutcomeTracker knows the latest period in which outcomes and renewals have failed or waited for long.
@@ -47,24 +49,32 @@ func isUndecided(err error) bool {
 func (t *lateOutcomeTracker) recordLateCall(began time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if began.Sub(t.until) > lateOutcomesEndAfter || began.Before(t.from) {
+	longestGap := longestGapBeforeWarning
+	if t.until.Sub(t.from) >= lateOutcomesWarnAfter {
+		longestGap = longestGapDuringWarning
+	}
+	if began.Sub(t.until) > longestGap || began.Before(t.from) {
 		t.from = began
 	}
 	t.until = time.Now()
 }
 
-// warnings returns one warning while such a period lasts, once it is long enough.
-func (t *lateOutcomeTracker) warnings() []idem.Warning {
+// warnings returns one warning while such a period lasts, once it is long enough. Without a leader all calls
+// fail, for a cause that the status names already, so that ends the period.
+func (t *lateOutcomeTracker) warnings(hasLeader bool) []idem.Warning {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.until.Sub(t.from) < lateOutcomesWarnAfter || time.Since(t.until) > lateOutcomesEndAfter {
+	if !hasLeader {
+		t.from, t.until = time.Time{}, time.Time{}
+	}
+	if t.until.Sub(t.from) < lateOutcomesWarnAfter || time.Since(t.until) > longestGapDuringWarning {
 		return nil
 	}
 	return []idem.Warning{{
 		Kind: "outcomes_late", Summary: "outcomes wait or fail",
-		Detail: fmt.Sprintf("for %v or more, commits and other outcomes have failed or taken over %v. "+
+		Detail: fmt.Sprintf("for %v or more, commits and other outcomes that callers sent to this node have failed or taken over %v. "+
 			"A key becomes uncertain if its lease ends before its outcome is stored", lateOutcomesWarnAfter, outcomeLateAfter),
-		Remedy: "check whether a link between the nodes or a disk is saturated, and until then send fewer keys or smaller responses: " +
+		Remedy: "look for a saturated link or disk at any node. Until that is fixed, send fewer keys or smaller responses: " +
 			"see docs/run/sizing.md#distance",
 	}}
 }

@@ -48,13 +48,29 @@ func TestOnlyOutcomesThatAreLateForTenSecondsCauseAWarning(t *testing.T) {
 					began := time.Now()
 					time.Sleep(tt.took)
 					tracker.recordCall(began, tt.cmds, &fsm.Decision{Results: tt.results}, tt.err)
-					if got, want := len(tracker.warnings()) > 0, tt.warnsFrom > 0 && k >= tt.warnsFrom; got != want {
+					if got, want := len(tracker.warnings(true)) > 0, tt.warnsFrom > 0 && k >= tt.warnsFrom; got != want {
 						t.Fatalf("after call %d: warns = %t, want %t", k, got, want)
 					}
 				}
 			})
 		})
 	}
+}
+
+func TestTheWarningOfLateOutcomesBridgesShortPauses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var tracker lateOutcomeTracker
+		tracker.recordLateCall(time.Now().Add(-lateOutcomesWarnAfter))
+		for _, pause := range []time.Duration{longestGapDuringWarning, longestGapDuringWarning, longestGapDuringWarning + 1} {
+			time.Sleep(pause)
+			atEnd := len(tracker.warnings(true)) > 0
+			tracker.recordLateCall(time.Now())
+			if after, want := len(tracker.warnings(true)) > 0, pause <= longestGapDuringWarning; atEnd != want || after != want {
+				t.Errorf("a pause of %v: warns at its end = %t, and after the next late call = %t; want %t", pause, atEnd, after, want)
+			}
+		}
+	})
 }
 
 func (fc *faultyCluster) warningsOfKind(at int, kind string) []idem.Warning {
@@ -86,7 +102,7 @@ func TestTheStatusWarnsWhileTheLinksCannotCarryTheResponses(t *testing.T) {
 
 		fc.net.slow.Clear()
 		operations.Wait()
-		time.Sleep(lateOutcomesEndAfter + time.Second)
+		time.Sleep(longestGapDuringWarning + time.Second)
 		if got := fc.warningsOfKind(follower, "outcomes_late"); len(got) > 0 {
 			t.Errorf("after the load has ended, the warnings are %v, want none", got)
 		}

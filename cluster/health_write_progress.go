@@ -125,11 +125,7 @@ func (n *Node) watchWriteProgress(ctx context.Context) {
 			index, quietSince, rejections = now, time.Now(), 0
 		}
 		n.writeProgress.markOpenProposalsPending()
-		if n.writeProgress.describeStall() == "" {
-			n.SetWarnings("outcomes", n.lateOutcomes.warnings()...)
-		} else {
-			n.SetWarnings("outcomes") // the status names the stall, and a better remedy
-		}
+		n.SetWarnings("outcomes", n.lateOutcomes.warnings(n.Leader() != "")...)
 		for range len(failures) {
 			f := <-failures
 			judge.RecordProbeFailure(f.to, classifyLeaderProbeFailure(f.cause), f.cause)
