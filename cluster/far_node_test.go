@@ -232,7 +232,7 @@ func TestTheStatusWarnsOfALearnerOnlyWhileItLags(t *testing.T) {
 		c.faults[c.far].applyDelay.Store(int64(20 * time.Millisecond))
 		time.Sleep(time.Second)
 		status := c.nodes[c.near].Status(t.Context())
-		const want = "a learner lags on n4"
+		const want = "replication lags on n4"
 		if h := status.Assess(); !strings.Contains(h.Summary, want) || h.State.Failing() || status.Quorum.CanLose != 1 {
 			t.Errorf("beside a learner that lags: %+v, and %d may be lost; want %q, and 1", h, status.Quorum.CanLose, want)
 		}

@@ -79,8 +79,8 @@ func newLowDiskSpaceWarning(p *peerpb.Pong) idem.Warning {
 
 func newLaggingLearnerWarning(learner *idem.NodeStatus) idem.Warning {
 	return idem.Warning{
-		Node: learner.ID, Kind: "learner_lags", Summary: "a learner lags",
-		Detail: fmt.Sprintf("the learner is %d log entries and more than %v behind. No write waits for it, "+
+		Node: learner.ID, Kind: "learner_lags", Summary: "replication lags",
+		Detail: fmt.Sprintf("this learner is %d log entries and more than %v behind. No write waits for it, "+
 			"but after a recovery from its disk the keys in those entries could run again", learner.Lag, catchUpWithin),
 		Remedy: "wait if the learner has just started. If it stays behind, check its disk and its link to the leader: " +
 			"see docs/run/sizing.md#distance",

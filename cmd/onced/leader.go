@@ -95,8 +95,8 @@ func (a *app) leaderMoveCommand() *cobra.Command {
 
 			status, err := a.showLeader(cmd, knowsLeader)
 			if err == nil && leaderWillHandOver(status) {
-				fmt.Fprintf(a.stderr, "%s has the setting avoid-leading, so leadership will return to another voter after a minute or more, "+
-					"unless %[1]s restarts without the setting.\n", *status.Leader)
+				fmt.Fprintf(a.stderr, "%s has the setting avoid-leading, so leadership will return to a voter without it, "+
+					"unless %[1]s restarts without the setting. That takes a minute, or up to ten if each such voter has just led.\n", *status.Leader)
 			}
 			return err
 		},
