@@ -70,6 +70,7 @@ func withFarFollowerBehind(t *testing.T, test func(t *testing.T, l *replicationL
 	withScriptedFollower(t, func(t *testing.T, l *replicationLink) {
 		l.leader.appendLatency.Store(int64(regionsApart))
 		r, disk := l.electLeader()
+		l.leader.term.Store(2)
 		test(t, l, r, disk, l.fallBehind(r, 100, nil))
 	})
 }
@@ -131,9 +132,25 @@ func TestALargeCallEndsBeforeAnEntryThatCannotBeRead(t *testing.T) {
 	})
 }
 
+func TestNoEntryIsReadForACallThatIsFull(t *testing.T) {
+	t.Parallel()
+	withScriptedFollower(t, func(t *testing.T, l *replicationLink) {
+		l.leader.appendLatency.Store(int64(regionsApart))
+		r, disk := l.electLeader()
+		third := l.fallBehind(r, 100, make([]byte, maxAppendBytes/raftAppendEntries))
+		l.leader.net.raftLog.LogStore = hookedLogStore{disk, func(index uint64) error {
+			t.Errorf("entry %d is read for a call whose bytes are used up", index)
+			return nil
+		}}
+		acceptRaftRPC(third)
+		if got := l.acceptAllAppends(); !slices.Equal(got, []int{64, 36}) {
+			t.Errorf("the calls have %v entries, want 64 and 36", got)
+		}
+	})
+}
+
 func TestALeaderThatIsDeposedWhileItReadsALargeCallSendsNothing(t *testing.T) {
 	withFarFollowerBehind(t, func(t *testing.T, l *replicationLink, _ *raft.Raft, disk *holdableLogStore, third raft.RPC) {
-		l.leader.term.Store(2)
 		l.leader.net.raftLog.LogStore = hookedLogStore{disk, func(index uint64) error {
 			if index < 103 {
 				return nil

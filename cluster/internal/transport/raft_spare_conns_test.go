@@ -36,6 +36,9 @@ func TestRaftTakesSpareConnsInsteadOfDialling(t *testing.T) {
 		time.Sleep(time.Hour)
 		l.unreachable.Store(true)
 		l.leader.deposed.Store(true)
+		if err := l.leader.net.OpenSpareConn(t.Context(), l.follower.addr()); err == nil {
+			t.Error("a spare connection was opened while dials fail, want an error")
+		}
 
 		var results []func() appendResult
 		for range spareConnsWanted + 1 {
