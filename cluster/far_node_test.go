@@ -69,8 +69,8 @@ type farNodeCluster struct {
 }
 
 func withFarNode(t *testing.T, layout farNodeLayout, f func(t *testing.T, c *farNodeCluster)) {
-	if testing.Short() {
-		t.Skip("slow")
+	if testing.Short() || nodetest.RaceShortOrLong(true, false, false) {
+		t.Skip("slow; TestSimulation shows the race detector a far node")
 	}
 	size := 3
 	if layout.learner {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 // withAvoidingLeader runs f when n1 has just begun to lead. Only the nodes in willing lack avoid-leading.
@@ -78,6 +79,9 @@ func TestALeaderThatAvoidsLeadingWaitsForAVoterThatKeepsUp(t *testing.T) {
 }
 
 func TestLeadershipGoesSixTimesAnHourToAVoterThatFailsWheneverItLeads(t *testing.T) {
+	if nodetest.RaceShortOrLong(true, false, false) {
+		t.Skip("slow; the other tests of this file have the same goroutines")
+	}
 	withAvoidingLeader(t, []string{"n3"}, func(t *testing.T, fc *faultyCluster) {
 		terms := 0
 		for end := time.Now().Add(time.Hour); fc.timeUntilLeading(2, time.Until(end)) > 0 && time.Now().Before(end); terms++ {
