@@ -145,8 +145,8 @@ func (h *stateHashChecker) watch(ctx context.Context, c *Nodes, every time.Durat
 }
 
 // awaitSameIndex waits until all nodes were seen at the same index.
-func (h *stateHashChecker) awaitSameIndex(ctx context.Context, c *Nodes) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+func (h *stateHashChecker) awaitSameIndex(ctx context.Context, c *Nodes, within time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	err := poll(ctx, func() (bool, error) {
 		h.collect(ctx, c)
@@ -159,7 +159,7 @@ func (h *stateHashChecker) awaitSameIndex(ctx context.Context, c *Nodes) error {
 		return len(h.byIndex[newest]) == len(c.All), nil
 	})
 	if err != nil {
-		return errors.New("the nodes did not come to one index within 30 s")
+		return fmt.Errorf("the nodes did not come to one index within %.0f s", within.Seconds())
 	}
 	return nil
 }

@@ -127,7 +127,7 @@ func (d *disasterRecovery) restoreAndVerify(ctx context.Context) error {
 	}
 	d.afterRestore = checkOutcomesAfterRestore(d.history.Ops(), history.Ops(), fills, d.restored.Index)
 	d.report.Archive.Retried = len(orders)
-	return newStateHashChecker().awaitSameIndex(ctx, d.env.nodes)
+	return newStateHashChecker().awaitSameIndex(ctx, d.env.nodes, recoveryTimeout)
 }
 
 // restoreCluster restores the first node, and lets the others join.

@@ -41,6 +41,15 @@ func (r *runner) placeThirdNodeFarAway(all []*Node) error {
 	return nil
 }
 
+// timeToCountReplaysFromAfar returns for how long the log still grows after a far node has replayed so many keys.
+// The node adds their counts to the log, for 200 keys in each round trip.
+func (c Config) timeToCountReplaysFromAfar(keys int) time.Duration {
+	if !anyFaultNeeds(c.Faults, needsFarNode) {
+		return 0
+	}
+	return time.Duration(keys/200) * farRoundTrip
+}
+
 // placeOrdersAtSteadyRate places orders through one node until ctx ends. The other clients soon all wait for the far node.
 func (lg *loadGenerator) placeOrdersAtSteadyRate(ctx context.Context, n *Node, firstClient int) {
 	due := time.NewTicker(time.Second / steadyOrdersPerSecond)

@@ -427,7 +427,7 @@ func (r *runner) restartAndAudit(ctx context.Context) {
 	rng := rand.New(rand.NewPCG(r.Seed, 1<<40))
 	r.Progress("load is over after %d calls: all nodes are stopped and started, and every acknowledged outcome asked of each",
 		len(r.history.Ops()))
-	if trouble(r.hashes.awaitSameIndex(ctx, r.env.nodes)) {
+	if trouble(r.hashes.awaitSameIndex(ctx, r.env.nodes, recoveryTimeout)) {
 		return
 	}
 
@@ -444,7 +444,7 @@ func (r *runner) restartAndAudit(ctx context.Context) {
 	n, err := replayOutcomesAtAllNodes(ctx, r.caller, r.env.nodes.All, rng, 0)
 	trouble(err)
 	r.report.Audited, r.report.AuditSeconds = n, time.Since(began).Seconds()
-	trouble(r.hashes.awaitSameIndex(ctx, r.env.nodes))
+	trouble(r.hashes.awaitSameIndex(ctx, r.env.nodes, recoveryTimeout+r.timeToCountReplaysFromAfar(n)))
 	trouble(r.auditSurge(ctx))
 	if n == 0 && r.Workload != "" {
 		r.report.addFailure("no outcome was acknowledged in the whole run")
