@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Follows the README in a copy of this commit without Git: the development cluster,
-# the shop and its gateway, the calls with curl, and the test command.
+# the shop and its gateway, the Python program, the calls with curl, and the test command.
 # It sets no variable, so it needs the README's ports.
 # Usage: scripts/fresh-clone.sh
 set -euo pipefail
@@ -40,11 +40,14 @@ start_server 1 cluster grep -s ONCED_ENDPOINTS "$work/cluster.log"
 start_server 3 shop grep -s 'listening on' "$work/shop.log"
 start_server 4 gateway curl -sf http://127.0.0.1:4781/readyz
 
-in_background bash -ec "$(block 5 && block 6)" >"$work/example"
+python3 -m venv "$work/venv"
+"$work/venv/bin/pip" install --quiet ./clients/python
+scripts/example.sh README.md python >"$work/charge.py"
+
+in_background bash -ec "$(block 5); '$work/venv/bin/python' '$work/charge.py'; $(block 6 && block 7)" >"$work/example"
 wait $!
-cat "$work/example"
-if [ "$(grep -c -x -e '{"order":1}' -e '"outcome":"replayed"' "$work/example")" -ne 3 ]; then
-	echo "fresh-clone: a retry got no replay" >&2
+if ! diff <(awk '/^```/ { inside = ($0 == "```text"); next } inside' README.md) "$work/example"; then
+	echo "fresh-clone: the examples do not print what the README shows" >&2
 	exit 1
 fi
 

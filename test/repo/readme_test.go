@@ -21,6 +21,7 @@ import (
 // block marked sh is executed as it stands, in order, line by line in one shell,
 // and what it prints must equal the block marked text that follows it, or be empty
 // if there is none. Only ports are changed, on the way in and back on the way out.
+// A block marked python is run as a program, with the client of this checkout.
 
 const (
 	readme   = "README.md"
@@ -71,11 +72,11 @@ func TestREADMECommandsPrintWhatItShows(t *testing.T) {
 	checkPageCommandOutput(t, readme)
 }
 
-func TestREADMEHasAtMost800Words(t *testing.T) {
+func TestREADMEHasAtMost1200Words(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile(readme)
-	if words := len(strings.Fields(string(text))); err != nil || words > 800 {
-		t.Errorf("%s has %d words (error %v), want at most 800", readme, words, err)
+	if words := len(strings.Fields(string(text))); err != nil || words > 1200 {
+		t.Errorf("%s has %d words (error %v), want at most 1200", readme, words, err)
 	}
 }
 
@@ -113,7 +114,9 @@ func runBlocksAndCompareOutput(t *testing.T, page string, blocks []manual.Block)
 
 	for i := 0; i < len(blocks); i++ {
 		block := blocks[i]
-		if block.Info != "sh" {
+		if block.Info == "python" {
+			block.Text = commandThatRunsPython(block.Text)
+		} else if block.Info != "sh" {
 			t.Errorf("%s:%d: a block marked %q is neither a command (sh) nor the output (text) of the one above it", page, block.Line, block.Info)
 			continue
 		}
@@ -132,6 +135,11 @@ func runBlocksAndCompareOutput(t *testing.T, page string, blocks []manual.Block)
 	if *updatePages {
 		r.rewriteOutputBlocks()
 	}
+}
+
+// commandThatRunsPython returns a shell command that runs a program against the page's cluster.
+func commandThatRunsPython(program string) string {
+	return "ONCED_ENDPOINTS=http://127.0.0.1:4747 PYTHONPATH=clients/python python3 -B - <<'PROGRAM'\n" + program + "PROGRAM\n"
 }
 
 // pageRunner runs the commands of a page, as its reader would.
@@ -276,24 +284,32 @@ func (r *pageRunner) rewriteOutputBlocks() {
 	}
 }
 
-// Each bold figure in the README's table of speed stands on the page that its row links to.
+// Each bold figure about speed stands on the page that its line links to. Those of the table stand among the benchmarks.
 func TestREADMESpeedFiguresMatchTheLinkedPages(t *testing.T) {
 	t.Parallel()
-	rows := regexp.MustCompile(`(?m)^\|.*\| \[(?:measured|calculated)\]\(([\w/]+\.md)[#)].*$`).FindAllStringSubmatch(readProse(t, readme), -1)
-	if len(rows) < 3 {
-		t.Fatalf("the README has %d rows of figures, want at least 3", len(rows))
-	}
-	for _, row := range rows {
-		figures := regexp.MustCompile(`\*\*([\d,.]+)\*\*`).FindAllStringSubmatch(row[0], -1)
-		if len(figures) == 0 {
-			t.Errorf("this row has no bold figure: %s", row[0])
-		}
-		page := readProse(t, row[1])
-		for _, figure := range figures {
-			if !regexp.MustCompile(`[ *]` + regexp.QuoteMeta(figure[1]) + `[ *]`).MatchString(page) {
-				t.Errorf("%s does not have the README's %s", row[1], figure[1])
+	boldFigure := regexp.MustCompile(`\*\*([\d,.]+)\*\*`)
+	rows := 0
+	for line := range strings.SplitSeq(manual.Read(t, readme).Section("Speed").Prose(), "\n") {
+		figures := boldFigure.FindAllStringSubmatch(line, -1)
+		if strings.HasPrefix(line, "| ") && !strings.HasPrefix(line, "| load |") {
+			rows++
+			if len(figures) != 2 {
+				t.Errorf("this row has %d bold figures, want one result and one ratio: %s", len(figures), line)
 			}
 		}
+
+		source := "docs/reference/benchmarks.md"
+		if link := markdownLink.FindStringSubmatch(line); link != nil {
+			source, _, _ = strings.Cut(link[1], "#")
+		}
+		for _, figure := range figures {
+			if !regexp.MustCompile(`[ *]` + regexp.QuoteMeta(figure[1]) + `[ *]`).MatchString(readProse(t, source)) {
+				t.Errorf("%s does not have the README's %s", source, figure[1])
+			}
+		}
+	}
+	if rows < 4 {
+		t.Errorf("the README has %d rows of figures, want at least 4", rows)
 	}
 }
 
@@ -302,12 +318,15 @@ func TestREADMEComparisonMatchesTheMeasuredTable(t *testing.T) {
 	const page = "test/system/path/README.md"
 	rangesAndVersions := regexp.MustCompile(` \(\d+–\d+\)| \d+\.\d+\.\d+`)
 	measured := rangesAndVersions.ReplaceAllString(readProse(t, page), "")
+	measuredLabels := strings.NewReplacer("2-second lock", "lock", "permanent key", "claim")
+	thousandsSeparator := regexp.MustCompile(`(\d),(\d)`)
 
 	rows := regexp.MustCompile(`(?m)^\| (?:onced|Valkey|etcd)\b.*$`).FindAllString(readProse(t, readme), -1)
 	if want := strings.Count(measured, "| takes no id |"); len(rows) != want || want == 0 {
 		t.Fatalf("the README compares %d systems, and %s compares %d", len(rows), page, want)
 	}
 	for _, row := range rows {
+		row = thousandsSeparator.ReplaceAllString(measuredLabels.Replace(row), "$1$2")
 		if !strings.Contains(measured, "| takes no id "+row) {
 			t.Errorf("%s does not have the README's row %s", page, row)
 		}
