@@ -333,7 +333,7 @@ groups:
           summary: "onced {{ $labels.job }}: the clock of {{ $labels.peer }} is {{ $value | humanizeDuration }} off"
           description: >-
             No key is at risk: one wrong clock moves nothing. If a majority is wrong, outcomes are kept too long or not long
-            enough. Mend NTP there.
+            enough. Fix NTP there.
           runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedclockoff
 
       - alert: OncedNotWatched
