@@ -4,15 +4,16 @@ import { local, may, read, record, space } from './api.js';
 import { age, at, clock, count, h, now, plural, put } from './dom.js';
 import { command, dot, facts, reread } from './parts.js';
 import { recorded } from './response.js';
+import { retry } from './retry.js';
 import { unbindForm } from './unbind.js';
 import { settleOne } from './verdict.js';
-import { chapter, quoted, tag, to, told } from './words.js';
+import { chapter, quoted, tag, to } from './words.js';
 
 // coming is what will happen to the key at a later time.
 function coming(r) {
   const later = [];
   if (r.status === 'pending') later.push([r.leaseExpiresAt, 'The lease ends. Without an outcome the key is uncertain then']);
-  if (['committed', 'failed'].includes(r.status)) later.push([r.expiresAt, 'The outcome is replayed until then']);
+  if (['committed', 'failed'].includes(r.status)) later.push([r.expiresAt, 'The ttl ends. After that, no response is replayed']);
   if (r.keptForever) later.push(['', r.retainedUntil ? 'The key will be kept for ever, unless the namespace’s policy changes' : 'The key is kept for ever, and never runs again']);
   else if (r.retainedUntil) later.push([r.retainedUntil, 'The record is removed']);
   if (r.redrivable) later.push([r.redriveUntil, 'The window for retries ends. Without an outcome it needs an operator then']);
@@ -41,9 +42,9 @@ const story = (r, events) => h('section.card', h('h2', 'History'),
 
 // response is hidden until asked for: somebody may be looking over the user's shoulder.
 function response(r, http) {
-  if (r.responseUnreadable) return h('p.dim', `There is a response, but ${r.responseUnreadable}.`);
-  if (r.responseOmitted) return h('p.dim', 'There was a response. It was too large to store, or it was redacted.');
-  if (r.response === undefined) return h('p.dim', 'No response was recorded with it.');
+  if (r.responseUnreadable) return h('p.dim', `A response is stored, but ${r.responseUnreadable}.`);
+  if (r.responseOmitted) return h('p.dim', 'No response is stored: it was too large, could not be encoded, or was redacted.');
+  if (r.response === undefined) return h('p.dim', 'No response was recorded, and none can be added.');
   const place = h('div');
   const shown = () => [
     h('pre', { tabindex: 0, 'aria-label': 'Response' }, http?.text ?? JSON.stringify(r.response, null, 2)),
@@ -62,14 +63,9 @@ function response(r, http) {
   return [h('div.foot', button, h('span.dim', 'It may contain personal data.')), place];
 }
 
-// answer shows the status that the retry's caller sees: a guard replays the one that it recorded.
-function answer(r, policy, http) {
-  const [words, ofNode] = told(r, policy);
-  const status = (ofNode === 200 && http?.status) || ofNode;
-  const settled = ['committed', 'failed'].includes(r.status);
-  return h('section.card', h('h2', 'Response to a retry now', h('small', `HTTP ${status}`)), h('p', words),
-    settled && [h('p.dim', 'With another request under this key it is a conflict, and nothing of the first is shown.'), response(r, http)]);
-}
+const answer = (r, { policy, heldSince }, http) => h('section.card', h('h2', 'What a retry gets now'), retry(r, policy),
+  heldSince && h('p.dim', 'While the namespace is held, a retry that would run may get HTTP 409 idempotency_held instead.'),
+  ['committed', 'failed'].includes(r.status) && [h('p.dim', 'A different request with this key is refused as a conflict.'), response(r, http)]);
 
 // The service chose the probe's address: only a web address becomes a link.
 const probe = (address) => (/^https?:/.test(address)
@@ -105,13 +101,13 @@ function watched(r) {
 }
 
 export default async function key([namespace, name]) {
-  const [r, { events }, { policy }] = await Promise.all([
+  const [r, { events }, ns] = await Promise.all([
     read(record(namespace, name)),
     read(`${record(namespace, name)}/events`),
     local(space(namespace)),
   ]);
   const http = await recorded(r.response);
-  const form = r.status === 'uncertain' ? settleOne(r) : unbindForm(r);
+  const form = r.status === 'uncertain' ? settleOne(r, ns.policy) : unbindForm(r);
   const [says, look] = watched(r);
   return {
     title: name,
@@ -120,7 +116,7 @@ export default async function key([namespace, name]) {
     note: [h('a', { href: to('keys', [namespace]) }, namespace), r.operation && ` · ${r.operation}`],
     body: [says, h('div.sides',
       h('div.stack', outlook(r), story(r, events), form || about(r)),
-      h('div.stack', answer(r, policy, http), form && about(r), further(namespace, name)))],
+      h('div.stack', answer(r, ns, http), form && about(r), further(namespace, name)))],
     changed() {
       form?.changed?.();
       look();

@@ -2,6 +2,7 @@
 
 import { post, Refusal, space } from './api.js';
 import { $, count, h, plural, put } from './dom.js';
+import { retryAfter } from './retry.js';
 import { verdictForm } from './verdict.js';
 import { again } from './watch.js';
 import { keyLink } from './words.js';
@@ -32,8 +33,9 @@ async function settle(records, body, place) {
   return refused;
 }
 
-const report = (records, refused) => [
+const report = (records, refused, verdict) => [
   h('h2', { id: 'together', tabindex: -1 }, `${plural(records.length - refused.length, 'key')} settled`),
+  refused.length < records.length && h('div.box', h('p', h('b', 'For each of these keys')), retryAfter(verdict)),
   refused.length > 0 && h('div.box.warn', h('p', `${plural(refused.length, 'key was', 'keys were')} refused, and nothing was changed there:`)),
   h('ul.plain', refused.slice(0, 20).map(([r, why]) => h('li', keyLink(r.namespace, r.key), h('span.dim', ` ${why?.detail ?? why?.code ?? ''}`)))),
 ];
@@ -42,11 +44,12 @@ const report = (records, refused) => [
 export function settleTogether(records, done) {
   const close = h('button.quiet', { type: 'button', onclick: () => dialog.close() }, 'Close');
   const form = verdictForm(records, async (body, place) => {
+    const verdict = body(records[0]);
     const refused = await settle(records, body, place);
     await again();
     done();
     if (!dialog.isConnected) return; // closed meanwhile: the page shows the rest
-    put(dialog, report(records, refused), h('div.foot', close));
+    put(dialog, report(records, refused, verdict), h('div.foot', close));
     $('together').focus();
   });
   const others = records.length - 5;

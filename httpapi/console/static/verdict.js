@@ -3,13 +3,14 @@
 import { exact, may, me, post, space } from './api.js';
 import { age, at, h, now, plural, put } from './dom.js';
 import { command, problem, reread } from './parts.js';
+import { retryAfter } from './retry.js';
 import { again, writable } from './watch.js';
 import { quoted } from './words.js';
 
 const choices = [
-  ['committed', 'It ran', 'You have seen its effect. Callers get the outcome that you enter.'],
-  ['failed', 'It did not run, and must not', 'Callers are told that it failed. Nobody runs it, not even with another card: do not choose this for a decline.'],
-  ['not_applied', 'It did not run and will not: free the key', 'The next caller runs it.'],
+  ['committed', 'It ran', 'You have seen the effect of the work. Retries do not run it again.'],
+  ['failed', 'It did not run, and must not', 'The key is recorded as failed, which cannot be undone. Do not choose this for a declined card: no other card could pay with this key.'],
+  ['not_applied', 'It did not run and will not: free the key', 'The next retry runs the work.'],
 ];
 
 const inShort = { committed: 'it ran', failed: 'it must not run', not_applied: 'it may run again' };
@@ -24,26 +25,37 @@ export function field(name, label, help, input) {
 
 export const input = (name, attributes) => h('input', { id: name, name, autocomplete: 'off', required: true, ...attributes });
 
+// danger says what must be true before a key is freed. What to check depends on how the key became uncertain.
+function danger(records) {
+  const one = records.length === 1;
+  const about = (is, ...says) => {
+    const n = records.filter(is).length;
+    return n > 0 && h('p', !one && h('b', `${plural(n, 'key')}: `), says);
+  };
+  return h('div.box.bad',
+    h('p', h('b', 'If this verdict is wrong, the work runs twice.'), ' Choose it only if the request has had no effect, and can no longer take effect anywhere:',
+      ' nothing is still working on it, and it is not waiting in a queue or a proxy. “I do not see it yet” is not enough.'),
+    about((r) => r.doubtedAt, 'The holder (the process that reserved the key) reported that it does not know the result.',
+      ' The holder may be healthy, and stopping it does not stop a request that it has sent. Check the service that it called.'),
+    about((r) => !r.doubtedAt, 'The lease ended without a report from the holder (the process that reserved the key).',
+      ' The holder may only be slow or disconnected, and still do the work. Check the holder, and the service that it calls.'),
+    about(held, `The lease ${one ? `lasts until ${at(records[0].leaseExpiresAt)}` : 'has not ended'}, so the request may still be running.`));
+}
+
 // The other fields of each verdict.
 const details = {
-  committed(records) {
-    const bare = h('p.box.warn.bare', h('b', 'A response cannot be added later.'), ' A retry never runs, but without one a gateway or middleware',
-      ' responds 409 idempotency_duplicate, and a client library reports NotReplayable (in Go, ErrReplay). A webhook is acknowledged, and onced exec exits with 0.');
-    const oninput = ({ target }) => { bare.hidden = Boolean(target.value.trim()); };
-    return [field('response', 'Response to replay', `JSON${records.length > 1 ? ', the same for all' : ''}. Leave it empty if there is no response.`,
-      h('textarea', { id: 'response', name: 'response', rows: 2, spellcheck: 'false', placeholder: '{"chargeId":"ch_81"}', oninput })), bare];
-  },
+  committed: (records) => field('response', 'Response to replay',
+    [`JSON${records.length > 1 ? ', the same for all keys' : ''}. `, h('b', 'You cannot add or change it later.'),
+      ' A response over the namespace’s maxResponseBytes is not stored.'],
+    h('textarea', { id: 'response', name: 'response', rows: 2, spellcheck: 'false', placeholder: '{"chargeId":"ch_81"}' })),
 
   failed: () => field('errorCode', 'Error code', 'A machine-readable code.', input('errorCode', { value: 'never_arrived', maxlength: 128 })),
 
   not_applied(records) {
     const one = records.length === 1;
     const sure = one ? records[0].key : String(records.length);
-    const runs = one ? `Its lease runs until ${at(records[0].leaseExpiresAt)}` : 'Some leases still run';
     return [
-      h('div.box.bad', h('p', h('b', 'This is the only way in which an operator can cause a double run.')),
-        h('p', 'The holder must be dead or cut off, and nothing that it sent may still be under way. “I do not see it yet” is not enough.',
-          records.some(held) && ` ${runs}: it may be at work now.`)),
+      danger(records),
       field('sure', one ? 'Type the key to confirm' : `Type the number of keys to confirm: ${sure}`, '',
         input('sure', { 'data-is': sure, spellcheck: 'false', inputmode: one ? 'text' : 'numeric' })),
       one && h('div.field', h('label.choice', input('unbound', { type: 'checkbox', required: false }), h('b', 'Also allow another request'),
@@ -77,6 +89,18 @@ function judgement({ verdict, reason, actor, response, errorCode, unbound }) {
   });
 }
 
+// preview says what retries will get after the verdict in the form, and warns if it has no response.
+function preview({ verdict, response }, policy) {
+  if (!verdict.value || verdict.value === 'not_applied') return '';
+  const said = { verdict: verdict.value };
+  try {
+    if (response?.value.trim()) said.response = exact(response.value);
+  } catch {
+    said.response = response.value; // not JSON yet
+  }
+  return h(response && said.response == null ? 'div.box.warn.bare' : 'div.box', h('p', h('b', 'After this verdict')), retryAfter(said, policy));
+}
+
 function inShell(r, { verdict, reason, actor, response, errorCode, allAttempts, unbound }) {
   const words = ['onced', 'resolve', r.key, '-n', r.namespace, '--token', r.token, '--expected-version', r.version, '--verdict', verdict.value];
   if (response?.value.trim()) words.push('--response', response.value.trim());
@@ -104,13 +128,14 @@ const changedMeanwhile = ['idempotency_stale_token', 'idempotency_already_settle
 
 // verdictForm is for one or many records. It calls send with a function that makes the body
 // for a record, and with a place to show progress.
-export function verdictForm(records, send) {
+export function verdictForm(records, send, policy) {
   if (!may('operator')) {
     return h('section.card', h('h2', 'What happened?'),
       h('p', `Your API token is read-only here (${me.name}, ${me.role}). Resolving a key needs the role operator.`));
   }
   const one = records.length === 1 && records[0];
   const more = h('div');
+  const after = h('div');
   const shell = h('details', { hidden: true }, h('summary', 'Equivalent command'), command(''));
   const fault = h('div');
   const foot = h('div.foot');
@@ -119,6 +144,7 @@ export function verdictForm(records, send) {
 
   const typed = () => {
     for (const el of form.elements) el.setCustomValidity?.('');
+    put(after, preview(form.elements, policy));
     shell.hidden = !one || !form.elements.verdict.value;
     if (!shell.hidden) shell.querySelector('code').textContent = inShell(one, form.elements);
   };
@@ -149,7 +175,7 @@ export function verdictForm(records, send) {
   const form = h('form.judge', { onsubmit: submit, onchange: choose, oninput: typed, novalidate: true },
     h('fieldset', h('legend.sr', 'What happened?'), choices.map(([value, says, means]) => h(`label.choice${value === 'not_applied' ? '.risk' : ''}`,
       h('input', { type: 'radio', name: 'verdict', value, required: true }), h('b', says), h('small', means)))),
-    more,
+    more, after,
     field('reason', 'How do you know?', 'For the audit trail: where you looked, and what you saw.',
       input('reason', { maxlength: 1024, placeholder: 'in the bank’s statement of 3 March' })),
     field('actor', 'Your name', '', input('actor', { maxlength: 128, value: sessionStorage.getItem('onced.actor') ?? '', autocomplete: 'name' })),
@@ -171,11 +197,11 @@ export function verdictForm(records, send) {
 }
 
 // settleOne is the form on a key's page.
-export function settleOne(record) {
+export function settleOne(record, policy) {
   const card = verdictForm([record], async (body) => {
     await post(`${space(record.namespace)}/resolve`, body(record));
     await again();
     reread(card);
-  });
+  }, policy);
   return card;
 }

@@ -88,29 +88,5 @@ export function chapter(event) {
   return [tone, event.kind === 'replayed' ? `Replayed ${plural(event.count ?? 1, 'time')}` : words];
 }
 
-// told is what a caller gets who repeats the request now: the words and the HTTP status.
-const answers = {
-  pending: ['Another attempt is in flight. Retry later, or wait.', 409],
-  uncertain: ['It may or may not have run. Do not run it.', 409],
-  committed: ['It ran. Every caller gets the recorded outcome.', 200],
-  failed: ['It failed permanently. Every caller gets the recorded failure.', 200],
-  expired: ['It is over, and its response is no longer replayed. Do not run it.', 410],
-  released: ['You may run it: the previous claim was released.', 201],
-  unbound: ['You may run it, with any request: the previous claim was released.', 201],
-  cancelled: ['It was cancelled and never starts.', 409],
-  takeover: ['You may run it. The attempt before may have run, too: this namespace lets the next caller take over.', 201],
-  redrive: ['If it asks with redriveFor and the same credentials: run it again, under the same effect id. Others must not run it.', '201 or 409'],
-  rerun: ['You may run it: its outcome has expired, and this namespace runs such keys again.', 201],
-  reject: ['It is done already. This namespace does not replay outcomes.', 409],
-};
-export function told({ status, takeover, redrivable, keptForever, unbound }, policy) {
-  if (redrivable) return answers.redrive;
-  if (takeover) return answers.takeover;
-  if (unbound) return answers.unbound;
-  if (status === 'expired' && policy.onExpired === 'rerun' && !keptForever) return answers.rerun;
-  if (['committed', 'failed'].includes(status) && policy.onDuplicate === 'reject') return answers.reject;
-  return answers[status] ?? [status, ''];
-}
-
 // quoted quotes text for a shell.
 export const quoted = (text) => (/^[\w.:@%+=,/-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);

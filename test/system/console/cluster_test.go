@@ -137,6 +137,7 @@ func TestConsoleWorksThroughAClusterOutage(t *testing.T) {
 	t.Run("keys are grouped, searched and exported as on the command line", c.testExportMatchesCLI)
 	t.Run("a kept key says so", c.testKeptForeverIsShown)
 	t.Run("a key is unbound, with the verdict or after it", c.testUnbindKey)
+	t.Run("retries get what the form and the page say", c.testRetriesGetWhatThePageSays)
 	t.Run("thousands are settled together", c.testBulkResolve)
 	t.Run("events come as they happen", c.testLiveEvents)
 	t.Run("onced console signs in for the browser", c.testConsoleCommandSignsIn)

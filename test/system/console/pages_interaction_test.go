@@ -292,5 +292,48 @@ func TestVerdictFormWarnsOf409ForACommitWithoutAResponse(t *testing.T) {
 	b := openTab(t, node, "#/key/payments/charge-20391")
 	b.do(click(`.choice`))
 	b.waitForText("form .bare", "409 idempotency_duplicate")
-	b.do(typeInto("#response", "1"), chromedp.WaitNotVisible(chromedp.CSS("form .bare")))
+	b.do(typeInto("#response", "1"))
+	b.waitUntil(`!document.querySelector('form .bare')`)
+}
+
+func TestBulkConfirmationSaysWhatRetriesGet(t *testing.T) {
+	t.Parallel()
+	_, node := startFakeNode(t, "healthy")
+	b := openTab(t, node, "#/uncertain?namespace=payments")
+	b.do(click(".groups tbody input"), click(".tray button"), click(".sheet .choice"),
+		typeInto("#reason", "in the statement"), typeInto("#actor", "alice"), click(".sheet .main"))
+	b.waitForText(".sheet h2", "7 keys settled")
+	b.assertRetryGets(".sheet", "Gateway or middleware", http.StatusConflict, idem.CodeDuplicate)
+	b.assertRetryGets(".sheet", "HTTP API", http.StatusOK, "")
+}
+
+// TestWarningBeforeFreeingFitsHowTheKeyBecameUncertain: a gateway that reports a doubt is healthy, and
+// stopping it would not stop the request. A holder whose lease has ended may still do the work.
+func TestWarningBeforeFreeingFitsHowTheKeyBecameUncertain(t *testing.T) {
+	t.Parallel()
+	f, node := startFakeNode(t, "healthy")
+	f.mu.Lock()
+	doubted := f.addRecord("payments", "charge-doubted", "charges.create", "uncertain", time.Minute)
+	doubted.DoubtedAt, doubted.LeaseExpiresAt = doubted.UncertainSince, timestampAgo(-time.Hour)
+	f.mu.Unlock()
+
+	const healthy, slow, running = "may be healthy", "may only be slow", "may still be running"
+	for page, want := range map[string]map[string]bool{
+		"#/key/payments/charge-doubted":  {healthy: true, slow: false, running: true},
+		"#/key/payments/charge-20391":    {healthy: false, slow: true, running: false},
+		"#/uncertain?namespace=payments": {"1 key: The holder": true, "7 keys: The lease ended": true, running: true},
+	} {
+		b := openTab(t, node, page)
+		if strings.HasPrefix(page, "#/uncertain") {
+			b.do(click(".groups tbody input"), click(".tray button"))
+		}
+		b.do(click(".risk"), chromedp.WaitVisible(chromedp.CSS("form .bad")))
+		warning := evalJS[string](b, `document.querySelector('form .bad').innerText`)
+		want["can no longer take effect anywhere"], want["runs twice"], want["dead"] = true, true, false
+		for text, wanted := range want {
+			if strings.Contains(warning, text) != wanted {
+				t.Errorf("%s: the warning has %q: %v, want %v\n%s", page, text, !wanted, wanted, warning)
+			}
+		}
+	}
 }
