@@ -111,6 +111,9 @@ func (c *rollbackChecker) checkStoredEvidence(ctx context.Context) error {
 		return err
 	}
 	self := c.id.get()
+	if self.Initialised && decision.Action == history.Serve && decision.Reason != "" {
+		c.log.Warn(decision.Reason)
+	}
 	c.uptime.set(self.Uptime)
 	c.waiting.Store(self.Initialised && decision.Action == history.Wait)
 	return nil
