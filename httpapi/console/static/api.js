@@ -70,7 +70,7 @@ async function ask(url, { method = 'GET', headers, body, seconds = 8 } = {}) {
     });
     text = await answer.text();
   } catch {
-    throw new Refusal(0, { detail: `${location.host} does not answer.` });
+    throw new Refusal(0, { detail: `${location.host} does not respond.` });
   }
   if (!answer.headers.has('Onced-Node')) throw new Refusal(0, { detail: outsider(answer, text) });
   keepTime(answer.headers.get('Onced-Time'));

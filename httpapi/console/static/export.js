@@ -2,7 +2,7 @@
 // internal/triage explains the ref and the apostrophes.
 
 import { plain } from './api.js';
-import { count, h, now, plural, put } from './dom.js';
+import { h, now, plural, put } from './dom.js';
 import { command, problem } from './parts.js';
 
 const header = 'ref,verdict,response,namespace,key,sentKey,correlationId,operation,doubtReason,'
@@ -66,10 +66,11 @@ function save(text) {
 
 const advice = ({ rows, leased, effects }) => h('section.card', { role: 'status' },
   h('h2', `${plural(rows, 'key')} exported to open.csv`),
-  leased > 0 && h('p.box.warn', `${count(leased)} with a lease that still runs: these rows cannot say not_applied.`,
-    ' Wait until leaseRunsUntil, export again, and only then read the ledger.'),
-  effects > 0 && h('p', `${count(effects)} with an effect id: look them up by effectId.`),
-  h('p', 'Fill in the columns verdict and response. A leading apostrophe only keeps a cell text: it is not part of a key or an id.'),
+  leased > 0 && h('p.box.warn', `The lease of ${plural(leased, 'key')} has not ended, so the work may still take effect, and not_applied is refused.`,
+    ' Wait until the time in leaseRunsUntil and export again. Only then check what ran, or you could miss a late effect.'),
+  effects > 0 && h('p', `${plural(effects, 'key has', 'keys have')} an effectId. Search the receiving system for that id: a search for the key can miss work that ran.`),
+  h('p', 'Fill in the columns verdict and response, then preview the result with this command.',
+    ' A leading apostrophe only stops a spreadsheet from converting a cell, and is not part of the value.'),
   command('onced resolve --from open.csv --reason \'HOW YOU KNOW\' --actor "$USER" --dry-run'));
 
 // exportButton saves the keys as a file, and says in place what comes next.

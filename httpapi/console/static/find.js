@@ -37,8 +37,8 @@ const form = (text, caller) => h('form.tools', {
 }, entry('Key or text', 'sent', text), entry('Sent by', 'caller', caller), h('button', { type: 'submit' }, 'Find'));
 
 const help = () => h('p.dim', 'Give a key, or any part of a key, an operation or a request id, such as an order number.',
-  ' Under a caller rule a key is stored as a digest: give all of it as it was sent, and in “Sent by” the id that the rule gives, such as a',
-  ' user’s number. A record that was removed after its ttl and retention is not found.');
+  ' If the namespace keeps each customer’s keys apart (a caller rule), give the whole key, and the customer’s id in “Sent by”.',
+  ' No match does not prove that nothing ran: records are removed after their ttl and retention.');
 
 // find opens the one record that has this name. Otherwise, or with ?all, it scans for the text.
 export default async function find([text = ''], query) {
@@ -52,9 +52,9 @@ export default async function find([text = ''], query) {
   }
   const asked = [h('span.mono', text), caller && [' from ', h('span.mono', caller)]];
   if (caller && !records.length) {
-    return { title: 'No such key', body: page(h('p', 'No key in the namespaces that you may see is ', asked, '.'), help()) };
+    return { title: 'No such key', body: page(h('p', 'The namespaces that you may see have no key ', asked, '.'), help()) };
   }
-  if (caller) return { title: plural(records.length, 'key'), note: ['In more than one namespace or mode: ', asked], body: page(results(records)) };
+  if (caller) return { title: plural(records.length, 'key'), note: ['Records of the key ', asked], body: page(results(records)) };
   const { body, stop, found } = await search(text, records);
   const title = found === null ? 'Search' : (found && plural(found, 'key')) || 'No such key';
   return { title, note: ['Records with ', asked], body: page(body, help()), left: stop };

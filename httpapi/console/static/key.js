@@ -10,22 +10,22 @@ import { settleOne } from './verdict.js';
 import { chapter, quoted, tag, to } from './words.js';
 
 // coming is what will happen to the key at a later time.
-function coming(r) {
+function coming(r, policy) {
   const later = [];
-  if (r.status === 'pending') later.push([r.leaseExpiresAt, 'The lease ends. Without an outcome the key is uncertain then']);
+  if (r.status === 'pending') later.push([r.leaseExpiresAt, 'The lease ends. Unless the holder extends it or reports an outcome, the key becomes uncertain']);
   if (['committed', 'failed'].includes(r.status)) later.push([r.expiresAt, 'The ttl ends. After that, no response is replayed']);
   if (r.keptForever) later.push(['', r.retainedUntil ? 'The key will be kept for ever, unless the namespace’s policy changes' : 'The key is kept for ever, and never runs again']);
-  else if (r.retainedUntil) later.push([r.retainedUntil, 'The record is removed']);
-  if (r.redrivable) later.push([r.redriveUntil, 'The window for retries ends. Without an outcome it needs an operator then']);
-  else if (r.status === 'uncertain' && !r.takeover) later.push(['', 'It stays uncertain until it is resolved']);
+  else if (r.retainedUntil) later.push([r.retainedUntil, 'The record is removed. After that, a retry can run the work as if it were new']);
+  if (r.redrivable) later.push([r.redriveUntil, 'The window for retries ends. If the key is still uncertain, it needs an operator']);
+  else if (r.status === 'uncertain' && policy.onLeaseExpiry !== 'rerun') later.push(['', 'The key stays uncertain until it is resolved, or its holder reports an outcome']);
   return later.filter(([t]) => !t || Date.parse(t) > now());
 }
 
 // outlook says who will settle an uncertain key that has a window for retries.
 function outlook(r) {
   if (r.status !== 'uncertain' || !r.redriveUntil) return '';
-  if (!r.redrivable) return h('p.box.warn', h('b', 'Needs an operator.'), ' No retry can settle it now.');
-  return h('p.box', h('b', 'A retry will settle this until ', clock(r.redriveUntil), '.'), ' It needs an operator only if none comes.');
+  if (!r.redrivable) return h('p.box.warn', h('b', 'Needs an operator.'), ' Retries no longer run the work for this key.');
+  return h('p.box', h('b', 'Until ', clock(r.redriveUntil), ', a retry can settle this key.'), ' It needs an operator only if it is still uncertain then.');
 }
 
 const when = (t) => t && h('p.when', at(t), ' · ', age(t));
@@ -37,8 +37,8 @@ function line(event) {
     event.detail && h('p.quote', event.detail), when(event.time));
 }
 
-const story = (r, events) => h('section.card', h('h2', 'History'),
-  h('ol.story', events.map(line), coming(r).map(([t, words]) => h('li.later', dot(), h('p', words), when(t)))));
+const story = (r, events, policy) => h('section.card', h('h2', 'History'),
+  h('ol.story', events.map(line), coming(r, policy).map(([t, words]) => h('li.later', dot(), h('p', words), when(t)))));
 
 // response is hidden until asked for: somebody may be looking over the user's shoulder.
 function response(r, http) {
@@ -48,7 +48,7 @@ function response(r, http) {
   const place = h('div');
   const shown = () => [
     h('pre', { tabindex: 0, 'aria-label': 'Response' }, http?.text ?? JSON.stringify(r.response, null, 2)),
-    r.redacted && h('p.dim', `Redacted before it was stored: ${r.redacted.join(', ')}`),
+    r.redacted && h('p.dim', `Secrets were replaced by [REDACTED], in replays too: ${r.redacted.join(', ')}`),
   ];
   const button = h('button', {
     type: 'button',
@@ -60,7 +60,7 @@ function response(r, http) {
       put(place, open && shown());
     },
   }, 'Show the response');
-  return [h('div.foot', button, h('span.dim', 'It may contain personal data.')), place];
+  return [h('div.foot', button, h('span.dim', 'The response may contain personal data.')), place];
 }
 
 const answer = (r, { policy, heldSince }, http) => h('section.card', h('h2', 'What a retry gets now'), retry(r, policy),
@@ -72,11 +72,11 @@ const probe = (address) => (/^https?:/.test(address)
   ? h('a', { href: address, target: '_blank', rel: 'noreferrer' }, address) : address);
 
 const about = (r) => h('section.card.ids', h('h2', 'Details'), facts([
-  ['Key as sent', r.sentKey], ['Request id', r.correlationId], ['Doubt', r.doubtReason],
+  ['Key as sent', r.sentKey], ['Request id', r.correlationId], ['Reason for doubt', r.doubtReason],
   ['Holder', r.holder], ['Probe URL', r.probe && probe(r.probe)], ['Error code', r.errorCode], ['Attempt', count(r.attempt)],
   ['Effect id', r.effectId], ['Redrives', r.redrives && count(r.redrives)],
   ['Attempt id', r.attemptId], ['Fencing token', r.token], ['Replays', r.replays && plural(r.replays, 'time')],
-  ['Request', r.requestHash], ['Trace', r.traceparent], ['Version', count(r.version)],
+  ['Request digest', r.requestHash], ['Trace', r.traceparent], ['Version', count(r.version)],
 ], '.mono'));
 
 const further = (namespace, key) => h('section.card', h('h2', 'From a terminal'),
@@ -95,7 +95,7 @@ function watched(r) {
     const fresh = await read(record(r.namespace, r.key)).catch((e) => (e.status === 404 ? { status: 'removed' } : r));
     const same = fresh.version === r.version && fresh.status === r.status && fresh.redrivable === r.redrivable;
     if (same !== says.hasChildNodes()) return;
-    put(says, !same && h('button.box.run', { type: 'button', onclick: () => reread(says) }, 'The key has changed since. Reload'));
+    put(says, !same && h('button.box.run', { type: 'button', onclick: () => reread(says) }, 'The key has changed. Reload'));
   };
   return [says, look];
 }
@@ -115,7 +115,7 @@ export default async function key([namespace, name]) {
     mark: tag(r.status),
     note: [h('a', { href: to('keys', [namespace]) }, namespace), r.operation && ` · ${r.operation}`],
     body: [says, h('div.sides',
-      h('div.stack', outlook(r), story(r, events), form || about(r)),
+      h('div.stack', outlook(r), story(r, events, ns.policy), form || about(r)),
       h('div.stack', answer(r, ns, http), form && about(r), further(namespace, name)))],
     changed() {
       form?.changed?.();

@@ -21,8 +21,8 @@ function step(by) {
 function list(pages) {
   const keys = [
     ['/', 'find a key'], ...pages.map(([, text, letter]) => [`g ${letter}`, text.toLowerCase()]),
-    ['j k', 'next, previous row'], ['Enter', 'open it'], ['x', 'select it'], ['t', 'light or dark'],
-    ['Esc', 'leave a field, close'], ['?', 'this list'],
+    ['j k', 'next, previous row'], ['Enter', 'open the row'], ['x', 'select the row'], ['t', 'light or dark'],
+    ['Esc', 'leave a field, or close a dialog'], ['?', 'this list'],
   ];
   put($('keyboard'), h('h2', 'Keyboard'),
     h('dl', keys.map(([k, text]) => [h('dt', k.split(' ').map((c) => h('kbd', c))), h('dd', text)])));

@@ -33,12 +33,12 @@ function spaces() {
 function rules({ policy: p, heldSince, holdReason }) {
   if (!p) return '';
   const held = heldSince && h('div.box.warn',
-    h('p', h('b', `Held since ${at(heldSince)}: `), `keys that the cluster does not know are refused. ${holdReason ?? ''}`));
+    h('p', h('b', `Held since ${at(heldSince)}: `), `keys that the cluster does not know are refused, because they may have run already. ${holdReason ?? ''}`));
   return [held, h('p.lead',
     `An outcome is ${p.onDuplicate === 'reject' ? 'kept' : 'replayed'} for ${p.ttl}. `,
-    p.onExpired === 'rerun' ? 'After that the key may run again. ' : `After that the key is refused for ${p.keepForever ? 'ever' : p.retention}. `,
-    `A holder has ${p.lease} unless it asks for more; `,
-    p.onLeaseExpiry === 'rerun' ? h('b', 'then the next caller takes over, and the work can run twice.') : 'then the key is uncertain.')];
+    p.onExpired === 'rerun' ? 'After that the key may run again. ' : `After that the key is refused for ${p.keepForever ? 'ever' : `${p.retention}, and can then run again`}. `,
+    `A lease lasts ${p.lease} by default. If it ends without an outcome, `,
+    p.onLeaseExpiry === 'rerun' ? h('b', 'the next caller takes over, and the work can run twice.') : 'the key becomes uncertain.')];
 }
 
 const row = (r) => h('tr',
@@ -62,7 +62,7 @@ async function list(namespace, query) {
     e.preventDefault();
     go({ prefix: e.target.elements.prefix.value.trim() });
   };
-  const none = filter.status || filter.prefix ? 'No keys match.' : 'This namespace has no key yet.';
+  const none = filter.status || filter.prefix ? 'No keys match.' : 'This namespace has no keys.';
   const any = rows.children.length || next; // a short page need not be the last
   return {
     title: namespace,

@@ -92,7 +92,7 @@ async function open() {
   mark('front', next.front);
   put($('main'), h(`div.title${next.front ? '.sr' : ''}`, h('h1', { class: next.mono && 'mono' }, next.title),
     next.mark, next.note && h('div.note', next.note)),
-    alone && h('p.box.warn', `This is what ${picture.node} knows by itself. Others may have recorded more: ask one of them, too.`),
+    alone && h('p.box.warn', `This page may be out of date: no leader has confirmed the data of ${picture.node}. Check another node too.`),
     next.body);
   $('main').dataset.page = hash; // the page that is drawn, not only requested
   frame();

@@ -1,7 +1,7 @@
 // The nodes, and which of them can be stopped.
 
 import { me } from './api.js';
-import { at, count, h, plural, refresh, span, table } from './dom.js';
+import { at, count, h, refresh, span, table } from './dom.js';
 import { facts } from './parts.js';
 import { picture, warnings } from './watch.js';
 import { tag } from './words.js';
@@ -37,10 +37,10 @@ export function archiveReach() {
   const all = (picture.cluster?.nodes ?? []).map((n) => n.archive).filter(Boolean);
   if (!all.length) return '';
   const [best] = all.sort((a, b) => b.index - a.index || a.lagMs - b.lagMs);
-  if (!best.index) return h('span.hot', 'The archive cannot be restored yet: no base is complete.');
-  const reach = `A restore from the archive reaches ${at(best.time)}`;
+  if (!best.index) return h('span.hot', 'The archive cannot be restored yet: its first full copy (base) is not complete.');
+  const reach = `The archive can restore the cluster up to ${at(best.time)}`;
   if (best.lagMs < tolerableLagMs) return `${reach}.`;
-  return h('span.hot', `${reach}, and loses the last ${span(best.lagMs)}.`);
+  return h('span.hot', `${reach}. A restore would lose the last ${span(best.lagMs)}.`);
 }
 
 // archived is the state of one node's part of the archive.
@@ -56,11 +56,11 @@ export function nodeTable(all) {
   const archives = all && picture.cluster.nodes.some((n) => n.archive);
   const more = (columns) => (all ? columns : []);
   return table('Nodes', [
-    'Node', 'Role', ['Behind', 'num'], ['Last contact', 'num'], ['Clock', all ? 'num' : 'num wide'],
+    'Node', 'Role', ['Entries behind', 'num'], ['Last contact', 'num'], ['Clock offset', all ? 'num' : 'num wide'],
     ...(archives ? [['Archive', 'wide']] : []),
     ...more([['Safe to stop', 'wide'], ['Version', 'wide'], ['Address', 'wide']]),
   ], picture.cluster.nodes.map((n) => h('tr',
-    h('td', h('b', n.id), n.id === picture.node && h('span.dim.wide', ' this one')),
+    h('td', h('b', n.id), n.id === picture.node && h('span.dim.wide', ' this node')),
     h('td', tag(n.role), n.drained && !n.detail?.startsWith('drained') && h('span.dim', ' drained'),
       n.avoidsLeading && h('span.dim', n.detail ? ' avoids leading,' : ' avoids leading'), n.detail && h('span.dim', ` ${n.detail}`)),
     h('td.num', { title: 'log entries' }, n.lag < 0 ? '–' : count(n.lag)),
@@ -72,7 +72,7 @@ export function nodeTable(all) {
 
 // encryption names the current key, and the older ones that responses still need.
 function encryption({ currentKey, keys }) {
-  if (!currentKey) return 'off: responses are stored in clear';
+  if (!currentKey) return 'off: responses are stored unencrypted';
   const older = keys.filter((k) => k.id !== currentKey && k.neededUntil).map((k) => `; key ${k.id} is needed until ${k.neededUntil}`);
   return `on, with key ${currentKey}${older.join('')}`;
 }
@@ -84,17 +84,18 @@ export default async function nodes() {
     if (!c) return refresh(page, nodeTable(true));
     const { voters, reachable, needed } = c.quorum;
     return refresh(page,
-      h('p.lead', `${reachable} of ${plural(voters, 'voter')} answer, and ${needed} must for anything to be recorded.`,
-        ' Before you stop a node, drain it: its callers and its leadership go elsewhere first.'),
+      h('p.lead', `Voting nodes available: ${reachable} of ${voters}. Every write needs ${needed}.`,
+        ' Before you stop a node for maintenance, run ', h('code', 'onced node drain NODE'),
+        ', which moves its callers and its leadership to the other nodes.'),
       h('section.card', nodeTable(true)), warningCard(),
       h('section.card', h('h2', 'Cluster'), facts([
-        ['Cluster', c.clusterId],
-        ['Term', count(c.term)],
+        ['Cluster id', c.clusterId],
+        ['Raft term', count(c.term)],
         ['Log index', picture.stats && count(picture.stats.appliedIndex)],
         ['Feature level', c.upgrade && `${c.upgrade.active}${c.upgrade.detail ? `: ${c.upgrade.detail}` : ''}`],
         ['Encryption', c.encryption && encryption(c.encryption)],
         ['Archive', archiveReach()],
-        ['You are', me.credentials ? `${me.name}, ${me.role}` : 'not asked for a token: this cluster has no credentials'],
+        ['Signed in as', me.credentials ? `${me.name}, ${me.role}` : 'nobody: this cluster requires no API token'],
       ])));
   };
   draw();

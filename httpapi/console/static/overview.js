@@ -51,28 +51,28 @@ function held() {
   const name = quoted(all[0].namespace);
   return h('section.card.wants', h('h2', 'Held namespaces'),
     h('ul.plain', all.slice(0, mostHolds).map((hold) => h('li', h('a', { href: to('keys', [hold.namespace]) }, hold.namespace),
-      h('span.dim', ' for ', age(hold.since, 'since'), hold.reason && `: ${hold.reason}`))),
+      h('span.dim', ' held for ', age(hold.since, 'since'), hold.reason && `: ${hold.reason}`))),
     all.length > mostHolds && h('li.dim', `and ${count(all.length - mostHolds)} more`)),
-    h('p.more', 'Known outcomes are replayed. Import every key that ran without this cluster’s knowledge: ',
+    h('p.more', 'A held namespace replays the outcomes that it knows, and refuses other keys, which may have run already.'),
+    h('p', 'First import every key that ran without this cluster’s knowledge: ',
       h('code', `onced import -n ${name} --from FILE`)),
-    h('p', 'Only then open it: ', h('code', `onced ns open ${name} --reason WHY`)));
+    h('p', 'Only then open the namespace, because a key that you have missed can run twice: ', h('code', `onced ns open ${name} --reason WHY`)));
 }
 
 const retries = () => redrivable() > 0 && h('p.more', h('a', { href: '#/uncertain' }, plural(redrivable(), uncertain() ? 'more key' : 'uncertain key')),
-  ' will be settled by a retry, if one comes in time.');
+  ' can be settled by a retry, if one comes in time.');
 
 function waiting(oldest) {
   const left = uncertain();
   const most = namespaces().filter(([, n]) => forPerson(n)).sort((a, b) => forPerson(b[1]) - forPerson(a[1]));
   if (!left) {
     return h('section.card', h('h2', 'Needs an operator'),
-      h('div.calm', h('b.huge', '0'), h('p', redrivable() ? 'No key, so far.' : 'Nothing. Every key has an outcome, or is in flight.')),
+      h('div.calm', h('b.huge', '0'), h('p', redrivable() ? 'No key needs an operator yet.' : 'No key is uncertain.')),
       retries());
   }
-  const says = left === 1 ? 'key may or may not have run. It stays blocked until an operator resolves it.'
-    : 'keys may or may not have run. They stay blocked until an operator resolves them.';
+  const says = `${left === 1 ? 'key is' : 'keys are'} uncertain: the work may or may not have run. By default, retries are refused until you give a verdict.`;
   return h('section.card.wants',
-    h('h2', 'Needs an operator', oldest && !redrivable() && h('small', 'oldest for ', age(oldest, 'since'))),
+    h('h2', 'Needs an operator', oldest && !redrivable() && h('small', 'longest wait ', age(oldest, 'since'))),
     h('div.calm', h('b.huge', count(left)), h('p', says)),
     h('ul.shares',
       most.slice(0, 4).map(([name, n]) => h('li', h('a', { href: to('uncertain', [], { namespace: name }) }, name),
@@ -82,7 +82,7 @@ function waiting(oldest) {
 }
 
 const nodes = () => h('section.card',
-  h('h2', h('a', { href: '#/nodes' }, 'Nodes'), picture.cluster && h('small', `term ${count(picture.cluster.term)}`)), nodeTable(false),
+  h('h2', h('a', { href: '#/nodes' }, 'Nodes'), picture.cluster && h('small', `Raft term ${count(picture.cluster.term)}`)), nodeTable(false),
   archiveReach() && h('p.more', archiveReach()));
 
 // With many namespaces, those that need attention come first, then the busiest.
@@ -125,7 +125,7 @@ const usual = ['granted', 'duplicate', 'committed', 'released'];
 
 function lately() {
   const events = (picture.activity?.events ?? []).filter((e) => !usual.includes(e.kind)).slice(0, 8);
-  return h('section.card', h('h2', 'Recent events', h('small', h('a', { href: '#/live' }, 'as it happens'))),
+  return h('section.card', h('h2', 'Recent events', h('small', h('a', { href: '#/live' }, 'watch live'))),
     events.length ? h('ol.log', events.map((e) => h('li', dot(tone(e)), age(e.time), h('span', sentence(e)))))
       : h('p.dim', 'No leader changes and no new uncertain keys.'));
 }
@@ -135,8 +135,8 @@ function empty() {
   const words = [`curl -s ${new URL(`v1/${space(name)}/reserve`, location.href.split('#')[0])}`];
   if (me.credentials) words.push(`${location.protocol === 'https:' ? '--cacert "$ONCED_CA_FILE" ' : ''}-H "Authorization: Bearer $ONCED_TOKEN"`);
   words.push(`-H 'Content-Type: application/json' -d '{"key":"order-0001","request":{"amount":10}}'`);
-  return h('section.card', h('h2', 'No key yet'), h('p', 'Reserve the first one. It shows up here within seconds.'),
-    command(words.join(' \\\n  ')), me.credentials && h('p.dim', 'The variables are in onced-cluster/admin/env.sh, which onced init has written.'));
+  return h('section.card', h('h2', 'No key yet'), h('p', 'This command reserves a first key, which appears here within seconds.'),
+    command(words.join(' \\\n  ')), me.credentials && h('p.dim', 'To set the variables, source onced-cluster/admin/env.sh, which onced init wrote.'));
 }
 
 export default async function overview() {

@@ -41,7 +41,7 @@ export async function search(text, known) {
   }
 
   function sentence() {
-    const where = scan.alone ? ' that one node knows by itself' : '';
+    const where = scan.alone ? ' on this node alone' : '';
     if (scan.complete && !seen.size) {
       return [`None of the ${plural(scan.scanned, 'record')}${where} has `, h('span.mono', text), ' in its key, operation or request id.'];
     }

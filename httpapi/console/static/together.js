@@ -14,7 +14,7 @@ const largest = 600_000; // bytes of a call; the limit is 1 MiB
 // refused. Closing the form stops it.
 async function settle(records, body, place) {
   const refused = [];
-  const bar = h('progress', { max: records.length, value: 0, 'aria-label': 'Settled' });
+  const bar = h('progress', { max: records.length, value: 0, 'aria-label': 'Resolved' });
   const says = h('span.dim', { role: 'status' });
   put(place, h('div.foot', bar, says));
   const room = Math.max(1, Math.min(perCall, Math.floor(largest / new Blob([JSON.stringify(body(records[0]))]).size)));
@@ -34,9 +34,9 @@ async function settle(records, body, place) {
 }
 
 const report = (records, refused, verdict) => [
-  h('h2', { id: 'together', tabindex: -1 }, `${plural(records.length - refused.length, 'key')} settled`),
-  refused.length < records.length && h('div.box', h('p', h('b', 'For each of these keys')), retryAfter(verdict)),
-  refused.length > 0 && h('div.box.warn', h('p', `${plural(refused.length, 'key was', 'keys were')} refused, and nothing was changed there:`)),
+  h('h2', { id: 'together', tabindex: -1 }, `${plural(records.length - refused.length, 'key')} resolved`),
+  refused.length < records.length && h('div.box', h('p', h('b', 'What a retry of a resolved key gets now')), retryAfter(verdict)),
+  refused.length > 0 && h('div.box.warn', h('p', `${plural(refused.length, 'key was', 'keys were')} refused, and did not get this verdict:`)),
   h('ul.plain', refused.slice(0, 20).map(([r, why]) => h('li', keyLink(r.namespace, r.key), h('span.dim', ` ${why?.detail ?? why?.code ?? ''}`)))),
 ];
 
@@ -55,8 +55,8 @@ export function settleTogether(records, done) {
   const others = records.length - 5;
   const dialog = h('dialog.sheet', { 'aria-labelledby': 'together', onclose: () => dialog.remove() },
     h('div.title', h('h2', { id: 'together' }, `Resolve ${plural(records.length, 'key')} together`), close),
-    h('p.dim', 'One verdict and one reason for all of them; each gets an entry of its own in the audit trail.',
-      ' Resolve keys together only if you have checked all of them.'),
+    h('p.dim', 'All these keys get the same verdict and reason. Check every key first:',
+      ' with a wrong verdict, its work runs twice or never.'),
     h('p.sample', records.slice(0, 5).map((r, i) => [i > 0 && ', ', h('span.mono', r.sentKey || r.key)]), others > 0 && ` and ${count(others)} more`),
     form);
   dialog.changed = form.changed;

@@ -27,7 +27,7 @@ export function unbindForm(r) {
   };
   return h('section.card', h('h2', 'Allow another request'),
     h('form.judge', { onsubmit: submit },
-      h('div.field', h('p', 'The key is free, but only for the same request. Unbind it if the caller must send another one, such as another card after a decline.')),
+      h('div.field', h('p', 'The key is free, but a different request with it is refused as a conflict. Unbind the key to allow one, such as another card after a decline.')),
       field('reason', 'Why?', 'For the audit trail.', input('reason', { maxlength: 1024, placeholder: 'the card was declined' })),
       field('actor', 'Your name', '', input('actor', { maxlength: 128, value: sessionStorage.getItem('onced.actor') ?? '', autocomplete: 'name' })),
       fault, h('div.foot', button)));

@@ -96,7 +96,7 @@ function groupRow(group, filter, selection, faults) {
     check(`Select all ${count(n)} of ${name} in ${namespace}${holder ? ` by ${holder}` : ''}`, { onchange: change }),
     h('td', h('a.row', { href: to('uncertain', [], { ...filter, namespace, pattern, holder }) }, name)),
     h('td', namespace), h('td.wide', holder || '–'), h('td.wide', age(oldest, 'since')),
-    h('td.num', count(n), group.redrivable && h('div.dim', `${count(group.redrivable)} for a retry`)));
+    h('td.num', count(n), group.redrivable && h('div.dim', `${count(group.redrivable)} can be retried`)));
 }
 
 const waitsFor = (r) => (r.redrivable ? ['a retry, until ', clock(r.redriveUntil)] : h('span.hot', 'an operator'));
@@ -151,7 +151,7 @@ export default async function uncertain(parts, query) {
     const left = patterns.length - mostGroups;
     put(groups,
       h('h2', 'Groups', h('small', first.total > mostGrouped ? `among the oldest ${count(mostGrouped)}` : 'by operation and holder')),
-      table('Groups', [...column(), 'Operation', 'Namespace', ['Holder', 'wide'], ['Oldest for', 'wide'], ['Keys', 'num']],
+      table('Groups', [...column(), 'Operation', 'Namespace', ['Holder', 'wide'], ['Longest wait', 'wide'], ['Keys', 'num']],
         patterns.slice(0, mostGroups).map((g) => groupRow(g, filter, selection, faults))),
       left > 0 && h('p.dim', `and ${plural(left, 'smaller group')}`));
   }
@@ -162,11 +162,11 @@ export default async function uncertain(parts, query) {
     more(add(first), async (cursor) => add(await read('uncertain', { ...filter, limit: atOnce, cursor }))));
   const none = () => h('section.card', h('p', narrow || filter.namespace
     ? `No uncertain keys match. Without the filters, there are ${count(forPeople() + redrivable())}.`
-    : 'Nothing needs an operator. Every key has an outcome, or is in flight.'));
+    : 'No key is uncertain.'));
 
   const reload = () => reread(page);
   const seen = counted();
-  const stale = h('button.box.run', { type: 'button', hidden: true, onclick: reload }, 'The number has changed. Reload');
+  const stale = h('button.box.run', { type: 'button', hidden: true, onclick: reload }, 'The number of uncertain keys has changed. Reload');
   const go = (change) => { location.hash = to('uncertain', [], { ...filter, ...change }); };
   const search = (e) => {
     e.preventDefault();
@@ -183,11 +183,11 @@ export default async function uncertain(parts, query) {
     faults, exported, total ? [groups, list(), tray] : none());
   return {
     title: total ? plural(total, 'uncertain key') : 'Uncertain',
-    note: total > 0 && h('p.lead', 'The oldest for ', age(first.records[0]?.uncertainSince, 'since'),
-      '. The work may or may not have been done. ',
-      first.redrivable && `A retry will settle ${count(first.redrivable)} of them, if it comes in time. `,
-      first.redrivable !== total && [first.redrivable ? 'For the others, look' : 'Look',
-        ' where the effect would be: the bank’s statement, the order list. Then record a verdict.']),
+    note: total > 0 && h('p.lead', 'The oldest has been uncertain for ', age(first.records[0]?.uncertainSince, 'since'),
+      '. The work of an uncertain key may or may not have run. ',
+      first.redrivable && `Retries can settle ${count(first.redrivable)} of these keys, if they come in time. `,
+      first.redrivable !== total && [first.redrivable ? 'For the others, check' : 'Check',
+        ' where the effect would show, such as a bank statement. Then open the key, and record what you found.']),
     body: page,
     changed() {
       stale.hidden = !tray.hidden || counted() === seen;

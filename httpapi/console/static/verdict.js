@@ -46,10 +46,10 @@ function danger(records) {
 const details = {
   committed: (records) => field('response', 'Response to replay',
     [`JSON${records.length > 1 ? ', the same for all keys' : ''}. `, h('b', 'You cannot add or change it later.'),
-      ' A response over the namespace’s maxResponseBytes is not stored.'],
+      ' The namespace’s policy may redact secrets in the response, or drop a response that is too large.'],
     h('textarea', { id: 'response', name: 'response', rows: 2, spellcheck: 'false', placeholder: '{"chargeId":"ch_81"}' })),
 
-  failed: () => field('errorCode', 'Error code', 'A machine-readable code.', input('errorCode', { value: 'never_arrived', maxlength: 128 })),
+  failed: () => field('errorCode', 'Error code', 'A short code that programs can check.', input('errorCode', { value: 'never_arrived', maxlength: 128 })),
 
   not_applied(records) {
     const one = records.length === 1;
@@ -59,7 +59,7 @@ const details = {
       field('sure', one ? 'Type the key to confirm' : `Type the number of keys to confirm: ${sure}`, '',
         input('sure', { 'data-is': sure, spellcheck: 'false', inputmode: one ? 'text' : 'numeric' })),
       one && h('div.field', h('label.choice', input('unbound', { type: 'checkbox', required: false }), h('b', 'Also allow another request'),
-        h('small', 'Such as another card after a decline. Otherwise that is a conflict.'))),
+        h('small', 'For example another card after a decline. Without this, a different request with this key is refused as a conflict.'))),
     ];
   },
 };
@@ -72,8 +72,9 @@ function everyAttempt(records, verdict) {
   return some.length > 0 && h('div.field', h('label.choice', input('allAttempts', { type: 'checkbox' }),
     h('b', 'This holds for every attempt'),
     h('small', records.length === 1
-      ? ['I have looked for the effect id ', h('span.mono', some[0].effectId), ' at the receiver, not for the key.']
-      : `I have looked at the receiver for the effect id, not for the key, where there is one: ${plural(some.length, 'key')}.`)));
+      ? ['I have searched the receiving system for the effect id ', h('span.mono', some[0].effectId), ', which every attempt sent.']
+      : `I have searched the receiving system for the effect id of each key that has one (${plural(some.length, 'key')}).`,
+    ' A search for the key can miss work that ran.')));
 }
 
 // judgement reads the form and returns what to send for a record. If the holder has
@@ -98,7 +99,9 @@ function preview({ verdict, response }, policy) {
   } catch {
     said.response = response.value; // not JSON yet
   }
-  return h(response && said.response == null ? 'div.box.warn.bare' : 'div.box', h('p', h('b', 'After this verdict')), retryAfter(said, policy));
+  const bare = Boolean(response) && said.response == null;
+  return h(bare ? 'div.box.warn.bare' : 'div.box',
+    h('p', h('b', 'What a retry will get', bare && ' if you enter no response')), retryAfter(said, policy));
 }
 
 function inShell(r, { verdict, reason, actor, response, errorCode, allAttempts, unbound }) {
@@ -117,7 +120,7 @@ function complete(form) {
   sure?.setCustomValidity(sure.value === sure.dataset.is ? '' : `Type exactly: ${sure.dataset.is}`);
   try {
     if (response?.value.trim()) JSON.parse(response.value);
-    response?.setCustomValidity(!response.value || JSON.rawJSON ? '' : 'This browser is too old to send numbers unchanged. Use the command below');
+    response?.setCustomValidity(!response.value || JSON.rawJSON ? '' : 'This browser is too old, and could change numbers in the response. Use onced resolve instead');
   } catch {
     response.setCustomValidity('This is not JSON. Text goes in quotes: "like this"');
   }
@@ -131,7 +134,7 @@ const changedMeanwhile = ['idempotency_stale_token', 'idempotency_already_settle
 export function verdictForm(records, send, policy) {
   if (!may('operator')) {
     return h('section.card', h('h2', 'What happened?'),
-      h('p', `Your API token is read-only here (${me.name}, ${me.role}). Resolving a key needs the role operator.`));
+      h('p', `Resolving a key needs the role operator. You are signed in as ${me.name}, with the role ${me.role}.`));
   }
   const one = records.length === 1 && records[0];
   const more = h('div');
@@ -166,7 +169,7 @@ export function verdictForm(records, send, policy) {
       await send(judgement(form.elements), fault);
     } catch (x) {
       put(fault, problem(x),
-        changedMeanwhile.includes(x.code) && h('p', 'The key has changed since you opened this page. Look at it again before you decide.'),
+        changedMeanwhile.includes(x.code) && h('p', 'Nothing was recorded. Reload the page and check the key again: the work may have run since you checked.'),
         (x.status === 0 || x.problem?.applied === 'unknown') && h('p', 'The verdict may have been recorded. Sending the same one again does no harm.'));
     }
     button.disabled = false;
@@ -188,9 +191,9 @@ export function verdictForm(records, send, policy) {
     const can = String(writable());
     if (foot.dataset.can === can) return;
     foot.dataset.can = can;
-    put(foot, writable() ? [button, h('span.dim', 'Written to the audit trail.')]
+    put(foot, writable() ? [button, h('span.dim', 'The verdict goes into the audit trail.')]
       : h('div.box.warn', { role: 'status' }, h('p', h('b', 'Nothing can be recorded now: '),
-        'it takes a majority of the nodes. Until then the key is safe, and nobody runs it. What you have typed stays here.')));
+        'this page cannot reach a leader. What you have typed stays here, so you can send it when a leader responds.')));
   };
   card.changed();
   return card;

@@ -114,7 +114,7 @@ export function health() {
   if (!held.length || nodes.tone === 'bad') return nodes;
   const names = list(held.length > 4 ? [...held.slice(0, 3), `${held.length - 3} more`] : held, 'and');
   return {
-    tone: 'warn', says: `${names} ${held.length === 1 ? 'is' : 'are'} held: new keys are refused.`,
+    tone: 'warn', says: `${held.length === 1 ? `Namespace ${names} is` : `Namespaces ${names} are`} held: new keys are refused.`,
     means: nodes.tone === 'ok' ? nodes.means : `${nodes.says} ${nodes.means}`,
   };
 }
@@ -130,7 +130,7 @@ function nodesHealth() {
     const means = at ? 'This is the last known state, from ' : '';
     return { tone: 'bad', says: gone || 'Nothing is known yet.', means, at, others: others() };
   }
-  if (!cluster.health) return { tone: 'warn', says: `${picture.node} runs an earlier version.`, means: 'Load this page again.' };
+  if (!cluster.health) return { tone: 'warn', says: `${picture.node} runs an earlier version.`, means: 'Reload this page.' };
   const { state, summary, detail, remedy } = cluster.health;
   if (tones[state]) return { tone: tones[state], says: summary, means: detail };
   // Another node may see more if this one is cut off.

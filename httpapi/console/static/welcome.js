@@ -4,7 +4,7 @@ import { use } from './api.js';
 import { $, h, put } from './dom.js';
 import { problem } from './parts.js';
 
-const unknown = 'This cluster does not know the token. Was it rotated, or is it another cluster’s?';
+const unknown = 'This cluster does not know this API token. It may be mistyped, rotated, revoked, or from another cluster.';
 
 // welcome shows the form, and calls start if the cluster knows the token.
 export function welcome(start) {
@@ -29,7 +29,7 @@ export function welcome(start) {
   put($('main'), h('form.card.welcome', { onsubmit: submit },
     h('h1', 'Sign in'), h('p', 'This cluster requires an API token.'),
     h('div.field', h('label', { for: 'token' }, 'API token'), token,
-      h('small', { id: 'token-help' }, h('code', 'onced token add'), ' creates one. It is kept until you close this tab.')),
+      h('small', { id: 'token-help' }, 'An admin creates one with ', h('code', 'onced token add'), '. The browser forgets it when you close this tab.')),
     fault, button));
   token.focus();
 }

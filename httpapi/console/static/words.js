@@ -26,19 +26,19 @@ export const keyLink = (namespace, key) => h('a.mono', { href: to('key', [namesp
 // Events of a key: [tone, words].
 const ofKey = {
   granted: ['run', 'was granted'],
-  duplicate: ['', 'was asked for again'],
-  conflict: ['warn', 'came with another request: a conflict'],
+  duplicate: ['', 'got a duplicate request'],
+  conflict: ['warn', 'was reused with a different request (a conflict)'],
   committed: ['ok', 'was committed'],
   failed: ['bad', 'failed permanently'],
   released: ['', 'was released'],
   cancelled: ['', 'was cancelled'],
-  doubted: ['warn', 'is uncertain: its holder does not know whether it ran'],
+  doubted: ['warn', 'is uncertain: its holder does not know whether the work ran'],
   uncertain: ['warn', 'became uncertain: its lease ended without an outcome'],
   resolved: ['ok', 'was resolved'],
   redacted: ['', 'had its response redacted'],
 };
 const ofMany = {
-  conflict: 'conflicts: keys came with another request',
+  conflict: 'conflicts (a key was reused with a different request)',
   doubted: 'keys were reported as uncertain',
   duplicate: 'duplicates',
   resolved: 'keys were resolved',
@@ -73,14 +73,14 @@ export function sentence(event) {
 // The events in the history of a key.
 const chapters = {
   claimed: ['run', 'Claimed'],
-  lapsed: ['warn', 'Its lease expired without an outcome'],
-  doubted: ['warn', 'Its holder reported an unknown outcome'],
-  committed: ['ok', 'It ran, and its outcome was committed'],
+  lapsed: ['warn', 'The lease ended before the holder reported an outcome'],
+  doubted: ['warn', 'The holder reported that it does not know the outcome'],
+  committed: ['ok', 'Committed: the work ran'],
   failed: ['bad', 'Failed permanently'],
-  released: ['', 'Released: it did not run'],
-  cancelled: ['', 'Cancelled: it must never start'],
+  released: ['', 'Released: the work did not run'],
+  cancelled: ['', 'Cancelled: the work must never start'],
   resolved: ['ok', 'Resolved by an operator or a probe'],
-  redacted: ['', 'Its response was redacted'],
+  redacted: ['', 'The response was redacted (erased)'],
   replayed: ['', 'Replayed'],
 };
 export function chapter(event) {

@@ -60,7 +60,7 @@ func (c *testCluster) testExportMatchesCLI(t *testing.T) {
 	}
 	b.do(click("button.export"))
 	b.waitForText("main", "11 keys exported")
-	b.waitForText("main", "1 with a lease that still runs")
+	b.waitForText("main", "The lease of 1 key has not ended")
 	var got []byte
 	nodetest.Eventually(t, "the file is saved", func() bool {
 		got, _ = os.ReadFile(filepath.Join(downloads, "open.csv"))

@@ -26,7 +26,7 @@ func (c *testCluster) testKeptForeverIsShown(t *testing.T) {
 	b.do(click(`a[href$="paid-7001"]`))
 	b.waitForText("main", "The key is kept for ever")
 	b.waitForText("main", "HTTP 410")
-	b.waitForText("main", "It ran, and its outcome was committed")
+	b.waitForText("main", "Committed: the work ran")
 	if strings.Contains(b.pageText(), "is removed") || strings.Contains(b.pageText(), "no longer kept") {
 		t.Errorf("the page says that a key that is kept for ever is removed:\n%s", b.pageText())
 	}

@@ -110,6 +110,7 @@ func (c *testCluster) testRetriesGetWhatThePageSays(t *testing.T) {
 		{1, `{"chargeId":"ch_81"}`, true},
 		{1, `{"status":201,"body":{"chargeId":"ch_81"}}`, false},
 		{1, `{"status":201,"chargeId":"ch_81"}`, false},
+		{1, `{"status":201,"bodyBase64":"?"}`, false},
 		{2, "", false},
 	} {
 		gatewayKey, apiKey := fmt.Sprint("gateway-key-", i), fmt.Sprint("api-key-", i)

@@ -161,7 +161,7 @@ func (c *testCluster) testResolveByKeyboard(t *testing.T) {
 	b.typeText("charge-7001")
 	b.press("\r")
 	b.waitForPage("#/key/payments/charge-7001")
-	b.waitForText("main", "Its lease expired without an outcome")
+	b.waitForText("main", "The lease ended before the holder reported an outcome")
 
 	tabTo := func(name string) {
 		t.Helper()
@@ -249,7 +249,7 @@ func (c *testCluster) testBulkResolve(t *testing.T) {
 	b.press("\t")
 	b.typeText("alice")
 	b.press("\r")
-	b.waitForText(".sheet h2", "3,600 keys settled")
+	b.waitForText(".sheet h2", "3,600 keys resolved")
 
 	var list idem.UncertainList
 	if c.callAsAdmin(2, "/v1/uncertain?namespace=mail", nil, &list); list.Total != 0 {
@@ -284,11 +284,11 @@ func (c *testCluster) testReleaseOfRedrivableKey(t *testing.T) {
 	c.callAsAdmin(0, "/v1/namespaces/mail/reserve", map[string]string{"key": "letter-0001", "lease": "100ms", "redriveFor": "1h"}, &grant)
 	b := openTab(t, c.url(0), "#/")
 	b.signIn(c.Token)
-	b.waitForText("main", "key will be settled by a retry")
+	b.waitForText("main", "key can be settled by a retry")
 	b.press("g", "u")
 	b.waitForText("main", "a retry, until ")
 	b.do(click(`a[href$="letter-0001"]`))
-	b.waitForText("main", "A retry will settle this until ")
+	b.waitForText("main", ", a retry can settle this key.")
 	b.waitForText(".ids", "Effect id\n"+grant.EffectID)
 	b.do(click(".risk"), typeInto("#sure", "letter-0001"), typeInto("#reason", "not at the printer"), typeInto("#actor", "alice"), click("form .danger"))
 	b.waitUntil(`document.activeElement.id === 'allAttempts'`) // the form insists on it
@@ -373,7 +373,7 @@ func (c *testCluster) testPageOutlivesItsNode(t *testing.T) {
 	b.signIn(c.Token)
 	b.waitForText("#health", "Healthy")
 	c.Procs[0].Kill()
-	b.waitForText("#health", nodetest.Address(c.Port)+" does not answer. This is the last known state")
+	b.waitForText("#health", nodetest.Address(c.Port)+" does not respond. This is the last known state")
 	b.waitForText("main", "follower") // from the last update
 	b.waitUntil(fmt.Sprintf("document.querySelector('#health a').href === %q", c.url(1)+"/"))
 	c.StartNode(0)

@@ -73,14 +73,14 @@ func TestUncertainCountUpdatesAfterResolving(t *testing.T) {
 			typeInto("#reason", "in the statement"))
 		evalJS[string](b, `document.getElementById('actor').value = 'alice'`)
 		b.do(click(".sheet .main"))
-		b.waitForText(".sheet h2", "settled")
+		b.waitForText(".sheet h2", "resolved")
 		b.waitForText("main h1", left)
 		b.do(click(".sheet .foot button"))
 	}
 	f.mu.Lock()
 	f.addRecord("payments", "charge-later", "charges.create", "uncertain", time.Minute)
 	f.mu.Unlock()
-	b.waitForText("main button:not([hidden])", "The number has changed")
+	b.waitForText("main button:not([hidden])", "The number of uncertain keys has changed")
 }
 
 // TestSignOutClearsActorAndKeys: the next user of the browser finds neither the
@@ -134,7 +134,7 @@ func TestKeyPageReportsAChangeAndKeepsTypedText(t *testing.T) {
 	f.resolve("payments", &verdict, idem.Identity{Role: "admin", Namespaces: []string{"*"}})
 	f.mu.Unlock()
 
-	b.waitForText("main button", "The key has changed since")
+	b.waitForText("main button", "The key has changed.")
 	if got := evalJS[string](b, `document.getElementById('reason').value`); got != "half a sentence" {
 		t.Errorf("after the key changed: reason field = %q, want the typed text", got)
 	}
@@ -157,7 +157,7 @@ func TestCheckboxesSelectTheIntendedRows(t *testing.T) {
 	f.mu.Lock()
 	f.addRecord("payments", "charge-later", "charges.create", "uncertain", time.Minute)
 	f.mu.Unlock()
-	b.waitForText("main button:not([hidden])", "The number has changed")
+	b.waitForText("main button:not([hidden])", "The number of uncertain keys has changed")
 	if after := evalJS[float64](b, place); after != before {
 		t.Errorf("the rows moved by %v pixels when another key became uncertain, want 0", after-before)
 	}
@@ -202,7 +202,7 @@ func TestStaleDataIsNotShownAsCurrent(t *testing.T) {
 	f.setLeader("")
 	b.waitForText("#health", "Electing a leader.")
 	evalJS[string](b, `location.hash = '#/key/payments/charge-20391'`)
-	b.waitForText("main", "This is what n1 knows by itself")
+	b.waitForText("main", "no leader has confirmed the data of n1")
 }
 
 // TestOddNamespaceAndKeyNamesRenderCorrectly: no name of a namespace or key breaks a page or looks like
@@ -273,7 +273,7 @@ func TestInterruptedBulkResolveCanBeRetried(t *testing.T) {
 		typeInto("#reason", "in the statement"), typeInto("#actor", "alice"), click(".sheet .main"))
 	b.waitForText(".sheet", "The verdict may have been recorded.")
 	b.do(click(".sheet .main"))
-	b.waitForText(".sheet h2", "7 keys settled")
+	b.waitForText(".sheet h2", "7 keys resolved")
 }
 
 // TestIsolatedNodeLinksToTheOtherNodes: a node that is cut off cannot know whether the others
@@ -302,7 +302,7 @@ func TestBulkConfirmationSaysWhatRetriesGet(t *testing.T) {
 	b := openTab(t, node, "#/uncertain?namespace=payments")
 	b.do(click(".groups tbody input"), click(".tray button"), click(".sheet .choice"),
 		typeInto("#reason", "in the statement"), typeInto("#actor", "alice"), click(".sheet .main"))
-	b.waitForText(".sheet h2", "7 keys settled")
+	b.waitForText(".sheet h2", "7 keys resolved")
 	b.assertRetryGets(".sheet", "Gateway or middleware", http.StatusConflict, idem.CodeDuplicate)
 	b.assertRetryGets(".sheet", "HTTP API", http.StatusOK, "")
 }

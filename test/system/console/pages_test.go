@@ -129,8 +129,8 @@ func TestTheNodesPageShowsEncryption(t *testing.T) {
 // The node that has archived the most says how far a restore reaches.
 func TestPagesShowHowFarTheArchiveCanRestore(t *testing.T) {
 	for state, want := range map[string]struct{ reach, node string }{
-		"archive":     {"A restore from the archive reaches ", "up to date"},
-		"archive-lag": {", and loses the last 7 min.", "12 min behind"},
+		"archive":     {"The archive can restore the cluster up to ", "up to date"},
+		"archive-lag": {"A restore would lose the last 7 min.", "12 min behind"},
 		"no-base":     {"The archive cannot be restored yet", "no base yet"},
 	} {
 		t.Run(state, func(t *testing.T) {
@@ -141,7 +141,7 @@ func TestPagesShowHowFarTheArchiveCanRestore(t *testing.T) {
 			b.do(chromedp.EmulateViewport(1440, 900)) // a narrow page leaves out columns
 			b.waitForText("dl", want.reach)
 			b.waitForText("table", want.node)
-			if loses := evalJS[bool](b, `document.querySelector('dl').textContent.includes('loses')`); loses != (state == "archive-lag") {
+			if loses := evalJS[bool](b, `document.querySelector('dl').textContent.includes('would lose')`); loses != (state == "archive-lag") {
 				t.Errorf("the page says that a restore loses data: %v, want %v", loses, state == "archive-lag")
 			}
 		})
@@ -282,7 +282,7 @@ func TestBulkResolveSkipsKeysThatBecameUncertainLater(t *testing.T) {
 	}
 
 	b.do(chromedp.Clear(chromedp.CSS("#sure")), typeInto("#sure", "7"), click(".sheet .danger"))
-	b.waitForText(".sheet", "7 keys settled")
+	b.waitForText(".sheet", "7 keys resolved")
 	if freed, later := status("charge-20391"), status("charge-later"); freed != "released" || later != "uncertain" {
 		t.Errorf("the selected key is %s and the later one %s, want released and uncertain", freed, later)
 	}

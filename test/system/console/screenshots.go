@@ -49,6 +49,10 @@ var screenshots = []screenshot{
 		click(`.choice`), typeInto("#response", `{"chargeId":"ch_81"}`),
 		typeInto("#reason", "in the bank’s statement of 24 December"), typeInto("#actor", "alice"),
 	}},
+	{"key-without-response", "healthy", "#/key/payments/charge-20391", []browserStep{click(`.choice`)}},
+	{"together-failed", "healthy", "#/uncertain", []browserStep{
+		click(`.groups tbody input`), click(`.tray button`), click(`.sheet .choice:nth-of-type(2)`),
+	}},
 	{"key-settled", "healthy", "#/key/payments/charge-20404", []browserStep{click(`[aria-expanded]`)}},
 	{"key-no-majority", "no-majority", "#/key/payments/charge-20391", nil},
 	{"held", "held", "#/", nil},

@@ -117,14 +117,14 @@ func (c *testCluster) testFindByOrderNumber(t *testing.T) {
 	for key, status := range map[string]string{"caller:plain": "HTTP 201", "caller:zipped": "HTTP 402"} {
 		evalJS[string](b, `location.hash = '#/key/orders/`+key+`'`)
 		b.waitForText("main h1", key)
-		b.waitForText("main h2 small", status)
+		b.waitForText(".retry dd:first-of-type", status)
 		b.do(click(`[aria-expanded]`))
 		b.waitForText("main pre", receipt)
 	}
 
 	evalJS[string](b, `location.hash = '#/find/order-880077'`)
 	b.waitForPage("#/key/orders/order-880077")
-	b.waitForText("main h2 small", "HTTP 200")
+	b.waitForText(".retry dd:first-of-type", "HTTP 200")
 	b.do(click(`main a[href$="all=1"]`))
 	b.waitForText("main h1", "3 keys")
 }
