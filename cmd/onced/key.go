@@ -345,12 +345,14 @@ func (l *keyLookup) printResolveCommands(record *idem.Record) error {
 		{
 			"committed",
 			"it ran; add the response to replay: --response '{...}'\n" +
-				"# it cannot be added later: without one, a retry gets 409 idempotency_duplicate or NotReplayable",
+				"# it cannot be added later: without one, a retry gets 409 idempotency_duplicate from a gateway or middleware,\n" +
+				"# NotReplayable from a client library, and 200 without a response from the HTTP API",
 		},
 		{"failed", "it did not run, and must never run, not even with another request. Not for a declined card"},
 		{
 			"not_applied",
-			"it did not run AND WILL NOT (to allow another card after a decline, add --unbound): the next caller runs",
+			"it did not run AND WILL NOT. If the request has taken effect, or still can anywhere, the work runs twice\n" +
+				"# this frees the key (to allow another card after a decline, add --unbound): the next caller runs",
 		},
 	} {
 		if record.EffectID != "" && choice.verdict != "committed" {

@@ -253,7 +253,7 @@ func (a *app) doubtCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doubt KEY --token TOKEN --reason REASON",
 		Short: "Mark a reserved key as uncertain: its work may or may not have run",
-		Long: `Report that the holder has stopped and does not know the outcome, for example
+		Long: `Report that the holder has ended its attempt and does not know the outcome, for example
 after a timeout or a broken connection. The key becomes uncertain at once, so it
 can be settled without waiting for the lease to expire. It does not run meanwhile.
 
@@ -292,7 +292,7 @@ func (a *app) extendCommand() *cobra.Command {
 		Use:   "extend KEY --token TOKEN",
 		Short: "Extend the lease of a reserved key",
 		Long: `Extend the lease of a reserved key, counted from now. Extend before the lease
-expires, or the holder is presumed dead. An extension never shortens a lease, and
+expires, or the key becomes uncertain. An extension never shortens a lease, and
 is capped at the namespace's maxLease.`,
 		Example: `  onced extend order-0001 --token 1700000000000001
   onced extend order-0001 --token 1700000000000001 --lease 5m`,

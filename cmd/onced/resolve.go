@@ -44,15 +44,24 @@ statement, the exchange's order list). Then give a verdict:
   not_applied   it did not run AND WILL NOT: the key is free, the next caller runs
 
 ` + noResponseWarning + `
-DANGER: a wrong not_applied causes a double run. The holder must be dead or cut off
-from the affected system, and none of its requests may still be in flight. onced cannot
-check that for you. If you are unsure, wait: nobody runs an uncertain key.
+After failed without --response, a gateway or middleware also responds 409
+idempotency_duplicate. A client library reports the error Failed (in Go, FailedError).
+
+DANGER: a wrong not_applied causes a double run. Give it only if the request has had no
+effect, and can no longer take effect anywhere: nothing is still working on it, and it
+is not waiting in a queue or a proxy. onced cannot check that for you. If you are
+unsure, leave the key uncertain.
+
+If the holder reported the unknown outcome, as a gateway does after a 5xx or a timeout,
+the holder may be healthy. Stopping it does not stop a request that it has sent, so check
+the service that it called. If the lease expired without a report, check the holder
+too: it may only be slow or disconnected, and still do the work.
 
 failed cannot be undone. If the key is an order, nobody can pay that order while the key
 is remembered. So a declined card or an outage of the bank is not_applied.
 
-A stopped holder may have sent a request that still takes effect. So not_applied is
-rejected until the lease expires (exit code 6), unless you add --sure.
+Until the lease expires, the request may still be running. So not_applied is rejected
+until then (exit code 6), unless you add --sure.
 
 --token is the fencing token of the attempt that you checked; onced key get KEY shows
 it. If another attempt has the key by now, the error is idempotency_stale_token and

@@ -35,7 +35,8 @@ func alteredOnReplayWarnings(response jsontext.Value, ns *idem.Namespace) (chang
 		int64(len(response)) > *limit && int64(len(compactJSON(response))) > *limit {
 		return []string{fmt.Sprintf(
 			"the response is larger than the %s bytes that the namespace %s keeps (maxResponseBytes), "+
-				"so callers get the verdict without it", formatThousands(*limit), ns.Name)}
+				"so callers get the verdict without it: from a gateway or middleware, 409 idempotency_duplicate",
+			formatThousands(*limit), ns.Name)}
 	}
 	return changes
 }

@@ -10,6 +10,7 @@ import (
 const noResponseWarning = `A commit without --response records none, and none can be added later.
 A retry does not run either way. Without a response it gets:
   from a gateway or middleware  409 idempotency_duplicate; a webhook is acknowledged
+  from the HTTP API             200, with the verdict but no response
   from a client library         the error NotReplayable (in Go, ErrReplay) in place of the result
   from onced exec               exit code 0, and no output
 `

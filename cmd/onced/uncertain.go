@@ -27,8 +27,8 @@ func (a *app) uncertainCommand() *cobra.Command {
 		Use:   "uncertain",
 		Short: "List uncertain keys, which need an operator",
 		Long: `List the uncertain keys of all namespaces, oldest first. Their work may or may not have
-run: the holder reported an unknown outcome, or died. They do not run again until an
-operator checks what happened and records it with onced resolve.
+run: the holder reported an unknown outcome, or its lease expired without one. They do
+not run again until an operator checks what happened and records it with onced resolve.
 
 A key that was reserved with redriveFor needs no operator while a retry can settle it.
 The list shows until when.
