@@ -291,7 +291,7 @@ func TestREADMESpeedFiguresMatchTheLinkedPages(t *testing.T) {
 	rows := 0
 	for line := range strings.SplitSeq(manual.Read(t, readme).Section("Speed").Prose(), "\n") {
 		figures := boldFigure.FindAllStringSubmatch(line, -1)
-		if strings.HasPrefix(line, "| ") && !strings.HasPrefix(line, "| load |") {
+		if strings.HasPrefix(line, "| ") && !strings.HasSuffix(line, "| compared with etcd |") {
 			rows++
 			if len(figures) != 2 {
 				t.Errorf("this row has %d bold figures, want one result and one ratio: %s", len(figures), line)
