@@ -87,7 +87,7 @@ type ResolveRequest struct {
 	Key   string
 	Token string // token of the attempt, as Get returns it to operators
 	// Verdict is committed, failed or not_applied. not_applied means that the attempt
-	// was not executed and will not be: its holder must be dead or cut off.
+	// has had no effect, and can no longer take effect anywhere. Otherwise the work runs twice.
 	Verdict string
 	// Sure allows not_applied before the lease has ended. It means that nothing the
 	// holder has sent can still take effect.

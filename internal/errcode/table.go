@@ -76,6 +76,7 @@ var All = []*Entry{
 		Node:  &NodeResponse{409, "Duplicate", "the key is settled, and the namespace rejects duplicates", 0},
 		Guard: &GuardResponse{409, "Duplicate request"},
 		Causes: "The key is settled, but its response is not replayed. The namespace has onDuplicate: reject; " +
+			"or, at a gateway or middleware, the key was settled without a response, or its response was redacted; " +
 			"or the key was imported, so that its owner is unknown and no caller with credentials gets its response; " +
 			"or the node cannot decrypt the response, and the detail names the encryption key; " +
 			"or the response was too large to keep and the route has on-omitted = \"refuse\".",
