@@ -4,7 +4,7 @@ import { local, may, read, record, space } from './api.js';
 import { age, at, clock, count, h, now, plural, put } from './dom.js';
 import { command, dot, facts, reread } from './parts.js';
 import { recorded } from './response.js';
-import { retry } from './retry.js';
+import { describeRetry } from './retry.js';
 import { unbindForm } from './unbind.js';
 import { settleOne } from './verdict.js';
 import { chapter, quoted, tag, to } from './words.js';
@@ -63,7 +63,7 @@ function response(r, http) {
   return [h('div.foot', button, h('span.dim', 'The response may contain personal data.')), place];
 }
 
-const answer = (r, { policy, heldSince }, http) => h('section.card', h('h2', 'What a retry gets now'), retry(r, policy),
+const answer = (r, { policy, heldSince }, http) => h('section.card', h('h2', 'What a retry gets now'), describeRetry(r, policy),
   heldSince && h('p.dim', 'While the namespace is held, a retry that would run may get HTTP 409 idempotency_held instead.'),
   ['committed', 'failed'].includes(r.status) && [h('p.dim', 'A different request with this key is refused as a conflict.'), response(r, http)]);
 

@@ -51,7 +51,7 @@ export async function recorded(r) {
   }
 }
 
-function decodes({ headers, headersBase64, body, bodyBase64 }) {
+function isDecodable({ headers, headersBase64, body, bodyBase64 }) {
   try {
     [...(headersBase64 ?? []), bodyBase64 ?? ''].forEach((coded) => atob(coded));
     return (headers ?? []).every((pair) => Array.isArray(pair) && pair.length === 2) && typeof (body ?? '') === 'string';
@@ -60,12 +60,12 @@ function decodes({ headers, headersBase64, body, bodyBase64 }) {
   }
 }
 
-// replayed says what a guard sends for a settled record, or null if it has nothing to send. It
+// describeGuardReplay says what a guard sends for a settled record, or null if it has nothing to send. It
 // follows responseFromRecord in the gateway, which also accepts what an operator has typed.
-export function replayed({ response: r, status, errorCode }) {
+export function describeGuardReplay({ response: r, status, errorCode }) {
   if (r == null) return null;
   const only = (names) => Number.isInteger(r.status) && r.status >= 200 && r.status <= 599 && Object.keys(r).every((name) => names.includes(name));
-  if (only(members) && decodes(r)) {
+  if (only(members) && isDecodable(r)) {
     return `HTTP ${r.status}, with ${(r.body ?? r.bodyBase64) == null ? 'an empty body (409 if the route has on-omitted = "refuse")' : 'the stored body'}`;
   }
   if (only(['status', 'headers', 'body']) && !Array.isArray(r.headers)) return `HTTP ${r.status}, with ${r.body === undefined ? 'an empty' : 'the stored'} body`;

@@ -2,7 +2,7 @@
 
 import { h } from './dom.js';
 import { facts } from './parts.js';
-import { replayed } from './response.js';
+import { describeGuardReplay } from './response.js';
 
 const refusal = (status, code) => `HTTP ${status} idempotency_${code}`;
 const duplicate = refusal(409, 'duplicate');
@@ -11,7 +11,7 @@ const duplicate = refusal(409, 'duplicate');
 const refused = (says, response) => [says, response, response];
 const runs = (says) => [says, 'the service’s new response', 'HTTP 201, with a new claim'];
 
-function settled(r, policy) {
+function describeSettled(r, policy) {
   const failed = r.status === 'failed';
   const says = `The key is recorded as ${r.status}, so a retry does not run the work.`;
   if (policy.onDuplicate === 'reject') return refused(`${says} This namespace replays no responses.`, duplicate);
@@ -19,11 +19,11 @@ function settled(r, policy) {
 
   const stored = r.response !== undefined;
   const result = stored ? 'the stored response' : 'the error NotReplayable (in Go, ErrReplay)';
-  return [says, replayed(r) ?? duplicate, `HTTP 200, with the verdict ${stored ? 'and the' : 'but no'} response`,
+  return [says, describeGuardReplay(r) ?? duplicate, `HTTP 200, with the verdict ${stored ? 'and the' : 'but no'} response`,
     failed ? 'the error Failed (in Go, FailedError)' : result];
 }
 
-function outcome(r, policy) {
+function describeByStatus(r, policy) {
   if (r.redrivable) {
     return ['A retry with redriveFor and the same credentials runs the work again, with the same effect id. Other retries are refused.',
       'the service’s new response, or HTTP 409', 'HTTP 201 with a new claim, or HTTP 409'];
@@ -38,13 +38,13 @@ function outcome(r, policy) {
     case 'expired': return policy.onExpired === 'rerun' && !r.keptForever
       ? runs('The ttl has ended, and this namespace then lets a retry run the work again.')
       : refused('The ttl has ended. A retry does not run the work, and no response is replayed.', refusal(410, 'key_expired'));
-    default: return settled(r, policy);
+    default: return describeSettled(r, policy);
   }
 }
 
-// retry describes what the same request gets for a record. policy is left out where it is not known.
-export function retry(r, policy) {
-  const [says, guard, api, library] = outcome(r, policy ?? {});
+// describeRetry describes what the same request gets for a record. policy is left out where it is not known.
+export function describeRetry(r, policy) {
+  const [says, guard, api, library] = describeByStatus(r, policy ?? {});
   const exec = library && r.status === 'committed' && r.response === undefined && !r.responseOmitted;
   return h('div.retry', h('p', says),
     facts([['Gateway or middleware', guard], ['HTTP API', api], ['Client library', library], ['onced exec', exec && 'exit code 0, and no output']]),
@@ -52,6 +52,6 @@ export function retry(r, policy) {
       ` A route ${policy ? '' : 'or namespace '}that rejects duplicates responds 409.`));
 }
 
-// retryAfter describes it for the body of a resolve.
-export const retryAfter = ({ verdict, response, unbound }, policy) => retry(
+// describeRetryAfterVerdict describes it for the body of a resolve.
+export const describeRetryAfterVerdict = ({ verdict, response, unbound }, policy) => describeRetry(
   { status: verdict === 'not_applied' ? 'released' : verdict, response, unbound }, policy);

@@ -3,7 +3,7 @@
 import { exact, may, me, post, space } from './api.js';
 import { age, at, h, now, plural, put } from './dom.js';
 import { command, problem, reread } from './parts.js';
-import { retryAfter } from './retry.js';
+import { describeRetryAfterVerdict } from './retry.js';
 import { again, writable } from './watch.js';
 import { quoted } from './words.js';
 
@@ -25,8 +25,8 @@ export function field(name, label, help, input) {
 
 export const input = (name, attributes) => h('input', { id: name, name, autocomplete: 'off', required: true, ...attributes });
 
-// danger says what must be true before a key is freed. What to check depends on how the key became uncertain.
-function danger(records) {
+// warnBeforeFreeing says what must be true before a key is freed. What to check depends on how the key became uncertain.
+function warnBeforeFreeing(records) {
   const one = records.length === 1;
   const about = (is, ...says) => {
     const n = records.filter(is).length;
@@ -55,7 +55,7 @@ const details = {
     const one = records.length === 1;
     const sure = one ? records[0].key : String(records.length);
     return [
-      danger(records),
+      warnBeforeFreeing(records),
       field('sure', one ? 'Type the key to confirm' : `Type the number of keys to confirm: ${sure}`, '',
         input('sure', { 'data-is': sure, spellcheck: 'false', inputmode: one ? 'text' : 'numeric' })),
       one && h('div.field', h('label.choice', input('unbound', { type: 'checkbox', required: false }), h('b', 'Also allow another request'),
@@ -90,8 +90,8 @@ function judgement({ verdict, reason, actor, response, errorCode, unbound }) {
   });
 }
 
-// preview says what retries will get after the verdict in the form, and warns if it has no response.
-function preview({ verdict, response }, policy) {
+// previewRetry says what retries will get after the verdict in the form, and warns if it has no response.
+function previewRetry({ verdict, response }, policy) {
   if (!verdict.value || verdict.value === 'not_applied') return '';
   const said = { verdict: verdict.value };
   try {
@@ -101,7 +101,7 @@ function preview({ verdict, response }, policy) {
   }
   const bare = Boolean(response) && said.response == null;
   return h(bare ? 'div.box.warn.bare' : 'div.box',
-    h('p', h('b', 'What a retry will get', bare && ' if you enter no response')), retryAfter(said, policy));
+    h('p', h('b', 'What a retry will get', bare && ' if you enter no response')), describeRetryAfterVerdict(said, policy));
 }
 
 function inShell(r, { verdict, reason, actor, response, errorCode, allAttempts, unbound }) {
@@ -147,7 +147,7 @@ export function verdictForm(records, send, policy) {
 
   const typed = () => {
     for (const el of form.elements) el.setCustomValidity?.('');
-    put(after, preview(form.elements, policy));
+    put(after, previewRetry(form.elements, policy));
     shell.hidden = !one || !form.elements.verdict.value;
     if (!shell.hidden) shell.querySelector('code').textContent = inShell(one, form.elements);
   };
