@@ -95,7 +95,7 @@ type extractedKey struct {
 
 // extractKeyFromSources finds the key of a request in the rule's sources. A malformed key is
 // refused, and so are different keys in two sources: nothing falls back silently
-// (docs/reference/semantics.md, section 10). The fingerprint is used only if no other source has
+// (fsm/DESIGN.md, "Why these rules"). The fingerprint is used only if no other source has
 // a key.
 func (r *Rule) extractKeyFromSources(in *bufferedRequest) (extractedKey, *idem.Error) {
 	var id extractedKey

@@ -93,7 +93,7 @@ func TestB54_DigestIgnoresMemberOrderAndEscapes(t *testing.T) {
 		{`[]`, `[[]]`},
 		{`["a","b"]`, `["a,b"]`},
 		{`9007199254740993`, `9007199254740992`},
-		// These have the same 32-bit FNV-1a digest, docs/reference/semantics.md, section 10.
+		// These have the same 32-bit FNV-1a digest, fsm/DESIGN.md, "Why these rules".
 		{`{"amount":86351,"to":"acct_7094"}`, `{"amount":112556,"to":"acct_2726"}`},
 	} {
 		if digest(other[0]) == digest(other[1]) {

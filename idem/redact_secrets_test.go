@@ -140,7 +140,7 @@ func TestRedactRecognizesSecretValuePatterns(t *testing.T) {
 	}
 }
 
-// TestRedactLosesNoOrdinaryText checks the last row of docs/reference/semantics.md, section 10:
+// TestRedactLosesNoOrdinaryText checks the last row of fsm/DESIGN.md, "Why these rules":
 // text that only starts with S or M must not be redacted.
 func TestRedactLosesNoOrdinaryText(t *testing.T) {
 	t.Parallel()

@@ -16,7 +16,7 @@ import (
 )
 
 // The core-idempotency document, row by row, against three nodes and through the
-// Go client. Where it is improved on (docs/reference/semantics.md, section 10) the test says so.
+// Go client. Where it is improved on (fsm/DESIGN.md, "Why these rules") the test says so.
 
 // clusterWithClient is a cluster with a client of it.
 type clusterWithClient struct {
@@ -200,7 +200,7 @@ func TestCore_DuplicatesAndRetriesRunOnce(t *testing.T) {
 		}
 
 		// A throw that does not say that it failed for good is uncertain at once
-		// (section 10), and not run again either.
+		// ("Why these rules"), and not run again either.
 		for i := range 2 {
 			_, err := c.runGuarded(newSampleCall("export:threw:1", nil), &ran, sampleWorkResult{}, errors.New("connection reset"))
 			if _, ran := errors.AsType[*client.UncertainError](err); !errors.Is(err, client.ErrUncertain) || ran != (i == 0) {
@@ -319,7 +319,7 @@ func TestCore_RecordHasTheDocumentedFields(t *testing.T) {
 	}
 
 	// The document says "completed", and counts the ttl from the claim; its FNV
-	// hash is taken as it is in requestHash (section 10).
+	// hash is taken as it is in requestHash ("Why these rules").
 	if rec.Operation != "export.generate" || !strings.HasPrefix(rec.RequestHash, "sha256-") || rec.Status != "committed" ||
 		string(rec.Response) != `{"recordCount":2}` || rec.CorrelationID != "corr-1" {
 		t.Errorf("record = %+v, want committed, with a sha256 digest and the call's operation, response and request id", rec)
