@@ -20,7 +20,7 @@ var neverRecorded = map[string]bool{
 	"Proxy-Authentication-Info": true, "Te": true, "Trailer": true, "Transfer-Encoding": true, "Upgrade": true,
 	"Set-Cookie": true, "Set-Cookie2": true, "Authorization": true, "Www-Authenticate": true,
 	"Date": true, "Server": true, "Content-Length": true, correlationHeader: true,
-	"Idempotent-Replayed": true, "Onced-Outcome": true, "Onced-Response-Omitted": true, guardHeader: true,
+	"Idempotent-Replayed": true, "Onced-Outcome": true, "Onced-Response-Omitted": true, guardHeader: true, actionHeader: true,
 }
 
 // headersToRecord returns the headers of a response that are recorded, sorted by name. Lines

@@ -192,11 +192,12 @@ func (n *namespaceClient) checkPolicyFitsRules(ctx context.Context, rules []*Rul
 			}
 		}
 
-		if expiry := ns.Policy.OnLeaseExpiry; len(r.Success) > 0 && len(r.Methods) > 0 && expiry != nil && *expiry == "rerun" {
+		setting := r.settingThatNeedsExclusiveClaim()
+		if expiry := ns.Policy.OnLeaseExpiry; setting != "" && len(r.Methods) > 0 && expiry != nil && *expiry == "rerun" {
 			return &PolicyError{
 				n.Namespace(),
 				"lets a retry run an uncertain key again (onLeaseExpiry: rerun), " +
-					"which a route with success rules out",
+					"which a route with " + setting + " rules out",
 				commandToEndReruns(n.Namespace()),
 			}
 		}

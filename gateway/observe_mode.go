@@ -47,7 +47,7 @@ type observedRequest struct {
 	panicked bool
 
 	correlation  string
-	unrecognised string // see attemptFacts
+	unrecognised string // see attemptFacts.whyOutcomeIsUnclear
 	ev           Event
 }
 
@@ -231,9 +231,12 @@ func (o *observedRequest) awaitResponseAndSettle(context.Context, client.Attempt
 			o.response.status = http.StatusOK
 		}
 		f = o.rule.gatherResponseFacts(o.r, &o.response.capturedResponse, o.trailers)
+		if o.rule.ActionHeader {
+			f.named, f.whyNoneNamed = readActionHeader(o.head, o.trailers)
+		}
 	}
 
-	o.unrecognised = f.unrecognised
+	o.unrecognised = f.whyOutcomeIsUnclear()
 	d := o.rule.decideSettlement(f)
 	o.ev.Would = eventOutcomeForAction(d.action)
 	if d.action == Commit || d.action == Fail {

@@ -1,6 +1,9 @@
 package gateway
 
-import "net/http"
+import (
+	"cmp"
+	"net/http"
+)
 
 // attemptEnding is how the call of a service or handler ended.
 type attemptEnding int
@@ -12,7 +15,7 @@ const (
 	noResponse                               // the request was sent, and no whole response came back
 	truncated                                // the response ended before its Content-Length
 	blockedByInnerGuard                      // a second guard met this guard's claim, and ran nothing
-	notExclusive                             // nothing was called, because Rule.Success needs an exclusive claim
+	notExclusive                             // nothing was called, because the rule needs an exclusive claim
 )
 
 // attemptFacts is everything that decides what becomes of a claimed key.
@@ -26,6 +29,9 @@ type attemptFacts struct {
 	unreadable    bool   // a 2xx could not be searched for a soft failure
 	inconclusive  bool   // the gRPC status is missing, or may have come after the effect
 	unrecognised  string // why a 2xx is neither a clear success nor a clear soft failure
+
+	named        namedAction // by the service, in its actionHeader, which is not read after SetAction
+	whyNoneNamed string      // with Rule.ActionHeader: why that header names no action
 
 	tookOver bool // with notExclusive: an earlier attempt has ended without an outcome
 	redrive  bool // an earlier attempt had the same effect id
@@ -60,11 +66,7 @@ func (r *Rule) decideSettlement(f attemptFacts) settleDecision {
 	case own == Release && f.reported == Uncertain: // a redrive took over before the release
 		return settleDecision{action: Uncertain, otherAttempt: true}
 	case !f.redrive:
-		return settleDecision{
-			action: own,
-			unbound: own == Release &&
-				(f.end == blockedByInnerGuard || isAuthFailureStatus(f.status) || f.slashRedirect),
-		}
+		return settleDecision{action: own, unbound: own == Release && f.allowsDifferentRequest()}
 	case own == Commit && f.status/100 == 2 && !f.softFailed:
 		return settleDecision{action: Commit}
 	case own == Fail && f.status/100 == 4 && f.replayed:
@@ -72,6 +74,11 @@ func (r *Rule) decideSettlement(f attemptFacts) settleDecision {
 	}
 	// A redrive that did not succeed says nothing about earlier attempts.
 	return settleDecision{action: Uncertain, otherAttempt: true}
+}
+
+// allowsDifferentRequest reports whether a key that is released may next be used by a different request.
+func (f attemptFacts) allowsDifferentRequest() bool {
+	return f.end == blockedByInnerGuard || isAuthFailureStatus(f.status) || f.slashRedirect || f.named.unbound
 }
 
 // actionForAttempt returns the action for one attempt, as if there were no other.
@@ -84,6 +91,8 @@ func (r *Rule) actionForAttempt(f attemptFacts) Action {
 		return Uncertain
 	case f.chosen != 0:
 		return f.chosen
+	case r.ActionHeader:
+		return cmp.Or(f.named.action, Uncertain)
 	case f.inconclusive, f.unrecognised != "":
 		return Uncertain
 	case byStatus == Release:

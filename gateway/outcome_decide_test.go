@@ -11,6 +11,8 @@ func TestDecideSettlement(t *testing.T) {
 	lenient := &Rule{SoftFailAction: Fail, Statuses: []StatusRule{{5, Release}, {202, Release}, {502, Uncertain}}}
 	hook := &Rule{webhookVerifier: &webhook.Verifier{}}
 	strict := &Rule{Success: []Match{{Pointer: "/paid", Value: "true"}}}
+	byHeader := &Rule{ActionHeader: true}
+	unbound := namedAction{action: Release, unbound: true}
 	other := settleDecision{action: Uncertain, otherAttempt: true}
 
 	for i, c := range []struct {
@@ -44,6 +46,18 @@ func TestDecideSettlement(t *testing.T) {
 		{lenient, attemptFacts{end: truncated, status: 200, chosen: Commit}, settleDecision{action: Uncertain}},
 		{strict, attemptFacts{status: 200}, settleDecision{action: Commit}},
 		{strict, attemptFacts{status: 303}, settleDecision{action: Uncertain}},
+		{byHeader, attemptFacts{status: 500, named: namedAction{action: Commit}}, settleDecision{action: Commit}},
+		{byHeader, attemptFacts{status: 200, named: namedAction{action: Fail}}, settleDecision{action: Fail}},
+		{byHeader, attemptFacts{status: 302, named: namedAction{action: Release}}, settleDecision{action: Release}},
+		{byHeader, attemptFacts{status: 200, named: namedAction{action: Uncertain}}, settleDecision{action: Uncertain}},
+		{byHeader, attemptFacts{status: 422, named: unbound}, settleDecision{action: Release, unbound: true}},
+		{byHeader, attemptFacts{status: 422, named: unbound, reported: Uncertain}, other},
+		{byHeader, attemptFacts{status: 200}, settleDecision{action: Uncertain}},
+		{byHeader, attemptFacts{status: 401}, settleDecision{action: Uncertain}},
+		{byHeader, attemptFacts{status: 307, slashRedirect: true}, settleDecision{action: Uncertain}},
+		{byHeader, attemptFacts{status: 200, chosen: Fail}, settleDecision{action: Fail}},
+		{byHeader, attemptFacts{end: truncated, status: 200, named: unbound}, settleDecision{action: Uncertain}},
+		{byHeader, attemptFacts{end: notSent}, settleDecision{action: Release}},
 		{hook, attemptFacts{status: 422}, settleDecision{action: Uncertain}},
 		{hook, attemptFacts{status: 307, slashRedirect: true}, settleDecision{action: Uncertain}},
 		{plain, attemptFacts{redrive: true, status: 201}, settleDecision{action: Commit}},

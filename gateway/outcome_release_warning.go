@@ -10,7 +10,7 @@ import (
 func (run *guardedRequestRun) warnOfKeyReleasedByStatus(d settleDecision) {
 	f, r := run.facts, run.rule
 	switch {
-	case d.action != Release, f.end != responded, f.chosen != 0,
+	case d.action != Release, f.end != responded, f.chosen != 0, r.ActionHeader,
 		defaultActionForStatus(f.status) != Release, r.hasStatusRule(f.status):
 	case r.isUnverifiedWebhook() && f.status == http.StatusUnauthorized: // that is what the preset asks of the service
 	default:

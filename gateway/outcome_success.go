@@ -1,14 +1,10 @@
 package gateway
 
 import (
-	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
-
-	"github.com/onced/onced/idem"
 )
 
 // A rule with Success commits only the responses that it names. The key of any other 2xx is
@@ -55,26 +51,4 @@ func (r *Rule) whyBodyIsUnrecognised(body jsontext.Value, f attemptFacts) string
 		return "its body matched neither success nor soft-fail"
 	}
 	return ""
-}
-
-var errClaimNotExclusive = errors.New(
-	"a route with success runs nothing while a retry could take over an uncertain key, " +
-		"as under onLeaseExpiry: rerun")
-
-// commandToEndReruns returns the command after which the claims in a namespace are exclusive.
-func commandToEndReruns(namespace string) string {
-	return "onced ns set " + namespace + " --on-lease-expiry uncertain"
-}
-
-// refuseClaimThatIsNotExclusive logs why a request was not run, and returns the error for its caller.
-func (run *guardedRequestRun) refuseClaimThatIsNotExclusive(d settleDecision) *idem.Error {
-	run.g.warnOnce(run.rule, "refused: "+errClaimNotExclusive.Error(), "namespace", run.ns.Namespace(),
-		"next", commandToEndReruns(run.ns.Namespace())+"; the nodes must be 0.2.0 or later")
-	if d.otherAttempt {
-		return &idem.Error{
-			Code:   idem.CodeUncertain,
-			Detail: "an earlier attempt may have had its effect, and " + errClaimNotExclusive.Error(),
-		}
-	}
-	return &idem.Error{Code: idem.CodeUnavailable, Detail: errClaimNotExclusive.Error(), RetryAfter: time.Second}
 }

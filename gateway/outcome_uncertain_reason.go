@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -45,6 +46,8 @@ func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
 
 	reason := fmt.Sprintf("the response had status %d", run.recorder.status)
 	switch {
+	case run.rule.ActionHeader && f.chosen == 0:
+		reason += ", and " + f.whyOutcomeIsUnclear()
 	case f.status != 0 && f.status != run.recorder.status:
 		reason += fmt.Sprintf(", with an RPC status that stands for %d", f.status)
 	case f.inconclusive:
@@ -63,6 +66,14 @@ func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
 		reason += "; a redrive says nothing about earlier attempts"
 	}
 	return reason
+}
+
+// whyOutcomeIsUnclear says what keeps a complete response from naming an outcome, or "".
+func (f attemptFacts) whyOutcomeIsUnclear() string {
+	if f.named.action == Uncertain {
+		return "its header " + actionHeader + " is uncertain"
+	}
+	return cmp.Or(f.whyNoneNamed, f.unrecognised)
 }
 
 func isClosedByPeer(err error) bool {
@@ -102,7 +113,7 @@ func (run *guardedRequestRun) warnUncertainKey(namespace string) {
 func (run *guardedRequestRun) isUnconfiguredConflictStatus() bool {
 	f := run.facts
 	return f.end == responded && f.status == http.StatusConflict && f.chosen == 0 && !f.redrive && !f.inconclusive &&
-		run.rule.webhookVerifier == nil && !run.rule.hasStatusRule(f.status)
+		run.rule.webhookVerifier == nil && !run.rule.ActionHeader && !run.rule.hasStatusRule(f.status)
 }
 
 // hasStatusRule reports whether the rule says what a status does, alone or with its class.

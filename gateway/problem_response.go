@@ -112,8 +112,8 @@ func isRetryable(e *idem.Error) bool {
 	return e.Code.Retryable()
 }
 
-// writeProblem sends a problem. rule may be nil. If status is 0, the status of the code is used.
-func (rs *ruleset) writeProblem(w http.ResponseWriter, rule *Rule, status int, e *idem.Error, correlation string) {
+// writeProblem sends a problem in response to q. rule may be nil. If status is 0, the status of the code is used.
+func (rs *ruleset) writeProblem(w http.ResponseWriter, q *http.Request, rule *Rule, status int, e *idem.Error, correlation string) {
 	text := statusAndTitleForCode(e.Code)
 	if status == 0 {
 		status = text.Status
@@ -143,6 +143,10 @@ func (rs *ruleset) writeProblem(w http.ResponseWriter, rule *Rule, status int, e
 		panic(err) // cannot happen: p has only valid strings and numbers
 	}
 	h.Set("Content-Type", "application/problem+json")
+	if wantsErrorPage(q) && h[guardHeader] == nil { // an outer guard knows the refusal of its own claim by its type
+		body = p.renderErrorPage(q.Method)
+		h.Set("Content-Type", "text/html; charset=utf-8")
+	}
 	if !hasContentEncoding(h) {
 		h.Set("Content-Length", strconv.Itoa(len(body)))
 	}

@@ -47,19 +47,23 @@ func (g *Guard) Proxy() http.Handler {
 		ErrorHandler:   g.handleUpstreamError,
 	}
 	nowhere := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		g.rules.Load().writeProblem(w, nil, 0,
+		g.rules.Load().writeProblem(w, r, nil, 0,
 			&idem.Error{Code: idem.CodeRouteNotFound, Detail: "the gateway has no route for this path"},
 			r.Header.Get(correlationHeader))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		g.serve(w, r, proxy, nowhere, false)
+		defer deleteActionHeader(w.Header())
+		g.serve(actionHeaderStripper{w}, r, proxy, nowhere, false)
 	})
 }
 
 // adjustUpstreamResponseHeaders prepares the head of an upstream's response for the caller.
 func (g *Guard) adjustUpstreamResponseHeaders(res *http.Response) error {
 	ctx := res.Request.Context()
-	res.Header.Del(correlationHeader) // the caller gets the id of its request
+	res.Header.Del(correlationHeader)                    // the caller gets the id of its request
+	if res.StatusCode == http.StatusSwitchingProtocols { // it is written past the ResponseWriter
+		deleteActionHeader(res.Header)
+	}
 	if call := upstream.GuardedCallFromContext(ctx); call != nil {
 		call.Proxied = g.warnIfUpstreamIsProxied(res)
 	} else {
@@ -122,7 +126,7 @@ func (g *Guard) handleUpstreamError(w http.ResponseWriter, r *http.Request, err 
 		e.Applied = idem.AppliedNo
 	}
 	g.addCORSHeaders(w.Header(), inboundRequestOf(r), ruleFromRequestContext(r))
-	g.rules.Load().writeProblem(w, ruleFromRequestContext(r), status, e, r.Header.Get(correlationHeader))
+	g.rules.Load().writeProblem(w, inboundRequestOf(r), ruleFromRequestContext(r), status, e, r.Header.Get(correlationHeader))
 }
 
 // copyBufferPool has the buffers through which responses are copied. They pass from caller

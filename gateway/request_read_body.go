@@ -28,6 +28,9 @@ func readRequestBody(w http.ResponseWriter, r *http.Request, limit int64) (*buff
 		return nil, newBodyTooLargeError(limit)
 	}
 
+	if s, ok := w.(actionHeaderStripper); ok {
+		w = s.ResponseWriter // only net/http's own writer closes the connection after a body that is too large
+	}
 	body := &minRateBodyReader{
 		body:  http.MaxBytesReader(w, r.Body, limit),
 		conn:  http.NewResponseController(w),

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 )
 
 // RuleChange is one way in which new rules treat guarded requests differently from the old ones.
 type RuleChange struct {
 	// MovesKeys means that the requests get another key or namespace, so that their retries run again.
-	// Otherwise they are no longer guarded, or their keys can change only in the case that is described.
+	// Otherwise they are no longer guarded, their service no longer names their outcomes, or their keys can
+	// change only in the case that is described.
 	MovesKeys bool
 	// Description names the routes, the setting, and one such request.
 	Description string
@@ -54,6 +56,9 @@ func compareRulesets(before, after *ruleset, namespace string) (changes []RuleCh
 	return changes, nil
 }
 
+const actionHeaderIsLost = "action-header is no longer set, so the status settles each key: " +
+	"an unpaid order can be recorded as done, and a paid one can be released"
+
 // compareRulesOfRequest returns what changes for a request that was guards, or the zero value. now may be nil.
 func compareRulesOfRequest(q *http.Request, was, now *Rule, namespace string) (change RuleChange) {
 	if now == nil {
@@ -73,6 +78,9 @@ func compareRulesOfRequest(q *http.Request, was, now *Rule, namespace string) (c
 		change = compareKeys(was, now)
 		if change.Description == "" && was.Caller.Kind == CallerWhoami && was.PreserveHost != now.PreserveHost {
 			change.Description = "preserve-host changes, so callers get other keys if their identity at whoami depends on Host"
+		}
+		if was.ActionHeader && !now.ActionHeader {
+			change.Description = strings.TrimPrefix(change.Description+"; "+actionHeaderIsLost, "; ")
 		}
 	}
 

@@ -47,6 +47,8 @@ func parseRoutes(text string) (rules []Rule) {
 				r.Caller.Kind, r.Caller.Name, _ = strings.Cut(value, ":")
 			case "preserve-host":
 				r.PreserveHost = true
+			case "action-header":
+				r.ActionHeader = true
 			default:
 				panic("unknown setting " + word)
 			}
@@ -79,7 +81,13 @@ func TestCompareRules_NamesTheRouteAndTheSetting(t *testing.T) {
 		{"/pay; /tip", "/pay", warns + "route /tip: requests that it guarded match no route"},
 		{"/pay key=query:a,query:b", "/pay key=query:a optional", warns + "route /pay: key changes"},
 		{"/pay key=body:/id", "/pay key=body:/id,query:id", warns + "route /pay: key changes"},
+		{"/pay action-header", "/pay", warns + "route /pay: action-header is no longer set"},
+		{"/pay/* action-header", "/pay/sepa; /pay/* action-header", warns + "route /pay/sepa takes requests from /pay/*: action-header"},
+		{"/pay action-header caller=whoami:http://a.example/me#/id", "/pay preserve-host", warns + "route /pay: preserve-host changes, " +
+			"so callers get other keys if their identity at whoami depends on Host; action-header is no longer set"},
 
+		{"/pay action-header", "/pay action-header", ""},
+		{"/pay", "/pay action-header", ""},
 		{"/pay" + rest, "/pay; /tip ns=a" + rest, ""},
 		{"/api?do=pay", "/api?do=tip ns=a; /api?do=pay", ""},
 		{"/pay", "/PAY/ ns=default caller=none optional key=header:idempotency-key", ""},

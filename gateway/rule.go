@@ -57,6 +57,12 @@ type Rule struct {
 	// StatusRule, and a gRPC success. Only an operator may free such a key, so Success excludes Probe,
 	// RedriveFor, a StatusRule that releases a 2xx, and a namespace with onLeaseExpiry: rerun.
 	Success []Match
+	// ActionHeader lets the service name the outcome in the response header Onced-Action: commit, fail,
+	// release, uncertain, or unbound, which releases the key for a different request too. A response without
+	// that header leaves the key uncertain, whatever its status, unless the handler has called SetAction.
+	// ActionHeader excludes Statuses, SoftFail, Success, Webhook, Probe, RedriveFor, and a namespace with
+	// onLeaseExpiry: rerun.
+	ActionHeader bool
 
 	// TTL is how long an outcome is replayed. 0: the ttl of the namespace. The header
 	// Onced-TTL in a response overrides it for that response.
@@ -233,6 +239,9 @@ func (r Rule) validateAndSetDefaults() (Rule, error) {
 		}
 	}
 
+	if err := r.validateActionHeader(); err != nil {
+		return r, err
+	}
 	if err := r.validateAndInitWebhook(); err != nil {
 		return r, err
 	}

@@ -93,7 +93,7 @@ func (run *guardedRequestRun) executeAttempt(ctx context.Context, a client.Attem
 
 // callServiceIfAllowed calls the handler or the upstream, unless the rule needs more than the claim grants.
 func (run *guardedRequestRun) callServiceIfAllowed(ctx context.Context, a client.Attempt) attemptFacts {
-	if len(run.rule.Success) > 0 && !a.Exclusive() { // unlike the cached policy, the grant is never out of date
+	if run.rule.settingThatNeedsExclusiveClaim() != "" && !a.Exclusive() { // unlike the cached policy, the grant is never out of date
 		return attemptFacts{end: notExclusive, tookOver: a.Previous != nil && a.Previous.Ended == "lapsed"}
 	}
 
@@ -125,7 +125,9 @@ func (run *guardedRequestRun) gatherAttemptFacts() attemptFacts {
 	default:
 		run.recorder.sniffContentType()
 		f = run.rule.gatherResponseFacts(run.requestWithRecordedPathSpelling(), &run.recorder.capturedResponse, run.trailers())
-		f.chosen = Action(run.handlerCall.action.Load())
+		if f.chosen = Action(run.handlerCall.action.Load()); f.chosen == 0 && run.rule.ActionHeader {
+			f.named, f.whyNoneNamed = readActionHeader(run.recorder.sent, run.trailers())
+		}
 	}
 	f.redrive = run.handlerCall.attempt.Redrives > 0
 	return f
@@ -200,9 +202,9 @@ func (run *guardedRequestRun) describeFailureCause(d settleDecision) error {
 	case end == truncated:
 		return io.ErrUnexpectedEOF
 	case end == notExclusive:
-		return errClaimNotExclusive
-	case run.facts.unrecognised != "":
-		return fmt.Errorf("the response was %d, and %s", run.facts.status, run.facts.unrecognised)
+		return errors.New(run.rule.whyClaimMustBeExclusive())
+	case run.facts.whyOutcomeIsUnclear() != "":
+		return fmt.Errorf("the response was %d, and %s", run.facts.status, run.facts.whyOutcomeIsUnclear())
 	case d.otherAttempt:
 		return fmt.Errorf("the response to a redrive was %d, which says nothing about earlier attempts", run.recorder.status)
 	case end == blockedByInnerGuard:

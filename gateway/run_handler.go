@@ -41,7 +41,7 @@ func AttemptOf(ctx context.Context) (a client.Attempt, ok bool) {
 // SetAction lets a handler behind Guard.Middleware say what happens to its key, whatever
 // status it responds with: Release if the effect certainly has not started, Fail if it
 // has failed for good. Call it before the response is written. It does not count if the
-// handler panics, and does nothing if the request is not guarded.
+// handler panics, and does nothing if the request is not guarded. It overrides the header Onced-Action.
 func SetAction(ctx context.Context, a Action) {
 	if a < Commit || a > Uncertain {
 		a = Uncertain
@@ -124,6 +124,9 @@ func (run *guardedRequestRun) buildHandlerRequest(ctx context.Context) *http.Req
 		delete(r.Header, name)
 	}
 	delete(r.Header, guardHeader)
+	if run.rule.ActionHeader { // a service that mirrors headers would let the caller name the outcome
+		deleteActionHeader(r.Header)
+	}
 	if !run.keepsCorrelationHeader {
 		r.Header.Set(correlationHeader, run.call.CorrelationID)
 	}

@@ -73,7 +73,7 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		if e.Code == CodeCallerUnknown && refusal.challenges != nil {
 			w.Header()["Www-Authenticate"] = refusal.challenges
 		}
-		set.writeProblem(w, rule, status, e, w.Header().Get(correlationHeader))
+		set.writeProblem(w, r, rule, status, e, w.Header().Get(correlationHeader))
 	}
 
 	if r.Method == "PRI" { // an HTTP/2 preface on an HTTP/1.1 connection
@@ -176,6 +176,11 @@ func (g *Guard) serveGuarded(
 		return
 	}
 	w.Header()[correlationHeader][0] = claim.call.CorrelationID // setKeyAndCaller may have replaced it
+
+	if middleware { // a proxy does this for every request
+		w = actionHeaderStripper{w}
+		defer deleteActionHeader(w.Header())
+	}
 
 	run := &guardedRequestRun{claim: claim, next: next, settled: make(chan bool, 2)}
 	kept := rule.maxRecordedBody(run.policy.maxResponseBytes)

@@ -210,6 +210,12 @@ var options = []option{
 		route: newListRouteOption(func(r *gateway.Rule, v []gateway.Match) { r.Success = v }),
 	},
 	{
+		key: "action-header", group: responseFlags, isSwitch: true, hint: 9,
+		usage: "the service names each outcome in the response header Onced-Action: commit, fail, release, uncertain or unbound; " +
+			"a response without it leaves the key uncertain (default false)",
+		route: newScalarRouteOption(func(r *gateway.Rule, v bool) { r.ActionHeader = v }),
+	},
+	{
 		key: "soft-fail", group: responseFlags,
 		usage: "field and value in a 2xx body that mean the request had no effect, such as /success=false",
 		route: newListRouteOption(func(r *gateway.Rule, v []gateway.Match) { r.SoftFail = v }),
@@ -379,6 +385,6 @@ var options = []option{
 	{
 		key: "probe-header-file", group: uncertainFlags, hint: 2,
 		usage: "file with headers for probe requests, such as Authorization: Bearer TOKEN; read for each probe",
-		route: newScalarRouteOption(func(r *gateway.Rule, v HeaderFile) { r.Probe.Header = v.Header }),
+		route: newScalarRouteOption(func(r *gateway.Rule, v string) { r.Probe.Header = HeaderFile(v).Header }),
 	},
 }

@@ -1,0 +1,108 @@
+package gateway
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+)
+
+// On a rule with ActionHeader, the service names the outcome in a header of its response. Any response
+// that names none leaves the key uncertain, and nothing but an operator may free that key.
+
+// actionHeader is the response header in which a service says what happens to the key.
+const actionHeader = "Onced-Action"
+
+// namedAction is what the actionHeader of a response asks for.
+type namedAction struct {
+	action  Action // 0: the response names no valid action
+	unbound bool   // with Release: the next request with the key may be a different one
+}
+
+// validateActionHeader refuses the settings that would settle a key in another way.
+func (r *Rule) validateActionHeader() error {
+	if !r.ActionHeader {
+		return nil
+	}
+
+	var conflicts, remedies []string
+	for _, s := range []struct {
+		name, cleared string
+		isSet         bool
+	}{
+		{"preset", `""`, r.Webhook != nil},
+		{"status", "[]", len(r.Statuses) > 0},
+		{"soft-fail", "[]", len(r.SoftFail) > 0},
+		{"success", "[]", len(r.Success) > 0},
+		{"probe", `""`, r.Probe != nil && r.Probe.URL != ""},
+		{"redrive-for", `"0s"`, r.RedriveFor != 0},
+	} {
+		if s.isSet {
+			conflicts, remedies = append(conflicts, s.name), append(remedies, s.name+" = "+s.cleared)
+		}
+	}
+	if conflicts == nil {
+		return nil
+	}
+	return errors.New("action-header: only the header " + actionHeader + " or an operator may settle this route's keys, " +
+		"so remove " + strings.Join(conflicts, " and ") + ". To clear what the route inherits from above the routes, " +
+		"a flag or a variable, write in the route: " + strings.Join(remedies, " and "))
+}
+
+// readActionHeader returns the action that a response names, or why it names none. A trailer cannot name
+// the action, but it can contradict the header.
+func readActionHeader(head, trailers http.Header) (named namedAction, whyNone string) {
+	values := actionHeaderValues(head)
+	if values == nil {
+		return named, "it has no header " + actionHeader
+	}
+
+	values = slices.Compact(append(values, actionHeaderValues(trailers)...))
+	switch {
+	case len(values) > 1:
+		return named, fmt.Sprintf("its header %s has different values, %+.24q and %+.24q", actionHeader, values[0], values[1])
+	case values[0] == "unbound":
+		return namedAction{action: Release, unbound: true}, ""
+	case named.action.UnmarshalText([]byte(values[0])) != nil:
+		return named, fmt.Sprintf("its header %s is %+.24q, and not commit, fail, release, uncertain or unbound", actionHeader, values[0])
+	}
+	return named, ""
+}
+
+// actionHeaderValues returns all values of the actionHeader. Servers may join the lines of a header with commas.
+func actionHeaderValues(h http.Header) (values []string) {
+	for name, lines := range h {
+		if !strings.EqualFold(name, actionHeader) {
+			continue
+		}
+		for _, line := range lines {
+			for value := range strings.SplitSeq(line, ",") {
+				values = append(values, strings.Trim(value, " \t"))
+			}
+		}
+	}
+	return values
+}
+
+// deleteActionHeader deletes the actionHeader in every spelling, and also as a trailer.
+func deleteActionHeader(h http.Header) {
+	for name := range h {
+		if len(name) >= len(actionHeader) && isSameHeaderName(strings.TrimPrefix(name, http.TrailerPrefix), actionHeader) {
+			delete(h, name)
+		}
+	}
+}
+
+// actionHeaderStripper keeps the actionHeader from the caller, who could be another service that passes on
+// its headers. net/http reads the trailers after the handler has returned, so defer deleteActionHeader too.
+type actionHeaderStripper struct{ http.ResponseWriter }
+
+// WriteHeader implements http.ResponseWriter. The guard and the proxy call it before each body.
+func (s actionHeaderStripper) WriteHeader(status int) {
+	deleteActionHeader(s.Header())
+	s.ResponseWriter.WriteHeader(status)
+}
+
+// Unwrap implements what http.ResponseController needs.
+func (s actionHeaderStripper) Unwrap() http.ResponseWriter { return s.ResponseWriter }
