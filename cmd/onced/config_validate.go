@@ -35,7 +35,9 @@ configuration. Its flags work here too, and settings from a pipe need one of the
 The cluster is not asked, so a start or a reload can still refuse a namespace.
 
 With --against, also refuse a gateway's file that gives guarded requests another key
-or namespace, as a reload does. Flags and the environment apply to both files.`,
+or namespace, as a reload does. A missing API token, CA, certificate or secret file
+is then only a warning, so that the check can run in CI. Flags and the environment
+apply to both files, with a warning if they override a setting in which the files differ.`,
 		Example: `  onced config validate --config onced.toml
   onced config validate --config gateway.toml --against deployed.toml`,
 		Args: cobra.NoArgs,
@@ -150,7 +152,12 @@ func (a *app) validateGatewayConfig(cmd *cobra.Command, configFile string) (summ
 	if err := copyGivenFlags(cmd, gateway); err != nil {
 		return "", err
 	}
-	c, warnings, err := a.loadGatewayConfig(gateway, configFile)
+	source, warnings, err := a.gatewayConfigSource(gateway, configFile)
+	if err != nil {
+		return "", gatewayExitError(err)
+	}
+	source.AllowMissingFiles = cmd.Flags().Changed("against")
+	c, err := gatewayserver.Load(source)
 	if err != nil {
 		return "", gatewayExitError(err)
 	}

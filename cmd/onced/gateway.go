@@ -93,16 +93,22 @@ closed, other requests get the time that their routes allow, and it exits 0.`,
 
 // loadGatewayConfig reads the settings of a gateway from the flags of cmd, the environment and the file.
 func (a *app) loadGatewayConfig(cmd *cobra.Command, configFile string) (c *gatewayserver.Config, warnings []string, err error) {
-	values, warnings, err := loadSettings(cmd, gatewaySettings(), "", a.environ)
+	source, warnings, err := a.gatewayConfigSource(cmd, configFile)
 	if err != nil {
 		return nil, nil, err
 	}
-	c, err = gatewayserver.Load(gatewayserver.Source{
+	c, err = gatewayserver.Load(source)
+	return c, warnings, err
+}
+
+// gatewayConfigSource returns what loadGatewayConfig reads. The file is not opened yet.
+func (a *app) gatewayConfigSource(cmd *cobra.Command, configFile string) (source gatewayserver.Source, warnings []string, err error) {
+	values, warnings, err := loadSettings(cmd, gatewaySettings(), "", a.environ)
+	return gatewayserver.Source{
 		File: configFile, Values: values, Token: a.apiTokenClientOption,
 		IsSet:   func(name string) bool { return cmd.Flags().Changed(name) || a.getenv(envVariableName(name)) != "" },
 		Nearest: suggestSpelling,
-	})
-	return c, warnings, err
+	}, warnings, err
 }
 
 // reportStartToSystemd lets systemctl start succeed. A gateway does that once it serves, and also when it

@@ -84,11 +84,29 @@ func openReloadingCertificates(locate func() Files, check func(*Loaded) error, l
 
 // keyFileForCertificate returns the file with the key for a certificate's file.
 func keyFileForCertificate(cert string) string {
-	beside := strings.TrimSuffix(strings.TrimSuffix(cert, ".crt"), ".pem") + ".key"
+	beside := keyFileBeside(cert)
 	if _, err := os.Stat(beside); err == nil && beside != cert {
 		return beside
 	}
 	return cert
+}
+
+func keyFileBeside(cert string) string {
+	return strings.TrimSuffix(strings.TrimSuffix(cert, ".crt"), ".pem") + ".key"
+}
+
+// FindMissingCertificateOrKey returns the name of a certificate's file if that does not exist, or the name of
+// its key's file if the certificate is there without its key. Otherwise it returns "".
+func FindMissingCertificateOrKey(cert string) string {
+	text, err := os.ReadFile(cert)
+	switch {
+	case os.IsNotExist(err):
+		return cert
+	case bytes.Contains(text, []byte("BEGIN CERTIFICATE")) && !bytes.Contains(text, []byte("PRIVATE KEY")) &&
+		keyFileForCertificate(cert) == cert:
+		return keyFileBeside(cert)
+	}
+	return ""
 }
 
 // Get returns the present certificates. It does not wait for files that hang.

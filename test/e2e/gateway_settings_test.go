@@ -128,13 +128,14 @@ func TestConfigValidateComparesAFileWithTheOneThatItReplaces(t *testing.T) {
 		return name
 	}
 	const pay = "[[routes]]\npath = '/pay'\n"
-	next := file(pay)
+	next := file("token-file = 'only-on-the-gateway'\n" + pay)
 
 	for _, c := range []struct {
 		old, says string
 		code      int
 	}{
 		{file(pay + "namespace = 'shop'"), "ok: gateway", 0},
+		{file("namespace = 'checkout'\n" + pay), "--namespace or ONCED_NAMESPACE overrides both", 0},
 		{file(pay + "namespace = 'checkout'"), "route /pay: namespace changes from checkout to shop", 78},
 		{file(pay + "[[routes]]\npath = '/hook'\npreset = 'standard-webhook'\nsecret-file = 'deleted'"), "route /hook: requests that it guarded", 0},
 		{file("namspace = 'a'"), "--against ", 78},

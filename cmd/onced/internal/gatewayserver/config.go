@@ -23,6 +23,10 @@ type Source struct {
 	// Nearest returns the known word that a misspelt one stands for, or "".
 	Nearest func(word string, known []string) string
 
+	// AllowMissingFiles makes a token, CA, certificate or secret that does not exist a warning of Validate.
+	// The Config must then not be served.
+	AllowMissingFiles bool
+
 	skipSecrets bool // the rules are only compared, and serve nothing
 }
 
@@ -40,6 +44,8 @@ type Config struct {
 	source              Source
 	fileHasSettings     bool
 	deprecationWarnings []string // one for each setting that has another name now
+	missingFileWarnings []string
+	fileDefaults        configSection // the settings above the routes, before flags and variables override them
 	listen, admin       string
 	reloadSocket        string
 	tlsDir              string
@@ -87,11 +93,15 @@ func Load(from Source) (*Config, error) {
 		return nil, configErrorf("endpoints: the list is empty: name the nodes, or leave the setting out to use %s",
 			client.DefaultEndpoint)
 	}
+	fileDefaults := maps.Clone(f.top)
 	if err := f.top.overrideWithFlags(values); err != nil {
 		return nil, err
 	}
 
-	c := &Config{source: from, fileHasSettings: fileHasSettings, deprecationWarnings: notes, minDrainTime: defaultMinDrainTime}
+	c := &Config{
+		source: from, fileHasSettings: fileHasSettings, fileDefaults: fileDefaults,
+		deprecationWarnings: notes, minDrainTime: defaultMinDrainTime,
+	}
 	c.StartWaits = func(string) {}
 	for _, o := range options {
 		if o.process == nil {
@@ -112,7 +122,10 @@ func Load(from Source) (*Config, error) {
 		}
 		return configErrorf("--config %s, line %d: %v", configFile, lines[ruleErr.Index], ruleErr.Err)
 	}
-	if err := f.applyWebhookPresets(c.rules, from.skipSecrets); err != nil {
+	if err := f.applyWebhookPresets(c.rules, c.readSecretsUnlessSkipped); err != nil {
+		return nil, c.ruleError(err)
+	}
+	if err := c.checkProbeHeaderFiles(f); err != nil {
 		return nil, c.ruleError(err)
 	}
 	c.hostUnset = f.routesWithoutPreserveHost(c.rules)
@@ -131,6 +144,9 @@ func Load(from Source) (*Config, error) {
 	}
 	if err := rejectUnusedUpstreamCertificates(c.rules); err != nil {
 		return nil, err
+	}
+	if from.AllowMissingFiles {
+		c.clearMissingTokensAndCertificates()
 	}
 	return c, nil
 }

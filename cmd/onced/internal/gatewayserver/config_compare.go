@@ -2,6 +2,8 @@ package gatewayserver
 
 import (
 	"errors"
+	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -58,5 +60,25 @@ func (c *Config) CompareWithFile(name string) (warnings []string, err error) {
 	if !slices.ContainsFunc(c.endpoints, func(node string) bool { return slices.Contains(old.endpoints, node) }) {
 		warnings = append(warnings, "all endpoints change: unless their cluster has the old keys, retries run again")
 	}
-	return warnings, err
+	return append(warnings, c.describeOverriddenDifferences(old)...), err
+}
+
+// describeOverriddenDifferences returns a warning for each setting in which the two files differ, but which a flag or
+// a variable replaces in both. CI may have an ONCED_NAMESPACE that the gateway does not have.
+func (c *Config) describeOverriddenDifferences(old *Config) (warnings []string) {
+	overrides := func(o option) bool {
+		return o.group != noFlag && c.source.IsSet(o.key) && (o.process != nil || c.source.Values[o.key] != "")
+	}
+	differs := func(key string) bool { return !reflect.DeepEqual(c.fileDefaults[key], old.fileDefaults[key]) }
+	sameSetting := map[string]string{"upstream": "upstreams", "upstreams": "upstream"}
+
+	for _, o := range options {
+		if overrides(o) && (differs(o.key) || differs(sameSetting[o.key])) {
+			warnings = append(warnings, fmt.Sprintf(
+				"the files differ in %s, but --%[1]s or ONCED_%s overrides both, so that change is not compared: "+
+					"unless the gateway runs with this flag or variable too, compare again without it",
+				o.key, goFieldNameForKey(o.key)))
+		}
+	}
+	return warnings
 }

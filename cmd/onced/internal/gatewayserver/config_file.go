@@ -37,6 +37,14 @@ func valueOfKey[T any](s configSection, key string) (value T) {
 	return s[key].(T)
 }
 
+// valueForRoute returns the single value that the route with this index has or inherits for a key, or nil.
+func valueForRoute[T any](f *gatewayFile, index int, key string) *T {
+	if index < len(f.routes) && f.routes[index][key] != nil {
+		return valueOfKey[*T](f.routes[index], key)
+	}
+	return valueOfKey[*T](f.top, key)
+}
+
 // newTOMLTargetStruct returns a pointer to a struct with a field for each key. With a struct, the
 // TOML library finds unknown keys and wrong types, and names their lines.
 func newTOMLTargetStruct() reflect.Value {

@@ -2,6 +2,7 @@ package gatewayserver
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +14,10 @@ import (
 
 // loadConfigText loads a file with this text. flags are pairs of name and value.
 func loadConfigText(t *testing.T, text string, flags ...string) (*Config, error) {
+	return Load(writeConfigSource(t, text, flags...))
+}
+
+func writeConfigSource(t *testing.T, text string, flags ...string) Source {
 	name := filepath.Join(t.TempDir(), "gateway.toml")
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -21,11 +26,11 @@ func loadConfigText(t *testing.T, text string, flags ...string) (*Config, error)
 	for pair := range slices.Chunk(flags, 2) {
 		values[pair[0]] = pair[1]
 	}
-	return Load(Source{
+	return Source{
 		File: name, Values: values, Token: client.WithToken,
 		IsSet:   func(flag string) bool { return slices.Contains(flags, flag) },
 		Nearest: func(string, []string) string { return "" },
-	})
+	}
 }
 
 func TestLoad_RoutesInheritOrOverrideUpstreams(t *testing.T) {
@@ -219,6 +224,32 @@ func TestLoad_MaxRequestBodyFlagSetsTheRouteDefault(t *testing.T) {
 		if _, err := loadConfigText(t, file, "max-request-body", bad); err == nil ||
 			!strings.Contains(err.Error(), "--max-request-body: \""+bad+"\": use a number of bytes") {
 			t.Errorf("--max-request-body %s: error = %v, want one that asks for a number of bytes", bad, err)
+		}
+	}
+}
+
+func TestActionHeaderIsRefusedBesideASettingUntilTheRouteClearsIt(t *testing.T) {
+	const route = "upstream = 'http://127.0.0.1:1'\n[[routes]]\npath = '/pay'\naction-header = true\n"
+	validate := func(text string) error {
+		c, err := loadConfigText(t, text)
+		if err == nil {
+			_, err = c.Validate(slog.New(slog.DiscardHandler))
+		}
+		return err
+	}
+
+	for setting, cleared := range map[string]string{
+		`status = ["409=fail"]`: `status = []`, `soft-fail = ["/ok=false"]`: `soft-fail = []`, `success = ["/ok=true"]`: `success = []`,
+		`probe = "/orders/{key}"`: `probe = ""`, `redrive-for = "1h"`: `redrive-for = "0s"`,
+		`preset = "trading-webhook"`: `preset = ""`, `preset = "stripe-webhook"`: `preset = ""`, `preset = "webhook"`: `preset = ""`,
+	} {
+		for where, text := range map[string]string{"in the route": route + setting, "inherited": setting + "\n" + route} {
+			if err := validate(text); err == nil || !strings.Contains(err.Error(), "action-header: ") || !strings.HasSuffix(err.Error(), cleared) {
+				t.Errorf("%s, %s: error = %v, want a refusal that ends in %s", setting, where, err, cleared)
+			}
+		}
+		if err := validate(setting + "\n" + route + cleared); err != nil {
+			t.Errorf("%s is still refused after %s: %v", setting, cleared, err)
 		}
 	}
 }

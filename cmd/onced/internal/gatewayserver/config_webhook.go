@@ -2,7 +2,6 @@ package gatewayserver
 
 import (
 	"cmp"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,15 +13,18 @@ import (
 	"github.com/onced/onced/internal/webhook"
 )
 
+// secretsReader returns the signing secrets in a file.
+type secretsReader func(file string) ([]string, error)
+
 // applyWebhookPresets gives the rules of the file their senders and secrets.
-func (f *gatewayFile) applyWebhookPresets(rules []gateway.Rule, skipSecrets bool) error {
+func (f *gatewayFile) applyWebhookPresets(rules []gateway.Rule, readSecrets secretsReader) error {
 	used := false
 	for i := range rules {
 		route := configSection{}
 		if len(f.routes) > 0 {
 			route = f.routes[i]
 		}
-		if err := f.applyWebhookPreset(route, &rules[i], skipSecrets); err != nil {
+		if err := f.applyWebhookPreset(route, &rules[i], readSecrets); err != nil {
 			return &gateway.RuleError{Index: i, Err: err}
 		}
 		used = used || rules[i].Webhook != nil && rules[i].Webhook.Secrets != nil
@@ -36,10 +38,13 @@ func (f *gatewayFile) applyWebhookPresets(rules []gateway.Rule, skipSecrets bool
 var errNoSender = errors.New(
 	"secret-file: no signature is checked without a preset that knows the sender: use one of " + webhook.Presets())
 
-func (f *gatewayFile) applyWebhookPreset(route configSection, rule *gateway.Rule, skipSecrets bool) error {
+func (f *gatewayFile) applyWebhookPreset(route configSection, rule *gateway.Rule, readSecrets secretsReader) error {
 	sender := webhook.Find(f.presetForRoute(route))
 	file := cmp.Or(valueOfKey[*string](route, "secret-file"), valueOfKey[*string](f.top, "secret-file"))
 	switch {
+	case rule.ActionHeader && f.presetForRoute(route) != "": // the rule cannot tell that trading-webhook has made it
+		return errors.New("action-header: a preset settles keys in its own way, so remove preset. " +
+			`To clear a preset that the route inherits from above the routes, a flag or a variable, write in the route: preset = ""`)
 	case (sender == nil || sender.Unverified) && route["secret-file"] != nil:
 		return errNoSender
 	case sender == nil:
@@ -63,11 +68,7 @@ func (f *gatewayFile) applyWebhookPreset(route configSection, rule *gateway.Rule
 		rule.Keys = nil
 	}
 
-	if skipSecrets { // a rule needs one to be valid
-		rule.Webhook = &gateway.Webhook{Preset: sender.Preset, Secrets: []string{rand.Text()}}
-		return nil
-	}
-	secrets, err := readWebhookSecrets(*file)
+	secrets, err := readSecrets(*file)
 	if err != nil {
 		return fmt.Errorf("secret-file %s: %w", *file, err)
 	}

@@ -18,13 +18,6 @@ import (
 // HeaderFile is the name of a file with headers, one per line.
 type HeaderFile string
 
-// UnmarshalText reads the name of the file, and checks that the file has headers.
-func (f *HeaderFile) UnmarshalText(b []byte) error {
-	*f = HeaderFile(b)
-	_, err := f.Header()
-	return err
-}
-
 // Header reads the file.
 func (f HeaderFile) Header() (http.Header, error) {
 	text, err := textfile.Read(string(f))

@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -20,22 +19,31 @@ func (c *Config) openListenerCertificate(logger *slog.Logger) (*pki.Source, erro
 	if c.tlsDir == "" {
 		return nil, nil
 	}
-	for _, name := range []string{"tls", "node"} {
-		files := pki.Files{Cert: filepath.Join(c.tlsDir, name+".crt"), Key: filepath.Join(c.tlsDir, name+".key")}
-		if _, err := os.Stat(files.Cert); os.IsNotExist(err) {
-			continue
-		}
-		s, err := pki.Open(files, nil, logger)
-		if err != nil {
-			return nil, configErrorf("--tls-dir %s: %v", c.tlsDir, err)
-		}
-		if end := s.Get().NotAfter(); time.Now().After(end) {
-			logger.Warn("the certificate in tls-dir has expired: replace its files; no restart is needed", "expired", end)
-		}
-		return s, nil
+	files, found := findListenerFiles(c.tlsDir)
+	if !found {
+		return nil, configErrorf(
+			"--tls-dir %s: there is no tls.crt; put the certificate chain into tls.crt, and its key into tls.key", c.tlsDir)
 	}
-	return nil, configErrorf(
-		"--tls-dir %s: there is no tls.crt; put the certificate chain into tls.crt, and its key into tls.key", c.tlsDir)
+
+	s, err := pki.Open(files, nil, logger)
+	if err != nil {
+		return nil, configErrorf("--tls-dir %s: %v", c.tlsDir, err)
+	}
+	if end := s.Get().NotAfter(); time.Now().After(end) {
+		logger.Warn("the certificate in tls-dir has expired: replace its files; no restart is needed", "expired", end)
+	}
+	return s, nil
+}
+
+// findListenerFiles returns the names of the certificate in a tls-dir, and of its key.
+func findListenerFiles(dir string) (files pki.Files, found bool) {
+	for _, name := range []string{"tls", "node"} {
+		files := pki.Files{Cert: filepath.Join(dir, name+".crt"), Key: filepath.Join(dir, name+".key")}
+		if !isMissingFile(files.Cert) {
+			return files, true
+		}
+	}
+	return pki.Files{}, false
 }
 
 // newListenerTLSConfig returns the configuration of a listener that always shows the present
