@@ -14,6 +14,7 @@ import (
 
 type initFlags struct {
 	dir, client, kubernetes string
+	archiveEnv              string
 	renew, secrets, encrypt bool
 	newCA                   bool
 	hosts                   []string
@@ -29,6 +30,10 @@ func (a *app) initCommand() *cobra.Command {
 node, and one for the admin. HOST is the address at which clients and other nodes
 reach the node. The default ports are 4747 (HTTP) and the next one (peers).
 
+--archive-env turns on the archive from the first start. The file has ONCED_ARCHIVE and
+the credentials for S3 (docs/run/backups.md). It is copied into --dir and into each node's
+directory, also by a later onced node add.
+
 The directory ca/ holds the certificate authority: back it up, and keep it off the
 servers. Certificates expire after a year. --renew issues new ones for all nodes and
 clients, and --client issues one for a new client. Copy new certificates over the old
@@ -41,6 +46,7 @@ So move the directory of a removed node out of --dir first.
 For the Helm chart, give --kubernetes instead of nodes. --secrets prints the
 nodes' directories as Secrets; apply them again after --renew or onced node add.`,
 		Example: `  onced init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
+  onced init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --archive-env archive.env
   onced init n1=127.0.0.1:4747 n2=127.0.0.1:4757 n3=127.0.0.1:4767
   onced init --client gateway-eu
   onced init --renew
@@ -52,6 +58,7 @@ nodes' directories as Secrets; apply them again after --renew or onced node add.
 	}
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&flags.dir, "dir", "onced-cluster", "output directory; created if it is missing")
+	cmd.Flags().StringVar(&flags.archiveEnv, "archive-env", "", "file with the variables of the archive, which each node gets")
 	cmd.Flags().BoolVar(&flags.encrypt, "encrypt", false, "also make a key that encrypts stored responses (see onced encryption)")
 	cmd.Flags().BoolVar(&flags.renew, "renew", false, "renew the certificates of all nodes and clients in --dir")
 	cmd.Flags().BoolVar(&flags.newCA, "new-ca", false,
@@ -81,7 +88,12 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 		hosts = append(hosts, release.Hosts()...)
 	}
 
+	archives := cmd.Flag("archive-env").Changed
 	switch {
+	case archives && pods:
+		return usageErrorf("--archive-env is not for pods: see docs/run/kubernetes.md#the-archive-and-backups")
+	case archives && (flags.newCA || flags.secrets || flags.renew || flags.client != ""):
+		return usageErrorf("--archive-env is for a new cluster; for one that exists, see docs/run/backups.md#turn-on-the-archive")
 	case flags.newCA && (len(args) > 0 || len(hosts) > 0 || flags.renew || flags.client != "" || flags.secrets || flags.encrypt):
 		return usageErrorf("--new-ca goes with no other flag than --dir: all must trust the new authority before it signs")
 	case flags.encrypt && (flags.secrets || flags.renew || flags.client != ""):
@@ -117,7 +129,13 @@ func (a *app) runInit(cmd *cobra.Command, flags initFlags, args []string) (err e
 	if err != nil {
 		return err
 	}
-	return a.initCluster(f, nodes, hosts, flags.encrypt)
+	var archiveEnv []byte
+	if archives {
+		if archiveEnv, err = readArchiveEnvFlag(flags.archiveEnv); err != nil {
+			return err
+		}
+	}
+	return a.initCluster(f, nodes, hosts, flags.encrypt, archiveEnv)
 }
 
 func (a *app) initKubernetesCluster(f clusterdir.Folder, r clusterdir.Release, replicas int, hosts []string, encrypt bool) error {
@@ -126,7 +144,7 @@ func (a *app) initKubernetesCluster(f clusterdir.Folder, r clusterdir.Release, r
 		return err
 	}
 	token := httpapi.NewSecret(fsm.RoleAdmin)
-	made, err := f.Create(nodes, hosts, token, hashSecretHex(token), encrypt)
+	made, err := f.Create(nodes, hosts, token, hashSecretHex(token), encrypt, nil)
 	if err != nil {
 		return err
 	}
@@ -148,9 +166,9 @@ next:
 	return err
 }
 
-func (a *app) initCluster(f clusterdir.Folder, nodes []clusterdir.NodeAddress, hosts []string, encrypt bool) error {
+func (a *app) initCluster(f clusterdir.Folder, nodes []clusterdir.NodeAddress, hosts []string, encrypt bool, archiveEnv []byte) error {
 	token := httpapi.NewSecret(fsm.RoleAdmin)
-	made, err := f.Create(nodes, hosts, token, hashSecretHex(token), encrypt)
+	made, err := f.Create(nodes, hosts, token, hashSecretHex(token), encrypt, archiveEnv)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,6 @@
 // Package clusterdir writes the folder that onced init makes, and onced node add extends: the
 // certificate authority, the configuration and certificates of each node, the admin's API token,
-// and the certificates of clients. It also renders the nodes as Kubernetes Secrets.
+// the certificates of clients, and the folders of gateways. It also renders the nodes as Kubernetes Secrets.
 package clusterdir
 
 import (
@@ -26,8 +26,9 @@ import (
 //	n1/ n2/ ...    onced.toml, and tls/ with node.crt, node.key and ca.crt
 //	admin/         env.sh, which has the token of the first admin, and ca.crt
 //	clients/NAME/  client.crt, client.key and ca.crt
+//	NAME/          of a gateway: gateway.toml, gateway.token and ca.crt
 //	removed/       former folders of nodes that were added again, and of the authority
-//	archive.env    if there is an archive; the folder of each added node has a copy
+//	archive.env    if there is an archive; each node's folder has a copy
 //	encryption.keys  if responses are encrypted; each node's folder has a copy
 type Folder string
 
@@ -50,7 +51,10 @@ type CreatedCluster struct {
 
 // Create makes all folders of a new cluster, or none. hosts are more names of the
 // nodes, for their certificates. token is the first admin's. encrypt adds a key file.
-func (f Folder) Create(nodes []NodeAddress, hosts []string, token, tokenHash string, encrypt bool) (m CreatedCluster, err error) {
+// archiveEnv is the text of ArchiveFile, or nil.
+func (f Folder) Create(
+	nodes []NodeAddress, hosts []string, token, tokenHash string, encrypt bool, archiveEnv []byte,
+) (m CreatedCluster, err error) {
 	if _, err := os.Lstat(string(f)); err == nil {
 		return m, &Error{
 			Exists,
@@ -80,6 +84,9 @@ func (f Folder) Create(nodes []NodeAddress, hosts []string, token, tokenHash str
 	if encrypt {
 		files[KeyFile] = newEncryptionKeyFile(now)
 	}
+	if archiveEnv != nil {
+		files[ArchiveFile] = archiveEnv
+	}
 
 	for _, n := range nodes {
 		pair, err := ca.Issue(pki.Node, n.ID, n.certificateHosts(hosts), now)
@@ -97,6 +104,9 @@ bootstrap-token-hash = %q
 `, tokenHash)))
 		files[n.ID+"/tls/node.crt"], files[n.ID+"/tls/node.key"], files[n.ID+"/tls/ca.crt"] = pair.Cert, pair.Key, caPair.Cert
 		n.addEncryptionKeyFile(files, n.ID+"/", files[KeyFile])
+		if archiveEnv != nil {
+			files[n.ID+"/"+ArchiveFile] = archiveEnv
+		}
 	}
 
 	if err := writeFilesAtomically(fresh, files); err != nil {

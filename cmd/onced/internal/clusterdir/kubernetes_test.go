@@ -19,7 +19,7 @@ func TestEachPodGetsASecretWithItsCertificate(t *testing.T) {
 	}
 	addresses, _ := r.NodeAddresses(3)
 	f := Folder(filepath.Join(t.TempDir(), "cluster"))
-	if _, err := f.Create(addresses, r.Hosts(), "the-admin-token", "hash", true); err != nil {
+	if _, err := f.Create(addresses, r.Hosts(), "the-admin-token", "hash", true, nil); err != nil {
 		t.Fatal(err)
 	}
 	later, _ := ParseNodeAddress("keys-3=keys-3.keys-nodes.123.svc")
