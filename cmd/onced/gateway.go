@@ -26,7 +26,12 @@ func gatewaySettings() (settings []serverSetting) {
 
 // printGatewayUsage prints what cobra would, with the flags in their groups.
 func printGatewayUsage(cmd *cobra.Command) error {
-	text := fmt.Sprintf("Usage:\n  %s\n\nExamples:\n%s\n", cmd.UseLine(), cmd.Example)
+	text := fmt.Sprintf("Usage:\n  %s\n  %s [command]\n\nExamples:\n%s\n\nAvailable Commands:\n",
+		cmd.UseLine(), cmd.CommandPath(), cmd.Example)
+	for _, sub := range cmd.Commands() {
+		text += fmt.Sprintf("  %s  %s\n", sub.Name(), sub.Short)
+	}
+
 	for i, group := range gatewayserver.FlagGroups() {
 		section := pflag.NewFlagSet(group.Title, pflag.ContinueOnError)
 		section.SortFlags = false
@@ -88,6 +93,7 @@ closed, other requests get the time that their routes allow, and it exits 0.`,
 	addSettingFlags(cmd, gatewaySettings())
 	cmd.Flags().StringVar(&configFile, "config", "", "TOML file with the same keys as the flags, and [[routes]]")
 	cmd.SetUsageFunc(printGatewayUsage)
+	cmd.AddCommand(a.gatewayInitCommand())
 	return cmd
 }
 

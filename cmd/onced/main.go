@@ -43,7 +43,8 @@ type app struct {
 }
 
 func main() {
-	serves := len(os.Args) > 1 && (os.Args[1] == "server" || os.Args[1] == "gateway")
+	serves := len(os.Args) > 1 && (os.Args[1] == "server" || os.Args[1] == "gateway") &&
+		(len(os.Args) == 2 || os.Args[2] != "init")
 	if serves {
 		reexecWithTimerSlack()
 		// Hooks send SIGHUP after they have renewed a certificate, which is read without one.

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+func TestGatewayInitFinishesAfterTheResponseToItsTokenWasLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	endpoints, _ := startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)))
+	node, err := url.Parse(endpoints[0])
+	requireNoError(t, err)
+	proxy := httputil.NewSingleHostReverseProxy(node)
+	lossy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			proxy.ServeHTTP(httptest.NewRecorder(), r)
+			panic(http.ErrAbortHandler)
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	defer lossy.Close()
+
+	dir := t.TempDir()
+	args := []string{"gateway", "init", "shop-gateway", "-n", "shop", "--upstream", "http://127.0.0.1:9", "--caller", "none", "--dir", dir}
+	runCommand(t, []string{"ONCED_ENDPOINTS=" + lossy.URL}, "", args...).assertExitAndOutput(t, exitUnavailable)
+	if _, err := os.Stat(filepath.Join(dir, "shop-gateway")); err == nil {
+		t.Error("the gateway's folder exists after a failure, want none that could be installed")
+	}
+	env := []string{"ONCED_ENDPOINTS=" + endpoints[0]}
+	runCommand(t, env, "", "token", "ls").assertExitAndOutput(t, exitOK, "shop-gateway")
+
+	// The cluster refuses the name with any other secret.
+	runCommand(t, env, "", args...).assertExitAndOutput(t, exitOK, "made ")
+	if left, _ := filepath.Glob(dir + "/*"); len(left) != 1 || !strings.HasSuffix(left[0], "/shop-gateway") {
+		t.Errorf("after the second run, the cluster's folder has %v, want only shop-gateway", left)
+	}
+}
+
+func TestGatewayInitChangesNothingIfItCannotWriteItsFolder(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	endpoints, _ := startDevCluster(t, "--nodes", "1", "--port", strconv.Itoa(freePortBlock(t, 1)))
+	env := []string{"ONCED_ENDPOINTS=" + endpoints[0]}
+
+	runCommand(t, env, "", "gateway", "init", "shop-gateway", "-n", "shop", "--upstream", "http://127.0.0.1:9", "--dir", os.DevNull).
+		assertExitAndOutput(t, exitInternal, "not a directory")
+	for _, kind := range []string{"token", "ns"} {
+		if got := runCommand(t, env, "", kind, "ls"); got.code != exitOK || strings.Contains(got.stdout, "shop") {
+			t.Errorf("%s ls after the failure: %+v, want a list without shop", kind, got)
+		}
+	}
+}

@@ -1,0 +1,115 @@
+package clusterdir
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/pelletier/go-toml/v2"
+)
+
+const (
+	gatewayTokenFile = "gateway.token"
+	gatewayCAFile    = "ca.crt"
+)
+
+// GatewaySettings are the settings in a new gateway.toml.
+type GatewaySettings struct {
+	Listen         string   `comment:"Where callers, or their load balancer, reach the gateway." toml:"listen"`
+	Upstream       string   `comment:"The guarded service."                                      toml:"upstream"`
+	PreserveHost   bool     `toml:"preserve-host"`
+	TrustedProxies []string `toml:"trusted-proxies,omitempty"`
+	Namespace      string   `comment:"Never change this: retries would run again."               toml:"namespace"`
+	Endpoints      []string `comment:"Name every node, also those that you add later."           toml:"endpoints"`
+	Lineage        string   `comment:"Another cluster at those addresses is refused."            toml:"lineage"`
+}
+
+// Gateway is what the folder of a new gateway is made from.
+type Gateway struct {
+	Name     string
+	Settings GatewaySettings
+	Token    string
+	CA       []byte // nil: the system's roots
+}
+
+const gatewayFileHeader = `# One gateway. The keys are in: onced gateway --help
+# Paths are relative to the working directory, so run onced in this folder, as the systemd unit does.
+`
+
+const gatewayFileFooter = `
+# Without routes, every POST, PUT, PATCH and DELETE is guarded. Leave logins unguarded:
+# docs/gateway/start.md#leave-logins-unguarded
+#[[routes]]
+#path = "/login"
+#methods = []
+#[[routes]]
+#path = "/*"
+`
+
+func (g Gateway) renderFiles() (map[string][]byte, error) {
+	if !utf8.ValidString(fmt.Sprint(g.Settings)) { // the library would write another text
+		return nil, invalidArgumentf("a flag has text that is not UTF-8, which gateway.toml cannot hold")
+	}
+	settings, err := toml.Marshal(g.Settings)
+	if err != nil {
+		return nil, newFailedError(err)
+	}
+
+	files := map[string][]byte{gatewayTokenFile: []byte(g.Token + "\n")}
+	settings = fmt.Appendf(settings, "token-file = '%s'\n", gatewayTokenFile)
+	if g.CA != nil {
+		files[gatewayCAFile] = g.CA
+		settings = fmt.Appendf(settings, "ca-file = '%s'\n", gatewayCAFile)
+	}
+	files["gateway.toml"] = []byte(gatewayFileHeader + string(settings) + gatewayFileFooter)
+	return files, nil
+}
+
+// CheckNewGateway returns an error if a gateway's folder cannot have this name.
+func (f Folder) CheckNewGateway(name string) error {
+	if isReservedFolderName(name) || name == ArchiveFile || name == KeyFile {
+		return invalidArgumentf("%s is for something else in %s: use another name", name, f)
+	}
+	dir := filepath.Join(string(f), name)
+	if _, err := os.Lstat(dir); err == nil {
+		return &Error{Exists, dir + " already exists, and was not changed", "edit the files in it, or use another name"}
+	}
+	return nil
+}
+
+func (f Folder) unfinishedGatewayDir(name string) string {
+	return filepath.Join(string(f), "."+name+".new")
+}
+
+// UnfinishedGatewayToken returns the API token of an AddGateway that has failed or was killed, or "".
+// The cluster may know that token already.
+func (f Folder) UnfinishedGatewayToken(name string) string {
+	token, _ := os.ReadFile(filepath.Join(f.unfinishedGatewayDir(name), gatewayTokenFile))
+	return strings.TrimSpace(string(token))
+}
+
+// AddGateway makes the folder of a gateway, and returns its path. It writes the files to a hidden folder
+// before it calls register, which changes the cluster, so the cluster never has a token whose secret is lost.
+// The folder gets its name only after that, so nobody installs a token that the cluster does not know.
+func (f Folder) AddGateway(g Gateway, register func() error) (string, error) {
+	files, err := g.renderFiles()
+	if err != nil {
+		return "", err
+	}
+	unfinished := f.unfinishedGatewayDir(g.Name)
+	if err := writeFilesAtomically(unfinished, files); err != nil {
+		return "", err
+	}
+
+	if err := register(); err != nil {
+		return "", err
+	}
+
+	dir := filepath.Join(string(f), g.Name)
+	if err := os.Rename(unfinished, dir); err != nil {
+		return "", newFailedError(err)
+	}
+	return dir, nil
+}
