@@ -136,6 +136,7 @@ func (p *proxyBeforeCluster) expectResponse(method, path, token, body string, wa
 		if err != nil {
 			p.t.Fatal(err)
 		}
+		req.Host = proxyHostName
 		req.Header.Set("Content-Type", "application/json")
 		if token != "" {
 			req.Header.Set("Authorization", "Bearer "+token)
@@ -158,6 +159,7 @@ func (p *proxyBeforeCluster) expectResponse(method, path, token, body string, wa
 const (
 	proxiedNamespace = "/v1/namespaces/default"
 	proxiedRequests  = 60
+	proxyHostName    = "onced.internal" // which no node has in its certificate
 )
 
 func (p *proxyBeforeCluster) countConnectionsOfRequests() int64 {
@@ -220,7 +222,7 @@ func (p *proxyBeforeCluster) expectHungNodeToBeAvoided(start func()) {
 // getOnNewConnection returns the status or the error of one request.
 func (p *proxyBeforeCluster) getOnNewConnection(ctx context.Context) string {
 	req, _ := http.NewRequestWithContext(ctx, "GET", "https://"+p.address+proxiedNamespace, nil)
-	req.Close = true
+	req.Close, req.Host = true, proxyHostName
 	res, err := p.cluster.Client.Transport.RoundTrip(req)
 	if err != nil {
 		return err.Error()
@@ -286,6 +288,9 @@ func (p *proxyBeforeCluster) expectHAProxyToPreferReadyNodes(settings string) {
 	var states atomic.Value
 	states.Store([3]int{cutOff, ready, ready})
 	p.useMockNodes(func(node int, w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == proxiedNamespace && r.TLS.ServerName != "localhost" {
+			p.t.Errorf("SNI = %q, want localhost: from 3.3 on, HAProxy's default is the caller's Host", r.TLS.ServerName)
+		}
 		status := states.Load().([3]int)[node]
 		if r.URL.Path == "/readyz" && status != ready {
 			status = http.StatusServiceUnavailable
