@@ -80,3 +80,13 @@ func TestOpenAPIHasInt64OnEveryIntegerThatCanBeLarge(t *testing.T) {
 		}
 	})
 }
+
+// Several generators make an empty class of a member with two types, which no caller can then set.
+func TestOpenAPIGivesNoMemberTwoTypes(t *testing.T) {
+	t.Parallel()
+	walkPublishedOpenAPI(t, func(at string, o openAPIObject) {
+		if types, _ := o["type"].([]any); len(types) > 2 || len(types) == 2 && !o.hasType("null") {
+			t.Errorf("%s: types = %v, want one besides null", at, types)
+		}
+	})
+}

@@ -33,6 +33,7 @@ type keyOperation struct {
 	cmd                *fsm.Command
 	wait               time.Duration
 	generatedAttemptID string // attemptId that this node generated
+	zeroAttemptID      string // the all-zero attemptId that was sent; cmd has a generated one
 	key                string
 	correlationID      string
 	plainDigest        string            // of an outcome with a response; cmd may have its keyed form
@@ -57,16 +58,19 @@ var operationDecoders = map[string]operationDecoder{
 	"redact":  decodeRedact,
 }
 
-// opNameField adds op to the members of a batch item. In a single call, op is an unknown
-// member.
+// opNameField adds op to the members of a batch item. openapi.yaml gives every item a deadline and
+// a traceparent too, but only reserveBatchItem takes values for them.
 type opNameField struct {
-	Op *string `json:"op"`
+	Op          *string         `json:"op"`
+	Deadline    *nullOnlyMember `json:"deadline"`
+	Traceparent *nullOnlyMember `json:"traceparent"`
 }
 
 // commonOperationFields are the members of every operation.
 type commonOperationFields struct {
 	keyFieldAliases
-	CorrelationID *string `json:"correlationId"`
+	CorrelationID *string         `json:"correlationId"`
+	Op            *nullOnlyMember `json:"op"` // in a batch item, opNameField hides it
 }
 
 // initCommand starts the command and reads what all operations share. needsKey means that the
@@ -138,7 +142,7 @@ func (o *keyOperation) setOutcome(c *call, kind string, response jsontext.Value,
 	if !omitted {
 		return o.redactEncryptAndSetResponse(c, kind, response)
 	}
-	if response != nil {
+	if !isAbsentOrNull(response) {
 		return invalidRequestError("responseOmitted says that response is left out, but response is there: send one of them")
 	}
 	o.cmd.ResponseOmitted = true

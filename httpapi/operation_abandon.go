@@ -33,10 +33,9 @@ func decodeAbandon(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 	if b.AttemptID == nil {
 		return invalidRequestError("attemptId is missing: name the attempt whose reserve got no decision")
 	}
-	if err := idem.CheckAttemptID(*b.AttemptID); err != nil {
+	if err := it.setAttemptID(c, *b.AttemptID); err != nil {
 		return err
 	}
-	it.cmd.AttemptId = *b.AttemptID
 	if b.Generation != nil {
 		it.cmd.Generation = *b.Generation
 	}

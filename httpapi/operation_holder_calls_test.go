@@ -17,10 +17,10 @@ func TestDoubtMakesAKeyUncertainAndResolvableAtOnce(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
 	resp := ts.postOp("reserve",
-		`{"key":"doubt-key-0001","attemptId":"`+attemptA+`","lease":90000,"holder":"host-1, 42, v1"}`).wantStatus(201)
+		`{"key":"doubt-key-0001","attemptId":"`+attemptA+`","lease":"90s","holder":"host-1, 42, v1"}`).wantStatus(201)
 	if resp.stringAt("leaseRemaining") != "1m30s" || resp.valueAt("leaseRemainingMs") != 90000.0 ||
 		resp.stringAt("record", "ttl") != "24h" {
-		t.Errorf("reserve with a lease of 90000 ms = %s, want 1m30s remaining and the ttl 24h", resp.raw)
+		t.Errorf("reserve with a lease of 90s = %s, want 1m30s remaining and the ttl 24h", resp.raw)
 	}
 
 	held := `"key":"doubt-key-0001","token":"` + resp.stringAt("token") + `"`

@@ -63,7 +63,7 @@ func decodeReserve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 	}
 
 	switch {
-	case b.Request != nil && b.RequestHash != nil:
+	case !isAbsentOrNull(b.Request) && b.RequestHash != nil:
 		return invalidRequestError("request and requestHash are both there: send one of them")
 	case b.RequestHash != nil:
 		if err := idem.CheckRequestHash(*b.RequestHash); err != nil {
@@ -115,11 +115,7 @@ func decodeReserve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 		cmd.AttemptId = it.generatedAttemptID
 		return nil
 	}
-	if err := idem.CheckAttemptID(*b.AttemptID); err != nil {
-		return err
-	}
-	cmd.AttemptId = *b.AttemptID
-	return nil
+	return it.setAttemptID(c, *b.AttemptID)
 }
 
 // copyCallerIdentityToCommand reads the members with which gateways and clients identify the caller.

@@ -102,7 +102,7 @@ func decodeResolve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 
 	case "not_applied":
 		it.cmd.Verdict = fsmpb.Verdict_VERDICT_NOT_APPLIED
-		if b.Response != nil || b.ErrorCode != nil {
+		if !isAbsentOrNull(b.Response) || b.ErrorCode != nil {
 			return invalidRequestError("response and errorCode are not allowed with verdict not_applied: there was no outcome")
 		}
 		return nil

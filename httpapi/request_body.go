@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
@@ -158,6 +159,18 @@ func unmarshalOperation(in *undecodedOperation, withOp, without any) *idem.Error
 	return idem.Unmarshal(in.data, without)
 }
 
+// A generated client writes null for each member of its class that was not set.
+
+// isAbsentOrNull reports whether a member that is kept as raw JSON has no value.
+func isAbsentOrNull(v jsontext.Value) bool { return v == nil || v.Kind() == 'n' }
+
+// nullOnlyMember is a member that openapi.yaml lists, but that this call has no use for. A pointer
+// to it accepts null, and refuses every value as an unknown member.
+type nullOnlyMember struct{}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (*nullOnlyMember) UnmarshalJSON([]byte) error { return json.ErrUnknownName }
+
 // Most programs send plain JSON (idem.PlainMembers) with only the members that the
 // operation knows. Such a body is read member by member, without reflection, into the
 // same struct that idem.Unmarshal fills. In every other case, such as an unknown member
@@ -265,6 +278,8 @@ func (f *commonOperationFields) decodeField(s *pooledBodyStructs, name string, v
 		return s.decodeRawJSON(&f.IdempotencyKey, v)
 	case "correlationId":
 		return s.decodeString(&f.CorrelationID, v)
+	case "op":
+		return string(v) == "null"
 	}
 	return false
 }

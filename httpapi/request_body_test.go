@@ -73,6 +73,11 @@ var plainBodies = []string{
 	`{"op":"reserve","key":"plain-key-0001"}`,
 	`{"op":"commit","key":"plain-key-0001","token":"5"}`,
 	`{"op":null}`,
+	`{"op":null,"key":"plain-key-0001","idempotencyKey":null,"request":null,"requestHash":"req-1"}`,
+	`{"op":null,"key":"plain-key-0001","token":"5","response":null,"responseOmitted":true}`,
+	`{"op":"release","key":"plain-key-0001","token":"5","deadline":null,"traceparent":null}`,
+	`{"idempotencyKey":null}`,
+	`{"key":"plain-key-0001","attemptId":"00000000-0000-0000-0000-000000000000"}`,
 	`{"op":7}`,
 	`{"op":"x"}`,
 	`{"op":"reserve","op":"commit"}`,
@@ -227,7 +232,7 @@ func TestInvalidBodyIsRefusedNamingTheMember(t *testing.T) {
 			{"reserve", `[]`, "body"},
 			{"reserve", `null`, "body"},
 			{"reserve", `{"key":"good-key-0001","request":1,"requestHash":"req-1"}`, "requestHash"},
-			{"reserve", `{"key":"good-key-0001","request":null,"requestHash":"req-1"}`, "requestHash"},
+			{"reserve", `{"key":"good-key-0001","request":{},"requestHash":"req-1"}`, "requestHash"},
 			{"reserve", `{"key":"good-key-0001","requestHash":""}`, "requestHash"},
 			{"reserve", `{"key":"good-key-0001","attemptId":"short"}`, "attemptId"},
 			{"reserve", `{"key":"good-key-0001","attemptId":""}`, "attemptId"},
@@ -293,8 +298,37 @@ func TestInvalidBodyIsRefusedNamingTheMember(t *testing.T) {
 	// The longest and shortest values that are accepted.
 	ts.postOp("reserve", `{"key":"good-key-0001","ttl":"1ms","lease":"1ms","wait":"0s","operation":""}`).wantStatus(201)
 	ts.postOp("reserve", `{"key":"good-key-0002","ttl":"8760h","lease":"8760h","wait":"60s"}`).wantStatus(201)
-	ts.postOp("reserve", `{"key":"good-key-0004","ttl":1,"lease":31536000000,"wait":0}`).wantStatus(201)
 	ts.postOp("reserve", `{"key":"good-key-0003","ttl":null,"lease":null,"wait":null,"attemptId":null,"operation":null}`).wantStatus(201)
+	ts.allowUnpublishedForms().postOp("reserve", `{"key":"good-key-0004","ttl":1,"lease":31536000000,"wait":0}`).wantStatus(201)
+}
+
+// Releases up to 0.8.0 published these members as a string or an integer.
+func TestNumberAsADurationMeansMilliseconds(t *testing.T) {
+	t.Parallel()
+	ts := startServerAtTopFeatureLevel(t).allowUnpublishedForms()
+	for _, call := range []struct{ op, members, want string }{
+		{"extend", `"lease":45000`, `"leaseRemaining":"45s"`},
+		{"commit", `"ttl":86400`, `"expiresAt":"2026-11-30T10:01:26.400Z"`},
+		{"fail", `"ttl":86400,"errorCode":"declined"`, `"expiresAt":"2026-11-30T10:01:26.400Z"`},
+	} {
+		key := "number-" + call.op
+		body := `{"key":"` + key + `","token":"` + ts.reserveKey(key, attemptA) + `",` + call.members + `}`
+		if resp := ts.postOp(call.op, body).wantStatus(200); !strings.Contains(resp.raw, call.want) {
+			t.Errorf("%s = %s, want %s", resp.request, resp.raw, call.want)
+		}
+	}
+
+	resp := ts.postOp("reserve", `{"key":"number-reserve","lease":90000,"ttl":7200000,"wait":10,"redriveFor":60000}`).wantStatus(201)
+	if resp.stringAt("leaseRemaining") != "1m30s" || resp.stringAt("record", "ttl") != "2h" ||
+		resp.stringAt("redriveUntil") != "2026-11-30T10:01:00.000Z" {
+		t.Errorf("%s = %s, want a lease of 1m30s, a ttl of 2h and redrives for 1m", resp.request, resp.raw)
+	}
+
+	admin := ts.request("POST", "/v1/tokens", `{"name":"root","role":"admin","namespaces":["*"]}`).wantStatus(201).stringAt("secret")
+	resp = ts.request("POST", "/v1/tokens/root/rotate", `{"overlap":60000}`, "Authorization", "Bearer "+admin).wantStatus(200)
+	if got, want := resp.stringAt("olderEndsAt"), "2026-11-30T10:01:00.000Z"; got != want {
+		t.Errorf("%s: olderEndsAt = %s, want %s", resp.request, got, want)
+	}
 }
 
 func TestWrongMediaTypeOrBodySizeIsRefused(t *testing.T) {

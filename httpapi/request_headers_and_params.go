@@ -137,7 +137,8 @@ func decodeStringField(name string, v jsontext.Value) (s string, present bool, e
 
 // keyFieldAliases are the two names of the key in a body. They are kept as raw JSON because
 // null means that the key is missing. It must not count as an absent member, for which
-// the header or a fingerprint would be used (B55).
+// the header or a fingerprint would be used (B55). Only a null idempotencyKey beside a key, in the
+// body or the header, counts as absent.
 type keyFieldAliases struct {
 	Key            jsontext.Value `json:"key"`
 	IdempotencyKey jsontext.Value `json:"idempotencyKey"`
@@ -154,6 +155,9 @@ func (k *keyFieldAliases) keyFromBodyOrHeader(header []string) (string, *idem.Er
 	second, hasSecond, err := decodeStringField("idempotencyKey", k.IdempotencyKey)
 	if err != nil {
 		return "", err
+	}
+	if isAbsentOrNull(k.IdempotencyKey) && (has || len(header) > 0) {
+		hasSecond = false
 	}
 
 	key := first

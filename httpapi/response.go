@@ -57,6 +57,7 @@ func (c *call) replyForResult(it *keyOperation, d *fsm.Decision, res *fsm.Result
 		return c.operationErrorReply(it, c.logInternalError("outcome %v without a table row or a record", res.Outcome))
 	}
 
+	res = it.echoZeroAttemptID(res)
 	r := res.Record
 	if hasEncryptedResponse(r) {
 		plain, err := c.srv.decrypter.decrypt(r)

@@ -122,6 +122,15 @@ func startServerOnListener(t testing.TB, l net.Listener, dial dialFunc, options 
 	return ts
 }
 
+// allowUnpublishedForms ends the checks against openapi.yaml, for requests that a node accepts although
+// the document has no type for them: a number as a duration, and some null members.
+func (ts *testServer) allowUnpublishedForms() *testServer {
+	transport := &http.Transport{DialContext: ts.dial, ResponseHeaderTimeout: 2 * nodetest.WaitLimit}
+	ts.t.Cleanup(transport.CloseIdleConnections)
+	ts.client.Transport = transport
+	return ts
+}
+
 // testResponse is a response, with its body both as sent and decoded.
 type testResponse struct {
 	t       testing.TB

@@ -215,10 +215,19 @@ func (a apiSurface) addSchema(at string, s *jsonschema.Schema, sent bool) {
 	}
 }
 
+// durationInBody matches the members for which a node accepts a number that the document no longer
+// names. TestNumberAsADurationMeansMilliseconds in httpapi sends one for each.
+var durationInBody = regexp.MustCompile(` body.*\.(ttl|lease|wait|redriveFor|overlap)$`)
+
 // The tests of httpapi check the server against this document.
 func TestHTTPAPIStaysCompatibleWithReleases(t *testing.T) {
 	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
 		was, now := readAPISurface(t, filepath.Dir(r.buildOnced(t))+"/source"), readAPISurface(t, "../..")
+		for name := range was.offered {
+			if member, ok := strings.CutSuffix(name, " as integer"); ok && durationInBody.MatchString(member) {
+				now.offered[name] = now.offered[member+" as string"]
+			}
+		}
 		assertReleasedNamesStillExist(t, "POST /v1/namespaces/{ns}/reserve 201.token", was.offered, now.offered)
 		for _, demand := range now.required.without(was.required) {
 			if at, _, _ := strings.Cut(demand, " needs "); was.offered[at] {
