@@ -23,6 +23,9 @@ const (
 	replacementDir = "replacement"      // is complete, and valid
 )
 
+// ReplacementPath returns where the new data of dir waits if a Replace was killed.
+func ReplacementPath(dir string) string { return filepath.Join(dir, replacementDir) }
+
 // Draft calls f with a temporary directory in dir, and removes it afterwards. The
 // caller must hold the lock of dir.
 func Draft(dir string, f func(draft string) error) error {

@@ -139,7 +139,7 @@ clone. docs/chaos.md explains that test, and docs/README.md lists the manual.`,
 		&cobra.Group{ID: "call", Title: "Monitor and troubleshoot:"},
 		&cobra.Group{ID: "tend", Title: "Administration:"},
 	)
-	for _, cmd := range []*cobra.Command{a.devCommand(), a.initCommand(), a.serverCommand(), a.gatewayCommand()} {
+	for _, cmd := range []*cobra.Command{a.devCommand(), a.initCommand(), a.installCommand(), a.serverCommand(), a.gatewayCommand()} {
 		cmd.GroupID = "run"
 		root.AddCommand(cmd)
 	}

@@ -151,6 +151,9 @@ func Load(from Source) (*Config, error) {
 	return c, nil
 }
 
+// AdminAddress returns the host and the port of /healthz, /readyz and /metrics.
+func (c *Config) AdminAddress() string { return c.admin }
+
 // loadAgain reads the configuration for a reload. A file that has become empty is being written,
 // or its generator has failed. Without its namespace and key sources, retries would run again.
 func (c *Config) loadAgain() (*Config, error) {

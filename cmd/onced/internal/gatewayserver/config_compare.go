@@ -1,6 +1,7 @@
 package gatewayserver
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"reflect"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/idem"
 )
 
 // movedKeysHint follows the refusal of routes that give guarded requests other keys.
@@ -40,6 +42,51 @@ func (c *Config) compareWithOldRules(old []gateway.Rule) (warnings []string, err
 // CompareWithFile compares c with the file that it replaces, as a reload does. The flags and the environment
 // apply to both. The files that the old one names need not exist any more.
 func (c *Config) CompareWithFile(name string) (warnings []string, err error) {
+	old, err := c.loadReplacedFile(name)
+	if err != nil {
+		return nil, err
+	}
+
+	warnings, err = c.compareWithOldRules(old.rules)
+	if !c.sharesEndpointWith(old) {
+		warnings = append(warnings, allEndpointsChange)
+	}
+	return append(warnings, c.describeOverriddenDifferences(old)...), err
+}
+
+// ListUnsafeChanges makes the comparison of CompareWithFile for an installation, whose warnings nobody may read.
+// So it returns every change after which a retry could run again, and also another cluster. name is the file
+// that c replaces, and what cannot be compared counts as a change.
+func (c *Config) ListUnsafeChanges(name string) (unsafe []string) {
+	old, err := c.loadReplacedFile(name)
+	if err != nil {
+		return []string{"the installed file cannot be compared: " + strings.TrimPrefix(err.Error(), "--against ")}
+	}
+	changes, err := gateway.CompareRules(old.rules, c.rules, client.DefaultNamespace)
+	if err != nil {
+		return []string{"the installed file cannot be compared: " + err.Error()}
+	}
+	for _, change := range changes {
+		unsafe = append(unsafe, change.Description)
+	}
+
+	switch isPinned := old.lineage != "" && old.lineage != idem.AnyLineage; {
+	case isPinned && c.lineage != old.lineage:
+		unsafe = append(unsafe, "lineage changes from "+old.lineage+" to "+cmp.Or(c.lineage, "none"))
+	case !isPinned && !c.sharesEndpointWith(old):
+		unsafe = append(unsafe, allEndpointsChange)
+	}
+	return unsafe
+}
+
+const allEndpointsChange = "all endpoints change: unless their cluster has the old keys, retries run again"
+
+func (c *Config) sharesEndpointWith(other *Config) bool {
+	return slices.ContainsFunc(c.endpoints, func(node string) bool { return slices.Contains(other.endpoints, node) })
+}
+
+// loadReplacedFile loads the file that c replaces, with the same flags and environment, and without its secrets.
+func (c *Config) loadReplacedFile(name string) (*Config, error) {
 	if name == "" {
 		return nil, configErrorf("--against names no file")
 	}
@@ -55,12 +102,7 @@ func (c *Config) CompareWithFile(name string) (warnings []string, err error) {
 	if !old.fileHasSettings {
 		return nil, configErrorf("--against %q has no settings: give the file that the gateways use now", name)
 	}
-
-	warnings, err = c.compareWithOldRules(old.rules)
-	if !slices.ContainsFunc(c.endpoints, func(node string) bool { return slices.Contains(old.endpoints, node) }) {
-		warnings = append(warnings, "all endpoints change: unless their cluster has the old keys, retries run again")
-	}
-	return append(warnings, c.describeOverriddenDifferences(old)...), err
+	return old, nil
 }
 
 // describeOverriddenDifferences returns a warning for each setting in which the two files differ, but which a flag or

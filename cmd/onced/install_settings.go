@@ -1,0 +1,87 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"log/slog"
+
+	"github.com/onced/onced/cmd/onced/internal/hostinstall"
+	"github.com/onced/onced/cmd/onced/internal/server"
+)
+
+// readServiceSettings makes the checks of onced config validate, with the flags and the variables of a unit.
+func (a *app) readServiceSettings(r hostinstall.SettingsRequest) (*hostinstall.Settings, error) {
+	service := &app{stdout: io.Discard, stderr: a.stderr, environ: r.Environment}
+	read := service.readNodeSettings
+	if r.Service == hostinstall.Gateway {
+		read = service.readGatewaySettings
+	}
+
+	settings, err := read(r)
+	if e := asExitError(err); e != nil {
+		return nil, &hostinstall.Refusal{Message: e.msg, Hint: e.hint}
+	}
+	return settings, err
+}
+
+func (a *app) readNodeSettings(r hostinstall.SettingsRequest) (*hostinstall.Settings, error) {
+	cmd := a.serverCommand()
+	if err := cmd.ParseFlags(r.Args); err != nil {
+		return nil, fmt.Errorf("ExecStart: %w", err)
+	}
+	values, _, err := loadSettings(cmd, serverSettings, cmp.Or(cmd.Flag("config").Value.String(), a.getenv("ONCED_CONFIG")), a.environ)
+	if err != nil {
+		return nil, err
+	}
+	c, err := server.ParseConfig(values)
+	if err != nil {
+		return nil, err
+	}
+
+	s := &hostinstall.Settings{
+		ProbeAddress: values["http-addr"], NodeID: c.NodeID, DataDir: c.DataDir, BackupDir: values["backup-dir"],
+		PeerAddress: c.PeerAdvertise, OtherMembers: map[string]string{}, Founds: values["join"] == "",
+	}
+	for _, m := range c.Members {
+		if m.ID != c.NodeID {
+			s.OtherMembers[m.ID] = m.Address
+		}
+	}
+
+	certificates, err := c.Certificates(nil)
+	if err != nil {
+		return nil, err
+	}
+	if certificates != nil {
+		s.Certificates = certificates.Get()
+	}
+
+	keyring, err := c.Keyring()
+	if keyring != nil {
+		for _, id := range keyring.InFile() {
+			s.KeyIDs = append(s.KeyIDs, id.String())
+		}
+	}
+	return s, err
+}
+
+func (a *app) readGatewaySettings(r hostinstall.SettingsRequest) (*hostinstall.Settings, error) {
+	cmd := a.gatewayCommand()
+	if err := cmd.ParseFlags(r.Args); err != nil {
+		return nil, fmt.Errorf("ExecStart: %w", err)
+	}
+	c, _, err := a.loadGatewayConfig(cmd, cmd.Flag("config").Value.String())
+	if err == nil {
+		_, err = c.Validate(newLogger(a.stderr, slog.LevelWarn, false))
+	}
+	if err != nil {
+		return nil, gatewayExitError(err)
+	}
+
+	s := &hostinstall.Settings{ProbeAddress: c.AdminAddress()}
+	if r.FormerFile != "" {
+		s.UnsafeChanges = c.ListUnsafeChanges(r.FormerFile)
+	}
+	return s, nil
+}

@@ -1,0 +1,158 @@
+package hostinstall
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/internal/build"
+	"github.com/onced/onced/internal/netaddr"
+)
+
+// factGatherer reads the facts of this host. It changes nothing outside runDir.
+type factGatherer struct {
+	options      Options
+	binary       []byte // the running one
+	readSettings SettingsReader
+}
+
+func (g factGatherer) gatherHostFacts(ctx context.Context) (h hostFacts, err error) {
+	h.binaryDiffers = !g.isRunningBinary(binaryPath)
+	for _, name := range allServices {
+		s, err := g.gatherServiceFacts(ctx, name)
+		if err != nil {
+			return h, err
+		}
+		h.services = append(h.services, s)
+	}
+
+	if g.options.Folder != "" {
+		if h.folder, err = gatherFolderFacts(ctx, g.options.Folder, h.services); err != nil {
+			return h, err
+		}
+		if h.folder.missing || checkFolder(h.folder) != nil {
+			return h, nil
+		}
+	}
+
+	for i := range h.services {
+		s := &h.services[i]
+		if !h.isAffected(*s) {
+			continue
+		}
+		if err := g.gatherSettings(s, h.folderOf(s.name)); err != nil {
+			return h, err
+		}
+		if err := gatherStateBehindSettings(ctx, s); err != nil {
+			return h, err
+		}
+	}
+	return h, nil
+}
+
+func (g factGatherer) isRunningBinary(path string) bool {
+	content, err := os.ReadFile(path)
+	return err == nil && bytes.Equal(content, g.binary)
+}
+
+// gatherServiceFacts reads what does not depend on the settings.
+func (g factGatherer) gatherServiceFacts(ctx context.Context, name Service) (s serviceFacts, err error) {
+	state, err := readUnitState(ctx, name)
+	if err != nil {
+		return s, err
+	}
+	s = serviceFacts{name: name, running: state.isRunning(), enabled: state["UnitFileState"] == "enabled", invocationID: state["InvocationID"]}
+	s.runsOtherCode = s.running && !g.isRunningBinary("/proc/"+state["MainPID"]+"/exe")
+
+	if mark, err := os.ReadFile(name.unfinishedPath()); err == nil {
+		s.unfinished, s.restartOwed = true, len(mark) > 0 && string(mark) == s.invocationID
+	}
+
+	if info, err := os.Lstat(name.unitPath()); err == nil && !info.Mode().IsRegular() {
+		s.unitIsLink = true
+	} else if err == nil {
+		unit, err := os.ReadFile(name.unitPath())
+		if err != nil {
+			return s, err
+		}
+		s.unit, s.unitIsLink = string(unit), len(unit) == 0 // systemd takes an empty unit for a masked one
+	}
+	_, err = os.Lstat(bootstrapDropInPath)
+	s.hasBootstrapDropIn = err == nil
+
+	if s.installed, err = readFileTree(name.settingsDir()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return s, err
+	}
+	return s, g.gatherUserFacts(ctx, &s)
+}
+
+func (g factGatherer) gatherUserFacts(ctx context.Context, s *serviceFacts) (err error) {
+	if s.user, s.hasGroup, err = lookUpAccount(ctx, s.name); err != nil {
+		return err
+	}
+	if uid := g.options.uidForNewUser(s.name); uid != 0 && s.user == nil {
+		entry, err := lookUpEntry(ctx, "passwd", strconv.Itoa(uid))
+		if entry != nil {
+			s.uidTakenBy = entry[0]
+		}
+		return err
+	}
+	return nil
+}
+
+// gatherStateBehindSettings reads the disks and the process that the settings lead to.
+func gatherStateBehindSettings(ctx context.Context, s *serviceFacts) (err error) {
+	if s.settings == nil {
+		return nil
+	}
+	if s.running {
+		_, notReady := probeService(ctx, s.settings, "/readyz")
+		s.ready = notReady == nil
+	}
+
+	if s.name == Gateway {
+		if s.running {
+			metrics, _ := probeService(ctx, s.settings, "/metrics")
+			s.reloadRefused = strings.Contains(metrics, "\nonced_gateway_reload_refused 1\n")
+		}
+		return nil
+	}
+
+	if s.data, err = gatherDiskFacts(s.settings.DataDir); err != nil {
+		return fmt.Errorf("the data directory cannot be checked: %w", err)
+	}
+	if s.backups, err = gatherDiskFacts(s.settings.BackupDir); err != nil {
+		return fmt.Errorf("the backup directory cannot be checked: %w", err)
+	}
+	standing, err := cluster.InspectDataDir(s.settings.DataDir, build.Read().Version)
+	s.hasData, s.dataNodeID, s.dataErr = standing.Started || err != nil, standing.NodeID, err
+
+	gatherAddressFacts(ctx, s)
+	return nil
+}
+
+func gatherAddressFacts(ctx context.Context, s *serviceFacts) {
+	host := netaddr.Host(s.settings.PeerAddress)
+	if s.addressIsLocal = netaddr.IsLocal(ctx, host); s.addressIsLocal {
+		return
+	}
+
+	for id, address := range s.settings.OtherMembers {
+		if netaddr.IsLocal(ctx, netaddr.Host(address)) {
+			s.localMember = id
+		}
+	}
+	networks, _ := net.InterfaceAddrs()
+	s.addressIsNear = slices.ContainsFunc(networks, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && network.Contains(net.ParseIP(host))
+	})
+}

@@ -1,0 +1,180 @@
+package hostinstall
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/onced/onced/cmd/onced/internal/systemdunit"
+)
+
+const (
+	// draftDir has the settings directory as it would be after the installation.
+	draftDir = runDir + "/draft"
+	// formerGatewayFile is the draft's copy of the file that is replaced.
+	formerGatewayFile = ".former-gateway.toml"
+)
+
+// gatherSettings validates the settings as the new unit would start the service: with its drop-ins, as its
+// user, and with the folder copied over the installed files. The shell's variables play no part.
+func (g factGatherer) gatherSettings(s *serviceFacts, folder *folderFacts) error {
+	if folder == nil && !s.installed.has(s.name.settingsFileName()) {
+		return nil
+	}
+	if folder == nil {
+		s.settings, s.settingsErr = g.readSettingsIn(s.name.settingsDir(), *s, "")
+		s.settingsErr = explainInvalidSettings(s.settingsErr, "the installed settings of "+string(s.name), s.name.settingsDir())
+		return nil
+	}
+
+	defer os.RemoveAll(draftDir)
+	if s.name == Node && s.installed.has(Node.settingsFileName()) {
+		if err := writeDraft(*s, nil); err != nil {
+			return err
+		}
+		if former, err := g.readSettingsIn(draftDir, *s, ""); err == nil {
+			s.formerKeyIDs = former.KeyIDs
+		}
+	}
+
+	files, formerFile := s.selectFilesToCopy(folder), ""
+	name := Gateway.settingsFileName()
+	if _, replaced := files[name]; replaced && s.installed.has(name) {
+		files[formerGatewayFile], formerFile = s.installed.files[name], draftDir+"/"+formerGatewayFile
+	}
+	if err := writeDraft(*s, files); err != nil {
+		return err
+	}
+
+	s.settings, s.settingsErr = g.readSettingsIn(draftDir, *s, formerFile)
+	s.settingsErr = explainInvalidSettings(s.settingsErr, "the settings in "+folder.path, folder.path)
+	if s.settings != nil {
+		undraft := strings.NewReplacer(formerGatewayFile, name, draftDir, s.name.settingsDir())
+		s.settings.DataDir, s.settings.BackupDir = undraft.Replace(s.settings.DataDir), undraft.Replace(s.settings.BackupDir)
+		for i, change := range s.settings.UnsafeChanges {
+			s.settings.UnsafeChanges[i] = undraft.Replace(change)
+		}
+	}
+	return nil
+}
+
+// explainInvalidSettings returns a refusal that names the operator's files in place of the draft's, or nil.
+func explainInvalidSettings(err error, subject, dir string) error {
+	if err == nil {
+		return nil
+	}
+	r, ok := errors.AsType[*Refusal](err)
+	if !ok {
+		r = &Refusal{Message: err.Error()}
+	}
+	return newRefusal(strings.ReplaceAll(r.Hint, draftDir, dir), "this binary cannot use %s: %s", subject, strings.ReplaceAll(r.Message, draftDir, dir))
+}
+
+// writeDraft fills draftDir with the installed files, and the given ones over them.
+func writeDraft(s serviceFacts, files map[string]string) error {
+	all := maps.Clone(s.installed.files)
+	maps.Copy(all, files)
+	if err := errors.Join(os.RemoveAll(draftDir), os.Mkdir(draftDir, 0o700)); err != nil {
+		return err
+	}
+
+	// Where an entry is in another's way, checkLinks refuses the folder. So those errors are dropped.
+	for name, text := range all {
+		if filepath.Ext(name) == ".toml" {
+			text = redirectPaths(text, s.name, draftDir)
+		}
+		file := filepath.Join(draftDir, name)
+		err := cmp.Or(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600))
+		if err != nil && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, syscall.EISDIR) {
+			return err
+		}
+	}
+	if s.user != nil {
+		if err := changeOwnerOfTree(draftDir, s.user); err != nil {
+			return err
+		}
+	}
+
+	// The links come last, so that nothing is written through them. Only the service's user follows them.
+	for name := range s.installed.others {
+		link := filepath.Join(draftDir, name)
+		if s.user != nil && os.MkdirAll(filepath.Dir(link), 0o755) == nil {
+			_ = os.Symlink(filepath.Join(s.name.settingsDir(), name), link)
+		}
+	}
+	return nil
+}
+
+// redirectPaths makes the absolute paths into the settings directory of a service lead into dir.
+func redirectPaths(text string, s Service, dir string) string {
+	return regexp.MustCompile(`(^|["'=,])`+s.settingsDir()+`($|["'/])`).ReplaceAllString(text, "${1}"+dir+"${2}")
+}
+
+// readSettingsIn reads the settings of a service, with dir in the place of its settings directory.
+func (g factGatherer) readSettingsIn(dir string, s serviceFacts, formerFile string) (*Settings, error) {
+	redirect := func(text string) string { return redirectPaths(text, s.name, dir) }
+	command, variables, err := systemdunit.ResolveStart(s.name.unitName(), s.name.releasedUnit(), redirect)
+	if err != nil {
+		return nil, err
+	}
+	at := slices.Index(command, binaryPath)
+	if at < 0 || at+1 == len(command) {
+		return nil, fmt.Errorf("a drop-in replaces ExecStart with a command that does not run %s", binaryPath)
+	}
+
+	request := SettingsRequest{Service: s.name, FormerFile: formerFile}
+	for _, arg := range command[at+2:] {
+		request.Args = append(request.Args, redirect(arg))
+	}
+	for name, value := range variables {
+		request.Environment = append(request.Environment, name+"="+redirect(value))
+	}
+	if s.name == Node && strings.HasPrefix(variables["ONCED_ENCRYPTION_KEY_FILE"], "/run/credentials/") {
+		request.Args = append(request.Args, "--encryption-key-file=") // only the service gets sealed keys
+	}
+
+	workingDir := "/"
+	if s.name == Gateway {
+		workingDir = dir
+	}
+	if err := os.Chdir(workingDir); err != nil {
+		return nil, err
+	}
+	defer os.Chdir("/") // all other paths are absolute
+
+	if s.user != nil {
+		restore, err := actAsUser(s.user)
+		if err != nil {
+			return nil, err
+		}
+		defer restore()
+	}
+	return g.readSettings(request)
+}
+
+// actAsUser gives the whole process the file permissions of a user, until restore is called.
+func actAsUser(user *account) (restore func(), err error) {
+	gid := os.Getegid()
+	groups, err := os.Getgroups()
+	if err != nil {
+		return nil, err
+	}
+	restore = func() {
+		if err := cmp.Or(syscall.Seteuid(0), syscall.Setegid(gid), syscall.Setgroups(groups)); err != nil {
+			panic(fmt.Sprintf("cannot become root again: %v", err))
+		}
+	}
+
+	if err := cmp.Or(syscall.Setgroups(user.groups), syscall.Setegid(user.gid), syscall.Seteuid(user.uid)); err != nil {
+		restore()
+		return nil, fmt.Errorf("cannot read them as uid %d: %w", user.uid, err)
+	}
+	return restore, nil
+}

@@ -1,0 +1,294 @@
+package hostinstall
+
+import (
+	"cmp"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/onced/onced/internal/encryption"
+	"github.com/onced/onced/internal/pki"
+)
+
+const runbooksHint = "to replace this node, see docs/run/nodes.md#one-disk-is-gone; " +
+	"to join a restored cluster, see docs/repair/restore.md#3-let-the-other-nodes-join. Both move the old data aside first"
+
+// checkFolder refuses a folder that is more than the settings of one service, because it is copied and then shredded.
+func checkFolder(f *folderFacts) error {
+	const ownFolderHint = "name a folder that has only the files of one node or one gateway"
+	switch {
+	case f == nil:
+		return nil
+	case f.isLink:
+		return newRefusal("name the folder itself", "%s is a symbolic link", f.path)
+	case f.isShared:
+		return newRefusal(ownFolderHint, "%s is a home directory or a directory of the system, and would be deleted", f.path)
+	}
+
+	for _, dir := range f.tree.dirs {
+		if dir == "data" || dir == "backups" {
+			return newRefusal("onced install neither moves nor deletes data: use a folder in which no node has run",
+				"%s has the directory %s/", f.path, dir)
+		}
+	}
+	if f.detectService() == "" && f.tree.others[Node.settingsFileName()]+f.tree.others[Gateway.settingsFileName()] == "" {
+		return newRefusal("name a folder that onced init, onced node add or onced gateway init has made, such as n1",
+			"%s must have either onced.toml or gateway.toml", f.path)
+	}
+	for _, name := range slices.Sorted(maps.Keys(f.tree.others)) {
+		return newRefusal("only regular files are copied: "+ownFolderHint, "%s is %s", path.Join(f.path, name), f.tree.others[name])
+	}
+	return nil
+}
+
+// check returns the first reason not to change the service. The order puts a cause before its symptoms.
+func (c serviceChange) check() error {
+	return cmp.Or(
+		c.checkUnit(), c.checkUser(), c.checkLinks(), c.checkCluster(), c.checkMounts(), c.checkOldData(),
+		c.checkKeyFile(), c.checkSettings(), c.checkKeysInUse(), c.checkAddress(), c.checkData(), c.checkBackupDir(), c.checkRoutes(),
+	)
+}
+
+func (c serviceChange) checkUnit() error {
+	file := c.name.unitPath()
+	if c.unitIsLink {
+		return newRefusal("if the service may run on this host, undo that with: systemctl unmask "+string(c.name),
+			"%s is masked, or a link to another unit", file)
+	}
+	if c.unit == "" || isUneditedUnit(c.unit) {
+		return nil
+	}
+
+	hint := "no setting was added to it."
+	if own := findOwnUnitLines(c.name, c.unit); own != nil {
+		hint = fmt.Sprintf("move these lines into a drop-in, with systemctl edit %s:\n    %s\n  "+
+			"A line that replaces a command needs an empty one before it, as in ExecStart=", c.name, strings.Join(own, "\n    "))
+	}
+	return newRefusal(fmt.Sprintf("%s\n  Then set the edited unit aside, and run this command again: mv %s %[2]s.edited", hint, file),
+		"%s was edited by hand, and the new unit would drop those edits", file)
+}
+
+func (c serviceChange) checkUser() error {
+	if c.folder == nil || c.user != nil || c.uidTakenBy == "" {
+		return nil
+	}
+	return newRefusal("choose a free one with --uid. If nodes share an archive directory, give all of them the same",
+		"uid %d belongs to the user %s", c.options.uidForNewUser(c.name), c.uidTakenBy)
+}
+
+// checkLinks refuses to write through a link, with which the service's user could choose what root overwrites.
+func (c serviceChange) checkLinks() error {
+	for _, file := range slices.Sorted(maps.Keys(c.files)) {
+		for name := file; name != "."; name = path.Dir(name) {
+			kind := c.installed.others[name]
+			if _, isFile := c.installed.files[name]; isFile && name != file {
+				kind = "a file"
+			} else if name == file && slices.Contains(c.installed.dirs, name) {
+				kind = "a directory"
+			}
+			if kind != "" {
+				return newRefusal("move it away, or take "+name+" out of the folder",
+					"%s is %s, and is not replaced", path.Join(c.name.settingsDir(), name), kind)
+			}
+		}
+	}
+	return nil
+}
+
+func (c serviceChange) checkCluster() error {
+	if c.name != Node || c.folder == nil {
+		return nil
+	}
+	old, next := findClustersOfNodeCertificates(c.installed), findClustersOfNodeCertificates(c.folder.tree)
+	if old == nil || slices.ContainsFunc(next, func(id string) bool { return slices.Contains(old, id) }) {
+		return nil
+	}
+	if next == nil && (c.settings == nil || c.settings.Certificates != nil) { // the installed certificate stays in use
+		return nil
+	}
+
+	return newRefusal("copy this host's own folder. To give the host to another cluster, stop its node, "+
+		"and move /etc/onced, the data and the backups away",
+		"%s belongs to another cluster (%s) than this host (%s)", c.folder.path, cmp.Or(strings.Join(next, ", "), "without TLS"), old[0])
+}
+
+// findClustersOfNodeCertificates also reads certificates that have expired, or whose settings are invalid.
+func findClustersOfNodeCertificates(t fileTree) (clusters []string) {
+	for _, file := range slices.Sorted(maps.Keys(t.files)) {
+		block, _ := pem.Decode([]byte(strings.TrimPrefix(t.files[file], "\ufeff")))
+		if base := path.Base(file); block == nil || base != "node.crt" && base != "tls.crt" {
+			continue
+		}
+		if certificate, err := x509.ParseCertificate(block.Bytes); err == nil {
+			if name, ok := pki.NameIn(certificate); ok && name.Kind == pki.Node {
+				clusters = append(clusters, name.Cluster)
+			}
+		}
+	}
+	return clusters
+}
+
+func (c serviceChange) checkMounts() error {
+	for _, disk := range []diskFacts{c.data, c.backups} {
+		if disk.unmounted != "" {
+			return newRefusal("mount it with: systemctl daemon-reload && mount "+disk.unmounted,
+				"%s is in /etc/fstab, but is not mounted", disk.unmounted)
+		}
+	}
+	return nil
+}
+
+// checkOldData refuses other settings for a node that has started. The folder of a restored cluster looks like any
+// other, and beside the old data its node would bring the former cluster back.
+func (c serviceChange) checkOldData() error {
+	if !c.hasData || len(c.files) == 0 {
+		return nil
+	}
+	if c.settings != nil && c.dataNodeID != "" && c.dataNodeID != c.settings.NodeID {
+		return newRefusal("copy this host's own folder; "+runbooksHint,
+			"%s is the folder of node %s, but %s holds the data of node %s", c.folder.path, c.settings.NodeID, c.data.dir, c.dataNodeID)
+	}
+	return newRefusal(runbooksHint+"\n  To change a setting of this node, edit /etc/onced/onced.toml. To upgrade it, name no folder",
+		"%s holds the data of a node that has started, and %s differs from /etc/onced in %s: on old data, keys could run again",
+		c.data.dir, c.folder.path, strings.Join(slices.Sorted(maps.Keys(c.files)), ", "))
+}
+
+const lostKeyHint = "without that key, the responses that it has encrypted are lost. Copy onced-cluster/encryption.keys " +
+	`into the folder, and keep encryption-key-file in its onced.toml`
+
+// checkKeyFile refuses a folder that would overwrite, or has been made without, a key in the installed file.
+func (c serviceChange) checkKeyFile() error {
+	installed, has := c.installed.files[keyFile]
+	if c.folder == nil || !has || c.hasSealedKeys(c.folder) || installed == c.folder.tree.files[keyFile] {
+		return nil
+	}
+	old, err := encryption.Parse([]byte(installed))
+	if err != nil {
+		return newRefusal("repair it, or move it away", "/etc/onced/%s may have a key that the folder lacks: %v", keyFile, err)
+	}
+
+	next, _ := encryption.Parse([]byte(c.folder.tree.files[keyFile]))
+	for _, key := range old {
+		if !slices.ContainsFunc(next, func(k encryption.Key) bool { return k.ID() == key.ID() }) {
+			return newRefusal(lostKeyHint, "%s lacks the encryption key %v of /etc/onced/%s", c.folder.path, key.ID(), keyFile)
+		}
+	}
+	return nil
+}
+
+// checkKeysInUse refuses settings that no longer name the installed keys, wherever their file is.
+func (c serviceChange) checkKeysInUse() error {
+	if c.settings == nil {
+		return nil
+	}
+	for _, id := range c.formerKeyIDs {
+		if !slices.Contains(c.settings.KeyIDs, id) {
+			return newRefusal(lostKeyHint, "with the settings in %s, the node lacks the installed encryption key %s", c.folder.path, id)
+		}
+	}
+	return nil
+}
+
+func (c serviceChange) checkSettings() error {
+	switch {
+	case c.settingsErr != nil && c.hasSealedKeys(c.folder) && strings.Contains(c.settingsErr.Error(), "encryption-key-file"):
+		return newRefusal("no clear key is copied beside a sealed one. Put these lines into "+Node.unitPath()+".d/keys.conf:"+
+			"\n    [Service]\n    LoadCredentialEncrypted=encryption.keys:/etc/onced/encryption.keys.cred"+
+			"\n    Environment=ONCED_ENCRYPTION_KEY_FILE=%d/encryption.keys",
+			"/etc/onced/%s is sealed, but no drop-in gives it to the node: %v", sealedKeyFile, c.settingsErr)
+	case c.settingsErr != nil:
+		return c.settingsErr
+	case c.settings == nil && c.running:
+		return newRefusal("put the file back", "%s runs, but could not start again without %s/%s",
+			c.name, c.name.settingsDir(), c.name.settingsFileName())
+	}
+	return nil
+}
+
+// checkAddress refuses the folder of another host. An address that no host of the network has may be translated by NAT.
+func (c serviceChange) checkAddress() error {
+	if c.name != Node || !c.starts || c.settings == nil || c.addressIsLocal || c.localMember == "" && !c.addressIsNear {
+		return nil
+	}
+	hint := "copy this host's own folder, or give the host that address first"
+	if c.localMember != "" {
+		hint = "this host has the address of " + c.localMember + ": copy that node's folder"
+	}
+	return newRefusal(hint, "%s is the folder of node %s at %s, which is not an address of this host",
+		c.folder.path, c.settings.NodeID, c.settings.PeerAddress)
+}
+
+func (c serviceChange) checkData() error {
+	switch {
+	case c.name != Node || c.settings == nil:
+	case c.dataErr != nil:
+		return newRefusal("", "this binary cannot read the node's data: %v", c.dataErr)
+	case c.dataNodeID != "" && c.dataNodeID != c.settings.NodeID:
+		return newRefusal("copy the folder of "+c.dataNodeID+", or move the data aside as in docs/run/nodes.md#3-start-it-with-empty-data",
+			"%s was set up by node %s, and node %s would not start on it", c.data.dir, c.dataNodeID, c.settings.NodeID)
+	case c.ready && !c.hasData:
+		return newRefusal("set ONCED_DATA_DIR to the node's directory, with: systemctl edit onced",
+			"the node is ready, but after a restart it would use %s, which has no data", c.data.dir)
+	}
+	return nil
+}
+
+// checkBackupDir foresees the node's own refusal. A bare mount point stays root's, because it shows that a disk is missing.
+func (c serviceChange) checkBackupDir() error {
+	if !c.starts || !c.hasBareBackupMountPoint() || !c.settings.Founds {
+		return nil
+	}
+	return newRefusal("mount the backup disk there. To keep the backups on the root disk instead, remove the empty directory",
+		"%s belongs to root, and no disk is mounted there", c.backups.dir)
+}
+
+func (c serviceChange) hasBareBackupMountPoint() bool {
+	return c.backups.exists && !c.backups.isMountPoint && c.backups.owner == 0 && c.backups.isPrivate
+}
+
+func (c serviceChange) checkRoutes() error {
+	const override = "If no earlier request can come again, use --allow-route-changes (docs/reference/gateway.md#change-live-routes)"
+	switch {
+	case c.settings == nil || c.options.AllowRouteChanges:
+	case c.settings.UnsafeChanges != nil:
+		return newRefusal("keep the lineage, and the namespace and key of each live route. "+override,
+			"with the settings in %s, retries of earlier requests could run again: %s", c.folder.path, strings.Join(c.settings.UnsafeChanges, "; "))
+	case c.reloadRefused && c.restarts:
+		return newRefusal("journalctl -u onced-gateway says why. Put the old file back, and run: systemctl reload onced-gateway. "+override,
+			"the gateway has refused to reload /etc/onced-gateway/gateway.toml, so a restart could let retries run again")
+	}
+	return nil
+}
+
+// listWarnings returns what the operator should know of a change that passes all checks.
+func (c serviceChange) listWarnings() (warnings []string) {
+	warnIf := func(applies bool, format string, args ...any) {
+		if applies {
+			warnings = append(warnings, fmt.Sprintf(format, args...))
+		}
+	}
+	if c.settings == nil {
+		return nil
+	}
+
+	if c.user != nil {
+		warnIf(c.folder != nil && c.options.UID != 0 && c.options.UID != c.user.uid, "the user %s exists, and keeps its uid %d", c.name, c.user.uid)
+	}
+	for _, change := range c.settings.UnsafeChanges {
+		warnIf(true, "retries of earlier requests can run again: %s", change)
+	}
+	warnIf(c.restarts && c.options.AllowDowntime && !c.ready, "%s is not ready now, so this command does not wait until it is", c.name)
+
+	if c.name == Node && c.folder != nil {
+		warnIf(c.backups.dir != "" && c.backups.device == c.data.device,
+			"the backups in %s are on the same disk as the data, and would be lost with it", c.backups.dir)
+		warnIf(c.hasBareBackupMountPoint(), "%s belongs to root, and no disk is mounted there: the node can write no backups", c.backups.dir)
+		warnIf(!c.addressIsLocal, "this host does not have the address %s of node %s: unless NAT leads there, this is the wrong folder",
+			c.settings.PeerAddress, c.settings.NodeID)
+	}
+	return warnings
+}

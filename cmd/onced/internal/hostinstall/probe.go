@@ -1,0 +1,134 @@
+package hostinstall
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+	"github.com/go-json-experiment/json"
+
+	"github.com/onced/onced/internal/netaddr"
+	"github.com/onced/onced/internal/pki"
+)
+
+// The limits of the waits.
+const (
+	probeLimit = 5 * time.Second
+	liveLimit  = 2 * time.Minute  // a first start asks the archive for an earlier cluster
+	readyLimit = 10 * time.Minute // a node may have to fetch a snapshot
+	// The leader needs a moment to see that the node of the previous host is back.
+	stopCheckLimit = 5 * time.Second
+)
+
+// probeService sends a GET to the service on this host, through no proxy. It returns the body of a response with 200.
+func probeService(ctx context.Context, s *Settings, path string) (string, error) {
+	host, port, _ := net.SplitHostPort(s.ProbeAddress)
+	if host == "" || netaddr.IsUnspecified(host) {
+		host = "127.0.0.1"
+	}
+	scheme, transport := "http://", &http.Transport{DisableKeepAlives: true}
+	if s.Certificates != nil {
+		scheme, transport.TLSClientConfig = "https://", newOwnNodeTLSConfig(s.Certificates)
+	}
+
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+net.JoinHostPort(host, port)+path, nil)
+	if err != nil {
+		return "", err
+	}
+	response, err := (&http.Client{Transport: transport, Timeout: probeLimit}).Do(request)
+	if err != nil {
+		return "", fmt.Errorf("no response: %w", errors.Unwrap(err))
+	}
+	defer response.Body.Close()
+
+	body, err := io.ReadAll(io.LimitReader(response.Body, 16<<20))
+	if err != nil || response.StatusCode == http.StatusOK {
+		return string(body), err
+	}
+	var problem struct {
+		Reason string `json:"reason"`
+		Detail string `json:"detail"`
+	}
+	_ = json.Unmarshal(body, &problem) // a gateway responds with plain text
+	return "", errors.New(cmp.Or(problem.Reason, problem.Detail, strings.TrimSpace(string(body)), response.Status))
+}
+
+// newOwnNodeTLSConfig shows the node's own certificate, which counts as an admin's API token. It recognises the
+// node as its peers do, by the name in its certificate, because the local address need not be in it.
+func newOwnNodeTLSConfig(own *pki.Loaded) *tls.Config {
+	return &tls.Config{
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own.Cert, nil },
+		NextProtos:           []string{"http/1.1", pki.OperatorProtocol},
+		InsecureSkipVerify:   true,
+		VerifyConnection: func(state tls.ConnectionState) error {
+			name, err := own.Verify(state.PeerCertificates, x509.ExtKeyUsageServerAuth, time.Now())
+			if err == nil && name != own.Name {
+				err = fmt.Errorf("%v responds in the place of %v", name, own.Name)
+			}
+			return err
+		},
+	}
+}
+
+func retryUntil(ctx context.Context, limit time.Duration, try func() error) error {
+	_, err := backoff.Retry(ctx, func() (any, error) { return nil, try() },
+		backoff.WithBackOff(backoff.NewConstantBackOff(250*time.Millisecond)), backoff.WithMaxElapsedTime(limit))
+	return err
+}
+
+// checkClusterCanSpareNode makes the call of onced check stop.
+func checkClusterCanSpareNode(ctx context.Context, s *Settings) error {
+	err := retryUntil(ctx, stopCheckLimit, func() error {
+		_, err := probeService(ctx, s, "/v1/cluster/maintenance?"+url.Values{"node": {s.NodeID}}.Encode())
+		return err
+	})
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	return newRefusal("bring the other nodes back first. For a single node, or a cluster that is down anyway, use --allow-downtime",
+		"the cluster may grant no keys while %s restarts: %v", s.NodeID, err)
+}
+
+// awaitService waits until a service responds 200 at a path. It gives up at once if the service stops.
+func awaitService(ctx context.Context, s *serviceFacts, path string, limit time.Duration) error {
+	return retryUntil(ctx, limit, func() error {
+		_, notYet := probeService(ctx, s.settings, path)
+		state, err := readUnitState(ctx, s.name)
+		switch {
+		case err != nil:
+			return err
+		case state["ActiveState"] == "failed" || state["ActiveState"] == "inactive":
+			return backoff.Permanent(fmt.Errorf("%s has stopped", s.name))
+		case notYet != nil:
+			return fmt.Errorf("after %v, %s says: %w", limit, path, notYet)
+		}
+		return nil
+	})
+}
+
+// awaitIdleUnits waits for a start or a restart that is under way, such as that of a run that was killed.
+// Until that ends, nobody can tell whether the service is meant to run.
+func awaitIdleUnits(ctx context.Context) error {
+	return retryUntil(ctx, programLimit, func() error {
+		for _, s := range allServices {
+			state, err := readUnitState(ctx, s)
+			if err != nil {
+				return backoff.Permanent(err)
+			}
+			if state["Job"] != "" {
+				return fmt.Errorf("systemd is still starting or stopping %s: see systemctl list-jobs", s)
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,130 @@
+package hostinstall
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+)
+
+// stepRunner takes the steps of a plan on this host.
+type stepRunner struct {
+	options  Options
+	binary   []byte
+	folder   *folderFacts
+	warnings io.Writer
+}
+
+func (r stepRunner) takeStep(ctx context.Context, st step) error {
+	switch s := st.service; st.action {
+	case checkStop:
+		return checkClusterCanSpareNode(ctx, s.settings)
+	case markUnfinished:
+		return writeSystemFile(s.name.unfinishedPath(), []byte(st.content), 0o600)
+	case installBinary:
+		return writeSystemFile(binaryPath, r.binary, 0o755)
+	case createUser:
+		return r.createUser(ctx, s)
+	case createGroup:
+		_, err := runProgram(ctx, "groupadd", "--system", string(s.name))
+		return err
+	case writeDropIn:
+		return writeSystemFile(bootstrapDropInPath, []byte(bootstrapDropIn), 0o644)
+	case installUnit:
+		return writeSystemFile(s.name.unitPath(), []byte(s.name.releasedUnit()), 0o644)
+	case copyFile, ownSettings, ownBackupDisk:
+		return r.takeStepForUser(ctx, st)
+	case reloadSystemd:
+		return runSystemctl(ctx, "daemon-reload")
+	case enableService:
+		return runSystemctl(ctx, "enable", s.name.unitName())
+	case startService:
+		_ = runSystemctl(ctx, "reset-failed", s.name.unitName()) // earlier failures count towards the start limit
+		return runSystemctl(ctx, "start", s.name.unitName())
+	case restartService:
+		_ = runSystemctl(ctx, "reset-failed", s.name.unitName())
+		return runSystemctl(ctx, "try-restart", s.name.unitName())
+	case awaitLive:
+		return awaitService(ctx, s, "/healthz", liveLimit)
+	case awaitReady:
+		return awaitService(ctx, s, "/readyz", readyLimit)
+	case renameFolder:
+		return renameFolderForShredding(r.folder)
+	case shredFolder:
+		return shredTree(r.folder.leftoverPath())
+	}
+	return fmt.Errorf("unknown step %q", st.action)
+}
+
+func runSystemctl(ctx context.Context, args ...string) error {
+	_, err := runProgram(ctx, "systemctl", append([]string{"--no-ask-password"}, args...)...)
+	return err
+}
+
+func (r stepRunner) createUser(ctx context.Context, s *serviceFacts) error {
+	home := "/nonexistent"
+	if s.name == Node {
+		home = "/var/lib/onced"
+	}
+	args := []string{"--system", "--no-create-home", "--home-dir", home, "--shell", "/usr/sbin/nologin"}
+	if uid := r.options.uidForNewUser(s.name); uid != 0 {
+		args = append(args, "--uid", strconv.Itoa(uid))
+	}
+	if s.hasGroup {
+		args = append(args, "--gid", string(s.name))
+	} else {
+		args = append(args, "--user-group")
+	}
+
+	_, err := runProgram(ctx, "useradd", append(args, string(s.name))...)
+	return err
+}
+
+// takeStepForUser takes a step that needs the ids of the service's user, whom an earlier step may have created.
+func (r stepRunner) takeStepForUser(ctx context.Context, st step) error {
+	s := st.service
+	user, _, err := lookUpAccount(ctx, s.name)
+	if err != nil {
+		return err
+	}
+	if user == nil {
+		return fmt.Errorf("there is no user %s", s.name)
+	}
+
+	switch st.action {
+	case copyFile:
+		return writeSettingsFile(s.name.settingsDir(), st.name, []byte(st.content), user)
+	case ownSettings:
+		return changeOwnerOfTree(s.name.settingsDir(), user)
+	}
+	// A share may refuse root, and still let the node write. The node checks that at its start.
+	if err := os.Chown(s.backups.dir, user.uid, user.gid); err != nil {
+		fmt.Fprintf(r.warnings, "warning: %v: make sure that the user %s may write there\n", err, s.name)
+	}
+	return nil
+}
+
+// StepError says that a step has failed after the host was changed.
+type StepError struct {
+	Message, Hint string
+	ServiceIsDown bool // the files are installed, but the service does not start or respond
+}
+
+func (e *StepError) Error() string { return e.Message }
+
+// explainFailedStep adds the end of the journal if the service itself has failed.
+func explainFailedStep(ctx context.Context, st step, err error) error {
+	e := &StepError{Message: fmt.Sprintf("failed to %s: %v", st.description, err), Hint: "remove the cause, and run this command again"}
+	switch st.action {
+	case startService, restartService, awaitLive, awaitReady:
+		name := st.service.name
+		journal, _ := runProgram(ctx, "journalctl", "--no-pager", "--output=cat", "--lines=12", "--unit", name.unitName())
+		e.ServiceIsDown = true
+		e.Hint = fmt.Sprintf("journalctl -u %s ends with:\n    %s\n  Go on to no other host. Remove the cause, and run this command again. "+
+			"An upgrade leaves a stopped service stopped: start it with systemctl start %[1]s",
+			name, strings.ReplaceAll(strings.TrimSpace(journal), "\n", "\n    "))
+	}
+	return e
+}

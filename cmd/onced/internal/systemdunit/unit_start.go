@@ -1,0 +1,77 @@
+package systemdunit
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// dropInDirs are the usual ones of systemd.unit(5). Of two drop-ins with one name, that in the later directory counts.
+var dropInDirs = []string{"/usr/lib/systemd/system", "/usr/local/lib/systemd/system", "/run/systemd/system", "/etc/systemd/system"}
+
+// ResolveStart returns the command and the variables that systemd would start a service with, if text were its
+// unit. It applies the installed drop-ins, and reads each EnvironmentFile at the path that locate returns for it.
+func ResolveStart(unit, text string, locate func(path string) string) (command []string, variables map[string]string, err error) {
+	dropIns := map[string]string{}
+	for _, dir := range dropInDirs {
+		files, _ := filepath.Glob(filepath.Join(dir, unit+".d/*.conf"))
+		for _, file := range files {
+			dropIns[filepath.Base(file)] = file
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(dropIns)) {
+		content, err := os.ReadFile(dropIns[name])
+		if err != nil {
+			return nil, nil, err
+		}
+		text += "\n" + strings.TrimPrefix(string(content), "\ufeff")
+	}
+	return resolveStartOfText(unit, text, func(path string) ([]byte, error) { return os.ReadFile(locate(path)) })
+}
+
+var commentLinePattern = regexp.MustCompile(`(?m)^[ \t]*[#;].*\n?`)
+
+func resolveStartOfText(unit, text string, readFile func(path string) ([]byte, error)) (command []string, variables map[string]string, err error) {
+	text = commentLinePattern.ReplaceAllString(strings.ReplaceAll(text, "\r\n", "\n"), "")
+	text = strings.NewReplacer("%%", "%", "%S", "/var/lib", "%E", "/etc", "%t", "/run", "%d", "/run/credentials/"+unit,
+		"%n", unit, "%N", strings.TrimSuffix(unit, ".service")).Replace(text)
+
+	variables = map[string]string{}
+	for _, assignment := range wordsOfUnitDirective(text, "Environment") {
+		name, value, _ := strings.Cut(assignment, "=")
+		variables[name] = value
+	}
+	for _, file := range wordsOfUnitDirective(text, "EnvironmentFile") {
+		path, optional := strings.CutPrefix(file, "-")
+		content, err := readFile(path)
+		if err != nil && !(optional && errors.Is(err, fs.ErrNotExist)) {
+			return nil, nil, err
+		}
+		maps.Copy(variables, parseEnvironmentFile(string(content)))
+	}
+
+	for _, word := range wordsOfUnitDirective(text, "ExecStart") {
+		if name, isVariable := strings.CutPrefix(word, "$"); isVariable && !strings.HasPrefix(name, "{") {
+			command = append(command, strings.Fields(variables[name])...)
+		} else {
+			command = append(command, os.Expand(word, func(name string) string { return variables[name] }))
+		}
+	}
+	return command, variables, nil
+}
+
+var assignmentPattern = regexp.MustCompile(`(?m)^[ \t]*(\w+)[ \t]*=[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)"|(.*))`)
+
+// parseEnvironmentFile reads assignments as systemd.exec(5) describes them, but keeps backslashes.
+func parseEnvironmentFile(text string) map[string]string {
+	variables := map[string]string{}
+	for _, m := range assignmentPattern.FindAllStringSubmatch(text, -1) {
+		variables[m[1]] = m[2] + m[3] + strings.TrimSpace(m[4])
+	}
+	return variables
+}
