@@ -3,12 +3,8 @@
 package shops
 
 import (
-	"context"
 	"net/http"
-	"os"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
@@ -21,8 +17,7 @@ const orderConfirmation = "Your order has been placed"
 // oscarCustomer is a browser at django-oscar. It runs no scripts, because Oscar's own script
 // disables the button after a click, and so would hide a double submit.
 type oscarCustomer struct {
-	t      *testing.T
-	ctx    context.Context
+	*browserTab
 	url    string
 	email  string
 	button struct{ X, Y float64 } // "Place order"
@@ -30,54 +25,11 @@ type oscarCustomer struct {
 
 func newOscarCustomer(t *testing.T, url string) *oscarCustomer {
 	t.Helper()
-	options := append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath("chromium"),
-		chromedp.WindowSize(1200, 2000), // the button is visible without scrolling
-		chromedp.StartTimeout(2*time.Minute),
-		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
-	)
-	if os.Getuid() == 0 {
-		options = append(options, chromedp.NoSandbox)
-	}
-	allocator, stopBrowser := chromedp.NewExecAllocator(context.Background(), options...)
-	t.Cleanup(stopBrowser)
-	ctx, closeTab := chromedp.NewContext(allocator)
-	t.Cleanup(closeTab)
-	if _, err := chromedp.Call(ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true}); err != nil {
+	tab := openTab(t, startBrowser(t))
+	if _, err := chromedp.Call(tab.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true}); err != nil {
 		t.Fatal(err)
 	}
-	return &oscarCustomer{t: t, ctx: ctx, url: url, email: newEmail()}
-}
-
-func (c *oscarCustomer) runBrowserActions(steps ...chromedp.Action[chromedp.Void]) {
-	c.t.Helper()
-	ctx, cancel := nodetest.WithElasticTimeout(c.ctx, 2*time.Minute)
-	defer cancel()
-	if err := chromedp.Do(ctx, steps...); err != nil {
-		c.t.Fatalf("a step in the browser failed: %v\nThe page says:\n%s", err, c.currentPageText())
-	}
-}
-
-// currentPageText returns "" while the browser changes the page.
-func (c *oscarCustomer) currentPageText() string {
-	ctx, cancel := nodetest.WithElasticTimeout(c.ctx, 5*time.Second)
-	defer cancel()
-	text, _ := chromedp.Run(ctx, chromedp.Evaluate[string](`document.readyState === "complete" ? document.body.innerText : ""`))
-	return text
-}
-
-func (c *oscarCustomer) awaitText(text string) {
-	c.t.Helper()
-	var page string
-	defer func() {
-		if !strings.Contains(page, text) {
-			c.t.Logf("The page says:\n%s", page)
-		}
-	}()
-	nodetest.Eventually(c.t, "the page says "+text, func() bool {
-		page = c.currentPageText()
-		return strings.Contains(page, text)
-	})
+	return &oscarCustomer{browserTab: tab, url: url, email: newEmail()}
 }
 
 // registerAndFillCart registers, which logs the customer in, and puts an amount of 1000 into the cart.
@@ -121,7 +73,7 @@ func TestOscarCheckoutChargesOnce(t *testing.T) {
 		t.Fatalf("GET of the product's page: status = %d, want 200: %.1000s", status, page)
 	}
 	provider := shop.provider
-	g := startGateway(t, "A plain form", shop.url)
+	g := startGateway(t, "Unchanged django-oscar", shop.url)
 	// placeHeldOrder returns when the card is charged, and the shop waits for the provider.
 	placeHeldOrder := func(t *testing.T, url string) (c *oscarCustomer, release func()) {
 		c = newOscarCustomer(t, url)
@@ -166,10 +118,11 @@ func TestOscarCheckoutChargesOnce(t *testing.T) {
 		c, release := placeHeldOrder(t, g.url)
 		shop.process.Kill()
 		release()
-		c.awaitText(`"status":502`)
+		c.awaitText("idempotency_uncertain")
 		shop.start(t)
-		c.runBrowserActions(chromedp.Reload())
-		c.awaitText(`"status":409`)
+		if response, err := chromedp.RunResponse(c.ctx, chromedp.Reload()); err != nil || response.Status != http.StatusConflict {
+			t.Fatalf("reload: response = %+v, %v, want status 409", response, err)
+		}
 		c.awaitText("idempotency_uncertain")
 		provider.wantCharges(t, c.email, 1000)
 
