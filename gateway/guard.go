@@ -366,8 +366,11 @@ func (g *Guard) Wait(ctx context.Context) error {
 // of next decides what happens to the key. If next panics, the key becomes uncertain,
 // unless the value is an error of client.NotStarted or client.Failed. See also AttemptOf
 // and SetAction.
+//
+// As without the guard, the temporary files of an upload do not outlast next.
 func (g *Guard) Middleware(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		g.serve(w, r, next, next, true)
+		handler := withUploadCleanup(next, r)
+		g.serve(w, r, handler, handler, true)
 	})
 }
