@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -11,13 +12,16 @@ import (
 // A browser's form cannot send PATCH, so frameworks such as Rails and Laravel take a POST with _method=patch
 // for one. This file keeps such a POST from passing unguarded to a guarded action.
 
+// jsonMediaType matches each Content-Type that Laravel takes for JSON.
+var jsonMediaType = regexp.MustCompile(`(?i)[/+]json`)
+
 // methodOverrideError ends the body of a POST whose _method was found only after it had begun to pass.
 type methodOverrideError struct{ refusal *idem.Error }
 
 func (e methodOverrideError) Error() string { return e.refusal.Detail }
 
-// rulesOfOtherMethods returns the rules that would guard a POST if it had another method, by that method.
-// own is the rule of the POST, or nil.
+// rulesOfOtherMethods returns the rules that would guard a request if it had another method, by that method.
+// own is the rule of the request, or nil.
 func (rs *ruleset) rulesOfOtherMethods(q *http.Request, own *Rule, middleware bool) (rules map[string]*Rule) {
 	other := *q
 	for _, method := range rs.methods {
@@ -37,10 +41,25 @@ func (rs *ruleset) rulesOfOtherMethods(q *http.Request, own *Rule, middleware bo
 	return rules
 }
 
-// refuseMethodOverride refuses a POST that is about to pass unguarded, if it names a method that is guarded on its path.
+// methodsInOverrideHeaders returns each value of the override headers. Services do not agree on which
+// of several counts.
+func methodsInOverrideHeaders(h http.Header) (methods []string) {
+	for name, lines := range h {
+		if slices.ContainsFunc(methodOverrideHeaders, func(header string) bool { return isSameHeaderName(name, header) }) {
+			methods = append(methods, strings.Split(strings.Join(lines, ","), ",")...)
+		}
+	}
+	return methods
+}
+
+// refuseMethodOverride refuses a request that is about to pass unguarded, if it names a method that is guarded on its path.
 // Otherwise it returns the request to pass on, whose body is whole.
 func (g *Guard) refuseMethodOverride(q *http.Request, set *ruleset, own *Rule, middleware bool) (*http.Request, *idem.Error) {
-	if !strings.EqualFold(q.Method, http.MethodPost) || handlerCallFromContext(q.Context()) != nil { // an outer guard has claimed it
+	isPost, named := strings.EqualFold(q.Method, http.MethodPost), methodsInOverrideHeaders(q.Header)
+	if !isPost && len(named) < 2 { // rejectAmbiguousHeaders checks a single value
+		return q, nil
+	}
+	if handlerCallFromContext(q.Context()) != nil { // an outer guard has claimed it
 		return q, nil
 	}
 	rules := set.rulesOfOtherMethods(q, own, middleware)
@@ -54,27 +73,34 @@ func (g *Guard) refuseMethodOverride(q *http.Request, set *ruleset, own *Rule, m
 		if r == nil {
 			return nil
 		}
-		g.warnOnce(r, "a POST is refused, because its _method or a header names a guarded method: add POST to methods",
-			"method", method)
+		if isPost {
+			g.warnOnce(r, "a POST is refused, because its _method or a header names a guarded method: add POST to methods",
+				"method", method)
+		}
 		return &idem.Error{
 			Code:   idem.CodeInvalidRequest,
-			Detail: "_method or a header would make a guarded method of an unguarded POST: send the request as " + method,
+			Detail: "_method or a header would make a guarded method of an unguarded " + q.Method + ": send the request as " + method,
 		}
 	}
 
-	named := slices.Clone(q.PostForm["_method"]) // an outer handler may have consumed the body
-	for name, lines := range q.Header {
-		if slices.ContainsFunc(methodOverrideHeaders, func(header string) bool { return isSameHeaderName(name, header) }) {
-			named = append(named, lines...)
-		}
-	}
-	for _, method := range named {
+	for _, method := range append(named, q.PostForm["_method"]...) { // an outer handler may have consumed the body
 		if e := check(method); e != nil {
 			return q, e
 		}
 	}
+	if !isPost {
+		return q, nil
+	}
 	if e := checkURLEncodedMethodFields(strings.NewReader(q.URL.RawQuery), check); e != nil {
 		return q, e
 	}
-	return checkMethodFieldsInBody(q, check)
+
+	q, e := checkMethodFieldsInBody(q, check)
+	if e == nil && jsonMediaType.MatchString(q.Header.Get("Content-Type")) {
+		for _, r := range rules {
+			g.warnOnce(r, "a POST with JSON passes unguarded on a path where other methods are guarded. "+
+				"If the service reads _method from JSON, as Laravel does, a retry runs again: add POST to methods")
+		}
+	}
+	return q, e
 }

@@ -71,6 +71,8 @@ func TestMethodField_CannotReachAGuardedAction(t *testing.T) {
 			{"/orders/7", "multipart/form-data", "[_method]=patch", true, nil},
 			{"/orders/7", "multipart/mixed; boundary=b", "--b\r\nContent-Disposition: attachment; name='_method'\r\n\r\npatch\r\n--b--", true, nil},
 			{"/orders/7", urlEncodedType, "a=1", true, []string{"X_HTTP_METHOD_OVERRIDE", "PATCH"}},
+			{"/orders/7", "application/json", "{}", true, []string{"X-HTTP-Method-Override", "PATCH, PATCH"}},
+			{"/header/pay", urlEncodedType, "a=1", true, []string{"X_Method_Override", "get,\tpatch,"}},
 			{"/orders/7", "", "a=1;.method=PATCH", true, nil},
 			{"/orders/7?_method=PATCH", "application/json", "{}", true, nil},
 			{"/orders/7", multipartType, multipartWithMethod("", "patch"), true, nil},
@@ -87,6 +89,8 @@ func TestMethodField_CannotReachAGuardedAction(t *testing.T) {
 			{"/orders/7", multipartType, multipartWithMethod(large+"&_method=patch&", "put"), false, nil},
 			{"/orders/7", multipartType, large, false, nil},
 			{"/orders/7", "text/plain", "_method=patch", false, nil},
+			{"/orders/7", urlEncodedType, "a=1", false, []string{"X-HTTP-Method-Override", "PUT, GET,"}},
+			{"/observed", urlEncodedType, "a=1", false, []string{"X-HTTP-Method-Override", "PATCH, PATCH"}},
 			{"/orders/7/address", urlEncodedType, "_method=patch", false, nil},
 			{"/observed", urlEncodedType, "_method=patch", false, nil},
 			{"/optional", urlEncodedType, "_method=patch", false, nil},
@@ -101,6 +105,46 @@ func TestMethodField_CannotReachAGuardedAction(t *testing.T) {
 			}
 		}
 		log.assertTimesLogged(t, 3, "add POST to methods")
+	}
+}
+
+func TestMethodOverride_SeveralValuesAreRefusedForAnyUnguardedMethod(t *testing.T) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		gw, log := guard(startCluster(t), shop.serveReceipt, gateway.Rule{Methods: []string{"PATCH"}})
+		gw.assertStatusAndCode(gw.send("GET", "/pay", "", "", "X-HTTP-Method", "GET, PATCH"), 400, "invalid_request")
+		shop.assertRuns(t, 0)
+
+		gw.assertStatusAndCode(gw.send("PUT", "/pay?_method=patch", "", "{}", "X-HTTP-Method", "GET, PUT"), 200, "")
+		gw.assertStatusAndCode(gw.send("PATCH", "/pay", "order-0001", "{}", "X-HTTP-Method", "GET, PATCH"), 200, "")
+		log.assertTimesLogged(t, 0, "add POST to methods")
+	})
+}
+
+func TestMethodField_JSONWarnsOnceForEachRoute(t *testing.T) {
+	t.Parallel()
+	const warning = "a retry runs again: add POST to methods"
+	gw, log := startCluster(t).upgradeAndNewGatewayWithLog(t,
+		gateway.Rule{Path: "/orders/{id}", Methods: []string{"PUT", "PATCH"}},
+		gateway.Rule{Path: "/refunds", Methods: []string{"DELETE"}},
+		gateway.Rule{Path: "/observed", Methods: []string{"PATCH"}, Mode: gateway.Observe},
+		gateway.Rule{Path: "/optional", KeyOptional: true})
+	gw.startServerAndClient(gw.guard.Middleware(http.HandlerFunc(new(countingService).serveReceipt)))
+
+	for _, c := range []struct {
+		path, media string
+		warnings    int
+	}{
+		{"/observed", "application/json", 0},
+		{"/optional", "application/json", 0},
+		{"/cart", "application/json", 0},
+		{"/orders/7", urlEncodedType, 0},
+		{"/orders/7", "application/json", 1},
+		{"/orders/8", "application/json", 1},
+		{"/refunds", "application/vnd.api+JSON; charset=utf-8", 2},
+	} {
+		gw.assertStatusAndCode(gw.post(c.path, "", `{"_method":"patch"}`, "Content-Type", c.media), 200, "")
+		log.assertTimesLogged(t, c.warnings, warning)
 	}
 }
 
