@@ -103,7 +103,7 @@ class Idempotent:
                 await send(message)
 
         try:
-            check.check_urlencoded(scope.get("query_string", b"").decode("latin-1"))
+            check.check_query(scope.get("query_string", b"").decode("latin-1"))
             await self._app(scope, await check.checked_receive(receive, self._guard.max_body) if check.is_form else receive, send_unless_refused)
         except Exception:
             if responding or not check.refusal:

@@ -121,7 +121,7 @@ class Idempotent:
 
     def _pass_unless_refused(self, check: MethodFieldCheck, request: Any) -> Any:
         try:
-            check.check_urlencoded(request.META.get("QUERY_STRING", ""))
+            check.check_query(request.META.get("QUERY_STRING", ""))
             if check.is_form:
                 _check_form(check, request, self._guard.max_body)
             response = self._get_response(request)

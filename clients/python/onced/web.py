@@ -115,10 +115,15 @@ class Guard:
         covered = self._routes.cover(method, path, prefix)
         if covered and (keyed or self._key_required):
             return True
-        if keyed and self._routes.may_cover([method, *(value for name, value in headers() if name in OVERRIDES)], path, prefix):
+        lines = headers()
+        overrides = [value for name, value in lines if name in OVERRIDES]
+        if keyed and self._routes.may_cover([method, *overrides], path, prefix):
             return True
+        if overrides and self._routes.guarded_method_among_overrides(method, path, prefix, lines):
+            return True  # serve refuses it
         if method.upper() in CHANGING:
-            lines = headers()
+            if self._key_required and any(self._routes.cover(other.strip(), path, prefix) for other in overrides):
+                warn_once("%s overrides its method, has no key, and is not guarded: add %s to methods", method.upper(), method.upper())
             names = self.key_header.lookalikes(lines) or [self.key_header.name] * keyed
             for name in names if names and GUARD not in dict(lines) else ():
                 self._routes.warn(method.upper(), path, name, f"if it is the key, set key_header={name[:100]!r}" if covered else "see paths and methods")
@@ -143,7 +148,7 @@ class Guard:
         if GUARD in dict(lines) and _attempt.get(None) is not None:  # an outer guard has claimed it
             return None
         methods = self._routes.methods_guarded_without_post(path, prefix, bool(self.key_header.lines(lines)))
-        return MethodFieldCheck(methods, dict(lines).get("Content-Type", "")) if methods else None
+        return MethodFieldCheck(methods, dict(lines).get("Content-Type", ""), lambda: self._routes.warn_of_json_post(path)) if methods else None
 
     def refuse(self, error: Error, headers: Optional[Headers] = None) -> Response:
         """Returns the answer for a request with these headers that is not run."""
@@ -168,6 +173,7 @@ class Guard:
                      span: Optional[_span.Span]) -> Response:
         window, correlation = self._redrive.window(unquote(request.path), prefix), correlation_of(sent.headers, self.key_header.spellings)
         try:
+            self._refuse_several_overrides(request, sent.headers, prefix)
             claim = await self._claim(request, sent, who, prefix, window, correlation, span)
         except (Refused, Uncertain, NotStarted) as e:
             return self._not_run(e, sent, correlation, span)
@@ -253,6 +259,15 @@ class Guard:
         if isinstance(error, InFlight) and self._held_outside(sent, (error.record or {}).get("key") or str(error.key)):
             refusal.headers.append((GUARD, sent.lines(GUARD)[0]))
         return refusal
+
+    def _refuse_several_overrides(self, request: Request, headers: Headers, prefix: str) -> None:
+        method = request.method.upper()
+        named = self._routes.guarded_method_among_overrides(method, unquote(request.path), prefix, headers)
+        if not named:
+            return
+        if method == "POST":
+            warn_once("a POST is refused, because a header names a guarded method: add POST to methods")
+        raise Refused("invalid_request", f"a header would make a guarded method of an unguarded {method}: send the request as {named}")
 
     async def _claim(self, request: Request, sent: Request, who: Callable[[], Awaitable[Any]], prefix: str,
                      window: Optional[float], correlation: str, span: Optional[_span.Span]) -> Union[_Claim, Response]:

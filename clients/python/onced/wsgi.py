@@ -93,7 +93,7 @@ class Idempotent:
             return _Run(self._app).give(self._guard.refuse(refusal, headers_of(environ)), start_response)
 
         try:
-            check.check_urlencoded(environ.get("QUERY_STRING", ""))
+            check.check_query(environ.get("QUERY_STRING", ""))
             if check.is_form and (length_of(environ) or environ.get("wsgi.input_terminated")):
                 environ["wsgi.input"] = check.checked_input(environ["wsgi.input"], length_of(environ), self._guard.max_body)
         except Refused as e:

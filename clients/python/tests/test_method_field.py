@@ -107,9 +107,26 @@ class MethodField(unittest.TestCase):
     def test_other_posts_keep_their_body(self):
         for post in self.post_to_flask, self.post_to_fastapi, self.post_to_django:
             for url, kind, body in PASSED:
-                with self.subTest(post.__name__, body=body[:80]):
+                with self.subTest(post.__name__, body=body[:80]), capture_warnings():
                     self.assertEqual((post(url, kind, body.encode())[0], self.bodies.pop()), (200, body.encode()))
             self.assertEqual(post("/pay", FORM, b"_method=patch", methods=["*"], key_required=False)[0], 200)
+
+    def test_json_warns_for_20_routes(self):
+        app = onced.wsgi.Idempotent(lambda *_: [], client=self.client, **RULES)
+        with capture_warnings() as logged:
+            for letter in "aabcdefghijklmnopqrstuvwxyz":
+                app(create_environ(f"/pay/{letter}", method="POST", json={}), None)
+        self.assertEqual((len(logged), len(set(logged))), (20, 20))
+        self.assertRegex(logged[-1], "with JSON.*add POST to methods. Further routes")
+
+    def test_an_override_without_a_key_warns(self):
+        app = onced.wsgi.Idempotent(lambda *_: [], client=self.client, **RULES)
+        with capture_warnings() as logged:
+            for path, method in ("/other", "patch"), ("/pay", "put"):
+                app(create_environ(path, method="POST", headers={"X-HTTP-Method": method}), None)
+            self.assertEqual(logged, [])
+            app(create_environ("/pay", method="POST", headers={"X-HTTP-Method": "patch"}), None)
+        self.assertRegex("\n".join(logged), "^.*POST overrides its method.*add POST to methods$")
 
     def test_a_post_that_an_outer_guard_holds_passes(self):
         self.assertEqual(self.post_to_flask("/pay", FORM, b"_method=patch", outer={"caller": "none"})[0], 200)

@@ -12,12 +12,12 @@
  * recorded answers are the same as those of the gateway and of the middleware in other
  * languages, so each of them can replay what another has recorded.
  */
-import { concat } from "./bytes.js";
 import { Guard } from "./guard/guard.js";
 import { declaredLength, hasBody, header, headerName, withOuter, without } from "./guard/message.js";
 import { cutBody, tooLarge } from "./guard/problem.js";
 import { FOR_THE_GUARD } from "./guard/record.js";
 import { MOST_SEARCHED } from "./guard/stray.js";
+import { beginningOf, discardRest, drainIfUnread, mayHaveMoreThan, read, respondThenDrain } from "./guard/webbody.js";
 import { override } from "./platform.js";
 export { Guard } from "./guard/guard.js";
 export { headerName } from "./guard/message.js";
@@ -39,17 +39,22 @@ export function idempotent(client, rules, handler) {
         const head = { method: request.method, path: url.pathname, query: url.search.slice(1), host: url.host, headers };
         const give = (answer) => response({ ...answer, headers: withOuter(outerHeadersOf(hono), answer.headers) });
         if (!guard.covers(head)) {
-            if (guard.guards(head.method, true))
+            const lacksKey = guard.guards(head.method, true);
+            if (lacksKey)
                 void beginningOf(request, MOST_SEARCHED).then((body) => guard.search(head, body));
-            const check = guard.methodFieldCheck(head, request);
+            const pass = (passed) => {
+                const halfRead = passed !== request || (lacksKey && mayHaveMoreThan(headers, MOST_SEARCHED));
+                return halfRead ? respondThenDrain(request, guard.maxBody, () => handler(passed, ...more)) : handler(passed, ...more);
+            };
+            const check = guard.methodFieldCheck(head, request, () => hono?.req.routePath);
             if (!check)
-                return handler(request, ...more);
-            check.checkUrlEncoded(head.query);
+                return pass(request);
+            check.checkQuery(head.query);
             const checked = check.isForm ? await withCheckedForm(request, check, guard.maxBody) : request;
             if (hono?.req.raw === request)
                 hono.req.raw = checked;
             try {
-                const passed = check.refusal ? undefined : await handler(checked, ...more);
+                const passed = check.refusal ? undefined : await pass(checked);
                 if (!check.refusal)
                     return passed;
             }
@@ -57,6 +62,7 @@ export function idempotent(client, rules, handler) {
                 if (!check.refusal)
                     throw e;
             }
+            void drainIfUnread(request, guard.maxBody);
             return give(guard.refuse(check.refusal, headers).answer);
         }
         let first, answer, thrown, ran;
@@ -79,7 +85,10 @@ export function idempotent(client, rules, handler) {
             }
             return (answer = await outgoing(first, run, request.signal));
         }).finally(() => running.delete(request));
-        const served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => guard.refuse(e, headers));
+        const served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => {
+            void drainIfUnread(request, guard.maxBody);
+            return guard.refuse(e, headers);
+        });
         if (ran)
             ran.route = undefined; // the map of runs would keep the request alive until a full collection
         if ("answer" in served)
@@ -94,17 +103,6 @@ export function idempotent(client, rules, handler) {
 }
 /** Reports whether an error is Hono's HTTPException, or another that Hono takes for a response. */
 const isHttpException = (error) => typeof error.getResponse === "function";
-/** Returns the beginning of a body if it can be read, and leaves all of it to the handler. */
-async function beginningOf(request, enough) {
-    try {
-        const copy = request.clone().body, body = await read(copy, enough);
-        copy?.cancel().catch(() => undefined);
-        return body;
-    }
-    catch {
-        return undefined;
-    }
-}
 /** Checks a form. If it is over the limit, returns a copy of the request, whose body fails at a refused field. */
 async function withCheckedForm(request, check, limit) {
     const start = await beginningOf(request, limit + 1);
@@ -118,8 +116,10 @@ async function withCheckedForm(request, check, limit) {
         async pull(stream) {
             const { done, value } = await (reader ??= request.body.getReader()).read();
             check.checkChunk(value ?? new Uint8Array(), done);
-            if (check.refusal)
+            if (check.refusal) {
+                void discardRest(reader);
                 throw check.refusal;
+            }
             return done ? stream.close() : stream.enqueue(value);
         },
         cancel: (reason) => reader?.cancel(reason),
@@ -133,20 +133,6 @@ const outerHeadersOf = (hono) => (hono ? fieldsOf(hono.newResponse(null).headers
 const response = ({ status, headers, body }, statusText) => new Response(hasBody(status) ? body : null, { status, statusText, headers: new Headers(headers) });
 /** Returns the Content-Length, unless the body may have been decoded since, as fetch does. */
 const lengthOf = (headers) => (header(headers, "Content-Encoding") ? undefined : declaredLength(headers));
-/** Reads a stream to its end, or until it has given enough bytes. */
-async function read(stream, enough = Infinity) {
-    const reader = stream?.getReader(), parts = [];
-    for (let size = 0; reader && size < enough;) {
-        const { done, value } = await reader.read();
-        if (done)
-            break;
-        const part = typeof value === "string" ? new TextEncoder().encode(value) : new Uint8Array(value); // servers take both
-        parts.push(part);
-        size += part.length;
-    }
-    reader?.releaseLock();
-    return concat(parts);
-}
 async function bodyOf(request, headers, limit) {
     if (request.bodyUsed || request.body?.locked) {
         throw new TypeError("onced: the body was read before idempotent(): validate inside the guarded handler, or pass a request.clone() made earlier (Hono: await cloneRawRequest(c.req))");

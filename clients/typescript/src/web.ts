@@ -12,7 +12,6 @@
  * recorded answers are the same as those of the gateway and of the middleware in other
  * languages, so each of them can replay what another has recorded.
  */
-import { concat } from "./bytes.js";
 import { Guard, Served } from "./guard/guard.js";
 import { Fields, Outgoing, declaredLength, hasBody, header, headerName, withOuter, without } from "./guard/message.js";
 import type { MethodFieldCheck } from "./guard/methodfield.js";
@@ -21,6 +20,7 @@ import { FOR_THE_GUARD } from "./guard/record.js";
 import type { Rules } from "./guard/rules.js";
 import type { Run } from "./guard/run.js";
 import { MOST_SEARCHED } from "./guard/stray.js";
+import { beginningOf, discardRest, drainIfUnread, mayHaveMoreThan, read, respondThenDrain } from "./guard/webbody.js";
 import type { Client } from "./index.js";
 import { override } from "./platform.js";
 
@@ -56,19 +56,25 @@ export function idempotent<R extends Request, A extends unknown[]>(
     const head = { method: request.method, path: url.pathname, query: url.search.slice(1), host: url.host, headers };
     const give = (answer: Outgoing): Response => response({ ...answer, headers: withOuter(outerHeadersOf(hono), answer.headers) });
     if (!guard.covers(head)) {
-      if (guard.guards(head.method, true)) void beginningOf(request, MOST_SEARCHED).then((body) => guard.search(head, body));
-      const check = guard.methodFieldCheck(head, request);
-      if (!check) return handler(request, ...more);
+      const lacksKey = guard.guards(head.method, true);
+      if (lacksKey) void beginningOf(request, MOST_SEARCHED).then((body) => guard.search(head, body));
+      const pass = (passed: R): Response | Promise<Response> => {
+        const halfRead = passed !== request || (lacksKey && mayHaveMoreThan(headers, MOST_SEARCHED));
+        return halfRead ? respondThenDrain(request, guard.maxBody, () => handler(passed, ...more)) : handler(passed, ...more);
+      };
+      const check = guard.methodFieldCheck(head, request, () => hono?.req.routePath);
+      if (!check) return pass(request);
 
-      check.checkUrlEncoded(head.query);
+      check.checkQuery(head.query);
       const checked = check.isForm ? await withCheckedForm(request, check, guard.maxBody) : request;
       if (hono?.req.raw === request) hono.req.raw = checked;
       try {
-        const passed = check.refusal ? undefined : await handler(checked, ...more);
+        const passed = check.refusal ? undefined : await pass(checked);
         if (!check.refusal) return passed!;
       } catch (e) {
         if (!check.refusal) throw e;
       }
+      void drainIfUnread(request, guard.maxBody);
       return give(guard.refuse(check.refusal, headers).answer);
     }
     let first!: Response, answer!: Outgoing, thrown: unknown, ran: Run | undefined;
@@ -88,7 +94,10 @@ export function idempotent<R extends Request, A extends unknown[]>(
       }
       return (answer = await outgoing(first, run, request.signal));
     }).finally(() => running.delete(request));
-    const served: Served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => guard.refuse(e, headers));
+    const served: Served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => {
+      void drainIfUnread(request, guard.maxBody);
+      return guard.refuse(e, headers);
+    });
     if (ran) ran.route = undefined; // the map of runs would keep the request alive until a full collection
     if ("answer" in served) return give(served.answer);
     if (thrown) throw thrown;
@@ -100,17 +109,6 @@ export function idempotent<R extends Request, A extends unknown[]>(
 
 /** Reports whether an error is Hono's HTTPException, or another that Hono takes for a response. */
 const isHttpException = (error: unknown): boolean => typeof (error as { getResponse?: unknown }).getResponse === "function";
-
-/** Returns the beginning of a body if it can be read, and leaves all of it to the handler. */
-async function beginningOf(request: Request, enough: number): Promise<Uint8Array | undefined> {
-  try {
-    const copy = request.clone().body, body = await read(copy, enough);
-    copy?.cancel().catch(() => undefined);
-    return body;
-  } catch {
-    return undefined;
-  }
-}
 
 /** Checks a form. If it is over the limit, returns a copy of the request, whose body fails at a refused field. */
 async function withCheckedForm<R extends Request>(request: R, check: MethodFieldCheck, limit: number): Promise<R> {
@@ -124,7 +122,10 @@ async function withCheckedForm<R extends Request>(request: R, check: MethodField
     async pull(stream) {
       const { done, value } = await (reader ??= request.body!.getReader()).read();
       check.checkChunk(value ?? new Uint8Array(), done);
-      if (check.refusal) throw check.refusal;
+      if (check.refusal) {
+        void discardRest(reader);
+        throw check.refusal;
+      }
       return done ? stream.close() : stream.enqueue(value);
     },
     cancel: (reason) => reader?.cancel(reason),
@@ -143,20 +144,6 @@ const response = ({ status, headers, body }: Outgoing, statusText?: string): Res
 
 /** Returns the Content-Length, unless the body may have been decoded since, as fetch does. */
 const lengthOf = (headers: Fields): number | undefined => (header(headers, "Content-Encoding") ? undefined : declaredLength(headers));
-
-/** Reads a stream to its end, or until it has given enough bytes. */
-async function read(stream: ReadableStream<Uint8Array> | null, enough = Infinity): Promise<Uint8Array> {
-  const reader = stream?.getReader(), parts: Uint8Array[] = [];
-  for (let size = 0; reader && size < enough; ) {
-    const { done, value } = await reader.read();
-    if (done) break;
-    const part = typeof value === "string" ? new TextEncoder().encode(value) : new Uint8Array(value); // servers take both
-    parts.push(part);
-    size += part.length;
-  }
-  reader?.releaseLock();
-  return concat(parts);
-}
 
 async function bodyOf(request: Request, headers: Fields, limit: number): Promise<Uint8Array> {
   if (request.bodyUsed || request.body?.locked) {

@@ -1,5 +1,6 @@
 // A POST with _method does not pass a guard to an application that takes it for a guarded method.
 import assert from "node:assert/strict";
+import http from "node:http";
 import test from "node:test";
 import { idempotent as middleware } from "../dist/express.js";
 import { MethodFieldCheck } from "../dist/guard/methodfield.js";
@@ -71,6 +72,15 @@ for (const name of ["express", "express4"]) {
     assert.ok(await ended);
   });
 
+  test(`${name}: a late _method in an upload that nobody reads leaves the connection open`, async (t) => {
+    captureWarnings(t);
+    const agent = new http.Agent({ keepAlive: true, maxSockets: 1 });
+    t.after(() => agent.destroy());
+    const post = await startServer(t, newApp().use(guard(), (req, res) => res.status(401).json(req.socket.remotePort)));
+    const first = await post(newKey(), { ...AFTER_UPLOAD, agent });
+    assert.equal((await post(newKey(), { agent })).text, first.text);
+  });
+
   test(`${name}: another guard can have the POST`, async (t) => {
     captureWarnings(t);
     const ofPost = guard({ methods: ["POST"], maxBody: 1 << 20 });
@@ -87,6 +97,17 @@ test("hono: a guarded _method is refused, and other bodies stay whole", { skip: 
   const { Hono } = requireModule("hono"), { getRequestListener } = requireModule("@hono/node-server"), bodies = [];
   const app = new Hono().onError((_, c) => c.text("", 500)).post("/pay", async (c) => c.json(bodies.push(await c.req.text())));
   await assertChecks(t, getRequestListener(idempotent(newClient(), RULES, app.fetch)), bodies);
+});
+
+test("JSON warns once for each route, and for 20 routes", async (t) => {
+  const logged = captureWarnings(t), express = requireModule("express"), guard = middleware(newClient(), RULES);
+  const post = await startServer(t, express().all("/articles/:slug", guard, (_, res) => res.end()).use(guard, (_, res) => res.end()));
+  const warnedRoutes = () => logged.flatMap((line) => /POST (\S+) with JSON.*add POST to methods/.exec(line)?.[1] ?? []);
+  for (const path of ["/articles/one", "/articles/two", "/orders/1", "/orders/2"]) await post(newKey(), { path, ...typed("application/json", "{}") });
+  assert.deepEqual(warnedRoutes(), ["/articles/:slug", "/orders/*"]);
+
+  for (const letter of "abcdefghijklmnopqrstuvwxyz") await post(newKey(), { path: `/${letter}`, ...typed("application/json", "{}") });
+  assert.equal(warnedRoutes().length, 20);
 });
 
 test("a field is found wherever its chunks end", () => {

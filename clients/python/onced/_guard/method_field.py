@@ -20,17 +20,19 @@ _FIELD_START = 4096  # bytes of each field that are kept, with the headers of a 
 _CHUNK = 64 << 10
 _BOUNDARY = re.compile(r'\s*multipart/.*?;\s*boundary\s*=\s*(?:"([^"]+)|([^;\s]+))', re.IGNORECASE)  # frameworks accept more than the digest's parser
 _PART_NAME = re.compile(r';\s*name\s*=\s*"?([^";\r\n]*)', re.IGNORECASE)
+_JSON_TYPE = re.compile("[/+]json", re.IGNORECASE)
 _BLANK_LINE = re.compile(r"\r?\n\r?\n")
 
 
 class MethodFieldCheck:
     """Checks one request. Its methods raise Refused."""
 
-    def __init__(self, methods: Collection[str], content_type: str) -> None:
+    def __init__(self, methods: Collection[str], content_type: str, warn_of_json: Callable[[], None]) -> None:
         boundary = _BOUNDARY.match(content_type)
         self.is_form = bool(boundary) or content_type.partition(";")[0].strip().lower() in ("", "application/x-www-form-urlencoded")
         self.refusal: Refused | None = None
         self._methods, self._unfinished = methods, ""
+        self._is_json, self._warn_of_json = bool(_JSON_TYPE.search(content_type)), warn_of_json
         self._separator = "\n--" + (boundary[1] or boundary[2]) if boundary else "&"
         self._check_piece = self._check_part if boundary else self.check_urlencoded
 
@@ -40,6 +42,12 @@ class MethodFieldCheck:
             warn_once("a POST is refused, because its _method names a guarded method: add POST to methods")
             self.refusal = Refused("invalid_request", f"_method would make a guarded method of an unguarded POST: send the request as {method}")
             raise self.refusal
+
+    def check_query(self, query: str) -> None:
+        """Checks the query. If that lets JSON pass, which is not searched, it warns."""
+        self.check_urlencoded(query)
+        if self._is_json:
+            self._warn_of_json()
 
     def check_urlencoded(self, text: str) -> None:
         for field in text.split("&"):

@@ -9,13 +9,14 @@ from urllib.parse import parse_qsl, quote, unquote, unquote_to_bytes, urljoin, u
 
 from .. import canonical
 from .._log import log, warn_once
-from .messages import Request, Response
+from .messages import OVERRIDES, Headers, Request, Response
 
 CHANGING = ("POST", "PUT", "PATCH", "DELETE")
 PATH_SAFE = "/:@!$&'()*+,;=~"  # what a path may have without escapes
 
 _PLACEHOLDER = re.compile(r"(\{[^/]+?\}+|<[^/>]+>|(?<=/)\[\[\.\.\.[^/\[\]]+\]\]$|\[[^/\[\]]+\]|(?<=/):\w+|\*)")
 MAX_WARNINGS = 200
+_MAX_JSON_WARNINGS = 20  # callers choose the paths
 #: those of IANA's registry, and PURGE
 _KNOWN_METHODS = """ACL BASELINE-CONTROL BIND CHECKIN CHECKOUT CONNECT COPY DELETE GET HEAD LABEL LINK LOCK MERGE MKACTIVITY MKCALENDAR
     MKCOL MKREDIRECTREF MKWORKSPACE MOVE OPTIONS ORDERPATCH PATCH POST PRI PROPFIND PROPPATCH PURGE PUT QUERY REBIND REPORT
@@ -83,6 +84,7 @@ class Routes:
         self._paths, self._lowercase_paths = PathPrefixMatcher(paths), PathPrefixMatcher(p.lower() for p in paths)
         self._paths_without_final_slash = PathPrefixMatcher((p.lower().rstrip("/") for p in paths if p.endswith("/")), whole_segments=True)
         self._warned: Set[str] = set()
+        self._warned_of_json: Set[str] = set()
         for method in sorted(named.difference(_KNOWN_METHODS, ("*", "ALL", ""))):
             warn_once("methods has the unknown method %r: unless your service has such a method, write POST, PUT, PATCH or DELETE", method)
         self._paths.warn_of_misspellings()
@@ -102,6 +104,21 @@ class Routes:
         if "POST" in self._methods:
             return set()
         return {m for m in self._methods if m and (self.cover(m, path, prefix) or keyed and self.may_cover([m], path, prefix))}
+
+    def guarded_method_among_overrides(self, method: str, path: str, prefix: str, headers: Headers) -> Optional[str]:
+        """Returns a guarded method that an unguarded one names among several overrides. Services do not agree on which of them counts."""
+        if method.upper() in self._methods:
+            return None
+        lists = (",".join(value for name, value in headers if name == override).upper().split(",") for override in OVERRIDES)
+        named = (value.strip() for values in lists if len(values) > 1 for value in values)
+        return next((other for other in named if other and (self.cover(other, path, prefix) or self.may_cover([other], path, prefix))), None)
+
+    def warn_of_json_post(self, path: str) -> None:
+        route = path_with_ids_masked(path)
+        if route not in self._warned_of_json and len(self._warned_of_json) < _MAX_JSON_WARNINGS:
+            self._warned_of_json.add(route)
+            log.warning("onced: POST %r with JSON passes unguarded on a path where other methods are guarded. If the service reads _method from JSON, "
+                        "a retry runs again: add POST to methods%s", route, ". Further routes are not reported" if len(self._warned_of_json) >= _MAX_JSON_WARNINGS else "")
 
     def warn(self, method: str, path: str, header: str, remedy: str, kind: str = "header") -> None:
         """Warns once for each route and header that a key has no effect."""

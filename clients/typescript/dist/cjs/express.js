@@ -37,7 +37,7 @@ function idempotent(client, rules) {
         if (!guard.guards(request.method, request.headers[keyHeader] !== undefined) && !guard.covers(head)) {
             if (guard.guards(request.method, true))
                 response.once("close", () => guard.search(head, request.body)); // when its parser has run
-            const check = guard.methodFieldCheck(head, request);
+            const check = guard.methodFieldCheck(head, request, () => routePatternOf(request));
             return check ? void passUnlessRefused(guard, check, head, request, response, next).catch(next) : next();
         }
         if (rules.redriveFor !== undefined && !request.route && !request.baseUrl) {
@@ -49,7 +49,7 @@ function idempotent(client, rules) {
 }
 async function passUnlessRefused(guard, check, head, request, response, next) {
     const refuse = (error) => send(response, guard.refuse(error, head.headers).answer);
-    check.checkUrlEncoded(head.query);
+    check.checkQuery(head.query);
     if (check.isForm)
         check.checkParsed(request.body);
     if (check.isForm && (0, nodebody_js_1.canPeek)(request) && (Number(request.headers["content-length"]) > 0 || request.headers["transfer-encoding"])) {
@@ -74,6 +74,9 @@ function checkRestOfForm(check, request, response, refuse) {
             return push.call(request, chunk);
         if (chunk)
             return true; // discarded: closing a socket with unread bytes can lose the response
+        const isDiscarded = request.readableFlowing && !request.listenerCount("data");
+        if (response.headersSent && isDiscarded)
+            return push.call(request, null); // destroying it would break the connection's next request
         if (response.headersSent)
             request.destroy(check.refusal);
         else {
@@ -147,6 +150,7 @@ function send(response, { status, headers, body, trailers }) {
     (0, held_js_1.setFields)(response, (0, message_js_1.withOuter)(outer, headers));
     response.end((0, platform_js_1.nodeBuffer)()?.from(body) ?? body);
 }
+const routePatternOf = (request) => request.route && `${(0, operation_js_1.routeOf)(request.baseUrl ?? "")}${request.route.path}`;
 function rawFields({ rawHeaders }) {
     const fields = [];
     for (let i = 0; i < rawHeaders.length; i += 2)
@@ -193,7 +197,7 @@ function watch(run, held, request, response) {
             outer?.escaped(error);
         },
     };
-    (0, platform_js_1.override)(run, "route", () => request.route && `${(0, operation_js_1.routeOf)(request.baseUrl ?? "")}${request.route.path}`);
+    (0, platform_js_1.override)(run, "route", () => routePatternOf(request));
     (0, layers_js_1.watchErrors)(request.app, noteEscape);
     Object.defineProperty(request, "route", ROUTE).route = route;
 }

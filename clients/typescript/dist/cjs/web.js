@@ -16,12 +16,12 @@ exports.idempotent = idempotent;
  * recorded answers are the same as those of the gateway and of the middleware in other
  * languages, so each of them can replay what another has recorded.
  */
-const bytes_js_1 = require("./bytes.js");
 const guard_js_1 = require("./guard/guard.js");
 const message_js_1 = require("./guard/message.js");
 const problem_js_1 = require("./guard/problem.js");
 const record_js_1 = require("./guard/record.js");
 const stray_js_1 = require("./guard/stray.js");
+const webbody_js_1 = require("./guard/webbody.js");
 const platform_js_1 = require("./platform.js");
 var guard_js_2 = require("./guard/guard.js");
 Object.defineProperty(exports, "Guard", { enumerable: true, get: function () { return guard_js_2.Guard; } });
@@ -47,17 +47,22 @@ function idempotent(client, rules, handler) {
         const head = { method: request.method, path: url.pathname, query: url.search.slice(1), host: url.host, headers };
         const give = (answer) => response({ ...answer, headers: (0, message_js_1.withOuter)(outerHeadersOf(hono), answer.headers) });
         if (!guard.covers(head)) {
-            if (guard.guards(head.method, true))
-                void beginningOf(request, stray_js_1.MOST_SEARCHED).then((body) => guard.search(head, body));
-            const check = guard.methodFieldCheck(head, request);
+            const lacksKey = guard.guards(head.method, true);
+            if (lacksKey)
+                void (0, webbody_js_1.beginningOf)(request, stray_js_1.MOST_SEARCHED).then((body) => guard.search(head, body));
+            const pass = (passed) => {
+                const halfRead = passed !== request || (lacksKey && (0, webbody_js_1.mayHaveMoreThan)(headers, stray_js_1.MOST_SEARCHED));
+                return halfRead ? (0, webbody_js_1.respondThenDrain)(request, guard.maxBody, () => handler(passed, ...more)) : handler(passed, ...more);
+            };
+            const check = guard.methodFieldCheck(head, request, () => hono?.req.routePath);
             if (!check)
-                return handler(request, ...more);
-            check.checkUrlEncoded(head.query);
+                return pass(request);
+            check.checkQuery(head.query);
             const checked = check.isForm ? await withCheckedForm(request, check, guard.maxBody) : request;
             if (hono?.req.raw === request)
                 hono.req.raw = checked;
             try {
-                const passed = check.refusal ? undefined : await handler(checked, ...more);
+                const passed = check.refusal ? undefined : await pass(checked);
                 if (!check.refusal)
                     return passed;
             }
@@ -65,6 +70,7 @@ function idempotent(client, rules, handler) {
                 if (!check.refusal)
                     throw e;
             }
+            void (0, webbody_js_1.drainIfUnread)(request, guard.maxBody);
             return give(guard.refuse(check.refusal, headers).answer);
         }
         let first, answer, thrown, ran;
@@ -87,7 +93,10 @@ function idempotent(client, rules, handler) {
             }
             return (answer = await outgoing(first, run, request.signal));
         }).finally(() => running.delete(request));
-        const served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => guard.refuse(e, headers));
+        const served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => {
+            void (0, webbody_js_1.drainIfUnread)(request, guard.maxBody);
+            return guard.refuse(e, headers);
+        });
         if (ran)
             ran.route = undefined; // the map of runs would keep the request alive until a full collection
         if ("answer" in served)
@@ -102,20 +111,9 @@ function idempotent(client, rules, handler) {
 }
 /** Reports whether an error is Hono's HTTPException, or another that Hono takes for a response. */
 const isHttpException = (error) => typeof error.getResponse === "function";
-/** Returns the beginning of a body if it can be read, and leaves all of it to the handler. */
-async function beginningOf(request, enough) {
-    try {
-        const copy = request.clone().body, body = await read(copy, enough);
-        copy?.cancel().catch(() => undefined);
-        return body;
-    }
-    catch {
-        return undefined;
-    }
-}
 /** Checks a form. If it is over the limit, returns a copy of the request, whose body fails at a refused field. */
 async function withCheckedForm(request, check, limit) {
-    const start = await beginningOf(request, limit + 1);
+    const start = await (0, webbody_js_1.beginningOf)(request, limit + 1);
     if (start)
         check.checkChunk(start, start.length <= limit);
     if (!start || start.length <= limit || check.refusal)
@@ -126,8 +124,10 @@ async function withCheckedForm(request, check, limit) {
         async pull(stream) {
             const { done, value } = await (reader ??= request.body.getReader()).read();
             check.checkChunk(value ?? new Uint8Array(), done);
-            if (check.refusal)
+            if (check.refusal) {
+                void (0, webbody_js_1.discardRest)(reader);
                 throw check.refusal;
+            }
             return done ? stream.close() : stream.enqueue(value);
         },
         cancel: (reason) => reader?.cancel(reason),
@@ -141,27 +141,13 @@ const outerHeadersOf = (hono) => (hono ? fieldsOf(hono.newResponse(null).headers
 const response = ({ status, headers, body }, statusText) => new Response((0, message_js_1.hasBody)(status) ? body : null, { status, statusText, headers: new Headers(headers) });
 /** Returns the Content-Length, unless the body may have been decoded since, as fetch does. */
 const lengthOf = (headers) => ((0, message_js_1.header)(headers, "Content-Encoding") ? undefined : (0, message_js_1.declaredLength)(headers));
-/** Reads a stream to its end, or until it has given enough bytes. */
-async function read(stream, enough = Infinity) {
-    const reader = stream?.getReader(), parts = [];
-    for (let size = 0; reader && size < enough;) {
-        const { done, value } = await reader.read();
-        if (done)
-            break;
-        const part = typeof value === "string" ? new TextEncoder().encode(value) : new Uint8Array(value); // servers take both
-        parts.push(part);
-        size += part.length;
-    }
-    reader?.releaseLock();
-    return (0, bytes_js_1.concat)(parts);
-}
 async function bodyOf(request, headers, limit) {
     if (request.bodyUsed || request.body?.locked) {
         throw new TypeError("onced: the body was read before idempotent(): validate inside the guarded handler, or pass a request.clone() made earlier (Hono: await cloneRawRequest(c.req))");
     }
     if (((0, message_js_1.declaredLength)(headers) ?? 0) > limit)
         throw (0, problem_js_1.tooLarge)(limit);
-    const copy = request.clone().body, body = await read(copy, limit + 1).catch(() => undefined);
+    const copy = request.clone().body, body = await (0, webbody_js_1.read)(copy, limit + 1).catch(() => undefined);
     if (body && body.length > limit) {
         copy?.cancel().catch(() => undefined);
         throw (0, problem_js_1.tooLarge)(limit);
@@ -177,7 +163,7 @@ async function outgoing(answer, run, gone) {
         run.hungUp();
     else
         gone.addEventListener("abort", () => run.hungUp());
-    const body = (await read(stream, length)).subarray(0, length);
+    const body = (await (0, webbody_js_1.read)(stream, length)).subarray(0, length);
     if (body.length === length)
         stream?.pipeTo(new WritableStream()).catch(() => undefined); // its writer may have more to do
     return { status, headers, body };

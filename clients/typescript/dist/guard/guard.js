@@ -9,7 +9,7 @@ import { decompressUnlessAccepted, acceptsEncoding } from "./encoding.js";
 import { METHOD_OVERRIDE_HEADERS, header, headerValues } from "./message.js";
 import { MethodFieldCheck } from "./methodfield.js";
 import { readOrCreateCorrelationId, identityLooksLikeCredential } from "./correlation.js";
-import { httpOperationName, operationsForPathSpellings, redirectTargetPath, isEquivalentPath } from "./operation.js";
+import { httpOperationName, operationsForPathSpellings, redirectTargetPath, isEquivalentPath, routeOf } from "./operation.js";
 import { PolicyCache } from "./policy.js";
 import { problemResponse, tooLarge } from "./problem.js";
 import { OMITTED_HEADER, buildReplayResponse } from "./record.js";
@@ -19,7 +19,7 @@ import { deriveKeysAndCredentialHashes, requireCallerIdentity, keyHeaderAsLatin1
 import { CookieAndCredentialWarner } from "./sessions.js";
 import { HttpStatusRules } from "./statuses.js";
 import { findKeyLikeFieldInBody, findKeyLikeFieldInText } from "./stray.js";
-import { warnIfUnguardedHasKey, warnOfIgnoredIdempotencyKey } from "./unguarded.js";
+import { newJsonPostWarner, warnIfUnguardedHasKey, warnOfIgnoredIdempotencyKey } from "./unguarded.js";
 const DECISION_TIMEOUT = 3000; // ms for a claim, and for recording a response
 const DEFAULT_LEASE = "40s";
 const RECORD_HEADER = "Onced-Record";
@@ -29,6 +29,7 @@ export class Guard {
         this.client = client;
         this.rules = rules;
         this.warn = warnings(); // apart from the client's, because callers choose the paths
+        this.warnOfJsonPost = newJsonPostWarner(this.warn);
         this.sessionWarnings = new CookieAndCredentialWarner(this.warn);
         if (!client?.cluster)
             throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
@@ -60,18 +61,25 @@ export class Guard {
         if (this.guards(method, keyed))
             return true;
         const overrides = headers.some(([name, value]) => METHOD_OVERRIDE_HEADERS.includes(name) && value.split(",").some((other) => this.guards(other.trim(), keyed)));
-        if (overrides && keyed)
-            return true;
+        if ((overrides && keyed) || this.guardedMethodAmongOverrides(request))
+            return true; // serve refuses the latter
         if (overrides)
             this.warn(`${method} ${request.path.slice(0, 200)} overrides its method, has no key, and is not guarded: add ${method} to methods`, `override ${method}`);
         warnIfUnguardedHasKey(request, this.keyHeader, this.guards(method, true), this.warn);
         return false;
     }
+    /** Returns a guarded method that an unguarded one names among several overrides. Services do not agree on which of them counts. */
+    guardedMethodAmongOverrides({ method, headers }) {
+        if (this.guards(method, true))
+            return undefined;
+        const lists = METHOD_OVERRIDE_HEADERS.map((name) => header(headers, name).toUpperCase().split(","));
+        return lists.filter((values) => values.length > 1).flat().map((value) => value.trim()).find((value) => value && this.guards(value, true));
+    }
     /** Returns a check for a request that is not covered, if _method could make a guarded one of it and no outer guard has claimed it. */
-    methodFieldCheck({ method, headers }, of) {
+    methodFieldCheck({ method, path, headers }, of, route) {
         if (method.toUpperCase() !== "POST" || this.methods.includes("POST") || runOfRequest(of))
             return undefined;
-        return new MethodFieldCheck(this.methods, header(headers, "Content-Type"), this.warn);
+        return new MethodFieldCheck(this.methods, header(headers, "Content-Type"), this.warn, () => this.warnOfJsonPost((route?.() ?? routeOf(path)).slice(0, 200)));
     }
     /** Warns of a key in the query or body of a request that has passed for lack of one. `body` is text, bytes or parsed. */
     search(request, body) {
@@ -102,6 +110,7 @@ export class Guard {
         const outer = runOfRequest(of);
         let run, correlationId;
         try {
+            this.refuseSeveralOverrides(request);
             const sender = await this.readKeyAndCaller(request, of);
             correlationId = readOrCreateCorrelationId(request.headers, this.keyHeader, sender.identity);
             run = await this.claimOrReplay(request, of, sender, correlationId, span);
@@ -170,6 +179,14 @@ export class Guard {
     /** Reports whether another guard in this process holds this record for the same request. */
     isKeyHeldByOuterGuard(outer, key) {
         return outer?.guard !== this && outer?.hold.attempt.key === key && outer.cluster.nodes.namespace === this.cluster.nodes.namespace;
+    }
+    refuseSeveralOverrides(request) {
+        const named = this.guardedMethodAmongOverrides(request), method = request.method.toUpperCase();
+        if (!named)
+            return;
+        if (method === "POST")
+            this.warn("a POST is refused, because a header names a guarded method: add POST to methods");
+        throw new Refused("invalid_request", `a header would make a guarded method of an unguarded ${method}: send the request as ${named}`);
     }
     /** Returns who sent a request, and with which key. Throws refusals. */
     async readKeyAndCaller(request, of) {

@@ -19,13 +19,19 @@ export class MethodFieldCheck {
   private readonly separator: string;
   private unfinished = "";
 
-  constructor(private readonly methods: string[], contentType: string, private readonly warn: Warn) {
+  constructor(private readonly methods: string[], private readonly contentType: string, private readonly warn: Warn, private readonly warnOfJson: () => void) {
     const boundary = BOUNDARY.exec(contentType);
     this.isForm = Boolean(boundary) || /^\s*($|application\/x-www-form-urlencoded)/i.test(contentType);
     this.separator = boundary ? `\n--${boundary[1] || boundary[2]}` : "&";
   }
 
-  checkUrlEncoded(text: string): void {
+  /** Checks the query. If that lets JSON pass, which is not searched, it warns. */
+  checkQuery(query: string): void {
+    this.checkUrlEncoded(query);
+    if (!this.refusal && /[/+]json/i.test(this.contentType)) this.warnOfJson();
+  }
+
+  private checkUrlEncoded(text: string): void {
     for (const [name, value] of new URLSearchParams(text)) this.checkField(name, value);
   }
 

@@ -42,6 +42,7 @@ export interface NodeRequest {
   push(bytes: Uint8Array | null): boolean;
   resume(): unknown;
   destroy(error?: unknown): unknown;
+  listenerCount(event: string): number;
   on(event: string, listener: () => void): unknown;
   off(event: string, listener: () => void): unknown;
 }

@@ -24,14 +24,17 @@ export declare class Guard<R> {
     private readonly policyCache;
     private readonly methods;
     private readonly warn;
+    private readonly warnOfJsonPost;
     readonly sessionWarnings: CookieAndCredentialWarner;
     constructor(client: Client, rules: Rules<R>);
     /** Reports whether a request must go through serve. */
     guards(method: string, keyed: boolean): boolean;
     /** Like guards, but it also reads method overrides, and warns if a key has no effect. */
     covers(request: Omit<Incoming, "body">): boolean;
+    /** Returns a guarded method that an unguarded one names among several overrides. Services do not agree on which of them counts. */
+    private guardedMethodAmongOverrides;
     /** Returns a check for a request that is not covered, if _method could make a guarded one of it and no outer guard has claimed it. */
-    methodFieldCheck({ method, headers }: Omit<Incoming, "body">, of: unknown): MethodFieldCheck | undefined;
+    methodFieldCheck({ method, path, headers }: Omit<Incoming, "body">, of: unknown, route?: () => string | undefined): MethodFieldCheck | undefined;
     /** Warns of a key in the query or body of a request that has passed for lack of one. `body` is text, bytes or parsed. */
     search(request: Omit<Incoming, "body">, body: unknown): void;
     /** Returns the response for the refusal of a request with these headers. Any other error is thrown on. */
@@ -52,6 +55,7 @@ export declare class Guard<R> {
     private isKeyHeldByGateway;
     /** Reports whether another guard in this process holds this record for the same request. */
     private isKeyHeldByOuterGuard;
+    private refuseSeveralOverrides;
     /** Returns who sent a request, and with which key. Throws refusals. */
     private readKeyAndCaller;
     /** Returns a Run if the handler must run, otherwise the recorded response. Throws refusals. */

@@ -32,6 +32,7 @@ class Guard {
         this.client = client;
         this.rules = rules;
         this.warn = (0, warnings_js_1.warnings)(); // apart from the client's, because callers choose the paths
+        this.warnOfJsonPost = (0, unguarded_js_1.newJsonPostWarner)(this.warn);
         this.sessionWarnings = new sessions_js_1.CookieAndCredentialWarner(this.warn);
         if (!client?.cluster)
             throw new TypeError('client: the first argument is a client, such as onced("http://127.0.0.1:4747")');
@@ -63,18 +64,25 @@ class Guard {
         if (this.guards(method, keyed))
             return true;
         const overrides = headers.some(([name, value]) => message_js_1.METHOD_OVERRIDE_HEADERS.includes(name) && value.split(",").some((other) => this.guards(other.trim(), keyed)));
-        if (overrides && keyed)
-            return true;
+        if ((overrides && keyed) || this.guardedMethodAmongOverrides(request))
+            return true; // serve refuses the latter
         if (overrides)
             this.warn(`${method} ${request.path.slice(0, 200)} overrides its method, has no key, and is not guarded: add ${method} to methods`, `override ${method}`);
         (0, unguarded_js_1.warnIfUnguardedHasKey)(request, this.keyHeader, this.guards(method, true), this.warn);
         return false;
     }
+    /** Returns a guarded method that an unguarded one names among several overrides. Services do not agree on which of them counts. */
+    guardedMethodAmongOverrides({ method, headers }) {
+        if (this.guards(method, true))
+            return undefined;
+        const lists = message_js_1.METHOD_OVERRIDE_HEADERS.map((name) => (0, message_js_1.header)(headers, name).toUpperCase().split(","));
+        return lists.filter((values) => values.length > 1).flat().map((value) => value.trim()).find((value) => value && this.guards(value, true));
+    }
     /** Returns a check for a request that is not covered, if _method could make a guarded one of it and no outer guard has claimed it. */
-    methodFieldCheck({ method, headers }, of) {
+    methodFieldCheck({ method, path, headers }, of, route) {
         if (method.toUpperCase() !== "POST" || this.methods.includes("POST") || (0, run_js_1.runOfRequest)(of))
             return undefined;
-        return new methodfield_js_1.MethodFieldCheck(this.methods, (0, message_js_1.header)(headers, "Content-Type"), this.warn);
+        return new methodfield_js_1.MethodFieldCheck(this.methods, (0, message_js_1.header)(headers, "Content-Type"), this.warn, () => this.warnOfJsonPost((route?.() ?? (0, operation_js_1.routeOf)(path)).slice(0, 200)));
     }
     /** Warns of a key in the query or body of a request that has passed for lack of one. `body` is text, bytes or parsed. */
     search(request, body) {
@@ -105,6 +113,7 @@ class Guard {
         const outer = (0, run_js_1.runOfRequest)(of);
         let run, correlationId;
         try {
+            this.refuseSeveralOverrides(request);
             const sender = await this.readKeyAndCaller(request, of);
             correlationId = (0, correlation_js_1.readOrCreateCorrelationId)(request.headers, this.keyHeader, sender.identity);
             run = await this.claimOrReplay(request, of, sender, correlationId, span);
@@ -173,6 +182,14 @@ class Guard {
     /** Reports whether another guard in this process holds this record for the same request. */
     isKeyHeldByOuterGuard(outer, key) {
         return outer?.guard !== this && outer?.hold.attempt.key === key && outer.cluster.nodes.namespace === this.cluster.nodes.namespace;
+    }
+    refuseSeveralOverrides(request) {
+        const named = this.guardedMethodAmongOverrides(request), method = request.method.toUpperCase();
+        if (!named)
+            return;
+        if (method === "POST")
+            this.warn("a POST is refused, because a header names a guarded method: add POST to methods");
+        throw new errors_js_1.Refused("invalid_request", `a header would make a guarded method of an unguarded ${method}: send the request as ${named}`);
     }
     /** Returns who sent a request, and with which key. Throws refusals. */
     async readKeyAndCaller(request, of) {

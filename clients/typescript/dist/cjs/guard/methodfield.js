@@ -12,13 +12,21 @@ const METHOD_FIELD = /^_method(\[\d*\])?$/i; // Express makes a list of _method[
 const decodeEscapes = (text) => text.replace(/%([\da-f]{2})/gi, (_, code) => String.fromCharCode(parseInt(code, 16)));
 /** Checks one request. */
 class MethodFieldCheck {
-    constructor(methods, contentType, warn) {
+    constructor(methods, contentType, warn, warnOfJson) {
         this.methods = methods;
+        this.contentType = contentType;
         this.warn = warn;
+        this.warnOfJson = warnOfJson;
         this.unfinished = "";
         const boundary = BOUNDARY.exec(contentType);
         this.isForm = Boolean(boundary) || /^\s*($|application\/x-www-form-urlencoded)/i.test(contentType);
         this.separator = boundary ? `\n--${boundary[1] || boundary[2]}` : "&";
+    }
+    /** Checks the query. If that lets JSON pass, which is not searched, it warns. */
+    checkQuery(query) {
+        this.checkUrlEncoded(query);
+        if (!this.refusal && /[/+]json/i.test(this.contentType))
+            this.warnOfJson();
     }
     checkUrlEncoded(text) {
         for (const [name, value] of new URLSearchParams(text))

@@ -2,10 +2,12 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.warnIfUnguardedHasKey = warnIfUnguardedHasKey;
 exports.warnOfIgnoredIdempotencyKey = warnOfIgnoredIdempotencyKey;
+exports.newJsonPostWarner = newJsonPostWarner;
 const operation_js_1 = require("./operation.js");
 /** Headers in which APIs take an idempotency key. X-Request-Id is not one: proxies make a new one for each try. */
 const KEY_LIKE_HEADER = /idempoten|^(paypal|repeatability)requestid$/;
 const SAFE_METHODS = ["GET", "HEAD", "OPTIONS", "TRACE", "QUERY"];
+const MAX_JSON_WARNINGS = 20; // callers choose the paths
 /** `methodGuarded`: the request would be guarded if it had a key in `keyHeader`. */
 function warnIfUnguardedHasKey({ method, path, headers }, keyHeader, methodGuarded, warn) {
     if (SAFE_METHODS.includes(method.toUpperCase()))
@@ -21,4 +23,15 @@ function warnIfUnguardedHasKey({ method, path, headers }, keyHeader, methodGuard
 /** Warns once for each route and location of a key. */
 function warnOfIgnoredIdempotencyKey({ method, path }, location, remedy, warn) {
     warn(`${method} ${path.slice(0, 200)} has the ${location} and is not guarded, so a retry runs again: ${remedy}`, `${method} ${location} ${(0, operation_js_1.routeOf)(path)}`);
+}
+/** Returns a function that warns of an unguarded POST with JSON, once for each route. */
+function newJsonPostWarner(warn) {
+    const warned = new Set();
+    return (route) => {
+        if (warned.has(route) || warned.size === MAX_JSON_WARNINGS)
+            return;
+        warned.add(route);
+        warn(`POST ${route} with JSON passes unguarded on a path where other methods are guarded. If the service reads _method from JSON, `
+            + `a retry runs again: add POST to methods${warned.size === MAX_JSON_WARNINGS ? ". Further routes are not reported" : ""}`);
+    };
 }
