@@ -29,6 +29,7 @@ SETUPS: dict[str, tuple[dict[str, Any], dict[str, str]]] = {
         "KEY_REQUIRED": "false", "KEY_HEADER": "X-Order-Key", "ON_OMITTED": "refuse",
         "MORE_PATHS": "/bare/orders/{id}:capture /bare/v{version}/{id}.json /bare/items/[id]/pay",
     }),
+    "no post": ({"caller": "none"}, {"METHODS": "PUT DELETE"}),
     "private keys": ({}, {"CALLER": "user", "KEEP_SENT_KEY": "false", "KEY_HEADER": "X-Request-Id"}),
     "body key": ({"caller": "none"}, {"KEY_REQUIRED": "false", "KEY_POINTER": "/variables/key"}),
     "guessed": ({}, {"CALLER": ""}),

@@ -47,6 +47,11 @@ func reportToRunner(path string, run *runReport) (p handlerPlan) {
 type handler struct{ client *client.Client }
 
 func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("X-Refuse") != "" {
+		http.Error(w, "refused", http.StatusUnauthorized)
+		return
+	}
+
 	run := &runReport{Headers: map[string]string{}}
 	for name, lines := range r.Header {
 		run.Headers[name] = strings.Join(lines, ", ")

@@ -25,6 +25,7 @@ var (
 	prefix       = os.Getenv("PREFIX")
 	paths        = []string{"/guarded/*", "/starred/*", "/orders/{id}/pay"}
 	guardedPaths = append(strings.Fields(os.Getenv("MORE_PATHS")), paths...)
+	methods      = strings.Fields(cmp.Or(os.Getenv("METHODS"), "POST PUT DELETE"))
 )
 
 // The service is also built against releases: without sentkey.go, before 0.2.0 without current.go,
@@ -80,7 +81,7 @@ func guardRules() (list []gateway.Rule) {
 	for _, path := range guardedPaths {
 		rule := gateway.Rule{
 			Path:    path,
-			Methods: []string{"POST", "PUT", "DELETE"},
+			Methods: methods,
 			Caller:  gateway.Caller{Kind: gateway.CallerNone},
 		}
 		switch os.Getenv("CALLER") {
@@ -128,9 +129,9 @@ func runGateway(binary, upstream string) error {
 	}
 
 	for _, path := range guardedPaths {
-		config += fmt.Sprintf("[[routes]]\npath = %q\nmethods = ['POST', 'PUT', 'DELETE']\n"+
+		config += fmt.Sprintf("[[routes]]\npath = %q\nmethods = ['%s']\n"+
 			"preserve-host = true\nkey = [%q]\nkey-required = %t\n",
-			prefix+path, keySource(), os.Getenv("KEY_REQUIRED") != "false")
+			prefix+path, strings.Join(methods, "', '"), keySource(), os.Getenv("KEY_REQUIRED") != "false")
 		config += configLine("redrive-for", os.Getenv("REDRIVE_FOR")) +
 			configLine("on-omitted", os.Getenv("ON_OMITTED")) +
 			configLine("record", os.Getenv("RECORD"))

@@ -20,10 +20,11 @@ async function handle(request, response) {
 const handler = (request, response, next) => handle(request, response).catch(next);
 const parsers = [express.json(), express.urlencoded({ extended: false }), express.raw({ type: "*/*", limit: "2mb" })];
 const guard = idempotent(client, rules((request) => request.get("X-User")));
-const guarded = process.argv[2] === "parsed" ? [parsers, guard] : [guard, parsers];
+const refuse = (request, response, next) => (request.get("X-Refuse") ? response.sendStatus(401) : next());
+const guarded = process.argv[2] === "parsed" ? [parsers, guard, refuse] : [guard, refuse, parsers];
 
 const shop = express.Router();
-shop.all(/^\/bare\//, parsers, handler);
+shop.all(/^\/bare\//, refuse, parsers, handler);
 shop.all([/^\/guarded\//, "/orders/:id/pay"], guarded, handler);
 shop.use("/starred", guarded, handler);
 

@@ -12,9 +12,9 @@ export function rules(userHeader) {
     if (user === "raise") throw new Error("the session has expired");
     return user === "object" ? { id: 7 } : user;
   };
-  const { CALLER, REDRIVE_FOR, KEY_REQUIRED, KEY_HEADER, ON_OMITTED, KEEP_SENT_KEY } = process.env;
+  const { CALLER, REDRIVE_FOR, KEY_REQUIRED, KEY_HEADER, ON_OMITTED, KEEP_SENT_KEY, METHODS } = process.env;
   return {
-    caller: CALLER === "user" ? caller : "none", methods: ["POST", "PUT", "DELETE"], redriveFor: REDRIVE_FOR || undefined,
+    caller: CALLER === "user" ? caller : "none", methods: (METHODS || "POST PUT DELETE").split(" "), redriveFor: REDRIVE_FOR || undefined,
     keyRequired: KEY_REQUIRED !== "false", keyHeader: KEY_HEADER || undefined, onOmitted: ON_OMITTED || undefined,
     keepSentKey: KEEP_SENT_KEY ? KEEP_SENT_KEY !== "false" : undefined,
   };
@@ -70,6 +70,7 @@ export async function run(request, headers, sent) {
 /** Returns the handler for a framework with Request and Response, bare and guarded. */
 export function webHandlers({ throwAnswer, after }) {
   async function bare(request) {
+    if (request.headers.has("X-Refuse")) return new Response("refused", { status: 401 });
     const plan = await run(request, Object.fromEntries(request.headers), await request.arrayBuffer());
     if (plan.do === "throw") throwAnswer(plan.status);
     if (plan.goOn) after(plan.goOn);

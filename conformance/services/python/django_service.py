@@ -14,6 +14,8 @@ from handler import METHODS, NAMESPACE, Mapped, Run, outer_headers, rules
 
 
 def handle(request: Any, rest: str) -> Any:
+    if "X-Refuse" in request.headers:
+        return HttpResponse(status=401)
     chunked = "Transfer-Encoding" in request.headers  # Django itself does not read such a body
     run = Run(request.headers, request.META["wsgi.input"].read() if chunked else request.body)
     if run.do == "throw":

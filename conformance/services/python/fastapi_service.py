@@ -13,6 +13,8 @@ from starlette.background import BackgroundTask
 
 
 async def handle(request: Request) -> Response:
+    if "X-Refuse" in request.headers:
+        return Response(status_code=401)
     run = await run_in_threadpool(Run, request.headers, await request.body())
     if run.do == "throw":
         raise HTTPException(run.status)

@@ -9,6 +9,8 @@ from onced.wsgi import Idempotent
 
 
 def handle(rest: str) -> Response:
+    if "X-Refuse" in request.headers:
+        return Response(status=401)
     run = Run(dict(request.headers), request.get_data())
     if run.do == "throw":
         abort(run.status)

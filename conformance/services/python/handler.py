@@ -28,7 +28,7 @@ def rules(user_header: Any) -> dict[str, Any]:
     return {
         "caller": caller if os.environ["CALLER"] == "user" else "none",
         "paths": ["/guarded/", "/starred/*", "/orders/{id}/pay", *os.environ.get("MORE_PATHS", "").split()],
-        "methods": ["POST", "PUT", "DELETE"],
+        "methods": (os.environ.get("METHODS") or "POST PUT DELETE").split(),
         **({"key_required": False} if os.environ.get("KEY_REQUIRED") == "false" else {}),
         **({"keep_sent_key": False} if os.environ.get("KEEP_SENT_KEY") == "false" else {}),
         **options,
