@@ -50,11 +50,16 @@ func TestMiddleware_DeletesTheFilesOfAnUpload(t *testing.T) {
 		path, key string
 		panics    bool
 	}{
-		{"/searched", "", false}, {"/searched", "", true},
-		{"/optional", "", false}, {"/optional", "", true},
-		{"/body", "", false}, {"/body", "", true},
-		{"/observed", "order-0001", false}, {"/observed", "order-0002", true},
-		{"/guarded", "order-0003", false}, {"/guarded", "order-0004", true},
+		{"/searched", "", false},
+		{"/searched", "", true},
+		{"/optional", "", false},
+		{"/optional", "", true},
+		{"/body", "", false},
+		{"/body", "", true},
+		{"/observed", "order-0001", false},
+		{"/observed", "order-0002", true},
+		{"/guarded", "order-0003", false},
+		{"/guarded", "order-0004", true},
 		{"/other", "", true},
 	} {
 		var upload *multipart.FileHeader
