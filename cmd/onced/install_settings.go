@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 
+	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/cmd/onced/internal/hostinstall"
 	"github.com/onced/onced/cmd/onced/internal/server"
 )
@@ -71,7 +72,13 @@ func (a *app) readGatewaySettings(r hostinstall.SettingsRequest) (*hostinstall.S
 	if err := cmd.ParseFlags(r.Args); err != nil {
 		return nil, fmt.Errorf("ExecStart: %w", err)
 	}
-	c, _, err := a.loadGatewayConfig(cmd, cmd.Flag("config").Value.String())
+	source, _, err := a.gatewayConfigSource(cmd, cmd.Flag("config").Value.String())
+	if err != nil {
+		return nil, err
+	}
+	source.AllowMissingFiles = r.HasCredentials
+
+	c, err := gatewayserver.Load(source)
 	if err == nil {
 		_, err = c.Validate(newLogger(a.stderr, slog.LevelWarn, false))
 	}

@@ -113,6 +113,8 @@ type SettingsRequest struct {
 	Args        []string // those after "onced server" or "onced gateway"
 	Environment []string
 	FormerFile  string // the gateway's file that is replaced; "": none
+
+	HasCredentials bool // systemd gives the service files that only the service can see
 }
 
 // SettingsReader validates the settings of a service, and opens no connection. It is called as the service's

@@ -120,23 +120,23 @@ func redirectPaths(text string, s Service, dir string) string {
 // readSettingsIn reads the settings of a service, with dir in the place of its settings directory.
 func (g factGatherer) readSettingsIn(dir string, s serviceFacts, formerFile string) (*Settings, error) {
 	redirect := func(text string) string { return redirectPaths(text, s.name, dir) }
-	command, variables, err := systemdunit.ResolveStart(s.name.unitName(), s.name.releasedUnit(), redirect)
+	start, err := systemdunit.ResolveStart(s.name.unitName(), s.name.releasedUnit(), redirect)
 	if err != nil {
 		return nil, err
 	}
-	at := slices.Index(command, binaryPath)
-	if at < 0 || at+1 == len(command) {
+	at := slices.Index(start.Command, binaryPath)
+	if at < 0 || at+1 == len(start.Command) {
 		return nil, fmt.Errorf("a drop-in replaces ExecStart with a command that does not run %s", binaryPath)
 	}
 
-	request := SettingsRequest{Service: s.name, FormerFile: formerFile}
-	for _, arg := range command[at+2:] {
+	request := SettingsRequest{Service: s.name, FormerFile: formerFile, HasCredentials: start.HasCredentials}
+	for _, arg := range start.Command[at+2:] {
 		request.Args = append(request.Args, redirect(arg))
 	}
-	for name, value := range variables {
+	for name, value := range start.Variables {
 		request.Environment = append(request.Environment, name+"="+redirect(value))
 	}
-	if s.name == Node && strings.HasPrefix(variables["ONCED_ENCRYPTION_KEY_FILE"], "/run/credentials/") {
+	if s.name == Node && strings.HasPrefix(start.Variables["ONCED_ENCRYPTION_KEY_FILE"], "/run/credentials/") {
 		request.Args = append(request.Args, "--encryption-key-file=") // only the service gets sealed keys
 	}
 
@@ -149,7 +149,8 @@ func (g factGatherer) readSettingsIn(dir string, s serviceFacts, formerFile stri
 	}
 	defer os.Chdir("/") // all other paths are absolute
 
-	if s.user != nil {
+	// If a drop-in adds a user or a group, the service may read more than its usual user.
+	if s.user != nil && !slices.ContainsFunc(start.UserAndGroups, func(name string) bool { return name != string(s.name) }) {
 		restore, err := actAsUser(s.user)
 		if err != nil {
 			return nil, err

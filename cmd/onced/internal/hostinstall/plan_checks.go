@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -29,12 +30,21 @@ func checkFolder(f *folderFacts) error {
 		return newRefusal(ownFolderHint, "%s is a home directory or a directory of the system, and would be deleted", f.path)
 	}
 
+	const noDataHint = "onced install neither moves nor deletes data: use a folder in which no node has run"
 	for _, dir := range f.tree.dirs {
 		if dir == "data" || dir == "backups" {
-			return newRefusal("onced install neither moves nor deletes data: use a folder in which no node has run",
-				"%s has the directory %s/", f.path, dir)
+			return newRefusal(noDataHint, "%s has the directory %s/", f.path, dir)
+		}
+		if dir == ".git" || dir == ".ssh" {
+			return newRefusal(ownFolderHint, "%s has the directory %s/, which would be deleted", f.path, dir)
 		}
 	}
+	for _, name := range slices.Sorted(maps.Keys(f.tree.files)) {
+		if path.Base(name) == "identity.json" || path.Ext(strings.TrimSuffix(name, ".zst")) == ".onced" {
+			return newRefusal(noDataHint, "%s is data or a backup of a node", path.Join(f.path, name))
+		}
+	}
+
 	if f.detectService() == "" && f.tree.others[Node.settingsFileName()]+f.tree.others[Gateway.settingsFileName()] == "" {
 		return newRefusal("name a folder that onced init, onced node add or onced gateway init has made, such as n1",
 			"%s must have either onced.toml or gateway.toml", f.path)
@@ -49,7 +59,8 @@ func checkFolder(f *folderFacts) error {
 func (c serviceChange) check() error {
 	return cmp.Or(
 		c.checkUnit(), c.checkUser(), c.checkLinks(), c.checkCluster(), c.checkMounts(), c.checkOldData(),
-		c.checkKeyFile(), c.checkSettings(), c.checkKeysInUse(), c.checkAddress(), c.checkData(), c.checkBackupDir(), c.checkRoutes(),
+		c.checkKeyFile(), c.checkSettings(), c.checkPathsIntoFolder(),
+		c.checkKeysInUse(), c.checkAddress(), c.checkData(), c.checkBackupDir(), c.checkRoutes(),
 	)
 }
 
@@ -195,11 +206,11 @@ func (c serviceChange) checkKeysInUse() error {
 
 func (c serviceChange) checkSettings() error {
 	switch {
-	case c.settingsErr != nil && c.hasSealedKeys(c.folder) && strings.Contains(c.settingsErr.Error(), "encryption-key-file"):
+	case c.settingsErr != nil && c.hasSealedKeys(c.folder) && strings.Contains(c.settingsErr.Error(), keyFile+": no such file"):
 		return newRefusal("no clear key is copied beside a sealed one. Put these lines into "+Node.unitPath()+".d/keys.conf:"+
 			"\n    [Service]\n    LoadCredentialEncrypted=encryption.keys:/etc/onced/encryption.keys.cred"+
 			"\n    Environment=ONCED_ENCRYPTION_KEY_FILE=%d/encryption.keys",
-			"/etc/onced/%s is sealed, but no drop-in gives it to the node: %v", sealedKeyFile, c.settingsErr)
+			"the keys are sealed in /etc/onced/%s, but no drop-in gives them to the node", sealedKeyFile)
 	case c.settingsErr != nil:
 		return c.settingsErr
 	case c.settings == nil && c.running:
@@ -207,6 +218,20 @@ func (c serviceChange) checkSettings() error {
 			c.name, c.name.settingsDir(), c.name.settingsFileName())
 	}
 	return nil
+}
+
+// checkPathsIntoFolder refuses settings that work only until the folder is deleted.
+func (c serviceChange) checkPathsIntoFolder() error {
+	if c.folder == nil || c.folder.keepBecause != "" {
+		return nil
+	}
+	pathInFolder := regexp.MustCompile(`(?m)^[^#\n]*["']` + regexp.QuoteMeta(strings.ToValidUTF8(c.folder.path, "")) + `["'/]`)
+	namesFolder := pathInFolder.MatchString(c.folder.tree.files[c.name.settingsFileName()])
+	if !namesFolder && !isAtOrBelow(c.data.dir, c.folder.path) && !isAtOrBelow(c.backups.dir, c.folder.path) {
+		return nil
+	}
+	return newRefusal("name the folder's files by relative paths, and keep data and backups elsewhere",
+		"the settings name a path in %s, and that folder would be deleted", c.folder.path)
 }
 
 // checkAddress refuses the folder of another host. An address that no host of the network has may be translated by NAT.

@@ -30,6 +30,8 @@ const (
 	stopCheckLimit = 5 * time.Second
 )
 
+const progressInterval = 15 * time.Second
+
 // probeService sends a GET to the service on this host, through no proxy. It returns the body of a response with 200.
 func probeService(ctx context.Context, s *Settings, path string) (string, error) {
 	host, port, _ := net.SplitHostPort(s.ProbeAddress)
@@ -100,7 +102,9 @@ func checkClusterCanSpareNode(ctx context.Context, s *Settings) error {
 }
 
 // awaitService waits until a service responds 200 at a path. It gives up at once if the service stops.
-func awaitService(ctx context.Context, s *serviceFacts, path string, limit time.Duration) error {
+// During a long wait, it prints the reason to progress.
+func awaitService(ctx context.Context, s *serviceFacts, path string, limit time.Duration, progress io.Writer) error {
+	reported := time.Now()
 	return retryUntil(ctx, limit, func() error {
 		_, notYet := probeService(ctx, s.settings, path)
 		state, err := readUnitState(ctx, s.name)
@@ -110,6 +114,10 @@ func awaitService(ctx context.Context, s *serviceFacts, path string, limit time.
 		case state["ActiveState"] == "failed" || state["ActiveState"] == "inactive":
 			return backoff.Permanent(fmt.Errorf("%s has stopped", s.name))
 		case notYet != nil:
+			if time.Since(reported) > progressInterval {
+				fmt.Fprintf(progress, "still waiting, for up to %v in all: %v\n", limit, notYet)
+				reported = time.Now()
+			}
 			return fmt.Errorf("after %v, %s says: %w", limit, path, notYet)
 		}
 		return nil

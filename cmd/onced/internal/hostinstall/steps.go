@@ -1,6 +1,7 @@
 package hostinstall
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -47,9 +48,9 @@ func (r stepRunner) takeStep(ctx context.Context, st step) error {
 		_ = runSystemctl(ctx, "reset-failed", s.name.unitName())
 		return runSystemctl(ctx, "try-restart", s.name.unitName())
 	case awaitLive:
-		return awaitService(ctx, s, "/healthz", liveLimit)
+		return awaitService(ctx, s, "/healthz", liveLimit, r.warnings)
 	case awaitReady:
-		return awaitService(ctx, s, "/readyz", readyLimit)
+		return awaitService(ctx, s, "/readyz", readyLimit, r.warnings)
 	case renameFolder:
 		return renameFolderForShredding(r.folder)
 	case shredFolder:
@@ -116,7 +117,7 @@ func (e *StepError) Error() string { return e.Message }
 
 // explainFailedStep adds the end of the journal if the service itself has failed.
 func explainFailedStep(ctx context.Context, st step, err error) error {
-	e := &StepError{Message: fmt.Sprintf("failed to %s: %v", st.description, err), Hint: "remove the cause, and run this command again"}
+	e := &StepError{Message: fmt.Sprintf("the step %q has failed: %v", cmp.Or(st.description, string(st.action)), err), Hint: "remove the cause, and run this command again"}
 	switch st.action {
 	case startService, restartService, awaitLive, awaitReady:
 		name := st.service.name

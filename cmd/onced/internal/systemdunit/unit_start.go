@@ -14,9 +14,17 @@ import (
 // dropInDirs are the usual ones of systemd.unit(5). Of two drop-ins with one name, that in the later directory counts.
 var dropInDirs = []string{"/usr/lib/systemd/system", "/usr/local/lib/systemd/system", "/run/systemd/system", "/etc/systemd/system"}
 
-// ResolveStart returns the command and the variables that systemd would start a service with, if text were its
-// unit. It applies the installed drop-ins, and reads each EnvironmentFile at the path that locate returns for it.
-func ResolveStart(unit, text string, locate func(path string) string) (command []string, variables map[string]string, err error) {
+// Start is how systemd starts a service.
+type Start struct {
+	Command        []string
+	Variables      map[string]string
+	UserAndGroups  []string // all that the unit and its drop-ins name
+	HasCredentials bool     // it gets files in /run/credentials, which other processes may not see
+}
+
+// ResolveStart returns how systemd would start a service, if text were its unit. It applies the installed
+// drop-ins, and reads each EnvironmentFile at the path that locate returns for it.
+func ResolveStart(unit, text string, locate func(path string) string) (Start, error) {
 	dropIns := map[string]string{}
 	for _, dir := range dropInDirs {
 		files, _ := filepath.Glob(filepath.Join(dir, unit+".d/*.conf"))
@@ -27,7 +35,7 @@ func ResolveStart(unit, text string, locate func(path string) string) (command [
 	for _, name := range slices.Sorted(maps.Keys(dropIns)) {
 		content, err := os.ReadFile(dropIns[name])
 		if err != nil {
-			return nil, nil, err
+			return Start{}, err
 		}
 		text += "\n" + strings.TrimPrefix(string(content), "\ufeff")
 	}
@@ -36,12 +44,12 @@ func ResolveStart(unit, text string, locate func(path string) string) (command [
 
 var commentLinePattern = regexp.MustCompile(`(?m)^[ \t]*[#;].*\n?`)
 
-func resolveStartOfText(unit, text string, readFile func(path string) ([]byte, error)) (command []string, variables map[string]string, err error) {
+func resolveStartOfText(unit, text string, readFile func(path string) ([]byte, error)) (Start, error) {
 	text = commentLinePattern.ReplaceAllString(strings.ReplaceAll(text, "\r\n", "\n"), "")
 	text = strings.NewReplacer("%%", "%", "%S", "/var/lib", "%E", "/etc", "%t", "/run", "%d", "/run/credentials/"+unit,
 		"%n", unit, "%N", strings.TrimSuffix(unit, ".service")).Replace(text)
 
-	variables = map[string]string{}
+	variables := map[string]string{}
 	for _, assignment := range wordsOfUnitDirective(text, "Environment") {
 		name, value, _ := strings.Cut(assignment, "=")
 		variables[name] = value
@@ -50,11 +58,12 @@ func resolveStartOfText(unit, text string, readFile func(path string) ([]byte, e
 		path, optional := strings.CutPrefix(file, "-")
 		content, err := readFile(path)
 		if err != nil && !(optional && errors.Is(err, fs.ErrNotExist)) {
-			return nil, nil, err
+			return Start{}, err
 		}
 		maps.Copy(variables, parseEnvironmentFile(string(content)))
 	}
 
+	var command []string
 	for _, word := range wordsOfUnitDirective(text, "ExecStart") {
 		if name, isVariable := strings.CutPrefix(word, "$"); isVariable && !strings.HasPrefix(name, "{") {
 			command = append(command, strings.Fields(variables[name])...)
@@ -62,7 +71,15 @@ func resolveStartOfText(unit, text string, readFile func(path string) ([]byte, e
 			command = append(command, os.Expand(word, func(name string) string { return variables[name] }))
 		}
 	}
-	return command, variables, nil
+
+	words := func(settings ...string) (all []string) {
+		for _, setting := range settings {
+			all = append(all, wordsOfUnitDirective(text, setting)...)
+		}
+		return all
+	}
+	credentials := words("LoadCredential", "LoadCredentialEncrypted", "SetCredential", "SetCredentialEncrypted", "ImportCredential")
+	return Start{command, variables, words("User", "Group", "SupplementaryGroups"), credentials != nil}, nil
 }
 
 var assignmentPattern = regexp.MustCompile(`(?m)^[ \t]*(\w+)[ \t]*=[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)"|(.*))`)

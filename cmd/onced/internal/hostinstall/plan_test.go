@@ -1,0 +1,339 @@
+package hostinstall
+
+import (
+	"errors"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onced/onced/internal/encryption"
+	"github.com/onced/onced/internal/pki"
+)
+
+// scenario is a host and a command line. Each row of the tables builds one from an empty host, by a list of changes.
+type scenario struct {
+	hostFacts
+	Options
+	node, gateway *serviceFacts
+}
+
+type change = func(*scenario)
+
+func issueNodeCertificate(cluster string) string {
+	authority, _, err := pki.NewAuthority(cluster, time.Now())
+	if err != nil {
+		panic(err)
+	}
+	pair, err := authority.Issue(pki.Node, "n1", nil, time.Now())
+	if err != nil {
+		panic(err)
+	}
+	return string(pair.Cert)
+}
+
+var (
+	nodeFiles    = map[string]string{"onced.toml": "n1", "tls/node.crt": issueNodeCertificate("ours")}
+	gatewayFiles = map[string]string{"gateway.toml": "shop", "shop.token": "secret"}
+	firstKey     = encryption.NewKey().Line(time.Now())
+	secondKey    = encryption.NewKey().Line(time.Now())
+)
+
+func newFileTree(files map[string]string, owner int) fileTree {
+	return fileTree{files: maps.Clone(files), others: map[string]string{}, owners: map[int]bool{owner: true}}
+}
+
+func buildScenario(changes []change) *scenario {
+	s := &scenario{hostFacts: hostFacts{binaryDiffers: true, services: []serviceFacts{{name: Node}, {name: Gateway}}}}
+	s.node, s.gateway = &s.services[0], &s.services[1]
+	s.node.settings = &Settings{NodeID: "n1", PeerAddress: "10.0.0.1:4748", Founds: true, Certificates: &pki.Loaded{}}
+	s.node.addressIsLocal = true
+	s.node.data = diskFacts{dir: "/var/lib/onced", exists: true, isMountPoint: true, device: 1, isPrivate: true}
+	s.node.backups = diskFacts{dir: "/var/lib/onced-backups", exists: true, isMountPoint: true, device: 2, isPrivate: true}
+	s.gateway.settings = &Settings{}
+	for _, apply := range changes {
+		apply(s)
+	}
+	return s
+}
+
+func markInstalled(s *scenario, service *serviceFacts, files map[string]string) {
+	s.binaryDiffers = false
+	service.unit, service.installed = service.name.releasedUnit(), newFileTree(files, 747)
+	service.user, service.hasGroup = &account{uid: 747}, true
+	service.running, service.enabled, service.invocationID = true, true, "first"
+}
+
+func waitingNode(s *scenario) {
+	markInstalled(s, s.node, nodeFiles)
+	s.node.hasBootstrapDropIn, s.node.backups.owner, s.node.dataNodeID = true, 747, "n1"
+}
+
+func servingNode(s *scenario)    { waitingNode(s); s.node.hasData, s.node.ready = true, true }
+func servingGateway(s *scenario) { markInstalled(s, s.gateway, gatewayFiles); s.gateway.ready = true }
+func stoppedNode(s *scenario)    { s.node.running, s.node.enabled, s.node.ready = false, false, false }
+func stoppedGateway(s *scenario) {
+	s.gateway.running, s.gateway.enabled, s.gateway.ready = false, false, false
+}
+func nodeFolder(s *scenario) {
+	s.folder = &folderFacts{path: "/tmp/n1", tree: newFileTree(nodeFiles, 0)}
+}
+func gatewayFolder(s *scenario) {
+	s.folder = &folderFacts{path: "/tmp/shop", tree: newFileTree(gatewayFiles, 0)}
+}
+func missingFolder(s *scenario)  { s.folder = &folderFacts{path: "/tmp/n1", missing: true} }
+func allowDowntime(s *scenario)  { s.AllowDowntime = true }
+func allowRoutes(s *scenario)    { s.AllowRouteChanges = true }
+func movedKeys(s *scenario)      { s.gateway.settings.UnsafeChanges = []string{"namespace changes"} }
+func bareMountPoint(s *scenario) { s.node.backups.isMountPoint = false }
+func joiningNode(s *scenario)    { s.node.settings.Founds = false }
+func otherAddress(s *scenario)   { s.node.addressIsLocal = false }
+
+func newBinary(s *scenario) {
+	s.binaryDiffers, s.node.runsOtherCode, s.gateway.runsOtherCode = true, s.node.running, s.gateway.running
+}
+
+func inFolder(name, text string) change {
+	return func(s *scenario) { s.folder.tree.files[name] = text }
+}
+
+func installedAtNode(name, text string) change {
+	return func(s *scenario) { s.node.installed.files[name] = text }
+}
+
+// formatSteps names each step by its action, and by its file. Those of the gateway begin with "gateway".
+func formatSteps(p plan) string {
+	var all []string
+	for _, st := range p.steps {
+		text := strings.TrimSpace(string(st.action) + " " + st.name)
+		if st.action == markUnfinished {
+			text = strings.TrimSpace("mark " + st.content)
+		}
+		if st.service != nil && st.service.name == Gateway {
+			text = "gateway " + text
+		}
+		all = append(all, text)
+	}
+	return strings.Join(all, ", ")
+}
+
+func TestDecidePlan_Steps(t *testing.T) {
+	t.Parallel()
+	const (
+		deletion       = ", rename folder, shred folder"
+		restart        = "reload systemd, restart, await ready"
+		restartGateway = "gateway reload systemd, gateway restart, gateway await ready"
+		newGateway     = "gateway create user, gateway install unit, gateway copy file shop.token, gateway copy file gateway.toml, " +
+			"gateway own settings, gateway reload systemd, gateway enable, gateway start, gateway await live" + deletion
+	)
+	for _, c := range []struct {
+		name    string
+		changes []change
+		want    string
+	}{
+		{"a new node", []change{nodeFolder}, "mark, install binary, create user, write drop-in, install unit, copy file tls/node.crt, " +
+			"copy file onced.toml, own settings, own backup disk, reload systemd, enable, start, await live" + deletion},
+		{"a new gateway", []change{gatewayFolder}, "gateway mark, install binary, " + newGateway},
+		{"a new gateway beside a node", []change{servingNode, gatewayFolder}, "gateway mark, " + newGateway},
+		{
+			"a new gateway and a new binary beside a node", []change{servingNode, gatewayFolder, newBinary},
+			"check stop, mark first, gateway mark, install binary, " + restart + ", " + newGateway,
+		},
+		{"a user without its group", []change{waitingNode, nodeFolder, func(s *scenario) { s.node.hasGroup = false }}, "create group, await live" + deletion},
+		{"files of root", []change{waitingNode, nodeFolder, func(s *scenario) { s.node.installed.owners[0] = true }}, "own settings, await live" + deletion},
+		{
+			"a bare mount point stays root's", []change{waitingNode, nodeFolder, joiningNode, bareMountPoint, func(s *scenario) { s.node.backups.owner = 0 }},
+			"await live" + deletion,
+		},
+
+		{"the same folder again", []change{servingNode, nodeFolder}, "await ready" + deletion},
+		{"the same folder, and a file that was added later", []change{servingNode, installedAtNode("archive.env", ""), nodeFolder}, "await ready" + deletion},
+		{"the same folder does not start a node with data", []change{servingNode, stoppedNode, nodeFolder}, deletion[2:]},
+		{
+			"a node with data that was set up by hand gets no drop-in",
+			[]change{servingNode, nodeFolder, func(s *scenario) { s.node.hasBootstrapDropIn = false }}, "await ready" + deletion,
+		},
+		{
+			"another folder for a node without data", []change{waitingNode, nodeFolder, inFolder("onced.toml", "join")},
+			"mark first, copy file onced.toml, reload systemd, restart, await live" + deletion,
+		},
+		{
+			"one more key", []change{waitingNode, installedAtNode(keyFile, firstKey), nodeFolder, inFolder(keyFile, firstKey+secondKey)},
+			"mark first, copy file encryption.keys, reload systemd, restart, await live" + deletion,
+		},
+		{"a clear key beside a sealed one", []change{servingNode, installedAtNode(sealedKeyFile, ""), nodeFolder, inFolder(keyFile, firstKey)}, "await ready" + deletion},
+		{
+			"a clear and a sealed key in the folder", []change{waitingNode, nodeFolder, inFolder(keyFile, firstKey), inFolder(sealedKeyFile, "")},
+			"mark first, copy file encryption.keys.cred, reload systemd, restart, await live" + deletion,
+		},
+		{"a folder that must stay", []change{waitingNode, nodeFolder, func(s *scenario) { s.folder.keepBecause = "it is needed" }}, "await live"},
+
+		{"an upgrade", []change{servingNode, newBinary}, "check stop, mark first, install binary, " + restart},
+		{"an upgrade to the same binary", []change{servingNode, servingGateway}, "await ready, gateway await ready"},
+		{
+			"an upgrade of two services", []change{servingNode, servingGateway, newBinary},
+			"check stop, mark first, gateway mark first, install binary, " + restart + ", " + restartGateway,
+		},
+		{"an upgrade of stopped services", []change{servingNode, servingGateway, stoppedNode, stoppedGateway, newBinary}, "mark, gateway mark, install binary"},
+		{"an upgrade of a stopped node without data", []change{waitingNode, stoppedNode, newBinary}, "mark, install binary"},
+		{"an upgrade before the bootstrap", []change{waitingNode, newBinary}, "mark first, install binary, reload systemd, restart, await live"},
+		{"an upgrade of a single node", []change{servingNode, newBinary, allowDowntime}, "mark first, install binary, " + restart},
+		{
+			"an upgrade of a cluster that is down", []change{servingNode, newBinary, allowDowntime, func(s *scenario) { s.node.ready = false }},
+			"mark first, install binary, reload systemd, restart, await live",
+		},
+		{
+			"another release's unit", []change{servingNode, func(s *scenario) { s.node.unit = stampUnit("[Service]") }},
+			"check stop, mark first, install unit, " + restart,
+		},
+		{"a unit that was set aside", []change{servingNode, func(s *scenario) { s.node.unit = "" }}, "check stop, mark first, install unit, " + restart},
+
+		{
+			"new settings of a gateway", []change{servingNode, servingGateway, gatewayFolder, inFolder("gateway.toml", "more")},
+			"gateway mark first, gateway copy file gateway.toml, " + restartGateway + deletion,
+		},
+		{
+			"allowed changes of keys", []change{servingGateway, gatewayFolder, inFolder("gateway.toml", "more"), movedKeys, allowRoutes},
+			"gateway mark first, gateway copy file gateway.toml, " + restartGateway + deletion,
+		},
+
+		{
+			"killed after the binary", []change{servingNode, func(s *scenario) { s.node.runsOtherCode = true }},
+			"check stop, mark first, " + restart,
+		},
+		{
+			"killed before the restart", []change{servingGateway, gatewayFolder, func(s *scenario) { s.gateway.unfinished, s.gateway.restartOwed = true, true }},
+			"gateway mark first, " + restartGateway + deletion,
+		},
+		{
+			"killed before the other service's restart",
+			[]change{servingNode, servingGateway, gatewayFolder, func(s *scenario) { s.node.unfinished, s.node.restartOwed = true, true }},
+			"check stop, mark first, " + restart + ", gateway await ready" + deletion,
+		},
+		{"killed before the start", []change{waitingNode, stoppedNode, nodeFolder}, "reload systemd, enable, start, await live" + deletion},
+		{"killed while it shreds", []change{servingNode, newBinary, missingFolder, func(s *scenario) { s.folder.hasLeftover = true }}, "shred folder"},
+		{
+			"killed while it shreds, and copied again", []change{servingNode, nodeFolder, func(s *scenario) { s.folder.hasLeftover = true }},
+			"await ready, shred folder" + deletion,
+		},
+		{"run again after the end", []change{servingNode, newBinary, missingFolder, func(s *scenario) { s.folder.wasInstalled = true }}, ""},
+	} {
+		s := buildScenario(c.changes)
+		if p, err := decidePlan(s.hostFacts, s.Options); err != nil || formatSteps(p) != c.want {
+			t.Errorf("%s: error = %v, steps =\n%s\nwant\n%s", c.name, err, formatSteps(p), c.want)
+		}
+	}
+}
+
+func TestDecidePlan_Refusals(t *testing.T) {
+	t.Parallel()
+	hasDir := func(name string) change { return func(s *scenario) { s.folder.tree.dirs = []string{".", name} } }
+	invalidNode := func(s *scenario) { s.node.settings, s.node.settingsErr = nil, &Refusal{Message: "unknown key"} }
+	laterData := func(s *scenario) { s.node.dataErr = errors.New("feature level 99") }
+	otherCluster := inFolder("tls/node.crt", issueNodeCertificate("theirs"))
+	otherNode := func(s *scenario) { s.node.settings.NodeID, s.folder.tree.files["onced.toml"] = "n2", "n2" }
+
+	for _, c := range []struct {
+		name    string
+		changes []change
+		want    string
+	}{
+		{"nothing to upgrade", nil, "no node and no gateway"},
+		{"a misspelt folder", []change{servingNode, missingFolder}, "no folder /tmp/n1"},
+		{"a link to a folder", []change{nodeFolder, func(s *scenario) { s.folder.isLink = true }}, "/tmp/n1 is a symbolic link"},
+		{"a home directory", []change{gatewayFolder, func(s *scenario) { s.folder.isShared = true }}, "home directory"},
+		{"a clone", []change{gatewayFolder, hasDir(".git")}, ".git/"},
+		{"data", []change{nodeFolder, hasDir("data")}, "data/"},
+		{"backups", []change{nodeFolder, hasDir("backups")}, "backups/"},
+		{"data under another name", []change{nodeFolder, inFolder("state/identity.json", "")}, "identity.json is data"},
+		{"a backup", []change{nodeFolder, inFolder("payments.onced.zst", "")}, "or a backup"},
+		{"a link in the folder", []change{nodeFolder, func(s *scenario) { s.folder.tree.others["tls"] = "a symbolic link" }}, "/tmp/n1/tls is a symbolic link"},
+		{"no settings", []change{nodeFolder, func(s *scenario) { delete(s.folder.tree.files, "onced.toml") }}, "either onced.toml or gateway.toml"},
+		{"two settings", []change{nodeFolder, inFolder("gateway.toml", "")}, "either onced.toml or gateway.toml"},
+		{"a path into the folder", []change{gatewayFolder, inFolder("gateway.toml", `token-file = "/tmp/shop/shop.token"`)}, "name a path in /tmp/shop"},
+		{"a data directory in the folder", []change{nodeFolder, func(s *scenario) { s.node.data.dir = "/tmp/n1/new" }}, "name a path in /tmp/n1"},
+
+		{"a uid in use", []change{nodeFolder, func(s *scenario) { s.node.uidTakenBy = "agent" }}, "uid 747 belongs to the user agent"},
+		{"an unmounted data disk", []change{nodeFolder, func(s *scenario) { s.node.data.unmounted = "/var/lib" }}, "/var/lib is in /etc/fstab"},
+		{"an unmounted backup disk", []change{servingNode, newBinary, func(s *scenario) { s.node.backups.unmounted = "/b" }}, "/b is in /etc/fstab"},
+		{"a bare mount point", []change{nodeFolder, bareMountPoint}, "no disk is mounted there"},
+		{"a link in /etc/onced", []change{waitingNode, nodeFolder, inFolder("tls/ca.crt", ""), func(s *scenario) { s.node.installed.others["tls"] = "a symbolic link" }}, "/etc/onced/tls is a symbolic link"},
+		{"a file in a directory's place", []change{waitingNode, installedAtNode("a", ""), nodeFolder, inFolder("a/b", "")}, "/etc/onced/a is a file"},
+
+		{"another member's folder", []change{nodeFolder, otherAddress, func(s *scenario) { s.node.localMember = "n2" }}, "has the address of n2"},
+		{"a neighbour's folder", []change{nodeFolder, otherAddress, func(s *scenario) { s.node.addressIsNear = true }}, "not an address of this host"},
+		{"another node's folder beside data", []change{servingNode, nodeFolder, otherNode}, "folder of node n2, but /var/lib/onced holds the data of node n1"},
+		{"another node's folder beside an identity", []change{waitingNode, nodeFolder, otherNode}, "was set up by node n1"},
+		{"another cluster's folder", []change{waitingNode, nodeFolder, otherCluster}, "another cluster (theirs) than this host (ours)"},
+		{"another cluster's folder beside data", []change{servingNode, nodeFolder, otherCluster}, "another cluster"},
+		{"a folder without TLS", []change{waitingNode, nodeFolder, func(s *scenario) { delete(s.folder.tree.files, "tls/node.crt"); s.node.settings.Certificates = nil }}, "without TLS"},
+		{"a restored node's folder", []change{servingNode, stoppedNode, nodeFolder, inFolder("onced.toml", "join")}, "docs/repair/restore.md"},
+		{"a new file beside data", []change{servingNode, nodeFolder, inFolder("archive.env", "")}, "differs from /etc/onced in archive.env"},
+		{"data without settings", []change{nodeFolder, func(s *scenario) { s.node.hasData = true }}, "has started"},
+
+		{"no key file", []change{waitingNode, installedAtNode(keyFile, firstKey), nodeFolder}, "lacks the encryption key"},
+		{"one key less", []change{waitingNode, installedAtNode(keyFile, firstKey+secondKey), nodeFolder, inFolder(keyFile, firstKey)}, "lacks the encryption key"},
+		{"a damaged key file", []change{waitingNode, installedAtNode(keyFile, firstKey+"?"), nodeFolder, inFolder(keyFile, secondKey)}, "may have a key"},
+		{"keys on another disk", []change{waitingNode, nodeFolder, func(s *scenario) { s.node.formerKeyIDs = []string{"c0ffee"} }}, "encryption key c0ffee"},
+
+		{"an invalid folder", []change{nodeFolder, invalidNode}, "unknown key"},
+		{"invalid settings of a stopped node", []change{servingNode, stoppedNode, newBinary, invalidNode}, "unknown key"},
+		{"invalid settings of the other service", []change{servingNode, gatewayFolder, newBinary, invalidNode}, "unknown key"},
+		{"no settings of a running node", []change{servingNode, newBinary, func(s *scenario) { s.node.settings = nil }}, "could not start again"},
+		{"data of a later version", []change{servingNode, newBinary, laterData}, "feature level 99"},
+		{"data of a later version beside a gateway", []change{servingNode, stoppedNode, gatewayFolder, newBinary, laterData}, "feature level 99"},
+		{"a restart without the data", []change{servingNode, newBinary, func(s *scenario) { s.node.hasData = false }}, "which has no data"},
+		{"an edited unit", []change{servingNode, func(s *scenario) { s.node.unit += "[Service]\nNice=5\n" }}, "systemctl edit onced:\n    [Service]\n    Nice=5\n"},
+		{"a masked unit", []change{nodeFolder, func(s *scenario) { s.node.unitIsLink = true }}, "is masked"},
+	} {
+		// No flag overrides these.
+		for _, flags := range [][]change{nil, {allowDowntime, allowRoutes}} {
+			wantRefusal(t, c.name, buildScenario(append(flags, c.changes...)), c.want)
+		}
+	}
+
+	wantRefusal(t, "other keys", buildScenario([]change{servingGateway, gatewayFolder, movedKeys, allowDowntime}), "namespace changes")
+	wantRefusal(t, "a file that a reload has refused",
+		buildScenario([]change{servingGateway, newBinary, func(s *scenario) { s.gateway.reloadRefused = true }}), "--allow-route-changes")
+}
+
+func wantRefusal(t *testing.T, name string, s *scenario, want string) {
+	t.Helper()
+	p, err := decidePlan(s.hostFacts, s.Options)
+	if r, ok := errors.AsType[*Refusal](err); !ok || p.steps != nil || !strings.Contains(r.Message+"\n"+r.Hint, want) {
+		t.Errorf("%s: steps = %q, error = %#v, want only a refusal with %q", name, formatSteps(p), err, want)
+	}
+}
+
+func TestDecidePlan_Messages(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name          string
+		changes       []change
+		warning, text string // text is in a step or a note
+	}{
+		{"a new node", []change{nodeFolder}, "", "onced bootstrap"},
+		{"a node that joins", []change{nodeFolder, joiningNode}, "", "onced node ls"},
+		{"the usual uid", []change{nodeFolder}, "", "create the user onced with uid 747\n"},
+		{"another uid", []change{nodeFolder, func(s *scenario) { s.UID = 600 }}, "", "with uid 600\n"},
+		{"a gateway's uid", []change{gatewayFolder}, "", "create the user onced-gateway\n"},
+		{"a user that exists", []change{waitingNode, nodeFolder, func(s *scenario) { s.UID = 600 }}, "keeps its uid 747", ""},
+		{"one disk", []change{nodeFolder, func(s *scenario) { s.node.backups.device = s.node.data.device }}, "same disk as the data", ""},
+		{"a bare mount point", []change{nodeFolder, joiningNode, bareMountPoint}, "can write no backups", ""},
+		{"NAT", []change{nodeFolder, otherAddress}, "does not have the address 10.0.0.1:4748", ""},
+		{"allowed changes of keys", []change{servingGateway, gatewayFolder, movedKeys, allowRoutes}, "namespace changes", ""},
+		{"a stopped node", []change{servingNode, stoppedNode, newBinary}, "", "stays stopped"},
+	} {
+		s := buildScenario(c.changes)
+		p, err := decidePlan(s.hostFacts, s.Options)
+		warnings, text := strings.Join(p.warnings, "\n"), ""
+		for _, st := range p.steps {
+			text += st.description + "\n"
+		}
+		text += strings.Join(p.notes, "\n")
+
+		if err != nil || len(p.warnings) != min(1, len(c.warning)) || !strings.Contains(warnings, c.warning) || !strings.Contains(text, c.text) {
+			t.Errorf("%s: error = %v, warnings = %q, output = %q; want the warning %q, and %q", c.name, err, warnings, text, c.warning, c.text)
+		}
+	}
+}
