@@ -52,6 +52,7 @@ type serviceFacts struct {
 
 	installed          fileTree
 	hasBootstrapDropIn bool
+	loadsSealedKeys    bool // a drop-in gives it sealed keys, wherever their file is
 
 	// The facts below describe the service as it would be after the installation.
 	settings    *Settings // nil: it has no settings file, or they are invalid
@@ -160,7 +161,7 @@ func (t fileTree) has(name string) bool {
 
 // hasSealedKeys reports whether the node gets its encryption keys as a credential of systemd.
 func (s serviceFacts) hasSealedKeys(folder *folderFacts) bool {
-	return s.installed.has(sealedKeyFile) || folder != nil && folder.tree.has(sealedKeyFile)
+	return s.loadsSealedKeys || s.installed.has(sealedKeyFile) || folder != nil && folder.tree.has(sealedKeyFile)
 }
 
 // selectFilesToCopy returns the files of the folder that the settings directory lacks, or has with another text.

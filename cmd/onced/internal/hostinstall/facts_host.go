@@ -8,11 +8,13 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cmd/onced/internal/systemdunit"
 	"github.com/onced/onced/internal/build"
 	"github.com/onced/onced/internal/netaddr"
 )
@@ -87,6 +89,8 @@ func (g factGatherer) gatherServiceFacts(ctx context.Context, name Service) (s s
 	}
 	_, err = os.Lstat(bootstrapDropInPath)
 	s.hasBootstrapDropIn = err == nil
+	start, _ := systemdunit.ResolveStart(name.unitName(), "", filepath.Clean) // gatherSettings reports its errors
+	s.loadsSealedKeys = slices.ContainsFunc(start.SealedFiles, func(file string) bool { return strings.HasPrefix(file, keyFile) })
 
 	if s.installed, err = readFileTree(name.settingsDir()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return s, err

@@ -88,7 +88,7 @@ func writeDraft(s serviceFacts, files map[string]string) error {
 	// Where an entry is in another's way, checkLinks refuses the folder. So those errors are dropped.
 	for name, text := range all {
 		if filepath.Ext(name) == ".toml" {
-			text = redirectPaths(text, s.name, draftDir)
+			text = redirectPaths(decodeText(text), s.name, draftDir)
 		}
 		file := filepath.Join(draftDir, name)
 		err := cmp.Or(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600))

@@ -130,7 +130,7 @@ func (c serviceChange) checkCluster() error {
 // findClustersOfNodeCertificates also reads certificates that have expired, or whose settings are invalid.
 func findClustersOfNodeCertificates(t fileTree) (clusters []string) {
 	for _, file := range slices.Sorted(maps.Keys(t.files)) {
-		block, _ := pem.Decode([]byte(strings.TrimPrefix(t.files[file], "\ufeff")))
+		block, _ := pem.Decode([]byte(decodeText(t.files[file])))
 		if base := path.Base(file); block == nil || base != "node.crt" && base != "tls.crt" {
 			continue
 		}
@@ -206,7 +206,7 @@ func (c serviceChange) checkKeysInUse() error {
 
 func (c serviceChange) checkSettings() error {
 	switch {
-	case c.settingsErr != nil && c.hasSealedKeys(c.folder) && strings.Contains(c.settingsErr.Error(), keyFile+": no such file"):
+	case c.settingsErr != nil && c.hasSealedKeys(c.folder) && !c.loadsSealedKeys && strings.Contains(c.settingsErr.Error(), keyFile+": no such file"):
 		return newRefusal("no clear key is copied beside a sealed one. Put these lines into "+Node.unitPath()+".d/keys.conf:"+
 			"\n    [Service]\n    LoadCredentialEncrypted=encryption.keys:/etc/onced/encryption.keys.cred"+
 			"\n    Environment=ONCED_ENCRYPTION_KEY_FILE=%d/encryption.keys",
@@ -226,7 +226,7 @@ func (c serviceChange) checkPathsIntoFolder() error {
 		return nil
 	}
 	pathInFolder := regexp.MustCompile(`(?m)^[^#\n]*["']` + regexp.QuoteMeta(strings.ToValidUTF8(c.folder.path, "")) + `["'/]`)
-	namesFolder := pathInFolder.MatchString(c.folder.tree.files[c.name.settingsFileName()])
+	namesFolder := pathInFolder.MatchString(decodeText(c.folder.tree.files[c.name.settingsFileName()]))
 	if !namesFolder && !isAtOrBelow(c.data.dir, c.folder.path) && !isAtOrBelow(c.backups.dir, c.folder.path) {
 		return nil
 	}

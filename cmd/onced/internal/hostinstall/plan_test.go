@@ -163,6 +163,10 @@ func TestDecidePlan_Steps(t *testing.T) {
 		},
 		{"a clear key beside a sealed one", []change{servingNode, installedAtNode(sealedKeyFile, ""), nodeFolder, inFolder(keyFile, firstKey)}, "await ready" + deletion},
 		{
+			"a clear key, and a sealed one elsewhere", []change{servingNode, nodeFolder, inFolder(keyFile, firstKey), func(s *scenario) { s.node.loadsSealedKeys = true }},
+			"await ready" + deletion,
+		},
+		{
 			"a clear and a sealed key in the folder", []change{waitingNode, nodeFolder, inFolder(keyFile, firstKey), inFolder(sealedKeyFile, "")},
 			"mark first, copy file encryption.keys.cred, reload systemd, restart, await live" + deletion,
 		},

@@ -28,10 +28,13 @@ func readEmbeddedFile(name string) string {
 // releasedUnit returns the unit of this binary's release.
 func (s Service) releasedUnit() string { return readEmbeddedFile(s.unitName()) }
 
+// decodeText returns the content of a file as UTF-8 without a byte order mark.
+func decodeText(content string) string { return string(textfile.Decode([]byte(content))) }
+
 // splitUnitChecksum returns the text of a unit without its checksum line, and the checksum in that line.
 // It undoes what an editor may do to a file that it saves unchanged.
 func splitUnitChecksum(unit string) (body, checksum string) {
-	for line := range strings.Lines(string(textfile.Decode([]byte(unit)))) {
+	for line := range strings.Lines(decodeText(unit)) {
 		line = strings.TrimRight(line, " \t\r\n")
 		if sum, found := strings.CutPrefix(line, checksumPrefix); found {
 			checksum = sum

@@ -20,6 +20,7 @@ type Start struct {
 	Variables      map[string]string
 	UserAndGroups  []string // all that the unit and its drop-ins name
 	HasCredentials bool     // it gets files in /run/credentials, which other processes may not see
+	SealedFiles    []string // those credentials that systemd decrypts, as NAME:PATH
 }
 
 // ResolveStart returns how systemd would start a service, if text were its unit. It applies the installed
@@ -79,7 +80,7 @@ func resolveStartOfText(unit, text string, readFile func(path string) ([]byte, e
 		return all
 	}
 	credentials := words("LoadCredential", "LoadCredentialEncrypted", "SetCredential", "SetCredentialEncrypted", "ImportCredential")
-	return Start{command, variables, words("User", "Group", "SupplementaryGroups"), credentials != nil}, nil
+	return Start{command, variables, words("User", "Group", "SupplementaryGroups"), credentials != nil, words("LoadCredentialEncrypted")}, nil
 }
 
 var assignmentPattern = regexp.MustCompile(`(?m)^[ \t]*(\w+)[ \t]*=[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)"|(.*))`)

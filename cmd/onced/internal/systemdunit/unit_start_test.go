@@ -21,6 +21,7 @@ Environment=KEYS=%d/keys
 
 [Service]
 SupplementaryGroups=ssl-cert
+LoadCredentialEncrypted=keys:/srv/keys.cred
 ExecStart=
 ExecStart=/bin/onced server \
   --data-dir=${DATA}/x $TWO
@@ -32,7 +33,7 @@ ExecStart=/bin/onced server \
 			"DATA": "/var/lib/onced", "TWO": "a b", "OVER": "file", "KEYS": "/run/credentials/onced.service/keys",
 			"URL": "s3://b/p?a=1&b=2", "QUOTED": "x\nNO=2",
 		},
-		UserAndGroups: []string{"onced", "ssl-cert"},
+		UserAndGroups: []string{"onced", "ssl-cert"}, HasCredentials: true, SealedFiles: []string{"keys:/srv/keys.cred"},
 	}
 	read := func(path string) ([]byte, error) {
 		if path == "/missing" {
