@@ -146,6 +146,13 @@ func TestDecidePlan_Steps(t *testing.T) {
 			"await live" + deletion,
 		},
 
+		{"a backup disk of root's", []change{waitingNode, nodeFolder, func(s *scenario) { s.node.backups.owner = 0 }}, "own backup disk, await live" + deletion},
+		{"a backup directory on the root disk", []change{waitingNode, nodeFolder, bareMountPoint}, "await live" + deletion},
+		{
+			"an empty node that was set up by hand", []change{waitingNode, nodeFolder, func(s *scenario) { s.node.hasBootstrapDropIn = false }},
+			"mark first, write drop-in, reload systemd, restart, await live" + deletion,
+		},
+
 		{"the same folder again", []change{servingNode, nodeFolder}, "await ready" + deletion},
 		{"the same folder, and a file that was added later", []change{servingNode, installedAtNode("archive.env", ""), nodeFolder}, "await ready" + deletion},
 		{"the same folder does not start a node with data", []change{servingNode, stoppedNode, nodeFolder}, deletion[2:]},
@@ -170,6 +177,7 @@ func TestDecidePlan_Steps(t *testing.T) {
 			"a clear and a sealed key in the folder", []change{waitingNode, nodeFolder, inFolder(keyFile, firstKey), inFolder(sealedKeyFile, "")},
 			"mark first, copy file encryption.keys.cred, reload systemd, restart, await live" + deletion,
 		},
+		{"a sealed key, and a clear one that is left", []change{servingNode, installedAtNode(sealedKeyFile, ""), installedAtNode(keyFile, firstKey), nodeFolder}, "await ready" + deletion},
 		{"a folder that must stay", []change{waitingNode, nodeFolder, func(s *scenario) { s.folder.keepBecause = "it is needed" }}, "await live"},
 
 		{"an upgrade", []change{servingNode, newBinary}, "check stop, mark first, install binary, " + restart},
@@ -180,6 +188,19 @@ func TestDecidePlan_Steps(t *testing.T) {
 		},
 		{"an upgrade of stopped services", []change{servingNode, servingGateway, stoppedNode, stoppedGateway, newBinary}, "mark, gateway mark, install binary"},
 		{"an upgrade of a stopped node without data", []change{waitingNode, stoppedNode, newBinary}, "mark, install binary"},
+		{"an upgrade of a stopped node's unit", []change{servingNode, stoppedNode, func(s *scenario) { s.node.unit = "" }}, "mark, install unit, reload systemd"},
+		{
+			"an upgrade of a host that has only the unit",
+			[]change{func(s *scenario) { s.node.unit, s.node.settings = Node.releasedUnit(), nil }}, "mark, install binary",
+		},
+		{
+			"an upgrade keeps keys, owners, disks and addresses",
+			[]change{servingNode, newBinary, installedAtNode(keyFile, firstKey), bareMountPoint, otherAddress, func(s *scenario) {
+				s.node.backups.owner, s.node.installed.owners[0], s.node.addressIsNear = 0, true, true
+			}},
+			"check stop, mark first, install binary, " + restart,
+		},
+		{"an upgrade of a node that is behind", []change{servingNode, newBinary, func(s *scenario) { s.node.ready = false }}, "check stop, mark first, install binary, " + restart},
 		{"an upgrade before the bootstrap", []change{waitingNode, newBinary}, "mark first, install binary, reload systemd, restart, await live"},
 		{"an upgrade of a single node", []change{servingNode, newBinary, allowDowntime}, "mark first, install binary, " + restart},
 		{
@@ -214,6 +235,9 @@ func TestDecidePlan_Steps(t *testing.T) {
 			[]change{servingNode, servingGateway, gatewayFolder, func(s *scenario) { s.node.unfinished, s.node.restartOwed = true, true }},
 			"check stop, mark first, " + restart + ", gateway await ready" + deletion,
 		},
+		{"killed before the reload", []change{servingNode, stoppedNode, func(s *scenario) { s.node.unfinished = true }}, "reload systemd"},
+		{"killed in an upgrade's wait", []change{servingGateway, func(s *scenario) { s.gateway.ready = false }}, "gateway await ready"},
+		{"killed in a first install's wait", []change{servingGateway, gatewayFolder, func(s *scenario) { s.gateway.ready = false }}, "gateway await live" + deletion},
 		{"killed before the start", []change{waitingNode, stoppedNode, nodeFolder}, "reload systemd, enable, start, await live" + deletion},
 		{"killed while it shreds", []change{servingNode, newBinary, missingFolder, func(s *scenario) { s.folder.hasLeftover = true }}, "shred folder"},
 		{
@@ -280,6 +304,12 @@ func TestDecidePlan_Refusals(t *testing.T) {
 		{"a damaged key file", []change{waitingNode, installedAtNode(keyFile, firstKey+"?"), nodeFolder, inFolder(keyFile, secondKey)}, "may have a key"},
 		{"keys on another disk", []change{waitingNode, nodeFolder, func(s *scenario) { s.node.formerKeyIDs = []string{"c0ffee"} }}, "encryption key c0ffee"},
 
+		{
+			"a sealed key without its drop-in",
+			[]change{nodeFolder, inFolder(sealedKeyFile, ""), func(s *scenario) { s.node.settingsErr = errors.New("stat encryption.keys: no such file") }},
+			"LoadCredentialEncrypted=",
+		},
+
 		{"an invalid folder", []change{nodeFolder, invalidNode}, "unknown key"},
 		{"invalid settings of a stopped node", []change{servingNode, stoppedNode, newBinary, invalidNode}, "unknown key"},
 		{"invalid settings of the other service", []change{servingNode, gatewayFolder, newBinary, invalidNode}, "unknown key"},
@@ -326,7 +356,9 @@ func TestDecidePlan_Messages(t *testing.T) {
 		{"a bare mount point", []change{nodeFolder, joiningNode, bareMountPoint}, "can write no backups", ""},
 		{"NAT", []change{nodeFolder, otherAddress}, "does not have the address 10.0.0.1:4748", ""},
 		{"allowed changes of keys", []change{servingGateway, gatewayFolder, movedKeys, allowRoutes}, "namespace changes", ""},
-		{"a stopped node", []change{servingNode, stoppedNode, newBinary}, "", "stays stopped"},
+		{"a stopped node", []change{servingNode, stoppedNode, newBinary}, "", "stays stopped. Only if its data belongs to the current cluster"},
+		{"no advice to bootstrap beside data", []change{servingNode, nodeFolder}, "", "delete it\n."},
+		{"a node that is not waited for", []change{servingNode, newBinary, allowDowntime, func(s *scenario) { s.node.ready = false }}, "does not wait", ""},
 	} {
 		s := buildScenario(c.changes)
 		p, err := decidePlan(s.hostFacts, s.Options)
@@ -334,7 +366,7 @@ func TestDecidePlan_Messages(t *testing.T) {
 		for _, st := range p.steps {
 			text += st.description + "\n"
 		}
-		text += strings.Join(p.notes, "\n")
+		text += strings.Join(p.notes, "\n") + "."
 
 		if err != nil || len(p.warnings) != min(1, len(c.warning)) || !strings.Contains(warnings, c.warning) || !strings.Contains(text, c.text) {
 			t.Errorf("%s: error = %v, warnings = %q, output = %q; want the warning %q, and %q", c.name, err, warnings, text, c.warning, c.text)
