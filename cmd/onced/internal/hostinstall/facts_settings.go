@@ -1,7 +1,6 @@
 package hostinstall
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -91,7 +90,7 @@ func writeDraft(s serviceFacts, files map[string]string) error {
 			text = redirectPaths(decodeText(text), s.name, draftDir)
 		}
 		file := filepath.Join(draftDir, name)
-		err := cmp.Or(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600))
+		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600))
 		if err != nil && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, syscall.EISDIR) {
 			return err
 		}
@@ -168,12 +167,12 @@ func actAsUser(user *account) (restore func(), err error) {
 		return nil, err
 	}
 	restore = func() {
-		if err := cmp.Or(syscall.Seteuid(0), syscall.Setegid(gid), syscall.Setgroups(groups)); err != nil {
+		if err := errors.Join(syscall.Seteuid(0), syscall.Setegid(gid), syscall.Setgroups(groups)); err != nil {
 			panic(fmt.Sprintf("cannot become root again: %v", err))
 		}
 	}
 
-	if err := cmp.Or(syscall.Setgroups(user.groups), syscall.Setegid(user.gid), syscall.Seteuid(user.uid)); err != nil {
+	if err := errors.Join(syscall.Setgroups(user.groups), syscall.Setegid(user.gid), syscall.Seteuid(user.uid)); err != nil {
 		restore()
 		return nil, fmt.Errorf("cannot read them as uid %d: %w", user.uid, err)
 	}

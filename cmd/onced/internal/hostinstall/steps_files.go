@@ -1,7 +1,6 @@
 package hostinstall
 
 import (
-	"cmp"
 	"crypto/rand"
 	"errors"
 	"io"
@@ -40,7 +39,7 @@ func writeSettingsFile(dir, name string, content []byte, owner *account) error {
 	}
 	for parent := name; parent != "."; {
 		parent = path.Dir(parent)
-		if err := cmp.Or(root.Lchown(parent, owner.uid, owner.gid), syncDirectory(root, parent)); err != nil {
+		if err := errors.Join(root.Lchown(parent, owner.uid, owner.gid), syncDirectory(root, parent)); err != nil {
 			return err
 		}
 	}
@@ -60,7 +59,7 @@ func replaceFile(root *os.Root, name string, content []byte, mode fs.FileMode, o
 	}
 
 	_, err = file.Write(content)
-	if err := cmp.Or(err, file.Chown(owner.uid, owner.gid), file.Chmod(mode), file.Sync(), file.Close()); err != nil {
+	if err := errors.Join(err, file.Chown(owner.uid, owner.gid), file.Chmod(mode), file.Sync(), file.Close()); err != nil {
 		_ = root.Remove(temporary)
 		return err
 	}
@@ -75,7 +74,7 @@ func syncDirectory(root *os.Root, name string) error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(dir.Sync(), dir.Close())
+	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // walkTree visits dir and everything in it, and follows no link in it.
@@ -132,7 +131,7 @@ func shredTree(dir string) error {
 			return err
 		}
 		_, err = io.CopyN(file, rand.Reader, info.Size())
-		return cmp.Or(err, file.Sync())
+		return errors.Join(err, file.Sync())
 	})
 	if err != nil {
 		return err

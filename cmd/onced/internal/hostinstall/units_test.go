@@ -3,7 +3,6 @@ package hostinstall
 import (
 	"flag"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -39,36 +38,15 @@ func TestEmbeddedUnitsAreThoseOfDeploy(t *testing.T) {
 	}
 }
 
-func runGit(t *testing.T, args ...string) string {
-	t.Helper()
-	out, err := exec.Command("git", append([]string{"-C", repositoryRoot}, args...)...).Output()
-	if err != nil {
-		t.Fatalf("git %v: %v", args, err)
-	}
-	return string(out)
-}
-
-// Any commit may be installed somewhere.
-func TestEveryCommittedUnitIsKnown(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
+// test/compat checks that the list has every unit of the history.
+func TestAUnitFromBeforeChecksumsIsKnown(t *testing.T) {
 	t.Parallel()
-	for change := range strings.Lines(runGit(t, "log", "--format=", "--raw", "--no-renames", "--diff-filter=AM", "--", "deploy/systemd", "scripts/systemd")) {
-		fields := strings.Fields(change)
-		file, blob := fields[len(fields)-1], fields[3]
-		for _, s := range allServices {
-			if !strings.HasSuffix(file, "/"+s.unitName()) {
-				continue
-			}
-			unit := runGit(t, "show", blob)
-			if !isUneditedUnit(unit) {
-				t.Errorf("%s, blob %s: counts as edited, want its checksum in units/former-checksums.txt", file, blob)
-			}
-			if own := findOwnUnitLines(s, unit); own != nil {
-				t.Errorf("%s, blob %s: own lines = %q, want them in units/former-lines.txt", file, blob, own)
-			}
-		}
+	unit, err := os.ReadFile("testdata/onced-0.1.0.unit")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if known, own := isUneditedUnit(string(unit)), findOwnUnitLines(Node, string(unit)); !known || own != nil {
+		t.Errorf("the unit of 0.1.0: known = %v with the own lines %q, want it known, with none", known, own)
 	}
 }
 
