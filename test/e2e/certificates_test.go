@@ -91,14 +91,14 @@ func (m *fakeMachines) startLoadWithoutRetries() (end func()) {
 }
 
 // Certificates are replaced on all nodes under load, with the commands that
-// run/deploy.md prints: no call fails, and both ports show the new ones. A key that
+// run/nodes.md prints: no call fails, and both ports show the new ones. A key that
 // does not fit changes nothing.
 func TestCertificatesAreReplacedUnderLoad(t *testing.T) {
 	t.Parallel()
 	m, _ := deployWithoutSystemd(t)
 	end := m.startLoadWithoutRetries()
 	old := m.presentedCert(0, "4747")
-	m.runOnAdminMachine(commandBlocks(t, clusterPage, "Renew the certificates")[0])
+	m.runOnAdminMachine(commandBlocks(t, nodesPage, "Renew the certificates")[0])
 	var now [3]string
 	for i := range 3 {
 		b, err := os.ReadFile(filepath.Join(m.home(i), fmt.Sprintf("n%d/tls/node.crt", i+1)))

@@ -140,12 +140,12 @@ ssh() {
 }
 `
 
-// deployWithoutSystemd starts a cluster as run/deploy.md says, without systemd, and gives
+// deployWithoutSystemd starts a cluster as reference/by-hand.md says, without systemd, and gives
 // the commands that are for afterwards.
 func deployWithoutSystemd(t *testing.T) (m *fakeMachines, then string) {
 	t.Helper()
 	m = newFakeMachines(t)
-	typed := commandBlocks(t, clusterPage, "Start a cluster")
+	typed := commandBlocks(t, byHandPage, "Start a cluster")
 	if len(typed) < 3 {
 		t.Fatalf("\"Start a cluster\" has %d blocks of commands, want at least 3", len(typed))
 	}

@@ -89,13 +89,14 @@ func (s *systemdDeployment) setListenHostInConfig(i int, host string) {
 
 const (
 	backupsPage      = "../../docs/run/backups.md"
+	byHandPage       = "../../docs/reference/by-hand.md"
 	certificatesPage = "../../docs/security/certificates.md"
-	clusterPage      = "../../docs/run/deploy.md"
 	movePage         = "../../docs/run/move.md"
 	nodesPage        = "../../docs/run/nodes.md"
 	oldDataPage      = "../../docs/repair/old-data.md"
 	restorePage      = "../../docs/repair/restore.md"
 	tokensPage       = "../../docs/security/access.md"
+	upgradePage      = "../../docs/run/upgrade.md"
 )
 
 // commandBlocks returns the commands of a section of a document, block by block.
@@ -125,7 +126,7 @@ func findLineInPage(t *testing.T, page, begin string) string {
 
 // startCommandWithoutSystemd is the command that starts n1 without systemd.
 func startCommandWithoutSystemd(t *testing.T) string {
-	return commandBlocks(t, clusterPage, "Without systemd")[0]
+	return commandBlocks(t, byHandPage, "Without systemd")[0]
 }
 
 // rewriteForNoSystemd reads a block for the machine of n1 as the section "Without systemd" says.

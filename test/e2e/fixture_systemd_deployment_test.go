@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/onced/onced/internal/lab/manual"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -40,7 +41,7 @@ func startDeployment(t *testing.T) *systemdDeployment {
 func startDeploymentWithBinary(t *testing.T, binary string) *systemdDeployment {
 	s := &systemdDeployment{fakeMachines: newFakeMachines(t)}
 	s.binary = binary
-	page := commandBlocks(t, clusterPage, "Start a cluster")
+	page := commandBlocks(t, byHandPage, "Start a cluster")
 	s.runOnAdminMachine(page[0])
 	s.runCommandBlocks(page[1])
 	s.awaitReady()
@@ -91,6 +92,11 @@ func (s *systemdDeployment) asRoot(i int, commands string) (out string) {
 			line = strings.TrimPrefix(condition, "if ") + " >/dev/null"
 		}
 
+		if folder, ok := strings.CutPrefix(line, "./onced install "); ok {
+			s.installByHand(i, folder)
+			continue
+		}
+
 		switch line {
 		case "fi", "systemctl enable onced", "systemctl disable onced":
 		case "install -m 644 onced.service /etc/systemd/system/":
@@ -112,6 +118,12 @@ func (s *systemdDeployment) asRoot(i int, commands string) (out string) {
 		}
 	}
 	return out
+}
+
+// installByHand stands in for onced install, which needs a real host: see test/system/hosts.
+func (s *systemdDeployment) installByHand(i int, folder string) {
+	s.runOnAdminMachine("cp deploy/systemd/onced.service " + s.home(i))
+	s.asRoot(i, manual.ReplaceExample(s.t, commandBlocks(s.t, byHandPage, "Start a cluster")[1], "n1", folder))
 }
 
 // unitFileText returns the systemd unit as machine i has it.
@@ -156,7 +168,8 @@ func (s *systemdDeployment) startUnit(i int) {
 // startGatewayUnit runs the command of the gateway's unit, as it is installed on machine i.
 func (s *systemdDeployment) startGatewayUnit(i int) {
 	command := strings.Fields(s.rewritePaths(i, s.asRoot(i, "sed -n 's/^ExecStart=//p' /etc/systemd/system/onced-gateway.service")))
-	s.gateway = nodetest.StartProgram(s.t, command[0], command[1:]...)
+	dir := strings.TrimSpace(s.asRoot(i, "sed -n 's/^WorkingDirectory=//p' /etc/systemd/system/onced-gateway.service"))
+	s.gateway = nodetest.StartProgram(s.t, "env", append([]string{"-C", s.rewritePaths(i, dir)}, command...)...)
 	s.gateway.WaitForLine("gateway on")
 }
 

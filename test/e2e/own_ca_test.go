@@ -35,7 +35,7 @@ type ownCACluster struct {
 	ca      string // that signs now
 }
 
-// newOwnCACluster runs onced init as run/deploy.md says.
+// newOwnCACluster runs onced init as reference/by-hand.md says.
 func newOwnCACluster(t *testing.T) *ownCACluster {
 	if _, err := exec.LookPath("openssl"); err != nil {
 		nodetest.SkipForMissing(t, "openssl")
@@ -46,7 +46,7 @@ func newOwnCACluster(t *testing.T) *ownCACluster {
 }
 
 func (c *ownCACluster) initAndCopyCommands() []string {
-	return strings.SplitN(commandBlocks(c.t, clusterPage, "Start a cluster")[0], "\n", 2)
+	return strings.SplitN(commandBlocks(c.t, byHandPage, "Start a cluster")[0], "\n", 2)
 }
 
 // makeCA writes the root NAME.crt, and an intermediate that signs from now on.

@@ -14,7 +14,7 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-// The first section of run/deploy.md starts a secure cluster, as it is printed.
+// The first section of reference/by-hand.md starts a secure cluster, as it is printed.
 func TestRunbookStartsASecureCluster(t *testing.T) {
 	t.Parallel()
 	m, then := deployWithoutSystemd(t)

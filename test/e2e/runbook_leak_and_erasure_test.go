@@ -52,15 +52,13 @@ func startShopDeployment(t *testing.T) *shopDeployment {
 
 // installGateway follows the page, with the test's addresses.
 func (s *shopDeployment) installGateway(service string) {
-	const machine = 7 // 10.0.0.8
 	page := manual.Read(s.t, gatewaysPage).Section("In production")
+	create := manual.ReplaceExample(s.t, page.FirstBlock("sh"), "http://127.0.0.1:8080", service+" --listen 10.0.0.1:4780")
 	// each node knows the token
-	s.runCommandBlocks(page.ShellBlocks()[0], "for i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done")
+	s.runCommandBlocks(create, "for i in 1 2 3; do onced token list --endpoints https://10.0.0.$i:4747; done")
 
-	settings := s.rewritePaths(machine, s.withTestAddresses(page.Blocks()[1].Text))
-	settings = manual.ReplaceExample(s.t, settings, "127.0.0.1:4780", s.host(0)+":4780")
-	settings = manual.ReplaceExample(s.t, settings, "127.0.0.1:4781", s.host(0)+":4781")
-	s.writeFile("gateway.toml", manual.ReplaceExample(s.t, settings, "http://127.0.0.1:8080", service))
+	const file = "onced-cluster/shop-gateway/gateway.toml"
+	s.writeFile(file, s.runOnAdminMachine("cat "+file)+fmt.Sprintf("admin-listen = %q\n", s.host(0)+":4781")+page.FirstBlock("toml"))
 
 	const unit = "deploy/systemd/onced-gateway.service"
 	text, err := os.ReadFile("../../" + unit)
@@ -70,7 +68,7 @@ func (s *shopDeployment) installGateway(service string) {
 	s.writeFile(unit, string(text))
 
 	s.runOnAdminMachine("mkdir -p 10.0.0.8/etc/systemd/system")
-	s.runCommandBlocks(page.ShellBlocks()[1:]...)
+	s.runCommandBlocks(commandBlocks(s.t, byHandPage, "Start a gateway")...)
 }
 
 func (s *shopDeployment) writeFile(name, text string) {
@@ -147,7 +145,7 @@ func TestRunbookReplacesLeakedTokensAndErasesACustomer(t *testing.T) {
 	s := startShopDeployment(t)
 	s.storeResponsesOfTheCustomer()
 	s.saveBackupAndCopyToMachines()
-	leaked := s.runOnAdminMachine("cat shop-gateway.token")
+	leaked := s.runOnAdminMachine("cat onced-cluster/shop-gateway/gateway.token")
 
 	end := s.startSteadyPayments()
 	s.replaceCallersToken(leaked)

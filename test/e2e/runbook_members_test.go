@@ -20,6 +20,19 @@ func (s *systemdDeployment) wantExitAfterRemoval(i int) {
 	}
 }
 
+// The ways in which the page starts a replaced node.
+const (
+	sameMachine = "3. Start it with empty data"
+	newMachine  = "On a new machine"
+)
+
+// replaceThirdNode follows "One disk is gone", and returns what it prints.
+func (s *systemdDeployment) replaceThirdNode(way string) string {
+	printed := s.runPageSteps(nodesPage, 2, 2)
+	s.runCommandBlocks(manual.Read(s.t, nodesPage).Section(way).Introduction().ShellBlocks()...)
+	return printed + s.runPageSteps(nodesPage, 4, 4)
+}
+
 // removedNodeCertWarning is what onced node remove says about the certificate of a node.
 func removedNodeCertWarning(node string) string {
 	return "warning: the certificate of " + node + " is still an admin until it expires: " +
@@ -35,7 +48,7 @@ func TestRunbookReplacesMachines(t *testing.T) {
 		client.WithCAFile(filepath.Join(s.dir, "onced-cluster/admin/ca.crt")), client.WithToken(s.adminToken()))
 	s.proc[2].Kill()
 	s.asRoot(2, "rm -r etc lib")
-	s.wantContains(normalizeOutput(s.runPageSteps(nodesPage, 1, 4)), "n3 is out; 2 votes, can lose 0\n"+removedNodeCertWarning("n3"),
+	s.wantContains(normalizeOutput(s.replaceThirdNode(newMachine)), "n3 is out; 2 votes, can lose 0\n"+removedNodeCertWarning("n3"),
 		"made onced-cluster/n3; the former one is in onced-cluster/removed/n3-TIME\n",
 		"copy it to 10.0.0.3 within an hour, and start the node there as in docs/run/nodes.md, or with: onced server --config n3/onced.toml\n",
 		"then watch it join: onced node ls\n", "3 of 3 votes reachable, can lose 1 more")
@@ -62,16 +75,17 @@ func TestRunbookReplacesMachines(t *testing.T) {
 func TestRunbookAddsANonVoterUpgradesAndRenews(t *testing.T) {
 	s := startDeploymentInParallelTest(t)
 	s.runSectionAndCheckOutput(nodesPage, "A copy in another region")
-	s.runOnAdminMachine("scp -r onced-cluster/paris bin/onced deploy/systemd/onced.service 10.0.0.4:")
+	s.runOnAdminMachine("scp -r onced-cluster/paris bin/onced 10.0.0.4:")
 	s.asRoot(3, manual.ReplaceExample(t, commandBlocks(t, nodesPage, "Add nodes")[1], "n4", "paris"))
 	s.procByHost[s.host(3)].WaitForLine(" ready, leader ")
 	s.wantContains(s.runCommandBlocks("onced node ls\nonced reserve order-0001 --endpoints https://10.1.0.1:4747"),
 		"learner", "3 of 3 votes", "reserved  order-0001")
 
-	s.runSectionAndCheckOutput(clusterPage, "Upgrade")
-	s.wantContains(commandBlocks(t, clusterPage, "Upgrade")[1], strings.SplitN(commandBlocks(t, nodesPage, "Stop and restart")[0], "\n", 2)[1])
+	byHand := commandBlocks(t, upgradePage, "Go back to 0.8.0")
+	s.runCommandBlocks(commandBlocks(t, upgradePage, "Upgrade a cluster")[0], byHand[0], byHand[1])
+	s.wantContains(byHand[1], strings.SplitN(commandBlocks(t, nodesPage, "Stop and restart")[0], "\n", 2)[1])
 	old := s.presentedCert(0, "4747")
-	s.runSectionAndCheckOutput(clusterPage, "Renew the certificates")
+	s.runSectionAndCheckOutput(nodesPage, "Renew the certificates")
 	nodetest.Eventually(t, "n1 shows its new certificate", func() bool { return s.presentedCert(0, "4747") != old })
 
 	s.runCommandBlocks("onced ns set payments; onced ns set refunds")

@@ -86,7 +86,7 @@ func startClusterToSplit(t *testing.T) *namespaceMove {
 	t.Cleanup(service.Close)
 	m.service = service.URL
 
-	page := commandBlocks(t, clusterPage, "Start a cluster")
+	page := commandBlocks(t, byHandPage, "Start a cluster")
 	m.runOnAdminMachine(manual.ReplaceExample(t, page[0], "onced init", "onced init --encrypt"))
 	m.runCommandBlocks(page[1])
 	m.awaitReady()

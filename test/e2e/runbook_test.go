@@ -140,7 +140,7 @@ func TestRunbookReplacesALostNode(t *testing.T) {
 	s.chargeNewKeys(s.gatewayURL(), 2)
 	s.wantRecoveryTaskRefused(2, taskRestore, "still runs on n1, n2")
 	s.wantStartRefused(2, "onced node remove n3")
-	s.runPageSteps(nodesPage, 2, 4)
+	s.replaceThirdNode(sameMachine)
 	s.wantEachKeyRunsOnce()
 }
 

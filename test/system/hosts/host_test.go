@@ -48,19 +48,9 @@ func newHost(t *testing.T, address, share string, disks ...string) *host {
 	}
 	h := &host{t: t, address: address, name: "host" + path.Ext(address)[1:], dir: t.TempDir(), share: share, disks: map[string]string{}}
 
-	h.outside(`mkdir system root mounted
-		mount -t tmpfs -o size=500M none system
-		mkdir system/upper system/work
-		mount -t overlay -o "lowerdir=$HOSTS_IMAGE,upperdir=system/upper,workdir=system/work" none root
-		echo $name >root/etc/hostname
-		echo 127.0.0.1 localhost $name >root/etc/hosts
-		truncate -s 0 root/etc/{machine-id,resolv.conf,fstab}
-		systemctl --root root mask systemd-{sysctl,binfmt} console-getty e2scrub_reap {apt-daily,apt-daily-upgrade,fstrim,e2scrub_all}.timer
-		chroot root useradd --create-home --shell /bin/bash ops
-		chmod 700 root/home/ops
-		echo 'ops ALL=(ALL) NOPASSWD: ALL' >root/etc/sudoers.d/ops
-
-		ip netns add $name
+	h.outside("mkdir system root mounted")
+	h.installDebian()
+	h.outside(`ip netns add $name
 		ip link add $name master site type veth peer eth0 netns $name
 		ip -n $name address add $address/24 dev eth0
 		ip -n $name link set eth0 up
@@ -78,6 +68,29 @@ func newHost(t *testing.T, address, share string, disks ...string) *host {
 		h.outside("ip link delete $name; ip netns delete $name; ip neighbour flush dev site; umount root system")
 	})
 	return h
+}
+
+func (h *host) installDebian() {
+	h.outside(`mount -t tmpfs -o size=500M none system
+		mkdir system/upper system/work
+		mount -t overlay -o "lowerdir=$HOSTS_IMAGE,upperdir=system/upper,workdir=system/work" none root
+		echo $name >root/etc/hostname
+		echo 127.0.0.1 localhost $name >root/etc/hosts
+		truncate -s 0 root/etc/{machine-id,resolv.conf,fstab}
+		systemctl --root root mask systemd-{sysctl,binfmt} console-getty e2scrub_reap {apt-daily,apt-daily-upgrade,fstrim,e2scrub_all}.timer
+		chroot root useradd --create-home --shell /bin/bash ops
+		chmod 700 root/home/ops
+		echo 'ops ALL=(ALL) NOPASSWD: ALL' >root/etc/sudoers.d/ops`)
+}
+
+// replaceMachine leaves only the address of a host. The new one is switched off.
+func (h *host) replaceMachine() {
+	cutPower(h)
+	h.outside("umount root system")
+	h.installDebian()
+	for name := range h.disks {
+		h.insertNewDisk(name)
+	}
 }
 
 // outside runs a script on this machine, in the host's folder.

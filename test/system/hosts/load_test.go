@@ -118,12 +118,15 @@ func (l *load) paidTwice() (orders []string) {
 }
 
 // exportLedger returns ran.csv with the payments from a row on.
-func (l *load) exportLedger(from int) string {
+func (l *load) exportLedger(from int, withCaller bool) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	rows := []string{"key,caller,verdict"}
+	rows, rest := []string{"key,verdict"}, ",committed"
+	if withCaller {
+		rows, rest = []string{"key,caller,verdict"}, ",alice,committed"
+	}
 	for _, order := range l.ledger[from:] {
-		rows = append(rows, order+",alice,committed")
+		rows = append(rows, order+rest)
 		l.imported[order] = true
 	}
 	return strings.Join(rows, "\n")

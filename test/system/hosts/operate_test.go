@@ -12,7 +12,7 @@ func TestPagesOperateAClusterOnRealHosts(t *testing.T) {
 	s := deploySite(t, thisVersion)
 	s.installAuditExport()
 
-	s.do("renew the certificates", func() { s.replaceCertificates("run/deploy.md", "Renew the certificates") })
+	s.do("renew the certificates", func() { s.replaceCertificates("run/nodes.md", "Renew the certificates") })
 	s.do("export and rotate the audit trail", s.checkAuditExport)
 	s.do("replace the CA", func() {
 		s.replaceCertificates("security/certificates.md", "Replace the CA")
@@ -32,29 +32,34 @@ func TestPagesUpgradeRealHostsAndGoBack(t *testing.T) {
 
 	s.do("run the new gateway under the old unit", func() {
 		s.checkOut(release{thisVersion.binary, lastRelease.units})
-		s.follow("run/deploy.md", "Upgrade a gateway")
+		s.paste(s.section(upgradePage, "Go back to 0.8.0").ShellBlocks()[2:]...)
 		s.load.wantEachOrderPaidOnce()
 		s.gateway.asRoot("systemctl reload onced-gateway")
 		s.gateway.await("root", "journalctl -u onced-gateway | grep msg=reloaded")
 	})
-	s.do("upgrade, with the nodes' old unit", func() { s.changeRelease(thisVersion) })
+	s.do("upgrade", s.upgrade)
 	s.do("go back, with the nodes' new unit", func() {
-		for _, h := range s.nodes {
-			s.asAdmin("scp deploy/systemd/onced.service " + h.address + ":")
-			h.asRoot("install -m 644 onced.service /etc/systemd/system/; systemctl daemon-reload")
-		}
-		s.changeRelease(lastRelease)
+		s.goBack()
 		s.checkRefusedFile(s.nodes[0], "onced", nodeFile, "log-levl = 1", "did you mean: log-level")
 	})
-	s.do("upgrade again", func() { s.changeRelease(thisVersion) })
+	s.do("upgrade again", s.upgrade)
 }
 
-func (s *site) changeRelease(r release) {
-	s.checkOut(r)
+func (s *site) upgrade() {
+	s.checkOut(thisVersion)
 	s.asAdmin("rm -f before-upgrade.onced")
-	s.follow("run/deploy.md", "Upgrade")
-	s.follow("run/deploy.md", "Upgrade a gateway")
+	s.follow(upgradePage, "Upgrade a cluster")
+	s.follow(upgradePage, "Upgrade a gateway")
+	s.wantAllToRunTheAdminsBinary()
+}
 
+func (s *site) goBack() {
+	s.checkOut(lastRelease)
+	s.follow(upgradePage, "Go back to 0.8.0")
+	s.wantAllToRunTheAdminsBinary()
+}
+
+func (s *site) wantAllToRunTheAdminsBinary() {
 	want := s.asAdmin("cksum <bin/onced")
 	for _, h := range append([]*host{s.gateway}, s.nodes...) {
 		s.wantContains(h.asRoot("cksum </proc/$(systemctl show -P MainPID 'onced*.service')/exe"), want)

@@ -19,7 +19,9 @@ func TestPagesRepairAClusterOnRealHosts(t *testing.T) {
 		s.load.wantEachOrderPaidOnce()
 		s.replaceThirdNode()
 	})
-	s.do("paste the node's block again", func() { s.follow("run/nodes.md", "3. Start it with empty data") })
+	s.do("paste the node's block again", func() {
+		s.paste(s.section("run/nodes.md", "3. Start it with empty data").FirstBlock("sh"))
+	})
 	s.do("replace more data than the root disk takes", s.replaceLargeData)
 	s.do("restore a backup beside the old data", s.restoreBackup)
 	s.do("recover after a halt", s.recoverAfterHalt)
@@ -67,7 +69,7 @@ func replaceDisks(hosts []*host, disks ...string) {
 
 func (s *site) replaceThirdNode() {
 	for step := 2; step <= 4; step++ {
-		s.paste(s.section("run/nodes.md", "One disk is gone").Step(step).ShellBlocks()...)
+		s.paste(s.section("run/nodes.md", "One disk is gone").Step(step).Introduction().ShellBlocks()...)
 	}
 }
 
@@ -131,7 +133,8 @@ func (s *site) prepareFirstNode() {
 // rebuildCluster goes from one node to three, and imports the payments from a row of the ledger on.
 func (s *site) rebuildCluster(from int) {
 	s.follow(restorePage, "3. Let the other nodes join")
-	s.admin.writeFile("ran.csv", s.load.exportLedger(from))
+	hasCallerRule := strings.Contains(s.asAdmin("onced ns get shop"), "header:X-User-Id")
+	s.admin.writeFile("ran.csv", s.load.exportLedger(from, hasCallerRule))
 	// The import refuses a key until its lease has ended.
 	s.awaitAsAdmin(manual.ReplaceExample(s.t, s.section(restorePage, "From your own records").FirstBlock("sh"), "payments", "shop"))
 }

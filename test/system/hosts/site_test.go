@@ -24,6 +24,11 @@ var (
 	lastRelease = release{os.Getenv("HOSTS_RELEASE") + "/onced", os.Getenv("HOSTS_RELEASE") + "/source/deploy/systemd"}
 )
 
+const (
+	deployPage  = "run/deploy.md"
+	upgradePage = "run/upgrade.md"
+)
+
 // adminProfile begins each shell on the admin's machine, as the manual says.
 const adminProfile = "PATH=$PWD/bin:$PATH; [ ! -e onced-cluster ] || . ./onced-cluster/admin/env.sh\n"
 
@@ -34,6 +39,7 @@ type site struct {
 	gateway, admin *host
 	byAddress      map[string]*host
 	load           *load
+	adminsKey      string // for ssh
 }
 
 // newSite boots machines without onced. The admin has ssh to all of them.
@@ -49,21 +55,27 @@ func newSite(t *testing.T) *site {
 	s.gateway, s.admin = add("10.0.0.8"), add("10.0.0.100")
 	boot(append([]*host{s.gateway, s.admin}, s.nodes...)...)
 
-	key := s.asAdmin(`mkdir .ssh; ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; cat .ssh/id_ed25519.pub
+	s.adminsKey = s.asAdmin(`mkdir .ssh; ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; cat .ssh/id_ed25519.pub
 		echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >.ssh/known_hosts`)
 	for _, h := range s.byAddress {
-		h.writeFile("/home/ops/.ssh/authorized_keys", key)
+		h.writeFile("/home/ops/.ssh/authorized_keys", s.adminsKey)
 	}
 	s.nodes[1].asRoot("useradd --system agent") // real hosts differ in their next free uid
 	return s
 }
 
-// deploySite returns a site with a cluster and a gateway of a release, under load.
+// deploySite returns a site with a cluster and a gateway under load, as the pages of a release set it up.
+// It has no archive, and its gateway has a caller rule and routes.
 func deploySite(t *testing.T, r release) *site {
 	s := newSite(t)
 	s.checkOut(r)
-	s.deployCluster()
-	s.deployGateway()
+	s.mountDisks(s.nodes...)
+	if r == lastRelease {
+		s.deployAsLastRelease()
+	} else {
+		s.deployCluster()
+		s.deployGateway()
+	}
 	s.load = startLoad(t)
 	s.load.wantEachOrderPaidOnce()
 	return s
@@ -74,26 +86,46 @@ func (s *site) checkOut(r release) {
 	s.admin.outside(fmt.Sprintf("install -D %q root/home/ops/bin/onced; install -D -m 644 -t root/home/ops/deploy/systemd %q/*", r.binary, r.units))
 }
 
-func (s *site) deployCluster() {
-	page := s.section("run/deploy.md", "Start a cluster")
+func (s *site) mountDisks(hosts ...*host) {
+	page := s.section(deployPage, "Mount the disks")
 	mount := regexp.MustCompile("`([^`]*mount -a)`").FindStringSubmatch(page.Prose())
 	if mount == nil {
 		s.t.Fatal("the deploy page does not say how to mount the disks")
 	}
 	fstab := manual.ReplaceExample(s.t, page.FirstBlock("text"), "UUID=DATA", "/disks/data")
-	for _, h := range s.nodes {
+	for _, h := range hosts {
 		h.writeFile("/etc/fstab", manual.ReplaceExample(s.t, fstab, "UUID=BACKUPS", "/disks/backups"))
 		h.asRoot(mount[1])
 	}
-
-	s.paste(page.ShellBlocks()[:2]...)
-	s.awaitHealthyCluster()
-	s.wantContains(s.paste(page.ShellBlocks()[2]), "it works", `"status":"committed"`)
 }
 
-// deployGateway changes only the addresses in the page's file, because callers and service are in this process.
+func (s *site) deployCluster() {
+	page := s.section(deployPage, "Start a cluster").ShellBlocks()
+	s.paste(manual.ReplaceExample(s.t, page[0], " --archive-env archive.env", ""))
+	s.paste(page[1:]...)
+	s.awaitHealthyCluster()
+}
+
 func (s *site) deployGateway() {
+	s.createGatewayFolder()
+	s.paste(s.section(deployPage, "Start a gateway").ShellBlocks()[1])
+}
+
+// createGatewayFolder changes only the addresses in the page's command, because callers and service are in this process.
+func (s *site) createGatewayFolder() {
 	page := s.section("gateway/start.md", "In production")
+	create := manual.ReplaceExample(s.t, page.FirstBlock("sh"), "127.0.0.1:8080", serviceAddress+" --listen "+gatewayAddress)
+	s.paste(manual.ReplaceExample(s.t, create, "127.0.0.1", "10.0.0.254"))
+	s.asAdmin("cat >>onced-cluster/shop-gateway/gateway.toml <<'END'\n" + page.FirstBlock("toml") + "END")
+}
+
+// deployAsLastRelease follows the pages of 0.8.0, which install by hand.
+func (s *site) deployAsLastRelease() {
+	docs := os.Getenv("HOSTS_RELEASE") + "/source/docs/"
+	s.paste(manual.Read(s.t, docs+deployPage).Section("Start a cluster").ShellBlocks()[:2]...)
+	s.awaitHealthyCluster()
+
+	page := manual.Read(s.t, docs+"gateway/start.md").Section("In production")
 	settings := manual.ReplaceExample(s.t, page.FirstBlock("toml"), "127.0.0.1:4780", gatewayAddress)
 	settings = manual.ReplaceExample(s.t, settings, "127.0.0.1:8080", serviceAddress)
 	s.admin.writeFile("gateway.toml", manual.ReplaceExample(s.t, settings, `["127.0.0.1"]`, `["10.0.0.254"]`))

@@ -30,7 +30,7 @@ func TestUnitsReportARefusedFile(t *testing.T) {
 		s.checkRefusedFile(s.gateway, "onced-gateway", gatewayFile, refunds+`caller = "none"`, "and this gateway by none")
 	})
 	s.do("a correct route", func() {
-		s.gateway.asRoot(fmt.Sprintf("echo '%s' >>%s; onced config validate --config %[2]s; systemctl reload onced-gateway", refunds, gatewayFile))
+		s.gateway.asRoot(fmt.Sprintf("echo '%s' >>%s; cd /etc/onced-gateway; onced config validate --config %[2]s; systemctl reload onced-gateway", refunds, gatewayFile))
 		for range 2 {
 			if status, body := s.load.post("/refunds/1", "refund-0001"); status != http.StatusOK {
 				t.Fatalf("a refund after the reload: got %d %s, want 200", status, body)
@@ -97,7 +97,7 @@ func TestUnitsAreTightAndTheirOptionalLinesWork(t *testing.T) {
 	}
 
 	s.do("a low port", func() {
-		s.gateway.asRoot("sed -i s/:4781/:81/ " + gatewayFile + "; ! systemctl restart onced-gateway")
+		s.gateway.asRoot(`sed -i '1i admin-listen = "127.0.0.1:81"' ` + gatewayFile + "; ! systemctl restart onced-gateway")
 		s.gateway.asRoot(`sed -i s/^#Ambient/Ambient/ /etc/systemd/system/onced-gateway.service
 			systemctl daemon-reload; systemctl start onced-gateway; curl -f http://127.0.0.1:81/healthz`)
 	})
@@ -113,7 +113,9 @@ func (s *site) sealKeys() {
 	s.asAdmin("onced encryption keygen >onced-cluster/encryption.keys")
 	seal := manual.ReplaceExample(s.t, s.section("security/encryption.md", "Under systemd").FirstBlock("sh"), "key=tpm2", "key=host")
 	for _, h := range s.nodes {
-		h.asRoot(`sed -i -E 's/^#(\w+=.*encryption.keys)/\1/' /etc/systemd/system/onced.service; systemctl daemon-reload`)
+		h.asRoot(`cd /etc/systemd/system; mkdir -p onced.service.d
+			{ echo '[Service]'; sed -n -E 's/^#(\w+=.*encryption.keys)/\1/p' onced.service; } >onced.service.d/override.conf
+			systemctl daemon-reload`)
 		s.asAdmin(manual.ReplaceExample(s.t, seal, "root@10.0.0.1", h.address+" sudo"))
 	}
 
