@@ -57,7 +57,7 @@ func TestInstallFindsUnsafeChangesOfAGateway(t *testing.T) {
 			Service: hostinstall.Gateway, Args: []string{"--config", dir + "/next.toml"}, FormerFile: dir + "/old.toml",
 		})
 		if err != nil {
-			t.Fatalf("%s: %v", c.name, err)
+			t.Fatalf("%s: reading the settings: %v", c.name, err)
 		}
 		if got := strings.Join(s.UnsafeChanges, "; "); !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: unsafe changes = %q, want %q", c.name, got, c.want)
