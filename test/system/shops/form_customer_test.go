@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
@@ -34,6 +35,7 @@ type formResponse struct {
 	status  int
 	outcome string // Onced-Outcome, "replayed", "dropped" by the browser, or "" if the request has not claimed the key
 	turbo   bool   // Turbo has sent the request
+	empty   bool   // an error without a body
 }
 
 // formCustomer is a browser behind a TLS proxy of its own, which sees the responses to its payments.
@@ -75,11 +77,11 @@ func (c *formCustomer) startTLSProxy(t *testing.T, upstream string) string {
 			if r.Header.Get("Idempotent-Replayed") == "true" {
 				outcome = "replayed"
 			}
-			c.noteResponse(r.Request, r.StatusCode, outcome)
+			c.noteResponse(r.Request, formResponse{status: r.StatusCode, outcome: outcome, empty: r.StatusCode >= 400 && r.ContentLength == 0})
 			return nil
 		},
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, _ error) {
-			c.noteResponse(r, 0, "dropped")
+			c.noteResponse(r, formResponse{outcome: "dropped"})
 			w.WriteHeader(http.StatusBadGateway)
 		},
 		ErrorLog: quiet,
@@ -97,9 +99,10 @@ func (c *formCustomer) startTLSProxy(t *testing.T, upstream string) string {
 	return server.URL
 }
 
-func (c *formCustomer) noteResponse(r *http.Request, status int, outcome string) {
+func (c *formCustomer) noteResponse(r *http.Request, response formResponse) {
 	if r.Method == http.MethodPost && strings.Contains(r.URL.Path, "/payments") {
-		c.responses <- formResponse{status, outcome, strings.Contains(r.Header.Get("Accept"), "turbo-stream")}
+		response.turbo = strings.Contains(r.Header.Get("Accept"), "turbo-stream")
+		c.responses <- response
 	}
 }
 
@@ -132,7 +135,8 @@ func (c *formCustomer) runScript(script string) {
 // fillIn sets the form's only field. It removes the page's text, so that awaitText can find only that of the next page.
 func (c *formCustomer) fillIn(value string) {
 	c.t.Helper()
-	c.runScript(fmt.Sprintf(`document.querySelector("input:not([type=hidden])").value = %q; document.querySelectorAll("p").forEach(p => p.remove())`, value))
+	c.runScript(fmt.Sprintf(`document.querySelector("input:not([type=hidden])").value = %q; document.body.id = "filled";
+		document.querySelectorAll("p").forEach(p => p.remove())`, value))
 
 	const centers = `[...document.querySelectorAll("button")].map(b => b.getBoundingClientRect()).map(r => [r.x + r.width / 2, r.y + r.height / 2])`
 	found, err := chromedp.Run(c.ctx, chromedp.Evaluate[[][2]float64](centers))
@@ -158,22 +162,37 @@ func (c *formCustomer) pointFormAt(path string) {
 		form.querySelector("[name$=token]").value = document.querySelector("[name=csrf-token]").content`, path))
 }
 
+// awaitResponse also waits until the browser shows the response, which would otherwise abort the next navigation.
+func (c *formCustomer) awaitResponse() formResponse {
+	c.t.Helper()
+	response := nodetest.Receive(c.t, c.responses)
+	if response.outcome == "dropped" || c.turbo && response.empty { // Turbo leaves the page as it is
+		return response
+	}
+
+	nodetest.Eventually(c.t, "the browser has left the form", func() bool {
+		ctx, cancel := nodetest.WithElasticTimeout(c.ctx, 5*time.Second)
+		defer cancel()
+		left, _ := chromedp.Run(ctx, chromedp.Evaluate[bool](`document.readyState === "complete" && document.body.id !== "filled"`))
+		return left
+	})
+	return response
+}
+
 func (c *formCustomer) wantResponse(status int, outcome string) {
 	c.t.Helper()
-	if got, want := nodetest.Receive(c.t, c.responses), (formResponse{status, outcome, c.turbo}); got != want {
-		c.t.Fatalf("payment: response = %+v, want %+v", got, want)
+	if got := c.awaitResponse(); got.status != status || got.outcome != outcome || got.turbo != c.turbo {
+		c.t.Fatalf("payment: response = %+v, want status %d, outcome %q, turbo %t", got, status, outcome, c.turbo)
 	}
 }
 
-// payAndExpect sends the form, and waits for the next page, unless text is "".
+// payAndExpect sends the form, and checks the response and the text of the next page.
 func (c *formCustomer) payAndExpect(card string, status int, outcome, text string) {
 	c.t.Helper()
 	c.fillIn(card)
 	c.clickButton(0)
 	c.wantResponse(status, outcome)
-	if text != "" {
-		c.awaitText(text)
-	}
+	c.awaitText(text)
 }
 
 func (c *formCustomer) readSessionCookie() string {

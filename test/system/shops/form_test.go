@@ -10,8 +10,6 @@ import (
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
-
-	"github.com/onced/onced/internal/lab/nodetest"
 )
 
 func TestRailsFormChargesOnce(t *testing.T)   { testFormRecipe(t, rails) }
@@ -208,7 +206,7 @@ func (f formScenarios) payAtOtherPath(t *testing.T) {
 		c.pointFormAt(fmt.Sprintf(path, c.order))
 		c.fillIn(goodCard)
 		c.clickButton(0)
-		response := nodetest.Receive(t, c.responses)
+		response := c.awaitResponse()
 		if charges := f.shop.provider.chargedAmounts(c.order); len(charges) != 1 {
 			t.Fatalf("payment at %s: response = %+v, charges = %v, want only the first", path, response, charges)
 		}
