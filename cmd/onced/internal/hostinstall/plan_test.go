@@ -69,15 +69,19 @@ func waitingNode(s *scenario) {
 	s.node.hasBootstrapDropIn, s.node.backups.owner, s.node.dataNodeID = true, 747, "n1"
 }
 
-func servingNode(s *scenario)    { waitingNode(s); s.node.hasData, s.node.ready = true, true }
+func servingNode(s *scenario) { waitingNode(s); s.node.hasData, s.node.ready = true, true }
 func servingGateway(s *scenario) { markInstalled(s, s.gateway, gatewayFiles); s.gateway.ready = true }
-func stoppedNode(s *scenario)    { s.node.running, s.node.enabled, s.node.ready = false, false, false }
+
+func stoppedNode(s *scenario) { s.node.running, s.node.enabled, s.node.ready = false, false, false }
+
 func stoppedGateway(s *scenario) {
 	s.gateway.running, s.gateway.enabled, s.gateway.ready = false, false, false
 }
+
 func nodeFolder(s *scenario) {
 	s.folder = &folderFacts{path: "/tmp/n1", tree: newFileTree(nodeFiles, 0)}
 }
+
 func gatewayFolder(s *scenario) {
 	s.folder = &folderFacts{path: "/tmp/shop", tree: newFileTree(gatewayFiles, 0)}
 }
@@ -136,20 +140,23 @@ func TestDecidePlan_Steps(t *testing.T) {
 		{"a new gateway", []change{gatewayFolder}, "gateway mark, install binary, " + newGateway},
 		{"a new gateway beside a node", []change{servingNode, gatewayFolder}, "gateway mark, " + newGateway},
 		{
-			"a new gateway and a new binary beside a node", []change{servingNode, gatewayFolder, newBinary},
+			"a new gateway and a new binary beside a node",
+			[]change{servingNode, gatewayFolder, newBinary},
 			"check stop, mark first, gateway mark, install binary, " + restart + ", " + newGateway,
 		},
 		{"a user without its group", []change{waitingNode, nodeFolder, func(s *scenario) { s.node.hasGroup = false }}, "create group, await live" + deletion},
 		{"files of root", []change{waitingNode, nodeFolder, func(s *scenario) { s.node.installed.owners[0] = true }}, "own settings, await live" + deletion},
 		{
-			"a bare mount point stays root's", []change{waitingNode, nodeFolder, joiningNode, bareMountPoint, func(s *scenario) { s.node.backups.owner = 0 }},
+			"a bare mount point stays root's",
+			[]change{waitingNode, nodeFolder, joiningNode, bareMountPoint, func(s *scenario) { s.node.backups.owner = 0 }},
 			"await live" + deletion,
 		},
 
 		{"a backup disk of root's", []change{waitingNode, nodeFolder, func(s *scenario) { s.node.backups.owner = 0 }}, "own backup disk, await live" + deletion},
 		{"a backup directory on the root disk", []change{waitingNode, nodeFolder, bareMountPoint}, "await live" + deletion},
 		{
-			"an empty node that was set up by hand", []change{waitingNode, nodeFolder, func(s *scenario) { s.node.hasBootstrapDropIn = false }},
+			"an empty node that was set up by hand",
+			[]change{waitingNode, nodeFolder, func(s *scenario) { s.node.hasBootstrapDropIn = false }},
 			"mark first, write drop-in, reload systemd, restart, await live" + deletion,
 		},
 
@@ -158,23 +165,28 @@ func TestDecidePlan_Steps(t *testing.T) {
 		{"the same folder does not start a node with data", []change{servingNode, stoppedNode, nodeFolder}, deletion[2:]},
 		{
 			"a node with data that was set up by hand gets no drop-in",
-			[]change{servingNode, nodeFolder, func(s *scenario) { s.node.hasBootstrapDropIn = false }}, "await ready" + deletion,
+			[]change{servingNode, nodeFolder, func(s *scenario) { s.node.hasBootstrapDropIn = false }},
+			"await ready" + deletion,
 		},
 		{
-			"another folder for a node without data", []change{waitingNode, nodeFolder, inFolder("onced.toml", "join")},
+			"another folder for a node without data",
+			[]change{waitingNode, nodeFolder, inFolder("onced.toml", "join")},
 			"mark first, copy file onced.toml, reload systemd, restart, await live" + deletion,
 		},
 		{
-			"one more key", []change{waitingNode, installedAtNode(keyFile, firstKey), nodeFolder, inFolder(keyFile, firstKey+secondKey)},
+			"one more key",
+			[]change{waitingNode, installedAtNode(keyFile, firstKey), nodeFolder, inFolder(keyFile, firstKey+secondKey)},
 			"mark first, copy file encryption.keys, reload systemd, restart, await live" + deletion,
 		},
 		{"a clear key beside a sealed one", []change{servingNode, installedAtNode(sealedKeyFile, ""), nodeFolder, inFolder(keyFile, firstKey)}, "await ready" + deletion},
 		{
-			"a clear key, and a sealed one elsewhere", []change{servingNode, nodeFolder, inFolder(keyFile, firstKey), func(s *scenario) { s.node.loadsSealedKeys = true }},
+			"a clear key, and a sealed one elsewhere",
+			[]change{servingNode, nodeFolder, inFolder(keyFile, firstKey), func(s *scenario) { s.node.loadsSealedKeys = true }},
 			"await ready" + deletion,
 		},
 		{
-			"a clear and a sealed key in the folder", []change{waitingNode, nodeFolder, inFolder(keyFile, firstKey), inFolder(sealedKeyFile, "")},
+			"a clear and a sealed key in the folder",
+			[]change{waitingNode, nodeFolder, inFolder(keyFile, firstKey), inFolder(sealedKeyFile, "")},
 			"mark first, copy file encryption.keys.cred, reload systemd, restart, await live" + deletion,
 		},
 		{"a sealed key, and a clear one that is left", []change{servingNode, installedAtNode(sealedKeyFile, ""), installedAtNode(keyFile, firstKey), nodeFolder}, "await ready" + deletion},
@@ -183,7 +195,8 @@ func TestDecidePlan_Steps(t *testing.T) {
 		{"an upgrade", []change{servingNode, newBinary}, "check stop, mark first, install binary, " + restart},
 		{"an upgrade to the same binary", []change{servingNode, servingGateway}, "await ready, gateway await ready"},
 		{
-			"an upgrade of two services", []change{servingNode, servingGateway, newBinary},
+			"an upgrade of two services",
+			[]change{servingNode, servingGateway, newBinary},
 			"check stop, mark first, gateway mark first, install binary, " + restart + ", " + restartGateway,
 		},
 		{"an upgrade of stopped services", []change{servingNode, servingGateway, stoppedNode, stoppedGateway, newBinary}, "mark, gateway mark, install binary"},
@@ -191,7 +204,8 @@ func TestDecidePlan_Steps(t *testing.T) {
 		{"an upgrade of a stopped node's unit", []change{servingNode, stoppedNode, func(s *scenario) { s.node.unit = "" }}, "mark, install unit, reload systemd"},
 		{
 			"an upgrade of a host that has only the unit",
-			[]change{func(s *scenario) { s.node.unit, s.node.settings = Node.releasedUnit(), nil }}, "mark, install binary",
+			[]change{func(s *scenario) { s.node.unit, s.node.settings = Node.releasedUnit(), nil }},
+			"mark, install binary",
 		},
 		{
 			"an upgrade keeps keys, owners, disks and addresses",
@@ -204,30 +218,36 @@ func TestDecidePlan_Steps(t *testing.T) {
 		{"an upgrade before the bootstrap", []change{waitingNode, newBinary}, "mark first, install binary, reload systemd, restart, await live"},
 		{"an upgrade of a single node", []change{servingNode, newBinary, allowDowntime}, "mark first, install binary, " + restart},
 		{
-			"an upgrade of a cluster that is down", []change{servingNode, newBinary, allowDowntime, func(s *scenario) { s.node.ready = false }},
+			"an upgrade of a cluster that is down",
+			[]change{servingNode, newBinary, allowDowntime, func(s *scenario) { s.node.ready = false }},
 			"mark first, install binary, reload systemd, restart, await live",
 		},
 		{
-			"another release's unit", []change{servingNode, func(s *scenario) { s.node.unit = stampUnit("[Service]") }},
+			"another release's unit",
+			[]change{servingNode, func(s *scenario) { s.node.unit = stampUnit("[Service]") }},
 			"check stop, mark first, install unit, " + restart,
 		},
 		{"a unit that was set aside", []change{servingNode, func(s *scenario) { s.node.unit = "" }}, "check stop, mark first, install unit, " + restart},
 
 		{
-			"new settings of a gateway", []change{servingNode, servingGateway, gatewayFolder, inFolder("gateway.toml", "more")},
+			"new settings of a gateway",
+			[]change{servingNode, servingGateway, gatewayFolder, inFolder("gateway.toml", "more")},
 			"gateway mark first, gateway copy file gateway.toml, " + restartGateway + deletion,
 		},
 		{
-			"allowed changes of keys", []change{servingGateway, gatewayFolder, inFolder("gateway.toml", "more"), movedKeys, allowRoutes},
+			"allowed changes of keys",
+			[]change{servingGateway, gatewayFolder, inFolder("gateway.toml", "more"), movedKeys, allowRoutes},
 			"gateway mark first, gateway copy file gateway.toml, " + restartGateway + deletion,
 		},
 
 		{
-			"killed after the binary", []change{servingNode, func(s *scenario) { s.node.runsOtherCode = true }},
+			"killed after the binary",
+			[]change{servingNode, func(s *scenario) { s.node.runsOtherCode = true }},
 			"check stop, mark first, " + restart,
 		},
 		{
-			"killed before the restart", []change{servingGateway, gatewayFolder, func(s *scenario) { s.gateway.unfinished, s.gateway.restartOwed = true, true }},
+			"killed before the restart",
+			[]change{servingGateway, gatewayFolder, func(s *scenario) { s.gateway.unfinished, s.gateway.restartOwed = true, true }},
 			"gateway mark first, " + restartGateway + deletion,
 		},
 		{
@@ -241,7 +261,8 @@ func TestDecidePlan_Steps(t *testing.T) {
 		{"killed before the start", []change{waitingNode, stoppedNode, nodeFolder}, "reload systemd, enable, start, await live" + deletion},
 		{"killed while it shreds", []change{servingNode, newBinary, missingFolder, func(s *scenario) { s.folder.hasLeftover = true }}, "shred folder"},
 		{
-			"killed while it shreds, and copied again", []change{servingNode, nodeFolder, func(s *scenario) { s.folder.hasLeftover = true }},
+			"killed while it shreds, and copied again",
+			[]change{servingNode, nodeFolder, func(s *scenario) { s.folder.hasLeftover = true }},
 			"await ready, shred folder" + deletion,
 		},
 		{"run again after the end", []change{servingNode, newBinary, missingFolder, func(s *scenario) { s.folder.wasInstalled = true }}, ""},
