@@ -86,6 +86,15 @@ func TestActionHeader_ReleaseOfARateLimitCausesNoWarning(t *testing.T) {
 	log.assertTimesLogged(t, 0, "so the key is released")
 }
 
+func TestActionHeader_CookieWarningDoesNotAdviseToUnguardThePayment(t *testing.T) {
+	t.Parallel()
+	shop := &fixedResponseService{status: 303, header: http.Header{"Onced-Action": {"commit"}, "Set-Cookie": {"session=2"}}}
+	gw, log := proxyStarter(t)(startCluster(t), shop.ServeHTTP, gateway.Rule{ActionHeader: true})
+	gw.post("/pay", "order-0001", "{}")
+	log.assertTimesLogged(t, 1, "Keep a cart on the server")
+	log.assertTimesLogged(t, 0, "do not guard")
+}
+
 func TestActionHeader_IsIgnoredOnOtherRoutes(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for status, want := range map[int]string{200: "committed", 422: "failed", 500: "uncertain"} {

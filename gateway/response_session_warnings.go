@@ -61,11 +61,15 @@ func (g *Guard) warnOfUnrecordedSetCookie(q *http.Request, rule *Rule) {
 	if rule.webhookVerifier != nil { // the sender of a webhook has no session
 		return
 	}
+	next := "do not guard a route that opens a session, such as a login or a guest's first item in the cart"
+	if rule.ActionHeader { // Rails and Laravel renew their cookie in each response, and a payment must stay guarded
+		next = "that is harmless if the cookie only renews a session. Keep a cart on the server, or it stays full after a replay"
+	}
+
 	route := guessRoutePattern(q)
 	if isNew, isLast := g.cookieRoutes.add(rule.Name, route); isNew {
 		g.log.Warn("a response sets a cookie, which is never recorded, so a replay lacks it"+noMoreWarningsSuffix(isLast),
-			"rule", rule.Name, "route", route,
-			"next", "do not guard a route that opens a session, such as a login or a guest's first item in the cart")
+			"rule", rule.Name, "route", route, "next", next)
 	}
 }
 
