@@ -23,8 +23,9 @@ storage:
 # A continuous archive, from which a restore loses only seconds (docs/run/kubernetes.md#the-archive-and-backups).
 # It has every response until that is removed from it, also redacted and expired ones.
 archive:
-  # Such as s3://BUCKET/PREFIX?region=eu-west-1. A directory in one of extraVolumeMounts works
-  # too, but Kubernetes starts no pod while it cannot mount that volume.
+  # Such as s3://BUCKET/PREFIX?region=eu-west-1. A directory on a shared volume, mounted with
+  # extraVolumes and extraVolumeMounts, works too. Prefer S3, because Kubernetes starts no pod while it
+  # cannot mount that volume.
   url: ""
   keep: 48h # how far back a restore can go
   # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Leave it empty for workload
@@ -42,8 +43,9 @@ backups:
     size: 50Gi
     className: ""
   # A CronJob that saves a backup and runs your uploader, which finds the file at
-  # $BACKUP_FILE. If the command is run by sh or bash, it is stopped after an hour without
-  # network traffic. Any other command needs a timeout of its own.
+  # $BACKUP_FILE. The job has no fixed deadline, because a large backup takes hours. If the
+  # command is run by sh or bash, it is stopped once the pod has sent less than 1 MiB in an
+  # hour. Any other command needs a timeout of its own.
   upload:
     enabled: false
     schedule: "17 * * * *"
@@ -108,6 +110,7 @@ networkPolicy:
   enabled: false
   callers: [] # NetworkPolicy peers, including Prometheus; empty: everybody
   # NetworkPolicy egress rules for the way to the archive, such as [{ports: [{port: 443}]}].
+  # If another policy denies outgoing connections, set these rules and enabled: true.
   # With any rule, the nodes may reach only each other, DNS and what the rules allow.
   egress: [] # empty: this policy does not limit outgoing connections
 
