@@ -69,7 +69,7 @@ func waitingNode(s *scenario) {
 	s.node.hasBootstrapDropIn, s.node.backups.owner, s.node.dataNodeID = true, 747, "n1"
 }
 
-func servingNode(s *scenario) { waitingNode(s); s.node.hasData, s.node.ready = true, true }
+func servingNode(s *scenario)    { waitingNode(s); s.node.hasData, s.node.ready = true, true }
 func servingGateway(s *scenario) { markInstalled(s, s.gateway, gatewayFiles); s.gateway.ready = true }
 
 func stoppedNode(s *scenario) { s.node.running, s.node.enabled, s.node.ready = false, false, false }
