@@ -236,6 +236,7 @@ func (o *observedRequest) awaitResponseAndSettle(context.Context, client.Attempt
 		}
 	}
 
+	o.g.warnIfActionHeaderIsIgnored(o.rule, o.head)
 	o.unrecognised = f.whyOutcomeIsUnclear()
 	d := o.rule.decideSettlement(f)
 	o.ev.Would = eventOutcomeForAction(d.action)

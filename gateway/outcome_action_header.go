@@ -54,6 +54,9 @@ func (r *Rule) validateActionHeader() error {
 // the action, but it can contradict the header.
 func readActionHeader(head, trailers http.Header) (named namedAction, whyNone string) {
 	values := actionHeaderValues(head)
+	if values == nil && head["Idempotent-Replayed"] != nil {
+		return named, "it has no header " + actionHeader + ", which a second guard may have stripped"
+	}
 	if values == nil {
 		return named, "it has no header " + actionHeader
 	}
@@ -68,6 +71,15 @@ func readActionHeader(head, trailers http.Header) (named namedAction, whyNone st
 		return named, fmt.Sprintf("its header %s is %+.24q, and not commit, fail, release, uncertain or unbound", actionHeader, values[0])
 	}
 	return named, ""
+}
+
+// warnIfActionHeaderIsIgnored logs once for each rule that its service names outcomes in vain. The header is
+// stripped, so nothing else would show a setting that was forgotten.
+func (g *Guard) warnIfActionHeaderIsIgnored(r *Rule, head http.Header) {
+	if !r.ActionHeader && head[actionHeader] != nil {
+		g.warnOnce(r, "the service sends "+actionHeader+", but this route ignores that header, and settles each key by its status",
+			"next", "if the service names every outcome of this route, set action-header = true (Rule.ActionHeader in Go)")
+	}
 }
 
 // actionHeaderValues returns all values of the actionHeader. Servers may join the lines of a header with commas.

@@ -36,6 +36,7 @@ func TestActionHeader_DecidesTheOutcomeWhateverTheStatus(t *testing.T) {
 		"no header, 429":            {status: 429, want: "uncertain", reason: "no header Onced-Action"},
 		"no header, a slash":        {status: 308, header: http.Header{"Location": {"/pay/"}}, want: "uncertain", reason: "no header"},
 		"no header, a gRPC refusal": {status: 200, header: http.Header{"Content-Type": {"application/grpc-web"}, "Grpc-Status": {"16"}}, want: "uncertain", reason: "no header"},
+		"no header, a second guard": {status: 200, header: http.Header{"Idempotent-Replayed": {"false"}}, want: "uncertain", reason: "a second guard"},
 		"an unknown value":          {status: 200, header: named("released"), want: "uncertain", reason: `"released", and not commit`},
 		"an empty value":            {status: 401, header: named(""), want: "uncertain", reason: `"", and not commit`},
 		"two lines":                 {status: 200, header: named("unbound", "commit"), want: "uncertain", reason: "different values"},
@@ -59,6 +60,7 @@ func TestActionHeader_DecidesTheOutcomeWhateverTheStatus(t *testing.T) {
 					log.assertTimesLogged(t, 1, strings.ReplaceAll(c.reason, `"`, `\"`))
 				}
 				log.assertTimesLogged(t, 0, "status = [") // the route could not take that advice
+				log.assertTimesLogged(t, 0, "this route ignores that header")
 
 				wantRuns := int64(1)
 				gw.post("/pay", "order-0001", `{"card":1}`)
@@ -99,9 +101,11 @@ func TestActionHeader_IsIgnoredOnOtherRoutes(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for status, want := range map[int]string{200: "committed", 422: "failed", 500: "uncertain"} {
 			shop := &fixedResponseService{status: status, header: http.Header{"Onced-Action": {"unbound"}}}
-			gw, _ := guard(startCluster(t), shop.ServeHTTP, gateway.Rule{})
+			gw, log := guard(startCluster(t), shop.ServeHTTP, gateway.Rule{})
 			gw.post("/pay", "order-0001", "{}")
+			gw.post("/pay", "order-0002", "{}")
 			gw.assertKeyStatus(t, "order-0001", want)
+			log.assertTimesLogged(t, 1, "this route ignores that header")
 		}
 	})
 }
@@ -110,9 +114,10 @@ func TestActionHeader_DoesNotCountAfterAnIncompleteResponse(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for _, value := range []string{"commit", "unbound"} {
 			shop := &fixedResponseService{status: 200, body: "cut", header: http.Header{"Onced-Action": {value}, "Content-Length": {"100"}}}
-			gw, _ := guard(startCluster(t), shop.ServeHTTP, gateway.Rule{ActionHeader: true})
+			gw, log := guard(startCluster(t), shop.ServeHTTP, gateway.Rule{ActionHeader: true})
 			gw.post("/pay", "order-0001", "{}")
 			gw.assertKeyStatus(t, "order-0001", "uncertain")
+			log.assertTimesLogged(t, 0, "panicked")
 		}
 	})
 }

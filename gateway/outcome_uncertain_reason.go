@@ -84,7 +84,7 @@ func isClosedByPeer(err error) bool {
 // warnUncertainKey logs one line for each key that stays uncertain.
 func (run *guardedRequestRun) warnUncertainKey(namespace string) {
 	cause := run.cause
-	if run.panicValue != nil {
+	if run.facts.end == panicked { // a proxy panics too, to abort a response that the service has cut off
 		cause = fmt.Errorf("the handler panicked: %v", run.panicValue)
 	}
 	facts := []any{

@@ -40,6 +40,11 @@ func wantsErrorPage(q *http.Request) bool {
 // renderErrorPage returns the page for a problem with a request of this method.
 func (p *problemDetails) renderErrorPage(method string) []byte {
 	heading, advice := p.adviceForPerson(method)
+	key := "" // a refused retry is in no log, so only its key leads to the first request
+	if p.Key != "" {
+		key = "<li>Key: <code>" + html.EscapeString(p.Key) + "</code></li>\n"
+	}
+
 	return []byte(`<!DOCTYPE html>
 <html lang="en">
 <head>
@@ -54,7 +59,7 @@ func (p *problemDetails) renderErrorPage(method string) []byte {
 <ul>
 <li>Error code: <code>` + html.EscapeString(string(p.Code)) + `</code></li>
 <li>Request id: <code>` + html.EscapeString(p.CorrelationID) + `</code></li>
-</ul>
+` + key + `</ul>
 </body>
 </html>
 `)
@@ -70,6 +75,8 @@ func (p *problemDetails) adviceForPerson(method string) (heading, advice string)
 		return "We are checking your request", "Your request may already have taken effect. Please do not repeat it."
 	case upstream.IsSafeMethod(method):
 		return "This page cannot be shown", "Something went wrong."
+	case p.Status == http.StatusBadRequest, p.Status == http.StatusUnauthorized, p.Status == http.StatusRequestEntityTooLarge:
+		return "Your request was not accepted", "It may be incomplete or too large, or you may not be logged in."
 	}
 	return "We cannot confirm your request",
 		"This request, or an earlier one, may already have taken effect. Please check that before you do anything else."

@@ -87,12 +87,24 @@ func TestErrorPage_InvitesARetryOnlyIfNothingWasSent(t *testing.T) {
 		{crashing.submitForm("/pay", "order-0001"), "idempotency_uncertain", checking},
 		{crashing.submitForm("/pay", "order-0001"), "idempotency_uncertain", checking},
 		{crashing.submitForm("/pay?card=2", "order-0001"), "idempotency_key_conflict", unconfirmed},
+		{unreachable.submitForm("/pay", ""), "idempotency_key_missing", "not accepted"},
 		{crashing.submitForm("/pay", ""), "upstream_failed", unconfirmed},
 		{crashing.send("GET", "/other", "", "", "Sec-Fetch-Mode", "navigate", "Accept", chromiumAccept), "route_not_found", "cannot be shown"},
 	} {
 		page := string(c.resp.body)
 		if !strings.Contains(page, "<code>"+c.code+"</code>") || !strings.Contains(page, c.says) || strings.Contains(page, "try again") != (c.says == retry) {
 			t.Errorf("%s: page = %s, want the code %s and the words %q", c.resp.request, page, c.code, c.says)
+		}
+	}
+}
+
+func TestErrorPage_OfARefusedRetryShowsTheKey(t *testing.T) {
+	t.Parallel()
+	gw := startProxy(t, startQuietServer(t, func(http.ResponseWriter, *http.Request) {}), gateway.Rule{ActionHeader: true})
+	gw.submitForm("/pay", "order-0001")
+	for _, path := range []string{"/pay", "/pay?card=2"} {
+		if page := gw.submitForm(path, "order-0001").body; !strings.Contains(string(page), "<code>order-0001</code>") {
+			t.Errorf("retry at %s: page = %s, want the key in it", path, page)
 		}
 	}
 }

@@ -79,6 +79,7 @@ func (run *guardedRequestRun) executeAttempt(ctx context.Context, a client.Attem
 			"namespace", run.ns.Namespace())
 	}
 	run.warnOfKeyReleasedByStatus(d)
+	run.g.warnIfActionHeaderIsIgnored(run.rule, run.recorder.sent)
 	if run.rule.RedriveFor > 0 {
 		run.suggestRetryIfRedrivable(d)
 	}
