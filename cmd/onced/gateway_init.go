@@ -48,7 +48,8 @@ gateway could not. An existing directory or API token with this name is refused.
 If the command is interrupted, run it again.
 
 The gateway guards every POST, PUT, PATCH and DELETE. For routes and all other
-settings, edit gateway.toml before you install the directory.`,
+settings, edit gateway.toml before you install the directory. A host runs one gateway:
+for a second service, add routes to that gateway, or use another host.`,
 		Example: `  onced gateway init shop-gateway --namespace shop --upstream http://127.0.0.1:8080
   onced gateway init shop-gateway --namespace shop --upstream http://127.0.0.1:8080 --caller header:X-User-Id --trusted-proxies 10.0.0.0/24`,
 		Args: func(_ *cobra.Command, args []string) error {

@@ -221,7 +221,7 @@ func (a *app) renewCertificates(f clusterdir.Folder, hosts []string) error {
 		return err
 	}
 	_, err = fmt.Fprintf(a.stdout, `new certificates for %s, good until %s
-  copy each to where the old one is; no restart is needed. See "Renew the certificates" in docs/run/deploy.md
+  copy each to where the old one is; no restart is needed. See "Renew the certificates" in docs/run/nodes.md
 `, strings.Join(renewed, ", "), end.Format("2006-01-02"))
 	return err
 }

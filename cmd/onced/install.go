@@ -31,11 +31,15 @@ if it has all installed encryption keys. No clear key is copied beside a sealed 
 
 A gateway's folder has gateway.toml, and the files that it names. It is compared with
 the installed settings, and refused if retries could run again: because of other keys,
-another lineage, or routes that are no longer guarded.
+another lineage, or routes that are no longer guarded. A host runs one gateway: for a
+second service, add routes to it, or use another host. So a running gateway is not given
+another gateway's folder, nor a ready one an API token that the cluster refuses.
 
 Without FOLDER, the command upgrades the host to this binary. Upgrade one host at a
-time. It restarts a running service if its binary, its unit or its settings change,
-and returns when the service is ready, or fails after 10 minutes. It starts and
+time. It restarts a running service only if it replaces its binary, its unit or its
+files. Your own edits in /etc need systemctl restart. Reload an edited gateway first,
+because only a reload refuses other keys; this command does so before its own restart.
+It returns when the service is ready, or fails after 10 minutes. It starts and
 enables no stopped service. It keeps drop-ins, and refuses a unit that was edited by
 hand. A node and a gateway share the binary, so a new one upgrades both, also with
 FOLDER. A binary that cannot read the data or the settings is always refused. So is

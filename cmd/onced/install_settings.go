@@ -2,9 +2,12 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
+	"strings"
 
 	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/cmd/onced/internal/hostinstall"
@@ -14,6 +17,9 @@ import (
 // readServiceSettings makes the checks of onced config validate, with the flags and the variables of a unit.
 func (a *app) readServiceSettings(r hostinstall.SettingsRequest) (*hostinstall.Settings, error) {
 	service := &app{stdout: io.Discard, stderr: a.stderr, environ: r.Environment}
+	if r.Quiet {
+		service.stderr = io.Discard
+	}
 	read := service.readNodeSettings
 	if r.Service == hostinstall.Gateway {
 		read = service.readGatewaySettings
@@ -86,7 +92,13 @@ func (a *app) readGatewaySettings(r hostinstall.SettingsRequest) (*hostinstall.S
 		return nil, gatewayExitError(err)
 	}
 
-	s := &hostinstall.Settings{ProbeAddress: c.AdminAddress()}
+	s := &hostinstall.Settings{ProbeAddress: c.AdminAddress(), ListenAddress: c.ListenAddress()}
+	if token, err := os.ReadFile(c.TokenFile()); err == nil {
+		s.Token = strings.Trim(string(token), "\ufeff \t\r\n")
+		if r.AskCluster { // without the file, only the service has the token
+			s.CredentialsErr = c.FindRefusalOfCredentials(context.Background())
+		}
+	}
 	if r.FormerFile != "" {
 		s.UnsafeChanges = c.ListUnsafeChanges(r.FormerFile)
 	}

@@ -148,6 +148,7 @@ func TestInstallRefusesSlipsAndChangesNothing(t *testing.T) {
 	s.wantInstallRefused(n2, "slip", "folder of node n3", "data of node n2")
 	s.copyFolder("other/n2", n2)
 	s.wantInstallRefused(n2, "slip", "another cluster")
+	s.checkGatewayKeepsItsAddressAndToken()
 	s.checkGatewayChangesAreRefused()
 
 	t.Log("an upgrade")
@@ -179,6 +180,35 @@ func TestInstallRefusesSlipsAndChangesNothing(t *testing.T) {
 	s.awaitAsAdmin("onced check ready --endpoints https://10.0.0.2:4747")
 }
 
+func (s *site) checkGatewayKeepsItsAddressAndToken() {
+	s.copyFolder("shop", s.gateway)
+	s.gateway.asRoot("sed -i s/10.0.0.8:/10.0.0.88:/ slip/gateway.toml")
+	s.wantInstallRefused(s.gateway, "slip", "10.0.0.88:4780, which is not an address of this host", "slip is still there, and holds secrets")
+
+	s.gateway.asRoot(`cp slip/gateway.toml /etc/onced-gateway; systemctl restart onced-gateway
+		./onced install >printed 2>&1 &
+		until grep 'status in systemd: .*10.0.0.88' printed; do kill -0 $!; sleep 0.1; done; kill $!; ! wait $!`)
+	s.copyFolder("shop", s.gateway)
+	s.gateway.asRoot("./onced install slip")
+
+	rotateOnlyInEtc := func(flags string) {
+		s.copyFolder("shop", s.gateway)
+		token := s.asAdmin("onced token rotate shop -o json " + flags + " | jq -r .secret | tee shop/secrets/shop.token")
+		s.gateway.writeFile("/etc/onced-gateway/secrets/shop.token", token)
+		s.gateway.await("root", "curl -f 127.0.0.1:4781/readyz")
+	}
+	rotateOnlyInEtc("")
+	s.wantContains(s.gateway.wantNoChange("./onced install slip --dry-run", 0), "warning: the folder replaces the API token")
+	s.gateway.asRoot("sed -i s/:4780/:4790/ slip/gateway.toml")
+	s.wantInstallRefused(s.gateway, "slip --allow-route-changes", "a host runs one gateway")
+	rotateOnlyInEtc("--overlap 0s")
+	s.wantInstallRefused(s.gateway, "slip", "the cluster refuses the credentials")
+
+	s.wantContains(s.gateway.asRoot("systemctl stop onced-gateway; ./onced install slip"), "is not ready", "refuses the API token")
+	s.copyFolder("shop", s.gateway)
+	s.gateway.asRoot("./onced install slip")
+}
+
 func (s *site) checkGatewayChangesAreRefused() {
 	lineage := strings.TrimSpace(s.asAdmin(`curl -si --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" \
 		https://10.0.0.1:4747/v1/namespaces | grep -i ^onced-lineage: | grep -oE '[0-9a-f]{32}'`))
@@ -198,8 +228,13 @@ func (s *site) checkGatewayChangesAreRefused() {
 	}
 	s.wantContains(s.gateway.asRoot("./onced install slip --allow-route-changes"), "warning: retries of earlier requests can run again")
 
-	s.gateway.asRoot(`echo >>onced; sed -i 's/"shop"/"default"/' /etc/onced-gateway/gateway.toml; ! systemctl reload onced-gateway`)
+	s.gateway.asRoot(`echo >>onced; cp /etc/onced-gateway/gateway.toml good.toml; echo 'key = ["body:/id"]' >>/etc/onced-gateway/gateway.toml`)
+	s.wantContains(s.gateway.wantNoChange("./onced install --dry-run", 0), "reload onced-gateway", "from: onced v")
+	s.wantInstallRefused(s.gateway, "", "key changes", "put the old gateway.toml back")
 	s.wantInstallRefused(s.gateway, "", "has refused to reload")
+	s.gateway.asRoot("cp good.toml /etc/onced-gateway/gateway.toml; systemctl reload onced-gateway; mv /run/onced-gateway/reload.sock{,.away}")
+	s.wantInstallRefused(s.gateway, "", "cannot compare it", "systemctl restart")
+	s.wantContains(s.gateway.asRoot("mv /run/onced-gateway/reload.sock{.away,}; ./onced install"), "reload onced-gateway")
 	s.load.wantEachOrderPaidOnce()
 }
 
@@ -250,6 +285,7 @@ func (h *host) checkKillAtEachStep(install, reset, check string) {
 		head -c $((16 * $(getconf PAGESIZE) - %d)) /dev/zero >&3
 		%s >&3 &
 		until grep -q pipe_write /proc/$!/task/*/wchan 2>/dev/null; do kill -0 $!; sleep 0.05; done
+		(./onced install 2>&1 || true) | grep "another onced install runs on this host, with pid $! "
 		kill -KILL $!; ! wait $!`
 	done := 0
 	for step := range strings.Lines(printed) {

@@ -42,6 +42,7 @@ func TestPagesUpgradeRealHostsAndGoBack(t *testing.T) {
 		s.goBack()
 		s.checkRefusedFile(s.nodes[0], "onced", nodeFile, "log-levl = 1", "did you mean: log-level")
 	})
+	s.gateway.asRoot("touch /etc/onced-gateway/gateway.toml") // so that the last release's gateway must accept a reload
 	s.do("upgrade again", s.upgrade)
 }
 

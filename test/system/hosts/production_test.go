@@ -4,6 +4,7 @@ package hosts
 
 import (
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -75,7 +76,11 @@ func newSiteWithArchive(t *testing.T) *site {
 	s.mountDisks(s.nodes...)
 
 	const dir = "/mnt/archive/payments"
-	s.admin.asRoot("chmod 755 /mnt/archive; install -d -o 747 " + dir)
+	create := regexp.MustCompile("`(install -d [^`]*)`").FindStringSubmatch(s.section("run/backups.md", "A directory").Prose())
+	if create == nil {
+		t.Fatal("the page does not say how to create the archive's directory")
+	}
+	s.admin.asRoot("chmod 755 /mnt/archive; " + create[1])
 	file := s.section(deployPage, "Start a cluster").FirstBlock("ini")
 	s.admin.writeFile("archive.env", manual.ReplaceExample(t, file, "s3://acme-onced/payments?region=eu-west-1", dir))
 	return s
@@ -83,7 +88,7 @@ func newSiteWithArchive(t *testing.T) *site {
 
 func (s *site) awaitThreeVotersThatArchive() {
 	s.awaitAsAdmin(`onced node ls | grep '3 of 3 votes'; onced status | tee status
-		grep ^Healthy status; grep 'Archive (written by n1, n2, n3)' status`)
+		grep ^Healthy status; grep 'Archive (written by n1, n2, n3): a restore would reach' status`)
 }
 
 // startGatewayAndLoad changes only the address of the service, which is in this process.

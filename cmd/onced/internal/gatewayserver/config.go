@@ -154,6 +154,12 @@ func Load(from Source) (*Config, error) {
 // AdminAddress returns the host and the port of /healthz, /readyz and /metrics.
 func (c *Config) AdminAddress() string { return c.admin }
 
+// ListenAddress returns the host and the port for callers.
+func (c *Config) ListenAddress() string { return c.listen }
+
+// TokenFile returns the name of the file with the API token, or "".
+func (c *Config) TokenFile() string { return c.tokenFile }
+
 // loadAgain reads the configuration for a reload. A file that has become empty is being written,
 // or its generator has failed. Without its namespace and key sources, retries would run again.
 func (c *Config) loadAgain() (*Config, error) {

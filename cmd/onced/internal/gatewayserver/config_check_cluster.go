@@ -1,10 +1,14 @@
 package gatewayserver
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 
+	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway"
+	"github.com/onced/onced/internal/timeouts"
 )
 
 // CheckWithCluster makes the check of a start that asks the cluster: it returns a *ConfigError if a
@@ -21,4 +25,28 @@ func (c *Config) CheckWithCluster(ctx context.Context, logger *slog.Logger) erro
 		return c.ruleError(err)
 	}
 	return g.checkRulesWithCluster(ctx, c.rules)
+}
+
+// FindRefusalOfCredentials returns the cluster's 401 or 403 to the credentials, or nil, also if the cluster
+// does not respond. It only reads.
+func (c *Config) FindRefusalOfCredentials(ctx context.Context) error {
+	cl, err := c.newClusterClient(slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil
+	}
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Of(ruleCheckTimeout))
+	defer cancel()
+
+	for _, r := range c.rules {
+		in, err := cl.In(cmp.Or(r.Namespace, client.DefaultNamespace))
+		if err != nil || !guardsAnyMethod(r) {
+			continue
+		}
+		_, err = in.GetNamespace(ctx)
+		if errors.Is(err, client.ErrUnauthorized) || errors.Is(err, client.ErrForbidden) && r.Mode != gateway.Observe {
+			return err
+		}
+	}
+	return nil
 }

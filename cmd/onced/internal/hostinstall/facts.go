@@ -7,6 +7,7 @@ import (
 // hostFacts is all that decidePlan knows of a host.
 type hostFacts struct {
 	binaryDiffers bool         // the installed binary is missing, or not the running one
+	versions      string       // of that binary and of this one, for the operator; "": unknown
 	folder        *folderFacts // nil: none was given
 	services      []serviceFacts
 }
@@ -70,7 +71,10 @@ type serviceFacts struct {
 	localMember    string // another node of the settings that has an address of this host
 
 	// Of a gateway:
-	reloadRefused bool // the running process has refused the installed file
+	former           *Settings // the installed ones, if it runs and has a folder; nil also if they are invalid
+	editedSinceStart bool      // the installed file may not be what the running process uses
+	reloadRefused    bool      // the running process has refused the installed file
+	foreignAddress   string    // one to listen on that this host does not have
 }
 
 // account is a user of the host.
@@ -105,7 +109,10 @@ type Settings struct {
 	KeyIDs       []string          // of its encryption keys
 
 	// Of a gateway:
-	UnsafeChanges []string // how retries of requests from before the installation could run again
+	ListenAddress  string
+	Token          string   // "": it is in no file that can be read
+	CredentialsErr error    // the cluster's refusal of them, if it was asked
+	UnsafeChanges  []string // how retries of requests from before the installation could run again
 }
 
 // SettingsRequest has what the unit would start a service with.
@@ -116,10 +123,12 @@ type SettingsRequest struct {
 	FormerFile  string // the gateway's file that is replaced; "": none
 
 	HasCredentials bool // systemd gives the service files that only the service can see
+	AskCluster     bool // whether it accepts the gateway's credentials
+	Quiet          bool // print no warnings
 }
 
-// SettingsReader validates the settings of a service, and opens no connection. It is called as the service's
-// user, in the service's working directory.
+// SettingsReader validates the settings of a service, and opens a connection only for AskCluster. It is
+// called as the service's user, in the service's working directory.
 type SettingsReader func(SettingsRequest) (*Settings, error)
 
 // detectService returns the service whose settings file the folder has. It is "" for none, or both.

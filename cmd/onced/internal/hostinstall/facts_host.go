@@ -2,6 +2,7 @@ package hostinstall
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/cmd/onced/internal/systemdunit"
@@ -27,7 +31,9 @@ type factGatherer struct {
 }
 
 func (g factGatherer) gatherHostFacts(ctx context.Context) (h hostFacts, err error) {
-	h.binaryDiffers = !g.isRunningBinary(binaryPath)
+	if h.binaryDiffers = !g.isRunningBinary(binaryPath); h.binaryDiffers {
+		h.versions = describeVersions(ctx)
+	}
 	for _, name := range allServices {
 		s, err := g.gatherServiceFacts(ctx, name)
 		if err != nil {
@@ -65,6 +71,33 @@ func (g factGatherer) isRunningBinary(path string) bool {
 	return err == nil && bytes.Equal(content, g.binary)
 }
 
+// describeVersions asks the installed binary for its version, unless another user than root could have written it.
+func describeVersions(ctx context.Context) string {
+	var file unix.Stat_t
+	if unix.Lstat(binaryPath, &file) != nil || file.Uid != 0 || file.Mode&0o022 != 0 {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	defer cancel()
+	installed, err := runProgram(ctx, binaryPath, "version")
+	if err != nil {
+		return ""
+	}
+	return fmt.Sprintf("\n  from: %s\n  to:   onced %v", strings.TrimSpace(installed), build.Read())
+}
+
+// isChangedSinceStart compares the ctime, which no copy or rename preserves, of a file and of a link to it.
+func isChangedSinceStart(file string, state unitState) bool {
+	var uptime unix.Timespec
+	var link, target unix.Stat_t
+	startedAt, err := strconv.ParseInt(state["ExecMainStartTimestampMonotonic"], 10, 64)
+	if errors.Join(err, unix.ClockGettime(unix.CLOCK_MONOTONIC, &uptime), unix.Lstat(file, &link), unix.Stat(file, &target)) != nil {
+		return true
+	}
+	start := time.Now().UnixNano() - uptime.Nano() + startedAt*int64(time.Microsecond)
+	return max(link.Ctim.Nano(), target.Ctim.Nano()) > start
+}
+
 // gatherServiceFacts reads what does not depend on the settings.
 func (g factGatherer) gatherServiceFacts(ctx context.Context, name Service) (s serviceFacts, err error) {
 	state, err := readUnitState(ctx, name)
@@ -73,6 +106,7 @@ func (g factGatherer) gatherServiceFacts(ctx context.Context, name Service) (s s
 	}
 	s = serviceFacts{name: name, running: state.isRunning(), enabled: state["UnitFileState"] == "enabled", invocationID: state["InvocationID"]}
 	s.runsOtherCode = s.running && !g.isRunningBinary("/proc/"+state["MainPID"]+"/exe")
+	s.editedSinceStart = s.running && name == Gateway && isChangedSinceStart(name.settingsDir()+"/"+name.settingsFileName(), state)
 
 	if mark, err := os.ReadFile(name.unfinishedPath()); err == nil {
 		s.unfinished, s.restartOwed = true, len(mark) > 0 && string(mark) == s.invocationID
@@ -117,15 +151,21 @@ func gatherStateBehindSettings(ctx context.Context, s *serviceFacts) (err error)
 	if s.settings == nil {
 		return nil
 	}
+	inUse := cmp.Or(s.former, s.settings)
 	if s.running {
-		_, notReady := probeService(ctx, s.settings, "/readyz")
+		_, notReady := probeService(ctx, inUse, "/readyz")
 		s.ready = notReady == nil
 	}
 
 	if s.name == Gateway {
 		if s.running {
-			metrics, _ := probeService(ctx, s.settings, "/metrics")
+			metrics, _ := probeService(ctx, inUse, "/metrics")
 			s.reloadRefused = strings.Contains(metrics, "\nonced_gateway_reload_refused 1\n")
+		}
+		for _, address := range []string{s.settings.ProbeAddress, s.settings.ListenAddress} {
+			if host := netaddr.Host(address); host != "" && !netaddr.IsLocal(ctx, host) {
+				s.foreignAddress = address
+			}
 		}
 		return nil
 	}

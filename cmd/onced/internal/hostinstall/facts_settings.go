@@ -28,18 +28,21 @@ func (g factGatherer) gatherSettings(s *serviceFacts, folder *folderFacts) error
 		return nil
 	}
 	if folder == nil {
-		s.settings, s.settingsErr = g.readSettingsIn(s.name.settingsDir(), *s, "")
+		s.settings, s.settingsErr = g.readSettingsIn(s.name.settingsDir(), *s, SettingsRequest{})
 		s.settingsErr = explainInvalidSettings(s.settingsErr, "the installed settings of "+string(s.name), s.name.settingsDir())
 		return nil
 	}
 
 	defer os.RemoveAll(draftDir)
-	if s.name == Node && s.installed.has(Node.settingsFileName()) {
+	if s.installed.has(s.name.settingsFileName()) {
 		if err := writeDraft(*s, nil); err != nil {
 			return err
 		}
-		if former, err := g.readSettingsIn(draftDir, *s, ""); err == nil {
+		if former, err := g.readSettingsIn(draftDir, *s, SettingsRequest{Quiet: true}); err == nil {
 			s.formerKeyIDs = former.KeyIDs
+			if s.name == Gateway && s.running {
+				s.former = former
+			}
 		}
 	}
 
@@ -52,7 +55,7 @@ func (g factGatherer) gatherSettings(s *serviceFacts, folder *folderFacts) error
 		return err
 	}
 
-	s.settings, s.settingsErr = g.readSettingsIn(draftDir, *s, formerFile)
+	s.settings, s.settingsErr = g.readSettingsIn(draftDir, *s, SettingsRequest{FormerFile: formerFile, AskCluster: s.running && len(files) > 0})
 	s.settingsErr = explainInvalidSettings(s.settingsErr, "the settings in "+folder.path, folder.path)
 	if s.settings != nil {
 		undraft := strings.NewReplacer(formerGatewayFile, name, draftDir, s.name.settingsDir())
@@ -117,7 +120,7 @@ func redirectPaths(text string, s Service, dir string) string {
 }
 
 // readSettingsIn reads the settings of a service, with dir in the place of its settings directory.
-func (g factGatherer) readSettingsIn(dir string, s serviceFacts, formerFile string) (*Settings, error) {
+func (g factGatherer) readSettingsIn(dir string, s serviceFacts, request SettingsRequest) (*Settings, error) {
 	redirect := func(text string) string { return redirectPaths(text, s.name, dir) }
 	start, err := systemdunit.ResolveStart(s.name.unitName(), s.name.releasedUnit(), redirect)
 	if err != nil {
@@ -128,7 +131,7 @@ func (g factGatherer) readSettingsIn(dir string, s serviceFacts, formerFile stri
 		return nil, fmt.Errorf("a drop-in replaces ExecStart with a command that does not run %s", binaryPath)
 	}
 
-	request := SettingsRequest{Service: s.name, FormerFile: formerFile, HasCredentials: start.HasCredentials}
+	request.Service, request.HasCredentials = s.name, start.HasCredentials
 	for _, arg := range start.Command[at+2:] {
 		request.Args = append(request.Args, redirect(arg))
 	}

@@ -28,6 +28,9 @@ const (
 	// runDir is in memory, so that no secret reaches a disk, and a reboot empties it.
 	runDir = "/run/onced-install"
 
+	// gatewayReloadSocket is where the unit has put it since 0.8.0.
+	gatewayReloadSocket = "/run/onced-gateway/reload.sock"
+
 	keyFile       = "encryption.keys"
 	sealedKeyFile = keyFile + ".cred"
 

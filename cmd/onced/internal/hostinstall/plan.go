@@ -12,6 +12,7 @@ type action string
 
 const (
 	checkStop      action = "check stop"
+	reloadGateway  action = "reload"
 	markUnfinished action = "mark unfinished"
 	installBinary  action = "install binary"
 	createUser     action = "create user"
@@ -27,6 +28,7 @@ const (
 	restartService action = "restart"
 	awaitLive      action = "await live"
 	awaitReady     action = "await ready"
+	warnIfNotReady action = "warn if not ready"
 	renameFolder   action = "rename folder"
 	shredFolder    action = "shred folder"
 )
@@ -79,13 +81,14 @@ func decidePlan(h hostFacts, o Options) (p plan, err error) {
 
 	for _, c := range changes {
 		c.planStopCheck(&p)
+		c.planReload(&p)
 	}
 	for _, c := range changes {
 		c.planUnfinishedMark(&p)
 	}
 	// A new binary runs under an old unit, but not always the reverse. That matters if the host reboots in between.
 	if h.binaryDiffers {
-		p.addStep(installBinary, nil, "install this binary as %s", binaryPath)
+		p.addStep(installBinary, nil, "install this binary as %s%s", binaryPath, h.versions)
 	}
 	for _, c := range changes {
 		c.planUser(&p)
@@ -168,6 +171,13 @@ func (c serviceChange) planStopCheck(p *plan) {
 	}
 }
 
+// planReload comes before all changes too: a restart would apply an edit that the gateway has never compared.
+func (c serviceChange) planReload(p *plan) {
+	if c.restarts && c.editedSinceStart && !c.options.AllowRouteChanges {
+		p.addStep(reloadGateway, c.serviceFacts, "reload %s, because its file has changed since its start", c.name)
+	}
+}
+
 func (c serviceChange) planUnfinishedMark(p *plan) {
 	if c.restarts {
 		p.steps = append(p.steps, step{action: markUnfinished, service: c.serviceFacts, content: c.invocationID})
@@ -239,6 +249,9 @@ func (c serviceChange) planStart(p *plan) {
 		p.addStep(awaitReady, c.serviceFacts, "wait until %s is ready (/readyz)", c.name)
 	} else {
 		p.addStep(awaitLive, c.serviceFacts, "wait until %s responds (/healthz)", c.name)
+		if c.name == Gateway {
+			p.steps = append(p.steps, step{action: warnIfNotReady, service: c.serviceFacts})
+		}
 	}
 	if c.name == Node && c.starts {
 		p.notes = append(p.notes, c.describeEmptyNode())

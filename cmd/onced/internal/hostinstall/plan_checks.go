@@ -60,7 +60,8 @@ func (c serviceChange) check() error {
 	return cmp.Or(
 		c.checkUnit(), c.checkUser(), c.checkLinks(), c.checkCluster(), c.checkMounts(), c.checkOldData(),
 		c.checkKeyFile(), c.checkSettings(), c.checkPathsIntoFolder(),
-		c.checkKeysInUse(), c.checkAddress(), c.checkData(), c.checkBackupDir(), c.checkRoutes(),
+		c.checkKeysInUse(), c.checkAddress(), c.checkData(), c.checkBackupDir(),
+		c.checkListenAddress(), c.checkSameGateway(), c.checkRoutes(), c.checkCredentials(),
 	)
 }
 
@@ -163,9 +164,18 @@ func (c serviceChange) checkOldData() error {
 		return newRefusal("copy this host's own folder; "+runbooksHint,
 			"%s is the folder of node %s, but %s holds the data of node %s", c.folder.path, c.settings.NodeID, c.data.dir, c.dataNodeID)
 	}
-	return newRefusal(runbooksHint+"\n  To change a setting of this node, edit /etc/onced/onced.toml. To upgrade it, name no folder",
+
+	names := slices.Sorted(maps.Keys(c.files))
+	hint := runbooksHint + "\n  To change a setting of this node, edit /etc/onced/onced.toml. To upgrade it, name no folder"
+	switch {
+	case slices.Equal(names, []string{"archive.env"}):
+		hint = "to give a node another archive.env, see docs/run/backups.md#turn-on-the-archive"
+	case !slices.ContainsFunc(names, func(name string) bool { return !strings.HasPrefix(name, "tls/") }):
+		hint = "to give a node renewed certificates, see docs/run/nodes.md#renew-the-certificates"
+	}
+	return newRefusal(hint,
 		"%s holds the data of a node that has started, and %s differs from /etc/onced in %s: on old data, keys could run again",
-		c.data.dir, c.folder.path, strings.Join(slices.Sorted(maps.Keys(c.files)), ", "))
+		c.data.dir, c.folder.path, strings.Join(names, ", "))
 }
 
 const lostKeyHint = "without that key, the responses that it has encrypted are lost. Copy onced-cluster/encryption.keys " +
@@ -275,16 +285,60 @@ func (c serviceChange) hasBareBackupMountPoint() bool {
 	return c.backups.exists && !c.backups.isMountPoint && c.backups.owner == 0 && c.backups.isPrivate
 }
 
+// checkListenAddress refuses to start a gateway that would only wait for its address.
+func (c serviceChange) checkListenAddress() error {
+	if c.foreignAddress == "" || !c.restarts && (c.running || !c.starts) {
+		return nil
+	}
+	return newRefusal("correct gateway.toml, or give the host that address first. To upgrade a standby that gets it later, stop its gateway first",
+		"the gateway would listen on %s, which is not an address of this host", c.foreignAddress)
+}
+
+// checkCredentials keeps a gateway that works from losing its token, of which there may be no other copy.
+func (c serviceChange) checkCredentials() error {
+	if !c.ready || c.settings == nil || c.settings.CredentialsErr == nil {
+		return nil
+	}
+	return newRefusal("put a valid API token for its namespaces into the folder, and into onced-cluster. After a rotation, /etc/onced-gateway may have the only one",
+		"the gateway is ready, but the cluster refuses the credentials in %s: %v", c.folder.path, c.settings.CredentialsErr)
+}
+
+// replacesToken reports whether a running gateway gets another API token.
+func (c serviceChange) replacesToken() bool {
+	return c.former != nil && c.settings != nil && c.former.Token != c.settings.Token
+}
+
+const oneGatewayHint = "a host runs one gateway. For a second service, add routes to that gateway, or use another host"
+
+func (c serviceChange) checkSameGateway() error {
+	if !c.replacesToken() || c.former.ListenAddress == c.settings.ListenAddress {
+		return nil
+	}
+	return newRefusal(oneGatewayHint+"\n  If it is the same gateway, give the folder the installed token. To replace the gateway on purpose, first run: systemctl stop onced-gateway",
+		"%s is another gateway's folder, with another API token and listen address, and would end the gateway on %s", c.folder.path, c.former.ListenAddress)
+}
+
+const (
+	putFileBackHint   = "put the old gateway.toml back into /etc/onced-gateway, and run: systemctl reload onced-gateway"
+	routeOverrideHint = "If no earlier request can come again, use --allow-route-changes (docs/reference/gateway.md#change-live-routes)"
+)
+
 func (c serviceChange) checkRoutes() error {
-	const override = "If no earlier request can come again, use --allow-route-changes (docs/reference/gateway.md#change-live-routes)"
 	switch {
 	case c.settings == nil || c.options.AllowRouteChanges:
-	case c.settings.UnsafeChanges != nil:
-		return newRefusal("keep the lineage, and the namespace and key of each live route. "+override,
-			"with the settings in %s, retries of earlier requests could run again: %s", c.folder.path, strings.Join(c.settings.UnsafeChanges, "; "))
-	case c.reloadRefused && c.restarts:
-		return newRefusal("journalctl -u onced-gateway says why. Put the old file back, and run: systemctl reload onced-gateway. "+override,
+	case c.reloadRefused && c.restarts: // first, because UnsafeChanges then compares with the refused file
+		return newRefusal(putFileBackHint+". journalctl -u onced-gateway says why it was refused. "+routeOverrideHint,
 			"the gateway has refused to reload /etc/onced-gateway/gateway.toml, so a restart could let retries run again")
+	case c.settings.UnsafeChanges != nil:
+		hint := ""
+		if c.editedSinceStart || !c.running {
+			hint = "if the installed file has an edit that the gateway never accepted, " + putFileBackHint + "\n  "
+		}
+		if c.replacesToken() || !c.running {
+			hint += oneGatewayHint + "\n  "
+		}
+		return newRefusal(hint+"keep the lineage, and the namespace and key of each live route. "+routeOverrideHint,
+			"with the settings in %s, retries of earlier requests could run again: %s", c.folder.path, strings.Join(c.settings.UnsafeChanges, "; "))
 	}
 	return nil
 }
@@ -306,6 +360,8 @@ func (c serviceChange) listWarnings() (warnings []string) {
 	for _, change := range c.settings.UnsafeChanges {
 		warnIf(true, "retries of earlier requests can run again: %s", change)
 	}
+	warnIf(c.replacesToken(), "the folder replaces the API token of the running gateway. If it has the token from before a rotation, "+
+		"guarded requests get 503 once the overlap ends: then rotate again, and put the new token into onced-cluster too")
 	warnIf(c.restarts && c.options.AllowDowntime && !c.ready, "%s is not ready now, so this command does not wait until it is", c.name)
 
 	if c.name == Node && c.folder != nil {

@@ -93,6 +93,20 @@ func bareMountPoint(s *scenario) { s.node.backups.isMountPoint = false }
 func joiningNode(s *scenario)    { s.node.settings.Founds = false }
 func otherAddress(s *scenario)   { s.node.addressIsLocal = false }
 
+func editedGateway(s *scenario)  { s.gateway.editedSinceStart = true }
+func refusedReload(s *scenario)  { s.gateway.editedSinceStart, s.gateway.reloadRefused = true, true }
+func unreadyGateway(s *scenario) { s.gateway.ready = false }
+func refusedToken(s *scenario)   { s.gateway.settings.CredentialsErr = errors.New("401") }
+func mistypedListen(s *scenario) { s.gateway.foreignAddress = "10.0.0.88:4780" }
+
+func otherToken(s *scenario) {
+	s.gateway.former, s.gateway.settings.Token, s.folder.tree.files["shop.token"] = &Settings{}, "other", "other"
+}
+
+func otherPort(s *scenario) {
+	s.gateway.former, s.gateway.settings.ListenAddress, s.folder.tree.files["gateway.toml"] = &Settings{}, ":4790", "more"
+}
+
 func newBinary(s *scenario) {
 	s.binaryDiffers, s.node.runsOtherCode, s.gateway.runsOtherCode = true, s.node.running, s.gateway.running
 }
@@ -128,7 +142,7 @@ func TestDecidePlan_Steps(t *testing.T) {
 		restart        = "reload systemd, restart, await ready"
 		restartGateway = "gateway reload systemd, gateway restart, gateway await ready"
 		newGateway     = "gateway create user, gateway install unit, gateway copy file shop.token, gateway copy file gateway.toml, " +
-			"gateway own settings, gateway reload systemd, gateway enable, gateway start, gateway await live" + deletion
+			"gateway own settings, gateway reload systemd, gateway enable, gateway start, gateway await live, gateway warn if not ready" + deletion
 	)
 	for _, c := range []struct {
 		name    string
@@ -239,6 +253,20 @@ func TestDecidePlan_Steps(t *testing.T) {
 			[]change{servingGateway, gatewayFolder, inFolder("gateway.toml", "more"), movedKeys, allowRoutes},
 			"gateway mark first, gateway copy file gateway.toml, " + restartGateway + deletion,
 		},
+		{
+			"an edited file is reloaded before any change",
+			[]change{servingNode, servingGateway, editedGateway, newBinary},
+			"check stop, gateway reload, mark first, gateway mark first, install binary, " + restart + ", " + restartGateway,
+		},
+		{"an edited file that is allowed", []change{servingGateway, refusedReload, newBinary, allowRoutes}, "gateway mark first, install binary, " + restartGateway},
+		{"an edited file, and no restart", []change{servingGateway, refusedReload, mistypedListen}, "gateway await ready"},
+		{"a stopped standby", []change{servingGateway, stoppedGateway, mistypedListen, newBinary}, "gateway mark, install binary"},
+		{"another port", []change{servingGateway, gatewayFolder, otherPort}, "gateway mark first, gateway copy file gateway.toml, " + restartGateway + deletion},
+		{
+			"a refused token for a gateway that does not work anyway",
+			[]change{servingGateway, unreadyGateway, gatewayFolder, otherToken, refusedToken},
+			"gateway mark first, gateway copy file shop.token, " + restartGateway + deletion,
+		},
 
 		{
 			"killed after the binary",
@@ -257,7 +285,7 @@ func TestDecidePlan_Steps(t *testing.T) {
 		},
 		{"killed before the reload", []change{servingNode, stoppedNode, func(s *scenario) { s.node.unfinished = true }}, "reload systemd"},
 		{"killed in an upgrade's wait", []change{servingGateway, func(s *scenario) { s.gateway.ready = false }}, "gateway await ready"},
-		{"killed in a first install's wait", []change{servingGateway, gatewayFolder, func(s *scenario) { s.gateway.ready = false }}, "gateway await live" + deletion},
+		{"killed in a first install's wait", []change{servingGateway, gatewayFolder, func(s *scenario) { s.gateway.ready = false }}, "gateway await live, gateway warn if not ready" + deletion},
 		{"killed before the start", []change{waitingNode, stoppedNode, nodeFolder}, "reload systemd, enable, start, await live" + deletion},
 		{"killed while it shreds", []change{servingNode, newBinary, missingFolder, func(s *scenario) { s.folder.hasLeftover = true }}, "shred folder"},
 		{
@@ -318,6 +346,9 @@ func TestDecidePlan_Refusals(t *testing.T) {
 		{"a folder without TLS", []change{waitingNode, nodeFolder, func(s *scenario) { delete(s.folder.tree.files, "tls/node.crt"); s.node.settings.Certificates = nil }}, "without TLS"},
 		{"a restored node's folder", []change{servingNode, stoppedNode, nodeFolder, inFolder("onced.toml", "join")}, "docs/repair/restore.md"},
 		{"a new file beside data", []change{servingNode, nodeFolder, inFolder("archive.env", "")}, "differs from /etc/onced in archive.env"},
+		{"another archive", []change{servingNode, nodeFolder, inFolder("archive.env", "")}, "backups.md#turn-on-the-archive"},
+		{"renewed certificates", []change{servingNode, nodeFolder, inFolder("tls/node.key", "")}, "nodes.md#renew-the-certificates"},
+		{"certificates and an archive", []change{servingNode, nodeFolder, inFolder("tls/node.key", ""), inFolder("archive.env", "")}, "docs/repair/restore.md"},
 		{"data without settings", []change{nodeFolder, func(s *scenario) { s.node.hasData = true }}, "has started"},
 
 		{"no key file", []change{waitingNode, installedAtNode(keyFile, firstKey), nodeFolder}, "lacks the encryption key"},
@@ -330,6 +361,12 @@ func TestDecidePlan_Refusals(t *testing.T) {
 			[]change{nodeFolder, inFolder(sealedKeyFile, ""), func(s *scenario) { s.node.settingsErr = errors.New("stat encryption.keys: no such file") }},
 			"LoadCredentialEncrypted=",
 		},
+
+		{"a refused token", []change{servingGateway, gatewayFolder, otherToken, refusedToken}, "refuses the credentials in /tmp/shop: 401"},
+		{"a second gateway", []change{servingGateway, gatewayFolder, otherToken, otherPort}, "a host runs one gateway"},
+		{"a second gateway with its own namespace", []change{servingGateway, gatewayFolder, otherToken, otherPort, movedKeys}, "another gateway's folder"},
+		{"a new gateway's address", []change{gatewayFolder, mistypedListen}, "10.0.0.88:4780, which is not an address"},
+		{"a running gateway's address", []change{servingGateway, newBinary, mistypedListen}, "10.0.0.88:4780, which is not an address"},
 
 		{"an invalid folder", []change{nodeFolder, invalidNode}, "unknown key"},
 		{"invalid settings of a stopped node", []change{servingNode, stoppedNode, newBinary, invalidNode}, "unknown key"},
@@ -348,8 +385,20 @@ func TestDecidePlan_Refusals(t *testing.T) {
 	}
 
 	wantRefusal(t, "other keys", buildScenario([]change{servingGateway, gatewayFolder, movedKeys, allowDowntime}), "namespace changes")
-	wantRefusal(t, "a file that a reload has refused",
-		buildScenario([]change{servingGateway, newBinary, func(s *scenario) { s.gateway.reloadRefused = true }}), "--allow-route-changes")
+	wantRefusal(t, "a namespace that the token lacks", buildScenario([]change{servingGateway, gatewayFolder, movedKeys, refusedToken}), "namespace changes")
+	wantRefusal(t, "a file that a reload has refused", buildScenario([]change{servingGateway, newBinary, refusedReload}), "--allow-route-changes")
+
+	goodFolder := func(s *scenario) {
+		servingGateway(s)
+		gatewayFolder(s)
+		s.gateway.installed.files["gateway.toml"] = "bad"
+		movedKeys(s)
+	}
+	wantRefusal(t, "the good folder after a refused reload", buildScenario([]change{goodFolder, refusedReload}), "run again\nput the old gateway.toml back")
+	wantRefusal(t, "the good folder after an edit", buildScenario([]change{goodFolder, editedGateway}), "changes\nif the installed file has an edit")
+	wantRefusal(t, "the good folder after a failed start", buildScenario([]change{goodFolder, stoppedGateway}), "changes\nif the installed file has an edit")
+	wantRefusal(t, "a second gateway on the same port",
+		buildScenario([]change{servingGateway, gatewayFolder, otherToken, movedKeys}), "changes\na host runs one gateway")
 }
 
 func wantRefusal(t *testing.T, name string, s *scenario, want string) {
@@ -377,6 +426,8 @@ func TestDecidePlan_Messages(t *testing.T) {
 		{"a bare mount point", []change{nodeFolder, joiningNode, bareMountPoint}, "can write no backups", ""},
 		{"NAT", []change{nodeFolder, otherAddress}, "does not have the address 10.0.0.1:4748", ""},
 		{"allowed changes of keys", []change{servingGateway, gatewayFolder, movedKeys, allowRoutes}, "namespace changes", ""},
+		{"another token", []change{servingGateway, gatewayFolder, otherToken}, "from before a rotation", ""},
+		{"the versions", []change{servingNode, newBinary, func(s *scenario) { s.versions = " from 2 to 1" }}, "", "/usr/local/bin/onced from 2 to 1\n"},
 		{"a stopped node", []change{servingNode, stoppedNode, newBinary}, "", "stays stopped. Only if its data belongs to the current cluster"},
 		{"no advice to bootstrap beside data", []change{servingNode, nodeFolder}, "", "delete it\n."},
 		{"a node that is not waited for", []change{servingNode, newBinary, allowDowntime, func(s *scenario) { s.node.ready = false }}, "does not wait", ""},

@@ -17,6 +17,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 	"github.com/go-json-experiment/json"
 
+	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
 )
@@ -26,6 +27,8 @@ const (
 	probeLimit = 5 * time.Second
 	liveLimit  = 2 * time.Minute  // a first start asks the archive for an earlier cluster
 	readyLimit = 10 * time.Minute // a node may have to fetch a snapshot
+	// A reload waits up to 3 s for a cluster that is down.
+	reloadLimit = 30 * time.Second
 	// The leader needs a moment to see that the node of the previous host is back.
 	stopCheckLimit = 5 * time.Second
 )
@@ -101,6 +104,26 @@ func checkClusterCanSpareNode(ctx context.Context, s *Settings) error {
 		"the cluster may grant no keys while %s restarts: %v", s.NodeID, err)
 }
 
+// reloadRunningGateway lets the gateway compare its file with its routes, which a start does not do. It goes to
+// the socket, because under the unit of 0.7.0, systemctl reload sends a signal, and succeeds whatever follows.
+func reloadRunningGateway(ctx context.Context, warnings io.Writer) error {
+	ctx, cancel := context.WithTimeout(ctx, reloadLimit)
+	defer cancel()
+
+	result, err := gatewayserver.Reload(ctx, gatewayReloadSocket)
+	switch {
+	case err != nil:
+		return newRefusal("undo each edit of a namespace, a key or the lineage that the gateway does not use yet, or retries can run again. "+
+			"Then run systemctl restart onced-gateway, and this command again",
+			"/etc/onced-gateway/gateway.toml has changed since the gateway started, and this gateway cannot compare it with its routes: %v", err)
+	case result.Refusal != "":
+		return newRefusal(putFileBackHint+". "+routeOverrideHint, "the gateway refuses /etc/onced-gateway/gateway.toml: %s", result.Refusal)
+	case result.Warning != "":
+		fmt.Fprintln(warnings, "warning:", result.Warning)
+	}
+	return nil
+}
+
 // awaitService waits until a service responds 200 at a path. It gives up at once if the service stops.
 // During a long wait, it prints the reason to progress.
 func awaitService(ctx context.Context, s *serviceFacts, path string, limit time.Duration, progress io.Writer) error {
@@ -114,6 +137,9 @@ func awaitService(ctx context.Context, s *serviceFacts, path string, limit time.
 		case state["ActiveState"] == "failed" || state["ActiveState"] == "inactive":
 			return backoff.Permanent(fmt.Errorf("%s has stopped", s.name))
 		case notYet != nil:
+			if status := state["StatusText"]; status != "" {
+				notYet = fmt.Errorf("%w (its status in systemd: %s)", notYet, status)
+			}
 			if time.Since(reported) > progressInterval {
 				fmt.Fprintf(progress, "still waiting, for up to %v in all: %v\n", limit, notYet)
 				reported = time.Now()

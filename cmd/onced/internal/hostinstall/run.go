@@ -45,6 +45,11 @@ func Run(ctx context.Context, o Options, readSettings SettingsReader, out, warni
 		return err
 	}
 
+	defer func() {
+		if f := facts.folder; err != nil && f.detectService() != "" && f.keepBecause == "" && isPresent(f.path) {
+			fmt.Fprintf(warnings, "warning: %s is still there, and holds secrets: delete it if you do not install it\n", f.path)
+		}
+	}()
 	p, err := decidePlan(facts, o)
 	if err != nil {
 		return err
@@ -72,11 +77,13 @@ func lockHost() (unlock func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+	const pidFile = runDir + "/pid"
 	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		dir.Close()
-		return nil, newRefusal("wait until it has ended", "another onced install runs on this host (%v)", err)
+		pid, _ := os.ReadFile(pidFile)
+		return nil, newRefusal("wait until it has ended, or end it with kill", "another onced install runs on this host, with pid %s (%v)", pid, err)
 	}
-	return func() { dir.Close() }, os.RemoveAll(draftDir)
+	return func() { dir.Close() }, errors.Join(os.WriteFile(pidFile, fmt.Append(nil, os.Getpid()), 0o600), os.RemoveAll(draftDir))
 }
 
 func (r stepRunner) runPlan(ctx context.Context, p plan, out io.Writer) error {

@@ -22,6 +22,8 @@ func (r stepRunner) takeStep(ctx context.Context, st step) error {
 	switch s := st.service; st.action {
 	case checkStop:
 		return checkClusterCanSpareNode(ctx, s.settings)
+	case reloadGateway:
+		return reloadRunningGateway(ctx, r.warnings)
 	case markUnfinished:
 		return writeSystemFile(s.name.unfinishedPath(), []byte(st.content), 0o600)
 	case installBinary:
@@ -51,6 +53,11 @@ func (r stepRunner) takeStep(ctx context.Context, st step) error {
 		return awaitService(ctx, s, "/healthz", liveLimit, r.warnings)
 	case awaitReady:
 		return awaitService(ctx, s, "/readyz", readyLimit, r.warnings)
+	case warnIfNotReady:
+		if _, err := probeService(ctx, s.settings, "/readyz"); err != nil {
+			fmt.Fprintf(r.warnings, "warning: %s runs, but is not ready, so guarded requests can get 503: %v\n", s.name, err)
+		}
+		return nil
 	case renameFolder:
 		return renameFolderForShredding(r.folder)
 	case shredFolder:

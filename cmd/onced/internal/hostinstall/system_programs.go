@@ -36,7 +36,8 @@ func runProgram(ctx context.Context, name string, args ...string) (string, error
 type unitState map[string]string
 
 func readUnitState(ctx context.Context, s Service) (unitState, error) {
-	out, err := runProgram(ctx, "systemctl", "show", "--property=ActiveState,UnitFileState,MainPID,InvocationID,Job", s.unitName())
+	const properties = "ActiveState,UnitFileState,MainPID,InvocationID,Job,StatusText,ExecMainStartTimestampMonotonic"
+	out, err := runProgram(ctx, "systemctl", "show", "--property="+properties, s.unitName())
 	state := unitState{}
 	for line := range strings.Lines(out) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
