@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/cmd/onced/internal/hostinstall"
 )
 
@@ -67,7 +68,7 @@ func (a *app) installCommand() *cobra.Command {
 			if cmd.Flags().Changed("uid") && (o.UID < 1 || o.UID > 1<<31-1) {
 				return usageErrorf("--uid %d: use a number from 1 to 2147483647", o.UID)
 			}
-			return installExitError(cmd.Context(), hostinstall.Run(cmd.Context(), o, a.readServiceSettings, a.stdout, a.stderr))
+			return installExitError(cmd.Context(), hostinstall.Run(cmd.Context(), o, a.readServiceSettings, requestGatewayReload, a.stdout, a.stderr))
 		},
 	}
 
@@ -81,6 +82,11 @@ func (a *app) installCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&o.AllowRouteChanges, "allow-route-changes", false,
 		"give a gateway other keys, another lineage or unguarded routes; retries of earlier requests then run again")
 	return cmd
+}
+
+func requestGatewayReload(ctx context.Context, socket string) (refusal, warning string, err error) {
+	result, err := gatewayserver.Reload(ctx, socket)
+	return result.Refusal, result.Warning, err
 }
 
 // installExitError adds the exit code and the hint to an error of the installation.

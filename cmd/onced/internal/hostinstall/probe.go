@@ -17,7 +17,6 @@ import (
 	"github.com/cenkalti/backoff/v5"
 	"github.com/go-json-experiment/json"
 
-	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
 )
@@ -104,22 +103,25 @@ func checkClusterCanSpareNode(ctx context.Context, s *Settings) error {
 		"the cluster may grant no keys while %s restarts: %v", s.NodeID, err)
 }
 
+// GatewayReloader asks the gateway at a socket to read its file again. An error means that it has not responded.
+type GatewayReloader func(ctx context.Context, socket string) (refusal, warning string, err error)
+
 // reloadRunningGateway lets the gateway compare its file with its routes, which a start does not do. It goes to
 // the socket, because under the unit of 0.7.0, systemctl reload sends a signal, and succeeds whatever follows.
-func reloadRunningGateway(ctx context.Context, warnings io.Writer) error {
+func reloadRunningGateway(ctx context.Context, reload GatewayReloader, warnings io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadLimit)
 	defer cancel()
 
-	result, err := gatewayserver.Reload(ctx, gatewayReloadSocket)
+	refusal, warning, err := reload(ctx, gatewayReloadSocket)
 	switch {
 	case err != nil:
 		return newRefusal("undo each edit of a namespace, a key or the lineage that the gateway does not use yet, or retries can run again. "+
 			"Then run systemctl restart onced-gateway, and this command again",
 			"/etc/onced-gateway/gateway.toml has changed since the gateway started, and this gateway cannot compare it with its routes: %v", err)
-	case result.Refusal != "":
-		return newRefusal(putFileBackHint+". "+routeOverrideHint, "the gateway refuses /etc/onced-gateway/gateway.toml: %s", result.Refusal)
-	case result.Warning != "":
-		fmt.Fprintln(warnings, "warning:", result.Warning)
+	case refusal != "":
+		return newRefusal(putFileBackHint+". "+routeOverrideHint, "the gateway refuses /etc/onced-gateway/gateway.toml: %s", refusal)
+	case warning != "":
+		fmt.Fprintln(warnings, "warning:", warning)
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ const factsLimit = time.Minute
 // After a *StepError the host is partly changed, and after any other error not at all.
 //
 // Run changes the working directory, the umask and for a moment the user of the whole process.
-func Run(ctx context.Context, o Options, readSettings SettingsReader, out, warnings io.Writer) (err error) {
+func Run(ctx context.Context, o Options, readSettings SettingsReader, reload GatewayReloader, out, warnings io.Writer) (err error) {
 	if o.Folder != "" {
 		if o.Folder, err = filepath.Abs(o.Folder); err != nil {
 			return err
@@ -57,7 +57,7 @@ func Run(ctx context.Context, o Options, readSettings SettingsReader, out, warni
 	for _, warning := range p.warnings {
 		fmt.Fprintln(warnings, "warning:", warning)
 	}
-	return stepRunner{o, binary, facts.folder, warnings}.runPlan(ctx, p, out)
+	return stepRunner{o, binary, facts.folder, reload, warnings}.runPlan(ctx, p, out)
 }
 
 // lockHost checks that this is root on a systemd host, and keeps a second run away until unlock is called.

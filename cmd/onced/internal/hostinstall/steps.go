@@ -15,6 +15,7 @@ type stepRunner struct {
 	options  Options
 	binary   []byte
 	folder   *folderFacts
+	reload   GatewayReloader
 	warnings io.Writer
 }
 
@@ -23,7 +24,7 @@ func (r stepRunner) takeStep(ctx context.Context, st step) error {
 	case checkStop:
 		return checkClusterCanSpareNode(ctx, s.settings)
 	case reloadGateway:
-		return reloadRunningGateway(ctx, r.warnings)
+		return reloadRunningGateway(ctx, r.reload, r.warnings)
 	case markUnfinished:
 		return writeSystemFile(s.name.unfinishedPath(), []byte(st.content), 0o600)
 	case installBinary:
