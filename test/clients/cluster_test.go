@@ -67,7 +67,7 @@ func (c *proxiedCluster) waitForAllNodesAndLeader() (leader int) {
 
 // injectFaults kills the leader, closes all connections and pauses a node, repeatedly until
 // done is closed. At most one of the three nodes is down at a time.
-func (c *proxiedCluster) injectFaults(done <-chan struct{}) (kills, pauses, cuts int) {
+func (c *proxiedCluster) injectFaults(done <-chan struct{}, onPause func()) (kills, pauses, cuts int) {
 	pace := time.NewTicker(1500 * time.Millisecond)
 	defer pace.Stop()
 	for n := 0; ; n++ {
@@ -91,6 +91,7 @@ func (c *proxiedCluster) injectFaults(done <-chan struct{}) (kills, pauses, cuts
 		case 2:
 			node := c.Procs[(c.waitForAllNodesAndLeader()+n/4%2)%3] // the leader, or another
 			node.Signal(syscall.SIGSTOP)
+			onPause()
 			<-pace.C
 			node.Signal(syscall.SIGCONT)
 			pauses++

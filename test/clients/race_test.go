@@ -33,9 +33,11 @@ const keysAtOnce = 24
 // No key runs twice, whatever happens to the cluster. All clients get the same result,
 // to the byte. A key that failed or is uncertain for one client is so for all.
 func TestRacingClientsOfAllLanguagesRunEachKeyOnce(t *testing.T) {
-	effects := &countingService{runs: make([]int, *keyCount), runsByAgent: map[string]int{}}
+	effects := &countingService{runs: make([]int, *keyCount), runsByAgent: map[string]int{}, lastKeysMayRun: make(chan struct{})}
 	bank := httptest.NewServer(effects)
 	defer bank.Close()
+	runLastKeys := sync.OnceFunc(func() { close(effects.lastKeysMayRun) })
+	defer runLastKeys()
 	c := startProxiedCluster(t)
 
 	results := map[string][]string{}
@@ -63,7 +65,7 @@ func TestRacingClientsOfAllLanguagesRunEachKeyOnce(t *testing.T) {
 
 	done := make(chan struct{})
 	go func() { racers.Wait(); close(done) }()
-	kills, pauses, cuts := c.injectFaults(done)
+	kills, pauses, cuts := c.injectFaults(done, runLastKeys)
 	<-done
 	t.Logf("runs by User-Agent: %v", effects.runsByAgent)
 
@@ -90,7 +92,7 @@ func TestRacingClientsOfAllLanguagesRunEachKeyOnce(t *testing.T) {
 	t.Logf("%d keys, %d programs in four languages, %d leaders killed, %d nodes paused, %d times all connections cut: %d wrong, %s",
 		*keyCount, len(results), kills, pauses, cuts, wrong, time.Since(began).Round(time.Second))
 	if kills == 0 || pauses == 0 || cuts == 0 {
-		t.Error("a kind of fault did not come up: race for more keys")
+		t.Error("a kind of fault did not come up")
 	}
 }
 
@@ -100,6 +102,9 @@ type countingService struct {
 	mu          sync.Mutex // guards runs and runsByAgent
 	runs        []int
 	runsByAgent map[string]int // runs by User-Agent
+
+	// The last quarter of the keys waits for the last kind of fault, so that no machine is too fast to meet all kinds.
+	lastKeysMayRun chan struct{}
 }
 
 func (s *countingService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -108,6 +113,10 @@ func (s *countingService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
+	if n >= len(s.runs)*3/4 {
+		<-s.lastKeysMayRun
+	}
+
 	s.mu.Lock()
 	s.runs[n]++
 	s.runsByAgent[r.UserAgent()]++
