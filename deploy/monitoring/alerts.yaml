@@ -297,7 +297,7 @@ groups:
           description: >-
             After that no node and no caller can open a connection to its node. Make new ones with "onced init --renew", or find
             out why your own CA has not renewed it. No restart is needed.
-          runbook_url: https://github.com/onced/onced/blob/main/docs/run/deploy.md#renew-the-certificates
+          runbook_url: https://github.com/onced/onced/blob/main/docs/run/nodes.md#renew-the-certificates
 
       - alert: OncedCertificatesUnusable
         expr: count by (job) (onced_warning{kind="certificates_unusable"})
