@@ -38,9 +38,10 @@ another gateway's folder, nor a ready one an API token that the cluster refuses.
 
 Without FOLDER, the command upgrades the host to this binary. Upgrade one host at a
 time. It restarts a running service only if it replaces its binary, its unit or its
-files. Your own edits in /etc need systemctl restart. Reload an edited gateway first,
-because only a reload refuses other keys; this command does so before its own restart.
-It returns when the service is ready, or fails after 10 minutes. It starts and
+files. It does not restart a service for your own edits in /etc. If you have edited a
+gateway's file, it reloads the gateway before a restart, because only a reload refuses
+a file that would give requests other keys.
+The command returns when the service is ready, or fails after 10 minutes. It starts and
 enables no stopped service. It keeps drop-ins, and refuses a unit that was edited by
 hand. A node and a gateway share the binary, so a new one upgrades both, also with
 FOLDER. A binary that cannot read the data or the settings is always refused. So is
