@@ -49,7 +49,7 @@ const benchReserveBody = `{"key":"bench-key-0123456789012345678901234567","opera
 
 func BenchmarkDecodeReserve(b *testing.B) {
 	s := New(Options{Node: newFakeNode()})
-	c := &call{srv: s, credential: anonymousAdmin, namespace: "default", correlationID: "corr-1"}
+	c := &call{srv: s, r: &http.Request{}, credential: anonymousAdmin, namespace: "default", correlationID: "corr-1"}
 	data := []byte(benchReserveBody)
 	var members []idem.Member
 	b.ReportAllocs()
