@@ -93,6 +93,7 @@ func (c *Caller) sendOrEnqueue(
 		return c.sendOnce(ctx, e, r, deadline, limit)
 	}
 
+	e.queues.lightLoad.recordTry(now)
 	q := c.batchQueueFor(e, batchQueueKey{strings.TrimSuffix(r.Path, r.Op), r.Op == "extend"})
 	switch open := q.canSendImmediately(r.Claims, now); {
 	case open && r.Wait == 0:

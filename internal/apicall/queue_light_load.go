@@ -1,0 +1,45 @@
+package apicall
+
+import "time"
+
+const (
+	// lightLoadGap is the mean time between tries from which batches save little: 500 tries a second.
+	lightLoadGap = 2 * time.Millisecond
+	// A write to an idle cluster waits for at most one log entry before its own. One that takes more than
+	// quickQuarters / 4 times as long as the fastest write has waited for a processor or in a queue.
+	quickQuarters = 9
+	// lightLoadSamples is about how many tries and responses the means are taken from.
+	lightLoadSamples = 16
+)
+
+// lightLoadOverlap lets a few single tries overlap while this client calls seldom and the cluster responds
+// quickly. A try that was held back would then hardly find others for a batch, and would wait for a log entry
+// twice: here, and at the leader. Either condition alone also holds at the peak rate, which needs the batches.
+type lightLoadOverlap struct {
+	lastTry           time.Time
+	meanGap, meanTook time.Duration
+	// limit counts requests of both kinds. It grows slowly, so a burst or a new leader gets no further connections.
+	limit adaptiveInFlightLimit
+}
+
+func (o *lightLoadOverlap) recordTry(now time.Time) {
+	gap := min(now.Sub(o.lastTry), 2*linger) // so a burst after a pause soon counts as one
+	o.meanGap += (gap - o.meanGap) / lightLoadSamples
+	o.lastTry = now
+}
+
+// recordResponse takes the arguments of adaptiveInFlightLimit.adjustAfterResponse.
+func (o *lightLoadOverlap) recordResponse(fastest fastestWrite, took time.Duration, inFlight int, wantsMore bool, a *Response, err error) {
+	o.meanTook += (took - o.meanTook) / lightLoadSamples
+	mayGrow := wantsMore && o.isLoadLight(fastest) && o.limit.spare < fewSingleTries
+	o.limit.adjustAfterResponse(linger, inFlight, mayGrow, a, err) // here even a quick response counts as a slow one
+}
+
+func (o *lightLoadOverlap) isLoadLight(fastest fastestWrite) bool {
+	return o.meanGap >= lightLoadGap && o.meanTook < fastest.took*quickQuarters/4
+}
+
+// allowsTryBeside reports whether so many single tries in flight hold back no further one.
+func (o *lightLoadOverlap) allowsTryBeside(inFlight int, fastest fastestWrite) bool {
+	return inFlight <= o.limit.spare && o.isLoadLight(fastest)
+}
