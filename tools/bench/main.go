@@ -31,7 +31,7 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
             They need etcd 3.7 and Valkey 9.1 or newer, and Debian's postgresql, nginx,
             python3-venv, nodejs, npm, default-jdk and maven.
   diom      beside Svix Diom, which you build from its source; 3 minutes
-  distance  latency beside etcd, with 2 to 40 ms between the nodes and slow syncs; 5 minutes.
+  distance  latency beside etcd, with 0.3 to 40 ms between the nodes and slow syncs; 8 minutes.
             It needs strace, and keeps its data in /dev/shm. --against adds a third system.
   steady    three nodes that remove as many records as they add; 4 minutes
   processor one node's processor time for a record's whole life, at 1,000 a second; 4 minutes

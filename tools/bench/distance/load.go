@@ -21,11 +21,11 @@ type arrival struct {
 }
 
 // drawArrivals returns a Poisson process that begins with an arrival. The seed decides it.
-func drawArrivals(seed uint64, perSecond float64, length, longestWork time.Duration) (arrivals []arrival) {
+func (s scenario) drawArrivals(seed uint64, perSecond float64, length, longestWork time.Duration) (arrivals []arrival) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	for at := time.Duration(0); at < length; at += time.Duration(random.ExpFloat64() / perSecond * float64(time.Second)) {
 		work := time.Duration(random.Float64() * float64(longestWork))
-		arrivals = append(arrivals, arrival{at, work, random.IntN(clientCount)})
+		arrivals = append(arrivals, arrival{at, work, random.IntN(s.clients)})
 	}
 	return arrivals
 }

@@ -51,7 +51,9 @@ func TestOperationsAreTimedWithoutTheirWorkAndChecked(t *testing.T) {
 }
 
 func TestArrivalsHaveTheirRateAndDependOnlyOnTheSeed(t *testing.T) {
-	draw := func(seed uint64) []arrival { return drawArrivals(seed, 200, 50*time.Second, longestWork) }
+	draw := func(seed uint64) []arrival {
+		return scenario{clients: 3}.drawArrivals(seed, 200, 50*time.Second, longestWork)
+	}
 	first := draw(1)
 	if n := len(first); n < 9_700 || n > 10_300 {
 		t.Errorf("%d arrivals in 50 s, want about 10,000", n)

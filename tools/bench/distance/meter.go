@@ -11,9 +11,9 @@ import (
 	"github.com/onced/onced/tools/bench/peers"
 )
 
-// warmupFactor multiplies the rate in the warm-up. A client of onced adds a connection only after many slow
-// calls, so at the usual rate it would still be doing that in the rounds.
-const warmupFactor = 4
+// warmupRatePerClient is in operations a second. A client of onced adds a connection only after many calls
+// that waited, so at the usual rate of many clients it would still be doing that in the rounds.
+const warmupRatePerClient = 4.0 * usualRate / manyClients
 
 // meter has the clients of one system in a scenario, and collects its figures.
 type meter struct {
@@ -37,7 +37,7 @@ func (m *meter) connectAndWarmUp(ctx context.Context, warmup time.Duration) (err
 		return errors.New("no follower runs")
 	}
 
-	for i := range clientCount {
+	for i := range m.scenario.clients {
 		client, disconnect, err := m.system.Connect(endpoints[i%len(endpoints)])
 		if err != nil {
 			return err
@@ -45,7 +45,8 @@ func (m *meter) connectAndWarmUp(ctx context.Context, warmup time.Duration) (err
 		m.clients, m.disconnects = append(m.clients, client), append(m.disconnects, disconnect)
 	}
 
-	arrivals := drawArrivals(math.MaxUint64, warmupFactor*operationsPerSecond, warmup, 0)
+	rate := max(m.scenario.perSecond, warmupRatePerClient*float64(m.scenario.clients))
+	arrivals := m.scenario.drawArrivals(math.MaxUint64, rate, warmup, 0)
 	_, err = m.scenario.playArrivals(ctx, m.clients, arrivals)
 	return err
 }

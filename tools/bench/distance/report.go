@@ -54,7 +54,7 @@ type headline struct{ figure, measured string }
 func headlinesOf(results []result) (headlines []headline) {
 	for _, res := range results {
 		ours, etcd := res.systems[0], res.systems[1]
-		if len(ours.turns) < 2 || ours.leaderChanged || etcd.leaderChanged {
+		if res.scenario.detailOnly || len(ours.turns) < 2 || ours.leaderChanged || etcd.leaderChanged {
 			continue
 		}
 		limit := table.Number(milliseconds(res.scenario.limit(res.measured)))

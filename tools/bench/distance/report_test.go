@@ -13,7 +13,7 @@ func exampleResult() result {
 		return turn{latencies: []time.Duration{slow, fast}, entries: entries, nodesCPU: cpu, machineCPU: ms, availableCPU: 4 * ms}
 	}
 	return result{
-		scenario: scenario{roundTrip: 10 * ms},
+		scenario: scenario{roundTrip: 10 * ms, sync: usualSync, clients: manyClients, perSecond: usualRate},
 		measured: measuredDelays{roundTrip: 10200 * time.Microsecond, sync: 2100 * time.Microsecond},
 		systems: []systemFigures{
 			{name: nameOnced, turns: []turn{turnOf(25*ms, 40*ms, ms, 2), turnOf(30*ms, 50*ms, 2*ms, 4)}},

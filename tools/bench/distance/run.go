@@ -35,7 +35,6 @@ const memoryDir = "/dev/shm"
 type runner struct {
 	setup.Options
 	systems []string
-	wrapper []string // slows down the syncs
 }
 
 // Run measures and publishes its part, if that is among the parts.
@@ -71,8 +70,7 @@ func newRunner(o setup.Options) (r *runner, err error) {
 			return nil, err
 		}
 	}
-	r.wrapper, err = delay.SyncWrapper(syncDelay)
-	return r, err
+	return r, nil
 }
 
 // selectSystems returns the systems to measure, with onced first.
@@ -131,16 +129,21 @@ func (r *runner) measureScenario(ctx context.Context, s scenario) (res result, e
 	}
 	defer os.RemoveAll(dir)
 
+	wrapper, err := delay.SyncWrapper(s.sync)
+	if err != nil {
+		return res, err
+	}
+
 	// On an idle machine, so that a busy system cannot raise its own limit.
 	res.scenario = s
 	if res.measured.roundTrip, err = delay.MeasureRoundTrip(ctx, s.roundTrip); err != nil {
 		return res, err
 	}
-	if res.measured.sync, err = delay.MeasureSync(ctx, r.wrapper, dir); err != nil {
+	if res.measured.sync, err = delay.MeasureSync(ctx, wrapper, dir); err != nil {
 		return res, err
 	}
 
-	delays := &delay.Delays{RoundTrip: s.roundTrip, Wrapper: r.wrapper}
+	delays := &delay.Delays{RoundTrip: s.roundTrip, Wrapper: wrapper}
 	defer delays.Close()
 	var meters []*meter
 	for _, name := range r.systems {
@@ -158,7 +161,7 @@ func (r *runner) measureScenario(ctx context.Context, s scenario) (res result, e
 		meters = append(meters, m)
 	}
 
-	err = r.measureAlternately(ctx, meters)
+	err = r.measureAlternately(ctx, s, meters)
 	for _, m := range meters {
 		res.systems = append(res.systems, m.figures)
 	}
@@ -179,10 +182,10 @@ func (r *runner) startSystem(ctx context.Context, name, dir string, d *delay.Del
 }
 
 // measureAlternately gives each system one turn in each round, with the same arrivals.
-func (r *runner) measureAlternately(ctx context.Context, meters []*meter) error {
+func (r *runner) measureAlternately(ctx context.Context, s scenario, meters []*meter) error {
 	order := slices.Clone(meters)
 	for round := range r.Rounds {
-		arrivals := drawArrivals(uint64(round), operationsPerSecond, r.For, longestWork)
+		arrivals := s.drawArrivals(uint64(round), s.perSecond, r.For, longestWork)
 		for _, m := range order {
 			if err := m.measureTurn(ctx, arrivals); err != nil {
 				return fmt.Errorf("%s: %w", m.figures.name, err)

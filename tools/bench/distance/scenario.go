@@ -5,29 +5,48 @@ import (
 	"time"
 )
 
-// What all scenarios have in common.
 const (
-	operationsPerSecond = 200
-	clientCount         = 12
-	longestWork         = 50 * time.Millisecond
-	syncDelay           = 2 * time.Millisecond
+	ms          = time.Millisecond
+	longestWork = 50 * ms
 )
 
-// scenario says how far apart the nodes are, and which of them the clients call.
+// The scenarios of many clients share these values, which their names leave out.
+const (
+	manyClients = 12
+	usualSync   = 2 * ms
+	usualRate   = 200
+)
+
+// scenario says how far apart the nodes are, how slow their disks, and who calls which of them how often.
 type scenario struct {
-	roundTrip   time.Duration
-	atFollowers bool
+	roundTrip, sync time.Duration
+	clients         int
+	perSecond       float64
+	atFollowers     bool
+	detailOnly      bool // stays out of the summary
 }
 
 var scenarios = []scenario{
-	{roundTrip: 2 * time.Millisecond},
-	{roundTrip: 10 * time.Millisecond},
-	{roundTrip: 40 * time.Millisecond},
-	{roundTrip: 40 * time.Millisecond, atFollowers: true},
+	{roundTrip: 3 * ms / 10, sync: ms, clients: 3, perSecond: 200, detailOnly: true},
+	{roundTrip: 3 * ms / 10, sync: 2 * ms, clients: 3, perSecond: 500, detailOnly: true},
+	{roundTrip: ms, sync: ms, clients: 3, perSecond: 200},
+	{roundTrip: 2 * ms, sync: usualSync, clients: manyClients, perSecond: usualRate},
+	{roundTrip: 10 * ms, sync: usualSync, clients: manyClients, perSecond: usualRate},
+	{roundTrip: 40 * ms, sync: usualSync, clients: manyClients, perSecond: usualRate},
+	{roundTrip: 40 * ms, sync: usualSync, clients: manyClients, perSecond: usualRate, atFollowers: true},
 }
 
 func (s scenario) String() string {
-	name := fmt.Sprintf("%d ms apart", s.roundTrip.Milliseconds())
+	name := fmt.Sprintf("%g ms apart", milliseconds(s.roundTrip))
+	if s.clients != manyClients {
+		name += fmt.Sprintf(", %d clients", s.clients)
+	}
+	if s.sync != usualSync {
+		name += fmt.Sprintf(", %g ms syncs", milliseconds(s.sync))
+	}
+	if s.perSecond != usualRate {
+		name += fmt.Sprintf(", %g operations a second", s.perSecond)
+	}
 	if s.atFollowers {
 		name += ", callers at followers"
 	}

@@ -5,7 +5,17 @@ import (
 	"time"
 )
 
-const ms = time.Millisecond
+func TestAScenarioIsNamedByWhatIsUnusualInIt(t *testing.T) {
+	for i, want := range map[int]string{
+		1: "0.3 ms apart, 3 clients, 500 operations a second",
+		2: "1 ms apart, 3 clients, 1 ms syncs",
+		6: "40 ms apart, callers at followers",
+	} {
+		if got := scenarios[i].String(); got != want {
+			t.Errorf("name of %#v = %q, want %q", scenarios[i], got, want)
+		}
+	}
+}
 
 func TestTheLimitIsTwoQuorumWritesWithTheMeasuredDelays(t *testing.T) {
 	measured := measuredDelays{roundTrip: 41 * ms, sync: 3 * ms}
