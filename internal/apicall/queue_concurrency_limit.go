@@ -31,6 +31,11 @@ type adaptiveInFlightLimit struct {
 // adjustAfterResponse updates the limit for a request that got a or err after took. inFlight counts
 // the requests of its kind, including itself. wantsMore says whether tries wait that one more could take.
 func (l *adaptiveInFlightLimit) adjustAfterResponse(took time.Duration, inFlight int, wantsMore bool, a *Response, err error) {
+	l.growOrShrink(slowDecisionsPerConnection, inFlight, wantsMore && took >= linger, a, err)
+}
+
+// growOrShrink raises the limit by one after perStep decisions that have held other tries back.
+func (l *adaptiveInFlightLimit) growOrShrink(perStep, inFlight int, heldOthers bool, a *Response, err error) {
 	now, reached := time.Now(), inFlight > l.spare
 	if reached {
 		l.reachedAt = now
@@ -40,8 +45,8 @@ func (l *adaptiveInFlightLimit) adjustAfterResponse(took time.Duration, inFlight
 		*l = adaptiveInFlightLimit{} // the connections may all be gone
 	case unused > unusedLimitKept:
 		*l = adaptiveInFlightLimit{spare: max(0, l.spare-int(unused/unusedLimitKept)), reachedAt: now}
-	case a == nil || a.isUndecided() || !reached || !wantsMore || took < linger || l.spare == maxSpareRequests:
-	case l.slow+1 < slowDecisionsPerConnection:
+	case a == nil || a.isUndecided() || !reached || !heldOthers || l.spare == maxSpareRequests:
+	case l.slow+1 < perStep:
 		l.slow++
 	default:
 		l.spare, l.slow = l.spare+1, 0

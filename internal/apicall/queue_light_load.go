@@ -10,6 +10,8 @@ const (
 	quickQuarters = 9
 	// lightLoadSamples is about how many tries and responses the means are taken from.
 	lightLoadSamples = 16
+	// quickDecisionsPerConnection is lower than slowDecisionsPerConnection, because a quick node has time for a handshake.
+	quickDecisionsPerConnection = 4
 )
 
 // lightLoadOverlap lets a few single tries overlap while this client calls seldom and the cluster responds
@@ -18,7 +20,7 @@ const (
 type lightLoadOverlap struct {
 	lastTry           time.Time
 	meanGap, meanTook time.Duration
-	// limit counts requests of both kinds. It grows slowly, so a burst or a new leader gets no further connections.
+	// limit counts requests of both kinds. It grows only with decisions, so a burst or a stall gets no further connections.
 	limit adaptiveInFlightLimit
 }
 
@@ -32,7 +34,7 @@ func (o *lightLoadOverlap) recordTry(now time.Time) {
 func (o *lightLoadOverlap) recordResponse(fastest fastestWrite, took time.Duration, inFlight int, wantsMore bool, a *Response, err error) {
 	o.meanTook += (took - o.meanTook) / lightLoadSamples
 	mayGrow := wantsMore && o.isLoadLight(fastest) && o.limit.spare < fewSingleTries
-	o.limit.adjustAfterResponse(linger, inFlight, mayGrow, a, err) // here even a quick response counts as a slow one
+	o.limit.growOrShrink(quickDecisionsPerConnection, inFlight, mayGrow, a, err)
 }
 
 func (o *lightLoadOverlap) isLoadLight(fastest fastestWrite) bool {
