@@ -64,8 +64,9 @@ Set it only if every effect of the command goes to a receiver that deduplicates 
 $ONCED_EFFECT_ID. In such a rerun only exit code 0 is recorded; any other leaves
 the key uncertain, and exec exits with 125.
 
-With --redrive-for, exec records no exit code if it gets SIGTERM while the command
-runs, or if SIGTERM kills the command, as at a reboot. The next exec finishes the job.
+With --redrive-for, exec records no exit code if it gets SIGTERM or SIGHUP while the
+command runs, or if one of them kills the command, as at a reboot or when an ssh session
+drops. The next exec finishes the job. To abort a first run for good, press Ctrl-C.
 
 If the cluster is unavailable or refuses the API token when the command ends, exec keeps
 the outcome for two minutes, and reads --token-file again meanwhile.
@@ -293,10 +294,10 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 					"onced key get " + o.key + nsFlag,
 			}
 		}
-		if child.Terminated {
+		if child.TerminatedBy != "" {
 			return &exitError{
 				exitExecFailed,
-				fmt.Sprintf("SIGTERM interrupted the command, which may be half done, so exec did not record its %v", u.Err),
+				fmt.Sprintf("%s interrupted the command, which may be half done, so exec did not record its %v", child.TerminatedBy, u.Err),
 				finishByRedriveHint(u.RedriveUntil) + resolve(u.Token),
 			}
 		}

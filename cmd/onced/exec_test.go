@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/signal"
 	"path"
 	"path/filepath"
 	"strings"
@@ -147,8 +148,13 @@ func TestExecDoesNotRecordACommandThatItHasStopped(t *testing.T) {
 }
 
 // The first run of the job is interrupted. A second run, if there is one, ends with 0.
-func TestExecLeavesAJobToItsRedriveOnlyAfterSIGTERM(t *testing.T) {
+func TestExecLeavesAJobToItsRedriveOnlyAfterSIGTERMOrSIGHUP(t *testing.T) {
 	t.Parallel()
+	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {
+		if signal.Ignored(sig) { // as under nohup. A child inherits that, unless this process has a handler.
+			signal.Notify(make(chan os.Signal, 1), sig)
+		}
+	}
 	const wait = "; while :; do sleep 0.05; done"
 	for name, c := range map[string]struct {
 		window, interruption string
@@ -158,6 +164,10 @@ func TestExecLeavesAJobToItsRedriveOnlyAfterSIGTERM(t *testing.T) {
 		"exec gets SIGTERM":         {"1h", "kill $PPID" + wait, exitExecFailed, 0, "xx"},
 		"the command handles it":    {"1h", "trap 'exit 0' TERM; kill $PPID" + wait, exitExecFailed, 0, "xx"},
 		"only the command gets it":  {"1h", "kill $$", exitExecFailed, 0, "xx"},
+		"exec gets SIGHUP":          {"1h", "trap 'exit 0' HUP; kill -HUP $PPID" + wait, exitExecFailed, 0, "xx"},
+		"SIGHUP kills the command":  {"1h", "kill -HUP $$", exitExecFailed, 0, "xx"},
+		"SIGHUP, and no window":     {"0s", "kill -HUP $PPID" + wait, 129, 129, "x"},
+		"Ctrl-C":                    {"1h", "kill -INT $PPID" + wait, 130, 130, "x"},
 		"the command exits 143":     {"1h", "exit 143", 143, 143, "x"},
 		"another signal kills it":   {"1h", "kill -USR1 $PPID" + wait, 128 + int(syscall.SIGUSR1), 128 + int(syscall.SIGUSR1), "x"},
 		"no window":                 {"0s", "kill $PPID" + wait, 143, 143, "x"},
@@ -192,7 +202,7 @@ func TestExecOffersARedriveOnlyInItsWindow(t *testing.T) {
 	t.Parallel()
 	for left, want := range map[time.Duration]string{time.Hour: "run the same command", -time.Second: "is over"} {
 		err := &client.UncertainError{Err: errors.New("exit code 0"), RedriveUntil: time.Now().Add(left)}
-		e := asExitError(new(app).explainExecFailure(err, execOptions{}, &execchild.Child{Started: true, Terminated: true}))
+		e := asExitError(new(app).explainExecFailure(err, execOptions{}, &execchild.Child{Started: true, TerminatedBy: "SIGTERM"}))
 		if !strings.Contains(e.hint, want) {
 			t.Errorf("hint after SIGTERM with %v of the window left = %q, want %q in it", left, e.hint, want)
 		}

@@ -30,17 +30,17 @@ type Child struct {
 	Lease  time.Duration  // that of the call
 
 	// Run sets the fields below.
-	Started    bool     // Run was called
-	Result     *Result  // nil: it has no outcome
-	StoppedFor error    // why exec has stopped it; nil: it has not
-	Terminated bool     // a SIGTERM may have cut it short, and a redrive can finish it
-	Redriven   bool     // an earlier run may have taken effect
-	OutputLost bool     // a part of its output was lost
-	Notes      []string // to print when the outcome is recorded, because stderr may block
+	Started      bool     // Run was called
+	Result       *Result  // nil: it has no outcome
+	StoppedFor   error    // why exec has stopped it; nil: it has not
+	TerminatedBy string   // SIGTERM or SIGHUP, if that may have cut it short, and a redrive can finish it
+	Redriven     bool     // an earlier run may have taken effect
+	OutputLost   bool     // a part of its output was lost
+	Notes        []string // to print when the outcome is recorded, because stderr may block
 }
 
 // Run executes the command until it ends. Every exit code is an outcome, not an error,
-// except in a redrive, after exec has stopped the command, and after a SIGTERM if a redrive may follow.
+// except in a redrive, after exec has stopped the command, and after SIGTERM or SIGHUP if a redrive may follow.
 func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	var none Result
 	c.Started, c.Redriven = true, a.Redrives > 0
@@ -82,7 +82,11 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	err = cmd.Wait()
 	c.StoppedFor = finishWatch()
 	c.Signals.running <- nil
-	c.Terminated = !a.RedriveUntil.IsZero() && (killingSignal(cmd.ProcessState) == syscall.SIGTERM || c.Signals.gotSIGTERM())
+	if !a.RedriveUntil.IsZero() {
+		if c.TerminatedBy = terminatingSignals[killingSignal(cmd.ProcessState)]; c.TerminatedBy == "" {
+			c.TerminatedBy = c.Signals.terminatedBy()
+		}
+	}
 	drained := c.waitForOutput(stdout, stderr)
 
 	state := cmd.ProcessState
@@ -97,8 +101,8 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	if c.StoppedFor != nil { // even 0 may only mean that it has stopped in good order
 		return none, unrecordedExitError{result.ExitCode, "exec sent SIGTERM to the command for a lost lease"}
 	}
-	if c.Terminated {
-		return none, unrecordedExitError{result.ExitCode, "SIGTERM interrupted the command"}
+	if c.TerminatedBy != "" {
+		return none, unrecordedExitError{result.ExitCode, c.TerminatedBy + " interrupted the command"}
 	}
 	if c.Redriven && result.ExitCode != 0 {
 		return none, unrecordedExitError{result.ExitCode, "exec ran the command again"}

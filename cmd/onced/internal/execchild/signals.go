@@ -2,6 +2,7 @@ package execchild
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/signal"
 	"sync/atomic"
@@ -32,17 +33,24 @@ type Signals struct {
 	waiting  context.Context // ends when a signal arrives before or after the command runs
 	starting atomic.Bool     // the command may already run, although running has not received it
 
-	terminated context.Context // ends at the first SIGTERM
+	terminated context.Context // ends at the first of the terminatingSignals, whose name is in its cause
 }
 
-// sigtermLag is how long after the end of the command a SIGTERM may still be its cause. A shutdown
-// signals all processes one by one, and the command can exit before exec has handled its own signal.
-const sigtermLag = 100 * time.Millisecond
+// terminatingSignals end a job although nobody has meant to abort it: at a reboot, or when an ssh session drops.
+var terminatingSignals = map[os.Signal]string{syscall.SIGTERM: "SIGTERM", syscall.SIGHUP: "SIGHUP"}
 
-// gotSIGTERM reports whether exec was asked to terminate. Call it as soon as the command has ended.
-func (s *Signals) gotSIGTERM() bool {
-	_ = sleep.For(s.terminated, sigtermLag)
-	return s.terminated.Err() != nil
+// terminationLag is how long after the end of the command a signal may still be its cause. A shutdown
+// signals all processes one by one, and the command can exit before exec has handled its own signal.
+const terminationLag = 100 * time.Millisecond
+
+// terminatedBy returns the name of the terminating signal that exec has got, or "". Call it as soon as
+// the command has ended.
+func (s *Signals) terminatedBy() string {
+	_ = sleep.For(s.terminated, terminationLag)
+	if cause := context.Cause(s.terminated); cause != nil {
+		return cause.Error()
+	}
+	return ""
 }
 
 // Interrupted reports whether a signal has arrived while the command did not run.
@@ -53,7 +61,7 @@ func (s *Signals) Interrupted() bool { return s.waiting.Err() != nil }
 // except those that a terminal has sent to it too.
 func HandleSignals(ctx context.Context, stdinIsTerminal func() bool) (context.Context, *Signals) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	terminated, markTerminated := context.WithCancel(context.Background())
+	terminated, markTerminated := context.WithCancelCause(context.Background())
 	s := &Signals{
 		incoming: make(chan os.Signal, 8),
 		running:  make(chan *os.Process),
@@ -89,8 +97,8 @@ func HandleSignals(ctx context.Context, stdinIsTerminal func() bool) (context.Co
 					}
 				}
 			case sig := <-s.incoming:
-				if sig == syscall.SIGTERM {
-					markTerminated()
+				if name := terminatingSignals[sig]; name != "" {
+					markTerminated(errors.New(name))
 				}
 				switch {
 				case child == nil && (sig == syscall.SIGUSR1 || sig == syscall.SIGUSR2):

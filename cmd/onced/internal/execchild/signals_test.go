@@ -52,7 +52,7 @@ func TestASIGTERMCountsIfTheExitOfTheCommandHasOvertakenIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for lag, want := range map[time.Duration]bool{0: true, 20 * time.Millisecond: true, time.Second: false} {
 			terminated, cancel := context.WithTimeout(t.Context(), lag)
-			if got := (&Signals{terminated: terminated}).gotSIGTERM(); got != want {
+			if got := (&Signals{terminated: terminated}).terminatedBy() != ""; got != want {
 				t.Errorf("a SIGTERM %v after the command's exit counts: %v, want %v", lag, got, want)
 			}
 			cancel()
