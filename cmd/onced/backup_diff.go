@@ -97,7 +97,7 @@ func (a *app) runBackupDiff(cmd *cobra.Command, oldName, newName string, flags *
 	if isArchive(newName) {
 		incomplete, err = a.diffAgainstArchive(cmd.Context(), old, newName, flags, list.printOrBufferChange)
 	} else {
-		err = a.diffAgainstBackup(cmd, old, newName, list.printOrBufferChange)
+		incomplete, err = a.diffAgainstBackup(cmd, old, newName, flags.forImport, list.printOrBufferChange)
 	}
 	if err != nil {
 		return err
@@ -171,16 +171,28 @@ func flagsToRaisePolicy(policy, needed fsm.Policy) (flags string) {
 	return flags
 }
 
-func (a *app) diffAgainstBackup(cmd *cobra.Command, old *backup.Baseline, name string, each func(backup.Change) error) error {
+// diffAgainstBackup compares with a backup or a data directory. incomplete means that a warning was printed.
+func (a *app) diffAgainstBackup(
+	cmd *cobra.Command, old *backup.Baseline, name, forImport string, each func(backup.Change) error,
+) (incomplete bool, err error) {
 	if err := refuseArchiveFlagsForBackup(cmd, name, "cluster-id", "last-decision", "until", "work-dir"); err != nil {
-		return err
+		return false, err
 	}
 	after, err := a.openBackupOrDataDir(cmd.Context(), name)
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer after.Close()
-	return old.Diff(name, after, each)
+	if err := old.Diff(name, after, each); err != nil {
+		return false, err
+	}
+
+	parent := old.UncomparedParent(forImport)
+	if parent != "" {
+		fmt.Fprintf(a.stderr, "warning: %s is not of the cluster that you restored from, so the list lacks what cluster %s has decided. "+
+			"If you have repeated the restore, name the data that you moved aside before the first try\n", name, parent)
+	}
+	return parent != "", nil
 }
 
 // backupDiffPrinter prints the changes that the flags ask for.

@@ -129,6 +129,37 @@ func TestDiffFindsKeysThatASiblingClusterHasRun(t *testing.T) {
 	}
 }
 
+// The restore was repeated, so the data that was moved aside last has only restored keys.
+func TestStrictDiffFailsForOldDataOfNoAncestor(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	url, parentDir := t.TempDir(), t.TempDir()
+	parent := startArchivingNode(t, parentDir, url)
+	parent.commitKeyAndAwaitArchive("default", "mail-known")
+	parent.stop()
+	firstTry, _ := mustRestoreToNewDir(t, url, "--cluster-id", parent.clusterID)
+	held, _ := mustRestoreToNewDir(t, url, "--cluster-id", parent.clusterID)
+	open, _ := mustRestoreToNewDir(t, url, "--no-hold", parent.clusterID)
+
+	diff := func(args ...string) commandResult {
+		return runCommand(t, nil, "", append([]string{"backup", "diff"}, args...)...)
+	}
+	const warning = "is not of the cluster that you restored from"
+	for _, dir := range []string{firstTry, held} {
+		diff(held, dir, "--for-import", "default", "--strict").assertExitAndOutput(t, exitInternal, warning, parent.clusterID)
+		diff(held, dir, "--for-import", "default").assertExitAndOutput(t, exitOK, warning)
+	}
+	for _, args := range [][]string{
+		{held, parentDir, "--for-import", "default"}, {open, open, "--for-import", "default"}, {held, firstTry},
+	} {
+		if got := diff(append(args, "--strict")...); got.code != exitOK || strings.Contains(got.stderr, warning) {
+			t.Errorf("backup diff --strict %v: %+v, want exit code 0, and no warning of the ancestry", args, got)
+		}
+	}
+}
+
 // No hold says that refunds, which came and went after the restored time, lacks anything.
 func TestDiffSuggestsTheFormerClusterIDIfNoNamespaceIsHeld(t *testing.T) {
 	if testing.Short() {

@@ -88,6 +88,16 @@ func (b *Baseline) isNamespaceHeldByRestore(namespace string) (held bool) {
 	return held
 }
 
+// UncomparedParent returns the cluster that the baseline was restored from, if the restore still holds the
+// namespace, and the newer state is of no ancestor. Otherwise it returns "". Call it after Diff.
+func (b *Baseline) UncomparedParent(namespace string) string {
+	ancestors := clusterAncestryOf(b.reader.Machine()).Ancestors
+	if len(ancestors) == 0 || !b.isNamespaceHeldByRestore(namespace) || slices.Contains(ancestors, b.newer.ClusterID()) {
+		return ""
+	}
+	return ancestors[0]
+}
+
 // wasNamespaceOpenAtRestore reports whether the last restore is known to have found a namespace open. Whoever
 // had opened it had finished the imports for all earlier restores. Without a name, that must hold
 // for each held namespace.
