@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"path/filepath"
 	"slices"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/onced/onced/cluster"
 	"github.com/onced/onced/cmd/onced/internal/systemdunit"
+	"github.com/onced/onced/internal/cmdline"
 )
 
 // systemdUnitSettings are those that the systemd unit overrides.
@@ -37,6 +39,35 @@ func (a *app) environWithSystemdDirs(configFile string) []string {
 		}
 	}
 	return environ
+}
+
+// warningsOfUnreadUnitSettings warns if the unit sets a directory by a flag or in an EnvironmentFile, which
+// commands do not follow. A restore would then go to a directory that the service does not use.
+func (a *app) warningsOfUnreadUnitSettings(cmd *cobra.Command, configFile string, values map[string]string) (warnings []string) {
+	isGiven := func(setting string) bool {
+		return cmd.Flags().Changed(setting) || a.getenv(envVariableName(setting)) != ""
+	}
+	if a.getenv(envVariableName("data-dir")) != "" { // as in the service itself
+		return nil
+	}
+
+	followed := systemdunit.Environment(configFile)
+	start, unreadable := systemdunit.StartOfNode(configFile)
+	for _, setting := range systemdUnitSettings {
+		name := envVariableName(setting)
+		used := cmp.Or(start.Flag(setting), start.Variables[name])
+		if used != "" && used != followed[name] && !isGiven(setting) && filepath.Clean(used) != filepath.Clean(values[setting]) {
+			warnings = append(warnings, fmt.Sprintf("the unit onced.service sets %s to %s, but this command uses %s, "+
+				"because it reads only the unit's Environment= lines. Give --%[1]s %[4]s", setting, used, values[setting], cmdline.Quote(used)))
+		}
+	}
+	for _, file := range unreadable {
+		if filepath.Base(file) != "archive.env" && !isGiven("data-dir") { // that file of the released unit names no directory
+			warnings = append(warnings, fmt.Sprintf("the unit onced.service reads %s, which this command cannot. "+
+				"If that file sets %s or %s, give them as flags", file, envVariableName("data-dir"), envVariableName("backup-dir")))
+		}
+	}
+	return warnings
 }
 
 // dataDirInConfigFile returns the data directory that a file of settings names, or "".

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"regexp"
 	"slices"
@@ -50,6 +51,49 @@ func TestCommandsUseTheDirectoriesOfTheSystemdUnit(t *testing.T) {
 	must(os.WriteFile(root+"/etc/onced/onced.toml", []byte("upstream = 'http://127.0.0.1:1'"), 0o600))
 	if got := runCommand(t, nil, "", "config", "validate", "--config", root+"/etc/onced/onced.toml"); got.code != exitRefused {
 		t.Errorf("validate with a gateway's settings in the file of the node's unit: %+v, want exit code 78", got)
+	}
+}
+
+func TestCommandsWarnIfTheUnitSetsADirectoryInAnotherWay(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	config, dropIns := root+"/etc/onced/onced.toml", root+"/etc/systemd/system/onced.service.d"
+	runCommand(t, nil, "", "init", "--dir", root+"/etc", "onced=10.0.0.1").assertExitAndOutput(t, exitOK)
+	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
+	moved := strings.NewReplacer("/etc/", root+"/etc/", "%S", root+"/lib").Replace(string(unit))
+	if err := errors.Join(err, os.MkdirAll(dropIns, 0o700), os.Mkdir(root+"/etc/onced/archive.env", 0o700),
+		os.WriteFile(root+"/etc/systemd/system/onced.service", []byte(moved), 0o600),
+		os.WriteFile(root+"/dirs.env", []byte("ONCED_DATA_DIR='/my data'\r\n"), 0o600),
+		os.WriteFile(root+"/other.env", []byte("GOMEMLIMIT=1GiB\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+
+	server := "ExecStart=\nExecStart=/usr/local/bin/onced server --config=" + config
+	for dropIn, want := range map[string]string{
+		server: "",
+		server + " --data-dir " + root + "/lib/onced/": "",
+		server + " --data-dir /mnt/a":                  "Give --data-dir /mnt/a",
+		server + " \\\n --backup-dir=/mnt/b":           "Give --backup-dir /mnt/b",
+		"EnvironmentFile=" + root + "/dirs.env":        "Give --data-dir '/my data'",
+		"EnvironmentFile=" + root + "/other.env":       "",
+		"EnvironmentFile=-" + root + "/none.env":       "",
+		"EnvironmentFile=" + root:                      "which this command cannot", // even root cannot read a directory
+	} {
+		if err := os.WriteFile(dropIns+"/override.conf", []byte("[Service]\n"+dropIn+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, command := range []string{"validate", "show"} {
+			got := runCommand(t, nil, "", "config", command, "--config", config)
+			if warned := strings.Contains(got.stderr, "onced.service"); warned != (want != "") ||
+				!strings.Contains(got.stderr, want) || !strings.Contains(got.stdout, root+"/lib/onced") {
+				t.Errorf("config %s with the drop-in %q: %+v, want the unit's Environment=, and the warning %q", command, dropIn, got, want)
+			}
+		}
+		inService := runCommand(t, []string{"ONCED_DATA_DIR=/mnt/a"}, "", "config", "validate", "--config", config)
+		withFlags := runCommand(t, nil, "", "config", "validate", "--config", config, "--data-dir", "/mnt/c", "--backup-dir", "/mnt/d")
+		if said := inService.stderr + withFlags.stderr; strings.Contains(said, "onced.service") {
+			t.Errorf("with the drop-in %q and directories that are given: %q, want no warning of the unit", dropIn, said)
+		}
 	}
 }
 

@@ -92,6 +92,7 @@ func (a *app) loadServerConfig(cmd *cobra.Command, configFile string) (c server.
 	if file := findUnloadedArchiveEnvFile(cmd, configFile, values); file != "" {
 		warnings = append(warnings, archiveEnvNotLoadedWarning(file))
 	}
+	warnings = append(warnings, a.warningsOfUnreadUnitSettings(cmd, configFile, values)...)
 	a.saveOverriddenSettingsAndFlags(&c, cmd, configFile)
 	return c, warnings, nil
 }
