@@ -10,6 +10,21 @@ import (
 // dateLayout is the format of dates for people.
 const dateLayout = "2 January 2006"
 
+// NotYetValidError says that a certificate begins later than this machine's clock shows.
+type NotYetValidError struct {
+	holder    string
+	now, from time.Time
+}
+
+func (e *NotYetValidError) Error() string {
+	layout := dateLayout
+	if e.from.Sub(e.now) < 48*time.Hour {
+		layout += " 15:04 MST"
+	}
+	return fmt.Sprintf("this machine's clock says %s, and the certificate of %s is valid only from %s: set the clock",
+		e.now.UTC().Format(layout), e.holder, e.from.UTC().Format(layout))
+}
+
 // Verify returns the name in the first certificate of chain, which the other side
 // of a connection has shown. It returns an error unless the trusted authorities
 // have signed it, it is valid now, and it may be used for usage.
@@ -29,8 +44,7 @@ func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now t
 	invalid := x509.CertificateInvalidError{}
 	switch {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && now.Before(leaf.NotBefore):
-		return Name{}, fmt.Errorf("this machine's clock says %s, and the certificate of %s is valid only from %s: set the clock",
-			now.Format(dateLayout), holder, leaf.NotBefore.Format(dateLayout))
+		return Name{}, &NotYetValidError{holder, now, leaf.NotBefore}
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && now.After(leaf.NotAfter):
 		return Name{}, fmt.Errorf("the certificate of %s expired on %s: %s",
 			holder, leaf.NotAfter.Format(dateLayout), HowToRenew(leaf))

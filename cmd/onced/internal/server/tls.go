@@ -14,7 +14,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/onced/onced/internal/fsguard"
 	"github.com/onced/onced/internal/pki"
+	"github.com/onced/onced/internal/sleep"
 )
 
 // The values of http-tls and peer-tls.
@@ -45,6 +47,36 @@ func (c *Config) parseTLSSettings(values map[string]string, insecure bool) error
 
 // Certificates opens the files in the TLS directory. It returns nil if there is no TLS.
 func (c *Config) Certificates(logger *slog.Logger) (*pki.Source, error) {
+	s, err := c.openCertificates(logger)
+	return s, c.explainCertificateError(err)
+}
+
+// awaitCertificates is Certificates for a node that starts. It waits for files that hang, and for a certificate
+// that is not valid yet: a machine with a dead battery boots in the past, and a process that exits for
+// its settings is not started again.
+func (c *Config) awaitCertificates(
+	ctx context.Context, logger *slog.Logger, filesHang func(error), say func(string),
+) (*pki.Source, error) {
+	for said := (time.Time{}); ; {
+		s, err := fsguard.Await(ctx, c.tlsDir, filesHang, func() (*pki.Source, error) { return c.openCertificates(logger) })
+		if errors.Is(err, context.Canceled) {
+			return nil, err
+		}
+		if _, early := errors.AsType[*pki.NotYetValidError](err); !early {
+			return s, c.explainCertificateError(err)
+		}
+
+		if time.Since(said) >= time.Minute {
+			said = time.Now()
+			say(fmt.Sprintf("--tls-dir %s: %v. Waiting for that", c.tlsDir, err))
+		}
+		if err := sleep.For(ctx, time.Second); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (c *Config) openCertificates(logger *slog.Logger) (*pki.Source, error) {
 	if c.tlsDir == "" {
 		return nil, nil
 	}
@@ -70,17 +102,25 @@ func (c *Config) Certificates(logger *slog.Logger) (*pki.Source, error) {
 		cluster = name.Cluster
 		return nil
 	}, logger)
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// explainCertificateError turns an error of openCertificates into a *ConfigError. nil stays nil.
+func (c *Config) explainCertificateError(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, &ConfigError{
+		return &ConfigError{
 			fmt.Sprintf("--tls-dir %s: %v", c.tlsDir, err),
 			fmt.Sprintf("the directory needs ca.crt, and either tls.crt and tls.key or node.crt and node.key, "+
 				"with the URI onced://CLUSTER/node/%s", c.NodeID),
 		}
 	}
 	if err != nil {
-		return nil, configErrorf("--tls-dir %s: %v", c.tlsDir, err)
+		return configErrorf("--tls-dir %s: %v", c.tlsDir, err)
 	}
-	return s, nil
+	return nil
 }
 
 // warnOfCertificateExpiryLoop logs a warning when the certificate becomes overdue, and then each day, until

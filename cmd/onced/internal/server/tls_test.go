@@ -1,17 +1,22 @@
 package server
 
 import (
+	"context"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"errors"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/onced/onced/internal/pki"
 )
 
 func TestCertificateNeedsItsChainAndExpiresWithIt(t *testing.T) {
@@ -70,4 +75,53 @@ func TestCertificateNeedsItsChainAndExpiresWithIt(t *testing.T) {
 				what, soon, earlier)
 		}
 	}
+}
+
+// configWithCertificateFrom returns the settings of a node whose certificates were made at that time.
+func configWithCertificateFrom(t *testing.T, made time.Time) Config {
+	c := Config{NodeID: "n1", tlsDir: t.TempDir()}
+	authority, root, err := pki.NewAuthority("c-1", made)
+	if err != nil {
+		t.Fatal(err)
+	}
+	node, err := authority.Issue(pki.Node, "n1", nil, made)
+	for name, text := range map[string][]byte{"ca.crt": root.Cert, "node.crt": node.Cert, "node.key": node.Key} {
+		err = errors.Join(err, os.WriteFile(filepath.Join(c.tlsDir, name), text, 0o600))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestOnlyAStartWaitsForACertificateAndOnlyUntilItBegins(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var said []string
+		await := func(ctx context.Context, c Config) error {
+			_, err := c.awaitCertificates(ctx, nil, func(err error) { t.Error(err) }, func(s string) { said = append(said, s) })
+			return err
+		}
+		isRefusal := func(err error, text string) bool {
+			refusal, ok := errors.AsType[*ConfigError](err)
+			return ok && strings.Contains(refusal.Message, text)
+		}
+
+		if err := await(t.Context(), configWithCertificateFrom(t, time.Now().AddDate(-3, 0, 0))); !isRefusal(err, "expired") || said != nil {
+			t.Errorf("a start past the certificate's end: %v after %q, want a refusal at once", err, said)
+		}
+
+		early := configWithCertificateFrom(t, time.Now().Add(26*time.Hour))
+		if _, err := early.Certificates(nil); !isRefusal(err, "set the clock") {
+			t.Errorf("a check before the certificate begins: %v, want a refusal", err)
+		}
+		stopped, stop := context.WithCancel(t.Context())
+		time.AfterFunc(150*time.Second, stop)
+		if err := await(stopped, early); !errors.Is(err, context.Canceled) || len(said) != 3 || !strings.Contains(said[0], "clock says") {
+			t.Errorf("a start that is stopped after 150 s: %v after %q, want it cancelled, and the reason once a minute", err, said)
+		}
+		if err := await(t.Context(), early); err != nil {
+			t.Errorf("a start that goes on until the certificate begins: %v, want no error", err)
+		}
+	})
 }
