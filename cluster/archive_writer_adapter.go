@@ -144,22 +144,6 @@ func (a *archiver) Entry(index uint64, l *raft.Log) error {
 	return err
 }
 
-// lastEntryTime returns the log time at which the data ends. After a crash, the state is behind the log.
-func (a *archiver) lastEntryTime() fsm.Time {
-	n := a.node
-	applied := n.fsm.lastAppliedTime().Time
-	for index := n.lastStoredLogIndex(); index > n.fsm.lastAppliedIndex(); index-- {
-		var l raft.Log
-		if a.Entry(index, &l) != nil {
-			break
-		}
-		if at, ok := archive.EntryTime(&l); ok {
-			return max(applied, at)
-		}
-	}
-	return applied
-}
-
 // Checkpoint implements archive.Source.
 func (a *archiver) Checkpoint() (archive.Checkpoint, error) {
 	files, err := a.node.store.States.Files()

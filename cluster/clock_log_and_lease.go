@@ -1,8 +1,8 @@
 package cluster
 
 import (
+	"cmp"
 	"slices"
-	"sort"
 	"sync"
 	"time"
 
@@ -31,14 +31,16 @@ const (
 // Wall clocks only steer. The peerMonitor records those of the peers, and the leader moves its timestamps
 // towards their lower median, by at most a tenth of the elapsed time. So one wrong wall clock has no
 // effect. Only a leader without an anchor takes the median as it is, and it needs the clocks of a majority
-// for that. No timestamp or estimate is earlier than the state machine's time.
+// for that. It may have to wait first (waitBeforeJump). No timestamp or estimate is earlier than the state
+// machine's time.
 //
 // It has no goroutine. mu guards the fields below it, and no other lock is taken under it, so callers may
-// hold the state machine's lock. setAnchor, extrapolateFromAnchor, lowestPossibleTime and medianWallClock
-// expect the caller to hold mu.
+// hold the state machine's lock. setAnchor, extrapolateFromAnchor, lowestPossibleTime, medianWallClock and
+// sortedWallClocks expect the caller to hold mu.
 type logClock struct {
-	now  func() time.Time // monotonic
-	wall func() time.Time
+	now           func() time.Time // monotonic
+	wall          func() time.Time
+	justBootedFor func() time.Duration
 
 	mu          sync.Mutex
 	anchored    bool      // an anchor was set since the start
@@ -49,14 +51,23 @@ type logClock struct {
 	firstAnchor chan struct{}
 }
 
+// wallClock is the wall clock of one node.
+type wallClock struct {
+	shows         fsm.Time
+	justBootedFor time.Duration // for how much longer NTP may correct it after a boot
+}
+
 // wallClockReading is a peer's wall clock, and when it was read.
 type wallClockReading struct {
-	wall fsm.Time
-	at   time.Time
+	wallClock
+	at time.Time
 }
 
 func newLogClock(now, wall func() time.Time) *logClock {
-	return &logClock{now: now, wall: wall, walls: map[string]wallClockReading{}, voters: 1, firstAnchor: make(chan struct{})}
+	return &logClock{
+		now: now, wall: wall, justBootedFor: func() time.Duration { return 0 },
+		walls: map[string]wallClockReading{}, voters: 1, firstAnchor: make(chan struct{}),
+	}
 }
 
 func (c *logClock) setVoterCount(n int) {
@@ -66,10 +77,11 @@ func (c *logClock) setVoterCount(n int) {
 }
 
 // recordPeerWallClock records a peer's wall clock, which was read half a round trip ago.
-func (c *logClock) recordPeerWallClock(id string, wall fsm.Time, rtt time.Duration) {
+func (c *logClock) recordPeerWallClock(id string, wall wallClock, rtt time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.walls[id] = wallClockReading{wall.Add(rtt / 2), c.now()}
+	wall.shows = wall.shows.Add(rtt / 2)
+	c.walls[id] = wallClockReading{wall, c.now()}
 }
 
 // peerClockOffset returns how far a peer's wall clock is ahead of this node's.
@@ -81,7 +93,7 @@ func (c *logClock) peerClockOffset(id string) (time.Duration, bool) {
 		return 0, false
 	}
 	now := c.now()
-	return w.wall.Add(now.Sub(w.at)).Sub(fsm.TimeOf(c.wall())), true
+	return w.shows.Add(now.Sub(w.at)).Sub(fsm.TimeOf(c.wall())), true
 }
 
 // anchorAtAppliedEntry anchors the clock at a timestamp that was applied live. at is when this node made
@@ -162,19 +174,21 @@ func (c *logClock) estimateIfAnchored(last fsm.Time) (fsm.Time, bool) {
 }
 
 // nextTimestamp returns the timestamp of the leader's next entry, and the monotonic time at
-// which it was made. ok is false only while nothing was applied live and the wall
-// clocks of a majority are unknown.
+// which it was made. ok is false only without an anchor, while the wall clocks of a majority are
+// unknown, or the jump must wait. Without an anchor, last must be the time at which the log ends.
 func (c *logClock) nextTimestamp(last fsm.Time) (stamp fsm.Time, at time.Time, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
-	median, known := c.medianWallClock(now)
 	if !c.anchored {
-		if !known {
+		clocks, known := c.sortedWallClocks(now)
+		if !known || waitBeforeJump(clocks, last).left > 0 {
 			return 0, now, false
 		}
-		return max(last, median), now, true
+		return max(last, lowerMedian(clocks)), now, true
 	}
+
+	median, known := c.medianWallClock(now)
 	stamp = c.extrapolateFromAnchor(now)
 	if d := median.Sub(stamp); known && (d > steerDeadband || d < -steerDeadband) {
 		most := now.Sub(c.at) / steerDivisor
@@ -183,21 +197,51 @@ func (c *logClock) nextTimestamp(last fsm.Time) (stamp fsm.Time, at time.Time, o
 	return max(last, stamp), now, true
 }
 
-// medianWallClock returns the lower median of the wall clocks of this node and of the peers that have
-// responded lately. It returns false if these are not a majority.
-func (c *logClock) medianWallClock(now time.Time) (fsm.Time, bool) {
-	walls := []fsm.Time{fsm.TimeOf(c.wall())}
-	for _, w := range c.walls {
-		if age := now.Sub(w.at); age <= maxWallReadingAge {
-			walls = append(walls, w.wall.Add(age))
-		}
+// waitBeforeFirstTimestamp returns the wait of a leader without an anchor, whose log ends at lastEntry.
+func (c *logClock) waitBeforeFirstTimestamp(lastEntry fsm.Time) clockWait {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if clocks, known := c.sortedWallClocks(c.now()); known {
+		return waitBeforeJump(clocks, lastEntry)
 	}
-	if len(walls) < c.voters/2+1 {
+	return clockWait{}
+}
+
+// compareWithWallClocks returns the estimate and the median wall clock, or false if one of them is unknown.
+func (c *logClock) compareWithWallClocks() (logTime, median fsm.Time, known bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.now()
+	if median, known = c.medianWallClock(now); !known || !c.anchored {
+		return 0, 0, false
+	}
+	return c.extrapolateFromAnchor(now), median, true
+}
+
+// medianWallClock returns the lower median of sortedWallClocks.
+func (c *logClock) medianWallClock(now time.Time) (fsm.Time, bool) {
+	clocks, known := c.sortedWallClocks(now)
+	if !known {
 		return 0, false
 	}
-	sort.Slice(walls, func(i, j int) bool { return walls[i] < walls[j] })
-	return walls[(len(walls)-1)/2], true
+	return lowerMedian(clocks), true
 }
+
+// sortedWallClocks returns the wall clocks of this node and of the peers that have responded lately, and
+// whether these are a majority. A peer counts as just booted until it says otherwise, because an
+// operator may have stopped it for its wrong clock.
+func (c *logClock) sortedWallClocks(now time.Time) ([]wallClock, bool) {
+	clocks := []wallClock{{justBootedFor: c.justBootedFor(), shows: fsm.TimeOf(c.wall())}}
+	for _, w := range c.walls {
+		if age := now.Sub(w.at); age <= maxWallReadingAge {
+			clocks = append(clocks, wallClock{w.shows.Add(age), w.justBootedFor})
+		}
+	}
+	slices.SortFunc(clocks, func(a, b wallClock) int { return cmp.Compare(a.shows, b.shows) })
+	return clocks, len(clocks) >= c.voters/2+1
+}
+
+func lowerMedian(sorted []wallClock) fsm.Time { return sorted[(len(sorted)-1)/2].shows }
 
 // leaseClock estimates lease time: the value in the last entry of another leader,
 // and this node's monotonic time since it applied that entry. It stands still while

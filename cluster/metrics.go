@@ -78,6 +78,8 @@ func newMetricsCollector(n *Node) *metricsCollector {
 		"How long the oldest expired or redacted response has waited to be erased from the state's files, "+
 			"at most since the start; 0 if there is none.")
 	add("onced_peer_clock_offset_seconds", "How far a peer's wall clock is ahead of this node's.", "peer")
+	add("onced_log_time_offset_seconds", "How far log time is ahead of the median of the nodes' wall clocks; "+
+		"negative if it is behind, absent while either is unknown.")
 
 	add("onced_records", "Records by namespace and status, excluding expired ones. "+
 		"lapsed: the lease has expired, and the next caller takes over. "+
@@ -199,6 +201,9 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	flag("onced_ready", ready)
 	gauge("onced_write_wait_seconds", n.writeProgress.pendingDuration().Seconds())
+	if logTime, median, known := n.clock.compareWithWallClocks(); known {
+		gauge("onced_log_time_offset_seconds", logTime.Sub(median).Seconds())
+	}
 
 	counter("onced_leader_changes_total", n.leader.changes.Load())
 	counter("onced_log_entries_total", n.entries.Load())

@@ -66,7 +66,7 @@ var (
 	errHungUp          = errors.New("the client closed the connection")
 	errLeaderWasPaused = errors.New("the leader was paused while the call waited there")
 	errTermChanged     = errors.New("an election took place while the call waited at the leader")
-	errNoClock         = errors.New("the wall clocks of a majority are not known yet")
+	errNoClock         = errors.New("the wall clocks of a majority are not known or trusted yet")
 )
 
 // commitStatusOfRaftError says what an error of raft's Apply, or of its future, means for the

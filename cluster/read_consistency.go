@@ -81,9 +81,6 @@ func (n *Node) commitReadBarrier(ctx context.Context) (uint64, fsm.Time, error) 
 			break
 		}
 	}
-	if errors.Is(cause, errNoLeader) || errors.Is(cause, errStarting) {
-		cause = n.whyUnavailable()
-	}
 	// A read changes nothing, so it was certainly not applied.
-	return 0, 0, newUnavailableError(rejected, n.fullDiskErrorOr(cause))
+	return 0, 0, newUnavailableError(rejected, n.rootCauseOf(cause))
 }

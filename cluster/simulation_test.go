@@ -6,6 +6,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"log/slog"
 	"math/rand"
 	"os"
 	"runtime"
@@ -111,6 +112,8 @@ type simNode struct {
 	clockOffset atomic.Int64 // the error of its wall clock, in nanoseconds
 	node        *Node        // nil while it is down
 
+	uptime func() time.Duration // Config.Uptime
+
 	littleMemory bool   // Config.littleMemory
 	witnessFile  string // Config.WitnessFile
 
@@ -125,7 +128,9 @@ type simCluster struct {
 	net   *simNet
 	nodes []*simNode
 
-	learners int                 // nodes beside the three voters
+	voters   int
+	learners int                 // nodes beside the voters
+	logger   *slog.Logger        // of all nodes; may be nil
 	terms    map[uint64]uint64   // of the committed entries, by index
 	stores   *storedEntryChecker // nil: the stores are not checked
 
@@ -150,7 +155,7 @@ type simCluster struct {
 
 func newSimCluster(t *testing.T, seed int64) *simCluster {
 	return &simCluster{
-		t: t, rng: rand.New(rand.NewSource(seed)), net: newSimNet(seed), terms: map[uint64]uint64{},
+		t: t, rng: rand.New(rand.NewSource(seed)), net: newSimNet(seed), terms: map[uint64]uint64{}, voters: simVoters,
 		hashes: map[uint64]uint64{}, acked: map[string]string{}, granted: map[string]map[uint64]bool{},
 		freed: map[string]int{}, faults: map[string]int{},
 	}
@@ -159,13 +164,14 @@ func newSimCluster(t *testing.T, seed int64) *simCluster {
 func (s *simCluster) openNode(x *simNode) {
 	var members []Member
 	for i, y := range s.nodes {
-		members = append(members, Member{ID: y.id, Address: y.id + ":1", Learner: i >= simVoters})
+		members = append(members, Member{ID: y.id, Address: y.id + ":1", Learner: i >= s.voters})
 	}
 	n, err := Open(context.Background(), Config{
 		NodeID: x.id, Members: members, Listener: s.net.listen(x.id + ":1"), PeerAdvertise: x.id + ":1",
 		HTTPAdvertise: "http://" + x.id, Multiplier: 1, SnapshotThreshold: cmp.Or(x.threshold, 200), snapshotEvery: 5 * time.Second,
 		OnHalt: func(e *HaltError) { s.t.Errorf("%s halted: %v", x.id, e) },
 		Wall:   func() time.Time { return time.Now().Add(time.Duration(x.clockOffset.Load())) },
+		Uptime: x.uptime, Logger: s.logger,
 		memory: x.disk, dial: s.net.dialerFrom(x.id + ":1"), wrapLogs: s.wrapLogs,
 		littleMemory: x.littleMemory, WitnessFile: x.witnessFile, distantFrom: beyondSimJitter,
 		space: func() storage.Space { return *cmp.Or(x.space.Load(), &storage.Space{Free: 1 << 40, Total: 1 << 40}) },
@@ -403,12 +409,12 @@ func (s *simCluster) reopenStoppedNode(x *simNode) {
 	s.openNode(x)
 }
 
-// simVoters is how many of the first nodes vote.
+// simVoters is how many of the first nodes vote, unless a test says otherwise.
 const simVoters = 3
 
 // start opens the voters and the learners.
 func (s *simCluster) start() {
-	for i := range simVoters + s.learners {
+	for i := range s.voters + s.learners {
 		disk := newInMemoryStores()
 		log := newSimLog(s.t, s.rng.Uint64())
 		crash := &crashingStore{LogStore: log, StableStore: disk.store.Stable, SnapshotStore: disk.store.Snapshots}

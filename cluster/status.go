@@ -26,6 +26,9 @@ const readyCheckStaying = "staying"
 // readyCheckWrites is the check that fails while the cluster decides nothing.
 const readyCheckWrites = "writes"
 
+// readyCheckClock is the check that fails until this node knows log time.
+const readyCheckClock = "clock"
+
 // Ready returns every check that this node must pass to serve, in order. It is
 // ready if all are OK. The detail of a check says what is missing.
 func (n *Node) Ready() []idem.Check {
@@ -62,9 +65,12 @@ func (n *Node) Ready() []idem.Check {
 		check("joined", joined, why),
 		check("leader", n.Leader() != "" && leads, noLeader),
 		check("caughtUp", n.isCaughtUp(), "this node is behind the leader, and cannot confirm writes yet"),
-		check("clock", clockAnchored, "the leader's time has not been heard since the start"),
+		check(readyCheckClock, clockAnchored, "the leader's time has not been heard since the start"),
 		check("announced", stuck != "" || n.isOwnInfoInLog(), "this node's address is not in the log yet"),
 		check(readyCheckWrites, stall == "", stall),
+	}
+	if wait := n.describeLeadersClockWait(); wait != "" {
+		checks = withClockWaitAsCause(checks, wait)
 	}
 	if stuck != "" {
 		return slices.Insert(checks, 0, check(readyCheckResponsive, false, "this node "+stuck))
@@ -84,6 +90,20 @@ func (n *Node) Ready() []idem.Check {
 			"the node is drained: ask another, or: onced node drain "+n.cfg.NodeID+" --undo"))
 	}
 	return checks
+}
+
+// withClockWaitAsCause puts the leader's wait first. The checks that fail with it would name wrong causes.
+func withClockWaitAsCause(checks []idem.Check, wait string) []idem.Check {
+	all := []idem.Check{{Name: readyCheckClock, Detail: wait}}
+	for _, c := range checks {
+		if !c.OK && c.Name != "running" {
+			c.Detail = "because of that wait"
+		}
+		if c.Name != readyCheckClock {
+			all = append(all, c)
+		}
+	}
+	return all
 }
 
 // Sizes returns the bytes of the log and of the state on disk.
@@ -154,7 +174,8 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 		delete(known, string(s.ID))
 	}
 
-	st.WritesStalled, st.NewKeysRefused = n.writeProgress.describeStall(), view.WhyClaimsAreRefused()
+	st.ClockWait = n.describeLeadersClockWait()
+	st.WritesStalled, st.NewKeysRefused = cmp.Or(st.ClockWait, n.writeProgress.describeStall()), view.WhyClaimsAreRefused()
 	n.addEncryptionToStatus(&st, pongs)
 	for _, x := range known {
 		if s, ok := joiningOrLeavingNodeStatus(x); ok {

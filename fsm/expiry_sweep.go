@@ -323,7 +323,8 @@ func (m *Machine) checkKeyAgeAndHold(ns *Namespace, key string, reported int64) 
 	return Result{}, false
 }
 
-const keyFromFutureText = "the key's creation time is ahead of the cluster's time: check the clock of the host that created it"
+const keyFromFutureText = "the key's creation time is ahead of the cluster's time: " +
+	"either onced status warns that log time is behind, or the host that created the key has a fast clock"
 
 func (m *Machine) isKeyFromFuture(ns *Namespace, key string, reported int64) bool {
 	born, ok := keyCreationTime(key, Time(reported))

@@ -301,6 +301,9 @@ type ClusterStatus struct {
 
 	// WritesStalled is set while the node has waited for seconds and no write was decided.
 	WritesStalled string `json:"writesStalled,omitempty"`
+	// ClockWait is set while the leader gives NTP time to correct the clocks of machines that have just
+	// booted. WritesStalled then has the same text.
+	ClockWait string `json:"clockWait,omitempty"`
 	// NewKeysRefused is set while the leader refuses new keys for lack of disk space, or no
 	// node has the current encryption key.
 	NewKeysRefused string `json:"newKeysRefused,omitempty"`

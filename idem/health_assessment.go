@@ -142,6 +142,13 @@ func (s *ClusterStatus) assessHealthFromVoters() Health {
 			replays,
 			remedy + ".",
 		}
+	case s.ClockWait != "":
+		return Health{
+			HealthNoWrites,
+			"No writes: " + s.ClockWait + ".",
+			*s.Leader + " leads.",
+			"compare the machines' clocks with a trusted source now. If they are right, wait.",
+		}
 	case s.WritesStalled != "":
 		return Health{
 			HealthNoWrites,

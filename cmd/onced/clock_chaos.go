@@ -36,3 +36,13 @@ func wallClock() func() time.Time {
 	}()
 	return func() time.Time { return time.Now().Add(time.Duration(seconds.Load()) * time.Second) }
 }
+
+// uptimeClock returns a clock that begins at the duration in CHAOS_UPTIME, or else the machine's uptime.
+func uptimeClock() func() time.Duration {
+	atStart, err := time.ParseDuration(os.Getenv("CHAOS_UPTIME"))
+	if err != nil {
+		return machineUptime()
+	}
+	started := time.Now()
+	return func() time.Duration { return atStart + time.Since(started) }
+}

@@ -31,3 +31,10 @@ func TestChaosClockFileShiftsTheWallClock(t *testing.T) {
 		}
 	}
 }
+
+func TestChaosUptimeReplacesThatOfTheMachine(t *testing.T) {
+	t.Setenv("CHAOS_UPTIME", "100000h")
+	if got := uptimeClock()() - 100000*time.Hour; got < 0 || got > nodetest.WaitLimit {
+		t.Errorf("the uptime is %v more than CHAOS_UPTIME, want just the time since the start", got)
+	}
+}

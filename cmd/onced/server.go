@@ -66,7 +66,7 @@ disk is unresponsive, 78 refused to start.`,
 				logger.Warn(w)
 			}
 
-			c.Wall, c.PortPatience = wallClock(), a.portWaitTimeout
+			c.Wall, c.Uptime, c.PortPatience = wallClock(), uptimeClock(), a.portWaitTimeout
 			server.TuneProcess(cmd.Context())
 			if err = server.Run(cmd.Context(), c, a.stdout, logger); err != nil && asExitError(err) == nil {
 				return nodeHaltExitError(c.NodeID, err)

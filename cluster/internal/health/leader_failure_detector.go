@@ -90,6 +90,7 @@ type Facts struct {
 	Busy             time.Duration // how long its present sync or entry has taken
 	LeaderIndex      uint64        // the leader's applied index
 	SharesBacklog    bool          // the leader must apply earlier entries before it decides, and so would this node
+	WaitsForClocks   bool          // as the leader, this node would decide nothing until NTP has had its time
 	ElectionTimeout  time.Duration
 }
 
@@ -114,7 +115,7 @@ func (j *LeaderJudge) NextStep(l Facts) (step JudgeStep, why string) {
 	}
 	j.led = l.Leads
 
-	if served || l.Busy > slowLocalOperation || l.FollowedLeader != j.leaderTerm {
+	if served || l.Busy > slowLocalOperation || l.WaitsForClocks || l.FollowedLeader != j.leaderTerm {
 		j.leaderProbeHistory = leaderProbeHistory{leaderTerm: l.FollowedLeader}
 	}
 	if l.LeaderIndex > j.index && l.SharesBacklog {

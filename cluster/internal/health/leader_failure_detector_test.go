@@ -33,13 +33,14 @@ func TestFollowerComplainsOnlyOfAnUnresponsiveLeader(t *testing.T) {
 		each func(*Facts)
 		want time.Duration
 	}{
-		"silent":                 {NoResponse, still, 4 * time.Second},
-		"silent, but applies":    {NoResponse, applies, BusyPatience},
-		"overloaded and hung":    {Overloaded, still, 4 * time.Second},
-		"overloaded and applies": {Overloaded, applies, neverComplains},
-		"the same backlog":       {Refused, func(facts *Facts) { facts.LeaderIndex, facts.SharesBacklog = facts.LeaderIndex+1, true }, neverComplains},
-		"this node is slow too":  {NoResponse, func(facts *Facts) { facts.Busy = 2 * time.Second }, neverComplains},
-		"calls are decided":      {NoResponse, func(facts *Facts) { facts.LastDecidedIndex++ }, neverComplains},
+		"silent":                    {NoResponse, still, 4 * time.Second},
+		"silent, but applies":       {NoResponse, applies, BusyPatience},
+		"overloaded and hung":       {Overloaded, still, 4 * time.Second},
+		"overloaded and applies":    {Overloaded, applies, neverComplains},
+		"the same backlog":          {Refused, func(facts *Facts) { facts.LeaderIndex, facts.SharesBacklog = facts.LeaderIndex+1, true }, neverComplains},
+		"it would wait for NTP too": {Refused, func(facts *Facts) { facts.WaitsForClocks = true }, neverComplains},
+		"this node is slow too":     {NoResponse, func(facts *Facts) { facts.Busy = 2 * time.Second }, neverComplains},
+		"calls are decided":         {NoResponse, func(facts *Facts) { facts.LastDecidedIndex++ }, neverComplains},
 	} {
 		if got := timeUntilLeaderComplaint(new(LeaderJudge), initialFollowerFacts(), c.how, c.each); got != c.want {
 			t.Errorf("%s: the follower complains about its leader after %v, want %v (-1ns means never)",

@@ -67,7 +67,7 @@ class Cluster:
         self.urls = {node: f"http://127.0.0.1:{port}" for node, port in self.ports.items()}
         self.endpoints = ",".join(self.urls.values())
         self.clock = folder / "clock"
-        self.env = environment(CHAOS_CLOCK_FILE=str(self.clock))
+        self.env = environment(CHAOS_CLOCK_FILE=str(self.clock), CHAOS_UPTIME="1h")
         members = ",".join(f"{node}=127.0.0.1:{port + 1}" for node, port in self.ports.items())
         for node in NODES:
             (folder / node).mkdir()

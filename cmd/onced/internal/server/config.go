@@ -55,10 +55,11 @@ type Config struct {
 
 	// These are not settings: the caller of Run adds them.
 	Wall         func() time.Time
-	DroppedLines func() uint64       // counts the lines that the log has lost; nil: it loses none
-	PortPatience time.Duration       // how long to wait for a port that is in use
-	Overridden   []map[string]string // the settings of the file alone, and with the environment
-	Flags        string              // the flags that give another command these settings; begins with a space
+	Uptime       func() time.Duration // of the machine; nil: unknown
+	DroppedLines func() uint64        // counts the lines that the log has lost; nil: it loses none
+	PortPatience time.Duration        // how long to wait for a port that is in use
+	Overridden   []map[string]string  // the settings of the file alone, and with the environment
+	Flags        string               // the flags that give another command these settings; begins with a space
 }
 
 // ConfigError says why a node refuses its settings, and names the flag to change.

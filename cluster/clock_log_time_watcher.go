@@ -1,0 +1,105 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
+)
+
+const (
+	largestLogTimeOffset = time.Minute // from the median wall clock, without a warning
+	remindOfWaitEvery    = time.Minute
+)
+
+// logTimeWatcherHost is what a logTimeWatcher needs of its node.
+type logTimeWatcherHost interface {
+	isLeader() bool
+	lastEntryTime() fsm.Time
+	describeLeadersClockWait() string
+	SetWarnings(source string, warnings ...idem.Warning)
+}
+
+// logTimeWatcher tells the operator when log time waits before a jump, and when it differs from the wall
+// clocks. It changes no time: logClock.nextTimestamp decides that.
+type logTimeWatcher struct {
+	host  logTimeWatcherHost
+	clock *logClock
+	log   *slog.Logger
+
+	// wait is that of this node, if it led. It is posted, so that the reply to a ping reads no log.
+	wait atomicValue[clockWait]
+
+	waitLoggedAt time.Time // zero: the leader does not wait
+	warnedOf     string    // the kind of the present warning
+}
+
+func (w *logTimeWatcher) run(ctx context.Context) {
+	for every := fastTickEvery; !sleepUntilIntervalBoundary(ctx, every); {
+		if anchored, _ := w.clock.isAnchored(); anchored {
+			w.wait.set(clockWait{})
+			every = time.Second
+		} else {
+			w.wait.set(w.clock.waitBeforeFirstTimestamp(w.host.lastEntryTime()))
+		}
+		w.logWait(w.host.describeLeadersClockWait())
+		w.warnIfLogTimeIsOff()
+	}
+}
+
+func (w *logTimeWatcher) logWait(wait string) {
+	switch {
+	case wait == "":
+		w.waitLoggedAt = time.Time{}
+	case time.Since(w.waitLoggedAt) >= remindOfWaitEvery:
+		w.waitLoggedAt = time.Now()
+		w.log.Warn("no writes until the clocks can be trusted", "reason", wait)
+	}
+}
+
+// warnIfLogTimeIsOff warns only on the leader, so that the status has the warning once.
+func (w *logTimeWatcher) warnIfLogTimeIsOff() {
+	logTime, median, known := w.clock.compareWithWallClocks()
+	if !known || !w.host.isLeader() || logTime.Sub(median).Abs() <= largestLogTimeOffset {
+		w.host.SetWarnings("clock")
+		w.warnedOf = ""
+		return
+	}
+
+	warning := newLogTimeWarning(logTime, median)
+	w.host.SetWarnings("clock", warning)
+	if warning.Kind != w.warnedOf {
+		w.warnedOf = warning.Kind
+		w.log.Warn(warning.Summary, "detail", warning.Detail, "remedy", warning.Remedy)
+	}
+}
+
+// newLogTimeWarning has the remedies in the order that is safe: with wrong clocks, a restart forgets keys.
+func newLogTimeWarning(logTime, median fsm.Time) idem.Warning {
+	const (
+		checkClocks = "first compare the clocks with a trusted source. If they are wrong, correct them, and restart no node. "
+		runbook     = ": see docs/repair/alerts.md#oncedlogtimeoff"
+	)
+	difference := formatClockDifference(logTime.Sub(median).Abs())
+	agreeAt := median + steerDivisor*max(logTime-median, median-logTime)
+	agree := agreeAt.Std().Format("2 January 2006 at 15:04 UTC")
+
+	if logTime > median {
+		return idem.Warning{
+			Kind: "log_time_ahead", Summary: "log time is ahead of the clocks",
+			Detail: fmt.Sprintf("it is %s ahead of their median. Without a restore, they will agree again on %s", difference, agree),
+			Remedy: checkClocks + "If they are right, keys may have been forgotten. Copy the last backup from before " +
+				"the jump of log time at once, because backups rotate. A restore brings its keys back" + runbook,
+		}
+	}
+	return idem.Warning{
+		Kind: "log_time_behind", Summary: "log time is behind the clocks",
+		Detail: fmt.Sprintf("it is %s behind their median, and will catch up on %s", difference, agree),
+		Remedy: checkClocks + "If they are right, stop all nodes together, and start them again. That ages every key by " +
+			difference + " at once. So if retries may still come for keys that would then be forgotten, " +
+			"first run onced ns set NAME --keep-forever, or do not stop" + runbook,
+	}
+}
