@@ -64,6 +64,8 @@ var effectTestByFault = map[string]string{
 	"archivecuts":     "TestS3ProxyFailsHangsOrCutsRequests",
 	"clockahead":      "TestChaosClockFileShiftsTheWallClock",
 	"clockbehind":     "TestChaosClockFileShiftsTheWallClock",
+	"clockboot":       "TestChaosUptimeReplacesThatOfTheMachine",
+	"clockboot-all":   "TestChaosUptimeReplacesThatOfTheMachine",
 	"clockrestart":    "TestChaosClockFileShiftsTheWallClock",
 }
 

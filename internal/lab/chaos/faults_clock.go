@@ -2,10 +2,12 @@ package chaos
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -22,6 +24,14 @@ var clockFaults = []*Fault{
 	{
 		Name: "clockrestart", About: "one node killed, started with its wall clock a day off, and put right",
 		Needs: needsMovableClock, Inject: restartWithWrongClock,
+	},
+	{
+		Name: "clockboot", About: "all machines rebooted with most clocks 30 days ahead, and put right",
+		Needs: needsMovableClock, StopsWrites: true, Inject: rebootWithWrongClocks(1),
+	},
+	{
+		Name: "clockboot-all", About: "all machines rebooted with all clocks 30 days ahead, and put right",
+		Needs: needsMovableClock, StopsWrites: true, Inject: rebootWithWrongClocks(0),
 	},
 }
 
@@ -93,4 +103,51 @@ func restartWithWrongClock(ctx context.Context, env *faultEnv, rng *rand.Rand) (
 	fault := env.newActiveClockFault(ctx, n, leads, seconds, rng)
 	fault.effectiveAt = effectiveAt
 	return fault, nil
+}
+
+// rebootWithWrongClocks leaves so many clocks right.
+func rebootWithWrongClocks(right int) func(context.Context, *faultEnv, *rand.Rand) (*activeFault, error) {
+	return func(ctx context.Context, env *faultEnv, rng *rand.Rand) (*activeFault, error) {
+		const ahead = 30 * 86400
+		fault, err := killAllNodes(ctx, env, rng)
+		if err != nil {
+			return nil, err
+		}
+		for place, i := range rng.Perm(len(env.nodes.All)) {
+			n := env.nodes.All[i]
+			if place >= right {
+				err = errors.Join(err, n.setClockOffset(ahead))
+			}
+			n.bootedAt = time.Now()
+		}
+		if _, startErr := fault.heal(ctx); err != nil || startErr != nil {
+			return nil, errors.Join(err, startErr)
+		}
+
+		fault.duration = randomDuration(rng, 2*time.Second, 4*time.Second) // long enough for a sweep
+		fault.heal = func(ctx context.Context) (proof string, err error) {
+			proof, fault.violation, err = env.awaitClockWaitOrJump(ctx)
+			for _, n := range env.nodes.All {
+				err = errors.Join(err, n.setClockOffset(0))
+			}
+			return proof, err
+		}
+		return fault, nil
+	}
+}
+
+// awaitClockWaitOrJump returns what the nodes make of their wrong clocks, once they have a leader.
+func (env *faultEnv) awaitClockWaitOrJump(ctx context.Context) (proof, violation string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
+	defer cancel()
+	n := env.nodes.All[0]
+	err = poll(ctx, func() (bool, error) {
+		if _, notReady := env.nodes.httpGet(ctx, n, "/readyz"); notReady == nil {
+			proof, violation = "the cluster served", "the cluster served with clocks that had just booted 30 days ahead"
+		} else if strings.Contains(notReady.Error(), "more for NTP") {
+			proof = "the cluster waited for NTP"
+		}
+		return proof != "", nil
+	})
+	return proof, violation, err
 }

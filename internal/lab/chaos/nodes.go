@@ -45,6 +45,8 @@ type Node struct {
 	joinConfig    string // the settings from its invitation; "": it is one of the first members
 	releaseBinary string // the program that it runs until its upgrade; "": the one under test
 
+	bootedAt time.Time // when a fault rebooted its machine, in builds with the tag chaos; zero: long ago
+
 	distance time.Duration // what its links take in each direction, on top of Config.LinkDelay
 
 	defaultTimeouts bool     // it runs with raft's default timeouts, not the shortest
@@ -174,7 +176,10 @@ func (ns *Nodes) start(n *Node) error {
 		args = append(args, "--config", n.joinConfig)
 	}
 
-	env := []string{"CHAOS_CLOCK_FILE=" + n.Clock, "CHAOS_ROUND_TRIP=" + ns.feignedRoundTrip.String(), "GOTRACEBACK=all"}
+	env := []string{
+		"CHAOS_CLOCK_FILE=" + n.Clock, "CHAOS_UPTIME=" + min(time.Since(n.bootedAt), time.Hour).String(),
+		"CHAOS_ROUND_TRIP=" + ns.feignedRoundTrip.String(), "GOTRACEBACK=all",
+	}
 	if ns.archive != nil && n.releaseBinary == "" {
 		flags, variables := ns.archive.nodeFlagsAndEnv(n)
 		args, env = append(args, flags...), append(env, variables...)
