@@ -42,7 +42,7 @@ groups:
           summary: "onced {{ $labels.job }}: has a leader, but decides no writes"
           description: >-
             Every node has waited for {{ $value | humanizeDuration }} or more. Callers get 503; recorded outcomes are still replayed.
-            "onced status" names the leader and any full disks. Free disk space, or read the leader's log and restart it.
+            "onced status" says what to do. If the cluster waits for NTP, check the clocks at once.
           runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncednowrites
 
       - alert: OncedCanLoseNone
@@ -314,7 +314,7 @@ groups:
       # count while OncedArchiveBehind is silent, as when only one node cannot write to it.
       - alert: OncedWarning
         expr: >-
-          count by (job, kind) (onced_warning{kind!~"backups_fail|backups_give_way|certificate_expires|certificates_unusable|little_room"}
+          count by (job, kind) (onced_warning{kind!~"backups_fail|backups_give_way|certificate_expires|certificates_unusable|little_room|log_time_ahead|log_time_behind"}
           unless (onced_warning{kind=~"archive_fails|archive_lags"} and on (job) ALERTS{alertname="OncedArchiveBehind"}))
         for: 15m
         labels: {severity: ticket}
@@ -332,9 +332,20 @@ groups:
         annotations:
           summary: "onced {{ $labels.job }}: the clock of {{ $labels.peer }} is {{ $value | humanizeDuration }} off"
           description: >-
-            No key is at risk: one wrong clock moves nothing. If a majority is wrong, outcomes are kept too long or not long
-            enough. Fix NTP there.
+            One wrong clock moves nothing. If a majority is wrong, a restart of the nodes can forget keys. Fix NTP there.
           runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedclockoff
+
+      # OncedClockOff only compares the nodes with each other.
+      - alert: OncedLogTimeOff
+        expr: min by (job) (abs(onced_log_time_offset_seconds)) > 60
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "onced {{ $labels.job }}: restart no node yet: log time is {{ $value | humanizeDuration }} off the clocks"
+          description: >-
+            The wrong remedy loses keys. First compare the clocks with a trusted source. If they are wrong, correct them, and do
+            not restart. If they are right, "onced status" says what to do.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedlogtimeoff
 
       - alert: OncedNotWatched
         expr: absent(last_over_time(onced_node_info[1d]))

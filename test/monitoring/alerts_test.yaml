@@ -288,6 +288,23 @@ tests:
         eval_time: 27m
         exp_samples: [{labels: 'ALERTS{alertname="OncedNoMajority",alertstate="firing",job="onced/onced",severity="page"}', value: 1}]
 
+  - name: log time is off in either direction, and its warning makes no second alert
+    interval: 15s
+    input_series:
+      - *up1
+      - *info1
+      - *ready1
+      - *known1
+      - {series: 'onced_log_time_offset_seconds{job="pay",instance="a"}', values: '59x40 -90000x100 61x40 0x200'}
+      - {series: 'onced_warning{job="pay",instance="a",kind="log_time_behind"}', values: '_x40 1x100 stale'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 30m
+        exp_samples: &logTimeOff [{labels: 'ALERTS{alertname="OncedLogTimeOff",alertstate="firing",job="pay",severity="page"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 44m, exp_samples: *logTimeOff}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 50m, exp_samples: []}
+
   - name: one of five is no target
     interval: 15s
     input_series:
