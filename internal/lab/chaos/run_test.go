@@ -123,7 +123,7 @@ func TestRunKillsLeaderAndFollowerEvenIfItsTimeIsOver(t *testing.T) {
 // TestRunFailsIfNodesSweepAKeepForeverKey pastes the manual's commands, which run nodes whose sweep ignores keepForever.
 func TestRunFailsIfNodesSweepAKeepForeverKey(t *testing.T) {
 	dir := t.TempDir()
-	printed := manual.Read(t, "../../../docs/chaos.md").Section("See it fail").ShellBlocks()[0]
+	printed := manual.Read(t, "../../../cmd/onced-chaos/README.md").Section("See it fail").ShellBlocks()[0]
 	cmd := exec.Command("bash", "-ec", strings.ReplaceAll(printed, "bin/", dir+"/"))
 	cmd.Dir, cmd.Env = "../../..", append(os.Environ(), "TMPDIR="+dir)
 	out, err := cmd.CombinedOutput()
