@@ -174,6 +174,9 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 		return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: why}
 	}
 
+	if wait := n.describeLeadersClockWait(); wait != "" { // a transfer needs an entry
+		return refused(wait)
+	}
 	if n.isLeader() {
 		if err := n.serveMoveLeader(ctx, to, credentialBasisFromContext(ctx)); err != nil {
 			return refused(err.Error())

@@ -372,7 +372,8 @@ func (r Reseed) checkClockNotBehindData(at time.Time) error {
 	if r.Now.Add(ClockSlack).Before(at) {
 		return storage.Refusef("the clock of this machine says %s, and the data is of %s: "+
 			"set the clock first, "+
-			"or give a time with --not-before that is later than every decision of the former cluster",
+			"or give a time with --not-before that is later than every decision of the former cluster. "+
+			"If this clock is right, log time has jumped, and that would forget keys: restore a backup file from before the jump",
 			r.Now.UTC().Format(time.RFC3339), at.Format(time.RFC3339))
 	}
 	return nil

@@ -152,6 +152,7 @@ func (s *rebootSim) checkAllNodesExplainTheWait(wants ...string) {
 	for _, x := range s.nodes {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		status := x.node.Status(ctx)
+		move := x.node.MoveLeader(ctx, "")
 		_, write := x.node.Propose(ctx, []*fsm.Command{s.newReserve("order-new")}, 0)
 		cancel()
 		ctx, cancel = context.WithTimeout(context.Background(), time.Second)
@@ -161,7 +162,7 @@ func (s *rebootSim) checkAllNodesExplainTheWait(wants ...string) {
 		health := status.Assess()
 		for way, said := range map[string]string{
 			"the status": health.Summary, "the status of 0.8.0": status.WritesStalled, "the first check": x.node.Ready()[0].Detail,
-			"a write": fmt.Sprint(write), "a read": fmt.Sprint(read),
+			"a write": fmt.Sprint(write), "a read": fmt.Sprint(read), "a move of the leader": fmt.Sprint(move),
 		} {
 			for _, want := range append(wants, "correct them or stop the nodes before then") {
 				if !strings.Contains(said, want) {

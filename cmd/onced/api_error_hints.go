@@ -164,6 +164,9 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 	case idem.CodeUnavailable, idem.CodeOverloaded:
 		return a.retryHint(subject, p.Problem.Applied != idem.AppliedNo)
 	case idem.CodeKeyMissing, idem.CodeKeyInvalid:
+		if strings.Contains(p.Problem.Detail, "creation time is ahead") {
+			return "compare the clocks with a trusted source, and see: onced status"
+		}
 		if subject.verb == "get" {
 			return "a key is 8 to 256 of A-Z a-z 0-9 . _ : -; " +
 				"for a key that a client sent to a gateway: onced key get --sent KEY; " +

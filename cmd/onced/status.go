@@ -76,11 +76,17 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerW
 	if client.out.json {
 		limit = "1"
 	}
-	uncertain, err := reader.get(ctx, a, client, "/v1/uncertain", newQuery("limit", limit))
 	// A node that is behind lists no keys. An operator needs the state of the nodes most of all then.
-	unlisted, refused := errors.AsType[*apicall.Refusal](err)
-	withoutKeys := refused && unlisted.Problem.Code == idem.CodeUnavailable && !client.out.json
-	if err != nil && !withoutKeys {
+	var uncertain *apicall.Response
+	var whyUnlisted string
+	if cluster.ClockWait != "" && !client.out.json { // the refusal would take seconds
+		whyUnlisted = "the cluster waits for NTP"
+	} else {
+		uncertain, err = reader.get(ctx, a, client, "/v1/uncertain", newQuery("limit", limit))
+	}
+	if refusal, ok := errors.AsType[*apicall.Refusal](err); ok && refusal.Problem.Code == idem.CodeUnavailable && !client.out.json {
+		whyUnlisted = cmp.Or(refusal.Problem.Detail, string(refusal.Problem.Code))
+	} else if err != nil {
 		return a.explainCallError(err, subject, client.out)
 	}
 
@@ -118,9 +124,8 @@ func (a *app) showStatus(ctx context.Context, client *apiClient, reader *readerW
 		fmt.Fprintf(a.stdout, "\n%s\n", line)
 	}
 
-	if withoutKeys {
-		fmt.Fprintf(a.stdout, "\nThe uncertain keys cannot be listed, and the counts below may be old: %s\n",
-			unlisted.Problem.Detail)
+	if whyUnlisted != "" {
+		fmt.Fprintf(a.stdout, "\nThe uncertain keys cannot be listed, and the counts below may be old: %s\n", whyUnlisted)
 	} else if err := a.printUncertainSummary(uncertain); err != nil {
 		return err
 	}

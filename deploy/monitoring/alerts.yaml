@@ -41,7 +41,7 @@ groups:
         annotations:
           summary: "onced {{ $labels.job }}: has a leader, but decides no writes"
           description: >-
-            Every node has waited for {{ $value | humanizeDuration }} or more. Callers get 503; recorded outcomes are still replayed.
+            Every node has waited for {{ $value | humanizeDuration }} or more. Callers get 503.
             "onced status" says what to do. If the cluster waits for NTP, check the clocks at once.
           runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncednowrites
 

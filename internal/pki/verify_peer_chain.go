@@ -19,7 +19,7 @@ type NotYetValidError struct {
 func (e *NotYetValidError) Error() string {
 	layout := dateLayout
 	if e.from.Sub(e.now) < 48*time.Hour {
-		layout += " 15:04 MST"
+		layout += " 15:04:05 MST"
 	}
 	return fmt.Sprintf("this machine's clock says %s, and the certificate of %s is valid only from %s: set the clock",
 		e.now.UTC().Format(layout), e.holder, e.from.UTC().Format(layout))
