@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -107,6 +108,10 @@ func (a *app) runBackupDiff(cmd *cobra.Command, oldName, newName string, flags *
 	}
 
 	a.warnImportShortensKeyLifetimes(flags.forImport, short)
+	if ahead := old.LogTimeAhead(fsm.TimeOf(wallClock()())); ahead > 0 && flags.forImport != "" {
+		incomplete = true
+		a.warnOfKeysRemovedByJump(ahead)
+	}
 	horizon := old.MissingHorizon(flags.forImport)
 	a.warnImportLacksHorizon(horizon)
 
@@ -120,6 +125,13 @@ func (a *app) runBackupDiff(cmd *cobra.Command, oldName, newName string, flags *
 		return &exitError{exitInternal, "the list lacks removed keys, which could run again", hint}
 	}
 	return nil
+}
+
+func (a *app) warnOfKeysRemovedByJump(ahead time.Duration) {
+	fmt.Fprintf(a.stderr, "warning: the other cluster's log time is %s ahead of this machine's clock. "+
+		"If it has jumped, the list lacks the keys that the jump has removed\n", humanDuration(ahead))
+	fmt.Fprintln(a.stderr, `  Import the list. Then list and import again from the archive, without --last-decision, `+
+		`and with --until the time "from" in the log line "log time jumps". Without an archive, use your own records`)
 }
 
 func (a *app) warnImportLacksHorizon(horizon fsm.Time) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -103,6 +104,32 @@ func TestRestorePrintsNextStepsForItsNamespaces(t *testing.T) {
 	runCommand(t, nil, after, "backup", "restore", "-", "--data-dir", dir, "--backup-dir", "").
 		assertExitAndOutput(t, exitOK, "--backup-dir ''", "onced import -n payments ", "onced ns open payments ")
 	runCommand(t, nil, "", "backup", "diff", file, dir).assertExitAndOutput(t, exitOK, "order-0001")
+}
+
+// After a jump of log time, the sweep has removed the keys that ran since the backup.
+func TestStrictDiffFailsIfTheOtherClustersLogTimeHasJumped(t *testing.T) {
+	t.Parallel()
+	m, dir := fsm.New(fsm.NewMemory()), t.TempDir()
+	savedAt := func(ahead time.Duration, cmds ...*fsm.Command) string {
+		m.Apply(m.Index()+1, &fsm.Entry{TimeUs: time.Now().Add(ahead).UnixMicro(), Commands: cmds})
+		var b bytes.Buffer
+		_, err := m.View().WriteTo(&b)
+		file := filepath.Join(dir, ahead.String())
+		if err := errors.Join(err, os.WriteFile(file, b.Bytes(), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		return file
+	}
+	old := savedAt(-48*time.Hour, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: "c0ffee"})
+	nearly, jumped, later := savedAt(50*time.Minute), savedAt(721*time.Hour), savedAt(721*time.Hour+time.Minute)
+
+	diff := func(old, newer string) commandResult {
+		return runCommand(t, nil, "", "backup", "diff", old, newer, "--for-import", "default", "--strict")
+	}
+	diff(old, jumped).assertExitAndOutput(t, exitInternal, "30 days ahead", "--until", "may lack keys")
+	diff(old, nearly).assertExitAndOutput(t, exitOK)
+	diff(jumped, later).assertExitAndOutput(t, exitOK)
+	runCommand(t, nil, "", "backup", "diff", old, jumped, "--strict").assertExitAndOutput(t, exitOK)
 }
 
 func TestRestoreWarnsThatMembersMayHaveMoved(t *testing.T) {

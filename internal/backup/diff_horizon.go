@@ -1,6 +1,10 @@
 package backup
 
-import "github.com/onced/onced/fsm"
+import (
+	"time"
+
+	"github.com/onced/onced/fsm"
+)
 
 // MissingHorizon returns the horizon of a namespace in the newer state, if it stands for removed keys
 // that the baseline's cluster would run. Otherwise it returns 0. No list of keys carries a horizon.
@@ -11,6 +15,15 @@ func (b *Baseline) MissingHorizon(namespace string) fsm.Time {
 		return 0
 	}
 	return source.Horizon
+}
+
+// LogTimeAhead returns how far the log time of the newer state is ahead of both now and the baseline, if that is over
+// an hour. That cluster has then removed keys early, so no list has them. Call it after a comparison has succeeded.
+func (b *Baseline) LogTimeAhead(now fsm.Time) time.Duration {
+	if ahead := b.newer.Now().Sub(max(now, b.reader.Machine().Now())); ahead > time.Hour {
+		return ahead
+	}
+	return 0
 }
 
 // coversRemovalsUpTo returns the highest horizon of source at which the baseline still refuses each
