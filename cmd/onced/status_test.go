@@ -83,7 +83,7 @@ func TestStatusShowsTheNodesWhenNoKeysCanBeListed(t *testing.T) {
 func TestStatusBeginsWithTheWaitForNTPAndAsksForNoKeys(t *testing.T) {
 	t.Parallel()
 	node := startFakeStatusNode(t, `{"leader":"n2","quorum":{"voters":3,"reachable":3,"needed":2},`+
-		`"writesStalled":"the cluster waits 4m","clockWait":"the cluster waits 4m"}`)
+		`"nodes":[],"writesStalled":"the cluster waits 4m","clockWait":"the cluster waits 4m"}`)
 	got := runCommand(t, nil, "", "status", "--endpoints", node)
 	got.assertExitAndOutput(t, exitOK, "To do: compare the machines' clocks", "cannot be listed")
 	if !strings.HasPrefix(got.stdout, "NO WRITES: the cluster waits 4m.") {
