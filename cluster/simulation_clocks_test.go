@@ -179,11 +179,12 @@ func (s *rebootSim) checkAllNodesExplainTheWait(wants ...string) {
 func TestNoKeyIsForgottenIfNTPCorrectsTheClocksWithinFourMinutesOfABoot(t *testing.T) {
 	t.Parallel()
 	for name, machines := range map[string][]simMachine{
+		"one node":     {aheadAndBooted},
 		"two clocks":   {aheadAndBooted, aheadAndBooted, rightAndBooted},
 		"three clocks": {aheadAndBooted, aheadAndBooted, aheadAndBooted},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRebootSim(t, 3, func(t *testing.T, s *rebootSim) {
+			withRebootSim(t, len(machines), func(t *testing.T, s *rebootSim) {
 				s.payOrders()
 				s.restart(time.Minute/2, machines...)
 				time.Sleep(30 * time.Second)
@@ -199,7 +200,7 @@ func TestNoKeyIsForgottenIfNTPCorrectsTheClocksWithinFourMinutesOfABoot(t *testi
 					t.Errorf("the cluster serves %v after the correction, want at once", took)
 				}
 				s.checkOrdersAreReplayed()
-				if n := s.timesLogged("more for NTP"); n != 3*4 {
+				if n := s.timesLogged("more for NTP"); n != 4*len(machines) {
 					t.Errorf("the wait was logged %d times, want once a minute by each node", n)
 				}
 			})
