@@ -99,4 +99,7 @@ func TestTheWaitIsDescribedWithItsJumpAndNoLaterThanItsEnd(t *testing.T) {
 			t.Errorf("%+v is described as %q, want %q in it", w, got, want)
 		}
 	}
+	if got := (clockWait{}).describe(); got != "" {
+		t.Errorf("no wait is described as %q, want nothing", got)
+	}
 }

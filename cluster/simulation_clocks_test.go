@@ -200,6 +200,11 @@ func TestNoKeyIsForgottenIfNTPCorrectsTheClocksWithinFourMinutesOfABoot(t *testi
 					t.Errorf("the cluster serves %v after the correction, want at once", took)
 				}
 				s.checkOrdersAreReplayed()
+				for _, x := range s.nodes {
+					if left := x.node.logTimeWatcher.wait.get().left; left != 0 {
+						t.Errorf("%s would still wait %v, so it would drop no unhealthy leader", x.id, left)
+					}
+				}
 				if n := s.timesLogged("more for NTP"); n != 4*len(machines) {
 					t.Errorf("the wait was logged %d times, want once a minute by each node", n)
 				}
@@ -285,8 +290,8 @@ func TestTheTimeOfTheLastEntryIsReadFromTheLog(t *testing.T) {
 		n := s.awaitLeader().node
 		applied := n.fsm.lastAppliedTime().Time
 		unflushed := &Node{fsm: newRaftFSM(nil), store: n.store}
-		if got := unflushed.lastEntryTime(); got != applied {
-			t.Errorf("with an empty state, the data ends at %v, want %v", got.Std(), applied.Std())
+		if got := unflushed.lastEntryTime(); got < applied || got > applied.Add(time.Second) { // an entry may be under way
+			t.Errorf("with an empty state, the data ends at %v, want about %v", got.Std(), applied.Std())
 		}
 	})
 }
