@@ -31,3 +31,22 @@ func TestAWarningOfWrongLogTimeHasItsRemediesInTheSafeOrder(t *testing.T) {
 		}
 	}
 }
+
+// A false warning would advise a restart or a restore.
+func TestLogTimeIsComparedOnlyWithAnAnchorAndAMajorityOfClocks(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		anchored bool
+		voters   int
+		want     bool
+	}{{true, 1, true}, {false, 1, false}, {true, 3, false}} {
+		clock := newLogClock(time.Now, time.Now)
+		clock.setVoterCount(c.voters)
+		if c.anchored {
+			clock.observeLeaderTime(lastEntryOfTests)
+		}
+		if _, _, known := clock.compareWithWallClocks(); known != c.want {
+			t.Errorf("anchored = %t, one clock of %d: the difference is known = %t, want %t", c.anchored, c.voters, known, c.want)
+		}
+	}
+}
