@@ -54,7 +54,7 @@ var allowedImports = map[string][]string{
 	"cmd/onced/internal/draining":      {},
 	"cmd/onced/internal/logqueue":      {},
 	"internal/cmdline":                 {"idem"},
-	"cmd/onced/internal/server":        {"cmd/onced/internal/listen", "idem", "fsm", "cluster", "httpapi", "cmd/onced/internal/draining", "internal/admission", "internal/backup", "internal/build", "internal/cmdline", "internal/netaddr", "internal/pki", "internal/encryption", "internal/archive", "internal/fsguard", "internal/fsowner", "internal/history", "internal/timeouts"},
+	"cmd/onced/internal/server":        {"cmd/onced/internal/listen", "idem", "fsm", "cluster", "httpapi", "cmd/onced/internal/draining", "internal/admission", "internal/backup", "internal/build", "internal/cmdline", "internal/netaddr", "internal/pki", "internal/encryption", "internal/archive", "internal/fsguard", "internal/fsowner", "internal/history", "internal/sleep", "internal/timeouts"},
 	"cmd/onced/internal/clusterdir":    {"internal/cmdline", "internal/netaddr", "internal/pki", "internal/textfile", "internal/encryption", "internal/fsowner"},
 	"internal/localcluster":            {"internal/netaddr", "internal/pki"},
 	"internal/lab/locals3":             {"internal/localcluster"},
