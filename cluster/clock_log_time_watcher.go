@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
@@ -18,8 +19,8 @@ const (
 // logTimeWatcherHost is what a logTimeWatcher needs of its node.
 type logTimeWatcherHost interface {
 	isLeader() bool
+	checkIsEstablishedLeader() error
 	lastEntryTime() fsm.Time
-	describeLeadersClockWait() string
 	SetWarnings(source string, warnings ...idem.Warning)
 }
 
@@ -30,11 +31,24 @@ type logTimeWatcher struct {
 	clock *logClock
 	log   *slog.Logger
 
+	leadersPong func() *peerpb.Pong // nil unless another node leads and responds
+
 	// wait is that of this node, if it led. It is posted, so that the reply to a ping reads no log.
 	wait atomicValue[clockWait]
 
 	waitLoggedAt time.Time // zero: the leader does not wait
 	warnedOf     string    // the kind of the present warning
+}
+
+func newLogTimeWatcher(n *Node) *logTimeWatcher {
+	return &logTimeWatcher{host: n, clock: n.clock, log: n.log, leadersPong: func() *peerpb.Pong {
+		leader := n.followedLeader().Leader
+		if leader == "" || !n.peers.isResponding(leader) {
+			return nil
+		}
+		last, _ := n.peers.lastPong(leader)
+		return last.pong
+	}}
 }
 
 func (w *logTimeWatcher) run(ctx context.Context) {
@@ -45,9 +59,25 @@ func (w *logTimeWatcher) run(ctx context.Context) {
 		} else {
 			w.wait.set(w.clock.waitBeforeFirstTimestamp(w.host.lastEntryTime()))
 		}
-		w.logWait(w.host.describeLeadersClockWait())
+		w.logWait(w.describeLeadersWait())
 		w.warnIfLogTimeIsOff()
 	}
+}
+
+// describeOwnWait describes the wait of this node if it leads, or returns "".
+func (w *logTimeWatcher) describeOwnWait() string {
+	if !w.host.isLeader() || w.host.checkIsEstablishedLeader() == nil {
+		return ""
+	}
+	return w.wait.get().describe()
+}
+
+// describeLeadersWait describes the wait of the leader, whichever node that is, or returns "".
+func (w *logTimeWatcher) describeLeadersWait() string {
+	if pong := w.leadersPong(); pong != nil {
+		return pong.ClockWait
+	}
+	return w.describeOwnWait()
 }
 
 func (w *logTimeWatcher) logWait(wait string) {

@@ -82,20 +82,3 @@ func formatClockDifference(d time.Duration) string {
 	}
 	return idem.FormatDuration(d.Round(time.Second))
 }
-
-// describeOwnClockWait describes the wait of this node if it leads, or returns "".
-func (n *Node) describeOwnClockWait() string {
-	if !n.isLeader() || n.checkIsEstablishedLeader() == nil {
-		return ""
-	}
-	return n.logTimeWatcher.wait.get().describe()
-}
-
-// describeLeadersClockWait describes the wait of the leader, whichever node that is, or returns "".
-func (n *Node) describeLeadersClockWait() string {
-	if leader := n.followedLeader().Leader; leader != "" && n.peers.isResponding(leader) {
-		last, _ := n.peers.lastPong(leader)
-		return last.pong.GetClockWait()
-	}
-	return n.describeOwnClockWait()
-}

@@ -174,7 +174,7 @@ func (n *Node) MoveLeader(ctx context.Context, to string) error {
 		return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: why}
 	}
 
-	if wait := n.describeLeadersClockWait(); wait != "" { // a transfer needs an entry
+	if wait := n.logTimeWatcher.describeLeadersWait(); wait != "" { // a transfer needs an entry
 		return refused(wait)
 	}
 	if n.isLeader() {

@@ -69,7 +69,7 @@ func (n *Node) Ready() []idem.Check {
 		check("announced", stuck != "" || n.isOwnInfoInLog(), "this node's address is not in the log yet"),
 		check(readyCheckWrites, stall == "", stall),
 	}
-	if wait := n.describeLeadersClockWait(); wait != "" {
+	if wait := n.logTimeWatcher.describeLeadersWait(); wait != "" {
 		checks = withClockWaitAsCause(checks, wait)
 	}
 	if stuck != "" {
@@ -174,7 +174,7 @@ func (n *Node) Status(ctx context.Context) idem.ClusterStatus {
 		delete(known, string(s.ID))
 	}
 
-	st.ClockWait = n.describeLeadersClockWait()
+	st.ClockWait = n.logTimeWatcher.describeLeadersWait()
 	st.WritesStalled, st.NewKeysRefused = cmp.Or(st.ClockWait, n.writeProgress.describeStall()), view.WhyClaimsAreRefused()
 	n.addEncryptionToStatus(&st, pongs)
 	for _, x := range known {

@@ -1,4 +1,4 @@
-// Package systemdunit reads the environment variables that a node's installed systemd unit sets
+// Package systemdunit reads the environment variables and flags that a node's installed systemd unit sets
 // (deploy/systemd/onced.service), so that other commands use the same directories as the node.
 // It also reports the start of a gateway to systemd.
 package systemdunit

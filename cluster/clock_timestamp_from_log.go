@@ -1,0 +1,41 @@
+package cluster
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/archive"
+)
+
+// logClock reads no disk. Until it has an anchor, the node tells it at which time the log ends.
+
+// nextTimestamp is logClock.nextTimestamp for this node's log. It logs a jump of log time.
+func (n *Node) nextTimestamp() (stamp fsm.Time, at time.Time, ok bool) {
+	if anchored, _ := n.clock.isAnchored(); anchored {
+		return n.clock.nextTimestamp(n.fsm.lastAppliedTime().Time)
+	}
+
+	last := n.lastEntryTime()
+	stamp, at, ok = n.clock.nextTimestamp(last)
+	if jump := stamp.Sub(last); ok && last != 0 && jump > longestUnloggedJump {
+		n.log.Warn("log time jumps to the median of the clocks, and every key ages by as much",
+			"by", formatClockDifference(jump), "from", idem.Timestamp(last.Std()), "to", idem.Timestamp(stamp.Std()))
+	}
+	return stamp, at, ok
+}
+
+// lastEntryTime returns the log time at which the data ends. After a crash, the state is behind the log.
+func (n *Node) lastEntryTime() fsm.Time {
+	var logged fsm.Time
+	for index, found := n.lastStoredLogIndex(), false; !found && index > n.fsm.lastAppliedIndex(); index-- {
+		var l raft.Log
+		if n.store.Logs.GetLog(index, &l) != nil || len(l.Extensions) > 0 { // or it stands in for the last entry of a snapshot
+			break
+		}
+		logged, found = archive.EntryTime(&l)
+	}
+	return max(logged, n.fsm.lastAppliedTime().Time)
+}
