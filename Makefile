@@ -11,6 +11,7 @@ FUZZTIME ?= 20s
 
 # What `make stress` repeats.
 PACKAGES ?= ./...
+RUNS ?= 1
 STOPS ?= 10
 
 # What `make bench` runs, and how often: benchstat wants six runs or more before
@@ -43,8 +44,8 @@ race:
 
 # The pattern passes through the environment, so that neither make nor the shell reads its $ and |.
 stress: export STRESS_TESTS := $(value TESTS)
-stress: ## PACKAGES, or their TESTS, repeated under load until their process was stopped STOPS times
-	@$(AS_GATE) $(GO) build -o bin/ ./tools/stress && exec bin/stress -run "$$STRESS_TESTS" -stops=$(STOPS) $(PACKAGES)
+stress: ## PACKAGES, or their TESTS, repeated under load, at least RUNS times and until their process was stopped STOPS times
+	@$(AS_GATE) $(GO) build -o bin/ ./tools/stress && exec bin/stress -run "$$STRESS_TESTS" -runs=$(RUNS) -stops=$(STOPS) $(PACKAGES)
 
 lint:
 	$(AS_GATE) scripts/lint-go.sh vet

@@ -1,5 +1,5 @@
 // Command stress repeats tests while every processor is busy, and stops their process again and
-// again. A test that depends on the machine's speed then fails. Run it with make stress.
+// again, unless -stops is 0. A test that depends on the machine's speed then fails. Run it with make stress.
 package main
 
 import (
@@ -18,24 +18,30 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// packagesAtOnce is above the number of processors, because a package is stopped most of the time.
-const packagesAtOnce = 8
-
 // stressPlan says what is done to each package.
 type stressPlan struct {
 	tests   string        // a pattern for go test -run
-	stops   int           // the tests are repeated until they were stopped this often
+	runs    int           // the tests run at least this often
+	stops   int           // and until they were stopped this often; 0: they are never stopped
 	stopFor time.Duration // also the mean time between two stops
+}
+
+func (p stressPlan) packagesAtOnce() int {
+	if p.stops == 0 {
+		return runtime.NumCPU() // as in go test
+	}
+	return 8 // a package is stopped most of the time
 }
 
 func main() {
 	p := stressPlan{stopFor: 3 * time.Second}
 	flag.StringVar(&p.tests, "run", "", "only the tests that match this `pattern`, as in go test")
-	flag.IntVar(&p.stops, "stops", 10, "repeat the tests of a package until they were stopped this often")
+	flag.IntVar(&p.runs, "runs", 1, "run the tests of a package at least this often")
+	flag.IntVar(&p.stops, "stops", 10, "repeat the tests of a package until they were stopped this often; 0: never stop them")
 	flag.Parse()
-	if flag.NArg() == 0 || p.stops < 1 {
+	if flag.NArg() == 0 || p.runs < 1 || p.stops < 0 {
 		fmt.Fprintln(os.Stderr,
-			"usage: make stress PACKAGES='./gateway ./cluster/...' [TESTS=PATTERN] [STOPS=1 or more]")
+			"usage: make stress PACKAGES='./gateway ./cluster/...' [TESTS=PATTERN] [RUNS=1 or more] [STOPS=0 or more]")
 		os.Exit(2)
 	}
 
@@ -73,7 +79,7 @@ func (p stressPlan) stressAll(ctx context.Context, folders []string, out io.Writ
 	var passed int
 	var failed []string
 	var group errgroup.Group
-	group.SetLimit(packagesAtOnce)
+	group.SetLimit(p.packagesAtOnce())
 	for _, folder := range packages {
 		group.Go(func() error {
 			done, err := p.stressPackage(ctx, folder)

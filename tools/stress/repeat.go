@@ -18,7 +18,7 @@ import (
 // packageStats counts what a package has passed.
 type packageStats struct{ tests, skipped, runs, stops int }
 
-// stressPackage repeats the tests of a folder until they were stopped often enough, or one fails.
+// stressPackage repeats the tests of a folder until they have run and were stopped often enough, or one fails.
 func (p stressPlan) stressPackage(ctx context.Context, folder string) (done packageStats, err error) {
 	tmp, err := os.MkdirTemp("", "onced-stress")
 	if err != nil {
@@ -32,7 +32,7 @@ func (p stressPlan) stressPackage(ctx context.Context, folder string) (done pack
 
 	// The first stop falls within the length of the run before, so that it hits a quick test too.
 	firstStopWithin := p.stopFor
-	for done.stops < p.stops {
+	for done.runs < p.runs || done.stops < p.stops {
 		run, err := p.runOnce(ctx, folder, binary, rand.N(firstStopWithin))
 		done.runs++
 		done.stops += run.stops
@@ -55,12 +55,12 @@ type testRun struct {
 	awake  time.Duration // from its first test to its last, without the stops
 }
 
-// runOnce runs a test binary, and stops it again and again. Programs that it starts are not stopped.
+// runOnce runs a test binary, and stops it again and again if the plan has stops. Programs that it starts are not stopped.
 func (p stressPlan) runOnce(ctx context.Context, folder, binary string, firstStop time.Duration) (run testRun, err error) {
 	running, ended := context.WithCancel(ctx)
 	defer ended()
 	output := &watchedOutput{testBegan: make(chan struct{}), testsEnded: ended}
-	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.paniconexit0", "-test.timeout=30m", "-test.run="+p.tests)
+	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.paniconexit0", "-test.timeout=60m", "-test.run="+p.tests)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = folder, output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
@@ -88,7 +88,7 @@ func (p stressPlan) runOnce(ctx context.Context, folder, binary string, firstSto
 
 // stopRepeatedly returns when running ends. A stop counts only if the tests outlive it.
 func (p stressPlan) stopRepeatedly(running context.Context, process *os.Process, firstStop time.Duration) (stops int) {
-	for wait := firstStop; sleep.For(running, wait) == nil; wait = p.stopFor/2 + rand.N(p.stopFor) {
+	for wait := firstStop; p.stops > 0 && sleep.For(running, wait) == nil; wait = p.stopFor/2 + rand.N(p.stopFor) {
 		if process.Signal(syscall.SIGSTOP) != nil {
 			break
 		}

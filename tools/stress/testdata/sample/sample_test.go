@@ -25,6 +25,16 @@ func TestEndsAfterAStop(t *testing.T) {
 	}
 }
 
+func TestFailsAfterAStop(t *testing.T) {
+	continued := make(chan os.Signal, 1)
+	signal.Notify(continued, syscall.SIGCONT)
+	select {
+	case <-continued:
+		t.Error("the process was stopped")
+	case <-time.After(100 * time.Millisecond):
+	}
+}
+
 func TestNeedsSpeed(t *testing.T) {
 	for range 10_000 {
 		began := time.Now()
