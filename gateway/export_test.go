@@ -10,6 +10,13 @@ func (g *Guard) ScanForUncertainKeys(ctx context.Context) error {
 	return g.prober.scanForUncertainKeys(ctx)
 }
 
+// IsProbing reports whether Probe has begun and has not ended.
+func (g *Guard) IsProbing() bool {
+	g.prober.mu.Lock()
+	defer g.prober.mu.Unlock()
+	return g.prober.ctx != nil
+}
+
 // LimitWaitingClaims sets how many claims may wait for the cluster, and how large their bodies may be.
 func (g *Guard) LimitWaitingClaims(count, bytes int) {
 	g.waiting.maxClaims, g.waiting.maxBytes = count, bytes

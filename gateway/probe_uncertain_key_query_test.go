@@ -93,6 +93,7 @@ func (gw *testGateway) startProber() context.CancelFunc {
 	}()
 	stop := func() { cancel(); nodetest.Receive(gw.t, done) }
 	gw.t.Cleanup(stop)
+	waitUntil(gw.t, "the prober has begun", gw.guard.IsProbing)
 	return stop
 }
 

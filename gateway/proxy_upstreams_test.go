@@ -226,9 +226,7 @@ func TestUpstreams_ProbesGoToAnyInstance(t *testing.T) {
 	rule.Upstreams = []*url.URL{there.url, away.url}
 	other := gw.newGatewayOnSameCluster(rule)
 	other.startServerAndClient(other.guard.Proxy())
-	var probing sync.WaitGroup
-	probing.Go(func() { other.guard.Probe(t.Context()) })
-	t.Cleanup(probing.Wait)
+	other.startProber()
 	waitUntil(t, "a probe of the other instance settles the key", func() bool {
 		return gw.postPayment("order-0001", "Authorization: ann").status == 201
 	})

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -159,9 +158,7 @@ func TestWebhook_AcknowledgesOperatorVerdictNotProbeFailure(t *testing.T) {
 		fmt.Fprint(w, `{"verdict":"failed","response":{"status":200}}`)
 	}, rule)
 
-	var probing sync.WaitGroup
-	probing.Go(func() { probed.guard.Probe(t.Context()) })
-	t.Cleanup(probing.Wait)
+	probed.startProber()
 	waitUntil(t, "the probe settles the key", func() bool {
 		resp := probed.deliverWebhook("stripe", "evt_probed", "")
 		if resp.status/100 == 2 {
