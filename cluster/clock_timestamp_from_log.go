@@ -32,7 +32,9 @@ func (n *Node) lastEntryTime() fsm.Time {
 	var logged fsm.Time
 	for index, found := n.lastStoredLogIndex(), false; !found && index > n.fsm.lastAppliedIndex(); index-- {
 		var l raft.Log
-		if n.store.Logs.GetLog(index, &l) != nil || len(l.Extensions) > 0 { // or it stands in for the last entry of a snapshot
+		// The store itself reports an entry that it cannot read. An entry with extensions
+		// stands in for the last one of a snapshot, and has no time.
+		if n.store.Logs.GetLog(index, &l) != nil || len(l.Extensions) > 0 {
 			break
 		}
 		logged, found = archive.EntryTime(&l)
