@@ -43,8 +43,8 @@
 #   scripts/chaos.sh path-ci     the tests of path, a broken guard, and a shorter run
 #   scripts/chaos.sh path-brief  the tests of path, an upgrade, and a kill in every tier
 #   scripts/chaos.sh long        two hours and at least 1,000 faults; as root. PART chooses some of
-#                                its parts: orders, links, archive, path, machine, surge, matrix;
-#                                the first four need no root
+#                                its parts: orders, links, far, archive, path, machine, surge, matrix;
+#                                the first five need no root
 #   scripts/chaos.sh soak        ci, archive, matrix and path repeatedly, for SOAK_MINUTES (60)
 #
 # The run "links" has a constant delay between nodes: 5 ms in brief, ci and soak, and 20 ms in long.
@@ -149,15 +149,16 @@ whole_matrix() {
 	if [ "${WRITE:-}" = 1 ]; then matrix --update-doc "$page#matrix"; else matrix; fi
 }
 
-# The lengths add up to two hours. The least numbers of faults add up to 1,000 with the cells
+# The lengths add up to about two hours. The least numbers of faults add up to 1,000 with the cells
 # of the matrix and the faults of the path.
-long_parts='archive orders links machine surge matrix path'
+long_parts='archive orders links far machine surge matrix path'
 long_part() {
 	local check=(--check-within 20m)
 	case $1 in
 	archive) archive long-archive 20m "$archive_faults" 150 "${check[@]}" ;;
 	orders) run orders 30m basic,encrypt,keyless order-once 430 --clients 12 --rest 400ms "${check[@]}" ;;
 	links) run long-links 15m basic,operate,commands mixed 100 --rest 400ms --link-delay 20ms "${check[@]}" ;;
+	far) run long-far 5m far order-once 6 --clients 4 "${check[@]}" ;;
 	machine)
 		need_root_tools
 		run long-machine 20m net,disk,damage,limit,clock mixed 140 --rest 400ms "${check[@]}"
@@ -246,7 +247,7 @@ long)
 	for part in ${PART:-$long_parts}; do
 		[[ " $long_parts " == *" $part "* ]] || { echo "chaos: no part is named $part: use ${long_parts// /, }" >&2 && exit 2; }
 		if [[ $part =~ machine|surge|matrix ]] && ! $root; then
-			echo "chaos: the part $part needs root: PART='archive orders links path' runs the others" >&2
+			echo "chaos: the part $part needs root: PART='archive orders links far path' runs the others" >&2
 			exit 2
 		fi
 	done
