@@ -167,53 +167,55 @@ func (n *Node) otherVoters(servers []raft.Server) []raft.Server {
 }
 
 // MoveLeader makes the leader hand over to the node to, or to the best one if to is
-// empty. It returns once this node knows the new leader.
+// empty. It succeeds once this node knows that such a node leads.
 func (n *Node) MoveLeader(ctx context.Context, to string) error {
-	formerLeader := n.Leader()
-	refused := func(why string) error {
-		return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: why}
-	}
-
 	if wait := n.logTimeWatcher.describeLeadersWait(); wait != "" { // a transfer needs an entry
-		return refused(wait)
+		return leaderMoveError(wait)
 	}
 	if n.isLeader() {
 		if err := n.serveMoveLeader(ctx, to, credentialBasisFromContext(ctx)); err != nil {
-			return refused(err.Error())
+			return leaderMoveError(err.Error())
 		}
-		n.awaitNewLeader(ctx, formerLeader, to)
-		return nil
+		return n.awaitNewLeader(ctx, n.cfg.NodeID, to)
 	}
 
-	_, addr, _ := n.leader.current()
+	formerLeader, addr, _ := n.leader.current()
 	if addr == "" || addr == n.cfg.PeerAdvertise {
-		return refused(n.whyUnavailable().Error())
+		return leaderMoveError(n.whyUnavailable().Error())
 	}
 	lead := &peerpb.Lead{To: to, Basis: credentialBasisToProto(credentialBasisFromContext(ctx), 0)}
 	resp, err := n.net.Call(ctx, addr, &peerpb.Request{Body: &peerpb.Request_Lead{Lead: lead}})
 	switch {
 	case err != nil:
-		return refused(err.Error())
+		return leaderMoveError(err.Error())
 	case resp.GetPong() == nil:
-		return refused(resp.GetRefusal().GetDetail() + resp.GetUnknown().GetDetail())
+		return leaderMoveError(resp.GetRefusal().GetDetail() + resp.GetUnknown().GetDetail())
 	}
 
-	n.awaitNewLeader(ctx, formerLeader, to)
-	return nil
+	return n.awaitNewLeader(ctx, formerLeader, to)
 }
 
-// awaitNewLeader waits until this node knows a leader other than was, or until to
-// leads.
-func (n *Node) awaitNewLeader(ctx context.Context, was, to string) {
+func leaderMoveError(why string) error {
+	return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: why}
+}
+
+// awaitNewLeader waits until this node knows that to leads or, if to is empty, that a node other than was leads.
+// raft reports a transfer as done whenever the leader's term ends, also if the target then loses the election.
+func (n *Node) awaitNewLeader(ctx context.Context, was, to string) error {
 	for {
 		id, _, changed := n.leader.current()
-		if id != "" && (id != was || id == to) {
-			return
+		if id != "" && (id == to || to == "" && id != was) {
+			return nil
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return
+			target := ""
+			if to != "" {
+				target = " to " + to
+			}
+			return leaderMoveError(fmt.Sprintf("leadership has not moved%s: %s leads; try again", target, cmp.Or(id, "no node")))
 		}
 	}
 }

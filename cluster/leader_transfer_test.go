@@ -219,6 +219,41 @@ func testMoveLeaderReturnsOnceTheNewLeaderIsKnown(t *testing.T) {
 	}
 }
 
+// A follower confirms the entry and begins an election, which deposes the leader. But its requests for votes reach nobody.
+func TestALeaderMoveFailsIfItsTargetDoesNotWinTheElection(t *testing.T) {
+	for name, x := range map[string]struct {
+		asked int
+		named bool
+	}{
+		"the leader is asked": {asked: 0, named: true},
+		"a follower is asked": {asked: 1, named: true},
+		"no target is named":  {asked: 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+				via, mute, to := fc.nodes[fc.nthFollowerIndex(x.asked)], []int{1, 2}, ""
+				if x.named {
+					mute, to = []int{2}, fc.members[fc.nthFollowerIndex(2)].ID
+				}
+				for _, k := range mute {
+					for i := range fc.nodes {
+						fc.blockDialsFromTo(fc.nthFollowerIndex(k), i)
+					}
+				}
+
+				err := via.MoveLeader(contextCancelledAfter(defaultCallTimeout), to)
+				if err == nil {
+					t.Fatalf("moving leadership to %q has succeeded, but %q leads", to, via.Leader())
+				}
+				// raft's own timeout can come before the leader hears of the election.
+				if says := err.Error(); !strings.Contains(says, ": "+via.Leader()+" leads") && !strings.Contains(says, "transfer timeout") {
+					t.Errorf("the error %q does not say that %q leads", says, via.Leader())
+				}
+			})
+		})
+	}
+}
+
 // TestAGracefulHandoverIsQuickAndFailsNoCall stops the leader gracefully, in virtual time, while calls arrive
 // through the other two nodes. No call fails, and none takes as long as an election
 // after a dead leader would.
