@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/onced/onced/cluster/internal/health"
+	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
@@ -33,6 +34,11 @@ import (
 const transferConfirmTimeout = 2 * time.Second
 
 var errNoSuccessor = errors.New("no other node can lead: each is unreachable, drained, out of disk space or without a vote")
+
+// startedTransferError is the failure of a transfer that raft has begun. Its target may lead all the same.
+type startedTransferError struct{ error }
+
+func (e startedTransferError) Unwrap() error { return e.error }
 
 // nextLeaderChooser returns the nodes that may take over, as of a view.
 type nextLeaderChooser func(health.View) health.SuccessorRanking
@@ -73,7 +79,7 @@ func (n *Node) transferLeadership(ctx context.Context, choose nextLeaderChooser)
 	n.leader.former.add(string(to.ID)) // it may fail before any node has heard from it
 	if err := awaitFuture(ctx, n.raft.Load().LeadershipTransferToServer(to.ID, to.Address)); err != nil {
 		n.writeProgress.markWritePending() // raft may still reject writes
-		return fmt.Errorf("the leadership transfer to %s failed: %w", to.ID, err)
+		return startedTransferError{fmt.Errorf("the leadership transfer to %s was not confirmed, and may still happen: %w", to.ID, err)}
 	}
 	return nil
 }
@@ -170,33 +176,44 @@ func (n *Node) otherVoters(servers []raft.Server) []raft.Server {
 // empty. It succeeds once this node knows that such a node leads.
 func (n *Node) MoveLeader(ctx context.Context, to string) error {
 	if wait := n.logTimeWatcher.describeLeadersWait(); wait != "" { // a transfer needs an entry
-		return leaderMoveError(wait)
+		return leaderMoveError(idem.AppliedNo, wait)
 	}
 	if n.isLeader() {
-		if err := n.serveMoveLeader(ctx, to, credentialBasisFromContext(ctx)); err != nil {
-			return leaderMoveError(err.Error())
+		switch err := n.serveMoveLeader(ctx, to, credentialBasisFromContext(ctx)); {
+		case hasTransferStarted(err):
+			return leaderMoveError(idem.AppliedUnknown, err.Error())
+		case err != nil:
+			return leaderMoveError(idem.AppliedNo, err.Error())
 		}
 		return n.awaitNewLeader(ctx, n.cfg.NodeID, to)
 	}
 
 	formerLeader, addr, _ := n.leader.current()
 	if addr == "" || addr == n.cfg.PeerAdvertise {
-		return leaderMoveError(n.whyUnavailable().Error())
+		return leaderMoveError(idem.AppliedNo, n.whyUnavailable().Error())
 	}
 	lead := &peerpb.Lead{To: to, Basis: credentialBasisToProto(credentialBasisFromContext(ctx), 0)}
 	resp, err := n.net.Call(ctx, addr, &peerpb.Request{Body: &peerpb.Request_Lead{Lead: lead}})
 	switch {
+	case errors.Is(err, transport.ErrNotSent):
+		return leaderMoveError(idem.AppliedNo, err.Error())
 	case err != nil:
-		return leaderMoveError(err.Error())
+		return leaderMoveError(idem.AppliedUnknown, "the leader has not responded, and leadership may still move: "+err.Error())
+	case resp.GetRefusal() != nil:
+		return leaderMoveError(idem.AppliedNo, resp.GetRefusal().GetDetail())
 	case resp.GetPong() == nil:
-		return leaderMoveError(resp.GetRefusal().GetDetail() + resp.GetUnknown().GetDetail())
+		return leaderMoveError(idem.AppliedUnknown, resp.GetUnknown().GetDetail())
 	}
 
 	return n.awaitNewLeader(ctx, formerLeader, to)
 }
 
-func leaderMoveError(why string) error {
-	return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: why}
+func leaderMoveError(applied idem.Applied, why string) error {
+	return &idem.Error{Code: idem.CodeUnavailable, Applied: applied, Detail: why}
+}
+
+func hasTransferStarted(err error) bool {
+	return errors.As(err, new(startedTransferError))
 }
 
 // awaitNewLeader waits until this node knows that to leads or, if to is empty, that a node other than was leads.
@@ -215,7 +232,8 @@ func (n *Node) awaitNewLeader(ctx context.Context, was, to string) error {
 			if to != "" {
 				target = " to " + to
 			}
-			return leaderMoveError(fmt.Sprintf("leadership has not moved%s: %s leads; try again", target, cmp.Or(id, "no node")))
+			return leaderMoveError(idem.AppliedUnknown,
+				fmt.Sprintf("leadership has not moved%s in time: %s leads; try again", target, cmp.Or(id, "no node")))
 		}
 	}
 }

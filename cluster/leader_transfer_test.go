@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/onced/onced/cluster/internal/health"
 	"github.com/onced/onced/cluster/internal/transport"
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -107,6 +109,9 @@ func TestALeaderMoveToAnUnhealthyNodeIsRefusedAndBlocksNoWrite(t *testing.T) {
 					if err == nil || !strings.Contains(err.Error(), c.members[unhealthy].ID+" "+x.says) {
 						t.Errorf("moving leadership to an unhealthy node through %s: %v, want a refusal with %q",
 							via.ID(), err, x.says)
+					}
+					if fault, ok := errors.AsType[*idem.Error](err); !ok || fault.Applied != idem.AppliedNo {
+						t.Errorf("the refusal through %s is %#v, want applied=no", via.ID(), err)
 					}
 				}
 				if took := slowest(); took > 100*time.Millisecond {
@@ -248,6 +253,33 @@ func TestALeaderMoveFailsIfItsTargetDoesNotWinTheElection(t *testing.T) {
 				// raft's own timeout can come before the leader hears of the election.
 				if says := err.Error(); !strings.Contains(says, ": "+via.Leader()+" leads") && !strings.Contains(says, "transfer timeout") {
 					t.Errorf("the error %q does not say that %q leads", says, via.Leader())
+				}
+			})
+		})
+	}
+}
+
+func TestALeaderMoveThatTimesOutIsReportedAsNotAppliedOnlyIfTheLeaderStays(t *testing.T) {
+	for name, asked := range map[string]int{"the leader is asked": 0, "a follower is asked": 1} {
+		t.Run(name, func(t *testing.T) {
+			withFaultyCluster(t, 3, func(t *testing.T, fc *faultyCluster) {
+				fc.moveApart(20 * time.Millisecond)
+				movedAfterAnError := 0
+				for timeout := 5 * time.Millisecond; timeout < 250*time.Millisecond; timeout += 10 * time.Millisecond {
+					fc.leader = fc.leaderIndex()
+					via, to := fc.nodes[fc.nthFollowerIndex(asked)], fc.members[fc.nthFollowerIndex(2)].ID
+					err := via.MoveLeader(contextCancelledAfter(timeout), to)
+					time.Sleep(5 * time.Second)
+
+					if fault, failed := errors.AsType[*idem.Error](err); failed && via.Leader() == to {
+						movedAfterAnError++
+						if fault.Applied != idem.AppliedUnknown {
+							t.Errorf("with a timeout of %v, %s leads after the error %q with applied=%s, want unknown", timeout, to, err, fault.Applied)
+						}
+					}
+				}
+				if movedAfterAnError == 0 {
+					t.Error("no timeout fell into a transfer")
 				}
 			})
 		})

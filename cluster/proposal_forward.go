@@ -125,7 +125,10 @@ func (n *Node) servePeerRequest(ctx context.Context, from string, req *peerpb.Re
 	case *peerpb.Request_Join:
 		return n.serveJoin(ctx, from, b.Join)
 	case *peerpb.Request_Lead:
-		if err := n.serveMoveLeader(ctx, b.Lead.To, credentialBasisFromProto(b.Lead.Basis)); err != nil {
+		switch err := n.serveMoveLeader(ctx, b.Lead.To, credentialBasisFromProto(b.Lead.Basis)); {
+		case hasTransferStarted(err):
+			return transport.NewUnknownResultResponse(err.Error())
+		case err != nil:
 			return transport.NewRefusalResponse(peerpb.Refusal_REASON_UNSPECIFIED, err.Error())
 		}
 		return &peerpb.Response{Body: &peerpb.Response_Pong{Pong: n.newPong()}}
