@@ -59,6 +59,10 @@ func (g *gatewayProcess) reloadRules(ctx context.Context, old *Config) ReloadRes
 	g.admin.reloads.WithLabelValues("ok").Inc()
 	g.warnIfNamespaceUnset(c.rules)
 	g.warnIfPreserveHostUnset(c.hostUnset)
+	for _, warning := range c.unusedWarnings {
+		warnings = append(warnings, warning)
+		g.logger.Warn(warning)
+	}
 
 	needsRestart := c.listen != old.listen || c.admin != old.admin || c.tlsDir != old.tlsDir || c.reloadSocket != old.reloadSocket ||
 		c.tokenFile != old.tokenFile || c.probeTokenFile != old.probeTokenFile || c.clusterTLS != old.clusterTLS ||
