@@ -45,7 +45,7 @@ type Config struct {
 	fileHasSettings     bool
 	deprecationWarnings []string // one for each setting that has another name now
 	missingFileWarnings []string
-	unusedWarnings      []string      // one for each route with settings that have no effect
+	unusedSettingNotes  []string      // one for each route with settings that have no effect
 	fileDefaults        configSection // the settings above the routes, before flags and variables override them
 	listen, admin       string
 	reloadSocket        string
@@ -130,7 +130,7 @@ func Load(from Source) (*Config, error) {
 		return nil, c.ruleError(err)
 	}
 	c.hostUnset = f.routesWithoutPreserveHost(c.rules)
-	c.unusedWarnings = f.describeUnusedSettings(c.rules, lines)
+	c.unusedSettingNotes = f.describeUnusedSettings(c.rules, lines)
 
 	for i := range c.rules {
 		if len(c.rules[i].Upstreams) == 0 {

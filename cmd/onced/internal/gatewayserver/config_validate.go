@@ -24,7 +24,7 @@ func (c *Config) Validate(logger *slog.Logger) (summary string, err error) {
 		return "", err
 	}
 
-	for _, note := range slices.Concat(c.missingFileWarnings, c.deprecationWarnings, c.unusedWarnings) {
+	for _, note := range slices.Concat(c.missingFileWarnings, c.deprecationWarnings, c.unusedSettingNotes) {
 		logger.Warn(note)
 	}
 	g := &gatewayProcess{logger: logger}

@@ -50,7 +50,7 @@ type gatewayProcess struct {
 func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(summary string)) error {
 	g := &gatewayProcess{logger: logger, admin: newAdminServer(), rules: c.rules, startWaits: c.StartWaits}
 	go tuneGCPercent(ctx)
-	for _, note := range slices.Concat(c.deprecationWarnings, c.unusedWarnings) {
+	for _, note := range slices.Concat(c.deprecationWarnings, c.unusedSettingNotes) {
 		logger.Warn(note)
 	}
 
