@@ -184,8 +184,13 @@ func testMetricsShowSnapshotsSyncsAndFreeSpace(t *testing.T) {
 		}
 		return nil
 	})
-	if v, _ := metricValue(t, reg, "onced_log_sync_duration_seconds"); v < 50 {
-		t.Errorf("onced_log_sync_duration_seconds has %v observations, want at least 50", v)
+	// Concurrent writes share a sync, so only those of a single client can be counted.
+	syncsBefore, _ := metricValue(t, reg, "onced_log_sync_duration_seconds")
+	for k := range 25 {
+		reserveAndCommit(t, c.nodes[0], fmt.Sprintf("serial-%06d", k))
+	}
+	if v, _ := metricValue(t, reg, "onced_log_sync_duration_seconds"); v-syncsBefore < 50 {
+		t.Errorf("onced_log_sync_duration_seconds has %v observations of 50 serial writes, want at least 50", v-syncsBefore)
 	}
 	if v, _ := metricValue(t, reg, "onced_disk_free_bytes"); v < 1 || math.IsInf(v, 0) {
 		t.Errorf("onced_disk_free_bytes = %v, want a positive, finite number", v)
