@@ -38,7 +38,7 @@
 #   scripts/chaos.sh path        six minutes of faults in every tier, from the callers to
 #                                a ledger in PostgreSQL; Linux; --help lists its flags;
 #                                GUARDS=gateway,python,typescript,orm,java chooses tiers
-#   scripts/chaos.sh path-compare  45 minutes: the same with onced, Valkey and etcd, five seeds each,
+#   scripts/chaos.sh path-compare  40 minutes: the same with onced, Valkey and etcd, five seeds each,
 #                                in one table; PATH must have valkey-server
 #   scripts/chaos.sh path-ci     the tests of path, a broken guard, and a shorter run
 #   scripts/chaos.sh path-brief  the tests of path, an upgrade, and a kill in every tier
