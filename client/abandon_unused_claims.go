@@ -2,14 +2,13 @@ package client
 
 import (
 	"context"
+	"encoding/json/v2"
 	"errors"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"

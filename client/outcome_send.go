@@ -2,10 +2,9 @@ package client
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // outcomeToRecord is a commit or a failure as Do sends it. It does not refer to the run's value,

@@ -3,11 +3,10 @@ package client
 import (
 	"cmp"
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"slices"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"

@@ -2,13 +2,12 @@ package client_test
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"net/http"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"

@@ -2,12 +2,11 @@ package client
 
 import (
 	"context"
+	"encoding/json/v2"
 	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"

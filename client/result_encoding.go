@@ -3,15 +3,14 @@ package client
 import (
 	"bytes"
 	"cmp"
+	jsonv1 "encoding/json"
 	stdjson "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"reflect"
 	"strconv"
 	"strings"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
-	jsonv1 "github.com/go-json-experiment/json/v1"
 
 	"github.com/onced/onced/idem"
 )

@@ -2,10 +2,9 @@ package client
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"slices"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // tagMember marks a value that JSON has no form for, in the results of the Python and

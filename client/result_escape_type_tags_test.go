@@ -2,10 +2,9 @@ package client
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"strings"
 	"testing"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 func FuzzTypeTagEscapingRoundTrips(f *testing.F) {

@@ -3,12 +3,11 @@ package client
 import (
 	"bytes"
 	stdencoding "encoding"
+	"encoding/json/v2"
 	"fmt"
 	"math"
 	"reflect"
 	"strings"
-
-	"github.com/go-json-experiment/json"
 )
 
 // jsonRoundTripLosses is what JSON does not keep of a value.

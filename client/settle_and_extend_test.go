@@ -1,12 +1,11 @@
 package client_test
 
 import (
+	"encoding/json/jsontext"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/client"
 )

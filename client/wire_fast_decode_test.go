@@ -1,12 +1,11 @@
 package client_test
 
 import (
+	"encoding/json/v2"
 	"net/http/httptest"
 	"reflect"
 	"strings"
 	"testing"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"

@@ -2,14 +2,13 @@ package cluster
 
 import (
 	"context"
+	"encoding/json/v2"
 	"errors"
 	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"sync"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/cluster/storage"
 	"github.com/onced/onced/internal/fsowner"

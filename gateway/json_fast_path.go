@@ -2,9 +2,8 @@ package gateway
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"strconv"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // This file writes and reads the JSON that every request needs, without reflection. The

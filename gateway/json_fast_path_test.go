@@ -2,11 +2,10 @@ package gateway
 
 import (
 	"bytes"
+	"encoding/json/v2"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 )

@@ -2,12 +2,11 @@ package gateway
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"fmt"
 	"net/http"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
 )

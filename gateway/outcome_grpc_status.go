@@ -5,13 +5,12 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/binary"
+	"encoding/json/v2"
 	"maps"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/go-json-experiment/json"
 )
 
 // gRPC, gRPC-Web and Connect's streams respond with HTTP 200, and put their real status

@@ -2,11 +2,10 @@ package gateway
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"slices"
 	"strconv"
 	"unicode/utf8"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/textfile"

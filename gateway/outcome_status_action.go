@@ -1,12 +1,11 @@
 package gateway
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Action says what happens to a key once its request has a response.

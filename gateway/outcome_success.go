@@ -1,10 +1,9 @@
 package gateway
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"slices"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // A rule with Success commits only the responses that it names. The key of any other 2xx is

@@ -2,13 +2,12 @@ package gateway
 
 import (
 	"cmp"
+	"encoding/json/v2"
 	"errors"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/errcode"

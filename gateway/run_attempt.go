@@ -2,13 +2,12 @@ package gateway
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/gateway/internal/upstream"

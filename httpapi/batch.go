@@ -2,12 +2,11 @@ package httpapi
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"

@@ -3,13 +3,12 @@ package httpapi
 import (
 	"bufio"
 	"bytes"
+	"encoding/json/jsontext"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // fuzzServer is shared by all calls of a process, so that inputs find records of

@@ -2,9 +2,8 @@ package httpapi
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"slices"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
 )

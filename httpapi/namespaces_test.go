@@ -1,11 +1,10 @@
 package httpapi
 
 import (
+	"encoding/json/v2"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"

@@ -1,7 +1,7 @@
 package httpapi
 
 import (
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"

@@ -1,12 +1,11 @@
 package httpapi
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
 )

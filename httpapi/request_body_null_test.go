@@ -1,12 +1,11 @@
 package httpapi
 
 import (
+	"encoding/json/v2"
 	"fmt"
 	"maps"
 	"strings"
 	"testing"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/openapitest"

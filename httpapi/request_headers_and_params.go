@@ -2,13 +2,12 @@ package httpapi
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"mime"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"

@@ -1,11 +1,10 @@
 package httpapi
 
 import (
+	"encoding/json/jsontext"
 	"net/http"
 	"sync"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"

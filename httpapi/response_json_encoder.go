@@ -1,10 +1,9 @@
 package httpapi
 
 import (
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"strconv"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"

@@ -1,9 +1,8 @@
 package idem
 
 import (
+	"encoding/json/v2"
 	"strings"
-
-	"github.com/go-json-experiment/json"
 )
 
 // KeyIDs is a list of the ids of encryption keys, with spaces between them. Unlike a slice, it

@@ -1,6 +1,6 @@
 package idem
 
-import "github.com/go-json-experiment/json/jsontext"
+import "encoding/json/jsontext"
 
 // ReserveRequest is the body of POST .../reserve. Durations are Go duration strings.
 // The key comes from Key, IdempotencyKey or the Idempotency-Key header; if several are

@@ -1,11 +1,10 @@
 package idem
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"net/url"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // The kinds of a caller rule. It says how the gateways of a namespace identify callers.

@@ -4,9 +4,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
+	"encoding/json/jsontext"
 	"sync"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // digestScheme is the prefix of every digest. It names the algorithm, so that another

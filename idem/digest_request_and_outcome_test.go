@@ -1,10 +1,9 @@
 package idem
 
 import (
+	"encoding/json/jsontext"
 	"strings"
 	"testing"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // equalNumberSpellings is the table in the documentation: which spellings are the same number.

@@ -1,6 +1,7 @@
 package idem
 
 import (
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"math"
@@ -8,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // ReadDuration reads a duration from a JSON body. It is a string in the format of

@@ -3,9 +3,8 @@ package idem
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json/jsontext"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // maxMinuteDigits is the largest number of digits in the epoch minute of a log time.

@@ -3,14 +3,13 @@ package idem
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json/jsontext"
 	"fmt"
 	"math"
 	"regexp"
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 func tradeFingerprintFromFields(exchange, symbol, action, quantity, mode string) *Fingerprint {

@@ -2,14 +2,13 @@ package idem
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 func TestCanonicalSortsAndNormalizesJSON(t *testing.T) {

@@ -2,10 +2,9 @@ package idem
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"slices"
 	"unicode/utf8"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Plain JSON is what most programs send: short objects, ASCII names, no unusual

@@ -2,12 +2,11 @@ package idem
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"reflect"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Unmarshal decodes a JSON object from a caller into dst, a pointer to a struct. It is

@@ -2,8 +2,7 @@ package idem
 
 import (
 	"bytes"
-
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 )
 
 // Redacted is the JSON value that replaces a redacted one.

@@ -3,12 +3,11 @@ package idem
 import (
 	"bytes"
 	stdjson "encoding/json"
+	"encoding/json/jsontext"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Values that look like secrets. They are assembled here so that secret scanners do not

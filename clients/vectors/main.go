@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	_ "embed"
+	"encoding/json/v2"
 	"fmt"
 	"io"
 	"log"
@@ -14,8 +15,6 @@ import (
 	"net/http"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 )

@@ -2,13 +2,12 @@ package main
 
 import (
 	"bytes"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/internal/fsowner"
 	"github.com/onced/onced/internal/textfile"

@@ -1,10 +1,9 @@
 package main
 
 import (
+	"encoding/json/v2"
 	"strings"
 	"testing"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/internal/errcode"
 )

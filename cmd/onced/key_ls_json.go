@@ -1,10 +1,9 @@
 package main
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"io"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // recordListJSONWriter prints pages of records as one idem.RecordList. A page may be empty.

@@ -2,13 +2,12 @@ package main
 
 import (
 	"context"
+	"encoding/json/v2"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/testio"

@@ -1,10 +1,9 @@
 package main
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/internal/cmdline"
 )

@@ -2,12 +2,12 @@ package main
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"math"
 	"net/url"
 	"strconv"
 	"time"
 
-	"github.com/go-json-experiment/json/jsontext"
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/idem"

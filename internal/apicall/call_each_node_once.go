@@ -3,12 +3,11 @@ package apicall
 import (
 	"cmp"
 	"context"
+	"encoding/json/v2"
 	"maps"
 	"net/http"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/pki"

@@ -2,11 +2,10 @@ package apicall
 
 import (
 	"context"
+	"encoding/json/v2"
 	"net/http"
 	"sync"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 )

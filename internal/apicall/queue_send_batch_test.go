@@ -1,10 +1,9 @@
 package apicall
 
 import (
+	"encoding/json/v2"
 	"reflect"
 	"testing"
-
-	"github.com/go-json-experiment/json"
 )
 
 func FuzzFastParseBatchResults(f *testing.F) {

@@ -3,6 +3,7 @@
 package race
 
 import (
+	"encoding/json/v2"
 	"io"
 	"net"
 	"net/http"
@@ -10,8 +11,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/nodetest"

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -10,8 +11,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/internal/lab/nodetest"

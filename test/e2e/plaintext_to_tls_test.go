@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,8 +12,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/internal/lab/nodetest"

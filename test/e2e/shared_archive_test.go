@@ -1,13 +1,12 @@
 package e2e
 
 import (
+	"encoding/json/v2"
 	"fmt"
 	"os"
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/internal/lab/nodetest"
 )

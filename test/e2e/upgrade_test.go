@@ -1,14 +1,13 @@
 package e2e
 
 import (
+	"encoding/json/v2"
 	"flag"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"

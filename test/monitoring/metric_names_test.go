@@ -1,13 +1,13 @@
 package monitoring_test
 
 import (
+	"encoding/json/v2"
 	"maps"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/go-json-experiment/json"
 	"go.yaml.in/yaml/v4"
 
 	"github.com/onced/onced/idem"

@@ -3,6 +3,7 @@
 package monitoring_test
 
 import (
+	"encoding/json/v2"
 	"fmt"
 	"net/http"
 	"slices"
@@ -10,8 +11,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 )

@@ -3,6 +3,7 @@
 package monitoring_test
 
 import (
+	"encoding/json/v2"
 	"fmt"
 	"maps"
 	"net/http"
@@ -18,7 +19,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/go-json-experiment/json"
 	"go.yaml.in/yaml/v4"
 
 	"github.com/onced/onced/internal/lab/nodetest"

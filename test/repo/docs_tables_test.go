@@ -1,13 +1,12 @@
 package repotest
 
 import (
+	"encoding/json/jsontext"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/onced/onced/idem"
 )

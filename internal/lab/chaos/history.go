@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"bufio"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -9,8 +10,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 )

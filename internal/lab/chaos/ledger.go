@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -12,8 +13,6 @@ import (
 	"os"
 	"sync"
 	"time"
-
-	"github.com/go-json-experiment/json"
 )
 
 // Fill is an effect in the outside world: the exchange has filled an order.

@@ -2,10 +2,9 @@ package chaos
 
 import (
 	"context"
+	"encoding/json/v2"
 	"fmt"
 	"math/rand/v2"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 )

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"context"
+	"encoding/json/v2"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -10,8 +11,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
-
-	"github.com/go-json-experiment/json"
 )
 
 // administrator changes policies, redacts, holds and opens while the faults go on. The model

@@ -2,14 +2,13 @@ package surge
 
 import (
 	"context"
+	"encoding/json/v2"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/internal/localcluster"

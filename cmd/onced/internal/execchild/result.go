@@ -2,9 +2,8 @@ package execchild
 
 import (
 	"encoding/base64"
+	"encoding/json/v2"
 	"unicode/utf8"
-
-	"github.com/go-json-experiment/json"
 )
 
 // Result is the recorded outcome of a command. Its JSON is a stored format.

@@ -2,6 +2,8 @@ package gatewayserver
 
 import (
 	"context"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,9 +12,6 @@ import (
 	"os"
 	"syscall"
 	"time"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // reloadSocket takes requests for a reload, and responds with the result, which a signal cannot do. The

@@ -3,13 +3,12 @@ package outcomefile
 import (
 	"cmp"
 	"encoding/csv"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // tableReader reads rows of cells. Spreadsheets quote cells as CSV does. The shells of databases

@@ -4,11 +4,10 @@
 package reconcile
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"io"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // File is one of the three tables.
