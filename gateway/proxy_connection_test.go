@@ -194,3 +194,51 @@ func TestProxy_CallerCannotAskASidecarToRetry(t *testing.T) {
 		}
 	}
 }
+
+// lateReadBody delays each read behind the body's last byte until proceed is closed, as a busy machine may.
+type lateReadBody struct {
+	io.ReadCloser
+	left    int64
+	proceed <-chan struct{}
+}
+
+func (b *lateReadBody) Read(p []byte) (int, error) {
+	if b.left == 0 {
+		<-b.proceed
+	}
+	n, err := b.ReadCloser.Read(p)
+	b.left -= int64(n)
+	return n, err
+}
+
+// net/http closes a request's body when the response begins. A later read of it fails, and
+// the transport then closes the connection from which the response is coming.
+func TestProxy_UnguardedResponseArrivesWholeIfItOvertakesTheEndOfTheRequest(t *testing.T) {
+	t.Parallel()
+	responseBegan, rest := make(chan struct{}), strings.Repeat("x", 1<<20)
+	service := startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		w.(http.Flusher).Flush()
+		<-responseBegan
+		fmt.Fprint(w, rest)
+	})
+	gw := newTestGateway(t, gateway.Rule{Methods: []string{"POST"}, Upstream: parseURLOrFail(t, service)})
+	proxy := gw.guard.Proxy()
+	gw.startServerAndClient(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = r.Clone(r.Context())
+		r.Body = &lateReadBody{r.Body, r.ContentLength, responseBegan}
+		proxy.ServeHTTP(w, r)
+	}))
+
+	req, _ := http.NewRequest("PUT", gw.server.URL+"/reports", strings.NewReader(strings.Repeat("y", 10_000)))
+	res, err := gw.server.Client().Do(req) // with keep-alive: without it, net/http leaves the body open
+	close(responseBegan)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+
+	if body, err := io.ReadAll(res.Body); err != nil || string(body) != rest {
+		t.Errorf("response has %d bytes and the error %v, want %d bytes", len(body), err, len(rest))
+	}
+}

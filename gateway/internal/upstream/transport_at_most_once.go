@@ -175,6 +175,11 @@ func (t *atMostOnceTransport) sendUnguarded(over *http.Transport, req *http.Requ
 		over = t.unpooled
 	}
 	out, body := req.WithContext(req.Context()), &reusableIfUnreadBody{body: req.Body}
+	if req.ContentLength > 0 {
+		// The transport reads once more behind the last byte. If the response has begun by then, the
+		// server has closed the body, and that read's error would cut the response off.
+		body.body = io.LimitReader(req.Body, req.ContentLength)
+	}
 	switch {
 	case !bodiless:
 		out.GetBody, out.Body = nil, body
