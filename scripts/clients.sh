@@ -3,7 +3,7 @@
 # for unit tests, the recipes, the examples of the pages, and finally a race of all
 # clients for the same keys. The HTTP guards have scripts/conformance.sh, and the
 # adapters of Tx scripts/transactions.sh. Java's own tests are in scripts/java.sh, and Go's in go test.
-# KEYS=1000 makes the race shorter. SET=oldest takes the oldest runtimes and
+# KEYS=1000 makes the race shorter. SET=oldest takes the oldest
 # frameworks of scripts/frameworks.sh, and leaves out what does not depend on them.
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -122,24 +122,6 @@ examples() {
 	SAID
 }
 
-# What needs the newest Python, SQLModel or an SDK of OpenTelemetry, and the tests of the
-# Python client that need no framework.
-newest() {
-	local name
-	for name in spans test_annotations test_unloaded test_effect_ids test_lifetimes test_calls test_deploys; do
-		python "clients/python/tests/$name.py"
-	done
-	node --test clients/typescript/test/spans.js
-}
-
-# The tests that need no package, on the oldest Python. SET=oldest runs all tests there.
-oldest_python() {
-	local name
-	for name in test_effect_ids test_lifetimes test_calls test_batch_queues; do
-		scripts/frameworks.sh oldest-python python "clients/python/tests/$name.py"
-	done
-}
-
 go build -o "$tmp/" ./cmd/onced ./clients/vectors
 go build -C test -o "$tmp/" ./clients/machine
 CLASSPATH=$(scripts/java.sh classpath)
@@ -164,8 +146,8 @@ if [ "$ONCED_FRAMEWORKS" = current ]; then
 	vectors other-languages ruby_ examples/ruby/vectors.rb
 	check ruby ruby_ examples/ruby/traffic_test.rb
 	finished
-	check newest scripts/frameworks.sh newest bash -euc "$(declare -f newest); newest"
-	check oldest-python oldest_python
+	check spans-python python clients/python/tests/spans.py
+	check spans-typescript node --test clients/typescript/test/spans.js
 	check tx-python python clients/python/tests/postgres.py
 fi
 check typescript clients/typescript/check.sh

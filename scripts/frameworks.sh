@@ -4,23 +4,20 @@
 #   scripts/frameworks.sh current python clients/python/tests/test_client.py
 #   scripts/frameworks.sh oldest node --test clients/typescript/test/client.js
 #
-# "current" uses this machine's Python (3.11 or later) and Node (20 or later). "oldest"
-# gets Python 3.9 and Node 18 from conda-forge, and needs micromamba for that. "newest" gets Python
-# 3.15 from there, and has only SQLModel and the SDKs of OpenTelemetry. "oldest-python" is
-# Python 3.9 without any package.
-# "orms" is like "current", with the database libraries of scripts/transactions.sh, and
-# "shops" with the applications of scripts/shops.sh, and Node 24 from conda-forge.
+# "current" has the latest frameworks, and "oldest" the oldest that the clients support.
+# "orms" has the database libraries of scripts/transactions.sh, and "shops" the applications
+# of scripts/shops.sh. All use this machine's Python and Node.
 # DEBIAN="haproxy caddy" also provides those Debian packages, without installing them.
 # Everything is downloaded once, into $ONCED_CACHE (default: ~/.cache/onced).
 #
 # To change a pin, edit requirements.in or package.json in scripts/frameworks/SET and run
-#   uv pip compile --python-version 3.11 --no-header --no-annotate requirements.in -o requirements.txt
+#   uv pip compile --python-version 3.15 --no-header --no-annotate requirements.in -o requirements.txt
 #   npm install --package-lock-only --omit-lockfile-registry-resolved
-# there (with 3.9 for the oldest set, and 3.15 for the newest).
+# there.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-if [ $# -lt 2 ] || [[ ! $1 =~ ^(current|oldest|oldest-python|newest|orms|shops)$ ]]; then
-	echo "usage: scripts/frameworks.sh current|oldest|oldest-python|newest|orms|shops COMMAND..." >&2
+if [ $# -lt 2 ] || [[ ! $1 =~ ^(current|oldest|orms|shops)$ ]]; then
+	echo "usage: scripts/frameworks.sh current|oldest|orms|shops COMMAND..." >&2
 	exit 2
 fi
 export ONCED_FRAMEWORKS=$1
@@ -34,6 +31,7 @@ export NEXT_TELEMETRY_DISABLED=1
 cached() {
 	dir=$cache/$1-$(sha256sum <<<"$2" | cut -c 1-12)
 	[ ! -e "$dir/complete" ] || return 0
+	"$root/scripts/require-runtimes.sh" python node
 	(
 		flock 9
 		[ ! -e "$dir/complete" ] || exit 0
@@ -44,14 +42,6 @@ cached() {
 		"$1"
 		touch complete
 	) 9>"$dir.lock" >&2
-}
-
-runtimes() {
-	command -v micromamba >/dev/null || {
-		echo "frameworks: the $ONCED_FRAMEWORKS set needs micromamba on PATH"
-		exit 1
-	}
-	micromamba create -q -y -p "$dir/env" -c conda-forge "${versions[@]}"
 }
 
 python_packages() {
@@ -71,18 +61,6 @@ for package in ${DEBIAN:-}; do
 	PATH=$PATH:$dir/usr/bin:$dir/usr/sbin
 	export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$dir/usr/lib/$HOSTTYPE-linux-gnu:$dir/lib/$HOSTTYPE-linux-gnu
 done
-case $ONCED_FRAMEWORKS in
-oldest) versions=(python=3.9 nodejs=18) ;;
-oldest-python) versions=(python=3.9) ;;
-newest) versions=(python=3.15) ;;
-shops) versions=(nodejs=24) ;;
-*) versions=() ;;
-esac
-if [ ${#versions[@]} -gt 0 ]; then
-	cached runtimes "${versions[*]}"
-	PATH=$dir/env/bin:$PATH
-fi
-[ "$ONCED_FRAMEWORKS" != oldest-python ] || PYTHONPATH=$root/clients/python exec "$@"
 cached python_packages "$(python3 -V && cat "$pins/requirements.txt")"
 PATH=$dir/bin:$PATH
 cached node_packages "$(cat "$pins/package-lock.json")"

@@ -20,16 +20,10 @@ lock_apt() {
 	flock 8
 }
 
-present() { # PROGRAM PACKAGE
-	command -v "$1" >/dev/null || return 1
-	# Debian's python3 comes without the part that makes a venv.
-	[ "$2" != python3-venv ] || python3 -c 'import ensurepip' 2>/dev/null
-}
-
 install() {
 	local pair missing=()
 	for pair; do
-		present "${pair%%=*}" "${pair#*=}" || missing+=("${pair#*=}")
+		command -v "${pair%%=*}" >/dev/null || missing+=("${pair#*=}")
 	done
 	[ ${#missing[@]} -gt 0 ] || return 0
 	if [ "$EUID" -ne 0 ] || ! command -v apt-get >/dev/null; then

@@ -3,11 +3,10 @@
 # earlier releases.
 
 downloads() {
-	scripts/packages.sh install curl=curl python3=python3-venv node=nodejs npm=npm
+	scripts/require-runtimes.sh python node java
+	scripts/packages.sh install curl=curl
 	DEBIAN="redis-server ruby nginx haproxy caddy" scripts/frameworks.sh current true
 	DEBIAN=pgbouncer scripts/frameworks.sh orms true
-	scripts/frameworks.sh newest true
-	scripts/frameworks.sh oldest-python true
 	scripts/tools.sh python
 	scripts/tools.sh node
 	scripts/java.sh with scripts/kafka.sh --jars

@@ -2,6 +2,11 @@
 # The lane faults of .ci/run: mutants, the model, the simulation, faults on real processes, and
 # an hour without faults.
 
+runtimes() {
+	scripts/require-runtimes.sh python node
+	scripts/packages.sh install curl=curl
+}
+
 # The machine beside its model, for about nine million operations, by two processes.
 model() {
 	local half halves=() bad=0
@@ -33,7 +38,7 @@ simulate() { # SEEDS LENGTH PACE FIRST [FLAG...]
 	grep -E 'simulated|forgotten|^ok' "$work/simulation"
 }
 
-first "runtimes" scripts/packages.sh install curl=curl python3=python3-venv node=nodejs npm=npm
+first "runtimes" runtimes
 aside "mutants apply" scripts/mutants.sh --apply
 step "quick chaos" scripts/chaos.sh quick
 step "kills" env DAMAGES="$(length 100 1000)" scripts/chaos.sh "$(length brief ci)"

@@ -30,10 +30,14 @@ jobs:
           go-version-file: go.mod
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - uses: actions/setup-node@v7
         with:
-          node-version: 24
+          node-version: 26
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: mamba-org/setup-micromamba@v3
       # As root, because the lanes install packages and make network namespaces.
       - env:
