@@ -5,6 +5,7 @@ package consoleproxy
 import (
 	"crypto/rand"
 	"crypto/subtle"
+	"encoding/json/v2"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,8 +13,6 @@ import (
 	"net/url"
 	"strings"
 	"sync/atomic"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/netaddr"
@@ -57,6 +56,9 @@ func New(cfg Config) *Proxy {
 	return &Proxy{secret: rand.Text(), nodes: &httputil.ReverseProxy{
 		Transport: &failoverTransport{base: cfg.Transport, urls: cfg.Nodes},
 		Rewrite: func(r *httputil.ProxyRequest) {
+			if r.Out.ContentLength > 0 { // a read behind the end fails once the response has begun, and cuts it off
+				r.Out.Body = io.NopCloser(io.LimitReader(r.Out.Body, r.Out.ContentLength))
+			}
 			r.Out.Header.Del("Cookie")
 			if cfg.Lineage != "" {
 				r.Out.Header.Set(idem.LineageHeader, cfg.Lineage)
