@@ -19,6 +19,7 @@ require (
 	// We rely on raft's inner workings: it counts the entries left in a request after the call, counts
 	// none before StoreLogs returns, steps down if that fails, and keeps three keys in its stable store.
 	// Before you move this pin, check the whole list in docs/internals/raft.md, and run its tests.
+	// 1.8.0 needs a go-metrics without the package compat, which raft-boltdb 2.3.1 imports.
 	github.com/hashicorp/raft v1.7.3
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/klauspost/compress v1.21.1

@@ -9,13 +9,6 @@ time=${1:-20s}
 [ $# -eq 0 ] || shift
 ran=0 inputs=0
 
-# At the end of the time, Go 1.26 may report a failure without an input
-# (golang/go#75804, fixed in 1.27). Only that failure is ignored.
-time_was_up() {
-	case $1 in *"Failing input written"* | *panic* | *"build failed"*) return 1 ;; esac
-	[ "$(echo "$1" | grep -A 1 -- '^--- FAIL: Fuzz' | tail -n 1 | tr -d ' ')" = contextdeadlineexceeded ]
-}
-
 for package in $(grep -rl --include='*_test.go' --exclude-dir={bin,node_modules} '^func Fuzz' . | sed 's|/[^/]*$||' | sort -u); do
 	listed=$(go test -list '^Fuzz' "$package") # a package that does not build ends the run
 	for target in $(grep '^Fuzz' <<<"$listed" || true); do
@@ -24,8 +17,7 @@ for package in $(grep -rl --include='*_test.go' --exclude-dir={bin,node_modules}
 		fi
 		# Minimising an input can take longer than everything else, so try it once. Use
 		# two workers on any machine, because other steps may run at the same time.
-		if ! out=$(go test -run '^$' -fuzz "^$target\$" -fuzztime "$time" -fuzzminimizetime 1x -parallel 2 "$package" 2>&1) &&
-			! time_was_up "$out"; then
+		if ! out=$(go test -run '^$' -fuzz "^$target\$" -fuzztime "$time" -fuzzminimizetime 1x -parallel 2 "$package" 2>&1); then
 			echo "$out"
 			echo "$package $target: FOUND something" >&2
 			exit 1

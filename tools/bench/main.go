@@ -28,8 +28,8 @@ import (
 const usage = `usage: scripts/bench.sh PART... [FLAGS]
 
   peers     these parts, in 20 minutes: %s
-            They need etcd 3.7 and Valkey 9.1 or newer, and Debian's postgresql, nginx,
-            python3-venv, nodejs, npm, default-jdk and maven.
+            They need etcd 3.7 and Valkey 9.1 or newer, and Debian's postgresql and nginx,
+            and the runtimes of scripts/require-runtimes.sh.
   diom      beside Svix Diom, which you build from its source; 3 minutes
   distance  latency beside etcd, with 0.3 to 40 ms between the nodes and slow syncs; 8 minutes.
             It needs strace, and keeps its data in /dev/shm. --against adds a third system.
