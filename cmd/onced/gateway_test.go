@@ -22,7 +22,7 @@ func TestGatewayHelpListsEachFlagInOneGroup(t *testing.T) {
 	t.Parallel()
 	help := runCommand(t, nil, "", "gateway", "--help").stdout
 	for _, s := range append(gatewaySettings(), serverSetting{name: "config"}, serverSetting{name: "help"}) {
-		if n := len(regexp.MustCompile(`(?m)^ +(-h, )?--`+s.name+` `).FindAllString(help, -1)); n != 1 {
+		if n := len(regexp.MustCompile(`(?m)^ +(-h, )?--`+s.name+`[ \[]`).FindAllString(help, -1)); n != 1 {
 			t.Errorf("gateway --help lists --%s %d times, want once", s.name, n)
 		}
 	}

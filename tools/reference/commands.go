@@ -33,7 +33,7 @@ type flag struct{ name, spelling, usage string }
 
 var (
 	commandLine = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*) +([A-Z].*)$`)
-	flagLine    = regexp.MustCompile(`(?m)^ {2,6}((?:-\w, )?--([\w-]+).*?) {2,}(.*(?:\n {7,}.*)*)`)
+	flagLine    = regexp.MustCompile(`(?m)^ {2,6}((?:-\w, )?--([\w-]+).*?)(?:\[=true\|false\])? {2,}(.*(?:\n {7,}.*)*)`)
 )
 
 // commands returns the commands at and below path, by name. Hidden ones are left out,
