@@ -47,8 +47,9 @@ typescript_exports() {
 	cp -R "$released"/clients/{typescript,recipes} .
 	rm -r typescript/dist
 	cp -R "$root"/clients/typescript/{dist,package.json} typescript
-	"$modules/.bin/tsc" -p typescript/test --noEmit --skipLibCheck
-	"$modules/.bin/tsc" -p recipes --noEmit --skipLibCheck
+	for project in typescript/test recipes; do # with TypeScript 6, the last that has their baseUrl and moduleResolution
+		"$modules/typescript/bin/tsc" -p $project --noEmit --skipLibCheck --ignoreDeprecations 6.0
+	done
 }
 
 # Each of these runs a program of test/compat/testdata with the client of a tree: TREE [PROGRAM].

@@ -36,7 +36,8 @@ typescript_client() {
 	ln -s "$node_tools" node_modules
 	cp "$programs/charge.mts" .
 	node_modules/.bin/openapi-typescript "$work/openapi.json" -o generated.ts
-	node_modules/.bin/tsc --strict --module nodenext --target es2022 --skipLibCheck charge.mts
+	# openapi-typescript needs the compiler API of TypeScript 5, which therefore has the plain name.
+	node_modules/typescript7/bin/tsc --strict --module nodenext --target es2025 --types node --skipLibCheck charge.mts
 	release_commit_replay generated-typescript node charge.mjs
 }
 

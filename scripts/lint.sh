@@ -53,7 +53,8 @@ lint_node() {
 		  "files": [$(printf '"../../%s",' "${files[@]}")]
 		}
 	JSON
-	"$tools/.bin/tsc" -p bin/tsc || failed=1
+	# typescript-eslint needs the compiler API of TypeScript 6, which therefore has the plain name.
+	"$tools/typescript7/bin/tsc" -p bin/tsc || failed=1
 }
 
 case ${1:-} in

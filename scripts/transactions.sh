@@ -12,13 +12,15 @@ project=$(mktemp -d)
 trap 'rm -rf "$project"' EXIT
 export TXTEST_PROJECT=$project PYTHONDONTWRITEBYTECODE=1
 
-# A user's project in TypeScript. Prisma's client needs no engine; the variable keeps the
+# A user's project in TypeScript. The client of Prisma 7 needs no engine; the variable keeps the
 # command from downloading the one for migrations.
 mkdir "$project/node_modules"
 ln -s "$NODE_PATH"/* "$project/node_modules"
 ln -s "$PWD/clients/typescript" "$project/node_modules/onced"
-cp test/system/tx/testdata/schema.prisma "$project"
-(cd "$project" && PRISMA_SCHEMA_ENGINE_BINARY=$(type -P true) CHECKPOINT_DISABLE=1 prisma generate --no-hints --schema schema.prisma >/dev/null)
+cp test/system/tx/testdata/{schema.prisma,contract.prisma} "$project"
+(cd "$project" && PRISMA_SCHEMA_ENGINE_BINARY=$(type -P true) CHECKPOINT_DISABLE=1 node "$NODE_PATH/prisma7/build/index.js" generate --no-hints --schema schema.prisma >/dev/null)
+cp test/system/tx/testdata/prisma.config.ts "$project"
+(cd "$project" && DO_NOT_TRACK=1 NO_UPDATE_NOTIFIER=1 prisma contract emit >emit.log 2>&1) || { cat "$project/emit.log" && exit 1; }
 
 # Java's workers are among the tests of onced-spring. The same classes run on Spring Boot 3.5 and 4.
 classpath() {

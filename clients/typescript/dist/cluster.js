@@ -12,7 +12,7 @@ import { VALID_KEY, INVALID_KEY_HINT } from "./keys.js";
 import { RequestClassMismatchWarner } from "./requestclasses.js";
 import { CallersOriginalKeyField, isValidCorrelationId } from "./naming.js";
 import { Unanswered, Unreadable } from "./nodes.js";
-import { holder, merged, now, randomId, randomIdAtOnce, sleep } from "./platform.js";
+import { holder, now, randomId, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
 import { requestDigest, tryRequestDigestSync } from "./request.js";
 import { retryScheduler } from "./retries.js";
@@ -173,7 +173,7 @@ export class Cluster {
         const waitUntil = now() + ms(call.wait ?? 0), deadline = waitUntil + this.budget;
         // Generated for this call, and never taken from the caller: a second call with the same
         // attemptId would get the first one's claim, and repeat what may already have run.
-        reserve.attemptId = randomIdAtOnce() ?? (await randomId());
+        reserve.attemptId = randomId();
         const tries = new Unanswered(), { generation } = this.nodes;
         try {
             const granted = await this.reserveAdjustingAfterRefusals(call, reserve, tries, deadline, waitUntil);
@@ -181,7 +181,7 @@ export class Cluster {
                 return { record: granted.body.record, response: () => rawJsonMember(rawJsonMember(granted.text(), "record"), "response") };
             const hold = new Hold(this, granted, call);
             if (call.redriveFor !== undefined && !attemptEffectIdWithoutWarning(hold.attempt) && !call.idOptional) {
-                hold.attempt.effectId = await randomId();
+                hold.attempt.effectId = randomId();
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }
             if (!hold.beginAtOnce())
@@ -230,7 +230,7 @@ export class Cluster {
                 if (e.code === "idempotency_attempt_spent") {
                     // The response was lost for so long that the key went on without it. Nothing ran with
                     // this attemptId, so the call can start again with a new one.
-                    reserve.attemptId = await randomId();
+                    reserve.attemptId = randomId();
                     tries.any = false;
                 }
                 else if (e instanceof Conflict) {
@@ -341,7 +341,7 @@ export class Cluster {
     }
     /** Sends an outcome, without its response if that does not fit. */
     async sendCommitOrFail({ op, body, response, warn }, deadline, oneRound) {
-        const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", merged(body, more), deadline, oneRound);
+        const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", { ...body, ...more }, deadline, oneRound);
         const warnResultDropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
         if (response instanceof Verbatim && response.text.length <= MAX_RESPONSE_BYTES) {
             try {
@@ -394,7 +394,7 @@ export class Cluster {
         return async () => {
             if (now() >= deadline)
                 throw refused("idempotency_unavailable", "it is too late for a cluster below feature level 6");
-            const { body } = await this.reserveWaitingIfInFlight(merged(reserve, { sentKey: undefined }), deadline, 0);
+            const { body } = await this.reserveWaitingIfInFlight({ ...reserve, sentKey: undefined }, deadline, 0);
             if (body.outcome !== "reserved")
                 return;
             const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release

@@ -31,7 +31,7 @@ export declare class NotStarted extends OncedError {
  * `code` is recorded, and so is `response`, which may be any JSON.
  */
 export declare class Failed extends OncedError {
-    readonly response?: unknown | undefined;
+    readonly response?: unknown;
     /** Whether an earlier attempt has failed, and nothing ran now. */
     replayed: boolean;
     /**
@@ -39,7 +39,7 @@ export declare class Failed extends OncedError {
      * it. Without this a failure in a redrive leaves the key uncertain.
      */
     readonly allAttempts: boolean;
-    constructor(code?: string, response?: unknown | undefined, options?: {
+    constructor(code?: string, response?: unknown, options?: {
         cause?: unknown;
         allAttempts?: boolean | undefined;
     });
@@ -66,8 +66,8 @@ export declare class Uncertain extends OncedError {
  */
 export declare class Unrecorded extends OncedError {
     readonly token: string;
-    readonly value?: unknown | undefined;
-    constructor(message: string, key: string, token: string, value?: unknown | undefined, options?: {
+    readonly value?: unknown;
+    constructor(message: string, key: string, token: string, value?: unknown, options?: {
         cause?: unknown;
     });
 }

@@ -45,6 +45,13 @@ export function replay(record, warn) {
 const responseOf = (json) => (json === undefined ? "omitted" : json instanceof Verbatim ? json : new Verbatim(JSON.stringify(json)));
 /** A claimed key. It renews the lease until the outcome is known. */
 export class Hold {
+    /** All attempts share it. An accessor of their own would keep each response alive until V8's next full collection. */
+    static { this.signal = {
+        configurable: true,
+        enumerable: true,
+        get() { return this[HOLD].replaced ?? this[HOLD].controller().signal; },
+        set(other) { this[HOLD].replaced = other; },
+    }; }
     constructor(cluster, granted, call = {}) {
         this.cluster = cluster;
         this.granted = granted;
@@ -286,10 +293,3 @@ export class Hold {
         return Object.assign(error, { key: this.attempt.key });
     }
 }
-/** All attempts share it. An accessor of their own would keep each response alive until V8's next full collection. */
-Hold.signal = {
-    configurable: true,
-    enumerable: true,
-    get() { return this[HOLD].replaced ?? this[HOLD].controller().signal; },
-    set(other) { this[HOLD].replaced = other; },
-};

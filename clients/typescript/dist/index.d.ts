@@ -151,7 +151,7 @@ export declare class Client {
      * `db` is a Pool of node-postgres, a PrismaClient, a Drizzle database or a Knex instance. `run`
      * gets that library's transaction, and must have no effect outside it. If it throws, its
      * writes are undone: `Failed` is recorded, and any other error becomes the cause of a
-     * `NotStarted`.
+     * `NotStarted`. With Prisma 8, pass a Pool, and create a client on the connection that `run` gets.
      */
     tx<H, T>(db: Database<H>, call: TxCall & Concrete<T>, run: (tx: H, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
     tx<D extends Orm, T>(db: D, call: TxCall & Concrete<T>, run: (tx: TransactionOf<D>, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;

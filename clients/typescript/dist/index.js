@@ -17,7 +17,7 @@ import { EMPTY_PART, keyOf } from "./keys.js";
 import { warnOfNamesake } from "./namesakes.js";
 import { networkOf } from "./network.js";
 import { Nodes } from "./nodes.js";
-import { env, merged, now } from "./platform.js";
+import { env, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { checkWork, resultOf } from "./result.js";
 import { currentTraceparent } from "./span.js";
@@ -103,7 +103,7 @@ export class Client {
             const key = await keyOf(sent), sentKey = how.keepSentKey === true ? sent : undefined;
             if (EMPTY_PART.test(key))
                 this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
-            return await this.once(merged(how, { operation, key, request, correlationId, sentKey }), () => run.apply(self, args));
+            return await this.once({ ...how, operation, key, request, correlationId, sentKey }, () => run.apply(self, args));
         };
         return function (...args) {
             return call(this, args);

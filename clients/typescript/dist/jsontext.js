@@ -1,7 +1,6 @@
 // Reads JSON as text, where JSON.parse would round numbers or hide repeated members.
 import { sortPairsByName } from "./bytes.js";
 import { MAX_DEPTH, canonical } from "./canonical.js";
-import { merged } from "./platform.js";
 /** Returns the tokens of well-formed JSON, without commas and colons, each with its offset. */
 function* tokenizeJson(text) {
     const start = /["{}[\]]|[\w.+-]+/g;
@@ -101,6 +100,6 @@ export function bodyText(body) {
     const { response } = body;
     if (!(response instanceof Verbatim))
         return JSON.stringify(body);
-    const others = JSON.stringify(merged(body, { response: undefined }));
+    const others = JSON.stringify({ ...body, response: undefined });
     return `${others === "{}" ? "{" : `${others.slice(0, -1)},`}"response":${response.text}}`;
 }

@@ -21,8 +21,6 @@ async function findHolder() {
     const host = await node("os").then((os) => os.hostname(), () => "unknown-host");
     return `${host} pid ${process.pid} ${(process.argv?.[1] ?? "node").split(/[\\/]/).pop()}`.replace(/[^ -~]/g, " ").slice(0, 200).trim();
 }
-// Node 18 has no global crypto.
-const webcrypto = async () => globalThis.crypto ?? (await node("crypto")).webcrypto;
 const HEX = Array.from({ length: 256 }, (_, b) => b.toString(16).padStart(2, "0"));
 export function hex(bytes) {
     let text = "";
@@ -43,13 +41,13 @@ export async function sha256(data) {
     if (known)
         return known;
     const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
-    return hex(await (await webcrypto()).subtle.digest("SHA-256", bytes));
+    return hex(await crypto.subtle.digest("SHA-256", bytes));
 }
 export async function hmac(secret, text) {
     const native = nativeHashes();
     if (native)
         return native.createHmac("sha256", secret).update(text).digest("hex");
-    const { subtle } = await webcrypto();
+    const { subtle } = crypto;
     const encoder = new TextEncoder();
     const key = await subtle.importKey("raw", encoder.encode(secret), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
     return hex(await subtle.sign("HMAC", key, encoder.encode(text)));
@@ -57,30 +55,24 @@ export async function hmac(secret, text) {
 const ID_LENGTH = 32;
 const oneId = new Uint8Array(ID_LENGTH / 2), manyIds = new Uint8Array(16 * oneId.length);
 let drawn; // digits that no id has used yet
-function draw(source, bytes) {
-    source.getRandomValues(bytes);
+function draw(bytes) {
+    crypto.getRandomValues(bytes);
     return nodeBuffer()?.from(bytes).toString("hex") ?? hex(bytes);
 }
 /**
- * Returns undefined if the runtime has no global crypto. Calls that start together share one draw.
- * Its rest is dropped before any of them can have a response, because a pool that lasted would be
- * shared by the clones of a snapshot.
+ * Calls that start together share one draw. Its rest is dropped before any of them can have a
+ * response, because a pool that lasted would be shared by the clones of a snapshot.
  */
-export function randomIdAtOnce(source = globalThis.crypto) {
-    if (!source)
-        return undefined;
+export function randomId() {
     if (drawn === undefined) {
         drawn = "";
         void Promise.resolve().then(() => (drawn = undefined));
-        return draw(source, oneId);
+        return draw(oneId);
     }
-    const digits = drawn || draw(source, manyIds);
+    const digits = drawn || draw(manyIds);
     drawn = digits.slice(ID_LENGTH);
     return digits.slice(0, ID_LENGTH);
 }
-export const randomId = async () => randomIdAtOnce(await webcrypto());
-/** Like `{ ...first, ...second }`, for which Node 20 makes a new hidden class each time. */
-export const merged = (first, second) => Object.assign({}, first, second);
 /** Replaces a method. V8 takes a function that is assigned where it is written for long-lived, with all that it refers to. */
 export function override(object, name, method) {
     object[name] = method;

@@ -2,6 +2,9 @@ import { TransactionQueryGate } from "./txgate.js";
 import { COMMIT_WARNING_MESSAGE, poolConnectionSource, nodePostgresAdapter } from "./txpg.js";
 const PRISMA_ISOLATION_LEVELS = { "read committed": "ReadCommitted", "repeatable read": "RepeatableRead", serializable: "Serializable" };
 const IN_TRANSACTION_MESSAGE = "it is a transaction, which could still roll back";
+/** That client hides its connections, and so the warning of a COMMIT that a standby may lack. */
+const PRISMA_8_MESSAGE = "with Prisma 8, pass tx a Pool of node-postgres, and create a client on the connection that the function gets: "
+    + "client.tx(pool, call, (pg) => postgres({ contract, pg, verifyContractSignature: false }).orm...)";
 const hasProperty = (value, name) => value?.[name] !== undefined;
 const isPool = (value) => typeof value?.totalCount === "number";
 function throwUnusableDatabase(name, why) {
@@ -21,6 +24,8 @@ export function adapt(db, isolation) {
         return knexAdapter(db);
     if (hasProperty(db, "transaction") && hasProperty(db, "session"))
         return drizzleAdapter(db);
+    if (hasProperty(db, "orm") && hasProperty(db, "transaction"))
+        throw new TypeError(PRISMA_8_MESSAGE);
     throw new TypeError("tx needs a Pool of node-postgres, a PrismaClient, a Drizzle database or a Knex instance. A single client may be inside another transaction");
 }
 function drizzleAdapter(db) {

@@ -1,7 +1,7 @@
 // Detects a call of `once` inside the function of `tx`.
 import { node } from "./platform.js";
 let storage;
-let loading; // only by the first tx, because it slows all promises in older versions of Node
+let loading;
 /** Calls the function of `tx`. A runtime without AsyncLocalStorage gives no warning. */
 export async function runMarkedAsInsideTx(use) {
     await (loading ??= node("async_hooks").then(({ AsyncLocalStorage }) => (storage = new AsyncLocalStorage())).catch(() => undefined));

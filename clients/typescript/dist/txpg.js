@@ -52,6 +52,8 @@ async function withConnectionRollbackOnError(source, use) {
 }
 const BEGIN_STATEMENT = /^\s*(?:begin(?:\s+(?:work|transaction))?|start\s+transaction)\b([\w\s,]*)(?:;\s*)?$/i;
 const END_STATEMENT = /^\s*(?:(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?\s*(?:;\s*)?$/i;
+/** Each client of Prisma 8 numbers its prepared statements from 1, so the names of two functions would collide on a connection. */
+const PRISMA_STATEMENT_NAME = /^pn_\d+$/;
 /** The use of a client by one function. */
 class ConnectionLentToUserFunction {
     constructor(client) {
@@ -59,6 +61,7 @@ class ConnectionLentToUserFunction {
         this.gate = new TransactionQueryGate();
         this.insideOrmWrapper = false; // an ORM is beginning or ending what it takes for its transaction
         this.inNestedTransaction = false; // the function has begun a transaction of its own
+        this.lossListeners = [];
     }
     async runUserFunction(use, source, end) {
         let result;
@@ -73,6 +76,8 @@ class ConnectionLentToUserFunction {
         }
         finally {
             this.insideOrmWrapper = false;
+            for (const [event, listener] of this.lossListeners)
+                this.client.off(event, listener);
         }
         const value = await result;
         if (this.inNestedTransaction)
@@ -83,12 +88,22 @@ class ConnectionLentToUserFunction {
     }
     /** Returns the proxy that the function gets as its client. */
     newClientProxy() {
-        const own = { query: this.interceptUserQuery.bind(this), release: () => undefined };
+        // Prisma 8 listens for the loss of each client that is new to it, as every proxy is. Those listeners would pile up on the pool's client.
+        const on = (event, listener) => {
+            this.client.on(event, listener);
+            if (event === "error" || event === "end")
+                this.lossListeners.push([event, listener]);
+            return proxy;
+        };
+        const own = { query: this.interceptUserQuery.bind(this), release: () => undefined, on };
         const propertyOwner = (name) => (Object.hasOwn(own, name) ? own : this.client);
-        return new Proxy(this.client, { get: (_, name) => Reflect.get(propertyOwner(name), name), set: (_, name, value) => Reflect.set(propertyOwner(name), name, value) });
+        const proxy = new Proxy(this.client, { get: (_, name) => Reflect.get(propertyOwner(name), name), set: (_, name, value) => Reflect.set(propertyOwner(name), name, value) });
+        return proxy;
     }
     /** Takes the arguments of `query` in all their forms. */
     interceptUserQuery(config, ...more) {
+        if (typeof config !== "string" && !config.submit && PRISMA_STATEMENT_NAME.test(config.name ?? ""))
+            config = { ...config, name: undefined };
         const send = this.client.query.bind(this.client);
         const { text = "", callback, submit } = typeof config === "string" ? { text: config } : config;
         if (submit) { // a cursor or a stream

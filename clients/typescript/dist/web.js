@@ -25,6 +25,22 @@ export { attemptOf } from "./guard/run.js";
 export { storedKey } from "./keys.js";
 const isHono = (value) => typeof value?.newResponse === "function";
 /**
+ * Returns the pattern of the request's route, for warnings. Hono 5 shows it only to its own helper
+ * `routePath`, under the one symbol of its request's class. Middleware has a second parameter, `next`.
+ */
+function routePatternOf(hono) {
+    if (!hono || "routePath" in hono.req)
+        return hono?.req.routePath;
+    try {
+        const [matches] = Reflect.get(hono.req, Object.getOwnPropertySymbols(Object.getPrototypeOf(hono.req))[0]);
+        const routes = matches.slice(hono.req.routeIndex).map(([[, route]]) => route);
+        return (routes.find(({ handler }) => handler.length < 2) ?? routes.at(-1))?.path;
+    }
+    catch {
+        return undefined; // the guard then guesses the pattern from the path
+    }
+}
+/**
  * Guards a handler that gets a Request and returns a Response. Further arguments are passed on.
  * In Hono pass the context, so that headers of outer middleware reach replays and refusals:
  * `app.post("/charges", (c) => guarded(c.req.raw, c))`.
@@ -46,7 +62,7 @@ export function idempotent(client, rules, handler) {
                 const halfRead = passed !== request || (lacksKey && mayHaveMoreThan(headers, MOST_SEARCHED));
                 return halfRead ? respondThenDrain(request, guard.maxBody, () => handler(passed, ...more)) : handler(passed, ...more);
             };
-            const check = guard.methodFieldCheck(head, request, () => hono?.req.routePath);
+            const check = guard.methodFieldCheck(head, request, () => routePatternOf(hono));
             if (!check)
                 return pass(request);
             check.checkQuery(head.query);
@@ -71,7 +87,7 @@ export function idempotent(client, rules, handler) {
             if (hono?.req.raw === request)
                 hono.req.raw = changed;
             ran = run;
-            override(run, "route", () => hono?.req.routePath);
+            override(run, "route", () => routePatternOf(hono));
             run.outerHeaders = outerHeadersOf(hono);
             try {
                 first = await handler(changed, ...more);

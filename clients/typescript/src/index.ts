@@ -17,7 +17,7 @@ import { EMPTY_PART, keyOf } from "./keys.js";
 import { warnOfNamesake } from "./namesakes.js";
 import { networkOf } from "./network.js";
 import { Nodes } from "./nodes.js";
-import { Fetch, env, merged, now } from "./platform.js";
+import { Fetch, env, now } from "./platform.js";
 import { askOnce } from "./probe.js";
 import { Concrete, Recorded, checkWork, resultOf } from "./result.js";
 import { currentTraceparent } from "./span.js";
@@ -194,7 +194,7 @@ export class Client {
    * `db` is a Pool of node-postgres, a PrismaClient, a Drizzle database or a Knex instance. `run`
    * gets that library's transaction, and must have no effect outside it. If it throws, its
    * writes are undone: `Failed` is recorded, and any other error becomes the cause of a
-   * `NotStarted`.
+   * `NotStarted`. With Prisma 8, pass a Pool, and create a client on the connection that `run` gets.
    */
   tx<H, T>(db: Database<H>, call: TxCall & Concrete<T>, run: (tx: H, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
   tx<D extends Orm, T>(db: D, call: TxCall & Concrete<T>, run: (tx: TransactionOf<D>, attempt: Attempt) => T | Promise<T>): Promise<Recorded<Awaited<T>>>;
@@ -231,7 +231,7 @@ export class Client {
       const sent = Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text;
       const key = await keyOf(sent), sentKey = how.keepSentKey === true ? sent : undefined;
       if (EMPTY_PART.test(key)) this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
-      return await this.once(merged(how, { operation, key, request, correlationId, sentKey }), () => run.apply(self, args));
+      return await this.once({ ...how, operation, key, request, correlationId, sentKey }, () => run.apply(self, args));
     };
     return function (this: unknown, ...args) {
       return call(this, args);

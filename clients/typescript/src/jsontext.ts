@@ -1,7 +1,6 @@
 // Reads JSON as text, where JSON.parse would round numbers or hide repeated members.
 import { sortPairsByName } from "./bytes.js";
 import { MAX_DEPTH, canonical } from "./canonical.js";
-import { merged } from "./platform.js";
 
 /** Returns the tokens of well-formed JSON, without commas and colons, each with its offset. */
 function* tokenizeJson(text: string): Generator<[string, number]> {
@@ -92,6 +91,6 @@ export class Verbatim {
 export function bodyText(body: Record<string, unknown>): string {
   const { response } = body;
   if (!(response instanceof Verbatim)) return JSON.stringify(body);
-  const others = JSON.stringify(merged(body, { response: undefined }));
+  const others = JSON.stringify({ ...body, response: undefined });
   return `${others === "{}" ? "{" : `${others.slice(0, -1)},`}"response":${response.text}}`;
 }

@@ -39,9 +39,6 @@ async function findHolder(): Promise<string> {
   return `${host} pid ${process.pid} ${(process.argv?.[1] ?? "node").split(/[\\/]/).pop()}`.replace(/[^ -~]/g, " ").slice(0, 200).trim();
 }
 
-// Node 18 has no global crypto.
-const webcrypto = async (): Promise<Crypto> => globalThis.crypto ?? (await node("crypto")).webcrypto;
-
 const HEX = Array.from({ length: 256 }, (_, b) => b.toString(16).padStart(2, "0"));
 
 export function hex(bytes: ArrayBuffer | Uint8Array): string {
@@ -75,13 +72,13 @@ export async function sha256(data: string | Uint8Array): Promise<string> {
   const known = sha256AtOnce(data);
   if (known) return known;
   const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
-  return hex(await (await webcrypto()).subtle.digest("SHA-256", bytes as BufferSource));
+  return hex(await crypto.subtle.digest("SHA-256", bytes as BufferSource));
 }
 
 export async function hmac(secret: string, text: string): Promise<string> {
   const native = nativeHashes();
   if (native) return native.createHmac("sha256", secret).update(text).digest("hex");
-  const { subtle } = await webcrypto();
+  const { subtle } = crypto;
   const encoder = new TextEncoder();
   const key = await subtle.importKey("raw", encoder.encode(secret), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
   return hex(await subtle.sign("HMAC", key, encoder.encode(text)));
@@ -91,36 +88,25 @@ const ID_LENGTH = 32;
 const oneId = new Uint8Array(ID_LENGTH / 2), manyIds = new Uint8Array(16 * oneId.length);
 let drawn: string | undefined; // digits that no id has used yet
 
-interface Random {
-  getRandomValues(bytes: Uint8Array): unknown;
-}
-
-function draw(source: Random, bytes: Uint8Array): string {
-  source.getRandomValues(bytes);
+function draw(bytes: Uint8Array<ArrayBuffer>): string {
+  crypto.getRandomValues(bytes);
   return nodeBuffer()?.from(bytes).toString("hex") ?? hex(bytes);
 }
 
 /**
- * Returns undefined if the runtime has no global crypto. Calls that start together share one draw.
- * Its rest is dropped before any of them can have a response, because a pool that lasted would be
- * shared by the clones of a snapshot.
+ * Calls that start together share one draw. Its rest is dropped before any of them can have a
+ * response, because a pool that lasted would be shared by the clones of a snapshot.
  */
-export function randomIdAtOnce(source: Random | undefined = globalThis.crypto): string | undefined {
-  if (!source) return undefined;
+export function randomId(): string {
   if (drawn === undefined) {
     drawn = "";
     void Promise.resolve().then(() => (drawn = undefined));
-    return draw(source, oneId);
+    return draw(oneId);
   }
-  const digits = drawn || draw(source, manyIds);
+  const digits = drawn || draw(manyIds);
   drawn = digits.slice(ID_LENGTH);
   return digits.slice(0, ID_LENGTH);
 }
-
-export const randomId = async (): Promise<string> => randomIdAtOnce(await webcrypto())!;
-
-/** Like `{ ...first, ...second }`, for which Node 20 makes a new hidden class each time. */
-export const merged = <A extends object, B extends object>(first: A, second: B): Omit<A, keyof B> & B => Object.assign({}, first, second);
 
 /** Replaces a method. V8 takes a function that is assigned where it is written for long-lived, with all that it refers to. */
 export function override<T, Name extends keyof T>(object: T, name: Name, method: T[Name]): void {

@@ -39,6 +39,9 @@ interface Knex {
 
 const PRISMA_ISOLATION_LEVELS = { "read committed": "ReadCommitted", "repeatable read": "RepeatableRead", serializable: "Serializable" };
 const IN_TRANSACTION_MESSAGE = "it is a transaction, which could still roll back";
+/** That client hides its connections, and so the warning of a COMMIT that a standby may lack. */
+const PRISMA_8_MESSAGE = "with Prisma 8, pass tx a Pool of node-postgres, and create a client on the connection that the function gets: "
+  + "client.tx(pool, call, (pg) => postgres({ contract, pg, verifyContractSignature: false }).orm...)";
 
 const hasProperty = (value: unknown, name: string): boolean => (value as Record<string, unknown> | undefined)?.[name] !== undefined;
 const isPool = (value: unknown): value is Pool<Connection> => typeof (value as Pool<Connection> | undefined)?.totalCount === "number";
@@ -56,6 +59,7 @@ export function adapt(db: unknown, isolation?: Isolation): Database<unknown> {
   if (hasProperty(db, "transact")) return db as Database<unknown>;
   if (hasProperty(db, "transactionProvider") && hasProperty(db, "client")) return knexAdapter(db as Knex);
   if (hasProperty(db, "transaction") && hasProperty(db, "session")) return drizzleAdapter(db as Drizzle);
+  if (hasProperty(db, "orm") && hasProperty(db, "transaction")) throw new TypeError(PRISMA_8_MESSAGE);
   throw new TypeError("tx needs a Pool of node-postgres, a PrismaClient, a Drizzle database or a Knex instance. A single client may be inside another transaction");
 }
 

@@ -8,7 +8,7 @@ interface Storage {
 }
 
 let storage: Storage | undefined;
-let loading: Promise<unknown> | undefined; // only by the first tx, because it slows all promises in older versions of Node
+let loading: Promise<unknown> | undefined;
 
 /** Calls the function of `tx`. A runtime without AsyncLocalStorage gives no warning. */
 export async function runMarkedAsInsideTx<T>(use: () => T): Promise<Awaited<T>> {

@@ -78,10 +78,12 @@ async function withConnectionRollbackOnError(source: ConnectionSource, use: (cli
 }
 
 type Callback = (error: unknown, result?: unknown) => void;
-type QueryConfig = string | { text?: string; callback?: unknown; submit?: unknown };
+type QueryConfig = string | { text?: string; name?: string; callback?: unknown; submit?: unknown };
 
 const BEGIN_STATEMENT = /^\s*(?:begin(?:\s+(?:work|transaction))?|start\s+transaction)\b([\w\s,]*)(?:;\s*)?$/i;
 const END_STATEMENT = /^\s*(?:(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?\s*(?:;\s*)?$/i;
+/** Each client of Prisma 8 numbers its prepared statements from 1, so the names of two functions would collide on a connection. */
+const PRISMA_STATEMENT_NAME = /^pn_\d+$/;
 
 /** The use of a client by one function. */
 class ConnectionLentToUserFunction {
@@ -89,6 +91,7 @@ class ConnectionLentToUserFunction {
   private insideOrmWrapper = false; // an ORM is beginning or ending what it takes for its transaction
   private inNestedTransaction = false; // the function has begun a transaction of its own
   private misuse?: Error;
+  private readonly lossListeners: [event: string, listener: () => void][] = [];
 
   constructor(private readonly client: Connection) {}
 
@@ -102,6 +105,7 @@ class ConnectionLentToUserFunction {
       if (!result) throw e;
     } finally {
       this.insideOrmWrapper = false;
+      for (const [event, listener] of this.lossListeners) this.client.off(event as "error", listener);
     }
     const value = await (result as Promise<T>);
     if (this.inNestedTransaction) this.throwMisuseError("must end the transaction that it has begun");
@@ -111,13 +115,21 @@ class ConnectionLentToUserFunction {
 
   /** Returns the proxy that the function gets as its client. */
   private newClientProxy(): Connection {
-    const own = { query: this.interceptUserQuery.bind(this), release: () => undefined };
+    // Prisma 8 listens for the loss of each client that is new to it, as every proxy is. Those listeners would pile up on the pool's client.
+    const on = (event: string, listener: () => void): Connection => {
+      this.client.on(event as "error", listener);
+      if (event === "error" || event === "end") this.lossListeners.push([event, listener]);
+      return proxy;
+    };
+    const own = { query: this.interceptUserQuery.bind(this), release: () => undefined, on };
     const propertyOwner = (name: PropertyKey): object => (Object.hasOwn(own, name) ? own : this.client);
-    return new Proxy(this.client, { get: (_, name) => Reflect.get(propertyOwner(name), name), set: (_, name, value) => Reflect.set(propertyOwner(name), name, value) });
+    const proxy = new Proxy(this.client, { get: (_, name) => Reflect.get(propertyOwner(name), name), set: (_, name, value) => Reflect.set(propertyOwner(name), name, value) });
+    return proxy;
   }
 
   /** Takes the arguments of `query` in all their forms. */
   private interceptUserQuery(config: QueryConfig, ...more: unknown[]): unknown {
+    if (typeof config !== "string" && !config.submit && PRISMA_STATEMENT_NAME.test(config.name ?? "")) config = { ...config, name: undefined };
     const send = this.client.query.bind(this.client) as (...args: unknown[]) => Promise<unknown>;
     const { text = "", callback, submit } = typeof config === "string" ? { text: config } as Exclude<QueryConfig, string> : config;
     if (submit) { // a cursor or a stream

@@ -33,12 +33,29 @@ export { storedKey } from "./keys.js";
 
 /** What is used of Hono's context. */
 interface HonoContext {
-  req: { raw: Request; routePath?: string };
+  req: { raw: Request; routePath?: string; routeIndex?: number };
   error?: unknown;
   newResponse(body: null): Response;
 }
 
 const isHono = (value: unknown): value is HonoContext => typeof (value as HonoContext | undefined)?.newResponse === "function";
+
+type HonoMatches = [[[handler: unknown, route: { path: string; handler: { length: number } }]][]];
+
+/**
+ * Returns the pattern of the request's route, for warnings. Hono 5 shows it only to its own helper
+ * `routePath`, under the one symbol of its request's class. Middleware has a second parameter, `next`.
+ */
+function routePatternOf(hono: HonoContext | undefined): string | undefined {
+  if (!hono || "routePath" in hono.req) return hono?.req.routePath;
+  try {
+    const [matches] = Reflect.get(hono.req, Object.getOwnPropertySymbols(Object.getPrototypeOf(hono.req))[0]) as HonoMatches;
+    const routes = matches.slice(hono.req.routeIndex).map(([[, route]]) => route);
+    return (routes.find(({ handler }) => handler.length < 2) ?? routes.at(-1))?.path;
+  } catch {
+    return undefined; // the guard then guesses the pattern from the path
+  }
+}
 
 /**
  * Guards a handler that gets a Request and returns a Response. Further arguments are passed on.
@@ -62,7 +79,7 @@ export function idempotent<R extends Request, A extends unknown[]>(
         const halfRead = passed !== request || (lacksKey && mayHaveMoreThan(headers, MOST_SEARCHED));
         return halfRead ? respondThenDrain(request, guard.maxBody, () => handler(passed, ...more)) : handler(passed, ...more);
       };
-      const check = guard.methodFieldCheck(head, request, () => hono?.req.routePath);
+      const check = guard.methodFieldCheck(head, request, () => routePatternOf(hono));
       if (!check) return pass(request);
 
       check.checkQuery(head.query);
@@ -82,7 +99,7 @@ export function idempotent<R extends Request, A extends unknown[]>(
       running.set(request, headers);
       if (hono?.req.raw === request) hono.req.raw = changed;
       ran = run;
-      override(run, "route", () => hono?.req.routePath);
+      override(run, "route", () => routePatternOf(hono));
       run.outerHeaders = outerHeadersOf(hono);
       try {
         first = await handler(changed, ...more);

@@ -92,12 +92,13 @@ for (const name of ["express", "express4"]) {
   });
 }
 
-// Node 18 never exits once it has cloned a body that is not read to its end.
-test("hono: a guarded _method is refused, and other bodies stay whole", { skip: parseInt(process.versions.node) <= 18 }, async (t) => {
-  const { Hono } = requireModule("hono"), { getRequestListener } = requireModule("@hono/node-server"), bodies = [];
-  const app = new Hono().onError((_, c) => c.text("", 500)).post("/pay", async (c) => c.json(bodies.push(await c.req.text())));
-  await assertChecks(t, getRequestListener(idempotent(newClient(), RULES, app.fetch)), bodies);
-});
+for (const name of ["hono", "hono4"]) {
+  test(`${name}: a guarded _method is refused, and other bodies stay whole`, async (t) => {
+    const { Hono } = requireModule(name), { getRequestListener } = requireModule("@hono/node-server"), bodies = [];
+    const app = new Hono().onError((_, c) => c.text("", 500)).post("/pay", async (c) => c.json(bodies.push(await c.req.text())));
+    await assertChecks(t, getRequestListener(idempotent(newClient(), RULES, app.fetch)), bodies);
+  });
+}
 
 test("JSON warns once for each route, and for 20 routes", async (t) => {
   const logged = captureWarnings(t), express = requireModule("express"), guard = middleware(newClient(), RULES);

@@ -92,15 +92,17 @@ test("a conflict names the Host if that is compared", async () => {
   assert.match((await (await postTo("127.0.0.1")).json()).detail, /^the key was used [^;]+$/);
 });
 
-test("Hono: an error that onError handles leaves the key uncertain, unless it is an HTTPException", async (t) => {
-  captureWarnings(t);
-  const { Hono } = requireModule("hono"), { HTTPException } = requireModule("hono/http-exception"), cluster = new Cluster();
-  const guard = guarded(cluster.client(), { caller: "none" }, (_, c, next) => next().then(() => c.res));
-  for (const [work, want] of [[await stripeCallWithStatus(t, 429), "uncertain"], [() => Promise.reject(new HTTPException(429)), "released"]]) {
-    const app = new Hono().onError((_, c) => c.body(null, 429)).use((c, next) => guard(c.req.raw, c, next)).post("/pay", work), key = newKey();
-    assert.deepEqual([(await app.fetch(newKeyedRequest(key))).status, cluster.status(key)], [429, want]);
-  }
-});
+for (const name of ["hono", "hono4"]) {
+  test(`${name}: an error that onError handles leaves the key uncertain, unless it is an HTTPException`, async (t) => {
+    captureWarnings(t);
+    const { Hono } = requireModule(name), { HTTPException } = requireModule(`${name}/http-exception`), cluster = new Cluster();
+    const guard = guarded(cluster.client(), { caller: "none" }, (_, c, next) => next().then(() => c.res));
+    for (const [work, want] of [[await stripeCallWithStatus(t, 429), "uncertain"], [() => Promise.reject(new HTTPException(429)), "released"]]) {
+      const app = new Hono().onError((_, c) => c.body(null, 429)).use((c, next) => guard(c.req.raw, c, next)).post("/pay", work), key = newKey();
+      assert.deepEqual([(await app.fetch(newKeyedRequest(key))).status, cluster.status(key)], [429, want]);
+    }
+  });
+}
 
 class Line {
   constructor(sku, gift = null) {

@@ -30,12 +30,14 @@ test("express: only a cookie that a replay lacks is logged", async (t) => {
   assert.deepEqual(routesInCookieWarnings(logged), ["/login"]);
 });
 
-test("hono: only a cookie that a replay lacks is logged", async (t) => {
-  const logged = captureWarnings(t), app = new (requireModule("hono").Hono)();
-  const guard = forWeb(new Cluster().client(), { caller: "none" }, async (_, c, next) => (await next(), c.res));
-  app.use((c, next) => (c.header("Set-Cookie", "csrf=1"), next())).use((c, next) => guard(c.req.raw, c, next));
-  app.post("/pay", (c) => c.body(null, 201));
-  app.post("/login", (c) => (c.header("Set-Cookie", "sid=2", { append: true }), c.body(null, 201)));
-  for (const path of ["/pay", "/login", "/login"]) await app.fetch(newKeyedRequest(newKey(), { path }));
-  assert.deepEqual(routesInCookieWarnings(logged), ["/login"]);
-});
+for (const name of ["hono", "hono4"]) {
+  test(`${name}: only a cookie that a replay lacks is logged`, async (t) => {
+    const logged = captureWarnings(t), app = new (requireModule(name).Hono)();
+    const guard = forWeb(new Cluster().client(), { caller: "none" }, async (_, c, next) => (await next(), c.res));
+    app.use((c, next) => (c.header("Set-Cookie", "csrf=1"), next())).use((c, next) => guard(c.req.raw, c, next));
+    app.post("/pay", (c) => c.body(null, 201));
+    app.post("/login", (c) => (c.header("Set-Cookie", "sid=2", { append: true }), c.body(null, 201)));
+    for (const path of ["/pay", "/login", "/login"]) await app.fetch(newKeyedRequest(newKey(), { path }));
+    assert.deepEqual(routesInCookieWarnings(logged), ["/login"]);
+  });
+}

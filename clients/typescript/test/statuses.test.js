@@ -7,18 +7,22 @@ import { Cluster } from "../dist/oncedtest.js";
 import { idempotent as forWeb } from "../dist/web.js";
 import { startServer, requireModule, newKey, newKeyedRequest, captureWarnings } from "./support.js";
 
+const honoGuard = (name) => async (_, client, rules, handler) => {
+  const guard = forWeb(client, { caller: "none", ...rules }, async (_, c, next) => (await next(), c.res));
+  const app = new (requireModule(name).Hono)().onError((_, c) => c.body(null, 429)).use((c, next) => guard(c.req.raw, c, next));
+  for (const path of ["/users/:name/pay", "/refund"]) app.post(path, (c) => c.body(null, handler()));
+  app.all("*", (c) => c.notFound());
+  return (key, path) => app.fetch(newKeyedRequest(key, { path }));
+};
+
 /** Each serves /users/:name/pay and /refund with the status that `handler` returns, and returns a function that posts to a path. */
 const guards = {
   async web(_, client, rules, handler) {
     const guarded = forWeb(client, { caller: "none", ...rules }, () => new Response(null, { status: handler() }));
     return (key, path) => guarded(newKeyedRequest(key, { path: path.replace(/ann|bob/, (name) => `${name}1`) })).catch(() => undefined);
   },
-  async hono(_, client, rules, handler) {
-    const guard = forWeb(client, { caller: "none", ...rules }, async (_, c, next) => (await next(), c.res));
-    const app = new (requireModule("hono").Hono)().onError((_, c) => c.body(null, 429)).use((c, next) => guard(c.req.raw, c, next));
-    for (const path of ["/users/:name/pay", "/refund"]) app.post(path, (c) => c.body(null, handler()));
-    return (key, path) => app.fetch(newKeyedRequest(key, { path }));
-  },
+  hono: honoGuard("hono"),
+  hono4: honoGuard("hono4"),
   async express(t, client, rules, handler) {
     const app = requireModule("express")().use(forExpress(client, { caller: "none", ...rules }));
     for (const path of ["/users/:name/pay", "/refund"]) app.post(path, (_, response) => response.sendStatus(handler()));

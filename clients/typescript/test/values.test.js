@@ -185,12 +185,13 @@ test("a digest that needs no waiting is the same as any other", { skip: !process
   for (let code = 0; code < 256; code++) assert.equal(canonical(`a${String.fromCharCode(code)}`), JSON.stringify(`a${String.fromCharCode(code)}`));
 });
 
-test("ids that are made together differ, and leave no random bytes for later ones", { skip: !globalThis.crypto }, async (t) => {
-  const ids = await Promise.all(Array.from({ length: 100 }, randomId));
+test("ids that are made together differ, and leave no random bytes for later ones", async (t) => {
+  const ids = Array.from({ length: 100 }, randomId);
   assert.equal(new Set(ids).size, 100);
   for (const id of ids) assert.match(id, /^[\da-f]{32}$/);
   t.mock.method(globalThis.crypto, "getRandomValues", (bytes) => bytes.fill(0xab));
-  assert.equal(await randomId(), "ab".repeat(16));
+  await undefined;
+  assert.equal(randomId(), "ab".repeat(16));
 });
 
 test("an attempt's signal can be copied and replaced", async () => {

@@ -6,17 +6,19 @@ import { Cluster } from "../dist/oncedtest.js";
 import { attemptOf, idempotent } from "../dist/web.js";
 import { callNamespaceApi, seededRandomInts, newGate, requireModule, mustNotRun, newClient, newKey, newKeyedRequest, throwing, captureWarnings } from "./support.js";
 
-const { Hono } = requireModule("hono"), { HTTPException } = requireModule("hono/http-exception");
 const guardHandler = (handler, rules) => idempotent(new Cluster().client(), { caller: "none", ...rules }, handler);
 const paidResponse = () => new Response("paid");
 
-test("Hono: a thrown response keeps its body, and outer headers reach replays and refusals", async () => {
-  const guarded = guardHandler(throwing(new HTTPException(402, { res: new Response("declined", { status: 402 }) }))), key = newKey();
-  const app = new Hono().use((c, next) => (c.header("X-Outer", "1"), next())).post("/pay", (c) => guarded(c.req.raw, c));
-  assert.equal(await (await app.fetch(newKeyedRequest(key))).text(), "declined");
-  const again = await app.fetch(newKeyedRequest(key)), other = await app.fetch(newKeyedRequest(key, { body: "1" }));
-  assert.deepEqual([again.status, await again.text(), again.headers.get("X-Outer"), other.status, other.headers.get("X-Outer")], [402, "declined", "1", 422, "1"]);
-});
+for (const name of ["hono", "hono4"]) {
+  test(`${name}: a thrown response keeps its body, and outer headers reach replays and refusals`, async () => {
+    const { Hono } = requireModule(name), { HTTPException } = requireModule(`${name}/http-exception`);
+    const guarded = guardHandler(throwing(new HTTPException(402, { res: new Response("declined", { status: 402 }) }))), key = newKey();
+    const app = new Hono().use((c, next) => (c.header("X-Outer", "1"), next())).post("/pay", (c) => guarded(c.req.raw, c));
+    assert.equal(await (await app.fetch(newKeyedRequest(key))).text(), "declined");
+    const again = await app.fetch(newKeyedRequest(key)), other = await app.fetch(newKeyedRequest(key, { body: "1" }));
+    assert.deepEqual([again.status, await again.text(), again.headers.get("X-Outer"), other.status, other.headers.get("X-Outer")], [402, "declined", "1", 422, "1"]);
+  });
+}
 
 if (process.env.ONCED_FRAMEWORKS !== "oldest") {
   test("Next: redirect and notFound are recorded, and thrown on", async () => {
@@ -36,8 +38,7 @@ test("a body that is gone, cut or endless runs nothing", async () => {
   await assert.rejects(guarded(used), /before idempotent/);
   const streamed = async (pull) => (await guarded(newKeyedRequest(newKey(), { body: new ReadableStream({ pull }), duplex: "half" }))).status;
   assert.equal(await streamed(throwing()), 400);
-  // Node 18 never exits once it has cloned an endless body, even a cancelled one.
-  if (parseInt(process.versions.node) > 18) assert.equal(await streamed((stream) => stream.enqueue(new Uint8Array(1 << 16))), 413);
+  assert.equal(await streamed((stream) => stream.enqueue(new Uint8Array(1 << 16))), 413);
 });
 
 test("anonymous identities are refused as callers", async (t) => {

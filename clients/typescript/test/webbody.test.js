@@ -11,8 +11,6 @@ import { captureWarnings, mustNotRun, newGate, requireModule, throwing } from ".
 const { getRequestListener } = requireModule("@hono/node-server");
 const FILE = "x".repeat(4 << 20), NO_POST = { methods: ["PUT"] }, OPTIONAL_KEY = { keyRequired: false };
 const refuse = () => new Response("refused", { status: 401 });
-// Node 18 never exits once it has cloned a body that is not read to its end.
-const NODE_20 = { skip: parseInt(process.versions.node) <= 18 };
 
 /** Returns a function that posts forms on one connection. The server's own clean-up is off, because it closes a slow connection after 500 ms. */
 async function connectToHono(t, rules, handler, { chunked, onError = () => new Response(null, { status: 500 }) }) {
@@ -48,7 +46,7 @@ for (const chunked of [false, true]) {
     ["has no key and is within the limit", { ...OPTIONAL_KEY, maxBody: FILE.length }, refuse, FILE, 401],
     ["is too large to guard", {}, mustNotRun, FILE, 413],
   ]) {
-    test(`the next request is served after an upload that ${name}, chunked: ${chunked}`, NODE_20, async (t) => {
+    test(`the next request is served after an upload that ${name}, chunked: ${chunked}`, async (t) => {
       captureWarnings(t);
       const post = await connectToHono(t, rules, handler, { chunked });
       assert.equal((await post("/pay", body)).status, status);
@@ -56,7 +54,7 @@ for (const chunked of [false, true]) {
     });
   }
 
-  test(`a response or an error handler can read an upload, chunked: ${chunked}`, NODE_20, async (t) => {
+  test(`a response or an error handler can read an upload, chunked: ${chunked}`, async (t) => {
     const echoLate = (request) => new Response(new ReadableStream({
       async start(stream) {
         await sleep(10); // later than a drain that does not wait for the response
@@ -73,7 +71,7 @@ for (const chunked of [false, true]) {
     }
   });
 
-  test(`a body within the limit can be read after the response, chunked: ${chunked}`, NODE_20, async (t) => {
+  test(`a body within the limit can be read after the response, chunked: ${chunked}`, async (t) => {
     const received = newGate(), body = FILE.slice(0, 900_000);
     const post = await connectToHono(t, OPTIONAL_KEY, (request) => received.open(request) ?? refuse(), { chunked });
     await post("/pay", body);

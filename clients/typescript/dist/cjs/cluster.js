@@ -176,7 +176,7 @@ class Cluster {
         const waitUntil = (0, platform_js_1.now)() + (0, duration_js_1.ms)(call.wait ?? 0), deadline = waitUntil + this.budget;
         // Generated for this call, and never taken from the caller: a second call with the same
         // attemptId would get the first one's claim, and repeat what may already have run.
-        reserve.attemptId = (0, platform_js_1.randomIdAtOnce)() ?? (await (0, platform_js_1.randomId)());
+        reserve.attemptId = (0, platform_js_1.randomId)();
         const tries = new nodes_js_1.Unanswered(), { generation } = this.nodes;
         try {
             const granted = await this.reserveAdjustingAfterRefusals(call, reserve, tries, deadline, waitUntil);
@@ -184,7 +184,7 @@ class Cluster {
                 return { record: granted.body.record, response: () => (0, jsontext_js_1.rawJsonMember)((0, jsontext_js_1.rawJsonMember)(granted.text(), "record"), "response") };
             const hold = new hold_js_1.Hold(this, granted, call);
             if (call.redriveFor !== undefined && !(0, effectid_js_1.attemptEffectIdWithoutWarning)(hold.attempt) && !call.idOptional) {
-                hold.attempt.effectId = await (0, platform_js_1.randomId)();
+                hold.attempt.effectId = (0, platform_js_1.randomId)();
                 this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
             }
             if (!hold.beginAtOnce())
@@ -233,7 +233,7 @@ class Cluster {
                 if (e.code === "idempotency_attempt_spent") {
                     // The response was lost for so long that the key went on without it. Nothing ran with
                     // this attemptId, so the call can start again with a new one.
-                    reserve.attemptId = await (0, platform_js_1.randomId)();
+                    reserve.attemptId = (0, platform_js_1.randomId)();
                     tries.any = false;
                 }
                 else if (e instanceof errors_js_1.Conflict) {
@@ -344,7 +344,7 @@ class Cluster {
     }
     /** Sends an outcome, without its response if that does not fit. */
     async sendCommitOrFail({ op, body, response, warn }, deadline, oneRound) {
-        const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", (0, platform_js_1.merged)(body, more), deadline, oneRound);
+        const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", { ...body, ...more }, deadline, oneRound);
         const warnResultDropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
         if (response instanceof jsontext_js_1.Verbatim && response.text.length <= MAX_RESPONSE_BYTES) {
             try {
@@ -397,7 +397,7 @@ class Cluster {
         return async () => {
             if ((0, platform_js_1.now)() >= deadline)
                 throw (0, errors_js_1.refused)("idempotency_unavailable", "it is too late for a cluster below feature level 6");
-            const { body } = await this.reserveWaitingIfInFlight((0, platform_js_1.merged)(reserve, { sentKey: undefined }), deadline, 0);
+            const { body } = await this.reserveWaitingIfInFlight({ ...reserve, sentKey: undefined }, deadline, 0);
             if (body.outcome !== "reserved")
                 return;
             const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release

@@ -52,6 +52,13 @@ function replay(record, warn) {
 const responseOf = (json) => (json === undefined ? "omitted" : json instanceof jsontext_js_1.Verbatim ? json : new jsontext_js_1.Verbatim(JSON.stringify(json)));
 /** A claimed key. It renews the lease until the outcome is known. */
 class Hold {
+    /** All attempts share it. An accessor of their own would keep each response alive until V8's next full collection. */
+    static { this.signal = {
+        configurable: true,
+        enumerable: true,
+        get() { return this[HOLD].replaced ?? this[HOLD].controller().signal; },
+        set(other) { this[HOLD].replaced = other; },
+    }; }
     constructor(cluster, granted, call = {}) {
         this.cluster = cluster;
         this.granted = granted;
@@ -294,10 +301,3 @@ class Hold {
     }
 }
 exports.Hold = Hold;
-/** All attempts share it. An accessor of their own would keep each response alive until V8's next full collection. */
-Hold.signal = {
-    configurable: true,
-    enumerable: true,
-    get() { return this[HOLD].replaced ?? this[HOLD].controller().signal; },
-    set(other) { this[HOLD].replaced = other; },
-};

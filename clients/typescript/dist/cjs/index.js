@@ -121,7 +121,7 @@ class Client {
             const key = await (0, keys_js_1.keyOf)(sent), sentKey = how.keepSentKey === true ? sent : undefined;
             if (keys_js_1.EMPTY_PART.test(key))
                 this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
-            return await this.once((0, platform_js_1.merged)(how, { operation, key, request, correlationId, sentKey }), () => run.apply(self, args));
+            return await this.once({ ...how, operation, key, request, correlationId, sentKey }, () => run.apply(self, args));
         };
         return function (...args) {
             return call(this, args);

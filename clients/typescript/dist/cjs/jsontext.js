@@ -8,7 +8,6 @@ exports.bodyText = bodyText;
 // Reads JSON as text, where JSON.parse would round numbers or hide repeated members.
 const bytes_js_1 = require("./bytes.js");
 const canonical_js_1 = require("./canonical.js");
-const platform_js_1 = require("./platform.js");
 /** Returns the tokens of well-formed JSON, without commas and colons, each with its offset. */
 function* tokenizeJson(text) {
     const start = /["{}[\]]|[\w.+-]+/g;
@@ -110,6 +109,6 @@ function bodyText(body) {
     const { response } = body;
     if (!(response instanceof Verbatim))
         return JSON.stringify(body);
-    const others = JSON.stringify((0, platform_js_1.merged)(body, { response: undefined }));
+    const others = JSON.stringify({ ...body, response: undefined });
     return `${others === "{}" ? "{" : `${others.slice(0, -1)},`}"response":${response.text}}`;
 }

@@ -22,18 +22,11 @@ export declare function hex(bytes: ArrayBuffer | Uint8Array): string;
 export declare function sha256AtOnce(data: string | Uint8Array): string | undefined;
 export declare function sha256(data: string | Uint8Array): Promise<string>;
 export declare function hmac(secret: string, text: string): Promise<string>;
-interface Random {
-    getRandomValues(bytes: Uint8Array): unknown;
-}
 /**
- * Returns undefined if the runtime has no global crypto. Calls that start together share one draw.
- * Its rest is dropped before any of them can have a response, because a pool that lasted would be
- * shared by the clones of a snapshot.
+ * Calls that start together share one draw. Its rest is dropped before any of them can have a
+ * response, because a pool that lasted would be shared by the clones of a snapshot.
  */
-export declare function randomIdAtOnce(source?: Random | undefined): string | undefined;
-export declare const randomId: () => Promise<string>;
-/** Like `{ ...first, ...second }`, for which Node 20 makes a new hidden class each time. */
-export declare const merged: <A extends object, B extends object>(first: A, second: B) => Omit<A, keyof B> & B;
+export declare function randomId(): string;
 /** Replaces a method. V8 takes a function that is assigned where it is written for long-lived, with all that it refers to. */
 export declare function override<T, Name extends keyof T>(object: T, name: Name, method: T[Name]): void;
 /**

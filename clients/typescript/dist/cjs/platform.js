@@ -1,12 +1,45 @@
 "use strict";
 // Functions that differ between runtimes, or are missing in some.
+var __createBinding = (this && this.__createBinding) || (Object.create ? (function(o, m, k, k2) {
+    if (k2 === undefined) k2 = k;
+    var desc = Object.getOwnPropertyDescriptor(m, k);
+    if (!desc || ("get" in desc ? !m.__esModule : desc.writable || desc.configurable)) {
+      desc = { enumerable: true, get: function() { return m[k]; } };
+    }
+    Object.defineProperty(o, k2, desc);
+}) : (function(o, m, k, k2) {
+    if (k2 === undefined) k2 = k;
+    o[k2] = m[k];
+}));
+var __setModuleDefault = (this && this.__setModuleDefault) || (Object.create ? (function(o, v) {
+    Object.defineProperty(o, "default", { enumerable: true, value: v });
+}) : function(o, v) {
+    o["default"] = v;
+});
+var __importStar = (this && this.__importStar) || (function () {
+    var ownKeys = function(o) {
+        ownKeys = Object.getOwnPropertyNames || function (o) {
+            var ar = [];
+            for (var k in o) if (Object.prototype.hasOwnProperty.call(o, k)) ar[ar.length] = k;
+            return ar;
+        };
+        return ownKeys(o);
+    };
+    return function (mod) {
+        if (mod && mod.__esModule) return mod;
+        var result = {};
+        if (mod != null) for (var k = ownKeys(mod), i = 0; i < k.length; i++) if (k[i] !== "default") __createBinding(result, mod, k[i]);
+        __setModuleDefault(result, mod);
+        return result;
+    };
+})();
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.now = exports.nextTurn = exports.merged = exports.randomId = exports.holder = exports.env = exports.isServer = exports.inBrowser = exports.nodeBuffer = exports.node = void 0;
+exports.now = exports.nextTurn = exports.holder = exports.env = exports.isServer = exports.inBrowser = exports.nodeBuffer = exports.node = void 0;
 exports.hex = hex;
 exports.sha256AtOnce = sha256AtOnce;
 exports.sha256 = sha256;
 exports.hmac = hmac;
-exports.randomIdAtOnce = randomIdAtOnce;
+exports.randomId = randomId;
 exports.override = override;
 exports.onAbort = onAbort;
 exports.sleep = sleep;
@@ -14,7 +47,7 @@ exports.sleep = sleep;
  * Loads a module of Node. The name is hidden from bundlers, which would look for it in
  * packages.
  */
-const node = async (name) => (typeof process !== "undefined" && process.getBuiltinModule?.(name)) || Promise.resolve(`${`node:${name}`}`).then(s => require(s));
+const node = async (name) => (typeof process !== "undefined" && process.getBuiltinModule?.(name)) || Promise.resolve(`${`node:${name}`}`).then(s => __importStar(require(s)));
 exports.node = node;
 /** Returns Node's class Buffer, if the runtime has it. */
 const nodeBuffer = () => globalThis.Buffer;
@@ -37,8 +70,6 @@ async function findHolder() {
     const host = await (0, exports.node)("os").then((os) => os.hostname(), () => "unknown-host");
     return `${host} pid ${process.pid} ${(process.argv?.[1] ?? "node").split(/[\\/]/).pop()}`.replace(/[^ -~]/g, " ").slice(0, 200).trim();
 }
-// Node 18 has no global crypto.
-const webcrypto = async () => globalThis.crypto ?? (await (0, exports.node)("crypto")).webcrypto;
 const HEX = Array.from({ length: 256 }, (_, b) => b.toString(16).padStart(2, "0"));
 function hex(bytes) {
     let text = "";
@@ -59,13 +90,13 @@ async function sha256(data) {
     if (known)
         return known;
     const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
-    return hex(await (await webcrypto()).subtle.digest("SHA-256", bytes));
+    return hex(await crypto.subtle.digest("SHA-256", bytes));
 }
 async function hmac(secret, text) {
     const native = nativeHashes();
     if (native)
         return native.createHmac("sha256", secret).update(text).digest("hex");
-    const { subtle } = await webcrypto();
+    const { subtle } = crypto;
     const encoder = new TextEncoder();
     const key = await subtle.importKey("raw", encoder.encode(secret), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
     return hex(await subtle.sign("HMAC", key, encoder.encode(text)));
@@ -73,32 +104,24 @@ async function hmac(secret, text) {
 const ID_LENGTH = 32;
 const oneId = new Uint8Array(ID_LENGTH / 2), manyIds = new Uint8Array(16 * oneId.length);
 let drawn; // digits that no id has used yet
-function draw(source, bytes) {
-    source.getRandomValues(bytes);
+function draw(bytes) {
+    crypto.getRandomValues(bytes);
     return (0, exports.nodeBuffer)()?.from(bytes).toString("hex") ?? hex(bytes);
 }
 /**
- * Returns undefined if the runtime has no global crypto. Calls that start together share one draw.
- * Its rest is dropped before any of them can have a response, because a pool that lasted would be
- * shared by the clones of a snapshot.
+ * Calls that start together share one draw. Its rest is dropped before any of them can have a
+ * response, because a pool that lasted would be shared by the clones of a snapshot.
  */
-function randomIdAtOnce(source = globalThis.crypto) {
-    if (!source)
-        return undefined;
+function randomId() {
     if (drawn === undefined) {
         drawn = "";
         void Promise.resolve().then(() => (drawn = undefined));
-        return draw(source, oneId);
+        return draw(oneId);
     }
-    const digits = drawn || draw(source, manyIds);
+    const digits = drawn || draw(manyIds);
     drawn = digits.slice(ID_LENGTH);
     return digits.slice(0, ID_LENGTH);
 }
-const randomId = async () => randomIdAtOnce(await webcrypto());
-exports.randomId = randomId;
-/** Like `{ ...first, ...second }`, for which Node 20 makes a new hidden class each time. */
-const merged = (first, second) => Object.assign({}, first, second);
-exports.merged = merged;
 /** Replaces a method. V8 takes a function that is assigned where it is written for long-lived, with all that it refers to. */
 function override(object, name, method) {
     object[name] = method;

@@ -5,7 +5,7 @@ exports.warnInsideTx = warnInsideTx;
 // Detects a call of `once` inside the function of `tx`.
 const platform_js_1 = require("./platform.js");
 let storage;
-let loading; // only by the first tx, because it slows all promises in older versions of Node
+let loading;
 /** Calls the function of `tx`. A runtime without AsyncLocalStorage gives no warning. */
 async function runMarkedAsInsideTx(use) {
     await (loading ??= (0, platform_js_1.node)("async_hooks").then(({ AsyncLocalStorage }) => (storage = new AsyncLocalStorage())).catch(() => undefined));

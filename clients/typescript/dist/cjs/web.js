@@ -33,6 +33,22 @@ var keys_js_1 = require("./keys.js");
 Object.defineProperty(exports, "storedKey", { enumerable: true, get: function () { return keys_js_1.storedKey; } });
 const isHono = (value) => typeof value?.newResponse === "function";
 /**
+ * Returns the pattern of the request's route, for warnings. Hono 5 shows it only to its own helper
+ * `routePath`, under the one symbol of its request's class. Middleware has a second parameter, `next`.
+ */
+function routePatternOf(hono) {
+    if (!hono || "routePath" in hono.req)
+        return hono?.req.routePath;
+    try {
+        const [matches] = Reflect.get(hono.req, Object.getOwnPropertySymbols(Object.getPrototypeOf(hono.req))[0]);
+        const routes = matches.slice(hono.req.routeIndex).map(([[, route]]) => route);
+        return (routes.find(({ handler }) => handler.length < 2) ?? routes.at(-1))?.path;
+    }
+    catch {
+        return undefined; // the guard then guesses the pattern from the path
+    }
+}
+/**
  * Guards a handler that gets a Request and returns a Response. Further arguments are passed on.
  * In Hono pass the context, so that headers of outer middleware reach replays and refusals:
  * `app.post("/charges", (c) => guarded(c.req.raw, c))`.
@@ -54,7 +70,7 @@ function idempotent(client, rules, handler) {
                 const halfRead = passed !== request || (lacksKey && (0, webbody_js_1.mayHaveMoreThan)(headers, stray_js_1.MOST_SEARCHED));
                 return halfRead ? (0, webbody_js_1.respondThenDrain)(request, guard.maxBody, () => handler(passed, ...more)) : handler(passed, ...more);
             };
-            const check = guard.methodFieldCheck(head, request, () => hono?.req.routePath);
+            const check = guard.methodFieldCheck(head, request, () => routePatternOf(hono));
             if (!check)
                 return pass(request);
             check.checkQuery(head.query);
@@ -79,7 +95,7 @@ function idempotent(client, rules, handler) {
             if (hono?.req.raw === request)
                 hono.req.raw = changed;
             ran = run;
-            (0, platform_js_1.override)(run, "route", () => hono?.req.routePath);
+            (0, platform_js_1.override)(run, "route", () => routePatternOf(hono));
             run.outerHeaders = outerHeadersOf(hono);
             try {
                 first = await handler(changed, ...more);

@@ -3,7 +3,7 @@
 import { sortPairsByName, joinWithLengthPrefixes, fromLatin1, fromUtf8, toLatin1 } from "../bytes.js";
 import { digest } from "../canonical.js";
 import { canonicalizeJsonText, numbersOf } from "../jsontext.js";
-import { hex, merged, sha256 } from "../platform.js";
+import { hex, sha256 } from "../platform.js";
 import { requestDigest } from "../request.js";
 import { METHOD_OVERRIDE_HEADERS, decodeHeaderAsUtf8, declaredLength, headerValues } from "./message.js";
 // Headers with these words in their names choose an account.
@@ -18,7 +18,7 @@ export async function requestDigestInput(request, warn) {
         // A parser for text leaves the document as a string of the declared length.
         const parsed = request.json !== undefined && !(typeof request.json === "string" && request.body.length === declaredLength(request.headers));
         try {
-            return merged(input, { json: parsed ? await requestDigest(request.json, warn) : `sha256-${await sha256(canonicalizeJsonText(fromUtf8(request.body) ?? ""))}` });
+            return { ...input, json: parsed ? await requestDigest(request.json, warn) : `sha256-${await sha256(canonicalizeJsonText(fromUtf8(request.body) ?? ""))}` };
         }
         catch {
             // it has no canonical form: compare the bytes
@@ -67,7 +67,7 @@ function queryAndHeadersForDigest({ query, headers }, decode) {
 /** Adds the body's bytes, without the boundary, which clients make anew for each try. */
 async function withBodyHash(input, body, type, boundary) {
     const parts = boundary ? `\r\n${fromLatin1(body)}`.split(`\r\n--${boundary}`) : [];
-    return parts.length > 2 ? { ...input, contentType: [type], parts: await sha256(joinWithLengthPrefixes(parts.map(toLatin1))) } : merged(input, { raw: await sha256(body) });
+    return parts.length > 2 ? { ...input, contentType: [type], parts: await sha256(joinWithLengthPrefixes(parts.map(toLatin1))) } : { ...input, raw: await sha256(body) };
 }
 /** Reads bytes as UTF-8. If they are not, it quotes them as Go's strconv.QuoteToASCII does. */
 function decodeUtf8OrQuote(value) {

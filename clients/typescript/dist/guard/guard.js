@@ -1,7 +1,7 @@
 import { ms } from "../duration.js";
 import { attemptEffectIdWithoutWarning } from "../effectid.js";
 import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
-import { merged, sha256 } from "../platform.js";
+import { sha256 } from "../platform.js";
 import { traceCall } from "../span.js";
 import { warnings } from "../warnings.js";
 import { hostForDigest, requestDigestInput, legacyRequestDigestInput } from "./digest.js";
@@ -213,7 +213,7 @@ export class Guard {
             const probe = rules.probe && (policy.callerRule || !identity) ? { ...rules.probe, asked: { key: keyDecodings[0], caller: identity } } : undefined;
             const wait = this.isKeyHeldByOuterGuard(runOfRequest(of), key) || (await this.isKeyHeldByGateway(request, key)) ? 0 : rules.wait;
             try {
-                return await this.claimTryingPathAndHashVariants(request, merged(call, { key, more, probe, wait }), hashes, policy, span);
+                return await this.claimTryingPathAndHashVariants(request, { ...call, key, more, probe, wait }, hashes, policy, span);
             }
             catch (e) {
                 if (e.code !== "idempotency_caller_changed" || tries === 3)
@@ -227,7 +227,7 @@ export class Guard {
         let { operation } = call, claimed, conflict, spellings = [];
         while (!claimed) {
             try {
-                claimed = await this.cluster.claim(merged(call, { operation, more: merged(call.more ?? {}, { credentialHash: hashes[0] }) }), span);
+                claimed = await this.cluster.claim({ ...call, operation, more: { ...call.more, credentialHash: hashes[0] } }, span);
             }
             catch (e) {
                 if (e.code === "idempotency_other_credentials" && hashes.length > 1) {

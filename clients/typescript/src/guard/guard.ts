@@ -3,7 +3,7 @@ import { ms } from "../duration.js";
 import { attemptEffectIdWithoutWarning } from "../effectid.js";
 import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
 import type { Client } from "../index.js";
-import { merged, sha256 } from "../platform.js";
+import { sha256 } from "../platform.js";
 import { CallSpan, traceCall } from "../span.js";
 import type { KeyRecord } from "../types.js";
 import { warnings } from "../warnings.js";
@@ -217,7 +217,7 @@ export class Guard<R> {
       const probe = rules.probe && (policy.callerRule || !identity) ? { ...rules.probe, asked: { key: keyDecodings[0], caller: identity } } : undefined;
       const wait = this.isKeyHeldByOuterGuard(runOfRequest(of), key) || (await this.isKeyHeldByGateway(request, key)) ? 0 : rules.wait;
       try {
-        return await this.claimTryingPathAndHashVariants(request, merged(call, { key, more, probe, wait }), hashes, policy, span);
+        return await this.claimTryingPathAndHashVariants(request, { ...call, key, more, probe, wait }, hashes, policy, span);
       } catch (e) {
         if ((e as Refused).code !== "idempotency_caller_changed" || tries === 3) throw e;
         this.policyCache.invalidate(policy);
@@ -232,7 +232,7 @@ export class Guard<R> {
     let { operation } = call, claimed: ClaimResult | undefined, conflict: Conflict | undefined, spellings: string[] = [];
     while (!claimed) {
       try {
-        claimed = await this.cluster.claim(merged(call, { operation, more: merged(call.more ?? {}, { credentialHash: hashes[0] }) }), span);
+        claimed = await this.cluster.claim({ ...call, operation, more: { ...call.more, credentialHash: hashes[0] } }, span);
       } catch (e) {
         if ((e as Refused).code === "idempotency_other_credentials" && hashes.length > 1) {
           hashes = hashes.slice(1);

@@ -1,8 +1,11 @@
 // Tests the types of tx and what only one library has, in the database of schema.sql at DATABASE_URL.
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { readFileSync } from "node:fs";
 import test, { after } from "node:test";
 import { PrismaPg } from "@prisma/adapter-pg";
+import postgres from "@prisma/orm-postgres/runtime";
+import { contractFromJson } from "@prisma/orm-postgres/static";
 import { drizzle } from "drizzle-orm/node-postgres";
 import { pgTable, serial, text, withReplicas } from "drizzle-orm/pg-core";
 import { drizzle as drizzleOverHttp } from "drizzle-orm/pg-proxy";
@@ -10,12 +13,14 @@ import knexOf from "knex";
 import { Database, Failed, NotStarted } from "onced";
 import { Cluster } from "onced/oncedtest";
 import pg from "pg";
+import type { Contract } from "./contract.js";
 import { PrismaClient } from "./prisma/index.js";
 
 const connectionString = process.env.DATABASE_URL, pool = new pg.Pool({ connectionString });
 const orders = pgTable("orders", { id: serial(), key: text() }), db = drizzle(pool, { schema: { orders } });
 const knex = knexOf({ client: "pg", connection: connectionString });
 const prisma = new PrismaClient({ adapter: new PrismaPg(pool), transactionOptions: { maxWait: 60_000 } });
+const contract = contractFromJson<Contract>(JSON.parse(readFileSync("contract.json", "utf8")));
 const cluster = new Cluster(), client = cluster.client(), never = (): never => assert.fail("it ran");
 const count = async (key: string) => (await pool.query("SELECT FROM orders WHERE key = $1", [key])).rowCount;
 after(() => Promise.all([pool.end(), knex.destroy()]));
@@ -45,6 +50,7 @@ test("what cannot be used is refused before the claim", async () => {
   await assert.rejects(client.tx(drizzle(new pg.Client({ connectionString })), { key }, never), /Drizzle adapter .* a Pool/);
   await assert.rejects(client.tx(drizzleOverHttp(never), { key }, never), /Drizzle adapter .*node-postgres/);
   await assert.rejects(client.tx(knexOf({ client: "mysql" }), { key }, never), /Knex adapter .* mysql/);
+  await assert.rejects(client.tx(postgres({ contract, pg: pool }), { key }, never), /Prisma 8, pass tx a Pool/);
   await assert.rejects(client.tx(pool, { key, isolation: "snapshot" as never }, never), /isolation must be/);
   assert.equal(cluster.status(key), undefined);
 });
@@ -88,6 +94,22 @@ test("a Prisma extension that moves queries into its own transaction is refused"
   }
   await place(prisma);
   assert.deepEqual([cluster.status(key), await count(key)], ["committed", 1]);
+});
+
+test("clients of Prisma 8 follow each other on a connection, and leave nothing on it", async (t) => {
+  const single = new pg.Pool({ connectionString, max: 1 }), listeners: number[] = [];
+  t.after(() => single.end());
+  single.on("release", (_, connection) => listeners.push(connection.listenerCount("error") + connection.listenerCount("end")));
+  for (const column of ["key", "receipt", "key"] as const) {
+    const key = randomUUID();
+    const place = () => client.tx(single, { key }, async (pg) => {
+      const db = postgres({ contract, pg, verifyContractSignature: false }), { id } = await db.orm.public.Order.create({ key, receipt: key });
+      const read = await db.prepare({}, () => db.sql.public.orders.select(column).where((f, fns) => fns.eq(f.id, id)).build());
+      return await read.query(db.runtime(), {});
+    });
+    assert.deepEqual([await place(), await place(), await count(key)], [[{ [column]: key }], [{ [column]: key }], 1]);
+  }
+  assert.deepEqual(listeners, Array(3).fill(listeners[0]));
 });
 
 test("an adapter of one's own", async () => {

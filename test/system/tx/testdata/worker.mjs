@@ -1,6 +1,6 @@
 // Makes the calls of tx that the tests send, one JSON line each. The steps are in awkward_test.go.
 // Usage: worker.mjs ADAPTER ENDPOINT DATABASE_URL
-// ONCED_SOURCE is the tree with the client. TXTEST_PROJECT has the generated client of Prisma.
+// ONCED_SOURCE is the tree with the client. TXTEST_PROJECT has the generated client of Prisma 7 and the contract of Prisma 8.
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 
@@ -47,6 +47,21 @@ const library = {
     rollback: (tx) => tx.$executeRawUnsafe("ROLLBACK"),
     nested: (tx, body) => tx.$transaction(body),
   }),
+  prisma8() {
+    const contract = load("@prisma/orm-postgres/static").contractFromJson(load(`${process.env.TXTEST_PROJECT}/contract.json`));
+    const postgres = load("@prisma/orm-postgres/runtime").default;
+    const sql = (db, statement) => db.execute(db.raw.sql(Object.assign([statement], { raw: [statement] })).affectedCount().build());
+    return {
+      db: pool(),
+      open: (pg) => postgres({ contract, pg, verifyContractSignature: false }),
+      sql,
+      // Several statements, in a transaction of Prisma's own.
+      insert: (db, row) => db.orm.public.Basket.create({ orders: (orders) => orders.create([row]) }),
+      commit: (db) => sql(db, "COMMIT"),
+      rollback: (db) => sql(db, "ROLLBACK"),
+      nested: (db, body) => db.transaction(body),
+    };
+  },
 }[adapter]();
 
 function stepsOf(tx, row, returned, left) {
@@ -77,7 +92,7 @@ async function serve({ Key: key, Receipt: receipt, Isolation: isolation, Steps }
   let back;
   const returned = new Promise((resolve) => (back = resolve)), left = [];
   const told = await client.tx(library.db, { key, operation: "place", request: key, lease: "5m", isolation: isolation || undefined }, async (tx) => {
-    const steps = stepsOf(tx, { key, receipt }, returned, left);
+    const steps = stepsOf(library.open?.(tx) ?? tx, { key, receipt }, returned, left);
     for (const [name, statement] of Steps.map((step) => step.split(/:(.*)/s))) await steps[name](statement);
     return receipt;
   }).then((Value) => ({ Result: "ok", Value }), (e) => ({ Result: e.name, Error: `${e.message} (${e.cause})`, Window: Boolean(e.redriveUntil) }));

@@ -23,7 +23,7 @@ async function requestDigestInput(request, warn) {
         // A parser for text leaves the document as a string of the declared length.
         const parsed = request.json !== undefined && !(typeof request.json === "string" && request.body.length === (0, message_js_1.declaredLength)(request.headers));
         try {
-            return (0, platform_js_1.merged)(input, { json: parsed ? await (0, request_js_1.requestDigest)(request.json, warn) : `sha256-${await (0, platform_js_1.sha256)((0, jsontext_js_1.canonicalizeJsonText)((0, bytes_js_1.fromUtf8)(request.body) ?? ""))}` });
+            return { ...input, json: parsed ? await (0, request_js_1.requestDigest)(request.json, warn) : `sha256-${await (0, platform_js_1.sha256)((0, jsontext_js_1.canonicalizeJsonText)((0, bytes_js_1.fromUtf8)(request.body) ?? ""))}` };
         }
         catch {
             // it has no canonical form: compare the bytes
@@ -72,7 +72,7 @@ function queryAndHeadersForDigest({ query, headers }, decode) {
 /** Adds the body's bytes, without the boundary, which clients make anew for each try. */
 async function withBodyHash(input, body, type, boundary) {
     const parts = boundary ? `\r\n${(0, bytes_js_1.fromLatin1)(body)}`.split(`\r\n--${boundary}`) : [];
-    return parts.length > 2 ? { ...input, contentType: [type], parts: await (0, platform_js_1.sha256)((0, bytes_js_1.joinWithLengthPrefixes)(parts.map(bytes_js_1.toLatin1))) } : (0, platform_js_1.merged)(input, { raw: await (0, platform_js_1.sha256)(body) });
+    return parts.length > 2 ? { ...input, contentType: [type], parts: await (0, platform_js_1.sha256)((0, bytes_js_1.joinWithLengthPrefixes)(parts.map(bytes_js_1.toLatin1))) } : { ...input, raw: await (0, platform_js_1.sha256)(body) };
 }
 /** Reads bytes as UTF-8. If they are not, it quotes them as Go's strconv.QuoteToASCII does. */
 function decodeUtf8OrQuote(value) {

@@ -216,7 +216,7 @@ class Guard {
             const probe = rules.probe && (policy.callerRule || !identity) ? { ...rules.probe, asked: { key: keyDecodings[0], caller: identity } } : undefined;
             const wait = this.isKeyHeldByOuterGuard((0, run_js_1.runOfRequest)(of), key) || (await this.isKeyHeldByGateway(request, key)) ? 0 : rules.wait;
             try {
-                return await this.claimTryingPathAndHashVariants(request, (0, platform_js_1.merged)(call, { key, more, probe, wait }), hashes, policy, span);
+                return await this.claimTryingPathAndHashVariants(request, { ...call, key, more, probe, wait }, hashes, policy, span);
             }
             catch (e) {
                 if (e.code !== "idempotency_caller_changed" || tries === 3)
@@ -230,7 +230,7 @@ class Guard {
         let { operation } = call, claimed, conflict, spellings = [];
         while (!claimed) {
             try {
-                claimed = await this.cluster.claim((0, platform_js_1.merged)(call, { operation, more: (0, platform_js_1.merged)(call.more ?? {}, { credentialHash: hashes[0] }) }), span);
+                claimed = await this.cluster.claim({ ...call, operation, more: { ...call.more, credentialHash: hashes[0] } }, span);
             }
             catch (e) {
                 if (e.code === "idempotency_other_credentials" && hashes.length > 1) {

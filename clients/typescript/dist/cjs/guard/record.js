@@ -14,7 +14,9 @@ exports.OMITTED_HEADER = "Onced-Response-Omitted";
 exports.UNRECORDED_HEADERS = [
     "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info", "Te",
     "Trailer", "Transfer-Encoding", "Upgrade", "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
-    "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", exports.OMITTED_HEADER, ...exports.FOR_THE_GUARD,
+    "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome",
+    exports.OMITTED_HEADER,
+    ...exports.FOR_THE_GUARD,
 ];
 /** What the cluster redacts in a text (idem/secret_detection.go), except for JWTs. */
 const SECRET = /-----BEGIN [A-Z\d ]*PRIVATE KEY( BLOCK)?-----|(?<![A-Za-z\d])((AKIA[A-Z\d]{16}|S[A-Z2-7]{55})(?![A-Za-z\d])|gh[a-z]_[A-Za-z\d]{16}|sk_(live|test)_[A-Za-z\d])/;
