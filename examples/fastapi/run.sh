@@ -1,18 +1,19 @@
 #!/usr/bin/env bash
 # Starts the shop of docs/code/payments.md with three nodes, its database and a mock provider.
 # Ctrl-C stops them, and deletes their data. Open requests get STOP_SECONDS (10) to end.
-# It needs Go, and Python 3.11 or newer.
+# It needs Go, and Python 3.15 or newer.
 # The shop listens on PORT (8080), the provider on PORT+1, and the nodes from PORT+10 to PORT+31.
 set -eu
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 port=${PORT:-8080}
 stop_seconds=${STOP_SECONDS:-10}
 
+scripts/require-runtimes.sh python
 go build -o bin/ ./cmd/onced
 python=python3
 if ! python3 -c 'import fastapi, stripe, uvicorn; stripe.StripeClient("").v1' 2>/dev/null; then
 	python=bin/shop/bin/python
-	[ -x $python ] || python3 -m venv bin/shop
+	[ "$($python -V 2>/dev/null)" = "$(python3 -V)" ] || python3 -m venv --clear bin/shop
 	$python -m pip install -q --disable-pip-version-check -c scripts/frameworks/current/requirements.txt fastapi requests stripe uvicorn
 fi
 

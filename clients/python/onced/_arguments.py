@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
 import string
-import sys
+from annotationlib import Format
 from typing import AbstractSet, Any, Callable, Dict, List, Mapping, Optional, Sequence, Union
 
-from . import _keys
+from . import _keys, _spellings
 from .errors import refused
 
 Key = Union[str, Callable[..., str]]
@@ -25,11 +26,7 @@ def name_of(function: Any) -> str:
 
 def unevaluated_signature(function: Callable[..., Any]) -> inspect.Signature:
     """Does not evaluate the annotations, which may name types that are not defined."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        return inspect.signature(function, annotation_format=Format.STRING)
-    return inspect.signature(function)
+    return inspect.signature(function, annotation_format=Format.STRING)
 
 
 def request_of(function: Callable[..., Any], request: Optional[Callable[..., Any]]) -> Callable[..., Any]:
@@ -52,7 +49,7 @@ def stored_key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
     format_key = key_of(function, key)
     if isinstance(key, str) and all(field is None for _, field, _, _ in string.Formatter().parse(key)):
         return format_key  # such as "pay:%s", which all calls would share
-    return lambda *args, **kwargs: _keys.hash_key_if_invalid(format_key(*args, **kwargs))
+    return lambda *args, **kwargs: _keys.convert_spellings(format_key(*args, **kwargs), _keys.hash_key_if_invalid)
 
 
 def key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
@@ -65,7 +62,10 @@ def key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
         values = bind_arguments(args, kwargs)
         if names and all([_is_int_or_nonempty_str(values.get(name)) for name in names]):  # much faster, and the formatter would refuse nothing
             return _keys.validate_and_stringify_key(template.format_map(values))
-        return _keys.validate_and_stringify_key(_KeyTemplateFormatter().vformat(template, (), values))
+        formatter = _KeyTemplateFormatter()
+        formed = _keys.validate_and_stringify_key(formatter.vformat(template, (), values))
+        former = _former_spellings(template, values, formed) if formatter.depends_on_python else []
+        return _keys.Respelled(formed, former) if former else formed
 
     return format_key
 
@@ -120,7 +120,11 @@ class _KeyTemplateFormatter(string.Formatter):
     """Formats a key from arguments. It refuses empty values, because many calls would then
     share the key."""
 
+    depends_on_python = False  #: an earlier Python may have written one of the fields differently
+
     def convert_field(self, value: Any, conversion: Optional[str]) -> Any:
+        if _spellings.is_ipv6(value) or _spellings.was_formatted_as_its_value(value):
+            self.depends_on_python = True
         if isinstance(value, AbstractSet):
             raise refused("idempotency_key_invalid", "a part of the key is a set, whose order differs between processes: sort it")
         return super().convert_field(value, conversion)
@@ -130,3 +134,29 @@ class _KeyTemplateFormatter(string.Formatter):
         if value is None or text.strip() in _EMPTY_VALUE_TEXTS:
             raise ValueError(f"a part of the key is {value!r}: a key names one intent, and this one would be shared")
         return text
+
+
+class _FormerKeyFormatter(string.Formatter):
+    """Formats a key as Python 3.12 did, or with enum_values as 3.10 did."""
+
+    def __init__(self, enum_values: bool) -> None:
+        self._enum_values = enum_values
+
+    def convert_field(self, value: Any, conversion: Optional[str]) -> Any:
+        converted = super().convert_field(value, conversion)
+        return _spellings.with_hex_addresses(converted) if _spellings.is_ipv6(value) else converted
+
+    def format_field(self, value: Any, spec: str) -> str:
+        if self._enum_values and _spellings.was_formatted_as_its_value(value):
+            value = value.value
+        text = format(value, spec)
+        return str(_spellings.with_hex_addresses(text)) if _spellings.is_ipv6(value) else text
+
+
+def _former_spellings(template: str, values: Mapping[str, Any], formed: str) -> List[str]:
+    """Returns the other keys that earlier versions of Python formed from these arguments."""
+    keys = []
+    for enum_values in False, True:
+        with contextlib.suppress(TypeError, ValueError):  # then that version formed no key
+            keys.append(_FormerKeyFormatter(enum_values).vformat(template, (), values))
+    return [key for key in dict.fromkeys(keys) if key != formed]

@@ -5,10 +5,8 @@
 
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from enum import Enum
-from typing import Any, ClassVar, Protocol, TypeVar, overload
+from typing import Any, ClassVar, ParamSpec, Protocol, TypeAlias, TypeVar, overload
 from uuid import UUID
-
-from typing_extensions import ParamSpec, TypeAlias
 
 class _Dataclass(Protocol):
     __dataclass_fields__: ClassVar[dict[str, Any]]

@@ -75,6 +75,7 @@ class Call:
     converted: bool = False  # the result goes through a function that expects what a replay has
     former_request: Optional[Callable[[], Any]] = None  # the request as older clients saw it
     former_operations: Sequence[str] = ()
+    former_keys: Sequence[str] = ()  # the key as earlier versions of Python formed it
     function: Optional[Callable[..., Any]] = None  # set if the request is its arguments by name
     added_fields: Optional[Sequence[str]] = None  # None: a record may lack any field that has its default
     unseen_fields: Sequence[str] = ()
@@ -86,6 +87,10 @@ class Call:
         call = object.__new__(Call)
         call.__dict__.update(self.__dict__, request=request, key=key)
         return call
+
+    def key_in(self, refusal: Refused) -> str:
+        """Returns the key of the record that has caused a refusal."""
+        return str(refusal._record_key) if refusal._record_key in self.former_keys else self.key
 
 
 class Cluster:
@@ -137,8 +142,8 @@ class Cluster:
         call.probe.by(self)
         try:
             return await self._claim(call)
-        except Uncertain:
-            if not await call.probe.until_known(self, call.key, seconds(call.wait or 0)):
+        except Uncertain as doubt:
+            if not await call.probe.until_known(self, doubt.key or call.key, seconds(call.wait or 0)):
                 raise
         return await self._claim(call)
 
@@ -160,7 +165,7 @@ class Cluster:
                 span.outcome = "ran"
             return value
         except Uncertain as doubt:
-            record = call.probe and await call.probe.until_known(self, call.key, seconds(call.wait or 0))
+            record = call.probe and await call.probe.until_known(self, hold.attempt.key if call.former_keys else call.key, seconds(call.wait or 0))
             if record and record["attempt"] == hold.attempt.number:  # otherwise it is a later attempt, perhaps by another caller
                 if record["status"] in ("committed", "failed"):
                     return replay(record)
@@ -180,6 +185,8 @@ class Cluster:
         for name, duration in (("ttl", call.ttl), ("lease", call.lease)):
             if duration is not None:
                 reserve[name] = written(duration)
+        if call.former_keys:
+            reserve["formerKeys"] = list(call.former_keys)
         if call.redrive_for is not None:
             reserve["redriveFor"] = written(window(call.redrive_for))
         if call.sent_key and time.monotonic() >= self.nodes.sent_keys_from:
@@ -206,16 +213,16 @@ class Cluster:
             await hold.begin()
             return hold, None
         except Refused as e:
-            e.key = call.key
+            e.key = call.key_in(e)
             if e.applied == "unknown" or reserve.unsure:
                 await self.unused.give_back(reserve, generation, self.settle_timeout, repeatable=e.applied == "unknown")
             if e.code == "idempotency_key_invalid":
                 e.args = (f"{e} (onced.stored_key(text) makes a key of any text)",)
             if e.code == "idempotency_uncertain":
-                message = f"{call.key}: an earlier attempt may have done it: check its outcome, then run onced resolve"
+                message = f"{e.key}: an earlier attempt may have done it: check its outcome, then run onced resolve"
                 if call.redrive_for is not None:
                     message += f" ({e})"
-                raise Uncertain(message, key=call.key) from e
+                raise Uncertain(message, key=e.key) from e
             raise
         except Error:
             raise
@@ -238,7 +245,7 @@ class Cluster:
     async def _negotiate(self, call: Call, reserve: Dict[str, Any], deadline: float, wait_until: float) -> Tuple[Dict[str, Any], float]:
         """Reserves. After a refusal that another form of the call avoids, it changes reserve
         and asks again, once for each kind."""
-        spent = reconciled = False
+        spent = reconciled = respelled = False
         former = None
         while True:
             try:
@@ -252,6 +259,11 @@ class Cluster:
                 if not reconciled:
                     reconciled = True
                     if await self._adopt_record(call, reserve, e):
+                        continue
+                if not respelled and not only_operation_differs(e):
+                    respelled = True
+                    if with_hex_addresses := canonical.hex_address_digest(call.request):
+                        reserve["requestHash"] = with_hex_addresses
                         continue
                 former = None if only_operation_differs(e) else _former_digest(call)
                 if former in (None, reserve["requestHash"]):
@@ -284,7 +296,7 @@ class Cluster:
         if not defaulted and not call.former_operations:
             return False
         try:
-            record = await self.get(call.key)
+            record = await self.get(call.key_in(conflict))
         except Refused as e:
             if not is_temporary(e):
                 return False
@@ -413,7 +425,7 @@ class Hold:
         self.attempt = Attempt(told["record"]["key"], told["token"], told["attempt"], told.get("previousAttempt"),
                                effect_id=told.get("effectId"), redrives=told.get("redrives", 0))
         if told.get("redriveUntil"):
-            self.attempt.redrive_until = datetime.fromisoformat(told["redriveUntil"].replace("Z", "+00:00"))
+            self.attempt.redrive_until = datetime.fromisoformat(told["redriveUntil"])
         self.lease = Lease(cluster, self.attempt, told, sent, call.lease)
         self.interrupted = False  # the work was cancelled only because the lease was lost
         self.settled = False
@@ -645,7 +657,7 @@ def _why(error: BaseException) -> str:
     inner = grouped[0] if isinstance(grouped, tuple) and grouped else error.__cause__
     if inner is not None:
         kind += f" from {type(inner).__name__}"
-    if isinstance(error, (TimeoutError, asyncio.TimeoutError)):
+    if isinstance(error, TimeoutError):
         return f"the run ended with a timeout ({kind})"
     if isinstance(error, (asyncio.CancelledError, KeyboardInterrupt, SystemExit)):
         return f"the run was interrupted by {kind}"

@@ -6,11 +6,9 @@ read but not that of the whole answer. So both kinds of programs use this client
 
 from __future__ import annotations
 
-import asyncio
 import functools
 import json
 import os
-import socket
 import ssl
 import time
 from typing import Any, Callable, Dict, Mapping, NamedTuple, Optional, Tuple
@@ -20,7 +18,6 @@ from ._pool import Pool
 
 _MOST = 64 << 20  # limit for the bytes of an answer
 _KEPT_ELSEWHERE = 4  # idle connections to a node, once calls have moved to another
-_TIMEOUTS = (socket.timeout, asyncio.TimeoutError)
 
 
 class NeverSent(Exception):
@@ -126,7 +123,7 @@ class Http:
             stream.close()
             raise Unreadable(f"{base} sent a response that is not HTTP: {e}") from e
         except BaseException as e:
-            if isinstance(e, _TIMEOUTS) and reader and not reader.began:
+            if isinstance(e, TimeoutError) and reader and not reader.began:
                 pool.await_response(lane, stream, reader.discard)
             else:  # so the node also sees that a cancelled caller has left
                 stream.close()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 import uuid
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from .errors import refused
@@ -46,6 +47,23 @@ class Digested(str):
         key = super().__new__(cls, stored_key(sent, caller))
         key.sent = sent
         return key
+
+
+class Respelled(str):
+    """A key that an earlier version of Python formed differently from the same arguments."""
+
+    current: str  #: the key itself, which may be Digested
+    former: list[str]
+
+    def __new__(cls, key: str, former: Iterable[str] = ()) -> Respelled:
+        self = super().__new__(cls, key)
+        self.current, self.former = key, list(former)
+        return self
+
+
+def convert_spellings(key: Any, convert: Callable[[Any], Any]) -> Any:
+    """Converts a key, and its former spellings if it has any."""
+    return Respelled(convert(key.current), map(convert, key.former)) if isinstance(key, Respelled) else convert(key)
 
 
 def nobody(identity: str) -> bool:

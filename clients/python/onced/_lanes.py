@@ -10,7 +10,6 @@ No thread is started: in a blocking program the first caller of a batch sends it
 
 from __future__ import annotations
 
-import asyncio
 import json
 import threading
 import time
@@ -35,7 +34,7 @@ _MIN_TIMEOUT_TO_BATCH = 5 * _LINGER  # a try with less time is sent alone
 _MAX_BATCH_ITEMS, _MAX_BATCH_BYTES, _MAX_ITEM_BYTES = 128, 96 << 10, 16 << 10
 _ITEM_OVERHEAD = 150  # bytes of op, wait, deadline and traceparent
 _NO_BATCHING_AFTER_REFUSAL, _NO_BATCHING_FOR_OLD_NODE = 1.0, 30.0  # seconds for which tries are sent alone
-_TRANSPORT_ERRORS = (OSError, asyncio.TimeoutError, NeverSent, Unreadable, WrongCluster)
+_TRANSPORT_ERRORS = (OSError, NeverSent, Unreadable, WrongCluster)
 
 
 class Try:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import json
-import types
 from collections import deque
 from typing import Annotated, Any, Callable, Dict, Mapping, Optional, Set, Tuple, Union, get_args, get_origin
 
@@ -116,7 +115,7 @@ def _rename_fields_to_aliases(kind: Any, value: Any) -> Any:
     origin, args = get_origin(kind), get_args(kind)
     if origin is Annotated:
         return _rename_fields_to_aliases(args[0], value)
-    if origin in (Union, getattr(types, "UnionType", Union)):
+    if origin is Union:
         for arg in args:
             if isinstance(value, dict) and is_model(arg) and {*_field_aliases_and_types(arg), *_computed_fields_by_name(arg)} == set(value):
                 return _rename_fields_to_aliases(arg, value)

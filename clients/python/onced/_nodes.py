@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import email.utils
 import functools
 import ipaddress
@@ -42,7 +41,7 @@ _LEARN_AGAIN, _LEARN_SELDOM = 1.0, 30.0  # the pause after a failed request for 
 _LEARN_TIMEOUT = 2.0  # of a request for the members
 _AWAIT_PROOFS, _POLL = 0.25, 0.01  # seconds that a call waits for discovered addresses before it asks the same endpoints again
 _LANES = {"reserve": "claims", "extend": "renewals", "abandon": "give-backs"}
-_NO_RESPONSE = (OSError, asyncio.TimeoutError, NeverSent, Unreadable, WrongCluster, ValueError)
+_NO_RESPONSE = (OSError, NeverSent, Unreadable, WrongCluster, ValueError)
 _AGENT = "onced-python/" + __version__
 _UNDECIDED = ("idempotency_unavailable", "overloaded", "internal")
 _NO_VERDICT = ("too_many_requests", "quota_exceeded", "unauthorized", "forbidden")  # they say nothing about an earlier try
@@ -96,7 +95,7 @@ def neighbour(node: str, address: Optional[str]) -> Optional[str]:
 def log_time(told: Optional[str]) -> Optional[datetime]:
     """Reads a time as in Onced-Time."""
     try:
-        return datetime.fromisoformat(told[:-1] + "+00:00" if told and told.endswith("Z") else "")
+        return datetime.fromisoformat(told if told and told.endswith("Z") else "")
     except ValueError:
         return None
 
@@ -244,7 +243,7 @@ class Nodes:
                 until = one.headers.get("Onced-Deadline")
                 if until is None or (answer.headers.get("Onced-Time") or "") <= until:  # otherwise our idea of log time was wrong
                     failed.later[node] = time.monotonic() + retry_after
-            except (NeverSent, OSError, asyncio.TimeoutError, Unreadable, WrongCluster) as e:
+            except (NeverSent, OSError, Unreadable, WrongCluster) as e:
                 raise_if_from_signal(e)
                 failed.note(e, len(self._endpoints))
             except BaseException as e:
@@ -478,8 +477,10 @@ def _problem(node: str, answer: Answer) -> Tuple[Refused, float]:
         told = answer.json()
         if told["status"] == answer.status and told["code"]:
             retry_after = told.get("retryAfterMs", 0) / 1000 or retry_after
-            return refused(told["code"], told.get("detail") or told.get("title") or "", applied=told.get("applied"),
-                           retry_after=retry_after, record=told.get("record"), verdict=told.get("verdict")), retry_after
+            error = refused(told["code"], told.get("detail") or told.get("title") or "", applied=told.get("applied"),
+                            retry_after=retry_after, record=told.get("record"), verdict=told.get("verdict"))
+            error._record_key = told.get("key")
+            return error, retry_after
     except (ValueError, KeyError, TypeError):
         pass
     strange = f"{node} answered {answer.status} ({answer.headers.get('Content-Type')}), and the response is not from an onced node"

@@ -6,7 +6,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import ipaddress
-import re
 from collections import Counter, OrderedDict, deque
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -141,8 +140,7 @@ def _decode_tagged_map_entry(written: Any) -> Any:
 
 
 def _parse_datetime(text: str, zone: Optional[str]) -> datetime:
-    # Before Python 3.11, fromisoformat takes no Z, and only 3 or 6 decimals.
-    moment = datetime.fromisoformat(re.sub(r"\.\d+", lambda m: m[0].ljust(7, "0")[:7], text).replace("Z", "+00:00"))
+    moment = datetime.fromisoformat(text)
     for fold in (0, 1) if zone else ():
         with contextlib.suppress(LookupError, ValueError, OSError):  # without the zone, the offset says when it was
             local = moment.replace(tzinfo=ZoneInfo(str(zone)), fold=fold)

@@ -98,7 +98,7 @@ async def transact(cluster: Cluster, call: Call, db: Database, function: Callabl
             value = await cluster.once(call, _TxAttempt(cluster, call, db, run, function).run)
         except Uncertain as doubt:
             if isinstance(doubt.__cause__, _Ended):  # each retry would find the same marker
-                doubt.args, doubt.redrive_until = (f"{call.key}: {doubt.__cause__}",), None
+                doubt.args, doubt.redrive_until = (f"{doubt.key or call.key}: {doubt.__cause__}",), None
             raise
         except NotStarted as error:
             raise merge_not_started_with_http_cause(error) from error.__cause__

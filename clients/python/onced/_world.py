@@ -14,7 +14,6 @@ import inspect
 import select
 import socket
 import ssl
-import sys
 import threading
 import time
 from typing import Any, Awaitable, Callable, Coroutine, Dict, List, Optional, Set, Tuple, TypeVar
@@ -43,21 +42,13 @@ def left(deadline: float, longest: float = 3600.0) -> float:
     return min(max(deadline - time.monotonic(), 0.001), longest)
 
 
-async def _within(work: Awaitable[T], seconds: float) -> T:
-    """Like asyncio.wait_for, which before Python 3.12 drops a cancellation if the result is
-    already there."""
-    if sys.version_info >= (3, 12):
-        return await asyncio.wait_for(work, seconds)
-    return await _until(work, lambda task: asyncio.wait([task], timeout=seconds))
-
-
 async def _until(work: Awaitable[T], wait: Callable[[Any], Awaitable[Any]]) -> T:
     """Runs work as a task, and times out if that is not done when wait returns."""
     task = asyncio.ensure_future(work)
     try:
         await wait(task)
         if not task.done():
-            raise asyncio.TimeoutError
+            raise TimeoutError
     except BaseException:
         task.cancel()
         task.add_done_callback(lambda done: done.cancelled() or done.exception())  # nobody is left to be told
@@ -262,11 +253,11 @@ class LoopStream:
     async def write(self, data: bytes, deadline: float) -> None:
         self._writer.write(data)
         if self._writer.transport.get_write_buffer_size():
-            await _within(self._writer.drain(), left(deadline))
+            await asyncio.wait_for(self._writer.drain(), left(deadline))
 
     async def read(self, deadline: float) -> bytes:
-        # A timer is much cheaper than the task that _within needs.
-        timeout = asyncio.TimeoutError()
+        # A timer is much cheaper than asyncio.wait_for.
+        timeout = TimeoutError()
         timer = asyncio.get_running_loop().call_later(left(deadline), self._reader.set_exception, timeout)
         try:
             return await self._reader.read(1 << 16)
@@ -333,7 +324,7 @@ class Loop:
             opening = asyncio.open_connection(**where, ssl=tls, server_hostname=host if tls else None)
             return await _until(opening, lambda task: _connect.first_done([task], _CONNECT))
 
-        return LoopStream(*await _within(opened(), left(deadline)))
+        return LoopStream(*await asyncio.wait_for(opened(), left(deadline)))
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -351,8 +342,8 @@ class Loop:
 
     async def wait(self, event: Any, seconds: float) -> bool:
         try:
-            await _within(event.wait(), max(seconds, 0))
-        except asyncio.TimeoutError:
+            await asyncio.wait_for(event.wait(), max(seconds, 0))
+        except TimeoutError:
             return bool(event.is_set())
         return True
 
@@ -399,8 +390,7 @@ class Loop:
         """Runs the guarded function in the caller's task, and cancels it when the lease is
         lost."""
         task: Any = asyncio.current_task()
-        counts = hasattr(task, "uncancel")  # from Python 3.11
-        before = task.cancelling() if counts else 0
+        before = task.cancelling()
 
         def interrupt() -> None:
             hold.interrupted = task.cancel()
@@ -410,11 +400,11 @@ class Loop:
             return await function()
         finally:
             hold.lease.on_loss = None
-            if hold.interrupted and counts and task.uncancel() > before:
+            if hold.interrupted and task.uncancel() > before:
                 hold.interrupted = False  # the caller was cancelled, too
 
     async def answer(self, told: Any, deadline: float) -> Any:
-        return await _within(told, left(deadline)) if inspect.isawaitable(told) else told
+        return await asyncio.wait_for(told, left(deadline)) if inspect.isawaitable(told) else told
 
     async def finish(self, work: Coroutine[Any, Any, T]) -> T:
         return await asyncio.shield(self.start(work))

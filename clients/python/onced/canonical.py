@@ -19,7 +19,7 @@ from decimal import Decimal
 from types import SimpleNamespace
 from typing import AbstractSet, Any, List, Mapping, Optional, Set
 
-from . import _models, _unloaded, _unseen
+from . import _models, _spellings, _unloaded, _unseen
 from ._tags import MARK, entry, scalar, tag
 from ._unseen import Field
 
@@ -90,6 +90,13 @@ def former_digest(request: Any) -> str:
     """Returns the digest that records of older clients have. It does not see the secrets in
     models, and depends on the order of their sets."""
     return _hashed(plain(request, "request"))
+
+
+def hex_address_digest(request: Any) -> Optional[str]:
+    """Returns the digest that the request had up to Python 3.12, if that is another one."""
+    content = _content(request, "request", set())
+    former = _spellings.with_hex_addresses(content)
+    return None if former == content else _hashed(former)
 
 
 def _hashed(value: Any) -> str:

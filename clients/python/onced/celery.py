@@ -30,7 +30,7 @@ from celery.exceptions import Ignore, Reject, Retry
 
 from ._arguments import Key, key_of
 from ._given import check_client
-from ._keys import Digested, misnames, nobody
+from ._keys import Digested, convert_spellings, misnames, nobody
 from ._log import warn_once
 from ._models import converter
 from ._results import Result
@@ -86,7 +86,7 @@ def once(client: Onced, *, key: Key, caller: Union[str, Callable[..., Any]], **o
             identity = str(who or "")
             if nobody(identity) or misnames(who):
                 raise ValueError(f"it is not known on whose behalf {function.__name__} runs: caller must return an id; nothing was run")
-            return Digested(name(*args, **kwargs), identity)
+            return convert_spellings(name(*args, **kwargs), lambda sent: Digested(sent, identity))  # type: ignore[no-any-return]
 
         guarded = client.once(key=whose if callable(caller) else key, **options)(work)
 

@@ -13,7 +13,7 @@ from ._arguments import Key, correlation_of, key_of, name_of, request_of, stored
 from ._given import default_endpoints, endpoints_of, env, warn_of_ignored_namespace
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
-from ._keys import Digested
+from ._keys import Digested, Respelled, valid
 from ._models import converter
 from ._namesakes import warn_of_namesake
 from ._nodes import Nodes
@@ -195,6 +195,9 @@ class _Client:
 
             def call(args: Sequence[Any], kwargs: Dict[str, Any], work: Callable[[], Awaitable[Any]]) -> Any:
                 this = usual.of(asked(*args, **kwargs), name(*args, **kwargs))
+                if isinstance(this.key, Respelled):
+                    this.former_keys = [str(former) for former in this.key.former if valid(former)]
+                    this.key = this.key.current
                 if isinstance(this.key, Digested):
                     this.sent_key = this.key.sent if keep_sent_key else None
                     this.key = str(this.key)

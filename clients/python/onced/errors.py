@@ -109,6 +109,8 @@ class NotReplayable(Error):
 class Refused(Error):
     """Nothing ran. ``code`` is the reason (docs/reference/api.md lists them)."""
 
+    _record_key: Optional[str] = None  # the key that the node names, which may be one of formerKeys
+
     def __init__(self, code: str, detail: str = "", *, applied: Optional[str] = None, retry_after: float = 0.0,
                  record: Optional[Dict[str, Any]] = None, verdict: Optional[str] = None) -> None:
         super().__init__(f"{code}: {detail}" if detail else code)

@@ -2,11 +2,10 @@
 
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import Any, Callable, Coroutine, Dict, List, Optional, TypedDict
+from typing import Any, Callable, Coroutine, Dict, List, Optional, TypedDict, assert_type
 from uuid import UUID
 
 from onced import AsyncOnced, Onced
-from typing_extensions import assert_type
 
 
 @dataclass

@@ -1,4 +1,4 @@
-"""Annotations that name a type which is not defined. Since Python 3.14 they need no quotes."""
+"""Annotations that name a type which is not defined."""
 
 import dataclasses
 import functools
@@ -9,7 +9,6 @@ import oncedtest
 from onced import Conflict
 
 
-@unittest.skipIf(sys.version_info < (3, 14), "older versions evaluate annotations at once")
 class UndefinedAnnotations(unittest.TestCase):
     def setUp(self):
         self.client = oncedtest.Cluster().client()

@@ -7,13 +7,14 @@ import functools
 import gc
 import secrets
 import ssl
+import time
 import unittest
 from unittest import mock
 
 import oncedtest
 from onced import AsyncOnced, Failed, InFlight, NotStarted, Probe, Refused, Unavailable, Uncertain, attempt
 from onced._http import Trust
-from onced._world import _within
+from onced._world import Loop
 
 KEY = "order-0001"
 
@@ -165,7 +166,7 @@ class AsyncioCalls(unittest.IsolatedAsyncioTestCase):
             return 1
 
         for turns in range(6):
-            task = asyncio.ensure_future(_within(ready(), 60))
+            task = asyncio.ensure_future(Loop().answer(ready(), time.monotonic() + 60))
             for _ in range(turns + 1):
                 await asyncio.sleep(0)
             cancelled = task.cancel()

@@ -208,7 +208,7 @@ class Addresses(FailoverTestCase):
         with unreachable_address() as unreachable, self.mock_dns(unreachable):
             for host in "127.0.0.1", "onced.test":
                 deadline = time.monotonic() + TIMEOUT
-                with self.assertRaises((TimeoutError, asyncio.TimeoutError)):
+                with self.assertRaises(TimeoutError):
                     await Loop().connect(host, unreachable[1], None, deadline)
                 self.assertLess(time.monotonic(), deadline)
 

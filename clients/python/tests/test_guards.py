@@ -545,7 +545,7 @@ class Django(GuardTestCase):
         async def parts():
             yield b"paid"
 
-        for stream in [iter([b"pa", b"id"])] + [parts()] * (django.VERSION >= (4, 2)):
+        for stream in iter([b"pa", b"id"]), parts():
             self.setUp()
             own = StreamingHttpResponse(stream)
             self.assertIs(self.post_django(lambda _, own=own: own), own)

@@ -22,7 +22,8 @@ from onced import Conflict, Failed, NotReplayable, Onced, Refused, _tags, attemp
 from werkzeug.datastructures import MultiDict
 
 VECTORS = json.loads((pathlib.Path(__file__).parents[2] / "vectors/values.json").read_text())
-NAMES = {name: getattr(m, name) for m in (collections, datetime, decimal, fractions, ipaddress, pathlib, uuid, zoneinfo) for name in dir(m)}
+NAMES = {name: getattr(m, name) for m in (collections, datetime, decimal, fractions, ipaddress, pathlib, uuid, zoneinfo) for name in dir(m)
+         if not isinstance(getattr(m, name), types.ModuleType)}  # uuid.time would hide datetime.time
 client = Onced()
 
 
