@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
 # Checks the format of all Java, compiles the modules of clients/java with warnings as errors,
-# and runs their tests against a real onced and PostgreSQL. As root on Debian it installs a JDK and Maven if
-# they are missing.
-# Usage: scripts/java.sh                  everything; ONCED_LONG=1 repeats the tests of onced-spring on Boot 4
+# and runs their tests against a real onced and PostgreSQL.
+# Usage: scripts/java.sh                  everything; ONCED_LONG=1 repeats the tests of onced-spring on Boot 3.5
 #        scripts/java.sh format           rewrites the sources in the usual format
 #        scripts/java.sh mvn ARGUMENT...  Maven in clients/java, as in: mvn -pl onced test -Dtest=OnceTest
 #        scripts/java.sh with COMMAND...  any command, with a JDK and Maven on the PATH
@@ -10,7 +9,7 @@
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
-"$root/scripts/packages.sh" install javac=default-jdk-headless mvn=maven
+"$root/scripts/require-runtimes.sh" java
 export MAVEN_OPTS=${MAVEN_OPTS:--XX:TieredStopAtLevel=1 -XX:+UseSerialGC}
 
 maven() { "$root/scripts/postgres.sh" mvn -B --no-transfer-progress -f "$root/clients/java" "$@"; }
@@ -39,7 +38,7 @@ case ${1:-} in
 	spotless check || { echo "java.sh: to mend the format, run scripts/java.sh format" >&2 && exit 1; }
 	programs
 	maven verify
-	[ "${ONCED_LONG:-}" != 1 ] || maven test -Pboot4 -pl onced-spring -am -Dtest='io/github/onced/spring/**/*Test' -Dsurefire.failIfNoSpecifiedTests=false
+	[ "${ONCED_LONG:-}" != 1 ] || maven test -Pboot3 -pl onced-spring -am -Dtest='io/github/onced/spring/**/*Test' -Dsurefire.failIfNoSpecifiedTests=false
 	;;
 format) spotless apply ;;
 mvn) programs && maven "${@:2}" ;;

@@ -6,11 +6,9 @@
 set -eu
 [ $# -gt 0 ] || { echo "usage: scripts/kafka.sh COMMAND..." >&2 && exit 2; }
 [ -z "${ONCED_TEST_KAFKA:-}" ] || [ "$1" = --jars ] || exec "$@"
-for program in java mvn; do
-	command -v $program >/dev/null || { echo "kafka.sh: $program is missing: install a JDK 17 or newer, and Maven" >&2 && exit 1; }
-done
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+"$root/scripts/require-runtimes.sh" java
 jars=${ONCED_TOOLS:-$root/bin/tools}/kafka
 if ! cmp -s "$root/scripts/kafka/pom.xml" "$jars/installed"; then
 	rm -rf "$jars"

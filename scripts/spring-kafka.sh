@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Tests the Kafka listeners of onced-spring with a real broker, cluster and PostgreSQL: on Spring
-# Boot 3.5, and the same classes on Boot 4. Then it runs examples/spring-kafka.
-# The run that kills consumers and the leader has 600 messages, and Boot 4 gets only the tests of
+# Boot 4, and the same classes on Boot 3.5. Then it runs examples/spring-kafka.
+# The run that kills consumers and the leader has 600 messages, and Boot 3.5 gets only the tests of
 # annotated listeners. With ONCED_LONG=1 it has 5,000, and both versions get all tests.
 # The database of the consumer that is deployed again is then away for a minute, not for moments.
-# Usage: scripts/spring-kafka.sh [3.5 | 4 | example]...     TESTS=ProofIT picks tests
+# Usage: scripts/spring-kafka.sh [4 | 3.5 | example]...     TESTS=ProofIT picks tests
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -12,7 +12,7 @@ if [ "${1:-}" != --inside ]; then
 	exec scripts/java.sh with scripts/postgres.sh scripts/kafka.sh scripts/spring-kafka.sh --inside "$@"
 fi
 shift
-[ $# -gt 0 ] || set -- 3.5 4 example
+[ $# -gt 0 ] || set -- 4 3.5 example
 
 dir=$(mktemp -d)
 example=
@@ -80,13 +80,13 @@ example() {
 for part; do
 	began=$SECONDS
 	case $part in
-	3.5) tests ErrorHandlerIT,ListenersIT,ProofIT,DeployIT ;;
-	4)
-		[ -d clients/java/onced-spring/target/classes ] || maven compile
-		tests "ListenersIT$([ "${ONCED_LONG:-}" != 1 ] || echo ,ErrorHandlerIT,ProofIT,DeployIT)" -Pboot4
+	4) tests ErrorHandlerIT,ListenersIT,ProofIT,DeployIT ;;
+	3.5)
+		maven compile
+		tests "ListenersIT$([ "${ONCED_LONG:-}" != 1 ] || echo ,ErrorHandlerIT,ProofIT,DeployIT)" -Pboot3
 		;;
 	example) example ;;
-	*) echo "usage: scripts/spring-kafka.sh [3.5 | 4 | example]..." >&2 && exit 2 ;;
+	*) echo "usage: scripts/spring-kafka.sh [4 | 3.5 | example]..." >&2 && exit 2 ;;
 	esac
 	echo "spring-kafka $part: ok, $((SECONDS - began)) s"
 done

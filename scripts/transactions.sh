@@ -26,8 +26,8 @@ cp test/system/tx/testdata/prisma.config.ts "$project"
 classpath() {
 	scripts/java.sh with mvn -B -q -f clients/java -pl onced-spring -am "${@:2}" dependency:build-classpath -Dmdep.outputFile="$project/$1"
 }
-classpath boot3 test-compile
-classpath boot4 compile -Pboot4
+classpath boot4 test-compile
+classpath boot3 compile -Pboot3
 
 timeout=20m
 [ "${ONCED_LONG:-}" != 1 ] || timeout=80m

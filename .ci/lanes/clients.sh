@@ -19,12 +19,12 @@ step "clients" env KEYS="$(length 2000 10000)" scripts/clients.sh
 step "shop" scripts/frameworks.sh current scripts/java.sh with python -m unittest discover -s examples/fastapi/tests
 step "java" env ONCED_LONG="$(length 0 1)" scripts/java.sh
 step "transactions" env ONCED_LONG="$(length 0 1)" scripts/transactions.sh
-step "spring kafka" env ONCED_LONG="$(length 0 1)" scripts/spring-kafka.sh 3.5
+step "spring kafka" env ONCED_LONG="$(length 0 1)" scripts/spring-kafka.sh 4
 step "conformance" scripts/conformance.sh
 step "compatibility" env SOME="$(length 1 0)" scripts/compat.sh
 step "installs" scripts/installs.sh
 if $soak; then
-	step "spring kafka on boot 4" env ONCED_LONG=1 scripts/spring-kafka.sh 4
+	step "spring kafka on boot 3.5" env ONCED_LONG=1 scripts/spring-kafka.sh 3.5
 	step "kafka example" scripts/spring-kafka.sh example
 	step "generators" scripts/generators.sh
 	step "all pairs of guards" env ONCED_LONG=1 scripts/conformance.sh

@@ -13,11 +13,19 @@
   <description>onced for Spring Boot 3.5 and 4.</description>
 
   <properties>
-    <spring-boot.version>3.5.16</spring-boot.version>
+    <spring-boot.version>4.2.1</spring-boot.version>
   </properties>
 
   <dependencyManagement>
     <dependencies>
+      <!-- The Kotlin compiler that Boot 3.5 names does not run on Java 25. -->
+      <dependency>
+        <groupId>org.jetbrains.kotlin</groupId>
+        <artifactId>kotlin-bom</artifactId>
+        <version>2.4.21</version>
+        <type>pom</type>
+        <scope>import</scope>
+      </dependency>
       <dependency>
         <groupId>org.springframework.boot</groupId>
         <artifactId>spring-boot-dependencies</artifactId>
@@ -69,13 +77,6 @@
       <artifactId>micrometer-core</artifactId>
       <scope>provided</scope>
     </dependency>
-    <!-- Boot 3.5 names no version of Jackson 3. -->
-    <dependency>
-      <groupId>tools.jackson.core</groupId>
-      <artifactId>jackson-databind</artifactId>
-      <version>3.1.8</version>
-      <scope>provided</scope>
-    </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-starter-data-jpa</artifactId>
@@ -115,7 +116,7 @@
     <dependency>
       <groupId>io.github.resilience4j</groupId>
       <artifactId>resilience4j-spring6</artifactId>
-      <version>2.3.0</version>
+      <version>2.4.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -176,14 +177,18 @@
   </build>
 
   <profiles>
-    <!-- One jar runs on both, so this tests the classes that a build without the profile has compiled. -->
+    <!-- The profile boot3 turns this one off. -->
     <profile>
       <id>boot4</id>
-      <properties>
-        <spring-boot.version>4.2.0</spring-boot.version>
-        <maven.main.skip>true</maven.main.skip>
-      </properties>
+      <activation>
+        <activeByDefault>true</activeByDefault>
+      </activation>
       <dependencies>
+        <dependency>
+          <groupId>tools.jackson.core</groupId>
+          <artifactId>jackson-databind</artifactId>
+          <scope>provided</scope>
+        </dependency>
         <dependency>
           <groupId>org.springframework.boot</groupId>
           <artifactId>spring-boot-kafka</artifactId>
@@ -193,6 +198,23 @@
           <groupId>tools.jackson.module</groupId>
           <artifactId>jackson-module-kotlin</artifactId>
           <scope>test</scope>
+        </dependency>
+      </dependencies>
+    </profile>
+    <!-- One jar runs on both, so this tests the classes that a build without this profile has compiled. -->
+    <profile>
+      <id>boot3</id>
+      <properties>
+        <spring-boot.version>3.5.16</spring-boot.version>
+        <maven.main.skip>true</maven.main.skip>
+      </properties>
+      <dependencies>
+        <!-- Boot 3.5 names no version of Jackson 3, and 3.2 needs newer annotations than Boot 3.5 has. -->
+        <dependency>
+          <groupId>tools.jackson.core</groupId>
+          <artifactId>jackson-databind</artifactId>
+          <version>3.1.10</version>
+          <scope>provided</scope>
         </dependency>
       </dependencies>
     </profile>

@@ -13,7 +13,7 @@
   <description>Run something only once: the Java client of onced.</description>
 
   <properties>
-    <jackson.version>2.21.4</jackson.version>
+    <jackson.version>2.23.1</jackson.version>
   </properties>
 
   <dependencies>
@@ -35,13 +35,13 @@
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
-      <version>5.14.5</version>
+      <version>6.1.3</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
       <groupId>tools.jackson.core</groupId>
       <artifactId>jackson-databind</artifactId>
-      <version>3.1.4</version>
+      <version>3.3.1</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

@@ -2,7 +2,6 @@ package io.github.onced;
 
 import com.fasterxml.jackson.annotation.JsonAutoDetect.Visibility;
 import com.fasterxml.jackson.annotation.PropertyAccessor;
-import com.fasterxml.jackson.core.io.NumberOutput;
 import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
@@ -140,9 +139,7 @@ final class Digest {
         } else if (value.isBigDecimal()) {
             out.append(formatAsNumberOrDecimalTag(value.decimalValue().stripTrailingZeros()));
         } else if (value.isFloatingPointNumber()) {
-            double n = value.isFloat()
-                    ? Double.parseDouble(NumberOutput.toString(value.floatValue(), true))
-                    : value.doubleValue();
+            double n = value.isFloat() ? Double.parseDouble(Float.toString(value.floatValue())) : value.doubleValue();
             if (!Double.isFinite(n)) {
                 throw new IllegalArgumentException("the request has the number " + n + ", and JSON has none such");
             }
@@ -169,9 +166,9 @@ final class Digest {
                 .toString();
     }
 
-    /** Double.toString gives too many digits before Java 19, and never fewer than two. */
+    /** BigDecimal.valueOf gives the fewest digits, but never fewer than two. */
     private static BigDecimal shortestDecimal(double n) {
-        BigDecimal digits = new BigDecimal(NumberOutput.toString(n, true));
+        BigDecimal digits = BigDecimal.valueOf(n);
         BigDecimal one = digits.round(new MathContext(1));
         return (Double.parseDouble(one.toString()) == n ? one : digits).stripTrailingZeros();
     }

@@ -89,15 +89,10 @@ final class HttpTransport implements Transport {
         }
     }
 
-    /** Before Java 21 an HttpClient cannot be closed, and its connections end when it is collected. */
     @Override
     public synchronized void disconnect() {
-        try {
-            if (client != null) {
-                HttpClient.class.getMethod("shutdown").invoke(client);
-            }
-        } catch (ReflectiveOperationException e) {
-            // It is left to the collector.
+        if (client != null) {
+            client.shutdown(); // close() would wait for a commit in flight, and shutdownNow() would abort it
         }
         client = null;
     }

@@ -75,12 +75,25 @@ final class Keys {
                 || part instanceof Date && !part.getClass().getName().equals("java.sql.Date")) {
             return "is a Date or a Calendar, whose text depends on the machine's time zone: use an Instant or a LocalDate";
         }
+        if (hasUnstableDigits(part)) {
+            return "is " + text + ", a floating-point number whose text can differ between versions of Java: pass the"
+                    + " text that earlier calls used as a String";
+        }
         if (text.indexOf('@') >= 0
                 && (text.equals(part.getClass().getName() + "@" + Integer.toHexString(part.hashCode()))
                         || DEFAULT_TO_STRING.matcher(text).find())) {
             return "has an object's default text, which differs at a retry: use its id, not " + text;
         }
         return UNPRINTABLE.matcher(text).find() ? "has a character that is not printable" : null;
+    }
+
+    /** Before Java 19, numbers outside this range could get other digits, so their stored keys would not be found. */
+    private static boolean hasUnstableDigits(Object part) {
+        if (!(part instanceof Double || part instanceof Float)) {
+            return false;
+        }
+        double size = Math.abs(((Number) part).doubleValue());
+        return size >= (part instanceof Float ? 0x1p24 : 0x1p53) || size > 0 && size < 1e-7;
     }
 
     /** Returns a key that is in its stored form already. */

@@ -170,14 +170,13 @@ final class MemoryNamespace implements Transport {
 
     private Reply settle(String op, JsonNode call, ObjectNode record) {
         String status = record.path("status").asText();
-        String next =
-                switch (op) {
-                    case "commit" -> "committed";
-                    case "fail" -> "failed";
-                    case "release" -> "released";
-                    case "doubt" -> "uncertain";
-                    default -> status;
-                };
+        String next = switch (op) {
+            case "commit" -> "committed";
+            case "fail" -> "failed";
+            case "release" -> "released";
+            case "doubt" -> "uncertain";
+            default -> status;
+        };
         if (status.equals("pending") || status.equals("uncertain")) {
             record.put("status", next);
             copyFields(call, record, List.of("response", "responseOmitted", "errorCode", "unbound"));

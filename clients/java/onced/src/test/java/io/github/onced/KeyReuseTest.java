@@ -101,13 +101,12 @@ class KeyReuseTest {
 
     Recipe mutateRecipe(Recipe first) {
         while (true) {
-            Recipe next =
-                    switch (random.nextInt(8)) {
-                        case 0 -> new Recipe(first.kind, 10 * random.nextInt(3), first.reason, first.wrapper);
-                        case 1, 2 -> new Recipe(first.kind, first.cents, randomReason(), first.wrapper);
-                        case 3 -> new Recipe(first.kind, first.cents, first.reason, random.nextInt(5));
-                        default -> new Recipe(random.nextInt(9), first.cents, first.reason, first.wrapper);
-                    };
+            Recipe next = switch (random.nextInt(8)) {
+                case 0 -> new Recipe(first.kind, 10 * random.nextInt(3), first.reason, first.wrapper);
+                case 1, 2 -> new Recipe(first.kind, first.cents, randomReason(), first.wrapper);
+                case 3 -> new Recipe(first.kind, first.cents, first.reason, random.nextInt(5));
+                default -> new Recipe(random.nextInt(9), first.cents, first.reason, first.wrapper);
+            };
             if (!next.request().equals(first.request())) {
                 return next;
             }

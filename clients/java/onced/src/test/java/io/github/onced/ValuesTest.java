@@ -287,6 +287,17 @@ class ValuesTest {
     }
 
     @Test
+    void aNumberThatJava17WroteDifferentlyIsNoKey() {
+        // There they were 1.9999999999999998E23, -2.82879384806159008E17, 1.10000005E10 and 5.9604644775390625E-8.
+        for (Object part : List.of(2e23, -2.82879384806159e17, 1.1e10f, 0x1p-24)) {
+            assertThrows(IllegalArgumentException.class, () -> Call.key("charge", part), part.toString());
+        }
+        assertEquals(
+                "charge:0.0:10.5:-0.1:9.007199254740991E15:1.6777215E7",
+                Call.key("charge", 0.0, 10.5, -0.1f, 0x1p53 - 1, 0x1p24f - 1).storedKey());
+    }
+
+    @Test
     void keysAreThoseOfTheOtherClients() {
         assertEquals("charge:7001", Call.key("charge", 7001).storedKey());
         assertEquals(

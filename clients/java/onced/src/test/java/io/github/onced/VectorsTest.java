@@ -15,6 +15,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.regex.Pattern;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
@@ -59,7 +60,7 @@ class VectorsTest {
     static JsonNode runCase(Onced onced, JsonNode c, boolean async) throws Exception {
         Call call = Call.key(c.get("key").asText())
                 .operation(c.get("operation").asText())
-                .request(JSON.readValue(c.get("request").asText(), Object.class))
+                .request(parseRequest(c.get("request").asText()))
                 .waitFor(Duration.parse("PT" + c.path("wait").asText("0s")));
 
         Work<Object> work = attempt -> {
@@ -92,6 +93,15 @@ class VectorsTest {
                             ? "invalid_request"
                             : ((OncedException) EventLoop.unwrapFutureError(e)).code());
         }
+    }
+
+    /** Jackson refuses a name with half of a surrogate pair if that is escaped, and the client is to refuse it. */
+    static Object parseRequest(String json) throws Exception {
+        String unescaped = Pattern.compile("(?i)\\\\(?:u(d[89a-f]..)|.)")
+                .matcher(json)
+                .replaceAll(escape ->
+                        escape.group(1) == null ? "$0" : Character.toString(Integer.parseInt(escape.group(1), 16)));
+        return JSON.readValue(unescaped, Object.class);
     }
 
     static JsonNode fetchJson(String url, JsonNode body) throws Exception {

@@ -28,6 +28,7 @@ final class MethodBytecode extends MethodVisitor {
     boolean mayNameOuterInstance; // it may have other.new Inner()
 
     private final Set<String> beanTypes;
+    private boolean hasCreatedObject;
 
     /** The bean types are the descriptors of the bean's class and its supertypes. */
     MethodBytecode(Member method, boolean isStatic, Set<String> beanTypes) {
@@ -66,13 +67,16 @@ final class MethodBytecode extends MethodVisitor {
 
     @Override
     public void visitTypeInsn(int opcode, String type) {
+        hasCreatedObject |= opcode == Opcodes.NEW;
         mayHaveOtherInstance |= mentionsBeanType(Type.getObjectType(type).getDescriptor());
     }
 
     @Override
     public void visitMethodInsn(int opcode, String owner, String name, String descriptor, boolean ofInterface) {
         mayHaveOtherInstance |= mentionsBeanType(Type.getReturnType(descriptor).getDescriptor());
-        mayNameOuterInstance |= name.equals("requireNonNull");
+        // The null check of other.new Inner() follows its NEW. The one that begins an inner class's constructor does
+        // not.
+        mayNameOuterInstance |= hasCreatedObject && name.equals("requireNonNull");
         calls.add(new Member(owner, name, descriptor));
     }
 

@@ -35,6 +35,7 @@ final class SelfCallFinder {
     private final Set<String> beanTypes; // the descriptors of the bean's class and its supertypes
     private final Set<String> guardedMethods; // names with descriptors
     private final Map<String, List<MethodBytecode>> bodies = new HashMap<>(); // by the internal name of the class
+    private final Set<String> innerClasses = new HashSet<>(); // the nested classes that are not static
 
     // Where the bean's this is known to get to.
     private final Set<String> classesHoldingThis = new LinkedHashSet<>(); // classes
@@ -129,12 +130,16 @@ final class SelfCallFinder {
 
         if (mayBeInner) { // the enclosing object is this, whatever else the creator has
             classesHoldingThis.add(call.owner());
-            for (Member field : to.writes) {
-                if (field.name().startsWith("this$")
-                        && fieldsHoldingThis.add(field)
-                        && to.beanTypedParameters().size() == 1) {
-                    methodsReceivingThis.add(to);
-                }
+            List<Member> outerFields = to.writes.stream()
+                    .filter(field -> field.name().startsWith("this$"))
+                    .toList();
+            fieldsHoldingThis.addAll(outerFields);
+            // javac leaves the field out if only the constructor uses the enclosing object.
+            boolean isInner = !outerFields.isEmpty() || innerClasses.contains(call.owner());
+            if (isInner
+                    && isBeanType(from.method.owner())
+                    && to.beanTypedParameters().size() == 1) {
+                methodsReceivingThis.add(to);
             }
         }
 
@@ -168,6 +173,13 @@ final class SelfCallFinder {
     private List<MethodBytecode> readBytecode(String className) {
         List<MethodBytecode> methods = new ArrayList<>();
         ClassVisitor collector = new ClassVisitor(SpringAsmInfo.ASM_VERSION) {
+            @Override
+            public void visitInnerClass(String name, String outerName, String innerName, int access) {
+                if ((access & Opcodes.ACC_STATIC) == 0) {
+                    innerClasses.add(name);
+                }
+            }
+
             @Override
             public MethodVisitor visitMethod(
                     int access, String name, String descriptor, String generic, String[] thrown) {

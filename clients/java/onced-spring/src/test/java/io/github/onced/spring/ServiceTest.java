@@ -131,7 +131,7 @@ class ServiceTest {
                         "-no-reflect",
                         "-java-parameters",
                         "-jvm-target",
-                        "17",
+                        "25",
                         "-cp",
                         path,
                         "-d",

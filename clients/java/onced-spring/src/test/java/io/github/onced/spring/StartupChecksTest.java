@@ -136,6 +136,33 @@ class StartupChecksTest {
         }
     }
 
+    static class InAnonymousInitializer extends Good {
+        Object later(InAnonymousInitializer another) {
+            return new Object() {
+                {
+                    pay("a");
+                }
+            };
+        }
+    }
+
+    static class InFieldsOfInnerClasses extends Good {
+        final Job job = new Job();
+
+        class Job {
+            final Step step = new Step();
+
+            class Step {
+                final Runnable task = new Runnable() {
+                    @Override
+                    public void run() {
+                        pay("a");
+                    }
+                };
+            }
+        }
+    }
+
     static class InHeldLambda extends Good {
         final Holder holder = new Holder(this);
 
@@ -369,6 +396,8 @@ class StartupChecksTest {
                 arguments(InAnonymousClasses.class, "InAnonymousClasses$1$1.accept calls it on the same object"),
                 arguments(InInnerField.class, "InInnerField$Job.lambda"),
                 arguments(InInnerConstructor.class, "InInnerConstructor$Job.<init> calls it on the same object"),
+                arguments(InAnonymousInitializer.class, "InAnonymousInitializer$1.<init> calls it on the same object"),
+                arguments(InFieldsOfInnerClasses.class, "Job$Step$1.run calls it on the same object"),
                 arguments(InHeldLambda.class, "InHeldLambda$Holder.lambda"),
                 arguments(InRecord.class, "InRecord$Job.go calls it on the same object"),
                 arguments(InHelper.class, "InHelper.help calls it on the same object"),
