@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	jsonv1 "encoding/json"
-	stdjson "encoding/json"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"errors"
@@ -25,7 +24,7 @@ var resultEncoders = []func(any) ([]byte, error){
 	func(v any) ([]byte, error) {
 		return json.Marshal(v, keepNil, jsonv1.OmitEmptyWithLegacySemantics(true))
 	},
-	stdjson.Marshal,
+	jsonv1.Marshal,
 }
 
 // encodeResult writes the value that p points to in the form that is read back best. It
@@ -89,7 +88,7 @@ func (c *Client) encodeResult(p any) jsontext.Value {
 // has one. It is replayed as JSON, so there is no type to read it back into.
 func encodableFailureResponse(v any) any {
 	if _, err := encodeJSONValue("Response", v); err != nil {
-		if b, err := stdjson.Marshal(v); err == nil && string(b) != "{}" {
+		if b, err := jsonv1.Marshal(v); err == nil && string(b) != "{}" {
 			return jsontext.Value(b)
 		}
 	}
@@ -109,7 +108,7 @@ var (
 var resultDecoders = []func([]byte, any) error{
 	func(b []byte, p any) error { return json.Unmarshal(b, p, decoding, json.RejectUnknownMembers(true)) },
 	func(b []byte, p any) error { return json.Unmarshal(b, p, anyCase) },
-	stdjson.Unmarshal,
+	jsonv1.Unmarshal,
 	func(b []byte, p any) error { return json.Unmarshal(b, p, decoding) },
 }
 
@@ -143,7 +142,7 @@ func decodeNumberKeepingDigits(dec *jsontext.Decoder, p *any) error {
 	} else if n, err := strconv.ParseUint(text, 10, 64); err == nil {
 		*p = n
 	} else {
-		*p = stdjson.Number(text)
+		*p = jsonv1.Number(text)
 	}
 	return nil
 }

@@ -76,6 +76,7 @@ func (e *segmentEncoder) encode(s *Segment) []byte {
 
 	object := appendMagicAndVersion(e.object[:0], segmentMagic)
 	object = slices.Grow(object, s2.MaxEncodedLen(len(b)))
+	//lint:ignore SA1019 Archive format 1 is S2, and earlier releases must be able to read it.
 	compressed := s2.Encode(object[len(object):cap(object)], b)
 	e.object = appendChecksum(object[:len(object)+len(compressed)])
 	return e.object

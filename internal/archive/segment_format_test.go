@@ -33,6 +33,7 @@ func FuzzDecodeSegment(f *testing.F) {
 	f.Add(object[len(segmentMagic)+1:len(object)-crc32.Size], false)
 	f.Fuzz(func(t *testing.T, payload []byte, compress bool) {
 		if compress {
+			//lint:ignore SA1019 Archive format 1 is S2.
 			payload = s2.Encode(nil, payload)
 		}
 		s, err := DecodeSegment(wrapWithMagicAndChecksum(segmentMagic, payload))
