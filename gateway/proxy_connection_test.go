@@ -219,7 +219,7 @@ func TestProxy_UnguardedResponseArrivesWholeIfItOvertakesTheEndOfTheRequest(t *t
 	service := startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.(http.Flusher).Flush()
-		<-responseBegan
+		nodetest.Receive(t, responseBegan)
 		fmt.Fprint(w, rest)
 	})
 	gw := newTestGateway(t, gateway.Rule{Methods: []string{"POST"}, Upstream: parseURLOrFail(t, service)})
