@@ -148,8 +148,8 @@ func TestExecDoesNotRecordACommandThatItHasStopped(t *testing.T) {
 }
 
 // The first run of the job is interrupted. A second run, if there is one, ends with 0.
+// It is not parallel, because an exec in this process would ignore the signals again.
 func TestExecLeavesAJobToItsRedriveOnlyAfterSIGTERMOrSIGHUP(t *testing.T) {
-	t.Parallel()
 	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {
 		if signal.Ignored(sig) { // as under nohup. A child inherits that, unless this process has a handler.
 			signal.Notify(make(chan os.Signal, 1), sig)
