@@ -47,6 +47,7 @@ var adapters = []databaseAdapter{
 	{name: "drizzle", language: "node"},
 	{name: "knex", language: "node"},
 	{name: "prisma", language: "node"},
+	{name: "prisma8", language: "node"},
 	{name: "jdbc", language: "java"},
 	{name: "spring-jdbc", language: "java"},
 	{name: "jpa-boot4", language: "java"},
