@@ -15,6 +15,11 @@ other calls get what it returned. A key is remembered for 8 days by default, and
 ``onced ns set NAMESPACE --keep-forever``. See https://github.com/onced/onced.
 """
 
+import sys
+
+if sys.version_info < (3, 15):  # pip checks this, but PYTHONPATH does not
+    raise ImportError("onced requires Python 3.15 or newer")
+
 from ._current import Attempt, attempt
 from ._keys import stored_key
 from ._probe import Probe

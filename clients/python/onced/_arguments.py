@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import enum
 import functools
 import inspect
 import string
@@ -123,7 +124,7 @@ class _KeyTemplateFormatter(string.Formatter):
     depends_on_python = False  #: an earlier Python may have written one of the fields differently
 
     def convert_field(self, value: Any, conversion: Optional[str]) -> Any:
-        if _spellings.is_ipv6(value) or _spellings.was_formatted_as_its_value(value):
+        if _spellings.may_have_changed(value):
             self.depends_on_python = True
         if isinstance(value, AbstractSet):
             raise refused("idempotency_key_invalid", "a part of the key is a set, whose order differs between processes: sort it")
@@ -137,26 +138,26 @@ class _KeyTemplateFormatter(string.Formatter):
 
 
 class _FormerKeyFormatter(string.Formatter):
-    """Formats a key as Python 3.12 did, or with enum_values as 3.10 did."""
+    """Formats a key as Python 3.12 did, or with former_enums as 3.10 did."""
 
-    def __init__(self, enum_values: bool) -> None:
-        self._enum_values = enum_values
+    def __init__(self, former_enums: bool) -> None:
+        self._former_enums = former_enums
 
     def convert_field(self, value: Any, conversion: Optional[str]) -> Any:
+        if self._former_enums and isinstance(value, enum.Enum) and (former := _spellings.former_enum_field(value, conversion)) is not value:
+            return former
         converted = super().convert_field(value, conversion)
-        return _spellings.with_hex_addresses(converted) if _spellings.is_ipv6(value) else converted
+        return _spellings.text_with_hex_addresses(converted) if conversion and not isinstance(value, str) else converted
 
     def format_field(self, value: Any, spec: str) -> str:
-        if self._enum_values and _spellings.was_formatted_as_its_value(value):
-            value = value.value
         text = format(value, spec)
-        return str(_spellings.with_hex_addresses(text)) if _spellings.is_ipv6(value) else text
+        return text if isinstance(value, str) else _spellings.text_with_hex_addresses(text)
 
 
 def _former_spellings(template: str, values: Mapping[str, Any], formed: str) -> List[str]:
     """Returns the other keys that earlier versions of Python formed from these arguments."""
     keys = []
-    for enum_values in False, True:
+    for former_enums in False, True:
         with contextlib.suppress(TypeError, ValueError):  # then that version formed no key
-            keys.append(_FormerKeyFormatter(enum_values).vformat(template, (), values))
+            keys.append(_FormerKeyFormatter(former_enums).vformat(template, (), values))
     return [key for key in dict.fromkeys(keys) if key != formed]

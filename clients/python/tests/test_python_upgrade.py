@@ -28,6 +28,17 @@ class Named(str, enum.Enum):
         return "named"
 
 
+class Tier(enum.IntEnum):
+    GOLD = 1
+
+
+class Access(enum.Flag):
+    READ = 1
+    WRITE = 2
+    BOTH = 3
+    ADMIN = 4
+
+
 class Login(pydantic.BaseModel):
     source: Any
 
@@ -39,10 +50,18 @@ KEYS = [
     ("{v}", Kind.REFUND, "refund"),
     ("{v}", Level.HIGH, "2"),
     ("{v}@shop", Kind.REFUND, "refund@shop"),
+    ("{v!s}", Tier.GOLD, "Tier.GOLD"),
+    ("{v}", Access.READ | Access.ADMIN, "Access.ADMIN|READ"),
+    ("{v!s}", Access.BOTH | Access.ADMIN, "Access.ADMIN|BOTH|WRITE|READ"),
+    ("{v!r}", Access.READ | Access.ADMIN, "<Access.ADMIN|READ: 5>"),
+    ("{v}", Access(0), "Access.0"),
     ("{v}", MAPPED, "::ffff:102:304"),
+    ("{v!r}", MAPPED, "IPv6Address('::ffff:102:304')"),
+    ("{v}", [MAPPED], "[IPv6Address('::ffff:102:304')]"),
     ("{v!s}", MAPPED, "::ffff:102:304"),
     ("{v}", ip_network("::ffff:0:0/96"), "::ffff:0:0/96"),
     ("{v[0]}:{v[1]}", (Kind.REFUND, MAPPED), "refund:::ffff:102:304"),
+    ("{v[0]}:{v[1]:x}", (Kind.REFUND, MAPPED), "refund:00000000000000000000ffff01020304"),
     ("{v[0]}:{v[1]}", (Kind.REFUND, MAPPED), "Kind.REFUND:::ffff:102:304"),
 ]
 
