@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -134,11 +135,15 @@ func (b *browserTab) waitUntil(expression string) {
 	}
 }
 
-// waitForText waits until the page, or the element css, contains the text.
+// waitForText waits until the page, or the element css, contains the text. "11 keys" does not contain "1 key".
 func (b *browserTab) waitForText(css, text string) {
 	b.t.Helper()
-	quoted, _ := json.Marshal(text)
-	b.waitUntil(fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%s))", css, quoted))
+	pattern := regexp.QuoteMeta(text)
+	if strings.IndexAny(text, "0123456789") == 0 {
+		pattern = `(?<!\d)` + pattern
+	}
+	quoted, _ := json.Marshal(pattern)
+	b.waitUntil(fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => RegExp(%s).test(e.innerText))", css, quoted))
 }
 
 // press presses keys one after the other, as with a keyboard, because the page may
