@@ -221,13 +221,15 @@ func TestVendureCheckoutChargesOnce(t *testing.T) {
 		c.payAndExpect(t, "200", replayedHeader)
 		provider.wantCharges(t, c.order, 1000)
 	})
-	// Vendure gives a guest's order also to the user who registers with the guest's address.
+	// Vendure 3.8 gives a guest's order also to the user who registers with the guest's address.
+	// 3.9 does not, so the test writes that into the session.
 	shareOrder := func(t *testing.T, url string) (guest, user *vendureCustomer) {
 		guest, user = newGuest(url), newGuest(url)
 		guest.addBook(t)
-		guest.sendGraphQLMutation(t, fmt.Sprintf(`setCustomerForOrder(input: {emailAddress: %q, firstName: "A", lastName: "B"})`, user.email))
+		guest.sendGraphQLMutation(t, fmt.Sprintf(`setCustomerForOrder(input: {emailAddress: %q, firstName: "A", lastName: "B"})`, guest.email))
 		guest.goToPayment(t)
 		user.registerAndLogIn(t)
+		updateRow(t, `UPDATE session SET "activeOrderId" = (SELECT id FROM "order" WHERE code = $1) WHERE token = $2`, guest.order, user.session)
 		user.order = guest.order
 		return guest, user
 	}
