@@ -27,7 +27,7 @@ from ._log import log, warn_once
 from ._nodes import Nodes, Tracked, read, record_of
 from ._outbox import Outbox, is_temporary
 from ._probe import Probe
-from ._results import OMITTED, Result, replay, result_of, warn_of_redaction
+from ._results import LIMIT_REMEDY, OMITTED, Result, replay, result_of, warn_of_redaction
 from ._signals import from_signal
 from ._unused import Unused
 from ._values import Duration, is_correlation_id, one_line, seconds, window, written
@@ -380,7 +380,7 @@ class Cluster:
         warn_of_redaction(record)
         if record.get("responseOmitted") and "response" in result.members:
             warn_once("the result of %r is not kept, and a retry gets NotReplayable: %s", record.get("operation", ""),
-                      refusal or "it is larger than the namespace's max-response-bytes")
+                      refusal or f"it is larger than the namespace's limit. {LIMIT_REMEDY}")
         return not refusal
 
 

@@ -16,7 +16,8 @@ from ._tags import MARK, decode_type_tags, entry, scalar, tag
 from ._values import json_bytes
 from .errors import Failed, NotReplayable
 
-_MAX_RESULT_BYTES = 1 << 20  # bytes that a node accepts
+_MAX_RESULT_BYTES = 1 << 20  # the largest maxResponseBytes of a namespace
+LIMIT_REMEDY = "The limit counts encoded bytes, and onced ns set --max-response-bytes can raise it up to 1 MiB"
 _PRESERVED_CONTAINERS = (dict, OrderedDict, Counter, list, tuple, deque, set, frozenset)  # a replay returns these as the same type
 
 OMITTED = {"responseOmitted": True}
@@ -39,7 +40,7 @@ def result_of(value: Any, operation: str = "", converted: bool = False) -> Resul
         returned, response = _result_as_returned_and_as_json(value, lost_types, operation)
         data = json_bytes(response)
         if len(data) > _MAX_RESULT_BYTES:
-            raise ValueError(f"it has more than {_MAX_RESULT_BYTES} bytes")
+            raise ValueError("it has more than 1 MiB of encoded bytes, which is the largest limit of a namespace")
     except Exception as e:
         warn_once("the result of %r is not kept, and a retry gets NotReplayable: %s", operation, str(e))
         return Result(OMITTED, value)
@@ -125,14 +126,20 @@ def _encode_with_type_tags(value: Any, lost_types: Set[str]) -> Any:
 
 def replay(record: Dict[str, Any]) -> Any:
     """Returns the result in a settled record, or raises its failure."""
-    warn_of_redaction(record)
     if record["status"] == "failed":
+        warn_of_redaction(record)
         failed = Failed(record.get("errorCode") or "failed", decode_type_tags(record.get("response")), replayed=True)
         failed.key = record["key"]
         raise failed
     if record.get("responseOmitted") or "response" not in record:
         raise not_replayable_error(record["key"])
-    return decode_type_tags(record["response"])
+    value = decode_type_tags(record["response"])
+    if record.get("redacted"):
+        error = NotReplayable(f"{record['key']}: it was done before, but secrets were redacted from its result at {_redacted_places(record)}. "
+                              "The rest is in the attribute stored of this error", stored=value, redacted=record["redacted"])
+        error.key = record["key"]
+        raise error
+    return value
 
 
 def not_replayable_error(key: str) -> NotReplayable:
@@ -143,5 +150,10 @@ def not_replayable_error(key: str) -> NotReplayable:
 
 def warn_of_redaction(record: Dict[str, Any]) -> None:
     if record.get("redacted"):
-        warn_once('a retry of %r gets "[REDACTED]" at %s. To store secrets: onced ns set %s --redact false',
-                  record.get("operation", ""), ", ".join(map(repr, record["redacted"])), record.get("namespace"))
+        warn_once("a retry of %r gets %s, because secrets were redacted at %s. Leave them out, or store them: onced ns set %s --redact false",
+                  record.get("operation", ""), 'its failure with "[REDACTED]"' if record["status"] == "failed" else "NotReplayable",
+                  _redacted_places(record), record.get("namespace"))
+
+
+def _redacted_places(record: Dict[str, Any]) -> str:
+    return ", ".join(map(repr, record["redacted"]))

@@ -27,10 +27,11 @@ import inspect
 import sys
 from typing import Any, Awaitable, Callable, Dict, Iterable, List, MutableMapping, Optional, Tuple, Union
 
+from ._guard.answers import for_first_caller
 from ._guard.dependencies import ends_after_response
 from ._guard.environ import cut
 from ._guard.escapes import note_asgi, watched_scope
-from ._guard.messages import GUARD, TTL, named
+from ._guard.messages import named
 from ._guard.method_field import MethodFieldCheck
 from .client import AsyncOnced
 from .errors import Refused, _note
@@ -194,10 +195,8 @@ class _Run:
         try:
             await asyncio.wait({task}, timeout=_PATIENCE)
             if not task.done():
-                early = response.without(GUARD, TTL, "Idempotent-Replayed", "Onced-Outcome")
-                early.headers.extend([("Idempotent-Replayed", "false"), ("Onced-Outcome", "unrecorded")])
                 with contextlib.suppress(Exception):  # the caller may be gone, which says nothing about the effect
-                    await self.give(early)
+                    await self.give(for_first_caller(response, "unrecorded"))
                 self.sent.set()
                 await asyncio.wait({task})
         except asyncio.CancelledError:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from contextvars import ContextVar
 from datetime import datetime
-from typing import Any, Dict, List, Optional
+from typing import Any, Dict, Iterable, List, Optional
 
 #: the verdicts that were made during a guarded request. A framework may catch them before the
 #: guard sees them.
@@ -101,9 +101,19 @@ class Unrecorded(Error):
 
 
 class NotReplayable(Error):
-    """The work was done before, but its result was not kept: it was too large, or not JSON."""
+    """The work was done before, but its result was not kept as it was: it was too large, could
+    not be stored exactly, or had secrets that were redacted.
+
+    After secret redaction, ``stored`` is the result as plain data, with ``"[REDACTED]"`` at the
+    JSON pointers in ``redacted``. The pointer ``""`` stands for any place. Otherwise ``redacted`` is empty.
+    """
 
     code = "not_replayable"
+
+    def __init__(self, *args: object, stored: Any = None, redacted: Iterable[str] = ()) -> None:
+        super().__init__(*args)
+        self.stored = stored
+        self.redacted = list(redacted)
 
 
 class Refused(Error):

@@ -36,17 +36,18 @@ from ._hold import Call, Cluster, Hold, only_operation_differs
 from ._keys import nobody, part, stored_key
 from ._log import log, warn_once
 from ._probe import Probe
-from ._results import Result
+from ._results import LIMIT_REMEDY, OMITTED as NO_RESPONSE, Result
 from ._values import Duration, seconds
 from .errors import Conflict, Error, Failed, InFlight, NotStarted, Refused, Uncertain, Unrecorded
 
 _OUTCOMES = ((Failed, "failed"), (NotStarted, "released"), (Unrecorded, "unrecorded"), (BaseException, "uncertain"))
+_HAS_TAKEN_EFFECT = "the request has taken effect: do not repeat it with a new key"
 _DECIDED = 3.0  # seconds that a claim, or the recording of an answer, may take
 
 
 class _Claim(NamedTuple):
     hold: Hold
-    recorded: Callable[[Response], Dict[str, Any]]  #: returns a response in the form that is stored
+    recorded: Callable[[Response], Result]  #: returns a response in the form that is stored
 
 
 class Guard:
@@ -72,8 +73,8 @@ class Guard:
     redrive_for: for how long a retry runs the handler of an uncertain key again (docs/keys/redrive.md).
         It needs ``paths``, or is a dict for some of them, such as ``{"/charges": "18h"}``.
     effect_header: the header in which such a handler gets the effect id. ``Onced-Record`` has the stored key.
-    on_omitted: what a duplicate gets if the response was larger than the namespace's ``maxResponseBytes``.
-        ``"replay"``: its status and headers, without a body. ``"refuse"``: 409 ``idempotency_duplicate``.
+    on_omitted: what a duplicate gets if the response was larger than the namespace's ``maxResponseBytes``, or was redacted.
+        ``"refuse"``, the default: 409 ``idempotency_duplicate`` with the verdict. ``"replay"``: what was stored of the response.
     uncertain_statuses: statuses such as ``[429]`` that leave the key uncertain, because the handler may pass them
         on from another service after its effect. By default 401, 403, 407, 425 and 429 free the key, with a
         warning that any list ends. ``NotStarted``, ``Failed`` and errors before the handler keep their meaning.
@@ -85,7 +86,7 @@ class Guard:
                  methods: Sequence[str] = CHANGING, key_required: bool = True, ttl: Optional[Duration] = None,
                  wait: Optional[Duration] = None, lease: Duration = 40.0, max_body: int = 1 << 20,
                  probe: Optional[Probe] = None, redrive_for: Windows = None, effect_header: str = KEY, key_header: str = KEY,
-                 on_omitted: str = "replay", uncertain_statuses: Optional[Sequence[int]] = None, keep_sent_key: Optional[bool] = None) -> None:
+                 on_omitted: str = "refuse", uncertain_statuses: Optional[Sequence[int]] = None, keep_sent_key: Optional[bool] = None) -> None:
         check_client(client)
         if caller != "none" and not callable(caller):
             raise TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone')
@@ -209,8 +210,7 @@ class Guard:
             await self.world.finish(self._settle(hold, self._verdict(claim, sent, answer, prefix, None, noted) if answer else thrown.unwrapped(e, noted), span))
             raise
         outcome = await self.world.finish(self._settle(hold, verdict, span))
-        response = response.without(GUARD, TTL, "Idempotent-Replayed", "Onced-Outcome")
-        response.headers.extend([("Idempotent-Replayed", "false"), ("Onced-Outcome", outcome)])
+        response = answers.for_first_caller(response, outcome)
         self.session_warnings.warn_of_headers(sent, response)
         pause = self._redrive.pause(hold.attempt)
         if outcome == "uncertain" and pause and not response.header("Retry-After"):
@@ -312,25 +312,34 @@ class Guard:
             return _Claim(hold, lambda response: self._recorded(response, policy.limit))
         answer = answers.replay(record, sent)
         if answer is None:
-            raise Refused("idempotency_duplicate", f"the key has an outcome ({record['status']}), but no response was stored to replay", record=record)
+            return self._refuse_replay(record, "no response was stored to replay", correlation)
         if conflict and moves_slash(sent._replace(path=paths[0]), answer, prefix, any_host=True):
             raise conflict  # it would send the caller to where it is
-        return self._without_body(record, answer, correlation) if self._refuses_omitted and answer.header(OMITTED) else answer
+        if self._refuses_omitted and record.get("redacted"):
+            return self._refuse_replay(record, "secrets were redacted from its response", correlation, answer)
+        if self._refuses_omitted and answer.header(OMITTED) and answer.status not in answers.WITHOUT_BODY:
+            return self._refuse_replay(record, "the body of its response was not stored", correlation, answer)
+        return answer
 
-    def _without_body(self, record: Dict[str, Any], answer: Response, correlation: str) -> Response:
-        detail = f"the request was already processed ({record['status']}, status {answer.status}), but its response was too large to store; it was not run again"
-        refusal = problem(Refused("idempotency_duplicate", detail, record=record, verdict=record["status"]), self._namespace, correlation)
+    def _refuse_replay(self, record: Dict[str, Any], why: str, correlation: str, stored: Optional[Response] = None) -> Response:
+        verdict = record["status"]
+        outcome = f"{verdict}, status {stored.status}" if stored else verdict
+        detail = f"the request was already processed ({outcome}), but {why}; it was not run again"
+        if verdict == "committed":
+            detail += f"; {_HAS_TAKEN_EFFECT}"
+        refusal = problem(Refused("idempotency_duplicate", detail, record=record, verdict=verdict), self._namespace, correlation)
         refusal.headers.append((OMITTED, "true"))
         return refusal
 
-    def _recorded(self, response: Response, limit: int) -> Dict[str, Any]:
+    def _recorded(self, response: Response, limit: int) -> Result:
+        if limit == 0:
+            return Result(NO_RESPONSE, None)
         form = answers.record(response, limit)
         if "body" not in form and "bodyBase64" not in form and not self._warned_of_omission:
             self._warned_of_omission = True
-            then = '409, because on_omitted is "refuse"' if self._refuses_omitted else 'an empty body: raise the limit, or set on_omitted="refuse"'
-            log.warning("onced: a response is larger than maxResponseBytes of namespace %s (%d), and is recorded without its body. A retry gets %s",
-                        self._namespace, limit, then)
-        return form
+            log.warning("onced: a response is larger than maxResponseBytes of namespace %s (%d), and is recorded without its body. A retry gets %s. %s",
+                        self._namespace, limit, "409" if self._refuses_omitted else 'an empty body, because on_omitted is "replay"', LIMIT_REMEDY)
+        return Result({"response": form}, None)
 
     async def _operation_of(self, conflict: Conflict) -> Optional[str]:
         """Returns the operation that a key is bound to, if its record can be read."""
@@ -391,7 +400,7 @@ def _judge(claim: _Claim, request: Request, response: Response, prefix: str, sai
         stored = response.header("Idempotent-Replayed").lower() == "true" or isinstance(said, Failed) and said.all_attempts
         return Failed(f"http_{status}", claim.recorded(response), all_attempts=stored)
     if 200 <= status < (300 if attempt.redrives else 400):
-        return Result({"response": claim.recorded(response)}, None)
+        return claim.recorded(response)
     return Exception(f"the response was {status}")
 
 

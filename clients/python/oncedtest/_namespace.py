@@ -19,6 +19,7 @@ from ._secrets import json_contains_secret
 
 _DAY = 86400.0
 _RETENTION = 7 * _DAY
+_MAX_RESPONSE_BYTES = 256 << 10
 _UUID7 = re.compile(r"([0-9a-f]{8})-([0-9a-f]{4})-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}", re.IGNORECASE)
 
 
@@ -155,7 +156,7 @@ class Namespace:
         if body.get("caller", self._caller) != self._caller:
             self._caller, self._caller_in_use = body["caller"], False
         self._keep_forever = body.get("keepForever", self._keep_forever)
-        policy = {"caller": self._caller, "maxResponseBytes": 1 << 16, **({"keepForever": True} if self._keep_forever else {})}
+        policy = {"caller": self._caller, "maxResponseBytes": _MAX_RESPONSE_BYTES, **({"keepForever": True} if self._keep_forever else {})}
         return 200, {"name": self._name, "version": 1, "callerEpoch": 1, "callerInUse": self._caller_in_use, "policy": policy}
 
     def _reserve_key(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
@@ -267,7 +268,7 @@ class Namespace:
         outcome: Dict[str, Any] = {name: body[name] for name in ("response", "errorCode", "responseOmitted") if name in body}
         state = "committed" if op == "commit" else "failed"
         canonical_outcome = (state, canonical.canonical(outcome))
-        if len(json.dumps(outcome.get("response"), separators=(",", ":"), ensure_ascii=False).encode()) > 1 << 16:
+        if len(json.dumps(outcome.get("response"), separators=(",", ":"), ensure_ascii=False).encode()) > _MAX_RESPONSE_BYTES:
             outcome = {"responseOmitted": True, **{name: v for name, v in outcome.items() if name == "errorCode"}}
         if record.state in ("committed", "failed"):
             if record.canonical_outcome != canonical_outcome:
@@ -278,8 +279,8 @@ class Namespace:
             record.state, record.outcome, record.canonical_outcome, record.settled = state, outcome, canonical_outcome, self._now
             record.ttl = seconds(body.get("ttl") or record.ttl)
             if json_contains_secret(outcome.get("response")):
-                warn_once('oncedtest does not redact the result of %r, but in a real cluster a retry gets "[REDACTED]" in place of its secrets, '
-                          "unless the namespace has --redact false", record.identity[1])
+                warn_once("oncedtest does not redact the result of %r, but a real cluster removes its secrets, and a retry then gets %s, "
+                          "unless the namespace has --redact false", record.identity[1], "NotReplayable" if op == "commit" else "the failure without them")
         return 200, {"outcome": state, "record": self._record_to_json(body["key"], record)}
 
     def _record_unless_committed_or_failed(self, body: Dict[str, Any], error_if_released: str = "") -> Record:

@@ -15,7 +15,7 @@ from celery.exceptions import Reject
 from celery.result import AsyncResult
 
 import oncedtest
-from onced import Failed, NotStarted, Onced, Uncertain, stored_key
+from onced import Failed, NotReplayable, NotStarted, Onced, Uncertain, stored_key
 from onced.celery import once
 
 del AsyncResult.__del__  # it would wait for Redis after the tests have stopped that
@@ -69,7 +69,7 @@ def fragile(self, order, how):
     if how.startswith("rejects"):
         raise Reject(NotStarted() if how == "rejects early" else "no")
     if how in ("secret", "large"):
-        return {how: "x" * 70_000}
+        return {how: "x" * (270_000 if how == "large" else 1)}
     if how == "slow":
         began.set()
         go_on.wait(20)
@@ -134,6 +134,12 @@ class Tasks(unittest.TestCase):
         order = secrets.token_hex(8)
         fragile(order, "well")  # as a worker that dies after its commit
         self.assertEqual((fragile.delay(order, "well").get(timeout=20), runs[order]), (1, 1))
+
+    def test_a_duplicate_stores_no_redacted_result(self):
+        order = secrets.token_hex(8)
+        fragile(order, "secret")  # as a worker that dies after its commit
+        self.assertRaises(NotReplayable, fragile.delay(order, "secret").get, timeout=20)
+        self.assertEqual(runs[order], 1)
 
     def test_replace(self):
         order = secrets.token_hex(8)

@@ -426,16 +426,61 @@ class KeyHeaders(GuardTestCase):
                 self.assertNotIn("secret", line)
 
 
-class LargeResponses(GuardTestCase):
-    def test_a_retry_gets_no_body_or_a_refusal(self):
+class IncompleteRecords(GuardTestCase):
+    def assert_refused(self, response, verdict):
+        fields = json.loads(response.text)
+        self.assertEqual((response.status_code, fields["code"], fields["verdict"]), (409, "idempotency_duplicate", verdict))
+        self.assertEqual("the request has taken effect: do not repeat it with a new key" in fields["detail"], verdict == "committed")
+
+    def replace_outcome(self, **outcome):
+        self.cluster._records[KEY].outcome = outcome
+
+    def test_every_guard_refuses_a_record_without_its_whole_response(self):
+        redacted = {"response": {"client_secret": "[REDACTED]"}, "redacted": ["/client_secret"]}
+        for status, verdict in (201, "committed"), (402, "failed"):
+            for post in self.post_function_per_framework():
+                handler = mock.Mock(return_value=status)
+                post(handler)
+                for outcome in {"response": {"status": status, "headers": []}}, {"responseOmitted": True}, {}, redacted:
+                    with self.subTest(post.__name__, outcome=outcome):
+                        self.replace_outcome(**outcome)
+                        self.assert_refused(post(handler), verdict)
+                self.assertIn("[REDACTED]", post(handler, on_omitted="replay").text)
+                handler.assert_called_once()
+
+    def test_a_status_that_has_no_body_is_replayed(self):
+        for status in 204, 304:
+            self.setUp()
+            self.post_django(lambda _, status=status: HttpResponse(status=status))
+            self.replace_outcome(response={"status": status, "headers": [["Etag", "7"]]})
+            again = self.post_django(self.fail)
+            self.assertEqual((again.status_code, again["Etag"]), (status, "7"))
+
+    def test_a_response_is_recorded_up_to_the_limit_of_its_namespace(self):
+        for limit, size in (256 << 10, 255 << 10), (1 << 20, 1023 << 10):
+            self.setUp()
+            with mock.patch("oncedtest._namespace._MAX_RESPONSE_BYTES", limit):
+                self.post_django(lambda _, size=size: HttpResponse(b"x" * size))
+                self.assertEqual(len(self.post_django(self.fail).content), size)
+
+    @mock.patch("oncedtest._namespace._MAX_RESPONSE_BYTES", 0)
+    def test_no_response_is_sent_to_a_namespace_that_stores_none(self):
+        for status, verdict in (201, "committed"), (402, "failed"):
+            self.setUp()
+            with mock.patch.object(self.cluster, "answer", wraps=self.cluster.answer) as calls:
+                self.assertEqual(self.post_django(lambda _, status=status: HttpResponse(b"Ann", status=status)).content, b"Ann")
+            self.assertFalse([call for call in calls.call_args_list if "response" in call.args[2]])
+            self.assert_refused(self.post_django(self.fail), verdict)
+
+    def test_a_large_response_is_replayed_without_its_body_only_on_request(self):
         for status, verdict in (201, "committed"), (402, "failed"):
             self.setUp()
             with self.assertLogs("onced") as logged:
-                self.post_django(lambda _, status=status: HttpResponse(b"x" * 70_000, status=status))
-            self.assertRegex(logged.output[0], "maxResponseBytes.*on_omitted")
-            replayed, refused = (self.post_django(self.fail, {"on_omitted": mode}) for mode in ("replay", "refuse"))
+                self.post_django(lambda _, status=status: HttpResponse(b"x" * 270_000, status=status))
+            self.assertRegex(logged.output[0], "maxResponseBytes.*409.*encoded bytes.*1 MiB")
+            self.assert_refused(self.post_django(self.fail), verdict)
+            replayed = self.post_django(self.fail, {"on_omitted": "replay"})
             self.assertEqual((replayed.status_code, replayed.content), (status, b""))
-            self.assertEqual((refused.status_code, refused.json()["code"], refused.json()["verdict"]), (409, "idempotency_duplicate", verdict))
         self.assertRaisesRegex(ValueError, "^on_omitted", Guard, self.client, "none", on_omitted="drop")
 
 
@@ -619,6 +664,20 @@ class Namespaces(unittest.TestCase):
             self.assertRegex(self.client.get(KEY)["correlationId"], want)
             self.assertRegex(refusal.header("X-Correlation-Id"), want)
             self.assertEqual(json.loads(refusal.body)["correlationId"], refusal.header("X-Correlation-Id"))
+
+
+class Framing(GuardTestCase):
+    def test_the_server_frames_a_response_that_the_handler_has_passed_on_from_a_stream(self):
+        passed_on = {"Transfer-Encoding": "chunked", "Trailer": "Digest", "Connection": "close", "Etag": "7"}
+        app = flask.Flask("shop")
+        app.post("/pay")(lambda: ("paid", passed_on))
+        app.wsgi_app = onced.wsgi.Idempotent(app.wsgi_app, client=oncedtest.Cluster().client(), caller="none")
+        for post in (lambda: self.post_asgi(fastapi.Response("paid", headers=passed_on)), lambda: app.test_client().post("/pay", headers=KEYED),
+                     lambda: self.post_django(lambda _: HttpResponse("paid", headers=passed_on))):
+            self.setUp()
+            for kept in ["Connection", "Etag"], ["Etag"]:
+                response = post()
+                self.assertEqual((response.text, [name for name in passed_on if name in response.headers]), ("paid", kept))
 
 
 class StoredFormats(GuardTestCase):

@@ -1,5 +1,6 @@
 """Keys, requests and results of wrapped functions, with a cluster at ONCED_ENDPOINTS."""
 
+import asyncio
 import collections
 import dataclasses
 import datetime
@@ -8,6 +9,7 @@ import fractions
 import ipaddress
 import json
 import pathlib
+import pickle
 import random
 import secrets
 import types
@@ -18,7 +20,7 @@ from decimal import Decimal
 from typing import Dict, List, Optional, Set, Union
 
 import pydantic
-from onced import Conflict, Failed, NotReplayable, Onced, Refused, _tags, attempt, canonical, stored_key
+from onced import AsyncOnced, Conflict, Failed, NotReplayable, Onced, Refused, _tags, attempt, canonical, stored_key
 from werkzeug.datastructures import MultiDict
 
 VECTORS = json.loads((pathlib.Path(__file__).parents[2] / "vectors/values.json").read_text())
@@ -38,6 +40,12 @@ def guard_with_new_key(function, **options):
 
 def guarded_function_returning(value, **options):
     return guard_with_new_key(lambda: value, **options)
+
+
+def refusal_of(work):
+    with unittest.TestCase().assertRaises(NotReplayable) as raised:
+        work()
+    return raised.exception
 
 
 def vector_examples(kind):
@@ -71,7 +79,10 @@ class Results(unittest.TestCase):
                 key, work = guarded_function_returning(value)
                 self.assertEqual(repr(work()), repr(value))
                 self.assertEqual(repr(_tags.decode_type_tags(written)), repr(value))
-                self.assertEqual(repr(work()), repr(value).replace("'password': 'b'", "'password': '[REDACTED]'"))
+                if "password" in repr(value):
+                    self.assertEqual(refusal_of(work).stored, {**value, "password": "[REDACTED]"})
+                else:
+                    self.assertEqual(repr(work()), repr(value))
                 self.assertEqual(json.dumps(client.get(key)["response"]).replace("[REDACTED]", "b"), json.dumps(written))
 
     def test_type_tags_written_by_javascript_are_decoded(self):
@@ -107,8 +118,8 @@ class Results(unittest.TestCase):
         circle = []
         circle.append(circle)
         for value, word, again in (
-            (price, "Price", {"amount": 1}), ({"secret": "s"}, "/secret", {"secret": "[REDACTED]"}),
-            ("x" * 70_000, "max-response-bytes", None), (circle, "not kept", None), ("\ud800", "not kept", None),
+            (price, "Price", {"amount": 1}), ({"secret": "s"}, "/secret", None), ("x" * (1 << 20), "1 MiB of encoded bytes", None),
+            ("x" * 262_143, "max-response-bytes", None), (circle, "not kept", None), ("\ud800", "not kept", None),
         ):
             _, work = guarded_function_returning(value)
             with self.assertLogs("onced") as logged:
@@ -118,6 +129,27 @@ class Results(unittest.TestCase):
             self.assertEqual(work(), again) if again else self.assertRaises(NotReplayable, work)
         _, work = guarded_function_returning(price, returns=lambda fields: type(price)(**fields))
         self.assertEqual([work(), work()], [price, price])
+
+    def test_a_redacted_result_is_an_error_that_has_the_rest(self):
+        payment = {"amount": Decimal("10.50"), "client_secret": "s"}
+        key, work = guarded_function_returning(payment, returns=dict)
+        self.assertEqual(work(), payment)
+
+        async def call_async():
+            async with AsyncOnced() as other:
+                await other.once(key=key, operation=key)(lambda: self.fail())()
+
+        for retry in work, client.claim(key, operation=key, request={}).__enter__, lambda: asyncio.run(call_async()):
+            error = pickle.loads(pickle.dumps(refusal_of(retry)))
+            self.assertEqual((error.key, error.stored, error.redacted), (key, {**payment, "client_secret": "[REDACTED]"}, ["/client_secret"]))
+
+    def test_a_redacted_failure_stays_a_failure(self):
+        def decline():
+            raise Failed("declined", {"secret": "s"})
+
+        _, work = guard_with_new_key(decline)
+        for _ in range(2):
+            self.assertRaisesRegex(Failed, "declined", work)
 
     def test_a_model_is_built_from_field_names(self):
         line = Line(unitPrice="10.5")

@@ -24,6 +24,15 @@ _SECRET_PATTERN = re.compile(
     r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY(?: BLOCK)?-----|(?<![A-Za-z0-9])(?:eyJ(?:(?![-_]eyJ)[\w-])*\.[\w-]+\.|gh[a-z]_[A-Za-z0-9]{16}"
     r"|sk_(?:live|test)_[A-Za-z0-9]|(?:AKIA[A-Z0-9]{16}|S[A-Z2-7]{55})(?![A-Za-z0-9]))", re.ASCII)
 _MAX_DECOMPRESSED_BYTES = 64 << 20
+WITHOUT_BODY = (204, 304)  #: statuses
+
+
+def for_first_caller(response: Response, outcome: str) -> Response:
+    """Returns the handler's response with the guard's headers. The guard hands the server a whole
+    body without trailers, so the framing that the handler has announced no longer applies."""
+    response = response.without(GUARD, TTL, "Idempotent-Replayed", "Onced-Outcome", "Transfer-Encoding", "Trailer")
+    response.headers.extend([("Idempotent-Replayed", "false"), ("Onced-Outcome", outcome)])
+    return response
 
 
 def record(response: Response, limit: int) -> Dict[str, Any]:
@@ -38,8 +47,8 @@ def _storable_forms_of_response(response: Response, limit: int) -> Iterator[Dict
     head: Dict[str, Any] = {"status": response.status,
                             "headersBase64": [encode_spaced_base64(f"{name}: {value}".encode("latin-1", "replace")) for name, value in kept]}
     fits = len(response.body) <= limit
-    if fits:
-        spaced_body = encode_spaced_base64(response.body)
+    spaced_body = encode_spaced_base64(response.body) if len(response.body) * 13 // 9 <= limit else None  # 9 bytes take 13 characters
+    if spaced_body is not None:
         yield {**head, "bodyBase64": spaced_body}
     texts = [[name, as_utf8(value)] for name, value in kept]
     short = {"status": response.status, "headers": texts} if all(_is_text_without_secrets(text) for line in texts for text in line) else head
@@ -47,6 +56,7 @@ def _storable_forms_of_response(response: Response, limit: int) -> Iterator[Dict
         for member, text in ("body", as_utf8(response.body.decode("latin-1"))), ("bodyBase64", base64.b64encode(response.body).decode()):
             if _is_text_without_secrets(text):
                 yield {**short, member: text}
+    if spaced_body is not None:
         yield {**short, "bodyBase64": spaced_body}
     yield head
     yield short
@@ -63,7 +73,7 @@ def replay(settled: Dict[str, Any], request: Request) -> Optional[Response]:
         return None
     response = _decompress_unless_encoding_accepted(_decode_stored_response(settled["response"]) or _parse_operator_written_response(settled), request)
     response.headers.append(("Idempotent-Replayed", "true"))
-    if response.status in (204, 304):
+    if response.status in WITHOUT_BODY:
         return response._replace(body=b"")
     response.headers.append(("Content-Length", str(len(response.body))))
     return response

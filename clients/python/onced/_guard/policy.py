@@ -74,7 +74,7 @@ class Policies:
             warn_once("namespace %s has no caller rule, and this service may not set one, so callers share their keys. "
                       "If all its guards can follow the rule: onced ns set %s --caller %s", name, name, self._rule)
 
-        policy = NamespacePolicy(namespace["callerEpoch"], rule, former_rules, namespace["policy"].get("maxResponseBytes") or 1 << 16)
+        policy = NamespacePolicy(namespace["callerEpoch"], rule, former_rules, namespace["policy"].get("maxResponseBytes", 1 << 16))
         self._cached, self._fetched_at = policy, time.monotonic()
         return policy
 
