@@ -68,10 +68,15 @@ export class Unrecorded extends OncedError {
         this.key = key;
     }
 }
-/** The work was done before, but its result was not kept: it was too large, or not JSON. */
+/**
+ * The work was done before, but this call cannot get the same result: the result was too large,
+ * could not be stored exactly, or has lost its secrets. Do not repeat the work with a new key.
+ */
 export class NotReplayable extends OncedError {
-    constructor(message) {
+    constructor(message, options = {}) {
         super("not_replayable", message);
+        this.stored = options.stored;
+        this.redacted = options.redacted ?? [];
     }
 }
 /** Nothing ran. `code` is the reason (docs/reference/api.md lists them). */

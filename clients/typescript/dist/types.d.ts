@@ -97,6 +97,8 @@ export interface KeyRecord {
     /** The key is uncertain, and a retry can still settle it. */
     redrivable?: boolean;
     response?: unknown;
+    /** The JSON pointers at which secret redaction has changed `response`. */
+    redacted?: string[];
     errorCode?: string;
     [member: string]: unknown;
 }

@@ -35,9 +35,12 @@ export interface Keeper {
   conclude(outcome: Outcome): Promise<void>;
 }
 
-export function warnRedacted({ redacted, namespace }: Partial<KeyRecord>, warn: Warn): void {
-  if (!Array.isArray(redacted) || !redacted.length) return;
-  warn(`a retry gets "[REDACTED]" at ${JSON.stringify(redacted)} of the result. To store secrets: onced ns set ${namespace} --redact=false`);
+const describeRedaction = ({ redacted, namespace }: Partial<KeyRecord>): string =>
+  `its record has "[REDACTED]" at ${JSON.stringify(redacted)}. Return only the fields that you need, or store secrets: onced ns set ${namespace} --redact=false`;
+
+export function warnRedacted(record: Partial<KeyRecord>, warn: Warn): void {
+  if (!record.redacted?.length) return;
+  warn(`a retry gets ${record.status === "failed" ? "this failure without its secrets" : "NotReplayable"}, because ${describeRedaction(record)}`);
 }
 
 /** Reports whether parsed JSON has a number that is too large to be exact. */
@@ -52,11 +55,15 @@ export function warnRounded(json: string, warn: Warn): void {
 
 /** Returns the value of a settled record, or throws its failure. */
 export function replay(record: Partial<KeyRecord>, warn: Warn): unknown {
-  warnRedacted(record, warn);
-  const told = <E extends OncedError>(error: E) => Object.assign(error, { key: record.key });
-  if (record.status === "failed") throw told(Object.assign(new Failed(record.errorCode, untag(record.response)), { replayed: true }));
-  if (record.responseOmitted || !("response" in record)) throw told(new NotReplayable(`${record.key}: it was done before, and what it gave was not kept`));
-  return untag(record.response);
+  const told = <E extends OncedError>(error: E) => Object.assign(error, { key: record.key }), { key, redacted } = record;
+  if (record.status === "failed") {
+    warnRedacted(record, warn);
+    throw told(Object.assign(new Failed(record.errorCode, untag(record.response)), { replayed: true }));
+  }
+  if (record.responseOmitted || !("response" in record)) throw told(new NotReplayable(`${key}: it was done before, and what it gave was not kept`));
+  const stored = untag(record.response);
+  if (redacted?.length) throw told(new NotReplayable(`${key}: it was done before, but ${describeRedaction(record)}`, { stored, redacted }));
+  return stored;
 }
 
 const responseOf = (json: unknown): Outcome["response"] => (json === undefined ? "omitted" : json instanceof Verbatim ? json : new Verbatim(JSON.stringify(json)));

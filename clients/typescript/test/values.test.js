@@ -11,7 +11,7 @@ import { randomId } from "../dist/platform.js";
 import { requestDigest, tryRequestDigestSync } from "../dist/request.js";
 import { resultOf } from "../dist/result.js";
 import { untag } from "../dist/tags.js";
-import { callNamespaceApi, seededRandomInts, endpoint, requireModule, mustNotRun, newKey, throwing, captureWarnings } from "./support.js";
+import { callNamespaceApi, seededRandomInts, endpoint, requireModule, mustNotRun, newClient, newKey, throwing, captureWarnings } from "./support.js";
 
 const client = onced(endpoint);
 const formDataWith = (value) => {
@@ -92,8 +92,7 @@ test("the first call warns if a retry will differ, and keeps its value", async (
   circle.a = circle.b = circle;
   for (const [value, replayed, warning] of [
     [new Response("paid"), {}, /Response/], [new Money(1), { currency: "EUR" }, /toJSON/], ["a😀".slice(0, 2), "a\ufffd", /surrogate/],
-    [new Map([["password", "hunter2"]]), new Map([["password", "[REDACTED]"]]), /\/password.*onced ns set default --redact=false/],
-    [circle, NotReplayable, /circular/], ["x".repeat(70_000), NotReplayable, /too large/],
+    [circle, NotReplayable, /circular/], ["x".repeat(300_000), NotReplayable, /too large/],
   ]) {
     const key = newKey();
     assert.equal((await client.once({ key }, () => [value]))[0], value);
@@ -101,8 +100,22 @@ test("the first call warns if a retry will differ, and keeps its value", async (
     const retry = onced(endpoint).once({ key }, mustNotRun);
     if (replayed === NotReplayable) await assert.rejects(retry, NotReplayable);
     else assert.deepEqual(await retry, [replayed]);
-    assert.equal(logged.splice(0).length, value instanceof Map ? 1 : 0);
+    assert.equal(logged.splice(0).length, 0);
   }
+});
+
+test("a redacted result is not replayed, and its error has what was stored", async (t) => {
+  const logged = captureWarnings(t), payment = { id: 7n, client_secret: "pi_1_secret" };
+  const [first, retry] = await runAndReplay(payment, onced(endpoint));
+  assert.deepEqual(first, payment);
+  assert.match(logged.join("\n"), /^onced: a retry gets NotReplayable.*\/client_secret.*onced ns set default --redact=false$/);
+  assert.ok(retry instanceof NotReplayable);
+  assert.deepEqual([retry.stored, retry.redacted], [{ id: 7n, client_secret: "[REDACTED]" }, ["/client_secret"]]);
+  assert.deepEqual(await runAndReplay(payment, await newClient({ redact: false })), [payment, payment]);
+
+  const key = newKey();
+  await assert.rejects(client.once({ key }, throwing(new Failed("declined", payment))), Failed);
+  await assert.rejects(client.once({ key }, mustNotRun), { name: "Failed", code: "declined", response: retry.stored });
 });
 
 test("a Date in a class with a getter is a string for every caller", async (t) => {

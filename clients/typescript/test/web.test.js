@@ -115,7 +115,7 @@ test("a body is kept as text exactly if the cluster does not redact it", async (
   const texts = Array.from({ length: 1200 }, () => Array.from({ length: 2 + roll(2) }, () => parts[roll(parts.length)]).join(""));
   const client = await newClient(), key = newKey();
   await client.once({ key }, () => texts);
-  for (const [i, stored] of (await client.once({ key }, mustNotRun)).entries()) {
+  for (const [i, stored] of (await client.get(key)).response.entries()) {
     assert.equal("body" in encodeResponseForRecord({ status: 200, headers: [], body: Buffer.from(texts[i].padEnd(900)) }, 1000), stored === texts[i], texts[i]);
   }
 });

@@ -71,9 +71,19 @@ export declare class Unrecorded extends OncedError {
         cause?: unknown;
     });
 }
-/** The work was done before, but its result was not kept: it was too large, or not JSON. */
+/**
+ * The work was done before, but this call cannot get the same result: the result was too large,
+ * could not be stored exactly, or has lost its secrets. Do not repeat the work with a new key.
+ */
 export declare class NotReplayable extends OncedError {
-    constructor(message: string);
+    /** After secret redaction: the stored result, with "[REDACTED]" in place of each secret. */
+    readonly stored?: unknown;
+    /** The JSON pointers of those secrets in the record, where "" stands for all further ones. Empty if no result is stored. */
+    readonly redacted: readonly string[];
+    constructor(message: string, options?: {
+        stored?: unknown;
+        redacted?: readonly string[] | undefined;
+    });
 }
 /** What the cluster says about a refusal. */
 export interface Told {

@@ -16,7 +16,7 @@ export interface Keeper {
     settle(op: string, outcome: string, body: Record<string, unknown>, deadline?: number): Promise<Answer>;
     conclude(outcome: Outcome): Promise<void>;
 }
-export declare function warnRedacted({ redacted, namespace }: Partial<KeyRecord>, warn: Warn): void;
+export declare function warnRedacted(record: Partial<KeyRecord>, warn: Warn): void;
 /** Reports whether parsed JSON has a number that is too large to be exact. */
 export declare const mayBeRounded: (json: unknown) => boolean;
 export declare function warnRounded(json: string, warn: Warn): void;

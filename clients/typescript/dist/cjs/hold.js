@@ -26,10 +26,11 @@ const LOST = [
     "idempotency_uncertain", "idempotency_stale_token", "idempotency_not_found", "idempotency_already_settled",
     "idempotency_cancelled", "idempotency_held", "namespace_not_found", "namespace_retired",
 ];
-function warnRedacted({ redacted, namespace }, warn) {
-    if (!Array.isArray(redacted) || !redacted.length)
+const describeRedaction = ({ redacted, namespace }) => `its record has "[REDACTED]" at ${JSON.stringify(redacted)}. Return only the fields that you need, or store secrets: onced ns set ${namespace} --redact=false`;
+function warnRedacted(record, warn) {
+    if (!record.redacted?.length)
         return;
-    warn(`a retry gets "[REDACTED]" at ${JSON.stringify(redacted)} of the result. To store secrets: onced ns set ${namespace} --redact=false`);
+    warn(`a retry gets ${record.status === "failed" ? "this failure without its secrets" : "NotReplayable"}, because ${describeRedaction(record)}`);
 }
 /** Reports whether parsed JSON has a number that is too large to be exact. */
 const mayBeRounded = (json) => typeof json === "number" ? Math.abs(json) > Number.MAX_SAFE_INTEGER : typeof json === "object" && json !== null && Object.values(json).some(exports.mayBeRounded);
@@ -41,13 +42,17 @@ function warnRounded(json, warn) {
 }
 /** Returns the value of a settled record, or throws its failure. */
 function replay(record, warn) {
-    warnRedacted(record, warn);
-    const told = (error) => Object.assign(error, { key: record.key });
-    if (record.status === "failed")
+    const told = (error) => Object.assign(error, { key: record.key }), { key, redacted } = record;
+    if (record.status === "failed") {
+        warnRedacted(record, warn);
         throw told(Object.assign(new errors_js_1.Failed(record.errorCode, (0, tags_js_1.untag)(record.response)), { replayed: true }));
+    }
     if (record.responseOmitted || !("response" in record))
-        throw told(new errors_js_1.NotReplayable(`${record.key}: it was done before, and what it gave was not kept`));
-    return (0, tags_js_1.untag)(record.response);
+        throw told(new errors_js_1.NotReplayable(`${key}: it was done before, and what it gave was not kept`));
+    const stored = (0, tags_js_1.untag)(record.response);
+    if (redacted?.length)
+        throw told(new errors_js_1.NotReplayable(`${key}: it was done before, but ${describeRedaction(record)}`, { stored, redacted }));
+    return stored;
 }
 const responseOf = (json) => (json === undefined ? "omitted" : json instanceof jsontext_js_1.Verbatim ? json : new jsontext_js_1.Verbatim(JSON.stringify(json)));
 /** A claimed key. It renews the lease until the outcome is known. */
