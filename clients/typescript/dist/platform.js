@@ -4,6 +4,8 @@
  * packages.
  */
 export const node = async (name) => (typeof process !== "undefined" && process.getBuiltinModule?.(name)) || import(/* @vite-ignore */ /* webpackIgnore: true */ `node:${name}`);
+/** Returns a module of Node without waiting, if the runtime has it. */
+export const builtinModule = (name) => (typeof process === "undefined" ? undefined : process.getBuiltinModule?.(name));
 /** Returns Node's class Buffer, if the runtime has it. */
 export const nodeBuffer = () => globalThis.Buffer;
 export const inBrowser = "document" in globalThis || "importScripts" in globalThis;

@@ -12,8 +12,9 @@
  * recorded answers are the same as those of the gateway and of the middleware in other
  * languages, so each of them can replay what another has recorded.
  */
+import { ENCODED_BODY_HEADERS, wasDecompressed } from "./guard/encoding.js";
 import { Guard } from "./guard/guard.js";
-import { declaredLength, hasBody, header, headerName, withOuter, without } from "./guard/message.js";
+import { declaredLength, hasBody, header, headerName, hopByHopNames, withOuter, without } from "./guard/message.js";
 import { cutBody, tooLarge } from "./guard/problem.js";
 import { FOR_THE_GUARD } from "./guard/record.js";
 import { MOST_SEARCHED } from "./guard/stray.js";
@@ -113,9 +114,24 @@ export function idempotent(client, rules, handler) {
             throw thrown;
         if (first.status < 200)
             return first;
-        const own = without(answer.headers, [...FOR_THE_GUARD, ...served.first.map(([name]) => name)]);
-        return response({ ...answer, headers: [...own, ...served.first] }, first.statusText);
+        // The body is now sent whole, over another connection than the one that a fetched response describes.
+        const own = without(answer.headers, [...FOR_THE_GUARD, ...hopByHopNames(answer.headers), ...served.first.map(([name]) => name)]);
+        if (header(answer.headers, "Connection").toLowerCase() === "close")
+            own.push(["Connection", "close"]);
+        const sent = [...own, ...served.first];
+        if (hono)
+            forgetDroppedHeaders(hono, first, sent);
+        return response({ ...answer, headers: sent }, first.statusText);
     };
+}
+/** Hono copies the headers of its context into the response, and would restore those that the guard has dropped. */
+function forgetDroppedHeaders(hono, first, sent) {
+    const dropped = without(fieldsOf(first.headers), sent.map(([name]) => name));
+    if (!hono.finalized)
+        for (const [name] of dropped)
+            hono.header?.(name, undefined);
+    else if (dropped.length && hono.res === first)
+        hono.res = undefined;
 }
 /** Reports whether an error is Hono's HTTPException, or another that Hono takes for a response. */
 const isHttpException = (error) => typeof error.getResponse === "function";
@@ -167,6 +183,7 @@ async function bodyOf(request, headers, limit) {
 /** Reads an answer. It is complete at its end or at its Content-Length. */
 async function outgoing(answer, run, gone) {
     const { status, body: stream } = answer, headers = fieldsOf(answer.headers), length = lengthOf(headers);
+    const fetched = Boolean(answer.url) && !("Bun" in globalThis); // Bun's fetch can leave a body compressed
     if (gone.aborted)
         run.hungUp();
     else
@@ -174,7 +191,7 @@ async function outgoing(answer, run, gone) {
     const body = (await read(stream, length)).subarray(0, length);
     if (body.length === length)
         stream?.pipeTo(new WritableStream()).catch(() => undefined); // its writer may have more to do
-    return { status, headers, body };
+    return { status, headers: wasDecompressed({ status, headers, body }, fetched) ? without(headers, ENCODED_BODY_HEADERS) : headers, body };
 }
 /** Returns the answer that a thrown value stands for. Any other error is thrown on. */
 function answerIn(error) {

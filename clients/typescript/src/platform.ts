@@ -10,6 +10,9 @@ declare const setImmediate: ((run: () => void) => unknown) | undefined;
 export const node = async (name: string): Promise<any> =>
   (typeof process !== "undefined" && process.getBuiltinModule?.(name)) || import(/* @vite-ignore */ /* webpackIgnore: true */ `node:${name}`);
 
+/** Returns a module of Node without waiting, if the runtime has it. */
+export const builtinModule = (name: string): unknown => (typeof process === "undefined" ? undefined : process.getBuiltinModule?.(name));
+
 interface Buffers {
   from(data: string | Uint8Array, encoding?: string): Uint8Array & { toString(encoding: "hex" | "base64"): string };
 }

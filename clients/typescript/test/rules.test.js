@@ -4,7 +4,7 @@ import test from "node:test";
 import { idempotent as forExpress } from "../dist/express.js";
 import { Cluster } from "../dist/oncedtest.js";
 import { attemptOf, idempotent as forWeb } from "../dist/web.js";
-import { startServer, requireModule, mustNotRun, newKey, newKeyedRequest, captureWarnings } from "./support.js";
+import { callNamespaceApi, startServer, requireModule, mustNotRun, newClient, newKey, newKeyedRequest, throwing, captureWarnings } from "./support.js";
 
 /** Each returns a function that posts with these headers. `handler` gets the headers and the attempt, and returns the body. */
 const guards = {
@@ -21,6 +21,13 @@ const guards = {
     return (headers) => post([], { headers });
   },
 };
+
+function assertRefused({ status, headers, text }, verdict) {
+  const problem = JSON.parse(text);
+  assert.deepEqual([status, problem.code, problem.verdict, problem.retryable], [409, "idempotency_duplicate", verdict, false]);
+  assert.deepEqual([headers["onced-response-omitted"], headers["idempotent-replayed"]], ["true", undefined]);
+  assert.equal(problem.detail.includes("the request has taken effect: do not repeat it with a new key"), verdict === "committed");
+}
 
 for (const [name, guard] of Object.entries(guards)) {
   test(`${name}: keyHeader names the key, and the record is the same as with the usual header`, async (t) => {
@@ -40,18 +47,41 @@ for (const [name, guard] of Object.entries(guards)) {
     assert.doesNotMatch(logged.join(), /secret/);
   });
 
-  test(`${name}: a response that was too large is replayed empty, or refused`, async (t) => {
+  test(`${name}: a response that was too large is refused, or replayed empty`, async (t) => {
     const logged = captureWarnings(t), client = new Cluster().client(), large = { "Idempotency-Key": newKey() }, empty = { "Idempotency-Key": newKey() };
-    const replays = await guard(t, client, {}, (headers) => (headers["idempotency-key"] === large["Idempotency-Key"] ? "x".repeat(70_000) : ""));
-    const refuses = await guard(t, client, { onOmitted: "refuse" }, mustNotRun);
-    await replays(empty);
+    const refuses = await guard(t, client, {}, (headers) => (headers["idempotency-key"] === large["Idempotency-Key"] ? "x".repeat(300_000) : ""));
+    const replays = await guard(t, client, { onOmitted: "replay" }, mustNotRun);
+    await refuses(empty);
     assert.deepEqual([(await refuses(empty)).status, logged], [201, []]);
-    assert.equal((await replays(large)).text.length, 70_000);
-    assert.match(logged.join("\n"), /^[^\n]*maxResponseBytes.*onOmitted[^\n]*$/);
-    const replayed = await replays(large), refused = await refuses(large), { code, verdict, retryable } = JSON.parse(refused.text);
+    assert.equal((await refuses(large)).text.length, 300_000);
+    assert.match(logged.join("\n"), /^[^\n]*maxResponseBytes.*encoded bytes.*1 MiB.*gets 409$/);
+    const replayed = await replays(large);
     assert.deepEqual([replayed.status, replayed.text], [201, ""]);
-    assert.deepEqual([refused.status, code, verdict, retryable], [409, "idempotency_duplicate", "committed", false]);
-    assert.deepEqual([refused.headers["onced-response-omitted"], refused.headers["idempotent-replayed"]], ["true", undefined]);
+    assertRefused(await refuses(large), "committed");
+  });
+
+  test(`${name}: a record that lacks a part of its response is refused, for whatever reason`, async (t) => {
+    captureWarnings(t);
+    const client = await newClient(), { namespace } = client.cluster.nodes;
+    const refuses = await guard(t, client, {}, throwing()), replays = await guard(t, client, { onOmitted: "replay" }, mustNotRun);
+    t.mock.method(console, "error", () => undefined); // Express logs the handler's error
+    for (const [op, outcome, verdict, statusWithReplay] of [
+      ["commit", { responseOmitted: true }, "committed", 409],
+      ["fail", { responseOmitted: true, errorCode: "http_402" }, "failed", 402],
+      ["commit", { response: { status: 201, headers: [] } }, "committed", 201],
+      ["fail", { response: { status: 402, headers: [] }, errorCode: "declined" }, "failed", 402],
+      ["commit", { response: { client_secret: "pi_1_secret" } }, "committed", 200],
+      ["fail", { response: { client_secret: "pi_1_secret" }, errorCode: "declined" }, "failed", 422],
+      ["commit", { response: { status: 204, headers: [] } }, undefined, 204],
+    ]) {
+      const key = newKey(), headers = { "Idempotency-Key": key };
+      await refuses(headers).catch(() => undefined);
+      await client.idle();
+      await callNamespaceApi("POST", `${namespace}/${op}`, JSON.stringify({ key, token: (await client.get(key)).token, ...outcome }));
+      if (verdict) assertRefused(await refuses(headers), verdict);
+      else assert.equal((await refuses(headers)).status, 204);
+      assert.equal((await replays(headers)).status, statusWithReplay);
+    }
   });
 
   test(`${name}: Onced-Record comes only from the guard`, async (t) => {

@@ -3,6 +3,8 @@
  * packages.
  */
 export declare const node: (name: string) => Promise<any>;
+/** Returns a module of Node without waiting, if the runtime has it. */
+export declare const builtinModule: (name: string) => unknown;
 interface Buffers {
     from(data: string | Uint8Array, encoding?: string): Uint8Array & {
         toString(encoding: "hex" | "base64"): string;

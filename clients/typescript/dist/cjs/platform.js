@@ -34,7 +34,7 @@ var __importStar = (this && this.__importStar) || (function () {
     };
 })();
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.now = exports.nextTurn = exports.holder = exports.env = exports.isServer = exports.inBrowser = exports.nodeBuffer = exports.node = void 0;
+exports.now = exports.nextTurn = exports.holder = exports.env = exports.isServer = exports.inBrowser = exports.nodeBuffer = exports.builtinModule = exports.node = void 0;
 exports.hex = hex;
 exports.sha256AtOnce = sha256AtOnce;
 exports.sha256 = sha256;
@@ -49,6 +49,9 @@ exports.sleep = sleep;
  */
 const node = async (name) => (typeof process !== "undefined" && process.getBuiltinModule?.(name)) || Promise.resolve(`${`node:${name}`}`).then(s => __importStar(require(s)));
 exports.node = node;
+/** Returns a module of Node without waiting, if the runtime has it. */
+const builtinModule = (name) => (typeof process === "undefined" ? undefined : process.getBuiltinModule?.(name));
+exports.builtinModule = builtinModule;
 /** Returns Node's class Buffer, if the runtime has it. */
 const nodeBuffer = () => globalThis.Buffer;
 exports.nodeBuffer = nodeBuffer;

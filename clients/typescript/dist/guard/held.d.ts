@@ -36,6 +36,7 @@ export declare class Held {
     private readonly chunks;
     private size;
     private body?;
+    private decompressed;
     private ended;
     private released;
     private readonly originalWrite;

@@ -1,5 +1,6 @@
 import { concat, toUtf8 } from "../bytes.js";
 import { nodeBuffer, override } from "../platform.js";
+import { ENCODED_BODY_HEADERS, wasDecompressed } from "./encoding.js";
 import { declaredLength, headerName, headerValues, without } from "./message.js";
 import { FOR_THE_GUARD } from "./record.js";
 const HELD = Symbol();
@@ -31,6 +32,7 @@ export class Held {
         this.response = response;
         this.chunks = [];
         this.size = 0;
+        this.decompressed = false; // the handler has copied the headers of a compressed body, and writes it decompressed
         this.ended = false;
         this.released = false;
         this.restoreSteps = [];
@@ -96,6 +98,11 @@ export class Held {
             Object.assign(response, { statusCode: head?.status, statusMessage: head?.message });
             for (const name of FOR_THE_GUARD)
                 response.removeHeader(name);
+            if (this.decompressed)
+                for (const name of ENCODED_BODY_HEADERS)
+                    response.removeHeader(name);
+            if (declaredLength(head?.headers ?? []) !== undefined)
+                response.removeHeader("Transfer-Encoding"); // HTTP forbids the two together
             setFields(response, more);
             (this.ended ? this.originalEnd : this.originalWrite)(body && (nodeBuffer()?.from(body) ?? body));
         }
@@ -162,8 +169,16 @@ export class Held {
     completeBufferedResponse() {
         if (this.body || !this.head)
             return;
+        const written = concat(this.chunks);
+        if (!this.decompressed && wasDecompressed({ ...this.head, body: written })) {
+            this.decompressed = true;
+            this.head.headers = without(this.head.headers, ENCODED_BODY_HEADERS);
+            if (!this.ended)
+                return; // the Content-Length was that of the compressed body
+        }
         const { status, headers } = this.head;
-        this.body = concat(this.chunks.splice(0)).subarray(0, declaredLength(headers));
+        this.chunks.length = 0;
+        this.body = written.subarray(0, declaredLength(headers));
         this.deferSocketDestroy();
         const trailerFields = declaredLength(headers) === undefined ? trailersOf(this.response) : undefined, trailers = trailerFields && [...new Set(trailerFields.map(([name]) => name))];
         this.resolve(trailerFields && trailers

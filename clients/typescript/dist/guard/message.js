@@ -23,6 +23,12 @@ export function headerValues(headers, name) {
 }
 export const header = (headers, name) => headerValues(headers, name).join(", ");
 export const without = (headers, names) => headers.filter(([name]) => !names.includes(name));
+const HOP_BY_HOP_HEADERS = ["Connection", "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding", "Upgrade"];
+/** Returns the names of the headers that describe one connection, including those that the Connection header lists. */
+export function hopByHopNames(headers) {
+    const listed = header(headers, "Connection");
+    return listed ? [...HOP_BY_HOP_HEADERS, ...listed.split(",").map((name) => headerName(name.trim()))] : HOP_BY_HOP_HEADERS;
+}
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 export const decodeHeaderAsUtf8 = (value) => (!/[\x80-\xff]/.test(value) || /[\u0100-\uffff]/.test(value) ? value : fromUtf8(toLatin1(value)));
 export const hasBody = (status) => status >= 200 && ![204, 205, 304].includes(status);

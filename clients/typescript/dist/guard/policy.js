@@ -1,5 +1,6 @@
 import { Refused } from "../errors.js";
 import { now } from "../platform.js";
+import { DEFAULT_RESPONSE_BYTES } from "../responselimit.js";
 const MAX_POLICY_AGE = 30_000; // ms
 const DO_NOT_MOVE = "Only a new service may take a namespace of its own. Do not move one that has served requests: its retries would run again";
 /**
@@ -50,7 +51,7 @@ export class PolicyCache {
             cluster.warn(`namespace ${name} has no caller rule, so callers share their keys. If no other guard depends on that: ${command}`);
         return {
             callerRule, formerRules, epoch: callerEpoch || undefined,
-            maxResponseBytes: policy.maxResponseBytes || 1 << 16, rerunsOnLeaseExpiry: policy.onLeaseExpiry === "rerun",
+            maxResponseBytes: policy.maxResponseBytes ?? DEFAULT_RESPONSE_BYTES, rerunsOnLeaseExpiry: policy.onLeaseExpiry === "rerun",
         };
     }
     /** Writes the guard's rule into a namespace that has none, unless another guard may serve without one. */

@@ -2,13 +2,13 @@
 import { toBase64, sortPairsByName, fromLatin1, fromUtf8, toSpacedBase64, toLatin1, fromSpacedBase64, toUtf8 } from "../bytes.js";
 import { rawJsonMember } from "../jsontext.js";
 import { isNonArrayObject } from "../tags.js";
-import { HEADER_NAME, decodeHeaderAsUtf8, header, headerName, without } from "./message.js";
+import { HEADER_NAME, decodeHeaderAsUtf8, hasBody, header, headerName, hopByHopNames, without } from "./message.js";
 /** Headers of a response that are meant for the guard, and do not reach the caller. */
 export const FOR_THE_GUARD = ["Onced-Ttl", "Onced-Guard"];
 export const OMITTED_HEADER = "Onced-Response-Omitted";
 export const UNRECORDED_HEADERS = [
-    "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info", "Te",
-    "Trailer", "Transfer-Encoding", "Upgrade", "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
+    ...hopByHopNames([]), "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info",
+    "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
     "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", OMITTED_HEADER, ...FOR_THE_GUARD,
 ];
 /** What the cluster redacts in a text (idem/secret_detection.go), except for JWTs. */
@@ -31,8 +31,7 @@ export function encodeResponseForRecord(response, limit) {
 export const recordedResponseLacksBody = (recorded) => !("body" in recorded || "bodyBase64" in recorded);
 /** Yields the forms of a response, the preferred one first. */
 function* storableResponseFormsBestFirst({ status, headers, body, trailers }, limit) {
-    const perConnection = header(headers, "Connection").split(",").map((name) => headerName(name.trim()));
-    const kept = sortPairsByName(without(headers, [...UNRECORDED_HEADERS, ...perConnection]));
+    const kept = sortPairsByName(without(headers, [...UNRECORDED_HEADERS, ...hopByHopNames(headers)]));
     if (trailers?.length)
         kept.push(["Trailer", trailers.join(", ")]);
     const head = { status, headersBase64: kept.map(([name, value]) => toSpacedBase64(toLatin1(`${name}: ${value}`))) };
@@ -57,12 +56,20 @@ export function buildReplayResponse(settled, text) {
         return undefined;
     const { status, headers, body } = decodeRecordedResponse(settled.response) ?? parseOperatorOrProbeResponse(settled, text());
     const valid = headers.filter(([name, value]) => HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
-    const kept = without(valid.map(([name, value]) => [headerName(name), value]), UNRECORDED_HEADERS);
+    const kept = without(valid.map(([name, value]) => [headerName(name), value]), [...UNRECORDED_HEADERS, ...hopByHopNames(valid)]);
     kept.push(["Idempotent-Replayed", "true"]);
     const trailers = header(valid, "Trailer").split(", ").filter((name) => header(kept, name));
     if (body)
         return trailers.length ? { status, headers: kept, body, trailers } : { status, headers: kept, body };
     return { status, headers: [...without(kept, ["Content-Encoding"]), [OMITTED_HEADER, "true"]], body: new Uint8Array() };
+}
+/** Says what the replay of a record lacks of the first response. Returns undefined if it lacks nothing. */
+export function describeLoss({ responseOmitted, redacted }, replay) {
+    if (responseOmitted)
+        return "its response was not stored";
+    if (redacted?.length)
+        return "secrets were removed from its stored response";
+    return hasBody(replay.status) && header(replay.headers, OMITTED_HEADER) ? "the body of its response was not stored" : undefined;
 }
 /** Distinguishes a response from a body that happens to have a member `status`. */
 function looksLikeHttpResponse(value, members) {

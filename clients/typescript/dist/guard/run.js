@@ -53,7 +53,7 @@ export class Run {
         if (error)
             withDoubtReason(error, this.doubtReasonFor(response));
         this.isRecorded = !error || (error instanceof Failed && error.response === recorded);
-        this.omitted = this.isRecorded && recordedResponseLacksBody(recorded);
+        this.omitted = this.isRecorded && hasBody(response.status) && recordedResponseLacksBody(recorded);
         this.warnOfCookies(response.headers);
         if (this.isRecorded)
             this.guard.sessionWarnings.warnOfSessionHeaders(() => this.methodAndRoute(), response.headers);

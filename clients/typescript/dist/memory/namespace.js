@@ -1,6 +1,7 @@
 // The keys of one namespace, by the rules of docs/reference/semantics.md with the default policy.
 import { canonical } from "../canonical.js";
 import { ms } from "../duration.js";
+import { DEFAULT_RESPONSE_BYTES } from "../responselimit.js";
 import { hasSecret } from "./secrets.js";
 const DAY = 86_400_000;
 const RETENTION = 7 * DAY;
@@ -128,7 +129,7 @@ export class Namespace {
             this.callerInUse = false;
         this.caller = caller;
         this.keepForever = keepForever;
-        const policy = { caller, maxResponseBytes: 1 << 16, keepForever: keepForever || undefined };
+        const policy = { caller, maxResponseBytes: DEFAULT_RESPONSE_BYTES, keepForever: keepForever || undefined };
         return { name: this.name, version: 1, callerEpoch: 1, callerInUse: this.callerInUse, policy };
     }
     reserveKey(body, request) {
@@ -245,7 +246,7 @@ export class Namespace {
     commitOrFail(state, body) {
         const record = this.recordForFencingToken(body), { response, errorCode, responseOmitted } = body;
         const canonicalOutcome = canonical([state, { response, errorCode, responseOmitted }]);
-        const large = new TextEncoder().encode(JSON.stringify(response) ?? "").length > 1 << 16;
+        const large = new TextEncoder().encode(JSON.stringify(response) ?? "").length > DEFAULT_RESPONSE_BYTES;
         if (record.isSettled) {
             if (record.canonicalOutcome !== canonicalOutcome)
                 throw new Refusal("idempotency_already_settled", { record: this.recordToJson(body.key) });
@@ -256,8 +257,8 @@ export class Namespace {
             const outcome = large ? { errorCode, responseOmitted: true } : { response, errorCode, responseOmitted };
             Object.assign(record, { state, outcome, canonicalOutcome, settledAt: this.now, ttl: ms(body.ttl ?? record.ttl) });
             if (!large && hasSecret(response)) {
-                this.warn(`oncedtest does not redact the result of ${JSON.stringify(record.operation)}, but in a real cluster a retry gets "[REDACTED]" in place of its secrets, `
-                    + "unless the namespace has --redact false");
+                this.warn(`oncedtest does not redact the result of ${JSON.stringify(record.operation)}, but a real cluster removes its secrets, and a retry `
+                    + `then gets ${state === "failed" ? "the failure without them" : "NotReplayable"}, unless the namespace has --redact false`);
             }
         }
         return { outcome: state, record: this.recordToJson(body.key) };

@@ -4,6 +4,7 @@ import { attemptEffectIdWithoutWarning } from "../effectid.js";
 import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
 import type { Client } from "../index.js";
 import { sha256 } from "../platform.js";
+import { RESPONSE_LIMIT_HINT } from "../responselimit.js";
 import { CallSpan, traceCall } from "../span.js";
 import type { KeyRecord } from "../types.js";
 import { warnings } from "../warnings.js";
@@ -15,7 +16,7 @@ import { readOrCreateCorrelationId, identityLooksLikeCredential } from "./correl
 import { httpOperationName, operationsForPathSpellings, redirectTargetPath, isEquivalentPath, routeOf } from "./operation.js";
 import { PolicyCache, Policy } from "./policy.js";
 import { problemResponse, tooLarge } from "./problem.js";
-import { OMITTED_HEADER, buildReplayResponse } from "./record.js";
+import { OMITTED_HEADER, buildReplayResponse, describeLoss } from "./record.js";
 import { KNOWN_METHODS, Rules, validateGuardOptions, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
 import { Run, runOfRequest } from "./run.js";
 import { KeyAndCaller, deriveKeysAndCredentialHashes, requireCallerIdentity, keyHeaderAsLatin1AndUtf8 } from "./sender.js";
@@ -150,8 +151,8 @@ export class Guard<R> {
     const first = await this.registerAsBackgroundWork(run.answered(answer));
     if (span) span.outcome = first.find(([name]) => name === "Onced-Outcome")?.[1];
     if (run.omitted) {
-      const gets = this.rules.onOmitted === "refuse" ? '409 (onOmitted is "refuse")' : 'an empty body, or 409 with onOmitted: "refuse"';
-      this.warn(`the response to ${request.method} ${request.path.slice(0, 200)} is larger than the namespace's maxResponseBytes, so a retry gets ${gets}`, "omitted");
+      const gets = this.rules.onOmitted === "replay" ? 'an empty body (onOmitted is "replay")' : "409";
+      this.warn(`the response to ${request.method} ${request.path.slice(0, 200)} is larger than ${RESPONSE_LIMIT_HINT}, so a retry gets ${gets}`, "omitted");
     }
     return { first };
   }
@@ -251,14 +252,16 @@ export class Guard<R> {
     if ("hold" in claimed) return new Run(this, this.client.cluster, claimed.hold, policy, request);
 
     const { record, response } = claimed, answer = buildReplayResponse(record, response);
-    if (!answer) throw new Refused("idempotency_duplicate", `the key has an outcome (${record.status}), but no response was stored to replay`, { key: record.key, record });
+    if (!answer) return this.refuseIncompleteReplay(record, "its response was not stored", call);
     const target = redirectTargetPath(request, answer);
     if (conflict && target !== undefined && isEquivalentPath(target, request.path)) throw conflict; // its replay would loop
-    return this.rules.onOmitted === "refuse" && header(answer.headers, OMITTED_HEADER) ? this.refusalForOmittedBody(record, answer.status, call) : answer;
+    const loss = this.rules.onOmitted === "replay" ? undefined : describeLoss(record, answer);
+    return loss ? this.refuseIncompleteReplay(record, loss, call, answer.status) : answer;
   }
 
-  private refusalForOmittedBody(record: KeyRecord, status: number, { correlationId = "" }: ClaimRequest): Outgoing {
-    const detail = `the request was already processed (${record.status}, status ${status}), but its response was too large to store; it was not run again`;
+  private refuseIncompleteReplay(record: KeyRecord, loss: string, { correlationId = "" }: ClaimRequest, status?: number): Outgoing {
+    const detail = `the request was already processed (${record.status}${status ? `, status ${status}` : ""}), but ${loss}; it was not run again`
+      + (record.status === "committed" ? "; the request has taken effect: do not repeat it with a new key" : "");
     const answer = this.refusalResponse(new Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
     answer.headers.push([OMITTED_HEADER, "true"]);
     return answer;

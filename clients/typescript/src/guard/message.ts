@@ -51,6 +51,14 @@ export const header = (headers: Fields, name: string): string => headerValues(he
 
 export const without = (headers: Fields, names: string[]): Fields => headers.filter(([name]) => !names.includes(name));
 
+const HOP_BY_HOP_HEADERS = ["Connection", "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding", "Upgrade"];
+
+/** Returns the names of the headers that describe one connection, including those that the Connection header lists. */
+export function hopByHopNames(headers: Fields): string[] {
+  const listed = header(headers, "Connection");
+  return listed ? [...HOP_BY_HOP_HEADERS, ...listed.split(",").map((name) => headerName(name.trim()))] : HOP_BY_HOP_HEADERS;
+}
+
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 export const decodeHeaderAsUtf8 = (value: string): string | undefined => (!/[\x80-\xff]/.test(value) || /[\u0100-\uffff]/.test(value) ? value : fromUtf8(toLatin1(value)));
 

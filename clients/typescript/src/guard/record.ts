@@ -3,14 +3,14 @@ import { toBase64, sortPairsByName, fromLatin1, fromUtf8, toSpacedBase64, toLati
 import { rawJsonMember } from "../jsontext.js";
 import { Members, isNonArrayObject } from "../tags.js";
 import type { KeyRecord } from "../types.js";
-import { Fields, HEADER_NAME, Outgoing, decodeHeaderAsUtf8, header, headerName, without } from "./message.js";
+import { Fields, HEADER_NAME, Outgoing, decodeHeaderAsUtf8, hasBody, header, headerName, hopByHopNames, without } from "./message.js";
 
 /** Headers of a response that are meant for the guard, and do not reach the caller. */
 export const FOR_THE_GUARD = ["Onced-Ttl", "Onced-Guard"];
 export const OMITTED_HEADER = "Onced-Response-Omitted";
 export const UNRECORDED_HEADERS = [ // headers that belong to one connection, one caller or one moment
-  "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info", "Te",
-  "Trailer", "Transfer-Encoding", "Upgrade", "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
+  ...hopByHopNames([]), "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info",
+  "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
   "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome", OMITTED_HEADER, ...FOR_THE_GUARD,
 ];
 /** What the cluster redacts in a text (idem/secret_detection.go), except for JWTs. */
@@ -36,8 +36,7 @@ export const recordedResponseLacksBody = (recorded: Members): boolean => !("body
 
 /** Yields the forms of a response, the preferred one first. */
 function* storableResponseFormsBestFirst({ status, headers, body, trailers }: Outgoing, limit: number): Generator<Members> {
-  const perConnection = header(headers, "Connection").split(",").map((name) => headerName(name.trim()));
-  const kept = sortPairsByName(without(headers, [...UNRECORDED_HEADERS, ...perConnection]));
+  const kept = sortPairsByName(without(headers, [...UNRECORDED_HEADERS, ...hopByHopNames(headers)]));
   if (trailers?.length) kept.push(["Trailer", trailers.join(", ")]);
   const head = { status, headersBase64: kept.map(([name, value]) => toSpacedBase64(toLatin1(`${name}: ${value}`))) };
   if (body.length <= limit) yield { status, headersBase64: head.headersBase64, bodyBase64: toSpacedBase64(body) };
@@ -59,11 +58,18 @@ export function buildReplayResponse(settled: KeyRecord, text: () => string): Out
   if ((settled.response ?? null) === null && (settled.status !== "failed" || settled.resolution)) return undefined;
   const { status, headers, body } = decodeRecordedResponse(settled.response) ?? parseOperatorOrProbeResponse(settled, text());
   const valid = headers.filter(([name, value]) => HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
-  const kept = without(valid.map(([name, value]) => [headerName(name), value]), UNRECORDED_HEADERS);
+  const kept = without(valid.map(([name, value]) => [headerName(name), value]), [...UNRECORDED_HEADERS, ...hopByHopNames(valid)]);
   kept.push(["Idempotent-Replayed", "true"]);
   const trailers = header(valid, "Trailer").split(", ").filter((name) => header(kept, name));
   if (body) return trailers.length ? { status, headers: kept, body, trailers } : { status, headers: kept, body };
   return { status, headers: [...without(kept, ["Content-Encoding"]), [OMITTED_HEADER, "true"]], body: new Uint8Array() };
+}
+
+/** Says what the replay of a record lacks of the first response. Returns undefined if it lacks nothing. */
+export function describeLoss({ responseOmitted, redacted }: KeyRecord, replay: Outgoing): string | undefined {
+  if (responseOmitted) return "its response was not stored";
+  if (redacted?.length) return "secrets were removed from its stored response";
+  return hasBody(replay.status) && header(replay.headers, OMITTED_HEADER) ? "the body of its response was not stored" : undefined;
 }
 
 type StoredResponse = Omit<Outgoing, "body"> & { body?: Uint8Array };

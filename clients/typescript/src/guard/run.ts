@@ -67,7 +67,7 @@ export class Run {
     const recorded = encodeResponseForRecord(response, this.policy.maxResponseBytes), error = this.verdictErrorForResponse(response, recorded);
     if (error) withDoubtReason(error, this.doubtReasonFor(response));
     this.isRecorded = !error || (error instanceof Failed && error.response === recorded);
-    this.omitted = this.isRecorded && recordedResponseLacksBody(recorded);
+    this.omitted = this.isRecorded && hasBody(response.status) && recordedResponseLacksBody(recorded);
     this.warnOfCookies(response.headers);
     if (this.isRecorded) this.guard.sessionWarnings.warnOfSessionHeaders(() => this.methodAndRoute(), response.headers);
     const outcome = await (error

@@ -1,15 +1,56 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
+exports.ENCODED_BODY_HEADERS = void 0;
 exports.acceptsEncoding = acceptsEncoding;
+exports.wasDecompressed = wasDecompressed;
 exports.decompressUnlessAccepted = decompressUnlessAccepted;
+const bytes_js_1 = require("../bytes.js");
 const platform_js_1 = require("../platform.js");
 const message_js_1 = require("./message.js");
+/** The headers that describe a compressed body, and are wrong once it is decompressed. */
+exports.ENCODED_BODY_HEADERS = ["Content-Encoding", "Content-Length"];
 const normalizeEncodingName = (name) => name.trim().toLowerCase().replace(/^x-gzip$/, "gzip");
 /** Reports whether the Accept-Encoding of a request allows a content coding. */
 function acceptsEncoding(request, wanted) {
     const offers = (0, message_js_1.header)(request, "Accept-Encoding").split(",").map((offer) => offer.split(";"));
     const offer = offers.find(([name]) => normalizeEncodingName(name) === wanted) ?? offers.find(([name]) => normalizeEncodingName(name) === "*");
     return offer !== undefined && !offer.some((parameter) => /^q\s*=\s*0(\.0*)?$/i.test(parameter.trim()));
+}
+/** Reports whether all of a body is in a format that has no signature. Without Node's zlib it takes the header's word. */
+function decodesWith(name, body) {
+    const decode = (0, platform_js_1.builtinModule)("zlib")?.[name];
+    try {
+        return !decode || decode(body, { info: true }).engine.bytesWritten === body.length;
+    }
+    catch {
+        return false;
+    }
+}
+/** For each content coding that fetch decompresses, a function that recognises a body in that coding. */
+const RECOGNISERS = new Map([
+    ["gzip", (body) => body[0] === 0x1f && body[1] === 0x8b],
+    ["zstd", (body) => (body[1] === 0xb5 && body[2] === 0x2f && body[3] === 0xfd) || (body[1] === 0x2a && body[2] === 0x4d && body[3] === 0x18)],
+    ["deflate", (body) => decodesWith("inflateSync", body) || decodesWith("inflateRawSync", body)],
+    ["br", (body) => decodesWith("brotliDecompressSync", body)],
+]);
+/**
+ * Reports whether a body has been decompressed, although its headers still describe the compressed one.
+ * fetch returns such responses, and a handler may copy their headers, so the body itself must tell.
+ * `fetched` says that the response comes straight from a fetch that always decompresses.
+ */
+function wasDecompressed({ status, headers, body }, fetched = false) {
+    const encoding = (0, message_js_1.header)(headers, "Content-Encoding");
+    if (!encoding || !(0, message_js_1.hasBody)(status))
+        return false;
+    const recognisers = encoding.split(",").map((name) => RECOGNISERS.get(normalizeEncodingName(name))), length = (0, message_js_1.declaredLength)(headers);
+    if (recognisers.includes(undefined))
+        return false;
+    if (fetched && body.length !== length)
+        return true;
+    // A short body may be a compressed one that was cut off. Only text is certainly not.
+    if (body.length < (length ?? 1) && !(0, bytes_js_1.fromUtf8)(body))
+        return false;
+    return !recognisers.at(-1)?.(body);
 }
 /** Decodes a replay whose encoding the request does not accept. */
 async function decompressUnlessAccepted(response, request) {

@@ -62,5 +62,5 @@ export declare class Guard<R> {
     private claimOrReplay;
     /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
     private claimTryingPathAndHashVariants;
-    private refusalForOmittedBody;
+    private refuseIncompleteReplay;
 }

@@ -5,6 +5,7 @@ const duration_js_1 = require("../duration.js");
 const effectid_js_1 = require("../effectid.js");
 const errors_js_1 = require("../errors.js");
 const platform_js_1 = require("../platform.js");
+const responselimit_js_1 = require("../responselimit.js");
 const span_js_1 = require("../span.js");
 const warnings_js_1 = require("../warnings.js");
 const digest_js_1 = require("./digest.js");
@@ -147,8 +148,8 @@ class Guard {
         if (span)
             span.outcome = first.find(([name]) => name === "Onced-Outcome")?.[1];
         if (run.omitted) {
-            const gets = this.rules.onOmitted === "refuse" ? '409 (onOmitted is "refuse")' : 'an empty body, or 409 with onOmitted: "refuse"';
-            this.warn(`the response to ${request.method} ${request.path.slice(0, 200)} is larger than the namespace's maxResponseBytes, so a retry gets ${gets}`, "omitted");
+            const gets = this.rules.onOmitted === "replay" ? 'an empty body (onOmitted is "replay")' : "409";
+            this.warn(`the response to ${request.method} ${request.path.slice(0, 200)} is larger than ${responselimit_js_1.RESPONSE_LIMIT_HINT}, so a retry gets ${gets}`, "omitted");
         }
         return { first };
     }
@@ -252,14 +253,16 @@ class Guard {
             return new run_js_1.Run(this, this.client.cluster, claimed.hold, policy, request);
         const { record, response } = claimed, answer = (0, record_js_1.buildReplayResponse)(record, response);
         if (!answer)
-            throw new errors_js_1.Refused("idempotency_duplicate", `the key has an outcome (${record.status}), but no response was stored to replay`, { key: record.key, record });
+            return this.refuseIncompleteReplay(record, "its response was not stored", call);
         const target = (0, operation_js_1.redirectTargetPath)(request, answer);
         if (conflict && target !== undefined && (0, operation_js_1.isEquivalentPath)(target, request.path))
             throw conflict; // its replay would loop
-        return this.rules.onOmitted === "refuse" && (0, message_js_1.header)(answer.headers, record_js_1.OMITTED_HEADER) ? this.refusalForOmittedBody(record, answer.status, call) : answer;
+        const loss = this.rules.onOmitted === "replay" ? undefined : (0, record_js_1.describeLoss)(record, answer);
+        return loss ? this.refuseIncompleteReplay(record, loss, call, answer.status) : answer;
     }
-    refusalForOmittedBody(record, status, { correlationId = "" }) {
-        const detail = `the request was already processed (${record.status}, status ${status}), but its response was too large to store; it was not run again`;
+    refuseIncompleteReplay(record, loss, { correlationId = "" }, status) {
+        const detail = `the request was already processed (${record.status}${status ? `, status ${status}` : ""}), but ${loss}; it was not run again`
+            + (record.status === "committed" ? "; the request has taken effect: do not repeat it with a new key" : "");
         const answer = this.refusalResponse(new errors_js_1.Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
         answer.headers.push([record_js_1.OMITTED_HEADER, "true"]);
         return answer;

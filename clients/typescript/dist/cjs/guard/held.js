@@ -5,6 +5,7 @@ exports.fieldsOf = fieldsOf;
 exports.setFields = setFields;
 const bytes_js_1 = require("../bytes.js");
 const platform_js_1 = require("../platform.js");
+const encoding_js_1 = require("./encoding.js");
 const message_js_1 = require("./message.js");
 const record_js_1 = require("./record.js");
 const HELD = Symbol();
@@ -36,6 +37,7 @@ class Held {
         this.response = response;
         this.chunks = [];
         this.size = 0;
+        this.decompressed = false; // the handler has copied the headers of a compressed body, and writes it decompressed
         this.ended = false;
         this.released = false;
         this.restoreSteps = [];
@@ -101,6 +103,11 @@ class Held {
             Object.assign(response, { statusCode: head?.status, statusMessage: head?.message });
             for (const name of record_js_1.FOR_THE_GUARD)
                 response.removeHeader(name);
+            if (this.decompressed)
+                for (const name of encoding_js_1.ENCODED_BODY_HEADERS)
+                    response.removeHeader(name);
+            if ((0, message_js_1.declaredLength)(head?.headers ?? []) !== undefined)
+                response.removeHeader("Transfer-Encoding"); // HTTP forbids the two together
             setFields(response, more);
             (this.ended ? this.originalEnd : this.originalWrite)(body && ((0, platform_js_1.nodeBuffer)()?.from(body) ?? body));
         }
@@ -167,8 +174,16 @@ class Held {
     completeBufferedResponse() {
         if (this.body || !this.head)
             return;
+        const written = (0, bytes_js_1.concat)(this.chunks);
+        if (!this.decompressed && (0, encoding_js_1.wasDecompressed)({ ...this.head, body: written })) {
+            this.decompressed = true;
+            this.head.headers = (0, message_js_1.without)(this.head.headers, encoding_js_1.ENCODED_BODY_HEADERS);
+            if (!this.ended)
+                return; // the Content-Length was that of the compressed body
+        }
         const { status, headers } = this.head;
-        this.body = (0, bytes_js_1.concat)(this.chunks.splice(0)).subarray(0, (0, message_js_1.declaredLength)(headers));
+        this.chunks.length = 0;
+        this.body = written.subarray(0, (0, message_js_1.declaredLength)(headers));
         this.deferSocketDestroy();
         const trailerFields = (0, message_js_1.declaredLength)(headers) === undefined ? trailersOf(this.response) : undefined, trailers = trailerFields && [...new Set(trailerFields.map(([name]) => name))];
         this.resolve(trailerFields && trailers

@@ -29,6 +29,8 @@ export declare function headerName(name: string): string;
 export declare function headerValues(headers: Fields, name: string): string[];
 export declare const header: (headers: Fields, name: string) => string;
 export declare const without: (headers: Fields, names: string[]) => Fields;
+/** Returns the names of the headers that describe one connection, including those that the Connection header lists. */
+export declare function hopByHopNames(headers: Fields): string[];
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 export declare const decodeHeaderAsUtf8: (value: string) => string | undefined;
 export declare const hasBody: (status: number) => boolean;

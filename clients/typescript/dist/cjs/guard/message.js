@@ -3,6 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.hasBody = exports.decodeHeaderAsUtf8 = exports.without = exports.header = exports.METHOD_OVERRIDE_HEADERS = exports.HEADER_NAME = exports.CORRELATION_HEADER = void 0;
 exports.headerName = headerName;
 exports.headerValues = headerValues;
+exports.hopByHopNames = hopByHopNames;
 exports.declaredLength = declaredLength;
 exports.withOuter = withOuter;
 const bytes_js_1 = require("../bytes.js");
@@ -32,6 +33,12 @@ const header = (headers, name) => headerValues(headers, name).join(", ");
 exports.header = header;
 const without = (headers, names) => headers.filter(([name]) => !names.includes(name));
 exports.without = without;
+const HOP_BY_HOP_HEADERS = ["Connection", "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding", "Upgrade"];
+/** Returns the names of the headers that describe one connection, including those that the Connection header lists. */
+function hopByHopNames(headers) {
+    const listed = (0, exports.header)(headers, "Connection");
+    return listed ? [...HOP_BY_HOP_HEADERS, ...listed.split(",").map((name) => headerName(name.trim()))] : HOP_BY_HOP_HEADERS;
+}
 /** Reads the bytes of a header as UTF-8. Returns undefined if they are not. */
 const decodeHeaderAsUtf8 = (value) => (!/[\x80-\xff]/.test(value) || /[\u0100-\uffff]/.test(value) ? value : (0, bytes_js_1.fromUtf8)((0, bytes_js_1.toLatin1)(value)));
 exports.decodeHeaderAsUtf8 = decodeHeaderAsUtf8;

@@ -3,6 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.PolicyCache = void 0;
 const errors_js_1 = require("../errors.js");
 const platform_js_1 = require("../platform.js");
+const responselimit_js_1 = require("../responselimit.js");
 const MAX_POLICY_AGE = 30_000; // ms
 const DO_NOT_MOVE = "Only a new service may take a namespace of its own. Do not move one that has served requests: its retries would run again";
 /**
@@ -53,7 +54,7 @@ class PolicyCache {
             cluster.warn(`namespace ${name} has no caller rule, so callers share their keys. If no other guard depends on that: ${command}`);
         return {
             callerRule, formerRules, epoch: callerEpoch || undefined,
-            maxResponseBytes: policy.maxResponseBytes || 1 << 16, rerunsOnLeaseExpiry: policy.onLeaseExpiry === "rerun",
+            maxResponseBytes: policy.maxResponseBytes ?? responselimit_js_1.DEFAULT_RESPONSE_BYTES, rerunsOnLeaseExpiry: policy.onLeaseExpiry === "rerun",
         };
     }
     /** Writes the guard's rule into a namespace that has none, unless another guard may serve without one. */

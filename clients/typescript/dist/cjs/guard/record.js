@@ -3,6 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.recordedResponseLacksBody = exports.UNRECORDED_HEADERS = exports.OMITTED_HEADER = exports.FOR_THE_GUARD = void 0;
 exports.encodeResponseForRecord = encodeResponseForRecord;
 exports.buildReplayResponse = buildReplayResponse;
+exports.describeLoss = describeLoss;
 // Responses as they are recorded. The forms are those of the gateway.
 const bytes_js_1 = require("../bytes.js");
 const jsontext_js_1 = require("../jsontext.js");
@@ -12,8 +13,8 @@ const message_js_1 = require("./message.js");
 exports.FOR_THE_GUARD = ["Onced-Ttl", "Onced-Guard"];
 exports.OMITTED_HEADER = "Onced-Response-Omitted";
 exports.UNRECORDED_HEADERS = [
-    "Connection", "Keep-Alive", "Proxy-Connection", "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info", "Te",
-    "Trailer", "Transfer-Encoding", "Upgrade", "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
+    ...(0, message_js_1.hopByHopNames)([]), "Proxy-Authenticate", "Proxy-Authorization", "Proxy-Authentication-Info",
+    "Set-Cookie", "Set-Cookie2", "Authorization", "Www-Authenticate", "Date", "Server",
     "Content-Length", "X-Correlation-Id", "Idempotent-Replayed", "Onced-Outcome",
     exports.OMITTED_HEADER,
     ...exports.FOR_THE_GUARD,
@@ -39,8 +40,7 @@ const recordedResponseLacksBody = (recorded) => !("body" in recorded || "bodyBas
 exports.recordedResponseLacksBody = recordedResponseLacksBody;
 /** Yields the forms of a response, the preferred one first. */
 function* storableResponseFormsBestFirst({ status, headers, body, trailers }, limit) {
-    const perConnection = (0, message_js_1.header)(headers, "Connection").split(",").map((name) => (0, message_js_1.headerName)(name.trim()));
-    const kept = (0, bytes_js_1.sortPairsByName)((0, message_js_1.without)(headers, [...exports.UNRECORDED_HEADERS, ...perConnection]));
+    const kept = (0, bytes_js_1.sortPairsByName)((0, message_js_1.without)(headers, [...exports.UNRECORDED_HEADERS, ...(0, message_js_1.hopByHopNames)(headers)]));
     if (trailers?.length)
         kept.push(["Trailer", trailers.join(", ")]);
     const head = { status, headersBase64: kept.map(([name, value]) => (0, bytes_js_1.toSpacedBase64)((0, bytes_js_1.toLatin1)(`${name}: ${value}`))) };
@@ -65,12 +65,20 @@ function buildReplayResponse(settled, text) {
         return undefined;
     const { status, headers, body } = decodeRecordedResponse(settled.response) ?? parseOperatorOrProbeResponse(settled, text());
     const valid = headers.filter(([name, value]) => message_js_1.HEADER_NAME.test(name) && /^[\t -~\x80-\xff]*$/.test(value));
-    const kept = (0, message_js_1.without)(valid.map(([name, value]) => [(0, message_js_1.headerName)(name), value]), exports.UNRECORDED_HEADERS);
+    const kept = (0, message_js_1.without)(valid.map(([name, value]) => [(0, message_js_1.headerName)(name), value]), [...exports.UNRECORDED_HEADERS, ...(0, message_js_1.hopByHopNames)(valid)]);
     kept.push(["Idempotent-Replayed", "true"]);
     const trailers = (0, message_js_1.header)(valid, "Trailer").split(", ").filter((name) => (0, message_js_1.header)(kept, name));
     if (body)
         return trailers.length ? { status, headers: kept, body, trailers } : { status, headers: kept, body };
     return { status, headers: [...(0, message_js_1.without)(kept, ["Content-Encoding"]), [exports.OMITTED_HEADER, "true"]], body: new Uint8Array() };
+}
+/** Says what the replay of a record lacks of the first response. Returns undefined if it lacks nothing. */
+function describeLoss({ responseOmitted, redacted }, replay) {
+    if (responseOmitted)
+        return "its response was not stored";
+    if (redacted?.length)
+        return "secrets were removed from its stored response";
+    return (0, message_js_1.hasBody)(replay.status) && (0, message_js_1.header)(replay.headers, exports.OMITTED_HEADER) ? "the body of its response was not stored" : undefined;
 }
 /** Distinguishes a response from a body that happens to have a member `status`. */
 function looksLikeHttpResponse(value, members) {

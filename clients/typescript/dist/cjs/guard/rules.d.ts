@@ -19,9 +19,9 @@ export interface Rules<R> {
     /** The request header that has the key. Default: Idempotency-Key. */
     keyHeader?: string | undefined;
     /**
-     * What a duplicate gets if the first response was larger than the namespace's
-     * `maxResponseBytes`: its status without a body ("replay", the default), or 409
-     * `idempotency_duplicate` ("refuse"). Some SDKs take an empty body for a failure.
+     * What a duplicate gets if the body of the first response was not stored, as when it was larger
+     * than the namespace's `maxResponseBytes`: 409 `idempotency_duplicate` with the verdict ("refuse",
+     * the default), or the status and headers with an empty body ("replay").
      */
     onOmitted?: "replay" | "refuse" | undefined;
     /**

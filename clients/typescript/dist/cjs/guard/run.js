@@ -58,7 +58,7 @@ class Run {
         if (error)
             (0, naming_js_1.withDoubtReason)(error, this.doubtReasonFor(response));
         this.isRecorded = !error || (error instanceof errors_js_1.Failed && error.response === recorded);
-        this.omitted = this.isRecorded && (0, record_js_1.recordedResponseLacksBody)(recorded);
+        this.omitted = this.isRecorded && (0, message_js_1.hasBody)(response.status) && (0, record_js_1.recordedResponseLacksBody)(recorded);
         this.warnOfCookies(response.headers);
         if (this.isRecorded)
             this.guard.sessionWarnings.warnOfSessionHeaders(() => this.methodAndRoute(), response.headers);

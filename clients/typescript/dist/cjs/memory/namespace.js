@@ -4,6 +4,7 @@ exports.Namespace = exports.Refusal = void 0;
 // The keys of one namespace, by the rules of docs/reference/semantics.md with the default policy.
 const canonical_js_1 = require("../canonical.js");
 const duration_js_1 = require("../duration.js");
+const responselimit_js_1 = require("../responselimit.js");
 const secrets_js_1 = require("./secrets.js");
 const DAY = 86_400_000;
 const RETENTION = 7 * DAY;
@@ -132,7 +133,7 @@ class Namespace {
             this.callerInUse = false;
         this.caller = caller;
         this.keepForever = keepForever;
-        const policy = { caller, maxResponseBytes: 1 << 16, keepForever: keepForever || undefined };
+        const policy = { caller, maxResponseBytes: responselimit_js_1.DEFAULT_RESPONSE_BYTES, keepForever: keepForever || undefined };
         return { name: this.name, version: 1, callerEpoch: 1, callerInUse: this.callerInUse, policy };
     }
     reserveKey(body, request) {
@@ -249,7 +250,7 @@ class Namespace {
     commitOrFail(state, body) {
         const record = this.recordForFencingToken(body), { response, errorCode, responseOmitted } = body;
         const canonicalOutcome = (0, canonical_js_1.canonical)([state, { response, errorCode, responseOmitted }]);
-        const large = new TextEncoder().encode(JSON.stringify(response) ?? "").length > 1 << 16;
+        const large = new TextEncoder().encode(JSON.stringify(response) ?? "").length > responselimit_js_1.DEFAULT_RESPONSE_BYTES;
         if (record.isSettled) {
             if (record.canonicalOutcome !== canonicalOutcome)
                 throw new Refusal("idempotency_already_settled", { record: this.recordToJson(body.key) });
@@ -260,8 +261,8 @@ class Namespace {
             const outcome = large ? { errorCode, responseOmitted: true } : { response, errorCode, responseOmitted };
             Object.assign(record, { state, outcome, canonicalOutcome, settledAt: this.now, ttl: (0, duration_js_1.ms)(body.ttl ?? record.ttl) });
             if (!large && (0, secrets_js_1.hasSecret)(response)) {
-                this.warn(`oncedtest does not redact the result of ${JSON.stringify(record.operation)}, but in a real cluster a retry gets "[REDACTED]" in place of its secrets, `
-                    + "unless the namespace has --redact false");
+                this.warn(`oncedtest does not redact the result of ${JSON.stringify(record.operation)}, but a real cluster removes its secrets, and a retry `
+                    + `then gets ${state === "failed" ? "the failure without them" : "NotReplayable"}, unless the namespace has --redact false`);
             }
         }
         return { outcome: state, record: this.recordToJson(body.key) };
