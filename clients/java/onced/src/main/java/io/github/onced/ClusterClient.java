@@ -10,7 +10,11 @@ final class ClusterClient {
     /** How long the client remembers that the cluster has refused a newer feature. */
     static final long MISSING_FEATURE_CACHE_MS = 60_000;
 
-    private static final int MAX_REQUEST_SIZE = 1 << 20; // what a node accepts in one call
+    /** What the warnings about a large result advise. */
+    static final String RESPONSE_LIMIT_ADVICE = "the namespace's maxResponseBytes counts the bytes of the encoded JSON,"
+            + " and an admin can raise it up to 1 MiB";
+
+    private static final int MAX_RESPONSE_BYTES = 1 << 20; // no namespace stores more
     private static final Map<String, String> OUTCOME_BY_OP = Map.of(
             "commit", "committed", "fail", "failed", "release", "released", "extend", "extended", "doubt", "doubted");
 
@@ -29,7 +33,7 @@ final class ClusterClient {
         this.log = log;
         this.settings = settings;
         nodes = new Nodes(loop, transport, settings);
-        outcomeRetryQueue = new OutcomeRetryQueue(this, 100_000, 32 << 20);
+        outcomeRetryQueue = new OutcomeRetryQueue(this, 100_000, 64 << 20);
         abandonQueue = new AbandonQueue(this, 100_000);
         unhashedFieldChecker = new UnhashedFieldChecker(log);
     }
@@ -91,6 +95,10 @@ final class ClusterClient {
 
     /** Records an outcome. If the cluster is unavailable it fails, and the retry queue keeps the outcome. */
     CompletableFuture<Void> sendOutcomeOrQueueRetry(Outcome outcome) {
+        if (outcome.responseBytes() > MAX_RESPONSE_BYTES) {
+            warnOfOmittedResponse(outcome);
+            return sendOutcomeOrQueueRetry(outcome.withoutResponse());
+        }
         return sendOutcome(outcome, settleDeadline(), false).whenComplete((none, error) -> {
             if (error == null) {
                 outcomeRetryQueue.remove(outcome);
@@ -106,10 +114,6 @@ final class ClusterClient {
 
     /** Sends an outcome, without its response if that does not fit: the work was done, and the record must say so. */
     CompletableFuture<Void> sendOutcome(Outcome outcome, long deadline, boolean oneRound) {
-        if (outcome.responseSize() > MAX_REQUEST_SIZE) {
-            warnOfOmittedResponse(outcome);
-            return sendOutcome(outcome.withoutResponse(), deadline, oneRound);
-        }
         return EventLoop.handleAndCompose(
                 sendSettle(outcome.op(), outcome.key(), outcome.requestBody(), deadline, oneRound),
                 (response, error) -> {
@@ -134,16 +138,18 @@ final class ClusterClient {
 
     private void warnOfOmittedResponse(Outcome outcome) {
         log.warnOnce(
-                "a result is too large or too deep to be kept, so a retry does not get it: see the namespace's maxResponseBytes",
-                outcome.key() + ", " + outcome.responseSize() + " characters");
+                "a result is too large or too deep to be kept, so a retry does not get it: " + RESPONSE_LIMIT_ADVICE,
+                outcome.key() + ", " + outcome.responseBytes() + " bytes");
     }
 
     void warnIfResponseRedacted(JsonNode record) {
         if (!record.path("redacted").isEmpty()) {
+            String gets = record.path("status").asText().equals("failed")
+                    ? "[REDACTED] in the response of its failure"
+                    : "NotReplayable, because its result is stored with [REDACTED] in place of secrets";
             log.warnOnce(
-                    "a retry of the operation \"" + record.path("operation").asText()
-                            + "\" gets [REDACTED] in its result." + " To store secrets: onced ns set "
-                            + settings.namespace() + " --redact=false",
+                    "a retry of the operation \"" + record.path("operation").asText() + "\" gets " + gets
+                            + ". To store secrets: onced ns set " + settings.namespace() + " --redact=false",
                     "at " + record.get("redacted"));
         }
     }

@@ -8,7 +8,7 @@ import java.util.regex.Pattern;
 
 /** Warns where a namespace in memory does not do what a real one does. */
 final class MemoryClusterWarnings {
-    private static final int MAX_RESPONSE_BYTES = 1 << 16;
+    private static final int MAX_RESPONSE_BYTES = 256 << 10;
     private static final Set<String> SECRET_NAMES = Set.of(
             "password",
             "passwd",
@@ -33,10 +33,10 @@ final class MemoryClusterWarnings {
         if (response.toString().getBytes(StandardCharsets.UTF_8).length > MAX_RESPONSE_BYTES) {
             log.warnOnce(
                     "the cluster in memory keeps " + result + ", but in a real cluster a retry gets NotReplayable, "
-                            + "unless the namespace has a larger maxResponseBytes");
+                            + "because it has more than 256 KiB: " + ClusterClient.RESPONSE_LIMIT_ADVICE);
         } else if (hasSecret(response)) {
             log.warnOnce("the cluster in memory does not redact " + result + ", but in a real cluster a retry gets "
-                    + "\"[REDACTED]\" in place of its secrets, unless the namespace has --redact false");
+                    + "NotReplayable because of its secrets, unless the namespace has --redact false");
         }
     }
 

@@ -1,6 +1,7 @@
 package io.github.onced;
 
 import com.fasterxml.jackson.databind.node.ObjectNode;
+import java.nio.charset.StandardCharsets;
 
 /**
  * How work has ended.
@@ -30,8 +31,8 @@ record Outcome(String op, ObjectNode fields, String response, boolean omitted, l
         return op.equals("commit") ? "committed" : "failed";
     }
 
-    int responseSize() {
-        return response == null ? 0 : response.length();
+    int responseBytes() {
+        return response == null ? 0 : response.getBytes(StandardCharsets.UTF_8).length;
     }
 
     Outcome withoutResponse() {

@@ -1,6 +1,7 @@
 package io.github.onced;
 
 import com.fasterxml.jackson.databind.JsonNode;
+import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -12,21 +13,22 @@ final class OutcomeRetryQueue {
     private static final long ROUND_PAUSE_MS = 1000; // between rounds, plus up to as much jitter
     private static final long SEND_TIMEOUT_MS = 10_000; // of one outcome in one round
     private static final int MAX_CONCURRENT_SENDS = 256;
+    private static final int MAX_CONCURRENT_BYTES = 2 << 20; // more would share the link until all of them time out
 
     private final ClusterClient cluster;
     private final int maxOutcomes;
-    private final long maxCharacters;
+    private final long maxBytes;
     private final Map<String, Outcome> outcomes = new LinkedHashMap<>(); // guarded by this
     private final ExitHook atExit = new ExitHook("onced-unrecorded", this::printLostOutcomes);
-    private long queuedCharacters;
+    private long queuedBytes;
     private long notBefore; // by Retry-After
     private boolean retrying;
     private boolean closed;
 
-    OutcomeRetryQueue(ClusterClient cluster, int maxOutcomes, long maxCharacters) {
+    OutcomeRetryQueue(ClusterClient cluster, int maxOutcomes, long maxBytes) {
         this.cluster = cluster;
         this.maxOutcomes = maxOutcomes;
-        this.maxCharacters = maxCharacters;
+        this.maxBytes = maxBytes;
     }
 
     synchronized int size() {
@@ -42,14 +44,14 @@ final class OutcomeRetryQueue {
                     null);
             return;
         }
-        boolean fits = outcome.response() == null || queuedCharacters + outcome.responseSize() <= maxCharacters;
+        boolean fits = outcome.response() == null || queuedBytes + outcome.responseBytes() <= maxBytes;
         if (!fits) {
             cluster.log.warnOnce(
                     "too many results wait for the cluster, so further outcomes are kept without their result");
         }
         Outcome kept = fits ? outcome : outcome.withoutResponse();
         outcomes.put(kept.keyAndFencingTokenLabel(), kept);
-        queuedCharacters += kept.responseSize();
+        queuedBytes += kept.responseBytes();
         notBefore = cluster.loop.nowMillis() + retryAfter;
         if (!retrying) {
             setRetryingAndExitHook(true);
@@ -59,7 +61,7 @@ final class OutcomeRetryQueue {
 
     synchronized void remove(Outcome outcome) {
         Outcome kept = outcomes.isEmpty() ? null : outcomes.remove(outcome.keyAndFencingTokenLabel());
-        queuedCharacters -= kept == null ? 0 : kept.responseSize();
+        queuedBytes -= kept == null ? 0 : kept.responseBytes();
     }
 
     private void scheduleRetry() {
@@ -82,7 +84,7 @@ final class OutcomeRetryQueue {
             return CompletableFuture.completedFuture(null);
         }
         long deadline = cluster.loop.nowMillis() + timeout;
-        List<Outcome> batch = outcomes.values().stream().limit(count).toList();
+        List<Outcome> batch = oldestOutcomes(count);
         // Before a failure is sent, a response must show whether the cluster was restored.
         CompletableFuture<?> generationChecked =
                 batch.stream().anyMatch(outcome -> outcome.op().equals("fail"))
@@ -97,6 +99,19 @@ final class OutcomeRetryQueue {
                                         .toArray(CompletableFuture<?>[]::new)))
                 .thenCompose(
                         none -> cluster.loop.submit(() -> resendUntilOneIsUndecided(MAX_CONCURRENT_SENDS, timeout)));
+    }
+
+    private List<Outcome> oldestOutcomes(int count) {
+        List<Outcome> oldest = new ArrayList<>();
+        long bytes = 0;
+        for (Outcome outcome : outcomes.values()) {
+            if (oldest.size() == count || bytes >= MAX_CONCURRENT_BYTES) {
+                break;
+            }
+            oldest.add(outcome);
+            bytes += outcome.responseBytes();
+        }
+        return oldest;
     }
 
     private CompletableFuture<Void> resend(Outcome outcome, long deadline) {

@@ -6,6 +6,7 @@ import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
 import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.Type;
+import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
@@ -160,7 +161,24 @@ final class ResultEncoding {
             EncodedResult response = new EncodedResult(json, null, true);
             throw new Failed(key, record.path("errorCode").asText(), response, null, false, true, this);
         }
+        if (json != null && !record.path("redacted").isEmpty() && hasValue(Lazy.unwrapFutureType(type))) {
+            List<String> pointers = new ArrayList<>();
+            record.get("redacted").forEach(pointer -> pointers.add(pointer.asText()));
+            throw NotReplayable.afterRedaction(key, decodeRedacted(key, json, Lazy.unwrapFutureType(type)), pointers);
+        }
         return decode(key, json, type);
+    }
+
+    private static boolean hasValue(Type type) {
+        return type != void.class && type != Void.class && !KotlinTypes.isUnit(Lazy.rawClassOf(type));
+    }
+
+    private Object decodeRedacted(String key, String json, Type type) {
+        try {
+            return decode(key, json, type);
+        } catch (NotReplayable noPlaceForText) {
+            return new ResultEncoding(JacksonCodec.STANDARD, log).decode(key, json, Object.class);
+        }
     }
 
     /** Compares by content, also where a class has no equals of its own. */

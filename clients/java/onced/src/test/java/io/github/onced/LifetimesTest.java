@@ -108,9 +108,9 @@ class LifetimesTest {
             boolean warned = logsWarning("does not redact", new MemoryCluster(), attempt -> result.get("value"));
             assertEquals(result.path("redacted").asBoolean(), warned, result.toString());
         }
-        for (int length : List.of(65_534, 65_535)) { // and two quotes
+        for (int length : List.of(262_142, 262_143)) { // and two quotes
             assertEquals(
-                    length > 65_534, logsWarning("NotReplayable", new MemoryCluster(), attempt -> "x".repeat(length)));
+                    length > 262_142, logsWarning("NotReplayable", new MemoryCluster(), attempt -> "x".repeat(length)));
         }
         MemoryCluster cluster = new MemoryCluster();
         assertEquals(true, logsWarning("leases never end", cluster, attempt -> {

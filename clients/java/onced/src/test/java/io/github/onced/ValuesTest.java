@@ -36,12 +36,14 @@ import java.util.Optional;
 import java.util.Random;
 import java.util.Set;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.api.function.Executable;
 
 /** What goes into a key and a digest, and what comes out of a replay. */
 @Timeout(300)
@@ -138,7 +140,7 @@ class ValuesTest {
                 "cannot be written as JSON",
                 "half \ud800",
                 "surrogate",
-                new StringBuilder("x".repeat(100_000)),
+                new StringBuilder("x".repeat(300_000)),
                 "too large",
                 new Secret("hunter2"),
                 "[REDACTED]");
@@ -149,9 +151,7 @@ class ValuesTest {
             assertSame(value, fixture.onced.once(call, type, attempt -> value));
             assertTrue(fixture.hasLogged(warning), warning + " in " + fixture.logged);
             assertEquals("committed", ClientFixture.keyStatus(fixture.onced, call));
-            if (!(value instanceof Secret)) {
-                assertThrows(NotReplayable.class, () -> fixture.onced.once(call, type, attempt -> value));
-            }
+            assertThrows(NotReplayable.class, () -> fixture.onced.once(call, type, attempt -> value));
         });
 
         fixture.onced.once(ClientFixture.randomCall(), Object.class, attempt -> RECEIPT);
@@ -163,6 +163,49 @@ class ValuesTest {
                         attempt -> new Pages(List.of(1).iterator()))
                 .rest()
                 .hasNext());
+    }
+
+    record Intent(String id, String clientSecret) {}
+
+    record Game(int seed, int score) {}
+
+    @Test
+    void aRedactedResultIsAnErrorThatHasTheRest() {
+        Call call = ClientFixture.randomCall();
+        Intent intent = new Intent("pi_1", "pi_1_secret_2");
+        assertSame(intent, fixture.onced.once(call, Intent.class, attempt -> intent));
+        for (Executable retry : List.<Executable>of(
+                () -> fixture.onced.once(call, Intent.class, attempt -> null),
+                () -> fixture.onced.once(call, new ResultType<CompletableFuture<Intent>>() {}, attempt -> null),
+                () -> {
+                    throw fixture.onced
+                            .onceAsync(call, Intent.class, attempt -> null)
+                            .handle((value, error) -> error)
+                            .join();
+                })) {
+            NotReplayable error = assertThrows(NotReplayable.class, retry);
+            assertEquals(new Intent("pi_1", "[REDACTED]"), error.stored());
+            assertEquals(List.of("/clientSecret"), error.redacted());
+        }
+        assertNull(fixture.onced.once(call, Void.class, attempt -> null));
+
+        NotReplayable ofNumber = assertThrows(
+                NotReplayable.class, () -> runAndReplay(fixture.onced, ResultType.of(Game.class), new Game(4, 7)));
+        assertEquals(Map.of("seed", "[REDACTED]", "score", 7), ofNumber.stored());
+        assertEquals("[REDACTED]", runAndReplay(fixture.onced, ResultType.of(String.class), "[REDACTED]"));
+    }
+
+    @Test
+    void aRedactedFailureStaysAFailure() {
+        Call call = ClientFixture.randomCall();
+        for (int i = 0; i < 2; i++) {
+            Failed failed = assertThrows(
+                    Failed.class,
+                    () -> fixture.onced.once(call, Intent.class, attempt -> {
+                        throw new Failed("declined", new Secret("hunter2"));
+                    }));
+            assertEquals(i == 1, failed.replayed());
+        }
     }
 
     record Order(String orderId, BigDecimal amount, Instant at) {}

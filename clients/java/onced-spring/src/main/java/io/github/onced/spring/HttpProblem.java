@@ -24,6 +24,7 @@ record HttpProblem(
     private static final Duration DEFAULT_RETRY_AFTER = Duration.ofSeconds(1);
     private static final String RETRY_ADVICE = "retry later with the same key";
     private static final String CHECK_ADVICE = "check what the first request did before you use a new key";
+    private static final String DONE_ADVICE = "the request has taken effect: do not repeat it with a new key";
 
     private static final HttpProblem UNAVAILABLE =
             newRetryable("idempotency_unavailable", 503, "Idempotency unavailable");
@@ -96,7 +97,8 @@ record HttpProblem(
     }
 
     private HttpProblem withStatusRetryAndVerdict(int otherStatus, Duration otherRetryAfter, String knownVerdict) {
-        String advice = otherRetryAfter == null ? detail : RETRY_ADVICE;
+        String finalAdvice = "committed".equals(knownVerdict) && otherStatus == 409 ? DONE_ADVICE : detail;
+        String advice = otherRetryAfter == null ? finalAdvice : RETRY_ADVICE;
         return new HttpProblem(type, code, otherStatus, title, advice, otherRetryAfter, knownVerdict);
     }
 

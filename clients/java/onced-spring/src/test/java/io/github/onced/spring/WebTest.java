@@ -61,6 +61,7 @@ class WebTest {
                 case "timeout" -> throw new IOException("bank.internal timed out");
                 case "declined" -> throw new Failed("declined");
                 case "down" -> throw new NotStarted("bank.internal is down");
+                case "secret" -> "sk_test_" + "a".repeat(24);
                 default -> UUID.randomUUID().toString();
             };
         }
@@ -167,6 +168,15 @@ class WebTest {
             throws Exception {
         JsonNode body = assertProblem(charge(how, "X-Correlation-ID", "c-\"1"), status, code, retryable);
         assertThat(body.get("correlationId").asText()).isEqualTo("c-\"1");
+    }
+
+    @Test
+    void aResultThatCannotBeReplayedSaysThatTheRequestHasTakenEffect() throws Exception {
+        assertThat(charge("secret").body()).startsWith("sk_test_");
+        JsonNode body = assertProblem(charge("secret"), 409, "idempotency_duplicate", false);
+        assertThat(body.get("verdict").asText()).isEqualTo("committed");
+        assertThat(body.get("detail").asText())
+                .contains("the request has taken effect: do not repeat it with a new key");
     }
 
     @Test
