@@ -109,7 +109,7 @@ damage() { # TIMES
 archive() { # ROW LENGTH FAULTS AT_LEAST [FLAG]
 	local weed release
 	weed=$(scripts/seaweedfs.sh)
-	release=$(scripts/released.sh 633739de)
+	release=$(scripts/released.sh newest)
 	# The row names the release, so its path is relative.
 	run "$1" "$2" "archive,encrypt,$3" mixed "$4" --rest 400ms --weed "$weed" --upgrade-from "${release#"$PWD"/}/onced" "${@:5}"
 }

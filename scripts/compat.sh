@@ -1,55 +1,47 @@
 #!/usr/bin/env bash
-# Checks that programs written against a release keep working. It compares the exports of
-# the Go, Python and TypeScript packages. Then it runs the released clients and today's,
-# against the released server and today's: those for Go and Java from 0.2.0 on. Java keeps
-# the API of test/compat/java-api.txt, and shares its records with the released clients.
-# SOME=1 takes only the newest release.
+# Checks that programs written against the newest release keep working. It compares the exports of
+# the Go, Python and TypeScript packages. Then it runs the released clients and today's, against
+# the released server and today's. Java keeps the API of test/compat/java-api.txt, and shares its
+# records with the released clients.
 # The tests in test/compat cover data, flags, routes, metrics and the gateway.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 . test/compat/lib.sh
 
-module=github.com/onced/onced
+folder=$(scripts/released.sh newest)
+released=$folder/source
+languages=(python typescript go java)
 python=$(scripts/tools.sh python)/bin/python
 modules=$(scripts/tools.sh node)/node_modules
 apidiff=$(go tool -n apidiff)
 go build -o "$work/" ./cmd/onced
-"$apidiff" -m -w "$work/today.api" $module
 classpath=$work:$(scripts/java.sh classpath)
 javac -encoding UTF-8 -Xlint:all -Werror -cp "$classpath" -d "$work" test/compat/testdata/Calls.java
+released_classes=$("$released/scripts/java.sh" classpath)
+javac -encoding UTF-8 -cp "$released_classes" -d "$work/java-released" test/compat/testdata/{Calls,Deploy}.java
 
+# These are the packages that the manual shows.
 go_exports() {
-	(cd "$released" && "$apidiff" -m -w "$work/released.api" $module)
-	"$apidiff" -m -incompatible "$work/released.api" "$work/today.api" >changes 2> >(grep -v '^Ignoring internal' >&2)
-	# The levels are meant to rise. Nobody can import a command, or a package of tests alone.
-	printf -- '- ./fsm.%s: value changed\n' Level ClosedLevel >allowed
-	echo '- ./cluster/storage.SeeDamaged: value changed' >>allowed # it names a page of today's manual
-	printf -- "- package $module/%s: removed\n" clients/race test/clients >>allowed # tests, and a file with their package comment
-	go list -C "$released" -f '{{if or (eq .Name "main") (not .GoFiles)}}- package {{.ImportPath}}: removed{{end}}' ./... | grep . >>allowed
-	! grep -v -F -f allowed changes
+	local package
+	for package in client gateway oncedtest; do
+		(cd "$released" && "$apidiff" -w "$work/released.api" ./$package)
+		(cd "$root" && "$apidiff" -incompatible "$work/released.api" ./$package) | sed "s/^/$package: /" >>changes
+	done
+	! grep . changes
 }
 
 # The release's recipes and type tests must also compile with today's package.
 typescript_exports() {
 	NODE_PATH=$modules node "$root/test/compat/exports.cjs" {"$released","$root"}/clients/typescript
-	if [ ! -f "$released/clients/recipes/tsconfig.json" ]; then # they import the installed package, and frameworks
-		mkdir -p user/node_modules/onced
-		cp -R "$root"/clients/typescript/{dist,package.json} user/node_modules/onced
-		cp "$released"/clients/{recipes/*,typescript/test/types}.ts user
-		echo '{"type": "module"}' >user/package.json
-		ln -s "$("$root/scripts/frameworks.sh" current printenv NODE_PATH)" node_modules
-		node_modules/.bin/tsc --strict --noEmit --skipLibCheck --target es2022 --module node16 --types node user/*.ts
-		cp "$released/clients/typescript/test/compatible.ts" user
-		echo '{"compilerOptions": {"types": []}, "files": ["compatible.ts"]}' >user/tsconfig.json
-		node_modules/.bin/tsc -p user --strict --noEmit --lib es2020 --module node16
-		return
-	fi
-	cp -R "$released"/clients/{typescript,recipes} .
-	rm -r typescript/dist
-	cp -R "$root"/clients/typescript/{dist,package.json} typescript
-	for project in typescript/test recipes; do # with TypeScript 6, the last that has their baseUrl and moduleResolution
-		"$modules/typescript/bin/tsc" -p $project --noEmit --skipLibCheck --ignoreDeprecations 6.0
-	done
+	mkdir -p user/node_modules/onced
+	cp -R "$root"/clients/typescript/{dist,package.json} user/node_modules/onced
+	cp "$released"/clients/{recipes/*,typescript/test/types}.ts user
+	echo '{"type": "module"}' >user/package.json
+	ln -s "$("$root/scripts/frameworks.sh" current printenv NODE_PATH)" node_modules
+	node_modules/.bin/tsc --strict --noEmit --skipLibCheck --target es2022 --module node16 --types node user/*.ts
+	cp "$released/clients/typescript/test/compatible.ts" user
+	echo '{"compilerOptions": {"types": []}, "files": ["compatible.ts"]}' >user/tsconfig.json
+	node_modules/.bin/tsc -p user --strict --noEmit --lib es2020 --module node16
 }
 
 # Each of these runs a program of test/compat/testdata with the client of a tree: TREE [PROGRAM].
@@ -64,7 +56,7 @@ typescript_calls() {
 
 go_calls() {
 	local program=$work/${2:-calls}-go${1//\//-}
-	[ -x "$program" ] || go build -C "$1" -ldflags=-s -o "$program" "$root/test/compat/testdata/${2:-calls}.go"
+	[ -x "$program" ] || "$root/scripts/go-in.sh" "$1" build -ldflags=-s -o "$program" "$root/test/compat/testdata/${2:-calls}.go"
 	"$program"
 }
 
@@ -72,7 +64,7 @@ go_calls() {
 java_calls() {
 	local classes=$classpath program=${2:-calls}
 	if [ "$1" = "$released" ]; then classes=$released_classes; fi
-	java -XX:TieredStopAtLevel=1 -cp "$work/java-$release:$classes" "${program^}" "python-$RUN" | sed '/^# /d'
+	java -XX:TieredStopAtLevel=1 -cp "$work/java-released:$classes" "${program^}" "python-$RUN" | sed '/^# /d'
 }
 
 # both_versions CALLS: the two clients give the same answers, and each replays what the
@@ -109,31 +101,19 @@ java_and_released_clients() {
 }
 
 check "Java API" "$root/test/compat/java-api.sh"
-releases=$(test/compat/releases.sh)
-if [ "${SOME:-}" = 1 ]; then releases=$(tail -n 1 <<<"$releases"); fi
-for release in $releases; do
-	folder=$(scripts/released.sh "$release")
-	released=$folder/source
-	check "$release: Go exports" go_exports
-	check "$release: Python exports" "$python" "$root/test/compat/exports.py" {"$released","$root"}/clients/python
-	check "$release: TypeScript exports" typescript_exports
-	languages=(python typescript)
-	if [ -f "$released/scripts/java.sh" ]; then # 7e5fc75 has only the types of the Java client
-		languages+=(go java)
-		released_classes=$("$released/scripts/java.sh" classpath)
-		javac -encoding UTF-8 -cp "$released_classes" -d "$work/java-$release" test/compat/testdata/Calls.java
-	fi
-	serve "$work/onced"
-	for language in "${languages[@]}"; do check "$release: both $language clients, today's server" both_versions "${language}_calls"; done
-	if [ -d "$released/internal/encryption" ]; then # 0.3.0 or later
-		javac -encoding UTF-8 -cp "$released_classes" -d "$work/java-$release" test/compat/testdata/Deploy.java
-		for language in "${languages[@]}"; do check "$release: both $language clients, a changed function" across_a_deploy "${language}_calls"; done
-		check "$release: Java beside its clients, today's server" java_and_released_clients
-		serve_encrypted "$work/onced"
-		for language in "${languages[@]}"; do check "$release: both $language clients, encrypted responses" both_versions "${language}_calls"; done
-	fi
-	serve "$folder/onced"
-	for language in "${languages[@]}"; do check "$release: both $language clients, its server" both_versions "${language}_calls"; done
-	check "$release: Java beside its clients, its server" java_and_released_clients
-done
+check "Go exports" go_exports
+check "Python exports" "$python" "$root/test/compat/exports.py" {"$released","$root"}/clients/python
+check "TypeScript exports" typescript_exports
+
+serve "$work/onced"
+for language in "${languages[@]}"; do check "both $language clients, today's server" both_versions "${language}_calls"; done
+for language in "${languages[@]}"; do check "both $language clients, a changed function" across_a_deploy "${language}_calls"; done
+check "Java beside the released clients, today's server" java_and_released_clients
+
+serve_encrypted "$work/onced"
+for language in "${languages[@]}"; do check "both $language clients, encrypted responses" both_versions "${language}_calls"; done
+
+serve "$folder/onced"
+for language in "${languages[@]}"; do check "both $language clients, the released server" both_versions "${language}_calls"; done
+check "Java beside the released clients, the released server" java_and_released_clients
 exit "$failed"

@@ -1,21 +1,23 @@
 #!/usr/bin/env bash
-# Unpacks a release from the git history, builds it, and prints the folder that holds
-# the binary `onced` and the tree `source`. Both are kept for the next call.
+# Unpacks a release from the git history, builds it with its own toolchain, and prints the folder
+# that holds the binary `onced` and the tree `source`. Both are kept for the next call.
 # It exits with 3 if Git does not have the commit.
-# Usage: scripts/released.sh [--source] COMMIT     --source builds nothing
+# Usage: scripts/released.sh [--source] COMMIT|newest     --source builds nothing
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 build=yes
 if [ "${1:-}" = --source ]; then build=no && shift; fi
+if [ "$*" = newest ]; then set -- "$(tail -n 1 test/compat/releases.txt)"; fi
 if [ $# -ne 1 ] || ! [[ $1 =~ ^[0-9a-f]{7,40}$ ]]; then
-	echo "usage: scripts/released.sh [--source] COMMIT" >&2
+	echo "usage: scripts/released.sh [--source] COMMIT|newest" >&2
 	exit 2
 fi
 commit=$1
 folder=$PWD/bin/released/$commit
 
 known() { git cat-file -e "$commit^{commit}" 2>/dev/null; }
+built() { [[ -x $folder/onced && $(go version "$folder/onced") == *" $(scripts/go-in.sh "$folder/source" env GOVERSION)" ]]; }
 
 # Each part appears by a rename, so several callers may run at once.
 mkdir -p "$folder"
@@ -31,8 +33,8 @@ if [ ! -d "$folder/source" ]; then
 	git archive "$commit" | tar -x -C "$work/source"
 	mv "$work/source" "$folder/" || [ -d "$folder/source" ]
 fi
-if [ $build = yes ] && [ ! -x "$folder/onced" ]; then
-	go build -C "$folder/source" -buildvcs=false -o "$work/onced" \
+if [ $build = yes ] && ! built; then
+	scripts/go-in.sh "$folder/source" build -buildvcs=false -o "$work/onced" \
 		-ldflags "-w -X main.version=$commit -X github.com/onced/onced/internal/build.version=$commit" ./cmd/onced
 	mv "$work/onced" "$folder/"
 fi

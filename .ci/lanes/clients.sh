@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154 # .ci/run sets soak and work
 # The lane clients of .ci/run: the clients and guards of all languages, and the programs of
-# earlier releases.
+# the newest release.
 
 downloads() {
 	scripts/require-runtimes.sh python node java
@@ -21,7 +21,7 @@ step "java" env ONCED_LONG="$(length 0 1)" scripts/java.sh
 step "transactions" env ONCED_LONG="$(length 0 1)" scripts/transactions.sh
 step "spring kafka" env ONCED_LONG="$(length 0 1)" scripts/spring-kafka.sh 4
 step "conformance" scripts/conformance.sh
-step "compatibility" env SOME="$(length 1 0)" scripts/compat.sh
+step "compatibility" scripts/compat.sh
 step "installs" scripts/installs.sh
 if $soak; then
 	step "spring kafka on boot 3.5" env ONCED_LONG=1 scripts/spring-kafka.sh 3.5

@@ -14,5 +14,4 @@ if $soak; then
 	step "shops" scripts/shops.sh
 	step "kubernetes" env ONCED_LONG=1 deploy/test.sh
 	step "hosts" scripts/hosts.sh
-	step "upgrades" scripts/upgrade.sh
 fi

@@ -46,29 +46,18 @@ func (d *deployment) writeFile(name, text string) {
 	must(0, os.WriteFile(d.path(name), []byte(text), 0o600))(d.t)
 }
 
-// writeConfigs writes the config files in the release's own terms.
+// writeConfigs writes the config files for the newest release.
 func (d *deployment) writeConfigs() *deployment {
 	for n := 1; n <= 3; n++ {
 		text := fmt.Sprintf("node-id = \"n%d\"\nhttp-addr = %q\npeer-addr = %q\ncluster = \"n1=%s,n2=%s,n3=%s\"\nsnapshot-threshold = 16\n",
 			n, strings.TrimPrefix(d.url(n), "http://"), d.peerAddress(n), d.peerAddress(1), d.peerAddress(2), d.peerAddress(3))
-		if d.release.migrate {
-			text += fmt.Sprintf("log-store = %q\n", []string{"wal", "bolt"}[n%2])
-		} else {
-			text += fmt.Sprintf("bootstrap-token-hash = \"%x\"\n", sha256.Sum256([]byte(adminToken)))
-		}
-		if d.release.isAtLeast("0.3.0") {
-			text += "encryption-key-file = \"keys\"\n"
-		}
-		if d.release.hasArchive() {
-			text += "archive = \"archive\"\n"
-		}
+		text += fmt.Sprintf("bootstrap-token-hash = \"%x\"\n", sha256.Sum256([]byte(adminToken)))
+		text += "encryption-key-file = \"keys\"\narchive = \"archive\"\n"
 		d.writeFile(fmt.Sprintf("n%d.toml", n), text)
 	}
-	if d.release.isAtLeast("0.3.0") {
-		d.addEncryptionKey()
-	}
+	d.addEncryptionKey()
 	d.writeFile("token", adminToken+"\n")
-	d.writeFile("gateway.toml", gatewayTOMLForRelease(d.release))
+	d.writeFile("gateway.toml", gatewayTOML)
 	return d
 }
 

@@ -14,34 +14,32 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
-func gatewayTOMLForRelease(r release) string {
-	modes := "key-mode = \"/mode\"\n"
-	callers := "[[routes]]\npath = \"/callers\"\nnamespace = \"callers\"\ncaller = \"header:X-User\"\n" +
-		"trusted-proxies = [\"127.0.0.1\"]\nignore = [\"/sentAt\"]\n"
-	if r.migrate {
-		modes, callers = "mode = \"/mode\"\n", ""
-	}
-	if r.isAtLeast("0.2.0") {
-		callers += "[[routes]]\npath = \"/hook\"\npreset = \"github-webhook\"\nignore-query = [\"nonce\"]\n"
-	}
-	return `namespace = "web"
+const gatewayTOML = `namespace = "web"
 [[routes]]
 path = "/trades"
 key = ["body:/id", "fingerprint:trade"]
-` + modes + callers + `[[routes]]
+key-mode = "/mode"
+[[routes]]
+path = "/callers"
+namespace = "callers"
+caller = "header:X-User"
+trusted-proxies = ["127.0.0.1"]
+ignore = ["/sentAt"]
+[[routes]]
+path = "/hook"
+preset = "github-webhook"
+ignore-query = ["nonce"]
+[[routes]]
 path = "/*"
 status = ["402=fail"]
 `
-}
 
 // gatewayRequests has one of each kind of stored key, digest and response. Add to it, but change
 // none: the fixtures have their records.
 var gatewayRequests = map[string]struct {
 	path, key, body string
 	headers         []string
-	later           bool   // e7d9c7e cannot guard it
-	conflicts       bool   // e7d9c7e compared less, so a retry across versions gets 422
-	since           string // the first version that stores it like this
+	conflicts       bool // e7d9c7e compared less, so a retry across versions gets 422
 }{
 	"json":     {path: "/orders?b=2&a=%C3%A9", key: "key-json", body: `{"b": 1.50, "a": ["é", null]}`},
 	"empty":    {path: "/orders/a%20b", key: `"key-empty"`},
@@ -59,14 +57,14 @@ var gatewayRequests = map[string]struct {
 		path: "/orders", key: "key-multipart", body: "--b\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\n1\r\n--b--\r\n",
 		headers: []string{"Content-Type", "multipart/form-data; boundary=b"}, conflicts: true,
 	},
-	"short key": {path: "/orders", key: "{7}", body: `{}`, later: true},
-	"caller":    {path: "/callers", key: "key-caller", body: `{"a":1,"sentAt":5}`, headers: []string{"X-User", "u1"}, later: true},
+	"short key": {path: "/orders", key: "{7}", body: `{}`},
+	"caller":    {path: "/callers", key: "key-caller", body: `{"a":1,"sentAt":5}`, headers: []string{"X-User", "u1"}},
 	"signed": {
-		path: "/orders", key: "key-signed", body: `{}`, since: "0.2.0",
+		path: "/orders", key: "key-signed", body: `{}`,
 		headers: []string{"Signature-Input", `sig1=("@path");keyid="north"`, "Signature", "sig1=:AAAA:"},
 	},
 	"webhook": {
-		path: "/hook?b=2&a=%C3%A9&nonce=1", body: `{}`, since: "0.2.0",
+		path: "/hook?b=2&a=%C3%A9&nonce=1", body: `{}`,
 		headers: []string{"X-GitHub-Delivery", "delivery-0001", "X-Hub-Signature-256", gitHubSignature(`{}`)},
 	},
 }
@@ -151,9 +149,7 @@ func (d *deployment) callThroughGatewayAndExec(program string, wanted func(name 
 }
 
 func (d *deployment) sendFirstCalls(program string) map[string]httpResponse {
-	responses, effects := d.callThroughGatewayAndExec(program, func(name string) bool {
-		return (!gatewayRequests[name].later || !d.release.migrate) && d.release.isAtLeast(gatewayRequests[name].since)
-	})
+	responses, effects := d.callThroughGatewayAndExec(program, func(string) bool { return true })
 	if effects != len(responses) {
 		d.t.Fatalf("%d effects for %d first calls, want one each: %v", effects, len(responses), responses)
 	}
@@ -179,23 +175,15 @@ func (d *deployment) assertRetriesReplay(program string, first map[string]httpRe
 // The gateway and exec, and with them the Go client, work with the other version's
 // server, and each version replays what the other recorded.
 func TestMixedVersionsReplayEachOthersRecords(t *testing.T) {
-	mixed := func(t *testing.T, r release, server, callers string) {
-		d := newDeployment(t, r, nodetest.FreePortBlock(t)).writeConfigs()
+	mixed := func(t *testing.T, server, callers string) {
+		d := newDeployment(t, newestRelease(), nodetest.FreePortBlock(t)).writeConfigs()
 		d.startAndAwaitNodes(server, 1, 2, 3)
 		d.makeNamespaces()
 		first := d.sendFirstCalls(callers)
 		d.assertRetriesReplay(callers, first)
-		if r.migrate { // only a migration gives these their new names: docs/run/upgrade.md
-			delete(first, "trade:")
-			delete(first, "sent:")
-			delete(first, "caller:")
-		}
 		d.assertRetriesReplay(server, first)
 	}
-	t.Run("new server", func(t *testing.T) {
-		forEachBuiltRelease(t, anyRelease, func(t *testing.T, r release) { mixed(t, r, nodetest.BuildOnced(t), r.buildOnced(t)) })
-	})
-	t.Run("released server", func(t *testing.T) {
-		forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) { mixed(t, r, r.buildOnced(t), nodetest.BuildOnced(t)) })
-	})
+	released, today := newestRelease().buildOnced(t), nodetest.BuildOnced(t)
+	t.Run("new server", func(t *testing.T) { mixed(t, today, released) })
+	t.Run("released server", func(t *testing.T) { mixed(t, released, today) })
 }

@@ -65,8 +65,10 @@ func postWithEveryKey(t *testing.T, url, id string) (status int) {
 	return res.StatusCode
 }
 
+// The keys that a release's gateway has stored are data, so the soak also builds earlier releases.
 func TestGatewayFilesOfReleasedManualsKeepTheirKeys(t *testing.T) {
-	forEachBuiltRelease(t, func(r release) bool { return r.isAtLeast("0.6.0") }, func(t *testing.T, r release) {
+	wanted := func(r release) bool { return nodetest.ShortOrLong(r == newestRelease(), r.isAtLeast("0.6.0")) }
+	forEachRelease(t, wanted, func(t *testing.T, r release) {
 		released := r.buildOnced(t)
 		for i, text := range gatewayFilesInManual(t, filepath.Join(filepath.Dir(released), "source")) {
 			t.Run(fmt.Sprint(i), func(t *testing.T) { retryEachRouteInThisVersion(t, released, text) })

@@ -14,7 +14,7 @@ import (
 // Nodes of two versions apply the same log. A rule that changes at a released level
 // would give them different states.
 func TestLogOfAReleaseAppliesToTheSameState(t *testing.T) {
-	forEachRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
+	forEachRelease(t, release.opensWithoutMigration, func(t *testing.T, r release) {
 		file := must(os.Open("testdata/" + r.commit + ".log.gz"))(t)
 		defer file.Close()
 

@@ -80,9 +80,6 @@ func (d *deployment) storeDataOfEveryKind(seen *dataShownByRelease) {
 	d.mustCall("POST", "namespaces/deleted/reserve", `{"key":"key-deleted","attemptId":"attempt-1-of-the-test"}`)
 	d.callUntilDecided("DELETE", "namespaces/deleted?force=true", "")
 
-	if d.release.migrate {
-		return
-	}
 	finish("doubt", "key-doubted", `,"reason":"timed out"`)
 	claim("key-with-probe", `,"holder":"worker 1","probe":"https://shop.example/orders/1"`)
 	finish("commit", "key-redacted", payOutcome)
@@ -92,26 +89,16 @@ func (d *deployment) storeDataOfEveryKind(seen *dataShownByRelease) {
 	d.mustCall("POST", "namespaces/held/settle", `{`+who+`,"outcomes":[{"key":"key-imported","verdict":"committed","response":1}]}`)
 	seen.Secret = d.mustCall("POST", "tokens", `{"name":"reader","role":"read","namespaces":["pay"]}`)["secret"].(string)
 
-	level := d.mustCall("GET", "cluster", "")["upgrade"].(jsonObject)["active"].(float64)
-	if level < 3 {
-		return
-	}
 	claim("key-redriven", redriveField+`,"lease":"1s"`)
 	d.awaitKeyStatus("key-redriven", "uncertain")
 	seen.EffectID = d.reserve("key-redriven", "2", redriveField+`,"lease":"1s"`)["effectId"].(string)
 	d.awaitKeyStatus("key-redriven", "uncertain")
 
-	if level < 4 {
-		return
-	}
 	kept := d.reserve("key-kept-effect", "1", redriveField)
 	seen.KeptID = kept["effectId"].(string)
 	d.settle("release", "key-kept-effect", kept["token"], "")
 	finish("commit", "key-omitted-secret", `,"response":{"password":"x","text":"`+strings.Repeat("x ", 2000)+`"}`)
 
-	if level < 5 {
-		return
-	}
 	activate := []string{"encryption", "activate", "--wait", "1m", "--endpoints", d.url(d.calledNode), "--token-file", d.path("token")}
 	mustRun(d.t, d.release.buildOnced(d.t), activate...)
 	finish("commit", "key-first-key", payOutcome)
@@ -119,9 +106,6 @@ func (d *deployment) storeDataOfEveryKind(seen *dataShownByRelease) {
 	mustRun(d.t, d.release.buildOnced(d.t), activate...)
 	finish("fail", "key-second-key", `,"errorCode":"declined","response":{"why":"funds"}`)
 
-	if level < 6 {
-		return
-	}
 	claim("key-sent", `,"sentKey":"order 7 of café"`)
 	if got := d.mustCall("GET", payPath+"records/key-sent", ""); got["sentKey"] == nil {
 		d.t.Fatalf("the record has no sent key: %v", got)
@@ -130,9 +114,6 @@ func (d *deployment) storeDataOfEveryKind(seen *dataShownByRelease) {
 	d.abandon("key-abandoned")
 	d.awaitKeyStatus("key-abandoned", "released")
 
-	if level < 7 {
-		return
-	}
 	finish("doubt", "key-unbound", `,"reason":"timed out"`)
 	d.settle("resolve", "key-unbound", seen.Tokens["key-unbound"], `,"verdict":"not_applied","sure":true,"unbound":true,`+who)
 	d.makeKeysKeptForever()

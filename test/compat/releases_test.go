@@ -1,7 +1,5 @@
-// Package compat checks the two promises against each release of releases.txt: its
-// programs keep working, and its data opens. Stored data is checked for every release.
-// Tests that build a release take the newest, and all with ONCED_LONG=1.
-// scripts/compat.sh has the checks that need more than Go.
+// Package compat checks the two promises: the data of each release of releases.txt opens, and the
+// programs of the newest keep working. scripts/compat.sh has the checks that need more than Go.
 package compat
 
 import (
@@ -22,10 +20,10 @@ type release struct {
 	port    int // the block of its fixture, whose data has the nodes' addresses
 }
 
-func anyRelease(release) bool                { return true }
-func (r release) allowsRollingUpgrade() bool { return !r.migrate }
-func (r release) needsMigration() bool       { return r.migrate }
-func (r release) hasArchive() bool           { return r.isAtLeast("0.4.0") }
+func anyRelease(release) bool                 { return true }
+func (r release) opensWithoutMigration() bool { return !r.migrate }
+func (r release) needsMigration() bool        { return r.migrate }
+func (r release) hasArchive() bool            { return r.isAtLeast("0.4.0") }
 
 // isAtLeast reports whether r has that version or a later one. Every release has "".
 func (r release) isAtLeast(version string) bool {
@@ -44,21 +42,14 @@ func listReleases() []release {
 	return listed
 }
 
+func newestRelease() release {
+	listed := listReleases()
+	return listed[len(listed)-1]
+}
+
 // forEachRelease runs a test for the wanted releases.
 func forEachRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
-	runForReleases(t, listReleases(), wanted, test)
-}
-
-// forEachBuiltRelease is forEachRelease for a test that needs the release's program. Without
-// ONCED_LONG=1 it takes only the newest, because each build takes a minute.
-func forEachBuiltRelease(t *testing.T, wanted func(release) bool, test func(*testing.T, release)) {
-	listed := listReleases()
-	newest := listed[len(listed)-1:]
-	runForReleases(t, nodetest.ShortOrLong(newest, listed), wanted, test)
-}
-
-func runForReleases(t *testing.T, listed []release, wanted func(release) bool, test func(*testing.T, release)) {
-	for _, r := range listed {
+	for _, r := range listReleases() {
 		if wanted(r) {
 			t.Run(r.commit, func(t *testing.T) { test(t, r) })
 		}

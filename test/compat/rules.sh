@@ -17,6 +17,6 @@ work=$(mktemp -d "$source/.rules.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 cp fsm/pinned_rules*_test.go "$work"
 
-RULES_FILE=$work/rules.log go test -C "$work" -count=1 -vet=off -run '^TestWritePinnedRules$' .
+RULES_FILE=$work/rules.log scripts/go-in.sh "$source" test -count=1 -vet=off -run '^TestWritePinnedRules$' "$work"
 gzip -9 -n "$work/rules.log"
 mv "$work/rules.log.gz" "fsm/testdata/rules_$release.log.gz"

@@ -48,15 +48,9 @@ func (d *deployment) populateAndKill() *dataShownByRelease {
 	seen.Shown = d.readAllDataThroughAPI()
 	seen.Lineage = d.mustCall("GET", "cluster", "")["lineage"]
 
-	if !d.release.migrate {
-		mustRun(d.t, program, "backup", "save", d.path("backup.onced"), "--endpoints", d.url(d.calledNode), "--token-file", d.path("token"))
-	}
-	if d.release.exportsAudit() {
-		d.writeFile("audit.jsonl", d.exportAuditAfterCursor(program, "audit.cursor"))
-	}
-	if d.release.hasArchive() {
-		d.awaitArchiveUpToDate()
-	}
+	mustRun(d.t, program, "backup", "save", d.path("backup.onced"), "--endpoints", d.url(d.calledNode), "--token-file", d.path("token"))
+	d.writeFile("audit.jsonl", d.exportAuditAfterCursor(program, "audit.cursor"))
+	d.awaitArchiveUpToDate()
 
 	d.killNodes()
 	seen.At = time.Now().UTC()
@@ -131,21 +125,19 @@ func buildOncedWithClockFile(t *testing.T) string {
 }
 
 func TestDataOfAKilledReleaseOpensInThisVersion(t *testing.T) {
-	forEachBuiltRelease(t, anyRelease, func(t *testing.T, r release) {
-		port := nodetest.FreePortBlock(t)
-		if *saveFixture {
-			r.lockFixturePorts(t)
-			port = r.port
-		}
-		d := newDeployment(t, r, port).writeConfigs()
-		seen := d.populateAndKill()
-		if *saveFixture {
-			d.writeFile("observed.json", string(must(json.MarshalIndent(seen, "", " "))(t)))
-			mustRun(t, "tar", "-czf", r.fixturePath(), "--owner=0", "--group=0", "-C", d.dir, ".")
-		}
-		d.migrateIfNeeded()
-		d.startAndVerifyData(nodetest.BuildOnced(t), seen, 1, 2, 3)
-	})
+	r := newestRelease()
+	port := nodetest.FreePortBlock(t)
+	if *saveFixture {
+		r.lockFixturePorts(t)
+		port = r.port
+	}
+	d := newDeployment(t, r, port).writeConfigs()
+	seen := d.populateAndKill()
+	if *saveFixture {
+		d.writeFile("observed.json", string(must(json.MarshalIndent(seen, "", " "))(t)))
+		mustRun(t, "tar", "-czf", r.fixturePath(), "--owner=0", "--group=0", "-C", d.dir, ".")
+	}
+	d.startAndVerifyData(nodetest.BuildOnced(t), seen, 1, 2, 3)
 }
 
 func TestStoredDataOfEachReleaseOpens(t *testing.T) {
@@ -158,7 +150,7 @@ func TestStoredDataOfEachReleaseOpens(t *testing.T) {
 }
 
 func TestBackupOfEachReleaseRestores(t *testing.T) {
-	forEachRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) { r.restoreAndVerify(t, "backup.onced") })
+	forEachRelease(t, release.opensWithoutMigration, func(t *testing.T, r release) { r.restoreAndVerify(t, "backup.onced") })
 }
 
 func TestArchiveOfEachReleaseRestores(t *testing.T) {
@@ -166,6 +158,7 @@ func TestArchiveOfEachReleaseRestores(t *testing.T) {
 }
 
 // restoreAndVerify makes n1 anew from a file or folder of the fixture, and compares every record.
+// The restore itself fails unless it reaches each state hash that the release has written there.
 func (r release) restoreAndVerify(t *testing.T, source string) {
 	program := buildOncedWithClockFile(t)
 	d, seen := r.unpackFixture(t)
@@ -188,6 +181,8 @@ func (r release) restoreAndVerify(t *testing.T, source string) {
 		seen.Shown[payPath+"records/key-redriven"].(jsonObject)["redrivable"] = nil
 	}
 	d.assertDataUnchanged(seen.Shown)
+	d.finishUpgrade()
+	d.assertDataUnchanged(seen.Shown) // no namespace gets the defaults of a new one
 	d.assertSameLineage(seen)
 	d.assertRetriesReplay(program, seen.Answers)
 }

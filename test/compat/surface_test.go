@@ -87,12 +87,11 @@ func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
 		}
 		assertReleasedNamesStillExist(t, known, was, now)
 	}
-	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
-		compare(t, "ns set --ttl", r.buildOnced(t), nodetest.BuildOnced(t))
-		folder := filepath.Dir(r.buildOnced(t))
-		mustRun(t, "go", "build", "-C", folder+"/source", "-buildvcs=false", "-o", folder, "./cmd/onced-chaos")
-		compare(t, "check", folder+"/onced-chaos", buildOncedWithClockFile(t)+"-chaos")
-	})
+	r := newestRelease()
+	compare(t, "ns set --ttl", r.buildOnced(t), nodetest.BuildOnced(t))
+	folder := filepath.Dir(r.buildOnced(t))
+	mustRun(t, "../../scripts/go-in.sh", folder+"/source", "build", "-buildvcs=false", "-o", folder, "./cmd/onced-chaos")
+	compare(t, "check", folder+"/onced-chaos", buildOncedWithClockFile(t)+"-chaos")
 }
 
 // findNamesInSource finds names in the Go source of a tree. Not all show in a running program.
@@ -105,17 +104,16 @@ func findNamesInSource(t *testing.T, tree, pattern string) nameSet {
 }
 
 func TestReleasedSettingsStillExist(t *testing.T) {
-	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
-		ofServer := func(program string) nameSet {
-			return findNamesByPattern(`(?m)^([\w-]+) = `, mustRun(t, program, "config", "show", "--data-dir", t.TempDir()))
-		}
-		assertReleasedNamesStillExist(t, "node-id", ofServer(r.buildOnced(t)), ofServer(nodetest.BuildOnced(t)))
-		tree := filepath.Dir(r.buildOnced(t)) + "/source"
-		const key = `(toml:|\skey: +)"([a-z-]+)` // a field's tag, or a row of the gateway's options
-		for known, pattern := range map[string]string{"key-mode": key, "ONCED_ENDPOINTS": `"(ONCED_[A-Z_]+)["=]`} {
-			assertReleasedNamesStillExist(t, known, findNamesInSource(t, tree, pattern), findNamesInSource(t, "../..", pattern))
-		}
-	})
+	r := newestRelease()
+	ofServer := func(program string) nameSet {
+		return findNamesByPattern(`(?m)^([\w-]+) = `, mustRun(t, program, "config", "show", "--data-dir", t.TempDir()))
+	}
+	assertReleasedNamesStillExist(t, "node-id", ofServer(r.buildOnced(t)), ofServer(nodetest.BuildOnced(t)))
+	tree := filepath.Dir(r.buildOnced(t)) + "/source"
+	const key = `(toml:|\skey: +)"([a-z-]+)` // a field's tag, or a row of the gateway's options
+	for known, pattern := range map[string]string{"key-mode": key, "ONCED_ENDPOINTS": `"(ONCED_[A-Z_]+)["=]`} {
+		assertReleasedNamesStillExist(t, known, findNamesInSource(t, tree, pattern), findNamesInSource(t, "../..", pattern))
+	}
 }
 
 // apiSurface is what a caller may send and read, and what it must send.
@@ -215,26 +213,16 @@ func (a apiSurface) addSchema(at string, s *jsonschema.Schema, sent bool) {
 	}
 }
 
-// durationInBody matches the members for which a node accepts a number that the document no longer
-// names. TestNumberAsADurationMeansMilliseconds in httpapi sends one for each.
-var durationInBody = regexp.MustCompile(` body.*\.(ttl|lease|wait|redriveFor|overlap)$`)
-
 // The tests of httpapi check the server against this document.
 func TestHTTPAPIStaysCompatibleWithReleases(t *testing.T) {
-	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
-		was, now := readAPISurface(t, filepath.Dir(r.buildOnced(t))+"/source"), readAPISurface(t, "../..")
-		for name := range was.offered {
-			if member, ok := strings.CutSuffix(name, " as integer"); ok && durationInBody.MatchString(member) {
-				now.offered[name] = now.offered[member+" as string"]
-			}
+	r := newestRelease()
+	was, now := readAPISurface(t, filepath.Dir(r.buildOnced(t))+"/source"), readAPISurface(t, "../..")
+	assertReleasedNamesStillExist(t, "POST /v1/namespaces/{ns}/reserve 201.token", was.offered, now.offered)
+	for _, demand := range now.required.without(was.required) {
+		if at, _, _ := strings.Cut(demand, " needs "); was.offered[at] {
+			t.Errorf("the API requires something that the release did not: %s", demand)
 		}
-		assertReleasedNamesStillExist(t, "POST /v1/namespaces/{ns}/reserve 201.token", was.offered, now.offered)
-		for _, demand := range now.required.without(was.required) {
-			if at, _, _ := strings.Cut(demand, " needs "); was.offered[at] {
-				t.Errorf("the API requires something that the release did not: %s", demand)
-			}
-		}
-	})
+	}
 }
 
 // scrapeMetricLabels returns the type and the labels of each metric of a cluster and a gateway.
@@ -260,16 +248,15 @@ func scrapeMetricLabels(t *testing.T, r release, program string) map[string]name
 }
 
 func TestReleasedMetricsAndLabelsStillExist(t *testing.T) {
-	forEachBuiltRelease(t, release.allowsRollingUpgrade, func(t *testing.T, r release) {
-		const pattern = `"(onced_[a-z_]*[a-z])"`
-		assertReleasedNamesStillExist(t, "onced_request_duration_seconds",
-			findNamesInSource(t, filepath.Dir(r.buildOnced(t))+"/source", pattern),
-			findNamesInSource(t, "../..", pattern))
-		was := scrapeMetricLabels(t, r, r.buildOnced(t))
-		for name, now := range scrapeMetricLabels(t, r, nodetest.BuildOnced(t)) {
-			if gone := was[name].without(now); len(gone) > 0 {
-				t.Errorf("the metric %s has lost the release's type or labels %v", name, gone)
-			}
+	r := newestRelease()
+	const pattern = `"(onced_[a-z_]*[a-z])"`
+	assertReleasedNamesStillExist(t, "onced_request_duration_seconds",
+		findNamesInSource(t, filepath.Dir(r.buildOnced(t))+"/source", pattern),
+		findNamesInSource(t, "../..", pattern))
+	was := scrapeMetricLabels(t, r, r.buildOnced(t))
+	for name, now := range scrapeMetricLabels(t, r, nodetest.BuildOnced(t)) {
+		if gone := was[name].without(now); len(gone) > 0 {
+			t.Errorf("the metric %s has lost the release's type or labels %v", name, gone)
 		}
-	})
+	}
 }

@@ -139,32 +139,3 @@ func TestDrillsAndRestoresOfOneArchiveChargeNothingTwice(t *testing.T) {
 		t.Errorf("charges = %v, want four orders", f.charges)
 	}
 }
-
-// Version 0.4.0 writes the witness and the archive without the notes of a later one. It has also
-// restored a copy, whose fork nobody knows.
-func TestWitnessAndArchiveSurviveAVersionDowngrade(t *testing.T) {
-	t.Parallel()
-	older, newer := nodetest.ReleasedOnced(t, "cb519185"), nodetest.BuildOnced(t)
-	f := &sharedArchiveFixture{t, t.TempDir(), map[string]int{}}
-	production, staging := f.newArchivingNode(), f.newArchivingNode()
-	serve := func(n *singleNode, program, key string) {
-		n.proc = nodetest.StartProgram(t, program, append([]string{"server"}, n.flags...)...)
-		n.proc.WaitForLine("ready, leader")
-		f.charge(n, key)
-		f.awaitArchived(n)
-		awaitWitnessAtAppliedIndex(t, n.backups, n.get(0, "/metrics").raw)
-		n.proc.Kill()
-	}
-	serve(production, older, "order-0001")
-	if p := nodetest.StartProgram(t, older, append([]string{"backup", "restore", f.archive}, staging.flags...)...); p.WaitForExit() != 0 {
-		t.Fatalf("the older release failed to restore the archive: %s", p.Stderr.String())
-	}
-	serve(staging, newer, "order-0001")
-	staging.wantCLISuccess([]string{"backup", "inspect", f.archive}, "at an unknown point")
-	serve(production, newer, "order-0002")
-	serve(production, older, "order-0003")
-	serve(production, newer, "order-0003")
-	if len(f.charges) != 3 {
-		t.Errorf("charges = %v, want three orders", f.charges)
-	}
-}

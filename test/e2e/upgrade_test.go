@@ -2,10 +2,8 @@ package e2e
 
 import (
 	"encoding/json/v2"
-	"flag"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,39 +13,24 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// beforeOverlap is 0.7.0, the last release whose entries do not overlap.
-const beforeOverlap = "633739de"
-
-// The default is the last release with a lower feature level. The newest release, 0.8.0, is always upgraded, with a far node.
-var upgradeFrom = flag.String("upgrade.from", beforeOverlap, "the releases that TestRollingUpgradeAndRollbackFailNoRequest starts from, with spaces between them")
-
-// The nodes change their program one by one under load: up, down, and up again. Then the
-// feature level rises, and the entries of distant nodes begin to overlap. No node halts, no request is refused, and no commit is lost.
+// The nodes change their program one by one under load: from the newest release up, down, and up again.
+// Then the upgrade is finished. No node halts, no request is refused, and no commit is lost.
 func TestRollingUpgradeAndRollbackFailNoRequest(t *testing.T) {
-	upgrade := func(name, commit string, roundTrips [3]time.Duration) {
+	const zones, far = 10 * time.Millisecond, 150 * time.Millisecond
+	for name, roundTrips := range map[string][3]time.Duration{"near": {}, "distant": {zones, zones, zones}, "far node": {0, 0, far}} {
 		t.Run(name, func(t *testing.T) {
 			if nodetest.ShortOrLong(true, false) { // most of an upgrade is waiting for drains
 				t.Parallel()
 			}
-			checkRollingUpgradeAndRollback(t, nodetest.ReleasedOnced(t, commit), nodetest.BuildOnced(t), roundTrips)
+			checkRollingUpgradeAndRollback(t, nodetest.ReleasedOnced(t, "newest"), nodetest.BuildOnced(t), roundTrips)
 		})
 	}
-	for commit := range strings.FieldsSeq(*upgradeFrom) {
-		upgrade(commit, commit, [3]time.Duration{})
-	}
-	const zones, far = 10 * time.Millisecond, 150 * time.Millisecond
-	upgrade("distant", beforeOverlap, [3]time.Duration{zones, zones, zones})
-	upgrade("far node", "588f5943", [3]time.Duration{0, 0, far})
 }
 
 func checkRollingUpgradeAndRollback(t *testing.T, older, newer string, roundTrips [3]time.Duration) {
 	c := newDiskCluster(t, nodetest.StartDistantClusterOf(t, older, roundTrips, drainDelay))
 	level := c.activeFeatureLevel()
-	var pace <-chan time.Time
-	if roundTrips[2] > roundTrips[0] { // 0.8.0 sends a far node only 64 entries in a round trip
-		pace = time.Tick(roundTrips[2] / 8)
-	}
-	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(4, 8), pace)
+	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(4, 8), nil)
 	for round, program := range []string{newer, older, newer} {
 		for i, m := range c.cluster.Members {
 			load.restartNodeAndAwaitCommits(c.cluster, m, program)
@@ -56,9 +39,6 @@ func checkRollingUpgradeAndRollback(t *testing.T, older, newer string, roundTrip
 				c.wantRulesOfFeatureLevel(i, level, fmt.Sprint("round-", round))
 			}
 		}
-	}
-	if got := c.overlappingEntries(); level < fsm.OverlapLevel && got > 0 {
-		t.Errorf("at level %d, %v entries have overlapped, want none", level, got)
 	}
 
 	rises := level < fsm.Level

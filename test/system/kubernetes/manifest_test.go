@@ -9,10 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/test/system/kubernetes/rig"
 )
-
-var releaseDirs = map[string]string{"0.1.0": "bin/released/d58780a", "0.2.0": "bin/released/5d8e1df"}
 
 // installManifestAndShop types the first commands in the head of a manifest, with the onced in
 // the folder bin, and starts the shop beside it.
@@ -24,7 +23,6 @@ func installManifestAndShop(o operatorShell, manifest, bin, image string) *shopC
 	}
 	o.writeFile("onced.yaml", strings.ReplaceAll(string(text), "onced:dev", image))
 	head := strings.ReplaceAll(regexp.MustCompile(`(?m)(^#   .*\n)+`).FindString(string(text)), "#   ", "")
-	head = strings.ReplaceAll(head, "kubectl exec onced-0 -- onced node ls\n", "") // 0.1.0 does not wait before it
 	o.run("kubectl create namespace onced", `kubectl() { command kubectl -n onced "$@"; }`, "PATH=$PWD/"+bin+":$PATH", head)
 	o.waitUntilEvictionIsAllowed(3)
 	l := startLedger(o)
@@ -35,25 +33,25 @@ kubectl -n onced rollout status deployment/shop`)
 	return connectToShop(o, l, "onced")
 }
 
-// pushReleaseImage pushes the image of a release.
-func pushReleaseImage(t *testing.T, version string) (o operatorShell, image string) {
+// pushReleaseImage pushes the image of the newest release, and returns its folder in the repository.
+func pushReleaseImage(t *testing.T) (o operatorShell, image, released string) {
 	if !isLongRun {
 		t.Skip("only with ONCED_LONG=1")
 	}
-	o, image = newOperatorShell(t), rig.Registry+"/onced:"+version
-	o.run("go run -C deploy ./image -push " + image + " $PWD/" + releaseDirs[version] + "/onced")
-	return o, image
+	o, image = newOperatorShell(t), rig.Registry+"/onced:released"
+	released = "bin/released/" + filepath.Base(filepath.Dir(nodetest.ReleasedOnced(t, "newest")))
+	o.run("go run -C deploy ./image -push " + image + " $PWD/" + released + "/onced")
+	return o, image, released
 }
 
-// installReleaseAndShop starts nodes and gateways of a release from its manifest.
-func installReleaseAndShop(t *testing.T, version string) (operatorShell, *shopClient) {
-	o, image := pushReleaseImage(t, version)
-	return o, installManifestAndShop(o, releaseDirs[version]+"/source/scripts/kubernetes/onced.yaml", releaseDirs[version], image)
+// installReleaseAndShop starts nodes and gateways of the newest release from its manifest.
+func installReleaseAndShop(t *testing.T) (operatorShell, *shopClient) {
+	o, image, released := pushReleaseImage(t)
+	return o, installManifestAndShop(o, released+"/source/deploy/kubernetes/onced.yaml", released, image)
 }
 
 func TestTheReleasedChartUpgradesInPlace(t *testing.T) {
-	o, image := pushReleaseImage(t, "0.2.0")
-	released := releaseDirs["0.2.0"]
+	o, image, released := pushReleaseImage(t)
 	o.env["IMAGE"] = image
 	useRelease := strings.NewReplacer(
 		"deploy/image.sh $IMAGE", "", "bin/onced", released+"/onced", "deploy/chart", released+"/source/deploy/chart")
@@ -67,7 +65,7 @@ func TestTheReleasedChartUpgradesInPlace(t *testing.T) {
 }
 
 func TestReleasedManifestMigratesToTheChart(t *testing.T) {
-	o, s := installReleaseAndShop(t, "0.1.0")
+	o, s := installReleaseAndShop(t)
 	s.assertNoDowntime(o, func() { o.run(commandsFromManual(t, "From the manifest of 0.1.0")...) })
 	assertAllPodsRunImage(o, o.env["IMAGE"])
 	s.assertRepeatsRunNothingTwice(o)
@@ -81,18 +79,14 @@ func TestReleasedManifestMigratesToTheChart(t *testing.T) {
 }
 
 func TestTheManifestAppliesOverTheReleasedOne(t *testing.T) {
-	for version := range releaseDirs {
-		t.Run(version, func(t *testing.T) {
-			o, s := installReleaseAndShop(t, version)
-			s.assertNoDowntime(o, func() {
-				o.run("deploy/image.sh $IMAGE",
-					`sed "s|onced:dev|$IMAGE|" deploy/kubernetes/onced.yaml | kubectl -n onced apply -f -`,
-					"deploy/rollout.sh onced")
-			})
-			assertAllPodsRunImage(o, o.env["IMAGE"])
-			s.assertRepeatsRunNothingTwice(o)
-		})
-	}
+	o, s := installReleaseAndShop(t)
+	s.assertNoDowntime(o, func() {
+		o.run("deploy/image.sh $IMAGE",
+			`sed "s|onced:dev|$IMAGE|" deploy/kubernetes/onced.yaml | kubectl -n onced apply -f -`,
+			"deploy/rollout.sh onced")
+	})
+	assertAllPodsRunImage(o, o.env["IMAGE"])
+	s.assertRepeatsRunNothingTwice(o)
 }
 
 func TestCommandsInManifestHeaderInstallACluster(t *testing.T) {

@@ -23,7 +23,7 @@ run() { # MODE FLAG...
 		scripts/mutants.sh --build "$work/onced" "$MUTANT" || return 2
 	else
 		go build -ldflags=-s -o "$work/onced" ./cmd/onced
-		if [ "$1" = path ]; then found=$(scripts/released.sh 633739de) && flags+=(--release "$found") || return 2; fi
+		if [ "$1" = path ]; then found=$(scripts/released.sh newest) && flags+=(--release "$found") || return 2; fi
 		if [ "${WRITE:-}" = 1 ]; then flags+=(--document test/system/path/README.md); fi
 	fi
 	if takes_part orm; then

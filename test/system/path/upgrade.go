@@ -3,16 +3,13 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 
+	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
-
-// The feature levels of the release and of this version.
-const releaseFeatureLevel, currentFeatureLevel = 7, 8
 
 func (r *rig) binaryOf(old bool) string {
 	if old {
@@ -70,22 +67,26 @@ func (f faultInjection) upgrade(ctx context.Context) (string, error) {
 }
 
 func (f faultInjection) finishUpgrade(ctx context.Context) (string, error) {
-	before := f.awaitFeatureLevel(ctx, "status", releaseFeatureLevel)
-	return fmt.Sprintf("the feature level rose from %d to %d", releaseFeatureLevel, currentFeatureLevel),
-		errors.Join(before, f.awaitFeatureLevel(ctx, "finish", currentFeatureLevel))
+	before, err := f.awaitFeatureLevel(ctx, "status", 1)
+	if err != nil {
+		return "", err
+	}
+	after, err := f.awaitFeatureLevel(ctx, "finish", fsm.Level)
+	return fmt.Sprintf("the feature level was %d, and is %d", before, after), err
 }
 
-// awaitFeatureLevel repeats a command of `onced upgrade` until it reports that level as active.
-func (f faultInjection) awaitFeatureLevel(ctx context.Context, command string, level uint32) error {
-	return awaitSuccess(ctx, fmt.Sprint("feature level ", level), func(ctx context.Context) error {
+// awaitFeatureLevel repeats a command of `onced upgrade` until it reports at least that level as active, and returns the active one.
+func (f faultInjection) awaitFeatureLevel(ctx context.Context, command string, level uint32) (uint32, error) {
+	var upgrade idem.Upgrade
+	err := awaitSuccess(ctx, fmt.Sprint("feature level ", level), func(ctx context.Context) error {
 		out, err := f.system.(*oncedSystem).runAsAdmin(ctx, "upgrade", command, "-o", "json")
 		if err != nil {
 			return err
 		}
-		var upgrade idem.Upgrade
-		if json.Unmarshal(out, &upgrade) != nil || upgrade.Active != level {
+		if json.Unmarshal(out, &upgrade) != nil || upgrade.Active < level {
 			return fmt.Errorf("onced upgrade %s says %s", command, out)
 		}
 		return nil
 	})
+	return upgrade.Active, err
 }
