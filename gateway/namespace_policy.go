@@ -18,7 +18,7 @@ const (
 	// policyCacheTTL is how long a namespace's policy is cached.
 	policyCacheTTL = 30 * time.Second
 	// defaultMaxResponseBytes is the maxResponseBytes of a namespace that does not set it.
-	defaultMaxResponseBytes = 64 << 10
+	defaultMaxResponseBytes = 256 << 10
 )
 
 // namespaceClient is a client for one namespace, with its cached policy. Nothing is claimed
@@ -143,7 +143,7 @@ func parseNamespacePolicy(ns *idem.Namespace) *namespacePolicy {
 		maxResponseBytes: defaultMaxResponseBytes,
 		replays:          ns.Policy.OnDuplicate != nil && *ns.Policy.OnDuplicate == "replay",
 	}
-	if ns.Policy.MaxResponseBytes != nil && *ns.Policy.MaxResponseBytes > 0 {
+	if ns.Policy.MaxResponseBytes != nil {
 		p.maxResponseBytes = *ns.Policy.MaxResponseBytes
 	}
 	p.reruns = ns.Policy.OnExpired != nil && *ns.Policy.OnExpired == "rerun"

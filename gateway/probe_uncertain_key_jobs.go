@@ -366,9 +366,9 @@ func (run *guardedRequestRun) respondWithProbeVerdict(
 	if err != nil {
 		return false
 	}
-	ev.Outcome, ev.Status = rec.Status, resp.status
+	ev.Outcome = rec.Status
 	w.Header().Set("Onced-Outcome", rec.Status)
-	resp.writeReplay(w, run.in.r)
+	run.replayOrRefuse(w, ev, rec.Status, rec, resp, refuse)
 	return true
 }
 

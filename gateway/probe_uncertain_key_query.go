@@ -244,7 +244,7 @@ func (r *Rule) askServiceAboutUncertainKey(
 	if found.Verdict == "failed" {
 		found.ErrorCode = fmt.Sprintf("http_%d", resp.status)
 	}
-	keepBody := int64(len(resp.body)) <= r.maxRecordedBody(limit)
+	keepBody := !resp.omitted && int64(len(resp.body)) <= r.maxRecordedBody(limit)
 	found.Response, _ = encodeStoredResponse(resp.status, resp.headers, resp.body, keepBody, limit)
 	return found, nil
 }

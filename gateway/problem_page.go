@@ -73,6 +73,8 @@ func (p *problemDetails) adviceForPerson(method string) (heading, advice string)
 		return "The service is not available", "Please try again in a moment."
 	case p.Code == idem.CodeUncertain, p.Code == idem.CodeInFlight:
 		return "We are checking your request", "Your request may already have taken effect. Please do not repeat it."
+	case p.isDuplicateOfCommittedKey():
+		return "Your request was processed", "Your request has taken effect, but its result cannot be shown again. Please do not repeat it."
 	case upstream.IsSafeMethod(method):
 		return "This page cannot be shown", "Something went wrong."
 	case p.Status == http.StatusBadRequest, p.Status == http.StatusUnauthorized, p.Status == http.StatusRequestEntityTooLarge:

@@ -70,6 +70,10 @@ type problemRecordSummary struct {
 	ExpiresAt      string `json:"expiresAt,omitempty"`
 }
 
+func (p *problemDetails) isDuplicateOfCommittedKey() bool {
+	return p.Code == idem.CodeDuplicate && p.Verdict == "committed"
+}
+
 func newBodyTooLargeError(limit int64) *idem.Error {
 	return &idem.Error{
 		Code:   idem.CodeRequestTooLarge,
@@ -124,6 +128,12 @@ func (rs *ruleset) writeProblem(w http.ResponseWriter, q *http.Request, rule *Ru
 	}
 	if r := e.Record; r != nil {
 		p.Record = &problemRecordSummary{r.Status, r.Attempt, r.Version, r.CreatedAt, r.LeaseExpiresAt, r.ExpiresAt}
+		if e.Code == idem.CodeDuplicate {
+			p.Verdict = cmp.Or(p.Verdict, r.Verdict, r.Status)
+		}
+	}
+	if p.isDuplicateOfCommittedKey() { // many callers take an error for "it did not happen"
+		p.Detail += ". The request has taken effect: do not repeat it with a new key."
 	}
 
 	retryAfter := e.RetryAfter

@@ -7,43 +7,54 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// Omitted says what a duplicate gets if the response was recorded without its body.
+// Omitted says what a duplicate gets if the response was recorded without its body. The zero value is
+// the default: RefuseOmitted, or ReplayOmitted in a Rule with StatusOnly.
 type Omitted int
 
 // The values of Rule.OnOmitted.
 const (
-	ReplayOmitted Omitted = iota // the status and headers, with an empty body
-	RefuseOmitted                // 409 idempotency_duplicate, with the verdict
+	ReplayOmitted Omitted = iota + 1 // the status and headers, with an empty body
+	RefuseOmitted                    // 409 idempotency_duplicate, with the verdict
 )
 
-var omittedNames = []string{ReplayOmitted: "replay", RefuseOmitted: "refuse"}
+var omittedNames = []string{0: "default", ReplayOmitted: "replay", RefuseOmitted: "refuse"}
 
-// String returns the name of o as it is written in the configuration.
+// String returns the name of o as it is written in the configuration, or "default".
 func (o Omitted) String() string { return omittedNames[o] }
 
 // UnmarshalText parses replay or refuse.
 func (o *Omitted) UnmarshalText(b []byte) error {
 	i := slices.Index(omittedNames, string(b))
-	if i < 0 {
+	if i <= 0 {
 		return fmt.Errorf("%q: use replay or refuse", b)
 	}
 	*o = Omitted(i)
 	return nil
 }
 
-// refuseReplayWithoutBody returns the error that a duplicate gets in place of a response without its
-// body, or nil. gRPC has no valid form for such a response.
-func (run *guardedRequestRun) refuseReplayWithoutBody(rec *idem.Record, resp *replayableResponse) *idem.Error {
-	if !resp.omitted || !statusAllowsBody(resp.status) ||
-		run.rule.OnOmitted != RefuseOmitted && rpcProtocolOf(run.in.r.Header) == noRPC {
+// replaysWithoutBody reports whether the rule has asked for replays that lack their body.
+func (r *Rule) replaysWithoutBody() bool {
+	return r.OnOmitted == ReplayOmitted || r.OnOmitted == 0 && r.StatusOnly
+}
+
+// refuseIncompleteReplay returns the error that a caller gets in place of a recorded response that differs
+// from the first one, or nil. gRPC has no valid form for a response without its body.
+func (run *guardedRequestRun) refuseIncompleteReplay(rec *idem.Record, resp *replayableResponse) *idem.Error {
+	var why string
+	switch {
+	case len(rec.Redacted) > 0: // guards encode what looks like a secret, but an operator's response is plain JSON
+		why = "was stored with its secrets redacted"
+	case !resp.omitted, run.rule.replaysWithoutBody() && rpcProtocolOf(run.in.r.Header) == noRPC:
+		return nil
+	case statusAllowsBody(resp.status):
+		why = "was stored without its body"
+	case resp.headersOmitted:
+		why = "was stored without its headers"
+	default:
 		return nil
 	}
-	why := "was too large to store"
-	if run.rule.StatusOnly {
-		why = "is not stored"
-	}
 	return &idem.Error{
-		Code: idem.CodeDuplicate, Key: rec.Key, Record: rec, Verdict: rec.Status,
+		Code: idem.CodeDuplicate, Key: rec.Key, Record: rec,
 		Detail: fmt.Sprintf(
 			"the request was already processed (%s, status %d), but its response %s; it was not run again",
 			rec.Status, resp.status, why),
@@ -53,9 +64,13 @@ func (run *guardedRequestRun) refuseReplayWithoutBody(rec *idem.Record, resp *re
 // warnBodyNotRecorded reports a response that is recorded without its body because of its size.
 func (run *guardedRequestRun) warnBodyNotRecorded() {
 	run.omitted = true
+	retriesGet := "409 idempotency_duplicate"
+	if run.rule.replaysWithoutBody() {
+		retriesGet = "an empty body"
+	}
 	run.g.warnOnce(run.rule, "a response is too large to record, so duplicates do not get its body",
 		"bytes", run.recorder.size, "limit", run.rule.maxRecordedBody(run.policy.maxResponseBytes),
-		"on-omitted", run.rule.OnOmitted.String(),
-		"next", `raise the namespace's maxResponseBytes or the route's max-body; `+
-			`with on-omitted = "refuse", duplicates get an error and not an empty body`)
+		"retriesGet", retriesGet,
+		"next", "raise the route's max-body if it has one, or the namespace's maxResponseBytes, to at most 1048576 (1 MiB); "+
+			"maxResponseBytes counts the encoded bytes of the response: its headers and body as JSON, with escapes or base64")
 }

@@ -15,6 +15,9 @@ import (
 // and proxies flush responses that are no streams, and those end at once.
 const flushDelay = 250 * time.Millisecond
 
+// minBufferedBody is how many bytes of a body are held back until the key is settled, even if fewer are recorded.
+const minBufferedBody = 64 << 10
+
 // responseRecorder is the http.ResponseWriter of a guarded handler. It captures the response for the
 // record, and holds back its end until the key is settled, so that a caller who has the whole response
 // can rely on it. Each guardedRequestRun has one.

@@ -126,6 +126,8 @@ type replayableResponse struct {
 	headers [][2]string
 	body    []byte
 	omitted bool // there was a body, but it was not kept
+
+	headersOmitted bool // the headers did not fit either
 }
 
 var errNotRecorded = errors.New("the record does not contain a response that a gateway recorded")
@@ -161,7 +163,7 @@ func decodeStoredResponse(v jsontext.Value) (*replayableResponse, error) {
 		}
 		resp.body = b
 	default:
-		resp.omitted = true
+		resp.omitted, resp.headersOmitted = true, rec.Headers != nil && len(resp.headers) == 0
 	}
 	return resp, nil
 }
@@ -203,7 +205,8 @@ func parseHandwrittenResponse(rec *idem.Record) (*replayableResponse, error) {
 	}
 
 	switch {
-	case len(body) == 0:
+	case len(body) == 0: // its author may not have had the body; an empty one is written as ""
+		resp.omitted = resp.status/100 == 2 && statusAllowsBody(resp.status)
 		return resp, nil
 	case body.Kind() == '"': // the body is the text itself
 		text, err := jsontext.AppendUnquote(nil, body)

@@ -129,7 +129,7 @@ func TestB49_B51_ReplayIsExact(t *testing.T) {
 }
 
 // A body that is larger than the namespace allows is left out. The status and the
-// headers are replayed, and the first caller gets the whole body.
+// headers are replayed if the rule asks for that, and the first caller gets the whole body.
 func TestReplay_LargeBodyIsOmitted(t *testing.T) {
 	t.Parallel()
 	body := bytes.Repeat([]byte("0123456789abcdef"), 1<<16) // 1 MiB
@@ -143,7 +143,11 @@ func TestReplay_LargeBodyIsOmitted(t *testing.T) {
 	}))
 	defer upstream.Close()
 
-	for name, rule := range map[string]gateway.Rule{"large": {}, "status only": {StatusOnly: true}, "capped": {MaxBody: 100}} {
+	for name, rule := range map[string]gateway.Rule{
+		"large":       {OnOmitted: gateway.ReplayOmitted},
+		"status only": {StatusOnly: true},
+		"capped":      {OnOmitted: gateway.ReplayOmitted, MaxBody: 100},
+	} {
 		gw := startProxy(t, upstream.URL, rule)
 		for _, path := range []string{"/length", "/chunked"} {
 			key := "order" + strings.ReplaceAll(path, "/", "-")
@@ -212,7 +216,7 @@ func TestReplay_OmitsABodyOverTheNamespacesLimit(t *testing.T) {
 		_, _ = w.Write(bytes.Repeat([]byte("\x01"), 200)) // six characters of JSON each
 	}))
 	defer upstream.Close()
-	gw := startProxy(t, upstream.URL, gateway.Rule{Namespace: "small"})
+	gw := startProxy(t, upstream.URL, gateway.Rule{Namespace: "small", OnOmitted: gateway.ReplayOmitted})
 	for limit, omitted := range map[int]bool{1000: true, 1400: false} {
 		gw.setPolicy(t, "small", fmt.Sprintf(`{"maxResponseBytes":%d}`, limit))
 		if err := gw.guard.Check(t.Context()); err != nil {

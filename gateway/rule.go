@@ -70,6 +70,7 @@ type Rule struct {
 	// OnDuplicate says what a duplicate gets.
 	OnDuplicate Duplicates
 	// OnOmitted says what a duplicate gets if the response was recorded without its body.
+	// 0: RefuseOmitted, or ReplayOmitted with StatusOnly.
 	OnOmitted Omitted
 	// Wait is how long a duplicate waits if OnDuplicate is Wait. 0: ConnectWait + Timeout
 	// + 10 s.
@@ -218,8 +219,6 @@ const (
 	leaseMargin = 10 * time.Second
 	// claimTimeout limits how long a reserve may take. After that the response is 503.
 	claimTimeout = 3 * time.Second
-	// maxRecordableBody is the largest body that a namespace can keep.
-	maxRecordableBody = 256 << 10
 	// maxTTL is the longest ttl that the cluster accepts.
 	maxTTL = 365 * 24 * time.Hour
 )
@@ -401,9 +400,9 @@ func (r *Rule) maxRecordedBody(limit int64) int64 {
 		return 0
 	}
 	if r.MaxBody > 0 {
-		limit = min(limit, r.MaxBody)
+		return min(limit, r.MaxBody)
 	}
-	return min(limit, maxRecordableBody)
+	return limit
 }
 
 // matchesPath reports whether the rule applies to a path. Many services treat /orders,

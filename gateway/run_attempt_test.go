@@ -127,7 +127,8 @@ func TestProxy_RunningRequestSurvivesAClusterOutage(t *testing.T) {
 func TestPartOfABodyIsNotRecordedUnderALimitThatHasJustRisen(t *testing.T) {
 	t.Parallel()
 	var shop countingService
-	gw := startMiddleware(t, shop.echoBody, gateway.Rule{})
+	gw := startMiddleware(t, shop.echoBody, gateway.Rule{OnOmitted: gateway.ReplayOmitted})
+	gw.setPolicy(t, "default", `{"maxResponseBytes":65536}`)
 	gw.assertStatusAndCode(gw.post("/pay", "order-0001", ""), 202, "") // the guard caches the policy
 	gw.setPolicy(t, "default", `{"caller":"none","maxResponseBytes":200000}`)
 
@@ -148,7 +149,7 @@ func TestSmallBodyIsRecordedOnlyWithinTheRulesLimit(t *testing.T) {
 		want string
 	}{
 		"at max-body":   {gateway.Rule{MaxBody: 4}, "paid"},
-		"over max-body": {gateway.Rule{MaxBody: 3}, ""},
+		"over max-body": {gateway.Rule{MaxBody: 3, OnOmitted: gateway.ReplayOmitted}, ""},
 		"status only":   {gateway.Rule{StatusOnly: true}, ""},
 	} {
 		gw := startMiddleware(t, new(countingService).echoBody, c.rule)

@@ -187,7 +187,7 @@ func (g *Guard) serveGuarded(
 	if rule.outcomeDependsOnResponseBody(r) {
 		capture = maxInspectedBody
 	}
-	run.recorder = newResponseRecorder(w, capture, max(kept, defaultMaxResponseBytes), rule.Timeout, middleware)
+	run.recorder = newResponseRecorder(w, capture, max(kept, minBufferedBody), rule.Timeout, middleware)
 	run.recorder.withheld = rule.webhookVerifier != nil
 
 	run.claimRunAndRespond(w, ev, refuse)
@@ -366,13 +366,19 @@ func (run *guardedRequestRun) replayRecordedResponse(
 		})
 		return
 	}
-	if e := run.refuseReplayWithoutBody(rec, resp); e != nil {
+	run.replayOrRefuse(w, ev, "replayed", rec, resp, refuse)
+}
+
+// replayOrRefuse sends the response in a record, unless too much of it is missing. outcome is the Event.Outcome of a replay.
+func (run *guardedRequestRun) replayOrRefuse(
+	w http.ResponseWriter, ev *Event, outcome string, rec *idem.Record, resp *replayableResponse, refuse func(int, *idem.Error),
+) {
+	if e := run.refuseIncompleteReplay(rec, resp); e != nil {
 		w.Header().Set("Onced-Response-Omitted", "true")
 		refuse(0, e)
 		return
 	}
-
-	ev.Outcome, ev.Status = "replayed", resp.status
+	ev.Outcome, ev.Status = outcome, resp.status
 	resp.writeReplay(w, run.in.r)
 }
 

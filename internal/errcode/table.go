@@ -79,8 +79,9 @@ var All = []*Entry{
 			"or, at a gateway or middleware, the key was settled without a response, or its response was redacted; " +
 			"or the key was imported, so that its owner is unknown and no caller with credentials gets its response; " +
 			"or the node cannot decrypt the response, and the detail names the encryption key; " +
-			"or the response was too large to keep and the route has on-omitted = \"refuse\".",
-		Remedy: "Do not run again. The record's status says how the first attempt ended. Get the result from the service that did the work.",
+			"or the response was too large to store. The namespace's maxResponseBytes counts encoded bytes, and can be raised to 1 MiB.",
+		Remedy: "Do not run again, and do not repeat a committed request with a new key: it has taken effect. " +
+			"The record's status says how the first attempt ended. Get the result from the service that did the work.",
 	},
 	{
 		Code: idem.CodeAttemptSpent, Exit: ExitConflict,

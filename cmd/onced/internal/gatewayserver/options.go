@@ -237,8 +237,8 @@ var options = []option{
 	},
 	{
 		key: "on-omitted", group: responseFlags, hint: 2,
-		usage: "what a duplicate gets if the response was too large to record: " +
-			"replay (default: its status and an empty body), or refuse with 409 and the verdict",
+		usage: "what a duplicate gets if the response was recorded without its body: " +
+			"refuse (default: 409 with the verdict), or replay (its status and an empty body; the default under record status)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v gateway.Omitted) { r.OnOmitted = v }),
 	},
 	{
