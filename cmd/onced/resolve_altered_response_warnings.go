@@ -26,7 +26,8 @@ func alteredOnReplayWarnings(response jsontext.Value, ns *idem.Namespace) (chang
 		if redacted, pointers, err := idem.Redact(response); err == nil && len(pointers) > 0 {
 			response = redacted
 			changes = append(changes,
-				fmt.Sprintf("the namespace %s redacts what looks like a secret, so callers get %s at %.200q",
+				fmt.Sprintf("the namespace %s redacts what looks like a secret, so callers get %s at %.200q from the HTTP API, "+
+					"409 idempotency_duplicate from a gateway or middleware, and NotReplayable from a client library",
 					ns.Name, idem.Redacted, pointers))
 		}
 	}

@@ -61,13 +61,20 @@ function isDecodable({ headers, headersBase64, body, bodyBase64 }) {
 }
 
 // describeGuardReplay says what a guard sends for a settled record, or null if it has nothing to send. It
-// follows responseFromRecord in the gateway, which also accepts what an operator has typed.
-export function describeGuardReplay({ response: r, status, errorCode }) {
-  if (r == null) return null;
+// follows responseFromRecord and refuseIncompleteReplay in the gateway, which also accepts what an operator has typed.
+export function describeGuardReplay({ response: r, status, errorCode, redacted }) {
+  if (r == null || redacted?.length) return null;
+  const allowsBody = r.status !== 204 && r.status !== 304;
+  const empty = `HTTP ${r.status}, with an empty body`;
+  const refused = `HTTP 409 idempotency_duplicate, because no body is stored. A route with on-omitted = "replay" or record = "status" responds ${empty}`;
   const only = (names) => Number.isInteger(r.status) && r.status >= 200 && r.status <= 599 && Object.keys(r).every((name) => names.includes(name));
   if (only(members) && isDecodable(r)) {
-    return `HTTP ${r.status}, with ${(r.body ?? r.bodyBase64) == null ? 'an empty body (409 if the route has on-omitted = "refuse")' : 'the stored body'}`;
+    if ((r.body ?? r.bodyBase64) != null) return `HTTP ${r.status}, with the stored body`;
+    return allowsBody || r.headers?.length === 0 ? refused : empty;
   }
-  if (only(['status', 'headers', 'body']) && !Array.isArray(r.headers)) return `HTTP ${r.status}, with ${r.body === undefined ? 'an empty' : 'the stored'} body`;
+  if (only(['status', 'headers', 'body']) && !Array.isArray(r.headers)) {
+    if (r.body !== undefined) return `HTTP ${r.status}, with the stored body`;
+    return allowsBody && r.status < 300 ? refused : empty;
+  }
   return `HTTP ${status === 'failed' ? /^(?:http_)?([45]\d\d)$/.exec(errorCode)?.[1] ?? 422 : 200}, with the response as its body`;
 }

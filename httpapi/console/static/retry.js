@@ -18,7 +18,7 @@ function describeSettled(r, policy) {
   if (r.responseUnreadable) return refused(says, duplicate);
 
   const stored = r.response !== undefined;
-  const result = stored ? 'the stored response' : 'the error NotReplayable (in Go, ErrReplay)';
+  const result = stored && !r.redacted?.length ? 'the stored response' : 'the error NotReplayable (in Go, ErrReplay)';
   return [says, describeGuardReplay(r) ?? duplicate, `HTTP 200, with the verdict ${stored ? 'and the' : 'but no'} response`,
     failed ? 'the error Failed (in Go, FailedError)' : result];
 }
@@ -53,5 +53,9 @@ export function describeRetry(r, policy) {
 }
 
 // describeRetryAfterVerdict describes it for the body of a resolve.
-export const describeRetryAfterVerdict = ({ verdict, response, unbound }, policy) => describeRetry(
-  { status: verdict === 'not_applied' ? 'released' : verdict, response, unbound }, policy);
+// Only a node can tell whether it will keep the response as it is.
+export const describeRetryAfterVerdict = ({ verdict, response, unbound }, policy) => [
+  describeRetry({ status: verdict === 'not_applied' ? 'released' : verdict, response, unbound }, policy),
+  response !== undefined && h('p.dim', 'If the response is too large for the namespace, or a secret in it is redacted, ',
+    'a gateway or middleware responds 409, and a client library reports NotReplayable.'),
+];

@@ -24,7 +24,7 @@ func (c *testCluster) startGateway(namespace string) (send func(key, path string
 		status, _ := strconv.Atoi(r.URL.Path[1:4])
 		w.WriteHeader(status)
 		if strings.HasSuffix(r.URL.Path, "/large") {
-			_, _ = io.WriteString(w, strings.Repeat("x", 100_000))
+			_, _ = io.WriteString(w, strings.Repeat("x", 300_000))
 		}
 		_, _ = io.WriteString(w, "{}")
 	}))
@@ -111,6 +111,10 @@ func (c *testCluster) testRetriesGetWhatThePageSays(t *testing.T) {
 		{1, `{"status":201,"body":{"chargeId":"ch_81"}}`, false},
 		{1, `{"status":201,"chargeId":"ch_81"}`, false},
 		{1, `{"status":201,"bodyBase64":"?"}`, false},
+		{1, `{"status":201}`, false},
+		{1, `{"status":204}`, false},
+		{1, `{"status":201,"headers":{"Location":"/orders/7"}}`, false},
+		{1, `{"status":303,"headers":{"Location":"/orders/7"}}`, false},
 		{2, "", false},
 	} {
 		gatewayKey, apiKey := fmt.Sprint("gateway-key-", i), fmt.Sprint("api-key-", i)
@@ -152,7 +156,7 @@ func (c *testCluster) testRetriesGetWhatThePageSays(t *testing.T) {
 		send(key, path)
 		assertPage(key, path, "")
 	}
-	b.waitForText("main", "with an empty body")
+	b.waitForText("main", "because no body is stored")
 
 	// The form has no response for a failure, but the API has.
 	for _, errorCode := range []string{"declined", "http_402"} {
@@ -165,6 +169,16 @@ func (c *testCluster) testRetriesGetWhatThePageSays(t *testing.T) {
 		}, nil)
 		assertPage(key, "/500", "")
 	}
+
+	send("with-a-secret", "/500")
+	var doubted idem.Record
+	c.callAsAdmin(0, space+"records/with-a-secret", nil, &doubted)
+	c.callAsAdmin(0, space+"resolve", map[string]any{
+		"key": "with-a-secret", "token": doubted.Token, "verdict": "committed", "reason": "seen", "actor": "a",
+		"response": map[string]string{"client_secret": "pi_1_secret_2"},
+	}, nil)
+	assertPage("with-a-secret", "/500", "")
+	b.waitForText("main", "NotReplayable")
 
 	var grant idem.Answer
 	c.callAsAdmin(0, space+"reserve", map[string]string{"key": "expired-1", "ttl": "1ms"}, &grant)
