@@ -14,7 +14,7 @@ var comparedCounts = []struct {
 	{"operations", func(j judgement) int { return j.orders }},
 	{"double runs", func(j judgement) int { return len(j.found[doubleRun]) }},
 	{"lost responses", func(j judgement) int { return j.lostResponses }},
-	{"replayed without body", func(j judgement) int { return j.omitted }},
+	{"409 for a large response", func(j judgement) int { return j.tooLarge }},
 	{"keys for an operator", func(j judgement) int { return j.listed }},
 }
 

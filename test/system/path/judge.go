@@ -37,7 +37,7 @@ type judgement struct {
 	listed        int
 	held          int // their outcomes were kept through the outage
 	lostResponses int // a caller had a receipt, and a retry got another or none
-	omitted       int // a replay had no body
+	tooLarge      int // a retry got 409, because the response was too large to store
 	found         map[violation][]string
 }
 
@@ -77,6 +77,9 @@ func (j *judgement) count(o *order) {
 	if o.Held {
 		j.held++
 	}
+	if slices.ContainsFunc(o.Answers, func(resp response) bool { return resp.TooLarge }) {
+		j.tooLarge++
+	}
 	first := slices.IndexFunc(o.Answers, response.paid)
 	if first < 0 {
 		return
@@ -88,9 +91,6 @@ func (j *judgement) count(o *order) {
 	hasOtherReceipt := func(resp response) bool { return resp.paid() && resp.Receipt != o.Answers[first].Receipt }
 	if o.State != keyCommitted || slices.ContainsFunc(o.Answers, hasOtherReceipt) {
 		j.lostResponses++
-	}
-	if slices.ContainsFunc(o.Answers, func(resp response) bool { return resp.Omitted }) {
-		j.omitted++
 	}
 }
 
@@ -123,6 +123,9 @@ func (o *order) violations(receipts []string) map[violation]string {
 		_, err := fmt.Sscanf(resp.Receipt, "order %d line %d;", &reported.Order, &reported.Line)
 		switch {
 		case resp.uncertain() && o.Route.Path != txPath:
+		case resp.TooLarge && o.State != keyCommitted:
+			found[forgottenOutcome] = fmt.Sprintf("its caller was told that it is paid, and its key is %s", o.State)
+		case resp.TooLarge:
 		case !resp.paid():
 			found[stuckKey] = fmt.Sprintf("it was refused with %d %s", resp.Status, resp.Problem)
 		case err != nil || reported.Order != o.Order:

@@ -41,6 +41,14 @@ func TestJudge_PassesAValidHistory(t *testing.T) {
 	}
 }
 
+func TestJudge_CountsTheRefusalOfALargeResponse(t *testing.T) {
+	h := validHistory()
+	h.orders[0].Answers = []response{{Status: 409, Problem: "idempotency_duplicate", TooLarge: true}}
+	if j := judgeOrders(h.orders, h.ledger, plainPath); !j.passed() || j.tooLarge != 1 {
+		t.Errorf("judge = %+v, want a pass with 1 response that was too large", j)
+	}
+}
+
 func TestJudge_FindsEachKindOfViolation(t *testing.T) {
 	for name, c := range map[string]struct {
 		want  violation
@@ -57,6 +65,7 @@ func TestJudge_FindsEachKindOfViolation(t *testing.T) {
 		"wrong body":                {wrongResponse, func(h *orderHistory) { h.orders[0].Answers[1].BadBody = "0 bytes" }},
 		"paid and free":             {forgottenOutcome, func(h *orderHistory) { h.orders[1].State = keyFree }},
 		"recorded answer is gone":   {forgottenOutcome, func(h *orderHistory) { h.orders[0].State = keyListedUncertain }},
+		"409 for an unpaid order":   {forgottenOutcome, func(h *orderHistory) { h.orders[3].Answers = []response{{Status: 409, TooLarge: true}} }},
 		"uncertain and not listed":  {stuckKey, func(h *orderHistory) { h.orders[2].State = "uncertain" }},
 		"pending for ever":          {stuckKey, func(h *orderHistory) { h.orders[3].State = "pending" }},
 		"conflict with itself":      {stuckKey, func(h *orderHistory) { h.orders[3].Answers = []response{{Status: 422}} }},

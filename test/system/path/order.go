@@ -105,7 +105,7 @@ type response struct {
 	Receipt  string `json:",omitempty"`
 	Replayed bool   `json:",omitempty"`
 	Recorded bool   `json:",omitempty"` // the guard says that it has kept the response
-	Omitted  bool   `json:",omitempty"` // a replay that says that it has no body
+	TooLarge bool   `json:",omitempty"` // a 409 that says that the order is paid, in place of a response that was too large to store
 	BadBody  string `json:",omitempty"` // describes a body that does not belong to the receipt
 	Final    bool   `json:"-"`          // a retry would not help
 }
@@ -116,25 +116,32 @@ func (resp response) uncertain() bool {
 	return resp.Status == http.StatusConflict && resp.Problem == "idempotency_uncertain"
 }
 
-// alwaysStoredBodySize is a size of body that fits into onced's default limit, with its headers.
-const alwaysStoredBodySize = 60 << 10
+// maxResponseBytes is the limit of the guards' namespaces, and the default of a new namespace.
+const maxResponseBytes = 256 << 10
+
+// mayExceedResponseLimit reports whether the response can be too large to store, with its headers. Only
+// the ledger knows the length of the receipt.
+func (o *order) mayExceedResponseLimit() bool {
+	longest := ledgerEntry{Order: o.Order, Line: 9_999_999}.receipt()
+	return o.Copies*len(longest) > maxResponseBytes-4<<10
+}
 
 func (o *order) parseResponse(status int, h http.Header, body []byte) response {
 	resp := response{Status: status, Receipt: h.Get("X-Receipt"), Replayed: h.Get("Idempotent-Replayed") == "true"}
 	if resp.paid() {
 		want := strings.Repeat(resp.Receipt, o.Copies)
 		resp.Final, resp.Recorded = true, resp.Replayed || h.Get("Onced-Outcome") == "committed"
-		resp.Omitted = resp.Replayed && h.Get("Onced-Response-Omitted") == "true" &&
-			len(body) == 0 && len(want) > alwaysStoredBodySize
-		if !resp.Omitted && string(body) != want {
+		if string(body) != want {
 			resp.BadBody = fmt.Sprintf("%d bytes: %.60q", len(body), body)
 		}
 		return resp
 	}
 
-	var problem struct{ Code string }
+	var problem struct{ Code, Verdict string }
 	_ = json.Unmarshal(body, &problem) // nginx answers in HTML
 	resp.Problem = problem.Code
+	resp.TooLarge = status == http.StatusConflict && problem.Code == "idempotency_duplicate" &&
+		problem.Verdict == "committed" && o.mayExceedResponseLimit()
 	retry := status >= 500 || status == http.StatusTooManyRequests || resp.Problem == "idempotency_in_flight" ||
 		resp.uncertain() && h.Get("Retry-After") != ""
 	resp.Final = !retry

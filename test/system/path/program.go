@@ -64,9 +64,21 @@ func startAndAwaitReady(ctx context.Context, all ...*program) error {
 	return awaitReady(ctx, all...)
 }
 
+// launchCommand returns the command that starts p. A guard of the release must be told to replay no response
+// without its body. This version's guards are not told, so that the run tests their default.
+func (p *program) launchCommand() *exec.Cmd {
+	cmd := p.command(context.Background(), p.args...)
+	if p.runsRelease && p.tier == "gateway" {
+		cmd.Args = slices.Concat(cmd.Args, []string{"--on-omitted", "refuse"})
+	} else if p.runsRelease {
+		cmd.Env = append(cmd.Env, "ON_OMITTED=refuse")
+	}
+	return cmd
+}
+
 func launchPrograms(all ...*program) error {
 	for _, p := range all {
-		process, err := localcluster.StartLogged(filepath.Join(p.dir, p.name+".log"), p.command(context.Background(), p.args...))
+		process, err := localcluster.StartLogged(filepath.Join(p.dir, p.name+".log"), p.launchCommand())
 		if err != nil {
 			return err
 		}

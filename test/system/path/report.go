@@ -47,7 +47,7 @@ func runAndReport(
 			fmt.Printf("%s: %s\n", kind, why)
 		}
 	}
-	figures += fmt.Sprintf(" listed=%d held=%d seconds=%.0f", j.listed, j.held, res.took.Seconds())
+	figures += fmt.Sprintf(" listed=%d held=%d toolarge=%d seconds=%.0f", j.listed, j.held, j.tooLarge, res.took.Seconds())
 	if err != nil {
 		fmt.Println(err)
 	}
@@ -69,8 +69,8 @@ func summarizeGuard(guard string, res runResult) string {
 	text := fmt.Sprintf("%-10s", guard)
 	for _, via := range routesOf[guard] {
 		j := judgeOrders(orders, res.ledger, via.Path)
-		text += fmt.Sprintf(" %s: %d orders, %d paid, %d replayed, %d for an operator, %d held through the outage;",
-			via.Path, j.orders, j.paid, j.replayed, j.listed, j.held)
+		text += fmt.Sprintf(" %s: %d orders, %d paid, %d replayed, %d too large to replay, %d for an operator, %d held through the outage;",
+			via.Path, j.orders, j.paid, j.replayed, j.tooLarge, j.listed, j.held)
 	}
 	return strings.TrimSuffix(text, ";")
 }
@@ -85,9 +85,9 @@ func runWithOnced(ctx context.Context, o options) error {
 	j := of(plainPath, redrivenPath, txPath)
 	return docblock.Chaos.Write(o.document, "path",
 		"| command | commit | operations | faults | double runs | lost effects | foreign answers | "+
-			"outcomes held | keys for an operator: plain | redriven | tx |\n"+
-			"|---|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n"+
-			fmt.Sprintf("| `%s` | %s | %d | %d | %d | %d | %d | %d | %d | %d | %d |\n", o.command, o.commit, j.orders, res.faults,
-				len(j.found[doubleRun]), len(j.found[lostEffect]), len(j.found[wrongResponse]), j.held,
+			"409 for a large response | outcomes held | keys for an operator: plain | redriven | tx |\n"+
+			"|---|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n"+
+			fmt.Sprintf("| `%s` | %s | %d | %d | %d | %d | %d | %d | %d | %d | %d | %d |\n", o.command, o.commit, j.orders, res.faults,
+				len(j.found[doubleRun]), len(j.found[lostEffect]), len(j.found[wrongResponse]), j.tooLarge, j.held,
 				of(plainPath).listed, of(redrivenPath).listed, of(txPath).listed))
 }

@@ -26,7 +26,7 @@ async function pay(request, response) {
 }
 
 const client = onced(undefined, { namespace: "typescript" });
-const rules = { caller: (request) => request.get("X-Customer"), methods: ["POST", "PUT"] };
+const rules = { caller: (request) => request.get("X-Customer"), methods: ["POST", "PUT"], onOmitted: process.env.ON_OMITTED };
 const server = express()
   .get("/ready", (request, response) => response.set("X-Package", load.resolve("onced")).end())
   .all("/plain", idempotent(client, rules), express.json(), pay)

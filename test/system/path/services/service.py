@@ -46,5 +46,6 @@ app.add_middleware(
     methods=["POST", "PUT"],
     redrive_for={"/redriven": "18h"},
     effect_header="X-Effect-Id",
+    **({"on_omitted": os.environ["ON_OMITTED"]} if "ON_OMITTED" in os.environ else {}),
 )
 uvicorn.run(app, host="127.0.0.1", port=int(os.environ["PORT"]), access_log=False)
