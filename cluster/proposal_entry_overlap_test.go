@@ -280,6 +280,8 @@ func TestEntriesThatFreeSpacePassAFullWindowAtFullFollowers(t *testing.T) {
 		"small entries":         slices.Repeat([]int{10}, 2*storage.MaxEntriesUnderWay),
 		"large entries":         {100 << 10, 100 << 10, 50 << 10, 500 << 10, 500 << 10, 500 << 10},
 		"one above their limit": {100 << 10, 100 << 10, 900 << 10},
+		"the fullest window":    {100 << 10, 280 << 10, 511 << 10, 500 << 10},
+		"the largest response":  {fsm.MaxResponseBytes, 100 << 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -302,7 +304,7 @@ func TestEntriesThatFreeSpacePassAFullWindowAtFullFollowers(t *testing.T) {
 					x.setFreeSpace(30 << 20)
 				}
 				defer sendOneByOne(contextCancelledAfter(time.Second), n, commits...).Wait()
-				if got := uncommittedEntries(n); got < 2 || got > storage.MaxEntriesUnderWay {
+				if got := uncommittedEntries(n); got < 2 && sizes[0] < maxEntryBytes || got == 0 || got > storage.MaxEntriesUnderWay {
 					t.Fatalf("%d entries wait for the full followers, want a window", got)
 				}
 

@@ -11,7 +11,7 @@ import (
 )
 
 // A node checks API tokens and redacts responses by its own state, which may be old. So every command
-// travels with its fsm.Basis, the version of the credential and the redaction setting that its node relied
+// travels with its fsm.Basis, the version of the credential and the policy for responses that its node relied
 // on. The leader keeps outdated ones out of the log. The leader has applied every acknowledged change by
 // then, and has no other in its log: such a change holds back the next entry (entryGoesAlone).
 
@@ -42,12 +42,16 @@ func credentialBasisFromContext(ctx context.Context) fsm.Basis {
 }
 
 func credentialBasisToProto(b fsm.Basis, commands int) *peerpb.Basis {
-	return &peerpb.Basis{
+	p := &peerpb.Basis{
 		Commands:          uint32(commands),
 		Credential:        b.Credential,
 		CredentialVersion: b.CredentialVersion,
 		Redaction:         uint32(b.Redaction),
 	}
+	if b.AppliedResponseLimit {
+		p.MaxResponseBytes = new(b.MaxResponseBytes)
+	}
+	return p
 }
 
 func credentialBasisFromProto(p *peerpb.Basis) fsm.Basis {
@@ -55,6 +59,9 @@ func credentialBasisFromProto(p *peerpb.Basis) fsm.Basis {
 		Credential:        p.GetCredential(),
 		CredentialVersion: p.GetCredentialVersion(),
 		Redaction:         fsm.Redaction(p.GetRedaction()),
+
+		AppliedResponseLimit: p != nil && p.MaxResponseBytes != nil,
+		MaxResponseBytes:     p.GetMaxResponseBytes(),
 	}
 }
 
@@ -72,7 +79,8 @@ func credentialBasesOfBatch(batch []*proposal) (bases []*peerpb.Basis) {
 
 // findOutdatedCredentials returns, by position, why commands of p must not enter the log. It returns nil
 // if all may. Commands that no forwarded basis covers come from an earlier release.
-func (p *proposal) findOutdatedCredentials(m *fsm.Machine) (reasons map[int]string) {
+// changingLimits is the result of namespacesChangingResponseLimit for the batch of p.
+func (p *proposal) findOutdatedCredentials(m *fsm.Machine, changingLimits []string) (reasons map[int]string) {
 	bases, basis, covered := p.forwardedBases, p.basis, 0
 	for i, c := range p.cmds {
 		for i == covered && len(bases) > 0 {
@@ -84,6 +92,9 @@ func (p *proposal) findOutdatedCredentials(m *fsm.Machine) (reasons map[int]stri
 			basis = p.basis
 		}
 		why := m.Outdated(basis, c)
+		if why == "" && basis.AppliedResponseLimit && slices.Contains(changingLimits, c.GetNamespace()) {
+			why = "the namespace's maxResponseBytes is changing"
+		}
 		if why == "" {
 			continue
 		}
@@ -93,6 +104,19 @@ func (p *proposal) findOutdatedCredentials(m *fsm.Machine) (reasons map[int]stri
 		reasons[i] = why
 	}
 	return reasons
+}
+
+// namespacesChangingResponseLimit returns the namespaces whose maxResponseBytes a batch sets. A response
+// in the same entry would be judged by the new limit.
+func namespacesChangingResponseLimit(batch []*proposal) (names []string) {
+	for _, p := range batch {
+		for _, c := range p.cmds {
+			if patch := c.GetPolicy(); patch != nil && patch.MaxResponseBytes != nil {
+				names = append(names, c.Namespace)
+			}
+		}
+	}
+	return names
 }
 
 // appendBatchCheckingCredentials is appendBatch for those commands of a batch whose basis is not outdated.
@@ -108,10 +132,11 @@ func (n *Node) appendBatchCheckingCredentials(ctx context.Context, batch []*prop
 	d := &fsm.Decision{}
 	rest := &proposal{ctx: ctx, hasStrongReads: slices.ContainsFunc(batch, (*proposal).includesStrongRead)}
 	var positions []int // of the commands in rest, among the results
+	changingLimits := namespacesChangingResponseLimit(batch)
 	n.fsm.withReadLock(func(m *fsm.Machine) {
 		d.Index, d.Time, d.Lease = m.Index(), n.clock.estimateNow(m.Now()), m.Moment().Lease
 		for _, p := range batch {
-			reasons := p.findOutdatedCredentials(m)
+			reasons := p.findOutdatedCredentials(m, changingLimits)
 			for i, c := range p.cmds {
 				if reasons[i] != "" {
 					d.Results = append(d.Results, newOutdatedCredentialResult(reasons[i]))
@@ -130,8 +155,9 @@ func (n *Node) appendBatchCheckingCredentials(ctx context.Context, batch []*prop
 }
 
 func (n *Node) hasOutdatedCredentialBasis(batch ...*proposal) (found bool) {
+	changingLimits := namespacesChangingResponseLimit(batch)
 	n.fsm.withReadLock(func(m *fsm.Machine) {
-		found = slices.ContainsFunc(batch, func(p *proposal) bool { return p.findOutdatedCredentials(m) != nil })
+		found = slices.ContainsFunc(batch, func(p *proposal) bool { return p.findOutdatedCredentials(m, changingLimits) != nil })
 	})
 	return found
 }

@@ -313,7 +313,14 @@ func describeCredential(p *fsmpb.Credential) string {
 
 // RoleName returns a role as callers write it.
 func RoleName(r Role) string {
-	return strings.ToLower(strings.TrimPrefix(r.String(), "ROLE_"))
+	return strings.Map(toLowerASCII, strings.TrimPrefix(r.String(), "ROLE_"))
+}
+
+func toLowerASCII(c rune) rune {
+	if 'A' <= c && c <= 'Z' {
+		return c - 'A' + 'a'
+	}
+	return c
 }
 
 // RoleOf parses what RoleName returns.

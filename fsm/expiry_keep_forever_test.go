@@ -146,9 +146,9 @@ func TestKeepForeverCannotBeCombinedWithRerun(t *testing.T) {
 
 func TestPatchOfOtherPolicyFieldsLeavesKeepForeverOn(t *testing.T) {
 	t.Parallel()
-	on, _ := ApplyPatch(Policy{}, &fsmpb.PolicyPatch{Preset: new("strict"), KeepForever: new(true)})
+	on, _ := ApplyPatch(Policy{}, &fsmpb.PolicyPatch{Preset: new("strict"), KeepForever: new(true)}, Level)
 	for _, patch := range []*fsmpb.PolicyPatch{nil, {}, {Preset: new("strict")}, {RetentionUs: new(int64(0))}} {
-		if p, err := ApplyPatch(on, patch); err != nil || !p.KeepForever {
+		if p, err := ApplyPatch(on, patch, Level); err != nil || !p.KeepForever {
 			t.Errorf("patch %v of a policy with keepForever = %+v, %v; want keepForever still on", patch, p, err)
 		}
 	}

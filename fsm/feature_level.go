@@ -11,7 +11,7 @@ import (
 // its active level. The log raises that level only when every node knows the next
 // one. Until then nothing new is used, so the previous version can read all data
 // and continue with it. Every version works at every level from 1.
-const Level = 8
+const Level = 9
 
 // ClosedLevel is the highest level that gains no more rules. An existing cluster
 // rises beyond it only if a person asks for that.
@@ -34,6 +34,14 @@ const OverlapLevel = 8
 
 // unbindLevel is the level from which a resolve can unbind a key.
 const unbindLevel = 7
+
+// LargeResponsesLevel is the level from which a new namespace stores DefaultMaxResponseBytes, and
+// any namespace can store up to MaxResponseBytes.
+const LargeResponsesLevel = 9
+
+// EscapedCallerRuleLevel is the level from which the audit trail escapes all characters of a caller
+// rule that are not ASCII.
+const EscapedCallerRuleLevel = 9
 
 // levelGatedFeature is an operation or field that came after level 1.
 type levelGatedFeature struct {
@@ -62,6 +70,10 @@ var features = []levelGatedFeature{
 	{6, func(c *Command) bool { return c.Op == fsmpb.Op_OP_ABANDON || c.Generation != 0 }},
 	{7, func(c *Command) bool { return c.Policy != nil && c.Policy.KeepForever != nil }},
 	{unbindLevel, func(c *Command) bool { return c.Op == fsmpb.Op_OP_RESOLVE && c.Unbound }},
+	{LargeResponsesLevel, func(c *Command) bool {
+		return c.Policy != nil && (c.Policy.MaxResponseBytesIfNew != nil || c.Policy.GetMaxResponseBytes() > maxResponseBytesAtLevel8)
+	}},
+	{EscapedCallerRuleLevel, func(c *Command) bool { return !IsASCII(c.Policy.GetCaller()) }},
 }
 
 // LevelOf returns the level that a command needs.

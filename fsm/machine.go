@@ -310,20 +310,6 @@ func (m *Machine) findLiveNamespace(name string) (*namespaceWithCounts, Result) 
 	return nsc, Result{}
 }
 
-// setClusterIDOnce sets the cluster's id, once and for ever.
-func (m *Machine) setClusterIDOnce(c *Command) Result {
-	switch {
-	case c.ClusterId == "":
-		return refuse(idem.CodeInvalidRequest, "clusterId: is empty")
-	case m.clusterID == "":
-		m.clusterID = c.ClusterId
-		return Result{Outcome: OutcomeDone, Changed: true}
-	case m.clusterID != c.ClusterId:
-		return refuse(idem.CodeInvalidRequest, "clusterId: the cluster has another id")
-	}
-	return Result{Outcome: OutcomeDone}
-}
-
 // nextFencingToken returns a token that is higher than all before it. It is at least log
 // time, so tokens rise even if an older backup has set the counter back
 // (docs/reference/semantics.md, section 1).

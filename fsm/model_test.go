@@ -498,7 +498,7 @@ func TestMachineAgainstModel(t *testing.T) {
 				patch.KeepForever = new(!reruns && rapid.IntRange(0, 3).Draw(rt, "keep") > 0)
 			}
 			tm.putNamespace(ns, patch)
-			rm.policy[ns], _ = ApplyPatch(rm.policy[ns], patch)
+			rm.policy[ns], _ = ApplyPatch(rm.policy[ns], patch, rm.level)
 			rm.now = tm.now
 		}
 		for _, ns := range []string{"default", "team"} {

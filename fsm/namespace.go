@@ -54,7 +54,7 @@ func (m *Machine) applyNamespacePut(c *Command) Result {
 		return refuseStaleNamespaceVersion(c, ns)
 	}
 
-	policy, err := ApplyPatch(ns.Policy, c.Policy)
+	policy, err := ApplyPatch(ns.Policy, c.Policy, m.Level())
 	switch {
 	case err != nil:
 		return refuseInvalidField(err)
@@ -81,12 +81,12 @@ func (m *Machine) applyNamespacePut(c *Command) Result {
 	n.UpdatedAt = m.now
 	n.lastChangeID = c.AttemptId
 	m.putNamespace(&n)
-	m.addAuditEntry(c, "namespace.change", "version "+strconv.FormatUint(n.Version, 10)+": "+ns.Policy.describeChanges(policy))
+	m.addAuditEntry(c, "namespace.change", "version "+strconv.FormatUint(n.Version, 10)+": "+ns.Policy.describeChanges(policy, m.Level()))
 	return Result{Outcome: OutcomeNamespaceChanged, Namespace: &n, Changed: true}
 }
 
 // createNamespace creates a namespace. Members that the patch does not set are
-// those of preset strict.
+// those of preset strict, or its own values for a new namespace.
 func (m *Machine) createNamespace(c *Command) Result {
 	switch {
 	case !namespaceName.MatchString(c.Namespace):
@@ -96,7 +96,8 @@ func (m *Machine) createNamespace(c *Command) Result {
 		return refuse(idem.CodeStaleVersion, "the namespace does not exist")
 	}
 	strict, _ := Preset("strict")
-	policy, err := ApplyPatch(strict, c.Policy)
+	defaults := strict.withDefaultsOf(c.Policy)
+	policy, err := ApplyPatch(defaults, c.Policy, m.Level())
 	if err != nil {
 		return refuseInvalidField(err)
 	}
@@ -109,7 +110,7 @@ func (m *Machine) createNamespace(c *Command) Result {
 		ns.HeldSince, ns.HoldReason = m.restoredAt, "made after a restore: it may be one that was lost"
 	}
 	m.putNamespace(ns)
-	m.addAuditEntry(c, "namespace.create", strict.describeChanges(policy))
+	m.addAuditEntry(c, "namespace.create", defaults.describeChanges(policy, m.Level()))
 	return Result{Outcome: OutcomeNamespaceCreated, Namespace: ns, Changed: true}
 }
 

@@ -145,7 +145,7 @@ func (m *Machine) FenceRestore(now Time, clusterID string, hold bool) {
 	m.lastToken = max(m.lastToken, uint64(m.now.Add(restoreTokenLead)))
 
 	from := m.clusterID
-	m.restoredFrom, m.clusterID = strings.TrimSpace(from+" "+m.restoredFrom), clusterID
+	m.restoredFrom, m.clusterID = strings.Trim(from+" "+m.restoredFrom, " "), clusterID
 	m.generation, m.restoredAt = m.generation+1, 0
 	if !hold {
 		m.restoredAt = 1

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
@@ -33,14 +34,21 @@ type Policy struct {
 const (
 	MinTTL            = time.Millisecond
 	MaxTTL            = 365 * 24 * time.Hour
-	MaxResponseBytes  = 256 << 10
+	MaxResponseBytes  = 1 << 20
 	MaxCallerRule     = 512
 	DefaultNamespace  = "default"
 	MaxSweep          = 10_000
 	DefaultSweepLimit = 1_000
 )
 
-// Preset returns the policy named "strict" or "gateway".
+// DefaultMaxResponseBytes is the limit that a node asks for when it creates a namespace.
+const DefaultMaxResponseBytes = 256 << 10
+
+// maxResponseBytesAtLevel8 is the largest limit below LargeResponsesLevel.
+const maxResponseBytesAtLevel8 = 256 << 10
+
+// Preset returns the policy named "strict" or "gateway". Stored logs replay through these values,
+// so they never change. A new default travels in the command, as max_response_bytes_if_new does.
 func Preset(name string) (Policy, bool) {
 	switch name {
 	case "strict":
@@ -63,9 +71,9 @@ func Preset(name string) (Policy, bool) {
 // ApplyPatch returns p with the changes of patch: first the preset, then single members. A
 // preset leaves keepForever as it is. If the patch is refused, it returns p unchanged and a
 // *FieldError. The ranges are: ttl 1ms to 365 days, retention 0 to 365 days, maxLease 1ms to 365
-// days, lease 1ms to maxLease, maxResponseBytes 0 to 256 KiB, maxRecords and maxBytes from 0 (no
-// limit), fingerprintWindow 0 to 24h, birthLead 1ms to 24h.
-func ApplyPatch(p Policy, patch *fsmpb.PolicyPatch) (Policy, error) {
+// days, lease 1ms to maxLease, maxResponseBytes 0 to the largest limit of the feature level,
+// maxRecords and maxBytes from 0 (no limit), fingerprintWindow 0 to 24h, birthLead 1ms to 24h.
+func ApplyPatch(p Policy, patch *fsmpb.PolicyPatch, level uint32) (Policy, error) {
 	if patch == nil {
 		return p, nil
 	}
@@ -107,7 +115,7 @@ func ApplyPatch(p Policy, patch *fsmpb.PolicyPatch) (Policy, error) {
 		max   int64
 		to    *int64
 	}{
-		{"maxResponseBytes", patch.MaxResponseBytes, MaxResponseBytes, &n.MaxResponseBytes},
+		{"maxResponseBytes", patch.MaxResponseBytes, largestResponseLimit(level), &n.MaxResponseBytes},
 		{"maxRecords", patch.MaxRecords, 1 << 62, &n.MaxRecords},
 		{"maxBytes", patch.MaxBytes, 1 << 62, &n.MaxBytes},
 	} {
@@ -152,6 +160,21 @@ func ApplyPatch(p Policy, patch *fsmpb.PolicyPatch) (Policy, error) {
 	return n, nil
 }
 
+func largestResponseLimit(level uint32) int64 {
+	if level < LargeResponsesLevel {
+		return maxResponseBytesAtLevel8
+	}
+	return MaxResponseBytes
+}
+
+// withDefaultsOf returns p with the values that patch has for a new namespace.
+func (p Policy) withDefaultsOf(patch *fsmpb.PolicyPatch) Policy {
+	if patch != nil && patch.MaxResponseBytesIfNew != nil {
+		p.MaxResponseBytes = min(max(0, *patch.MaxResponseBytesIfNew), MaxResponseBytes)
+	}
+	return p
+}
+
 // checkKeepForeverConflict refuses a policy that both keeps keys for ever and lets them run again. It
 // names the member that came second. before is the policy that p would replace.
 func (p *Policy) checkKeepForeverConflict(before Policy) error {
@@ -184,7 +207,7 @@ func (e *FieldError) Error() string { return e.Field + ": " + e.Reason }
 // describeChanges lists the changed members and their new values, by their API names, for
 // the audit trail. Readers of the trail want to know whether keys can run twice
 // now.
-func (p Policy) describeChanges(now Policy) string {
+func (p Policy) describeChanges(now Policy, level uint32) string {
 	var list []string
 	say := func(name, from, to string) {
 		if from != to {
@@ -212,9 +235,24 @@ func (p Policy) describeChanges(now Policy) string {
 	say("maxBytes", number(p.MaxBytes), number(now.MaxBytes))
 	say("fingerprintWindow", idem.FormatDuration(p.FingerprintWindow), idem.FormatDuration(now.FingerprintWindow))
 	say("birthLead", idem.FormatDuration(p.BirthLead), idem.FormatDuration(now.BirthLead))
-	say("caller", strconv.Quote(p.Caller), strconv.Quote(now.Caller))
+	say("caller", quoteCallerRule(p.Caller, level), quoteCallerRule(now.Caller, level))
 	say("keepForever", strconv.FormatBool(p.KeepForever), strconv.FormatBool(now.KeepForever))
 	return strings.Join(list, ", ")
+}
+
+// quoteCallerRule quotes a rule for the audit trail, which the state hash covers. strconv.Quote asks
+// Go's Unicode tables, which grow with Go's versions. So it serves only the replay of stored logs:
+// below EscapedCallerRuleLevel, a node proposes no change to or from a rule that is not ASCII.
+func quoteCallerRule(rule string, level uint32) string {
+	if level < EscapedCallerRuleLevel {
+		return strconv.Quote(rule)
+	}
+	return strconv.QuoteToASCII(rule)
+}
+
+// IsASCII reports whether s has only ASCII characters.
+func IsASCII(s string) bool {
+	return !strings.ContainsFunc(s, func(c rune) bool { return c >= utf8.RuneSelf })
 }
 
 func policyToProto(p *Policy) *fsmpb.Policy {

@@ -10,6 +10,10 @@ type Basis struct {
 	Credential        string // the credential that allowed the call; "": none was needed
 	CredentialVersion uint64
 	Redaction         Redaction
+
+	// Responses above MaxResponseBytes were left out of the commands, if AppliedResponseLimit is set.
+	AppliedResponseLimit bool
+	MaxResponseBytes     int64
 }
 
 // Redaction says how the responses in a call were treated.
@@ -40,6 +44,8 @@ func (m *Machine) Outdated(b Basis, c *Command) string {
 		return "the caller's credential has changed"
 	case m.hasRedactPolicyChanged(b, c.Namespace):
 		return "the namespace's redaction policy has changed"
+	case m.hasResponseLimitChanged(b, c):
+		return "the namespace's maxResponseBytes has changed"
 	case m.usesStaleEncryptionKey(c):
 		return "the current encryption key has changed"
 	case m.hasDigestWithoutHMAC(c):
@@ -72,4 +78,14 @@ func (m *Machine) hasRedactPolicyChanged(b Basis, namespace string) bool {
 	}
 	ns, exists := m.Namespace(namespace)
 	return exists && RedactionOf(ns.Policy.Redact) != b.Redaction
+}
+
+// hasResponseLimitChanged reports whether c may bring a response into the log that would not be
+// stored, or lack one that would be.
+func (m *Machine) hasResponseLimitChanged(b Basis, c *Command) bool {
+	if !b.AppliedResponseLimit {
+		return false
+	}
+	ns, exists := m.Namespace(c.Namespace)
+	return exists && ns.Policy.MaxResponseBytes != b.MaxResponseBytes
 }

@@ -10,6 +10,8 @@ const (
 	runningClaimsLevel = 5
 	// alwaysAdmitted is how many claims may run whatever the quota: one batch.
 	alwaysAdmitted = 1000
+	// maxAlwaysAdmittedBytes bounds the responses of those claims. It takes effect above maxResponseBytesAtLevel8.
+	maxAlwaysAdmittedBytes = alwaysAdmitted * maxResponseBytesAtLevel8
 )
 
 // checkQuotaForRunningClaims refuses another claim if the namespace would exceed twice its maxBytes once
@@ -17,7 +19,8 @@ const (
 func (m *Machine) checkQuotaForRunningClaims(nsc *namespaceWithCounts) (Result, bool) {
 	p := &nsc.ns.Policy
 	fits := func(running int64) bool {
-		return running < alwaysAdmitted || (nsc.bytes+(running+1)*p.MaxResponseBytes)/2 <= p.MaxBytes
+		responses := (running + 1) * p.MaxResponseBytes
+		return running < alwaysAdmitted && responses <= maxAlwaysAdmittedBytes || (nsc.bytes+responses)/2 <= p.MaxBytes
 	}
 	if p.MaxBytes == 0 || m.Level() < runningClaimsLevel || fits(nsc.count[Pending]) {
 		return Result{}, false

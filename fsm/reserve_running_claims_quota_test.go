@@ -57,6 +57,17 @@ func TestByteQuotaLimitsTheNumberOfRunningClaims(t *testing.T) {
 	}
 }
 
+func TestFewerClaimsAreAlwaysAdmittedWithALimitAbove256KiB(t *testing.T) {
+	t.Parallel()
+	for limit, want := range map[int64]int{256 << 10: 1000, 512 << 10: 500, 1 << 20: 250} {
+		tm := machineWithByteQuota(t, Level, 5_000_000)
+		tm.putNamespace("default", &fsmpb.PolicyPatch{MaxResponseBytes: &limit})
+		if got := len(tm.reserveManyAndListGranted("order", "a", 1100)); got != want {
+			t.Errorf("maxResponseBytes %d: %d claims were granted, want %d", limit, got, want)
+		}
+	}
+}
+
 func TestClaimLimitIgnoresUncertainAndSettledKeys(t *testing.T) {
 	t.Parallel()
 	tm := machineWithByteQuota(t, 5, 5_000_000)

@@ -569,7 +569,7 @@ func TestB51_BinaryResponsesAreReplayedUnchanged(t *testing.T) {
 		all[i] = byte(i)
 	}
 	tm := newTestMachine(t)
-	for i, response := range [][]byte{all, {0}, {}, bytes.Repeat([]byte{0xff}, MaxResponseBytes/8), []byte(`"\u0000"`)} {
+	for i, response := range [][]byte{all, {0}, {}, bytes.Repeat([]byte{0xff}, 32<<10), []byte(`"\u0000"`)} {
 		key := fmt.Sprintf("binary-%04d", i)
 		token := tm.mustApply(reserveCmd(key, "a")).Record.Token
 		c := commitCmd(key, token, "o1")

@@ -32,7 +32,7 @@ type call struct {
 	credential        *fsm.Credential       // the caller's credential; nil until it is checked
 	timeout           time.Duration         // for the decision, without the wait
 	notAfter          fsm.Time              // log time after which the caller no longer waits; 0: not given
-	redact            *bool                 // whether the namespace redacts responses, once looked up
+	policy            *fsm.Policy           // how the namespace treats responses, once looked up
 	encryptionKey     encryption.ID         // the current one, looked up with redact; 0: encryption is off
 	keyedDigests      bool                  // looked up with redact
 	responses         []responseAsSubmitted // those that were put into commands

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -109,21 +110,56 @@ func (c *call) putNamespace() *reply {
 	if cmd.Policy, err = parsePolicyPatch(&p); err != nil {
 		return c.errorReply(err)
 	}
+	level, callerRule, err := c.readLevelAndCallerRule()
+	if err == nil {
+		err = checkCallerRuleAtLevel(cmd.Policy, callerRule, level)
+	}
+	if err != nil {
+		return c.errorReply(err)
+	}
 	if p.Preset != nil {
-		var level uint32
-		if _, _, err := c.readStateMachine(fsm.ReadOptions{}, func(m *fsm.Machine, _ fsm.Moment) {
-			level = m.Level()
-		}); err != nil {
-			return c.errorReply(err)
-		}
 		expandPolicyPreset(cmd.Policy, level)
 	}
+	fsm.AddNewNamespaceDefaults(cmd.Policy, level)
 
 	return c.proposeNamespaceChange(cmd)
 }
 
+// readLevelAndCallerRule returns the feature level, and the caller rule of the call's namespace, if
+// that exists. Below the highest level it asks the leader, because the level may just have risen.
+func (c *call) readLevelAndCallerRule() (level uint32, callerRule string, err *idem.Error) {
+	read := func(m *fsm.Machine, _ fsm.Moment) {
+		level = m.Level()
+		if ns, exists := m.Namespace(c.namespace); exists {
+			callerRule = ns.Policy.Caller
+		}
+	}
+	if _, _, err = c.readStateMachine(fsm.ReadOptions{}, read); err == nil && level < fsm.Level {
+		_, _, err = c.readStateMachine(fsm.ReadOptions{Strong: true}, read)
+	}
+	return level, callerRule, err
+}
+
+// checkCallerRuleAtLevel refuses a change to or from a caller rule that nodes of different versions
+// could write differently into the audit trail, which would halt them. It takes an unchanged rule out
+// of the patch, so that a saved policy can still be sent.
+func checkCallerRuleAtLevel(patch *fsmpb.PolicyPatch, present string, level uint32) *idem.Error {
+	switch {
+	case level >= fsm.EscapedCallerRuleLevel, patch.Caller == nil, fsm.IsASCII(present + *patch.Caller):
+		return nil
+	case *patch.Caller == present:
+		patch.Caller = nil
+		return nil
+	}
+	return &idem.Error{
+		Code: idem.CodeUpgradeNeeded, Applied: idem.AppliedNo,
+		Detail: fmt.Sprintf("caller: a change to or from a rule with characters outside ASCII needs feature level %d, "+
+			"and the cluster is at %d: upgrade all nodes, and run onced upgrade finish", fsm.EscapedCallerRuleLevel, level),
+	}
+}
+
 // expandPolicyPreset replaces the preset of a patch with its values. In the log a preset also removes
-// the caller rule, which would let one customer get another's response.
+// the caller rule, which would let one customer get another's response, and lowers maxResponseBytes.
 func expandPolicyPreset(patch *fsmpb.PolicyPatch, level uint32) {
 	p, _ := fsm.Preset(patch.GetPreset()) // parsePolicyPatch has checked the name
 	patch.Preset = nil
@@ -136,7 +172,6 @@ func expandPolicyPreset(patch *fsmpb.PolicyPatch, level uint32) {
 	patch.RerunOnExpired = cmp.Or(patch.RerunOnExpired, &p.RerunOnExpired)
 	patch.RejectDuplicates = cmp.Or(patch.RejectDuplicates, &p.RejectDuplicates)
 	patch.Redact = cmp.Or(patch.Redact, &p.Redact)
-	patch.MaxResponseBytes = cmp.Or(patch.MaxResponseBytes, &p.MaxResponseBytes)
 	patch.MaxRecords = cmp.Or(patch.MaxRecords, &p.MaxRecords)
 	patch.MaxBytes = cmp.Or(patch.MaxBytes, &p.MaxBytes)
 	if level > 1 { // level 1 refuses the field, and knows no other value
@@ -286,7 +321,7 @@ func parsePolicyPatch(p *idem.Policy) (*fsmpb.PolicyPatch, *idem.Error) {
 		most  int64
 		says  string
 	}{
-		{"maxResponseBytes", p.MaxResponseBytes, fsm.MaxResponseBytes, "maxResponseBytes must be 0 to 262144"},
+		{"maxResponseBytes", p.MaxResponseBytes, fsm.MaxResponseBytes, "maxResponseBytes must be 0 to 1048576 (1 MiB); it counts the bytes of a response as encoded JSON"},
 		{"maxRecords", p.MaxRecords, 1<<63 - 1, "maxRecords must not be negative; 0 is no limit"},
 		{"maxBytes", p.MaxBytes, 1<<63 - 1, "maxBytes must not be negative; 0 is no limit"},
 	} {

@@ -121,7 +121,7 @@ func TestPresetResetsThePolicyButKeepsTheCallerRule(t *testing.T) {
 		ts.request("PUT", path, changed).wantStatus(201)
 		got := ts.request("PUT", path, `{"preset":"`+preset+`"}`).wantStatus(200)
 		policy, _ := fsm.Preset(preset)
-		policy.Caller = "header:X-User"
+		policy.Caller, policy.MaxResponseBytes = "header:X-User", 1
 		want, _ := json.Marshal(toAPINamespace(&fsm.Namespace{Policy: policy}, fsm.Level).Policy)
 		if !strings.Contains(got.raw, string(want)) || got.valueAt("callerEpoch") != 1.0 {
 			t.Errorf("namespace after a preset = %s, want callerEpoch 1 and the policy %s", got.raw, want)
@@ -179,4 +179,53 @@ func TestKeepForeverKeepsVerdictsPastTheirRetention(t *testing.T) {
 	if resp := ts.request("GET", "/v1/stats", "").wantStatus(200); !strings.Contains(string(resp.raw), `"expiredFailed":1,"kept":1`) {
 		t.Errorf("stats = %s, want 1 expiredFailed and 1 kept", resp.raw)
 	}
+}
+
+func TestANewNamespaceStores256KiBFromLevel9(t *testing.T) {
+	t.Parallel()
+	ts := startTestServer(t)
+	wantLimit := func(name, body string, want float64) {
+		t.Helper()
+		if got := ts.request("PUT", "/v1/namespaces/"+name, body); got.valueAt("policy", "maxResponseBytes") != want {
+			t.Errorf("PUT %s to %s: %s, want maxResponseBytes %.0f", body, name, got.raw, want)
+		}
+	}
+	wantLimit("old", `{}`, 64<<10)
+	if _, err := ts.node.Propose(t.Context(), []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: 9}}, 0); err != nil {
+		t.Fatal(err)
+	}
+
+	for i, body := range []string{`{}`, `{"preset":"strict"}`, `{"preset":"gateway"}`} {
+		wantLimit("old", body, 64<<10)
+		wantLimit("new"+itoa(uint64(i)), body, 256<<10)
+		wantLimit("new0", body, 256<<10)
+	}
+	wantLimit("old", `{"maxResponseBytes":1048576}`, 1<<20)
+	ts.request("PUT", "/v1/namespaces/old", `{"maxResponseBytes":1048577}`).
+		wantProblem(400, idem.CodeInvalidRequest).wantDetail("1 MiB")
+}
+
+func TestACallerRuleOutsideASCIIChangesOnlyFromLevel9(t *testing.T) {
+	t.Parallel()
+	ts := startTestServer(t)
+	const path, rule = "/v1/namespaces/shop", "whoami:/me#/\U0002ebf0"
+	propose := func(c *fsm.Command) {
+		if _, err := ts.node.Propose(t.Context(), []*fsm.Command{c}, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	propose(&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: 8})
+	ts.request("PUT", path, `{"caller":"`+rule+`"}`).wantProblem(409, idem.CodeUpgradeNeeded)
+	ts.request("GET", path, "").wantProblem(404, idem.CodeNamespaceNotFound)
+
+	// An earlier release has accepted the rule.
+	propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "shop", Policy: &fsmpb.PolicyPatch{Caller: new(rule)}})
+	ts.request("PUT", path, `{"caller":"none"}`).wantProblem(409, idem.CodeUpgradeNeeded).wantDetail("onced upgrade finish")
+	if got := ts.request("PUT", path, `{"ttl":"1h","caller":"`+rule+`"}`).wantStatus(200); got.stringAt("policy", "caller") != rule {
+		t.Errorf("after a PUT of the saved policy: %s, want the same caller rule", got.raw)
+	}
+
+	propose(&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: 9})
+	ts.request("PUT", path, `{"caller":"none"}`).wantStatus(200)
+	ts.request("PUT", path, `{"caller":"`+rule+`"}`).wantStatus(200)
 }

@@ -151,18 +151,18 @@ func (o *keyOperation) setOutcome(c *call, kind string, response jsontext.Value,
 }
 
 // redactEncryptAndSetResponse puts a response into the command. It is redacted if the namespace asks
-// for that, its digest covers all of it, and it is left out if it is larger than any
-// namespace allows. White space between tokens is removed; everything else stays as
-// sent. Last, it is encrypted if encryption is on.
+// for that, its digest covers all of it, and it is left out if it is larger than the
+// namespace allows, so that it reaches no log. White space between tokens is removed; everything else
+// stays as sent. Last, it is encrypted if encryption is on.
 func (o *keyOperation) redactEncryptAndSetResponse(c *call, kind string, response jsontext.Value) *idem.Error {
 	present := response != nil
 	if present {
 		c.responses = append(c.responses, responseAsSubmitted{o, kind, response})
-		redact, err := c.namespaceRedactsResponses()
+		err := c.loadPolicyForResponses()
 		if err != nil {
 			return err
 		}
-		if redact {
+		if c.policy.Redact {
 			if response, o.cmd.Redacted, err = idem.Redact(response); err != nil {
 				return err
 			}
@@ -185,7 +185,7 @@ func (o *keyOperation) redactEncryptAndSetResponse(c *call, kind string, respons
 	}
 
 	o.cmd.HasResponse, o.plainDigest = true, o.cmd.OutcomeDigest
-	if len(response) > fsm.MaxResponseBytes {
+	if int64(len(response)) > c.policy.MaxResponseBytes {
 		o.cmd.ResponseOmitted, o.cmd.Redacted = true, nil
 	} else {
 		o.cmd.Response = response
@@ -193,12 +193,12 @@ func (o *keyOperation) redactEncryptAndSetResponse(c *call, kind string, respons
 	return c.encryptOutcome(o.cmd, kind)
 }
 
-// namespaceRedactsResponses reports whether the call's namespace redacts responses. If this node
+// loadPolicyForResponses reads how the call's namespace treats responses, once. If this node
 // does not know the namespace yet, it asks for the latest state: a guess would either lose a
 // response or store a secret.
-func (c *call) namespaceRedactsResponses() (bool, *idem.Error) {
-	if c.redact != nil {
-		return *c.redact, nil
+func (c *call) loadPolicyForResponses() *idem.Error {
+	if c.policy != nil {
+		return nil
 	}
 	var ns *fsm.Namespace
 	var missing *idem.Error
@@ -208,18 +208,18 @@ func (c *call) namespaceRedactsResponses() (bool, *idem.Error) {
 		c.keyedDigests = m.Level() >= fsm.KeyedDigestLevel
 	}
 	if _, _, err := c.readStateMachine(fsm.ReadOptions{}, readPolicy); err != nil {
-		return false, err
+		return err
 	}
 	if missing != nil {
 		if _, _, err := c.readStateMachine(fsm.ReadOptions{Strong: true}, readPolicy); err != nil {
-			return false, err
+			return err
 		}
 	}
 	if missing != nil {
-		return false, missing
+		return missing
 	}
-	c.redact = &ns.Policy.Redact
-	return *c.redact, nil
+	c.policy = &ns.Policy
+	return nil
 }
 
 // serveSingleOperation serves one operation that was not sent in a batch.

@@ -37,13 +37,14 @@ type responseAsSubmitted struct {
 }
 
 // assumptionsForLeaderToCheck returns what the call has taken from this node's state so far: the
-// version of its credential, and whether its namespace redacts. The leader checks both.
+// version of its credential, and how its namespace redacts and limits responses. The leader checks them.
 func (c *call) assumptionsForLeaderToCheck() (b fsm.Basis) {
 	if c.credential != nil && c.credential.Version != 0 { // a node's certificate is no stored credential
 		b.Credential, b.CredentialVersion = c.credential.Name, c.credential.Version
 	}
-	if c.redact != nil {
-		b.Redaction = fsm.RedactionOf(*c.redact)
+	if c.policy != nil {
+		b.Redaction = fsm.RedactionOf(c.policy.Redact)
+		b.AppliedResponseLimit, b.MaxResponseBytes = true, c.policy.MaxResponseBytes
 	}
 	return b
 }
@@ -178,7 +179,7 @@ func isSameNameRoleAndNamespaces(a, b *fsm.Credential) bool {
 // encryption key.
 func (c *call) redactAndEncryptResponsesAgain() *idem.Error {
 	sent := c.responses
-	c.responses, c.redact = nil, nil
+	c.responses, c.policy = nil, nil
 	for _, r := range sent {
 		cmd := r.item.cmd
 		if !cmd.HasResponse { // its item was refused as malformed

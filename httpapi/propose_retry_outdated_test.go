@@ -179,6 +179,47 @@ func TestStaleFollowerRedactsSecretsByTheLeadersPolicy(t *testing.T) {
 	}
 }
 
+func TestOnlyAResponseWithinTheLeadersLimitIsProposed(t *testing.T) {
+	t.Parallel()
+	ts, n, root := startServerOnStaleFollower(t)
+	do := func(method, path, body string) *testResponse {
+		return ts.request(method, "/v1/namespaces/a"+path, body, bearerHeader(root)...)
+	}
+	const response = `{ "name": "Ada", "password": "hunter2" }`
+	const storedBytes = len(`{"name":"Ada","password":"[REDACTED]"}`)
+	calls := [][2]string{
+		{"/commit", `{"key":%q,"token":%q,"response":%s}`},
+		{"/fail", `{"key":%q,"token":%q,"errorCode":"declined","response":%s}`},
+		{"/batch", `{"operations":[{"op":"commit","key":%q,"token":%q,"response":%s}]}`},
+		{"/resolve", `{"key":%q,"token":%q,"verdict":"committed","reason":"ledger","actor":"alice","response":%s}`},
+		{"/settle", `{"reason":%[2]q,"actor":"alice","outcomes":[{"key":%[1]q,"verdict":"committed","response":%[3]s}]}`},
+	}
+
+	for i, call := range calls {
+		for j, limit := range []struct{ known, leaders int }{{0, 0}, {storedBytes, storedBytes - 1}, {0, storedBytes}} {
+			key, token := fmt.Sprintf("order-00%d%d", i, j), "migration"
+			if call[0] == "/settle" {
+				do("POST", "/hold", `{"reason":"migration"}`).wantStatus(200)
+			} else {
+				token = do("POST", "/reserve", `{"key":"`+key+`"}`).wantStatus(201).stringAt("token")
+				n.advanceClock(time.Hour)
+			}
+			do("PUT", "", fmt.Sprintf(`{"maxResponseBytes":%d}`, limit.known)).wantStatus(200)
+			n.setPendingChange(func() { do("PUT", "", fmt.Sprintf(`{"maxResponseBytes":%d}`, limit.leaders)).wantStatus(200) })
+			do("POST", call[0], fmt.Sprintf(call[1], key, token, response)).wantStatus(200)
+
+			var proposed string
+			n.withLock(func() { proposed = n.decided[len(n.decided)-1].String() })
+			record, fits := do("GET", "/records/"+key, "").wantStatus(200).raw, limit.leaders >= storedBytes
+			if strings.Contains(proposed, "Ada") != fits || strings.Contains(proposed, "/password") != fits ||
+				strings.Contains(record, "Ada") != fits || strings.Contains(record, `"responseOmitted":true`) == fits {
+				t.Errorf("%s with the limits %+v proposed %s and stored %s; want the response in both = %t",
+					call[0], limit, proposed, record, fits)
+			}
+		}
+	}
+}
+
 func TestLaggingNodeChecksAPITokensWithTheLeaderOnLocalReads(t *testing.T) {
 	t.Parallel()
 	ts, n, root := startServerOnStaleFollower(t)

@@ -358,10 +358,10 @@ func TestWrongMediaTypeOrBodySizeIsRefused(t *testing.T) {
 		}
 
 		bodyOfSize := func(n int) string { return `{"key":"media-key-0002"` + strings.Repeat(" ", n-24) + `}` }
-		ts.postOp("reserve", bodyOfSize(MaxBodyBytes+1)).wantProblem(413, idem.CodeRequestTooLarge).wantDetail("1 MiB")
+		ts.postOp("reserve", bodyOfSize(MaxBodyBytes+1)).wantProblem(413, idem.CodeRequestTooLarge).wantDetail("1.5 MiB")
 		// Refused because of its Content-Length, before it is read.
 		if res := ts.sendRawRequest("POST /v1/namespaces/default/reserve HTTP/1.1\r\nHost: x\r\n" +
-			"Content-Type: application/json\r\nContent-Length: 1048577\r\n\r\n"); res.StatusCode != 413 {
+			"Content-Type: application/json\r\nContent-Length: 1572865\r\n\r\n"); res.StatusCode != 413 {
 			t.Errorf("Content-Length over the limit: status = %d, want 413", res.StatusCode)
 		}
 

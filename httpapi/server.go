@@ -30,7 +30,7 @@ const DefaultRequestTimeout = 5 * time.Second
 
 // The limits of every call (docs/reference/limits.md, Calls and connections).
 const (
-	MaxBodyBytes       = 1 << 20
+	MaxBodyBytes       = fsm.MaxResponseBytes * 3 / 2 // the largest response, and the call around it
 	MaxBatchOperations = idem.MaxListItems
 	MaxWait            = 60 * time.Second
 	bodyTimeout        = 10 * time.Second

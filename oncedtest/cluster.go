@@ -43,7 +43,7 @@ type Cluster struct {
 // Advance is called. Only Client uses t, so t may be nil if Client is not called.
 func New(t testing.TB) *Cluster {
 	c := &Cluster{t: t, machine: fsm.New(fsm.NewMemory()), now: time.Now()}
-	c.machine.Apply(1, &fsm.Entry{TimeUs: c.now.UnixMicro(), Commands: []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level}}})
+	c.machine.Apply(1, &fsm.Entry{TimeUs: c.now.UnixMicro(), Commands: fsm.FoundingCommands("oncedtest", fsm.Level)})
 	c.node = memnode.New(&c.mu, c.machine, func() fsm.Moment { return memnode.At(c.now) }, c.failIfDown)
 	c.handler = httpapi.New(httpapi.Options{Node: c.node})
 	return c

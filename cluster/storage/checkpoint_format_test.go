@@ -20,6 +20,7 @@ var checkpointDigests = map[[2]uint32]string{
 	{1, 6}: "b91fc7100f90d00bdf0807b6",
 	{1, 7}: "ca47ba0e1c8d6d81e0d02d20",
 	{1, 8}: "370a7020b12bbec4d6fa703c",
+	{1, 9}: "e7741397c87bce1051cc173d",
 }
 
 // A node takes another's files as they are if both name the same format. So the format

@@ -296,7 +296,7 @@ func newPolicyNumberFlag(name, usage string, member func(*idem.Policy) **int64) 
 
 var policyFlags = []policyFlag{
 	newPolicyStringFlag("preset",
-		"reset the policy, except for the caller rule and --keep-forever, to strict or gateway; "+
+		"reset the policy, except for the caller rule, --keep-forever and --max-response-bytes, to strict or gateway; "+
 			"then apply the other flags",
 		func(p *idem.Policy) **string { return &p.Preset }, "strict", "gateway"),
 	newPolicyStringFlag("ttl", "how long an outcome is replayed after it is settled, such as 24h",
@@ -321,7 +321,8 @@ var policyFlags = []policyFlag{
 		return nil
 	}},
 	newPolicyNumberFlag("max-response-bytes",
-		"maximum size of a stored response; for a larger one only the verdict is stored",
+		"largest stored response, in bytes of encoded JSON, up to 1048576 (a new namespace has 262144); "+
+			"for a larger one only the verdict is stored",
 		func(p *idem.Policy) **int64 { return &p.MaxResponseBytes }),
 	newPolicyNumberFlag("max-records", "quota: reject new keys above this many records; 0 is no limit",
 		func(p *idem.Policy) **int64 { return &p.MaxRecords }),
@@ -350,7 +351,7 @@ func (a *app) nsSetCommand() *cobra.Command {
 		Short: "Create a namespace, or update its policy",
 		Long: `Create a namespace, or update its policy. Without --preset, settings that you do not
 name keep their values. --preset resets them to the preset's values, except for the
-caller rule and --keep-forever: only their own flags change those.
+caller rule, --keep-forever and --max-response-bytes: only their own flags change those.
 
 The update applies only if the policy has not changed since the command read it, so
 concurrent updates cannot overwrite each other (exit code 5).

@@ -1326,8 +1326,11 @@ type PolicyPatch struct {
 	Caller              *string                `protobuf:"bytes,14,opt,name=caller,proto3,oneof" json:"caller,omitempty"`
 	BirthLeadUs         *int64                 `protobuf:"varint,20,opt,name=birth_lead_us,json=birthLeadUs,proto3,oneof" json:"birth_lead_us,omitempty"`
 	KeepForever         *bool                  `protobuf:"varint,30,opt,name=keep_forever,json=keepForever,proto3,oneof" json:"keep_forever,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The limit of a namespace that this command creates, unless max_response_bytes is
+	// given. OP_INIT creates "default" in this sense. An existing namespace ignores it.
+	MaxResponseBytesIfNew *int64 `protobuf:"varint,40,opt,name=max_response_bytes_if_new,json=maxResponseBytesIfNew,proto3,oneof" json:"max_response_bytes_if_new,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *PolicyPatch) Reset() {
@@ -1470,6 +1473,13 @@ func (x *PolicyPatch) GetKeepForever() bool {
 		return *x.KeepForever
 	}
 	return false
+}
+
+func (x *PolicyPatch) GetMaxResponseBytesIfNew() int64 {
+	if x != nil && x.MaxResponseBytesIfNew != nil {
+		return *x.MaxResponseBytesIfNew
+	}
+	return 0
 }
 
 // Policy is a whole policy, as it is stored in a snapshot.
@@ -3872,7 +3882,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06Secret\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x1c\n" +
 	"\n" +
-	"ends_at_us\x18\x02 \x01(\x03R\bendsAtUs\"\x9f\a\n" +
+	"ends_at_us\x18\x02 \x01(\x03R\bendsAtUs\"\xfc\a\n" +
 	"\vPolicyPatch\x12\x1b\n" +
 	"\x06preset\x18\x01 \x01(\tH\x00R\x06preset\x88\x01\x01\x12\x1a\n" +
 	"\x06ttl_us\x18\x02 \x01(\x03H\x01R\x05ttlUs\x88\x01\x01\x12&\n" +
@@ -3893,7 +3903,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x15fingerprint_window_us\x18\r \x01(\x03H\fR\x13fingerprintWindowUs\x88\x01\x01\x12\x1b\n" +
 	"\x06caller\x18\x0e \x01(\tH\rR\x06caller\x88\x01\x01\x12'\n" +
 	"\rbirth_lead_us\x18\x14 \x01(\x03H\x0eR\vbirthLeadUs\x88\x01\x01\x12&\n" +
-	"\fkeep_forever\x18\x1e \x01(\bH\x0fR\vkeepForever\x88\x01\x01B\t\n" +
+	"\fkeep_forever\x18\x1e \x01(\bH\x0fR\vkeepForever\x88\x01\x01\x12=\n" +
+	"\x19max_response_bytes_if_new\x18( \x01(\x03H\x10R\x15maxResponseBytesIfNew\x88\x01\x01B\t\n" +
 	"\a_presetB\t\n" +
 	"\a_ttl_usB\x0f\n" +
 	"\r_retention_usB\v\n" +
@@ -3910,7 +3921,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x16_fingerprint_window_usB\t\n" +
 	"\a_callerB\x10\n" +
 	"\x0e_birth_lead_usB\x0f\n" +
-	"\r_keep_forever\"\xa0\x04\n" +
+	"\r_keep_foreverB\x1c\n" +
+	"\x1a_max_response_bytes_if_new\"\xa0\x04\n" +
 	"\x06Policy\x12\x15\n" +
 	"\x06ttl_us\x18\x01 \x01(\x03R\x05ttlUs\x12!\n" +
 	"\fretention_us\x18\x02 \x01(\x03R\vretentionUs\x12\x19\n" +

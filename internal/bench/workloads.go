@@ -29,7 +29,7 @@ var Spreads = []Spread{SpreadAny, SpreadLeader, SpreadAll}
 // The limits of the settings.
 const (
 	MinValueSize = 2 // a response is a JSON string
-	MaxValueSize = 256 << 10
+	MaxValueSize = 1 << 20
 	MaxBatchSize = 1000
 )
 
@@ -120,7 +120,7 @@ func (o *Onced) applyDefaultsAndValidate() error {
 	case len(o.Endpoints) == 0:
 		return errors.New("bench: no endpoint")
 	case o.ValueSize < MinValueSize || o.ValueSize > MaxValueSize:
-		return errors.New("bench: a response has 2 to 262144 bytes")
+		return errors.New("bench: a response has 2 to 1048576 bytes")
 	case o.BatchSize < 1 || o.BatchSize > MaxBatchSize:
 		return errors.New("bench: a batch has 1 to 1000 operations")
 	case !slices.Contains(Spreads, o.Spread):

@@ -164,9 +164,9 @@ var All = []*Entry{
 	},
 	{
 		Code: idem.CodeRequestTooLarge, Exit: ExitUsage,
-		Node:   &NodeResponse{413, "Request too large", "body: at most 1 MiB", 0},
+		Node:   &NodeResponse{413, "Request too large", "body: at most 1.5 MiB", 0},
 		Guard:  &GuardResponse{413, "Request too large"},
-		Causes: "The request is too large. A node takes a body of 1 MiB, and a guard what its route allows, counted after decompression.",
+		Causes: "The request is too large. A node takes a body of 1.5 MiB, and a guard what its route allows, counted after decompression.",
 		Remedy: "To a node, send requestHash instead of a large request, and responseOmitted instead of a large response. " +
 			"At a guard, raise the route's limit. Nothing was started.",
 	},

@@ -10,6 +10,9 @@ import (
 
 const (
 	maxAppendBytes = 1 << 20 // in one call, which must cross a slow link within raftTimeout
+	// bytesBehindFirstEntry always fit behind the first entry of a call, however large that is. A follower with
+	// a full disk takes that entry only together with a later one that frees space.
+	bytesBehindFirstEntry = 128 << 10
 	// raftAppendEntries is raft's own limit for a call. Raising that would make raft read so many entries of any size.
 	raftAppendEntries = 64
 	// timePerEntry is less than a leader needs to make an entry, and more than a follower needs to apply a small one.
@@ -53,7 +56,7 @@ func (n *Network) addEntriesForCatchUp(to *follower, args *raft.AppendEntriesReq
 func entriesFittingOneAppend(entries []*raft.Log) []*raft.Log {
 	bytes := 0
 	for i, l := range entries {
-		if bytes += len(l.Data); bytes > maxAppendBytes && i > 0 {
+		if bytes += len(l.Data); bytes > max(maxAppendBytes, len(entries[0].Data)+bytesBehindFirstEntry) {
 			return entries[:i]
 		}
 	}

@@ -16,7 +16,7 @@ func (g *Generator) fillPutNamespace(m *fsm.Machine, c *fsm.Command) {
 		LeaseUs: pointerOrNilAtRandom(g, g.randomMicros()), MaxLeaseUs: pointerOrNilAtRandom(g, 100*g.randomMicros()),
 		RerunOnLeaseExpiry: pointerOrNilAtRandom(g, g.oneIn(2)), RerunOnExpired: pointerOrNilAtRandom(g, g.oneIn(2)),
 		RejectDuplicates: pointerOrNilAtRandom(g, g.oneIn(3)), Redact: pointerOrNilAtRandom(g, g.oneIn(2)),
-		MaxResponseBytes:    pointerOrNilAtRandom(g, pickOne[int64](g, 0, 100, fsm.MaxResponseBytes, fsm.MaxResponseBytes)),
+		MaxResponseBytes:    pointerOrNilAtRandom(g, pickOne[int64](g, 0, 100, fsm.DefaultMaxResponseBytes, g.largestResponseLimit())),
 		MaxRecords:          pointerOrNilAtRandom(g, pickRarely[int64](g, 4, 3, 0)),
 		MaxBytes:            pointerOrNilAtRandom(g, pickRarely[int64](g, 4, 4000, 0)),
 		FingerprintWindowUs: pointerOrNilAtRandom(g, g.randomMicros()),
@@ -24,9 +24,17 @@ func (g *Generator) fillPutNamespace(m *fsm.Machine, c *fsm.Command) {
 		Caller:              pointerOrNilAtRandom(g, pickOne(g, "", "none", "header:A", "header:B")),
 	}
 	g.fillKeepForeverPolicy(m, c)
+	fsm.AddNewNamespaceDefaults(c.Policy, g.Level)
 	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(8) {
 		c.ExpectedVersion = ns.Version
 	}
+}
+
+func (g *Generator) largestResponseLimit() int64 {
+	if g.Level < fsm.LargeResponsesLevel {
+		return fsm.DefaultMaxResponseBytes
+	}
+	return fsm.MaxResponseBytes
 }
 
 // fillKeepForeverPolicy turns that policy on or off, mostly without contradicting the other settings. A kept

@@ -59,7 +59,10 @@ var weightedOperations = []struct {
 	{fsmpb.Op_OP_NAMESPACE_HOLD, 2, nil},
 	{fsmpb.Op_OP_NAMESPACE_OPEN, 8, nil},
 	{fsmpb.Op_OP_TICK, 2, func(_ *Generator, m *fsm.Machine, c *fsm.Command) { c.CheckIndex, c.CheckHash = m.LastTick() }},
-	{fsmpb.Op_OP_INIT, 1, func(_ *Generator, _ *fsm.Machine, c *fsm.Command) { c.ClusterId = "random" }},
+	{fsmpb.Op_OP_INIT, 1, func(g *Generator, _ *fsm.Machine, c *fsm.Command) {
+		c.ClusterId, c.Policy = "random", &fsmpb.PolicyPatch{}
+		fsm.AddNewNamespaceDefaults(c.Policy, g.Level)
+	}},
 	{fsmpb.Op_OP_LEVEL, 3, (*Generator).fillFeatureLevel},
 	{fsmpb.Op_OP_TOKEN_PUT, 1, (*Generator).fillCredential},
 	{fsmpb.Op_OP_TOKEN_DELETE, 1, (*Generator).fillCredential},

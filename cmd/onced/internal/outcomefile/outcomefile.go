@@ -14,6 +14,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
 
@@ -149,9 +150,6 @@ func (r *Row) setColumnOfImportFile(column, value string) error {
 	return nil
 }
 
-// largestResponse keeps a call below the API's 1 MiB. No namespace keeps half as much.
-const largestResponse = 512 << 10
-
 // deepestResponse allows for the three levels of JSON that the call adds around a response.
 const deepestResponse = idem.MaxDepth - 3
 
@@ -185,8 +183,8 @@ func (r *Row) checkOutcome() error {
 		return errNotUTF8
 	case r.Response != nil && !r.Response.IsValid():
 		return errors.New("response is not JSON: put text in double quotes")
-	case len(r.Response) > largestResponse:
-		return errors.New("response is larger than any namespace keeps: leave it out, and the verdict alone is recorded")
+	case len(r.Response) > fsm.MaxResponseBytes:
+		return errors.New("response is larger than any namespace keeps (1 MiB of encoded JSON): leave it out, and the verdict alone is recorded")
 	case r.Verdict != "committed" && r.Verdict != "failed":
 		return errors.New("verdict must be committed or failed")
 	case r.Verdict == "committed" && r.ErrorCode != "":
