@@ -6,6 +6,7 @@ read but not that of the whole answer. So both kinds of programs use this client
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import json
 import os
@@ -114,9 +115,12 @@ class Http:
             except Exception as e:
                 raise NeverSent(f"{base} cannot be reached: {str(e) or type(e).__name__}") from e
         sending()
-        sent, reader = time.monotonic(), None
+        sent, reader, written = time.monotonic(), None, False
         try:
-            await stream.write(head + body, deadline)
+            # A proxy may refuse a large call with 413, and close the connection without reading the rest.
+            with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
+                await stream.write(head + body, deadline)
+                written = True
             reader = _Reader(stream, deadline)
             status, told, data, reusable = await reader.answer()
         except ValueError as e:
@@ -128,7 +132,7 @@ class Http:
             else:  # so the node also sees that a cancelled caller has left
                 stream.close()
             raise
-        if reusable:
+        if reusable and written:
             pool.put(lane, stream)
         else:
             stream.close()

@@ -16,12 +16,12 @@ from ._sender import ReserveAndSettleSender
 from ._values import Verbatim, json_bytes
 from .errors import Refused, Unavailable
 
-_MAX_RESPONSE_BYTES = 64 << 20  # of responses. Beyond this, an outcome is kept without its response
+_MAX_RESPONSE_BYTES = 256 << 20  # of responses. Beyond this, an outcome is kept without its response
 _MAX_OUTCOMES = 100_000
 _RESEND_TIMEOUT = 5.0  # seconds for the tries of one outcome, before the next is sent
 _RESEND_INTERVAL = 0.25  # seconds between rounds
 _MIN_CLOSE_TIMEOUT = 1.0  # seconds that close spends on outcomes older than settle_timeout
-_GROUP_SIZE = 128
+_GROUP_SIZE, _GROUP_BYTES = 128, 4 << 20  # the outcomes of a group share one _RESEND_TIMEOUT
 _MAX_LOGGED_KEYS = 100  # keys that are named in the log when outcomes are given up
 
 _outboxes: weakref.WeakSet[Outbox] = weakref.WeakSet()
@@ -151,8 +151,16 @@ class Outbox:
 
     def _due_outcomes_in_groups(self, until: float) -> list[list[_UnrecordedOutcome]]:
         """Returns the outcomes that may be sent before that moment, in groups."""
-        due = [outcome for outcome in self._pending.copy().values() if outcome.not_before <= until]
-        return [due[i:i + _GROUP_SIZE] for i in range(0, len(due), _GROUP_SIZE)]
+        groups: list[list[_UnrecordedOutcome]] = []
+        size = 0
+        for outcome in self._pending.copy().values():
+            if outcome.not_before <= until:
+                size += outcome.response_size
+                if not groups or len(groups[-1]) == _GROUP_SIZE or size > _GROUP_BYTES:
+                    groups.append([])
+                    size = outcome.response_size
+                groups[-1].append(outcome)
+        return groups
 
     async def _resend_loop(self) -> None:
         world = self._cluster.world

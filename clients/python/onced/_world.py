@@ -253,7 +253,12 @@ class LoopStream:
     async def write(self, data: bytes, deadline: float) -> None:
         self._writer.write(data)
         if self._writer.transport.get_write_buffer_size():
-            await asyncio.wait_for(self._writer.drain(), left(deadline))
+            try:
+                await asyncio.wait_for(self._writer.drain(), left(deadline))
+            except ConnectionError:  # a response that came before it can still be read
+                self._reader.set_exception(None)  # type: ignore[arg-type]
+                self._reader.feed_eof()
+                raise
 
     async def read(self, deadline: float) -> bytes:
         # A timer is much cheaper than asyncio.wait_for.

@@ -212,6 +212,28 @@ class Addresses(FailoverTestCase):
                     await Loop().connect(host, unreachable[1], None, deadline)
                 self.assertLess(time.monotonic(), deadline)
 
+    async def test_an_outcome_is_recorded_although_its_413_comes_before_the_call_is_written(self):
+        for kind in Onced, AsyncOnced:
+            with self.subTest(kind.__name__), socket.create_server(("127.0.0.1", 0)) as proxy:
+                def refuse_then_record(proxy, received):
+                    while not received:
+                        with proxy.accept()[0] as connection:  # closing it with unread data resets it
+                            call = connection.recv(1 << 12)
+                            if b"xxx" in call:
+                                connection.sendall(b"HTTP/1.1 413 Content Too Large\r\nContent-Length: 0\r\n\r\n")
+                            else:
+                                received.append(call)
+                                body = b'{"outcome":"committed","record":{"key":"order-7001","status":"committed"}}'
+                                connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+
+                received = []
+                proxy.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1400)  # so the buffers are those of a network, and not of loopback
+                threading.Thread(target=refuse_then_record, args=(proxy, received), daemon=True).start()
+                client = kind(f"127.0.0.1:{proxy.getsockname()[1]}", discovery=False, lineage="any")
+                await await_if_needed(client.commit("order-7001", "1", "x" * 1_000_000))
+                await await_if_needed(client.close())
+                self.assertIn(b'"responseOmitted":true', received[0])
+
     async def test_no_proxy_gets_the_token(self):
         with socket.create_server(("127.0.0.1", 0)) as proxy, socket.create_server(("127.0.0.1", 0)) as node:
             def receive():

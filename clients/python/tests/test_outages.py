@@ -17,6 +17,8 @@ import onced.wsgi
 import oncedtest
 from onced import Failed, NotReplayable, NotStarted, Uncertain, Unrecorded, attempt
 from onced._http import Answer
+from onced._results import Result
+from onced._values import Verbatim
 from support import TIMEOUT, eventually, eventually_async
 
 KEY = "order-0001"
@@ -143,6 +145,15 @@ class KeptOutcomes(OutageTestCase):
         self.client.close()
         self.assertEqual(first(), "x" * 100)
         self.assertRaises(NotReplayable, second)
+
+    @mock.patch("onced._outbox.Outbox.resume")
+    def test_the_largest_responses_are_kept_and_sent_a_few_at_a_time(self, _):
+        outbox, largest = self.client._cluster.outbox, Result({"response": Verbatim(bytes(1 << 20))}, None)
+        self.addCleanup(outbox.drop_all_and_log, "the test has ended")
+        for n in range(256):
+            outbox.keep("commit", {"key": f"order-{n}", "token": "1"}, largest, 0, 0.0)
+        groups = outbox._due_outcomes_in_groups(time.monotonic())
+        self.assertEqual([[outcome.response_size for outcome in group] for group in groups], [[1 << 20] * 4] * 64)
 
     def test_close_logs_unrecorded_outcomes(self):
         self.finish_work_during_outage(KEY, 1)
