@@ -99,7 +99,7 @@ def _build_model_from_dump(model: Any, value: Any) -> Any:
     try:
         text = json.dumps(value)
     except TypeError:
-        return model.model_validate(value, **options)
+        return model.model_validate(value, strict=False, **options)  # beside such a value, dates are still text
     return model.model_validate_json(text, **options)  # strict models take dates as text only from JSON
 
 

@@ -8,10 +8,11 @@ import json
 import math
 from collections import Counter, OrderedDict, deque
 from types import SimpleNamespace
-from typing import AbstractSet, Any, Dict, Mapping, NamedTuple, Set, Tuple
+from typing import AbstractSet, Any, Dict, List, Mapping, NamedTuple, Set, Tuple
 
 from . import _models, _unloaded, canonical
 from ._log import warn_once
+from ._losses import Comparison
 from ._tags import MARK, decode_type_tags, entry, scalar, tag
 from ._values import json_bytes
 from .errors import Failed, NotReplayable
@@ -37,33 +38,38 @@ def result_of(value: Any, operation: str = "", converted: bool = False) -> Resul
         return value
     lost_types: Set[str] = set()
     try:
-        returned, response = _result_as_returned_and_as_json(value, lost_types, operation)
-        data = json_bytes(response)
-        if len(data) > _MAX_RESULT_BYTES:
+        returned, response, losses = _result_as_returned_and_as_json(value, lost_types, operation, converted)
+        if len(json_bytes(response)) > _MAX_RESULT_BYTES:
             raise ValueError("it has more than 1 MiB of encoded bytes, which is the largest limit of a namespace")
     except Exception as e:
-        warn_once("the result of %r is not kept, and a retry gets NotReplayable: %s", operation, str(e))
-        return Result(OMITTED, value)
-    if b'"**********"' in data:
-        warn_once("the result of %r has a masked secret, and only the mask is recorded", operation)
+        returned, losses = value, [str(e)]
+    if losses:
+        warn_once("the result of %r is not kept, and a retry gets NotReplayable: %s", operation, "; ".join(losses))
+        return Result(OMITTED, returned)
     if lost_types and not converted:
         warn_once("a retry of %r gets plain data in place of %s: convert it with returns=", operation, ", ".join(sorted(lost_types)))
-    return Result({"response": response}, decode_type_tags(response) if converted else returned)
+    return Result({"response": response}, returned)
 
 
-def _result_as_returned_and_as_json(value: Any, lost_types: Set[str], operation: str) -> Tuple[Any, Any]:
-    """Returns a value for its first caller, and for its record."""
+def _result_as_returned_and_as_json(value: Any, lost_types: Set[str], operation: str, converted: bool) -> Tuple[Any, Any, List[str]]:
+    """Returns a value for its first caller and for its record, and what the record would lose of it."""
     try:
-        return _copy_plain_json(value), _copy_plain_json(value)
+        return _copy_plain_json(value), _copy_plain_json(value), []
     except _NotPlainJSON:
         pass
-    _unloaded.warn_of_unloaded_result_fields(operation, _unloaded.find(value))
     try:
-        returned = canonical.plain(value)
-        json_bytes(returned)
+        data, original = canonical.plain(value), False
+        json_bytes(data)
     except (TypeError, ValueError):
-        returned = value
-    return returned, _encode_with_type_tags(returned, lost_types)
+        data, original = value, True
+    response = _encode_with_type_tags(data, lost_types)
+
+    comparison = Comparison(original, converted)
+    restored = comparison.restore(value, decode_type_tags(response) if original else data)
+    _unloaded.warn_of_unloaded_result_fields(operation, comparison.unset_fields)
+    if comparison.corrected and not comparison.losses:
+        response = _encode_with_type_tags(restored, set())
+    return value if original and not converted else restored, response, sorted(comparison.losses)
 
 
 class _NotPlainJSON(Exception):

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from ._log import warn_once
 
 _SCALARS = frozenset((str, int, bool, float, type(None)))
-_REMEDY = "A row of SQLModel lacks its fields after commit(): call session.refresh(row) first, or use expire_on_commit=False"
+REMEDY = "A row of SQLModel lacks its fields after commit(): call session.refresh(row) first, or use expire_on_commit=False"
 
 
 class UnloadedField(NamedTuple):
@@ -26,7 +26,16 @@ class UnloadedField(NamedTuple):
 
 def find(value: Any) -> set[UnloadedField]:
     """Returns what the models in a value lack, at any depth."""
-    found: set[UnloadedField] = set()
+    return {field for part in parts_of(value) for field in fields_lacking_in(part)}
+
+
+def fields_lacking_in(value: Any) -> list[UnloadedField]:
+    """Returns what a model itself lacks."""
+    return [UnloadedField(type(value), name) for name in _declared_fields(value) if name not in vars(value)]
+
+
+def parts_of(value: Any) -> list[Any]:
+    """Returns a value and all that it contains, except for the scalars of JSON. It loads no field."""
     visited: dict[int, Any] = {}  # it holds the values, so that no id is used again
     waiting = [value]
     while waiting:
@@ -34,20 +43,23 @@ def find(value: Any) -> set[UnloadedField]:
         if type(item) in _SCALARS or id(item) in visited:
             continue
         visited[id(item)] = item
-        waiting.extend(_collect_unloaded_and_list_children(item, found))
-    return found
+        waiting.extend(_children_of(item))
+    return list(visited.values())
 
 
-def _collect_unloaded_and_list_children(value: Any, found: set[UnloadedField]) -> Iterable[Any]:
+def _declared_fields(value: Any) -> dict[str, Any]:
     kind = type(value)
     declared = getattr(kind, "model_fields", None) if hasattr(kind, "model_dump_json") else getattr(kind, "__fields__", None)
-    if isinstance(declared, dict) and hasattr(value, "__dict__"):
-        present = vars(value)
-        found.update(UnloadedField(kind, name) for name in declared if name not in present)
+    return declared if isinstance(declared, dict) and hasattr(value, "__dict__") else {}
+
+
+def _children_of(value: Any) -> Iterable[Any]:
+    kind, declared = type(value), _declared_fields(value)
+    if declared or hasattr(kind, "model_dump_json"):
         extra = getattr(value, "__pydantic_extra__", None) or {}
-        return [*(item for name, item in present.items() if name in declared), *extra.values()]
+        return [*(item for name, item in vars(value).items() if name in declared), *extra.values()]
     if isinstance(value, Mapping):
-        return value.values()
+        return [*value, *value.values()]
     if isinstance(value, (list, tuple, deque, set, frozenset, UserList, ValuesView)):
         return value
     if isinstance(value, SimpleNamespace):
@@ -62,13 +74,13 @@ def warn_of_unloaded_request_fields(operation: str, fields: Iterable[UnloadedFie
     if lacking:
         warn_once("%r does not compare %s, which the model in its request lacks. A call that differs only there is skipped, and gets the first "
                   "one's result. %s; retries of earlier calls then get a Conflict. If the fields do not matter, name them in unseen_fields",
-                  operation, _format_field_names(lacking), _REMEDY)
+                  operation, format_field_names(lacking), REMEDY)
 
 
 def warn_of_unloaded_result_fields(operation: str, fields: Collection[UnloadedField]) -> None:
     if fields:
-        warn_once("the result of %r is recorded without %s, which its model lacks. %s", operation, _format_field_names(fields), _REMEDY)
+        warn_once("the result of %r is recorded without %s, which its model lacks", operation, format_field_names(fields))
 
 
-def _format_field_names(fields: Iterable[UnloadedField]) -> str:
+def format_field_names(fields: Iterable[UnloadedField]) -> str:
     return ", ".join(sorted(f"{field.kind.__name__}.{field.name}" for field in fields))

@@ -515,7 +515,7 @@ def _members(verdict: str, response: Any, code: Optional[str], sure: bool, all_a
     if response is not None or verdict == "committed":
         members.update(result_of(response, "resolve", True).members)
         if "response" not in members:
-            raise TypeError("the response is too large, or JSON has no form for it")
+            raise TypeError("the response has more than 1 MiB of encoded bytes, or cannot be stored exactly: the log says why")
     return members
 
 

@@ -43,7 +43,7 @@ CALLS = {
     "secret": ("order:7001", *[Payout(account="A")] * 2),
     "decimal": ("order:7001", 1, Order(uuid.UUID(int=7), (Decimal("10.50"),))),
 }
-CORRECTED = {"secret": "reserve", "decimal": "commit"}
+CORRECTED = {"secret": {"reserve", "commit", "gives"}, "decimal": {"commit"}}
 
 
 def call_and_capture_requests(name, cluster):
@@ -72,7 +72,7 @@ class Released(unittest.TestCase):
     def test_calls_send_what_the_released_client_sent(self):
         for name, old in self.rows:
             new = call_and_capture_requests(name, oncedtest.Cluster())
-            self.assertLessEqual({part for part in old if old[part] != new[part]}, {CORRECTED.get(name)}, name)
+            self.assertLessEqual({part for part in old if old[part] != new[part]}, CORRECTED.get(name, set()), name)
             self.assertEqual(dict(new["reserve"], requestHash=""), dict(old["reserve"], requestHash=""))
 
     def test_records_of_the_released_client_are_replayed(self):

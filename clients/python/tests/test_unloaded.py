@@ -7,7 +7,7 @@ from typing import List
 
 import oncedtest
 import pydantic
-from onced import Conflict, Failed, canonical
+from onced import Conflict, Failed, NotReplayable, canonical
 from support import capture_warnings
 
 
@@ -90,6 +90,16 @@ class SQLModelRows(InMemoryTestCase):
             self.assertEqual([line.count("Payout.cents, Payout.id") for line in self.missing_field_warnings(row, row)], [1, 1])
             self.assertFalse(session.in_transaction())
         self.assertEqual(len(self.missing_field_warnings(row, row)), 2)  # detached
+
+    def test_an_expired_row_reaches_the_first_caller_and_is_not_replayed(self):
+        with self.Session(self.engine) as session:
+            row = self.Payout(cents=5)
+            session.add(row)
+            session.commit()
+            pay = self.client.once(key="pay-7001")(lambda: Box(row))
+            with capture_warnings():
+                self.assertEqual(pay()["content"].cents, 5)
+            self.assertRaises(NotReplayable, pay)
 
     def test_refreshing_a_row_ends_the_warning_and_compares_its_fields(self):
         runs = []

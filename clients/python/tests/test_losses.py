@@ -1,0 +1,186 @@
+"""A retry gets all the content of the first result, or NotReplayable."""
+
+import collections
+import dataclasses
+import datetime
+import enum
+import math
+import types
+import unittest
+import uuid
+import zoneinfo
+from decimal import Decimal
+from typing import Any
+
+import oncedtest
+import pydantic
+import stripe
+from onced import Failed, NotReplayable
+from support import capture_warnings
+from werkzeug.datastructures import MultiDict
+
+PYDANTIC_2 = hasattr(pydantic.BaseModel, "model_dump")
+SECRET = pydantic.SecretStr("DE02 1203")
+Colour = enum.Enum("Colour", {"RED": "red"})
+
+
+class Payout(pydantic.BaseModel):
+    account: pydantic.SecretStr = pydantic.Field(alias="iban")
+    day: datetime.date = datetime.date(2026, 1, 2)
+
+
+class Envelope(pydantic.BaseModel):
+    content: Any
+
+
+class Login(pydantic.BaseModel):
+    user: str
+    pin: pydantic.SecretStr = pydantic.Field(exclude=True)
+    _trace: str = pydantic.PrivateAttr("t")
+
+
+class Quote(pydantic.BaseModel):
+    limit: float | None
+    rate: Decimal
+
+
+@dataclasses.dataclass(frozen=True)
+class Box:
+    content: object
+
+
+@dataclasses.dataclass
+class Invoice:
+    net: object
+
+    def __post_init__(self):
+        self.lines = ["book"]
+
+
+class Money(Decimal):
+    pass
+
+
+class Cents(int):
+    pass
+
+
+class Nanoseconds(datetime.datetime):
+    def isoformat(self):
+        return "2026-01-02T03:04:05.000000001"
+
+
+def in_euros(amount):
+    amount.currency = "EUR"
+    return amount
+
+
+class Results(unittest.TestCase):
+    def call_twice(self, value, **options):
+        """Returns what the first call gives, what it warns of, and what a retry gives or raises."""
+        runs = []
+        client = oncedtest.Cluster().client()
+        pay = client.once(key="pay-7001", **options)(lambda: runs.append(1) or value)
+        with capture_warnings() as warnings:
+            first = pay()
+        try:
+            retry = pay()
+        except NotReplayable as e:
+            self.assertNotIn("response", client.get("pay-7001"))
+            retry = e
+        self.assertEqual(runs, [1])
+        return first, "\n".join(warnings), retry
+
+    def assert_not_replayed(self, value, first_gets, named, **options):
+        with self.subTest(value=value, **options):
+            first, warnings, retry = self.call_twice(value, **options)
+            self.assertEqual(first, first_gets)
+            self.assertRegex(warnings, f"NotReplayable: .*{named}")
+            self.assertNotIn("DE02", warnings)
+            self.assertIsInstance(retry, NotReplayable)
+            self.assertEqual(retry.redacted, [])
+
+    def test_a_secret_reaches_the_first_caller_and_its_mask_is_not_replayed(self):
+        payout, plain = Payout(iban=SECRET), {"account": SECRET, "day": "2026-01-02"}
+        self.assert_not_replayed(payout, plain, "SecretStr")
+        self.assert_not_replayed(payout, payout, "SecretStr", returns=Payout)
+        self.assert_not_replayed(Box([{"a": payout}]), {"content": [{"a": plain}]}, "SecretStr")
+        self.assert_not_replayed({"a": payout, "b": Decimal(1)}, {"a": plain, "b": Decimal(1)}, "SecretStr", returns=dict)
+        self.assert_not_replayed(Envelope(content=[pydantic.SecretBytes(b"DE02")]), {"content": [pydantic.SecretBytes(b"DE02")]}, "SecretBytes")
+        for value in SECRET, Box(SECRET), {SECRET}, {SECRET: 1}, types.SimpleNamespace(a=SECRET), (payout, Decimal(1)):
+            self.assert_not_replayed(value, value, "SecretStr")
+
+    def test_a_failure_with_a_secret_stays_a_failure(self):
+        @oncedtest.Cluster().client().once(key="pay-7001")
+        def pay():
+            raise Failed("closed", {"account": SECRET})
+
+        for response in {"account": SECRET}, None:
+            with capture_warnings(), self.assertRaisesRegex(Failed, "closed") as raised:
+                pay()
+            self.assertEqual(raised.exception.response, response)
+
+    def test_content_that_only_the_first_caller_would_have_is_not_replayed(self):
+        for value, named in (
+            (in_euros(Money("10.50")), "Money.currency"), ({"total": in_euros(Cents(5))}, "Cents.currency"), (Invoice(Decimal(1)), "Invoice.lines"),
+            ({Box(1)}, "set"), ({Box(1): 2}, "dict"), ({Colour.RED, "red"}, "set"), (MultiDict([("to", "a"), ("to", "b")]), "MultiDict"),
+            (Nanoseconds(2026, 1, 2), "Nanoseconds"), (datetime.time(3, tzinfo=zoneinfo.ZoneInfo("Europe/Berlin")), "time"),
+        ):
+            self.assert_not_replayed(value, value, named)
+
+    def test_conversions_and_exclusions_are_replayed(self):
+        login = Login(user="ann", pin=SECRET)
+        for value, retry_gets in (
+            (login, {"user": "ann"}), ([login, Decimal(1)], [{"user": "ann"}, Decimal(1)]), (Invoice(1), {"net": 1}),
+            (Envelope(content="**********"), {"content": "**********"}), (Payout(iban=""), {"account": "", "day": "2026-01-02"}),
+            (Box((Money(1), Cents(2), Colour.RED)), {"content": (Decimal(1), 2, "red")}),
+            (MultiDict([("to", "a")]), {"to": "a"}), ((uuid.UUID(int=7),), [str(uuid.UUID(int=7))]), ({Colour.RED}, {"red"}),
+            ({"$onced": Decimal(1)}, {"$onced": Decimal(1)}), (collections.Counter([7, 7]), {7: 2}), (Envelope(content={3}), {"content": [3]}),
+        ):
+            with self.subTest(value):
+                self.assertEqual(self.call_twice(value)[2], retry_gets)
+        invoice = Invoice(Decimal(1))
+        self.assertEqual(self.call_twice(invoice, returns=lambda fields: Invoice(**fields)), (invoice, "", invoice))
+
+    def test_the_numbers_of_a_model_are_stored_exactly(self):
+        quote = Quote(limit=math.inf, rate=Decimal("0.123456789012345678901"))
+        self.assertEqual(self.call_twice(quote, returns=Quote), (quote, "", quote))
+
+    @unittest.skipUnless(PYDANTIC_2, "the serializers of pydantic 2")
+    def test_what_a_serializer_does_to_a_model(self):
+        class Revealing(Payout):
+            @pydantic.field_serializer("account")
+            def reveal(self, secret):
+                return secret.get_secret_value()
+
+        class Renaming(Payout):
+            rename = pydantic.model_serializer(lambda self: {"to": [self.account]})
+
+        class Strict(Payout):
+            model_config = {"strict": True}
+
+        class Base(pydantic.BaseModel):
+            id: int
+
+        class Card(Base):
+            last4: str
+
+        class Order(pydantic.BaseModel):
+            payment: Base
+
+        self.assertEqual(self.call_twice(Revealing(iban=SECRET))[2]["account"], "DE02 1203")
+        self.assert_not_replayed(Renaming(iban=SECRET), Renaming(iban=SECRET), "SecretStr")
+        self.assert_not_replayed(Strict(iban=SECRET), Strict(iban=SECRET), "SecretStr", returns=Strict)
+        order = Order(payment=Card(id=1, last4="4242"))
+        self.assert_not_replayed([order, Decimal(1)], [order, Decimal(1)], "Card.last4")
+        self.assertEqual(self.call_twice(order), ({"payment": {"id": 1}}, "", {"payment": {"id": 1}}))
+
+    def test_an_object_of_stripe_is_replayed_only_as_a_dict(self):
+        fields = {"id": "in_1", "object": "invoice", "lines": {"object": "list", "data": [{"id": "il_1", "quantity_decimal": "1.5"}]}}
+        invoice = stripe.Invoice.construct_from(fields, "a key")
+        self.assert_not_replayed(invoice, invoice, "Invoice")
+        self.assertEqual(self.call_twice(invoice.to_dict()), (invoice.to_dict(), "", invoice.to_dict()))
+
+
+if __name__ == "__main__":
+    unittest.main()
