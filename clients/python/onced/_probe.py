@@ -23,7 +23,7 @@ Finding = Optional[Mapping[str, Any]]
 
 log = logging.getLogger("onced")
 
-_LARGEST = 1 << 20  # limit for the bytes of an answer
+_LARGEST = 3 << 19  # limit for the bytes of an answer, which may have a response of 1 MiB
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 2.0  # pauses between questions are random, up to these limits
 #: codes of errors that a retry does not change
 _LASTING = ("invalid_request", "unauthorized", "forbidden", "idempotency_not_found")

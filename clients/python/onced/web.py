@@ -41,7 +41,6 @@ from ._values import Duration, seconds
 from .errors import Conflict, Error, Failed, InFlight, NotStarted, Refused, Uncertain, Unrecorded
 
 _OUTCOMES = ((Failed, "failed"), (NotStarted, "released"), (Unrecorded, "unrecorded"), (BaseException, "uncertain"))
-_HAS_TAKEN_EFFECT = "the request has taken effect: do not repeat it with a new key"
 _DECIDED = 3.0  # seconds that a claim, or the recording of an answer, may take
 
 
@@ -315,19 +314,13 @@ class Guard:
             return self._refuse_replay(record, "no response was stored to replay", correlation)
         if conflict and moves_slash(sent._replace(path=paths[0]), answer, prefix, any_host=True):
             raise conflict  # it would send the caller to where it is
-        if self._refuses_omitted and record.get("redacted"):
-            return self._refuse_replay(record, "secrets were redacted from its response", correlation, answer)
-        if self._refuses_omitted and answer.header(OMITTED) and answer.status not in answers.WITHOUT_BODY:
-            return self._refuse_replay(record, "the body of its response was not stored", correlation, answer)
-        return answer
+        loss = answers.loss_in(record, answer) if self._refuses_omitted else None
+        return self._refuse_replay(record, loss, correlation, answer) if loss else answer
 
     def _refuse_replay(self, record: Dict[str, Any], why: str, correlation: str, stored: Optional[Response] = None) -> Response:
-        verdict = record["status"]
-        outcome = f"{verdict}, status {stored.status}" if stored else verdict
+        outcome = record["status"] + (f", status {stored.status}" if stored else "")
         detail = f"the request was already processed ({outcome}), but {why}; it was not run again"
-        if verdict == "committed":
-            detail += f"; {_HAS_TAKEN_EFFECT}"
-        refusal = problem(Refused("idempotency_duplicate", detail, record=record, verdict=verdict), self._namespace, correlation)
+        refusal = problem(Refused("idempotency_duplicate", detail, record=record), self._namespace, correlation)
         refusal.headers.append((OMITTED, "true"))
         return refusal
 

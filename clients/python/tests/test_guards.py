@@ -441,7 +441,8 @@ class IncompleteRecords(GuardTestCase):
             for post in self.post_function_per_framework():
                 handler = mock.Mock(return_value=status)
                 post(handler)
-                for outcome in {"response": {"status": status, "headers": []}}, {"responseOmitted": True}, {}, redacted:
+                written = {"status": status, "headers": []}, {"status": 204, "headers": []}, {"status": 200, "headers": {"Location": "/7"}}
+                for outcome in *({"response": response} for response in written), {"responseOmitted": True}, {}, redacted:
                     with self.subTest(post.__name__, outcome=outcome):
                         self.replace_outcome(**outcome)
                         self.assert_refused(post(handler), verdict)

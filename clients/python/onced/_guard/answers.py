@@ -24,7 +24,7 @@ _SECRET_PATTERN = re.compile(
     r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY(?: BLOCK)?-----|(?<![A-Za-z0-9])(?:eyJ(?:(?![-_]eyJ)[\w-])*\.[\w-]+\.|gh[a-z]_[A-Za-z0-9]{16}"
     r"|sk_(?:live|test)_[A-Za-z0-9]|(?:AKIA[A-Z0-9]{16}|S[A-Z2-7]{55})(?![A-Za-z0-9]))", re.ASCII)
 _MAX_DECOMPRESSED_BYTES = 64 << 20
-WITHOUT_BODY = (204, 304)  #: statuses
+_WITHOUT_BODY = (204, 304)  #: statuses
 
 
 def for_first_caller(response: Response, outcome: str) -> Response:
@@ -73,10 +73,21 @@ def replay(settled: Dict[str, Any], request: Request) -> Optional[Response]:
         return None
     response = _decompress_unless_encoding_accepted(_decode_stored_response(settled["response"]) or _parse_operator_written_response(settled), request)
     response.headers.append(("Idempotent-Replayed", "true"))
-    if response.status in WITHOUT_BODY:
+    if response.status in _WITHOUT_BODY:
         return response._replace(body=b"")
     response.headers.append(("Content-Length", str(len(response.body))))
     return response
+
+
+def loss_in(settled: Dict[str, Any], replayed: Response) -> Optional[str]:
+    """Says what the replay of a settled record lacks of the first response, if anything."""
+    if settled.get("redacted"):
+        return "secrets were redacted from its response"
+    if not replayed.header(OMITTED):
+        return None
+    if replayed.status not in _WITHOUT_BODY:
+        return "the body of its response was not stored"
+    return "the headers of its response were not stored" if settled["response"].get("headers") == [] else None
 
 
 def _is_dict_with_http_status(stored: Any, *members: str) -> bool:
@@ -110,6 +121,8 @@ def _parse_operator_written_response(settled: Dict[str, Any]) -> Response:
             written_headers = body.get("headers") or {}
             headers = _filter_replayable_headers((name.encode(), value.encode())
                                                  for name, value in (written_headers.items() if isinstance(written_headers, dict) else written_headers))
+            if "body" not in body and body["status"] < 300 and body["status"] not in _WITHOUT_BODY:
+                headers.append((OMITTED, "true"))  # its author may not have had the body. An empty one is written as ""
             status, body = body["status"], body.get("body", "")
         except (AttributeError, TypeError, ValueError):
             pass  # it only looks like a response

@@ -47,6 +47,12 @@ def problem(error: Error, namespace: str, correlation: str, status: int = 0) -> 
         code = code if code in _STATUS_AND_TITLE else "idempotency_unavailable"
         detail = "the cluster does not decide for this service, whose log says why; nothing was run"
 
+    verdict = error.verdict
+    if code == "idempotency_duplicate":
+        verdict = verdict or (error.record or {}).get("verdict") or (error.record or {}).get("status")
+        if verdict == "committed":  # many callers take an error for "it did not happen"
+            detail += "; the request has taken effect: do not repeat it with a new key"
+
     status, title = status or _STATUS_AND_TITLE[code][0], _STATUS_AND_TITLE[code][1]
     retryable = code in _RETRYABLE_CODES or code == "idempotency_uncertain" and error.retry_after > 0
     fields: Dict[str, Any] = {
@@ -56,7 +62,7 @@ def problem(error: Error, namespace: str, correlation: str, status: int = 0) -> 
         "error": {"type": "api_error" if retryable else "idempotency_error", "code": code, "message": detail or title},
     }
     record = {name: value for name, value in (error.record or {}).items() if name in _SHOWN_RECORD_FIELDS}
-    fields.update({name: value for name, value in (("key", error.key), ("verdict", error.verdict), ("record", record)) if value})
+    fields.update({name: value for name, value in (("key", error.key), ("verdict", verdict), ("record", record)) if value})
 
     headers = [("Content-Type", "application/problem+json"), ("Cache-Control", "no-store"), ("Stripe-Should-Retry", str(retryable).lower())]
     if retryable:
