@@ -49,7 +49,7 @@ test("transaction", async (t) => {
 });
 
 test("only work that was done counts as done", async () => {
-  const sorted = (request) => client.once({ key: "message:1", request }, () => "x".repeat(70_000)).catch(outcomeOf);
+  const sorted = (request) => client.once({ key: "message:1", request }, () => "x".repeat(300_000)).catch(outcomeOf);
   await sorted(1);
   assert.deepEqual([await sorted(1), await sorted(2)], ["done", "person"]);
   cluster.advance("25h");

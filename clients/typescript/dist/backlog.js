@@ -3,22 +3,23 @@ import { Unavailable } from "./errors.js";
 import { now } from "./platform.js";
 import { retryScheduler } from "./retries.js";
 import { logError, logErrorListingKeys, messageOf } from "./warnings.js";
-const MAX_OUTCOMES = 100_000, MAX_RESPONSE_CHARACTERS = 32 << 20; // the second is for their responses
+const MAX_OUTCOMES = 100_000, MAX_QUEUED_BYTES = 64 << 20; // the second is for their responses
 const RESEND_TIMEOUT = 10_000; // ms; of one outcome in one round
 const MAX_CONCURRENT_RESENDS = 256;
+const MAX_CONCURRENT_BYTES = 2 << 20; // more would share a slow link until all of them time out
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 export const isTemporary = (error) => error instanceof Unavailable || error?.code === "unauthorized";
 const outcomeQueueId = ({ body }) => `${body.key} ${body.token}`;
-const resultJsonLength = ({ response }) => (typeof response === "object" ? response.text.length : 0);
+const resultJsonBytes = ({ response }) => (typeof response === "object" ? response.bytes : 0);
 const describeOutcome = ({ op, body }) => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
 export class OutcomeRetryQueue {
-    constructor(cluster, maxOutcomes = MAX_OUTCOMES, maxCharacters = MAX_RESPONSE_CHARACTERS) {
+    constructor(cluster, maxOutcomes = MAX_OUTCOMES, maxBytes = MAX_QUEUED_BYTES) {
         this.cluster = cluster;
         this.maxOutcomes = maxOutcomes;
-        this.maxCharacters = maxCharacters;
+        this.maxBytes = maxBytes;
         this.urgent = true;
         this.outcomes = new Map();
-        this.responseCharacters = 0;
+        this.responseBytes = 0;
         this.notBefore = 0; // by Retry-After
     }
     get size() {
@@ -34,12 +35,12 @@ export class OutcomeRetryQueue {
             logError(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.manualResolveHint}`);
             return;
         }
-        if (this.responseCharacters + resultJsonLength(outcome) > this.maxCharacters) {
+        if (this.responseBytes + resultJsonBytes(outcome) > this.maxBytes) {
             outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
             outcome = { ...outcome, response: "omitted" };
         }
         this.outcomes.set(outcomeQueueId(outcome), outcome);
-        this.responseCharacters += resultJsonLength(outcome);
+        this.responseBytes += resultJsonBytes(outcome);
         this.notBefore = now() + retryAfter;
         retryScheduler.addQueue(this);
     }
@@ -49,7 +50,7 @@ export class OutcomeRetryQueue {
         if (!kept)
             return;
         this.outcomes.delete(outcomeQueueId(kept));
-        this.responseCharacters -= resultJsonLength(kept);
+        this.responseBytes -= resultJsonBytes(kept);
         if (!this.size)
             retryScheduler.removeQueue(this);
     }
@@ -60,8 +61,9 @@ export class OutcomeRetryQueue {
         // Send one first, so that an outage costs one request in each round, however many outcomes wait.
         for (let count = 1; this.size; count = MAX_CONCURRENT_RESENDS) {
             const batch = [];
+            let bytes = 0;
             for (const outcome of this.outcomes.values())
-                if (batch.push(outcome) === count)
+                if (batch.push(outcome) === count || (bytes += resultJsonBytes(outcome)) >= MAX_CONCURRENT_BYTES)
                     break;
             let generationRequest;
             const deadline = now() + timeout, generation = () => (generationRequest ??= this.cluster.generation(deadline));

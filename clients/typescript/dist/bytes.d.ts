@@ -1,4 +1,5 @@
 export declare const toUtf8: (text: string) => Uint8Array;
+export declare const utf8Length: (text: string) => number;
 /** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
 export declare function fromUtf8(bytes: Uint8Array): string | undefined;
 export declare function toLatin1(text: string): Uint8Array;

@@ -2,6 +2,7 @@
 import { nodeBuffer } from "./platform.js";
 let encoder, decoder;
 export const toUtf8 = (text) => (encoder ??= new TextEncoder()).encode(text);
+export const utf8Length = (text) => nodeBuffer()?.byteLength(text) ?? toUtf8(text).length;
 /** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
 export function fromUtf8(bytes) {
     try {

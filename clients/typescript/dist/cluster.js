@@ -6,7 +6,7 @@ import { attemptEffectIdWithoutWarning } from "./effectid.js";
 import { Conflict, Expired, NotStarted, Refused, Unavailable, Uncertain, refused } from "./errors.js";
 import { digestMatcherWithoutAddedFields } from "./addedfields.js";
 import { AbandonQueue } from "./abandonqueue.js";
-import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js";
+import { Hold, replay, warnRedacted } from "./hold.js";
 import { Verbatim, rawJsonMember } from "./jsontext.js";
 import { VALID_KEY, INVALID_KEY_HINT } from "./keys.js";
 import { RequestClassMismatchWarner } from "./requestclasses.js";
@@ -15,9 +15,9 @@ import { Unanswered, Unreadable } from "./nodes.js";
 import { holder, now, randomId, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
 import { requestDigest, tryRequestDigestSync } from "./request.js";
+import { MAX_RESPONSE_BYTES, RESPONSE_LIMIT_HINT } from "./responselimit.js";
 import { retryScheduler } from "./retries.js";
 import { traceCall } from "./span.js";
-const MAX_RESPONSE_BYTES = 1 << 20; // bytes that a node accepts
 const LAST_TRY_TIMEOUT = 1000; // ms that idle gives the outcomes that are not recorded yet
 const MAX_TRACKED_DOUBTS = 20_000; // attempts that are remembered
 /** Claims and settles keys. */
@@ -96,11 +96,8 @@ export class Cluster {
     }
     async claimAndRun(call, work, span) {
         const claimed = await this.claim(call, span), warn = this.warnAbout(call.operation);
-        if ("record" in claimed) {
-            if (mayBeRounded(claimed.record.response))
-                warnRounded(claimed.response(), warn);
+        if ("record" in claimed)
             return replay(claimed.record, warn);
-        }
         try {
             return await work(claimed.hold);
         }
@@ -342,8 +339,8 @@ export class Cluster {
     /** Sends an outcome, without its response if that does not fit. */
     async sendCommitOrFail({ op, body, response, warn }, deadline, oneRound) {
         const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", { ...body, ...more }, deadline, oneRound);
-        const warnResultDropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-        if (response instanceof Verbatim && response.text.length <= MAX_RESPONSE_BYTES) {
+        const warnResultDropped = () => warn(`the result is too large or too deep to be kept, so a retry does not get it: see ${RESPONSE_LIMIT_HINT}`);
+        if (response instanceof Verbatim && response.bytes <= MAX_RESPONSE_BYTES) {
             try {
                 const { record } = (await send({ response })).body;
                 return record.responseOmitted ? warnResultDropped() : warnRedacted(record, warn);

@@ -2,7 +2,7 @@ import { isTemporary } from "./backlog.js";
 import { ms, written } from "./duration.js";
 import { warningOfMissingId } from "./effectid.js";
 import { Failed, NotReplayable, NotStarted, Uncertain, Unrecorded, isVerdict, refused } from "./errors.js";
-import { Verbatim, numbersOf } from "./jsontext.js";
+import { Verbatim } from "./jsontext.js";
 import { reasonOf } from "./naming.js";
 import { now, onAbort, sleep } from "./platform.js";
 import { finished, resultOf } from "./result.js";
@@ -25,13 +25,6 @@ export function warnRedacted(record, warn) {
     if (!record.redacted?.length)
         return;
     warn(`a retry gets ${record.status === "failed" ? "this failure without its secrets" : "NotReplayable"}, because ${describeRedaction(record)}`);
-}
-/** Reports whether parsed JSON has a number that is too large to be exact. */
-export const mayBeRounded = (json) => typeof json === "number" ? Math.abs(json) > Number.MAX_SAFE_INTEGER : typeof json === "object" && json !== null && Object.values(json).some(mayBeRounded);
-export function warnRounded(json, warn) {
-    if (/\d{16}/.test(json) && numbersOf(json).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
-        warn("the recorded result has an integer that JavaScript rounds: record it as a string");
-    }
 }
 /** Returns the value of a settled record, or throws its failure. */
 export function replay(record, warn) {

@@ -1,5 +1,5 @@
 // Reads JSON as text, where JSON.parse would round numbers or hide repeated members.
-import { sortPairsByName } from "./bytes.js";
+import { sortPairsByName, utf8Length } from "./bytes.js";
 import { MAX_DEPTH, canonical } from "./canonical.js";
 /** Returns the tokens of well-formed JSON, without commas and colons, each with its offset. */
 function* tokenizeJson(text) {
@@ -76,7 +76,7 @@ export function canonicalizeJsonText(text) {
     }
     return canonicalizeNextJsonValue(nextToken(), 0);
 }
-const extractSignificantDigits = (token) => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
+export const extractSignificantDigits = (token) => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
 /** Integers keep their digits. Other numbers must not have the form of a different one. */
 function canonicalNumber(token) {
     const value = Number(token), form = canonical(value);
@@ -93,6 +93,10 @@ function canonicalNumber(token) {
 export class Verbatim {
     constructor(text) {
         this.text = text;
+    }
+    /** The size that a namespace's limit counts. */
+    get bytes() {
+        return utf8Length(this.text);
     }
 }
 /** Like JSON.stringify, for an object whose `response` may be Verbatim. */

@@ -6,6 +6,7 @@ export declare const node: (name: string) => Promise<any>;
 /** Returns a module of Node without waiting, if the runtime has it. */
 export declare const builtinModule: (name: string) => unknown;
 interface Buffers {
+    byteLength(text: string): number;
     from(data: string | Uint8Array, encoding?: string): Uint8Array & {
         toString(encoding: "hex" | "base64"): string;
     };

@@ -1,5 +1,6 @@
 // The headers of a call and of its response, and what a client learns from them about its cluster.
 import { inBrowser, now } from "./platform.js";
+import { parseWithoutRounding } from "./rawjson.js";
 import { version } from "./version.js";
 /** The response came from a node of another cluster. */
 export class WrongCluster extends Error {
@@ -88,7 +89,7 @@ export class Protocol {
 }
 function tryParseJson(text) {
     try {
-        return JSON.parse(text) ?? {};
+        return parseWithoutRounding(text) ?? {};
     }
     catch {
         return undefined;

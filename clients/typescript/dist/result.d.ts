@@ -1,7 +1,7 @@
 import { Warn } from "./warnings.js";
 /** What a function returned, ready to be recorded. */
 export interface Result {
-    /** What is recorded. Undefined if it cannot be. */
+    /** What is recorded. Undefined if the record would lack a part of the content. */
     json: unknown;
     /** What the first caller gets. */
     first: unknown;
@@ -19,14 +19,14 @@ export declare function resultOf(value: unknown, warn: Warn): Result;
 type Global<Name extends string> = Name extends keyof typeof globalThis ? ((typeof globalThis)[Name] extends {
     prototype: infer T;
 } ? (unknown extends T ? never : T) : never) : never;
-type Tagged = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> | Global<"URLSearchParams" | "Headers" | "FormData"> | Uint8Array | ArrayBuffer | DataView | RegExp;
+type Tagged = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> | Global<"URLSearchParams" | "Headers" | "FormData"> | ArrayBufferView | ArrayBuffer | RegExp;
 type Callable = (...args: never[]) => unknown;
 type HasBigint<T, Depth extends 0[] = []> = unknown extends T ? never : T extends bigint ? true : Depth["length"] extends 5 ? never : T extends Tagged | Callable | {
     toJSON(): unknown;
 } ? never : T extends readonly unknown[] ? HasBigint<T[number], [...Depth, 0]> : T extends object ? HasBigint<T[keyof T], [...Depth, 0]> : never;
 type Json<T> = unknown extends T ? T : T extends string | number | boolean ? T : T extends {
     toJSON(): infer J;
-} ? J : T extends Tagged ? T : T extends Generator<infer Item> | AsyncGenerator<infer Item> ? Json<Item>[] : T extends Global<"Response" | "Blob"> | Promise<unknown> ? Partial<T> : T extends (infer Item)[] ? (Item[] extends T ? Json<Item>[] : {
+} ? J : T extends Tagged ? T : T extends Generator<infer Item> | AsyncGenerator<infer Item> ? Json<Item>[] : T extends Global<"Response" | "Blob"> | Promise<unknown> ? T : T extends (infer Item)[] ? (Item[] extends T ? Json<Item>[] : {
     [K in keyof T]: Json<T[K]>;
 }) : T extends readonly (infer Item)[] ? (Item[] extends T ? readonly Json<Item>[] : {
     [K in keyof T]: Json<T[K]>;

@@ -10,6 +10,8 @@ export declare const hasToJSON: (value: unknown) => value is {
 };
 export declare const className: (value: object) => string;
 export declare const withTypeTag: (type: string, value: unknown, as?: string) => Members;
+/** The classes that the tag "list" can stand for. A Uint8Array has the tag "bytes". */
+export declare const TYPED_ARRAYS: string[];
 /** A text key becomes a member's name, so that redaction finds it. */
 export declare const encodeMapEntry: (key: unknown, value: unknown) => unknown;
 export declare const encodeTaggedBytes: (data: ArrayBuffer | ArrayBufferView, as?: string) => Members;

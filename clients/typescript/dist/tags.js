@@ -1,6 +1,7 @@
 // Tags stand for values that JSON has no form for. clients/vectors/values.json lists them.
 import { toSpacedBase64, fromSpacedBase64 } from "./bytes.js";
 import { nodeBuffer } from "./platform.js";
+import { isRawJson, rawJson } from "./rawjson.js";
 /** Returns the built-in class of a value. Unlike instanceof it works across realms. */
 export const builtinClassName = (value) => Object.prototype.toString.call(value).slice(8, -1);
 export const isNonArrayObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
@@ -9,6 +10,11 @@ export const isPlainObject = (value) => Object.getPrototypeOf(Object.getPrototyp
 export const hasToJSON = (value) => typeof value?.toJSON === "function";
 export const className = (value) => value.constructor?.name || builtinClassName(value);
 export const withTypeTag = (type, value, as) => ({ $onced: type, value, ...(as && { as }) });
+/** The classes that the tag "list" can stand for. A Uint8Array has the tag "bytes". */
+export const TYPED_ARRAYS = [
+    "Int8Array", "Uint8ClampedArray", "Int16Array", "Uint16Array", "Int32Array", "Uint32Array",
+    "Float16Array", "Float32Array", "Float64Array", "BigInt64Array", "BigUint64Array",
+];
 /** A text key becomes a member's name, so that redaction finds it. */
 export const encodeMapEntry = (key, value) => (typeof key === "string" ? { [key]: value } : [key, value]);
 export const encodeTaggedBytes = (data, as) => withTypeTag("bytes", toSpacedBase64(ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data)), as);
@@ -16,18 +22,28 @@ export const encodeTaggedBytes = (data, as) => withTypeTag("bytes", toSpacedBase
 export function hasStateHiddenFromJson(value) {
     if (isPlainObject(value) || ArrayBuffer.isView(value))
         return false;
-    if (!Object.keys(value).length || builtinClassName(value) !== "Object" || Object.getOwnPropertySymbols(value).length)
+    if (builtinClassName(value) !== "Object" || Object.getOwnPropertySymbols(value).length)
         return true;
+    if (!Object.keys(value).length && hasMembers(value))
+        return true; // its methods may keep its content elsewhere
     const prototype = Object.getPrototypeOf(value);
     if (!privateFieldsCache.has(prototype))
         privateFieldsCache.set(prototype, hasPrivateFieldsOrGetters(prototype));
     return privateFieldsCache.get(prototype) === true;
 }
+/** Reports whether an object or one of its classes has anything but a constructor. */
+function hasMembers(value) {
+    for (let type = value; Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
+        if (Reflect.ownKeys(type).some((name) => name !== "constructor"))
+            return true;
+    }
+    return false;
+}
 const privateFieldsCache = new WeakMap(); // by prototype
 /** A private field shows only in the source of its class, or by its getter. */
 function hasPrivateFieldsOrGetters(prototype) {
     for (let type = prototype; Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
-        if (/\.#\w/.test(String(type.constructor)) || Object.values(Object.getOwnPropertyDescriptors(type)).some((member) => member.get))
+        if (/\.#\w+(?![\w(])/.test(String(type.constructor)) || Object.values(Object.getOwnPropertyDescriptors(type)).some((member) => member.get))
             return true;
     }
     return false;
@@ -38,6 +54,8 @@ export function untag(json) {
         return json.map(untag);
     if (!isNonArrayObject(json))
         return json;
+    if (isRawJson(json))
+        return /^-?\d+$/.test(json.rawJSON) ? BigInt(json.rawJSON) : json; // a number that JSON.parse would have rounded
     if (!("$onced" in json))
         return decodeTypeTagsInMembers(json);
     try {
@@ -76,8 +94,10 @@ function decodeTaggedValue(json) {
     switch (type) {
         case "object":
             return decodeTypeTagsInMembers(value);
-        case "list":
-            return untag(expectArray(value));
+        case "list": {
+            const items = expectArray(value).map(untag);
+            return TYPED_ARRAYS.includes(as) ? globalThis[as].from(items) : items;
+        }
         case "map":
         case "set": {
             const decoded = type === "map" ? new Map(decodeMapEntries(value)) : new Set(expectArray(value).map(untag));
@@ -100,6 +120,8 @@ function decodeTaggedValue(json) {
         }
         case "bigint":
             return BigInt(expectUnredactedString(value, /^-?\d+$/));
+        case "decimal":
+            return as === "rawJSON" ? rawJson(expectUnredactedString(value, /^[-\d]/)) : json;
         case "number":
             return Number(expectUnredactedString(value, /^(NaN|-?Infinity)$/));
         case "datetime": {

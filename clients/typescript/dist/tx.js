@@ -1,7 +1,8 @@
 // An effect and its marker in one PostgreSQL transaction.
 import { Failed, NotStarted, OncedError, Uncertain, isVerdict } from "./errors.js";
-import { replay, warnRounded } from "./hold.js";
+import { replay } from "./hold.js";
 import { Verbatim, rawJsonMember } from "./jsontext.js";
+import { parseWithoutRounding } from "./rawjson.js";
 import { finished, resultOf } from "./result.js";
 import { untag } from "./tags.js";
 import { runMarkedAsInsideTx } from "./txnested.js";
@@ -56,7 +57,7 @@ export class Transaction {
         let text, outcome;
         try {
             text = await this.runOrReplayFromMarker();
-            outcome = JSON.parse(text || "{}");
+            outcome = parseWithoutRounding(text || "{}");
             if (!["committed", "failed"].includes(outcome.verdict))
                 throw new Ended();
         }
@@ -70,8 +71,6 @@ export class Transaction {
             return hold.record(own);
         // As text, because another language may have written numbers that JavaScript would round.
         const json = "response" in outcome ? new Verbatim(rawJsonMember(text, "response")) : undefined;
-        if (json && !own)
-            warnRounded(json.text, hold.warn);
         if (outcome.verdict === "failed") {
             const failure = own ?? Object.assign(new Failed(outcome.errorCode, untag(outcome.response)), { replayed: true });
             throw await hold.fail(Object.assign(failure, { allAttempts: true }), json || outcome.responseOmitted ? { json } : undefined);

@@ -1,4 +1,5 @@
 // Warns of the parts of a request that its digest does not see.
+import { isRawJson } from "./rawjson.js";
 import { className, hasToJSON, hasStateHiddenFromJson, isPlainObject, builtinClassName } from "./tags.js";
 const MAX_LISTED_FIELDS = 5; // fields in a message
 const MAX_SEARCH_DEPTH = 4; // levels in which a value is looked for
@@ -64,6 +65,8 @@ export function warnIfToJsonOmitsFields(value, json, warn) {
 }
 function fieldsOmittedByToJson(value, json) {
     try {
+        if (isRawJson(json))
+            return fieldsOmittedByToJsonString(value, json.rawJSON);
         return typeof json === "object" && json !== null ? fieldsOmittedByToJsonObject(value, json) : fieldsOmittedByToJsonString(value, String(json));
     }
     catch {

@@ -5,9 +5,10 @@ import { now } from "./platform.js";
 import { RetryQueue, retryScheduler } from "./retries.js";
 import { Warn, logError, logErrorListingKeys, messageOf } from "./warnings.js";
 
-const MAX_OUTCOMES = 100_000, MAX_RESPONSE_CHARACTERS = 32 << 20; // the second is for their responses
+const MAX_OUTCOMES = 100_000, MAX_QUEUED_BYTES = 64 << 20; // the second is for their responses
 const RESEND_TIMEOUT = 10_000; // ms; of one outcome in one round
 const MAX_CONCURRENT_RESENDS = 256;
+const MAX_CONCURRENT_BYTES = 2 << 20; // more would share a slow link until all of them time out
 
 /** How work has ended. */
 export interface Outcome {
@@ -35,16 +36,16 @@ export interface OutcomeRecorder {
 export const isTemporary = (error: unknown): boolean => error instanceof Unavailable || (error as Refused | undefined)?.code === "unauthorized";
 
 const outcomeQueueId = ({ body }: Pick<Outcome, "body">): string => `${body.key} ${body.token}`;
-const resultJsonLength = ({ response }: Outcome): number => (typeof response === "object" ? response.text.length : 0);
+const resultJsonBytes = ({ response }: Outcome): number => (typeof response === "object" ? response.bytes : 0);
 const describeOutcome = ({ op, body }: Outcome): string => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
 
 export class OutcomeRetryQueue implements RetryQueue {
   readonly urgent = true;
   private readonly outcomes = new Map<string, Outcome>();
-  private responseCharacters = 0;
+  private responseBytes = 0;
   private notBefore = 0; // by Retry-After
 
-  constructor(private readonly cluster: OutcomeRecorder, private readonly maxOutcomes = MAX_OUTCOMES, private readonly maxCharacters = MAX_RESPONSE_CHARACTERS) {}
+  constructor(private readonly cluster: OutcomeRecorder, private readonly maxOutcomes = MAX_OUTCOMES, private readonly maxBytes = MAX_QUEUED_BYTES) {}
 
   get size(): number {
     return this.outcomes.size;
@@ -61,12 +62,12 @@ export class OutcomeRetryQueue implements RetryQueue {
       logError(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.manualResolveHint}`);
       return;
     }
-    if (this.responseCharacters + resultJsonLength(outcome) > this.maxCharacters) {
+    if (this.responseBytes + resultJsonBytes(outcome) > this.maxBytes) {
       outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
       outcome = { ...outcome, response: "omitted" };
     }
     this.outcomes.set(outcomeQueueId(outcome), outcome);
-    this.responseCharacters += resultJsonLength(outcome);
+    this.responseBytes += resultJsonBytes(outcome);
     this.notBefore = now() + retryAfter;
     retryScheduler.addQueue(this);
   }
@@ -76,7 +77,7 @@ export class OutcomeRetryQueue implements RetryQueue {
     const kept = this.size ? this.outcomes.get(outcomeQueueId(outcome)) : undefined;
     if (!kept) return;
     this.outcomes.delete(outcomeQueueId(kept));
-    this.responseCharacters -= resultJsonLength(kept);
+    this.responseBytes -= resultJsonBytes(kept);
     if (!this.size) retryScheduler.removeQueue(this);
   }
 
@@ -86,7 +87,8 @@ export class OutcomeRetryQueue implements RetryQueue {
     // Send one first, so that an outage costs one request in each round, however many outcomes wait.
     for (let count = 1; this.size; count = MAX_CONCURRENT_RESENDS) {
       const batch: Outcome[] = [];
-      for (const outcome of this.outcomes.values()) if (batch.push(outcome) === count) break;
+      let bytes = 0;
+      for (const outcome of this.outcomes.values()) if (batch.push(outcome) === count || (bytes += resultJsonBytes(outcome)) >= MAX_CONCURRENT_BYTES) break;
       let generationRequest: Promise<number> | undefined;
       const deadline = now() + timeout, generation = (): Promise<number> => (generationRequest ??= this.cluster.generation(deadline));
       if ((await Promise.all(batch.map((outcome) => this.resend(outcome, deadline, generation)))).includes(false)) return;

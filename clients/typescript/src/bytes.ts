@@ -5,6 +5,8 @@ let encoder: TextEncoder | undefined, decoder: TextDecoder | undefined;
 
 export const toUtf8 = (text: string): Uint8Array => (encoder ??= new TextEncoder()).encode(text);
 
+export const utf8Length = (text: string): number => nodeBuffer()?.byteLength(text) ?? toUtf8(text).length;
+
 /** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
 export function fromUtf8(bytes: Uint8Array): string | undefined {
   try {

@@ -6,7 +6,7 @@ import { attemptEffectIdWithoutWarning } from "./effectid.js";
 import { Conflict, Expired, NotStarted, Refused, Unavailable, Uncertain, refused } from "./errors.js";
 import { digestMatcherWithoutAddedFields } from "./addedfields.js";
 import { AbandonQueue } from "./abandonqueue.js";
-import { Hold, mayBeRounded, replay, warnRedacted, warnRounded } from "./hold.js";
+import { Hold, replay, warnRedacted } from "./hold.js";
 import { Verbatim, rawJsonMember } from "./jsontext.js";
 import { VALID_KEY, INVALID_KEY_HINT } from "./keys.js";
 import { RequestClassMismatchWarner } from "./requestclasses.js";
@@ -15,12 +15,12 @@ import { Answer, Nodes, Unanswered, Unreadable } from "./nodes.js";
 import { holder, now, randomId, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
 import { requestDigest, tryRequestDigestSync } from "./request.js";
+import { MAX_RESPONSE_BYTES, RESPONSE_LIMIT_HINT } from "./responselimit.js";
 import { retryScheduler } from "./retries.js";
 import { CallSpan, traceCall } from "./span.js";
 import type { Attempt, Call, KeyRecord } from "./types.js";
 import type { Warn } from "./warnings.js";
 
-const MAX_RESPONSE_BYTES = 1 << 20; // bytes that a node accepts
 const LAST_TRY_TIMEOUT = 1000; // ms that idle gives the outcomes that are not recorded yet
 const MAX_TRACKED_DOUBTS = 20_000; // attempts that are remembered
 
@@ -130,10 +130,7 @@ export class Cluster {
 
   private async claimAndRun(call: Call, work: (hold: Hold) => Promise<unknown>, span?: CallSpan): Promise<unknown> {
     const claimed = await this.claim(call, span), warn = this.warnAbout(call.operation);
-    if ("record" in claimed) {
-      if (mayBeRounded(claimed.record.response)) warnRounded(claimed.response(), warn);
-      return replay(claimed.record, warn);
-    }
+    if ("record" in claimed) return replay(claimed.record, warn);
     try {
       return await work(claimed.hold);
     } catch (e) {
@@ -354,8 +351,8 @@ export class Cluster {
   /** Sends an outcome, without its response if that does not fit. */
   private async sendCommitOrFail({ op, body, response, warn }: Outcome, deadline: number, oneRound: boolean): Promise<void> {
     const send = (more: Record<string, unknown>): Promise<Answer> => this.settle(op, op === "commit" ? "committed" : "failed", { ...body, ...more }, deadline, oneRound);
-    const warnResultDropped = (): void => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-    if (response instanceof Verbatim && response.text.length <= MAX_RESPONSE_BYTES) {
+    const warnResultDropped = (): void => warn(`the result is too large or too deep to be kept, so a retry does not get it: see ${RESPONSE_LIMIT_HINT}`);
+    if (response instanceof Verbatim && response.bytes <= MAX_RESPONSE_BYTES) {
       try {
         const { record } = (await send({ response })).body;
         return record.responseOmitted ? warnResultDropped() : warnRedacted(record, warn);

@@ -3,7 +3,7 @@ import { Outcome, isTemporary } from "./backlog.js";
 import { ms, written } from "./duration.js";
 import { warningOfMissingId } from "./effectid.js";
 import { Failed, NotReplayable, NotStarted, OncedError, Refused, Uncertain, Unrecorded, isVerdict, refused } from "./errors.js";
-import { Verbatim, numbersOf } from "./jsontext.js";
+import { Verbatim } from "./jsontext.js";
 import { reasonOf } from "./naming.js";
 import type { Answer } from "./nodes.js";
 import { now, onAbort, sleep } from "./platform.js";
@@ -41,16 +41,6 @@ const describeRedaction = ({ redacted, namespace }: Partial<KeyRecord>): string 
 export function warnRedacted(record: Partial<KeyRecord>, warn: Warn): void {
   if (!record.redacted?.length) return;
   warn(`a retry gets ${record.status === "failed" ? "this failure without its secrets" : "NotReplayable"}, because ${describeRedaction(record)}`);
-}
-
-/** Reports whether parsed JSON has a number that is too large to be exact. */
-export const mayBeRounded = (json: unknown): boolean =>
-  typeof json === "number" ? Math.abs(json) > Number.MAX_SAFE_INTEGER : typeof json === "object" && json !== null && Object.values(json).some(mayBeRounded);
-
-export function warnRounded(json: string, warn: Warn): void {
-  if (/\d{16}/.test(json) && numbersOf(json).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
-    warn("the recorded result has an integer that JavaScript rounds: record it as a string");
-  }
 }
 
 /** Returns the value of a settled record, or throws its failure. */

@@ -1,5 +1,5 @@
 // Reads JSON as text, where JSON.parse would round numbers or hide repeated members.
-import { sortPairsByName } from "./bytes.js";
+import { sortPairsByName, utf8Length } from "./bytes.js";
 import { MAX_DEPTH, canonical } from "./canonical.js";
 
 /** Returns the tokens of well-formed JSON, without commas and colons, each with its offset. */
@@ -70,7 +70,7 @@ export function canonicalizeJsonText(text: string): string {
   return canonicalizeNextJsonValue(nextToken(), 0);
 }
 
-const extractSignificantDigits = (token: string): string => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
+export const extractSignificantDigits = (token: string): string => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
 
 /** Integers keep their digits. Other numbers must not have the form of a different one. */
 function canonicalNumber(token: string): string {
@@ -85,6 +85,11 @@ function canonicalNumber(token: string): string {
 /** JSON that is passed on as it is, so that its numbers keep their digits. */
 export class Verbatim {
   constructor(readonly text: string) {}
+
+  /** The size that a namespace's limit counts. */
+  get bytes(): number {
+    return utf8Length(this.text);
+  }
 }
 
 /** Like JSON.stringify, for an object whose `response` may be Verbatim. */

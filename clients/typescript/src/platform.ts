@@ -14,6 +14,7 @@ export const node = async (name: string): Promise<any> =>
 export const builtinModule = (name: string): unknown => (typeof process === "undefined" ? undefined : process.getBuiltinModule?.(name));
 
 interface Buffers {
+  byteLength(text: string): number;
   from(data: string | Uint8Array, encoding?: string): Uint8Array & { toString(encoding: "hex" | "base64"): string };
 }
 

@@ -1,10 +1,12 @@
 import { ms } from "./duration.js";
 import { OncedError, Refused, Uncertain, refused } from "./errors.js";
 import { now, sleep } from "./platform.js";
+import { parseWithoutRounding } from "./rawjson.js";
+import { MAX_RESPONSE_BYTES } from "./responselimit.js";
 import { resultOf } from "./result.js";
 import type { Call, Finding, KeyRecord, Probe, Settler } from "./types.js";
 
-const LARGEST = 1 << 20; // limit for the characters of an answer
+const LARGEST = 1.5 * MAX_RESPONSE_BYTES; // limit for the characters of an answer
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between questions are random, up to these limits
 /** Codes of errors that a retry does not change. */
 const LASTING = ["invalid_request", "unauthorized", "forbidden", "idempotency_not_found"];
@@ -80,7 +82,7 @@ async function question(template: string, probe: Probe, record: KeyRecord, signa
   const answer = await fetch(url, { headers, signal, redirect: "manual", cache: "no-store" });
   const text = await answer.text();
   if (answer.status !== 200 || text.length > LARGEST) throw new Error(`it returned ${answer.status}, with ${text.length} characters`);
-  const found = JSON.parse(text);
+  const found = parseWithoutRounding(text) as Finding;
   if ((answer.headers.get("Age") ?? "0") !== "0" && found?.verdict !== "committed") {
     throw new Error("its response comes from a cache, and may be stale: turn off caching for the path");
   }

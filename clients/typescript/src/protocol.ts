@@ -1,5 +1,6 @@
 // The headers of a call and of its response, and what a client learns from them about its cluster.
 import { inBrowser, now } from "./platform.js";
+import { parseWithoutRounding } from "./rawjson.js";
 import type { HttpResponse, InFlightRequest, Transport } from "./transport.js";
 import { version } from "./version.js";
 
@@ -115,7 +116,7 @@ export class Protocol {
 
 function tryParseJson(text: string): unknown {
   try {
-    return JSON.parse(text) ?? {};
+    return parseWithoutRounding(text) ?? {};
   } catch {
     return undefined;
   }

@@ -1,13 +1,14 @@
 import { MAX_DEPTH } from "./canonical.js";
+import { isRawJson } from "./rawjson.js";
 import {
-  Members, Pairs, encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasStateHiddenFromJson,
+  Members, Pairs, TYPED_ARRAYS, encodeTaggedBytes, className, encodeMapEntry, hasToJSON, hasStateHiddenFromJson,
   isNonArrayObject, isPlainObject, builtinClassName, withTypeTag,
 } from "./tags.js";
 import { Warn, messageOf } from "./warnings.js";
 
 /** What a function returned, ready to be recorded. */
 export interface Result {
-  /** What is recorded. Undefined if it cannot be. */
+  /** What is recorded. Undefined if the record would lack a part of the content. */
   json: unknown;
   /** What the first caller gets. */
   first: unknown;
@@ -49,7 +50,8 @@ export async function finished(value: unknown): Promise<unknown> {
 export function resultOf(value: unknown, warn: Warn): Result {
   try {
     const encoder = new ResultEncoder(warn), { json = null, first = null } = encoder.encode(value, "", 0, false);
-    return encoder.stringifyWouldThrow ? { json: encoder.encode(value, "", 0, true).json, first: value } : { json, first };
+    const result = encoder.stringifyWouldThrow ? { json: encoder.encode(value, "", 0, true).json, first: value } : { json, first };
+    return encoder.losesContent ? { json: undefined, first: result.first } : result;
   } catch (e) {
     warn(`the result cannot be recorded (${messageOf(e)}): a retry gets NotReplayable`);
     return { json: undefined, first: value };
@@ -59,7 +61,8 @@ export function resultOf(value: unknown, warn: Warn): Result {
 class ResultEncoder {
   /** JSON.stringify would refuse the value. */
   stringifyWouldThrow = false;
-  private toJsonCalls = 0; // values that the first caller gets from their toJSON
+  /** The JSON lacks content that the first caller gets, so it must not be replayed. */
+  losesContent = false;
 
   constructor(private readonly warn: Warn) {}
 
@@ -69,14 +72,15 @@ class ResultEncoder {
     if (exact && builtinClassName(value) === "Date" && (value as Date).toJSON()) return { json: withTypeTag("datetime", (value as Date).toJSON()), first: value };
     if (exact && builtinClassName(value) === "Uint8Array" && hasToJSON(value)) return { json: encodeTaggedBytes(given as Uint8Array, "Buffer"), first: value };
     if (hasToJSON(value)) {
-      if (exact) this.warnReplayWillDiffer(className(value));
-      else this.toJsonCalls++;
+      if (exact) this.warnOfPlainReplay(value);
       value = value.toJSON(name);
     }
     if (isNonArrayObject(value) && ["Number", "String", "Boolean", "BigInt"].includes(builtinClassName(value))) value = value.valueOf();
     if (typeof value !== "object" || value === null) return { json: this.encodeScalar(value, exact), first: value === 0 ? 0 : value }; // JSON writes -0 as 0
+    if (isRawJson(value)) return { json: this.encodeRawJson(value.rawJSON), first: value };
     if (depth === MAX_DEPTH) throw new TypeError(`it is circular, or nests deeper than ${MAX_DEPTH} levels`);
     if (Array.isArray(value)) {
+      if (exact && Object.keys(value).some((key) => !/^\d+$/.test(key))) this.noteLoss("an array with fields");
       const items = Array.from(value, (item, i) => this.encode(item, String(i), depth + 1, exact));
       return { json: items.map((item) => item.json ?? null), first: items.map((item) => item.first ?? null) };
     }
@@ -92,29 +96,47 @@ class ResultEncoder {
       case "number":
         return Number.isFinite(value) ? value : withTypeTag("number", String(value));
       case "string":
-        return this.replaceLoneSurrogates(value);
+        return this.checkText(value);
       case "function":
       case "symbol":
-        this.warnReplayWillDiffer(typeof value);
+        this.noteLoss(`a ${typeof value}`);
         return undefined;
     }
     return value;
   }
 
-  private replaceLoneSurrogates(value: string): string {
-    if (!/[\ud800-\udfff]/.test(value)) return value;
-    const wellFormed = value.replace(/\p{Surrogate}/gu, "\ufffd");
-    if (wellFormed !== value) this.warn("the result has half of a surrogate pair, which is no text: a retry gets U+FFFD in its place");
-    return wellFormed;
+  private checkText(text: string): string {
+    if (!text.isWellFormed()) this.noteLoss("half of a surrogate pair", "cut text only between characters, or call toWellFormed()");
+    return text;
+  }
+
+  /** A number gets a tag, because JSON.parse would not tell a retry that its digits matter. */
+  private encodeRawJson(text: string): unknown {
+    if (/^[-\d]/.test(text)) return withTypeTag("decimal", text, "rawJSON");
+    const value: unknown = JSON.parse(text);
+    if (JSON.stringify(value) !== text) this.noteLoss("a JSON.rawJSON string with escapes of its own");
+    return this.encodeScalar(value, true);
+  }
+
+  /** Notes what a Map or Set has besides its items, and keys that only their identity or type keeps apart. */
+  private checkCollection(collection: object, encodedKeys: unknown[]): void {
+    if (Object.keys(collection).length) this.noteLoss(`a ${className(collection)} with fields`);
+    if (new Set(encodedKeys).size < encodedKeys.length) this.noteLoss(`a ${className(collection)} with keys that are equal in JSON`);
   }
 
   private encodeBuiltinWithTypeTag(value: object, encodeItem: (item: unknown) => unknown): Members | undefined {
     const kind = builtinClassName(value), encodeEntries = (): unknown[] => Array.from(value as Pairs, ([key, item]) => encodeMapEntry(encodeItem(key), encodeItem(item)));
     switch (kind) {
-      case "Map":
-        return withTypeTag("map", encodeEntries());
-      case "Set":
-        return withTypeTag("set", Array.from(value as Set<unknown>, encodeItem));
+      case "Map": {
+        const entries = Array.from(value as Pairs, ([key, item]) => [encodeItem(key), encodeItem(item)]);
+        this.checkCollection(value, entries.map(([key]) => key));
+        return withTypeTag("map", entries.map(([key, item]) => encodeMapEntry(key, item)));
+      }
+      case "Set": {
+        const items = Array.from(value as Set<unknown>, encodeItem);
+        this.checkCollection(value, items);
+        return withTypeTag("set", items);
+      }
       case "URLSearchParams":
         return withTypeTag("pairs", encodeEntries());
       case "Headers":
@@ -128,30 +150,40 @@ class ResultEncoder {
       case "RegExp":
         return withTypeTag("regexp", [(value as RegExp).source, (value as RegExp).flags]);
     }
-    return undefined;
+    return TYPED_ARRAYS.includes(kind) ? withTypeTag("list", Array.from(value as Iterable<unknown>, encodeItem), kind) : undefined;
   }
 
   private encodeObject(value: object, depth: number, exact: boolean): Result {
-    const before = this.toJsonCalls;
     const members = Object.entries(value).map(([name, item]) => ({ name, ...this.encode(item, name, depth + 1, exact) }));
-    const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.replaceLoneSurrogates(member.name), member.json]));
-    const lossy = hasStateHiddenFromJson(value) || ArrayBuffer.isView(value) || (exact && !isPlainObject(value));
-    if (lossy) this.warnReplayWillDiffer(className(value));
-    const original = lossy && this.toJsonCalls === before; // a Date in it must be a string for every caller
+    const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.checkText(member.name), member.json]));
+    const hidden = hasStateHiddenFromJson(value) || (exact && hasInheritedFields(value));
+    if (hidden) this.noteLoss(`a ${className(value)} with content that JSON does not show`);
+    else if (exact && !isPlainObject(value)) this.warnOfPlainReplay(value);
     return {
       json: "$onced" in json ? withTypeTag("object", json) : json,
-      first: original ? value : Object.fromEntries(members.filter((member) => member.first !== undefined).map((member) => [member.name, member.first])),
+      first: hidden ? value : Object.fromEntries(members.filter((member) => member.first !== undefined).map((member) => [member.name, member.first])),
     };
   }
 
-  private warnReplayWillDiffer(what: string): void {
-    this.warn(`the result has a ${what}, of which a retry gets only what JSON.stringify shows: return plain data, or give it a toJSON method`);
+  private noteLoss(what: string, remedy = "return plain data, or give the object a toJSON method"): void {
+    this.losesContent = true;
+    this.warn(`the result has ${what}, which cannot be stored exactly, so a retry gets NotReplayable: ${remedy}`);
   }
+
+  /** Warns of a change of type alone, which allows the replay. */
+  private warnOfPlainReplay(value: object): void {
+    this.warn(`the result has a ${className(value)}, which a retry gets in its JSON form, without its class: return plain data`);
+  }
+}
+
+function hasInheritedFields(value: object): boolean {
+  for (const name in value) if (!Object.hasOwn(value, name) && typeof (value as Members)[name] !== "function") return true;
+  return false;
 }
 
 /** An instance of a global class, which the program's libraries need not declare. */
 type Global<Name extends string> = Name extends keyof typeof globalThis ? ((typeof globalThis)[Name] extends { prototype: infer T } ? (unknown extends T ? never : T) : never) : never;
-type Tagged = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> | Global<"URLSearchParams" | "Headers" | "FormData"> | Uint8Array | ArrayBuffer | DataView | RegExp;
+type Tagged = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> | Global<"URLSearchParams" | "Headers" | "FormData"> | ArrayBufferView | ArrayBuffer | RegExp;
 type Callable = (...args: never[]) => unknown;
 type HasBigint<T, Depth extends 0[] = []> =
   unknown extends T ? never : T extends bigint ? true : Depth["length"] extends 5 ? never
@@ -161,7 +193,7 @@ type HasBigint<T, Depth extends 0[] = []> =
 type Json<T> =
   unknown extends T ? T : T extends string | number | boolean ? T : T extends { toJSON(): infer J } ? J : T extends Tagged ? T
   : T extends Generator<infer Item> | AsyncGenerator<infer Item> ? Json<Item>[]
-  : T extends Global<"Response" | "Blob"> | Promise<unknown> ? Partial<T>
+  : T extends Global<"Response" | "Blob"> | Promise<unknown> ? T
   : T extends (infer Item)[] ? (Item[] extends T ? Json<Item>[] : { [K in keyof T]: Json<T[K]> })
   : T extends readonly (infer Item)[] ? (Item[] extends T ? readonly Json<Item>[] : { [K in keyof T]: Json<T[K]> })
   : T extends object ? { [K in keyof T as unknown extends T[K] ? K : T[K] extends Callable ? never : K]: Json<T[K]> } : T;

@@ -1,6 +1,7 @@
 // Tags stand for values that JSON has no form for. clients/vectors/values.json lists them.
 import { toSpacedBase64, fromSpacedBase64 } from "./bytes.js";
 import { nodeBuffer } from "./platform.js";
+import { isRawJson, rawJson } from "./rawjson.js";
 
 export type Members = Record<string, unknown>;
 export type Pairs = Iterable<[string, unknown]>;
@@ -19,6 +20,12 @@ export const className = (value: object): string => value.constructor?.name || b
 
 export const withTypeTag = (type: string, value: unknown, as?: string): Members => ({ $onced: type, value, ...(as && { as }) });
 
+/** The classes that the tag "list" can stand for. A Uint8Array has the tag "bytes". */
+export const TYPED_ARRAYS = [
+  "Int8Array", "Uint8ClampedArray", "Int16Array", "Uint16Array", "Int32Array", "Uint32Array",
+  "Float16Array", "Float32Array", "Float64Array", "BigInt64Array", "BigUint64Array",
+];
+
 /** A text key becomes a member's name, so that redaction finds it. */
 export const encodeMapEntry = (key: unknown, value: unknown): unknown => (typeof key === "string" ? { [key]: value } : [key, value]);
 
@@ -28,10 +35,19 @@ export const encodeTaggedBytes = (data: ArrayBuffer | ArrayBufferView, as?: stri
 /** Reports whether an object has content that its enumerable members do not show. */
 export function hasStateHiddenFromJson(value: object): boolean {
   if (isPlainObject(value) || ArrayBuffer.isView(value)) return false;
-  if (!Object.keys(value).length || builtinClassName(value) !== "Object" || Object.getOwnPropertySymbols(value).length) return true;
+  if (builtinClassName(value) !== "Object" || Object.getOwnPropertySymbols(value).length) return true;
+  if (!Object.keys(value).length && hasMembers(value)) return true; // its methods may keep its content elsewhere
   const prototype = Object.getPrototypeOf(value);
   if (!privateFieldsCache.has(prototype)) privateFieldsCache.set(prototype, hasPrivateFieldsOrGetters(prototype));
   return privateFieldsCache.get(prototype) === true;
+}
+
+/** Reports whether an object or one of its classes has anything but a constructor. */
+function hasMembers(value: object): boolean {
+  for (let type = value; Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
+    if (Reflect.ownKeys(type).some((name) => name !== "constructor")) return true;
+  }
+  return false;
 }
 
 const privateFieldsCache = new WeakMap<object, boolean>(); // by prototype
@@ -39,7 +55,7 @@ const privateFieldsCache = new WeakMap<object, boolean>(); // by prototype
 /** A private field shows only in the source of its class, or by its getter. */
 function hasPrivateFieldsOrGetters(prototype: object): boolean {
   for (let type = prototype; Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
-    if (/\.#\w/.test(String(type.constructor)) || Object.values(Object.getOwnPropertyDescriptors(type)).some((member) => member.get)) return true;
+    if (/\.#\w+(?![\w(])/.test(String(type.constructor)) || Object.values(Object.getOwnPropertyDescriptors(type)).some((member) => member.get)) return true;
   }
   return false;
 }
@@ -48,6 +64,7 @@ function hasPrivateFieldsOrGetters(prototype: object): boolean {
 export function untag(json: unknown): unknown {
   if (Array.isArray(json)) return json.map(untag);
   if (!isNonArrayObject(json)) return json;
+  if (isRawJson(json)) return /^-?\d+$/.test(json.rawJSON) ? BigInt(json.rawJSON) : json; // a number that JSON.parse would have rounded
   if (!("$onced" in json)) return decodeTypeTagsInMembers(json);
   try {
     assertWellFormedTypeTag(Object.keys(json).every((name) => ["$onced", "value", "as", "zone"].includes(name)));
@@ -89,8 +106,10 @@ function decodeTaggedValue(json: Members): unknown {
   switch (type) {
     case "object":
       return decodeTypeTagsInMembers(value);
-    case "list":
-      return untag(expectArray(value));
+    case "list": {
+      const items = expectArray(value).map(untag);
+      return TYPED_ARRAYS.includes(as as string) ? (globalThis as unknown as Record<string, { from(items: unknown[]): unknown }>)[as as string].from(items) : items;
+    }
 
     case "map":
     case "set": {
@@ -116,6 +135,8 @@ function decodeTaggedValue(json: Members): unknown {
 
     case "bigint":
       return BigInt(expectUnredactedString(value, /^-?\d+$/));
+    case "decimal":
+      return as === "rawJSON" ? rawJson(expectUnredactedString(value, /^[-\d]/)) : json;
     case "number":
       return Number(expectUnredactedString(value, /^(NaN|-?Infinity)$/));
 

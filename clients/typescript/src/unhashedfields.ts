@@ -1,4 +1,5 @@
 // Warns of the parts of a request that its digest does not see.
+import { isRawJson } from "./rawjson.js";
 import { Members, className, hasToJSON, hasStateHiddenFromJson, isPlainObject, builtinClassName } from "./tags.js";
 import type { Warn } from "./warnings.js";
 
@@ -65,6 +66,7 @@ export function warnIfToJsonOmitsFields(value: unknown, json: unknown, warn: War
 
 function fieldsOmittedByToJson(value: object, json: unknown): string[] {
   try {
+    if (isRawJson(json)) return fieldsOmittedByToJsonString(value, json.rawJSON);
     return typeof json === "object" && json !== null ? fieldsOmittedByToJsonObject(value, json) : fieldsOmittedByToJsonString(value, String(json));
   } catch {
     return ["a field that cannot be read"]; // its getter must not fail the call

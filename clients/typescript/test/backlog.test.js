@@ -143,6 +143,20 @@ test("past its limits the backlog drops responses first, and then says which out
   assert.match(logged[0], /^onced: d .*dropped/);
 });
 
+test("the backlog counts bytes, and sends only a few large responses at a time", async () => {
+  const response = new Verbatim("é".repeat(1 << 19)), sent = [];
+  let sending = 0, most = 0;
+  const record = async (outcome) => {
+    most = Math.max(most, (sending += outcome.response.bytes ?? 0));
+    sent.push(await outcome.response);
+    sending -= outcome.response.bytes ?? 0;
+  };
+  const backlog = new OutcomeRetryQueue({ namespace: "shop", record, idle() {} }, 100, 10 << 20);
+  for (let key = 0; key < 11; key++) backlog.keep({ op: "commit", body: { key, token: "7" }, response, warn() {} });
+  await backlog.flush();
+  assert.deepEqual([sent.indexOf("omitted"), sent.length, most], [10, 11, 2 << 20]);
+});
+
 test("kept outcomes do not keep a process alive, and are logged at its end", async (t) => {
   const { url } = await startProxy(t, ({ op }, pass) => (op === "reserve" ? pass() : new Promise(() => {}))), keys = [newKey(), newKey()];
   const { stderr } = await promisify(execFile)(process.execPath, nodeArgsForScript(`

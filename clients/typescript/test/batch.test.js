@@ -57,7 +57,7 @@ test("each call of a batch gets its own result, also beside bad ones", async (t)
   const kinds = [
     async (i) => assert.equal(await client.once({ key: newKey() }, () => i), i),
     async () => assert.equal(await client.once({ key: used }, mustNotRun), used),
-    async () => assert.ok((await client.once({ key: "big-number" }, mustNotRun)) > 1e19),
+    async () => assert.equal(await client.once({ key: "big-number" }, mustNotRun), 12345678901234567891n),
     async () => assert.equal((await client.once({ key: newKey() }, () => "x".repeat(30_000))).length, 30_000),
     () => assert.rejects(client.once({ key: used, request: 1 }, mustNotRun), Conflict),
     () => assert.rejects(client.once({ key: "short" }, mustNotRun), { code: "idempotency_key_invalid" }),
@@ -66,7 +66,7 @@ test("each call of a batch gets its own result, also beside bad ones", async (t)
     () => assert.rejects(client.once({ key: newKey(), operation: "\ud800" }, mustNotRun), { code: "invalid_request" }), // the node refuses its whole batch
   ];
   for (const count of [kinds.length - 1, kinds.length]) await runConcurrently(150, (i) => kinds[randomInt(count)](i));
-  assert.match(logged.join(), /integer that JavaScript rounds/);
+  assert.deepEqual(logged, []);
 });
 
 test("a replay that does not fit into its batch is fetched alone", async () => {

@@ -5,11 +5,14 @@ import { idempotent } from "../dist/web.js";
 import { inputsWithNewDigest, inputsWithSameDigest, captureClusterWrites } from "./released.js";
 import { requireModule, mustNotRun, newKey, captureWarnings } from "./support.js";
 
+/** These results were stored with a loss. They are now omitted, or stored exactly. */
+const NEW_RESPONSES = { "private field": { response: undefined }, "typed array": { response: { $onced: "list", value: [1, -2], as: "Int16Array" } } };
+
 for (const [name, input] of Object.entries({ ...inputsWithSameDigest, ...inputsWithNewDigest })) {
   test(`a record of 946f7a5: ${name}`, async (t) => {
     captureWarnings(t);
     const old = requireModule("./released.json")[name], now = await captureClusterWrites(new URL("../dist", import.meta.url), input);
-    if (name in inputsWithSameDigest) assert.deepEqual(now, old);
+    if (name in inputsWithSameDigest) assert.deepEqual({ response: undefined, ...now }, { ...old, ...NEW_RESPONSES[name] });
     else assert.deepEqual([now.key, now.operation, now.requestHash === old.requestHash], [old.key, old.operation, false]);
     const cluster = new Cluster();
     const [, { token }] = await cluster.answer("POST", "/v1/namespaces/default/reserve", { ...old, attemptId: newKey() });

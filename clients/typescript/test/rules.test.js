@@ -72,7 +72,8 @@ for (const [name, guard] of Object.entries(guards)) {
       ["fail", { response: { status: 402, headers: [] }, errorCode: "declined" }, "failed", 402],
       ["commit", { response: { client_secret: "pi_1_secret" } }, "committed", 200],
       ["fail", { response: { client_secret: "pi_1_secret" }, errorCode: "declined" }, "failed", 422],
-      ["commit", { response: { status: 204, headers: [] } }, undefined, 204],
+      ["commit", { response: { status: 204, headers: [] } }, "committed", 204],
+      ["commit", { response: { status: 204, headers: [["Etag", "1"]] } }, undefined, 204],
     ]) {
       const key = newKey(), headers = { "Idempotency-Key": key };
       await refuses(headers).catch(() => undefined);

@@ -50,6 +50,23 @@ test("a redrive takes a result or a failure from the marker", async (t) => {
   }
 });
 
+test("a marker replays exact numbers, and no result that has lost content", async (t) => {
+  captureWarnings(t);
+  const { pool, client, cluster } = await setUp(t);
+  for (const [value, edit, want] of [
+    [JSON.rawJSON("19.90"), "", JSON.rawJSON("19.90")], [new Response("paid"), "", undefined], ["id", "9007199254740993", 9007199254740993n],
+  ]) {
+    const key = newKey();
+    await assert.rejects(client.tx(pool, { key }, () => ((cluster.down = true), value)), { name: "Unrecorded", value });
+    if (edit) await pool.query(`UPDATE onced_effects SET outcome = replace(outcome, '"id"', $1)`, [edit]); // as another language writes it
+    cluster.down = false;
+    cluster.advance("1m");
+    const retry = cluster.client().tx(pool, { key }, mustNotRun);
+    if (want) assert.deepEqual(await retry, want);
+    else await assert.rejects(retry, { name: "NotReplayable" });
+  }
+});
+
 test("a function that ends the transaction itself does not run again", async (t) => {
   const { pool, client, cluster } = await setUp(t);
   for (const [end, error] of [["COMMIT", new NotStarted()], ["COMMIT", new Failed()], ["ROLLBACK"], ["ROLLBACK", new Error()], ["ROLLBACK", new Failed()]]) {

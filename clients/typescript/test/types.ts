@@ -43,8 +43,8 @@ export async function results(client: Client, pool: Pool, key: string): Promise<
   is<void>()(recorded(await client.once({ key }, async () => {})), true);
   is<Receipt>()(recorded(await client.once<Receipt>({ key }, () => ({ chargeId: "" }))), true);
   is<{ state: "paid" }>()(await literal(client), true);
-  // @ts-expect-error: a retry gets no Response
-  recorded(await client.once({ key }, () => new Response())).json();
+  is<Response>()(recorded(await client.once({ key }, () => new Response())), true); // a retry gets NotReplayable
+  is<Int16Array<ArrayBuffer>>()(recorded(await client.once({ key }, () => new Int16Array(1))), true);
   is<{ at: string; query: URLSearchParams }>()(await client.tx(pool, { key }, () => ({ at: new Date(), query: new URLSearchParams() })), true);
   await client.tx(pool, { key }, (db) => is<PoolClient>()(db, true));
 }

@@ -11,7 +11,7 @@ import { randomId } from "../dist/platform.js";
 import { requestDigest, tryRequestDigestSync } from "../dist/request.js";
 import { resultOf } from "../dist/result.js";
 import { untag } from "../dist/tags.js";
-import { callNamespaceApi, seededRandomInts, endpoint, requireModule, mustNotRun, newClient, newKey, throwing, captureWarnings } from "./support.js";
+import { callNamespaceApi, seededRandomInts, endpoint, requireModule, mustNotRun, newClient, newKey, startProxy, throwing, captureWarnings } from "./support.js";
 
 const client = onced(endpoint);
 const formDataWith = (value) => {
@@ -76,7 +76,7 @@ test("standard values are replayed with their types", async (t) => {
   const logged = captureWarnings(t);
   for (const value of [
     { id: 2n ** 70n, at: new Date(0), raw: Buffer.from("ab") }, new Map([["__proto__", new Set([new Date(1)])]]), [NaN, Uint8Array.of(1, 2).subarray(1)],
-    { $onced: "object", value: { $onced: 1n } },
+    { $onced: "object", value: { $onced: 1n } }, [Int16Array.of(1, -2), Float64Array.of(NaN, 0.1), BigUint64Array.of(2n ** 63n)],
   ]) assert.deepEqual(await runAndReplay(value), [value, value]);
   for (const value of [formDataWith("1"), new Headers({ a: "1" })]) {
     const [, again] = await runAndReplay(value);
@@ -87,21 +87,60 @@ test("standard values are replayed with their types", async (t) => {
   assert.deepEqual(logged, []);
 });
 
-test("the first call warns if a retry will differ, and keeps its value", async (t) => {
+test("a result that cannot be stored exactly goes to the first caller with a warning, and to no retry", async (t) => {
   const logged = captureWarnings(t), circle = {};
   circle.a = circle.b = circle;
-  for (const [value, replayed, warning] of [
-    [new Response("paid"), {}, /Response/], [new Money(1), { currency: "EUR" }, /toJSON/], ["a😀".slice(0, 2), "a\ufffd", /surrogate/],
-    [circle, NotReplayable, /circular/], ["x".repeat(300_000), NotReplayable, /too large/],
+  for (const [value, warning] of [
+    [new Response("paid"), /Response.*NotReplayable/], [new Money(1), /Money.*toJSON/], [Object.assign(new Money(1), { at: new Date(0) }), /Money/],
+    [new (class Receipt { at = new Date(0); get year() { return 1970; } })(), /Receipt/], [new Error("declined"), /Error/], [Promise.resolve(1), /Promise/],
+    [mustNotRun, /function/], [Symbol("paid"), /symbol/], ["a😀".slice(0, 2), /surrogate/], [new Map([["\ud800", 1]]), /surrogate/], [formDataWith(new Blob(["a"])), /File/],
+    [new Set([undefined, null]), /equal in JSON/], [new Map([["http://a/", 1], [new URL("http://a"), 2]]), /equal in JSON/], [Object.assign(new Map(), { total: 1 }), /Map with fields/],
+    [new Set([Object.assign([1], { count: 1 })]), /array with fields/], [new Set([Object.create({ currency: "EUR" })]), /JSON does not show/],
+    [JSON.rawJSON('"\\u003c"'), /escapes/], [circle, /circular/], ["x".repeat(300_000), /too large.*encoded bytes.*1 MiB/],
   ]) {
-    const key = newKey();
-    assert.equal((await client.once({ key }, () => [value]))[0], value);
+    const [first, retry] = await runAndReplay([value], onced(endpoint));
+    assert.equal(first[0], value);
     assert.match(logged.splice(0).join(), warning);
-    const retry = onced(endpoint).once({ key }, mustNotRun);
-    if (replayed === NotReplayable) await assert.rejects(retry, NotReplayable);
-    else assert.deepEqual(await retry, [replayed]);
-    assert.equal(logged.splice(0).length, 0);
+    assert.ok(retry instanceof NotReplayable, String(warning));
+    assert.deepEqual([retry.stored, retry.redacted], [undefined, []]);
   }
+
+  const key = newKey(), response = new Money(1);
+  await assert.rejects(client.once({ key }, throwing(new Failed("declined", response))), { response });
+  await assert.rejects(client.once({ key }, mustNotRun), { name: "Failed", code: "declined", response: undefined });
+});
+
+test("a conversion, a change of type and a deliberate exclusion allow the replay", async (t) => {
+  const logged = captureWarnings(t), at = "1970-01-01T00:00:00.000Z";
+  class Order { id = 1; at = new Date(0); check() { return this.#isValid(); } #isValid() { return true; } }
+  class Shown extends Money { toJSON() { return this.currency; } }
+  for (const [value, plain] of [
+    [new Order(), { id: 1, at }], [new Shown(1), "EUR"], [new (class Done {})(), {}], [Object.defineProperty({ id: 1 }, "lastResponse", { value: {} }), { id: 1 }],
+  ]) assert.deepEqual(await runAndReplay(value), [plain, plain]);
+  assert.deepEqual(logged, []);
+
+  const value = [1n, new Order(), new Shown(1)];
+  assert.deepEqual(await runAndReplay(value), [value, [1n, { id: 1, at: new Date(0) }, "EUR"]]);
+});
+
+test("JSON.rawJSON keeps its text for every caller, and its digest in a request", async (t) => {
+  const logged = captureWarnings(t), total = new (class Amount { cents = 1990; toJSON() { return JSON.rawJSON("19.90"); } })();
+  const value = { total, raw: ["12345678901234567.89", "5", "-0", "1e400", '"a"', "null"].map(JSON.rawJSON) };
+  for (const got of await runAndReplay(value)) assert.deepEqual([JSON.stringify(got), JSON.isRawJSON(got.total)], [JSON.stringify(value), true]);
+  assert.equal(await requestDigest([total, JSON.rawJSON("5")], assert.fail), await digest([{ rawJSON: "19.90" }, { rawJSON: "5" }]));
+  assert.deepEqual(logged, []);
+});
+
+test("a number that another language or a probe has recorded keeps its digits", async (t) => {
+  const floats = "1.0,19.90,0.10000000000000001,1.0E-300,100000000000000000000,9007199254740991,0.000000000000000000";
+  const exact = ["0.123456789012345678", "99999999999999.99", "1.000000000000000001", "1e400", "1e-400"];
+  const probed = await startProxy(t, () => ({ status: 200, text: '{"verdict": "committed", "response": 9007199254740993}' }));
+  for (const [text, want] of [[`[${floats}]`, JSON.parse(`[${floats}]`)], [`[-9007199254740993, ${floats}]`, [-9007199254740993n, ...JSON.parse(`[${floats}]`)]], ...exact.map((n) => [n, JSON.rawJSON(n)])]) {
+    const key = newKey(), { token } = await client.once({ key }, throwing()).catch((e) => e);
+    await callNamespaceApi("POST", "default/commit", `{"key": "${key}", "token": "${token}", "response": ${text}}`);
+    assert.deepEqual(await client.once({ key }, mustNotRun), want);
+  }
+  assert.equal(await client.once({ key: newKey(), probe: { ask: probed.url } }, throwing()), 9007199254740993n);
 });
 
 test("a redacted result is not replayed, and its error has what was stored", async (t) => {
@@ -116,12 +155,6 @@ test("a redacted result is not replayed, and its error has what was stored", asy
   const key = newKey();
   await assert.rejects(client.once({ key }, throwing(new Failed("declined", payment))), Failed);
   await assert.rejects(client.once({ key }, mustNotRun), { name: "Failed", code: "declined", response: retry.stored });
-});
-
-test("a Date in a class with a getter is a string for every caller", async (t) => {
-  captureWarnings(t);
-  const receipt = new (class { at = new Date(0); get year() { return 1970; } })();
-  assert.deepEqual(await runAndReplay(receipt), Array(2).fill({ at: "1970-01-01T00:00:00.000Z" }));
 });
 
 test("a wrapped method keeps its this and its arguments", async () => {

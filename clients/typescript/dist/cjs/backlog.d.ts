@@ -26,12 +26,12 @@ export declare const isTemporary: (error: unknown) => boolean;
 export declare class OutcomeRetryQueue implements RetryQueue {
     private readonly cluster;
     private readonly maxOutcomes;
-    private readonly maxCharacters;
+    private readonly maxBytes;
     readonly urgent = true;
     private readonly outcomes;
-    private responseCharacters;
+    private responseBytes;
     private notBefore;
-    constructor(cluster: OutcomeRecorder, maxOutcomes?: number, maxCharacters?: number);
+    constructor(cluster: OutcomeRecorder, maxOutcomes?: number, maxBytes?: number);
     get size(): number;
     has(key: string, token: string): boolean;
     /** Keeps an outcome: without its response if the responses would exceed their limit. */

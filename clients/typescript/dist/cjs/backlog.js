@@ -6,23 +6,24 @@ const errors_js_1 = require("./errors.js");
 const platform_js_1 = require("./platform.js");
 const retries_js_1 = require("./retries.js");
 const warnings_js_1 = require("./warnings.js");
-const MAX_OUTCOMES = 100_000, MAX_RESPONSE_CHARACTERS = 32 << 20; // the second is for their responses
+const MAX_OUTCOMES = 100_000, MAX_QUEUED_BYTES = 64 << 20; // the second is for their responses
 const RESEND_TIMEOUT = 10_000; // ms; of one outcome in one round
 const MAX_CONCURRENT_RESENDS = 256;
+const MAX_CONCURRENT_BYTES = 2 << 20; // more would share a slow link until all of them time out
 /** Reports whether an error says nothing about the key, so that the same call may succeed later. */
 const isTemporary = (error) => error instanceof errors_js_1.Unavailable || error?.code === "unauthorized";
 exports.isTemporary = isTemporary;
 const outcomeQueueId = ({ body }) => `${body.key} ${body.token}`;
-const resultJsonLength = ({ response }) => (typeof response === "object" ? response.text.length : 0);
+const resultJsonBytes = ({ response }) => (typeof response === "object" ? response.bytes : 0);
 const describeOutcome = ({ op, body }) => `${body.key} (${op === "commit" ? "committed" : "failed"}, fencing token ${body.token})`;
 class OutcomeRetryQueue {
-    constructor(cluster, maxOutcomes = MAX_OUTCOMES, maxCharacters = MAX_RESPONSE_CHARACTERS) {
+    constructor(cluster, maxOutcomes = MAX_OUTCOMES, maxBytes = MAX_QUEUED_BYTES) {
         this.cluster = cluster;
         this.maxOutcomes = maxOutcomes;
-        this.maxCharacters = maxCharacters;
+        this.maxBytes = maxBytes;
         this.urgent = true;
         this.outcomes = new Map();
-        this.responseCharacters = 0;
+        this.responseBytes = 0;
         this.notBefore = 0; // by Retry-After
     }
     get size() {
@@ -38,12 +39,12 @@ class OutcomeRetryQueue {
             (0, warnings_js_1.logError)(`${describeOutcome(outcome)} is not recorded and is dropped, because ${this.size} outcomes already wait for the cluster: ${this.manualResolveHint}`);
             return;
         }
-        if (this.responseCharacters + resultJsonLength(outcome) > this.maxCharacters) {
+        if (this.responseBytes + resultJsonBytes(outcome) > this.maxBytes) {
             outcome.warn("too many results wait for the cluster, so further outcomes are kept without their result: a retry does not get it");
             outcome = { ...outcome, response: "omitted" };
         }
         this.outcomes.set(outcomeQueueId(outcome), outcome);
-        this.responseCharacters += resultJsonLength(outcome);
+        this.responseBytes += resultJsonBytes(outcome);
         this.notBefore = (0, platform_js_1.now)() + retryAfter;
         retries_js_1.retryScheduler.addQueue(this);
     }
@@ -53,7 +54,7 @@ class OutcomeRetryQueue {
         if (!kept)
             return;
         this.outcomes.delete(outcomeQueueId(kept));
-        this.responseCharacters -= resultJsonLength(kept);
+        this.responseBytes -= resultJsonBytes(kept);
         if (!this.size)
             retries_js_1.retryScheduler.removeQueue(this);
     }
@@ -64,8 +65,9 @@ class OutcomeRetryQueue {
         // Send one first, so that an outage costs one request in each round, however many outcomes wait.
         for (let count = 1; this.size; count = MAX_CONCURRENT_RESENDS) {
             const batch = [];
+            let bytes = 0;
             for (const outcome of this.outcomes.values())
-                if (batch.push(outcome) === count)
+                if (batch.push(outcome) === count || (bytes += resultJsonBytes(outcome)) >= MAX_CONCURRENT_BYTES)
                     break;
             let generationRequest;
             const deadline = (0, platform_js_1.now)() + timeout, generation = () => (generationRequest ??= this.cluster.generation(deadline));

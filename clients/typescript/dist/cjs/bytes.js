@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.sortPairsByName = exports.fromSpacedBase64 = exports.toBase64 = exports.toUtf8 = void 0;
+exports.sortPairsByName = exports.fromSpacedBase64 = exports.toBase64 = exports.utf8Length = exports.toUtf8 = void 0;
 exports.fromUtf8 = fromUtf8;
 exports.toLatin1 = toLatin1;
 exports.fromLatin1 = fromLatin1;
@@ -12,6 +12,8 @@ const platform_js_1 = require("./platform.js");
 let encoder, decoder;
 const toUtf8 = (text) => (encoder ??= new TextEncoder()).encode(text);
 exports.toUtf8 = toUtf8;
+const utf8Length = (text) => (0, platform_js_1.nodeBuffer)()?.byteLength(text) ?? (0, exports.toUtf8)(text).length;
+exports.utf8Length = utf8Length;
 /** Returns the text of valid UTF-8, including a byte order mark, otherwise undefined. */
 function fromUtf8(bytes) {
     try {

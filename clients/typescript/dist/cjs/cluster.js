@@ -18,9 +18,9 @@ const nodes_js_1 = require("./nodes.js");
 const platform_js_1 = require("./platform.js");
 const probe_js_1 = require("./probe.js");
 const request_js_1 = require("./request.js");
+const responselimit_js_1 = require("./responselimit.js");
 const retries_js_1 = require("./retries.js");
 const span_js_1 = require("./span.js");
-const MAX_RESPONSE_BYTES = 1 << 20; // bytes that a node accepts
 const LAST_TRY_TIMEOUT = 1000; // ms that idle gives the outcomes that are not recorded yet
 const MAX_TRACKED_DOUBTS = 20_000; // attempts that are remembered
 /** Claims and settles keys. */
@@ -99,11 +99,8 @@ class Cluster {
     }
     async claimAndRun(call, work, span) {
         const claimed = await this.claim(call, span), warn = this.warnAbout(call.operation);
-        if ("record" in claimed) {
-            if ((0, hold_js_1.mayBeRounded)(claimed.record.response))
-                (0, hold_js_1.warnRounded)(claimed.response(), warn);
+        if ("record" in claimed)
             return (0, hold_js_1.replay)(claimed.record, warn);
-        }
         try {
             return await work(claimed.hold);
         }
@@ -345,8 +342,8 @@ class Cluster {
     /** Sends an outcome, without its response if that does not fit. */
     async sendCommitOrFail({ op, body, response, warn }, deadline, oneRound) {
         const send = (more) => this.settle(op, op === "commit" ? "committed" : "failed", { ...body, ...more }, deadline, oneRound);
-        const warnResultDropped = () => warn("the result is too large or too deep to be kept (see the namespace's maxResponseBytes): a retry does not get it");
-        if (response instanceof jsontext_js_1.Verbatim && response.text.length <= MAX_RESPONSE_BYTES) {
+        const warnResultDropped = () => warn(`the result is too large or too deep to be kept, so a retry does not get it: see ${responselimit_js_1.RESPONSE_LIMIT_HINT}`);
+        if (response instanceof jsontext_js_1.Verbatim && response.bytes <= responselimit_js_1.MAX_RESPONSE_BYTES) {
             try {
                 const { record } = (await send({ response })).body;
                 return record.responseOmitted ? warnResultDropped() : (0, hold_js_1.warnRedacted)(record, warn);

@@ -17,9 +17,6 @@ export interface Keeper {
     conclude(outcome: Outcome): Promise<void>;
 }
 export declare function warnRedacted(record: Partial<KeyRecord>, warn: Warn): void;
-/** Reports whether parsed JSON has a number that is too large to be exact. */
-export declare const mayBeRounded: (json: unknown) => boolean;
-export declare function warnRounded(json: string, warn: Warn): void;
 /** Returns the value of a settled record, or throws its failure. */
 export declare function replay(record: Partial<KeyRecord>, warn: Warn): unknown;
 /** A claimed key. It renews the lease until the outcome is known. */

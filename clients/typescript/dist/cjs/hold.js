@@ -1,8 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Hold = exports.mayBeRounded = void 0;
+exports.Hold = void 0;
 exports.warnRedacted = warnRedacted;
-exports.warnRounded = warnRounded;
 exports.replay = replay;
 const backlog_js_1 = require("./backlog.js");
 const duration_js_1 = require("./duration.js");
@@ -31,14 +30,6 @@ function warnRedacted(record, warn) {
     if (!record.redacted?.length)
         return;
     warn(`a retry gets ${record.status === "failed" ? "this failure without its secrets" : "NotReplayable"}, because ${describeRedaction(record)}`);
-}
-/** Reports whether parsed JSON has a number that is too large to be exact. */
-const mayBeRounded = (json) => typeof json === "number" ? Math.abs(json) > Number.MAX_SAFE_INTEGER : typeof json === "object" && json !== null && Object.values(json).some(exports.mayBeRounded);
-exports.mayBeRounded = mayBeRounded;
-function warnRounded(json, warn) {
-    if (/\d{16}/.test(json) && (0, jsontext_js_1.numbersOf)(json).some((n) => /^-?\d{16,}$/.test(n) && String(Number(n)) !== n)) {
-        warn("the recorded result has an integer that JavaScript rounds: record it as a string");
-    }
 }
 /** Returns the value of a settled record, or throws its failure. */
 function replay(record, warn) {

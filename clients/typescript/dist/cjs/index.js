@@ -79,7 +79,8 @@ class Client {
     /**
      * Calls `run` if the work of the key has not been done, otherwise returns the recorded
      * result. Every caller gets it as it is recorded, so a Date is a string: `recorded` gives it
-     * that type. A warning says if a retry will get something else than the first caller.
+     * that type. If the result cannot be stored exactly, a warning says so, and a retry gets
+     * `NotReplayable`.
      *
      * An error that `run` throws says what happened to the work: `NotStarted`, `Failed`, or any
      * other error. After any other error the outcome is not known, and the work does not run

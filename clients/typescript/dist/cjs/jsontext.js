@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Verbatim = exports.numbersOf = void 0;
+exports.Verbatim = exports.extractSignificantDigits = exports.numbersOf = void 0;
 exports.rawJsonMember = rawJsonMember;
 exports.rawJsonArrayItems = rawJsonArrayItems;
 exports.canonicalizeJsonText = canonicalizeJsonText;
@@ -85,15 +85,16 @@ function canonicalizeJsonText(text) {
     return canonicalizeNextJsonValue(nextToken(), 0);
 }
 const extractSignificantDigits = (token) => /[1-9](\d*[1-9])?/.exec(token.replace(/[eE].*|\./g, ""))?.[0] ?? "";
+exports.extractSignificantDigits = extractSignificantDigits;
 /** Integers keep their digits. Other numbers must not have the form of a different one. */
 function canonicalNumber(token) {
     const value = Number(token), form = (0, canonical_js_1.canonical)(value);
     if (/^-?\d+$/.test(token))
         return value === 0 ? "0" : token;
-    const digits = extractSignificantDigits(token);
+    const digits = (0, exports.extractSignificantDigits)(token);
     if (!digits || (digits.length === 17 && Math.abs(value) >= 2 ** -1022 && !Number.isInteger(value)))
         return form;
-    if (digits.length > 17 || extractSignificantDigits(value.toExponential(digits.length - 1)) !== digits)
+    if (digits.length > 17 || (0, exports.extractSignificantDigits)(value.toExponential(digits.length - 1)) !== digits)
         throw new TypeError(`no float holds ${token}`);
     return form;
 }
@@ -101,6 +102,10 @@ function canonicalNumber(token) {
 class Verbatim {
     constructor(text) {
         this.text = text;
+    }
+    /** The size that a namespace's limit counts. */
+    get bytes() {
+        return (0, bytes_js_1.utf8Length)(this.text);
     }
 }
 exports.Verbatim = Verbatim;

@@ -6,8 +6,10 @@ exports.untilKnown = untilKnown;
 const duration_js_1 = require("./duration.js");
 const errors_js_1 = require("./errors.js");
 const platform_js_1 = require("./platform.js");
+const rawjson_js_1 = require("./rawjson.js");
+const responselimit_js_1 = require("./responselimit.js");
 const result_js_1 = require("./result.js");
-const LARGEST = 1 << 20; // limit for the characters of an answer
+const LARGEST = 1.5 * responselimit_js_1.MAX_RESPONSE_BYTES; // limit for the characters of an answer
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between questions are random, up to these limits
 /** Codes of errors that a retry does not change. */
 const LASTING = ["invalid_request", "unauthorized", "forbidden", "idempotency_not_found"];
@@ -88,7 +90,7 @@ async function question(template, probe, record, signal) {
     const text = await answer.text();
     if (answer.status !== 200 || text.length > LARGEST)
         throw new Error(`it returned ${answer.status}, with ${text.length} characters`);
-    const found = JSON.parse(text);
+    const found = (0, rawjson_js_1.parseWithoutRounding)(text);
     if ((answer.headers.get("Age") ?? "0") !== "0" && found?.verdict !== "committed") {
         throw new Error("its response comes from a cache, and may be stale: turn off caching for the path");
     }

@@ -3,6 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.Protocol = exports.WrongCluster = void 0;
 // The headers of a call and of its response, and what a client learns from them about its cluster.
 const platform_js_1 = require("./platform.js");
+const rawjson_js_1 = require("./rawjson.js");
 const version_js_1 = require("./version.js");
 /** The response came from a node of another cluster. */
 class WrongCluster extends Error {
@@ -93,7 +94,7 @@ class Protocol {
 exports.Protocol = Protocol;
 function tryParseJson(text) {
     try {
-        return JSON.parse(text) ?? {};
+        return (0, rawjson_js_1.parseWithoutRounding)(text) ?? {};
     }
     catch {
         return undefined;

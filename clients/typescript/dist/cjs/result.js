@@ -5,6 +5,7 @@ exports.checkWork = checkWork;
 exports.finished = finished;
 exports.resultOf = resultOf;
 const canonical_js_1 = require("./canonical.js");
+const rawjson_js_1 = require("./rawjson.js");
 const tags_js_1 = require("./tags.js");
 const warnings_js_1 = require("./warnings.js");
 /** Refuses, before a claim, what would not do its work when it is called. */
@@ -50,7 +51,8 @@ async function finished(value) {
 function resultOf(value, warn) {
     try {
         const encoder = new ResultEncoder(warn), { json = null, first = null } = encoder.encode(value, "", 0, false);
-        return encoder.stringifyWouldThrow ? { json: encoder.encode(value, "", 0, true).json, first: value } : { json, first };
+        const result = encoder.stringifyWouldThrow ? { json: encoder.encode(value, "", 0, true).json, first: value } : { json, first };
+        return encoder.losesContent ? { json: undefined, first: result.first } : result;
     }
     catch (e) {
         warn(`the result cannot be recorded (${(0, warnings_js_1.messageOf)(e)}): a retry gets NotReplayable`);
@@ -62,7 +64,8 @@ class ResultEncoder {
         this.warn = warn;
         /** JSON.stringify would refuse the value. */
         this.stringifyWouldThrow = false;
-        this.toJsonCalls = 0; // values that the first caller gets from their toJSON
+        /** The JSON lacks content that the first caller gets, so it must not be replayed. */
+        this.losesContent = false;
     }
     /** With `exact` the first caller keeps the original, so dates and buffers need tags too. */
     encode(given, name, depth, exact) {
@@ -73,18 +76,20 @@ class ResultEncoder {
             return { json: (0, tags_js_1.encodeTaggedBytes)(given, "Buffer"), first: value };
         if ((0, tags_js_1.hasToJSON)(value)) {
             if (exact)
-                this.warnReplayWillDiffer((0, tags_js_1.className)(value));
-            else
-                this.toJsonCalls++;
+                this.warnOfPlainReplay(value);
             value = value.toJSON(name);
         }
         if ((0, tags_js_1.isNonArrayObject)(value) && ["Number", "String", "Boolean", "BigInt"].includes((0, tags_js_1.builtinClassName)(value)))
             value = value.valueOf();
         if (typeof value !== "object" || value === null)
             return { json: this.encodeScalar(value, exact), first: value === 0 ? 0 : value }; // JSON writes -0 as 0
+        if ((0, rawjson_js_1.isRawJson)(value))
+            return { json: this.encodeRawJson(value.rawJSON), first: value };
         if (depth === canonical_js_1.MAX_DEPTH)
             throw new TypeError(`it is circular, or nests deeper than ${canonical_js_1.MAX_DEPTH} levels`);
         if (Array.isArray(value)) {
+            if (exact && Object.keys(value).some((key) => !/^\d+$/.test(key)))
+                this.noteLoss("an array with fields");
             const items = Array.from(value, (item, i) => this.encode(item, String(i), depth + 1, exact));
             return { json: items.map((item) => item.json ?? null), first: items.map((item) => item.first ?? null) };
         }
@@ -99,29 +104,48 @@ class ResultEncoder {
             case "number":
                 return Number.isFinite(value) ? value : (0, tags_js_1.withTypeTag)("number", String(value));
             case "string":
-                return this.replaceLoneSurrogates(value);
+                return this.checkText(value);
             case "function":
             case "symbol":
-                this.warnReplayWillDiffer(typeof value);
+                this.noteLoss(`a ${typeof value}`);
                 return undefined;
         }
         return value;
     }
-    replaceLoneSurrogates(value) {
-        if (!/[\ud800-\udfff]/.test(value))
-            return value;
-        const wellFormed = value.replace(/\p{Surrogate}/gu, "\ufffd");
-        if (wellFormed !== value)
-            this.warn("the result has half of a surrogate pair, which is no text: a retry gets U+FFFD in its place");
-        return wellFormed;
+    checkText(text) {
+        if (!text.isWellFormed())
+            this.noteLoss("half of a surrogate pair", "cut text only between characters, or call toWellFormed()");
+        return text;
+    }
+    /** A number gets a tag, because JSON.parse would not tell a retry that its digits matter. */
+    encodeRawJson(text) {
+        if (/^[-\d]/.test(text))
+            return (0, tags_js_1.withTypeTag)("decimal", text, "rawJSON");
+        const value = JSON.parse(text);
+        if (JSON.stringify(value) !== text)
+            this.noteLoss("a JSON.rawJSON string with escapes of its own");
+        return this.encodeScalar(value, true);
+    }
+    /** Notes what a Map or Set has besides its items, and keys that only their identity or type keeps apart. */
+    checkCollection(collection, encodedKeys) {
+        if (Object.keys(collection).length)
+            this.noteLoss(`a ${(0, tags_js_1.className)(collection)} with fields`);
+        if (new Set(encodedKeys).size < encodedKeys.length)
+            this.noteLoss(`a ${(0, tags_js_1.className)(collection)} with keys that are equal in JSON`);
     }
     encodeBuiltinWithTypeTag(value, encodeItem) {
         const kind = (0, tags_js_1.builtinClassName)(value), encodeEntries = () => Array.from(value, ([key, item]) => (0, tags_js_1.encodeMapEntry)(encodeItem(key), encodeItem(item)));
         switch (kind) {
-            case "Map":
-                return (0, tags_js_1.withTypeTag)("map", encodeEntries());
-            case "Set":
-                return (0, tags_js_1.withTypeTag)("set", Array.from(value, encodeItem));
+            case "Map": {
+                const entries = Array.from(value, ([key, item]) => [encodeItem(key), encodeItem(item)]);
+                this.checkCollection(value, entries.map(([key]) => key));
+                return (0, tags_js_1.withTypeTag)("map", entries.map(([key, item]) => (0, tags_js_1.encodeMapEntry)(key, item)));
+            }
+            case "Set": {
+                const items = Array.from(value, encodeItem);
+                this.checkCollection(value, items);
+                return (0, tags_js_1.withTypeTag)("set", items);
+            }
             case "URLSearchParams":
                 return (0, tags_js_1.withTypeTag)("pairs", encodeEntries());
             case "Headers":
@@ -135,24 +159,35 @@ class ResultEncoder {
             case "RegExp":
                 return (0, tags_js_1.withTypeTag)("regexp", [value.source, value.flags]);
         }
-        return undefined;
+        return tags_js_1.TYPED_ARRAYS.includes(kind) ? (0, tags_js_1.withTypeTag)("list", Array.from(value, encodeItem), kind) : undefined;
     }
     encodeObject(value, depth, exact) {
-        const before = this.toJsonCalls;
         const members = Object.entries(value).map(([name, item]) => ({ name, ...this.encode(item, name, depth + 1, exact) }));
-        const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.replaceLoneSurrogates(member.name), member.json]));
-        const lossy = (0, tags_js_1.hasStateHiddenFromJson)(value) || ArrayBuffer.isView(value) || (exact && !(0, tags_js_1.isPlainObject)(value));
-        if (lossy)
-            this.warnReplayWillDiffer((0, tags_js_1.className)(value));
-        const original = lossy && this.toJsonCalls === before; // a Date in it must be a string for every caller
+        const json = Object.fromEntries(members.filter((member) => member.json !== undefined).map((member) => [this.checkText(member.name), member.json]));
+        const hidden = (0, tags_js_1.hasStateHiddenFromJson)(value) || (exact && hasInheritedFields(value));
+        if (hidden)
+            this.noteLoss(`a ${(0, tags_js_1.className)(value)} with content that JSON does not show`);
+        else if (exact && !(0, tags_js_1.isPlainObject)(value))
+            this.warnOfPlainReplay(value);
         return {
             json: "$onced" in json ? (0, tags_js_1.withTypeTag)("object", json) : json,
-            first: original ? value : Object.fromEntries(members.filter((member) => member.first !== undefined).map((member) => [member.name, member.first])),
+            first: hidden ? value : Object.fromEntries(members.filter((member) => member.first !== undefined).map((member) => [member.name, member.first])),
         };
     }
-    warnReplayWillDiffer(what) {
-        this.warn(`the result has a ${what}, of which a retry gets only what JSON.stringify shows: return plain data, or give it a toJSON method`);
+    noteLoss(what, remedy = "return plain data, or give the object a toJSON method") {
+        this.losesContent = true;
+        this.warn(`the result has ${what}, which cannot be stored exactly, so a retry gets NotReplayable: ${remedy}`);
     }
+    /** Warns of a change of type alone, which allows the replay. */
+    warnOfPlainReplay(value) {
+        this.warn(`the result has a ${(0, tags_js_1.className)(value)}, which a retry gets in its JSON form, without its class: return plain data`);
+    }
+}
+function hasInheritedFields(value) {
+    for (const name in value)
+        if (!Object.hasOwn(value, name) && typeof value[name] !== "function")
+            return true;
+    return false;
 }
 /** Gives the result of `once` or of a wrapped function its exact type. The value stays the same. */
 const recorded = (result) => result;

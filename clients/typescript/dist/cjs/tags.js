@@ -1,11 +1,12 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.encodeTaggedBytes = exports.encodeMapEntry = exports.withTypeTag = exports.className = exports.hasToJSON = exports.isPlainObject = exports.isNonArrayObject = exports.builtinClassName = void 0;
+exports.encodeTaggedBytes = exports.encodeMapEntry = exports.TYPED_ARRAYS = exports.withTypeTag = exports.className = exports.hasToJSON = exports.isPlainObject = exports.isNonArrayObject = exports.builtinClassName = void 0;
 exports.hasStateHiddenFromJson = hasStateHiddenFromJson;
 exports.untag = untag;
 // Tags stand for values that JSON has no form for. clients/vectors/values.json lists them.
 const bytes_js_1 = require("./bytes.js");
 const platform_js_1 = require("./platform.js");
+const rawjson_js_1 = require("./rawjson.js");
 /** Returns the built-in class of a value. Unlike instanceof it works across realms. */
 const builtinClassName = (value) => Object.prototype.toString.call(value).slice(8, -1);
 exports.builtinClassName = builtinClassName;
@@ -20,6 +21,11 @@ const className = (value) => value.constructor?.name || (0, exports.builtinClass
 exports.className = className;
 const withTypeTag = (type, value, as) => ({ $onced: type, value, ...(as && { as }) });
 exports.withTypeTag = withTypeTag;
+/** The classes that the tag "list" can stand for. A Uint8Array has the tag "bytes". */
+exports.TYPED_ARRAYS = [
+    "Int8Array", "Uint8ClampedArray", "Int16Array", "Uint16Array", "Int32Array", "Uint32Array",
+    "Float16Array", "Float32Array", "Float64Array", "BigInt64Array", "BigUint64Array",
+];
 /** A text key becomes a member's name, so that redaction finds it. */
 const encodeMapEntry = (key, value) => (typeof key === "string" ? { [key]: value } : [key, value]);
 exports.encodeMapEntry = encodeMapEntry;
@@ -29,18 +35,28 @@ exports.encodeTaggedBytes = encodeTaggedBytes;
 function hasStateHiddenFromJson(value) {
     if ((0, exports.isPlainObject)(value) || ArrayBuffer.isView(value))
         return false;
-    if (!Object.keys(value).length || (0, exports.builtinClassName)(value) !== "Object" || Object.getOwnPropertySymbols(value).length)
+    if ((0, exports.builtinClassName)(value) !== "Object" || Object.getOwnPropertySymbols(value).length)
         return true;
+    if (!Object.keys(value).length && hasMembers(value))
+        return true; // its methods may keep its content elsewhere
     const prototype = Object.getPrototypeOf(value);
     if (!privateFieldsCache.has(prototype))
         privateFieldsCache.set(prototype, hasPrivateFieldsOrGetters(prototype));
     return privateFieldsCache.get(prototype) === true;
 }
+/** Reports whether an object or one of its classes has anything but a constructor. */
+function hasMembers(value) {
+    for (let type = value; Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
+        if (Reflect.ownKeys(type).some((name) => name !== "constructor"))
+            return true;
+    }
+    return false;
+}
 const privateFieldsCache = new WeakMap(); // by prototype
 /** A private field shows only in the source of its class, or by its getter. */
 function hasPrivateFieldsOrGetters(prototype) {
     for (let type = prototype; Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
-        if (/\.#\w/.test(String(type.constructor)) || Object.values(Object.getOwnPropertyDescriptors(type)).some((member) => member.get))
+        if (/\.#\w+(?![\w(])/.test(String(type.constructor)) || Object.values(Object.getOwnPropertyDescriptors(type)).some((member) => member.get))
             return true;
     }
     return false;
@@ -51,6 +67,8 @@ function untag(json) {
         return json.map(untag);
     if (!(0, exports.isNonArrayObject)(json))
         return json;
+    if ((0, rawjson_js_1.isRawJson)(json))
+        return /^-?\d+$/.test(json.rawJSON) ? BigInt(json.rawJSON) : json; // a number that JSON.parse would have rounded
     if (!("$onced" in json))
         return decodeTypeTagsInMembers(json);
     try {
@@ -89,8 +107,10 @@ function decodeTaggedValue(json) {
     switch (type) {
         case "object":
             return decodeTypeTagsInMembers(value);
-        case "list":
-            return untag(expectArray(value));
+        case "list": {
+            const items = expectArray(value).map(untag);
+            return exports.TYPED_ARRAYS.includes(as) ? globalThis[as].from(items) : items;
+        }
         case "map":
         case "set": {
             const decoded = type === "map" ? new Map(decodeMapEntries(value)) : new Set(expectArray(value).map(untag));
@@ -113,6 +133,8 @@ function decodeTaggedValue(json) {
         }
         case "bigint":
             return BigInt(expectUnredactedString(value, /^-?\d+$/));
+        case "decimal":
+            return as === "rawJSON" ? (0, rawjson_js_1.rawJson)(expectUnredactedString(value, /^[-\d]/)) : json;
         case "number":
             return Number(expectUnredactedString(value, /^(NaN|-?Infinity)$/));
         case "datetime": {

@@ -5,6 +5,7 @@ exports.Transaction = void 0;
 const errors_js_1 = require("./errors.js");
 const hold_js_1 = require("./hold.js");
 const jsontext_js_1 = require("./jsontext.js");
+const rawjson_js_1 = require("./rawjson.js");
 const result_js_1 = require("./result.js");
 const tags_js_1 = require("./tags.js");
 const txnested_js_1 = require("./txnested.js");
@@ -59,7 +60,7 @@ class Transaction {
         let text, outcome;
         try {
             text = await this.runOrReplayFromMarker();
-            outcome = JSON.parse(text || "{}");
+            outcome = (0, rawjson_js_1.parseWithoutRounding)(text || "{}");
             if (!["committed", "failed"].includes(outcome.verdict))
                 throw new Ended();
         }
@@ -73,8 +74,6 @@ class Transaction {
             return hold.record(own);
         // As text, because another language may have written numbers that JavaScript would round.
         const json = "response" in outcome ? new jsontext_js_1.Verbatim((0, jsontext_js_1.rawJsonMember)(text, "response")) : undefined;
-        if (json && !own)
-            (0, hold_js_1.warnRounded)(json.text, hold.warn);
         if (outcome.verdict === "failed") {
             const failure = own ?? Object.assign(new errors_js_1.Failed(outcome.errorCode, (0, tags_js_1.untag)(outcome.response)), { replayed: true });
             throw await hold.fail(Object.assign(failure, { allAttempts: true }), json || outcome.responseOmitted ? { json } : undefined);

@@ -4,6 +4,7 @@ exports.warnIfObjectHasUnhashedFields = warnIfObjectHasUnhashedFields;
 exports.warnIfContainerHasExtraFields = warnIfContainerHasExtraFields;
 exports.warnIfToJsonOmitsFields = warnIfToJsonOmitsFields;
 // Warns of the parts of a request that its digest does not see.
+const rawjson_js_1 = require("./rawjson.js");
 const tags_js_1 = require("./tags.js");
 const MAX_LISTED_FIELDS = 5; // fields in a message
 const MAX_SEARCH_DEPTH = 4; // levels in which a value is looked for
@@ -69,6 +70,8 @@ function warnIfToJsonOmitsFields(value, json, warn) {
 }
 function fieldsOmittedByToJson(value, json) {
     try {
+        if ((0, rawjson_js_1.isRawJson)(json))
+            return fieldsOmittedByToJsonString(value, json.rawJSON);
         return typeof json === "object" && json !== null ? fieldsOmittedByToJsonObject(value, json) : fieldsOmittedByToJsonString(value, String(json));
     }
     catch {

@@ -1,5 +1,5 @@
 // Responses as they are recorded. The forms are those of the gateway.
-import { toBase64, sortPairsByName, fromLatin1, fromUtf8, toSpacedBase64, toLatin1, fromSpacedBase64, toUtf8 } from "../bytes.js";
+import { toBase64, sortPairsByName, fromLatin1, fromUtf8, toSpacedBase64, toLatin1, fromSpacedBase64, toUtf8, utf8Length } from "../bytes.js";
 import { rawJsonMember } from "../jsontext.js";
 import { isNonArrayObject } from "../tags.js";
 import { HEADER_NAME, decodeHeaderAsUtf8, hasBody, header, headerName, hopByHopNames, without } from "./message.js";
@@ -22,7 +22,7 @@ function survivesRedaction(text) {
 export function encodeResponseForRecord(response, limit) {
     for (const form of storableResponseFormsBestFirst(response, limit)) {
         const text = JSON.stringify(form);
-        if (3 * text.length <= limit || toUtf8(text).length <= limit)
+        if (3 * text.length <= limit || utf8Length(text) <= limit)
             return form;
     }
     return { status: response.status, headers: [] };
@@ -35,7 +35,7 @@ function* storableResponseFormsBestFirst({ status, headers, body, trailers }, li
     if (trailers?.length)
         kept.push(["Trailer", trailers.join(", ")]);
     const head = { status, headersBase64: kept.map(([name, value]) => toSpacedBase64(toLatin1(`${name}: ${value}`))) };
-    if (body.length <= limit)
+    if (body.length * 4 / 3 <= limit)
         yield { status, headersBase64: head.headersBase64, bodyBase64: toSpacedBase64(body) };
     const texts = kept.map(([name, value]) => [name, decodeHeaderAsUtf8(value)]);
     const shortHead = texts.flat().every(survivesRedaction) ? { status, headers: texts } : head;
@@ -64,12 +64,16 @@ export function buildReplayResponse(settled, text) {
     return { status, headers: [...without(kept, ["Content-Encoding"]), [OMITTED_HEADER, "true"]], body: new Uint8Array() };
 }
 /** Says what the replay of a record lacks of the first response. Returns undefined if it lacks nothing. */
-export function describeLoss({ responseOmitted, redacted }, replay) {
+export function describeLoss({ response, responseOmitted, redacted }, replay) {
     if (responseOmitted)
         return "its response was not stored";
     if (redacted?.length)
         return "secrets were removed from its stored response";
-    return hasBody(replay.status) && header(replay.headers, OMITTED_HEADER) ? "the body of its response was not stored" : undefined;
+    if (!header(replay.headers, OMITTED_HEADER))
+        return undefined;
+    if (hasBody(replay.status))
+        return "the body of its response was not stored";
+    return response.headers?.length === 0 ? "the headers of its response were not stored" : undefined;
 }
 /** Distinguishes a response from a body that happens to have a member `status`. */
 function looksLikeHttpResponse(value, members) {

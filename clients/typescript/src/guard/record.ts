@@ -1,5 +1,5 @@
 // Responses as they are recorded. The forms are those of the gateway.
-import { toBase64, sortPairsByName, fromLatin1, fromUtf8, toSpacedBase64, toLatin1, fromSpacedBase64, toUtf8 } from "../bytes.js";
+import { toBase64, sortPairsByName, fromLatin1, fromUtf8, toSpacedBase64, toLatin1, fromSpacedBase64, toUtf8, utf8Length } from "../bytes.js";
 import { rawJsonMember } from "../jsontext.js";
 import { Members, isNonArrayObject } from "../tags.js";
 import type { KeyRecord } from "../types.js";
@@ -26,7 +26,7 @@ function survivesRedaction(text: string | undefined): boolean {
 export function encodeResponseForRecord(response: Outgoing, limit: number): Members {
   for (const form of storableResponseFormsBestFirst(response, limit)) {
     const text = JSON.stringify(form);
-    if (3 * text.length <= limit || toUtf8(text).length <= limit) return form;
+    if (3 * text.length <= limit || utf8Length(text) <= limit) return form;
   }
   return { status: response.status, headers: [] };
 }
@@ -39,7 +39,7 @@ function* storableResponseFormsBestFirst({ status, headers, body, trailers }: Ou
   const kept = sortPairsByName(without(headers, [...UNRECORDED_HEADERS, ...hopByHopNames(headers)]));
   if (trailers?.length) kept.push(["Trailer", trailers.join(", ")]);
   const head = { status, headersBase64: kept.map(([name, value]) => toSpacedBase64(toLatin1(`${name}: ${value}`))) };
-  if (body.length <= limit) yield { status, headersBase64: head.headersBase64, bodyBase64: toSpacedBase64(body) };
+  if (body.length * 4 / 3 <= limit) yield { status, headersBase64: head.headersBase64, bodyBase64: toSpacedBase64(body) };
   const texts = kept.map(([name, value]) => [name, decodeHeaderAsUtf8(value)]);
   const shortHead = texts.flat().every(survivesRedaction) ? { status, headers: texts } : head;
   if (body.length <= limit) {
@@ -66,10 +66,12 @@ export function buildReplayResponse(settled: KeyRecord, text: () => string): Out
 }
 
 /** Says what the replay of a record lacks of the first response. Returns undefined if it lacks nothing. */
-export function describeLoss({ responseOmitted, redacted }: KeyRecord, replay: Outgoing): string | undefined {
+export function describeLoss({ response, responseOmitted, redacted }: KeyRecord, replay: Outgoing): string | undefined {
   if (responseOmitted) return "its response was not stored";
   if (redacted?.length) return "secrets were removed from its stored response";
-  return hasBody(replay.status) && header(replay.headers, OMITTED_HEADER) ? "the body of its response was not stored" : undefined;
+  if (!header(replay.headers, OMITTED_HEADER)) return undefined;
+  if (hasBody(replay.status)) return "the body of its response was not stored";
+  return (response as { headers?: Fields }).headers?.length === 0 ? "the headers of its response were not stored" : undefined;
 }
 
 type StoredResponse = Omit<Outgoing, "body"> & { body?: Uint8Array };

@@ -12,4 +12,4 @@ export declare const recordedResponseLacksBody: (recorded: Members) => boolean;
 /** Returns the replay of a settled record, if it has a response. `text` returns its response as JSON. */
 export declare function buildReplayResponse(settled: KeyRecord, text: () => string): Outgoing | undefined;
 /** Says what the replay of a record lacks of the first response. Returns undefined if it lacks nothing. */
-export declare function describeLoss({ responseOmitted, redacted }: KeyRecord, replay: Outgoing): string | undefined;
+export declare function describeLoss({ response, responseOmitted, redacted }: KeyRecord, replay: Outgoing): string | undefined;

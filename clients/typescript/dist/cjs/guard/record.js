@@ -30,7 +30,7 @@ function survivesRedaction(text) {
 function encodeResponseForRecord(response, limit) {
     for (const form of storableResponseFormsBestFirst(response, limit)) {
         const text = JSON.stringify(form);
-        if (3 * text.length <= limit || (0, bytes_js_1.toUtf8)(text).length <= limit)
+        if (3 * text.length <= limit || (0, bytes_js_1.utf8Length)(text) <= limit)
             return form;
     }
     return { status: response.status, headers: [] };
@@ -44,7 +44,7 @@ function* storableResponseFormsBestFirst({ status, headers, body, trailers }, li
     if (trailers?.length)
         kept.push(["Trailer", trailers.join(", ")]);
     const head = { status, headersBase64: kept.map(([name, value]) => (0, bytes_js_1.toSpacedBase64)((0, bytes_js_1.toLatin1)(`${name}: ${value}`))) };
-    if (body.length <= limit)
+    if (body.length * 4 / 3 <= limit)
         yield { status, headersBase64: head.headersBase64, bodyBase64: (0, bytes_js_1.toSpacedBase64)(body) };
     const texts = kept.map(([name, value]) => [name, (0, message_js_1.decodeHeaderAsUtf8)(value)]);
     const shortHead = texts.flat().every(survivesRedaction) ? { status, headers: texts } : head;
@@ -73,12 +73,16 @@ function buildReplayResponse(settled, text) {
     return { status, headers: [...(0, message_js_1.without)(kept, ["Content-Encoding"]), [exports.OMITTED_HEADER, "true"]], body: new Uint8Array() };
 }
 /** Says what the replay of a record lacks of the first response. Returns undefined if it lacks nothing. */
-function describeLoss({ responseOmitted, redacted }, replay) {
+function describeLoss({ response, responseOmitted, redacted }, replay) {
     if (responseOmitted)
         return "its response was not stored";
     if (redacted?.length)
         return "secrets were removed from its stored response";
-    return (0, message_js_1.hasBody)(replay.status) && (0, message_js_1.header)(replay.headers, exports.OMITTED_HEADER) ? "the body of its response was not stored" : undefined;
+    if (!(0, message_js_1.header)(replay.headers, exports.OMITTED_HEADER))
+        return undefined;
+    if ((0, message_js_1.hasBody)(replay.status))
+        return "the body of its response was not stored";
+    return response.headers?.length === 0 ? "the headers of its response were not stored" : undefined;
 }
 /** Distinguishes a response from a body that happens to have a member `status`. */
 function looksLikeHttpResponse(value, members) {
