@@ -47,7 +47,10 @@ for (const name of ["hono", "hono4"]) {
       new Hono().post("/", (c) => route(c.req.raw, c)),
       new Hono().use(cors()).post("/", (c) => route(c.req.raw, c)),
       new Hono().use(async (c, next) => void (c.res = await middleware(c.req.raw, c, next))).post("/", stream),
-    ]) assert.deepEqual((await postTwice(await serveWeb(t, app.fetch))).map(({ text }) => text), ["paid", "paid"]);
+    ]) {
+      assert.equal((await app.fetch(newKeyedRequest(newKey(), { path: "/" }))).headers.get("Transfer-Encoding"), null); // a server may add a Content-Length
+      assert.deepEqual((await postTwice(await serveWeb(t, app.fetch))).map(({ text }) => text), ["paid", "paid"]);
+    }
   });
 }
 

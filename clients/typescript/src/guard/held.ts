@@ -131,7 +131,6 @@ export class Held {
       Object.assign(response, { statusCode: head?.status, statusMessage: head?.message });
       for (const name of FOR_THE_GUARD) response.removeHeader(name);
       if (this.decompressed) for (const name of ENCODED_BODY_HEADERS) response.removeHeader(name);
-      if (declaredLength(head?.headers ?? []) !== undefined) response.removeHeader("Transfer-Encoding"); // HTTP forbids the two together
       setFields(response, more);
       (this.ended ? this.originalEnd : this.originalWrite)(body && (nodeBuffer()?.from(body) ?? body));
     } finally {

@@ -106,8 +106,6 @@ class Held {
             if (this.decompressed)
                 for (const name of encoding_js_1.ENCODED_BODY_HEADERS)
                     response.removeHeader(name);
-            if ((0, message_js_1.declaredLength)(head?.headers ?? []) !== undefined)
-                response.removeHeader("Transfer-Encoding"); // HTTP forbids the two together
             setFields(response, more);
             (this.ended ? this.originalEnd : this.originalWrite)(body && ((0, platform_js_1.nodeBuffer)()?.from(body) ?? body));
         }
