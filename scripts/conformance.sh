@@ -44,12 +44,12 @@ stage() {
 	cp -r "$source/clients/python/onced" "$dir/python"
 	python -m compileall -q "$dir/python"
 	ln -s "$3" "$dir/onced"
-	go build -C "$source" -ldflags=-s -o "$dir/go" "${go_files[@]}"
+	scripts/go-in.sh "$source" build -ldflags=-s -o "$dir/go" "${go_files[@]}"
 }
 
-stage_release() { # VERSION [--source] COMMIT
+stage_release() { # VERSION COMMIT
 	local folder
-	folder=$(scripts/released.sh "${@:2}")
+	folder=$(scripts/released.sh "$2")
 	stage "$1" "$folder/source" "$folder/onced"
 }
 
@@ -122,17 +122,17 @@ outage() {
 	python conformance/outage.py "$seconds" "$work/current/onced" "${commands[@]}"
 }
 
-# The first version of each service has the client of 0.2.0.
+# The first version of each service has the client of the newest release.
 deploys() {
 	local version source command commands=()
-	for version in 0.2.0 current; do
+	for version in newest current; do
 		source=$PWD
-		[ "$version" = current ] || source=$(scripts/released.sh --source 5d8e1df)/source
+		[ "$version" = current ] || source=$(scripts/released.sh --source newest)/source
 		cp "$services"/deploys/payments.* "$work/$version"
-		go build -C "$source" -ldflags=-s -o "$work/$version/payments" "$services/deploys/main.go"
+		scripts/go-in.sh "$source" build -ldflags=-s -o "$work/$version/payments" "$services/deploys/main.go"
 	done
 	for command in 'go=./payments' 'python=PYTHONPATH=python python payments.py' 'typescript=node payments.mjs'; do
-		commands+=("${command%%=*}" "cd '$work/0.2.0' && ${command#*=}" "cd '$work/current' && ${command#*=}")
+		commands+=("${command%%=*}" "cd '$work/newest' && ${command#*=}" "cd '$work/current' && ${command#*=}")
 	done
 	python conformance/deploys.py "$endpoint" "${commands[@]}"
 }
@@ -142,12 +142,10 @@ cp -al "$NODE_PATH" "$work" 2>/dev/null || cp -a "$NODE_PATH" "$work"
 [ -n "${ONCED_BIN:-}" ] || go build -ldflags=-s -o "$work/onced" ./cmd/onced
 stage current "$PWD" "$(realpath "${ONCED_BIN:-$work/onced}")"
 stage_release release "$release"
-stage_release newest "$(test/compat/releases.sh | tail -n 1)"
+stage_release newest newest
 if [ -n "${ONCED_LONG:-}" ]; then
 	stage_release 0.1.0 d58780a
 	stage_release 0.2.0 5d8e1df
-else
-	stage_release 0.2.0 --source 5d8e1df # deploys needs only its clients
 fi
 ln -s "$work/node_modules/express4" "$work/release/node_modules/express"
 
