@@ -18,7 +18,7 @@ go build -o "$work/" ./cmd/onced
 classpath=$work:$(scripts/java.sh classpath)
 javac -encoding UTF-8 -Xlint:all -Werror -cp "$classpath" -d "$work" test/compat/testdata/Calls.java
 released_classes=$("$released/scripts/java.sh" classpath)
-javac -encoding UTF-8 -cp "$released_classes" -d "$work/java-released" test/compat/testdata/{Calls,Deploy}.java
+javac -encoding UTF-8 -cp "$released_classes" -d "$work/java-released" test/compat/testdata/{Calls,Deploy,Large}.java
 
 # These are the packages that the manual shows.
 go_exports() {
@@ -89,6 +89,17 @@ across_a_deploy() {
 	} | diff <(printf '%s\n' ran 10 10 conflict ran 10 10 conflict) -
 }
 
+# with_the_largest_limit CALLS: the released client records each outcome, and replays the results that today's
+# has recorded. It may leave out a result of exactly 1 MiB, because its whole call must fit into that.
+with_the_largest_limit() {
+	printf 'ran\n%s whole\n' 900000 1048576 1048578 >first
+	printf '%s\n' '900000 whole' '1048576 whole' '1048578 not replayable' >replayed
+	RUN=$1-e "$1" "$released" large | diff first -
+	RUN=$1-e "$1" "$released" large | sed 's/^1048576 not replayable$/1048576 whole/' | diff replayed -
+	RUN=$1-f "$1" "$root" large | diff first -
+	RUN=$1-f "$1" "$released" large | diff replayed -
+}
+
 # Java replays what the release's clients recorded, and they replay what it recorded.
 java_and_released_clients() {
 	local calls
@@ -109,6 +120,8 @@ serve "$work/onced"
 for language in "${languages[@]}"; do check "both $language clients, today's server" both_versions "${language}_calls"; done
 for language in "${languages[@]}"; do check "both $language clients, a changed function" across_a_deploy "${language}_calls"; done
 check "Java beside the released clients, today's server" java_and_released_clients
+"$work/onced" ns set default --max-response-bytes 1048576 >/dev/null
+for language in "${languages[@]}"; do check "both $language clients, results of 1 MiB" with_the_largest_limit "${language}_calls"; done
 
 serve_encrypted "$work/onced"
 for language in "${languages[@]}"; do check "both $language clients, encrypted responses" both_versions "${language}_calls"; done

@@ -14,7 +14,7 @@ import (
 )
 
 // The nodes change their program one by one under load: from the newest release up, down, and up again.
-// Then the upgrade is finished. No node halts, no request is refused, and no commit is lost.
+// Then the upgrade is finished. No node halts, no request is refused, no commit is lost, and no policy changes.
 func TestRollingUpgradeAndRollbackFailNoRequest(t *testing.T) {
 	const zones, far = 10 * time.Millisecond, 150 * time.Millisecond
 	for name, roundTrips := range map[string][3]time.Duration{"near": {}, "distant": {zones, zones, zones}, "far node": {0, 0, far}} {
@@ -30,6 +30,8 @@ func TestRollingUpgradeAndRollbackFailNoRequest(t *testing.T) {
 func checkRollingUpgradeAndRollback(t *testing.T, older, newer string, roundTrips [3]time.Duration) {
 	c := newDiskCluster(t, nodetest.StartDistantClusterOf(t, older, roundTrips, drainDelay))
 	level := c.activeFeatureLevel()
+	c.setPolicy("existing", `{}`)
+	policies := c.policiesOfFirstNamespaces(0)
 	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(4, 8), nil)
 	for round, program := range []string{newer, older, newer} {
 		for i, m := range c.cluster.Members {
@@ -58,6 +60,12 @@ func checkRollingUpgradeAndRollback(t *testing.T, older, newer string, roundTrip
 		c.wantDowngradeRefused(older, newer)
 	}
 	c.wantCommitsReplayed(t, acks)
+	c.setPolicy("existing", `{}`) // as a deploy does that declares its namespaces
+	for i := range 3 {
+		if got := c.policiesOfFirstNamespaces(i); got != policies {
+			t.Errorf("after the upgrade, n%d shows the policies\n%swant those of the release\n%s", i+1, got, policies)
+		}
+	}
 }
 
 func (c *diskCluster) overlappingEntries() (sum float64) {
@@ -82,30 +90,34 @@ func (c *diskCluster) moveLeadershipByRestarts(load *balancedLoad, changed *loca
 	c.t.Fatalf("%s never came to lead", changed.ID)
 }
 
-// wantRulesOfFeatureLevel checks that node i follows the rules of a feature level: redriveFor needs level 3,
-// and from level 4 a release keeps the effect id.
+// wantRulesOfFeatureLevel checks that node i follows the rules of a feature level: the largest response limit
+// needs level 9. It also creates a namespace with today's defaults, which a node of the release must apply alike.
 func (c *diskCluster) wantRulesOfFeatureLevel(i int, level uint32, step string) {
 	c.t.Helper()
-	key := fmt.Sprintf("level-%s-n%d", step, i+1)
-	var grants [2]idem.Answer
-	for k := range grants {
-		a := c.callOperation(i, "default", "reserve", map[string]any{"key": key, "redriveFor": "10m"})
-		if level < 3 {
-			if c.requireResponseStatus(409, a).Code != "upgrade_needed" {
-				c.t.Fatalf("at level %d, reserve with redriveFor at n%d: got %s, want upgrade_needed", level, i+1, a)
-			}
-			return
+	path := fmt.Sprintf("/v1/namespaces/%s-n%d", step, i+1)
+	c.requireResponseStatus(201, c.do(i, "PUT", path, `{}`))
+	raised := c.do(i, "PUT", path, `{"maxResponseBytes":1048576}`)
+	if level >= 9 {
+		c.requireResponseStatus(200, raised)
+	} else if c.requireResponseStatus(409, raised).Code != "upgrade_needed" {
+		c.t.Fatalf("at level %d, a response limit of 1 MiB at n%d: got %s, want upgrade_needed", level, i+1, raised)
+	}
+}
+
+// policiesOfFirstNamespaces returns the policies of the namespaces that the release has created, as node i shows them.
+func (c *diskCluster) policiesOfFirstNamespaces(i int) (policies string) {
+	c.t.Helper()
+	for _, name := range []string{"default", "existing"} {
+		var namespace struct {
+			Policy idem.Policy `json:"policy"`
 		}
-		if err := json.Unmarshal(c.requireResponseStatus(201, a).raw, &grants[k]); err != nil {
+		a := c.requireResponseStatus(200, c.get(i, "/v1/namespaces/"+name+"?consistency=strong"))
+		if err := json.Unmarshal(a.raw, &namespace); err != nil {
 			c.t.Fatal(err)
 		}
-		c.requireResponseStatus(200, c.callOperation(i, "default", "release", map[string]any{"key": key, "token": a.Token}))
+		policies += name + ": " + toJSON(namespace.Policy) + "\n"
 	}
-	kept := grants[0].EffectID == grants[1].EffectID
-	if kept != (level >= 4) {
-		c.t.Fatalf("at level %d, n%d grants the effect id %s after a release of %s, want it kept exactly from level 4",
-			level, i+1, grants[1].EffectID, grants[0].EffectID)
-	}
+	return policies
 }
 
 func (c *diskCluster) activeFeatureLevel() uint32 {
