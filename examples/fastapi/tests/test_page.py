@@ -11,8 +11,11 @@ import tempfile
 import textwrap
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import rig
+import stripe
+from onced import NotReplayable, Onced
 from shop_script import ShopScript
 
 BLOCKS = re.findall(r"^```(\w+)\n(.*?)^```$", (rig.ROOT / "docs/code/payments.md").read_text(), re.M | re.S)
@@ -49,8 +52,18 @@ class Page(unittest.TestCase):
         self.assertEqual(masked(self.output("bash", "-ec", script)), masked("---\n".join(blocks("text"))))
 
     def test_python_is_that_of_the_shop(self):
-        for text, file, depth in zip(blocks("python"), ("shop.py", "test_shop.py"), (8, 4), strict=True):
+        for text, file, depth in zip(blocks("python")[::2], ("shop.py", "test_shop.py"), (8, 4), strict=True):
             self.assertIn(textwrap.indent(text, " " * depth), (rig.EXAMPLE / file).read_text())
+
+    def test_a_caller_goes_on_after_secret_redaction(self):
+        intent = stripe.PaymentIntent.construct_from({"id": "pi_1", "object": "payment_intent", "client_secret": "pi_1_secret_2"}, "a key")
+        sdk = mock.Mock(**{"v1.payment_intents.create.return_value": intent})
+        with Onced(f"http://127.0.0.1:{self.port + 10}") as client, self.assertLogs("onced") as logged:
+            names = {"client": client, "stripe": sdk, "NotReplayable": NotReplayable}
+            exec(blocks("python")[1], names)
+            self.assertEqual([names["intent_id"](7001, 1000) for _ in range(2)], ["pi_1"] * 2)
+        self.assertIn("/client_secret", logged.output[0])
+        sdk.v1.payment_intents.create.assert_called_once()
 
     def test_unit_tests(self):
         self.output(sys.executable, "examples/fastapi/test_shop.py", PYTHONPATH="clients/python:clients/recipes")
