@@ -19,18 +19,12 @@ public interface Codec {
     /** Returns the value of the type that the JSON stands for. */
     Object decode(String json, Type type) throws Exception;
 
-    /** Returns a codec that uses your own mapper of Jackson 2. */
+    /** Returns a codec that uses your own mapper of Jackson 2. For Jackson 3, see {@link Jackson3}. */
     static Codec jackson(ObjectMapper mapper) {
         return new JacksonCodec(Objects.requireNonNull(mapper, "the mapper is null"));
     }
 
-    /**
-     * Returns a codec of two functions. For a mapper of Jackson 3:
-     *
-     * <pre>{@code
-     * Codec.of(mapper::writeValueAsString, (json, type) -> mapper.readValue(json, mapper.constructType(type)))
-     * }</pre>
-     */
+    /** Returns a codec of two functions, such as {@code gson::toJson} and {@code gson::fromJson}. */
     static Codec of(Function<Object, String> encode, BiFunction<String, Type, Object> decode) {
         return new Codec() {
             @Override

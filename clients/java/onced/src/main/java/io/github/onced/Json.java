@@ -12,16 +12,19 @@ import com.fasterxml.jackson.databind.node.JsonNodeFactory;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import com.fasterxml.jackson.databind.util.RawValue;
 import java.io.IOException;
+import java.math.BigDecimal;
 
 /** The JSON of the API. */
 final class Json {
     static final JsonNodeFactory NODES = JsonNodeFactory.instance;
+    /** A double keeps any number with this many significant digits. */
+    static final int DIGITS_OF_DOUBLE = 15;
+
     private static final ObjectMapper MAPPER = new ObjectMapper(JsonFactory.builder()
-            .streamReadConstraints(
-                    StreamReadConstraints.builder() // a whole response may be one name or one number
-                            .maxNameLength(Integer.MAX_VALUE)
-                            .maxNumberLength(Integer.MAX_VALUE)
-                            .build())
+            .streamReadConstraints(StreamReadConstraints.builder() // a whole response may be one name or one number
+                    .maxNameLength(Integer.MAX_VALUE)
+                    .maxNumberLength(Integer.MAX_VALUE)
+                    .build())
             .build());
 
     private Json() {}
@@ -77,6 +80,22 @@ final class Json {
                 return NODES.nullNode();
             default:
                 return NODES.booleanNode(parser.getBooleanValue());
+        }
+    }
+
+    /** Returns whether JSON has a number with a fraction or an exponent that would lose digits as a double. */
+    static boolean hasNumberThatDoubleRounds(String json) throws IOException {
+        try (JsonParser parser = MAPPER.createParser(json)) {
+            for (JsonToken token = parser.nextToken(); token != null; token = parser.nextToken()) {
+                if (token == JsonToken.VALUE_NUMBER_FLOAT && parser.getTextLength() > DIGITS_OF_DOUBLE) {
+                    BigDecimal exact = parser.getDecimalValue();
+                    double rounded = exact.doubleValue();
+                    if (Double.isInfinite(rounded) || exact.compareTo(BigDecimal.valueOf(rounded)) != 0) {
+                        return true;
+                    }
+                }
+            }
+            return false;
         }
     }
 

@@ -180,7 +180,7 @@ public final class Onced implements AutoCloseable {
      * @throws Refused if it is not recorded. After {@link Unavailable} the client keeps trying
      */
     public void commit(String key, String token, Object response) {
-        sendOutcome("commit", newSettleBody(key, token), results.encode(response));
+        sendOutcome("commit", newSettleBody(key, token), results.encodeAndCheckRoundTrip(response));
     }
 
     /** Like {@link #commit}, for work that has failed for good. */

@@ -101,7 +101,8 @@ final class OutcomeRetryQueue {
                         none -> cluster.loop.submit(() -> resendUntilOneIsUndecided(MAX_CONCURRENT_SENDS, timeout)));
     }
 
-    private List<Outcome> oldestOutcomes(int count) {
+    /** Returns what is sent together next. */
+    synchronized List<Outcome> oldestOutcomes(int count) {
         List<Outcome> oldest = new ArrayList<>();
         long bytes = 0;
         for (Outcome outcome : outcomes.values()) {

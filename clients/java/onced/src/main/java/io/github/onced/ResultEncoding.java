@@ -1,34 +1,42 @@
 package io.github.onced;
 
 import com.fasterxml.jackson.databind.JsonNode;
-import java.lang.reflect.Array;
-import java.lang.reflect.Field;
-import java.lang.reflect.Modifier;
 import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.Type;
 import java.util.ArrayList;
-import java.util.Collection;
 import java.util.List;
-import java.util.Map;
-import java.util.Objects;
-import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
-import java.util.stream.IntStream;
 
 /** Turns results into what is recorded, and back. It calls the application's codec, so it is never used on the loop. */
 final class ResultEncoding {
+    private enum Replay {
+        SAME,
+        CONVERTED,
+        UNREADABLE,
+        ALTERED
+    }
+
+    /** What is recorded of a result, and what a replay makes of it. The detail is for a warning. */
+    private record RoundTrip(EncodedResult encoded, Replay replay, String detail) {
+        boolean keepsContent() {
+            return replay == Replay.SAME || replay == Replay.CONVERTED;
+        }
+    }
+
     private final Codec codec;
+    private final ResultFields fields;
     private final Log log;
 
     ResultEncoding(Codec codec, Log log) {
         this.codec = codec;
         this.log = log;
+        fields = new ResultFields(codec);
     }
 
-    /** Awaits a value that is a future, refuses one that is lazy, and encodes it. It warns if a replay will differ. */
+    /** Awaits a value that is a future, refuses one that is lazy, and encodes it. */
     EncodedResult awaitAndEncode(Object value, Type type) throws Exception {
         if (value instanceof EncodedResult done) {
             return done;
@@ -73,43 +81,90 @@ final class ResultEncoding {
         return future;
     }
 
-    /** Encodes a value, and warns if a replay as this type will differ. */
+    /** Encodes a value. If a replay as this type would be different, it is recorded as omitted. */
     EncodedResult encodeAndCheckRoundTrip(Object value, Type type) {
-        EncodedResult encoded = encodeOrOmit(value, type);
-        if (encoded.json() != null && value != null) {
-            String what = "a result of type " + type.getTypeName();
-            try {
-                if (!haveSameContent(value, decode(null, encoded.json(), type))) {
-                    log.warnOnce(
-                            what + " will be different when it is replayed: declare its exact type, such as a record,"
-                                    + " or give the client a codec that keeps it");
-                }
-            } catch (NotReplayable e) {
-                log.warnOnce(
-                        what + " cannot be read back, so a retry gets NotReplayable", String.valueOf(e.getCause()));
-            } catch (RuntimeException | StackOverflowError e) {
-                log.warnOnce(what + " cannot be compared with its replay, which may be different", e.toString());
-            }
+        RoundTrip trip = findBestRoundTrip(value, type);
+        String what = "a result of type " + type.getTypeName();
+        switch (trip.replay()) {
+            case SAME -> {}
+            case CONVERTED ->
+                log.warnOnce(what + " will be different when it is replayed, with the same content in other types:"
+                        + " declare its exact type, such as a record");
+            case UNREADABLE ->
+                log.warnOnce(what + " cannot be read back, so a retry gets NotReplayable", trip.detail());
+            case ALTERED -> warnOfAlteredResult(what, trip);
         }
-        return encoded;
+        return trip.encoded();
     }
 
-    /** Encodes a value whose reader is not known. One that has no JSON is recorded as omitted: the work was done. */
+    /** Encodes a result whose reader is not known. It is checked as its own class, or else as plain data. */
+    EncodedResult encodeAndCheckRoundTrip(Object value) {
+        RoundTrip trip = findBestRoundTrip(value, value == null ? Object.class : value.getClass());
+        if (trip.replay() == Replay.UNREADABLE) {
+            trip = findBestRoundTrip(value, Object.class);
+        }
+        if (trip.replay() == Replay.ALTERED) {
+            warnOfAlteredResult("a " + value.getClass().getName(), trip);
+        }
+        return trip.encoded();
+    }
+
+    private void warnOfAlteredResult(String what, RoundTrip trip) {
+        log.warnOnce(
+                what + " would be different when it is replayed, so it is not stored, and a retry gets NotReplayable:"
+                        + " return a record of what callers need and declare its exact type, or mark a field that"
+                        + " they do not need as transient or @JsonIgnore",
+                trip.detail());
+    }
+
+    /** The codec's own format comes first, because other programs may read the record. */
+    private RoundTrip findBestRoundTrip(Object value, Type type) {
+        EncodedResult encoded = encodeOrOmit(value, type);
+        if (encoded.json() == null || value == null || !hasValue(type)) {
+            return new RoundTrip(encoded, Replay.SAME, "");
+        }
+        RoundTrip usual = readBackAndCompare(codec, encoded, type);
+        if (usual.keepsContent() || !(codec instanceof MapperCodec<?> mapper)) {
+            return usual;
+        }
+        try {
+            Codec exact = mapper.withExactTimes();
+            String json = toRecordedJson(exact, value, type);
+            RoundTrip second = json.equals(encoded.json())
+                    ? usual
+                    : readBackAndCompare(exact, new EncodedResult(json, value, false), type);
+            return second.keepsContent() || second.replay() == usual.replay() ? second : usual;
+        } catch (Exception | StackOverflowError unwritable) {
+            return usual;
+        }
+    }
+
+    private RoundTrip readBackAndCompare(Codec writer, EncodedResult encoded, Type type) {
+        Object replay;
+        try {
+            replay = decode(null, encoded.json(), type);
+        } catch (NotReplayable e) { // it is stored all the same, for a reader that asks for another type
+            return new RoundTrip(encoded, Replay.UNREADABLE, String.valueOf(e.getCause()));
+        }
+        ReplayComparison comparison = new ReplayComparison(writer, fields);
+        if (comparison.keepsContent(encoded.value(), replay)) {
+            return new RoundTrip(encoded, comparison.hasConversion() ? Replay.CONVERTED : Replay.SAME, "");
+        }
+        return new RoundTrip(new EncodedResult(null, encoded.value(), false), Replay.ALTERED, comparison.placeOfLoss());
+    }
+
+    /** Encodes the response of a failure. One that has no JSON is recorded as omitted. */
     EncodedResult encode(Object value) {
         return encodeOrOmit(value, Object.class);
     }
 
     private EncodedResult encodeOrOmit(Object value, Type type) {
         try {
-            String json = value == null || KotlinTypes.isUnit(value.getClass()) ? "null" : toJsonString(value, type);
-            if (codec != JacksonCodec.STANDARD || json.contains(TypeTags.TAG_FIELD)) {
-                json = TypeTags.escapeObjectsWithTagField(Json.read(json))
-                        .toString(); // which also shows that it is one JSON value
+            // The standard mapper refuses those by itself.
+            if (codec != JacksonCodec.STANDARD && SingleUseFinder.findsIn(value, fields)) {
+                throw new IllegalArgumentException("it has an iterator or a stream, which can be read only once");
             }
-            if (Json.hasUnpairedSurrogate(json)) {
-                throw new IllegalArgumentException("it has half of a surrogate pair, which is no text");
-            }
-            return new EncodedResult(json, value, false);
+            return new EncodedResult(toRecordedJson(codec, value, type), value, false);
         } catch (Exception | StackOverflowError e) {
             String name = value.getClass().getName();
             log.warnOnce("a " + name + " cannot be written as JSON, so a retry does not get it", e.toString());
@@ -117,15 +172,28 @@ final class ResultEncoding {
         }
     }
 
-    private String toJsonString(Object value, Type type) throws Exception {
+    private static String toRecordedJson(Codec writer, Object value, Type type) throws Exception {
+        String json =
+                value == null || KotlinTypes.isUnit(value.getClass()) ? "null" : toJsonString(writer, value, type);
+        if (writer != JacksonCodec.STANDARD || json.contains(TypeTags.TAG_FIELD)) {
+            json = TypeTags.escapeObjectsWithTagField(Json.read(json))
+                    .toString(); // which also shows that it is one JSON value
+        }
+        if (Json.hasUnpairedSurrogate(json)) {
+            throw new IllegalArgumentException("it has half of a surrogate pair, which is no text");
+        }
+        return json;
+    }
+
+    private static String toJsonString(Codec writer, Object value, Type type) throws Exception {
         if (type instanceof ParameterizedType) {
             try {
-                return codec.encode(value, type);
+                return writer.encode(value, type);
             } catch (Exception notOfThatType) { // an unchecked cast can put anything into a list
-                return codec.encode(value);
+                return writer.encode(value);
             }
         }
-        return codec.encode(value);
+        return writer.encode(value);
     }
 
     Object decode(String key, String json, Type type) {
@@ -147,7 +215,7 @@ final class ResultEncoding {
                             ? TypeTags.replaceTagsWithPlainJson(Json.read(json)).toString()
                             : json,
                     type);
-        } catch (Exception e) {
+        } catch (Exception | StackOverflowError e) {
             throw new NotReplayable(key, "its result cannot be read as " + type.getTypeName(), e);
         }
     }
@@ -179,45 +247,5 @@ final class ResultEncoding {
         } catch (NotReplayable noPlaceForText) {
             return new ResultEncoding(JacksonCodec.STANDARD, log).decode(key, json, Object.class);
         }
-    }
-
-    /** Compares by content, also where a class has no equals of its own. */
-    private static boolean haveSameContent(Object a, Object b) {
-        if (Objects.deepEquals(a, b) || a == null || b == null) {
-            return Objects.deepEquals(a, b);
-        }
-
-        if (a instanceof Optional<?> x && b instanceof Optional<?> y) {
-            return haveSameContent(x.orElse(null), y.orElse(null));
-        }
-        if (a instanceof Map<?, ?> x && b instanceof Map<?, ?> y) {
-            return x.keySet().equals(y.keySet())
-                    && x.keySet().stream().allMatch(k -> haveSameContent(x.get(k), y.get(k)));
-        }
-        if (a instanceof Collection<?> x && b instanceof Collection<?> y) {
-            return a instanceof List == b instanceof List && haveSameContent(x.toArray(), y.toArray());
-        }
-        if (a.getClass().isArray() && b.getClass().isArray()) {
-            return Array.getLength(a) == Array.getLength(b)
-                    && IntStream.range(0, Array.getLength(a))
-                            .allMatch(i -> haveSameContent(Array.get(a, i), Array.get(b, i)));
-        }
-
-        if (a.getClass() != b.getClass() || a instanceof Enum || a.getClass().getClassLoader() == null) {
-            return false;
-        }
-        for (Class<?> type = a.getClass(); type != null; type = type.getSuperclass()) {
-            for (Field field : type.getDeclaredFields()) {
-                boolean counts = (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0;
-                try {
-                    if (counts && !(field.trySetAccessible() && haveSameContent(field.get(a), field.get(b)))) {
-                        return false;
-                    }
-                } catch (IllegalAccessException e) {
-                    return false;
-                }
-            }
-        }
-        return true;
     }
 }

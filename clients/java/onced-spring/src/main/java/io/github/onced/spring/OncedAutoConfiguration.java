@@ -2,9 +2,9 @@ package io.github.onced.spring;
 
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.github.onced.Codec;
+import io.github.onced.Jackson3;
 import io.github.onced.Onced;
 import io.micrometer.core.instrument.binder.MeterBinder;
-import java.lang.reflect.Type;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.config.BeanDefinition;
@@ -20,7 +20,6 @@ import org.springframework.context.annotation.Role;
 import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
 import org.springframework.web.servlet.HandlerExceptionResolver;
-import tools.jackson.databind.JavaType;
 import tools.jackson.databind.json.JsonMapper;
 
 /** Creates the client from the properties under "onced", and makes {@link Once} work. */
@@ -37,7 +36,7 @@ public class OncedAutoConfiguration {
 
     private static Codec codecFromMapperBean(BeanFactory beans) {
         boolean jackson3 = ClassUtils.isPresent("tools.jackson.databind.json.JsonMapper", Once.class.getClassLoader());
-        Codec codec = jackson3 ? Jackson3Codec.fromMapperBean(beans) : null;
+        Codec codec = jackson3 ? Jackson3Mapper.codecFromBean(beans) : null;
         if (codec != null) {
             return codec;
         }
@@ -46,30 +45,10 @@ public class OncedAutoConfiguration {
     }
 
     /** A class of its own, which is loaded only if Jackson 3 is there. */
-    private record Jackson3Codec(JsonMapper mapper) implements Codec {
-        static Codec fromMapperBean(BeanFactory beans) {
+    private static final class Jackson3Mapper {
+        static Codec codecFromBean(BeanFactory beans) {
             JsonMapper mapper = beans.getBeanProvider(JsonMapper.class).getIfAvailable();
-            return mapper == null ? null : new Jackson3Codec(mapper);
-        }
-
-        @Override
-        public String encode(Object value) {
-            return mapper.writeValueAsString(value);
-        }
-
-        @Override
-        public String encode(Object value, Type type) {
-            JavaType declared = mapper.constructType(type);
-            // With the declared class alone, the fields of a subclass would be left out.
-            JavaType exact = declared.isContainerType()
-                    ? declared
-                    : mapper.getTypeFactory().constructSpecializedType(declared, value.getClass(), true);
-            return mapper.writer().forType(exact).writeValueAsString(value);
-        }
-
-        @Override
-        public Object decode(String json, Type type) {
-            return mapper.readValue(json, mapper.constructType(type));
+            return mapper == null ? null : Jackson3.codec(mapper);
         }
     }
 

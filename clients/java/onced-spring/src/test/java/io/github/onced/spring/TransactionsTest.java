@@ -8,6 +8,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.onced.Call;
 import io.github.onced.Failed;
+import io.github.onced.NotReplayable;
 import io.github.onced.NotStarted;
 import io.github.onced.Onced;
 import io.github.onced.Tx;
@@ -26,6 +27,9 @@ import java.sql.DatabaseMetaData;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.time.OffsetDateTime;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -87,6 +91,10 @@ class TransactionsTest {
 
         @Version
         public int version;
+
+        public String getId() {
+            return id;
+        }
     }
 
     static class Shop {
@@ -232,6 +240,45 @@ class TransactionsTest {
         assertThat(readMarker("springtx")).contains("\"note_text\"").doesNotContain("\n");
         assertThat(outside.queryForObject("SELECT version FROM sales WHERE id = ?", Integer.class, key))
                 .isEqualTo(1);
+    }
+
+    static class Basket {
+        private final List<String> lines = new ArrayList<>();
+        private int discount;
+        public OffsetDateTime at;
+
+        public List<String> getLines() {
+            return lines;
+        }
+    }
+
+    @Test
+    void aResultIsReplayedExactlyOrNotEvenFromItsMarker() {
+        Tx tx = Tx.of(app.getBean(Onced.class), SpringDatabase.of(app.getBean(PlatformTransactionManager.class)));
+        Basket basket = new Basket();
+        basket.getLines().add("tea");
+        basket.at = OffsetDateTime.parse("2027-01-01T00:30+01:00");
+        Call exact = Call.key(key + "-exact");
+        tx.once(exact, Basket.class, connection -> basket);
+        Basket replay = tx.once(exact, Basket.class, connection -> null);
+        assertThat(replay.getLines()).containsExactly("tea");
+        assertThat(replay.at).hasToString("2027-01-01T00:30+01:00");
+
+        basket.discount = 10;
+        assertThat(tx.once(Call.key(key), Basket.class, connection -> basket)).isSameAs(basket);
+        assertThat(readMarker("springtx")).contains("\"responseOmitted\":true");
+        assertThatThrownBy(() -> tx.once(Call.key(key), Basket.class, connection -> null))
+                .isInstanceOf(NotReplayable.class);
+    }
+
+    @Test
+    void aProxyOfHibernateIsReplayedAsItsEntity() throws Exception {
+        shop.tx(key + "-first", () -> persistSale(key));
+        Tx tx = Tx.of(app.getBean(Onced.class), SpringDatabase.of(app.getBean(PlatformTransactionManager.class)));
+        assertThat(tx.once(Call.key(key), Sale.class, connection -> entities.getReference(Sale.class, key))
+                        .getClass())
+                .isNotEqualTo(Sale.class);
+        assertThat(tx.once(Call.key(key), Sale.class, connection -> null).id).isEqualTo(key);
     }
 
     @Test
