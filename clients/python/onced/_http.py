@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import json
 import os
 import ssl
 import time
 from typing import Any, Callable, Dict, Mapping, NamedTuple, Optional, Tuple
 from urllib.parse import urlsplit
 
+from ._long_numbers import parse_json
 from ._pool import Pool
 
 _MOST = 64 << 20  # limit for the bytes of an answer
@@ -55,7 +55,7 @@ class Answer(NamedTuple):
     parsed: Any = None  #: in place of body, for an item of a batch
 
     def json(self) -> Any:
-        return json.loads(self.body) if self.parsed is None else self.parsed
+        return parse_json(self.body) if self.parsed is None else self.parsed
 
 
 _split = functools.lru_cache(maxsize=256)(urlsplit)

@@ -17,6 +17,7 @@ from typing import Any, Awaitable, Callable
 
 from ._http import Answer, NeverSent, Unreadable
 from ._lineage import WrongCluster
+from ._long_numbers import parse_json
 from ._signals import raise_if_from_signal
 from ._slots import ConnectionSlots
 
@@ -322,7 +323,7 @@ def _set_result_and_wake_caller(request: Try, result: Answer | Exception | _Batc
 
 def _parse_batch_results(response: Answer) -> list[tuple[int, dict[str, Any]]]:
     try:
-        results = [(result["status"], result["body"]) for result in json.loads(response.body)["results"]] if response.status == 200 else []
+        results = [(result["status"], result["body"]) for result in parse_json(response.body)["results"]] if response.status == 200 else []
     except (ValueError, KeyError, TypeError, RecursionError):
         return []
     return results if all(type(status) is int and type(body) is dict for status, body in results) else []

@@ -26,6 +26,7 @@ from ._signals import raise_if_from_signal
 from ._slots import NoSlot
 from ._span import trace_headers
 from ._token import Token
+from ._long_numbers import parse_json
 from ._values import json_bytes
 from ._version import __version__
 from .errors import Refused, refused
@@ -522,7 +523,7 @@ def read(answer: Answer, key: Optional[str], *outcomes: str) -> Dict[str, Any]:
 def record_of(answer: Answer, key: str) -> Dict[str, Any]:
     """Returns the requested record."""
     try:
-        record = json.loads(answer.body)
+        record = parse_json(answer.body)
         if record["key"] == key and record["status"]:
             return record  # type: ignore[no-any-return]
     except (ValueError, KeyError, TypeError):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import json
 import logging
 import random
 import re
@@ -14,6 +13,7 @@ from urllib.parse import quote, urlsplit
 from ._given import check_client
 from ._http import Http, Trust
 from ._nodes import Nodes
+from ._long_numbers import exact_json, parse_json
 from ._results import result_of
 from ._signals import raise_if_from_signal
 from ._values import Duration, one_line, seconds
@@ -159,7 +159,7 @@ class Probe:
             http.close()
         if answer.status != 200 or len(answer.body) > _LARGEST:
             raise ValueError(f"it returned {answer.status}, with {len(answer.body)} bytes")
-        found: Dict[str, Any] = json.loads(answer.body)
+        found: Dict[str, Any] = parse_json(answer.body)
         if answer.headers.get("Age", "0") != "0" and found["verdict"] != "committed":
             raise ValueError("its response comes from a cache, and may be stale: turn off caching for the path")
         return found
@@ -202,7 +202,7 @@ class Probe:
         kept = result_of(found["response"], record.get("operation", ""), True).members if "response" in found else {}
         if "response" in kept and verdict != "not_applied":
             try:
-                return await by.resolve(*told, **members, response=kept["response"])
+                return await by.resolve(*told, **members, response=exact_json(kept["response"]))
             except Refused as e:
                 if e.code not in ("request_too_large", "invalid_request"):
                     raise

@@ -15,6 +15,8 @@ from typing import Any, Callable, Dict, Optional
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
+from ._long_numbers import LongNumber
+
 MARK = "$onced"
 
 #: for each type, the classes that "as" may name; "" is the usual one
@@ -99,7 +101,7 @@ def decode_type_tags(value: Any) -> Any:
     if isinstance(value, list):
         return [decode_type_tags(item) for item in value]
     if not isinstance(value, dict):
-        return value
+        return value.exact() if type(value) is LongNumber else value
     if MARK not in value:
         return {name: decode_type_tags(item) for name, item in value.items()}
     try:

@@ -16,6 +16,7 @@ from ._current import attempt
 from ._hold import Call, Cluster, error_code
 from ._lazy import is_lazy
 from ._log import log
+from ._long_numbers import parse_json
 from ._results import OMITTED, Result, not_replayable_error, result_of
 from ._tags import decode_type_tags
 from ._tx_commit_warning import raise_on_postgres_warning
@@ -293,7 +294,7 @@ class _TxAttempt:
         if text in self._written_outcomes:
             self._run.committed = isinstance(self._written_outcomes[text], Result)
             return self._written_outcomes[text]
-        outcome = json.loads(text or "{}")
+        outcome = parse_json(text or "{}")
         stored = Result({"response": member_text(text, "response")}, decode_type_tags(outcome["response"])) if "response" in outcome else None
         if outcome.get("verdict") == "committed":
             return stored or Result(OMITTED, _OMITTED_RESULT)

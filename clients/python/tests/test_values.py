@@ -21,6 +21,10 @@ from typing import Dict, List, Optional, Set, Union
 
 import pydantic
 from onced import AsyncOnced, Conflict, Failed, NotReplayable, Onced, Refused, _tags, attempt, canonical, stored_key
+from onced._guard import answers
+from onced._results import Result
+from onced._values import Verbatim
+from onced.web import Request
 from werkzeug.datastructures import MultiDict
 
 VECTORS = json.loads((pathlib.Path(__file__).parents[2] / "vectors/values.json").read_text())
@@ -90,6 +94,17 @@ class Results(unittest.TestCase):
         self.assertEqual(_tags.decode_type_tags(_tags.tag("datetime", "1970-01-01T00:00:01.5Z")).timestamp(), 1.5)
         for data in *VECTORS["data"], _tags.tag("set", [{"id": 1}]), _tags.tag("map", [[1, "a"], [True, "b"]]):
             self.assertEqual(_tags.decode_type_tags(data), data)
+
+    def test_a_number_that_another_language_has_recorded_is_not_rounded(self):
+        floats = "0.1", "0.10000000000000001", "1.0E23", "4.9E-324", "-0.0", "10.500000000000000000", "0.30000000000000004"
+        longer = "1.000000000000000001", "-9007199254740993.5", "1e400", "1e-400"
+        key, work = guard_with_new_key(self.fail)
+        text = f"[{','.join(floats + longer)}]".encode()
+        with client.claim(key, operation=key, request={}) as claim:
+            claim.commit(Result({"response": Verbatim(text)}, None))
+        self.assertEqual(repr(work()), repr([*map(float, floats), *map(Decimal, longer)]))
+        body = answers.replay(client.get(key), Request("POST", "/", "", [], b"")).body
+        self.assertTrue(body.endswith(f"{','.join(longer)}]".encode()), body)
 
     def test_no_tag_breaks_a_replay(self):
         rng, kinds = random.Random(1), [row["type"] for row in VECTORS["types"]]

@@ -9,6 +9,7 @@ import re
 import zlib
 from typing import Any, Dict, Iterator, Optional
 
+from .._long_numbers import exact_json
 from .._tags import encode_spaced_base64, decode_spaced_base64
 from .._values import json_bytes
 from .messages import GUARD, OMITTED, HEADER_NAME_PATTERN, TTL, Headers, Request, Response, as_utf8, header_name
@@ -130,7 +131,7 @@ def _parse_operator_written_response(settled: Dict[str, Any]) -> Response:
         return Response(status, headers, body.encode())
     if "Content-Type" not in dict(headers):
         headers.append(("Content-Type", "application/json"))
-    return Response(status, headers, json_bytes(body))
+    return Response(status, headers, bytes(exact_json(body)))
 
 
 def _filter_replayable_headers(lines: Any) -> Headers:
