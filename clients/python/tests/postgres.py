@@ -23,6 +23,7 @@ import flask
 import onced.django
 import oncedtest
 import psycopg
+import pydantic
 from django.conf import settings
 from django.core.exceptions import PermissionDenied
 from django.http import Http404
@@ -100,6 +101,13 @@ class CommonDriverTests:
             self.assertRaises(NotStarted, self.place_order, then)
             self.assertEqual(self.status_and_row_count(), ("released", 0))
         self.assertEqual((self.place_order(), self.place_order(), self.status_and_row_count()), ("receipt", "receipt", ("committed", 1)))
+
+    def test_no_retry_gets_the_mask_of_a_secret(self):
+        receipt = {"account": pydantic.SecretStr("DE02")}
+        self.assertEqual(self.place_order(lambda sql: receipt), receipt)
+        self.assertRaises(NotReplayable, self.place_order)
+        self.assertEqual(self.status_and_row_count(), ("committed", 1))
+        self.assertEqual(query("SELECT 1 FROM onced_effects WHERE outcome LIKE '%***%' OR outcome LIKE '%DE02%'"), [])
 
     def test_a_retry_recovers_an_unrecorded_outcome_from_the_marker(self):
         def finish_during_outage(outcome):
