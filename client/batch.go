@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -14,6 +15,9 @@ import (
 
 // MaxBatch is the largest number of operations in a batch.
 const MaxBatch = 1000
+
+// maxBatchCallBytes limits the operations of one call. A single operation may be larger.
+const maxBatchCallBytes = 1 << 20
 
 // BatchOperation is an operation that a batch can contain: a ReserveRequest,
 // CommitRequest, FailRequest, ReleaseRequest, ExtendRequest, DoubtRequest,
@@ -85,14 +89,6 @@ func (req ResolveRequest) batchItemBody(*Client) (string, any, error) {
 	return "resolve", w, err
 }
 
-func setOrOmitSettleResponse(w *idem.SettleRequest, response any, omit bool) (err error) {
-	w.ResponseOmitted = omit
-	if !omit {
-		w.Response, err = encodeJSONValue("Response", response)
-	}
-	return err
-}
-
 // batchItem is an operation in progress.
 type batchItem struct {
 	op        string
@@ -100,12 +96,14 @@ type batchItem struct {
 	body      jsontext.Value
 	result    BatchResult
 	undecided bool
+	request   any // of a reserve whose other digest has not been tried
 }
 
 // Batch sends up to MaxBatch independent operations in one call, which takes one round
 // trip of the quorum. The operations are applied in order, and each sees the effects of
 // those before it. A batch is not atomic: each operation has its own result, in the
-// order of ops.
+// order of ops. A batch of more than 1 MiB takes several calls. A response that is too
+// large is left out, as by Commit.
 //
 // Batch repeats only the operations that are still undecided, until its budget ends.
 // Those that remain have ErrUnavailable as their Err. It also repeats replays whose
@@ -158,13 +156,23 @@ func (it *batchItem) encode(c *Client, op BatchOperation) error {
 	if err != nil {
 		return err
 	}
-	b, err := encodeRequestBody(w)
+	switch req := op.(type) {
+	case ReserveRequest:
+		it.request = req.Request
+	case *ReserveRequest:
+		it.request = req.Request
+	}
+	it.op, it.sent = name, w
+	return it.prepareToSend()
+}
+
+func (it *batchItem) prepareToSend() error {
+	b, err := encodeRequestBody(it.sent)
 	if err != nil {
 		return err
 	}
 	// Every body is an object with at least one member, the key.
-	it.op, it.sent, it.undecided = name, w, true
-	it.body = append(jsontext.Value(`{"op":"`+name+`",`), b[1:]...)
+	it.body, it.undecided = append(jsontext.Value(`{"op":"`+it.op+`",`), b[1:]...), true
 	return nil
 }
 
@@ -180,13 +188,52 @@ func countUndecided(items []batchItem) (n int) {
 // sendUndecidedItems sends the undecided operations, and returns the longest Retry-After that one of
 // them got.
 func (c *Client) sendUndecidedItems(ctx context.Context, items []batchItem) (retry time.Duration, err error) {
-	var batch idem.BatchRequest
 	var undecided []*batchItem
 	for i := range items {
 		if items[i].undecided {
 			undecided = append(undecided, &items[i])
-			batch.Operations = append(batch.Operations, items[i].body)
 		}
+	}
+	return c.sendItemsInCallsThatFit(ctx, undecided)
+}
+
+// sendItemsInCallsThatFit halves items until a node, and any proxy before it, accepts their size.
+func (c *Client) sendItemsInCallsThatFit(ctx context.Context, items []*batchItem) (retry time.Duration, err error) {
+	size := 0
+	for _, it := range items {
+		size += len(it.body)
+	}
+	if len(items) == 1 || size <= maxBatchCallBytes {
+		if retry, err = c.sendItemsInOneCall(ctx, items); !errors.Is(err, ErrTooLarge) {
+			return retry, err
+		}
+	}
+
+	if len(items) > 1 {
+		if retry, err = c.sendItemsInCallsThatFit(ctx, items[:len(items)/2]); err != nil {
+			return 0, err
+		}
+		later, err := c.sendItemsInCallsThatFit(ctx, items[len(items)/2:])
+		return max(retry, later), err
+	}
+
+	it := items[0]
+	w, _ := it.sent.(*idem.SettleRequest)
+	if it.op != "commit" && it.op != "fail" || len(w.Response) == 0 {
+		it.result, it.undecided = BatchResult{Err: err}, false
+		return 0, nil
+	}
+	w.Response, w.ResponseOmitted = nil, true
+	if err := it.prepareToSend(); err != nil {
+		return 0, err
+	}
+	return c.sendItemsInCallsThatFit(ctx, items)
+}
+
+func (c *Client) sendItemsInOneCall(ctx context.Context, undecided []*batchItem) (retry time.Duration, err error) {
+	var batch idem.BatchRequest
+	for _, it := range undecided {
+		batch.Operations = append(batch.Operations, it.body)
 	}
 
 	r, err := c.newPostRequest("batch", batch)
@@ -227,6 +274,12 @@ func (it *batchItem) decodeIntoResult(res *idem.BatchResult, a *apicall.Response
 		}
 		it.result = BatchResult{Err: problem}
 		it.undecided = isUndecidedCallError(problem)
+		if problem.Code == idem.CodeKeyConflict {
+			if digest := otherRequestDigest(it.request); digest != "" {
+				it.sent.(*idem.ReserveRequest).RequestHash, it.request = digest, nil
+				return 0, it.prepareToSend()
+			}
+		}
 		return problem.RetryAfter, nil
 	}
 	result, err := it.decodeSuccess(res, a)

@@ -127,3 +127,37 @@ func TestBatchRefetchesReplaysThatDidNotFit(t *testing.T) {
 		}
 	})
 }
+
+func TestBatchOfLargeResponsesRecordsEveryOutcome(t *testing.T) {
+	t.Parallel()
+	const proxyLimit = 600 << 10
+	mc, nw := newClusterAndNetwork()
+	c := newClient(t, nw)
+	var ops []client.BatchOperation
+	sizes := []int{10, 400 << 10, 400 << 10, 700 << 10, 2 << 20, 10}
+	for i, size := range sizes {
+		ops = append(ops, client.CommitRequest{
+			Key: nthKey(i), Token: mustReserve(t, c, nthKey(i)).Token, Response: strings.Repeat("x", size),
+		})
+	}
+	nw.faultFor = func(s sentRequest, _ int) netFault {
+		if len(s.body) > 1<<20 {
+			t.Errorf("the client sent a batch of %d bytes, want at most 1 MiB", len(s.body))
+		}
+		if len(s.body) > proxyLimit {
+			return netFault{status: 413, body: "too large, says a proxy"}
+		}
+		return netFault{}
+	}
+
+	results, err := c.Batch(t.Context(), ops...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, res := range results {
+		if res.Err != nil || res.Settlement.Record.ResponseOmitted != (sizes[i] > 10) {
+			t.Errorf("the commit of %d bytes: %+v, want it recorded, and only a small response kept", sizes[i], res)
+		}
+		mc.assertStatus(t, nthKey(i), "committed")
+	}
+}

@@ -425,21 +425,22 @@ func (k *leaseKeeper) settleRun(ctx context.Context, a Attempt, result any, outc
 		return nil, outcome
 	}
 
-	k.c.warnIfResponseRedacted("replays of a result will lack the values that were redacted as secrets", s.Record)
+	k.c.warnIfResponseRedacted(s.Record)
 	if failed, ok := outcome.(*FailedError); ok {
 		failed.Response = s.Record.Response
 	}
 	return s.Record, outcome
 }
 
-// commitResult records the value that p points to. If it cannot be encoded as JSON, it is
+// commitResult records the value that p points to. If JSON cannot keep it, it is
 // recorded as omitted, because the effect has happened.
 func (k *leaseKeeper) commitResult(ctx context.Context, p any) (*Settlement, error) {
 	b := k.c.encodeResult(p)
 	v := outcomeToRecord{response: b, omitted: b == nil}
 	s, err := k.sendOutcome(ctx, &v)
 	if b != nil && (v.refusal != nil || err == nil && s.Record.ResponseOmitted) {
-		k.c.warnOnce("the cluster does not keep a result, so retries get ErrReplay: it is larger than the namespace's maxResponseBytes, or refused",
+		k.c.warnOnce("the cluster does not keep a result, so retries get ErrReplay: it is larger than the namespace's maxResponseBytes, or refused; "+
+			"that limit counts encoded bytes, and onced ns set --max-response-bytes can raise it up to 1 MiB",
 			"type", fmt.Sprintf("%T", p)[1:], "bytes", len(b), "refusal", v.refusal)
 	}
 	return s, err

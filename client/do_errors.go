@@ -22,8 +22,8 @@ var (
 	// run's context when the lease is lost.
 	ErrLeaseLost = errors.New("client: the lease is lost")
 	// ErrReplay means that the work was done, but the recorded value cannot be
-	// returned: it was too large to keep, or it cannot be decoded into T.
-	// Outcome.Record has what was recorded.
+	// returned: it was too large to keep, JSON would have altered it, secrets were
+	// redacted from it, or it cannot be decoded into T. The error is a *ReplayError.
 	ErrReplay = errors.New("client: the recorded outcome cannot be given as a value")
 )
 
@@ -205,11 +205,18 @@ func (e *UnrecordedError) Unwrap() []error {
 	return all
 }
 
-// replayError is the error that matches ErrReplay.
-type replayError struct {
-	key string
-	err error
+// ReplayError means that the work was done, but that its result cannot be returned as the first
+// caller got it. It matches ErrReplay.
+type ReplayError struct {
+	Key string
+	// Stored is the result as the cluster has it, or nil if it has none. A caller that does not
+	// need the Redacted values can decode the rest.
+	Stored jsontext.Value
+	// Redacted has the JSON pointers of the values that were replaced by "[REDACTED]". The
+	// pointer "" stands for any other place.
+	Redacted []string
+	Err      error // why the result cannot be returned
 }
 
-func (e *replayError) Error() string   { return e.key + ": " + e.err.Error() }
-func (e *replayError) Unwrap() []error { return []error{ErrReplay, e.err} }
+func (e *ReplayError) Error() string   { return e.Key + ": " + e.Err.Error() }
+func (e *ReplayError) Unwrap() []error { return []error{ErrReplay, e.Err} }

@@ -13,13 +13,14 @@ import (
 )
 
 // maxUnrecordedBytes bounds the responses that wait for the cluster. Beyond it, an outcome is
-// kept without its response.
-var maxUnrecordedBytes = 64 << 20
+// kept without its response. It holds 1,024 responses at the default limit of a namespace.
+var maxUnrecordedBytes = 256 << 20
 
 const (
 	maxUnrecordedOutcomes = 100_000
 
 	maxConcurrentResends = 64
+	maxResentBytes       = 4 << 20         // of concurrent calls, so that each can end within resendTimeout
 	resendTimeout        = 5 * time.Second // of one call
 	resendPause          = 500 * time.Millisecond
 	// flushStallTimeout is how long Flush waits without progress. It outlasts an election.
@@ -69,8 +70,8 @@ func (q *outcomeRetryQueue) add(o outcomeToRecord, cause error) {
 		return
 	case o.response != nil && q.bytes+len(o.response) > maxUnrecordedBytes:
 		o.omitResponse()
-		o.c.warnOnce("so many outcomes wait for the cluster that further ones are kept without their responses",
-			"limit", "64 MiB")
+		o.c.warnOnce("so many outcomes wait for the cluster that further ones are kept without their responses, "+
+			"and their retries get an error", "limit", "256 MiB")
 	}
 	o.response = slices.Clone(o.response) // it may be the caller's own
 	q.queue, q.bytes, q.waiting = append(q.queue, &o), q.bytes+len(o.response), time.Time{}
@@ -93,7 +94,7 @@ func (q *outcomeRetryQueue) resendLoop(idle chan struct{}, undecided error) {
 		}
 
 		q.mu.Lock()
-		batch := slices.Clone(q.queue[:min(atOnce, len(q.queue))])
+		batch := nextOutcomesToResend(q.queue[:min(atOnce, len(q.queue))])
 		q.mu.Unlock()
 
 		errs := make([]error, len(batch))
@@ -111,6 +112,15 @@ func (q *outcomeRetryQueue) resendLoop(idle chan struct{}, undecided error) {
 			undecided = nil
 		}
 	}
+}
+
+// nextOutcomesToResend returns a copy of the first outcomes, until they reach maxResentBytes.
+func nextOutcomesToResend(waiting []*outcomeToRecord) []*outcomeToRecord {
+	n := 0
+	for size := 0; n < len(waiting) && size < maxResentBytes; n++ {
+		size += len(waiting[n].response)
+	}
+	return slices.Clone(waiting[:n])
 }
 
 func (q *outcomeRetryQueue) resend(o outcomeToRecord) error {

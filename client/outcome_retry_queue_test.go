@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -236,10 +238,33 @@ func TestFullOutcomeQueueDropsResponsesButKeepsVerdicts(t *testing.T) {
 			key := fmt.Sprintf("order-%04d", i)
 			if o.assertStatus(t, key, "committed"); o.storedRecord(t, key).ResponseOmitted {
 				omitted++
+				_, err := client.Do(t.Context(), o.c, client.Call{Key: key}, func(context.Context, client.Attempt) (string, error) { return "", nil })
+				assertErrorIs(t, err, client.ErrReplay)
 			}
 		}
 		if omitted != 3 {
 			t.Errorf("%d responses are omitted, want 3", omitted)
+		}
+	})
+}
+
+func TestQueuedLargeOutcomesAreSentAFewAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutageFixture(t)
+		o.runCallsThatEndInOutage(t, strings.Repeat("x", 1<<20-2), make([]error, 7)...)
+
+		var mu sync.Mutex
+		sentAt := map[time.Time]int{}
+		synctest.Wait()
+		o.nw.faultFor = func(s sentRequest, _ int) netFault {
+			mu.Lock()
+			sentAt[time.Now()] += len(s.body) >> 20
+			mu.Unlock()
+			return netFault{requestDelay: time.Second}
+		}
+		o.endOutageAndFlush(t)
+		if most := slices.Max(slices.Collect(maps.Values(sentAt))); most != 4 {
+			t.Errorf("the client sent %d responses of 1 MiB at once, want 4", most)
 		}
 	})
 }

@@ -12,16 +12,19 @@ import (
 )
 
 // claimAcceptingPreDeployRecord claims the key. A conflict may only mean that the record is from before a
-// deploy, which renamed the operation or gave the request new fields. Then the call takes over
-// the record's operation and digest, and asks once more.
+// deploy, which renamed the operation, gave the request new fields, or changed the form of its numbers.
+// Then the call takes over the record's operation and digest, and asks once more.
 func (c *Client) claimAcceptingPreDeployRecord(ctx context.Context, call *Call, o *doOptions) (*Reservation, error) {
 	res, conflict := c.claimDroppingUnsupportedRedrive(ctx, call, *o)
 	if !errors.Is(conflict, ErrConflict) {
 		return res, conflict
 	}
 
-	request := findZeroRequestFields(call.Request, call.AddedFields)
-	if len(request.fields) == 0 && len(call.FormerOperations) == 0 {
+	var forms []*zeroRequestFields
+	for _, encoded := range encodeRequestForms(call.Request) {
+		forms = append(forms, findZeroRequestFields(call.Request, encoded, call.AddedFields))
+	}
+	if len(forms) == 0 || len(forms) == 1 && len(forms[0].fields) == 0 && len(call.FormerOperations) == 0 {
 		return nil, conflict
 	}
 
@@ -36,14 +39,28 @@ func (c *Client) claimAcceptingPreDeployRecord(ctx context.Context, call *Call, 
 		return nil, conflict
 	}
 
-	if missing := request.findOmissionsMatchingDigest(rec.RequestHash); missing != nil {
-		c.warnOfUnlistedAddedFields(call, missing)
+	if c.matchesFormerRequest(call, forms, rec.RequestHash) {
 		call.Request, call.RequestHash = nil, rec.RequestHash
 	} else if rec.Operation == call.Operation {
 		return nil, conflict
 	}
 	call.Operation = rec.Operation
 	return c.claimDroppingUnsupportedRedrive(ctx, call, *o)
+}
+
+// matchesFormerRequest reports whether digest is that of the call's request in its other form, or
+// without some of its zero fields.
+func (c *Client) matchesFormerRequest(call *Call, forms []*zeroRequestFields, digest string) bool {
+	if digest != "" && digest == otherRequestDigest(call.Request) {
+		return true
+	}
+	for _, form := range forms {
+		if missing := form.findOmissionsMatchingDigest(digest); missing != nil {
+			c.warnOfUnlistedAddedFields(call, missing)
+			return true
+		}
+	}
+	return false
 }
 
 // warnOfUnlistedAddedFields warns that a request is taken for one that lacks these fields, unless

@@ -30,13 +30,9 @@ type zeroRequestField struct {
 	objects []map[string]any
 }
 
-func findZeroRequestFields(request any, added []string) *zeroRequestFields {
+func findZeroRequestFields(request any, encoded jsontext.Value, added []string) *zeroRequestFields {
 	z := &zeroRequestFields{added: added}
-	if added != nil && len(added) == 0 {
-		return z
-	}
-	encoded, err := encodeJSONValue("Request", request)
-	if err == nil {
+	if added == nil || len(added) > 0 {
 		z.tree, z.size = z.collectInValue(reflect.ValueOf(request), encoded), len(encoded)
 	}
 	return z

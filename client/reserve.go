@@ -109,6 +109,17 @@ type Claim struct {
 // If ctx is cancelled and req has no AttemptID, a claim that may have been granted is
 // released in the background. The error then has no AttemptID.
 func (c *Client) Reserve(ctx context.Context, req ReserveRequest) (*Reservation, error) {
+	res, err := c.reserveOrAbandon(ctx, req)
+	if errors.Is(err, ErrConflict) {
+		if req.RequestHash = otherRequestDigest(req.Request); req.RequestHash != "" {
+			req.Request = nil
+			return c.reserveOrAbandon(ctx, req)
+		}
+	}
+	return res, err
+}
+
+func (c *Client) reserveOrAbandon(ctx context.Context, req ReserveRequest) (*Reservation, error) {
 	if req.AttemptID != "" {
 		// The caller may resume this attempt, so nobody else may release it. If the caller
 		// can leave, the node must see that, which takes a request of its own.
@@ -263,7 +274,7 @@ func (req *ReserveRequest) toWire(c *Client) (*idem.ReserveRequest, error) {
 		w.RequestHash = digestOfNoRequest
 	}
 	if w.RequestHash == "" {
-		v, err := encodeJSONValue("Request", req.Request)
+		v, err := encodeRequest(req.Request)
 		if err != nil {
 			return nil, err
 		}

@@ -7,53 +7,74 @@ import (
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"errors"
+	"fmt"
 	"reflect"
-	"strconv"
-	"strings"
 
 	"github.com/onced/onced/idem"
 )
 
-var keepNil = json.JoinOptions(encoding, json.FormatNilSliceAsNull(true), json.FormatNilMapAsNull(true))
+var (
+	nonNumbersAsText = json.MarshalToFunc(encodeNonNumberAsText)
+	resultEncoding   = json.JoinOptions(encoding, json.WithMarshalers(nonNumbersAsText))
+	keepNil          = json.JoinOptions(resultEncoding, json.FormatNilSliceAsNull(true), json.FormatNilMapAsNull(true))
+	// v1Encoding is that of encoding/json, but it rewrites no text.
+	v1Encoding = json.JoinOptions(
+		jsonv1.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false), jsontext.EscapeForHTML(false), jsontext.EscapeForJS(false),
+		json.WithMarshalers(json.JoinMarshalers(nonNumbersAsText, json.MarshalToFunc(unwritableStructViews.marshal))),
+	)
+)
 
-// resultEncoders are the ways to encode a result. The first is the usual one. The others are for
+// resultEncodings are the ways to encode a result. The first is the usual one. The others are for
 // values that it refuses or changes, and that encoding/json keeps.
-var resultEncoders = []func(any) ([]byte, error){
-	func(v any) ([]byte, error) { return json.Marshal(v, encoding) },
-	func(v any) ([]byte, error) { return json.Marshal(v, keepNil) },
-	func(v any) ([]byte, error) {
-		return json.Marshal(v, keepNil, jsonv1.OmitEmptyWithLegacySemantics(true))
-	},
-	jsonv1.Marshal,
+var resultEncodings = []json.Options{
+	resultEncoding, keepNil, json.JoinOptions(keepNil, jsonv1.OmitEmptyWithLegacySemantics(true)), v1Encoding,
 }
 
-// encodeResult writes the value that p points to in the form that is read back best. It
-// returns nil if there is none, and warns if a replay will differ.
+// encodedResult is a result that encodeResult has already written. nil: it is recorded as omitted.
+type encodedResult jsontext.Value
+
+// encodeResult writes the value that p points to in the form that is read back best. It returns
+// nil, and warns, if every form would alter the value.
 func (c *Client) encodeResult(p any) jsontext.Value {
 	v := reflect.ValueOf(p).Elem()
 	switch raw := v.Interface().(type) {
-	case omittedResultPlaceholder:
-		return nil
+	case encodedResult:
+		return jsontext.Value(raw)
 	case string, bool: // JSON keeps these, so they need not be read back
-		if b, err := resultEncoders[0](p); err == nil {
+		if b, err := json.Marshal(p, encoding); err == nil {
 			return b
 		}
 	case jsontext.Value:
 		if idem.PlainCompact(raw) {
-			return raw
+			return escapeTypeTagLookalikes(raw)
 		}
-		b, _ := resultEncoders[0](raw)
-		if !jsontext.Value(b).IsValid() {
-			return nil
+		if b, err := json.Marshal(raw, encoding); err == nil {
+			return escapeTypeTagLookalikes(b)
 		}
-		return b
 	}
 
-	var best []byte
-	var least jsonRoundTripLosses
-	var encodeErr error
-	for _, encode := range resultEncoders {
-		b, err := encode(p)
+	best, lost, err := findBestEncoding(v)
+	switch name := v.Type().String(); {
+	case best == nil:
+		c.warnOnce("a result cannot be written as JSON, so retries get ErrReplay", "type", name, "cause", err)
+		return nil
+	case lost.altered != "":
+		c.warnOnce("JSON would alter a result, so it is not stored, and retries get ErrReplay: return a type that JSON keeps, "+
+			"give it MarshalJSON and UnmarshalJSON, or tag a field `json:\"-\"` if a replay may lack it",
+			"type", name, "difference", lost.altered)
+		return nil
+	case lost.unreadable:
+		c.warnOnce("a result cannot be read back from its JSON, so retries get ErrReplay", "type", name)
+	case lost.retyped != "":
+		c.warnOnce("a replay will have the content of the first result in another type", "type", name, "difference", lost.retyped)
+	}
+	return escapeTypeTagLookalikes(avoidRedactionOfEmptyFields(v, best, &lost))
+}
+
+// findBestEncoding returns the encoding of v with the least losses, or why it has none.
+func findBestEncoding(v reflect.Value) (best []byte, least jsonRoundTripLosses, encodeErr error) {
+	for _, options := range resultEncodings {
+		b, err := json.Marshal(v.Addr().Interface(), options)
 		if err != nil {
 			encodeErr = cmp.Or(encodeErr, err)
 			continue
@@ -62,33 +83,21 @@ func (c *Client) encodeResult(p any) jsontext.Value {
 			continue
 		}
 
-		lost := findJSONLosses(v, b)
-		if encodeErr != nil && string(b) == "{}" && lost.first != "" {
-			continue // ErrReplay is better than a value of which nothing is left
-		}
-		if best == nil || lost.count < least.count {
+		if lost := findJSONLosses(v, b); best == nil || lost.isLessThan(&least) {
 			best, least = b, lost
 		}
 		if least.count == 0 {
 			break
 		}
 	}
-
-	switch name := v.Type().String(); {
-	case best == nil:
-		c.warnOnce("a result cannot be written as JSON, so retries get ErrReplay", "type", name, "cause", encodeErr)
-	case least.first != "":
-		c.warnOnce("a replay will differ from the first result: return a type that JSON keeps, or give it MarshalJSON and UnmarshalJSON",
-			"type", name, "difference", least.first)
-	}
-	return escapeTypeTagLookalikes(best)
+	return best, least, encodeErr
 }
 
 // encodableFailureResponse returns the response of FailedWith in a form that can be sent, if it
 // has one. It is replayed as JSON, so there is no type to read it back into.
 func encodableFailureResponse(v any) any {
 	if _, err := encodeJSONValue("Response", v); err != nil {
-		if b, err := jsonv1.Marshal(v); err == nil && string(b) != "{}" {
+		if b, err := json.Marshal(v, v1Encoding, jsontext.AllowInvalidUTF8(true)); err == nil && string(b) != "{}" {
 			return jsontext.Value(b)
 		}
 	}
@@ -96,83 +105,72 @@ func encodableFailureResponse(v any) any {
 }
 
 var (
-	decoding = json.JoinOptions(
-		jsonv1.FormatDurationAsNano(true),
-		json.WithUnmarshalers(json.UnmarshalFromFunc(decodeNumberKeepingDigits)),
-	)
-	anyCase = json.JoinOptions(decoding, json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true))
+	exactNumbers = json.JoinUnmarshalers(json.UnmarshalFromFunc(decodeNumberKeepingDigits), json.UnmarshalFromFunc(decodeTextAsNumber))
+	decoding     = json.JoinOptions(jsonv1.FormatDurationAsNano(true), json.WithUnmarshalers(exactNumbers))
 )
 
-// resultDecoders are the ways to decode a result, the most exact first. Members that the type
+// resultDecodings are the ways to decode a result, the most exact first. Members that the type
 // lacks are ignored in the end, because a newer program may have written them.
-var resultDecoders = []func([]byte, any) error{
-	func(b []byte, p any) error { return json.Unmarshal(b, p, decoding, json.RejectUnknownMembers(true)) },
-	func(b []byte, p any) error { return json.Unmarshal(b, p, anyCase) },
-	jsonv1.Unmarshal,
-	func(b []byte, p any) error { return json.Unmarshal(b, p, decoding) },
+var resultDecodings = []json.Options{
+	json.JoinOptions(decoding, json.RejectUnknownMembers(true)),
+	json.JoinOptions(decoding, json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true)),
+	json.JoinOptions(v1Decoding(renamedStructViews), json.RejectUnknownMembers(true)),
+	v1Decoding(unwritableStructViews),
+	decoding,
+}
+
+func v1Decoding(views *plainTagViews) json.Options {
+	return json.JoinOptions(jsonv1.DefaultOptionsV1(),
+		json.WithUnmarshalers(json.JoinUnmarshalers(exactNumbers, json.UnmarshalFromFunc(views.unmarshal))))
 }
 
 func decodeResult(b []byte, t reflect.Type) (v reflect.Value, err error) {
-	for _, read := range resultDecoders {
+	for _, options := range resultDecodings {
 		v = reflect.New(t)
-		if err = read(b, v.Interface()); err == nil {
+		if err = json.Unmarshal(b, v.Interface(), options); err == nil {
 			break
 		}
 	}
 	return v.Elem(), err
 }
 
-// decodeNumberKeepingDigits reads a number into an any. It is a float64 unless that would change the
-// digits of a whole number, such as an id.
-func decodeNumberKeepingDigits(dec *jsontext.Decoder, p *any) error {
-	if dec.PeekKind() != '0' || *p != nil {
-		return errors.ErrUnsupported
-	}
-	raw, err := dec.ReadValue()
-	if err != nil {
-		return err
-	}
-	text := string(raw)
-	f, err := strconv.ParseFloat(text, 64)
-	if err == nil && (strings.ContainsAny(text, ".eE") ||
-		text == strconv.FormatFloat(f, 'f', -1, 64) || text == strconv.FormatFloat(f, 'f', 0, 64)) {
-		*p = f
-	} else if n, err := strconv.ParseInt(text, 10, 64); err == nil {
-		*p = n
-	} else if n, err := strconv.ParseUint(text, 10, 64); err == nil {
-		*p = n
-	} else {
-		*p = jsonv1.Number(text)
-	}
-	return nil
-}
-
 // decodeReplayedOutcome decodes a recorded outcome into what p points to.
 func (c *Client) decodeReplayedOutcome(rec *idem.Record, p any) error {
-	c.warnIfResponseRedacted("a replayed result lacks the values that were redacted as secrets", rec)
 	if rec.Status == "failed" {
+		c.warnIfResponseRedacted(rec)
 		return &FailedError{Key: rec.Key, Code: rec.ErrorCode, Replayed: true, Response: rec.Response}
 	}
 	if rec.ResponseOmitted || rec.Response == nil {
-		return &replayError{rec.Key, errors.New("it was recorded without its response")}
+		return &ReplayError{Key: rec.Key, Err: errors.New("it was recorded without its response")}
+	}
+
+	stored := unescapeTypeTagLookalikes(rec.Response)
+	if len(rec.Redacted) > 0 {
+		return &ReplayError{rec.Key, stored.Clone(), rec.Redacted, fmt.Errorf(
+			"the work was done, and secrets were redacted from its result at %q", rec.Redacted)}
 	}
 	if raw, ok := p.(*jsontext.Value); ok {
-		*raw = rec.Response.Clone()
+		*raw = stored.Clone()
 		return nil
 	}
-	v, err := decodeResult(unescapeTypeTagLookalikes(rec.Response), reflect.TypeOf(p).Elem())
+	v, err := decodeResult(stored, reflect.TypeOf(p).Elem())
 	if err != nil {
-		return &replayError{rec.Key, err}
+		return &ReplayError{Key: rec.Key, Stored: stored.Clone(), Err: err}
 	}
 	reflect.ValueOf(p).Elem().Set(v)
 	return nil
 }
 
-func (c *Client) warnIfResponseRedacted(message string, rec *idem.Record) {
-	if len(rec.Redacted) > 0 {
-		c.warnOnce(message, "operation", rec.Operation, "redacted", rec.Redacted,
-			"setting", "onced ns set "+c.namespace+" --redact false")
+func (c *Client) warnIfResponseRedacted(rec *idem.Record) {
+	if len(rec.Redacted) == 0 {
+		return
 	}
+	message := "secrets were redacted from a result, so retries get ErrReplay: return a result without them"
+	if rec.Status == "failed" {
+		message = "the response of a failure lacks the values that were redacted as secrets"
+	}
+	c.warnOnce(message, "operation", rec.Operation, "redacted", rec.Redacted,
+		"setting", "onced ns set "+c.namespace+" --redact false")
 }
 
 // warnOnce logs a warning once for each value of its first attribute.

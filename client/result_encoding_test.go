@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"math/big"
@@ -11,6 +12,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -117,22 +119,101 @@ func TestResult_IsReplayedUnchangedForSupportedTypes(t *testing.T) {
 	assertStoredAndReplayedAs(t, json.RawMessage(`{"id":"a"}`), partlyExportedStruct{ID: "a"}, "", "")
 }
 
-func TestResult_WarnsIfAReplayWouldDiffer(t *testing.T) {
+// assertNeverReplayed checks that the first caller gets v and one warning, and a retry ErrReplay.
+func assertNeverReplayed[T any](t *testing.T, v T, warning string) {
+	t.Helper()
+	c, log := newClientCapturingWarnings(t)
+	first, err := doReturningValue(t, c, nil, v)
+	if err != nil || fmt.Sprint(first.Value) != fmt.Sprint(v) || !first.Record.ResponseOmitted {
+		t.Errorf("the first Do with a %T: record %+v, error %v; want its value, and no stored response", v, first.Record, err)
+	}
+	if _, again := doReturningValue(t, c, nil, v); !errors.Is(again, client.ErrReplay) ||
+		strings.Count(log.String(), "ErrReplay") != 1 || !strings.Contains(log.String(), warning) {
+		t.Errorf("the retry with a %T returned %v; want ErrReplay, and one warning with %q: %s", v, again, warning, log)
+	}
+}
+
+func TestResult_IsNeverReplayedAltered(t *testing.T) {
 	t.Parallel()
-	assertStoredAndReplayedAs(t, []partlyExportedStruct{{"a", 5}}, []partlyExportedStruct{{"a", 0}}, "", "result[].cents is not exported")
-	assertStoredAndReplayedAs(t, map[string]unexportedOnlyStruct{"a": {1}}, map[string]unexportedOnlyStruct{"a": {}}, "", "tries is not exported")
-	assertStoredAndReplayedAs(t, "caf\xc3", "caf\ufffd", "", "result changes")
+	type locked struct {
+		sync.Mutex
+		ID    string
+		cents int
+	}
+	assertNeverReplayed(t, []partlyExportedStruct{{"a", 5}}, "result[].cents is not exported")
+	assertNeverReplayed(t, map[string]any{"a": []partlyExportedStruct{{"a", 5}}}, "result[][].cents is not exported")
+	assertNeverReplayed(t, map[string]unexportedOnlyStruct{"a": {1}}, "tries is not exported")
+	assertNeverReplayed(t, &locked{ID: "a", cents: 5}, "cents is not exported")
+	assertNeverReplayed(t, struct{ Err error }{errors.New("partly paid")}, "is not exported")
+	assertNeverReplayed(t, "caf\xc3", "invalid UTF-8")
+	assertNeverReplayed(t, []any{[]string{"caf\xc3"}}, "invalid UTF-8")
+	assertNeverReplayed(t, maskedString("pin"), "result changes")
+	assertNeverReplayed[any](t, maskedString("pin"), "writes only a part of itself")
+	assertNeverReplayed(t, structEmbeddingTime{Cents: 5}, "result.Cents")
+	assertNeverReplayed(t, math.NaN(), "cannot be written")
+	assertNeverReplayed(t, slices.Values([]int{1}), "cannot be written")
+	assertNeverReplayed(t, strings.Repeat("long ", 60_000), "encoded bytes, and onced ns set --max-response-bytes can raise it up to 1 MiB")
+}
+
+func TestResult_IsReplayedIfNoContentIsLost(t *testing.T) {
+	t.Parallel()
+	type excluding struct {
+		ID     string
+		Raw    string `json:"-"`
+		cached string `json:"-"`
+		source string `onced:"nowarn"`
+	}
+	assertStoredAndReplayedAs(t, excluding{"a", "b", "c", "d"}, excluding{ID: "a"}, `{"ID":"a"}`, "")
+	assertReplaysUnchanged(t, partlyExportedStruct{ID: "a"}, "")
+	assertReplaysUnchanged(t, []any{json.Number("1.000000000000000001"), 0.1}, `[1.000000000000000001,0.1]`)
+	assertReplaysUnchanged(t, struct {
+		R json.RawMessage
+		B bool `json:",string"`
+	}{[]byte(`"<a>"`), true}, "")
+
 	assertStoredAndReplayedAs(t, []any{2}, []any{2.0}, "", "from int to float64")
-	assertStoredAndReplayedAs(t, maskedString("pin"), maskedString("***"), "", "result changes")
-	assertStoredAndReplayedAs(t, structEmbeddingTime{Cents: 5}, structEmbeddingTime{}, "", "result.Cents")
-	assertStoredAndReplayedAs(t, map[string]string{"password": "a"}, map[string]string{"password": "[REDACTED]"}, "", "/password")
-	for _, v := range []any{unexportedOnlyStruct{1}, math.NaN(), slices.Values([]int{1}), strings.Repeat("long ", 20_000)} {
-		c, log := newClientCapturingWarnings(t)
-		_, first := doReturningValue(t, c, nil, v)
-		if _, again := doReturningValue(t, c, nil, v); first != nil || !errors.Is(again, client.ErrReplay) ||
-			strings.Count(log.String(), "ErrReplay") != 1 {
-			t.Errorf("a %T that cannot be stored: Do returned %v, then %v; want nil, then ErrReplay, and one warning: %s",
-				v, first, again, log)
+	assertStoredAndReplayedAs(t,
+		[]any{json.Number("1.50"), (*int)(nil), &excluding{"a", "b", "c", "d"}, netip.IPv6Loopback(), []byte("a")},
+		[]any{1.5, nil, map[string]any{"ID": "a"}, "::1", "YQ=="}, "", "in another type")
+}
+
+func TestResult_WithARedactedSecretIsAnErrorThatHasTheRest(t *testing.T) {
+	t.Parallel()
+	c, log := newClientCapturingWarnings(t)
+	payment := map[string]string{"id": "pi_1", "client_secret": "s"}
+	if first, err := doReturningValue(t, c, nil, payment); err != nil || first.Value["client_secret"] != "s" ||
+		!strings.Contains(log.String(), "retries get ErrReplay") {
+		t.Fatalf("the first Do returned %v, %v and logged %q; want the whole payment, and a warning", first.Value, err, log)
+	}
+
+	typed, typedErr := doReturningValue(t, c, nil, payment)
+	raw, rawErr := doReturningValue(t, c, nil, json.RawMessage("1"))
+	if typed.Value != nil || raw.Value != nil || !typed.Replayed {
+		t.Errorf("the retries returned %+v and %+v, want replays without a value", typed, raw)
+	}
+	for _, err := range []error{typedErr, rawErr} {
+		e, ok := errors.AsType[*client.ReplayError](err)
+		if !ok || !errors.Is(err, client.ErrReplay) || string(e.Stored) != `{"client_secret":"[REDACTED]","id":"pi_1"}` ||
+			!slices.Equal(e.Redacted, []string{"/client_secret"}) {
+			t.Errorf("a retry returned %#v, want a ReplayError with the stored value and the redacted place", err)
 		}
+	}
+}
+
+func TestResult_WithAnUnsetSecretFieldIsReplayed(t *testing.T) {
+	t.Parallel()
+	type intent struct {
+		Password     *string
+		ID, Note     string
+		Amount       json.Number
+		ClientSecret string `json:"client_secret"`
+	}
+	assertReplaysUnchanged(t, []intent{{ID: "pi_1", Amount: "1.50"}}, `[{"ID":"pi_1","Note":"","Amount":1.50}]`)
+
+	// A map would lack the entry.
+	c, _ := newClientCapturingWarnings(t)
+	_, first := doReturningValue(t, c, nil, map[string]string{"password": ""})
+	if _, again := doReturningValue(t, c, nil, map[string]string{}); first != nil || !errors.Is(again, client.ErrReplay) {
+		t.Errorf("Do with an empty password in a map returned %v, then %v; want nil, then ErrReplay", first, again)
 	}
 }

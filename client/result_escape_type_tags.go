@@ -26,7 +26,7 @@ func unescapeTypeTagLookalikes(v jsontext.Value) jsontext.Value {
 	if !bytes.Contains(v, []byte(tagMember)) {
 		return v
 	}
-	if m := jsonObjectMembers(v); len(m) == 2 && string(m[tagMember]) == `"object"` && m["value"].Kind() == '{' {
+	if m := jsonObjectMembers(v); len(m) == 2 && string(m[tagMember]) == `"object"` && jsonObjectMembers(m["value"])[tagMember] != nil {
 		v = m["value"]
 	}
 	return mapJSONChildren(v, unescapeTypeTagLookalikes)

@@ -8,35 +8,50 @@ import (
 	"math"
 	"reflect"
 	"strings"
+	"sync"
 )
 
-// jsonRoundTripLosses is what JSON does not keep of a value.
+// jsonRoundTripLosses is what JSON does not keep of a value. Its texts name fields and types, never
+// values.
 type jsonRoundTripLosses struct {
-	count int
-	first string // the first that deserves a warning; it names fields and types, never values
-	seen  map[visitedPointer]bool
+	count      int    // of the differences that another encoding may avoid
+	altered    string // the first place whose content changes
+	retyped    string // the first place that keeps its content in another type
+	unreadable bool   // the JSON cannot be decoded into the value's type
+	seen       map[visitedPointer]bool
 }
 
+// visitedPointer is a pointer or a map, with the one that it was compared to.
 type visitedPointer struct {
-	at uintptr
-	t  reflect.Type
+	at, other uintptr
+	t         reflect.Type
 }
 
 func (l *jsonRoundTripLosses) add(at, what string) {
-	if l.count++; l.first == "" {
-		l.first = at + " " + what
+	if l.count++; l.altered == "" {
+		l.altered = at + " " + what
 	}
 }
 
+func (l *jsonRoundTripLosses) isLessThan(other *jsonRoundTripLosses) bool {
+	if (l.altered == "") != (other.altered == "") {
+		return l.altered == ""
+	}
+	return l.count < other.count
+}
+
 // checkAndMarkVisited reports whether v refers to something that was met before, as in a cycle.
-func (l *jsonRoundTripLosses) checkAndMarkVisited(v reflect.Value) bool {
+func (l *jsonRoundTripLosses) checkAndMarkVisited(v, other reflect.Value) bool {
 	if v.Kind() != reflect.Pointer && v.Kind() != reflect.Map || v.IsNil() {
 		return false
 	}
 	if l.seen == nil {
 		l.seen = map[visitedPointer]bool{}
 	}
-	id := visitedPointer{v.Pointer(), v.Type()}
+	id := visitedPointer{at: v.Pointer(), t: v.Type()}
+	if other.IsValid() {
+		id.other = other.Pointer()
+	}
 	before := l.seen[id]
 	l.seen[id] = true
 	return before
@@ -44,27 +59,24 @@ func (l *jsonRoundTripLosses) checkAndMarkVisited(v reflect.Value) bool {
 
 // findJSONLosses compares a result with what a replay makes of its encoding.
 func findJSONLosses(v reflect.Value, encoded []byte) (l jsonRoundTripLosses) {
-	unreadable := jsonRoundTripLosses{count: math.MaxInt, first: "it cannot be read back, so retries get ErrReplay"}
 	defer func() {
 		if recover() != nil { // in a method of the type; the outcome must be recorded all the same
-			l = unreadable
+			l = jsonRoundTripLosses{count: math.MaxInt, altered: "a method panics when it is read back"}
 		}
 	}()
 	back, err := decodeResult(encoded, v.Type())
-	if err != nil {
-		return unreadable
+	if err != nil { // a program with another type may still read it
+		l.findUnwrittenContent("result", v)
+		l.count, l.unreadable = math.MaxInt, true
+		return l
 	}
 	l.compareValues("result", v, back)
 	return l
 }
 
 func (l *jsonRoundTripLosses) compareValues(at string, a, b reflect.Value) {
-	if l.checkAndMarkVisited(a) {
-		return
-	}
-
 	hasMarshaler := hasCustomMarshaler(a)
-	if hasMarshaler && !haveSameJSON(a, b) {
+	if hasMarshaler && !haveSameJSON(a, b) && !haveSameJSONContent(a, b) {
 		l.add(at, "changes")
 		return
 	}
@@ -72,20 +84,23 @@ func (l *jsonRoundTripLosses) compareValues(at string, a, b reflect.Value) {
 	switch kind := a.Kind(); kind {
 	case reflect.Pointer, reflect.Interface:
 		switch {
+		case kind == reflect.Interface && !a.IsNil() && (b.IsNil() || a.Elem().Type() != b.Elem().Type()):
+			l.compareAcrossTypes(at, a, b)
 		case a.IsNil() != b.IsNil():
 			l.add(at, "changes")
-		case a.IsNil():
-		case a.Elem().Type() != b.Elem().Type():
-			l.add(at, fmt.Sprintf("changes from %s to %s", a.Elem().Type(), b.Elem().Type()))
-		default:
+		case !a.IsNil() && !l.checkAndMarkVisited(a, b):
 			l.compareValues(at, a.Elem(), b.Elem())
 		}
 	case reflect.Struct:
-		l.walkStructFields(at, a.Type(), hasMarshaler, func(at string, i int) {
+		l.walkStructFields(at, a.Type(), hasMarshaler, func(at string, i int, exported bool) {
+			if !exported && b.Field(i).IsZero() && !isEmpty(a.Field(i)) {
+				l.add(at, "is not exported")
+				return
+			}
 			l.compareValues(at, a.Field(i), b.Field(i))
 		})
 	case reflect.Slice, reflect.Array, reflect.Map:
-		if !hasMarshaler {
+		if !hasMarshaler && !l.checkAndMarkVisited(a, b) {
 			l.compareSliceOrMapItems(at, a, b)
 		}
 	default:
@@ -94,6 +109,51 @@ func (l *jsonRoundTripLosses) compareValues(at string, a, b reflect.Value) {
 		}
 	}
 }
+
+// compareAcrossTypes compares two interfaces that hold different types, as an int and its float64, or
+// a struct and its map.
+func (l *jsonRoundTripLosses) compareAcrossTypes(at string, a, b reflect.Value) {
+	if !a.CanInterface() || !haveSameJSONContent(a, b) {
+		l.add(at, "changes")
+		return
+	}
+	if l.retyped == "" {
+		l.retyped = fmt.Sprintf("%s changes from %T to %T", at, a.Interface(), b.Interface())
+	}
+	l.findUnwrittenContent(at, a.Elem())
+}
+
+// findUnwrittenContent finds what the JSON of v lacks, where no value of the same type is read back.
+func (l *jsonRoundTripLosses) findUnwrittenContent(at string, v reflect.Value) {
+	switch kind := v.Kind(); {
+	case !v.IsValid():
+	case hasCustomMarshaler(v):
+		if marshalerHidesContent(v) {
+			l.add(at, "writes only a part of itself")
+		}
+	case l.checkAndMarkVisited(v, reflect.Value{}):
+	case kind == reflect.Pointer, kind == reflect.Interface:
+		l.findUnwrittenContent(at, v.Elem())
+	case kind == reflect.Struct:
+		l.walkStructFields(at, v.Type(), false, func(at string, i int, exported bool) {
+			if exported {
+				l.findUnwrittenContent(at, v.Field(i))
+			} else if !isEmpty(v.Field(i)) {
+				l.add(at, "is not exported")
+			}
+		})
+	case hasItems(kind) && v.Type().Elem() != reflect.TypeFor[byte]():
+		for _, item := range v.Seq2() {
+			l.findUnwrittenContent(at+"[]", item)
+		}
+	}
+}
+
+func hasItems(kind reflect.Kind) bool {
+	return kind == reflect.Slice || kind == reflect.Array || kind == reflect.Map
+}
+
+func isEmpty(v reflect.Value) bool { return v.IsZero() || hasItems(v.Kind()) && v.Len() == 0 }
 
 func (l *jsonRoundTripLosses) compareSliceOrMapItems(at string, a, b reflect.Value) {
 	switch item := at + "[]"; {
@@ -116,19 +176,57 @@ func (l *jsonRoundTripLosses) compareSliceOrMapItems(at string, a, b reflect.Val
 	}
 }
 
-// walkStructFields calls visit for the fields of a struct that JSON can see. The others are losses,
-// unless the struct has its own marshal method. They are never read, because a lock may guard them.
-func (l *jsonRoundTripLosses) walkStructFields(at string, t reflect.Type, own bool, visit func(at string, i int)) {
-	for i := range t.NumField() {
-		f := t.Field(i)
+// walkStructFields calls visit for the fields of a struct that a replay must have. If the struct has its
+// own marshal method, those are only the exported ones.
+func (l *jsonRoundTripLosses) walkStructFields(at string, t reflect.Type, own bool, visit func(at string, i int, exported bool)) {
+	for _, f := range contentFieldsOf(t) {
 		switch {
-		case f.Tag.Get("json") == "-", f.Name == "_", f.Type.Size() == 0, f.Type.PkgPath() == "sync":
-		case f.IsExported(), isEmbeddedStructOrPointer(f) && !own:
-			visit(at+"."+f.Name, i)
-		case !own && !isProtobuf(t):
-			l.add(at+"."+f.Name, "is not exported")
+		case f.exported, f.embedded && !own:
+			visit(at+"."+f.name, f.index, true)
+		case own:
+		case f.guarded:
+			l.add(at+"."+f.name, "is not exported")
+		default:
+			visit(at+"."+f.name, f.index, false)
 		}
 	}
+}
+
+// contentField is a field that holds data, and that its author has not excluded.
+type contentField struct {
+	index              int
+	name               string
+	exported, embedded bool
+	guarded            bool // other goroutines may write it; if it is unexported, it is never read and counts as lost
+}
+
+var contentFields sync.Map // from reflect.Type to []contentField
+
+func contentFieldsOf(t reflect.Type) (fields []contentField) {
+	if known, ok := contentFields.Load(t); ok {
+		return known.([]contentField)
+	}
+	for i := range t.NumField() {
+		switch f := t.Field(i); {
+		case f.Tag.Get("json") == "-", f.Name == "_", f.Type.Size() == 0, isSyncPackageType(f.Type):
+		case !f.IsExported() && !isEmbeddedStructOrPointer(f) && (isProtobuf(t) || f.Tag.Get("onced") == "nowarn"):
+		default:
+			fields = append(fields, contentField{
+				i, f.Name, f.IsExported(), isEmbeddedStructOrPointer(f), hasLock(t) || derefType(f.Type).PkgPath() == "sync/atomic",
+			})
+		}
+	}
+	contentFields.Store(t, fields)
+	return fields
+}
+
+func hasLock(t reflect.Type) bool {
+	for f := range t.Fields() {
+		if isSyncPackageType(f.Type) {
+			return true
+		}
+	}
+	return false
 }
 
 func isEmbeddedStructOrPointer(f reflect.StructField) bool {
@@ -156,4 +254,22 @@ func haveSameJSON(a, b reflect.Value) bool {
 	x, _ := json.Marshal(a.Interface(), encoding)
 	y, _ := json.Marshal(b.Interface(), encoding)
 	return bytes.Equal(x, y)
+}
+
+// haveSameJSONContent reports whether some encoding gives a and b the same JSON, apart from the order
+// of members and the spelling of numbers and strings.
+func haveSameJSONContent(a, b reflect.Value) bool {
+	for _, options := range resultEncodings {
+		x, errX := json.Marshal(a.Interface(), options)
+		y, errY := json.Marshal(b.Interface(), options)
+		if errX != nil || errY != nil {
+			continue
+		}
+		var plainX, plainY any
+		if bytes.Equal(x, y) || json.Unmarshal(x, &plainX, decoding) == nil && json.Unmarshal(y, &plainY, decoding) == nil &&
+			reflect.DeepEqual(plainX, plainY) {
+			return true
+		}
+	}
+	return false
 }

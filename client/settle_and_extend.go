@@ -10,9 +10,9 @@ import (
 	"github.com/onced/onced/internal/apicall"
 )
 
-// maxCallBytes is the largest body that a node accepts. A larger response is left out
+// maxResponseBytes is the largest limit of a namespace, in encoded bytes. A larger response is left out
 // from the start.
-const maxCallBytes = 1 << 20
+const maxResponseBytes = 1 << 20
 
 // CommitRequest records that an attempt was successful.
 type CommitRequest struct {
@@ -150,23 +150,31 @@ func (c *Client) Fail(ctx context.Context, req FailRequest) (*Settlement, error)
 func (c *Client) settleWithResponse(
 	ctx context.Context, op, outcome string, w *idem.SettleRequest, response any, omit bool,
 ) (*Settlement, error) {
-	if !omit {
-		v, err := encodeJSONValue("Response", response)
-		if err != nil {
-			return nil, err
-		}
-		w.Response = v
-		if len(v) <= maxCallBytes {
-			s, err := c.sendSettle(ctx, op, outcome, w)
-			if !errors.Is(err, ErrTooLarge) || len(v) == 0 {
-				return s, err
-			}
-		}
+	if err := setOrOmitSettleResponse(w, response, omit); err != nil {
+		return nil, err
+	}
+	s, err := c.sendSettle(ctx, op, outcome, w)
+	if !errors.Is(err, ErrTooLarge) || len(w.Response) == 0 {
+		return s, err
 	}
 	// The effect has happened, and the record must say so. A response that does not fit
 	// must not leave the key uncertain.
 	w.Response, w.ResponseOmitted = nil, true
 	return c.sendSettle(ctx, op, outcome, w)
+}
+
+func setOrOmitSettleResponse(w *idem.SettleRequest, response any, omit bool) (err error) {
+	if !omit {
+		w.Response, err = encodeJSONValue("Response", response)
+	}
+	if len(w.Response) > maxResponseBytes {
+		w.Response = w.Response.Clone() // it may be the caller's own
+		omit = w.Response.Compact() != nil || len(w.Response) > maxResponseBytes
+	}
+	if omit {
+		w.Response, w.ResponseOmitted = nil, true
+	}
+	return err
 }
 
 // Release frees the key that the token holds. ErrStaleToken means that the caller

@@ -58,7 +58,10 @@ func (m *txOutcomeMarker) toRunResult() (v any, err error) {
 	if m.Verdict == "failed" {
 		return nil, AllAttempts(FailedWith(m.ErrorCode, m.cause, v))
 	}
-	return v, nil
+	if v == nil {
+		return nil, nil
+	}
+	return encodedResult(m.Response), nil
 }
 
 // txAttempt is one attempt of Tx at the effect with the id. It may take several database

@@ -23,13 +23,17 @@ var encoding = json.JoinOptions(jsontext.PreserveRawStrings(true), json.Determin
 
 // encodeJSONValue encodes v as JSON. It returns nil for nil, and a jsontext.Value as it is.
 func encodeJSONValue(field string, v any) (jsontext.Value, error) {
+	return encodeJSONValueWith(field, v, resultEncoding)
+}
+
+func encodeJSONValueWith(field string, v any, options json.Options) (jsontext.Value, error) {
 	switch v := v.(type) {
 	case nil:
 		return nil, nil
 	case jsontext.Value:
 		return v, nil
 	}
-	b, err := json.Marshal(v, encoding)
+	b, err := json.Marshal(v, options)
 	if err != nil {
 		return nil, apicall.WithCause(&idem.Error{
 			Code: idem.CodeInvalidRequest, Detail: field + " cannot be written as JSON",

@@ -72,6 +72,8 @@ func main() {
 		fmt.Println("not charged, try again:", err)
 	case errors.As(err, &failed):
 		fmt.Printf("failed: %s replayed=%t\n", failed.Code, failed.Replayed)
+	case errors.Is(err, client.ErrReplay):
+		fmt.Println("charged earlier, and the receipt cannot be replayed:", err)
 	case errors.Is(err, client.ErrUncertain), errors.Is(err, client.ErrUnrecorded):
 		fmt.Println("it may have been charged: look, then onced resolve", *key)
 	default:
