@@ -40,6 +40,7 @@ func (c *Cluster) putNamespace(name string, policy *fsmpb.PolicyPatch) error {
 	if err := idem.CheckNamespace(name); err != nil {
 		return err
 	}
+	fsm.AddNewNamespaceDefaults(policy, fsm.Level)
 	result := c.node.Apply(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: name, Policy: policy})
 	if result.Code != "" {
 		return &idem.Error{Code: result.Code, Detail: result.Detail}

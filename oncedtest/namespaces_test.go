@@ -20,6 +20,18 @@ func TestNamespaceIsCreatedByItsFirstRead(t *testing.T) {
 	}
 }
 
+func TestNamespacesHaveTheResponseLimitOfANewCluster(t *testing.T) {
+	t.Parallel()
+	cluster := oncedtest.New(t)
+	cluster.KeepForever("ledger")
+	for _, name := range []string{"default", "shop", "ledger"} {
+		ns, err := cluster.Client(client.WithNamespace(name)).GetNamespace(t.Context())
+		if err != nil || *ns.Policy.MaxResponseBytes != 256<<10 {
+			t.Errorf("GetNamespace of %s = %+v, %v; want maxResponseBytes of 256 KiB", name, ns, err)
+		}
+	}
+}
+
 func TestKeepForeverPanicNamesTheInvalidNamespace(t *testing.T) {
 	t.Parallel()
 	defer func() {
