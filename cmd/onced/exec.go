@@ -38,7 +38,7 @@ type execOptions struct {
 	trustFlags                tlsAndLineageFlags
 	lease, ttl, wait, timeout time.Duration
 	redriveFor                time.Duration
-	noDiscovery               bool
+	noDiscovery, exitCodeOnly bool
 }
 
 func (a *app) execCommand() *cobra.Command {
@@ -74,9 +74,11 @@ the outcome for two minutes, and reads --token-file again meanwhile.
 An outage or a missing record does not stop the command. A takeover of the key
 or a verdict does: exec then sends SIGTERM, records no exit code, and exits with 125.
 
-SIGTERM is forwarded to the command. Output is streamed. The recorded copy is
-limited by the namespace's maxResponseBytes, and redacted if it has redact set.`,
-		Example: `  onced exec --key backup:2026-11-30 -- /usr/local/bin/backup --full
+SIGTERM is forwarded to the command. Output is streamed. If standard output does not
+fit into the namespace's maxResponseBytes, or a secret in it is redacted, a replay
+prints none of it, names the recorded exit code, and exits with 125. For a job whose
+output nobody reads, use --exit-code-only.`,
+		Example: `  onced exec --key backup:2026-11-30 --exit-code-only -- /usr/local/bin/backup --full
   onced exec --key migrate:0042 --lease 10m --ttl 30d -- ./migrate up
   onced exec --key report:week-48 --wait 0s -- ./report   # 125 if it is running elsewhere`,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -102,6 +104,7 @@ limited by the namespace's maxResponseBytes, and redacted if it has redact set.`
 	flags.DurationVar(&o.lease, "lease", 0, "lease, renewed while the command runs (default: the namespace's)")
 	flags.DurationVar(&o.ttl, "ttl", 0, "how long the outcome is replayed (default: the namespace's)")
 	flags.DurationVar(&o.wait, "wait", 24*time.Hour, "how long to wait for a run on another machine; 0s does not wait")
+	flags.BoolVar(&o.exitCodeOnly, "exit-code-only", false, "record no output, and replay only the exit code")
 	flags.DurationVar(&o.redriveFor, "redrive-for", 0,
 		"how long after its first run an uncertain key may run again with the same $ONCED_EFFECT_ID: 1s to 30d")
 	flags.StringVar(&o.endpoints, "endpoints", "",
@@ -148,15 +151,17 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 	ctx, signals := execchild.HandleSignals(ctx, func() bool { return isTerminal(os.Stdin) })
 	defer signals.Stop()
 	child := &execchild.Child{
-		Args:        args,
-		Stdin:       a.stdin,
-		Stdout:      unwrapEscapingWriter(a.stdout),
-		Stderr:      unwrapEscapingWriter(a.stderr),
-		Warnings:    a.stderr,
-		Signals:     signals,
-		RecordLimit: fetchExecOutputLimit(ctx, c),
-		Client:      c,
-		Lease:       o.lease,
+		Args:     args,
+		Stdin:    a.stdin,
+		Stdout:   unwrapEscapingWriter(a.stdout),
+		Stderr:   unwrapEscapingWriter(a.stderr),
+		Warnings: a.stderr,
+		Signals:  signals,
+		Client:   c,
+		Lease:    o.lease,
+	}
+	if !o.exitCodeOnly {
+		child.RecordLimit = fetchExecOutputLimit(ctx, c)
 	}
 	out, err := client.Do(ctx, c, client.Call{
 		Key: o.key, Operation: o.operation, Request: execRequestForFingerprint(args),
@@ -169,18 +174,16 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 	}
 	if u, ok := errors.AsType[*client.UnrecordedError](err); ok && child.Result != nil &&
 		errors.Is(u.Err, client.ErrUnauthorized) {
-		err = a.awaitExecCommitAfterUnauthorized(c, o, child.Result.ExitCode, err)
+		err = a.awaitExecCommitAfterUnauthorized(c, o, child.Result, err)
 	}
 
 	switch {
-	case err == nil && out.Replayed:
-		return a.replayRecordedExecOutput(&out.Value, out.Record)
 	case out.Replayed:
-		return execErrorForSettledKey(out.Record, err)
+		return a.replayExecOutcome(&out, err, o.exitCodeOnly)
 	case child.Started && child.Result != nil:
 		if err != nil { // it ran, so its exit code counts, but the user must also see the error
-			fmt.Fprintf(a.stderr, "onced: %s\n", execUnrecordedOutcomeMessage(err, o, child.Result.ExitCode))
-			fmt.Fprintf(a.stderr, "onced: %s\n", execImportHint(o, child.Result.ExitCode, fetchNamespaceTTL(c)))
+			fmt.Fprintf(a.stderr, "onced: %s\n", execUnrecordedOutcomeMessage(err, o, child.Result))
+			fmt.Fprintf(a.stderr, "onced: %s\n", execImportHint(o, child.Result, fetchNamespaceTTL(c)))
 		}
 		if child.OutputLost && child.Result.ExitCode == 0 {
 			return silentExitError(exitOutput)
@@ -194,10 +197,10 @@ func (a *app) runExec(ctx context.Context, o execOptions, args []string) error {
 // API token. The client sends it again in the background, and rereads the token file, but
 // Close would wait only a few seconds for that. It returns refused if the outcome is still
 // not recorded after execSettleTimeout.
-func (a *app) awaitExecCommitAfterUnauthorized(c *client.Client, o execOptions, exitCode int, refused error) error {
+func (a *app) awaitExecCommitAfterUnauthorized(c *client.Client, o execOptions, result *execchild.Result, refused error) error {
 	fmt.Fprintf(a.stderr, "onced: the command ended, and the cluster refuses the API token: "+
 		"trying for %s to record the outcome; if you stop that, record it with: %s\n",
-		humanDuration(execSettleTimeout), manualExecCommitCommandLine(refused, o, exitCode))
+		humanDuration(execSettleTimeout), manualExecCommitCommandLine(refused, o, result))
 	ctx, cancel := context.WithTimeout(context.Background(), execSettleTimeout)
 	defer cancel()
 	for c.Unrecorded() > 0 {
@@ -374,7 +377,7 @@ func unwrapProcessStartError(err error) error {
 
 // execUnrecordedOutcomeMessage returns the message for a command that ended, but whose outcome the
 // cluster did not record.
-func execUnrecordedOutcomeMessage(err error, o execOptions, exitCode int) string {
+func execUnrecordedOutcomeMessage(err error, o execOptions, result *execchild.Result) string {
 	cause := err
 	if u, ok := errors.AsType[*client.UnrecordedError](err); ok {
 		cause = u.Err
@@ -385,23 +388,24 @@ func execUnrecordedOutcomeMessage(err error, o execOptions, exitCode int) string
 	if errors.Is(cause, client.ErrNamespaceRetired) {
 		return "the command ended and its outcome was not recorded, because its namespace was deleted (namespace_retired): " +
 			"in the cluster that has the namespace after a move or a restore, record it with: " +
-			manualExecCommitCommandLine(err, o, exitCode)
+			manualExecCommitCommandLine(err, o, result)
 	}
 	return fmt.Sprintf("the command ended and its outcome was not recorded (%v): record it with: %s",
-		cause, manualExecCommitCommandLine(err, o, exitCode))
+		cause, manualExecCommitCommandLine(err, o, result))
 }
 
 // manualExecCommitCommandLine returns the command line that records an exit code which err has left
 // unrecorded.
-func manualExecCommitCommandLine(err error, o execOptions, exitCode int) string {
+func manualExecCommitCommandLine(err error, o execOptions, result *execchild.Result) string {
 	token := "TOKEN"
 	if u, ok := errors.AsType[*client.UnrecordedError](err); ok {
 		token = u.Token
 	}
-	return fmt.Sprintf(`onced commit %s -n %s --token %s --response '{"exitCode":%d}'`, o.key, o.namespace, token, exitCode)
+	return fmt.Sprintf(`onced commit %s -n %s --token %s --response '%s'`, o.key, o.namespace, token, result.JSONWithoutOutput())
 }
 
-// fetchExecOutputLimit returns how many bytes of output are kept.
+// fetchExecOutputLimit returns how many bytes of output are kept. A result above the namespace's limit
+// would lose its exit code too, so an unknown limit counts as the lowest default of any release.
 func fetchExecOutputLimit(ctx context.Context, c *client.Client) int {
 	if limit := fetchExecPolicy(ctx, c).MaxResponseBytes; limit != nil {
 		return int(*limit)

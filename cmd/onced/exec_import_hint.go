@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/cmd/onced/internal/execchild"
 	"github.com/onced/onced/idem"
 )
 
@@ -18,7 +19,7 @@ func isAttemptUnknown(err error) bool {
 
 // execImportHint says how to record an exit code if a restore has lost the attempt. An import gives the key
 // the ttl of its namespace. namespaceTTL is 0 if that is unknown.
-func execImportHint(o execOptions, exitCode int, namespaceTTL time.Duration) string {
+func execImportHint(o execOptions, result *execchild.Result, namespaceTTL time.Duration) string {
 	steps := "record it with: "
 	switch {
 	case o.ttl <= namespaceTTL:
@@ -29,7 +30,7 @@ func execImportHint(o execOptions, exitCode int, namespaceTTL time.Duration) str
 		steps += fmt.Sprintf("onced ns set %s --ttl %s && ", o.namespace, idem.FormatDuration(o.ttl))
 	}
 
-	row := fmt.Sprintf(`{"key":"%s","verdict":"committed","response":{"exitCode":%d}}`, o.key, exitCode)
+	row := fmt.Sprintf(`{"key":"%s","verdict":"committed","response":%s}`, o.key, result.JSONWithoutOutput())
 	return fmt.Sprintf("if a restore has lost this attempt, it could run again; "+
 		"while the namespace is held, %secho '%s' | onced import -n %s --stored --from -",
 		steps, row, o.namespace)

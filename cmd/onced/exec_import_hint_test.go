@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/onced/onced/cmd/onced/internal/execchild"
 )
 
 func TestExecImportHintNeverLowersTheTTL(t *testing.T) {
@@ -13,7 +15,7 @@ func TestExecImportHintNeverLowersTheTTL(t *testing.T) {
 		72 * time.Hour: "held, record it with: echo",
 	} {
 		o := execOptions{key: "job-0001", namespace: "jobs", ttl: 48 * time.Hour}
-		if got := execImportHint(o, 0, namespaceTTL); !strings.Contains(got, want) {
+		if got := execImportHint(o, &execchild.Result{}, namespaceTTL); !strings.Contains(got, want) {
 			t.Errorf("with a namespace's ttl of %s: got %q, want %q in it", namespaceTTL, got, want)
 		}
 	}

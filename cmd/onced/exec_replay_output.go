@@ -1,18 +1,60 @@
 package main
 
 import (
+	"encoding/json/v2"
+	"errors"
 	"fmt"
 	"io"
 	"regexp"
-	"strings"
+	"slices"
 
+	"github.com/onced/onced/client"
 	"github.com/onced/onced/cmd/onced/internal/execchild"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/cmdline"
 )
 
-// replayRecordedExecOutput prints the recorded output and returns the recorded exit code as an error.
-func (a *app) replayRecordedExecOutput(r *execchild.Result, rec *idem.Record) error {
+// replayExecOutcome replays what client.Do has returned for a key that has run before.
+func (a *app) replayExecOutcome(out *client.Outcome[execchild.Result], err error, exitCodeOnly bool) error {
+	r, rec := &out.Value, out.Record
+	if e, ok := errors.AsType[*client.ReplayError](err); ok && len(e.Redacted) > 0 {
+		err = json.Unmarshal(e.Stored, r)
+	}
+	if err != nil {
+		return execErrorForSettledKey(rec, err)
+	}
+
+	if !exitCodeOnly {
+		if err := a.replayExecOutput(r, rec); err != nil {
+			return err
+		}
+	}
+	if r.ExitCode != 0 { // a success adds nothing, because cron mails all output
+		fmt.Fprintf(a.stderr,
+			"onced: it ran before and ended with exit code %d at %s; the job may be half done: "+
+				"check what it did before you use another --key, which repeats all of it\n",
+			r.ExitCode, rec.SettledAt)
+	}
+	return silentExitError(r.ExitCode)
+}
+
+// replayExecOutput prints the recorded output, unless standard output is not as the command wrote it.
+func (a *app) replayExecOutput(r *execchild.Result, rec *idem.Record) error {
+	switch {
+	case r.OutputOmitted:
+		return newLostStdoutError(r, "was not recorded",
+			"the output was interrupted, or left out by --exit-code-only or by an operator, or larger than the namespace's limit, "+
+				"which counts encoded bytes: onced ns set "+rec.Namespace+" --max-response-bytes raises it, up to 1 MiB")
+	case isStreamRedacted(rec, "stdout"):
+		return newLostStdoutError(r, "was redacted, because it looks like a secret",
+			"to record such output: onced ns set "+rec.Namespace+" --redact false")
+	case isStreamRedacted(rec, "stderr"):
+		r.Stderr, r.StderrBase64 = nil, nil
+		fmt.Fprintln(a.stderr, "onced: it ran before; its standard error was redacted, because it looks like a secret")
+	case r.StderrOmitted:
+		fmt.Fprintln(a.stderr, "onced: it ran before; its standard error was too large to keep")
+	}
+
 	stdout, stderr, err := r.Output()
 	if err != nil {
 		return &exitError{
@@ -29,21 +71,23 @@ func (a *app) replayRecordedExecOutput(r *execchild.Result, rec *idem.Record) er
 	if err != nil {
 		return &exitError{exitExecFailed, fmt.Sprintf("it ran before, and its output cannot be written: %v", err), ""}
 	}
+	return nil
+}
 
-	if r.OutputOmitted {
-		fmt.Fprintln(a.stderr, "onced: it ran before; its output was too large to keep, or was interrupted")
+// isStreamRedacted reports whether secret redaction has replaced stdout or stderr. The pointer "" stands
+// for any place.
+func isStreamRedacted(rec *idem.Record, stream string) bool {
+	return slices.ContainsFunc(rec.Redacted, func(pointer string) bool {
+		return pointer == "" || pointer == "/"+stream || pointer == "/"+stream+"Base64"
+	})
+}
+
+func newLostStdoutError(r *execchild.Result, what, hint string) error {
+	return &exitError{
+		exitExecFailed,
+		fmt.Sprintf("it ran before and ended with exit code %d, but its standard output %s", r.ExitCode, what),
+		"another --key would repeat the job; if nobody reads its output, add --exit-code-only\n  " + hint,
 	}
-	if len(rec.Redacted) > 0 {
-		fmt.Fprintf(a.stderr, "onced: it ran before; secrets in its output were not kept (%s)\n",
-			strings.Join(rec.Redacted, ", "))
-	}
-	if r.ExitCode != 0 { // a success adds nothing, because cron mails all output
-		fmt.Fprintf(a.stderr,
-			"onced: it ran before and ended with exit code %d at %s; the job may be half done: "+
-				"check what it did before you use another --key, which repeats all of it\n",
-			r.ExitCode, rec.SettledAt)
-	}
-	return silentExitError(r.ExitCode)
 }
 
 var colourEscapes = regexp.MustCompile("\x1b\\[[0-9;]*m")

@@ -36,7 +36,7 @@ func TestExecSaysHowToSettleAnUncertainOutcome(t *testing.T) {
 			t.Errorf("exec explains %q as %+v, want exit code 125 and a hint with onced resolve and %q", err, e, want)
 		}
 	}
-	got := execUnrecordedOutcomeMessage(&client.UnrecordedError{Key: o.key, Token: "17", Err: client.ErrUnavailable}, o, 3)
+	got := execUnrecordedOutcomeMessage(&client.UnrecordedError{Key: o.key, Token: "17", Err: client.ErrUnavailable}, o, &execchild.Result{ExitCode: 3})
 	if !strings.Contains(got, `onced commit job-0001 -n batch --token 17 --response '{"exitCode":3}'`) {
 		t.Errorf("message for an unrecorded outcome = %q, want the commit command with token 17 and exit code 3", got)
 	}

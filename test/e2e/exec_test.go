@@ -83,9 +83,9 @@ func TestExecRunsACommandOnceAndReplaysItsResult(t *testing.T) {
 	})
 
 	t.Run("output too large to store", func(t *testing.T) {
-		big := strings.Repeat("y\n", 50_000)
-		wantExit(t, start("job-0006", "--", "sh", "-c", "yes | head -n 50000"), 0, big, "")
-		wantExit(t, start("job-0006", "--", "sh", "-c", "yes | head -n 50000"), 0, "", "too large to keep")
+		big := strings.Repeat("y\n", 100_000)
+		wantExit(t, start("job-0006", "--", "sh", "-c", "yes | head -n 100000"), 0, big, "")
+		wantExit(t, start("job-0006", "--", "sh", "-c", "yes | head -n 100000"), 125, "", "exit code 0")
 	})
 
 	t.Run("SIGTERM goes to the command", func(t *testing.T) {

@@ -24,7 +24,7 @@ type Child struct {
 	Stdout, Stderr io.Writer // get the command's output
 	Warnings       io.Writer // gets what exec itself says while the command runs
 	Signals        *Signals
-	RecordLimit    int // how many bytes of JSON may be recorded
+	RecordLimit    int // how many bytes of JSON may be recorded; 0: only the exit code
 
 	Client *client.Client // renews a lease that was lost
 	Lease  time.Duration  // that of the call

@@ -13,7 +13,8 @@ type Result struct {
 	StdoutBase64  *string `json:"stdoutBase64,omitzero"`
 	Stderr        *string `json:"stderr,omitzero"`
 	StderrBase64  *string `json:"stderrBase64,omitzero"`
-	OutputOmitted bool    `json:"outputOmitted,omitzero"`
+	OutputOmitted bool    `json:"outputOmitted,omitzero"` // neither stream is recorded
+	StderrOmitted bool    `json:"stderrOmitted,omitzero"`
 }
 
 // Output returns the recorded stdout and stderr.
@@ -44,16 +45,34 @@ func encodeAsTextOrBase64(b []byte) (plain, coded *string) {
 	return nil, &s
 }
 
-// addOutputIfWithinLimit adds the outputs to the result if both fit. Otherwise it sets OutputOmitted.
+// addOutputIfWithinLimit adds both outputs to the result, or else only stdout. If not even that fits
+// into limit bytes of JSON, it sets OutputOmitted.
 func (r *Result) addOutputIfWithinLimit(stdout, stderr *recordingOutputPipe, limit int) {
-	whole := *r
-	if !stdout.overLimit && !stderr.overLimit {
-		whole.Stdout, whole.StdoutBase64 = encodeAsTextOrBase64(stdout.recorded)
-		whole.Stderr, whole.StderrBase64 = encodeAsTextOrBase64(stderr.recorded)
-		if b, err := json.Marshal(&whole); err == nil && len(b) <= limit {
-			*r = whole
-			return
-		}
+	stdoutOnly := Result{ExitCode: r.ExitCode, StderrOmitted: true}
+	stdoutOnly.Stdout, stdoutOnly.StdoutBase64 = encodeAsTextOrBase64(stdout.recorded)
+	both := stdoutOnly
+	both.Stderr, both.StderrBase64 = encodeAsTextOrBase64(stderr.recorded)
+	both.StderrOmitted = false
+
+	switch {
+	case !stdout.overLimit && !stderr.overLimit && both.fitsInto(limit):
+		*r = both
+	case !stdout.overLimit && stdoutOnly.fitsInto(limit):
+		*r = stdoutOnly
+	default:
+		r.OutputOmitted = true
 	}
-	r.OutputOmitted = true
+}
+
+func (r *Result) fitsInto(limit int) bool {
+	b, err := json.Marshal(r)
+	return err == nil && len(b) <= limit
+}
+
+// JSONWithoutOutput returns the result as an operator records it by hand. It says if that leaves
+// standard output out.
+func (r *Result) JSONWithoutOutput() string {
+	stdout, _ := decodeTextOrBase64(r.Stdout, r.StdoutBase64)
+	b, _ := json.Marshal(Result{ExitCode: r.ExitCode, OutputOmitted: r.OutputOmitted || len(stdout) > 0})
+	return string(b)
 }
