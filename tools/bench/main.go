@@ -19,6 +19,7 @@ import (
 	"github.com/onced/onced/tools/bench/host"
 	"github.com/onced/onced/tools/bench/overview"
 	"github.com/onced/onced/tools/bench/peers"
+	"github.com/onced/onced/tools/bench/responses"
 	"github.com/onced/onced/tools/bench/scale"
 	"github.com/onced/onced/tools/bench/scenes"
 	"github.com/onced/onced/tools/bench/setup"
@@ -33,6 +34,7 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
   diom      beside Svix Diom, which you build from its source; 3 minutes
   distance  latency beside etcd, with 0.3 to 40 ms between the nodes and slow syncs; 8 minutes.
             It needs strace, and keeps its data in /dev/shm. --against adds a third system.
+  responses large responses over long links, and beside small operations; 4 minutes
   steady    three nodes that remove as many records as they add; 4 minutes
   processor one node's processor time for a record's whole life, at 1,000 a second; 4 minutes
   keeping   the same if they keep their keys for ever; 3 minutes
@@ -117,7 +119,8 @@ func run(args []string) error {
 	}
 
 	err = errors.Join(peers.Run(ctx, o.ForPackage("peers"), parts), scale.Run(ctx, o.ForPackage("scale"), parts),
-		scenes.Run(ctx, o.ForPackage("scenes"), parts), distance.Run(ctx, o.ForPackage("distance"), parts))
+		scenes.Run(ctx, o.ForPackage("scenes"), parts), distance.Run(ctx, o.ForPackage("distance"), parts),
+		responses.Run(ctx, o.ForPackage("responses"), parts))
 	if o.Summary != "" {
 		err = errors.Join(err, sizing.Write(o.Root()), overview.Write(o.Root()))
 	}
@@ -147,7 +150,7 @@ func parseArguments(args []string) (o setup.Options, parts []string, err error) 
 	if o.Only != nil {
 		named = o.Only
 	}
-	known := slices.Concat(peers.Parts(), scale.Parts(), scenes.Parts(), []string{distance.Part, "sizing"})
+	known := slices.Concat(peers.Parts(), scale.Parts(), scenes.Parts(), []string{distance.Part, responses.Part, "sizing"})
 	for _, name := range named {
 		switch {
 		case partGroups[name] != nil:
