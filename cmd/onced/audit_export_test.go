@@ -45,8 +45,8 @@ func newAuditTrailNode(t *testing.T, older bool) *auditTrailNode {
 		r.Header.Del(idem.LineageHeader)
 		cluster.ServeHTTP(response, r)
 		body := strings.Replace(response.Body.String(), `"clusterId":"oncedtest"`, `"clusterId":"`+cluster.id+`"`, 1)
-		if !older {
-			body = strings.Replace(body, `{"entries":`, `{"clusterId":"`+cluster.id+`","entries":`, 1)
+		if older && r.URL.Path == "/v1/audit" {
+			body = strings.Replace(body, `,"clusterId":"`+cluster.id+`"`, "", 1)
 		}
 		if n.scoped.Load() {
 			body = strings.Replace(body, `"namespaces":["*"]`, `"namespaces":["default"]`, 1)

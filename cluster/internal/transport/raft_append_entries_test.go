@@ -70,10 +70,11 @@ func TestSplitAppendReportsOnlyTheEntriesThatWereStored(t *testing.T) {
 	}
 }
 
-func TestEntryAboveTheSizeLimitIsSentAlone(t *testing.T) {
+func TestEntryAboveTheSizeLimitIsSentWithOnlySmallOnes(t *testing.T) {
 	t.Parallel()
-	if got := entriesFittingOneAppend([]*raft.Log{{Data: make([]byte, maxAppendBytes+1)}, {}}); len(got) != 1 {
-		t.Errorf("a call that begins with an entry above the limit has %d entries, want 1", len(got))
+	entries := []*raft.Log{{Data: make([]byte, maxAppendBytes+1)}, {Data: make([]byte, bytesBehindFirstEntry)}, {Data: []byte{1}}}
+	if got := entriesFittingOneAppend(entries); len(got) != 2 {
+		t.Errorf("a call that begins with an entry above the limit has %d entries, want 2", len(got))
 	}
 }
 
