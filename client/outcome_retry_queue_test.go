@@ -251,6 +251,7 @@ func TestFullOutcomeQueueDropsResponsesButKeepsVerdicts(t *testing.T) {
 func TestQueuedLargeOutcomesAreSentAFewAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
+		o.c = newClient(t, o.nw, client.WithSettleTimeout(10*ms))
 		o.runCallsThatEndInOutage(t, strings.Repeat("x", 1<<20-2), make([]error, 7)...)
 
 		var mu sync.Mutex
