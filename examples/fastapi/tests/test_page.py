@@ -61,7 +61,7 @@ class Page(unittest.TestCase):
         with Onced(f"http://127.0.0.1:{self.port + 10}") as client, self.assertLogs("onced") as logged:
             names = {"client": client, "stripe": sdk, "NotReplayable": NotReplayable}
             exec(blocks("python")[1], names)
-            self.assertEqual([names["intent_id"](7001, 1000) for _ in range(2)], ["pi_1"] * 2)
+            self.assertEqual([names["intent_id"](8002, 1000) for _ in range(2)], ["pi_1"] * 2)
         self.assertIn("/client_secret", logged.output[0])
         sdk.v1.payment_intents.create.assert_called_once()
 
