@@ -114,7 +114,7 @@ func (c *testCluster) testRetriesGetWhatThePageSays(t *testing.T) {
 		{1, `{"status":201}`, false},
 		{1, `{"status":204}`, false},
 		{1, `{"status":201,"headers":{"Location":"/orders/7"}}`, false},
-		{1, `{"status":303,"headers":{"Location":"/orders/7"}}`, false},
+		{1, `{"status":402,"headers":{"Link":"</orders/7>"}}`, false},
 		{2, "", false},
 	} {
 		gatewayKey, apiKey := fmt.Sprint("gateway-key-", i), fmt.Sprint("api-key-", i)
