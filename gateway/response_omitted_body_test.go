@@ -61,6 +61,19 @@ func TestOmittedBodyIsReplayedEmptyOrRefused(t *testing.T) {
 	})
 }
 
+func TestOmitted_BeginsOneByteAboveTheLargestLimit(t *testing.T) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		tc := startCluster(t)
+		gw, _ := guard(tc, new(countingService).echoBody, gateway.Rule{Headers: []string{}})
+		tc.setPolicy(t, "default", `{"maxResponseBytes":1048576}`)
+
+		largest := strings.Repeat("x", 1<<20-len(`{"status":202,"headers":[],"body":""}`))
+		gw.assertReplayed(gw.post("/pay", "order-0001", largest), gw.post("/pay", "order-0001", largest))
+		gw.assertStatusAndCode(gw.post("/pay", "order-0002", largest+"x"), 202, "")
+		gw.assertRefusedAsDuplicate(gw.post("/pay", "order-0002", largest+"x"), "committed")
+	})
+}
+
 func TestOmitted_EveryReasonGetsARefusalByDefault(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		for name, c := range map[string]struct {
