@@ -85,7 +85,24 @@ def outer_headers(t: Trial, request: dict[str, Any]) -> None:
     t.ran(1)
 
 
-@check("G8", ANSWERS)
+@check("G6", {
+    "Transfer-Encoding": Plan(200, [*TEXT, ("Transfer-Encoding", "chunked")], b"paid in full", "stream"),
+    "Connection": Plan(200, [("Connection", "X-Hop"), ("X-Hop", "1"), ("Keep-Alive", "timeout=77")], b'"paid"'),
+})
+def hop_by_hop_header(t: Trial, plan: Plan) -> None:
+    """A handler that passes on another service's response has such headers."""
+    t.plan(plan)
+    first, again = fresh(t.send(), 200), t.send()
+    t.ran(1)
+    equal("body", first.body, plan.body)
+    replays(again, first)
+    for name, answer in ("first answer", first), ("replay", again):
+        framing = answer.lines("Transfer-Encoding") + answer.lines("Content-Length")
+        require(len(framing) <= 1, f"the {name} is framed twice: {framing}")
+    equal("the handler's headers in the replay", [line for line in again.headers if "x-hop" in str(line).lower() or line[1] == "timeout=77"], [])
+
+
+@check("G8", {**ANSWERS, "250 kB of text": Plan(200, TEXT, b"ab " * 83_000), "180 kB of bytes": Plan(200, BINARY, b"\xff\x00\x10" * 60_000)})
 def replay(t: Trial, plan: Plan) -> None:
     t.plan(plan)
     first, again = fresh(t.send(), plan.status), t.send()
@@ -93,15 +110,6 @@ def replay(t: Trial, plan: Plan) -> None:
     replays(again, first)
     equal("cookies of the replay", again.lines("Set-Cookie"), [])
     equal("Onced-Response-Omitted", again.header("Onced-Response-Omitted"), None)
-
-
-@check("G8", LARGE)
-def too_large_to_keep(t: Trial, plan: Plan) -> None:
-    t.plan(plan)
-    fresh(t.send(), 200)
-    again = t.send()
-    t.ran(1)
-    equal("the replay", (again.status, again.body, again.header("Onced-Response-Omitted")), (200, b"", "true"))
 
 
 @check("G8", {accepted or "no header": accepted for accepted in (None, "identity", "br", "gzip;q=0, identity")})
@@ -157,11 +165,6 @@ def resolved_with(t: Trial, verdict: str, response: Any, status: int, body: Any)
     again = resolve(t, verdict, response=response, **({"errorCode": "declined"} if verdict == "failed" else {}))
     equal("the replay", (again.status, again.header("Content-Type")), (status, "application/json"))
     equal("its body", json.loads(again.body), body)
-
-
-@check("G8")
-def resolved_without_a_response(t: Trial) -> None:
-    refused(resolve(t, "committed"), 409, "idempotency_duplicate")
 
 
 @check("G8", {

@@ -1,13 +1,11 @@
-"""What the options of a guard do: its paths (G1), its key header (G3, G12) and omitted responses (G8)."""
+"""What the options of a guard do: its paths (G1), and its key header (G3, G12)."""
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 from harness.check import check
-from harness.expect import equal, eventually, fresh, refused, replays, require
-from harness.handler import Plan
+from harness.expect import equal, eventually, fresh, replays, require
 from harness.trial import Trial
 
 
@@ -43,23 +41,3 @@ def warns_of_a_key_in(t: Trial, header: str) -> None:
     eventually(lambda: logged(t, header), f"no warning names {header}", 2)
     equal("warnings", (logged(t, header), logged(t, "X-Request-Id")), (1, 0))
     require(not logged(t, t.key), "the log shows the key")
-
-
-@check("G8", {"committed": (201, "committed"), "failed": (402, "failed")}, setup="options")
-def refuses_an_omitted_response(t: Trial, status: int, verdict: str) -> None:
-    t.plan(Plan(status, body=b'"%s"' % (b"x" * 70_000)))
-    fresh(t.send(**keyed(t)), status)
-    again = t.send(**keyed(t))
-    t.ran(1)
-    refused(again, 409, "idempotency_duplicate")
-    problem = json.loads(again.body)
-    equal("verdict and retryable", (problem.get("verdict"), problem.get("retryable")), (verdict, False))
-    equal("Onced-Response-Omitted", again.header("Onced-Response-Omitted"), "true")
-    eventually(lambda: logged(t, "maxResponseBytes"), "no warning names maxResponseBytes", 2)
-
-
-@check("G8", setup="options")
-def an_empty_response_is_not_omitted(t: Trial) -> None:
-    t.plan(Plan(200, body=b""))
-    first = fresh(t.send(**keyed(t)), 200)
-    replays(t.send(**keyed(t)), first)

@@ -51,6 +51,7 @@ class Relay:
     endpoint: str
     lose: set[str] = field(default_factory=set)  #: the next answer to each of these calls is lost
     only_replay: str | None = None  #: act as a node without a quorum that has this key's outcome
+    largest_call: int | None = None  #: act as a proxy that refuses a body of more bytes
 
     def __call__(self, request: Request) -> Answer:
         call = request.path.partition("?")[0].rpartition("/")[2]
@@ -59,6 +60,8 @@ class Relay:
         if call == "cluster" or (self.only_replay and not replay):
             problem = {"status": 503, "code": "idempotency_unavailable", "retryable": True, "applied": "no", "detail": "no quorum"}
             return as_json(problem, 503, "application/problem+json")
+        if self.largest_call and len(request.body) > self.largest_call:
+            return Answer([("Content-Type", "text/html")], b"<h1>413 Request Entity Too Large</h1>", 413)
         answer = exchange(self.endpoint, replace(request, headers=request.end_to_end()))
         if call in self.lose:
             self.lose.discard(call)

@@ -26,7 +26,7 @@ SETUPS: dict[str, tuple[dict[str, Any], dict[str, str]]] = {
     "short lease": ({"caller": "none", "lease": f"{SHORT_LEASE}s", "maxLease": f"{SHORT_LEASE}s"}, {}),
     "redrive": ({}, {"CALLER": "user", "REDRIVE_FOR": "1h"}),
     "options": ({"caller": "none"}, {
-        "KEY_REQUIRED": "false", "KEY_HEADER": "X-Order-Key", "ON_OMITTED": "refuse",
+        "KEY_REQUIRED": "false", "KEY_HEADER": "X-Order-Key", "ON_OMITTED": "replay",
         "MORE_PATHS": "/bare/orders/{id}:capture /bare/v{version}/{id}.json /bare/items/[id]/pay",
     }),
     "no post": ({"caller": "none"}, {"METHODS": "PUT DELETE"}),

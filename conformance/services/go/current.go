@@ -8,8 +8,8 @@ import (
 
 func init() {
 	addOmitted = func(rule *gateway.Rule) {
-		if os.Getenv("ON_OMITTED") == "refuse" {
-			rule.OnOmitted = gateway.RefuseOmitted
+		if os.Getenv("ON_OMITTED") == "replay" {
+			rule.OnOmitted = gateway.ReplayOmitted
 		}
 	}
 }
