@@ -20,14 +20,19 @@ javac -encoding UTF-8 -Xlint:all -Werror -cp "$classpath" -d "$work" test/compat
 released_classes=$("$released/scripts/java.sh" classpath)
 javac -encoding UTF-8 -cp "$released_classes" -d "$work/java-released" test/compat/testdata/{Calls,Deploy,Large}.java
 
+# only_intended_changes COMMAND...: fails if it prints a line that test/compat/intended-changes.txt does not list.
+only_intended_changes() {
+	"$@" >changes 2>&1 || [ -s changes ]
+	! sed 's/\x1b\[[0-9]*m//g' changes | grep -v -F -f <(grep '^[^#]' "$root/test/compat/intended-changes.txt")
+}
+
 # These are the packages that the manual shows.
 go_exports() {
 	local package
 	for package in client gateway oncedtest; do
-		(cd "$released" && "$apidiff" -w "$work/released.api" ./$package)
-		(cd "$root" && "$apidiff" -incompatible "$work/released.api" ./$package) | sed "s/^/$package: /" >>changes
+		(cd "$released" && "$apidiff" -w "$work/released.api" ./$package) || return
+		(cd "$root" && "$apidiff" -incompatible "$work/released.api" ./$package) | sed "s/^/$package: /"
 	done
-	! grep . changes
 }
 
 # The release's recipes and type tests must also compile with today's package.
@@ -38,7 +43,7 @@ typescript_exports() {
 	cp "$released"/clients/{recipes/*,typescript/test/types}.ts user
 	echo '{"type": "module"}' >user/package.json
 	ln -s "$("$root/scripts/frameworks.sh" current printenv NODE_PATH)" node_modules
-	node_modules/.bin/tsc --strict --noEmit --skipLibCheck --target es2022 --module node16 --types node user/*.ts
+	only_intended_changes node_modules/.bin/tsc --strict --noEmit --skipLibCheck --target es2022 --module node16 --types node user/*.ts
 	cp "$released/clients/typescript/test/compatible.ts" user
 	echo '{"compilerOptions": {"types": []}, "files": ["compatible.ts"]}' >user/tsconfig.json
 	node_modules/.bin/tsc -p user --strict --noEmit --lib es2020 --module node16
@@ -112,8 +117,8 @@ java_and_released_clients() {
 }
 
 check "Java API" "$root/test/compat/java-api.sh"
-check "Go exports" go_exports
-check "Python exports" "$python" "$root/test/compat/exports.py" {"$released","$root"}/clients/python
+check "Go exports" only_intended_changes go_exports
+check "Python exports" only_intended_changes "$python" "$root/test/compat/exports.py" {"$released","$root"}/clients/python
 check "TypeScript exports" typescript_exports
 
 serve "$work/onced"
