@@ -85,6 +85,9 @@ final class Json {
 
     /** Returns whether JSON has a number with a fraction or an exponent that would lose digits as a double. */
     static boolean hasNumberThatDoubleRounds(String json) throws IOException {
+        if (!hasLongRunOfDigits(json)) {
+            return false;
+        }
         try (JsonParser parser = MAPPER.createParser(json)) {
             for (JsonToken token = parser.nextToken(); token != null; token = parser.nextToken()) {
                 if (token == JsonToken.VALUE_NUMBER_FLOAT && parser.getTextLength() > DIGITS_OF_DOUBLE) {
@@ -97,6 +100,15 @@ final class Json {
             }
             return false;
         }
+    }
+
+    private static boolean hasLongRunOfDigits(String text) {
+        int run = 0;
+        for (int i = 0; i < text.length() && run <= DIGITS_OF_DOUBLE; i++) {
+            char c = text.charAt(i);
+            run = c >= '0' && c <= '9' || c == '.' ? run + 1 : 0;
+        }
+        return run > DIGITS_OF_DOUBLE;
     }
 
     /** Returns whether a text has half of a surrogate pair, which UTF-8 would turn into a question mark. */

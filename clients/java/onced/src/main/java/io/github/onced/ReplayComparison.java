@@ -75,7 +75,7 @@ final class ReplayComparison {
         }
         place = null;
         if (a == null || b == null) {
-            return convertedIf(isEmpty(a) && isEmpty(b));
+            return convertedIf(isEmpty(a) && (isEmpty(b) || a == null && isBlankObject(b)));
         }
         if (a instanceof Optional<?> x) {
             converted |= !(b instanceof Optional);
@@ -118,6 +118,12 @@ final class ReplayComparison {
                         ? Array.getLength(value) == 0
                         : isTreeOfJackson(value) && value.toString().equals("null");
         };
+    }
+
+    /** A property with JsonUnwrapped that was null is read as such an object. */
+    private boolean isBlankObject(Object value) {
+        JsonNode json = jsonOf(value);
+        return json.isObject() && contentAsText(json).isEmpty();
     }
 
     private static boolean isTreeOfJackson(Object value) {

@@ -4,6 +4,7 @@ import com.fasterxml.jackson.annotation.JsonAnyGetter;
 import com.fasterxml.jackson.annotation.JsonAnySetter;
 import com.fasterxml.jackson.annotation.JsonAutoDetect.Visibility;
 import com.fasterxml.jackson.annotation.JsonBackReference;
+import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
 import com.fasterxml.jackson.annotation.JsonIgnoreType;
 import com.fasterxml.jackson.annotation.JsonIncludeProperties;
@@ -12,6 +13,7 @@ import com.fasterxml.jackson.annotation.PropertyAccessor;
 import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.introspect.Annotated;
+import com.fasterxml.jackson.databind.introspect.AnnotatedMethod;
 import com.fasterxml.jackson.databind.introspect.BeanPropertyDefinition;
 import com.fasterxml.jackson.databind.introspect.ClassIntrospector.MixInResolver;
 import java.lang.reflect.Field;
@@ -117,7 +119,9 @@ final class ResultFields {
             if (property.isEmpty() && isWrittenWithoutName(field)) {
                 kept.add(candidate);
             }
-            property.filter(found -> !excluded.test(found.getName()) && !isExcludedByKind(found))
+            property.filter(found -> !excluded.test(found.getName())
+                            && !isExcludedByKind(found)
+                            && !hasIgnoredGetter(bean, found))
                     .ifPresent(found ->
                             kept.add(new ContentField(field, found.getName(), namesExcludedBy(found.getAccessor()))));
         }
@@ -127,6 +131,22 @@ final class ResultFields {
     private static boolean isPropertyOf(BeanPropertyDefinition property, Field field) {
         return property.getInternalName().equals(field.getName())
                 || property.hasField() && property.getField().getAnnotated().equals(field);
+    }
+
+    /** Jackson does not link the fields isPaid and _paid with their getters, isPaid() and getPaid(). */
+    private static boolean hasIgnoredGetter(BeanDescription bean, BeanPropertyDefinition property) {
+        if (property.hasGetter() || property.isExplicitlyIncluded()) {
+            return false;
+        }
+        String name = property.getInternalName();
+        String[] getters = {name, "get" + name, "is" + name};
+        for (AnnotatedMethod method : bean.getClassInfo().memberMethods()) {
+            JsonIgnore ignore = method.getAnnotation(JsonIgnore.class);
+            if (ignore != null && ignore.value() && hasName(getters, method.getName())) {
+                return true;
+            }
+        }
+        return false;
     }
 
     private static boolean isWrittenWithoutName(Field field) {

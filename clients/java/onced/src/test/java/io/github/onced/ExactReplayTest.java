@@ -17,6 +17,7 @@ import com.fasterxml.jackson.annotation.JsonIgnoreType;
 import com.fasterxml.jackson.annotation.JsonInclude;
 import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.annotation.JsonProperty.Access;
+import com.fasterxml.jackson.annotation.JsonUnwrapped;
 import com.fasterxml.jackson.annotation.ObjectIdGenerators;
 import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
@@ -39,6 +40,7 @@ import java.util.Arrays;
 import java.util.Comparator;
 import java.util.Currency;
 import java.util.Date;
+import java.util.GregorianCalendar;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
@@ -219,6 +221,10 @@ class ExactReplayTest {
                     zoned.toLocalDateTime(),
                     zoned.toLocalTime());
             assertEquals(times, replay(times));
+            GregorianCalendar calendar = GregorianCalendar.from(zoned);
+            assertEquals(
+                    calendar.toZonedDateTime().toOffsetDateTime(),
+                    replay(calendar).toZonedDateTime().toOffsetDateTime());
             assertEquals(new Booking(offset), replay(new Booking(offset)));
         }
         assertEquals(List.of(), fixture.logged);
@@ -360,6 +366,12 @@ class ExactReplayTest {
         public Customer referrer;
 
         private String internal;
+        private boolean isVip;
+
+        @JsonIgnore
+        public boolean isVip() {
+            return isVip;
+        }
 
         @JsonIgnore
         public String getInternal() {
@@ -388,6 +400,7 @@ class ExactReplayTest {
         use(mapper.codec);
         Customer customer = new Customer();
         customer.note = customer.cached = customer.token = customer.pin = customer.internal = "x";
+        customer.isVip = true;
         customer.session = new Session();
         customer.owner = new Account();
         customer.referrer = new Customer();
@@ -462,9 +475,16 @@ class ExactReplayTest {
         assertFalse(fixture.hasLogged("NotReplayable"), fixture.logged.toString());
     }
 
+    static class Address {
+        public String city;
+    }
+
     @JsonInclude(JsonInclude.Include.NON_EMPTY)
     @JsonIdentityInfo(generator = ObjectIdGenerators.IntSequenceGenerator.class)
     static class Ordinary {
+        @JsonUnwrapped
+        public Address absent;
+
         public Ordinary self;
         public List<String> none;
         public Set<Savings> accounts = new HashSet<>();

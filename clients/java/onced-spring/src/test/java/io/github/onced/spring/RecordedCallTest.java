@@ -203,6 +203,7 @@ class RecordedCallTest {
 
     record Page<T>(List<T> items) {}
 
+    @JsonTypeInfo(use = JsonTypeInfo.Id.CLASS)
     static class Base {
         public int base = 1;
     }
