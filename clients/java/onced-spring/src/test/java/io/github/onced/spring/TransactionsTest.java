@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThatIllegalArgumentException
 import static org.assertj.core.api.Assertions.assertThatIllegalStateException;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.onced.Call;
 import io.github.onced.Failed;
@@ -83,6 +84,7 @@ class TransactionsTest {
     String key;
 
     @Entity(name = "sales")
+    @JsonIgnoreProperties("hibernateLazyInitializer") // or Jackson 2 cannot write a proxy
     static class Sale {
         @Id
         public String id;
