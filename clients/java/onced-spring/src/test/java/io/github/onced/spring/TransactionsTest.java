@@ -84,7 +84,7 @@ class TransactionsTest {
     String key;
 
     @Entity(name = "sales")
-    @JsonIgnoreProperties("hibernateLazyInitializer") // or Jackson 2 cannot write a proxy
+    @JsonIgnoreProperties("hibernate_lazy_initializer") // or Jackson 2 cannot write a proxy
     static class Sale {
         @Id
         public String id;
