@@ -29,8 +29,7 @@ if [ "${1:-}" = --chart ]; then
 fi
 # The tests have no network, and their steps have time limits, so what they build is compiled here first.
 if [ "${ONCED_LONG:-}" = 1 ]; then
-	scripts/released.sh d58780a >/dev/null
-	scripts/released.sh 5d8e1df >/dev/null
+	scripts/released.sh newest >/dev/null
 	command -v prometheus >/dev/null || PATH=$PATH:$(scripts/packages.sh unpack prometheus)/usr/bin
 	PATH=$PATH:$(dirname "$(scripts/seaweedfs.sh)")
 else

@@ -30,7 +30,7 @@ mkdir -p "$(dirname "$image")"
 # The tests have no network, so what they need is built here.
 . scripts/go-env.sh
 go build -o bin/test/hosts/ ./cmd/onced
-release=$(scripts/released.sh "$(test/compat/releases.sh | tail -n 1)")
+release=$(scripts/released.sh newest)
 
 scratch=$(mktemp -d)
 cgroup=$(mktemp -d "$cgroups$(sed -n 's/^0:://p' /proc/self/cgroup)/onced-hosts.XXXXXX")

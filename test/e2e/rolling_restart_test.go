@@ -27,7 +27,7 @@ const (
 func TestRollingRestartFailsNoRequest(t *testing.T) {
 	t.Parallel()
 	c := newDiskCluster(t, nodetest.StartPlainCluster(t, drainDelay))
-	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(2, 16), nil)
+	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(2, 16))
 	for _, m := range c.cluster.Members {
 		load.restartNodeAndAwaitCommits(c.cluster, m, nodetest.BuildOnced(t))
 	}
@@ -39,7 +39,6 @@ func TestRollingRestartFailsNoRequest(t *testing.T) {
 type balancedLoad struct {
 	t       *testing.T
 	nodes   *nodesAPI
-	pace    <-chan time.Time
 	ready   [3]atomic.Bool
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -48,10 +47,9 @@ type balancedLoad struct {
 	acks []ackedCommit
 }
 
-// startBalancedLoad begins an operation for each tick of pace. Without a pace, the callers never rest.
-func startBalancedLoad(t *testing.T, n *nodesAPI, callers int, pace <-chan time.Time) *balancedLoad {
+func startBalancedLoad(t *testing.T, n *nodesAPI, callers int) *balancedLoad {
 	ctx, stop := context.WithCancel(t.Context())
-	l := &balancedLoad{t: t, nodes: n, pace: pace, stop: stop}
+	l := &balancedLoad{t: t, nodes: n, stop: stop}
 	t.Cleanup(func() { l.stopAndReturnCommits() })
 	for i := range l.ready {
 		l.running.Go(func() { l.pollReadiness(ctx, i) })
@@ -131,9 +129,6 @@ func (l *balancedLoad) runCaller(ctx context.Context, caller int) {
 	}
 
 	for k := 0; ; k++ {
-		if l.pace != nil {
-			<-l.pace
-		}
 		a := ackedCommit{key: fmt.Sprintf("rolling-%03d-%06d", caller, k), request: k, response: fmt.Sprintf("done %d/%d", caller, k)}
 		grant, ok := send("reserve", "reserved", map[string]any{"key": a.key, "attemptId": rand.Text(), "request": k, "lease": "5m"})
 		if !ok {

@@ -32,7 +32,7 @@ func checkRollingUpgradeAndRollback(t *testing.T, older, newer string, roundTrip
 	level := c.activeFeatureLevel()
 	c.setPolicy("existing", `{}`)
 	policies := c.policiesOfFirstNamespaces(0)
-	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(4, 8), nil)
+	load := startBalancedLoad(t, c.nodesAPI, nodetest.ShortOrLong(4, 8))
 	for round, program := range []string{newer, older, newer} {
 		for i, m := range c.cluster.Members {
 			load.restartNodeAndAwaitCommits(c.cluster, m, program)

@@ -40,11 +40,12 @@ type site struct {
 	byAddress      map[string]*host
 	load           *load
 	adminsKey      string // for ssh
+	tree           string // the source tree whose manual the admin follows
 }
 
 // newSite boots machines without onced. The admin has ssh to all of them.
 func newSite(t *testing.T) *site {
-	s, share := &site{t: t, byAddress: map[string]*host{}}, t.TempDir()
+	s, share := &site{t: t, tree: repositoryRoot, byAddress: map[string]*host{}}, t.TempDir()
 	add := func(address string, disks ...string) *host {
 		s.byAddress[address] = newHost(t, address, share, disks...)
 		return s.byAddress[address]
@@ -71,11 +72,11 @@ func deploySite(t *testing.T, r release) *site {
 	s.checkOut(r)
 	s.mountDisks(s.nodes...)
 	if r == lastRelease {
-		s.deployAsLastRelease()
-	} else {
-		s.deployCluster()
-		s.deployGateway()
+		s.tree = os.Getenv("HOSTS_RELEASE") + "/source"
 	}
+	s.deployCluster()
+	s.deployGateway()
+	s.tree = repositoryRoot
 	s.load = startLoad(t)
 	s.load.wantEachOrderPaidOnce()
 	return s
@@ -119,19 +120,6 @@ func (s *site) createGatewayFolder() {
 	s.asAdmin("cat >>onced-cluster/shop-gateway/gateway.toml <<'END'\n" + page.FirstBlock("toml") + "END")
 }
 
-// deployAsLastRelease follows the pages of 0.8.0, which install by hand.
-func (s *site) deployAsLastRelease() {
-	docs := os.Getenv("HOSTS_RELEASE") + "/source/docs/"
-	s.paste(manual.Read(s.t, docs+deployPage).Section("Start a cluster").ShellBlocks()[:2]...)
-	s.awaitHealthyCluster()
-
-	page := manual.Read(s.t, docs+"gateway/start.md").Section("In production")
-	settings := manual.ReplaceExample(s.t, page.FirstBlock("toml"), "127.0.0.1:4780", gatewayAddress)
-	settings = manual.ReplaceExample(s.t, settings, "127.0.0.1:8080", serviceAddress)
-	s.admin.writeFile("gateway.toml", manual.ReplaceExample(s.t, settings, `["127.0.0.1"]`, `["10.0.0.254"]`))
-	s.paste(page.ShellBlocks()...)
-}
-
 // awaitHealthyCluster waits until all nodes are ready, and each has a backup and a witness on its backup disk.
 func (s *site) awaitHealthyCluster() {
 	s.t.Helper()
@@ -153,7 +141,7 @@ func (s *site) do(name string, step func()) {
 
 func (s *site) section(page, heading string) manual.Page {
 	s.t.Helper()
-	return manual.Read(s.t, repositoryRoot+"/docs/"+page).Section(heading)
+	return manual.Read(s.t, s.tree+"/docs/"+page).Section(heading)
 }
 
 // paste runs blocks of the manual where they say, and returns all that they print.

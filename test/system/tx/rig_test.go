@@ -128,9 +128,7 @@ var (
 	})
 )
 
-const release010, release020 = "d58780a", "5d8e1df"
-
-var newestRelease = commandOutput("sh", "-c", "../../compat/releases.sh | tail -n 1")
+const release010, release020, newestRelease = "d58780a", "5d8e1df", "newest"
 
 func releasedSourceDir(commit string) string {
 	return commandOutput(repositoryRoot+"/scripts/released.sh", "--source", commit) + "/source"
