@@ -34,7 +34,7 @@ type Policy struct {
 const (
 	MinTTL            = time.Millisecond
 	MaxTTL            = 365 * 24 * time.Hour
-	MaxResponseBytes  = 1 << 20
+	MaxResponseBytes  = idem.MaxResponseBytes
 	MaxCallerRule     = 512
 	DefaultNamespace  = "default"
 	MaxSweep          = 10_000

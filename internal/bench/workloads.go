@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 
 	"github.com/onced/onced/internal/pki"
+
+	"github.com/onced/onced/idem"
 )
 
 // Spread says how clients are spread over the endpoints.
@@ -29,7 +31,7 @@ var Spreads = []Spread{SpreadAny, SpreadLeader, SpreadAll}
 // The limits of the settings.
 const (
 	MinValueSize = 2 // a response is a JSON string
-	MaxValueSize = 1 << 20
+	MaxValueSize = idem.MaxResponseBytes
 	MaxBatchSize = 1000
 )
 

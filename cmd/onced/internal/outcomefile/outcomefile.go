@@ -14,7 +14,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
 
@@ -183,7 +182,7 @@ func (r *Row) checkOutcome() error {
 		return errNotUTF8
 	case r.Response != nil && !r.Response.IsValid():
 		return errors.New("response is not JSON: put text in double quotes")
-	case len(r.Response) > fsm.MaxResponseBytes:
+	case len(r.Response) > idem.MaxResponseBytes:
 		return errors.New("response is larger than any namespace keeps (1 MiB of encoded JSON): leave it out, and the verdict alone is recorded")
 	case r.Verdict != "committed" && r.Verdict != "failed":
 		return errors.New("verdict must be committed or failed")
