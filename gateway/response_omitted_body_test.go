@@ -167,6 +167,8 @@ func TestOmitted_AnOperatorsResponseIsReplayedWholeOrRefused(t *testing.T) {
 		}
 	}
 	gw.assertRefusedAsDuplicate(resolveAndRetry(`{"id":"pi_1","client_secret":"pi_1_secret_2"}`), "committed")
+	replays, _ := middlewareStarter(t)(gw.testCluster, new(countingService).serveReceipt, gateway.Rule{OnOmitted: gateway.ReplayOmitted})
+	replays.assertStatusAndCode(replays.post("/pay", fmt.Sprintf("order-%04d", keys), "{}"), 200, "")
 }
 
 func TestOmitted_AProbesResponseIsReplayedWholeOrRefused(t *testing.T) {

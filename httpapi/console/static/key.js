@@ -48,7 +48,7 @@ function response(r, http) {
   const place = h('div');
   const shown = () => [
     h('pre', { tabindex: 0, 'aria-label': 'Response' }, http?.text ?? JSON.stringify(r.response, null, 2)),
-    r.redacted && h('p.dim', `Secrets were replaced by [REDACTED], so only the HTTP API replays this response: ${r.redacted.join(', ')}`),
+    r.redacted && h('p.dim', `Secrets were replaced by [REDACTED], so by default only the HTTP API replays this response: ${r.redacted.join(', ')}`),
   ];
   const button = h('button', {
     type: 'button',
