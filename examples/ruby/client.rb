@@ -16,6 +16,10 @@ class Onced
     attr_reader :code, :unknown
     def initialize(code, unknown = false) = (super(code); @code, @unknown = code, unknown)
   end
+  class NotReplayable < Refused # the work was done, and its result is missing or redacted
+    attr_reader :stored, :redacted
+    def initialize(record) = (super("not_replayable"); @stored, @redacted = record["response"], record["redacted"].to_a)
+  end
   Answer = Struct.new(:status, :body, :sent)
 
   SAFE = %r{\A(https://|http://(localhost|127\.0\.0\.1|\[::1\])(:\d+)?\z)} # nobody reads a token on the way
@@ -40,7 +44,7 @@ class Onced
     record = claim.body["record"]
     return run(key, claim, &work) if claim.status == 201
     raise Failed.new(record["errorCode"], record["response"]) if record["status"] == "failed"
-    raise Refused, "not_replayable" unless record.key?("response")
+    raise NotReplayable.new(record) if !record.key?("response") || record["redacted"]&.any?
     record["response"]
   rescue Refused => e
     Thread.new { give_back(ask) } if e.unknown && e.code == "idempotency_unavailable"
