@@ -258,8 +258,7 @@ export class Guard {
         return loss ? this.refuseIncompleteReplay(record, loss, call, answer.status) : answer;
     }
     refuseIncompleteReplay(record, loss, { correlationId = "" }, status) {
-        const detail = `the request was already processed (${record.status}${status ? `, status ${status}` : ""}), but ${loss}; it was not run again`
-            + (record.status === "committed" ? "; the request has taken effect: do not repeat it with a new key" : "");
+        const detail = `the request was already processed (${record.status}${status ? `, status ${status}` : ""}), but ${loss}; it was not run again`;
         const answer = this.refusalResponse(new Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
         answer.headers.push([OMITTED_HEADER, "true"]);
         return answer;

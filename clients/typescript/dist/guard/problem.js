@@ -34,6 +34,9 @@ export function problemResponse(error, warn, probed, correlationId) {
     }
     if (error instanceof Uncertain && probed)
         warn(error.message, "a probe did not settle a key");
+    const verdict = refusal?.verdict ?? (code === "idempotency_duplicate" ? refusal?.record?.status : undefined);
+    if (code === "idempotency_duplicate" && verdict === "committed")
+        detail += "; the request has taken effect: do not repeat it with a new key";
     const [status, title] = PROBLEMS[code];
     const retryable = status >= 429 || code === "idempotency_in_flight" || (error instanceof Uncertain && (probed || Boolean(error.redriveUntil)));
     const retryAfterMs = retryable ? refusal?.retryAfter || 1000 : undefined;
@@ -43,7 +46,7 @@ export function problemResponse(error, warn, probed, correlationId) {
     const body = {
         type: `https://onced.dev/problems/${code}`, title, status, detail, code, retryable,
         safeNewKey: ["idempotency_key_missing", "idempotency_key_invalid", "idempotency_cancelled"].includes(code),
-        key: error.key, verdict: refusal?.verdict, retryAfterMs, correlationId,
+        key: error.key, verdict, retryAfterMs, correlationId,
         record: refusal?.record && Object.fromEntries(Object.entries(refusal.record).filter(([name]) => SHOWN_RECORD_FIELDS.includes(name))),
         // Stripe's SDKs take a response without this member for the requested object.
         error: { type: retryable ? "api_error" : "idempotency_error", code, message: detail, status: retryable ? String(status) : undefined },

@@ -113,6 +113,8 @@ function parseOperatorOrProbeResponse({ status: verdict, errorCode = "", respons
         if (given)
             [status, headers, text] = [response.status, given, rawJsonMember(text, "body")];
     }
+    if (!text && status < 300 && hasBody(status))
+        return { status, headers }; // an empty body is written as ""
     if (text.startsWith('"'))
         return { status, headers, body: toUtf8(JSON.parse(text)) };
     if (text && !header(headers, "Content-Type"))

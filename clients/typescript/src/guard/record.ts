@@ -112,6 +112,7 @@ function parseOperatorOrProbeResponse({ status: verdict, errorCode = "", respons
     const given = parseRecordedPlainHeaders(response.headers);
     if (given) [status, headers, text] = [response.status, given, rawJsonMember(text, "body")];
   }
+  if (!text && status < 300 && hasBody(status)) return { status, headers }; // an empty body is written as ""
   if (text.startsWith('"')) return { status, headers, body: toUtf8(JSON.parse(text)) };
   if (text && !header(headers, "Content-Type")) headers.push(["Content-Type", "application/json"]);
   return { status, headers, body: toUtf8(text) };

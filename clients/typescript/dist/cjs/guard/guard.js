@@ -261,8 +261,7 @@ class Guard {
         return loss ? this.refuseIncompleteReplay(record, loss, call, answer.status) : answer;
     }
     refuseIncompleteReplay(record, loss, { correlationId = "" }, status) {
-        const detail = `the request was already processed (${record.status}${status ? `, status ${status}` : ""}), but ${loss}; it was not run again`
-            + (record.status === "committed" ? "; the request has taken effect: do not repeat it with a new key" : "");
+        const detail = `the request was already processed (${record.status}${status ? `, status ${status}` : ""}), but ${loss}; it was not run again`;
         const answer = this.refusalResponse(new errors_js_1.Refused("idempotency_duplicate", detail, { key: record.key, record, verdict: record.status }), correlationId);
         answer.headers.push([record_js_1.OMITTED_HEADER, "true"]);
         return answer;

@@ -122,6 +122,8 @@ function parseOperatorOrProbeResponse({ status: verdict, errorCode = "", respons
         if (given)
             [status, headers, text] = [response.status, given, (0, jsontext_js_1.rawJsonMember)(text, "body")];
     }
+    if (!text && status < 300 && (0, message_js_1.hasBody)(status))
+        return { status, headers }; // an empty body is written as ""
     if (text.startsWith('"'))
         return { status, headers, body: (0, bytes_js_1.toUtf8)(JSON.parse(text)) };
     if (text && !(0, message_js_1.header)(headers, "Content-Type"))
