@@ -68,7 +68,7 @@ func (c *Client) encodeResult(p any) jsontext.Value {
 	case lost.retyped != "":
 		c.warnOnce("a replay will have the content of the first result in another type", "type", name, "difference", lost.retyped)
 	}
-	return escapeTypeTagLookalikes(avoidRedactionOfEmptyFields(v, best, &lost))
+	return escapeTypeTagLookalikes(best)
 }
 
 // findBestEncoding returns the encoding of v with the least losses, or why it has none.

@@ -208,12 +208,7 @@ func TestResult_WithAnUnsetSecretFieldIsReplayed(t *testing.T) {
 		Amount       json.Number
 		ClientSecret string `json:"client_secret"`
 	}
-	assertReplaysUnchanged(t, []intent{{ID: "pi_1", Amount: "1.50"}}, `[{"ID":"pi_1","Note":"","Amount":1.50}]`)
-
-	// A map would lack the entry.
-	c, _ := newClientCapturingWarnings(t)
-	_, first := doReturningValue(t, c, nil, map[string]string{"password": ""})
-	if _, again := doReturningValue(t, c, nil, map[string]string{}); first != nil || !errors.Is(again, client.ErrReplay) {
-		t.Errorf("Do with an empty password in a map returned %v, then %v; want nil, then ErrReplay", first, again)
-	}
+	assertReplaysUnchanged(t, []intent{{ID: "pi_1", Amount: "1.50"}},
+		`[{"Password":null,"ID":"pi_1","Note":"","Amount":1.50,"client_secret":""}]`)
+	assertReplaysUnchanged(t, map[string]string{"password": ""}, `{"password":""}`)
 }

@@ -12,7 +12,7 @@ import (
 
 // maxResponseBytes is the largest limit of a namespace, in encoded bytes. A larger response is left out
 // from the start.
-const maxResponseBytes = 1 << 20
+const maxResponseBytes = idem.MaxResponseBytes
 
 // CommitRequest records that an attempt was successful.
 type CommitRequest struct {

@@ -155,22 +155,27 @@ func (o *keyOperation) setOutcome(c *call, kind string, response jsontext.Value,
 // namespace allows, so that it reaches no log. White space between tokens is removed; everything else
 // stays as sent. Last, it is encrypted if encryption is on.
 func (o *keyOperation) redactEncryptAndSetResponse(c *call, kind string, response jsontext.Value) *idem.Error {
-	present := response != nil
+	present, digested := response != nil, response
 	if present {
 		c.responses = append(c.responses, responseAsSubmitted{o, kind, response})
 		err := c.loadPolicyForResponses()
 		if err != nil {
 			return err
 		}
+		maybeSecret := false
 		if c.policy.Redact {
-			if response, o.cmd.Redacted, err = idem.Redact(response); err != nil {
-				return err
-			}
+			digested, maybeSecret, err = idem.RedactForDigest(response)
+		}
+		if maybeSecret {
+			response, o.cmd.Redacted, err = idem.Redact(response)
+		}
+		if err != nil {
+			return err
 		}
 	}
 
 	var err *idem.Error
-	if o.cmd.OutcomeDigest, err = idem.OutcomeDigest(kind, o.cmd.ErrorCode, response, present); err != nil {
+	if o.cmd.OutcomeDigest, err = idem.OutcomeDigest(kind, o.cmd.ErrorCode, digested, present); err != nil {
 		return err
 	}
 	if !present {

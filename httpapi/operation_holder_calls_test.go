@@ -100,6 +100,25 @@ func TestRepeatedSettlementNeedsAnEquivalentOutcome(t *testing.T) {
 
 // Secrets are removed from the response before the command is created, so neither the
 // node nor the log sees them.
+// Objects of payment SDKs have such fields, and a client refuses to replay a redacted result.
+func TestASecretFieldWithoutAValueIsStoredAndKeepsItsDigest(t *testing.T) {
+	t.Parallel()
+	ts := startTestServer(t)
+	const response = `{"client_secret":null,"password":""}`
+	token := ts.reserveKey("order-7001", attemptA)
+	got := ts.postOp("commit", `{"key":"order-7001","token":"`+token+`","response":`+response+`}`).wantStatus(200)
+	if !strings.Contains(got.raw, response) || got.valueAt("record", "redacted") != nil {
+		t.Errorf("commit of %s = %s, want it stored as sent", response, got.raw)
+	}
+
+	want, _ := idem.OutcomeDigest("committed", "", jsontext.Value(`{"client_secret":"[REDACTED]","password":"[REDACTED]"}`), true)
+	ts.node.withLock(func() {
+		if got := ts.node.decided[len(ts.node.decided)-1].OutcomeDigest; got != want {
+			t.Errorf("the outcome has the digest %s, want %s, so that a commit that 0.9.0 has recorded can be repeated", got, want)
+		}
+	})
+}
+
 func TestSecretsAreRedactedBeforeTheyAreProposed(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)

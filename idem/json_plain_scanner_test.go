@@ -75,7 +75,7 @@ func assertFastPathsMatchLibrary(t *testing.T, data []byte) {
 	}
 
 	if isPlainJSONWithoutSecrets(data) {
-		if out, pointers, err := redactWithLibrary(data); err != nil || pointers != nil || !bytes.Equal(out, data) {
+		if out, pointers, err := redactWithLibrary(data, true); err != nil || pointers != nil || !bytes.Equal(out, data) {
 			t.Fatalf("the fast path finds no secret in %q, but the library gives %q, %q, %v", data, out, pointers, err)
 		}
 	}

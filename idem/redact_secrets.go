@@ -17,7 +17,7 @@ const (
 
 // Redact removes secrets from a JSON response before it is stored (docs/reference/semantics.md,
 // section 8). "[REDACTED]" replaces the value of each member with a secret name,
-// whatever that value is. It also replaces each string that is or contains something
+// unless that value is null or "", which hides nothing. It also replaces each string that is or contains something
 // that looks like a secret: the whole string, because a token is just as valid inside a
 // sentence, and the rest could help to guess it. Member names are never changed.
 //
@@ -32,11 +32,21 @@ func Redact(v jsontext.Value) (out jsontext.Value, pointers []string, err *Error
 	if isPlainJSONWithoutSecrets(v) {
 		return v, nil, nil
 	}
-	return redactWithLibrary(v)
+	return redactWithLibrary(v, false)
+}
+
+// RedactForDigest returns a response as its OutcomeDigest covers it, where secrets are redacted. It is
+// Redact, but also replaces null and "", as in all stored digests.
+func RedactForDigest(v jsontext.Value) (out jsontext.Value, changed bool, err *Error) {
+	if isPlainJSONWithoutSecrets(v) {
+		return v, false, nil
+	}
+	out, pointers, err := redactWithLibrary(v, true)
+	return out, len(pointers) > 0, err
 }
 
 // redactWithLibrary implements Redact with the JSON library.
-func redactWithLibrary(v jsontext.Value) (out jsontext.Value, pointers []string, err *Error) {
+func redactWithLibrary(v jsontext.Value, alsoEmpty bool) (out jsontext.Value, pointers []string, err *Error) {
 	dec := jsontext.NewDecoder(bytes.NewBuffer(v))
 	copied := int64(0) // bytes of v that have been copied or replaced
 	var scratch []byte
@@ -66,6 +76,9 @@ func redactWithLibrary(v jsontext.Value) (out jsontext.Value, pointers []string,
 			}
 			if dec.StackDepth()+maxJSONDepth(raw) > MaxDepth {
 				return nil, nil, jsonTooDeepError("response", dec.StackPointer())
+			}
+			if !alsoEmpty && (string(raw) == "null" || string(raw) == `""`) {
+				continue
 			}
 		case isName || !containsSecretPattern(text):
 			continue

@@ -56,10 +56,11 @@ func TestRedactReplacesSecretsAndListsTheirPointers(t *testing.T) {
 	}{
 		{"a secret member", `{"id":1,"password":"hunter2"}`, `{"id":1,"password":"[REDACTED]"}`, []string{"/password"}},
 		{
-			"whatever its value", `{"seed":[1,{"a":"b"}],"secret":{"x":1},"cookie":null,"api_key":1.50,"mnemonic":true,"passwd":""}`,
+			"whatever its value", `{"seed":[1,{"a":"b"}],"secret":{"x":1},"cookie":0,"api_key":1.50,"mnemonic":true,"passwd":" "}`,
 			`{"seed":"[REDACTED]","secret":"[REDACTED]","cookie":"[REDACTED]","api_key":"[REDACTED]","mnemonic":"[REDACTED]","passwd":"[REDACTED]"}`,
 			[]string{"/seed", "/secret", "/cookie", "/api_key", "/mnemonic", "/passwd"},
 		},
+		{"no value", `{"cookie": null,"passwd":"","seed":1}`, `{"cookie": null,"passwd":"","seed":"[REDACTED]"}`, []string{"/seed"}},
 		{"a name written with escapes", `{"p\u0061ssword":"x"}`, `{"p\u0061ssword":"[REDACTED]"}`, []string{"/password"}},
 		{
 			"in document order, any depth", `[{"b":{"token":"` + jwt + `","a":0}},"x",{"Secret":1}]`,
@@ -227,7 +228,7 @@ func assertExactlySecretsRedacted(t *testing.T, in, out jsontext.Value, pointers
 	var walk func(before, after any, name string, named bool)
 	walk = func(before, after any, name string, named bool) {
 		text, isText := before.(string)
-		if named && secretNamePattern.MatchString(normalizeFieldName(name)) ||
+		if named && before != nil && before != "" && secretNamePattern.MatchString(normalizeFieldName(name)) ||
 			isText && secretValuePattern.MatchString(text) {
 			redacted++
 			if after != "[REDACTED]" {

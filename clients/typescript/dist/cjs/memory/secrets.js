@@ -10,5 +10,7 @@ function hasSecret(value) {
         return SECRET_PATTERNS.test(value);
     if (typeof value !== "object" || value === null)
         return false;
-    return Object.entries(value).some(([name, item]) => SECRET_FIELD_NAMES.includes(name.replace(/[_-]/g, "").toLowerCase()) || hasSecret(item));
+    return Object.entries(value)
+        .filter(([, item]) => item !== null && item !== "")
+        .some(([name, item]) => SECRET_FIELD_NAMES.includes(name.replace(/[_-]/g, "").toLowerCase()) || hasSecret(item));
 }
