@@ -112,7 +112,7 @@ func execErrorForSettledKey(rec *idem.Record, err error) error {
 			inspectKeyHint(rec),
 		}
 	case rec.ResponseOmitted: // exec commits failures too
-		return &exitError{exitExecFailed, "it ran before, and its exit code is not kept", inspectKeyHint(rec)}
+		return &exitError{exitExecFailed, "it ran before, and its exit code is not kept: the result exceeded the namespace's maxResponseBytes, or was erased", inspectKeyHint(rec)}
 	case rec.Response != nil:
 		return &exitError{
 			exitExecFailed,

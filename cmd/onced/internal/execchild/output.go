@@ -31,11 +31,11 @@ type recordingOutputPipe struct {
 	destination io.Writer
 	limit       int
 
-	done      chan struct{} // closed when the fields below are final
-	recorded  []byte
-	overLimit bool
-	writeErr  error  // the first error of destination
-	warning   string // for the user
+	done       chan struct{} // closed when the fields below are final
+	recorded   []byte
+	incomplete bool   // the output had more than limit bytes, or had not ended
+	writeErr   error  // the first error of destination
+	warning    string // for the user
 }
 
 func newRecordingOutputPipe(name string, destination io.Writer, limit int) (*recordingOutputPipe, error) {
@@ -48,6 +48,7 @@ func newRecordingOutputPipe(name string, destination io.Writer, limit int) (*rec
 		defer close(p.done)
 		defer out.Close()
 		if _, err := io.Copy(p, out); err != nil && !p.forwardBacklog() {
+			p.incomplete = true
 			p.handOverToCatProcess()
 		}
 	}()
@@ -56,7 +57,7 @@ func newRecordingOutputPipe(name string, destination io.Writer, limit int) (*rec
 
 // Write never fails: if nobody reads the output any more, the command continues anyway.
 func (p *recordingOutputPipe) Write(b []byte) (int, error) {
-	if p.overLimit = p.overLimit || len(p.recorded)+len(b) > p.limit; p.overLimit {
+	if p.incomplete = p.incomplete || len(p.recorded)+len(b) > p.limit; p.incomplete {
 		p.recorded = nil
 	} else {
 		p.recorded = append(p.recorded, b...)

@@ -56,6 +56,10 @@ func TestExecBackgroundOutputReachesAFileOrWarns(t *testing.T) {
 
 		p.closeWriterAndSetDeadline(0)
 		nodetest.Receive(t, p.done)
+		var result Result
+		if result.addOutputIfWithinLimit(p, &recordingOutputPipe{}, 100); !result.OutputOmitted {
+			t.Errorf("output that has not ended is recorded as %+v, want it omitted", result)
+		}
 		gate.Close()
 		if err := step.Wait(); err != nil || strings.Contains(p.warning, "dropped") != warns {
 			t.Errorf("a background step that writes to %T: error %v, warning %q; want no error, and a warning: %t",

@@ -55,9 +55,9 @@ func (r *Result) addOutputIfWithinLimit(stdout, stderr *recordingOutputPipe, lim
 	both.StderrOmitted = false
 
 	switch {
-	case !stdout.overLimit && !stderr.overLimit && both.fitsInto(limit):
+	case !stdout.incomplete && !stderr.incomplete && both.fitsInto(limit):
 		*r = both
-	case !stdout.overLimit && stdoutOnly.fitsInto(limit):
+	case !stdout.incomplete && stdoutOnly.fitsInto(limit):
 		*r = stdoutOnly
 	default:
 		r.OutputOmitted = true
