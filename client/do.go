@@ -438,7 +438,10 @@ func (k *leaseKeeper) commitResult(ctx context.Context, p any) (*Settlement, err
 	b := k.c.encodeResult(p)
 	v := outcomeToRecord{response: b, omitted: b == nil}
 	s, err := k.sendOutcome(ctx, &v)
-	if b != nil && (v.refusal != nil || err == nil && s.Record.ResponseOmitted) {
+	if s != nil && s.tooLarge {
+		k.c.warnOnce("a proxy or a node refused a result with status 413, so retries get ErrReplay: raise its limit for request bodies",
+			"type", fmt.Sprintf("%T", p)[1:], "bytes", len(b))
+	} else if b != nil && (v.refusal != nil || err == nil && s.Record.ResponseOmitted) {
 		k.c.warnOnce("the cluster does not keep a result, so retries get ErrReplay: it is larger than the namespace's maxResponseBytes, or refused; "+
 			"that limit counts encoded bytes, and onced ns set --max-response-bytes can raise it up to 1 MiB",
 			"type", fmt.Sprintf("%T", p)[1:], "bytes", len(b), "refusal", v.refusal)

@@ -107,27 +107,34 @@ func encodableFailureResponse(v any) any {
 var (
 	exactNumbers = json.JoinUnmarshalers(json.UnmarshalFromFunc(decodeNumberKeepingDigits), json.UnmarshalFromFunc(decodeTextAsNumber))
 	decoding     = json.JoinOptions(jsonv1.FormatDurationAsNano(true), json.WithUnmarshalers(exactNumbers))
+	anyCase      = json.JoinOptions(decoding, json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true))
 )
 
-// resultDecodings are the ways to decode a result, the most exact first. Members that the type
-// lacks are ignored in the end, because a newer program may have written them.
-var resultDecodings = []json.Options{
-	json.JoinOptions(decoding, json.RejectUnknownMembers(true)),
-	json.JoinOptions(decoding, json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true)),
-	json.JoinOptions(v1Decoding(renamedStructViews), json.RejectUnknownMembers(true)),
-	v1Decoding(unwritableStructViews),
-	decoding,
+// resultDecoders are the ways to decode a result, the most exact first. Members that the type
+// lacks are ignored in the end, because a newer program may have written them. None of them skips a
+// member because its value does not fit.
+var resultDecoders = []func([]byte, any) error{
+	decoderWith(decoding, json.RejectUnknownMembers(true)),
+	decoderWith(anyCase),
+	decodeWithoutCaseTwins,
+	decoderWith(v1Decoding(renamedStructViews), json.RejectUnknownMembers(true)),
+	decoderWith(v1Decoding(unwritableStructViews)),
+}
+
+func decoderWith(options ...json.Options) func([]byte, any) error {
+	joined := json.JoinOptions(options...)
+	return func(b []byte, p any) error { return json.Unmarshal(b, p, joined) }
 }
 
 func v1Decoding(views *plainTagViews) json.Options {
-	return json.JoinOptions(jsonv1.DefaultOptionsV1(),
+	return json.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv1.UnmarshalArrayFromAnyLength(false),
 		json.WithUnmarshalers(json.JoinUnmarshalers(exactNumbers, json.UnmarshalFromFunc(views.unmarshal))))
 }
 
 func decodeResult(b []byte, t reflect.Type) (v reflect.Value, err error) {
-	for _, options := range resultDecodings {
+	for _, decode := range resultDecoders {
 		v = reflect.New(t)
-		if err = json.Unmarshal(b, v.Interface(), options); err == nil {
+		if err = decode(b, v.Interface()); err == nil {
 			break
 		}
 	}

@@ -119,6 +119,70 @@ func TestResult_IsReplayedUnchangedForSupportedTypes(t *testing.T) {
 	assertStoredAndReplayedAs(t, json.RawMessage(`{"id":"a"}`), partlyExportedStruct{ID: "a"}, "", "")
 }
 
+func assertUnreadableAs[T any](t *testing.T, stored string) {
+	t.Helper()
+	c, _ := newClientCapturingWarnings(t)
+	_, err := doReturningValue(t, c, nil, json.RawMessage(stored))
+	assertNoError(t, err)
+	if out, err := doReturningValue(t, c, nil, *new(T)); !errors.Is(err, client.ErrReplay) {
+		t.Errorf("%s is replayed as %#v, %v; want ErrReplay", stored, out.Value, err)
+	}
+}
+
+func TestResult_WithAMemberThatDoesNotFitItsFieldIsAnError(t *testing.T) {
+	t.Parallel()
+	type payment struct {
+		Amt int
+		ID  string
+	}
+	for _, stored := range []string{
+		`{"amt":"1.50","id":"p1"}`, `{"amt":1.5,"ID":"p1"}`, `{"Amt":1.5,"more":1}`, `{"amt":1e30}`,
+		`{"ID":"p1","id":7,"amt":1.5}`, `{"amt":1.5,"AMT":2.5}`,
+	} {
+		assertUnreadableAs[payment](t, stored)
+		assertUnreadableAs[struct{ All []*payment }](t, `{"All":[`+stored+`]}`)
+	}
+	assertUnreadableAs[struct{ Pair [2]int }](t, `{"Pair":[1,2,3]}`)
+}
+
+func TestResult_PrefersTheMemberWithTheExactName(t *testing.T) {
+	t.Parallel()
+	type payment struct {
+		ID   string
+		Amt  int
+		Tags map[string]int
+	}
+	want := payment{"p1", 2, map[string]int{"a": 1, "A": 2}}
+	for _, twins := range []string{`"ID":"p1","id":7`, `"id":7,"ID":"p1"`, `"ID":"p1","id":"other"`} {
+		stored := `{` + twins + `,"amt":2,"tags":{"a":1,"A":2},"more":1}`
+		assertStoredAndReplayedAs(t, json.RawMessage(stored), want, "", "")
+		assertStoredAndReplayedAs(t, json.RawMessage(`{"all":[`+stored+`,`+stored+`]}`), struct{ All []payment }{[]payment{want, want}}, "", "")
+	}
+}
+
+func TestResult_KeepsTheDigitsOfAPowerOfTwoInAnAny(t *testing.T) {
+	t.Parallel()
+	huge := json.Number(new(big.Int).Lsh(big.NewInt(1), 200).String())
+	assertReplaysUnchanged(t, []any{huge, "-" + huge, int64(1 << 60), int64(math.MinInt64), uint64(1 << 63), 0x1p60, 0x1p200}, "")
+}
+
+func TestResult_ThatAProxyRefusesWarnsOfTheStatus(t *testing.T) {
+	t.Parallel()
+	_, nw := newClusterAndNetwork()
+	nw.faultFor = func(s sentRequest, _ int) netFault {
+		if len(s.body) > 2000 {
+			return netFault{status: 413, body: "too large"}
+		}
+		return netFault{}
+	}
+	log := &strings.Builder{}
+	c := newClient(t, nw, client.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
+	_, err := doReturningValue(t, c, nil, strings.Repeat("long ", 1000))
+	if err != nil || !strings.Contains(log.String(), "status 413") || strings.Contains(log.String(), "maxResponseBytes") {
+		t.Errorf("Do returned %v and logged %q; want a warning of the 413, and none of the namespace's limit", err, log)
+	}
+}
+
 // assertNeverReplayed checks that the first caller gets v and one warning, and a retry ErrReplay.
 func assertNeverReplayed[T any](t *testing.T, v T, warning string) {
 	t.Helper()

@@ -44,7 +44,7 @@ func decodeNumberKeepingDigits(dec *jsontext.Decoder, p *any) error {
 	}
 	text := string(raw)
 	f, err := strconv.ParseFloat(text, 64)
-	if err == nil && (significantDigits(text) == shortestDigits(f) || text == strconv.FormatFloat(f, 'f', 0, 64)) {
+	if err == nil && significantDigits(text) == shortestDigits(f) {
 		*p = f
 	} else if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		*p = n

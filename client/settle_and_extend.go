@@ -112,6 +112,8 @@ type Settlement struct {
 	// lost.
 	Repeated bool
 	Index    uint64
+
+	tooLarge bool // the call with the response got status 413
 }
 
 // Extension is the result of Extend.
@@ -160,7 +162,10 @@ func (c *Client) settleWithResponse(
 	// The effect has happened, and the record must say so. A response that does not fit
 	// must not leave the key uncertain.
 	w.Response, w.ResponseOmitted = nil, true
-	return c.sendSettle(ctx, op, outcome, w)
+	if s, err = c.sendSettle(ctx, op, outcome, w); err == nil {
+		s.tooLarge = true
+	}
+	return s, err
 }
 
 func setOrOmitSettleResponse(w *idem.SettleRequest, response any, omit bool) (err error) {
