@@ -96,7 +96,7 @@ final class ClusterClient {
     /** Records an outcome. If the cluster is unavailable it fails, and the retry queue keeps the outcome. */
     CompletableFuture<Void> sendOutcomeOrQueueRetry(Outcome outcome) {
         if (outcome.responseBytes() > MAX_RESPONSE_BYTES) {
-            warnOfOmittedResponse(outcome);
+            warnOfOmittedResponse(outcome, false);
             return sendOutcomeOrQueueRetry(outcome.withoutResponse());
         }
         return sendOutcome(outcome, settleDeadline(), false).whenComplete((none, error) -> {
@@ -121,7 +121,7 @@ final class ClusterClient {
                     if (outcome.response() != null
                             && (code.equals("request_too_large") || code.equals("invalid_request"))) {
                         return sendOutcome(outcome.withoutResponse(), deadline, oneRound)
-                                .thenRun(() -> warnOfOmittedResponse(outcome));
+                                .thenRun(() -> warnOfOmittedResponse(outcome, code.equals("request_too_large")));
                     }
                     if (error != null) {
                         return CompletableFuture.failedFuture(error);
@@ -129,16 +129,19 @@ final class ClusterClient {
                     JsonNode record = response.body().get("record");
                     if (outcome.response() != null
                             && record.path("responseOmitted").asBoolean()) {
-                        warnOfOmittedResponse(outcome);
+                        warnOfOmittedResponse(outcome, false);
                     }
                     warnIfResponseRedacted(record);
                     return CompletableFuture.completedFuture(null);
                 });
     }
 
-    private void warnOfOmittedResponse(Outcome outcome) {
+    private void warnOfOmittedResponse(Outcome outcome, boolean got413) {
+        String advice = got413
+                ? "a proxy or a node refused it with status 413; raise its limit for request bodies"
+                : RESPONSE_LIMIT_ADVICE;
         log.warnOnce(
-                "a result is too large or too deep to be kept, so a retry does not get it: " + RESPONSE_LIMIT_ADVICE,
+                "a result is too large or too deep to be kept, so a retry does not get it: " + advice,
                 outcome.key() + ", " + outcome.responseBytes() + " bytes");
     }
 

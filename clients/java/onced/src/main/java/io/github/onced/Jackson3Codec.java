@@ -50,8 +50,11 @@ final class Jackson3Codec extends MapperCodec<ObjectMapper> {
     }
 
     @Override
-    Object read(ObjectMapper with, String json, Type type, boolean bigDecimals) {
+    Object read(ObjectMapper with, String json, Type type, boolean bigDecimals, boolean zeroForMissing) {
         ObjectReader reader = with.readerFor(with.constructType(type));
+        if (zeroForMissing) {
+            reader = reader.without(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES);
+        }
         return (bigDecimals ? reader.with(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS) : reader).readValue(json);
     }
 

@@ -123,8 +123,12 @@ final class JacksonCodec extends MapperCodec<ObjectMapper> {
     }
 
     @Override
-    Object read(ObjectMapper with, String json, Type type, boolean bigDecimals) throws IOException {
+    Object read(ObjectMapper with, String json, Type type, boolean bigDecimals, boolean zeroForMissing)
+            throws IOException {
         ObjectReader reader = with.readerFor(with.constructType(type));
+        if (zeroForMissing) {
+            reader = reader.without(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES);
+        }
         return (bigDecimals ? reader.with(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS) : reader).readValue(json);
     }
 

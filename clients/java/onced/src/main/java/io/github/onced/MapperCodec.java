@@ -1,11 +1,13 @@
 package io.github.onced;
 
 import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
+import com.fasterxml.jackson.databind.JsonNode;
 import java.lang.reflect.AnnotatedElement;
 import java.lang.reflect.Method;
 import java.lang.reflect.Type;
 import java.util.Collection;
 import java.util.Map;
+import java.util.stream.IntStream;
 
 /**
  * The codec for a mapper of Jackson 2 or 3. The mapper writes results as it writes everything else. But its settings for
@@ -29,7 +31,7 @@ abstract class MapperCodec<M> implements Codec {
 
     abstract String write(M with, Object value, Type type) throws Exception;
 
-    abstract Object read(M with, String json, Type type, boolean bigDecimals) throws Exception;
+    abstract Object read(M with, String json, Type type, boolean bigDecimals, boolean zeroForMissing) throws Exception;
 
     /** Returns the class from which the mapper takes further annotations of a class, or null. */
     abstract Class<?> mixInOf(Class<?> type);
@@ -75,9 +77,34 @@ abstract class MapperCodec<M> implements Codec {
     @Override
     public final Object decode(String json, Type type) throws Exception {
         try {
-            return read(exactCopy(), json, type, this == JacksonCodec.STANDARD || Json.hasNumberThatDoubleRounds(json));
+            return decode(json, type, false);
+        } catch (Exception unreadable) {
+            // A constructor may take a primitive that is never written. Only such a one may be missing.
+            Object value = decode(json, type, true);
+            if (hasEveryValueOf(Json.read(json), Json.read(encode(value, type)))) {
+                return value;
+            }
+            throw unreadable;
+        }
+    }
+
+    private static boolean hasEveryValueOf(JsonNode stored, JsonNode written) {
+        if (stored.isObject() && written.isObject()) {
+            return written.properties().stream()
+                    .allMatch(member -> hasEveryValueOf(stored.path(member.getKey()), member.getValue()));
+        }
+        if (stored.isArray() && written.isArray()) {
+            return IntStream.range(0, written.size()).allMatch(i -> hasEveryValueOf(stored.path(i), written.get(i)));
+        }
+        return written.isNull() || !stored.isNull() && !stored.isMissingNode();
+    }
+
+    private Object decode(String json, Type type, boolean zeroForMissing) throws Exception {
+        try {
+            boolean bigDecimals = this == JacksonCodec.STANDARD || Json.hasNumberThatDoubleRounds(json);
+            return read(exactCopy(), json, type, bigDecimals, zeroForMissing);
         } catch (Exception unreadable) { // a property that the mapper skips may have no way to be read
-            return read(mapper, json, type, false);
+            return read(mapper, json, type, false, zeroForMissing);
         }
     }
 

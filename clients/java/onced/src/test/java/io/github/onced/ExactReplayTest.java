@@ -9,12 +9,14 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.fasterxml.jackson.annotation.JsonAutoDetect;
 import com.fasterxml.jackson.annotation.JsonBackReference;
+import com.fasterxml.jackson.annotation.JsonCreator;
 import com.fasterxml.jackson.annotation.JsonFormat;
 import com.fasterxml.jackson.annotation.JsonIdentityInfo;
 import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
 import com.fasterxml.jackson.annotation.JsonIgnoreType;
 import com.fasterxml.jackson.annotation.JsonInclude;
+import com.fasterxml.jackson.annotation.JsonIncludeProperties;
 import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.annotation.JsonProperty.Access;
 import com.fasterxml.jackson.annotation.JsonUnwrapped;
@@ -411,6 +413,70 @@ class ExactReplayTest {
         loaded.loadedAt = 7;
         assertEquals(loaded, replay(loaded));
         assertEquals(List.of(), fixture.logged);
+    }
+
+    record Ignoring(
+            int a,
+            @JsonIgnore int b,
+            @JsonIgnore boolean c,
+            @JsonIgnore double d,
+            @JsonIgnore char e) {}
+
+    @JsonIgnoreProperties("b")
+    record IgnoringByName(int a, long b) {}
+
+    @JsonIncludeProperties("a")
+    record Including(int a, byte b) {}
+
+    record WriteOnly(
+            int a, @JsonProperty(access = Access.WRITE_ONLY) float b) {}
+
+    record WithoutZero(
+            int a,
+            @JsonInclude(JsonInclude.Include.NON_DEFAULT) short b) {}
+
+    record Pair(int a, int b) {}
+
+    record Outer(@JsonIgnoreProperties("b") Pair pair, List<IgnoringByName> more) {}
+
+    static final class WithCreator {
+        public final int a;
+
+        @JsonIgnore
+        public final int b;
+
+        @JsonCreator
+        WithCreator(@JsonProperty("a") int a, @JsonProperty("b") int b) {
+            this.a = a;
+            this.b = b;
+        }
+    }
+
+    @ParameterizedTest
+    @EnumSource(mode = Mode.EXCLUDE, names = "FUNCTIONS")
+    void aPrimitiveThatIsNotWrittenIsReplayedAsZero(Mapper mapper) {
+        use(mapper.codec);
+        assertEquals(new Ignoring(1, 0, false, 0, (char) 0), replay(new Ignoring(1, 2, true, 3, 'x')));
+        assertEquals(new IgnoringByName(1, 0), replay(new IgnoringByName(1, 2)));
+        assertEquals(new Including(1, (byte) 0), replay(new Including(1, (byte) 2)));
+        assertEquals(new WriteOnly(1, 0), replay(new WriteOnly(1, 2)));
+        assertEquals(new WithoutZero(1, (short) 0), replay(new WithoutZero(1, (short) 0)));
+        assertEquals(
+                new Outer(new Pair(1, 0), List.of(new IgnoringByName(3, 0))),
+                replay(new Outer(new Pair(1, 2), List.of(new IgnoringByName(3, 4)))));
+        assertEquals(1, replay(new WithCreator(1, 2)).a);
+    }
+
+    @ParameterizedTest
+    @EnumSource(names = {"STANDARD", "JACKSON_3"})
+    void aPrimitiveThatIsWrittenMustBeInTheRecord(Mapper mapper) {
+        use(mapper.codec);
+        // Jackson 3 itself takes a missing primitive for zero.
+        for (String json : List.of("{\"a\":null}", mapper == Mapper.STANDARD ? "{}" : "{\"a\":\"x\"}")) {
+            assertThrows(Exception.class, () -> mapper.codec.decode(json, Ignoring.class));
+            assertThrows(Exception.class, () -> mapper.codec.decode("[" + json + "]", Ignoring[].class));
+        }
+        assertThrows(Exception.class, () -> mapper.codec.decode("null", int.class));
     }
 
     @JsonIgnoreProperties("balance")

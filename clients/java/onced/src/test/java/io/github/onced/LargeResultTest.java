@@ -96,5 +96,7 @@ class LargeResultTest {
         fixture.network = request ->
                 request.body().length() > 100_000 ? ClientFixture.newReply(413, "") : request.forwardToNode();
         assertThrows(NotReplayable.class, () -> ValuesTest.runAndReplay(fixture.onced, TEXT, LARGEST));
+        assertTrue(fixture.hasLogged("status 413"));
+        assertFalse(fixture.hasLogged("maxResponseBytes"));
     }
 }
