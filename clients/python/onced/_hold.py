@@ -28,6 +28,7 @@ from ._nodes import Nodes, Tracked, read, record_of
 from ._outbox import Outbox, is_temporary
 from ._probe import Probe
 from ._results import LIMIT_REMEDY, OMITTED, Result, replay, result_of, warn_of_redaction
+from ._returns import Converter
 from ._signals import from_signal
 from ._unused import Unused
 from ._values import Duration, is_correlation_id, one_line, seconds, window, written
@@ -72,7 +73,7 @@ class Call:
     probe: Optional[Probe] = None
     redrive_for: Optional[Duration] = None
     own_id: bool = False  # if the cluster gives no effect id, the caller has something else to send
-    converted: bool = False  # the result goes through a function that expects what a replay has
+    converter: Optional[Converter] = None  # the result goes through a function that expects what a replay has
     former_request: Optional[Callable[[], Any]] = None  # the request as older clients saw it
     former_operations: Sequence[str] = ()
     former_keys: Sequence[str] = ()  # the key as earlier versions of Python formed it
@@ -531,7 +532,7 @@ class Hold:
         """Records that the work was successful, and returns the value as everybody else will
         get it."""
         self.stop()
-        result = result_of(value, self._call.operation, self._call.converted)
+        result = result_of(value, self._call.operation, self._call.converter)
         given = result.value if value is result else value
         try:
             whole = await self._conclude("commit", "committed", self._outcome(), result)

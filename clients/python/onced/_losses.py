@@ -8,6 +8,7 @@ from __future__ import annotations
 import dataclasses
 import enum
 import math
+from collections import UserList
 from collections.abc import Iterable, Mapping, Set
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -32,6 +33,8 @@ class Comparison:
 
     def __init__(self, original: bool, converted: bool) -> None:
         self._original, self._needs_exact_numbers = original and not converted, original or converted
+        self._converted = converted
+        self._path: list[tuple[Any, str]] = []  # the fields around the part that is being compared
         self.losses: set[str] = set()  #: why the data cannot stand for the result
         self.unset_fields: set[_unloaded.UnloadedField] = set()  #: declared fields that the result itself lacks
         self.corrected = False  #: a number was put back, so the data must be encoded again
@@ -57,6 +60,8 @@ class Comparison:
         first_caller_has_it = not in_model and (self._original or value is data)
         if first_caller_has_it:
             self._note_attributes(value)
+        elif self._has_own_attributes(value):
+            return value
         if dataclasses.is_dataclass(kind):
             return self._restore_fields(value, data, {}, in_model)
         if isinstance(value, SimpleNamespace):
@@ -73,7 +78,7 @@ class Comparison:
             lost = data is None and not math.isfinite(value)
         else:
             lost = type(data) is float and value.is_finite() and float(value) == data and Decimal(repr(data)) != value
-        if lost and self._needs_exact_numbers:
+        if lost and (self._needs_exact_numbers or isinstance(value, float) and not self._is_written_by_author()):
             self.corrected = True
             return value
         return data
@@ -82,9 +87,8 @@ class Comparison:
         kind = type(model)
         if self._is_expired_row(model):
             return model
-        for flag, root in ("__pydantic_root_model__", "root"), ("__custom_root_type__", "__root__"):
-            if getattr(kind, flag, False):
-                return self.restore(getattr(model, root), data, True)
+        if root := _models.root_name(kind):
+            return self._restore_fields(model, {root: data}, {}, True)[root]
 
         fields = getattr(kind, "model_fields", {})
         if self._original and in_model and isinstance(data, dict) and not fields.keys() <= data.keys():
@@ -102,7 +106,9 @@ class Comparison:
             if attribute is _NO_ATTRIBUTE:  # a serializer has added or renamed it
                 unmatched = True
             elif type(attribute) not in _STORED_EXACTLY:
+                self._path.append((value, str(aliases.get(name, name))))
                 restored[name] = self.restore(attribute, item, in_model)
+                self._path.pop()
         return value if unmatched and self._restore_whole(value, data) is value else restored
 
     def _restore_items(self, value: Any, data: Any, in_model: bool) -> Any:
@@ -116,6 +122,9 @@ class Comparison:
                 if type(item) not in _STORED_EXACTLY:
                     restored[name] = self.restore(item, stored, in_model)
             return restored
+        elif in_model and isinstance(value, Mapping) and isinstance(data, dict) and not _has_secret_keys(value) and _models.count_written_keys(value) == len(data):
+            self.losses.add("a dict in a model has keys that are the same as text: use keys of one type")
+            return value
         elif not isinstance(value, Mapping) and isinstance(data, canonical.SEQUENCES) and len(value) == len(data):
             sequence: Any = type(data)
             return sequence([self.restore(item, stored, in_model) for item, stored in zip(value, data)])
@@ -151,6 +160,17 @@ class Comparison:
             return False
         self.losses.add(f"a {type(value).__name__} would keep only one value of a repeated name: return a list of pairs")
         return True
+
+    def _has_own_attributes(self, value: Any) -> bool:
+        """A list or dict may carry more than its items, such as the total of a page. Django's lists of errors, a UserList, carry only settings."""
+        lacking: set[_unseen.Field] = set()
+        if isinstance(value, (list, tuple, dict)) and not (self._converted or isinstance(value, UserList) or self._is_written_by_author()):
+            _unseen.note_additions(value, lacking)
+        self._note_lacking(lacking)
+        return bool(lacking)
+
+    def _is_written_by_author(self) -> bool:
+        return any(_models.has_serializer(model, name) for model, name in self._path)
 
     def _note_attributes(self, value: Any) -> None:
         lacking: set[_unseen.Field] = set()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import sys
 from collections import deque
 from typing import Annotated, Any, Callable, Dict, Mapping, Optional, Set, Tuple, Union, get_args, get_origin
 
@@ -75,22 +76,29 @@ def _model_fields_for_digest(value: Any, dumped: Dict[str, Any], reveal: Callabl
     return corrected
 
 
-def converter(returns: Optional[Callable[[Any], Any]]) -> Callable[[Any], Any]:
-    """Returns the function that the argument ``returns`` stands for."""
-    if not (isinstance(returns, type) and is_model(returns)):
-        return returns or (lambda value: value)
-    model: Any = returns
-
-    def convert_to_model(value: Any) -> Any:
-        try:
-            return model(value)  # a root model, or one with a constructor of its own
-        except (TypeError, ValueError):
-            return value if value is None or isinstance(value, model) else _build_model_from_dump(model, value)
-
-    return convert_to_model
+def root_name(kind: type) -> Optional[str]:
+    """Returns the name of the only field of a root model."""
+    return "root" if getattr(kind, "__pydantic_root_model__", False) else "__root__" if getattr(kind, "__custom_root_type__", False) else None
 
 
-def _build_model_from_dump(model: Any, value: Any) -> Any:
+def has_serializer(model: Any, name: str) -> bool:
+    """Reports whether the author of a model has said how a field is written."""
+    decorators = getattr(model, "__pydantic_decorators__", None)
+    if decorators is None:
+        return False
+    field = getattr(type(model), "model_fields", {}).get(name)
+    declared = repr(field and (field.annotation, field.metadata))  # it shows Annotated at any depth
+    return (bool(decorators.model_serializers) or "ser_json_inf_nan" in getattr(model, "model_config", {}) or "Serializer" in declared
+            or any({name, "*"} & set(serializer.info.fields) for serializer in decorators.field_serializers.values()))
+
+
+def count_written_keys(mapping: Mapping[Any, Any]) -> int:
+    """Returns how many keys of a mapping still differ when a model has written them as text."""
+    keys, core = dict.fromkeys(mapping), sys.modules.get("pydantic_core")
+    return len(core.to_jsonable_python(keys, serialize_unknown=True, bytes_mode="hex") if core else {str(key) for key in keys})
+
+
+def build_from_dump(model: Any, value: Any) -> Any:
     if not hasattr(model, "model_validate"):
         return model.parse_obj(_rename_fields_to_aliases(model, value))
     # Only this option knows aliases that are paths or choices.

@@ -15,6 +15,7 @@ from ._http import Http, Trust
 from ._nodes import Nodes
 from ._long_numbers import exact_json, parse_json
 from ._results import result_of
+from ._returns import Converter
 from ._signals import raise_if_from_signal
 from ._values import Duration, one_line, seconds
 from .errors import Error, Refused, Uncertain, refused
@@ -199,7 +200,7 @@ class Probe:
         if verdict != "committed" and record.get("effectId") and found.get("final") is True:
             members["allAttempts"] = True
         told = record["key"], record["token"], verdict, self._name, "the service says so"
-        kept = result_of(found["response"], record.get("operation", ""), True).members if "response" in found else {}
+        kept = result_of(found["response"], record.get("operation", ""), Converter(None)).members if "response" in found else {}
         if "response" in kept and verdict != "not_applied":
             try:
                 return await by.resolve(*told, **members, response=exact_json(kept["response"]))

@@ -8,11 +8,13 @@ import json
 import math
 from collections import Counter, OrderedDict, deque
 from types import SimpleNamespace
-from typing import AbstractSet, Any, Dict, List, Mapping, NamedTuple, Set, Tuple
+from typing import AbstractSet, Any, Dict, List, Mapping, NamedTuple, Optional, Set, Tuple
 
 from . import _models, _unloaded, canonical
 from ._log import warn_once
 from ._losses import Comparison
+from ._rebuilt import note_changes
+from ._returns import Converter
 from ._tags import MARK, decode_type_tags, entry, scalar, tag
 from ._values import json_bytes
 from .errors import Failed, NotReplayable
@@ -31,14 +33,14 @@ class Result(NamedTuple):
     value: Any  #: what the first caller gets
 
 
-def result_of(value: Any, operation: str = "", converted: bool = False) -> Result:
-    """Prepares a value for its record. It does not fail, because the work is done. converted
-    means that the caller builds its own type from what a replay has."""
+def result_of(value: Any, operation: str = "", converter: Optional[Converter] = None) -> Result:
+    """Prepares a value for its record. It does not fail, because the work is done. With
+    converter, each caller builds its own type from what a replay has."""
     if isinstance(value, Result):
         return value
     lost_types: Set[str] = set()
     try:
-        returned, response, losses = _result_as_returned_and_as_json(value, lost_types, operation, converted)
+        returned, response, losses = _result_as_returned_and_as_json(value, lost_types, operation, converter)
         if len(json_bytes(response)) > _MAX_RESULT_BYTES:
             raise ValueError("it has more than 1 MiB of encoded bytes, which is the largest limit of a namespace")
     except Exception as e:
@@ -46,12 +48,12 @@ def result_of(value: Any, operation: str = "", converted: bool = False) -> Resul
     if losses:
         warn_once("the result of %r is not kept, and a retry gets NotReplayable: %s", operation, "; ".join(losses))
         return Result(OMITTED, returned)
-    if lost_types and not converted:
+    if lost_types and not converter:
         warn_once("a retry of %r gets plain data in place of %s: convert it with returns=", operation, ", ".join(sorted(lost_types)))
     return Result({"response": response}, returned)
 
 
-def _result_as_returned_and_as_json(value: Any, lost_types: Set[str], operation: str, converted: bool) -> Tuple[Any, Any, List[str]]:
+def _result_as_returned_and_as_json(value: Any, lost_types: Set[str], operation: str, converter: Optional[Converter]) -> Tuple[Any, Any, List[str]]:
     """Returns a value for its first caller and for its record, and what the record would lose of it."""
     try:
         return _copy_plain_json(value), _copy_plain_json(value), []
@@ -64,12 +66,29 @@ def _result_as_returned_and_as_json(value: Any, lost_types: Set[str], operation:
         data, original = value, True
     response = _encode_with_type_tags(data, lost_types)
 
-    comparison = Comparison(original, converted)
+    comparison = Comparison(original, converter is not None)
     restored = comparison.restore(value, decode_type_tags(response) if original else data)
     _unloaded.warn_of_unloaded_result_fields(operation, comparison.unset_fields)
     if comparison.corrected and not comparison.losses:
         response = _encode_with_type_tags(restored, set())
-    return value if original and not converted else restored, response, sorted(comparison.losses)
+    if converter and converter.kind:
+        restored = _rebuild(value, restored, converter, comparison.losses)
+    return value if original and not converter else restored, response, sorted(comparison.losses)
+
+
+def _rebuild(value: Any, data: Any, converter: Converter, losses: Set[str]) -> Any:
+    """Builds what a retry would get. If that is not what the function has returned, the first caller gets the latter."""
+    own = converter.kind in type(value).__mro__
+    if losses:
+        return value if own else data
+    try:
+        rebuilt = converter(data)
+    except Exception as e:
+        if own:  # the text of the error may quote the result
+            losses.add(f"building a {type(value).__name__} from its own data raises {type(e).__name__}")
+        return value if own else data
+    note_changes(value, rebuilt, data, losses)
+    return value if losses else rebuilt
 
 
 class _NotPlainJSON(Exception):

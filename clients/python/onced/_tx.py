@@ -233,7 +233,7 @@ class _TxAttempt:
                 if is_async:
                     await run.drain()
                 await db.flush()
-                result = result_of(value, self._call.operation, self._call.converted)
+                result = result_of(value, self._call.operation, self._call.converter)
 
             text = self._encode_and_remember_outcome(result, verdict="committed", **result.members)
             previous_settings = await db.query(sql.SWITCH, *self._marker_session[:3])

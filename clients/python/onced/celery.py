@@ -32,8 +32,8 @@ from ._arguments import Key, key_of
 from ._given import check_client
 from ._keys import Digested, convert_spellings, misnames, nobody
 from ._log import warn_once
-from ._models import converter
 from ._results import Result
+from ._returns import Converter
 from ._tags import MARK
 from .client import Onced
 from .errors import Error, InFlight, NotStarted, Refused, Unavailable, Uncertain
@@ -59,8 +59,7 @@ def once(client: Onced, *, key: Key, caller: Union[str, Callable[..., Any]], **o
         raise TypeError('caller: name a function that tells on whose behalf a task runs, or "none"')
     options.setdefault("correlation_id", lambda *_, **__: current_task.request.id if current_task else None)
     if options.get("returns"):
-        convert = converter(options["returns"])
-        options["returns"] = lambda value: value if _ignored(value) else convert(value)
+        options["returns"] = Converter(options["returns"], skips=_ignored)
 
     def decorate(function: Callable[..., Any]) -> Callable[..., Any]:
         @functools.wraps(function)

@@ -14,12 +14,12 @@ from ._given import default_endpoints, endpoints_of, env, warn_of_ignored_namesp
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
 from ._keys import Digested, Respelled, valid
-from ._models import converter
 from ._namesakes import warn_of_namesake
 from ._nodes import Nodes
 from ._open_transactions import warn_inside_transaction, watching_connections
 from ._probe import Probe
 from ._results import replay, result_of
+from ._returns import Converter
 from ._token import Token
 from ._tx import Database, isolated, transact
 from ._tx_adapters import chooser, is_connection
@@ -124,7 +124,7 @@ class _Client:
             It then also lies in the cluster's log and backups.
         correlation_id: the id by which operators find the call in your logs: a template or a function,
             like ``key``. Default: that of the guarded request or call around this one.
-        returns: a pydantic model, or a function that converts the recorded result. Without it,
+        returns: a pydantic model, a dataclass, or a function that converts the recorded result. Without it,
             dataclasses and models come back as dicts.
         ttl: how long the outcome is replayed.
         lease: how long the key stays claimed if this program dies. The default of both is set in
@@ -182,13 +182,14 @@ class _Client:
             window(redrive_for)
         elif database:
             redrive_for = "24h"
+        converter = returns if isinstance(returns, Converter) else Converter(returns)
 
         def decorate(function: Callable[..., Any]) -> Any:
             self._check(function)
             name, asked = stored_key_of(function, key), request_of(function, request)
             correlation = None if correlation_id is None else correlation_of(function, correlation_id)
             usual = Call("", name_of(function) if operation is None else operation, None, ttl, lease, wait,
-                         probe=probe, redrive_for=redrive_for, converted=returns is not None, former_operations=_names(former_operations),
+                         probe=probe, redrive_for=redrive_for, converter=None if returns is None else converter, former_operations=_names(former_operations),
                          function=None if request else function, **_fields(added_fields, unseen_fields))
             if operation is None:
                 warn_of_namesake(self._cluster.nodes.namespace, usual.operation, function, key)
@@ -211,7 +212,7 @@ class _Client:
                     this.request = {argument: value for argument, value in this.request.items() if not is_connection(value, db)}
                 return transact(self._cluster, this, db, work)
 
-            return self._wrap(function, call, converter(returns))
+            return self._wrap(function, call, converter)
 
         return decorate
 
@@ -513,7 +514,7 @@ def _members(verdict: str, response: Any, code: Optional[str], sure: bool, all_a
     if code is not None:
         members["errorCode"] = code
     if response is not None or verdict == "committed":
-        members.update(result_of(response, "resolve", True).members)
+        members.update(result_of(response, "resolve", Converter(None)).members)
         if "response" not in members:
             raise TypeError("the response has more than 1 MiB of encoded bytes, or cannot be stored exactly: the log says why")
     return members

@@ -10,7 +10,7 @@ import unittest
 import uuid
 import zoneinfo
 from decimal import Decimal
-from typing import Any
+from typing import Annotated, Any
 
 import oncedtest
 import pydantic
@@ -68,6 +68,33 @@ class Cents(int):
 class Nanoseconds(datetime.datetime):
     def isoformat(self):
         return "2026-01-02T03:04:05.000000001"
+
+
+class Page(list):
+    pass
+
+
+class Answer(dict):
+    pass
+
+
+@dataclasses.dataclass
+class Line:
+    price: object
+    colour: Colour | None = None
+
+
+@dataclasses.dataclass
+class Refund(Line):
+    reason: str = "late"
+
+
+@dataclasses.dataclass(frozen=True)
+class Cart:
+    lines: list[Line]
+    by_id: dict[str, tuple[uuid.UUID, Box | Line]]
+    quote: Quote | None = None
+    count: int = dataclasses.field(init=False, default=0)
 
 
 def in_euros(amount):
@@ -145,6 +172,75 @@ class Results(unittest.TestCase):
     def test_the_numbers_of_a_model_are_stored_exactly(self):
         quote = Quote(limit=math.inf, rate=Decimal("0.123456789012345678901"))
         self.assertEqual(self.call_twice(quote, returns=Quote), (quote, "", quote))
+        plain = {"content": [-math.inf]}
+        self.assertEqual(self.call_twice(Envelope(content=[-math.inf])), (plain, "", plain))
+        for options in {}, {"returns": Envelope}:
+            self.assertTrue(math.isnan(dict(self.call_twice(Envelope(content=math.nan), **options)[2])["content"]))
+
+    def test_keys_that_collide_in_a_model_are_not_replayed(self):
+        value = Envelope(content={1: "a", "1": "b"})
+        self.assert_not_replayed(value, dict(value), "keys")
+        self.assert_not_replayed(value, value, "keys", returns=Envelope)
+        self.assertEqual(self.call_twice(Envelope(content={1: "a"}), returns=Envelope)[2].content, {"1": "a"})
+
+    def test_the_attributes_of_a_list_or_dict_reach_the_first_caller(self):
+        for value in in_euros(Page([1])), in_euros(Answer(a=1)):
+            self.assert_not_replayed(value, value, "currency")
+            self.assertEqual(self.call_twice(Box(value))[0]["content"].currency, "EUR")
+            self.assertEqual(self.call_twice(Box(value), returns=Box)[0].content.currency, "EUR")
+        self.assertEqual(self.call_twice(in_euros(Page([1])), returns=list), ([1], "", [1]))
+        self.assertEqual(self.call_twice(Page([1])), ([1], "", [1]))
+
+    def test_returns_builds_a_dataclass(self):
+        for price in 1, Decimal("1.10"):
+            cart = Cart([Line(price, Colour.RED)], {"a": (uuid.UUID(int=7), Line(2))}, Quote(limit=1, rate=2))
+            object.__setattr__(cart, "count", 1)
+            self.assertEqual(self.call_twice(cart, returns=Cart), (cart, "", cart))
+        for value in Box("a"), {"content": "a"}, "a":
+            self.assertEqual(self.call_twice(value, returns=Box), (Box("a"), "", Box("a")))
+        self.assertEqual(self.call_twice(None, returns=Box), (None, "", None))
+        self.assertEqual(self.call_twice(Invoice(1), returns=Invoice)[2].lines, ["book"])
+        wrapper, fields = dataclasses.make_dataclass("Wrapper", [("data", dict)]), {"data": [], "more": True}
+        self.assertEqual(self.call_twice(fields, returns=wrapper)[2].data, fields)
+        pair = collections.namedtuple("Pair", "id amount")(1, Decimal(2))
+        self.assertEqual(self.call_twice(pair, returns=type(pair))[2].amount, 2)
+        self.assertRaisesRegex(TypeError, "name one model", oncedtest.Cluster().client().once, key="pay-7001", returns=Box | Line)
+
+    def test_a_dataclass_that_cannot_be_built_again_is_not_replayed(self):
+        @dataclasses.dataclass
+        class Charge:
+            cents: int
+
+            def __post_init__(self):
+                self.cents *= 100
+
+        for value, named in (Charge(5), "Charge.cents"), (Cart([Refund(1)], {}), "Refund.reason"), (Box(in_euros(Page())), "Page.currency"):
+            self.assert_not_replayed(value, value, named, returns=type(value))
+
+    @unittest.skipUnless(PYDANTIC_2, "the validators of pydantic 2")
+    def test_a_validator_does_not_change_a_finished_model(self):
+        cents = Annotated[int, pydantic.AfterValidator(lambda n: n * 100)]
+        charge = pydantic.create_model("Charge", n=(cents, ...))
+        limited = pydantic.create_model("Limited", n=(cents, pydantic.Field(lt=1000)))
+        batch = pydantic.create_model("Batch", charges=(list[charge], ...))
+        for value in charge(n=5), limited(n=5), batch(charges=[charge(n=5)]), pydantic.RootModel[list[cents]]([5]):
+            self.assert_not_replayed(value, value, "built again|ValidationError", returns=type(value))
+        self.assert_not_replayed({"charges": [charge(n=5)]}, batch(charges=[{"n": 5}]), "Charge.n", returns=batch)
+        self.assertEqual(self.call_twice({"n": 5}, returns=charge), (charge(n=5), "", charge(n=5)))
+
+    @unittest.skipUnless(PYDANTIC_2, "the serializers of pydantic 2")
+    def test_what_an_author_converts_is_replayed(self):
+        class Report(pydantic.BaseModel):
+            rate: Annotated[Decimal, pydantic.PlainSerializer(lambda rate: f"{rate:.2f}")] = Decimal("1.234")
+            label: Annotated[str, pydantic.PlainSerializer(lambda label: f"#{label}")] = "a"
+            days: Annotated[set[datetime.date], pydantic.PlainSerializer(lambda days: [min(days)])] = {datetime.date.min, datetime.date.max}
+            code: Annotated[str, pydantic.AfterValidator(str.upper)]
+            note: str = pydantic.Field("", exclude=True)
+            limit: Annotated[float | None, pydantic.PlainSerializer(lambda _: None)] = math.inf
+
+        first, warnings, retry = self.call_twice(Report(code="eur", note="n"), returns=Report)
+        self.assertEqual((first, warnings, retry.rate, retry.label), (retry, "", Decimal("1.23"), "#a"))
+        self.assertIsNone(self.call_twice(Report(code="eur"))[2]["limit"])
 
     @unittest.skipUnless(PYDANTIC_2, "the serializers of pydantic 2")
     def test_what_a_serializer_does_to_a_model(self):
@@ -173,6 +269,8 @@ class Results(unittest.TestCase):
         self.assert_not_replayed(Strict(iban=SECRET), Strict(iban=SECRET), "SecretStr", returns=Strict)
         order = Order(payment=Card(id=1, last4="4242"))
         self.assert_not_replayed([order, Decimal(1)], [order, Decimal(1)], "Card.last4")
+        self.assert_not_replayed(order, order, "Card.last4", returns=Order)
+        self.assertEqual(self.call_twice(order.payment, returns=Base), (Base(id=1), "", Base(id=1)))
         self.assertEqual(self.call_twice(order), ({"payment": {"id": 1}}, "", {"payment": {"id": 1}}))
 
     def test_an_object_of_stripe_is_replayed_only_as_a_dict(self):
