@@ -43,7 +43,7 @@ func (a *app) replayExecOutput(r *execchild.Result, rec *idem.Record) error {
 	switch {
 	case r.OutputOmitted:
 		return newLostStdoutError(r, "was not recorded",
-			"the output was interrupted, or left out by --exit-code-only or by an operator, or larger than the namespace's limit, "+
+			"the output had not ended, or was left out by --exit-code-only or by an operator, or exceeded the namespace's limit, "+
 				"which counts encoded bytes: onced ns set "+rec.Namespace+" --max-response-bytes raises it, up to 1 MiB")
 	case isStreamRedacted(rec, "stdout"):
 		return newLostStdoutError(r, "was redacted, because it looks like a secret",
@@ -52,7 +52,7 @@ func (a *app) replayExecOutput(r *execchild.Result, rec *idem.Record) error {
 		r.Stderr, r.StderrBase64 = nil, nil
 		fmt.Fprintln(a.stderr, "onced: it ran before; its standard error was redacted, because it looks like a secret")
 	case r.StderrOmitted:
-		fmt.Fprintln(a.stderr, "onced: it ran before; its standard error was too large to keep")
+		fmt.Fprintln(a.stderr, "onced: it ran before; its standard error was too large to keep, or had not ended")
 	}
 
 	stdout, stderr, err := r.Output()
