@@ -13,11 +13,13 @@ import (
 	"github.com/onced/onced/internal/bench"
 	"github.com/onced/onced/internal/localcluster"
 	"github.com/onced/onced/tools/bench/delay"
-	"github.com/onced/onced/tools/bench/setup"
 )
 
 // largeNamespace gets the large responses. Small operations go to "default".
 const largeNamespace = "reports"
+
+// memoryDir has the data, because one disk would serve the syncs of three nodes one by one.
+const memoryDir = "/dev/shm"
 
 // cluster is three nodes without TLS. The first one leads.
 type cluster struct {
@@ -27,8 +29,8 @@ type cluster struct {
 }
 
 // startCluster starts nodes of the binary onced. Calls to the last farNodes of them take roundTrip.
-func startCluster(ctx context.Context, o setup.Options, onced string, farNodes int, roundTrip time.Duration) (*cluster, error) {
-	dir, err := os.MkdirTemp(o.Dir, Part)
+func startCluster(ctx context.Context, onced string, farNodes int, roundTrip time.Duration) (*cluster, error) {
+	dir, err := os.MkdirTemp(memoryDir, "onced-bench-")
 	if err != nil {
 		return nil, err
 	}

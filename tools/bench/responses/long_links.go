@@ -32,7 +32,7 @@ func measureLongLinks(ctx context.Context, o setup.Options) (*table.Table, error
 
 // measureRates returns, for each of sizes, the responses a second that reach the last node under more load than it can take.
 func measureRates(ctx context.Context, o setup.Options, farNodes int, roundTrip time.Duration) (rates []float64, err error) {
-	c, err := startCluster(ctx, o, o.Onced, farNodes, roundTrip)
+	c, err := startCluster(ctx, o.Onced, farNodes, roundTrip)
 	if err != nil {
 		return nil, err
 	}

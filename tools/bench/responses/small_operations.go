@@ -41,7 +41,7 @@ func measureSmallOperations(ctx context.Context, o setup.Options) (*table.Table,
 		builds = append(builds, &build{name: "onced-against", onced: o.Against, limit: fsm.DefaultMaxResponseBytes})
 	}
 	for _, b := range builds {
-		c, err := startCluster(ctx, o, b.onced, 0, 0)
+		c, err := startCluster(ctx, b.onced, 0, 0)
 		if err != nil {
 			return nil, err
 		}
