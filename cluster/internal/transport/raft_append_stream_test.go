@@ -151,6 +151,21 @@ func TestTheStreamLimitsItsCallsAndTheBytesUnderWay(t *testing.T) {
 	}
 }
 
+// Otherwise each response of 1 MiB would take a second round trip, for the reserves between it and the next.
+func TestSmallEntriesShareTheCallOfALargeOne(t *testing.T) {
+	t.Parallel()
+	withScriptedFollower(t, func(t *testing.T, l *replicationLink) {
+		r, _ := l.electDistantLeader(0, time.Millisecond)
+		for range 3 {
+			applyOneByOne(r, 1, make([]byte, maxAppendBytes+1))
+			applyOneByOne(r, 1, []byte("reserve"))
+		}
+		if got, want := l.acceptAllAppends(), []int{1, 1, 2, 2}; !slices.Equal(got, want) {
+			t.Errorf("the calls have %v entries, want %v", got, want)
+		}
+	})
+}
+
 // The other followers of a larger cluster commit entries that this one has not got yet. Its log may still have
 // another leader's entries at those indexes.
 func TestNoCallOfTheStreamHasACommitIndexBeyondWhatItVerifies(t *testing.T) {
