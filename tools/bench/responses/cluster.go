@@ -85,7 +85,7 @@ func (c *cluster) setResponseLimit(ctx context.Context, bytes int) error {
 func (c *cluster) runLoad(ctx context.Context, namespace string, size int, load bench.Load) (*bench.Result, error) {
 	load.Start = bench.Lifecycle([]string{c.Members[0].URL}, namespace, size)
 	res, err := load.Run(ctx, nil)
-	if err == nil && res.Failed() > 0 {
+	if err == nil && res.Failed() > res.Errors["not_sent"] { // the last calls may be due just before the end
 		err = fmt.Errorf("calls with responses of %d bytes failed: %v", size, res.Errors)
 	}
 	return res, err

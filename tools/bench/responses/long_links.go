@@ -41,7 +41,7 @@ func measureRates(ctx context.Context, o setup.Options, farNodes int, roundTrip 
 	for _, size := range sizes {
 		load := bench.Load{Clients: 12, For: 4 * o.For}
 		if farNodes == 1 { // the far node slows no caller down
-			load.Rate = backlogBytesPerRoundTrip / float64(size) / roundTrip.Seconds()
+			load.Clients, load.Rate = 128, backlogBytesPerRoundTrip/float64(size)/roundTrip.Seconds()
 		}
 		if err := c.setResponseLimit(ctx, size); err != nil {
 			return nil, err
