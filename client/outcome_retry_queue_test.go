@@ -252,17 +252,20 @@ func TestQueuedLargeOutcomesAreSentAFewAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutageFixture(t)
 		o.c = newClient(t, o.nw, client.WithSettleTimeout(10*ms))
-		o.runCallsThatEndInOutage(t, strings.Repeat("x", 1<<20-2), make([]error, 7)...)
-
 		var mu sync.Mutex
 		sentAt := map[time.Time]int{}
-		synctest.Wait()
 		o.nw.faultFor = func(s sentRequest, _ int) netFault {
+			if refused := o.unreachable.Load(); refused || len(s.body) < 1<<20 {
+				return netFault{refused: refused}
+			}
 			mu.Lock()
 			sentAt[time.Now()] += len(s.body) >> 20
 			mu.Unlock()
 			return netFault{requestDelay: time.Second}
 		}
+
+		o.runCallsThatEndInOutage(t, strings.Repeat("x", 1<<20-2), make([]error, 7)...)
+		synctest.Wait()
 		o.endOutageAndFlush(t)
 		if most := slices.Max(slices.Collect(maps.Values(sentAt))); most != 4 {
 			t.Errorf("the client sent %d responses of 1 MiB at once, want 4", most)

@@ -243,7 +243,7 @@ func (bc *badInputChecker) checkBadBodies(token string) {
 		{`{"onExpired":"sometimes"}`, "onExpired"},
 		{`{"preset":"loose"}`, "preset"},
 		{`{"maxRecords":-1}`, "maxRecords"},
-		{`{"maxResponseBytes":262145}`, "maxResponseBytes"},
+		{`{"maxResponseBytes":1048577}`, "maxResponseBytes"},
 		{`{"surprise":true}`, "surprise"},
 	} {
 		for _, i := range bc.targets {
@@ -265,7 +265,7 @@ func (bc *badInputChecker) checkBadHeadersAndSize() {
 	} {
 		bc.wantRefused("reserve", text, 415, "unsupported_media_type", "Content-Type", headers...)
 	}
-	bc.wantRefused("reserve", `{"key":"media-key-0001"`+strings.Repeat(" ", 1<<20)+`}`, 413, "request_too_large", "1 MiB")
+	bc.wantRefused("reserve", `{"key":"media-key-0001"`+strings.Repeat(" ", 3<<19)+`}`, 413, "request_too_large", "1.5 MiB")
 	for _, h := range [][]string{
 		{"Onced-Timeout", "soon"},
 		{"Onced-Timeout", "0s"},
@@ -345,7 +345,7 @@ func (bc *badInputChecker) checkMalformedHTTP() {
 			status  int
 		}{
 			"a body cut short":            {requestHead("POST", target, json, "Content-Length: 99") + text, 400},
-			"a chunked body over 1 MiB":   {requestHead("POST", target, json, "Transfer-Encoding: chunked") + fmt.Sprintf("%x\r\n%s%s\r\n0\r\n\r\n", 1<<20+len(text), text, strings.Repeat(" ", 1<<20)), 413},
+			"a chunked body over 1.5 MiB": {requestHead("POST", target, json, "Transfer-Encoding: chunked") + fmt.Sprintf("%x\r\n%s%s\r\n0\r\n\r\n", 3<<19+len(text), text, strings.Repeat(" ", 3<<19)), 413},
 			"17 KiB of headers":           {requestHead("POST", target, json, "Content-Length: 23", "X-Filler: "+strings.Repeat("f", 17<<10)) + text, 431},
 			"no host":                     {"POST " + target + " HTTP/1.1\r\n" + json + "\r\nContent-Length: 23\r\n\r\n" + text, 400},
 			"a negative length":           {requestHead("POST", target, json, "Content-Length: -1") + text, 400},

@@ -248,7 +248,7 @@ func checkNginxSettings(t *testing.T, c *nodetest.Cluster) {
 		t.Errorf("%d requests took %d connections, want at most a quarter", proxiedRequests, got)
 	}
 	p.expectCallsToPass("orders")
-	p.expectResponse("POST", proxiedNamespace+"/reserve", c.Token, strings.Repeat(" ", 1<<20+1), http.StatusRequestEntityTooLarge, "request_too_large")
+	p.expectResponse("POST", proxiedNamespace+"/reserve", c.Token, strings.Repeat(" ", 3<<19+1), http.StatusRequestEntityTooLarge, "request_too_large")
 
 	p = newProxyBeforeCluster(t, c)
 	p.startNginx(regexp.MustCompile(`(?m)^ *keepalive.*$`).ReplaceAllString(settings, ""))

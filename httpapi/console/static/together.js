@@ -8,7 +8,7 @@ import { again } from './watch.js';
 import { keyLink } from './words.js';
 
 const perCall = 500;
-const largest = 600_000; // bytes of a call; the limit is 1 MiB
+const largest = 600_000; // bytes of a call; the limit is 1.5 MiB
 
 // settle sends the verdict in calls of some hundred records, and returns those that were
 // refused. Closing the form stops it.

@@ -333,8 +333,8 @@ func (f *fakeNode) serveBatch(r *http.Request, by idem.Identity) any {
 	var body struct {
 		Operations []json.RawMessage `json:"operations"`
 	}
-	if err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, 1<<20)).Decode(&body); err != nil || len(body.Operations) > 1000 {
-		return refusal{413, idem.CodeRequestTooLarge, "body: at most 1 MiB"}
+	if err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, 3<<19)).Decode(&body); err != nil || len(body.Operations) > 1000 {
+		return refusal{413, idem.CodeRequestTooLarge, "body: at most 1.5 MiB"}
 	}
 
 	type one struct {

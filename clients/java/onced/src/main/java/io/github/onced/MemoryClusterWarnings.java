@@ -48,7 +48,8 @@ final class MemoryClusterWarnings {
     /** Follows docs/reference/semantics.md, "Redaction". */
     private static boolean hasSecret(JsonNode value) {
         for (String name : (Iterable<String>) value::fieldNames) {
-            boolean empty = value.get(name).isNull() || "".equals(value.get(name).textValue());
+            boolean empty =
+                    value.get(name).isNull() || "".equals(value.get(name).textValue());
             if (!empty && SECRET_NAMES.contains(name.replaceAll("[_-]", "").toLowerCase(Locale.ROOT))) {
                 return true;
             }
