@@ -33,8 +33,8 @@ type call struct {
 	timeout           time.Duration         // for the decision, without the wait
 	notAfter          fsm.Time              // log time after which the caller no longer waits; 0: not given
 	policy            *fsm.Policy           // how the namespace treats responses, once looked up
-	encryptionKey     encryption.ID         // the current one, looked up with redact; 0: encryption is off
-	keyedDigests      bool                  // looked up with redact
+	encryptionKey     encryption.ID         // the current one, looked up with policy; 0: encryption is off
+	keyedDigests      bool                  // looked up with policy
 	responses         []responseAsSubmitted // those that were put into commands
 	batchingMode      string                // the query parameter joined of a batch; "": its items come from one caller
 	usesOutcomeBudget bool                  // a batch of outcomes that is served although slow readers hold the response budget
