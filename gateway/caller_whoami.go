@@ -102,11 +102,13 @@ func (r *Rule) copyHeadersForWhoami(ask, q *http.Request) (credentials []byte) {
 	}
 	ask.Header.Set("Accept", "application/json")
 	ask.Header["User-Agent"] = q.Header["User-Agent"]
-	if r.PreserveHost && !r.isAnotherService(ask.URL) {
+	if r.sendsCallersHostToWhoami() && !r.isAnotherService(ask.URL) {
 		ask.Host = q.Host
 	}
 	return credentials
 }
+
+func (r *Rule) sendsCallersHostToWhoami() bool { return r.PreserveHost && !r.WhoamiUsesOwnHost }
 
 // isAnotherService reports whether the rule has upstreams, and u is at none that gets the caller's Host from any rule.
 func (r *Rule) isAnotherService(u *url.URL) bool {
@@ -117,7 +119,7 @@ func (r *Rule) isAnotherService(u *url.URL) bool {
 func (rs *ruleset) findUpstreamsWithCallersHost() {
 	var upstreams []*url.URL
 	for i := range rs.rules {
-		if rs.rules[i].PreserveHost {
+		if rs.rules[i].sendsCallersHostToWhoami() {
 			upstreams = append(upstreams, rs.rules[i].Upstreams...)
 		}
 	}

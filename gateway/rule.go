@@ -127,6 +127,9 @@ type Rule struct {
 	// builds lead past the gateway. A host name then belongs to the request, so a retry across a change
 	// of this field is a conflict.
 	PreserveHost bool
+	// WhoamiUsesOwnHost keeps the caller's Host out of this rule's whoami requests although PreserveHost is
+	// true. A service may name another identity for another Host, and that would be another key.
+	WhoamiUsesOwnHost bool
 
 	// Upstreams are several instances of one service, in place of Upstream. Requests alternate between
 	// them. A request goes to the next one only while nothing of it was written.
@@ -150,7 +153,7 @@ type Rule struct {
 	webhookVerifier *webhook.Verifier               // nil without a Webhook
 	patterns        [extendedSyntax + 1]pathPattern // of the path, by syntax
 	pool            *upstream.Pool                  // nil without an upstream
-	sharesHostWith  []*url.URL                      // the upstreams of all rules in its list that have PreserveHost
+	sharesHostWith  []*url.URL                      // the upstreams of all rules in its list whose whoami gets the caller's Host
 	latency         *latencyAverage                 // how long the executed requests took
 	// Upgrade allows unguarded requests to change to another protocol, such as
 	// websocket.
