@@ -101,6 +101,13 @@ func (n *Node) checkCommandsFeatureLevel(cmds []*fsm.Command) error {
 			}
 		}
 	}
+	if active < fsm.DigestVersionLevel {
+		for _, c := range cmds {
+			if c.DigestVersion != 0 {
+				c.DigestVersion = 0 // every client sends it
+			}
+		}
+	}
 	if n.requiredFeatureLevel(cmds) > active {
 		return errFeatureLevel
 	}

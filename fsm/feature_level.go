@@ -43,6 +43,9 @@ const LargeResponsesLevel = 9
 // rule that are not ASCII.
 const EscapedCallerRuleLevel = 9
 
+// DigestVersionLevel is the level from which a record keeps the version of its caller's digests.
+const DigestVersionLevel = 9
+
 // levelGatedFeature is an operation or field that came after level 1.
 type levelGatedFeature struct {
 	level uint32
@@ -74,6 +77,7 @@ var features = []levelGatedFeature{
 		return c.Policy != nil && (c.Policy.MaxResponseBytesIfNew != nil || c.Policy.GetMaxResponseBytes() > maxResponseBytesAtLevel8)
 	}},
 	{EscapedCallerRuleLevel, func(c *Command) bool { return !IsASCII(c.Policy.GetCaller()) }},
+	{DigestVersionLevel, func(c *Command) bool { return c.DigestVersion != 0 }},
 }
 
 // LevelOf returns the level that a command needs.

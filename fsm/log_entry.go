@@ -271,6 +271,7 @@ func appendCommandProtobuf(b []byte, c *Command) ([]byte, error) {
 	b = appendBoolField(b, 102, c.LacksEncryptionKey)
 	b = appendTextField(b, 110, c.SentKey)
 	b = appendUintField(b, 111, c.Generation)
+	b = appendUintField(b, 130, uint64(c.DigestVersion))
 
 	if err == nil && !isCommandValidUTF8(c) {
 		err = errNotUTF8
@@ -457,6 +458,8 @@ func readRareCommandField(f *protoFieldReader, c *Command) {
 		c.SentKey = f.string()
 	case 111:
 		c.Generation = f.varint()
+	case 130:
+		c.DigestVersion = uint32(f.varint())
 	default:
 		f.failUnknownField()
 	}

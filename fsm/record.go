@@ -78,6 +78,7 @@ type Record struct {
 	Spent            []uint64 // digests of earlier attempts that must not be granted the key again
 	Holder           string   // who claimed it, for people: host, process, version
 	CredentialDigest string   // of the latest claim; other credentials may not see its outcome
+	DigestVersion    uint32   // of the rules that formed RequestDigest and CredentialDigest; 0: unknown
 	KeyBorn          Time     // creation time, if the key itself does not carry it
 	Traceparent      string   // the trace span of the claim, for those who get its outcome
 	CallerEpoch      uint32   // version of the caller rule that formed the key

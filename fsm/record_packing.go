@@ -48,13 +48,15 @@ func retainedUntilDeltaBase(r *Record) Time {
 const (
 	followsResolution byte = 1 << iota
 	followsSentKey
+	followsDigestVersion
 )
 
 // packRecord appends r without its response.
 func packRecord(b []byte, r *Record) packedRecord {
 	rare := len(r.Redacted) > 0 || r.ErrorCode != "" || r.CorrelationID != "" || r.Fingerprint != ""
 	claim := r.Holder != "" || r.CredentialDigest != "" || r.KeyBorn != 0 || r.CallerEpoch != 1 || len(r.Spent) > 0 ||
-		r.Resolution != nil || r.DoubtedAt != 0 || r.DoubtedLease != 0 || r.DoubtReason != "" || r.SentKey != ""
+		r.Resolution != nil || r.DoubtedAt != 0 || r.DoubtedLease != 0 || r.DoubtReason != "" || r.SentKey != "" ||
+		r.DigestVersion != 0
 	source := r.Probe != "" || r.Traceparent != ""
 
 	flags := uint16(r.Status)
@@ -168,7 +170,13 @@ func packClaimFields(b []byte, r *Record) []byte {
 	if r.SentKey != "" {
 		follows |= followsSentKey
 	}
+	if r.DigestVersion != 0 {
+		follows |= followsDigestVersion
+	}
 	b = append(b, follows)
+	if r.DigestVersion != 0 {
+		b = binary.AppendUvarint(b, uint64(r.DigestVersion))
+	}
 	if r.SentKey != "" {
 		b = packText(b, r.SentKey)
 	}
@@ -302,6 +310,9 @@ func (u *recordUnpacker) readClaimFields(r *Record) {
 		}
 	}
 	follows := u.nextBytes(1)[0]
+	if follows&followsDigestVersion != 0 {
+		r.DigestVersion = uint32(u.uint())
+	}
 	if follows&followsSentKey != 0 {
 		r.SentKey = u.string()
 	}

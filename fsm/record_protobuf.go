@@ -93,7 +93,8 @@ func appendRecordProtobuf(b []byte, r *Record) []byte {
 	}
 	b = appendFixed64Field(b, 100, r.EncryptionKey)
 	b = appendTextField(b, 110, r.SentKey)
-	return appendBoolField(b, 120, r.Kept)
+	b = appendBoolField(b, 120, r.Kept)
+	return appendUintField(b, 130, uint64(r.DigestVersion))
 }
 
 // parseRecordProtobuf parses what appendRecordProtobuf wrote. It refuses unknown fields.
@@ -235,6 +236,8 @@ func readHighNumberedRecordField(f *protoFieldReader, r *Record) {
 		r.SentKey = f.string()
 	case 120:
 		r.Kept = f.bool()
+	case 130:
+		r.DigestVersion = uint32(f.varint())
 	default:
 		f.failUnknownField()
 	}
@@ -294,6 +297,7 @@ func recordToProto(p *fsmpb.Record, r *Record) {
 	p.Holder = r.Holder
 	p.Probe = r.Probe
 	p.SentKey = r.SentKey
+	p.DigestVersion = r.DigestVersion
 	p.Kept = r.Kept
 	p.Traceparent = r.Traceparent
 	p.CredentialDigest = r.CredentialDigest
@@ -356,6 +360,7 @@ func recordFromProto(p *fsmpb.Record) *Record {
 		Holder:             p.Holder,
 		Probe:              p.Probe,
 		SentKey:            p.SentKey,
+		DigestVersion:      p.DigestVersion,
 		Kept:               p.Kept,
 		Traceparent:        p.Traceparent,
 		CredentialDigest:   p.CredentialDigest,

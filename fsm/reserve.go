@@ -147,7 +147,7 @@ func (m *Machine) grantClaim(nsc *namespaceWithCounts, old *Record, c *Command, 
 		RerunOnLeaseExpiry: policy.RerunOnLeaseExpiry, RerunOnExpired: policy.RerunOnExpired,
 		CorrelationID: c.CorrelationId, Fingerprint: c.Fingerprint,
 		Holder: c.Holder, CredentialDigest: c.CredentialDigest, Traceparent: c.Traceparent,
-		KeyBorn: Time(c.KeyBornUs), CallerEpoch: nsc.ns.CallerEpoch, SentKey: c.SentKey,
+		KeyBorn: Time(c.KeyBornUs), CallerEpoch: nsc.ns.CallerEpoch, SentKey: c.SentKey, DigestVersion: c.DigestVersion,
 	}
 	if !r.RerunOnExpired { // otherwise a probe would find the earlier order
 		r.Probe = c.Probe
@@ -185,6 +185,10 @@ func (m *Machine) grantClaim(nsc *namespaceWithCounts, old *Record, c *Command, 
 		}
 		if r.SentKey == "" { // a redrive by an older guard
 			r.SentKey = old.SentKey
+		}
+		if ended != "expired" && !old.Unbound && old.CredentialDigest == r.CredentialDigest {
+			// The caller may have adopted the digests of old, and its retries must find them again.
+			r.DigestVersion = min(r.DigestVersion, old.DigestVersion)
 		}
 		r.Spent = spentAttemptsForNextClaim(old)
 		if key != c.Key && c.Key != "" { // the record keeps its former name

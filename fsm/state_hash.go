@@ -168,6 +168,9 @@ func appendRecordHashInput(b []byte, r *Record) []byte {
 	if r.SentKey != "" { // a record with a sent key has no response to encrypt
 		b = appendString(append(b, 0, 0, 0), r.SentKey)
 	}
+	if r.DigestVersion != 0 { // no sent key has the length 0
+		b = appendUint(append(b, 0, 0, 0, 0), uint64(r.DigestVersion))
+	}
 	return b
 }
 

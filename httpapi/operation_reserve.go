@@ -104,6 +104,9 @@ func decodeReserve(c *call, in *undecodedOperation, it *keyOperation) *idem.Erro
 	if lines := c.r.Header["Traceparent"]; len(lines) == 1 && idem.IsTraceparent(lines[0]) {
 		cmd.Traceparent = lines[0]
 	}
+	if cmd.DigestVersion, err = parseDigestVersionHeader(c.r.Header); err != nil {
+		return err
+	}
 	c.setCommandDeadline(cmd)
 	if err := s.reserve.applyDeadlineAndTraceparent(c, cmd); err != nil {
 		return err

@@ -190,3 +190,25 @@ func TestReplayHasTheTraceparentOfTheFirstCall(t *testing.T) {
 		t.Errorf("reserve with an invalid Traceparent = %s, want none in the record", resp.raw)
 	}
 }
+
+func TestReadsShowTheDigestVersionOfAReserve(t *testing.T) {
+	t.Parallel()
+	ts := startServerAtTopFeatureLevel(t)
+	ts.postOp("reserve", `{"key":"order-0001"}`).wantStatus(201)
+	ts.postOp("reserve", `{"key":"order-0002"}`, idem.DigestVersionHeader, "2").wantStatus(201)
+	ts.postOp("batch", `{"operations":[{"op":"reserve","key":"order-0003"}]}`, idem.DigestVersionHeader, "3").wantStatus(200)
+	for key, want := range map[string]uint32{"order-0001": 0, "order-0002": 2, "order-0003": 3} {
+		if got := decodeResponseAs[idem.Record](t, ts.request("GET", "/v1/namespaces/default/records/"+key, "").wantStatus(200)); got.DigestVersion != want {
+			t.Errorf("%s has the digest version %d, want %d", key, got.DigestVersion, want)
+		}
+	}
+
+	ts.allowUnpublishedForms()
+	for _, bad := range []string{"0", "256", "two", "-1", "2, 2"} {
+		ts.assertStateUnchanged(func() {
+			if resp := ts.postOp("reserve", `{"key":"order-0004"}`, idem.DigestVersionHeader, bad).wantStatus(400); !strings.Contains(string(resp.raw), idem.DigestVersionHeader) {
+				t.Errorf("digest version %q: %s, want the header's name", bad, resp.raw)
+			}
+		})
+	}
+}

@@ -187,10 +187,11 @@ type callerRecordView struct {
 	ttlEnded    bool // the ttl has ended: the response is not shown
 	showSecrets bool // show the attemptId and the token
 
-	keptForever bool
-	unbound     bool // set only in reads
-	redrivable  bool
-	leaseRuns   bool // set only in the list of uncertain records
+	keptForever   bool
+	unbound       bool   // set only in reads
+	digestVersion uint32 // set only in reads
+	redrivable    bool
+	leaseRuns     bool // set only in the list of uncertain records
 }
 
 // Statuses that are derived from the time and not stored.
@@ -241,6 +242,7 @@ func newRecordViewWithPolicy(m namespaceAndStatusReader, r *fsm.Record, now fsm.
 	v.status, v.verdict, v.takeover = m.ViewStatus(r, now)
 	v.redrivable = m.Redrivable(r, now)
 	v.unbound = r.Status == fsm.Released && r.Unbound
+	v.digestVersion = r.DigestVersion
 	if ns, ok := m.Namespace(r.Namespace); ok {
 		v.keptForever = ns.Keeps(r)
 	}
@@ -289,6 +291,9 @@ func (v *callerRecordView) writeJSON(e *jsonEncoder) {
 	e.timeFieldIfSet(`"retainedUntil":`, r.RetainedUntil)
 	e.boolFieldIfTrue(`"keptForever":`, v.keptForever)
 	e.boolFieldIfTrue(`"unbound":`, v.unbound)
+	if v.digestVersion != 0 {
+		e.uintField(`"digestVersion":`, uint64(v.digestVersion))
+	}
 
 	e.uintField(`"replays":`, r.Replays)
 	e.timeFieldIfSet(`"lastReplayedAt":`, r.LastReplayedAt)

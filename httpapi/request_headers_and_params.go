@@ -95,6 +95,19 @@ func parseDeadline(s string) (_ fsm.Time, ok bool) {
 	return max(1, fsm.TimeOf(at)), err == nil && at.Year() >= 1970 && at.Year() <= 9999
 }
 
+// parseDigestVersionHeader reads Onced-Digest-Version. It returns 0 without the header.
+func parseDigestVersionHeader(h http.Header) (uint32, *idem.Error) {
+	lines := h[idem.DigestVersionHeader]
+	if len(lines) == 0 {
+		return 0, nil
+	}
+	version, err := strconv.ParseUint(lines[0], 10, 8)
+	if err != nil || version == 0 || len(lines) > 1 {
+		return 0, invalidRequestError(idem.DigestVersionHeader + " header must be one number from 1 to 255")
+	}
+	return uint32(version), nil
+}
+
 // parseIfMatchVersion reads If-Match, which must be one strong entity tag: the version as in
 // ETag. It returns 0 without the header.
 func parseIfMatchVersion(h http.Header) (uint64, *idem.Error) {

@@ -138,8 +138,9 @@ type Record struct {
 	SettledAt      string      `json:"settledAt,omitempty"`
 	ExpiresAt      string      `json:"expiresAt,omitempty"`
 	RetainedUntil  string      `json:"retainedUntil,omitempty"`
-	KeptForever    bool        `json:"keptForever,omitzero"` // it is never removed; while it has RetainedUntil, that depends on the policy
-	Unbound        bool        `json:"unbound,omitzero"`     // in reads, with status released: the next claim may be for a different request
+	KeptForever    bool        `json:"keptForever,omitzero"`   // it is never removed; while it has RetainedUntil, that depends on the policy
+	Unbound        bool        `json:"unbound,omitzero"`       // in reads, with status released: the next claim may be for a different request
+	DigestVersion  uint32      `json:"digestVersion,omitzero"` // in reads: the DigestVersionHeader of its claim; 0: there was none
 	Replays        uint64      `json:"replays"`
 	LastReplayedAt string      `json:"lastReplayedAt,omitempty"`
 	Holder         string      `json:"holder,omitempty"`  // who has claimed it; for callers that may see the token

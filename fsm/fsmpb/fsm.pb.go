@@ -641,7 +641,9 @@ type Command struct {
 	// OP_RESERVE: the key as the caller sent it, for people. It decides nothing.
 	SentKey string `protobuf:"bytes,110,opt,name=sent_key,json=sentKey,proto3" json:"sent_key,omitempty"`
 	// OP_ABANDON: the generation of the cluster that the attempt's reserve was sent to.
-	Generation    uint64 `protobuf:"varint,111,opt,name=generation,proto3" json:"generation,omitempty"`
+	Generation uint64 `protobuf:"varint,111,opt,name=generation,proto3" json:"generation,omitempty"`
+	// OP_RESERVE: the version of the rules by which the caller formed its digests; 0: it names none.
+	DigestVersion uint32 `protobuf:"varint,130,opt,name=digest_version,json=digestVersion,proto3" json:"digest_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1043,6 +1045,13 @@ func (x *Command) GetSentKey() string {
 func (x *Command) GetGeneration() uint64 {
 	if x != nil {
 		return x.Generation
+	}
+	return 0
+}
+
+func (x *Command) GetDigestVersion() uint32 {
+	if x != nil {
+		return x.DigestVersion
 	}
 	return 0
 }
@@ -2003,7 +2012,9 @@ type Record struct {
 	// While pending: the key as the caller sent it.
 	SentKey string `protobuf:"bytes,110,opt,name=sent_key,json=sentKey,proto3" json:"sent_key,omitempty"`
 	// A sweep has kept it for ever instead of removing it.
-	Kept          bool `protobuf:"varint,120,opt,name=kept,proto3" json:"kept,omitempty"`
+	Kept bool `protobuf:"varint,120,opt,name=kept,proto3" json:"kept,omitempty"`
+	// The version of the rules that formed its digests; 0: unknown.
+	DigestVersion uint32 `protobuf:"varint,130,opt,name=digest_version,json=digestVersion,proto3" json:"digest_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2386,6 +2397,13 @@ func (x *Record) GetKept() bool {
 		return x.Kept
 	}
 	return false
+}
+
+func (x *Record) GetDigestVersion() uint32 {
+	if x != nil {
+		return x.DigestVersion
+	}
+	return 0
 }
 
 // Effect is what the attempts of a claim with redrive_for_us share.
@@ -3787,7 +3805,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\bcommands\x18\x02 \x03(\v2\x15.onced.fsm.v1.CommandR\bcommands\x12\"\n" +
 	"\rlease_time_us\x18\x03 \x01(\x03R\vleaseTimeUs\x12\x1d\n" +
 	"\n" +
-	"lease_term\x18\x04 \x01(\x04R\tleaseTerm\"\xfa\r\n" +
+	"lease_term\x18\x04 \x01(\x04R\tleaseTerm\"\xa2\x0e\n" +
 	"\aCommand\x12 \n" +
 	"\x02op\x18\x01 \x01(\x0e2\x10.onced.fsm.v1.OpR\x02op\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x10\n" +
@@ -3854,7 +3872,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\bsent_key\x18n \x01(\tR\asentKey\x12\x1e\n" +
 	"\n" +
 	"generation\x18o \x01(\x04R\n" +
-	"generation\"\xe1\x02\n" +
+	"generation\x12&\n" +
+	"\x0edigest_version\x18\x82\x01 \x01(\rR\rdigestVersion\"\xe1\x02\n" +
 	"\n" +
 	"Settlement\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
@@ -3963,7 +3982,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05ended\x18\x02 \x01(\tR\x05ended\x12\"\n" +
 	"\rclaimed_at_us\x18\x03 \x01(\x03R\vclaimedAtUs\x12-\n" +
 	"\x13lease_expires_at_us\x18\x04 \x01(\x03R\x10leaseExpiresAtUs\x12%\n" +
-	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\xdb\r\n" +
+	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\x83\x0e\n" +
 	"\x06Record\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
@@ -4021,7 +4040,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06effect\x18F \x01(\v2\x14.onced.fsm.v1.EffectR\x06effect\x12%\n" +
 	"\x0eencryption_key\x18d \x01(\x06R\rencryptionKey\x12\x19\n" +
 	"\bsent_key\x18n \x01(\tR\asentKey\x12\x12\n" +
-	"\x04kept\x18x \x01(\bR\x04kept\"\x88\x01\n" +
+	"\x04kept\x18x \x01(\bR\x04kept\x12&\n" +
+	"\x0edigest_version\x18\x82\x01 \x01(\rR\rdigestVersion\"\x88\x01\n" +
 	"\x06Effect\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\afrom_us\x18\x02 \x01(\x03R\x06fromUs\x12\x19\n" +

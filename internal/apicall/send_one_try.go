@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"sync/atomic"
 	"time"
+
+	"github.com/onced/onced/idem"
 )
 
 // lateResponseGrace is how long a request goes on after its try has timed out. Ending it would close its
@@ -37,6 +39,9 @@ func (c *Caller) sendOnce(
 		"Accept":        {"application/json"},
 		"User-Agent":    {"onced-go"},
 		"Onced-Timeout": {serverSideDecisionTimeout(limit - r.Wait).String()},
+	}
+	if r.Claims || r.batch {
+		header.Set(idem.DigestVersionHeader, idem.DigestVersion)
 	}
 	if r.Claims {
 		c.ShowSpan(ctx, header)

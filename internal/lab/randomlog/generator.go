@@ -165,6 +165,9 @@ func (g *Generator) fillReserve(m *fsm.Machine, c *fsm.Command) {
 	c.Probe = pickRarely(g, 4, "http://127.0.0.1/orders", "")
 	c.LacksEncryptionKey = g.oneIn(20)
 	c.SentKey = pickRarely(g, 3, "order 7", "")
+	if g.Level >= fsm.DigestVersionLevel {
+		c.DigestVersion = pickRarely[uint32](g, 3, 2, 0)
+	}
 	c.Traceparent = pickRarely(g, 4, "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "")
 	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(3) {
 		c.CallerEpoch = pickRarely(g, 8, ns.CallerEpoch+1, ns.CallerEpoch)
