@@ -91,6 +91,7 @@ func TestDrillsAndRestoresOfOneArchiveChargeNothingTwice(t *testing.T) {
 	mustRename(t, production.backups, production.backups+".away")
 	production.start()
 	production.proc.WaitForLine("the witness cannot be read")
+	production.proc.WaitForLine("node n1, API ") // the port opens after that line of the log
 	production.requireResponseStatus(503, production.reserve("order-0003"))
 	mustRename(t, production.backups+".away", production.backups)
 	production.proc.WaitForLine("ready, leader")
