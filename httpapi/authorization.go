@@ -206,6 +206,12 @@ func roleRequiredFor(op string) fsm.Role {
 // callerCredentialName returns the name of the caller's credential for the audit trail.
 func (c *call) callerCredentialName() string { return c.credential.Name }
 
+// maySeeStoredResponses reports whether the caller may see stored responses, which can contain sessions
+// and API keys. Whoever may reserve gets them as replays anyway.
+func (c *call) maySeeStoredResponses() bool {
+	return c.credential != nil && c.credential.Role >= fsm.RoleWrite
+}
+
 // maySeeSecretsForStatus reports whether the caller may see the attemptId and the token of a
 // record with that status. An admin always may. An operator may for uncertain records,
 // because the token is needed to resolve them.

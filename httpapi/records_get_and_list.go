@@ -338,8 +338,13 @@ func writeRedriveFields(e *jsonEncoder, effect *fsm.Effect, secret bool) {
 const smallOutcomeBytes = 256
 
 // writeStoredResponseFields writes the response of a settled record, or responseLeftOut if it exceeds the
-// encoder's limit.
+// encoder's limit, or responseWithheld if the caller may not see it.
 func writeStoredResponseFields(e *jsonEncoder, r *fsm.Record) {
+	if !e.showsResponses {
+		e.boolFieldIfTrue(`"responseOmitted":`, r.ResponseOmitted)
+		e.boolFieldIfTrue(`"responseWithheld":`, r.HasResponse)
+		return
+	}
 	if hasEncryptedResponse(r) {
 		plain, err := e.decrypter.decrypt(r)
 		if err != nil {

@@ -226,7 +226,7 @@ func (c *call) sendReply(rep *reply) {
 // encodeReplyBody writes the body of rep to e. If that fails, it writes an internal error, and
 // returns that in place of rep.
 func (c *call) encodeReplyBody(e *jsonEncoder, rep *reply) (as *reply, contentType []string) {
-	e.decrypter = c.srv.decrypter
+	e.decrypter, e.showsResponses = c.srv.decrypter, c.maySeeStoredResponses()
 	switch body := rep.body.(type) {
 	case nil:
 		return rep, nil

@@ -26,6 +26,7 @@ type jsonEncoder struct {
 	bounded          bool // leave out outcomes that are larger than outcomeBytesLeft
 	outcomeBytesLeft int
 	batchedCalls     bool // it writes the response to a batch of independent calls
+	showsResponses   bool // the caller may see stored responses
 	decrypter        *responseDecrypter
 }
 

@@ -246,7 +246,7 @@ type referenceBatch struct {
 
 func assertSameJSONAsLibrary(t *rapid.T, w jsonWritable, oracle any) {
 	t.Helper()
-	var e jsonEncoder
+	e := jsonEncoder{showsResponses: true}
 	w.writeJSON(&e)
 	want, err := json.Marshal(oracle, responseJSONOptions)
 	if (err == nil) != (e.err == nil) {

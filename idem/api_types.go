@@ -119,6 +119,9 @@ type Record struct {
 	ResponseOmitted bool           `json:"responseOmitted,omitzero"`
 	ResponseLeftOut bool           `json:"responseLeftOut,omitzero"` // the response did not fit into the result of a batch: ask for this key alone
 
+	// ResponseWithheld says that a response is stored, and that the caller needs the role write to see it.
+	ResponseWithheld bool `json:"responseWithheld,omitzero"`
+
 	// ResponseUnreadable says why the node cannot decrypt the response. ResponseOmitted is set too.
 	ResponseUnreadable string `json:"responseUnreadable,omitempty"`
 

@@ -53,7 +53,7 @@ without the caller. If several match, it lists them. To search all records, and 
 a part of a text, use onced key ls --search.
 
 An HTTP response that a gateway or middleware has recorded is shown as text, with its
-own status. -o json has it as it is stored.`,
+own status. -o json has it as it is stored. The role read sees no response.`,
 		Example: `  onced key get order-0001
   onced key get order-0001 -n payments -o json
   onced key get --sent 'a+b/c=='
@@ -138,6 +138,9 @@ func recordDetailLines(r *idem.Record, now time.Time) []string {
 	response := string(r.Response)
 	if r.ResponseOmitted {
 		response = "(not kept: too large, or dropped)"
+	}
+	if r.ResponseWithheld {
+		response = "(stored, but not shown to the role read: use an API token with the role write, operator or admin)"
 	}
 	if r.ResponseUnreadable != "" {
 		response = "(not shown: " + r.ResponseUnreadable + ")"

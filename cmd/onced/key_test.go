@@ -133,3 +133,11 @@ func TestKeyGetShowsTheTraceID(t *testing.T) {
 		t.Errorf("details of a record with a traceparent = %q, want a line with the trace id", lines)
 	}
 }
+
+func TestKeyGetSaysWhichRolesSeeAWithheldResponse(t *testing.T) {
+	t.Parallel()
+	lines := strings.Join(recordDetailLines(&idem.Record{Status: "committed", ResponseWithheld: true}, time.Time{}), "\n")
+	if !strings.Contains(lines, "response\t(stored, ") || !strings.Contains(lines, "write, operator or admin") {
+		t.Errorf("details of a record for the role read = %q, want that a response is stored, and who may see it", lines)
+	}
+}

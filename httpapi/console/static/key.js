@@ -42,6 +42,7 @@ const story = (r, events, policy) => h('section.card', h('h2', 'History'),
 
 // response is hidden until asked for: somebody may be looking over the user's shoulder.
 function response(r, http) {
+  if (r.responseWithheld) return h('p.dim', 'A response is stored. The role read does not see it: the roles write, operator and admin do.');
   if (r.responseUnreadable) return h('p.dim', `A response is stored, but ${r.responseUnreadable}.`);
   if (r.responseOmitted) return h('p.dim', 'No response is stored: it was too large, could not be encoded, or was redacted.');
   if (r.response === undefined) return h('p.dim', 'No response was recorded, and none can be added.');

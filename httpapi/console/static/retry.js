@@ -17,6 +17,11 @@ function describeSettled(r, policy) {
   if (policy.onDuplicate === 'reject') return refused(`${says} This namespace replays no responses.`, duplicate);
   if (r.responseUnreadable) return refused(says, duplicate);
 
+  if (r.responseWithheld) { // so is whether a secret was redacted from it
+    const unless = 'the stored response, or an error if it is incomplete';
+    return [says, unless, 'HTTP 200, with the verdict and the response', failed ? 'the error Failed (in Go, FailedError)' : unless];
+  }
+
   const stored = r.response !== undefined;
   const result = stored && !r.redacted?.length ? 'the stored response' : 'the error NotReplayable (in Go, ErrReplay)';
   return [says, describeGuardReplay(r) ?? duplicate, `HTTP 200, with the verdict ${stored ? 'and the' : 'but no'} response`,
@@ -45,7 +50,7 @@ function describeByStatus(r, policy) {
 // describeRetry describes what the same request gets for a record. policy is left out where it is not known.
 export function describeRetry(r, policy) {
   const [says, guard, api, library] = describeByStatus(r, policy ?? {});
-  const exec = library && r.status === 'committed' && r.response === undefined && !r.responseOmitted;
+  const exec = library && r.status === 'committed' && r.response === undefined && !r.responseOmitted && !r.responseWithheld;
   return h('div.retry', h('p', says),
     facts([['Gateway or middleware', guard], ['HTTP API', api], ['Client library', library], ['onced exec', exec && 'exit code 0, and no output']]),
     library && h('p.dim', 'A webhook route responds 2xx if the key is committed, or if an operator gave the verdict.',

@@ -107,13 +107,20 @@ func (c *testCluster) testFindByOrderNumber(t *testing.T) {
 		}
 	}
 
-	var support idem.Credential
+	var support, onCall idem.Credential
+	c.callAsAdmin(0, "/v1/tokens", map[string]any{"name": "order-on-call", "role": "operator", "namespaces": []string{"orders"}}, &onCall)
 	c.callAsAdmin(0, "/v1/tokens", map[string]any{"name": "order-support", "role": "read", "namespaces": []string{"orders"}}, &support)
 	c.callAsAdmin(0, "/v1/uncertain?limit=1", nil, nil) // a strong read waits until a follower has applied it
 
 	b := openTab(t, c.url(0), "#/find/880077")
 	b.signIn(support.Secret)
 	b.waitForText("main h1", "3 keys")
+	evalJS[string](b, `location.hash = '#/key/orders/caller:plain'`)
+	b.waitForText("main", "A response is stored. The role read does not see it")
+	b.waitForText(".retry dd:first-of-type", "the stored response")
+
+	b.do(click("#who button"))
+	b.signIn(onCall.Secret)
 	for key, status := range map[string]string{"caller:plain": "HTTP 201", "caller:zipped": "HTTP 402"} {
 		evalJS[string](b, `location.hash = '#/key/orders/`+key+`'`)
 		b.waitForText("main h1", key)
