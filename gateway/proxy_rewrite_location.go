@@ -23,7 +23,16 @@ func (rs *ruleset) upstreamURLToGatewayPath(location string, q *http.Request, ow
 		return location
 	}
 	m := absoluteURL.FindStringSubmatch(location)
-	if m == nil || strings.EqualFold(m[2], q.Host) {
+	if m == nil {
+		return location
+	}
+	if strings.EqualFold(m[2], q.Host) {
+		// A service that gets the caller's Host still writes its base path, which the gateway would add again.
+		if own.PreserveHost && own.Upstream != nil && basePath(own.Upstream) != "" {
+			if path, ok := stripBasePath(m[3], own.Upstream); ok {
+				return path
+			}
+		}
 		return location
 	}
 	to := &url.URL{Scheme: strings.ToLower(m[1]), Host: m[2]}

@@ -42,3 +42,18 @@ func TestProxy_RewritesUpstreamURLsInLocation(t *testing.T) {
 			resp.header)
 	}
 }
+
+func TestProxy_RemovesTheBasePathFromALocationAtTheCallersHost(t *testing.T) {
+	t.Parallel()
+	at := startQuietServer(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Location", "http://"+r.Host+r.URL.Path+"/")
+		w.WriteHeader(308)
+	})
+	for base, want := range map[string]string{"/base": "/pay/", "": "http://shop.example/pay/"} {
+		gw := startProxy(t, at+base, gateway.Rule{PreserveHost: true})
+		resp := gw.postToHost("shop.example", "/pay", "order-0001")
+		if resp.header.Get("Location") != want || resp.header.Get("Onced-Outcome") != "released" {
+			t.Errorf("base path %q: headers = %v, want Location: %s and Onced-Outcome: released", base, resp.header, want)
+		}
+	}
+}
