@@ -110,6 +110,12 @@ func (r *Rule) copyHeadersForWhoami(ask, q *http.Request) (credentials []byte) {
 
 func (r *Rule) sendsCallersHostToWhoami() bool { return r.PreserveHost && !r.WhoamiUsesOwnHost }
 
+// asksWithCallersHost reports whether the whoami of c would get the caller's Host from this rule.
+func (r *Rule) asksWithCallersHost(c Caller) bool {
+	u, _, err := idem.WhoamiQuestion(c.Name)
+	return err == nil && r.sendsCallersHostToWhoami() && (u.Host == "" || !r.isAnotherService(u))
+}
+
 // isAnotherService reports whether the rule has upstreams, and u is at none that gets the caller's Host from any rule.
 func (r *Rule) isAnotherService(u *url.URL) bool {
 	return r.Upstream != nil && !slices.ContainsFunc(r.sharesHostWith, func(own *url.URL) bool { return sameHostAndPort(own, u) })

@@ -76,7 +76,7 @@ func compareRulesOfRequest(q *http.Request, was, now *Rule, namespace string) (c
 		change = RuleChange{true, "namespace changes from " + from + " to " + to}
 	default:
 		change = compareKeys(was, now)
-		if change.Description == "" && was.Caller.Kind == CallerWhoami && was.sendsCallersHostToWhoami() != now.sendsCallersHostToWhoami() {
+		if change.Description == "" && was.Caller.Kind == CallerWhoami && was.asksWithCallersHost(was.Caller) != now.asksWithCallersHost(was.Caller) {
 			change.Description = "preserve-host changes, so callers get other keys if their identity at whoami depends on Host"
 		}
 		if was.ActionHeader && !now.ActionHeader {

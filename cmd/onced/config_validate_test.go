@@ -15,7 +15,7 @@ func TestConfigValidateTakesTheFileOfANodeOrAGateway(t *testing.T) {
 		t.Errorf("the validation has requested %s, want no request", r.URL)
 	}))
 	defer unused.Close()
-	const gateway = "endpoints = ['URL']\nupstream = 'URL'\nupstream-ready = '/ready'\n"
+	const gateway = "endpoints = ['URL']\nupstream = 'URL'\nupstream-ready = '/ready'\nnamespace = 'shop'\n"
 
 	for _, c := range []struct {
 		text, flags string
@@ -23,11 +23,14 @@ func TestConfigValidateTakesTheFileOfANodeOrAGateway(t *testing.T) {
 		says        string
 	}{
 		{gateway, "", exitOK, "ok: gateway on 127.0.0.1:4780"},
-		{"\ufeff[[Routes]]\r\npath = '/a'\r\nupstream = 'URL'\r\n", "--endpoints URL", exitOK, "/a -> http"},
-		{"log-level = 'warn'", "--upstream URL --endpoints URL --preserve-host", exitOK, "ok: gateway"},
+		{"\ufeff[[Routes]]\r\npath = '/a'\r\nupstream = 'URL'\r\n", "--endpoints URL --namespace shop", exitOK, "/a -> http"},
+		{"log-level = 'warn'", "--upstream URL --endpoints URL --namespace shop", exitOK, "ok: gateway"},
+		{"upstream = 'URL'", "", exitRefused, `add namespace = "default"`},
+		{gateway, "--upstream http://shop.example", exitRefused, "preserve-host is missing"},
+		{gateway, "--upstream http://shop.example --preserve-host=false", exitOK, "ok: gateway"},
 		{gateway + "[[routes]]\nupstream-timout = '1s'", "", exitRefused, "did you mean: upstream-timeout"},
-		{gateway + "[[routes]]\npath = '/a'\n[[routes]]\npath = '/a'", "", exitRefused, "line 6: path /a"},
-		{gateway + "[[routes]", "", exitRefused, "line 4"},
+		{gateway + "[[routes]]\npath = '/a'\n[[routes]]\npath = '/a'", "", exitRefused, "line 7: path /a"},
+		{gateway + "[[routes]", "", exitRefused, "line 5"},
 		{gateway + "token-file = 'missing'", "", exitRefused, "--token-file"},
 		{gateway + "probe-token-file = 'missing'", "", exitRefused, "--probe-token-file"},
 		{gateway + "tls-dir = 'missing'", "", exitRefused, "--tls-dir missing"},

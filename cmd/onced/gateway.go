@@ -80,10 +80,11 @@ namespace, the old routes stay. onced config reload also reports the result.
 
 On SIGTERM, /readyz returns 503 for --drain-delay, then unguarded streams are
 closed, other requests get the time that their routes allow, and it exits 0.`,
-		Example: `  onced gateway --upstream http://127.0.0.1:8080 --preserve-host --namespace shop
+		Example: `  onced gateway --upstream http://127.0.0.1:8080 --namespace shop
   onced gateway --upstream http://127.0.0.1:8080 --preset trading-webhook --namespace trading
   onced gateway --upstream http://127.0.0.1:8080 --preset stripe-webhook --secret-file stripe.secret --namespace stripe
-  onced gateway --upstream http://127.0.0.1:8080 --preserve-host --key header:Idempotency-Key,body:/id --on-duplicate wait --namespace shop
+  onced gateway --upstream http://127.0.0.1:8080 --key header:Idempotency-Key,body:/id --on-duplicate wait --namespace shop
+  onced gateway --upstream http://shop.internal:8080 --preserve-host --namespace shop
   onced gateway --config gateway.toml`,
 		Args: acceptOnlyPreserveHostArg,
 		RunE: func(cmd *cobra.Command, _ []string) error {

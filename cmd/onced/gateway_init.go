@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -71,7 +72,8 @@ for a second service, add routes to that gateway, or use another host.`,
 	flags.StringVar(&settings.Upstream, "upstream", "", "base URL of the guarded service, as the gateway's machine reaches it (required)")
 	flags.StringVar(&settings.Listen, "listen", "127.0.0.1:4780", "host:port that the gateway listens on")
 	flags.BoolVar(&settings.PreserveHost, "preserve-host", true,
-		"send the caller's Host to the service; --preserve-host=false sends the upstream's")
+		"send the caller's Host to the service; --preserve-host=false sends the upstream's; "+
+			"required unless the upstream is an IP address or localhost")
 	flags.StringVar(&g.caller, "caller", "", "caller rule of a new namespace: header:NAME, whoami:PATH#POINTER or none")
 	flags.StringSliceVar(&settings.TrustedProxies, "trusted-proxies", nil,
 		"addresses and networks of the proxies that set a caller rule's header")
@@ -232,7 +234,7 @@ func (g *gatewayInit) loadGatewayConfig() (*gatewayserver.Config, error) {
 	values := map[string]string{
 		"listen": s.Listen, "upstream": s.Upstream, "namespace": s.Namespace, "caller": g.caller,
 		"trusted-proxies": strings.Join(s.TrustedProxies, ","), "endpoints": strings.Join(s.Endpoints, ","),
-		"lineage": s.Lineage, "ca-file": tls.CA, "client-cert": tls.Cert,
+		"lineage": s.Lineage, "ca-file": tls.CA, "client-cert": tls.Cert, "preserve-host": strconv.FormatBool(s.PreserveHost),
 	}
 	for _, setting := range gatewaySettings() {
 		if _, given := values[setting.name]; !given {
@@ -240,7 +242,7 @@ func (g *gatewayInit) loadGatewayConfig() (*gatewayserver.Config, error) {
 		}
 	}
 	return gatewayserver.Load(gatewayserver.Source{
-		Values: values, IsSet: func(string) bool { return false },
+		Values: values, IsSet: func(flag string) bool { return flag == "preserve-host" && g.cmd.Flag(flag).Changed },
 		Token: func(string) client.Option { return client.WithToken(g.client.token) },
 	})
 }

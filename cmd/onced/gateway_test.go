@@ -41,7 +41,7 @@ func TestGatewayReadsPreserveHostFromEverySource(t *testing.T) {
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Host) }))
 	defer service.Close()
 	file := filepath.Join(t.TempDir(), "gateway.toml")
-	if err := os.WriteFile(file, []byte("preserve-host = true\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte("preserve-host = false\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
@@ -50,16 +50,17 @@ func TestGatewayReadsPreserveHostFromEverySource(t *testing.T) {
 		"--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--drain-delay", "0s",
 	}
 	for _, c := range []struct {
-		args, environ    []string
-		preserves, warns bool
+		args, environ []string
+		preserves     bool
 	}{
-		{warns: true},
+		{preserves: true},
 		{args: []string{"--preserve-host"}, preserves: true},
 		{args: []string{"--preserve-host", "true"}, preserves: true},
 		{args: []string{"--preserve-host", "false"}},
-		{args: []string{"--preserve-host=false", "--config", file}},
-		{args: []string{"--config", file}, preserves: true},
-		{environ: []string{"ONCED_PRESERVE_HOST=true"}, preserves: true},
+		{args: []string{"--preserve-host=false"}},
+		{args: []string{"--preserve-host", "--config", file}, preserves: true},
+		{args: []string{"--config", file}},
+		{args: []string{"--config", file}, environ: []string{"ONCED_PRESERVE_HOST=true"}, preserves: true},
 		{environ: []string{"ONCED_PRESERVE_HOST=false"}},
 	} {
 		var stdout, stderr testio.Buffer
@@ -78,8 +79,7 @@ func TestGatewayReadsPreserveHostFromEverySource(t *testing.T) {
 		host, _ := io.ReadAll(res.Body)
 		res.Body.Close()
 		stop()
-		if code := nodetest.Receive(t, exited); code != 0 || (string(host) == address) != c.preserves ||
-			strings.Contains(stderr.String(), "preserve-host is not set") != c.warns {
+		if code := nodetest.Receive(t, exited); code != 0 || (string(host) == address) != c.preserves {
 			t.Errorf("gateway: exit code %d, and the service saw the host %s; want 0 and %+v:\n%s",
 				code, host, c, stderr.String())
 		}

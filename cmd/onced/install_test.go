@@ -64,3 +64,27 @@ func TestInstallFindsUnsafeChangesOfAGateway(t *testing.T) {
 		}
 	}
 }
+
+// An upgrade reads the live file before its first step, and any error there refuses the whole plan.
+func TestInstallRefusesAGatewayFileThatLacksARequiredSetting(t *testing.T) {
+	t.Parallel()
+	file := t.TempDir() + "/gateway.toml"
+	if err := os.WriteFile(file, []byte(`upstream = "http://shop.example"`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	for want, unitVariables := range map[string][]string{
+		`namespace = "default"`: {"ONCED_PRESERVE_HOST=false"},
+		"preserve-host = false": {"ONCED_NAMESPACE=default"},
+		"":                      {"ONCED_NAMESPACE=default", "ONCED_PRESERVE_HOST=false"},
+	} {
+		shell := &app{stderr: io.Discard, environ: []string{"ONCED_NAMESPACE=mine"}}
+		_, err := shell.readServiceSettings(hostinstall.SettingsRequest{
+			Service: hostinstall.Gateway, Args: []string{"--config", file}, Environment: unitVariables,
+		})
+		refusal, _ := err.(*hostinstall.Refusal)
+		if (err == nil) != (want == "") || err != nil && (refusal == nil || !strings.Contains(refusal.Hint, want)) {
+			t.Errorf("with %q: error = %#v, want the advice %q", unitVariables, err, want)
+		}
+	}
+}

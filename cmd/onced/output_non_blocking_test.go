@@ -64,7 +64,7 @@ func TestNodeAndGatewayServeAndStopWhileLogOutputIsBlocked(t *testing.T) {
 	node := serve(api, "onced_dropped_log_lines_total",
 		"server", "--data-dir", t.TempDir(), "--http-addr", api, "--peer-addr", nodetest.Address(port+1))
 	gateway := serve(admin, "onced_gateway_dropped_log_lines_total",
-		"gateway", "--endpoints", "http://"+api, "--upstream", "http://"+api, "--listen", nodetest.Address(port+2), "--admin-listen", admin)
+		"gateway", "--namespace", "default", "--endpoints", "http://"+api, "--upstream", "http://"+api, "--listen", nodetest.Address(port+2), "--admin-listen", admin)
 
 	for _, p := range []*localcluster.Process{gateway, node} {
 		if err := p.Cmd.Process.Signal(syscall.SIGTERM); err != nil {

@@ -85,7 +85,7 @@ func TestLastValueWinsButASecondInputFileIsRefused(t *testing.T) {
 func TestGatewayLogsRepeatedFlagsInItsLogFormat(t *testing.T) {
 	t.Parallel()
 	node := newFixedResponseNode(t, 200, `{"name":"default","version":1,"policy":{}}`)
-	gateway := nodetest.Start(t, "gateway", "--endpoints", node.URL, "--upstream", node.URL, "--listen", "127.0.0.1:0",
+	gateway := nodetest.Start(t, "gateway", "--namespace", "default", "--endpoints", node.URL, "--upstream", node.URL, "--listen", "127.0.0.1:0",
 		"--admin-listen", "127.0.0.1:0", "--log-format", "json", "--methods", "POST", "--methods", "PUT")
 	nodetest.Eventually(t, "the gateway has logged the warning", func() bool {
 		return strings.Contains(gateway.Stderr.String(), `"level":"WARN","msg":"`+lastValueCounts+`--methods"`)

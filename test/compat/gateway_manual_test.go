@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -101,7 +102,8 @@ func retryEachRouteInThisVersion(t *testing.T, released, text string) {
 		}
 		flags = append(flags, flag, name)
 	}
-	addFile("--config", siteLine.ReplaceAllString(text, ""))
+	text = siteLine.ReplaceAllString(text, "")
+	addFile("--config", text)
 	if strings.Contains(text, "secret-file") {
 		addFile("--secret-file", adminToken)
 	}
@@ -111,7 +113,18 @@ func retryEachRouteInThisVersion(t *testing.T, released, text string) {
 		awaitStatusOK(t, p, "http://"+nodetest.Address(port+1)+"/readyz")
 		return "http://" + nodetest.Address(port)
 	}
-	old, current := start(released), start(nodetest.BuildOnced(t))
+	old := start(released)
+
+	// A file without a namespace is refused now, and needs the line that the refusal and the changelog give.
+	const keepsKeys = `namespace = "default"`
+	config := slices.Index(flags, "--config") + 1
+	check := nodetest.Start(t, append([]string{"config", "validate"}, flags[1:]...)...)
+	if check.WaitForExit() != 0 && strings.Contains(check.Stderr.String(), keepsKeys) {
+		if err := os.WriteFile(flags[config], []byte(keepsKeys+"\n"+text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	current := start(nodetest.BuildOnced(t))
 
 	guarded := false
 	for i, route := range routeLine.FindAllStringSubmatch(text+"path = \"/*\"\n", -1) {

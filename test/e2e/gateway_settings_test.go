@@ -33,7 +33,7 @@ func TestGatewayReloadsOnSIGHUPAndRefusesBadFiles(t *testing.T) {
 	}
 
 	write("[[routes]]\npath = \"/a\"\n")
-	p := nodetest.Start(t, "gateway", "--config", file)
+	p := nodetest.Start(t, "gateway", "--config", file, "--namespace", "default")
 	p.WaitForLine("gateway on")
 	p.AssertCoarseTimers()
 
@@ -101,6 +101,8 @@ func TestGatewayRefusesToStartWithBadSettings(t *testing.T) {
 	endpoint := "http://" + nodetest.Address(n.port[0])
 	for want, args := range map[string][]string{
 		"--upstream is required":                      {},
+		"add --namespace default":                     {"--upstream", "http://127.0.0.1:1"},
+		"add --preserve-host=false":                   {"--upstream", "http://localhost.:1", "--namespace", "default"},
 		"onced ns set strictly --on-duplicate replay": {"--upstream", "http://127.0.0.1:1", "--namespace", "strictly"},
 		"onced ns set trades --preset strict":         {"--upstream", "http://127.0.0.1:1", "--namespace", "trades"},
 		"onced ns set nowhere":                        {"--upstream", "http://127.0.0.1:1", "--namespace", "nowhere"},
@@ -108,8 +110,8 @@ func TestGatewayRefusesToStartWithBadSettings(t *testing.T) {
 		"--soft-fail":                                 {"--upstream", "http://127.0.0.1:1", "--soft-fail", "success"},
 		"--on-duplicate":                              {"--upstream", "http://127.0.0.1:1", "--on-duplicate", "maybe"},
 		"--upstream:":                                 {"--upstream", "127.0.0.1:1"},
-		"--token-file":                                {"--upstream", "http://127.0.0.1:1", "--token-file", "/no/such/file"},
-		"--listen":                                    {"--upstream", "http://127.0.0.1:1", "--listen", nodetest.Address(n.port[0])},
+		"--token-file":                                {"--upstream", "http://127.0.0.1:1", "--namespace", "default", "--token-file", "/no/such/file"},
+		"--listen":                                    {"--upstream", "http://127.0.0.1:1", "--namespace", "default", "--listen", nodetest.Address(n.port[0])},
 	} {
 		p := nodetest.Start(t, append([]string{"gateway", "--endpoints", endpoint}, args...)...)
 		if code := p.WaitForExit(); code != 78 || !strings.Contains(p.Stderr.String(), want) {

@@ -49,7 +49,7 @@ func (g *notifiedGateway) startInUnit(args ...string) *nodetest.Process {
 func (g *notifiedGateway) start() *nodetest.Process {
 	base := nodetest.FreePorts(g.t, 3)
 	g.url = "http://" + nodetest.Address(base)
-	return g.startInUnit("gateway", "--config", g.config, "--endpoints", g.endpoint,
+	return g.startInUnit("gateway", "--config", g.config, "--endpoints", g.endpoint, "--namespace", "default",
 		"--listen", nodetest.Address(base), "--admin-listen", nodetest.Address(base+1), "--upstream", "http://"+nodetest.Address(base+2))
 }
 
@@ -112,7 +112,7 @@ func TestConfigReloadReportsTheResponseOfTheRunningGateway(t *testing.T) {
 func TestARefusedGatewayDoesNotReportItsStartToSystemd(t *testing.T) {
 	t.Parallel()
 	g := newNotifiedGateway(t, nodetest.Endpoints(nodetest.StartDevCluster(t))[0])
-	for text, says := range map[string]string{"namspace = 'a'": "unknown key", "namespace = 'nowhere'": "onced ns set", "tls-dir = 'missing'": "--tls-dir"} {
+	for text, says := range map[string]string{"namspace = 'a'": "unknown key", "[[routes]]\nnamespace = 'nowhere'": "onced ns set nowhere", "tls-dir = 'missing'": "--tls-dir"} {
 		g.writeConfig(text)
 		g.wantExit(g.start(), 78, says)
 	}

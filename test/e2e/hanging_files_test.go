@@ -78,7 +78,7 @@ func TestANodeServesWhileReadingItsCertificateFileHangs(t *testing.T) {
 
 func TestStartupLogsWhichFileReadHangs(t *testing.T) {
 	t.Parallel()
-	for _, line := range []string{"server --config", "gateway --config", "gateway --upstream http://127.0.0.1:1 --endpoints http://127.0.0.1:1 --token-file"} {
+	for _, line := range []string{"server --config", "gateway --config", "gateway --namespace default --upstream http://127.0.0.1:1 --endpoints http://127.0.0.1:1 --token-file"} {
 		t.Run(line, func(t *testing.T) {
 			t.Parallel()
 			file := filepath.Join(t.TempDir(), "file.toml")
@@ -96,7 +96,7 @@ func TestAGatewayServesAndStopsWhileItsFilesHang(t *testing.T) {
 	t.Parallel()
 	n, base := startDevCluster(t), nodetest.FreePortBlock(t)
 	config, token := filepath.Join(t.TempDir(), "gateway.toml"), filepath.Join(t.TempDir(), "token")
-	for file, text := range map[string]string{config: "[[routes]]\npath = \"/a\"\n", token: "onced_token"} {
+	for file, text := range map[string]string{config: "namespace = 'default'\n[[routes]]\npath = \"/a\"\n", token: "onced_token"} {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -45,7 +45,7 @@ func TestEachListenerWaitsUntilTheMachineHasItsIPAddress(t *testing.T) {
 	m.addAddress("192.0.2.2")
 	node.WaitForLine("cluster n1 ready")
 
-	gateway := m.start(onced, "gateway", "--endpoints", "http://192.0.2.1:4747", "--upstream", "http://127.0.0.1:8080",
+	gateway := m.start(onced, "gateway", "--endpoints", "http://192.0.2.1:4747", "--upstream", "http://127.0.0.1:8080", "--namespace", "default",
 		"--listen", "192.0.2.3:4780", "--admin-listen", "192.0.2.4:4781")
 	gateway.WaitForLine("--listen 192.0.2.3:4780: this machine does not have the address")
 	m.addAddress("192.0.2.3")
@@ -60,7 +60,7 @@ func TestAStartThatWaitsForItsAddressCanBeStopped(t *testing.T) {
 	for why, args := range map[string][]string{
 		"the name n1.invalid does not resolve": {onced, "server", "--data-dir", t.TempDir(), "--insecure", "--http-addr", "n1.invalid:4747"},
 		"does not have the address": {
-			onced, "gateway", "--endpoints", "http://127.0.0.1:4747", "--upstream", "http://127.0.0.1:8080",
+			onced, "gateway", "--endpoints", "http://127.0.0.1:4747", "--upstream", "http://127.0.0.1:8080", "--namespace", "default",
 			"--listen", "192.0.2.3:4780",
 		},
 	} {

@@ -89,7 +89,7 @@ func (m *fakeMachines) checkGatewayWithClientCert(t *testing.T) {
 	m.runOnAdminMachine(". ./onced-cluster/admin/env.sh; onced init --client gateway-eu; onced token add gateway-eu --role write -n default")
 	m.awaitTokenChangesApplied()
 	at := m.host(0) + ":4780"
-	g := nodetest.Start(t, "gateway", "--listen", at, "--admin-listen", m.host(0)+":4781", "--upstream", service.URL,
+	g := nodetest.Start(t, "gateway", "--listen", at, "--admin-listen", m.host(0)+":4781", "--upstream", service.URL, "--namespace", "default",
 		"--endpoints", "https://"+m.host(0)+":4747", "--ca-file", filepath.Join(m.dir, "onced-cluster/clients/gateway-eu/ca.crt"),
 		"--client-cert", filepath.Join(m.dir, "onced-cluster/clients/gateway-eu/client.crt"))
 	nodetest.Eventually(t, "the gateway runs", func() bool { return strings.Contains(g.Stdout.String(), "gateway on") || !g.Running() })

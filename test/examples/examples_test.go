@@ -145,9 +145,6 @@ func TestExamplesWorkAgainstARealCluster(t *testing.T) {
 			if code := p.WaitForExit(); code != 0 {
 				t.Errorf("the gateway's exit code after SIGTERM = %d, want 0", code)
 			}
-			if log := p.Stderr.String(); strings.Contains(log, "no namespace is set") {
-				t.Errorf("the gateway warns that the example sets no namespace:\n%s", log)
-			}
 		})
 	}
 }

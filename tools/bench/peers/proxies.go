@@ -129,7 +129,7 @@ func (g *gateway) start(ctx context.Context, dir string) error {
 		return err
 	}
 	return g.launch(ctx, dir, g.bin, "gateway", "--listen", g.address, "--admin-listen", "127.0.0.1:0",
-		"--upstream", g.service.URL, "--endpoints", strings.Join(urls, ","), "--drain-delay", "0s")
+		"--namespace", "default", "--upstream", g.service.URL, "--endpoints", strings.Join(urls, ","), "--drain-delay", "0s")
 }
 
 func (g *gateway) info() systemInfo {

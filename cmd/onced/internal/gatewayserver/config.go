@@ -59,7 +59,7 @@ type Config struct {
 	probeTokenFile      string // name of the file
 	clusterTLS          clusterTLSFiles
 	rules               []gateway.Rule
-	hostUnset           []string          // the paths of the routes that do not say which Host the service gets
+	missingSettings     error             // not nil: the rules may be compared, but not served
 	ruleError           func(error) error // adds the line of the route to an error about the rules
 	drainDelay          time.Duration
 	minDrainTime        time.Duration
@@ -71,6 +71,19 @@ type Config struct {
 // and the environment wins over the settings above the routes in the file. For its own
 // route, a setting of a route wins over all of them.
 func Load(from Source) (*Config, error) {
+	c, err := loadAllowingMissingSettings(from)
+	if err != nil {
+		return nil, err
+	}
+	if c.missingSettings != nil {
+		return nil, c.missingSettings
+	}
+	return c, nil
+}
+
+// loadAllowingMissingSettings also accepts a file without namespace or preserve-host, with which an earlier
+// release may have served.
+func loadAllowingMissingSettings(from Source) (*Config, error) {
 	configFile, values := from.File, maps.Clone(from.Values)
 	f, text, err := readGatewayFile(configFile, from.Nearest)
 	if err != nil {
@@ -129,7 +142,8 @@ func Load(from Source) (*Config, error) {
 	if err := c.checkProbeHeaderFiles(f); err != nil {
 		return nil, c.ruleError(err)
 	}
-	c.hostUnset = f.routesWithoutPreserveHost(c.rules)
+	f.applyPreserveHostDefault(c.rules)
+	c.missingSettings = c.findMissingSettings(f)
 	c.unusedSettingNotes = f.describeUnusedSettings(c.rules, lines)
 
 	for i := range c.rules {
@@ -165,12 +179,15 @@ func (c *Config) TokenFile() string { return c.tokenFile }
 // loadAgain reads the configuration for a reload. A file that has become empty is being written,
 // or its generator has failed. Without its namespace and key sources, retries would run again.
 func (c *Config) loadAgain() (*Config, error) {
-	next, err := Load(c.source)
-	if err == nil && c.fileHasSettings && !next.fileHasSettings {
+	next, err := loadAllowingMissingSettings(c.source)
+	if err != nil {
+		return nil, err
+	}
+	if c.fileHasSettings && !next.fileHasSettings {
 		return nil, withAdviceToPutFileBack(
 			configErrorf("--config %s has no settings any more: if that is intended, restart the gateway", c.source.File))
 	}
-	return next, err
+	return next, next.missingSettings
 }
 
 // overrideWithFlags replaces the file's settings for all routes with those from flags and

@@ -1,7 +1,6 @@
 package gatewayserver
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -39,7 +38,7 @@ func (c *Config) FindRefusalOfCredentials(ctx context.Context) error {
 	defer cancel()
 
 	for _, r := range c.rules {
-		in, err := cl.In(cmp.Or(r.Namespace, client.DefaultNamespace))
+		in, err := cl.In(r.Namespace)
 		if err != nil || !guardsAnyMethod(r) {
 			continue
 		}

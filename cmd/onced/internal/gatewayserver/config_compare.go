@@ -92,7 +92,7 @@ func (c *Config) loadReplacedFile(name string) (*Config, error) {
 	}
 	source := c.source
 	source.File, source.skipSecrets = name, true
-	old, err := Load(source)
+	old, err := loadAllowingMissingSettings(source)
 	if e, ok := errors.AsType[*ConfigError](err); ok {
 		return nil, &ConfigError{"--against " + strings.TrimPrefix(e.Message, "--config "), e.Hint}
 	}

@@ -21,7 +21,7 @@ func validateConfigText(t *testing.T, text string, allowMissingFiles bool) (stri
 		}
 		return client.WithTokenFile(file)
 	}
-	c, err := Load(source)
+	c, err := loadAllowingMissingSettings(source)
 	if err != nil {
 		return "", err
 	}

@@ -12,8 +12,14 @@ import (
 	"github.com/onced/onced/client"
 )
 
-// loadConfigText loads a file with this text. flags are pairs of name and value.
+// loadConfigText loads a file with this text. flags are pairs of name and value. It needs
+// neither namespace nor preserve-host, so that a test names only the settings that it is about.
 func loadConfigText(t *testing.T, text string, flags ...string) (*Config, error) {
+	return loadAllowingMissingSettings(writeConfigSource(t, text, flags...))
+}
+
+// loadCompleteConfigText loads a file as a start does.
+func loadCompleteConfigText(t *testing.T, text string, flags ...string) (*Config, error) {
 	return Load(writeConfigSource(t, text, flags...))
 }
 
@@ -174,7 +180,7 @@ func TestLoad_ReadsKeysInAnyLetterCase(t *testing.T) {
 
 func TestLoadAgain_RefusesAFileThatHasBecomeEmpty(t *testing.T) {
 	for atStart, wantRefusal := range map[string]bool{"namespace = 'shop'\n": true, "[[routes]]\n": true, "": false} {
-		c, err := loadConfigText(t, atStart, "upstream", "http://a.example")
+		c, err := loadConfigText(t, atStart, "upstream", "http://127.0.0.1:1", "namespace", "shop")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -27,9 +27,6 @@ func (c *Config) Validate(logger *slog.Logger) (summary string, err error) {
 	for _, note := range slices.Concat(c.missingFileWarnings, c.deprecationWarnings, c.unusedSettingNotes) {
 		logger.Warn(note)
 	}
-	g := &gatewayProcess{logger: logger}
-	g.warnIfNamespaceUnset(c.rules)
-	g.warnIfPreserveHostUnset(c.hostUnset)
 	return fmt.Sprintf("gateway on %s, admin on %s: %s", c.listen, c.admin, describeRules(c.rules)), nil
 }
 

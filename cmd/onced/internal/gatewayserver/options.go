@@ -139,12 +139,12 @@ var options = []option{
 	{
 		key: "preserve-host", group: basicFlags, isSwitch: true,
 		usage: "send the caller's Host to the service, which needs it for its links and forms; " +
-			"false: send the upstream's (default: false, with a warning)",
+			"false: send the upstream's (default: true if each upstream is an IP address or localhost; otherwise required)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v bool) { r.PreserveHost = v }),
 	},
 	{
 		key: "namespace", group: basicFlags,
-		usage: "namespace of the keys; give each service its own, made by onced ns set (default: default, with a warning)",
+		usage: "namespace of the keys; give each service its own, made by onced ns set (required, here or for each route that guards)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v string) { r.Namespace = v }),
 	},
 	{

@@ -57,8 +57,6 @@ func (g *gatewayProcess) reloadRules(ctx context.Context, old *Config) ReloadRes
 
 	g.admin.reloadRefused.Set(0)
 	g.admin.reloads.WithLabelValues("ok").Inc()
-	g.warnIfNamespaceUnset(c.rules)
-	g.warnIfPreserveHostUnset(c.hostUnset)
 	for _, warning := range c.unusedSettingNotes {
 		warnings = append(warnings, warning)
 		g.logger.Warn(warning)

@@ -40,9 +40,6 @@ type gatewayProcess struct {
 	rules  []gateway.Rule // those that the guard has now
 
 	startWaits func(why string)
-
-	warnedNamespaceRoutes string // the routes without a namespace that were last warned of
-	warnedHostRoutes      string // the same for those without preserve-host
 }
 
 // Serve runs the gateway until ctx ends, and then stops it gracefully. It calls started
@@ -101,8 +98,6 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 	if err := g.logUnlessConfigError(g.checkRulesWithCluster(ctx, c.rules)); err != nil {
 		return err
 	}
-	g.warnIfNamespaceUnset(c.rules)
-	g.warnIfPreserveHostUnset(c.hostUnset)
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)

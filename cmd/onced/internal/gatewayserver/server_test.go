@@ -47,7 +47,10 @@ func startBackendsAndLoadConfig(t *testing.T, node http.Handler, service http.Ha
 	n, s := httptest.NewServer(node), httptest.NewServer(service)
 	t.Cleanup(n.Close)
 	t.Cleanup(s.Close)
-	c, err := loadConfigText(t, fmt.Sprintf("endpoints = [%q]\nupstream = %q\n%s", n.URL, s.URL, settings))
+	if !strings.Contains(settings, "namespace") {
+		settings = "namespace = 'default'\n" + settings
+	}
+	c, err := loadCompleteConfigText(t, fmt.Sprintf("endpoints = [%q]\nupstream = %q\n%s", n.URL, s.URL, settings))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -316,6 +316,11 @@ func TestDecidePlan_Refusals(t *testing.T) {
 		want    string
 	}{
 		{"nothing to upgrade", nil, "no node and no gateway"},
+		{
+			"an upgrade that the gateway's file does not survive",
+			[]change{servingNode, servingGateway, newBinary, func(s *scenario) { s.gateway.settings, s.gateway.settingsErr = nil, &Refusal{Message: "namespace is missing"} }},
+			"namespace is missing",
+		},
 		{"a misspelt folder", []change{servingNode, missingFolder}, "no folder /tmp/n1"},
 		{"a link to a folder", []change{nodeFolder, func(s *scenario) { s.folder.isLink = true }}, "/tmp/n1 is a symbolic link"},
 		{"a home directory", []change{gatewayFolder, func(s *scenario) { s.folder.isShared = true }}, "home directory"},
