@@ -74,8 +74,11 @@ func (c *Config) findMissingSettings(f *gatewayFile) error {
 		if len(f.routes) > 0 {
 			hints = append(hints, "add the line to this route, or above the routes for all that do not set it")
 		}
-		located := c.ruleError(&gateway.RuleError{Index: i, Err: errors.New(strings.Join(problems, "; "))})
-		return &ConfigError{located.Error(), strings.Join(hints, "\n  ")}
+		cause := errors.New(strings.Join(problems, "; "))
+		if c.source.File != "" {
+			cause = c.ruleError(&gateway.RuleError{Index: i, Err: cause})
+		}
+		return &ConfigError{cause.Error(), strings.Join(hints, "\n  ")}
 	}
 	return nil
 }
