@@ -102,8 +102,8 @@ func retryEachRouteInThisVersion(t *testing.T, released, text string) {
 		}
 		flags = append(flags, flag, name)
 	}
-	text = siteLine.ReplaceAllString(text, "")
-	addFile("--config", text)
+	settings := siteLine.ReplaceAllString(text, "")
+	addFile("--config", settings)
 	if strings.Contains(text, "secret-file") {
 		addFile("--secret-file", adminToken)
 	}
@@ -120,7 +120,7 @@ func retryEachRouteInThisVersion(t *testing.T, released, text string) {
 	config := slices.Index(flags, "--config") + 1
 	check := nodetest.Start(t, append([]string{"config", "validate"}, flags[1:]...)...)
 	if check.WaitForExit() != 0 && strings.Contains(check.Stderr.String(), keepsKeys) {
-		if err := os.WriteFile(flags[config], []byte(keepsKeys+"\n"+text), 0o600); err != nil {
+		if err := os.WriteFile(flags[config], []byte(keepsKeys+"\n"+settings), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
