@@ -268,6 +268,7 @@ func (c *Config) newClientWithToken(flag string, token client.Option, logger *sl
 	options := []client.Option{
 		client.WithEndpoints(c.endpoints...), client.WithLineage(c.lineage), token, client.WithLogger(logger),
 		client.WithCAFile(c.clusterTLS.caFile), client.WithClientCertificate(c.clusterTLS.clientCert),
+		client.WithNamespace(client.DefaultNamespace), // no route uses it, but a client without one refuses ONCED_NAMESPACE
 	}
 	if !c.discovery {
 		options = append(options, client.WithoutDiscovery())

@@ -2,6 +2,7 @@ package gatewayserver
 
 import (
 	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"strings"
@@ -71,6 +72,17 @@ func TestEachRouteThatGuardsNeedsANamespace(t *testing.T) {
 		if got := describeRefusal(t, err); (got == "") != (c.refusedLine == "") || got != "" && !strings.Contains(got, c.refusedLine+": namespace is missing") {
 			t.Errorf("loading %q with --namespace %q: error = %v, want a refusal for %q", c.text, c.flag, err, c.refusedLine)
 		}
+	}
+}
+
+func TestNamespaceMayComeFromTheEnvironment(t *testing.T) {
+	t.Setenv("ONCED_NAMESPACE", "shop")
+	c, err := loadCompleteConfigText(t, "upstream = 'http://127.0.0.1:1'", "namespace", "shop")
+	if err == nil {
+		_, err = c.Validate(slog.New(slog.DiscardHandler))
+	}
+	if err != nil {
+		t.Errorf("a gateway with ONCED_NAMESPACE is refused: %v", err)
 	}
 }
 

@@ -318,7 +318,9 @@ func TestDecidePlan_Refusals(t *testing.T) {
 		{"nothing to upgrade", nil, "no node and no gateway"},
 		{
 			"an upgrade that the gateway's file does not survive",
-			[]change{servingNode, servingGateway, newBinary, func(s *scenario) { s.gateway.settings, s.gateway.settingsErr = nil, &Refusal{Message: "namespace is missing"} }},
+			[]change{servingNode, servingGateway, newBinary, func(s *scenario) {
+				s.gateway.settings, s.gateway.settingsErr = nil, &Refusal{Message: "namespace is missing"}
+			}},
 			"namespace is missing",
 		},
 		{"a misspelt folder", []change{servingNode, missingFolder}, "no folder /tmp/n1"},
