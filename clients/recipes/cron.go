@@ -10,7 +10,7 @@ import (
 // Nightly runs a job once a night, although cron starts it on every machine. The others
 // wait for it and get its result.
 func (name Named) Nightly(ctx context.Context, c *client.Client, night time.Time, job func(context.Context) (string, error)) (report string, err error) {
-	if err := name.check("job"); err != nil {
+	if err := name.check(); err != nil {
 		return "", err
 	}
 	key, err := name.key("nightly", "job", night.Format(time.DateOnly))
@@ -29,9 +29,4 @@ func (name Named) Nightly(ctx context.Context, c *client.Client, night time.Time
 		return out.Value, nil // the report is empty if it was not kept
 	}
 	return out.Value, err
-}
-
-// Nightly is Named.Nightly without a name. New programs should give theirs one.
-func Nightly(ctx context.Context, c *client.Client, night time.Time, job func(context.Context) (string, error)) (report string, err error) {
-	return Named("").Nightly(ctx, c, night, job)
 }

@@ -16,7 +16,7 @@ func TestNightlyJobRunsOnceAcrossMachines(t *testing.T) {
 	var machines sync.WaitGroup
 	for range 3 {
 		machines.Go(func() {
-			report, err := recipes.Nightly(t.Context(), c, time.Date(2026, 12, 18, 2, 0, 0, 0, time.UTC), func(context.Context) (string, error) {
+			report, err := recipes.Named("report").Nightly(t.Context(), c, time.Date(2026, 12, 18, 2, 0, 0, 0, time.UTC), func(context.Context) (string, error) {
 				runs <- 1
 				return "all well", nil
 			})

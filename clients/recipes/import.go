@@ -16,7 +16,7 @@ type Row struct {
 // that are booked are skipped. It returns the rows that need a person: uncertain ones,
 // and those that have no id or have changed. After an error, start it again.
 func (name Named) Import(ctx context.Context, c *client.Client, file string, rows []Row, book func(context.Context, Row) error) (doubtful []Row, err error) {
-	if err := name.check("import"); err != nil {
+	if err := name.check(); err != nil {
 		return nil, err
 	}
 	for _, row := range rows {
@@ -37,9 +37,4 @@ func (name Named) Import(ctx context.Context, c *client.Client, file string, row
 		}
 	}
 	return doubtful, nil
-}
-
-// Import is Named.Import without a name. New programs should give theirs one.
-func Import(ctx context.Context, c *client.Client, file string, rows []Row, book func(context.Context, Row) error) (doubtful []Row, err error) {
-	return Named("").Import(ctx, c, file, rows, book)
 }

@@ -26,11 +26,11 @@ func TestImportResumesAndBooksEachRowOnce(t *testing.T) {
 		booked[r.ID]++
 		return nil
 	}
-	if _, err := recipes.Import(t.Context(), c, "june.csv", rows, book); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if _, err := recipes.Named("").Import(t.Context(), c, "june.csv", rows, book); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("Import with a row that did not start: error = %v, want the row's io.ErrUnexpectedEOF", err)
 	}
 	crash = nil
-	doubtful, err := recipes.Import(t.Context(), c, "june.csv", rows, book)
+	doubtful, err := recipes.Named("").Import(t.Context(), c, "june.csv", rows, book)
 	if err != nil || len(doubtful) != 1 || booked["0001"] != 1 || booked["0003"] != 1 {
 		t.Errorf("second Import: booked %v, doubtful %v, error %v; want 0001 and 0003 booked once, and one doubtful row",
 			booked, doubtful, err)

@@ -2,9 +2,7 @@ package recipes
 
 import (
 	"fmt"
-	"log/slog"
 	"regexp"
-	"sync"
 
 	"github.com/onced/onced/client"
 )
@@ -13,25 +11,16 @@ import (
 //
 //	recipes.Named("payouts").Nightly(ctx, c, night, pay)
 //
-// Give every new job a name. Never add or change the name of one that has run: its keys would
-// change, and its work could run again.
+// Give every new job its own name. Never change the name of one that has run: its keys would
+// change, and its work could run again. Named("") has the keys of a job that has run without a name.
 type Named string
 
-var (
-	validName    = regexp.MustCompile(`^[\w.-]*$`)
-	warnedNoName sync.Map // by kind of work
-)
+var validName = regexp.MustCompile(`^[\w.-]*$`)
 
-// check returns an error if the name could make a key ambiguous, and warns once if there is none.
-func (name Named) check(kind string) error {
+// check returns an error if the name could make a key ambiguous.
+func (name Named) check() error {
 	if !validName.MatchString(string(name)) {
 		return fmt.Errorf("the name %q may have only letters, digits and . _ -", name)
-	}
-	if name != "" {
-		return nil
-	}
-	if _, warned := warnedNoName.LoadOrStore(kind, true); !warned {
-		slog.Warn("this " + kind + " has no name: it skips what another without a name has done. Give each new one a name, but none that has run")
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package recipes
 import (
 	"context"
 	"log/slog"
-	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -20,10 +19,11 @@ type Message struct {
 // Consumer handles each message once, however often it is delivered.
 type Consumer struct {
 	Client *client.Client
-	// Name is part of the key, so that each subscriber of a topic handles the message.
-	// Never add or change the name of a consumer that has run: its keys would change, and
-	// messages that are delivered again would be handled twice.
-	Name string
+	// Name is a string, and is required: its type tells a missing name from an empty one.
+	// It is part of the key, so that each subscriber of a topic handles the message. Never
+	// change the name of a consumer that has run: its keys would change, and messages that
+	// are delivered again would be handled twice. "" has the keys of one that has run without a name.
+	Name any
 	// RedriveFor has an uncertain message delivered and handled again for so long. Set it
 	// only if every effect of Handle carries the attempt's EffectID (docs/keys/redrive.md).
 	RedriveFor time.Duration
@@ -32,21 +32,15 @@ type Consumer struct {
 	ToPeople func(Message, error)
 }
 
-var warnOfNoName sync.Once
-
 // Consume reports whether to acknowledge the message.
 func (c Consumer) Consume(ctx context.Context, m Message) (ack bool) {
-	key, err := client.KeyOf("consumer", c.Name, m.ID)
-	if !validName.MatchString(c.Name) {
-		slog.Error("a consumer's name may have only letters, digits and . _ -", "name", c.Name)
+	name, named := c.Name.(string)
+	if !named || Named(name).check() != nil {
+		slog.Error(`a consumer needs a Name, a string of letters, digits and . _ - that no other consumer has. `+
+			`If it has already run without one, set Name: "", because any other name moves its keys`, "name", c.Name)
 		return false
 	}
-	if c.Name == "" {
-		warnOfNoName.Do(func() {
-			slog.Warn("this consumer has no name: it skips messages that another without a name has handled")
-		})
-		key, err = client.KeyOf("message", m.ID)
-	}
+	key, err := Named(name).key("message", "consumer", m.ID)
 	if err == nil {
 		call := client.Call{Key: key, Operation: "handle", Request: m, RedriveFor: c.RedriveFor}
 		if !utf8.ValidString(m.Body) {
@@ -61,10 +55,4 @@ func (c Consumer) Consume(ctx context.Context, m Message) (ack bool) {
 		c.ToPeople(m, err)
 	}
 	return true
-}
-
-// Consume is a Consumer without a name. New programs should give theirs one.
-func Consume(ctx context.Context, c *client.Client, m Message, handle func(context.Context, string) error, toPeople func(Message, error)) (ack bool) {
-	withAttempt := func(ctx context.Context, body string, _ client.Attempt) error { return handle(ctx, body) }
-	return Consumer{Client: c, Handle: withAttempt, ToPeople: toPeople}.Consume(ctx, m)
 }

@@ -17,9 +17,10 @@ func TestConsumeAcknowledgesUnlessARetryCanHelp(t *testing.T) {
 	cluster := oncedtest.New(t)
 	c := cluster.Client()
 	results, runs, people := []error{client.NotStarted(errWorkFailed), nil, errWorkFailed}, 0, 0
-	handle := func(context.Context, string) error { runs++; return results[runs-1] }
+	handle := func(context.Context, string, client.Attempt) error { runs++; return results[runs-1] }
 	consume := func(id string) bool {
-		return recipes.Consume(t.Context(), c, recipes.Message{ID: id, Body: "pay"}, handle, func(recipes.Message, error) { people++ })
+		consumer := recipes.Consumer{Client: c, Name: "billing", Handle: handle, ToPeople: func(recipes.Message, error) { people++ }}
+		return consumer.Consume(t.Context(), recipes.Message{ID: id, Body: "pay"})
 	}
 	got := []bool{consume("0001"), consume("0001"), consume("0001"), consume("0002"), consume("0002")}
 	cluster.SetDown(true)
@@ -33,10 +34,10 @@ func TestConsumeAcknowledgesUnlessARetryCanHelp(t *testing.T) {
 func TestEachConsumerHandlesAMessageOnce(t *testing.T) {
 	t.Parallel()
 	c := oncedtest.New(t).Client()
-	var handled []string
+	var handled []any
 	refused := 0
 	for _, id := range []string{"7", "7", " "} {
-		for _, name := range []string{"billing", "mail", "", "a:b"} {
+		for _, name := range []any{nil, "billing", "mail", "", "a:b"} {
 			ack := recipes.Consumer{
 				Client: c, Name: name,
 				Handle: func(context.Context, string, client.Attempt) error { handled = append(handled, name); return nil },
@@ -46,13 +47,13 @@ func TestEachConsumerHandlesAMessageOnce(t *testing.T) {
 					}
 				},
 			}.Consume(t.Context(), recipes.Message{ID: id, Body: "pay"})
-			if ack != (name != "a:b") {
+			if ack != (name != "a:b" && name != nil) {
 				t.Errorf("consumer %q acknowledges message %q: %t, want %t", name, id, ack, !ack)
 			}
 		}
 	}
 
-	if !slices.Equal(handled, []string{"billing", "mail", ""}) || refused != 3 {
+	if !slices.Equal(handled, []any{"billing", "mail", ""}) || refused != 3 {
 		t.Errorf("handled by %q, %d refused; want each valid consumer once, and the blank id refused 3 times",
 			handled, refused)
 	}

@@ -42,13 +42,17 @@ func TestRecipesAcceptArbitraryIDsAndBodies(t *testing.T) {
 	c := cluster.Client()
 	for range 2 {
 		for _, id := range []string{"7", "<ann@shop.example>", "größe 1/2", strings.Repeat("x", 300)} {
-			ack := Consume(t.Context(), c, Message{id, "\xff"},
-				func(context.Context, string) error { runs++; return nil },
-				func(_ Message, err error) { t.Errorf("Consume passed the valid message %q to people: %v", id, err) })
-			doubtful, err := Import(t.Context(), c, "June 2026.csv", []Row{{"", 1}, {id, 1}}, func(context.Context, Row) error { runs++; return nil })
+			ack := Consumer{
+				Client: c, Name: "",
+				Handle: func(context.Context, string, client.Attempt) error { runs++; return nil },
+				ToPeople: func(_ Message, err error) {
+					t.Errorf("Consume passed the valid message %q to people: %v", id, err)
+				},
+			}.Consume(t.Context(), Message{id, "\xff"})
+			doubtful, err := Named("").Import(t.Context(), c, "June 2026.csv", []Row{{"", 1}, {id, 1}}, func(context.Context, Row) error { runs++; return nil })
 			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/", strings.NewReader("\xff"))
 			r.Header.Set("Webhook-Id", id)
-			Webhook(c, func([]byte) error { runs++; return nil }).ServeHTTP(w, r)
+			Named("").Webhook(c, func([]byte) error { runs++; return nil }).ServeHTTP(w, r)
 			if !ack || len(doubtful) != 1 || err != nil || w.Code != 204 {
 				t.Errorf("id %s: Consume = %t, Import = %v, %v, webhook status %d; want true, one doubtful row, and 204",
 					id, ack, doubtful, err, w.Code)

@@ -30,7 +30,7 @@ type Step struct {
 // outlasts that window. Otherwise do the remaining steps by hand, and resolve the order as
 // committed.
 func (name Named) Fulfil(ctx context.Context, c *client.Client, order string, steps []Step) error {
-	if err := name.check("workflow"); err != nil {
+	if err := name.check(); err != nil {
 		return err
 	}
 	key, err := name.key("fulfil", "workflow", order)
@@ -53,11 +53,6 @@ func (name Named) Fulfil(ctx context.Context, c *client.Client, order string, st
 		return true, nil
 	})
 	return byVerdict(key, err)
-}
-
-// Fulfil is Named.Fulfil without a name. New programs should give theirs one.
-func Fulfil(ctx context.Context, c *client.Client, order string, steps []Step) error {
-	return Named("").Fulfil(ctx, c, order, steps)
 }
 
 func (name Named) doStep(ctx context.Context, c *client.Client, order string, step Step) error {

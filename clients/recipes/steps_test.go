@@ -190,7 +190,7 @@ func TestFulfilResumesAnOrderAndRunsEachStepOnce(t *testing.T) {
 		}},
 	}
 
-	if err := recipes.Fulfil(ctx, c, "7", steps); !errors.Is(err, client.ErrUncertain) {
+	if err := recipes.Named("").Fulfil(ctx, c, "7", steps); !errors.Is(err, client.ErrUncertain) {
 		t.Fatalf("Fulfil that is cancelled between steps: error = %v, want ErrUncertain", err)
 	}
 	if err := c.Flush(t.Context()); err != nil {
@@ -199,7 +199,7 @@ func TestFulfilResumesAnOrderAndRunsEachStepOnce(t *testing.T) {
 
 	cluster.Advance(23 * time.Hour)
 	for range 2 {
-		done, failed := recipes.Fulfil(t.Context(), c, "7", steps), recipes.Fulfil(t.Context(), c, "8", steps)
+		done, failed := recipes.Named("").Fulfil(t.Context(), c, "7", steps), recipes.Named("").Fulfil(t.Context(), c, "8", steps)
 		if failure, ok := failed.(*client.FailedError); done != nil || !ok || failure.Code != "no_stock" {
 			t.Errorf("Fulfil of the orders 7 and 8 = %v, %v; want nil and the failure no_stock", done, failed)
 		}

@@ -14,7 +14,7 @@ import (
 // event is its key. Verify the sender's signature before this handler.
 // It panics if the name is not valid.
 func (name Named) Webhook(c *client.Client, handle func(event []byte) error) http.Handler {
-	if err := name.check("webhook"); err != nil {
+	if err := name.check(); err != nil {
 		panic(err)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -42,9 +42,4 @@ func (name Named) Webhook(c *client.Client, handle func(event []byte) error) htt
 		}
 		http.Error(w, "not now", http.StatusServiceUnavailable) // the sender will try again
 	})
-}
-
-// Webhook is Named.Webhook without a name. New programs should give theirs one.
-func Webhook(c *client.Client, handle func(event []byte) error) http.Handler {
-	return Named("").Webhook(c, handle)
 }

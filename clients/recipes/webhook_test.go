@@ -13,7 +13,7 @@ import (
 func TestWebhookHandlesEachEventOnce(t *testing.T) {
 	t.Parallel()
 	runs := 0
-	h := recipes.Webhook(oncedtest.New(t).Client(), func(event []byte) error {
+	h := recipes.Named("").Webhook(oncedtest.New(t).Client(), func(event []byte) error {
 		if runs++; string(event) == "bad" {
 			return errWorkFailed
 		}
