@@ -68,7 +68,8 @@ func WithLineage(lineage string) Option {
 	}
 }
 
-// WithNamespace sets the namespace of all calls. The default is "default".
+// WithNamespace sets the namespace of all calls. The default is "default". Without
+// this option, New fails if the variable ONCED_NAMESPACE names another namespace.
 func WithNamespace(name string) Option {
 	return func(c *config) error {
 		c.namespace, c.namespaceSet = name, true
@@ -227,6 +228,9 @@ func newConfig(opts []Option) (*config, error) {
 		}
 	}
 	if c.environment {
+		if err := c.refuseIgnoredNamespaceEnv(); err != nil {
+			return nil, err
+		}
 		if err := c.readEnvironment(); err != nil {
 			return nil, err
 		}

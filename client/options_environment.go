@@ -9,7 +9,7 @@ import (
 // WithEnvironment takes what no other option sets from the variables that the onced
 // command reads: ONCED_ENDPOINTS (comma-separated), ONCED_TOKEN or ONCED_TOKEN_FILE,
 // ONCED_CA_FILE, ONCED_CLIENT_CERT and ONCED_LINEAGE. An empty variable counts as unset.
-// ONCED_NAMESPACE only causes a warning: use WithNamespace.
+// ONCED_NAMESPACE sets nothing: see WithNamespace.
 func WithEnvironment() Option {
 	return func(c *config) error {
 		c.environment = true
@@ -21,12 +21,6 @@ func WithEnvironment() Option {
 func (c *config) readEnvironment() error {
 	if list := strings.TrimSpace(os.Getenv("ONCED_ENDPOINTS")); len(c.endpoints) == 0 && list != "" {
 		c.endpoints, c.endpointsSet = strings.Fields(strings.ReplaceAll(list, ",", " ")), true
-	}
-
-	// The variable is ignored, because using it would move the keys of programs that are in production.
-	if ignored := strings.TrimSpace(os.Getenv("ONCED_NAMESPACE")); !c.namespaceSet && ignored != "" && ignored != c.namespace {
-		c.Log.Warn("this client ignores ONCED_NAMESPACE: use WithNamespace to end this warning. Keys do not move: in another namespace, the retry of an earlier call runs again",
-			"ignored", ignored, "namespace", c.namespace)
 	}
 
 	for _, v := range []struct {
@@ -47,4 +41,16 @@ func (c *config) readEnvironment() error {
 		}
 	}
 	return nil
+}
+
+// refuseIgnoredNamespaceEnv fails if the client would use the namespace default although ONCED_NAMESPACE
+// names another. To obey the variable would move the keys of programs that are in production.
+func (c *config) refuseIgnoredNamespaceEnv() error {
+	wanted := strings.TrimSpace(os.Getenv("ONCED_NAMESPACE"))
+	if c.namespaceSet || wanted == "" || wanted == DefaultNamespace {
+		return nil
+	}
+	return newInvalidRequestError(fmt.Sprintf("ONCED_NAMESPACE is %q, but the client takes its namespace only from WithNamespace. "+
+		`If this program has already run without that option, add client.WithNamespace("default"): its keys are there, `+
+		"and in any other namespace they would run again. Otherwise add client.WithNamespace(%[1]q)", wanted))
 }

@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"encoding/pem"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -61,23 +60,30 @@ func TestWithEnvironmentReadsEndpointsAPITokenAndCA(t *testing.T) {
 	}
 }
 
-func TestNamespaceEnvVariableIsIgnoredWithAWarning(t *testing.T) {
+func TestNewFailsIfItWouldIgnoreTheNamespaceVariable(t *testing.T) {
 	for _, c := range []struct {
-		variable string
-		options  []client.Option
-		warns    bool
+		variable  string
+		options   []client.Option
+		namespace string // "": New fails
 	}{
-		{"shop", []client.Option{client.WithEnvironment()}, true},
-		{"shop", []client.Option{client.WithEnvironment(), client.WithNamespace("default")}, false},
-		{"shop", nil, false},
-		{"default", []client.Option{client.WithEnvironment()}, false},
+		{"shop", []client.Option{client.WithEnvironment()}, ""},
+		{"shop", []client.Option{client.WithEnvironment(), client.WithNamespace("default")}, "default"},
+		{"shop", []client.Option{client.WithNamespace("billing")}, "billing"},
+		{"default", []client.Option{client.WithEnvironment()}, "default"},
+		{" ", []client.Option{client.WithEnvironment()}, "default"},
 	} {
 		t.Setenv("ONCED_NAMESPACE", c.variable)
-		var log strings.Builder
-		made := oncedtest.New(t).Client(append(c.options, client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))...)
-		if made.Namespace() != "default" || strings.Contains(log.String(), "ONCED_NAMESPACE") != c.warns {
-			t.Errorf("ONCED_NAMESPACE=%s with %d options: namespace %s, log %q; want default, and a warning: %t",
-				c.variable, len(c.options), made.Namespace(), log.String(), c.warns)
+		made, err := client.New(append(c.options, client.WithTransport(oncedtest.New(t)))...)
+		if c.namespace == "" {
+			if err == nil || !strings.Contains(err.Error(), `add client.WithNamespace("default")`) {
+				t.Errorf("ONCED_NAMESPACE=%s with %d options: error %v, want the advice to name default", c.variable, len(c.options), err)
+			}
+			continue
 		}
+		if err != nil || made.Namespace() != c.namespace {
+			t.Fatalf("ONCED_NAMESPACE=%s with %d options: error %v, want the namespace %s", c.variable, len(c.options), err, c.namespace)
+		}
+		made.Close()
+		oncedtest.New(t).Client() // a unit test has no keys that could move
 	}
 }

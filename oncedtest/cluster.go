@@ -52,7 +52,8 @@ func New(t testing.TB) *Cluster {
 // Client returns a client of the cluster. It is closed at the end of the test.
 func (c *Cluster) Client(opts ...client.Option) *client.Client {
 	c.t.Helper()
-	made, err := client.New(append([]client.Option{client.WithTransport(c), client.WithoutDiscovery()}, opts...)...)
+	own := []client.Option{client.WithTransport(c), client.WithoutDiscovery(), client.WithNamespace(client.DefaultNamespace)}
+	made, err := client.New(append(own, opts...)...)
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -122,7 +122,9 @@ clone. docs/chaos.md explains that test, and docs/README.md lists the manual.`,
 			if err := a.warnOfOrRefuseRepeatedFlags(cmd); err != nil {
 				return err
 			}
-			a.warnOfIgnoredNamespaceEnv(cmd)
+			if err := a.refuseIgnoredNamespaceEnv(cmd); err != nil {
+				return err
+			}
 			return a.refuseEmptyEndpoints(cmd, args)
 		},
 	}

@@ -1,28 +1,27 @@
 package main
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 )
 
-// warnOfIgnoredNamespaceEnv says that a command ignores ONCED_NAMESPACE, which a gateway obeys.
-// To obey it would move the keys of existing scripts, whose retries would then run again.
-func (a *app) warnOfIgnoredNamespaceEnv(cmd *cobra.Command) {
+// refuseIgnoredNamespaceEnv fails if a command would use the namespace default although
+// ONCED_NAMESPACE names another. To obey the variable would move the keys of existing scripts,
+// whose retries would then run again.
+func (a *app) refuseIgnoredNamespaceEnv(cmd *cobra.Command) error {
 	wanted := strings.TrimSpace(a.getenv("ONCED_NAMESPACE"))
-	flag := cmd.Flags().Lookup("namespace")
-	isGatewayFlag := cmd.GroupID == "run" || cmd.Name() == "validate"
-	if wanted == "" || flag == nil || flag.Changed || flag.DefValue == wanted || isGatewayFlag {
-		return
+	flags := cmd.Flags()
+	flag := flags.Lookup("namespace")
+	switch {
+	case wanted == "", wanted == defaultNamespace, flag == nil, flag.Changed, flag.DefValue != defaultNamespace:
+		return nil
+	case cmd.GroupID == "run", cmd.Name() == "validate": // a gateway obeys the variable
+		return nil
+	case flags.Changed("all-of"), flags.Changed("from"), flags.Changed("search"): // their keys are in any namespace
+		return nil
 	}
-	if cmd.Flags().Changed("all-of") || cmd.Flags().Changed("from") {
-		return // these name their namespaces
-	}
-	uses := "its keys are in the namespace " + flag.DefValue +
-		". Name the namespace with -n; in another one, the same keys run again"
-	if flag.DefValue == "" || cmd.Flags().Changed("search") {
-		uses = "it looks in all namespaces. Name one with -n"
-	}
-	fmt.Fprintf(a.stderr, "onced: warning: %s ignores ONCED_NAMESPACE=%s: %s.\n", cmd.CommandPath(), quote(wanted), uses)
+	return usageErrorf("ONCED_NAMESPACE is %s, but %s takes its namespace only from -n. "+
+		"If this command has already run without -n, add -n default: its keys are there, and in any other namespace they would run again. "+
+		"Otherwise add -n with the variable's value", quote(wanted), cmd.CommandPath())
 }
