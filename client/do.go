@@ -27,6 +27,10 @@ type Call struct {
 	// Request is what the caller wants done. The same key with another Request is
 	// ErrConflict. Only its digest is sent to the cluster. A struct may gain fields: while
 	// they are zero, it is the same request as before. List them in AddedFields.
+	//
+	// A request whose JSON leaves out or masks a field is refused, unless that field has the
+	// tag onced:"nowarn". The type of Request itself is not compared, but the type in an
+	// interface inside it is. So if cmd has an interface type, pass &cmd.
 	Request any
 	// AddedFields are the fields that the structs in Request have gained, by their names in
 	// JSON or in Go. A record may lack only these. nil: it may lack any zero field, which
@@ -142,7 +146,7 @@ type Outcome[T any] struct {
 // DoOption changes how Do behaves.
 type DoOption func(*doOptions)
 
-type doOptions struct{ failOpen, detached, ownEffectID, outlastLease bool }
+type doOptions struct{ failOpen, detached, ownEffectID, outlastLease, outsideDatabase bool }
 
 // Detached lets a run continue after ctx has ended. ctx then limits only the claim, and
 // the context of the run has no deadline from ctx. Servers need this: a caller that
@@ -194,12 +198,13 @@ func FailOpen() DoOption { return func(o *doOptions) { o.failOpen = true } }
 // it knows. Recording the result has its own timeout (WithSettleTimeout) and does not
 // depend on ctx. So a caller that disconnects loses the response, but never the outcome.
 //
+// Inside a function of Tx, Do is refused unless it has the option OutsideDatabase.
+//
 // If the program uses OpenTelemetry, each call is one span. The span of a replay links
 // to the span that did the work.
 func Do[T any](
 	ctx context.Context, c *Client, call Call, run func(ctx context.Context, a Attempt) (T, error), opts ...DoOption,
 ) (Outcome[T], error) {
-	c.warnIfDoInsideTx(ctx, call.Operation)
 	ctx, span := c.startSpan(ctx, &call)
 	defer endSpan(span)
 	out, err := claimAndRun(ctx, c, call, run, opts)
@@ -218,6 +223,11 @@ func claimAndRun[T any](
 	var out Outcome[T]
 	if o.failOpen && call.RedriveFor != 0 {
 		return out, newInvalidRequestError("FailOpen cannot be used with RedriveFor: a run without a claim has no effect id")
+	}
+	if !o.outsideDatabase {
+		if err := refuseInsideTx(ctx); err != nil {
+			return out, err
+		}
 	}
 
 	res, err := c.claimAcceptingPreDeployRecord(ctx, &call, &o)

@@ -54,7 +54,7 @@ func TxIn[T, H any](
 
 	var first T
 	var done *txOutcomeMarker // committed, by this attempt or another
-	raw, err := Do(markContextOutsideTx(ctx), c, call, func(ctx context.Context, a Attempt) (_ any, err error) {
+	raw, err := Do(ctx, c, call, func(ctx context.Context, a Attempt) (_ any, err error) {
 		t := &txAttempt[H]{db: db, id: a.EffectID, namespace: c.namespace, key: a.Key, redrive: a.Redrives > 0}
 		done, err = t.runOnceAndReturnMarker(ctx, func(tx H) (_ any, err error) {
 			ctx, leave := markContextInsideTx(ctx)
@@ -71,7 +71,10 @@ func TxIn[T, H any](
 			return nil, err
 		}
 		return done.toRunResult()
-	}, append(slices.Clip(opts), func(o *doOptions) { o.ownEffectID = false })...)
+	}, append(slices.Clip(opts), func(o *doOptions) {
+		o.ownEffectID = false
+		o.outsideDatabase = true // it commits its own transaction, whatever becomes of an outer one
+	})...)
 	if doubt, ok := err.(*UncertainError); ok && errors.Is(doubt.Err, errTxEndedByFunction) {
 		doubt.RedriveUntil = time.Time{} // each retry would find the same marker
 	}

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
-	"log/slog"
 	"os"
 	"strings"
 	"testing"
@@ -54,23 +53,40 @@ func TestCommitWarningLeavesAPreparedGormTxUncertain(t *testing.T) {
 	}
 }
 
-func TestDoInsideTxIsWarnedOf(t *testing.T) {
-	var logged strings.Builder
-	db, c := openEmptyDatabase(t), oncedtest.New(t).Client(client.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
-	do := func(ctx context.Context, key, operation string) {
-		must(client.Do(ctx, c, client.Call{Key: key, Operation: operation}, func(context.Context, client.Attempt) (int, error) { return 1, nil }))
+func TestDoInsideTxIsRefusedUnlessItsEffectIsOutsideTheDatabase(t *testing.T) {
+	db, c := openEmptyDatabase(t), oncedtest.New(t).Client()
+	var ran []string
+	do := func(ctx context.Context, key string, opts ...client.DoOption) (int, error) {
+		out, err := client.Do(ctx, c, client.Call{Key: key}, func(context.Context, client.Attempt) (int, error) {
+			ran = append(ran, key)
+			return 1, nil
+		}, opts...)
+		return out.Value, err
 	}
+	order := client.Call{Key: "order-0001"}
+
+	_, err := client.Tx(t.Context(), c, db, order, func(ctx context.Context, _ *sql.Tx) (int, error) { return do(ctx, "credit-0001") })
+	if _, released := err.(*client.NotStartedError); !released || !strings.Contains(err.Error(), "OutsideDatabase") {
+		t.Errorf("Tx around Do: error %v, want a released key and the name of the option", err)
+	}
+	if _, err := c.Get(t.Context(), client.GetRequest{Key: "credit-0001"}); !errors.Is(err, client.ErrNotFound) {
+		t.Errorf("reading the key of the refused Do: error %v, want no record", err)
+	}
+
 	var kept context.Context
-	must(client.Tx(t.Context(), c, db, client.Call{Key: "order-0001"}, func(ctx context.Context, _ *sql.Tx) (int, error) {
-		kept = context.WithoutCancel(ctx)
-		do(ctx, "credit-0001", "credit")
-		do(ctx, "credit-0002", "credit")
-		must(client.Tx(ctx, c, db, client.Call{Key: "order-0002", Operation: "inner"}, func(context.Context, *sql.Tx) (int, error) { return 1, nil }))
-		return 1, nil
+	must(client.Tx(t.Context(), c, db, order, func(ctx context.Context, _ *sql.Tx) (int, error) {
+		must(client.Tx(ctx, c, db, client.Call{Key: "order-0002"}, func(ctx context.Context, _ *sql.Tx) (int, error) {
+			kept = context.WithoutCancel(ctx)
+			return 1, nil
+		}))
+		if _, err := do(kept, "credit-0002"); !errors.Is(err, client.ErrInvalid) {
+			t.Errorf("Do after the inner Tx, and inside the outer one: error %v, want a refusal", err)
+		}
+		return do(ctx, "charge-0001", client.OutsideDatabase())
 	}))
-	do(kept, "mail-0001", "mail")
-	if strings.Count(logged.String(), "inside the transaction") != 1 || !strings.Contains(logged.String(), "operation=credit") {
-		t.Errorf("Do inside Tx: want exactly one warning, for the operation credit, but the log has:\n%s", &logged)
+	must(do(kept, "mail-0001"))
+	if got := strings.Join(ran, " "); got != "charge-0001 mail-0001" {
+		t.Errorf("Do ran %q, want only the charge, and the mail after the transaction", got)
 	}
 }
 
