@@ -96,7 +96,7 @@ type batchItem struct {
 	body      jsontext.Value
 	result    BatchResult
 	undecided bool
-	request   any // of a reserve whose other digest has not been tried
+	request   any // of a reserve whose older forms have not been tried
 }
 
 // Batch sends up to MaxBatch independent operations in one call, which takes one round
@@ -130,6 +130,9 @@ func (c *Client) Batch(ctx context.Context, ops ...BatchOperation) ([]BatchResul
 		if err != nil {
 			last = err
 			break
+		}
+		for i := range items {
+			items[i].retryWithRecordedDigest(ctx, c)
 		}
 		if countUndecided(items) == 0 || apicall.Pause(ctx, retry+jitter.NextBackOff()) != nil {
 			break
@@ -174,6 +177,26 @@ func (it *batchItem) prepareToSend() error {
 	// Every body is an object with at least one member, the key.
 	it.body, it.undecided = append(jsontext.Value(`{"op":"`+it.op+`",`), b[1:]...), true
 	return nil
+}
+
+// retryWithRecordedDigest makes a reserve undecided again if its conflict is only with an older form
+// of its request.
+func (it *batchItem) retryWithRecordedDigest(ctx context.Context, c *Client) {
+	if it.request == nil || !errors.Is(it.result.Err, ErrConflict) {
+		return
+	}
+	w, key := it.sent.(*idem.ReserveRequest), ""
+	if w.Key != nil {
+		key = *w.Key
+	}
+	digest, err := c.findRecordedDigest(ctx, key, it.request, it.result.Err)
+	if it.request = nil; err == nil {
+		w.RequestHash = digest
+		err = it.prepareToSend()
+	}
+	if err != nil {
+		it.result.Err = err
+	}
 }
 
 func countUndecided(items []batchItem) (n int) {
@@ -274,12 +297,6 @@ func (it *batchItem) decodeIntoResult(res *idem.BatchResult, a *apicall.Response
 		}
 		it.result = BatchResult{Err: problem}
 		it.undecided = isUndecidedCallError(problem)
-		if problem.Code == idem.CodeKeyConflict {
-			if digest := otherRequestDigest(it.request); digest != "" {
-				it.sent.(*idem.ReserveRequest).RequestHash, it.request = digest, nil
-				return 0, it.prepareToSend()
-			}
-		}
 		return problem.RetryAfter, nil
 	}
 	result, err := it.decodeSuccess(res, a)

@@ -12,7 +12,7 @@ import (
 )
 
 // claimAcceptingPreDeployRecord claims the key. A conflict may only mean that the record is from before a
-// deploy, which renamed the operation, gave the request new fields, or changed the form of its numbers.
+// deploy, which renamed the operation, gave the request new fields, or changed how its digest is formed.
 // Then the call takes over the record's operation and digest, and asks once more.
 func (c *Client) claimAcceptingPreDeployRecord(ctx context.Context, call *Call, o *doOptions) (*Reservation, error) {
 	res, conflict := c.claimDroppingUnsupportedRedrive(ctx, call, *o)
@@ -20,11 +20,7 @@ func (c *Client) claimAcceptingPreDeployRecord(ctx context.Context, call *Call, 
 		return res, conflict
 	}
 
-	var forms []*zeroRequestFields
-	for _, encoded := range encodeRequestForms(call.Request) {
-		forms = append(forms, findZeroRequestFields(call.Request, encoded, call.AddedFields))
-	}
-	if len(forms) == 0 || len(forms) == 1 && len(forms[0].fields) == 0 && len(call.FormerOperations) == 0 {
+	if !mayHaveFormerForm(call) {
 		return nil, conflict
 	}
 
@@ -39,7 +35,7 @@ func (c *Client) claimAcceptingPreDeployRecord(ctx context.Context, call *Call, 
 		return nil, conflict
 	}
 
-	if c.matchesFormerRequest(call, forms, rec.RequestHash) {
+	if c.matchesFormerRequest(call, rec) {
 		call.Request, call.RequestHash = nil, rec.RequestHash
 	} else if rec.Operation == call.Operation {
 		return nil, conflict
@@ -48,14 +44,49 @@ func (c *Client) claimAcceptingPreDeployRecord(ctx context.Context, call *Call, 
 	return c.claimDroppingUnsupportedRedrive(ctx, call, *o)
 }
 
-// matchesFormerRequest reports whether digest is that of the call's request in its other form, or
-// without some of its zero fields.
-func (c *Client) matchesFormerRequest(call *Call, forms []*zeroRequestFields, digest string) bool {
-	if digest != "" && digest == otherRequestDigest(call.Request) {
-		return true
+// findRecordedDigest returns the digest of the record that a single reserve conflicts with, if that
+// is another form of the same request. Otherwise it returns the error for the caller.
+func (c *Client) findRecordedDigest(ctx context.Context, key string, request any, conflict error) (string, error) {
+	call := &Call{Key: key, Request: request, AddedFields: []string{}}
+	if !mayHaveFormerForm(call) {
+		return "", conflict
+	}
+	rec, err := c.getConflictingRecord(ctx, call, conflict)
+	switch {
+	case isUndecidedCallError(err):
+		return "", err
+	case err != nil, !c.matchesFormerRequest(call, rec):
+		return "", conflict
+	}
+	return rec.RequestHash, nil
+}
+
+// mayHaveFormerForm reports whether any record with another digest or operation could be the call's own.
+func mayHaveFormerForm(call *Call) bool {
+	forms := encodeRequestForms(call.Request, true)
+	return len(forms) > 1 || len(forms) == 1 && (len(call.FormerOperations) > 0 || requestTypes(call.Request) != "" ||
+		len(findZeroRequestFields(call.Request, forms[0], call.AddedFields).fields) > 0)
+}
+
+// matchesFormerRequest reports whether rec has the digest of the call's request in any of its forms, or
+// without some of its zero fields. Only a record without a digest version may lack the request's types.
+func (c *Client) matchesFormerRequest(call *Call, rec *idem.Record) bool {
+	if call.RequestHash != "" {
+		return false
+	}
+	mayBeOld, types := rec.DigestVersion == 0, requestTypes(call.Request)
+	matches := func(jsonDigest string) bool {
+		return jsonDigest != "" && (digestWithTypes(jsonDigest, types) == rec.RequestHash || mayBeOld && jsonDigest == rec.RequestHash)
+	}
+
+	forms := encodeRequestForms(call.Request, mayBeOld)
+	for _, form := range forms {
+		if digest, _ := idem.Digest(form); matches(digest) {
+			return true
+		}
 	}
 	for _, form := range forms {
-		if missing := form.findOmissionsMatchingDigest(digest); missing != nil {
+		if missing := findZeroRequestFields(call.Request, form, call.AddedFields).findOmissionsMatchingDigest(matches); missing != nil {
 			c.warnOfUnlistedAddedFields(call, missing)
 			return true
 		}

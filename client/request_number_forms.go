@@ -7,8 +7,6 @@ import (
 	"errors"
 	"strconv"
 	"strings"
-
-	"github.com/onced/onced/idem"
 )
 
 // A request has two forms if it holds a json.Number: with all such values as JSON numbers, or with all
@@ -16,7 +14,8 @@ import (
 // clients in other languages, unless the digest of those could also stand for other amounts.
 var (
 	withUnambiguousNumbers = encodingWithNumbersIf(isUnambiguousInDigest)
-	withRecordedNumbers    = encodingWithNumbersIf(isSafeToMatchAsNumber)
+	withRecordedNumbers    = json.JoinOptions(encoding, json.WithMarshalers(json.MarshalToFunc(encodeRecordedNumber)))
+	withUnsetNumbersAsZero = encodingWithNumbersIf(isSafeToMatchAsNumber)
 	withNumbersAsText      = json.JoinOptions(encoding, json.WithMarshalers(json.MarshalToFunc(
 		func(enc *jsontext.Encoder, n jsonv1.Number) error { return enc.WriteToken(jsontext.String(string(n))) })))
 
@@ -34,6 +33,17 @@ func encodingWithNumbersIf(accepts func(number string) bool) json.Options {
 		}
 		return errors.ErrUnsupported
 	})))
+}
+
+// encodeRecordedNumber keeps an unset number apart from 0.
+func encodeRecordedNumber(enc *jsontext.Encoder, n jsonv1.Number) error {
+	switch {
+	case n == "":
+		return enc.WriteToken(jsontext.String(""))
+	case !isSafeToMatchAsNumber(string(n)):
+		return errNumberNeedsText
+	}
+	return errors.ErrUnsupported
 }
 
 func isUnambiguousInDigest(number string) bool {
@@ -62,24 +72,20 @@ func encodeRequest(request any) (jsontext.Value, error) {
 }
 
 // encodeRequestForms returns each form that the record of a request may have, that of encodeRequest
-// first.
-func encodeRequestForms(request any) []jsontext.Value {
+// first. mayBeOld adds the form of a record without a digest version.
+func encodeRequestForms(request any, mayBeOld bool) []jsontext.Value {
 	usual, err := encodeRequest(request)
 	if err != nil {
 		return nil
 	}
-	for _, options := range []json.Options{withNumbersAsText, withRecordedNumbers} {
+	asNumbers := withRecordedNumbers
+	if mayBeOld {
+		asNumbers = withUnsetNumbersAsZero
+	}
+	for _, options := range []json.Options{withNumbersAsText, asNumbers} {
 		if other, err := encodeJSONValueWith("Request", request, options); err == nil && string(other) != string(usual) {
 			return []jsontext.Value{usual, other}
 		}
 	}
 	return []jsontext.Value{usual}
-}
-
-// otherRequestDigest returns the digest of the second form of a request, or "" if it has none.
-func otherRequestDigest(request any) (digest string) {
-	if forms := encodeRequestForms(request); len(forms) > 1 {
-		digest, _ = idem.Digest(forms[1])
-	}
-	return digest
 }

@@ -68,8 +68,9 @@ func TestRequestWithANumberMatchesTheRecordsOfEveryRelease(t *testing.T) {
 		},
 	} {
 		for _, digest := range test.digests {
-			c := oncedtest.New(t).Client()
-			_, err := doPayment(t, c, client.Call{RequestHash: digest})
+			cluster := oncedtest.New(t)
+			c := cluster.Client()
+			_, err := doPayment(t, newClientWithoutDigestVersion(cluster), client.Call{RequestHash: digest})
 			assertNoError(t, err)
 
 			for want, request := range map[error]any{nil: test.request, client.ErrConflict: test.other} {
@@ -106,6 +107,7 @@ func TestRequestWithANumberIsComparedByEveryDigit(t *testing.T) {
 		{amount{"0.012345678901234567"}, amount{"0.012345678901234568"}, client.ErrConflict},
 		{amount{"0.012345678901234568"}, amount{"0.012345678901234567"}, client.ErrConflict},
 		{amount{}, amount{"0"}, client.ErrConflict},
+		{amount{"0"}, amount{}, client.ErrConflict},
 	} {
 		c := oncedtest.New(t).Client()
 		_, err := doPayment(t, c, client.Call{Request: test.first})

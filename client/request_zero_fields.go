@@ -38,11 +38,11 @@ func findZeroRequestFields(request any, encoded jsontext.Value, added []string) 
 	return z
 }
 
-// findOmissionsMatchingDigest returns the names of the zero fields without which the request has this
-// digest, or nil.
-func (z *zeroRequestFields) findOmissionsMatchingDigest(digest string) (names []string) {
+// findOmissionsMatchingDigest returns the names of the zero fields without which the digest of the
+// request's JSON matches, or nil.
+func (z *zeroRequestFields) findOmissionsMatchingDigest(matches func(jsonDigest string) bool) (names []string) {
 	for set := range subsets.Of(len(z.fields), z.size) {
-		if z.requestDigestWithoutFields(set) != digest || digest == "" {
+		if !matches(z.requestDigestWithoutFields(set)) {
 			continue
 		}
 		for _, i := range set {

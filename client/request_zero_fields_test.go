@@ -87,7 +87,7 @@ func randomPaymentPayload(r *rand.Rand) any {
 	return commands[r.IntN(len(commands))]
 }
 
-// Two different requests with one key: the second gets a conflict or a warning. The one exception
+// Two different requests with one key: the second gets a conflict, a refusal or a warning. The one exception
 // is in "What a guard cannot see": values of different types that have the same JSON.
 func TestDo_DifferentRequestGetsAConflictOrAWarning(t *testing.T) {
 	if testing.Short() {
@@ -114,7 +114,9 @@ func checkKeyReuseConflictsOrWarns(t *testing.T) {
 			return err
 		}
 
-		do(first, outcomes[i%3])
+		if errors.Is(do(first, outcomes[i%3]), client.ErrInvalid) {
+			continue
+		}
 		if err := by.Flush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -124,13 +126,13 @@ func checkKeyReuseConflictsOrWarns(t *testing.T) {
 		switch same := reflect.DeepEqual(first, second); {
 		case !same && errors.Is(err, client.ErrConflict) && runs == 1:
 			seen["conflict"]++
+		case !same && errors.Is(err, client.ErrInvalid) && runs == 1:
+			seen["hidden"]++
 		case err != nil:
 			t.Fatalf("Do of %#v, then of %#v: error %v after %d runs; want success, or a conflict after one run",
 				first, second, err, runs)
 		case same:
 			seen["retry"]++
-		case strings.Contains(log.String(), "is not compared"):
-			seen["hidden"]++
 		case added == nil && strings.Contains(log.String(), "AddedFields"):
 			seen["former form"]++
 		case reflect.TypeOf(first) != reflect.TypeOf(second) && reflect.DeepEqual(toJSONTree(first), toJSONTree(second)):

@@ -31,7 +31,8 @@ type ReserveRequest struct {
 	Operation   string            // stable name of the kind of work
 	// Request is what the caller wants done. The same key with another Request is
 	// ErrConflict. It is encoded as JSON, and only its digest is sent to the cluster.
-	// nil is the same as null. A jsontext.Value is used as it is.
+	// nil is the same as null. A jsontext.Value is used as it is. Call.Request says what
+	// is refused.
 	Request     any
 	RequestHash string        // a digest that the caller has computed itself; replaces Request
 	AttemptID   string        // identifies this attempt; "": Reserve generates one
@@ -110,13 +111,14 @@ type Claim struct {
 // released in the background. The error then has no AttemptID.
 func (c *Client) Reserve(ctx context.Context, req ReserveRequest) (*Reservation, error) {
 	res, err := c.reserveOrAbandon(ctx, req)
-	if errors.Is(err, ErrConflict) {
-		if req.RequestHash = otherRequestDigest(req.Request); req.RequestHash != "" {
-			req.Request = nil
-			return c.reserveOrAbandon(ctx, req)
-		}
+	if !errors.Is(err, ErrConflict) {
+		return res, err
 	}
-	return res, err
+	if req.RequestHash, err = c.findRecordedDigest(ctx, req.Key, req.Request, err); err != nil {
+		return nil, err
+	}
+	req.Request = nil
+	return c.reserveOrAbandon(ctx, req)
 }
 
 func (c *Client) reserveOrAbandon(ctx context.Context, req ReserveRequest) (*Reservation, error) {
@@ -282,8 +284,10 @@ func (req *ReserveRequest) toWire(c *Client) (*idem.ReserveRequest, error) {
 		if refused != nil {
 			return nil, refused
 		}
-		w.RequestHash = digest
-		c.warnOfUnhashedFields(req.Request)
+		if err := refuseUnhashedFields(req.Request); err != nil {
+			return nil, err
+		}
+		w.RequestHash = digestWithTypes(digest, requestTypes(req.Request))
 	}
 
 	if w.AttemptID == "" {

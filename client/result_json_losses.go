@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 )
@@ -273,3 +275,22 @@ func haveSameJSONContent(a, b reflect.Value) bool {
 	}
 	return false
 }
+
+// marshalerHidesContent reports whether the marshal method of a value ignores its content: a
+// secret that is written as stars, or a struct that has the method of an embedded field.
+func marshalerHidesContent(v reflect.Value) bool {
+	switch v.Kind() {
+	case reflect.String:
+		b, _ := json.Marshal(v.Interface(), encoding)
+		return string(b) != strconv.Quote(v.String()) && maskPattern.Match(b)
+	case reflect.Struct:
+		for i := range v.NumField() {
+			if v.NumField() > 1 && v.Type().Field(i).Anonymous && hasCustomMarshaler(v.Field(i)) && haveSameJSON(v, v.Field(i)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+var maskPattern = regexp.MustCompile(`(?i)\*\*|xxx|••|redacted|hidden|masked|secret|^""$`)
