@@ -91,7 +91,7 @@ func (m *marshalerCheck) findLeftOut(v reflect.Value) string {
 		if v.NumField() > 1 && isBlankJSON(whole) { // a nullable value that is not valid
 			return ""
 		}
-		if !marshalerUsesField(v, f.index, whole) {
+		if !marshalerUsesField(v, f.index, whole) && !isOverruledByAnotherField(v, f.index) {
 			return "." + v.Type().Field(f.index).Name
 		}
 		f.written.Store(true)
@@ -105,6 +105,19 @@ func (m *marshalerCheck) findLeftOut(v reflect.Value) string {
 		}
 	}
 	return ""
+}
+
+// isOverruledByAnotherField reports whether a field is written once another is cleared, as the day of a
+// date is that also has a flag for infinity.
+func isOverruledByAnotherField(v reflect.Value, index int) bool {
+	other := reflect.New(v.Type()).Elem()
+	for i := range v.NumField() {
+		other.Set(v)
+		if other.Field(i).SetZero(); i != index && marshalerUsesField(other, index, marshalOrNil(other)) {
+			return true
+		}
+	}
+	return false
 }
 
 func lacksContent(v reflect.Value) bool {

@@ -91,7 +91,7 @@ func (secretBytes) MarshalText() ([]byte, error)      { return []byte("<secret>"
 func (secretPIN) MarshalText() ([]byte, error)        { return []byte("****"), nil }
 func (blankedSecret) MarshalJSON() ([]byte, error)    { return []byte("null"), nil }
 func (s lastFourDigits) MarshalText() ([]byte, error) { return []byte("XXXX" + s[len(s)-4:]), nil }
-func (s hiddenIfSet) MarshalText() ([]byte, error) { return []byte("hidden"[:6*min(1, len(s))]), nil }
+func (s hiddenIfSet) MarshalText() ([]byte, error)    { return []byte("hidden"[:6*min(1, len(s))]), nil }
 
 func (l privateLogin) MarshalJSON() ([]byte, error) {
 	return json.Marshal(map[string]string{"user": l.user, "password": "***"})
@@ -108,7 +108,7 @@ func TestRequest_IsRefusedBeforeTheClaimIfItsJSONLacksAField(t *testing.T) {
 		{map[string]any{"a": []any{1, &partlyExportedStruct{}}}, "request[][].cents is not exported"},
 		{struct {
 			Cents   int
-			account string `json:"-"` //lint:ignore SA5008 programs have such tags
+			account string `json:"-"`
 		}{5, "de01"}, "request.account has the tag"},
 		{[]payoutOmittingAccount{{Cents: 5}, {5, "de01"}}, "request[].Account is left out"},
 		{structEmbeddingTime{Cents: 5}, "request.Cents is left out"},
@@ -161,6 +161,10 @@ type (
 		time.Time
 		Valid bool
 	}
+	limitOrUnlimited struct {
+		Cents     int
+		Unlimited bool
+	}
 	priceWithDefault struct {
 		Cents    int
 		Currency string
@@ -187,6 +191,10 @@ func (n nullableTime) MarshalJSON() ([]byte, error) {
 	return json.Marshal(map[bool]any{true: n.Time}[n.Valid])
 }
 
+func (l limitOrUnlimited) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[bool]any{false: l.Cents, true: "unlimited"}[l.Unlimited])
+}
+
 func (p priceWithDefault) MarshalText() ([]byte, error) {
 	return fmt.Append(nil, p.Cents, cmp.Or(p.Currency, "eur")), nil
 }
@@ -210,6 +218,7 @@ func TestRequest_IsAcceptedIfItsJSONLacksOnlyWhatCannotMatter(t *testing.T) {
 		nullableText{Text: "left over"},
 		nullableTime{time.Now(), true},
 		priceWithDefault{5, "eur"},
+		limitOrUnlimited{5, true},
 		privateSecret{},
 		struct {
 			payoutWithIgnoredField `onced:"nowarn"` // as for a type of another module
