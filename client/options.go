@@ -227,10 +227,10 @@ func newConfig(opts []Option) (*config, error) {
 			return nil, err
 		}
 	}
+	if err := c.refuseIgnoredNamespaceEnv(); err != nil {
+		return nil, err
+	}
 	if c.environment {
-		if err := c.refuseIgnoredNamespaceEnv(); err != nil {
-			return nil, err
-		}
 		if err := c.readEnvironment(); err != nil {
 			return nil, err
 		}

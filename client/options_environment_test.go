@@ -67,6 +67,7 @@ func TestNewFailsIfItWouldIgnoreTheNamespaceVariable(t *testing.T) {
 		namespace string // "": New fails
 	}{
 		{"shop", []client.Option{client.WithEnvironment()}, ""},
+		{"shop", nil, ""},
 		{"shop", []client.Option{client.WithEnvironment(), client.WithNamespace("default")}, "default"},
 		{"shop", []client.Option{client.WithNamespace("billing")}, "billing"},
 		{"default", []client.Option{client.WithEnvironment()}, "default"},

@@ -16,8 +16,6 @@ func (a *app) refuseIgnoredNamespaceEnv(cmd *cobra.Command) error {
 	switch {
 	case wanted == "", wanted == defaultNamespace, flag == nil, flag.Changed, flag.DefValue != defaultNamespace:
 		return nil
-	case cmd.GroupID == "run", cmd.Name() == "validate": // a gateway obeys the variable
-		return nil
 	case flags.Changed("all-of"), flags.Changed("from"), flags.Changed("search"): // their keys are in any namespace
 		return nil
 	}

@@ -84,7 +84,7 @@ func (cr *cellRun) startWriters(ctx context.Context, running *sync.WaitGroup) (w
 	}
 
 	transport := cr.caller.http.Transport.(*http.Transport).Clone()
-	all, err := client.New(client.WithEndpoints(urls...), client.WithToken(clusterToken),
+	all, err := client.New(client.WithEndpoints(urls...), client.WithToken(clusterToken), client.WithNamespace(client.DefaultNamespace),
 		client.WithTransport(transport), client.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return nil, err

@@ -35,7 +35,7 @@ func StartDistantOnced(ctx context.Context, bin string, args []string, dir strin
 		return nil, err
 	}
 	connect := func(endpoint string) (Operation, func(), error) {
-		c, err := client.New(client.WithEndpoints(endpoint), client.WithoutDiscovery())
+		c, err := client.New(client.WithEndpoints(endpoint), client.WithNamespace(client.DefaultNamespace), client.WithoutDiscovery())
 		op := func(ctx context.Context, work func()) error { return oncedDo(ctx, c, freshKey(), 1, work) }
 		return op, func() { c.Close() }, err
 	}

@@ -172,7 +172,7 @@ func (o *onced) connect(ctx context.Context, j callerJob) (callers, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts := []client.Option{client.WithEndpoints(urls...)}
+	opts := []client.Option{client.WithEndpoints(urls...), client.WithNamespace(client.DefaultNamespace)}
 	if o.secure {
 		opts = append(opts, client.WithCAFile(o.cluster.CAFile), client.WithToken(o.token))
 	}

@@ -40,7 +40,7 @@ func (r *runner) measureAgeing(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	shared, err := client.New(client.WithEndpoints(c.urls()...))
+	shared, err := client.New(client.WithEndpoints(c.urls()...), client.WithNamespace(client.DefaultNamespace))
 	if err != nil {
 		return err
 	}

@@ -78,7 +78,7 @@ func (c *cluster) runUnderLoad(
 	ctx context.Context, load bench.Load, do callerWork, meanwhile func(context.Context) error,
 	options ...client.Option,
 ) (*callLog, error) {
-	options = append(options, client.WithEndpoints(c.urls()...))
+	options = append([]client.Option{client.WithEndpoints(c.urls()...), client.WithNamespace(client.DefaultNamespace)}, options...)
 	if c.token != "" {
 		options = append(options, client.WithCAFile(c.CAFile), client.WithToken(c.token))
 	}

@@ -28,7 +28,7 @@ func main() {
 	}
 	must(json.Unmarshal([]byte(os.Args[1]), &job))
 
-	options := []client.Option{client.WithEndpoints(strings.Split(os.Getenv("ONCED_ENDPOINTS"), ",")...)}
+	options := []client.Option{client.WithEndpoints(strings.Split(os.Getenv("ONCED_ENDPOINTS"), ",")...), client.WithNamespace(client.DefaultNamespace)}
 	if token := os.Getenv("ONCED_TOKEN"); token != "" {
 		options = append(options, client.WithToken(token), client.WithCAFile(os.Getenv("ONCED_CA_FILE")))
 	}
