@@ -75,7 +75,7 @@ func (g *Guard) warnOfUnrecordedSetCookie(q *http.Request, rule *Rule) {
 
 func (g *Guard) warnOfSessionResponseHeader(q *http.Request, rule *Rule, header string) {
 	header = header[:min(len(header), 100)]
-	message := "a response header looks like a session and is recorded, so whoever may read the key can use it"
+	message := "a response header looks like a session and is recorded, so whoever may read stored responses can use it"
 	next := `do not guard a route that opens a session, or set record = "status". ` +
 		`If the header is no secret, list it in headers, with all others that a replay needs`
 	if rule.StatusOnly {

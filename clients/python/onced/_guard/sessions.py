@@ -30,7 +30,7 @@ class SessionWarnings:
             elif _SESSION_HEADER.search(name) and name not in UNRECORDED_HEADERS and _has_replayable_outcome_header(response):
                 self._warn_once(self._warned_headers, name[:100],
                                 f"the response header {name[:100]} of {_format_method_and_route(request)} looks like a session and is recorded, "
-                                "so whoever may read the key can use it. If it is a secret, do not guard this route")
+                                "so whoever may read stored responses can use it. If it is a secret, do not guard this route")
 
     def warn_of_cookie(self, request: Request, response: Response) -> None:
         if _has_replayable_outcome_header(response):

@@ -25,7 +25,7 @@ class CookieAndCredentialWarner {
                 continue;
             const shown = name.slice(0, 100);
             this.warnOnce(this.warnedHeaders, shown, `the response header ${shown} of ${route()} looks like a session and is recorded, `
-                + "so whoever may read the key can use it. If it is a secret, do not guard this route");
+                + "so whoever may read stored responses can use it. If it is a secret, do not guard this route");
         }
     }
     warnOnce(warned, cause, message) {
