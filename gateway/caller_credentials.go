@@ -71,9 +71,16 @@ func (r *Rule) isCredentialHeaderOrCookie(kind, name string) bool {
 	})
 }
 
-// extractCredentials returns the credentials of a request, each part with its length, or nil
-// if there are none. In a middleware they include the client's TLS certificate.
-func (r *Rule) extractCredentials(q *http.Request) (credentials []byte) {
+// comparedCredentials returns what decides who may see an outcome if no rule identifies callers, or nil.
+func (c *claim) comparedCredentials() []byte {
+	byName, others := c.comparedCookies()
+	// The other cookies come last. They may be the same for all callers, so they must not displace a signature.
+	return appendCookies(c.rule.appendSignerToCredentials(c.rule.extractCredentials(c.in.r, byName), c.in.r.Header), others)
+}
+
+// extractCredentials returns the credential headers of a request and these cookies, each part with its length,
+// or nil if there are none. In a middleware they include the client's TLS certificate.
+func (r *Rule) extractCredentials(q *http.Request, cookies [][2]string) (credentials []byte) {
 	add := func(name, value string) {
 		credentials = appendLengthPrefixed(appendLengthPrefixed(credentials, name), value)
 	}
@@ -83,11 +90,7 @@ func (r *Rule) extractCredentials(q *http.Request) (credentials []byte) {
 			add(name, line)
 		}
 	}
-	for _, c := range parseCookies(q) {
-		if r.isCredentialHeaderOrCookie("cookie", c[0]) {
-			add("cookie "+c[0], c[1])
-		}
-	}
+	credentials = appendCookies(credentials, cookies)
 	if q.TLS != nil && len(q.TLS.PeerCertificates) > 0 {
 		add("certificate", string(q.TLS.PeerCertificates[0].Raw))
 	}
@@ -156,11 +159,11 @@ func (c *claim) credentialHashesWithOtherSalts() (hashes []string) {
 	c.g.mu.Lock()
 	salts := slices.Sorted(maps.Keys(c.g.namespaces))
 	c.g.mu.Unlock()
+	credentials := c.rule.extractCredentials(c.in.r, c.rule.credentialCookies(c.in.r))
 	for _, key := range c.passwordKeys {
 		for _, salt := range salts {
 			if salt != c.ns.Namespace() && len(hashes) < maxOtherSalts {
-				hashes = append(hashes,
-					c.g.credentialHash(c.in.r, c.rule.extractCredentials(c.in.r), c.ns.Namespace(), salt, key))
+				hashes = append(hashes, c.g.credentialHash(c.in.r, credentials, c.ns.Namespace(), salt, key))
 			}
 		}
 	}

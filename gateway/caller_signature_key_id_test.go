@@ -38,13 +38,13 @@ func TestSigner_OnlyTheSignerSeesItsResponse(t *testing.T) {
 	})
 }
 
-// A rule that names its credentials stores what 0.1.0 has stored.
+// An older writer whose rule names its credentials stores what 0.1.0 has stored.
 func TestSigner_OldRecordsWithoutASignerStillMatch(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		seen, rule := make(chan [2]string, 10), gateway.Rule{Path: "/pay", RedriveFor: time.Hour}
 		gw, _ := guard(startCluster(t), effectIDRecordingHandler(seen), rule)
 		rule.Credentials = []gateway.Credential{{Kind: "header", Name: "Authorization"}}
-		old, _ := guard(gw.testCluster, effectIDRecordingHandler(seen), rule)
+		old, _ := guard(gw.asOlderRelease(), effectIDRecordingHandler(seen), rule)
 		first := old.post("/pay", "order-0001", "", headersWithSignatureKeyID("north", "Status", "201", "Authorization", "ann")...)
 		gw.assertReplayed(first, gw.post("/pay", "order-0001", "", headersWithSignatureKeyID("north", "Authorization", "ann")...))
 		gw.assertStatusAndCode(gw.post("/pay", "order-0001", "", headersWithSignatureKeyID("north", "Authorization", "bob")...),

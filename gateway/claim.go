@@ -25,13 +25,15 @@ type claim struct {
 	// claimAndRunWithRetries tries them in order.
 	untriedHashes []string
 
-	passwordKeys        []string // the keys whose hashes cover a password
-	hashesWithoutSigner []string // the hashes without the request's signer, as 0.1.0 stored them
+	credentialKeys []string // the keys that were hashed with the request's credentials
+	passwordKeys   []string // those of them whose hashes cover a password
 
-	queryDigest string // ends the operation of a webhook; see Rule.webhookQueryDigest
+	queryDigest string // ends the operation of a webhook; see claim.webhookQueryDigest
 
 	comparesOnlyID   bool          // a verified webhook: neither the request nor its credentials are compared
 	respelledRequest *http.Request // the request as the record spells its path; nil: as it was sent
+
+	triedUnbindingOlderKey bool // see claim.unbindOlderReleasedKey
 
 	keepsCorrelationHeader bool // X-Correlation-Id supplies the key or the caller, and reaches the service as it was sent
 
@@ -78,8 +80,7 @@ func (g *Guard) newClaim(in *bufferedRequest, rule *Rule, correlation string) (*
 		},
 	}
 
-	c.queryDigest = rule.webhookQueryDigest(in.r.URL.RawQuery)
-	c.call.Operation, c.call.Request = operationWithQueryDigest(rule.operationName(in.r), c.queryDigest), c.requestDigestInput()
+	c.setOwnOperationAndRequest()
 	if rule.OnDuplicate == Wait {
 		c.call.Wait = rule.Wait
 	}
@@ -89,15 +90,28 @@ func (g *Guard) newClaim(in *bufferedRequest, rule *Rule, correlation string) (*
 	return c, nil
 }
 
+// setOwnOperationAndRequest gives the call the form in which a new record has the request.
+func (c *claim) setOwnOperationAndRequest() {
+	c.queryDigest, c.respelledRequest = c.webhookQueryDigest(), nil
+	c.call.Operation = operationWithQueryDigest(c.rule.operationName(c.in.r), c.queryDigest)
+	c.call.Request = c.requestDigestInput()
+}
+
 // requestDigestInput returns what the stored digest of the request covers.
 func (c *claim) requestDigestInput() any {
 	if c.comparesOnlyID {
 		return map[string]bool{"webhook": true}
 	}
+	in := c.in
 	if c.rule.isUnverifiedWebhook() { // the query is in the operation
-		return c.in.withoutQuery().digestInput(c.rule.extractAccountHeaders(c.in.r), c.rule.Ignore)
+		in = in.withoutQuery()
 	}
-	return c.in.digestInput(c.rule.extractAccountHeaders(c.in.r), c.rule.Ignore)
+	fields := in.digestFields(c.rule.Ignore)
+	fields.Account = c.rule.extractAccountHeaders(c.in.r)
+	if c.rule.Operation != "" {
+		fields.Route = c.rule.methodAndWildcardValues(c.in.r)
+	}
+	return fields.marshalCanonical()
 }
 
 // logClusterFailure logs why the cluster has not decided a request.

@@ -3,7 +3,6 @@ package gateway
 import (
 	"context"
 	"encoding/json/jsontext"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,7 +12,8 @@ import (
 	"github.com/onced/onced/internal/subsets"
 )
 
-// A record may be from before its route was given another operation, or other fields to ignore.
+// A record may be from before its route was given another operation, or other fields to ignore. It may
+// also have the digest of an older release (see claim_older_records.go).
 
 func (r *Rule) validateFormerSettings() error {
 	for _, p := range r.FormerIgnore {
@@ -37,18 +37,13 @@ func (c *claim) adoptFormerSettings(ctx context.Context, on *client.Client, conf
 		return false, nil
 	}
 
-	getCtx, cancel := context.WithTimeout(ctx, c.g.timeouts.Load().claim)
-	defer cancel()
-	rec, err := on.Get(getCtx, client.GetRequest{Key: blockingKeyFromError(conflict, c.call.Key)})
-	if errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOverloaded) {
-		return false, err // a conflict would tell the caller not to retry
-	}
-	if err != nil {
-		return false, nil
+	rec, err := c.readRefusingRecord(ctx, on, conflict)
+	if rec == nil {
+		return false, err
 	}
 
 	if !isOperationOnlyConflict(conflict) && !c.comparesOnlyID {
-		request := c.findFormerSettingsDigestInput(rec.RequestHash)
+		request := c.findFormerSettingsDigestInput(rec)
 		if request == nil {
 			// A forgery that ran nothing must not keep the genuine event out.
 			return c.rule.isUnverifiedWebhook() && rec.Status == "released" && c.unbindReleasedKey(ctx, on, rec), nil
@@ -58,6 +53,9 @@ func (c *claim) adoptFormerSettings(ctx context.Context, on *client.Client, conf
 
 	if rec.Operation != c.call.Operation && c.isFormerOperation(rec.Operation, c.queryDigest) {
 		c.call.Operation, again = rec.Operation, true
+	}
+	if again && rec.Operation == c.call.Operation && !c.comparesOnlyID {
+		c.unbindOlderReleasedKey(ctx, on, rec)
 	}
 	return again, nil
 }
@@ -69,7 +67,7 @@ func (c *claim) mayMatchFormerSettings(conflict error) bool {
 	if isOperationOnlyConflict(conflict) || c.comparesOnlyID {
 		return renamed
 	}
-	return len(r.Ignore)+len(r.FormerIgnore) > 0 || r.isUnverifiedWebhook()
+	return renamed || len(r.Ignore)+len(r.FormerIgnore) > 0 || r.isUnverifiedWebhook() || c.digestHasHostAtGateway()
 }
 
 // isFormerOperation reports whether the route has given this request that operation before. suffix is
@@ -83,23 +81,52 @@ func (c *claim) isFormerOperation(operation, suffix string) bool {
 	return c.rule.Operation != "" && suffixed && operationMatchesRequest(plain, c.in.r)
 }
 
-// findFormerSettingsDigestInput returns the form of the request that has this digest under the route's present
+// findFormerSettingsDigestInput returns the form of the request that has the record's digest under the route's present
 // or former settings, or nil.
-func (c *claim) findFormerSettingsDigestInput(digest string) jsontext.Value {
+func (c *claim) findFormerSettingsDigestInput(rec *idem.Record) jsontext.Value {
 	readings := []*bufferedRequest{c.in}
 	if c.rule.isUnverifiedWebhook() { // before it had the preset, the route compared the query too
 		readings = []*bufferedRequest{c.in.withoutQuery(), c.in}
 	}
-	account := c.rule.extractAccountHeaders(c.in.r)
+	accounts, routes := c.possibleAccountFields(rec), c.possibleRouteFields(rec)
 	for _, ignore := range c.rule.currentAndFormerIgnoreLists(len(c.in.body)) {
 		for _, in := range readings {
-			request := in.digestInput(account, ignore)
-			if sum, refused := idem.Digest(request); refused == nil && sum == digest {
-				return request
+			fields := in.digestFields(ignore)
+			for _, fields.Account = range accounts {
+				for _, fields.Route = range routes {
+					request := fields.marshalCanonical()
+					if sum, refused := idem.Digest(request); refused == nil && sum == rec.RequestHash {
+						return request
+					}
+				}
 			}
 		}
 	}
 	return nil
+}
+
+// possibleAccountFields returns what requestDigestFields.Account may be in a record of this request.
+func (c *claim) possibleAccountFields(rec *idem.Record) [][]string {
+	own := c.rule.extractAccountHeaders(c.in.r)
+	if mayHaveOlderDigest(rec) && c.digestHasHostAtGateway() {
+		return [][]string{own, own[:len(own)-2]} // Host and its value come last
+	}
+	return [][]string{own}
+}
+
+// possibleRouteFields returns what requestDigestFields.Route may be in a record of this request. It is empty
+// if the route had no operation then.
+func (c *claim) possibleRouteFields(rec *idem.Record) [][]string {
+	own := c.rule.methodAndWildcardValues(c.in.r)
+	if c.rule.isNamedOperation(rec.Operation) && !mayHaveOlderDigest(rec) {
+		return [][]string{own}
+	}
+	return [][]string{own, nil}
+}
+
+// isNamedOperation reports whether a record's operation is the one that the route names today.
+func (r *Rule) isNamedOperation(operation string) bool {
+	return r.Operation != "" && operation == operationWithQueryDigest(r.Operation, queryDigestPattern.FindString(operation))
 }
 
 // currentAndFormerIgnoreLists returns what the route ignores, and what it may have ignored earlier. Fewer fields

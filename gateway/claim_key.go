@@ -50,7 +50,7 @@ func (c *claim) setKeyAndCaller() *idem.Error {
 		return errorForCaller(err)
 	}
 
-	c.passwordKeys, c.hashesWithoutSigner = nil, nil
+	c.credentialKeys, c.passwordKeys = nil, nil
 	callerRule := c.rule.effectiveCallerRule(p)
 	c.g.warnOfRedriveSettings(c.rule, callerRule)
 	current, refused := c.storedKeyForCallerRule(ctx, callerRule, p.callers.current.Kind == "")
@@ -105,7 +105,6 @@ func (c *claim) setKeyAndCaller() *idem.Error {
 		c.untriedHashes = append(c.untriedHashes,
 			c.credentialHashForCallerRule(k.callerRule, k.identity, c.requestKey.latin1Reading))
 	}
-	c.untriedHashes = append(c.untriedHashes, c.hashesWithoutSigner...)
 
 	c.keepCallerOutOfCorrelationID(keys)
 	c.call.SentKey = c.unhashedKeyToStore(keys)
@@ -167,12 +166,8 @@ func (c *claim) credentialHashForCallerRule(callerRule Caller, callerID, key str
 		if hasBasicAuth(c.in.r) {
 			c.passwordKeys = append(c.passwordKeys, key)
 		}
-		namespace, unsigned := c.ns.Namespace(), c.rule.extractCredentials(c.in.r)
-		signed := c.rule.appendSignerToCredentials(slices.Clip(unsigned), c.in.r.Header)
-		if len(signed) > len(unsigned) {
-			c.hashesWithoutSigner = append(c.hashesWithoutSigner, c.g.credentialHash(c.in.r, unsigned, namespace, namespace, key))
-		}
-		return c.g.credentialHash(c.in.r, signed, namespace, namespace, key)
+		c.credentialKeys = append(c.credentialKeys, key)
+		return c.g.credentialHash(c.in.r, c.comparedCredentials(), c.ns.Namespace(), c.ns.Namespace(), key)
 	case CallerNone:
 		return ""
 	}

@@ -19,6 +19,9 @@ type claimRetryState struct {
 	ran     bool
 	ownHash string // the credential hash from before any other was tried
 
+	olderHashes []string // those of claim.findOlderHashes that have not been tried
+
+	searchedOlderHashes bool
 	triedFormerSettings bool
 	triedRecordedQuery  bool // for the latest refusal
 	triedWithoutBody    bool
@@ -46,11 +49,18 @@ func (c *claim) claimAndRunWithRetries(
 		options = append(options, client.OwnEffectID())
 	}
 
+	c.adoptOlderFormOfUnboundKey(ctx, on)
 	for range maxTries {
 		out, err = c.claimAndRunOnce(ctx, on, markAndRun, options)
 		var again bool
 		if again, err = c.prepareRetry(ctx, on, &state, err); !again {
 			break
+		}
+	}
+	if !state.ran {
+		c.call.CredentialHash = state.ownHash // a probe may release the key, and the next claim must have the caller's own
+		if errors.Is(err, client.ErrOtherCredentials) || isCredentialMismatchError(err) {
+			c.warnOfOtherCredentials()
 		}
 	}
 	return out, err
@@ -69,17 +79,22 @@ func (c *claim) prepareRetry(
 		switch chooseClaimRetryStep(c.gatherRetryFacts(state, tryErr)) {
 		case returnResult:
 			return false, tryErr
-		case restoreOwnHashAndReturn:
-			c.call.CredentialHash = state.ownHash
-			return false, tryErr
 
 		case addHashesWithOtherSalts:
 			c.untriedHashes, c.passwordKeys = c.credentialHashesWithOtherSalts(), nil
 			continue
 
+		case addOlderHashes:
+			state.searchedOlderHashes = true
+			if state.olderHashes, err = c.findOlderHashes(ctx, on, tryErr); err != nil {
+				return false, err
+			}
+			continue
+
 		case tryFormerSettings:
-			state.triedFormerSettings = true
+			before := c.triedUnbindingOlderKey
 			adopted, undecided := c.adoptFormerSettings(ctx, on, tryErr)
+			state.triedFormerSettings = before == c.triedUnbindingOlderKey // otherwise nothing is adopted yet
 			if undecided != nil {
 				return false, undecided
 			}
@@ -92,14 +107,14 @@ func (c *claim) prepareRetry(
 			if refused := c.setKeyAndCaller(); refused != nil {
 				return false, refused
 			}
-			state.ownHash = c.call.CredentialHash
+			state.ownHash, state.olderHashes, state.searchedOlderHashes = c.call.CredentialHash, nil, false
 
 		case tryWithoutProbeURL:
 			c.call.ProbeURL = ""
 		case tryNextHash:
 			c.call.CredentialHash, c.untriedHashes = c.untriedHashes[0], c.untriedHashes[1:]
-		case tryHashWithoutSigner:
-			c.call.CredentialHash, c.hashesWithoutSigner = c.hashesWithoutSigner[0], nil
+		case tryOlderHash:
+			c.call.CredentialHash, state.olderHashes = state.olderHashes[0], state.olderHashes[1:]
 
 		case tryRecordedQuery:
 			state.triedRecordedQuery = true
@@ -116,10 +131,13 @@ func (c *claim) prepareRetry(
 			if refused := c.switchToNonWebhookDigest(); refused != nil {
 				return false, refused
 			}
+			state.ownHash = c.call.CredentialHash
 
 		case tryWithoutBody:
 			state.triedWithoutBody = true
-			c.call.Request = (&bufferedRequest{r: c.in.r}).digestInput(c.rule.extractAccountHeaders(c.in.r), nil)
+			fields := (&bufferedRequest{r: c.in.r}).digestFields(nil)
+			fields.Account = c.rule.extractAccountHeaders(c.in.r)
+			c.call.Request = fields.marshalCanonical()
 		}
 		return true, tryErr
 	}
@@ -144,11 +162,13 @@ func (c *claim) gatherRetryFacts(state *claimRetryState, tryErr error) claimRetr
 		operationIsPath: c.rule.Operation == "",
 		parsedForm:      c.in.parsed,
 
-		hasProbeURL:          c.call.ProbeURL != "",
-		hasUntriedHash:       len(c.untriedHashes) > 0,
-		hasPasswordKeys:      len(c.passwordKeys) > 0,
-		hasHashWithoutSigner: len(c.hashesWithoutSigner) > 0,
+		hasProbeURL:       c.call.ProbeURL != "",
+		hasUntriedHash:    len(c.untriedHashes) > 0,
+		hasPasswordKeys:   len(c.passwordKeys) > 0,
+		hasCredentialKeys: len(c.credentialKeys) > 0,
+		hasOlderHash:      len(state.olderHashes) > 0,
 
+		searchedOlderHashes: state.searchedOlderHashes,
 		triedFormerSettings: state.triedFormerSettings,
 		triedRecordedQuery:  state.triedRecordedQuery,
 		triedOtherSpelling:  c.respelledRequest != nil,

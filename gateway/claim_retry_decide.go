@@ -19,12 +19,14 @@ type claimRetryFacts struct {
 	parsedForm      bool // an outer handler has parsed the body
 
 	// What is left to try.
-	hasProbeURL          bool
-	hasUntriedHash       bool
-	hasPasswordKeys      bool
-	hasHashWithoutSigner bool
+	hasProbeURL       bool
+	hasUntriedHash    bool
+	hasPasswordKeys   bool
+	hasCredentialKeys bool
+	hasOlderHash      bool
 
 	// What has been tried.
+	searchedOlderHashes bool
 	triedFormerSettings bool
 	triedRecordedQuery  bool // for this refusal
 	triedOtherSpelling  bool
@@ -36,13 +38,13 @@ type claimRetryStep int
 
 const (
 	returnResult claimRetryStep = iota
-	restoreOwnHashAndReturn
 	addHashesWithOtherSalts
+	addOlderHashes
 	tryFormerSettings
 	tryNewCallerRule
 	tryWithoutProbeURL
 	tryNextHash
-	tryHashWithoutSigner
+	tryOlderHash
 	tryRecordedQuery
 	tryOtherSpelling
 	tryAsPlainRequest
@@ -54,6 +56,7 @@ const (
 //
 // Most rows change the digest, the credential hash or the key of the call, so they decide whether
 // two requests are the same. A new row must offer only forms that this very request may have had.
+// One search has no row, because no refusal prompts it: claim.adoptOlderFormOfUnboundKey.
 func chooseClaimRetryStep(f claimRetryFacts) claimRetryStep {
 	switch {
 	// An error of the run can look like any refusal below, and a retry would run the request again.
@@ -65,7 +68,8 @@ func chooseClaimRetryStep(f claimRetryFacts) claimRetryStep {
 	case f.otherCredentials && !f.hasUntriedHash && f.hasPasswordKeys:
 		return addHashesWithOtherSalts
 
-	// The route's ignore or operation has changed since the record was made (former-ignore,
+	// 0.9.0 left the method and the wildcards out of an operation's digest, and by default the Host.
+	// Or the route's ignore or operation has changed since the record was made (former-ignore,
 	// former-operations), or a forged webhook has left the key released.
 	case f.conflict && !f.triedFormerSettings:
 		return tryFormerSettings
@@ -80,15 +84,19 @@ func chooseClaimRetryStep(f claimRetryFacts) claimRetryStep {
 		return tryWithoutProbeURL
 
 	// An outcome is shown to the caller who could see it when it was recorded: under a former
-	// caller rule, by a guard that reads the key or the caller in another way, or by 0.1.0.
+	// caller rule, or by a guard that reads the key or the caller in another way.
 	case f.otherCredentials && f.hasUntriedHash:
 		return tryNextHash
 
-	// 0.1.0 left the signer out of the hash, and a redrive needs the hash of the earlier attempt.
-	case f.blamesCredentials && f.hasHashWithoutSigner:
-		return tryHashWithoutSigner
+	// 0.9.0 compared only the cookies whose names look like credentials, and 0.1.0 left the signer out.
+	// A redrive too needs the hash of the earlier attempt.
+	case (f.otherCredentials || f.blamesCredentials) && f.hasCredentialKeys && !f.searchedOlderHashes:
+		return addOlderHashes
+	case (f.otherCredentials || f.blamesCredentials) && f.hasOlderHash:
+		return tryOlderHash
 
-	// The webhook's ignore-query has gained a parameter, or a delivery with another query has
+	// 0.9.0 left a webhook's app out of its operation.
+	// Or the webhook's ignore-query has gained a parameter, or a delivery with another query has
 	// left the key released.
 	case f.conflict && f.webhook && !f.triedRecordedQuery:
 		return tryRecordedQuery
@@ -105,10 +113,6 @@ func chooseClaimRetryStep(f claimRetryFacts) claimRetryStep {
 	// The middleware of Preview 2 left a parsed form out of the digest.
 	case f.conflict && f.parsedForm && !f.triedWithoutBody:
 		return tryWithoutBody
-
-	// A probe may release the key, and the next claim must then have the caller's own hash.
-	case f.blamesCredentials:
-		return restoreOwnHashAndReturn
 	}
 	return returnResult
 }

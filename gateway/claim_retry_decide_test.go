@@ -12,11 +12,11 @@ func TestChooseClaimRetryStep(t *testing.T) {
 	}{
 		{"a replay", f{
 			webhook: true, comparesOnlyID: true, operationIsPath: true, parsedForm: true,
-			hasProbeURL: true, hasUntriedHash: true, hasPasswordKeys: true, hasHashWithoutSigner: true,
+			hasProbeURL: true, hasUntriedHash: true, hasPasswordKeys: true, hasCredentialKeys: true, hasOlderHash: true,
 		}, returnResult},
 		{"a run whose error looks like every refusal", f{
 			ran: true, callerRuleChanged: true, callNotUnderstood: true, otherCredentials: true, blamesCredentials: true, conflict: true,
-			hasProbeURL: true, hasPasswordKeys: true, hasHashWithoutSigner: true,
+			hasProbeURL: true, hasPasswordKeys: true, hasCredentialKeys: true, hasOlderHash: true,
 		}, returnResult},
 		{"a new caller rule", f{callerRuleChanged: true}, tryNewCallerRule},
 
@@ -26,10 +26,13 @@ func TestChooseClaimRetryStep(t *testing.T) {
 		{"other credentials", f{otherCredentials: true, hasUntriedHash: true}, tryNextHash},
 		{"cheap hashes before other salts", f{otherCredentials: true, hasUntriedHash: true, hasPasswordKeys: true}, tryNextHash},
 		{"only other salts are left", f{otherCredentials: true, hasPasswordKeys: true}, addHashesWithOtherSalts},
-		{"no hash is left", f{otherCredentials: true, hasHashWithoutSigner: true}, returnResult},
+		{"then those of older releases", f{otherCredentials: true, hasCredentialKeys: true}, addOlderHashes},
+		{"one of them", f{otherCredentials: true, hasCredentialKeys: true, searchedOlderHashes: true, hasOlderHash: true}, tryOlderHash},
+		{"no hash is left", f{otherCredentials: true, hasCredentialKeys: true, searchedOlderHashes: true}, returnResult},
 
-		{"a signed redrive", f{blamesCredentials: true, hasHashWithoutSigner: true}, tryHashWithoutSigner},
-		{"a redrive gets no other hash", f{blamesCredentials: true, hasUntriedHash: true, hasPasswordKeys: true}, restoreOwnHashAndReturn},
+		{"a redrive of an older attempt", f{blamesCredentials: true, hasCredentialKeys: true}, addOlderHashes},
+		{"with its hash", f{blamesCredentials: true, searchedOlderHashes: true, hasOlderHash: true}, tryOlderHash},
+		{"a redrive gets no other hash", f{blamesCredentials: true, hasUntriedHash: true, hasPasswordKeys: true}, returnResult},
 
 		{"former settings come first", f{
 			conflict: true, onlyOperationDiffers: true, operationIsPath: true,

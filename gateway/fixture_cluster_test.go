@@ -82,7 +82,7 @@ func (tc *testCluster) injectedFault(cmds []*fsm.Command) error {
 		return fault
 	}
 	if tc.oldLevelCode != "" {
-		cmds[0].Traceparent = "" // like a node that does not know it
+		cmds[0].Traceparent, cmds[0].DigestVersion = "", 0 // like a node that does not know them
 		if fsm.LevelOf(cmds[0]) > 1 {
 			fault = &idem.Error{Code: tc.oldLevelCode, Applied: idem.AppliedNo}
 		}

@@ -103,8 +103,9 @@ type Guard struct {
 	unguardedWarnings warn.Once // routes of unguarded requests
 	setupWarnings     warn.Once // faults of the set-up
 
-	cookieRoutes   warningDeduplicator // routes whose responses set a cookie
-	sessionHeaders warningDeduplicator // response headers that look like a session
+	comparedCredentials warningDeduplicator // names that were compared for a refused request
+	cookieRoutes        warningDeduplicator // routes whose responses set a cookie
+	sessionHeaders      warningDeduplicator // response headers that look like a session
 
 	warnedOfUntrustedProxy atomic.Bool // the warning about a proxy that is not trusted was logged
 	waiting                waitingClaimLimiter

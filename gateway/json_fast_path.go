@@ -30,6 +30,7 @@ func (f *requestDigestFields) marshalCanonical() jsontext.Value {
 	sum(`"parts":`, f.Parts)
 	b = append(appendJSONString(append(b, `"query":`...), f.Query), ',')
 	sum(`"raw":`, f.Raw)
+	list(`"route":`, f.Route)
 	b[len(b)-1] = '}'
 	return b
 }

@@ -31,6 +31,7 @@ func FuzzRequestJSON(f *testing.F) {
 				*field = slices.Repeat(quoteEachIfInvalidUTF8(strings.Split(s, "|")), i+1)
 			}
 		}
+		q.Route = q.Type
 		b, _ := json.Marshal(q)
 		want, _ := idem.Digest(b)
 		if got, err := idem.Digest(q.marshalCanonical()); err != nil || got != want {

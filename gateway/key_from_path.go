@@ -58,12 +58,7 @@ func placeholderName(text string) string {
 
 // readKeyFromPath reads the key from the segment that a placeholder stands for.
 func (r *Rule) readKeyFromPath(q *http.Request, name string) (key string, present bool, err *idem.Error) {
-	pattern := r.patterns[extendedSyntax]
-	segments := strings.Split(q.URL.Path, "/") // net/http has decoded it once
-	if !pattern.matches(segments) {
-		segments = strings.Split(originalRequestURL(q).Path, "/") // from before http.StripPrefix
-	}
-	if pattern.matches(segments) {
+	if segments, ok := r.patterns[extendedSyntax].matchingSegments(q); ok {
 		key = segments[r.keySegments[name]]
 	}
 

@@ -85,6 +85,7 @@ type extractedKey struct {
 	key           string // with the mode appended, if the rule uses it
 	mode          string // live or test, if the rule uses it
 	latin1Reading string // the key as a guard that decodes headers as Latin-1 reads it; "": the same
+	inHeader      bool   // a header has the whole key
 	recoded       bool   // the key was not UTF-8, so it is not known how the service reads it
 	fingerprint   *idem.Fingerprint
 	absent        bool // no source has a key, not even a malformed one
@@ -119,6 +120,7 @@ func (r *Rule) extractKeyFromSources(in *bufferedRequest) (extractedKey, *idem.E
 		}
 
 		if present && source.Kind == FromHeader {
+			id.inHeader = true
 			id.recoded = !utf8.ValidString(in.r.Header[source.Name][0])
 			if other := idem.OtherReading(key); other != key && !id.recoded {
 				id.latin1Reading = other

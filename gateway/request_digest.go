@@ -119,15 +119,16 @@ type requestDigestFields struct {
 	Parts    string   `json:"parts,omitempty"`   // of a multipart body
 	Account  []string `json:"account,omitempty"` // chosen by the caller
 	Method   []string `json:"method,omitempty"`  // values of override headers (see methodOverrideHeaders)
+	Route    []string `json:"route,omitempty"`   // under an operation: see Rule.methodAndWildcardValues
 }
 
-func (req *bufferedRequest) digestInput(account []string, ignore []Pattern) jsontext.Value {
+// digestFields returns the fields that do not depend on the route, so neither Account nor Route.
+func (req *bufferedRequest) digestFields(ignore []Pattern) *requestDigestFields {
 	if req.decoded != nil { // a retry may compress the same body to other bytes
-		return req.decoded.digestInput(account, ignore)
+		return req.decoded.digestFields(ignore)
 	}
 
 	fields := &requestDigestFields{
-		Account:  account,
 		Query:    quoteIfInvalidUTF8(req.r.URL.RawQuery),
 		Type:     quoteEachIfInvalidUTF8(req.r.Header["Content-Type"]),
 		Encoding: quoteEachIfInvalidUTF8(req.r.Header["Content-Encoding"]),
@@ -139,16 +140,16 @@ func (req *bufferedRequest) digestInput(account []string, ignore []Pattern) json
 	if req.hasJSONContentType() && len(req.body) > 0 {
 		if sum, ok := digestJSON(req.body, ignore); ok {
 			fields.JSON = sum
-			return fields.marshalCanonical()
+			return fields
 		}
 	}
 	if media, sum, ok := req.digestMultipartBody(); ok {
 		fields.Type, fields.Parts = []string{quoteIfInvalidUTF8(media)}, sum
-		return fields.marshalCanonical()
+		return fields
 	}
 	sum := sha256.Sum256(req.body)
 	fields.Raw = hex.EncodeToString(sum[:])
-	return fields.marshalCanonical()
+	return fields
 }
 
 // digestMultipartBody returns the type and the digest of a multipart body without its boundary, which

@@ -208,9 +208,8 @@ var requestPartChoices = [len(requestVariant{})][]string{
 	},
 }
 
-// Two different requests with one key: the second gets 422, unless the guard has warned that it
-// does not compare what differs. The first one's retry is always recognised.
-func TestKeyReuseForAnotherRequestConflictsOrIsWarnedOf(t *testing.T) {
+// Two different requests with one key: the second gets 422. The first one's retry is always recognised.
+func TestKeyReuseForAnotherRequestConflicts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -224,7 +223,7 @@ func TestKeyReuseForAnotherRequestConflictsOrIsWarnedOf(t *testing.T) {
 			var shop countingService
 			rule.Path, rule.RedriveFor = "/orders/*", time.Hour
 			gw, log := guard(startCluster(t), shop.serveRequestedStatus, rule)
-			log.assertTimesLogged(t, min(1, len(rule.Operation)), "an operation covers several paths")
+			log.assertTimesLogged(t, 0, "an operation covers")
 
 			for i := range 54 {
 				var first requestVariant
@@ -245,10 +244,8 @@ func TestKeyReuseForAnotherRequestConflictsOrIsWarnedOf(t *testing.T) {
 				}
 
 				gw.withLock(func() { gw.clockOffset += time.Second })
-				if warned := rule.Operation != "" && part < 2; !warned {
-					gw.assertStatusAndCode(second.send(gw, key, 200), 422, "idempotency_key_conflict")
-					shop.assertRuns(t, 1)
-				}
+				gw.assertStatusAndCode(second.send(gw, key, 200), 422, "idempotency_key_conflict")
+				shop.assertRuns(t, 1)
 				gw.assertStatusAndCode(first.send(gw, key, 200), 200, "")
 				shop.assertRuns(t, int64(min(2, 1+i%3)))
 			}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -37,8 +38,10 @@ type Rule struct {
 	KeyOptional bool
 	// KeyMode is the JSON pointer to a value that is "live" or "test". It becomes the
 	// last part of the key. "": the key is used as it is.
-	KeyMode   string
-	Operation string // stable name of the operation; "": method and path
+	KeyMode string
+	// Operation is a stable name in place of the fixed text of Path, which several rules can share. The method
+	// is still compared, and so is what the wildcards match, unless the key is in the path. "": method and path.
+	Operation string
 	// FormerOperations are the names that Operation had before. Their records count as its own.
 	FormerOperations []string
 	// Ignore names members of a JSON body that do not count when two requests are
@@ -91,8 +94,9 @@ type Rule struct {
 	Caller         Caller         // how callers are identified; zero: as the namespace says
 	TrustedProxies []netip.Prefix // addresses that a Caller header and forwarded headers are accepted from
 	// Credentials decide who may see an outcome if there is no Caller to identify
-	// callers, and are sent with whoami requests. nil: all headers and cookies that
-	// look like credentials (docs/reference/gateway.md). They are never part of a key.
+	// callers, and are sent with whoami requests. nil: the headers that look like credentials,
+	// and usually all cookies but those that are known to change (docs/reference/gateway.md).
+	// They are never part of a key.
 	Credentials []Credential
 	// Accounts are the headers that choose an account, so that the request is a different one for
 	// each. If it is nil, they are the headers that look like it.
@@ -148,13 +152,14 @@ type Rule struct {
 	// same file, or beside it in FILE.key. Both are read again when they change.
 	UpstreamCAFile, UpstreamClientCert string
 
-	sources         []KeySource                     // Keys, with the parts of joined keys in their place
-	keySegments     map[string]int                  // for the name of each FromPath source, its index in the path
-	webhookVerifier *webhook.Verifier               // nil without a Webhook
-	patterns        [extendedSyntax + 1]pathPattern // of the path, by syntax
-	pool            *upstream.Pool                  // nil without an upstream
-	sharesHostWith  []*url.URL                      // the upstreams of all rules in its list whose whoami gets the caller's Host
-	latency         *latencyAverage                 // how long the executed requests took
+	sources          []KeySource                     // Keys, with the parts of joined keys in their place
+	keySegments      map[string]int                  // for the name of each FromPath source, its index in the path
+	webhookVerifier  *webhook.Verifier               // nil without a Webhook
+	patterns         [extendedSyntax + 1]pathPattern // of the path, by syntax
+	partialWildcards map[int]*regexp.Regexp          // see pathPattern.compilePartialWildcards
+	pool             *upstream.Pool                  // nil without an upstream
+	sharesHostWith   []*url.URL                      // the upstreams of all rules in its list whose whoami gets the caller's Host
+	latency          *latencyAverage                 // how long the executed requests took
 	// Upgrade allows unguarded requests to change to another protocol, such as
 	// websocket.
 	Upgrade bool
@@ -363,6 +368,7 @@ func (r *Rule) validatePathAndQuery() error {
 		basicSyntax:    parsePathPattern(r.Path, basicSyntax),
 		extendedSyntax: parsePathPattern(r.Path, extendedSyntax),
 	}
+	r.partialWildcards = r.patterns[extendedSyntax].compilePartialWildcards()
 	if r.Query == "" {
 		r.Name = cmp.Or(r.Name, r.Path)
 		return nil

@@ -7,43 +7,37 @@ import (
 
 // This file warns of settings under which requests are compared less, or more, strictly than it seems.
 
-// warnOfSharedOperationNames warns of each operation that stands for several paths or methods. It replaces
-// them in the record, so requests that differ only in them pass for duplicates.
+// warnOfSharedOperationNames warns of each operation whose paths may be different actions, although
+// the digest does not tell them apart.
 func (g *Guard) warnOfSharedOperationNames(set *ruleset) {
 	for i := range set.rules {
 		r := &set.rules[i]
 		if r.Operation == "" || len(r.Methods) == 0 {
 			continue
 		}
-		// If the id in the path is the key, the paths of one action must share their operation.
-		if len(r.keySegments) > 0 && !r.patterns[extendedSyntax].matchesSubpaths {
-			continue
-		}
 		if covered := g.describeRoutesCoveredByOperation(r, set); covered != "" {
-			g.warnOnce(r, "an operation covers "+covered+", and the path and method are then not compared: "+
+			g.warnOnce(r, "an operation covers "+covered+", which count as one action: "+
 				"a request that reuses a key for another of them gets the first one's response, and does not run",
 				"operation", r.Operation,
-				"next", "give each operation one path and one method, "+
-					"or remove operation and list its name in former-operations")
+				"next", "if they are different actions, give each its own route and operation, "+
+					"and list the present name in former-operations")
 		}
 	}
 }
 
-// describeRoutesCoveredByOperation says what the operation of a rule covers, or "" if that is one path and one method.
+// describeRoutesCoveredByOperation says which paths the operation of a rule does not tell apart, or "".
 func (g *Guard) describeRoutesCoveredByOperation(r *Rule, set *ruleset) string {
 	namespace := func(r *Rule) string { return cmp.Or(r.Namespace, g.client.Namespace()) }
 	shares := func(other Rule) bool {
 		return other.Operation == r.Operation && len(other.Methods) > 0 &&
 			!other.hasSamePathAs(r) && namespace(&other) == namespace(r)
 	}
-	switch path := r.patterns[extendedSyntax]; {
-	case path.matchesSubpaths, path.containsAnyChar(wildcard):
-		return "several paths"
-	case slices.ContainsFunc(set.rules, shares):
+	// If the id in the path is the key, the paths of one action must share their operation.
+	switch keyInPath := len(r.keySegments) > 0; {
+	case keyInPath && r.patterns[extendedSyntax].matchesSubpaths:
+		return "all paths below its key"
+	case !keyInPath && slices.ContainsFunc(set.rules, shares):
 		return "the paths of several routes"
-	// Webhooks are left out, because a sender uses one method.
-	case r.webhookVerifier == nil && (len(r.Methods) > 1 || r.listsMethod("*") || r.listsMethod("ALL")):
-		return "several methods"
 	}
 	return ""
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/onced/onced/gateway"
 )
 
-func TestOperation_WarnsIfItCoversSeveralPathsOrMethods(t *testing.T) {
+func TestOperation_WarnsOnlyOfPathsThatItDoesNotTellApart(t *testing.T) {
 	t.Parallel()
 	post := []string{"POST"}
 	pay := gateway.Rule{Path: "/pay", Methods: post, Operation: "pay"}
@@ -14,10 +14,8 @@ func TestOperation_WarnsIfItCoversSeveralPathsOrMethods(t *testing.T) {
 		covers string
 		rules  []gateway.Rule
 	}{
-		{"several paths", []gateway.Rule{{Path: "/orders/{id}/capture", Methods: post, Operation: "pay"}}},
-		{"several paths", []gateway.Rule{{Methods: post, Operation: "pay"}}},
-		{"several methods", []gateway.Rule{{Path: "/pay", Operation: "pay"}}},
-		{"several methods", []gateway.Rule{{Path: "/pay", Methods: []string{"*"}, Operation: "pay"}}},
+		{"", []gateway.Rule{{Path: "/orders/{id}/capture", Operation: "pay"}}},
+		{"", []gateway.Rule{{Operation: "pay"}}},
 		{"the paths of several routes", []gateway.Rule{pay, {Path: "/refund", Methods: post, Operation: "pay"}}},
 		{"", []gateway.Rule{pay, {Path: "/refund", Methods: post, Operation: "pay", Namespace: "refunds"}}},
 		{"", []gateway.Rule{pay, {Methods: []string{}, Operation: "pay"}}},
@@ -31,7 +29,6 @@ func TestOperation_WarnsIfItCoversSeveralPathsOrMethods(t *testing.T) {
 	}
 }
 
-// The warning's remedy keeps the earlier records, and compares the path of new ones.
 func TestOperation_RemovedNameStillReplaysItsRecords(t *testing.T) {
 	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
 		var shop countingService

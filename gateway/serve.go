@@ -233,6 +233,7 @@ func (run *guardedRequestRun) claimRunAndRespond(w http.ResponseWriter, ev *Even
 		if !run.ran && errors.Is(err, client.ErrUncertain) &&
 			run.awaitUncertainKeyVerdict(blockingKeyFromError(err, run.call.Key),
 				max(run.g.timeouts.Load().verdict, run.call.Wait)) != nil {
+			run.setOwnOperationAndRequest()
 			out, err = run.claimAndRunWithRetries(ctx, run.ns.Client, run.executeAttempt)
 		}
 	})
@@ -305,6 +306,9 @@ func (run *guardedRequestRun) respondWithRefusal(w http.ResponseWriter, ev *Even
 		return
 	}
 
+	if e.Code == idem.CodeOtherCredentials {
+		e.Detail = otherCredentialsDetail
+	}
 	if e.Code == idem.CodeKeyConflict && !isOperationOnlyConflict(err) {
 		run.warnIgnoreNeedsJSON()
 		if run.rule.comparesHost(run.in.r) {

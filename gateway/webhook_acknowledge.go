@@ -76,14 +76,14 @@ func (run *guardedRequestRun) findRecordOfRefusedWebhook(refusal *idem.Error) (*
 			return rec, nil
 
 		default:
-			samePath, sameQuery := run.comparePathAndQueryWithRecord(rec.Operation)
+			samePath, sameQuery := run.comparePathAndQueryWithRecord(rec)
 			if !samePath {
 				return nil, run.logUnacknowledgedWebhook("the event's id was used with another operation")
 			}
 			if !sameQuery {
 				return nil, run.newWebhookQueryMismatchError(rec)
 			}
-			if run.rule.isUnverifiedWebhook() && run.findFormerSettingsDigestInput(rec.RequestHash) == nil {
+			if run.rule.isUnverifiedWebhook() && run.findFormerSettingsDigestInput(rec) == nil {
 				return nil, run.logUnacknowledgedWebhook("the event's id was used with another body",
 					"status", cmp.Or(rec.Verdict, rec.Status), "recordCorrelation", rec.CorrelationID,
 					"next", run.adviceForWebhookBodyMismatch())

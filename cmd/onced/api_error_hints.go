@@ -218,7 +218,7 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 	case idem.CodeAttemptSpent:
 		return "this attempt held the key before and lost it: omit --attempt-id to start a new attempt"
 	case idem.CodeOtherCredentials:
-		return "send the credentials that the key was first used with, or use another key for another request"
+		return "send the credentials that the key was first used with, or check what the first request did"
 	case idem.CodeCallerChanged:
 		return "see the namespace's current caller rule: onced ns get " + subject.namespace
 	case idem.CodeStaleVersion:

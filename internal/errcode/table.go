@@ -92,10 +92,11 @@ var All = []*Entry{
 	},
 	{
 		Code: idem.CodeOtherCredentials, Exit: ExitConflict,
-		Node:   &NodeResponse{422, "Key used with other credentials", "the key was first used with other credentials, and only they get its response: send the same credentials, or use a new key for a new request", 0},
+		Node:   &NodeResponse{422, "Key used with other credentials", "the key was first used with other credentials, and only they get its response: send the same credentials, or check what the first request did", 0},
 		Guard:  &GuardResponse{422, "Idempotency key used with other credentials"},
 		Causes: "The key was first used with other credentials. Only those credentials get its response.",
-		Remedy: "Send the credentials of the first request, or use a new key for another customer's request. " +
+		Remedy: "Send the credentials of the first request, or check what it did: if only a cookie or a token has changed, the work is done. " +
+			"A gateway logs the cookies that it compared, and its setting credentials narrows them. " +
 			"If your customers choose their own keys, set a caller rule, so that each has separate keys (docs/gateway/start.md#tell-customers-apart).",
 	},
 	{

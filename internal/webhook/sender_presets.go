@@ -17,6 +17,8 @@ type Sender struct {
 	IDs     []string      // where the id is, as sources of a gateway's key
 	Memory  time.Duration // how long ids must be kept
 	MaxBody int64         // size of the largest delivery; 0: not known
+	// AppHeader or AppPointer says where a delivery names its app, if several apps get an event with one id.
+	AppHeader, AppPointer string
 	// Handshakes means that the endpoint also gets requests that are no events, and have no id.
 	Handshakes bool
 	// Unverified means that the sender is not known, and only the service checks its signatures.
@@ -38,6 +40,8 @@ type parsedSignatureHeaders struct {
 
 const day = 24 * time.Hour
 
+const githubAppHeader = "X-Github-Hook-Id"
+
 var senders = []*Sender{
 	{
 		Preset: "stripe-webhook", IDs: []string{"body:/id"}, Memory: 31 * day,
@@ -50,7 +54,8 @@ var senders = []*Sender{
 	},
 	{
 		Preset: "github-webhook", IDs: []string{"header:X-Github-Delivery"}, Memory: 8 * day, MaxBody: 25 << 20,
-		header: "X-Hub-Signature-256", decode: hex.DecodeString,
+		AppHeader: githubAppHeader,
+		header:    "X-Hub-Signature-256", decode: hex.DecodeString,
 		readHeaders: func(h http.Header) parsedSignatureHeaders {
 			return parsedSignatureHeaders{signatures: valuesWithPrefix("sha256=", h.Values("X-Hub-Signature-256"))}
 		},
@@ -66,7 +71,8 @@ var senders = []*Sender{
 	},
 	{
 		Preset: "slack-webhook", IDs: []string{"body:/event_id"}, Memory: 8 * day, Handshakes: true,
-		header: "X-Slack-Signature", timed: true, decode: hex.DecodeString,
+		AppPointer: "/api_app_id",
+		header:     "X-Slack-Signature", timed: true, decode: hex.DecodeString,
 		readHeaders: func(h http.Header) parsedSignatureHeaders {
 			at := h.Get("X-Slack-Request-Timestamp")
 			return parsedSignatureHeaders{valuesWithPrefix("v0=", h.Values("X-Slack-Signature")), at, "v0:" + at + ":"}
@@ -88,7 +94,7 @@ var senders = []*Sender{
 // AnySender is the preset for a sender that has none of its own.
 const AnySender = "webhook"
 
-var anySender = &Sender{Preset: AnySender, Memory: 8 * day, Unverified: true}
+var anySender = &Sender{Preset: AnySender, Memory: 8 * day, Unverified: true, AppHeader: githubAppHeader}
 
 // valuesWithPrefix returns the items that begin with tag, without it.
 func valuesWithPrefix(tag string, items []string) (values []string) {
