@@ -1,4 +1,4 @@
-"""The rules for features that only some guards have: keys in bodies, signers, webhooks, gRPC-Web and slow uploads."""
+"""The rules for features that only some guards have: keys in bodies, cookies, signers, operations, webhooks, gRPC-Web and slow uploads."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import json
 import secrets
 import socket
 import time
+import uuid
 import zlib
 from collections.abc import Callable
 from typing import Any
@@ -73,9 +74,61 @@ def only_the_signer_gets_the_replay(t: Trial) -> None:
     t.ran(1)
 
 
-def delivery(t: Trial, query: str = "") -> Row:
+def cookies(line: str, **headers: str) -> Row:
+    return {"user": None, "headers": {"Cookie": line, **headers}}
+
+
+@check("G2", {name: name for name in ("id", "basket", ".AspNet.Cookies", "_gateway_session")}, setup="guessed", extra=True)
+def cookie_tells_customers_apart(t: Trial, name: str) -> None:
+    first = fresh(t.send(**cookies(f"theme=dark; {name}=ann; _ga_X1Y2Z3=1; __cf_bm=1")))
+    other = t.send(**cookies(f"theme=dark; {name}=bob; _ga_X1Y2Z3=1; __cf_bm=1"))
+    refused(other, 422, "idempotency_other_credentials")
+    equal("the refusal advises a new key", b"new key" in other.body, False)
+    replays(t.send(**cookies(f"_ga_X1Y2Z3=2; {name}=ann; theme=dark; AWSALB=2; csrftoken=2; OptanonConsent=2")), first)
+    t.ran(1)
+
+
+@check("G2", {"Authorization": ("@", {"Authorization": "Bearer ann"}), "a random key": ("", {})}, setup="guessed", extra=True)
+def unknown_cookie_may_change_beside(t: Trial, key: str, headers: dict[str, str]) -> None:
+    key = key or str(uuid.uuid4())
+    first = fresh(t.send(key=key, **cookies("seen=1; session=ann", **headers)))
+    replays(t.send(key=key, **cookies("seen=2; session=ann", **headers)), first)
+    refused(t.send(key=key, **cookies("seen=1; session=bob", **headers)), 422, "idempotency_other_credentials")
+    t.ran(1)
+
+
+@check("G4", setup="guessed", extra=True)
+def host_counts_by_default(t: Trial) -> None:
+    first = fresh(t.send(headers={"Host": "north.test"}))
+    refused(t.send(headers={"Host": "south.test"}), 422, "idempotency_key_conflict")
+    replays(t.send(headers={"Host": "north.test"}), first)
+    t.ran(1)
+
+
+@check("G4", {
+    "a placeholder": ("/orders/1/pay", {"path": "/orders/2/pay"}),
+    "the rest of the path": ("/guarded/1/pay", {"path": "/guarded/1/refund"}),
+    "the method": ("/orders/1/pay", {"path": "/orders/1/pay", "method": "DELETE"}),
+}, setup="operation", extra=True)
+def operation_does_not_hide(t: Trial, path: str, other: Row) -> None:
+    first = fresh(t.send(path=path))
+    refused(t.send(**other), 422, "idempotency_key_conflict")
+    replays(t.send(path=path.replace("1", "%31") + "/"), first)
+    t.ran(1)
+
+
+def delivery(t: Trial, query: str = "", app: str = "") -> Row:
     signature = hmac.new(WEBHOOK_SECRET.encode(), BODY, "sha256").hexdigest()
-    return {"path": "/bare/hook" + query, "key": None, "headers": {"X-GitHub-Delivery": t.key, "X-Hub-Signature-256": "sha256=" + signature}}
+    headers = {"X-GitHub-Delivery": t.key, "X-GitHub-Hook-ID": app or None, "X-Hub-Signature-256": "sha256=" + signature}
+    return {"path": "/bare/hook" + query, "key": None, "headers": headers}
+
+
+@check("G4", setup="webhook", extra=True)
+def webhook_for_another_app(t: Trial) -> None:
+    first = fresh(t.send(**delivery(t, app="101")))
+    refused(t.send(**delivery(t, app="102")), *UNACKNOWLEDGED)
+    replays(t.send(**delivery(t, app="101")), first)
+    t.ran(1)
 
 
 @check("G4", setup="webhook", extra=True)
@@ -144,6 +197,14 @@ ACROSS_VERSIONS: dict[str, tuple[str, Callable[[Trial], Row], Plan, Any, Any]] =
     "a key in a JSON body": ("body key", lambda t: {"key": None, "body": call(t.key)}, Plan(), None, None),
 }
 
+#: Requests of which 0.9.0 compared less: the set-up, the request, and how such a release may refuse its retry.
+COMPARED_MORE: dict[str, tuple[str, Callable[[Trial], Row], tuple[int, str]]] = {
+    "a cookie with any name": ("guessed", lambda t: cookies("id=ann; theme=dark"), (422, "idempotency_other_credentials")),
+    "a host name": ("guessed", lambda t: {"headers": {"Host": "north.test"}}, (422, "idempotency_key_conflict")),
+    "an operation": ("operation", lambda t: {"path": "/orders/1/pay"}, (422, "idempotency_key_conflict")),
+    "a webhook for an app": ("webhook", lambda t: delivery(t, app="101"), UNACKNOWLEDGED),
+}
+
 
 def with_release(release: Guard, version: str) -> list[Check]:
     checks = [
@@ -151,6 +212,9 @@ def with_release(release: Guard, version: str) -> list[Check]:
         for name, (setup, request, plan, *errors) in ACROSS_VERSIONS.items()
         for step, error in zip(("upgrade", "downgrade"), errors)
     ]
+    for name, (setup, request, refusal) in COMPARED_MORE.items():
+        checks.append(Check("release", f"upgrade: {name}", across_versions, (release, True, request, Plan(), None), setup))
+        checks.append(Check("release", f"downgrade: {name}", replayed_or_refused, (release, request, refusal), setup))
     return [*checks, Check("release", "upgrade: a released webhook with a query", released_webhook, (release,), "webhook")]
 
 
@@ -164,6 +228,15 @@ def across_versions(t: Trial, release: Guard, upgrade: bool, request: Callable[[
         refused(again, *error)
     else:
         replays(again, first)
+
+
+def replayed_or_refused(t: Trial, release: Guard, request: Callable[[Trial], Row], refusal: tuple[int, str]) -> None:
+    first, again = fresh(t.send(**request(t))), t.send(to=release.service(t.setup), **request(t))
+    t.ran(1)
+    if again.status == first.status:
+        replays(again, first)
+    else:
+        refused(again, *refusal)
 
 
 def released_webhook(t: Trial, release: Guard) -> None:

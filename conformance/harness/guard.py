@@ -33,6 +33,7 @@ SETUPS: dict[str, tuple[dict[str, Any], dict[str, str]]] = {
     "private keys": ({}, {"CALLER": "user", "KEEP_SENT_KEY": "false", "KEY_HEADER": "X-Request-Id"}),
     "body key": ({"caller": "none"}, {"KEY_REQUIRED": "false", "KEY_POINTER": "/variables/key"}),
     "guessed": ({}, {"CALLER": ""}),
+    "operation": ({"caller": "none"}, {"OPERATION": "pay"}),
     "webhook": ({"caller": "none"}, {"WEBHOOK_SECRET": WEBHOOK_SECRET}),
 }
 

@@ -80,9 +80,10 @@ func withOuterHeaders(next http.Handler) http.Handler {
 func guardRules() (list []gateway.Rule) {
 	for _, path := range guardedPaths {
 		rule := gateway.Rule{
-			Path:    path,
-			Methods: methods,
-			Caller:  gateway.Caller{Kind: gateway.CallerNone},
+			Path:      path,
+			Operation: os.Getenv("OPERATION"),
+			Methods:   methods,
+			Caller:    gateway.Caller{Kind: gateway.CallerNone},
 		}
 		switch os.Getenv("CALLER") {
 		case "user":
@@ -130,9 +131,13 @@ func runGateway(binary, upstream string) error {
 
 	for _, path := range guardedPaths {
 		config += fmt.Sprintf("[[routes]]\npath = %q\nmethods = ['%s']\n"+
-			"preserve-host = true\nkey = [%q]\nkey-required = %t\n",
+			"key = [%q]\nkey-required = %t\n",
 			prefix+path, strings.Join(methods, "', '"), keySource(), os.Getenv("KEY_REQUIRED") != "false")
-		config += configLine("redrive-for", os.Getenv("REDRIVE_FOR")) +
+		if os.Getenv("CALLER") != "" { // otherwise each version has its default
+			config += "preserve-host = true\n"
+		}
+		config += configLine("operation", os.Getenv("OPERATION")) +
+			configLine("redrive-for", os.Getenv("REDRIVE_FOR")) +
 			configLine("on-omitted", os.Getenv("ON_OMITTED")) +
 			configLine("record", os.Getenv("RECORD"))
 	}
