@@ -195,7 +195,7 @@ var options = []option{
 	},
 	{
 		key:   "operation",
-		usage: "stable name of the write (default: method and path)",
+		usage: "stable name of the write; the method and the wildcards are still compared (default: method and path)",
 		route: newScalarRouteOption(func(r *gateway.Rule, v string) { r.Operation = v }),
 	},
 	{
@@ -351,7 +351,7 @@ var options = []option{
 	},
 	{
 		key:   "credentials",
-		usage: "what is compared if there is no caller rule: header:NAME, cookie:NAME (default: guessed from the names)",
+		usage: "what is compared if there is no caller rule: header:NAME, cookie:NAME (default: headers by their names, and most cookies)",
 		route: newListRouteOption(func(r *gateway.Rule, v []gateway.Credential) { r.Credentials = v }),
 	},
 	{
