@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json/v2"
 	"reflect"
 	"regexp"
 	"slices"
@@ -55,6 +54,10 @@ func isPlainJSON(v any) bool {
 	return false
 }
 
+func isPlainJSONObject(v reflect.Value) bool {
+	return v.Kind() == reflect.Map && v.CanInterface() && isPlainJSON(v.Interface())
+}
+
 type typeCollector struct {
 	lines  []string
 	cyclic bool
@@ -63,7 +66,7 @@ type typeCollector struct {
 // collect adds the lines of v, with paths that begin at v. isItem: v is in a slice, an array or a map.
 func (c *typeCollector) collect(v reflect.Value, isItem bool, depth int) {
 	c.cyclic = c.cyclic || depth > maxSearchDepth
-	if !v.IsValid() || c.cyclic || !mayHoldInterface(v.Type()) {
+	if !v.IsValid() || c.cyclic || isPlainJSONObject(v) || !mayHoldInterface(v.Type()) {
 		return
 	}
 	switch v.Kind() {
@@ -83,11 +86,10 @@ func (c *typeCollector) collect(v reflect.Value, isItem bool, depth int) {
 			c.collectBelow(func() string { return "[" + strconv.Itoa(i) + "]" }, v.Index(i), true, depth)
 		}
 	case reflect.Map:
-		for key, entry := range v.Seq2() {
+		for entry := v.MapRange(); entry.Next(); {
 			c.collectBelow(func() string {
-				text, _ := json.Marshal(key.Interface(), encoding) // the whole request could be written
-				return "[" + string(text) + "]"
-			}, entry, true, depth)
+				return "[" + string(marshalOrNil(entry.Key())) + "]"
+			}, entry.Value(), true, depth)
 		}
 	}
 }

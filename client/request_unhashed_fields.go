@@ -42,7 +42,7 @@ func (u *unhashedFieldFinder) find(v reflect.Value, depth int) string {
 	}
 	t := typeJSONOmissionsOf(v.Type())
 	switch kind := v.Kind(); {
-	case t.hidesNothing:
+	case t.hidesNothing, isPlainJSONObject(v):
 	case t.marshaler != nil:
 		if v.CanInterface() {
 			return t.marshaler.find(v)
