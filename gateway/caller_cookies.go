@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"net/http"
 	"regexp"
 	"slices"
@@ -22,7 +23,7 @@ var (
 		"sbjs_current sbjs_current_add sbjs_first sbjs_first_add sbjs_migrations sbjs_session sbjs_udata",
 		// Consent.
 		"OptanonConsent OptanonAlertBoxClosed CookieConsent cookieyes-consent didomi_token euconsent-v2 usprivacy _tracking_consent",
-		// CSRF, besides the names that csrfCookieName matches.
+		// CSRF, besides the names that isCSRFCookie knows.
 		"csrf_cookie_name csrf_access_token csrf_refresh_token _csrf-frontend _csrf-backend",
 		// Protection against bots and fraud.
 		"__cf_bm __cfruid __cfseq __cfwaitingroom _cfuvid cf_clearance _abck ak_bmsc bm_mi bm_s bm_so bm_sv bm_sz datadome reese84",
@@ -39,8 +40,6 @@ var (
 		`_iub_cs-s?\d+`, `\.AspNetCore\.Antiforgery\.[\w-]+`, `__RequestVerificationToken(?:_\w+)?`,
 		`(?:incap_ses|visid_incap|nlbi)_[\d_]+`, `TS01[0-9a-f]{6}`, `AWSALBAPP-\d`, `BIGipServer.+`,
 	}, "|") + `)$`)
-	// csrfCookieName matches the end of a name such as csrftoken, XSRF-TOKEN or __Host-authjs.csrf-token.
-	csrfCookieName = regexp.MustCompile(`(?i)[cx]srf(?:[-_.]?token)?$`)
 )
 
 func newStringSet(lines ...string) map[string]bool {
@@ -53,7 +52,13 @@ func newStringSet(lines ...string) map[string]bool {
 
 // isChangingCookie reports whether a cookie is known to change between two tries of one caller.
 func isChangingCookie(name string) bool {
-	return changingCookieNames[name] || changingCookieWithID.MatchString(name) || csrfCookieName.MatchString(name)
+	return changingCookieNames[name] || isCSRFCookie(name) || changingCookieWithID.MatchString(name)
+}
+
+// isCSRFCookie reports whether a name ends as csrftoken, XSRF-TOKEN, _csrf and __Host-authjs.csrf-token do.
+func isCSRFCookie(name string) bool {
+	plain := bytes.TrimSuffix(appendLowerWithoutSeparators(make([]byte, 0, 64), name), []byte("token"))
+	return bytes.HasSuffix(plain, []byte("csrf")) || bytes.HasSuffix(plain, []byte("xsrf"))
 }
 
 // comparesAllCookies reports whether cookies count as credentials whatever their names. No list knows every
