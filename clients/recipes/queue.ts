@@ -9,11 +9,11 @@ export interface Message {
 
 export interface ConsumerOptions {
   /**
-   * Is part of the key, so that each subscriber of a topic handles the message. Never add or
-   * change the name of a consumer that has run: its keys would change, and messages that are
-   * delivered again would be handled twice.
+   * Is part of the key, so that each subscriber of a topic handles the message. Never change
+   * the name of a consumer that has run: its keys would change, and messages that are delivered
+   * again would be handled twice. If it has run without a name, pass "".
    */
-  name?: string;
+  name: string;
   /**
    * Has an uncertain message delivered and handled again for so long. Set it only if every effect
    * of `handle` carries the attempt's `effectId` (docs/keys/redrive.md).
@@ -28,10 +28,12 @@ export interface ConsumerOptions {
  */
 export function consumer(
   client: Client, handle: (body: string, attempt: Attempt) => Promise<void>, toPeople: (message: Message, error: unknown) => void,
-  { name = "", redriveFor }: ConsumerOptions = {},
+  options: ConsumerOptions,
 ) {
+  const name = options?.name;
+  if (typeof name !== "string") throw new TypeError('this consumer needs a name. If it has already run without one, pass { name: "" }, which keeps its keys');
   if (!/^[\w.-]*$/.test(name)) throw new TypeError("a consumer's name may have only letters, digits and . _ -");
-  if (!name) console.warn("this consumer has no name: it skips messages that another without a name has handled");
+  const { redriveFor } = options;
   return async (message: Message): Promise<boolean> => {
     try {
       if (!String(message.id ?? "").trim()) throw new Refused("idempotency_key_missing", "the message has no id");

@@ -19,21 +19,20 @@ beforeEach(() => {
 });
 const broke = async () => { throw new Error("broke"); };
 
-// It comes first, because a recipe warns only once.
-test("two functions never pass for each other", async (t) => {
+test("two functions never pass for each other", async () => {
   const event = () => new Request("http://127.0.0.1", { method: "POST", headers: { "Webhook-Id": "7001" } });
-  const warn = t.mock.method(console, "warn", () => undefined);
   for (const [recipe, ...keys] of [
     [(f, name) => nightly(client, "2026-12-26", f, { name }), "nightly:2026-12-26", "job:a:2026-12-26"],
     [(f, name) => webhook(client, f, undefined, { name })(event()), "event:7001", "webhook:a:7001"],
     [(f, name) => fulfil(client, "7001", { pay: f }, { name }), "fulfil:7001", "step:pay:7001", "workflow:a:7001", "workflow-step:a:pay:7001"],
     [(f, name) => importRows(client, "june.csv", [{ id: "7" }], f, { name }), "june.csv:7", "import:a:june.csv:7"],
   ]) {
-    const ran = [], before = warn.mock.callCount();
+    const ran = [];
     for (const name of ["", "a", "b", "a"]) await recipe(async () => void ran.push(name), name);
-    assert.deepEqual([ran, warn.mock.callCount() - before], [["", "a", "b"], 1]);
+    assert.deepEqual(ran, ["", "a", "b"]);
     assert.deepEqual(keys.map((key) => cluster.status(key)), keys.map(() => "committed"));
     await assert.rejects(async () => recipe(broke, "a:b"), /name/);
+    await assert.rejects(async () => recipe(broke), /needs a name.*name: ""/);
   }
 });
 
@@ -64,20 +63,20 @@ test("queue", async () => {
     const result = results[runs++];
     if (result) throw result;
   };
-  const consume = consumer(client, handle, (message) => people.push(message)), got = [];
+  const consume = consumer(client, handle, (message) => people.push(message), { name: "billing" }), got = [];
   for (const id of ["0001", "0001", "0001", "0002", "0002"]) got.push(await consume({ id, body: "pay" }));
   cluster.down = true;
   got.push(await consume({ id: "0003", body: "pay" }));
   assert.deepEqual([got, runs, people.length], [[false, true, true, true, true, false], 3, 2]);
 });
 
-test("each consumer handles a message once", async (t) => {
-  const handled = [], people = [], warn = t.mock.method(console, "warn", () => undefined);
+test("each consumer handles a message once", async () => {
+  const handled = [], people = [];
   const consumers = ["billing", "mail", ""].map((name) => consumer(client, async () => void handled.push(name), (_, e) => people.push(e.code), { name }));
   for (const id of ["7", "7", undefined, null, " "]) for (const consume of consumers) assert.ok(await consume({ id, body: "pay" }));
   assert.deepEqual([handled, people], [["billing", "mail", ""], Array(9).fill("idempotency_key_missing")]);
   assert.deepEqual(["consumer:billing:7", "message:7"].map((key) => cluster.status(key)), ["committed", "committed"]);
-  assert.equal(warn.mock.callCount(), 1);
+  assert.throws(() => consumer(client, broke, broke), /needs a name.*name: ""/);
   assert.throws(() => consumer(client, broke, broke, { name: "a:b" }), /name/);
 });
 
@@ -98,11 +97,11 @@ test("steps", async () => {
     if (name === "ship" && faults.length) throw faults.pop();
     runs.push(`${name} ${order}`);
   }]));
-  assert.equal(await fulfil(client, "7", steps).catch(outcomeOf), "again");
+  assert.equal(await fulfil(client, "7", steps, { name: "orders" }).catch(outcomeOf), "again");
   cluster.advance("23h");
   for (let i = 0; i < 2; i++) {
-    await fulfil(client, "7", steps);
-    await assert.rejects(fulfil(client, "8", steps), { name: "Failed", code: "no_stock" });
+    await fulfil(client, "7", steps, { name: "orders" });
+    await assert.rejects(fulfil(client, "8", steps, { name: "orders" }), { name: "Failed", code: "no_stock" });
   }
   assert.deepEqual(runs, ["charge 7", "ship 7", "mail 7", "charge 8"]);
 });
@@ -179,7 +178,7 @@ test("webhook", async () => {
   const receive = webhook(client, async (event) => {
     runs.push(event);
     if (event === "bad") await broke();
-  }, (id) => people.push(id));
+  }, (id) => people.push(id), { name: "shop" });
   for (const [id, body] of [["", "paid"], ["a/1", "paid"], ["a/1", "paid"], ["0002", "bad"], ["0002", "bad"]]) {
     got.push((await receive(new Request("http://shop/", { method: "POST", headers: { "Webhook-Id": id }, body }))).status);
   }
@@ -189,7 +188,7 @@ test("webhook", async () => {
 test("cron", async () => {
   let runs = 0;
   const job = async () => `all well after run ${++runs}`;
-  const reports = await Promise.all([1, 2, 3].map(() => nightly(client, "2026-12-18", job)));
+  const reports = await Promise.all([1, 2, 3].map(() => nightly(client, "2026-12-18", job, { name: "report" })));
   assert.deepEqual(reports, Array(3).fill("all well after run 1"));
 });
 
@@ -201,6 +200,6 @@ test("import", async () => {
     if (id === "0003" && crash.length) throw crash.pop();
     booked.push(id);
   };
-  await assert.rejects(importRows(client, "data/june 1.csv", rows, book), NotStarted);
-  assert.deepEqual([await importRows(client, "data/june 1.csv", rows, book), booked], [[rows[1]], ["0001", "0003"]]);
+  await assert.rejects(importRows(client, "data/june 1.csv", rows, book, { name: "bank" }), NotStarted);
+  assert.deepEqual([await importRows(client, "data/june 1.csv", rows, book, { name: "bank" }), booked], [[rows[1]], ["0001", "0003"]]);
 });

@@ -6,8 +6,6 @@ const WINDOW = "168h";
 /** Must be longer than WINDOW, or a retry could repeat a step that the cluster has forgotten. */
 const TTL = "336h";
 
-let warned = false;
-
 /**
  * Does the steps of an order in turn, each once. If the program dies between two steps, a retry
  * within 7 days does the rest. A step that is itself uncertain stops the order until its key is
@@ -17,13 +15,13 @@ let warned = false;
  * at the next retry, so it is safe only if the record of each finished step outlasts that window.
  * Otherwise do the remaining steps by hand, and resolve the order as committed.
  *
- * `name` is part of the keys, so that no other workflow passes for this one. Never add or change the
- * name of one that has run: its keys would change, and its work could run again.
+ * `name` is part of the keys, so that no other workflow passes for this one. Never change the name of one
+ * that has run: its keys would change, and its work could run again. If it has run without a name, pass "".
  */
-export async function fulfil(client: Client, order: string, steps: Record<string, (order: string) => Promise<unknown>>, { name = "" } = {}): Promise<void> {
+export async function fulfil(client: Client, order: string, steps: Record<string, (order: string) => Promise<unknown>>, options: { name: string }): Promise<void> {
+  const name = options?.name;
+  if (typeof name !== "string") throw new TypeError('this workflow needs a name. If it has already run without one, pass { name: "" }, which keeps its keys');
   if (!/^[\w.-]*$/.test(name)) throw new TypeError("a name may have only letters, digits and . _ -");
-  if (!name && !warned) console.warn("this workflow has no name: it skips what another without a name has done. Give each new one a name, but none that has run");
-  warned ||= !name;
   const [orderPrefix, stepPrefix] = name ? [`workflow:${name}`, `workflow-step:${name}`] : ["fulfil", "step"];
   // A retry runs this function again, so it must have no effect of its own.
   // With the ttl of its steps, the record of an order outlasts theirs.
