@@ -13,7 +13,7 @@ export async function digestMatcherWithoutAddedFields(request, added) {
     if (!added.length)
         return undefined;
     const named = [...new Set(added)].map((name) => ({ name, byType: new Map() }));
-    const content = await NormalizedPayload.fromPayload(request, () => undefined, (object, members) => {
+    const content = await NormalizedPayload.fromPayload(request, undefined, (object, members) => {
         for (const { name, byType } of named) {
             if (members[name] !== null)
                 continue;

@@ -73,8 +73,8 @@ export declare class Cluster {
     private claimProbingIfUncertain;
     private claimWithoutProbe;
     private claimKey;
-    /** Digests a request that is not plain data, and warns of the parts that the digest omits. */
-    private digestRequestAndWarn;
+    /** Digests a request that is not plain data, and throws if the digest would omit a field. */
+    private digestRequestOrRefuse;
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
     private reserveAdjustingAfterRefusals;
     /** Gives the reserve the operation and digest of the record, if that is of the same call before a deploy. Reports whether it has changed. */

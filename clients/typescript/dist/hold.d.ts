@@ -32,7 +32,8 @@ export declare class Hold {
     private replaced?;
     private unwatch?;
     private renewal?;
-    private ended;
+    /** The work has ended. */
+    ended: boolean;
     private generation;
     private length;
     private sent;

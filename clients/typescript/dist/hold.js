@@ -54,6 +54,7 @@ export class Hold {
         this.cluster = cluster;
         this.granted = granted;
         this.call = call;
+        /** The work has ended. */
         this.ended = false;
         this.renewUntil = Infinity;
         const { record, token, attempt, previousAttempt, leaseRemainingMs, effectId, redriveUntil, redrives = 0 } = granted.body;

@@ -13,8 +13,8 @@ import { Cluster } from "./cluster.js";
 import { configuredEndpoints } from "./endpoints.js";
 import { Failed, NotStarted } from "./errors.js";
 import { Hold } from "./hold.js";
-import { EMPTY_PART, keyOf } from "./keys.js";
-import { warnOfNamesake } from "./namesakes.js";
+import { keyOf } from "./keys.js";
+import { Namesakes } from "./namesakes.js";
 import { networkOf } from "./network.js";
 import { Nodes } from "./nodes.js";
 import { env, now } from "./platform.js";
@@ -24,7 +24,8 @@ import { currentTraceparent } from "./span.js";
 import { TokenFile, tokenOf } from "./token.js";
 import { Transaction } from "./tx.js";
 import { adapt } from "./txadapters.js";
-import { warnInsideTx } from "./txnested.js";
+import { UncommittedWrites, handlesAmong } from "./txarguments.js";
+import { refuseInsideTx } from "./txnested.js";
 import { warnings } from "./warnings.js";
 export { Conflict, Expired, Failed, InFlight, NotReplayable, NotStarted, OncedError, Refused, Unavailable, Uncertain, Unrecorded } from "./errors.js";
 export { effectIdWith } from "./effectid.js";
@@ -36,22 +37,24 @@ export { version } from "./version.js";
  */
 export class Client {
     constructor(endpoints, options = {}) {
+        this.uncommittedWrites = new UncommittedWrites();
         const warn = warnings(), nodes = configuredEndpoints(endpoints, warn);
         const given = options.token !== undefined || options.tokenFile !== undefined;
         const text = tokenOf((options.token ?? (given ? undefined : env("ONCED_TOKEN"))) || "");
         const file = text ? undefined : options.tokenFile ?? (given ? undefined : env("ONCED_TOKEN_FILE"));
         const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
+        const ignored = namespace === undefined || namespace === null ? env("ONCED_NAMESPACE") : undefined;
+        if (ignored && ignored !== "default") {
+            throw new TypeError(`ONCED_NAMESPACE is ${JSON.stringify(ignored)}, but this client takes its namespace only from the option namespace. If this program has already run, `
+                + `set namespace: "default", because any other name moves its keys, and retries would run again. In a new program, set namespace: ${JSON.stringify(ignored)}`);
+        }
+        this.namesakes = Namesakes.of(options.fetch ?? globalThis, nodes, namespace ?? "default");
         this.cluster = new Cluster(new Nodes({
             endpoints: nodes, namespace: namespace ?? "default", token: file ? new TokenFile(file, warn) : text ? { get: () => text } : undefined, ...networkOf(options),
             tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || env("ONCED_LINEAGE"), traceparent: () => currentTraceparent(traceparent ?? undefined),
         }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
         if (namespace === "")
             this.cluster.warn('the namespace is empty, so every call is refused: name one, or leave the option out for "default"');
-        const ignored = namespace === undefined || namespace === null ? env("ONCED_NAMESPACE") : undefined;
-        if (ignored && ignored !== "default") {
-            this.cluster.warn(`ONCED_NAMESPACE is ${JSON.stringify(ignored)}, but this client ignores that variable, and uses the namespace "default". `
-                + "Set the option namespace to end this warning. Keys do not move: in another namespace, the retry of an earlier call runs again");
-        }
         if (Object.hasOwn(options, "endpoints"))
             this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
         if (typeof options === "string" || Array.isArray(options)) {
@@ -70,7 +73,8 @@ export class Client {
      */
     async once(call, run) {
         checkWork(run);
-        warnInsideTx(call?.operation, this.cluster.warn);
+        if (call?.outsideDatabase !== true)
+            refuseInsideTx(call?.operation);
         return await this.cluster.once(call, run);
     }
     async tx(db, call, run) {
@@ -84,16 +88,17 @@ export class Client {
      *     const charge = client.wrap(async function charge(order: Order) {...}, { key: (order) => `charge:${order.id}` });
      *
      * The default operation is the name of the function. Set it yourself if your build shortens
-     * names.
+     * names. A second function with the same name and keys is refused.
      */
     wrap(run, how) {
         if (how.redriveFor !== undefined)
             throw new TypeError("a wrapped function cannot read its effectId: use redriveFor with once");
         const operation = how.operation ?? run.name;
-        if (how.operation === undefined)
-            warnOfNamesake(this.cluster.nodes.namespace, run, this.cluster.warn);
+        const definition = how.operation === undefined && typeof run === "function" ? this.namesakes.define(run, how.key) : undefined;
         const call = async (self, args) => {
             checkWork(run);
+            if (how.outsideDatabase !== true)
+                refuseInsideTx(operation);
             const [only] = args;
             if (!how.request && (args.length !== 1 || typeof only !== "object" || only === null)) {
                 throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
@@ -102,9 +107,11 @@ export class Client {
             const correlationId = typeof how.correlationId === "function" ? how.correlationId(...args) : how.correlationId;
             const sent = Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text;
             const key = await keyOf(sent), sentKey = how.keepSentKey === true ? sent : undefined;
-            if (EMPTY_PART.test(key))
-                this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
-            return await this.once({ ...how, operation, key, request, correlationId, sentKey }, () => run.apply(self, args));
+            if (definition)
+                this.namesakes.use(definition, key);
+            const once = (work) => this.cluster.once({ ...how, operation, key, request, correlationId, sentKey }, work);
+            const work = () => run.apply(self, args), handles = how.outsideDatabase === true ? [] : handlesAmong(args);
+            return await (handles.length ? this.uncommittedWrites.watch(handles, operation, `${operation} ${run}`, work, once) : once(work));
         };
         return function (...args) {
             return call(this, args);

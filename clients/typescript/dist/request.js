@@ -2,7 +2,7 @@ import { sortPairsByName, fromLatin1, toUtf8 } from "./bytes.js";
 import { MAX_DEPTH, canonical, digest, digestAtOnce } from "./canonical.js";
 import { sha256 } from "./platform.js";
 import { encodeTaggedBytes, className, encodeMapEntry, hasToJSON, isPlainObject, builtinClassName, withTypeTag } from "./tags.js";
-import { warnIfContainerHasExtraFields, warnIfObjectHasUnhashedFields, warnIfToJsonOmitsFields } from "./unhashedfields.js";
+import { UnhashedFields } from "./unhashedfields.js";
 const sortByCanonicalJson = (items) => sortPairsByName(items.map((item) => [fromLatin1(toUtf8(canonical(item))), item])).map(([, item]) => item);
 /** Reports whether a value has only what JSON.parse makes, so that it is its own content. */
 function isPlainJsonData(value, depth) {
@@ -17,11 +17,14 @@ function isPlainJsonData(value, depth) {
 }
 /** Like requestDigest, but undefined unless the request is plain data, and can be digested without waiting. */
 export const tryRequestDigestSync = (request) => (isPlainJsonData(request, 0) ? digestAtOnce(request) : undefined);
-/** Returns the digest of a request in which containers count by their content. It adds the names of its classes to `classes`. */
-export async function requestDigest(request, warn, classes) {
+/**
+ * Returns the digest of a request in which containers count by their content. It reports each field that the digest leaves
+ * out, unless `unseenFields` names it, and adds the names of the request's classes to `classes`.
+ */
+export async function requestDigest(request, report, unseenFields, classes) {
     if (isPlainJsonData(request, 0))
         return digest(request);
-    const content = await NormalizedPayload.fromPayload(request, warn, (object) => {
+    const content = await NormalizedPayload.fromPayload(request, new UnhashedFields(report, unseenFields), (object) => {
         if (!isPlainObject(object))
             classes?.add(className(object));
     });
@@ -29,14 +32,14 @@ export async function requestDigest(request, warn, classes) {
 }
 /** The parts of a request that its digest covers. */
 export class NormalizedPayload {
-    constructor(warn, visitObject) {
-        this.warn = warn;
+    constructor(unhashed, visitObject) {
+        this.unhashed = unhashed;
         this.visitObject = visitObject;
         this.files = [];
         this.unordered = []; // the tags of sets and maps, inner ones first
     }
-    static async fromPayload(request, warn, visitObject) {
-        const content = new NormalizedPayload(warn, visitObject);
+    static async fromPayload(request, unhashed, visitObject) {
+        const content = new NormalizedPayload(unhashed, visitObject);
         content.json = content.normalize(request, 0);
         for (const [file, members] of content.files)
             members.sha256 = await sha256(new Uint8Array(await file.arrayBuffer()));
@@ -52,7 +55,7 @@ export class NormalizedPayload {
         let value = given;
         if (hasToJSON(given)) {
             value = given.toJSON();
-            warnIfToJsonOmitsFields(given, value, this.warn);
+            this.unhashed?.checkToJson(given, value);
         }
         if (typeof value !== "object" || value === null)
             return value;
@@ -60,13 +63,18 @@ export class NormalizedPayload {
             throw new TypeError(`the request nests deeper than ${MAX_DEPTH} levels`);
         const container = this.normalizeIfBuiltinClass(value, depth);
         if (container !== undefined) {
-            warnIfContainerHasExtraFields(value, this.warn);
+            this.unhashed?.checkContainer(value);
             return container;
         }
-        warnIfObjectHasUnhashedFields(value, this.warn);
-        const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeNestedValue(item, depth)]));
+        this.unhashed?.checkObject(value);
+        const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeField(name, item, depth)]));
         this.visitObject(given, members);
         return members;
+    }
+    normalizeField(name, item, depth) {
+        if (typeof item !== "object")
+            return item;
+        return this.unhashed ? this.unhashed.inField(name, () => this.normalize(item, depth + 1)) : this.normalize(item, depth + 1);
     }
     normalizeNestedValue(item, depth) {
         return typeof item === "object" ? this.normalize(item, depth + 1) : item;

@@ -138,7 +138,7 @@ export class Transaction {
         const { attempt, warn } = this.hold;
         try {
             attempt.signal.throwIfAborted();
-            const own = await tx.lend(async (handle) => resultOf(await finished(await runMarkedAsInsideTx(() => this.run(handle, attempt))), warn));
+            const own = await tx.lend(async (handle) => resultOf(await runMarkedAsInsideTx(async () => finished(await this.run(handle, attempt))), warn));
             const text = this.encodeAndRememberOutcome(own, { verdict: "committed", ...resultToMarkerFields(own) });
             const previousSession = await tx.query(SQL_SWITCH, ...(this.markerSession ?? []).slice(0, 3));
             this.endedByFunction = previousSession === undefined || (await tx.query(SQL_STORE, text, this.effectId, ...JSON.parse(previousSession).slice(0, 2))) === undefined;

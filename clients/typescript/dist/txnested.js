@@ -1,22 +1,31 @@
-// Detects a call of `once` inside the function of `tx`.
+// Refuses a guarded function inside the function of `tx`, whose rollback would leave its key committed.
+import { refused } from "./errors.js";
 import { node } from "./platform.js";
-let storage;
+// Shared by all copies of this package.
+const STORAGE = Symbol.for("onced.txBodies"), shared = globalThis;
 let loading;
-/** Calls the function of `tx`. A runtime without AsyncLocalStorage gives no warning. */
+export const TRANSACTION_ADVICE = "If its effect is in the database, write those rows in the function of tx, without another guard. "
+    + "If its effect is outside the database, as a card's charge is, set outsideDatabase: true";
+function openBody() {
+    let body = shared[STORAGE]?.getStore();
+    while (body && !body.open)
+        body = body.outer;
+    return body;
+}
+/** Calls the function of `tx`. A runtime without AsyncLocalStorage refuses nothing inside it. */
 export async function runMarkedAsInsideTx(use) {
-    await (loading ??= node("async_hooks").then(({ AsyncLocalStorage }) => (storage = new AsyncLocalStorage())).catch(() => undefined));
-    const state = { open: true };
+    await (loading ??= node("async_hooks").then(({ AsyncLocalStorage }) => (shared[STORAGE] ??= new AsyncLocalStorage())).catch(() => undefined));
+    const storage = shared[STORAGE], body = { open: true, outer: openBody() };
     try {
-        return await (storage ? storage.run(state, async () => await use()) : use());
+        return await (storage ? storage.run(body, async () => await use()) : use());
     }
     finally {
-        state.open = false;
+        body.open = false;
     }
 }
-/** It does not refuse, because the work may have no effect in the database. */
-export function warnInsideTx(operation, warn) {
-    if (!storage?.getStore()?.open)
+/** The error has no key, so the `tx` around it knows that nothing ran, and releases its own. */
+export function refuseInsideTx(operation) {
+    if (!openBody())
         return;
-    warn(`${operation || "once"} was called inside the transaction of tx, so its key is committed even if its rows are rolled back: `
-        + "write those rows without once, or call it outside");
+    throw refused("invalid_request", `${operation || "a guarded function"} was called inside the transaction of tx, so its key would stay committed after a rollback. ${TRANSACTION_ADVICE}`);
 }

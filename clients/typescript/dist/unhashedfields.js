@@ -1,133 +1,81 @@
-// Warns of the parts of a request that its digest does not see.
-import { isRawJson } from "./rawjson.js";
-import { className, hasToJSON, hasStateHiddenFromJson, isPlainObject, builtinClassName } from "./tags.js";
-const MAX_LISTED_FIELDS = 5; // fields in a message
-const MAX_SEARCH_DEPTH = 4; // levels in which a value is looked for
-const MASK = /\*\*\*|redacted/i;
-const RISK = "so different requests may count as the same";
-function formatFieldList(names) {
-    return names.slice(0, MAX_LISTED_FIELDS).join(", ") + (names.length > MAX_LISTED_FIELDS ? " and more" : "");
-}
+// Finds the parts of a request that its digest is known not to see.
+import { privateFieldsOf } from "./classsource.js";
+import { fieldsOmittedByToJson, isLibraryState } from "./omittedbytojson.js";
+import { builtinClassName, className, isPlainObject } from "./tags.js";
+const MAX_LISTED_FIELDS = 10; // fields in a message
+const PRISMA_NULL = Symbol.for("prisma.objectEnumValue");
 const isScalar = (value) => value !== undefined && typeof value !== "function" && (typeof value !== "object" || value === null);
-function warnOfUnhashedFields(value, names, warn) {
-    if (!names.length)
-        return;
-    const name = className(value);
-    warn(`the request has ${name === "Object" ? "an object" : `a ${name}`} with fields that are not compared (${formatFieldList(names)}), ${RISK}. `
-        + "To end this warning, pass a copy with ordinary fields for all that matters", `fields of ${name}`);
-}
-/** Checks an object that counts by its own enumerable fields. */
-export function warnIfObjectHasUnhashedFields(value, warn) {
-    if (ArrayBuffer.isView(value))
-        return;
-    if (hasStateHiddenFromJson(value)) {
-        warn(`the request has a ${className(value)} whose content cannot all be read, ${RISK}: give it a toJSON method`);
-        return;
+/** Reports the fields that are not compared, except those that the user has named. */
+export class UnhashedFields {
+    constructor(report, unseenFields = []) {
+        this.report = report;
+        this.unseenFields = unseenFields;
+        this.holders = []; // the names of the fields that lead to the object that is checked
+        this.tried = new Map();
     }
-    const fields = value, unhashed = [];
-    for (const name of Reflect.ownKeys(value)) {
-        const enumerable = Object.prototype.propertyIsEnumerable.call(value, name);
-        if (typeof name === "symbol") {
-            if (enumerable && typeof fields[name] !== "function")
-                unhashed.push(String(name));
+    /** Calls `check` for the value of a field. */
+    inField(name, check) {
+        this.holders.push(name);
+        const checked = check();
+        this.holders.pop();
+        return checked;
+    }
+    /** Checks an object that counts by its own enumerable fields. */
+    checkObject(value) {
+        const kind = builtinClassName(value);
+        // A signal ends work, and does not say what it is. Prisma's nulls differ only by their class.
+        if (ArrayBuffer.isView(value) || kind === "String" || kind === "AbortSignal" || PRISMA_NULL in value)
+            return;
+        if (kind !== "Object" && kind !== "Error" && !isPlainObject(value) && !Object.keys(value).length) {
+            const holder = this.holders.at(-1);
+            if (!this.isNamed([]))
+                this.report(`the request has a ${className(value)}${holder ? ` in the field ${holder}` : ""}, whose content is not compared`);
+            return;
         }
-        else if (!enumerable && !name.startsWith("__") && isScalar(Object.getOwnPropertyDescriptor(value, name)?.value)) {
-            unhashed.push(name); // libraries keep their own state in objects, or under names like __v
+        const fields = value, unhashed = [...privateFieldsOf(value)];
+        for (const name of Reflect.ownKeys(value)) {
+            const { enumerable, value: field } = Object.getOwnPropertyDescriptor(value, name) ?? {};
+            if (typeof name === "symbol") {
+                const isBrand = name === Symbol.toStringTag || typeof field === "symbol" || (field === true && !isPlainObject(value));
+                if (enumerable && !isBrand && fields[name] !== undefined && typeof fields[name] !== "function")
+                    unhashed.push(name.description ?? "");
+            }
+            else if (!enumerable && !isLibraryState(name) && isScalar(field)) {
+                unhashed.push(name); // an object there is a library's own state
+            }
         }
-    }
-    const parent = Object.getPrototypeOf(value);
-    if (parent && !Object.hasOwn(parent, "constructor")) { // as from Object.create(defaults)
-        unhashed.push(...Object.keys(parent).filter((name) => !Object.hasOwn(value, name) && typeof parent[name] !== "function"));
-    }
-    warnOfUnhashedFields(value, unhashed, warn);
-}
-/** Checks an array, map or set, which counts only by its items. */
-export function warnIfContainerHasExtraFields(value, warn) {
-    if (Array.isArray(value))
-        warnOfUnhashedFields(value, Object.keys(value).slice(value.length), warn);
-    else if (value instanceof Map || value instanceof Set)
-        warnOfUnhashedFields(value, Object.keys(value), warn);
-}
-const omittedFieldsCache = new WeakMap(); // by prototype: what its toJSON was found to lack
-/** Checks that what toJSON has returned shows all fields of its object. A method for output often omits or masks some. */
-export function warnIfToJsonOmitsFields(value, json, warn) {
-    if (typeof value !== "object" || value === null || json === value || ArrayBuffer.isView(value) || builtinClassName(value) === "Date")
-        return;
-    const prototype = Object.getPrototypeOf(value);
-    const unhashed = omittedFieldsCache.get(prototype) ?? fieldsOmittedByToJson(value, json);
-    if (!unhashed.length)
-        return;
-    if (!isPlainObject(value))
-        omittedFieldsCache.set(prototype, unhashed);
-    const name = className(value);
-    warn(`the request has a ${name} whose toJSON seems to omit or mask ${formatFieldList(unhashed)}, ${RISK}. `
-        + "To end this warning, pass plain data with all that matters. If nothing is missing, pass the result of toJSON(), which has the same digest", `toJSON of ${name}`);
-}
-function fieldsOmittedByToJson(value, json) {
-    try {
-        if (isRawJson(json))
-            return fieldsOmittedByToJsonString(value, json.rawJSON);
-        return typeof json === "object" && json !== null ? fieldsOmittedByToJsonObject(value, json) : fieldsOmittedByToJsonString(value, String(json));
-    }
-    catch {
-        return ["a field that cannot be read"]; // its getter must not fail the call
-    }
-}
-/** Returns the fields that the object from toJSON lacks. One may have another name there, or another type. */
-function fieldsOmittedByToJsonObject(value, json) {
-    const members = json, unhashed = [];
-    let shown;
-    for (const [name, field] of Object.entries(value)) {
-        const member = members[name] ?? members[name.replace(/^_/, "")];
-        if (member === field || name.startsWith("$"))
-            continue;
-        if (typeof field === "number" || typeof field === "bigint" || hasToJSON(field)) {
-            if (member !== undefined && !(typeof member === "string" && MASK.test(member)))
-                continue; // it is formatted
+        const parent = Object.getPrototypeOf(value);
+        if (parent && !Object.hasOwn(parent, "constructor")) { // as from Object.create(defaults)
+            unhashed.push(...Object.keys(parent).filter((name) => !Object.hasOwn(value, name) && typeof parent[name] !== "function"));
         }
-        shown ??= new Set(collectScalarsAsStrings(json));
-        if (!collectScalarsAsStrings(field).every((scalar) => shown?.has(scalar)))
-            unhashed.push(name);
+        this.reportFields(value, unhashed.map((name) => [name]), "with fields that are not compared");
     }
-    return [...unhashed, ...privateFieldsOmittedByToJson(value).filter((name) => !(name.slice(1) in json))];
-}
-/** Returns the fields that the text from toJSON lacks. Numbers do not count, since dates and decimals keep theirs in other forms. */
-function fieldsOmittedByToJsonString(value, json) {
-    const texts = Object.entries(value).filter(([, field]) => typeof field === "string" && !json.toLowerCase().includes(field.toLowerCase()));
-    if (texts.length && typeof value.valueOf?.() !== "number")
-        return texts.map(([name]) => name);
-    return MASK.test(json) && builtinClassName(value) === "Object" ? ["its value"] : [];
-}
-/** Returns the texts of the scalars in a value. */
-function collectScalarsAsStrings(value, depth = 0) {
-    if (value === undefined || value === null || typeof value === "function")
-        return [];
-    if (typeof value !== "object")
-        return [String(value).trim().toLowerCase()];
-    if (depth === MAX_SEARCH_DEPTH || ArrayBuffer.isView(value))
-        return [];
-    if (builtinClassName(value) === "Date")
-        return collectScalarsAsStrings(value.toJSON());
-    const items = value instanceof Map || value instanceof Set ? [...value.values()] : Object.values(value);
-    return items.flatMap((item) => collectScalarsAsStrings(item, depth + 1));
-}
-const omittedPrivateFieldsCache = new WeakMap(); // by prototype
-/** Returns the private fields of an object's classes that its toJSON does not mention. They show only in the source. */
-function privateFieldsOmittedByToJson(value) {
-    if (isPlainObject(value))
-        return [];
-    const prototype = Object.getPrototypeOf(value);
-    let names = omittedPrivateFieldsCache.get(prototype);
-    if (names)
-        return names;
-    const fields = new Set(), mentioned = new Set();
-    for (let type = prototype; Object.getPrototypeOf(type); type = Object.getPrototypeOf(type)) {
-        for (const [, name] of String(type.constructor).matchAll(/this\.#(\w+)(?![\w(])/g))
-            fields.add(name);
-        for (const [word] of String(type.toJSON).matchAll(/\w+/g))
-            mentioned.add(word);
+    /** Checks an array, map or set, which counts only by its items. */
+    checkContainer(value) {
+        if (!Array.isArray(value) && !(value instanceof Map || value instanceof Set))
+            return;
+        const members = value;
+        const extra = Object.keys(value).slice(Array.isArray(value) ? value.length : 0)
+            .filter((name) => !isLibraryState(name) && members[name] !== undefined && typeof members[name] !== "function");
+        this.reportFields(value, [...extra, ...privateFieldsOf(value)].map((name) => [name]), "with fields that are not compared");
     }
-    names = [...fields].filter((name) => !mentioned.has(name)).map((name) => `#${name}`);
-    omittedPrivateFieldsCache.set(prototype, names);
-    return names;
+    /** Checks that what toJSON has returned depends on all fields of its object. A method for output often omits or masks some. */
+    checkToJson(value, json) {
+        if (typeof value === "object" && value !== null)
+            this.reportFields(value, fieldsOmittedByToJson(value, json, this.tried), "whose toJSON omits or masks fields");
+    }
+    isNamed(path) {
+        // A minifier renames private fields, so any that is named may be one of those.
+        const covers = (named, name) => named === name || `#${named}` === name || (named.startsWith("#") && /^#(?!id$)..?$/.test(name));
+        return [...this.holders, ...path].some((name) => this.unseenFields.some((named) => covers(named, name)));
+    }
+    reportFields(value, paths, fault) {
+        if (!paths.length)
+            return;
+        const names = [...new Set(paths.filter((path) => !this.isNamed(path)).map((path) => path.findLast((name) => !/^\d+$/.test(name)) ?? path[0]))];
+        if (!names.length)
+            return;
+        const list = names.slice(0, MAX_LISTED_FIELDS).join(", ") + (names.length > MAX_LISTED_FIELDS ? " and more" : "");
+        this.report(`the request has ${isPlainObject(value) ? "an object" : `a ${className(value)}`} ${fault} (${list})`);
+    }
 }

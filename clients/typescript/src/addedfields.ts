@@ -20,7 +20,7 @@ interface NullField {
 export async function digestMatcherWithoutAddedFields(request: unknown, added: readonly string[]): Promise<((wanted: unknown) => Promise<boolean>) | undefined> {
   if (!added.length) return undefined;
   const named = [...new Set(added)].map((name) => ({ name, byType: new Map<unknown, Members[]>() }));
-  const content = await NormalizedPayload.fromPayload(request, () => undefined, (object, members) => {
+  const content = await NormalizedPayload.fromPayload(request, undefined, (object, members) => {
     for (const { name, byType } of named) {
       if (members[name] !== null) continue;
       const type = isPlainObject(object) ? Object.keys(members).sort().join() : Object.getPrototypeOf(object);

@@ -8,7 +8,7 @@ import { digestMatcherWithoutAddedFields } from "./addedfields.js";
 import { AbandonQueue } from "./abandonqueue.js";
 import { Hold, replay, warnRedacted } from "./hold.js";
 import { Verbatim, rawJsonMember } from "./jsontext.js";
-import { VALID_KEY, INVALID_KEY_HINT } from "./keys.js";
+import { VALID_KEY, INVALID_KEY_HINT, checkKeyParts } from "./keys.js";
 import { RequestClassMismatchWarner } from "./requestclasses.js";
 import { CallersOriginalKeyField, isValidCorrelationId } from "./naming.js";
 import { Answer, Nodes, Unanswered, Unreadable } from "./nodes.js";
@@ -22,6 +22,7 @@ import type { Attempt, Call, KeyRecord } from "./types.js";
 import type { Warn } from "./warnings.js";
 
 const LAST_TRY_TIMEOUT = 1000; // ms that idle gives the outcomes that are not recorded yet
+const MAX_LISTED_FAULTS = 5; // in the message about a request
 const MAX_TRACKED_DOUBTS = 20_000; // attempts that are remembered
 
 /** A call with what only this package sets. */
@@ -129,6 +130,7 @@ export class Cluster {
   }
 
   private async claimAndRun(call: Call, work: (hold: Hold) => Promise<unknown>, span?: CallSpan): Promise<unknown> {
+    checkKeyParts(call.key);
     const claimed = await this.claim(call, span), warn = this.warnAbout(call.operation);
     if ("record" in claimed) return replay(claimed.record, warn);
     try {
@@ -175,7 +177,7 @@ export class Cluster {
     const reserve: Record<string, unknown> = { key: call.key, operation: call.operation ?? "", holder: await holder() };
     if (call.more) Object.assign(reserve, call.more);
     try {
-      reserve.requestHash = tryRequestDigestSync(call.request) ?? (await this.digestRequestAndWarn(call));
+      reserve.requestHash = tryRequestDigestSync(call.request) ?? (await this.digestRequestOrRefuse(call));
     } catch (e) {
       throw refused("invalid_request", (e as Error).message, { cause: e });
     }
@@ -224,11 +226,15 @@ export class Cluster {
     }
   }
 
-  /** Digests a request that is not plain data, and warns of the parts that the digest omits. */
-  private async digestRequestAndWarn({ key, operation, request }: ClaimRequest): Promise<string> {
-    const warn = this.warnAbout(operation), classes = new Set<string>();
-    const requestHash = await requestDigest(request, warn, classes);
-    this.requestClasses.warnIfClassesDiffer(`${key} ${operation} ${requestHash}`, classes, warn);
+  /** Digests a request that is not plain data, and throws if the digest would omit a field. */
+  private async digestRequestOrRefuse({ key, operation, request, unseenFields }: ClaimRequest): Promise<string> {
+    const classes = new Set<string>(), faults = new Set<string>();
+    const requestHash = await requestDigest(request, (fault) => faults.add(fault), [unseenFields ?? []].flat(), classes);
+    if (faults.size) {
+      throw new TypeError(`${[...faults].slice(0, MAX_LISTED_FAULTS).join("; ")}, so another request could get this one's result. `
+        + "Pass plain data with all that matters, or name the fields that cannot change the work in unseenFields, which keeps the digest");
+    }
+    this.requestClasses.warnIfClassesDiffer(`${key} ${operation} ${requestHash}`, classes, this.warnAbout(operation));
     return requestHash;
   }
 
@@ -280,7 +286,7 @@ export class Cluster {
     if (!record || (record.operation !== reserve.operation && !formerOperations.includes(String(record.operation)))) return false;
     if (record.requestHash === reserve.requestHash) {
       if (record.operation === reserve.operation) return false;
-    } else if (record.requestHash === emptyContainersDigest) {
+    } else if (record.requestHash === emptyContainersDigest && !record.digestVersion) {
       this.warnAbout(call.operation)("a request counts as the same as its record only if each Map, Set or other container in it is taken for {}, as before version 0.1.0. "
         + "It may be other work. If no record is that old, set addedFields: [], which makes this a conflict and ends this warning", "containers");
     } else if (!(await matchesFormerDigest?.(record.requestHash))) {

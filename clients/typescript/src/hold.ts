@@ -74,7 +74,8 @@ export class Hold {
   private replaced?: AbortSignal; // what the work has assigned to its attempt
   private unwatch?: () => void;
   private renewal?: ReturnType<typeof setTimeout>; // set from the start of the work to its end
-  private ended = false;
+  /** The work has ended. */
+  ended = false;
   private generation: number;
   private length: number;
   private sent: number;

@@ -13,8 +13,8 @@ import { Cluster } from "./cluster.js";
 import { configuredEndpoints } from "./endpoints.js";
 import { Failed, NotStarted, OncedError } from "./errors.js";
 import { Hold } from "./hold.js";
-import { EMPTY_PART, keyOf } from "./keys.js";
-import { warnOfNamesake } from "./namesakes.js";
+import { keyOf } from "./keys.js";
+import { Namesakes } from "./namesakes.js";
 import { networkOf } from "./network.js";
 import { Nodes } from "./nodes.js";
 import { Fetch, env, now } from "./platform.js";
@@ -24,7 +24,8 @@ import { currentTraceparent } from "./span.js";
 import { TokenFile, tokenOf } from "./token.js";
 import { Database, Isolation, Transaction } from "./tx.js";
 import { Orm, TransactionOf, adapt } from "./txadapters.js";
-import { warnInsideTx } from "./txnested.js";
+import { UncommittedWrites, handlesAmong } from "./txarguments.js";
+import { refuseInsideTx } from "./txnested.js";
 import type { Connection, Pool } from "./txpg.js";
 import type { Attempt, Call as CallOf, KeyRecord, Probe as ProbeOf } from "./types.js";
 import { warnings } from "./warnings.js";
@@ -54,7 +55,7 @@ export type Endpoints = string | readonly string[];
 
 /** How to reach the cluster. */
 export interface Options {
-  /** The namespace of the keys. Default: "default". */
+  /** The namespace of the keys. Default: "default". It is required if `ONCED_NAMESPACE` names another. */
   namespace?: string | undefined;
   /**
    * The credentials. Default: `ONCED_TOKEN`. Without TLS the token is sent only to this
@@ -148,6 +149,8 @@ export interface Resolution {
 export class Client {
   /** For the other parts of this package. */
   readonly cluster: Cluster;
+  private readonly namesakes: Namesakes;
+  private readonly uncommittedWrites = new UncommittedWrites();
 
   constructor(endpoints?: Endpoints, options: Options = {}) {
     const warn = warnings(), nodes = configuredEndpoints(endpoints, warn);
@@ -155,16 +158,17 @@ export class Client {
     const text = tokenOf((options.token ?? (given ? undefined : env("ONCED_TOKEN"))) || "");
     const file = text ? undefined : options.tokenFile ?? (given ? undefined : env("ONCED_TOKEN_FILE"));
     const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
+    const ignored = namespace === undefined || namespace === null ? env("ONCED_NAMESPACE") : undefined;
+    if (ignored && ignored !== "default") {
+      throw new TypeError(`ONCED_NAMESPACE is ${JSON.stringify(ignored)}, but this client takes its namespace only from the option namespace. If this program has already run, `
+        + `set namespace: "default", because any other name moves its keys, and retries would run again. In a new program, set namespace: ${JSON.stringify(ignored)}`);
+    }
+    this.namesakes = Namesakes.of(options.fetch ?? globalThis, nodes, namespace ?? "default");
     this.cluster = new Cluster(new Nodes({
       endpoints: nodes, namespace: namespace ?? "default", token: file ? new TokenFile(file, warn) : text ? { get: () => text } : undefined, ...networkOf(options),
       tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || env("ONCED_LINEAGE"), traceparent: () => currentTraceparent(traceparent ?? undefined),
     }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
     if (namespace === "") this.cluster.warn('the namespace is empty, so every call is refused: name one, or leave the option out for "default"');
-    const ignored = namespace === undefined || namespace === null ? env("ONCED_NAMESPACE") : undefined;
-    if (ignored && ignored !== "default") {
-      this.cluster.warn(`ONCED_NAMESPACE is ${JSON.stringify(ignored)}, but this client ignores that variable, and uses the namespace "default". `
-        + "Set the option namespace to end this warning. Keys do not move: in another namespace, the retry of an earlier call runs again");
-    }
     if (Object.hasOwn(options, "endpoints")) this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
     if (typeof options === "string" || Array.isArray(options)) {
       this.cluster.warn('the second argument is ignored, because it is no object of options: write onced([first, second], { namespace: "shop" })');
@@ -183,7 +187,7 @@ export class Client {
    */
   async once<T>(call: Call, run: (attempt: Attempt) => T | Promise<T>): Promise<T> {
     checkWork(run);
-    warnInsideTx(call?.operation, this.cluster.warn);
+    if (call?.outsideDatabase !== true) refuseInsideTx(call?.operation);
     return await this.cluster.once(call, run);
   }
 
@@ -215,14 +219,15 @@ export class Client {
    *     const charge = client.wrap(async function charge(order: Order) {...}, { key: (order) => `charge:${order.id}` });
    *
    * The default operation is the name of the function. Set it yourself if your build shortens
-   * names.
+   * names. A second function with the same name and keys is refused.
    */
   wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A>): (...args: A) => Promise<R> {
     if ((how as Pick<Call, "redriveFor">).redriveFor !== undefined) throw new TypeError("a wrapped function cannot read its effectId: use redriveFor with once");
     const operation = how.operation ?? run.name;
-    if (how.operation === undefined) warnOfNamesake(this.cluster.nodes.namespace, run, this.cluster.warn);
+    const definition = how.operation === undefined && typeof run === "function" ? this.namesakes.define(run, how.key) : undefined;
     const call = async (self: unknown, args: A): Promise<R> => {
       checkWork(run);
+      if (how.outsideDatabase !== true) refuseInsideTx(operation);
       const [only] = args;
       if (!how.request && (args.length !== 1 || typeof only !== "object" || only === null)) {
         throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
@@ -231,8 +236,10 @@ export class Client {
       const correlationId = typeof how.correlationId === "function" ? how.correlationId(...args) : how.correlationId;
       const sent = Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text;
       const key = await keyOf(sent), sentKey = how.keepSentKey === true ? sent : undefined;
-      if (EMPTY_PART.test(key)) this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
-      return await this.once({ ...how, operation, key, request, correlationId, sentKey }, () => run.apply(self, args));
+      if (definition) this.namesakes.use(definition, key);
+      const once = (work: () => unknown): Promise<R> => this.cluster.once({ ...how, operation, key, request, correlationId, sentKey }, work) as Promise<R>;
+      const work = (): unknown => run.apply(self, args), handles = how.outsideDatabase === true ? [] : handlesAmong(args);
+      return await (handles.length ? this.uncommittedWrites.watch(handles, operation, `${operation} ${run}`, work, once) : once(work));
     };
     return function (this: unknown, ...args) {
       return call(this, args);

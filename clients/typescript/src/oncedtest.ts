@@ -18,7 +18,7 @@ import { digest } from "./canonical.js";
 import { Duration, ms } from "./duration.js";
 import { Client, Options, onced } from "./index.js";
 import { Clock, Namespace, Refusal } from "./memory/namespace.js";
-import { Reply } from "./platform.js";
+import { Fetch, Reply } from "./platform.js";
 import { warnings } from "./warnings.js";
 
 const LINEAGE = "dev"; // of every cluster in memory
@@ -42,6 +42,7 @@ export class Cluster {
   private readonly namespaces = new Map<string, Namespace>();
   private readonly keeping: boolean | string[];
   private readonly warn = warnings();
+  private readonly transport: Fetch = (url, init) => this.fetch(url, init);
 
   constructor({ keepForever = false, ...others }: ClusterOptions = {}) {
     for (const name of Object.keys(others)) this.warn(`a cluster in memory ignores the option ${name}: its only option is keepForever`);
@@ -51,7 +52,9 @@ export class Cluster {
 
   /** Returns a client of the cluster. */
   client(options: Options = {}): Client {
-    return onced("http://127.0.0.1", { ...options, discovery: options.discovery ?? false, lineage: options.lineage ?? LINEAGE, batch: false, fetch: (url, init) => this.fetch(url, init) });
+    return onced("http://127.0.0.1", {
+      ...options, namespace: options.namespace ?? "default", discovery: options.discovery ?? false, lineage: options.lineage ?? LINEAGE, batch: false, fetch: this.transport,
+    });
   }
 
   /**
@@ -77,19 +80,19 @@ export class Cluster {
   /** Answers a call. It replaces fetch. */
   async fetch(url: string, init: { method: string; body?: string; headers?: Record<string, string> }): Promise<Reply> {
     const [status, told] = (init.headers?.["Onced-Lineage"] ?? LINEAGE) === LINEAGE
-      ? await this.answer(init.method, new URL(url).pathname, JSON.parse(init.body ?? "{}"))
+      ? await this.answer(init.method, new URL(url).pathname, JSON.parse(init.body ?? "{}"), Number(init.headers?.["Onced-Digest-Version"] ?? 0))
       : [421, { status: 421, code: "wrong_cluster", title: "Wrong cluster", applied: "no" }];
     const headers: Record<string, string> = { "Onced-Node": "oncedtest", "Onced-Lineage": LINEAGE, "Onced-Time": new Date(this.clock.now).toISOString() };
     return { status, headers: { get: (name) => headers[name] ?? null }, text: async () => JSON.stringify(told) };
   }
 
   /** Answers one call of the API. */
-  async answer(_method: string, path: string, body: any): Promise<[number, Record<string, unknown>]> {
+  async answer(_method: string, path: string, body: any, digestVersion = 0): Promise<[number, Record<string, unknown>]> {
     const [, , , namespace, op, key] = path.split("?")[0].split("/");
     const request = op === "reserve" ? body.requestHash ?? (await digest(body.request)) : "";
     try {
       if (this.down) throw new Refusal("idempotency_unavailable", { applied: "no" });
-      return this.namespace(namespace).answer(op, key, body, request);
+      return this.namespace(namespace).answer(op, key, body, request, digestVersion);
     } catch (e) {
       if (!(e instanceof Refusal)) throw e;
       const status = STATUS[e.code] ?? 409;

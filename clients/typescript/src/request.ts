@@ -2,8 +2,7 @@ import { sortPairsByName, fromLatin1, toUtf8 } from "./bytes.js";
 import { MAX_DEPTH, canonical, digest, digestAtOnce } from "./canonical.js";
 import { sha256 } from "./platform.js";
 import { Members, Pairs, encodeTaggedBytes, className, encodeMapEntry, hasToJSON, isPlainObject, builtinClassName, withTypeTag } from "./tags.js";
-import { warnIfContainerHasExtraFields, warnIfObjectHasUnhashedFields, warnIfToJsonOmitsFields } from "./unhashedfields.js";
-import type { Warn } from "./warnings.js";
+import { UnhashedFields } from "./unhashedfields.js";
 
 const sortByCanonicalJson = (items: unknown[]): unknown[] => sortPairsByName(items.map((item) => [fromLatin1(toUtf8(canonical(item))), item])).map(([, item]) => item);
 
@@ -20,10 +19,13 @@ function isPlainJsonData(value: unknown, depth: number): boolean {
 /** Like requestDigest, but undefined unless the request is plain data, and can be digested without waiting. */
 export const tryRequestDigestSync = (request: unknown): string | undefined => (isPlainJsonData(request, 0) ? digestAtOnce(request) : undefined);
 
-/** Returns the digest of a request in which containers count by their content. It adds the names of its classes to `classes`. */
-export async function requestDigest(request: unknown, warn: Warn, classes?: Set<string>): Promise<string> {
+/**
+ * Returns the digest of a request in which containers count by their content. It reports each field that the digest leaves
+ * out, unless `unseenFields` names it, and adds the names of the request's classes to `classes`.
+ */
+export async function requestDigest(request: unknown, report: (fault: string) => void, unseenFields?: readonly string[], classes?: Set<string>): Promise<string> {
   if (isPlainJsonData(request, 0)) return digest(request);
-  const content = await NormalizedPayload.fromPayload(request, warn, (object) => {
+  const content = await NormalizedPayload.fromPayload(request, new UnhashedFields(report, unseenFields), (object) => {
     if (!isPlainObject(object)) classes?.add(className(object));
   });
   return digest(content.json);
@@ -38,10 +40,10 @@ export class NormalizedPayload {
   private readonly files: [Blob, Members][] = [];
   private readonly unordered: Members[] = []; // the tags of sets and maps, inner ones first
 
-  private constructor(private readonly warn: Warn, private readonly visitObject: ObjectVisitor) {}
+  private constructor(private readonly unhashed: UnhashedFields | undefined, private readonly visitObject: ObjectVisitor) {}
 
-  static async fromPayload(request: unknown, warn: Warn, visitObject: ObjectVisitor): Promise<NormalizedPayload> {
-    const content = new NormalizedPayload(warn, visitObject);
+  static async fromPayload(request: unknown, unhashed: UnhashedFields | undefined, visitObject: ObjectVisitor): Promise<NormalizedPayload> {
+    const content = new NormalizedPayload(unhashed, visitObject);
     content.json = content.normalize(request, 0);
     for (const [file, members] of content.files) members.sha256 = await sha256(new Uint8Array(await file.arrayBuffer()));
     content.sortSetsAndMaps();
@@ -57,19 +59,24 @@ export class NormalizedPayload {
     let value = given;
     if (hasToJSON(given)) {
       value = given.toJSON();
-      warnIfToJsonOmitsFields(given, value, this.warn);
+      this.unhashed?.checkToJson(given, value);
     }
     if (typeof value !== "object" || value === null) return value;
     if (depth === MAX_DEPTH) throw new TypeError(`the request nests deeper than ${MAX_DEPTH} levels`);
     const container = this.normalizeIfBuiltinClass(value, depth);
     if (container !== undefined) {
-      warnIfContainerHasExtraFields(value, this.warn);
+      this.unhashed?.checkContainer(value);
       return container;
     }
-    warnIfObjectHasUnhashedFields(value, this.warn);
-    const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeNestedValue(item, depth)]));
+    this.unhashed?.checkObject(value);
+    const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeField(name, item, depth)]));
     this.visitObject(given as object, members);
     return members;
+  }
+
+  private normalizeField(name: string, item: unknown, depth: number): unknown {
+    if (typeof item !== "object") return item;
+    return this.unhashed ? this.unhashed.inField(name, () => this.normalize(item, depth + 1)) : this.normalize(item, depth + 1);
   }
 
   private normalizeNestedValue(item: unknown, depth: number): unknown {

@@ -15,6 +15,16 @@ export interface Call<C = ProbingClient> {
    */
   addedFields?: readonly string[] | undefined;
   /**
+   * The names of the fields of `request` that its digest leaves out, such as a private one, and that cannot
+   * change the work. Any other field that is known to be left out is refused. A name covers all below it.
+   */
+  unseenFields?: readonly string[] | undefined;
+  /**
+   * Says that the effect is outside the database, as a card's charge is, so a rollback does not undo it.
+   * Without this, a call inside the function of `tx` is refused.
+   */
+  outsideDatabase?: boolean | undefined;
+  /**
    * What the caller wants done. The same key with another request is a Conflict. Only its
    * digest is sent.
    */
@@ -96,6 +106,8 @@ export interface KeyRecord {
   redriveUntil?: string;
   /** The key is uncertain, and a retry can still settle it. */
   redrivable?: boolean;
+  /** Absent if a client of 0.9.0 or older has written the record. */
+  digestVersion?: number;
   response?: unknown;
   /** The JSON pointers at which secret redaction has changed `response`. */
   redacted?: string[];

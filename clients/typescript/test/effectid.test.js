@@ -53,3 +53,19 @@ test("a decline frees the key for another card", async () => {
     assert.equal(second, unbound ? "paid" : Conflict);
   }
 });
+
+test("the attempt of a request ends with its response", async (t) => {
+  captureWarnings(t);
+  const cluster = new Cluster(), kept = [];
+  let first;
+  const inner = idempotent(cluster.client({ namespace: "inner" }), { caller: "none" }, (sent) => new Response(attemptOf((first ??= sent)).key));
+  const outer = idempotent(cluster.client(), { caller: "none" }, async (sent) => {
+    const own = attemptOf(sent), response = await inner(sent);
+    kept.push(attemptOf(sent) === own);
+    return response;
+  });
+  assert.equal((await outer(newKeyedRequest(newKey()))).status, 200);
+  assert.throws(() => attemptOf(first), /has ended.*pass the attempt/);
+  await assert.rejects(outer(newKeyedRequest(newKey())), /has ended/);
+  assert.deepEqual(kept, [true]);
+});

@@ -12,7 +12,7 @@ const server = http.createServer(async (request, response) => {
     cluster.advance(url.searchParams.get("by"));
     return response.end();
   }
-  const [status, told] = await cluster.answer(request.method, url.pathname, JSON.parse(body || "{}"));
+  const [status, told] = await cluster.answer(request.method, url.pathname, JSON.parse(body || "{}"), Number(request.headers["onced-digest-version"] ?? 0));
   response.writeHead(status).end(JSON.stringify(told));
 });
 server.listen(0, "127.0.0.1", () => console.log(`http://127.0.0.1:${server.address().port}`));

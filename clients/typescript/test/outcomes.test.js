@@ -152,12 +152,3 @@ test("a record that cannot be read is no conflict", async () => {
   cluster.answer = (method, path, body) => (path.includes("/records/") ? [503, { status: 503, code: "idempotency_unavailable" }] : answer(method, path, body));
   await assert.rejects(cluster.client({ budget: 200 }).once({ key: "order-7001", request: new Line("a"), addedFields: ["gift"] }, mustNotRun), Unavailable);
 });
-
-test("two wrapped functions with one operation cause a warning", (t) => {
-  const logged = captureWarnings(t), client = new Cluster().client({ namespace: newKey() }), key = (event) => `event:${event.id}`;
-  for (let i = 0; i < 2; i++) client.wrap((event) => `billed ${event.id}`, { key });
-  client.wrap((event) => `mailed ${event.id}`, { key, operation: "mail" });
-  assert.deepEqual(logged, []);
-  for (let i = 0; i < 2; i++) client.wrap((event) => `mailed ${event.id}`, { key });
-  assert.match(logged.join("\n"), /^onced: two wrapped functions have the operation ""[^\n]*$/);
-});

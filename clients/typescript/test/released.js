@@ -9,8 +9,8 @@ class Money {
   get cents() { return this.#cents; }
 }
 
-const wrappedCallInput = (value, key = "pay:0001") => (client, _, ran) =>
-  client.wrap(function pay() { return ran(value); }, { key: () => key })({ value });
+const wrappedCallInput = (value, key = "pay:0001", more = {}) => (client, _, ran) =>
+  client.wrap(function pay() { return ran(value); }, { key: () => key, ...more })({ value });
 const httpPostInput = (headers, body, path = "/pay") => async (client, idempotent, ran) => {
   const guarded = idempotent(client, { caller: () => 7 }, () => ran(new Response("paid", { status: 201, headers: { Location: "/1" } })));
   return (await guarded(new Request(`http://shop.example${path}`, { method: "POST", headers: { "Idempotency-Key": "order-0001", ...headers }, body }))).text();
@@ -23,10 +23,10 @@ export const inputsWithSameDigest = {
   plain: wrappedCallInput({ b: [1.5, -0, 1e21, null, undefined], a: "é😀", c: undefined, 10: true }),
   nothing: wrappedCallInput(undefined),
   "with toJSON": wrappedCallInput([new Date(0), new Date(NaN), new URL("http://shop.example"), Buffer.from("ab")]),
-  "private field": wrappedCallInput(new Money()),
+  "private field": wrappedCallInput(new Money(), undefined, { unseenFields: ["cents"] }),
   "typed array": wrappedCallInput(new Int16Array([1, -2])),
   "member __proto__": wrappedCallInput(JSON.parse('{"__proto__": {"a": 1}}')),
-  ...Object.fromEntries(["trade:7001", "sent:0001", "caller:0001", "payment:", "pay:undefined"].map((key) => [key, wrappedCallInput(1, key)])),
+  ...Object.fromEntries(["trade:7001", "sent:0001", "caller:0001"].map((key) => [key, wrappedCallInput(1, key)])),
   "POST JSON": jsonPostInput('{"b": 1.0, "a": "\\u00e9"}'),
   "POST broken JSON": jsonPostInput("{"),
   "POST multipart": multipartPostInput("multipart/form-data; boundary=b"),
@@ -35,6 +35,9 @@ export const inputsWithSameDigest = {
   "POST key in UTF-8": httpPostInput({ "Idempotency-Key": "geb\xc3\xbchr-voil\xc3\xa0" }),
   "POST quoted key": httpPostInput({ "Idempotency-Key": '"a \\"b\\""' }),
 };
+
+/** No longer run, because an id is missing in their keys. */
+export const refusedInputs = Object.fromEntries(["payment:", "pay:undefined"].map((key) => [key, wrappedCallInput(1, key)]));
 
 /** Now written with another digest. */
 export const inputsWithNewDigest = {
@@ -59,6 +62,6 @@ export async function captureClusterWrites(dist, input) {
 
 if (import.meta.url === pathToFileURL(process.argv[1]).href) {
   const rows = [];
-  for (const [name, input] of Object.entries({ ...inputsWithSameDigest, ...inputsWithNewDigest })) rows.push(`  "${name}": ${JSON.stringify(await captureClusterWrites(pathToFileURL(process.argv[2]), input))}`);
+  for (const [name, input] of Object.entries({ ...inputsWithSameDigest, ...refusedInputs, ...inputsWithNewDigest })) rows.push(`  "${name}": ${JSON.stringify(await captureClusterWrites(pathToFileURL(process.argv[2]), input))}`);
   console.log(`{\n${rows.join(",\n")}\n}`);
 }

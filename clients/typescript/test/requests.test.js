@@ -41,9 +41,25 @@ class Secret {
 class Wrapper {
   constructor(inner) { this.toJSON = () => inner; }
 }
+const ibans = new WeakMap();
+class Compiled {
+  constructor(iban) { ibans.set(this, iban); }
+  get iban() { return ibans.get(this); }
+}
+class Stripped extends Update {
+  toJSON() { return Object.fromEntries(Object.entries(this).filter(([name]) => name !== "fee")); }
+}
+class Summary extends Update {
+  toJSON() { return { lines: this.lines.map(({ sku }) => ({ sku })) }; }
+}
+class Card {
+  #number;
+  constructor(number) { this.#number = number; }
+  toJSON() { return { number: `****${this.#number.slice(-4)}` }; }
+}
 
 /** Each makes two values that differ, with what the second call must get. */
-const CONFLICT = "a conflict", WARNING = "a warning", LISTED = "a row of: What a guard cannot see";
+const CONFLICT = "a conflict", REFUSED = "a refusal of both", WARNING = "a warning", LISTED = "a row of: What a guard cannot see";
 const DIFFERENCES = {
   value: [CONFLICT, (n) => n],
   "null or absent in a class": [CONFLICT, (n) => new Update(n ? { plan: "pro", limit: null } : { plan: "pro" })],
@@ -52,21 +68,28 @@ const DIFFERENCES = {
   "zero or absent": [CONFLICT, (n) => new Update(n ? { plan: "pro", limit: 0 } : { plan: "pro" })],
   "an item of a set": [CONFLICT, (n) => new Set([n])],
   "a file": [CONFLICT, (n) => new Blob([String(n)])],
-  "a map or an empty object": [WARNING, (n) => (n ? new Map([["limit", 5]]) : {})],
+  "a map or an empty object": [CONFLICT, (n) => (n ? new Map([["limit", 5]]) : {})],
   class: [WARNING, (n) => new (n ? Refund : Capture)({ amount: 10 })],
-  "a private field": [WARNING, (n) => new Private(`DE0${n}`)],
-  "a private field that toJSON omits": [WARNING, (n) => new PrivateWithJSON(`DE0${n}`)],
-  "a subclass's field that toJSON omits": [WARNING, (n) => new Account(`DE0${n}`)],
-  "a masked field": [WARNING, (n) => new Masked({ iban: `DE0${n}` })],
-  "a masked text": [WARNING, (n) => new MaskedText({ iban: `DE0${n}` })],
-  "a secret": [WARNING, (n) => new Secret(`DE0${n}`)],
-  "an object's own toJSON": [WARNING, (n) => ({ iban: `DE0${n}`, toJSON: () => ({}) })],
-  "a date from toJSON": [WARNING, (n) => new Wrapper(new Date(n))],
-  "a symbol's field": [WARNING, (n) => ({ [Symbol.for("gt")]: n })],
-  "a field that is not enumerable": [WARNING, (n) => Object.defineProperty({}, "iban", { value: n })],
-  "an inherited field": [WARNING, (n) => Object.assign(Object.create({ iban: n }), { amount: 10 })],
-  "a field of an array": [WARNING, (n) => Object.assign([1], { iban: n })],
-  "a field of a map": [WARNING, (n) => Object.assign(new Map([["a", 1]]), { iban: n })],
+  "a private field": [REFUSED, (n) => new Private(`DE0${n}`)],
+  "a private field that toJSON omits": [REFUSED, (n) => new PrivateWithJSON(`DE0${n}`)],
+  "a subclass's field that toJSON omits": [REFUSED, (n) => new Account(`DE0${n}`)],
+  "a masked field": [REFUSED, (n) => new Masked({ iban: `DE0${n}` })],
+  "a masked text": [REFUSED, (n) => new MaskedText({ iban: `DE0${n}` })],
+  "a secret": [REFUSED, (n) => new Secret(`DE0${n}`)],
+  "an object's own toJSON": [REFUSED, (n) => ({ iban: `DE0${n}`, toJSON: () => ({}) })],
+  "a date from toJSON": [REFUSED, (n) => new Wrapper(new Date(n))],
+  "a symbol's field": [REFUSED, (n) => ({ [Symbol.for("gt")]: n })],
+  "a field that is not enumerable": [REFUSED, (n) => Object.defineProperty({}, "iban", { value: n })],
+  "an inherited field": [REFUSED, (n) => Object.assign(Object.create({ iban: n }), { amount: 10 })],
+  "a field of an array": [REFUSED, (n) => Object.assign([1], { iban: n })],
+  "a field of a map": [REFUSED, (n) => Object.assign(new Map([["a", 1]]), { iban: n })],
+  "a field of a subclass of Date": [REFUSED, (n) => Object.assign(new (class extends Date {})(0), { zone: n })],
+  "a private field as a compiler writes it": [REFUSED, (n) => new Compiled(n)],
+  "a field that toJSON removes": [REFUSED, (n) => new Stripped({ amount: 10, fee: n ? 10 : 11 })],
+  "a nested field that toJSON omits": [REFUSED, (n) => new Summary({ lines: [{ sku: "a", count: n }] })],
+  "a masked private field": [REFUSED, (n) => new Card(`${n}2424242`)],
+  "a field of a nested class that toJSON omits": [REFUSED, (n) => new Summary({ lines: [new Update({ sku: "a", count: n })] })],
+  "a promise": [REFUSED, (n) => Promise.resolve(n)],
   "a date or its text": [LISTED, (n) => (n ? new Date(0) : new Date(0).toJSON())],
   "a bigint or a number": [LISTED, (n) => (n ? 1n : 1)],
 };
@@ -76,7 +99,7 @@ const SURROUNDINGS = [
 ];
 const RECORDS = { committed: undefined, released: new NotStarted(), redrivable: new Error("the response is lost") };
 
-test("of two requests that differ, the second gets a conflict or a warning", async (t) => {
+test("of two requests that differ, the second gets a conflict, a refusal or a warning", async (t) => {
   const logged = captureWarnings(t), roll = seededRandomInts(67);
   for (const [difference, [want, make]] of Object.entries(DIFFERENCES)) {
     for (const [state, error] of Object.entries(RECORDS)) {
@@ -85,6 +108,11 @@ test("of two requests that differ, the second gets a conflict or a warning", asy
         const cluster = new Cluster(), client = cluster.client(), name = `${difference}, ${state}, in ${around.join(" in ")}`;
         const call = (n, work) => client.once({ key: "order-7001", request: around.reduce((inner, wrap) => wrap(inner), make(n)), redriveFor: "1h" }, work);
         logged.length = 0;
+        if (want === REFUSED) {
+          await assert.rejects(call(first, mustNotRun), { code: "invalid_request", message: /unseenFields/ }, name);
+          assert.deepEqual([cluster.status("order-7001"), logged], [undefined, []], name);
+          continue;
+        }
         await call(first, error ? throwing(error) : () => "paid").catch(() => undefined);
         await client.idle();
         cluster.advance("1m");
@@ -98,13 +126,34 @@ test("of two requests that differ, the second gets a conflict or a warning", asy
   }
 });
 
-test("a warning names the class and its fields, once for each operation", async (t) => {
-  const logged = captureWarnings(t), client = new Cluster().client();
-  for (const operation of ["pay", "pay", "refund"]) await client.once({ key: newKey(), operation, request: new Account(newKey()) }, () => 1);
-  assert.deepEqual(logged.map((line) => /^onced: (\w+): .*Account whose toJSON .* iban, .*To end this warning/.exec(line)[1]), ["pay", "refund"]);
+test("a refusal names the fields, and unseenFields allows only those that it names", async (t) => {
+  captureWarnings(t);
+  const client = new Cluster().client(), request = { to: new Account("DE01"), from: new Private("DE02") }, key = newKey();
+  const pay = (unseenFields, work) => client.wrap(work, { key: () => key, operation: "pay", unseenFields })(request);
+  await assert.rejects(pay([], mustNotRun), /Account whose toJSON .*\(iban\); .*Private with .*\(#iban\)/);
+  await assert.rejects(pay(["to"], mustNotRun), /: the request has a Private with .*\(#iban\), so/);
+  assert.equal(await pay(["iban"], () => "paid"), "paid");
+  assert.equal(await pay(["to", "#iban"], mustNotRun), "paid");
+  request.from = new (class { #t; amount = 10; pay() { return this.#t; } })(); // as a minifier writes it
+  assert.equal(await pay(["to", "#iban"], mustNotRun), "paid");
 });
 
-test("requests of which all is compared print no warning", async (t) => {
+test("requests of which all is compared run without a warning", async (t) => {
+  class Formatted extends Update {
+    toJSON() { return { amount: this.cents / 100, name: `${this.first} ${this.last}`.toUpperCase(), gift: this.gift ? "Y" : "N" }; }
+  }
+  class Price {
+    static #made = 0;
+    #cents = 500;
+    static count() { return this.#made; }
+    get amount() { return this.#cents / 100; }
+    toString() { return `${this.amount} EUR`; }
+    toJSON() { return this.toString(); }
+  }
+  class Dto extends Update {
+    get total() { return this.#sum(); }
+    #sum() { return this.amount; }
+  }
   class Money {
     #cents = 500;
     get currency() { return "EUR"; }
@@ -123,6 +172,8 @@ test("requests of which all is compared print no warning", async (t) => {
   const logged = captureWarnings(t), client = new Cluster().client();
   for (const request of [
     new Money(), new Renamed({ _orderId: "A7", total: 500, at: new Date(0), lines: [{ sku: "a" }] }), new Decimal({ digits: [1, 5], exponent: -1 }), new Day({ ms: 0, locale: "en" }),
+    new Formatted({ cents: 500, first: "Ann", last: "Lee", gift: true }), new Price(), new Dto({ amount: 10 }), new Dto({}),
+    { signal: new AbortController().signal, due: Temporal.PlainDate.from("2027-01-08") },
     [new Date(0), new URL("http://shop.test"), Buffer.from("ab"), new Set([1]), new Headers({ a: "1" })], Object.assign(Object.create(null), { a: 1 }),
     Object.defineProperties({ a: 1 }, { __v: { value: true }, response: { value: {} } }), new Capture({ amount: 10 }), new Refund({ amount: 10 }),
   ]) {
@@ -149,10 +200,18 @@ test("only the added fields may be missing, and only while they are null", async
   assert.deepEqual(logged, []);
 });
 
-test("addedFields ends the search for containers that were once taken for {}", async () => {
-  const client = new Cluster().client(), key = newKey();
-  await client.once({ key, request: { limits: {} } }, () => 1);
-  await assert.rejects(client.once({ key, request: { limits: new Map([["day", 5]]) }, addedFields: [] }, mustNotRun), Conflict);
+test("a container is taken for {} only in the record of an older client, and not with addedFields", async (t) => {
+  captureWarnings(t);
+  const request = { limits: new Map([["day", 5]]) }, cluster = new Cluster();
+  for (const client of [cluster.client(), await newClient()]) {
+    const key = newKey();
+    await client.once({ key, request: { limits: {} } }, () => 1);
+    await assert.rejects(client.once({ key, request }, mustNotRun), Conflict);
+  }
+  const key = newKey(), [, { token }] = await cluster.answer("POST", "/v1/namespaces/default/reserve", { key, request: { limits: {} }, attemptId: newKey() });
+  await cluster.client().commit(key, token, "paid");
+  assert.equal(await cluster.client().once({ key, request }, mustNotRun), "paid");
+  await assert.rejects(cluster.client().once({ key, request, addedFields: [] }, mustNotRun), Conflict);
 });
 
 test("searches for added fields yield to the event loop, one at a time", async (t) => {

@@ -162,12 +162,15 @@ test("a namespace stays one segment of the path", async (t) => {
   assert.match(logged.join(), /namespace is empty/);
 });
 
-test("ONCED_NAMESPACE is not obeyed, and a warning says so", (t) => {
-  const logged = captureWarnings(t);
+test("a client that would ignore ONCED_NAMESPACE is refused", (t) => {
   t.after(() => delete process.env.ONCED_NAMESPACE);
-  for (const [variable, namespace, warns] of [["shop", undefined, 1], ["shop", "default", 0], ["shop", "shop", 0], ["default", undefined, 0], [" ", undefined, 0]]) {
+  for (const [variable, namespace] of [["shop", "default"], ["shop", "shop"], ["shop", "other"], ["default", undefined], [" ", undefined]]) {
     process.env.ONCED_NAMESPACE = variable;
     assert.equal(onced(A, { namespace }).cluster.nodes.namespace, namespace ?? "default");
-    assert.equal(logged.splice(0).filter((line) => line.includes('ONCED_NAMESPACE is "shop"')).length, warns);
   }
+  process.env.ONCED_NAMESPACE = "shop";
+  for (const options of [undefined, { namespace: undefined }, { namespace: null }]) {
+    assert.throws(() => onced(A, options), /ONCED_NAMESPACE is "shop".*has already run, set namespace: "default"/);
+  }
+  assert.equal(new Cluster().client().cluster.nodes.namespace, "default");
 });

@@ -147,19 +147,50 @@ test("a COMMIT that rolls back commits no key", async (t) => {
   assert.deepEqual([cluster.status(key), await orderIds(pool, key)], ["released", []]);
 });
 
-test("once inside the function is warned of, once for each operation", async (t) => {
-  const { pool, client, key } = await setUp(t), logged = captureWarnings(t), returned = newGate();
-  const once = (operation) => client.once({ key: newKey(), operation }, () => 1);
+test("a guarded function inside the function is refused, unless its effect is outside the database", async (t) => {
+  const { pool, client, cluster, key } = await setUp(t), inner = newKey(), other = requireModule("../dist/cjs/oncedtest.js");
+  for (const credit of [
+    () => client.once({ key: inner }, mustNotRun), () => client.wrap(mustNotRun, { key: () => inner })({}), () => new other.Cluster().client().once({ key: inner }, mustNotRun),
+  ]) {
+    await assert.rejects(client.tx(pool, { key }, (db) => insertOrder(db, key).then(credit)), { name: "NotStarted", message: /inside the transaction of tx.*outsideDatabase: true/ });
+    assert.deepEqual([cluster.status(key), cluster.status(inner), await orderIds(pool, key)], ["released", undefined, []]);
+  }
+
+  const returned = newGate();
   let later;
   await client.tx(pool, { key }, async (db) => {
     await insertOrder(db, key);
-    await Promise.all([once("credit"), once("credit"), client.tx(pool, { key: newKey(), operation: "inner" }, () => 1)]);
-    later = returned.then(() => once("mail"));
+    await client.once({ key: newKey(), outsideDatabase: true }, () => 1);
+    await client.wrap(() => 1, { key: newKey, request: () => null, outsideDatabase: true })(db);
+    await client.tx(pool, { key: newKey() }, () => 1);
+    later = returned.then(() => client.once({ key: inner }, () => "mailed"));
   });
   returned.open();
-  await later;
-  assert.equal(logged.length, 1);
-  assert.match(logged[0], /credit was called inside the transaction/);
+  assert.equal(await later, "mailed");
+});
+
+test("a wrapped function must not leave writes on a connection among its arguments", async (t) => {
+  const { pool, client, cluster, key } = await setUp(t), db = await pool.connect(), options = { key: ({ id }) => id, request: ({ id }) => id };
+  const credit = client.wrap(({ id, to }) => insertOrder(to, id), { ...options, operation: "credit" });
+  const charge = client.wrap(async ({ to }) => (await to.query("SELECT FROM orders FOR UPDATE")).rowCount, { ...options, operation: "charge" });
+  const book = client.wrap(({ id, to }) => insertOrder(to, id).then(() => to.query("COMMIT")).then(() => "booked"), { ...options, operation: "book" });
+  try {
+    await credit({ id: newKey(), to: db });
+    await db.query("BEGIN");
+    assert.equal(await charge({ id: newKey(), to: db }), 1);
+    await insertOrder(db, "the caller's own");
+    assert.equal(await charge({ id: newKey(), to: db }), 2);
+    assert.equal(await book({ id: newKey(), to: db }), "booked");
+
+    await db.query("BEGIN");
+    await assert.rejects(credit({ id: key, to: db }), { name: "Uncertain", key, message: /left uncommitted writes.*tx.*outsideDatabase: true/ });
+    const next = newKey();
+    await assert.rejects(credit({ id: next, to: db }), { code: "invalid_request", message: /earlier call of credit.*outsideDatabase: true/ });
+    assert.deepEqual([cluster.status(key), cluster.status(next)], ["uncertain", undefined]);
+    await credit({ id: next, to: pool });
+  } finally {
+    db.release(true);
+  }
 });
 
 test("an error of http-errors keeps its status, and that of an SDK does not", async (t) => {

@@ -52,6 +52,25 @@ test("a key takes any printable id", async () => {
   await assert.rejects(client.wrap(throwing(), { key: () => text })({}), { key: await keyOf(text) });
 });
 
+test("a key in which an id is missing is refused before the claim", async () => {
+  const cluster = new Cluster(), client = cluster.client(), pool = { totalCount: 0, connect: mustNotRun };
+  for (const key of [
+    "pay:undefined", "undefined:7001", "shop:undefined:7001", "order-undefined", "charge_undefined", "orders/undefined/pay", "undefined", "payment:null", "order-null",
+    "shop:NaN:7001", "job:Invalid Date", "payment:", ":payment", `pay:${{}}`, `pay:${Promise.resolve()}:7001`,
+  ]) {
+    for (const call of [client.once({ key }, mustNotRun), client.tx(pool, { key }, mustNotRun), client.wrap(mustNotRun, { key: () => key })({}), keyOf(key)].map((call) => call.catch((e) => e))) {
+      assert.match((await call).message, /^idempotency_key_invalid: .*(an id is missing|default text)/, key);
+    }
+    assert.equal(cluster.status(key), undefined);
+  }
+  for (const key of [
+    "bug:undefined_behaviour_7", "post:what-is-undefined-behaviour", "order:annulled", "migration:0007_not_null", "check:not-null", "pay:V1StGXR8_Z5jdHi6B-NaN",
+    "mail:null@example.com", "user:Null", "Billing::Charge:7", "file:/dev/null",
+  ]) {
+    assert.equal(await client.once({ key: await keyOf(key) }, () => key), key);
+  }
+});
+
 test("containers in a request count by their content", async () => {
   for (const make of [
     (n) => new Map([[{ n }, 1]]), (n) => [new Set([new Set([n])])], (n) => new URLSearchParams({ n }), (n) => new Headers({ n }), formDataWith,
@@ -64,12 +83,6 @@ test("containers in a request count by their content", async () => {
     await assert.rejects(fake.once({ key, request: make("2") }, mustNotRun), Conflict, String(make));
   }
   assert.equal(await requestDigest([new Set([1, 2]), new URLSearchParams("a=1&b=2")]), await requestDigest([new Set([2, 1]), new URLSearchParams("b=2&a=1")]));
-});
-
-test("hidden content of a request warns once", async (t) => {
-  const logged = captureWarnings(t);
-  for (const request of [new Money(1), new Money(2), new (class Order { id = 1; })()]) await client.once({ key: newKey(), request }, () => 1);
-  assert.match(logged.join("\n"), /^onced: .*Money.*toJSON.*$/);
 });
 
 test("standard values are replayed with their types", async (t) => {

@@ -16,7 +16,7 @@ async function digestMatcherWithoutAddedFields(request, added) {
     if (!added.length)
         return undefined;
     const named = [...new Set(added)].map((name) => ({ name, byType: new Map() }));
-    const content = await request_js_1.NormalizedPayload.fromPayload(request, () => undefined, (object, members) => {
+    const content = await request_js_1.NormalizedPayload.fromPayload(request, undefined, (object, members) => {
         for (const { name, byType } of named) {
             if (members[name] !== null)
                 continue;

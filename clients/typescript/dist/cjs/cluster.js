@@ -22,6 +22,7 @@ const responselimit_js_1 = require("./responselimit.js");
 const retries_js_1 = require("./retries.js");
 const span_js_1 = require("./span.js");
 const LAST_TRY_TIMEOUT = 1000; // ms that idle gives the outcomes that are not recorded yet
+const MAX_LISTED_FAULTS = 5; // in the message about a request
 const MAX_TRACKED_DOUBTS = 20_000; // attempts that are remembered
 /** Claims and settles keys. */
 class Cluster {
@@ -98,6 +99,7 @@ class Cluster {
         return (0, span_js_1.traceCall)(this.nodes.namespace, call?.operation, (span) => this.claimAndRun(call, work, span));
     }
     async claimAndRun(call, work, span) {
+        (0, keys_js_1.checkKeyParts)(call.key);
         const claimed = await this.claim(call, span), warn = this.warnAbout(call.operation);
         if ("record" in claimed)
             return (0, hold_js_1.replay)(claimed.record, warn);
@@ -153,7 +155,7 @@ class Cluster {
         if (call.more)
             Object.assign(reserve, call.more);
         try {
-            reserve.requestHash = (0, request_js_1.tryRequestDigestSync)(call.request) ?? (await this.digestRequestAndWarn(call));
+            reserve.requestHash = (0, request_js_1.tryRequestDigestSync)(call.request) ?? (await this.digestRequestOrRefuse(call));
         }
         catch (e) {
             throw (0, errors_js_1.refused)("invalid_request", e.message, { cause: e });
@@ -208,11 +210,15 @@ class Cluster {
             throw e;
         }
     }
-    /** Digests a request that is not plain data, and warns of the parts that the digest omits. */
-    async digestRequestAndWarn({ key, operation, request }) {
-        const warn = this.warnAbout(operation), classes = new Set();
-        const requestHash = await (0, request_js_1.requestDigest)(request, warn, classes);
-        this.requestClasses.warnIfClassesDiffer(`${key} ${operation} ${requestHash}`, classes, warn);
+    /** Digests a request that is not plain data, and throws if the digest would omit a field. */
+    async digestRequestOrRefuse({ key, operation, request, unseenFields }) {
+        const classes = new Set(), faults = new Set();
+        const requestHash = await (0, request_js_1.requestDigest)(request, (fault) => faults.add(fault), [unseenFields ?? []].flat(), classes);
+        if (faults.size) {
+            throw new TypeError(`${[...faults].slice(0, MAX_LISTED_FAULTS).join("; ")}, so another request could get this one's result. `
+                + "Pass plain data with all that matters, or name the fields that cannot change the work in unseenFields, which keeps the digest");
+        }
+        this.requestClasses.warnIfClassesDiffer(`${key} ${operation} ${requestHash}`, classes, this.warnAbout(operation));
         return requestHash;
     }
     /** Reserves, and amends the reserve once for each refusal that another form of it can avoid. */
@@ -273,7 +279,7 @@ class Cluster {
             if (record.operation === reserve.operation)
                 return false;
         }
-        else if (record.requestHash === emptyContainersDigest) {
+        else if (record.requestHash === emptyContainersDigest && !record.digestVersion) {
             this.warnAbout(call.operation)("a request counts as the same as its record only if each Map, Set or other container in it is taken for {}, as before version 0.1.0. "
                 + "It may be other work. If no record is that old, set addedFields: [], which makes this a conflict and ends this warning", "containers");
         }

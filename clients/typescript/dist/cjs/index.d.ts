@@ -41,7 +41,7 @@ export type Probe = ProbeOf<Client>;
 export type Endpoints = string | readonly string[];
 /** How to reach the cluster. */
 export interface Options {
-    /** The namespace of the keys. Default: "default". */
+    /** The namespace of the keys. Default: "default". It is required if `ONCED_NAMESPACE` names another. */
     namespace?: string | undefined;
     /**
      * The credentials. Default: `ONCED_TOKEN`. Without TLS the token is sent only to this
@@ -132,6 +132,8 @@ export interface Resolution {
 export declare class Client {
     /** For the other parts of this package. */
     readonly cluster: Cluster;
+    private readonly namesakes;
+    private readonly uncommittedWrites;
     constructor(endpoints?: Endpoints, options?: Options);
     /**
      * Calls `run` if the work of the key has not been done, otherwise returns the recorded
@@ -166,7 +168,7 @@ export declare class Client {
      *     const charge = client.wrap(async function charge(order: Order) {...}, { key: (order) => `charge:${order.id}` });
      *
      * The default operation is the name of the function. Set it yourself if your build shortens
-     * names.
+     * names. A second function with the same name and keys is refused.
      */
     wrap<A extends unknown[], R>(run: (...args: A) => R | Promise<R>, how: Wrapping<A>): (...args: A) => Promise<R>;
     /** Records that the work of an uncertain attempt was done. */

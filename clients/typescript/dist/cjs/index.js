@@ -27,6 +27,7 @@ const span_js_1 = require("./span.js");
 const token_js_1 = require("./token.js");
 const tx_js_1 = require("./tx.js");
 const txadapters_js_1 = require("./txadapters.js");
+const txarguments_js_1 = require("./txarguments.js");
 const txnested_js_1 = require("./txnested.js");
 const warnings_js_1 = require("./warnings.js");
 var errors_js_2 = require("./errors.js");
@@ -54,22 +55,24 @@ Object.defineProperty(exports, "version", { enumerable: true, get: function () {
  */
 class Client {
     constructor(endpoints, options = {}) {
+        this.uncommittedWrites = new txarguments_js_1.UncommittedWrites();
         const warn = (0, warnings_js_1.warnings)(), nodes = (0, endpoints_js_1.configuredEndpoints)(endpoints, warn);
         const given = options.token !== undefined || options.tokenFile !== undefined;
         const text = (0, token_js_1.tokenOf)((options.token ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN"))) || "");
         const file = text ? undefined : options.tokenFile ?? (given ? undefined : (0, platform_js_1.env)("ONCED_TOKEN_FILE"));
         const { namespace, tryTimeout, discovery, lineage, traceparent } = options;
+        const ignored = namespace === undefined || namespace === null ? (0, platform_js_1.env)("ONCED_NAMESPACE") : undefined;
+        if (ignored && ignored !== "default") {
+            throw new TypeError(`ONCED_NAMESPACE is ${JSON.stringify(ignored)}, but this client takes its namespace only from the option namespace. If this program has already run, `
+                + `set namespace: "default", because any other name moves its keys, and retries would run again. In a new program, set namespace: ${JSON.stringify(ignored)}`);
+        }
+        this.namesakes = namesakes_js_1.Namesakes.of(options.fetch ?? globalThis, nodes, namespace ?? "default");
         this.cluster = new cluster_js_1.Cluster(new nodes_js_1.Nodes({
             endpoints: nodes, namespace: namespace ?? "default", token: file ? new token_js_1.TokenFile(file, warn) : text ? { get: () => text } : undefined, ...(0, network_js_1.networkOf)(options),
             tryTimeout: tryTimeout ?? 5000, discovery: discovery ?? true, lineage: lineage?.trim() || (0, platform_js_1.env)("ONCED_LINEAGE"), traceparent: () => (0, span_js_1.currentTraceparent)(traceparent ?? undefined),
         }), options.budget ?? 10_000, options.settleTimeout ?? 30_000, warn);
         if (namespace === "")
             this.cluster.warn('the namespace is empty, so every call is refused: name one, or leave the option out for "default"');
-        const ignored = namespace === undefined || namespace === null ? (0, platform_js_1.env)("ONCED_NAMESPACE") : undefined;
-        if (ignored && ignored !== "default") {
-            this.cluster.warn(`ONCED_NAMESPACE is ${JSON.stringify(ignored)}, but this client ignores that variable, and uses the namespace "default". `
-                + "Set the option namespace to end this warning. Keys do not move: in another namespace, the retry of an earlier call runs again");
-        }
         if (Object.hasOwn(options, "endpoints"))
             this.cluster.warn("the option endpoints is ignored: they come first, as in onced(endpoints, options)");
         if (typeof options === "string" || Array.isArray(options)) {
@@ -88,7 +91,8 @@ class Client {
      */
     async once(call, run) {
         (0, result_js_1.checkWork)(run);
-        (0, txnested_js_1.warnInsideTx)(call?.operation, this.cluster.warn);
+        if (call?.outsideDatabase !== true)
+            (0, txnested_js_1.refuseInsideTx)(call?.operation);
         return await this.cluster.once(call, run);
     }
     async tx(db, call, run) {
@@ -102,16 +106,17 @@ class Client {
      *     const charge = client.wrap(async function charge(order: Order) {...}, { key: (order) => `charge:${order.id}` });
      *
      * The default operation is the name of the function. Set it yourself if your build shortens
-     * names.
+     * names. A second function with the same name and keys is refused.
      */
     wrap(run, how) {
         if (how.redriveFor !== undefined)
             throw new TypeError("a wrapped function cannot read its effectId: use redriveFor with once");
         const operation = how.operation ?? run.name;
-        if (how.operation === undefined)
-            (0, namesakes_js_1.warnOfNamesake)(this.cluster.nodes.namespace, run, this.cluster.warn);
+        const definition = how.operation === undefined && typeof run === "function" ? this.namesakes.define(run, how.key) : undefined;
         const call = async (self, args) => {
             (0, result_js_1.checkWork)(run);
+            if (how.outsideDatabase !== true)
+                (0, txnested_js_1.refuseInsideTx)(operation);
             const [only] = args;
             if (!how.request && (args.length !== 1 || typeof only !== "object" || only === null)) {
                 throw new TypeError(`${operation || "the function"} does not take one object: say what its request is, as in request: (id, amount) => ({ id, amount })`);
@@ -120,9 +125,11 @@ class Client {
             const correlationId = typeof how.correlationId === "function" ? how.correlationId(...args) : how.correlationId;
             const sent = Number.isSafeInteger(text) || typeof text === "bigint" ? String(text) : text;
             const key = await (0, keys_js_1.keyOf)(sent), sentKey = how.keepSentKey === true ? sent : undefined;
-            if (keys_js_1.EMPTY_PART.test(key))
-                this.cluster.warn(`the key ${key} seems to lack an id, so different calls may share it`, `key of ${operation}`);
-            return await this.once({ ...how, operation, key, request, correlationId, sentKey }, () => run.apply(self, args));
+            if (definition)
+                this.namesakes.use(definition, key);
+            const once = (work) => this.cluster.once({ ...how, operation, key, request, correlationId, sentKey }, work);
+            const work = () => run.apply(self, args), handles = how.outsideDatabase === true ? [] : (0, txarguments_js_1.handlesAmong)(args);
+            return await (handles.length ? this.uncommittedWrites.watch(handles, operation, `${operation} ${run}`, work, once) : once(work));
         };
         return function (...args) {
             return call(this, args);

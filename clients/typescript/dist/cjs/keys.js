@@ -1,7 +1,8 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.INVALID_KEY_HINT = exports.EMPTY_PART = exports.DEFAULT_OBJECT_STRING = exports.UNPRINTABLE = exports.VALID_KEY = void 0;
+exports.INVALID_KEY_HINT = exports.DEFAULT_OBJECT_STRING = exports.UNPRINTABLE = exports.VALID_KEY = void 0;
 exports.storedKey = storedKey;
+exports.checkKeyParts = checkKeyParts;
 exports.keyOf = keyOf;
 const bytes_js_1 = require("./bytes.js");
 const errors_js_1 = require("./errors.js");
@@ -11,8 +12,8 @@ exports.VALID_KEY = /^[A-Za-z0-9._:-]{8,256}$/;
 exports.UNPRINTABLE = /[\p{C}\p{Zl}\p{Zp}]/u;
 /** What an object without a toString of its own leaves in a text. */
 exports.DEFAULT_OBJECT_STRING = /\[object [^[\]]+\]/;
-/** What a missing id leaves in a key. */
-exports.EMPTY_PART = /^\s*(:|$)|:\s*$|(^|[:./_-])(undefined|null|NaN)(:|$)/;
+/** What a missing id leaves in a key. Real ids can end in the words after `undefined`, as `0007_not_null` does, so those must stand more alone. */
+const MISSING_ID = /^\s*:|:\s*$|(^|[:./_-])undefined([:/]|$)|(^|:)((?!no[tn]\b|no[tn]_|is_)[a-z]+[_-])?(null|NaN|Invalid Date)(:|$)/;
 exports.INVALID_KEY_HINT = "await keyOf(text) makes a key of any printable text";
 /**
  * Returns the key of the record if the client's own key is not valid in the API, or belongs to
@@ -23,6 +24,16 @@ async function storedKey(sent, caller = "") {
         return sent;
     return (caller ? "caller:" : "sent:") + (await (0, platform_js_1.sha256)((0, bytes_js_1.concat)([(0, bytes_js_1.toUtf8)("onced stored key 1\n"), (0, bytes_js_1.joinWithLengthPrefixes)((caller ? [sent, caller] : [sent]).map(bytes_js_1.toUtf8))])));
 }
+const invalidKey = (text, fault) => (0, errors_js_1.refused)("idempotency_key_invalid", `the key ${JSON.stringify(text.slice(0, 100))} has ${fault}`);
+/** Refuses a key that a program has built from a missing id or a whole object, because all such calls would share it. */
+function checkKeyParts(key) {
+    if (typeof key !== "string")
+        return;
+    if (exports.DEFAULT_OBJECT_STRING.test(key))
+        throw invalidKey(key, "an object's default text: use its id, and await a promise");
+    if (MISSING_ID.test(key))
+        throw invalidKey(key, "a part that is empty, undefined, null or not a number: an id is missing, so different calls would share this key");
+}
 /**
  * Makes a key of any printable text, such as `pay:ann@example.com`, as `wrap` does. A text
  * that the API takes as a key stays as it is. Any other is hashed.
@@ -30,15 +41,12 @@ async function storedKey(sent, caller = "") {
 async function keyOf(text) {
     if (typeof text !== "string")
         throw (0, errors_js_1.refused)("idempotency_key_invalid", `a key is a string, and this is of type ${typeof text}`);
+    checkKeyParts(text);
     if (exports.VALID_KEY.test(text))
         return text;
     if (!text.trim())
         throw (0, errors_js_1.refused)("idempotency_key_missing", "the key is empty");
-    const faults = [
-        [exports.DEFAULT_OBJECT_STRING, "an object's default text: use its id"], [exports.EMPTY_PART, "an empty part: an id is missing"], [exports.UNPRINTABLE, "a character that is not printable"],
-    ];
-    const fault = faults.find(([pattern]) => pattern.test(text));
-    if (fault)
-        throw (0, errors_js_1.refused)("idempotency_key_invalid", `the key ${JSON.stringify(text.slice(0, 100))} has ${fault[1]}`);
+    if (exports.UNPRINTABLE.test(text))
+        throw invalidKey(text, "a character that is not printable");
     return storedKey(text);
 }

@@ -14,6 +14,7 @@ export declare class Cluster {
     private readonly namespaces;
     private readonly keeping;
     private readonly warn;
+    private readonly transport;
     constructor({ keepForever, ...others }?: ClusterOptions);
     /** Returns a client of the cluster. */
     client(options?: Options): Client;
@@ -34,6 +35,6 @@ export declare class Cluster {
         headers?: Record<string, string>;
     }): Promise<Reply>;
     /** Answers one call of the API. */
-    answer(_method: string, path: string, body: any): Promise<[number, Record<string, unknown>]>;
+    answer(_method: string, path: string, body: any, digestVersion?: number): Promise<[number, Record<string, unknown>]>;
     private namespace;
 }

@@ -36,6 +36,7 @@ class Cluster {
         this.clock = { now: Date.now(), lastToken: 0 };
         this.namespaces = new Map();
         this.warn = (0, warnings_js_1.warnings)();
+        this.transport = (url, init) => this.fetch(url, init);
         for (const name of Object.keys(others))
             this.warn(`a cluster in memory ignores the option ${name}: its only option is keepForever`);
         this.keeping = typeof keepForever === "boolean" ? keepForever : [keepForever].flat();
@@ -43,7 +44,9 @@ class Cluster {
     }
     /** Returns a client of the cluster. */
     client(options = {}) {
-        return (0, index_js_1.onced)("http://127.0.0.1", { ...options, discovery: options.discovery ?? false, lineage: options.lineage ?? LINEAGE, batch: false, fetch: (url, init) => this.fetch(url, init) });
+        return (0, index_js_1.onced)("http://127.0.0.1", {
+            ...options, namespace: options.namespace ?? "default", discovery: options.discovery ?? false, lineage: options.lineage ?? LINEAGE, batch: false, fetch: this.transport,
+        });
     }
     /**
      * Moves the cluster's clock forward, so that leases and outcomes expire, and keys are forgotten.
@@ -69,19 +72,19 @@ class Cluster {
     /** Answers a call. It replaces fetch. */
     async fetch(url, init) {
         const [status, told] = (init.headers?.["Onced-Lineage"] ?? LINEAGE) === LINEAGE
-            ? await this.answer(init.method, new URL(url).pathname, JSON.parse(init.body ?? "{}"))
+            ? await this.answer(init.method, new URL(url).pathname, JSON.parse(init.body ?? "{}"), Number(init.headers?.["Onced-Digest-Version"] ?? 0))
             : [421, { status: 421, code: "wrong_cluster", title: "Wrong cluster", applied: "no" }];
         const headers = { "Onced-Node": "oncedtest", "Onced-Lineage": LINEAGE, "Onced-Time": new Date(this.clock.now).toISOString() };
         return { status, headers: { get: (name) => headers[name] ?? null }, text: async () => JSON.stringify(told) };
     }
     /** Answers one call of the API. */
-    async answer(_method, path, body) {
+    async answer(_method, path, body, digestVersion = 0) {
         const [, , , namespace, op, key] = path.split("?")[0].split("/");
         const request = op === "reserve" ? body.requestHash ?? (await (0, canonical_js_1.digest)(body.request)) : "";
         try {
             if (this.down)
                 throw new namespace_js_1.Refusal("idempotency_unavailable", { applied: "no" });
-            return this.namespace(namespace).answer(op, key, body, request);
+            return this.namespace(namespace).answer(op, key, body, request, digestVersion);
         }
         catch (e) {
             if (!(e instanceof namespace_js_1.Refusal))

@@ -47,8 +47,10 @@ class Protocol {
             // A little less than the timeout of the try, so that the node's own "no decision" arrives.
             "Onced-Timeout": `${Math.max(1, Math.trunc(timeout - Math.min(timeout / 10, 500)))}ms`,
         };
-        if (!platform_js_1.inBrowser)
-            headers["User-Agent"] = `onced-typescript/${version_js_1.version}`; // a page would need CORS to allow it
+        if (!platform_js_1.inBrowser) { // a page would need CORS to allow them
+            headers["User-Agent"] = `onced-typescript/${version_js_1.version}`;
+            headers["Onced-Digest-Version"] = "2";
+        }
         if (this.lineage)
             headers["Onced-Lineage"] = this.lineage;
         if (notAfter)

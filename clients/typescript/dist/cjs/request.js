@@ -22,11 +22,14 @@ function isPlainJsonData(value, depth) {
 /** Like requestDigest, but undefined unless the request is plain data, and can be digested without waiting. */
 const tryRequestDigestSync = (request) => (isPlainJsonData(request, 0) ? (0, canonical_js_1.digestAtOnce)(request) : undefined);
 exports.tryRequestDigestSync = tryRequestDigestSync;
-/** Returns the digest of a request in which containers count by their content. It adds the names of its classes to `classes`. */
-async function requestDigest(request, warn, classes) {
+/**
+ * Returns the digest of a request in which containers count by their content. It reports each field that the digest leaves
+ * out, unless `unseenFields` names it, and adds the names of the request's classes to `classes`.
+ */
+async function requestDigest(request, report, unseenFields, classes) {
     if (isPlainJsonData(request, 0))
         return (0, canonical_js_1.digest)(request);
-    const content = await NormalizedPayload.fromPayload(request, warn, (object) => {
+    const content = await NormalizedPayload.fromPayload(request, new unhashedfields_js_1.UnhashedFields(report, unseenFields), (object) => {
         if (!(0, tags_js_1.isPlainObject)(object))
             classes?.add((0, tags_js_1.className)(object));
     });
@@ -34,14 +37,14 @@ async function requestDigest(request, warn, classes) {
 }
 /** The parts of a request that its digest covers. */
 class NormalizedPayload {
-    constructor(warn, visitObject) {
-        this.warn = warn;
+    constructor(unhashed, visitObject) {
+        this.unhashed = unhashed;
         this.visitObject = visitObject;
         this.files = [];
         this.unordered = []; // the tags of sets and maps, inner ones first
     }
-    static async fromPayload(request, warn, visitObject) {
-        const content = new NormalizedPayload(warn, visitObject);
+    static async fromPayload(request, unhashed, visitObject) {
+        const content = new NormalizedPayload(unhashed, visitObject);
         content.json = content.normalize(request, 0);
         for (const [file, members] of content.files)
             members.sha256 = await (0, platform_js_1.sha256)(new Uint8Array(await file.arrayBuffer()));
@@ -57,7 +60,7 @@ class NormalizedPayload {
         let value = given;
         if ((0, tags_js_1.hasToJSON)(given)) {
             value = given.toJSON();
-            (0, unhashedfields_js_1.warnIfToJsonOmitsFields)(given, value, this.warn);
+            this.unhashed?.checkToJson(given, value);
         }
         if (typeof value !== "object" || value === null)
             return value;
@@ -65,13 +68,18 @@ class NormalizedPayload {
             throw new TypeError(`the request nests deeper than ${canonical_js_1.MAX_DEPTH} levels`);
         const container = this.normalizeIfBuiltinClass(value, depth);
         if (container !== undefined) {
-            (0, unhashedfields_js_1.warnIfContainerHasExtraFields)(value, this.warn);
+            this.unhashed?.checkContainer(value);
             return container;
         }
-        (0, unhashedfields_js_1.warnIfObjectHasUnhashedFields)(value, this.warn);
-        const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeNestedValue(item, depth)]));
+        this.unhashed?.checkObject(value);
+        const members = Object.fromEntries(Object.entries(value).map(([name, item]) => [name, this.normalizeField(name, item, depth)]));
         this.visitObject(given, members);
         return members;
+    }
+    normalizeField(name, item, depth) {
+        if (typeof item !== "object")
+            return item;
+        return this.unhashed ? this.unhashed.inField(name, () => this.normalize(item, depth + 1)) : this.normalize(item, depth + 1);
     }
     normalizeNestedValue(item, depth) {
         return typeof item === "object" ? this.normalize(item, depth + 1) : item;

@@ -141,7 +141,7 @@ class Transaction {
         const { attempt, warn } = this.hold;
         try {
             attempt.signal.throwIfAborted();
-            const own = await tx.lend(async (handle) => (0, result_js_1.resultOf)(await (0, result_js_1.finished)(await (0, txnested_js_1.runMarkedAsInsideTx)(() => this.run(handle, attempt))), warn));
+            const own = await tx.lend(async (handle) => (0, result_js_1.resultOf)(await (0, txnested_js_1.runMarkedAsInsideTx)(async () => (0, result_js_1.finished)(await this.run(handle, attempt))), warn));
             const text = this.encodeAndRememberOutcome(own, { verdict: "committed", ...resultToMarkerFields(own) });
             const previousSession = await tx.query(txstatements_js_1.SQL_SWITCH, ...(this.markerSession ?? []).slice(0, 3));
             this.endedByFunction = previousSession === undefined || (await tx.query(txstatements_js_1.SQL_STORE, text, this.effectId, ...JSON.parse(previousSession).slice(0, 2))) === undefined;

@@ -1,5 +1,5 @@
-import type { Warn } from "./warnings.js";
-/** Calls the function of `tx`. A runtime without AsyncLocalStorage gives no warning. */
+export declare const TRANSACTION_ADVICE: string;
+/** Calls the function of `tx`. A runtime without AsyncLocalStorage refuses nothing inside it. */
 export declare function runMarkedAsInsideTx<T>(use: () => T): Promise<Awaited<T>>;
-/** It does not refuse, because the work may have no effect in the database. */
-export declare function warnInsideTx(operation: string | undefined, warn: Warn): void;
+/** The error has no key, so the `tx` around it knows that nothing ran, and releases its own. */
+export declare function refuseInsideTx(operation: string | undefined): void;

@@ -7,8 +7,8 @@ import type { CookieAndCredentialWarner } from "./sessions.js";
 import type { HttpStatusRules } from "./statuses.js";
 /** Returns the run of the nearest guard that a framework's request has passed. */
 export declare const runOfRequest: (request: unknown) => Run | undefined;
-/** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
-export declare const attemptOf: (request: object) => Attempt | undefined;
+/** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. Throws if that attempt has ended. */
+export declare function attemptOf(request: object): Attempt | undefined;
 /** A request that has its claim. It decides what the handler's response means for the key. */
 export declare class Run {
     readonly guard: {
@@ -33,6 +33,8 @@ export declare class Run {
     route?: () => string | undefined;
     /** The response headers that outer middleware has set before the handler. */
     outerHeaders: Fields;
+    /** The run of the guard around this one. */
+    outer?: Run;
     /** A retry will get the response as a replay. */
     private isRecorded;
     constructor(guard: {

@@ -9,8 +9,16 @@ import { recordedResponseLacksBody, encodeResponseForRecord } from "./record.js"
 const runsByRequest = () => (globalThis[Symbol.for("onced.runs")] ??= new WeakMap());
 /** Returns the run of the nearest guard that a framework's request has passed. */
 export const runOfRequest = (request) => runsByRequest().get(request);
-/** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
-export const attemptOf = (request) => runOfRequest(request)?.hold.attempt;
+/** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. Throws if that attempt has ended. */
+export function attemptOf(request) {
+    let run = runOfRequest(request);
+    while (run?.hold.ended && run.outer)
+        run = run.outer;
+    if (!run?.hold.ended)
+        return run?.hold.attempt;
+    throw new Error(`the attempt of ${run.hold.attempt.key} has ended with its response, so this work belongs to another request, or to none: `
+        + "call attemptOf in the handler, and pass the attempt to a pool or queue with each job");
+}
 /** A request that has its claim. It decides what the handler's response means for the key. */
 export class Run {
     constructor(guard, cluster, hold, policy, request) {
@@ -32,8 +40,12 @@ export class Run {
     }
     /** Lets attemptOf and inner guards find this run by the framework's request. */
     attach(request) {
-        if (typeof request === "object" && request !== null)
-            runsByRequest().set(request, this);
+        if (typeof request !== "object" || request === null)
+            return;
+        const outer = runOfRequest(request);
+        if (outer && outer !== this && !outer.hold.ended)
+            this.outer = outer;
+        runsByRequest().set(request, this);
     }
     /** Notes an error that left the handler and is not one of the framework's HTTP errors. Its status may be that of another service, after the effect. */
     noteEscape(error) {

@@ -33,6 +33,7 @@ class KeyState {
         this.request = "";
         this.operation = "";
         this.credentials = "";
+        this.digestVersion = 0;
         this.attemptId = "";
         this.token = "";
         this.leaseEnds = 0;
@@ -98,12 +99,12 @@ export class Namespace {
         }
     }
     /** Answers one call, or throws a Refusal. `request` is the digest of a reserve's request. */
-    answer(op, key, body, request) {
+    answer(op, key, body, request, digestVersion = 0) {
         switch (op) {
             case undefined:
                 return [200, this.updateAndGetPolicy(body)];
             case "reserve":
-                return this.reserveKey(body, request);
+                return this.reserveKey(body, request, digestVersion);
             case "commit":
             case "fail":
                 return [200, this.commitOrFail(op === "commit" ? "committed" : "failed", body)];
@@ -132,7 +133,7 @@ export class Namespace {
         const policy = { caller, maxResponseBytes: DEFAULT_RESPONSE_BYTES, keepForever: keepForever || undefined };
         return { name: this.name, version: 1, callerEpoch: 1, callerInUse: this.callerInUse, policy };
     }
-    reserveKey(body, request) {
+    reserveKey(body, request, digestVersion) {
         const { key = "", attemptId = "", operation = "", credentialHash = "" } = body;
         if (!key.trim())
             throw new Refusal("idempotency_key_missing");
@@ -178,6 +179,8 @@ export class Namespace {
                     ? this.newOrReusedEffectIdAndWindow(same && record.ended === "released" ? record.effect : undefined, window, body.lease)
                     : undefined;
             this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
+            if (!same || record.credentials !== credentialHash)
+                record.digestVersion = digestVersion;
             Object.assign(record, {
                 attempt: record.attempt + 1, attemptId, token: String(this.clock.lastToken), state: "pending", unbound: false,
                 request, operation, credentials: credentialHash, ttl: ms(body.ttl ?? DAY),
@@ -331,7 +334,8 @@ export class Namespace {
         const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseRemaining(this.now) < effect.until) || undefined;
         const sentKey = record.state === "pending" || record.state === "doubted" ? record.sentKey : undefined;
         const names = { sentKey, correlationId: record.correlationId, doubtReason: record.state === "doubted" ? record.doubtReason : undefined };
-        return { ...shown, ...names, requestHash: record.request, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
+        const digests = { requestHash: record.request, digestVersion: record.digestVersion || undefined };
+        return { ...shown, ...names, ...digests, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
     }
     recordToJson(key) {
         const record = this.records.get(key), status = record.status(this.now);

@@ -18,8 +18,14 @@ const runsByRequest = (): WeakMap<object, Run> => ((globalThis as unknown as Rec
 /** Returns the run of the nearest guard that a framework's request has passed. */
 export const runOfRequest = (request: unknown): Run | undefined => runsByRequest().get(request as object);
 
-/** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
-export const attemptOf = (request: object): Attempt | undefined => runOfRequest(request)?.hold.attempt;
+/** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. Throws if that attempt has ended. */
+export function attemptOf(request: object): Attempt | undefined {
+  let run = runOfRequest(request);
+  while (run?.hold.ended && run.outer) run = run.outer;
+  if (!run?.hold.ended) return run?.hold.attempt;
+  throw new Error(`the attempt of ${run.hold.attempt.key} has ended with its response, so this work belongs to another request, or to none: `
+    + "call attemptOf in the handler, and pass the attempt to a pool or queue with each job");
+}
 
 /** A request that has its claim. It decides what the handler's response means for the key. */
 export class Run {
@@ -37,6 +43,8 @@ export class Run {
   route?: () => string | undefined;
   /** The response headers that outer middleware has set before the handler. */
   outerHeaders: Fields = [];
+  /** The run of the guard around this one. */
+  outer?: Run;
   /** A retry will get the response as a replay. */
   private isRecorded = false;
 
@@ -47,7 +55,10 @@ export class Run {
 
   /** Lets attemptOf and inner guards find this run by the framework's request. */
   attach(request: unknown): void {
-    if (typeof request === "object" && request !== null) runsByRequest().set(request, this);
+    if (typeof request !== "object" || request === null) return;
+    const outer = runOfRequest(request);
+    if (outer && outer !== this && !outer.hold.ended) this.outer = outer;
+    runsByRequest().set(request, this);
   }
 
   /** Notes an error that left the handler and is not one of the framework's HTTP errors. Its status may be that of another service, after the effect. */

@@ -66,6 +66,7 @@ class KeyState {
   request = "";
   operation = "";
   credentials = "";
+  digestVersion = 0;
   attemptId = "";
   token = "";
   leaseEnds = 0;
@@ -138,12 +139,12 @@ export class Namespace {
   }
 
   /** Answers one call, or throws a Refusal. `request` is the digest of a reserve's request. */
-  answer(op: string | undefined, key: string | undefined, body: CallBody, request: string): [number, Record<string, unknown>] {
+  answer(op: string | undefined, key: string | undefined, body: CallBody, request: string, digestVersion = 0): [number, Record<string, unknown>] {
     switch (op) {
       case undefined:
         return [200, this.updateAndGetPolicy(body)];
       case "reserve":
-        return this.reserveKey(body, request);
+        return this.reserveKey(body, request, digestVersion);
       case "commit":
       case "fail":
         return [200, this.commitOrFail(op === "commit" ? "committed" : "failed", body)];
@@ -172,7 +173,7 @@ export class Namespace {
     return { name: this.name, version: 1, callerEpoch: 1, callerInUse: this.callerInUse, policy };
   }
 
-  private reserveKey(body: CallBody, request: string): [number, Record<string, unknown>] {
+  private reserveKey(body: CallBody, request: string, digestVersion: number): [number, Record<string, unknown>] {
     const { key = "", attemptId = "", operation = "", credentialHash = "" } = body;
     if (!key.trim()) throw new Refusal("idempotency_key_missing");
     if (!/^[A-Za-z0-9._:-]{8,256}$/.test(key)) {
@@ -211,6 +212,7 @@ export class Namespace {
         ? this.newOrReusedEffectIdAndWindow(same && record.ended === "released" ? record.effect : undefined, window, body.lease)
         : undefined;
       this.callerInUse ||= Boolean(body.callerEpoch) && !this.caller;
+      if (!same || record.credentials !== credentialHash) record.digestVersion = digestVersion;
       Object.assign(record, {
         attempt: record.attempt + 1, attemptId, token: String(this.clock.lastToken), state: "pending", unbound: false,
         request, operation, credentials: credentialHash, ttl: ms(body.ttl ?? DAY),
@@ -357,7 +359,8 @@ export class Namespace {
     const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseRemaining(this.now) < effect.until) || undefined;
     const sentKey = record.state === "pending" || record.state === "doubted" ? record.sentKey : undefined;
     const names = { sentKey, correlationId: record.correlationId, doubtReason: record.state === "doubted" ? record.doubtReason : undefined };
-    return { ...shown, ...names, requestHash: record.request, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
+    const digests = { requestHash: record.request, digestVersion: record.digestVersion || undefined };
+    return { ...shown, ...names, ...digests, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
   }
 
   private recordToJson(key: string): Record<string, unknown> {

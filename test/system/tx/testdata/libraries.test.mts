@@ -9,8 +9,8 @@ import { contractFromJson } from "@prisma/orm-postgres/static";
 import { drizzle } from "drizzle-orm/node-postgres";
 import { pgTable, serial, text, withReplicas } from "drizzle-orm/pg-core";
 import { drizzle as drizzleOverHttp } from "drizzle-orm/pg-proxy";
-import knexOf from "knex";
-import { Database, Failed, NotStarted } from "onced";
+import knexOf, { type Knex } from "knex";
+import { Database, Failed, NotStarted, TransactionOf } from "onced";
 import { Cluster } from "onced/oncedtest";
 import pg from "pg";
 import type { Contract } from "./contract.js";
@@ -146,4 +146,23 @@ test("Prisma gets no receipt from its own open transaction", async () => {
   const receipt = await client.tx(own, { key }, async (tx) => (await tx.order.create({ data: { key, receipt: "receipt" } })).receipt);
   await single.end();
   assert.deepEqual([stalls, receipt, await count(key)], [false, "receipt", 1]);
+});
+
+test("a wrapped function may read in a transaction among its arguments, and must not leave writes there", async () => {
+  async function check<H>(inTransaction: (use: (tx: H) => Promise<void>) => Promise<unknown>, send: (tx: H, statement: string) => PromiseLike<unknown>) {
+    const own = cluster.client(), [read, written, later] = [randomUUID(), randomUUID(), randomUUID()], how = { key: (_: H, key: string) => key, request: () => null };
+    const look = own.wrap(async (tx: H, _key: string) => void (await send(tx, "SELECT 1 FROM orders FOR UPDATE")), { ...how, operation: "look" });
+    const credit = own.wrap(async (tx: H, key: string) => void (await send(tx, `INSERT INTO orders (key) VALUES ('${key}')`)), { ...how, operation: "credit" });
+    await inTransaction(async (tx) => {
+      await look(tx, read);
+      await assert.rejects(credit(tx, written), { name: "Uncertain", message: /outsideDatabase/ });
+      await assert.rejects(credit(tx, later), { name: "Refused", message: /outsideDatabase/ });
+    });
+    assert.deepEqual([read, written, later].map((key) => cluster.status(key)), ["committed", "uncertain", undefined]);
+  }
+  await check<TransactionOf<typeof prisma>>((use) => prisma.$transaction(use, { timeout: 60_000 }), (tx, statement) => tx.$executeRawUnsafe(statement));
+  await check<TransactionOf<typeof db>>((use) => db.transaction(use), (tx, statement) => tx.execute(statement));
+  await check<Knex.Transaction>((use) => knex.transaction(use), (trx, statement) => trx.raw(statement));
+
+  for (const outside of [pool, prisma, db, knex]) await client.wrap((_: unknown) => 1, { key: () => randomUUID(), request: () => null })(outside);
 });

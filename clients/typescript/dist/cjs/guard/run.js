@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Run = exports.attemptOf = exports.runOfRequest = void 0;
+exports.Run = exports.runOfRequest = void 0;
+exports.attemptOf = attemptOf;
 const duration_js_1 = require("../duration.js");
 const errors_js_1 = require("../errors.js");
 const naming_js_1 = require("../naming.js");
@@ -13,9 +14,16 @@ const runsByRequest = () => (globalThis[Symbol.for("onced.runs")] ??= new WeakMa
 /** Returns the run of the nearest guard that a framework's request has passed. */
 const runOfRequest = (request) => runsByRequest().get(request);
 exports.runOfRequest = runOfRequest;
-/** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. */
-const attemptOf = (request) => (0, exports.runOfRequest)(request)?.hold.attempt;
-exports.attemptOf = attemptOf;
+/** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. Throws if that attempt has ended. */
+function attemptOf(request) {
+    let run = (0, exports.runOfRequest)(request);
+    while (run?.hold.ended && run.outer)
+        run = run.outer;
+    if (!run?.hold.ended)
+        return run?.hold.attempt;
+    throw new Error(`the attempt of ${run.hold.attempt.key} has ended with its response, so this work belongs to another request, or to none: `
+        + "call attemptOf in the handler, and pass the attempt to a pool or queue with each job");
+}
 /** A request that has its claim. It decides what the handler's response means for the key. */
 class Run {
     constructor(guard, cluster, hold, policy, request) {
@@ -37,8 +45,12 @@ class Run {
     }
     /** Lets attemptOf and inner guards find this run by the framework's request. */
     attach(request) {
-        if (typeof request === "object" && request !== null)
-            runsByRequest().set(request, this);
+        if (typeof request !== "object" || request === null)
+            return;
+        const outer = (0, exports.runOfRequest)(request);
+        if (outer && outer !== this && !outer.hold.ended)
+            this.outer = outer;
+        runsByRequest().set(request, this);
     }
     /** Notes an error that left the handler and is not one of the framework's HTTP errors. Its status may be that of another service, after the effect. */
     noteEscape(error) {

@@ -51,7 +51,7 @@ export declare class Namespace {
     /** Removes the records whose time is over, or keeps them for ever. */
     sweep(): void;
     /** Answers one call, or throws a Refusal. `request` is the digest of a reserve's request. */
-    answer(op: string | undefined, key: string | undefined, body: CallBody, request: string): [number, Record<string, unknown>];
+    answer(op: string | undefined, key: string | undefined, body: CallBody, request: string, digestVersion?: number): [number, Record<string, unknown>];
     private updateAndGetPolicy;
     private reserveKey;
     /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
