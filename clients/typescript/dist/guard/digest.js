@@ -17,8 +17,9 @@ export async function requestDigestInput(request, warn) {
     if (request.body.length && !input.contentEncoding && /^application\/json$|\+json$/.test(media?.type ?? "")) {
         // A parser for text leaves the document as a string of the declared length.
         const parsed = request.json !== undefined && !(typeof request.json === "string" && request.body.length === declaredLength(request.headers));
+        const warnOfUnhashed = (fault) => warn(`${fault}, so different requests may count as the same: put the guard before the body parsers`);
         try {
-            return { ...input, json: parsed ? await requestDigest(request.json, warn) : `sha256-${await sha256(canonicalizeJsonText(fromUtf8(request.body) ?? ""))}` };
+            return { ...input, json: parsed ? await requestDigest(request.json, warnOfUnhashed) : `sha256-${await sha256(canonicalizeJsonText(fromUtf8(request.body) ?? ""))}` };
         }
         catch {
             // it has no canonical form: compare the bytes

@@ -22,8 +22,9 @@ async function requestDigestInput(request, warn) {
     if (request.body.length && !input.contentEncoding && /^application\/json$|\+json$/.test(media?.type ?? "")) {
         // A parser for text leaves the document as a string of the declared length.
         const parsed = request.json !== undefined && !(typeof request.json === "string" && request.body.length === (0, message_js_1.declaredLength)(request.headers));
+        const warnOfUnhashed = (fault) => warn(`${fault}, so different requests may count as the same: put the guard before the body parsers`);
         try {
-            return { ...input, json: parsed ? await (0, request_js_1.requestDigest)(request.json, warn) : `sha256-${await (0, platform_js_1.sha256)((0, jsontext_js_1.canonicalizeJsonText)((0, bytes_js_1.fromUtf8)(request.body) ?? ""))}` };
+            return { ...input, json: parsed ? await (0, request_js_1.requestDigest)(request.json, warnOfUnhashed) : `sha256-${await (0, platform_js_1.sha256)((0, jsontext_js_1.canonicalizeJsonText)((0, bytes_js_1.fromUtf8)(request.body) ?? ""))}` };
         }
         catch {
             // it has no canonical form: compare the bytes
