@@ -4,7 +4,6 @@ It is written for version 2 of the package mcp."""
 from __future__ import annotations
 
 import asyncio
-import logging
 import re
 from collections.abc import Awaitable, Callable
 
@@ -22,16 +21,15 @@ CONFLICT = "A refund of another amount was already requested for this order. Do 
 UNKNOWN = "The refund may or may not have been made ({code}). Do not try again, with any arguments. Tell the user that support has to check it."
 
 
-def refund_server(client: AsyncOnced, pay_back: Callable[[str, int], Awaitable[str]], name: str = "") -> MCPServer:
+def refund_server(client: AsyncOnced, pay_back: Callable[[str, int], Awaitable[str]], name: str) -> MCPServer:
     """pay_back makes the refund, and returns its receipt.
 
     name: is part of the keys, so that no other tool passes for this one. Never add or change the
-        name of one that has run: its keys would change, and its work could run again.
+        name of one that has run: its keys would change, and its work could run again. One that has
+        run without a name keeps its keys with "".
     """
     if not re.fullmatch(r"[A-Za-z0-9._-]*", name):
         raise ValueError("a name may have only letters, digits and . _ -")
-    if not name:
-        logging.getLogger(__name__).warning("this tool has no name: it skips what another without a name has done. Give each new one a name, but none that has run")
     server = MCPServer("shop")
     running: set[asyncio.Task[str]] = set()  # the event loop does not keep tasks alive
 

@@ -8,7 +8,6 @@ Otherwise do the remaining steps by hand, and resolve the order as committed."""
 
 from __future__ import annotations
 
-import logging
 import re
 from collections.abc import Callable, Mapping
 
@@ -19,16 +18,15 @@ WINDOW = "168h"  # for how long a retry goes on with an order
 TTL = "336h"  # must be longer than WINDOW, or a retry could repeat a step that the cluster has forgotten
 
 
-def fulfilment(client: Onced, steps: Mapping[str, Callable[[str], object]], name: str = "") -> Callable[[str], None]:
+def fulfilment(client: Onced, steps: Mapping[str, Callable[[str], object]], name: str) -> Callable[[str], None]:
     """The names of the steps are part of their keys, so they must never change.
 
     name: is part of the keys, so that no other workflow passes for this one. Never add or change the
-        name of one that has run: its keys would change, and its work could run again.
+        name of one that has run: its keys would change, and its work could run again. One that has
+        run without a name keeps its keys with "".
     """
     if not re.fullmatch(r"[A-Za-z0-9._-]*", name):
         raise ValueError("a name may have only letters, digits and . _ -")
-    if not name:
-        logging.getLogger(__name__).warning("this workflow has no name: it skips what another without a name has done. Give each new one a name, but none that has run")
     order_prefix, step_prefix = (f"workflow:{name}", f"workflow-step:{name}") if name else ("fulfil", "step")
 
     def do_step(name: str, step: Callable[[str], object], order: str) -> None:

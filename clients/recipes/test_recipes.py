@@ -34,17 +34,17 @@ class Recipes(unittest.TestCase):
             people = mock.Mock()
             with self.subTest(code), mock.patch.object(self.cluster, "answer", return_value=(409, {"status": 409, "code": code, **more})):
                 try:
-                    left = import_rows(self.client, "data/rows.csv", [{"id": 7}], self.fail)
+                    left = import_rows(self.client, "data/rows.csv", [{"id": 7}], self.fail, "")
                 except Refused:
                     left = None
-                got = consumer(self.client, self.fail, people)(7, b"{}"), webhook(self.client, self.fail, people)(7, b"{}")
+                got = consumer(self.client, self.fail, people, "")(7, b"{}"), webhook(self.client, self.fail, people, "")(7, b"{}")
                 self.assertEqual((*got, left, people.call_count), want)
 
     def test_ordinary_ids_and_bodies(self):
         runs = []
         for _ in range(2):
-            self.assertEqual(webhook(self.client, runs.append)(7, b"\xff"), 204)
-            self.assertEqual(import_rows(self.client, "data/rows.csv", [{"id": 1}], runs.append), [])
+            self.assertEqual(webhook(self.client, runs.append, name="")(7, b"\xff"), 204)
+            self.assertEqual(import_rows(self.client, "data/rows.csv", [{"id": 1}], runs.append, ""), [])
         self.assertEqual(runs, [b"\xff", {"id": 1}])
 
     def test_queue(self):
@@ -55,7 +55,7 @@ class Recipes(unittest.TestCase):
             if results[len(runs) - 1]:
                 raise results[len(runs) - 1]
 
-        consume = consumer(self.client, handle, lambda *told: people.append(told))
+        consume = consumer(self.client, handle, lambda *told: people.append(told), "")
         got = [consume(message, "pay") for message in ("0001", "0001", "0001", "0002", "0002")]
         self.cluster.down = True
         got.append(consume("0003", "pay"))
@@ -63,10 +63,9 @@ class Recipes(unittest.TestCase):
 
     def test_each_consumer_handles_a_message_once(self):
         handled, people = [], []
-        with self.assertLogs(level="WARNING") as logs:
-            consumers = [consumer(self.client, lambda _, name=name: handled.append(name), lambda _, e: people.append(e.code), name) for name in ("billing", "mail", "")]
+        consumers = [consumer(self.client, lambda _, name=name: handled.append(name), lambda _, e: people.append(e.code), name) for name in ("billing", "mail", "")]
         self.assertTrue(all(consume(id, "pay") for id in (0, 0, None, " ", b"") for consume in consumers))
-        self.assertEqual((handled, people, len(logs.output)), (["billing", "mail", ""], ["idempotency_key_missing"] * 9, 1))
+        self.assertEqual((handled, people), (["billing", "mail", ""], ["idempotency_key_missing"] * 9))
         self.assertEqual([self.cluster.status(key) for key in ("consumer:billing:0", "message:0")], ["committed"] * 2)
         self.assertRaises(ValueError, consumer, self.client, self.fail, self.fail, "a:b")
 
@@ -78,12 +77,15 @@ class Recipes(unittest.TestCase):
             (lambda f, name: import_rows(self.client, "june.csv", [{"id": 7}], f, name), ["june.csv:7", "import:a:june.csv:7"]),
         ):
             functions = {name: mock.Mock(return_value=None) for name in ("", "a", "b")}
-            with self.assertLogs(level="WARNING") as logs:
-                for name in "", "a", "b", "a":
-                    recipe(functions[name], name)
-            self.assertEqual(([f.call_count for f in functions.values()], len(logs.output)), ([1, 1, 1], 1))
+            for name in "", "a", "b", "a":
+                recipe(functions[name], name)
+            self.assertEqual([f.call_count for f in functions.values()], [1, 1, 1])
             self.assertEqual({self.cluster.status(key) for key in keys}, {"committed"})
             self.assertRaises(ValueError, recipe, self.fail, "a:b")
+
+    def test_a_name_is_required(self):
+        for recipe, *arguments in (nightly, id), (webhook, id), (fulfilment, {}), (import_rows, "june.csv", [], id), (consumer, id, id):
+            self.assertRaisesRegex(TypeError, "name", recipe, self.client, *arguments)
 
     def test_a_message_is_delivered_again_while_it_can_be_redriven(self):
         ids, people, got = [], mock.Mock(), []
@@ -107,9 +109,9 @@ class Recipes(unittest.TestCase):
                 raise SystemExit
 
         steps = {"charge": lambda order: runs.append(("charge", order)), "ship": ship}
-        self.assertRaises(SystemExit, fulfilment(self.client, Dying(steps)), 7)
+        self.assertRaises(SystemExit, fulfilment(self.client, Dying(steps), ""), 7)
         self.cluster.advance("23h")
-        fulfil = fulfilment(self.client, steps)
+        fulfil = fulfilment(self.client, steps, "")
         for _ in range(2):
             fulfil(7)
             self.assertRaisesRegex(Failed, "no_stock", fulfil, 8)
@@ -180,7 +182,7 @@ class Recipes(unittest.TestCase):
             if event == "bad":
                 raise RuntimeError("broke")
 
-        receive = webhook(self.client, handle)
+        receive = webhook(self.client, handle, name="")
         self.assertEqual([receive(*event) for event in 2 * [("0001", "paid")] + 2 * [("0002", "bad")]], [204, 204, 503, 503])
         self.assertEqual(runs, ["paid", "bad"])
 
@@ -191,7 +193,7 @@ class Recipes(unittest.TestCase):
             runs.append(1)
             return "all well"
 
-        machines = [threading.Thread(target=lambda: reports.append(nightly(self.client, job)("2026-12-18"))) for _ in range(3)]
+        machines = [threading.Thread(target=lambda: reports.append(nightly(self.client, job, "")("2026-12-18"))) for _ in range(3)]
         for machine in machines:
             machine.start()
         for machine in machines:
@@ -210,8 +212,8 @@ class Recipes(unittest.TestCase):
             booked.append(row["id"])
 
         with self.assertRaises(NotStarted):
-            import_rows(self.client, "june.csv", rows, book)
-        self.assertEqual(import_rows(self.client, "june.csv", rows, book), [rows[1]])
+            import_rows(self.client, "june.csv", rows, book, "")
+        self.assertEqual(import_rows(self.client, "june.csv", rows, book, ""), [rows[1]])
         self.assertEqual(booked, ["0001", "0003"])
 
 

@@ -27,7 +27,7 @@ class Tool(unittest.IsolatedAsyncioTestCase):
             await go_on.wait()
             return "re_1"
 
-        async with oncedtest.Cluster().async_client() as client, mcp.Client(refund_server(client, pay_back)) as host:
+        async with oncedtest.Cluster().async_client() as client, mcp.Client(refund_server(client, pay_back, "")) as host:
             call = asyncio.create_task(host.call_tool("refund", {"order_id": "7", "cents": 900}))
             await began.wait()
             call.cancel()
@@ -43,7 +43,7 @@ class Tool(unittest.IsolatedAsyncioTestCase):
         async def pay_back(order, cents):
             raise faults[order]
 
-        async with oncedtest.Cluster().async_client() as client, mcp.Client(refund_server(client, pay_back)) as host:
+        async with oncedtest.Cluster().async_client() as client, mcp.Client(refund_server(client, pay_back, "")) as host:
             for order, cents, advice in (
                 ("1", 900, r"too_late\)\. Do not try again"), ("1", 901, "another amount"), ("2", 900, "again later"),
                 ("3", 900, "may or may not"), ("3", 900, "may or may not"),
