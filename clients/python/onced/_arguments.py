@@ -6,6 +6,7 @@ import contextlib
 import enum
 import functools
 import inspect
+import numbers
 import string
 from annotationlib import Format
 from typing import AbstractSet, Any, Callable, Dict, List, Mapping, Optional, Sequence, Union
@@ -15,7 +16,8 @@ from .errors import refused
 
 Key = Union[str, Callable[..., str]]
 
-_EMPTY_VALUE_TEXTS = ("", "''", "b''", "()", "[]", "{}")
+_EMPTY_VALUE_TEXTS = ("", "None", "''", "b''", "()", "[]", "{}")
+_MISSING_VALUE_CLASSES = ("NAType", "NaTType")  # of pandas
 
 
 def name_of(function: Any) -> str:
@@ -56,7 +58,7 @@ def stored_key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
 def key_of(function: Callable[..., Any], key: Key) -> Callable[..., str]:
     """Returns a function that forms the key of a call from its arguments."""
     if not isinstance(key, str):
-        return lambda *args, **kwargs: _keys.validate_and_stringify_key(key(*args, **kwargs))
+        return lambda *args, **kwargs: _keys.validate_and_stringify_key(_keys.refuse_missing_part(key(*args, **kwargs)))
     template, bind_arguments, names = key, _make_argument_binder(function), _simple_template_field_names(key)
 
     def format_key(*args: Any, **kwargs: Any) -> Any:
@@ -128,6 +130,8 @@ class _KeyTemplateFormatter(string.Formatter):
             self.depends_on_python = True
         if isinstance(value, AbstractSet):
             raise refused("idempotency_key_invalid", "a part of the key is a set, whose order differs between processes: sort it")
+        if isinstance(value, numbers.Number) and str(value).lstrip("-s").lower() == "nan" or type(value).__name__ in _MISSING_VALUE_CLASSES:
+            raise refused("idempotency_key_invalid", f"a part of the key is {value!r}, so all calls that lack that value would share the key")
         return super().convert_field(value, conversion)
 
     def format_field(self, value: Any, spec: str) -> str:

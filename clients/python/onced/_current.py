@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextvars
 import sys
+import threading
 from dataclasses import dataclass, fields
 from datetime import datetime
 from typing import Any, Dict, Optional
@@ -28,6 +29,9 @@ class Attempt:
     redrives: int = 0  #: how many earlier attempts had this effect id. They may have run, or still be running
     redrive_until: Optional[datetime] = None  #: until when a retry can redrive the key; None: never
     correlation_id: Optional[str] = None  #: what operators see in the record, if the call has one: log it
+
+    _ended = False
+    _thread_id = 0  # of the thread that runs the guarded code
 
     def effect_id_with(self, suffix: str = "") -> str:
         """Returns the effect id and the suffix, with nothing between them. Send it as the receiver's
@@ -73,9 +77,26 @@ Attempt.effect_id = _WarnIfMissingEffectIdDescriptor()  # type: ignore[assignmen
 
 
 _attempt: contextvars.ContextVar[Attempt] = contextvars.ContextVar("onced_attempt")
+_probe: contextvars.ContextVar[object] = contextvars.ContextVar("onced_probe")
+
+_PASS_IT_ON = "Call attempt() in the guarded code, and pass the attempt or its effect id to the pool, thread or task as an argument"
 
 
 def attempt() -> Attempt:
-    """Returns the attempt that the guarded code runs in. Raises LookupError outside of
-    guarded code."""
-    return _attempt.get()
+    """Returns the attempt that the guarded code runs in. Raises LookupError outside of guarded
+    code, after its call has ended, and in a thread that has only inherited the attempt."""
+    found = _attempt.get(None)
+    if found is None:
+        raise LookupError(f"there is no attempt, because this code is not inside a guarded call. {_PASS_IT_ON}")
+    if found._ended:
+        raise LookupError(f"the attempt of {found.key} has ended, and this code may be working for another call. {_PASS_IT_ON}")
+    if sys.flags.thread_inherit_context and found._thread_id != threading.get_ident() and _is_in_first_context_of_thread():
+        raise LookupError(f"this thread has inherited the attempt of {found.key}, and may be working for another call. {_PASS_IT_ON}")
+    return found
+
+
+def _is_in_first_context_of_thread() -> bool:
+    """A thread keeps the context that it started in for all its jobs. asyncio.to_thread, anyio and
+    asgiref run each job in a copy of its caller's context instead."""
+    with _probe.set(token := object()):
+        return getattr(threading.current_thread(), "_context", {}).get(_probe) is token

@@ -1,18 +1,26 @@
-"""Recognises the request of a record from before a deploy, which has since gained parameters or
-fields with a default. Entries of mappings always count."""
+"""Recognises the request of a record from before a deploy. The request may since have gained parameters or
+fields with a default, or an older client may have digested it. Entries of mappings always count."""
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import inspect
 import itertools
+import json
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import _models, canonical
 from ._arguments import unevaluated_signature
+from ._declared import ANYTHING, Declared
+from ._log import warn_once
+from ._marks import Wrapped
 from ._tags import MARK
+
+if TYPE_CHECKING:
+    from ._hold import Call
 
 _MAX_DIGESTS = 1024  # digests: all subsets of 10 fields, or any 3 of 17
 _MIN_DIGESTS = 16  # however large the request is
@@ -22,13 +30,66 @@ _TIME_SLICE = 0.002  # seconds of work, after which other tasks run
 _DefaultFactory = Callable[[], Any]
 
 
+class FormerDigests:
+    """The other digests that a record of the same call may have."""
+
+    def __init__(self, world: Any, call: Call, digest: str) -> None:
+        self._world, self._call, self._digest = world, call, digest
+        self._defaulted = Defaulted(world, call.added_fields, call.declared)
+        self._respelled: set[str | None] = set()  # forms that say all that the digest says
+        self._unmarked, self._of_first_clients = digest, digest
+
+    def __bool__(self) -> bool:
+        return bool(self._defaulted or {*self._respelled, self._unmarked, self._of_first_clients} - {self._digest, None})
+
+    async def read(self) -> None:
+        call = self._call
+        await self._defaulted.read(call.request, call.function)
+        before_annotations = canonical.digest(call.request, None, ANYTHING)
+        self._respelled = {canonical.hex_address_digest(call.request, call.declared), before_annotations}
+        self._unmarked = canonical.digest(call.request)
+        with contextlib.suppress(TypeError, ValueError, OverflowError, RecursionError):  # those clients refused the request
+            self._of_first_clients = canonical.former_digest(call.former_request() if call.former_request else call.request)
+
+    async def include(self, record: dict[str, Any], namespace: str) -> bool:
+        """Reports whether a record has one of the digests."""
+        call, digest = self._call, record.get("requestHash")
+        if digest is None or digest == self._digest:
+            return False
+        if digest in self._respelled or await self._lacks_added_fields(self._defaulted, digest, namespace):
+            return True
+        if record.get("digestVersion"):  # its writer compares all that this client does, so an older form would be other work
+            return False
+
+        if self._unmarked != self._digest:
+            if digest in (self._unmarked, canonical.hex_address_digest(call.request)):
+                return True
+            defaulted = Defaulted(self._world, call.added_fields, None)
+            await defaulted.read(call.request, call.function)
+            if await self._lacks_added_fields(defaulted, digest, namespace):
+                return True
+        if digest == self._of_first_clients and not call.former_request:
+            warn_once("a call of %r was taken for a record with the digest of the first clients, which does not see secrets or the "
+                      "repeated fields of a form. If no such client wrote it, other work passed for a duplicate: give that its own key. "
+                      "Otherwise this ends when those records have expired", call.operation)
+        return bool(digest == self._of_first_clients)
+
+    async def _lacks_added_fields(self, defaulted: Defaulted, digest: str, namespace: str) -> bool:
+        call, lacking = self._call, await defaulted.lacking(digest)
+        if lacking and call.added_fields is None:
+            warn_once("a call of %r was taken for a retry, although the request in its key's record lacks %s. If a deploy added that, set "
+                      "added_fields=%s. If not, other work passed for a duplicate: give it its own key, and set added_fields=[]. Either ends "
+                      "this warning", call.operation, ", ".join(lacking), json.dumps(lacking), of=(namespace, call.operation))
+        return bool(lacking)
+
+
 class Defaulted:
     """A request as it is digested, and its parameters and fields that have their default. Its
     work can take a second, so it lets other tasks run in between."""
 
-    def __init__(self, world: Any, added: Collection[str] | None) -> None:
-        """added: the only names that a record may lack. None: any."""
-        self._world, self._added_fields = world, added
+    def __init__(self, world: Any, added: Collection[str] | None, declared: Declared | None) -> None:
+        """added: the only names that a record may lack. None: any. declared: as for canonical.digest."""
+        self._world, self._added_fields, self._declared = world, added, declared
         self._content: Any = None
         self._fields_with_default: dict[tuple[type | None, str], list[tuple[dict[str, Any], Any]]] = {}  # by class and name
         self._yield_at = 0.0
@@ -41,7 +102,7 @@ class Defaulted:
         if self._added_fields is not None and not self._added_fields:
             return
         await self._yield_to_other_tasks_if_due()
-        self._content = canonical._content(request, "request", set())
+        self._content = canonical._content(request, "request", set(), self._declared)
         await self._collect_fields_at_default(request, self._content)
         for name, parameter in unevaluated_signature(function).parameters.items() if function is not None else ():
             if name in request and parameter.kind is not parameter.VAR_KEYWORD and self._may_be_added_by_deploy(name):
@@ -75,6 +136,8 @@ class Defaulted:
         return self._added_fields is None or any(name in self._added_fields for name in names)
 
     async def _collect_fields_at_default(self, value: Any, content: Any) -> None:
+        if isinstance(content, Wrapped):
+            content = content["value"]
         if not isinstance(content, (list, dict)):
             return
         await self._yield_to_other_tasks_if_due()
@@ -99,7 +162,8 @@ class Defaulted:
             default_value = default()
             if default_value is None and value is not None and isinstance(parent[name], (list, dict)):  # this saves the digest of a large value
                 return
-            if canonical.digest(default_value) != canonical.digest(value):  # == would take True for 1
+            anything = self._declared and ANYTHING
+            if canonical.digest(default_value, None, anything) != canonical.digest(value, None, anything):  # == would take True for 1
                 return
         except Exception:  # such as a marker object, or a factory that takes arguments
             return
@@ -113,7 +177,9 @@ def _pair_mapping_values_with_json(mapping: Mapping[Any, Any], content: dict[str
     elif content.get(MARK) == "map":
         entries = (next(iter(entry.items())) if isinstance(entry, dict) else entry for entry in content["value"])
         by_key = {canonical.canonical(key): item for key, item in entries}
-        yield from ((item, by_key.get(canonical.canonical(canonical._content(key, "request", set())))) for key, item in mapping.items())
+        for key, item in mapping.items():
+            spellings = (canonical.canonical(canonical._content(key, "request", set(), declared)) for declared in (None, ANYTHING))
+            yield item, next((by_key[spelling] for spelling in spellings if spelling in by_key), None)
     elif len(mapping) == len(content):  # a model has written the keys as text, in their order
         yield from zip(mapping.values(), content.values())
 

@@ -12,6 +12,13 @@ from ._nodes import nodes_of
 _URL_WITH_PATH = re.compile(r"\s*(\w+://)?[^/,]*[^/,:]/[^:]*")  # one URL, even if its path has a comma
 
 
+class _Unnamed(str):
+    """A default that can be told from the same text as an argument."""
+
+
+UNNAMED_NAMESPACE: str = _Unnamed("default")
+
+
 def env(name: str) -> str | None:
     """Returns a variable without the white space around it, such as the line break that ends a secret."""
     return os.environ.get(name, "").strip() or None
@@ -37,11 +44,15 @@ def default_endpoints(given_empty: bool) -> list[str]:
     return nodes or ["http://127.0.0.1:4747"]
 
 
-def warn_of_ignored_namespace(namespace: str) -> None:
+def namespace_of(given: str) -> str:
     """To obey ONCED_NAMESPACE would move the keys of programs that are in production."""
-    if namespace == "default" and (ignored := env("ONCED_NAMESPACE")) not in (None, "default"):
-        warn_once('ONCED_NAMESPACE is %r, but this client ignores that variable, and uses the namespace "default". Unset the variable, or pass its '
-                  "value as namespace=. Keys do not move: in another namespace, the retry of an earlier call runs again", ignored)
+    if given is not UNNAMED_NAMESPACE:
+        return given
+    if (ignored := env("ONCED_NAMESPACE")) not in (None, "default"):
+        raise ValueError(f'ONCED_NAMESPACE is {ignored!r}, but this client does not read that variable. If this program has already run, pass '
+                         'namespace="default": its keys are there, and in any other namespace the retry of an earlier call runs again. '
+                         f"A new program can pass namespace={ignored!r}")
+    return "default"
 
 
 def check_client(client: object) -> None:

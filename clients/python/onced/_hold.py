@@ -12,6 +12,7 @@ import re
 import secrets
 import socket
 import sys
+import threading
 import time
 import weakref
 from dataclasses import dataclass, field
@@ -20,11 +21,13 @@ from typing import Any, Awaitable, Callable, Coroutine, Dict, Iterator, Optional
 
 from . import _keys, _lazy, _span, _unseen, canonical
 from ._current import Attempt, _attempt, effect_id_of
-from ._former import Defaulted
+from ._declared import ANYTHING, Declared
+from ._former import FormerDigests
 from ._http import Answer, Unreadable
 from ._lease import GONE, Lease
 from ._log import log, warn_once
 from ._nodes import Nodes, Tracked, read, record_of
+from ._open_transactions import UncommittedWrites
 from ._outbox import Outbox, is_temporary
 from ._probe import Probe
 from ._results import LIMIT_REMEDY, OMITTED, Result, replay, result_of, warn_of_redaction
@@ -78,6 +81,7 @@ class Call:
     former_operations: Sequence[str] = ()
     former_keys: Sequence[str] = ()  # the key as earlier versions of Python formed it
     function: Optional[Callable[..., Any]] = None  # set if the request is its arguments by name
+    declared: Declared = ANYTHING  # the annotations of the request
     added_fields: Optional[Sequence[str]] = None  # None: a record may lack any field that has its default
     unseen_fields: Sequence[str] = ()
     sent_key: Optional[str] = None  # for operators, if key is a digest
@@ -178,11 +182,11 @@ class Cluster:
         reserve = Tracked({"key": call.key, "operation": call.operation, "holder": holder(), **call.more})
         unseen: Set[_unseen.Field] = set()
         try:
-            reserve["requestHash"] = canonical.digest(call.request, unseen)
+            reserve["requestHash"] = canonical.digest(call.request, unseen, call.declared)
         except (TypeError, ValueError, OverflowError, RecursionError) as e:
             raise refused("invalid_request", str(e)) from e
         if unseen:
-            _unseen.warn(call.operation, unseen, call.unseen_fields)
+            _unseen.refuse(call.operation, unseen, call.unseen_fields)
         for name, duration in (("ttl", call.ttl), ("lease", call.lease)):
             if duration is not None:
                 reserve[name] = written(duration)
@@ -246,30 +250,14 @@ class Cluster:
     async def _negotiate(self, call: Call, reserve: Dict[str, Any], deadline: float, wait_until: float) -> Tuple[Dict[str, Any], float]:
         """Reserves. After a refusal that another form of the call avoids, it changes reserve
         and asks again, once for each kind."""
-        spent = reconciled = respelled = False
-        former = None
+        spent = reconciled = False
         while True:
             try:
-                granted = await self.reserve(reserve, deadline, wait_until)
-                if former and not call.former_request:
-                    warn_once("a call of %r was taken for a record with the digest of the first clients, which does not see secrets or the "
-                              "repeated fields of a form. If no such client wrote it, other work passed for a duplicate: give that its own key. "
-                              "Otherwise this ends when those records have expired", call.operation)
-                return granted
+                return await self.reserve(reserve, deadline, wait_until)
             except Conflict as e:
-                if not reconciled:
-                    reconciled = True
-                    if await self._adopt_record(call, reserve, e):
-                        continue
-                if not respelled and not only_operation_differs(e):
-                    respelled = True
-                    if with_hex_addresses := canonical.hex_address_digest(call.request):
-                        reserve["requestHash"] = with_hex_addresses
-                        continue
-                former = None if only_operation_differs(e) else _former_digest(call)
-                if former in (None, reserve["requestHash"]):
+                if reconciled or not await self._adopt_record(call, reserve, e):
                     raise
-                reserve["requestHash"] = former
+                reconciled = True
             except Refused as e:
                 too_new = e.code == "upgrade_needed" or e.code == "invalid_request" and "redriveFor is not a member" in str(e)
                 if e.code == "idempotency_attempt_spent" and not spent:
@@ -291,10 +279,10 @@ class Cluster:
     async def _adopt_record(self, call: Call, reserve: Dict[str, Any], conflict: Conflict) -> bool:
         """Gives reserve the operation and digest of the record, if that is of the same call before a
         deploy. Returns whether it has changed."""
-        defaulted = Defaulted(self.world, call.added_fields)
+        former = FormerDigests(self.world, call, reserve["requestHash"])
         if not only_operation_differs(conflict):
-            await defaulted.read(call.request, call.function)
-        if not defaulted and not call.former_operations:
+            await former.read()
+        if not former and not call.former_operations:
             return False
         try:
             record = await self.get(call.key_in(conflict))
@@ -306,12 +294,9 @@ class Cluster:
         before = reserve["operation"], reserve["requestHash"]
         if record.get("operation", "") in call.former_operations:
             reserve["operation"] = record.get("operation", "")
-        if record.get("operation", "") == reserve["operation"] and (lacking := await defaulted.lacking(record.get("requestHash"))):
+        may_be_same_operation = record.get("operation", "") == reserve["operation"] or call.former_request  # a guard then tries other spellings
+        if may_be_same_operation and await former.include(record, self.nodes.namespace):
             reserve["requestHash"] = record["requestHash"]
-            if call.added_fields is None:
-                warn_once("a call of %r was taken for a retry, although the request in its key's record lacks %s. If a deploy added that, set "
-                          "added_fields=%s. If not, other work passed for a duplicate: give it its own key, and set added_fields=[]. Either ends "
-                          "this warning", call.operation, ", ".join(lacking), json.dumps(lacking), of=(self.nodes.namespace, call.operation))
         return before != (reserve["operation"], reserve["requestHash"])
 
     async def reserve(self, reserve: Dict[str, Any], deadline: float, wait_until: float) -> Tuple[Dict[str, Any], float]:
@@ -412,13 +397,6 @@ def _correlation_of(call: Call) -> Optional[str]:
     return outer.correlation_id if outer else None
 
 
-def _former_digest(call: Call) -> Optional[str]:
-    try:
-        return canonical.former_digest(call.former_request() if call.former_request else call.request)
-    except (TypeError, ValueError, OverflowError, RecursionError):
-        return None  # older clients refused the request
-
-
 class Hold:
     """A claimed key. It renews the lease until the outcome is known."""
 
@@ -488,6 +466,7 @@ class Hold:
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
         """Lets the code inside find its attempt."""
+        self.attempt._thread_id = threading.get_ident()
         mark = _attempt.set(self.attempt)
         try:
             yield
@@ -603,6 +582,8 @@ class Hold:
         message = f"{self.attempt.key}: the outcome is unknown, and the key will not run again: check what happened, then run onced resolve"
         if self.attempt.redrive_until:
             message = f"{self.attempt.key}: the outcome is unknown: call again before {self.attempt.redrive_until:%Y-%m-%d %H:%M:%S} UTC to redrive it"
+        if isinstance(error, UncommittedWrites):
+            message = f"{self.attempt.key}: the outcome is unknown: check whether its rows were committed, then run onced resolve. {error}"
         return self._because(Uncertain(message, key=self.attempt.key, token=self.attempt.token, redrive_until=self.attempt.redrive_until), error)
 
     async def _say_doubt(self, reason: str, said: Any, patience: float) -> None:
@@ -616,7 +597,7 @@ class Hold:
 
     def stop(self) -> None:
         """Stops the renewals, because there is an outcome."""
-        self.settled = True
+        self.settled = self.attempt._ended = True
         self.lease.stop()
 
     def _outcome(self, **members: Any) -> Dict[str, Any]:

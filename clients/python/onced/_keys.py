@@ -14,6 +14,9 @@ from .errors import refused
 #: is not saved, or a masked secret
 _NON_IDENTIFYING_TEXT = re.compile(r" at 0x[0-9a-fA-F]+[>;,]|\[object \w+\]|\w object \(None\)|\((?:transient|pending) \d+\)>|(?<!\*)\*{10}(?![*\w@])")
 
+#: what an f-string makes of a missing value, as a whole part of a key
+_MISSING_PART = re.compile(r"(?<![^:/|])(?:None|nan|NaN)(?![^:/|])|[-_.#]None$")
+
 _VALID_KEY = re.compile(r"[A-Za-z0-9._:-]{8,256}")
 
 INVALID = "a key has 8 to 256 letters, digits and . _ : -; onced.stored_key(text) makes one of any text"
@@ -85,6 +88,13 @@ def validate_and_stringify_key(key: Any) -> Any:
         return str(key)
     if key is not None and (not isinstance(key, str) or _NON_IDENTIFYING_TEXT.search(key)):
         raise refused("idempotency_key_invalid", f"the key {key!r} is formed from an object, whose text does not identify it: use its id")
+    return key
+
+
+def refuse_missing_part[K](key: K) -> K:
+    """Returns a key that the program has formed, unless a part of it is the text of a missing value."""
+    if isinstance(key, str) and ("None" in key or "nan" in key or "NaN" in key) and _MISSING_PART.search(key):
+        raise refused("idempotency_key_invalid", f"a part of the key {key!r} is None or NaN, so all calls that lack that value would share the key")
     return key
 
 

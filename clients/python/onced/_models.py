@@ -10,7 +10,11 @@ from typing import Annotated, Any, Callable, Dict, Mapping, Optional, Set, Tuple
 
 from . import _unseen
 from ._arguments import unevaluated_signature
+from ._declared import ANYTHING, Declared, fields_of
+from ._marks import marked
 from ._unseen import Field
+
+Reveal = Callable[[Any, Optional[Declared]], Any]
 
 _SCALARS = (str, int, bool, float, type(None))
 
@@ -29,51 +33,74 @@ def dump(model: Any) -> Any:
     return json.loads(model.model_dump_json() if hasattr(model, "model_dump_json") else model.json())
 
 
-def content(value: Any, dumped: Any, reveal: Callable[[Any], Any], unseen: Set[Field], field: Optional[Field] = None) -> Any:
-    """Corrects the dump of a value for comparison: secrets are what reveal returns, and sets
-    are sorted. It adds what the dump lacks to unseen. field is where the value is."""
+def is_named_tuple(value: Any) -> bool:
+    return isinstance(value, tuple) and hasattr(value, "_fields")
+
+
+def declared_item(sequence: Any, index: int, declared: Declared) -> Declared:
+    """Returns what is declared for an item. A named tuple declares its own."""
+    if type(sequence) is not list and is_named_tuple(sequence) and index < len(sequence._fields):
+        return _declared_field(sequence, sequence._fields[index])
+    return declared.item(index)
+
+
+def _declared_field(model: Any, name: str) -> Declared:
+    kind: type = type(model)
+    return fields_of(kind).get(name, ANYTHING)
+
+
+def content(value: Any, dumped: Any, reveal: Reveal, unseen: Set[Field], declared: Optional[Declared], field: Optional[Field] = None) -> Any:
+    """Corrects the dump of a value for comparison: secrets are what reveal returns, sets are sorted,
+    and models have their marks. It adds what the dump lacks to unseen. field is where the value is."""
     if type(value) in _SCALARS and value == dumped:
         return dumped
     if is_secret(value):
-        return reveal(value.get_secret_value())
+        return reveal(value.get_secret_value(), declared and declared.item(0))
 
-    for flag, root in ("__pydantic_root_model__", "root"), ("__custom_root_type__", "__root__"):
-        if getattr(type(value), flag, False):
-            _unseen.note_missing(value, (root,), unseen)
-            return content(getattr(value, root), dumped, reveal, unseen, field or (type(value), root))
+    if root := root_name(type(value)):
+        _unseen.note_missing_in_request(value, (root,), unseen)
+        inner = content(getattr(value, root), dumped, reveal, unseen, declared and _declared_field(value, root), field or (type(value), root))
+        return marked(value, inner, declared, has_fields=False)
     if isinstance(dumped, dict) and (is_model(value) or dataclasses.is_dataclass(value)):
-        return _model_fields_for_digest(value, dumped, reveal, unseen)
+        return marked(value, _model_fields_for_digest(value, dumped, reveal, unseen, declared), declared, has_fields=True)
 
-    _unseen.note_additions(value, unseen)
+    _unseen.note_additions_in_request(value, unseen)
     if isinstance(dumped, dict) and isinstance(value, Mapping) and len(value) == len(dumped):
         if field and any(name not in dumped if type(name) is str else is_secret(name) for name in value):
             unseen.add(field)
-        return {name: content(value.get(name, item), v, reveal, unseen, field) for item, (name, v) in zip(value.values(), dumped.items())}
+        return {name: content(value.get(name, item), v, reveal, unseen, declared and declared.member(name), field)
+                for item, (name, v) in zip(value.values(), dumped.items())}
     if isinstance(dumped, list) and isinstance(value, (list, tuple, deque, set, frozenset)) and len(value) == len(dumped):
-        items = [content(item, v, reveal, unseen, field) for item, v in zip(value, dumped)]
+        items = [content(item, v, reveal, unseen, declared and declared_item(value, i, declared), field) for i, (item, v) in enumerate(zip(value, dumped))]
         if isinstance(value, (set, frozenset)):
             items.sort(key=lambda v: (0, v) if isinstance(v, (int, float)) else (1, json.dumps(v, sort_keys=True)))
-        return items
+        return marked(value, items, declared, has_fields=False) if is_named_tuple(value) else items
 
     if is_model(value) or dataclasses.is_dataclass(value):
-        _unseen.note_missing(value, (), unseen)
-    elif field and not _unseen.is_lossless_encoding_of_value(value, dumped):
+        _unseen.note_missing_in_request(value, (), unseen)
+        return marked(value, dumped, declared, has_fields=False)
+    if field and not _unseen.is_lossless_encoding_of_value(value, dumped):
         unseen.add(field)
     return dumped
 
 
-def _model_fields_for_digest(value: Any, dumped: Dict[str, Any], reveal: Callable[[Any], Any], unseen: Set[Field]) -> Dict[str, Any]:
-    kind = type(value)
-    aliases = {field.serialization_alias: name for name, field in getattr(kind, "model_fields", {}).items() if name not in dumped}
-    corrected, seen = {}, set()
+def _model_fields_for_digest(value: Any, dumped: Dict[str, Any], reveal: Reveal, unseen: Set[Field], declared: Optional[Declared]) -> Dict[str, Any]:
+    kind: type = type(value)
+    aliases = {field.serialization_alias: name for name, field in _pydantic_fields(kind).items() if name not in dumped}
+    corrected, seen, annotated = {}, set(), fields_of(kind)
     for name, v in dumped.items():
         attribute = aliases.get(name) or name
         item = getattr(value, attribute, None)
         is_own = item is not None or v is None or hasattr(value, attribute)  # a serializer may add members
-        corrected[name] = content(item, v, reveal, unseen, (kind, attribute) if is_own else None)
+        corrected[name] = content(item, v, reveal, unseen, declared and annotated.get(attribute, ANYTHING), (kind, attribute) if is_own else None)
         seen.add(attribute)
-    _unseen.note_missing(value, seen, unseen)
+    _unseen.note_missing_in_request(value, seen, unseen)
     return corrected
+
+
+def _pydantic_fields(kind: type) -> Dict[str, Any]:
+    """Returns the fields of a model or a dataclass of pydantic 2."""
+    return getattr(kind, "model_fields", None) or getattr(kind, "__pydantic_fields__", {})
 
 
 def root_name(kind: type) -> Optional[str]:

@@ -43,6 +43,7 @@ _LEARN_TIMEOUT = 2.0  # of a request for the members
 _AWAIT_PROOFS, _POLL = 0.25, 0.01  # seconds that a call waits for discovered addresses before it asks the same endpoints again
 _LANES = {"reserve": "claims", "extend": "renewals", "abandon": "give-backs"}
 _NO_RESPONSE = (OSError, NeverSent, Unreadable, WrongCluster, ValueError)
+_DIGEST_VERSION = {"Onced-Digest-Version": "2"}  # records with it are never compared with an older form of a request
 _AGENT = "onced-python/" + __version__
 _UNDECIDED = ("idempotency_unavailable", "overloaded", "internal")
 _NO_VERDICT = ("too_many_requests", "quota_exceeded", "unauthorized", "forbidden")  # they say nothing about an earlier try
@@ -347,7 +348,7 @@ class Nodes:
             # A little less than the timeout of the try, so that the node's own "no decision"
             # arrives.
             "Onced-Timeout": f"{max(1, int(1000 * (decide - min(decide / 10, 0.5))))}ms",
-            **self._lineage.header, **one.headers,
+            **_DIGEST_VERSION, **self._lineage.header, **one.headers,
         }
         if one.data:
             headers["Content-Type"] = "application/json"

@@ -2,6 +2,8 @@
 their keys and digests contain that text."""
 
 import enum
+import functools
+import operator
 import re
 from typing import Any, Optional
 
@@ -56,5 +58,7 @@ def _former_enum_name(member: enum.Enum) -> str:
     if not isinstance(member, enum.Flag) or member.name in kind.__members__:
         return f"{kind.__name__}.{member.name}"
     parts = [part for part in set(kind.__members__.values()) if part.value and part.value & member.value == part.value]
+    if member.value != functools.reduce(operator.or_, (part.value for part in parts), 0):
+        raise ValueError("the flag has unnamed bits, and the names of its other bits are the key of another value")
     names = [str(part.name) for part in sorted(parts, key=lambda part: part.value, reverse=True)]
     return f"{kind.__name__}.{'|'.join(names) or member.value}"

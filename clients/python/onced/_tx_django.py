@@ -3,29 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-import re
 from typing import Any, AsyncIterator, Callable
 
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, transaction
 
 from ._current import Attempt, _attempt, attempt
+from ._sql_writes import sql_may_write
 from ._tx import Database
 from ._tx_adapters import first_column_as_text, to_psycopg_placeholders
-
-_IGNORED_SQL_PARTS = re.compile(r"""--[^\n]*|/\*.*?\*/|'[^']*'|"[^"]*"|`[^`]*`|%\(\w+\)s|\bfor\s+(?:no\s+key\s+)?update\b""", re.S)
-_READ_KEYWORDS = frozenset(("select", "with", "values", "table", "show", "explain", "describe", "declare", "fetch", "close",
-                            "set", "reset", "pragma", "begin", "start", "savepoint", "release", "rollback", "commit"))
-_WRITE_KEYWORDS = frozenset(("into", "update", "delete"))
-
-
-def sql_may_write(sql: str) -> bool:
-    """Judges statements by their keywords, so it does not see a function that writes."""
-    for statement in _IGNORED_SQL_PARTS.sub(" ", sql.lower()).split(";"):
-        words = re.findall(r"\w+", statement)
-        if words and (words[0] not in _READ_KEYWORDS or not _WRITE_KEYWORDS.isdisjoint(words)):
-            return True
-    return False
 
 
 class Django(Database):

@@ -69,18 +69,10 @@ def _children_of(value: Any) -> Iterable[Any]:
     return ()
 
 
-def warn_of_unloaded_request_fields(operation: str, fields: Iterable[UnloadedField], accepted: Collection[str]) -> None:
-    lacking = [field for field in fields if field.name not in accepted]
-    if lacking:
-        warn_once("%r does not compare %s, which the model in its request lacks. A call that differs only there is skipped, and gets the first "
-                  "one's result. %s; retries of earlier calls then get a Conflict. If the fields do not matter, name them in unseen_fields",
-                  operation, format_field_names(lacking), REMEDY)
-
-
 def warn_of_unloaded_result_fields(operation: str, fields: Collection[UnloadedField]) -> None:
     if fields:
         warn_once("the result of %r is recorded without %s, which its model lacks", operation, format_field_names(fields))
 
 
-def format_field_names(fields: Iterable[UnloadedField]) -> str:
-    return ", ".join(sorted(f"{field.kind.__name__}.{field.name}" for field in fields))
+def format_field_names(fields: Iterable[tuple[type, str]]) -> str:
+    return ", ".join(sorted(f"{kind.__name__}.{name}" for kind, name in fields))

@@ -1,5 +1,5 @@
-"""Finds the data of a request that its digest leaves out. Digests are stored, so what they cover cannot
-change: two requests that differ only there count as the same, and the user is warned."""
+"""Finds the data that a digest or a recorded result leaves out. Two requests that differ only there would
+count as the same, so such a request is refused."""
 
 from __future__ import annotations
 
@@ -8,31 +8,70 @@ import contextlib
 import dataclasses
 import enum
 import functools
+import inspect
 import sys
 import types
 import uuid
-from collections.abc import Collection, Iterator
+from collections import UserDict, UserList, deque
+from collections.abc import Collection, Iterator, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any
 
-from ._log import warn_once
-from ._unloaded import UnloadedField, warn_of_unloaded_request_fields
+from ._unloaded import REMEDY, UnloadedField, format_field_names
+from .errors import refused
 
 Field = tuple[type, str]  #: a class, and the name of one of its attributes
 
 _BUILT_IN_TYPES = (str, bytes, int, float, Decimal, dict, list, tuple, set, frozenset)
 _DATA_TYPES = (*_BUILT_IN_TYPES, uuid.UUID, enum.Enum, date, time, timedelta)
+#: the packages whose objects are the means of work, such as a lock or a connection, and never say what is to be done
+_TOOL_PACKAGES = frozenset(("_asyncio", "_thread", "asyncio", "concurrent", "logging", "multiprocessing", "queue", "socket", "sqlite3", "ssl", "threading",
+                            "weakref", "aiohttp", "asyncpg", "httpx", "onced", "psycopg", "psycopg2", "sqlalchemy"))
 
 
-def warn(operation: str, unseen: set[Field], accepted: Collection[str]) -> None:
-    unloaded = {field for field in unseen if isinstance(field, UnloadedField)}
-    warn_of_unloaded_request_fields(operation, unloaded, accepted)
-    for kind, name in unseen - unloaded:
-        if name not in accepted:
-            warn_once("%r does not compare all of %s.%s, which is excluded, masked, private or added by a subclass. A call that differs only "
-                      "there is skipped, and gets the first one's result. If it matters, return it from request=; retries of earlier calls "
-                      "then get a Conflict. Otherwise set unseen_fields=[%r] to end this warning", operation, kind.__name__, name, name)
+def refuse(operation: str, unseen: set[Field], accepted: Collection[str]) -> None:
+    """Raises Refused unless all the fields are accepted."""
+    fields = [field for field in unseen if field[1] not in accepted]
+    if not fields:
+        return
+    why = "which is excluded, masked, private or added by a subclass. If it matters, return it from request="
+    if any(isinstance(field, UnloadedField) for field in fields):
+        why = f"which the model lacks. {REMEDY}"
+    raise refused("invalid_request", f"{operation!r} cannot compare all of {format_field_names(fields)}, {why}; retries of earlier calls then get a "
+                  f"Conflict. If calls that differ only there are the same work, set unseen_fields={sorted({*accepted, *(name for _, name in fields)})}. "
+                  "Nothing was run")
+
+
+def note_missing_in_request(value: Any, seen: Collection[str], unseen: set[Field]) -> None:
+    """Like note_missing, but a private attribute of any class counts, unless it is a tool."""
+    kind: type = type(value)
+    for name, item in _instance_attributes(value):
+        if name in seen or item is None or name.startswith("__") or _is_cached_property(kind, name):
+            continue
+        if not (name.startswith("_") and _is_tool(item)):
+            unseen.add((kind, name))
+
+
+def note_additions_in_request(value: Any, unseen: set[Field]) -> None:
+    """Like note_additions, but also for private data, and for collections that are not built in."""
+    kind: type = type(value)
+    if kind in _BUILT_IN_TYPES or not isinstance(value, (*_BUILT_IN_TYPES, Mapping, UserList, deque)):
+        return
+    note_additions(value, unseen)
+    if isinstance(value, (dict, enum.Enum)) or kind.__module__.startswith("pydantic") or _is_dataclass_or_model(value):
+        return
+    for name, item in _instance_attributes(value):
+        if isinstance(value, (UserDict, UserList)):
+            may_hold_items = name == "data"
+        else:  # a mapping may keep its entries, and what it knows of them, anywhere
+            may_hold_items = isinstance(value, Mapping) and (name.startswith("_") or name in value or isinstance(item, (dict, list, tuple, set)))
+        if not (may_hold_items or name.startswith("__") or _is_cached_property(kind, name)) and _is_stdlib_data_model_or_secret(item):
+            unseen.add((kind, name))
+
+
+def _is_tool(value: Any) -> bool:
+    return inspect.isroutine(value) or str(type(value).__module__).partition(".")[0] in _TOOL_PACKAGES
 
 
 def note_missing(value: Any, seen: Collection[str], unseen: set[Field]) -> None:

@@ -20,6 +20,8 @@ from types import SimpleNamespace
 from typing import AbstractSet, Any, List, Mapping, Optional, Set
 
 from . import _models, _spellings, _unloaded, _unseen
+from ._declared import ANYTHING, Declared, fields_of
+from ._marks import marked
 from ._tags import MARK, entry, scalar, tag
 from ._unseen import Field
 
@@ -64,12 +66,13 @@ def canonical(value: Any) -> str:
     return "".join(out)
 
 
-def digest(request: Any, unseen: Optional[Set[Field]] = None) -> str:
+def digest(request: Any, unseen: Optional[Set[Field]] = None, declared: Optional[Declared] = None) -> str:
     """Returns the digest with which the cluster compares requests. The fields that it does not
-    see are added to unseen."""
+    see are added to unseen. With the request's annotations in declared, the classes of models and
+    their set fields count too."""
     if _is_simple(request, 0):
         return "sha256-" + hashlib.sha256(_sorted_json(request).encode()).hexdigest()
-    return _hashed(_content(request, "request", set() if unseen is None else unseen))
+    return _hashed(_content(request, "request", set() if unseen is None else unseen, declared))
 
 
 def _is_simple(value: Any, depth: int) -> bool:
@@ -92,9 +95,9 @@ def former_digest(request: Any) -> str:
     return _hashed(plain(request, "request"))
 
 
-def hex_address_digest(request: Any) -> Optional[str]:
+def hex_address_digest(request: Any, declared: Optional[Declared] = None) -> Optional[str]:
     """Returns the digest that the request had up to Python 3.12, if that is another one."""
-    content = _content(request, "request", set())
+    content = _content(request, "request", set(), declared)
     former = _spellings.with_hex_addresses(content)
     return None if former == content else _hashed(former)
 
@@ -107,48 +110,55 @@ def _bytes(value: Any) -> bytes:
     return canonical(value).encode("utf-8")
 
 
-def _content(value: Any, place: str, unseen: Set[Field]) -> Any:
+def _content(value: Any, place: str, unseen: Set[Field], declared: Optional[Declared]) -> Any:
     """Returns what counts of a request, as JSON types with tags."""
     if type(value) is str or type(value) is int or value is None:
         return value
     if isinstance(value, enum.Enum):
-        return _content(value.value, place, unseen)
-    _unseen.note_additions(value, unseen)
+        return _content(value.value, place, unseen, declared and ANYTHING)
+    _unseen.note_additions_in_request(value, unseen)
     if isinstance(value, (str, int, float, uuid.UUID)):
         return plain(value)
     if _models.is_secret(value):
-        return _content(value.get_secret_value(), place, unseen)
+        return _content(value.get_secret_value(), place, unseen, declared and declared.item(0))
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        fields = {f.name: getattr(value, f.name) for f in dataclasses.fields(value)}
-        _unseen.note_missing(value, fields, unseen)
-        value = fields
-    elif _models.is_model(value):
+        return _content_of_fields(value, {f.name: getattr(value, f.name) for f in dataclasses.fields(value)}, place, unseen, declared)
+    if _models.is_model(value):
         unseen.update(_unloaded.find(value))
         try:
-            return _models.content(value, _models.dump(value), lambda secret: _content(secret, place, unseen), unseen)
+            return _models.content(value, _models.dump(value), lambda secret, inner: _content(secret, place, unseen, inner), unseen, declared)
         except (TypeError, ValueError):  # such as bytes that are no text
-            fields = dict(value)
-            _unseen.note_missing(value, fields, unseen)
-            value = fields
-    elif isinstance(value, SimpleNamespace):
-        value = vars(value)
+            return _content_of_fields(value, dict(value), place, unseen, declared)
+    if isinstance(value, SimpleNamespace):
+        fields = _content(vars(value), place, unseen, declared and ANYTHING)
+        return fields if type(value) is SimpleNamespace else marked(value, fields, declared, has_fields=True)
     if isinstance(value, Mapping):
         getlist = getattr(type(value), "getlist", None)  # forms of web frameworks show only one value of a name
         if getlist:
             value = {name: getlist(value, name) if len(getlist(value, name)) > 1 else v for name, v in value.items()}
         if all(isinstance(name, str) for name in value):
-            return {name: _content(v, f"{place}.{name}", unseen) for name, v in value.items()}
-        return tag("map", sorted((entry(_content(k, place, unseen), _content(v, f"{place}[{k!r}]", unseen)) for k, v in value.items()), key=_bytes))
+            return {name: v if type(v) is str else _content(v, f"{place}.{name}", unseen, declared and declared.member(name)) for name, v in value.items()}
+        keys, values = declared and declared.key(), declared and declared.member(None)
+        return tag("map", sorted((entry(_content(k, place, unseen, keys), _content(v, f"{place}[{k!r}]", unseen, values)) for k, v in value.items()), key=_bytes))
     if isinstance(value, SEQUENCES):
-        return [_content(v, f"{place}[{i}]", unseen) for i, v in enumerate(value)]
+        items = [_content(v, f"{place}[{i}]", unseen, declared and _models.declared_item(value, i, declared)) for i, v in enumerate(value)]
+        return marked(value, items, declared, has_fields=False) if _models.is_named_tuple(value) else items
     if isinstance(value, AbstractSet):
-        return tag("set", sorted((_content(v, place, unseen) for v in value), key=_bytes))
+        return tag("set", sorted((_content(v, place, unseen, declared and declared.item(0)) for v in value), key=_bytes))
     if isinstance(value, Decimal):
         return tag("decimal", _decimal(value))
     tagged = scalar(value)
     if tagged is None:
         raise TypeError(f"{place} is a {type(value).__name__}, whose content cannot be compared: say what counts with request=")
     return tag(tagged[MARK], tagged["value"])
+
+
+def _content_of_fields(model: Any, fields: Mapping[str, Any], place: str, unseen: Set[Field], declared: Optional[Declared]) -> Any:
+    kind: type = type(model)
+    _unseen.note_missing_in_request(model, fields, unseen)
+    annotated = fields_of(kind)
+    content = {name: _content(v, f"{place}.{name}", unseen, declared and annotated.get(name, ANYTHING)) for name, v in fields.items()}
+    return marked(model, content, declared, has_fields=True)
 
 
 def _decimal(value: Decimal) -> str:

@@ -87,6 +87,7 @@ def once(client: Onced, *, key: Key, caller: Union[str, Callable[..., Any]], **o
                 raise ValueError(f"it is not known on whose behalf {function.__name__} runs: caller must return an id; nothing was run")
             return convert_spellings(name(*args, **kwargs), lambda sent: Digested(sent, identity))  # type: ignore[no-any-return]
 
+        whose._onced_template = key  # type: ignore[attr-defined]
         guarded = client.once(key=whose if callable(caller) else key, **options)(work)
 
         @functools.wraps(function)

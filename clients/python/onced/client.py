@@ -6,17 +6,18 @@ import contextlib
 import functools
 import inspect
 import re
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Iterable, Optional, Sequence, TypeVar, Union, overload
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, Hashable, Iterable, Optional, Sequence, Set, TypeVar, Union, overload
 
 from . import _span
 from ._arguments import Key, correlation_of, key_of, name_of, request_of, stored_key_of
-from ._given import default_endpoints, endpoints_of, env, warn_of_ignored_namespace
+from ._declared import of_request
+from ._given import UNNAMED_NAMESPACE, default_endpoints, endpoints_of, env, namespace_of
 from ._hold import Call, Cluster, Hold
 from ._http import Http, Trust
-from ._keys import Digested, Respelled, valid
-from ._namesakes import warn_of_namesake
+from ._keys import Digested, Respelled, refuse_missing_part, valid
+from ._namesakes import refuse_namesake
 from ._nodes import Nodes
-from ._open_transactions import warn_inside_transaction, watching_connections
+from ._open_transactions import refuse_inside_transaction, watching_connections
 from ._probe import Probe
 from ._results import replay, result_of
 from ._returns import Converter
@@ -38,7 +39,8 @@ class _Client:
 
     endpoints: base URLs of nodes, the nearest first: as arguments, in a list, or in one text with
         commas. Default: ``ONCED_ENDPOINTS``.
-    namespace: the namespace of the keys. ``ONCED_NAMESPACE`` does not set it.
+    namespace: the namespace of the keys. ``ONCED_NAMESPACE`` does not set it, and if that variable
+        names another namespace than ``default``, this argument is required.
     token, token_file: the credentials. Default: ``ONCED_TOKEN`` or ``ONCED_TOKEN_FILE``. The
         file is read again when it changes. Without TLS a token is sent only to this machine.
     ca_file: the CA certificates for https:// nodes. Default: ``ONCED_CA_FILE``.
@@ -57,14 +59,15 @@ class _Client:
 
     _world: Callable[[], Any]
 
-    def __init__(self, *endpoints: Union[str, Iterable[str]], namespace: str = "default", token: Optional[str] = None,
+    def __init__(self, *endpoints: Union[str, Iterable[str]], namespace: str = UNNAMED_NAMESPACE, token: Optional[str] = None,
                  token_file: Optional[str] = None, ca_file: Optional[str] = None, certificate: Optional[str] = None, budget: float = 10.0,
                  try_timeout: float = 5.0, settle_timeout: float = 30.0, discovery: bool = True, transport: Any = None,
                  lineage: Optional[str] = None, batch: bool = True) -> None:
         nodes = endpoints_of(endpoints) or default_endpoints(given_empty=bool(endpoints))
         if token is None and token_file is None:
             token, token_file = env("ONCED_TOKEN"), env("ONCED_TOKEN_FILE")
-        warn_of_ignored_namespace(namespace)
+        namespace = namespace_of(namespace)
+        self._leave_writes: Set[Hashable] = set()  # the functions that have returned with uncommitted writes
         world = self._world()
         self._transport = transport or Http(world, Trust(ca_file or env("ONCED_CA_FILE"), certificate or env("ONCED_CLIENT_CERT")))
         show = Token(token, None if token else token_file)
@@ -77,49 +80,54 @@ class _Client:
              request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
              wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
              former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None, unseen_fields: Sequence[str] = (),
-             keep_sent_key: bool = False, correlation_id: Optional[Key] = None) -> Converted[T]: ...
+             keep_sent_key: bool = False, correlation_id: Optional[Key] = None, outside_database: bool = False) -> Converted[T]: ...
 
     @overload
     def once(self: Blocking, *, key: Key, returns: None = None, operation: Optional[str] = None,
              request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
              wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
              former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None, unseen_fields: Sequence[str] = (),
-             keep_sent_key: bool = False, correlation_id: Optional[Key] = None) -> Recorded: ...
+             keep_sent_key: bool = False, correlation_id: Optional[Key] = None, outside_database: bool = False) -> Recorded: ...
 
     @overload
     def once(self: Awaiting, *, key: Key, returns: Callable[..., T], operation: Optional[str] = None,
              request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
              wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
              former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None, unseen_fields: Sequence[str] = (),
-             keep_sent_key: bool = False, correlation_id: Optional[Key] = None) -> AsyncConverted[T]: ...
+             keep_sent_key: bool = False, correlation_id: Optional[Key] = None, outside_database: bool = False) -> AsyncConverted[T]: ...
 
     @overload
     def once(self: Awaiting, *, key: Key, returns: None = None, operation: Optional[str] = None,
              request: Optional[Callable[..., Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
              wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
              former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None, unseen_fields: Sequence[str] = (),
-             keep_sent_key: bool = False, correlation_id: Optional[Key] = None) -> AsyncRecorded: ...
+             keep_sent_key: bool = False, correlation_id: Optional[Key] = None, outside_database: bool = False) -> AsyncRecorded: ...
 
     def once(self, *, key: Key, operation: Optional[str] = None, request: Optional[Callable[..., Any]] = None,
              returns: Optional[Callable[[Any], Any]] = None, ttl: Optional[Duration] = None, lease: Optional[Duration] = None,
              wait: Optional[Duration] = None, probe: Optional[Probe] = None, redrive_for: Optional[Duration] = None,
              former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None, unseen_fields: Sequence[str] = (),
-             keep_sent_key: bool = False, correlation_id: Optional[Key] = None) -> Any:
+             keep_sent_key: bool = False, correlation_id: Optional[Key] = None, outside_database: bool = False) -> Any:
         """Makes a function run once for each key. Every other call gets what it returned.
 
         key: identifies the call: a template such as ``"charge:{order_id}"``, or a function of the
             arguments. If the API would refuse the key, it is stored as ``stored_key(key)``.
-        operation: the kind of work. Default: the name of the function.
+        operation: the kind of work. Default: the name of the function, which no second function with the
+            same key template may have.
         former_operations: the names that the operation had before it was renamed. Their records
             count as its own.
         request: a function of the arguments that returns what the caller wants done. The same key
             with another request is a Conflict. Default: the arguments by name, without ``self``, so
             that the same call in another language is the same request. A new parameter or field does not
-            change the request while it has its default.
+            change the request while it has its default. The class of a model counts, unless it is the only
+            one that the annotation allows.
         added_fields: the parameters and fields that deploys have added, by name, at any depth. Only these
             may be missing from a record's request, and ``[]`` allows none. Default: any, with a warning.
-        unseen_fields: ends the warning about fields that are not compared, such as those that a pydantic
-            model excludes or masks. It does not change what is compared.
+        unseen_fields: the fields that need not be compared. A request with any other field that cannot be
+            compared, such as one that a pydantic model excludes or masks, is refused.
+        outside_database: the effect is no row of the caller's database, as with a card's charge. Otherwise
+            a call inside ``tx`` or a transaction of Django raises RuntimeError, and a function that leaves
+            uncommitted writes on a connection among its arguments makes its key uncertain.
         keep_sent_key: if the key is stored as a digest, operators see it in clear while it is unsettled.
             It then also lies in the cluster's log and backups.
         correlation_id: the id by which operators find the call in your logs: a template or a function,
@@ -142,7 +150,7 @@ class _Client:
         """
         return self._decorator(None, key=key, operation=operation, request=request, returns=returns, ttl=ttl, lease=lease, wait=wait,
                                probe=probe, redrive_for=redrive_for, former_operations=former_operations, added_fields=added_fields,
-                               unseen_fields=unseen_fields, keep_sent_key=keep_sent_key, correlation_id=correlation_id)
+                               unseen_fields=unseen_fields, keep_sent_key=keep_sent_key, correlation_id=correlation_id, outside_database=outside_database)
 
     @overload
     def tx(self: Blocking, conn: Any, *, key: Key, returns: Callable[..., T], **options: Any) -> Converted[T]: ...
@@ -177,7 +185,7 @@ class _Client:
                    lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None,
                    redrive_for: Optional[Duration] = None, former_operations: Sequence[str] = (),
                    added_fields: Optional[Sequence[str]] = None, unseen_fields: Sequence[str] = (),
-                   keep_sent_key: bool = False, correlation_id: Optional[Key] = None) -> Any:
+                   keep_sent_key: bool = False, correlation_id: Optional[Key] = None, outside_database: bool = False) -> Any:
         if redrive_for is not None:
             window(redrive_for)
         elif database:
@@ -190,9 +198,15 @@ class _Client:
             correlation = None if correlation_id is None else correlation_of(function, correlation_id)
             usual = Call("", name_of(function) if operation is None else operation, None, ttl, lease, wait,
                          probe=probe, redrive_for=redrive_for, converter=None if returns is None else converter, former_operations=_names(former_operations),
-                         function=None if request else function, **_fields(added_fields, unseen_fields))
+                         function=None if request else function, declared=of_request(function, request), **_fields(added_fields, unseen_fields))
             if operation is None:
-                warn_of_namesake(self._cluster.nodes.namespace, usual.operation, function, key)
+                refuse_namesake(self._transport, self._cluster.nodes.namespace, usual.operation, function, key)
+            identity = usual.operation, getattr(inspect.unwrap(function), "__code__", None)  # the same for all that a factory makes
+
+            async def once_if_durable(this: Call, arguments: Iterable[Any], work: Callable[[], Awaitable[Any]]) -> Any:
+                blocking = self._cluster.world.blocking
+                await refuse_inside_transaction(this.operation, blocking)
+                return await self._cluster.once(this, watching_connections(this.operation, identity, self._leave_writes, arguments, blocking, work))
 
             def call(args: Sequence[Any], kwargs: Dict[str, Any], work: Callable[[], Awaitable[Any]]) -> Any:
                 this = usual.of(asked(*args, **kwargs), name(*args, **kwargs))
@@ -205,8 +219,7 @@ class _Client:
                 if correlation:
                     this.correlation_id = correlation(*args, **kwargs)
                 if database is None:
-                    warn_inside_transaction(this.operation)
-                    return self._cluster.once(this, watching_connections(this.operation, (*args, *kwargs.values()), work))
+                    return self._cluster.once(this, work) if outside_database else once_if_durable(this, (*args, *kwargs.values()), work)
                 db = database(*args, **kwargs)
                 if request is None:
                     this.request = {argument: value for argument, value in this.request.items() if not is_connection(value, db)}
@@ -240,7 +253,7 @@ class Onced(_Client):
     def claim(self, key: str, *, request: Any = None, operation: str = "", ttl: Optional[Duration] = None,
               lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None,
               redrive_for: Optional[Duration] = None, former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None,
-              unseen_fields: Sequence[str] = (), correlation_id: Optional[str] = None) -> "Claim":
+              unseen_fields: Sequence[str] = (), correlation_id: Optional[str] = None, outside_database: bool = False) -> "Claim":
         """Claims a key for code that is not a function::
 
             with client.claim("charge:7", request=order) as claim:
@@ -252,7 +265,7 @@ class Onced(_Client):
         block ends without a known outcome, the next caller asks.
         """
         return Claim(self._cluster, Call(key, operation, request, ttl, lease, wait, probe=probe, redrive_for=redrive_for,
-                                         former_operations=_names(former_operations), correlation_id=correlation_id, **_fields(added_fields, unseen_fields)))
+                                         former_operations=_names(former_operations), correlation_id=correlation_id, **_fields(added_fields, unseen_fields)), outside_database)
 
     def commit(self, key: str, token: str, response: Any = None) -> None:
         """Records that the work of an uncertain attempt was done."""
@@ -330,7 +343,7 @@ class AsyncOnced(_Client):
     def claim(self, key: str, *, request: Any = None, operation: str = "", ttl: Optional[Duration] = None,
               lease: Optional[Duration] = None, wait: Optional[Duration] = None, probe: Optional[Probe] = None,
               redrive_for: Optional[Duration] = None, former_operations: Sequence[str] = (), added_fields: Optional[Sequence[str]] = None,
-              unseen_fields: Sequence[str] = (), correlation_id: Optional[str] = None) -> "AsyncClaim":
+              unseen_fields: Sequence[str] = (), correlation_id: Optional[str] = None, outside_database: bool = False) -> "AsyncClaim":
         """Claims a key for code that is not a function::
 
             async with client.claim("charge:7", request=order) as claim:
@@ -342,7 +355,7 @@ class AsyncOnced(_Client):
         block ends without a known outcome, the next caller asks.
         """
         return AsyncClaim(self._cluster, Call(key, operation, request, ttl, lease, wait, probe=probe, redrive_for=redrive_for,
-                                              former_operations=_names(former_operations), correlation_id=correlation_id, **_fields(added_fields, unseen_fields)))
+                                              former_operations=_names(former_operations), correlation_id=correlation_id, **_fields(added_fields, unseen_fields)), outside_database)
 
     async def commit(self, key: str, token: str, response: Any = None) -> None:
         """Records that the work of an uncertain attempt was done."""
@@ -417,8 +430,8 @@ class _Claimed:
     """A key inside a with block. If the block ends without an outcome, nobody knows what
     happened, and the work does not run again."""
 
-    def __init__(self, cluster: Cluster, call: Call) -> None:
-        self._cluster, self._call = cluster, call
+    def __init__(self, cluster: Cluster, call: Call, outside_database: bool = False) -> None:
+        self._cluster, self._call, self._outside_database = cluster, call, outside_database
         self._hold: Optional[Hold] = None
         self._span: Optional[_span.Span] = None
         self.response: Any = None  #: the outcome, of this or an earlier attempt
@@ -439,7 +452,13 @@ class _Claimed:
             raise RuntimeError(f"{self._call.key} is not this caller's to settle: look at claim.mine")
         return self._hold
 
+    async def _refuse_inside_transaction(self, consequence: str) -> None:
+        if not self._outside_database:
+            await refuse_inside_transaction(self._call.operation or "claim", self._cluster.world.blocking, consequence)
+
     async def _begin(self) -> None:
+        refuse_missing_part(self._call.key)
+        await self._refuse_inside_transaction("Nothing was run")
         span = self._span = _span.start(self._cluster.nodes.namespace, self._call.operation)
         try:
             # The span is not current in the block, which may end in another task.
@@ -456,7 +475,7 @@ class _Claimed:
             span.end(error)
 
     async def _commit(self, response: Any) -> None:
-        warn_inside_transaction(self._call.operation or "claim")
+        await self._refuse_inside_transaction("The key was not committed")
         try:
             self.response = await self._cluster.world.finish(self._held().commit(response))
         except BaseException as e:

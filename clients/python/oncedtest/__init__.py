@@ -42,6 +42,7 @@ class Cluster:
         self.down = False  #: set it to make the cluster answer every call as if it had no quorum
         names = [keep_forever] if isinstance(keep_forever, str) else keep_forever
         self._keeping = names if isinstance(names, bool) else frozenset(names)
+        self._guarded_functions: Dict[Any, Any] = {}  # clients note them here, so that those of two tests do not clash
         self._lock = threading.Lock()  # guards all below
         self._clock = Clock()
         self._namespaces: Dict[str, Namespace] = {}
@@ -49,11 +50,11 @@ class Cluster:
 
     def client(self, **options: Any) -> Onced:
         """Returns a client of the cluster for blocking programs."""
-        return Onced("http://127.0.0.1", transport=self, **{"lineage": _LINEAGE, **options})
+        return Onced("http://127.0.0.1", transport=self, **{"lineage": _LINEAGE, "namespace": "default", **options})
 
     def async_client(self, **options: Any) -> AsyncOnced:
         """Returns a client of the cluster for asyncio programs."""
-        return AsyncOnced("http://127.0.0.1", transport=self, **{"lineage": _LINEAGE, **options})
+        return AsyncOnced("http://127.0.0.1", transport=self, **{"lineage": _LINEAGE, "namespace": "default", **options})
 
     def advance(self, by: Duration) -> None:
         """Moves the cluster's clock forward, so that leases and outcomes expire, and keys are
@@ -76,7 +77,7 @@ class Cluster:
         """Answers a call, so that a Cluster can be the transport of Onced and AsyncOnced."""
         sent = time.monotonic()
         if headers.get("Onced-Lineage", _LINEAGE) == _LINEAGE:
-            status, told = self.answer(method, path, json.loads(body) if body else {})
+            status, told = self.answer(method, path, _body_of(body, headers))
         else:
             status, told = 421, {"status": 421, "code": "wrong_cluster", "title": "wrong_cluster", "applied": "no"}
         named = {"Onced-Node": "oncedtest", "Onced-Lineage": _LINEAGE, "Onced-Time": stamp(self._clock.now)}
@@ -106,6 +107,18 @@ class Cluster:
         return self._namespaces[name]
 
 
+class _VersionedBody(Dict[str, Any]):
+    """The body of a call that has the header Onced-Digest-Version."""
+
+    digest_version = 0
+
+
+def _body_of(data: bytes, headers: Any) -> Dict[str, Any]:
+    body = _VersionedBody(json.loads(data or "{}"))
+    body.digest_version = int(headers.get("Onced-Digest-Version") or 0)
+    return body
+
+
 def serve() -> None:
     """Serves a cluster over HTTP, with POST /advance?by=25h, to compare it with the real
     state machine."""
@@ -123,7 +136,7 @@ def serve() -> None:
             if path == "/advance":
                 cluster.advance(by)
             else:
-                status, told = cluster.answer(self.command, path, json.loads(body or "{}"))
+                status, told = cluster.answer(self.command, path, _body_of(body, self.headers))
             data = json.dumps(told).encode()
             self.send_response(status)
             self.send_header("Content-Length", str(len(data)))

@@ -82,6 +82,7 @@ class Record:
         self.outcome: Dict[str, Any] = {}
         self.canonical_outcome = ("", "")  # with which outcomes are compared
         self.identity: Tuple[str, str] = ("", "")
+        self.digest_version = 0
         self.credentials = self.attempt_id = self.token = ""
         self.lease_ends = self.doubted = self.settled = self.ttl = self.window_at_release = 0.0
         self.ended = ""  # how the previous attempt ended
@@ -205,6 +206,8 @@ class Namespace:
             else:
                 record.effect = self._reuse_or_create_effect_and_window(record, identity, body, window) if window else None
             self._caller_in_use |= bool(body.get("callerEpoch")) and not self._caller
+            if (record.identity, record.credentials) != (identity, body.get("credentialHash", "")):
+                record.digest_version = getattr(body, "digest_version", 0)
             record.attempt, record.token, record.attempt_id = record.attempt + 1, self._clock.next_fencing_token(), attempt_id
             record.state, record.unbound, record.identity = "pending", False, identity
             record.credentials = body.get("credentialHash", "")
@@ -348,6 +351,8 @@ class Namespace:
         if record is None or not record.attempt:
             raise Refusal("idempotency_not_found")
         shown = dict(self._record_to_json(body["key"], record), version=1, requestHash=record.identity[0])
+        if record.digest_version:
+            shown["digestVersion"] = record.digest_version
         unsettled = record.state in ("pending", "doubted")
         shown.update({name: text for name, text in record.operator_fields.items() if unsettled or name == "correlationId"})
         if shown["status"] == "uncertain":

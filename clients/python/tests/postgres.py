@@ -186,12 +186,12 @@ class Psycopg(CommonDriverTests, unittest.TestCase):
     def request_rollback(self, sql):
         raise psycopg.Rollback
 
-    def test_once_inside_tx_logs_a_warning(self):
+    def test_once_inside_tx_is_refused_unless_its_effect_is_outside_the_database(self):
         credit = self.client.once(key="credit-0001", operation="credit")(lambda: 1)
-        with mock.patch("onced._open_transactions.warn_once") as warn:
-            self.place_order(lambda sql: credit())
-            credit()
-        self.assertEqual([call.args[1:3] for call in warn.call_args_list], [("credit", "the transaction of tx")])
+        charge = self.client.once(key="charge-0001", operation="charge", outside_database=True)(lambda: 1)
+        self.assertRaisesRegex(NotStarted, "inside the transaction of tx.* outside_database=True", self.place_order, lambda sql: credit())
+        self.place_order(lambda sql: charge())
+        self.assertEqual([self.cluster.status(key) for key in ("credit-0001", "charge-0001")], [None, "committed"])
 
     def test_flask_and_fastapi_respond_to_their_own_exceptions(self):
         shop, api = flask.Flask("shop"), fastapi.FastAPI()
@@ -285,20 +285,6 @@ class Django(CommonDriverTests, unittest.TestCase):
             with self.assertRaises(NotStarted) as raised:
                 view(None)
             self.assertEqual((raised.exception.__cause__, raised.exception.key), (error, self.key))
-
-    def test_once_inside_atomic_is_warned_of(self):
-        def count_warnings():
-            with mock.patch("onced._open_transactions.warn_once") as warn:
-                self.client.once(key=secrets.token_hex(8))(lambda: 1)()
-                with self.client.claim(secrets.token_hex(8)) as claim:
-                    claim.commit()
-            return warn.call_count
-
-        with contextlib.closing(django.db.connections["shop"]), django.db.transaction.atomic("shop"):
-            self.assertEqual(count_warnings(), 2)
-            django.db.connections["shop"].atomic_blocks[-1]._from_testcase = True
-            self.assertEqual(count_warnings(), 0)
-        self.assertEqual(count_warnings(), 0)
 
 
 if __name__ == "__main__":

@@ -71,7 +71,7 @@ class Once(unittest.TestCase):
     def test_what_the_function_raises(self):
         todo = [NotStarted("no connection"), Failed("declined", {"reason": "limit"}), None]
 
-        @self.client.once(key="{key}")
+        @self.client.once(key="{key}", operation="work")
         def work(key):
             raise todo.pop(0)
 
@@ -84,7 +84,7 @@ class Once(unittest.TestCase):
             self.assertEqual((told.exception.code, told.exception.response, told.exception.replayed), ("declined", {"reason": "limit"}, replayed))
 
     def test_anything_else_is_uncertain(self):
-        @self.client.once(key="{key}")
+        @self.client.once(key="{key}", operation="work")
         def work(key):
             raise TimeoutError("no answer from the bank")
 
@@ -111,7 +111,7 @@ class Once(unittest.TestCase):
             outer(new_key(), new_key())
 
     def test_an_interrupt_goes_on_as_what_it_is(self):
-        @self.client.once(key="{key}")
+        @self.client.once(key="{key}", operation="work")
         def work(key):
             raise KeyboardInterrupt
 
@@ -122,7 +122,7 @@ class Once(unittest.TestCase):
             work(key)
 
     def test_what_is_no_json_is_recorded_all_the_same(self):
-        @self.client.once(key="{key}")
+        @self.client.once(key="{key}", operation="work")
         def work(key):
             return object()
 
@@ -152,7 +152,7 @@ class Once(unittest.TestCase):
             claim.commit()
 
     def test_the_attempt_is_known_inside(self):
-        @self.client.once(key="{key}")
+        @self.client.once(key="{key}", operation="work")
         def work(key):
             onced.attempt().ttl = "1ms"
             return onced.attempt().token.isdigit()
@@ -168,7 +168,7 @@ class Once(unittest.TestCase):
     def test_threads_and_forks(self):
         runs = []
 
-        @self.client.once(key="{key}", wait="20s")
+        @self.client.once(key="{key}", wait="20s", operation="work")
         def work(key):
             runs.append(key)
             return os.getpid()
@@ -319,7 +319,7 @@ class AsyncOnce(unittest.IsolatedAsyncioTestCase):
     async def test_a_cancelled_call_is_in_doubt(self):
         began = asyncio.Event()
 
-        @self.client.once(key="{key}")
+        @self.client.once(key="{key}", operation="work")
         async def work(key):
             began.set()
             await asyncio.sleep(60)
@@ -334,7 +334,7 @@ class AsyncOnce(unittest.IsolatedAsyncioTestCase):
             await work(key)
 
     async def test_a_lost_lease_ends_the_work(self):
-        @self.client.once(key="{key}", lease="300ms")
+        @self.client.once(key="{key}", lease="300ms", operation="work")
         async def work(key):
             await self.client.release(key, onced.attempt().token)  # as if another attempt had taken over
             await asyncio.sleep(60)

@@ -61,7 +61,7 @@ class Deploys(unittest.TestCase):
             return "receipt"
 
         @client.once(key="charge:{id}", operation="pay", former_operations=["charge"], redrive_for="1h")
-        def now(id, order, *, currency="eur", urgent=False, **more):
+        def now(id, order: Order, *, currency="eur", urgent=False, **more):
             effects.append(attempt().effect_id)
             return "receipt"
 
@@ -80,7 +80,11 @@ class Deploys(unittest.TestCase):
         for added, same in (["gift", "currency"], True), (["gift"], False), (["currency"], False), ("gift", False), ([], False):
             client = oncedtest.Cluster().client()
             client.once(key="charge:7001", operation="charge")(lambda lines: "receipt")([{"sku": "a", "notes": []}])
-            now = client.once(key="charge:7001", operation="charge", added_fields=added)(lambda lines, currency="eur": self.fail())
+
+            @client.once(key="charge:7001", operation="charge", added_fields=added)
+            def now(lines: List[Line], currency="eur"):
+                self.fail()
+
             with self.subTest(added), capture_warnings() as warnings:
                 if same:
                     self.assertEqual(now([Line("a")]), "receipt")
@@ -94,11 +98,14 @@ class Deploys(unittest.TestCase):
             self.assertRaisesRegex(ValueError, "added_fields", oncedtest.Cluster().client().claim, "order-7001", added_fields=added)
 
     def test_matching_a_record_from_before_a_deploy_warns_once_for_each_operation(self):
+        def work(line: Line):
+            return "receipt"
+
         client = oncedtest.Cluster().client()
         with capture_warnings() as warnings:
             for n, (operation, before) in enumerate((("pay", {"sku": "a"}), ("pay", {"sku": "a", "notes": []}), ("ship", {"sku": "a", "notes": []}))):
                 for request in before, Line("a"), Line("a"):
-                    client.once(key=f"order-700{n}", operation=operation)(lambda line: "receipt")(request)
+                    client.once(key=f"order-700{n}", operation=operation)(work)(request)
             self.assertRaises(Conflict, client.once(key="order-7000", operation="refund")(lambda line: self.fail()), Line("a"))
         self.assertEqual(len(warnings), 2)
         self.assertRegex(warnings[0], r"""'pay' .* added_fields=\["gift", "notes"\]""")
@@ -127,16 +134,18 @@ class Deploys(unittest.TestCase):
     def test_three_added_fields_are_found_among_seventeen(self):
         names, client = [f"f{i}" for i in range(17)], oncedtest.Cluster().client()
         wide = dataclasses.make_dataclass("Wide", [(name, Optional[int], None) for name in names])
-        with client.claim("order-7001", request=dict.fromkeys(names[3:])) as claim:
+        with client.claim("order-7001", request=dataclasses.make_dataclass("Wide", names[3:])(*[None] * 14)) as claim:
             claim.commit("receipt")
         with client.claim("order-7001", request=wide()) as claim:
             self.assertEqual(claim.response, "receipt")
 
     def test_added_fields_are_found_in_a_dict_with_non_string_keys(self):
         cart = pydantic.create_model("Cart", lines=(Dict[int, Line], ...))
+        old_line = dataclasses.make_dataclass("Line", ["sku"])
+        old_cart = pydantic.create_model("Cart", lines=(Dict[int, old_line], ...))
         for before, now in (
-            ({10: {"sku": "a"}, 2: {"sku": "b"}}, lambda line: {2: line, 10: Line("a")}),
-            ({"lines": {"10": {"sku": "a"}, "2": {"sku": "b"}}}, lambda line: cart(lines={2: line, 10: Line("a")})),
+            ({10: old_line("a"), 2: old_line("b")}, lambda line: {2: line, 10: Line("a")}),
+            (old_cart(lines={10: old_line("a"), 2: old_line("b")}), lambda line: cart(lines={2: line, 10: Line("a")})),
         ):
             client = oncedtest.Cluster().client()
             with client.claim("order-7001", request=before) as claim:
@@ -159,27 +168,6 @@ class Deploys(unittest.TestCase):
         away = 503, {"status": 503, "code": "idempotency_unavailable", "applied": "no"}
         with mock.patch.object(cluster, "answer", lambda method, path, body: away if "/records/" in path else answer(method, path, body)):
             self.assertRaises(Unavailable, client.once(key="charge:{id}", operation="charge")(lambda id, currency="eur": self.fail()), "7001")
-
-
-class SameNamedFunctions(unittest.TestCase):
-    def test_two_functions_with_one_name_warn_if_their_keys_can_collide(self):
-        def billing():
-            def handle(id): ...
-            return handle
-
-        def mail():
-            def handle(id): ...
-            return handle
-
-        for number, (second, options, count) in enumerate((
-            (billing, {}, 0), (mail, {"key": "mail:{id}"}, 0), (mail, {"operation": "mail"}, 0), (mail, {}, 1), (mail, {"key": lambda id: id}, 1),
-        )):
-            client = oncedtest.Cluster().client(namespace=f"namesakes-{number}")
-            with mock.patch("onced._namesakes.warn_once") as warn:
-                client.once(key="event:{id}")(billing())
-                for _ in range(2):
-                    client.once(**{"key": "event:{id}", **options})(second())
-            self.assertEqual(warn.call_count, count, options)
 
 
 if __name__ == "__main__":

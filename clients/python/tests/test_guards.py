@@ -697,7 +697,7 @@ class StoredFormats(GuardTestCase):
         guard, handle = Guard(self.client, "none"), mock.AsyncMock(return_value=Response(201, [], b""))
         request = Request("POST", "/a%40b" * 30, "", [*KEYED.items(), ("Content-Type", "application/json")], b"0.10000000000000001")
         self.assertNotEqual(digest.digested(request), digest.formerly_digested(request))
-        with mock.patch("onced.web.digested", digest.formerly_digested):
+        with mock.patch("onced.web.digested", digest.formerly_digested), mock.patch("onced._nodes._DIGEST_VERSION", {}):
             run(guard.serve(request, None, handle))
         again = [run(guard.serve(request._replace(path=p), None, handle)).status for p in ("/a@b" * 30 + "/", "/a@c" * 30)]
         self.assertEqual((again, handle.call_count), ([201, 422], 1))

@@ -6,6 +6,7 @@ import secrets
 import unittest
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any
+from unittest import mock
 
 import onced.celery
 import pydantic
@@ -126,7 +127,9 @@ class Upgrade(unittest.TestCase):
     def test_a_record_with_the_former_digest_of_an_address_is_replayed(self):
         for run, (request, content) in enumerate(REQUESTS, 1):
             pay = self.client.once(key=secrets.token_hex(8))(self.pay)
-            self.assertEqual([pay(content), pay(request)], [run, run])
+            with mock.patch("onced._nodes._DIGEST_VERSION", {}):
+                self.assertEqual(pay(content), run)
+            self.assertEqual(pay(request), run)
             self.assertRaises(Conflict, pay, ip_address("::ffff:1.2.3.5"))
 
     def test_the_former_digest_is_the_one_that_python_3_11_sent(self):

@@ -43,7 +43,7 @@ CALLS = {
     "secret": ("order:7001", *[Payout(account="A")] * 2),
     "decimal": ("order:7001", 1, Order(uuid.UUID(int=7), (Decimal("10.50"),))),
 }
-CORRECTED = {"secret": {"reserve", "commit", "gives"}, "decimal": {"commit"}}
+CORRECTED = {"secret": {"reserve", "commit", "gives"}, "decimal": {"commit"}, "objects": {"reserve"}, "model": {"reserve"}}
 
 
 def call_and_capture_requests(name, cluster):

@@ -1,5 +1,6 @@
-"""Of two requests that differ and share a key, the second is never replayed as the first without a warning."""
+"""Of two requests that differ and share a key, the second is never replayed as the first."""
 
+import collections
 import contextlib
 import dataclasses
 import enum
@@ -16,8 +17,7 @@ from typing import Any, Dict, FrozenSet, List, Optional
 
 import oncedtest
 import pydantic
-from onced import Conflict, NotStarted, Uncertain, canonical
-from support import capture_warnings
+from onced import Conflict, NotStarted, Refused, Uncertain, canonical
 from werkzeug.datastructures import MultiDict
 
 SEED = int(os.environ.get("SEED", "1"))
@@ -75,6 +75,17 @@ def money_with_iban(iban):
     return amount
 
 
+class Basket(collections.UserList):
+    def __init__(self, iban):
+        super().__init__()
+        self.iban = iban
+
+
+class Bank:
+    def __init__(self, iban):
+        self.iban = iban
+
+
 class Plain(pydantic.BaseModel):
     iban: Any = None
 
@@ -125,6 +136,7 @@ class Day(pydantic.BaseModel):
 HIDING = {
     "Initialised._iban": Initialised, "Undecorated.iban": Undecorated, "Slotted.iban": Slotted, "Money.iban": money_with_iban,
     "Excluded.iban": lambda iban: Excluded(iban=iban), "Private._iban": model_with_private_iban,
+    "Private._iban of any class": lambda iban: model_with_private_iban(Bank(iban)), "Basket.iban": Basket,
     "Day.at": lambda iban: Day(at=datetime(2030, 1, 1) + timedelta(minutes=sum(iban.encode()))),
 }
 SHOWING = {
@@ -133,8 +145,6 @@ SHOWING = {
     "Plain": lambda iban: Plain(iban=iban), "Secret": lambda iban: Secret(iban=iban), "mask": lambda iban: {"iban": "*" * 10, "of": iban},
     "list": lambda iban: [iban], "set": lambda iban: {iban}, "form": lambda iban: MultiDict([("iban", iban), ("iban", "DE99")]),
 }
-#: docs/reference/guards.md lists them: the class of a request is not compared
-SAME_CONTENT = {"dict": "iban", "Capture": "iban", "Void": "iban", "Plain": "iban", "Secret": "iban", "dict with None": "reason", "Refund": "reason"}
 
 if V2:
     class Masked(pydantic.BaseModel):
@@ -162,19 +172,16 @@ WRAPPERS = (lambda request: request, lambda request: [1, request], lambda reques
 
 
 class RequestPairs(unittest.TestCase):
-    def test_a_different_request_with_the_same_key_gets_a_conflict_or_a_warning(self):
-        rng, kinds, seen = random.Random(SEED), {**HIDING, **SHOWING}, set()
+    def test_a_different_request_with_the_same_key_gets_a_conflict(self):
+        rng = random.Random(SEED)
         for n in range(400):
-            first = rng.choice(list(kinds))
-            second = rng.choice([first, rng.choice(list(SHOWING)), rng.choice(list(kinds))])
+            first = rng.choice(list(SHOWING))
+            second = rng.choice([first, rng.choice(list(SHOWING))])
             ibans = "DE01", rng.choice(["DE02"] if first == second else ["DE01", "DE01", "DE02"])
-            if ibans[0] == ibans[1] and SAME_CONTENT.get(first, 1) == SAME_CONTENT.get(second, 2):
-                continue
             around, ending, added = rng.choice(WRAPPERS), rng.choice([None, NotStarted, TimeoutError]), rng.choice([None, None, []])
             with self.subTest(seed=SEED, n=n, first=first, second=second, ibans=ibans, ending=ending, added=added):
-                requests = [lambda kind=kind, iban=iban, around=around: around(kinds[kind](iban)) for kind, iban in zip((first, second), ibans)]
-                seen.add((ending, self.call_with_both_requests(*requests, ending, added)))
-        self.assertEqual(len(seen), 6)
+                requests = [lambda kind=kind, iban=iban, around=around: around(SHOWING[kind](iban)) for kind, iban in zip((first, second), ibans)]
+                self.call_with_both_requests(*requests, ending, added)
 
     def call_with_both_requests(self, first, second, ending, added):
         cluster, runs = oncedtest.Cluster(), []
@@ -185,41 +192,35 @@ class RequestPairs(unittest.TestCase):
                 raise ending()
             return "receipt"
 
-        with capture_warnings() as warnings, cluster.client() as client:
+        with cluster.client() as client:
             pay = client.once(key="payout-7001", redrive_for="1h", added_fields=added)(work)
             with contextlib.suppress(NotStarted, Uncertain):
                 pay(first())
             client.close()
             cluster.advance("1m")
-            try:
-                pay(second())
-                self.assertTrue(warnings, "it passed in silence")
-                result = "warning"
-            except Conflict:
-                self.assertEqual(len(runs), 1)
-                result = "conflict"
+            self.assertRaises(Conflict, pay, second())
+            self.assertEqual(len(runs), 1)
             self.assertEqual(pay(first()), "receipt")
             self.assertEqual(len(runs), 2 if ending else 1)
-        return result
 
 
 class UnhashedFields(unittest.TestCase):
-    def warnings_for_request(self, request, **options):
-        with capture_warnings() as warnings:
-            pay = oncedtest.Cluster().client().once(key="payout-{n}", request=lambda n: request, operation="pay", **options)(lambda n: n)
-            self.assertEqual([pay(1), pay(2), pay(1)], [1, 2, 1])
-        return warnings
+    def call_with(self, request, **options):
+        self.cluster = oncedtest.Cluster()
+        pay = self.cluster.client().once(key="payout-{n}", request=lambda n: request, operation="pay", **options)(lambda n: n)
+        self.assertEqual([pay(1), pay(2), pay(1)], [1, 2, 1])
 
-    def test_an_unhashed_field_warns_once_unless_it_is_in_unseen_fields(self):
+    def test_an_unhashed_field_is_refused_unless_it_is_in_unseen_fields(self):
         for name, make in HIDING.items():
             field = name.split()[0]
-            with self.subTest(name):
-                warnings = self.warnings_for_request([make("DE01"), make("DE02")])
-                self.assertEqual(len(warnings), 1, warnings)
-                self.assertRegex(warnings[0], rf"'pay' .* {field}, .*request=.* unseen_fields=\['{field.split('.')[1]}'\]")
-                self.assertEqual(self.warnings_for_request(make("DE01"), unseen_fields=[field.split(".")[1]]), [])
+            for around in WRAPPERS:
+                with self.subTest(name):
+                    advice = rf"'pay' .* {field}, .*request=.* unseen_fields=\['{field.split('.')[1]}'\]"
+                    self.assertRaisesRegex(Refused, advice, self.call_with, around(make("DE01")))
+                    self.assertIsNone(self.cluster.status("payout-1"))
+                    self.call_with(around(make("DE01")), unseen_fields=[field.split(".")[1]])
 
-    def test_hashed_fields_cause_no_warning(self):
+    def test_hashed_fields_are_not_refused(self):
         class Colour(str, enum.Enum):
             RED = "red"
 
@@ -242,7 +243,8 @@ class UnhashedFields(unittest.TestCase):
         }
         fields = {f"f{n}": (kind, pydantic.Field(alias=f"F{n}")) for n, kind in enumerate(values)}
         model = pydantic.create_model("Everything", **fields)(**{f"F{n}": value for n, value in enumerate(values.values())})
-        self.assertEqual(self.warnings_for_request([model, cached, Excluded(), Private(), *(make("DE01") for make in SHOWING.values())]), [])
+        self.call_with([model, cached, Excluded(), Private(), *(make("DE01") for make in SHOWING.values())])
+        self.call_with([collections.ChainMap({"a": 1}), collections.UserDict(a=1), collections.UserList([1]), os.environ])
 
     def test_hidden_fields_do_not_change_the_digest(self):
         for request, seen in (Excluded(iban="DE01"), {}), (Undecorated("DE01"), {"holder": "A"}), (money_with_iban("DE01"), Decimal(10)):

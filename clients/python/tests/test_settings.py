@@ -14,7 +14,6 @@ from onced._http import Answer, NeverSent
 from onced._token import Token
 from onced._values import written
 from onced.web import Guard
-from support import capture_warnings
 
 A, B = "http://127.0.0.1:22001", "http://127.0.0.1:22002"
 
@@ -44,10 +43,12 @@ class Settings(unittest.TestCase):
                 self.assertRaisesRegex(ValueError, "no base URL", kind, blank)
 
     def test_the_variable_for_the_namespace_is_not_obeyed(self):
-        for variable, options, warns in ("shop", {}, 1), ("shop", {"namespace": "shop"}, 0), ("default", {}, 0), (" ", {}, 0):
-            with mock.patch.dict("os.environ", ONCED_NAMESPACE=variable), capture_warnings() as warnings:
-                self.assertEqual([kind(A, **options)._cluster.nodes.namespace for kind in (Onced, AsyncOnced)], [options.get("namespace", "default")] * 2)
-            self.assertEqual(["ONCED_NAMESPACE is 'shop'" in line for line in warnings], [True] * warns)
+        for kind in Onced, AsyncOnced:
+            for variable, options in ("shop", {"namespace": "shop"}), ("shop", {"namespace": "default"}), ("default", {}), (" ", {}):
+                with mock.patch.dict("os.environ", ONCED_NAMESPACE=variable):
+                    self.assertEqual(kind(A, **options)._cluster.nodes.namespace, options.get("namespace", "default"))
+            with mock.patch.dict("os.environ", ONCED_NAMESPACE="shop"):
+                self.assertRaisesRegex(ValueError, """ONCED_NAMESPACE is 'shop'.* already run, pass namespace="default":""", kind, A)
 
     def test_an_empty_list_never_means_the_default_address(self):
         with mock.patch.dict("os.environ", ONCED_ENDPOINTS=""):

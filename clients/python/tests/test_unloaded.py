@@ -7,7 +7,7 @@ from typing import List
 
 import oncedtest
 import pydantic
-from onced import Conflict, Failed, NotReplayable, canonical
+from onced import Conflict, Failed, NotReplayable, Refused, canonical
 from support import capture_warnings
 
 
@@ -45,10 +45,10 @@ class PartialModels(InMemoryTestCase):
         batch = Batch(lines=[])
         batch.lines.append(self.partial)
         for value in self.partial, [self.partial], {"a": (self.partial,)}, {1: Box(self.partial)}, batch:
-            for place, text in ("request", "'pay' does not compare Line.cents,"), ("result", "'pay' is recorded without Line.cents,"):
-                with self.subTest(place=place, value=type(value)):
-                    line, = self.missing_field_warnings(**{place: value})
-                    self.assertIn(text, line)
+            with self.subTest(type(value)):
+                self.assertRaisesRegex(Refused, "'pay' cannot compare all of Line.cents,", self.missing_field_warnings, value)
+                line, = self.missing_field_warnings(result=value)
+                self.assertIn("'pay' is recorded without Line.cents,", line)
 
     def test_a_missing_field_in_the_response_of_a_failure_warns(self):
         def fail():
@@ -82,14 +82,15 @@ class SQLModelRows(InMemoryTestCase):
         sqlmodel.SQLModel.metadata.create_all(cls.engine)
         cls.Session = sqlmodel.Session
 
-    def test_a_row_expired_by_commit_warns_and_is_not_reloaded(self):
+    def test_a_row_expired_by_commit_is_refused_and_is_not_reloaded(self):
         with self.Session(self.engine) as session:
             row = self.Payout(cents=5)
             session.add(row)
             session.commit()
-            self.assertEqual([line.count("Payout.cents, Payout.id") for line in self.missing_field_warnings(row, row)], [1, 1])
+            self.assertRaisesRegex(Refused, "Payout.cents, Payout.id.* session.refresh", self.missing_field_warnings, row)
+            self.assertEqual([line.count("Payout.cents, Payout.id") for line in self.missing_field_warnings(result=row)], [1])
             self.assertFalse(session.in_transaction())
-        self.assertEqual(len(self.missing_field_warnings(row, row)), 2)  # detached
+        self.assertRaises(Refused, self.missing_field_warnings, row)  # detached
 
     def test_an_expired_row_reaches_the_first_caller_and_is_not_replayed(self):
         with self.Session(self.engine) as session:
@@ -101,22 +102,19 @@ class SQLModelRows(InMemoryTestCase):
                 self.assertEqual(pay()["content"].cents, 5)
             self.assertRaises(NotReplayable, pay)
 
-    def test_refreshing_a_row_ends_the_warning_and_compares_its_fields(self):
+    def test_refreshing_a_row_compares_its_fields(self):
         runs = []
         pay = self.client.once(key="pay:{order}")(lambda order, payout: runs.append(order) or payout)
         with self.Session(self.engine) as session:
             first, second = self.Payout(cents=5), self.Payout(cents=900)
             session.add_all([first, second])
             session.commit()
-            with capture_warnings():
-                pay(7000, first)
             session.refresh(first)
             session.refresh(second)
             self.assertEqual(self.missing_field_warnings(first, first), [])
             self.assertEqual(pay(7001, first)["cents"], 5)
             self.assertRaises(Conflict, pay, 7001, second)
-            self.assertRaises(Conflict, pay, 7000, first)
-        self.assertEqual(runs, [7000, 7001])
+        self.assertEqual(runs, [7001])
 
 
 if __name__ == "__main__":

@@ -7,13 +7,13 @@ import logging
 import os
 import secrets
 import unittest
-from unittest import mock
 
 import asyncpg
 import oncedtest
 import psycopg
+import psycopg2
 import sqlalchemy
-from onced import Failed, NotStarted
+from onced import Failed, NotStarted, Uncertain
 from onced._tx_adapters import _adapter_for_connection
 from sqlalchemy import event, orm, text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
@@ -165,25 +165,53 @@ class Libraries(unittest.IsolatedAsyncioTestCase):
             self.place(session)  # the options have ended with their transaction
         self.assertEqual(self.state(), ("committed", 1))
 
-    async def test_once_warns_if_it_leaves_its_connection_in_a_transaction(self):
-        async def run(conn, then):
-            async def work(conn):
-                for step in lambda: conn.execute(text("SELECT 1") if hasattr(conn, "get_bind") or hasattr(conn, "engine") else "BEGIN"), then:
-                    if inspect.isawaitable(result := step()):
-                        await result
+    async def test_once_is_uncertain_if_it_leaves_its_own_writes_uncommitted(self):
+        write, read, commit = "INSERT INTO baskets DEFAULT VALUES", "SELECT * FROM baskets LIMIT 1 FOR UPDATE SKIP LOCKED", "commit"
 
-            with mock.patch("onced._open_transactions.warn_once") as warn:
-                await self.async_client.once(key=secrets.token_hex(8), request=lambda conn: None)(work)(conn)
-            return warn.call_count
+        async def send(conn, *statements):
+            for statement in statements:
+                if isinstance(conn, asyncpg.Connection):
+                    await conn.execute(statement if conn.is_in_transaction() else "BEGIN; " + statement)
+                    continue
+                if callable(statement):
+                    result = statement(conn)
+                elif statement in (commit, "rollback"):
+                    result = getattr(conn, statement)()
+                else:
+                    result = conn.cursor().execute(statement) if hasattr(conn, "cursor") else conn.execute(text(statement))
+                if inspect.isawaitable(result):
+                    await result
 
-        session, pool = AsyncSession(create_async_engine(ALCHEMY_URL)), await asyncpg.create_pool(URL, min_size=1, max_size=1)
-        for conn in orm.Session(engine), engine.connect(), session, psycopg.connect(URL), await psycopg.AsyncConnection.connect(URL), await pool.acquire():
-            commit = getattr(conn, "commit", lambda conn=conn: conn.execute("COMMIT"))
-            self.assertEqual((await run(conn, lambda: None), await run(conn, commit)), (1, 0), conn)
+        async def status(conn, before, statements):
+            cluster = oncedtest.Cluster()
+            await send(conn, *before)
+            with contextlib.suppress(Uncertain):
+                await cluster.async_client().once(key=self.key, request=lambda conn: None)(lambda conn: send(conn, *statements))(conn)
+            await send(conn, read, "rollback")
+            return cluster.status(self.key)
+
+        def add(session):
+            session.add(Order(key=self.key))
+
+        def query(session):
+            return session.execute(sqlalchemy.select(Order).limit(1))
+
+        async_engine, pool = create_async_engine(ALCHEMY_URL), await asyncpg.create_pool(URL, min_size=1, max_size=1)
+        for conn in (orm.Session(engine), engine.connect(), AsyncSession(async_engine), await async_engine.connect(), psycopg2.connect(URL),
+                     psycopg.connect(URL), await psycopg.AsyncConnection.connect(URL), await pool.acquire()):
+            for own_write, own_read in [(write, read)] + [(add, query)] * hasattr(conn, "add"):
+                for before in [], [own_read], [own_write]:
+                    for statements, want in (
+                        ([], "committed"), ([own_read], "committed"), ([own_write, commit, own_read], "committed"),
+                        (["DELETE FROM orders WHERE id < 0"], "committed"),
+                        ([own_write], "uncertain"), ([own_write, own_read], "uncertain"), ([own_write, commit, own_write], "uncertain"),
+                    ):
+                        with self.subTest(conn=type(conn), before=before, statements=statements):
+                            self.assertEqual(await status(conn, before, statements), want)
             if inspect.isawaitable(closed := conn.close()):
                 await closed
         pool.terminate()
-        await session.bind.dispose()
+        await async_engine.dispose()
 
     async def test_a_commit_that_rolls_back(self):
         """Code outside the function shares the connection, and fails just before COMMIT."""
