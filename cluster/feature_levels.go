@@ -89,29 +89,32 @@ func (n *Node) persistFeatureLevel(level uint32) {
 // or to the leader.
 func (n *Node) checkCommandsFeatureLevel(cmds []*fsm.Command) error {
 	active := n.fsm.level.Load()
-	if active == 1 {
+	if active < fsm.Level {
 		for _, c := range cmds {
-			c.Traceparent = "" // callers do not set it on purpose
-		}
-	}
-	if active < fsm.SentKeyLevel {
-		for _, c := range cmds {
-			if c.SentKey != "" {
-				c.SentKey = "" // it must never fail a reserve
-			}
-		}
-	}
-	if active < fsm.DigestVersionLevel {
-		for _, c := range cmds {
-			if c.DigestVersion != 0 {
-				c.DigestVersion = 0 // every client sends it
-			}
+			dropOptionalFieldsAboveLevel(c, active)
 		}
 	}
 	if n.requiredFeatureLevel(cmds) > active {
 		return errFeatureLevel
 	}
 	return nil
+}
+
+// dropOptionalFieldsAboveLevel clears the fields that must never make a call fail, because clients and
+// guards set them by themselves. It writes only to a command that has such a field.
+func dropOptionalFieldsAboveLevel(c *fsm.Command, active uint32) {
+	if active == 1 && c.Traceparent != "" {
+		c.Traceparent = ""
+	}
+	if active < fsm.SentKeyLevel && c.SentKey != "" {
+		c.SentKey = ""
+	}
+	if active < fsm.DigestVersionLevel && c.DigestVersion != 0 {
+		c.DigestVersion = 0
+	}
+	if active < fsm.UnboundDoubtLevel && c.Op == fsmpb.Op_OP_DOUBT && c.Unbound {
+		c.Unbound = false
+	}
 }
 
 func (n *Node) requiredFeatureLevel(cmds []*fsm.Command) uint32 {

@@ -46,6 +46,9 @@ const EscapedCallerRuleLevel = 9
 // DigestVersionLevel is the level from which a record keeps the version of its caller's digests.
 const DigestVersionLevel = 9
 
+// UnboundDoubtLevel is the level from which a doubt can ask that not_applied releases the key unbound.
+const UnboundDoubtLevel = 9
+
 // levelGatedFeature is an operation or field that came after level 1.
 type levelGatedFeature struct {
 	level uint32
@@ -78,6 +81,7 @@ var features = []levelGatedFeature{
 	}},
 	{EscapedCallerRuleLevel, func(c *Command) bool { return !IsASCII(c.Policy.GetCaller()) }},
 	{DigestVersionLevel, func(c *Command) bool { return c.DigestVersion != 0 }},
+	{UnboundDoubtLevel, func(c *Command) bool { return c.Op == fsmpb.Op_OP_DOUBT && c.Unbound }},
 }
 
 // LevelOf returns the level that a command needs.

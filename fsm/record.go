@@ -44,12 +44,13 @@ type Record struct {
 	Kept           bool // it stays for ever, and has only the fields of shrinkToKeepForever
 
 	// For a pending claim. From LeaseEnd on nobody holds it.
-	LeaseEnd     LeaseTime
-	DoubtedAt    Time      // when the holder said doubt; 0: it has not
-	DoubtedLease LeaseTime // the same moment in lease time
-	DoubtReason  string
-	Probe        string // URL that says what became of the attempt; may be empty
-	SentKey      string // the key as the caller sent it, if Key is a digest; may be empty
+	LeaseEnd           LeaseTime
+	DoubtedAt          Time      // when the holder said doubt; 0: it has not
+	DoubtedLease       LeaseTime // the same moment in lease time
+	DoubtReason        string
+	UnbindIfNotApplied bool   // the doubt said that the request may have come from anybody
+	Probe              string // URL that says what became of the attempt; may be empty
+	SentKey            string // the key as the caller sent it, if Key is a digest; may be empty
 
 	// The policy of the latest claim.
 	TTL                time.Duration

@@ -49,6 +49,7 @@ const (
 	followsResolution byte = 1 << iota
 	followsSentKey
 	followsDigestVersion
+	followsUnbindIfNotApplied // this bit is the whole field
 )
 
 // packRecord appends r without its response.
@@ -56,7 +57,7 @@ func packRecord(b []byte, r *Record) packedRecord {
 	rare := len(r.Redacted) > 0 || r.ErrorCode != "" || r.CorrelationID != "" || r.Fingerprint != ""
 	claim := r.Holder != "" || r.CredentialDigest != "" || r.KeyBorn != 0 || r.CallerEpoch != 1 || len(r.Spent) > 0 ||
 		r.Resolution != nil || r.DoubtedAt != 0 || r.DoubtedLease != 0 || r.DoubtReason != "" || r.SentKey != "" ||
-		r.DigestVersion != 0
+		r.DigestVersion != 0 || r.UnbindIfNotApplied
 	source := r.Probe != "" || r.Traceparent != ""
 
 	flags := uint16(r.Status)
@@ -172,6 +173,9 @@ func packClaimFields(b []byte, r *Record) []byte {
 	}
 	if r.DigestVersion != 0 {
 		follows |= followsDigestVersion
+	}
+	if r.UnbindIfNotApplied {
+		follows |= followsUnbindIfNotApplied
 	}
 	b = append(b, follows)
 	if r.DigestVersion != 0 {
@@ -310,6 +314,7 @@ func (u *recordUnpacker) readClaimFields(r *Record) {
 		}
 	}
 	follows := u.nextBytes(1)[0]
+	r.UnbindIfNotApplied = follows&followsUnbindIfNotApplied != 0
 	if follows&followsDigestVersion != 0 {
 		r.DigestVersion = uint32(u.uint())
 	}

@@ -94,7 +94,8 @@ func appendRecordProtobuf(b []byte, r *Record) []byte {
 	b = appendFixed64Field(b, 100, r.EncryptionKey)
 	b = appendTextField(b, 110, r.SentKey)
 	b = appendBoolField(b, 120, r.Kept)
-	return appendUintField(b, 130, uint64(r.DigestVersion))
+	b = appendUintField(b, 130, uint64(r.DigestVersion))
+	return appendBoolField(b, 131, r.UnbindIfNotApplied)
 }
 
 // parseRecordProtobuf parses what appendRecordProtobuf wrote. It refuses unknown fields.
@@ -238,6 +239,8 @@ func readHighNumberedRecordField(f *protoFieldReader, r *Record) {
 		r.Kept = f.bool()
 	case 130:
 		r.DigestVersion = uint32(f.varint())
+	case 131:
+		r.UnbindIfNotApplied = f.bool()
 	default:
 		f.failUnknownField()
 	}
@@ -298,6 +301,7 @@ func recordToProto(p *fsmpb.Record, r *Record) {
 	p.Probe = r.Probe
 	p.SentKey = r.SentKey
 	p.DigestVersion = r.DigestVersion
+	p.UnbindIfNotApplied = r.UnbindIfNotApplied
 	p.Kept = r.Kept
 	p.Traceparent = r.Traceparent
 	p.CredentialDigest = r.CredentialDigest
@@ -361,6 +365,7 @@ func recordFromProto(p *fsmpb.Record) *Record {
 		Probe:              p.Probe,
 		SentKey:            p.SentKey,
 		DigestVersion:      p.DigestVersion,
+		UnbindIfNotApplied: p.UnbindIfNotApplied,
 		Kept:               p.Kept,
 		Traceparent:        p.Traceparent,
 		CredentialDigest:   p.CredentialDigest,

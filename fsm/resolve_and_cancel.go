@@ -47,12 +47,13 @@ func (m *Machine) resolveUncertainKey(nsc *namespaceWithCounts, r *Record, c *Co
 		return res
 	}
 
+	audited := m.auditTextForResolve(c, r, verdict)
 	if verdict == Released {
 		m.markReleased(nsc, r, c)
 	} else {
 		m.setOutcomeAndPutRecord(nsc, r, c, verdict)
 	}
-	m.addAuditEntry(c, "resolve", m.auditTextForResolve(c, verdict))
+	m.addAuditEntry(c, "resolve", audited)
 	return Result{Outcome: OutcomeResolved, Record: r, Changed: true}
 }
 
@@ -68,7 +69,7 @@ func (m *Machine) dropEffectIDOfReleasedKey(nsc *namespaceWithCounts, r *Record,
 	r.NotApplied, r.Effect = true, nil
 	r.Unbound = r.Unbound || m.wantsRequestUnbound(c)
 	m.putRecord(nsc, r)
-	m.addAuditEntry(c, "resolve", m.auditTextForResolve(c, Released))
+	m.addAuditEntry(c, "resolve", m.auditTextForResolve(c, r, Released))
 	return Result{Outcome: OutcomeResolved, Record: r, Changed: true}
 }
 
@@ -92,13 +93,13 @@ func (m *Machine) unbindKeyFromRequest(nsc *namespaceWithCounts, r *Record, c *C
 	}
 	r.Resolution, r.Unbound = resolution, true
 	m.putRecord(nsc, r)
-	m.addAuditEntry(c, "resolve", m.auditTextForResolve(c, Released))
+	m.addAuditEntry(c, "resolve", m.auditTextForResolve(c, r, Released))
 	return Result{Outcome: OutcomeResolved, Record: r, Changed: true}
 }
 
-// auditTextForResolve returns what the audit trail says of the resolve c.
-func (m *Machine) auditTextForResolve(c *Command, verdict Status) string {
-	if verdict == Released && m.wantsRequestUnbound(c) {
+// auditTextForResolve returns what the audit trail says of the resolve c of r.
+func (m *Machine) auditTextForResolve(c *Command, r *Record, verdict Status) string {
+	if verdict == Released && (m.wantsRequestUnbound(c) || r.UnbindIfNotApplied) {
 		return verdictText(verdict) + ", unbound"
 	}
 	return verdictText(verdict)

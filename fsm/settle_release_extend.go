@@ -104,7 +104,7 @@ func (m *Machine) markReleased(nsc *namespaceWithCounts, r *Record, c *Command) 
 	r.Resolution = m.newResolution(r, c)
 	r.Status = Released
 	r.NotApplied = c.Op == fsmpb.Op_OP_RESOLVE
-	r.Unbound = c.Unbound
+	r.Unbound = c.Unbound || r.NotApplied && r.UnbindIfNotApplied
 	r.clearPendingFields()
 	r.SettledAt = m.now
 	r.ExpiresAt = m.now.Add(r.TTL)
@@ -160,6 +160,7 @@ func (m *Machine) recordDoubt(nsc *namespaceWithCounts, r *Record, c *Command) R
 	m.subtractFromHashAndCounts(nsc, r)
 	r.Version++
 	r.DoubtedAt, r.DoubtedLease, r.DoubtReason = m.now, m.lease, c.Reason
+	r.UnbindIfNotApplied = c.Unbound && m.Level() >= UnboundDoubtLevel
 	m.putRecord(nsc, r)
 	m.addAuditEntry(c, "doubt", attemptNumberText(r))
 	return Result{Outcome: OutcomeDoubted, Record: r, Changed: true}
@@ -198,5 +199,5 @@ func leaseLeftAt(r *Record, now LeaseTime) time.Duration {
 func (r *Record) clearPendingFields() {
 	r.LeaseEnd = 0
 	r.DoubtedAt, r.DoubtedLease, r.DoubtReason, r.Probe = 0, 0, "", ""
-	r.SentKey = ""
+	r.SentKey, r.UnbindIfNotApplied = "", false
 }

@@ -116,7 +116,7 @@ func appendRecordHashInput(b []byte, r *Record) []byte {
 	b = appendUint(b, uint64(r.CallerEpoch))
 
 	b = appendBoolsAsBitmask(b, r.RerunOnLeaseExpiry, r.RerunOnExpired, r.HasResponse, r.ResponseOmitted,
-		r.NotApplied, r.Unbound, r.Previous != nil, r.Resolution != nil, r.Kept)
+		r.NotApplied, r.Unbound, r.Previous != nil, r.Resolution != nil, r.Kept, r.UnbindIfNotApplied)
 	b = appendUint(b, uint64(r.ResponseSize))
 	b = appendUint(b, r.ResponseHash) // stays when the response is removed at the end of the ttl
 	b = appendUint(b, r.Replays)

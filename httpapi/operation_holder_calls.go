@@ -130,7 +130,8 @@ func (o *keyOperation) setReason(reason *string) *idem.Error {
 // took effect.
 type doubtBody struct {
 	holderOperationFields
-	Reason *string `json:"reason"`
+	Reason  *string `json:"reason"`
+	Unbound bool    `json:"unbound"` // after not_applied, the next claim may be for another request
 }
 
 type doubtBatchItem struct {
@@ -146,6 +147,7 @@ func decodeDoubt(c *call, in *undecodedOperation, it *keyOperation) *idem.Error 
 	if err := it.initHolderCommand(c, in, fsmpb.Op_OP_DOUBT, &b.holderOperationFields); err != nil {
 		return err
 	}
+	it.cmd.Unbound = b.Unbound
 	return it.setReason(b.Reason)
 }
 

@@ -241,7 +241,7 @@ func newRecordViewWithPolicy(m namespaceAndStatusReader, r *fsm.Record, now fsm.
 	v := newRecordView(r, now, secret)
 	v.status, v.verdict, v.takeover = m.ViewStatus(r, now)
 	v.redrivable = m.Redrivable(r, now)
-	v.unbound = r.Status == fsm.Released && r.Unbound
+	v.unbound = r.Status == fsm.Released && r.Unbound || r.UnbindIfNotApplied
 	v.digestVersion = r.DigestVersion
 	if ns, ok := m.Namespace(r.Namespace); ok {
 		v.keptForever = ns.Keeps(r)

@@ -63,7 +63,7 @@ type SettleRequest struct {
 	ExpectedVersion *uint64        `json:"expectedVersion,omitzero"`
 	Lease           string         `json:"lease,omitempty"`
 	TTL             string         `json:"ttl,omitempty"`    // commit, fail: replaces the ttl of the claim
-	Unbound         bool           `json:"unbound,omitzero"` // release, resolve with not_applied: the next claim may be for a different request
+	Unbound         bool           `json:"unbound,omitzero"` // release, doubt, resolve with not_applied: the next claim may be for a different request
 	Sure            bool           `json:"sure,omitzero"`    // resolve: not_applied is certain, although the lease has not ended
 	Reason          string         `json:"reason,omitempty"`
 	Verdict         string         `json:"verdict,omitempty"`
@@ -142,7 +142,7 @@ type Record struct {
 	ExpiresAt      string      `json:"expiresAt,omitempty"`
 	RetainedUntil  string      `json:"retainedUntil,omitempty"`
 	KeptForever    bool        `json:"keptForever,omitzero"`   // it is never removed; while it has RetainedUntil, that depends on the policy
-	Unbound        bool        `json:"unbound,omitzero"`       // in reads, with status released: the next claim may be for a different request
+	Unbound        bool        `json:"unbound,omitzero"`       // in reads: the next claim may be for a different request; with status uncertain, after not_applied
 	DigestVersion  uint32      `json:"digestVersion,omitzero"` // in reads: the DigestVersionHeader of its claim; 0: there was none
 	Replays        uint64      `json:"replays"`
 	LastReplayedAt string      `json:"lastReplayedAt,omitempty"`

@@ -172,7 +172,10 @@ func recordDetailLines(r *idem.Record, now time.Time) []string {
 
 	add("replayed until", r.ExpiresAt)
 	add("kept until", formatKeptUntil(r))
-	if r.Unbound {
+	switch {
+	case r.Unbound && r.Status == "uncertain":
+		add("unbound", "after not_applied, the next claim may have another request")
+	case r.Unbound:
 		add("unbound", "the next claim may have another request")
 	}
 	if r.Replays > 0 {

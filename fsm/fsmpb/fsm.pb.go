@@ -603,6 +603,7 @@ type Command struct {
 	// When the key was created, if the key itself does not carry that.
 	KeyBornUs int64 `protobuf:"varint,35,opt,name=key_born_us,json=keyBornUs,proto3" json:"key_born_us,omitempty"`
 	// OP_RELEASE, and OP_RESOLVE with not_applied: the next claim may be for another request.
+	// OP_DOUBT: the same, once the attempt is resolved as not_applied.
 	Unbound bool `protobuf:"varint,36,opt,name=unbound,proto3" json:"unbound,omitempty"`
 	// OP_RESOLVE: not_applied is certain, although the lease still runs.
 	Sure bool `protobuf:"varint,37,opt,name=sure,proto3" json:"sure,omitempty"`
@@ -2015,8 +2016,10 @@ type Record struct {
 	Kept bool `protobuf:"varint,120,opt,name=kept,proto3" json:"kept,omitempty"`
 	// The version of the rules that formed its digests; 0: unknown.
 	DigestVersion uint32 `protobuf:"varint,130,opt,name=digest_version,json=digestVersion,proto3" json:"digest_version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// While pending: its doubt said unbound, so not_applied releases it unbound.
+	UnbindIfNotApplied bool `protobuf:"varint,131,opt,name=unbind_if_not_applied,json=unbindIfNotApplied,proto3" json:"unbind_if_not_applied,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Record) Reset() {
@@ -2404,6 +2407,13 @@ func (x *Record) GetDigestVersion() uint32 {
 		return x.DigestVersion
 	}
 	return 0
+}
+
+func (x *Record) GetUnbindIfNotApplied() bool {
+	if x != nil {
+		return x.UnbindIfNotApplied
+	}
+	return false
 }
 
 // Effect is what the attempts of a claim with redrive_for_us share.
@@ -3982,7 +3992,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05ended\x18\x02 \x01(\tR\x05ended\x12\"\n" +
 	"\rclaimed_at_us\x18\x03 \x01(\x03R\vclaimedAtUs\x12-\n" +
 	"\x13lease_expires_at_us\x18\x04 \x01(\x03R\x10leaseExpiresAtUs\x12%\n" +
-	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\x83\x0e\n" +
+	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\xb7\x0e\n" +
 	"\x06Record\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
@@ -4041,7 +4051,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x0eencryption_key\x18d \x01(\x06R\rencryptionKey\x12\x19\n" +
 	"\bsent_key\x18n \x01(\tR\asentKey\x12\x12\n" +
 	"\x04kept\x18x \x01(\bR\x04kept\x12&\n" +
-	"\x0edigest_version\x18\x82\x01 \x01(\rR\rdigestVersion\"\x88\x01\n" +
+	"\x0edigest_version\x18\x82\x01 \x01(\rR\rdigestVersion\x122\n" +
+	"\x15unbind_if_not_applied\x18\x83\x01 \x01(\bR\x12unbindIfNotApplied\"\x88\x01\n" +
 	"\x06Effect\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\afrom_us\x18\x02 \x01(\x03R\x06fromUs\x12\x19\n" +

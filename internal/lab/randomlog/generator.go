@@ -210,7 +210,7 @@ func (g *Generator) fillHolderCall(m *fsm.Machine, c *fsm.Command) {
 	if r, ok := m.Record(c.Namespace, c.Key); ok && !g.oneIn(8) {
 		c.Token, c.ExpectedVersion = r.Token, pickRarely(g, 8, r.Version, 0)
 	}
-	c.Unbound = c.Op == fsmpb.Op_OP_RELEASE && g.oneIn(3)
+	c.Unbound = (c.Op == fsmpb.Op_OP_RELEASE || c.Op == fsmpb.Op_OP_DOUBT && g.Level >= fsm.UnboundDoubtLevel) && g.oneIn(3)
 	if c.Op == fsmpb.Op_OP_EXTEND {
 		c.LeaseUs = g.randomMicros()
 	}
