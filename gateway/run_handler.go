@@ -18,6 +18,7 @@ type handlerCall struct {
 	attempt    client.Attempt
 	mark       string       // see guardHeader
 	action     atomic.Int64 // set by SetAction
+	returned   atomic.Bool  // the handler has returned or panicked
 	ended      chan struct{}
 	panicValue any // the value that the handler panicked with; valid once ended is closed
 }
@@ -30,9 +31,10 @@ func handlerCallFromContext(ctx context.Context) *handlerCall {
 }
 
 // AttemptOf returns the attempt that a handler behind Guard.Middleware executes. ctx is
-// the context of its request. ok is false if the request is not guarded.
+// the context of its request. ok is false if the request is not guarded, and once its handler
+// has returned: a goroutine that keeps ctx must not send that attempt's effect id for other work.
 func AttemptOf(ctx context.Context) (a client.Attempt, ok bool) {
-	if h := handlerCallFromContext(ctx); h != nil {
+	if h := handlerCallFromContext(ctx); h != nil && !h.returned.Load() {
 		return h.attempt, true
 	}
 	return a, false
@@ -90,6 +92,7 @@ func (run *guardedRequestRun) callHandlerAndRecover(r *http.Request) {
 		}
 	}()
 	defer run.recorder.cancelDelayedFlush()
+	defer h.returned.Store(true)
 	run.next.ServeHTTP(run.recorder, r)
 	h.panicValue = nil
 }

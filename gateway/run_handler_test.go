@@ -155,6 +155,30 @@ func TestProxy_PanicMakesTheKeyUncertain(t *testing.T) {
 	gw.assertKeyStatus(t, "order-0001", "uncertain")
 }
 
+func TestMiddleware_AttemptEndsWhenItsHandlerReturns(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var kept context.Context
+		var afterResponse bool
+		g := newGuardWithBlockingCluster(t, gateway.Rule{Path: "/pay", RedriveFor: time.Hour}, false, func(w http.ResponseWriter, r *http.Request) {
+			kept = r.Context()
+			w.Header().Set("Content-Length", "2")
+			io.WriteString(w, "ok")
+			http.NewResponseController(w).Flush()
+			time.Sleep(time.Minute) // of the bubble's clock: the key is committed by then
+			_, afterResponse = gateway.AttemptOf(kept)
+		}, func(*http.Request) bool { return false })
+		g.startPost("order-0001", "{}")
+		g.callers.Wait()
+
+		a, afterReturn := gateway.AttemptOf(kept)
+		if _, err := a.EffectIDWith(""); !afterResponse || afterReturn || !errors.Is(err, client.ErrNoEffectID) {
+			t.Errorf("AttemptOf: %t after the response, %t after the return, then %v; want true, false and no effect id",
+				afterResponse, afterReturn, err)
+		}
+	})
+}
+
 func TestMiddleware_ContextEndsWhenTheClaimIsLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
