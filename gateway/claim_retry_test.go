@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/oncedtest"
 )
 
@@ -48,11 +49,21 @@ func TestRetry_ClaimIsNotRepeatedAfterTheHandlerRan(t *testing.T) {
 	}
 }
 
+// withoutDigestVersion makes a client write as an older release does.
+type withoutDigestVersion struct{ http.RoundTripper }
+
+func (w withoutDigestVersion) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.Header.Del(idem.DigestVersionHeader)
+	return w.RoundTripper.RoundTrip(r)
+}
+
 // A signed request tries the hash of 0.1.0, without its signer, on an uncertain key. If the key is
 // then released, the request must not be recorded with that hash: every signer has it.
 func TestRetry_SecondClaimUsesTheSignersCredentialHash(t *testing.T) {
 	t.Parallel()
-	onced, runs := oncedtest.New(t).Client(), 0
+	cluster, runs := oncedtest.New(t), 0
+	onced, older := cluster.Client(), cluster.Client(client.WithTransport(withoutDigestVersion{cluster}))
 	pay := func(context.Context, client.Attempt) (jsontext.Value, error) {
 		if runs++; runs == 1 {
 			return nil, errors.New("no response")
@@ -63,7 +74,7 @@ func TestRetry_SecondClaimUsesTheSignersCredentialHash(t *testing.T) {
 		return newPaymentClaim(t, onced, "Signature-Input", `sig=();keyid="`+signer+`"`)
 	}
 
-	_, err := signedBy("alice").claimAndRunWithRetries(t.Context(), onced, pay)
+	_, err := signedBy("alice").claimAndRunWithRetries(t.Context(), older, pay)
 	first, ok := errors.AsType[*client.UncertainError](err)
 	if !ok {
 		t.Fatalf("first attempt without a response: error = %v, want an UncertainError", err)
