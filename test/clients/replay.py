@@ -39,7 +39,10 @@ def take(key: str, value: str, work: str) -> dict[str, Any]:
     report: dict[str, Any] = {}
     result = "done" if value.endswith("-request") else VALUES[value]
 
-    @client.once(key=lambda: key, operation="replay", request=lambda: VALUES[value], redrive_for="1h")
+    def request() -> Order:  # as the only declared class, Order is the same request as its fields in the other languages
+        return VALUES[value]
+
+    @client.once(key=lambda: key, operation="replay", request=request, redrive_for="1h")
     def guarded() -> object:
         report["effectId"] = attempt().effect_id
         if work == "return":

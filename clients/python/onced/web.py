@@ -145,7 +145,7 @@ class Guard:
         if method.upper() != "POST":
             return None
         lines = headers()
-        if GUARD in dict(lines) and _attempt.get(None) is not None:  # an outer guard has claimed it
+        if GUARD in dict(lines) and (outer := _attempt.get(None)) and not outer._ended:  # an outer guard has claimed it
             return None
         methods = self._routes.methods_guarded_without_post(path, prefix, bool(self.key_header.lines(lines)))
         return MethodFieldCheck(methods, dict(lines).get("Content-Type", ""), lambda: self._routes.warn_of_json_post(path)) if methods else None

@@ -173,7 +173,10 @@ class Results(unittest.TestCase):
         quote = Quote(limit=math.inf, rate=Decimal("0.123456789012345678901"))
         self.assertEqual(self.call_twice(quote, returns=Quote), (quote, "", quote))
         plain = {"content": [-math.inf]}
-        self.assertEqual(self.call_twice(Envelope(content=[-math.inf])), (plain, "", plain))
+        first, warning, retry = self.call_twice(Envelope(content=[-math.inf]))
+        self.assertEqual((dict(first), retry), (plain, plain))
+        if hasattr(Envelope, "model_fields"):  # pydantic 1 writes the number itself, so its first caller keeps the model
+            self.assertEqual((first, warning), (plain, ""))
         for options in {}, {"returns": Envelope}:
             self.assertTrue(math.isnan(dict(self.call_twice(Envelope(content=math.nan), **options)[2])["content"]))
 

@@ -18,7 +18,7 @@ class Order:
 
 
 @client.once(key=RUN + ":{name}")
-def charge(name, order=None, currency="€"):
+def charge(name, order: Order | str | None = None, currency="€"):
     if name == "released":
         raise NotStarted()
     print("ran")
