@@ -44,6 +44,12 @@
       <version>3.3.1</version>
       <scope>provided</scope>
     </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-tx</artifactId>
+      <version>7.1.1</version>
+      <scope>provided</scope>
+    </dependency>
   </dependencies>
 
   <build>

@@ -70,7 +70,7 @@ public final class Call {
      * Begins a call whose key is these ids, joined with colons. An id is any printable text, a number or a UUID. A key
      * that the API would refuse is stored as a digest, the same as in the other clients.
      *
-     * @throws IllegalArgumentException if a part is null, empty, or an object's default text
+     * @throws IllegalArgumentException if a part is null, empty, an Optional, or an object's default text
      */
     public static Call key(Object... parts) {
         String sent = Keys.validateAndJoinParts(parts);
@@ -127,12 +127,35 @@ public final class Call {
      * that of other work.
      */
     public Call addedFields(String... fields) {
+        List<String> names = requireFieldNames("addedFields", fields);
+        return withChangedIdentity(next -> next.addedFields = names);
+    }
+
+    /**
+     * Names fields that the digest leaves out and that do not count, as "token" or "Login.token", at any depth. Without
+     * that, a request is refused if such a field is set.
+     */
+    public Call unseenFields(String... fields) {
+        List<String> names = requireFieldNames("unseenFields", fields);
+        return withChangedIdentity(next -> next.unseenFields = names);
+    }
+
+    private static List<String> requireFieldNames(String option, String[] fields) {
         for (String field : fields) {
             if (field == null || field.isBlank()) {
-                throw new IllegalArgumentException("addedFields takes the names of fields, and one is null or blank");
+                throw new IllegalArgumentException(option + " takes the names of fields, and one is null or blank");
             }
         }
-        return withChangedIdentity(next -> next.addedFields = List.of(fields));
+        return List.of(fields);
+    }
+
+    /**
+     * Says that the work's effect is outside the database, as a card's charge is. Only such a call may be made inside a
+     * transaction of Spring or the work of a {@link Tx}. <b>Rows that it writes there are lost at a rollback</b>, and no
+     * retry writes them.
+     */
+    public Call outsideDatabase() {
+        return withChangedIdentity(next -> next.outsideDatabase = true);
     }
 
     /**

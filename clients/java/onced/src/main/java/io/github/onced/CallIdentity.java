@@ -1,5 +1,6 @@
 package io.github.onced;
 
+import java.lang.reflect.Type;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Predicate;
@@ -38,6 +39,10 @@ final class CallIdentity {
     List<String> formerOperations = List.of();
     List<FormerRequest> formerRequests = List.of();
     List<String> addedFields; // null if any field may be new
+    List<String> unseenFields = List.of();
+    Type declaredType; // of the request, or null
+    List<Type> declaredItemTypes; // of a request that is a list, or null
+    boolean outsideDatabase;
     List<OperationVariant> variants = List.of();
     RequestClasses classes; // null for those of the request
     SourceMessage source;
@@ -55,6 +60,10 @@ final class CallIdentity {
         next.formerOperations = formerOperations;
         next.formerRequests = formerRequests;
         next.addedFields = addedFields;
+        next.unseenFields = unseenFields;
+        next.declaredType = declaredType;
+        next.declaredItemTypes = declaredItemTypes;
+        next.outsideDatabase = outsideDatabase;
         next.variants = variants;
         next.classes = classes;
         next.source = source;
@@ -64,6 +73,10 @@ final class CallIdentity {
         next.keepSentKey = keepSentKey;
         next.correlationId = correlationId;
         return next;
+    }
+
+    RequestClasses requestClasses() {
+        return classes == null ? new RequestClasses(request, null, false) : classes;
     }
 
     static <T> List<T> listWithItemAppended(List<T> items, T item) {

@@ -24,7 +24,6 @@ final class ClusterClient {
     final Nodes nodes;
     final OutcomeRetryQueue outcomeRetryQueue;
     final AbandonQueue abandonQueue;
-    final UnhashedFieldChecker unhashedFieldChecker;
     final AtomicInteger backgroundTasks = new AtomicInteger();
     volatile long sentKeyUnsupportedUntil;
 
@@ -35,7 +34,6 @@ final class ClusterClient {
         nodes = new Nodes(loop, transport, settings);
         outcomeRetryQueue = new OutcomeRetryQueue(this, 100_000, 64 << 20);
         abandonQueue = new AbandonQueue(this, 100_000);
-        unhashedFieldChecker = new UnhashedFieldChecker(log);
     }
 
     long settleDeadline() {

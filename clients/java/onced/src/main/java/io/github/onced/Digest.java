@@ -25,6 +25,9 @@ import java.util.Set;
  * own, so that a change to the application's mapper does not turn retries into conflicts.
  */
 final class Digest {
+    /** Its value goes into a record, which tells that from the records of 0.9.0 and before. */
+    static final String VERSION_HEADER = "Onced-Digest-Version";
+
     private static final int MAX_DEPTH = 64;
     static final ObjectMapper MAPPER = mapperBuilder().build();
 
@@ -44,15 +47,25 @@ final class Digest {
     }
 
     /** The codec writes what the own mapper cannot, such as a message of Protocol Buffers. */
-    static String hashRequestAndWarnOfGaps(Object request, Codec codec, UnhashedFieldChecker checker) {
+    static String hashRequestOrRefuse(CallIdentity identity, Codec codec) {
         try {
-            RequestJson written = toRequestJson(request, codec);
-            String digest = hashCanonicalBytes(canonicalBytes(written.tree()));
-            checker.warnOfUnhashedFields(request, written);
-            return digest;
+            RequestJson written = toRequestJson(identity.request, codec);
+            byte[] canonical = canonicalBytes(written.tree());
+            RequestInspector inspector = new RequestInspector(identity, MAPPER);
+            JsonNode supplement = inspector.findSupplement(identity.request, written);
+            inspector.rejectUnseenFields();
+            return hashWithSupplement(canonical, supplement);
         } catch (StackOverflowError e) {
             throw new IllegalArgumentException("the request contains itself");
         }
+    }
+
+    /** The supplement has what the JSON does not show, or is null. No canonical JSON has a line break. It is a stored format. */
+    static String hashWithSupplement(byte[] canonical, JsonNode supplement) {
+        return hashCanonicalBytes(
+                supplement == null
+                        ? canonical
+                        : utf8(hashCanonicalBytes(canonical) + "\n" + canonicalJson(supplement)));
     }
 
     static String hashCanonicalBytes(byte[] canonical) {
@@ -63,7 +76,7 @@ final class Digest {
         return utf8(canonicalJson(request));
     }
 
-    private static RequestJson toRequestJson(Object request, Codec codec) {
+    static RequestJson toRequestJson(Object request, Codec codec) {
         try {
             return new RequestJson(MAPPER.valueToTree(request), false);
         } catch (IllegalArgumentException e) {
@@ -107,7 +120,7 @@ final class Digest {
         return null;
     }
 
-    private static String canonicalJson(JsonNode value) {
+    static String canonicalJson(JsonNode value) {
         StringBuilder out = new StringBuilder();
         writeCanonical(value, out, 0);
         return out.toString();

@@ -1,6 +1,7 @@
 package io.github.onced;
 
 import com.fasterxml.jackson.core.JsonGenerator;
+import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.SerializerProvider;
 import com.fasterxml.jackson.databind.introspect.Annotated;
@@ -19,7 +20,7 @@ import java.util.Set;
 
 /**
  * Searches the digests that a request had before its classes gained fields: those without some of the fields that have
- * their default. It calls the application's getters and constructors, so it is never used on the loop.
+ * their default. A record of 0.9.0 or before may also lack the supplement of {@link RequestInspector}. It calls the application's getters and constructors, so it is never used on the loop.
  */
 final class FormerDigestSearch {
     private static final int MAX_DIGESTS = 1024;
@@ -35,35 +36,65 @@ final class FormerDigestSearch {
     private record Field(Class<?> owner, String name) {}
 
     private final List<CallIdentity.FormerRequest> forms = new ArrayList<>(); // the request, then its former forms
+    private final CallIdentity identity;
+    private final String digestWithoutSupplement; // null if the request has no supplement
     private final List<String> addedFields; // null if any field may be new
     private final Set<Field> optional = new LinkedHashSet<>();
     private final Set<String> missing = new LinkedHashSet<>(); // from the form that was written last
     private Set<Field> leftOut; // null while the optional fields are collected
+    private boolean versioned; // whether the record has a digestVersion
     private int digestsTried;
     private long bytesHashed;
 
     /** The digest is that of the request when the call began. */
-    FormerDigestSearch(CallIdentity identity, String digest) {
+    FormerDigestSearch(CallIdentity identity, String digest, Codec codec) {
+        this.identity = identity;
         addedFields = identity.addedFields;
+        digestWithoutSupplement = digestWithoutSupplement(digest, codec);
         // The codec may have written the request, or an asynchronous caller may have changed it since.
-        if (!digest.equals(digestOf(identity.request))) {
+        if (!digestsOf(identity.request).contains(digest)) {
             return;
         }
         forms.add(new CallIdentity.FormerRequest(identity.request, List.of()));
         for (CallIdentity.FormerRequest form : identity.formerRequests) {
             if (addedFields == null || addedFields.containsAll(form.omittedParameters())) {
                 forms.add(form);
-                digestOf(form.request());
+                digestsOf(form.request());
             }
         }
     }
 
-    boolean hasNoCandidates() {
-        return forms.isEmpty() || forms.size() == 1 && optional.isEmpty();
+    private String digestWithoutSupplement(String digest, Codec codec) {
+        try {
+            Digest.RequestJson written = Digest.toRequestJson(identity.request, codec);
+            byte[] json = Digest.canonicalBytes(written.tree());
+            JsonNode supplement =
+                    new RequestInspector(identity, Digest.MAPPER).findSupplement(identity.request, written);
+            boolean unchanged = digest.equals(Digest.hashWithSupplement(json, supplement));
+            return supplement != null && unchanged ? Digest.hashCanonicalBytes(json) : null;
+        } catch (IllegalArgumentException | StackOverflowError changedSince) {
+            return null;
+        }
     }
 
-    /** Returns the names of the fields that the form with this digest lacks, if there is such a form. */
-    Optional<List<String>> findOmissionsMatchingDigest(String digest) {
+    boolean hasNoCandidates() {
+        return digestWithoutSupplement == null && (forms.isEmpty() || forms.size() == 1 && optional.isEmpty());
+    }
+
+    boolean lacksOnlySupplement(String digest) {
+        return digest.equals(digestWithoutSupplement);
+    }
+
+    /**
+     * Returns the names of the fields that the form with this digest lacks, if there is such a form.
+     *
+     * @param versioned whether the record has a digestVersion. Only another may lack the supplement
+     */
+    Optional<List<String>> findOmissionsMatchingDigest(String digest, boolean versioned) {
+        if (!versioned && lacksOnlySupplement(digest)) {
+            return Optional.of(List.of());
+        }
+        this.versioned = versioned;
         return anyOmissionMatches(digest) ? Optional.of(List.copyOf(missing)) : Optional.empty();
     }
 
@@ -110,7 +141,7 @@ final class FormerDigestSearch {
         digestsTried++;
         for (CallIdentity.FormerRequest form : forms) {
             missing.clear();
-            if (digest.equals(digestOf(form.request()))) {
+            if (digestsOf(form.request()).contains(digest)) {
                 missing.addAll(form.omittedParameters());
                 return true;
             }
@@ -118,15 +149,19 @@ final class FormerDigestSearch {
         return false;
     }
 
-    /** Returns null if the form has no digest. */
-    private String digestOf(Object form) {
+    /** Returns the digests under which the form may have been recorded. */
+    private List<String> digestsOf(Object form) {
         CURRENT.set(this);
         try {
-            byte[] json = Digest.canonicalBytes(MAPPER.valueToTree(form));
+            JsonNode tree = MAPPER.valueToTree(form);
+            byte[] json = Digest.canonicalBytes(tree);
             bytesHashed += json.length;
-            return Digest.hashCanonicalBytes(json);
+            JsonNode supplement =
+                    new RequestInspector(identity, MAPPER).findSupplement(form, new Digest.RequestJson(tree, false));
+            String digest = Digest.hashWithSupplement(json, supplement);
+            return versioned || supplement == null ? List.of(digest) : List.of(digest, Digest.hashCanonicalBytes(json));
         } catch (IllegalArgumentException | StackOverflowError e) {
-            return null;
+            return List.of();
         } finally {
             CURRENT.remove();
         }

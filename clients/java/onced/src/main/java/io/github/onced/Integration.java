@@ -1,5 +1,6 @@
 package io.github.onced;
 
+import java.lang.reflect.Type;
 import java.nio.charset.StandardCharsets;
 import java.util.List;
 import java.util.Set;
@@ -7,7 +8,32 @@ import java.util.function.Predicate;
 
 /** What a framework such as onced-spring tells the client about a call. Applications do not need it. */
 public final class Integration {
+    /** What to do about a call whose rows could be rolled back after its key is committed. */
+    public static final String TRANSACTION_ADVICE = "If the work writes rows, call it outside of the transaction, or"
+            + " use Tx, which is tx = true in @Once. If its effect is outside the database, as a card's charge is, say"
+            + " so with outsideDatabase in the Call or in @Once";
+
     private Integration() {}
+
+    /** Takes a finished transaction of Spring off the thread, as in afterCommit. The result puts it back. */
+    public static Runnable suspendFinishedTransaction() {
+        return OpenTransactions.suspendIfFinished();
+    }
+
+    /** Returns whether the call has {@link Call#outsideDatabase}. */
+    public static boolean isOutsideDatabase(Call call) {
+        return call.identity.outsideDatabase;
+    }
+
+    /** Gives the type that the request is declared as, so that a class counts where another could be in its place. */
+    public static Call declaredType(Call call, Type type) {
+        return call.withChangedIdentity(identity -> identity.declaredType = type);
+    }
+
+    /** The same for each item of a request that is a list. An item without a declared type has null. */
+    public static Call declaredItemTypes(Call call, List<Type> types) {
+        return call.withChangedIdentity(identity -> identity.declaredItemTypes = types);
+    }
 
     /** Names the kind of work unless {@link Call#operation} does. The client extends it where it is ambiguous. */
     public static Call defaultOperation(Call call, String name) {
@@ -17,6 +43,12 @@ public final class Integration {
     /** Returns a default operation as it is recorded without a variant. Two names may have the same. */
     public static String recorded(String defaultOperation) {
         return OperationNames.sanitizeAndTruncate(defaultOperation);
+    }
+
+    /** Returns a default operation as it is recorded with a variant. */
+    public static String recorded(String defaultOperation, String variant) {
+        return OperationNames.joinWithVariants(
+                defaultOperation, List.of(new CallIdentity.OperationVariant(variant, true)));
     }
 
     /** Adds a name to the default operation if the work is ambiguous. Records with and without it are the call's own. */

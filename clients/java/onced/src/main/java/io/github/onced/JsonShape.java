@@ -15,16 +15,16 @@ import java.util.Set;
  * What a digest shows of a class.
  *
  * @param isApplicationClass whether it is a class of the application, and no collection, enum or tree of JSON
- * @param hasTypeInfo whether it has {@code @JsonTypeInfo}
+ * @param typeInfo its annotation, or null
  * @param siblings the other classes below its sealed supertypes
  */
 record JsonShape(
         boolean isApplicationClass,
-        boolean hasTypeInfo,
+        JsonTypeInfo typeInfo,
         Set<String> fields,
         Set<Class<?>> sealedSupertypes,
         List<Class<?>> siblings) {
-    private static final JsonShape PLAIN = new JsonShape(false, false, Set.of(), Set.of(), List.of());
+    private static final JsonShape PLAIN = new JsonShape(false, null, Set.of(), Set.of(), List.of());
     private static final List<String> LIBRARY_PACKAGES =
             List.of("java.", "javax.", "jdk.", "sun.", "kotlin.", "com.fasterxml.jackson.", "tools.jackson.");
     private static final List<Class<?>> VALUE_TYPES =
@@ -41,6 +41,22 @@ record JsonShape(
         return SHAPES.get(type);
     }
 
+    boolean hasTypeInfo() {
+        return typeInfo != null;
+    }
+
+    static boolean isOfLibrary(Class<?> type) {
+        return LIBRARY_PACKAGES.stream().anyMatch(type.getName()::startsWith);
+    }
+
+    /** Returns the class itself, or the class that a proxy or an anonymous class extends. That may be Object. */
+    static Class<?> namedClassOf(Class<?> type) {
+        while (!ofClass(type).isApplicationClass && type.getSuperclass() != null && isGenerated(type)) {
+            type = type.getSuperclass();
+        }
+        return type;
+    }
+
     /** Returns whether the class or one of its sealed supertypes has {@link SuppressDigestWarning}. */
     static boolean isDigestWarningSuppressed(Class<?> type) {
         return type.isAnnotationPresent(SuppressDigestWarning.class)
@@ -48,27 +64,31 @@ record JsonShape(
                         .anyMatch(supertype -> supertype.isAnnotationPresent(SuppressDigestWarning.class));
     }
 
-    /** The name of a generated or anonymous class may change with any build. */
     private static boolean isLibraryValueOrGenerated(Class<?> type) {
-        String name = type.getName();
         return type.isArray()
                 || type.isPrimitive()
-                || type.isAnonymousClass()
+                || isGenerated(type)
+                || isOfLibrary(type)
+                || VALUE_TYPES.stream().anyMatch(value -> value.isAssignableFrom(type));
+    }
+
+    /** The name of a generated or anonymous class may change with any build. */
+    private static boolean isGenerated(Class<?> type) {
+        String name = type.getName();
+        return type.isAnonymousClass()
                 || type.isHidden()
                 || name.contains("$$")
                 || name.contains("Proxy$")
                 || name.contains("$Mockito")
-                || name.contains("$HibernateProxy")
-                || LIBRARY_PACKAGES.stream().anyMatch(name::startsWith)
-                || VALUE_TYPES.stream().anyMatch(value -> value.isAssignableFrom(type));
+                || name.contains("$HibernateProxy");
     }
 
     private static JsonShape introspect(Class<?> type) {
         Set<String> fields = new HashSet<>();
-        boolean typed = false;
+        JsonTypeInfo typed = null;
         try {
             BeanDescription bean = Digest.introspectClass(type);
-            typed = bean.getClassInfo().hasAnnotation(JsonTypeInfo.class);
+            typed = bean.getClassInfo().getAnnotation(JsonTypeInfo.class);
             bean.findProperties().stream()
                     .filter(BeanPropertyDefinition::couldSerialize)
                     .forEach(property -> fields.add(property.getName()));

@@ -20,6 +20,13 @@ final class Keys {
     /** What "charge:" + id leaves if the id is missing. */
     private static final Pattern MISSING_AT_END = Pattern.compile("[\\w.-]*:\\s*|[\\w.:-]*[:_-]null");
 
+    private static final Pattern NULL_BETWEEN_COLONS = Pattern.compile("(^|:)null(:|$)");
+    private static final Pattern OPTIONAL =
+            Pattern.compile("(^|[:/_-])Optional(Int|Long|Double)?(\\.empty|\\[.*])([:/_-]|$)");
+    /** It may also be an id such as Build@3fa9c21, unless there is such a class. */
+    private static final Pattern CLASS_WITHOUT_PACKAGE =
+            Pattern.compile("(?:^|[:/-])(\\p{Lu}\\w*)@[0-9a-f]{5,8}(?![\\w.])");
+
     private static final Pattern DEFAULT_TO_STRING =
             Pattern.compile("(\\[[BCDFIJSZ]|;|[.$][A-Z][\\w$]*|/0x\\p{XDigit}+)@[0-9a-f]{5,8}(?![\\w.-])");
     private static final byte[] HASH_PREFIX = "onced stored key 1\n".getBytes(StandardCharsets.UTF_8);
@@ -64,11 +71,17 @@ final class Keys {
     private static String whyPartIsInvalid(Object part, String text, boolean whole) {
         if (part == null
                 || MISSING.matcher(text).matches()
+                || text.contains("null") && NULL_BETWEEN_COLONS.matcher(text).find()
                 || whole && MISSING_AT_END.matcher(text).matches()) {
             return "is \"" + text + "\": an id is missing, so different calls would share the key";
         }
         if (part instanceof Optional || part instanceof Set || part instanceof Map) {
             return "is an Optional, a Set or a Map: use the id in it";
+        }
+        if (text.contains("Optional") && OPTIONAL.matcher(text).find()) {
+            return "is \"" + text
+                    + "\", which has the text of an Optional, so all calls without an id would share the key:"
+                    + " use the id in it. That is another key, so let the retries of earlier calls end first";
         }
         // A java.sql.Date is a day, and has the same text everywhere.
         if (part instanceof Calendar
@@ -81,10 +94,20 @@ final class Keys {
         }
         if (text.indexOf('@') >= 0
                 && (text.equals(part.getClass().getName() + "@" + Integer.toHexString(part.hashCode()))
-                        || DEFAULT_TO_STRING.matcher(text).find())) {
+                        || DEFAULT_TO_STRING.matcher(text).find()
+                        || CLASS_WITHOUT_PACKAGE.matcher(text).results().anyMatch(found -> isClass(found.group(1))))) {
             return "has an object's default text, which differs at a retry: use its id, not " + text;
         }
         return UNPRINTABLE.matcher(text).find() ? "has a character that is not printable" : null;
+    }
+
+    private static boolean isClass(String name) {
+        try {
+            Class.forName(name, false, Thread.currentThread().getContextClassLoader());
+            return true;
+        } catch (ClassNotFoundException | LinkageError none) {
+            return false;
+        }
     }
 
     /** Before Java 19, numbers outside this range could get other digits, so their stored keys would not be found. */

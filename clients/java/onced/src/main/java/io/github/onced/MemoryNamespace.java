@@ -87,7 +87,8 @@ final class MemoryNamespace implements Transport {
         JsonNode call = Json.read(body);
         ObjectNode record = records.get(call.path("key").asText());
         if (last.equals("reserve")) {
-            return reserve(call, record);
+            String version = headers.getOrDefault(Digest.VERSION_HEADER, "0");
+            return reserve(((ObjectNode) call).put("digestVersion", Integer.parseInt(version)), record);
         }
         if (last.equals("abandon")) { // the client then reserves again, and releases
             return problemReply(404, "route_not_found");
@@ -112,8 +113,7 @@ final class MemoryNamespace implements Transport {
             ObjectNode problem = Json.newObject().put("status", 410).put("code", "idempotency_key_expired");
             return jsonReply(410, problem.set("verdict", record.get("verdict")));
         }
-        boolean same = record.path("requestHash").equals(call.path("requestHash"))
-                && record.path("operation").equals(call.path("operation"));
+        boolean same = isSameWork(call, record);
         if (!same && !record.has("unbound")) {
             return problemReply(422, "idempotency_key_conflict");
         }
@@ -126,6 +126,11 @@ final class MemoryNamespace implements Transport {
                         : problemReply(409, "idempotency_uncertain");
             default -> jsonReply(200, successReplyBody("replayed", record));
         };
+    }
+
+    private static boolean isSameWork(JsonNode call, ObjectNode record) {
+        return record.path("requestHash").equals(call.path("requestHash"))
+                && record.path("operation").equals(call.path("operation"));
     }
 
     /** Returns whether a call may have the effect id of a record. */
@@ -143,6 +148,7 @@ final class MemoryNamespace implements Transport {
         ObjectNode record = Json.newObject().put("status", "pending").put("token", String.valueOf(++lastToken));
         record.put("attempt", old.path("attempt").asInt() + 1);
         copyFields(call, record, List.of("key", "operation", "requestHash", "attemptId", "correlationId", "sentKey"));
+        copyFields(isSameWork(call, old) ? old : call, record, List.of("digestVersion"));
         record.put("createdMs", old.path("createdMs").asLong(now))
                 .put("ttlMs", durationFieldMillis(call, "ttl", TTL_MS));
         boolean redrive = old.path("status").asText().equals("uncertain");

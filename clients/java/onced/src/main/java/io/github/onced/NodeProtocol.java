@@ -61,6 +61,7 @@ final class NodeProtocol {
         Map<String, String> headers = new HashMap<>();
         headers.put("Accept", "application/json");
         headers.put("User-Agent", "onced-java/" + Onced.VERSION);
+        headers.put(Digest.VERSION_HEADER, "2");
         // A little less than the timeout of the try, so that the node's own "no decision" arrives.
         headers.put("Onced-Timeout", Math.max(1, Math.min(timeout - Math.min(timeout / 10, 500), 60_000)) + "ms");
         if (lineage != null) {

@@ -87,6 +87,7 @@ public final class Onced implements AutoCloseable {
      * @throws Unrecorded if the work has ended, but the cluster does not know
      * @throws NotReplayable if the work was done before, and its result cannot be returned
      * @throws IllegalArgumentException if the request cannot be compared or the type is lazy. Nothing was claimed
+     * @throws IllegalStateException inside a transaction, without {@link Call#outsideDatabase}. Nothing was claimed
      */
     public <T> T once(Call call, Class<T> type, Work<? extends T> work) {
         return once(call, ResultType.of(type), work);
@@ -96,10 +97,13 @@ public final class Onced implements AutoCloseable {
     @SuppressWarnings("unchecked")
     public <T> T once(Call call, ResultType<T> type, Work<? extends T> work) {
         GuardedRun run = createAndRegisterRun(call, type, work);
+        Runnable resume = () -> {};
         try {
+            resume = OpenTransactions.suspendIfFinished();
             return (T) run.runBlocking();
         } finally {
             activeCalls.decrementAndGet();
+            resume.run();
         }
     }
 
@@ -145,13 +149,13 @@ public final class Onced implements AutoCloseable {
         Objects.requireNonNull(work, "the work is null");
         Lazy.rejectUnsupportedResultType(
                 Objects.requireNonNull(type, "the result's type is null").type());
+        if (!call.transactional && !call.identity.outsideDatabase) {
+            OpenTransactions.rejectIfOpen(call);
+        }
         ReserveCall reserveCall = new ReserveCall(cluster, call, codec);
         GuardedRun run = new GuardedRun(loop, results, call, reserveCall, type.type(), work);
         if (call.delivery != null) {
             call.delivery.registerKeyOrRefuseReuse(call.key, run.outcome);
-        }
-        if (!call.transactional && OpenTransactions.isInWritableTransaction()) {
-            warnOfOpenTransaction(reserveCall.operationName(), work);
         }
         activeCalls.incrementAndGet();
         if (closed.get()) {
@@ -162,15 +166,6 @@ public final class Onced implements AutoCloseable {
         }
         run.outcome.whenComplete((value, error) -> counts.countCallByOutcome(run.wasClaimGranted(), error));
         return run;
-    }
-
-    private void warnOfOpenTransaction(String operation, Work<?> work) {
-        String name = operation.isEmpty()
-                ? "a call in " + work.getClass().getNestHost().getName()
-                : "the operation \"" + operation + "\"";
-        cluster.log.warnOnce(
-                name + " runs inside an open transaction. Its key is committed at once, so rows that it writes"
-                        + " there are lost at a rollback, and no retry writes them: call it outside, or use Tx for it");
     }
 
     /**
@@ -327,7 +322,7 @@ public final class Onced implements AutoCloseable {
             return this;
         }
 
-        /** Sets the namespace of the keys. The default is "default". */
+        /** Sets the namespace of the keys. The default is "default", unless ONCED_NAMESPACE names another: then build fails. */
         public Builder namespace(String name) {
             namespace = requireValidNamespaceName(name);
             return this;
@@ -459,7 +454,7 @@ public final class Onced implements AutoCloseable {
                         codec,
                         executor);
             }
-            warnOfIgnoredNamespace(log);
+            rejectIgnoredNamespace();
             boolean given = token != null || tokenFile != null;
             String text = given ? token : environmentVariable("ONCED_TOKEN");
             text = text == null || text.isEmpty()
@@ -474,13 +469,14 @@ public final class Onced implements AutoCloseable {
         }
 
         /** To obey the variable would move the keys of programs that are in production. */
-        private void warnOfIgnoredNamespace(Log log) {
+        private void rejectIgnoredNamespace() {
             String ignored = environmentVariable("ONCED_NAMESPACE");
             if (namespace == null && ignored != null && !ignored.equals("default")) {
-                log.warnOnce(
-                        "ONCED_NAMESPACE is \"" + ignored + "\", but this client ignores that variable, and uses the "
-                                + "namespace \"default\". Call namespace on the builder to end this warning. Keys do not move: "
-                                + "in another namespace, the retry of an earlier call runs again");
+                throw new IllegalArgumentException(
+                        "ONCED_NAMESPACE is \"" + ignored + "\", but this client does not read"
+                                + " that variable: call namespace on the builder. If this program has already run, call"
+                                + " namespace(\"default\"), because its keys are there. In any other namespace, the retry of an"
+                                + " earlier call runs again");
             }
         }
 

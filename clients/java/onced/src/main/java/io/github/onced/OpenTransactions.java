@@ -1,12 +1,9 @@
 package io.github.onced;
 
-import java.lang.reflect.Method;
-
 /** Sees the transactions of {@link Tx} and of Spring in this thread. */
 final class OpenTransactions {
     private static final ThreadLocal<Boolean> IN_TX = new ThreadLocal<>();
-    private static final Method ACTIVE = findSpringMethod("isActualTransactionActive");
-    private static final Method READ_ONLY = findSpringMethod("isCurrentTransactionReadOnly");
+    private static final boolean HAS_SPRING = isSpringPresent();
 
     private OpenTransactions() {}
 
@@ -23,24 +20,27 @@ final class OpenTransactions {
         };
     }
 
-    /** Returns whether this thread is in a transaction that may write. */
-    static boolean isInWritableTransaction() {
-        if (IN_TX.get() != null) {
-            return true;
-        }
-        try {
-            return ACTIVE != null && (Boolean) ACTIVE.invoke(null) && !(Boolean) READ_ONLY.invoke(null);
-        } catch (ReflectiveOperationException e) {
-            return false;
+    /** Refuses a call whose key would be committed while the rows of its work can still roll back. */
+    static void rejectIfOpen(Call call) {
+        String open = IN_TX.get() != null ? "the work of a Tx" : HAS_SPRING ? SpringTransactions.describeOpen() : null;
+        if (open != null) {
+            throw new IllegalStateException("the call with the key " + call.key + " was made inside " + open
+                    + ", so its key could be committed without its rows. " + Integration.TRANSACTION_ADVICE
+                    + "; nothing was run");
         }
     }
 
-    private static Method findSpringMethod(String name) {
+    /** Takes a finished transaction of Spring off the thread. The result puts it back. */
+    static Runnable suspendIfFinished() {
+        return HAS_SPRING ? SpringTransactions.suspendIfFinished() : () -> {};
+    }
+
+    private static boolean isSpringPresent() {
         try {
-            return Class.forName("org.springframework.transaction.support.TransactionSynchronizationManager")
-                    .getMethod(name);
-        } catch (ReflectiveOperationException | LinkageError absent) {
-            return null;
+            Class.forName("org.springframework.transaction.support.TransactionSynchronizationManager");
+            return true;
+        } catch (ClassNotFoundException | LinkageError absent) {
+            return false;
         }
     }
 }

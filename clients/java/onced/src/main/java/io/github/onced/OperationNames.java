@@ -16,7 +16,7 @@ final class OperationNames {
     /** How a recorded operation relates to a call. */
     enum Match {
         SAME,
-        /** The call's operation, recorded before a variant distinguished it from other work. */
+        /** A former operation, or that of a record without a digestVersion, which lacks a variant that the call has. */
         AMBIGUOUS,
         OTHER
     }
@@ -25,33 +25,30 @@ final class OperationNames {
     private final String base;
     private final List<OperationVariant> variants = new ArrayList<>();
     private final List<OperationVariant> recordedVariants = new ArrayList<>();
+    private OperationVariant absentFromUnversioned; // recorded, but not by 0.9.0
 
-    OperationNames(CallIdentity identity, Log log) {
+    OperationNames(CallIdentity identity) {
         this.identity = identity;
         boolean named = identity.operation != null;
         base = named ? identity.operation : identity.defaultOperation;
 
         variants.addAll(identity.variants);
-        RequestClasses classes =
-                identity.classes == null ? new RequestClasses(identity.request, null, false) : identity.classes;
-        OperationVariant byClass = classes.classNamesAsOperationVariant(identity.request);
-        if (byClass != null) {
-            variants.add(byClass);
-        }
-        if (named && byClass != null && byClass.ambiguous() && !classes.areWarningsSuppressed()) {
-            log.warnOnce(
-                    "the operation \"" + base + "\" does not tell a request from one of another class with the same"
-                            + " fields, which would be skipped as a duplicate: move the operation to"
-                            + " formerOperations, so that the class becomes part of it. If the key or the operation has the"
-                            + " kind of request, end this warning with @SuppressDigestWarning on the class",
-                    byClass.name());
-        }
-
         for (OperationVariant variant : variants) {
             if (variant.ambiguous() && !named) {
                 recordedVariants.add(variant);
             }
         }
+
+        RequestClasses classes = identity.requestClasses();
+        OperationVariant byClass = classes.classNamesAsOperationVariant(identity.request);
+        if (byClass != null) {
+            variants.add(byClass);
+        }
+        if (byClass != null && byClass.ambiguous() && !(named && classes.areWarningsSuppressed())) {
+            recordedVariants.add(byClass);
+            absentFromUnversioned = named || classes.hasTypeInfoAtRoot(identity.request) ? byClass : null;
+        }
+
         if (identity.copyName != null) {
             OperationVariant copy = new OperationVariant(messageCopyPrefix(), true);
             variants.add(copy);
@@ -79,7 +76,20 @@ final class OperationNames {
                 && !recorded.startsWith(messageCopyPrefix());
     }
 
-    Match compareWithRecordedName(String recorded) {
+    /** Returns whether a recorded operation is this one or a former one, for whichever class or copy of a message. */
+    boolean differsOnlyInVariants(String recorded) {
+        String name = recorded.replaceFirst("^" + COPY_PREFIX + "\\p{XDigit}+:", "");
+        return CallIdentity.listWithItemAppended(identity.formerOperations, base).stream()
+                .anyMatch(own -> name.equals(own) || name.startsWith(own + "["));
+    }
+
+    /** A record with a digestVersion that lacks a variant is that of other work, unless formerOperations names it. */
+    Match compareWithRecordedName(String recorded, boolean versioned) {
+        List<OperationVariant> required = new ArrayList<>(recordedVariants);
+        if (!versioned) {
+            required.remove(absentFromUnversioned);
+        }
+
         Match best = Match.OTHER;
         for (int mask = 0; mask < 1 << variants.size(); mask++) {
             List<OperationVariant> chosen = new ArrayList<>();
@@ -90,10 +100,12 @@ final class OperationNames {
             }
             for (String name : CallIdentity.listWithItemAppended(identity.formerOperations, base)) {
                 if (joinWithVariants(name, chosen).equals(recorded)) {
-                    if (chosen.containsAll(recordedVariants)) {
+                    if (chosen.containsAll(required)) {
                         return Match.SAME;
                     }
-                    best = Match.AMBIGUOUS;
+                    if (!versioned || identity.formerOperations.contains(name)) {
+                        best = Match.AMBIGUOUS;
+                    }
                 }
             }
         }
@@ -101,7 +113,7 @@ final class OperationNames {
     }
 
     /** The result is a stored format. */
-    private static String joinWithVariants(String name, List<OperationVariant> variants) {
+    static String joinWithVariants(String name, List<OperationVariant> variants) {
         if (variants.isEmpty()) {
             return sanitizeAndTruncate(name);
         }

@@ -23,12 +23,12 @@ final class PreDeployRecordCheck {
     private final FormerDigestSearch formerDigests;
     private final Log log;
 
-    PreDeployRecordCheck(CallIdentity identity, OperationNames operations, String digest, Log log) {
+    PreDeployRecordCheck(CallIdentity identity, OperationNames operations, String digest, Codec codec, Log log) {
         this.log = log;
         this.identity = identity;
         this.operations = operations;
         this.digest = digest;
-        formerDigests = new FormerDigestSearch(identity, digest);
+        formerDigests = new FormerDigestSearch(identity, digest, codec);
     }
 
     /** Returns whether any record could be the call's own, so that it is worth reading. */
@@ -45,16 +45,27 @@ final class PreDeployRecordCheck {
         if (identity.copyKey != null && operations.isOfAnotherMessageCopy(operation)) {
             return Finding.ANOTHER_COPY;
         }
-        OperationNames.Match match = operations.compareWithRecordedName(operation);
-        if (isRecordOfSameMessage(record) && (identity.operation == null || match != OperationNames.Match.OTHER)) {
+        OperationNames.Match match = operations.compareWithRecordedName(operation, isVersioned(record));
+        if (isRecordOfSameMessage(record)
+                && (identity.operation == null
+                        || match != OperationNames.Match.OTHER
+                        || operations.differsOnlyInVariants(operation))) {
             return Finding.OWN;
         }
         return switch (match) {
             case SAME -> matchesCurrentOrFormerDigest(recorded, record) ? Finding.OWN : Finding.CONFLICT;
             // Without its new fields, a refund could be the capture that this operation does not tell it from.
-            case AMBIGUOUS -> recorded.equals(digest) ? acceptAmbiguousRecordWithWarning(record) : Finding.CONFLICT;
+            case AMBIGUOUS ->
+                recorded.equals(digest) || !isVersioned(record) && formerDigests.lacksOnlySupplement(recorded)
+                        ? acceptAmbiguousRecordWithWarning(record)
+                        : Finding.CONFLICT;
             case OTHER -> Finding.CONFLICT;
         };
+    }
+
+    /** Returns false for the records of 0.9.0 and before, whose digests and operations may lack a class. */
+    private static boolean isVersioned(JsonNode record) {
+        return record.path("digestVersion").asInt() > 0;
     }
 
     private Finding acceptAmbiguousRecordWithWarning(JsonNode record) {
@@ -71,7 +82,7 @@ final class PreDeployRecordCheck {
         if (recorded.equals(digest)) {
             return true;
         }
-        Optional<List<String>> missing = formerDigests.findOmissionsMatchingDigest(recorded);
+        Optional<List<String>> missing = formerDigests.findOmissionsMatchingDigest(recorded, isVersioned(record));
         if (missing.isEmpty()) {
             return hasSameMessageContent(record);
         }

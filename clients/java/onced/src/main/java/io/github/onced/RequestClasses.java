@@ -19,7 +19,7 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
     /** Returns the names of the classes that others could stand in for, or null if there are none. */
     CallIdentity.OperationVariant classNamesAsOperationVariant(Object request) {
         boolean digested = value == request;
-        if (value == null || digested && JsonShape.ofClass(value.getClass()).hasTypeInfo()) {
+        if (value == null || hasTypeInfoAtRoot(request) && JsonLayout.writesTypeId(value.getClass())) {
             return null; // Jackson writes a type id at the root, and not for the items of a collection
         }
         List<Class<?>> found = new ArrayList<>();
@@ -30,6 +30,21 @@ record RequestClasses(Object value, Set<Class<?>> declared, boolean alternatives
         boolean ambiguous = found.stream().distinct().anyMatch(type -> isAmbiguous(type, digested));
         List<String> names = found.stream().map(Class::getName).toList();
         return new CallIdentity.OperationVariant("[" + String.join(",", names) + "]", ambiguous);
+    }
+
+    boolean hasTypeInfoAtRoot(Object request) {
+        return value == request && JsonShape.ofClass(value.getClass()).hasTypeInfo();
+    }
+
+    /** Returns whether the operation names this class, if the request has it outside of any object. */
+    boolean isNamedInOperation(Class<?> type, Object request) {
+        return value == request && JsonShape.ofClass(type).isApplicationClass() && isAmbiguous(type, true);
+    }
+
+    boolean hasSeveralClassesIn(Collection<?> items) {
+        List<Class<?>> found = new ArrayList<>();
+        collectConfusableClasses(items, found, 0);
+        return found.stream().distinct().count() > 1;
     }
 
     /** Returns whether the application knows of each class that others could stand in for. */

@@ -30,6 +30,7 @@ final class ReserveCall {
     private final long waitUntil;
     private final OperationNames operations;
     private final String digest;
+    private final Codec codec;
     private Call call;
     private String attemptId;
     private String body;
@@ -40,8 +41,9 @@ final class ReserveCall {
         this.cluster = cluster;
         this.loop = cluster.loop;
         this.call = call;
-        digest = Digest.hashRequestAndWarnOfGaps(call.identity.request, codec, cluster.unhashedFieldChecker);
-        operations = new OperationNames(call.identity, cluster.log);
+        this.codec = codec;
+        digest = Digest.hashRequestOrRefuse(call.identity, codec);
+        operations = new OperationNames(call.identity);
         fields.put("key", call.key).put("holder", HOLDER);
         setOperationAndDigest(operations.nameForNewRecord(), digest);
         CallIdentity.SourceMessage source = call.identity.source;
@@ -63,10 +65,6 @@ final class ReserveCall {
         } else {
             fields.put("operation", operation);
         }
-    }
-
-    String operationName() {
-        return operations.nameForNewRecord();
     }
 
     static ObjectNode putDuration(ObjectNode body, String field, Duration d) {
@@ -202,7 +200,7 @@ final class ReserveCall {
     private void retryIfConflictIsFromDeploy(Conflict conflict) {
         CallIdentity identity = call.identity;
         CompletableFuture.supplyAsync(
-                        () -> new PreDeployRecordCheck(identity, operations, digest, cluster.log), loop.pool)
+                        () -> new PreDeployRecordCheck(identity, operations, digest, codec, cluster.log), loop.pool)
                 .thenCompose(check -> {
                     if (!check.couldMatchAnyRecord()) {
                         throw conflict;

@@ -7,8 +7,9 @@ import java.lang.annotation.RetentionPolicy;
 import java.lang.annotation.Target;
 
 /**
- * Ends the warning that a request's digest does not show this field, or all of this class. Use it if that does not count,
- * or if the key or the operation has it. It changes no digest.
+ * Says that what a request's JSON does not show of this field, or of this class, does not count, or that the key or the
+ * operation has it. The request is then not refused for it, and the name of the class is not compared. For a class that
+ * you cannot annotate, see {@link Call#unseenFields}.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)

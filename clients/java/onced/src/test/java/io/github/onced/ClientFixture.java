@@ -38,6 +38,7 @@ final class ClientFixture implements AutoCloseable, Transport {
     final List<String> logged = new CopyOnWriteArrayList<>();
     final Onced onced;
     volatile Network network = SentRequest::forwardToNode;
+    volatile boolean unversioned; // whether its records are like those of 0.9.0
 
     private final HttpTransport http =
             new HttpTransport(null, null, TlsFiles.withKeyBesideCertificate(null, null), new Log());
@@ -100,8 +101,12 @@ final class ClientFixture implements AutoCloseable, Transport {
     @Override
     public Reply sendBlocking(String url, Map<String, String> headers, String body)
             throws IOException, InterruptedException {
+        Map<String, String> passed = new HashMap<>(headers);
+        if (unversioned) {
+            passed.remove(Digest.VERSION_HEADER);
+        }
         SentRequest request =
-                new SentRequest(url, body == null ? "" : body, none -> http.sendBlocking(url, headers, body));
+                new SentRequest(url, body == null ? "" : body, none -> http.sendBlocking(url, passed, body));
         sent.add(request);
         try {
             return network.handle(request);

@@ -23,6 +23,8 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 
 /** The same work stays the same after a deploy, and other work never passes for it. */
 @Timeout(300)
@@ -286,6 +288,8 @@ class DeployTest {
     @Test
     void recordsAreSharedWithReleasedClients() {
         Map<String, Object> released = Map.of("id", "a", "cents", 5);
+        assertEquals("conflict", outcomeOfSecondRequest(released, new Capture("a", 5)));
+        fixture.unversioned = true;
         assertEquals("replayed", outcomeOfSecondRequest(new Hold("x"), Map.of("account", "x")));
         assertFalse(fixture.hasLogged("takes it for its own"));
         assertEquals("replayed", outcomeOfSecondRequest(released, new Capture("a", 5)));
@@ -309,15 +313,65 @@ class DeployTest {
 
     record Batch(List<Command> commands) {}
 
+    record NotedBatch(List<Command> commands, String note) {}
+
     @Test
-    void warnsOfWhatTheDigestOmits() {
-        fixture.onced.once(ClientFixture.randomCall().request(new Transfer(5, "DE1")), Void.class, attempt -> null);
-        assertTrue(fixture.hasLogged("write-only fields [iban]"), fixture.logged.toString());
-        fixture.onced.once(ClientFixture.randomCall().request(new Batch(List.of())), Void.class, attempt -> null);
-        assertTrue(fixture.hasLogged("Batch.commands"), fixture.logged.toString());
-        fixture.onced.once(
-                ClientFixture.randomCall().operation("book").request(new Refund("a", 5)), Void.class, attempt -> null);
-        assertTrue(fixture.hasLogged("\"book\" does not tell"), fixture.logged.toString());
+    void anUnseenFieldIsRefusedBeforeTheClaim() {
+        Call call = ClientFixture.randomCall().request(new Transfer(5, "DE1"));
+        assertThrows(IllegalArgumentException.class, () -> fixture.onced.once(call, Void.class, attempt -> null));
+        assertEquals(0, fixture.countRequests("reserve"));
+        assertEquals("replayed", outcomeOfSecondCall(call.unseenFields("iban"), call.unseenFields("iban")));
+    }
+
+    @Test
+    void theClassCountsInsideAnObjectAndUnderANamedOperation() {
+        List<Command> captures = List.of(new Capture("a", 5));
+        List<Command> refunds = List.of(new Refund("a", 5));
+        assertEquals("conflict", outcomeOfSecondRequest(new Batch(captures), new Batch(refunds)));
+        assertEquals("replayed", outcomeOfSecondRequest(new Batch(captures), new NotedBatch(captures, null)));
+        assertEquals("conflict", outcomeOfSecondRequest(new Batch(captures), new NotedBatch(refunds, null)));
+        Call call = ClientFixture.randomCall().operation("book");
+        assertEquals("conflict", outcomeOfSecondCall(call.request(captures.get(0)), call.request(refunds.get(0))));
+    }
+
+    /** A map has the digest and the operation that 0.9.0 gives to a record. */
+    @ParameterizedTest
+    @CsvSource({"true, replayed", "false, conflict"})
+    void onlyARecordWithoutADigestVersionMayLackTheClass(boolean unversioned, String outcome) {
+        fixture.unversioned = unversioned;
+        Map<String, Object> command = Map.of("id", "a", "cents", 5);
+        Map<String, Object> batch = Map.of("commands", List.of(command));
+        List<Command> captures = List.of(new Capture("a", 5));
+        assertEquals(outcome, outcomeOfSecondRequest(batch, new Batch(captures)));
+        assertEquals(outcome, outcomeOfSecondRequest(batch, new NotedBatch(captures, null)));
+        assertEquals("conflict", outcomeOfSecondRequest(batch, new Batch(List.of(new Capture("a", 6)))));
+        Call call = ClientFixture.randomCall().operation("book");
+        assertEquals(outcome, outcomeOfSecondCall(call.request(command), call.request(new Reversal("a", 5, null))));
+    }
+
+    @Test
+    void aReleasedRecordOfAnEarlierVersionRunsOnceAndIsReplayed() {
+        Call call = ClientFixture.randomCall();
+        fixture.unversioned = true;
+        Call old = call.request(Map.of("commands", List.of(Map.of("id", "a", "cents", 5))));
+        assertThrows(
+                NotStarted.class,
+                () -> fixture.onced.once(old, Void.class, attempt -> {
+                    throw new NotStarted();
+                }));
+        fixture.unversioned = false;
+        Call retry = call.request(new Batch(List.of(new Capture("a", 5))));
+        assertEquals("replayed", outcomeOfSecondCall(retry, retry));
+    }
+
+    @Test
+    void theClusterInMemoryMarksItsRecords() {
+        try (Onced onced = Onced.builder().inMemory(true).build()) {
+            Call call = ClientFixture.randomCall();
+            onced.once(call.request(Map.of("id", "a", "cents", 5)), Void.class, attempt -> null);
+            assertThrows(
+                    Conflict.class, () -> onced.once(call.request(new Capture("a", 5)), Void.class, attempt -> null));
+        }
     }
 
     @SuppressDigestWarning
@@ -329,8 +383,8 @@ class DeployTest {
 
     @Test
     void aSuppressedWarningChangesNoOperation() {
-        fixture.onced.once(
-                ClientFixture.randomCall().operation("book").request(new Debit(5)), Void.class, attempt -> null);
+        Call call = ClientFixture.randomCall().operation("book");
+        assertEquals("replayed", outcomeOfSecondCall(call.request(new Debit(5)), call.request(Map.of("cents", 5))));
         assertEquals("conflict", outcomeOfSecondRequest(new Debit(5), new Credit(5)));
         assertEquals(List.of(), fixture.logged);
     }

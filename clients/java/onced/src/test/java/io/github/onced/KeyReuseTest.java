@@ -63,7 +63,7 @@ class KeyReuseTest {
             String id,
             int cents,
 
-            @JsonSerialize(using = UnhashedFieldCheckerTest.Mask.class)
+            @JsonSerialize(using = RequestInspectorTest.Mask.class)
             String reason) {}
 
     record Envelope<T>(T payload) {}
@@ -113,10 +113,11 @@ class KeyReuseTest {
         }
     }
 
-    /** The row for Java: the requests differ only in a class that is not sealed. */
+    /** The row for Java: the requests differ only in a class that is not sealed, and that no type declares. */
     static boolean isDocumentedLimitation(Recipe first, Recipe second) {
         boolean sealed = first.command() instanceof Entry && second.command() instanceof Entry;
         return !sealed
+                && !(first.request() instanceof Envelope)
                 && first.kind != second.kind
                 && Digest.MAPPER.valueToTree(first.request()).equals(Digest.MAPPER.valueToTree(second.request()));
     }
@@ -155,12 +156,21 @@ class KeyReuseTest {
             seen.add(state + " " + outcomeOfKeyReuse(call, state, first, second));
         }
         for (String state : STATES) {
-            assertTrue(seen.containsAll(List.of(state + " conflict", state + " warning")), seen.toString());
+            assertTrue(seen.containsAll(List.of(state + " conflict", state + " refused")), seen.toString());
         }
     }
 
     String outcomeOfKeyReuse(Call call, String state, Recipe first, Recipe second) {
         String pair = "seed " + SEED + ", " + state + ": " + first.request() + " then " + second.request();
+        for (Recipe recipe : List.of(first, second)) {
+            if (recipe.kind >= 7 && recipe.reason != null) {
+                assertThrows(
+                        IllegalArgumentException.class,
+                        () -> isAcceptedWithoutConflict(fixture.onced, call.request(recipe.request())),
+                        pair);
+                return "refused";
+            }
+        }
         Settings settings = ClientFixture.withLongTimeouts(cluster.builder())
                 .discovery(false)
                 .buildSettings(false);

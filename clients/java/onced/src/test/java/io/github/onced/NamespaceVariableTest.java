@@ -1,27 +1,33 @@
 package io.github.onced;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.Map;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 
-/** ONCED_NAMESPACE is not obeyed, and a warning says so. */
+/** ONCED_NAMESPACE is not obeyed, so a client that would ignore it is not built. */
 class NamespaceVariableTest {
+    static Onced.Builder builderWithVariable(String value) {
+        return new Onced.Builder(Map.of("ONCED_NAMESPACE", value)).endpoints(MemoryNamespace.ENDPOINT);
+    }
+
+    @Test
+    void aClientThatWouldIgnoreTheVariableFails() {
+        String message = assertThrows(IllegalArgumentException.class, builderWithVariable("shop")::build)
+                .getMessage();
+        assertTrue(message.contains("ONCED_NAMESPACE") && message.contains("namespace(\"default\")"), message);
+    }
+
     @ParameterizedTest
-    @CsvSource({"shop, false, 1", "shop, true, 0", "default, false, 0"})
-    void aClientWithoutANamespaceWarns(String variable, boolean named, int warnings) {
-        Onced.Builder builder =
-                new Onced.Builder(Map.of("ONCED_NAMESPACE", variable)).endpoints(MemoryNamespace.ENDPOINT);
-        try (ClientFixture fixture =
-                        new ClientFixture(Onced.builder().endpoints(MemoryNamespace.ENDPOINT)); // only for its log
-                Onced onced = (named ? builder.namespace("default") : builder).build()) {
+    @CsvSource({"shop, true", "default, false", "'', false"})
+    void anyOtherClientIsBuilt(String variable, boolean named) {
+        Onced.Builder builder = builderWithVariable(variable);
+        try (Onced onced = (named ? builder.namespace("default") : builder).build()) {
             assertEquals("default", onced.namespace());
-            assertEquals(
-                    warnings,
-                    fixture.logged.stream()
-                            .filter(line -> line.contains("ONCED_NAMESPACE"))
-                            .count());
         }
     }
 }

@@ -33,6 +33,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.OptionalLong;
 import java.util.Random;
 import java.util.Set;
 import java.util.UUID;
@@ -95,7 +96,7 @@ class ValuesTest {
     }
 
     static String digest(Object request) {
-        return Digest.hashRequestAndWarnOfGaps(request, JacksonCodec.STANDARD, new UnhashedFieldChecker(new Log()));
+        return Digest.hashRequestOrRefuse(Call.key("any-key-1").request(request).identity, JacksonCodec.STANDARD);
     }
 
     @Test
@@ -362,6 +363,15 @@ class ValuesTest {
                 Call.key("payout", java.sql.Date.valueOf("2026-01-31")).storedKey());
         for (String whole : List.of("charge:", "charge:null", "charge-null")) {
             assertThrows(IllegalArgumentException.class, () -> Call.key(whole));
+        }
+        for (Object id : new Object[] {null, Optional.empty(), Optional.of(7), OptionalLong.empty(), new int[0]}) {
+            assertThrows(IllegalArgumentException.class, () -> Call.key("charge:" + id + ":mail"));
+            assertThrows(IllegalArgumentException.class, () -> Call.key("charge:" + id, "mail"));
+        }
+        for (String id : List.of("Null", "annulled", "null-7", "Optional", "NotOptional[7]", "Build@3fa9c21")) {
+            assertEquals(
+                    Call.key("charge", id, "mail").storedKey(),
+                    Call.key("charge:" + id + ":mail").storedKey());
         }
         assertThrows(IllegalArgumentException.class, () -> fixture.onced.get("../../cluster"));
     }

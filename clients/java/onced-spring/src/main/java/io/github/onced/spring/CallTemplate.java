@@ -3,6 +3,7 @@ package io.github.onced.spring;
 import io.github.onced.Call;
 import io.github.onced.Integration;
 import java.lang.reflect.Method;
+import java.lang.reflect.Type;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -11,11 +12,13 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.function.BiFunction;
 import java.util.function.UnaryOperator;
+import java.util.stream.IntStream;
 import org.springframework.beans.factory.config.ConfigurableBeanFactory;
 import org.springframework.boot.convert.DurationStyle;
 import org.springframework.context.expression.BeanFactoryResolver;
 import org.springframework.context.expression.MethodBasedEvaluationContext;
 import org.springframework.core.DefaultParameterNameDiscoverer;
+import org.springframework.core.GenericTypeResolver;
 import org.springframework.core.ParameterNameDiscoverer;
 import org.springframework.expression.EvaluationException;
 import org.springframework.expression.spel.ExpressionState;
@@ -32,11 +35,14 @@ final class CallTemplate {
     private static final ParameterNameDiscoverer PARAMETER_NAMES = new DefaultParameterNameDiscoverer();
 
     final String recordedOperation; // null if the method names its own
+    final String keyTemplate; // null if it may give a whole Call
     private final ConfigurableBeanFactory beans;
     private final Method method;
     private final String defaultOperation;
     private final Set<Class<?>> parameterClasses;
     private final List<String> parameters = new ArrayList<>();
+    private final List<Type> parameterTypes = new ArrayList<>();
+    private final UnaryOperator<Call> declareTypes;
     private final SpelExpression key;
     private final SpelExpression request; // null for the arguments
     private final List<UnaryOperator<Call>> options = new ArrayList<>();
@@ -53,9 +59,13 @@ final class CallTemplate {
         String[] names = PARAMETER_NAMES.getParameterNames(method);
         for (int i = 0; i < method.getParameterCount(); i++) {
             parameters.add(names == null ? "p" + i : names[i]);
+            parameterTypes.add(GenericTypeResolver.resolveType(method.getGenericParameterTypes()[i], type));
         }
         key = parseExpression(once.key());
         request = once.request().isEmpty() ? null : parseExpression(once.request());
+        declareTypes = newTypeDeclarer();
+        boolean mayGiveCall = once.key().strip().matches("(?s)(@|T\\().*") || parameterClasses.contains(Call.class);
+        keyTemplate = mayGiveCall ? null : key.toStringAST();
 
         if (!once.operation().isEmpty()) {
             String operation = beans.resolveEmbeddedValue(once.operation());
@@ -71,6 +81,13 @@ final class CallTemplate {
         if (!List.of(added).contains("*")) {
             options.add(call -> call.addedFields(added));
         }
+        String[] unseen = once.unseenFields();
+        if (unseen.length > 0) {
+            options.add(call -> call.unseenFields(unseen));
+        }
+        if (once.outsideDatabase()) {
+            options.add(Call::outsideDatabase);
+        }
         if (once.keepSentKey()) {
             options.add(call -> call.keepSentKey(true));
         }
@@ -80,6 +97,31 @@ final class CallTemplate {
         addDurationOption("redriveFor", once.redriveFor(), Call::redriveFor);
 
         withOptions(Call.key("checked-at-the-start"));
+    }
+
+    /** A part of the request has a declared type if it is a parameter. */
+    private UnaryOperator<Call> newTypeDeclarer() {
+        if (request == null) {
+            return call -> Integration.declaredItemTypes(call, parameterTypes);
+        }
+        SpelNode root = request.getAST();
+        if (!(root instanceof InlineList)) {
+            Type declared = parameterTypeOrNull(root);
+            return call -> Integration.declaredType(call, declared);
+        }
+        List<Type> items = IntStream.range(0, root.getChildCount())
+                .mapToObj(i -> parameterTypeOrNull(root.getChild(i)))
+                .toList();
+        return call -> Integration.declaredItemTypes(call, items);
+    }
+
+    private Type parameterTypeOrNull(SpelNode node) {
+        for (int i = 0; i < parameters.size(); i++) {
+            if (List.of("#" + parameters.get(i), "#p" + i, "#a" + i).contains(node.toStringAST())) {
+                return parameterTypes.get(i);
+            }
+        }
+        return null;
     }
 
     private SpelExpression parseExpression(String expression) {
@@ -123,11 +165,12 @@ final class CallTemplate {
         try {
             Object id = key.getValue(context);
             if (id instanceof Call whole) {
-                return withOptions(request == null ? whole : whole.request(request.getValue(context)));
+                return withOptions(
+                        request == null ? whole : declareTypes.apply(whole.request(request.getValue(context))));
             }
             rejectMissingKeyParts(key.getAST(), new ExpressionState(context));
-            Call call = variants.apply(
-                    Integration.defaultOperation(newCallRejectingBlankKey(key.getAST(), id), defaultOperation));
+            Call call = declareTypes.apply(variants.apply(
+                    Integration.defaultOperation(newCallRejectingBlankKey(key.getAST(), id), defaultOperation)));
             if (request == null) {
                 return withOptions(withArgumentsAsRequest(call, Arrays.asList(arguments)));
             }

@@ -15,8 +15,8 @@ import java.lang.annotation.Target;
  * </pre>
  *
  * <p>As with {@code @Transactional}, only calls through the bean's proxy are guarded. <b>A call from the same bean is
- * not</b>, and stops the start where it can be seen. A call inside an open transaction is refused. Durations are written as "30s" or "PT30S", and may have
- * ${placeholders}.
+ * not</b>, and stops the start where it can be seen. A call inside an open transaction is refused, unless it has
+ * {@link #outsideDatabase}. Durations are written as "30s" or "PT30S", and may have ${placeholders}.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
@@ -33,7 +33,8 @@ public @interface Once {
 
     /**
      * The kind of work. The default is the full name of the bean's class, a dot and the method's name. It is extended
-     * for overloads, for several beans of one class, and for arguments that only their class tells apart.
+     * for overloads and for several beans of one class. Any operation is extended for arguments that only their class
+     * tells apart.
      */
     String operation() default "";
 
@@ -58,6 +59,12 @@ public @interface Once {
      * itself, and the next call runs the method. So name only those after which it has certainly had no effect.
      */
     Class<? extends Exception>[] notStartedFor() default {};
+
+    /** See {@link io.github.onced.Call#unseenFields}. */
+    String[] unseenFields() default {};
+
+    /** See {@link io.github.onced.Call#outsideDatabase}. */
+    boolean outsideDatabase() default false;
 
     /** See {@link io.github.onced.Call#keepSentKey}. */
     boolean keepSentKey() default false;

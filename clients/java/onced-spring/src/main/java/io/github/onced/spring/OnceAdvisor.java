@@ -1,6 +1,7 @@
 package io.github.onced.spring;
 
 import io.github.onced.Call;
+import io.github.onced.Integration;
 import io.github.onced.Onced;
 import io.github.onced.OncedException;
 import io.github.onced.ResultType;
@@ -47,6 +48,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     final RepeatingAdvice repeats;
     private final String name;
     private final GuardedBeans guardedBeans;
+    private final UncommittedWrites uncommittedWrites;
     private final Verdicts verdicts;
     private final ResultType<Object> result;
     private final CallTemplate callTemplate;
@@ -64,6 +66,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         this.bean = bean;
         name = describeMethod(method);
         repeats = new RepeatingAdvice(name);
+        uncommittedWrites = new UncommittedWrites(name);
         this.method = method;
         this.type = type;
 
@@ -76,9 +79,12 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
             throw newMisuseError(method, e);
         }
 
-        if (isBeforeCommitEventListener() && !methodOrClassHasAnnotation("Async")) {
+        if (isBeforeCommitEventListener() && !once.outsideDatabase() && !methodOrClassHasAnnotation("Async")) {
             throw newMisuseError(
                     method, "in the phase BEFORE_COMMIT the transaction can still roll back: use AFTER_COMMIT");
+        }
+        if (once.tx() && once.outsideDatabase()) {
+            throw newMisuseError(method, "tx = true is for effects in the database, and outsideDatabase for others");
         }
         if (once.tx() && !isClassPresent("org.springframework.jdbc.datasource.ConnectionHolder")) {
             throw newMisuseError(method, "tx = true needs spring-jdbc, which the starters for JDBC and JPA have");
@@ -142,6 +148,11 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         return callTemplate.recordedOperation;
     }
 
+    /** Returns the expression of the key, or null if that may give a whole Call, which has no default operation. */
+    String keyTemplateOrNull() {
+        return callTemplate.keyTemplate;
+    }
+
     private boolean methodOrClassHasAnnotation(String simpleName) {
         return Stream.of(method, type)
                 .flatMap(element -> MergedAnnotations.from(element, SearchStrategy.TYPE_HIERARCHY).stream())
@@ -171,11 +182,7 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     @Override
     public Object invoke(MethodInvocation invocation) throws Throwable {
         MethodInvocation rest = AdviceChain.cloneInvocationAndStepBack(invocation);
-        if (!HAS_TRANSACTIONS) {
-            return invokeGuarded(rest);
-        }
-        OpenTransaction.rejectIfActive(name);
-        Runnable resume = OpenTransaction.suspendIfCompleted();
+        Runnable resume = Integration.suspendFinishedTransaction();
         try {
             return invokeGuarded(rest);
         } finally {
@@ -187,10 +194,23 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
         Call described = callTemplate.buildCallFromArguments(
                 invocation.getArguments(), guardedBeans.cachedOperationVariantAdder(this));
         Call call = HAS_SERVLETS ? RequestIds.withRequestCorrelationId(described) : described;
+        boolean mayWriteRows = tx == null && !Integration.isOutsideDatabase(call);
+        if (HAS_TRANSACTIONS && tx != null) {
+            OpenTransaction.rejectIfActive(name);
+        } else if (HAS_TRANSACTIONS && mayWriteRows) {
+            OpenTransaction.rejectIfReadOnly(name);
+        }
+        Object[] arguments = mayWriteRows ? invocation.getArguments() : new Object[0];
+        uncommittedWrites.rejectIfSeenBefore(arguments);
+
         Entry entry = new Entry(name, verdicts, tx != null, repeats);
         try {
             return tx == null
-                    ? onced.get().once(call, result, attempt -> entry.runAdviceAndMethod(invocation))
+                    ? onced.get().once(call, result, attempt -> {
+                        Object value = entry.runAdviceAndMethod(invocation);
+                        uncommittedWrites.rejectIfLeftOn(arguments);
+                        return value;
+                    })
                     : tx.get().once(call, result, connection -> entry.runAdviceAndMethod(invocation));
         } catch (OncedException e) {
             Throwable callerError = entry.exceptionForCaller(e);

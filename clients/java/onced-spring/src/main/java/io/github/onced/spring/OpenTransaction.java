@@ -1,42 +1,12 @@
 package io.github.onced.spring;
 
-import java.util.HashMap;
-import java.util.Map;
+import io.github.onced.Integration;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Keeps a guarded call out of its thread's transaction. It is loaded only if the application has spring-tx. */
 final class OpenTransaction {
     private OpenTransaction() {}
-
-    /** During afterCompletion, where a @TransactionalEventListener runs, Spring still calls the transaction active. */
-    private static boolean isCompletedButStillBound() {
-        return TransactionSynchronizationManager.isActualTransactionActive()
-                && !TransactionSynchronizationManager.isSynchronizationActive();
-    }
-
-    /** Takes a finished transaction off the thread, since writes that join it never commit. The result puts it back. */
-    static Runnable suspendIfCompleted() {
-        if (!isCompletedButStillBound()) {
-            return () -> {};
-        }
-        Map<Object, Object> resources = new HashMap<>(TransactionSynchronizationManager.getResourceMap());
-        String name = TransactionSynchronizationManager.getCurrentTransactionName();
-        boolean readOnly = TransactionSynchronizationManager.isCurrentTransactionReadOnly();
-        Integer isolation = TransactionSynchronizationManager.getCurrentTransactionIsolationLevel();
-        resources.keySet().forEach(TransactionSynchronizationManager::unbindResourceIfPossible);
-        TransactionSynchronizationManager.clear();
-        return () -> {
-            resources.forEach((key, resource) -> {
-                TransactionSynchronizationManager.unbindResourceIfPossible(key);
-                TransactionSynchronizationManager.bindResource(key, resource);
-            });
-            TransactionSynchronizationManager.setCurrentTransactionName(name);
-            TransactionSynchronizationManager.setCurrentTransactionReadOnly(readOnly);
-            TransactionSynchronizationManager.setCurrentTransactionIsolationLevel(isolation);
-            TransactionSynchronizationManager.setActualTransactionActive(true);
-        };
-    }
 
     /** Runs the action if the thread has a transaction, and that ends without a commit. */
     static void registerRollbackCallback(Runnable action) {
@@ -52,12 +22,27 @@ final class OpenTransaction {
         }
     }
 
-    static void rejectIfActive(String what) {
-        if (TransactionSynchronizationManager.isActualTransactionActive() && !isCompletedButStillBound()) {
-            String name = TransactionSynchronizationManager.getCurrentTransactionName();
-            throw new IllegalStateException(what + " was called inside " + (name == null ? "a" : "the") + " transaction"
-                    + (name == null ? "" : " of " + name)
-                    + ", so its key could be committed without its rows. Call it from outside; nothing was run");
+    static boolean isActive() {
+        return TransactionSynchronizationManager.isActualTransactionActive();
+    }
+
+    /** Refuses a method that would join a read-only transaction, where JPA drops its writes without an error. */
+    static void rejectIfReadOnly(String what) {
+        if (isActive() && TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
+            throw newRefusal(what, Integration.TRANSACTION_ADVICE);
         }
+    }
+
+    static void rejectIfActive(String what) {
+        if (isActive()) {
+            throw newRefusal(what, "Call it from outside");
+        }
+    }
+
+    private static IllegalStateException newRefusal(String what, String advice) {
+        String name = TransactionSynchronizationManager.getCurrentTransactionName();
+        return new IllegalStateException(what + " was called inside "
+                + (name == null ? "a transaction" : "the transaction of " + name)
+                + ", so its key could be committed without its rows. " + advice + "; nothing was run");
     }
 }

@@ -1,6 +1,7 @@
 package io.github.onced.spring;
 
 import io.github.onced.Database;
+import io.github.onced.Integration;
 import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -109,12 +110,17 @@ public final class SpringDatabase implements Database {
 
     @Override
     public void check() {
-        OpenTransaction.rejectIfActive("tx");
+        Runnable resume = Integration.suspendFinishedTransaction();
+        try {
+            OpenTransaction.rejectIfActive("tx");
+        } finally {
+            resume.run();
+        }
     }
 
     @Override
     public void transact(Body body) throws Exception {
-        Runnable resume = OpenTransaction.suspendIfCompleted();
+        Runnable resume = Integration.suspendFinishedTransaction();
         try {
             inNewTransaction(body);
         } finally {

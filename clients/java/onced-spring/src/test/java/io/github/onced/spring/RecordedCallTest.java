@@ -3,6 +3,7 @@ package io.github.onced.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonSubTypes;
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import com.fasterxml.jackson.databind.ObjectMapper;
@@ -14,6 +15,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.UUID;
+import java.util.function.BiFunction;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
@@ -39,13 +41,15 @@ class RecordedCallTest {
 
     record Refunded(int cents) {}
 
+    record Login(String name, @JsonIgnore String token) {}
+
     static class Ledger {
         @Once(key = "#key")
         public String book(String key, Captured event) {
             return "captured";
         }
 
-        @Once(key = "#key")
+        @Once(key = "#p0")
         public String book(String key, Refunded event) {
             return "refunded";
         }
@@ -53,6 +57,31 @@ class RecordedCallTest {
         @Once(key = "#key")
         public String any(String key, Object event) {
             return event.toString();
+        }
+
+        @Once(key = "#key", operation = "book")
+        public String anyNamed(String key, Object event) {
+            return event.toString();
+        }
+
+        @Once(key = "#key")
+        public String third(String key, Captured one, Refunded other, Object event) {
+            return event.toString();
+        }
+
+        @Once(key = "#key", request = "{#key, #event}")
+        public String listed(String key, Object event) {
+            return event.toString();
+        }
+
+        @Once(key = "#key")
+        public String wrapped(String key, Page<Captured> fixed, Page<?> open) {
+            return "paid now";
+        }
+
+        @Once(key = "#key", unseenFields = "token")
+        public String login(String key, Login login) {
+            return login.token();
         }
 
         @Once(key = "#key")
@@ -146,6 +175,57 @@ class RecordedCallTest {
     }
 
     @Test
+    void theClassCountsWhereverAParameterTakesSeveral() {
+        List<BiFunction<String, Object, String>> methods = List.of(
+                ledger::anyNamed,
+                ledger::listed,
+                (id, event) -> ledger.third(id, new Captured(1), new Refunded(1), event),
+                (id, event) -> ledger.wrapped(id, null, new Page<>(List.of(event))));
+        for (BiFunction<String, Object, String> method : methods) {
+            String id = UUID.randomUUID().toString();
+            assertThat(method.apply(id, new Captured(5))).isEqualTo(method.apply(id, new Captured(5)));
+            assertThatThrownBy(() -> method.apply(id, new Refunded(5))).isInstanceOf(Conflict.class);
+        }
+    }
+
+    @Test
+    void theOnlyClassOfATypeArgumentDoesNotCount() {
+        callAsReleasedClient(Ledger.class, "wrapped", key, Map.of("items", List.of(Map.of("cents", 5))), null);
+        assertThat(ledger.wrapped(key, new Page<>(List.of(new Captured(5))), null))
+                .isEqualTo("by the release");
+    }
+
+    @Test
+    void anUnseenFieldIsRefusedUnlessItIsNamed() {
+        assertThatThrownBy(() -> ledger.any(key, new Login("ada", "one"))).hasMessageContaining("Login.token");
+        assertThat(ledger.login(key, new Login("ada", "one"))).isEqualTo(ledger.login(key, new Login("ada", "two")));
+    }
+
+    static class Namesakes {
+        @Once(key = "'event:' + #id")
+        public void handle(String id, Captured event) {}
+
+        @Once(key = "'event:'+#id")
+        public void handle(String id, Refunded event) {}
+    }
+
+    static class NamedNamesakes {
+        @Once(key = "#id")
+        public void handle(String id, Captured event) {}
+
+        @Once(key = "#id", operation = "refund")
+        public void handle(String id, Refunded event) {}
+    }
+
+    @Test
+    void overloadsWithOneKeyStopTheStartUnlessOneNamesAnOperation() {
+        assertThatThrownBy(() -> TestApps.builder(cluster, Namesakes.class).run())
+                .rootCause()
+                .hasMessageContainingAll("the same key and the same default operation", "formerOperations");
+        TestApps.builder(cluster, NamedNamesakes.class).run().close();
+    }
+
+    @Test
     void anotherBeanOfTheClassConflictsUnlessTheOperationIsNamed() {
         Sender mail = app.getBean("mail", Sender.class);
         mail.send(key);
@@ -155,10 +235,9 @@ class RecordedCallTest {
     }
 
     @Test
-    void ambiguousWorkFindsTheRecordsOfAReleasedClient() {
+    void ambiguousWorkDoesNotTakeARecordOfThisVersionThatLacksItsVariant() {
         callAsReleasedClient(Ledger.class, "book", key, Map.of("cents", 5));
-        assertThat(ledger.book(key, new Captured(5))).isEqualTo("by the release");
-        assertThatThrownBy(() -> ledger.book(key, new Captured(6))).isInstanceOf(Conflict.class);
+        assertThatThrownBy(() -> ledger.book(key, new Captured(5))).isInstanceOf(Conflict.class);
     }
 
     @Test

@@ -8,17 +8,20 @@ import io.github.onced.Failed;
 import io.github.onced.NotStarted;
 import io.github.onced.Onced;
 import io.github.onced.Tx;
+import io.github.onced.Uncertain;
 import io.github.onced.test.DevCluster;
 import java.io.IOException;
 import java.net.URI;
+import java.sql.Connection;
+import java.sql.Statement;
 import java.util.List;
 import java.util.Objects;
 import java.util.UUID;
 import java.util.concurrent.Callable;
-import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.logging.Level;
-import java.util.logging.Logger;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.IntSupplier;
 import javax.sql.DataSource;
+import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
@@ -29,15 +32,21 @@ import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.event.EventListener;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.retry.annotation.Backoff;
 import org.springframework.retry.annotation.EnableRetry;
 import org.springframework.retry.annotation.Retryable;
+import org.springframework.test.context.ContextConfiguration;
+import org.springframework.test.context.TestContextManager;
+import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.annotation.EnableTransactionManagement;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.event.TransactionalEventListener;
+import org.springframework.transaction.support.DefaultTransactionDefinition;
+import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
@@ -75,6 +84,21 @@ class TransactionEventsTest {
             insertPayout(id);
         }
 
+        @Once(key = "#id", outsideDatabase = true)
+        public String charge(String id) {
+            return "charged";
+        }
+
+        @Once(key = "#id", request = "#id")
+        public Object with(String id, Connection connection, Callable<?> work) throws Exception {
+            return work.call();
+        }
+
+        @Once(key = "#id", request = "#id", outsideDatabase = true)
+        public Object chargeWith(String id, Connection connection) {
+            return "charged";
+        }
+
         @Once(key = "#id", request = "#id", tx = true, failedFor = IOException.class)
         @Retryable(backoff = @Backoff(1))
         public Object retried(String id, Callable<?> work) throws Exception {
@@ -95,6 +119,21 @@ class TransactionEventsTest {
             payouts.transactional(event.id());
         }
 
+        @TransactionalEventListener(condition = "#event.how == 'once'")
+        public void plain(Placed event) {
+            onced.once(Call.key(event.id()), Integer.class, attempt -> insertInTransaction(event.id()));
+        }
+
+        @EventListener(condition = "#event.how == 'afterCommit'")
+        public void later(Placed event) {
+            afterCommit(() -> plain(event));
+        }
+
+        @Transactional
+        public int inTransaction(IntSupplier work) {
+            return work.getAsInt();
+        }
+
         @TransactionalEventListener(condition = "#event.how == 'Tx'")
         public void direct(Placed event) {
             Tx.of(onced, SpringDatabase.of(transaction.getTransactionManager()))
@@ -113,6 +152,20 @@ class TransactionEventsTest {
 
     static int insertPayout(String id) {
         return jdbc.update("INSERT INTO payouts VALUES (?)", id);
+    }
+
+    /** The row would never commit if this joined a transaction that has finished. */
+    static int insertInTransaction(String id) {
+        return transaction.execute(status -> status.isNewTransaction() ? insertPayout(id) : 0);
+    }
+
+    static void afterCommit(Runnable action) {
+        TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+            @Override
+            public void afterCommit() {
+                action.run();
+            }
+        });
     }
 
     int countRows() {
@@ -141,7 +194,7 @@ class TransactionEventsTest {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"plain", "tx", "another bean", "Tx"})
+    @ValueSource(strings = {"plain", "tx", "another bean", "Tx", "once", "afterCommit"})
     void aListenerCommitsItsRowsOnceAfterTheCommit(String how) {
         transaction.executeWithoutResult(status -> {
             app.publishEvent(new Placed(id, how));
@@ -181,30 +234,112 @@ class TransactionEventsTest {
         assertThat(countRows()).isZero();
     }
 
-    @Test
-    void aPlainCallInsideATransactionIsWarnedOfOnceForEachOperation() {
-        List<String> warnings = new CopyOnWriteArrayList<>();
-        Logger logger = Logger.getLogger("io.github.onced");
-        Level level = logger.getLevel();
-        logger.setLevel(Level.WARNING);
-        logger.setFilter(record -> !warnings.add(record.getMessage()));
-        try (Onced onced = cluster.builder().build()) {
-            for (int i = 0; i < 2; i++) {
-                callWithoutTx(onced, "outside");
-                transaction.execute(status -> callWithoutTx(onced, "in-spring"));
-                Tx.of(onced, database)
-                        .once(Call.key(UUID.randomUUID()), Integer.class, c -> callWithoutTx(onced, "in-tx"));
-            }
-        } finally {
-            logger.setFilter(null);
-            logger.setLevel(level);
-        }
-        assertThat(warnings).hasSize(2);
-        assertThat(warnings.get(0)).contains("\"in-spring\" runs inside an open transaction");
-        assertThat(warnings.get(1)).contains("\"in-tx\" runs inside an open transaction");
+    void assertRefusedBeforeTheClaim(ThrowingCallable call) {
+        assertThatThrownBy(call).hasMessageContainingAll("outsideDatabase", "Tx", "nothing was run");
+        assertThat(TestApps.keyStatus(cluster, id)).isEqualTo("none");
     }
 
-    static int callWithoutTx(Onced onced, String operation) {
-        return onced.once(Call.key(UUID.randomUUID()).operation(operation), Integer.class, attempt -> 1);
+    @Test
+    void aCallInsideATransactionIsRefusedUnlessItsEffectIsOutsideTheDatabase() {
+        Onced onced = cluster.client();
+        Tx tx = Tx.of(onced, database);
+        Payouts payouts = app.getBean(Payouts.class);
+        List<Runnable> calls = List.of(
+                () -> callWithoutTx(Call.key(id)),
+                () -> onced.onceAsync(Call.key(id), Integer.class, attempt -> CompletableFuture.completedFuture(1)),
+                () -> payouts.transactional(id));
+        for (Runnable call : calls) {
+            assertRefusedBeforeTheClaim(() -> transaction.executeWithoutResult(status -> call.run()));
+            assertRefusedBeforeTheClaim(() -> tx.once(newCall(), Integer.class, connection -> {
+                call.run();
+                return 1;
+            }));
+        }
+
+        assertThat(tx.once(
+                        newCall(), Integer.class, c -> callWithoutTx(newCall().outsideDatabase())))
+                .isOne();
+        transaction.executeWithoutResult(status -> {
+            assertThat(callWithoutTx(newCall().outsideDatabase())).isOne();
+            assertThat(payouts.charge(id)).isEqualTo("charged");
+        });
+    }
+
+    @Test
+    void aReadOnlyOrSuspendedTransactionRefusesNoCall() {
+        TransactionTemplate readOnly = new TransactionTemplate(transaction.getTransactionManager());
+        readOnly.setReadOnly(true);
+        readOnly.executeWithoutResult(
+                status -> assertThat(callWithoutTx(newCall())).isOne());
+        TransactionTemplate none = withPropagation(TransactionDefinition.PROPAGATION_NOT_SUPPORTED);
+        transaction.executeWithoutResult(outer -> none.executeWithoutResult(
+                inner -> assertThat(callWithoutTx(newCall())).isOne()));
+    }
+
+    @Test
+    void aNewTransactionAfterACommitRefusesACall() {
+        TransactionTemplate next = withPropagation(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
+        assertRefusedBeforeTheClaim(() -> transaction.executeWithoutResult(
+                first -> afterCommit(() -> next.execute(second -> callWithoutTx(Call.key(id))))));
+    }
+
+    @ContextConfiguration(classes = Setup.class)
+    static class UsersTest {
+        @Transactional
+        public void test() {}
+    }
+
+    @Test
+    void theTransactionOfATestIsExemptUntilATransactionalMethodJoinsIt() throws Exception {
+        TestContextManager framework = new TestContextManager(UsersTest.class);
+        UsersTest instance = new UsersTest();
+        framework.beforeTestMethod(instance, UsersTest.class.getMethod("test"));
+        try {
+            assertThat(TransactionSynchronizationManager.isActualTransactionActive())
+                    .isTrue();
+            assertRefusedBeforeTheClaim(
+                    () -> app.getBean(Listeners.class).inTransaction(() -> callWithoutTx(Call.key(id))));
+            assertThat(callWithoutTx(newCall())).isOne();
+            app.getBean(Payouts.class).transactional(id);
+            assertThat(countRows()).isOne();
+        } finally {
+            framework.afterTestMethod(instance, UsersTest.class.getMethod("test"), null);
+        }
+    }
+
+    @Test
+    void uncommittedWritesOnAnArgumentLeaveTheKeyUncertainAndStopLaterCalls() throws Exception {
+        Payouts payouts = app.getBean(Payouts.class);
+        try (Connection connection = database.getConnection();
+                Statement statement = connection.createStatement()) {
+            connection.setAutoCommit(false);
+            Callable<?> write = () -> statement.execute("INSERT INTO payouts VALUES ('any')");
+            assertThat(payouts.with(id + "-read", connection, () -> statement.execute("SELECT 1")))
+                    .isEqualTo(true);
+            payouts.with(id + "-committed", connection, () -> {
+                write.call();
+                connection.commit();
+                return null;
+            });
+
+            assertThatThrownBy(() -> payouts.with(id + "-written", connection, write))
+                    .isInstanceOf(Uncertain.class)
+                    .hasMessageContainingAll("outsideDatabase", "Tx");
+            assertRefusedBeforeTheClaim(() -> payouts.with(id, connection, write));
+            assertThat(payouts.chargeWith(id, connection)).isEqualTo("charged");
+        }
+    }
+
+    static TransactionTemplate withPropagation(int propagation) {
+        return new TransactionTemplate(
+                transaction.getTransactionManager(), new DefaultTransactionDefinition(propagation));
+    }
+
+    static Call newCall() {
+        return Call.key(UUID.randomUUID());
+    }
+
+    static int callWithoutTx(Call call) {
+        return cluster.client().once(call, Integer.class, attempt -> 1);
     }
 }

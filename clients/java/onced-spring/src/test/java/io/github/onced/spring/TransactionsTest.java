@@ -130,6 +130,17 @@ class TransactionsTest {
             return work.call();
         }
 
+        @Once(key = "#key", request = "#key")
+        public void unflushed(String key, EntityManager manager, Runnable work) {
+            work.run();
+        }
+
+        @Once(key = "#key", request = "#key")
+        public void flushed(String key, EntityManager manager, Runnable work) {
+            work.run();
+            manager.flush();
+        }
+
         @Async
         @Once(key = "#key", tx = true)
         public CompletableFuture<String> later(String key) {
@@ -296,6 +307,22 @@ class TransactionsTest {
         // The flush at the commit fails.
         assertThatThrownBy(() -> shop.plain(key + "-again", () -> persistSale(key)))
                 .isInstanceOf(Uncertain.class);
+    }
+
+    @Test
+    void uncommittedChangesOfAnEntityManagerLeaveTheKeyUncertain() {
+        shop.unflushed(key + "-shared", entities, () -> entities.find(Sale.class, key));
+        try (EntityManager own = app.getBean(EntityManagerFactory.class).createEntityManager()) {
+            own.getTransaction().begin();
+            shop.unflushed(key + "-read", own, () -> own.find(Sale.class, key));
+            Sale sale = new Sale();
+            sale.id = key;
+            assertThatThrownBy(() -> shop.unflushed(key, own, () -> own.persist(sale)))
+                    .isInstanceOf(Uncertain.class);
+            assertThatThrownBy(() -> shop.flushed(key + "-flushed", own, () -> {}))
+                    .isInstanceOf(Uncertain.class);
+            own.getTransaction().rollback();
+        }
     }
 
     @Test

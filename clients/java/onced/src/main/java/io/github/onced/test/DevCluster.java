@@ -128,7 +128,11 @@ public final class DevCluster implements AutoCloseable, BeforeAllCallback, After
 
     /** Returns a builder for this cluster, with no API token and whatever lineage it has. */
     public Onced.Builder builder() {
-        return Onced.builder().endpoints(endpoints).token("").lineage("any");
+        return Onced.builder()
+                .endpoints(endpoints)
+                .namespace("default")
+                .token("")
+                .lineage("any");
     }
 
     /** Returns a client that is closed with the cluster. It is the same one each time. */
