@@ -1,6 +1,7 @@
 package io.github.onced.spring;
 
 import io.github.onced.Integration;
+import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.ResultSet;
@@ -77,9 +78,11 @@ final class UncommittedWrites {
         }
     }
 
+    /** Spring's shared EntityManager refuses getTransaction, and has no writes outside of Spring's transactions. */
     private static boolean hasChanged(Object manager) throws ReflectiveOperationException {
-        if (SESSION == null
-                || !(Boolean) ENTITY_MANAGER.getMethod("isJoinedToTransaction").invoke(manager)) {
+        Method getTransaction = ENTITY_MANAGER.getMethod("getTransaction");
+        Method isActive = getTransaction.getReturnType().getMethod("isActive");
+        if (SESSION == null || !(Boolean) isActive.invoke(getTransaction.invoke(manager))) {
             return false;
         }
         Object session = ENTITY_MANAGER.getMethod("unwrap", Class.class).invoke(manager, SESSION);
