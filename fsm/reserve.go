@@ -186,8 +186,8 @@ func (m *Machine) grantClaim(nsc *namespaceWithCounts, old *Record, c *Command, 
 		if r.SentKey == "" { // a redrive by an older guard
 			r.SentKey = old.SentKey
 		}
-		if ended != "expired" && !old.Unbound && old.CredentialDigest == r.CredentialDigest {
-			// The caller may have adopted the digests of old, and its retries must find them again.
+		if ended != "expired" && old.RequestDigest == r.RequestDigest && (!old.Unbound || old.Effect != nil) {
+			// The caller may have adopted the digest of old, and its retries must find it again.
 			r.DigestVersion = min(r.DigestVersion, old.DigestVersion)
 		}
 		r.Spent = spentAttemptsForNextClaim(old)

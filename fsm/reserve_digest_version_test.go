@@ -3,25 +3,35 @@ package fsm
 import (
 	"testing"
 	"time"
+
+	"github.com/onced/onced/fsm/fsmpb"
 )
 
 func TestRecordKeepsTheDigestVersionOfTheClaimThatFormedItsDigests(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		first, second, want uint32
-		unbound             bool
-		credentials         string
+		unbound, effectID   bool
+		otherRequest        bool
 	}{
-		"both name it":                  {first: 2, second: 2, want: 2},
-		"it may have adopted a digest":  {first: 0, second: 2, want: 0},
-		"an older client claims again":  {first: 2, second: 0, want: 0},
-		"the key was unbound":           {first: 0, second: 2, want: 2, unbound: true},
-		"it brings its own credentials": {first: 0, second: 2, want: 2, credentials: "cookies"},
+		"both name it":                            {first: 2, second: 2, want: 2},
+		"it may have adopted a digest":            {first: 0, second: 2, want: 0},
+		"an older client claims again":            {first: 2, second: 0, want: 0},
+		"the key was unbound":                     {first: 0, second: 2, want: 2, unbound: true},
+		"only the old digest keeps the effect id": {first: 0, second: 2, want: 0, unbound: true, effectID: true},
+		"another request gets another effect id":  {first: 0, second: 2, want: 2, unbound: true, effectID: true, otherRequest: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tm := newTestMachine(t)
+			tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: Level})
 			first, second := reserveCmd(key1, "a"), reserveCmd(key1, "b")
-			first.DigestVersion, second.DigestVersion, second.CredentialDigest = c.first, c.second, c.credentials
+			first.DigestVersion, second.DigestVersion, second.CredentialDigest = c.first, c.second, "a refreshed token"
+			if c.effectID {
+				first.RedriveForUs, second.RedriveForUs = Micros(time.Hour), Micros(time.Hour)
+			}
+			if c.otherRequest {
+				second.RequestDigest = "another request"
+			}
 			release := releaseCmd(key1, tm.mustApply(first).Record.Token)
 			release.Unbound = c.unbound
 			tm.mustApply(release)
