@@ -11,7 +11,7 @@ import (
 // follows Rule.extractKey, in which two sources with different keys refuse the request.
 func compareKeys(was, now *Rule) RuleChange {
 	if was.KeyMode != now.KeyMode {
-		return RuleChange{true, "key-mode changes from " + cmp.Or(was.KeyMode, "none") + " to " + cmp.Or(now.KeyMode, "none")}
+		return RuleChange{MovesKeys: true, Description: "key-mode changes from " + cmp.Or(was.KeyMode, "none") + " to " + cmp.Or(now.KeyMode, "none")}
 	}
 	kept, removed := was.splitKeysBySharing(now)
 	_, added := now.splitKeysBySharing(was)
@@ -22,11 +22,11 @@ func compareKeys(was, now *Rule) RuleChange {
 	setting := "key changes from " + formatKeySources(was.Keys) + " to " + formatKeySources(now.Keys)
 	// A fingerprint is the key of whatever has no other, so any change beside it moves requests to it or from it.
 	if len(added) > 0 && len(removed) > 0 || was.usesFingerprintKey() && now.usesFingerprintKey() {
-		return RuleChange{true, setting}
+		return RuleChange{MovesKeys: true, Description: setting}
 	}
 
 	if slices.ContainsFunc(added, now.contradictsAnotherSource) {
-		return RuleChange{true, setting + ", which never agree: requests get 400, and new keys once the old source is removed"}
+		return RuleChange{MovesKeys: true, Description: setting + ", which never agree: requests get 400, and new keys once the old source is removed"}
 	}
 
 	var effects []string

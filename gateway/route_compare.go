@@ -16,6 +16,14 @@ type RuleChange struct {
 	MovesKeys bool
 	// Description names the routes, the setting, and one such request.
 	Description string
+	// OptOut is not zero if the requests pass unguarded because their new rule is meant for them, and says so.
+	OptOut OptOut
+}
+
+// OptOut names the setting by which a rule says that it does not guard its requests.
+type OptOut struct {
+	Rule    int    // position among the new rules, from 0
+	Setting string // "mode", or "methods" if they are empty and the path is exact
 }
 
 // CompareRules returns what becomes of the requests that before guards, if after replaces it. namespace
@@ -46,14 +54,38 @@ func compareRulesets(before, after *ruleset, namespace string) (changes []RuleCh
 			if !was.enforces(q) {
 				continue
 			}
-			if change := compareRulesOfRequest(q, was, next.matchRule(q, path), namespace); change.Description != "" && !reported[change] {
+			now := next.matchRule(q, path)
+			if change := compareRulesOfRequest(q, was, now, namespace); change.Description != "" && !reported[change] {
 				reported[change] = true
+				change.OptOut = after.findOptOut(was, now)
 				change.Description += " (example: " + describeSampleRequest(q) + ")"
 				changes = append(changes, change)
 			}
 		}
 	}
 	return changes, nil
+}
+
+// findOptOut returns the zero value unless now, which may be nil, takes requests from was on purpose. A rule that
+// reaches beyond was merely catches them, as after a typing error in the path of was.
+func (rs *ruleset) findOptOut(was, now *Rule) OptOut {
+	if now == nil {
+		return OptOut{}
+	}
+	old, next := was.patterns[extendedSyntax], now.patterns[extendedSyntax]
+	if !old.covers(next) || was.Query != "" && was.Query != now.Query {
+		return OptOut{}
+	}
+
+	index := slices.IndexFunc(rs.rules, func(r Rule) bool { return r.pathAndQuery() == now.pathAndQuery() })
+	isExact := !next.matchesSubpaths && (!next.containsAnyChar(wildcard) || next.covers(old))
+	switch {
+	case isExact && len(now.Methods) == 0:
+		return OptOut{index, "methods"}
+	case now.Mode == Observe:
+		return OptOut{index, "mode"}
+	}
+	return OptOut{}
 }
 
 const actionHeaderIsLost = "action-header is no longer set, so the status settles each key: " +
@@ -73,7 +105,7 @@ func compareRulesOfRequest(q *http.Request, was, now *Rule, namespace string) (c
 	case !now.guardsRequest(q):
 		change.Description = fmt.Sprintf("with methods = %v, requests pass unguarded", now.Methods)
 	case from != to:
-		change = RuleChange{true, "namespace changes from " + from + " to " + to}
+		change = RuleChange{MovesKeys: true, Description: "namespace changes from " + from + " to " + to}
 	default:
 		change = compareKeys(was, now)
 		if change.Description == "" && was.Caller.Kind == CallerWhoami && was.asksWithCallersHost(was.Caller) != now.asksWithCallersHost(was.Caller) {

@@ -92,6 +92,8 @@ func TestCompareRules_NamesTheRouteAndTheSetting(t *testing.T) {
 		{"/api?do=pay", "/api?do=tip ns=a; /api?do=pay", ""},
 		{"/pay", "/PAY/ ns=default caller=none optional key=header:idempotency-key", ""},
 		{"/pay observe", "/pay ns=a", ""},
+		{"/a; /b/*" + rest, "/b/*; /a" + rest, ""},
+		{"/pay/*" + rest, "/pay/sepa/*; /pay/{id}; /pay/* methods=*" + rest, ""},
 		{"/pay key=query:id", "/pay key=body:/id,query:id", ""},
 		{"/o/{id} key=path:id" + rest, "/o/:order key=path:order" + rest, ""},
 		{"/o/{id} ns=hidden; /*", "/*", ""},
@@ -104,6 +106,38 @@ func TestCompareRules_NamesTheRouteAndTheSetting(t *testing.T) {
 		}
 		if err != nil || len(changes) != min(1, len(c.want)) || !strings.HasPrefix(got, c.want) {
 			t.Errorf("from %q to %q: got %q, %v; want %q", c.before, c.after, got, err, c.want)
+		}
+	}
+}
+
+func TestCompareRules_TellsARuleThatOptsOutFromOneThatOnlyCatches(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		before, after string
+		want          OptOut
+	}{
+		{"/a; /pay", "/a; /pay methods=", OptOut{1, "methods"}},
+		{"/*", "/login methods=; /*", OptOut{0, "methods"}},
+		{"/o/{id}/pay", "/o/:order/pay methods=", OptOut{0, "methods"}},
+		{"/pay", "/pay; /pay?dry=1 methods=", OptOut{1, "methods"}},
+		{"/pay?v=2", "/pay?v=2 observe", OptOut{0, "mode"}},
+		{"/pay/*", "/pay/* observe methods=", OptOut{0, "mode"}},
+		{"/*", "/new/* observe; /* methods=*", OptOut{0, "mode"}},
+
+		{"/pay/*", "/pay/* methods=", OptOut{}},
+		{"/* methods=*", "/{page} methods=; /* methods=*", OptOut{}},
+		{"/pay; /{page} methods=", "/pya; /{page} methods=", OptOut{}},
+		{"/pay; /* observe", "/pya; /* observe", OptOut{}},
+		{"/pay; /pay/* observe", "/pay/* observe; /* observe", OptOut{}},
+		{"/{l}/pay methods=*", "/en/* observe; /{l}/pay methods=*", OptOut{}},
+		{"/pay?v=2; /pay methods=", "/pay methods=", OptOut{}},
+		{"/pay", "/pay methods=POST", OptOut{}},
+		{"/pay", "/pay ns=a", OptOut{}},
+		{"/pay", "/tip methods=", OptOut{}},
+	} {
+		changes, err := CompareRules(parseRoutes(c.before), parseRoutes(c.after), "default")
+		if err != nil || len(changes) == 0 || changes[len(changes)-1].OptOut != c.want {
+			t.Errorf("from %q to %q: got %+v, %v; want %+v", c.before, c.after, changes, err, c.want)
 		}
 	}
 }

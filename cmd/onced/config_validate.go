@@ -34,8 +34,8 @@ If the keys of the file are those of onced gateway, validate that gateway's
 configuration. Its flags work here too, and settings from a pipe need one of them.
 The cluster is not asked, so a start or a reload can still refuse a namespace.
 
-With --against, also refuse a gateway's file that gives guarded requests another key
-or namespace, as a reload does. A missing API token, CA, certificate or secret file
+With --against, also refuse the changes that a reload refuses: those after which a
+retry could run again. A missing API token, CA, certificate or secret file
 is then only a warning, so that the check can run in CI. Flags and the environment
 apply to both files, with a warning if they override a setting in which the files differ.`,
 		Example: `  onced config validate --config onced.toml

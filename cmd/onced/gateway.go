@@ -3,7 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
-	"strings"
+	"log/slog"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -11,7 +11,6 @@ import (
 	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/cmd/onced/internal/listen"
 	"github.com/onced/onced/cmd/onced/internal/systemdunit"
-	"github.com/onced/onced/internal/fsguard"
 )
 
 // gatewaySettings returns the flags of the gateway's options.
@@ -75,8 +74,10 @@ with onced resolve, or by asking the service at --probe.
 
 The flags configure one route. For several, give --config a TOML file with [[routes]].
 Some settings, such as status, credentials and record, exist only in that file.
-SIGHUP reloads that file. If it is invalid, or gives guarded requests another key or
-namespace, the old routes stay. onced config reload also reports the result.
+SIGHUP reloads that file, and onced config reload also reports the result. The old
+routes stay if the file is invalid, or if a retry could run again under it: because of
+another key, namespace or lineage, a lost action-header, or requests that are no longer
+guarded. With --state-dir, a start refuses the same files, and serves the last accepted one.
 
 On SIGTERM, /readyz returns 503 for --drain-delay, then unguarded streams are
 closed, other requests get the time that their routes allow, and it exits 0.`,
@@ -98,17 +99,7 @@ closed, other requests get the time that their routes allow, and it exits 0.`,
 	return cmd
 }
 
-// loadGatewayConfig reads the settings of a gateway from the flags of cmd, the environment and the file.
-func (a *app) loadGatewayConfig(cmd *cobra.Command, configFile string) (c *gatewayserver.Config, warnings []string, err error) {
-	source, warnings, err := a.gatewayConfigSource(cmd, configFile)
-	if err != nil {
-		return nil, nil, err
-	}
-	c, err = gatewayserver.Load(source)
-	return c, warnings, err
-}
-
-// gatewayConfigSource returns what loadGatewayConfig reads. The file is not opened yet.
+// gatewayConfigSource returns the flags of cmd, the environment and the name of the file, which is not opened yet.
 func (a *app) gatewayConfigSource(cmd *cobra.Command, configFile string) (source gatewayserver.Source, warnings []string, err error) {
 	values, warnings, err := loadSettings(cmd, gatewaySettings(), "", a.environ)
 	return gatewayserver.Source{
@@ -127,29 +118,37 @@ func (a *app) reportStartToSystemd(status string) {
 }
 
 func (a *app) runGateway(cmd *cobra.Command, configFile string) error {
-	var warnings []string
-	names := strings.TrimPrefix(configFile+" or a secret-file", " or ")
-	waits := func(err error) {
-		a.reportSlowFileAtStart(err)
-		a.reportStartToSystemd(err.Error())
-	}
-	c, err := fsguard.Await(cmd.Context(), names, waits, func() (c *gatewayserver.Config, err error) {
-		c, warnings, err = a.loadGatewayConfig(cmd, configFile)
-		return c, err
-	})
+	source, warnings, err := a.gatewayConfigSource(cmd, configFile)
 	if err != nil {
 		return err
 	}
 
-	logger := newLogger(a.stderr, c.LogLevel, c.LogJSON)
-	c.DroppedLines = a.reportDroppedLogLines(logger)
-	c.StartWaits = a.reportStartToSystemd
-	for _, w := range warnings {
-		logger.Warn(w)
-	}
-	return gatewayserver.Serve(cmd.Context(), c, logger, func(summary string) {
-		fmt.Fprintf(a.stdout, "onced %s: %s\n", buildVersion(), summary)
-		a.reportStartToSystemd("serving")
+	reported := ""
+	return gatewayserver.Run(cmd.Context(), source, gatewayserver.StartHooks{
+		WaitsForFile: func(err error) {
+			a.reportSlowFileAtStart(err)
+			a.reportStartToSystemd(err.Error())
+		},
+		Prepare: func(c *gatewayserver.Config) *slog.Logger {
+			logger := newLogger(a.stderr, c.LogLevel, c.LogJSON)
+			c.DroppedLines = a.reportDroppedLogLines(logger)
+			c.StartWaits = a.reportStartToSystemd
+			for _, w := range warnings {
+				logger.Warn(w)
+			}
+			return logger
+		},
+		Started: func(summary string) { fmt.Fprintf(a.stdout, "onced %s: %s\n", buildVersion(), summary) },
+		Refused: func(reason error) {
+			status := "serving"
+			if reason != nil {
+				status = systemdunit.RefusedFileStatus + reason.Error()
+			}
+			if status != reported {
+				reported = status
+				a.reportStartToSystemd(status)
+			}
+		},
 	})
 }
 

@@ -30,25 +30,26 @@ Once a node has data, only a folder with the installed files is accepted, and a
 stopped node is not started. Without data, any folder of the same cluster is accepted,
 if it has all installed encryption keys. No clear key is copied beside a sealed one.
 
-A gateway's folder has gateway.toml, and the files that it names. It is compared with
-the installed settings, and refused if retries could run again: because of other keys,
-another lineage, or routes that are no longer guarded. A host runs one gateway: for a
+A gateway's folder has gateway.toml, and the files that it names. With or without FOLDER,
+a gateway's file is compared with the last accepted one, and refused if retries could run
+again: because of other keys, another lineage, or routes that are no longer guarded. The
+command fails if the gateway then serves another file. A host runs one gateway: for a
 second service, add routes to it, or use another host. So a running gateway is not given
 another gateway's folder, nor a ready one an API token that the cluster refuses.
 
 Without FOLDER, the command upgrades the host to this binary. Upgrade one host at a
 time. It restarts a running service only if it replaces its binary, its unit or its
-files. It does not restart a service for your own edits in /etc. If you have edited a
-gateway's file, it reloads the gateway before a restart, because only a reload refuses
-a file that would give requests other keys.
+files, or if a gateway has refused its file. It does not restart a service for your other
+edits in /etc. A gateway of 0.9.0 or older has no accepted file: if you have edited its
+file, the command compares that with the routes in its journal, and then reloads it.
 The command returns when the service is ready, or fails after 10 minutes. It starts and
 enables no stopped service. It keeps drop-ins, and refuses a unit that was edited by
 hand. A node and a gateway share the binary, so a new one upgrades both, also with
 FOLDER. A binary that cannot read the data or the settings is always refused. So is
 the restart of a node that the cluster needs (onced check stop), unless you allow it.
 
-Exit codes: 78 refused, and nothing was changed; 3 the service does not start or
-does not become ready; 1 another step has failed.`
+Exit codes: 78 refused, and nothing was changed; 3 the service does not start with
+its files, or does not become ready; 1 another step has failed.`
 
 func (a *app) installCommand() *cobra.Command {
 	var o hostinstall.Options
@@ -81,7 +82,7 @@ func (a *app) installCommand() *cobra.Command {
 		"restart a node that the cluster cannot do without: a single node, or one of a cluster that is down; "+
 			"a service that was not ready is not waited for")
 	cmd.Flags().BoolVar(&o.AllowRouteChanges, "allow-route-changes", false,
-		"give a gateway other keys, another lineage or unguarded routes; retries of earlier requests then run again")
+		"accept this one file of a gateway, although it has other keys, another lineage or unguarded routes; retries of earlier requests then run again")
 	return cmd
 }
 

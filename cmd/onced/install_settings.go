@@ -82,7 +82,7 @@ func (a *app) readGatewaySettings(r hostinstall.SettingsRequest) (*hostinstall.S
 	if err != nil {
 		return nil, err
 	}
-	source.AllowMissingFiles = r.HasCredentials
+	source.AllowMissingFiles, source.RestorePaths = r.HasCredentials, r.RestorePaths
 
 	c, err := gatewayserver.Load(source)
 	if err == nil {
@@ -99,8 +99,11 @@ func (a *app) readGatewaySettings(r hostinstall.SettingsRequest) (*hostinstall.S
 			s.CredentialsErr = c.FindRefusalOfCredentials(context.Background())
 		}
 	}
-	if r.FormerFile != "" {
-		s.UnsafeChanges = c.ListUnsafeChanges(r.FormerFile)
+	compared, err := c.CompareForInstall(r.FormerFile)
+	s.UnsafeChanges, s.Permit = compared.UnsafeChanges, compared.Permit
+	s.HasStateDir, s.HasAcceptedFile, s.IsAccepted = compared.HasStateDir, compared.HasAcceptedFile, compared.IsAccepted
+	if r.RouteLog != nil {
+		s.LostRoutes = c.ListRoutesLostSinceLog(r.FormerFile, *r.RouteLog)
 	}
-	return s, nil
+	return s, gatewayExitError(err)
 }

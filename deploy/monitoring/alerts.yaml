@@ -434,10 +434,10 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "onced {{ $labels.job }}: put the old file back: the gateway {{ $labels.instance }} has refused a reload"
+          summary: "onced {{ $labels.job }}: the gateway {{ $labels.instance }} has refused its file, and serves an earlier one"
           description: >-
-            Put the old file back, because any restart, also after a crash, applies this one. Retries can then run again, or
-            the gateway does not start. Then reload. The gateway's log names the route and the setting, after "reload refused".
+            A reload or a start has refused the file, and the log names the route and the setting. Correct the file, and reload.
+            Do not restart a gateway that has no state directory: it would apply the file, and retries could run again.
           runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedgatewayreloadrefused
 
       # The counter of a route appears with its first request, which increase() does not see.

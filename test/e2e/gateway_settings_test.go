@@ -56,10 +56,11 @@ func TestGatewayReloadsOnSIGHUPAndRefusesBadFiles(t *testing.T) {
 		t.Fatalf("before the reload: /a = %d, /b = %d, want 400 (no key) and 404 (no route)", a, b)
 	}
 
-	write("[[routes]]\npath = \"/b\"\n")
+	const kept = "[[routes]]\npath = \"/a\"\n[[routes]]\npath = \"/b\"\n"
+	write(kept)
 	hup("reloaded")
-	if a, b := status("/a"), status("/b"); a != 404 || b != 400 {
-		t.Errorf("after the reload: /a = %d, /b = %d, want 404 (no route) and 400 (no key)", a, b)
+	if a, b := status("/a"), status("/b"); a != 400 || b != 400 {
+		t.Errorf("after the reload: /a = %d, /b = %d, want 400 (no key) for both", a, b)
 	}
 
 	for bad, reason := range map[string]string{
@@ -67,7 +68,8 @@ func TestGatewayReloadsOnSIGHUPAndRefusesBadFiles(t *testing.T) {
 		"[[routes]]\npath = \"/c\"\n\n[[routes]]\npath = \"/d\"\nwait = \"soon\"\n": `line 10: \"soon\" is not a duration`,
 		"[[routes]]\npath = \"/c\"\n\n[[routes]]\npath = \"/c\"\n":                  "line 8: path /c: another rule has it already",
 		"[[routes]]\npath = \"/c\"\npath = \"/d\"\n":                                "line 7: ",
-		"[[routes]]\npath = \"/c\"\nnamespace = \"nowhere\"\n":                      "onced ns set nowhere",
+		"[[routes]]\npath = \"/c\"\n":                                               "route /b: requests that it guarded match no route",
+		kept + "[[routes]]\npath = \"/c\"\nnamespace = \"nowhere\"\n":               "onced ns set nowhere",
 	} {
 		write(bad)
 		before := strings.Count(p.Stderr.String(), "reload refused, the old rules stay")
@@ -139,11 +141,11 @@ func TestConfigValidateComparesAFileWithTheOneThatItReplaces(t *testing.T) {
 		{file(pay + "namespace = 'shop'"), "ok: gateway", 0},
 		{file("namespace = 'checkout'\n" + pay), "--namespace or ONCED_NAMESPACE overrides both", 0},
 		{file(pay + "namespace = 'checkout'"), "route /pay: namespace changes from checkout to shop", 78},
-		{file(pay + "[[routes]]\npath = '/hook'\npreset = 'standard-webhook'\nsecret-file = 'deleted'"), "route /hook: requests that it guarded", 0},
+		{file(pay + "[[routes]]\npath = '/hook'\npreset = 'standard-webhook'\nsecret-file = 'deleted'"), "route /hook: requests that it guarded", 78},
 		{file("namspace = 'a'"), "--against ", 78},
 		{file(""), "has no settings", 78},
 		{"", "names no file", 78},
-		{file("endpoints = ['http://127.0.0.1:1']\n" + pay), "all endpoints change", 0},
+		{file("endpoints = ['http://127.0.0.1:1']\n" + pay), "all endpoints change", 78},
 	} {
 		p := nodetest.Start(t, "config", "validate", "--config", next, "--against", c.old, "--namespace", "shop", "--upstream", "http://127.0.0.1:1")
 		if code, said := p.WaitForExit(), p.Stdout.String()+p.Stderr.String(); code != c.code || !strings.Contains(said, c.says) {

@@ -46,11 +46,13 @@ func (g *notifiedGateway) startInUnit(args ...string) *nodetest.Process {
 	}, args...)...)
 }
 
-func (g *notifiedGateway) start() *nodetest.Process {
+func (g *notifiedGateway) start(flags ...string) *nodetest.Process {
 	base := nodetest.FreePorts(g.t, 3)
 	g.url = "http://" + nodetest.Address(base)
-	return g.startInUnit("gateway", "--config", g.config, "--endpoints", g.endpoint, "--namespace", "default",
-		"--listen", nodetest.Address(base), "--admin-listen", nodetest.Address(base+1), "--upstream", "http://"+nodetest.Address(base+2))
+	return g.startInUnit(append([]string{
+		"gateway", "--config", g.config, "--endpoints", g.endpoint, "--namespace", "default",
+		"--listen", nodetest.Address(base), "--admin-listen", nodetest.Address(base + 1), "--upstream", "http://" + nodetest.Address(base+2),
+	}, flags...)...)
 }
 
 func (g *notifiedGateway) nextNotification() string {
@@ -82,16 +84,18 @@ func TestConfigReloadReportsTheResponseOfTheRunningGateway(t *testing.T) {
 	g.wantExit(g.startInUnit("config", "reload"), 3, "no gateway responds")
 	g.start().WaitForLine("gateway on")
 
+	const both = "[[routes]]\npath = '/a'\n[[routes]]\npath = '/b'"
 	const guarded, noRoute = http.StatusBadRequest, http.StatusNotFound
 	for _, c := range []struct {
 		text, says   string
 		code, status int
 	}{
-		{"[[routes]]\npath = '/b'\nupstream-timout = '1s'", "did you mean: upstream-timeout", 78, noRoute},
-		{"[[routes]]\npath = '/b'\nnamespace = 'nowhere'", "onced ns set nowhere", 78, noRoute},
+		{"[[routes]]\npath = '/b'", "route /a: requests that it guarded", 78, noRoute},
+		{both + "\nupstream-timout = '1s'", "did you mean: upstream-timeout", 78, noRoute},
+		{both + "\nnamespace = 'nowhere'", "onced ns set nowhere", 78, noRoute},
 		{"", "has no settings any more", 78, noRoute},
-		{"[[routes]]\npath = '/b'", "reloaded: /b", 0, guarded},
-		{"drain-delay = '3s'\n[[routes]]\npath = '/b'", "only at a restart", 0, guarded},
+		{both, "reloaded: /a", 0, guarded},
+		{"drain-delay = '3s'\n" + both, "only at a restart", 0, guarded},
 	} {
 		g.writeConfig(c.text)
 		g.wantExit(g.startInUnit("config", "reload"), c.code, c.says)
@@ -107,6 +111,34 @@ func TestConfigReloadReportsTheResponseOfTheRunningGateway(t *testing.T) {
 
 	makeFileHang(t, g.config)
 	g.wantExit(g.startInUnit("config", "reload", "--timeout", "100ms"), 3, "has not finished the reload")
+}
+
+func TestAKilledGatewayServesItsAcceptedFileAndTellsSystemd(t *testing.T) {
+	t.Parallel()
+	g := newNotifiedGateway(t, nodetest.Endpoints(nodetest.StartDevCluster(t))[0])
+	wantStatus := func(prefix string) {
+		t.Helper()
+		if got := g.nextNotification(); !strings.HasPrefix(got+"\n", "READY=1\nSTATUS="+prefix) {
+			t.Fatalf("the gateway has sent %q to systemd, want the status %q", got, prefix)
+		}
+	}
+	const refused = "serving an earlier file, because the present one is refused: retries of earlier requests could run again: route /a"
+	state := filepath.Join(t.TempDir(), "state")
+
+	g.writeConfig("[[routes]]\npath = '/a'")
+	killed := g.start("--state-dir", state)
+	wantStatus("serving\n")
+	nodetest.Eventually(t, "the file is accepted", func() bool { return strings.Contains(killed.Stderr.String(), "the file is accepted") })
+	g.writeConfig("[[routes]]\npath = '/b'")
+	g.wantExit(g.startInUnit("config", "reload"), 78, "--allow-route-changes=")
+	wantStatus(refused)
+
+	killed.Kill()
+	g.start("--state-dir", state).WaitForLine(": /a -> ")
+	wantStatus(refused)
+	g.writeConfig("[[routes]]\npath = '/a'\n[[routes]]\npath = '/b'")
+	g.wantExit(g.startInUnit("config", "reload"), 0, "/b -> ")
+	wantStatus("serving\n")
 }
 
 func TestARefusedGatewayDoesNotReportItsStartToSystemd(t *testing.T) {

@@ -23,21 +23,23 @@ const readinessTimeout = time.Second
 
 // adminServer serves the second port of a gateway: health, readiness and metrics.
 type adminServer struct {
-	guard     *gateway.Guard
-	stopping  atomic.Bool        // the gateway is about to stop; /readyz says so
-	checks    singleflight.Group // concurrent requests for /readyz share one, so a slow cluster gets no more
-	registry  *prometheus.Registry
-	requests  *prometheus.CounterVec
-	observed  *prometheus.CounterVec
-	overhead  *prometheus.HistogramVec
-	upstream  *prometheus.HistogramVec
-	unguarded *prometheus.CounterVec
-	proxied   *prometheus.CounterVec
-	omitted   *prometheus.CounterVec
-	shed      *prometheus.CounterVec
-	reloads   *prometheus.CounterVec
+	guard          *gateway.Guard
+	checkReadiness func(context.Context) error
+	stopping       atomic.Bool        // the gateway is about to stop; /readyz says so
+	checks         singleflight.Group // concurrent requests for /readyz share one, so a slow cluster gets no more
+	registry       *prometheus.Registry
+	requests       *prometheus.CounterVec
+	observed       *prometheus.CounterVec
+	overhead       *prometheus.HistogramVec
+	upstream       *prometheus.HistogramVec
+	unguarded      *prometheus.CounterVec
+	proxied        *prometheus.CounterVec
+	omitted        *prometheus.CounterVec
+	shed           *prometheus.CounterVec
+	reloads        *prometheus.CounterVec
 
 	reloadRefused prometheus.Gauge
+	hasRunRequest atomic.Bool // a guarded request has reached the service under a file that may not be accepted yet
 }
 
 func newAdminServer() *adminServer {
@@ -81,7 +83,7 @@ func newAdminServer() *adminServer {
 			Name: "onced_gateway_reloads_total", Help: "Configuration reloads by result: ok or refused.",
 		}, []string{"result"}),
 		reloadRefused: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "onced_gateway_reload_refused", Help: "1 from a refused reload until one succeeds, else 0.",
+			Name: "onced_gateway_reload_refused", Help: "1 from a reload or a start that has refused the file until a reload succeeds, else 0.",
 		}),
 	}
 
@@ -145,6 +147,7 @@ func (a *adminServer) recordRequestMetrics(e gateway.Event) {
 
 	a.overhead.WithLabelValues(e.Rule, e.Outcome).Observe((e.Duration - e.Upstream).Seconds())
 	if e.Upstream > 0 {
+		a.hasRunRequest.Store(true)
 		a.upstream.WithLabelValues(e.Rule).Observe(e.Upstream.Seconds())
 	}
 }
@@ -157,7 +160,7 @@ func (a *adminServer) whyNotReady(ctx context.Context) string {
 	_, err, _ := a.checks.Do("", func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeouts.Of(readinessTimeout))
 		defer cancel()
-		return nil, a.guard.Check(ctx)
+		return nil, a.checkReadiness(ctx)
 	})
 	if _, ok := errors.AsType[*gateway.PolicyError](err); ok || errors.Is(err, client.ErrWrongCluster) {
 		return err.Error()

@@ -91,7 +91,7 @@ func TestReadiness_SharesOneCallToASlowCluster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a := &adminServer{guard: guard}
+		a := &adminServer{guard: guard, checkReadiness: guard.Check}
 		var balancers sync.WaitGroup
 		for range 20 {
 			balancers.Go(func() {

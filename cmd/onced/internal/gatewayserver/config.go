@@ -27,7 +27,11 @@ type Source struct {
 	// The Config must then not be served.
 	AllowMissingFiles bool
 
-	skipSecrets bool // the rules are only compared, and serve nothing
+	// RestorePaths undoes the changes to a file that is read at another place than the gateway's. It may be nil.
+	RestorePaths func(text string) string
+
+	skipSecrets bool    // the rules are only compared, and serve nothing
+	text        *string // not nil: it stands for the content of File
 }
 
 type clusterTLSFiles struct{ caFile, clientCert string }
@@ -35,13 +39,16 @@ type clusterTLSFiles struct{ caFile, clientCert string }
 // Config is the checked configuration of a gateway.
 type Config struct {
 	// DroppedLines counts the lines that the log has lost; nil: it loses none. It is no
-	// setting: the caller of Serve adds it.
+	// setting: StartHooks.Prepare adds it.
 	DroppedLines func() uint64
 	// StartWaits is called while the start waits for a file or an address, which has no time
-	// limit. It does nothing, unless the caller of Serve replaces it.
+	// limit. It does nothing, unless StartHooks.Prepare replaces it.
 	StartWaits func(why string)
 
 	source              Source
+	file                *gatewayFile
+	text                []byte            // of the file
+	values              map[string]string // of the flags, and of the file for the settings of the process
 	fileHasSettings     bool
 	deprecationWarnings []string // one for each setting that has another name now
 	missingFileWarnings []string
@@ -85,7 +92,7 @@ func Load(from Source) (*Config, error) {
 // release may have served.
 func loadAllowingMissingSettings(from Source) (*Config, error) {
 	configFile, values := from.File, maps.Clone(from.Values)
-	f, text, err := readGatewayFile(configFile, from.Nearest)
+	f, text, err := readGatewayFile(from)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +120,7 @@ func loadAllowingMissingSettings(from Source) (*Config, error) {
 	}
 
 	c := &Config{
-		source: from, fileHasSettings: fileHasSettings, fileDefaults: fileDefaults,
+		source: from, file: f, text: text, values: values, fileHasSettings: fileHasSettings, fileDefaults: fileDefaults,
 		deprecationWarnings: notes, minDrainTime: defaultMinDrainTime,
 	}
 	c.StartWaits = func(string) {}
@@ -175,20 +182,6 @@ func (c *Config) ListenAddress() string { return c.listen }
 
 // TokenFile returns the name of the file with the API token, or "".
 func (c *Config) TokenFile() string { return c.tokenFile }
-
-// loadAgain reads the configuration for a reload. A file that has become empty is being written,
-// or its generator has failed. Without its namespace and key sources, retries would run again.
-func (c *Config) loadAgain() (*Config, error) {
-	next, err := loadAllowingMissingSettings(c.source)
-	if err != nil {
-		return nil, err
-	}
-	if c.fileHasSettings && !next.fileHasSettings {
-		return nil, withAdviceToPutFileBack(
-			configErrorf("--config %s has no settings any more: if that is intended, restart the gateway", c.source.File))
-	}
-	return next, next.missingSettings
-}
 
 // overrideWithFlags replaces the file's settings for all routes with those from flags and
 // environment.

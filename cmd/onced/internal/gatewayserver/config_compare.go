@@ -13,73 +13,96 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// movedKeysHint follows the refusal of routes that give guarded requests other keys.
-const movedKeysHint = "keep the namespace and key of a live route, and repeat them in a narrower one. " +
-	"If no earlier request can come again, or its key is imported, apply the file by a restart (docs/reference/gateway.md#change-live-routes)"
-
-// compareWithOldRules returns a *ConfigError if c gives requests that old guards another key or namespace.
-// Its warnings describe all other changes for those requests.
-func (c *Config) compareWithOldRules(old []gateway.Rule) (warnings []string, err error) {
-	changes, err := gateway.CompareRules(old, c.rules, client.DefaultNamespace)
-	if err != nil {
-		return nil, configErrorf("%v", err)
-	}
-
-	var moves []string
-	for _, change := range changes {
-		if change.MovesKeys {
-			moves = append(moves, change.Description)
-		} else {
-			warnings = append(warnings, change.Description)
-		}
-	}
-	if moves != nil {
-		return warnings, &ConfigError{"retries of earlier requests would run again: " + strings.Join(moves, "; "), movedKeysHint}
-	}
-	return warnings, nil
+// comparison is what a configuration changes for the requests that an earlier one guards.
+type comparison struct {
+	unsafe  []string // after these changes, a retry could run again
+	optOuts []string // routes that say themselves that they no longer guard
 }
 
-// CompareWithFile compares c with the file that it replaces, as a reload does. The flags and the environment
-// apply to both. The files that the old one names need not exist any more.
+// compareWith is the one comparison of a reload, a start, onced install and --against.
+func (c *Config) compareWith(old *Config) (result comparison) {
+	changes, err := gateway.CompareRules(old.rules, c.rules, client.DefaultNamespace)
+	if err != nil {
+		return failedComparison(err)
+	}
+	for _, change := range changes {
+		if c.routeSetsItself(change.OptOut) {
+			result.optOuts = append(result.optOuts, change.Description)
+		} else {
+			result.unsafe = append(result.unsafe, change.Description)
+		}
+	}
+
+	switch isPinned := old.lineage != "" && old.lineage != idem.AnyLineage; {
+	case isPinned && c.lineage != old.lineage:
+		result.unsafe = append(result.unsafe, "lineage changes from "+old.lineage+" to "+cmp.Or(c.lineage, "none"))
+	case !isPinned && !c.sharesEndpointWith(old):
+		result.unsafe = append(result.unsafe, "all endpoints change, and no lineage was set that shows them to be the same cluster")
+	}
+
+	// Such a file is being written, or its generator has failed.
+	if old.fileHasSettings && !c.fileHasSettings && c.source.File != "" {
+		result.unsafe = append(result.unsafe, "the file has no settings any more")
+	}
+	return result
+}
+
+func failedComparison(err error) comparison {
+	return comparison{unsafe: []string{"the former file cannot be compared: " + strings.TrimPrefix(err.Error(), "--config ")}}
+}
+
+// routeSetsItself reports whether a route has the setting in its own lines. One from above the routes, a flag or
+// a variable reaches routes that nobody has thought of.
+func (c *Config) routeSetsItself(o gateway.OptOut) bool {
+	return o.Setting != "" && (len(c.file.routes) == 0 || c.file.routes[o.Rule][o.Setting] != nil)
+}
+
+// refusal returns a *ConfigError if a change is unsafe. how says how to make the change all the same.
+func (r comparison) refusal(how string) error {
+	if r.unsafe == nil {
+		return nil
+	}
+	return &ConfigError{
+		"retries of earlier requests could run again: " + strings.Join(r.unsafe, "; "),
+		"keep the lineage, and the namespace, key and action-header of each live route, also in a narrower one. " +
+			`To stop guarding requests, give their own route mode = "observe", or an exact path and methods = []. ` +
+			"If no earlier request can come again, or its key is imported, " + how + " (docs/reference/gateway.md#change-live-routes)",
+	}
+}
+
+const restartHint = "apply the file by a restart"
+
+// compareWithAccepted compares c with a file as it was served: with the flags and the variables of that time.
+func (c *Config) compareWithAccepted(f *acceptedFile) comparison {
+	if f.Digest == c.takeSnapshot().digest() {
+		return comparison{}
+	}
+	if f.damage != nil {
+		return failedComparison(f.damage)
+	}
+	old, err := loadFormerConfig(f.source(c.source, cmp.Or(f.path, "the accepted file")))
+	if err != nil {
+		return failedComparison(err)
+	}
+	return c.compareWith(old)
+}
+
+// CompareWithFile compares c with the file that it replaces. The flags and the environment apply to both.
 func (c *Config) CompareWithFile(name string) (warnings []string, err error) {
 	old, err := c.loadReplacedFile(name)
 	if err != nil {
 		return nil, err
 	}
-
-	warnings, err = c.compareWithOldRules(old.rules)
-	if !c.sharesEndpointWith(old) {
-		warnings = append(warnings, allEndpointsChange)
-	}
-	return append(warnings, c.describeOverriddenDifferences(old)...), err
+	result := c.compareWith(old)
+	return append(result.optOuts, c.describeOverriddenDifferences(old)...), result.refusal("deploy the file without this check")
 }
 
-// ListUnsafeChanges makes the comparison of CompareWithFile for an installation, whose warnings nobody may read.
-// So it returns every change after which a retry could run again, and also another cluster. name is the file
-// that c replaces, and what cannot be compared counts as a change.
-func (c *Config) ListUnsafeChanges(name string) (unsafe []string) {
-	old, err := c.loadReplacedFile(name)
-	if err != nil {
-		return []string{"the installed file cannot be compared: " + strings.TrimPrefix(err.Error(), "--against ")}
-	}
-	changes, err := gateway.CompareRules(old.rules, c.rules, client.DefaultNamespace)
-	if err != nil {
-		return []string{"the installed file cannot be compared: " + err.Error()}
-	}
-	for _, change := range changes {
-		unsafe = append(unsafe, change.Description)
-	}
-
-	switch isPinned := old.lineage != "" && old.lineage != idem.AnyLineage; {
-	case isPinned && c.lineage != old.lineage:
-		unsafe = append(unsafe, "lineage changes from "+old.lineage+" to "+cmp.Or(c.lineage, "none"))
-	case !isPinned && !c.sharesEndpointWith(old):
-		unsafe = append(unsafe, allEndpointsChange)
-	}
-	return unsafe
+// loadFormerConfig loads a configuration that is only compared. It may be one that this release would not serve,
+// and the files that it names need not exist any more.
+func loadFormerConfig(source Source) (*Config, error) {
+	source.skipSecrets = true
+	return loadAllowingMissingSettings(source)
 }
-
-const allEndpointsChange = "all endpoints change: unless their cluster has the old keys, retries run again"
 
 func (c *Config) sharesEndpointWith(other *Config) bool {
 	return slices.ContainsFunc(c.endpoints, func(node string) bool { return slices.Contains(other.endpoints, node) })
@@ -91,8 +114,8 @@ func (c *Config) loadReplacedFile(name string) (*Config, error) {
 		return nil, configErrorf("--against names no file")
 	}
 	source := c.source
-	source.File, source.skipSecrets = name, true
-	old, err := loadAllowingMissingSettings(source)
+	source.File = name
+	old, err := loadFormerConfig(source)
 	if e, ok := errors.AsType[*ConfigError](err); ok {
 		return nil, &ConfigError{"--against " + strings.TrimPrefix(e.Message, "--config "), e.Hint}
 	}

@@ -5,6 +5,50 @@ import (
 	"testing"
 )
 
+func TestCompareWithFile_RefusesAllButARouteThatOptsOutItself(t *testing.T) {
+	t.Parallel()
+	const pay, rest, none, observe = "[[routes]]\npath = '/pay'\n", "[[routes]]\npath = '/*'\n", "methods = []\n", "mode = 'observe'\n"
+	const here, there = "endpoints = ['http://127.0.0.1:2']\n", "endpoints = ['http://127.0.0.1:3']\n"
+	for _, c := range []struct {
+		old, next, refusal string
+		flag               []string
+	}{
+		{old: pay + rest + none, next: pay + none + rest + none},
+		{old: pay, next: pay + observe},
+		{old: rest, next: pay + none + rest},
+		{old: "ttl = '1h'", next: observe},
+		{old: here + "lineage = 'a'", next: there + "lineage = 'a'"},
+		{old: here, next: here + "lineage = 'a'"},
+		{old: here + "lineage = 'any'", next: "endpoints = ['http://127.0.0.1:3', 'http://127.0.0.1:2']"},
+		{old: "ttl = '1h'", next: "ttl = '2h'"},
+
+		{old: pay + rest + none, next: rest + none, refusal: "pass unguarded"},
+		{old: pay + rest + observe, next: rest + observe, refusal: "mode changes to observe"},
+		{old: pay, next: observe + pay, refusal: "mode changes to observe"},
+		{old: pay + "mode = 'enforce'\n" + rest, next: pay + rest, flag: []string{"mode", "observe"}, refusal: "mode changes to observe"},
+		{old: none + rest + none + pay + "methods = ['POST']", next: none + rest + none + pay, refusal: "pass unguarded"},
+		{old: pay, next: pay + "methods = ['POST']", refusal: "pass unguarded"},
+		{old: pay + rest, next: pay, refusal: "match no route"},
+		{old: "action-header = true", next: "ttl = '1h'", refusal: "action-header is no longer set"},
+		{old: "lineage = 'a'", next: "lineage = 'b'", refusal: "lineage changes from a to b"},
+		{old: "lineage = 'a'", next: "ttl = '1h'", refusal: "lineage changes from a to none"},
+		{old: here, next: there + "lineage = 'a'", refusal: "all endpoints change"},
+		{old: here + "lineage = 'any'", next: there + "lineage = 'any'", refusal: "all endpoints change"},
+		{old: "ttl = '1h'", next: "# generated", refusal: "no settings any more"},
+		{old: pay + pay, next: pay, refusal: "cannot be compared"},
+	} {
+		flags := append([]string{"upstream", "http://127.0.0.1:1"}, c.flag...)
+		next, err := loadConfigText(t, c.next, flags...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = next.CompareWithFile(writeConfigSource(t, c.old).File)
+		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+			t.Errorf("from %q to %q with %q: error = %v, want %q", c.old, c.next, c.flag, err, c.refusal)
+		}
+	}
+}
+
 func TestCompareWithFile_WarnsIfAFlagOverridesADifference(t *testing.T) {
 	const base = "upstream = 'http://127.0.0.1:1'\n"
 	for _, c := range []struct {
@@ -21,7 +65,6 @@ func TestCompareWithFile_WarnsIfAFlagOverridesADifference(t *testing.T) {
 		{base + "namespace = 'a'\nttl = '1h'", base + "namespace = 'a'\nttl = '2h'", []string{"namespace", "ci"}, ""},
 		{base + "key = ['body:/a']", base + "key = ['body:/a']", []string{"key", "header:K"}, ""},
 		{base + "ttl = '1h'", base + "ttl = '2h'", []string{"ttl", ""}, ""},
-		{base + "action-header = true", base, nil, "action-header is no longer set"},
 	} {
 		old, err := loadConfigText(t, c.old)
 		if err != nil {

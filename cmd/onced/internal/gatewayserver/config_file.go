@@ -134,12 +134,14 @@ func rejectAmbiguousKeys(table map[string]any) error {
 }
 
 // readGatewayFile reads the file. Its errors name the line.
-func readGatewayFile(name string, nearest func(string, []string) string) (*gatewayFile, []byte, error) {
+func readGatewayFile(from Source) (_ *gatewayFile, text []byte, err error) {
+	name, nearest := from.File, from.Nearest
 	if name == "" {
 		return &gatewayFile{top: configSection{}}, nil, nil
 	}
-	text, err := textfile.Read(name)
-	if err != nil {
+	if from.text != nil {
+		text = []byte(*from.text)
+	} else if text, err = textfile.Read(name); err != nil {
 		return nil, nil, configErrorf("--config %s: %v", name, cmp.Or(errors.Unwrap(err), err))
 	}
 

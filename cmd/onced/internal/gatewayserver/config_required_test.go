@@ -145,8 +145,8 @@ func TestFileWithoutRequiredSettingsCanBeReplaced(t *testing.T) {
 		if err := os.WriteFile(old, []byte(c.old), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := next.ListUnsafeChanges(old); len(got) != min(1, len(c.want)) || !strings.Contains(fmt.Sprint(got), c.want) {
-			t.Errorf("adding %q to %q: unsafe changes = %q, want %q", c.added, c.old, got, c.want)
+		if _, got := next.CompareWithFile(old); (got == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(got), c.want) {
+			t.Errorf("adding %q to %q: refusal = %v, want %q", c.added, c.old, got, c.want)
 		}
 	}
 }

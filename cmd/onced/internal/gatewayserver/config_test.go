@@ -178,21 +178,6 @@ func TestLoad_ReadsKeysInAnyLetterCase(t *testing.T) {
 	}
 }
 
-func TestLoadAgain_RefusesAFileThatHasBecomeEmpty(t *testing.T) {
-	for atStart, wantRefusal := range map[string]bool{"namespace = 'shop'\n": true, "[[routes]]\n": true, "": false} {
-		c, err := loadConfigText(t, atStart, "upstream", "http://127.0.0.1:1", "namespace", "shop")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(c.source.File, []byte("# generated\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.loadAgain(); (err != nil) != wantRefusal {
-			t.Errorf("reloading after %q was emptied: error = %v, want a refusal: %t", atStart, err, wantRefusal)
-		}
-	}
-}
-
 func TestLoad_NamesTheLineOfAnUnquotedDate(t *testing.T) {
 	for _, value := range []string{"1979-05-27", "07:32:00", "1979-05-27T07:32:00", "1979-05-27T07:32:00Z", "[1979-05-27]"} {
 		for _, o := range options {

@@ -51,5 +51,19 @@ func FlagGroups() []FlagGroup {
 		group.Title = groupTitles[o.group]
 		group.Flags = append(group.Flags, Flag{o.key, o.byDefault, o.usage, o.isSwitch})
 	}
+	groups[processFlags].Flags = append(groups[processFlags].Flags, acceptanceFlags...)
 	return groups[basicFlags:]
+}
+
+// These flags are no keys of the file, because they decide whether that file is used.
+const (
+	StateDirFlag          = "state-dir"
+	AllowRouteChangesFlag = "allow-route-changes"
+)
+
+var acceptanceFlags = []Flag{
+	{Name: StateDirFlag, Usage: "directory for a copy of the last accepted file, which a start compares with, " +
+		"and serves if it refuses --config; the systemd unit sets it (default: none)"},
+	{Name: AllowRouteChangesFlag, Usage: "accept one refused file, once, by the value that its refusal has printed; " +
+		"retries of earlier requests then run again"},
 }

@@ -44,15 +44,12 @@ func (g *gatewayProcess) reloadAndWarnIfSlow(ctx context.Context, old *Config) R
 // reason and keeps the old rules.
 func (g *gatewayProcess) reloadRules(ctx context.Context, old *Config) ReloadResult {
 	c, warnings, err := g.loadAndApplyRules(ctx, old)
+	defer g.hooks.Refused(err)
 	if err != nil {
 		g.admin.reloadRefused.Set(1)
 		g.admin.reloads.WithLabelValues("refused").Inc()
-		hint := ""
-		if e, ok := errors.AsType[*ConfigError](err); ok {
-			hint = e.Hint
-		}
-		g.logger.Error("reload refused, the old rules stay", "reason", err, "hint", hint)
-		return ReloadResult{Refusal: err.Error(), Hint: hint}
+		g.logger.Error("reload refused, the old rules stay", "reason", err, "hint", hintOf(err))
+		return ReloadResult{Refusal: err.Error(), Hint: hintOf(err)}
 	}
 
 	g.admin.reloadRefused.Set(0)
@@ -78,7 +75,7 @@ func (g *gatewayProcess) reloadRules(ctx context.Context, old *Config) ReloadRes
 
 // loadAndApplyRules returns the configuration whose rules it has applied. Its warnings are in the log already.
 func (g *gatewayProcess) loadAndApplyRules(ctx context.Context, old *Config) (c *Config, warnings []string, err error) {
-	if c, err = old.loadAgain(); err != nil {
+	if c, err = Load(g.live); err != nil {
 		return nil, nil, err
 	}
 	if err := c.validateRulesLocally(slog.New(slog.DiscardHandler)); err != nil {
@@ -86,38 +83,43 @@ func (g *gatewayProcess) loadAndApplyRules(ctx context.Context, old *Config) (c 
 	}
 
 	// This comes before the cluster's check, whose advice would be to create the wrong namespace.
-	if warnings, err = c.compareWithOldRules(g.rules); err != nil {
-		return nil, nil, withAdviceToPutFileBack(err)
-	}
-
-	err = g.checkRulesWithCluster(ctx, c.rules)
-	if errors.Is(err, client.ErrForbidden) {
-		return nil, nil, &ConfigError{
-			describeClusterFault(err) + ": " + err.Error(),
-			"correct the namespace, or first put an API token that has it into the gateway's token-file",
-		}
-	}
-	if err := g.logUnlessConfigError(err); err != nil {
+	accepted, pending := g.keeper.current()
+	if warnings, err = c.checkAgainstAccepted(accepted, g.keeper.dir); err != nil {
 		return nil, nil, err
 	}
-	if err != nil {
-		warnings = append(warnings, "the routes' namespaces are not checked, because "+describeClusterFault(err))
+	if pending != nil && g.admin.hasRunRequest.Load() { // some routes can work while the gateway is not ready
+		if err := c.compareWithAccepted(&acceptedFile{configSnapshot: *pending}).refusal(restartHint); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	unchecked := g.checkRulesWithCluster(ctx, c.rules)
+	if err := g.logUnlessConfigError(refuseForbiddenNamespace(unchecked)); err != nil {
+		return nil, nil, err
+	}
+	if unchecked != nil {
+		warnings = append(warnings, "the routes' namespaces are not checked, because "+describeClusterFault(unchecked))
 	}
 
 	if err := g.guard.SetRules(c.rules); err != nil {
 		return nil, nil, c.ruleError(err)
 	}
-	g.rules = c.rules
+	if pending == nil {
+		g.admin.hasRunRequest.Store(false)
+	}
+	if err := g.keeper.setServed(c.takeSnapshot().withProcessSettingsOf(old.takeSnapshot()), unchecked == nil, g.logger); err != nil {
+		warnings = append(warnings, "the accepted file cannot be saved: "+err.Error())
+	}
 	return c, warnings, nil
 }
 
-// withAdviceToPutFileBack is for a file that a reload refuses, and that a start would accept.
-func withAdviceToPutFileBack(err error) error {
-	refusal := &ConfigError{
-		Message: "put the old file back, because any restart, also after a crash, applies this one. Cause: " + err.Error(),
+// refuseForbiddenNamespace turns that error of checkRulesWithCluster into a *ConfigError, and returns any other as it is.
+func refuseForbiddenNamespace(err error) error {
+	if !errors.Is(err, client.ErrForbidden) {
+		return err
 	}
-	if e, ok := errors.AsType[*ConfigError](err); ok {
-		refusal.Hint = e.Hint
+	return &ConfigError{
+		describeClusterFault(err) + ": " + err.Error(),
+		"correct the namespace, or first put an API token that has it into the gateway's token-file",
 	}
-	return refusal
 }

@@ -65,20 +65,20 @@ func TestReloadThatMovesKeysIsRefusedAndRunsNothingTwice(t *testing.T) {
 	var charges atomic.Int64
 	g, reload := startReloadableGateway(t, func(http.ResponseWriter, *http.Request) { charges.Add(1) }, passTheRest)
 	payments := routeInNamespace("/pay/*", "shop")
-	const putBack = "put the old file back, because any restart, also after a crash, applies this one. " +
-		"Cause: retries of earlier requests would run again: "
+	const again = "retries of earlier requests could run again: "
 
 	for _, step := range []struct {
 		routes, refusal, warning string
 		charges                  int64
 	}{
 		{payments, "", "", 1},
-		{routeInNamespace("/pay/sepa", "other") + payments, putBack + "route /pay/sepa takes requests from /pay/*: namespace", "", 1},
-		{payments + "key-mode = '/mode'\n", putBack + "route /pay/*: key-mode", "", 1},
-		{payments + "key-mode = '/mode'\n", putBack, "", 1},
+		{routeInNamespace("/pay/sepa", "other") + payments, again + "route /pay/sepa takes requests from /pay/*: namespace", "", 1},
+		{payments + "key-mode = '/mode'\n", again + "route /pay/*: key-mode", "", 1},
+		{payments + "key-mode = '/mode'\n", again, "", 1},
 		{payments + routeInNamespace("/refund", "forbidden"), "the cluster refuses the API token: namespace forbidden", "", 1},
 		{payments, "", "", 1},
-		{"", "", "requests pass unguarded", 2},
+		{"", again + "route /* takes requests from /pay/*: with methods = [], requests pass unguarded", "", 1},
+		{payments + "mode = 'observe'\n", "", "mode changes to observe", 2},
 	} {
 		got := reload(step.routes + passTheRest)
 		if !strings.HasPrefix(got.Refusal, step.refusal) || (got.Refusal == "") != (step.refusal == "") ||

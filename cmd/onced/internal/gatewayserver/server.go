@@ -37,16 +37,31 @@ type gatewayProcess struct {
 	client *client.Client
 	guard  *gateway.Guard
 	admin  *adminServer
-	rules  []gateway.Rule // those that the guard has now
+	keeper *acceptedFileKeeper
+
+	live  Source // what a reload reads
+	hooks StartHooks
+
+	hasFallback    bool     // if this start fails, the accepted file is served
+	refusalAtStart error    // not nil: it is why this is the accepted file
+	changesAtStart []string // those of the accepted file's routes that are allowed
+	hasStarted     bool
 
 	startWaits func(why string)
 }
 
-// Serve runs the gateway until ctx ends, and then stops it gracefully. It calls started
-// once both ports are served. SIGHUP and Reload reload the rules.
-func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(summary string)) error {
-	g := &gatewayProcess{logger: logger, admin: newAdminServer(), rules: c.rules, startWaits: c.StartWaits}
-	go tuneGCPercent(ctx)
+// serve runs the gateway until ctx ends, and then stops it gracefully. SIGHUP and Reload reload the rules.
+func (g *gatewayProcess) serve(ctx context.Context, c *Config) error {
+	logger := g.hooks.Prepare(c)
+	g.logger, g.admin, g.startWaits = logger, newAdminServer(), c.StartWaits
+	if g.refusalAtStart != nil {
+		g.admin.reloadRefused.Set(1)
+		logger.Error("the start has refused the file, and serves the last accepted one",
+			"reason", g.refusalAtStart, "hint", hintOf(g.refusalAtStart), "accepted", c.source.File)
+	}
+	for _, change := range g.changesAtStart {
+		logger.Warn("retries of earlier requests may run again: " + change)
+	}
 	for _, note := range slices.Concat(c.deprecationWarnings, c.unusedSettingNotes) {
 		logger.Warn(note)
 	}
@@ -86,7 +101,7 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 		return err
 	}
 
-	g.admin.guard = g.guard
+	g.admin.guard, g.admin.checkReadiness = g.guard, g.checkReadinessAndAccept
 	g.admin.registry.MustRegister(newUnrecordedOutcomesGauge(cl))
 	if c.DroppedLines != nil {
 		g.admin.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
@@ -95,7 +110,11 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 		}, func() float64 { return float64(c.DroppedLines()) }))
 	}
 
-	if err := g.logUnlessConfigError(g.checkRulesWithCluster(ctx, c.rules)); err != nil {
+	unchecked := g.checkRulesWithCluster(ctx, c.rules)
+	if g.hasFallback { // as a reload does
+		unchecked = refuseForbiddenNamespace(unchecked)
+	}
+	if err := g.logUnlessConfigError(unchecked); err != nil {
 		return err
 	}
 	hangups := make(chan os.Signal, 1)
@@ -113,6 +132,11 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 		return err
 	}
 	defer reloads.server.Close()
+
+	g.hasStarted = true
+	_ = g.keeper.setServed(c.takeSnapshot(), unchecked == nil, logger) // it logs the error
+	go g.acceptOnceReady(ctx)
+	go tuneGCPercent(ctx)
 
 	// Probing continues while requests in progress end, because some wait for its
 	// result.
@@ -138,7 +162,8 @@ func Serve(ctx context.Context, c *Config, logger *slog.Logger, started func(sum
 			}
 		}()
 	}
-	started(fmt.Sprintf("gateway on %s, admin on %s: %s", public.Addr(), private.Addr(), describeRules(c.rules)))
+	g.hooks.Started(fmt.Sprintf("gateway on %s, admin on %s: %s", public.Addr(), private.Addr(), describeRules(c.rules)))
+	g.hooks.Refused(g.refusalAtStart)
 
 	for {
 		select {

@@ -36,11 +36,13 @@ func (g *runningGateway) Write(b []byte) (int, error) {
 	return g.log.Write(b)
 }
 
-func (g *runningGateway) logContains(words string) bool {
+func (g *runningGateway) readLog() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return strings.Contains(g.log.String(), words)
+	return g.log.String()
 }
+
+func (g *runningGateway) logContains(words string) bool { return strings.Contains(g.readLog(), words) }
 
 // startBackendsAndLoadConfig returns the configuration of a gateway between these handlers.
 func startBackendsAndLoadConfig(t *testing.T, node http.Handler, service http.HandlerFunc, settings string) *Config {
@@ -58,11 +60,22 @@ func startBackendsAndLoadConfig(t *testing.T, node http.Handler, service http.Ha
 }
 
 func startGateway(t *testing.T, c *Config) *runningGateway {
+	return runGateway(t, func(ctx context.Context, hooks StartHooks) error {
+		return (&gatewayProcess{live: c.source, keeper: &acceptedFileKeeper{}, hooks: hooks}).serve(ctx, c)
+	})
+}
+
+func runGateway(t *testing.T, run func(context.Context, StartHooks) error) *runningGateway {
 	ctx, stop := context.WithCancel(t.Context())
 	g := &runningGateway{t: t, stop: stop}
 	summary, result := make(chan string, 1), make(chan error, 1)
 	go func() {
-		result <- Serve(ctx, c, slog.New(slog.NewTextHandler(g, nil)), func(s string) { summary <- s })
+		result <- run(ctx, StartHooks{
+			WaitsForFile: func(error) {},
+			Prepare:      func(*Config) *slog.Logger { return slog.New(slog.NewTextHandler(g, nil)) },
+			Started:      func(s string) { summary <- s },
+			Refused:      func(error) {},
+		})
 		close(summary)
 	}()
 	g.waitForExit = sync.OnceValue(func() error { return nodetest.Receive(t, result) })

@@ -1,6 +1,8 @@
 package hostinstall
 
 import (
+	"strings"
+
 	"github.com/onced/onced/internal/pki"
 )
 
@@ -73,7 +75,9 @@ type serviceFacts struct {
 	// Of a gateway:
 	former           *Settings // the installed ones, if it runs and has a folder; nil also if they are invalid
 	editedSinceStart bool      // the installed file may not be what the running process uses
-	reloadRefused    bool      // the running process has refused the installed file
+	refusesFile      bool      // the running process serves an earlier file than the installed one
+	hasRunRequests   bool      // it has passed guarded requests to the service
+	routeLog         *string   // its log about its routes, if its file is edited and it keeps no accepted one
 	foreignAddress   string    // one to listen on that this host does not have
 }
 
@@ -113,6 +117,12 @@ type Settings struct {
 	Token          string   // "": it is in no file that can be read
 	CredentialsErr error    // the cluster's refusal of them, if it was asked
 	UnsafeChanges  []string // how retries of requests from before the installation could run again
+	Permit         string   // the value of --allow-route-changes with which a start makes those changes; "": it needs none
+	LostRoutes     []string // those in RouteLog that the installed file does not guard
+
+	HasStateDir     bool // a gateway that keeps its accepted file has started on this host
+	HasAcceptedFile bool
+	IsAccepted      bool // that file has these settings
 }
 
 // SettingsRequest has what the unit would start a service with.
@@ -120,7 +130,10 @@ type SettingsRequest struct {
 	Service     Service
 	Args        []string // those after "onced server" or "onced gateway"
 	Environment []string
-	FormerFile  string // the gateway's file that is replaced; "": none
+	FormerFile  string  // the gateway's file that is replaced; "": none
+	RouteLog    *string // not nil: compare the installed file with the routes in this log
+
+	RestorePaths func(text string) string // leads the paths of a draft back to the settings directory
 
 	HasCredentials bool // systemd gives the service files that only the service can see
 	AskCluster     bool // whether it accepts the gateway's credentials
@@ -166,6 +179,14 @@ func (s serviceFacts) exists() bool {
 func (t fileTree) has(name string) bool {
 	_, isFile := t.files[name]
 	return isFile || t.others[name] != ""
+}
+
+// keepsAcceptedFile reports whether the installed unit gives a gateway a state directory, as none up to 0.9.0 does.
+func (s serviceFacts) keepsAcceptedFile() bool { return strings.Contains(s.unit, "ONCED_STATE_DIR=") }
+
+// hasNeverServed reports whether no file of a gateway has guarded a request, so that any file may replace it.
+func (s serviceFacts) hasNeverServed() bool {
+	return s.keepsAcceptedFile() && s.settings.HasStateDir && !s.settings.HasAcceptedFile && !s.ready && !s.hasRunRequests
 }
 
 // hasSealedKeys reports whether the node gets its encryption keys as a credential of systemd.

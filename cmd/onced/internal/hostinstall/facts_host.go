@@ -98,6 +98,18 @@ func isChangedSinceStart(file string, state unitState) bool {
 	return max(link.Ctim.Nano(), target.Ctim.Nano()) > start
 }
 
+// readRouteLog returns what a gateway's process has logged about its routes, or "" if the journal does not say.
+func readRouteLog(ctx context.Context, invocationID string) string {
+	ctx, cancel := context.WithTimeout(ctx, factsLimit/2)
+	defer cancel()
+	log, err := runProgram(ctx, "journalctl", "--no-pager", "--all", "--output=cat",
+		"--grep=a route is guarded|reloaded|: gateway on ", "_SYSTEMD_INVOCATION_ID="+invocationID)
+	if err != nil {
+		return ""
+	}
+	return log
+}
+
 // gatherServiceFacts reads what does not depend on the settings.
 func (g factGatherer) gatherServiceFacts(ctx context.Context, name Service) (s serviceFacts, err error) {
 	state, err := readUnitState(ctx, name)
@@ -107,6 +119,7 @@ func (g factGatherer) gatherServiceFacts(ctx context.Context, name Service) (s s
 	s = serviceFacts{name: name, running: state.isRunning(), enabled: state["UnitFileState"] == "enabled", invocationID: state["InvocationID"]}
 	s.runsOtherCode = s.running && !g.isRunningBinary("/proc/"+state["MainPID"]+"/exe")
 	s.editedSinceStart = s.running && name == Gateway && isChangedSinceStart(name.settingsDir()+"/"+name.settingsFileName(), state)
+	s.refusesFile = s.running && state.describeRefusedFile() != ""
 
 	if mark, err := os.ReadFile(name.unfinishedPath()); err == nil {
 		s.unfinished, s.restartOwed = true, len(mark) > 0 && string(mark) == s.invocationID
@@ -120,6 +133,9 @@ func (g factGatherer) gatherServiceFacts(ctx context.Context, name Service) (s s
 			return s, err
 		}
 		s.unit, s.unitIsLink = string(unit), len(unit) == 0 // systemd takes an empty unit for a masked one
+	}
+	if s.editedSinceStart && !s.keepsAcceptedFile() {
+		s.routeLog = new(readRouteLog(ctx, s.invocationID))
 	}
 	_, err = os.Lstat(bootstrapDropInPath)
 	s.hasBootstrapDropIn = err == nil
@@ -160,7 +176,7 @@ func gatherStateBehindSettings(ctx context.Context, s *serviceFacts) (err error)
 	if s.name == Gateway {
 		if s.running {
 			metrics, _ := probeService(ctx, inUse, "/metrics")
-			s.reloadRefused = strings.Contains(metrics, "\nonced_gateway_reload_refused 1\n")
+			s.hasRunRequests = strings.Contains(metrics, "\nonced_gateway_upstream_seconds_count")
 		}
 		for _, address := range []string{s.settings.ProbeAddress, s.settings.ListenAddress} {
 			if host := netaddr.Host(address); host != "" && !netaddr.IsLocal(ctx, host) {

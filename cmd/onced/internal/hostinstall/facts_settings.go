@@ -28,7 +28,7 @@ func (g factGatherer) gatherSettings(s *serviceFacts, folder *folderFacts) error
 		return nil
 	}
 	if folder == nil {
-		s.settings, s.settingsErr = g.readSettingsIn(s.name.settingsDir(), *s, SettingsRequest{})
+		s.settings, s.settingsErr = g.readSettingsIn(s.name.settingsDir(), *s, SettingsRequest{RouteLog: s.routeLog})
 		s.settingsErr = explainInvalidSettings(s.settingsErr, "the installed settings of "+string(s.name), s.name.settingsDir())
 		return nil
 	}
@@ -55,13 +55,17 @@ func (g factGatherer) gatherSettings(s *serviceFacts, folder *folderFacts) error
 		return err
 	}
 
-	s.settings, s.settingsErr = g.readSettingsIn(draftDir, *s, SettingsRequest{FormerFile: formerFile, AskCluster: s.running && len(files) > 0})
+	undraft := strings.NewReplacer(formerGatewayFile, name, draftDir, s.name.settingsDir())
+	s.settings, s.settingsErr = g.readSettingsIn(draftDir, *s, SettingsRequest{
+		FormerFile: formerFile, RouteLog: s.routeLog, RestorePaths: undraft.Replace, AskCluster: s.running && len(files) > 0,
+	})
 	s.settingsErr = explainInvalidSettings(s.settingsErr, "the settings in "+folder.path, folder.path)
 	if s.settings != nil {
-		undraft := strings.NewReplacer(formerGatewayFile, name, draftDir, s.name.settingsDir())
 		s.settings.DataDir, s.settings.BackupDir = undraft.Replace(s.settings.DataDir), undraft.Replace(s.settings.BackupDir)
-		for i, change := range s.settings.UnsafeChanges {
-			s.settings.UnsafeChanges[i] = undraft.Replace(change)
+		for _, changes := range [][]string{s.settings.UnsafeChanges, s.settings.LostRoutes} {
+			for i, change := range changes {
+				changes[i] = undraft.Replace(change)
+			}
 		}
 	}
 	return nil

@@ -31,6 +31,11 @@ const (
 	// gatewayReloadSocket is where the unit has put it since 0.8.0.
 	gatewayReloadSocket = "/run/onced-gateway/reload.sock"
 
+	// permitDropInPath gives a gateway's next start the value of --allow-route-changes. That value is spent once the
+	// file is accepted, so the drop-in may stay until the next boot.
+	permitDropInPath = "/run/systemd/system/onced-gateway.service.d/zz-allow-route-changes.conf"
+	permitDropIn     = "# Written by onced install. It accepts one file, once.\n[Service]\nEnvironment=ONCED_ALLOW_ROUTE_CHANGES=%s\n"
+
 	keyFile       = "encryption.keys"
 	sealedKeyFile = keyFile + ".cred"
 

@@ -18,6 +18,7 @@ const (
 	createUser     action = "create user"
 	createGroup    action = "create group"
 	writeDropIn    action = "write drop-in"
+	writePermit    action = "write permit"
 	installUnit    action = "install unit"
 	copyFile       action = "copy file"
 	ownSettings    action = "own settings"
@@ -143,6 +144,7 @@ type serviceChange struct {
 
 	files       map[string]string // to copy
 	needsDropIn bool
+	needsPermit bool
 	needsUnit   bool
 	starts      bool // it is enabled, and started unless it runs
 	restarts    bool
@@ -158,8 +160,11 @@ func newServiceChange(h hostFacts, s serviceFacts, o Options) serviceChange {
 	c.starts = c.folder != nil && !s.hasData
 	c.needsDropIn = c.starts && s.name == Node && !s.hasBootstrapDropIn
 
-	inputsDiffer := len(c.files) > 0 || c.needsUnit || c.needsDropIn
-	c.restarts = s.running && (inputsDiffer || s.runsOtherCode || s.restartOwed)
+	c.needsPermit = o.AllowRouteChanges && s.settings != nil && s.settings.Permit != ""
+	folderIsNotServed := c.folder != nil && s.settings != nil && s.settings.HasAcceptedFile && !s.settings.IsAccepted
+
+	inputsDiffer := len(c.files) > 0 || c.needsUnit || c.needsDropIn || c.needsPermit
+	c.restarts = s.running && (inputsDiffer || s.runsOtherCode || s.restartOwed || s.refusesFile || folderIsNotServed)
 	c.differs = inputsDiffer || h.binaryDiffers
 	return c
 }
@@ -171,9 +176,17 @@ func (c serviceChange) planStopCheck(p *plan) {
 	}
 }
 
-// planReload comes before all changes too: a restart would apply an edit that the gateway has never compared.
+// asksGatewayToCompare reports whether only the running gateway knows the routes that an edit of its file would replace.
+func (c serviceChange) asksGatewayToCompare() bool {
+	if !c.restarts || !c.editedSinceStart || c.options.AllowRouteChanges {
+		return false
+	}
+	return !(c.keepsAcceptedFile() && c.settings.HasAcceptedFile) && !c.hasNeverServed()
+}
+
+// planReload comes before all changes too: without an accepted file, a restart would apply an edit that nothing has compared.
 func (c serviceChange) planReload(p *plan) {
-	if c.restarts && c.editedSinceStart && !c.options.AllowRouteChanges {
+	if c.asksGatewayToCompare() {
 		p.addStep(reloadGateway, c.serviceFacts, "reload %s, because its file has changed since its start", c.name)
 	}
 }
@@ -203,6 +216,9 @@ func (c serviceChange) planFiles(p *plan) {
 	if c.needsDropIn {
 		p.addStep(writeDropIn, c.serviceFacts, "set ONCED_BOOTSTRAP=manual in %s", bootstrapDropInPath)
 	}
+	if c.needsPermit {
+		p.addStep(writePermit, c.serviceFacts, "let %s accept this file, once, by %s", c.name, permitDropInPath)
+	}
 	if c.needsUnit {
 		p.addStep(installUnit, c.serviceFacts, "install the unit %s", c.name.unitPath())
 	}
@@ -228,7 +244,7 @@ func (c serviceChange) planFiles(p *plan) {
 }
 
 func (c serviceChange) planStart(p *plan) {
-	if c.needsUnit || c.needsDropIn || c.unfinished || c.restarts || c.starts && !c.running {
+	if c.needsUnit || c.needsDropIn || c.needsPermit || c.unfinished || c.restarts || c.starts && !c.running {
 		p.addStep(reloadSystemd, c.serviceFacts, "systemctl daemon-reload")
 	}
 	if c.starts && !c.enabled {

@@ -319,26 +319,30 @@ func (c serviceChange) checkSameGateway() error {
 }
 
 const (
-	putFileBackHint   = "put the old gateway.toml back into /etc/onced-gateway, and run: systemctl reload onced-gateway"
+	undoEditHint      = "undo that edit in /etc/onced-gateway/gateway.toml. "
 	routeOverrideHint = "If no earlier request can come again, use --allow-route-changes (docs/reference/gateway.md#change-live-routes)"
 )
 
 func (c serviceChange) checkRoutes() error {
 	switch {
-	case c.settings == nil || c.options.AllowRouteChanges:
-	case c.reloadRefused && c.restarts: // first, because UnsafeChanges then compares with the refused file
-		return newRefusal(putFileBackHint+". journalctl -u onced-gateway says why it was refused. "+routeOverrideHint,
-			"the gateway has refused to reload /etc/onced-gateway/gateway.toml, so a restart could let retries run again")
+	case c.settings == nil || c.options.AllowRouteChanges || c.hasNeverServed():
+	case c.settings.LostRoutes != nil && c.asksGatewayToCompare(): // first, because UnsafeChanges then compares with the edit
+		return newRefusal(undoEditHint+"If the edit loses no route, or if no earlier request can come again, use --allow-route-changes",
+			"/etc/onced-gateway/gateway.toml has changed since the gateway started, and may leave requests unguarded: %s",
+			strings.Join(c.settings.LostRoutes, "; "))
 	case c.settings.UnsafeChanges != nil:
-		hint := ""
-		if c.editedSinceStart || !c.running {
-			hint = "if the installed file has an edit that the gateway never accepted, " + putFileBackHint + "\n  "
+		hint, dir := "", c.name.settingsDir()
+		if c.folder != nil {
+			dir = c.folder.path
+			if !c.settings.HasAcceptedFile && (c.editedSinceStart || !c.running) {
+				hint = "if the installed file has an edit that the gateway never served, " + undoEditHint + "\n  "
+			}
+			if c.replacesToken() || !c.running {
+				hint += oneGatewayHint + "\n  "
+			}
 		}
-		if c.replacesToken() || !c.running {
-			hint += oneGatewayHint + "\n  "
-		}
-		return newRefusal(hint+"keep the lineage, and the namespace and key of each live route. "+routeOverrideHint,
-			"with the settings in %s, retries of earlier requests could run again: %s", c.folder.path, strings.Join(c.settings.UnsafeChanges, "; "))
+		return newRefusal(hint+"keep the lineage, and the namespace, key and guard of each live route. "+routeOverrideHint,
+			"with the settings in %s, retries of earlier requests could run again: %s", dir, strings.Join(c.settings.UnsafeChanges, "; "))
 	}
 	return nil
 }
@@ -358,7 +362,7 @@ func (c serviceChange) listWarnings() (warnings []string) {
 		warnIf(c.folder != nil && c.options.UID != 0 && c.options.UID != c.user.uid, "the user %s exists, and keeps its uid %d", c.name, c.user.uid)
 	}
 	for _, change := range c.settings.UnsafeChanges {
-		warnIf(true, "retries of earlier requests can run again: %s", change)
+		warnIf(!c.hasNeverServed(), "retries of earlier requests can run again: %s", change)
 	}
 	warnIf(c.replacesToken(), "the folder replaces the API token of the running gateway. If it has the token from before a rotation, "+
 		"guarded requests get 503 once the overlap ends: then rotate again, and put the new token into onced-cluster too")

@@ -93,8 +93,18 @@ func bareMountPoint(s *scenario) { s.node.backups.isMountPoint = false }
 func joiningNode(s *scenario)    { s.node.settings.Founds = false }
 func otherAddress(s *scenario)   { s.node.addressIsLocal = false }
 
-func editedGateway(s *scenario)  { s.gateway.editedSinceStart = true }
-func refusedReload(s *scenario)  { s.gateway.editedSinceStart, s.gateway.reloadRefused = true, true }
+func acceptedFile(s *scenario) {
+	s.gateway.settings.HasStateDir, s.gateway.settings.HasAcceptedFile, s.gateway.settings.IsAccepted = true, true, true
+}
+
+func unitWithoutState(s *scenario) { s.gateway.unit = stampUnit("[Service]") }
+func emptyStateDir(s *scenario)    { s.gateway.settings.HasStateDir = true }
+func lostRoute(s *scenario)        { s.gateway.settings.LostRoutes = []string{"route /pay is lost"} }
+func permit(s *scenario)           { s.gateway.settings.Permit = "c0ffee" }
+func editedGateway(s *scenario) {
+	s.gateway.editedSinceStart, s.gateway.settings.IsAccepted = true, false
+}
+func refusedFile(s *scenario)    { s.gateway.refusesFile = true }
 func unreadyGateway(s *scenario) { s.gateway.ready = false }
 func refusedToken(s *scenario)   { s.gateway.settings.CredentialsErr = errors.New("401") }
 func mistypedListen(s *scenario) { s.gateway.foreignAddress = "10.0.0.88:4780" }
@@ -258,8 +268,26 @@ func TestDecidePlan_Steps(t *testing.T) {
 			[]change{servingNode, servingGateway, editedGateway, newBinary},
 			"check stop, gateway reload, mark first, gateway mark first, install binary, " + restart + ", " + restartGateway,
 		},
-		{"an edited file that is allowed", []change{servingGateway, refusedReload, newBinary, allowRoutes}, "gateway mark first, install binary, " + restartGateway},
-		{"an edited file, and no restart", []change{servingGateway, refusedReload, mistypedListen}, "gateway await ready"},
+		{"an edited file that is allowed", []change{servingGateway, editedGateway, lostRoute, newBinary, allowRoutes}, "gateway mark first, install binary, " + restartGateway},
+		{"an edited file, and no restart", []change{servingGateway, editedGateway, lostRoute, mistypedListen}, "gateway await ready"},
+		{"an edit beside an accepted file", []change{servingGateway, acceptedFile, editedGateway}, "gateway await ready"},
+		{"an upgrade beside an accepted file", []change{servingGateway, acceptedFile, editedGateway, newBinary}, "gateway mark first, install binary, " + restartGateway},
+		{
+			"an accepted file from before a downgrade",
+			[]change{servingGateway, acceptedFile, unitWithoutState, editedGateway},
+			"gateway reload, gateway mark first, gateway install unit, " + restartGateway,
+		},
+		{"a refused file", []change{servingGateway, acceptedFile, refusedFile}, "gateway mark first, " + restartGateway},
+		{"a folder that is served", []change{servingGateway, acceptedFile, gatewayFolder}, "gateway await ready" + deletion},
+		{"a folder that is installed, but not served", []change{servingGateway, acceptedFile, editedGateway, gatewayFolder}, "gateway mark first, " + restartGateway + deletion},
+		{"an allowed edit", []change{servingGateway, acceptedFile, movedKeys, permit, allowRoutes}, "gateway mark first, gateway write permit, " + restartGateway},
+		{"an allowed edit of a stopped gateway", []change{servingGateway, stoppedGateway, acceptedFile, movedKeys, permit, allowRoutes}, "gateway mark, gateway write permit, gateway reload systemd"},
+		{"nothing to allow", []change{servingGateway, acceptedFile, allowRoutes}, "gateway await ready"},
+		{
+			"the correction of a gateway that was never ready",
+			[]change{servingGateway, unreadyGateway, emptyStateDir, editedGateway, gatewayFolder, inFolder("gateway.toml", "more"), movedKeys},
+			"gateway mark first, gateway copy file gateway.toml, " + restartGateway + deletion,
+		},
 		{"a stopped standby", []change{servingGateway, stoppedGateway, mistypedListen, newBinary}, "gateway mark, install binary"},
 		{"another port", []change{servingGateway, gatewayFolder, otherPort}, "gateway mark first, gateway copy file gateway.toml, " + restartGateway + deletion},
 		{
@@ -400,7 +428,17 @@ func TestDecidePlan_Refusals(t *testing.T) {
 
 	wantRefusal(t, "other keys", buildScenario([]change{servingGateway, gatewayFolder, movedKeys, allowDowntime}), "namespace changes")
 	wantRefusal(t, "a namespace that the token lacks", buildScenario([]change{servingGateway, gatewayFolder, movedKeys, refusedToken}), "namespace changes")
-	wantRefusal(t, "a file that a reload has refused", buildScenario([]change{servingGateway, newBinary, refusedReload}), "--allow-route-changes")
+	wantRefusal(t, "an unsafe edit", buildScenario([]change{servingGateway, acceptedFile, newBinary, movedKeys, permit}), "settings in /etc/onced-gateway")
+	wantRefusal(t, "an edit that 0.9.0 would apply", buildScenario([]change{servingGateway, unitWithoutState, editedGateway, lostRoute}), "route /pay is lost")
+	for name, changes := range map[string][]change{
+		"is ready":                          {emptyStateDir},
+		"has run requests":                  {emptyStateDir, unreadyGateway, func(s *scenario) { s.gateway.hasRunRequests = true }},
+		"was ready":                         {acceptedFile, unreadyGateway},
+		"has not started since its upgrade": {stoppedGateway},
+		"was downgraded":                    {emptyStateDir, unitWithoutState, stoppedGateway},
+	} {
+		wantRefusal(t, "other keys for a gateway that "+name, buildScenario(append([]change{servingGateway, gatewayFolder, movedKeys}, changes...)), "namespace changes")
+	}
 
 	goodFolder := func(s *scenario) {
 		servingGateway(s)
@@ -408,7 +446,6 @@ func TestDecidePlan_Refusals(t *testing.T) {
 		s.gateway.installed.files["gateway.toml"] = "bad"
 		movedKeys(s)
 	}
-	wantRefusal(t, "the good folder after a refused reload", buildScenario([]change{goodFolder, refusedReload}), "run again\nput the old gateway.toml back")
 	wantRefusal(t, "the good folder after an edit", buildScenario([]change{goodFolder, editedGateway}), "changes\nif the installed file has an edit")
 	wantRefusal(t, "the good folder after a failed start", buildScenario([]change{goodFolder, stoppedGateway}), "changes\nif the installed file has an edit")
 	wantRefusal(t, "a second gateway on the same port",

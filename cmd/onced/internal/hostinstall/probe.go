@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 
@@ -106,7 +107,10 @@ func checkClusterCanSpareNode(ctx context.Context, s *Settings) error {
 // GatewayReloader asks the gateway at a socket to read its file again. An error means that it has not responded.
 type GatewayReloader func(ctx context.Context, socket string) (refusal, warning string, err error)
 
-// reloadRunningGateway lets the gateway compare its file with its routes, which a start does not do. It goes to
+// unsafeReloadWarning matches the changes that a gateway of 0.9.0 applies with a warning, and that its log does not show beforehand.
+var unsafeReloadWarning = regexp.MustCompile(`key changes from|preserve-host changes|action-header is no longer set`)
+
+// reloadRunningGateway lets a gateway without an accepted file compare its file with its routes. It goes to
 // the socket, because under the unit of 0.7.0, systemctl reload sends a signal, and succeeds whatever follows.
 func reloadRunningGateway(ctx context.Context, reload GatewayReloader, warnings io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadLimit)
@@ -119,14 +123,19 @@ func reloadRunningGateway(ctx context.Context, reload GatewayReloader, warnings 
 			"Then run systemctl restart onced-gateway, and this command again",
 			"/etc/onced-gateway/gateway.toml has changed since the gateway started, and this gateway cannot compare it with its routes: %v", err)
 	case refusal != "":
-		return newRefusal(putFileBackHint+". "+routeOverrideHint, "the gateway refuses /etc/onced-gateway/gateway.toml: %s", refusal)
+		return newRefusal(undoEditHint+routeOverrideHint, "the gateway refuses /etc/onced-gateway/gateway.toml: %s", refusal)
+	case unsafeReloadWarning.MatchString(warning):
+		return fmt.Errorf("the gateway has applied an edit under which retries can run again: %s. Unless that is meant, "+
+			"%sThen run at once: systemctl reload onced-gateway", warning, undoEditHint)
 	case warning != "":
 		fmt.Fprintln(warnings, "warning:", warning)
 	}
 	return nil
 }
 
-// awaitService waits until a service responds 200 at a path. It gives up at once if the service stops.
+var errServesEarlierFile = errors.New("the gateway serves its last accepted file, because it has refused the installed one")
+
+// awaitService waits until a service responds 200 at a path. It gives up at once if the service stops, or refuses its file.
 // During a long wait, it prints the reason to progress.
 func awaitService(ctx context.Context, s *serviceFacts, path string, limit time.Duration, progress io.Writer) error {
 	reported := time.Now()
@@ -138,6 +147,8 @@ func awaitService(ctx context.Context, s *serviceFacts, path string, limit time.
 			return err
 		case state["ActiveState"] == "failed" || state["ActiveState"] == "inactive":
 			return backoff.Permanent(fmt.Errorf("%s has stopped", s.name))
+		case state.describeRefusedFile() != "":
+			return backoff.Permanent(fmt.Errorf("%w: %s", errServesEarlierFile, state.describeRefusedFile()))
 		case notYet != nil:
 			if status := state["StatusText"]; status != "" {
 				notYet = fmt.Errorf("%w (its status in systemd: %s)", notYet, status)

@@ -3,6 +3,7 @@ package hostinstall
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -36,6 +37,8 @@ func (r stepRunner) takeStep(ctx context.Context, st step) error {
 		return err
 	case writeDropIn:
 		return writeSystemFile(bootstrapDropInPath, []byte(bootstrapDropIn), 0o644)
+	case writePermit:
+		return writeSystemFile(permitDropInPath, fmt.Appendf(nil, permitDropIn, s.settings.Permit), 0o644)
 	case installUnit:
 		return writeSystemFile(s.name.unitPath(), []byte(s.name.releasedUnit()), 0o644)
 	case copyFile, ownSettings, ownBackupDisk:
@@ -118,7 +121,7 @@ func (r stepRunner) takeStepForUser(ctx context.Context, st step) error {
 // StepError says that a step has failed after the host was changed.
 type StepError struct {
 	Message, Hint string
-	ServiceIsDown bool // the files are installed, but the service does not start or respond
+	ServiceIsDown bool // the files are installed, but the service does not start with them, or does not respond
 }
 
 func (e *StepError) Error() string { return e.Message }
@@ -126,6 +129,11 @@ func (e *StepError) Error() string { return e.Message }
 // explainFailedStep adds the end of the journal if the service itself has failed.
 func explainFailedStep(ctx context.Context, st step, err error) error {
 	e := &StepError{Message: fmt.Sprintf("the step %q has failed: %v", cmp.Or(st.description, string(st.action)), err), Hint: "remove the cause, and run this command again"}
+	if errors.Is(err, errServesEarlierFile) {
+		e.ServiceIsDown = true
+		e.Hint = "journalctl -u onced-gateway has the whole refusal. Go on to no other host. Remove the cause, and run this command again"
+		return e
+	}
 	switch st.action {
 	case startService, restartService, awaitLive, awaitReady:
 		name := st.service.name

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/onced/onced/cmd/onced/internal/systemdunit"
 )
 
 // programLimit is above the 120 s that a gateway may take to stop, plus the 90 s that systemd gives a start.
@@ -49,6 +51,14 @@ func readUnitState(ctx context.Context, s Service) (unitState, error) {
 // isRunning also counts a service that systemd is about to start again after a failure.
 func (u unitState) isRunning() bool {
 	return u["ActiveState"] == "active" || u["ActiveState"] == "reloading" || u["ActiveState"] == "activating"
+}
+
+// describeRefusedFile returns why a gateway serves an earlier file than its present one, or "".
+func (u unitState) describeRefusedFile() string {
+	if reason, refused := strings.CutPrefix(u["StatusText"], systemdunit.RefusedFileStatus); refused {
+		return reason
+	}
+	return ""
 }
 
 // lookUpEntry returns the fields of a user or a group, or nil. Unlike package os/user in a static
