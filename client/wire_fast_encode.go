@@ -30,10 +30,10 @@ func fastEncodeBody(v any) []byte {
 
 func (jw *fastJSONWriter) writeReserve(w *idem.ReserveRequest) {
 	if w.Key == nil || *w.Key == "" ||
-		w.IdempotencyKey != nil || w.Fingerprint != nil || w.Request != nil || len(w.FormerKeys) > 0 {
+		w.IdempotencyKey != nil || w.Fingerprint != nil || w.Request != nil {
 		return
 	}
-	jw.b = make([]byte, 0, 176+len(*w.Key)+len(w.Operation)+len(w.Holder)+len(w.CredentialHash)+len(w.CorrelationID))
+	jw.b = make([]byte, 0, 176+len(*w.Key)+len(w.FormerKeys)*(len(*w.Key)+17)+len(w.Operation)+len(w.Holder)+len(w.CredentialHash)+len(w.CorrelationID))
 	jw.writeStringField(`{"key":"`, *w.Key)
 	jw.writeStringField(`,"operation":"`, w.Operation)
 	jw.writeStringField(`,"requestHash":"`, w.RequestHash)
@@ -45,6 +45,7 @@ func (jw *fastJSONWriter) writeReserve(w *idem.ReserveRequest) {
 	jw.writeStringField(`,"credentialHash":"`, w.CredentialHash)
 	jw.writeStringField(`,"correlationId":"`, w.CorrelationID)
 	jw.writeNumberField(`,"callerEpoch":`, int64(w.CallerEpoch))
+	jw.writeStringListField(`,"formerKeys":[`, w.FormerKeys)
 	jw.writeNumberField(`,"keyBornMs":`, w.KeyBornMs)
 	jw.writeStringField(`,"probe":"`, w.Probe)
 	jw.writeStringField(`,"redriveFor":"`, w.RedriveFor)
@@ -74,6 +75,18 @@ func (jw *fastJSONWriter) writeStringField(name, s string) {
 		jw.bad = jw.bad || unescapedPrefixLength(s) < len(s)
 		jw.b = append(append(append(jw.b, name...), s...), '"')
 	}
+}
+
+func (jw *fastJSONWriter) writeStringListField(name string, list []string) {
+	if len(list) == 0 {
+		return
+	}
+	jw.b = append(jw.b, name...)
+	for _, s := range list {
+		jw.bad = jw.bad || unescapedPrefixLength(s) < len(s)
+		jw.b = append(append(append(jw.b, '"'), s...), '"', ',')
+	}
+	jw.b[len(jw.b)-1] = ']'
 }
 
 func (jw *fastJSONWriter) writeNumberField(name string, n int64) {

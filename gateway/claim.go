@@ -25,6 +25,9 @@ type claim struct {
 	// claimAndRunWithRetries tries them in order.
 	untriedHashes []string
 
+	keysToRespell   []callerScopedKey // for claim.addHashesOfOtherSpellings; nil once that has run
+	respelledHashes []string          // its untried hashes under the current caller rule
+
 	credentialKeys []string // the keys that were hashed with the request's credentials
 	passwordKeys   []string // those of them whose hashes cover a password
 

@@ -94,24 +94,48 @@ func (c *claim) setKeyAndCaller() *idem.Error {
 		keys = append(keys, former)
 	}
 
-	for _, k := range keys {
-		if c.requestKey.latin1Reading == "" {
-			break
-		}
-		key := sentkey.Key{Sent: c.requestKey.latin1Reading, Caller: k.keyOwner, Mode: c.requestKey.mode}.Stored()
-		if len(c.call.FormerKeys) < maxFormerKeys && !slices.Contains(c.call.FormerKeys, key) {
-			c.call.FormerKeys = append(c.call.FormerKeys, key)
-		}
-		c.untriedHashes = append(c.untriedHashes,
-			c.credentialHashForCallerRule(k.callerRule, k.identity, c.requestKey.latin1Reading))
-	}
-
+	c.addOtherSpellingsAsFormerKeys(keys)
 	c.keepCallerOutOfCorrelationID(keys)
 	c.call.SentKey = c.unhashedKeyToStore(keys)
 	if c.call.Wait > 0 && c.outerGuardHeaderValue(c.currentAndFormerKeys()...) != "" {
 		c.call.Wait = 0 // it would wait for itself
 	}
 	return nil
+}
+
+// addOtherSpellingsAsFormerKeys fills the places that the former caller rules have left. keys has the key
+// under each caller rule, the current one first.
+func (c *claim) addOtherSpellingsAsFormerKeys(keys []callerScopedKey) {
+	c.keysToRespell, c.respelledHashes = nil, nil
+	for _, k := range keys {
+		for _, spelling := range c.requestKey.otherSpellings {
+			key := sentkey.Key{Sent: spelling, Caller: k.keyOwner, Mode: c.requestKey.mode}.Stored()
+			if len(c.call.FormerKeys) < maxFormerKeys && !slices.Contains(c.call.FormerKeys, key) {
+				c.call.FormerKeys = append(c.call.FormerKeys, key)
+			}
+			c.keysToRespell = keys
+		}
+	}
+}
+
+// addHashesOfOtherSpellings offers the credential hashes that the caller would have had with another spelling of
+// the key. It follows a refusal, so that a new key does not pay for them.
+func (c *claim) addHashesOfOtherSpellings() {
+	for i, k := range c.keysToRespell {
+		for _, spelling := range c.requestKey.otherSpellings {
+			if mode := c.requestKey.mode; mode != "" {
+				spelling += ":" + mode
+			}
+			switch hash := c.credentialHashForCallerRule(k.callerRule, k.identity, spelling); {
+			case hash == k.credentialHash: // the caller has no credentials
+			case i == 0:
+				c.respelledHashes = append(c.respelledHashes, hash)
+			default:
+				c.untriedHashes = append(c.untriedHashes, hash)
+			}
+		}
+	}
+	c.keysToRespell = nil
 }
 
 // callerScopedKey is the stored form of a key under one caller rule, with the hash that decides who

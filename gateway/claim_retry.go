@@ -80,6 +80,10 @@ func (c *claim) prepareRetry(
 		case returnResult:
 			return false, tryErr
 
+		case addRespelledHashes:
+			c.addHashesOfOtherSpellings()
+			continue
+
 		case addHashesWithOtherSalts:
 			c.untriedHashes, c.passwordKeys = c.credentialHashesWithOtherSalts(), nil
 			continue
@@ -113,6 +117,8 @@ func (c *claim) prepareRetry(
 			c.call.ProbeURL = ""
 		case tryNextHash:
 			c.call.CredentialHash, c.untriedHashes = c.untriedHashes[0], c.untriedHashes[1:]
+		case tryRespelledHash:
+			c.call.CredentialHash, c.respelledHashes = c.respelledHashes[0], c.respelledHashes[1:]
 		case tryOlderHash:
 			c.call.CredentialHash, state.olderHashes = state.olderHashes[0], state.olderHashes[1:]
 
@@ -164,6 +170,8 @@ func (c *claim) gatherRetryFacts(state *claimRetryState, tryErr error) claimRetr
 
 		hasProbeURL:       c.call.ProbeURL != "",
 		hasUntriedHash:    len(c.untriedHashes) > 0,
+		hasKeysToRespell:  len(c.keysToRespell) > 0,
+		hasRespelledHash:  len(c.respelledHashes) > 0,
 		hasPasswordKeys:   len(c.passwordKeys) > 0,
 		hasCredentialKeys: len(c.credentialKeys) > 0,
 		hasOlderHash:      len(state.olderHashes) > 0,

@@ -21,6 +21,8 @@ type claimRetryFacts struct {
 	// What is left to try.
 	hasProbeURL       bool
 	hasUntriedHash    bool
+	hasKeysToRespell  bool
+	hasRespelledHash  bool
 	hasPasswordKeys   bool
 	hasCredentialKeys bool
 	hasOlderHash      bool
@@ -38,12 +40,14 @@ type claimRetryStep int
 
 const (
 	returnResult claimRetryStep = iota
+	addRespelledHashes
 	addHashesWithOtherSalts
 	addOlderHashes
 	tryFormerSettings
 	tryNewCallerRule
 	tryWithoutProbeURL
 	tryNextHash
+	tryRespelledHash
 	tryOlderHash
 	tryRecordedQuery
 	tryOtherSpelling
@@ -62,6 +66,13 @@ func chooseClaimRetryStep(f claimRetryFacts) claimRetryStep {
 	// An error of the run can look like any refusal below, and a retry would run the request again.
 	case f.ran:
 		return returnResult
+
+	// A credential hash covers the key as it was sent, and the record may have another spelling of it.
+	// A redrive too needs the hash of the earlier attempt.
+	case (f.otherCredentials || f.blamesCredentials) && f.hasKeysToRespell:
+		return addRespelledHashes
+	case (f.otherCredentials || f.blamesCredentials) && f.hasRespelledHash:
+		return tryRespelledHash
 
 	// Preview 2 salted a password with the first namespace in which it met it. These hashes are
 	// slow to compute, so they come last.
@@ -84,7 +95,7 @@ func chooseClaimRetryStep(f claimRetryFacts) claimRetryStep {
 		return tryWithoutProbeURL
 
 	// An outcome is shown to the caller who could see it when it was recorded: under a former
-	// caller rule, or by a guard that reads the key or the caller in another way.
+	// caller rule, or by a guard that reads the caller in another way.
 	case f.otherCredentials && f.hasUntriedHash:
 		return tryNextHash
 

@@ -30,6 +30,12 @@ func TestChooseClaimRetryStep(t *testing.T) {
 		{"one of them", f{otherCredentials: true, hasCredentialKeys: true, searchedOlderHashes: true, hasOlderHash: true}, tryOlderHash},
 		{"no hash is left", f{otherCredentials: true, hasCredentialKeys: true, searchedOlderHashes: true}, returnResult},
 
+		{"another spelling comes first", f{otherCredentials: true, hasKeysToRespell: true, hasPasswordKeys: true}, addRespelledHashes},
+		{"its hash", f{otherCredentials: true, hasRespelledHash: true, hasPasswordKeys: true}, tryRespelledHash},
+		{"a redrive in another spelling", f{blamesCredentials: true, hasKeysToRespell: true, hasCredentialKeys: true}, addRespelledHashes},
+		{"with that hash", f{blamesCredentials: true, hasRespelledHash: true, hasCredentialKeys: true}, tryRespelledHash},
+		{"no refusal needs no hash", f{hasKeysToRespell: true, hasRespelledHash: true}, returnResult},
+
 		{"a redrive of an older attempt", f{blamesCredentials: true, hasCredentialKeys: true}, addOlderHashes},
 		{"with its hash", f{blamesCredentials: true, searchedOlderHashes: true, hasOlderHash: true}, tryOlderHash},
 		{"a redrive gets no other hash", f{blamesCredentials: true, hasUntriedHash: true, hasPasswordKeys: true}, returnResult},

@@ -77,10 +77,9 @@ func (k KeySource) validateComposite() error {
 // partEscaper keeps the separator out of the parts, so that different parts never give one key.
 var partEscaper = strings.NewReplacer("%", "%25", ":", "%3A")
 
-// readCompositeKey returns the values of the parts with a colon between them. Records are found by this
-// text, so its form must never change. If only some parts are there, present is false and err is set.
-func (k KeySource) readCompositeKey(r *Rule, in *bufferedRequest) (key string, present bool, err *idem.Error) {
-	var values []string
+// readCompositeParts returns the escaped values of the parts. If only some parts are there, present is
+// false and err is set.
+func (k KeySource) readCompositeParts(r *Rule, in *bufferedRequest) (values []string, present bool, err *idem.Error) {
 	var missing []KeySource
 	for _, part := range k.splitComposite() {
 		if part.isFixedText() {
@@ -91,7 +90,7 @@ func (k KeySource) readCompositeKey(r *Rule, in *bufferedRequest) (key string, p
 		present = present || found
 		switch {
 		case refused != nil:
-			return "", true, refused
+			return nil, true, refused
 		case found:
 			values = append(values, partEscaper.Replace(value))
 		default:
@@ -100,20 +99,25 @@ func (k KeySource) readCompositeKey(r *Rule, in *bufferedRequest) (key string, p
 	}
 
 	if !present {
-		return "", false, nil
+		return nil, false, nil
 	}
 	if len(missing) > 0 {
-		return "", false, &idem.Error{
+		return nil, false, &idem.Error{
 			Code:   idem.CodeKeyMissing,
 			Detail: "a part of the key is missing: send " + missing[0].String(),
 		}
 	}
+	return values, true, nil
+}
 
-	key = strings.Join(values, ":")
+// joinKeyParts returns the values with a colon between them. Records are found by this text, so its form
+// must never change.
+func joinKeyParts(values []string) string {
+	key := strings.Join(values, ":")
 	if utf8.RuneCountInString(key) > idem.MaxSentKeyLength {
 		key = fmt.Sprintf("sha256-%x", sha256.Sum256([]byte(key))) // without a colon, unlike every shorter one
 	}
-	return key, true, nil
+	return key
 }
 
 // readKeyFromQuery reads the key from a parameter of the query.

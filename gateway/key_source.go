@@ -81,16 +81,16 @@ func (k KeySource) validate() error {
 
 // extractedKey is the key or the fingerprint of a request.
 type extractedKey struct {
-	sent          string // the key as the client sent it, or ""
-	key           string // with the mode appended, if the rule uses it
-	mode          string // live or test, if the rule uses it
-	latin1Reading string // the key as a guard that decodes headers as Latin-1 reads it; "": the same
-	inHeader      bool   // a header has the whole key
-	recoded       bool   // the key was not UTF-8, so it is not known how the service reads it
-	fingerprint   *idem.Fingerprint
-	absent        bool // no source has a key, not even a malformed one
-	incomplete    bool // a joined key lacks a part
-	unread        bool // with absent: the body is neither JSON nor a form, so it was not searched
+	sent           string   // the key as the client sent it, or ""
+	key            string   // with the mode appended, if the rule uses it
+	mode           string   // live or test, if the rule uses it
+	otherSpellings []string // of sent: a UUID in another case, or the key as a guard reads it that decodes headers as Latin-1
+	inHeader       bool     // a header has the whole key
+	recoded        bool     // the key was not UTF-8, so it is not known how the service reads it
+	fingerprint    *idem.Fingerprint
+	absent         bool // no source has a key, not even a malformed one
+	incomplete     bool // a joined key lacks a part
+	unread         bool // with absent: the body is neither JSON nor a form, so it was not searched
 }
 
 // extractKeyFromSources finds the key of a request in the rule's sources. A malformed key is
@@ -123,8 +123,11 @@ func (r *Rule) extractKeyFromSources(in *bufferedRequest) (extractedKey, *idem.E
 			id.inHeader = true
 			id.recoded = !utf8.ValidString(in.r.Header[source.Name][0])
 			if other := idem.OtherReading(key); other != key && !id.recoded {
-				id.latin1Reading = other
+				id.otherSpellings = []string{other}
 			}
+		}
+		if present && id.otherSpellings == nil {
+			id.otherSpellings = source.otherUUIDSpellings(r, in, key)
 		}
 	}
 
@@ -175,7 +178,8 @@ func formatKeySources(sources []KeySource) string {
 func (k KeySource) readKey(r *Rule, in *bufferedRequest) (key string, present bool, err *idem.Error) {
 	switch k.Kind {
 	case FromJoin:
-		return k.readCompositeKey(r, in)
+		parts, present, err := k.readCompositeParts(r, in)
+		return joinKeyParts(parts), present, err
 	case FromPath:
 		return r.readKeyFromPath(in.r, k.Name)
 	case FromQuery:

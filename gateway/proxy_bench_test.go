@@ -48,17 +48,19 @@ func BenchmarkProxy(b *testing.B) {
 		}
 	})
 
-	b.Run("first request", func(b *testing.B) {
-		b.ReportAllocs()
-		for b.Loop() {
-			n++
-			post(b, gw.server.URL, fmt.Sprintf("order-%09d", n), "false")
-			select { // nobody reads the events
-			case <-gw.events:
-			default:
+	for name, format := range map[string]string{"first request": "order-%030d", "first request with a UUID": "abcdef09-0000-4000-8000-%012d"} {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				n++
+				post(b, gw.server.URL, fmt.Sprintf(format, n), "false")
+				select { // nobody reads the events
+				case <-gw.events:
+				default:
+				}
 			}
-		}
-	})
+		})
+	}
 
 	b.Run("replay", func(b *testing.B) {
 		b.ReportAllocs()
