@@ -40,7 +40,8 @@ func TestInstallFindsUnsafeChangesOfAGateway(t *testing.T) {
 		{"another namespace", pinned, replace(pinned, "shop", "other"), "namespace changes"},
 		{"another key", pinned, pinned + `key = ["body:/id"]`, "key changes"},
 		{"fewer methods", pinned, pinned + `methods = ["POST"]`, "pass unguarded"},
-		{"observe", pinned, pinned + `mode = "observe"`, "pass unguarded"},
+		{"the only route observes", pinned, pinned + `mode = "observe"`, ""},
+		{"a route inherits observe", pinned, pinned + "mode = \"observe\"\n[[routes]]", "pass unguarded"},
 		{"fewer paths", pinned, pinned + "[[routes]]\npath = \"/pay\"", "match no route"},
 		{"an old file that is damaged", "namespace = ", pinned, "cannot be compared"},
 	} {

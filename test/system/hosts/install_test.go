@@ -229,12 +229,19 @@ func (s *site) checkGatewayChangesAreRefused() {
 	s.wantContains(s.gateway.asRoot("./onced install slip --allow-route-changes"), "warning: retries of earlier requests can run again")
 
 	s.gateway.asRoot(`echo >>onced; cp /etc/onced-gateway/gateway.toml good.toml; echo 'key = ["body:/id"]' >>/etc/onced-gateway/gateway.toml`)
-	s.wantContains(s.gateway.wantNoChange("./onced install --dry-run", 0), "reload onced-gateway", "from: onced v")
-	s.wantInstallRefused(s.gateway, "", "key changes", "put the old gateway.toml back")
-	s.wantInstallRefused(s.gateway, "", "has refused to reload")
-	s.gateway.asRoot("cp good.toml /etc/onced-gateway/gateway.toml; systemctl reload onced-gateway; mv /run/onced-gateway/reload.sock{,.away}")
-	s.wantInstallRefused(s.gateway, "", "cannot compare it", "systemctl restart")
-	s.wantContains(s.gateway.asRoot("mv /run/onced-gateway/reload.sock{.away,}; ./onced install"), "reload onced-gateway")
+	s.wantInstallRefused(s.gateway, "", "settings in /etc/onced-gateway", "key changes")
+	s.gateway.asRoot("cp good.toml " + gatewayFile)
+	s.wantContains(s.gateway.asRoot("./onced install"), "from: onced v")
+
+	// Only the cluster can refuse this route, so the installation learns of it from the start.
+	s.copyFolder("shop", s.gateway)
+	s.gateway.asRoot(`printf '[[routes]]\npath = "/*"\nprobe = "/by-key/{key}"\n' >>slip/gateway.toml`)
+	for range 2 {
+		s.wantContains(s.gateway.asRoot("./onced install slip || echo exit code $?; ls slip/secrets"), "serves its last accepted file", "exit code 3", "shop.token")
+	}
+	s.load.wantEachOrderPaidOnce()
+	s.copyFolder("shop", s.gateway)
+	s.gateway.asRoot("./onced install slip")
 	s.load.wantEachOrderPaidOnce()
 }
 

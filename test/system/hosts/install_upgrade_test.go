@@ -79,6 +79,47 @@ func TestInstallUpgradesAndGoesBack(t *testing.T) {
 	})
 }
 
+func TestInstallUpgradesAGatewayBesideAnUnappliedEdit(t *testing.T) {
+	s := deploySite(t, lastRelease)
+	s.checkOut(thisVersion)
+	s.asAdmin("scp bin/onced 10.0.0.8:")
+	h := s.gateway
+	h.asRoot("cp /usr/local/bin/onced former; cp " + gatewayFile + " served.toml")
+	edit := func(script string) { h.asRoot("sed '" + script + "' served.toml >" + gatewayFile) }
+	refuseEdits := func() {
+		for _, c := range []struct{ script, cause string }{
+			{`s|"/payments/\*"|"/payment/*"|`, "requests pass unguarded"},
+			{`s|^upstream-timeout.*|methods = ["PUT"]|`, "requests pass unguarded"},
+			{`s|^upstream-timeout.*|key = ["body:/id"]|`, "key changes"},
+			{`/^namespace/d`, "namespace is missing"},
+		} {
+			edit(c.script)
+			s.wantInstallRefused(h, "", c.cause)
+			s.load.wantEachOrderPaidOnce()
+		}
+	}
+
+	s.do("the last release runs", refuseEdits)
+	s.do("a harmless edit", func() {
+		edit(`s|"10s"|"11s"|`)
+		s.wantContains(h.asRoot("./onced install; ls /var/lib/onced-gateway"), "reload onced-gateway", "accepted-")
+	})
+	s.do("this version runs", func() {
+		h.asRoot("echo >>onced")
+		refuseEdits()
+	})
+	s.do("a reboot beside the edit", func() {
+		shutDown(h)
+		boot(h)
+		h.await("root", "systemctl show -P StatusText onced-gateway | grep 'namespace is missing'")
+	})
+	s.do("back to the last release, a new route there, and up again", func() {
+		h.asRoot("cp served.toml " + gatewayFile + "; systemctl reload onced-gateway; ./former install")
+		h.asRoot(`printf '[[routes]]\npath = "/tips"\n' >>` + gatewayFile + "; systemctl reload onced-gateway")
+		s.wantContains(h.asRoot("./onced install; cat /var/lib/onced-gateway/accepted-*"), "from before a downgrade", "/tips")
+	})
+}
+
 // checkEditedUnitIsRefused also does what the refusal says.
 func (s *site) checkEditedUnitIsRefused(h *host) {
 	h.outside(fmt.Sprintf("sed s/^#Environment=GOMEM/Environment=GOMEM/ %q/onced.service >root/etc/systemd/system/onced.service", lastRelease.units))

@@ -24,10 +24,10 @@ func TestUnitsReportARefusedFile(t *testing.T) {
 		s.checkRefusedFile(s.nodes[1], "onced", nodeFile, `encryption-key-file = "none"`, "/etc/onced/none")
 	})
 	s.do("a typing error at the gateway", func() {
-		s.checkRefusedFile(s.gateway, "onced-gateway", gatewayFile, refunds+`upstream-timout = "1s"`, "did you mean: upstream-timeout")
+		s.checkGatewayServesBesideRefusedFile(refunds+`upstream-timout = "1s"`, "did you mean: upstream-timeout")
 	})
 	s.do("a route that only the cluster can refuse", func() {
-		s.checkRefusedFile(s.gateway, "onced-gateway", gatewayFile, refunds+`caller = "none"`, "and this gateway by none")
+		s.checkGatewayServesBesideRefusedFile(refunds+`caller = "none"`, "and this gateway by none")
 	})
 	s.do("a correct route", func() {
 		s.gateway.asRoot(fmt.Sprintf("echo '%s' >>%s; cd /etc/onced-gateway; onced config validate --config %[2]s; systemctl reload onced-gateway", refunds, gatewayFile))
@@ -38,15 +38,40 @@ func TestUnitsReportARefusedFile(t *testing.T) {
 		}
 	})
 	s.do("another key for that route", func() {
-		s.gateway.asRoot(fmt.Sprintf(`cp %s correct.toml; echo 'key-mode = "/mode"' >>%[1]s`, gatewayFile))
-		if out, err := s.gateway.try("root", "systemctl reload onced-gateway"); err == nil {
-			t.Fatalf("systemctl reload succeeded: %s", out)
-		}
-		s.gateway.await("root", "journalctl -u onced-gateway | grep 'put the old file back.*key-mode changes'")
+		s.checkGatewayServesBesideRefusedFile(`key-mode = "/mode"`, "key-mode changes")
 		s.load.post("/refunds/1", "refund-0001")
-		s.load.wantEachOrderPaidOnce()
-		s.gateway.asRoot("cp correct.toml " + gatewayFile + "; systemctl reload onced-gateway")
 	})
+	s.do("no guard for that route", func() {
+		s.checkGatewayServesBesideRefusedFile("methods = []", "requests pass unguarded")
+	})
+	s.do("a change that is meant", func() {
+		s.gateway.asRoot(`cp ` + gatewayFile + ` first.toml; echo 'key = ["body:/id"]' >>` + gatewayFile + `; cp /usr/local/bin/onced .`)
+		s.wantInstallRefused(s.gateway, "", "key changes", "--allow-route-changes")
+		s.wantContains(s.gateway.asRoot("./onced install --allow-route-changes"), "accept this file, once")
+		if status, body := s.load.post("/refunds/1", "refund-0002"); status != http.StatusBadRequest {
+			t.Fatalf("a refund without the new key: got %d %s, want 400", status, body)
+		}
+		s.gateway.asRoot("cp first.toml " + gatewayFile + "; systemctl restart onced-gateway; systemctl show -P StatusText onced-gateway | grep 'key changes'")
+	})
+}
+
+// checkGatewayServesBesideRefusedFile adds text to the gateway's file, kills the gateway, and then corrects the file.
+func (s *site) checkGatewayServesBesideRefusedFile(text, why string) {
+	s.t.Helper()
+	h := s.gateway
+	h.asRoot(fmt.Sprintf("cp %[1]s correct.toml; echo '%s' >>%[1]s", gatewayFile, text))
+	if out, err := h.try("root", "systemctl reload onced-gateway"); err == nil {
+		s.t.Fatalf("systemctl reload succeeded with %q in the file: %s", text, out)
+	}
+
+	h.markJournal()
+	h.asRoot("systemctl kill -s KILL onced-gateway")
+	h.awaitJournal("onced-gateway", "the start has refused the file")
+	h.await("root", "curl -s 127.0.0.1:4781/metrics | grep -x 'onced_gateway_reload_refused 1'")
+	h.await("root", fmt.Sprintf("systemctl status onced-gateway | grep -F 'is refused'; journalctl -u onced-gateway | grep -F '%s'", why))
+	s.load.wantEachOrderPaidOnce()
+
+	h.asRoot("cp correct.toml " + gatewayFile + "; systemctl reload onced-gateway; systemctl show -P StatusText onced-gateway | grep -x serving")
 }
 
 // checkRefusedFile adds text to a unit's file, and then corrects it.
@@ -97,9 +122,10 @@ func TestUnitsAreTightAndTheirOptionalLinesWork(t *testing.T) {
 	}
 
 	s.do("a low port", func() {
-		s.gateway.asRoot(`sed -i '1i admin-listen = "127.0.0.1:81"' ` + gatewayFile + "; ! systemctl restart onced-gateway")
+		s.gateway.asRoot(`sed -i '1i admin-listen = "127.0.0.1:81"' ` + gatewayFile + "; systemctl restart onced-gateway")
+		s.wantContains(s.gateway.asRoot("systemctl show -P StatusText onced-gateway"), "is refused", "127.0.0.1:81")
 		s.gateway.asRoot(`sed -i s/^#Ambient/Ambient/ /etc/systemd/system/onced-gateway.service
-			systemctl daemon-reload; systemctl start onced-gateway; curl -f http://127.0.0.1:81/healthz`)
+			systemctl daemon-reload; systemctl restart onced-gateway; curl -f http://127.0.0.1:81/healthz`)
 	})
 	s.do("sealed keys", s.sealKeys)
 	s.do("an archive in the private tmp", func() {

@@ -78,6 +78,7 @@ type serviceFacts struct {
 	refusesFile      bool      // the running process serves an earlier file than the installed one
 	hasRunRequests   bool      // it has passed guarded requests to the service
 	routeLog         *string   // its log about its routes, if its file is edited and it keeps no accepted one
+	hasStaleState    bool      // its state directory is from before a downgrade, so its accepted file may lack later routes
 	foreignAddress   string    // one to listen on that this host does not have
 }
 

@@ -134,6 +134,7 @@ func (g factGatherer) gatherServiceFacts(ctx context.Context, name Service) (s s
 		}
 		s.unit, s.unitIsLink = string(unit), len(unit) == 0 // systemd takes an empty unit for a masked one
 	}
+	s.hasStaleState = name == Gateway && s.unit != "" && !s.keepsAcceptedFile() && isPresent(gatewayStateDir)
 	if s.editedSinceStart && !s.keepsAcceptedFile() {
 		s.routeLog = new(readRouteLog(ctx, s.invocationID))
 	}

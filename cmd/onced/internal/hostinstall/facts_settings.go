@@ -145,6 +145,9 @@ func (g factGatherer) readSettingsIn(dir string, s serviceFacts, request Setting
 	if s.name == Node && strings.HasPrefix(start.Variables["ONCED_ENCRYPTION_KEY_FILE"], "/run/credentials/") {
 		request.Args = append(request.Args, "--encryption-key-file=") // only the service gets sealed keys
 	}
+	if s.hasStaleState {
+		request.Args = append(request.Args, "--state-dir=")
+	}
 
 	workingDir := "/"
 	if s.name == Gateway {

@@ -31,6 +31,8 @@ const (
 	// gatewayReloadSocket is where the unit has put it since 0.8.0.
 	gatewayReloadSocket = "/run/onced-gateway/reload.sock"
 
+	gatewayStateDir = "/var/lib/onced-gateway"
+
 	// permitDropInPath gives a gateway's next start the value of --allow-route-changes. That value is spent once the
 	// file is accepted, so the drop-in may stay until the next boot.
 	permitDropInPath = "/run/systemd/system/onced-gateway.service.d/zz-allow-route-changes.conf"

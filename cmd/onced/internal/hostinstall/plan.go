@@ -18,6 +18,7 @@ const (
 	createUser     action = "create user"
 	createGroup    action = "create group"
 	writeDropIn    action = "write drop-in"
+	removeState    action = "remove state"
 	writePermit    action = "write permit"
 	installUnit    action = "install unit"
 	copyFile       action = "copy file"
@@ -181,7 +182,7 @@ func (c serviceChange) asksGatewayToCompare() bool {
 	if !c.restarts || !c.editedSinceStart || c.options.AllowRouteChanges {
 		return false
 	}
-	return !(c.keepsAcceptedFile() && c.settings.HasAcceptedFile) && !c.hasNeverServed()
+	return !c.settings.HasAcceptedFile && !c.hasNeverServed()
 }
 
 // planReload comes before all changes too: without an accepted file, a restart would apply an edit that nothing has compared.
@@ -215,6 +216,9 @@ func (c serviceChange) planFiles(p *plan) {
 	// Before the unit and the settings, so that at no moment a node could start without it.
 	if c.needsDropIn {
 		p.addStep(writeDropIn, c.serviceFacts, "set ONCED_BOOTSTRAP=manual in %s", bootstrapDropInPath)
+	}
+	if c.hasStaleState {
+		p.addStep(removeState, c.serviceFacts, "delete %s, whose accepted file is from before a downgrade", gatewayStateDir)
 	}
 	if c.needsPermit {
 		p.addStep(writePermit, c.serviceFacts, "let %s accept this file, once, by %s", c.name, permitDropInPath)

@@ -274,8 +274,8 @@ func TestDecidePlan_Steps(t *testing.T) {
 		{"an upgrade beside an accepted file", []change{servingGateway, acceptedFile, editedGateway, newBinary}, "gateway mark first, install binary, " + restartGateway},
 		{
 			"an accepted file from before a downgrade",
-			[]change{servingGateway, acceptedFile, unitWithoutState, editedGateway},
-			"gateway reload, gateway mark first, gateway install unit, " + restartGateway,
+			[]change{servingGateway, unitWithoutState, editedGateway, func(s *scenario) { s.gateway.hasStaleState = true }},
+			"gateway reload, gateway mark first, gateway remove state, gateway install unit, " + restartGateway,
 		},
 		{"a refused file", []change{servingGateway, acceptedFile, refusedFile}, "gateway mark first, " + restartGateway},
 		{"a folder that is served", []change{servingGateway, acceptedFile, gatewayFolder}, "gateway await ready" + deletion},

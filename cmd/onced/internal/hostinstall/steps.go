@@ -37,6 +37,8 @@ func (r stepRunner) takeStep(ctx context.Context, st step) error {
 		return err
 	case writeDropIn:
 		return writeSystemFile(bootstrapDropInPath, []byte(bootstrapDropIn), 0o644)
+	case removeState:
+		return os.RemoveAll(gatewayStateDir)
 	case writePermit:
 		return writeSystemFile(permitDropInPath, fmt.Appendf(nil, permitDropIn, s.settings.Permit), 0o644)
 	case installUnit:
