@@ -34,6 +34,8 @@ func (c *Config) compareWith(old *Config) (result comparison) {
 	}
 
 	switch isPinned := old.lineage != "" && old.lineage != idem.AnyLineage; {
+	case !slices.ContainsFunc(old.rules, func(r gateway.Rule) bool { return r.Mode == gateway.Enforce && guardsAnyMethod(r) }):
+		// No key is in its cluster, and it is ready even with wrong endpoints.
 	case isPinned && c.lineage != old.lineage:
 		result.unsafe = append(result.unsafe, "lineage changes from "+old.lineage+" to "+cmp.Or(c.lineage, "none"))
 	case !isPinned && !c.sharesEndpointWith(old):

@@ -21,6 +21,7 @@ func TestCompareWithFile_RefusesAllButARouteThatOptsOutItself(t *testing.T) {
 		{old: here, next: here + "lineage = 'a'"},
 		{old: here + "lineage = 'any'", next: "endpoints = ['http://127.0.0.1:3', 'http://127.0.0.1:2']"},
 		{old: "ttl = '1h'", next: "ttl = '2h'"},
+		{old: here + "lineage = 'a'\n" + pay + observe + rest + none, next: there + pay + rest + none},
 
 		{old: pay + rest + none, next: rest + none, refusal: "pass unguarded"},
 		{old: pay + rest + observe, next: rest + observe, refusal: "mode changes to observe"},
