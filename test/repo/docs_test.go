@@ -83,8 +83,8 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 	for _, doc := range listMarkdownFiles(t) {
 		text := readProse(t, doc)
 		for _, name := range testName.FindAllString(text, -1) {
-			// TestRule_... stands for any name that begins so.
-			if !slices.Contains(all, name) && !strings.HasSuffix(name, "_") {
+			// TestRule_... stands for any name that begins so, and TestCase is a class of Python.
+			if !slices.Contains(all, name) && !strings.HasSuffix(name, "_") && name != "TestCase" {
 				t.Errorf("%s names the test %s, which does not exist", doc, name)
 			}
 		}
