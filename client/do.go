@@ -276,7 +276,7 @@ func claimAndRun[T any](
 	defer func() {
 		if !ended { // run or the encoding of its value has panicked, or called runtime.Goexit
 			k.stopRenewing()
-			k.reportDoubt("the run panicked", timeouts.Of(doubtReportWait))
+			k.reportDoubt(DoubtRequest{Reason: "the run panicked"}, timeouts.Of(doubtReportWait))
 		}
 	}()
 
@@ -422,12 +422,12 @@ func (k *leaseKeeper) settleRun(ctx context.Context, a Attempt, result any, outc
 	case *FailedError:
 		s, err = k.recordFailure(settleCtx, o)
 	case *UncertainError:
-		k.reportDoubt(doubtReasonFor(o.Err), timeouts.Of(doubtReportWait))
+		k.reportDoubt(DoubtRequest{Reason: doubtReasonFor(o.Err), Unbound: doubtUnbinds(o.Err)}, timeouts.Of(doubtReportWait))
 		return nil, outcome
 	}
 	if err != nil {
 		if !isClaimLost(err) {
-			k.reportDoubt("its holder knows the outcome and could not record it", 0)
+			k.reportDoubt(DoubtRequest{Reason: "its holder knows the outcome and could not record it"}, 0)
 		}
 		return nil, &UnrecordedError{a.Key, a.Token, a.AttemptID, outcome, err, k.leaseLostCause()}
 	}

@@ -11,6 +11,12 @@ import (
 // errorWithDoubtReason is an error of a guard that supplies the reason for its doubt itself.
 type errorWithDoubtReason interface{ DoubtReason() string }
 
+// doubtUnbinds reports whether err is an error of a guard that asks for DoubtRequest.Unbound.
+func doubtUnbinds(err error) bool {
+	own, ok := err.(interface{ DoubtUnbinds() bool })
+	return ok && own.DoubtUnbinds()
+}
+
 // maxTypeNameLength limits the name of a type in a reason.
 const maxTypeNameLength = 200
 

@@ -249,11 +249,12 @@ const maxConcurrentDoubts = 64
 // reportDoubt tells the cluster that the run has stopped and its outcome is not known. After
 // patience it continues in the background. If the cluster never gets the message, the
 // key becomes uncertain when the lease ends.
-func (k *leaseKeeper) reportDoubt(reason string, patience time.Duration) {
+func (k *leaseKeeper) reportDoubt(doubt DoubtRequest, patience time.Duration) {
+	doubt.Key, doubt.Token = k.claim.Key, k.claim.Token
 	send := func(ctx context.Context, limit time.Duration) bool {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		_, err := k.c.Doubt(ctx, DoubtRequest{Key: k.claim.Key, Token: k.claim.Token, Reason: reason})
+		_, err := k.c.Doubt(ctx, doubt)
 		if err != nil && !isClaimLost(err) {
 			k.c.log.Warn("the cluster could not be told that a run ended in doubt: the key is uncertain when its lease is over",
 				"attempt", k.claim.Attempt, "cause", err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
+	"github.com/onced/onced/internal/barerefusal"
 )
 
 // Probe asks the service that does the work what happened to an uncertain key, and
@@ -51,7 +52,8 @@ type Finding struct {
 // Probe asks once what happened to a key, and settles the key if the finding is certain.
 // It returns nil if the key is not uncertain, or no longer uncertain; the record then
 // has its status. It returns ErrUncertain, with the reason in its text, if the key
-// remains uncertain. Then try again later.
+// remains uncertain. Then try again later. If a guard has left the key uncertain after a bare 401, 403, 407, 425
+// or 429, nothing is asked until its lease has ended. The error's RetryAfter then says how long that takes.
 //
 // Several callers may use Probe for the same key at once. It settles only the attempt
 // that was there before the question. A later attempt is not affected.
@@ -60,7 +62,7 @@ func (c *Client) Probe(ctx context.Context, key string, p *Probe) (*idem.Record,
 	if p.Client != nil {
 		by = &Client{p.Client.sharedClientState, c.namespace}
 	}
-	rec, err := by.Get(ctx, GetRequest{Key: key})
+	rec, readAt, err := by.getWithLogTime(ctx, GetRequest{Key: key})
 	if err != nil || rec.Status != "uncertain" {
 		return rec, err
 	}
@@ -70,6 +72,11 @@ func (c *Client) Probe(ctx context.Context, key string, p *Probe) (*idem.Record,
 	age := time.Duration(0)
 	if rec.DoubtedAt != "" {
 		age = by.doubtAges.ageOf(doubtedAttemptID{by.api.Generation(), rec.Token})
+	}
+	if delay := barerefusal.ProbeDelay(rec, readAt); delay > 0 {
+		later := newStillUncertainError("its request was refused, so the service is asked only when the lease has ended")
+		later.RetryAfter = delay
+		return rec, later
 	}
 	found, err := p.Ask(ctx, rec)
 	if err != nil {

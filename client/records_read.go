@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"time"
 
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
@@ -33,26 +34,35 @@ type ListRequest struct {
 
 // Get returns the record of a key, or ErrNotFound if there is none.
 func (c *Client) Get(ctx context.Context, req GetRequest) (*idem.Record, error) {
+	rec, _, err := c.getWithLogTime(ctx, req)
+	return rec, err
+}
+
+// getWithLogTime is Get, and also returns the cluster's time of the read, or else this program's.
+func (c *Client) getWithLogTime(ctx context.Context, req GetRequest) (rec *idem.Record, readAt time.Time, err error) {
 	if err := idem.CheckKey(req.Key); err != nil {
-		return nil, err
+		return nil, readAt, err
 	}
 	r := &apicall.Request{
 		Method: http.MethodGet,
 		Path: c.namespaceURLPath("records", req.Key) +
 			encodeQueryWithConsistency(url.Values{}, req.Local, req.MinIndex),
 	}
-	rec := &idem.Record{}
-	err := c.api.Call(ctx, r, func(a *apicall.Response) error {
+	rec = &idem.Record{}
+	err = c.api.Call(ctx, r, func(a *apicall.Response) error {
 		*rec = idem.Record{}
 		if err := json.Unmarshal(a.Body, rec); err != nil || rec.Key != req.Key || rec.Status == "" {
 			return &unexpectedResponse{fmt.Sprintf("the response is not the record that was asked for (%v)", err)}
 		}
+		if readAt.UnmarshalText([]byte(a.Header.Get("Onced-Time"))) != nil {
+			readAt = time.Now()
+		}
 		return nil
 	})
 	if err != nil {
-		return nil, err
+		return nil, readAt, err
 	}
-	return rec, nil
+	return rec, readAt, nil
 }
 
 // List returns a page of records in key order. A page can have fewer records than

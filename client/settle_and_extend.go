@@ -57,9 +57,12 @@ type ReleaseRequest struct {
 // DoubtRequest reports that the holder has stopped and does not know whether its work
 // took effect.
 type DoubtRequest struct {
-	Key             string
-	Token           string
-	Reason          string // for people; it is in the record of the key
+	Key    string
+	Token  string
+	Reason string // for people; it is in the record of the key
+	// Unbound says that the request may have come from anybody. If the attempt is resolved as not_applied, the
+	// next claim may then be for a different request. Below feature level 9 it is dropped.
+	Unbound         bool
 	ExpectedVersion uint64
 	CorrelationID   string
 }
@@ -208,7 +211,12 @@ func (c *Client) Doubt(ctx context.Context, req DoubtRequest) (*Settlement, erro
 	if err != nil {
 		return nil, err
 	}
-	return c.sendSettle(ctx, "doubt", "doubted", w)
+	s, err := c.sendSettle(ctx, "doubt", "doubted", w)
+	if w.Unbound && errors.Is(err, ErrInvalid) { // nodes of 0.9.0 do not know the member
+		w.Unbound = false
+		return c.sendSettle(ctx, "doubt", "doubted", w)
+	}
+	return s, err
 }
 
 // Extend renews the lease of the claim that has the token. It never shortens a lease.
@@ -308,7 +316,7 @@ func (req *DoubtRequest) toWire() (*idem.SettleRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	w.Reason = req.Reason
+	w.Reason, w.Unbound = req.Reason, req.Unbound
 	return w, nil
 }
 

@@ -60,7 +60,7 @@ func (b *bankService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		b.whoamiRequests++
 		fmt.Fprintf(w, `{"user":{"id":%q}}`, user)
 	case user == "":
-		w.WriteHeader(http.StatusUnauthorized)
+		writeOwnStatus(w, http.StatusUnauthorized)
 		fmt.Fprint(w, `{"error":"who are you?"}`)
 	default:
 		b.payments[user+" "+r.Header.Get("Idempotency-Key")]++
@@ -166,6 +166,19 @@ func (u *tcpUpstream) effectCount(key string) int {
 	return u.effects[key]
 }
 
+// writeOwnStatus writes a status. A refusal gets the header that marks it as the service's own.
+func writeOwnStatus(w http.ResponseWriter, status int) {
+	switch status {
+	case 401, 403:
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	case 407:
+		w.Header().Set("Proxy-Authenticate", "Basic")
+	case 425, 429:
+		w.Header().Set("Retry-After", "1")
+	}
+	w.WriteHeader(status)
+}
+
 // countingService is a service that counts its runs.
 type countingService struct{ runs atomic.Int64 }
 
@@ -183,7 +196,7 @@ func (s *countingService) assertRuns(t testing.TB, want int64) {
 // serveRequestedStatus responds with the status in the header Status.
 func (s *countingService) serveRequestedStatus(w http.ResponseWriter, r *http.Request) {
 	status, _ := strconv.Atoi(cmp.Or(r.Header.Get("Status"), "200"))
-	w.WriteHeader(status)
+	writeOwnStatus(w, status)
 	s.serveReceipt(w, r)
 }
 
@@ -192,7 +205,7 @@ func (s *countingService) echoBody(w http.ResponseWriter, r *http.Request) {
 	s.runs.Add(1)
 	body, _ := io.ReadAll(r.Body)
 	status, _ := strconv.Atoi(r.Header.Get("Status"))
-	w.WriteHeader(cmp.Or(status, 202))
+	writeOwnStatus(w, cmp.Or(status, 202))
 	w.(http.Flusher).Flush()
 	w.Write(body)
 }
@@ -207,7 +220,7 @@ func startStatusEchoUpstream(t *testing.T) (url string, runs *atomic.Int32) {
 		if status == 200 {
 			w.Header().Set("Content-Type", "application/json")
 		}
-		w.WriteHeader(status)
+		writeOwnStatus(w, status)
 		if status != 204 && status != 304 {
 			fmt.Fprintf(w, `{"run":%d}`, n)
 		}

@@ -100,7 +100,7 @@ func TestMiddleware_RunsNothingForADisconnectedWaiter(t *testing.T) {
 	gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 		arrived <- struct{}{}
 		nodetest.Receive(t, release)
-		w.WriteHeader(429) // releases the key, so that a waiting request could run
+		writeOwnStatus(w, 429) // releases the key, so that a waiting request could run
 	}, gateway.Rule{OnDuplicate: gateway.Wait})
 	first := make(chan testResponse)
 	go func() { first <- gw.post("/", "order-0001", "") }()

@@ -37,7 +37,9 @@ type observedRequest struct {
 	r     *http.Request // a copy of the request, without its body
 	body  *requestBodyTap
 	begun sync.Once
-	ended chan struct{} // closed when the fields below are final
+	ended chan struct{} // closed when the fields from response on are final
+
+	arrived time.Time
 
 	response *responseTap
 	head     http.Header // of the response, without what outer handlers have set
@@ -46,7 +48,7 @@ type observedRequest struct {
 	panicked bool
 
 	correlation  string
-	unrecognised string // see attemptFacts.whyOutcomeIsUnclear
+	unrecognised string // why the key would be uncertain, if the status does not say it all
 	ev           Event
 }
 
@@ -61,7 +63,7 @@ func observedRequestFromContext(ctx context.Context) *observedRequest {
 func (g *Guard) serveInObserveMode(w http.ResponseWriter, r *http.Request, rule *Rule, next http.Handler, ambiguousPath bool) {
 	began := time.Now()
 	ctx := context.WithValue(r.Context(), ruleContextKey{}, rule)
-	o := &observedRequest{g: g, rule: rule, ended: make(chan struct{}), ev: Event{Rule: rule.Name, Outcome: "passed"}}
+	o := &observedRequest{g: g, rule: rule, arrived: began, ended: make(chan struct{}), ev: Event{Rule: rule.Name, Outcome: "passed"}}
 
 	refused := rule.rejectAmbiguousHeaders(r)
 	if refused == nil && ambiguousPath {
@@ -229,7 +231,8 @@ func (o *observedRequest) awaitResponseAndSettle(context.Context, client.Attempt
 		if o.response.status == 0 {
 			o.response.status = http.StatusOK
 		}
-		f = o.rule.gatherResponseFacts(o.r, &o.response.capturedResponse, o.trailers)
+		o.response.sent = o.head
+		f = o.rule.gatherResponseFacts(o.r, o.arrived, &o.response.capturedResponse, o.trailers)
 		if o.rule.ActionHeader {
 			f.named, f.whyNoneNamed = readActionHeader(o.head, o.trailers)
 		}
@@ -239,6 +242,9 @@ func (o *observedRequest) awaitResponseAndSettle(context.Context, client.Attempt
 	o.unrecognised = f.whyOutcomeIsUnclear()
 	d := o.rule.decideSettlement(f)
 	o.ev.Would = eventOutcomeForAction(d.action)
+	if d.bareRefusal {
+		o.unrecognised = f.describeBareRefusal(o.rule.Upstream == nil)
+	}
 	if d.action == Commit || d.action == Fail {
 		o.g.warnOfSessionsInResponse(o.r, o.rule, o.head, o.trailers)
 	}

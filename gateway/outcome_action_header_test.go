@@ -85,7 +85,7 @@ func TestActionHeader_ReleaseOfARateLimitCausesNoWarning(t *testing.T) {
 	gw, log := proxyStarter(t)(startCluster(t), shop.ServeHTTP, gateway.Rule{ActionHeader: true})
 	gw.post("/pay", "order-0001", "{}")
 	gw.assertKeyStatus(t, "order-0001", "released")
-	log.assertTimesLogged(t, 0, "so the key is released")
+	log.assertTimesLogged(t, 0, "That line runs the work twice")
 }
 
 func TestActionHeader_CookieWarningDoesNotAdviseToUnguardThePayment(t *testing.T) {

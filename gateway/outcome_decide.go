@@ -23,6 +23,9 @@ type attemptFacts struct {
 	end    attemptEnding
 	status int // for gRPC, the HTTP status that stands for its own
 
+	rpcStatus  bool // status stands for that of gRPC
+	ownRefusal bool // there is a sign that the service itself has refused the request
+
 	chosen        Action // by the handler, with SetAction; 0: none
 	slashRedirect bool   // the response only adds or drops the path's final slash
 	softFailed    bool   // a 2xx matches a soft-fail rule
@@ -46,7 +49,8 @@ type attemptFacts struct {
 // settleDecision is what becomes of a key.
 type settleDecision struct {
 	action       Action
-	unbound      bool // with Release: the next request with the key may be a different one
+	unbound      bool // once the key is released, the next request with it may be a different one
+	bareRefusal  bool // with Uncertain: a sign or a StatusRule would have released the key
 	allAttempts  bool // with Fail: it holds for the earlier attempts too
 	otherAttempt bool // with Uncertain: this attempt is accounted for, but another is not
 }
@@ -61,6 +65,10 @@ func (r *Rule) decideSettlement(f attemptFacts) settleDecision {
 		return settleDecision{action: Release, unbound: true}
 	case f.end == panicked && (f.reported == Release || f.reported == Fail):
 		return settleDecision{action: f.reported}
+	case own == Uncertain && r.isBareRefusal(f) && f.redrive:
+		return settleDecision{action: Uncertain, otherAttempt: true}
+	case own == Uncertain && r.isBareRefusal(f):
+		return settleDecision{action: Uncertain, unbound: isAuthFailureStatus(f.status), bareRefusal: !r.hasStatusRule(f.status)}
 	case own == Uncertain:
 		return settleDecision{action: Uncertain}
 	case own == Release && f.reported == Uncertain: // a redrive took over before the release
@@ -74,6 +82,12 @@ func (r *Rule) decideSettlement(f attemptFacts) settleDecision {
 	}
 	// A redrive that did not succeed says nothing about earlier attempts.
 	return settleDecision{action: Uncertain, otherAttempt: true}
+}
+
+// isBareRefusal reports whether nothing but its status says that the service has refused the request.
+func (r *Rule) isBareRefusal(f attemptFacts) bool {
+	return f.end == responded && signHeaderForStatus(f.status) != "" && !f.ownRefusal &&
+		f.chosen == 0 && !r.ActionHeader && !f.inconclusive
 }
 
 // allowsDifferentRequest reports whether a key that is released may next be used by a different request.
@@ -108,6 +122,9 @@ func (r *Rule) actionForAttempt(f attemptFacts) Action {
 // actionWithoutStatusRule returns the action for a status that has no StatusRule.
 func (r *Rule) actionWithoutStatusRule(f attemptFacts) Action {
 	switch {
+	// The preset webhook asks the service to refuse a bad signature with 401.
+	case f.ownRefusal, f.status == http.StatusUnauthorized && r.isUnverifiedWebhook():
+		return Release
 	case r.webhookVerifier != nil:
 		return defaultActionForWebhookStatus(f.status)
 	// Clients follow a 301 with GET, so a handler may send it after its effect.

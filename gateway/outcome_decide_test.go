@@ -9,10 +9,14 @@ import (
 func TestDecideSettlement(t *testing.T) {
 	plain := &Rule{SoftFailAction: Release}
 	lenient := &Rule{SoftFailAction: Fail, Statuses: []StatusRule{{5, Release}, {202, Release}, {502, Uncertain}}}
-	hook := &Rule{webhookVerifier: &webhook.Verifier{}}
+	hook := &Rule{webhookVerifier: &webhook.Verifier{Sender: webhook.Find("stripe-webhook")}}
 	strict := &Rule{Success: []Match{{Pointer: "/paid", Value: "true"}}}
 	byHeader := &Rule{ActionHeader: true}
 	unbound := namedAction{action: Release, unbound: true}
+	anyHook := &Rule{webhookVerifier: &webhook.Verifier{Sender: webhook.Find(webhook.AnySender)}}
+	releasing := &Rule{Statuses: []StatusRule{{4, Release}, {403, Uncertain}, {425, Uncertain}}}
+	bare := settleDecision{action: Uncertain, bareRefusal: true}
+	bareUnbound := settleDecision{action: Uncertain, bareRefusal: true, unbound: true}
 	other := settleDecision{action: Uncertain, otherAttempt: true}
 
 	for i, c := range []struct {
@@ -22,8 +26,26 @@ func TestDecideSettlement(t *testing.T) {
 	}{
 		{plain, attemptFacts{status: 201}, settleDecision{action: Commit}},
 		{plain, attemptFacts{status: 422}, settleDecision{action: Fail}},
-		{plain, attemptFacts{status: 429}, settleDecision{action: Release}},
-		{plain, attemptFacts{status: 401}, settleDecision{action: Release, unbound: true}},
+		{plain, attemptFacts{status: 429, ownRefusal: true}, settleDecision{action: Release}},
+		{plain, attemptFacts{status: 401, ownRefusal: true}, settleDecision{action: Release, unbound: true}},
+		{plain, attemptFacts{status: 429}, bare},
+		{plain, attemptFacts{status: 401}, bareUnbound},
+		{plain, attemptFacts{status: 401, chosen: Release}, settleDecision{action: Release, unbound: true}},
+		{plain, attemptFacts{status: 401, chosen: Uncertain}, settleDecision{action: Uncertain}},
+		{plain, attemptFacts{status: 401, inconclusive: true}, settleDecision{action: Uncertain}},
+		{plain, attemptFacts{status: 401, end: truncated}, settleDecision{action: Uncertain}},
+		{plain, attemptFacts{status: 401, redrive: true}, other},
+		{plain, attemptFacts{status: 401, redrive: true, ownRefusal: true}, other},
+		{strict, attemptFacts{status: 403}, bareUnbound},
+		{releasing, attemptFacts{status: 429}, settleDecision{action: Release}},
+		{releasing, attemptFacts{status: 425}, settleDecision{action: Uncertain}},
+		{releasing, attemptFacts{status: 403}, settleDecision{action: Uncertain, unbound: true}},
+		{releasing, attemptFacts{status: 403, ownRefusal: true}, settleDecision{action: Uncertain}},
+		{hook, attemptFacts{status: 401}, bareUnbound},
+		{hook, attemptFacts{status: 429, ownRefusal: true}, settleDecision{action: Release}},
+		{anyHook, attemptFacts{status: 401}, settleDecision{action: Release, unbound: true}},
+		{anyHook, attemptFacts{status: 403}, bareUnbound},
+		{anyHook, attemptFacts{status: 429}, bare},
 		{plain, attemptFacts{status: 307, slashRedirect: true}, settleDecision{action: Release, unbound: true}},
 		{plain, attemptFacts{status: 500}, settleDecision{action: Uncertain}},
 		{plain, attemptFacts{status: 500, chosen: Fail}, settleDecision{action: Fail}},
@@ -37,7 +59,7 @@ func TestDecideSettlement(t *testing.T) {
 		{plain, attemptFacts{end: panicked, reported: Fail}, settleDecision{action: Fail}},
 		{plain, attemptFacts{end: notExclusive}, settleDecision{action: Release, unbound: true}},
 		{plain, attemptFacts{end: notExclusive, tookOver: true}, other},
-		{plain, attemptFacts{status: 429, reported: Uncertain}, other},
+		{plain, attemptFacts{status: 429, ownRefusal: true, reported: Uncertain}, other},
 		{plain, attemptFacts{status: 401, chosen: Fail}, settleDecision{action: Fail}},
 		{lenient, attemptFacts{status: 503}, settleDecision{action: Release}},
 		{lenient, attemptFacts{status: 502}, settleDecision{action: Uncertain}},

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 )
 
 func encodeRPCFrame(flags byte, text string) string {
@@ -18,7 +19,9 @@ func encodeRPCFrame(flags byte, text string) string {
 func attemptFactsFromRPCBody(p rpcProtocol, body string) attemptFacts {
 	response := &capturedResponse{status: 200, sent: http.Header{}, maxBody: 1000}
 	response.appendBody([]byte(body))
-	return p.gatherResponseFacts(response, nil)
+	f := p.gatherResponseFacts(response, nil)
+	f.ownRefusal = f.status == 401
+	return f
 }
 
 func FuzzRPCFrames(f *testing.F) {
@@ -114,9 +117,28 @@ func TestRPC_HeadersSayWhereTheStatusIs(t *testing.T) {
 		response.sent.Set("Content-Type", c.media)
 		response.appendBody([]byte(c.body))
 
-		facts := rule.gatherResponseFacts(httptest.NewRequest("POST", "/pay", nil), response, c.trailers)
+		facts := rule.gatherResponseFacts(requestWithExpiredJWT(), time.Now(), response, c.trailers)
 		if got := rule.decideSettlement(facts).action; got != c.want {
 			t.Errorf("%s with %s: action = %v, want %v", c.media, c.name, got, c.want)
+		}
+	}
+}
+
+func requestWithExpiredJWT() *http.Request {
+	q := httptest.NewRequest("POST", "/pay", nil)
+	q.Header.Set("Authorization", "Bearer e30."+base64.RawURLEncoding.EncodeToString([]byte(`{"exp":1}`))+".c2ln")
+	return q
+}
+
+func TestRPC_NoHeaderIsASignOfARefusal(t *testing.T) {
+	for code, q := range map[string]*http.Request{"16": httptest.NewRequest("POST", "/pay", nil), "7": requestWithExpiredJWT()} {
+		head := headerOf("Content-Type", "application/grpc", "Grpc-Status", code, "WWW-Authenticate", "Bearer")
+		facts := new(Rule).gatherResponseFacts(q, time.Now(), &capturedResponse{status: 200, sent: head}, nil)
+		if got := new(Rule).decideSettlement(facts); got != (settleDecision{action: Uncertain, unbound: true, bareRefusal: true}) {
+			t.Errorf("decision for the gRPC status %s = %+v, want a bare refusal", code, got)
+		}
+		if advice := facts.describeBareRefusal(true); strings.Contains(advice, "send that header") {
+			t.Errorf("the advice for gRPC names a header: %s", advice)
 		}
 	}
 }
@@ -144,7 +166,7 @@ func TestRPC_HTTPErrorDecidesUnlessItMayFollowTheEffect(t *testing.T) {
 		rule, q := &Rule{Statuses: c.rules}, httptest.NewRequest("POST", "/pay", nil)
 		q.Header = c.request
 
-		facts := rule.gatherResponseFacts(q, &capturedResponse{status: c.status, sent: headerOf("Content-Type", c.media)}, nil)
+		facts := rule.gatherResponseFacts(q, time.Now(), &capturedResponse{status: c.status, sent: headerOf("Content-Type", c.media, "Retry-After", "1", "WWW-Authenticate", "Bearer")}, nil)
 		if got := rule.decideSettlement(facts).action; got != c.want {
 			t.Errorf("%d as %s to a request with %v, under the rules %v: action = %v, want %v",
 				c.status, c.media, c.request, c.rules, got, c.want)

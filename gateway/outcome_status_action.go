@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Action says what happens to a key once its request has a response.
@@ -74,14 +75,11 @@ func (s *StatusRule) UnmarshalText(b []byte) error {
 
 // defaultActionForStatus returns the action for a status without a rule. 408 and 409 are
 // uncertain: a timeout may come after the effect, and a conflict may be with the same
-// request sent earlier. 425, 429 and the responses to bad credentials mean that nothing
-// was started.
+// request sent earlier. So is a refusal, which may be that of another API after the effect.
 func defaultActionForStatus(status int) Action {
 	switch {
-	case status == http.StatusRequestTimeout, status == http.StatusConflict:
+	case status == http.StatusRequestTimeout, status == http.StatusConflict, signHeaderForStatus(status) != "":
 		return Uncertain
-	case status == http.StatusTooEarly, status == http.StatusTooManyRequests, isAuthFailureStatus(status):
-		return Release
 	case status >= 200 && status < 400:
 		return Commit
 	case status >= 400 && status < 500:
@@ -113,10 +111,12 @@ func actionForStatus(rules []StatusRule, status int, usual Action) Action {
 // maxInspectedBody is the largest body that is searched for a success or a soft failure.
 const maxInspectedBody = 1 << 20
 
-// gatherResponseFacts returns the facts of a whole response to q.
-func (r *Rule) gatherResponseFacts(q *http.Request, response *capturedResponse, trailers http.Header) attemptFacts {
+// gatherResponseFacts returns the facts of a whole response to q, which came in at the time arrived.
+func (r *Rule) gatherResponseFacts(q *http.Request, arrived time.Time, response *capturedResponse, trailers http.Header) attemptFacts {
 	if p := rpcProtocolOf(response.sent); p != noRPC && response.status == http.StatusOK {
 		f := p.gatherResponseFacts(response, trailers)
+		f.rpcStatus = true
+		f.ownRefusal = f.hasSignOfOwnRefusal(q, arrived, response)
 		if f.status == http.StatusOK && len(r.Success) > 0 {
 			f.unrecognised = "its body is that of a gRPC call, so success cannot be matched"
 		}
@@ -127,6 +127,7 @@ func (r *Rule) gatherResponseFacts(q *http.Request, response *capturedResponse, 
 		slashRedirect: isTrailingSlashRedirect(q, response.status, response.sent.Get("Location")),
 		replayed:      strings.EqualFold(response.sent.Get("Idempotent-Replayed"), "true"),
 	}
+	f.ownRefusal = f.hasSignOfOwnRefusal(q, arrived, response)
 	f.inconclusive = r.isConnectRPCInconclusive(q, response)
 	if f.status/100 != 2 || !r.hasBodyConditions() {
 		return f

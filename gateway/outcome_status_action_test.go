@@ -84,7 +84,7 @@ func TestOnlyTrailingSlashRedirectsReleaseTheKey(t *testing.T) {
 			}
 			status, _ := strconv.Atoi(cmp.Or(r.Header.Get("Status"), "307"))
 			w.Header().Set("Location", strings.Replace(cmp.Or(r.Header.Get("To"), "/orders/"), "HOST", r.Host, 1))
-			w.WriteHeader(status)
+			writeOwnStatus(w, status)
 		}
 
 		gw, _ := guard(startCluster(t), router, gateway.Rule{})

@@ -101,7 +101,7 @@ func TestSuccess_BodyMatchDecidesTheOutcome(t *testing.T) {
 		"a redirect with a rule":   {status: 303, change: withStatus(303, gateway.Commit), want: "committed"},
 		"a redirect for the slash": {status: 308, header: http.Header{"Location": {"/pay/"}}, want: "released"},
 		"a gRPC success":           {status: 200, header: grpc("0"), want: "uncertain", reason: "gRPC"},
-		"a gRPC refusal":           {status: 200, header: grpc("16"), want: "released"},
+		"a gRPC refusal":           {status: 200, header: grpc("16"), want: "uncertain", reason: "401 without a sign"},
 		"a 4xx":                    {status: 422, body: paidBody, want: "failed"},
 		"a 4xx that is declined":   {status: 422, body: declinedBody, want: "failed"},
 		"a 4xx with a rule":        {status: 422, change: withStatus(422, gateway.Release), want: "released"},

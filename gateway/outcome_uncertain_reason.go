@@ -15,7 +15,8 @@ import (
 // doubtError is the error of a run whose key may become uncertain, with the reason for its record.
 type doubtError struct {
 	error
-	reason string
+	reason  string
+	unbound bool
 }
 
 func (d doubtError) Unwrap() error { return d.error }
@@ -23,11 +24,16 @@ func (d doubtError) Unwrap() error { return d.error }
 // DoubtReason is what client.Do records.
 func (d doubtError) DoubtReason() string { return d.reason }
 
+// DoubtUnbinds is what client.Do sends as DoubtRequest.Unbound.
+func (d doubtError) DoubtUnbinds() bool { return d.unbound }
+
 // describeWhyUncertain says what came back. It never has the text of an error or a body, which may contain
 // secrets.
 func (run *guardedRequestRun) describeWhyUncertain(d settleDecision) string {
 	f := run.facts
 	switch {
+	case d.bareRefusal:
+		return f.describeBareRefusal(run.recorder.middleware)
 	case f.end == panicked:
 		return fmt.Sprintf("the handler panicked with %T", run.panicValue)
 	case f.end == notExclusive:
@@ -102,7 +108,7 @@ func (run *guardedRequestRun) warnUncertainKey(namespace string) {
 		facts = append(facts, "setting",
 			"if the service responds with 409 only when it refuses a request for good and without effect, "+
 				"and never to a repeat of a request that has run or is running, set "+
-				run.formatStatusRuleHint(http.StatusConflict, Fail))
+				formatStatusRuleHint(http.StatusConflict, Fail, run.recorder.middleware))
 	}
 	run.logger().Warn("a key is uncertain: its request may have had its effect, and will not run again until the key is resolved",
 		facts...)
@@ -122,9 +128,9 @@ func (r *Rule) hasStatusRule(status int) bool {
 }
 
 // formatStatusRuleHint returns the setting that gives a status an action, as this kind of guard spells it.
-func (run *guardedRequestRun) formatStatusRuleHint(status int, a Action) string {
+func formatStatusRuleHint(status int, a Action, middleware bool) string {
 	setting := fmt.Sprintf(`status = ["%d=%s"]`, status, a)
-	if run.recorder.middleware {
+	if middleware {
 		return setting + " (Rule.Statuses)"
 	}
 	return setting

@@ -12,6 +12,7 @@ import (
 
 	"github.com/onced/onced/client"
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/barerefusal"
 	"github.com/onced/onced/internal/timeouts"
 )
 
@@ -260,6 +261,11 @@ func (p *uncertainKeyProber) probeUntilSettled(
 			return nil
 		}
 
+		delay := probeDelayFromError(err)
+		if delay > 0 { // nothing was asked
+			pause = firstProbePause
+		}
+
 		if !logged && pause > time.Second && ctx.Err() == nil { // once for each key, and only if it does not settle soon
 			logged = true
 			correlation := ""
@@ -273,7 +279,7 @@ func (p *uncertainKeyProber) probeUntilSettled(
 		}
 
 		job.awaited = job.awaited && pause < verdictWait
-		next := time.NewTimer(pause/2 + rand.N(pause))
+		next := time.NewTimer(delay + pause/2 + rand.N(pause))
 		select {
 		case <-next.C:
 		case <-job.wake:
@@ -285,6 +291,14 @@ func (p *uncertainKeyProber) probeUntilSettled(
 		next.Stop()
 	}
 	return nil
+}
+
+// probeDelayFromError returns for how long Client.Probe has put off its question, or 0.
+func probeDelayFromError(err error) time.Duration {
+	if e, ok := errors.AsType[*idem.Error](err); ok && e.Code == idem.CodeUncertain {
+		return e.RetryAfter
+	}
+	return 0
 }
 
 // acquireSlotAndProbe waits for a free slot in Probe.slots, and then calls probe.
@@ -336,13 +350,49 @@ func (run *guardedRequestRun) awaitUncertainKeyVerdict(key string, patience time
 	return run.probeJob.waitUntilSettled(run.in.r.Context(), patience)
 }
 
+// startProbeWithoutWaiting is for a key whose probe is put off until its lease has ended. The job begins now, so
+// that Probe.FinalAfter passes meanwhile.
+func (run *guardedRequestRun) startProbeWithoutWaiting(key string) {
+	if run.call.ProbeURL != "" {
+		run.probeJob = run.g.prober.startOrWakeJob(run.ns, run.rule, key, false)
+	}
+}
+
+// awaitVerdictAfterRefusedClaim reports whether the key because of which the cluster has refused the claim was
+// uncertain, and is now settled. Otherwise it returns the error for the caller. It does not wait for a probe that
+// would begin too late.
+func (run *guardedRequestRun) awaitVerdictAfterRefusedClaim(ctx context.Context, refusal error) (settled bool, err error) {
+	conflict := errors.Is(refusal, client.ErrConflict)
+	if run.call.ProbeURL == "" || !conflict && !errors.Is(refusal, client.ErrUncertain) {
+		return false, refusal
+	}
+
+	key := blockingKeyFromError(refusal, run.call.Key)
+	rec, _ := run.readRefusingRecord(ctx, run.ns.Client, refusal)
+	if conflict {
+		if rec == nil || rec.Status != "uncertain" || !rec.Unbound {
+			return false, refusal
+		}
+		// not_applied would free the key for this request too, and a conflict would tell its real owner to give up.
+		refusal = &idem.Error{Code: idem.CodeUncertain, Key: key, Record: rec}
+	}
+
+	patience := max(run.g.timeouts.Load().verdict, run.call.Wait)
+	if delay := barerefusal.ProbeDelay(rec, time.Now()); delay > patience {
+		run.probeDelay = delay
+		run.startProbeWithoutWaiting(key)
+		return false, refusal
+	}
+	return run.awaitUncertainKeyVerdict(key, patience) != nil, refusal
+}
+
 // addRetryHintIfProbing tells a caller when to retry if its key is uncertain and the service is being
 // asked. Otherwise a person must resolve the key, which can take days.
 func (run *guardedRequestRun) addRetryHintIfProbing(e *idem.Error) {
 	if e.Code == idem.CodeUncertain && run.probeJob != nil {
 		e.Detail = "the request may have had its effect, and the service is being probed: " +
 			"send the same request again for its outcome"
-		e.RetryAfter = verdictRetryAfter
+		e.RetryAfter = run.probeDelay + verdictRetryAfter
 	}
 }
 

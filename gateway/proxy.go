@@ -155,7 +155,9 @@ func (b balancingTransport) RoundTrip(req *http.Request) (*http.Response, error)
 	if upstream.GuardedCallFromContext(req.Context()) != nil {
 		b.g.shutdown.extendDrainDeadline(rule)
 	}
-	return b.g.upstreamTransport(rule, rule.ConnectWait).RoundTrip(req)
+	res, err := b.g.upstreamTransport(rule, rule.ConnectWait).RoundTrip(req)
+	keepProxyChallenge(req, res)
+	return res, err
 }
 
 type inboundRequestContextKey struct{}

@@ -75,7 +75,7 @@ func TestProxy_ReadsTheResponseToAnInterruptedUpload(t *testing.T) {
 	u := &tcpUpstream{}
 	gw := startProxy(t, u.start(t, func(conn net.Conn) {
 		if req, err := http.ReadRequest(bufio.NewReader(conn)); err == nil && req.URL.Path == "/refuse" {
-			fmt.Fprint(conn, "HTTP/1.1 401 Unauthorized\r\nConnection: close\r\nContent-Length: 7\r\n\r\nexpired")
+			fmt.Fprint(conn, "HTTP/1.1 401 Unauthorized\r\nWWW-Authenticate: Bearer\r\nConnection: close\r\nContent-Length: 7\r\n\r\nexpired")
 		}
 	}), gateway.Rule{MaxRequestBody: 8 << 20})
 	body := strings.Repeat("x", 4<<20)

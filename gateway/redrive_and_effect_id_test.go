@@ -24,7 +24,7 @@ func effectIDRecordingHandler(seen chan<- [2]string) http.HandlerFunc {
 		status, _ := strconv.Atoi(r.Header.Get("Status"))
 		w.Header().Set("Idempotent-Replayed", r.Header.Get("Stored"))
 		w.Header().Set("Location", "/pay/")
-		w.WriteHeader(status)
+		writeOwnStatus(w, status)
 		fmt.Fprint(w, r.Header.Get("Body"))
 	}
 }
@@ -67,7 +67,7 @@ func TestRedrive_SettlesOnlyOnSuccessOrAReplayedFailure(t *testing.T) {
 				t.Errorf("attempt and redrive have the effect ids %q and %q, want the same 32 characters", a, b)
 			}
 			if first.header.Get("Retry-After") != "1" ||
-				(again.header.Get("Retry-After") == "2") != (c.want == "uncertain") ||
+				(again.header.Get("Retry-After") == "2") != (c.want == "uncertain" && c.status != 429) || // a 429 keeps its own
 				again.header.Get("Onced-Outcome") != c.want {
 				t.Errorf("%+v: headers %v, then %v; want Retry-After 1, then the outcome %s, with Retry-After 2 only if uncertain",
 					c, first.header, again.header, c.want)
@@ -133,7 +133,7 @@ func TestRedrive_CommitSurvivesTheFirstAttemptsLateRelease(t *testing.T) {
 			if r.Header.Get("Slow") != "" {
 				close(arrived)
 				nodetest.Receive(t, redriven)
-				w.WriteHeader(http.StatusTooManyRequests)
+				writeOwnStatus(w, http.StatusTooManyRequests)
 			}
 		}, gateway.Rule{Path: "/pay", RedriveFor: time.Hour})
 		go func() {

@@ -343,11 +343,12 @@ func statusAllowsBody(status int) bool {
 
 // capturedResponse is what is known of a response so far.
 type capturedResponse struct {
-	status  int         // 0: not written yet
-	sent    http.Header // the headers when the status was written
-	body    bytes.Buffer
-	maxBody int64 // limit of the bytes that are kept in body
-	size    int64 // of the body so far, including what is not kept
+	status   int         // 0: not written yet
+	sent     http.Header // the headers when the status was written
+	hopByHop http.Header // what a proxy has removed from them, if the outcome depends on it
+	body     bytes.Buffer
+	maxBody  int64 // limit of the bytes that are kept in body
+	size     int64 // of the body so far, including what is not kept
 }
 
 // appendBody records part of the body.

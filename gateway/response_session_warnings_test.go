@@ -75,7 +75,7 @@ func TestSessionHeaders_FullRecordIsReplayedByAStatusOnlyRoute(t *testing.T) {
 func serveWithSetCookie(w http.ResponseWriter, r *http.Request) {
 	http.SetCookie(w, &http.Cookie{Name: "cart", Value: "opensesame"})
 	if r.URL.Path == "/refused" {
-		w.WriteHeader(http.StatusUnauthorized)
+		writeOwnStatus(w, http.StatusUnauthorized)
 	}
 }
 

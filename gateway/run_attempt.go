@@ -36,6 +36,7 @@ type guardedRequestRun struct {
 	*claim
 	next     http.Handler
 	recorder *responseRecorder
+	arrived  time.Time // when the request came in
 
 	settled     chan bool
 	settleTimer *time.Timer
@@ -53,6 +54,7 @@ type guardedRequestRun struct {
 	panicValue   any         // the value that the handler panicked with
 	took         time.Duration
 	probeJob     *uncertainKeyProbeJob // the service is being asked about the key; nil: it is not
+	probeDelay   time.Duration         // how long the job's first question is still put off
 
 	omitted    bool // the response is too large to be recorded with its body
 	redrivable bool // the outcome is uncertain, and a retry can still settle it
@@ -69,7 +71,7 @@ func (run *guardedRequestRun) executeAttempt(ctx context.Context, a client.Attem
 	run.key, run.attempt, run.span = a.Key, a.Number, ctx
 	run.ran, run.facts.end = true, noResponse // until the result is known
 	run.upstreamCall = &upstream.GuardedCall{Body: run.in.body, Timeout: run.rule.Timeout}
-	run.handlerCall = &handlerCall{attempt: a, mark: newGuardHeaderValue(run.ns.Namespace(), a.Key)}
+	run.handlerCall = &handlerCall{attempt: a, mark: newGuardHeaderValue(run.ns.Namespace(), a.Key), response: &run.recorder.capturedResponse}
 	run.facts = run.callServiceIfAllowed(ctx, a)
 	d := run.rule.decideSettlement(run.facts)
 	run.status, run.problem = run.errorForMissingResponse(d)
@@ -77,7 +79,9 @@ func (run *guardedRequestRun) executeAttempt(ctx context.Context, a client.Attem
 		run.g.warnOnce(run.rule, "two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces",
 			"namespace", run.ns.Namespace())
 	}
-	run.warnOfKeyReleasedByStatus(d)
+	if d.bareRefusal {
+		run.warnOfBareRefusal()
+	}
 	run.g.warnIfActionHeaderIsIgnored(run.rule, run.recorder.sent)
 	if run.rule.RedriveFor > 0 {
 		run.suggestRetryIfRedrivable(d)
@@ -124,7 +128,7 @@ func (run *guardedRequestRun) gatherAttemptFacts() attemptFacts {
 		f.end = blockedByInnerGuard
 	default:
 		run.recorder.sniffContentType()
-		f = run.rule.gatherResponseFacts(run.requestWithRecordedPathSpelling(), &run.recorder.capturedResponse, run.trailers())
+		f = run.rule.gatherResponseFacts(run.requestWithRecordedPathSpelling(), run.arrived, &run.recorder.capturedResponse, run.trailers())
 		if f.chosen = Action(run.handlerCall.action.Load()); f.chosen == 0 && run.rule.ActionHeader {
 			f.named, f.whyNoneNamed = readActionHeader(run.recorder.sent, run.trailers())
 		}
@@ -176,7 +180,7 @@ func (run *guardedRequestRun) settlementAsDoResult(d settleDecision) (jsontext.V
 		}
 		return nil, err
 	}
-	return nil, doubtError{run.describeFailureCause(d), run.describeWhyUncertain(d)}
+	return nil, doubtError{run.describeFailureCause(d), run.describeWhyUncertain(d), d.unbound}
 }
 
 // wrapAsReleaseError marks err so that client.Do releases the key.

@@ -19,6 +19,7 @@ type handlerCall struct {
 	mark       string       // see guardHeader
 	action     atomic.Int64 // set by SetAction
 	returned   atomic.Bool  // the handler has returned or panicked
+	response   *capturedResponse
 	ended      chan struct{}
 	panicValue any // the value that the handler panicked with; valid once ended is closed
 }

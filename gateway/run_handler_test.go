@@ -263,7 +263,7 @@ func TestMiddleware_InvalidActionLeavesTheKeyUncertain(t *testing.T) {
 	for _, action := range []gateway.Action{0, gateway.Uncertain + 1} {
 		gw := startMiddleware(t, func(w http.ResponseWriter, r *http.Request) {
 			gateway.SetAction(r.Context(), action)
-			w.WriteHeader(429)
+			writeOwnStatus(w, 429)
 		}, gateway.Rule{})
 
 		resp := gw.assertStatusAndCode(gw.post("/pay", "order-0001", ""), 429, "")

@@ -86,7 +86,7 @@ func TestNestedGuards_RefusalOfAnotherKeyReleasesNothing(t *testing.T) {
 func TestNestedGuards_EachAttemptHasItsOwnMark(t *testing.T) {
 	t.Parallel()
 	gw, _ := proxyStarter(t)(startCluster(t), func(w http.ResponseWriter, r *http.Request) {
-		w.WriteHeader(429)
+		writeOwnStatus(w, 429)
 		fmt.Fprint(w, r.Header.Get("Onced-Guard"))
 	}, gateway.Rule{})
 

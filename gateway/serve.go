@@ -131,6 +131,7 @@ func (g *Guard) serveGuarded(
 	refusal *whoamiRefusal,
 	refuse func(int, *idem.Error),
 ) {
+	arrived := time.Now() // before the body is read: a token may expire meanwhile
 	passUnlessOverridden := func(q *http.Request, in *bufferedRequest) {
 		if q, e := g.refuseMethodOverride(q, set, rule, middleware); e != nil {
 			refuse(0, e)
@@ -181,7 +182,7 @@ func (g *Guard) serveGuarded(
 		defer deleteActionHeader(w.Header())
 	}
 
-	run := &guardedRequestRun{claim: claim, next: next, settled: make(chan bool, 2)}
+	run := &guardedRequestRun{claim: claim, next: next, arrived: arrived, settled: make(chan bool, 2)}
 	kept := rule.maxRecordedBody(run.policy.maxResponseBytes)
 	capture := kept
 	if rule.outcomeDependsOnResponseBody(r) {
@@ -230,9 +231,11 @@ func (run *guardedRequestRun) claimRunAndRespond(w http.ResponseWriter, ev *Even
 		defer func() { run.settled <- true }()
 		ctx := contextWithTraceSpan(run.in.r)
 		out, err = run.claimAndRunWithRetries(ctx, run.ns.Client, run.executeAttempt)
-		if !run.ran && errors.Is(err, client.ErrUncertain) &&
-			run.awaitUncertainKeyVerdict(blockingKeyFromError(err, run.call.Key),
-				max(run.g.timeouts.Load().verdict, run.call.Wait)) != nil {
+		if run.ran {
+			return
+		}
+		var resolved bool
+		if resolved, err = run.awaitVerdictAfterRefusedClaim(ctx, err); resolved {
 			run.setOwnOperationAndRequest()
 			out, err = run.claimAndRunWithRetries(ctx, run.ns.Client, run.executeAttempt)
 		}
@@ -270,13 +273,19 @@ func (run *guardedRequestRun) respondAfterExecution(
 ) {
 	asked := run.rule.decideSettlement(run.facts).action
 	run.facts.reported = actionFromDoError(err)
-	action := run.rule.decideSettlement(run.facts).action
+	decided := run.rule.decideSettlement(run.facts)
+	action := decided.action
 	if asked == Release && action == Uncertain {
 		run.markUncertainAfterLateRelease()
 	}
 
 	outcome := eventOutcomeForAction(action)
 	switch {
+	case decided.bareRefusal, action == Uncertain && decided.unbound:
+		run.startProbeWithoutWaiting(run.key)
+		if run.probeJob == nil {
+			run.warnUncertainKey(run.ns.Namespace())
+		}
 	case action == Uncertain:
 		rec := run.awaitUncertainKeyVerdict(run.key, run.g.timeouts.Load().verdict)
 		if rec != nil && run.respondWithProbeVerdict(w, ev, rec, refuse) {

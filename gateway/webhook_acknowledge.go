@@ -18,8 +18,8 @@ import (
 // defaultActionForWebhookStatus returns the action for a status without a rule. Nothing fails by itself:
 // nobody reads the response, so the event would be lost unnoticed.
 func defaultActionForWebhookStatus(status int) Action {
-	if a := defaultActionForStatus(status); a == Release || status/100 == 2 {
-		return a
+	if status/100 == 2 {
+		return Commit
 	}
 	return Uncertain
 }

@@ -55,7 +55,7 @@ func (s *countingService) serveAdyenWebhook(w http.ResponseWriter, r *http.Reque
 	fmt.Sscan(r.Header.Get("Status"), &status)
 	switch {
 	case status != 0:
-		w.WriteHeader(status)
+		writeOwnStatus(w, status)
 	case item.AdditionalData.HmacSignature != signAdyenEvent(item.EventCode, item.Amount.Value):
 		w.WriteHeader(401)
 	default:

@@ -170,8 +170,8 @@ func TestRPCStatusSettlesReleasesOrLeavesTheKeyUncertain(t *testing.T) {
 				{0, codes.OK, "committed"},
 				{0, codes.InvalidArgument, "failed"},
 				{0, codes.NotFound, "failed"},
-				{0, codes.Unauthenticated, "released"},
-				{0, codes.PermissionDenied, "released"},
+				{0, codes.Unauthenticated, "uncertain"},
+				{0, codes.PermissionDenied, "uncertain"},
 				{0, codes.ResourceExhausted, "uncertain"},
 				{0, codes.Canceled, "uncertain"},
 				{0, codes.Unavailable, "uncertain"},
@@ -188,10 +188,10 @@ func TestRPCStatusSettlesReleasesOrLeavesTheKeyUncertain(t *testing.T) {
 
 				again := call(key, request)
 				replayed, reran := again == first && first.trailer != "", b.runs.Load()-before > 1
-				if replayed != (c.want == "committed" || c.want == "failed") || reran != (c.want == "released") ||
+				if replayed != (c.want == "committed" || c.want == "failed") || reran ||
 					c.want == "uncertain" && again.code == codes.OK {
 					t.Errorf("duplicate of %+v: first %+v, then %+v (replayed %v, ran again %v), want a replay "+
-						"if committed or failed, a second run if released, and an error if uncertain",
+						"if committed or failed, no second run, and an error if uncertain",
 						c, first, again, replayed, reran)
 				}
 			}

@@ -24,7 +24,7 @@ func runService(stopping context.Context) error {
 	return serveUntilStopped(stopping, 3*time.Second, func(w http.ResponseWriter, r *http.Request) {
 		var p payment
 		if err := json.NewDecoder(r.Body).Decode(&p); err != nil {
-			http.Error(w, err.Error(), http.StatusTooManyRequests)
+			refuseBeforeEffect(w, err)
 			return
 		}
 
@@ -37,7 +37,7 @@ func runService(stopping context.Context) error {
 
 		db, err := pool.Acquire(ctx)
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusTooManyRequests) // certainly not started
+			refuseBeforeEffect(w, err)
 			return
 		}
 		var receipt string
@@ -53,6 +53,12 @@ func runService(stopping context.Context) error {
 		w.WriteHeader(http.StatusCreated)
 		_, _ = io.WriteString(w, strings.Repeat(receipt, p.Copies))
 	})
+}
+
+// refuseBeforeEffect sends the response after which a guard releases the key.
+func refuseBeforeEffect(w http.ResponseWriter, err error) {
+	w.Header().Set("Retry-After", "0")
+	http.Error(w, err.Error(), http.StatusTooManyRequests)
 }
 
 // serveUntilStopped listens on $PORT. When stopping ends, it fails /ready for the time of drain, and

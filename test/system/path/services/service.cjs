@@ -18,7 +18,7 @@ async function pay(request, response) {
   await sleep(beforeMs);
   if (trouble === "before") return response.sendStatus(500);
   const db = await pool.connect().catch(report);
-  if (!db) return response.sendStatus(429); // certainly not started
+  if (!db) return response.set("Retry-After", "0").sendStatus(429); // certainly not started
   const { rows } = await db.query("SELECT pay($1, $2)", [order, request.get("X-Effect-Id") ?? ""]).finally(() => db.release());
   await sleep(afterMs);
   if (trouble === "after") return response.sendStatus(500);

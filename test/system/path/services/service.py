@@ -26,7 +26,7 @@ async def pay(request: Request) -> Response:
         try:
             db = idle.pop() if idle else await psycopg.AsyncConnection.connect(os.environ["LEDGER"], autocommit=True)
         except psycopg.OperationalError:
-            return Response(status_code=429)  # certainly not started
+            return Response(status_code=429, headers={"Retry-After": "0"})  # certainly not started
         cursor = await db.execute("SELECT pay(%s, %s)", (payment["order"], request.headers.get("X-Effect-Id", "")))
         (receipt,) = await cursor.fetchone()
         idle.append(db)

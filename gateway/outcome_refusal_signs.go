@@ -1,0 +1,103 @@
+package gateway
+
+import (
+	"encoding/base64"
+	"encoding/json/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/onced/onced/internal/barerefusal"
+)
+
+// A service may refuse a request itself with 401, 403, 407, 425 or 429. It may also pass such a status on from
+// another API after its own effect, as the error handlers of Express, Fastify and Koa do. So the status frees a
+// key only with a sign of the first case. Without one, the response is a bare refusal.
+
+// signHeaderForStatus returns the header that marks a status as the service's own refusal, or "" if the
+// status is no refusal.
+func signHeaderForStatus(status int) string {
+	switch status {
+	case http.StatusUnauthorized, http.StatusForbidden:
+		return "WWW-Authenticate"
+	case http.StatusProxyAuthRequired:
+		return "Proxy-Authenticate"
+	case http.StatusTooEarly, http.StatusTooManyRequests:
+		return "Retry-After"
+	}
+	return ""
+}
+
+// hasSignOfOwnRefusal reports whether the service itself has refused q, which came in at the time arrived. A
+// response that the service replays has no sign, because it is about an earlier request.
+func (f attemptFacts) hasSignOfOwnRefusal(q *http.Request, arrived time.Time, response *capturedResponse) bool {
+	name := signHeaderForStatus(f.status)
+	switch {
+	case name == "", f.replayed:
+		return false
+	case f.status == http.StatusUnauthorized && hasExpiredJWT(q.Header, arrived):
+		return true
+	}
+	return !f.rpcStatus && (hasHeaderWithValue(response.sent, name) || hasHeaderWithValue(response.hopByHop, name))
+}
+
+// hasHeaderWithValue finds every spelling of the name, because a handler may write to the map directly.
+func hasHeaderWithValue(h http.Header, name string) bool {
+	for spelling, lines := range h {
+		if strings.EqualFold(spelling, name) &&
+			slices.ContainsFunc(lines, func(line string) bool { return strings.TrimSpace(line) != "" }) {
+			return true
+		}
+	}
+	return false
+}
+
+// keepProxyChallenge saves the header of a 407 for the decision, before the proxy removes it as hop-by-hop.
+func keepProxyChallenge(req *http.Request, res *http.Response) {
+	if res == nil || res.StatusCode != http.StatusProxyAuthRequired {
+		return
+	}
+	challenge := http.Header{"Proxy-Authenticate": res.Header["Proxy-Authenticate"]}
+	if o := observedRequestFromContext(req.Context()); o != nil {
+		o.response.hopByHop = challenge
+	} else if h := handlerCallFromContext(req.Context()); h != nil {
+		h.response.hopByHop = challenge
+	}
+}
+
+// hasExpiredJWT reports whether the bearer token of a request is a JWT that had expired at the time arrived. The
+// signature does not matter: a service refuses a forged token too.
+func hasExpiredJWT(h http.Header, arrived time.Time) bool {
+	lines := h["Authorization"]
+	if len(lines) != 1 {
+		return false
+	}
+	scheme, token, _ := strings.Cut(lines[0], " ")
+	if !strings.EqualFold(scheme, "Bearer") || strings.Count(token, ".") != 2 {
+		return false
+	}
+	payload, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(strings.Split(token, ".")[1], "="))
+	var claims struct {
+		Expiry *float64 `json:"exp"`
+	}
+	return err == nil && json.Unmarshal(payload, &claims) == nil &&
+		claims.Expiry != nil && *claims.Expiry <= float64(arrived.UnixMilli())/1000
+}
+
+// describeBareRefusal says what would release the key, and at what price.
+func (f attemptFacts) describeBareRefusal(middleware bool) string {
+	line := formatStatusRuleHint(f.status, Release, middleware)
+	switch {
+	case f.rpcStatus:
+		return barerefusal.ReasonWhereNoHeaderCounts(f.status, "in gRPC", line)
+	case f.replayed:
+		return barerefusal.ReasonWhereNoHeaderCounts(f.status, "with Idempotent-Replayed: true", line)
+	}
+	return barerefusal.Reason(f.status, signHeaderForStatus(f.status), line)
+}
+
+// warnOfBareRefusal logs once for each route and status why keys become uncertain.
+func (run *guardedRequestRun) warnOfBareRefusal() {
+	run.g.warnOnce(run.rule, "a key is uncertain, because "+run.facts.describeBareRefusal(run.recorder.middleware))
+}
