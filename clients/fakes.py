@@ -66,7 +66,7 @@ class Server:
 
     def get(self, namespace, key, token):
         status, told = self.post(f"/v1/namespaces/{namespace}/records/{key}", {}, "GET")
-        seen = {name: told.get(name) for name in ("code", "status", "response", "errorCode", "attempt")}
+        seen = {name: told.get(name) for name in ("code", "status", "response", "errorCode", "attempt", "unbound")}
         uncertain = told["status"] == "uncertain"
         if uncertain:
             seen.update(self.effect(told), redrives=told.get("redrives"), redrivable=told.get("redrivable"))
@@ -107,7 +107,7 @@ def call(dice, key, attempts):
             body["sure"] = True
     if (op == "fail" or op == "resolve" and body["verdict"] != "committed") and dice.random() < 0.3:
         body["allAttempts"] = True
-    if (op == "release" or body.get("verdict") == "not_applied") and dice.random() < 0.3:
+    if (op in ("release", "doubt") or body.get("verdict") == "not_applied") and dice.random() < 0.3:
         body["unbound"] = True
     return op, body, dice.choices([attempts, attempts - 1], [9, 1])[0]
 

@@ -79,7 +79,7 @@ class Call:
     converter: Optional[Converter] = None  # the result goes through a function that expects what a replay has
     former_request: Optional[Callable[[], Any]] = None  # the request as older clients saw it
     former_operations: Sequence[str] = ()
-    former_keys: Sequence[str] = ()  # the key as earlier versions of Python formed it
+    former_keys: Sequence[str] = ()  # other names of its record, such as the key as earlier versions of Python formed it
     function: Optional[Callable[..., Any]] = None  # set if the request is its arguments by name
     declared: Declared = ANYTHING  # the annotations of the request
     added_fields: Optional[Sequence[str]] = None  # None: a record may lack any field that has its default
@@ -148,6 +148,8 @@ class Cluster:
         try:
             return await self._claim(call)
         except Uncertain as doubt:
+            if call.probe.is_of_guard and doubt.key != call.key:  # its question would be about other work
+                raise
             if not await call.probe.until_known(self, doubt.key or call.key, seconds(call.wait or 0)):
                 raise
         return await self._claim(call)
@@ -331,11 +333,14 @@ class Cluster:
 
     async def get(self, key: str) -> Dict[str, Any]:
         """Returns the record of a key."""
+        return (await self.get_with_log_time(key))[0]
+
+    async def get_with_log_time(self, key: str) -> Tuple[Dict[str, Any], str]:
+        """Returns the record of a key, and the cluster's time of the read if the response has it."""
         if not _keys.valid(key):  # it would change the path
             raise refused("idempotency_key_invalid", f"{key!r} is not a valid key: {_keys.INVALID}")
-        record: Dict[str, Any] = await self.nodes.call(
-            "records/" + key, {}, time.monotonic() + self.budget, lambda answer: record_of(answer, key), method="GET")
-        return record
+        return await self.nodes.call("records/" + key, {}, time.monotonic() + self.budget,
+                                     lambda answer: (record_of(answer, key), answer.headers.get("Onced-Time") or ""), method="GET")
 
     async def cancel(self, key: str, reason: str) -> None:
         await self.settle("cancel", "cancelled", {"key": key, "reason": reason}, time.monotonic() + self.budget)
@@ -409,6 +414,7 @@ class Hold:
         self.interrupted = False  # the work was cancelled only because the lease was lost
         self.settled = False
         self.came_back = ""  # the reason of a doubt, if its error says less
+        self.unbinds_if_not_applied = False  # for its doubt: the request may have come from anybody
         self.reserved: Optional[Tuple[Tracked, int]] = None  # its reserve, and the generation before that
         self.kept = False  # its outcome waits in the outbox
         self.has_effect = bool(told.get("effectId"))  # otherwise the node may not know allAttempts
@@ -587,8 +593,16 @@ class Hold:
         return self._because(Uncertain(message, key=self.attempt.key, token=self.attempt.token, redrive_until=self.attempt.redrive_until), error)
 
     async def _say_doubt(self, reason: str, said: Any, patience: float) -> None:
+        body, deadline = self._body(reason=reason), time.monotonic() + patience
         try:
-            await self._cluster.settle("doubt", "doubted", self._body(reason=reason), time.monotonic() + patience)
+            if self.unbinds_if_not_applied:
+                try:
+                    await self._cluster.settle("doubt", "doubted", {**body, "unbound": True}, deadline)
+                    return
+                except Refused as e:
+                    if e.code != "invalid_request":  # from a node of 0.9.0
+                        raise
+            await self._cluster.settle("doubt", "doubted", body, deadline)
         except Refused as e:
             if e.code not in GONE:
                 log.warning("%s: the cluster could not be told of a doubt: the key is uncertain when its lease is over: %s", self.attempt.key, e)

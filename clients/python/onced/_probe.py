@@ -28,6 +28,7 @@ _LARGEST = 3 << 19  # limit for the bytes of an answer, which may have a respons
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 2.0  # pauses between questions are random, up to these limits
 #: codes of errors that a retry does not change
 _LASTING = ("invalid_request", "unauthorized", "forbidden", "idempotency_not_found")
+_BARE_REFUSAL = re.compile(r"the service responded with \d{3} without ")  # how every guard begins the reason of such a doubt
 
 
 class Cluster(Protocol):
@@ -39,7 +40,7 @@ class Cluster(Protocol):
 
     def doubted_for(self, token: str) -> float: ...
 
-    async def get(self, key: str) -> Dict[str, Any]: ...
+    async def get_with_log_time(self, key: str) -> tuple[Dict[str, Any], str]: ...
 
     async def resolve(self, key: str, token: str, verdict: str, actor: str, reason: str, **members: Any) -> Dict[str, Any]: ...
 
@@ -96,6 +97,10 @@ class Probe:
         probe._asked = {"key": key, "caller": caller}
         return probe
 
+    @property
+    def is_of_guard(self) -> bool:
+        return bool(self._asked)
+
     def by(self, cluster: Cluster) -> Cluster:
         """Returns what settles the keys of cluster."""
         if self._client:
@@ -109,12 +114,15 @@ class Probe:
         """Asks once, and returns the record of the key. Raises Uncertain with the reason if
         nothing was settled. Only the attempt that was there before the question is settled."""
         by = self.by(cluster)
-        record = await by.get(key)
+        record, read_at = await by.get_with_log_time(key)
         if record["status"] != "uncertain":
             return record
         if not record.get("token"):
             raise refused("forbidden", "a probe settles keys: its credentials need the role operator")
         age = by.doubted_for(record["token"]) if record.get("doubtedAt") else 0.0
+        after_refusal = record.get("unbound") or _BARE_REFUSAL.match(record.get("doubtReason", ""))
+        if self.is_of_guard and after_refusal and read_at and read_at < record.get("leaseExpiresAt", ""):
+            raise Uncertain(f"{key}: after a refusal, the service is asked only when the lease has ended", key=key)
         try:
             found = dict(await self._question(by.world, {**record, **self._asked}, time.monotonic() + patience) or {})
         except Exception as e:

@@ -25,6 +25,7 @@ import asyncio
 import contextlib
 import inspect
 import sys
+import time
 from typing import Any, Awaitable, Callable, Dict, Iterable, List, MutableMapping, Optional, Tuple, Union
 
 from ._guard.answers import for_first_caller
@@ -63,6 +64,7 @@ class Idempotent:
                 return await self._pass_unless_refused(check, scope, receive, send)
             search = self._guard.search(scope["method"], scope["path"], scope.get("query_string", b""), prefix=prefix)
             return await self._app(scope, search.receiver(receive) if search else receive, send)  # type: ignore[no-any-return]
+        arrived = time.time()
         try:
             body = await self._read(receive, dict(headers).get("Content-Length", ""))
         except Refused as e:
@@ -85,7 +87,7 @@ class Idempotent:
 
         try:
             # If the caller disconnects, the run still continues until its outcome is recorded.
-            served = self._guard.serve(request, who, run.answer, prefix=prefix, changes=run.changes, checks=run.checks)
+            served = self._guard.serve(request, who, run.answer, prefix=prefix, changes=run.changes, checks=run.checks, arrived=arrived)
             response = await self._guard.world.finish(served)
             if _has_session(scope) and not had_session:  # Starlette's SessionMiddleware sets the cookie outside of the guard
                 self._guard.session_warnings.warn_of_cookie(request, response)

@@ -20,6 +20,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import io
+import time
 from typing import TYPE_CHECKING, Any, AsyncIterator, Callable, Dict, Iterator, List, Optional, Tuple, TypeVar, overload
 
 from asgiref.sync import async_to_sync
@@ -81,6 +82,7 @@ class Idempotent:
             if search:
                 search.feed(_small_body(request))
             return self._get_response(request)
+        arrived = time.time()
         try:
             body = _body(request, self._guard.max_body)
         except Refused as e:
@@ -105,7 +107,7 @@ class Idempotent:
                 _replace(request, {name: value for name, value in before.items() if name in (GUARD, "Accept-Encoding")})
 
         modified_before = _session_is_modified(request)
-        response = run(self._guard.serve(asked, who, answer, prefix=prefix, sent=sent, changes=changes))
+        response = run(self._guard.serve(asked, who, answer, prefix=prefix, sent=sent, changes=changes, arrived=arrived))
         # Django keeps cookies apart from the headers, and its SessionMiddleware sets its own outside of the guard.
         if own and (own[0][0].cookies or _session_is_modified(request) and not modified_before):
             self._guard.session_warnings.warn_of_cookie(sent, response)

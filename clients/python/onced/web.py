@@ -13,6 +13,7 @@ import hashlib
 import logging
 import re
 import secrets
+import time
 from typing import Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, Sequence, Union
 from urllib.parse import unquote
 
@@ -31,7 +32,7 @@ from ._guard.problems import problem
 from ._guard.redrive import Redrive, Windows
 from ._guard.routes import CHANGING, Routes, moves_slash, operation, other_spellings
 from ._guard.sessions import SessionWarnings
-from ._guard.statuses import RELEASING, Statuses
+from ._guard.statuses import CALLER_REFUSALS, SIGN_HEADERS, Statuses, bare_refusal_reason
 from ._hold import Call, Cluster, Hold, only_operation_differs
 from ._keys import nobody, part, stored_key
 from ._log import log, warn_once
@@ -47,6 +48,7 @@ _DECIDED = 3.0  # seconds that a claim, or the recording of an answer, may take
 class _Claim(NamedTuple):
     hold: Hold
     recorded: Callable[[Response], Result]  #: returns a response in the form that is stored
+    respelled_key: Optional[str]  #: the key as its record spells it, if the request has it in another case
 
 
 class Guard:
@@ -74,9 +76,11 @@ class Guard:
     effect_header: the header in which such a handler gets the effect id. ``Onced-Record`` has the stored key.
     on_omitted: what a duplicate gets if the response was larger than the namespace's ``maxResponseBytes``, or was redacted.
         ``"refuse"``, the default: 409 ``idempotency_duplicate`` with the verdict. ``"replay"``: what was stored of the response.
-    uncertain_statuses: statuses such as ``[429]`` that leave the key uncertain, because the handler may pass them
-        on from another service after its effect. By default 401, 403, 407, 425 and 429 free the key, with a
-        warning that any list ends. ``NotStarted``, ``Failed`` and errors before the handler keep their meaning.
+    release_statuses: statuses such as ``[403]`` that free the key. **The work runs twice if one of them can follow an effect.**
+        By default 401, 403, 407, 425 and 429 leave the key uncertain, unless a sign such as ``WWW-Authenticate`` or
+        ``Retry-After`` shows that the service itself has refused the request (docs/gateway/start.md).
+    uncertain_statuses: statuses from 400 to 499 that leave the key uncertain even with such a sign, or that would fail it.
+        ``NotStarted``, ``Failed`` and errors before the handler keep their meaning.
     keep_sent_key: whether operators see the key as it was sent, while it is unsettled and stored as a digest. It then
         lies in the cluster's log and backups. Default: yes, unless ``caller`` returns the request's credential.
     """
@@ -85,7 +89,8 @@ class Guard:
                  methods: Sequence[str] = CHANGING, key_required: bool = True, ttl: Optional[Duration] = None,
                  wait: Optional[Duration] = None, lease: Duration = 40.0, max_body: int = 1 << 20,
                  probe: Optional[Probe] = None, redrive_for: Windows = None, effect_header: str = KEY, key_header: str = KEY,
-                 on_omitted: str = "refuse", uncertain_statuses: Optional[Sequence[int]] = None, keep_sent_key: Optional[bool] = None) -> None:
+                 on_omitted: str = "refuse", uncertain_statuses: Optional[Sequence[int]] = None, keep_sent_key: Optional[bool] = None,
+                 release_statuses: Optional[Sequence[int]] = None) -> None:
         check_client(client)
         if caller != "none" and not callable(caller):
             raise TypeError('caller: name a function that tells who sent a request, or "none" if there is one caller alone')
@@ -106,7 +111,7 @@ class Guard:
         self._ttl, self._wait, self._lease = (None if duration is None else seconds(duration) for duration in (ttl, wait, lease))
         self._probe = probe
         self.session_warnings = SessionWarnings()
-        self._statuses, self._keep_sent_key = Statuses(uncertain_statuses), keep_sent_key
+        self._statuses, self._keep_sent_key = Statuses(release_statuses, uncertain_statuses), keep_sent_key
         self._redrive = Redrive(redrive_for, paths, effect_header, self._lease or 0, not callable(caller), bool(probe), self.key_header.name)
 
     def guards(self, method: str, path: str, keyed: bool, *, prefix: str = "", headers: Callable[[], Headers] = list) -> bool:
@@ -156,21 +161,22 @@ class Guard:
 
     async def serve(self, request: Request, who: Callable[[], Awaitable[Any]], handle: Callable[[], Awaitable[Response]], *, prefix: str = "",
                     sent: Optional[Request] = None, changes: Optional[Dict[str, Optional[str]]] = None,
-                    checks: Optional[List[Callable[[], Awaitable[None]]]] = None) -> Response:
+                    checks: Optional[List[Callable[[], Awaitable[None]]]] = None, arrived: Optional[float] = None) -> Response:
         """Answers a request: with handle if it is the first, otherwise with the recorded
         answer.
 
         sent: the request as its caller sent it, if the framework shows another.
         changes: receives the headers that handle must set for the handler, or remove (None).
         checks: receives what handle must await first if it starts the handler in another task.
+        arrived: the Unix time before the body was read. Default: now.
         """
         span = _span.start(self._namespace)
         with span.around() if span else contextlib.nullcontext():
-            return await self._serve(request, who, handle, prefix, sent or request, changes, checks, span)
+            return await self._serve(request, who, handle, prefix, sent or request, changes, checks, arrived or time.time(), span)
 
     async def _serve(self, request: Request, who: Callable[[], Awaitable[Any]], handle: Callable[[], Awaitable[Response]], prefix: str,
                      sent: Request, changes: Optional[Dict[str, Optional[str]]], checks: Optional[List[Callable[[], Awaitable[None]]]],
-                     span: Optional[_span.Span]) -> Response:
+                     arrived: float, span: Optional[_span.Span]) -> Response:
         window, correlation = self._redrive.window(unquote(request.path), prefix), correlation_of(sent.headers, self.key_header.spellings)
         try:
             self._refuse_several_overrides(request, sent.headers, prefix)
@@ -185,7 +191,7 @@ class Guard:
         if checks is not None:
             checks.append(hold.confirm)
         if changes is not None:
-            changes.update(self._changes(sent, hold, mark, bool(window)))
+            changes.update(self._changes(sent, claim, mark, bool(window)))
         try:
             with hold.running(), thrown.watching() as noted:
                 response: Response = await self.world.work(handle, hold)
@@ -196,7 +202,7 @@ class Guard:
                 verdict = Refused("idempotency_uncertain", "the response ended before its Content-Length", retry_after=self._redrive.pause(hold.attempt))
                 response = problem(verdict, self._namespace, correlation, 502)
             else:
-                verdict = self._verdict(claim, sent, response, prefix, thrown.escaped(noted), noted)
+                verdict = self._verdict(claim, sent, response, prefix, thrown.escaped(noted), noted, arrived)
         except BaseException as e:
             if hold.settled and isinstance(e, (NotStarted, Uncertain)):  # from confirm
                 return self._not_run(e, sent, correlation, span)
@@ -206,7 +212,8 @@ class Guard:
                 log.warning("%s: the handler was cancelled, because its claim is lost", hold.attempt.key)
                 raise
             answer = thrown.answer_in(e)
-            await self.world.finish(self._settle(hold, self._verdict(claim, sent, answer, prefix, None, noted) if answer else thrown.unwrapped(e, noted), span))
+            verdict = self._verdict(claim, sent, answer, prefix, None, noted, arrived) if answer else thrown.unwrapped(e, noted)
+            await self.world.finish(self._settle(hold, verdict, span))
             raise
         outcome = await self.world.finish(self._settle(hold, verdict, span))
         response = answers.for_first_caller(response, outcome)
@@ -217,9 +224,9 @@ class Guard:
         return response
 
     def _verdict(self, claim: _Claim, sent: Request, response: Response, prefix: str, said: Optional[Error],
-                 noted: List[BaseException]) -> Union[BaseException, Result]:
+                 noted: List[BaseException], arrived: float) -> Union[BaseException, Result]:
         """Returns what a response means for its key, given the errors that the framework has caught."""
-        status, verdict = response.status, _judge(claim, sent, response, prefix, said)
+        status, verdict = response.status, _judge(claim, sent, response, prefix, said, response.status in self._statuses.release)
         if isinstance(verdict, Result):
             return verdict
         escaped = next((e for e in noted if isinstance(e, Escaped)), None)
@@ -232,17 +239,23 @@ class Guard:
             return escaped
         if any(isinstance(e, Early) for e in noted):
             return verdict
-        if self._statuses.is_uncertain(status):
+        bare = not claim.hold.attempt.redrives and self._statuses.is_bare_refusal(sent, response, arrived)  # a redrive never releases
+        claim.hold.unbinds_if_not_applied = bare and status in CALLER_REFUSALS
+        if status in self._statuses.uncertain:
             return Exception(f"the response was {status}")
-        if status in RELEASING and not claim.hold.attempt.redrives:
-            self._statuses.warn_of_release(sent.method.upper(), sent.path, status)
+        if bare:
+            self._statuses.warn_of_bare_refusal(sent, status)
+            claim.hold.came_back = bare_refusal_reason(status)
+            return Exception(claim.hold.came_back)
         return verdict
 
-    def _changes(self, sent: Request, hold: Hold, mark: str, redrives: bool) -> Dict[str, Optional[str]]:
+    def _changes(self, sent: Request, claim: _Claim, mark: str, redrives: bool) -> Dict[str, Optional[str]]:
         """Returns the request headers that the handler gets in place of the caller's."""
         changes: Dict[str, Optional[str]] = {GUARD: mark, "Onced_record": None, RECORD: None}
+        if claim.respelled_key:  # probes and receivers know the work by one spelling
+            changes.update({name: claim.respelled_key for name in self.key_header.spellings if sent.lines(name)})
         if redrives:
-            changes.update(self._redrive.headers(hold.attempt))
+            changes.update(self._redrive.headers(claim.hold.attempt))
         if sent.lines("Accept-Encoding"):  # a later caller may need it decoded
             changes["Accept-Encoding"] = "gzip" if answers.accepts(sent, "gzip") else "identity"
         return changes
@@ -282,24 +295,37 @@ class Guard:
         keeps_key = not (identity and is_credential(identity, sent.headers)) if self._keep_sent_key is None else self._keep_sent_key
         policy, changed = await self._policies.get(), False
         names, paths = names_of(keys, identity, policy), [request.path]
+        credential_hash, respelled, probed = next(names.hashes), None, False
         conflict: Optional[Conflict] = None
         while True:
-            call.key, call.operation = names.key, operation(request.method, paths[0])
+            call.key, call.former_keys, call.operation = names.key, names.former_keys, operation(request.method, paths[0])
             call.sent_key = (as_utf8(keys[0]) or keys[0]) if keeps_key and names.key != keys[0] else None
-            call.more = {**names.members, **({"credentialHash": names.hashes[0]} if names.hashes[0] else {})}
+            call.more = {**names.members, **({"credentialHash": credential_hash} if credential_hash else {})}
             # With shared keys, a question about this caller could settle the attempt of another.
             call.probe = self._probe.of(keys[0], identity) if self._probe and (policy.rule or not identity) else None
-            call.wait = None if self._held_outside(sent, names.key) else self._wait  # the holder waits for this request
+            call.wait = None if self._held_outside(sent, names.key, *names.former_keys) else self._wait  # the holder waits for this request
             try:
                 hold, record = await self._cluster.claim(call, span)
                 break
-            except Refused as e:
+            except (Refused, Uncertain) as e:
+                if isinstance(e, Uncertain) and e.token:  # its own redrive could not start
+                    raise
+                may_be_uncertain = isinstance(e, Uncertain) or isinstance(e, Conflict) and call.probe  # a conflict hides the status
                 if e.code == "idempotency_caller_changed" and not changed:
                     self._policies.forget(policy)
                     policy, changed = await self._policies.get(), True
                     names = names_of(keys, identity, policy)
-                elif e.code == "idempotency_other_credentials" and len(names.hashes) > 1:
-                    del names.hashes[0]
+                    credential_hash = next(names.hashes)
+                elif e.code == "idempotency_other_credentials" and (next_hash := next(names.hashes, None)) is not None:
+                    credential_hash = next_hash
+                elif may_be_uncertain and e.key in names.uuid_spellings and not respelled:
+                    # A probe must ask about the spelling that the handler got, and a redrive needs its hash.
+                    respelled = names.uuid_spellings[e.key]
+                    keys = [respelled]
+                    names = names_of(keys, identity, policy)
+                    credential_hash = next(names.hashes)
+                elif isinstance(e, Conflict) and not probed and await self._probe_unbinding_doubt(call, e):
+                    probed = True
                 elif isinstance(e, Conflict) and only_operation_differs(e):
                     paths = paths[1:] if conflict else [p for p in other_spellings(sent, await self._operation_of(e)) if p != request.path]
                     conflict = e
@@ -308,7 +334,7 @@ class Guard:
                 else:
                     raise
         if hold:
-            return _Claim(hold, lambda response: self._recorded(response, policy.limit))
+            return _Claim(hold, lambda response: self._recorded(response, policy.limit), names.uuid_spellings.get(hold.attempt.key, respelled))
         answer = answers.replay(record, sent)
         if answer is None:
             return self._refuse_replay(record, "no response was stored to replay", correlation)
@@ -316,6 +342,16 @@ class Guard:
             raise conflict  # it would send the caller to where it is
         loss = answers.loss_in(record, answer) if self._refuses_omitted else None
         return self._refuse_replay(record, loss, correlation, answer) if loss else answer
+
+    async def _probe_unbinding_doubt(self, call: Call, conflict: Conflict) -> bool:
+        """Reports whether the probe has settled a key that another request, which was refused, keeps uncertain. Its sender may never retry."""
+        if not call.probe or conflict.key != call.key:
+            return False
+        try:
+            record = await self._cluster.get(call.key)
+        except Refused:
+            return False
+        return bool(record.get("unbound") and await call.probe.until_known(self._cluster, call.key, 0))
 
     def _refuse_replay(self, record: Dict[str, Any], why: str, correlation: str, stored: Optional[Response] = None) -> Response:
         outcome = record["status"] + (f", status {stored.status}" if stored else "")
@@ -366,10 +402,10 @@ class Guard:
     def _record_name(self, key: str) -> str:
         return hashlib.sha256(f"{self._namespace}\n{key}".encode()).hexdigest()
 
-    def _held_outside(self, request: Request, key: str) -> bool:
-        """Reports whether a request says that it has passed a guard that holds this record."""
+    def _held_outside(self, request: Request, *keys: str) -> bool:
+        """Reports whether a request says that it has passed a guard that holds one of these records."""
         mark = re.fullmatch(r"[0-9a-f]{32}\.(\w+)", ",".join(request.lines(GUARD)))
-        return mark is not None and mark[1] == self._record_name(key)
+        return mark is not None and mark[1] in map(self._record_name, keys)
 
     def _in_a_row(self, correlation: str) -> Response:
         warn_once("two guards in a row claim the same keys in namespace %s, so nothing runs: use one guard, or two namespaces",
@@ -377,9 +413,9 @@ class Guard:
         return problem(Refused("idempotency_unavailable", "two guards of this service claim the same key; nothing was run"), self._namespace, correlation)
 
 
-def _judge(claim: _Claim, request: Request, response: Response, prefix: str, said: Optional[Error]) -> Union[BaseException, Result]:
+def _judge(claim: _Claim, request: Request, response: Response, prefix: str, said: Optional[Error], set_to_release: bool) -> Union[BaseException, Result]:
     """Returns what an answer means for its key (docs/gateway/start.md has the table). said is the
-    verdict that the framework has made the answer of."""
+    verdict that the framework has made the answer of. The caller still checks a refusal for its sign."""
     status, attempt = response.status, claim.hold.attempt
     if response.header(TTL):
         attempt.ttl = _ttl(response.header(TTL)) or attempt.ttl
@@ -387,8 +423,8 @@ def _judge(claim: _Claim, request: Request, response: Response, prefix: str, sai
         return said
     failed = isinstance(said, Failed) and status >= 400
     # Clients follow a 301 with GET, so a handler may send it after its effect.
-    if not failed and (status in RELEASING or status != 301 and moves_slash(request, response, prefix)):
-        return NotStarted(unbound=status < 425)
+    if not failed and (status in SIGN_HEADERS or set_to_release or status != 301 and moves_slash(request, response, prefix)):
+        return NotStarted(unbound=status < 400 or status in CALLER_REFUSALS)
     if failed or 400 <= status < 500 and status not in (408, 409):
         stored = response.header("Idempotent-Replayed").lower() == "true" or isinstance(said, Failed) and said.all_attempts
         return Failed(f"http_{status}", claim.recorded(response), all_attempts=stored)

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import http.client
 import io
+import time
 from typing import Any, Callable, Dict, Iterable, Iterator, Optional, Union
 from urllib.parse import quote
 
@@ -54,7 +55,7 @@ class Idempotent:
             if search and "wsgi.input" in environ:
                 environ["wsgi.input"] = SearchedInput(environ["wsgi.input"], search)
             return self._app(environ, start_response)  # type: ignore[no-any-return]
-        app = _Run(self._app)
+        app, arrived = _Run(self._app), time.time()
         try:
             body = read(environ, self._guard.max_body)
         except Refused as e:
@@ -78,7 +79,7 @@ class Idempotent:
 
         try:
             sent = request._replace(path=sent_path(environ, request.path))
-            return app.give(run(self._guard.serve(request, who, answer, prefix=prefix, sent=sent, changes=changes)), start_response)
+            return app.give(run(self._guard.serve(request, who, answer, prefix=prefix, sent=sent, changes=changes, arrived=arrived)), start_response)
         except BaseException:
             app.close()
             raise

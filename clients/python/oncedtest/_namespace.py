@@ -79,6 +79,7 @@ class Record:
         self.spent_attempt_ids: List[str] = []  # attemptIds whose claim was released
         self.state = "released"  # pending, doubted, committed, failed or released
         self.unbound = True  # the next claim may be for another request
+        self.unbinds_if_not_applied = False  # by its doubt
         self.outcome: Dict[str, Any] = {}
         self.canonical_outcome = ("", "")  # with which outcomes are compared
         self.identity: Tuple[str, str] = ("", "")
@@ -172,6 +173,13 @@ class Namespace:
 
         names = (key, *body.get("formerKeys", ()))
         key = next((name for name in names if name in self.records and self.records[name].state != "released"), key)
+        try:
+            return self._reserve_record(key, attempt_id, window, body)
+        except Refusal as e:
+            e.members["key"] = key
+            raise
+
+    def _reserve_record(self, key: str, attempt_id: str, window: float, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
         key_created = _key_creation_time(key, body)
         if key not in self.records and 0 < key_created <= self._horizon:
             raise Refusal("idempotency_key_expired", "keys of this age have expired and cannot be run again")
@@ -314,7 +322,7 @@ class Namespace:
     def _mark_uncertain(self, op: str, body: Dict[str, Any]) -> Tuple[int, Dict[str, Any]]:
         record = self._record_unless_committed_or_failed(body, "idempotency_stale_token")
         if record.state != "doubted":
-            record.state, record.doubted = "doubted", self._now
+            record.state, record.doubted, record.unbinds_if_not_applied = "doubted", self._now, bool(body.get("unbound"))
             record.operator_fields["doubtReason"] = body.get("reason", "")
         return 200, {"outcome": "doubted", "record": self._record_to_json(body["key"], record)}
 
@@ -337,9 +345,10 @@ class Namespace:
             if hands_on_effect and body.get("unbound") and not record.unbound and not body.get("allAttempts"):
                 raise Refusal("idempotency_uncertain", "another attempt with the effect id may have run: see allAttempts")
             ended = record.ended if record.state == "released" and not (record.effect and body.get("allAttempts")) else verdict
+            unbinds = bool(body.get("unbound")) or record.state == "doubted" and record.unbinds_if_not_applied
             self._release_claim(op, body)
             record.ended = ended
-            record.unbound |= bool(body.get("unbound"))
+            record.unbound |= unbinds
         elif record.state != verdict or "response" in body or "errorCode" in body:
             self._commit_or_fail("commit" if verdict == "committed" else "fail", body)
         return 200, {"outcome": "resolved", "record": self._record_to_json(body["key"], record)}
@@ -355,6 +364,10 @@ class Namespace:
             shown["digestVersion"] = record.digest_version
         unsettled = record.state in ("pending", "doubted")
         shown.update({name: text for name, text in record.operator_fields.items() if unsettled or name == "correlationId"})
+        if unsettled:
+            shown["leaseExpiresAt"] = stamp(record.lease_ends)
+        if record.state == "released" and record.unbound or record.state == "doubted" and record.unbinds_if_not_applied:
+            shown["unbound"] = True
         if shown["status"] == "uncertain":
             shown["token"] = record.token
             if record.effect:

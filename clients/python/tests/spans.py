@@ -89,7 +89,7 @@ class Spans(unittest.TestCase):
             start_response(environ["HTTP_X_STATUS"], [])
             return [b""]
 
-        guarded = Idempotent(app, client=self.client, caller="none", uncertain_statuses=[])
+        guarded = Idempotent(app, client=self.client, caller="none", release_statuses=[429])
         for status, path in ("429 Busy", "/pay"), ("200 OK", "/pay"), ("200 OK", "/pay"), ("200 OK", "/refund"):
             environ = {"REQUEST_METHOD": "POST", "PATH_INFO": path, "SCRIPT_NAME": "", "HTTP_IDEMPOTENCY_KEY": self.key, "HTTP_X_STATUS": status, "wsgi.input": io.BytesIO()}
             wsgiref.util.setup_testing_defaults(environ)

@@ -49,6 +49,12 @@ settings.configure(
 django.setup()
 
 
+def rest_view(**members):
+    from rest_framework.views import APIView
+
+    return type("Pay", (APIView,), {"post": mock.Mock(side_effect=AssertionError), **members}).as_view()
+
+
 class GuardTestCase(unittest.TestCase):
     headers = KEYED
 
@@ -114,23 +120,79 @@ class GuardTestCase(unittest.TestCase):
 
 
 class ReleasingStatuses(GuardTestCase):
-    def test_a_status_that_releases_a_key_warns_unless_uncertain_statuses_is_set(self):
-        for chosen, status, warns in (None, "released", 1), ([], "released", 0), ([403], "released", 0), ([429], "uncertain", 0):
+    def test_a_bare_refusal_is_uncertain_unless_a_setting_releases_it(self):
+        for rules, status, warns in ({}, "uncertain", 1), ({"uncertain_statuses": [429]}, "uncertain", 0), ({"release_statuses": [429]}, "released", 0):
             for post in self.post_function_per_framework():
-                with self.subTest(post.__name__, chosen=chosen), capture_warnings() as warnings:
+                with self.subTest(post.__name__, **rules), capture_warnings() as warnings:
                     handler = mock.Mock(return_value=429)
-                    self.assertEqual(post(handler, uncertain_statuses=chosen).status_code, 429)
+                    self.assertEqual(post(handler, **rules).status_code, 429)
                     self.assertEqual(self.close_and_get_key_status(), status)
-                    self.assertEqual(sum("uncertain_statuses=[429]" in line for line in warnings), warns)
-                    post(handler, uncertain_statuses=chosen)
+                    self.assertEqual(sum("release_statuses=[429]" in line for line in warnings), warns)
+                    post(handler, **rules)
                     self.assertEqual(handler.call_count, 2 if status == "released" else 1)
 
-    def test_a_releasing_status_warns_once_for_each_route(self):
-        guard, handle = Guard(self.client, "none"), mock.AsyncMock(return_value=Response(401, [], b""))
-        with capture_warnings() as warnings:
-            for n, route in enumerate(("/orders/1/pay", "/orders/2/pay", "/refunds", "/refunds")):
-                run(guard.serve(Request("POST", route, "", [("Idempotency-Key", f"order-000{n}")], b""), None, handle))
-        self.assertEqual([line.split()[2] for line in warnings if "401" in line], ["'/orders/*/pay'", "'/refunds'"])
+    def test_an_http_error_of_the_handler_is_judged_by_its_headers(self):
+        from rest_framework.exceptions import Throttled
+        from werkzeug.exceptions import TooManyRequests
+
+        for wait, want in (None, "uncertain"), (5, "released"):
+            errors = fastapi.HTTPException(429, headers=wait and {"Retry-After": "5"}), TooManyRequests(retry_after=wait)
+            for post, error in zip(self.post_function_per_framework(), errors):
+                self.assertEqual((post(mock.Mock(side_effect=error)).status_code, self.close_and_get_key_status()), (429, want))
+            self.setUp()
+            view = rest_view(post=mock.Mock(side_effect=Throttled(wait)))
+            self.assertEqual((self.post_django(view).status_code, self.close_and_get_key_status()), (429, want))
+
+    def test_a_foreign_error_is_uncertain_despite_a_sign_or_a_setting(self):
+        for status, rules in (429, {}), (429, {"release_statuses": [429]}), (503, {"release_statuses": [503]}):
+            self.setUp()
+            app = fastapi.FastAPI(exception_handlers={KeyError: lambda *_, status=status: fastapi.Response(None, status, {"Retry-After": "5"})})
+            app.post("/pay")(lambda: {}["mail"])
+            self.assertEqual((self.post_asgi(app, **rules).status_code, self.close_and_get_key_status()), (status, "uncertain"))
+
+    def test_the_refusals_of_django_and_rest_framework(self):
+        from django.views.decorators.csrf import csrf_protect
+        from rest_framework import authentication, permissions, throttling
+
+        class Closed(throttling.BaseThrottle):
+            allow_request, wait = lambda *_: False, lambda _: 5
+
+        signed_in = [permissions.IsAuthenticated]
+        for view, want in (
+            (csrf_protect(lambda _: self.fail()), (403, "uncertain")),
+            (rest_view(authentication_classes=[authentication.SessionAuthentication], permission_classes=signed_in), (403, "uncertain")),
+            (rest_view(authentication_classes=[authentication.BasicAuthentication], permission_classes=signed_in), (401, "released")),
+            (rest_view(throttle_classes=[Closed]), (429, "released")),
+        ):
+            self.setUp()
+            self.assertEqual((self.post_django(view).status_code, self.close_and_get_key_status()), want)
+
+    def test_the_security_dependencies_of_fastapi_release(self):
+        from fastapi import security
+
+        for scheme in security.HTTPBearer(), security.APIKeyHeader(name="X-Key"), security.OAuth2PasswordBearer("/token"):
+            self.setUp()
+            app = fastapi.FastAPI()
+            app.post("/pay", dependencies=[fastapi.Security(scheme)])(lambda: self.fail())
+            self.assertIn(self.post_asgi(app).status_code, (401, 403))
+            self.assertEqual(self.close_and_get_key_status(), "released")
+
+    def test_a_token_that_expires_while_the_body_is_read_is_no_sign(self):
+        class SlowBody(io.BytesIO):
+            def read(self, *size):
+                clock.return_value = 2000
+                return super().read(*size)
+
+        def relay(_, start_response):
+            start_response("401 Unauthorized", [])
+            return [b""]
+
+        for arrival, want in (999, "uncertain"), (1000, "released"):
+            self.setUp()
+            environ = create_environ("/pay", method="POST", input_stream=SlowBody(b"{}"), headers={**KEYED, "Authorization": "Bearer e30.eyJleHAiOjEwMDB9.c2ln"})
+            with mock.patch("time.time", return_value=arrival) as clock:
+                onced.wsgi.Idempotent(relay, client=self.client, caller="none")(environ, mock.Mock())
+            self.assertEqual(self.close_and_get_key_status(), want)
 
     def test_not_started_or_a_refusal_before_the_handler_releases_without_a_warning(self):
         def post_with_refusing_dependency(handler, error_page, **rules):
@@ -147,10 +209,6 @@ class ReleasingStatuses(GuardTestCase):
                 with self.subTest(post.__name__, chosen=chosen), capture_warnings() as warnings:
                     post(mock.Mock(side_effect=NotStarted), error_page=429, uncertain_statuses=chosen)
                     self.assertEqual((self.close_and_get_key_status(), [line for line in warnings if "429" in line]), ("released", []))
-
-    def test_uncertain_statuses_accepts_only_4xx(self):
-        for wrong in "429", ["429"], [200], [503], [None]:
-            self.assertRaisesRegex(ValueError, "uncertain_statuses", Guard, self.client, "none", uncertain_statuses=wrong)
 
 
 class DoubtReasons(GuardTestCase):

@@ -83,6 +83,8 @@ export declare class Cluster {
     private retryWhileKeyInFlight;
     /** Returns the record of a key. */
     get(key: string): Promise<KeyRecord>;
+    /** Returns the record of a key, and the cluster's time of the read if the response has it. */
+    getWithLogTime(key: string): Promise<[record: KeyRecord, readAt: string]>;
     /** Records what happened to an uncertain attempt, and returns the record of the key. */
     resolve(body: Record<string, unknown>): Promise<KeyRecord>;
     /** Sends a call that settles a key. */

@@ -133,7 +133,8 @@ export class Cluster {
     async claimProbingIfUncertain(call, probe) {
         settler(this, probe); // throws at once if the probe is not valid
         return this.claimWithoutProbe(call).catch(async (e) => {
-            if (!(e instanceof Uncertain) || !(await untilKnown(this, call, probe, e)))
+            // A question about a record under a former key would be about other work.
+            if (!(e instanceof Uncertain) || e.key !== call.key || !(await untilKnown(this, call, probe, e)))
                 throw e;
             return this.claimWithoutProbe(call);
         });
@@ -202,7 +203,7 @@ export class Cluster {
             }
             if (e.code === "idempotency_uncertain") {
                 const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
-                throw new Uncertain(`${call.key}: an earlier attempt may have done it: check its outcome, then run onced resolve${why}`, call.key, undefined, { cause: e });
+                throw new Uncertain(`${e.key}: an earlier attempt may have done it: check its outcome, then run onced resolve${why}`, e.key, undefined, { cause: e });
             }
             throw e;
         }
@@ -309,13 +310,17 @@ export class Cluster {
     }
     /** Returns the record of a key. */
     async get(key) {
+        return (await this.getWithLogTime(key))[0];
+    }
+    /** Returns the record of a key, and the cluster's time of the read if the response has it. */
+    async getWithLogTime(key) {
         if (!VALID_KEY.test(key)) { // it would change the path
             throw refused("idempotency_key_invalid", `${JSON.stringify(key)} is not a valid key: a key has 8 to 256 letters, digits and . _ : -; ${INVALID_KEY_HINT}`);
         }
-        return this.nodes.call({ op: `records/${key}`, method: "GET", deadline: now() + this.budget }, ({ body }) => {
+        return this.nodes.call({ op: `records/${key}`, method: "GET", deadline: now() + this.budget }, ({ body, head }) => {
             if (body.key !== key || !body.status)
                 throw new Unreadable("the response is not the record that was asked for");
-            return body;
+            return [body, head?.time ?? ""];
         });
     }
     /** Records what happened to an uncertain attempt, and returns the record of the key. */

@@ -34,6 +34,8 @@ export declare class Hold {
     private renewal?;
     /** The work has ended. */
     ended: boolean;
+    /** For its doubt: the request may have come from anybody. */
+    unbindsIfNotApplied: boolean;
     private generation;
     private length;
     private sent;

@@ -8,6 +8,8 @@ const LARGEST = 1.5 * MAX_RESPONSE_BYTES; // limit for the characters of an answ
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between questions are random, up to these limits
 /** Codes of errors that a retry does not change. */
 const LASTING = ["invalid_request", "unauthorized", "forbidden", "idempotency_not_found"];
+/** How every guard begins the reason of such a doubt. */
+const BARE_REFUSAL = /^the service responded with \d{3} without /;
 /** Returns what settles the keys of cluster. */
 export function settler(cluster, { ask, client }) {
     if (typeof ask === "string" && !/^https?:\/\//.test(ask)) {
@@ -23,12 +25,16 @@ export function settler(cluster, { ask, client }) {
  * settled. Only the attempt that was there before the question is settled.
  */
 export async function askOnce(cluster, key, probe, patience) {
-    const by = settler(cluster, probe), record = await by.get(key);
+    const by = settler(cluster, probe), [record, readAt] = await by.getWithLogTime(key);
     if (record.status !== "uncertain")
         return record;
     if (!record.token)
         throw refused("forbidden", "a probe settles keys: its credentials need the role operator");
     const age = record.doubtedAt ? by.doubtedFor(record.token) : 0;
+    const isAfterRefusal = Boolean(record.unbound) || BARE_REFUSAL.test(record.doubtReason ?? "");
+    if (probe.asked && isAfterRefusal && Date.parse(readAt) < Date.parse(String(record.leaseExpiresAt))) {
+        throw new Uncertain(`${key}: after a refusal, the service is asked only when the lease has ended`, key);
+    }
     const late = new AbortController(), asked = { ...record, ...probe.asked };
     const ask = async () => (typeof probe.ask === "string" ? question(probe.ask, probe, asked, late.signal) : probe.ask(asked));
     const over = async () => {

@@ -170,7 +170,7 @@ export interface Settler {
     };
     readonly budget: number;
     readonly warn: Warn;
-    get(key: string): Promise<KeyRecord>;
+    getWithLogTime(key: string): Promise<[record: KeyRecord, readAt: string]>;
     resolve(body: Record<string, unknown>): Promise<KeyRecord>;
     doubtedFor(token: string): number;
 }

@@ -76,6 +76,8 @@ export class Hold {
   private renewal?: ReturnType<typeof setTimeout>; // set from the start of the work to its end
   /** The work has ended. */
   ended = false;
+  /** For its doubt: the request may have come from anybody. */
+  unbindsIfNotApplied = false;
   private generation: number;
   private length: number;
   private sent: number;
@@ -273,7 +275,9 @@ export class Hold {
    */
   private async doubt(cause: unknown): Promise<OncedError> {
     this.end();
-    const said = this.cluster.settle("doubt", "doubted", this.body({ reason: reasonOf(cause) }));
+    const say = (unbound?: true): Promise<Answer> => this.cluster.settle("doubt", "doubted", this.body({ reason: reasonOf(cause), unbound }));
+    // A node of 0.9.0 refuses the member.
+    const said = this.unbindsIfNotApplied ? say(true).catch((e: Refused) => (e.code === "invalid_request" ? say() : Promise.reject(e))) : say();
     this.cluster.background.start(said);
     await sleep(DOUBT_PATIENCE, undefined, said);
     const { key, token, redriveUntil } = this.attempt;

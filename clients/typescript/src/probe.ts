@@ -10,6 +10,8 @@ const LARGEST = 1.5 * MAX_RESPONSE_BYTES; // limit for the characters of an answ
 const FIRST_PAUSE = 50, LONGEST_PAUSE = 2000; // ms; pauses between questions are random, up to these limits
 /** Codes of errors that a retry does not change. */
 const LASTING = ["invalid_request", "unauthorized", "forbidden", "idempotency_not_found"];
+/** How every guard begins the reason of such a doubt. */
+const BARE_REFUSAL = /^the service responded with \d{3} without /;
 
 /** Returns what settles the keys of cluster. */
 export function settler(cluster: Settler, { ask, client }: Probe): Settler {
@@ -26,10 +28,14 @@ export function settler(cluster: Settler, { ask, client }: Probe): Settler {
  * settled. Only the attempt that was there before the question is settled.
  */
 export async function askOnce(cluster: Settler, key: string, probe: Probe, patience: number): Promise<KeyRecord> {
-  const by = settler(cluster, probe), record = await by.get(key);
+  const by = settler(cluster, probe), [record, readAt] = await by.getWithLogTime(key);
   if (record.status !== "uncertain") return record;
   if (!record.token) throw refused("forbidden", "a probe settles keys: its credentials need the role operator");
   const age = record.doubtedAt ? by.doubtedFor(record.token) : 0;
+  const isAfterRefusal = Boolean(record.unbound) || BARE_REFUSAL.test(record.doubtReason ?? "");
+  if (probe.asked && isAfterRefusal && Date.parse(readAt) < Date.parse(String(record.leaseExpiresAt))) {
+    throw new Uncertain(`${key}: after a refusal, the service is asked only when the lease has ended`, key);
+  }
   const late = new AbortController(), asked = { ...record, ...probe.asked };
   const ask = async () => (typeof probe.ask === "string" ? question(probe.ask, probe, asked, late.signal) : probe.ask(asked));
   const over = async () => {
@@ -55,7 +61,7 @@ export async function askOnce(cluster: Settler, key: string, probe: Probe, patie
  * Asks about an uncertain key until it is settled or `wait` has passed, and at least once. If
  * the outcome is still not known, the reason is added to doubt.
  */
-export async function untilKnown(cluster: Settler, call: Call, probe: Probe, doubt: Uncertain): Promise<KeyRecord | undefined> {
+export async function untilKnown(cluster: Settler, call: Call, probe: Probe, doubt: OncedError): Promise<KeyRecord | undefined> {
   const until = now() + ms(call.wait ?? 0);
   for (let pause = FIRST_PAUSE; ; pause = Math.min(2 * pause, LONGEST_PAUSE)) {
     try {

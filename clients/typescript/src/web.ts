@@ -115,7 +115,8 @@ export function idempotent<R extends Request, A extends unknown[]>(
       }
       return (answer = await outgoing(first, run, request.signal));
     }).finally(() => running.delete(request));
-    const served: Served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => {
+    const arrivedAt = Date.now();
+    const served: Served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body, arrivedAt }, request, handle), (e) => {
       void drainIfUnread(request, guard.maxBody);
       return guard.refuse(e, headers);
     });

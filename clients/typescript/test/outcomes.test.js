@@ -38,7 +38,7 @@ for (const name of ["express", "express4"]) {
       const logged = captureWarnings(t), cluster = new Cluster(), app = express().set("env", "test"), post = await startServer(t, app);
       let work;
       mount(app, idempotent(cluster.client(), { caller: "none" }), (_request, _response, next) => void work().catch(next));
-      for (const [status, own] of [[429, "released"], [401, "released"], [402, "failed"]]) {
+      for (const [status, own] of [[429, "uncertain"], [401, "uncertain"], [402, "failed"]]) {
         for (const [next, want] of [[await stripeCallWithStatus(t, status), "uncertain"], [() => Promise.reject(httpError(status)), own]]) {
           const key = newKey();
           work = next;
@@ -98,7 +98,7 @@ for (const name of ["hono", "hono4"]) {
     const { Hono } = requireModule(name), { HTTPException } = requireModule(`${name}/http-exception`), cluster = new Cluster();
     const guard = guarded(cluster.client(), { caller: "none" }, (_, c, next) => next().then(() => c.res));
     for (const [work, want] of [[await stripeCallWithStatus(t, 429), "uncertain"], [() => Promise.reject(new HTTPException(429)), "released"]]) {
-      const app = new Hono().onError((_, c) => c.body(null, 429)).use((c, next) => guard(c.req.raw, c, next)).post("/pay", work), key = newKey();
+      const app = new Hono().onError((_, c) => c.body(null, 429, { "Retry-After": "5" })).use((c, next) => guard(c.req.raw, c, next)).post("/pay", work), key = newKey();
       assert.deepEqual([(await app.fetch(newKeyedRequest(key))).status, cluster.status(key)], [429, want]);
     }
   });

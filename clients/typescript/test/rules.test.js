@@ -99,7 +99,7 @@ for (const [name, guard] of Object.entries(guards)) {
 
 test("options that cannot work are refused at once", () => {
   const probed = { keyHeader: "X-Key", effectHeader: "x-key", redriveFor: "1h", probe: { ask: mustNotRun } };
-  for (const rules of [{ keyHeader: "" }, { keyHeader: "a b" }, { keyHeader: ["A", "B"] }, { onOmitted: true }, { keepSentKey: "false" }, { uncertainStatuses: 429 }, { uncertainStatuses: ["429"] }, { uncertainStatuses: [200] }, probed]) {
-    assert.throws(() => forWeb(new Cluster().client(), { caller: () => 7, ...rules }, mustNotRun), /^TypeError: (keyHeader|onOmitted|keepSentKey|uncertainStatuses|probe): /);
+  for (const rules of [{ keyHeader: "" }, { keyHeader: "a b" }, { keyHeader: ["A", "B"] }, { onOmitted: true }, { keepSentKey: "false" }, { uncertainStatuses: 429 }, { uncertainStatuses: ["429"] }, { uncertainStatuses: [200] }, { releaseStatuses: 403 }, { releaseStatuses: [403], uncertainStatuses: [403] }, probed]) {
+    assert.throws(() => forWeb(new Cluster().client(), { caller: () => 7, ...rules }, mustNotRun), /^TypeError: (keyHeader|onOmitted|keepSentKey|uncertainStatuses|releaseStatuses|probe): /);
   }
 });

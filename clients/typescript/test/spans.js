@@ -51,7 +51,7 @@ test("each call of a batch keeps its own span, unless the option names another",
 test("the middleware makes a span with the outcome of each request", async () => {
   const key = newKey();
   for (const [status, path] of [[429, "/pay"], [200, "/pay"], [200, "/pay"], [200, "/refund"]]) {
-    await idempotent(client, { caller: "none", uncertainStatuses: [] }, () => new Response(null, { status }))(newKeyedRequest(key, { path }));
+    await idempotent(client, { caller: "none", releaseStatuses: [429] }, () => new Response(null, { status }))(newKeyedRequest(key, { path }));
   }
   await client.idle();
   assert.deepEqual(spanOutcomes(), [["released", false, false], ["committed", false, true], ["committed", true, true], ["idempotency_key_conflict", false, false]]);

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hmac
 import re
-from typing import Any, Awaitable, Callable, Dict, List, NamedTuple
+from typing import Any, Awaitable, Callable, Dict, Iterator, List, NamedTuple
 
 from .._keys import misnames, nobody, stored_key
 from .._log import log, warn_once
@@ -13,26 +13,41 @@ from .messages import KEY, Headers, as_utf8
 from .policy import NamespacePolicy
 
 _MAX_FORMER_KEYS = 4
+_UUID = re.compile(r"[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _CREDENTIAL_HEADER = re.compile("authorization|cookie|token|secret|passw|session|credential|api-?key|access-?key", re.IGNORECASE)
 
 
 class RecordKeyWithCredentialHashes(NamedTuple):
     key: str
+    former_keys: List[str]
     members: Dict[str, Any]  #: of the reserve
-    hashes: List[str]  #: this caller's credentialHash, then those that other guards and former rules gave it
+    hashes: Iterator[str]  #: this caller's credentialHash, then those that other guards, former rules and other spellings gave it
+    uuid_spellings: Dict[str, str]  #: the key in another case, by the name of its record under the current rule
 
 
 def names_of(key_spellings: List[str], identity: str, policy: NamespacePolicy) -> RecordKeyWithCredentialHashes:
-    rules = [(sent, rule) for sent in key_spellings for rule in (policy.rule, *policy.former_rules)]
-    key, *former_keys = dict.fromkeys(stored_key(sent, identity if rule == "function" else "") for sent, rule in rules)
-    hashes = list(dict.fromkeys(_compute_credential_hash(sent, identity) if identity and rule != "none" else "" for sent, rule in rules))
+    def stored(spelling: str, rule: str) -> str:
+        return stored_key(spelling, identity if rule == "function" else "")
+
+    def hashes() -> Iterator[str]:
+        """A new key needs only the first."""
+        tried = set()
+        for spelling in *key_spellings, *other_cases:
+            for rule in rules:
+                credential_hash = _compute_credential_hash(spelling, identity) if identity and rule != "none" else ""
+                if credential_hash not in tried:
+                    tried.add(credential_hash)
+                    yield credential_hash
+
+    sent, rules = key_spellings[0], (policy.rule, *policy.former_rules)
+    other_cases = [other for other in (sent.lower(), sent.upper()) if other != sent] if _UUID.fullmatch(sent) else []
+    uuid_spellings = {stored(other, policy.rule): other for other in other_cases}
+    key, *former_keys = dict.fromkeys([*(stored(spelling, rule) for spelling in key_spellings for rule in rules), *uuid_spellings,
+                                       *(stored(other, rule) for rule in policy.former_rules for other in other_cases)])
     members: Dict[str, Any] = {"callerEpoch": policy.epoch}
-    if former_keys:
-        members["formerKeys"] = former_keys[:_MAX_FORMER_KEYS]
-    sent = key_spellings[0]
     if key != sent and re.fullmatch(r"[\da-fA-F]{8}-[\da-fA-F]{4}-7[\da-fA-F]{3}-[89abAB][\da-fA-F]{3}-[\da-fA-F]{12}", sent):
         members["keyBornMs"] = int(sent[:13].replace("-", ""), 16)  # a UUIDv7 contains the time when it was created
-    return RecordKeyWithCredentialHashes(key, members, hashes)
+    return RecordKeyWithCredentialHashes(key, former_keys[:_MAX_FORMER_KEYS], members, hashes(), uuid_spellings)
 
 
 def is_credential(identity: str, headers: Headers) -> bool:

@@ -136,7 +136,8 @@ class Cluster {
     async claimProbingIfUncertain(call, probe) {
         (0, probe_js_1.settler)(this, probe); // throws at once if the probe is not valid
         return this.claimWithoutProbe(call).catch(async (e) => {
-            if (!(e instanceof errors_js_1.Uncertain) || !(await (0, probe_js_1.untilKnown)(this, call, probe, e)))
+            // A question about a record under a former key would be about other work.
+            if (!(e instanceof errors_js_1.Uncertain) || e.key !== call.key || !(await (0, probe_js_1.untilKnown)(this, call, probe, e)))
                 throw e;
             return this.claimWithoutProbe(call);
         });
@@ -205,7 +206,7 @@ class Cluster {
             }
             if (e.code === "idempotency_uncertain") {
                 const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
-                throw new errors_js_1.Uncertain(`${call.key}: an earlier attempt may have done it: check its outcome, then run onced resolve${why}`, call.key, undefined, { cause: e });
+                throw new errors_js_1.Uncertain(`${e.key}: an earlier attempt may have done it: check its outcome, then run onced resolve${why}`, e.key, undefined, { cause: e });
             }
             throw e;
         }
@@ -312,13 +313,17 @@ class Cluster {
     }
     /** Returns the record of a key. */
     async get(key) {
+        return (await this.getWithLogTime(key))[0];
+    }
+    /** Returns the record of a key, and the cluster's time of the read if the response has it. */
+    async getWithLogTime(key) {
         if (!keys_js_1.VALID_KEY.test(key)) { // it would change the path
             throw (0, errors_js_1.refused)("idempotency_key_invalid", `${JSON.stringify(key)} is not a valid key: a key has 8 to 256 letters, digits and . _ : -; ${keys_js_1.INVALID_KEY_HINT}`);
         }
-        return this.nodes.call({ op: `records/${key}`, method: "GET", deadline: (0, platform_js_1.now)() + this.budget }, ({ body }) => {
+        return this.nodes.call({ op: `records/${key}`, method: "GET", deadline: (0, platform_js_1.now)() + this.budget }, ({ body, head }) => {
             if (body.key !== key || !body.status)
                 throw new nodes_js_1.Unreadable("the response is not the record that was asked for");
-            return body;
+            return [body, head?.time ?? ""];
         });
     }
     /** Records what happened to an uncertain attempt, and returns the record of the key. */

@@ -97,7 +97,7 @@ async function serve(guard, head, request, response, next) {
     let held, ran, served;
     response.once("finish", () => request.resume()); // Node discards only a body that nobody has touched
     try {
-        served = await guard.serve({ ...head, ...(await (0, nodebody_js_1.bodyOf)(request, guard.maxBody)) }, request, (run) => {
+        served = await guard.serve({ ...head, arrivedAt: Date.now(), ...(await (0, nodebody_js_1.bodyOf)(request, guard.maxBody)) }, request, (run) => {
             ran = run;
             run.outerHeaders = (0, held_js_1.fieldsOf)(response);
             held = new held_js_1.Held(response);

@@ -61,6 +61,8 @@ class Hold {
         this.call = call;
         /** The work has ended. */
         this.ended = false;
+        /** For its doubt: the request may have come from anybody. */
+        this.unbindsIfNotApplied = false;
         this.renewUntil = Infinity;
         const { record, token, attempt, previousAttempt, leaseRemainingMs, effectId, redriveUntil, redrives = 0 } = granted.body;
         this.length = leaseRemainingMs;
@@ -262,7 +264,9 @@ class Hold {
      */
     async doubt(cause) {
         this.end();
-        const said = this.cluster.settle("doubt", "doubted", this.body({ reason: (0, naming_js_1.reasonOf)(cause) }));
+        const say = (unbound) => this.cluster.settle("doubt", "doubted", this.body({ reason: (0, naming_js_1.reasonOf)(cause), unbound }));
+        // A node of 0.9.0 refuses the member.
+        const said = this.unbindsIfNotApplied ? say(true).catch((e) => (e.code === "invalid_request" ? say() : Promise.reject(e))) : say();
         this.cluster.background.start(said);
         await (0, platform_js_1.sleep)(DOUBT_PATIENCE, undefined, said);
         const { key, token, redriveUntil } = this.attempt;

@@ -1,4 +1,4 @@
-import { Uncertain } from "./errors.js";
+import { OncedError } from "./errors.js";
 import type { Call, KeyRecord, Probe, Settler } from "./types.js";
 /** Returns what settles the keys of cluster. */
 export declare function settler(cluster: Settler, { ask, client }: Probe): Settler;
@@ -11,4 +11,4 @@ export declare function askOnce(cluster: Settler, key: string, probe: Probe, pat
  * Asks about an uncertain key until it is settled or `wait` has passed, and at least once. If
  * the outcome is still not known, the reason is added to doubt.
  */
-export declare function untilKnown(cluster: Settler, call: Call, probe: Probe, doubt: Uncertain): Promise<KeyRecord | undefined>;
+export declare function untilKnown(cluster: Settler, call: Call, probe: Probe, doubt: OncedError): Promise<KeyRecord | undefined>;

@@ -110,7 +110,8 @@ function idempotent(client, rules, handler) {
             }
             return (answer = await outgoing(first, run, request.signal));
         }).finally(() => running.delete(request));
-        const served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body }, request, handle), (e) => {
+        const arrivedAt = Date.now();
+        const served = await bodyOf(request, headers, guard.maxBody).then((body) => guard.serve({ ...head, body, arrivedAt }, request, handle), (e) => {
             void (0, webbody_js_1.drainIfUnread)(request, guard.maxBody);
             return guard.refuse(e, headers);
         });

@@ -25,10 +25,12 @@ export interface Rules<R> {
      */
     onOmitted?: "replay" | "refuse" | undefined;
     /**
-     * Statuses that leave the key uncertain. By default 401, 403, 407, 425 and 429 release it, which is
-     * wrong if the handler passes them on from another service after its effect. Any list, even an
-     * empty one, ends the warning about that.
+     * Statuses that free the key. **The work runs twice if one of them can follow an effect.** By default
+     * 401, 403, 407, 425 and 429 leave the key uncertain, unless a sign such as `WWW-Authenticate` or
+     * `Retry-After` shows that the service itself has refused the request.
      */
+    releaseStatuses?: readonly number[] | undefined;
+    /** Statuses that leave the key uncertain even with such a sign, or that would fail it. */
     uncertainStatuses?: readonly number[] | undefined;
     /**
      * Whether an unsettled record shows operators the key as it was sent, where the stored key is a

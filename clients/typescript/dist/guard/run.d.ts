@@ -4,7 +4,7 @@ import type { Attempt } from "../types.js";
 import { Fields, Incoming, Outgoing } from "./message.js";
 import type { Policy } from "./policy.js";
 import type { CookieAndCredentialWarner } from "./sessions.js";
-import type { HttpStatusRules } from "./statuses.js";
+import { HttpStatusRules } from "./statuses.js";
 /** Returns the run of the nearest guard that a framework's request has passed. */
 export declare const runOfRequest: (request: unknown) => Run | undefined;
 /** Returns the attempt that a handler's request belongs to, or undefined if it is not guarded. Throws if that attempt has ended. */
@@ -33,10 +33,14 @@ export declare class Run {
     route?: () => string | undefined;
     /** The response headers that outer middleware has set before the handler. */
     outerHeaders: Fields;
+    /** Date.now() when the request came. */
+    arrivedAt: number;
     /** The run of the guard around this one. */
     outer?: Run;
     /** A retry will get the response as a replay. */
     private isRecorded;
+    /** The reason of the doubt, if the response is a bare refusal. */
+    private refusalReason?;
     constructor(guard: {
         readonly statuses: HttpStatusRules;
         readonly sessionWarnings: CookieAndCredentialWarner;

@@ -5,6 +5,7 @@ import { logError, messageOf } from "../warnings.js";
 import { declaredLength, hasBody, header } from "./message.js";
 import { isTrailingSlashRedirect, routeOf } from "./operation.js";
 import { recordedResponseLacksBody, encodeResponseForRecord } from "./record.js";
+import { bareRefusalReason, refusesCaller } from "./statuses.js";
 // Shared by all copies of this package.
 const runsByRequest = () => (globalThis[Symbol.for("onced.runs")] ??= new WeakMap());
 /** Returns the run of the nearest guard that a framework's request has passed. */
@@ -35,6 +36,8 @@ export class Run {
         this.omitted = false;
         /** The response headers that outer middleware has set before the handler. */
         this.outerHeaders = [];
+        /** Date.now() when the request came. */
+        this.arrivedAt = 0;
         /** A retry will get the response as a replay. */
         this.isRecorded = false;
     }
@@ -63,7 +66,7 @@ export class Run {
         this.applyTtlHeader(header(response.headers, "Onced-Ttl"));
         const recorded = encodeResponseForRecord(response, this.policy.maxResponseBytes), error = this.verdictErrorForResponse(response, recorded);
         if (error)
-            withDoubtReason(error, this.doubtReasonFor(response));
+            withDoubtReason(error, this.refusalReason ?? this.doubtReasonFor(response));
         this.isRecorded = !error || (error instanceof Failed && error.response === recorded);
         this.omitted = this.isRecorded && hasBody(response.status) && recordedResponseLacksBody(recorded);
         this.warnOfCookies(response.headers);
@@ -95,6 +98,8 @@ export class Run {
                 return "unrecorded";
             if (outcome instanceof NotStarted || outcome instanceof Failed)
                 return outcome instanceof Failed ? "failed" : "released";
+            if (this.refusalReason)
+                return "uncertain"; // it has a warning of its own
             this.cluster.warn(`${outcome.message} (${messageOf(error)}). onced uncertain -n ${this.cluster.nodes.namespace} lists such keys`, "a key is in doubt");
             return "uncertain";
         });
@@ -114,7 +119,7 @@ export class Run {
     }
     /** Returns undefined if the response commits, otherwise the error that it stands for. */
     verdictErrorForResponse(response, recorded) {
-        const { status, headers } = response, { thrown } = this;
+        const { status, headers } = response, { thrown } = this, { statuses } = this.guard;
         const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
         if (this.blocksInner && status === 409) {
             this.cluster.warn("two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces");
@@ -125,19 +130,23 @@ export class Run {
             return thrown instanceof Failed && refusal ? new Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
         if (this.isBodyShorterThanContentLength(response))
             return new Error("the response ended before its Content-Length");
-        if (this.escapedError !== undefined && (refusal || isTrailingSlashRedirect(this.request, response))) {
+        if (this.escapedError !== undefined && (refusal || statuses.mayRelease(status) || isTrailingSlashRedirect(this.request, response))) {
             const name = this.escapedError.constructor?.name ?? "an error";
             this.cluster.warn(`${name} left a handler and became a ${status}. The work may have run, so its key is uncertain. If this error is a refusal, `
                 + "catch it in the handler, and throw NotStarted, Failed or the framework's HTTP error (in Express, one of http-errors)");
             return new Error(`the response was ${status}, after ${name}`);
         }
-        const { statuses } = this.guard;
+        const isBare = !this.hold.attempt.redrives && statuses.isBareRefusal(this.request, response, this.outerHeaders, this.arrivedAt); // a redrive never releases
+        this.hold.unbindsIfNotApplied = isBare && refusesCaller(status);
         if (statuses.doubts(status))
             return new Error(`the response was ${status}`);
-        if (statuses.releases(status) && !this.hold.attempt.redrives)
-            statuses.warnOfRelease(this.methodAndRoute(), status);
-        if (statuses.releases(status) || isTrailingSlashRedirect(this.request, response))
-            return new NotStarted(`the response was ${status}`, { unbound: status < 425 });
+        if (isBare) {
+            statuses.warnOfBareRefusal(this.methodAndRoute(), status);
+            return new Error((this.refusalReason = bareRefusalReason(status)));
+        }
+        if (statuses.mayRelease(status) || isTrailingSlashRedirect(this.request, response)) {
+            return new NotStarted(`the response was ${status}`, { unbound: status < 400 || refusesCaller(status) });
+        }
         if (refusal && status !== 408 && status !== 409)
             return new Failed(`http_${status}`, recorded, { allAttempts: header(headers, "Idempotent-Replayed") === "true" });
         // In a redrive, a redirect says nothing about the earlier attempts.

@@ -1,12 +1,22 @@
 import type { Warn } from "../warnings.js";
+import { Fields, Incoming, Outgoing } from "./message.js";
+import type { Rules } from "./rules.js";
+/** Such a request may have come from anybody, so it must not bind the key. */
+export declare const refusesCaller: (status: number) => boolean;
+/** All guards word it alike, and their probes recognise it. */
+export declare const bareRefusalReason: (status: number) => string;
 export declare class HttpStatusRules {
-    private readonly uncertain;
+    private readonly rules;
     private readonly warn;
     private readonly warned;
-    constructor(uncertain: readonly number[] | undefined, warn: Warn);
+    constructor(rules: Pick<Rules<unknown>, "releaseStatuses" | "uncertainStatuses">, warn: Warn);
     /** Reports whether the user has named the status as uncertain. */
     doubts(status: number): boolean;
-    releases(status: number): boolean;
-    /** Warns once for each route and status, unless the user has chosen the uncertain statuses. */
-    warnOfRelease(route: string, status: number): void;
+    /** Reports whether the status frees the key, unless the response is a bare refusal. */
+    mayRelease(status: number): boolean;
+    private isSetToRelease;
+    /** Reports whether a response refuses a request, and nothing shows that the service itself did so. `outer` was set before the handler, and shows nothing. */
+    isBareRefusal(request: Incoming, { status, headers }: Outgoing, outer: Fields, arrivedAt: number): boolean;
+    /** Warns once for each route and status. */
+    warnOfBareRefusal(route: string, status: number): void;
 }

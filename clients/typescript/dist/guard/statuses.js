@@ -1,25 +1,46 @@
-const RELEASING_STATUSES = [401, 403, 407, 425, 429];
+import { hasExpiredJwt } from "./bearertoken.js";
+import { headerName, headerValues } from "./message.js";
+/** The header by which a service shows that a refusal is its own. */
+const SIGN_HEADERS = { 401: "WWW-Authenticate", 403: "WWW-Authenticate", 407: "Proxy-Authenticate", 425: "Retry-After", 429: "Retry-After" };
 const MAX_WARNINGS = 200; // callers choose the paths
+/** Such a request may have come from anybody, so it must not bind the key. */
+export const refusesCaller = (status) => status === 401 || status === 403 || status === 407;
+/** All guards word it alike, and their probes recognise it. */
+export const bareRefusalReason = (status) => `the service responded with ${status} without ${SIGN_HEADERS[status]}. `
+    + `To release such keys, send that header, or set releaseStatuses: [${status}]. That line runs the work twice if a ${status} can follow an effect`;
 export class HttpStatusRules {
-    constructor(uncertain, warn) {
-        this.uncertain = uncertain;
+    constructor(rules, warn) {
+        this.rules = rules;
         this.warn = warn;
         this.warned = new Set();
     }
     /** Reports whether the user has named the status as uncertain. */
     doubts(status) {
-        return this.uncertain?.includes(status) ?? false;
+        return this.rules.uncertainStatuses?.includes(status) ?? false;
     }
-    releases(status) {
-        return RELEASING_STATUSES.includes(status);
+    /** Reports whether the status frees the key, unless the response is a bare refusal. */
+    mayRelease(status) {
+        return status in SIGN_HEADERS || this.isSetToRelease(status);
     }
-    /** Warns once for each route and status, unless the user has chosen the uncertain statuses. */
-    warnOfRelease(route, status) {
+    isSetToRelease(status) {
+        return this.rules.releaseStatuses?.includes(status) ?? false;
+    }
+    /** Reports whether a response refuses a request, and nothing shows that the service itself did so. `outer` was set before the handler, and shows nothing. */
+    isBareRefusal(request, { status, headers }, outer, arrivedAt) {
+        if (!(status in SIGN_HEADERS) || this.isSetToRelease(status))
+            return false;
+        const partsIn = (fields) => headerValues(fields, headerName(SIGN_HEADERS[status])).flatMap((line) => line.split(",")).map((part) => part.trim());
+        const setBefore = partsIn(outer);
+        if (partsIn(headers).some((part) => part && !setBefore.includes(part)))
+            return false;
+        return !(status === 401 && hasExpiredJwt(request.headers, arrivedAt));
+    }
+    /** Warns once for each route and status. */
+    warnOfBareRefusal(route, status) {
         const cause = `${status} ${route}`;
-        if (this.uncertain || this.warned.has(cause) || this.warned.size >= MAX_WARNINGS)
+        if (this.warned.has(cause) || this.warned.size >= MAX_WARNINGS)
             return;
         this.warned.add(cause);
-        this.warn(`${route} responded with ${status}, so the key is released and a retry runs again. If the handler can pass on a ${status} from another service `
-            + `after its effect, map such errors to 502, or set uncertainStatuses: [${status}]. Otherwise set uncertainStatuses: [] to end this warning`, cause);
+        this.warn(`a key of ${route} is uncertain: ${bareRefusalReason(status)}`, cause);
     }
 }

@@ -8,6 +8,7 @@ export interface Clock {
 /** The members of all calls. Each call has only some of them. */
 interface CallBody {
     key: string;
+    formerKeys?: string[];
     token?: string;
     attemptId?: string;
     operation?: string;
@@ -53,6 +54,7 @@ export declare class Namespace {
     /** Answers one call, or throws a Refusal. `request` is the digest of a reserve's request. */
     answer(op: string | undefined, key: string | undefined, body: CallBody, request: string, digestVersion?: number): [number, Record<string, unknown>];
     private updateAndGetPolicy;
+    private reserveKeyOrFormerKey;
     private reserveKey;
     /** Returns the effect of a first attempt. It keeps the id of a released one while a lease fits into its window. */
     private newOrReusedEffectIdAndWindow;

@@ -1,9 +1,10 @@
 import type { ClaimRequest, ClaimResult, Cluster } from "../cluster.js";
 import { ms } from "../duration.js";
 import { attemptEffectIdWithoutWarning } from "../effectid.js";
-import { Conflict, InFlight, OncedError, Refused } from "../errors.js";
+import { Conflict, InFlight, OncedError, Refused, Uncertain } from "../errors.js";
 import type { Client } from "../index.js";
 import { sha256 } from "../platform.js";
+import { untilKnown } from "../probe.js";
 import { RESPONSE_LIMIT_HINT } from "../responselimit.js";
 import { CallSpan, traceCall } from "../span.js";
 import type { KeyRecord } from "../types.js";
@@ -19,7 +20,7 @@ import { problemResponse, tooLarge } from "./problem.js";
 import { OMITTED_HEADER, buildReplayResponse, describeLoss } from "./record.js";
 import { KNOWN_METHODS, Rules, validateGuardOptions, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
 import { Run, runOfRequest } from "./run.js";
-import { KeyAndCaller, deriveKeysAndCredentialHashes, requireCallerIdentity, keyHeaderAsLatin1AndUtf8 } from "./sender.js";
+import { KeyAndCaller, StoredKeys, deriveKeysAndCredentialHashes, requireCallerIdentity, keyHeaderAsLatin1AndUtf8 } from "./sender.js";
 import { CookieAndCredentialWarner } from "./sessions.js";
 import { HttpStatusRules } from "./statuses.js";
 import { findKeyLikeFieldInBody, findKeyLikeFieldInText } from "./stray.js";
@@ -55,7 +56,7 @@ export class Guard<R> {
     for (const method of this.methods) {
       if (method && !KNOWN_METHODS.includes(method)) this.warn(`methods has the unknown method ${method}: unless your service has such a method, write POST, PUT, PATCH or DELETE`);
     }
-    this.statuses = new HttpStatusRules(rules.uncertainStatuses, this.warn);
+    this.statuses = new HttpStatusRules(rules, this.warn);
     this.cluster = client.cluster.within(DECISION_TIMEOUT);
     this.policyCache = new PolicyCache(this.cluster, rules.caller === "none" ? "none" : "function");
     if (rules.redriveFor === undefined) return;
@@ -119,7 +120,7 @@ export class Guard<R> {
   }
 
   private async claimRunAndRespond(request: Incoming, of: R, handle: (run: Run) => Promise<Outgoing>, span?: CallSpan): Promise<Served> {
-    const outer = runOfRequest(of);
+    const outer = runOfRequest(of), { arrivedAt = Date.now() } = request;
     let run: Run | Outgoing, correlationId: string | undefined;
     try {
       this.refuseSeveralOverrides(request);
@@ -138,6 +139,7 @@ export class Guard<R> {
     if (!(run instanceof Run)) return { answer: await decompressUnlessAccepted(run, request.headers) };
 
     this.setHandlerRequestHeaders(run, request.headers);
+    run.arrivedAt = arrivedAt;
     run.attach(of);
     let answer: Outgoing;
     try {
@@ -211,29 +213,56 @@ export class Guard<R> {
       ttl: rules.ttl, lease: rules.lease ?? DEFAULT_LEASE, redriveFor: rules.redriveFor,
       idOptional: effectIdHeaderName(rules) === this.keyHeader, // without an id the handler still gets the caller's key
     };
-    for (let tries = 1; ; tries++) {
-      const policy = await this.policyCache.get(), { key, formerKeys, hashes, keyBornMs } = await deriveKeysAndCredentialHashes(keyDecodings, identity, policy);
+    let respelled: string | undefined, probed = false;
+    for (let policyChanges = 0; ; ) {
+      const policy = await this.policyCache.get(), spellings = respelled ? [respelled] : keyDecodings;
+      const { key, formerKeys, hashes, uuidSpellings, keyBornMs } = await deriveKeysAndCredentialHashes(spellings, identity, policy);
       const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
       // With shared keys, a question about this caller could settle the attempt of another.
-      const probe = rules.probe && (policy.callerRule || !identity) ? { ...rules.probe, asked: { key: keyDecodings[0], caller: identity } } : undefined;
-      const wait = this.isKeyHeldByOuterGuard(runOfRequest(of), key) || (await this.isKeyHeldByGateway(request, key)) ? 0 : rules.wait;
+      const probe = rules.probe && (policy.callerRule || !identity) ? { ...rules.probe, asked: { key: spellings[0], caller: identity } } : undefined;
+      const wait = rules.wait && (await this.isAnyKeyHeldOutside(request, of, [key, ...formerKeys])) ? 0 : rules.wait;
+      const claim = { ...call, key, more, probe, wait, sentKey: call.sentKey && (respelled ?? call.sentKey) };
       try {
-        return await this.claimTryingPathAndHashVariants(request, { ...call, key, more, probe, wait }, hashes, policy, span);
+        const run = await this.claimTryingPathAndHashVariants(request, claim, hashes, policy, span);
+        // Probes and receivers know the work by one spelling.
+        const spelling = run instanceof Run && (uuidSpellings.get(run.hold.attempt.key) ?? respelled);
+        if (spelling) run.changes.set(this.keyHeader, spelling);
+        return run;
       } catch (e) {
-        if ((e as Refused).code !== "idempotency_caller_changed" || tries === 3) throw e;
-        this.policyCache.invalidate(policy);
+        const mayBeUncertain = (e instanceof Uncertain && !e.token) || e instanceof Conflict; // a conflict hides the status
+        if (mayBeUncertain && !respelled && uuidSpellings.has(e.key ?? "")) {
+          respelled = uuidSpellings.get(e.key ?? ""); // a probe must ask about the spelling that the handler got, and a redrive needs its hash
+        } else if (e instanceof Conflict && !probed && (await this.probeUnbindingDoubt(claim, e))) {
+          probed = true;
+        } else if ((e as Refused).code === "idempotency_caller_changed" && ++policyChanges < 3) {
+          this.policyCache.invalidate(policy);
+        } else {
+          throw e;
+        }
       }
     }
   }
 
+  private async isAnyKeyHeldOutside(request: Incoming, of: R, keys: string[]): Promise<boolean> {
+    for (const key of keys) if (this.isKeyHeldByOuterGuard(runOfRequest(of), key) || (await this.isKeyHeldByGateway(request, key))) return true;
+    return false;
+  }
+
+  /** Reports whether the probe has settled a key that another request, which was refused, keeps uncertain. Its sender may never retry. */
+  private async probeUnbindingDoubt({ key, probe }: ClaimRequest, conflict: Conflict): Promise<boolean> {
+    if (!probe || conflict.key !== key) return false;
+    const record = await this.cluster.get(key).catch(() => undefined);
+    return Boolean(record?.unbound && (await untilKnown(this.cluster, { key }, probe, conflict)));
+  }
+
   /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
   private async claimTryingPathAndHashVariants(
-    request: Incoming, call: ClaimRequest, hashes: (string | undefined)[], policy: Policy, span?: CallSpan,
+    request: Incoming, call: ClaimRequest, hashes: StoredKeys["hashes"], policy: Policy, span?: CallSpan,
   ): Promise<Run | Outgoing> {
     let { operation } = call, claimed: ClaimResult | undefined, conflict: Conflict | undefined, spellings: string[] = [];
     while (!claimed) {
       try {
-        claimed = await this.cluster.claim({ ...call, operation, more: { ...call.more, credentialHash: hashes[0] } }, span);
+        claimed = await this.cluster.claim({ ...call, operation, more: { ...call.more, credentialHash: await hashes[0]() } }, span);
       } catch (e) {
         if ((e as Refused).code === "idempotency_other_credentials" && hashes.length > 1) {
           hashes = hashes.slice(1);

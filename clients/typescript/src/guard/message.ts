@@ -14,6 +14,8 @@ export interface Incoming {
   body: Uint8Array;
   /** The body as JSON, if it has already been parsed. */
   json?: unknown;
+  /** Date.now() before the body was read. Default: when it is served. */
+  arrivedAt?: number;
 }
 
 /** A complete response. */

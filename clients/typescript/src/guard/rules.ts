@@ -27,10 +27,12 @@ export interface Rules<R> {
    */
   onOmitted?: "replay" | "refuse" | undefined;
   /**
-   * Statuses that leave the key uncertain. By default 401, 403, 407, 425 and 429 release it, which is
-   * wrong if the handler passes them on from another service after its effect. Any list, even an
-   * empty one, ends the warning about that.
+   * Statuses that free the key. **The work runs twice if one of them can follow an effect.** By default
+   * 401, 403, 407, 425 and 429 leave the key uncertain, unless a sign such as `WWW-Authenticate` or
+   * `Retry-After` shows that the service itself has refused the request.
    */
+  releaseStatuses?: readonly number[] | undefined;
+  /** Statuses that leave the key uncertain even with such a sign, or that would fail it. */
   uncertainStatuses?: readonly number[] | undefined;
   /**
    * Whether an unsettled record shows operators the key as it was sent, where the stored key is a
@@ -92,11 +94,15 @@ export function validateGuardOptions<R>(rules: Rules<R>): void {
   const { keyHeader, onOmitted } = rules;
   if (keyHeader !== undefined && !(typeof keyHeader === "string" && HEADER_NAME.test(keyHeader))) throw new TypeError(`keyHeader: ${JSON.stringify(keyHeader)} is not a header name`);
   if (![undefined, "replay", "refuse"].includes(onOmitted)) throw new TypeError(`onOmitted: use "replay" or "refuse", not ${JSON.stringify(onOmitted)}`);
-  const { keepSentKey, uncertainStatuses = [] } = rules;
+  const { keepSentKey, releaseStatuses = [], uncertainStatuses = [] } = rules;
   if (keepSentKey !== undefined && typeof keepSentKey !== "boolean") throw new TypeError(`keepSentKey: use true or false, not ${JSON.stringify(keepSentKey)}`);
-  if (!Array.isArray(uncertainStatuses) || !uncertainStatuses.every((status) => Number.isInteger(status) && status >= 400 && status < 600)) {
-    throw new TypeError(`uncertainStatuses: use a list of numbers from 400 to 599, such as [429], not ${JSON.stringify(uncertainStatuses)}`);
+  for (const [name, statuses] of Object.entries({ releaseStatuses, uncertainStatuses })) {
+    if (!Array.isArray(statuses) || !statuses.every((status) => Number.isInteger(status) && status >= 400 && status < 600)) {
+      throw new TypeError(`${name}: use a list of numbers from 400 to 599, such as [429], not ${JSON.stringify(statuses)}`);
+    }
   }
+  const both = releaseStatuses.find((status) => uncertainStatuses.includes(status));
+  if (both) throw new TypeError(`releaseStatuses: ${both} is in uncertainStatuses too: keep it there if it can follow an effect`);
   if (rules.redriveFor === undefined) {
     if (rules.effectHeader !== undefined) throw new TypeError("effectHeader: there is an effect id only with redriveFor");
     return;

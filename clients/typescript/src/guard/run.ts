@@ -10,7 +10,7 @@ import { isTrailingSlashRedirect, routeOf } from "./operation.js";
 import type { Policy } from "./policy.js";
 import { recordedResponseLacksBody, encodeResponseForRecord } from "./record.js";
 import type { CookieAndCredentialWarner } from "./sessions.js";
-import type { HttpStatusRules } from "./statuses.js";
+import { HttpStatusRules, bareRefusalReason, refusesCaller } from "./statuses.js";
 
 // Shared by all copies of this package.
 const runsByRequest = (): WeakMap<object, Run> => ((globalThis as unknown as Record<symbol, WeakMap<object, Run>>)[Symbol.for("onced.runs")] ??= new WeakMap());
@@ -43,10 +43,14 @@ export class Run {
   route?: () => string | undefined;
   /** The response headers that outer middleware has set before the handler. */
   outerHeaders: Fields = [];
+  /** Date.now() when the request came. */
+  arrivedAt = 0;
   /** The run of the guard around this one. */
   outer?: Run;
   /** A retry will get the response as a replay. */
   private isRecorded = false;
+  /** The reason of the doubt, if the response is a bare refusal. */
+  private refusalReason?: string;
 
   constructor(
     readonly guard: { readonly statuses: HttpStatusRules; readonly sessionWarnings: CookieAndCredentialWarner },
@@ -76,7 +80,7 @@ export class Run {
     const { attempt } = this.hold;
     this.applyTtlHeader(header(response.headers, "Onced-Ttl"));
     const recorded = encodeResponseForRecord(response, this.policy.maxResponseBytes), error = this.verdictErrorForResponse(response, recorded);
-    if (error) withDoubtReason(error, this.doubtReasonFor(response));
+    if (error) withDoubtReason(error, this.refusalReason ?? this.doubtReasonFor(response));
     this.isRecorded = !error || (error instanceof Failed && error.response === recorded);
     this.omitted = this.isRecorded && hasBody(response.status) && recordedResponseLacksBody(recorded);
     this.warnOfCookies(response.headers);
@@ -107,6 +111,7 @@ export class Run {
       const outcome = await hold.failWith(error);
       if (outcome instanceof Unrecorded) return "unrecorded";
       if (outcome instanceof NotStarted || outcome instanceof Failed) return outcome instanceof Failed ? "failed" : "released";
+      if (this.refusalReason) return "uncertain"; // it has a warning of its own
       this.cluster.warn(`${outcome.message} (${messageOf(error)}). onced uncertain -n ${this.cluster.nodes.namespace} lists such keys`, "a key is in doubt");
       return "uncertain";
     });
@@ -127,7 +132,7 @@ export class Run {
 
   /** Returns undefined if the response commits, otherwise the error that it stands for. */
   private verdictErrorForResponse(response: Outgoing, recorded: unknown): Error | undefined {
-    const { status, headers } = response, { thrown } = this;
+    const { status, headers } = response, { thrown } = this, { statuses } = this.guard;
     const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
     if (this.blocksInner && status === 409) {
       this.cluster.warn("two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces");
@@ -136,16 +141,22 @@ export class Run {
     // An error handler that answers with a success may have done the work in another way.
     if (isVerdict(thrown) && !success) return thrown instanceof Failed && refusal ? new Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
     if (this.isBodyShorterThanContentLength(response)) return new Error("the response ended before its Content-Length");
-    if (this.escapedError !== undefined && (refusal || isTrailingSlashRedirect(this.request, response))) {
+    if (this.escapedError !== undefined && (refusal || statuses.mayRelease(status) || isTrailingSlashRedirect(this.request, response))) {
       const name = (this.escapedError as object).constructor?.name ?? "an error";
       this.cluster.warn(`${name} left a handler and became a ${status}. The work may have run, so its key is uncertain. If this error is a refusal, `
         + "catch it in the handler, and throw NotStarted, Failed or the framework's HTTP error (in Express, one of http-errors)");
       return new Error(`the response was ${status}, after ${name}`);
     }
-    const { statuses } = this.guard;
+    const isBare = !this.hold.attempt.redrives && statuses.isBareRefusal(this.request, response, this.outerHeaders, this.arrivedAt); // a redrive never releases
+    this.hold.unbindsIfNotApplied = isBare && refusesCaller(status);
     if (statuses.doubts(status)) return new Error(`the response was ${status}`);
-    if (statuses.releases(status) && !this.hold.attempt.redrives) statuses.warnOfRelease(this.methodAndRoute(), status);
-    if (statuses.releases(status) || isTrailingSlashRedirect(this.request, response)) return new NotStarted(`the response was ${status}`, { unbound: status < 425 });
+    if (isBare) {
+      statuses.warnOfBareRefusal(this.methodAndRoute(), status);
+      return new Error((this.refusalReason = bareRefusalReason(status)));
+    }
+    if (statuses.mayRelease(status) || isTrailingSlashRedirect(this.request, response)) {
+      return new NotStarted(`the response was ${status}`, { unbound: status < 400 || refusesCaller(status) });
+    }
     if (refusal && status !== 408 && status !== 409) return new Failed(`http_${status}`, recorded, { allAttempts: header(headers, "Idempotent-Replayed") === "true" });
     // In a redrive, a redirect says nothing about the earlier attempts.
     return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the response was ${status}`);

@@ -7,6 +7,7 @@ import { decodeHeaderAsUtf8 } from "./message.js";
 import type { Policy } from "./policy.js";
 
 const MAX_FORMER_KEYS = 4;
+const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i;
 
 /** The decodings of a request's key, and its caller's identity, which is empty if there is one caller alone. */
 export interface KeyAndCaller {
@@ -53,18 +54,24 @@ export async function requireCallerIdentity(caller: () => unknown, warn: Warn): 
 export interface StoredKeys {
   key: string;
   formerKeys: string[];
-  /** The credentialHash of a new record, then those that an existing one may have. */
-  hashes: (string | undefined)[];
+  /** Each computes a credentialHash: that of a new record, then those that an existing one may have. */
+  hashes: (() => Promise<string | undefined>)[];
+  /** The key in another case, by the name of its record under the current rule. */
+  uuidSpellings: Map<string, string>;
   keyBornMs?: number;
 }
 
 export async function deriveKeysAndCredentialHashes(keyDecodings: string[], identity: string, policy: Policy): Promise<StoredKeys> {
-  const names = keyDecodings.flatMap((sent) => [policy.callerRule, ...policy.formerRules].map((rule) => storedKey(sent, rule === "function" ? identity : "")));
-  const [key, ...formerKeys] = new Set(await Promise.all(names)), [sent] = keyDecodings;
+  const [sent] = keyDecodings, rules = [policy.callerRule, ...policy.formerRules];
+  const otherCases = UUID.test(sent) ? [sent.toLowerCase(), sent.toUpperCase()].filter((other) => other !== sent) : [];
+  const stored = (spelling: string, rule: string): Promise<string> => storedKey(spelling, rule === "function" ? identity : "");
+  const ownNames = keyDecodings.flatMap((decoding) => rules.map((rule) => stored(decoding, rule)));
+  const names = await Promise.all([...ownNames, ...rules.flatMap((rule) => otherCases.map((other) => stored(other, rule)))]);
+  const [key, ...formerKeys] = new Set(names), uuidSpellings = new Map(otherCases.map((other, i) => [names[ownNames.length + i], other]));
   const hashes: StoredKeys["hashes"] = [];
-  if (identity) for (const decoding of keyDecodings) hashes.push(`sha256-${await hmac(`onced identity 1\nfunction\n${identity}`, `0  ${decoding}`)}`);
-  if (!identity || policy.formerRules.includes("none")) hashes.push(undefined);
+  if (identity) for (const spelling of [...keyDecodings, ...otherCases]) hashes.push(async () => `sha256-${await hmac(`onced identity 1\nfunction\n${identity}`, `0  ${spelling}`)}`);
+  if (!identity || policy.formerRules.includes("none")) hashes.push(async () => undefined);
   // A UUIDv7 contains the time when it was created, which its hash hides.
   const isHashedUuid7 = key !== sent && /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i.test(sent);
-  return { key, formerKeys: formerKeys.slice(0, MAX_FORMER_KEYS), hashes, keyBornMs: isHashedUuid7 ? parseInt(sent.slice(0, 13).replace("-", ""), 16) : undefined };
+  return { key, formerKeys: formerKeys.slice(0, MAX_FORMER_KEYS), hashes, uuidSpellings, keyBornMs: isHashedUuid7 ? parseInt(sent.slice(0, 13).replace("-", ""), 16) : undefined };
 }

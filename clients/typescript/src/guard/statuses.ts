@@ -1,29 +1,53 @@
-// The statuses that free a key. A guard cannot see whether one comes from another service, after the effect.
+// Which refusals free a key. A status alone does not: a handler may have passed it on from another service, after its effect.
 import type { Warn } from "../warnings.js";
+import { hasExpiredJwt } from "./bearertoken.js";
+import { Fields, Incoming, Outgoing, headerName, headerValues } from "./message.js";
+import type { Rules } from "./rules.js";
 
-const RELEASING_STATUSES = [401, 403, 407, 425, 429];
+/** The header by which a service shows that a refusal is its own. */
+const SIGN_HEADERS: Record<number, string> = { 401: "WWW-Authenticate", 403: "WWW-Authenticate", 407: "Proxy-Authenticate", 425: "Retry-After", 429: "Retry-After" };
 const MAX_WARNINGS = 200; // callers choose the paths
+
+/** Such a request may have come from anybody, so it must not bind the key. */
+export const refusesCaller = (status: number): boolean => status === 401 || status === 403 || status === 407;
+
+/** All guards word it alike, and their probes recognise it. */
+export const bareRefusalReason = (status: number): string => `the service responded with ${status} without ${SIGN_HEADERS[status]}. `
+  + `To release such keys, send that header, or set releaseStatuses: [${status}]. That line runs the work twice if a ${status} can follow an effect`;
 
 export class HttpStatusRules {
   private readonly warned = new Set<string>();
 
-  constructor(private readonly uncertain: readonly number[] | undefined, private readonly warn: Warn) {}
+  constructor(private readonly rules: Pick<Rules<unknown>, "releaseStatuses" | "uncertainStatuses">, private readonly warn: Warn) {}
 
   /** Reports whether the user has named the status as uncertain. */
   doubts(status: number): boolean {
-    return this.uncertain?.includes(status) ?? false;
+    return this.rules.uncertainStatuses?.includes(status) ?? false;
   }
 
-  releases(status: number): boolean {
-    return RELEASING_STATUSES.includes(status);
+  /** Reports whether the status frees the key, unless the response is a bare refusal. */
+  mayRelease(status: number): boolean {
+    return status in SIGN_HEADERS || this.isSetToRelease(status);
   }
 
-  /** Warns once for each route and status, unless the user has chosen the uncertain statuses. */
-  warnOfRelease(route: string, status: number): void {
+  private isSetToRelease(status: number): boolean {
+    return this.rules.releaseStatuses?.includes(status) ?? false;
+  }
+
+  /** Reports whether a response refuses a request, and nothing shows that the service itself did so. `outer` was set before the handler, and shows nothing. */
+  isBareRefusal(request: Incoming, { status, headers }: Outgoing, outer: Fields, arrivedAt: number): boolean {
+    if (!(status in SIGN_HEADERS) || this.isSetToRelease(status)) return false;
+    const partsIn = (fields: Fields): string[] => headerValues(fields, headerName(SIGN_HEADERS[status])).flatMap((line) => line.split(",")).map((part) => part.trim());
+    const setBefore = partsIn(outer);
+    if (partsIn(headers).some((part) => part && !setBefore.includes(part))) return false;
+    return !(status === 401 && hasExpiredJwt(request.headers, arrivedAt));
+  }
+
+  /** Warns once for each route and status. */
+  warnOfBareRefusal(route: string, status: number): void {
     const cause = `${status} ${route}`;
-    if (this.uncertain || this.warned.has(cause) || this.warned.size >= MAX_WARNINGS) return;
+    if (this.warned.has(cause) || this.warned.size >= MAX_WARNINGS) return;
     this.warned.add(cause);
-    this.warn(`${route} responded with ${status}, so the key is released and a retry runs again. If the handler can pass on a ${status} from another service `
-      + `after its effect, map such errors to 502, or set uncertainStatuses: [${status}]. Otherwise set uncertainStatuses: [] to end this warning`, cause);
+    this.warn(`a key of ${route} is uncertain: ${bareRefusalReason(status)}`, cause);
   }
 }

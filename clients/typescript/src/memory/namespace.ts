@@ -18,6 +18,7 @@ export interface Clock {
 /** The members of all calls. Each call has only some of them. */
 interface CallBody {
   key: string;
+  formerKeys?: string[];
   token?: string;
   attemptId?: string;
   operation?: string;
@@ -61,6 +62,7 @@ class KeyState {
   spentAttemptIds: string[] = []; // attemptIds whose claim was released
   state: "pending" | "doubted" | "committed" | "failed" | "released" = "released";
   unbound = true; // the next claim may be for another request
+  unbindsIfNotApplied = false; // by its doubt
   outcome: Record<string, unknown> = {};
   canonicalOutcome = ""; // with which outcomes are compared
   request = "";
@@ -144,7 +146,7 @@ export class Namespace {
       case undefined:
         return [200, this.updateAndGetPolicy(body)];
       case "reserve":
-        return this.reserveKey(body, request, digestVersion);
+        return this.reserveKeyOrFormerKey(body, request, digestVersion);
       case "commit":
       case "fail":
         return [200, this.commitOrFail(op === "commit" ? "committed" : "failed", body)];
@@ -171,6 +173,16 @@ export class Namespace {
     this.keepForever = keepForever;
     const policy = { caller, maxResponseBytes: DEFAULT_RESPONSE_BYTES, keepForever: keepForever || undefined };
     return { name: this.name, version: 1, callerEpoch: 1, callerInUse: this.callerInUse, policy };
+  }
+
+  private reserveKeyOrFormerKey(body: CallBody, request: string, digestVersion: number): [number, Record<string, unknown>] {
+    const key = [body.key, ...(body.formerKeys ?? [])].find((name) => (this.records.get(name)?.state ?? "released") !== "released") ?? body.key;
+    try {
+      return this.reserveKey({ ...body, key }, request, digestVersion);
+    } catch (e) {
+      if (e instanceof Refusal) e.members.key = key;
+      throw e;
+    }
   }
 
   private reserveKey(body: CallBody, request: string, digestVersion: number): [number, Record<string, unknown>] {
@@ -259,7 +271,7 @@ export class Namespace {
 
   private markUncertain(body: CallBody): Record<string, unknown> {
     const record = this.requireUnsettledRecord(body, true);
-    if (record.state !== "doubted") Object.assign(record, { state: "doubted", doubtedAt: this.now, doubtReason: body.reason });
+    if (record.state !== "doubted") Object.assign(record, { state: "doubted", doubtedAt: this.now, doubtReason: body.reason, unbindsIfNotApplied: Boolean(body.unbound) });
     return { outcome: "doubted", record: this.recordToJson(body.key) };
   }
 
@@ -318,9 +330,9 @@ export class Namespace {
     return { outcome: "released", record: this.recordToJson(body.key) };
   }
 
-  private abandonUnusedClaim({ key, attemptId }: CallBody): Record<string, unknown> {
+  private abandonUnusedClaim({ key: ownKey, formerKeys = [], attemptId }: CallBody): Record<string, unknown> {
     if (!attemptId) throw new Refusal("invalid_request", { detail: "attemptId is missing" });
-    const record = this.records.get(key);
+    const key = [ownKey, ...formerKeys].find((name) => this.records.get(name)?.attemptId === attemptId) ?? ownKey, record = this.records.get(key);
     if (!record || record.attemptId !== attemptId || record.isSettled) return { outcome: "unclaimed" };
     const own = { key, token: record.token, reason: "a redrive did not start; an earlier attempt may have taken effect" };
     return record.state === "doubted" || (record.state === "pending" && record.effect?.redrives) ? this.markUncertain(own) : this.releaseClaim(own, false);
@@ -343,9 +355,10 @@ export class Namespace {
       const dropsEffect = handsOnEffect && body.allAttempts;
       const ended = record.state === "released" && !dropsEffect ? record.ended : verdict;
       if (dropsEffect) record.effect = undefined;
+      const unbinds = Boolean(body.unbound) || (record.state === "doubted" && record.unbindsIfNotApplied);
       this.releaseClaim(body, true);
       record.ended = ended;
-      record.unbound ||= Boolean(body.unbound);
+      record.unbound ||= unbinds;
     } else if (record.state !== verdict || "response" in body || "errorCode" in body) {
       this.commitOrFail(verdict, body);
     }
@@ -357,10 +370,12 @@ export class Namespace {
     if (!record?.attempt) throw new Refusal("idempotency_not_found");
     const shown = this.recordToJson(key), token = shown.status === "uncertain" ? record.token : undefined;
     const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseRemaining(this.now) < effect.until) || undefined;
-    const sentKey = record.state === "pending" || record.state === "doubted" ? record.sentKey : undefined;
+    const isClaimed = record.state === "pending" || record.state === "doubted", sentKey = isClaimed ? record.sentKey : undefined;
+    const unbound = (record.state === "released" ? record.unbound : record.state === "doubted" && record.unbindsIfNotApplied) || undefined;
+    const claim = { unbound, leaseExpiresAt: isClaimed ? new Date(record.leaseEnds).toISOString() : undefined };
     const names = { sentKey, correlationId: record.correlationId, doubtReason: record.state === "doubted" ? record.doubtReason : undefined };
     const digests = { requestHash: record.request, digestVersion: record.digestVersion || undefined };
-    return { ...shown, ...names, ...digests, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
+    return { ...shown, ...names, ...digests, ...claim, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
   }
 
   private recordToJson(key: string): Record<string, unknown> {

@@ -60,6 +60,9 @@ export declare class Guard<R> {
     private readKeyAndCaller;
     /** Returns a Run if the handler must run, otherwise the recorded response. Throws refusals. */
     private claimOrReplay;
+    private isAnyKeyHeldOutside;
+    /** Reports whether the probe has settled a key that another request, which was refused, keeps uncertain. Its sender may never retry. */
+    private probeUnbindingDoubt;
     /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
     private claimTryingPathAndHashVariants;
     private refuseIncompleteReplay;

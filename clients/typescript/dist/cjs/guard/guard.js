@@ -5,6 +5,7 @@ const duration_js_1 = require("../duration.js");
 const effectid_js_1 = require("../effectid.js");
 const errors_js_1 = require("../errors.js");
 const platform_js_1 = require("../platform.js");
+const probe_js_1 = require("../probe.js");
 const responselimit_js_1 = require("../responselimit.js");
 const span_js_1 = require("../span.js");
 const warnings_js_1 = require("../warnings.js");
@@ -45,7 +46,7 @@ class Guard {
             if (method && !rules_js_1.KNOWN_METHODS.includes(method))
                 this.warn(`methods has the unknown method ${method}: unless your service has such a method, write POST, PUT, PATCH or DELETE`);
         }
-        this.statuses = new statuses_js_1.HttpStatusRules(rules.uncertainStatuses, this.warn);
+        this.statuses = new statuses_js_1.HttpStatusRules(rules, this.warn);
         this.cluster = client.cluster.within(DECISION_TIMEOUT);
         this.policyCache = new policy_js_1.PolicyCache(this.cluster, rules.caller === "none" ? "none" : "function");
         if (rules.redriveFor === undefined)
@@ -111,7 +112,7 @@ class Guard {
         return (0, span_js_1.traceCall)(this.cluster.nodes.namespace, undefined, (span) => this.claimRunAndRespond(request, of, handle, span));
     }
     async claimRunAndRespond(request, of, handle, span) {
-        const outer = (0, run_js_1.runOfRequest)(of);
+        const outer = (0, run_js_1.runOfRequest)(of), { arrivedAt = Date.now() } = request;
         let run, correlationId;
         try {
             this.refuseSeveralOverrides(request);
@@ -133,6 +134,7 @@ class Guard {
         if (!(run instanceof run_js_1.Run))
             return { answer: await (0, encoding_js_1.decompressUnlessAccepted)(run, request.headers) };
         this.setHandlerRequestHeaders(run, request.headers);
+        run.arrivedAt = arrivedAt;
         run.attach(of);
         let answer;
         try {
@@ -210,28 +212,59 @@ class Guard {
             ttl: rules.ttl, lease: rules.lease ?? DEFAULT_LEASE, redriveFor: rules.redriveFor,
             idOptional: (0, rules_js_1.effectIdHeaderName)(rules) === this.keyHeader, // without an id the handler still gets the caller's key
         };
-        for (let tries = 1;; tries++) {
-            const policy = await this.policyCache.get(), { key, formerKeys, hashes, keyBornMs } = await (0, sender_js_1.deriveKeysAndCredentialHashes)(keyDecodings, identity, policy);
+        let respelled, probed = false;
+        for (let policyChanges = 0;;) {
+            const policy = await this.policyCache.get(), spellings = respelled ? [respelled] : keyDecodings;
+            const { key, formerKeys, hashes, uuidSpellings, keyBornMs } = await (0, sender_js_1.deriveKeysAndCredentialHashes)(spellings, identity, policy);
             const more = { callerEpoch: policy.epoch, formerKeys: formerKeys.length ? formerKeys : undefined, keyBornMs };
             // With shared keys, a question about this caller could settle the attempt of another.
-            const probe = rules.probe && (policy.callerRule || !identity) ? { ...rules.probe, asked: { key: keyDecodings[0], caller: identity } } : undefined;
-            const wait = this.isKeyHeldByOuterGuard((0, run_js_1.runOfRequest)(of), key) || (await this.isKeyHeldByGateway(request, key)) ? 0 : rules.wait;
+            const probe = rules.probe && (policy.callerRule || !identity) ? { ...rules.probe, asked: { key: spellings[0], caller: identity } } : undefined;
+            const wait = rules.wait && (await this.isAnyKeyHeldOutside(request, of, [key, ...formerKeys])) ? 0 : rules.wait;
+            const claim = { ...call, key, more, probe, wait, sentKey: call.sentKey && (respelled ?? call.sentKey) };
             try {
-                return await this.claimTryingPathAndHashVariants(request, { ...call, key, more, probe, wait }, hashes, policy, span);
+                const run = await this.claimTryingPathAndHashVariants(request, claim, hashes, policy, span);
+                // Probes and receivers know the work by one spelling.
+                const spelling = run instanceof run_js_1.Run && (uuidSpellings.get(run.hold.attempt.key) ?? respelled);
+                if (spelling)
+                    run.changes.set(this.keyHeader, spelling);
+                return run;
             }
             catch (e) {
-                if (e.code !== "idempotency_caller_changed" || tries === 3)
+                const mayBeUncertain = (e instanceof errors_js_1.Uncertain && !e.token) || e instanceof errors_js_1.Conflict; // a conflict hides the status
+                if (mayBeUncertain && !respelled && uuidSpellings.has(e.key ?? "")) {
+                    respelled = uuidSpellings.get(e.key ?? ""); // a probe must ask about the spelling that the handler got, and a redrive needs its hash
+                }
+                else if (e instanceof errors_js_1.Conflict && !probed && (await this.probeUnbindingDoubt(claim, e))) {
+                    probed = true;
+                }
+                else if (e.code === "idempotency_caller_changed" && ++policyChanges < 3) {
+                    this.policyCache.invalidate(policy);
+                }
+                else {
                     throw e;
-                this.policyCache.invalidate(policy);
+                }
             }
         }
+    }
+    async isAnyKeyHeldOutside(request, of, keys) {
+        for (const key of keys)
+            if (this.isKeyHeldByOuterGuard((0, run_js_1.runOfRequest)(of), key) || (await this.isKeyHeldByGateway(request, key)))
+                return true;
+        return false;
+    }
+    /** Reports whether the probe has settled a key that another request, which was refused, keeps uncertain. Its sender may never retry. */
+    async probeUnbindingDoubt({ key, probe }, conflict) {
+        if (!probe || conflict.key !== key)
+            return false;
+        const record = await this.cluster.get(key).catch(() => undefined);
+        return Boolean(record?.unbound && (await (0, probe_js_1.untilKnown)(this.cluster, { key }, probe, conflict)));
     }
     /** Claims a key. An existing record may have another spelling of the path, or another of the hashes. */
     async claimTryingPathAndHashVariants(request, call, hashes, policy, span) {
         let { operation } = call, claimed, conflict, spellings = [];
         while (!claimed) {
             try {
-                claimed = await this.cluster.claim({ ...call, operation, more: { ...call.more, credentialHash: hashes[0] } }, span);
+                claimed = await this.cluster.claim({ ...call, operation, more: { ...call.more, credentialHash: await hashes[0]() } }, span);
             }
             catch (e) {
                 if (e.code === "idempotency_other_credentials" && hashes.length > 1) {

@@ -35,12 +35,17 @@ function validateGuardOptions(rules) {
         throw new TypeError(`keyHeader: ${JSON.stringify(keyHeader)} is not a header name`);
     if (![undefined, "replay", "refuse"].includes(onOmitted))
         throw new TypeError(`onOmitted: use "replay" or "refuse", not ${JSON.stringify(onOmitted)}`);
-    const { keepSentKey, uncertainStatuses = [] } = rules;
+    const { keepSentKey, releaseStatuses = [], uncertainStatuses = [] } = rules;
     if (keepSentKey !== undefined && typeof keepSentKey !== "boolean")
         throw new TypeError(`keepSentKey: use true or false, not ${JSON.stringify(keepSentKey)}`);
-    if (!Array.isArray(uncertainStatuses) || !uncertainStatuses.every((status) => Number.isInteger(status) && status >= 400 && status < 600)) {
-        throw new TypeError(`uncertainStatuses: use a list of numbers from 400 to 599, such as [429], not ${JSON.stringify(uncertainStatuses)}`);
+    for (const [name, statuses] of Object.entries({ releaseStatuses, uncertainStatuses })) {
+        if (!Array.isArray(statuses) || !statuses.every((status) => Number.isInteger(status) && status >= 400 && status < 600)) {
+            throw new TypeError(`${name}: use a list of numbers from 400 to 599, such as [429], not ${JSON.stringify(statuses)}`);
+        }
     }
+    const both = releaseStatuses.find((status) => uncertainStatuses.includes(status));
+    if (both)
+        throw new TypeError(`releaseStatuses: ${both} is in uncertainStatuses too: keep it there if it can follow an effect`);
     if (rules.redriveFor === undefined) {
         if (rules.effectHeader !== undefined)
             throw new TypeError("effectHeader: there is an effect id only with redriveFor");

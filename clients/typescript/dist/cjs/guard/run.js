@@ -9,6 +9,7 @@ const warnings_js_1 = require("../warnings.js");
 const message_js_1 = require("./message.js");
 const operation_js_1 = require("./operation.js");
 const record_js_1 = require("./record.js");
+const statuses_js_1 = require("./statuses.js");
 // Shared by all copies of this package.
 const runsByRequest = () => (globalThis[Symbol.for("onced.runs")] ??= new WeakMap());
 /** Returns the run of the nearest guard that a framework's request has passed. */
@@ -40,6 +41,8 @@ class Run {
         this.omitted = false;
         /** The response headers that outer middleware has set before the handler. */
         this.outerHeaders = [];
+        /** Date.now() when the request came. */
+        this.arrivedAt = 0;
         /** A retry will get the response as a replay. */
         this.isRecorded = false;
     }
@@ -68,7 +71,7 @@ class Run {
         this.applyTtlHeader((0, message_js_1.header)(response.headers, "Onced-Ttl"));
         const recorded = (0, record_js_1.encodeResponseForRecord)(response, this.policy.maxResponseBytes), error = this.verdictErrorForResponse(response, recorded);
         if (error)
-            (0, naming_js_1.withDoubtReason)(error, this.doubtReasonFor(response));
+            (0, naming_js_1.withDoubtReason)(error, this.refusalReason ?? this.doubtReasonFor(response));
         this.isRecorded = !error || (error instanceof errors_js_1.Failed && error.response === recorded);
         this.omitted = this.isRecorded && (0, message_js_1.hasBody)(response.status) && (0, record_js_1.recordedResponseLacksBody)(recorded);
         this.warnOfCookies(response.headers);
@@ -100,6 +103,8 @@ class Run {
                 return "unrecorded";
             if (outcome instanceof errors_js_1.NotStarted || outcome instanceof errors_js_1.Failed)
                 return outcome instanceof errors_js_1.Failed ? "failed" : "released";
+            if (this.refusalReason)
+                return "uncertain"; // it has a warning of its own
             this.cluster.warn(`${outcome.message} (${(0, warnings_js_1.messageOf)(error)}). onced uncertain -n ${this.cluster.nodes.namespace} lists such keys`, "a key is in doubt");
             return "uncertain";
         });
@@ -119,7 +124,7 @@ class Run {
     }
     /** Returns undefined if the response commits, otherwise the error that it stands for. */
     verdictErrorForResponse(response, recorded) {
-        const { status, headers } = response, { thrown } = this;
+        const { status, headers } = response, { thrown } = this, { statuses } = this.guard;
         const success = status >= 200 && status < 300, refusal = status >= 400 && status < 500;
         if (this.blocksInner && status === 409) {
             this.cluster.warn("two guards in a row claim the same key, so nothing runs: use one guard, or two namespaces");
@@ -130,19 +135,23 @@ class Run {
             return thrown instanceof errors_js_1.Failed && refusal ? new errors_js_1.Failed(thrown.code, recorded, { allAttempts: thrown.allAttempts }) : thrown;
         if (this.isBodyShorterThanContentLength(response))
             return new Error("the response ended before its Content-Length");
-        if (this.escapedError !== undefined && (refusal || (0, operation_js_1.isTrailingSlashRedirect)(this.request, response))) {
+        if (this.escapedError !== undefined && (refusal || statuses.mayRelease(status) || (0, operation_js_1.isTrailingSlashRedirect)(this.request, response))) {
             const name = this.escapedError.constructor?.name ?? "an error";
             this.cluster.warn(`${name} left a handler and became a ${status}. The work may have run, so its key is uncertain. If this error is a refusal, `
                 + "catch it in the handler, and throw NotStarted, Failed or the framework's HTTP error (in Express, one of http-errors)");
             return new Error(`the response was ${status}, after ${name}`);
         }
-        const { statuses } = this.guard;
+        const isBare = !this.hold.attempt.redrives && statuses.isBareRefusal(this.request, response, this.outerHeaders, this.arrivedAt); // a redrive never releases
+        this.hold.unbindsIfNotApplied = isBare && (0, statuses_js_1.refusesCaller)(status);
         if (statuses.doubts(status))
             return new Error(`the response was ${status}`);
-        if (statuses.releases(status) && !this.hold.attempt.redrives)
-            statuses.warnOfRelease(this.methodAndRoute(), status);
-        if (statuses.releases(status) || (0, operation_js_1.isTrailingSlashRedirect)(this.request, response))
-            return new errors_js_1.NotStarted(`the response was ${status}`, { unbound: status < 425 });
+        if (isBare) {
+            statuses.warnOfBareRefusal(this.methodAndRoute(), status);
+            return new Error((this.refusalReason = (0, statuses_js_1.bareRefusalReason)(status)));
+        }
+        if (statuses.mayRelease(status) || (0, operation_js_1.isTrailingSlashRedirect)(this.request, response)) {
+            return new errors_js_1.NotStarted(`the response was ${status}`, { unbound: status < 400 || (0, statuses_js_1.refusesCaller)(status) });
+        }
         if (refusal && status !== 408 && status !== 409)
             return new errors_js_1.Failed(`http_${status}`, recorded, { allAttempts: (0, message_js_1.header)(headers, "Idempotent-Replayed") === "true" });
         // In a redrive, a redirect says nothing about the earlier attempts.

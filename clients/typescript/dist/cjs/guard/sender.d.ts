@@ -16,8 +16,10 @@ export declare function requireCallerIdentity(caller: () => unknown, warn: Warn)
 export interface StoredKeys {
     key: string;
     formerKeys: string[];
-    /** The credentialHash of a new record, then those that an existing one may have. */
-    hashes: (string | undefined)[];
+    /** Each computes a credentialHash: that of a new record, then those that an existing one may have. */
+    hashes: (() => Promise<string | undefined>)[];
+    /** The key in another case, by the name of its record under the current rule. */
+    uuidSpellings: Map<string, string>;
     keyBornMs?: number;
 }
 export declare function deriveKeysAndCredentialHashes(keyDecodings: string[], identity: string, policy: Policy): Promise<StoredKeys>;

@@ -10,6 +10,7 @@ const platform_js_1 = require("../platform.js");
 const warnings_js_1 = require("../warnings.js");
 const message_js_1 = require("./message.js");
 const MAX_FORMER_KEYS = 4;
+const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i;
 /**
  * Returns the decodings of the key's header, plain or in quotes. The first names new
  * records: the bytes as Latin-1, if that is printable. Guards in Go read them as UTF-8.
@@ -49,15 +50,19 @@ async function requireCallerIdentity(caller, warn) {
     throw new errors_js_1.Refused("caller_unknown", "it is not known who sent the request; nothing was run");
 }
 async function deriveKeysAndCredentialHashes(keyDecodings, identity, policy) {
-    const names = keyDecodings.flatMap((sent) => [policy.callerRule, ...policy.formerRules].map((rule) => (0, keys_js_1.storedKey)(sent, rule === "function" ? identity : "")));
-    const [key, ...formerKeys] = new Set(await Promise.all(names)), [sent] = keyDecodings;
+    const [sent] = keyDecodings, rules = [policy.callerRule, ...policy.formerRules];
+    const otherCases = UUID.test(sent) ? [sent.toLowerCase(), sent.toUpperCase()].filter((other) => other !== sent) : [];
+    const stored = (spelling, rule) => (0, keys_js_1.storedKey)(spelling, rule === "function" ? identity : "");
+    const ownNames = keyDecodings.flatMap((decoding) => rules.map((rule) => stored(decoding, rule)));
+    const names = await Promise.all([...ownNames, ...rules.flatMap((rule) => otherCases.map((other) => stored(other, rule)))]);
+    const [key, ...formerKeys] = new Set(names), uuidSpellings = new Map(otherCases.map((other, i) => [names[ownNames.length + i], other]));
     const hashes = [];
     if (identity)
-        for (const decoding of keyDecodings)
-            hashes.push(`sha256-${await (0, platform_js_1.hmac)(`onced identity 1\nfunction\n${identity}`, `0  ${decoding}`)}`);
+        for (const spelling of [...keyDecodings, ...otherCases])
+            hashes.push(async () => `sha256-${await (0, platform_js_1.hmac)(`onced identity 1\nfunction\n${identity}`, `0  ${spelling}`)}`);
     if (!identity || policy.formerRules.includes("none"))
-        hashes.push(undefined);
+        hashes.push(async () => undefined);
     // A UUIDv7 contains the time when it was created, which its hash hides.
     const isHashedUuid7 = key !== sent && /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i.test(sent);
-    return { key, formerKeys: formerKeys.slice(0, MAX_FORMER_KEYS), hashes, keyBornMs: isHashedUuid7 ? parseInt(sent.slice(0, 13).replace("-", ""), 16) : undefined };
+    return { key, formerKeys: formerKeys.slice(0, MAX_FORMER_KEYS), hashes, uuidSpellings, keyBornMs: isHashedUuid7 ? parseInt(sent.slice(0, 13).replace("-", ""), 16) : undefined };
 }

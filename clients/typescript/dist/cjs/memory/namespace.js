@@ -32,6 +32,7 @@ class KeyState {
         this.spentAttemptIds = []; // attemptIds whose claim was released
         this.state = "released";
         this.unbound = true; // the next claim may be for another request
+        this.unbindsIfNotApplied = false; // by its doubt
         this.outcome = {};
         this.canonicalOutcome = ""; // with which outcomes are compared
         this.request = "";
@@ -108,7 +109,7 @@ class Namespace {
             case undefined:
                 return [200, this.updateAndGetPolicy(body)];
             case "reserve":
-                return this.reserveKey(body, request, digestVersion);
+                return this.reserveKeyOrFormerKey(body, request, digestVersion);
             case "commit":
             case "fail":
                 return [200, this.commitOrFail(op === "commit" ? "committed" : "failed", body)];
@@ -136,6 +137,17 @@ class Namespace {
         this.keepForever = keepForever;
         const policy = { caller, maxResponseBytes: responselimit_js_1.DEFAULT_RESPONSE_BYTES, keepForever: keepForever || undefined };
         return { name: this.name, version: 1, callerEpoch: 1, callerInUse: this.callerInUse, policy };
+    }
+    reserveKeyOrFormerKey(body, request, digestVersion) {
+        const key = [body.key, ...(body.formerKeys ?? [])].find((name) => (this.records.get(name)?.state ?? "released") !== "released") ?? body.key;
+        try {
+            return this.reserveKey({ ...body, key }, request, digestVersion);
+        }
+        catch (e) {
+            if (e instanceof Refusal)
+                e.members.key = key;
+            throw e;
+        }
     }
     reserveKey(body, request, digestVersion) {
         const { key = "", attemptId = "", operation = "", credentialHash = "" } = body;
@@ -230,7 +242,7 @@ class Namespace {
     markUncertain(body) {
         const record = this.requireUnsettledRecord(body, true);
         if (record.state !== "doubted")
-            Object.assign(record, { state: "doubted", doubtedAt: this.now, doubtReason: body.reason });
+            Object.assign(record, { state: "doubted", doubtedAt: this.now, doubtReason: body.reason, unbindsIfNotApplied: Boolean(body.unbound) });
         return { outcome: "doubted", record: this.recordToJson(body.key) };
     }
     grantOrExtendLease(record, requested) {
@@ -292,10 +304,10 @@ class Namespace {
         }
         return { outcome: "released", record: this.recordToJson(body.key) };
     }
-    abandonUnusedClaim({ key, attemptId }) {
+    abandonUnusedClaim({ key: ownKey, formerKeys = [], attemptId }) {
         if (!attemptId)
             throw new Refusal("invalid_request", { detail: "attemptId is missing" });
-        const record = this.records.get(key);
+        const key = [ownKey, ...formerKeys].find((name) => this.records.get(name)?.attemptId === attemptId) ?? ownKey, record = this.records.get(key);
         if (!record || record.attemptId !== attemptId || record.isSettled)
             return { outcome: "unclaimed" };
         const own = { key, token: record.token, reason: "a redrive did not start; an earlier attempt may have taken effect" };
@@ -321,9 +333,10 @@ class Namespace {
             const ended = record.state === "released" && !dropsEffect ? record.ended : verdict;
             if (dropsEffect)
                 record.effect = undefined;
+            const unbinds = Boolean(body.unbound) || (record.state === "doubted" && record.unbindsIfNotApplied);
             this.releaseClaim(body, true);
             record.ended = ended;
-            record.unbound ||= Boolean(body.unbound);
+            record.unbound ||= unbinds;
         }
         else if (record.state !== verdict || "response" in body || "errorCode" in body) {
             this.commitOrFail(verdict, body);
@@ -336,10 +349,12 @@ class Namespace {
             throw new Refusal("idempotency_not_found");
         const shown = this.recordToJson(key), token = shown.status === "uncertain" ? record.token : undefined;
         const effect = token ? record.effect : undefined, redrivable = (effect && this.now + record.leaseRemaining(this.now) < effect.until) || undefined;
-        const sentKey = record.state === "pending" || record.state === "doubted" ? record.sentKey : undefined;
+        const isClaimed = record.state === "pending" || record.state === "doubted", sentKey = isClaimed ? record.sentKey : undefined;
+        const unbound = (record.state === "released" ? record.unbound : record.state === "doubted" && record.unbindsIfNotApplied) || undefined;
+        const claim = { unbound, leaseExpiresAt: isClaimed ? new Date(record.leaseEnds).toISOString() : undefined };
         const names = { sentKey, correlationId: record.correlationId, doubtReason: record.state === "doubted" ? record.doubtReason : undefined };
         const digests = { requestHash: record.request, digestVersion: record.digestVersion || undefined };
-        return { ...shown, ...names, ...digests, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
+        return { ...shown, ...names, ...digests, ...claim, version: 1, token, effectId: effect?.id, redrivable, doubtedAt: record.state === "doubted" ? "some time ago" : undefined };
     }
     recordToJson(key) {
         const record = this.records.get(key), status = record.status(this.now);

@@ -1,0 +1,19 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.hasExpiredJwt = hasExpiredJwt;
+// Reads when a request's bearer token expires. The signature is not checked: that is the service's job.
+const message_js_1 = require("./message.js");
+const BEARER_JWT = /^bearer +[^.,\s]*\.([\w-]+)={0,2}\.[^.,\s]*$/i; // several headers are joined with commas
+/** Reports whether the request's only credential is a JWT that had expired at that time, in milliseconds since 1970. */
+function hasExpiredJwt(headers, arrivedAt) {
+    const claims = BEARER_JWT.exec((0, message_js_1.header)(headers, "Authorization").trim())?.[1];
+    if (!claims)
+        return false;
+    try {
+        const { exp } = JSON.parse(atob(claims.replace(/-/g, "+").replace(/_/g, "/")));
+        return typeof exp === "number" && Number.isFinite(exp) && exp * 1000 <= arrivedAt;
+    }
+    catch {
+        return false;
+    }
+}
