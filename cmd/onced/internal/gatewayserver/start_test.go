@@ -218,7 +218,10 @@ func TestRun_AcceptsAFileOnlyOnceItIsReady(t *testing.T) {
 	h := newGatewayHost(t)
 	h.restart(strings.ReplaceAll(payInShop, "shop", "forbidden"))
 	h.refusesToken.Store(true)
-	h.restart(payInOther)
+	res, err := http.Get("http://" + h.restart(payInOther).admin + "/readyz")
+	if err != nil || res.Body.Close() != nil || res.StatusCode != http.StatusServiceUnavailable {
+		t.Fatalf("/readyz = %v, %v; want 503", res, err)
+	}
 	if result := h.reload(payInShop); result.Refusal != "" || h.acceptedCopies() != nil {
 		t.Fatalf("before the gateway was ready: reload = %+v, accepted = %q; want no refusal and no file", result, h.acceptedCopies())
 	}
@@ -228,6 +231,53 @@ func TestRun_AcceptsAFileOnlyOnceItIsReady(t *testing.T) {
 	h.wantPayment("/pay", 1, "")
 	h.restart(payInOther)
 	h.wantPayment("/pay", 1, "namespace changes from shop to other")
+}
+
+func TestRun_WithoutAStateDirectoryAReloadComparesBeforeTheGatewayIsReady(t *testing.T) {
+	h := newGatewayHost(t)
+	h.refusesToken.Store(true)
+	h.prepareStart(payInShop)
+	h.source.Values[StateDirFlag] = ""
+	runGateway(t, func(ctx context.Context, hooks StartHooks) error { return Run(ctx, h.source, hooks) })
+	if result := h.reload(payInOther); !strings.Contains(result.Refusal, "namespace changes") || !strings.Contains(result.Hint, restartHint) {
+		t.Errorf("reload = %+v, want a refusal that advises a restart", result)
+	}
+}
+
+func TestAccept_IgnoresACheckThatAReloadHasOvertaken(t *testing.T) {
+	t.Parallel()
+	k, logger := &acceptedFileKeeper{dir: t.TempDir()}, slog.New(slog.DiscardHandler)
+	_ = k.setServed(configSnapshot{Text: "first"}, false, logger)
+	_, checked := k.current()
+	_ = k.setServed(configSnapshot{Text: "second"}, false, logger)
+	_ = k.accept(checked, logger)
+	accepted, pending := k.current()
+	if accepted != nil || pending == nil || pending.Text != "second" {
+		t.Fatalf("accepted = %+v, pending = %+v; want only the second file, pending", accepted, pending)
+	}
+
+	_ = k.accept(pending, logger)
+	if accepted, pending = k.current(); accepted == nil || accepted.Text != "second" || pending != nil {
+		t.Errorf("accepted = %+v, pending = %+v; want only the second file, accepted", accepted, pending)
+	}
+}
+
+func TestCompareWithAccepted_NeedsItsSettingsButNotItsSecrets(t *testing.T) {
+	t.Parallel()
+	const upstream = "upstream = 'http://127.0.0.1:1'\n"
+	c, err := loadConfigText(t, upstream)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for added, want := range map[string]string{
+		"of-a-later-release = true":                              "cannot be compared",
+		"probe = '/by-key/{key}'\nprobe-header-file = 'deleted'": "",
+	} {
+		got := c.compareWithAccepted(&acceptedFile{configSnapshot: configSnapshot{Text: upstream + added}}).unsafe
+		if (got == nil) != (want == "") || !strings.Contains(fmt.Sprint(got), want) {
+			t.Errorf("with an accepted file that has %q: unsafe changes = %q, want %q", added, got, want)
+		}
+	}
 }
 
 func TestRun_AReloadKeepsTheKeysOfAGatewayThatWorksInPart(t *testing.T) {
@@ -263,7 +313,7 @@ func TestRun_WithADamagedCopyStartsOnlyTheSameFileOrAnAllowedOne(t *testing.T) {
 	damage()
 	h.prepareStart(payInOther)
 	refusal := h.failToStart(h.source)
-	if !strings.Contains(refusal, "is damaged") {
+	if !strings.Contains(refusal, "is damaged") || strings.Contains(refusal, "either") {
 		t.Errorf("the refusal %q does not name the damage", refusal)
 	}
 	h.restart(payInOther, findPermit(t, refusal)...)
