@@ -30,8 +30,9 @@ from ._guard.naming import identity_of, is_credential, names_of, sent_keys
 from ._guard.policy import Policies
 from ._guard.problems import problem
 from ._guard.redrive import Redrive, Windows
-from ._guard.routes import CHANGING, Routes, moves_slash, operation, other_spellings
+from ._guard.routes import Routes, moves_slash, operation, other_spellings
 from ._guard.sessions import SessionWarnings
+from ._guard.spelling import CHANGING
 from ._guard.statuses import CALLER_REFUSALS, SIGN_HEADERS, Statuses, bare_refusal_reason
 from ._hold import Call, Cluster, Hold, only_operation_differs
 from ._keys import nobody, part, stored_key
@@ -60,8 +61,9 @@ class Guard:
         Use ``"none"`` if there is only one caller, or if all may see each other's answers.
     paths: prefixes of the guarded paths, with or without the prefix that the application is mounted
         at. They may end in ``*``, and ``{id}``, ``:id``, ``<id>`` or ``[id]`` is any segment or
-        a part of one. Default: all paths.
-    methods: the guarded methods. Without POST, a POST whose ``_method`` names one of them is refused.
+        a part of one. Default: all paths. One that seems misspelt is refused: write a character that is meant as in a URL.
+    methods: the guarded methods. Write one that HTTP lacks as ``"literal:CHARGE"``. Without POST, a POST whose
+        ``_method`` names one of them is refused.
     key_required: whether a request without a key is refused. Otherwise it passes unguarded.
     key_header: the request header that carries the key.
     ttl: how long an answer is replayed.
@@ -98,6 +100,8 @@ class Guard:
             raise ValueError("probe: its URL needs {caller}, as two callers may use the same key: one would be told what the other did")
         if on_omitted not in ("replay", "refuse"):
             raise ValueError(f'on_omitted is {on_omitted!r}: use "replay" or "refuse"')
+        if isinstance(keep_sent_key, str):
+            raise TypeError(f"keep_sent_key is the text {keep_sent_key!r}: use True or False")
         self.caller = caller
         self.key_header = KeyHeader(key_header)
         self._refuses_omitted, self._warned_of_omission = on_omitted == "refuse", False

@@ -8,6 +8,7 @@ import io
 import itertools
 import json
 import random
+import re
 import secrets
 import sys
 import types
@@ -551,15 +552,32 @@ class Routes(GuardTestCase):
             ("/o/[...rest]", "/o/7/8", True), ("/o/[[...rest]]", "/o/7/8", True), ("/o/[id].json", "/o/[id].json", True),
         ):
             self.assertEqual(Guard(self.client, "none", paths=[rule]).guards("POST", sent, False), want, (rule, sent))
-        with self.assertLogs("onced") as logged:
-            Guard(self.client, "none", paths=["/o/{id}", "/o/[[...rest]]", "/o/{id/pay"])
-        self.assertEqual(["/o/{id/pay" in line for line in logged.output], [True])
 
-    def test_white_space_in_a_path_is_logged_and_kept(self):
-        with self.assertLogs("onced") as logged:
-            guard = Guard(self.client, "none", paths=["/my orders/", "/payments "])
-        self.assertEqual(["write '/payments'" in line for line in logged.output], [True])
-        self.assertFalse(guard.guards("POST", "/payments", False))
+    def test_a_misspelt_setting_is_refused_with_its_remedy(self):
+        for rule, remedy in (
+            ("/payments ", "write '/payments'"), ("/ pay/now", "write '/pay/now'"), ("/pay\u200b", "write '/pay'"), ("/o/${id}", "without the $"),
+            ("/o/{id/pay", "bracket"), ("/pay,/refund", "of its own"), ("/pay /refund", "of its own"), ("/pay?now=1", "no query"),
+            ("https://shop.test/pay", "only the path"), ("^/pay", "regular"), ("/pay$", "regular"), ("/o/(?P<id>.+)", "regular"), ("/o/.*", "regular"),
+        ):
+            for setting, value in ("paths", [rule]), ("redrive_for", {rule: "1h"}):
+                self.assertRaisesRegex(ValueError, f"^{setting}: .*{re.escape(remedy)}", Guard, self.client, "none", **{setting: value})
+        for rules, remedy in (
+            ({"methods": "psot, put"}, "write POST. "), ({"methods": ["POST, PUT"]}, "of its own"), ({"methods": ""}, "empty"),
+            ({"paths": "/pay"}, "paths=['/pay']"), ({"keep_sent_key": "false"}, "True or False"),
+            ({"paths": ["/orders"], "redrive_for": {"/payments": "1h"}}, "add it to paths"),
+        ):
+            self.assertRaisesRegex((TypeError, ValueError), re.escape(remedy), Guard, self.client, "none", **rules)
+
+    def test_unusual_settings_that_are_meant_guard_their_requests(self):
+        for rule, sent in (
+            ("/my orders/", "/my orders/7"), ("/$batch/{id}", "/$batch/7"), ("/Orders({id})/pay", "/Orders(7)/pay"), (r"/o/{id:\d+}", "/o/7"),
+            ("/pay%20", "/pay "), ("/a%5B", "/a["), ("/price/%24{amount}", "/price/$7"), ("/file.*", "/file.json"), ("/a,b", "/a,b"),
+        ):
+            self.assertTrue(Guard(self.client, "none", paths=[rule], redrive_for="1h").guards("POST", sent, False), rule)
+        guard = Guard(self.client, "none", methods="propfind, VERSION-CONTROL, all, literal:charge,")
+        self.assertEqual([guard.guards(method, "/", False) for method in ("PROPFIND", "PUT", "CHARGE", "GET")], [True, True, True, False])
+        for guarded, redriven in ("/", "/pay"), ("/api/pay", "/pay"), ("/pay", "/api/pay/now"), ("/o/{id}/pay", "/o/7"), ("/pay", "/payments"):
+            Guard(self.client, "none", paths=["/other", guarded], redrive_for={redriven: "1h"})
 
     def test_a_conflict_names_the_host_if_it_may_differ(self):
         app = flask.Flask("shop")

@@ -18,7 +18,6 @@ from django.conf import settings
 from django.core.handlers.wsgi import WSGIRequest
 from django.http import HttpResponse
 from django.test import RequestFactory, override_settings
-from onced.web import Guard
 from support import capture_warnings
 from werkzeug.test import create_environ
 
@@ -150,11 +149,6 @@ class MethodField(unittest.TestCase):
         onced.wsgi.Idempotent(hash_upload, client=self.client, **RULES)(environ, None)
         self.assertLess(tracemalloc.get_traced_memory()[1], len(body) / 3)
         self.assertEqual(digest.digest(), hashlib.sha256(LARGE.encode() * 50).digest())
-
-    def test_misspelt_settings_warn(self):
-        with capture_warnings() as logged:
-            Guard(self.client, "none", methods="psot, propfind, VERSION-CONTROL, all,", paths=["/${PREFIX}/pay", "/$batch/{id}"])
-        self.assertRegex("\n".join(logged), r"^.*PSOT.*\n.*/\$\{PREFIX\}/pay.*$")
 
 
 if __name__ == "__main__":

@@ -118,9 +118,3 @@ test("a field is found wherever its chunks end", () => {
     assert.ok(check.refusal);
   }
 });
-
-test("an unknown method warns", (t) => {
-  const logged = captureWarnings(t);
-  middleware(newClient(), { caller: "none", methods: ["psot", "propfind", "VERSION-CONTROL", "*"] });
-  assert.match(logged.join("\n"), /^.*unknown method PSOT.*$/);
-});

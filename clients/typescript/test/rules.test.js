@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import test from "node:test";
 import { idempotent as forExpress } from "../dist/express.js";
 import { Cluster } from "../dist/oncedtest.js";
-import { attemptOf, idempotent as forWeb } from "../dist/web.js";
+import { Guard, attemptOf, idempotent as forWeb } from "../dist/web.js";
 import { callNamespaceApi, startServer, requireModule, mustNotRun, newClient, newKey, newKeyedRequest, throwing, captureWarnings } from "./support.js";
 
 /** Each returns a function that posts with these headers. `handler` gets the headers and the attempt, and returns the body. */
@@ -102,4 +102,19 @@ test("options that cannot work are refused at once", () => {
   for (const rules of [{ keyHeader: "" }, { keyHeader: "a b" }, { keyHeader: ["A", "B"] }, { onOmitted: true }, { keepSentKey: "false" }, { uncertainStatuses: 429 }, { uncertainStatuses: ["429"] }, { uncertainStatuses: [200] }, { releaseStatuses: 403 }, { releaseStatuses: [403], uncertainStatuses: [403] }, probed]) {
     assert.throws(() => forWeb(new Cluster().client(), { caller: () => 7, ...rules }, mustNotRun), /^TypeError: (keyHeader|onOmitted|keepSentKey|uncertainStatuses|releaseStatuses|probe): /);
   }
+});
+
+test("a misspelt method or option is refused with the right spelling", () => {
+  for (const [rules, remedy] of [
+    [{ methods: ["psot", "PUT"] }, /write POST\. /], [{ methods: ["CREATE"] }, /write POST, PUT.*"literal:CREATE"/], [{ methods: [""] }, /empty/],
+    [{ uncertain_statuses: [429] }, /write uncertainStatuses$/], [{ releaseStatus: [403] }, /write releaseStatuses$/], [{ keyheader: "X-Key" }, /write keyHeader$/],
+  ]) {
+    assert.throws(() => forWeb(new Cluster().client(), { caller: "none", ...rules }, mustNotRun), remedy);
+  }
+});
+
+test("unusual methods that are meant are guarded", () => {
+  const guard = new Guard(new Cluster().client(), { caller: "none", methods: ["propfind", "VERSION-CONTROL", "*", "literal:charge", ""], method: "the program's own" });
+  assert.deepEqual(["PROPFIND", "PUT", "CHARGE", "GET"].map((method) => guard.guards(method, true)), [true, true, true, false]);
+  assert.equal(new Guard(new Cluster().client(), { caller: "none", methods: [] }).guards("POST", true), false);
 });

@@ -12,6 +12,7 @@ from .._values import Duration, window
 from .answers import UNRECORDED_HEADERS
 from .messages import KEY, RECORD, HEADER_NAME_PATTERN, header_name
 from .routes import PathPrefixMatcher, path_spellings_for_matching
+from .spelling import check_path, may_overlap
 
 Windows = Union[Duration, Mapping[str, Duration], None]
 
@@ -20,13 +21,15 @@ class Redrive:
     def __init__(self, windows: Windows, paths: Sequence[str], header: str, lease: float, one_caller: bool, probes: bool, key_header: str = KEY) -> None:
         if not isinstance(windows, Mapping):
             windows = {} if windows is None else dict.fromkeys(paths, windows)
+        for path in windows:
+            check_path("redrive_for", path)
+            if paths and not any(may_overlap(path, guarded) for guarded in paths):
+                raise ValueError(f"redrive_for: {path!r} is not guarded, so a retry would run again: add it to paths, or remove it here")
         longest_first = sorted(windows, key=len, reverse=True)
         self._windows = [(PathPrefixMatcher([path], whole_segments=True), window(windows[path])) for path in longest_first]
         self._effect_header, self._lease = header_name(header), lease
         self.replaces_key = self._effect_header == key_header  #: without an effect id, the handler then gets the caller's key
         self._is_key_header = self._effect_header in (KEY, key_header)
-        for covered, _ in self._windows:
-            covered.warn_of_misspellings()
         if not windows:
             return
         if any(not path.strip("/*") for path in windows):

@@ -8,19 +8,14 @@ from typing import Iterable, List, Optional, Sequence, Set
 from urllib.parse import parse_qsl, quote, unquote, unquote_to_bytes, urljoin, urlsplit
 
 from .. import canonical
-from .._log import log, warn_once
+from .._log import log
 from .messages import OVERRIDES, Headers, Request, Response
+from .spelling import PLACEHOLDER, check_path, parse_methods
 
-CHANGING = ("POST", "PUT", "PATCH", "DELETE")
 PATH_SAFE = "/:@!$&'()*+,;=~"  # what a path may have without escapes
 
-_PLACEHOLDER = re.compile(r"(\{[^/]+?\}+|<[^/>]+>|(?<=/)\[\[\.\.\.[^/\[\]]+\]\]$|\[[^/\[\]]+\]|(?<=/):\w+|\*)")
 MAX_WARNINGS = 200
 _MAX_JSON_WARNINGS = 20  # callers choose the paths
-#: those of IANA's registry, and PURGE
-_KNOWN_METHODS = """ACL BASELINE-CONTROL BIND CHECKIN CHECKOUT CONNECT COPY DELETE GET HEAD LABEL LINK LOCK MERGE MKACTIVITY MKCALENDAR
-    MKCOL MKREDIRECTREF MKWORKSPACE MOVE OPTIONS ORDERPATCH PATCH POST PRI PROPFIND PROPPATCH PURGE PUT QUERY REBIND REPORT
-    SEARCH TRACE UNBIND UNCHECKOUT UNLINK UNLOCK UPDATE UPDATEREDIRECTREF VERSION-CONTROL""".split()
 
 
 class PathPrefixMatcher:
@@ -28,39 +23,16 @@ class PathPrefixMatcher:
 
     def __init__(self, prefixes: Iterable[str], whole_segments: bool = False) -> None:
         patterns = ["(?!)"]
-        self.with_stray_bracket: List[str] = []  #: prefixes with a bracket that belongs to no placeholder
-        self._padded: List[str] = []  # prefixes with white space around a segment
-        self._with_variable: List[str] = []
         for prefix in prefixes:
-            if not isinstance(prefix, str):
-                raise TypeError(f'paths: {prefix!r} is no text such as "/payments/"')
-            pieces = _PLACEHOLDER.split("/" + unquote(prefix).lstrip("/").rstrip("*"))
-            if re.search(r"[][{}<>]", "".join(pieces[::2])):
-                self.with_stray_bracket.append(prefix)
-            if _strip_spaces_around_segments(prefix) != prefix:
-                self._padded.append(prefix)
-            if "${" in prefix:
-                self._with_variable.append(prefix)
+            pieces = PLACEHOLDER.split("/" + unquote(prefix).lstrip("/").rstrip("*"))
             pieces[::2] = map(re.escape, pieces[::2])
             pieces[1::2] = (".*" if p.startswith(("<path:", "[...", "[[...")) or p.endswith(":path}") else "[^/]+" for p in pieces[1::2])
             end = r"(?:/|\Z)" if whole_segments and not prefix.endswith(("/", "*")) else ""
             patterns += [re.escape(prefix) + end, "".join(pieces) + end]
         self._pattern = re.compile("|".join(patterns), re.DOTALL)
 
-    def warn_of_misspellings(self) -> None:
-        for prefix in self.with_stray_bracket:
-            warn_once("the path %s has a bracket that belongs to no placeholder such as {id}, so it matches only that very text", prefix)
-        for prefix in self._with_variable:
-            warn_once("${...} is not replaced in the path %s: write the variable's value, or for a placeholder, {id} without the $", prefix)
-        for prefix in self._padded:
-            warn_once("the path %r matches only requests that have its white space too: write %r", prefix, _strip_spaces_around_segments(prefix))
-
     def matches_any_spelling(self, spellings: Iterable[str]) -> bool:
         return any(map(self._pattern.match, spellings))
-
-
-def _strip_spaces_around_segments(path: str) -> str:
-    return "/".join(segment.strip() for segment in path.split("/"))
 
 
 def path_spellings_for_matching(path: str, prefix: str) -> Set[str]:
@@ -76,18 +48,15 @@ class Routes:
 
     def __init__(self, paths: Sequence[str], methods: Sequence[str]) -> None:
         if isinstance(paths, str):
-            warn_once("paths is a text and not a list, so every path is guarded: write paths=[%r]", paths)
-            paths = ["/"]
+            raise TypeError(f'paths is a text and not a list: write paths=[{paths!r}], or paths=["/"] to guard every path')
         paths = list(paths)
-        named = {m.strip().upper() for m in (re.split("[ ,]+", methods) if isinstance(methods, str) else methods)}
-        self._methods = named.union(CHANGING) if named & {"*", "ALL"} else named
+        for path in paths:
+            check_path("paths", path)
+        self._methods = parse_methods(methods)
         self._paths, self._lowercase_paths = PathPrefixMatcher(paths), PathPrefixMatcher(p.lower() for p in paths)
         self._paths_without_final_slash = PathPrefixMatcher((p.lower().rstrip("/") for p in paths if p.endswith("/")), whole_segments=True)
         self._warned: Set[str] = set()
         self._warned_of_json: Set[str] = set()
-        for method in sorted(named.difference(_KNOWN_METHODS, ("*", "ALL", ""))):
-            warn_once("methods has the unknown method %r: unless your service has such a method, write POST, PUT, PATCH or DELETE", method)
-        self._paths.warn_of_misspellings()
 
     def cover(self, method: str, path: str, prefix: str) -> bool:
         return method.upper() in self._methods and (

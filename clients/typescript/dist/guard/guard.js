@@ -15,7 +15,7 @@ import { httpOperationName, operationsForPathSpellings, redirectTargetPath, isEq
 import { PolicyCache } from "./policy.js";
 import { problemResponse, tooLarge } from "./problem.js";
 import { OMITTED_HEADER, buildReplayResponse, describeLoss } from "./record.js";
-import { KNOWN_METHODS, validateGuardOptions, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
+import { validateGuardOptions, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
 import { Run, runOfRequest } from "./run.js";
 import { deriveKeysAndCredentialHashes, requireCallerIdentity, keyHeaderAsLatin1AndUtf8 } from "./sender.js";
 import { CookieAndCredentialWarner } from "./sessions.js";
@@ -39,10 +39,6 @@ export class Guard {
         this.maxBody = rules.maxBody ?? 1 << 20;
         this.keyHeader = keyHeaderName(rules);
         this.methods = guardedMethods(rules);
-        for (const method of this.methods) {
-            if (method && !KNOWN_METHODS.includes(method))
-                this.warn(`methods has the unknown method ${method}: unless your service has such a method, write POST, PUT, PATCH or DELETE`);
-        }
         this.statuses = new HttpStatusRules(rules, this.warn);
         this.cluster = client.cluster.within(DECISION_TIMEOUT);
         this.policyCache = new PolicyCache(this.cluster, rules.caller === "none" ? "none" : "function");

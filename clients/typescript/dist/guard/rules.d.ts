@@ -10,7 +10,10 @@ export interface Rules<R> {
      * A replay does not reach the handler, so the caller must be authenticated here or before.
      */
     caller: "none" | ((request: R) => string | number | null | undefined | Promise<string | number | null | undefined>);
-    /** The guarded methods. Default: POST, PUT, PATCH and DELETE, for which "*" and "ALL" stand too. Without POST, a POST whose `_method` names one of them is refused. */
+    /**
+     * The guarded methods. Default: POST, PUT, PATCH and DELETE, for which "*" and "ALL" stand too. Write one that HTTP
+     * lacks as "literal:CHARGE". Without POST, a POST whose `_method` names one of them is refused.
+     */
     methods?: string[] | undefined;
     /**
      * Whether a request without a key is refused. If false, it passes unguarded. Default: true.
@@ -60,9 +63,7 @@ export interface Rules<R> {
     maxBody?: number | undefined;
 }
 export declare const MUTATING_METHODS: string[];
-/** Those of IANA's registry, and PURGE. */
-export declare const KNOWN_METHODS: string[];
-/** Returns the guarded methods in upper case. */
+/** Returns the guarded methods in upper case. Throws if one is misspelt, because its requests would pass unguarded. */
 export declare function guardedMethods<R>({ methods }: Rules<R>): string[];
 export declare const keyHeaderName: <R>(rules: Rules<R>) => string;
 export declare const effectIdHeaderName: <R>(rules: Rules<R>) => string;

@@ -42,10 +42,6 @@ class Guard {
         this.maxBody = rules.maxBody ?? 1 << 20;
         this.keyHeader = (0, rules_js_1.keyHeaderName)(rules);
         this.methods = (0, rules_js_1.guardedMethods)(rules);
-        for (const method of this.methods) {
-            if (method && !rules_js_1.KNOWN_METHODS.includes(method))
-                this.warn(`methods has the unknown method ${method}: unless your service has such a method, write POST, PUT, PATCH or DELETE`);
-        }
         this.statuses = new statuses_js_1.HttpStatusRules(rules, this.warn);
         this.cluster = client.cluster.within(DECISION_TIMEOUT);
         this.policyCache = new policy_js_1.PolicyCache(this.cluster, rules.caller === "none" ? "none" : "function");
