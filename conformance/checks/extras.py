@@ -17,7 +17,7 @@ from harness import wire
 from harness.check import Check, check
 from harness.expect import equal, fresh, refused, replays
 from harness.guard import WEBHOOK_SECRET, Guard
-from harness.handler import Plan
+from harness.handler import Plan, own_refusal
 from harness.trial import BODY, Trial
 
 Row = dict[str, Any]
@@ -133,7 +133,7 @@ def webhook_for_another_app(t: Trial) -> None:
 
 @check("G4", setup="webhook", extra=True)
 def webhook_with_another_query(t: Trial) -> None:
-    t.plan(Plan(429), Plan())
+    t.plan(own_refusal(429), Plan())
     fresh(t.send(**delivery(t)), 429)
     first = fresh(t.send(**delivery(t, "?version=new")))
     refused(t.send(**delivery(t)), *UNACKNOWLEDGED)
@@ -153,7 +153,7 @@ def grpc_web(messages: bytes, status: int | None) -> Plan:
 @check("G7", {
     "ok": (MESSAGE, 0, "committed"),
     "invalid_argument": (b"", 3, "failed"),
-    "unauthenticated": (b"", 16, "released"),
+    "unauthenticated": (b"", 16, "uncertain"),
     "resource_exhausted": (b"", 8, "uncertain"),
     "canceled": (b"", 1, "uncertain"),
     "an error after a message": (MESSAGE, 16, "uncertain"),
@@ -240,7 +240,7 @@ def replayed_or_refused(t: Trial, release: Guard, request: Callable[[Trial], Row
 
 
 def released_webhook(t: Trial, release: Guard) -> None:
-    t.plan(Plan(429), Plan())
+    t.plan(own_refusal(429), Plan())
     fresh(t.send(to=release.service(t.setup), **delivery(t, "?a=1")), 429)
     first = fresh(t.send(**delivery(t, "?a=1")))
     replays(t.send(**delivery(t, "?a=1")), first)

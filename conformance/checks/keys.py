@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from typing import Any
 
 from harness.check import check
@@ -70,3 +71,37 @@ def different_keys(t: Trial, *keys: str) -> None:
 def bad_key(t: Trial, request: dict[str, Any], code: str) -> None:
     refused(t.send(**request), 400, "idempotency_key_" + code)
     t.ran(0)
+
+
+def new_uuid(t: Trial) -> str:
+    return f"c41f90d2-5be3-4a61-9c04-{t.id[:12]}"
+
+
+@check("G3", {
+    f"{label}, {setup}": (first, again, setup)
+    for label, first, again in (("upper case first", str.upper, str.lower), ("lower case first", str.lower, str.upper))
+    for setup in ("plain", "callers")
+})
+def uuid_in_both_cases(t: Trial, first: Callable[[str], str], again: Callable[[str], str], setup: str) -> None:
+    t.setup, uuid = setup, new_uuid(t)
+    response = fresh(t.send(key=first(uuid)))
+    replays(t.send(key=again(uuid)), response)
+    refused(t.send(key=again(uuid), body=b"[2]"), 422, "idempotency_key_conflict")
+    t.ran(1)
+    caller = "alice" if setup == "callers" else ""
+    stored = [t.service.namespace.record(stored_key(spell(uuid), caller)).get("status") for spell in (first, again)]
+    equal("the records of the first spelling and of the other", stored, ["committed", None])
+
+
+@check("G3")
+def uuid_in_flight_in_the_other_case(t: Trial) -> None:
+    t.hold(key=new_uuid(t))
+    refused(t.duplicate(key=new_uuid(t).upper()), 409, "idempotency_in_flight")
+    t.ran(1)
+
+
+@check("G3", {"a word": "order-abc-{}", "a UUID with a prefix": "order-c41f90d2-5be3-4a61-9c04-{}"})
+def case_counts_in(t: Trial, pattern: str) -> None:
+    sent = pattern.format(t.id[:12])
+    fresh(t.send(key=sent))
+    fresh(t.send(key=sent.upper()))

@@ -9,7 +9,7 @@ from harness.check import check
 from harness.cluster import Relay
 from harness.expect import equal, fresh, refused, replays
 from harness.guard import SHORT_LEASE
-from harness.handler import Plan
+from harness.handler import Plan, own_refusal
 from harness.trial import Trial
 from harness.wire import finish, serving
 
@@ -65,7 +65,7 @@ def service_is_killed(t: Trial) -> None:
 def answers_of_the_cluster_are_lost(t: Trial) -> None:
     relay = Relay(t.guard.bench.endpoint, lose={"reserve", "release", "commit"})
     t.start(t.namespace(caller="none"), ONCED_ENDPOINTS=t.enter_context(serving(relay)))
-    t.plan(Plan(429), Plan())
+    t.plan(own_refusal(429), Plan())
     fresh(t.send(), 429)
     first = fresh(t.send())
     replays(t.send(), first)

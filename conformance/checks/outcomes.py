@@ -7,14 +7,13 @@ import time
 from harness.check import check
 from harness.expect import equal, eventually, fresh, refused, replays, require
 from harness.guard import SHORT_LEASE
-from harness.handler import Plan
+from harness.handler import Plan, own_refusal
 from harness.trial import Trial
 
 STATUSES = {
     "committed": (200, 202, 302),
     "failed": (400, 404, 422),
-    "released": (401, 403, 425, 429),
-    "uncertain": (408, 409, 500, 503),
+    "uncertain": (401, 403, 408, 409, 425, 429, 500, 503),
 }
 
 
@@ -41,7 +40,7 @@ def status(t: Trial, code: int, outcome: str) -> None:
 
 @check("G7")
 def only_a_refused_caller_unbinds_the_key(t: Trial) -> None:
-    t.plan(Plan(401), Plan(429))
+    t.plan(own_refusal(401), own_refusal(429))
     fresh(t.send(body=b"[1]"), 401)
     fresh(t.send(body=b"[2]"), 429)
     refused(t.send(body=b"[3]"), 422, "idempotency_key_conflict")
@@ -51,7 +50,7 @@ def only_a_refused_caller_unbinds_the_key(t: Trial) -> None:
     "raises": (Plan(do="raise"), "uncertain"),
     "raises in the middle of its answer": (Plan(do="raise-midway"), "uncertain"),
     "throws a 404": (Plan(404, do="throw"), "failed"),
-    "throws a 403": (Plan(403, do="throw"), "released"),
+    "throws a 403": (Plan(403, do="throw"), "uncertain"),
 }, setup="short lease")
 def handler(t: Trial, plan: Plan, outcome: str) -> None:
     t.plan(plan, Plan())
@@ -72,7 +71,7 @@ def verdict(t: Trial, plan: Plan, outcome: str) -> None:
 
 @check("G7", only="middleware")
 def handler_reads_its_attempt(t: Trial) -> None:
-    t.plan(Plan(429), Plan())
+    t.plan(own_refusal(429), Plan())
     t.send()
     t.send()
     t.send(path="/bare/pay", key=None)

@@ -6,7 +6,7 @@ import re
 
 from harness.check import check
 from harness.expect import equal, fresh, refused, replays, require
-from harness.handler import Plan
+from harness.handler import Plan, own_refusal
 from harness.trial import Trial
 
 
@@ -31,7 +31,7 @@ def until_there_is_an_outcome(t: Trial) -> None:
 
 @check("redrive", setup="redrive")
 def each_effect_has_its_own_id(t: Trial) -> None:
-    t.plan(Plan(429), Plan())
+    t.plan(own_refusal(429), Plan())
     for user, key in ("alice", "@"), ("alice", "@"), ("bob", "@"), ("alice", "@-2"):
         t.send(user=user, key=key)
     released, *others = effect_ids(t)

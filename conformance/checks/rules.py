@@ -10,7 +10,6 @@ from harness.handler import Plan
 from harness.trial import Trial
 
 from .options import logged
-from .outcomes import retry_finds
 from .requests import FORM
 
 
@@ -26,16 +25,6 @@ def rule_b_escaped_error(t: Trial, plan: Plan, path: str) -> None:
     t.becomes("uncertain")
     refused(t.send(path=path), 409, "idempotency_uncertain")
     t.ran(1)
-
-
-@check("G7", only="proxy", extra=True)
-def rule_b_warns_of_a_status_that_releases(t: Trial) -> None:
-    for trial in t, t.another():
-        trial.plan(Plan(425), Plan())
-        fresh(trial.send(), 425)
-        retry_finds(trial, "released")
-    eventually(lambda: logged(t, "425=uncertain"), "no warning names the status", 2)
-    equal("warnings", logged(t, "425=uncertain"), 1)
 
 
 @check("G12", {

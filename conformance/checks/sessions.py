@@ -7,7 +7,7 @@ from string import ascii_lowercase
 
 from harness.check import check
 from harness.expect import equal, eventually, fresh, replays, require
-from harness.handler import Plan
+from harness.handler import SIGNS, Plan
 from harness.trial import Trial
 from harness.wire import Answer, Headers
 
@@ -37,7 +37,7 @@ def await_warnings(t: Trial, words: str, count: int) -> None:
 def warns_of_a_cookie_once_for_each_route(t: Trial) -> None:
     t.start(t.namespace(caller="none"))
     respond(t, "/bare/login", COOKIE)
-    respond(t, "/starred/refused", COOKIE, 401)  # its retry runs, and gets a cookie of its own
+    respond(t, "/starred/refused", [*COOKIE, SIGNS[401]], 401)  # its retry runs, and gets a cookie of its own
     respond(t, "/starred/plain", CUSTOMER)
     for number in range(1001, 1004):
         other, first = respond(t, f"/orders/{number}/pay", COOKIE)

@@ -31,6 +31,16 @@ class Plan:
     do: str = "answer"
 
 
+#: The header by which a service shows that a refusal is its own.
+SIGNS = {401: ("WWW-Authenticate", "Bearer"), 403: ("WWW-Authenticate", "Bearer"), 407: ("Proxy-Authenticate", "Basic"),
+         425: ("Retry-After", "1"), 429: ("Retry-After", "1")}
+
+
+def own_refusal(status: int) -> Plan:
+    """Returns a response that releases the key."""
+    return Plan(status, [SIGNS[status]])
+
+
 class Script:
     """The runs of one trial. Each takes the next plan, and the last plan repeats."""
 

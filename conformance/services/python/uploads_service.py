@@ -9,7 +9,7 @@ from typing import Any
 
 def app(environ: dict[str, Any], start_response: Callable[..., object]) -> list[bytes]:
     if environ.get("HTTP_AUTHORIZATION") != "Bearer good":
-        start_response("401 Unauthorized", [("Content-Length", "7")])
+        start_response("401 Unauthorized", [("Content-Length", "7"), ("WWW-Authenticate", "Bearer")])
         return [b"expired"]
     environ["wsgi.input"].read()
     with open(os.environ["LEDGER"], "a") as ledger:
