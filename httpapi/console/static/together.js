@@ -35,7 +35,7 @@ async function settle(records, body, place) {
 
 const report = (records, refused, verdict) => [
   h('h2', { id: 'together', tabindex: -1 }, `${plural(records.length - refused.length, 'key')} resolved`),
-  refused.length < records.length && h('div.box', h('p', h('b', 'What a retry of a resolved key gets now')), describeRetryAfterVerdict(verdict)),
+  refused.length < records.length && h('div.box', h('p', h('b', 'What a retry of a resolved key gets now')), describeRetryAfterVerdict({ ...verdict, unbound: records.every((r) => r.unbound) })),
   refused.length > 0 && h('div.box.warn', h('p', `${plural(refused.length, 'key was', 'keys were')} refused, and did not get this verdict:`)),
   h('ul.plain', refused.slice(0, 20).map(([r, why]) => h('li', keyLink(r.namespace, r.key), h('span.dim', ` ${why?.detail ?? why?.code ?? ''}`)))),
 ];

@@ -58,8 +58,9 @@ const details = {
       warnBeforeFreeing(records),
       field('sure', one ? 'Type the key to confirm' : `Type the number of keys to confirm: ${sure}`, '',
         input('sure', { 'data-is': sure, spellcheck: 'false', inputmode: one ? 'text' : 'numeric' })),
-      one && h('div.field', h('label.choice', input('unbound', { type: 'checkbox', required: false }), h('b', 'Also allow another request'),
-        h('small', 'For example another card after a decline. Without this, a different request with this key is refused as a conflict.'))),
+      one && (records[0].unbound ? h('p', 'Any request may then use the key.')
+        : h('div.field', h('label.choice', input('unbound', { type: 'checkbox', required: false }), h('b', 'Also allow another request'),
+          h('small', 'For example another card after a decline. Without this, another request is refused as a conflict.')))),
     ];
   },
 };

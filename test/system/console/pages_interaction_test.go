@@ -307,6 +307,22 @@ func TestBulkConfirmationSaysWhatRetriesGet(t *testing.T) {
 	b.assertRetryGets(".sheet", "HTTP API", http.StatusOK, "")
 }
 
+func TestAKeyWithABareRefusalShowsItsAdviceAndIsFreedForAnyRequest(t *testing.T) {
+	t.Parallel()
+	const reason = `the service responded with 403 without WWW-Authenticate. To release such keys, send that header, ` +
+		`or set status = ["403=release"]. That line runs the work twice if a 403 can follow an effect`
+	f, node := startFakeNode(t, "healthy")
+	f.mu.Lock()
+	r := f.addRecord("payments", "charge-refused", "POST /pay", "uncertain", time.Minute)
+	r.DoubtedAt, r.DoubtReason, r.Unbound = r.UncertainSince, reason, true
+	f.mu.Unlock()
+
+	b := openTab(t, node, "#/key/payments/charge-refused")
+	b.waitForText("main", reason)
+	b.do(click(".risk"))
+	b.waitForText("form", "Any request may then use the key")
+}
+
 // TestWarningBeforeFreeingFitsHowTheKeyBecameUncertain: a gateway that reports a doubt is healthy, and
 // stopping it would not stop the request. A holder whose lease has ended may still do the work.
 func TestWarningBeforeFreeingFitsHowTheKeyBecameUncertain(t *testing.T) {
