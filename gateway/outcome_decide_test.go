@@ -41,6 +41,8 @@ func TestDecideSettlement(t *testing.T) {
 		{releasing, attemptFacts{status: 425}, settleDecision{action: Uncertain}},
 		{releasing, attemptFacts{status: 403}, settleDecision{action: Uncertain, unbound: true}},
 		{releasing, attemptFacts{status: 403, ownRefusal: true}, settleDecision{action: Uncertain}},
+		{releasing, attemptFacts{status: 429, redrive: true, replayed: true}, other},
+		{releasing, attemptFacts{status: 401, reported: Release}, settleDecision{action: Release, unbound: true}},
 		{hook, attemptFacts{status: 401}, bareUnbound},
 		{hook, attemptFacts{status: 429, ownRefusal: true}, settleDecision{action: Release}},
 		{anyHook, attemptFacts{status: 401}, settleDecision{action: Release, unbound: true}},

@@ -145,6 +145,8 @@ func TestBareRefusal_NamesTheHeaderTheLineAndItsPrice(t *testing.T) {
 		{Status: 401, Action: gateway.Release},
 		{Status: 425, Action: gateway.Uncertain},
 	}})
+	gw.post("/pay", "order-replayed", "{}", "Status", "407", "Sign", "Idempotent-Replayed:true")
+	log.assertTimesLogged(t, 1, "no header counts with Idempotent-Replayed")
 	for i, status := range []int{403, 403, 429, 401, 425, 500} {
 		gw.assertStatusAndCode(gw.post("/pay", fmt.Sprint("order-000", i), "{}", "Status", strconv.Itoa(status)), status, "")
 	}
@@ -154,9 +156,9 @@ func TestBareRefusal_NamesTheHeaderTheLineAndItsPrice(t *testing.T) {
 		t.Errorf("reason = %q, want %q", got, want)
 	}
 	gw.assertKeyStatus(t, "order-0003", "released")
-	log.assertTimesLogged(t, 2, "That line runs the work twice")
+	log.assertTimesLogged(t, 3, "That line runs the work twice")
 	log.assertTimesLogged(t, 1, "429 without Retry-After")
-	log.assertTimesLogged(t, 5, "will not run again until the key is resolved")
+	log.assertTimesLogged(t, 6, "will not run again until the key is resolved")
 }
 
 func TestBareRefusal_GetsNoRetryAfterOnARouteThatRedrives(t *testing.T) {

@@ -28,10 +28,13 @@ func formatReason(status int, missing, remedy string) string {
 
 var reasonPattern = regexp.MustCompile(`^the service responded with \d{3} without `)
 
+// IsReason reports whether reason is that of a guard after a bare refusal.
+func IsReason(reason string) bool { return reasonPattern.MatchString(reason) }
+
 // ProbeDelay returns how long the service must not yet be asked about rec: after a bare refusal, for the rest of
 // the lease. So a flood of refused requests causes no questions while it could free no key.
 func ProbeDelay(rec *idem.Record, now time.Time) time.Duration {
-	if rec == nil || !rec.Unbound && !reasonPattern.MatchString(rec.DoubtReason) {
+	if rec == nil || !rec.Unbound && !IsReason(rec.DoubtReason) {
 		return 0
 	}
 	end, err := time.Parse(time.RFC3339, rec.LeaseExpiresAt)
