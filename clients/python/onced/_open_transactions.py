@@ -6,9 +6,10 @@ import asyncio
 import contextlib
 import sys
 import threading
-from collections.abc import Awaitable, Callable, Hashable, Iterable
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from typing import Any
 
+from ._held_sessions import sessions_held_by
 from ._tx_fence import inside_tx
 from ._uncommitted import watch_of
 
@@ -33,13 +34,14 @@ async def refuse_inside_transaction(operation: str, blocking: bool, consequence:
                        f"{_ADVICE.format(other='call it outside the transaction')}. {consequence}")
 
 
-def watching_connections(operation: str, function: Hashable, offenders: set[Hashable], arguments: Iterable[Any], blocking: bool,
+def watching_connections(operation: str, function: Hashable, offenders: set[Hashable], arguments: Sequence[Any], blocking: bool,
                          work: Callable[[], Awaitable[Any]]) -> Callable[[], Awaitable[Any]]:
-    """Returns work that raises UncommittedWrites if it leaves writes on a connection among its arguments.
-    The function then joins the offenders, whose calls are refused."""
+    """Returns work that raises UncommittedWrites if it leaves writes on a connection among its arguments, or on a session
+    that they hold. The function then joins the offenders, whose calls are refused."""
     if function in offenders:
         raise RuntimeError(f"an earlier call of {_describe_uncommitted_writes(operation)}. Nothing was run")
-    watched = [(watch, argument) for argument in arguments if (watch := watch_of(type(argument), blocking))]  # type: ignore[arg-type]
+    watched = [(watch, argument) for argument in (*arguments, *sessions_held_by(arguments))
+               if (watch := watch_of(type(argument), blocking))]  # type: ignore[arg-type]
     if not watched:
         return work
 

@@ -4,7 +4,9 @@ count, and neither does a SELECT. It imports no library that is not in use."""
 import contextlib
 import functools
 import inspect
+import os
 import sys
+import threading
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -25,6 +27,10 @@ SELECT CASE WHEN txid_current_if_assigned() IS NOT NULL THEN (
 _OLDEST_POSTGRES = 10  # that has txid_current_if_assigned
 _IN_TRANSACTION, _ABORTED = 2, 3  # libpq's statuses
 _SQLITE_BUSY = 5
+
+_listeners_lock = threading.Lock()  # SQLAlchemy loses listeners that two threads add to one session at once
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_listeners_lock.acquire, after_in_parent=_listeners_lock.release, after_in_child=_listeners_lock.release)
 
 
 @functools.lru_cache(maxsize=1024)
@@ -146,8 +152,14 @@ class _SQLAlchemyWrites:
 
     def listen(self, target: Any, name: str, listener: Callable[..., None]) -> None:
         event = sys.modules["sqlalchemy.event"]
-        event.listen(target, name, listener)
-        self._cleanup.callback(event.remove, target, name, listener)
+
+        def remove() -> None:
+            with _listeners_lock:
+                event.remove(target, name, listener)
+
+        with _listeners_lock:
+            event.listen(target, name, listener)
+        self._cleanup.callback(remove)
 
     def follow(self, connection: Any) -> None:
         if connection not in self._connections:

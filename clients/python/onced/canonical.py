@@ -149,7 +149,9 @@ def _content(value: Any, place: str, unseen: Set[Field], declared: Optional[Decl
         return tag("decimal", _decimal(value))
     tagged = scalar(value)
     if tagged is None:
-        raise TypeError(f"{place} is a {type(value).__name__}, whose content cannot be compared: say what counts with request=")
+        raise TypeError(f"{place} is a {type(value).__name__}, whose content cannot be compared: say what counts with request=. For a guarded function, "
+                        'that is a function of the same arguments which returns every value that can change the work, as in '
+                        'request=lambda session, order: {"id": order.id, "amount": order.amount}')
     return tag(tagged[MARK], tagged["value"])
 
 

@@ -127,7 +127,8 @@ class _Client:
             compared, such as one that a pydantic model excludes or masks, is refused.
         outside_database: the effect is no row of the caller's database, as with a card's charge. Otherwise
             a call inside ``tx`` or a transaction of Django raises RuntimeError, and a function that leaves
-            uncommitted writes on a connection among its arguments makes its key uncertain.
+            uncommitted writes on a connection among its arguments, or on a session of SQLAlchemy that
+            ``self`` or another argument holds, makes its key uncertain.
         keep_sent_key: if the key is stored as a digest, operators see it in clear while it is unsettled.
             It then also lies in the cluster's log and backups.
         correlation_id: the id by which operators find the call in your logs: a template or a function,
@@ -203,7 +204,7 @@ class _Client:
                 refuse_namesake(self._transport, self._cluster.nodes.namespace, usual.operation, function, key)
             identity = usual.operation, getattr(inspect.unwrap(function), "__code__", None)  # the same for all that a factory makes
 
-            async def once_if_durable(this: Call, arguments: Iterable[Any], work: Callable[[], Awaitable[Any]]) -> Any:
+            async def once_if_durable(this: Call, arguments: Sequence[Any], work: Callable[[], Awaitable[Any]]) -> Any:
                 blocking = self._cluster.world.blocking
                 await refuse_inside_transaction(this.operation, blocking)
                 return await self._cluster.once(this, watching_connections(this.operation, identity, self._leave_writes, arguments, blocking, work))

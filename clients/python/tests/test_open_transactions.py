@@ -1,10 +1,13 @@
-"""No key is committed for rows that can still roll back. test/system/tx has the drivers of PostgreSQL, and SQLAlchemy."""
+"""No key is committed for rows that can still roll back. test/system/tx has the drivers of PostgreSQL, and sessions as arguments."""
 
 import asyncio
 import contextlib
+import importlib.util
 import sqlite3
 import tempfile
+import types
 import unittest
+from unittest import mock
 
 import celery
 import django.test
@@ -13,7 +16,9 @@ import oncedtest
 from asgiref.sync import async_to_sync, sync_to_async
 from django.conf import settings
 from django.db import connections, transaction
+from django.utils.functional import SimpleLazyObject
 from onced import Uncertain
+from onced._uncommitted import _listeners_lock
 
 FOLDER = tempfile.TemporaryDirectory()
 unittest.addModuleCleanup(FOLDER.cleanup)
@@ -116,6 +121,47 @@ class SQLite(Guarded):
                     self.assertRaisesRegex(Uncertain, ADVICE, self.call, [write], "credit-7000", before, autocommit)
                     self.assertEqual(self.cluster.status("credit-7000"), "uncertain")
                     self.assert_refused(lambda: self.call([read]))
+
+
+@unittest.skipUnless(importlib.util.find_spec("sqlalchemy"), "needs SQLAlchemy")
+class HeldSessions(Guarded):
+    def setUp(self):
+        from sqlalchemy import create_engine, orm, text
+
+        super().setUp()
+        engine = create_engine("sqlite://")
+        self.addCleanup(engine.dispose)
+        self.scoped = orm.scoped_session(orm.sessionmaker(engine))
+        self.addCleanup(self.scoped.remove)
+        self.execute = lambda statement: self.scoped.execute(text(statement)).close()
+        self.execute("CREATE TABLE credits (id)")
+        self.scoped.commit()
+
+    def call(self, holder, key, work, **options):
+        self.client.once(key=key, operation=key, **options)(lambda self: work())(holder)
+
+    def write(self):
+        self.execute("INSERT INTO credits VALUES (1)")
+
+    def test_uncommitted_writes_on_a_session_that_self_holds_make_the_key_uncertain(self):
+        holding, session = types.SimpleNamespace, self.scoped()
+        for n, holder in enumerate((holding(db=session), holding(db=self.scoped), holding(credits=holding(db=session)), {"db": session})):
+            with self.subTest(holder=holder):
+                self.assertRaisesRegex(Uncertain, ADVICE, self.call, holder, f"credit-700{n}", self.write)
+                self.call(holder, f"read-700{n}", lambda: self.execute("SELECT * FROM credits"))
+                self.call(holder, f"charge-700{n}", self.write, outside_database=True)
+                self.call(holder, f"commit-700{n}", lambda: self.write() or session.commit())
+
+    def test_one_thread_at_a_time_changes_the_listeners_of_a_session(self):
+        locked = []
+        with mock.patch.multiple("sqlalchemy.event", **dict.fromkeys(("listen", "remove"), lambda *_: locked.append(_listeners_lock.locked()))):
+            self.call(types.SimpleNamespace(db=self.scoped()), "credit-7001", lambda: None)
+        self.assertEqual(set(locked), {True})
+
+    def test_looking_for_sessions_creates_none_and_loads_nothing(self):
+        self.scoped.remove()
+        self.call(types.SimpleNamespace(db=self.scoped, user=SimpleLazyObject(self.fail)), "credit-7001", lambda: None)
+        self.assertFalse(self.scoped.registry.has())
 
 
 if __name__ == "__main__":

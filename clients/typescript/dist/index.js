@@ -110,7 +110,7 @@ export class Client {
             if (definition)
                 this.namesakes.use(definition, key);
             const once = (work) => this.cluster.once({ ...how, operation, key, request, correlationId, sentKey }, work);
-            const work = () => run.apply(self, args), handles = how.outsideDatabase === true ? [] : handlesAmong(args);
+            const work = () => run.apply(self, args), handles = how.outsideDatabase === true ? [] : handlesAmong(self, args);
             return await (handles.length ? this.uncommittedWrites.watch(handles, operation, `${operation} ${run}`, work, once) : once(work));
         };
         return function (...args) {

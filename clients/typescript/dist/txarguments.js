@@ -1,4 +1,4 @@
-// Keeps the key of a wrapped function from being committed while its writes, on a connection among its arguments, can still roll back.
+// Keeps the key of a wrapped function from being committed while its writes, on a connection that it was given, can still roll back.
 import { Uncertain, refused } from "./errors.js";
 import { withDoubtReason } from "./naming.js";
 import { finished } from "./result.js";
@@ -9,6 +9,7 @@ import { messageOf } from "./warnings.js";
 const SQL_WRITES = "SELECT txid_current_if_assigned() IS NOT NULL AS assigned, concat(now(), ' ', sum(n_tup_ins + n_tup_upd + n_tup_del), "
     + "CASE WHEN NOT current_setting('track_counts')::boolean THEN clock_timestamp() END) AS writes FROM pg_stat_xact_all_tables";
 const DRIZZLE_KIND = Symbol.for("drizzle:entityKind");
+const HOLDER_DEPTH = 2; // as in this.orders.transaction
 const always = () => true;
 /** Recognises a client of node-postgres, and a transaction of Prisma, Knex, Kysely or Drizzle. A pool commits each statement. */
 function handleOf(value) {
@@ -33,19 +34,43 @@ function handleOf(value) {
         kinds.push(Reflect.get(type, DRIZZLE_KIND));
     return kinds[0] ? handle(always, kinds.includes("PgTransaction"), (sql) => db.execute(sql)) : undefined;
 }
-/** Returns the connections among arguments, and among the fields of those that are plain objects. */
-export function handlesAmong(args) {
+const isInstance = (value) => isNonArrayObject(value) && !isPlainObject(value) && !ArrayBuffer.isView(value);
+/** Reports whether a connection is a client outside of a pool, which all calls may share. The writes of others would then look like the function's. */
+const mayBeShared = (db) => ("escapeLiteral" in db ? !db.release : !db.rollback && "$client" in db);
+/** Adds the transactions in the fields of a service or a unit of work. It runs no getter of the holder. */
+function addHeld(holder, depth, handles) {
+    try {
+        for (const name of Object.keys(holder)) {
+            const value = Object.getOwnPropertyDescriptor(holder, name)?.value, handle = handleOf(value);
+            if (handle && !mayBeShared(value))
+                handles.push({ ...handle, isHeld: true });
+            if (!handle && depth > 1 && isInstance(value))
+                addHeld(value, depth - 1, handles);
+        }
+    }
+    catch {
+        // a proxy that refuses to be read
+    }
+}
+/** Returns the connections among arguments and the fields of plain ones, and the transactions that `self` or an instance among them holds. */
+export function handlesAmong(self, args) {
     const handles = [];
+    if (isNonArrayObject(self))
+        addHeld(self, HOLDER_DEPTH, handles);
     for (const argument of args) {
         const own = handleOf(argument);
         if (own)
             handles.push(own);
+        else if (isInstance(argument))
+            addHeld(argument, HOLDER_DEPTH, handles);
         if (own || !isNonArrayObject(argument) || !isPlainObject(argument))
             continue;
         for (const name of Object.keys(argument)) {
-            const held = handleOf(Object.getOwnPropertyDescriptor(argument, name)?.value);
-            if (held)
-                handles.push(held);
+            const value = Object.getOwnPropertyDescriptor(argument, name)?.value, field = handleOf(value);
+            if (field)
+                handles.push(field);
+            else if (isInstance(value))
+                addHeld(value, HOLDER_DEPTH - 1, handles);
         }
     }
     return handles;
@@ -54,10 +79,17 @@ export function handlesAmong(args) {
 async function writesOn(handle) {
     if (!handle.mayBeInTransaction())
         return undefined;
-    if (!handle.query)
-        throw new Error("its database is not PostgreSQL");
-    const found = await handle.query(SQL_WRITES);
-    return (Array.isArray(found) ? found : found.rows)[0];
+    try {
+        if (!handle.query)
+            throw new Error("its database is not PostgreSQL");
+        const found = await handle.query(SQL_WRITES);
+        return (Array.isArray(found) ? found : found.rows)[0];
+    }
+    catch (e) {
+        if (handle.isHeld)
+            return undefined; // an object may keep a transaction that has ended
+        throw e;
+    }
 }
 /** The wrapped functions of a client that were found to leave writes uncommitted. */
 export class UncommittedWrites {

@@ -238,7 +238,7 @@ export class Client {
       const key = await keyOf(sent), sentKey = how.keepSentKey === true ? sent : undefined;
       if (definition) this.namesakes.use(definition, key);
       const once = (work: () => unknown): Promise<R> => this.cluster.once({ ...how, operation, key, request, correlationId, sentKey }, work) as Promise<R>;
-      const work = (): unknown => run.apply(self, args), handles = how.outsideDatabase === true ? [] : handlesAmong(args);
+      const work = (): unknown => run.apply(self, args), handles = how.outsideDatabase === true ? [] : handlesAmong(self, args);
       return await (handles.length ? this.uncommittedWrites.watch(handles, operation, `${operation} ${run}`, work, once) : once(work));
     };
     return function (this: unknown, ...args) {

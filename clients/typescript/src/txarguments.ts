@@ -1,4 +1,4 @@
-// Keeps the key of a wrapped function from being committed while its writes, on a connection among its arguments, can still roll back.
+// Keeps the key of a wrapped function from being committed while its writes, on a connection that it was given, can still roll back.
 import { Uncertain, refused } from "./errors.js";
 import { withDoubtReason } from "./naming.js";
 import { finished } from "./result.js";
@@ -21,12 +21,15 @@ interface Handle {
   mayBeInTransaction(): boolean;
   /** Absent if the database is not PostgreSQL. */
   query?(statement: string): PromiseLike<Writes[] | { rows: Writes[] }>;
+  /** An object holds it, so the function may have nothing to do with it. */
+  isHeld?: boolean;
 }
 
 /** The members of all libraries that are used here. Each has only some of them. */
 interface Library {
   query(statement: string): Promise<{ rows: Writes[] }>;
   escapeLiteral?: unknown;
+  release?: unknown;
   getTransactionStatus?(): string | null;
   $client?: unknown;
   $queryRawUnsafe(statement: string): PromiseLike<Writes[]>;
@@ -46,6 +49,7 @@ interface Library {
 }
 
 const DRIZZLE_KIND = Symbol.for("drizzle:entityKind");
+const HOLDER_DEPTH = 2; // as in this.orders.transaction
 const always = (): boolean => true;
 
 /** Recognises a client of node-postgres, and a transaction of Prisma, Knex, Kysely or Drizzle. A pool commits each statement. */
@@ -69,16 +73,37 @@ function handleOf(value: unknown): Handle | undefined {
   return kinds[0] ? handle(always, kinds.includes("PgTransaction"), (sql) => db.execute(sql)) : undefined;
 }
 
-/** Returns the connections among arguments, and among the fields of those that are plain objects. */
-export function handlesAmong(args: unknown[]): Handle[] {
+const isInstance = (value: unknown): value is object => isNonArrayObject(value) && !isPlainObject(value) && !ArrayBuffer.isView(value);
+
+/** Reports whether a connection is a client outside of a pool, which all calls may share. The writes of others would then look like the function's. */
+const mayBeShared = (db: Library): boolean => ("escapeLiteral" in db ? !db.release : !db.rollback && "$client" in db);
+
+/** Adds the transactions in the fields of a service or a unit of work. It runs no getter of the holder. */
+function addHeld(holder: object, depth: number, handles: Handle[]): void {
+  try {
+    for (const name of Object.keys(holder)) {
+      const value: unknown = Object.getOwnPropertyDescriptor(holder, name)?.value, handle = handleOf(value);
+      if (handle && !mayBeShared(value as Library)) handles.push({ ...handle, isHeld: true });
+      if (!handle && depth > 1 && isInstance(value)) addHeld(value, depth - 1, handles);
+    }
+  } catch {
+    // a proxy that refuses to be read
+  }
+}
+
+/** Returns the connections among arguments and the fields of plain ones, and the transactions that `self` or an instance among them holds. */
+export function handlesAmong(self: unknown, args: unknown[]): Handle[] {
   const handles: Handle[] = [];
+  if (isNonArrayObject(self)) addHeld(self, HOLDER_DEPTH, handles);
   for (const argument of args) {
     const own = handleOf(argument);
     if (own) handles.push(own);
+    else if (isInstance(argument)) addHeld(argument, HOLDER_DEPTH, handles);
     if (own || !isNonArrayObject(argument) || !isPlainObject(argument)) continue;
     for (const name of Object.keys(argument)) {
-      const held = handleOf(Object.getOwnPropertyDescriptor(argument, name)?.value);
-      if (held) handles.push(held);
+      const value: unknown = Object.getOwnPropertyDescriptor(argument, name)?.value, field = handleOf(value);
+      if (field) handles.push(field);
+      else if (isInstance(value)) addHeld(value, HOLDER_DEPTH - 1, handles);
     }
   }
   return handles;
@@ -87,9 +112,14 @@ export function handlesAmong(args: unknown[]): Handle[] {
 /** Returns undefined outside of a transaction. */
 async function writesOn(handle: Handle): Promise<Writes | undefined> {
   if (!handle.mayBeInTransaction()) return undefined;
-  if (!handle.query) throw new Error("its database is not PostgreSQL");
-  const found = await handle.query(SQL_WRITES);
-  return (Array.isArray(found) ? found : found.rows)[0];
+  try {
+    if (!handle.query) throw new Error("its database is not PostgreSQL");
+    const found = await handle.query(SQL_WRITES);
+    return (Array.isArray(found) ? found : found.rows)[0];
+  } catch (e) {
+    if (handle.isHeld) return undefined; // an object may keep a transaction that has ended
+    throw e;
+  }
 }
 
 /** The wrapped functions of a client that were found to leave writes uncommitted. */

@@ -193,6 +193,33 @@ test("a wrapped function must not leave writes on a connection among its argumen
   }
 });
 
+test("a wrapped function must not leave writes on a transaction that this or an argument holds", async (t) => {
+  class Holder {
+    constructor(held) { this.held = held; }
+    get lazy() { return assert.fail("a getter was run"); }
+  }
+  const { pool, client, cluster } = await setUp(t), db = await pool.connect(), holder = new Holder(db);
+  const guard = (work, key = newKey()) => client.wrap(work, { key: () => key, request: () => null, operation: key });
+  try {
+    await db.query("BEGIN");
+    for (const [self, ...args] of [[holder], [new Holder(holder)], [undefined, holder], [undefined, { holder }]]) {
+      const key = newKey();
+      await assert.rejects(guard(() => insertOrder(db, key), key).apply(self, args), { name: "Uncertain", message: /left uncommitted writes/ });
+      assert.equal(cluster.status(key), "uncertain");
+      assert.equal(await guard(() => db.query("SELECT FROM orders").then(() => "read")).apply(self, args), "read");
+    }
+    await db.query("nonsense").catch(() => undefined);
+    assert.equal(await guard(() => "mailed").call(holder), "mailed", "the holder's transaction has failed");
+  } finally {
+    db.release(true);
+  }
+
+  const shared = new pg.Client(pool.options);
+  await shared.connect();
+  t.after(() => shared.end());
+  assert.equal(await guard(() => shared.query("BEGIN; INSERT INTO orders (key) VALUES ('of another call')").then(() => "mailed")).call(new Holder(shared)), "mailed");
+});
+
 test("an error of http-errors keeps its status, and that of an SDK does not", async (t) => {
   const { pool, client, key } = await setUp(t);
   for (const [error, status] of [[requireModule("http-errors")(404), 404], [Object.assign(new Error("of an SDK"), { status: 429, statusCode: 429 }), undefined]]) {

@@ -128,7 +128,7 @@ class Client {
             if (definition)
                 this.namesakes.use(definition, key);
             const once = (work) => this.cluster.once({ ...how, operation, key, request, correlationId, sentKey }, work);
-            const work = () => run.apply(self, args), handles = how.outsideDatabase === true ? [] : (0, txarguments_js_1.handlesAmong)(args);
+            const work = () => run.apply(self, args), handles = how.outsideDatabase === true ? [] : (0, txarguments_js_1.handlesAmong)(self, args);
             return await (handles.length ? this.uncommittedWrites.watch(handles, operation, `${operation} ${run}`, work, once) : once(work));
         };
         return function (...args) {

@@ -10,9 +10,11 @@ interface Handle {
     query?(statement: string): PromiseLike<Writes[] | {
         rows: Writes[];
     }>;
+    /** An object holds it, so the function may have nothing to do with it. */
+    isHeld?: boolean;
 }
-/** Returns the connections among arguments, and among the fields of those that are plain objects. */
-export declare function handlesAmong(args: unknown[]): Handle[];
+/** Returns the connections among arguments and the fields of plain ones, and the transactions that `self` or an instance among them holds. */
+export declare function handlesAmong(self: unknown, args: unknown[]): Handle[];
 /** The wrapped functions of a client that were found to leave writes uncommitted. */
 export declare class UncommittedWrites {
     private readonly functions;
