@@ -39,7 +39,7 @@ type adminServer struct {
 	reloads        *prometheus.CounterVec
 
 	reloadRefused prometheus.Gauge
-	hasRunRequest atomic.Bool // a guarded request has reached the service under a file that may not be accepted yet
+	hasRunRequest atomic.Bool // a guarded request has reached the service
 }
 
 func newAdminServer() *adminServer {

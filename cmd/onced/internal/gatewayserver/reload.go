@@ -104,9 +104,6 @@ func (g *gatewayProcess) loadAndApplyRules(ctx context.Context, old *Config) (c 
 	if err := g.guard.SetRules(c.rules); err != nil {
 		return nil, nil, c.ruleError(err)
 	}
-	if pending == nil {
-		g.admin.hasRunRequest.Store(false)
-	}
 	if err := g.keeper.setServed(c.takeSnapshot().withProcessSettingsOf(old.takeSnapshot()), unchecked == nil, g.logger); err != nil {
 		warnings = append(warnings, "the accepted file cannot be saved: "+err.Error())
 	}

@@ -18,10 +18,11 @@ import (
 // admin port is no place for that: it has no authentication, and its address is in the file that may be broken.
 type reloadSocket struct {
 	server   http.Server
+	listener net.Listener // nil: there is no path
 	requests chan chan<- ReloadResult
 }
 
-// openReloadSocket serves a Unix socket at path, until its server is closed. Without a path, no request comes.
+// openReloadSocket serves a Unix socket at path, until it is closed. Without a path, no request comes.
 func openReloadSocket(ctx context.Context, path string) (*reloadSocket, error) {
 	s := &reloadSocket{requests: make(chan chan<- ReloadResult)}
 	if path == "" {
@@ -47,8 +48,17 @@ func openReloadSocket(ctx context.Context, path string) (*reloadSocket, error) {
 		}
 	})
 	s.server.Handler, s.server.ReadHeaderTimeout = mux, time.Minute
+	s.listener = listener
 	go s.server.Serve(listener)
 	return s, nil
+}
+
+// close frees the path also if the server has not begun to serve yet.
+func (s *reloadSocket) close() {
+	s.server.Close()
+	if s.listener != nil {
+		s.listener.Close()
+	}
 }
 
 // listenOnPrivateSocket creates a socket for this user. It replaces only one that a killed process has left.

@@ -131,7 +131,7 @@ func (g *gatewayProcess) serve(ctx context.Context, c *Config) error {
 		private.Close()
 		return err
 	}
-	defer reloads.server.Close()
+	defer reloads.close()
 
 	g.hasStarted = true
 	_ = g.keeper.setServed(c.takeSnapshot(), unchecked == nil, logger) // it logs the error

@@ -178,8 +178,15 @@ func TestRun_ComparesWithTheFlagsOfTheAcceptedStart(t *testing.T) {
 	h.wantPayment("/pay", 1, "")
 	h.restart(payInOther)
 	h.wantPayment("/pay", 1, "namespace changes from shop to other")
-	h.restart(payInShop)
-	h.wantPayment("/pay", 1, "")
+
+	// The reload has the flags of this start, and not those of the accepted file that is served.
+	file := routeInNamespace("/pay", "shop") + "[[routes]]\npath = '/tip'\n" + passTheRest
+	h.reload("namespace = 'other'\n" + file)
+	h.wantPayment("/tip", 2, "")
+	h.restart("namespace = 'shop'\n" + file)
+	h.wantPayment("/tip", 2, "namespace changes from other to shop")
+	h.restart(file, "namespace", "other")
+	h.wantPayment("/tip", 2, "")
 }
 
 func TestRun_DoesNotAcceptSettingsThatAReloadHasNotApplied(t *testing.T) {
