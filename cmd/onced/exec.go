@@ -64,9 +64,10 @@ Set it only if every effect of the command goes to a receiver that deduplicates 
 $ONCED_EFFECT_ID. In such a rerun only exit code 0 is recorded; any other leaves
 the key uncertain, and exec exits with 125.
 
-With --redrive-for, exec records no exit code if it gets SIGTERM or SIGHUP while the
-command runs, or if one of them kills the command, as at a reboot or when an ssh session
-drops. The next exec finishes the job. To abort a first run for good, press Ctrl-C.
+exec records no exit code if it gets SIGTERM or SIGHUP while the command runs, or if one
+of them kills the command, as at a reboot or when an ssh session drops. The key becomes
+uncertain, and exec exits with 125. Ctrl-C aborts a first run for good: after SIGINT or
+SIGQUIT the exit code is recorded, and 0 counts as 128 + N.
 
 If the cluster is unavailable or refuses the API token when the command ends, exec keeps
 the outcome for two minutes, and reads --token-file again meanwhile.
@@ -356,8 +357,11 @@ func (a *app) explainExecFailure(err error, o execOptions, child *execchild.Chil
 	return &exitError{exitExecFailed, sentence, hint}
 }
 
-// finishByRedriveHint begins the hint for an interrupted job. until is the last start of a redrive.
+// finishByRedriveHint begins the hint for an interrupted job. until is the last start of a redrive, or zero.
 func finishByRedriveHint(until time.Time) string {
+	if until.IsZero() {
+		return ""
+	}
 	if time.Now().After(until) {
 		return "the window of --redrive-for is over, so "
 	}

@@ -149,8 +149,8 @@ func TestExecDoesNotRecordACommandThatItHasStopped(t *testing.T) {
 
 // The first run of the job is interrupted. A second run, if there is one, ends with 0.
 // It is not parallel, because an exec in this process would ignore the signals again.
-func TestExecLeavesAJobToItsRedriveOnlyAfterSIGTERMOrSIGHUP(t *testing.T) {
-	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {
+func TestExecNeverRecordsAnInterruptedJobAsDone(t *testing.T) {
+	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT} {
 		if signal.Ignored(sig) { // as under nohup. A child inherits that, unless this process has a handler.
 			signal.Notify(make(chan os.Signal, 1), sig)
 		}
@@ -166,12 +166,17 @@ func TestExecLeavesAJobToItsRedriveOnlyAfterSIGTERMOrSIGHUP(t *testing.T) {
 		"only the command gets it":  {"1h", "kill $$", exitExecFailed, 0, "xx"},
 		"exec gets SIGHUP":          {"1h", "trap 'exit 0' HUP; kill -HUP $PPID" + wait, exitExecFailed, 0, "xx"},
 		"SIGHUP kills the command":  {"1h", "kill -HUP $$", exitExecFailed, 0, "xx"},
-		"SIGHUP, and no window":     {"0s", "kill -HUP $PPID" + wait, 129, 129, "x"},
+		"SIGHUP, and no window":     {"0s", "kill -HUP $PPID" + wait, exitExecFailed, exitExecFailed, "x"},
 		"Ctrl-C":                    {"1h", "kill -INT $PPID" + wait, 130, 130, "x"},
 		"the command exits 143":     {"1h", "exit 143", 143, 143, "x"},
 		"another signal kills it":   {"1h", "kill -USR1 $PPID" + wait, 128 + int(syscall.SIGUSR1), 128 + int(syscall.SIGUSR1), "x"},
-		"no window":                 {"0s", "kill $PPID" + wait, 143, 143, "x"},
-		"no window, and it exits 0": {"0s", "trap 'exit 0' TERM; kill $PPID" + wait, 0, 0, "x"},
+		"no window":                 {"0s", "kill $PPID" + wait, exitExecFailed, exitExecFailed, "x"},
+		"no window, and it exits 0": {"0s", "trap 'exit 0' TERM; kill $PPID" + wait, exitExecFailed, exitExecFailed, "x"},
+		"the command gets it first": {"0s", "trap 'kill $PPID; exit 0' TERM; kill $$", exitExecFailed, exitExecFailed, "x"},
+		"Ctrl-C, and it exits 0":    {"1h", "trap 'exit 0' INT; kill -INT $PPID" + wait, 130, 130, "x"},
+		"Ctrl-C, and it exits 3":    {"0s", "trap 'exit 3' INT; kill -INT $PPID" + wait, 3, 3, "x"},
+		"SIGQUIT, and it exits 0":   {"0s", "trap 'exit 0' QUIT; kill -QUIT $PPID" + wait, 131, 131, "x"},
+		"USR1, and it exits 0":      {"0s", "trap 'exit 0' USR1; kill -USR1 $PPID" + wait, 0, 0, "x"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -206,6 +211,9 @@ func TestExecOffersARedriveOnlyInItsWindow(t *testing.T) {
 		if !strings.Contains(e.hint, want) {
 			t.Errorf("hint after SIGTERM with %v of the window left = %q, want %q in it", left, e.hint, want)
 		}
+	}
+	if hint := finishByRedriveHint(time.Time{}); hint != "" {
+		t.Errorf("hint after SIGTERM without a window = %q, want nothing about a redrive", hint)
 	}
 }
 

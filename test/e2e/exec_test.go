@@ -92,12 +92,12 @@ func TestExecRunsACommandOnceAndReplaysItsResult(t *testing.T) {
 		p := start("job-0007", "--", "sh", "-c", `trap "echo got; exit 7" TERM; echo up; while :; do sleep 0.05; done`)
 		p.WaitForLine("up")
 		p.Signal(syscall.SIGTERM)
-		wantExit(t, p, 7, "up\ngot\n", "")
+		wantExit(t, p, 125, "up\ngot\n", "did not record its exit code 7")
 		q := start("job-0008", "--", "sh", "-c", "echo up; exec sleep 100")
 		q.WaitForLine("up")
 		q.Signal(syscall.SIGTERM)
-		wantExit(t, q, 128+15, "up\n", "")
-		wantExit(t, start("job-0008", "--", "sh", "-c", "echo up; exec sleep 100"), 128+15, "up\n", "")
+		wantExit(t, q, 125, "up\n", "onced resolve job-0008")
+		wantExit(t, start("job-0008", "--", "sh", "-c", "echo up; exec sleep 100"), 125, "", "idempotency_uncertain")
 	})
 
 	t.Run("a killed runner leaves it uncertain", func(t *testing.T) {

@@ -33,14 +33,14 @@ type Child struct {
 	Started      bool     // Run was called
 	Result       *Result  // nil: it has no outcome
 	StoppedFor   error    // why exec has stopped it; nil: it has not
-	TerminatedBy string   // SIGTERM or SIGHUP, if that may have cut it short, and a redrive can finish it
+	TerminatedBy string   // SIGTERM or SIGHUP, if that may have cut it short
 	Redriven     bool     // an earlier run may have taken effect
 	OutputLost   bool     // a part of its output was lost
 	Notes        []string // to print when the outcome is recorded, because stderr may block
 }
 
 // Run executes the command until it ends. Every exit code is an outcome, not an error,
-// except in a redrive, after exec has stopped the command, and after SIGTERM or SIGHUP if a redrive may follow.
+// except in a redrive, after exec has stopped the command, and after SIGTERM or SIGHUP.
 func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	var none Result
 	c.Started, c.Redriven = true, a.Redrives > 0
@@ -82,11 +82,10 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	err = cmd.Wait()
 	c.StoppedFor = finishWatch()
 	c.Signals.running <- nil
-	if !a.RedriveUntil.IsZero() {
-		if c.TerminatedBy = terminatingSignals[killingSignal(cmd.ProcessState)]; c.TerminatedBy == "" {
-			c.TerminatedBy = c.Signals.terminatedBy()
-		}
+	if c.TerminatedBy = terminatingSignals[killingSignal(cmd.ProcessState)]; c.TerminatedBy == "" {
+		c.TerminatedBy = c.Signals.terminatedBy()
 	}
+	abortedBy := syscall.Signal(c.Signals.abortedBy.Load()) // a later one only ends the wait for output
 	drained := c.waitForOutput(stdout, stderr)
 
 	state := cmd.ProcessState
@@ -103,6 +102,11 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	}
 	if c.TerminatedBy != "" {
 		return none, unrecordedExitError{result.ExitCode, c.TerminatedBy + " interrupted the command"}
+	}
+	// An abort is recorded: if the key were uncertain, a waiting machine could redrive the job at once.
+	if abortedBy != 0 && result.ExitCode == 0 {
+		result.ExitCode = 128 + int(abortedBy)
+		c.Notes = append(c.Notes, fmt.Sprintf("the command was interrupted and may be half done, so its exit code 0 counts as %d", result.ExitCode))
 	}
 	if c.Redriven && result.ExitCode != 0 {
 		return none, unrecordedExitError{result.ExitCode, "exec ran the command again"}

@@ -34,6 +34,7 @@ type Signals struct {
 	starting atomic.Bool     // the command may already run, although running has not received it
 
 	terminated context.Context // ends at the first of the terminatingSignals, whose name is in its cause
+	abortedBy  atomic.Int32    // the number of the latest SIGINT or SIGQUIT, or 0
 }
 
 // terminatingSignals end a job although nobody has meant to abort it: at a reboot, or when an ssh session drops.
@@ -100,6 +101,10 @@ func HandleSignals(ctx context.Context, stdinIsTerminal func() bool) (context.Co
 				if name := terminatingSignals[sig]; name != "" {
 					markTerminated(errors.New(name))
 				}
+				aborts := sig == syscall.SIGINT || sig == syscall.SIGQUIT
+				if aborts {
+					s.abortedBy.Store(int32(sig.(syscall.Signal)))
+				}
 				switch {
 				case child == nil && (sig == syscall.SIGUSR1 || sig == syscall.SIGUSR2):
 					if s.starting.Load() { // these signals do not ask exec to stop
@@ -108,7 +113,7 @@ func HandleSignals(ctx context.Context, stdinIsTerminal func() bool) (context.Co
 				case child == nil:
 					early = append(early, sig)
 					cancel()
-				case (sig == os.Interrupt || sig == syscall.SIGQUIT) && stdinIsTerminal():
+				case aborts && stdinIsTerminal():
 					// The terminal has already sent it to the command.
 				default:
 					_ = child.Signal(sig)

@@ -26,7 +26,7 @@ func TestExecForwardsASignalThatArrivesDuringStart(t *testing.T) { // not parall
 	signals.running <- nil // received only once that signal has been handled
 
 	// The test relays between the child and the signal handler, so it can delay the report of the process.
-	held := &Signals{running: make(chan *os.Process), waiting: ctx}
+	held := &Signals{running: make(chan *os.Process), waiting: ctx, terminated: signals.terminated}
 	child := &Child{Args: []string{"sleep", "20"}, Stdout: io.Discard, Stderr: io.Discard, Warnings: io.Discard, Signals: held, RecordLimit: 1000}
 	ended := make(chan Result, 1)
 	go func() {
