@@ -132,7 +132,7 @@ type ruleset struct {
 }
 
 // New returns a Guard with the rules in cfg. It does not use the network. If a rule is
-// wrong, the error names the rule and the field.
+// wrong, seems misspelt or is hidden by another, the error names the rule and the field.
 func New(cfg Config) (*Guard, error) {
 	if cfg.Client == nil {
 		return nil, errors.New("gateway: Config.Client is nil")
@@ -189,6 +189,9 @@ func (g *Guard) SetRules(rules []Rule) error {
 	if err := g.checkWebhookRuleConflicts(set); err != nil {
 		return err
 	}
+	if err := set.findMistake(rules); err != nil {
+		return err
+	}
 
 	pools, err := g.makeUpstreamPools(set.rules)
 	if err != nil {
@@ -196,11 +199,10 @@ func (g *Guard) SetRules(rules []Rule) error {
 	}
 
 	g.logNewRules(g.rules.Load(), set)
-	set.warnOfShadowedRules(g.log)
-	set.warnOfTiedRules(g.log)
+	set.warnOfRulesAfterWiderOnes(g.log)
 	g.warnOfSharedOperationNames(set)
 	for i := range set.rules {
-		g.warnOfMisspeltSettings(&set.rules[i])
+		g.warnOfPaddedValues(&set.rules[i])
 		g.warnOfRedriveSettings(&set.rules[i], set.rules[i].Caller)
 	}
 

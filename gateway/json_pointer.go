@@ -25,7 +25,7 @@ func (m *Match) UnmarshalText(b []byte) error {
 	if !ok {
 		return fmt.Errorf("%q is not POINTER=VALUE, as in /success=false", b)
 	}
-	if err := validateJSONPointer(pointer); err != nil {
+	if err := validateJSONPointer(strings.TrimPrefix(pointer, literalMark)); err != nil {
 		return err
 	}
 	form, refused := idem.Canonical(jsontext.Value(value))
@@ -123,7 +123,7 @@ type Pattern string
 
 // UnmarshalText parses a pattern such as "/sentAt" or "/trace/*".
 func (p *Pattern) UnmarshalText(b []byte) error {
-	if err := validateJSONPointer(string(b)); err != nil {
+	if err := validateJSONPointer(strings.TrimPrefix(string(b), literalMark)); err != nil {
 		return err
 	}
 	*p = Pattern(b)

@@ -82,7 +82,7 @@ func TestPathKey_RuleNeedsOnePlaceholderThatFillsASegment(t *testing.T) {
 
 	unguarded := newRuleWithPathKey("/*")
 	unguarded.Methods = []string{}
-	if err := gw.guard.SetRules([]gateway.Rule{unguarded}); err != nil {
+	if err := gw.guard.SetRules([]gateway.Rule{newRuleWithPathKey("/orders/{id}"), unguarded}); err != nil {
 		t.Error("a route that guards nothing is refused:", err)
 	}
 }

@@ -32,13 +32,17 @@ const (
 // UnmarshalText parses a source such as "header:Idempotency-Key",
 // "body:/idempotencyKey", "query:id", "path:id", "join:body:/type + body:/id" or "fingerprint:trade".
 func (k *KeySource) UnmarshalText(b []byte) error {
-	kind, name, _ := strings.Cut(strings.TrimSpace(string(b)), ":")
+	text, isLiteral := strings.CutPrefix(strings.TrimSpace(string(b)), literalMark)
+	kind, name, _ := strings.Cut(text, ":")
 	s := KeySource{kind, name}
 	if err := s.validate(); err != nil {
 		return err
 	}
 	if kind == FromHeader {
 		s.Name = http.CanonicalHeaderKey(name)
+	}
+	if isLiteral {
+		s.Kind = literalMark + kind
 	}
 	*k = s
 	return nil

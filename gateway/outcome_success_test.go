@@ -247,17 +247,3 @@ func TestSuccess_IsEvaluatedInObserveMode(t *testing.T) {
 	}
 	log.assertTimesLogged(t, 1, "matched neither")
 }
-
-func TestSoftFail_MisspeltEntryIsLoggedAndReleasesNothing(t *testing.T) {
-	t.Parallel()
-	var misspelt gateway.Match
-	if err := misspelt.UnmarshalText([]byte("/declined = true")); err != nil {
-		t.Fatal("the entry is refused:", err)
-	}
-	shop := &fixedResponseService{status: 200, body: declinedBody}
-	gw, log := middlewareStarter(t)(startCluster(t), shop.ServeHTTP, gateway.Rule{SoftFail: []gateway.Match{misspelt}})
-	log.assertTimesLogged(t, 1, "write /declined=true")
-
-	gw.assertReplayed(gw.post("/pay", "order-0001", "{}"), gw.post("/pay", "order-0001", "{}"))
-	shop.assertRuns(t, 1)
-}

@@ -305,32 +305,6 @@ func FuzzSamplePaths(f *testing.F) {
 	})
 }
 
-func TestTiedRoutes_AreNamedInAWarning(t *testing.T) {
-	t.Parallel()
-	for routes, want := range map[string]string{
-		"/en/* methods=; /{l}/pay":                  "route /{l}/pay can pass unguarded, because /en/* matches",
-		"/* methods=; /en/{x} methods=; /{l}/pay":   "route /{l}/pay can pass unguarded, because /en/{x} matches",
-		"/o/{a} methods=PUT; /o/{b} methods=POST":   "route /o/{b} can pass unguarded, because /o/{a} matches",
-		"/en/* observe; /{l}/pay":                   "because /en/* matches",
-		"/{l}/pay key=body:/id; /en/* optional":     "because /en/* matches",
-		"/{l}/pay; /en/* methods=; /* methods=":     "",
-		"/en/pay; /en/* methods=; /{l}/pay":         "",
-		"/o/search methods=; /o/{id}; /* methods=":  "",
-		"/pay; /pay?dry=1 methods=; /en/* methods=": "",
-		"/o/* methods=; /o; /p methods=; /p/*":      "",
-	} {
-		set, err := buildRuleset(parseRoutes(routes))
-		if err != nil {
-			t.Fatal(err)
-		}
-		var log strings.Builder
-		set.warnOfTiedRules(slog.New(slog.NewTextHandler(&log, nil)))
-		if got := log.String(); strings.Count(got, "\n") != min(1, len(want)) || !strings.Contains(got, want) {
-			t.Errorf("%s: log = %q, want %q", routes, got, want)
-		}
-	}
-}
-
 func TestSetRules_AppliesOtherKeysWithAWarning(t *testing.T) {
 	t.Parallel()
 	unused, err := client.New(client.WithEndpoints("http://127.0.0.1:1"), client.WithNamespace("shop"))

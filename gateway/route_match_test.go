@@ -30,7 +30,6 @@ func TestRoutes_MatchByPathAndMethod(t *testing.T) {
 		// A request that is guarded by the literal reading stays with that rule.
 		{"/* /o/*", "POST /o/7", "/*"},
 		{"/o/{id} /*", "POST /o/7", "/*"},
-		{"/o/{id}= /o/*", "POST /o/7", "/o/*"},
 		// Narrower routes exempt.
 		{"/o/search= /o/*", "POST /o/search", ""},
 		{"/o/{id} /o/search=", "POST /o/search", ""},
@@ -74,13 +73,12 @@ func TestRoutes_MatchByPathAndMethod(t *testing.T) {
 	}
 }
 
-func TestRoutes_ShadowedOnesCauseAWarning(t *testing.T) {
+func TestRoutes_OneAfterAWiderOneCausesAWarning(t *testing.T) {
 	t.Parallel()
 	_, log := startCluster(t).upgradeAndNewGatewayWithLog(t,
 		gateway.Rule{Path: "/a/b"}, gateway.Rule{Path: "/a/{id}/c"}, gateway.Rule{Path: "/a/*"},
 		gateway.Rule{Path: "/a"},
 		gateway.Rule{Methods: []string{}}, gateway.Rule{Path: "/d"})
-	log.assertTimesLogged(t, 2, "WARN")
-	log.assertTimesLogged(t, 1, "route=/a/{id}/c wider=/a/*")
+	log.assertTimesLogged(t, 1, "WARN")
 	log.assertTimesLogged(t, 1, "route=/d wider=/*")
 }

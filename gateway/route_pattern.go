@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -112,3 +113,29 @@ func (p pathPattern) covers(o pathPattern) bool {
 }
 
 func (p pathPattern) isWiderThan(o pathPattern) bool { return p.covers(o) && !o.covers(p) }
+
+// intersection returns the path of a route for the requests that two overlapping patterns both match.
+func (p pathPattern) intersection(o pathPattern) string {
+	if len(p.segments) < len(o.segments) {
+		p, o = o, p
+	}
+	segments := slices.Clone(p.segments)
+	for i, other := range o.segments {
+		switch own := segments[i]; {
+		case segmentMatches(own, other):
+			segments[i] = other
+		case !segmentMatches(other, own): // each has text on another side of its placeholder
+			if strings.HasPrefix(own, wildcard) {
+				own, other = other, own
+			}
+			segments[i] = own + strings.TrimPrefix(other, wildcard)
+		}
+	}
+	for i := range segments {
+		segments[i] = strings.ReplaceAll(segments[i], wildcard, fmt.Sprintf("{id%d}", i))
+	}
+	if p.matchesSubpaths && o.matchesSubpaths {
+		segments = append(segments, "*")
+	}
+	return strings.Join(segments, "/")
+}

@@ -25,26 +25,17 @@ func TestPathPattern_PlaceholderMatchesPartOfASegment(t *testing.T) {
 		gw.assertStatusAndCode(gw.post(c[2], "order-0001", ""), 200, "")
 		shop.assertRuns(t, 2)
 	}
-	for _, path := range []string{"/orders/{id", "/orders/{}/pay", "/a/[...rest]/b", "/a/<id"} {
-		_, log := startCluster(t).upgradeAndNewGatewayWithLog(t, gateway.Rule{Path: path})
-		log.assertTimesLogged(t, 1, "no placeholder")
-	}
 }
 
 // 0.1.0 has guarded these requests by the wider rule, whose namespace has their records.
 func TestPathPattern_WiderRuleWinsOverAPartialSegmentPattern(t *testing.T) {
 	t.Parallel()
 	for _, wide := range []gateway.Rule{{Path: "/api/orders/{id}"}, {Path: "/api/*", Methods: []string{"*"}}} {
-		for _, narrow := range []string{"/api/orders/{id}:capture", "/orders/{id}:capture"} {
-			tc := startCluster(t)
-			tc.setPolicy(t, "captures", "{}")
-			gw, log := tc.upgradeAndNewGatewayWithLog(t, gateway.Rule{Path: narrow, Namespace: "captures"}, wide)
-			gw.startServerAndClient(http.StripPrefix("/api", gw.guard.Middleware(http.HandlerFunc(new(countingService).serveReceipt))))
-			gw.assertStatusAndCode(gw.post("/api/orders/7:capture", "order-0001", ""), 200, "")
-			gw.assertKeyStatus(t, "order-0001", "committed")
-			if narrow[1] == 'a' {
-				log.assertTimesLogged(t, 1, "hidden by a wider one")
-			}
-		}
+		tc := startCluster(t)
+		tc.setPolicy(t, "captures", "{}")
+		gw, _ := tc.upgradeAndNewGatewayWithLog(t, gateway.Rule{Path: "/orders/{id}:capture", Namespace: "captures"}, wide)
+		gw.startServerAndClient(http.StripPrefix("/api", gw.guard.Middleware(http.HandlerFunc(new(countingService).serveReceipt))))
+		gw.assertStatusAndCode(gw.post("/api/orders/7:capture", "order-0001", ""), 200, "")
+		gw.assertKeyStatus(t, "order-0001", "committed")
 	}
 }

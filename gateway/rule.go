@@ -20,6 +20,9 @@ import (
 // Rule says which requests are guarded, where their keys are found, and what the
 // responses mean. The zero Rule guards POST, PUT, PATCH and DELETE on every path, with
 // the key in the Idempotency-Key header.
+//
+// A path, query, method, JSON pointer or parameter that seems misspelt is refused. If it is meant, as a
+// private method is, begin it with "literal:". In a KeySource that goes before the Kind.
 type Rule struct {
 	Name string // name in logs and metrics; "": the path
 	Mode Mode   // Enforce, or Observe to only count what guarding would do
@@ -152,6 +155,7 @@ type Rule struct {
 	// same file, or beside it in FILE.key. Both are read again when they change.
 	UpstreamCAFile, UpstreamClientCert string
 
+	literals         []string                        // the values that had the literalMark
 	sources          []KeySource                     // Keys, with the parts of joined keys in their place
 	keySegments      map[string]int                  // for the name of each FromPath source, its index in the path
 	webhookVerifier  *webhook.Verifier               // nil without a Webhook
@@ -233,6 +237,7 @@ const (
 
 // validateAndSetDefaults validates a rule and fills in its defaults. The error names the field.
 func (r Rule) validateAndSetDefaults() (Rule, error) {
+	r.removeLiteralMarks()
 	if err := r.validatePathAndQuery(); err != nil {
 		return r, err
 	}

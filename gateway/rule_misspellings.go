@@ -1,10 +1,12 @@
 package gateway
 
 import (
+	"cmp"
 	"encoding/json/jsontext"
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 
@@ -14,36 +16,36 @@ import (
 // This file finds settings that are well-formed, but can never match what they seem to name. It corrects
 // none of them: a rule that began to match could release a key, or give a retry another one.
 
-// warnOfMisspeltSettings logs each such setting of a rule, with its right spelling.
-func (g *Guard) warnOfMisspeltSettings(r *Rule) {
-	warn := func(setting, text, remedy string) {
-		if remedy != "" {
-			g.log.Warn("a setting can never match as it is written",
-				"rule", r.Name, "setting", setting, "value", text, "next", remedy)
+// findMisspelling returns the first such setting of a rule with its right spelling, or nil.
+func (r *Rule) findMisspelling() (first *MistakeError) {
+	check := func(setting, text, remedy string) {
+		if first == nil && remedy != "" && !slices.Contains(r.literals, text) {
+			literal := strconv.Quote(literalMark + text)
+			if kind, _, _ := strings.Cut(text, ":"); setting == "key" && !r.isForProxy() {
+				literal = "Kind: " + strconv.Quote(literalMark+kind)
+			}
+			first = &MistakeError{
+				setting, fmt.Sprintf("%q seems misspelt, and matches only as it is written", text),
+				remedy + ". If it is meant, or to keep today's behaviour, write " + literal,
+			}
 		}
 	}
-	checkPath := func(setting, text string) { warn(setting, text, remedyIfPathIsMisspelt(text)) }
+	checkPath := func(setting, text string) { check(setting, text, remedyIfPathIsMisspelt(text)) }
 
-	checkPath("path", r.Path)
-	if slices.ContainsFunc(r.patterns[extendedSyntax].segments, routerSyntax.MatchString) {
-		warn("path", r.Path,
-			"a path has no $, | or optional part: give each form a route of its own, as in /pay and /pay.{format}")
-	}
+	check("path", r.Path, r.remedyIfRouteIsMisspelt())
 	for _, method := range r.Methods {
-		if strings.Contains(method, "|") {
-			warn("methods", method, "write each method in an entry of its own")
-		} else if !slices.Contains(knownMethods, method) {
-			warn("methods", method, "unless your service has such a method, write POST, PUT, PATCH or DELETE")
-		}
+		check("methods", method, remedyIfMethodIsMisspelt(method))
 	}
 	if strings.Contains(r.Query, "${") {
-		warn("query", r.Query, variableRemedy)
+		check("query", r.Query, variableRemedy)
 	}
 
 	checkPath("key-mode", r.KeyMode)
-	for _, k := range r.sources {
-		if k.Kind == FromBody {
-			checkPath("key", k.Name)
+	for _, k := range r.Keys {
+		for _, part := range k.splitComposite() {
+			if part.Kind == FromBody {
+				check("key", k.String(), remedyIfPathIsMisspelt(part.Name))
+			}
 		}
 	}
 
@@ -53,11 +55,74 @@ func (g *Guard) warnOfMisspeltSettings(r *Rule) {
 	for _, name := range r.IgnoreQuery {
 		checkPath("ignore-query", name)
 	}
+	return cmp.Or(first, r.findMisspeltSoftFail())
+}
+
+// findMisspeltSoftFail gives the whole list as the edit, because a route without one would inherit another.
+func (r *Rule) findMisspeltSoftFail() *MistakeError {
+	var wrong *Match
+	var kept []string
 	for _, m := range r.SoftFail {
-		warn("soft-fail", m.text(), m.remedyIfMisspelt())
+		if slices.Contains(r.literals, m.text()) {
+			m.Pointer = literalMark + m.Pointer
+		} else if m.remedyIfMisspelt() != "" {
+			wrong = cmp.Or(wrong, &m)
+			continue
+		}
+		kept = append(kept, r.spellCondition(m))
+	}
+	if wrong == nil {
+		return nil
 	}
 
-	// Some services do pad their codes, so this is not refused even in success.
+	remedy, edit := wrong.remedyIfMisspelt(), "soft-fail = ["+strings.Join(kept, ", ")+"]"
+	if !r.isForProxy() {
+		edit = "SoftFail: []gateway.Match{" + strings.Join(kept, ", ") + "}"
+	}
+	if text, ok := strings.CutPrefix(remedy, "write /"); ok {
+		pointer, value, _ := strings.Cut("/"+text, "=")
+		remedy = "write " + r.spellCondition(Match{jsontext.Pointer(pointer), value})
+	}
+	if r.SoftFailAction == Release {
+		remedy += ". The correction begins to release keys, so work runs twice if that error can follow an effect"
+	}
+	return &MistakeError{
+		"soft-fail", r.spellCondition(*wrong) + " seems misspelt, and matches only as it is written",
+		remedy + ". To keep today's behaviour, write " + edit + ". If the entry is meant, begin it with " + literalMark,
+	}
+}
+
+// remedyIfRouteIsMisspelt says how to write the rule's path, or returns "" if it seems right.
+func (r *Rule) remedyIfRouteIsMisspelt() string {
+	switch remedy, pattern := remedyIfPathIsMisspelt(r.Path), r.patterns[extendedSyntax]; {
+	case remedy != "":
+		return remedy
+	case slices.ContainsFunc(pattern.segments, routerSyntax.MatchString):
+		return "a path has no $, | or optional part: give each form a route of its own, as in /pay and /pay.{format}"
+	case pattern.containsAnyChar("{}[]<>"):
+		return "its brackets are no placeholder: write a placeholder as {id}, and all that is below a path as /*"
+	}
+	return ""
+}
+
+// remedyIfMethodIsMisspelt says how to write a method, or returns "" if it is known.
+func remedyIfMethodIsMisspelt(method string) string {
+	if slices.Contains(knownMethods, method) {
+		return ""
+	}
+	if strings.Contains(method, "|") {
+		return "write each method in an entry of its own"
+	}
+	for _, meant := range mutatingMethods {
+		if strings.Trim(method, meant) == "" && len(method) >= len(meant)-1 { // it has no other letters
+			return "write " + meant
+		}
+	}
+	return "write POST, PUT, PATCH or DELETE"
+}
+
+// warnOfPaddedValues logs each condition whose value ends in a space. Some services do pad their codes.
+func (g *Guard) warnOfPaddedValues(r *Rule) {
 	for setting, matches := range map[string][]Match{"soft-fail": r.SoftFail, "success": r.Success} {
 		for _, m := range matches {
 			if text := m.stringValue(); trimBlanks(text) != text && m.remedyIfMisspelt() == "" {

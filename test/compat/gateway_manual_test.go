@@ -72,9 +72,44 @@ func TestGatewayFilesOfReleasedManualsKeepTheirKeys(t *testing.T) {
 	forEachRelease(t, wanted, func(t *testing.T, r release) {
 		released := r.buildOnced(t)
 		for i, text := range gatewayFilesInManual(t, filepath.Join(filepath.Dir(released), "source")) {
-			t.Run(fmt.Sprint(i), func(t *testing.T) { retryEachRouteInThisVersion(t, released, text) })
+			t.Run(fmt.Sprint(i), func(t *testing.T) {
+				assertLoadsWithTheAdvisedLines(t, text)
+				retryEachRouteInThisVersion(t, released, text)
+			})
 		}
 	})
+}
+
+// assertLoadsWithTheAdvisedLines checks that a file with its own upstreams loads, or needs only the lines
+// that its refusal gives for keeping its behaviour.
+func assertLoadsWithTheAdvisedLines(t *testing.T, text string) {
+	if !strings.Contains(text, "\nupstream") && !strings.HasPrefix(text, "upstream") {
+		text = "upstream = 'http://127.0.0.1:1'\n" + text
+	}
+	validate := func(text string) (refusal string) {
+		name := filepath.Join(t.TempDir(), "gateway.toml")
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		check := nodetest.Start(t, "config", "validate", "--config", name, "--against", name) // so its secrets need not exist
+		if check.WaitForExit() == 0 {
+			return ""
+		}
+		return check.Stderr.String()
+	}
+
+	refusal, added := validate(text), ""
+	if refusal == "" {
+		return
+	}
+	for _, line := range []string{`namespace = "default"`, "preserve-host = false"} {
+		if strings.Contains(refusal, line) {
+			added += line + "\n"
+		}
+	}
+	if again := validate(added + text); again != "" {
+		t.Errorf("the file is refused with %s\nand after adding %q with %s\n%s", refusal, added, again, text)
+	}
 }
 
 // retryEachRouteInThisVersion checks that a retry fares in this version as it does in the release.

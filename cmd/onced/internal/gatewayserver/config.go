@@ -52,7 +52,6 @@ type Config struct {
 	fileHasSettings     bool
 	deprecationWarnings []string // one for each setting that has another name now
 	missingFileWarnings []string
-	unusedSettingNotes  []string      // one for each route with settings that have no effect
 	fileDefaults        configSection // the settings above the routes, before flags and variables override them
 	listen, admin       string
 	reloadSocket        string
@@ -66,6 +65,7 @@ type Config struct {
 	probeTokenFile      string // name of the file
 	clusterTLS          clusterTLSFiles
 	rules               []gateway.Rule
+	routeLines          []int             // where each rule begins in the file
 	missingSettings     error             // not nil: the rules may be compared, but not served
 	ruleError           func(error) error // adds the line of the route to an error about the rules
 	drainDelay          time.Duration
@@ -85,11 +85,14 @@ func Load(from Source) (*Config, error) {
 	if c.missingSettings != nil {
 		return nil, c.missingSettings
 	}
+	if err := c.findMistake(); err != nil {
+		return nil, err
+	}
 	return c, nil
 }
 
-// loadAllowingMissingSettings also accepts a file without namespace or preserve-host, with which an earlier
-// release may have served.
+// loadAllowingMissingSettings also accepts a file with a mistake, or without namespace or preserve-host, with
+// which an earlier release may have served.
 func loadAllowingMissingSettings(from Source) (*Config, error) {
 	configFile, values := from.File, maps.Clone(from.Values)
 	f, text, err := readGatewayFile(from)
@@ -134,14 +137,13 @@ func loadAllowingMissingSettings(from Source) (*Config, error) {
 	}
 	c.token = from.Token(c.tokenFile)
 
-	var lines []int
-	c.rules, lines = f.buildRules(text)
+	c.rules, c.routeLines = f.buildRules(text)
 	c.ruleError = func(err error) error {
 		ruleErr, ok := errors.AsType[*gateway.RuleError](err)
 		if !ok || configFile == "" {
 			return configErrorf("%v", err)
 		}
-		return configErrorf("--config %s, line %d: %v", configFile, lines[ruleErr.Index], ruleErr.Err)
+		return configErrorf("--config %s, line %d: %v", configFile, c.routeLines[ruleErr.Index], ruleErr.Err)
 	}
 	if err := f.applyWebhookPresets(c.rules, c.readSecretsUnlessSkipped); err != nil {
 		return nil, c.ruleError(err)
@@ -151,7 +153,6 @@ func loadAllowingMissingSettings(from Source) (*Config, error) {
 	}
 	f.applyPreserveHostDefault(c.rules)
 	c.missingSettings = c.findMissingSettings(f)
-	c.unusedSettingNotes = f.describeUnusedSettings(c.rules, lines)
 
 	for i := range c.rules {
 		if len(c.rules[i].Upstreams) == 0 {

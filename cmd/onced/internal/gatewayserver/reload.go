@@ -54,10 +54,6 @@ func (g *gatewayProcess) reloadRules(ctx context.Context, old *Config) ReloadRes
 
 	g.admin.reloadRefused.Set(0)
 	g.admin.reloads.WithLabelValues("ok").Inc()
-	for _, warning := range c.unusedSettingNotes {
-		warnings = append(warnings, warning)
-		g.logger.Warn(warning)
-	}
 
 	needsRestart := c.listen != old.listen || c.admin != old.admin || c.tlsDir != old.tlsDir || c.reloadSocket != old.reloadSocket ||
 		c.tokenFile != old.tokenFile || c.probeTokenFile != old.probeTokenFile || c.clusterTLS != old.clusterTLS ||

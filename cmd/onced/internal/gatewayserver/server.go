@@ -62,7 +62,7 @@ func (g *gatewayProcess) serve(ctx context.Context, c *Config) error {
 	for _, change := range g.changesAtStart {
 		logger.Warn("retries of earlier requests may run again: " + change)
 	}
-	for _, note := range slices.Concat(c.deprecationWarnings, c.unusedSettingNotes) {
+	for _, note := range c.deprecationWarnings {
 		logger.Warn(note)
 	}
 
