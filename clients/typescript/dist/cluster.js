@@ -133,8 +133,7 @@ export class Cluster {
     async claimProbingIfUncertain(call, probe) {
         settler(this, probe); // throws at once if the probe is not valid
         return this.claimWithoutProbe(call).catch(async (e) => {
-            // A question about a record under a former key would be about other work.
-            if (!(e instanceof Uncertain) || e.key !== call.key || !(await untilKnown(this, call, probe, e)))
+            if (!(e instanceof Uncertain) || !(await untilKnown(this, call, probe, e)))
                 throw e;
             return this.claimWithoutProbe(call);
         });

@@ -149,6 +149,13 @@ test("in Express, an error of http-errors is judged by its headers, and a foreig
   }
 });
 
+test("a foreign error is uncertain even if its 5xx is set to release", async (t) => {
+  captureWarnings(t);
+  const cluster = new Cluster(), key = newKey(), guard = forExpress(cluster.client(), { caller: "none", releaseStatuses: [500] });
+  const app = requireModule("express")().set("env", "test").post("/pay", guard, () => { throw new RangeError(); });
+  assert.deepEqual([(await (await startServer(t, app))(key)).status, cluster.status(key)], [500, "uncertain"]);
+});
+
 test("a refusal of a redrive does not unbind", async (t) => {
   captureWarnings(t);
   const cluster = new Cluster(), client = cluster.client(), key = newKey(), rules = { redriveFor: "1h" };

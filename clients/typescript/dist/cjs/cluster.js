@@ -136,8 +136,7 @@ class Cluster {
     async claimProbingIfUncertain(call, probe) {
         (0, probe_js_1.settler)(this, probe); // throws at once if the probe is not valid
         return this.claimWithoutProbe(call).catch(async (e) => {
-            // A question about a record under a former key would be about other work.
-            if (!(e instanceof errors_js_1.Uncertain) || e.key !== call.key || !(await (0, probe_js_1.untilKnown)(this, call, probe, e)))
+            if (!(e instanceof errors_js_1.Uncertain) || !(await (0, probe_js_1.untilKnown)(this, call, probe, e)))
                 throw e;
             return this.claimWithoutProbe(call);
         });
