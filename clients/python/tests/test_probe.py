@@ -86,7 +86,7 @@ class Probes(unittest.TestCase):
     def test_a_run_that_does_not_know_is_told(self):
         found = [None, {"verdict": "committed", "response": 7}]
 
-        @self.client.once(key="{key}", wait="20s", probe=Probe(lambda record: found.pop(0)))
+        @self.client.once(key="{key}", operation="told", wait="20s", probe=Probe(lambda record: found.pop(0)))
         def work(key):
             raise TimeoutError
 
@@ -112,7 +112,7 @@ class Probes(unittest.TestCase):
 
         runs = []
 
-        @self.client.once(key="{key}", probe=Probe(broken))
+        @self.client.once(key="{key}", operation="unknown", probe=Probe(broken))
         def work(key):
             runs.append(key)
             raise TimeoutError
