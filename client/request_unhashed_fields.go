@@ -31,7 +31,10 @@ func refuseUnhashedFields(request any) error {
 const maxSearchDepth = 256
 
 // unhashedFieldFinder finds a part of a request that is not in its JSON, and so not in its digest.
-type unhashedFieldFinder struct{ cyclic bool }
+type unhashedFieldFinder struct {
+	cyclic bool
+	owners []reflect.Value // the structs around the current value
+}
 
 // find returns the path from v to the first hidden part and why it is hidden, or "". It names
 // fields and types, never values.
@@ -65,8 +68,13 @@ func (u *unhashedFieldFinder) find(v reflect.Value, depth int) string {
 }
 
 func (u *unhashedFieldFinder) findInFields(v reflect.Value, t *typeJSONOmissions, depth int) string {
-	if t.hidden != "" {
-		return t.hidden
+	u.owners = append(u.owners, v)
+	defer func() { u.owners = u.owners[:len(u.owners)-1] }()
+
+	for _, f := range t.hidden {
+		if !u.isBackReference(v.Field(f.index)) {
+			return "." + f.name + " " + f.reason
+		}
 	}
 	for _, f := range t.shadowed {
 		if field, err := v.FieldByIndexErr(f.index); err == nil && !isEmpty(field) {
@@ -81,14 +89,36 @@ func (u *unhashedFieldFinder) findInFields(v reflect.Value, t *typeJSONOmissions
 	return ""
 }
 
+// isBackReference reports whether field points to a struct around it, as an item does to its order,
+// or is a nil pointer of such a type. The JSON has all that it leads to.
+func (u *unhashedFieldFinder) isBackReference(field reflect.Value) bool {
+	return field.Kind() == reflect.Pointer && slices.ContainsFunc(u.owners, func(owner reflect.Value) bool {
+		switch {
+		case owner.Type() != field.Type().Elem():
+			return false
+		case field.IsNil(), owner.CanAddr() && owner.Addr().UnsafePointer() == field.UnsafePointer():
+			return true
+		}
+		// A struct that was passed by value is a copy of the one that its items point to.
+		return owner.CanInterface() && field.CanInterface() &&
+			reflect.DeepEqual(owner.Interface(), field.Elem().Interface())
+	})
+}
+
 // typeJSONOmissions says which parts of a type its JSON may hide. It is computed once for each type.
 type typeJSONOmissions struct {
 	hidesNothing bool            // no value of the type hides anything
 	marshaler    *marshalerCheck // if a method makes its JSON
 	keyMarshaler *marshalerCheck // if a method writes the keys of a map
-	hidden       string          // the first field that the JSON of a struct never has, and why
+	hidden       []hiddenField
 	shadowed     []jsonNamedField
 	fields       []possiblyOmittedField
+}
+
+// hiddenField is a field that the JSON of its struct never has.
+type hiddenField struct {
+	index        int
+	name, reason string
 }
 
 // possiblyOmittedField is a field of a struct that may hide something.
@@ -143,19 +173,17 @@ func (o *typeJSONOmissions) inspectStructFields(t reflect.Type, open map[reflect
 		switch {
 		case isNonDataField(f):
 		case f.Tag.Get("json") == "-":
-			o.hidden = "." + f.Name + ` has the tag json:"-"`
-			return
+			o.hidden = append(o.hidden, hiddenField{i, f.Name, `has the tag json:"-"`})
 		case f.IsExported(), isEmbeddedStructOrPointer(f):
 			if !buildTypeJSONOmissions(f.Type, open).hidesNothing {
 				o.fields = append(o.fields, possiblyOmittedField{index: i, name: f.Name})
 			}
 		case !isProtobuf(t):
-			o.hidden = "." + f.Name + " is not exported"
-			return
+			o.hidden = append(o.hidden, hiddenField{i, f.Name, "is not exported"})
 		}
 	}
 	o.shadowed = findShadowedFields(t)
-	o.hidesNothing = len(o.shadowed) == 0 && len(o.fields) == 0
+	o.hidesNothing = len(o.hidden) == 0 && len(o.shadowed) == 0 && len(o.fields) == 0
 }
 
 // isNonDataField reports whether a field cannot tell two requests apart, or is tagged so.

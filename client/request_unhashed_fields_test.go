@@ -243,3 +243,52 @@ func TestRequest_IsAcceptedIfItsJSONLacksOnlyWhatCannotMatter(t *testing.T) {
 		}
 	}
 }
+
+type (
+	orderWithItems struct {
+		ID    int
+		Items []itemOfOrder
+	}
+	itemOfOrder struct {
+		SKU   string
+		Order *orderWithItems `json:"-"`
+	}
+	categoryWithParent struct {
+		parent   *categoryWithParent
+		Children []*categoryWithParent
+	}
+	categoryWithParentAndCode struct {
+		parent *categoryWithParentAndCode
+		code   string
+	}
+)
+
+func TestRequest_MayHideABackReference(t *testing.T) {
+	t.Parallel()
+	order := &orderWithItems{ID: 1}
+	order.Items = []itemOfOrder{{"linked", order}, {"not linked", nil}}
+	stray := orderWithItems{ID: 2, Items: order.Items}
+	root := &categoryWithParent{}
+	root.Children = []*categoryWithParent{{parent: root}}
+
+	for name, c := range map[string]struct {
+		request any
+		refused bool
+	}{
+		"an order":                          {order, false},
+		"a copy of an order":                {*order, false},
+		"a slice with a copy of an order":   {[]orderWithItems{*order}, false},
+		"a tree":                            {root, false},
+		"an item without its order":         {order.Items[0], true},
+		"an item beside its order":          {[]any{order, order.Items[0]}, true},
+		"items of another order":            {&stray, true},
+		"items of another order, in a copy": {stray, true},
+		"a branch without its parent":       {root.Children[0], true},
+		"another field behind a reference":  {categoryWithParentAndCode{parent: nil, code: "a"}, true},
+	} {
+		_, err := oncedtest.New(t).Client().Reserve(t.Context(), client.ReserveRequest{Key: key, Request: c.request})
+		if c.refused && !errors.Is(err, client.ErrInvalid) || !c.refused && err != nil {
+			t.Errorf("%s got the error %v, want refused = %v", name, err, c.refused)
+		}
+	}
+}
