@@ -45,12 +45,6 @@ public final class Integration {
         return OperationNames.sanitizeAndTruncate(defaultOperation);
     }
 
-    /** Returns a default operation as it is recorded with a variant. */
-    public static String recorded(String defaultOperation, String variant) {
-        return OperationNames.joinWithVariants(
-                defaultOperation, List.of(new CallIdentity.OperationVariant(variant, true)));
-    }
-
     /** Adds a name to the default operation if the work is ambiguous. Records with and without it are the call's own. */
     public static Call variant(Call call, String name, boolean ambiguous) {
         CallIdentity.OperationVariant variant = new CallIdentity.OperationVariant(name, ambiguous);

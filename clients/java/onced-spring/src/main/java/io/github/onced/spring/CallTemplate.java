@@ -35,7 +35,6 @@ final class CallTemplate {
     private static final ParameterNameDiscoverer PARAMETER_NAMES = new DefaultParameterNameDiscoverer();
 
     final String recordedOperation; // null if the method names its own
-    final String keyTemplate; // null if it may give a whole Call
     private final ConfigurableBeanFactory beans;
     private final Method method;
     private final String defaultOperation;
@@ -64,8 +63,6 @@ final class CallTemplate {
         key = parseExpression(once.key());
         request = once.request().isEmpty() ? null : parseExpression(once.request());
         declareTypes = newTypeDeclarer();
-        boolean mayGiveCall = once.key().strip().matches("(?s)(@|T\\().*") || parameterClasses.contains(Call.class);
-        keyTemplate = mayGiveCall ? null : key.toStringAST();
 
         if (!once.operation().isEmpty()) {
             String operation = beans.resolveEmbeddedValue(once.operation());

@@ -10,7 +10,6 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.UnaryOperator;
 import java.util.stream.Collectors;
-import java.util.stream.Stream;
 import org.springframework.aop.scope.ScopedProxyUtils;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.util.ClassUtils;
@@ -32,30 +31,6 @@ final class GuardedBeans {
             variants = new ConcurrentHashMap<>();
         }
         return added;
-    }
-
-    /** Refuses a method whose keys and default operation are also those of another, such as an overload. */
-    void rejectNamesakes(List<OnceAdvisor> advisors) {
-        List<OnceAdvisor> others =
-                Stream.concat(advisors.stream(), allAdvisors().stream()).toList();
-        for (OnceAdvisor one : advisors) {
-            for (OnceAdvisor other : others) {
-                if (methodsShareDefaultOperation(one, other)
-                        && one.keyTemplateOrNull() != null
-                        && one.keyTemplateOrNull().equals(other.keyTemplateOrNull())
-                        && !one.method.toString().equals(other.method.toString())) {
-                    throw OnceAdvisor.newMisuseError(
-                            one.method,
-                            "it has the same key and the same default operation as " + other.method
-                                    + ", so one id would stand for the work of both. Give a new method a key of its own."
-                                    + " If both have already run, keep the keys, and give this one an operation, with"
-                                    + " formerOperations = \""
-                                    + Integration.recorded(
-                                            one.type.getName() + "." + one.method.getName(), parameterList(one))
-                                    + "\"");
-                }
-            }
-        }
     }
 
     boolean contains(String bean) {

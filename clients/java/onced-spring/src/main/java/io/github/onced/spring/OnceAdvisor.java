@@ -149,10 +149,6 @@ final class OnceAdvisor extends StaticMethodMatcherPointcut implements PointcutA
     }
 
     /** Returns the expression of the key, or null if that may give a whole Call, which has no default operation. */
-    String keyTemplateOrNull() {
-        return callTemplate.keyTemplate;
-    }
-
     private boolean methodOrClassHasAnnotation(String simpleName) {
         return Stream.of(method, type)
                 .flatMap(element -> MergedAnnotations.from(element, SearchStrategy.TYPE_HIERARCHY).stream())

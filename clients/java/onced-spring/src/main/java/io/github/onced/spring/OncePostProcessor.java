@@ -107,11 +107,9 @@ final class OncePostProcessor implements BeanPostProcessor, SmartInitializingSin
     }
 
     private List<OnceAdvisor> newAdvisorsFor(BeanNameAndType bean) {
-        List<OnceAdvisor> own = onceMethodsOf(bean.type()).entrySet().stream()
+        return onceMethodsOf(bean.type()).entrySet().stream()
                 .map(entry -> newAdvisorRejectingSelfCalls(bean.name(), bean.type(), entry.getKey(), entry.getValue()))
                 .toList();
-        guardedBeans.rejectNamesakes(own);
-        return own;
     }
 
     private OnceAdvisor newAdvisorRejectingSelfCalls(String name, Class<?> type, Method method, Once once) {

@@ -49,7 +49,7 @@ class RecordedCallTest {
             return "captured";
         }
 
-        @Once(key = "#p0")
+        @Once(key = "#key")
         public String book(String key, Refunded event) {
             return "refunded";
         }
@@ -166,6 +166,11 @@ class RecordedCallTest {
     void anOverloadConflicts() {
         assertThat(ledger.book(key, new Captured(5))).isEqualTo(ledger.book(key, new Captured(5)));
         assertThatThrownBy(() -> ledger.book(key, new Refunded(5))).isInstanceOf(Conflict.class);
+
+        String other = key + "-other";
+        assertThat(ledger.book(other, new Refunded(5))).isEqualTo("refunded");
+        assertThatThrownBy(() -> ledger.book(other, new Captured(5))).isInstanceOf(Conflict.class);
+        assertThat(ledger.book(other, new Refunded(5))).isEqualTo("refunded");
     }
 
     @Test
@@ -199,30 +204,6 @@ class RecordedCallTest {
     void anUnseenFieldIsRefusedUnlessItIsNamed() {
         assertThatThrownBy(() -> ledger.any(key, new Login("ada", "one"))).hasMessageContaining("Login.token");
         assertThat(ledger.login(key, new Login("ada", "one"))).isEqualTo(ledger.login(key, new Login("ada", "two")));
-    }
-
-    static class Namesakes {
-        @Once(key = "'event:' + #id")
-        public void handle(String id, Captured event) {}
-
-        @Once(key = "'event:'+#id")
-        public void handle(String id, Refunded event) {}
-    }
-
-    static class NamedNamesakes {
-        @Once(key = "#id")
-        public void handle(String id, Captured event) {}
-
-        @Once(key = "#id", operation = "refund")
-        public void handle(String id, Refunded event) {}
-    }
-
-    @Test
-    void overloadsWithOneKeyStopTheStartUnlessOneNamesAnOperation() {
-        assertThatThrownBy(() -> TestApps.builder(cluster, Namesakes.class).run())
-                .rootCause()
-                .hasMessageContainingAll("the same key and the same default operation", "formerOperations");
-        TestApps.builder(cluster, NamedNamesakes.class).run().close();
     }
 
     @Test
