@@ -3,6 +3,7 @@ package io.github.onced;
 import com.fasterxml.jackson.annotation.JsonAutoDetect.Visibility;
 import com.fasterxml.jackson.annotation.PropertyAccessor;
 import com.fasterxml.jackson.databind.BeanDescription;
+import com.fasterxml.jackson.databind.JsonMappingException;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.json.JsonMapper;
@@ -19,6 +20,7 @@ import java.util.Comparator;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Set;
+import java.util.stream.Collectors;
 
 /**
  * Makes the digest of a request: see "Requests: what counts as the same" in docs/reference/semantics.md. It has a mapper of its
@@ -29,6 +31,7 @@ final class Digest {
     static final String VERSION_HEADER = "Onced-Digest-Version";
 
     private static final int MAX_DEPTH = 64;
+    private static final int MAX_STEPS_IN_MESSAGE = 8;
     static final ObjectMapper MAPPER = mapperBuilder().build();
 
     /** A request as JSON. */
@@ -91,10 +94,24 @@ final class Digest {
                 }
             }
             throw new IllegalArgumentException(
-                    "the request cannot be compared by its content: pass only the values that count (" + e.getMessage()
+                    "the request cannot be compared by its content" + placeOfFailure(e)
+                            + ": pass only the values that count, as the request of the Call or of @Once ("
+                            + e.getMessage()
                             + ")",
                     e);
         }
+    }
+
+    /** Jackson names the field only at the end of its message, which may be long. */
+    private static String placeOfFailure(IllegalArgumentException e) {
+        if (!(e.getCause() instanceof JsonMappingException cause)
+                || cause.getPath().isEmpty()) {
+            return "";
+        }
+        return cause.getPath().stream()
+                .limit(MAX_STEPS_IN_MESSAGE)
+                .map(step -> step.getFieldName() == null ? "[" + step.getIndex() + "]" : "." + step.getFieldName())
+                .collect(Collectors.joining("", ", because of request", ""));
     }
 
     /** Sets and bytes have the forms of clients/vectors/values.json. */

@@ -21,11 +21,11 @@ final class Keys {
     private static final Pattern MISSING_AT_END = Pattern.compile("[\\w.-]*:\\s*|[\\w.:-]*[:_-]null");
 
     private static final Pattern NULL_BETWEEN_COLONS = Pattern.compile("(^|:)null(:|$)");
-    private static final Pattern OPTIONAL =
-            Pattern.compile("(^|[:/_-])Optional(Int|Long|Double)?(\\.empty|\\[.*])([:/_-]|$)");
+    private static final Pattern EMPTY_OPTIONAL =
+            Pattern.compile("(^|[:/_-])Optional(Int|Long|Double)?\\.empty([:/_-]|$)");
     /** It may also be an id such as Build@3fa9c21, unless there is such a class. */
     private static final Pattern CLASS_WITHOUT_PACKAGE =
-            Pattern.compile("(?:^|[:/-])(\\p{Lu}\\w*)@[0-9a-f]{5,8}(?![\\w.])");
+            Pattern.compile("(?:^|[:/\\[-])(\\p{Lu}\\w*)@[0-9a-f]{5,8}(?![\\w.])");
 
     private static final Pattern DEFAULT_TO_STRING =
             Pattern.compile("(\\[[BCDFIJSZ]|;|[.$][A-Z][\\w$]*|/0x\\p{XDigit}+)@[0-9a-f]{5,8}(?![\\w.-])");
@@ -72,16 +72,12 @@ final class Keys {
         if (part == null
                 || MISSING.matcher(text).matches()
                 || text.contains("null") && NULL_BETWEEN_COLONS.matcher(text).find()
+                || text.contains("Optional") && EMPTY_OPTIONAL.matcher(text).find()
                 || whole && MISSING_AT_END.matcher(text).matches()) {
             return "is \"" + text + "\": an id is missing, so different calls would share the key";
         }
         if (part instanceof Optional || part instanceof Set || part instanceof Map) {
             return "is an Optional, a Set or a Map: use the id in it";
-        }
-        if (text.contains("Optional") && OPTIONAL.matcher(text).find()) {
-            return "is \"" + text
-                    + "\", which has the text of an Optional, so all calls without an id would share the key:"
-                    + " use the id in it. That is another key, so let the retries of earlier calls end first";
         }
         // A java.sql.Date is a day, and has the same text everywhere.
         if (part instanceof Calendar

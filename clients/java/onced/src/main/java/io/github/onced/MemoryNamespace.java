@@ -144,11 +144,23 @@ final class MemoryNamespace implements Transport {
         return Math.min(asked, record.path("redriveUntilMs").asLong());
     }
 
+    /** The caller may have adopted the digest of the old record, and its retries must find it again. */
+    private static int digestVersionOfNextClaim(JsonNode call, ObjectNode old) {
+        int own = call.path("digestVersion").asInt();
+        boolean mayBeAdopted = old.has("attempt")
+                && old.path("requestHash").equals(call.path("requestHash"))
+                && (!old.has("unbound") || old.has("effectId"));
+        return mayBeAdopted ? Math.min(own, old.path("digestVersion").asInt()) : own;
+    }
+
     private Reply grantClaim(JsonNode call, ObjectNode old, boolean sameEffect) {
         ObjectNode record = Json.newObject().put("status", "pending").put("token", String.valueOf(++lastToken));
         record.put("attempt", old.path("attempt").asInt() + 1);
         copyFields(call, record, List.of("key", "operation", "requestHash", "attemptId", "correlationId", "sentKey"));
-        copyFields(isSameWork(call, old) ? old : call, record, List.of("digestVersion"));
+        int digestVersion = digestVersionOfNextClaim(call, old);
+        if (digestVersion > 0) {
+            record.put("digestVersion", digestVersion);
+        }
         record.put("createdMs", old.path("createdMs").asLong(now))
                 .put("ttlMs", durationFieldMillis(call, "ttl", TTL_MS));
         boolean redrive = old.path("status").asText().equals("uncertain");

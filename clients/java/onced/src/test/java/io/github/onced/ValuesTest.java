@@ -364,16 +364,35 @@ class ValuesTest {
         for (String whole : List.of("charge:", "charge:null", "charge-null")) {
             assertThrows(IllegalArgumentException.class, () -> Call.key(whole));
         }
-        for (Object id : new Object[] {null, Optional.empty(), Optional.of(7), OptionalLong.empty(), new int[0]}) {
+        for (Object id :
+                new Object[] {null, Optional.empty(), Optional.of(new Object()), OptionalLong.empty(), new int[0]}) {
             assertThrows(IllegalArgumentException.class, () -> Call.key("charge:" + id + ":mail"));
             assertThrows(IllegalArgumentException.class, () -> Call.key("charge:" + id, "mail"));
         }
-        for (String id : List.of("Null", "annulled", "null-7", "Optional", "NotOptional[7]", "Build@3fa9c21")) {
+        for (String id : List.of(
+                "Null",
+                "annulled",
+                "null-7",
+                "Optional",
+                "Optional[7]",
+                "OptionalLong[7]",
+                "NotOptional.empty",
+                "Build@3fa9c21")) {
             assertEquals(
                     Call.key("charge", id, "mail").storedKey(),
                     Call.key("charge:" + id + ":mail").storedKey());
         }
         assertThrows(IllegalArgumentException.class, () -> fixture.onced.get("../../cluster"));
+    }
+
+    @Test
+    void aRequestThatCannotBeWrittenIsRefusedWithTheFieldAndTheRemedy() {
+        record Event(String id, Object source) {}
+        Call call = Call.key("event", "unwritable").request(List.of(new Event("7", new Object())));
+        String message = assertThrows(
+                        IllegalArgumentException.class, () -> fixture.onced.once(call, String.class, attempt -> "ran"))
+                .getMessage();
+        assertTrue(message.contains("because of request[0].source: pass only") && message.contains("@Once"), message);
     }
 
     @Test
