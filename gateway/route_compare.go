@@ -51,7 +51,7 @@ func compareRulesets(before, after *ruleset, namespace string) (changes []RuleCh
 		old, next := before.narrowedToPath(path), after.narrowedToPath(path)
 		for q := range sampleRequests(path, slices.Concat(old.rules, next.rules)) {
 			was := old.matchRule(q, path)
-			if !was.enforces(q) {
+			if !was.enforces(q) || was.guardsOnlyByMisspelling(q) {
 				continue
 			}
 			now := next.matchRule(q, path)
@@ -64,6 +64,13 @@ func compareRulesets(before, after *ruleset, namespace string) (changes []RuleCh
 		}
 	}
 	return changes, nil
+}
+
+// guardsOnlyByMisspelling reports whether q is a request that nobody sends, such as PSOT /pay. An earlier release
+// has served such rules, and their correction loses no request.
+func (r *Rule) guardsOnlyByMisspelling(q *http.Request) bool {
+	return r.remedyIfRouteIsMisspelt() != "" && !slices.Contains(r.literals, r.Path) ||
+		r.listsMethod(q.Method) && remedyIfMethodIsMisspelt(q.Method) != "" && !slices.Contains(r.literals, q.Method)
 }
 
 // findOptOut returns the zero value unless now, which may be nil, takes requests from was on purpose. A rule that
