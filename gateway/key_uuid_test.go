@@ -49,7 +49,7 @@ func TestUUIDKey_OtherKeysKeepTheirCase(t *testing.T) {
 	gw := startMiddleware(t, shop.serveReceipt, gateway.Rule{})
 	id := numberedUUID(1)
 	keys := []string{"order:" + id, "{" + id + "}", id + "0", id[1:], strings.ReplaceAll(id, "-", ""), strings.ReplaceAll(id, "-", "0")}
-	for _, notHex := range "/:@G`g-" {
+	for _, notHex := range "/:@`g{-" {
 		keys = append(keys, id[:35]+string(notHex))
 	}
 	for _, dash := range []int{8, 13, 18, 23} {
@@ -57,9 +57,6 @@ func TestUUIDKey_OtherKeysKeepTheirCase(t *testing.T) {
 	}
 	for _, key := range keys {
 		lower, upper := key, strings.ToUpper(key)
-		if strings.HasSuffix(key, "G") { // the same pair as with g
-			lower, upper = "f"+lower[1:], "F"+upper[1:]
-		}
 		gw.post("/pay", lower, "")
 		if resp := gw.post("/pay", upper, ""); resp.status != 200 || resp.header.Get("Idempotent-Replayed") == "true" {
 			t.Errorf("the key %s is taken for %s: %d %s", upper, lower, resp.status, resp.body)
@@ -122,14 +119,15 @@ func TestUUIDKey_FormerCallerRulesComeFirst(t *testing.T) {
 		return gw.post("/pay", key, "", "Authorization", "Bearer alice", "A", "1", "B", "2", "C", "3", "D", "4")
 	}
 
-	receipts := []testResponse{pay(numberedUUID(0))}
+	upper := func(n int) string { return strings.ToUpper(numberedUUID(n)) }
+	receipts := []testResponse{pay(upper(0))}
 	for i, header := range []string{"A", "B", "C", "D"} {
 		gw.setPolicy(t, "default", `{"caller":"header:`+header+`"}`)
-		receipts = append(receipts, gw.assertStatusAndCode(pay(numberedUUID(i+1)), 200, ""))
+		receipts = append(receipts, gw.assertStatusAndCode(pay(upper(i+1)), 200, ""))
 		for n, first := range receipts {
-			gw.assertReplayed(first, pay(numberedUUID(n)))
+			gw.assertReplayed(first, pay(upper(n)))
 			if i == 0 || i < 3 && n == i+1 { // the places that are left go to the current rule first
-				gw.assertReplayed(first, pay(strings.ToUpper(numberedUUID(n))))
+				gw.assertReplayed(first, pay(numberedUUID(n)))
 			}
 		}
 	}

@@ -92,6 +92,7 @@ func TestMisspeltSetting_IsRefusedWithItsCorrection(t *testing.T) {
 		"write {Pointer: \"/code\", Value: `\"X\"`}. The correction begins to release": {SoftFail: []Match{{"/code", "X"}}},
 		"Value: `1`}. To keep today's behaviour, write SoftFail: []gateway.Match{}":    {SoftFail: []Match{{"/code", "1.0"}}, SoftFailAction: Commit},
 		"Match{{Pointer: \"literal:/a \", Value: `1`}}":                                {SoftFail: []Match{{"/code", "X"}, {"literal:/a ", "1"}}},
+		`soft-fail = ["/a=\"it's\""]`:                                                  {SoftFail: []Match{{"/a", `"it's"`}, {"/b ", "1"}}, Upstream: &url.URL{Scheme: "http", Host: "127.0.0.1"}},
 		"begin with a JSON pointer":                                                    {SoftFail: []Match{{"code", "1"}}},
 		"": {
 			Path: "/my orders/{id:[0-9]{2,}}/{to:a|b}/Items({n})/$batch/{$}", Ignore: []Pattern{"/sent at", "/trace/*"},

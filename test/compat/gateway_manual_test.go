@@ -83,7 +83,7 @@ func TestGatewayFilesOfReleasedManualsKeepTheirKeys(t *testing.T) {
 // assertLoadsWithTheAdvisedLines checks that a file with its own upstreams loads, or needs only the lines
 // that its refusal gives for keeping its behaviour.
 func assertLoadsWithTheAdvisedLines(t *testing.T, text string) {
-	if !strings.Contains(text, "\nupstream") && !strings.HasPrefix(text, "upstream") {
+	if !regexp.MustCompile(`(?m)^upstreams? =`).MatchString(strings.Split(text, "[[routes]]")[0]) {
 		text = "upstream = 'http://127.0.0.1:1'\n" + text
 	}
 	validate := func(text string) (refusal string) {
