@@ -15,7 +15,9 @@ func TestFastEncodeBodyMatchesTheJSONLibrary(t *testing.T) {
 	t.Parallel()
 	samples := []any{
 		"a <b>", `"`, `\`, "\n", "é", "\xff", new(""), new("x"), true, uint32(7), int64(-7), new(uint64(7)),
-		[]string{"x"}, []string{"x", ""}, []string{"x", `"`},
+		[]string{"x"},
+		[]string{"x", ""},
+		[]string{"x", `"`},
 		jsontext.Value(`["\n"]`), jsontext.Value(`[ 1 ]`), jsontext.Value(`{`), jsontext.Value(nil), &idem.Fingerprint{},
 	}
 

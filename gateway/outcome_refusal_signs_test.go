@@ -195,8 +195,8 @@ func TestBareRefusal_IsNotProbedWhileItsLeaseRuns(t *testing.T) {
 	t.Parallel()
 	tc := startCluster(t)
 	gw, rule, questions := startShopThatRefusesStrangers(t, tc)
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", `{"amount":1}`), 401, "") // a wait for the probe would outlast the lease
 	defer gw.guard.ExpectTimeout(gateway.SetRealVerdictTimeout)()
-	gw.assertStatusAndCode(gw.post("/pay", "order-0001", `{"amount":1}`), 401, "")
 
 	other := gw.newGatewayOnSameCluster(rule)
 	other.startServerAndClient(other.guard.Proxy())
