@@ -51,10 +51,13 @@ func compareRulesets(before, after *ruleset, namespace string) (changes []RuleCh
 		old, next := before.narrowedToPath(path), after.narrowedToPath(path)
 		for q := range sampleRequests(path, slices.Concat(old.rules, next.rules)) {
 			was := old.matchRule(q, path)
-			if !was.enforces(q) || was.guardsOnlyByMisspelling(q) {
+			if !was.enforces(q) {
 				continue
 			}
 			now := next.matchRule(q, path)
+			if was.guardedOnlyByMisspelling(q, now) {
+				continue
+			}
 			if change := compareRulesOfRequest(q, was, now, namespace); change.Description != "" && !reported[change] {
 				reported[change] = true
 				change.OptOut = after.findOptOut(was, now)
@@ -66,11 +69,14 @@ func compareRulesets(before, after *ruleset, namespace string) (changes []RuleCh
 	return changes, nil
 }
 
-// guardsOnlyByMisspelling reports whether q is a request that nobody sends, such as PSOT /pay. An earlier release
-// has served such rules, and their correction loses no request.
-func (r *Rule) guardsOnlyByMisspelling(q *http.Request) bool {
-	return r.remedyIfRouteIsMisspelt() != "" && !slices.Contains(r.literals, r.Path) ||
-		r.listsMethod(q.Method) && remedyIfMethodIsMisspelt(q.Method) != "" && !slices.Contains(r.literals, q.Method)
+// guardedOnlyByMisspelling reports whether q repeats a slip of r, which now, its new rule or nil, no longer has.
+// No caller sends PSOT, so a correction loses no request.
+func (r *Rule) guardedOnlyByMisspelling(q *http.Request, now *Rule) bool {
+	if !slices.Contains(r.literals, r.Path) && r.remedyIfRouteIsMisspelt() != "" && (now == nil || !now.hasSamePathAs(r)) {
+		return true
+	}
+	isMisspelt := r.listsMethod(q.Method) && !slices.Contains(r.literals, q.Method) && remedyIfMethodIsMisspelt(q.Method) != ""
+	return isMisspelt && !now.enforces(q)
 }
 
 // findOptOut returns the zero value unless now, which may be nil, takes requests from was on purpose. A rule that
