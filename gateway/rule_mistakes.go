@@ -53,8 +53,12 @@ func findUnusedSetting(index int, written []Rule) *MistakeError {
 		return nil
 	}
 	for _, s := range [][2]string{
-		{"key", "Keys"}, {"operation", "Operation"}, {"status", "Statuses"},
-		{"success", "Success"}, {"action-header", "ActionHeader"}, {"soft-fail", "SoftFail"},
+		{"key", "Keys"},
+		{"operation", "Operation"},
+		{"status", "Statuses"},
+		{"success", "Success"},
+		{"action-header", "ActionHeader"},
+		{"soft-fail", "SoftFail"},
 	} {
 		field := func(r Rule) reflect.Value { return reflect.ValueOf(r).FieldByName(s[1]) }
 		usesIt := func(other Rule) bool {
