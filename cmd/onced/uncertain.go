@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/barerefusal"
 )
 
 func (a *app) uncertainCommand() *cobra.Command {
@@ -190,12 +191,26 @@ func (a *app) printUncertainKeys(page *uncertainPage) error {
 		}
 	}
 	fmt.Fprintln(a.stdout)
-	if err := printTableFittedToTerminal(a.stdout, a.uncertainTableRows(records, page)...); err != nil || free == 0 {
+	if err := printTableFittedToTerminal(a.stdout, a.uncertainTableRows(records, page)...); err != nil {
 		return err
+	}
+	if printBareRefusalReasons(a.stdout, records); free == 0 {
+		return nil
 	}
 	_, err := fmt.Fprintf(a.stdout,
 		"\n%d of these need no operator: their namespace has onLeaseExpiry rerun, and the next caller runs\n", free)
 	return err
+}
+
+// printBareRefusalReasons prints each such reason once and whole, because the table may cut off its advice.
+func printBareRefusalReasons(w io.Writer, records []idem.Record) {
+	printed := map[string]bool{}
+	for _, r := range records {
+		if barerefusal.IsReason(r.DoubtReason) && !printed[r.DoubtReason] {
+			printed[r.DoubtReason] = true
+			fmt.Fprintf(w, "\n%s\n", r.DoubtReason)
+		}
+	}
 }
 
 // shownDigestLength is how much of a stored key a terminal shows beside the key as sent.

@@ -84,3 +84,12 @@ func TestSearchFindsAnUncertainKeyBySentKeyOrRequestID(t *testing.T) {
 	cli = newOperatorCLI(t, clusterWithUncertainKeys(t, 1))
 	cli.assertResultMatches(cli.run("", "uncertain", "--search", "sent 2"), exitOK, "0 of them match", "from feature level 6 on")
 }
+
+func TestUncertainPrintsTheAdviceOfABareRefusalBelowItsTable(t *testing.T) {
+	t.Parallel()
+	cli := newOperatorCLI(t, clusterWithUncertainRouteKeys(t))
+	const reason = "the service responded with 429 without Retry-After"
+	postToCluster(t, cli.Cluster, "doubt",
+		`{"key":"order-0004","reason":"`+reason+`","token":"`+fetchFencingTokenOfKey(t, cli, "order-0004")+`"}`)
+	cli.assertResultMatches(cli.run("", "uncertain", "--search", "sent 2"), exitOK, "\n\n"+reason+"\n")
+}

@@ -26,7 +26,11 @@ class Statuses:
     def is_bare_refusal(self, request: Request, response: Response, arrived: float) -> bool:
         """Reports whether a response refuses a request, and nothing shows that the service itself did so."""
         status = response.status
-        if status not in SIGN_HEADERS or status in self.release or response.header(header_name(SIGN_HEADERS[status])).strip(", \t"):
+        if status not in SIGN_HEADERS or status in self.release:
+            return False
+        if response.header("Idempotent-Replayed").lower() == "true":  # its signs are about an earlier request
+            return True
+        if response.header(header_name(SIGN_HEADERS[status])).strip(", \t"):
             return False
         return not (status == 401 and has_expired_jwt(request, arrived))
 

@@ -29,6 +29,8 @@ export class HttpStatusRules {
     isBareRefusal(request, { status, headers }, outer, arrivedAt) {
         if (!(status in SIGN_HEADERS) || this.isSetToRelease(status))
             return false;
+        if (headerValues(headers, "Idempotent-Replayed").includes("true"))
+            return true; // its signs are about an earlier request
         const partsIn = (fields) => headerValues(fields, headerName(SIGN_HEADERS[status])).flatMap((line) => line.split(",")).map((part) => part.trim());
         const setBefore = partsIn(outer);
         if (partsIn(headers).some((part) => part && !setBefore.includes(part)))

@@ -37,6 +37,7 @@ export class HttpStatusRules {
   /** Reports whether a response refuses a request, and nothing shows that the service itself did so. `outer` was set before the handler, and shows nothing. */
   isBareRefusal(request: Incoming, { status, headers }: Outgoing, outer: Fields, arrivedAt: number): boolean {
     if (!(status in SIGN_HEADERS) || this.isSetToRelease(status)) return false;
+    if (headerValues(headers, "Idempotent-Replayed").includes("true")) return true; // its signs are about an earlier request
     const partsIn = (fields: Fields): string[] => headerValues(fields, headerName(SIGN_HEADERS[status])).flatMap((line) => line.split(",")).map((part) => part.trim());
     const setBefore = partsIn(outer);
     if (partsIn(headers).some((part) => part && !setBefore.includes(part))) return false;

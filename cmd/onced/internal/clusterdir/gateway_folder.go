@@ -39,6 +39,11 @@ const gatewayFileHeader = `# One gateway. The keys are in: onced gateway --help
 `
 
 const gatewayFileFooter = `
+# Does your service send WWW-Authenticate with a 401 or 403, and Retry-After with a 429? If not, those keys
+# become uncertain. This line releases them, and runs the work twice if the status can follow an effect:
+# docs/gateway/start.md#does-your-service-mark-its-refusals
+#status = ["403=release"]
+
 # Without routes, every POST, PUT, PATCH and DELETE is guarded. Leave logins unguarded:
 # docs/gateway/start.md#leave-logins-unguarded
 #[[routes]]

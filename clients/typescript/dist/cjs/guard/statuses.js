@@ -34,6 +34,8 @@ class HttpStatusRules {
     isBareRefusal(request, { status, headers }, outer, arrivedAt) {
         if (!(status in SIGN_HEADERS) || this.isSetToRelease(status))
             return false;
+        if ((0, message_js_1.headerValues)(headers, "Idempotent-Replayed").includes("true"))
+            return true; // its signs are about an earlier request
         const partsIn = (fields) => (0, message_js_1.headerValues)(fields, (0, message_js_1.headerName)(SIGN_HEADERS[status])).flatMap((line) => line.split(",")).map((part) => part.trim());
         const setBefore = partsIn(outer);
         if (partsIn(headers).some((part) => part && !setBefore.includes(part)))
