@@ -108,7 +108,7 @@ func (c *claim) findFormerSettingsDigestInput(rec *idem.Record) jsontext.Value {
 // possibleAccountFields returns what requestDigestFields.Account may be in a record of this request.
 func (c *claim) possibleAccountFields(rec *idem.Record) [][]string {
 	own := c.rule.extractAccountHeaders(c.in.r)
-	if mayHaveOlderDigest(rec) && c.digestHasHostAtGateway() {
+	if isFromOlderRelease(rec) && c.digestHasHostAtGateway() {
 		return [][]string{own, own[:len(own)-2]} // Host and its value come last
 	}
 	return [][]string{own}
@@ -118,7 +118,7 @@ func (c *claim) possibleAccountFields(rec *idem.Record) [][]string {
 // if the route had no operation then.
 func (c *claim) possibleRouteFields(rec *idem.Record) [][]string {
 	own := c.rule.methodAndWildcardValues(c.in.r)
-	if c.rule.isNamedOperation(rec.Operation) && !mayHaveOlderDigest(rec) {
+	if c.rule.isNamedOperation(rec.Operation) && !isFromOlderRelease(rec) {
 		return [][]string{own}
 	}
 	return [][]string{own, nil}

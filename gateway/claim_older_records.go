@@ -15,12 +15,6 @@ import (
 
 func isFromOlderRelease(rec *idem.Record) bool { return rec.DigestVersion == 0 }
 
-// mayHaveOlderDigest also holds for a claim that has adopted an older digest to keep its effect id. The cluster
-// gives it a digestVersion after an unbound release, or if its credential hash is another.
-func mayHaveOlderDigest(rec *idem.Record) bool {
-	return isFromOlderRelease(rec) || hasEffectID(rec) && rec.Attempt > 1
-}
-
 // hasEffectID does not read Record.EffectID, which not every role sees.
 func hasEffectID(rec *idem.Record) bool { return rec.RedriveUntil != "" }
 
@@ -93,7 +87,7 @@ func (c *claim) adoptOlderFormOfUnboundKey(ctx context.Context, on *client.Clien
 	defer cancel()
 	// A local read is cheap, and does not delay a replay while there is no quorum.
 	rec, err := on.Get(ctx, client.GetRequest{Key: c.call.Key, Local: true})
-	if err != nil || !rec.Unbound || !hasEffectID(rec) || !mayHaveOlderDigest(rec) {
+	if err != nil || !rec.Unbound || !hasEffectID(rec) || !isFromOlderRelease(rec) {
 		return
 	}
 

@@ -122,6 +122,20 @@ func TestGuardVectors_RecordsTellRequestsApart(t *testing.T) {
 	}
 }
 
+func TestGuardVectors_ASecondAttemptWithAnEffectIDTellsRequestsApart(t *testing.T) {
+	t.Parallel()
+	for _, v := range readGuardVectors(t) {
+		seen, rule := make(chan [2]string, 3), v.rule()
+		rule.RedriveFor = time.Hour
+		gw, _ := proxyStarter(t)(startCluster(t), effectIDRecordingHandler(seen), rule)
+		gw.assertStatusAndCode(v.send(gw, v.Request, "401"), 401, "")
+		gw.assertStatusAndCode(v.send(gw, v.Request, "201"), 201, "")
+		for _, other := range v.Other {
+			gw.assertRefusedWithoutLeak(v.send(gw, other, "201"), 422, v.Refusal)
+		}
+	}
+}
+
 func TestGuardVectors_RecordsOf090AreReplayed(t *testing.T) {
 	t.Parallel()
 	for _, v := range readGuardVectors(t) {

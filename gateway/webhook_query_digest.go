@@ -128,7 +128,7 @@ func (c *claim) comparePathAndQueryWithRecord(rec *idem.Record) (samePath, sameQ
 		!c.rule.isNamedOperation(operation) &&
 			(matches(webhookEndpoint{app: own.app}) || matches(webhookEndpoint{own.app, c.rule.wildcardValues(c.in.r)})) ||
 		// An older release names no endpoint. Nor does a route without a preset, but it has compared the whole request.
-		matches(webhookEndpoint{}) && (mayHaveOlderDigest(rec) || c.findFormerSettingsDigestInput(rec) != nil)
+		matches(webhookEndpoint{}) && (isFromOlderRelease(rec) || c.findFormerSettingsDigestInput(rec) != nil)
 	return samePath, sameQuery
 }
 
