@@ -245,6 +245,17 @@ func (s *pooledBodyStructs) decodeString(into **string, v []byte) bool {
 	return true
 }
 
+// decodeListOfOneString reads a list such as ["a"], which a guard sends for the other spelling of a UUID.
+func (s *pooledBodyStructs) decodeListOfOneString(into *idem.List[string], v []byte) bool {
+	text, opens := bytes.CutPrefix(v, []byte(`["`))
+	text, closes := bytes.CutSuffix(text, []byte(`"]`))
+	if !opens || !closes || bytes.ContainsAny(text, `"\`) {
+		return false
+	}
+	*into = idem.List[string]{string(text)}
+	return true
+}
+
 // decodeRawJSON accepts any JSON, including null.
 func (s *pooledBodyStructs) decodeRawJSON(into *jsontext.Value, v []byte) bool {
 	*into = v
@@ -315,6 +326,8 @@ func (b *reserveBody) decodeField(s *pooledBodyStructs, name string, v []byte) b
 		return s.decodeString(&b.CredentialHash, v)
 	case "callerEpoch":
 		return s.decodeUint(&b.CallerEpoch, v)
+	case "formerKeys":
+		return s.decodeListOfOneString(&b.FormerKeys, v)
 	case "keyBornMs":
 		return s.decodeUint(&b.KeyBornMs, v)
 	case "probe":

@@ -21,6 +21,8 @@ import (
 
 // plainBodies are edge cases of what is read without the strict decoder.
 var plainBodies = []string{
+	`{"key":"plain-key-0001","formerKeys":["PLAIN-KEY-0001"]}`,
+	`{"key":"plain-key-0001","formerKeys":["PLAIN-KEY-0001","PLAIN-KEY-0002"]}`,
 	`{"key":"plain-key-0001"}`,
 	`{"key":null,"idempotencyKey":"plain-key-0001"}`,
 	`{"key":"plain-key-0001","idempotencyKey":"plain-key-0002"}`,
@@ -191,6 +193,7 @@ func TestPlainBody_TypicalBodiesSkipTheStrictDecoder(t *testing.T) {
 		into func(*pooledBodyStructs) fieldDecoder
 	}{
 		{benchReserveBody, func(s *pooledBodyStructs) fieldDecoder { return &s.reserve.reserveBody }},
+		{`{"key":"plain-key-0001","formerKeys":["PLAIN-KEY-0001"]}`, func(s *pooledBodyStructs) fieldDecoder { return &s.reserve.reserveBody }},
 		{benchCommitBody, func(s *pooledBodyStructs) fieldDecoder { return &s.commit.commitBody }},
 		{
 			`{"key":"plain-key-0001","token":"5","errorCode":"declined","expectedVersion":2}`,
