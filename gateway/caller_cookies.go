@@ -20,7 +20,7 @@ var (
 		"_pin_unauth _derived_epik _rdt_uuid _scid _scid_r cto_bundle __kla_id __hstc __hssc __hssrc hubspotutk",
 		"s_cc s_sq s_fid s_ppv s_tp _ym_uid _ym_d _ym_isad _ym_visorc ajs_anonymous_id _dd_s ai_session ai_user",
 		"dtCookie dtPC dtSa dtLatC rxVisitor rxvt _shopify_s _shopify_y _shopify_sa_p _shopify_sa_t",
-		"sbjs_current sbjs_current_add sbjs_first sbjs_first_add sbjs_migrations sbjs_session sbjs_udata",
+		"sbjs_current sbjs_current_add sbjs_first sbjs_first_add sbjs_migrations sbjs_session sbjs_udata tk_qs",
 		// Consent.
 		"OptanonConsent OptanonAlertBoxClosed CookieConsent cookieyes-consent didomi_token euconsent-v2 usprivacy _tracking_consent",
 		// CSRF, besides the names that isCSRFCookie knows.

@@ -39,7 +39,8 @@ func (c *Config) compareWith(old *Config) (result comparison) {
 	case isPinned && c.lineage != old.lineage:
 		result.unsafe = append(result.unsafe, "lineage changes from "+old.lineage+" to "+cmp.Or(c.lineage, "none"))
 	case !isPinned && !c.sharesEndpointWith(old):
-		result.unsafe = append(result.unsafe, "all endpoints change, and no lineage was set that shows them to be the same cluster")
+		result.unsafe = append(result.unsafe, "all endpoints change, and no lineage was set that shows them to be the same cluster: "+
+			"first set lineage, with the old endpoints")
 	}
 
 	// Such a file is being written, or its generator has failed.

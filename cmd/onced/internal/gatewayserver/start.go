@@ -74,16 +74,19 @@ func (c *Config) checkAgainstAccepted(accepted *acceptedFile, dir string) (warni
 	if dir == "" {
 		return result.optOuts, result.refusal(restartHint)
 	}
-	permit := accepted.permitFor(c.takeSnapshot())
-	if result.unsafe == nil || c.source.Values[AllowRouteChangesFlag] != permit {
+	next := c.takeSnapshot()
+	if next.digest() == accepted.Digest {
+		return nil, nil
+	}
+	if permit := accepted.permitFor(next); result.unsafe != nil && c.source.Values[AllowRouteChangesFlag] != permit {
 		return result.optOuts, result.refusal("run onced install --" + AllowRouteChangesFlag +
 			", or restart the gateway with --" + AllowRouteChangesFlag + "=" + permit)
 	}
 
-	// Without its copy, a later start could go back to the old keys.
-	draft, err := (&acceptedFile{configSnapshot: c.takeSnapshot()}).writeDraft(dir)
+	// Without its copy, a later start could go back to the old file, and lose the keys of the new one.
+	draft, err := (&acceptedFile{configSnapshot: next}).writeDraft(dir)
 	if err != nil {
-		return nil, configErrorf("--%s: the file could not be saved as accepted: %v", AllowRouteChangesFlag, err)
+		return nil, &ConfigError{"the file could not be saved as accepted: " + err.Error(), "make " + dir + " writable, and try again"}
 	}
 	_ = os.Remove(draft)
 	return append(result.optOuts, result.unsafe...), nil

@@ -327,7 +327,7 @@ func TestRun_WithADamagedCopyStartsOnlyTheSameFileOrAnAllowedOne(t *testing.T) {
 	h.wantPayment("/pay", 2, "")
 }
 
-func TestRun_ServesWhileTheCopyCannotBeSaved(t *testing.T) {
+func TestRun_ServesOnlyTheAcceptedFileWhileNoCopyCanBeSaved(t *testing.T) {
 	h := newGatewayHost(t)
 	h.restart(payInShop)
 	h.wantPayment("/pay", 1, "")
@@ -339,14 +339,15 @@ func TestRun_ServesWhileTheCopyCannotBeSaved(t *testing.T) {
 
 	h.restart(payInOther, permit...)
 	h.wantPayment("/pay", 1, "could not be saved")
-	before := h.acceptedCopies()
-	if result := h.reload(payAndTip); result.Refusal != "" || !strings.Contains(result.Warning, "cannot be saved") {
-		t.Fatalf("reload = %+v, want only a warning", result)
+	if result := h.reload(payAndTip); !strings.Contains(result.Refusal, "could not be saved") {
+		t.Fatalf("reload = %+v, want a refusal, because a later start would not know the new route", result)
 	}
-	h.wantPayment("/tip", 2, "")
+	h.restart(payInShop)
+	h.wantPayment("/pay", 1, "")
 
 	os.Remove(blocker)
-	nodetest.Eventually(t, "the copy is saved", func() bool { return !slices.Equal(h.acceptedCopies(), before) })
+	h.reload(payAndTip)
+	h.wantPayment("/tip", 2, "")
 	h.restart(payInShop)
 	h.wantPayment("/tip", 2, "takes requests from /tip")
 }
