@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -224,6 +225,27 @@ func TestBareRefusal_IsNotProbedWhileItsLeaseRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	gw.assertStatusAndCode(gw.post("/pay", "order-0002", "{}"), 422, "idempotency_key_conflict")
+}
+
+func TestBareRefusal_AKeyThatIsFreedRightAfterTheConflictRunsForItsOwner(t *testing.T) {
+	t.Parallel()
+	tc := startCluster(t)
+	gw, rule, _ := startShopThatRefusesStrangers(t, tc)
+	gw.assertStatusAndCode(gw.post("/pay", "order-0001", `{"amount":1}`), 401, "")
+
+	operator, token := tc.newClient(t), gw.getRecord(t, "order-0001").Token
+	resolvesBeforeReads := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/records/order-0001") {
+			_, _ = operator.Resolve(r.Context(), client.ResolveRequest{ // a later read finds the key settled
+				Key: "order-0001", Token: token, Verdict: "not_applied", Sure: true, Reason: "no trace", Actor: "test",
+			})
+		}
+		tc.server.Config.Handler.ServeHTTP(w, r)
+	}))
+	t.Cleanup(resolvesBeforeReads.Close)
+	other, _ := (&testCluster{Node: tc.Node, server: resolvesBeforeReads}).upgradeAndNewGatewayWithLog(t, rule)
+	other.startServerAndClient(other.guard.Proxy())
+	other.assertStatusAndCode(other.post("/pay", "order-0001", `{"amount":7}`, "Authorization", "Bearer owner"), 201, "")
 }
 
 func TestBareRefusal_AProbeFreesTheKeyForItsOwner(t *testing.T) {

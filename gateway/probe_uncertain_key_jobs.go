@@ -370,8 +370,11 @@ func (run *guardedRequestRun) awaitVerdictAfterRefusedClaim(ctx context.Context,
 	key := blockingKeyFromError(refusal, run.call.Key)
 	rec, _ := run.readRefusingRecord(ctx, run.ns.Client, refusal)
 	if conflict {
-		if rec == nil || rec.Status != "uncertain" || !rec.Unbound {
+		if rec == nil || !rec.Unbound {
 			return false, refusal
+		}
+		if rec.Status == "released" { // since the refusal
+			return true, refusal
 		}
 		// not_applied would free the key for this request too, and a conflict would tell its real owner to give up.
 		refusal = &idem.Error{Code: idem.CodeUncertain, Key: key, Record: rec}
