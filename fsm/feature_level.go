@@ -49,9 +49,9 @@ const DigestVersionLevel = 9
 // UnboundDoubtLevel is the level from which a doubt can ask that not_applied releases the key unbound.
 const UnboundDoubtLevel = 9
 
-// agreedProbeLevel is the level from which a key loses its probe if an attempt under another of its
+// dropConflictingProbeLevel is the level from which a key loses its probe if an attempt under another of its
 // names takes it over with another probe.
-const agreedProbeLevel = 9
+const dropConflictingProbeLevel = 9
 
 // levelGatedFeature is an operation or field that came after level 1.
 type levelGatedFeature struct {

@@ -193,7 +193,7 @@ func (m *Machine) grantClaim(nsc *namespaceWithCounts, old *Record, c *Command, 
 		r.Spent = spentAttemptsForNextClaim(old)
 		if key != c.Key && c.Key != "" { // the record keeps its former name
 			r.CallerEpoch, r.KeyBorn = old.CallerEpoch, old.KeyBorn
-			if old.Status == Pending && old.Probe != r.Probe && m.Level() >= agreedProbeLevel {
+			if old.Status == Pending && old.Probe != r.Probe && m.Level() >= dropConflictingProbeLevel {
 				r.Probe = "" // either URL could miss the work of the other attempt
 			}
 		}

@@ -15,7 +15,7 @@ func TestARedriveUnderAnotherNameKeepsOnlyAProbeThatBothAttemptsHave(t *testing.
 	}{
 		{Level, "/orders/ABC", ""},
 		{Level, "/orders/abc", "/orders/abc"},
-		{agreedProbeLevel - 1, "/orders/ABC", "/orders/ABC"},
+		{dropConflictingProbeLevel - 1, "/orders/ABC", "/orders/ABC"},
 	} {
 		tm := newTestMachine(t)
 		tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: c.level})

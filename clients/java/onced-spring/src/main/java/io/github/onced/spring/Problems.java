@@ -25,7 +25,7 @@ final class Problems implements HandlerExceptionResolver, Ordered {
     @Override
     public ModelAndView resolveException(
             HttpServletRequest request, HttpServletResponse response, Object handler, Exception thrown) {
-        // A gateway would take the status for a verdict on its own key, and a 429 would release that.
+        // A gateway would take the response for a verdict on its own key, and might release that.
         boolean behindGuard = request.getHeader("Onced-Guard") != null;
         if (behindGuard || response.isCommitted() || !(Futures.unwrapError(thrown) instanceof OncedException error)) {
             return null;
