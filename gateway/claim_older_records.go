@@ -78,34 +78,39 @@ func (c *claim) unbindOlderReleasedKey(ctx context.Context, on *client.Client, r
 
 // adoptOlderFormOfUnboundKey precedes the first try. A key that was released unbound, as after a 401, causes no
 // conflict. Today's digest would silently get another effect id, although the release may have been wrong.
-func (c *claim) adoptOlderFormOfUnboundKey(ctx context.Context, on *client.Client) {
+// So it returns an error if the cluster cannot say whether there is such a record.
+func (c *claim) adoptOlderFormOfUnboundKey(ctx context.Context, on *client.Client) error {
 	hasOlderForm := c.rule.Operation != "" || c.digestHasHostAtGateway() && !c.comparesOnlyID || c.queryDigest != ""
 	if c.call.RedriveFor == 0 || c.call.Key == "" || !hasOlderForm {
-		return
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.g.timeouts.Load().claim)
 	defer cancel()
 	// A local read is cheap, and does not delay a replay while there is no quorum.
 	rec, err := on.Get(ctx, client.GetRequest{Key: c.call.Key, Local: true})
+	if errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOverloaded) {
+		return err
+	}
 	if err != nil || !rec.Unbound || !hasEffectID(rec) || !isFromOlderRelease(rec) {
-		return
+		return nil
 	}
 
 	if c.rule.webhookVerifier != nil {
 		if samePath, sameQuery := c.comparePathAndQueryWithRecord(rec); !samePath || !sameQuery {
-			return
+			return nil
 		}
 	} else if rec.Operation != c.call.Operation {
-		return
+		return nil
 	}
 	if !c.comparesOnlyID {
 		request := c.findFormerSettingsDigestInput(rec)
 		if request == nil {
-			return
+			return nil
 		}
 		c.call.Request = request
 	}
 	c.call.Operation, c.queryDigest = rec.Operation, queryDigestPattern.FindString(rec.Operation)
+	return nil
 }
 
 // digestHasHostAtGateway reports whether the digest has a Host that older releases left out by default.

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -203,21 +204,44 @@ func TestOlderRecord_ThatCannotBeReadIsNoRefusal(t *testing.T) {
 		gw, _ := proxyStarter(t)(startCluster(t), shop.serveReceipt, v.rule())
 		v.claimAs090(gw, 0, nil)
 
-		withoutReads := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == http.MethodGet && r.URL.Path == "/v1/namespaces/default/records/"+v.Key {
-				w.Header().Set("Content-Type", "application/problem+json")
-				w.WriteHeader(http.StatusServiceUnavailable)
-				_ = json.MarshalWrite(w, idem.Problem{Status: 503, Code: idem.CodeUnavailable})
-				return
-			}
-			gw.testCluster.server.Config.Handler.ServeHTTP(w, r)
-		}))
-		t.Cleanup(withoutReads.Close)
+		withoutReads := gw.withoutReadsOf(v.Key)
 		t.Run(v.Name, func(t *testing.T) {
 			t.Parallel()
-			cutOff, _ := proxyStarter(t)(&testCluster{Node: gw.Node, server: withoutReads}, shop.serveReceipt, v.rule())
+			cutOff, _ := proxyStarter(t)(withoutReads, shop.serveReceipt, v.rule())
 			cutOff.guard.ExpectTimeout(gateway.SetRealClaimTimeout)
 			cutOff.assertStatusAndCode(v.send(cutOff, v.Request, "200"), 503, "idempotency_unavailable")
 		})
 	}
+}
+
+func TestOlderRecord_ThatCannotBeReadGetsNoNewEffectID(t *testing.T) {
+	t.Parallel()
+	vectors := readGuardVectors(t)
+	v := vectors[slices.IndexFunc(vectors, func(v guardVector) bool { return v.Name == "a host name" })]
+	var shop countingService
+	rule := v.rule()
+	rule.RedriveFor = time.Hour
+	gw, _ := proxyStarter(t)(startCluster(t), shop.serveReceipt, rule)
+	v.claimAs090(gw, time.Hour, client.Unbound(context.Canceled))
+	waitUntil(t, "the key is released", func() bool { return gw.getRecord(t, v.Key).Status == "released" })
+
+	cutOff, _ := proxyStarter(t)(gw.withoutReadsOf(v.Key), shop.serveReceipt, rule)
+	cutOff.guard.ExpectTimeout(gateway.SetRealClaimTimeout)
+	cutOff.assertStatusAndCode(v.send(cutOff, v.Request, "200"), 503, "idempotency_unavailable")
+	shop.assertRuns(t, 0)
+}
+
+// withoutReadsOf returns the cluster, with reads of one key unavailable.
+func (gw *testGateway) withoutReadsOf(key string) *testCluster {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet && r.URL.Path == "/v1/namespaces/default/records/"+key {
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_ = json.MarshalWrite(w, idem.Problem{Status: 503, Code: idem.CodeUnavailable})
+			return
+		}
+		gw.testCluster.server.Config.Handler.ServeHTTP(w, r)
+	}))
+	gw.t.Cleanup(server.Close)
+	return &testCluster{Node: gw.Node, server: server}
 }

@@ -49,7 +49,9 @@ func (c *claim) claimAndRunWithRetries(
 		options = append(options, client.OwnEffectID())
 	}
 
-	c.adoptOlderFormOfUnboundKey(ctx, on)
+	if err := c.adoptOlderFormOfUnboundKey(ctx, on); err != nil {
+		return out, err
+	}
 	for range maxTries {
 		out, err = c.claimAndRunOnce(ctx, on, markAndRun, options)
 		var again bool
