@@ -30,6 +30,7 @@ def bearer_jwt(**claims: Any) -> str:
     "401 with the header of a 429": (Plan(401, [SIGNS[429]]), "uncertain"),
     "429 with the header of a 401": (Plan(429, [SIGNS[401]]), "uncertain"),
     "429 that the receiver replays": (Plan(429, [SIGNS[429], ("Idempotent-Replayed", "true")]), "uncertain"),
+    "429 that the receiver replays, with True": (Plan(429, [SIGNS[429], ("Idempotent-Replayed", "True")]), "uncertain"),
     "503 with the header of a 429": (Plan(503, [SIGNS[429]]), "uncertain"),
 })
 def refusal(t: Trial, plan: Plan, outcome: str) -> None:

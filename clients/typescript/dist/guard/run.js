@@ -5,7 +5,7 @@ import { logError, messageOf } from "../warnings.js";
 import { declaredLength, hasBody, header } from "./message.js";
 import { isTrailingSlashRedirect, routeOf } from "./operation.js";
 import { recordedResponseLacksBody, encodeResponseForRecord } from "./record.js";
-import { bareRefusalReason, refusesCaller } from "./statuses.js";
+import { bareRefusalReason, isReplayedByReceiver, refusesCaller } from "./statuses.js";
 // Shared by all copies of this package.
 const runsByRequest = () => (globalThis[Symbol.for("onced.runs")] ??= new WeakMap());
 /** Returns the run of the nearest guard that a framework's request has passed. */
@@ -148,7 +148,7 @@ export class Run {
             return new NotStarted(`the response was ${status}`, { unbound: status < 400 || refusesCaller(status) });
         }
         if (refusal && status !== 408 && status !== 409)
-            return new Failed(`http_${status}`, recorded, { allAttempts: header(headers, "Idempotent-Replayed") === "true" });
+            return new Failed(`http_${status}`, recorded, { allAttempts: isReplayedByReceiver(headers) });
         // In a redrive, a redirect says nothing about the earlier attempts.
         return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the response was ${status}`);
     }

@@ -5,6 +5,8 @@ const SIGN_HEADERS = { 401: "WWW-Authenticate", 403: "WWW-Authenticate", 407: "P
 const MAX_WARNINGS = 200; // callers choose the paths
 /** Such a request may have come from anybody, so it must not bind the key. */
 export const refusesCaller = (status) => status === 401 || status === 403 || status === 407;
+/** Reports whether the service has sent the response from its own record. */
+export const isReplayedByReceiver = (headers) => headerValues(headers, "Idempotent-Replayed").some((value) => value.toLowerCase() === "true");
 /** All guards word it alike, and their probes recognise it. */
 export const bareRefusalReason = (status) => `the service responded with ${status} without ${SIGN_HEADERS[status]}. `
     + `To release such keys, send that header, or set releaseStatuses: [${status}]. That line runs the work twice if a ${status} can follow an effect`;
@@ -29,7 +31,7 @@ export class HttpStatusRules {
     isBareRefusal(request, { status, headers }, outer, arrivedAt) {
         if (!(status in SIGN_HEADERS) || this.isSetToRelease(status))
             return false;
-        if (headerValues(headers, "Idempotent-Replayed").includes("true"))
+        if (isReplayedByReceiver(headers))
             return true; // its signs are about an earlier request
         const partsIn = (fields) => headerValues(fields, headerName(SIGN_HEADERS[status])).flatMap((line) => line.split(",")).map((part) => part.trim());
         const setBefore = partsIn(outer);

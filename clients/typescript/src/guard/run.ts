@@ -10,7 +10,7 @@ import { isTrailingSlashRedirect, routeOf } from "./operation.js";
 import type { Policy } from "./policy.js";
 import { recordedResponseLacksBody, encodeResponseForRecord } from "./record.js";
 import type { CookieAndCredentialWarner } from "./sessions.js";
-import { HttpStatusRules, bareRefusalReason, refusesCaller } from "./statuses.js";
+import { HttpStatusRules, bareRefusalReason, isReplayedByReceiver, refusesCaller } from "./statuses.js";
 
 // Shared by all copies of this package.
 const runsByRequest = (): WeakMap<object, Run> => ((globalThis as unknown as Record<symbol, WeakMap<object, Run>>)[Symbol.for("onced.runs")] ??= new WeakMap());
@@ -157,7 +157,7 @@ export class Run {
     if (statuses.mayRelease(status) || isTrailingSlashRedirect(this.request, response)) {
       return new NotStarted(`the response was ${status}`, { unbound: status < 400 || refusesCaller(status) });
     }
-    if (refusal && status !== 408 && status !== 409) return new Failed(`http_${status}`, recorded, { allAttempts: header(headers, "Idempotent-Replayed") === "true" });
+    if (refusal && status !== 408 && status !== 409) return new Failed(`http_${status}`, recorded, { allAttempts: isReplayedByReceiver(headers) });
     // In a redrive, a redirect says nothing about the earlier attempts.
     return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the response was ${status}`);
   }

@@ -11,6 +11,10 @@ const MAX_WARNINGS = 200; // callers choose the paths
 /** Such a request may have come from anybody, so it must not bind the key. */
 export const refusesCaller = (status: number): boolean => status === 401 || status === 403 || status === 407;
 
+/** Reports whether the service has sent the response from its own record. */
+export const isReplayedByReceiver = (headers: Fields): boolean =>
+  headerValues(headers, "Idempotent-Replayed").some((value) => value.toLowerCase() === "true");
+
 /** All guards word it alike, and their probes recognise it. */
 export const bareRefusalReason = (status: number): string => `the service responded with ${status} without ${SIGN_HEADERS[status]}. `
   + `To release such keys, send that header, or set releaseStatuses: [${status}]. That line runs the work twice if a ${status} can follow an effect`;
@@ -37,7 +41,7 @@ export class HttpStatusRules {
   /** Reports whether a response refuses a request, and nothing shows that the service itself did so. `outer` was set before the handler, and shows nothing. */
   isBareRefusal(request: Incoming, { status, headers }: Outgoing, outer: Fields, arrivedAt: number): boolean {
     if (!(status in SIGN_HEADERS) || this.isSetToRelease(status)) return false;
-    if (headerValues(headers, "Idempotent-Replayed").includes("true")) return true; // its signs are about an earlier request
+    if (isReplayedByReceiver(headers)) return true; // its signs are about an earlier request
     const partsIn = (fields: Fields): string[] => headerValues(fields, headerName(SIGN_HEADERS[status])).flatMap((line) => line.split(",")).map((part) => part.trim());
     const setBefore = partsIn(outer);
     if (partsIn(headers).some((part) => part && !setBefore.includes(part))) return false;

@@ -153,7 +153,7 @@ class Run {
             return new errors_js_1.NotStarted(`the response was ${status}`, { unbound: status < 400 || (0, statuses_js_1.refusesCaller)(status) });
         }
         if (refusal && status !== 408 && status !== 409)
-            return new errors_js_1.Failed(`http_${status}`, recorded, { allAttempts: (0, message_js_1.header)(headers, "Idempotent-Replayed") === "true" });
+            return new errors_js_1.Failed(`http_${status}`, recorded, { allAttempts: (0, statuses_js_1.isReplayedByReceiver)(headers) });
         // In a redrive, a redirect says nothing about the earlier attempts.
         return success || (status >= 300 && status < 400 && !this.hold.attempt.redrives) ? undefined : new Error(`the response was ${status}`);
     }

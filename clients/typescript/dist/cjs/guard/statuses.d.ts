@@ -3,6 +3,8 @@ import { Fields, Incoming, Outgoing } from "./message.js";
 import type { Rules } from "./rules.js";
 /** Such a request may have come from anybody, so it must not bind the key. */
 export declare const refusesCaller: (status: number) => boolean;
+/** Reports whether the service has sent the response from its own record. */
+export declare const isReplayedByReceiver: (headers: Fields) => boolean;
 /** All guards word it alike, and their probes recognise it. */
 export declare const bareRefusalReason: (status: number) => string;
 export declare class HttpStatusRules {

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.HttpStatusRules = exports.bareRefusalReason = exports.refusesCaller = void 0;
+exports.HttpStatusRules = exports.bareRefusalReason = exports.isReplayedByReceiver = exports.refusesCaller = void 0;
 const bearertoken_js_1 = require("./bearertoken.js");
 const message_js_1 = require("./message.js");
 /** The header by which a service shows that a refusal is its own. */
@@ -9,6 +9,9 @@ const MAX_WARNINGS = 200; // callers choose the paths
 /** Such a request may have come from anybody, so it must not bind the key. */
 const refusesCaller = (status) => status === 401 || status === 403 || status === 407;
 exports.refusesCaller = refusesCaller;
+/** Reports whether the service has sent the response from its own record. */
+const isReplayedByReceiver = (headers) => (0, message_js_1.headerValues)(headers, "Idempotent-Replayed").some((value) => value.toLowerCase() === "true");
+exports.isReplayedByReceiver = isReplayedByReceiver;
 /** All guards word it alike, and their probes recognise it. */
 const bareRefusalReason = (status) => `the service responded with ${status} without ${SIGN_HEADERS[status]}. `
     + `To release such keys, send that header, or set releaseStatuses: [${status}]. That line runs the work twice if a ${status} can follow an effect`;
@@ -34,7 +37,7 @@ class HttpStatusRules {
     isBareRefusal(request, { status, headers }, outer, arrivedAt) {
         if (!(status in SIGN_HEADERS) || this.isSetToRelease(status))
             return false;
-        if ((0, message_js_1.headerValues)(headers, "Idempotent-Replayed").includes("true"))
+        if ((0, exports.isReplayedByReceiver)(headers))
             return true; // its signs are about an earlier request
         const partsIn = (fields) => (0, message_js_1.headerValues)(fields, (0, message_js_1.headerName)(SIGN_HEADERS[status])).flatMap((line) => line.split(",")).map((part) => part.trim());
         const setBefore = partsIn(outer);
