@@ -88,7 +88,7 @@ func (c *Client) Namespace() string { return c.namespace }
 // Flush waits for what calls have left to the background: the release of claims whose
 // callers have gone, reports of doubt, and outcomes that are not recorded yet. It returns
 // an error if ctx ends first, or if the cluster has decided none of them for 5 s. The work
-// then continues.
+// then continues. It does not wait for a claim whose reserve has not reached the cluster yet.
 func (c *Client) Flush(ctx context.Context) error {
 	began := time.Now()
 	return errors.Join(

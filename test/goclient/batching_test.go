@@ -61,16 +61,19 @@ func TestCancelledBatchedCallsLeaveNoClaimOnRealNodes(t *testing.T) {
 		}
 
 		assertErrorIs(t, c.Flush(t.Context()), nil)
-		for _, status := range []string{"pending", "uncertain", "released"} {
+		count := func(status string) int {
 			list, err := c.List(t.Context(), client.ListRequest{Prefix: name, Status: status, Limit: 1000})
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Logf("%s: %d keys %s", name, len(list.Records), status)
-			if status != "released" && len(list.Records) > 0 {
-				t.Errorf("%s: cancelled callers left %d keys %s, want none", name, len(list.Records), status)
-			}
+			return len(list.Records)
 		}
+		// An abandon that overtakes its reserve is repeated after Flush. A claim that stays becomes uncertain.
+		nodetest.Eventually(t, "no key is pending", func() bool { return count("pending") == 0 })
+		if left := count("uncertain"); left > 0 {
+			t.Errorf("%s: cancelled callers left %d keys uncertain, want none", name, left)
+		}
+		t.Logf("%s: %d keys released", name, count("released"))
 	}
 
 	var metrics strings.Builder
