@@ -21,10 +21,9 @@ starts the service, and waits for /healthz. FOLDER holds secrets, so the last st
 renames it, SHREDS ITS FILES AND DELETES IT. A folder inside onced-cluster or
 /etc/onced is kept. Only regular files may be in FOLDER, and no data/ or backups/.
 
-A new node gets ONCED_BOOTSTRAP=manual in a drop-in, so that nodes which have lost
-their disks never found an empty cluster. Run onced bootstrap once, when all nodes of
-a new cluster are installed. A mounted backup disk is given to the user onced. A data
-or backup directory that is in /etc/fstab, but is not mounted, is refused.
+A new node waits: run onced bootstrap once, when all nodes of a new cluster are
+installed. A mounted backup disk is given to the user onced. A data or backup
+directory that is in /etc/fstab, but is not mounted, is refused.
 
 Once a node has data, only a folder with the installed files is accepted, and a
 stopped node is not started. Without data, any folder of the same cluster is accepted,

@@ -254,7 +254,7 @@ func TestInstallFinishesAfterAKillAtEachStep(t *testing.T) {
 	n1.checkKillAtEachStep("./onced install n1", `systemctl disable --now onced || true; userdel onced || true
 		rm -rf /usr/local/bin/onced /etc/onced /etc/systemd/system/onced.service* /run/onced-install /var/lib/onced/* n1
 		chown root: /var/lib/onced-backups; systemctl daemon-reload; cp -a /srv/n1 .`,
-		"grep -z ONCED_BOOTSTRAP=manual /proc/$(systemctl show -P MainPID onced)/environ")
+		"systemctl is-active onced")
 	s.wantContains(n1.wantNoChange("./onced install n1", 0), "deleted by an earlier run")
 
 	t.Log("a deletion that was killed, and a binary that differs")

@@ -132,7 +132,7 @@ func (s *site) checkEditedUnitIsRefused(h *host) {
 
 	h.writeFile("/etc/systemd/system/onced.service.d/override.conf", advice[1])
 	h.asRoot(advice[2] + `; systemctl daemon-reload; ./onced install; systemctl is-enabled onced
-		[ $(grep -zcE 'GOMEMLIMIT=1GiB|ONCED_BOOTSTRAP=manual' /proc/$(systemctl show -P MainPID onced)/environ) = 2 ]`)
+		grep -z GOMEMLIMIT=1GiB /proc/$(systemctl show -P MainPID onced)/environ`)
 }
 
 // checkDataOfALaterVersionIsRefused raises the level in the identity of a paused node, as a later version would.

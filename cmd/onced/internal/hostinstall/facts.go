@@ -53,9 +53,8 @@ type serviceFacts struct {
 	hasGroup   bool
 	uidTakenBy string // the user who has the uid that a new user would get
 
-	installed          fileTree
-	hasBootstrapDropIn bool
-	loadsSealedKeys    bool // a drop-in gives it sealed keys, wherever their file is
+	installed       fileTree
+	loadsSealedKeys bool // a drop-in gives it sealed keys, wherever their file is
 
 	// The facts below describe the service as it would be after the installation.
 	settings    *Settings // nil: it has no settings file, or they are invalid

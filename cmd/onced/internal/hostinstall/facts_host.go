@@ -138,8 +138,6 @@ func (g factGatherer) gatherServiceFacts(ctx context.Context, name Service) (s s
 	if s.editedSinceStart && !s.keepsAcceptedFile() {
 		s.routeLog = new(readRouteLog(ctx, s.invocationID))
 	}
-	_, err = os.Lstat(bootstrapDropInPath)
-	s.hasBootstrapDropIn = err == nil
 	start, _ := systemdunit.ResolveStart(name.unitName(), "", filepath.Clean) // gatherSettings reports its errors
 	s.loadsSealedKeys = slices.ContainsFunc(start.SealedFiles, func(file string) bool { return strings.HasPrefix(file, keyFile) })
 

@@ -40,14 +40,6 @@ const (
 
 	keyFile       = "encryption.keys"
 	sealedKeyFile = keyFile + ".cred"
-
-	// The name sorts before override.conf, so what systemctl edit writes wins.
-	bootstrapDropInPath = unitDir + "/onced.service.d/10-bootstrap.conf"
-	bootstrapDropIn     = `# Written by onced install. An empty node waits for onced bootstrap or a restore. Without this,
-# nodes that have all lost their disks would found a new cluster, and every key would run again.
-[Service]
-Environment=ONCED_BOOTSTRAP=manual
-`
 )
 
 func (s Service) unitName() string    { return string(s) + ".service" }

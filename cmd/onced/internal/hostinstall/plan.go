@@ -17,7 +17,6 @@ const (
 	installBinary  action = "install binary"
 	createUser     action = "create user"
 	createGroup    action = "create group"
-	writeDropIn    action = "write drop-in"
 	removeState    action = "remove state"
 	writePermit    action = "write permit"
 	installUnit    action = "install unit"
@@ -144,7 +143,6 @@ type serviceChange struct {
 	folder  *folderFacts // nil: the service keeps its settings
 
 	files       map[string]string // to copy
-	needsDropIn bool
 	needsPermit bool
 	needsUnit   bool
 	starts      bool // it is enabled, and started unless it runs
@@ -159,12 +157,11 @@ func newServiceChange(h hostFacts, s serviceFacts, o Options) serviceChange {
 
 	// A stopped node with data may belong to a former cluster, even if the folder equals its settings.
 	c.starts = c.folder != nil && !s.hasData
-	c.needsDropIn = c.starts && s.name == Node && !s.hasBootstrapDropIn
 
 	c.needsPermit = o.AllowRouteChanges && s.settings != nil && s.settings.Permit != ""
 	folderIsNotServed := c.folder != nil && s.settings != nil && s.settings.HasAcceptedFile && !s.settings.IsAccepted
 
-	inputsDiffer := len(c.files) > 0 || c.needsUnit || c.needsDropIn || c.needsPermit
+	inputsDiffer := len(c.files) > 0 || c.needsUnit || c.needsPermit
 	c.restarts = s.running && (inputsDiffer || s.runsOtherCode || s.restartOwed || s.refusesFile || folderIsNotServed)
 	c.differs = inputsDiffer || h.binaryDiffers
 	return c
@@ -213,10 +210,6 @@ func (c serviceChange) planUser(p *plan) {
 }
 
 func (c serviceChange) planFiles(p *plan) {
-	// Before the unit and the settings, so that at no moment a node could start without it.
-	if c.needsDropIn {
-		p.addStep(writeDropIn, c.serviceFacts, "set ONCED_BOOTSTRAP=manual in %s", bootstrapDropInPath)
-	}
 	if c.hasStaleState {
 		p.addStep(removeState, c.serviceFacts, "delete %s, whose accepted file is from before a downgrade", gatewayStateDir)
 	}
@@ -248,7 +241,7 @@ func (c serviceChange) planFiles(p *plan) {
 }
 
 func (c serviceChange) planStart(p *plan) {
-	if c.needsUnit || c.needsDropIn || c.needsPermit || c.unfinished || c.restarts || c.starts && !c.running {
+	if c.needsUnit || c.needsPermit || c.unfinished || c.restarts || c.starts && !c.running {
 		p.addStep(reloadSystemd, c.serviceFacts, "systemctl daemon-reload")
 	}
 	if c.starts && !c.enabled {

@@ -66,7 +66,7 @@ func markInstalled(s *scenario, service *serviceFacts, files map[string]string) 
 
 func waitingNode(s *scenario) {
 	markInstalled(s, s.node, nodeFiles)
-	s.node.hasBootstrapDropIn, s.node.backups.owner, s.node.dataNodeID = true, 747, "n1"
+	s.node.backups.owner, s.node.dataNodeID = 747, "n1"
 }
 
 func servingNode(s *scenario)    { waitingNode(s); s.node.hasData, s.node.ready = true, true }
@@ -159,7 +159,7 @@ func TestDecidePlan_Steps(t *testing.T) {
 		changes []change
 		want    string
 	}{
-		{"a new node", []change{nodeFolder}, "mark, install binary, create user, write drop-in, install unit, copy file tls/node.crt, " +
+		{"a new node", []change{nodeFolder}, "mark, install binary, create user, install unit, copy file tls/node.crt, " +
 			"copy file onced.toml, own settings, own backup disk, reload systemd, enable, start, await live" + deletion},
 		{"a new gateway", []change{gatewayFolder}, "gateway mark, install binary, " + newGateway},
 		{"a new gateway beside a node", []change{servingNode, gatewayFolder}, "gateway mark, " + newGateway},
@@ -178,20 +178,10 @@ func TestDecidePlan_Steps(t *testing.T) {
 
 		{"a backup disk of root's", []change{waitingNode, nodeFolder, func(s *scenario) { s.node.backups.owner = 0 }}, "own backup disk, await live" + deletion},
 		{"a backup directory on the root disk", []change{waitingNode, nodeFolder, bareMountPoint}, "await live" + deletion},
-		{
-			"an empty node that was set up by hand",
-			[]change{waitingNode, nodeFolder, func(s *scenario) { s.node.hasBootstrapDropIn = false }},
-			"mark first, write drop-in, reload systemd, restart, await live" + deletion,
-		},
 
 		{"the same folder again", []change{servingNode, nodeFolder}, "await ready" + deletion},
 		{"the same folder, and a file that was added later", []change{servingNode, installedAtNode("archive.env", ""), nodeFolder}, "await ready" + deletion},
 		{"the same folder does not start a node with data", []change{servingNode, stoppedNode, nodeFolder}, deletion[2:]},
-		{
-			"a node with data that was set up by hand gets no drop-in",
-			[]change{servingNode, nodeFolder, func(s *scenario) { s.node.hasBootstrapDropIn = false }},
-			"await ready" + deletion,
-		},
 		{
 			"another folder for a node without data",
 			[]change{waitingNode, nodeFolder, inFolder("onced.toml", "join")},

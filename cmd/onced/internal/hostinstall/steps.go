@@ -35,8 +35,6 @@ func (r stepRunner) takeStep(ctx context.Context, st step) error {
 	case createGroup:
 		_, err := runProgram(ctx, "groupadd", "--system", string(s.name))
 		return err
-	case writeDropIn:
-		return writeSystemFile(bootstrapDropInPath, []byte(bootstrapDropIn), 0o644)
 	case removeState:
 		return os.RemoveAll(gatewayStateDir)
 	case writePermit:
