@@ -113,10 +113,12 @@ func (r Reseed) Rehearse(self Member, backup io.Reader, each RecordVisitor) erro
 // expiresBeforeNewCluster reports whether the retention of a record of m ends before the new cluster
 // begins, which then removes it.
 func (r Reseed) expiresBeforeNewCluster(m *fsm.Machine, record *fsm.Record) bool {
-	if ns, ok := m.Namespace(record.Namespace); ok && ns.Keeps(record) {
+	ns, ok := m.Namespace(record.Namespace)
+	if !ok || ns.Keeps(record) {
 		return false
 	}
-	return m.Now() < record.RetainedUntil && record.RetainedUntil <= fsm.TimeOf(r.Now)
+	until := ns.RetainedUntil(record, m.Level())
+	return m.Now() < until && until <= fsm.TimeOf(r.Now)
 }
 
 // explainBackupReadError says what to do about an error from reading a backup.

@@ -10,7 +10,7 @@ func (m *Machine) Plant(r *Record) {
 	if r.HasResponse {
 		r.ResponseSize, r.ResponseHash = int64(len(r.Response)), xxh64(r.Response)
 	}
-	x := stagedRecord{id: r.Namespace + "\x00" + r.Key, now: r, removal: newRemovalEntry(r, m.hashRecord(r))}
+	x := stagedRecord{id: r.Namespace + "\x00" + r.Key, now: r, removal: newRemovalEntry(m.namespaces[r.Namespace].ns, r, m.hashRecord(r))}
 	m.adjustStateHashAndCounts(m.namespaces[r.Namespace], &x.removal, 1)
 	m.store.bufferRecordAndIndexChanges(&x, m.now)
 }

@@ -1,8 +1,10 @@
 package fsm
 
+import "github.com/onced/onced/idem"
+
 // Under keepForever a sweep does not remove an outcome or a cancellation, but rewrites it once
 // in a smaller form (docs/reference/semantics.md, section 6). A kept record is in no index, so it costs
-// later sweeps nothing, and no later policy can remove it.
+// later sweeps nothing, and only a forget removes it.
 
 // keepsStatusForever reports whether a sweep under p would keep a record of this status.
 func (p *Policy) keepsStatusForever(s Status) bool { return p.KeepForever && canBeKeptForever(s) }
@@ -12,9 +14,9 @@ func canBeKeptForever(s Status) bool { return isCommittedOrFailed(s) || s == Can
 // Keeps reports whether r is kept for ever, or will be under the present policy of ns.
 func (ns *Namespace) Keeps(r *Record) bool { return r.Kept || ns.Policy.keepsStatusForever(r.Status) }
 
-// isPastRetention reports whether a sweep at now would remove r, which is not pending.
-func isPastRetention(ns *Namespace, r *Record, now Time) bool {
-	return now >= r.RetainedUntil && !ns.Keeps(r)
+// isPastRetention reports whether a sweep would now remove r, which is not pending.
+func (m *Machine) isPastRetention(ns *Namespace, r *Record) bool {
+	return m.now >= ns.RetainedUntil(r, m.Level()) && !ns.Keeps(r)
 }
 
 // shrinkToKeepForever returns what stays of r for ever: what rules still read, and what people
@@ -33,6 +35,12 @@ func shrinkToKeepForever(r *Record) Record {
 	}
 	if r.Status == Cancelled { // its last holder may still settle it
 		kept.Effect = r.Effect
+	}
+	if r.Erased {
+		kept.CorrelationID = ""
+		if r.Operation != "" { // a record without one counts as imported
+			kept.Operation = idem.RedactedOperation
+		}
 	}
 	return kept
 }
@@ -64,8 +72,9 @@ func (m *Machine) keepRecordForever(nsc *namespaceWithCounts, key string, prepar
 		*kept = shrinkToKeepForever(m.store.readRecord(nsc.ns.Name, key, false))
 	}
 	kept.Version++
+	m.uncountKeptBytesFromFirstRecord(nsc)
 	x := m.store.replaceWithoutReading(kept)
-	x.removal = newRemovalEntry(kept, m.hashRecord(kept))
+	x.removal = newRemovalEntry(nsc.ns, kept, m.hashRecord(kept))
 	m.adjustStateHashAndCounts(nsc, &x.removal, 1)
 }
 

@@ -31,23 +31,23 @@ func canTakeOverAfterLease(r *Record, ns *Namespace) bool {
 // come outcomes, releases and cancellations, in each namespace in the order of
 // their removal times, and then lapsed claims under onLeaseExpiry rerun. The end of
 // a ttl needs no sweep: it follows from the time alone. What a namespace keeps for ever
-// is rewritten instead, and counts towards the same limit.
+// or retains for longer is rewritten instead, and counts towards the same limit.
 //
 // An uncertain claim that may not be taken over is in none of these indexes: it is
 // never removed, and costs a sweep nothing. A sweep works on the state before its
 // log entry, so it leaves records that the same entry has used to the next one.
 func (m *Machine) sweepExpiredRecords(c *Command) Result {
-	left := int(min(c.Limit, MaxSweep))
-	if left == 0 {
-		left = DefaultSweepLimit
-	}
+	left := recordLimitOf(c)
 	res := Result{Outcome: OutcomeSwept}
-	for _, part := range []func(left int, res *Result){m.sweepRemovalIndex, m.sweepLapsedClaims} {
+	for _, part := range []func(left int, res *Result){m.sweepRemovalIndex, m.sweepLapsedClaims, m.uncountKeptBytes} {
 		part(left-res.Swept(), &res)
 	}
 	res.Changed = res.Swept() > 0
 	return res
 }
+
+// recordLimitOf returns how many records a sweep or a forget may work on.
+func recordLimitOf(c *Command) int { return int(cmp.Or(min(c.Limit, MaxSweep), DefaultSweepLimit)) }
 
 // sweepRemovalIndex reads only the removal index. Each time it starts with another
 // namespace.
@@ -120,6 +120,10 @@ func (m *Machine) sweepNamespace(nsc *namespaceWithCounts, most int, res *Result
 	for i := range batch {
 		x := &batch[i]
 		_, _, key := splitTimeIndexKey(x.indexKey)
+		if m.extendRetention(nsc, key, &x.removalIndexEntry) {
+			res.Revised++
+			continue
+		}
 		if nsc.ns.Policy.keepsStatusForever(x.status) {
 			m.adjustStateHashAndCounts(nsc, &x.removalIndexEntry, -1)
 			m.keepRecordForever(nsc, string(key), x.prepared)
@@ -196,9 +200,9 @@ type removalIndexEntry struct {
 	kept        bool // it only counts, and is in no index
 }
 
-func newRemovalEntry(r *Record, hash uint64) removalIndexEntry {
+func newRemovalEntry(ns *Namespace, r *Record, hash uint64) removalIndexEntry {
 	return removalIndexEntry{
-		hash: hash, size: Size(r), created: r.CreatedAt, keyBorn: r.KeyBorn, expires: r.ExpiresAt,
+		hash: hash, size: ns.countedBytes(r), created: r.CreatedAt, keyBorn: r.KeyBorn, expires: r.ExpiresAt,
 		epoch: r.CallerEpoch, status: r.Status, rerun: r.RerunOnExpired, fingerprint: r.Fingerprint != "",
 		kept: r.Kept,
 	}
@@ -244,6 +248,9 @@ func decodeRemovalAndKeptRecord(b []byte) (removalIndexEntry, packedRecord) {
 // NextDue returns when the next sweep has something to do, or a slightly earlier
 // time.
 func (m *Machine) NextDue() (at Time, ok bool) {
+	if m.firstNamespaceWithKeptBytesToUncount() != nil {
+		at, ok = m.now, true
+	}
 	for o, first := range m.store.firstTimes {
 		if o.kind == kindRemoval && (!ok || first < at) {
 			at, ok = first, true
@@ -288,7 +295,7 @@ func (m *Machine) expiryHorizonAfterRemoval(nsc *namespaceWithCounts, key string
 		return 0
 	}
 	h := x.created
-	if born, ok := keyCreationTime(key, x.keyBorn); ok && born <= m.now.Add(maxBirthLead) {
+	if born, ok := m.keyCreationTime(key, x.keyBorn); ok && born <= m.now.Add(maxBirthLead) {
 		h = max(h, born)
 	}
 	return h
@@ -311,7 +318,7 @@ func (m *Machine) raiseExpiryHorizon(nsc *namespaceWithCounts, to Time) {
 // horizon above keys that do not exist yet. Under rerun, removals do not raise the horizon, so a
 // fast clock does no harm. Retention, which is 0 in preset gateway, is no limit then.
 func (m *Machine) checkKeyAgeAndHold(ns *Namespace, key string, reported int64) (Result, bool) {
-	born, ok := keyCreationTime(key, Time(reported))
+	born, ok := m.keyCreationTime(key, Time(reported))
 	switch {
 	case ok && ns.Horizon != 0 && born <= ns.Horizon:
 		return refuse(idem.CodeKeyExpired, "keys of this age have expired and cannot be run again"), true
@@ -327,7 +334,7 @@ const keyFromFutureText = "the key's creation time is ahead of the cluster's tim
 	"either onced status warns that log time is behind, or the host that created the key has a fast clock"
 
 func (m *Machine) isKeyFromFuture(ns *Namespace, key string, reported int64) bool {
-	born, ok := keyCreationTime(key, Time(reported))
+	born, ok := m.keyCreationTime(key, Time(reported))
 	if m.Level() >= undatedLevel && born > m.now.Add(undatedBeyond) {
 		return false
 	}
@@ -346,12 +353,19 @@ const (
 // maxBirthLead is the highest birthLead of a policy.
 const maxBirthLead = 24 * time.Hour
 
+// From earliestBirthLevel on, a creation time before earliestBirth, the start of 2021, is taken for
+// random bits too. UUIDv7 did not exist before.
+const (
+	earliestBirthLevel      = 9
+	earliestBirth      Time = 1_609_459_200_000_000
+)
+
 // keyCreationTime returns the creation time that a UUIDv7 key carries. For other keys it returns
 // reported, the time that the caller has sent; 0: none.
-func keyCreationTime(key string, reported Time) (Time, bool) {
-	ms, ok := idem.BirthOfUUIDv7(key)
-	if !ok {
-		return min(reported, maxTime), reported > 0
+func (m *Machine) keyCreationTime(key string, reported Time) (Time, bool) {
+	born, ok := min(reported, maxTime), reported > 0
+	if ms, dated := idem.BirthOfUUIDv7(key); dated {
+		born, ok = Time(ms)*1000, true // 48 bits of milliseconds cannot overflow
 	}
-	return Time(ms) * 1000, ok // 48 bits of milliseconds cannot overflow
+	return born, ok && (born >= earliestBirth || m.Level() < earliestBirthLevel)
 }

@@ -53,6 +53,10 @@ const UnboundDoubtLevel = 9
 // names takes it over with another probe.
 const dropConflictingProbeLevel = 9
 
+// KeepByDefaultLevel is the level from which a new namespace keeps its keys for ever, kept keys count towards
+// no quota and can be forgotten, a redaction covers what is kept, and a longer retention covers stored keys.
+const KeepByDefaultLevel = 9
+
 // levelGatedFeature is an operation or field that came after level 1.
 type levelGatedFeature struct {
 	level uint32
@@ -86,6 +90,9 @@ var features = []levelGatedFeature{
 	{EscapedCallerRuleLevel, func(c *Command) bool { return !IsASCII(c.Policy.GetCaller()) }},
 	{DigestVersionLevel, func(c *Command) bool { return c.DigestVersion != 0 }},
 	{UnboundDoubtLevel, func(c *Command) bool { return c.Op == fsmpb.Op_OP_DOUBT && c.Unbound }},
+	{KeepByDefaultLevel, func(c *Command) bool {
+		return c.Op == fsmpb.Op_OP_FORGET || c.BeforeUs != 0 || c.FromKey != "" || c.Policy != nil && c.Policy.KeepForeverIfNew != nil
+	}},
 }
 
 // LevelOf returns the level that a command needs.
@@ -120,6 +127,9 @@ func (m *Machine) raiseOrHoldFeatureLevel(c *Command) Result {
 		detail := fmt.Sprintf("no longer held at %d", before)
 		if c.Level > before {
 			m.level, detail = c.Level, fmt.Sprintf("from %d to %d", before, c.Level)
+		}
+		if before < KeepByDefaultLevel && m.Level() >= KeepByDefaultLevel {
+			m.markEarlierRedactions()
 		}
 		m.levelHeld = false
 		m.addAuditEntry(c, "level", detail)

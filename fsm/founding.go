@@ -13,9 +13,14 @@ func FoundingCommands(clusterID string, level uint32) []*Command {
 }
 
 // AddNewNamespaceDefaults adds to patch what a namespace gets, at that feature level, if the patch creates it.
+// It keeps its keys, unless the patch asks for anything that lets a key run again.
 func AddNewNamespaceDefaults(patch *fsmpb.PolicyPatch, level uint32) {
 	if level >= LargeResponsesLevel {
 		patch.MaxResponseBytesIfNew = new(int64(DefaultMaxResponseBytes))
+	}
+	forgets := patch.RetentionUs != nil || patch.GetRerunOnExpired() || patch.GetRerunOnLeaseExpiry() || patch.GetPreset() == "gateway"
+	if level >= KeepByDefaultLevel && !forgets {
+		patch.KeepForeverIfNew = new(true)
 	}
 }
 

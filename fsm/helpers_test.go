@@ -266,7 +266,7 @@ func assertIndexesAndCountsConsistent(tb testing.TB, m *Machine) {
 	e.Scan(prefixSpan([]byte{kindRecord}), func(id, value []byte) bool {
 		ns, rest := splitRecordID(id[1:])
 		r := unpackRecord(value, ns, string(rest))
-		x := newRemovalEntry(r, xxh64(appendRecordHashInput(nil, r)))
+		x := newRemovalEntry(want[ns].ns, r, xxh64(appendRecordHashInput(nil, r)))
 		sum += x.hash
 		want[ns].addToCounts(&x, 1)
 		if f := m.store.filter; f != nil && !f.mayContain(xxh64(id[1:])) {

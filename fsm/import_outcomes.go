@@ -46,7 +46,7 @@ func (m *Machine) importOutcome(
 
 	r := m.getRecordCopy(nsc, s.Key)
 	// An outcome whose key may run again says nothing about a later run.
-	over := r != nil && r.Settled() && (isTTLOver(r, m.now) && canRerunAfterTTL(r, nsc.ns) || isPastRetention(nsc.ns, r, m.now))
+	over := r != nil && r.Settled() && (isTTLOver(r, m.now) && canRerunAfterTTL(r, nsc.ns) || m.isPastRetention(nsc.ns, r))
 	switch {
 	case r == nil && m.isKeyFromFuture(nsc.ns, s.Key, 0):
 		return false, idem.CodeKeyInvalid, keyFromFutureText
@@ -81,7 +81,7 @@ func (m *Machine) importOutcome(
 	n.Unbound = unbound && !n.Kept
 
 	if r == nil {
-		if res, full := checkQuota(nsc, n); full {
+		if res, full := m.checkQuota(nsc, n); full {
 			return false, res.Code, res.Detail
 		}
 	}

@@ -31,7 +31,7 @@ func Tokenless(c *Command) bool {
 		fsmpb.Op_OP_LEVEL, fsmpb.Op_OP_TOKEN_PUT, fsmpb.Op_OP_TOKEN_DELETE,
 		fsmpb.Op_OP_NODE_WISH, fsmpb.Op_OP_NODE_JOIN, fsmpb.Op_OP_NODE_DRAIN,
 		fsmpb.Op_OP_NAMESPACE_HOLD, fsmpb.Op_OP_NAMESPACE_OPEN, fsmpb.Op_OP_SETTLE, fsmpb.Op_OP_REDACT,
-		fsmpb.Op_OP_ENCRYPTION_KEY:
+		fsmpb.Op_OP_ENCRYPTION_KEY, fsmpb.Op_OP_FORGET:
 		return true
 	}
 	return false
@@ -272,6 +272,8 @@ func appendCommandProtobuf(b []byte, c *Command) ([]byte, error) {
 	b = appendTextField(b, 110, c.SentKey)
 	b = appendUintField(b, 111, c.Generation)
 	b = appendUintField(b, 130, uint64(c.DigestVersion))
+	b = appendUintField(b, 131, uint64(c.BeforeUs))
+	b = appendTextField(b, 132, c.FromKey)
 
 	if err == nil && !isCommandValidUTF8(c) {
 		err = errNotUTF8
@@ -291,7 +293,7 @@ func isCommandValidUTF8(c *Command) bool {
 	for _, s := range [...]string{
 		c.Namespace, c.Key, c.Fingerprint, c.Operation, c.RequestDigest, c.AttemptId,
 		c.OutcomeDigest, c.ErrorCode, c.Reason, c.Actor, c.CorrelationId, c.ClusterId,
-		c.Holder, c.CredentialDigest, c.Credential, c.Probe, c.Traceparent, c.SentKey,
+		c.Holder, c.CredentialDigest, c.Credential, c.Probe, c.Traceparent, c.SentKey, c.FromKey,
 	} {
 		if !utf8.ValidString(s) {
 			return false
@@ -460,6 +462,10 @@ func readRareCommandField(f *protoFieldReader, c *Command) {
 		c.Generation = f.varint()
 	case 130:
 		c.DigestVersion = uint32(f.varint())
+	case 131:
+		c.BeforeUs = int64(f.varint())
+	case 132:
+		c.FromKey = f.string()
 	default:
 		f.failUnknownField()
 	}

@@ -218,6 +218,8 @@ func (m *Machine) applyCommand(c *Command) Result {
 		return m.applyNodeAnnouncement(c)
 	case fsmpb.Op_OP_SWEEP:
 		return m.sweepExpiredRecords(c)
+	case fsmpb.Op_OP_FORGET:
+		return m.forgetKeys(c)
 	case fsmpb.Op_OP_TICK:
 		return m.compareWithProposerStateHash(c)
 	case fsmpb.Op_OP_REPLAYS:

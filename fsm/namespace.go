@@ -27,8 +27,10 @@ type Namespace struct {
 	HeldSince  Time // keys without a record are not granted; 0: not held
 	HoldReason string
 
-	lastChangeID string
-	hash         uint64
+	keptFreeBelow string // kept records with a lower key count no bytes towards maxBytes
+	ttlRaisedAt   Time   // when Policy.TTL was last raised, from KeepByDefaultLevel on
+	lastChangeID  string
+	hash          uint64
 }
 
 var namespaceName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,62}$`)
@@ -69,13 +71,17 @@ func (m *Machine) applyNamespacePut(c *Command) Result {
 			return refuseInvalidField(&FieldError{
 				"caller",
 				"was changed too often: records of " + strconv.Itoa(MaxFormerKeys) +
-					" former rules are still kept; change it when the oldest are gone",
+					" former rules are still stored; change it when the oldest are gone, or remove kept keys with " +
+					"onced ns forget " + ns.Name + " --before DATE",
 			})
 		}
 		n.CallerEpoch++
 		n.CallerInUse = false
 	}
 
+	if policy.TTL > ns.Policy.TTL && m.Level() >= KeepByDefaultLevel {
+		n.ttlRaisedAt = m.now
+	}
 	n.Version++
 	n.Policy = policy
 	n.UpdatedAt = m.now
@@ -310,6 +316,7 @@ func namespaceToProto(ns *Namespace) *fsmpb.Namespace {
 		HorizonUs: int64(ns.Horizon), CreatedAtUs: int64(ns.CreatedAt), UpdatedAtUs: int64(ns.UpdatedAt),
 		LastChangeId: ns.lastChangeID, CallerEpoch: ns.CallerEpoch, FormerCallers: formerCallersToProto(ns.FormerCallers),
 		HeldSinceUs: int64(ns.HeldSince), HoldReason: ns.HoldReason, CallerInUse: ns.CallerInUse,
+		KeptFreeBelow: []byte(ns.keptFreeBelow), TtlRaisedAtUs: int64(ns.ttlRaisedAt),
 	}
 }
 
@@ -319,6 +326,7 @@ func namespaceFromProto(p *fsmpb.Namespace) *Namespace {
 		Horizon: Time(p.HorizonUs), CreatedAt: Time(p.CreatedAtUs), UpdatedAt: Time(p.UpdatedAtUs),
 		lastChangeID: p.LastChangeId, CallerEpoch: p.CallerEpoch, FormerCallers: formerCallersFromProto(p.FormerCallers),
 		HeldSince: Time(p.HeldSinceUs), HoldReason: p.HoldReason, CallerInUse: p.CallerInUse,
+		keptFreeBelow: string(p.KeptFreeBelow), ttlRaisedAt: Time(p.TtlRaisedAtUs),
 	}
 }
 

@@ -84,7 +84,7 @@ func (m *Machine) mayHaveRunBeforeHold(ns *Namespace, key string, r *Record, rep
 	if r != nil {
 		reported = int64(r.KeyBorn)
 	}
-	born, ok := keyCreationTime(key, Time(reported))
+	born, ok := m.keyCreationTime(key, Time(reported))
 	lead := ns.Policy.BirthLead
 	since := max(ns.HeldSince, m.restoredAt)
 	return !ok || ns.Policy.RerunOnExpired || born <= since.Add(lead) || born > m.now.Add(lead)
@@ -93,7 +93,7 @@ func (m *Machine) mayHaveRunBeforeHold(ns *Namespace, key string, r *Record, rep
 // mayHaveExpiredSinceBackup reports whether r can no longer be relied on: the former cluster may
 // have removed it and granted its key anew.
 func (m *Machine) mayHaveExpiredSinceBackup(ns *Namespace, r *Record) bool {
-	return r.Status != Pending && isPastRetention(ns, r, m.now) && m.mayHaveRunBeforeHold(ns, r.Key, r, 0)
+	return r.Status != Pending && m.isPastRetention(ns, r) && m.mayHaveRunBeforeHold(ns, r.Key, r, 0)
 }
 
 // mayHaveBeenReleasedSinceBackup reports whether the claim of r may have been released since the

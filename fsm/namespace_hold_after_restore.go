@@ -74,8 +74,12 @@ func (m *Machine) SkipGenerations(clock Time) {
 func (m *Machine) RemovedBy(at Time) (records int64) {
 	m.sortedNamespaces.Scan(func(ns *Namespace) bool {
 		m.store.engine.Scan(timeIndexID{kindRemoval, ns.Name}.span(), func(indexKey, value []byte) bool {
-			_, due, _ := splitTimeIndexKey(indexKey)
-			if m.now < Time(due) && Time(due) <= at && !ns.Policy.keepsStatusForever(decodeRemovalEntry(value).status) {
+			_, due, key := splitTimeIndexKey(indexKey)
+			x, until := decodeRemovalEntry(value), Time(due)
+			if ns.mayBeRetainedAt(&x, until) {
+				until = ns.RetainedUntil(m.store.readRecord(ns.Name, string(key), false), m.Level())
+			}
+			if m.now < until && until <= at && !ns.Policy.keepsStatusForever(x.status) {
 				records++
 			}
 			return Time(due) <= at

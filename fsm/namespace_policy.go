@@ -172,6 +172,7 @@ func (p Policy) withDefaultsOf(patch *fsmpb.PolicyPatch) Policy {
 	if patch != nil && patch.MaxResponseBytesIfNew != nil {
 		p.MaxResponseBytes = min(max(0, *patch.MaxResponseBytesIfNew), MaxResponseBytes)
 	}
+	p.KeepForever = p.KeepForever || patch.GetKeepForeverIfNew() && !p.RerunOnExpired && !p.RerunOnLeaseExpiry
 	return p
 }
 
@@ -189,8 +190,9 @@ func (p *Policy) checkKeepForeverConflict(before Policy) error {
 	case !p.KeepForever || len(reruns) == 0:
 		return nil
 	case before.KeepForever:
-		return &FieldError{reruns[0], "rerun lets a key run again, which contradicts keepForever: " +
-			"turn keepForever off, or give only new work a namespace of its own, where the keys of this one would run again"}
+		return &FieldError{reruns[0], "rerun lets a key run again, but the namespace keeps its keys for ever: " +
+			"also set keepForever to false (--keep-forever=false), " +
+			"or give only new work a namespace of its own, where the keys of this one would run again"}
 	}
 	return &FieldError{"keepForever", "contradicts " + strings.Join(reruns, ": rerun and ") +
 		": rerun, under which a key can run again: also set " + strings.Join(instead, " and ")}

@@ -126,6 +126,20 @@ func (p *prefetchPlanner) planReadsForCommand(c *Command) {
 	if c.GetOp() == fsmpb.Op_OP_SWEEP {
 		p.planReadsForSweep(c)
 	}
+	if c.GetOp() == fsmpb.Op_OP_FORGET && c.Key == "" {
+		p.planReadsOfRecordsFrom(namespace, c.FromKey, recordLimitOf(c))
+	}
+}
+
+// planReadsOfRecordsFrom plans what visitRecordsFrom reads.
+func (p *prefetchPlanner) planReadsOfRecordsFrom(namespace, from string, most int) {
+	p.reads = append(p.reads, func(src Source) []ColdRead {
+		src.Scan(spanOfRecordsFrom(namespace, from), func(_, _ []byte) bool {
+			most--
+			return most >= 0
+		})
+		return nil
+	})
 }
 
 // newRecordPrefetcher returns what the reads of records need to know once the lock is released.
@@ -179,16 +193,14 @@ func (p *prefetchPlanner) planFingerprintRead(namespace, text string) {
 }
 
 func (p *prefetchPlanner) planReadsForSweep(c *Command) {
-	limit := int(min(c.Limit, MaxSweep))
-	if limit == 0 {
-		limit = DefaultSweepLimit
+	now, left := p.logTime(), newAtomicBudget(recordLimitOf(c))
+	if nsc := p.m.firstNamespaceWithKeptBytesToUncount(); nsc != nil {
+		p.planReadsOfRecordsFrom(nsc.ns.Name, nsc.ns.keptFreeBelow, recordLimitOf(c))
 	}
-	now, left := p.logTime(), newAtomicBudget(limit)
 	for o, first := range p.m.store.firstTimes {
 		if o.kind == kindRemoval && first <= now {
-			policy := &p.m.namespaces[o.namespace].ns.Policy
 			p.reads = append(p.reads, p.newRecordPrefetcher(false).newRemovalIndexRead(
-				Span{o.keyAtTime(int64(first)), o.span().To}, policy, left))
+				Span{o.keyAtTime(int64(first)), o.span().To}, p.m.namespaces[o.namespace].ns, left))
 		}
 	}
 	for o := range p.m.store.claims {
@@ -287,8 +299,8 @@ func (p recordPrefetcher) newResponseReads(r *Record) []ColdRead {
 
 // newRemovalIndexRead returns the read of what is due in the removal index. A sweep also needs
 // the counts of the minutes in which the outcomes ended, the records that a fingerprint may
-// point to, and those that it keeps without a prepared form.
-func (p recordPrefetcher) newRemovalIndexRead(span Span, policy *Policy, left *atomic.Int64) ColdRead {
+// point to, those that it may extend, and those that it keeps without a prepared form.
+func (p recordPrefetcher) newRemovalIndexRead(span Span, ns *Namespace, left *atomic.Int64) ColdRead {
 	return func(src Source) (next []ColdRead) {
 		var last Time
 		src.Scan(span, func(indexKey, value []byte) bool {
@@ -297,7 +309,7 @@ func (p recordPrefetcher) newRemovalIndexRead(span Span, policy *Policy, left *a
 				return false
 			}
 			x, prepared := decodeRemovalAndKeptRecord(value)
-			if x.fingerprint || policy.keepsStatusForever(x.status) && len(prepared) == 0 {
+			if x.fingerprint || ns.mayBeRetainedAt(&x, p.now) || ns.Policy.keepsStatusForever(x.status) && len(prepared) == 0 {
 				next = append(next, p.newRecordRead(namespace, string(key)))
 			}
 			if at := x.expires / minute; at != last && isCommittedOrFailed(x.status) {

@@ -65,6 +65,7 @@ type Record struct {
 	ResponseHash    uint64
 	EncryptionKey   uint64 // id of the key that Response is encrypted under, together with Redacted; 0: it is clear
 	Redacted        []string
+	Erased          bool // somebody has redacted the record, so its kept form lacks Operation and CorrelationID
 	ErrorCode       string
 	OutcomeDigest   string
 
@@ -155,7 +156,7 @@ func (m *Machine) getRecordCopy(nsc *namespaceWithCounts, key string) *Record {
 // subtractFromHashAndCounts removes the share of r from the state hash and the counts. After that the
 // caller may change r, and must store it with putRecord.
 func (m *Machine) subtractFromHashAndCounts(nsc *namespaceWithCounts, r *Record) {
-	x := newRemovalEntry(r, m.hashRecord(r))
+	x := newRemovalEntry(nsc.ns, r, m.hashRecord(r))
 	m.adjustStateHashAndCounts(nsc, &x, -1)
 }
 
@@ -163,7 +164,7 @@ func (m *Machine) subtractFromHashAndCounts(nsc *namespaceWithCounts, r *Record)
 // there before, and must not change r afterwards.
 func (m *Machine) putRecord(nsc *namespaceWithCounts, r *Record) {
 	x := m.store.loadStagedRecord(nsc.ns.Name, r.Key)
-	x.now, x.removal, x.dirty = r, newRemovalEntry(r, m.hashRecord(r)), true
+	x.now, x.removal, x.dirty = r, newRemovalEntry(nsc.ns, r, m.hashRecord(r)), true
 	x.toKeep = nsc.ns.Policy.keepsStatusForever(r.Status)
 	m.adjustStateHashAndCounts(nsc, &x.removal, 1)
 	if r.EncryptionKey != 0 && r.ExpiresAt > m.now {
@@ -207,7 +208,7 @@ func (m *Machine) hashRecord(r *Record) uint64 {
 // and index entries.
 const recordBase = 512
 
-// Size returns what r counts towards maxBytes until it is removed: 512 bytes, the
+// Size returns what r counts towards maxBytes until it is removed or kept: 512 bytes, the
 // length of every text and of the response, and 64 more for a previous attempt. It
 // depends only on the record, and is the same on every node and in every version.
 // The sent key is not counted, because it must never fail a reserve.

@@ -50,6 +50,7 @@ const (
 	followsSentKey
 	followsDigestVersion
 	followsUnbindIfNotApplied // this bit is the whole field
+	followsErased             // so is this one
 )
 
 // packRecord appends r without its response.
@@ -57,7 +58,7 @@ func packRecord(b []byte, r *Record) packedRecord {
 	rare := len(r.Redacted) > 0 || r.ErrorCode != "" || r.CorrelationID != "" || r.Fingerprint != ""
 	claim := r.Holder != "" || r.CredentialDigest != "" || r.KeyBorn != 0 || r.CallerEpoch != 1 || len(r.Spent) > 0 ||
 		r.Resolution != nil || r.DoubtedAt != 0 || r.DoubtedLease != 0 || r.DoubtReason != "" || r.SentKey != "" ||
-		r.DigestVersion != 0 || r.UnbindIfNotApplied
+		r.DigestVersion != 0 || r.UnbindIfNotApplied || r.Erased
 	source := r.Probe != "" || r.Traceparent != ""
 
 	flags := uint16(r.Status)
@@ -176,6 +177,9 @@ func packClaimFields(b []byte, r *Record) []byte {
 	}
 	if r.UnbindIfNotApplied {
 		follows |= followsUnbindIfNotApplied
+	}
+	if r.Erased {
+		follows |= followsErased
 	}
 	b = append(b, follows)
 	if r.DigestVersion != 0 {
@@ -315,6 +319,7 @@ func (u *recordUnpacker) readClaimFields(r *Record) {
 	}
 	follows := u.nextBytes(1)[0]
 	r.UnbindIfNotApplied = follows&followsUnbindIfNotApplied != 0
+	r.Erased = follows&followsErased != 0
 	if follows&followsDigestVersion != 0 {
 		r.DigestVersion = uint32(u.uint())
 	}

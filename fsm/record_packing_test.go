@@ -100,7 +100,7 @@ func TestPackedRecordUnpacksUnchanged(t *testing.T) {
 		if got := unpackRecord(b, r.Namespace, r.Key); !cmp.Equal(got, r) {
 			rt.Fatalf("record after packing and unpacking (-got +want):\n%s", cmp.Diff(got, r))
 		}
-		x := newRemovalEntry(r, rapid.Uint64().Draw(rt, "hash"))
+		x := newRemovalEntry(&Namespace{}, r, rapid.Uint64().Draw(rt, "hash"))
 		x.kept = false // a kept record is not in the index
 		if got := decodeRemovalEntry(x.appendEncoded(nil)); got != x {
 			rt.Fatalf("removal index entry after a round trip = %+v, want %+v", got, x)

@@ -95,7 +95,8 @@ func appendRecordProtobuf(b []byte, r *Record) []byte {
 	b = appendTextField(b, 110, r.SentKey)
 	b = appendBoolField(b, 120, r.Kept)
 	b = appendUintField(b, 130, uint64(r.DigestVersion))
-	return appendBoolField(b, 131, r.UnbindIfNotApplied)
+	b = appendBoolField(b, 131, r.UnbindIfNotApplied)
+	return appendBoolField(b, 132, r.Erased)
 }
 
 // parseRecordProtobuf parses what appendRecordProtobuf wrote. It refuses unknown fields.
@@ -241,6 +242,8 @@ func readHighNumberedRecordField(f *protoFieldReader, r *Record) {
 		r.DigestVersion = uint32(f.varint())
 	case 131:
 		r.UnbindIfNotApplied = f.bool()
+	case 132:
+		r.Erased = f.bool()
 	default:
 		f.failUnknownField()
 	}
@@ -302,6 +305,7 @@ func recordToProto(p *fsmpb.Record, r *Record) {
 	p.SentKey = r.SentKey
 	p.DigestVersion = r.DigestVersion
 	p.UnbindIfNotApplied = r.UnbindIfNotApplied
+	p.Erased = r.Erased
 	p.Kept = r.Kept
 	p.Traceparent = r.Traceparent
 	p.CredentialDigest = r.CredentialDigest
@@ -366,6 +370,7 @@ func recordFromProto(p *fsmpb.Record) *Record {
 		SentKey:            p.SentKey,
 		DigestVersion:      p.DigestVersion,
 		UnbindIfNotApplied: p.UnbindIfNotApplied,
+		Erased:             p.Erased,
 		Kept:               p.Kept,
 		Traceparent:        p.Traceparent,
 		CredentialDigest:   p.CredentialDigest,

@@ -155,7 +155,7 @@ func (m *Machine) grantClaim(nsc *namespaceWithCounts, old *Record, c *Command, 
 	m.moveLeaseEndIfLater(r, leaseForCommand(c, policy))
 
 	if old == nil {
-		if res, full := checkQuota(nsc, r); full {
+		if res, full := m.checkQuota(nsc, r); full {
 			return res
 		}
 	}
@@ -175,7 +175,7 @@ func (m *Machine) grantClaim(nsc *namespaceWithCounts, old *Record, c *Command, 
 		}
 
 		if ended != "expired" { // a new attempt at the same intent
-			r.CreatedAt = old.CreatedAt
+			r.CreatedAt, r.Erased = old.CreatedAt, old.Erased
 		}
 		if r.Fingerprint == "" {
 			r.Fingerprint = old.Fingerprint
@@ -246,10 +246,10 @@ func (m *Machine) renewLeaseAndPutRecord(nsc *namespaceWithCounts, r *Record, c 
 }
 
 // checkQuota returns a refusal and true for a new record that exceeds the quota.
-func checkQuota(nsc *namespaceWithCounts, r *Record) (Result, bool) {
+func (m *Machine) checkQuota(nsc *namespaceWithCounts, r *Record) (Result, bool) {
 	p := &nsc.ns.Policy
 	switch {
-	case p.MaxRecords != 0 && nsc.records >= p.MaxRecords:
+	case p.MaxRecords != 0 && m.countedRecords(nsc) >= p.MaxRecords:
 		return refuse(idem.CodeQuotaExceeded, "the namespace has reached maxRecords"), true
 	case p.MaxBytes != 0 && nsc.bytes+Size(r) > p.MaxBytes:
 		return refuse(idem.CodeQuotaExceeded, "the record would exceed the namespace's maxBytes"), true

@@ -161,7 +161,7 @@ func (m *Machine) cancelKey(nsc *namespaceWithCounts, c *Command) Result {
 
 	n := m.newCancelledRecord(nsc, r, c)
 	if r == nil {
-		if res, full := checkQuota(nsc, n); full {
+		if res, full := m.checkQuota(nsc, n); full {
 			return res
 		}
 	} else {

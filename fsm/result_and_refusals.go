@@ -54,16 +54,18 @@ type Result struct {
 
 	Namespace *Namespace // for namespace commands
 
-	Removed int  // sweep: removed records
-	Kept    int  // sweep: records that were due, and are now kept for ever
-	More    bool // sweep: more records are due
+	Removed int    // sweep, forget: removed records
+	Kept    int    // sweep: records that were due, and are now kept for ever
+	Revised int    // sweep: records that it has extended, or read to correct the counts
+	More    bool   // sweep: more records are due; forget: there are more to read
+	NextKey string // forget: where the next step begins
 
 	Recorded  int                // settle: new outcomes; the others were already known
 	Unsettled []*fsmpb.Unsettled // settle: keys that were refused
 }
 
-// Swept returns how many records a sweep has removed or kept.
-func (r *Result) Swept() int { return r.Removed + r.Kept }
+// Swept returns how many records a sweep has worked on.
+func (r *Result) Swept() int { return r.Removed + r.Kept + r.Revised }
 
 // Decision is the response of the log, or of this node's memory, to a list of commands.
 type Decision struct {
@@ -170,6 +172,7 @@ func (r *Result) Proto() *fsmpb.Result {
 		Resumed: r.Resumed, Changed: r.Changed,
 		LeaseRemainingUs: Micros(r.LeaseRemaining), RetryAfterUs: Micros(r.RetryAfter),
 		Removed: uint32(r.Removed), Kept: uint32(r.Kept), More: r.More, Recorded: uint32(r.Recorded), Unsettled: r.Unsettled,
+		Revised: uint32(r.Revised), NextKey: r.NextKey,
 	}
 	if r.Record != nil {
 		p.Record = new(fsmpb.Record)
@@ -195,6 +198,7 @@ func ResultFromProto(p *fsmpb.Result) Result {
 		LeaseRemaining: Duration(p.GetLeaseRemainingUs()), RetryAfter: Duration(p.GetRetryAfterUs()),
 		Removed: int(p.GetRemoved()), Kept: int(p.GetKept()), More: p.GetMore(),
 		Recorded: int(p.GetRecorded()), Unsettled: p.GetUnsettled(),
+		Revised: int(p.GetRevised()), NextKey: p.GetNextKey(),
 	}
 	if p.GetRecord() != nil {
 		r.Record = recordFromProto(p.Record)

@@ -470,7 +470,7 @@ func (sr *snapshotRestorer) restoreRecord(payload []byte) error {
 	staged := &stagedRecord{
 		id:      string(sr.lastRecordID),
 		now:     r,
-		removal: newRemovalEntry(r, m.hashRecord(r)),
+		removal: newRemovalEntry(nsc.ns, r, m.hashRecord(r)),
 		toKeep:  nsc.ns.Policy.keepsStatusForever(r.Status),
 	}
 	m.adjustStateHashAndCounts(nsc, &staged.removal, 1)

@@ -116,7 +116,7 @@ func appendRecordHashInput(b []byte, r *Record) []byte {
 	b = appendUint(b, uint64(r.CallerEpoch))
 
 	b = appendBoolsAsBitmask(b, r.RerunOnLeaseExpiry, r.RerunOnExpired, r.HasResponse, r.ResponseOmitted,
-		r.NotApplied, r.Unbound, r.Previous != nil, r.Resolution != nil, r.Kept, r.UnbindIfNotApplied)
+		r.NotApplied, r.Unbound, r.Previous != nil, r.Resolution != nil, r.Kept, r.UnbindIfNotApplied, r.Erased)
 	b = appendUint(b, uint64(r.ResponseSize))
 	b = appendUint(b, r.ResponseHash) // stays when the response is removed at the end of the ttl
 	b = appendUint(b, r.Replays)
@@ -209,6 +209,12 @@ func appendNamespaceHashInput(b []byte, ns *Namespace) []byte {
 	}
 	if ns.CallerInUse {
 		b = append(b, 'U')
+	}
+	if ns.keptFreeBelow != "" {
+		b = appendString(append(b, 'K'), ns.keptFreeBelow)
+	}
+	if ns.ttlRaisedAt != 0 {
+		b = appendTime(append(b, 'T'), ns.ttlRaisedAt)
 	}
 	return b
 }

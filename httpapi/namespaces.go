@@ -117,10 +117,10 @@ func (c *call) putNamespace() *reply {
 	if err != nil {
 		return c.errorReply(err)
 	}
+	fsm.AddNewNamespaceDefaults(cmd.Policy, level) // first, because an expanded preset names a retention
 	if p.Preset != nil {
 		expandPolicyPreset(cmd.Policy, level)
 	}
-	fsm.AddNewNamespaceDefaults(cmd.Policy, level)
 
 	return c.proposeNamespaceChange(cmd)
 }

@@ -188,6 +188,7 @@ type callerRecordView struct {
 	showSecrets bool // show the attemptId and the token
 
 	keptForever   bool
+	retainedUntil fsm.Time
 	unbound       bool   // set only in reads
 	digestVersion uint32 // set only in reads
 	redrivable    bool
@@ -223,7 +224,7 @@ func recordStatusAt(r *fsm.Record, now fsm.Moment) (status, verdict string) {
 
 // newRecordView returns r as of now. secret adds the attemptId and the token.
 func newRecordView(r *fsm.Record, now fsm.Moment, secret bool) callerRecordView {
-	v := callerRecordView{rec: r, showSecrets: secret, keptForever: r.Kept}
+	v := callerRecordView{rec: r, showSecrets: secret, keptForever: r.Kept, retainedUntil: r.RetainedUntil}
 	v.status, v.verdict = recordStatusAt(r, now)
 	v.ttlEnded = v.status == statusExpired
 	return v
@@ -231,6 +232,7 @@ func newRecordView(r *fsm.Record, now fsm.Moment, secret bool) callerRecordView 
 
 // namespaceAndStatusReader is what a record's view needs of the state machine, or of a frozen view of it.
 type namespaceAndStatusReader interface {
+	Level() uint32
 	Namespace(name string) (*fsm.Namespace, bool)
 	ViewStatus(r *fsm.Record, now fsm.Moment) (status, verdict string, takeover bool)
 	Redrivable(r *fsm.Record, now fsm.Moment) bool
@@ -244,7 +246,7 @@ func newRecordViewWithPolicy(m namespaceAndStatusReader, r *fsm.Record, now fsm.
 	v.unbound = r.Status == fsm.Released && r.Unbound || r.UnbindIfNotApplied
 	v.digestVersion = r.DigestVersion
 	if ns, ok := m.Namespace(r.Namespace); ok {
-		v.keptForever = ns.Keeps(r)
+		v.keptForever, v.retainedUntil = ns.Keeps(r), ns.RetainedUntil(r, m.Level())
 	}
 	return v
 }
@@ -288,7 +290,7 @@ func (v *callerRecordView) writeJSON(e *jsonEncoder) {
 		e.timeFieldIfSet(`"settledAt":`, r.SettledAt)
 	}
 	e.timeFieldIfSet(`"expiresAt":`, r.ExpiresAt)
-	e.timeFieldIfSet(`"retainedUntil":`, r.RetainedUntil)
+	e.timeFieldIfSet(`"retainedUntil":`, v.retainedUntil)
 	e.boolFieldIfTrue(`"keptForever":`, v.keptForever)
 	e.boolFieldIfTrue(`"unbound":`, v.unbound)
 	if v.digestVersion != 0 {

@@ -69,6 +69,9 @@ func CheckNamespace(s string) *Error {
 	return nil
 }
 
+// RedactedOperation stands in a kept record for the operation that a redaction has removed.
+const RedactedOperation = "(redacted)"
+
 // CheckOperation returns a CodeInvalidRequest error unless s has at most 128 printable
 // ASCII characters. It may be empty.
 func CheckOperation(s string) *Error {

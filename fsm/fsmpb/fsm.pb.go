@@ -60,6 +60,7 @@ const (
 	Op_OP_REDACT           Op = 25
 	Op_OP_ENCRYPTION_KEY   Op = 26
 	Op_OP_ABANDON          Op = 27
+	Op_OP_FORGET           Op = 28
 )
 
 // Enum value maps for Op.
@@ -93,6 +94,7 @@ var (
 		25: "OP_REDACT",
 		26: "OP_ENCRYPTION_KEY",
 		27: "OP_ABANDON",
+		28: "OP_FORGET",
 	}
 	Op_value = map[string]int32{
 		"OP_UNSPECIFIED":      0,
@@ -123,6 +125,7 @@ var (
 		"OP_REDACT":           25,
 		"OP_ENCRYPTION_KEY":   26,
 		"OP_ABANDON":          27,
+		"OP_FORGET":           28,
 	}
 )
 
@@ -645,6 +648,10 @@ type Command struct {
 	Generation uint64 `protobuf:"varint,111,opt,name=generation,proto3" json:"generation,omitempty"`
 	// OP_RESERVE: the version of the rules by which the caller formed its digests; 0: it names none.
 	DigestVersion uint32 `protobuf:"varint,130,opt,name=digest_version,json=digestVersion,proto3" json:"digest_version,omitempty"`
+	// OP_FORGET without a key: it removes records that were settled before this time. It reads
+	// up to limit records, from from_key on.
+	BeforeUs      int64  `protobuf:"varint,131,opt,name=before_us,json=beforeUs,proto3" json:"before_us,omitempty"`
+	FromKey       string `protobuf:"bytes,132,opt,name=from_key,json=fromKey,proto3" json:"from_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1057,6 +1064,20 @@ func (x *Command) GetDigestVersion() uint32 {
 	return 0
 }
 
+func (x *Command) GetBeforeUs() int64 {
+	if x != nil {
+		return x.BeforeUs
+	}
+	return 0
+}
+
+func (x *Command) GetFromKey() string {
+	if x != nil {
+		return x.FromKey
+	}
+	return ""
+}
+
 // Settlement is the outcome of one key, as a person reports it. Its fields are
 // those of a Command that commits or fails.
 type Settlement struct {
@@ -1339,8 +1360,10 @@ type PolicyPatch struct {
 	// The limit of a namespace that this command creates, unless max_response_bytes is
 	// given. OP_INIT creates "default" in this sense. An existing namespace ignores it.
 	MaxResponseBytesIfNew *int64 `protobuf:"varint,40,opt,name=max_response_bytes_if_new,json=maxResponseBytesIfNew,proto3,oneof" json:"max_response_bytes_if_new,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// The same for keep_forever.
+	KeepForeverIfNew *bool `protobuf:"varint,41,opt,name=keep_forever_if_new,json=keepForeverIfNew,proto3,oneof" json:"keep_forever_if_new,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PolicyPatch) Reset() {
@@ -1490,6 +1513,13 @@ func (x *PolicyPatch) GetMaxResponseBytesIfNew() int64 {
 		return *x.MaxResponseBytesIfNew
 	}
 	return 0
+}
+
+func (x *PolicyPatch) GetKeepForeverIfNew() bool {
+	if x != nil && x.KeepForeverIfNew != nil {
+		return *x.KeepForeverIfNew
+	}
+	return false
 }
 
 // Policy is a whole policy, as it is stored in a snapshot.
@@ -2018,8 +2048,10 @@ type Record struct {
 	DigestVersion uint32 `protobuf:"varint,130,opt,name=digest_version,json=digestVersion,proto3" json:"digest_version,omitempty"`
 	// While pending: its doubt said unbound, so not_applied releases it unbound.
 	UnbindIfNotApplied bool `protobuf:"varint,131,opt,name=unbind_if_not_applied,json=unbindIfNotApplied,proto3" json:"unbind_if_not_applied,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// It was redacted, so its kept form lacks its operation and correlation id.
+	Erased        bool `protobuf:"varint,132,opt,name=erased,proto3" json:"erased,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Record) Reset() {
@@ -2416,6 +2448,13 @@ func (x *Record) GetUnbindIfNotApplied() bool {
 	return false
 }
 
+func (x *Record) GetErased() bool {
+	if x != nil {
+		return x.Erased
+	}
+	return false
+}
+
 // Effect is what the attempts of a claim with redrive_for_us share.
 type Effect struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2582,7 +2621,11 @@ type Namespace struct {
 	HeldSinceUs int64  `protobuf:"varint,11,opt,name=held_since_us,json=heldSinceUs,proto3" json:"held_since_us,omitempty"`
 	HoldReason  string `protobuf:"bytes,12,opt,name=hold_reason,json=holdReason,proto3" json:"hold_reason,omitempty"`
 	// A guard has claimed a key under the empty caller rule.
-	CallerInUse   bool `protobuf:"varint,13,opt,name=caller_in_use,json=callerInUse,proto3" json:"caller_in_use,omitempty"`
+	CallerInUse bool `protobuf:"varint,13,opt,name=caller_in_use,json=callerInUse,proto3" json:"caller_in_use,omitempty"`
+	// Kept records with a lower key count no bytes towards max_bytes.
+	KeptFreeBelow []byte `protobuf:"bytes,14,opt,name=kept_free_below,json=keptFreeBelow,proto3" json:"kept_free_below,omitempty"`
+	// When policy.ttl_us was last raised.
+	TtlRaisedAtUs int64 `protobuf:"varint,15,opt,name=ttl_raised_at_us,json=ttlRaisedAtUs,proto3" json:"ttl_raised_at_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2706,6 +2749,20 @@ func (x *Namespace) GetCallerInUse() bool {
 		return x.CallerInUse
 	}
 	return false
+}
+
+func (x *Namespace) GetKeptFreeBelow() []byte {
+	if x != nil {
+		return x.KeptFreeBelow
+	}
+	return nil
+}
+
+func (x *Namespace) GetTtlRaisedAtUs() int64 {
+	if x != nil {
+		return x.TtlRaisedAtUs
+	}
+	return 0
 }
 
 type FormerCaller struct {
@@ -3493,7 +3550,11 @@ type Result struct {
 	Recorded  uint32       `protobuf:"varint,20,opt,name=recorded,proto3" json:"recorded,omitempty"`
 	Unsettled []*Unsettled `protobuf:"bytes,21,rep,name=unsettled,proto3" json:"unsettled,omitempty"`
 	// OP_SWEEP: records that were due, and are now kept for ever.
-	Kept          uint32 `protobuf:"varint,30,opt,name=kept,proto3" json:"kept,omitempty"`
+	Kept uint32 `protobuf:"varint,30,opt,name=kept,proto3" json:"kept,omitempty"`
+	// OP_SWEEP: records that it has extended, or read to correct the counts.
+	Revised uint32 `protobuf:"varint,31,opt,name=revised,proto3" json:"revised,omitempty"`
+	// OP_FORGET with more: the from_key of the next step.
+	NextKey       string `protobuf:"bytes,32,opt,name=next_key,json=nextKey,proto3" json:"next_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3624,6 +3685,20 @@ func (x *Result) GetKept() uint32 {
 		return x.Kept
 	}
 	return 0
+}
+
+func (x *Result) GetRevised() uint32 {
+	if x != nil {
+		return x.Revised
+	}
+	return 0
+}
+
+func (x *Result) GetNextKey() string {
+	if x != nil {
+		return x.NextKey
+	}
+	return ""
 }
 
 // Unsettled is a key of an OP_SETTLE whose outcome was not recorded.
@@ -3815,7 +3890,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\bcommands\x18\x02 \x03(\v2\x15.onced.fsm.v1.CommandR\bcommands\x12\"\n" +
 	"\rlease_time_us\x18\x03 \x01(\x03R\vleaseTimeUs\x12\x1d\n" +
 	"\n" +
-	"lease_term\x18\x04 \x01(\x04R\tleaseTerm\"\xa2\x0e\n" +
+	"lease_term\x18\x04 \x01(\x04R\tleaseTerm\"\xdc\x0e\n" +
 	"\aCommand\x12 \n" +
 	"\x02op\x18\x01 \x01(\x0e2\x10.onced.fsm.v1.OpR\x02op\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x10\n" +
@@ -3883,7 +3958,9 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18o \x01(\x04R\n" +
 	"generation\x12&\n" +
-	"\x0edigest_version\x18\x82\x01 \x01(\rR\rdigestVersion\"\xe1\x02\n" +
+	"\x0edigest_version\x18\x82\x01 \x01(\rR\rdigestVersion\x12\x1c\n" +
+	"\tbefore_us\x18\x83\x01 \x01(\x03R\bbeforeUs\x12\x1a\n" +
+	"\bfrom_key\x18\x84\x01 \x01(\tR\afromKey\"\xe1\x02\n" +
 	"\n" +
 	"Settlement\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
@@ -3911,7 +3988,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06Secret\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x1c\n" +
 	"\n" +
-	"ends_at_us\x18\x02 \x01(\x03R\bendsAtUs\"\xfc\a\n" +
+	"ends_at_us\x18\x02 \x01(\x03R\bendsAtUs\"\xc8\b\n" +
 	"\vPolicyPatch\x12\x1b\n" +
 	"\x06preset\x18\x01 \x01(\tH\x00R\x06preset\x88\x01\x01\x12\x1a\n" +
 	"\x06ttl_us\x18\x02 \x01(\x03H\x01R\x05ttlUs\x88\x01\x01\x12&\n" +
@@ -3933,7 +4010,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06caller\x18\x0e \x01(\tH\rR\x06caller\x88\x01\x01\x12'\n" +
 	"\rbirth_lead_us\x18\x14 \x01(\x03H\x0eR\vbirthLeadUs\x88\x01\x01\x12&\n" +
 	"\fkeep_forever\x18\x1e \x01(\bH\x0fR\vkeepForever\x88\x01\x01\x12=\n" +
-	"\x19max_response_bytes_if_new\x18( \x01(\x03H\x10R\x15maxResponseBytesIfNew\x88\x01\x01B\t\n" +
+	"\x19max_response_bytes_if_new\x18( \x01(\x03H\x10R\x15maxResponseBytesIfNew\x88\x01\x01\x122\n" +
+	"\x13keep_forever_if_new\x18) \x01(\bH\x11R\x10keepForeverIfNew\x88\x01\x01B\t\n" +
 	"\a_presetB\t\n" +
 	"\a_ttl_usB\x0f\n" +
 	"\r_retention_usB\v\n" +
@@ -3951,7 +4029,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\a_callerB\x10\n" +
 	"\x0e_birth_lead_usB\x0f\n" +
 	"\r_keep_foreverB\x1c\n" +
-	"\x1a_max_response_bytes_if_new\"\xa0\x04\n" +
+	"\x1a_max_response_bytes_if_newB\x16\n" +
+	"\x14_keep_forever_if_new\"\xa0\x04\n" +
 	"\x06Policy\x12\x15\n" +
 	"\x06ttl_us\x18\x01 \x01(\x03R\x05ttlUs\x12!\n" +
 	"\fretention_us\x18\x02 \x01(\x03R\vretentionUs\x12\x19\n" +
@@ -3992,7 +4071,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05ended\x18\x02 \x01(\tR\x05ended\x12\"\n" +
 	"\rclaimed_at_us\x18\x03 \x01(\x03R\vclaimedAtUs\x12-\n" +
 	"\x13lease_expires_at_us\x18\x04 \x01(\x03R\x10leaseExpiresAtUs\x12%\n" +
-	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\xb7\x0e\n" +
+	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\"\xd0\x0e\n" +
 	"\x06Record\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1c\n" +
@@ -4052,7 +4131,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\bsent_key\x18n \x01(\tR\asentKey\x12\x12\n" +
 	"\x04kept\x18x \x01(\bR\x04kept\x12&\n" +
 	"\x0edigest_version\x18\x82\x01 \x01(\rR\rdigestVersion\x122\n" +
-	"\x15unbind_if_not_applied\x18\x83\x01 \x01(\bR\x12unbindIfNotApplied\"\x88\x01\n" +
+	"\x15unbind_if_not_applied\x18\x83\x01 \x01(\bR\x12unbindIfNotApplied\x12\x17\n" +
+	"\x06erased\x18\x84\x01 \x01(\bR\x06erased\"\x88\x01\n" +
 	"\x06Effect\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\afrom_us\x18\x02 \x01(\x03R\x06fromUs\x12\x19\n" +
@@ -4066,7 +4146,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05actor\x18\x01 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x13\n" +
 	"\x05at_us\x18\x03 \x01(\x03R\x04atUs\x12,\n" +
-	"\x12uncertain_since_us\x18\x04 \x01(\x03R\x10uncertainSinceUs\"\xdd\x03\n" +
+	"\x12uncertain_since_us\x18\x04 \x01(\x03R\x10uncertainSinceUs\"\xae\x04\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12,\n" +
@@ -4083,7 +4163,9 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\rheld_since_us\x18\v \x01(\x03R\vheldSinceUs\x12\x1f\n" +
 	"\vhold_reason\x18\f \x01(\tR\n" +
 	"holdReason\x12\"\n" +
-	"\rcaller_in_use\x18\r \x01(\bR\vcallerInUse\"<\n" +
+	"\rcaller_in_use\x18\r \x01(\bR\vcallerInUse\x12&\n" +
+	"\x0fkept_free_below\x18\x0e \x01(\fR\rkeptFreeBelow\x12'\n" +
+	"\x10ttl_raised_at_us\x18\x0f \x01(\x03R\rttlRaisedAtUs\"<\n" +
 	"\fFormerCaller\x12\x16\n" +
 	"\x06caller\x18\x01 \x01(\tR\x06caller\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\"z\n" +
@@ -4163,7 +4245,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\raudit_entries\x18\x05 \x01(\x04R\fauditEntries\x12\x16\n" +
 	"\x06sha256\x18\x06 \x01(\fR\x06sha256\x12\x1c\n" +
 	"\tresponses\x18\a \x01(\x04R\tresponses\x12 \n" +
-	"\vcredentials\x18\b \x01(\x04R\vcredentials\"\xeb\x03\n" +
+	"\vcredentials\x18\b \x01(\x04R\vcredentials\"\xa0\x04\n" +
 	"\x06Result\x12/\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x15.onced.fsm.v1.OutcomeR\aoutcome\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +
@@ -4179,7 +4261,9 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\x04more\x18\v \x01(\bR\x04more\x12\x1a\n" +
 	"\brecorded\x18\x14 \x01(\rR\brecorded\x125\n" +
 	"\tunsettled\x18\x15 \x03(\v2\x17.onced.fsm.v1.UnsettledR\tunsettled\x12\x12\n" +
-	"\x04kept\x18\x1e \x01(\rR\x04kept\"I\n" +
+	"\x04kept\x18\x1e \x01(\rR\x04kept\x12\x18\n" +
+	"\arevised\x18\x1f \x01(\rR\arevised\x12\x19\n" +
+	"\bnext_key\x18  \x01(\tR\anextKey\"I\n" +
 	"\tUnsettled\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +
@@ -4195,7 +4279,7 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\rheld_since_us\x18\v \x01(\x03R\vheldSinceUs\x12\x1f\n" +
 	"\vhold_reason\x18\f \x01(\tR\n" +
 	"holdReason\x12\"\n" +
-	"\rcaller_in_use\x18\r \x01(\bR\vcallerInUse*\xe8\x03\n" +
+	"\rcaller_in_use\x18\r \x01(\bR\vcallerInUse*\xf7\x03\n" +
 	"\x02Op\x12\x12\n" +
 	"\x0eOP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -4230,7 +4314,8 @@ const file_fsm_fsmpb_fsm_proto_rawDesc = "" +
 	"\tOP_REDACT\x10\x19\x12\x15\n" +
 	"\x11OP_ENCRYPTION_KEY\x10\x1a\x12\x0e\n" +
 	"\n" +
-	"OP_ABANDON\x10\x1b*\x88\x01\n" +
+	"OP_ABANDON\x10\x1b\x12\r\n" +
+	"\tOP_FORGET\x10\x1c*\x88\x01\n" +
 	"\x06Status\x12\x16\n" +
 	"\x12STATUS_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eSTATUS_PENDING\x10\x01\x12\x14\n" +

@@ -24,6 +24,9 @@ func (g *Generator) fillPutNamespace(m *fsm.Machine, c *fsm.Command) {
 		Caller:              pointerOrNilAtRandom(g, pickOne(g, "", "none", "header:A", "header:B")),
 	}
 	g.fillKeepForeverPolicy(m, c)
+	if g.Level >= fsm.KeepByDefaultLevel && c.Namespace != Namespaces(m)[0] && g.oneIn(4) {
+		c.Policy.RetentionUs = nil
+	}
 	fsm.AddNewNamespaceDefaults(c.Policy, g.Level)
 	if ns, ok := m.Namespace(c.Namespace); ok && g.oneIn(8) {
 		c.ExpectedVersion = ns.Version
@@ -55,6 +58,17 @@ func pointerOrNilAtRandom[T any](g *Generator, value T) *T { return pickRarely(g
 
 func (g *Generator) fillDeleteNamespace(m *fsm.Machine, c *fsm.Command) {
 	c.Namespace, c.Force = Namespaces(m)[1], g.oneIn(2)
+}
+
+// fillForget names one key, or a time and a few records to read. Below its level it makes a sweep.
+func (g *Generator) fillForget(m *fsm.Machine, c *fsm.Command) {
+	c.Limit = g.rnd.Uint32N(4)
+	switch {
+	case g.Level < fsm.KeepByDefaultLevel:
+		c.Op = fsmpb.Op_OP_SWEEP
+	case !g.oneIn(3):
+		c.Key, c.FromKey, c.BeforeUs = "", pickOne(g, "", c.Key), int64(m.Now())+1-g.randomMicros()
+	}
 }
 
 func (g *Generator) fillFeatureLevel(m *fsm.Machine, c *fsm.Command) {
