@@ -57,7 +57,7 @@ exec --key order-0001 -- echo ran
 cancel order-0001 --reason r
 resolve order-0001 --token 1 --verdict committed --reason r --actor a
 key redact order-0001 --reason r --actor a
-settle --from - --reason r --actor a
+settle -n default --from - --reason r --actor a
 ns set pay
 ns rm pay
 ns hold pay --reason r

@@ -27,6 +27,24 @@ func TestALongImportShowsProgress(t *testing.T) {
 	}
 }
 
+// A restore holds default too, so an import there would succeed, and protect no key of another namespace.
+func TestImportNeedsANamespace(t *testing.T) {
+	t.Parallel()
+	cluster := oncedtest.New(t)
+	api := httptest.NewServer(cluster)
+	defer api.Close()
+	postToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
+	importKey := func(flags ...string) commandResult {
+		return runCommand(t, nil, "key,verdict\norder-0001,committed\n",
+			append([]string{"import", "--from", "-", "--endpoints", api.URL, "--timeout", "1m", "-o", "json"}, flags...)...)
+	}
+
+	importKey().assertExitAndOutput(t, exitUsage, "-n is required")
+	importKey("-n", "").assertExitAndOutput(t, exitUsage, "-n is required")
+	importKey("-n", "payments", "-n", "default").assertExitAndOutput(t, exitUsage, "--namespace can be given only once")
+	importKey("-n", "default").assertExitAndOutput(t, exitOK, `"recorded":1`)
+}
+
 // A row is recorded under each name that a guard may ask for, or under none.
 func TestImportRefusesToMarkARedrivenKeyFailed(t *testing.T) {
 	t.Parallel()
@@ -40,7 +58,7 @@ func TestImportRefusesToMarkARedrivenKeyFailed(t *testing.T) {
 	postToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
 	const file = `[{"key":"order-0001","verdict":"failed"},{"key":"order-0002","verdict":"failed"}]`
 	for _, dry := range []bool{true, false} {
-		r := runCommand(t, nil, file, "settle", "--from", "-", "--endpoints", api.URL, fmt.Sprint("--dry-run=", dry))
+		r := runCommand(t, nil, file, "settle", "-n", "default", "--from", "-", "--endpoints", api.URL, fmt.Sprint("--dry-run=", dry))
 		if r.code != exitConflict || !strings.Contains(r.stderr, "order-0001: line 1: the key was redriven") {
 			t.Errorf("import of a redriven key as failed, --dry-run=%v: %+v, want exit code 5 and the cause", dry, r)
 		}
@@ -72,7 +90,7 @@ func TestImportedResponseIsNotReplayedToAnIdentifiedCaller(t *testing.T) {
 			file := fmt.Sprintf(`{"key":"order-0001","caller":%q,"verdict":"committed","response":{"chargeId":"ch_81"}}`, row.caller)
 			runCommand(t, nil, "", append([]string{"ns", "set", "default", "--caller", row.rule}, at...)...).assertExitAndOutput(t, exitOK)
 			postToCluster(t, cluster, "hold", `{"reason":"import","actor":"ann"}`)
-			runCommand(t, nil, file, append([]string{"import", "--from", "-"}, at...)...).assertExitAndOutput(t, exitOK)
+			runCommand(t, nil, file, append([]string{"import", "-n", "default", "--from", "-"}, at...)...).assertExitAndOutput(t, exitOK)
 			postToCluster(t, cluster, "open", `{"reason":"all are in","actor":"ann"}`)
 
 			rule := gateway.Rule{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}

@@ -288,5 +288,5 @@ func TestResolveWarnsOfResponsesThatWillBeAltered(t *testing.T) {
 		}
 	}
 	cli.assertResultMatches(cli.run("key,verdict,response\norder-0007,committed,\"\"\""+long+long+"\"\"\"\n",
-		"import", "--from", "-", "--dry-run", "--reason", "r"), exitOK, "line 2: the response is larger")
+		"import", "-n", "default", "--from", "-", "--dry-run", "--reason", "r"), exitOK, "line 2: the response is larger")
 }

@@ -110,7 +110,7 @@ func checkImportWarnings(t *testing.T, shell func(string) string) {
 		{`"key":"` + id + `00"`, warning, 0},
 		{`"key":"order-000003","namespace":"payments"`, `belongs to the namespace "payments"`, 1},
 	} {
-		if out := shell(`echo '{"verdict":"committed",` + row.fields + `}' | onced settle --from - || true`); strings.Count(out, row.says) != row.times {
+		if out := shell(`echo '{"verdict":"committed",` + row.fields + `}' | onced import -n default --from - || true`); strings.Count(out, row.says) != row.times {
 			t.Errorf("%s: want %q %d times in\n%s", row.fields, row.says, row.times, out)
 		}
 	}
