@@ -11,6 +11,7 @@ import (
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/backup"
+	"github.com/onced/onced/internal/cmdline"
 )
 
 type backupDiffFlags struct {
@@ -19,7 +20,6 @@ type backupDiffFlags struct {
 	forImport                 string
 	clusterID, until, workDir string
 	lastDecision              uint64
-	strict                    bool
 }
 
 func (a *app) backupDiffCommand() *cobra.Command {
@@ -34,8 +34,8 @@ ran since the backup as far as that node knows.
 NEW may also be an archive, which is restored on trial. If OLD is of a restored cluster, and
 NEW of the cluster that it was restored from, the list has what the restore has forgotten.
 Name that former cluster with --cluster-id: the restore has printed its id. An archive does
-not show whether it was behind when the nodes stopped. So also give --last-decision: the
-index that onced recover prints for the former nodes. See docs/repair/restore.md#a-namespace-was-deleted-by-mistake.
+not show whether it was behind when the nodes stopped. So --for-import needs --last-decision:
+the index that onced recover prints for the former nodes. See docs/repair/restore.md#a-namespace-was-deleted-by-mistake.
 
 Keys are listed in their stored form, which onced import --stored accepts. --for-import
 writes the file for it, with verdicts and without responses. A key whose attempt has no
@@ -46,27 +46,29 @@ have refused for longer. Then raise the policy, save a new backup, and compare a
 
 No list carries the horizon, by which NEW refuses the UUIDv7 keys that it has removed.
 --for-import warns if OLD would run such keys. Then import, and back up and restore the
-cluster of OLD, which raises its horizon. To move a namespace, see docs/run/move.md.`,
+cluster of OLD, which raises its horizon. To move a namespace, see docs/run/move.md.
+
+If the list may lack keys, or keys would be forgotten too early, the command writes the list,
+says what to do, and exits with code 1.`,
 		Example: `  onced backup diff monday.onced tuesday.onced
   onced backup diff payments.onced /var/lib/onced -o json
-  onced backup diff restored.onced s3://backups/onced --cluster-id "$FORMER" --last-decision "$LAST" --for-import payments --strict >ran.jsonl`,
+  onced backup diff restored.onced s3://backups/onced --cluster-id "$FORMER" --last-decision "$LAST" --for-import payments >ran.jsonl`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error { return a.runBackupDiff(cmd, args[0], args[1], &flags) },
 	}
 	flags.sent.addFlags(cmd, "filter by key, as a client sent it to a gateway")
 	cmd.Flags().StringVar(&flags.forImport, "for-import", "",
 		"write the keys of this namespace as a file for onced import --stored")
+	cmdline.RefuseSecondValue(cmd, "for-import", "run the command once for each namespace")
 	cmd.Flags().StringVar(&flags.clusterID, "cluster-id", "",
 		"of an archive: the cluster to compare with (default: that of OLD, or the one that it was just restored from)")
 	cmd.Flags().Uint64Var(&flags.lastDecision, "last-decision", 0,
-		"of an archive: warn if it ends before this `INDEX`, which onced recover prints for a stopped node")
+		"of an archive: fail if it ends before this `INDEX`, which onced recover prints for a stopped node (required with --for-import)")
 	cmd.Flags().StringVar(&flags.until, "until", "",
 		"of an archive: the index or the log time of the last decision to compare with")
 	cmd.Flags().StringVar(&flags.workDir, "work-dir", "",
 		"directory for the trial restore of an archive (default: $TMPDIR or /tmp)")
-	cmd.Flags().BoolVar(&flags.strict, "strict", false,
-		"write the list, but exit with status 1 if a warning says that it may lack keys, "+
-			"or that keys would be forgotten too early")
+	addDeprecatedStrictFlag(cmd)
 	flags.out.addFlag(cmd)
 	return cmd
 }
@@ -80,6 +82,14 @@ func (a *app) runBackupDiff(cmd *cobra.Command, oldName, newName string, flags *
 	}
 	if isArchive(oldName) {
 		return usageErrorf("only NEW can be an archive: name a backup or a data directory first")
+	}
+	if flags.forImport != "" && isArchive(newName) && !cmd.Flag("last-decision").Changed {
+		return &exitError{
+			exitUsage,
+			"--for-import from an archive needs --last-decision: if the archive was behind, the list would lack keys that have run",
+			"give the index that onced recover --data-dir DIR prints for the former nodes. " +
+				"If their data is lost, import what ran after the archive's end from your own records, and give --last-decision 0",
+		}
 	}
 
 	before, err := a.openBackupOrDataDir(cmd.Context(), oldName)
@@ -117,11 +127,11 @@ func (a *app) runBackupDiff(cmd *cobra.Command, oldName, newName string, flags *
 
 	const hint = "follow the warnings above before you open the namespace"
 	switch {
-	case flags.strict && incomplete:
+	case incomplete:
 		return &exitError{exitInternal, "the list may lack keys that have run", hint}
-	case flags.strict && short.Keys > 0:
+	case short.Keys > 0:
 		return &exitError{exitInternal, "keys would be forgotten too early, and could run again", hint}
-	case flags.strict && horizon != 0:
+	case horizon != 0:
 		return &exitError{exitInternal, "the list lacks removed keys, which could run again", hint}
 	}
 	return nil
@@ -130,7 +140,7 @@ func (a *app) runBackupDiff(cmd *cobra.Command, oldName, newName string, flags *
 func (a *app) warnOfKeysRemovedByJump(ahead time.Duration) {
 	fmt.Fprintf(a.stderr, "warning: the other cluster's log time is %s ahead of this machine's clock. "+
 		"If it has jumped, the list lacks the keys that the jump has removed\n", humanDuration(ahead))
-	fmt.Fprintln(a.stderr, `  Import the list. Then list and import again from the archive, without --last-decision, `+
+	fmt.Fprintln(a.stderr, `  Import the list. Then list and import again from the archive, with --last-decision 0, `+
 		`and with --until the time "from" in the log line "log time jumps". Without an archive, use your own records`)
 }
 

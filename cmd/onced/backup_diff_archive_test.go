@@ -13,6 +13,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
+// noLastDecision accepts an archive wherever it ends.
+const noLastDecision = "--last-decision=0"
+
 func TestDiffListsKeysLostByAPointInTimeRestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -47,18 +50,18 @@ func TestDiffListsKeysLostByAPointInTimeRestore(t *testing.T) {
 {"namespace":"default","key":"mail-running","verdict":"unknown"}
 {"namespace":"default","key":"mail-sent","verdict":"committed"}
 `
-	for _, newer := range []string{url, formerDir} {
-		got := diff(newer, "--for-import", "default")
+	for _, newer := range [][]string{{url, noLastDecision}, {formerDir}} {
+		got := diff(append(newer, "--for-import", "default")...)
 		if got.assertExitAndOutput(t, exitOK, "to import: 4", `verdict "unknown", which the import refuses: 1`); got.stdout != mails {
 			t.Errorf("backup diff --for-import with %s printed\n%swant\n%s", newer, got.stdout, mails)
 		}
 	}
-	got := diff(url, "--for-import", "payments")
+	got := diff(url, noLastDecision, "--for-import", "payments")
 	if got.stdout != `{"namespace":"payments","key":"order-just-before","verdict":"committed"}`+"\n" || strings.Contains(got.stderr, "warning") {
 		t.Errorf("backup diff of a deleted namespace: %+v, want only order-just-before, and no warning", got)
 	}
 	diff(url).assertExitAndOutput(t, exitOK, "mail-released", "compared with cluster "+n.clusterID)
-	diff(url, "--for-import", "paymnets").assertExitAndOutput(t, exitNotFound, `no namespace "paymnets"`)
+	diff(url, noLastDecision, "--for-import", "paymnets").assertExitAndOutput(t, exitNotFound, `no namespace "paymnets"`)
 	diff(formerDir, "--until", "7").assertExitAndOutput(t, exitUsage, "--until is for an archive")
 
 	unrelated := filepath.Join(t.TempDir(), "archive")
@@ -90,9 +93,10 @@ func TestDiffWarnsOfAnArchiveThatEndsBeforeTheLastDecision(t *testing.T) {
 		}, args...)...)
 	}
 	diff(url, sent.Index, "--strict", "--until", fmt.Sprint(sent.Index)).assertExitAndOutput(t, exitOK, "to import: 1")
-	diff(url, sent.Index+1, "--strict", "--until", fmt.Sprint(sent.Index)).
-		assertExitAndOutput(t, exitInternal, "to import: 1", "may lack keys that have run")
-	diff(url, sent.Index+100).assertExitAndOutput(t, exitOK, "warning: the archive ends before the last decision")
+	diff(url, sent.Index+1, "--until", fmt.Sprint(sent.Index)).assertExitAndOutput(t, exitInternal,
+		"to import: 1", "warning: the archive ends before the last decision", "may lack keys that have run")
+	runCommand(t, nil, "", "backup", "diff", dataDir, url, "--for-import", "default").
+		assertExitAndOutput(t, exitUsage, "needs --last-decision", "onced recover", "--last-decision 0")
 	diff(formerDir, sent.Index).assertExitAndOutput(t, exitUsage, "--last-decision is for an archive")
 }
 
@@ -115,22 +119,21 @@ func TestDiffFindsKeysThatASiblingClusterHasRun(t *testing.T) {
 	diff := func(args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, "--for-import", "default"}, args...)...)
 	}
-	diff(url).assertExitAndOutput(t, exitOK, "to import: 0", "again with --cluster-id "+sibling.clusterID)
-	diff(url, "--strict").
+	diff(url, noLastDecision).
 		assertExitAndOutput(t, exitInternal, "to import: 0", "again with --cluster-id "+sibling.clusterID, "may lack keys that have run")
-	for _, args := range [][]string{{url, "--cluster-id", sibling.clusterID}, {siblingDir}} {
+	for _, args := range [][]string{{url, noLastDecision, "--cluster-id", sibling.clusterID}, {siblingDir}} {
 		got := diff(args...)
-		if got.code != exitOK ||
+		if got.code != exitInternal || // a sibling does not know what the parent has decided
 			got.stdout != `{"namespace":"default","key":"mail-of-sibling","verdict":"committed"}`+"\n" ||
 			strings.Contains(got.stderr, "--cluster-id") {
-			t.Errorf("backup diff %v: %+v, want exit code 0, only the sibling's key, and no hint at --cluster-id",
+			t.Errorf("backup diff %v: %+v, want exit code 1, only the sibling's key, and no hint at --cluster-id",
 				args, got)
 		}
 	}
 }
 
 // The restore was repeated, so the data that was moved aside last has only restored keys.
-func TestStrictDiffFailsForOldDataOfNoAncestor(t *testing.T) {
+func TestDiffFailsForOldDataOfNoAncestor(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -148,14 +151,13 @@ func TestStrictDiffFailsForOldDataOfNoAncestor(t *testing.T) {
 	}
 	const warning = "is not of the cluster that you restored from"
 	for _, dir := range []string{firstTry, held} {
-		diff(held, dir, "--for-import", "default", "--strict").assertExitAndOutput(t, exitInternal, warning, parent.clusterID)
-		diff(held, dir, "--for-import", "default").assertExitAndOutput(t, exitOK, warning)
+		diff(held, dir, "--for-import", "default").assertExitAndOutput(t, exitInternal, warning, parent.clusterID)
 	}
 	for _, args := range [][]string{
 		{held, parentDir, "--for-import", "default"}, {open, open, "--for-import", "default"}, {held, firstTry},
 	} {
-		if got := diff(append(args, "--strict")...); got.code != exitOK || strings.Contains(got.stderr, warning) {
-			t.Errorf("backup diff --strict %v: %+v, want exit code 0, and no warning of the ancestry", args, got)
+		if got := diff(args...); got.code != exitOK || strings.Contains(got.stderr, warning) {
+			t.Errorf("backup diff %v: %+v, want exit code 0, and no warning of the ancestry", args, got)
 		}
 	}
 }
@@ -182,12 +184,12 @@ func TestDiffSuggestsTheFormerClusterIDIfNoNamespaceIsHeld(t *testing.T) {
 	n.stop()
 
 	diff := func(args ...string) commandResult {
-		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, url, "--for-import", "refunds"}, args...)...)
+		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir, url, noLastDecision, "--for-import", "refunds"}, args...)...)
 	}
-	diff().assertExitAndOutput(t, exitOK, "warning: this compares with cluster "+n.clusterID, "again with --cluster-id "+former.clusterID)
-	diff("--strict").assertExitAndOutput(t, exitInternal, "to import: 0", "may lack keys that have run")
+	diff().assertExitAndOutput(t, exitInternal, "warning: this compares with cluster "+n.clusterID,
+		"again with --cluster-id "+former.clusterID, "to import: 0", "may lack keys that have run")
 	for id, want := range map[string]string{former.clusterID: `{"namespace":"refunds","key":"refund-0001","verdict":"committed"}` + "\n", n.clusterID: ""} {
-		if got := diff("--strict", "--cluster-id", id); got.code != exitOK || got.stdout != want || strings.Contains(got.stderr, "warning") {
+		if got := diff("--cluster-id", id); got.code != exitOK || got.stdout != want || strings.Contains(got.stderr, "warning") {
 			t.Errorf("backup diff --cluster-id %s: %+v, want exit code 0, the output %q and no warning", id, got, want)
 		}
 	}
@@ -212,15 +214,14 @@ func TestDiffWarnsOfKeysWhoseTTLAnImportShortens(t *testing.T) {
 	diff := func(args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{"backup", "diff", dataDir}, args...)...)
 	}
-	diff(formerDir, "--for-import", "default").assertExitAndOutput(t, exitOK, "warning: keys that could run again")
-	for _, newer := range []string{url, formerDir} {
-		diff(newer, "--for-import", "default", "--strict").assertExitAndOutput(t, exitInternal,
+	for _, newer := range [][]string{{url, noLastDecision}, {formerDir}} {
+		diff(append(newer, "--for-import", "default")...).assertExitAndOutput(t, exitInternal, "warning: keys that could run again",
 			`: 1, such as "invoices-12"`, "onced ns set default --ttl 960h\n", "forgotten too early")
 	}
 	n := startArchivingNode(t, dataDir, url)
 	raise(n)
 	n.stop()
-	diff(url, "--for-import", "default", "--strict").assertExitAndOutput(t, exitOK, "to import: 1")
+	diff(url, noLastDecision, "--for-import", "default").assertExitAndOutput(t, exitOK, "to import: 1")
 }
 
 func TestDiffWarnsThatSweptKeysCannotBeImported(t *testing.T) {
@@ -249,14 +250,14 @@ func TestDiffWarnsThatSweptKeysCannotBeImported(t *testing.T) {
 	diff := func(args ...string) commandResult {
 		return runCommand(t, nil, "", append([]string{"backup", "diff"}, args...)...)
 	}
-	for _, newer := range []string{url, formerDir} {
-		diff(early, newer, "--for-import", "shop").assertExitAndOutput(t, exitOK, warning, "back up and restore")
-		diff(early, newer, "--for-import", "shop", "--strict").assertExitAndOutput(t, exitInternal, warning, "lacks removed keys")
+	for _, args := range [][]string{{early, url, noLastDecision}, {early, formerDir}} {
+		diff(append(args, "--for-import", "shop")...).
+			assertExitAndOutput(t, exitInternal, warning, "back up and restore", "lacks removed keys")
 	}
 	for name, got := range map[string]commandResult{
-		"another namespace":    diff(early, formerDir, "--strict", "--for-import", "default"),
-		"without --for-import": diff(early, formerDir, "--strict"),
-		"a later restore":      diff(late, url, "--strict", "--for-import", "shop"),
+		"another namespace":    diff(early, formerDir, "--for-import", "default"),
+		"without --for-import": diff(early, formerDir),
+		"a later restore":      diff(late, url, noLastDecision, "--for-import", "shop"),
 	} {
 		if got.code != exitOK || strings.Contains(got.stderr, "warning") {
 			t.Errorf("%s: got %+v, want exit 0 and no warning", name, got)

@@ -107,7 +107,7 @@ func TestRestorePrintsNextStepsForItsNamespaces(t *testing.T) {
 }
 
 // After a jump of log time, the sweep has removed the keys that ran since the backup.
-func TestStrictDiffFailsIfTheOtherClustersLogTimeHasJumped(t *testing.T) {
+func TestDiffFailsIfTheOtherClustersLogTimeHasJumped(t *testing.T) {
 	t.Parallel()
 	m, dir := fsm.New(fsm.NewMemory()), t.TempDir()
 	savedAt := func(ahead time.Duration, cmds ...*fsm.Command) string {
@@ -124,12 +124,12 @@ func TestStrictDiffFailsIfTheOtherClustersLogTimeHasJumped(t *testing.T) {
 	nearly, jumped, later := savedAt(50*time.Minute), savedAt(721*time.Hour), savedAt(721*time.Hour+time.Minute)
 
 	diff := func(old, newer string) commandResult {
-		return runCommand(t, nil, "", "backup", "diff", old, newer, "--for-import", "default", "--strict")
+		return runCommand(t, nil, "", "backup", "diff", old, newer, "--for-import", "default")
 	}
 	diff(old, jumped).assertExitAndOutput(t, exitInternal, "30 days ahead", "--until", "may lack keys")
 	diff(old, nearly).assertExitAndOutput(t, exitOK)
 	diff(jumped, later).assertExitAndOutput(t, exitOK)
-	runCommand(t, nil, "", "backup", "diff", old, jumped, "--strict").assertExitAndOutput(t, exitOK)
+	runCommand(t, nil, "", "backup", "diff", old, jumped).assertExitAndOutput(t, exitOK)
 }
 
 func TestRestoreWarnsThatMembersMayHaveMoved(t *testing.T) {

@@ -50,6 +50,17 @@ func addDeprecatedBenchFlags(cmd *cobra.Command) {
 	}
 }
 
+// addDeprecatedStrictFlag lets backup diff accept --strict.
+func addDeprecatedStrictFlag(cmd *cobra.Command) {
+	cmd.Flags().Bool("strict", true, "")
+	cmd.Flag("strict").Hidden = true
+	cmd.PreRun = func(*cobra.Command, []string) {
+		if cmd.Flags().Changed("strict") {
+			fmt.Fprintln(cmd.ErrOrStderr(), "note: --strict has no effect and can be left out: the command is always strict")
+		}
+	}
+}
+
 // deprecatedChaosCommand replaces this process with onced-chaos, so that signals and the exit code
 // are that program's. The nodes under test run this program.
 func (a *app) deprecatedChaosCommand() *cobra.Command {

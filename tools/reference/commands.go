@@ -97,7 +97,7 @@ const commonFlagThreshold = 10
 func writeCommands(p *page, commands []command) {
 	p.add("# Commands", "This is what `onced COMMAND --help` prints. See also the [exit codes](errors.md#exit-codes).",
 		"If you repeat a flag that does not accumulate, its last value counts, with a warning. "+
-			"A second `--from`, `--ledger`, `--log` or `--against` is refused.")
+			"A second `--from`, `--ledger`, `--log`, `--against` or `--for-import` is refused, and so is a second `-n` of `onced import`.")
 	p.table("command", "purpose")
 	common := map[flag]int{}
 	for _, c := range commands {
