@@ -54,8 +54,8 @@ func (a *app) benchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench WORKLOAD",
 		Short: "Benchmark a cluster: throughput, latency and CPU time",
-		Long: `Benchmark a cluster. It writes keys named bench-..., which expire by the policy of
-the namespace. Use --namespace to keep them apart from real keys.
+		Long: `Benchmark a cluster. It writes keys named bench-..., which stay as long as the
+namespace keeps any key. Give --namespace one of its own, and delete that afterwards.
 
   lifecycle  reserve a new key, then commit it: one guarded operation
   reserve    reserve a new key and leave it in flight
