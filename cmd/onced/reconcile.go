@@ -17,7 +17,7 @@ import (
 func (a *app) reconcileCommand() *cobra.Command {
 	var in reconcile.Input
 	cmd := &cobra.Command{
-		Use:   "reconcile EXPORT --log FILE --ledger FILE",
+		Use:   "reconcile EXPORT --log FILE --ledger FILE --state-column COLUMN --done STATES",
 		Short: "Take the verdicts on uncertain keys from a request log and a ledger",
 		Long: `Join an export of onced uncertain -o csv with your request log and your ledger, and write
 a CSV file for onced resolve --from, with a reason for each key. This needs no cluster,
@@ -37,15 +37,11 @@ A key is committed if its request id leads to one customer and key, that key is 
 record's own, no other route has used it, and the ledger has it, only in states that
 --done names. The route must be the record's operation, except for ids and a prefix.
 
-Always give --state-column and --done. Name the column that says whether the work took
-effect, and not an HTTP status: some receivers respond with 200 to a refusal. A ledger
-without that column is refused.
-
-Without --state-column, the state is in the column whose name has the word state or
-status. If there are several, nothing is committed. Without --done, every row counts as
-done, with a warning, if there is no state column. The same holds if all rows have one
-state, some of them are of requests that succeeded, and that state is neither empty nor
-known as unfinished. 2xx stands for 200 to 299 except 202, and also gets a warning.
+--state-column names the column that says whether the work took effect. Do not name an
+HTTP status: some receivers respond with 200 to a refusal. A ledger without that column
+is refused. In --done, 2xx stands for 200 to 299 except 202. If a row is written only
+once its work is complete, give --state-column none, without --done: every row then
+counts as done.
 
 A key that the ledger lacks is not_applied only if all of this holds:
   - You give --ledger-is-authoritative.
@@ -73,6 +69,9 @@ See docs/keys/outage.md.`,
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if in.Log.Name == "" || in.Ledger.Name == "" {
+				return usageErrorf("--log and --ledger are required")
+			}
 			if err := checkLedgerStateFlags(cmd, in); err != nil {
 				return err
 			}
@@ -90,32 +89,35 @@ See docs/keys/outage.md.`,
 	flags.BoolVar(&in.Authoritative, "ledger-is-authoritative", false,
 		"no effect can exist without its row in the ledger; without this, no key gets not_applied")
 	flags.StringSliceVar(&in.Done, "done", nil,
-		"the `STATES` of work that took effect, with commas between them (default "+
-			strings.Join(reconcile.DefaultDone, ", ")+")")
+		"the `STATES` of work that took effect, with commas between them (required, unless --state-column is none)")
 	flags.StringVar(&in.StateColumn, "state-column", "",
-		"the ledger's `COLUMN` with the state, or none (default: the one with the word state or status in its name)")
+		"the ledger's `COLUMN` with the state, or none if every row is work that took effect (required)")
 	return cmd
 }
 
-// checkLedgerStateFlags refuses empty values, such as those of a shell variable that is not set.
+// checkLedgerStateFlags makes the operator say which rows are done, because no command can undo a
+// commit. It also refuses empty values, such as those of a shell variable that is not set.
 func checkLedgerStateFlags(cmd *cobra.Command, in reconcile.Input) error {
 	isBlank := func(text string) bool { return strings.TrimSpace(text) == "" }
 	switch {
+	case isBlank(in.StateColumn):
+		return &exitError{
+			exitUsage,
+			"--state-column is required: the ledger's column that says whether the work took effect",
+			"add, for example, --state-column state --done completed,refunded; or --state-column none if every row is work that took effect",
+		}
 	case cmd.Flags().Changed("done") && len(in.Done) == 0, slices.ContainsFunc(in.Done, isBlank):
 		return usageErrorf("--done has an empty state: a row without a state is never done")
-	case cmd.Flags().Changed("state-column") && isBlank(in.StateColumn):
-		return usageErrorf("--state-column is empty: give a column of the ledger, or none")
 	case in.StateColumn == reconcile.NoStateColumn && len(in.Done) > 0:
 		return usageErrorf("--done needs a state column, and --state-column is none")
+	case in.StateColumn != reconcile.NoStateColumn && len(in.Done) == 0:
+		return usageErrorf("--done is required: the values in the column %s that mean the work took effect, such as completed,refunded",
+			quote(in.StateColumn))
 	}
 	return nil
 }
 
 func (a *app) runReconcile(in reconcile.Input) error {
-	if in.Log.Name == "" || in.Ledger.Name == "" {
-		return usageErrorf("--log and --ledger are required")
-	}
-
 	for _, table := range []*reconcile.File{&in.Export, &in.Log, &in.Ledger} {
 		file, err := os.Open(table.Name)
 		if err != nil {
@@ -144,11 +146,10 @@ func (a *app) runReconcile(in reconcile.Input) error {
 		return err
 	}
 
-	a.warnOfIgnoredLedgerStates(result.States)
 	if err := a.printReconcileReasons(result.Rows); err != nil {
 		return err
 	}
-	if err := a.printLedgerStateCounts(result.States); err != nil {
+	if err := a.printLedgerStateCounts(in.StateColumn, result.States); err != nil {
 		return err
 	}
 	return a.printRequestsMissingFromLedger(in.Log.Name, result.Misses)
@@ -179,39 +180,17 @@ func (a *app) printReconcileReasons(rows []reconcile.Row) error {
 	return printTable(a.stderr, lines...)
 }
 
-// warnOfIgnoredLedgerStates says so if the state of the work has not decided the verdicts.
-func (a *app) warnOfIgnoredLedgerStates(states reconcile.States) {
-	const keepRows = "The ledger must also have the work that is under way, or those keys are freed and run twice."
-	switch {
-	case len(states.Columns) > 1:
-		fmt.Fprintf(a.stderr, "warning: nothing is committed, because the ledger has several state columns: %s.\n"+
-			"Name one with --state-column, or give --state-column none if every row is done.\n\n",
-			printableCell(strings.Join(states.Columns, ", ")))
-	case states.Only != "":
-		fmt.Fprintf(a.stderr, "warning: every row counts as done, because all rows of the ledger have the state %.60q.\n"+
-			"Name the finished states with --done.\n%s\n\n", states.Only, keepRows)
-	case states.AllDone:
-		fmt.Fprintf(a.stderr, "warning: every row counts as done, because the ledger has no state column.\n"+
-			"Save a column named state, or name yours with --state-column.\n%s\n\n", keepRows)
-	case states.DoneByHTTPStatus:
-		fmt.Fprintf(a.stderr, "warning: rows count as done only because the column %s has a 2xx, "+
-			"which some receivers also give to a refusal.\n"+
-			"Name the column with the outcome of the work with --state-column, and its finished states with --done.\n\n",
-			printableCell(states.Columns[0]))
-	}
-}
-
 // maxLedgerStatesShown is how many different states are printed.
 const maxLedgerStatesShown = 20
 
 // printLedgerStateCounts counts the states in the ledger's rows of the uncertain keys.
-func (a *app) printLedgerStateCounts(states reconcile.States) error {
-	if len(states.Counts) == 0 {
+func (a *app) printLedgerStateCounts(column string, states []reconcile.StateCount) error {
+	if len(states) == 0 {
 		return nil
 	}
-	fmt.Fprintf(a.stderr, "\nthe ledger's rows of these keys, by the column %s:\n", printableCell(states.Columns[0]))
+	fmt.Fprintf(a.stderr, "\nthe ledger's rows of these keys, by the column %s:\n", printableCell(column))
 	lines := []string{"ROWS\tDONE\tSTATE"}
-	for _, count := range states.Counts[:min(len(states.Counts), maxLedgerStatesShown)] {
+	for _, count := range states[:min(len(states), maxLedgerStatesShown)] {
 		done := "no"
 		if count.Done {
 			done = "yes"
@@ -219,10 +198,10 @@ func (a *app) printLedgerStateCounts(states reconcile.States) error {
 		lines = append(lines, fmt.Sprintf("%s\t%s\t%.60s",
 			formatThousands(int64(count.Rows)), done, printableCell(cmp.Or(count.State, "(empty)"))))
 	}
-	if more := len(states.Counts) - maxLedgerStatesShown; more > 0 {
+	if more := len(states) - maxLedgerStatesShown; more > 0 {
 		lines = append(lines, "and "+formatThousands(int64(more))+" more states")
 	}
-	if slices.ContainsFunc(states.Counts, func(count reconcile.StateCount) bool { return !count.Done }) {
+	if slices.ContainsFunc(states, func(count reconcile.StateCount) bool { return !count.Done }) {
 		lines = append(lines, "",
 			"Wait for work that is under way, name all finished states with --done, or settle a final failure by hand.",
 			"Do not remove these rows from the ledger: their keys would be freed, and could run twice.")

@@ -37,36 +37,40 @@ after,alice,order-0101,POST /orders/101/pay,201
 		args := []string{"reconcile", export, "--log", log, "--ledger", save("ledger.csv", ledger, age)}
 		return runCommand(t, nil, "", append(args, flags...)...)
 	}
-	const authoritative = "--ledger-is-authoritative"
-	cli.assertResultMatches(reconcile(begins+ends, 0),
+	const authoritative, stateless = "--ledger-is-authoritative", "--state-column=none"
+	cli.assertResultMatches(reconcile(begins+ends, 0, stateless),
 		exitOK, `\n1 +committed .*\n29 +none +the log lacks.*\n1 +none .*`+authoritative+` was not given\n$`)
-	cli.assertResultMatches(reconcile(begins+ends, time.Second, authoritative), exitOK, `\n1 +none +the ledger is older`)
-	cli.assertResultMatches(reconcile(begins, 0, authoritative),
+	cli.assertResultMatches(reconcile(begins+ends, time.Second, authoritative, stateless), exitOK, `\n1 +none +the ledger is older`)
+	cli.assertResultMatches(reconcile(begins, 0, authoritative, stateless),
 		exitOK, `the ledger lacks: 1\n.*\n5 +POST /orders/\*/pay +alice +order-0101\n$`)
-	bad := reconcile(begins+"alice\n"+ends, 0, authoritative)
+	bad := reconcile(begins+"alice\n"+ends, 0, authoritative, stateless)
 	if cli.assertResultMatches(bad, exitUsage, "no verdicts were written: .*ledger.csv: line 4: "); bad.stdout != "" {
 		t.Errorf("reconcile with a malformed ledger printed %q, want no verdicts", bad.stdout)
 	}
 	cli.assertResultMatches(runCommand(t, nil, "", "reconcile", export, "--log", log), exitUsage, "--ledger are required")
 
 	const mixed = "customer,key,state\nalice,order-0100,paid\nalice,order-0001,Gebucht\nalice,order-0002,\nalice,order-0101,paid\n"
-	cli.assertResultMatches(reconcile(mixed, 0, authoritative), exitOK, `^ref,.*\n(.*,,,.*\n)+KEYS`,
+	cli.assertResultMatches(reconcile(mixed, 0, authoritative, "--state-column=state", "--done=paid"), exitOK, `^ref,.*\n(.*,,,.*\n)+KEYS`,
 		`column state:\n.*\n1 +no +\(empty\)\n1 +no +Gebucht\n\n.*--done.*\nDo not remove`)
-	cli.assertResultMatches(reconcile(mixed, 0, "--done", "paid, gebucht"), exitOK, `\n1 +committed `, `\n1 +yes +Gebucht\n`)
-	cli.assertResultMatches(reconcile(begins, 0), exitOK, "warning: every row counts as done, because the ledger has no state column")
-	cli.assertResultMatches(reconcile("customer,key,state\nalice,order-0100,OK\nalice,order-0001,OK\n", 0), exitOK,
-		`warning: every row counts as done.* "OK"`, `\n1 +committed `)
-	const two = "customer,key,status,billing_state\nalice,order-0001,paid,CA\n"
-	cli.assertResultMatches(reconcile(two, 0), exitOK, "warning: nothing is committed.*: status, billing_state")
-	cli.assertResultMatches(reconcile(two, 0, "--state-column", "status"), exitOK, `\n1 +committed `)
-	cli.assertResultMatches(reconcile(begins, 0, "--done", "paid"), exitUsage, "no verdicts were written: .*--done needs a state column")
-	cli.assertResultMatches(reconcile(mixed, 0, "--done", "paid", "--state-column", "none"), exitUsage, "--state-column is none")
-	cli.assertResultMatches(reconcile(mixed, 0, "--done", "paid,"), exitUsage, "--done has an empty state")
-	cli.assertResultMatches(reconcile(mixed, 0, "--done", ""), exitUsage, "--done has an empty state")
-	cli.assertResultMatches(reconcile(mixed, 0, "--state-column", ""), exitUsage, "--state-column is empty")
+	cli.assertResultMatches(reconcile(mixed, 0, "--state-column=state", "--done", "paid, gebucht"),
+		exitOK, `\n1 +committed `, `\n1 +yes +Gebucht\n`)
 
 	const responses = "customer,key,http_status,resultCode\nalice,order-0001,200,Refused\n"
-	cli.assertResultMatches(reconcile(responses, 0), exitOK, "warning: .* http_status has a 2xx", `\n1 +committed `)
+	for flags, want := range map[string]string{
+		"":                                  "--state-column is required",
+		"--done=200":                        "--state-column is required",
+		"--state-column= --done=200":        "--state-column is required",
+		"--state-column=http_status":        "--done is required",
+		"--state-column=none --done=paid":   "--state-column is none",
+		"--state-column=state --done=paid,": "--done has an empty state",
+		"--state-column=state --done=":      "--done has an empty state",
+	} {
+		got := reconcile(responses, 0, strings.Fields(flags)...)
+		if got.code != exitUsage || got.stdout != "" || !strings.Contains(got.stderr, want) {
+			t.Errorf("reconcile %s: %+v, want exit code 2, no verdicts and %q", flags, got, want)
+		}
+	}
+	cli.assertResultMatches(reconcile(responses, 0, "--state-column=resultCode", "--done=Authorised"), exitOK, `\n1 +no +Refused\n`)
 	for _, flags := range documentedReconcileFlags(t) {
 		cli.assertResultMatches(reconcile(responses, 0, flags...), exitUsage, `no column "state".* has http_status, resultCode`)
 		cli.assertResultMatches(reconcile("customer,key\nalice,order-0001\n", 0, flags...), exitUsage, `no column "state": save`)
@@ -76,7 +80,7 @@ after,alice,order-0101,POST /orders/101/pay,201
 		}
 	}
 
-	verdicts := reconcile(begins+ends, 0, authoritative).stdout
+	verdicts := reconcile(begins+ends, 0, authoritative, stateless).stdout
 	cli.assertResultMatches(cli.run(verdicts, "resolve", "--from", "-", "--reason", "the ledger", "--actor", "alice", "--yes-all", "1"),
 		exitOK)
 	cli.assertKeyStatuses("committed", "released", "uncertain")

@@ -133,6 +133,12 @@ func (e Effect) ExtraColumns() iter.Seq2[string, string] {
 	}
 }
 
+// WithoutColumn returns the effect without one of its extra columns.
+func (e Effect) WithoutColumn(name string) Effect {
+	e.extraColumns = slices.DeleteFunc(slices.Clone(e.extraColumns), func(c extraColumn) bool { return SameColumn(c.name, name) })
+	return e
+}
+
 // plainText returns a cell, a JSON string without its quotes, or other JSON as it is written.
 func (c extraColumn) plainText() string {
 	text := c.text

@@ -25,7 +25,7 @@ func BenchmarkRun(b *testing.B) {
 			for b.Loop() {
 				result := mustReconcile(b, Input{
 					Export: openInputFile(b, dir, "open"), Log: openInputFile(b, dir, "log"),
-					Ledger: openInputFile(b, dir, "ledger"), Authoritative: true,
+					Ledger: openInputFile(b, dir, "ledger"), Authoritative: true, StateColumn: NoStateColumn,
 				})
 				if err := result.WriteCSV(io.Discard); err != nil {
 					b.Fatal(err)

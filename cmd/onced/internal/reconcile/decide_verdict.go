@@ -34,9 +34,7 @@ func (rc *reconciler) decideKeyInLedger(row *Row, logged *loggedRequest) {
 	switch similar := rc.search.notInLedger[logged.name.normalized()]; {
 	case found.otherRow > 0:
 		row.Reason, row.LedgerLine = severalRows, found.otherRow
-	case len(rc.states.Columns) > 1:
-		row.Reason = severalStateColumns
-	case found.notDone > 0 && !rc.states.AllDone:
+	case found.notDone > 0:
 		row.Reason, row.LedgerLine = notDone, found.notDone
 	case logged.ofKey.logLineOnOtherRoute(logged.route) > 0:
 		row.Reason, row.LogLine = usedElsewhere, logged.ofKey.logLineOnOtherRoute(logged.route)

@@ -3,7 +3,6 @@ package reconcile
 import (
 	"bytes"
 	"encoding/json/jsontext"
-	"slices"
 
 	"github.com/onced/onced/cmd/onced/internal/outcomefile"
 )
@@ -32,14 +31,16 @@ func (rc *reconciler) readLedger() error {
 		if requests.uncertain == nil {
 			return nil
 		}
+		if rc.StateColumn != NoStateColumn {
+			effect = effect.WithoutColumn(rc.StateColumn) // the state is internal, and the customer gets the response
+		}
 		return requests.uncertain.addLedgerRow(effect, done)
 	})
 	if err != nil {
 		return err
 	}
 	rc.search.addKeysNotInLedger(rc.requestsByKey)
-	hasSuccess := slices.ContainsFunc(rc.successes, func(s successfulRequest) bool { return s.ofKey.inLedger })
-	rc.states, err = states.summarizeStates(hasSuccess)
+	rc.states, err = states.summarizeStates()
 	return err
 }
 

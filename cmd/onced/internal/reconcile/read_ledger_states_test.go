@@ -9,9 +9,11 @@ import (
 )
 
 // inputWithLedger returns the tables of outageWithUnappliedKey("order-0001") with another ledger.
-func inputWithLedger(ledger string) Input {
+func inputWithLedger(column, ledger string) Input {
 	export, log, _ := outageWithUnappliedKey("order-0001").csvTexts()
-	return inputFromTexts(export, log, ledger)
+	in := inputFromTexts(export, log, ledger)
+	in.StateColumn, in.Done = column, []string{"completed", "paid", "refunded", "2xx"}
+	return in
 }
 
 // inputWithLedgerStates has a ledger in which the two requests that succeeded have one state, and the uncertain key has a row for each other.
@@ -20,13 +22,13 @@ func inputWithLedgerStates(column, ofSuccesses string, ofUncertain ...string) In
 	for _, state := range ofUncertain {
 		rows = append(rows, []string{"alice", "order-0001", state, "1"})
 	}
-	return inputWithLedger(formatCSV("customer,key,"+column+",response", rows))
+	return inputWithLedger(column, formatCSV("customer,key,"+column+",response", rows))
 }
 
 func TestOnlyADoneLedgerStateGivesTheVerdictCommitted(t *testing.T) {
 	for want, states := range map[Reason][]string{
-		inLedger: {"completed", "Succeeded", " PAID ", "captured", "settled", "refunded", "disputed", "200", "201.0", "201 Created"},
-		notDone:  {"pending", "created", "authorised", "failed", "0", "1", "Abgelehnt", "", "NULL", "unpaid", "not paid", "402", "302", "2000", "200 declined"},
+		inLedger: {"completed", " PAID ", "refunded", "200", "201.0", "201 Created"},
+		notDone:  {"pending", "succeeded", "authorised", "failed", "0", "1", "Abgelehnt", "", "NULL", "unpaid", "not paid", "402", "302", "2000", "200 declined"},
 	} {
 		for _, state := range states {
 			t.Run(state, func(t *testing.T) {
@@ -51,27 +53,6 @@ func TestStatus202CountsAsDoneOnlyIfTheDoneFlagListsIt(t *testing.T) {
 	}
 }
 
-func TestAnHTTPStatusAsTheOnlyEvidenceIsReported(t *testing.T) {
-	for _, c := range []struct {
-		state, done string
-		want        bool
-	}{
-		{"200", "", true},
-		{"201 Created", "", true},
-		{"2XX", "", true},
-		{"200", "paid 2xx", true},
-		{"200", "200", false},
-		{"paid", "", false},
-		{"202", "", false},
-	} {
-		in := inputWithLedgerStates("status", "200", c.state)
-		in.Done = strings.Fields(c.done)
-		if got := mustReconcile(t, in).States.DoneByHTTPStatus; got != c.want {
-			t.Errorf("state %q with --done %q: reported = %t, want %t", c.state, c.done, got, c.want)
-		}
-	}
-}
-
 func TestAllRowsOfAKeyMustBeDone(t *testing.T) {
 	reconcileAndAssertReasons(t, inputWithLedgerStates("state", "paid", "paid", "refunded"), inLedger)
 	for line, states := range map[int][]string{4: {"pending", "paid"}, 5: {"paid", "pending"}} {
@@ -81,7 +62,7 @@ func TestAllRowsOfAKeyMustBeDone(t *testing.T) {
 	}
 }
 
-func TestDoneFlagReplacesTheDefaultDoneStates(t *testing.T) {
+func TestOnlyTheStatesOfTheDoneFlagAreDone(t *testing.T) {
 	for state, want := range map[string]Reason{
 		"AUSGEFU\u0308HRT": inLedger, "1": inLedger,
 		"-1": notDone, "completed": notDone, "200": notDone, "Gebucht": notDone,
@@ -92,53 +73,26 @@ func TestDoneFlagReplacesTheDefaultDoneStates(t *testing.T) {
 	}
 }
 
-func TestALedgerWithOneStateCountsAsDone(t *testing.T) {
-	for _, state := range []string{"Abgeschlossen", "1", "OK", "renewed"} {
-		if got := reconcileAndAssertReasons(t, inputWithLedgerStates("state", state, state), inLedger).States; !got.AllDone || got.Only != state {
-			t.Errorf("a ledger whose only state is %q: %+v, want AllDone, and that state as Only", state, got)
-		}
-	}
-	for _, state := range []string{"", "NULL", "(null)", "-", "Pending", "created", "authorized", "NEW", "on_hold", "card_declined", "500"} {
-		t.Run(state, func(t *testing.T) {
-			reconcileAndAssertReasons(t, inputWithLedgerStates("state", state, state), notDone)
-		})
-	}
-	if got := reconcileAndAssertReasons(t, inputWithLedgerStates("state", "paid", "paid"), inLedger).States; got.AllDone {
-		t.Errorf("a ledger whose only state is paid: %+v, want AllDone false, since that state needs no warning", got)
-	}
-	const failedOnly = "customer,key,state\nalice,order-0001,Abgelehnt\n"
-	reconcileAndAssertReasons(t, inputWithLedger(failedOnly), notDone)
-	// The shop returns 200 for a decline, and only a row from before the log has another state.
-	reconcileAndAssertReasons(t, inputWithLedger(failedOnly+"carol,b,Abgelehnt\ncarol,c,Abgelehnt\ndave,earlier,Gebucht\n"), notDone)
-}
-
-func TestTheStateColumnIsFoundByItsName(t *testing.T) {
-	for _, column := range []string{
-		"state", "STATUS", "payment_status", "Payment Status", "paymentStatus",
-		"statusCode", "HTTPStatus", "order.state", "Status (neu)",
-	} {
-		t.Run(column, func(t *testing.T) {
-			reconcileAndAssertReasons(t, inputWithLedgerStates(column, "paid", "created"), notDone)
-		})
-	}
-	for _, column := range []string{"statement", "real_estate", "BankStatement", "STATEMENT_ID", "note"} {
-		if got := reconcileAndAssertReasons(t, inputWithLedgerStates(column, "paid", "failed"), inLedger).States; !got.AllDone || got.Only != "" {
-			t.Errorf("a ledger with the column %s: %+v, want AllDone, as without a state column", column, got)
-		}
-	}
-}
-
-func TestSeveralStateColumnsCommitNothing(t *testing.T) {
-	const ledger = "customer,key,status,Billing State,Ergebnis\ncarol,b,paid,NY,1\ncarol,c,paid,NY,1\n"
+func TestOnlyTheNamedColumnHasTheState(t *testing.T) {
+	const ledger = "customer,key,status,Billing State,Ergebnis\ncarol,b,paid,NY,0\ncarol,c,paid,NY,0\nalice,order-0001,paid,CA,0\n"
 	for column, want := range map[string]Reason{
-		"": severalStateColumns, "Status": inLedger, "billing_state": notDone,
-		"ergebnis": notDone, NoStateColumn: inLedger,
+		"Status": inLedger, "billing_state": notDone, "ergebnis": notDone, NoStateColumn: inLedger,
 	} {
-		in := inputWithLedger(ledger + "alice,order-0001,paid,CA,0\n")
-		in.StateColumn = column
-		t.Run(column, func(t *testing.T) { reconcileAndAssertReasons(t, in, want) })
+		t.Run(column, func(t *testing.T) { reconcileAndAssertReasons(t, inputWithLedger(column, ledger), want) })
 	}
-	reconcileAndAssertReasons(t, inputWithLedger(ledger), notInLedger)
+}
+
+func TestTheStateIsNoPartOfTheResponse(t *testing.T) {
+	for ledger, want := range map[string]string{
+		"customer,key,State,id\nalice,order-0001,paid,p1\n":                               `{"id":"p1"}`,
+		"customer,key,state,id\nalice,order-0001,paid,p1\nalice,order-0001,refunded,p1\n": `{"id":"p1"}`,
+		"customer,key,state\nalice,order-0001,paid\n":                                     "",
+		`{"customer":"alice","key":"order-0001","id":7,"state":"paid"}`:                   `{"id":7}`,
+	} {
+		if got := reconcileAndAssertReasons(t, inputWithLedger("state", ledger), inLedger).Rows[0].Response; string(got) != want {
+			t.Errorf("response from the ledger %q = %s, want %s", ledger, got, want)
+		}
+	}
 }
 
 func TestStatesInJSONLedgersDecideTheVerdict(t *testing.T) {
@@ -150,26 +104,22 @@ func TestStatesInJSONLedgersDecideTheVerdict(t *testing.T) {
 		own + `,"status":null}` + "\n" + other + `,"status":null}`:    notDone,
 		own + `,"status":"paid","Status":"new"}`:                      notDone,
 		own + "}\n" + other + `,"status":"paid"}`:                     notDone,
-		own + `,"status":"paid"}` + "\n" + other + `,"state":"paid"}`: severalStateColumns,
+		own + `,"state":"paid"}` + "\n" + other + `,"status":"paid"}`: notDone,
 	} {
-		t.Run(ledger, func(t *testing.T) { reconcileAndAssertReasons(t, inputWithLedger(ledger), want) })
+		t.Run(ledger, func(t *testing.T) { reconcileAndAssertReasons(t, inputWithLedger("status", ledger), want) })
 	}
 }
 
 func TestAStateColumnThatIsMissingIsRefused(t *testing.T) {
-	for want, change := range map[string]func(in *Input){
-		"ledger.csv: --done needs a state column": func(in *Input) { in.Done = []string{"paid"} },
-		`there is no column "outcome"`:            func(in *Input) { in.StateColumn = "outcome" },
-	} {
-		in := inputWithLedgerStates("result", "paid", "pending")
-		change(&in)
-		if result, err := Run(in); result != nil || err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("Run without the state column: error = %v, want %q and no result", err, want)
-		}
+	in := inputWithLedgerStates("state", "paid", "paid")
+	in.StateColumn = "outcome"
+	const want = `there is no column "outcome"`
+	if result, err := Run(in); result != nil || err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("Run without the state column: error = %v, want %q and no result", err, want)
 	}
 }
 
-// randomDoneAndNotDoneStates returns the states of one shop. Those that are not done have no word of the default.
+// randomDoneAndNotDoneStates returns the states of one shop.
 func randomDoneAndNotDoneStates(rng *rand.Rand) (done, others []string) {
 	words := []string{"Gebucht", "Abgelehnt", "0", "1", "-1", "t", "f", "已支付", "en attente", "ok", "paid?", "not completed", "a,b", "302"}
 	for range 4 {
@@ -190,7 +140,7 @@ func TestNoRowThatIsNotDoneIsCommitted(t *testing.T) {
 		done, others := randomDoneAndNotDoneStates(rng)
 		all := slices.Concat(done, others)
 
-		rows := [][]string{{"dave", "earlier-1", done[0], "1"}, {"dave", "earlier-2", others[0], "1"}} // so the states are mixed
+		var rows [][]string
 		statesOf := map[customerAndKey][]string{}
 		for _, row := range o.ledger {
 			for range 1 + rng.IntN(4)/3 {
@@ -204,11 +154,7 @@ func TestNoRowThatIsNotDoneIsCommitted(t *testing.T) {
 		export, log, _ := o.csvTexts()
 		column := []string{"state", "Status", "payment_status", "orderState"}[rng.IntN(4)]
 		in := inputFromTexts(export, log, formatCSV("customer,key,"+column+",response", rows))
-		if rng.IntN(2) == 0 {
-			in.Done = done
-		} else {
-			done = done[2:] // the default lacks the shop's own words
-		}
+		in.StateColumn, in.Done = column, done
 
 		for _, row := range mustReconcile(t, in).Rows {
 			states, want := statesOf[newCustomerAndKey(row.Customer, row.Key)], ""

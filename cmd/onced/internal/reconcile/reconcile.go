@@ -24,8 +24,8 @@ type Input struct {
 	// Authoritative is the operator's word that no effect can exist without its row in the ledger.
 	Authoritative bool
 
-	Done        []string // the states of work that took effect, none of them empty; without any, DefaultDone
-	StateColumn string   // if it is empty, the column is found by its name
+	Done        []string // the states of work that took effect, none of them empty
+	StateColumn string   // the column with the state of a row, or NoStateColumn
 }
 
 // Row is what was found for one uncertain key.
@@ -48,8 +48,8 @@ type Miss struct {
 // Result has a row for each key of the export, in its order.
 type Result struct {
 	Rows   []Row
-	Misses []Miss // on the routes of uncertain keys, in the order of the log
-	States States
+	Misses []Miss       // on the routes of uncertain keys, in the order of the log
+	States []StateCount // of the rows of uncertain keys, most rows first
 }
 
 // reconciler holds the state of one Run, and decides the verdict on each uncertain key. Only Run
@@ -88,7 +88,7 @@ type reconciler struct {
 	successes     []successfulRequest
 	routes        map[string]*routeLedgerCoverage
 	search        *nearMatchSearch
-	states        States
+	states        []StateCount
 }
 
 // Run reads the three files. An error names the file and the line, and there is then no result.

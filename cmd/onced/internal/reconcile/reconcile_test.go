@@ -72,7 +72,10 @@ func (o *outageInputTables) csvTexts() (export, log, ledger string) {
 
 func inputFromTexts(export, log, ledger string) Input {
 	file := func(name, text string) File { return File{strings.NewReader(text), name, exportTime} }
-	return Input{Export: file("open.csv", export), Log: file("log.csv", log), Ledger: file("ledger.csv", ledger), Authoritative: true}
+	return Input{
+		Export: file("open.csv", export), Log: file("log.csv", log), Ledger: file("ledger.csv", ledger),
+		Authoritative: true, StateColumn: NoStateColumn,
+	}
 }
 
 func mustReconcile(t testing.TB, in Input) *Result {

@@ -32,11 +32,8 @@ const (
 	borrowedKeys  Reason = "this route uses the keys of another route: keep only one of them in both tables"
 )
 
-// The ledger has the key, and does not say that its work is done.
-const (
-	notDone             Reason = "the ledger's row has no state that --done names"
-	severalStateColumns Reason = "the ledger has several state columns: name one with --state-column"
-)
+// notDone says that the ledger has the key, and does not say that its work is done.
+const notDone Reason = "the ledger's row has no state that --done names"
 
 // The ledger lacks the key, and that proves nothing.
 const (
