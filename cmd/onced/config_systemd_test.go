@@ -61,7 +61,7 @@ func TestCommandsWarnIfTheUnitSetsADirectoryInAnotherWay(t *testing.T) {
 	runCommand(t, nil, "", "init", "--dir", root+"/etc", "onced=10.0.0.1").assertExitAndOutput(t, exitOK)
 	unit, err := os.ReadFile("../../deploy/systemd/onced.service")
 	moved := strings.NewReplacer("/etc/", root+"/etc/", "%S", root+"/lib").Replace(string(unit))
-	if err := errors.Join(err, os.MkdirAll(dropIns, 0o700), os.Mkdir(root+"/etc/onced/archive.env", 0o700),
+	if err := errors.Join(err, os.MkdirAll(dropIns, 0o700),
 		os.WriteFile(root+"/etc/systemd/system/onced.service", []byte(moved), 0o600),
 		os.WriteFile(root+"/dirs.env", []byte("ONCED_DATA_DIR='/my data'\r\n"), 0o600),
 		os.WriteFile(root+"/other.env", []byte("GOMEMLIMIT=1GiB\n"), 0o600)); err != nil {

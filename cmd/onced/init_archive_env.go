@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/internal/archive"
+	"github.com/onced/onced/internal/archive/target"
 	"github.com/onced/onced/internal/textfile"
 )
 
@@ -37,9 +38,21 @@ func checkArchiveVariables(text []byte) error {
 		return err
 	}
 
-	url := variables["ONCED_ARCHIVE"]
+	if err := refuseUnknownVariables(variables); err != nil {
+		return err
+	}
+	url := variables[archiveVariable]
 	if url == "" {
 		return errors.New("it does not set ONCED_ARCHIVE, so the nodes would not archive")
+	}
+	if err := refuseRelativeArchive(url); err != nil {
+		return err
+	}
+
+	if isS3, err := target.CheckS3URL(url, func(name string) string { return variables[name] }); err != nil {
+		return err
+	} else if isS3 {
+		url = "" // ParseSettings would complete it with the variables of this shell
 	}
 	const unitDataDir = "/var/lib/onced"
 	_, err = archive.ParseSettings(url, variables["ONCED_ARCHIVE_KEEP"], variables["ONCED_ARCHIVE_BASE_EVERY"], unitDataDir)

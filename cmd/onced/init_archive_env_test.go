@@ -32,26 +32,38 @@ func TestArchiveFileIsRefusedWithoutShowingASecret(t *testing.T) {
 	t.Parallel()
 	const archive = "ONCED_ARCHIVE=/mnt/archive\n"
 	for text, want := range map[string]string{
-		"":                                       "does not set ONCED_ARCHIVE",
-		"AWS_SECRET_ACCESS_KEY=hush":             "does not set ONCED_ARCHIVE",
-		archive + "ONCED_ARCHIVE=":               "does not set ONCED_ARCHIVE",
-		archive + "export AWS_SECRET=hush":       "line 2",
-		archive + "AWS_SECRET = hush":            "line 2",
-		archive + "AWS_SECRET=hush # old":        "line 2",
-		archive + `AWS_SECRET="hush$1"`:          "line 2",
-		archive + "AWS_SECRET=“hush”":            "curly quotes",
-		archive + "hush":                         "line 2",
-		"# hush \\\n" + archive:                  "line 1",
-		"# hush\rONCED_ARCHIVE=/mnt/archive\r":   "CR alone",
-		"ONCED_ARCHIVE=s3://acme?region=a&hush":  "line 1",
-		"ONCED_ARCHIVE=s3://id:hush@acme":        "contains credentials",
-		"ONCED_ARCHIVE=/var/lib/onced/archive":   "would be lost",
-		archive + "ONCED_ARCHIVE_KEEP='a while'": "use a duration",
+		"":                                                       "does not set ONCED_ARCHIVE",
+		"AWS_SECRET_ACCESS_KEY=hush":                             "does not set ONCED_ARCHIVE",
+		archive + "ONCED_ARCHIVE=":                               "does not set ONCED_ARCHIVE",
+		archive + "export AWS_SECRET=hush":                       "line 2",
+		archive + "AWS_SECRET = hush":                            "line 2",
+		archive + "AWS_SECRET=hush # old":                        "line 2",
+		archive + `AWS_SECRET="hush$1"`:                          "line 2",
+		archive + "AWS_SECRET=“hush”":                            "curly quotes",
+		"ONCED_ARCHIVE=archive":                                  "relative directory",
+		"ONCED_ARCHIV=/mnt/hush":                                 "did you mean ONCED_ARCHIVE?",
+		archive + "ONCED_ARCHIVE_KEPP=72h":                       "did you mean ONCED_ARCHIVE_KEEP?",
+		archive + "onced_archive_keep=72h":                       "did you mean ONCED_ARCHIVE_KEEP?",
+		"ONCED_ARCHIVE=s3://acme\nAWS_ENDPOINT_URL=hush.example": "must be https://host",
+		archive + "hush":                                         "line 2",
+		"# hush \\\n" + archive:                                  "line 1",
+		"# hush\rONCED_ARCHIVE=/mnt/archive\r":                   "CR alone",
+		"ONCED_ARCHIVE=s3://acme?region=a&hush":                  "line 1",
+		"ONCED_ARCHIVE=s3://id:hush@acme":                        "contains credentials",
+		"ONCED_ARCHIVE=/var/lib/onced/archive":                   "would be lost",
+		archive + "ONCED_ARCHIVE_KEEP='a while'":                 "use a duration",
 	} {
 		_, err := readArchiveText(t, text)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
 			t.Errorf("reading %q: error = %v, want one with %q and without the secret", text, err, want)
 		}
+	}
+}
+
+func TestArchiveFileIsCheckedWithoutTheShellsVariables(t *testing.T) {
+	t.Setenv("AWS_ENDPOINT_URL", "no URL")
+	if _, err := readArchiveText(t, "ONCED_ARCHIVE=s3://acme"); err != nil {
+		t.Errorf("error = %v, want none", err)
 	}
 }
 

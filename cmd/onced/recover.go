@@ -191,9 +191,6 @@ func (f *restoreOrRecoverFlags) loadNodeConfig(a *app, cmd *cobra.Command) (c se
 	a.saveOverriddenSettingsAndFlags(&c, cmd, f.config)
 	f.checker.Context, f.checker.Config, f.checker.Clock = cmd.Context(), c, r.Now
 	f.checker.Warn = func(s string) { fmt.Fprintln(a.stderr, "warning:", s) }
-	if file := findUnloadedArchiveEnvFile(cmd, cmp.Or(f.config, a.getenv("ONCED_CONFIG")), values); file != "" {
-		f.checker.Warn(archiveMayBeNewerWarning(file))
-	}
 	r.NoHold, r.Approver, r.Forks = f.noHold, &f.checker, &f.checker
 
 	if f.notBefore != "" {

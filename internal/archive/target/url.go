@@ -34,7 +34,7 @@ func Open(rawURL string) (Target, error) {
 	case rawURL == "":
 		return nil, errors.New("the archive's URL is empty")
 	case strings.EqualFold(scheme, "s3") && scheme != rawURL:
-		at, err := parseS3URL(rest)
+		at, err := parseS3URL(rest, os.Getenv)
 		if err != nil {
 			return nil, fmt.Errorf("the archive's URL is not valid: %w", err)
 		}
@@ -50,6 +50,18 @@ func Open(rawURL string) (Target, error) {
 			"write a path, file:///path, or s3://bucket/prefix?endpoint=https://host")
 	}
 	return openDirectory(rawURL)
+}
+
+// CheckS3URL reports whether rawURL names a bucket, and whether a process with the variables of getenv would accept it.
+func CheckS3URL(rawURL string, getenv func(string) string) (isS3 bool, err error) {
+	scheme, rest, hasScheme := strings.Cut(rawURL, "://")
+	if !hasScheme || !strings.EqualFold(scheme, "s3") {
+		return false, nil
+	}
+	if _, err := parseS3URL(rest, getenv); err != nil {
+		return true, fmt.Errorf("the archive's URL is not valid: %w", err)
+	}
+	return true, nil
 }
 
 // IsPath reports whether Open takes rawURL as a plain path, and not as a URL or an attempt at one.
@@ -84,8 +96,8 @@ type s3Location struct {
 }
 
 // parseS3URL reads what follows s3://. The variables of the AWS tools fill in missing parameters.
-func parseS3URL(rest string) (s3Location, error) {
-	secret := strings.TrimSpace(os.Getenv("AWS_SECRET_ACCESS_KEY"))
+func parseS3URL(rest string, getenv func(string) string) (s3Location, error) {
+	secret := strings.TrimSpace(getenv("AWS_SECRET_ACCESS_KEY"))
 	// A short secret, as of a test server, may well be a bucket's name too.
 	if strings.Contains(rest, "@") || len(secret) >= 20 && strings.Contains(rest, secret) {
 		return s3Location{}, errors.New("it contains credentials; " + credentialsHint)
@@ -123,8 +135,8 @@ func parseS3URL(rest string) (s3Location, error) {
 	if prefix != "" {
 		at.prefix = prefix + "/"
 	}
-	at.region = cmp.Or(parameters.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
-	endpoint := cmp.Or(parameters.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"),
+	at.region = cmp.Or(parameters.Get("region"), getenv("AWS_REGION"), getenv("AWS_DEFAULT_REGION"))
+	endpoint := cmp.Or(parameters.Get("endpoint"), getenv("AWS_ENDPOINT_URL_S3"), getenv("AWS_ENDPOINT_URL"),
 		amazonEndpoint(at.region))
 	if strings.Contains(at.region+endpoint, "\r") {
 		return s3Location{}, errors.New("AWS_REGION or AWS_ENDPOINT_URL " + CarriageReturnHint)

@@ -13,7 +13,7 @@ import (
 	"github.com/onced/onced/internal/pki"
 )
 
-// ArchiveFile has the variables of the archive, for the systemd unit. The operator writes it.
+// ArchiveFile has the variables of the archive, beside a node's settings. The operator writes it.
 const ArchiveFile = "archive.env"
 
 // Join is what a new node needs to join a running cluster.

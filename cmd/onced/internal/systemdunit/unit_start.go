@@ -61,7 +61,7 @@ func resolveStartOfText(unit, text string, readFile func(path string) ([]byte, e
 		if err != nil && !(optional && errors.Is(err, fs.ErrNotExist)) {
 			return Start{}, err
 		}
-		maps.Copy(variables, parseEnvironmentFile(string(content)))
+		maps.Copy(variables, ParseEnvironmentFile(string(content)))
 	}
 
 	var command []string
@@ -85,8 +85,8 @@ func resolveStartOfText(unit, text string, readFile func(path string) ([]byte, e
 
 var assignmentPattern = regexp.MustCompile(`(?m)^[ \t]*(\w+)[ \t]*=[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)"|(.*))`)
 
-// parseEnvironmentFile reads assignments as systemd.exec(5) describes them, but keeps backslashes.
-func parseEnvironmentFile(text string) map[string]string {
+// ParseEnvironmentFile reads assignments as systemd.exec(5) describes them, but keeps backslashes.
+func ParseEnvironmentFile(text string) map[string]string {
 	variables := map[string]string{}
 	for _, m := range assignmentPattern.FindAllStringSubmatch(text, -1) {
 		variables[m[1]] = m[2] + m[3] + strings.TrimSpace(m[4])

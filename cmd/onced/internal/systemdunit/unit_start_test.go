@@ -57,7 +57,7 @@ func FuzzParseEnvironmentFile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, value string) {
 		value = strings.ReplaceAll(value, "'", "")
 		want := map[string]string{"A": value, "Z": "1"}
-		if got := parseEnvironmentFile("A='" + value + "'\nZ=1\n"); !reflect.DeepEqual(got, want) {
+		if got := ParseEnvironmentFile("A='" + value + "'\nZ=1\n"); !reflect.DeepEqual(got, want) {
 			t.Errorf("variables = %q, want %q", got, want)
 		}
 	})

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/onced/onced/cmd/onced/internal/clusterdir"
+	"github.com/onced/onced/cmd/onced/internal/systemdunit"
+	"github.com/onced/onced/internal/archive/target"
+	"github.com/onced/onced/internal/textfile"
+)
+
+const archiveVariable = "ONCED_ARCHIVE"
+
+var (
+	// s3VariablePattern matches the variables that the S3 client reads from the process.
+	s3VariablePattern = regexp.MustCompile(`^(AWS_.*|SSL_CERT_.*|(?i:.*_PROXY))$`)
+	// archiveEnvLinePattern matches a line that systemd does not skip as an error.
+	archiveEnvLinePattern = regexp.MustCompile(`^\s*($|[#;]|\w+\s*=)`)
+)
+
+func archiveEnvBeside(configFile string) string {
+	return filepath.Join(filepath.Dir(configFile), clusterdir.ArchiveFile)
+}
+
+// loadArchiveEnv adds the variables of the archive.env beside a node's settings to the environment, as the
+// systemd unit does. If a flag or a variable names another archive, or none, the file does not apply.
+func (a *app) loadArchiveEnv(cmd *cobra.Command, configFile string) error {
+	if configFile == "" {
+		return nil
+	}
+	file := archiveEnvBeside(configFile)
+	variables, err := readArchiveEnv(file)
+
+	given := a.getenv(archiveVariable)
+	isGiven := given != ""
+	if cmd.Flags().Changed("archive") {
+		given, isGiven = cmd.Flag("archive").Value.String(), true
+	}
+	switch {
+	case isGiven && (err != nil || given != variables[archiveVariable]): // the unit reads the file as root
+		return nil
+	case err != nil:
+		return &exitError{exitRefused, fmt.Sprintf("%s: %v", file, err), `correct the file, or let this user read it. To do without the archive, add --archive ""`}
+	}
+
+	// The credentials of an operator's shell must not mix with the archive's.
+	if !isGiven && variables["AWS_ACCESS_KEY_ID"] != "" {
+		_ = os.Unsetenv("AWS_SESSION_TOKEN")
+	}
+	for name, value := range variables {
+		switch {
+		case strings.HasPrefix(name, envPrefix) && a.getenv(name) == "":
+			others := slices.DeleteFunc(slices.Clone(a.environ), func(assignment string) bool { return assignment == name+"=" })
+			a.environ = append(others, name+"="+value)
+		case s3VariablePattern.MatchString(name) && (!isGiven || os.Getenv(name) == ""):
+			if err := os.Setenv(name, value); err != nil {
+				return startRefusedErrorf("%s: %s: %v", file, name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// readArchiveEnv reads a file as systemd does. A missing file has no variables. Its errors show no line, because
+// that may be a secret.
+func readArchiveEnv(file string) (map[string]string, error) {
+	text, err := textfile.Read(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, rootCause(err)
+	}
+
+	for i, line := range strings.Split(string(text), "\n") {
+		if !archiveEnvLinePattern.MatchString(line) {
+			return nil, fmt.Errorf("line %d: write NAME='value', without export", i+1)
+		}
+	}
+	variables := systemdunit.ParseEnvironmentFile(string(text))
+	return variables, refuseRelativeArchive(variables[archiveVariable])
+}
+
+func refuseRelativeArchive(url string) error {
+	if target.IsPath(url) && !filepath.IsAbs(url) {
+		return errors.New(archiveVariable + " is a relative directory, which each process would look for in another place: begin it with / or s3://")
+	}
+	return nil
+}
+
+// refuseUnknownVariables is for a file. The environment of a process gets only warnings, because orchestrators add to it.
+func refuseUnknownVariables(variables map[string]string) error {
+	var settings, known []string
+	for _, s := range serverSettings {
+		settings, known = append(settings, s.name), append(known, envVariableName(s.name))
+	}
+	for _, name := range slices.Sorted(maps.Keys(variables)) {
+		if !strings.HasPrefix(strings.ToUpper(name), envPrefix) || slices.Contains(known, name) || slices.Contains(clientEnvVariables, name) {
+			continue
+		}
+		advice := ""
+		if near := suggestSpelling(name[len(envPrefix):], settings); near != "" {
+			advice = "did you mean " + envVariableName(near) + "?"
+		}
+		return fmt.Errorf("%s is no setting of a node: %s", name, cmp.Or(advice, "delete its line"))
+	}
+	return nil
+}
