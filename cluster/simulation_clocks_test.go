@@ -214,6 +214,20 @@ func TestNoKeyIsForgottenIfNTPCorrectsTheClocksWithinFourMinutesOfABoot(t *testi
 }
 
 // The node that keeps running would not wait as the leader, but it must name the wait too.
+func TestNoKeyRunsTwiceByDefaultIfNobodyCorrectsTheClocks(t *testing.T) {
+	withRebootSim(t, 3, func(t *testing.T, s *rebootSim) {
+		s.payOrders()
+		s.restart(time.Minute/2, aheadAndBooted, aheadAndBooted, aheadAndBooted)
+		s.decide(&fsm.Command{Op: fsmpb.Op_OP_TICK})
+		time.Sleep(10 * time.Second) // the sweep runs
+		for _, order := range s.paid {
+			if r := s.decide(s.newReserve(order)); r.Code != idem.CodeKeyExpired || !r.Record.Kept {
+				t.Errorf("the retry of %s, 30 days ahead: %v %s, want it refused by its kept record", order, r.Outcome, r.Code)
+			}
+		}
+	})
+}
+
 func TestNoKeyIsForgottenIfOnlyAMajorityReboots(t *testing.T) {
 	withRebootSim(t, 3, func(t *testing.T, s *rebootSim) {
 		s.payOrders()

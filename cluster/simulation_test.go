@@ -452,6 +452,8 @@ func (s *simCluster) runWithFaultsAndVerify(d time.Duration) {
 	clients.Go(func() { sender.sendUntilDone(ctx) })
 	expiries := s.newKeyExpiryChecker()
 	clients.Go(func() { expiries.checkKeysUntilDone(ctx) })
+	kept := s.newKeptKeyChecker()
+	clients.Go(func() { kept.checkKeysUntilDone(ctx) })
 
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(time.Duration(s.rng.Int63n(int64(10 * s.pace))))
@@ -475,6 +477,7 @@ func (s *simCluster) runWithFaultsAndVerify(d time.Duration) {
 	clients.Wait()
 	sender.sendUntilAllOpsCovered()
 	expiries.ensureOneFullExpirySeen()
+	kept.ensureOneKeyForgotten()
 	s.checkAcknowledgedOutcomes()
 	redriver.checkRedriveWorksUntilRestore()
 	s.stopAll()

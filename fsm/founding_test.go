@@ -49,3 +49,45 @@ func TestDefaultsForANewNamespaceChangeNoExistingOne(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheFoundingAtLevel9MakesDefaultKeepItsKeys(t *testing.T) {
+	t.Parallel()
+	for level, want := range map[uint32]bool{8: false, 9: true} {
+		tm := newTestMachine(t)
+		tm.applyEntry(FoundingCommands("first", level)...)
+		tm.applyEntry(FoundingCommands("first", Level)...)
+		tm.backUpAndRestoreWithHold()
+		if ns, _ := tm.m.Namespace(DefaultNamespace); ns.Policy.KeepForever != want {
+			t.Errorf("founded at level %d, upgraded and restored: default has keepForever %t", level, !want)
+		}
+	}
+}
+
+func TestANewNamespaceKeepsItsKeysUnlessItsRequestAsksToForget(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		patch *fsmpb.PolicyPatch
+		keeps bool
+	}{
+		"nothing":            {&fsmpb.PolicyPatch{}, true},
+		"ttl":                {&fsmpb.PolicyPatch{TtlUs: new(int64(second))}, true},
+		"strict":             {&fsmpb.PolicyPatch{Preset: new("strict")}, true},
+		"no-rerun":           {noRerunPolicy(), true},
+		"retention-and-keep": {&fsmpb.PolicyPatch{RetentionUs: new(int64(0)), KeepForever: new(true)}, true},
+		"retention":          {retentionPolicy(0), false},
+		"gateway":            {&fsmpb.PolicyPatch{Preset: new("gateway")}, false},
+		"rerun-expired":      {&fsmpb.PolicyPatch{RerunOnExpired: new(true)}, false},
+		"rerun-lapsed":       {&fsmpb.PolicyPatch{RerunOnLeaseExpiry: new(true)}, false},
+		"off":                {keepForeverPolicy(false), false},
+	} {
+		tm := machineAtFeatureLevel(t, Level)
+		AddNewNamespaceDefaults(c.patch, Level)
+		later := &fsmpb.PolicyPatch{MaxRecords: new(int64(5))}
+		AddNewNamespaceDefaults(later, Level)
+		for _, patch := range []*fsmpb.PolicyPatch{c.patch, later} {
+			if got := tm.mustApply(putNamespaceCmd(name, "", patch)).Namespace.Policy.KeepForever; got != c.keeps {
+				t.Errorf("%s: keepForever is %t after the patch %v", name, got, patch)
+			}
+		}
+	}
+}

@@ -409,7 +409,7 @@ func sameResult(a, b Result) bool {
 			return Namespace{}
 		}
 		n := *ns
-		n.hash, n.lastChangeID, n.Horizon = 0, "", 0
+		n.hash, n.lastChangeID, n.Horizon, n.keptFreeBelow, n.ttlRaisedAt = 0, "", 0, "", 0
 		return n
 	}), cmp.Comparer(func(a, b *fsmpb.Unsettled) bool { return proto.Equal(a, b) }), cmp.AllowUnexported(Namespace{}))
 }

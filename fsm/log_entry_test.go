@@ -43,6 +43,7 @@ func sampleEntryPerOp() map[string]*Entry {
 		"reserve_keyless":        {Op: fsmpb.Op_OP_RESERVE, Key: key1, AttemptId: "attempt-0000000001", LacksEncryptionKey: true},
 		"reserve_sent_key":       {Op: fsmpb.Op_OP_RESERVE, Key: key1, AttemptId: "attempt-0000000001", SentKey: "order 7/é"},
 		"reserve_digest_version": {Op: fsmpb.Op_OP_RESERVE, Key: key1, AttemptId: "attempt-0000000001", DigestVersion: 2},
+		"forget":                 {Op: fsmpb.Op_OP_FORGET, BeforeUs: int64(t0), FromKey: key1, Limit: 500, Reason: "space", NotAfterUs: 9},
 		"abandon":                {Op: fsmpb.Op_OP_ABANDON, Key: key1, AttemptId: "attempt-0000000001", FormerKeys: []string{"former-0001"}, Generation: 2},
 		"encryption_key":         {Op: fsmpb.Op_OP_ENCRYPTION_KEY, EncryptionKey: encKeyA, Force: true, Credential: "admin", NotAfterUs: 9},
 		"commit_omitted":         {Op: fsmpb.Op_OP_COMMIT, Key: key1, Token: 1, ResponseOmitted: true, OutcomeDigest: "o1"},
@@ -306,7 +307,7 @@ func TestTokenlessIsTrueForCallsWithoutAFencingToken(t *testing.T) {
 		c := e.Commands[0]
 		want := c.Op == fsmpb.Op_OP_RESERVE || c.Op == fsmpb.Op_OP_CANCEL || strings.HasPrefix(name, "namespace") || strings.HasPrefix(name, "token") ||
 			strings.HasPrefix(name, "node") && name != "node_info" || c.Op == fsmpb.Op_OP_LEVEL || c.Op == fsmpb.Op_OP_SETTLE || name == "redact" ||
-			c.Op == fsmpb.Op_OP_ENCRYPTION_KEY
+			c.Op == fsmpb.Op_OP_ENCRYPTION_KEY || c.Op == fsmpb.Op_OP_FORGET
 		if Tokenless(c) != want {
 			t.Errorf("Tokenless(%s) = %t, want %t", name, !want, want)
 		}

@@ -58,6 +58,7 @@ type modelRecord struct {
 	byVerdict                           bool   // released by not_applied
 	encryptionKey                       uint64 // of its response
 	kept                                bool   // for ever
+	erased                              bool
 }
 
 type referenceModel struct {
@@ -68,6 +69,7 @@ type referenceModel struct {
 	generation      uint64 // its generation; 0: it was never restored
 	policy          map[string]Policy
 	horizon         map[string]Time
+	ttlRaised       map[string]Time
 	heldSince       map[string]Time         // since when; 0: not held
 	recs            map[string]*modelRecord // "namespace/key"
 	fingerprintKeys map[string]string       // "namespace/fingerprint" to key
@@ -129,7 +131,39 @@ var modelKeyCreationTimes = func() map[string]Time {
 
 // isDueForRemoval reports whether the retention of r is over, and nothing keeps it.
 func (rm *referenceModel) isDueForRemoval(ns string, r *modelRecord) bool {
-	return rm.now >= r.removeAt && !r.kept && (r.state == 'R' || !rm.policy[ns].KeepForever)
+	return rm.now >= rm.endOfRetention(ns, r) && !r.kept && (r.state == 'R' || !rm.policy[ns].KeepForever)
+}
+
+// endOfRetention returns the end of the record's own period, or of its namespace's if that is later.
+func (rm *referenceModel) endOfRetention(ns string, r *modelRecord) Time {
+	p := rm.policy[ns]
+	switch {
+	case rm.level < 9 || r.state == 'R':
+		return r.removeAt
+	case r.created <= rm.ttlRaised[ns]:
+		return max(r.removeAt, r.expires.Add(p.Retention), r.settled.Add(p.TTL+p.Retention))
+	}
+	return max(r.removeAt, r.expires.Add(p.Retention))
+}
+
+// forget removes the outcomes and cancellations that are past their retention, and for which chosen is true.
+func (rm *referenceModel) forget(ns string, chosen func(key string, r *modelRecord) bool) (removed int) {
+	for id, r := range rm.recs {
+		key, ok := strings.CutPrefix(id, ns+"/")
+		if !ok || !chosen(key, r) || r.state == 'P' || r.state == 'R' || rm.now < rm.endOfRetention(ns, r) {
+			continue
+		}
+		born, dated := modelKeyCreationTimes[key]
+		if r.kept && !dated {
+			born = rm.now - (r.expires - r.settled) // no run lasts a day
+		}
+		if !r.rerunExpired || !rm.policy[ns].RerunOnExpired {
+			rm.horizon[ns] = max(rm.horizon[ns], r.created, born)
+		}
+		delete(rm.recs, id)
+		removed++
+	}
+	return removed
 }
 
 // shrinkToKeepForever reduces r to the fields that stay for ever.
@@ -138,6 +172,9 @@ func (r *modelRecord) shrinkToKeepForever() {
 	*r = modelRecord{
 		kept: true, state: was.state, operation: was.operation, outcome: was.outcome, token: was.token, claims: was.claims,
 		created: was.created, settled: was.settled, expires: was.expires, ttl: was.ttl,
+	}
+	if was.erased && was.operation != "" {
+		r.operation = "(redacted)"
 	}
 	if was.state == 'K' {
 		r.effect, r.from, r.until, r.redrives = was.effect, was.from, was.until, was.redrives
@@ -299,7 +336,7 @@ func (rm *referenceModel) applyCommand(c *Command) string {
 				state: 'P', attempt: c.AttemptId, digest: c.RequestDigest, operation: c.Operation, token: rm.lastToken,
 				claims: r.claims + 1, created: created, ttl: p.TTL, retention: p.Retention,
 				rerunLapsed: p.RerunOnLeaseExpiry, rerunExpired: p.RerunOnExpired,
-				spent: spent, credentials: c.CredentialDigest,
+				spent: spent, credentials: c.CredentialDigest, erased: was.erased && column != 'X',
 			}
 
 			if c.RedriveForUs != 0 {
@@ -338,11 +375,11 @@ func (rm *referenceModel) applyCommand(c *Command) string {
 		}
 	case "C":
 		*r = modelRecord{
-			state: 'C', created: rm.now, removeAt: rm.now.Add(p.TTL + p.Retention),
+			state: 'C', created: rm.now, settled: rm.now, expires: rm.now.Add(p.TTL), removeAt: rm.now.Add(p.TTL + p.Retention),
 			ttl: p.TTL, retention: p.Retention, rerunLapsed: p.RerunOnLeaseExpiry, rerunExpired: p.RerunOnExpired,
 		}
 	case "K":
-		r.state, r.removeAt = 'K', rm.now.Add(p.TTL+p.Retention)
+		r.state, r.settled, r.expires, r.removeAt = 'K', rm.now, rm.now.Add(p.TTL), rm.now.Add(p.TTL+p.Retention)
 		r.rerunExpired = r.rerunExpired && p.RerunOnExpired
 	}
 	return answer
@@ -423,7 +460,11 @@ func (rm *referenceModel) redact(ns, key string) string {
 	case column == 'U' || column == 'L' || column == 'D':
 		return "uncertain"
 	}
-	rm.recs[ns+"/"+key].encryptionKey = 0
+	r := rm.recs[ns+"/"+key]
+	r.encryptionKey, r.erased = 0, rm.level >= 9
+	if r.kept {
+		r.shrinkToKeepForever()
+	}
 	return "ok"
 }
 
@@ -442,6 +483,9 @@ func (rm *referenceModel) sweep() (removed, kept int) {
 		case column == 'P' || column == 'U' || column == 'D' || column == 'L' && rm.leaseTime < r.lease.Add(r.ttl+r.retention):
 			continue
 		case column != 'L' && rm.now < r.removeAt, r.kept:
+			continue
+		case column != 'L' && rm.now < rm.endOfRetention(ns, r):
+			r.removeAt = rm.endOfRetention(ns, r)
 			continue
 		case column != 'L' && !rm.isDueForRemoval(ns, r):
 			r.shrinkToKeepForever()
@@ -481,7 +525,7 @@ func TestMachineAgainstModel(t *testing.T) {
 		tm.now = t0 - t0%minute + minute - 30_000 // the end of a minute is near
 		rm := &referenceModel{
 			leaseTime: tm.leaseTime(),
-			policy:    map[string]Policy{}, horizon: map[string]Time{}, heldSince: map[string]Time{},
+			policy:    map[string]Policy{}, horizon: map[string]Time{}, heldSince: map[string]Time{}, ttlRaised: map[string]Time{},
 			recs: map[string]*modelRecord{}, fingerprintKeys: map[string]string{}, keyNeededUntil: map[uint64]Time{},
 		}
 		rm.level = rapid.SampledFrom([]uint32{Level, Level, Level, 6, 3}).Draw(rt, "level")
@@ -496,6 +540,11 @@ func TestMachineAgainstModel(t *testing.T) {
 			patch = proto.CloneOf(patch)
 			if reruns := patch.GetRerunOnExpired() || patch.GetRerunOnLeaseExpiry(); rm.level >= 7 {
 				patch.KeepForever = new(!reruns && rapid.IntRange(0, 3).Draw(rt, "keep") > 0)
+			}
+			patch.TtlUs = ms(rapid.SampledFrom([]int{9, 9, 9, 18}).Draw(rt, "ttl"))
+			patch.RetentionUs = ms(rapid.SampledFrom([]int{7, 7, 7, 25}).Draw(rt, "retention"))
+			if Duration(*patch.TtlUs) > rm.policy[ns].TTL {
+				rm.ttlRaised[ns] = tm.now
 			}
 			tm.putNamespace(ns, patch)
 			rm.policy[ns], _ = ApplyPatch(rm.policy[ns], patch, rm.level)
@@ -535,7 +584,7 @@ func TestMachineAgainstModel(t *testing.T) {
 			rm.now, rm.leaseTime = tm.now, tm.leaseTime()
 
 			ns := nsGen.Draw(rt, "ns")
-			kind := rapid.IntRange(0, 15).Draw(rt, "kind")
+			kind := rapid.IntRange(0, 16).Draw(rt, "kind")
 			if kind < len(ops) && ops[kind] == fsmpb.Op_OP_SWEEP {
 				kind = 12
 			}
@@ -585,6 +634,23 @@ func TestMachineAgainstModel(t *testing.T) {
 				}
 				if got != want {
 					rt.Fatalf("%v: result = %s, want %s as in the model", c, got, want)
+				}
+
+			case 16:
+				if rm.level < 9 {
+					continue
+				}
+				only := rapid.SampledFrom(append([]string{"", ""}, keys...)).Draw(rt, "key")
+				before := tm.now - Time(rapid.SampledFrom([]int{0, 20_000, 50_000}).Draw(rt, "before"))
+				want := rm.forget(ns, func(key string, r *modelRecord) bool { return key == only || only == "" && r.settled < before })
+				got := 0
+				if only == "" {
+					got = tm.forgetInSteps(ns, before, 2)
+				} else {
+					got = tm.apply(&Command{Op: fsmpb.Op_OP_FORGET, Namespace: ns, Key: only}).Removed
+				}
+				if got != want {
+					rt.Fatalf("forget %q before %d removed %d records, want %d as in the model", only, before, got, want)
 				}
 
 			default:
@@ -696,7 +762,7 @@ func assertMatchesModel(rt *rapid.T, rm *referenceModel, m *Machine) {
 			state: letter, attempt: r.AttemptID, digest: r.RequestDigest, operation: r.Operation, token: r.Token,
 			claims: r.Attempt, created: r.CreatedAt, lease: r.LeaseEnd,
 			rerunLapsed: r.RerunOnLeaseExpiry, rerunExpired: r.RerunOnExpired, removeAt: r.RetainedUntil, encryptionKey: r.EncryptionKey,
-			kept: r.Kept,
+			kept: r.Kept, erased: r.Erased,
 		}
 		if e := r.Effect; e != nil {
 			got.from, got.until, got.redrives = e.From, e.Until, e.Redrives

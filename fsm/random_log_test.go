@@ -64,7 +64,7 @@ var weightedOps = func() (ops []fsmpb.Op) {
 		fsmpb.Op_OP_TOKEN_PUT: 1, fsmpb.Op_OP_TOKEN_DELETE: 1,
 		fsmpb.Op_OP_NODE_WISH: 3, fsmpb.Op_OP_NODE_JOIN: 3, fsmpb.Op_OP_NODE_DRAIN: 1,
 		fsmpb.Op_OP_NAMESPACE_HOLD: 1, fsmpb.Op_OP_NAMESPACE_OPEN: 2, fsmpb.Op_OP_SETTLE: 2, fsmpb.Op_OP_REDACT: 2,
-		fsmpb.Op_OP_ENCRYPTION_KEY: 1, fsmpb.Op_OP_ABANDON: 2,
+		fsmpb.Op_OP_ENCRYPTION_KEY: 1, fsmpb.Op_OP_ABANDON: 2, fsmpb.Op_OP_FORGET: 1,
 	} {
 		ops = append(ops, slices.Repeat([]fsmpb.Op{op}, weight)...)
 	}
@@ -106,6 +106,10 @@ func advanceClockAndDrawEntry(rnd *rand.Rand, tm *testMachine) *Entry {
 				c.Key, c.Fingerprint = "", pick("trade:x", "trade:y")
 			}
 			c.SentKey = pick("", "order 7")
+		case fsmpb.Op_OP_FORGET:
+			if rnd.IntN(2) == 0 {
+				c.Key, c.FromKey, c.BeforeUs = "", pick("", key), int64(tm.now)
+			}
 		case fsmpb.Op_OP_ABANDON:
 			c.Generation = uint64(rnd.IntN(2))
 		case fsmpb.Op_OP_NAMESPACE_PUT:

@@ -64,6 +64,7 @@ func randomRecord(rt *rapid.T) *Record {
 		r.Holder, r.CredentialDigest, r.DoubtReason, r.Probe, r.Traceparent = text("holder"), text("credentials"), text("doubt"), text("probe"), text("span")
 		r.SentKey, r.DigestVersion = text("sent key"), rapid.Uint32().Draw(rt, "digest version")
 		r.UnbindIfNotApplied = flag.Draw(rt, "unbind")
+		r.Erased = flag.Draw(rt, "erased")
 		r.KeyBorn, r.CallerEpoch = at("born"), rapid.Uint32().Draw(rt, "epoch")
 		r.DoubtedAt, r.DoubtedLease = at("doubted"), LeaseTime(at("doubted, lease"))
 		for range rapid.IntRange(0, maxSpentAttempts).Draw(rt, "spent") {

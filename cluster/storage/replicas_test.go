@@ -32,14 +32,14 @@ func TestReplicasAgreeOnRandomLogs(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	var mu sync.Mutex // guards accepted and kept
-	accepted, kept := randomlog.Coverage{}, 0
+	var mu sync.Mutex // guards accepted and the counts
+	accepted, kept, revised, forgotten := randomlog.Coverage{}, 0, 0, 0
 	t.Cleanup(func() {
 		if missing := accepted.Missing(); len(missing) > 0 && !t.Failed() {
 			t.Errorf("no accepted command had %v: teach them to internal/lab/randomlog", missing)
 		}
-		if t.Logf("%d records were kept for ever", kept); kept == 0 && !t.Failed() {
-			t.Error("no sweep has kept a record")
+		if t.Logf("%d records were kept for ever, %d revised and %d forgotten", kept, revised, forgotten); min(kept, revised, forgotten) == 0 && !t.Failed() {
+			t.Error("want some of each")
 		}
 	})
 	for seed := *replicaFirstSeed; seed < *replicaFirstSeed+*replicaLogCount; seed++ {
@@ -51,7 +51,7 @@ func TestReplicasAgreeOnRandomLogs(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			maps.Copy(accepted, used)
-			kept += s.kept
+			kept, revised, forgotten = kept+s.kept, revised+s.revised, forgotten+s.forgotten
 		})
 	}
 }
@@ -78,6 +78,10 @@ type replicaSet struct {
 	reference *fsm.Machine // in memory, and never disturbed
 	others    []*testReplica
 	kept      int // records that sweeps have kept for ever
+	revised   int // extended, or read to correct the counts
+	forgotten int
+
+	upgradesLate bool // the last level comes in the middle of the log
 }
 
 func newReplicaSet(t *testing.T, seed uint64) *replicaSet {
@@ -85,6 +89,9 @@ func newReplicaSet(t *testing.T, seed uint64) *replicaSet {
 	s.commands.Joins, s.commands.Encrypts = true, true
 	if seed%4 == 3 { // a cluster whose upgrade is not finished
 		s.commands.Level = 1 + s.random.Uint32N(fsm.Level)
+	}
+	if s.upgradesLate = seed%4 == 2; s.upgradesLate {
+		s.commands.Level = fsm.Level - 1
 	}
 	s.others = []*testReplica{
 		{name: "on pebble", fs: vfs.NewMem(), disturb: func(*testReplica) {}},
@@ -113,7 +120,10 @@ func (s *replicaSet) close() {
 // applyRandomLogAndCompare returns what the accepted commands have used.
 func (s *replicaSet) applyRandomLogAndCompare(entries int) randomlog.Coverage {
 	accepted := randomlog.Coverage{}
-	for range entries {
+	for n := range entries {
+		if s.upgradesLate && n == entries/2 {
+			s.commands.Level = fsm.Level
+		}
 		e := s.commands.Entry(s.reference)
 		data, err := fsm.EncodeEntry(e)
 		s.must(err)
@@ -121,7 +131,10 @@ func (s *replicaSet) applyRandomLogAndCompare(entries int) randomlog.Coverage {
 
 		want := s.applyNextEntryToMachine(s.reference)
 		for i, res := range want {
-			s.kept += res.Kept
+			s.kept, s.revised = s.kept+res.Kept, s.revised+res.Revised
+			if e.Commands[i].Op == fsmpb.Op_OP_FORGET {
+				s.forgotten += res.Removed
+			}
 			if s.commands.ObserveResult(res); res.Code == "" {
 				accepted.Add(e.Commands[i])
 			}

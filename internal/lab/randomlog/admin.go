@@ -62,7 +62,7 @@ func (g *Generator) fillDeleteNamespace(m *fsm.Machine, c *fsm.Command) {
 
 // fillForget names one key, or a time and a few records to read. Below its level it makes a sweep.
 func (g *Generator) fillForget(m *fsm.Machine, c *fsm.Command) {
-	c.Limit = g.rnd.Uint32N(4)
+	c.Namespace, c.Limit = pickOne(g, c.Namespace, Namespaces(m)[1]), g.rnd.Uint32N(4)
 	switch {
 	case g.Level < fsm.KeepByDefaultLevel:
 		c.Op = fsmpb.Op_OP_SWEEP

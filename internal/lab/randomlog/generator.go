@@ -52,7 +52,7 @@ var weightedOperations = []struct {
 	{fsmpb.Op_OP_CANCEL, 3, nil},
 	{fsmpb.Op_OP_REDACT, 5, nil},
 	{fsmpb.Op_OP_SWEEP, 20, func(g *Generator, _ *fsm.Machine, c *fsm.Command) { c.Limit = g.rnd.Uint32N(4) }},
-	{fsmpb.Op_OP_FORGET, 3, (*Generator).fillForget},
+	{fsmpb.Op_OP_FORGET, 6, (*Generator).fillForget},
 	{fsmpb.Op_OP_REPLAYS, 4, (*Generator).fillReplayCounts},
 	{fsmpb.Op_OP_SETTLE, 4, (*Generator).fillImport},
 	{fsmpb.Op_OP_NAMESPACE_PUT, 14, (*Generator).fillPutNamespace},
