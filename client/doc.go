@@ -20,8 +20,7 @@
 //	// If err is nil, out.Value is the only receipt of order-0001. out.Replayed tells
 //	// whether an earlier call has paid.
 //
-// A key is remembered for 8 days by default, and for ever after
-// "onced ns set NAMESPACE --keep-forever".
+// By default the result is replayed for a day, and the key never runs again.
 //
 // Most programs need only Do. It consists of Reserve, Commit, Fail, Release and Extend,
 // which can also be called directly.

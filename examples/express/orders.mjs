@@ -10,8 +10,6 @@
 //
 //   curl http://127.0.0.1:8080/orders -H 'Authorization: Bearer alice-secret' \
 //     -H 'Idempotency-Key: express-0001' -H 'Content-Type: application/json' -d '{"amount":10}'
-//
-// A key is remembered for 8 days, and for ever after: onced ns set shop-express --keep-forever
 
 import express from "express";
 import { onced } from "onced";

@@ -10,8 +10,6 @@ Send this twice. Both responses are {"order":1,...}, and GET /placed returns 1:
 
     curl http://127.0.0.1:8080/orders -H 'Authorization: Bearer alice-secret' \\
         -H 'Idempotency-Key: fastapi-0001' -H 'Content-Type: application/json' -d '{"amount":10}'
-
-A key is remembered for 8 days, and for ever after: onced ns set shop-fastapi --keep-forever
 """
 
 from __future__ import annotations

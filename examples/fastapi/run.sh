@@ -62,7 +62,7 @@ export SHOP_PROVIDER=http://127.0.0.1:$((port + 1)) SHOP_DATABASE=$data/shop.db
 export PYTHONPATH=clients/python:clients/recipes PYTHONDONTWRITEBYTECODE=1
 
 start cluster endpoints bin/onced dev --port $((port + 10)) -o json
-bin/onced ns set shop --keep-forever >/dev/null
+bin/onced ns set shop >/dev/null
 start provider listening $python examples/fastapi/provider.py $((port + 1))
 start shop 'Uvicorn running' $python -m uvicorn --app-dir examples/fastapi app:app --port "$port"
 shop=$!

@@ -6,8 +6,6 @@
 //	go run ./examples/middleware
 //	curl -i http://127.0.0.1:8080/orders -H 'Idempotency-Key: middleware-0001' -d '{"amount":10}'
 //
-// A key is remembered for 8 days, and for ever after: onced ns set shop --keep-forever
-//
 // With -plain the service does not guard anything. Then put a gateway in front of it.
 package main
 

@@ -4,8 +4,6 @@
 //	go run ./examples/once -key order-0001 -submission form-1 -card empty
 //	go run ./examples/once -key order-0001 -submission form-2
 //	go run ./examples/once -key order-0001 -submission form-2
-//
-// The key is remembered for 8 days, and for ever after: onced ns set default --keep-forever
 package main
 
 import (

@@ -118,7 +118,7 @@ var All = []*Entry{
 	{
 		Code: idem.CodeNotFound, Exit: ExitNotFound,
 		Node:   &NodeResponse{404, "No such key", "key: the namespace has no record of it", 0},
-		Causes: "The namespace has no record of this key. It was never reserved, or its ttl and retention are over.",
+		Causes: "The namespace has no record of this key. It was never reserved, or it was released or forgotten and its record is gone.",
 		Remedy: "Check the key and the namespace. To find a key that a client sent to a gateway, use onced key get --sent KEY.",
 	},
 	{
@@ -253,7 +253,7 @@ var All = []*Entry{
 		Guard:  &GuardResponse{429, "Quota exceeded"},
 		Causes: "The namespace has reached maxRecords or maxBytes. New claims are refused. Replays and settlements still work.",
 		Remedy: "Wait until records expire, shorten the retention, or raise the quota with onced ns set NAME --max-records N. " +
-			"If the namespace keeps its keys for ever, only raising it helps.",
+			"Kept keys do not count.",
 	},
 	{
 		Code: idem.CodeOverloaded, Exit: ExitUnavailable,

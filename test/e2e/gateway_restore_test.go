@@ -27,7 +27,7 @@ func TestOrdersWithUUIDv7IDsArePaidOnceAcrossARestore(t *testing.T) {
 	t.Cleanup(shop.Close)
 
 	c := startSecureCluster(t)
-	c.wantCLISuccess([]string{"ns", "set", "checkout", "--keep-forever"})
+	c.wantCLISuccess([]string{"ns", "set", "checkout"})
 	pay := func(key, order string, wantStatus int, wantCharges int64) {
 		t.Helper()
 		port := nodetest.FreePorts(t, 2)

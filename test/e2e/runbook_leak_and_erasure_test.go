@@ -205,7 +205,7 @@ func (s *shopDeployment) wantFailedBlockKeepsFile(file, block string) {
 
 func (s *shopDeployment) replaceAdminsToken() {
 	leaked := s.adminToken()
-	spare := s.runCommandBlocks("onced ns set shop --on-lease-expiry rerun >/dev/null 2>&1\n" +
+	spare := s.runCommandBlocks("onced ns set shop --on-lease-expiry rerun --keep-forever=false >/dev/null 2>&1\n" +
 		"onced token create spare --role admin -n '*' -o json | jq -r .secret")
 	page := commandBlocks(s.t, leakPage, "An admin's token")
 	s.wantFailedBlockKeepsFile("onced-cluster/admin/env.sh", manual.ReplaceExample(s.t, page[0], "admin-2", "spare"))
@@ -218,7 +218,7 @@ func (s *shopDeployment) replaceAdminsToken() {
 	if s.acceptsToken(leaked) || s.acceptsToken(spare) || !s.acceptsToken(s.adminToken()) {
 		s.t.Error("the thief is still an admin, or the operator is none")
 	}
-	s.wantContains(s.runCommandBlocks("onced ns get shop -o json"), `"onLeaseExpiry":"uncertain"`)
+	s.wantContains(s.runCommandBlocks("onced ns get shop -o json"), `"onLeaseExpiry":"uncertain"`, `"keepForever":true`)
 }
 
 // Replacing the CA is the subject of TestTheCAIsReplacedUnderLoad.

@@ -11,8 +11,8 @@
         return bank.pay(amount)
 
 However often ``charge("7", 10)`` is called, and on however many machines, it runs once. All
-other calls get what it returned. A key is remembered for 8 days by default, and for ever after
-``onced ns set NAMESPACE --keep-forever``. See https://github.com/onced/onced.
+other calls get what it returned. By default that is replayed for a day, and the key never runs
+again. See https://github.com/onced/onced.
 """
 
 import sys

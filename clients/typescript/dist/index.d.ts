@@ -6,8 +6,8 @@
  *     const receipt = await client.once({ key: `charge:${order.id}`, request: order }, () => bank.pay(order));
  *
  * However often this is called, and on however many machines, the bank is asked once. All
- * callers get the same receipt. A key is remembered for 8 days by default, and for ever after
- * `onced ns set NAMESPACE --keep-forever`. See https://github.com/onced/onced.
+ * callers get the same receipt. By default it is replayed for a day, and the key never runs
+ * again. See https://github.com/onced/onced.
  */
 import { Cluster } from "./cluster.js";
 import { Hold } from "./hold.js";

@@ -35,7 +35,7 @@ class Scenarios(unittest.TestCase):
         cls.cluster = rig.Cluster(cls.folder, port)
         cls.addClassCleanup(cls.cluster.stop)
         cls.cluster.start()
-        cls.cluster.run("ns", "set", "shop", "--keep-forever")
+        cls.cluster.run("ns", "set", "shop")
 
         cls.provider = Provider(port + 6)
         cls.provider.clock = lambda: time.time() + cls.cluster.ahead

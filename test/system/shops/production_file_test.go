@@ -24,7 +24,7 @@ func TestEachRecipeCanBeAppendedToTheGeneratedFile(t *testing.T) {
 		return string(out)
 	}
 	dir := t.TempDir()
-	onced(dir, "ns", "set", "checkout", "--keep-forever", "--endpoints", endpoints)
+	onced(dir, "ns", "set", "checkout", "--endpoints", endpoints)
 	onced(dir, "gateway", "init", "shop-gateway", "--namespace", "checkout", "--upstream", "http://127.0.0.1:9", "--dir", ".", "--endpoints", endpoints)
 	dir = filepath.Join(dir, "shop-gateway")
 	generated, err := os.ReadFile(filepath.Join(dir, "gateway.toml"))
