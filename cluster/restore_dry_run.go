@@ -24,7 +24,7 @@ type Outline struct {
 	APIs        map[string]string // the base URL of each node, by its id
 	Index       uint64
 	Time        time.Time
-	Credentials []string // their names
+	Credentials *fsm.Credentials
 
 	EncryptionKey encryption.ID   // the current one; 0: encryption is off
 	NeededKeys    []encryption.ID // by the new cluster
@@ -32,7 +32,8 @@ type Outline struct {
 	Continues time.Time // log time of the new cluster
 	Ended     int64     // records whose retention ends between Time and Continues
 
-	forked time.Time // see ForkFinder
+	forked time.Time         // see ForkFinder
+	later  *fsm.LaterChanges // see LaterChangeFinder
 }
 
 // Approver can refuse a Reseed before anything is changed.
@@ -44,9 +45,15 @@ type ForkFinder interface {
 	Forked(Outline) time.Time
 }
 
+// LaterChangeFinder knows the log after the data that a Reseed starts from.
+type LaterChangeFinder interface {
+	// LaterChanges returns what that log has changed since m, or nil if no later entry is known.
+	LaterChanges(m *fsm.Machine) (*fsm.LaterChanges, error)
+}
+
 // checkStateAndApproveRestore returns an error if a new cluster must not start with m. It adds to o what m
 // knows.
-func (r Reseed) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) error {
+func (r Reseed) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) (err error) {
 	if err := r.checkStateCanSeedCluster(m); err != nil {
 		return err
 	}
@@ -61,9 +68,7 @@ func (r Reseed) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) error {
 		}
 	}
 
-	for _, c := range m.Credentials().List() {
-		o.Credentials = append(o.Credentials, c.Name)
-	}
+	o.Credentials = m.Credentials()
 	o.EncryptionKey = encryption.ID(m.CurrentEncryptionKey())
 	for _, k := range m.EncryptionKeys(fsm.TimeOf(o.Continues)) {
 		o.NeededKeys = append(o.NeededKeys, encryption.ID(k.ID))
@@ -77,7 +82,10 @@ func (r Reseed) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) error {
 	if r.Forks != nil {
 		o.forked = r.Forks.Forked(*o)
 	}
-	return nil
+	if r.Later != nil {
+		o.later, err = r.Later.LaterChanges(m)
+	}
+	return err
 }
 
 // RecordVisitor is called for every record of a rehearsal. ended means that its retention

@@ -41,6 +41,10 @@ type Reseed struct {
 	Approver Approver // may be nil
 	// Forks is asked after the Approver, and may be nil.
 	Forks ForkFinder
+	// Later is asked last, and may be nil. The new cluster repeats the redactions that it finds, and takes
+	// its credentials unless OldTokens is set.
+	Later     LaterChangeFinder
+	OldTokens bool
 }
 
 // NewCluster describes the result of a Reseed.
@@ -293,7 +297,12 @@ func hasDecision(l *raft.Log) bool {
 		return false
 	}
 	e, err := fsm.DecodeEntry(l.Data)
-	return err != nil || slices.ContainsFunc(e.Commands, func(c *fsm.Command) bool {
+	return err != nil || IsDecision(e)
+}
+
+// IsDecision reports whether an entry has more than housekeeping.
+func IsDecision(e *fsm.Entry) bool {
+	return slices.ContainsFunc(e.Commands, func(c *fsm.Command) bool {
 		return !slices.Contains(housekeepingOps, c.GetOp())
 	})
 }
@@ -328,6 +337,13 @@ func (r Reseed) createClusterData(
 		id.RestoredFrom, id.FormerMembers = m.RestoredFrom(), o.Members
 		id.raiseFeatureLevel(m.Level(), r.Version)
 		id.LogAhead = max(0, m.Now()-fsm.TimeOf(time.Now()))
+
+		if o.later != nil {
+			m.RepeatLaterRedactions(o.later)
+			if !r.OldTokens {
+				m.TakeLaterCredentials(o.later)
+			}
+		}
 
 		made.UnknownAfter = made.Time
 		if !o.forked.IsZero() && o.forked.Before(made.Time) {

@@ -57,6 +57,10 @@ const dropConflictingProbeLevel = 9
 // no quota and can be forgotten, a redaction covers what is kept, and a longer retention covers stored keys.
 const KeepByDefaultLevel = 9
 
+// fullHoldLevel is the level from which a hold grants no key, unless the namespace has a shorter birthLead than
+// the default.
+const fullHoldLevel = 9
+
 // levelGatedFeature is an operation or field that came after level 1.
 type levelGatedFeature struct {
 	level uint32

@@ -116,6 +116,7 @@ func (rm *referenceModel) isKeyBlockedByHold(ns, key string) bool {
 	p, since := rm.policy[ns], rm.heldSince[ns]
 	lead := Time(Micros(p.BirthLead))
 	born, ok := modelKeyCreationTimes[key]
+	ok = ok && (rm.level < 9 || p.BirthLead < 24*time.Hour)
 	return since != 0 && !(ok && !p.RerunOnExpired && born > since+lead && born <= rm.now+lead)
 }
 

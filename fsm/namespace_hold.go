@@ -76,10 +76,14 @@ func (m *Machine) newNamespaceMayPredateRestore() (yes bool) {
 //
 // Only a creation time can rule that out: it must be later than the start of the
 // hold by more than birthLead. Under onExpired rerun creation times are not
-// limited, so none is proof.
+// limited, so none is proof. With the default birthLead, none counts either: the
+// namespace may be moving to another cluster, which would run the key too.
 func (m *Machine) mayHaveRunBeforeHold(ns *Namespace, key string, r *Record, reported int64) bool {
 	if !ns.Held() {
 		return false
+	}
+	if ns.Policy.BirthLead == maxBirthLead && m.Level() >= fullHoldLevel {
+		return true
 	}
 	if r != nil {
 		reported = int64(r.KeyBorn)

@@ -102,6 +102,28 @@ func TestRule_HeldNamespaceGrantsOnlyKeysNewerThanTheHold(t *testing.T) {
 	assertIndexesAndCountsConsistent(t, tm.m)
 }
 
+// A move can take any time, and its other cluster would run the key too.
+func TestRule_HoldWithTheDefaultBirthLeadGrantsNoKey(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		level uint32
+		lead  time.Duration
+		held  bool
+	}{{8, maxBirthLead, false}, {9, maxBirthLead, true}, {9, maxBirthLead - time.Millisecond, false}} {
+		tm := machineAtFeatureLevel(t, c.level)
+		tm.putNamespace("default", &fsmpb.PolicyPatch{BirthLeadUs: new(Micros(c.lead))})
+		tm.mustApply(holdNamespaceCmd("default"))
+		tm.advanceClock(25 * time.Hour)
+		dated := reserveCmd("order-of-a-gateway", "a")
+		dated.KeyBornUs = int64(tm.now)
+		for _, call := range []*Command{reserveCmd(uuidV7At(tm.now, 1), "a"), cancelCmd(uuidV7At(tm.now, 2)), dated} {
+			if res := tm.apply(call); (res.Code == "idempotency_held") != c.held || !c.held && res.Code != "" {
+				t.Errorf("%+v: %v of a new key = %q, want it held: %t", c, call.Op, res.Code, c.held)
+			}
+		}
+	}
+}
+
 // A released key may have run after the backup. Its record proves that it is older than the hold.
 func TestRule_RetryCannotPassAHoldByReportingALaterCreationTime(t *testing.T) {
 	t.Parallel()

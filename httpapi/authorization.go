@@ -18,10 +18,11 @@ import (
 
 // accessControl decides who may call. Without credentials every caller is an admin.
 type accessControl struct {
-	credentials     func() *fsm.Credentials      // nil: there are none
-	peer            func(r *http.Request) string // as in Options
-	refusals        *prometheus.CounterVec       // by reason
-	refusalLoggedAt atomic.Int64                 // when a refusal was last logged, in nanoseconds since 1970
+	credentials      func() *fsm.Credentials      // nil: there are none
+	openWithoutAdmin bool                         // as in Options
+	peer             func(r *http.Request) string // as in Options
+	refusals         *prometheus.CounterVec       // by reason
+	refusalLoggedAt  atomic.Int64                 // when a refusal was last logged, in nanoseconds since 1970
 }
 
 // anonymousAdmin is the credential of every caller when the cluster has no credentials.
@@ -47,7 +48,7 @@ const refusalLogInterval = 10 * time.Second
 
 func newAccessControl(o Options, reg *prometheus.Registry) *accessControl {
 	a := &accessControl{
-		credentials: o.Credentials, peer: o.Peer,
+		credentials: o.Credentials, openWithoutAdmin: o.OpenWithoutAdmin, peer: o.Peer,
 		refusals: registerCollector(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_access_refused_total",
 			Help: "Requests that failed authentication or authorization, by reason: missing, unknown, ended or forbidden.",
@@ -57,6 +58,11 @@ func newAccessControl(o Options, reg *prometheus.Registry) *accessControl {
 		a.refusals.WithLabelValues(reason) // so that each series starts at 0
 	}
 	return a
+}
+
+// admitsEverybody reports whether calls need no credential.
+func (a *accessControl) admitsEverybody() bool {
+	return a.credentials == nil || a.openWithoutAdmin && !a.credentials().HasAdmin()
 }
 
 // authorizeEndpoint checks whether the caller may use the endpoint m. It runs after routing and
@@ -89,7 +95,7 @@ func (c *call) requireRole(role fsm.Role, namespace string) *idem.Error {
 // authenticate finds the caller's credential: by its token, or else by its certificate.
 func (c *call) authenticate() *idem.Error {
 	a := c.srv.access
-	if a.credentials == nil {
+	if a.admitsEverybody() {
 		c.credential = anonymousAdmin
 		return nil
 	}
@@ -241,7 +247,7 @@ func (c *call) authorizeMonitoring() *idem.Error {
 // serveWhoami responds with who the caller is and what it may do.
 func (c *call) serveWhoami() *reply {
 	return &reply{status: http.StatusOK, outcome: "ok", body: &idem.Identity{
-		Credentials: c.srv.access.credentials != nil,
+		Credentials: !c.srv.access.admitsEverybody(),
 		Name:        c.credential.Name, Role: fsm.RoleName(c.credential.Role), Namespaces: c.credential.Namespaces,
 	}}
 }

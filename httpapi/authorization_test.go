@@ -38,6 +38,24 @@ func startServerWithAuth(t testing.TB, options ...func(*Options)) (ts *testServe
 	return ts, root
 }
 
+func TestOpenNodeRequiresATokenOnceItHasAnAdmin(t *testing.T) {
+	t.Parallel()
+	ts := startTestServer(t, func(o *Options) {
+		node := o.Node.(*fakeNode)
+		o.OpenWithoutAdmin = true
+		o.Credentials = func() *fsm.Credentials {
+			node.mu.Lock()
+			defer node.mu.Unlock()
+			return node.machine.Credentials()
+		}
+	})
+	ts.createAPIToken("any", "shop", "admin", "default")
+	ts.request("GET", "/v1/namespaces/default", "").wantStatus(200)
+	root := ts.createAPIToken("any", "admin", "admin", "*")
+	ts.request("GET", "/v1/namespaces/default", "").wantStatus(401)
+	ts.request("GET", "/v1/namespaces/default", "", bearerHeader(root)...).wantStatus(200)
+}
+
 func bearerHeader(token string) []string { return []string{"Authorization", "Bearer " + token} }
 
 // secretLength is the length of every token: 32 bytes are 43 characters.

@@ -52,7 +52,7 @@ func (c *call) serveBootstrap() *reply {
 // so it admits the first admin's token, or a node's certificate.
 func (c *call) authorizeBootstrap(node Bootstrapper) *idem.Error {
 	a := c.srv.access
-	if node == nil || a.credentials == nil || a.credentials().HasAdmin() {
+	if node == nil || a.admitsEverybody() || a.credentials().HasAdmin() {
 		return c.requireRole(fsm.RoleAdmin, fsm.AllNamespaces)
 	}
 	switch lines := c.r.Header["Authorization"]; len(lines) {

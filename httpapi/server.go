@@ -48,6 +48,8 @@ type Options struct {
 	// Credentials returns the credentials that may call. nil: there are none, and every
 	// caller may do everything.
 	Credentials func() *fsm.Credentials
+	// OpenWithoutAdmin lets every caller do everything for as long as Credentials has no admin.
+	OpenWithoutAdmin bool
 	// Peer returns the name in the verified certificate of a caller ("node/n1",
 	// "client/gateway-eu"), or "" if there is none. nil: no caller has one.
 	Peer func(*http.Request) string

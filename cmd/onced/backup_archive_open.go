@@ -186,11 +186,15 @@ func formatArchiveListingProgress(objects int64) string {
 // newRestoreJob returns a job that shows its progress.
 func (a *app) newRestoreJob(c *restore.Cluster) *restore.Job {
 	job := restore.NewJob(c)
+	job.Progress = a.newRestoreProgressPrinter()
+	return job
+}
+
+func (a *app) newRestoreProgressPrinter() func(step restore.Step, done, total int64) {
 	show := a.newThrottledProgressPrinter()
-	job.Progress = func(step restore.Step, done, total int64) {
+	return func(step restore.Step, done, total int64) {
 		show(func() string { return formatRestoreProgress(step, done, total) })
 	}
-	return job
 }
 
 func formatRestoreProgress(step restore.Step, done, total int64) string {

@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/cluster"
-	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/backup"
@@ -61,7 +60,8 @@ cluster must be stopped; the command checks this. Run it as the node's user or a
 with the node's --config. See docs/repair/restore.md.
 
 Of a directory of backups it restores the newest intact one, and says which. It looks
-at the files that have .onced in their names.
+at the files that have .onced in their names. A backup is refused if the node's archive
+can restore later keys.
 
 An archive is a URL as in --archive of onced server, or a directory that holds one. The
 restore takes the newest base, and replays the log to its end or to --until. It replaces
@@ -70,7 +70,8 @@ a damaged object by another node's copy. It refuses to pass a gap, and names the
 
 Later writes are lost, so every namespace is held: outcomes are replayed, but unknown
 keys do not run until you import the keys that ran since and open the namespace. The
-command prints these steps.`,
+command prints these steps. API tokens and redactions do not go back in time if the
+archive has the later entries.`,
 		Example: `  onced backup restore payments.onced --config n1/onced.toml --dry-run
   onced backup restore payments.onced --config n1/onced.toml
   onced backup restore n1/backups --config n1/onced.toml
@@ -84,6 +85,8 @@ command prints these steps.`,
 	cmd.Flags().StringVar(&flags.until, "until", "",
 		"of an archive: the index or the log time of the last decision to restore, such as 2026-12-17T13:00:00Z")
 	cmd.Flags().StringVar(&flags.clusterID, "cluster-id", "", "of an archive with several clusters: the one to restore")
+	cmd.Flags().BoolVar(&flags.checker.IgnoreNewerArchive, "ignore-newer-archive", false,
+		"of a backup: restore it even if the node's archive can restore later keys")
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false,
 		"run all checks and show counts and samples, but change nothing; an archive needs the free space of a restore")
 	flags.out.addFlag(cmd)
@@ -110,7 +113,7 @@ func (a *app) runRestore(cmd *cobra.Command, arg string, flags *restoreFlags) er
 	self := cluster.Member{ID: c.NodeID, Address: c.PeerAdvertise}
 	var report restoreReport
 	if flags.dryRun {
-		report, err = textApp.dryRunRestore(r, &flags.checker, self, from)
+		report, err = textApp.dryRunRestore(r, &flags.restoreOrRecoverFlags, self, from)
 	} else {
 		report, err = textApp.restoreAsNewCluster(cmd, r, flags, self, from)
 	}
@@ -178,7 +181,7 @@ func (a *app) restoreAsNewCluster(
 	fmt.Fprintf(a.stdout,
 		"restored as a new cluster of one (%s): index %d, log time %s. Everything decided since is forgotten.\n%s",
 		made.NodeID, made.Index, idem.Timestamp(made.Time), from.addToReport(a, &report))
-	a.printRestoreSideEffects(&flags.checker)
+	a.printRestoreSideEffects(&flags.restoreOrRecoverFlags)
 	return report, a.printStepsAfterRestore(cmd, &flags.restoreOrRecoverFlags, made)
 }
 
@@ -204,7 +207,7 @@ func (a *app) chooseNewestBackup(arg string) (string, error) {
 
 // dryRunRestore prints what a restore would do.
 func (a *app) dryRunRestore(
-	r cluster.Reseed, checker *server.RestoreChecker, self cluster.Member, from restoreSource,
+	r cluster.Reseed, flags *restoreOrRecoverFlags, self cluster.Member, from restoreSource,
 ) (restoreReport, error) {
 	const samples = 3
 	var info backup.Info
@@ -223,12 +226,12 @@ func (a *app) dryRunRestore(
 		return restoreReport{}, restoreOrRecoverRefusedError(err)
 	}
 
-	o := checker.Outline
+	o := flags.checker.Outline
 	report := newRestoreReport(o)
 	report.DryRun, report.Namespaces = true, info.Namespaces
 	fmt.Fprintf(a.stdout, "would restore cluster %s as a new cluster of one (%s): index %d, log time %s; records: %s\n%s",
 		o.ClusterID, self.ID, o.Index, idem.Timestamp(o.Time), formatThousands(info.Records), from.addToReport(a, &report))
-	a.printRestoreSideEffects(checker)
+	a.printRestoreSideEffects(flags)
 	if err := a.printBackupRecordCounts(&info); err != nil {
 		return report, err
 	}
@@ -250,17 +253,11 @@ func (a *app) dryRunRestore(
 }
 
 // printRestoreSideEffects prints what a restore or a recovery does besides bringing records back.
-func (a *app) printRestoreSideEffects(checker *server.RestoreChecker) {
+func (a *app) printRestoreSideEffects(flags *restoreOrRecoverFlags) {
+	checker := &flags.checker
 	o := checker.Outline
 	fmt.Fprintf(a.stdout, "Data directory: %s. Log time goes on at %s; records whose retention ends by then: %s.\n",
 		checker.Config.DataDir, idem.Timestamp(o.Continues), formatThousands(o.Ended))
-	if len(o.Credentials) > 0 {
-		fmt.Fprintf(a.stdout, "Tokens are as they were then: %s. "+
-			"One that was removed or rotated since WORKS AGAIN; check with: onced token ls\n",
-			joinUpToTenNames(o.Credentials))
-	}
-	fmt.Fprintln(a.stdout,
-		"Redactions made after the restored point are undone, so those responses are back. "+
-			"To repeat them, see docs/security/erase.md")
+	a.printTokensAndRedactions(flags)
 	a.printEncryptionAfterRestore(checker)
 }

@@ -47,6 +47,11 @@ func (a *app) openArchiveSource(ctx context.Context, arg string, flags *restoreF
 		fmt.Fprintf(a.stderr, "warning: the archive ends at %v, before %v\n", c.End, until)
 	}
 
+	flags.checker.SourceClusters = clusters
+	if err := flags.checker.WatchArchive(clusters); err != nil { // before the long part
+		return nil, restoreOrRecoverRefusedError(err)
+	}
+
 	job := a.newRestoreJob(c)
 	job.Until, job.OnRetry = until, a.newThrottledArchiveRetryWarner()
 	return &archiveRestoreSource{ctx: ctx, job: job}, nil
@@ -68,10 +73,6 @@ func (s *archiveRestoreSource) addToReport(a *app, report *restoreReport) string
 	}
 	for _, difference := range s.result.Differences {
 		fmt.Fprintf(a.stderr, "warning: %s; another node's objects were used\n", difference)
-	}
-	if s.job.HasGrown(s.ctx) { // its nodes may be out of this machine's reach
-		fmt.Fprintf(a.stderr, "warning: cluster %s still runs: its archive has grown during this restore. "+
-			"Unless this is a drill, stop all its nodes and restore again, or both clusters grant the same keys\n", s.job.ID)
 	}
 	report.StateHash = formatStateHash(s.result.StateHash)
 	report.BaseIndex, report.Segments = s.result.Base.Index, s.result.Segments

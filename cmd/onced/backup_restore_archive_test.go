@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/cmd/onced/internal/server"
 	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
@@ -48,30 +49,97 @@ func mustFailToRestore(t *testing.T, args ...string) commandResult {
 }
 
 // From another site, the nodes of a cluster may be out of reach while it runs.
-func TestRestoreWarnsIfTheArchiveIsStillWritten(t *testing.T) {
+func TestRestoreIsRefusedIfItsSourceIsStillWritten(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
 	url := t.TempDir()
 	former := startArchivingNode(t, t.TempDir(), url)
-	former.commitKeyAndAwaitArchive("default", "before-0001")
-	warnings := func(meanwhile func()) string {
-		var stderr strings.Builder
-		a := &app{stdout: io.Discard, stderr: &stderr}
-		source, err := a.openArchiveSource(t.Context(), url, &restoreFlags{})
+	a, flags := &app{stdout: io.Discard, stderr: io.Discard}, &restoreFlags{}
+	flags.checker.Context, flags.checker.Clock = t.Context(), time.Now()
+	flags.checker.IgnoreRunning, flags.checker.Warn = true, func(string) {}
+	source, err := a.openArchiveSource(t.Context(), url, flags)
+	requireNoError(t, err)
+	former.commitKeyAndAwaitArchive("default", "during-0001")
+
+	r := newRestoreOrRecoverConfig(t.TempDir())
+	flags.checker = server.RestoreChecker{
+		Context: t.Context(), Clock: r.Now, FromArchive: url, SourceClusters: flags.checker.SourceClusters, Warn: func(string) {},
+	}
+	r.Approver = &flags.checker
+	_, err = source.restore(r, cluster.Member{ID: "drill", Address: "drill:4748"})
+	if left, _ := os.ReadDir(r.DataDir); err == nil || !strings.Contains(err.Error(), former.clusterID+" still runs") || len(left) > 0 {
+		t.Errorf("restore while the archive grows: error = %v, files = %v; want a refusal and no files", err, left)
+	}
+}
+
+func TestRestoreToAnEarlierTimeKeepsRevocationsAndRedactions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	url := t.TempDir()
+	n := startArchivingNode(t, t.TempDir(), url)
+	grant := func(name string) *fsmpb.Credential {
+		return &fsmpb.Credential{
+			Name: name, Role: fsm.RoleAdmin, Namespaces: []string{"*"}, Secrets: []*fsmpb.Secret{{Sha256: fsm.HashSecret(name)}},
+		}
+	}
+	_, leaked := n.propose(&fsm.Command{Op: fsmpb.Op_OP_TOKEN_PUT, Grant: grant("laptop")})
+	_, before := n.propose(&fsm.Command{
+		Op: fsmpb.Op_OP_COMMIT, Namespace: "default", Key: "order-0001", Token: n.reserve("default", "order-0001").Record.Token,
+		OutcomeDigest: "o", HasResponse: true, Response: []byte(`"erika"`),
+	})
+	n.waitUntilArchived(before.Index)
+	n.propose(&fsm.Command{Op: fsmpb.Op_OP_TOKEN_PUT, Grant: grant("admin")})
+	n.propose(&fsm.Command{Op: fsmpb.Op_OP_TOKEN_DELETE, Grant: grant("laptop"), ExpectedVersion: leaked.Index})
+	_, erased := n.propose(&fsm.Command{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: "order-0001"})
+	n.waitUntilArchived(erased.Index)
+	last := n.commitKeyAndAwaitArchive("default", "order-0002")
+	n.stop()
+
+	// check returns a backup of the restored state.
+	check := func(backup string, args []string, wantToken string, says ...string) string {
+		t.Helper()
+		dir := filepath.Join(t.TempDir(), "data")
+		args = append([]string{"backup", "restore", "--data-dir", dir, "--ignore-running"}, args...)
+		runCommand(t, nil, backup, append(args, "--dry-run")...).assertExitAndOutput(t, exitOK, says...)
+		runCommand(t, nil, backup, args...).assertExitAndOutput(t, exitOK, says...)
+
+		var saved strings.Builder
+		requireNoError(t, newRestoreOrRecoverConfig(dir).Backup(&saved))
+		m, err := fsm.ReadSnapshot(strings.NewReader(saved.String()), fsm.NewMemory())
 		requireNoError(t, err)
-		meanwhile()
-		source.addToReport(a, &restoreReport{})
-		return stderr.String()
+		if list := m.Credentials().List(); len(list) != 1 || list[0].Name != wantToken || strings.Contains(saved.String(), "erika") {
+			t.Errorf("%v: tokens = %v, want only %s, and the response erased", args, list, wantToken)
+		}
+		return saved.String()
 	}
-	if got := warnings(func() { former.commitKeyAndAwaitArchive("default", "during-0001") }); !strings.Contains(got, former.clusterID+" still runs") {
-		t.Errorf("restore while the archive grows: stderr = %q, want a warning that its cluster still runs", got)
-	}
-	former.stop()
-	if got := warnings(func() {}); strings.Contains(got, "still runs") {
-		t.Errorf("restore of a stopped cluster: stderr = %q, want no warning that it still runs", got)
-	}
+	until := []string{url, "--until", fmt.Sprint(before.Index)}
+	check("", until, "admin", "revoked  laptop", "created  admin", "--old-tokens", "repeated from the archive: 1", "onced token rotate admin ")
+	check("", append(until, "--old-tokens"), "laptop", "UNDOES", "revoked  laptop")
+
+	from, _ := target.Open(url)
+	clusters, err := restore.Scan(t.Context(), from)
+	requireNoError(t, err)
+	job := restore.NewJob(clusters[0])
+	job.Until.Index = before.Index
+	var backup strings.Builder
+	_, err = newRestoreOrRecoverConfig(t.TempDir()).TryArchive(t.Context(), job, func(m *fsm.Machine) error {
+		view := m.View()
+		defer view.Release()
+		_, err := view.WriteTo(&backup)
+		return err
+	})
+	requireNoError(t, err)
+	runCommand(t, nil, backup.String(), "backup", "restore", "-", "--archive", url, "--data-dir", t.TempDir(), "--ignore-running").
+		assertExitAndOutput(t, exitRefused, "the archive is newer", "--ignore-newer-archive")
+	check(backup.String(), []string{"-", "--archive", url, "--ignore-newer-archive"}, "admin", "revoked  laptop")
+
+	path, damaged := findSegmentWithIndex(t, url, last.Index)
+	requireNoError(t, os.Truncate(path, 20))
+	check("", until, "admin", fmt.Sprintf("without a gap only up to index %d,", damaged.Name().First-1))
 }
 
 func TestArchiveRestoreKeepsKeysAndHoldsNamespaces(t *testing.T) {

@@ -532,8 +532,8 @@ func (a *app) nsHoldCommand() *cobra.Command {
 	return a.nsHoldOrOpenCommand("hold", "Hold a namespace: reject unknown keys until it is opened",
 		`Hold a namespace. While it is held, an unknown key is treated as one that may have
 run: reserving it fails with idempotency_held. Outcomes are still replayed, and holders
-can still settle their keys. UUIDv7 keys created at least birthLead after the hold
-began are still granted.
+can still settle their keys. If birthLead is below its default of 24h, UUIDv7 keys
+created at least that long after the hold began are still granted.
 
 Hold a namespace while you import keys from another system (onced import). A restored
 or recovered cluster starts with all namespaces held.`,

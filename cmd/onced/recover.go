@@ -79,7 +79,7 @@ See docs/repair/restore.md#two-disks-are-gone.`,
 			fmt.Fprintf(a.stdout, "recovered as a new cluster of one (%s): index %d, log time %s. %s is forgotten.\n",
 				made.NodeID, made.Index, idem.Timestamp(made.Time), lost)
 			a.warnOfDivergedSurvivor(made.DiffersAt)
-			a.printRestoreSideEffects(&flags.checker)
+			a.printRestoreSideEffects(&flags)
 			return a.printStepsAfterRestore(cmd, &flags, made)
 		},
 	}
@@ -153,6 +153,7 @@ func newRestoreOrRecoverConfig(dataDir string) cluster.Reseed {
 // restoreOrRecoverFlags are the flags of restore and recover that are not settings of the node.
 type restoreOrRecoverFlags struct {
 	config, notBefore, noHold string
+	oldTokens                 bool
 	checker                   server.RestoreChecker
 }
 
@@ -170,6 +171,8 @@ func (f *restoreOrRecoverFlags) addFlags(cmd *cobra.Command, shown ...string) {
 		"accept a --not-before that is more than a day ahead of the clock")
 	cmd.Flags().BoolVar(&f.checker.IgnoreRunning, "ignore-running", false,
 		"continue even if the former cluster, or one restored from it, is still running")
+	cmd.Flags().BoolVar(&f.oldTokens, "old-tokens", false,
+		"keep the API tokens of the restored time, and not those at the archive's end, which a thief may have changed")
 	cmd.Flags().StringSliceVar(&f.checker.Copies, "copy", nil,
 		"`ID` of a cluster in the archive that is a drill or a test copy, "+
 			"so that nothing that it decided must be imported")
@@ -192,6 +195,7 @@ func (f *restoreOrRecoverFlags) loadNodeConfig(a *app, cmd *cobra.Command) (c se
 	f.checker.Context, f.checker.Config, f.checker.Clock = cmd.Context(), c, r.Now
 	f.checker.Warn = func(s string) { fmt.Fprintln(a.stderr, "warning:", s) }
 	r.NoHold, r.Approver, r.Forks = f.noHold, &f.checker, &f.checker
+	r.Later, r.OldTokens, f.checker.Progress = &f.checker, f.oldTokens, a.newRestoreProgressPrinter()
 
 	if f.notBefore != "" {
 		at, err := time.Parse(time.RFC3339, f.notBefore)

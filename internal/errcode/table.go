@@ -113,7 +113,7 @@ var All = []*Entry{
 		Causes: "The namespace is on hold, and this key may have run before. " +
 			"The cluster was restored from a backup or recovered, or keys are being imported from another system.",
 		Remedy: "Do not run. An admin imports the keys that ran (onced import -n NAME --from FILE), and then ends the hold (onced ns open NAME). " +
-			"Meanwhile UUIDv7 keys work if they were created at least birthLead after the hold began.",
+			"If birthLead is below 24h, UUIDv7 keys work meanwhile if they were created at least that long after the hold began.",
 	},
 	{
 		Code: idem.CodeNotFound, Exit: ExitNotFound,

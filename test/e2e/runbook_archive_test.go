@@ -211,6 +211,7 @@ func TestRunbookRestoreDrillLeavesTheArchiveAlone(t *testing.T) {
 	if out := s.runCommandBlocks(listKeys); strings.Count(out, "committed") != len(s.sent) {
 		t.Errorf("the drill does not have %d keys:\n%s", len(s.sent), out)
 	}
+	s.wantContains(s.runOnAdminMachine(ask+"ONCED_TOKEN= onced key ls -n payments || true"), "unauthorized")
 	if out := s.runOnAdminMachine(ask + "onced node ls -o json"); strings.Contains(out, `"archive"`) {
 		t.Errorf("the drill has an archive: %s", out)
 	}

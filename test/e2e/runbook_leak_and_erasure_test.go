@@ -267,8 +267,11 @@ func (s *shopDeployment) checkErasureInBackupsAndArchive() {
 	drill := manual.ReplaceExample(s.t, stepCommands(s.t, backupsPage, 1)[0], "onced server", "exec onced server")
 	check := there + manual.ReplaceExample(s.t, stepCommands(s.t, erasePage, 3)[1], "127.0.0.1", "10.0.0.9")
 	for source, clean := range map[string]bool{"payments.onced": false, "new.onced": true, `"$ONCED_ARCHIVE"`: true} {
-		node := nodetest.StartProgram(s.t, "bash", "-ec",
-			"PATH="+filepath.Dir(s.binary)+":$PATH\n"+there+"rm -rf drill\n"+manual.ReplaceExample(s.t, drill, `"$ONCED_ARCHIVE"`, source))
+		commands := manual.ReplaceExample(s.t, drill, `"$ONCED_ARCHIVE"`, source)
+		if strings.HasSuffix(source, ".onced") {
+			_, commands, _ = strings.Cut(commands, "\n")
+		}
+		node := nodetest.StartProgram(s.t, "bash", "-ec", "PATH="+filepath.Dir(s.binary)+":$PATH\n"+there+"rm -rf drill\n"+commands)
 		node.WaitForLine("cluster drill ready")
 		if s.erasureCheckPasses(check) != clean {
 			s.t.Errorf("erasure check of a restore from %s: clean = %t, want %t", source, !clean, clean)

@@ -74,7 +74,7 @@ func TestDrillsAndRestoresOfOneArchiveChargeNothingTwice(t *testing.T) {
 	f.awaitArchived(production)
 
 	// A drill writes to the archive. Production warns, and starts again.
-	drill := f.restore(staging)
+	drill := f.restore(staging, "--ignore-running")
 	staging.startAndAwaitReady()
 	f.awaitArchived(staging)
 	f.charge(production, "order-0002")

@@ -52,6 +52,8 @@ type nodeInstanceObjects struct {
 	files map[string]int64 // their sizes, by their hashes
 	bytes int64
 	end   Point
+
+	lastSegmentFirst uint64 // the first entry of the segment that begins last
 }
 
 // Scan lists an archive, and returns its clusters. The one that ends last comes first.
@@ -118,6 +120,7 @@ func (c *Cluster) addObject(name archive.Name, o target.Object) {
 	case archive.KindSegment:
 		name.Kind = archive.KindSegment
 		c.segments = append(c.segments, name)
+		in.lastSegmentFirst = max(in.lastSegmentFirst, name.First)
 	}
 
 	if name.Last >= in.end.Index {
@@ -157,12 +160,16 @@ func (c *Cluster) relistMissingSegments(ctx context.Context) error {
 	return err
 }
 
-// HasGrown reports whether a node has written a further segment since the scan. It asks only for
-// the next one of each node. An archive that cannot be read has not grown.
+// HasGrown reports whether a node has written a segment with further entries since the scan. It lists only
+// from the last known segment of each node on. An archive that cannot be read has not grown.
 func (c *Cluster) HasGrown(ctx context.Context) (grown bool) {
 	for _, in := range c.instances {
-		next := fmt.Sprintf("%s%020d-", in.owner.Prefix(archive.KindSegment), in.end.Index+1)
-		_ = listObjects(ctx, c.from, next, func(archive.Name, target.Object) { grown = true })
+		prefix := in.owner.Prefix(archive.KindSegment)
+		_ = target.ListAfter(ctx, c.from, prefix, fmt.Sprintf("%s%020d", prefix, in.lastSegmentFirst), func(o target.Object) error {
+			name, ok := archive.ParseName(o.Name)
+			grown = grown || ok && name.Last > in.end.Index
+			return nil
+		})
 	}
 	return grown
 }

@@ -52,6 +52,8 @@ var (
 	Checking  = Step{"checking its records", "records"}
 	Replaying = Step{"replaying the log", "entries"}
 
+	ReadingLater = Step{"reading later tokens and redactions", "entries"}
+
 	ReadingFiles    = Step{"reading the files of all bases", Bytes}
 	ReadingSegments = Step{"reading all segments", "segments"}
 )

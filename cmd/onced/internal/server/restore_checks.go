@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/cluster"
+	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/archive/restore"
 	"github.com/onced/onced/internal/cmdline"
@@ -21,21 +22,30 @@ import (
 // whether nodes of the old cluster still run, and whether newer data exists. Its refusals are
 // *ConfigError.
 type RestoreChecker struct {
-	Context context.Context
-	Config  Config
-	Clock   time.Time // of this machine
-	Warn    func(string)
+	Context  context.Context
+	Config   Config
+	Clock    time.Time // of this machine
+	Warn     func(string)
+	Progress func(step restore.Step, done, total int64) // may be nil
 
-	FarAhead      bool // log time may begin more than a day ahead of the clock
-	IgnoreRunning bool // nodes that run cause a warning, and no refusal
+	FarAhead           bool // log time may begin more than a day ahead of the clock
+	IgnoreRunning      bool // nodes that run cause a warning, and no refusal
+	IgnoreNewerArchive bool // a backup may be older than the node's archive
 
 	// FromArchive is the URL of the archive that the data comes from, if any. It may be an old copy
 	// of the node's archive, or the one that the node had before.
-	FromArchive string
-	Family      history.Clusters // of that archive
-	Copies      []string         // clusters whose decisions were not real
+	FromArchive    string
+	SourceClusters []*restore.Cluster // of that archive
+	Family         history.Clusters   // of that archive
+	Copies         []string           // clusters whose decisions were not real
 
 	Outline cluster.Outline // the last one that Approve saw
+	// Later is what the archive has after the data, or nil. It lacks nothing up to LaterKnownUpTo.
+	Later          *fsm.LaterChanges
+	LaterKnownUpTo restore.Point
+
+	ownClusters []*restore.Cluster // of the node's archive, unless that is FromArchive
+	growing     []string           // the clusters that refuseIfArchiveGrows has warned of
 }
 
 // Approve implements cluster.Approver.
@@ -51,6 +61,9 @@ func (r *RestoreChecker) Approve(o cluster.Outline) error {
 		}
 	}
 	if err := r.refuseIfClusterStillRuns(o); err != nil {
+		return err
+	}
+	if err := r.checkArchives(o); err != nil {
 		return err
 	}
 	r.warnOfNewerData(o)
@@ -72,34 +85,9 @@ func (r *RestoreChecker) WarnOfNewerBackup(clusterID string, index uint64, at ti
 	}
 }
 
-// archiveScanTimeout keeps a large archive from delaying a restore that does not use it.
-const archiveScanTimeout = 15 * time.Second
-
-// WarnOfNewerArchive warns if the node's archive goes further than the data.
-func (r *RestoreChecker) WarnOfNewerArchive(o cluster.Outline) {
-	if r.Config.archive == nil || r.Config.archive.Target.String() == r.FromArchive {
-		return
-	}
-	ctx, cancel := context.WithTimeout(r.Context, archiveScanTimeout)
-	defer cancel()
-	location := r.Config.archive.Target
-	see := "; see: onced backup inspect " + cmdline.Quote(location.String())
-	clusters, err := restore.ScanNewest(ctx, location)
-	if err != nil {
-		r.Warn("the archive may be newer than this data: " + err.Error() + see)
-	}
-	for _, c := range clusters {
-		if c.ID == o.ClusterID && c.End.Index > o.Index || c.ID != o.ClusterID && c.End.Time.Std().After(o.Time) {
-			r.Warn(fmt.Sprintf("the archive is newer than this data: it has cluster %s up to %v%s", c.ID, c.End, see))
-			return
-		}
-	}
-}
-
 func (r *RestoreChecker) warnOfNewerData(o cluster.Outline) {
 	c := &r.Config
 	r.WarnOfNewerBackup(o.ClusterID, o.Index, o.Time)
-	r.WarnOfNewerArchive(o)
 	if dir, _ := c.findDataInOverriddenDirs(r.Context); dir != "" {
 		r.Warn(fmt.Sprintf("%s has data of %s, which may be newer; see: onced recover --data-dir %s",
 			dir, c.NodeID, cmdline.Quote(dir)))

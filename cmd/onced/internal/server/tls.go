@@ -165,3 +165,6 @@ func callerCertificateName(certificates *pki.Source, r *http.Request) string {
 	}
 	return string(name.Kind) + "/" + name.ID
 }
+
+// TLSDir returns the directory of the node's certificates, or "" if there is no TLS.
+func (c *Config) TLSDir() string { return c.tlsDir }
