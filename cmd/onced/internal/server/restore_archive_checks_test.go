@@ -1,6 +1,7 @@
 package server
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"strings"
 	"testing"
@@ -22,6 +23,8 @@ type archiveOfOneNode struct{ *targettest.Memory }
 func newArchiveOfOneNode() archiveOfOneNode {
 	a := archiveOfOneNode{new(targettest.Memory)}
 	b := &archive.Base{ClusterID: "c0ffee", Instance: "i1", NodeID: "n1", Index: 7, Time: fsm.TimeOf(time.Now())}
+	b.Files = []archive.File{{Name: "LOCK", SHA256: fmt.Sprintf("%x", sha256.Sum256(nil))}}
+	a.Set(b.Owner().File(b.Files[0].SHA256).String(), nil)
 	a.Set(b.Name().String(), b.Encode())
 	return a
 }
