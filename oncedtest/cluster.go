@@ -6,10 +6,10 @@
 //	shop := NewShop(cluster.Client())
 //	shop.Pay(order)
 //	cluster.Advance(25 * time.Hour) // the receipt is no longer replayed
-//	cluster.Advance(7 * 24 * time.Hour) // the key is forgotten, unless KeepForever was called
+//	shop.Pay(order)                 // it is refused for ever
 //
-// A namespace is created on its first use, with the default policy. There are fakes with
-// the same rules for Python, TypeScript and Java.
+// A namespace is created on its first use, with the default policy, so it keeps its keys unless
+// ForgetAfterRetention is called. There are fakes with the same rules for Python, TypeScript and Java.
 package oncedtest
 
 import (

@@ -27,6 +27,8 @@ const (
 	lifetimesFile = "../clients/vectors/lifetimes.json"
 	day           = 24 * time.Hour
 	uuid7         = "0189f7e4-3c00-7000-8000-000000000001" // created in 2023
+	uuid7In2020   = "0176bb3e-6fff-7000-8000-000000000001" // its last millisecond
+	uuid7In2021   = "0176bb3e-7000-7000-8000-000000000001" // its first
 )
 
 // scenarioStep is a jump of the clock or a call. Ran and Gets are what the state machine makes of a call.
@@ -44,7 +46,7 @@ type scenarioStep struct {
 
 type lifetimeScenario struct {
 	name        string
-	keepForever []string
+	keepForever []string // the other namespaces forget
 	steps       []scenarioStep
 }
 
@@ -93,6 +95,12 @@ func lifetimeScenarios() []lifetimeScenario {
 			shop.withKey(uuid7), advanceClockStep(day), shop.withKey(uuid7),
 			advanceClockStep(7 * day), shop.withKey(uuid7), mail.withKey(uuid7),
 		}},
+		{"a time before 2021 is no creation time", none, []scenarioStep{
+			shop, advanceClockStep(8 * day), shop.withKey(uuid7In2020), shop.withKey(uuid7In2021),
+		}},
+		{"the namespace default keeps a key too", []string{"default"}, []scenarioStep{
+			payStep("default", "returns"), advanceClockStep(9 * day), payStep("default", "returns"),
+		}},
 		{"a redrive ends with its window", none, []scenarioStep{
 			payStep("shop", "unknown").withRedriveFor(day), advanceClockStep(23 * time.Hour), payStep("shop", "unknown").withRedriveFor(day),
 			advanceClockStep(time.Hour), shop.withRedriveFor(day),
@@ -140,8 +148,10 @@ func pickRandom[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN
 // runAndRecordResults fills in what becomes of each call.
 func (sc *lifetimeScenario) runAndRecordResults(t *testing.T) {
 	cluster := oncedtest.New(t)
-	for _, name := range sc.keepForever {
-		cluster.KeepForever(name)
+	for _, name := range []string{"default", "shop", "mail"} {
+		if !slices.Contains(sc.keepForever, name) {
+			cluster.ForgetAfterRetention(name)
+		}
 	}
 
 	var effects []string

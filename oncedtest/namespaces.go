@@ -10,13 +10,21 @@ import (
 	"github.com/onced/onced/idem"
 )
 
-// KeepForever lets a namespace never forget a key, as onced ns set NAME --keep-forever
-// does. It panics if the name is not valid, or the namespace's policy forbids that.
-func (c *Cluster) KeepForever(namespace string) {
+// ForgetAfterRetention lets a namespace forget a key after its ttl and retention, which are 8 days by default,
+// as onced ns set NAME --keep-forever=false does. The key can then run again. It panics if the name is not valid.
+func (c *Cluster) ForgetAfterRetention(namespace string) {
+	c.setKeepForever("ForgetAfterRetention", namespace, false)
+}
+
+// KeepForever lets a namespace never forget a key, which is the default. It panics if the name is
+// not valid, or the namespace's policy forbids that.
+func (c *Cluster) KeepForever(namespace string) { c.setKeepForever("KeepForever", namespace, true) }
+
+func (c *Cluster) setKeepForever(method, namespace string, keep bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.putNamespace(namespace, &fsmpb.PolicyPatch{KeepForever: new(true)}); err != nil {
-		panic(fmt.Sprintf("oncedtest: KeepForever(%q): %v", namespace, err))
+	if err := c.putNamespace(namespace, &fsmpb.PolicyPatch{KeepForever: &keep}); err != nil {
+		panic(fmt.Sprintf("oncedtest: %s(%q): %v", method, namespace, err))
 	}
 }
 

@@ -45,6 +45,7 @@ func TestKeepForeverPanicNamesTheInvalidNamespace(t *testing.T) {
 func TestAdvanceForgetsMoreKeysThanOneSweepDoes(t *testing.T) {
 	t.Parallel()
 	cluster := oncedtest.New(t)
+	cluster.ForgetAfterRetention("default")
 	c := cluster.Client()
 	key := func(n int) string { return fmt.Sprintf("order-%06d", n) }
 	for n := range 250 {

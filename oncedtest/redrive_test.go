@@ -106,7 +106,7 @@ func TestRedriveForNeverRerunsAKeyClaimedAtFeatureLevel2(t *testing.T) {
 				a, err)
 		}
 	}
-	if _, err := c.PutNamespace(t.Context(), idem.Policy{OnLeaseExpiry: new("rerun")}, 0); err != nil {
+	if _, err := c.PutNamespace(t.Context(), idem.Policy{OnLeaseExpiry: new("rerun"), KeepForever: new(false)}, 0); err != nil {
 		t.Fatal(err)
 	}
 	if a, err := doWithWorkReturning(t, c, client.Call{Key: "charge-0002", RedriveFor: time.Hour}, nil); a.Key != "" || err == nil {

@@ -5,8 +5,8 @@
     cluster = oncedtest.Cluster()
     shop = Shop(cluster.client())
     shop.pay(order)
-    cluster.advance("25h")   # the receipt is no longer replayed
-    cluster.advance("168h")  # the key is forgotten, unless it is a Cluster(keep_forever=True)
+    cluster.advance("25h")  # the receipt is no longer replayed
+    shop.pay(order)         # it is refused for ever, unless it is a Cluster(keep_forever=False)
 
 It follows the rules of a namespace with the default policy (docs/reference/semantics.md), without a
 network, and creates each namespace on its first use. Only the test moves its clock. It supports
@@ -37,8 +37,9 @@ _STATUS = {"idempotency_key_missing": 400, "idempotency_key_invalid": 400, "idem
 class Cluster:
     """A cluster in memory. Threads can share it."""
 
-    def __init__(self, *, keep_forever: Union[bool, str, Iterable[str]] = False) -> None:
-        """keep_forever: True, or the namespaces that never forget a key, as after ``onced ns set NAME --keep-forever``."""
+    def __init__(self, *, keep_forever: Union[bool, str, Iterable[str]] = True) -> None:
+        """keep_forever: False, or the only namespaces that keep their keys. The others forget a key 8 days after its
+        outcome, as after ``onced ns set NAME --keep-forever=false``."""
         self.down = False  #: set it to make the cluster answer every call as if it had no quorum
         names = [keep_forever] if isinstance(keep_forever, str) else keep_forever
         self._keeping = names if isinstance(names, bool) else frozenset(names)
@@ -57,8 +58,8 @@ class Cluster:
         return AsyncOnced("http://127.0.0.1", transport=self, **{"lineage": _LINEAGE, "namespace": "default", **options})
 
     def advance(self, by: Duration) -> None:
-        """Moves the cluster's clock forward, so that leases and outcomes expire, and keys are
-        forgotten. Clients use the real clock, and keep renewing the leases of work in progress."""
+        """Moves the cluster's clock forward, so that leases and outcomes expire, and retentions
+        end. Clients use the real clock, and keep renewing the leases of work in progress."""
         with self._lock:
             self._clock.now = round(self._clock.now + max(0.0, seconds(by)), 6)
             for namespace in self._namespaces.values():

@@ -20,6 +20,7 @@ from ._secrets import json_contains_secret
 _DAY = 86400.0
 _RETENTION = 7 * _DAY
 _MAX_RESPONSE_BYTES = 256 << 10
+_EARLIEST_KEY_CREATION = 1_609_459_200  # the start of 2021: an earlier time is taken for random bits
 _UUID7 = re.compile(r"([0-9a-f]{8})-([0-9a-f]{4})-7[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}", re.IGNORECASE)
 
 
@@ -66,7 +67,8 @@ def _requested_lease_seconds(body: Dict[str, Any]) -> float:
 def _key_creation_time(key: str, body: Dict[str, Any]) -> float:
     """Returns when a key was created, if it is a UUIDv7 or its caller says so. Otherwise it returns 0."""
     uuid = _UUID7.fullmatch(key)
-    return float(int(uuid[1] + uuid[2], 16) if uuid else body.get("keyBornMs", 0)) / 1000
+    created = float(int(uuid[1] + uuid[2], 16) if uuid else body.get("keyBornMs", 0)) / 1000
+    return created if created >= _EARLIEST_KEY_CREATION else 0.0
 
 
 class Record:

@@ -56,8 +56,8 @@ class Lifetimes(unittest.TestCase):
         self.assertEqual(["ignores ttl" in line for line in warnings], [True])
 
     def test_keep_forever_applies_only_to_the_chosen_namespaces(self):
-        for keep_forever, want in (True, ["expired", "expired"]), ("shop", [None, "expired"]), (False, [None, None]):
-            cluster = oncedtest.Cluster(keep_forever=keep_forever)
+        for options, want in ({}, ["expired", "expired"]), ({"keep_forever": "shop"}, [None, "expired"]), ({"keep_forever": False}, [None, None]):
+            cluster = oncedtest.Cluster(**options)
             for namespace in "default", "shop":
                 cluster.client(namespace=namespace).once(key="order-7001", operation="pay")(lambda: 1)()
             cluster.advance("9d")

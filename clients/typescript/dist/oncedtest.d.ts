@@ -3,7 +3,10 @@ import { Client, Options } from "./index.js";
 import { Reply } from "./platform.js";
 /** The settings of a cluster in memory. */
 export interface ClusterOptions {
-    /** `true`, or the namespaces that never forget a key, as after `onced ns set NAME --keep-forever`. */
+    /**
+     * `false`, or the only namespaces that keep their keys. The others forget a key 8 days after its outcome,
+     * as after `onced ns set NAME --keep-forever=false`. By default all keep their keys.
+     */
     keepForever?: boolean | string | readonly string[] | undefined;
 }
 /** A cluster in memory. */
@@ -19,7 +22,7 @@ export declare class Cluster {
     /** Returns a client of the cluster. */
     client(options?: Options): Client;
     /**
-     * Moves the cluster's clock forward, so that leases and outcomes expire, and keys are forgotten.
+     * Moves the cluster's clock forward, so that leases and outcomes expire, and retentions end.
      * Clients use the real clock, and keep renewing the leases of work in progress.
      */
     advance(by: Duration): void;

@@ -7,7 +7,7 @@
  *     const shop = new Shop(cluster.client());
  *     await shop.pay(order);
  *     cluster.advance("25h"); // the receipt is no longer replayed
- *     cluster.advance("168h"); // the key is forgotten, unless it is a Cluster({ keepForever: true })
+ *     await shop.pay(order); // it is refused for ever, unless it is a Cluster({ keepForever: false })
  *
  * It follows the rules of a namespace with the default policy (docs/reference/semantics.md), without a
  * network, and creates each namespace on its first use. Only the test moves its clock. It supports
@@ -27,7 +27,7 @@ const STATUS = {
 };
 /** A cluster in memory. */
 export class Cluster {
-    constructor({ keepForever = false, ...others } = {}) {
+    constructor({ keepForever = true, ...others } = {}) {
         /** Set it to make the cluster answer every call as if it had no quorum. */
         this.down = false;
         this.clock = { now: Date.now(), lastToken: 0 };
@@ -46,7 +46,7 @@ export class Cluster {
         });
     }
     /**
-     * Moves the cluster's clock forward, so that leases and outcomes expire, and keys are forgotten.
+     * Moves the cluster's clock forward, so that leases and outcomes expire, and retentions end.
      * Clients use the real clock, and keep renewing the leases of work in progress.
      */
     advance(by) {

@@ -7,7 +7,7 @@
  *     const shop = new Shop(cluster.client());
  *     await shop.pay(order);
  *     cluster.advance("25h"); // the receipt is no longer replayed
- *     cluster.advance("168h"); // the key is forgotten, unless it is a Cluster({ keepForever: true })
+ *     await shop.pay(order); // it is refused for ever, unless it is a Cluster({ keepForever: false })
  *
  * It follows the rules of a namespace with the default policy (docs/reference/semantics.md), without a
  * network, and creates each namespace on its first use. Only the test moves its clock. It supports
@@ -30,7 +30,10 @@ const STATUS: Record<string, number> = {
 
 /** The settings of a cluster in memory. */
 export interface ClusterOptions {
-  /** `true`, or the namespaces that never forget a key, as after `onced ns set NAME --keep-forever`. */
+  /**
+   * `false`, or the only namespaces that keep their keys. The others forget a key 8 days after its outcome,
+   * as after `onced ns set NAME --keep-forever=false`. By default all keep their keys.
+   */
   keepForever?: boolean | string | readonly string[] | undefined;
 }
 
@@ -44,7 +47,7 @@ export class Cluster {
   private readonly warn = warnings();
   private readonly transport: Fetch = (url, init) => this.fetch(url, init);
 
-  constructor({ keepForever = false, ...others }: ClusterOptions = {}) {
+  constructor({ keepForever = true, ...others }: ClusterOptions = {}) {
     for (const name of Object.keys(others)) this.warn(`a cluster in memory ignores the option ${name}: its only option is keepForever`);
     this.keeping = typeof keepForever === "boolean" ? keepForever : [keepForever].flat();
     this.namespace("default");
@@ -58,7 +61,7 @@ export class Cluster {
   }
 
   /**
-   * Moves the cluster's clock forward, so that leases and outcomes expire, and keys are forgotten.
+   * Moves the cluster's clock forward, so that leases and outcomes expire, and retentions end.
    * Clients use the real clock, and keep renewing the leases of work in progress.
    */
   advance(by: Duration): void {

@@ -50,7 +50,7 @@ test("the cluster in memory warns of a misspelt option", (t) => {
 });
 
 test("keepForever chooses the namespaces that keep their keys", async () => {
-  for (const [keepForever, want] of [[true, ["expired", "expired"]], ["shop", [undefined, "expired"]], [undefined, [undefined, undefined]]]) {
+  for (const [keepForever, want] of [[undefined, ["expired", "expired"]], ["shop", [undefined, "expired"]], [false, [undefined, undefined]]]) {
     const cluster = new Cluster({ keepForever });
     for (const namespace of ["default", "shop"]) await cluster.client({ namespace }).once({ key }, () => 1);
     cluster.advance("9d");

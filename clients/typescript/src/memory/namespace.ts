@@ -7,6 +7,7 @@ import { hasSecret } from "./secrets.js";
 
 const DAY = 86_400_000;
 const RETENTION = 7 * DAY;
+const EARLIEST_KEY_CREATION = Date.UTC(2021, 0); // an earlier time is taken for random bits
 const UUID7 = /^([\da-f]{8})-([\da-f]{4})-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/i;
 
 /** What the namespaces of a cluster share. */
@@ -45,7 +46,8 @@ interface CallBody {
 /** Returns when a key was created, if it is a UUIDv7 or its caller says so. Otherwise it returns 0. */
 function keyCreationTime(key: string, reported = 0): number {
   const uuid = UUID7.exec(key);
-  return uuid ? parseInt(uuid[1] + uuid[2], 16) : reported;
+  const created = uuid ? parseInt(uuid[1] + uuid[2], 16) : reported;
+  return created >= EARLIEST_KEY_CREATION ? created : 0;
 }
 
 const cappedLeaseMs = (requested: Duration = 30_000): number => Math.min(ms(requested), 3_600_000);

@@ -11,7 +11,7 @@ import java.util.Map;
  * MemoryCluster cluster = new MemoryCluster();
  * Shop shop = new Shop(cluster.builder().namespace("shop").build());
  * shop.pay(order);
- * cluster.advance(Duration.ofDays(9)); // the key is forgotten, unless its namespace keeps keys for ever
+ * cluster.advance(Duration.ofDays(9)); // the receipt is gone, and a repeat is refused for ever
  * }</pre>
  *
  * It creates each namespace on its first use, with the default policy. Threads can share it.
@@ -28,13 +28,22 @@ public final class MemoryCluster {
         return Onced.builder().useMemoryCluster(this);
     }
 
-    /** Lets a namespace never forget a key, as {@code onced ns set NAME --keep-forever} does. Returns this cluster. */
-    public MemoryCluster keepForever(String namespace) {
-        getOrCreateNamespace(Onced.Builder.requireValidNamespaceName(namespace)).keepSettledRecordsForever();
+    /**
+     * Lets a namespace forget a key 8 days after its outcome, as {@code onced ns set NAME --keep-forever=false} does.
+     * The key can then run again. Returns this cluster.
+     */
+    public MemoryCluster forgetAfterRetention(String namespace) {
+        getOrCreateNamespace(Onced.Builder.requireValidNamespaceName(namespace)).setKeepsForever(false);
         return this;
     }
 
-    /** Moves the clock forward, so that outcomes expire, windows for redrives end, and keys are forgotten. */
+    /** Lets a namespace never forget a key, which is the default. Returns this cluster. */
+    public MemoryCluster keepForever(String namespace) {
+        getOrCreateNamespace(Onced.Builder.requireValidNamespaceName(namespace)).setKeepsForever(true);
+        return this;
+    }
+
+    /** Moves the clock forward, so that outcomes expire, and windows for redrives and retentions end. */
     public synchronized void advance(Duration by) {
         now += Math.max(0, by.toMillis());
         namespaces.values().forEach(namespace -> namespace.advanceClockAndExpireRecords(now));

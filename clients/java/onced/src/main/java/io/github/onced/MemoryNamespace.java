@@ -21,6 +21,7 @@ final class MemoryNamespace implements Transport {
     private static final long TTL_MS = Duration.ofHours(24).toMillis();
     private static final long RETENTION_MS = Duration.ofHours(168).toMillis();
     private static final long MAX_KEY_TIME_AHEAD_MS = Duration.ofHours(24).toMillis();
+    private static final long EARLIEST_KEY_TIME_MS = 1_609_459_200_000L;
     private static final Pattern UUID7 =
             Pattern.compile("(\\p{XDigit}{8})-(\\p{XDigit}{4})-7\\p{XDigit}{3}-[89abAB]\\p{XDigit}{3}-\\p{XDigit}{12}");
 
@@ -29,14 +30,14 @@ final class MemoryNamespace implements Transport {
     private long lastToken;
     private long now;
     private long removalHorizon; // a key that was created until then may have been removed
-    private boolean keepsForever;
+    private boolean keepsForever = true;
 
     MemoryNamespace(long now) {
         this.now = now;
     }
 
-    synchronized void keepSettledRecordsForever() {
-        keepsForever = true;
+    synchronized void setKeepsForever(boolean keeps) {
+        keepsForever = keeps;
     }
 
     /** Sets the time. Then it removes the records whose time is over, and lets outcomes expire. */
@@ -52,7 +53,11 @@ final class MemoryNamespace implements Transport {
                 record.put("status", "expired").put("verdict", status).remove("response");
             }
             boolean settled = record.has("verdict");
-            if (now < record.path("removalMs").asLong(Long.MAX_VALUE) || settled && keepsForever) {
+            if (now < record.path("removalMs").asLong(Long.MAX_VALUE)) {
+                continue;
+            }
+            if (settled && keepsForever) {
+                record.remove("removalMs");
                 continue;
             }
             String key = record.path("key").asText();
@@ -65,10 +70,11 @@ final class MemoryNamespace implements Transport {
         }
     }
 
-    /** Returns when a UUIDv7 was created, and 0 for any other key. */
+    /** Returns when a UUIDv7 was created. It returns 0 for any other key, and for a time before 2021. */
     private static long uuid7Timestamp(String key) {
         Matcher uuid = UUID7.matcher(key);
-        return uuid.matches() ? Long.parseLong(uuid.group(1) + uuid.group(2), 16) : 0;
+        long created = uuid.matches() ? Long.parseLong(uuid.group(1) + uuid.group(2), 16) : 0;
+        return created >= EARLIEST_KEY_TIME_MS ? created : 0;
     }
 
     /** Reads a duration as the client writes it. */

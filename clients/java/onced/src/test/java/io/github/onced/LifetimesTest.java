@@ -78,7 +78,9 @@ class LifetimesTest {
     void memoryClusterRespondsAsTheStateMachineDoes() throws IOException {
         for (JsonNode story : loadVectors("cases")) {
             MemoryCluster cluster = new MemoryCluster();
-            story.path("keepForever").forEach(name -> cluster.keepForever(name.asText()));
+            List<String> forgetting = new ArrayList<>(List.of("default", "shop", "mail"));
+            story.path("keepForever").forEach(name -> forgetting.remove(name.asText()));
+            forgetting.forEach(cluster::forgetAfterRetention);
             Map<String, Integer> effects = new HashMap<>();
             for (int number = 0; number < story.path("steps").size(); number++) {
                 JsonNode step = story.path("steps").get(number);
