@@ -52,6 +52,7 @@ type namespacePolicy struct {
 	maxResponseBytes int64 // maxResponseBytes
 	replays          bool
 	reruns           bool // an expired key may be executed again
+	takesOver        bool // a key whose lease has expired may be executed again
 	keepsForever     bool // keys are kept for ever
 	callers          callerIdentityRules
 
@@ -147,6 +148,7 @@ func parseNamespacePolicy(ns *idem.Namespace) *namespacePolicy {
 		p.maxResponseBytes = *ns.Policy.MaxResponseBytes
 	}
 	p.reruns = ns.Policy.OnExpired != nil && *ns.Policy.OnExpired == "rerun"
+	p.takesOver = ns.Policy.OnLeaseExpiry != nil && *ns.Policy.OnLeaseExpiry == "rerun"
 	p.keepsForever = ns.Policy.KeepForever != nil && *ns.Policy.KeepForever
 	if ns.Policy.TTL != nil && ns.Policy.Retention != nil {
 		p.ttl, _ = time.ParseDuration(*ns.Policy.TTL)
@@ -166,9 +168,6 @@ func (n *namespaceClient) checkPolicyFitsRules(ctx context.Context, rules []*Rul
 		// meant for trades.
 		if slices.ContainsFunc(rules, (*Rule).usesFingerprintKey) {
 			set += " --preset gateway"
-		}
-		if i := slices.IndexFunc(rules, func(r *Rule) bool { return r.webhookVerifier != nil }); i >= 0 {
-			set += rules[i].webhookRetentionFlagHint()
 		}
 		return &PolicyError{n.Namespace(), "does not exist", set}
 	}

@@ -113,6 +113,11 @@ func TestObserve_WorksForANamespaceThatKeepsItsKeysForever(t *testing.T) {
 	gw.post("/pay", "order-0001", "")
 	gw.nextObserveModeOutcome(t)
 	log.assertTimesLogged(t, 0, "observing is not possible")
+	gw.withLock(func() {
+		if ns, ok := gw.machine.Namespace("checkout-observed"); !ok || ns.Policy.KeepForever {
+			t.Errorf("the namespace of observe mode = %+v, want one that forgets its keys", ns)
+		}
+	})
 }
 
 // An ambiguous path passes if nothing is guarded, and never bypasses another rule.

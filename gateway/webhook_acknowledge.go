@@ -74,6 +74,11 @@ func (run *guardedRequestRun) findRecordOfRefusedWebhook(refusal *idem.Error) (*
 		case rec.Status == "released":
 		case rec.Operation == "" && refusal.Code != idem.CodeKeyConflict: // imported
 			return rec, nil
+		case rec.Operation == idem.RedactedOperation:
+			return nil, run.logUnacknowledgedWebhook(
+				"the event's record was redacted, so it does not show which endpoint got the event",
+				"status", cmp.Or(rec.Verdict, rec.Status),
+				"next", "the event does not run again: if this delivery is a copy, ignore it, and otherwise handle it by hand")
 
 		default:
 			samePath, sameQuery := run.comparePathAndQueryWithRecord(rec)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/onced/onced/client"
+	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/gateway"
 )
 
@@ -151,4 +153,30 @@ func TestWebhookQuery_CanSelectASeparateRoute(t *testing.T) {
 			t.Errorf("SetRules = %v, want an error with %q", err, want)
 		}
 	}
+}
+
+// A record without an operation acknowledges a delivery to any endpoint, whose event would then be lost.
+func TestWebhook_RedactedKeptRecordDoesNotPassForImported(t *testing.T) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		rule := newWebhookRule("stripe")
+		gw, log := guard(startCluster(t), shop.echoBody, rule)
+		gw.setPolicy(t, "default", `{"keepForever":true}`)
+		gw.assertStatusAndCode(gw.deliverWebhookTo("/hook?shop=1", "evt_redacted"), 202, "")
+		key := gw.getRecord(t, "evt_redacted").Key
+		gw.withLock(func() { gw.clockOffset += 9 * 24 * time.Hour })
+		for _, c := range []*fsm.Command{
+			{Op: fsmpb.Op_OP_REDACT, Namespace: "default", Key: key, Reason: "asked for"}, {Op: fsmpb.Op_OP_SWEEP},
+		} {
+			if _, err := gw.Propose(t.Context(), []*fsm.Command{c}, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		for _, target := range []string{"/hook?shop=1", "/hook?shop=2"} {
+			gw.assertStatusAndCode(gw.deliverWebhookTo(target, "evt_redacted"), 503, codeNotAcknowledged)
+		}
+		log.assertTimesLogged(t, 2, "record was redacted")
+		shop.assertRuns(t, 1)
+	})
 }

@@ -115,26 +115,24 @@ func (r *Rule) checkWebhookRetention(namespace string, p *namespacePolicy) error
 		return nil
 	}
 	var problems []string
-	fix := "onced ns set " + namespace
+	fix := "onced ns set " + namespace + " --keep-forever"
 	if p.reruns {
 		problems, fix = append(problems, "lets expired keys run again"), fix+" --on-expired reject"
 	}
 	if kept := cmp.Or(r.TTL, p.ttl) + p.retention; kept < r.webhookVerifier.Memory {
 		problems = append(problems, "forgets a key after "+idem.FormatDuration(kept)+" (ttl + retention)")
-		fix += r.webhookRetentionFlagHint()
 	}
 	if problems == nil {
 		return nil
+	}
+	if p.takesOver { // it contradicts --keep-forever
+		fix += " --on-lease-expiry uncertain"
 	}
 	return &PolicyError{
 		namespace,
 		strings.Join(problems, " and ") + ", so a late copy of a " + r.webhookVerifier.Preset + " would run twice",
 		fix,
 	}
-}
-
-func (r *Rule) webhookRetentionFlagHint() string {
-	return " --retention " + idem.FormatDuration(r.webhookVerifier.Memory)
 }
 
 // verifyWebhookSignature refuses a delivery that the rule's sender has not signed.

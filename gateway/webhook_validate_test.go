@@ -268,16 +268,18 @@ func TestWebhook_ObserveModePassesAndReportsDeliveries(t *testing.T) {
 
 func TestWebhook_ShortRetentionAndBadRoutesAreRefused(t *testing.T) {
 	t.Parallel()
-	gw := newTestGateway(t)
+	gw, _ := startCluster(t).upgradeAndNewGatewayWithLog(t)
 	for i, c := range []struct {
 		sender, policy, want string
 		ttl                  time.Duration
 	}{
-		{"github", `{}`, "<nil>", 0},
-		{"github", `{}`, "--retention 192h", time.Hour},
-		{"github", `{"onExpired":"rerun"}`, "--on-expired reject", 0},
-		{"stripe", "", "--retention 744h", 0},
-		{"stripe", `{"retention":"719h"}`, "--retention 744h", 0},
+		{"github", `{"keepForever":false}`, "<nil>", 0},
+		{"github", `{"keepForever":false}`, "hooks1 --keep-forever", time.Hour},
+		{"github", `{"onExpired":"rerun"}`, "hooks2 --keep-forever --on-expired reject", 0},
+		{"stripe", "", "onced ns set hooks3", 0},
+		{"stripe", `{"retention":"719h"}`, "hooks4 --keep-forever", 0},
+		{"stripe", `{"onLeaseExpiry":"rerun"}`, "hooks5 --keep-forever --on-lease-expiry uncertain", 0},
+		{"stripe", `{}`, "<nil>", 0},
 		{"stripe", `{"retention":"720h"}`, "<nil>", 0},
 		{"stripe", `{"retention":"0s","keepForever":true}`, "<nil>", 0},
 	} {
