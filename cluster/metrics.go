@@ -87,8 +87,9 @@ func newMetricsCollector(n *Node) *metricsCollector {
 		"Beyond 1,000 namespaces, the smallest are grouped as _other.", "namespace", "status")
 	add("onced_namespaces_held",
 		"Held namespaces: they reject new keys until an operator opens them, after a restore or an import.")
-	add("onced_record_bytes", "Bytes that count against the quota of a namespace.", "namespace")
-	add("onced_namespace_max_records", "Limit on the records of a namespace; absent without one.", "namespace")
+	add("onced_quota_records", "Records that count against the quota of a namespace. Kept keys do not.", "namespace")
+	add("onced_record_bytes", "Bytes that count against the quota of a namespace. Kept keys do not.", "namespace")
+	add("onced_namespace_max_records", "Limit on onced_quota_records of a namespace; absent without one.", "namespace")
 	add("onced_namespace_max_bytes", "Limit on onced_record_bytes of a namespace; absent without one.", "namespace")
 	add("onced_oldest_uncertain_seconds",
 		"How long the oldest key that needs an operator has been uncertain; 0 if there is none.", "namespace")
@@ -128,10 +129,11 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 
 	var now fsm.Time
+	var level uint32
 	var census *fsm.Census
 	n.fsm.withReadLock(func(m *fsm.Machine) {
 		gauge("onced_applied_index", float64(m.Index()))
-		now = n.clock.estimateNow(m.Now())
+		now, level = n.clock.estimateNow(m.Now()), m.Level()
 		lag := 0.0
 		if due, ok := m.NextDue(); ok && due < now {
 			lag = now.Sub(due).Seconds()
@@ -165,6 +167,10 @@ func (c *metricsCollector) Collect(ch chan<- prometheus.Metric) {
 			gauge("onced_records", float64(v), name, status)
 		}
 
+		if level >= fsm.KeepByDefaultLevel {
+			s.Records -= s.Kept
+		}
+		gauge("onced_quota_records", float64(s.Records), name)
 		gauge("onced_record_bytes", float64(s.Bytes), name)
 		age := 0.0
 		if s.OldestUncertain != 0 {

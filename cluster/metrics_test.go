@@ -229,3 +229,32 @@ func testMetricsShowAnOverdueSweep(t *testing.T) {
 		return nil
 	})
 }
+
+func TestQuotaRecordsHasKeptKeysOnlyWhileTheyCount(t *testing.T) {
+	t.Parallel()
+	for level, want := range map[uint32]float64{fsm.KeepByDefaultLevel - 1: 2, fsm.KeepByDefaultLevel: 1} {
+		inVirtualTime(t, func(t *testing.T) {
+			reg := prometheus.NewRegistry()
+			c := startTestCluster(t, 1, "", func(cfg *Config) { cfg.Metrics, cfg.level = reg, level })
+			n := c.nodes[0]
+			mustPropose(t, n, &fsm.Command{
+				Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "default",
+				Policy: &fsmpb.PolicyPatch{TtlUs: proto.Int64(1000), RetentionUs: proto.Int64(0), KeepForever: new(true)},
+			})
+			reserveAndCommit(t, n, "settled-0001")
+			mustPropose(t, n, reserveCmd("running-0001"))
+			c.eventually("the settled key is kept", func() (err error) {
+				n.fsm.withReadLock(func(m *fsm.Machine) {
+					census := fsm.NewCensus(fsm.Moment{Time: m.Now()})
+					if census.Step(m); census.Largest(1)["default"].Kept != 1 {
+						err = errors.New("it is not")
+					}
+				})
+				return err
+			})
+			if got, _ := metricValue(t, reg, "onced_quota_records", "default"); got != want {
+				t.Errorf("at level %d, with a kept and a running key: onced_quota_records = %v, want %v", level, got, want)
+			}
+		})
+	}
+}

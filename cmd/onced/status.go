@@ -280,7 +280,11 @@ func (a *app) printNamespaceStats(stats *statsResponse) error {
 		} {
 			cells = append(cells, formatThousands(count))
 		}
-		lines = append(lines, strings.Join(append(cells, fmt.Sprintf("%.1f MB", float64(n.Bytes)/1e6)), "\t"))
+		size := fmt.Sprintf("%.1f MB", float64(n.Bytes)/1e6)
+		if n.Kept > 0 { // their bytes are not counted
+			size += " + " + formatThousands(n.Kept) + " kept"
+		}
+		lines = append(lines, strings.Join(append(cells, size), "\t"))
 	}
 	if more := len(names) - maxNamespacesInStatus; more > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more", more))

@@ -227,7 +227,7 @@ groups:
 
       - alert: OncedQuotaNear
         expr: >-
-          max by (job, namespace) (sum by (job, instance, namespace) (onced_records) / on (job, instance, namespace) onced_namespace_max_records) > 0.9
+          max by (job, namespace) (onced_quota_records / on (job, instance, namespace) onced_namespace_max_records) > 0.9
           or max by (job, namespace) (onced_record_bytes / on (job, instance, namespace) onced_namespace_max_bytes) > 0.9
         for: 5m
         labels: {severity: ticket}

@@ -54,6 +54,8 @@ tests:
       - {series: 'onced_leader_changes_total{job="one",instance="a"}', values: '1x210 2x10 3x10 4x400'}
       - {series: 'onced_request_duration_seconds_bucket{job="one",instance="a",operation="commit",le="0.1"}', values: '0+100x400'}
       - {series: 'onced_request_duration_seconds_bucket{job="one",instance="a",operation="commit",le="+Inf"}', values: '0+100x400'}
+      - {series: 'onced_records{job="one",instance="a",namespace="default",status="expired"}', values: '90000x400'} # kept keys
+      - {series: 'onced_quota_records{job="one",instance="a",namespace="default"}', values: '4400x400'}
       - {series: 'onced_namespace_max_records{job="one",instance="a",namespace="default"}', values: '5000x400'}
       - {series: 'onced_record_bytes{job="one",instance="a",namespace="default"}', values: '890x400'}
       - {series: 'onced_namespace_max_bytes{job="one",instance="a",namespace="default"}', values: '1000x400'}
@@ -245,8 +247,7 @@ tests:
       - {series: 'onced_request_duration_seconds_bucket{job="one",instance="a",operation="commit",le="0.5"}', values: '0+100x400'}
       - {series: 'onced_request_duration_seconds_bucket{job="one",instance="a",operation="commit",le="+Inf"}', values: '0+100x400'}
       - {series: 'onced_requests_total{job="one",instance="a",namespace="default",operation="reserve",outcome="idempotency_key_conflict"}', values: '0+2x400'}
-      - {series: 'onced_records{job="one",instance="a",namespace="default",status="committed"}', values: '50x400'}
-      - {series: 'onced_records{job="one",instance="a",namespace="default",status="expired"}', values: '41x400'}
+      - {series: 'onced_quota_records{job="one",instance="a",namespace="default"}', values: '91x400'}
       - {series: 'onced_namespace_max_records{job="one",instance="a",namespace="default"}', values: '100x400'}
       - {series: 'onced_record_bytes{job="one",instance="a",namespace="mail"}', values: '910x400'}
       - {series: 'onced_namespace_max_bytes{job="one",instance="a",namespace="mail"}', values: '1000x400'}

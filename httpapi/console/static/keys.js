@@ -23,7 +23,7 @@ function spaces() {
     h('td', h('a.row', { href: to('keys', [name]) }, name)),
     counts.map(([, status, kind = '']) => h(`td.num ${kind}${status === 'uncertain' && forPerson(n) ? ' hot' : ''}`,
       n[status] ? count(n[status]) : '–')),
-    h('td.num.wide', size(n.bytes))))));
+    h('td.num.wide', size(n.bytes), n.kept ? ` + ${count(n.kept)} kept` : '')))));
   draw();
   const note = ['Choose a namespace, or ', h('a', { href: '#/find' }, 'find a key by what was sent and who sent it'), '.'];
   return { title: 'Keys', note, body: page, changed: draw };
