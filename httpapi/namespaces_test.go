@@ -152,8 +152,8 @@ func TestKeepForeverKeepsVerdictsPastTheirRetention(t *testing.T) {
 	for body, cause := range map[string]string{
 		`{"retention":"forever"}`:   "set keepForever to true",
 		`{"keepForever":"yes"}`:     "keepForever",
-		`{"preset":"gateway"}`:      "contradicts keepForever",
-		`{"onLeaseExpiry":"rerun"}`: "contradicts keepForever",
+		`{"preset":"gateway"}`:      "also set keepForever to false",
+		`{"onLeaseExpiry":"rerun"}`: "also set keepForever to false",
 	} {
 		if resp := ts.request("PUT", namespace, body).wantStatus(400); !strings.Contains(resp.stringAt("detail"), cause) {
 			t.Errorf("PUT %s = %s, want a detail with %q", body, resp.raw, cause)
@@ -181,6 +181,66 @@ func TestKeepForeverKeepsVerdictsPastTheirRetention(t *testing.T) {
 	}
 }
 
+func TestANewNamespaceKeepsItsKeysUnlessItsRequestOptsOut(t *testing.T) {
+	t.Parallel()
+	ts := startServerAtTopFeatureLevel(t)
+	for i, c := range []struct {
+		body  string
+		keeps bool
+	}{
+		{`{}`, true},
+		{`{"preset":"strict"}`, true},
+		{`{"ttl":"1h","maxRecords":10,"caller":"none"}`, true},
+		{`{"retention":null,"keepForever":null,"onExpired":"reject","onLeaseExpiry":"uncertain"}`, true},
+		{`{"retention":"1h","keepForever":true}`, true},
+		{`{"preset":"gateway","onExpired":"reject","keepForever":true}`, true},
+		{`{"retention":"168h"}`, false},
+		{`{"retention":"0s"}`, false},
+		{`{"preset":"strict","retention":"1h"}`, false},
+		{`{"onExpired":"rerun"}`, false},
+		{`{"onLeaseExpiry":"rerun"}`, false},
+		{`{"preset":"gateway"}`, false},
+		{`{"preset":"gateway","onExpired":"reject"}`, false},
+		{`{"keepForever":false}`, false},
+	} {
+		name := "new" + itoa(uint64(i))
+		want := func(name, body string, status int) []byte {
+			t.Helper()
+			got := ts.request("PUT", "/v1/namespaces/"+name, body).wantStatus(status)
+			if keeps := got.valueAt("policy", "keepForever") == true; keeps != c.keeps {
+				t.Errorf("made with %s, PUT %s to %s: keepForever = %t, want %t", c.body, body, name, keeps, c.keeps)
+			}
+			saved, err := json.Marshal(got.valueAt("policy"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return saved
+		}
+
+		saved := string(want(name, c.body, 201))
+		want(name+"-copy", saved, 201)
+		for _, later := range []string{saved, `{}`, `{"preset":"strict"}`, `{"retention":"2h"}`} {
+			want(name, later, 200)
+		}
+	}
+}
+
+func TestANamespaceFromLevel8GoesOnForgetting(t *testing.T) {
+	t.Parallel()
+	ts := startTestServer(t)
+	for _, level := range []uint32{8, 9} {
+		if _, err := ts.node.Propose(t.Context(), []*fsm.Command{{Op: fsmpb.Op_OP_LEVEL, Level: level}}, 0); err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range []string{"default", "shop"} {
+			got := ts.request("PUT", "/v1/namespaces/"+name, `{}`)
+			if got.stringAt("name") != name || got.valueAt("policy", "keepForever") != nil {
+				t.Errorf("PUT {} to %s at level %d = %s, want a namespace without keepForever", name, level, got.raw)
+			}
+		}
+	}
+}
+
 func TestANewNamespaceStores256KiBFromLevel9(t *testing.T) {
 	t.Parallel()
 	ts := startTestServer(t)
@@ -198,7 +258,7 @@ func TestANewNamespaceStores256KiBFromLevel9(t *testing.T) {
 	for i, body := range []string{`{}`, `{"preset":"strict"}`, `{"preset":"gateway"}`} {
 		wantLimit("old", body, 64<<10)
 		wantLimit("new"+itoa(uint64(i)), body, 256<<10)
-		wantLimit("new0", body, 256<<10)
+		wantLimit("new"+itoa(uint64(i)), `{"preset":"strict"}`, 256<<10)
 	}
 	wantLimit("old", `{"maxResponseBytes":1048576}`, 1<<20)
 	ts.request("PUT", "/v1/namespaces/old", `{"maxResponseBytes":1048577}`).

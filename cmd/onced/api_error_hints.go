@@ -269,7 +269,7 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 	}
 
 	if p.Problem.Code == idem.CodeQuotaExceeded {
-		return "the namespace is full: onced sweep (which frees no kept key), or raise its quota: " +
+		return "the namespace is full: onced sweep, or raise its quota: " +
 			"onced ns set " + subject.namespace + " --max-records N"
 	}
 	if p.Problem.Code == idem.CodeInvalidRequest || p.Status == http.StatusInternalServerError {

@@ -202,6 +202,7 @@ func TestDiffWarnsOfKeysWhoseTTLAnImportShortens(t *testing.T) {
 	t.Parallel()
 	url, formerDir := t.TempDir(), t.TempDir()
 	former := startArchivingNode(t, formerDir, url)
+	former.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "default", Policy: &fsmpb.PolicyPatch{KeepForever: new(false)}})
 	known := former.commitKeyAndAwaitArchive("default", "mail-known")
 	raise := func(n *archivingNode) {
 		n.propose(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "default", Policy: &fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(960 * time.Hour))}})

@@ -292,12 +292,16 @@ func (g *gatewayInit) printResult(dir string, ns *idem.Namespace, isNew bool) er
 			"see docs/keys/import.md#a-held-namespace\n", ns.Name)
 	}
 	if g.client.out.json {
+		g.app.sayWhenKeysAreForgotten(ns, g.client.out)
 		return g.app.printJSON(map[string]any{"directory": dir, "token": g.gateway.Name, "namespace": ns, "namespaceCreated": isNew})
 	}
 
 	state, lifetime := "unchanged", ""
 	if isNew {
-		state, lifetime = "new", "  "+describeWhenKeysAreForgotten(ns)+"\n"
+		state = "new"
+	}
+	if !policyKeepsKeysForever(&ns.Policy) {
+		lifetime = "  " + describeWhenKeysAreForgotten(ns) + "\n"
 	}
 	_, err := fmt.Fprintf(g.app.stdout, `made %s, and the API token %s with the role write
   namespace %s (%s), caller rule: %s

@@ -564,6 +564,9 @@ func (a *app) keyRedactCommand() *cobra.Command {
 or a secret. The verdict stays, so the key cannot run again. Duplicates are handled
 as if the response had been too large to record.
 
+A path can name a person, so a key that is kept for ever also loses its operation and
+its request id: when its retention ends, or at once if it has ended. The key itself stays.
+
 The response is erased from every node's state files within about a minute, or after
 a running backup or snapshot ends. It remains in earlier backups, and in the Raft
 log's files until newer entries replace it.`,

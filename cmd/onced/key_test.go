@@ -69,7 +69,7 @@ func TestKeysThatRerunAreShownAsNeedingNoOperator(t *testing.T) {
 	cluster := oncedtest.New(t)
 	node := httptest.NewServer(cluster)
 	defer node.Close()
-	if got := runCommand(t, nil, "", "ns", "set", "cron", "--on-lease-expiry", "rerun", "--endpoints", node.URL); got.code != exitOK {
+	if got := runCommand(t, nil, "", "ns", "set", "cron", "--on-lease-expiry", "rerun", "--keep-forever=false", "--endpoints", node.URL); got.code != exitOK {
 		t.Fatalf("ns set: %+v, want exit code 0", got)
 	}
 	if got := runCommand(t, nil, "", "reserve", "job-0001", "-n", "cron", "--endpoints", node.URL); got.code != exitOK {

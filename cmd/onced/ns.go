@@ -222,9 +222,6 @@ func (a *app) printNamespace(r *apicall.Response, did string, out outputFormat) 
 		}
 		lines = append(lines, "former callers\t"+strings.Join(formers, ", ")+" (records are left of them)")
 	}
-	if r.Status == http.StatusCreated && !policyKeepsKeysForever(&p) {
-		lines = append(lines, "", describeWhenKeysAreForgotten(&ns))
-	}
 	return printTable(a.stdout, lines...)
 }
 
@@ -301,7 +298,7 @@ var policyFlags = []policyFlag{
 		func(p *idem.Policy) **string { return &p.Preset }, "strict", "gateway"),
 	newPolicyStringFlag("ttl", "how long an outcome is replayed after it is settled, such as 24h",
 		func(p *idem.Policy) **string { return &p.TTL }),
-	newPolicyStringFlag("retention", "how long the verdict is kept after the ttl",
+	newPolicyStringFlag("retention", "how long the whole record stays after the ttl; a new namespace then FORGETS the key",
 		func(p *idem.Policy) **string { return &p.Retention }),
 	newPolicyStringFlag("lease", "default lease of a reserve", func(p *idem.Policy) **string { return &p.Lease }),
 	newPolicyStringFlag("max-lease", "maximum lease; longer ones are capped",
@@ -324,9 +321,9 @@ var policyFlags = []policyFlag{
 		"largest stored response, in bytes of encoded JSON, up to 1048576 (a new namespace has 262144); "+
 			"for a larger one only the verdict is stored",
 		func(p *idem.Policy) **int64 { return &p.MaxResponseBytes }),
-	newPolicyNumberFlag("max-records", "quota: reject new keys above this many records; 0 is no limit",
+	newPolicyNumberFlag("max-records", "quota: reject new keys above this many records, not counting kept keys; 0 is no limit",
 		func(p *idem.Policy) **int64 { return &p.MaxRecords }),
-	newPolicyNumberFlag("max-bytes", "quota: reject new keys above this many bytes; 0 is no limit",
+	newPolicyNumberFlag("max-bytes", "quota: reject new keys above this many bytes, not counting kept keys; 0 is no limit",
 		func(p *idem.Policy) **int64 { return &p.MaxBytes }),
 	newPolicyStringFlag("fingerprint-window",
 		"how long after it is settled a trade with the same fingerprint is a duplicate",
@@ -356,21 +353,22 @@ caller rule, --keep-forever and --max-response-bytes: only their own flags chang
 The update applies only if the policy has not changed since the command read it, so
 concurrent updates cannot overwrite each other (exit code 5).
 
-A key keeps the ttl, retention and rerun rules that it was reserved under. After its
-ttl and retention it is forgotten, and can run again.
+A new namespace keeps its keys for ever: after the ttl, a repeat is rejected as expired.
+It forgets them if you create it with --retention, a rerun rule, --preset gateway or
+--keep-forever=false. A key is then forgotten after its ttl and retention, and CAN RUN
+AGAIN. A longer retention also covers the stored keys, and a shorter one only new keys.
 
---keep-forever prevents that, also for the keys that the namespace already has: after
-the ttl, a repeat is rejected as expired for ever. Failed keys then stay failed, quotas
-never drain, and former caller rules never end. If the namespace has any of those, the
-command shows them and asks first. --keep-forever=false turns it off, but only deleting
-the namespace removes a key that is already kept. See docs/keys/lifetime.md.
+In an existing namespace, only --keep-forever changes that choice, also for the stored
+keys. If there are failed keys or former caller rules, which would stay, the command
+shows them and asks first. --keep-forever=false removes no key that is already kept:
+onced ns forget does. See docs/keys/lifetime.md.
 
 --on-lease-expiry rerun lets the next caller run when the holder's lease expires.
 The holder may have run too, so the work can run twice. Keep the value uncertain
 unless a double run is harmless.`,
-		Example: `  onced ns set payments                     # a new namespace has the preset strict
+		Example: `  onced ns set payments                     # the preset strict, and keys are kept for ever
   onced ns set payments --ttl 72h --max-records 1000000
-  onced ns set shop --keep-forever          # an order's key never runs again
+  onced ns set events --retention 30d --keep-forever=false
   onced ns set orders --preset gateway
   onced ns set orders --caller header:X-User-Id
   onced ns set orders --policy '{"ttl":"10m","redact":true}'
@@ -422,16 +420,23 @@ unless a double run is harmless.`,
 			if err != nil {
 				return a.explainCallError(err, subject, client.out)
 			}
-			if r.Status == http.StatusCreated {
-				return a.printNamespace(r, "made", client.out)
+			made := r.Status == http.StatusCreated
+			var changed idem.Namespace
+			if err := unmarshalResponse(r, &changed); err != nil {
+				return err
+			}
+			if err := a.printNamespace(r, map[bool]string{true: "made", false: "changed"}[made], client.out); err != nil {
+				return err
 			}
 
-			err = a.printNamespace(r, "changed", client.out)
-			var changed idem.Namespace
-			if ns.Version != 0 && unmarshalResponse(r, &changed) == nil {
+			if made || p.KeepForever != nil {
+				a.sayWhenKeysAreForgotten(&changed, client.out)
+			}
+			a.warnThatRetentionForgetsNothing(p, &changed)
+			if ns.Version != 0 {
 				a.warnThatStoredKeysKeepTheirPeriods(cmd.Context(), &client, &ns, &changed)
 			}
-			return err
+			return nil
 		},
 	}
 
@@ -443,7 +448,8 @@ unless a double run is harmless.`,
 			_ = cmd.RegisterFlagCompletionFunc(f.name, cobra.FixedCompletions(f.words, cobra.ShellCompDirectiveNoFileComp))
 		}
 	}
-	flags.Bool("keep-forever", false, "never forget a committed, failed or cancelled key; --keep-forever=false turns it off")
+	flags.Bool("keep-forever", false,
+		"never forget a committed, failed or cancelled key, as a new namespace does; --keep-forever=false turns it off")
 	flags.BoolVar(&yes, "yes", false, "confirm --keep-forever without a question")
 	flags.StringVar(&policy, "policy", "",
 		"policy with the API's field names, or the output of ns get -o json: JSON, @FILE, or - for standard input")

@@ -34,6 +34,25 @@ func describeWhenKeysAreForgotten(ns *idem.Namespace) string {
 		" after it is settled, and can then run again. To keep keys for ever: " + keepForeverCommandLine(ns)
 }
 
+// sayWhenKeysAreForgotten says so if a namespace does not keep its keys. Standard output stays JSON if it is.
+func (a *app) sayWhenKeysAreForgotten(ns *idem.Namespace, out outputFormat) {
+	switch {
+	case policyKeepsKeysForever(&ns.Policy):
+	case out.json:
+		fmt.Fprintln(a.stderr, describeWhenKeysAreForgotten(ns))
+	default:
+		fmt.Fprintf(a.stdout, "\n%s\n", describeWhenKeysAreForgotten(ns))
+	}
+}
+
+// warnThatRetentionForgetsNothing is for a change that names a retention, as one that creates a forgetting namespace does.
+func (a *app) warnThatRetentionForgetsNothing(patch *idem.Policy, ns *idem.Namespace) {
+	if patch.Retention != nil && patch.KeepForever == nil && policyKeepsKeysForever(&ns.Policy) {
+		fmt.Fprintf(a.stderr, "warning: %s keeps its keys for ever, also after this retention. "+
+			"To forget them then, so that they can run again, add --keep-forever=false\n", ns.Name)
+	}
+}
+
 // keepForeverCommandLine returns the command that turns keepForever on, and turns off what contradicts it.
 func keepForeverCommandLine(ns *idem.Namespace) string {
 	line := "onced ns set " + ns.Name + " --keep-forever"
@@ -61,7 +80,6 @@ func (p *keepForeverPrompt) confirm(ctx context.Context, yes bool) error {
 	if err != nil {
 		return err
 	}
-	lines = append(lines, p.quotaWarnings()...)
 	if len(lines) == 0 {
 		return nil
 	}
@@ -69,7 +87,7 @@ func (p *keepForeverPrompt) confirm(ctx context.Context, yes bool) error {
 	if yes {
 		return nil
 	}
-	fmt.Fprint(p.stderr, "Only deleting the namespace removes a kept key. Type yes to confirm: ")
+	fmt.Fprint(p.stderr, "Only onced ns forget removes a kept key. Type yes to confirm: ")
 	line, _ := bufio.NewReader(p.stdin).ReadString('\n')
 	if !strings.HasSuffix(line, "\n") { // the input has ended, so the prompt's line is still open
 		fmt.Fprintln(p.stderr)
@@ -82,28 +100,6 @@ func (p *keepForeverPrompt) confirm(ctx context.Context, yes bool) error {
 		"nothing has changed: --keep-forever was not confirmed",
 		"to confirm it without a question, add --yes",
 	}
-}
-
-// quotaWarnings names the quotas that the namespace has after the change.
-func (p *keepForeverPrompt) quotaWarnings() (lines []string) {
-	before := p.ns.Policy
-	if p.patch.Preset != nil { // no preset has a quota
-		before = idem.Policy{}
-	}
-	for _, quota := range []struct {
-		name, flag string
-		limit      *int64
-	}{
-		{"maxRecords", "--max-records", cmp.Or(p.patch.MaxRecords, before.MaxRecords)},
-		{"maxBytes", "--max-bytes", cmp.Or(p.patch.MaxBytes, before.MaxBytes)},
-	} {
-		if quota.limit != nil && *quota.limit > 0 {
-			lines = append(lines, fmt.Sprintf("The quota %s %d never drains. "+
-				"Once it is reached, every new key is rejected until you raise %s.",
-				quota.name, *quota.limit, quota.flag))
-		}
-	}
-	return lines
 }
 
 // failedKeyAndCallerRuleWarnings names the failed keys and the former caller rules.
@@ -126,21 +122,21 @@ func (p *keepForeverPrompt) failedKeyAndCallerRuleWarnings(ctx context.Context) 
 			return nil, err
 		}
 		lines = append(lines,
-			"Failed keys stay failed, and can never be used again. There are now "+formatThousands(failed)+examples)
+			"Failed keys stay failed, and cannot be used again. There are now "+formatThousands(failed)+examples)
 	} else if !counted && truncated {
 		lines = append(lines,
-			"Failed keys stay failed, and can never be used again. The cluster has too many namespaces to count them.")
+			"Failed keys stay failed, and cannot be used again. The cluster has too many namespaces to count them.")
 	}
 
 	var formers []string
-	if counts.Bytes > 0 && p.patch.Caller != nil && formatCallerRule(p.patch.Caller) != formatCallerRule(p.ns.Policy.Caller) {
+	if counts.Bytes+counts.Kept > 0 && p.patch.Caller != nil && formatCallerRule(p.patch.Caller) != formatCallerRule(p.ns.Policy.Caller) {
 		formers = append(formers, formatCallerRule(p.ns.Policy.Caller))
 	}
 	for i := range p.ns.FormerCallers {
 		formers = append(formers, formatCallerRule(&p.ns.FormerCallers[i]))
 	}
 	if len(formers) > 0 {
-		lines = append(lines, "These former caller rules never end, so gateways must go on applying them: "+
+		lines = append(lines, "These former caller rules last as long as their keys, so gateways must go on applying them: "+
 			strings.Join(formers, ", ")+".")
 	}
 	return lines, nil

@@ -6,24 +6,38 @@ import (
 	"slices"
 	"time"
 
+	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 )
 
-// warnThatStoredKeysKeepTheirPeriods says so if a change of the policy has made a period longer. An operator
-// does that for fear of late retries, but a key has the ttl and retention of its claim.
+// warnThatStoredKeysKeepTheirPeriods says what a longer period does not do for the stored keys. An operator
+// raises one for fear of late retries.
 func (a *app) warnThatStoredKeysKeepTheirPeriods(ctx context.Context, client *apiClient, before, after *idem.Namespace) {
 	was, now := &before.Policy, &after.Policy
+	longerTTL := parsePolicyPeriod(now.TTL) > parsePolicyPeriod(was.TTL)
+	longerLife := !policyKeepsKeysForever(now) && ttlPlusRetention(now) > ttlPlusRetention(was)
 	var warning string
 	switch {
-	case !policyKeepsKeysForever(now) && ttlPlusRetention(now) > ttlPlusRetention(was):
-		warning = "keep the ttl and retention that they were reserved under, and can run again after those. " +
+	case longerTTL && stringOrDash(now.OnExpired) == "rerun":
+		warning = "keep the ttl that they were reserved under, and can run again after it. " +
 			"To protect them too, keep all keys for ever: " + keepForeverCommandLine(after)
-	case parsePolicyPeriod(now.TTL) > parsePolicyPeriod(was.TTL):
+	case longerLife && !a.extendsStoredKeys(ctx, client):
+		warning = fmt.Sprintf("keep the ttl and retention that they were reserved under, and can run again after those, "+
+			"while the cluster is below feature level %d. To protect them too, upgrade all nodes and run onced upgrade finish, "+
+			"or keep all keys for ever: %s", fsm.KeepByDefaultLevel, keepForeverCommandLine(after))
+	case longerTTL:
 		warning = "keep the ttl that they were reserved under, so their outcomes are not replayed for longer"
 	}
 	if warning != "" && a.mayHaveKeysWithPeriods(ctx, client, after.Name) {
-		fmt.Fprintf(a.stderr, "warning: the longer period is only for new keys. The keys that %s already has %s\n", after.Name, warning)
+		fmt.Fprintf(a.stderr, "warning: the keys that %s already has %s\n", after.Name, warning)
 	}
+}
+
+// extendsStoredKeys reports whether the cluster is known to give stored keys a longer retention.
+func (a *app) extendsStoredKeys(ctx context.Context, client *apiClient) bool {
+	var status idem.ClusterStatus
+	r, err := client.do(ctx, a, "GET", "/v1/cluster", nil, 0)
+	return err == nil && unmarshalResponse(r, &status) == nil && status.Upgrade.Active >= fsm.KeepByDefaultLevel
 }
 
 // mayHaveKeysWithPeriods is false if a namespace has only keys that did not run, or that are expired and kept

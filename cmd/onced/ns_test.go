@@ -3,8 +3,10 @@ package main
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/onced/onced/internal/apicall"
@@ -56,5 +58,28 @@ func TestNsSetSendsIfMatchWithTheVersionItRead(t *testing.T) {
 	}
 	if want := `{"ttl":"1h","redact":false,"maxRecords":0}`; node.bodies[1] != want {
 		t.Errorf("sent %s, want %s", node.bodies[1], want)
+	}
+}
+
+// The one response serves as the namespace after the change, a page of its records, and the cluster's status.
+func TestNsSetWarnsThatALongerRetentionMissesStoredKeysOnlyBelowLevel9(t *testing.T) {
+	t.Parallel()
+	for level, wantWarning := range map[int]bool{8: true, 9: false} {
+		var changed atomic.Bool
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			retention := "168h"
+			if changed.Load() || r.Method == http.MethodPut {
+				changed.Store(true)
+				retention = "1440h"
+			}
+			w.Header().Set("Onced-Node", "n1")
+			fmt.Fprintf(w, `{"name":"shop","version":1,"policy":{"ttl":"24h","retention":%q},`+
+				`"records":[{"status":"committed"}],"nodes":[],"upgrade":{"active":%d}}`, retention, level)
+		}))
+		defer node.Close()
+		got := runCommand(t, nil, "", "ns", "set", "shop", "--retention", "60d", "--endpoints", node.URL)
+		if got.code != exitOK || strings.Contains(got.stderr, "onced upgrade finish") != wantWarning {
+			t.Errorf("a longer retention at level %d: %+v, want a warning: %t", level, got, wantWarning)
+		}
 	}
 }

@@ -15,8 +15,8 @@ func (a *app) sweepCommand() *cobra.Command {
 		Use:   "sweep",
 		Short: "Delete records that are past their retention now",
 		Long: `Delete the records that are past their retention. The leader does this automatically;
-run it by hand to free space under a quota sooner. Uncertain keys are never deleted,
-and neither are the keys of a namespace that keeps them for ever.`,
+run it by hand to free space under a quota sooner. Uncertain keys are never deleted.
+A namespace that keeps its keys shrinks their records, which then count towards no quota.`,
 		Example: "  onced sweep\n  onced sweep --limit 10000",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
