@@ -29,6 +29,9 @@ func TestKeptKeysCountTowardsNoQuota(t *testing.T) {
 					t.Fatalf("sweep = %+v, want 3 keys kept, and no record read besides", res)
 				}
 			}
+			if ns, _ := tm.m.Namespace("default"); ns.RetainedUntil(tm.mustGetRecord("order-0-0"), Level) != 0 {
+				t.Error("a kept key is said to have an end")
+			}
 			assertIndexesAndCountsConsistent(t, tm.m)
 		})
 	}
@@ -40,6 +43,7 @@ func machineWithKeysKeptAtLevel8(tb testing.TB, keys int) *testMachine {
 	for _, ns := range []string{"default", "other"} {
 		tm.putNamespace(ns, keepForeverPolicy(true))
 	}
+	tm.putNamespace("empty", nil)
 	commitManyKeys(tm, keys)
 	tm.mustApply(&Command{Op: fsmpb.Op_OP_CANCEL, Namespace: "other", Key: key1})
 	tm.advanceClock(nineDays).mustApply(sweepCmd(0))

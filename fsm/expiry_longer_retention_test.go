@@ -42,6 +42,9 @@ func TestStoredKeysStayForTheLongerOfTheirOwnAndTheNamespacesPeriod(t *testing.T
 			if ns, _ := tm.m.Namespace("default"); ns.RetainedUntil(tm.mustGetRecord(key1+"x"), c.level) != end {
 				t.Errorf("before any sweep, the key is not said to stay for %v", c.stays)
 			}
+			if ns, _ := tm.m.Namespace("default"); ns.RetainedUntil(tm.mustGetRecord("order-released"), c.level) != t0.Add(day) {
+				t.Error("a released key is not said to go after its ttl")
+			}
 			if early, all := tm.m.RemovedBy(end-1), tm.m.RemovedBy(end); early != 1 || all != minSweptAsSpan+3 {
 				t.Errorf("%d records are said to go before the end and %d at it, want the released one and all", early, all)
 			}
@@ -63,6 +66,18 @@ func TestStoredKeysStayForTheLongerOfTheirOwnAndTheNamespacesPeriod(t *testing.T
 			}
 			assertIndexesAndCountsConsistent(t, tm.m)
 		})
+	}
+}
+
+func TestAKeyThatNoSweepHasExtendedYetStandsInAHeldNamespace(t *testing.T) {
+	t.Parallel()
+	tm := machineAtFeatureLevel(t, Level)
+	tm.reserveAndCommit(key1)
+	tm.putNamespace("default", retentionPolicy(sixtyDays))
+	tm.advanceClock(nineDays).mustApply(holdNamespaceCmd("default"))
+	tm.mustRefuse(idem.CodeKeyExpired, reserveCmd(key1, "b"))
+	if res := tm.mustApply(importCmd(importedOutcome(key1, verdictFailed, "declined"))); res.Recorded != 0 {
+		t.Error("an import has replaced the outcome within the longer retention")
 	}
 }
 

@@ -210,4 +210,13 @@ func TestTheStepsOfAForgetLeaveOneAuditEntryAMinute(t *testing.T) {
 	step(same, 5)
 	tm.advanceClock(time.Microsecond)
 	step(same, 6)
+	tm.advanceClock(time.Minute)
+	step(same, 7)
+
+	tm.putNamespace("other", nil)
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_CANCEL, Namespace: "other", Key: key1})
+	tm.advanceClock(nineDays)
+	before := tm.now
+	step(func(c *Command) { c.BeforeUs = int64(before) }, 8)
+	step(func(c *Command) { c.BeforeUs, c.Namespace = int64(before), "other" }, 9)
 }

@@ -83,6 +83,29 @@ func TestAnImportedRecordThatWasRedactedIsKeptAsAnImportedOne(t *testing.T) {
 	}
 }
 
+func TestAKeptRecordWithoutARequestIDLosesItsOperation(t *testing.T) {
+	t.Parallel()
+	tm := newlyFoundedMachine(t)
+	tm.reserveAndCommit(key1)
+	tm.advanceClock(nineDays).mustApply(sweepCmd(0))
+	version := tm.mustGetRecord(key1).Version
+	if r := tm.mustApply(redactCmd(key1)).Record; r.Operation != idem.RedactedOperation || r.Version != version+1 {
+		t.Errorf("the record has the operation %q and version %d, want it redacted and version %d", r.Operation, r.Version, version+1)
+	}
+}
+
+func TestLevel9PassesOverRedactionsInADeletedNamespace(t *testing.T) {
+	t.Parallel()
+	tm := machineAtFeatureLevel(t, 8)
+	tm.putNamespace("gone", nil)
+	in := func(c *Command) *Command { c.Namespace = "gone"; return c }
+	tm.mustApply(in(commitCmd(key1, tm.mustApply(in(reserveCmd(key1, "a"))).Record.Token, "paid")))
+	tm.mustApply(in(redactCmd(key1)))
+	tm.mustApply(in(&Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Force: true}))
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: 9})
+	assertIndexesAndCountsConsistent(t, tm.m)
+}
+
 func TestLevel9CoversTheRedactionsThatAreInTheAuditTrail(t *testing.T) {
 	t.Parallel()
 	tm := machineAtFeatureLevel(t, 8)
@@ -98,12 +121,16 @@ func TestLevel9CoversTheRedactionsThatAreInTheAuditTrail(t *testing.T) {
 	tm.advanceClock(nineDays).mustApply(sweepCmd(0))
 	tm.assertKeptAndErased("order-kept", false)
 	payAndRedact("order-young")
-	tm.mustApply(releaseCmd("order-only-released", tm.claimWithRequestID("order-only-released", "a")))
-	tm.mustApply(commitCmd("order-only-released", tm.claimWithRequestID("order-only-released", "b"), "paid"))
+	token := tm.claimWithRequestID("order-resolved", "a")
+	tm.advanceClock(time.Hour).mustApply(resolveCmd("order-resolved", token, verdictCommitted))
 
+	version := tm.mustGetRecord("order-kept").Version
 	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: 9})
+	if got := tm.mustGetRecord("order-kept").Version; got != version+1 {
+		t.Errorf("the changed record has version %d, want %d", got, version+1)
+	}
 	tm.advanceClock(nineDays).mustApply(sweepCmd(0))
-	for key, erased := range map[string]bool{"order-kept": true, "order-young": true, "order-used-again": false, "order-only-released": false} {
+	for key, erased := range map[string]bool{"order-kept": true, "order-young": true, "order-used-again": false, "order-resolved": false} {
 		tm.assertKeptAndErased(key, erased)
 	}
 }
