@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -40,11 +41,15 @@ func (n *Node) tryBootstrapOrJoin(ctx context.Context) (done bool, err error) {
 	}
 
 	reply := n.cfg.Manual.waitForBootstrapCall(ctx)
+	n.handshakes.founding.Store(reply != nil)
 	found, err := n.bootstrapIfMembersAgree(ctx, n.cfg.Manual == nil || reply != nil)
+	n.handshakes.founding.Store(false)
 	switch {
 	case reply == nil:
 	case err != nil:
 		reply <- bootstrapResult{err: &idem.Error{Code: idem.CodeNodeConflict, Detail: err.Error()}}
+	case found.objection != "":
+		reply <- bootstrapResult{err: &idem.Error{Code: idem.CodeNodeConflict, Detail: found.objection}}
 	case !found.ready:
 		why := strings.Join(append([]string{awaitingMembers}, found.waiting...), "; ")
 		reply <- bootstrapResult{err: &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: why}}
@@ -101,9 +106,10 @@ func (n *Node) writeFirstRaftConfiguration() error {
 
 // bootstrapPollResult is what pollMembersForBootstrap has found.
 type bootstrapPollResult struct {
-	ready   bool     // this node may bootstrap
-	started bool     // a member has started, and knows this node's instance
-	waiting []string // the members that are missing, and why
+	ready     bool     // this node may bootstrap
+	started   bool     // a member has started, and knows this node's instance
+	waiting   []string // the members that are missing, and why
+	objection string   // why a member does not let a call of Bootstrap found the cluster
 }
 
 // pollMembersForBootstrap is one round of the first start: it asks every other member who it is, so that
@@ -119,11 +125,12 @@ func (h *handshakeHandler) pollMembersForBootstrap(
 ) (found bootstrapPollResult, err error) {
 	self := h.id.get()
 	type response struct {
-		instance string
-		waiting  string
-		fatal    string
-		level    uint32
-		started  bool
+		instance  string
+		waiting   string
+		fatal     string
+		objection string
+		level     uint32
+		started   bool
 	}
 
 	responses := make([]response, len(members))
@@ -131,6 +138,9 @@ func (h *handshakeHandler) pollMembersForBootstrap(
 	for i, m := range members {
 		if m.ID == self.NodeID {
 			responses[i].instance, responses[i].level = self.Instance, self.Knows
+			if h.founding.Load() {
+				wg.Go(func() { responses[i].objection = h.objectionToFounding(ctx, m.ID, h.ownFounding()) })
+			}
 			continue
 		}
 		wg.Go(func() {
@@ -142,7 +152,7 @@ func (h *handshakeHandler) pollMembersForBootstrap(
 			switch r := checkHelloReplyBeforeBootstrap(self, m, reply); {
 			case r == nil:
 				responses[i].instance, responses[i].level = reply.Instance, max(1, reply.Level)
-				responses[i].started = reply.Initialised
+				responses[i].started, responses[i].objection = reply.Initialised, reply.Objection
 			// After a loss of all disks, the nodes' settings may date from different times. That
 			// difference must not hide the advice to restore.
 			case r.fatal && (reply.Initialised || h.cfg.Manual == nil):
@@ -164,11 +174,15 @@ func (h *handshakeHandler) pollMembersForBootstrap(
 			found.waiting = append(found.waiting, r.waiting)
 		}
 		found.started = found.started || r.started
+		found.objection = cmp.Or(found.objection, r.objection)
 		instances[members[i].ID] = r.instance
 		level = min(level, r.level)
 	}
 
-	if len(found.waiting) > 0 || !mayFound && !found.started {
+	if found.started {
+		found.objection = "" // this node only follows
+	}
+	if len(found.waiting) > 0 || found.objection != "" || !mayFound && !found.started {
 		return found, nil
 	}
 	err = h.id.update(func(id *nodeIdentity) {

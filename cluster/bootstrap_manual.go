@@ -2,9 +2,11 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
 	"time"
 
+	"github.com/onced/onced/cluster/peerpb"
 	"github.com/onced/onced/idem"
 )
 
@@ -15,13 +17,15 @@ import (
 // The permission to found is one call of Node.Bootstrap, and is never stored. It is
 // needed on one node only: the others follow a started member that knows their instance.
 type ManualBootstrap struct {
+	check    func(context.Context) error
 	requests chan chan<- bootstrapResult
 	asked    bool // a round of the first start has run; only that goroutine uses it
 }
 
-// NewManualBootstrap returns the value for Config.Manual of one node.
-func NewManualBootstrap() *ManualBootstrap {
-	return &ManualBootstrap{requests: make(chan chan<- bootstrapResult)}
+// NewManualBootstrap returns the value for Config.Manual of one node. Each call of Bootstrap, on any
+// member, runs check on this node, and founds nothing if that returns an error.
+func NewManualBootstrap(check func(context.Context) error) *ManualBootstrap {
+	return &ManualBootstrap{check: check, requests: make(chan chan<- bootstrapResult)}
 }
 
 type bootstrapResult struct {
@@ -83,6 +87,36 @@ func (n *Node) Bootstrap(ctx context.Context) (founded bool, err error) {
 		}
 	}
 	return false, nil
+}
+
+// foundingCheckTimeout is shorter than a command waits for a node, so that the operator gets the reason.
+const foundingCheckTimeout = 4 * time.Second
+
+func (h *handshakeHandler) ownFounding() *peerpb.Founding {
+	keys := h.cfg.Keyring.InFile()
+	if len(keys) == 0 {
+		return &peerpb.Founding{}
+	}
+	return &peerpb.Founding{EncryptionKey: uint64(keys[len(keys)-1])}
+}
+
+// objectionToFounding returns why this empty node does not let founder found the cluster, or "".
+func (h *handshakeHandler) objectionToFounding(ctx context.Context, founder string, f *peerpb.Founding) string {
+	// Any member may become the first leader, whose key file decides whether responses are encrypted.
+	if f.EncryptionKey != h.ownFounding().EncryptionKey {
+		return fmt.Sprintf("%s and %s do not have the same last encryption key: "+
+			"give every node the same key file, and the setting encryption-key-file", founder, h.cfg.NodeID)
+	}
+	if h.cfg.Manual == nil {
+		return ""
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, foundingCheckTimeout)
+	defer cancel()
+	if err := h.cfg.Manual.check(ctx); err != nil {
+		return err.Error()
+	}
+	return ""
 }
 
 // FirstToken returns Config.FirstToken.

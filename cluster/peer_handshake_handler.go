@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -20,11 +21,15 @@ type handshakeHandler struct {
 	id       *identityStore
 	mustHalt atomic.Pointer[func(why string)] // nil until raft starts, or the node waits for its witness
 	rollback *rollbackChecker                 // nil in a Survey
+	founding atomic.Bool                      // a call of Bootstrap is asking the members
 }
 
 func (h *handshakeHandler) Hello(addr string) *peerpb.Hello {
 	hello := newHello(h.id.get(), addr, h.cfg.Version)
 	hello.Address, hello.Joining = h.cfg.PeerAdvertise, !hello.Initialised && h.cfg.JoinToken != ""
+	if h.founding.Load() {
+		hello.Founding = h.ownFounding()
+	}
 	return hello
 }
 
@@ -42,6 +47,9 @@ func (h *handshakeHandler) RespondToHello(kind byte, hello *peerpb.Hello) *peerp
 	}
 	if reply.Refused == "" {
 		reply.Runs = h.rollback.uptimeForPeers()
+	}
+	if reply.Refused == "" && hello.Founding != nil && !self.Initialised {
+		reply.Objection = h.objectionToFounding(context.Background(), hello.NodeId, hello.Founding)
 	}
 	return reply
 }

@@ -23,6 +23,7 @@ type Outline struct {
 	Members     []Member
 	APIs        map[string]string // the base URL of each node, by its id
 	Index       uint64
+	Level       uint32 // its feature level
 	Time        time.Time
 	Credentials *fsm.Credentials
 
@@ -69,7 +70,7 @@ func (r Reseed) checkStateAndApproveRestore(m *fsm.Machine, o *Outline) (err err
 	}
 
 	o.Credentials = m.Credentials()
-	o.EncryptionKey = encryption.ID(m.CurrentEncryptionKey())
+	o.Level, o.EncryptionKey = m.Level(), encryption.ID(m.CurrentEncryptionKey())
 	for _, k := range m.EncryptionKeys(fsm.TimeOf(o.Continues)) {
 		o.NeededKeys = append(o.NeededKeys, encryption.ID(k.ID))
 	}

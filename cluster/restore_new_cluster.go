@@ -317,7 +317,7 @@ func (r Reseed) createClusterData(
 	id := nodeIdentity{
 		ClusterID: made.ID, NodeID: self.ID, Instance: randomHex(r.Rand, 16), Initialised: true, Members: []Member{self},
 	}
-	id.Instances = map[string]string{id.NodeID: id.Instance}
+	id.Instances, id.Restored = map[string]string{id.NodeID: id.Instance}, !o.FromDisk
 
 	err = r.withOfflineStore(draft, func(s *storage.Store) error {
 		m, err := load(s)

@@ -9,11 +9,12 @@ func (c *call) checkClusterLineageHeader() *idem.Error {
 		switch own := c.srv.lineage(); {
 		case want == own, want == "", want == idem.AnyLineage:
 		case own == "":
-			return &idem.Error{
-				Code: idem.CodeUnavailable, Applied: idem.AppliedNo,
-				Detail: "this node has no data yet, so it cannot tell whether it belongs to the cluster of lineage " +
-					quoteAndTruncate(want),
+			detail := "this node has no data yet, so it cannot tell whether it belongs to the cluster of lineage " +
+				quoteAndTruncate(want)
+			if why := c.srv.whyNotJoinedYet(); why != "" {
+				detail += ": " + why
 			}
+			return &idem.Error{Code: idem.CodeUnavailable, Applied: idem.AppliedNo, Detail: detail}
 		default:
 			return &idem.Error{
 				Code: idem.CodeWrongCluster, Applied: idem.AppliedNo,

@@ -134,6 +134,9 @@ their keys, and encryption cannot be turned off again.`,
 			}
 
 			state, err := a.activateEncryptionKeyWithRetries(cmd.Context(), &client, body, wait)
+			if errors.Is(err, errNoNewEncryptionKey) {
+				state, err = a.acceptUnusedCurrentKey(cmd.Context(), &client)
+			}
 			if err != nil {
 				return a.explainCallError(err, errorHintSubject{verb: "encryption activate"}, client.out)
 			}
@@ -205,6 +208,27 @@ func isActivationBlockedByKeyFiles(err error) bool {
 	return ok && e.code == exitConflict
 }
 
+var errNoNewEncryptionKey = &exitError{
+	exitConflict, "no key file ends with a new key, so nothing was changed",
+	"add a key at the end of each file, or name one by its id; see: onced encryption status",
+}
+
+// acceptUnusedCurrentKey lets an activation succeed that has been done already, as by the start of a new
+// cluster: the last key of the files is current, and is so new that it has encrypted nothing.
+func (a *app) acceptUnusedCurrentKey(ctx context.Context, client *apiClient) (*idem.Encryption, error) {
+	s, err := a.fetchFreshClusterStatus(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	if s.Encryption == nil || !slices.ContainsFunc(s.Encryption.Keys, func(k idem.EncryptionKey) bool {
+		return k.ID == s.Encryption.CurrentKey && k.NeededUntil == "" && isLastInEncryptionKeyFiles(k.ID, s.Nodes)
+	}) {
+		return nil, errNoNewEncryptionKey
+	}
+	fmt.Fprintln(a.stderr, "the last key of the key files is current already, so nothing was changed")
+	return s.Encryption, nil
+}
+
 // findEncryptionKeyToActivate returns the last key of the key files, and fails unless that key is new.
 // Otherwise an operator whose new key has not arrived would believe that it is in use.
 func findEncryptionKeyToActivate(s *idem.ClusterStatus) (string, error) {
@@ -222,10 +246,7 @@ func findEncryptionKeyToActivate(s *idem.ClusterStatus) (string, error) {
 	}
 	switch len(last) {
 	case 0:
-		return "", &exitError{
-			exitConflict, "no key file ends with a new key, so nothing was changed",
-			"add a key at the end of each file, or name one by its id; see: onced encryption status",
-		}
+		return "", errNoNewEncryptionKey
 	case 1:
 		return last[0], nil
 	}

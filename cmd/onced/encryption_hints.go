@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/onced/onced/cmd/onced/internal/clusterdir"
 	"github.com/onced/onced/cmd/onced/internal/server"
+	"github.com/onced/onced/fsm"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/encryption"
 )
@@ -19,18 +21,9 @@ func encryptionKeyFilePath(f clusterdir.Folder) string {
 	return f.ShellPath() + "/" + clusterdir.KeyFile
 }
 
-const keepKeyFileAdvice = "keep a copy of %s: without it, no stored response can be read\n"
-
-// printInitEncryptionNextSteps ends the output of init --encrypt for machines.
-func (a *app) printInitEncryptionNextSteps(f clusterdir.Folder) {
-	fmt.Fprintf(a.stdout, keepKeyFileAdvice+"once the nodes run, turn encryption on: onced encryption activate\n",
-		encryptionKeyFilePath(f))
-}
-
-// printKubernetesEncryptionNextSteps ends the output of init --encrypt --kubernetes.
-func (a *app) printKubernetesEncryptionNextSteps(f clusterdir.Folder, r clusterdir.Release, pod string) {
-	fmt.Fprintf(a.stdout, "  kubectl -n %s exec %s -- onced encryption activate\n"+keepKeyFileAdvice,
-		r.Namespace, pod, encryptionKeyFilePath(f))
+// printKeepKeyFileAdvice ends the output of init --encrypt.
+func (a *app) printKeepKeyFileAdvice(f clusterdir.Folder) {
+	fmt.Fprintf(a.stdout, "keep a copy of %s: without it, no stored response can be read\n", encryptionKeyFilePath(f))
 }
 
 // encryptionSecretHelmAndKubectl returns what init --encrypt --kubernetes adds to the flags of helm, and the
@@ -68,28 +61,30 @@ func (a *app) warnOfMissingEncryptionKeys(f clusterdir.Folder, p clusterdir.Node
 func (a *app) printEncryptionAfterRestore(checker *server.RestoreChecker) {
 	o := checker.Outline
 	ring, fault := checker.Config.Keyring()
-	if o.EncryptionKey == 0 {
-		if ring != nil || fault != nil {
-			fmt.Fprintln(a.stdout,
-				"Encryption is OFF in this data. Turn it on before you open a namespace: onced encryption activate")
+	current := cmp.Or(o.FirstEncryptionKey(ring.InFile()), o.EncryptionKey)
+	if current == 0 {
+		switch {
+		case ring == nil && fault == nil:
+		case o.Level < fsm.EncryptionLevel:
+			fmt.Fprintln(a.stdout, "Encryption is OFF in this data, whose feature level has none. "+
+				"Before you open a namespace, run onced upgrade finish, and then: onced encryption activate")
+		default:
+			fmt.Fprintln(a.stdout, "Encryption is OFF in this data, and these settings have no key. "+
+				"The node turns it on if its key file has a key at its first start.")
 		}
 		return
 	}
+
 	var missing []string
 	for _, id := range o.NeededKeys {
 		if !ring.Has(id) {
 			missing = append(missing, id.String())
 		}
 	}
-	fmt.Fprintf(a.stdout, "Encryption is on, with key %s.", o.EncryptionKey)
+	fmt.Fprintf(a.stdout, "Encryption is on, with key %s.", current)
 	if len(missing) > 0 {
 		fmt.Fprintf(a.stdout, " These settings LACK the keys %s: add them to the key file. "+
 			"Without them no key runs again, but their responses are not replayed.", strings.Join(missing, ", "))
 	}
 	fmt.Fprintln(a.stdout)
-	if keys := ring.InFile(); len(keys) > 0 && keys[len(keys)-1] != o.EncryptionKey {
-		fmt.Fprintf(a.stdout, "The key file ends with another key. "+
-			"If it is your newest, make it current before you open a namespace: onced encryption activate %s\n",
-			keys[len(keys)-1])
-	}
 }

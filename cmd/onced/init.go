@@ -40,9 +40,6 @@ clients, and --client issues one for a new client. Copy new certificates over th
 ones: they are loaded within seconds, without a restart. --new-ca replaces the authority.
 Your own CA can sign instead. Both are described in docs/security/certificates.md.
 
---renew does not ask the cluster for its members, and a node's certificate is an admin.
-So move the directory of a removed node out of --dir first.
-
 For the Helm chart, give --kubernetes instead of nodes. --secrets prints the
 nodes' directories as Secrets; apply them again after --renew or onced node add.`,
 		Example: `  onced init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
@@ -59,7 +56,7 @@ nodes' directories as Secrets; apply them again after --renew or onced node add.
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&flags.dir, "dir", "onced-cluster", "output directory; created if it is missing")
 	cmd.Flags().StringVar(&flags.archiveEnv, "archive-env", "", "file with the variables of the archive, which each node gets")
-	cmd.Flags().BoolVar(&flags.encrypt, "encrypt", false, "also make a key that encrypts stored responses (see onced encryption)")
+	cmd.Flags().BoolVar(&flags.encrypt, "encrypt", false, "encrypt stored responses from the first one, with a new key (see onced encryption)")
 	cmd.Flags().BoolVar(&flags.renew, "renew", false, "renew the certificates of all nodes and clients in --dir")
 	cmd.Flags().BoolVar(&flags.newCA, "new-ca", false,
 		"replace the certificate authority in --dir by a new one for the same cluster")
@@ -161,7 +158,7 @@ next:
   kubectl -n %[5]s exec %[10]s -- onced bootstrap
 `, f, made.Cluster, made.End.Format("2006-01-02"), r.Name, r.Namespace, replicas, helmFlag, makeSecret, f.ShellPath(), nodes[0].ID)
 	if encrypt {
-		a.printKubernetesEncryptionNextSteps(f, r, nodes[0].ID)
+		a.printKeepKeyFileAdvice(f)
 	}
 	return err
 }
@@ -180,11 +177,11 @@ func (a *app) initCluster(f clusterdir.Folder, nodes []clusterdir.NodeAddress, h
 	width := max(len(list), len("admin/"))
 	_, err = fmt.Fprintf(a.stdout, `made %s for cluster %s, certificates good until %s
   %-*s  one folder a machine: install it there as in docs/run/deploy.md, or run: onced server --config %s/onced.toml
-  %-*s  for you, with the admin's token: . %s/admin/env.sh, then: onced node ls
+  %-*s  for you, with the admin's token: . %s/admin/env.sh, and once all nodes run: onced bootstrap
   %-*s  signs certificates of this cluster: keep it off the servers
 `, f, made.Cluster, made.End.Format("2006-01-02"), width, list, nodes[0].ID, width, "admin/", f.ShellPath(), width, "ca/")
 	if encrypt {
-		a.printInitEncryptionNextSteps(f)
+		a.printKeepKeyFileAdvice(f)
 	}
 	return err
 }

@@ -260,9 +260,8 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 The command fails if the remaining nodes would have no quorum. The node's data cannot
 be reused: empty its data directory before the machine joins again.
 
-The node's certificate is still an admin until it expires. Wipe its key from the machine,
-and move its directory out of onced-cluster, or onced init --renew renews it. If somebody
-else may have the key, replace the CA (docs/security/certificates.md).
+Its certificate is an admin only while a member has its id. Wipe its key from the
+machine. If somebody else may have the key, replace the CA (docs/security/access.md).
 
 To replace the node, also run onced node add. It may reuse the id.`,
 		Example: "  onced node remove n3",
@@ -275,7 +274,6 @@ To replace the node, also run onced node add. It may reuse the id.`,
 			if err != nil {
 				return err
 			}
-			defer a.warnOfRemovedNodeCertificate(status, args[0])
 
 			if client.out.json {
 				return a.printJSON(status)
@@ -293,17 +291,6 @@ To replace the node, also run onced node add. It may reuse the id.`,
 	cmd.Flags().SortFlags = false
 	client.addFlags(cmd)
 	return cmd
-}
-
-// warnOfRemovedNodeCertificate warns that a removed node's certificate stays valid, if the cluster has
-// TLS. It checks the nodes' own addresses, because a proxy may end TLS at the endpoints.
-func (a *app) warnOfRemovedNodeCertificate(status idem.ClusterStatus, id string) {
-	if !slices.ContainsFunc(status.Nodes, func(n idem.NodeStatus) bool { return strings.HasPrefix(n.HTTPAddress, "https://") }) {
-		return
-	}
-	fmt.Fprintf(a.stderr, `warning: the certificate of %s is still an admin until it expires: wipe its key from the machine, or replace the CA (docs/security/certificates.md)
-  unless you add %[1]s again, move its folder out of onced-cluster, so that onced init --renew does not renew it
-`, id)
 }
 
 // awaitNodeRemoval waits until the node has left the cluster, and returns the cluster's state.

@@ -12,6 +12,9 @@ x-node: &node
     ONCED_CONFIG: /onced/onced.toml
     ONCED_DATA_DIR: /onced/data
     ONCED_LOG_FORMAT: json
+    # Settings, data and backups share one folder, so no node outlives its disk. Remove this line
+    # if you separate them, and run onced bootstrap once.
+    ONCED_BOOTSTRAP: auto
     # For commands in the container, including the health check. The node's own
     # certificate counts as an admin.
     ONCED_ENDPOINTS: https://127.0.0.1:4747

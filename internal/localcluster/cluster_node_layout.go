@@ -91,10 +91,12 @@ func (p *Plan) Secure(onced string) error {
 	return err
 }
 
-// Args returns the arguments of onced that run node i as a member, followed by more.
+// Args returns the arguments of onced that run node i as a member, followed by more. Empty nodes
+// found the cluster by themselves.
 func (p *Plan) Args(i int, more ...string) []string {
 	if p.CAFile != "" {
-		return append([]string{"server", "--config", filepath.Join(p.Dir, p.Nodes[i].ID, "onced.toml")}, more...)
+		config := filepath.Join(p.Dir, p.Nodes[i].ID, "onced.toml")
+		return append([]string{"server", "--config", config, "--bootstrap", "auto"}, more...)
 	}
 	var members []string
 	for _, n := range p.Nodes {

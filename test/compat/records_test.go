@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/onced/onced/idem"
+	"github.com/onced/onced/internal/encryption"
 	"github.com/onced/onced/internal/lab/nodetest"
 )
 
@@ -100,7 +101,8 @@ func (d *deployment) storeDataOfEveryKind(seen *dataShownByRelease) {
 	finish("commit", "key-omitted-secret", `,"response":{"password":"x","text":"`+strings.Repeat("x ", 2000)+`"}`)
 
 	activate := []string{"encryption", "activate", "--wait", "1m", "--endpoints", d.url(d.calledNode), "--token-file", d.path("token")}
-	mustRun(d.t, d.release.buildOnced(d.t), activate...)
+	first := must(encryption.Open(d.path("keys")))(d.t).InFile()[0] // by its id, because it may be current since the founding
+	mustRun(d.t, d.release.buildOnced(d.t), append(activate, first.String())...)
 	finish("commit", "key-first-key", payOutcome)
 	d.addEncryptionKey()
 	mustRun(d.t, d.release.buildOnced(d.t), activate...)

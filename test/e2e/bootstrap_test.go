@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,14 +13,15 @@ import (
 	"github.com/onced/onced/internal/localcluster"
 )
 
-// manualBootstrapCluster is three secure nodes with bootstrap = manual.
+// manualBootstrapCluster is three nodes from onced init, which wait for onced bootstrap by default.
 type manualBootstrapCluster struct {
 	*nodetest.Cluster
 	t *testing.T
 }
 
 func (c *manualBootstrapCluster) start(i int, flags ...string) *nodetest.Process {
-	c.Flags = append(flags, "--bootstrap", "manual", "--backup-dir", "")
+	c.Members[i].Arguments = []string{"server", "--config", filepath.Join(c.Dir, c.Nodes[i].ID, "onced.toml"), "--backup-every", "0"}
+	c.Flags = flags
 	return c.StartNode(i)
 }
 
@@ -59,6 +61,16 @@ func TestManualBootstrapWaitsForAnAdminsCommand(t *testing.T) {
 	c.wantCLIResult(c.Token, 3, waits, "status")
 	c.wantCLIResult(c.Token, 3, waits, "check", "ready")
 
+	// A disk with backups is mounted on another node than the called one, after its start.
+	late := filepath.Join(c.Dir, "n3/backups/c0ffee-20261201T000000Z-7.onced")
+	if err := os.WriteFile(late, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.wantCLIResult(c.Token, 5, "there are backups of cluster c0ffee", "bootstrap")
+	if err := os.Remove(late); err != nil {
+		t.Fatal(err)
+	}
+
 	c.wantCLIResult(c.Token, 0, "created a new cluster", "bootstrap")
 	c.wantCLIResult(c.Token, 0, "nothing was changed", "bootstrap")
 	c.wantCLIResult("", 0, `"founded":false`, "bootstrap", "-o", "json", "--client-cert", filepath.Join(c.Dir, "n2/tls/node.crt"))
@@ -68,7 +80,7 @@ func TestManualBootstrapWaitsForAnAdminsCommand(t *testing.T) {
 
 	wipe := func(i int) {
 		c.Procs[i].Kill()
-		if err := os.RemoveAll(c.Nodes[i].Data); err != nil {
+		if err := errors.Join(os.RemoveAll(c.Nodes[i].Data), os.RemoveAll(filepath.Join(c.Nodes[i].Data, "../backups"))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -84,6 +96,8 @@ func TestManualBootstrapWaitsForAnAdminsCommand(t *testing.T) {
 	c.start(0).WaitForLine(waits)
 	c.start(1).WaitForLine(waits)
 	c.start(2).WaitForLine(`knows no key: onced bootstrap"`)
+	c.wantCLIResult(c.Token, 5, "onced bootstrap --new-cluster", "bootstrap")
+	c.wantCLIResult(c.Token, 5, "admin/env.sh names the cluster", "bootstrap", "--lineage", "any")
 	restore := []string{"backup", "restore", backup, "--config", filepath.Join(c.Dir, "n1/onced.toml")}
 	c.wantCLIResult("", 78, "in use", restore...)
 	c.Procs[0].Kill()
@@ -96,4 +110,13 @@ func TestManualBootstrapWaitsForAnAdminsCommand(t *testing.T) {
 	c.start(0).WaitForLine("cluster n1 ready")
 	c.wantCLIResult(c.Token, 0, "nothing was changed", "bootstrap")
 	c.wantCLIResult(c.Token, 0, "committed", "key", "get", "order-0001")
+
+	// The restored cluster has one member, so only its certificate is an admin.
+	c.wantCLIResult("", 0, "admin", "token", "ls", "--client-cert", filepath.Join(c.Dir, "n1/tls/node.crt"))
+	c.wantCLIResult("", fails, "unauthorized", "token", "ls", "--client-cert", filepath.Join(c.Dir, "n2/tls/node.crt"))
+
+	wipe(0)
+	c.start(0, "--cluster", "n1="+c.Nodes[0].Peer).WaitForLine(waits)
+	c.wantCLIResult(c.Token, 0, "noted the lineage", "bootstrap", "--new-cluster")
+	c.wantCLIResult(c.Token, 0, "nothing was changed", "bootstrap")
 }

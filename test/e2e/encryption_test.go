@@ -223,8 +223,9 @@ func TestBackupRestoresWithoutItsEncryptionKeyAndReplaysWithIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	settings := c.writeFirstNodeConfig()
-	c.wantCLIOutput("Encryption is OFF", "backup", "restore", before, "--config", settings, "--dry-run")
+	c.wantCLIOutput("Encryption is on, with key "+firstEncryptionKeyID(c.keys), "backup", "restore", before, "--config", settings, "--dry-run")
 	c.writeKeyFiles("", 0)
+	c.wantCLIOutput("Encryption is OFF", "backup", "restore", before, "--config", settings, "--dry-run")
 	c.wantCLIOutput("LACK the keys "+firstEncryptionKeyID(c.keys), "backup", "restore", after, "--config", settings)
 
 	scheduled, first := filepath.Join(c.dir, "scheduled"), c.cluster.Members[0]
@@ -272,7 +273,7 @@ func TestRepeatedCommitIsRecognizedAfterEncryptionKeyRotation(t *testing.T) {
 	}
 }
 
-func TestRestoreWarnsThatANewerEncryptionKeyIsNotActive(t *testing.T) {
+func TestRestoreRevivesNoFormerEncryptionKey(t *testing.T) {
 	t.Parallel()
 	c := startClusterWithKeyFiles(t)
 	c.rotateEncryptionKey(0, 1, 2)
@@ -285,14 +286,11 @@ func TestRestoreWarnsThatANewerEncryptionKeyIsNotActive(t *testing.T) {
 	if err := os.RemoveAll(c.dataDir(0)); err != nil {
 		t.Fatal(err)
 	}
-	c.wantCLIOutput("onced encryption activate "+newest, "backup", "restore", file, "--config", c.writeFirstNodeConfig())
+	c.wantCLIOutput("with key "+newest, "backup", "restore", file, "--config", c.writeFirstNodeConfig())
 	c.start(0)
-	c.awaitWarning(0, "onced encryption activate "+newest)
-	c.wantCLIOutput(newest+"  not activated", "encryption", "status")
-	c.wantCLIOutput("with key "+newest, "encryption", "activate")
-	if out := c.wantCLIOutput("Encryption is on", "status"); strings.Contains(out, "not current") {
-		t.Errorf("after activating the newest key, the status still says that it is not current:\n%s", out)
-	}
+	c.awaitReady(0)
+	c.wantCLIOutput("with key "+newest, "encryption", "status")
+	c.wantCLIOutput("current already", "encryption", "activate", "--wait", "0s")
 }
 
 func TestStrictFIPSModeRefusesAnEncryptionKeyFile(t *testing.T) {
@@ -369,7 +367,7 @@ onced config validate --config onced-cluster/n2/onced.toml || echo exit $?
 onced init --encrypt --kubernetes shop --dir pods
 ls pods/onced-0`)
 	for _, want := range []string{
-		"onced encryption activate\nmode 600\nok: node n2", "is in --data-dir", "encryption.keys: line 3 is not a key", "exit 78",
+		"can be read\nmode 600\nok: node n2", "is in --data-dir", "encryption.keys: line 3 is not a key", "exit 78",
 		"--set encryptionSecret=onced-encryption", "create secret generic onced-encryption --from-file ./pods/encryption.keys", "\nonced.toml\ntls\n",
 	} {
 		if !strings.Contains(out, want) || strings.Contains(out, "c2hvcnQ") {

@@ -78,6 +78,13 @@ func (m *fakeMachines) awaitReady() {
 	}
 }
 
+// bootstrapAndAwaitReady founds the cluster on the nodes that have been started.
+func (m *fakeMachines) bootstrapAndAwaitReady() {
+	m.t.Helper()
+	m.runOnAdminMachine(asAdmin + "onced bootstrap --wait 3m")
+	m.awaitReady()
+}
+
 // awaitBackups waits for the backup that each node writes as soon as it is ready.
 func (m *fakeMachines) awaitBackups() {
 	m.t.Helper()
@@ -155,6 +162,6 @@ func deployWithoutSystemd(t *testing.T) (m *fakeMachines, then string) {
 	for i := range 3 {
 		m.start(i, startCommandWithoutSystemd(t))
 	}
-	m.awaitReady()
+	m.bootstrapAndAwaitReady()
 	return m, typed[2] + commandBlocks(t, "../../docs/repair/alerts.md", "On call")[0]
 }

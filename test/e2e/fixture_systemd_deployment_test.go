@@ -44,7 +44,11 @@ func startDeploymentWithBinary(t *testing.T, binary string) *systemdDeployment {
 	page := commandBlocks(t, byHandPage, "Start a cluster")
 	s.runOnAdminMachine(page[0])
 	s.runCommandBlocks(page[1])
-	s.awaitReady()
+	if binary == nodetest.BuildOnced(t) {
+		s.bootstrapAndAwaitReady()
+	} else {
+		s.awaitReady() // the nodes of a release found their cluster by themselves
+	}
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -38,7 +38,8 @@ func (m loopbackOnlyMachine) addAddress(address string) {
 func TestEachListenerWaitsUntilTheMachineHasItsIPAddress(t *testing.T) {
 	t.Parallel()
 	m, onced := newLoopbackOnlyMachine(t), nodetest.BuildOnced(t)
-	node := m.start(onced, "server", "--data-dir", t.TempDir(), "--insecure", "--http-addr", "192.0.2.1:4747", "--peer-addr", "192.0.2.2:4748")
+	node := m.start(onced, "server", "--data-dir", t.TempDir(), "--insecure", "--bootstrap", "auto",
+		"--http-addr", "192.0.2.1:4747", "--peer-addr", "192.0.2.2:4748")
 	node.WaitForLine("--http-addr 192.0.2.1:4747: this machine does not have the address 192.0.2.1")
 	m.addAddress("192.0.2.1")
 	node.WaitForLine("--peer-addr 192.0.2.2:4748: this machine does not have the address 192.0.2.2")

@@ -76,7 +76,7 @@ func (c *ownCACluster) copyFilesAndStartAll() {
 	for i := range 3 {
 		c.startNode(i)
 	}
-	c.awaitReady()
+	c.bootstrapAndAwaitReady()
 }
 
 func (c *ownCACluster) startCallers() (end func()) {

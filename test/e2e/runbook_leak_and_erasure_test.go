@@ -223,9 +223,12 @@ func (s *shopDeployment) replaceAdminsToken() {
 
 // Replacing the CA is the subject of TestTheCAIsReplacedUnderLoad.
 func (s *shopDeployment) checkRemovedNodeCertRunbook() {
-	s.wantContains(s.runCommandBlocks("onced node add n4=10.0.0.4\nonced node remove n4"), "the certificate of n4 is still an admin")
-	s.runCommandBlocks("ONCED_TOKEN= onced cancel stolen-0002 --reason theft --client-cert onced-cluster/n4/tls/node.crt")
-	s.wantContains(s.runCommandBlocks(commandBlocks(s.t, leakPage, "A node's certificate")...), "stolen-0002")
+	s.runCommandBlocks("onced node add n4=10.0.0.4\nonced node remove n4")
+	const cancelAs = "ONCED_TOKEN= onced cancel stolen-0002 --reason theft --client-cert onced-cluster/%s/tls/node.crt"
+	s.wantContains(s.runCommandBlocks(fmt.Sprintf(cancelAs+" || true", "n4")), "unauthorized")
+	s.runCommandBlocks(fmt.Sprintf(cancelAs, "n3"))
+	runbook := commandBlocks(s.t, leakPage, "A node's certificate")[0]
+	s.wantContains(s.runCommandBlocks(manual.ReplaceExample(s.t, runbook, "node/n4", "node/n3")), "stolen-0002")
 	s.wantContains(s.runCommandBlocks("onced init --renew"), "new certificates for n1/tls, n2/tls, n3/tls, good until")
 }
 

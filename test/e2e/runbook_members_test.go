@@ -33,13 +33,6 @@ func (s *systemdDeployment) replaceThirdNode(way string) string {
 	return printed + s.runPageSteps(nodesPage, 4, 4)
 }
 
-// removedNodeCertWarning is what onced node remove says about the certificate of a node.
-func removedNodeCertWarning(node string) string {
-	return "warning: the certificate of " + node + " is still an admin until it expires: " +
-		"wipe its key from the machine, or replace the CA (docs/security/certificates.md)\n" +
-		" unless you add " + node + " again, move its folder out of onced-cluster, so that onced init --renew does not renew it\n"
-}
-
 // A disk is lost, a machine is taken out for a while, gets another address, and then two
 // are replaced, with what the pages print, under callers who notice nothing.
 func TestRunbookReplacesMachines(t *testing.T) {
@@ -48,7 +41,7 @@ func TestRunbookReplacesMachines(t *testing.T) {
 		client.WithCAFile(filepath.Join(s.dir, "onced-cluster/admin/ca.crt")), client.WithToken(s.adminToken()))
 	s.proc[2].Kill()
 	s.asRoot(2, "rm -r etc lib")
-	s.wantContains(normalizeOutput(s.replaceThirdNode(newMachine)), "n3 is out; 2 votes, can lose 0\n"+removedNodeCertWarning("n3"),
+	s.wantContains(normalizeOutput(s.replaceThirdNode(newMachine)), "n3 is out; 2 votes, can lose 0\n",
 		"made onced-cluster/n3; the former one is in onced-cluster/removed/n3-TIME\n",
 		"copy it to 10.0.0.3 within an hour, and start the node there as in docs/run/nodes.md, or with: onced server --config n3/onced.toml\n",
 		"then watch it join: onced node ls\n", "3 of 3 votes reachable, can lose 1 more")
@@ -65,7 +58,7 @@ func TestRunbookReplacesMachines(t *testing.T) {
 
 	s.wantContains(s.runSectionAndCheckOutput(nodesPage, "Add nodes"), "5 of 5 votes reachable, can lose 2 more")
 	s.wantContains(normalizeOutput(s.runSectionAndCheckOutput(nodesPage, "Remove nodes")),
-		"n1 is out; 4 votes, can lose 1\n"+removedNodeCertWarning("n1"), "n2 is out; 3 votes, can lose 1\n"+removedNodeCertWarning("n2"))
+		"n1 is out; 4 votes, can lose 1\n", "n2 is out; 3 votes, can lose 1\n")
 	s.wantExitAfterRemoval(0)
 	s.wantExitAfterRemoval(1)
 	end()

@@ -89,10 +89,9 @@ func startClusterToSplit(t *testing.T) *namespaceMove {
 	page := commandBlocks(t, byHandPage, "Start a cluster")
 	m.runOnAdminMachine(manual.ReplaceExample(t, page[0], "onced init", "onced init --encrypt"))
 	m.runCommandBlocks(page[1])
-	m.awaitReady()
+	m.bootstrapAndAwaitReady()
 	m.switchFromBackupsToArchive(filepath.Join(m.dir, "archive", "first"))
-	m.runCommandBlocks(`onced encryption activate --wait 1m
-		onced ns set payments --caller header:X-User-Id --birth-lead 1s
+	m.runCommandBlocks(`onced ns set payments --caller header:X-User-Id --birth-lead 1s
 		onced ns set webhooks --birth-lead 1s
 		onced token create gateway --role write -n '*' -o json | jq -r .secret >first.token`)
 

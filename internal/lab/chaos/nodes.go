@@ -100,7 +100,7 @@ func newNodes(binary, dir string, all []*Node, spare *Node) *Nodes {
 		n.args = localcluster.Node{ID: n.ID, HTTP: n.HTTP, Peer: n.Peer, Data: n.dataDir()}.Args(
 			"--peer-advertise", n.advertise,
 			"--snapshot-threshold", "3000", "--drain-delay", "300ms",
-			"--bootstrap-token-hash", apiTokenSHA256(),
+			"--bootstrap", "auto", "--bootstrap-token-hash", apiTokenSHA256(),
 		)
 		n.args = append(n.args, n.flags...)
 		if !n.defaultTimeouts {

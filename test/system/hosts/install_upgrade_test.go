@@ -45,7 +45,6 @@ func TestInstallUpgradesAndGoesBack(t *testing.T) {
 	n3.writeFile("/etc/systemd/system/onced.service.d/keys.conf", hint)
 	n2.asRoot("useradd --system --uid 600 onced")
 	s.installNodesAndBootstrap(1, 2, 3)
-	s.asAdmin("onced encryption activate --wait 1m")
 	s.installGatewayUnderLoad()
 	n1.asRoot("[ $(id -u onced) = 747 ]")
 	n2.asRoot("[ $(id -u onced) = 600 ]")

@@ -60,8 +60,8 @@ func TestPageInstallsRealHostsByHand(t *testing.T) {
 
 	blocks := s.section(page, "Start a cluster").ShellBlocks()
 	s.paste(blocks[:2]...)
+	s.wantContains(s.paste(blocks[2]), "created a new cluster", "it works", `"status":"committed"`)
 	s.awaitHealthyCluster()
-	s.wantContains(s.paste(blocks[2]), "it works", `"status":"committed"`)
 	s.createGatewayFolder()
 	s.follow(page, "Start a gateway")
 
@@ -123,7 +123,7 @@ func (s *site) rebootWithoutDisks() {
 		h.await("root", "journalctl -b -u onced | grep 'has no data, and waits for an operator'")
 	}
 	// Unlike the gateway, this caller knows no lineage.
-	s.asAdmin("onced exec --timeout 10s --key no-disks-0001 -- touch granted || true; test ! -e granted")
+	s.asAdmin("ONCED_LINEAGE= onced exec --timeout 10s --key no-disks-0001 -- touch granted || true; test ! -e granted")
 	if status, body := s.load.post("/payments/new", "no-disks-0002"); status != http.StatusServiceUnavailable {
 		s.t.Fatalf("a new order without the disks: got %d %s, want 503", status, body)
 	}

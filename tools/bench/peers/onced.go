@@ -71,7 +71,7 @@ func (o *onced) addDelays() error {
 	return nil
 }
 
-// startEncrypted starts the nodes with a new key, and makes that the current one.
+// startEncrypted starts the nodes with a new key, which the new cluster makes current.
 func (o *onced) startEncrypted(ctx context.Context, dir string) error {
 	key, err := runIn(ctx, dir, o.bin, "encryption", "keygen")
 	if err != nil {
@@ -82,13 +82,7 @@ func (o *onced) startEncrypted(ctx context.Context, dir string) error {
 		return err
 	}
 	o.cluster.Flags = append(slices.Clone(o.args), "--encryption-key-file", file)
-	if err := o.cluster.Start(ctx, o.cluster.Members...); err != nil {
-		return err
-	}
-	return awaitReady(ctx, "encryption", nil, func(ctx context.Context) error {
-		_, err := runIn(ctx, dir, o.bin, "encryption", "activate", "--endpoints", strings.Join(o.cluster.URLs(), ","))
-		return err
-	})
+	return o.cluster.Start(ctx, o.cluster.Members...)
 }
 
 // addToken creates the kind of credential that a service has.

@@ -159,6 +159,8 @@ onced_admin=%s
 export ONCED_ENDPOINTS=%s
 export ONCED_CA_FILE="$onced_admin/ca.crt"
 export ONCED_TOKEN=%s
+# onced bootstrap sets the lineage. Commands then refuse any other cluster.
+unset ONCED_LINEAGE
 unset onced_admin
 `, cmdline.Quote(here), cmdline.Quote(filepath.Base(filepath.Dir(here))), strings.Join(endpoints, ","), token)
 }

@@ -184,10 +184,13 @@ func (c *Config) parseStartupSettings(values map[string]string) (err error) {
 		}
 	}
 
-	switch mode, set := values["bootstrap"]; {
-	case mode == "manual":
-		c.manualBootstrap = true
-	case set && mode != "auto":
+	switch mode := values["bootstrap"]; mode {
+	case "":
+		c.manualBootstrap = values["tls-dir"] != "" ||
+			!netaddr.IsLoopback(netaddr.Host(c.httpAddr)) || !netaddr.IsLoopback(netaddr.Host(c.peerAddr))
+	case "auto", "manual":
+		c.manualBootstrap = mode == "manual"
+	default:
 		return configErrorf("--bootstrap %s: use auto or manual", strconv.Quote(mode))
 	}
 	return nil

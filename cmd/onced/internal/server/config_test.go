@@ -16,3 +16,25 @@ func TestParseMembers(t *testing.T) {
 		t.Errorf("parseMembers: error = %v, want nil; members (-want +got):\n%s", err, diff)
 	}
 }
+
+func TestOnlyAPlainNodeOnLoopbackFoundsAClusterByDefault(t *testing.T) {
+	t.Parallel()
+	const loopback, open = "127.0.0.1:4747", "0.0.0.0:4747"
+	for _, tc := range []struct {
+		http, peer, tlsDir, bootstrap string
+		manual                        bool
+	}{
+		{loopback, "localhost:4748", "", "", false},
+		{loopback, loopback, "", "manual", true},
+		{loopback, loopback, "tls", "", true},
+		{open, loopback, "", "", true},
+		{loopback, ":4748", "", "", true},
+		{open, open, "tls", "auto", false},
+	} {
+		c := Config{httpAddr: tc.http, peerAddr: tc.peer}
+		err := c.parseStartupSettings(map[string]string{"tls-dir": tc.tlsDir, "bootstrap": tc.bootstrap})
+		if err != nil || c.manualBootstrap != tc.manual {
+			t.Errorf("%+v: manual = %t, %v", tc, c.manualBootstrap, err)
+		}
+	}
+}

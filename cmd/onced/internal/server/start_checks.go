@@ -2,10 +2,12 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/onced/onced/cluster"
@@ -69,6 +71,22 @@ func (c *Config) refuseUnsafeStart(ctx context.Context, certificates *pki.Source
 		return nil // if a member has started, this node will not bootstrap a cluster
 	}
 	return refusal
+}
+
+// refuseBootstrapCall repeats the checks of an empty node's start when onced bootstrap is called. The node may
+// have waited for days, and a disk or an archive may have come back meanwhile.
+func (c *Config) refuseBootstrapCall(ctx context.Context) error {
+	if c.newCluster {
+		return nil
+	}
+	err := c.refuseBootstrapIfClusterExisted(ctx, nil)
+	if err == nil {
+		err = c.refuseBootstrapIfBackupDirUnwritable(ctx)
+	}
+	if refusal, ok := errors.AsType[*ConfigError](err); ok {
+		return fmt.Errorf("%w; on that node: %s", refusal, strings.ReplaceAll(refusal.Hint, "\n  ", "; "))
+	}
+	return err
 }
 
 const startAnywayHint = "to start a cluster that knows no key, give --new-cluster once"

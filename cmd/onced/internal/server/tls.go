@@ -154,13 +154,13 @@ func NewCertificateExpiryGauge(s *pki.Source) prometheus.Collector {
 
 // callerCertificateName returns the kind and name in the caller's certificate, such as
 // "client/gateway-eu", or "" if the caller has shown no certificate of this cluster.
-// Without TLS, certificates is nil.
-func callerCertificateName(certificates *pki.Source, r *http.Request) string {
+// A node's certificate counts only while its name is a member. Without TLS, certificates is nil.
+func callerCertificateName(certificates *pki.Source, r *http.Request, isMember func(id string) bool) string {
 	if certificates == nil {
 		return ""
 	}
 	name, ok := certificates.Caller(r.TLS)
-	if !ok {
+	if !ok || name.Kind == pki.Node && !isMember(name.ID) {
 		return ""
 	}
 	return string(name.Kind) + "/" + name.ID

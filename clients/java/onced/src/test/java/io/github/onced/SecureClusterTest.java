@@ -82,7 +82,7 @@ class SecureClusterTest {
         for (String id : List.of("n1", "n2", "n3")) {
             nodes.put(
                     id,
-                    oncedCommand("server", "--config", id + "/onced.toml")
+                    oncedCommand("server", "--config", id + "/onced.toml", "--bootstrap", "auto")
                             .redirectOutput(dir.resolve(id + ".log").toFile())
                             .start());
         }
