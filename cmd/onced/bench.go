@@ -122,7 +122,7 @@ Ctrl-C ends the run early and prints the results so far.`,
 	addAPITokenFileFlag(cmd, &o.client.tokenFile)
 	o.client.out.addFlag(cmd)
 	addDeprecatedBenchFlags(cmd)
-	o.client.timeout = 1 // not used here, but loadEndpointsAndToken requires a timeout above zero
+	o.client.timeout = 5 * time.Second // for the check of the lineage
 	_ = cmd.RegisterFlagCompletionFunc("target",
 		cobra.FixedCompletions([]string{"leader", "any", "all"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
