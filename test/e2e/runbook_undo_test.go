@@ -76,7 +76,7 @@ func TestRunbookUndoImportsLaterKeysFromTheArchive(t *testing.T) {
 	until := s.awaitLastArchivedIndex()
 	s.chargeNewKeys(s.gatewayURL(), 7)
 	const refund = "onced exec -n refunds --key refund-0001 --ttl 40d -- sh -c 'echo paid >>refunds.log'"
-	s.runCommandBlocks("onced ns set refunds\n" + refund + "\nonced ns rm payments --force")
+	s.runCommandBlocks("onced ns set refunds --retention 168h\n" + refund + "\nonced ns rm payments --force")
 	s.awaitArchiveUpToDate() // the test's systemctl kills a node, which then cannot archive its last second
 	last := s.stopNodesAndReadMedianIndex()
 	former := s.restoreUntil(until)
@@ -95,7 +95,7 @@ func TestRunbookUndoImportsLaterKeysFromTheArchive(t *testing.T) {
 	pasteWithoutWarning("default")
 	s.retryAllAndCheckLedger(false)
 
-	s.runCommandBlocks("onced ns set refunds")
+	s.runCommandBlocks("onced ns set refunds --retention 168h")
 	warning := paste("refunds")
 	s.wantContains(warning, "keys that could run again", "exit 1")
 	s.wantContains(s.runCommandBlocks("onced status | sed -n 1p"), "HELD: refunds.")
