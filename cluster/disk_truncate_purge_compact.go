@@ -78,7 +78,7 @@ func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 			throttle.recordPurge(began, time.Now(), states.Written(), states.FlushCost())
 		}
 
-		compact = compact || hasShrunkEnoughToCompact(peakRecords, records, lowOnSpace)
+		compact = compact || hasShrunkEnoughToCompact(peakRecords, records, lowOnSpace || n.facts.outgrowsDisk.Load())
 		if compact && err == nil && (lowOnSpace || !backlog) {
 			if err = states.Compact(ctx); err == nil {
 				peakRecords, compact = records, false

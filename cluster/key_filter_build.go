@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -75,6 +76,30 @@ func (n *Node) hasMemoryForTableFilters(records int64) bool {
 		return records == 0
 	}
 	return tableFiltersFitInMemory(records, n.cfg.MemoryLimit)
+}
+
+// maxKeyFilterBytes returns the memory for one key filter. A node has two while it builds or receives one,
+// and the last third is for the tables' filters and for garbage.
+func maxKeyFilterBytes(memoryLimit int64) int {
+	if memoryLimit == 0 {
+		return math.MaxInt
+	}
+	return int(min(math.MaxInt, max((memoryLimit-memoryBesideFilters)/3, memoryLimit/32, fsm.MinKeyFilterBytes)))
+}
+
+// keyFilterSizeWarnings returns a warning if there are more records than the key filter may cover.
+func keyFilterSizeWarnings(records, memoryLimit int64) []idem.Warning {
+	covered := int64(maxKeyFilterBytes(memoryLimit))
+	if records <= covered {
+		return nil
+	}
+	return []idem.Warning{{
+		Kind: "key_filter_outgrown", Summary: "too little memory for its keys",
+		Detail: fmt.Sprintf("the node has %d records, and the %d MiB that it may use allow a key filter for %d. "+
+			"Duplicates are still recognised, but ever more new keys cost a disk read", records, memoryLimit>>20, covered),
+		Remedy: "give the node more memory and restart it (see docs/run/sizing.md#machines), " +
+			"or remove old keys with: onced ns forget NAME --before DATE",
+	}}
 }
 
 // runKeyFilterRebuilds reads the whole state in the background, after the start and whenever

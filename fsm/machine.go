@@ -77,7 +77,7 @@ type Machine struct {
 // the namespace "default", with preset strict, version 1, created at time 0.
 func New(e Engine) *Machine {
 	m := newEmptyMachine(e)
-	m.store.filter = new(keyBloomFilter)
+	m.store.filter = newKeyFilter(e, 0)
 	policy, _ := Preset("strict")
 	m.putNamespace(&Namespace{Name: DefaultNamespace, Version: 1, Policy: policy, CallerEpoch: 1})
 	m.commitChangesToEngine()

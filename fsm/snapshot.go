@@ -179,7 +179,7 @@ func ReadSnapshot(r io.Reader, e Engine) (*Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.restore.m.store.filter = new(keyBloomFilter)
+	s.restore.m.store.filter = newKeyFilter(e, 0)
 	for {
 		switch kind, err := s.readNextFrame(); {
 		case err != nil:

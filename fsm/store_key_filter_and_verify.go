@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"sync/atomic"
 )
 
@@ -15,14 +16,17 @@ import (
 //
 // A key that it calls absent is granted. So it must know every existing record before it is
 // asked (Machine.Fill), and each new record before the results of its entry are returned.
+// So a filter that may not grow puts further keys into its last layer. It then recognises ever
+// fewer absent keys, and the engine is asked for the others.
 type keyBloomFilter struct {
-	layers []keyFilterLayer
-	keys   int // keys that were added, including removed ones
+	layers     []keyFilterLayer
+	keys       int // keys that were added, including removed ones
+	spareBytes int // what further layers may take
 }
 
 type keyFilterLayer struct {
 	blocks   []keyFilterBlock
-	freeKeys int // keys that still fit
+	freeKeys int // keys that still fit; negative once the layer is overfull
 }
 
 type keyFilterBlock [8]uint64
@@ -31,19 +35,38 @@ const (
 	firstLayerKeys = 1 << 12 // keys
 	keyBits        = 12
 	bitsSetPerKey  = 7 // each uses 9 bits of the hash
+	blockBytes     = 64
+
+	// MinKeyFilterBytes holds the layers of a filter that begins small, until it has a million keys.
+	MinKeyFilterBytes = 4 << 20
 )
 
 // keyFilterCapacity returns how many keys the filter of so many records may have.
 func keyFilterCapacity(records int64) int { return int(2*records + 1_000_000) }
 
-// newKeyFilter returns an empty filter for a state with so many records.
-func newKeyFilter(records int64) *keyBloomFilter {
-	if records < 1<<20 {
-		return new(keyBloomFilter)
+// newKeyFilter returns an empty filter for the state in e, which has so many records.
+func newKeyFilter(e Engine, records int64) *keyBloomFilter {
+	f := &keyBloomFilter{spareBytes: math.MaxInt}
+	if limited, ok := e.(KeyFilterLimiter); ok {
+		f.spareBytes = limited.MaxKeyFilterBytes()
 	}
-	const bits = 8 // twice as many at first, and a node holds two filters while it fills one
-	capacity := keyFilterCapacity(records)
-	return &keyBloomFilter{layers: []keyFilterLayer{{make([]keyFilterBlock, capacity/(512/bits)), capacity}}}
+	if records >= 1<<20 || f.spareBytes < MinKeyFilterBytes {
+		const bits = 8 // twice as many at first, and a node holds two filters while it fills one
+		f.addLayer(min(keyFilterCapacity(records), f.spareBytes), bits)
+	}
+	return f
+}
+
+func (f *keyBloomFilter) addLayer(keys, bitsPerKey int) {
+	blocks := keys * bitsPerKey / 8 / blockBytes
+	f.layers = append(f.layers, keyFilterLayer{make([]keyFilterBlock, blocks), keys})
+	f.spareBytes -= blocks * blockBytes
+}
+
+// wastesMemory reports whether the filter is overfull, although one layer in all its memory would hold more keys.
+func (f *keyBloomFilter) wastesMemory() bool {
+	layers := len(f.layers)
+	return layers > 0 && f.layers[layers-1].freeKeys < 0 && (layers > 1 || f.spareBytes >= blockBytes)
 }
 
 func (f *keyBloomFilter) add(hash uint64) {
@@ -55,7 +78,9 @@ func (f *keyBloomFilter) add(hash uint64) {
 		if capacity < 1<<20 {
 			bits *= 2 // the errors of all layers add up, and small layers cost little
 		}
-		f.layers = append(f.layers, keyFilterLayer{make([]keyFilterBlock, capacity*bits/512), capacity})
+		if capacity*bits/8 <= f.spareBytes {
+			f.addLayer(capacity, bits)
+		}
 	}
 	l := &f.layers[len(f.layers)-1]
 	l.freeKeys--
@@ -111,6 +136,7 @@ func (l *keyFilterLayer) blockForHash(hash uint64) *keyFilterBlock {
 //   - ReadIndexes builds the filter several times sooner, and CheckRecords follows it.
 type Filling struct {
 	view   *View
+	engine Engine
 	late   []uint64 // hashes of records that were added since; guarded by the machine's lock
 	filter *keyBloomFilter
 	size   int64 // records in the view
@@ -125,6 +151,11 @@ type Filling struct {
 type FilteringSource interface {
 	// GetUnlikely is Get for a key that is probably absent. Its result is the same.
 	GetUnlikely(key, buf []byte) ([]byte, bool)
+}
+
+// KeyFilterLimiter is an Engine whose node has only so much memory for a key filter. One byte covers one key.
+type KeyFilterLimiter interface {
+	MaxKeyFilterBytes() int
 }
 
 // HasFilter reports whether the machine recognises new keys without its engine.
@@ -145,7 +176,7 @@ func (f *Filling) TakeLate() (add func()) {
 // Fill starts to read a machine. The caller must hold the machine's write lock for Fill, release
 // it while the filter is built, and hold it again for Filled.
 func (m *Machine) Fill() *Filling {
-	f := &Filling{view: m.View(), size: m.RecordCount(), withKept: m.namespacesWithKeptForeverRecords()}
+	f := &Filling{view: m.View(), engine: m.store.engine, size: m.RecordCount(), withKept: m.namespacesWithKeptForeverRecords()}
 	m.store.filterBuild = f
 	return f
 }
@@ -154,7 +185,7 @@ func (m *Machine) Fill() *Filling {
 // stopped. The error is ErrDamaged: the records in the engine do not match the state hash.
 func (f *Filling) Run(stop func() bool) (whole bool, err error) {
 	defer f.view.Release()
-	f.filter = newKeyFilter(f.size)
+	f.filter = newKeyFilter(f.engine, f.size)
 	return f.scanAndVerifyRecords(&recordHashVerifier{stop: stop, onBatch: f.addKeyHashes})
 }
 
@@ -165,7 +196,7 @@ func (f *Filling) Run(stop func() bool) (whole bool, err error) {
 //
 // If it returns true and no error, the caller must call CheckRecords, before or after Filled.
 func (f *Filling) ReadIndexes(stop func() bool) (whole bool, err error) {
-	f.filter = newKeyFilter(f.size)
+	f.filter = newKeyFilter(f.engine, f.size)
 	verifier := &recordHashVerifier{stop: stop, onBatch: f.addKeyHashes}
 	f.view.state.Scan(prefixSpan([]byte{kindRemoval}), func(indexKey, removal []byte) bool {
 		return verifier.addRecord(verifier.recordIDFromIndexKey(indexKey), binary.LittleEndian.Uint64(removal))
@@ -329,10 +360,10 @@ func (m *Machine) Filled(f *Filling) {
 }
 
 // FilterIsStale reports whether the machine needs a new Fill: it has no filter yet,
-// most keys in its filter were removed, or kept records have outgrown it.
+// most keys in its filter were removed, or records have outgrown it and a new one would be better.
 func (m *Machine) FilterIsStale() bool {
 	s := m.store
-	if s.filter == nil {
+	if s.filter == nil || s.filter.wastesMemory() {
 		return true
 	}
 	if len(s.filter.layers) > maxFilterLayers && len(m.namespacesWithKeptForeverRecords()) > 0 {

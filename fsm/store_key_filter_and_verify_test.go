@@ -10,7 +10,7 @@ import (
 func TestLargeKeyFilterHasFewLayersAndFalsePositives(t *testing.T) {
 	t.Parallel()
 	const records, asked = 1 << 20, 100_000
-	f, added, others := newKeyFilter(records), rand.NewPCG(1, 1), rand.NewPCG(2, 2)
+	f, added, others := newKeyFilter(NewMemory(), records), rand.NewPCG(1, 1), rand.NewPCG(2, 2)
 	for _, c := range []struct{ keys, layers, wrong int }{
 		{records, 1, asked / 500},
 		{keyFilterCapacity(records), 1, asked / 25},

@@ -174,6 +174,8 @@ func (s *States) verifyStateHash(dir string, index uint64) (keyFilter *fsm.Filli
 		Cache:    4 << 20,
 		Logger:   s.options.Logger,
 		Failed:   func(err error) { panic(err) },
+
+		KeyFilterBytes: s.options.KeyFilterBytes,
 	})
 	if err != nil {
 		return nil, err

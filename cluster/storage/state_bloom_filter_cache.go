@@ -23,6 +23,9 @@ const (
 	// the upper levels and the indexes. Each read of an old record needs them. Without that memory they
 	// push out what was read ahead, which is then read again under the machine's lock.
 	keptFilterShare = 4
+
+	// defaultKeyFilterBytes keeps a restore of any size within the memory of a small node.
+	defaultKeyFilterBytes = 32 << 20
 )
 
 // resizableBlockCache is a cache that can grow for a while. pebble's has a fixed size, so the part
@@ -77,6 +80,9 @@ func (s *States) CacheTableFilters(records int64, allowed bool) (done func()) {
 		release()
 	}
 }
+
+// MaxKeyFilterBytes implements fsm.KeyFilterLimiter.
+func (s *diskState) MaxKeyFilterBytes() int { return s.keyFilterBytes }
 
 // GetUnlikely implements fsm.FilteringSource. pebble's Get skips the filters of the lowest
 // level, where most records are.

@@ -44,6 +44,8 @@ type Options struct {
 	StallAfter time.Duration // how long the disk may not respond; 0: 8 s
 	StateCache int64         // bytes of the state to cache; 0: the usual size
 
+	KeyFilterBytes int // the most memory of one key filter; 0: defaultKeyFilterBytes
+
 	WrapLog func(raft.LogStore) raft.LogStore // for tests: a slow or failing log
 
 	StateScale int // for the benchmark: see shrinkPebbleOptionsForBenchmark; 0: the real sizes
@@ -147,6 +149,8 @@ func (s *Store) openOnDisk(o Options) error {
 	s.States = &States{dir: filepath.Join(s.dir, StateDir), options: stateOptions{
 		FS: disk, Cache: o.StateCache, Scale: o.StateScale, compactionSpace: &s.compactionSpace, Logger: o.Logger, Failed: failed,
 		Stalled: func() func() { return watchdog.startStallTimer("write the state") },
+
+		KeyFilterBytes: o.KeyFilterBytes,
 	}}
 	s.snaps.states = s.States
 

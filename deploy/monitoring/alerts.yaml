@@ -121,6 +121,19 @@ groups:
             or give it a larger disk. onced_disk_free_bytes shows which node it is.
           runbook_url: https://github.com/onced/onced/blob/main/docs/repair/node.md#a-full-disk
 
+      # The node makes the forecast, because Prometheus cannot tell a new cluster's growth from that
+      # of kept keys. A restart of the node does not interrupt the alert.
+      - alert: OncedStateOutgrowsDisk
+        expr: count by (job) (last_over_time(onced_warning{kind="state_outgrows_disk"}[10m]))
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: "onced {{ $labels.job }}: within 30 days a node lacks the disk space to catch up"
+          description: >-
+            A node needs space for its state twice. "onced status" says which node, and how many days are left. Enlarge the disks,
+            remove old keys with "onced ns forget NAME --before DATE", or set a retention. Forgotten keys can run again.
+          runbook_url: https://github.com/onced/onced/blob/main/docs/repair/alerts.md#oncedstateoutgrowsdisk
+
       # A service with ordinary errors always has such a key, so this one only informs.
       - alert: OncedUncertainOld
         expr: max by (job) (onced_oldest_uncertain_seconds) > 900 and on (job) onced:leader_known:max == 1
@@ -314,7 +327,7 @@ groups:
       # count while OncedArchiveBehind is silent, as when only one node cannot write to it.
       - alert: OncedWarning
         expr: >-
-          count by (job, kind) (onced_warning{kind!~"backups_fail|backups_give_way|certificate_expires|certificates_unusable|little_room|log_time_ahead|log_time_behind"}
+          count by (job, kind) (onced_warning{kind!~"backups_fail|backups_give_way|certificate_expires|certificates_unusable|little_room|log_time_ahead|log_time_behind|state_outgrows_disk"}
           unless (onced_warning{kind=~"archive_fails|archive_lags"} and on (job) ALERTS{alertname="OncedArchiveBehind"}))
         for: 15m
         labels: {severity: ticket}

@@ -289,6 +289,21 @@ tests:
         eval_time: 27m
         exp_samples: [{labels: 'ALERTS{alertname="OncedNoMajority",alertstate="firing",job="onced/onced",severity="page"}', value: 1}]
 
+  - name: a state outgrows its disk, also across a restart; another does so only during a burst
+    interval: 15s
+    input_series:
+      - *up1
+      - *info1
+      - *ready1
+      - *known1
+      - {series: 'onced_warning{job="pay",instance="a",kind="state_outgrows_disk"}', values: '1x100 stale _x10 1x280'}
+      - {series: 'onced_warning{job="pay",instance="b",kind="state_outgrows_disk"}', values: '1x100 stale'}
+      - {series: 'onced_warning{job="mail",instance="d",kind="state_outgrows_disk"}', values: '_x40 1x60 stale'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 45m
+        exp_samples: [{labels: 'ALERTS{alertname="OncedStateOutgrowsDisk",alertstate="firing",job="pay",severity="ticket"}', value: 1}]
+
   - name: log time is off in either direction, and its warning makes no second alert
     interval: 15s
     input_series:
