@@ -218,5 +218,16 @@ func TestRunbookRestoreDrillLeavesTheArchiveAlone(t *testing.T) {
 	if clusters, err := os.ReadDir(dir); err != nil || len(clusters) != 1 {
 		t.Errorf("after the drill the archive has %v (%v), want only the original cluster", clusters, err)
 	}
+
+	// The admin's token is lost.
+	node.Kill()
+	advice := regexp.MustCompile(`\((onced init .*)\), start the node with (.*), and run .*\n(.*)`).FindStringSubmatch(node.Stdout.String())
+	if advice == nil {
+		t.Fatalf("the restore does not say how to get a new token:\n%s", node.Stdout.String())
+	}
+	s.runOnAdminMachine(there + advice[1])
+	again := strings.TrimSpace(drill[strings.Index(drill, "exec onced server"):]) + " " + advice[2]
+	nodetest.StartProgram(t, "bash", "-ec", "PATH="+filepath.Dir(s.binary)+":$PATH\n"+there+again).WaitForLine("cluster drill ready")
+	s.wantContains(s.runOnAdminMachine(there+advice[3]), "onced_a_")
 	s.wantEachKeyRunsOnce()
 }

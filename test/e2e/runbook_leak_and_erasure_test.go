@@ -145,6 +145,7 @@ func TestRunbookReplacesLeakedTokensAndErasesACustomer(t *testing.T) {
 	s := startShopDeployment(t)
 	s.storeResponsesOfTheCustomer()
 	s.saveBackupAndCopyToMachines()
+	adminOfBackup := s.adminToken()
 	leaked := s.runOnAdminMachine("cat onced-cluster/shop-gateway/gateway.token")
 
 	end := s.startSteadyPayments()
@@ -154,7 +155,7 @@ func TestRunbookReplacesLeakedTokensAndErasesACustomer(t *testing.T) {
 	s.eraseCustomerAndVerify()
 	end()
 
-	s.checkErasureInBackupsAndArchive()
+	s.checkErasureInBackupsAndArchive(adminOfBackup)
 	s.checkAuditExportRunbook()
 	s.checkAuditExportRotation()
 	s.restoreThenRevokeAndEraseAgain(leaked)
@@ -262,13 +263,13 @@ func (s *shopDeployment) eraseCustomerAndVerify() {
 	s.runCommandBlocks("onced ns rm zipped --force")
 }
 
-func (s *shopDeployment) checkErasureInBackupsAndArchive() {
+func (s *shopDeployment) checkErasureInBackupsAndArchive(adminOfBackup string) {
 	s.runCommandBlocks("onced backup save new.onced")
 	s.awaitArchiveUpToDate()
 	s.runOnAdminMachine("mkdir 10.0.0.9; scp onced-cluster/archive.env find-responses payments.onced new.onced 10.0.0.9:")
 	there := s.withTestAddresses("cd " + s.dir + "/10.0.0.9; export ONCED_HTTP_ADDR=10.0.0.9:4747 ONCED_PEER_ADDR=10.0.0.9:4748\n")
 	drill := manual.ReplaceExample(s.t, stepCommands(s.t, backupsPage, 1)[0], "onced server", "exec onced server")
-	check := there + manual.ReplaceExample(s.t, stepCommands(s.t, erasePage, 3)[1], "127.0.0.1", "10.0.0.9")
+	check := manual.ReplaceExample(s.t, stepCommands(s.t, erasePage, 3)[1], "127.0.0.1", "10.0.0.9")
 	for source, clean := range map[string]bool{"payments.onced": false, "new.onced": true, `"$ONCED_ARCHIVE"`: true} {
 		commands := manual.ReplaceExample(s.t, drill, `"$ONCED_ARCHIVE"`, source)
 		if strings.HasSuffix(source, ".onced") {
@@ -276,10 +277,14 @@ func (s *shopDeployment) checkErasureInBackupsAndArchive() {
 		}
 		node := nodetest.StartProgram(s.t, "bash", "-ec", "PATH="+filepath.Dir(s.binary)+":$PATH\n"+there+"rm -rf drill\n"+commands)
 		node.WaitForLine("cluster drill ready")
-		if s.erasureCheckPasses(check) != clean {
+		asDrillAdmin := there
+		if source == "payments.onced" {
+			asDrillAdmin += "ONCED_TOKEN=" + adminOfBackup + "\n"
+		}
+		if s.erasureCheckPasses(asDrillAdmin+check) != clean {
 			s.t.Errorf("erasure check of a restore from %s: clean = %t, want %t", source, !clean, clean)
 		}
-		s.wantContains(s.runCommandBlocks(there+"ONCED_CA_FILE= ONCED_ENDPOINTS=http://10.0.0.9:4747 onced key get erased-0003"), "committed")
+		s.wantContains(s.runCommandBlocks(asDrillAdmin+"ONCED_CA_FILE= ONCED_ENDPOINTS=http://10.0.0.9:4747 onced key get erased-0003"), "committed")
 		node.Kill()
 	}
 	for file, want := range map[string]bool{"payments.onced": true, "new.onced": false} {
@@ -317,6 +322,8 @@ func (s *shopDeployment) checkAuditExportRotation() {
 
 func (s *shopDeployment) restoreThenRevokeAndEraseAgain(leaked string) {
 	s.loseDataAndWitnesses()
+	s.wantRecoveryTaskRefused(0, taskRestore, "the archive is newer than this backup")
+	s.runOnAdminMachine(loadArchiveEnv + `rm -r "${ONCED_ARCHIVE:?}"/*`) // it would keep the revocations and redactions
 	restored := regexp.MustCompile(`log time (\S+Z)`).FindStringSubmatch(s.asRoot(0, s.recoveryTaskCommands(taskRestore)))[1]
 	s.proc[0].WaitForLine("cluster n1 ready")
 	if !s.acceptsToken(leaked) || s.acceptsToken(s.adminToken()) {

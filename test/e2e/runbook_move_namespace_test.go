@@ -91,7 +91,7 @@ func startClusterToSplit(t *testing.T) *namespaceMove {
 	m.runCommandBlocks(page[1])
 	m.bootstrapAndAwaitReady()
 	m.switchFromBackupsToArchive(filepath.Join(m.dir, "archive", "first"))
-	m.runCommandBlocks(`onced ns set payments --caller header:X-User-Id --birth-lead 1s
+	m.runCommandBlocks(`onced ns set payments --caller header:X-User-Id --birth-lead 1s --retention 1h
 		onced ns set webhooks --birth-lead 1s
 		onced token create gateway --role write -n '*' -o json | jq -r .secret >first.token`)
 
