@@ -133,12 +133,11 @@ func (m *namespaceMove) runKeysBeforeTheMove(gateway string) {
 	m.runCommandBlocks("onced ns set payments --ttl 1s --retention 1s")
 	m.swept = newUUIDv7(time.Now())
 	m.wantResponse(gateway, m.swept, "charged")
-	m.runCommandBlocks("onced ns set payments --ttl 24h --retention 1h")
 	nodetest.Eventually(m.t, "the sweep has removed the first key", func() bool {
 		return m.runCommandBlocks("onced status -o json | jq '.stats.namespaces.payments | .pending + .committed + .expired'") ==
 			fmt.Sprintln(*moveRecords)
 	})
-	m.runCommandBlocks("onced backup save early.onced")
+	m.runCommandBlocks("onced ns set payments --ttl 24h --retention 1h; onced backup save early.onced")
 
 	m.mu.Lock()
 	m.paid, m.uncertain = newUUIDv7(time.Now()), newUUIDv7(time.Now())
