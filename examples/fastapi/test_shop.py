@@ -17,7 +17,7 @@ from store import Store
 
 class ShopTest(unittest.TestCase):
     def setUp(self):
-        self.cluster = oncedtest.Cluster(keep_forever=True)
+        self.cluster = oncedtest.Cluster()
         self.services = mock.Mock(Services)
         self.services.charge.return_value = "pi_1"
 
@@ -34,7 +34,7 @@ class ShopTest(unittest.TestCase):
         self.services.charge.assert_called_once()
 
     def test_a_cluster_that_forgets_charges_again(self):
-        self.cluster = oncedtest.Cluster()
+        self.cluster = oncedtest.Cluster(keep_forever=False)
         self.new_shop().pay(7001, "form-1", "pm_visa")
         self.cluster.advance(9 * 24 * 3600)
         self.new_shop().pay(7001, "form-2", "pm_visa")

@@ -188,12 +188,13 @@ class Scenarios(unittest.TestCase):
 
     def test_pay_again_after_9_days_and_after_400(self):
         self.assert_pays(8001, "form-1", "pm_visa")
+        self.cluster.run("ns", "set", "forgets", "--retention", "7d")
         for days in 9, 391:
             with self.subTest(days=days):
-                ordinary = ("exec", "--key", f"ordinary-{days}", "--", "sh", "-c", "echo $$")
+                ordinary = ("exec", "-n", "forgets", "--key", f"ordinary-{days}", "--", "sh", "-c", "echo $$")
                 first_run = self.cluster.run(*ordinary)
                 self.cluster.pass_days(days)
-                self.assertNotEqual(self.cluster.run(*ordinary), first_run, "a namespace with the default policy has forgotten its key")
+                self.assertNotEqual(self.cluster.run(*ordinary), first_run, "a namespace with a retention has forgotten its key")
                 self.assert_not_paid_again(8001)
 
     def test_pay_again_after_a_restore(self):

@@ -168,7 +168,7 @@ func (r *runner) addSurgeNamespaceAndLoad(ctx context.Context, namespace string)
 	nodes := r.env.nodes
 	s := &surgeLoad{Load: surge.New(r.Seed + uint64(len(r.surges))), cluster: r.surgeCluster(namespace), report: &SurgeReport{}}
 	r.surges = append(r.surges, s)
-	return s, nodes.httpPut(ctx, nodes.All[0], "/v1/namespaces/"+namespace, "{}")
+	return s, nodes.httpPut(ctx, nodes.All[0], "/v1/namespaces/"+namespace, `{"retention":"168h"}`)
 }
 
 func (r *runner) surgeCluster(namespace string) surge.Cluster {

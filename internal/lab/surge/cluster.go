@@ -56,7 +56,7 @@ func (c Cluster) CreateTenant(ctx context.Context, namespace string) (Cluster, e
 	var made struct {
 		Secret string `json:"secret"`
 	}
-	if err := c.requestAsAdmin(ctx, http.MethodPut, c.Endpoints[0]+"/v1/namespaces/"+namespace, "{}", &made); err != nil {
+	if err := c.requestAsAdmin(ctx, http.MethodPut, c.Endpoints[0]+"/v1/namespaces/"+namespace, `{"retention":"168h"}`, &made); err != nil {
 		return c, err
 	}
 	token := fmt.Sprintf(`{"name":%q,"role":"write","namespaces":[%[1]q]}`, namespace)

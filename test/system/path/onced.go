@@ -90,7 +90,7 @@ func (o *oncedSystem) start(ctx context.Context) error {
 // addGuards adds a pair of guards, with a namespace and a token of their own.
 func (o *oncedSystem) addGuards(ctx context.Context, tier string) error {
 	policy := []string{
-		"ns", "set", tier, "--lease", lease.String(), "--max-lease", lease.String(),
+		"ns", "set", tier, "--retention", "168h", "--lease", lease.String(), "--max-lease", lease.String(),
 		"--max-response-bytes", fmt.Sprint(maxResponseBytes), // the release would give it less
 	}
 	switch tier {
