@@ -163,7 +163,7 @@ func (a *app) runDevCluster(ctx context.Context, o devOptions, logger *slog.Logg
 				return
 			}
 		}
-		ready <- o.createNamespaces(readyCtx, o.clusterLayout(block.Base).URLs())
+		ready <- o.createNamespaces(readyCtx, o.clusterLayout(block.Base).URLs(), a.stderr)
 	}()
 
 	select {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 
@@ -28,14 +29,20 @@ func (o *devOptions) checkNamespaces(cmd *cobra.Command) error {
 }
 
 // createNamespaces creates those of --namespace that do not exist. It does not use the
-// environment, whose token and lineage are for another cluster.
-func (o *devOptions) createNamespaces(ctx context.Context, endpoints []string) error {
+// environment, whose token and lineage are for another cluster. It reports to stderr a new namespace
+// that forgets its keys, as one does in the data of a lower feature level.
+func (o *devOptions) createNamespaces(ctx context.Context, endpoints []string, stderr io.Writer) error {
 	client := apiClient{endpointList: strings.Join(endpoints, ","), timeout: devReadyTimeout}
 	withoutEnvironment := &app{}
 	for _, name := range o.namespaces {
 		_, err := client.do(ctx, withoutEnvironment, http.MethodGet, namespaceAPIPath(name), nil, 0)
 		if hasErrorCode(err, idem.CodeNamespaceNotFound) {
-			_, err = client.do(ctx, withoutEnvironment, http.MethodPut, namespaceAPIPath(name), []byte("{}"), 0)
+			var r *apicall.Response
+			var made idem.Namespace
+			r, err = client.do(ctx, withoutEnvironment, http.MethodPut, namespaceAPIPath(name), []byte("{}"), 0)
+			if err == nil && unmarshalResponse(r, &made) == nil && !policyKeepsKeysForever(&made.Policy) {
+				fmt.Fprintln(stderr, describeWhenKeysAreForgotten(&made))
+			}
 		}
 		if hasErrorCode(err, idem.CodeNamespaceRetired) {
 			return &exitError{
