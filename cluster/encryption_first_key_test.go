@@ -39,7 +39,7 @@ func TestOnlyANewClusterActivatesTheLastKeyOfItsFile(t *testing.T) {
 	restore := func(t *testing.T, c *testCluster, data string, backup []byte) {
 		removed := os.RemoveAll(data)
 		if _, err := restoreOptions(data).FromBackup(c.members[0], bytes.NewReader(backup)); errors.Join(removed, err) != nil {
-			t.Fatal(removed, err)
+			t.Fatalf("removing the data: %v; restoring: %v", removed, err)
 		}
 	}
 	recover := func(t *testing.T, _ *testCluster, data string, _ []byte) {
