@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/cmd/onced/internal/hostinstall"
 )
 
@@ -19,7 +18,12 @@ installs this binary as /usr/local/bin/onced, and the unit of the same release. 
 creates the service's user, copies the folder to /etc/onced or /etc/onced-gateway,
 starts the service, and waits for /healthz. FOLDER holds secrets, so the last step
 renames it, SHREDS ITS FILES AND DELETES IT. A folder inside onced-cluster or
-/etc/onced is kept. Only regular files may be in FOLDER, and no data/ or backups/.
+/etc/onced is kept. Any other is refused if it has a file that no setting names, apart
+from onced's own files and their editors' copies.
+
+A folder that lacks edits which were made in /etc since the last installation is refused,
+and the edits are shown. So is a data-dir or backup-dir that the unit would replace, a
+misspelt variable in archive.env, and an archive or a directory in /tmp.
 
 A new node waits: run onced bootstrap once, when all nodes of a new cluster are
 installed. A mounted backup disk is given to the user onced. A data or backup
@@ -31,17 +35,21 @@ if it has all installed encryption keys. No clear key is copied beside a sealed 
 
 A gateway's folder has gateway.toml, and the files that it names. With or without FOLDER,
 a gateway's file is compared with the last accepted one, and refused if retries could run
-again: because of other keys, another lineage, or routes that are no longer guarded. The
-command fails if the gateway then serves another file. A host runs one gateway: for a
-second service, add routes to it, or use another host. So a running gateway is not given
-another gateway's folder, nor a ready one an API token that the cluster refuses.
+again: because of other keys, another lineage, or routes that are no longer guarded. A
+host runs one gateway, so a running one is not given another gateway's folder, nor a
+ready one an API token that the cluster refuses.
+
+If only routes, tokens or secrets change, a gateway is reloaded, and otherwise restarted.
+If it was ready, and is not ready again within 20 s, the command puts its files back,
+starts it, and fails. On a host without a node, it also puts the binary and the unit
+back. It never goes back once the gateway has served with the new files.
 
 Without FOLDER, the command upgrades the host to this binary. Upgrade one host at a
 time. It restarts a running service only if it replaces its binary, its unit or its
 files, or if a gateway has refused its file. It does not restart a service for your other
 edits in /etc. A gateway of 0.9.0 or older has no accepted file: if you have edited its
 file, the command compares that with the routes in its journal, and then reloads it.
-The command returns when the service is ready, or fails after 10 minutes. It starts and
+The command returns when the service is ready or drained, or fails after 10 minutes. It starts and
 enables no stopped service. It keeps drop-ins, and refuses a unit that was edited by
 hand. A node and a gateway share the binary, so a new one upgrades both, also with
 FOLDER. A binary that cannot read the data or the settings is always refused. So is
@@ -52,6 +60,7 @@ its files, or does not become ready; 1 another step has failed.`
 
 func (a *app) installCommand() *cobra.Command {
 	var o hostinstall.Options
+	var isChild bool
 	cmd := &cobra.Command{
 		Use:   "install [FOLDER]",
 		Short: "Install a node or a gateway on this systemd host, or upgrade it",
@@ -61,6 +70,9 @@ func (a *app) installCommand() *cobra.Command {
   sudo ./onced install            # upgrade`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if isChild {
+				return hostinstall.ServeSettingsRequest(a.stdin, a.stdout, a.readServiceSettings)
+			}
 			if len(args) == 1 {
 				if o.Folder = args[0]; o.Folder == "" { // an unset variable must not start an upgrade
 					return usageErrorf("FOLDER is empty: name a folder, or leave the argument out to upgrade")
@@ -69,7 +81,7 @@ func (a *app) installCommand() *cobra.Command {
 			if cmd.Flags().Changed("uid") && (o.UID < 1 || o.UID > 1<<31-1) {
 				return usageErrorf("--uid %d: use a number from 1 to 2147483647", o.UID)
 			}
-			return installExitError(cmd.Context(), hostinstall.Run(cmd.Context(), o, a.readServiceSettings, requestGatewayReload, a.stdout, a.stderr))
+			return installExitError(cmd.Context(), hostinstall.Run(cmd.Context(), o, a.stdout, a.stderr))
 		},
 	}
 
@@ -82,12 +94,10 @@ func (a *app) installCommand() *cobra.Command {
 			"a service that was not ready is not waited for")
 	cmd.Flags().BoolVar(&o.AllowRouteChanges, "allow-route-changes", false,
 		"accept this one file of a gateway, although it has other keys, another lineage or unguarded routes; retries of earlier requests then run again")
+	cmd.Flags().BoolVar(&o.DiscardEdits, "discard-edits", false, "install FOLDER although it lacks edits that were made in /etc")
+	cmd.Flags().BoolVar(&isChild, hostinstall.ReadSettingsFlag, false, "")
+	cmd.Flag(hostinstall.ReadSettingsFlag).Hidden = true
 	return cmd
-}
-
-func requestGatewayReload(ctx context.Context, socket string) (refusal, warning string, err error) {
-	result, err := gatewayserver.Reload(ctx, socket)
-	return result.Refusal, result.Warning, err
 }
 
 // installExitError adds the exit code and the hint to an error of the installation.

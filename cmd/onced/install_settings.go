@@ -3,15 +3,21 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"strings"
+
+	"github.com/spf13/cobra"
 
 	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
 	"github.com/onced/onced/cmd/onced/internal/hostinstall"
 	"github.com/onced/onced/cmd/onced/internal/server"
+	"github.com/onced/onced/internal/archive/target"
 )
 
 // readServiceSettings makes the checks of onced config validate, with the flags and the variables of a unit.
@@ -37,7 +43,11 @@ func (a *app) readNodeSettings(r hostinstall.SettingsRequest) (*hostinstall.Sett
 	if err := cmd.ParseFlags(r.Args); err != nil {
 		return nil, fmt.Errorf("ExecStart: %w", err)
 	}
-	values, _, err := loadSettings(cmd, serverSettings, cmp.Or(cmd.Flag("config").Value.String(), a.getenv("ONCED_CONFIG")), a.environ)
+	configFile := cmp.Or(cmd.Flag("config").Value.String(), a.getenv("ONCED_CONFIG"))
+	if err := a.checkAndLoadArchiveEnv(cmd, configFile); err != nil {
+		return nil, err
+	}
+	values, _, err := loadSettings(cmd, serverSettings, configFile, a.environ)
 	if err != nil {
 		return nil, err
 	}
@@ -56,14 +66,11 @@ func (a *app) readNodeSettings(r hostinstall.SettingsRequest) (*hostinstall.Sett
 		}
 	}
 
-	certificates, err := c.Certificates(nil)
-	if err != nil {
+	describeNodePaths(s, configFile, values)
+
+	if _, err := c.Certificates(nil); err != nil {
 		return nil, err
 	}
-	if certificates != nil {
-		s.Certificates = certificates.Get()
-	}
-
 	keyring, err := c.Keyring()
 	if keyring != nil {
 		for _, id := range keyring.InFile() {
@@ -71,6 +78,42 @@ func (a *app) readNodeSettings(r hostinstall.SettingsRequest) (*hostinstall.Sett
 		}
 	}
 	return s, err
+}
+
+// checkAndLoadArchiveEnv is stricter than a start, which must not fail for a file that has worked so far.
+func (a *app) checkAndLoadArchiveEnv(cmd *cobra.Command, configFile string) error {
+	variables, err := readArchiveEnv(archiveEnvBeside(configFile))
+	if errors.Is(err, fs.ErrPermission) { // the unit reads the file as root
+		err = refuseRelativeArchive(a.getenv(archiveVariable))
+	}
+	if err := cmp.Or(err, refuseUnknownVariables(variables)); err != nil {
+		return fmt.Errorf("%s: %w", archiveEnvBeside(configFile), err)
+	}
+	return a.loadArchiveEnv(cmd, configFile)
+}
+
+// describeNodePaths adds the files that a node reads, and the places where it writes.
+func describeNodePaths(s *hostinstall.Settings, configFile string, values map[string]string) {
+	s.Files = []string{configFile, values["encryption-key-file"]}
+	if s.TLSDir = values["tls-dir"]; s.TLSDir != "" {
+		for _, name := range []string{"ca.crt", "node.crt", "node.key", "tls.crt", "tls.key"} {
+			s.Files = append(s.Files, filepath.Join(s.TLSDir, name))
+		}
+	}
+
+	s.StoragePaths = map[string]string{"data-dir": s.DataDir, "backup-dir": s.BackupDir, "witness-file": values["witness-file"]}
+	if archive, err := target.Open(values["archive"]); err == nil {
+		s.StoragePaths["archive"], _ = target.Directory(archive)
+	}
+
+	s.OverriddenDirs = map[string]string{}
+	inFile, _, _ := loadSettings(&cobra.Command{}, serverSettings, configFile, nil)
+	for _, setting := range systemdUnitSettings {
+		dir := filepath.Clean(inFile[setting])
+		if filepath.IsAbs(dir) && !strings.HasPrefix(dir+"/", filepath.Dir(configFile)+"/") && dir != filepath.Clean(values[setting]) {
+			s.OverriddenDirs[setting] = dir
+		}
+	}
 }
 
 func (a *app) readGatewaySettings(r hostinstall.SettingsRequest) (*hostinstall.Settings, error) {
@@ -96,14 +139,18 @@ func (a *app) readGatewaySettings(r hostinstall.SettingsRequest) (*hostinstall.S
 	if token, err := os.ReadFile(c.TokenFile()); err == nil {
 		s.Token = strings.Trim(string(token), "\ufeff \t\r\n")
 		if r.AskCluster { // without the file, only the service has the token
-			s.CredentialsErr = c.FindRefusalOfCredentials(context.Background())
+			if err := c.FindRefusalOfCredentials(context.Background()); err != nil {
+				s.RefusalOfCredentials = err.Error()
+			}
 		}
 	}
 	compared, err := c.CompareForInstall(r.FormerFile)
 	s.UnsafeChanges, s.Permit = compared.UnsafeChanges, compared.Permit
 	s.HasStateDir, s.HasAcceptedFile, s.IsAccepted = compared.HasStateDir, compared.HasAcceptedFile, compared.IsAccepted
-	if r.RouteLog != nil {
-		s.LostRoutes = c.ListRoutesLostSinceLog(r.FormerFile, *r.RouteLog)
+	s.AcceptedText, s.DiffersOnlyInRoutes = compared.AcceptedText, compared.DiffersOnlyInRoutes
+	s.Files, s.ReloadableFiles = c.ListNamedFiles()
+	if r.HasRouteLog {
+		s.LostRoutes = c.ListRoutesLostSinceLog(r.FormerFile, r.RouteLog)
 	}
 	return s, gatewayExitError(err)
 }

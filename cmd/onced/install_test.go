@@ -89,3 +89,57 @@ func TestInstallRefusesAGatewayFileThatLacksARequiredSetting(t *testing.T) {
 		}
 	}
 }
+
+func TestInstallChecksThePathsAndTheArchiveEnvOfANode(t *testing.T) {
+	t.Parallel()
+	read := func(toml, archiveEnv string) (*hostinstall.Settings, error) {
+		config := writeConfigWithArchiveEnv(t, archiveEnv)
+		if err := os.WriteFile(config, []byte(toml), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return (&app{stderr: io.Discard}).readServiceSettings(hostinstall.SettingsRequest{
+			Service: hostinstall.Node, Args: []string{"--config", config}, Environment: []string{"ONCED_DATA_DIR=/var/lib/onced"},
+		})
+	}
+
+	for text, want := range map[string]string{"ONCED_ARCHIV=/mnt/a": "did you mean ONCED_ARCHIVE?", "ONCED_ARCHIVE=a": "relative", "export A=1": "line 1"} {
+		if _, err := read("", text); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("archive.env with %q: error = %v, want %q", text, err, want)
+		}
+	}
+	for toml, want := range map[string]string{"data-dir = '/mnt/d'": "/mnt/d", "data-dir = 'data'": "", "data-dir = '/var/lib/onced/'": "", "": ""} {
+		s, err := read(toml, "ONCED_ARCHIVE=file:///tmp/a")
+		if err != nil || s.OverriddenDirs["data-dir"] != want || s.StoragePaths["archive"] != "/tmp/a" {
+			t.Errorf("with %q: settings = %+v, error = %v; want the overridden directory %q, and the archive /tmp/a", toml, s, err, want)
+		}
+	}
+}
+
+func TestInstallKnowsTheFilesThatAGatewayNames(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for name, text := range map[string]string{"t": "token", "s": "whsec_c2VjcmV0c2VjcmV0c2VjcmV0", "h": "A: b", "ledger": "", "g.toml": strings.ReplaceAll(`
+		upstream = "http://127.0.0.1:2"
+		namespace = "shop"
+		token-file = "DIR/t"
+		[[routes]]
+		path = "/hook"
+		preset = "stripe-webhook"
+		secret-file = "DIR/s"
+		[[routes]]
+		path = "/ledger"
+		probe = "/by-key/{key}"
+		probe-header-file = "DIR/h"`, "DIR", dir)} {
+		if err := os.WriteFile(dir+"/"+name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	s, err := (&app{stderr: io.Discard}).readServiceSettings(hostinstall.SettingsRequest{Service: hostinstall.Gateway, Args: []string{"--config", dir + "/g.toml"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.ReplaceAll(strings.Join(s.Files, " "), dir+"/", ""); got != "g.toml t s h" {
+		t.Errorf("named files = %q, want g.toml t s h", got)
+	}
+}

@@ -10,8 +10,8 @@ import (
 	"github.com/onced/onced/internal/textfile"
 )
 
-// tokenReloadInterval is how often the token file is read while calls are made.
-const tokenReloadInterval = 5 * time.Second
+// TokenReloadInterval is how often the token file is read while calls are made.
+const TokenReloadInterval = 5 * time.Second
 
 // BadTokenFile is logged when the file of a token can no longer be used.
 const BadTokenFile = "the token file cannot be used, so the previous API token stays in use"
@@ -53,7 +53,7 @@ func (t *Token) get(log *slog.Logger) string {
 	if t.path == "" {
 		return t.text
 	}
-	t.reloadIfOlderThan(tokenReloadInterval, log)
+	t.reloadIfOlderThan(TokenReloadInterval, log)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.candidateOrCurrentToken()

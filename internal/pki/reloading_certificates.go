@@ -64,7 +64,7 @@ type Loaded struct {
 // used. check, unless nil, is an additional check for this and every later version.
 func Open(files Files, check func(*Loaded) error, log *slog.Logger) (*Source, error) {
 	if files.Cert != "" && files.Key == "" {
-		files.Key = keyFileForCertificate(files.Cert)
+		files.Key = KeyFileForCertificate(files.Cert)
 	}
 	return openReloadingCertificates(func() Files { return files }, check, log)
 }
@@ -82,8 +82,8 @@ func openReloadingCertificates(locate func() Files, check func(*Loaded) error, l
 	return s, err
 }
 
-// keyFileForCertificate returns the file with the key for a certificate's file.
-func keyFileForCertificate(cert string) string {
+// KeyFileForCertificate returns the file with the key for a certificate's file.
+func KeyFileForCertificate(cert string) string {
 	beside := keyFileBeside(cert)
 	if _, err := os.Stat(beside); err == nil && beside != cert {
 		return beside
@@ -103,7 +103,7 @@ func FindMissingCertificateOrKey(cert string) string {
 	case os.IsNotExist(err):
 		return cert
 	case bytes.Contains(text, []byte("BEGIN CERTIFICATE")) && !bytes.Contains(text, []byte("PRIVATE KEY")) &&
-		keyFileForCertificate(cert) == cert:
+		KeyFileForCertificate(cert) == cert:
 		return keyFileBeside(cert)
 	}
 	return ""

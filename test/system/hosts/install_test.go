@@ -111,6 +111,10 @@ func TestInstallRefusesSlipsAndChangesNothing(t *testing.T) {
 		{"rm tls/node.key", "/home/ops/slip/tls"},
 		{"ln -s /etc/hostname tls/link", "symbolic link"},
 		{"mkdir data", "data/"},
+		{"echo paid >ledger", "no setting names: ledger"},
+		{"echo ONCED_ARCHIVE=/tmp/archive >archive.env", "systemd deletes"},
+		{"echo ONCED_ARCHIV=/mnt/archive >archive.env", "did you mean ONCED_ARCHIVE?"},
+		{`sed -i 's|"data"|"/mnt/data"|' onced.toml`, "the unit would replace that with /var/lib/onced"},
 	} {
 		s.copyFolder("onced-cluster/n1", n1)
 		n1.asRoot("cd slip; " + c.slip)
@@ -189,7 +193,8 @@ func (s *site) checkGatewayKeepsItsAddressAndToken() {
 		./onced install >printed 2>&1 &
 		until grep 'status in systemd: .*10.0.0.88' printed; do kill -0 $!; sleep 0.1; done; kill $!; ! wait $!`)
 	s.copyFolder("shop", s.gateway)
-	s.gateway.asRoot("./onced install slip")
+	s.wantInstallRefused(s.gateway, "slip", `listen: "10.0.0.88:4780" here`)
+	s.gateway.asRoot("./onced install slip --discard-edits")
 
 	rotateOnlyInEtc := func(flags string) {
 		s.copyFolder("shop", s.gateway)
@@ -198,7 +203,7 @@ func (s *site) checkGatewayKeepsItsAddressAndToken() {
 		s.gateway.await("root", "curl -f 127.0.0.1:4781/readyz")
 	}
 	rotateOnlyInEtc("")
-	s.wantContains(s.gateway.wantNoChange("./onced install slip --dry-run", 0), "warning: the folder replaces the API token")
+	s.wantInstallRefused(s.gateway, "slip", "secrets/shop.token was replaced")
 	s.gateway.asRoot("sed -i s/:4780/:4790/ slip/gateway.toml")
 	s.wantInstallRefused(s.gateway, "slip --allow-route-changes", "a host runs one gateway")
 	rotateOnlyInEtc("--overlap 0s")

@@ -3,7 +3,10 @@ package gatewayserver
 import (
 	"context"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,6 +22,8 @@ type acceptedFileKeeper struct {
 	served   *configSnapshot // nil: nothing is served yet
 	isReady  bool            // the gateway has been ready with served
 	unsaved  bool            // dir lacks accepted
+
+	marked atomic.Pointer[configSnapshot] // the last one that has written UnacceptedUseMark
 }
 
 // setServed notes the configuration whose rules the guard has now.
@@ -70,6 +75,17 @@ func (k *acceptedFileKeeper) accept(s *configSnapshot, logger *slog.Logger) erro
 		logger.Error("the accepted file cannot be saved, so a start would not compare with it; the gateway keeps trying", "cause", err)
 	}
 	return err
+}
+
+// UnacceptedUseMark is a file in the state directory. It tells onced install that a gateway which was not ready has
+// still run a guarded request, so that the former file must not come back.
+const UnacceptedUseMark = "unaccepted-file-has-served"
+
+// markUnacceptedUse is called for each guarded request that has reached the service.
+func (k *acceptedFileKeeper) markUnacceptedUse() {
+	if _, pending := k.current(); pending != nil && k.dir != "" && k.marked.Swap(pending) != pending {
+		_ = os.WriteFile(filepath.Join(k.dir, UnacceptedUseMark), nil, 0o600) // a start has checked that it can write here
+	}
 }
 
 // checkReadinessAndAccept is the check of /readyz. So whoever has seen the gateway ready knows that its file is accepted.

@@ -3,6 +3,7 @@ package gatewayserver
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 
 	"github.com/onced/onced/client"
@@ -46,6 +47,19 @@ func (c *Config) FindRefusalOfCredentials(ctx context.Context) error {
 		if errors.Is(err, client.ErrUnauthorized) || errors.Is(err, client.ErrForbidden) && r.Mode != gateway.Observe {
 			return err
 		}
+	}
+	return c.findRefusalOfProbeToken(ctx)
+}
+
+// findRefusalOfProbeToken finds what a reload would not: a running gateway keeps its former token if the new one is refused.
+func (c *Config) findRefusalOfProbeToken(ctx context.Context) error {
+	prober, _ := c.newUncertainKeyProbeClient(slog.New(slog.DiscardHandler))
+	if prober == nil {
+		return nil
+	}
+	defer prober.Close()
+	if _, err := prober.GetNamespace(ctx); errors.Is(err, client.ErrUnauthorized) {
+		return fmt.Errorf("probe-token-file: %w", err)
 	}
 	return nil
 }

@@ -86,11 +86,16 @@ func (g *gatewayProcess) serve(ctx context.Context, c *Config) error {
 	g.guard, err = fsguard.Await(ctx, "upstream-ca-file or upstream-client-cert", g.warnStartupBlockedOnFile,
 		func() (*gateway.Guard, error) {
 			guard, err := gateway.New(gateway.Config{
-				Client:  cl,
-				Prober:  prober,
-				Rules:   c.rules,
-				Logger:  g.logger,
-				Observe: g.admin.recordRequestMetrics,
+				Client: cl,
+				Prober: prober,
+				Rules:  c.rules,
+				Logger: g.logger,
+				Observe: func(e gateway.Event) {
+					if e.Outcome != "passed" && e.Upstream > 0 {
+						g.keeper.markUnacceptedUse()
+					}
+					g.admin.recordRequestMetrics(e)
+				},
 			})
 			if err != nil {
 				return nil, c.ruleError(err)

@@ -295,6 +295,9 @@ func TestRun_AReloadKeepsTheKeysOfAGatewayThatWorksInPart(t *testing.T) {
 	nodetest.Eventually(t, "the request is counted", func() bool {
 		return strings.Contains(h.running.fetchMetrics(), "onced_gateway_upstream_seconds_count")
 	})
+	if _, err := os.Stat(filepath.Join(h.stateDir, UnacceptedUseMark)); err != nil {
+		t.Errorf("onced install could not tell that the file has served: %v", err)
+	}
 	h.reload(payInOther + tip)
 	h.wantPayment("/pay", 1, "namespace changes from shop to other")
 }

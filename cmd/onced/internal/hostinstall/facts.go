@@ -1,6 +1,7 @@
 package hostinstall
 
 import (
+	"maps"
 	"strings"
 
 	"github.com/onced/onced/internal/pki"
@@ -59,7 +60,9 @@ type serviceFacts struct {
 	// The facts below describe the service as it would be after the installation.
 	settings    *Settings // nil: it has no settings file, or they are invalid
 	settingsErr error
-	ready       bool // the running process responds 200 at /readyz
+	ready       bool // the running process responds 200 at /readyz, or is only drained
+
+	hasPrivateTmp bool // systemd deletes what it writes to /tmp
 
 	// Of a node:
 	formerKeyIDs   []string // the encryption keys that the installed settings give it
@@ -78,6 +81,7 @@ type serviceFacts struct {
 	hasRunRequests   bool      // it has passed guarded requests to the service
 	routeLog         *string   // its log about its routes, if its file is edited and it keeps no accepted one
 	hasStaleState    bool      // its state directory is from before a downgrade, so its accepted file may lack later routes
+	hasFormerFiles   bool      // an unfinished run has kept the files with which it was ready
 	foreignAddress   string    // one to listen on that this host does not have
 }
 
@@ -100,29 +104,37 @@ type diskFacts struct {
 
 // Settings is what the installation needs to know of a service's valid settings.
 type Settings struct {
-	ProbeAddress string // where it listens for /healthz and /readyz, as host:port
+	ProbeAddress string   // where it listens for /healthz and /readyz, as host:port
+	Files        []string // those that the settings name; after the read, only those in the settings directory, relative to it
 
 	// Of a node:
-	NodeID       string
-	Certificates *pki.Loaded // nil: it has no TLS
-	DataDir      string
-	BackupDir    string
-	PeerAddress  string            // as the other nodes know it
-	OtherMembers map[string]string // the peer addresses of the other nodes, by their ids
-	Founds       bool              // without data, it would be one of a cluster's first nodes, and needs its backup directory
-	KeyIDs       []string          // of its encryption keys
+	NodeID         string
+	TLSDir         string
+	certificates   *pki.Loaded // nil: it has no TLS
+	DataDir        string
+	BackupDir      string
+	StoragePaths   map[string]string // where it writes, by the names of the settings
+	OverriddenDirs map[string]string // those that its file sets outside its folder, and that the unit replaces
+	PeerAddress    string            // as the other nodes know it
+	OtherMembers   map[string]string // the peer addresses of the other nodes, by their ids
+	Founds         bool              // without data, it would be one of a cluster's first nodes, and needs its backup directory
+	KeyIDs         []string          // of its encryption keys
 
 	// Of a gateway:
-	ListenAddress  string
-	Token          string   // "": it is in no file that can be read
-	CredentialsErr error    // the cluster's refusal of them, if it was asked
-	UnsafeChanges  []string // how retries of requests from before the installation could run again
-	Permit         string   // the value of --allow-route-changes with which a start makes those changes; "": it needs none
-	LostRoutes     []string // those in RouteLog that the installed file does not guard
+	ListenAddress        string
+	Token                string   // "": it is in no file that can be read
+	RefusalOfCredentials string   // the cluster's refusal of them, if it was asked
+	UnsafeChanges        []string // how retries of requests from before the installation could run again
+	Permit               string   // the value of --allow-route-changes with which a start makes those changes; "": it needs none
+	LostRoutes           []string // those in RouteLog that the installed file does not guard
 
 	HasStateDir     bool // a gateway that keeps its accepted file has started on this host
 	HasAcceptedFile bool
 	IsAccepted      bool // that file has these settings
+	AcceptedText    string
+
+	DiffersOnlyInRoutes bool     // from the accepted file
+	ReloadableFiles     []string // those of Files that a running gateway reads again, and that a reload checks
 }
 
 // SettingsRequest has what the unit would start a service with.
@@ -130,18 +142,22 @@ type SettingsRequest struct {
 	Service     Service
 	Args        []string // those after "onced server" or "onced gateway"
 	Environment []string
-	FormerFile  string  // the gateway's file that is replaced; "": none
-	RouteLog    *string // not nil: compare the installed file with the routes in this log
-
-	RestorePaths func(text string) string // leads the paths of a draft back to the settings directory
+	FormerFile  string // the gateway's file that is replaced; "": none
+	HasRouteLog bool   // compare the installed file with the routes in RouteLog
+	RouteLog    string
 
 	HasCredentials bool // systemd gives the service files that only the service can see
 	AskCluster     bool // whether it accepts the gateway's credentials
 	Quiet          bool // print no warnings
 }
 
+// RestorePaths leads the paths of a draft back to the settings directory.
+func (r SettingsRequest) RestorePaths(text string) string {
+	return strings.NewReplacer(formerGatewayFile, r.Service.settingsFileName(), draftDir, r.Service.settingsDir()).Replace(text)
+}
+
 // SettingsReader validates the settings of a service, and opens a connection only for AskCluster. It is
-// called as the service's user, in the service's working directory.
+// called in a child process, with the service's user, working directory and variables.
 type SettingsReader func(SettingsRequest) (*Settings, error)
 
 // detectService returns the service whose settings file the folder has. It is "" for none, or both.
@@ -204,6 +220,9 @@ func (s serviceFacts) selectFilesToCopy(folder *folderFacts) map[string]string {
 		if old, has := s.installed.files[name]; !has || old != text {
 			changed[name] = text
 		}
+	}
+	if s.settings != nil { // until they are read, any name could be one that they use
+		maps.DeleteFunc(changed, func(name, _ string) bool { return s.isLitter(name) })
 	}
 	if s.hasSealedKeys(folder) {
 		delete(changed, keyFile)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"os"
@@ -25,9 +26,9 @@ import (
 
 // factGatherer reads the facts of this host. It changes nothing outside runDir.
 type factGatherer struct {
-	options      Options
-	binary       []byte // the running one
-	readSettings SettingsReader
+	options  Options
+	binary   []byte // the running one
+	warnings io.Writer
 }
 
 func (g factGatherer) gatherHostFacts(ctx context.Context) (h hostFacts, err error) {
@@ -56,7 +57,7 @@ func (g factGatherer) gatherHostFacts(ctx context.Context) (h hostFacts, err err
 		if !h.isAffected(*s) {
 			continue
 		}
-		if err := g.gatherSettings(s, h.folderOf(s.name)); err != nil {
+		if err := g.gatherSettings(ctx, s, h.folderOf(s.name)); err != nil {
 			return h, err
 		}
 		if err := gatherStateBehindSettings(ctx, s); err != nil {
@@ -123,6 +124,7 @@ func (g factGatherer) gatherServiceFacts(ctx context.Context, name Service) (s s
 
 	if mark, err := os.ReadFile(name.unfinishedPath()); err == nil {
 		s.unfinished, s.restartOwed = true, len(mark) > 0 && string(mark) == s.invocationID
+		s.hasFormerFiles = name == Gateway && isPresent(formerGatewayPath)
 	}
 
 	if info, err := os.Lstat(name.unitPath()); err == nil && !info.Mode().IsRegular() {

@@ -1,6 +1,7 @@
 package hostinstall
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/onced/onced/cmd/onced/internal/systemdunit"
+	"github.com/onced/onced/internal/pki"
 )
 
 const (
@@ -23,12 +25,12 @@ const (
 
 // gatherSettings validates the settings as the new unit would start the service: with its drop-ins, as its
 // user, and with the folder copied over the installed files. The shell's variables play no part.
-func (g factGatherer) gatherSettings(s *serviceFacts, folder *folderFacts) error {
+func (g factGatherer) gatherSettings(ctx context.Context, s *serviceFacts, folder *folderFacts) error {
 	if folder == nil && !s.installed.has(s.name.settingsFileName()) {
 		return nil
 	}
 	if folder == nil {
-		s.settings, s.settingsErr = g.readSettingsIn(s.name.settingsDir(), *s, SettingsRequest{RouteLog: s.routeLog})
+		s.settings, s.settingsErr = g.readSettingsIn(ctx, s.name.settingsDir(), s, SettingsRequest{})
 		s.settingsErr = explainInvalidSettings(s.settingsErr, "the installed settings of "+string(s.name), s.name.settingsDir())
 		return nil
 	}
@@ -38,7 +40,7 @@ func (g factGatherer) gatherSettings(s *serviceFacts, folder *folderFacts) error
 		if err := writeDraft(*s, nil); err != nil {
 			return err
 		}
-		if former, err := g.readSettingsIn(draftDir, *s, SettingsRequest{Quiet: true}); err == nil {
+		if former, err := g.readSettingsIn(ctx, draftDir, s, SettingsRequest{Quiet: true}); err == nil {
 			s.formerKeyIDs = former.KeyIDs
 			if s.name == Gateway && s.running {
 				s.former = former
@@ -55,19 +57,8 @@ func (g factGatherer) gatherSettings(s *serviceFacts, folder *folderFacts) error
 		return err
 	}
 
-	undraft := strings.NewReplacer(formerGatewayFile, name, draftDir, s.name.settingsDir())
-	s.settings, s.settingsErr = g.readSettingsIn(draftDir, *s, SettingsRequest{
-		FormerFile: formerFile, RouteLog: s.routeLog, RestorePaths: undraft.Replace, AskCluster: s.running && len(files) > 0,
-	})
+	s.settings, s.settingsErr = g.readSettingsIn(ctx, draftDir, s, SettingsRequest{FormerFile: formerFile, AskCluster: s.running && len(files) > 0})
 	s.settingsErr = explainInvalidSettings(s.settingsErr, "the settings in "+folder.path, folder.path)
-	if s.settings != nil {
-		s.settings.DataDir, s.settings.BackupDir = undraft.Replace(s.settings.DataDir), undraft.Replace(s.settings.BackupDir)
-		for _, changes := range [][]string{s.settings.UnsafeChanges, s.settings.LostRoutes} {
-			for i, change := range changes {
-				changes[i] = undraft.Replace(change)
-			}
-		}
-	}
 	return nil
 }
 
@@ -124,7 +115,7 @@ func redirectPaths(text string, s Service, dir string) string {
 }
 
 // readSettingsIn reads the settings of a service, with dir in the place of its settings directory.
-func (g factGatherer) readSettingsIn(dir string, s serviceFacts, request SettingsRequest) (*Settings, error) {
+func (g factGatherer) readSettingsIn(ctx context.Context, dir string, s *serviceFacts, request SettingsRequest) (*Settings, error) {
 	redirect := func(text string) string { return redirectPaths(text, s.name, dir) }
 	start, err := systemdunit.ResolveStart(s.name.unitName(), s.name.releasedUnit(), redirect)
 	if err != nil {
@@ -136,6 +127,9 @@ func (g factGatherer) readSettingsIn(dir string, s serviceFacts, request Setting
 	}
 
 	request.Service, request.HasCredentials = s.name, start.HasCredentials
+	if s.routeLog != nil {
+		request.HasRouteLog, request.RouteLog = true, *s.routeLog
+	}
 	for _, arg := range start.Command[at+2:] {
 		request.Args = append(request.Args, redirect(arg))
 	}
@@ -149,42 +143,51 @@ func (g factGatherer) readSettingsIn(dir string, s serviceFacts, request Setting
 		request.Args = append(request.Args, "--state-dir=")
 	}
 
-	workingDir := "/"
+	child := childRequest{SettingsRequest: request, Dir: "/"}
 	if s.name == Gateway {
-		workingDir = dir
+		child.Dir = dir
 	}
-	if err := os.Chdir(workingDir); err != nil {
-		return nil, err
-	}
-	defer os.Chdir("/") // all other paths are absolute
-
 	// If a drop-in adds a user or a group, the service may read more than its usual user.
 	if s.user != nil && !slices.ContainsFunc(start.UserAndGroups, func(name string) bool { return name != string(s.name) }) {
-		restore, err := actAsUser(s.user)
-		if err != nil {
-			return nil, err
-		}
-		defer restore()
+		child.UID, child.GID, child.Groups = s.user.uid, s.user.gid, s.user.groups
 	}
-	return g.readSettings(request)
-}
-
-// actAsUser gives the whole process the file permissions of a user, until restore is called.
-func actAsUser(user *account) (restore func(), err error) {
-	gid := os.Getegid()
-	groups, err := os.Getgroups()
+	settings, err := readSettingsInChild(ctx, child, g.warnings)
 	if err != nil {
 		return nil, err
 	}
-	restore = func() {
-		if err := errors.Join(syscall.Seteuid(0), syscall.Setegid(gid), syscall.Setgroups(groups)); err != nil {
-			panic(fmt.Sprintf("cannot become root again: %v", err))
+
+	if settings.TLSDir != "" {
+		source, err := pki.OpenNode(settings.TLSDir, nil, nil)
+		if err != nil {
+			return nil, err
+		}
+		settings.certificates = source.Get()
+	}
+	s.hasPrivateTmp = start.HasPrivateTmp
+	settings.Files = append(settings.Files, start.NamedFiles...)
+	settings.restorePaths(request)
+	return settings, nil
+}
+
+// restorePaths leaves no path of the draft in s.
+func (s *Settings) restorePaths(r SettingsRequest) {
+	s.DataDir, s.BackupDir = r.RestorePaths(s.DataDir), r.RestorePaths(s.BackupDir)
+	for name, path := range s.StoragePaths {
+		s.StoragePaths[name] = r.RestorePaths(path)
+	}
+	for _, changes := range [][]string{s.UnsafeChanges, s.LostRoutes} {
+		for i, change := range changes {
+			changes[i] = r.RestorePaths(change)
 		}
 	}
 
-	if err := errors.Join(syscall.Setgroups(user.groups), syscall.Setegid(user.gid), syscall.Seteuid(user.uid)); err != nil {
-		restore()
-		return nil, fmt.Errorf("cannot read them as uid %d: %w", user.uid, err)
+	selectInstalled := func(files []string) (names []string) {
+		for _, file := range files {
+			if name, is := strings.CutPrefix(r.RestorePaths(filepath.Clean(file)), r.Service.settingsDir()+"/"); is {
+				names = append(names, name)
+			}
+		}
+		return names
 	}
-	return restore, nil
+	s.Files, s.ReloadableFiles = selectInstalled(s.Files), selectInstalled(s.ReloadableFiles)
 }

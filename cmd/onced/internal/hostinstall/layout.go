@@ -76,4 +76,5 @@ type Options struct {
 	DryRun            bool
 	AllowDowntime     bool
 	AllowRouteChanges bool
+	DiscardEdits      bool
 }

@@ -13,6 +13,8 @@ type action string
 const (
 	checkStop      action = "check stop"
 	reloadGateway  action = "reload"
+	keepFormer     action = "keep former"
+	applyByReload  action = "apply by reload"
 	markUnfinished action = "mark unfinished"
 	installBinary  action = "install binary"
 	createUser     action = "create user"
@@ -40,6 +42,7 @@ type step struct {
 	service       *serviceFacts // nil: the step concerns no single service
 	description   string        // for the operator; "": it is not printed
 	name, content string        // of the file that the step writes
+	goesBack      bool          // if it fails, the gateway gets its former files
 }
 
 // plan is what an installation does, and what it says before and afterwards.
@@ -147,6 +150,8 @@ type serviceChange struct {
 	needsUnit   bool
 	starts      bool // it is enabled, and started unless it runs
 	restarts    bool
+	reloads     bool // in place of that restart
+	canGoBack   bool
 	differs     bool // something that the service uses is replaced
 }
 
@@ -164,7 +169,27 @@ func newServiceChange(h hostFacts, s serviceFacts, o Options) serviceChange {
 	inputsDiffer := len(c.files) > 0 || c.needsUnit || c.needsPermit
 	c.restarts = s.running && (inputsDiffer || s.runsOtherCode || s.restartOwed || s.refusesFile || folderIsNotServed)
 	c.differs = inputsDiffer || h.binaryDiffers
+	c.reloads = c.restarts && !h.binaryDiffers && c.isReloadEnough()
+	c.canGoBack = s.name == Gateway && s.running && s.user != nil && (c.restarts && s.ready || s.hasFormerFiles)
 	return c
+}
+
+// isReloadEnough reports whether only routes, tokens or secrets change. A restart refuses all connections while the
+// gateway waits for its slowest request.
+func (c serviceChange) isReloadEnough() bool {
+	if c.settings == nil || !c.settings.DiffersOnlyInRoutes || c.needsUnit || c.needsPermit || c.runsOtherCode || c.restartOwed {
+		return false
+	}
+	// After a failed restart, the process may have other settings than the accepted file.
+	if c.unfinished || c.former != nil && !c.former.DiffersOnlyInRoutes && !c.refusesFile {
+		return false
+	}
+	for name := range c.files {
+		if name != c.name.settingsFileName() && !slices.Contains(c.settings.ReloadableFiles, name) {
+			return false
+		}
+	}
+	return true
 }
 
 // planStopCheck comes before all changes, and is a step so that its result is as fresh as it can be.
@@ -190,6 +215,10 @@ func (c serviceChange) planReload(p *plan) {
 }
 
 func (c serviceChange) planUnfinishedMark(p *plan) {
+	// After a killed run, the installed files are those with which the gateway has not been ready yet.
+	if c.canGoBack && (!c.hasFormerFiles || c.ready && !c.restartOwed && !c.refusesFile) {
+		p.steps = append(p.steps, step{action: keepFormer, service: c.serviceFacts})
+	}
 	if c.restarts {
 		p.steps = append(p.steps, step{action: markUnfinished, service: c.serviceFacts, content: c.invocationID})
 	} else if c.differs {
@@ -229,8 +258,12 @@ func (c serviceChange) planFiles(p *plan) {
 		names = append(slices.Delete(names, i, i+1), c.name.settingsFileName())
 	}
 	for _, name := range names {
-		p.steps = append(p.steps, step{copyFile, c.serviceFacts, fmt.Sprintf("copy %s to %s", name, c.name.settingsDir()), name, c.files[name]})
+		p.steps = append(p.steps, step{
+			action: copyFile, service: c.serviceFacts, name: name, content: c.files[name],
+			description: fmt.Sprintf("copy %s to %s", name, c.name.settingsDir()),
+		})
 	}
+	c.planInstallRecord(p)
 
 	if c.user == nil || len(c.installed.owners) > 0 && !maps.Equal(c.installed.owners, map[int]bool{c.user.uid: true}) {
 		p.addStep(ownSettings, c.serviceFacts, "give %s to the user %s", c.name.settingsDir(), c.name)
@@ -241,14 +274,17 @@ func (c serviceChange) planFiles(p *plan) {
 }
 
 func (c serviceChange) planStart(p *plan) {
-	if c.needsUnit || c.needsPermit || c.unfinished || c.restarts || c.starts && !c.running {
+	if c.needsUnit || c.needsPermit || c.unfinished || c.restarts && !c.reloads || c.starts && !c.running {
 		p.addStep(reloadSystemd, c.serviceFacts, "systemctl daemon-reload")
 	}
 	if c.starts && !c.enabled {
 		p.addStep(enableService, c.serviceFacts, "systemctl enable %s", c.name)
 	}
 
+	first := len(p.steps)
 	switch {
+	case c.reloads:
+		p.addStep(applyByReload, c.serviceFacts, "reload %s", c.name)
 	case c.restarts:
 		p.addStep(restartService, c.serviceFacts, "systemctl try-restart %s", c.name)
 	case c.starts && !c.running:
@@ -258,13 +294,16 @@ func (c serviceChange) planStart(p *plan) {
 		return
 	}
 
-	if c.canBecomeReady() {
+	if c.canGoBack || c.canBecomeReady() {
 		p.addStep(awaitReady, c.serviceFacts, "wait until %s is ready (/readyz)", c.name)
 	} else {
 		p.addStep(awaitLive, c.serviceFacts, "wait until %s responds (/healthz)", c.name)
 		if c.name == Gateway {
 			p.steps = append(p.steps, step{action: warnIfNotReady, service: c.serviceFacts})
 		}
+	}
+	for i := first; i < len(p.steps); i++ {
+		p.steps[i].goesBack = c.canGoBack
 	}
 	if c.name == Node && c.starts {
 		p.notes = append(p.notes, c.describeEmptyNode())

@@ -1,6 +1,7 @@
 package hostinstall
 
 import (
+	"encoding/json/v2"
 	"errors"
 	"maps"
 	"strings"
@@ -46,20 +47,30 @@ func newFileTree(files map[string]string, owner int) fileTree {
 func buildScenario(changes []change) *scenario {
 	s := &scenario{hostFacts: hostFacts{binaryDiffers: true, services: []serviceFacts{{name: Node}, {name: Gateway}}}}
 	s.node, s.gateway = &s.services[0], &s.services[1]
-	s.node.settings = &Settings{NodeID: "n1", PeerAddress: "10.0.0.1:4748", Founds: true, Certificates: &pki.Loaded{}}
+	s.node.settings = &Settings{NodeID: "n1", PeerAddress: "10.0.0.1:4748", Founds: true, certificates: &pki.Loaded{}}
 	s.node.addressIsLocal = true
 	s.node.data = diskFacts{dir: "/var/lib/onced", exists: true, isMountPoint: true, device: 1, isPrivate: true}
 	s.node.backups = diskFacts{dir: "/var/lib/onced-backups", exists: true, isMountPoint: true, device: 2, isPrivate: true}
-	s.gateway.settings = &Settings{}
+	s.gateway.settings = &Settings{Files: []string{"shop.token"}, ReloadableFiles: []string{"shop.token"}}
 	for _, apply := range changes {
 		apply(s)
 	}
 	return s
 }
 
+func recordOf(files map[string]string) string {
+	record := installRecord{}
+	for name, text := range files {
+		record[name] = digestSettings(splitIntoSettings(name, text))
+	}
+	text, _ := json.Marshal(record, json.Deterministic(true))
+	return string(text)
+}
+
 func markInstalled(s *scenario, service *serviceFacts, files map[string]string) {
 	s.binaryDiffers = false
 	service.unit, service.installed = service.name.releasedUnit(), newFileTree(files, 747)
+	service.installed.files[installRecordFile] = recordOf(files)
 	service.user, service.hasGroup = &account{uid: 747}, true
 	service.running, service.enabled, service.invocationID = true, true, "first"
 }
@@ -97,6 +108,14 @@ func acceptedFile(s *scenario) {
 	s.gateway.settings.HasStateDir, s.gateway.settings.HasAcceptedFile, s.gateway.settings.IsAccepted = true, true, true
 }
 
+func sameProcessSettings(s *scenario) { acceptedFile(s); s.gateway.settings.DiffersOnlyInRoutes = true }
+
+func storedAt(setting, dir string) change {
+	return func(s *scenario) {
+		s.node.hasPrivateTmp, s.node.settings.StoragePaths = true, map[string]string{setting: dir}
+	}
+}
+
 func unitWithoutState(s *scenario) { s.gateway.unit = stampUnit("[Service]") }
 func emptyStateDir(s *scenario)    { s.gateway.settings.HasStateDir = true }
 func lostRoute(s *scenario)        { s.gateway.settings.LostRoutes = []string{"route /pay is lost"} }
@@ -106,7 +125,7 @@ func editedGateway(s *scenario) {
 }
 func refusedFile(s *scenario)    { s.gateway.refusesFile = true }
 func unreadyGateway(s *scenario) { s.gateway.ready = false }
-func refusedToken(s *scenario)   { s.gateway.settings.CredentialsErr = errors.New("401") }
+func refusedToken(s *scenario)   { s.gateway.settings.RefusalOfCredentials = "401" }
 func mistypedListen(s *scenario) { s.gateway.foreignAddress = "10.0.0.88:4780" }
 
 func otherToken(s *scenario) {
@@ -133,6 +152,9 @@ func installedAtNode(name, text string) change {
 func formatSteps(p plan) string {
 	var all []string
 	for _, st := range p.steps {
+		if st.name == installRecordFile || st.action == keepFormer { // they have tests of their own
+			continue
+		}
 		text := strings.TrimSpace(string(st.action) + " " + st.name)
 		if st.action == markUnfinished {
 			text = strings.TrimSpace("mark " + st.content)
@@ -151,6 +173,7 @@ func TestDecidePlan_Steps(t *testing.T) {
 		deletion       = ", rename folder, shred folder"
 		restart        = "reload systemd, restart, await ready"
 		restartGateway = "gateway reload systemd, gateway restart, gateway await ready"
+		reloadGateway  = "gateway apply by reload, gateway await ready"
 		newGateway     = "gateway create user, gateway install unit, gateway copy file shop.token, gateway copy file gateway.toml, " +
 			"gateway own settings, gateway reload systemd, gateway enable, gateway start, gateway await live, gateway warn if not ready" + deletion
 	)
@@ -249,6 +272,40 @@ func TestDecidePlan_Steps(t *testing.T) {
 			"gateway mark first, gateway copy file gateway.toml, " + restartGateway + deletion,
 		},
 		{
+			"new routes and a new token",
+			[]change{servingGateway, sameProcessSettings, gatewayFolder, inFolder("gateway.toml", "more"), inFolder("shop.token", "next")},
+			"gateway mark first, gateway copy file shop.token, gateway copy file gateway.toml, " + reloadGateway + deletion,
+		},
+		{
+			"another CA of the cluster",
+			[]change{servingGateway, sameProcessSettings, gatewayFolder, inFolder("ca.crt", "next")},
+			"gateway mark first, gateway copy file ca.crt, " + restartGateway + deletion,
+		},
+		{
+			"new routes and a new binary",
+			[]change{servingGateway, sameProcessSettings, gatewayFolder, inFolder("gateway.toml", "more"), newBinary},
+			"gateway mark first, install binary, gateway copy file gateway.toml, " + restartGateway + deletion,
+		},
+		{
+			"the accepted settings, for a process that may have others",
+			[]change{servingGateway, sameProcessSettings, gatewayFolder, inFolder("gateway.toml", "more"), func(s *scenario) { s.gateway.former = &Settings{} }},
+			"gateway mark first, gateway copy file gateway.toml, " + restartGateway + deletion,
+		},
+		{"a permit needs a start", []change{servingGateway, sameProcessSettings, movedKeys, permit, allowRoutes}, "gateway mark first, gateway write permit, " + restartGateway},
+		{
+			"the litter of editors is not copied",
+			[]change{servingNode, nodeFolder, inFolder("onced.toml~", ""), inFolder("onced.toml.old", ""), inFolder("tls/.node.key.swp", ""), inFolder(".DS_Store", ""), func(s *scenario) {
+				s.folder.tree.others[".#onced.toml"] = "a symbolic link"
+			}},
+			"await ready" + deletion,
+		},
+		{
+			"a named file that looks like litter",
+			[]change{servingGateway, gatewayFolder, inFolder("shop.token.old", ""), func(s *scenario) { s.gateway.settings.Files = []string{"shop.token", "shop.token.old"} }},
+			"gateway mark first, gateway copy file shop.token.old, " + restartGateway + deletion,
+		},
+		{"an archive in a /tmp that is shared", []change{servingNode, storedAt("archive", "/tmp/a"), func(s *scenario) { s.node.hasPrivateTmp = false }}, "await ready"},
+		{
 			"allowed changes of keys",
 			[]change{servingGateway, gatewayFolder, inFolder("gateway.toml", "more"), movedKeys, allowRoutes},
 			"gateway mark first, gateway copy file gateway.toml, " + restartGateway + deletion,
@@ -344,6 +401,14 @@ func TestDecidePlan_Refusals(t *testing.T) {
 		{"a misspelt folder", []change{servingNode, missingFolder}, "no folder /tmp/n1"},
 		{"a link to a folder", []change{nodeFolder, func(s *scenario) { s.folder.isLink = true }}, "/tmp/n1 is a symbolic link"},
 		{"a home directory", []change{gatewayFolder, func(s *scenario) { s.folder.isShared = true }}, "home directory"},
+		{"a program beside the settings", []change{gatewayFolder, inFolder("shop.pl", ""), inFolder("db/ledger", "")}, "no setting names: db/ledger, shop.pl\n"},
+		{"a copy of an unknown file", []change{gatewayFolder, inFolder("ledger.bak", "")}, "no setting names: ledger.bak"},
+		{"a file beside the certificates", []change{nodeFolder, inFolder("tls/shop.key", "")}, "no setting names: tls/shop.key"},
+		{"an empty directory", []change{gatewayFolder, hasDir("uploads")}, "no setting names: uploads/"},
+		{"an archive in /tmp", []change{nodeFolder, storedAt("archive", "/tmp/archive")}, "systemd deletes"},
+		{"backups in /var/tmp", []change{servingNode, storedAt("backup-dir", "/var/tmp/b")}, "systemd deletes"},
+		{"an archive in the folder", []change{nodeFolder, storedAt("archive", "/tmp/n1/archive")}, "name a path in /tmp/n1"},
+		{"a data-dir that the unit replaces", []change{nodeFolder, func(s *scenario) { s.node.settings.OverriddenDirs = map[string]string{"data-dir": "/mnt/d"} }}, "ONCED_DATA_DIR=/mnt/d"},
 		{"a clone", []change{gatewayFolder, hasDir(".git")}, ".git/"},
 		{"keys of ssh", []change{gatewayFolder, hasDir(".ssh")}, ".ssh/"},
 		{"a backup directory in the folder", []change{nodeFolder, func(s *scenario) { s.node.backups.dir = "/tmp/n1/new" }}, "name a path in /tmp/n1"},
@@ -375,7 +440,7 @@ func TestDecidePlan_Refusals(t *testing.T) {
 			[]change{waitingNode, nodeFolder, inFolder("tls/node.crt", ""), inFolder("tls/tls.crt", issueNodeCertificate("theirs"))},
 			"another cluster (theirs)",
 		},
-		{"a folder without TLS", []change{waitingNode, nodeFolder, func(s *scenario) { delete(s.folder.tree.files, "tls/node.crt"); s.node.settings.Certificates = nil }}, "without TLS"},
+		{"a folder without TLS", []change{waitingNode, nodeFolder, func(s *scenario) { delete(s.folder.tree.files, "tls/node.crt"); s.node.settings.certificates = nil }}, "without TLS"},
 		{"a restored node's folder", []change{servingNode, stoppedNode, nodeFolder, inFolder("onced.toml", "join")}, "docs/repair/restore.md"},
 		{"a new file beside data", []change{servingNode, nodeFolder, inFolder("archive.env", "")}, "differs from /etc/onced in archive.env"},
 		{"another archive", []change{servingNode, nodeFolder, inFolder("archive.env", "")}, "backups.md#turn-on-the-archive"},
@@ -442,6 +507,37 @@ func TestDecidePlan_Refusals(t *testing.T) {
 		buildScenario([]change{servingGateway, gatewayFolder, otherToken, movedKeys}), "changes\na host runs one gateway")
 }
 
+func TestDecidePlan_GoesBackOnlyToAGatewayThatWasReady(t *testing.T) {
+	t.Parallel()
+	newFile := func(s *scenario) { gatewayFolder(s); s.folder.tree.files["gateway.toml"] = "more" }
+	killed := func(s *scenario) { s.gateway.unfinished, s.gateway.hasFormerFiles = true, true }
+	for _, c := range []struct {
+		name    string
+		changes []change
+		want    string
+	}{
+		{"a restart", []change{servingGateway, newFile}, "keep former, restart, await ready"},
+		{"a reload", []change{servingGateway, sameProcessSettings, newFile}, "keep former, apply by reload, await ready"},
+		{"an upgrade beside a node", []change{servingNode, servingGateway, newBinary}, "keep former, restart, await ready"},
+		{"a gateway that is not ready", []change{servingGateway, unreadyGateway, newFile}, ""},
+		{"a new gateway", []change{gatewayFolder}, ""},
+		{"killed before the restart", []change{servingGateway, gatewayFolder, killed, func(s *scenario) { s.gateway.restartOwed = true }}, "restart, await ready"},
+		{"killed in the wait", []change{servingGateway, unreadyGateway, gatewayFolder, killed}, "await ready"},
+	} {
+		s := buildScenario(c.changes)
+		p, err := decidePlan(s.hostFacts, s.Options)
+		var got []string
+		for _, st := range p.steps {
+			if st.goesBack || st.action == keepFormer {
+				got = append(got, string(st.action))
+			}
+		}
+		if err != nil || strings.Join(got, ", ") != c.want {
+			t.Errorf("%s: error = %v, steps that keep or go back = %q, want %q", c.name, err, got, c.want)
+		}
+	}
+}
+
 func wantRefusal(t *testing.T, name string, s *scenario, want string) {
 	t.Helper()
 	p, err := decidePlan(s.hostFacts, s.Options)
@@ -467,7 +563,8 @@ func TestDecidePlan_Messages(t *testing.T) {
 		{"a bare mount point", []change{nodeFolder, joiningNode, bareMountPoint}, "can write no backups", ""},
 		{"NAT", []change{nodeFolder, otherAddress}, "does not have the address 10.0.0.1:4748", ""},
 		{"allowed changes of keys", []change{servingGateway, gatewayFolder, movedKeys, allowRoutes}, "namespace changes", ""},
-		{"another token", []change{servingGateway, gatewayFolder, otherToken}, "from before a rotation", ""},
+		{"another token", []change{servingGateway, gatewayFolder, otherToken}, "", ""},
+		{"another token, and no record", []change{servingGateway, gatewayFolder, otherToken, func(s *scenario) { delete(s.gateway.installed.files, installRecordFile) }}, "may undo an edit or a rotation", ""},
 		{"the versions", []change{servingNode, newBinary, func(s *scenario) { s.versions = " from 2 to 1" }}, "", "/usr/local/bin/onced from 2 to 1\n"},
 		{"a stopped node", []change{servingNode, stoppedNode, newBinary}, "", "stays stopped. Only if its data belongs to the current cluster"},
 		{"no advice to bootstrap beside data", []change{servingNode, nodeFolder}, "", "delete it\n."},

@@ -13,13 +13,17 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
 
+	"github.com/onced/onced/cmd/onced/internal/gatewayserver"
+	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/netaddr"
 	"github.com/onced/onced/internal/pki"
+	"github.com/onced/onced/internal/sleep"
 )
 
 // The limits of the waits.
@@ -27,6 +31,8 @@ const (
 	probeLimit = 5 * time.Second
 	liveLimit  = 2 * time.Minute  // a first start asks the archive for an earlier cluster
 	readyLimit = 10 * time.Minute // a node may have to fetch a snapshot
+	// A gateway that was ready gets this long to be ready again. A cluster can pause for as long when its leader fails.
+	goBackLimit = 20 * time.Second
 	// A reload waits up to 3 s for a cluster that is down.
 	reloadLimit = 30 * time.Second
 	// The leader needs a moment to see that the node of the previous host is back.
@@ -35,6 +41,9 @@ const (
 
 const progressInterval = 15 * time.Second
 
+// onlyDrainedPattern matches the reason of a node that passes all other checks, and stays unready until an operator says so.
+var onlyDrainedPattern = regexp.MustCompile(`^staying: the node is drained[^;]*$`)
+
 // probeService sends a GET to the service on this host, through no proxy. It returns the body of a response with 200.
 func probeService(ctx context.Context, s *Settings, path string) (string, error) {
 	host, port, _ := net.SplitHostPort(s.ProbeAddress)
@@ -42,8 +51,8 @@ func probeService(ctx context.Context, s *Settings, path string) (string, error)
 		host = "127.0.0.1"
 	}
 	scheme, transport := "http://", &http.Transport{DisableKeepAlives: true}
-	if s.Certificates != nil {
-		scheme, transport.TLSClientConfig = "https://", newOwnNodeTLSConfig(s.Certificates)
+	if s.certificates != nil {
+		scheme, transport.TLSClientConfig = "https://", newOwnNodeTLSConfig(s.certificates)
 	}
 
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+net.JoinHostPort(host, port)+path, nil)
@@ -65,6 +74,9 @@ func probeService(ctx context.Context, s *Settings, path string) (string, error)
 		Detail string `json:"detail"`
 	}
 	_ = json.Unmarshal(body, &problem) // a gateway responds with plain text
+	if onlyDrainedPattern.MatchString(problem.Reason) {
+		return string(body), nil
+	}
 	return "", errors.New(cmp.Or(problem.Reason, problem.Detail, strings.TrimSpace(string(body)), response.Status))
 }
 
@@ -104,20 +116,17 @@ func checkClusterCanSpareNode(ctx context.Context, s *Settings) error {
 		"the cluster may grant no keys while %s restarts: %v", s.NodeID, err)
 }
 
-// GatewayReloader asks the gateway at a socket to read its file again. An error means that it has not responded.
-type GatewayReloader func(ctx context.Context, socket string) (refusal, warning string, err error)
-
 // unsafeReloadWarning matches the changes that a gateway of 0.9.0 applies with a warning, and that its log does not show beforehand.
 var unsafeReloadWarning = regexp.MustCompile(`key changes from|preserve-host changes|action-header is no longer set`)
 
 // reloadRunningGateway lets a gateway without an accepted file compare its file with its routes. It goes to
 // the socket, because under the unit of 0.7.0, systemctl reload sends a signal, and succeeds whatever follows.
-func reloadRunningGateway(ctx context.Context, reload GatewayReloader, warnings io.Writer) error {
+func reloadRunningGateway(ctx context.Context, warnings io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadLimit)
 	defer cancel()
 
-	refusal, warning, err := reload(ctx, gatewayReloadSocket)
-	switch {
+	result, err := gatewayserver.Reload(ctx, gatewayReloadSocket)
+	switch refusal, warning := result.Refusal, result.Warning; {
 	case err != nil:
 		return newRefusal("undo each edit of a namespace, a key or the lineage that the gateway does not use yet, or retries can run again. "+
 			"Then run systemctl restart onced-gateway, and this command again",
@@ -129,6 +138,28 @@ func reloadRunningGateway(ctx context.Context, reload GatewayReloader, warnings 
 			"%sThen run at once: systemctl reload onced-gateway", warning, undoEditHint)
 	case warning != "":
 		fmt.Fprintln(warnings, "warning:", warning)
+	}
+	return nil
+}
+
+// applyByReload makes the running gateway use its installed files, of which it reads the changed ones again by itself.
+func (r stepRunner) applyByReload(ctx context.Context, changed []string) error {
+	if slices.ContainsFunc(changed, func(name string) bool { return name != Gateway.settingsFileName() }) {
+		if err := sleep.For(ctx, apicall.TokenReloadInterval); err != nil { // or the routes are checked with the former API token
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, reloadLimit)
+	defer cancel()
+
+	result, err := gatewayserver.Reload(ctx, gatewayReloadSocket)
+	switch {
+	case err != nil:
+		return err
+	case result.Refusal != "":
+		return fmt.Errorf("%w: %s", errServesEarlierFile, strings.TrimSuffix(result.Refusal+"; "+result.Hint, "; "))
+	case result.Warning != "":
+		fmt.Fprintln(r.warnings, "warning:", result.Warning)
 	}
 	return nil
 }

@@ -19,8 +19,8 @@ const factsLimit = time.Minute
 // Run checks this host, and then installs or upgrades it. It prints each step to out before it takes it.
 // After a *StepError the host is partly changed, and after any other error not at all.
 //
-// Run changes the working directory, the umask and for a moment the user of the whole process.
-func Run(ctx context.Context, o Options, readSettings SettingsReader, reload GatewayReloader, out, warnings io.Writer) (err error) {
+// Run changes the umask of the process.
+func Run(ctx context.Context, o Options, out, warnings io.Writer) (err error) {
 	if o.Folder != "" {
 		if o.Folder, err = filepath.Abs(o.Folder); err != nil {
 			return err
@@ -40,13 +40,13 @@ func Run(ctx context.Context, o Options, readSettings SettingsReader, reload Gat
 		return err
 	}
 	facts, err := fsguard.Get(ctx, &fsguard.Guard{Limit: factsLimit}, "the settings, the data or the backup directory",
-		func(string) (hostFacts, error) { return factGatherer{o, binary, readSettings}.gatherHostFacts(ctx) })
+		func(string) (hostFacts, error) { return factGatherer{o, binary, warnings}.gatherHostFacts(ctx) })
 	if err != nil {
 		return err
 	}
 
 	defer func() {
-		if f := facts.folder; err != nil && f.detectService() != "" && f.keepBecause == "" && isPresent(f.path) {
+		if f := facts.folder; err != nil && facts.hasOnlyKnownFiles() && f.keepBecause == "" && isPresent(f.path) {
 			fmt.Fprintf(warnings, "warning: %s is still there, and holds secrets: delete it if you do not install it\n", f.path)
 		}
 	}()
@@ -57,7 +57,7 @@ func Run(ctx context.Context, o Options, readSettings SettingsReader, reload Gat
 	for _, warning := range p.warnings {
 		fmt.Fprintln(warnings, "warning:", warning)
 	}
-	return stepRunner{o, binary, facts.folder, reload, warnings}.runPlan(ctx, p, out)
+	return stepRunner{o, binary, facts, warnings}.runPlan(ctx, p, out)
 }
 
 // lockHost checks that this is root on a systemd host, and keeps a second run away until unlock is called.
@@ -102,6 +102,9 @@ func (r stepRunner) runPlan(ctx context.Context, p plan, out io.Writer) error {
 		if _, refused := errors.AsType[*Refusal](err); refused {
 			return err
 		}
+		if err != nil && st.goesBack {
+			return r.goBack(ctx, st, err)
+		}
 		if err != nil {
 			return explainFailedStep(ctx, st, err)
 		}
@@ -113,6 +116,9 @@ func (r stepRunner) runPlan(ctx context.Context, p plan, out io.Writer) error {
 	}
 	for _, s := range p.services {
 		_ = os.Remove(s.unfinishedPath()) // if it stays, the next run only checks the service again
+		if s == Gateway {
+			forgetFormerGateway()
+		}
 	}
 	for _, note := range p.notes {
 		fmt.Fprintln(out, note)

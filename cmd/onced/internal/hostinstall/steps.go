@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -15,8 +17,7 @@ import (
 type stepRunner struct {
 	options  Options
 	binary   []byte
-	folder   *folderFacts
-	reload   GatewayReloader
+	facts    hostFacts
 	warnings io.Writer
 }
 
@@ -25,7 +26,11 @@ func (r stepRunner) takeStep(ctx context.Context, st step) error {
 	case checkStop:
 		return checkClusterCanSpareNode(ctx, s.settings)
 	case reloadGateway:
-		return reloadRunningGateway(ctx, r.reload, r.warnings)
+		return reloadRunningGateway(ctx, r.warnings)
+	case keepFormer:
+		return r.keepFormerGateway(s)
+	case applyByReload:
+		return r.applyByReload(ctx, slices.Collect(maps.Keys(s.selectFilesToCopy(r.facts.folderOf(s.name)))))
 	case markUnfinished:
 		return writeSystemFile(s.name.unfinishedPath(), []byte(st.content), 0o600)
 	case installBinary:
@@ -56,6 +61,9 @@ func (r stepRunner) takeStep(ctx context.Context, st step) error {
 	case awaitLive:
 		return awaitService(ctx, s, "/healthz", liveLimit, r.warnings)
 	case awaitReady:
+		if st.goesBack {
+			return awaitService(ctx, s, "/readyz", goBackLimit, r.warnings)
+		}
 		return awaitService(ctx, s, "/readyz", readyLimit, r.warnings)
 	case warnIfNotReady:
 		if _, err := probeService(ctx, s.settings, "/readyz"); err != nil {
@@ -63,9 +71,9 @@ func (r stepRunner) takeStep(ctx context.Context, st step) error {
 		}
 		return nil
 	case renameFolder:
-		return renameFolderForShredding(r.folder)
+		return renameFolderForShredding(r.facts.folder)
 	case shredFolder:
-		return shredTree(r.folder.leftoverPath())
+		return shredTree(r.facts.folder.leftoverPath())
 	}
 	return fmt.Errorf("unknown step %q", st.action)
 }
@@ -127,7 +135,7 @@ type StepError struct {
 func (e *StepError) Error() string { return e.Message }
 
 // explainFailedStep adds the end of the journal if the service itself has failed.
-func explainFailedStep(ctx context.Context, st step, err error) error {
+func explainFailedStep(ctx context.Context, st step, err error) *StepError {
 	e := &StepError{Message: fmt.Sprintf("the step %q has failed: %v", cmp.Or(st.description, string(st.action)), err), Hint: "remove the cause, and run this command again"}
 	if errors.Is(err, errServesEarlierFile) {
 		e.ServiceIsDown = true

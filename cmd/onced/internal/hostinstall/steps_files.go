@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"reflect"
 	"syscall"
 )
 
@@ -96,8 +97,19 @@ func changeOwnerOfTree(dir string, owner *account) error {
 	return walkTree(dir, func(root *os.Root, name string, _ fs.DirEntry) error { return root.Lchown(name, owner.uid, owner.gid) })
 }
 
+func checkFolderIsUnchanged(f *folderFacts) error {
+	now, err := readFileTree(f.path)
+	if err == nil && !reflect.DeepEqual(now, f.tree) {
+		return errors.New("the folder has changed since it was checked, so it is not deleted")
+	}
+	return err
+}
+
 // renameFolderForShredding takes the folder away in one step, so that no later run installs half of it.
 func renameFolderForShredding(f *folderFacts) error {
+	if err := checkFolderIsUnchanged(f); err != nil {
+		return err
+	}
 	if err := writeSystemFile(f.detectService().deletedFolderPath(), []byte(f.path), 0o600); err != nil {
 		return err
 	}

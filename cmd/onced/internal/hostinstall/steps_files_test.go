@@ -2,6 +2,7 @@ package hostinstall
 
 import (
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -18,6 +19,33 @@ func wantFileText(t *testing.T, file, want string) {
 	t.Helper()
 	if got, err := os.ReadFile(file); string(got) != want {
 		t.Errorf("%s = %q (%v), want %q", filepath.Base(file), got, err, want)
+	}
+}
+
+func TestRestoreFilesUndoesAnInstallation(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for name, text := range map[string]string{"gateway.toml": "new", "added.secret": "new", "mine": "not of the folder"} {
+		writeTestFile(t, dir+"/"+name, text)
+	}
+
+	owner := &account{uid: os.Geteuid(), gid: os.Getegid()}
+	err := restoreFiles(dir, map[string]string{"gateway.toml": "former"}, []string{"gateway.toml", "added.secret", "never copied"}, owner)
+	want := map[string]string{"gateway.toml": "former", "mine": "not of the folder"}
+	if got, _ := readFileTree(dir); err != nil || !maps.Equal(got.files, want) {
+		t.Errorf("files = %q, error = %v; want %q", got.files, err, want)
+	}
+}
+
+func TestAFolderThatHasChangedIsNotDeleted(t *testing.T) {
+	t.Parallel()
+	f := &folderFacts{path: t.TempDir()}
+	writeTestFile(t, f.path+"/gateway.toml", "")
+	f.tree, _ = readFileTree(f.path)
+	writeTestFile(t, f.path+"/ledger", "")
+
+	if err := checkFolderIsUnchanged(f); err == nil {
+		t.Error("a folder with a new file may be deleted")
 	}
 }
 

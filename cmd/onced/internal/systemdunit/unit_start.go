@@ -21,6 +21,8 @@ type Start struct {
 	UserAndGroups  []string // all that the unit and its drop-ins name
 	HasCredentials bool     // it gets files in /run/credentials, which other processes may not see
 	SealedFiles    []string // those credentials that systemd decrypts, as NAME:PATH
+	NamedFiles     []string // the sources of its credentials and variables, and the paths in its variables
+	HasPrivateTmp  bool
 }
 
 // ResolveStart returns how systemd would start a service, if text were its unit. It applies the installed
@@ -80,7 +82,17 @@ func resolveStartOfText(unit, text string, readFile func(path string) ([]byte, e
 		return all
 	}
 	credentials := words("LoadCredential", "LoadCredentialEncrypted", "SetCredential", "SetCredentialEncrypted", "ImportCredential")
-	return Start{command, variables, words("User", "Group", "SupplementaryGroups"), credentials != nil, words("LoadCredentialEncrypted")}, nil
+	named := slices.Sorted(maps.Values(variables))
+	for _, word := range slices.Concat(credentials, words("EnvironmentFile")) {
+		named = append(named, strings.TrimPrefix(word[strings.Index(word, ":")+1:], "-"))
+	}
+	named = slices.DeleteFunc(named, func(name string) bool { return !filepath.IsAbs(name) })
+	privateTmp := append([]string{"no"}, words("PrivateTmp")...)
+	return Start{
+		Command: command, Variables: variables, UserAndGroups: words("User", "Group", "SupplementaryGroups"),
+		HasCredentials: credentials != nil, SealedFiles: words("LoadCredentialEncrypted"), NamedFiles: named,
+		HasPrivateTmp: !slices.Contains([]string{"no", "false", "off", "0"}, privateTmp[len(privateTmp)-1]),
+	}, nil
 }
 
 var assignmentPattern = regexp.MustCompile(`(?m)^[ \t]*(\w+)[ \t]*=[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)"|(.*))`)

@@ -34,6 +34,7 @@ ExecStart=/bin/onced server \
 			"URL": "s3://b/p?a=1&b=2", "QUOTED": "x\nNO=2",
 		},
 		UserAndGroups: []string{"onced", "ssl-cert"}, HasCredentials: true, SealedFiles: []string{"keys:/srv/keys.cred"},
+		NamedFiles: []string{"/run/credentials/onced.service/keys", "/var/lib/onced", "/srv/keys.cred", "/missing", "/archive.env"},
 	}
 	read := func(path string) ([]byte, error) {
 		if path == "/missing" {
