@@ -4,7 +4,6 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"flag"
-	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
 	"syscall"
@@ -50,7 +49,6 @@ type steadyWorkload struct {
 	recordGenerator
 	s      *diskState
 	random *rand.ChaCha8
-	named  bool // claims have an operation, and a UUID as request id
 }
 
 func (w *steadyWorkload) runOperations(b *testing.B, operations int) {
@@ -83,13 +81,6 @@ func (w *steadyWorkload) reserveAndCommit(keys int) {
 			Op: fsmpb.Op_OP_RESERVE, Namespace: fsm.DefaultNamespace, Key: key, Holder: "payments-7d9f8b6c5-x2x4q payments[1]",
 			AttemptId: base64.RawURLEncoding.EncodeToString(r[20:39]), RequestDigest: "sha256-" + hex.EncodeToString(r[40:72]),
 		})
-		if w.named {
-			var id [16]byte
-			_, _ = w.random.Read(id[:])
-			claim := reserves.Commands[len(reserves.Commands)-1]
-			claim.Operation = "POST /v1/orders/pay"
-			claim.CorrelationId = fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
-		}
 		commits.Commands = append(commits.Commands, &fsm.Command{
 			Op: fsmpb.Op_OP_COMMIT, Namespace: fsm.DefaultNamespace, Key: key, HasResponse: true,
 			Response: base64.RawURLEncoding.AppendEncode(nil, r[72:120]), OutcomeDigest: "sha256-" + hex.EncodeToString(r[120:]),

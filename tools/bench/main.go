@@ -38,9 +38,10 @@ const usage = `usage: scripts/bench.sh PART... [FLAGS]
   steady    three nodes that remove as many records as they add; 4 minutes
   processor one node's processor time for a record's whole life, at 1,000 a second; 4 minutes
   keeping   the same if they keep their keys for ever; 3 minutes
+  year      the bytes of kept keys after a year, in a scale model; 2 minutes
   archive   what the archive costs and loses, beside the backups of 0.3.0; 8 minutes
   large     these three parts of a node that is too large for this machine:
-    depth   the bytes of its state and its bases, in a scale model; 5 minutes
+    depth   the bytes of its state and its bases, in a scale model; 20 minutes
     count   one node with 700 million thin records; an hour and 45 GB
     bytes   the first base, a join and a restore of 40 million records; 20 minutes and 35 GB
   upkeep    three nodes with 20 million records: an absence, a rolling restart, a backup

@@ -97,7 +97,8 @@ func (r *runner) startAgeingCluster(ctx context.Context) (*cluster, error) {
 		return nil, err
 	}
 	return c, c.runOnced(ctx, "ns", "set", "default", "--endpoints", c.Members[0].URL, "--redact", "false",
-		"--ttl", ageTTL.String(), "--retention", ageRetention.String(), "--max-response-bytes", fmt.Sprint(largestResponse))
+		"--ttl", ageTTL.String(), "--retention", ageRetention.String(), "--keep-forever=false",
+		"--max-response-bytes", fmt.Sprint(largestResponse))
 }
 
 // runAgeingOperation runs a new key, and repeats every tenth.

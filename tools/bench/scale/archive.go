@@ -40,7 +40,7 @@ func (r *runner) measureArchive(ctx context.Context) error {
 	modelDone := make(chan error)
 	go func() {
 		var err error
-		modelled, err = r.modelFigures(modelling, r.archiveModelSize)
+		modelled, err = r.modelFigures(modelling, clientRecords, r.archiveModelSize)
 		modelDone <- err
 	}()
 

@@ -7,7 +7,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/onced/onced/cluster/storage"
@@ -15,7 +14,7 @@ import (
 	"github.com/onced/onced/fsm/fsmpb"
 )
 
-// The part depth simulates twelve days under the default policy, with the real state machine
+// The part depth simulates twelve days with a retention of seven, with the real state machine
 // and engine. Records and levels are a thousand times smaller, so the tree is as deep as the real one.
 
 const (
@@ -54,30 +53,31 @@ func (h modelHour) bytes() (sum float64) {
 // measureDepth measures bytes in models of nodes at several rates.
 func (r *runner) measureDepth(ctx context.Context) error {
 	for _, records := range r.modelSizes {
-		all, err := r.modelFigures(ctx, records)
+		err := r.measureEachKind(func(kind recordKind) (figures, error) { return r.modelFigures(ctx, kind, records) })
 		if err != nil {
 			return err
 		}
-		r.table = append(r.table, all...)
 	}
 	return nil
 }
 
 // modelFigures runs the model with so many records.
-func (r *runner) modelFigures(ctx context.Context, records int) (all figures, err error) {
-	dir := filepath.Join(r.Dir, fmt.Sprint("model-", records))
-	defer os.RemoveAll(dir)
-	hours, err := r.runModel(ctx, dir, records)
+func (r *runner) modelFigures(ctx context.Context, kind recordKind, records int) (all figures, err error) {
+	var hours []modelHour
+	err = r.withModel(kind, false, func(m *scaleModel) (err error) {
+		hours, err = r.runModel(ctx, m, records)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
 	rate := float64(records) * modelScale / (defaultTTL + defaultRetention).Seconds()
-	reportModel(&all, rate, hours[len(hours)-archivedHours-1:])
+	reportModel(&all, kind, rate, hours[len(hours)-archivedHours-1:])
 	return all, nil
 }
 
 // reportModel adds the figures of some hours. The first only says what was there before them.
-func reportModel(to *figures, rate float64, hours []modelHour) {
+func reportModel(to *figures, kind recordKind, rate float64, hours []modelHour) {
 	first, last := hours[0], hours[len(hours)-1]
 	var state, largest, records, fresh, mostFresh float64
 	archived := modelHour{tables: map[uint64]uint64{}}
@@ -99,7 +99,7 @@ func reportModel(to *figures, rate float64, hours []modelHour) {
 	count := float64(len(hours) - 1)
 	written := float64(last.written-first.written) / float64(last.operations-first.operations)
 	real := func(bytes float64) string { return withUnit(bytes*modelScale/1e9, gigabytes) }
-	at := withUnit(rate, whole) + " a second: "
+	at := kind.rowPrefix + withUnit(rate, whole) + " a second: "
 
 	to.add(at+"bytes of state for a record", state/records, whole,
 		fmt.Sprintf("%s records in the model; at full size %s, at most %s",
@@ -112,68 +112,89 @@ func reportModel(to *figures, rate float64, hours []modelHour) {
 		archived.bytes()/(state/count), times, "at full size "+real(archived.bytes()))
 }
 
-// runModel returns each hour of a state that keeps so many records once it is eight days old.
-func (r *runner) runModel(ctx context.Context, dir string, records int) (hours []modelHour, err error) {
+// scaleModel is the state of a node whose levels are modelScale times smaller.
+type scaleModel struct {
+	stateWriter
+	kind       recordKind
+	states     *storage.States
+	began      time.Time
+	operations int // since the beginning
+}
+
+// withModel calls run with an empty model, and removes that afterwards.
+func (r *runner) withModel(kind recordKind, keepForever bool, run func(*scaleModel) error) (err error) {
+	dir, err := os.MkdirTemp(r.Dir, "model-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
 	s, err := openScaled(dir, modelScale, func(err error) { panic(err) })
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	m, err := s.OpenState()
-	if err != nil {
-		return nil, err
-	}
 
-	w := &stateWriter{m: m}
-	began := time.Now().Add(-modelHours * time.Hour)
-	err = w.apply(began, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: seedClusterID},
-		&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
-	if err != nil {
-		return nil, err
+	m := &scaleModel{kind: kind, states: s.States, began: time.Now()}
+	if m.m, err = s.OpenState(); err != nil {
+		return err
 	}
+	policy := &fsmpb.PolicyPatch{RetentionUs: new(fsm.Micros(defaultRetention)), KeepForever: &keepForever}
+	err = m.apply(m.began, &fsm.Command{Op: fsmpb.Op_OP_INIT, ClusterId: seedClusterID},
+		&fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level},
+		&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: fsm.DefaultNamespace, Policy: policy})
+	if err != nil {
+		return err
+	}
+	return run(m)
+}
 
+// runModel returns each hour of a state that keeps so many records once it is eight days old.
+func (r *runner) runModel(ctx context.Context, m *scaleModel, records int) (hours []modelHour, err error) {
 	between := time.Duration(keptHours) * time.Hour / time.Duration(records/modelBurst)
 	var hour modelHour
 	for age := time.Duration(0); len(hours) < modelHours; age += between {
-		if hour.tables, err = w.applyBurst(began.Add(age), hour.operations, s.States); err != nil || ctx.Err() != nil {
+		if hour.tables, err = m.applyBurst(age, modelBurst); err != nil || ctx.Err() != nil {
 			return nil, errors.Join(err, ctx.Err())
 		}
-		hour.operations += modelBurst
-		hour.records, hour.written = m.RecordCount(), s.States.Written()
+		hour.operations, hour.records, hour.written = m.operations, m.m.RecordCount(), m.states.Written()
 		if age+between >= time.Duration(len(hours)+1)*time.Hour {
 			hours = append(hours, hour)
 			if len(hours)%24 == 0 {
-				r.logf("depth: day %d ends with %d records of %.0f bytes",
-					len(hours)/24, hour.records, hour.bytes()/float64(hour.records))
+				r.logf("depth: %sday %d ends with %d records of %.0f bytes",
+					m.kind.rowPrefix, len(hours)/24, hour.records, hour.bytes()/float64(hour.records))
 			}
 		}
 	}
 	return hours, nil
 }
 
-// applyBurst sweeps, makes the operations after the first so many, and returns the tables when their
+// applyBurst sweeps, makes so many operations, and returns the tables when their
 // compactions are done. Operations follow each other as closely as real ones, so that their times
 // compress no better and no worse.
-func (w *stateWriter) applyBurst(at time.Time, done int, s *storage.States) (map[uint64]uint64, error) {
-	if err := w.apply(at, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: fsm.MaxSweep}); err != nil {
+func (m *scaleModel) applyBurst(age time.Duration, operations int) (map[uint64]uint64, error) {
+	at := m.began.Add(age)
+	if err := m.apply(at, &fsm.Command{Op: fsmpb.Op_OP_SWEEP, Limit: fsm.MaxSweep}); err != nil {
 		return nil, err
 	}
 	next := func() time.Time {
 		at = at.Add(time.Millisecond + rand.N(2*time.Millisecond))
 		return at
 	}
-	for made := done; made < done+modelBurst; made += modelEntry {
-		reserves, commits := w.commandsFor(modelEntry,
-			func(i int) operation { return operationInKeyRange(made+i, 0, math.MaxUint64) })
-		if err := w.apply(next(), reserves...); err != nil {
+	for end := m.operations + operations; m.operations < end; m.operations += modelEntry {
+		reserves, commits := m.commandsFor(modelEntry,
+			func(i int) operation { return operationInKeyRange(m.operations+i, 0, math.MaxUint64) })
+		for i := range reserves {
+			m.kind.rewrite(reserves[i], commits[i])
+		}
+		if err := m.apply(next(), reserves...); err != nil {
 			return nil, err
 		}
 		for i, commit := range commits {
-			commit.Token = w.m.LastToken() - uint64(len(commits)-1-i)
+			commit.Token = m.m.LastToken() - uint64(len(commits)-1-i)
 		}
-		if err := w.apply(next(), commits...); err != nil {
+		if err := m.apply(next(), commits...); err != nil {
 			return nil, err
 		}
 	}
-	return s.SettledTables()
+	return m.states.SettledTables()
 }

@@ -24,6 +24,7 @@ var knownParts = map[string]struct {
 	"keeping":   {(*runner).measureKeepForever, 5},
 	"archive":   {(*runner).measureArchive, 3},
 	"depth":     {(*runner).measureDepth, 1},
+	"year":      {(*runner).measureYear, 1},
 	"count":     {(*runner).measureByRecordCount, 3},
 	"bytes":     {(*runner).measureByStateSize, 1},
 	"upkeep":    {(*runner).measureMaintenance, 1},

@@ -17,6 +17,7 @@ var sections = map[string][2]string{
 	"processor": {"Processor time", "the-processor-time-of-a-node"},
 	"archive":   {"The archive", "the-archive"},
 	"depth":     {"Depth", "depth"},
+	"year":      {"Kept keys", "keys-that-are-kept-for-ever"},
 	"count":     {"Count", "count"},
 	"bytes":     {"Bytes", "bytes"},
 	"upkeep":    {"Upkeep", "maintenance-at-2000-operations-a-second"},

@@ -18,8 +18,9 @@ import (
 const Page = "run/sizing.md"
 
 const (
-	keptSeconds     = 8 * 24 * 3600 // a record, under the default policy
-	archivedSeconds = 48 * 3600     // the default of --archive-keep
+	keptSeconds     = 8 * 24 * 3600 // a whole record, under the default ttl and retention
+	yearSeconds     = 365 * 24 * 3600
+	archivedSeconds = 48 * 3600 // the default of --archive-keep
 
 	diskFactor = 2.1 // two states, and the log that is kept during a join
 	// A node has two key filters while it builds one, and a part of the filters of its tables.
@@ -31,8 +32,11 @@ const (
 // modelRowPrefix begins the rows of the part depth.
 const modelRowPrefix = "1,000 a second: "
 
-// rates are the columns, in operations a second.
-var rates = []float64{100, 500, 1000, 2000}
+// The columns, in operations a second.
+var (
+	rates       = []float64{100, 500, 1000, 2000}
+	growthRates = []float64{1, 10, 100}
+)
 
 // Write calculates the tables from the pages of the benchmark in a repository, and writes them into Page.
 func Write(root string) error {
@@ -50,7 +54,7 @@ func Calculate(root string) (map[string]string, error) {
 		return nil, err
 	}
 	c := &calculation{measured: bodies}
-	tables := map[string]string{"processor": c.processorTable(), "space": c.spaceTable(), "times": c.timesTable()}
+	tables := map[string]string{"processor": c.processorTable(), "growth": c.growthTable(), "space": c.spaceTable(), "times": c.timesTable()}
 	if c.err != nil {
 		return nil, c.err
 	}
@@ -91,8 +95,23 @@ func (c *calculation) processorTable() string {
 	return t.String()
 }
 
+// growthTable has the first year of a namespace that keeps its keys.
+func (c *calculation) growthTable() string {
+	t := newRateTable("new keys a second", growthRates)
+	t.add("keys in a year", yearSeconds, formatMillions, "")
+	for _, kind := range [][2]string{{"a client's keys", ""}, {"a gateway's keys", "gateway, "}} {
+		if key, block := c.get(figureRef{"year", kind[1] + "bytes of state for a key after a year"}); block != "" {
+			t.add("state, for "+kind[0], yearSeconds*key, formatGigabytes, fmt.Sprintf("%s: %.0f bytes a key", sectionLink(block), key))
+			t.add("disk, for "+kind[0], diskFactor*yearSeconds*key, formatGigabytes, fmt.Sprintf("%g times the state", diskFactor))
+		}
+	}
+	memory := c.memoryOfRecord()
+	t.add("memory", yearSeconds*memory, formatGigabytes, fmt.Sprintf("%g bytes a key", memory))
+	return t.String()
+}
+
 func (c *calculation) spaceTable() string {
-	t := newRateTable()
+	t := newRateTable("operations a second", rates)
 	t.add("records", keptSeconds, formatMillions, "8 days of operations")
 	record, depth := c.get(figureRef{"depth", modelRowPrefix + "bytes of state for a record"})
 	if depth == "" {
@@ -129,7 +148,7 @@ func (c *calculation) memoryOfRecord() float64 {
 }
 
 func (c *calculation) timesTable() string {
-	t := newRateTable()
+	t := newRateTable("operations a second", rates)
 	add := func(what string, cells ...figureRef) {
 		if took, block := c.get(cells...); block != "" {
 			records, _ := c.get(figureRef{block, "records"})
@@ -150,20 +169,23 @@ func (c *calculation) timesTable() string {
 }
 
 // rateTable is a table with a column for each rate.
-type rateTable struct{ *table.Table }
+type rateTable struct {
+	*table.Table
+	rates []float64
+}
 
-func newRateTable() rateTable {
-	columns := []string{"operations a second"}
+func newRateTable(title string, rates []float64) rateTable {
+	columns := []string{title}
 	for _, rate := range rates {
 		columns = append(columns, table.Whole(rate)+":")
 	}
-	return rateTable{table.New(append(columns, "from")...)}
+	return rateTable{table.New(append(columns, "from")...), rates}
 }
 
 // add adds a figure that is ofOne at one operation a second, and grows in proportion.
 func (t rateTable) add(what string, ofOne float64, format func(float64) string, from string) {
 	cells := []any{what}
-	for _, rate := range rates {
+	for _, rate := range t.rates {
 		cells = append(cells, format(rate*ofOne))
 	}
 	t.Add(append(cells, from)...)
