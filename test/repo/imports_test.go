@@ -26,7 +26,7 @@ var allowedImports = map[string][]string{
 	"cmd/onced/internal/listen":        {"internal/sleep"},
 	"cmd/onced/internal/consoleproxy":  {"idem", "internal/netaddr"},
 	"cmd/onced/internal/systemdunit":   {},
-	"cmd/onced/internal/hostinstall":   {"cluster", "cmd/onced/internal/systemdunit", "internal/build", "internal/encryption", "internal/fsguard", "internal/netaddr", "internal/pki", "internal/textfile"},
+	"cmd/onced/internal/hostinstall":   {"cluster", "cmd/onced/internal/gatewayserver", "internal/apicall", "internal/sleep", "cmd/onced/internal/systemdunit", "internal/build", "internal/encryption", "internal/fsguard", "internal/netaddr", "internal/pki", "internal/textfile"},
 	"cmd/onced/internal/gatewayserver": {"cmd/onced/internal/listen", "cmd/onced/internal/draining", "gateway", "client", "idem", "internal/cmdline", "internal/textfile", "internal/webhook", "internal/pki", "internal/fsguard", "internal/timeouts"},
 	"internal/oldrelease":              {},
 	"internal/pki":                     {"internal/fsguard"},

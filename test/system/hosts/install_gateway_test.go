@@ -8,7 +8,8 @@ func TestInstallKeepsAWorkingGatewayUp(t *testing.T) {
 	s := newSiteWithFolders(t, "")
 	s.installNodesAndBootstrap(1, 2, 3)
 	s.asAdmin(`echo "lineage = '$(curl -si --cacert $ONCED_CA_FILE -H "Authorization: Bearer $ONCED_TOKEN" \
-		https://10.0.0.1:4747/v1/namespaces | grep -i ^onced-lineage: | grep -oE '[0-9a-f]{32}')'" >>shop/gateway.toml`)
+		https://10.0.0.1:4747/v1/namespaces | grep -i ^onced-lineage: | grep -oE '[0-9a-f]{32}')'" >>shop/gateway.toml
+		printf '[[routes]]\npath = "/tips"\nmethods = []\n[[routes]]\npath = "/*"\n' >>shop/gateway.toml`)
 	s.installGatewayUnderLoad()
 	h := s.gateway
 
@@ -29,11 +30,11 @@ func TestInstallKeepsAWorkingGatewayUp(t *testing.T) {
 
 	process := h.asRoot(listProcesses)
 	s.do("a route that the cluster refuses", func() {
-		wantFormerFiles(`printf '[[routes]]\nprobe = "/by-key/{key}"\n' >>slip/gateway.toml; ./onced install slip`)
+		wantFormerFiles(`echo 'probe = "/by-key/{key}"' >>slip/gateway.toml; ./onced install slip`)
 	})
 	s.do("a new token, and a route that needs it", func() {
 		s.asAdmin(`onced ns set tips; onced token create both --role write -n shop -n tips -o json | jq -r .secret >shop/secrets/shop.token
-			printf '[[routes]]\npath = "/tips"\nnamespace = "tips"\nmethods = ["GET"]\n[[routes]]\npath = "/*"\n' >>shop/gateway.toml`)
+			sed -i 's/^methods.*/namespace = "tips"/' shop/gateway.toml`)
 		s.copyFolder("shop", h)
 		s.wantContains(h.asRoot("cp slip/gateway.toml slip/gateway.toml~; chmod 700 onced; ./onced install slip; [ ! -e "+gatewayFile+"~ ]"), "reload onced-gateway")
 	})
