@@ -204,14 +204,16 @@ func (b *Baseline) diffIncludingDeletedNamespaces(
 	return removed.forEachUnreportedChange(report)
 }
 
-// isRecordUnchanged reports whether nothing was done with a key. The sweep that keeps a record for ever
-// raises its version, but that is no work of a caller or an operator.
+// isRecordUnchanged reports whether nothing was done with a key. Each sweep that extends a record, or keeps it
+// for ever, raises its version, but that is no work of a caller or an operator.
 func isRecordUnchanged(old, r *fsm.Record) bool {
-	version := old.Version
-	if r.Kept && !old.Kept {
-		version++
+	// A key that was forgotten and imported again may differ only in its time.
+	if old.Token != r.Token || old.Status != r.Status || old.SettledAt != r.SettledAt {
+		return false
 	}
-	return old.Token == r.Token && version == r.Version && old.Status == r.Status
+	swept := r.Kept && !old.Kept || r.RetainedUntil > old.RetainedUntil
+	redacted := !old.Erased && (r.Erased || r.Operation != old.Operation)
+	return old.Version == r.Version || swept && !redacted
 }
 
 func newChangeFromRecords(before, m *fsm.Machine, was, r *fsm.Record) Change {

@@ -17,14 +17,14 @@ import (
 type Removals struct {
 	since    fsm.Time
 	changes  map[namespacedKey]Change
-	policies map[string]fsm.Policy // the last of each removed namespace
+	policies map[string]lifetimeRules // the last of each removed namespace
 }
 
 type namespacedKey struct{ namespace, key string }
 
 // NewRemovals returns the Removals for a replay that begins at DiffPlan.Since or earlier.
 func NewRemovals(since fsm.Time) *Removals {
-	return &Removals{since: since, changes: map[namespacedKey]Change{}, policies: map[string]fsm.Policy{}}
+	return &Removals{since: since, changes: map[namespacedKey]Change{}, policies: map[string]lifetimeRules{}}
 }
 
 // BeforeEntry must be called with each entry, and the state that it is applied to.
@@ -46,7 +46,10 @@ func (r *Removals) BeforeEntry(l *raft.Log, m *fsm.Machine) {
 // recordNamespaceDeletion records the changed keys of a namespace that is being deleted. earlier has
 // the commands that m has not applied yet.
 func (r *Removals) recordNamespaceDeletion(m *fsm.Machine, namespace string, earlier []*fsm.Command) {
-	r.policies[namespace] = namespacePolicyOrDefault(m, namespace)
+	if _, found := m.Namespace(namespace); !found {
+		return
+	}
+	r.policies[namespace] = lifetimeRulesOf(m, namespace)
 	m.EachRecord(func(record *fsm.Record) bool {
 		if record.Namespace == namespace && max(record.ClaimedAt, record.SettledAt) >= r.since {
 			r.recordChange(newChangeFromRecords(nil, m, nil, record))
@@ -77,8 +80,8 @@ func (r *Removals) compareRemovedKeyLifetime(m *fsm.Machine, record *fsm.Record,
 	if c, changed := r.changes[id]; changed {
 		c.lifetimeBefore = keyLifetimeOf(m, record)
 		r.changes[id] = c
-	} else if policy, removed := r.policies[record.Namespace]; removed {
-		short.countIfTooShort(record.Key, keyLifetimeOf(m, record), lifetimeUnderPolicy(policy, m.Now(), record), false)
+	} else if rules, removed := r.policies[record.Namespace]; removed {
+		short.countIfTooShort(record.Key, keyLifetimeOf(m, record), rules.lifetimeOf(record, m.Now()), false)
 	}
 }
 

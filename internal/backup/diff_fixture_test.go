@@ -108,6 +108,10 @@ func (c *testCluster) deleteNamespace(namespace string) {
 	c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: namespace, Force: true})
 }
 
+func (c *testCluster) forgetAll(namespace string) (removed int) {
+	return c.applyAMinuteLater(&fsm.Command{Op: fsmpb.Op_OP_FORGET, Namespace: namespace, BeforeUs: int64(c.archive.now) + 1}).Removed
+}
+
 // reserve returns nil if the key is refused. A ttl of 0 is that of the namespace.
 func (c *testCluster) reserve(namespace, key string, ttl time.Duration) *fsm.Record {
 	res := c.applyAMinuteLater(&fsm.Command{

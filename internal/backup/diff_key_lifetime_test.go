@@ -60,7 +60,14 @@ func TestDiffCountsKeysWhoseLifetimeAnImportWouldShorten(t *testing.T) {
 		"a known claim stays uncertain":      {before: []step{reserve(0)}, after: []step{keep}},
 		"a known claim has its own ttl":      {before: []step{reserve(long)}, after: []step{commitClaim}},
 		"the same, and a removal":            {before: []step{reserve(long)}, after: []step{commitClaim, remove}},
-		"a known release has a shorter ttl":  {before: []step{release}, after: []step{commitLong}, keys: 1, ownTTL: 1},
+		"a known release has a shorter ttl":  {before: []step{release}, after: []step{commitLong}, keys: 1},
+		"a known key is retained for longer": {before: []step{commit}, after: []step{retain}, keys: 1},
+		"a known key has a higher ttl":       {before: []step{commit}, after: []step{set(&fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(long))})}, keys: 1},
+		"a known key is retained for years": {before: []step{commit}, keys: 1, ownTTL: 1, after: []step{
+			set(&fsmpb.PolicyPatch{TtlUs: new(fsm.Micros(fsm.MaxTTL)), RetentionUs: new(fsm.Micros(fsm.MaxTTL))}),
+		}},
+		"both retain a known key for longer": {before: []step{commit, retain}},
+		"a new key is retained for longer":   {after: []step{commit, retain}, keys: 1},
 		"a known outcome is over, and rerun": {before: []step{commit}, after: []step{wait, (*testCluster).sweep, commit}},
 	} {
 		_, former := newTestArchiveWithOneCluster(t)

@@ -88,6 +88,36 @@ func (s *restoreSimulation) setKeepForeverPolicy() {
 	}
 }
 
+func (s *restoreSimulation) lengthenRetention() {
+	namespace := s.randomNamespace()
+	if s.isNamespaceDeleted(namespace) {
+		return
+	}
+	const longer = 30 * oneDay
+	retention := min(namespacePolicyOrDefault(s.production.machine, namespace).Retention+longer, fsm.MaxTTL)
+	s.production.setPolicy(namespace, &fsmpb.PolicyPatch{RetentionUs: new(fsm.Micros(retention))})
+	for _, o := range s.orders {
+		if r, found := s.production.machine.Record(o.namespace, o.key); found && o.namespace == namespace && o.refusedUntil > s.now {
+			o.refusedUntil = max(o.refusedUntil, r.ExpiresAt.Add(retention))
+		}
+	}
+}
+
+// forgetKeysAndRetryOrders lets the forgotten orders run again, after which they must be refused again.
+func (s *restoreSimulation) forgetKeysAndRetryOrders() {
+	namespace := s.randomNamespace()
+	if s.isNamespaceDeleted(namespace) || s.production.forgetAll(namespace) == 0 {
+		return
+	}
+	s.recordEvent("keys are forgotten")
+	for _, o := range s.orders {
+		if _, found := s.production.machine.Record(o.namespace, o.key); !found && o.namespace == namespace {
+			o.refusedUntil = 0
+		}
+	}
+	s.retryAllOrders()
+}
+
 func (s *restoreSimulation) randomRestorePoint() int { return 1 + s.rand.IntN(len(s.production.log)) }
 
 func (s *restoreSimulation) runRestoreDrill() {
@@ -177,6 +207,8 @@ var simulationEvents = []struct {
 		h.production.setPolicy(h.namespaces[len(h.namespaces)-1], &fsmpb.PolicyPatch{RetentionUs: new(fsm.Micros(retention))})
 	}},
 	{"a namespace keeps its keys for ever", 1, (*restoreSimulation).setKeepForeverPolicy},
+	{"a retention is raised", 1, (*restoreSimulation).lengthenRetention},
+	{"a forget", 2, (*restoreSimulation).forgetKeysAndRetryOrders},
 	{"a namespace is deleted", 1, func(h *restoreSimulation) { h.production.deleteNamespace(h.randomNamespace()) }},
 	{"nine days pass", 1, (*restoreSimulation).passNineDaysAndRetryOrders},
 	{"a drill", 1, (*restoreSimulation).runRestoreDrill},
@@ -220,6 +252,7 @@ func TestRandomRestoresWithImportsChargeNothingTwice(t *testing.T) {
 	for _, event := range []string{
 		"a second restore before the imports", "all namespaces are opened early, and held again", "that cluster is lost", "a namespace is created again",
 		"the choice falls on the restored cluster", "a warning names a drill", "a warning names an ancestor", "the policy is raised",
+		"keys are forgotten",
 	} {
 		if seen[event] < 5 {
 			t.Errorf("the event %q occurred fewer than 5 times in the random histories: %v", event, seen)

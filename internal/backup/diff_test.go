@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/idem"
 )
 
 func TestDiffIgnoresARecordOnlyMarkedAsKeptForever(t *testing.T) {
@@ -12,8 +13,8 @@ func TestDiffIgnoresARecordOnlyMarkedAsKeptForever(t *testing.T) {
 	if !isRecordUnchanged(old, kept) || !isRecordUnchanged(kept, kept) {
 		t.Error("the diff lists a record whose only change is that it is kept for ever")
 	}
-	kept.Version++
+	kept.Version, kept.Operation = 4, idem.RedactedOperation
 	if isRecordUnchanged(old, kept) {
-		t.Error("the diff omits a record that was changed and then kept for ever")
+		t.Error("the diff omits a record that was redacted and then kept for ever")
 	}
 }
