@@ -156,6 +156,7 @@ func TestFullDisksRefuseWritesButAllowNamespaceDeletion(t *testing.T) {
 			withSimCluster(t, func(t *testing.T, s *simCluster) {
 				leader, others := s.leaderAndFollowers()
 				mustProposeUnrefused(t, leader.node, &fsm.Command{Op: fsmpb.Op_OP_NAMESPACE_PUT, Namespace: "reports"})
+				mustProposeUnrefused(t, leader.node, &fsm.Command{Op: fsmpb.Op_OP_LEVEL, Level: fsm.Level})
 				claims := mustProposeUnrefused(t, leader.node, reserveCmdsForKeyRange(0, 2)...)
 				commit := func(i int) *fsm.Command { return commitCmd(claims[i].Record.Key, claims[i].Record.Token) }
 				time.Sleep(time.Second)
@@ -171,6 +172,7 @@ func TestFullDisksRefuseWritesButAllowNamespaceDeletion(t *testing.T) {
 						t.Errorf("commit at %s: refusal %q, want it to name the full disks", x.id, text)
 					}
 				}
+				mustProposeUnrefused(t, others[0].node, &fsm.Command{Op: fsmpb.Op_OP_FORGET, Namespace: "reports", BeforeUs: 1})
 				mustProposeUnrefused(t, others[0].node, &fsm.Command{
 					Op: fsmpb.Op_OP_NAMESPACE_DELETE, Namespace: "reports", Force: true,
 				})

@@ -96,6 +96,8 @@ func (n *Node) nodesWithNearlyFullDisks() string {
 	return short
 }
 
+func isForgetStep(c *fsm.Command) bool { return c.GetOp() == fsmpb.Op_OP_FORGET && c.Key == "" }
+
 // appendBatchRefusingNewClaims is appendBatch while the disks of the nodes in short are nearly full.
 // All earlier entries are applied (entryGoesAlone), so the state says which commands would add records.
 // Once the disks are full, it refuses every command that a full disk would not store.
@@ -115,11 +117,19 @@ func (n *Node) appendBatchRefusingNewClaims(ctx context.Context, term uint64, ba
 		refusal.Detail = whyFull
 	}
 
+	forgetMustWait := slices.ContainsFunc(cmds, isForgetStep) && !n.store.States.HasSpaceToForget(n.diskSpace())
+
 	n.fsm.withReadLock(func(m *fsm.Machine) {
 		d.Index, d.Time, d.Lease = m.Index(), n.clock.estimateNow(m.Now()), m.Moment().Lease
 		for i, c := range cmds {
 			if whyFull != "" && !storage.PassesFullDisk(c) || m.NeedsRoom(c, d.Time) {
 				d.Results[i] = refusal
+			} else if forgetMustWait && isForgetStep(c) {
+				d.Results[i] = fsm.Result{
+					Code: idem.CodeUnavailable, RetryAfter: retryAfter,
+					Detail: "the disk is nearly full on " + short + ", and the space of the keys that were just forgotten " +
+						"is not free yet: retry, and if this lasts, free some space there first",
+				}
 			} else {
 				e.Commands, positions = append(e.Commands, c), append(positions, i)
 			}

@@ -14,6 +14,10 @@ const (
 	logTruncationEvery  = 500 * time.Millisecond
 	purgeEvery          = 2 * time.Second
 	minRecordsToCompact = 10_000 // swept records that are worth a compaction
+
+	// The space of forgotten keys is freed in rounds, with pauses unless the disk is low on space.
+	forgottenKeysRound = 10 * time.Second
+	forgottenKeysPause = 30 * time.Second
 )
 
 // runLogTruncation keeps the log within its limit of bytes.
@@ -57,6 +61,7 @@ func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 	var throttle purgeThrottle
 	states := n.store.States
 	var peakRecords int64 // records since the last compaction
+	var nextForgottenRound time.Time
 	// Nobody knows what was swept before the start.
 	compact := n.diskSpace().Short()
 
@@ -76,6 +81,13 @@ func (n *Node) runPurgeAndCompaction(ctx context.Context) {
 		if allowed := throttle.canPurge(began, states.Written(), requested); due && (allowed || lowOnSpace) {
 			err = states.Purge(ctx)
 			throttle.recordPurge(began, time.Now(), states.Written(), states.FlushCost())
+		}
+
+		if err == nil && (lowOnSpace || began.After(nextForgottenRound)) {
+			var found bool
+			if found, err = states.CompactForgotten(ctx, forgottenKeysRound); found {
+				nextForgottenRound = time.Now().Add(forgottenKeysPause)
+			}
 		}
 
 		compact = compact || hasShrunkEnoughToCompact(peakRecords, records, lowOnSpace || n.facts.outgrowsDisk.Load())

@@ -49,6 +49,7 @@ func (m *Machine) forgetKeys(c *Command) Result {
 
 	if res.Removed, res.Changed = len(due), len(due) > 0; res.Changed {
 		m.auditForget(c)
+		m.store.freeSpaceOfForgottenKeys(c, due)
 	}
 	return res
 }

@@ -42,6 +42,7 @@ type recordStore struct {
 	spare       []*stagedRecord                          // empty ones, from earlier entries
 	changes     []Change                                 // of everything except records
 	cleared     []Span                                   // ranges that the entry deletes, before its changes
+	forgotten   []Span                                   // for a ForgettingEngine
 	purgedUntil Time                                     // responses whose ttl ended by then are removed
 	claims      map[timeIndexID]claimCountsByLeaseSecond // how many pending claims there are in each index over lease time
 	firstTimes  map[timeIndexID]Time                     // for each index over log time, a time before which it is empty
@@ -243,6 +244,9 @@ func (s *recordStore) commitChangesOfLogEntry(now Time, meta []byte) {
 
 	s.bufferEngineChange([]byte{kindMeta}, meta)
 	s.engine.Commit(s.changes, s.cleared...)
+	if len(s.forgotten) > 0 {
+		s.markForgottenSpans()
+	}
 
 	clear(s.changes)
 	clear(s.staged)

@@ -59,11 +59,11 @@ func PassesFullDisk(c *fsm.Command) bool {
 	case fsmpb.Op_OP_TICK, fsmpb.Op_OP_SWEEP, fsmpb.Op_OP_NODE_INFO, fsmpb.Op_OP_NAMESPACE_PUT, fsmpb.Op_OP_TOKEN_DELETE:
 		return true
 	}
-	return isNamespaceDeleteOrRedact(c)
+	return isRequestedDeletion(c)
 }
 
-func isNamespaceDeleteOrRedact(c *fsm.Command) bool {
-	return c.GetOp() == fsmpb.Op_OP_NAMESPACE_DELETE || c.GetOp() == fsmpb.Op_OP_REDACT
+func isRequestedDeletion(c *fsm.Command) bool {
+	return c.GetOp() == fsmpb.Op_OP_NAMESPACE_DELETE || c.GetOp() == fsmpb.Op_OP_REDACT || c.GetOp() == fsmpb.Op_OP_FORGET
 }
 
 // MaxEntriesUnderWay is how many entries a leader may have without a decision, from fsm.OverlapLevel on.
@@ -88,7 +88,7 @@ func canAppendOnFullDisk(entries []*raft.Log) (windowBytes int64, ok bool) {
 		switch {
 		case err != nil || slices.ContainsFunc(e.Commands, func(c *fsm.Command) bool { return !PassesFullDisk(c) }):
 			ordinary, windowBytes = ordinary+1, windowBytes+int64(len(l.Data))
-		case slices.ContainsFunc(e.Commands, isNamespaceDeleteOrRedact):
+		case slices.ContainsFunc(e.Commands, isRequestedDeletion):
 			return 0, true
 		}
 	}

@@ -398,6 +398,7 @@ func TestFullDiskAcceptsABatchThatEndsInADeletion(t *testing.T) {
 	}{
 		{[]fsmpb.Op{deletion}, true},
 		{[]fsmpb.Op{fsmpb.Op_OP_REDACT}, true},
+		{[]fsmpb.Op{fsmpb.Op_OP_FORGET}, true},
 		{[]fsmpb.Op{commit}, false},
 		{[]fsmpb.Op{commit, tick}, true},
 		{window, false},

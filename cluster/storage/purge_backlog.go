@@ -99,7 +99,7 @@ func (s *States) FlushCost() (bytes uint64) {
 func (s *States) HeldByViews() (bytes uint64) {
 	_ = s.withDiskState(func(d *diskState) error {
 		bytes = d.db.Metrics().Table.ZombieSize
-		for _, span := range d.spansAwaitingPurge() {
+		for _, span := range append(d.spansAwaitingPurge(), d.forgottenSpans()...) {
 			size, _ := d.db.EstimateDiskUsage(span.From, span.To) // a purge reports the error
 			bytes += size
 		}

@@ -67,7 +67,7 @@ func (v View) describeBlockingFullDisks() string {
 
 // DescribeFullDisks says that the disks of nodes are full, while a deletion can still be decided.
 func DescribeFullDisks(nodes string) string {
-	return "the disk is full on " + nodes + ": free space there, or delete a namespace"
+	return "the disk is full on " + nodes + ": free space there, or delete a namespace or old keys (onced ns forget)"
 }
 
 // canConfirmNamespaceDeletion reports whether m would confirm an entry that deletes a namespace.

@@ -24,7 +24,7 @@ func TestClaimsAreRefusedWhenLeaderOrQuorumLacksDiskSpace(t *testing.T) {
 }
 
 func TestFullDiskAdviceOffersDeletionOnlyIfItCanCommit(t *testing.T) {
-	const deletion, space = "the disk is full on n3: free space there, or delete a namespace", "the disk is full on n3: free space there; bring back n2"
+	const deletion, space = "the disk is full on n3: free space there, or delete a namespace or old keys (onced ns forget)", "the disk is full on n3: free space there; bring back n2"
 	for _, c := range []struct {
 		nodes    string
 		behind   uint64
