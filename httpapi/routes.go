@@ -70,6 +70,7 @@ func (s *Server) buildRoutes() []*route {
 		{ns + "/redact", single("redact")},
 		{ns + "/hold", post("namespace_hold", fsm.RoleAdmin, func(c *call) *reply { return c.holdOrOpenNamespace(fsmpb.Op_OP_NAMESPACE_HOLD) })},
 		{ns + "/open", post("namespace_open", fsm.RoleAdmin, func(c *call) *reply { return c.holdOrOpenNamespace(fsmpb.Op_OP_NAMESPACE_OPEN) })},
+		{ns + "/forget", post("namespace_forget", fsm.RoleAdmin, (*call).serveForget)},
 		{ns + "/settle", post("settle", fsm.RoleAdmin, (*call).serveImport)},
 		{ns + "/records/{key}/events", []routeMethod{get("story", (*call).serveKeyHistory, "consistency", "minIndex")}},
 		{ns + "/records", []routeMethod{get("record_list", (*call).serveRecordList,

@@ -132,6 +132,8 @@ func (a *app) retryHint(subject errorHintSubject, unknown bool) string {
 		return "members change only with a majority: see onced status; if a majority is lost for good, see: onced recover --help"
 	case unknown && commandThatShowsEffectOf[subject.verb] != "":
 		return "the change may have been applied, or may still be once the cluster recovers: see onced " + commandThatShowsEffectOf[subject.verb]
+	case subject.verb == "ns forget":
+		return "run the same command again: it goes on with the keys that are left"
 	case subject.verb == "ns set":
 		return "check the current policy, and set it again if needed: onced ns get " + subject.namespace
 	case subject.verb == "commit" || subject.verb == "fail" || subject.verb == "release" ||

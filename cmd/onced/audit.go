@@ -115,7 +115,7 @@ func (f *auditFlags) validate(cmd *cobra.Command) (err error) {
 		f.limit = math.MaxInt
 	}
 	if given("since") {
-		if f.filter.since, err = parseSince(f.since, time.Now()); err != nil {
+		if f.filter.since, err = parsePastTime("--since", f.since, time.Now()); err != nil {
 			return err
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // auditActions are the actions that the state machine writes into the audit trail.
 var auditActions = []string{
 	"resolve", "release", "doubt", "cancel", "redrive", "redact", "settle",
-	"namespace.create", "namespace.change", "namespace.delete", "namespace.hold", "namespace.open",
+	"namespace.create", "namespace.change", "namespace.delete", "namespace.hold", "namespace.open", "namespace.forget",
 	"token.add", "token.rotate", "token.rm", "node.add", "node.remove", "node.drain", "node.undrain",
 	"encryption", "level", "restore",
 }
@@ -66,8 +66,8 @@ func suggestAuditAction(typed string) string {
 	return meant[0]
 }
 
-// parseSince returns the time that the argument of --since names.
-func parseSince(text string, now time.Time) (time.Time, error) {
+// parsePastTime returns the time that the argument of a flag such as --since names.
+func parsePastTime(flag, text string, now time.Time) (time.Time, error) {
 	if age, err := idem.DurationOf(text); err == nil && age > 0 {
 		return now.Add(-age), nil
 	}
@@ -76,8 +76,8 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 			return at, nil
 		}
 	}
-	return time.Time{}, usageErrorf("--since %s: use an age such as 7d, a day in UTC such as 2026-11-30, "+
-		"or a time with its zone such as 2026-11-30T10:00:00Z", quote(text))
+	return time.Time{}, usageErrorf("%s %s: use an age such as 7d, a day in UTC such as 2026-11-30, "+
+		"or a time with its zone such as 2026-11-30T10:00:00Z", flag, quote(text))
 }
 
 // auditFilter says which entries the user wants. Its zero value wants all.

@@ -56,13 +56,13 @@ func TestParseSince(t *testing.T) {
 		"7d": 168 * time.Hour, "90m": 90 * time.Minute,
 		"2026-11-30": 12 * time.Hour, "2026-11-30 12:00:00+01:00": time.Hour,
 	} {
-		if at, err := parseSince(text, now); err != nil || now.Sub(at) != age {
-			t.Errorf("parseSince(%q) = %v, %v; want %v", text, at, err, now.Add(-age))
+		if at, err := parsePastTime("--since", text, now); err != nil || now.Sub(at) != age {
+			t.Errorf("parsePastTime(%q) = %v, %v; want %v", text, at, err, now.Add(-age))
 		}
 	}
 	for _, text := range []string{"", "7", "0", "-1h", "yesterday", "01/02/2026", "2026-11-30T10:00:00"} {
-		if at, err := parseSince(text, now); err == nil {
-			t.Errorf("parseSince(%q) = %v, want an error", text, at)
+		if at, err := parsePastTime("--since", text, now); err == nil {
+			t.Errorf("parsePastTime(%q) = %v, want an error", text, at)
 		}
 	}
 }

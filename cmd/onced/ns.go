@@ -27,7 +27,7 @@ func (a *app) nsCommand() *cobra.Command {
 		Args:    cobra.ArbitraryArgs,
 		RunE:    showHelpOrRejectSubcommand,
 	}
-	cmd.AddCommand(a.nsLsCommand(), a.nsGetCommand(), a.nsSetCommand(), a.nsHoldCommand(), a.nsOpenCommand(), a.nsRmCommand())
+	cmd.AddCommand(a.nsLsCommand(), a.nsGetCommand(), a.nsSetCommand(), a.nsHoldCommand(), a.nsOpenCommand(), a.nsForgetCommand(), a.nsRmCommand())
 	return cmd
 }
 

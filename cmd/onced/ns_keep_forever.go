@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"fmt"
@@ -87,12 +86,7 @@ func (p *keepForeverPrompt) confirm(ctx context.Context, yes bool) error {
 	if yes {
 		return nil
 	}
-	fmt.Fprint(p.stderr, "Only onced ns forget removes a kept key. Type yes to confirm: ")
-	line, _ := bufio.NewReader(p.stdin).ReadString('\n')
-	if !strings.HasSuffix(line, "\n") { // the input has ended, so the prompt's line is still open
-		fmt.Fprintln(p.stderr)
-	}
-	if typed := strings.ToLower(strings.TrimSpace(line)); typed == "yes" || typed == "y" {
+	if p.askForYes("Only onced ns forget removes a kept key. Type yes to confirm: ") {
 		return nil
 	}
 	return &exitError{

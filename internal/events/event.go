@@ -35,7 +35,7 @@ const (
 
 // What can happen to the cluster. Each node reports what it sees itself.
 const (
-	Namespace Kind = "namespace" // created, changed, held, opened or deleted
+	Namespace Kind = "namespace" // created, changed, held, opened, deleted or made to forget keys
 	Leader    Kind = "leader"
 	NoLeader  Kind = "no_leader"
 	NodeLost  Kind = "node_lost"

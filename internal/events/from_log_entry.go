@@ -59,6 +59,11 @@ func (er *raftEntryEventRecorder) addCommandEvents(c *fsm.Command, res *fsm.Resu
 			er.addEvent(Event{Kind: Namespace, Namespace: c.Namespace, Detail: describeNamespaceChange(c, res)})
 		}
 		return
+	case fsmpb.Op_OP_FORGET:
+		if res.Changed {
+			er.addEvent(Event{Kind: Namespace, Namespace: c.Namespace, Key: c.Key, Detail: "made to forget keys"})
+		}
+		return
 	}
 
 	kind, detail := eventKindOfCommand(c, res)

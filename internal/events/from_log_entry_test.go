@@ -160,3 +160,17 @@ func TestLapsedClaimUnderRerunIsNotReportedAsUncertain(t *testing.T) {
 		t.Errorf("census = %+v, want an oldest uncertain key in default and none in jobs, which reruns", all)
 	}
 }
+
+func TestAForgetIsReportedIfItRemovesAKey(t *testing.T) {
+	t.Parallel()
+	m, l := newTestStateMachine(), New()
+	m.applyAndLogEvents(l, &fsm.Command{Op: fsmpb.Op_OP_CANCEL, Namespace: fsm.DefaultNamespace, Key: "order-0001"})
+	m.now = m.now.Add(9 * 24 * time.Hour)
+	reader, _ := l.Read(nil)
+	for range 2 {
+		m.applyAndLogEvents(l, &fsm.Command{Op: fsmpb.Op_OP_FORGET, Namespace: fsm.DefaultNamespace, Key: "order-0001"})
+	}
+	if found, _, _ := reader.Next(ringSize, matchAllEvents); len(found) != 1 || found[0].Kind != Namespace || found[0].Key != "order-0001" {
+		t.Errorf("events of a forget and its repeat = %+v, want one of the namespace, with the key", found)
+	}
+}

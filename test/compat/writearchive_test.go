@@ -167,6 +167,10 @@ func (w *archiveWriter) applyNamespaceCommands() {
 	if swept := w.applyTextCommand("", `op: OP_SWEEP limit: 100`); swept.Removed == 0 || swept.Kept != 2 {
 		w.t.Errorf("the sweep removed %d records and kept %d, want some removed and 2 kept", swept.Removed, swept.Kept)
 	}
+	if forgot := w.applyTextCommand("", `op: OP_FORGET namespace: "shop" before_us: %d from_key: "order-k" limit: 10 reason: "old"`,
+		w.now.UnixMicro()); forgot.Removed != 1 {
+		w.t.Errorf("the forget removed %d records, want 1", forgot.Removed)
+	}
 	w.reserve("order-running", "")
 }
 
