@@ -103,10 +103,10 @@ func TestRunbookImportsKeysFromALostSiteThatReturns(t *testing.T) {
 	s.runCommandBlocks("onced ns open payments --reason 'nothing was found'")
 
 	// The import would shorten the life of the keys, so the page stops before it.
-	s.runCommandBlocks("onced ns set payments --retention 1h")
+	s.runCommandBlocks("onced ns set payments --retention 1h --keep-forever=false")
 	s.runPageSteps(oldDataPage, 1, 2)
 	s.wantContains(s.runCommandBlocks(strings.TrimSpace(stepCommands(t, oldDataPage, 3)[0])+" || echo stopped"), "stopped")
-	s.runCommandBlocks("onced ns set payments --retention 7d")
+	s.runCommandBlocks("onced ns set payments --keep-forever")
 	s.runPageSteps(oldDataPage, 2, 3)
 	s.imported = s.sent[known:]
 	s.restartGateway()
