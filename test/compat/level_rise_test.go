@@ -20,7 +20,11 @@ func (d *deployment) activeFeatureLevel() float64 {
 }
 
 // finishUpgrade raises the feature level to the highest. It is refused until the leader knows the version of every node.
-func (d *deployment) finishUpgrade() {
+// The rise marks a redacted record, so that record gets its next version in shown.
+func (d *deployment) finishUpgrade(shown jsonObject) {
+	if redacted, ok := shown[payPath+"records/key-redacted"].(jsonObject); ok && d.activeFeatureLevel() < fsm.KeepByDefaultLevel {
+		redacted["version"] = redacted["version"].(float64) + 1
+	}
 	nodetest.Eventually(d.t, "the upgrade is finished", func() bool {
 		d.callUntilDecided("POST", "cluster/upgrade", `{"action":"finish"}`)
 		return d.activeFeatureLevel() == fsm.Level
@@ -63,7 +67,7 @@ func TestLowFeatureLevelOfAFixtureRisesUnderLoad(t *testing.T) {
 		if got := reserveWithRedrive(); got["code"] != string(idem.CodeUpgradeNeeded) {
 			t.Fatalf("reserve with redriveFor at level %v = %v, want %s", d.activeFeatureLevel(), got, idem.CodeUpgradeNeeded)
 		}
-		d.finishUpgrade()
+		d.finishUpgrade(seen.Shown)
 		if got := reserveWithRedrive(); got["outcome"] != "reserved" {
 			t.Errorf("reserve with redriveFor after the upgrade = %v, want a grant", got)
 		}

@@ -181,7 +181,7 @@ func (r release) restoreAndVerify(t *testing.T, source string) {
 		seen.Shown[payPath+"records/key-redriven"].(jsonObject)["redrivable"] = nil
 	}
 	d.assertDataUnchanged(seen.Shown)
-	d.finishUpgrade()
+	d.finishUpgrade(seen.Shown)
 	d.assertDataUnchanged(seen.Shown) // no namespace gets the defaults of a new one
 	d.assertSameLineage(seen)
 	d.assertRetriesReplay(program, seen.Answers)
