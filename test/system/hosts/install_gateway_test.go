@@ -33,7 +33,7 @@ func TestInstallKeepsAWorkingGatewayUp(t *testing.T) {
 		wantFormerFiles(`echo 'probe = "/by-key/{key}"' >>slip/gateway.toml; ./onced install slip`)
 	})
 	s.do("a new token, and a route that needs it", func() {
-		s.asAdmin(`onced ns set tips; onced token create both --role write -n shop -n tips -o json | jq -r .secret >shop/secrets/shop.token
+		s.asAdmin(`onced ns set tips; onced token create both --role write -n shop,tips -o json | jq -r .secret >shop/secrets/shop.token
 			sed -i 's/^methods.*/namespace = "tips"/' shop/gateway.toml`)
 		s.copyFolder("shop", h)
 		s.wantContains(h.asRoot("cp slip/gateway.toml slip/gateway.toml~; chmod 700 onced; ./onced install slip; [ ! -e "+gatewayFile+"~ ]"), "reload onced-gateway")
