@@ -14,6 +14,8 @@ import (
 const (
 	forgetStepReads = 1000   // records that one log entry reads
 	forgetPageReads = 10_000 // records that one dry run reads
+	// forgetPageTime ends a dry run early on a slow node, whose caller would otherwise time out on each try.
+	forgetPageTime = time.Second
 	// maxForgetLead allows tomorrow's date in any time zone. A later one is a typing error, which would forget everything.
 	maxForgetLead = 48 * time.Hour
 )
@@ -122,13 +124,20 @@ func (c *call) previewForgetOfPage(cmd *fsm.Command, dryRun bool) (step ForgetSt
 			return
 		}
 
-		if page.Rest = newScanCPUThrottle(); dryRun {
-			page.MaxReads = forgetPageReads
+		page.Rest = newScanCPUThrottle()
+		var newest fsm.Time
+		for began, read := time.Now(), 0; ; {
+			p := v.PreviewForget(ns, before, now.Time, page)
+			step.Keys, step.Retained, step.NextCursor = step.Keys+p.Keys, step.Retained+p.Retained, p.Next
+			read, newest = read+p.Read, max(newest, p.Newest)
+			page.From, page.MaxKeys = p.Next, page.MaxKeys-p.Keys
+			if !dryRun || p.Next == "" || page.MaxKeys == 0 || read >= forgetPageReads || time.Since(began) > forgetPageTime {
+				cmd.Limit = uint32(read)
+				break
+			}
 		}
-		p := v.PreviewForget(ns, before, now.Time, page)
-		cmd.Limit, step = uint32(p.Read), ForgetStep{Keys: p.Keys, Retained: p.Retained, NextCursor: p.Next}
-		if p.Keys > 0 {
-			step.Before = (p.Newest + 1).Std().UTC().Format(time.RFC3339Nano)
+		if step.Keys > 0 {
+			step.Before = (newest + 1).Std().UTC().Format(time.RFC3339Nano)
 		}
 	})
 	return step, index, at, cmp.Or(err, refusal)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/onced/onced/fsm"
+	"github.com/onced/onced/fsm/fsmpb"
 	"github.com/onced/onced/idem"
 )
 
@@ -60,6 +61,31 @@ func TestForgetCountsAndRemovesInSteps(t *testing.T) {
 	audit := ts.request("GET", "/v1/audit?action=namespace.forget", "").wantStatus(200)
 	if entries := audit.valueAt("entries").([]any); len(entries) != 2 || entries[0].(map[string]any)["actor"] != "ada" {
 		t.Errorf("audit trail = %s, want an entry of ada for the steps, and one for the key", audit.raw)
+	}
+}
+
+func TestForgetCountsMoreKeysThanOneStepReads(t *testing.T) {
+	t.Parallel()
+	ts, now := startServerWithKeysToForget(t)
+	var cancels []*fsm.Command
+	for i := range forgetStepReads {
+		cancels = append(cancels, &fsm.Command{Op: fsmpb.Op_OP_CANCEL, Namespace: "default", Key: fmt.Sprintf("many-%04d", i)})
+	}
+	if _, err := ts.node.Propose(t.Context(), cancels, 0); err != nil {
+		t.Fatal(err)
+	}
+	ts.node.advanceClock(9 * 24 * time.Hour)
+
+	keys := 0.0
+	for cursor := ""; ; {
+		resp := ts.request("POST", forgetPath, `{"dryRun":true,"before":"`+now+`"`+cursor+`}`).wantStatus(200)
+		if keys += resp.valueAt("keys").(float64); resp.stringAt("nextCursor") == "" {
+			break
+		}
+		cursor = `,"cursor":"` + resp.stringAt("nextCursor") + `"`
+	}
+	if keys != forgetStepReads+4 {
+		t.Errorf("the dry run counted %v keys, want %d", keys, forgetStepReads+4)
 	}
 }
 
