@@ -14,7 +14,6 @@ import (
 	"github.com/onced/onced/httpapi"
 	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
-	"github.com/onced/onced/internal/sleep"
 )
 
 const (
@@ -252,8 +251,10 @@ func (f *keyForgetter) takeStep(ctx context.Context, request forgetRequest) (ste
 			return step, err
 		}
 		show(func() string { return "waiting: " + err.Error() })
-		if err := sleep.For(ctx, forgetRetryPause); err != nil {
-			return step, err
+		select {
+		case <-time.After(forgetRetryPause):
+		case <-ctx.Done():
+			return step, ctx.Err()
 		}
 	}
 }
