@@ -38,6 +38,9 @@ func TestStoredKeysStayForTheLongerOfTheirOwnAndTheNamespacesPeriod(t *testing.T
 			tm.mustApply(cancelCmd("order-cancelled"))
 			tm.mustApply(releaseCmd("order-released", tm.mustApply(reserveCmd("order-released", "a")).Record.Token))
 			tm.putNamespace("default", c.change)
+			if ns, _ := tm.m.Namespace("default"); c.level < 9 && ns.ttlRaisedAt != 0 {
+				t.Error("the namespace has a field that 0.9.0 cannot read")
+			}
 			end := t0.Add(c.stays)
 			if ns, _ := tm.m.Namespace("default"); ns.RetainedUntil(tm.mustGetRecord(key1+"x"), c.level) != end {
 				t.Errorf("before any sweep, the key is not said to stay for %v", c.stays)

@@ -94,6 +94,17 @@ func TestAKeptRecordWithoutARequestIDLosesItsOperation(t *testing.T) {
 	}
 }
 
+func TestNoLevelBelow9MarksARedaction(t *testing.T) {
+	t.Parallel()
+	tm := machineAtFeatureLevel(t, 7)
+	tm.reserveAndCommit(key1)
+	tm.mustApply(redactCmd(key1))
+	tm.mustApply(&Command{Op: fsmpb.Op_OP_LEVEL, Level: 8})
+	if tm.mustGetRecord(key1).Erased {
+		t.Error("the record has a field that 0.9.0 cannot read")
+	}
+}
+
 func TestLevel9PassesOverRedactionsInADeletedNamespace(t *testing.T) {
 	t.Parallel()
 	tm := machineAtFeatureLevel(t, 8)
