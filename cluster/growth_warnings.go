@@ -80,8 +80,8 @@ func diskGrowthWarnings(space storage.Space, size storage.StateSize, growth grow
 		when = "at the present growth, within a day the disk will not hold"
 	}
 	detail := fmt.Sprintf("%s the state twice, which the node needs to catch up after an absence. "+
-		"The state has %.3g GB, will have about %.3g GB in %d days, and may have %.3g GB",
-		when, stateIn(0)/1e9, stateIn(growthNoticeDays)/1e9, growthNoticeDays, usable/2/1e9)
+		"The state has %s, will have about %s in %d days, and may have %s",
+		when, formatGigabytes(stateIn(0)), formatGigabytes(stateIn(growthNoticeDays)), growthNoticeDays, formatGigabytes(usable/2))
 	if name := growth.Fastest(growthNoticeDays * day); name != "" {
 		detail += ". The namespace " + name + " grows most"
 	}
@@ -91,4 +91,16 @@ func diskGrowthWarnings(space storage.Space, size storage.StateSize, growth grow
 			"or set a retention with \"onced ns set NAME --keep-forever=false --retention DURATION\". " +
 			"See docs/repair/alerts.md#oncedstateoutgrowsdisk",
 	}}
+}
+
+// formatGigabytes gives about three digits, and never an exponent.
+func formatGigabytes(bytes float64) string {
+	gb := bytes / 1e9
+	switch {
+	case gb >= 100:
+		return fmt.Sprintf("%.0f GB", gb)
+	case gb >= 1:
+		return fmt.Sprintf("%.3g GB", gb)
+	}
+	return fmt.Sprintf("%.3f GB", gb)
 }

@@ -29,6 +29,7 @@ func TestANodeWarns30DaysBeforeItsDiskCannotHoldTheStateTwice(t *testing.T) {
 		{"31 days left", 69 * gb, 0, gb, false, ""},
 		{"30 days left", 70.5 * gb, 0, gb, false, "within 30 days"},
 		{"hours left", 99.5 * gb, 0, gb, false, "within a day"},
+		{"sizes have no exponent", 50_000, 0, 40 * gb, false, "has 0.000 GB, will have about 1200 GB in 30 days, and may have 100 GB"},
 		{"too large without growth", 101 * gb, 0, 0, false, "the disk does not hold the state twice"},
 		{"nearly too large without growth", 99 * gb, 0, 0, false, ""},
 		{"a snapshot is on its way in", 60 * gb, 60 * gb, gb, false, ""},
