@@ -150,6 +150,10 @@ func (f *keyForgetter) run(ctx context.Context) error {
 			fmt.Fprintf(f.stderr, "stopped after %s of %s\n", formatThousands(int64(report.Removed)), pluralize(report.Keys, "key", "keys"))
 			return f.explain(err)
 		}
+		if missing := report.Keys - report.Removed; missing > 0 {
+			fmt.Fprintf(f.stderr, "The count below lacks %s. A step whose response was lost, as in an election, removes keys without counting them.\n"+
+				"To see whether any are left, repeat the command with --dry-run.\n", pluralize(missing, "key", "keys"))
+		}
 	}
 
 	switch {

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -47,5 +48,29 @@ func TestForgetRemovesNoMoreThanWasConfirmedAndOutlastsAnElection(t *testing.T) 
 	}
 	if !slices.Equal(got, want) || !strings.Contains(result.stdout, "1,200 keys") {
 		t.Errorf("calls = %q, want %q and 1,200 keys forgotten; the command gave %+v", got, want, result)
+	}
+}
+
+// The leader is lost after it has applied a step, so the repeated step finds nothing.
+func TestForgetExplainsACountBelowTheConfirmedOne(t *testing.T) {
+	t.Parallel()
+	var calls atomic.Int32
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Onced-Node", "n1")
+		switch calls.Add(1) {
+		case 1:
+			_, _ = io.WriteString(w, `{"keys":1}`)
+		case 2:
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_, _ = io.WriteString(w, `{"code":"idempotency_unavailable","status":503,"detail":"no leader"}`)
+		default:
+			_, _ = io.WriteString(w, `{"keys":0}`)
+		}
+	}))
+	defer node.Close()
+
+	result := runCommand(t, nil, "yes\n", "ns", "forget", "shop", "--key", "order-0001", "--endpoints", node.URL)
+	if !strings.Contains(result.stderr, "lacks 1 key") || !strings.Contains(result.stderr, "--dry-run") {
+		t.Errorf("the command gave %+v, want it to explain the missing key", result)
 	}
 }
