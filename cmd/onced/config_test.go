@@ -128,6 +128,7 @@ func TestSettingsRefuseUnknownKeysAndWarnOfUnknownEnvVars(t *testing.T) {
 	// Orchestrators inject variables: a warning, never an error.
 	_, warnings, err := loadServerSettings(t, "", []string{
 		"ONCED_SERVICE_HOST=10.0.0.1", "ONCED_NODEID=n1", "ONCED_ENDPOINTS=http://a:1", "ONCED_node_id=n7", "HOME=/",
+		"ONCED_LINEAGE=c0ffee", // as after . admin/env.sh
 	}, nil)
 	want := []string{
 		"unknown environment variable ONCED_NODEID is ignored; did you mean ONCED_NODE_ID?",
