@@ -276,7 +276,7 @@ func TestArchiveRestoreHonoursUntilAndDetectsDamage(t *testing.T) {
 	})
 	t.Run("the checks of a backup", func(t *testing.T) {
 		runCommand(t, nil, "", "backup", "restore", whole, "--data-dir", t.TempDir()).
-			assertExitAndOutput(t, exitOK, "LACK the keys 0000000000c0ffee", "onced ns open default ")
+			assertExitAndOutput(t, exitOK, "LACK the keys 0000000000c0ffee", "the node is not ready", "onced ns open default ")
 		for _, dryRun := range []string{"--dry-run=false", "--dry-run"} {
 			mustFailToRestore(t, whole, dryRun, "--no-hold", "beef").assertExitAndOutput(t, exitRefused, "of another cluster")
 			mustFailToRestore(t, whole, dryRun, "--not-before", time.Now().AddDate(1, 0, 0).Format(time.RFC3339)).

@@ -86,5 +86,8 @@ func (a *app) printEncryptionAfterRestore(checker *server.RestoreChecker) {
 		fmt.Fprintf(a.stdout, " These settings LACK the keys %s: add them to the key file. "+
 			"Without them no key runs again, but their responses are not replayed.", strings.Join(missing, ", "))
 	}
+	if !ring.Has(current) {
+		fmt.Fprintf(a.stdout, " Until it has key %s, the node is not ready, and grants no new key.", current)
+	}
 	fmt.Fprintln(a.stdout)
 }
