@@ -264,6 +264,9 @@ func (a *app) hintForErrorCode(p *apicall.Refusal, subject errorHintSubject) str
 	case idem.CodeCredentialConflict:
 		return "see: onced token ls"
 	case idem.CodeNamespaceNotFound:
+		if subject.verb == "ns forget" {
+			return "check the name: onced ns ls"
+		}
 		if subject.namespace == "" {
 			return "check the names: onced ns ls; create a namespace with: onced ns set NAME"
 		}
