@@ -217,7 +217,7 @@ func TestDiffWarnsOfKeysWhoseTTLAnImportShortens(t *testing.T) {
 	}
 	for _, newer := range [][]string{{url, noLastDecision}, {formerDir}} {
 		diff(append(newer, "--for-import", "default")...).assertExitAndOutput(t, exitInternal, "warning: keys that could run again",
-			`: 1, such as "invoices-12"`, "onced ns set default --ttl 960h\n", "forgotten too early")
+			`: 2, such as "invoices-12"`, "onced ns set default --ttl 960h", "forgotten too early")
 	}
 	n := startArchivingNode(t, dataDir, url)
 	raise(n)

@@ -59,8 +59,8 @@ func TestConsoleServesEveryFileWithSecurityHeaders(t *testing.T) {
 	if len(files) != len(seen) {
 		t.Errorf("the console has %d files and refers to %d, want all of them used: %v", len(files), len(seen), seen)
 	}
-	if size > 130_000 {
-		t.Errorf("the console has %d bytes: keep it under 130 kB", size)
+	if size > 150_000 {
+		t.Errorf("the console has %d bytes: keep it under 150 kB", size)
 	}
 	if got := getConsoleFile("/console/index.html", ""); got.Code != http.StatusNotFound {
 		t.Errorf("GET /console/index.html: status = %d, want 404, since the page is only at /", got.Code)

@@ -101,7 +101,8 @@ func TestHorizonWarnsOfRemovedKeysThatTheTargetWouldRun(t *testing.T) {
 			c.holdNamespace("shop")
 			return target, c.encodeBackup()
 		},
-		"a move that outlasts the lead": func(c *testCluster) (target, source []byte) {
+		"a move that outlasts a shortened lead": func(c *testCluster) (target, source []byte) {
+			c.setPolicy("shop", &fsmpb.PolicyPatch{BirthLeadUs: new(fsm.Micros(23 * time.Hour))})
 			c.holdNamespace("shop")
 			target = c.encodeBackup()
 			c.archive.now = c.archive.now.Add(oneDay)

@@ -186,6 +186,7 @@ var rareOutcomes = []string{
 func warningKindsInSource(t *testing.T) (kinds []string) {
 	for _, file := range []string{
 		"cluster/warnings.go",
+		"cluster/growth_warnings.go",
 		"cluster/clock_log_time_watcher.go",
 		"internal/archive/status.go",
 		"internal/backup/schedule_warnings.go",
