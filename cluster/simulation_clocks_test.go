@@ -18,6 +18,13 @@ import (
 type simMachine struct {
 	clockError time.Duration
 	justBooted bool
+	bootTook   time.Duration
+}
+
+// afterSlowBoot lets the node start when most of the wait for NTP is over, which costs less to simulate.
+func (m simMachine) afterSlowBoot() simMachine {
+	m.bootTook = ntpPatience - 30*time.Second
+	return m
 }
 
 var (
@@ -85,7 +92,7 @@ func (s *rebootSim) startOn(x *simNode, m simMachine) {
 	x.clockOffset.Store(int64(s.trueOffset + m.clockError))
 	x.uptime = nil
 	if booted := time.Now(); m.justBooted {
-		x.uptime = func() time.Duration { return time.Since(booted) }
+		x.uptime = func() time.Duration { return m.bootTook + time.Since(booted) }
 	}
 	s.reopenStoppedNode(x)
 }
@@ -217,7 +224,8 @@ func TestNoKeyIsForgottenIfNTPCorrectsTheClocksWithinFourMinutesOfABoot(t *testi
 func TestNoKeyRunsTwiceByDefaultIfNobodyCorrectsTheClocks(t *testing.T) {
 	withRebootSim(t, 3, func(t *testing.T, s *rebootSim) {
 		s.payOrders()
-		s.restart(time.Minute/2, aheadAndBooted, aheadAndBooted, aheadAndBooted)
+		ahead := aheadAndBooted.afterSlowBoot()
+		s.restart(time.Minute/2, ahead, ahead, ahead)
 		s.decide(&fsm.Command{Op: fsmpb.Op_OP_TICK})
 		time.Sleep(10 * time.Second) // the sweep runs
 		for _, order := range s.paid {
@@ -256,13 +264,13 @@ func TestAWrongMinorityNeverDecidesTheJump(t *testing.T) {
 	t.Run("ahead", func(t *testing.T) {
 		withRebootSim(t, 5, func(t *testing.T, s *rebootSim) {
 			s.payOrders()
-			s.restart(2*oneDay, aheadAndUp, aheadAndUp, rightAndBooted, rightAndBooted)
+			s.restart(2*oneDay, aheadAndUp, aheadAndUp, rightAndBooted.afterSlowBoot(), rightAndBooted.afterSlowBoot())
 			s.checkOrdersAreReplayed()
 		})
 	})
 	t.Run("behind", func(t *testing.T) {
 		withRebootSim(t, 3, func(t *testing.T, s *rebootSim) {
-			s.restart(10*oneDay, deadBattery, rightAndBooted, rightAndUp)
+			s.restart(10*oneDay, deadBattery.afterSlowBoot(), rightAndBooted.afterSlowBoot(), rightAndUp)
 			s.payOrders()
 			s.setClocks()
 			s.restart(time.Second, rightAndUp, rightAndUp, rightAndUp)
