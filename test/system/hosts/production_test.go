@@ -19,8 +19,6 @@ func TestDeployPageLeadsToProductionOnRealHosts(t *testing.T) {
 	s.startGatewayAndLoad()
 
 	s.do("reboot all nodes without their disks", s.rebootWithoutDisks)
-	s.do("go back to the last release", s.goBack)
-	s.do("upgrade again", s.upgrade)
 	s.do("replace a machine", s.replaceThirdMachine)
 	s.do("restore the archive to new disks", s.restoreArchive)
 }

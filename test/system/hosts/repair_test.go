@@ -132,6 +132,7 @@ func (s *site) prepareFirstNode() {
 
 // rebuildCluster goes from one node to three, and imports the payments from a row of the ledger on.
 func (s *site) rebuildCluster(from int) {
+	s.awaitAsAdmin("onced node ls") // a reader takes longer to get here than the node takes to listen
 	s.follow(restorePage, "3. Let the other nodes join")
 	hasCallerRule := strings.Contains(s.asAdmin("onced ns get shop"), "header:X-User-Id")
 	s.admin.writeFile("ran.csv", s.load.exportLedger(from, hasCallerRule))
