@@ -95,7 +95,7 @@ func resolveStartOfText(unit, text string, readFile func(path string) ([]byte, e
 	}, nil
 }
 
-var assignmentPattern = regexp.MustCompile(`(?m)^[ \t]*(\w+)[ \t]*=[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)"|(.*))`)
+var assignmentPattern = regexp.MustCompile(`(?m)(?:^|\r)[ \t]*(\w+)[ \t]*=[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\.)*)"|([^\r\n]*))`)
 
 // ParseEnvironmentFile reads assignments as systemd.exec(5) describes them, but keeps backslashes.
 func ParseEnvironmentFile(text string) map[string]string {

@@ -53,6 +53,16 @@ ExecStart=/bin/onced server \
 	}
 }
 
+func TestEnvironmentFileMayHaveAnyLineEnding(t *testing.T) {
+	t.Parallel()
+	for _, end := range []string{"\n", "\r\n", "\r"} {
+		got := ParseEnvironmentFile("# note" + end + "A='1'" + end + "B=2" + end + "C=3" + end)
+		if want := (map[string]string{"A": "1", "B": "2", "C": "3"}); !reflect.DeepEqual(got, want) {
+			t.Errorf("with the line ending %q: %v, want %v", end, got, want)
+		}
+	}
+}
+
 func FuzzParseEnvironmentFile(f *testing.F) {
 	f.Add("s3://b?a=1\nB=\"2\"#\\")
 	f.Fuzz(func(t *testing.T, value string) {
