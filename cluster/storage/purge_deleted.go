@@ -130,13 +130,15 @@ func (s *diskState) endTablesAroundClearedSpans(spans []fsm.Span) {
 }
 
 // nextTableBoundary is a pebble.SpanPolicyFunc: it says where a table that begins with first ends.
-func (s *diskState) nextTableBoundary(first []byte) (_ pebble.SpanPolicy, end []byte, _ error) {
+// Responses are soon erased, and may be encrypted, so their tables are not worth a slow compression.
+func (s *diskState) nextTableBoundary(first []byte) (policy pebble.SpanPolicy, end []byte, _ error) {
 	if ends := s.tableEnds.Load(); ends != nil {
 		if i := slices.IndexFunc(*ends, func(e []byte) bool { return bytes.Compare(first, e) < 0 }); i >= 0 {
 			end = (*ends)[i]
+			policy.PreferFastCompression = bytes.Compare(end, fsm.ResponseKeys().To) <= 0
 		}
 	}
-	return pebble.SpanPolicy{}, end, nil
+	return policy, end, nil
 }
 
 // waitUntilViewsReleased waits until the views that exist now are released.
