@@ -7,7 +7,7 @@
 #        scripts/mutants.sh --build FILE NAME     builds onced with one mutant
 #        scripts/mutants.sh --apply               only checks that each patch applies
 #
-# Write a mutant by hand only if tools/mutate cannot make it.
+# Write a mutant by hand only if tools/mutate cannot make it, or for replication, leases and settling.
 #
 # A mutant is a patch, PACKAGE/testdata/mutants/NAME.patch. The lines above the diff say
 # what the product does without the safeguard, and which tests of PACKAGE must notice:
