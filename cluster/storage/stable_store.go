@@ -21,7 +21,7 @@ import (
 	"github.com/onced/onced/internal/fsowner"
 )
 
-// stableKeys are the settings that raft v1.7.3 keeps.
+// stableKeys are the settings that raft v1.8.0 keeps.
 var stableKeys = []string{keyTerm, "LastVoteTerm", "LastVoteCand"}
 
 const keyTerm = "CurrentTerm"

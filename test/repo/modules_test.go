@@ -59,8 +59,7 @@ func TestSystemBenchAndDeployModulesShareDependencyVersions(t *testing.T) {
 	}
 }
 
-// These versions work together: raft v1.8.0 needs a
-// go-metrics without the compat package that this raft-boltdb imports, and
+// Another raft can compile and yet lose writes: docs/internals/raft.md says what to check first.
 // bbolt before v1.4.3 misses fixes for empty and damaged pages.
 func TestDependenciesStayAtTheirPinnedVersions(t *testing.T) {
 	t.Parallel()
@@ -70,8 +69,8 @@ func TestDependenciesStayAtTheirPinnedVersions(t *testing.T) {
 	}
 
 	for mod, want := range map[string]string{
-		"github.com/hashicorp/raft":           "v1.7.3",
-		"github.com/hashicorp/raft-boltdb/v2": "v2.3.1",
+		"github.com/hashicorp/raft":           "v1.8.0",
+		"github.com/hashicorp/raft-boltdb/v2": "v2.4.2",
 		"github.com/gorilla/mux":              "v1.8.1",
 	} {
 		if got := version(mod); got != want {
@@ -84,10 +83,6 @@ func TestDependenciesStayAtTheirPinnedVersions(t *testing.T) {
 			n[i], _ = strconv.Atoi(part)
 		}
 		return n
-	}
-	metrics := parseVersion(version("github.com/hashicorp/go-metrics"))
-	if slices.Compare(metrics[:], []int{0, 7, 0}) >= 0 {
-		t.Errorf("hashicorp/go-metrics is %v, want one below v0.7.0, which has no compat package", metrics)
 	}
 	bolt := parseVersion(version("go.etcd.io/bbolt"))
 	if slices.Compare(bolt[:], []int{1, 4, 3}) < 0 {
