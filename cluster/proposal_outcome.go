@@ -79,8 +79,7 @@ func commitStatusOfRaftError(err error) proposalCommitStatus {
 		return committed
 	case errors.Is(err, raft.ErrNotLeader),
 		errors.Is(err, raft.ErrEnqueueTimeout),
-		errors.Is(err, raft.ErrLeadershipTransferInProgress),
-		errors.Is(err, raft.ErrAbortedByRestore):
+		errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return rejected
 	default: // ErrLeadershipLost, ErrRaftShutdown, an error of the store, no response
 		return indeterminate

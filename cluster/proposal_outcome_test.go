@@ -21,7 +21,7 @@ func TestB07_RaftErrorsMapToRejectedOrIndeterminate(t *testing.T) {
 		{raft.ErrNotLeader, rejected},
 		{raft.ErrEnqueueTimeout, rejected},
 		{raft.ErrLeadershipTransferInProgress, rejected},
-		{raft.ErrAbortedByRestore, rejected},
+		{raft.ErrAbortedByRestore, indeterminate}, // raft has appended the entry
 		{raft.ErrLeadershipLost, indeterminate},
 		{raft.ErrRaftShutdown, indeterminate},
 		{errors.New("write the log: input/output error"), indeterminate},
