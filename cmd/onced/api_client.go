@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/apicall"
 	"github.com/onced/onced/internal/timeouts"
 )
@@ -32,12 +34,17 @@ type apiClient struct {
 }
 
 func (c *apiClient) addFlags(cmd *cobra.Command) {
+	c.addConnectionFlags(cmd)
+	c.out.addFlag(cmd)
+}
+
+// addConnectionFlags is addFlags for a command that has only one output format.
+func (c *apiClient) addConnectionFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&c.endpointList, "endpoints", "",
 		"base URLs of nodes, comma-separated (default $ONCED_ENDPOINTS, or "+defaultEndpoint+")")
 	c.trustFlags.addFlags(cmd)
 	cmd.Flags().DurationVar(&c.timeout, "timeout", timeouts.Of(5*time.Second), "timeout of the request to each node")
 	addAPITokenFileFlag(cmd, &c.tokenFile)
-	c.out.addFlag(cmd)
 }
 
 // loadEndpointsAndToken returns the base URLs of the nodes, in the order in which to try them. It
@@ -112,6 +119,19 @@ func (c *apiClient) do(
 	}
 	claims := method == http.MethodPost && (strings.HasSuffix(path, "/reserve") || strings.HasSuffix(path, "/cancel"))
 	return caller.Do(ctx, &apicall.Request{Method: method, Path: path, Body: body, Wait: wait, Match: c.ifMatch, Claims: claims})
+}
+
+// fetchRecordIfExists returns nil if the namespace does not have the key.
+func (c *apiClient) fetchRecordIfExists(ctx context.Context, a *app, namespace, storedKey string) (*idem.Record, error) {
+	r, err := c.do(ctx, a, "GET", namespaceAPIPath(namespace, "records", storedKey), nil, 0)
+	if p, ok := errors.AsType[*apicall.Refusal](err); ok && p.Problem.Code == idem.CodeNotFound {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	record, err := unmarshalRecord(r.Body)
+	return &record, err
 }
 
 // openStream sends a GET and returns its response as a stream, which may take up to atMost.

@@ -3,12 +3,10 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/onced/onced/idem"
-	"github.com/onced/onced/internal/apicall"
 )
 
 // maxDryRunLookups is how many keys a dry run looks up. Each takes a connection.
@@ -87,14 +85,10 @@ const statusRedriven = "redriven"
 
 // fetchKeyStatusForDryRun returns the status of a key, or "" if an import could give it any outcome.
 func (im *importer) fetchKeyStatusForDryRun(ctx context.Context, key string) (string, error) {
-	r, err := im.client.do(ctx, im.app, "GET", namespaceAPIPath(im.namespace, "records", key), nil, 0)
-	if p, ok := errors.AsType[*apicall.Refusal](err); ok && p.Problem.Code == idem.CodeNotFound {
-		return "", nil
-	}
-	if err != nil {
+	record, err := im.client.fetchRecordIfExists(ctx, im.app, im.namespace, key)
+	if record == nil {
 		return "", err
 	}
-	record, err := unmarshalRecord(r.Body)
 	reruns := im.ns.Policy.OnExpired != nil && *im.ns.Policy.OnExpired == "rerun"
 	open := slices.Contains([]string{"uncertain", "released", "cancelled"}, record.Status)
 	if open && record.Redrives > 0 {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -16,15 +18,21 @@ import (
 
 func (a *app) reconcileCommand() *cobra.Command {
 	var in reconcile.Input
+	var client apiClient
 	cmd := &cobra.Command{
 		Use:   "reconcile EXPORT --log FILE --ledger FILE --state-column COLUMN --done STATES",
 		Short: "Take the verdicts on uncertain keys from a request log and a ledger",
 		Long: `Join an export of onced uncertain -o csv with your request log and your ledger, and write
-a CSV file for onced resolve --from, with a reason for each key. This needs no cluster,
-and changes nothing. Export first, then save the log, and then the ledger:
+a CSV file for onced resolve --from, with a reason for each key. This changes nothing.
+Export first, then save the log, and then the ledger:
 
-  --log      request_id,customer,key,route,status   the guarded requests, oldest first
-  --ledger   customer,key,state                     the effects, also those under way
+  --log      request_id,customer,key,route,status,time   the guarded requests, oldest first
+  --ledger   customer,key,state                          the effects, also those under way
+
+The log's customer may be empty: the record's digest then picks the ledger's row. The
+column time is optional. With it, a key also gets a verdict if the log lacks its request,
+as when the service was down. For such keys the command reads the cluster, which must have
+the log's successes under the tables' customer and key.
 
 Leave out of the ledger only what the receiver has finally refused. If a pending row is
 missing, its key is freed and runs twice.
@@ -76,6 +84,7 @@ See docs/keys/outage.md.`,
 				return err
 			}
 			in.Export.Name = args[0]
+			in.Cluster = reconcileCluster{cmd.Context(), a, &client}
 			return a.runReconcile(in)
 		},
 	}
@@ -92,6 +101,7 @@ See docs/keys/outage.md.`,
 		"the `STATES` of work that took effect, with commas between them (required, unless --state-column is none)")
 	flags.StringVar(&in.StateColumn, "state-column", "",
 		"the ledger's `COLUMN` with the state, or none if every row is work that took effect (required)")
+	client.addConnectionFlags(cmd)
 	return cmd
 }
 
@@ -142,12 +152,19 @@ func (a *app) runReconcile(in reconcile.Input) error {
 	if err != nil {
 		return usageErrorf("no verdicts were written: %s", cmdline.Printable(escapeTabsAndNewlines(err.Error())))
 	}
+	if errors.Is(result.ClusterErr, context.Canceled) {
+		return &exitError{code: exitInterrupted, msg: "interrupted, and no verdicts were written"}
+	}
 	if err := result.WriteCSV(a.stdout); err != nil {
 		return err
 	}
 
 	if err := a.printReconcileReasons(result.Rows); err != nil {
 		return err
+	}
+	if result.ClusterErr != nil {
+		fmt.Fprintf(a.stderr, "\nthe cluster could not be read: %s\n",
+			cmdline.Printable(a.explainCallError(result.ClusterErr, errorHintSubject{verb: "uncertain"}, outputFormat{}).Error()))
 	}
 	if err := a.printLedgerStateCounts(in.StateColumn, result.States); err != nil {
 		return err

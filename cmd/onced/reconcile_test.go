@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -8,7 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/onced/onced/idem"
 	"github.com/onced/onced/internal/lab/manual"
+	"github.com/onced/onced/oncedtest"
 )
 
 func TestReconcilePrintsVerdictsThatResolveAccepts(t *testing.T) {
@@ -105,4 +108,41 @@ func documentedReconcileFlags(t *testing.T) (all [][]string) {
 		}
 	}
 	return all
+}
+
+func TestReconcileReadsTheClusterForKeysThatTheLogLacks(t *testing.T) {
+	t.Parallel()
+	cluster := oncedtest.New(t)
+	cli := newOperatorCLI(t, cluster)
+	claim := func(customer, key string) string {
+		stored := idem.StoredKey(key, customer)
+		postToCluster(t, cluster, "reserve", fmt.Sprintf(`{"key":%q,"sentKey":%q,"operation":"POST /payments","lease":"1s"}`, stored, key))
+		return stored
+	}
+	pay := func(customer, key string) {
+		stored := claim(customer, key)
+		postToCluster(t, cluster, "commit", fmt.Sprintf(`{"key":%q,"token":%q}`, stored, cli.getRecordWithGoClient(stored).Token))
+	}
+	pay("carol", "before")
+	paid, unpaid := claim("alice", "1"), claim("bob", "1")
+	cluster.Advance(time.Minute)
+	dir := t.TempDir()
+	save := func(name, text string) string {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(dir, name)
+	}
+	export := save("open.csv", cli.run("", "uncertain", "-o", "csv").stdout)
+	pay("carol", "after")
+	args := []string{
+		"reconcile", export, "--ledger-is-authoritative", "--state-column=none",
+		"--log", save("log.csv", "request_id,customer,key,route,status,time\n"+
+			",,before,POST /payments,201,2031-01-01 09:00:00\n,,after,POST /payments,201,2031-01-01 09:01:00\n"),
+		"--ledger", save("ledger.csv", "customer,key,id\ncarol,before,p1\nalice,1,p2\ncarol,after,p3\n"),
+	}
+
+	cli.assertResultMatches(cli.run("", args...), exitOK, paid+`\S*,committed,"\{""id"":""p2""\}",.*,alice,`, unpaid+`\S*,not_applied,`)
+	cli.assertResultMatches(cli.run("", append(args, "--lineage", strings.Repeat("0", 32))...), exitOK,
+		paid+`\S*,committed,`, unpaid+`\S*,,,"the cluster could not be read`, `\nthe cluster could not be read: .*lineage`)
 }

@@ -38,7 +38,7 @@ var allowedImports = map[string][]string{
 	"internal/barerefusal":             {"idem"},
 	"internal/sentkey":                 {"idem"},
 	"cmd/onced/internal/outcomefile":   {"idem"},
-	"cmd/onced/internal/reconcile":     {"cmd/onced/internal/outcomefile", "internal/sentkey", "internal/triage"},
+	"cmd/onced/internal/reconcile":     {"idem", "cmd/onced/internal/outcomefile", "internal/sentkey", "internal/triage"},
 	"internal/triage":                  {"idem"},
 	"internal/errcode":                 {"idem"},
 	"internal/warn":                    {},

@@ -26,7 +26,7 @@ type Row struct {
 	Ref                string // in a file of verdicts, in place of the key
 	Line               int
 
-	cells        [5]string     // in an export, a log or a ledger: the values of fileSchema.readColumns
+	cells        [7]string     // in an export, a log or a ledger: the values of fileSchema.readColumns
 	extraColumns []extraColumn // in a ledger: the other columns
 }
 

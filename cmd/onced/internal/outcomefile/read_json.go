@@ -82,7 +82,8 @@ func (f *fileSchema) fillRowFromJSON(r *Row, object []byte) error {
 
 		text := string(value)
 		whole := len(bytes.TrimLeft(value, "-0123456789")) == 0
-		if col != "response" && col != "responseomitted" && !whole && json.Unmarshal(value, &text) != nil {
+		if col != "response" && col != "responseomitted" && !whole && json.Unmarshal(value, &text) != nil &&
+			!slices.Contains(f.optionalColumns, col) {
 			return fmt.Errorf("%.40q is %.40s, neither text nor a whole number", name, text)
 		}
 		if err := f.set(r, col, text); err != nil {

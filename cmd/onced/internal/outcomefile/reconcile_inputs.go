@@ -1,6 +1,7 @@
 package outcomefile
 
 import (
+	"cmp"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 )
 
@@ -20,17 +22,19 @@ import (
 // Uncertain is a row of an export, with the apostrophes that the export has added.
 type Uncertain struct {
 	Ref, SentKey, CorrelationID, Operation, EffectID string
+	CreatedAt, UncertainSince                        string
 	Line                                             int
 }
 
 // ReadExport visits the rows that onced uncertain -o csv has written.
 func ReadExport(r io.Reader, visit func(Uncertain) error) error {
 	export := newSchemaWithColumns("ref", "sentKey", "correlationId", "operation", "effectId")
+	export.addOptionalColumns("createdAt", "uncertainSince")
 	return export.forEachRow(r, func(row *Row) error {
 		c := &row.cells
 		return visit(Uncertain{
 			strings.TrimSpace(c[0]), c[1], strings.TrimSpace(c[2]), strings.TrimSpace(c[3]), strings.TrimSpace(c[4]),
-			row.Line,
+			strings.TrimSpace(c[5]), strings.TrimSpace(c[6]), row.Line,
 		})
 	})
 }
@@ -38,27 +42,30 @@ func ReadExport(r io.Reader, visit func(Uncertain) error) error {
 // Request is a row of a log.
 type Request struct {
 	ID, Customer, Key, Route string
-	Status                   int // 0: there was no response
+	Status                   int       // 0: there was no response
+	Time                     time.Time // zero if the log has none that can be read
 	Line                     int
 }
 
 // ReadLog visits the requests of a log.
 func ReadLog(r io.Reader, visit func(Request)) error {
 	log := newSchemaWithColumns("request_id", "customer", "key", "route", "status")
+	log.addOptionalColumns("time", "timestamp")
 	log.isLogOrLedger = true
 	return log.forEachRow(r, func(row *Row) error {
 		c := &row.cells
 		if err := checkCustomerAndKey(c[1], c[2]); err != nil {
 			return err
 		}
-		if strings.Contains(c[0], "\n") || strings.Contains(c[3], "\n") {
-			return errors.New("the request id or the route has a line break (is a quote not closed?)")
+		if strings.Contains(c[0]+c[3]+c[5]+c[6], "\n") {
+			return errors.New("the request id, the route or the time has a line break (is a quote not closed?)")
 		}
 		status, err := parseHTTPStatus(strings.TrimSpace(c[4]))
 		if err != nil {
 			return err
 		}
-		visit(Request{strings.TrimSpace(c[0]), c[1], c[2], strings.TrimSpace(c[3]), status, row.Line})
+		at := cmp.Or(parseLogTime(c[5]), parseLogTime(c[6]))
+		visit(Request{strings.TrimSpace(c[0]), c[1], c[2], strings.TrimSpace(c[3]), status, at, row.Line})
 		return nil
 	})
 }
@@ -213,6 +220,14 @@ func newSchemaWithColumns(names ...string) *fileSchema {
 		return nil
 	}
 	return k
+}
+
+// addOptionalColumns adds columns that a table may lack, after the others in Row.cells.
+func (f *fileSchema) addOptionalColumns(names ...string) {
+	for _, name := range names {
+		f.optionalColumns = append(f.optionalColumns, normalizeColumnName(name))
+		f.readColumns = append(f.readColumns, normalizeColumnName(name))
+	}
 }
 
 // forEachRow visits all rows, and adds its line to an error of visit.

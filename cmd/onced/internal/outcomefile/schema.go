@@ -10,6 +10,7 @@ import (
 type fileSchema struct {
 	requiredColumns []string // the columns that it must have; the first names the key
 	readColumns     []string // the columns that are read, if people keep others beside them; nil: all are read
+	optionalColumns []string // those of readColumns whose JSON value may be of any type
 	set             func(r *Row, column, value string) error
 	check           func(r *Row) error
 

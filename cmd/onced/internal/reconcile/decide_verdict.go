@@ -1,54 +1,80 @@
 package reconcile
 
+import "cmp"
+
 // decideVerdict returns the verdict on a record, or the reason why it has none.
 func (rc *reconciler) decideVerdict(r *uncertainRecord) Row {
 	row := Row{Ref: r.Ref.String(), RequestID: r.requestID, Reason: r.mismatch}
-	logged := rc.byID[r.requestID]
-	if logged != nil {
+	if logged := rc.byID[r.requestID]; logged != nil {
 		row.LogLine = logged.lastLine
 	}
 	if r.mismatch != "" {
 		return row
 	}
-	row.Customer, row.Key, row.Route = logged.name.customer(), logged.name.key(), logged.route.name
-	found := logged.ofKey.uncertain
-	switch {
-	case found.records > 1:
+	row.Customer, row.Key, row.Route = r.name.customer(), r.name.key(), r.route.name
+	switch otherSuccess := r.lineOfOtherSuccess(); {
+	case r.found.records > 1 || rc.withoutCustomer[unquoteKey(row.Key)].mayBeOneRequest():
 		row.Reason = sharedCustomerAndKey
-	case found.otherSuccess > 0:
-		row.Reason, row.LogLine = usedAgain, found.otherSuccess
-	case logged.route.borrowedKeyLine > 0:
-		row.Reason, row.LogLine = borrowedKeys, logged.route.borrowedKeyLine
-	case found.line > 0:
-		rc.decideKeyInLedger(&row, logged)
+	case otherSuccess > 0:
+		row.Reason, row.LogLine = usedAgain, otherSuccess
+	case r.route.borrowedKeyLine > 0:
+		row.Reason, row.LogLine = borrowedKeys, r.route.borrowedKeyLine
+	case r.found.line > 0:
+		rc.decideKeyInLedger(&row, r)
 	default:
-		rc.decideKeyNotInLedger(&row, r, logged)
+		rc.decideKeyNotInLedger(&row, r)
 	}
 	return row
 }
 
+// lineOfOtherSuccess returns the line of another request that has succeeded with the customer and
+// key of r, or 0. A success without a customer is somebody else's if the ledger has a row for it.
+func (r *uncertainRecord) lineOfOtherSuccess() (line int) {
+	for _, requests := range r.requests {
+		if !requests.withoutCustomer || !r.hasCaller() || r.sameKey.others == 0 {
+			line = max(line, requests.otherSuccess)
+		}
+	}
+	return line
+}
+
+// lineOnOtherRoute returns the line of an accepted request with the key of r on another route, or 0.
+func (r *uncertainRecord) lineOnOtherRoute() (line int) {
+	for _, requests := range r.requests {
+		line = max(line, requests.logLineOnOtherRoute(r.route))
+	}
+	return line
+}
+
 // decideKeyInLedger completes the row of a key that the ledger has.
-func (rc *reconciler) decideKeyInLedger(row *Row, logged *loggedRequest) {
-	found := logged.ofKey.uncertain
+func (rc *reconciler) decideKeyInLedger(row *Row, r *uncertainRecord) {
+	found := r.found
 	row.LedgerLine = found.line
-	switch similar := rc.search.notInLedger[logged.name.normalized()]; {
+	switch similar := r.search.lineOfSimilarRequest(r.name); {
 	case found.otherRow > 0:
 		row.Reason, row.LedgerLine = severalRows, found.otherRow
 	case found.notDone > 0:
 		row.Reason, row.LedgerLine = notDone, found.notDone
-	case logged.ofKey.logLineOnOtherRoute(logged.route) > 0:
-		row.Reason, row.LogLine = usedElsewhere, logged.ofKey.logLineOnOtherRoute(logged.route)
+	case r.lineOnOtherRoute() > 0:
+		row.Reason, row.LogLine = usedElsewhere, r.lineOnOtherRoute()
 	case similar > 0:
 		row.Reason, row.LogLine = nearRequest, similar
-	default:
+	case r.unlogged && !r.hasCaller(): // the ledger's column may have other numbers, and this one by chance
+		_, row.Reason, row.LogLine = rc.confirmedSuccessesOf(r)
+	}
+	if row.Reason == "" {
 		row.Verdict, row.Response, row.Reason = "committed", found.response, inLedger
 	}
 }
 
 // decideKeyNotInLedger completes the row of a key that the ledger lacks. No other function gives
 // the verdict not_applied.
-func (rc *reconciler) decideKeyNotInLedger(row *Row, r *uncertainRecord, logged *loggedRequest) {
-	row.Reason, row.LedgerLine = rc.search.findSimilarLedgerRow(logged.name, r.ownCustomer)
+func (rc *reconciler) decideKeyNotInLedger(row *Row, r *uncertainRecord) {
+	row.Reason, row.LedgerLine = r.search.findSimilarLedgerRow(r.name, r.ownCustomer)
+	if row.Reason == "" && r.sameKey != nil {
+		row.Reason, row.LedgerLine = rc.findUnexplainedRow(r)
+	}
+	line := 0
 	switch {
 	case row.Reason != "":
 	case r.Leased:
@@ -57,12 +83,24 @@ func (rc *reconciler) decideKeyNotInLedger(row *Row, r *uncertainRecord, logged 
 		row.Reason = staleLog
 	case !rc.isFileSavedSinceExport(rc.Ledger):
 		row.Reason = staleLedger
-	case logged.route.firstMiss > 0:
-		row.Reason, row.LogLine = missesSuccesses, logged.route.firstMiss
-	case !logged.route.seenBefore:
+	case r.route.firstMiss > 0:
+		row.Reason, line = missesSuccesses, r.route.firstMiss
+	case r.unlogged:
+		row.Reason, line = rc.checkSuccessesAround(r)
+	case r.route.seenBefore && r.route.seenAfter:
+	case r.route.sharedKeyLine > 0 && rc.logHasTimes:
+		row.Reason, line = rc.checkSuccessesAround(r)
+	case r.route.sharedKeyLine > 0:
+		row.Reason, line = sharedKeys, r.route.sharedKeyLine
+	case !r.route.seenBefore:
 		row.Reason = noSuccessBefore
-	case !logged.route.seenAfter:
+	default:
 		row.Reason = noSuccessAfter
+	}
+	row.LogLine = cmp.Or(line, row.LogLine)
+
+	switch {
+	case row.Reason != "":
 	case !rc.Authoritative:
 		row.Reason = notAuthoritative
 	default:

@@ -1,11 +1,10 @@
 package reconcile
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/onced/onced/cmd/onced/internal/outcomefile"
 )
 
 // nearMatchSearch finds rows of the ledger that could be the effect of an uncertain key, although
@@ -17,6 +16,12 @@ import (
 // other row belongs to another request, so it must resemble the key closely to prevent a verdict.
 // For a stray the key alone is enough, in any spelling that a database or a spreadsheet gives it.
 type nearMatchSearch struct {
+	searchKind
+
+	// rowsWithSoughtKey has, for each normalized key, the rows that findUnexplainedRow examines. They
+	// are no strays for that key. It is empty unless anyCustomer is set.
+	rowsWithSoughtKey map[string][]ledgerRow
+
 	names       map[customerAndKey]int // normalized customer and key: any row
 	keys        map[string]int         // normalized key: any row
 	notInLedger map[customerAndKey]int // normalized customer and key: a line of the log that the ledger lacks
@@ -30,28 +35,59 @@ type nearMatchSearch struct {
 	longest   int            // characters in the ledger's longest key: its column may truncate there
 }
 
-func newNearMatchSearch(requestsByKey map[customerAndKey]*loggedRequestsOfKey) *nearMatchSearch {
-	s := &nearMatchSearch{
-		names: map[customerAndKey]int{}, keys: map[string]int{}, notInLedger: map[customerAndKey]int{},
-		strays: map[string]int{}, keyless: map[string]int{"": 0}, values: map[string]int{}, truncated: map[string]int{},
-	}
-	for n, requests := range requestsByKey {
-		if requests.uncertain == nil {
+// searchKind says how much the log knows about the uncertain keys of a search.
+type searchKind struct {
+	anyCustomer bool // it does not name their customers, so a row of any customer may be theirs
+	unlogged    bool // it lacks their requests, or has them in another spelling, so every row is a stray
+}
+
+// newNearMatchSearches gives each record a search, and returns the different ones.
+func (rc *reconciler) newNearMatchSearches() []*nearMatchSearch {
+	searches := map[searchKind]*nearMatchSearch{}
+	for _, r := range rc.records {
+		if r.mismatch != "" {
 			continue
 		}
-		like := n.normalized()
-		s.names[like], s.notInLedger[like], s.keys[like.key()] = 0, 0, 0
-		s.values[like.customer()] = 0
-		for _, spelling := range spellingsOfUncertainKey(n.customer()) {
-			s.keyless[spelling] = 0
+		kind := searchKind{anyCustomer: r.sameKey != nil, unlogged: r.unlogged}
+		if searches[kind] == nil {
+			searches[kind] = &nearMatchSearch{
+				searchKind: kind, rowsWithSoughtKey: map[string][]ledgerRow{},
+				names: map[customerAndKey]int{}, keys: map[string]int{}, notInLedger: map[customerAndKey]int{},
+				strays: map[string]int{}, keyless: map[string]int{"": 0}, values: map[string]int{}, truncated: map[string]int{},
+			}
 		}
-		for _, spelling := range spellingsOfUncertainKey(n.key()) {
-			s.strays[spelling] = 0
-		}
-		s.sorted = append(s.sorted, n.key())
+		r.search = searches[kind]
+		r.search.addSoughtKey(r.name)
 	}
-	slices.Sort(s.sorted)
-	return s
+	for _, s := range searches {
+		slices.Sort(s.sorted)
+	}
+	return slices.Collect(maps.Values(searches))
+}
+
+func (s *nearMatchSearch) addSoughtKey(n customerAndKey) {
+	like := n.normalized()
+	if s.anyCustomer {
+		s.rowsWithSoughtKey[like.key()] = nil
+	} else {
+		s.names[like], s.keys[like.key()] = 0, 0
+	}
+	s.notInLedger[like], s.values[like.customer()] = 0, 0
+	for _, spelling := range spellingsOfUncertainKey(n.customer()) {
+		s.keyless[spelling] = 0
+	}
+	for _, spelling := range spellingsOfUncertainKey(n.key()) {
+		s.strays[spelling] = 0
+	}
+	s.sorted = append(s.sorted, n.key())
+}
+
+// comparedName returns as much of a name as the search compares.
+func (s *nearMatchSearch) comparedName(n customerAndKey) customerAndKey {
+	if s.anyCustomer {
+		return newCustomerAndKey("", n.key())
+	}
+	return n
 }
 
 func (c customerAndKey) normalized() customerAndKey {
@@ -65,46 +101,71 @@ func keepLowestLineIfSought[K comparable](sought map[K]int, what K, line int) {
 	}
 }
 
-// addLedgerRow compares a row of the ledger with the uncertain keys. logged says that the row is not a
-// stray: the log has an accepted or uncertain request with its customer and key.
-func (s *nearMatchSearch) addLedgerRow(effect outcomefile.Effect, logged bool) {
-	customer, key := normalizeForMatching(effect.Customer), normalizeForMatching(effect.Key)
-	keepLowestLineIfSought(s.names, newCustomerAndKey(customer, key), effect.Line)
-	keepLowestLineIfSought(s.keys, key, effect.Line)
-	s.longest = max(s.longest, utf8.RuneCountInString(effect.Key))
-	if logged {
+// addLedgerRow compares a row of the ledger with the uncertain keys.
+func (s *nearMatchSearch) addLedgerRow(row ledgerRow) {
+	name := s.comparedName(row.name)
+	customer, key, like := name.customer(), name.key(), name.normalized()
+	keepLowestLineIfSought(s.names, like, row.line)
+	keepLowestLineIfSought(s.keys, like.key(), row.line)
+	s.longest = max(s.longest, utf8.RuneCountInString(key))
+	rows, isListed := s.rowsWithSoughtKey[like.key()]
+	if isListed {
+		s.rowsWithSoughtKey[like.key()] = append(rows, row)
+	}
+	if !s.isStray(row, like.key()) {
 		return
 	}
 
-	if strings.Trim(effect.Key, `-" `) == "" || isErrorOrNullCell(effect.Key) {
-		if isErrorOrNullCell(effect.Customer) {
-			effect.Customer = ""
+	if strings.Trim(key, `-" `) == "" || isErrorOrNullCell(key) {
+		if isErrorOrNullCell(customer) {
+			customer = ""
 		}
-		for _, spelling := range append(alternativeSpellings(effect.Customer), roundedNumberSpellings(effect.Customer)...) {
-			keepLowestLineIfSought(s.keyless, spelling, effect.Line)
+		for _, spelling := range append(alternativeSpellings(customer), roundedNumberSpellings(customer)...) {
+			keepLowestLineIfSought(s.keyless, spelling, row.line)
 		}
 		return
 	}
 
-	for _, spelling := range spellingsOfLedgerKey(effect.Key) {
-		keepLowestLineIfSought(s.strays, spelling, effect.Line)
+	var ofListedKey []string
+	if isListed {
+		ofListedKey = spellingsOfUncertainKey(key)
 	}
-	if line, sought := s.values[customer]; sought && line == 0 && cellValue.MatchString(effect.Key) {
-		s.values[customer] = effect.Line
+	for _, spelling := range spellingsOfLedgerKey(key) {
+		if !slices.Contains(ofListedKey, spelling) {
+			keepLowestLineIfSought(s.strays, spelling, row.line)
+		}
 	}
-	if i, _ := slices.BinarySearch(s.sorted, effect.Key); i < len(s.sorted) && strings.HasPrefix(s.sorted[i], effect.Key) {
-		s.truncated[effect.Key] = effect.Line
+	if line, sought := s.values[like.customer()]; sought && line == 0 && cellValue.MatchString(key) {
+		s.values[like.customer()] = row.line
 	}
+	if i, _ := slices.BinarySearch(s.sorted, key); i < len(s.sorted) && strings.HasPrefix(s.sorted[i], key) {
+		s.truncated[key] = row.line
+	}
+}
+
+// isStray reports whether a row is not known to belong to a request. A request without a customer
+// vouches for no row with a sought key, because that request may be the uncertain one.
+func (s *nearMatchSearch) isStray(row ledgerRow, normalizedKey string) bool {
+	_, isSought := s.keys[normalizedKey]
+	return !row.isUncertain && (s.unlogged || !row.isLogged && (!row.isKeyLogged || isSought))
 }
 
 // addKeysNotInLedger records the requests of the log that resemble an uncertain key and have no row
 // in the ledger. Call it after the ledger has been read.
 func (s *nearMatchSearch) addKeysNotInLedger(requestsByKey map[customerAndKey]*loggedRequestsOfKey) {
 	for n, requests := range requestsByKey {
-		if !requests.inLedger {
-			keepLowestLineIfSought(s.notInLedger, n.normalized(), requests.firstLine)
+		if requests.inLedger {
+			continue
+		}
+		if _, isSameKey := slices.BinarySearch(s.sorted, n.key()); !s.anyCustomer || !isSameKey {
+			keepLowestLineIfSought(s.notInLedger, s.comparedName(n).normalized(), requests.firstLine)
 		}
 	}
+}
+
+// lineOfSimilarRequest returns the line of a request that resembles n, and that the ledger lacks, or 0.
+func (s *nearMatchSearch) lineOfSimilarRequest(n customerAndKey) int {
+	return s.notInLedger[s.comparedName(n).normalized()]
 }
 
 // findSimilarLedgerRow returns a reason and the line of a row that could be the effect of n, which

@@ -30,7 +30,7 @@ func randomOutage(rng *rand.Rand) (o *outageInputTables, paid []bool, routeOfRow
 			o.addUncertainKey(customer, key, path)
 			paid = append(paid, books)
 		} else {
-			o.logRequest(customer, key, path, "201")
+			o.logSuccess(customer, key, path)
 		}
 		if books {
 			o.addLedgerRow(customer, key)
@@ -105,37 +105,51 @@ func damageLogOrLedgerAtRandom(rng *rand.Rand, o *outageInputTables, routeOfRow 
 }
 
 func TestDamagedInputsNeverMarkAPaidKeyNotApplied(t *testing.T) {
-	freed := 0
-	for seed := range uint64(300) {
-		rng := rand.New(rand.NewPCG(seed, 0))
-		o, paid, routes := randomOutage(rng)
-		for i, row := range mustReconcile(t, inputFromTexts(o.csvTexts())).Rows {
-			if row.Verdict != map[bool]string{true: "committed", false: "not_applied"}[paid[i]] {
-				t.Fatalf("seed %d, undamaged files: a key with paid = %v got %+v, want the true verdict",
-					seed, paid[i], row)
+	for name, shorten := range map[string]func(*outageInputTables){
+		"a complete log":                func(*outageInputTables) {},
+		"a proxy's log":                 (*outageInputTables).removeCustomersFromLog,
+		"a service's log":               (*outageInputTables).removeUncertainRequestsFromLog,
+		"a service's log, no customers": func(o *outageInputTables) { o.removeCustomersFromLog(); o.removeUncertainRequestsFromLog() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			freed := 0
+			for seed := range uint64(100) {
+				freed += reconcileRandomOutage(t, seed, shorten)
 			}
-		}
+			if freed < 150 {
+				t.Errorf("only %d keys were freed from damaged files, so the test proves little", freed)
+			}
+		})
+	}
+}
 
-		routeOfRow := map[string]string{}
-		for i, row := range o.ledger {
-			routeOfRow[row[2]] = routes[i]
-		}
-		for range 1 + rng.IntN(2) {
-			damageLogOrLedgerAtRandom(rng, o, routeOfRow)
-		}
-
-		for i, row := range mustReconcile(t, inputFromTexts(o.csvTexts())).Rows {
-			if row.Verdict == "not_applied" {
-				freed++
-			}
-			if row.Verdict == "not_applied" && paid[i] || row.Verdict == "committed" && !paid[i] {
-				t.Fatalf("seed %d, damaged files: a key with paid = %v got %+v, want the true verdict or none",
-					seed, paid[i], row)
-			}
+// reconcileRandomOutage checks the verdicts from whole and from damaged tables, and counts the keys that the latter free.
+func reconcileRandomOutage(t *testing.T, seed uint64, shorten func(*outageInputTables)) (freed int) {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	o, paid, routes := randomOutage(rng)
+	shorten(o)
+	for i, row := range mustReconcile(t, o.inputWithTimesAndCluster(0)).Rows {
+		if row.Verdict != map[bool]string{true: "committed", false: "not_applied"}[paid[i]] {
+			t.Fatalf("seed %d, undamaged files: a key with paid = %v got %+v, want the true verdict", seed, paid[i], row)
 		}
 	}
 
-	if freed < 500 {
-		t.Errorf("only %d keys were freed from damaged files, so the test proves little", freed)
+	routeOfRow := map[string]string{}
+	for i, row := range o.ledger {
+		routeOfRow[row[2]] = routes[i]
 	}
+	for range 1 + rng.IntN(2) {
+		damageLogOrLedgerAtRandom(rng, o, routeOfRow)
+	}
+
+	for i, row := range mustReconcile(t, o.inputWithTimesAndCluster(0)).Rows {
+		if row.Verdict == "not_applied" {
+			freed++
+		}
+		if row.Verdict == "not_applied" && paid[i] || row.Verdict == "committed" && !paid[i] {
+			t.Fatalf("seed %d, damaged files: a key with paid = %v got %+v, want the true verdict or none", seed, paid[i], row)
+		}
+	}
+	return freed
 }

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"strings"
+	"time"
 
 	"github.com/onced/onced/cmd/onced/internal/outcomefile"
 )
@@ -18,9 +19,16 @@ func (c customerAndKey) key() string      { return string(c[strings.IndexByte(st
 
 // loggedRequestsOfKey summarises all requests of the log with one customer and key.
 type loggedRequestsOfKey struct {
-	firstLine int
-	inLedger  bool
-	uncertain *uncertainKeyFindings // nil unless an uncertain record matches it
+	firstLine    int
+	otherSuccess int                   // the line of a success that does not have the request id of a record
+	uncertain    *uncertainKeyFindings // nil unless the log names the customer, and an uncertain record matches it
+
+	inLedger       bool
+	ledgerCustomer string // of its last row there
+
+	// Requests without a customer may be those of several, so any row with their key counts as theirs,
+	// unless that row belongs to an uncertain record.
+	withoutCustomer, severalCustomers bool
 
 	// The first request that was not refused, and the first such request on another route.
 	// Each may have an effect of its own.
@@ -59,15 +67,29 @@ type loggedRequest struct {
 	route    *routeLedgerCoverage
 	lastLine int
 	shared   bool // the log has the id with several customers, keys or routes
+	records  []*uncertainRecord
+}
+
+// addLine adds a line with the id. A proxy's line without the customer agrees with the service's.
+func (l *loggedRequest) addLine(n customerAndKey, requests *loggedRequestsOfKey, route *routeLedgerCoverage, line int) {
+	if l.ofKey != nil {
+		bothNamed := l.name.customer() != "" && n.customer() != ""
+		l.shared = l.shared || l.route != route || l.name.key() != n.key() || bothNamed && l.name != n
+	}
+	if l.ofKey == nil || n.customer() != "" {
+		l.name, l.ofKey = n, requests
+	}
+	l.route, l.lastLine = route, line
 }
 
 // successfulRequest is a line of the log that reports an effect.
 type successfulRequest struct {
-	name        customerAndKey
-	ofKey       *loggedRequestsOfKey
-	route       *routeLedgerCoverage
-	line        int
-	isUncertain bool // it has the request id of a record
+	name  customerAndKey
+	ofKey *loggedRequestsOfKey
+	route *routeLedgerCoverage
+	line  int
+	time  time.Time      // zero if the log has none
+	ofID  *loggedRequest // nil unless it has the request id of a record
 }
 
 // isSuccessStatus reports whether a guard commits a status. 307 and 308 ask for the request again.
@@ -78,15 +100,30 @@ func isSuccessStatus(status int) bool {
 // isClientErrorStatus reports whether a status is a 4xx. nginx logs 499 if the caller has left.
 func isClientErrorStatus(status int) bool { return status >= 400 && status < 499 }
 
+// namesCustomer reports whether a cell stands for one customer. A proxy writes a dash for none, and a
+// spreadsheet's rounded number or error could stand for several.
+func namesCustomer(cell string) bool {
+	return normalizeForMatching(cell) != "" && !isErrorOrNullCell(cell) && !scientific.MatchString(cell)
+}
+
 func (rc *reconciler) readRequestLog() error {
+	isCustomer := map[string]bool{}
 	return outcomefile.ReadLog(rc.Log, func(request outcomefile.Request) {
 		if request.Key == "" { // it was not guarded
 			return
 		}
+		rc.logHasTimes = rc.logHasTimes || !request.Time.IsZero()
+		if _, seen := isCustomer[request.Customer]; !seen {
+			isCustomer[strings.Clone(request.Customer)] = namesCustomer(request.Customer)
+		}
+		if !isCustomer[request.Customer] {
+			request.Customer = ""
+		}
+
 		n := newCustomerAndKey(request.Customer, request.Key)
 		requests := rc.requestsByKey[n]
 		if requests == nil {
-			requests = &loggedRequestsOfKey{firstLine: request.Line}
+			requests = &loggedRequestsOfKey{firstLine: request.Line, withoutCustomer: request.Customer == ""}
 			rc.requestsByKey[n] = requests
 		}
 		on := rc.getOrAddRouteCoverage(request.Route)
@@ -95,11 +132,10 @@ func (rc *reconciler) readRequestLog() error {
 		}
 		logged := rc.byID[request.ID]
 		if logged != nil {
-			logged.shared = logged.shared || logged.ofKey != nil && (logged.ofKey != requests || logged.route != on)
-			logged.name, logged.ofKey, logged.route, logged.lastLine = n, requests, on, request.Line
+			logged.addLine(n, requests, on, request.Line)
 		}
 		if isSuccessStatus(request.Status) {
-			rc.successes = append(rc.successes, successfulRequest{n, requests, on, request.Line, logged != nil})
+			rc.successes = append(rc.successes, successfulRequest{n, requests, on, request.Line, request.Time, logged})
 		}
 	})
 }

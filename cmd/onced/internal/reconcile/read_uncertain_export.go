@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/onced/onced/cmd/onced/internal/outcomefile"
 	"github.com/onced/onced/internal/sentkey"
@@ -16,12 +17,22 @@ type uncertainRecord struct {
 	triage.Ref
 	sentKey, requestID, operation string
 	hasEffectID                   bool
+	createdAt, uncertainSince     time.Time // by the cluster's clock; zero if the export has lost them
 
-	mismatch Reason // why it matches no request of the log; empty if it matches one
+	mismatch Reason // why it matches no request of the log; if it is set, the fields below are not
+
+	name     customerAndKey // to find in the ledger; the customer is empty until the ledger has shown it
+	route    *routeLedgerCoverage
+	found    *uncertainKeyFindings
+	requests []*loggedRequestsOfKey // those of the log that are, or may be, of the same customer and key
+	search   *nearMatchSearch
 
 	// ownCustomer says that the stored key is a digest of the log's customer. Otherwise all
 	// customers share the key, or nothing confirms the log.
 	ownCustomer bool
+
+	unlogged bool     // the log lacks its request
+	sameKey  *sameKey // set if the log does not name its customer
 }
 
 func (rc *reconciler) readUncertainExport() error {
@@ -42,6 +53,7 @@ func (rc *reconciler) readUncertainExport() error {
 			sentKey:   triage.UnescapeCell(row.SentKey),
 			requestID: triage.UnescapeCell(row.CorrelationID),
 			operation: triage.UnescapeCell(row.Operation),
+			createdAt: parseClusterTime(row.CreatedAt), uncertainSince: parseClusterTime(row.UncertainSince),
 		}
 		rc.records = append(rc.records, r)
 		if r.requestID != "" {
@@ -51,49 +63,14 @@ func (rc *reconciler) readUncertainExport() error {
 	})
 }
 
-// matchRecordsToRequests finds the request of each record, and marks its customer and key as one to
-// find in the ledger.
-func (rc *reconciler) matchRecordsToRequests() {
-	for _, r := range rc.records {
-		logged := rc.byID[r.requestID]
-		if r.mismatch = r.requestMismatchReason(logged); r.mismatch != "" {
-			continue
-		}
-		if logged.ofKey.uncertain == nil {
-			logged.ofKey.uncertain = &uncertainKeyFindings{}
-		}
-		logged.ofKey.uncertain.records++
-		logged.route.extendUncertainLineRange(logged.ofKey.firstLine, logged.lastLine)
-	}
+// parseClusterTime returns zero unless text is a time as the cluster has written it.
+func parseClusterTime(text string) time.Time {
+	at, _ := time.Parse(time.RFC3339, text)
+	return at
 }
 
-// requestMismatchReason returns why r does not belong to the logged request with its id, or "" if it does.
-// The id alone is not enough: a wrapped call, or a guard behind the service, inherits the id of the
-// request that leads to it, and may even use the same key.
-func (r *uncertainRecord) requestMismatchReason(logged *loggedRequest) Reason {
-	switch {
-	case r.hasEffectID:
-		return hasEffectID
-	case logged == nil || logged.ofKey == nil:
-		return notInLog
-	case logged.shared:
-		return sharedID
-	case !operationMatchesRoute(r.operation, logged.route.name):
-		return notARequest
-	}
-	sent := sentkey.Key{Sent: logged.name.key(), Caller: logged.name.customer()}
-	switch {
-	case sent.Caller != "" && r.matchesSentKey(sent):
-		r.ownCustomer = true
-	case r.matchesSentKey(sent.WithoutCaller()):
-	case !strings.HasPrefix(r.Key, "caller:") || r.sentKey != sent.Sent && r.sentKey != sent.Unquoted().Sent:
-		return otherKey
-	case normalizeForMatching(sent.Caller) == "" || isErrorOrNullCell(sent.Caller) ||
-		scientific.MatchString(sent.Caller): // such a cell could stand for several customers
-		return lostCustomer
-	}
-	return ""
-}
+// hasCaller reports whether the stored key is a digest of a customer and a key.
+func (r *uncertainRecord) hasCaller() bool { return strings.HasPrefix(r.Key, "caller:") }
 
 func (r *uncertainRecord) matchesSentKey(sent sentkey.Key) bool {
 	return r.Key == sent.Stored() || slices.Contains(sent.NamesToSearch(), r.Key)

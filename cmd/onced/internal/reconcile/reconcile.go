@@ -20,6 +20,7 @@ type File struct {
 // Input is what the verdicts are taken from.
 type Input struct {
 	Export, Log, Ledger File
+	Cluster             Cluster
 
 	// Authoritative is the operator's word that no effect can exist without its row in the ledger.
 	Authoritative bool
@@ -50,6 +51,9 @@ type Result struct {
 	Rows   []Row
 	Misses []Miss       // on the routes of uncertain keys, in the order of the log
 	States []StateCount // of the rows of uncertain keys, most rows first
+
+	// ClusterErr says why the cluster could not be read. The keys that needed it have no verdict.
+	ClusterErr error
 }
 
 // reconciler holds the state of one Run, and decides the verdict on each uncertain key. Only Run
@@ -65,9 +69,11 @@ type Result struct {
 //   - readRequestLog groups the log by customer and key, and finds the request with each of those
 //     ids.
 //   - matchRecordsToRequests checks that a record really belongs to that request. This gives the
-//     customer and key to find in the ledger.
+//     customer and key to find in the ledger. A record that the log lacks has its key and its route
+//     from the export.
 //   - readLedger finds the rows with that customer and key, their states, and rows that only
-//     resemble them. It does not keep the ledger in memory.
+//     resemble them. If the log names no customer, the record's digest picks the row (sameKey). It
+//     does not keep the ledger in memory.
 //   - checkLedgerCoverage tests the ledger against the requests that are known to have succeeded.
 //
 // decideVerdict then only reads these facts, and the first reason against a verdict wins. A verdict
@@ -79,7 +85,9 @@ type Result struct {
 //   - not_applied (decideKeyNotInLedger) needs all of these: no ledger row resembles the key; the
 //     lease has ended; log and ledger were saved no earlier than the export; the ledger has every
 //     success of the route, with a new one before and a new one after its uncertain keys; and the
-//     operator has set Authoritative.
+//     operator has set Authoritative. If the log lacks the request, nothing in the files shows that
+//     the tables have the key which the guard reads. The cluster must then have those successes
+//     (checkSuccessesAround).
 type reconciler struct {
 	Input
 	records       []*uncertainRecord
@@ -87,8 +95,13 @@ type reconciler struct {
 	requestsByKey map[customerAndKey]*loggedRequestsOfKey // every customer and key of the log
 	successes     []successfulRequest
 	routes        map[string]*routeLedgerCoverage
-	search        *nearMatchSearch
+	logHasTimes   bool
 	states        []StateCount
+
+	withoutCustomer  map[string]*sameKey // by the key without quotes
+	routeOfOperation map[string]*routeLedgerCoverage
+	cluster          clusterReader
+	confirmations    map[guardedRoute]*confirmation
 }
 
 // Run reads the three files. An error names the file and the line, and there is then no result.
@@ -98,6 +111,13 @@ func Run(in Input) (*Result, error) {
 		byID:          map[string]*loggedRequest{},
 		requestsByKey: map[customerAndKey]*loggedRequestsOfKey{},
 		routes:        map[string]*routeLedgerCoverage{},
+
+		withoutCustomer:  map[string]*sameKey{},
+		routeOfOperation: map[string]*routeLedgerCoverage{},
+		confirmations:    map[guardedRoute]*confirmation{},
+		cluster: clusterReader{
+			Cluster: in.Cluster, records: map[namespaceAndKey]*storedRecord{}, sentKeys: map[string]map[string]string{},
+		},
 	}
 	if err := rc.readUncertainExport(); err != nil {
 		return nil, fmt.Errorf("%s: %w", in.Export.Name, err)
@@ -113,5 +133,6 @@ func Run(in Input) (*Result, error) {
 	for _, r := range rc.records {
 		result.Rows = append(result.Rows, rc.decideVerdict(r))
 	}
+	result.ClusterErr = rc.cluster.err
 	return result, nil
 }

@@ -23,6 +23,17 @@ var exportTime = time.Date(2026, 5, 3, 4, 10, 0, 0, time.UTC)
 type outageInputTables struct {
 	records     []idem.Record
 	log, ledger [][]string
+
+	committed []idem.Record // what the cluster has beside the uncertain records
+}
+
+// clusterTime gives each request of the log its own minute, and each of its steps a second.
+func clusterTime(request, step int) time.Time {
+	return exportTime.Add(time.Duration(request-1000)*time.Minute + time.Duration(step)*time.Second)
+}
+
+func (o *outageInputTables) timeOfLastRequest(step int) string {
+	return clusterTime(len(o.log)-1, step).Format(time.RFC3339)
 }
 
 func (o *outageInputTables) logRequest(customer, key, route, status string) (id string) {
@@ -36,8 +47,16 @@ func (o *outageInputTables) addLedgerRow(customer, key string) {
 }
 
 func (o *outageInputTables) addSuccessToLogAndLedger(customer, key, route string) {
-	o.logRequest(customer, key, route, "201")
+	o.logSuccess(customer, key, route)
 	o.addLedgerRow(customer, key)
+}
+
+func (o *outageInputTables) logSuccess(customer, key, route string) {
+	o.logRequest(customer, key, route, "201")
+	o.committed = append(o.committed, idem.Record{
+		Namespace: "shop", Key: idem.StoredKey(key, customer), Status: "committed", Attempt: 1, Operation: route,
+		CreatedAt: o.timeOfLastRequest(0), SettledAt: o.timeOfLastRequest(1),
+	})
 }
 
 // addUncertainKey adds a request that leaves its key uncertain, in a namespace with a caller rule.
@@ -45,6 +64,7 @@ func (o *outageInputTables) addUncertainKey(customer, key, route string) {
 	o.records = append(o.records, idem.Record{
 		Namespace: "shop", Key: idem.StoredKey(key, customer), SentKey: key, Token: "1700000000000001", Version: 2,
 		Operation: route, CorrelationID: o.logRequest(customer, key, route, "500"),
+		CreatedAt: o.timeOfLastRequest(0), UncertainSince: o.timeOfLastRequest(1),
 	})
 }
 
@@ -74,7 +94,7 @@ func inputFromTexts(export, log, ledger string) Input {
 	file := func(name, text string) File { return File{strings.NewReader(text), name, exportTime} }
 	return Input{
 		Export: file("open.csv", export), Log: file("log.csv", log), Ledger: file("ledger.csv", ledger),
-		Authoritative: true, StateColumn: NoStateColumn,
+		Authoritative: true, StateColumn: NoStateColumn, Cluster: fakeCluster{},
 	}
 }
 
@@ -146,8 +166,8 @@ func TestOnlyTheRequestsOwnRecordGetsAVerdict(t *testing.T) {
 		{"a row twice", func(o *outageInputTables) { o.records = append(o.records, o.records[0]) }, reasonList(notInLedger)},
 		{"another name, and no sent key", func(o *outageInputTables) { o.log[1][1], o.records[0].SentKey = "alice@example.com", "" }, reasonList(otherKey)},
 		{"the log has another key", func(o *outageInputTables) { o.log[1][2] = "order-0002" }, reasonList(otherKey)},
-		{"a rounded customer", func(o *outageInputTables) { o.log[1][1] = "1.2E+19"; o.addLedgerRow("1.2E+19", "order-0001") }, reasonList(lostCustomer)},
-		{"no customer", func(o *outageInputTables) { o.log[1][1] = ""; o.addLedgerRow("", "order-0001") }, reasonList(lostCustomer)},
+		{"a rounded customer", func(o *outageInputTables) { o.log[1][1] = "1.2E+19"; o.addLedgerRow("1.2E+19", "order-0001") }, reasonList(matchesNoRecord)},
+		{"no customer", func(o *outageInputTables) { o.log[1][1] = ""; o.addLedgerRow("", "order-0001") }, reasonList(matchesNoRecord)},
 		{"an effect id", func(o *outageInputTables) { o.records[0].EffectID = "e1" }, reasonList(hasEffectID)},
 		{"another id", func(o *outageInputTables) { o.log[1][0] = "other" }, reasonList(notInLog)},
 		{"no id", func(o *outageInputTables) { o.log[1][0], o.records[0].CorrelationID = "", "" }, reasonList(notInLog)},

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/onced/onced/internal/triage"
@@ -10,10 +11,15 @@ import (
 // routeLedgerCoverage is the evidence that the ledger covers one route for the time of its uncertain keys.
 type routeLedgerCoverage struct {
 	name                                  string
-	firstUncertainLine, lastUncertainLine int // lines of the log; 0 if the route has no uncertain key
+	hasUncertainKeys                      bool
+	firstUncertainLine, lastUncertainLine int // lines of the log; 0 if it has none of those keys
 
 	firstMiss             int // the line of a success that the ledger lacks
 	seenBefore, seenAfter bool
+
+	// sharedKeyLine is the line of a success without a customer whose key the ledger has for several. On
+	// such a route, a key alone does not show that the ledger has a request.
+	sharedKeyLine int
 
 	// borrowedKeyLine is the line of a success whose key had already succeeded on another route, as when
 	// a refund has the key of its payment. A row of the ledger then says nothing about this route.
@@ -55,7 +61,7 @@ func (r *routeLedgerCoverage) extendUncertainLineRange(first, last int) {
 	if r.firstUncertainLine == 0 || first < r.firstUncertainLine {
 		r.firstUncertainLine = first
 	}
-	r.lastUncertainLine = max(r.lastUncertainLine, last)
+	r.lastUncertainLine, r.hasUncertainKeys = max(r.lastUncertainLine, last), true
 }
 
 // checkLedgerCoverage looks up each successful request in the ledger, and returns those that it
@@ -63,8 +69,14 @@ func (r *routeLedgerCoverage) extendUncertainLineRange(first, last int) {
 // request has succeeded.
 func (rc *reconciler) checkLedgerCoverage() (misses []Miss) {
 	for _, s := range rc.successes {
-		if open := s.ofKey.uncertain; open != nil && !s.isUncertain {
-			open.otherSuccess = s.line
+		if s.ofKey.severalCustomers && s.route.sharedKeyLine == 0 {
+			s.route.sharedKeyLine = s.line
+		}
+	}
+
+	for _, s := range rc.successes {
+		if s.ofID == nil {
+			s.ofKey.otherSuccess = s.line
 		}
 
 		r := s.route
@@ -76,13 +88,14 @@ func (rc *reconciler) checkLedgerCoverage() (misses []Miss) {
 		}
 
 		switch {
-		case r.firstUncertainLine == 0:
-		case !s.ofKey.inLedger:
+		case !r.hasUncertainKeys:
+		case !s.isInLedger():
 			misses = append(misses, Miss{s.line, s.name.customer(), s.name.key(), r.name})
 			if r.firstMiss == 0 {
 				r.firstMiss = s.line
 			}
 		case s.line != s.ofKey.firstLine: // a replay says nothing about when the effect was
+		case s.ofKey.withoutCustomer && r.sharedKeyLine > 0:
 		case s.line < r.firstUncertainLine:
 			r.seenBefore = true
 		case s.line > r.lastUncertainLine:
@@ -90,4 +103,13 @@ func (rc *reconciler) checkLedgerCoverage() (misses []Miss) {
 		}
 	}
 	return misses
+}
+
+// isInLedger reports whether the ledger has the effect of a success. Another customer's row with
+// the same key is not that of an uncertain request.
+func (s *successfulRequest) isInLedger() bool {
+	if s.ofID == nil || len(s.ofID.records) == 0 {
+		return s.ofKey.inLedger
+	}
+	return slices.ContainsFunc(s.ofID.records, func(r *uncertainRecord) bool { return r.found.line > 0 })
 }

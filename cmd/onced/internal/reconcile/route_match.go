@@ -25,8 +25,25 @@ func operationMatchesRoute(operation, route string) bool {
 	if logged[1] != "" && !strings.EqualFold(logged[1], recorded[1]) {
 		return false
 	}
-	isDigest := strings.HasPrefix(recorded[2], "sha256") // of a path that is too long
-	return isDigest || pathSuffixesMatch(splitPathSegments(recorded[2]), splitPathSegments(logged[2]))
+	return hasDigestForPath(operation) || pathSuffixesMatch(splitPathSegments(recorded[2]), splitPathSegments(logged[2]))
+}
+
+// hasDigestForPath reports whether an operation is that of a request whose path is too long.
+func hasDigestForPath(operation string) bool {
+	m := guardOperation.FindStringSubmatch(operation)
+	return m != nil && m[1] != "/"
+}
+
+// operationWithoutIDs returns an operation with * for its ids, also where only the logged route
+// shows one. Unlike the route, it keeps a prefix, behind which another service may stand.
+func operationWithoutIDs(operation, route string) string {
+	segments, logged := strings.Split(normalizeRoute(operation), "/"), splitPathSegments(requestLine.FindStringSubmatch(route)[2])
+	for i := 1; i < len(segments) && i <= len(logged); i++ {
+		if isIDPlaceholder(logged[len(logged)-i]) {
+			segments[len(segments)-i] = "*"
+		}
+	}
+	return strings.Join(segments, "/")
 }
 
 func splitPathSegments(path string) []string {
