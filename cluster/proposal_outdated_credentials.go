@@ -78,7 +78,7 @@ func credentialBasesOfBatch(batch []*proposal) (bases []*peerpb.Basis) {
 }
 
 // findOutdatedCredentials returns, by position, why commands of p must not enter the log. It returns nil
-// if all may. Commands that no forwarded basis covers come from an earlier release.
+// if all may. Commands that no forwarded basis covers have the basis of p.
 // changingLimits is the result of namespacesChangingResponseLimit for the batch of p.
 func (p *proposal) findOutdatedCredentials(m *fsm.Machine, changingLimits []string) (reasons map[int]string) {
 	bases, basis, covered := p.forwardedBases, p.basis, 0

@@ -51,8 +51,7 @@ func (r *warningRegistry) toProto() []*peerpb.Warning {
 // toValidUTF8 returns s as protobuf demands it. The name of a file need not be UTF-8.
 func toValidUTF8(s string) string { return string([]rune(s)) }
 
-// warningsFromPongs returns the warnings of the nodes that have replied. The warning about low disk space
-// is derived from a field that nodes of 0.2.0 send too.
+// warningsFromPongs returns the warnings of the nodes that have replied.
 func warningsFromPongs(pongs []*peerpb.Pong) []idem.Warning {
 	var all []idem.Warning
 	for _, p := range pongs {
