@@ -194,6 +194,10 @@ func (m *Mode) UnmarshalText(b []byte) error {
 			return nil
 		}
 	}
+	if len(b) == 0 || b[0] == '/' { // whoever replaced such a value would change every key
+		return fmt.Errorf("%q is not a mode: a JSON pointer or an empty text belongs in key-mode, and is part of each key. "+
+			"Rename the setting to key-mode = %[1]q, and do not delete it, or retries run again", b)
+	}
 	return fmt.Errorf("%q is not a mode: use enforce or observe", b)
 }
 

@@ -16,7 +16,7 @@ type UncertainList struct {
 	Oldest     string               `json:"oldest,omitempty"`   // since when the oldest one is uncertain
 	Namespaces []UncertainNamespace `json:"namespaces"`         // those with uncertain records, the largest number first
 	Groups     []UncertainGroup     `json:"groups"`             // only on the first page, the largest first
-	Patterns   []UncertainPattern   `json:"patterns,omitempty"` // Groups with the ids in their paths folded; nodes of 0.3.0 send none
+	Patterns   []UncertainPattern   `json:"patterns,omitempty"` // Groups with the ids in their paths folded
 	Grouped    int64                `json:"grouped"`            // number of records in the groups
 	Records    []Record             `json:"records"`
 	NextCursor string               `json:"nextCursor,omitempty"`

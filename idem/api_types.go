@@ -301,7 +301,7 @@ type ClusterStatus struct {
 	Quorum    Quorum       `json:"quorum"`
 	Nodes     []NodeStatus `json:"nodes"`
 	Upgrade   Upgrade      `json:"upgrade"`
-	Health    Health       `json:"health,omitzero"` // zero from nodes up to 0.3.0: call Assess
+	Health    Health       `json:"health,omitzero"`
 
 	// WritesStalled is set while the node has waited for seconds and no write was decided.
 	WritesStalled string `json:"writesStalled,omitempty"`

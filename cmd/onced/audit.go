@@ -125,7 +125,7 @@ func (f *auditFlags) validate(cmd *cobra.Command) (err error) {
 type auditPage struct {
 	Entries    []auditEntry `json:"entries"`
 	NextCursor string       `json:"nextCursor"`
-	ClusterID  string       `json:"clusterId"` // "" from a node of 0.5.0 or older
+	ClusterID  string       `json:"clusterId"`
 }
 
 type auditEntry struct {

@@ -9,7 +9,7 @@ import (
 
 func TestAuditExportRefusesAnUnusableCursorFile(t *testing.T) {
 	t.Parallel()
-	n := newAuditTrailNode(t, false)
+	n := newAuditTrailNode(t)
 	all := n.cancelKeysToAddEntries("order", 2)
 	if code, content := n.appendExportToFile(n.cursorFile); code != exitUsage || content != "" {
 		t.Errorf("audit export into its own cursor file: exit code %d, wrote %q; want 2 and nothing written",

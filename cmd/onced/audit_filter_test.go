@@ -13,7 +13,6 @@ import (
 	"time"
 )
 
-// The node gets no parameter that 0.5.0 would refuse.
 func TestAuditFiltersEntriesOnTheClientSide(t *testing.T) {
 	t.Parallel()
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -69,7 +68,7 @@ func TestParseSince(t *testing.T) {
 
 func TestAuditRefusesAnUnknownAction(t *testing.T) {
 	t.Parallel()
-	n := newAuditTrailNode(t, false)
+	n := newAuditTrailNode(t)
 	for action, meant := range map[string]string{
 		"resolved": "resolve", "delete": "namespace.delete", "Redact": "redact",
 		"token.revoke": "token.rm", "revoke": "token.rm", "token-create": "token.add", "node.rm": "node.remove",

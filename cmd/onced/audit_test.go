@@ -64,7 +64,7 @@ func TestAuditFollowPrintsEachNewEntryOnce(t *testing.T) {
 
 func TestAuditSaysWhenMoreEntriesExistThanItsLimit(t *testing.T) {
 	t.Parallel()
-	n := newAuditTrailNode(t, true)
+	n := newAuditTrailNode(t)
 	n.cancelKeysToAddEntries("order", maxPageSize+1)
 	for flags, want := range map[string]int{"": 50, "--limit 1000": 1000, "--limit 1001": 1001, "--all": 1001} {
 		for _, format := range []string{"text", "json"} {
@@ -84,7 +84,7 @@ func TestAuditSaysWhenMoreEntriesExistThanItsLimit(t *testing.T) {
 
 func TestAuditSaysThatANamespaceDoesNotExist(t *testing.T) {
 	t.Parallel()
-	n := newAuditTrailNode(t, false)
+	n := newAuditTrailNode(t)
 	run := func(command string) (stdout, stderr string) {
 		t.Helper()
 		got := runCommand(t, nil, "", strings.Fields(command+" --endpoints "+n.url)...)

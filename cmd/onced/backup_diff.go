@@ -68,7 +68,15 @@ says what to do, and exits with code 1.`,
 		"of an archive: the index or the log time of the last decision to compare with")
 	cmd.Flags().StringVar(&flags.workDir, "work-dir", "",
 		"directory for the trial restore of an archive (default: $TMPDIR or /tmp)")
-	addDeprecatedStrictFlag(cmd)
+	// The runbooks of 0.9.0 pass --strict, which asks for what the command always does.
+	strict := cmd.Flags().Bool("strict", true, "")
+	cmd.Flag("strict").Hidden = true
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if !*strict {
+			return &exitError{exitUsage, "--strict=false: the command is always strict", "leave the flag out"}
+		}
+		return nil
+	}
 	flags.out.addFlag(cmd)
 	return cmd
 }

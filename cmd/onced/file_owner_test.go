@@ -109,7 +109,7 @@ func TestRootKeepsTheOwnerOfAClustersFolder(t *testing.T) {
 
 func TestRootKeepsTheOwnerOfAnAuditCursor(t *testing.T) {
 	t.Parallel()
-	dir, n := dirOwnedByNodeUser(t), newAuditTrailNode(t, false)
+	dir, n := dirOwnedByNodeUser(t), newAuditTrailNode(t)
 	n.cursorFile = dir + "/audit.cursor"
 	for _, prefix := range []string{"created", "replaced"} {
 		n.cancelKeysToAddEntries(prefix, 1)
@@ -120,7 +120,7 @@ func TestRootKeepsTheOwnerOfAnAuditCursor(t *testing.T) {
 
 func TestRootFollowsOnlyItsOwnSymlinks(t *testing.T) {
 	t.Parallel()
-	dir, rootsDir, n := dirOwnedByNodeUser(t), t.TempDir(), newAuditTrailNode(t, false)
+	dir, rootsDir, n := dirOwnedByNodeUser(t), t.TempDir(), newAuditTrailNode(t)
 	n.cancelKeysToAddEntries("order", 1)
 	whole := backupWithCommittedKey(t, time.Now())
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

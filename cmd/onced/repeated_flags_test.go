@@ -64,11 +64,9 @@ func TestRepeatedFlagsAreFoundInEverySpelling(t *testing.T) {
 		"key list -n a --namespace=b -nc -o text -ojson": lastValueCounts + "--namespace, --output",
 		"-n a key ls -n b":                     lastValueCounts + "--namespace",
 		"status -w --watch=false":              lastValueCounts + "--watch",
-		"bench --spread leader --target all":   lastValueCounts + "--target",
 		"exec --key a -- curl --key b --key c": "",
 		"ns hold a --reason --reason":          "",
 		"gateway --preserve-host false":        "",
-		"chaos run --for 1s --for 2s":          "",
 	} {
 		if got, err := checkFlagsOnly(t, strings.Fields(line)...); got != want || err != nil {
 			t.Errorf("onced %s: got the warning %q and the error %v, want %q", line, got, err, want)

@@ -218,8 +218,7 @@ func canCommitWrites(s *idem.ClusterStatus) bool {
 	return s.Leader != nil && s.WritesStalled == "" && s.Quorum.Reachable >= s.Quorum.Needed
 }
 
-// clusterHealthLine assesses the cluster's health. It does not use the node's own assessment, which
-// an older node does not send. The label of a failing state is in capitals.
+// clusterHealthLine assesses the cluster's health. The label of a failing state is in capitals.
 func clusterHealthLine(s *idem.ClusterStatus) string {
 	h := s.Assess()
 	if !h.State.Failing() {

@@ -39,8 +39,6 @@ func TestNodesSharingABackupDirKeepEachOthersFreshTempFiles(t *testing.T) {
 		{".unfinished-c0ffee-n2-1", time.Hour, true},
 		{".unfinished-c0ffee-n2-2", 2 * oneDay, false},
 		{".unfinished-bad0-n1-1", time.Hour, true},
-		{".c0ffee-20261201T000000Z-1.onced1", time.Hour, true},
-		{".c0ffee-20261201T000000Z-1.onced.zst2", 2 * oneDay, false},
 		{".witness-c0ffee.json", 2 * oneDay, true},
 	} {
 		path, at := filepath.Join(s.Dir, f.name), time.Now().Add(-f.age)

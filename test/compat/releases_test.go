@@ -1,5 +1,6 @@
-// Package compat checks the two promises: the data of each release of releases.txt opens, and the
-// programs of the newest keep working. scripts/compat.sh has the checks that need more than Go.
+// Package compat checks the two promises: a program that follows the manual of the newest release keeps
+// working, and what users stored with any release of releases.txt opens whole. scripts/compat.sh has the checks
+// that need more than Go.
 package compat
 
 import (

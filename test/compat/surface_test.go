@@ -1,6 +1,7 @@
 package compat
 
 import (
+	_ "embed"
 	"fmt"
 	"maps"
 	"os"
@@ -16,6 +17,9 @@ import (
 	"github.com/onced/onced/internal/lab/nodetest"
 	"github.com/onced/onced/internal/lab/openapitest"
 )
+
+//go:embed intended-changes.txt
+var intendedChanges string
 
 // nameSet is a part of the public surface.
 type nameSet map[string]bool
@@ -33,15 +37,17 @@ func (n nameSet) without(other nameSet) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(n)), func(name string) bool { return other[name] })
 }
 
-// assertReleasedNamesStillExist checks that each name of the release still exists. known must be among them, which shows
-// that they were found at all.
+// assertReleasedNamesStillExist checks that each name of the release still exists, unless intended-changes.txt
+// has the line "removed: NAME". known must be among them, which shows that they were found at all.
 func assertReleasedNamesStillExist(t *testing.T, known string, was, now nameSet) {
 	t.Helper()
 	if !was[known] {
 		t.Errorf("%q is not among the release's %d names", known, len(was))
 	}
 	for _, name := range was.without(now) {
-		t.Errorf("the release has %q, and this version does not", name)
+		if !strings.Contains(intendedChanges, "\nremoved: "+name+"\n") {
+			t.Errorf("the release has %q, and this version does not", name)
+		}
 	}
 }
 

@@ -155,7 +155,7 @@ func sweepAll(n *nodesAPI) {
 	n.t.Helper()
 	nodetest.Eventually(n.t, "nothing is left to sweep", func() bool {
 		a := n.requireResponseStatus(200, n.do(0, "POST", "/v1/sweep", ""))
-		return strings.TrimSpace(string(a.raw)) == `{"removed":0,"more":false,"dropped":0,"tombstoned":0,"remaining":0}`
+		return strings.TrimSpace(string(a.raw)) == `{"removed":0,"more":false}`
 	})
 }
 

@@ -244,3 +244,16 @@ func TestActionHeaderIsRefusedBesideASettingUntilTheRouteClearsIt(t *testing.T) 
 		}
 	}
 }
+
+// The usual advice, "use enforce or observe", would change every key of such a route.
+func TestLoad_RefusesAKeyModeInModeAndNamesItsSetting(t *testing.T) {
+	for _, line := range []string{"mode = '/mode'", "mode = ''"} {
+		for _, place := range []string{"", "[[routes]]\n"} {
+			_, err := loadConfigText(t, "upstream = 'http://a.example'\n"+place+line, "mode", "observe")
+			if err == nil || !strings.Contains(err.Error(), "key-"+strings.ReplaceAll(line, "'", `"`)) ||
+				!strings.Contains(err.Error(), "part of each key") || strings.Contains(err.Error(), "enforce") {
+				t.Errorf("the settings %q: error = %v, want only the advice to rename mode to key-mode", place+line, err)
+			}
+		}
+	}
+}

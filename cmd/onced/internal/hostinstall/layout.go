@@ -28,7 +28,7 @@ const (
 	// runDir is in memory, so that no secret reaches a disk, and a reboot empties it.
 	runDir = "/run/onced-install"
 
-	// gatewayReloadSocket is where the unit has put it since 0.8.0.
+	// gatewayReloadSocket is where the unit puts it.
 	gatewayReloadSocket = "/run/onced-gateway/reload.sock"
 
 	gatewayStateDir = "/var/lib/onced-gateway"

@@ -119,8 +119,7 @@ func checkClusterCanSpareNode(ctx context.Context, s *Settings) error {
 // unsafeReloadWarning matches the changes that a gateway of 0.9.0 applies with a warning, and that its log does not show beforehand.
 var unsafeReloadWarning = regexp.MustCompile(`key changes from|preserve-host changes|action-header is no longer set`)
 
-// reloadRunningGateway lets a gateway without an accepted file compare its file with its routes. It goes to
-// the socket, because under the unit of 0.7.0, systemctl reload sends a signal, and succeeds whatever follows.
+// reloadRunningGateway lets a gateway without an accepted file compare its file with its routes.
 func reloadRunningGateway(ctx context.Context, warnings io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, reloadLimit)
 	defer cancel()
