@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Prints deploy/kubernetes/onced.yaml: the chart, for those who do not use Helm. Its
-# values keep the one volume and the short names of 0.1.0, so that it applies over that.
+# values keep the one volume and the short names that running pods have, so that it applies over them.
 # Usage: deploy/manifest.sh >deploy/kubernetes/onced.yaml
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"

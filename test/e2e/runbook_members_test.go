@@ -74,7 +74,7 @@ func TestRunbookAddsANonVoterUpgradesAndRenews(t *testing.T) {
 	s.wantContains(s.runCommandBlocks("onced node ls\nonced reserve order-0001 --endpoints https://10.1.0.1:4747"),
 		"learner", "3 of 3 votes", "reserved  order-0001")
 
-	byHand := commandBlocks(t, upgradePage, "Go back to 0.8.0")
+	byHand := commandBlocks(t, byHandPage, "Upgrade")
 	s.runCommandBlocks(commandBlocks(t, upgradePage, "Upgrade a cluster")[0], byHand[0], byHand[1])
 	s.wantContains(byHand[1], strings.SplitN(commandBlocks(t, nodesPage, "Stop and restart")[0], "\n", 2)[1])
 	old := s.presentedCert(0, "4747")

@@ -43,7 +43,7 @@ func TestReleaseIsReproducibleAndComplete(t *testing.T) {
 	in(first, "tar -xzf onced_0.0.1-test_"+strings.ReplaceAll(platform, "/", "_")+".tar.gz")
 	in(first, "test -s LICENSE -a -s README.md -a -s CHANGELOG.md")
 	in(first, "test -s docs/repair/alerts.md -a -s deploy/chart/Chart.yaml -a -s deploy/systemd/onced.service "+
-		"-a -s scripts/systemd/onced.service -a -s scripts/monitoring/alerts.yaml -a -s scripts/kubernetes/onced.yaml")
+		"-a -s deploy/monitoring/alerts.yaml -a -s deploy/kubernetes/onced.yaml")
 	in(first, "test -s docs/README.md -a -s docs/uncertain.svg -a -s clients/python/README.md -a -s clients/recipes/queue.go -a -s examples/service.toml")
 	if runtime.GOOS == "linux" { // the image has the archive's binary
 		in(first, `mkdir image; cd image; tar -xf ../onced_0.0.1-test_image.tar; tar -xzf "$(ls -S blobs/sha256/* | head -n 1)"

@@ -32,18 +32,19 @@ func TestPagesUpgradeRealHostsAndGoBack(t *testing.T) {
 
 	s.do("run the new gateway under the old unit", func() {
 		s.checkOut(release{thisVersion.binary, lastRelease.units})
-		s.paste(s.section(upgradePage, "Go back to 0.8.0").ShellBlocks()[2:]...)
+		s.paste(s.section(byHandPage, "Upgrade").ShellBlocks()[2:]...)
 		s.load.wantEachOrderPaidOnce()
 		s.gateway.asRoot("systemctl reload onced-gateway")
 		s.gateway.await("root", "journalctl -u onced-gateway | grep msg=reloaded")
 	})
 	s.do("upgrade", s.upgrade)
 	s.do("go back, with the nodes' new unit", func() {
-		s.goBack()
+		s.goBack(byHandPage, "Upgrade")
 		s.checkRefusedFile(s.nodes[0], "onced", nodeFile, "log-levl = 1", "did you mean: log-level")
 	})
 	s.gateway.asRoot("touch /etc/onced-gateway/gateway.toml") // so that the last release's gateway must accept a reload
 	s.do("upgrade again", s.upgrade)
+	s.do("go back with the last release's onced install", func() { s.goBack(upgradePage, "Go back to 0.9.0") })
 }
 
 func (s *site) upgrade() {
@@ -54,9 +55,9 @@ func (s *site) upgrade() {
 	s.wantAllToRunTheAdminsBinary()
 }
 
-func (s *site) goBack() {
+func (s *site) goBack(page, heading string) {
 	s.checkOut(lastRelease)
-	s.follow(upgradePage, "Go back to 0.8.0")
+	s.follow(page, heading)
 	s.wantAllToRunTheAdminsBinary()
 }
 

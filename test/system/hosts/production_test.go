@@ -51,7 +51,7 @@ func TestDeployPageGrowsOneNodeToThreeOnRealHosts(t *testing.T) {
 }
 
 func TestPageInstallsRealHostsByHand(t *testing.T) {
-	const page = "reference/by-hand.md"
+	const page = byHandPage
 	s := newSite(t)
 	s.checkOut(thisVersion)
 	s.mountDisks(s.nodes...)

@@ -27,6 +27,7 @@ var (
 const (
 	deployPage  = "run/deploy.md"
 	upgradePage = "run/upgrade.md"
+	byHandPage  = "reference/by-hand.md"
 )
 
 // adminProfile begins each shell on the admin's machine, as the manual says.

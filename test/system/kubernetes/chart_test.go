@@ -225,7 +225,7 @@ func TestRunbooksHaveTheExpectedCommandBlocks(t *testing.T) {
 	for heading, want := range map[string]int{
 		"Install": 1, "Call from another namespace": 2, "Upgrade": 1, "Renew the certificates": 1, "Uninstall": 1,
 		"Connect from your machine": 1, "From three nodes to five": 2, "Drain a machine": 1, "Enlarge the volumes": 1,
-		"Monitoring and network policy": 1, "From the manifest of 0.1.0": 1, "Turn on the archive": 2, "Upload backups": 1,
+		"Monitoring and network policy": 1, "From the manifest": 1, "Turn on the archive": 2, "Upload backups": 1,
 		"A lost volume": 1, "A dead machine": 2, "Take the nodes offline": 1, recoverSection: 2, "Or restore from the archive": 4,
 		restoreSection: 4, "Then start again": 4,
 	} {

@@ -66,7 +66,7 @@ func TestTheReleasedChartUpgradesInPlace(t *testing.T) {
 
 func TestReleasedManifestMigratesToTheChart(t *testing.T) {
 	o, s := installReleaseAndShop(t)
-	s.assertNoDowntime(o, func() { o.run(commandsFromManual(t, "From the manifest of 0.1.0")...) })
+	s.assertNoDowntime(o, func() { o.run(commandsFromManual(t, "From the manifest")...) })
 	assertAllPodsRunImage(o, o.env["IMAGE"])
 	s.assertRepeatsRunNothingTwice(o)
 
