@@ -3,8 +3,6 @@ package client_test
 import (
 	"context"
 	"errors"
-	"net/http"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,26 +105,4 @@ func TestDoubtIsReportedWhenEncodingTheValuePanics(t *testing.T) {
 	}()
 	_, _ = client.Do(t.Context(), c, payCall, func(context.Context, client.Attempt) (panickingMarshaler, error) { return panickingMarshaler{}, nil })
 	t.Error("Do returned although MarshalJSON panicked")
-}
-
-func TestDoubtWithUnboundIsRecordedByANodeThatRefusesTheMember(t *testing.T) {
-	t.Parallel()
-	mc, nw := newClusterAndNetwork()
-	c := newClient(t, nw)
-	token := mustReserve(t, c, key).Token
-	nw.faultFor = func(s sentRequest, _ int) netFault {
-		if !strings.Contains(s.body, `"unbound"`) {
-			return netFault{}
-		}
-		return netFault{
-			status: 400, header: http.Header{"Content-Type": {"application/problem+json"}},
-			body: `{"status":400,"code":"invalid_request","detail":"unbound: is not a member","applied":"no"}`,
-		}
-	}
-	if _, err := c.Doubt(t.Context(), client.DoubtRequest{Key: key, Token: token, Reason: "refused", Unbound: true}); err != nil {
-		t.Fatal(err)
-	}
-	if got := mc.storedRecord(t, key).DoubtReason; got != "refused" {
-		t.Errorf("the reason of the doubt is %q, want refused", got)
-	}
 }

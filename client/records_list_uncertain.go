@@ -14,8 +14,7 @@ type UncertainRequest struct {
 	Cursor string // NextCursor of the previous page
 	Local  bool   // the state of the node that responds, which may be out of date
 
-	// Nodes of 0.3.0 and older refuse these filters. With a filter, a page that is not the
-	// last may be short or empty.
+	// With a filter, a page that is not the last may be short or empty.
 	Pattern string // the Pattern of an idem.UncertainPattern, such as "POST /orders/*/pay"
 	Search  string // the whole key as sent, correlation id, effect id or stored key
 }

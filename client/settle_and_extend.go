@@ -211,12 +211,7 @@ func (c *Client) Doubt(ctx context.Context, req DoubtRequest) (*Settlement, erro
 	if err != nil {
 		return nil, err
 	}
-	s, err := c.sendSettle(ctx, "doubt", "doubted", w)
-	if w.Unbound && errors.Is(err, ErrInvalid) { // nodes of 0.9.0 do not know the member
-		w.Unbound = false
-		return c.sendSettle(ctx, "doubt", "doubted", w)
-	}
-	return s, err
+	return c.sendSettle(ctx, "doubt", "doubted", w)
 }
 
 // Extend renews the lease of the claim that has the token. It never shortens a lease.

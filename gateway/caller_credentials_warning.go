@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// otherCredentialsDetail replaces the detail of the cluster, whose older nodes advise a new key. The
+// otherCredentialsDetail replaces the detail of the cluster, and must not advise a new key. The
 // request may be a retry whose cookie has changed, and would then run twice.
 const otherCredentialsDetail = "the key was first used with other credentials, and only they get its response: " +
 	"send the same credentials, or check what the first request did"

@@ -34,7 +34,7 @@ func commandToEndReruns(namespace string) string {
 func (run *guardedRequestRun) refuseClaimThatIsNotExclusive(d settleDecision) *idem.Error {
 	why := run.rule.whyClaimMustBeExclusive()
 	run.g.warnOnce(run.rule, "refused: "+why, "namespace", run.ns.Namespace(),
-		"next", commandToEndReruns(run.ns.Namespace())+"; the nodes must be 0.2.0 or later")
+		"next", commandToEndReruns(run.ns.Namespace()))
 	if d.otherAttempt {
 		return &idem.Error{
 			Code:   idem.CodeUncertain,

@@ -6,7 +6,6 @@ type claimRetryFacts struct {
 
 	// Why the cluster has refused the try.
 	callerRuleChanged    bool
-	callNotUnderstood    bool // the call is invalid, or needs a higher feature level
 	otherCredentials     bool // the outcome is for a caller with other credentials
 	blamesCredentials    bool // see isCredentialMismatchError
 	conflict             bool // the key's record is for another request
@@ -19,7 +18,6 @@ type claimRetryFacts struct {
 	parsedForm      bool // an outer handler has parsed the body
 
 	// What is left to try.
-	hasProbeURL       bool
 	hasUntriedHash    bool
 	hasKeysToRespell  bool
 	hasRespelledHash  bool
@@ -45,7 +43,6 @@ const (
 	addOlderHashes
 	tryFormerSettings
 	tryNewCallerRule
-	tryWithoutProbeURL
 	tryNextHash
 	tryRespelledHash
 	tryOlderHash
@@ -88,11 +85,6 @@ func chooseClaimRetryStep(f claimRetryFacts) claimRetryStep {
 	// The namespace's caller rule has changed since the key was formed.
 	case f.callerRuleChanged:
 		return tryNewCallerRule
-
-	// The route has a probe. Nodes of feature level 1 do not know its URL, and newer nodes refuse it
-	// until all are upgraded.
-	case f.callNotUnderstood && f.hasProbeURL:
-		return tryWithoutProbeURL
 
 	// An outcome is shown to the caller who could see it when it was recorded: under a former
 	// caller rule, or by a guard that reads the caller in another way.

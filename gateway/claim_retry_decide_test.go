@@ -12,16 +12,13 @@ func TestChooseClaimRetryStep(t *testing.T) {
 	}{
 		{"a replay", f{
 			webhook: true, comparesOnlyID: true, operationIsPath: true, parsedForm: true,
-			hasProbeURL: true, hasUntriedHash: true, hasPasswordKeys: true, hasCredentialKeys: true, hasOlderHash: true,
+			hasUntriedHash: true, hasPasswordKeys: true, hasCredentialKeys: true, hasOlderHash: true,
 		}, returnResult},
 		{"a run whose error looks like every refusal", f{
-			ran: true, callerRuleChanged: true, callNotUnderstood: true, otherCredentials: true, blamesCredentials: true, conflict: true,
-			hasProbeURL: true, hasPasswordKeys: true, hasCredentialKeys: true, hasOlderHash: true,
+			ran: true, callerRuleChanged: true, otherCredentials: true, blamesCredentials: true, conflict: true,
+			hasPasswordKeys: true, hasCredentialKeys: true, hasOlderHash: true,
 		}, returnResult},
 		{"a new caller rule", f{callerRuleChanged: true}, tryNewCallerRule},
-
-		{"old nodes and a probe", f{callNotUnderstood: true, hasProbeURL: true}, tryWithoutProbeURL},
-		{"an invalid call without a probe", f{callNotUnderstood: true}, returnResult},
 
 		{"other credentials", f{otherCredentials: true, hasUntriedHash: true}, tryNextHash},
 		{"cheap hashes before other salts", f{otherCredentials: true, hasUntriedHash: true, hasPasswordKeys: true}, tryNextHash},

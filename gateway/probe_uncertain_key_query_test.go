@@ -597,19 +597,16 @@ func TestProbe_InvalidSettingsAreRefused(t *testing.T) {
 	}
 }
 
-// While there are nodes of the previous version, no record can contain the URL of the
-// probe, and those nodes refuse the member. Requests must be executed all the same.
-func TestProbe_URLIsOmittedForOldNodes(t *testing.T) {
+func TestProbe_URLIsOmittedIfTheKeyMakesItTooLong(t *testing.T) {
 	t.Parallel()
-	for _, code := range []idem.Code{idem.CodeUpgradeNeeded, idem.CodeInvalidRequest} {
-		s, url := startProbedService(t)
-		s.unblockOrders()
-		gw := startProxy(t, url, newRuleWithProbe("/orders/by-key/{key}"))
-		gw.withLock(func() { gw.oldLevelCode = code })
-		gw.assertStatusAndCode(gw.post("/orders", "order-0001", "{}"), 502, "idempotency_uncertain")
-		if rec := gw.getRecord(t, "order-0001"); rec.Probe != "" {
-			t.Errorf("the record has the probe URL %s, want none while there are old nodes", rec.Probe)
+	s, url := startProbedService(t)
+	s.unblockOrders()
+	gw := startProxy(t, url, newRuleWithProbe("/orders/by-key/{key}?padding="+strings.Repeat("x", idem.MaxProbeLength-200)))
+	for key, hasURL := range map[string]bool{"order-0001": true, strings.Repeat("k", 200): false} {
+		gw.assertStatusAndCode(gw.post("/orders", key, "{}"), 502, "idempotency_uncertain")
+		if rec := gw.getRecord(t, key); (rec.Probe != "") != hasURL {
+			t.Errorf("a key of %d characters has a probe URL of %d, want one only for the short key", len(key), len(rec.Probe))
 		}
-		s.assertTimesOrderPlaced(t, "order-0001", 1)
+		s.assertTimesOrderPlaced(t, key, 1)
 	}
 }

@@ -1,11 +1,8 @@
 package oncedtest_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
-	"net/http"
 	"testing"
 	"time"
 
@@ -76,40 +73,5 @@ func TestProbeReleasesARedrivableKeyOnlyOnAFinalVerdict(t *testing.T) {
 			t.Errorf("Probe finds not_applied, final %v: status %s, error %v; want released only if it is final",
 				final, rec.Status, err)
 		}
-	}
-}
-
-// featureLevel2Cluster is a cluster whose nodes refuse redriveFor as an unknown member.
-type featureLevel2Cluster struct{ *oncedtest.Cluster }
-
-func (c featureLevel2Cluster) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.Body != nil {
-		b, _ := io.ReadAll(r.Body)
-		b = bytes.Replace(b, []byte("redriveFor"), []byte("unknown redriveFor"), 1)
-		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(b)), int64(len(b))
-	}
-	return c.Cluster.RoundTrip(r)
-}
-
-func TestRedriveForNeverRerunsAKeyClaimedAtFeatureLevel2(t *testing.T) {
-	t.Parallel()
-	cluster := oncedtest.New(t)
-	c := cluster.Client(client.WithTransport(featureLevel2Cluster{cluster}))
-	if a, err := doWithWorkReturning(t, c, redrivableCall, errLost); len(a.EffectID) != 32 || !a.RedriveUntil.IsZero() {
-		t.Fatalf("Do with RedriveFor at feature level 2: attempt %+v, error %v; want an effect id and no redrive window",
-			a, err)
-	}
-	cluster.Advance(time.Minute)
-	for _, by := range []*client.Client{c, cluster.Client()} { // before the upgrade, and after it
-		if a, err := doWithWorkReturning(t, by, redrivableCall, nil); a.Key != "" || !errors.Is(err, client.ErrUncertain) {
-			t.Errorf("retry of a key that was claimed at feature level 2: attempt %+v, %v; want no run and ErrUncertain",
-				a, err)
-		}
-	}
-	if _, err := c.PutNamespace(t.Context(), idem.Policy{OnLeaseExpiry: new("rerun"), KeepForever: new(false)}, 0); err != nil {
-		t.Fatal(err)
-	}
-	if a, err := doWithWorkReturning(t, c, client.Call{Key: "charge-0002", RedriveFor: time.Hour}, nil); a.Key != "" || err == nil {
-		t.Errorf("Do with RedriveFor at feature level 2 under onLeaseExpiry rerun: attempt %+v, want a refusal", a)
 	}
 }

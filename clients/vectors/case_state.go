@@ -97,14 +97,6 @@ func (n *simulatedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	if op == "abandon" { // the cases are those of a cluster below feature level 6
-		w.Header().Set("Content-Type", "application/problem+json")
-		w.Header().Set("Onced-Node", n.name)
-		w.WriteHeader(http.StatusNotFound)
-		_ = json.MarshalWrite(w, &idem.Problem{Code: idem.CodeRouteNotFound, Status: http.StatusNotFound, Title: "No such route"})
-		return
-	}
-
 	scripted, attempt := c.checkCallAndPickReply(n.name, op, b, r, began)
 	if scripted == nil {
 		http.Error(w, "this call is not in the case", http.StatusServiceUnavailable)
@@ -169,9 +161,12 @@ func (c *caseState) checkCallAndPickReply(node, op string, body []byte, r *http.
 		c.failf("call %d has the Onced-Lineage %q, want %q", nth+1, got, c.lineage)
 	}
 
-	if op == "reserve" {
+	switch op {
+	case "reserve":
 		c.checkReserve(nth, body, r.Header, special == "anew")
-	} else {
+	case "abandon":
+		c.checkAbandon(nth, body)
+	default:
 		c.checkSettle(nth, op, body, special == "without response")
 	}
 
@@ -222,6 +217,15 @@ func (c *caseState) checkReserve(nth int, body []byte, h http.Header, anew bool)
 	}
 	if _, err := time.Parse(time.RFC3339, h.Get("Onced-Deadline")); c.knowsLogTime && err != nil {
 		c.failf("call %d has the Onced-Deadline %q, though the time is known", nth+1, h.Get("Onced-Deadline"))
+	}
+}
+
+func (c *caseState) checkAbandon(nth int, body []byte) {
+	var w idem.AbandonRequest
+	if err := idem.Unmarshal(body, &w); err != nil {
+		c.failf("call %d: %s", nth+1, err.Detail)
+	} else if !slices.Contains(c.attempts, w.AttemptID) {
+		c.failf("call %d abandons the attemptId %q, after %q", nth+1, w.AttemptID, c.attempts)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 // outcomeByOperation is the outcome of each operation.
 var outcomeByOperation = map[string]string{
 	"commit": "committed", "fail": "failed", "release": "released", "extend": "extended", "doubt": "doubted",
+	"abandon": "released",
 }
 
 // writeReply sends a reply in the format of a node.
@@ -61,7 +62,7 @@ func (c *caseState) writeReply(w http.ResponseWriter, scripted *scriptedReply, o
 	case scripted.OK:
 		body["outcome"] = outcomeByOperation[op]
 		if status, settled := map[string]string{
-			"commit": "committed", "fail": "failed", "release": "released", "doubt": "uncertain",
+			"commit": "committed", "fail": "failed", "release": "released", "doubt": "uncertain", "abandon": "released",
 		}[op]; settled {
 			record["status"] = status
 		}

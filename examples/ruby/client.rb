@@ -33,7 +33,7 @@ class Onced
 
   # once runs the block if nobody has run the key before, or else gives what came of it.
   def once(key, operation: "", request: nil, wait: nil, &work)
-    attempt = SecureRandom.hex(16)
+    attempt, generation = SecureRandom.hex(16), @generation
     ask = { key:, operation:, request:, wait:, attemptId: attempt }.compact
     begin
       claim = reserve(ask, 10)
@@ -47,7 +47,7 @@ class Onced
     raise NotReplayable.new(record) if !record.key?("response") || record["redacted"]&.any?
     record["response"]
   rescue Refused => e
-    Thread.new { give_back(ask) } if e.unknown && e.code == "idempotency_unavailable"
+    Thread.new { abandon(key:, attemptId: attempt, generation:) } if e.unknown && e.code == "idempotency_unavailable"
     raise
   rescue JSON::GeneratorError
     raise Refused, "invalid_request"
@@ -55,7 +55,7 @@ class Onced
 
   private
 
-  # A reserve that gets no place in time was never sent, so there is nothing to release.
+  # A reserve that gets no place in time was never sent, so there is nothing to abandon.
   def reserve(ask, budget)
     ends = now + budget
     claim = RESERVES.admit(budget - 1, ask.key?(:wait)) { call("reserve", ask, ends - now) }
@@ -111,9 +111,10 @@ class Onced
   end
 
   # A claim whose answer never came may have been granted. Nothing ran under it.
-  def give_back(ask)
-    claim = reserve(ask.except(:wait), 30)
-    call("release", { key: ask[:key], token: claim.body["token"] }, 30) if claim.status == 201
+  def abandon(attempt)
+    return unless call("abandon", attempt, 30).body["outcome"] == "unclaimed"
+    sleep(30) # after that, no try of the reserve can arrive
+    call("abandon", attempt, 30)
   end
 
   # call asks one node after the other until one decides. Each try sends the same body, so that an
@@ -162,7 +163,7 @@ class Onced
     @generation = reply["Onced-Generation"].to_i
     @time, @heard = Time.parse(reply["Onced-Time"]), sent if reply["Onced-Time"]
     answer = Answer.new(reply.code.to_i, JSON.parse(reply.body), sent)
-    if answer.status < 300 && (answer.body.dig("record", "key") != body[:key] ||
+    if answer.status < 300 && op != "abandon" && (answer.body.dig("record", "key") != body[:key] ||
         answer.status == 201 && answer.body["attemptId"] != body[:attemptId])
       raise IOError, "an answer to another call"
     end

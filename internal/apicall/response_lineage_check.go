@@ -60,7 +60,7 @@ func (l *lineageChecker) setRequestHeader(h http.Header) {
 }
 
 // checkResponse refuses the response of another cluster. One without a lineage counts: it comes
-// from a proxy, from a node without data, or from version 0.1.0 or older.
+// from a proxy, or from a node without data.
 func (l *lineageChecker) checkResponse(base string, res *http.Response) error {
 	got := res.Header.Get(idem.LineageHeader)
 	if got == "" {

@@ -22,7 +22,7 @@ class Lineage:
         self.header: dict[str, str] = {HEADER: setting} if setting and self._check_enabled else {}
 
     def check(self, node: str, theirs: str | None) -> None:
-        """Raises WrongCluster for a response of another lineage. Nodes of 0.1.0 name none."""
+        """Raises WrongCluster for a response of another lineage. A proxy or a starting node names none."""
         if theirs and self._check_enabled and (ours := self.header.setdefault(HEADER, theirs)) != theirs:
             remedy = "set lineage or ONCED_LINEAGE to the new id" if self._configured else "restart this program"
             raise WrongCluster(f"{node} belongs to another cluster: its lineage is {theirs}, and this client's is {ours}. "

@@ -16,9 +16,6 @@ class ReserveAndSettleSender(Protocol):
     budget: float
     settle_timeout: float
 
-    async def reserve(self, reserve: dict[str, Any], deadline: float, wait_until: float) -> tuple[dict[str, Any], float]:
-        """Returns the grant or the replay, and when its request was sent."""
-
     async def settle(self, op: str, outcome: str, body: dict[str, Any], deadline: float) -> dict[str, Any]:
         """Sends a call that settles a key."""
 

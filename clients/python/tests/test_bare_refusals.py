@@ -11,7 +11,6 @@ from onced import Probe
 from onced._guard.messages import named
 from onced._world import run
 from onced.web import Guard, Request, Response
-from oncedtest._namespace import Refusal
 from support import capture_warnings
 
 KEY = "order-0001"
@@ -88,19 +87,6 @@ class BareRefusals(unittest.TestCase):
         self.assertEqual(self.post(403, **rules).status, 403)
         record = self.client.get(KEY)
         self.assertEqual((record["status"], record.get("unbound"), record["doubtReason"]), ("uncertain", None, "the response was 403"))
-
-    def test_a_node_that_refuses_unbound_still_gets_the_doubt(self) -> None:
-        namespace = self.cluster._namespace("default")
-        answer = namespace.answer
-
-        def answer_as_old_node(op: str, body: dict[str, Any]) -> Any:
-            if op == "doubt" and "unbound" in body:
-                raise Refusal("invalid_request", "unbound is not a member")
-            return answer(op, body)
-
-        with mock.patch.object(namespace, "answer", answer_as_old_node):
-            self.post(403)
-        self.assertIn("403 without", self.client.get(KEY)["doubtReason"])
 
     def test_the_probe_asks_when_the_lease_has_ended_and_lets_the_real_customer_pay(self) -> None:
         for status, body, at_first, at_last in (403, b"", 409, 201), (429, b"", 409, 201), (403, b"other", 422, 201), (429, b"other", 422, 422):

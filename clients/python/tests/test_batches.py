@@ -106,8 +106,7 @@ class AsyncioBatching(unittest.IsolatedAsyncioTestCase):
         self.assertCountEqual(self.runs, keys)
 
     async def test_a_refused_batch_is_sent_one_by_one(self):
-        old = b'{"status":400,"code":"invalid_request","detail":"query: unknown parameter \\"joined\\""}'
-        for status, body in (400, old), (404, b"no such route"), (413, b""), (502, b""), (200, b'{"results":[]}'), (200, b"[" * 100_000):
+        for status, body in (400, b'{"status":400,"code":"invalid_request"}'), (404, b"no such route"), (413, b""), (502, b""), (200, b'{"results":[]}'), (200, b"[" * 100_000):
             async def refuse_batches(op, request, status=status, body=body):
                 return Answer(status, {}, body, time.monotonic()) if op.startswith("batch") else await self.recorder.send(*request)
 

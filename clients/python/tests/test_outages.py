@@ -26,7 +26,7 @@ logging.getLogger("onced").addHandler(logging.NullHandler())
 
 
 class FaultyCluster(oncedtest.Cluster):
-    """A fake that notes its calls, and can be far away, restored, or of an older release."""
+    """A fake that notes its calls, and can be far away, restored, or grant claims that are not exclusive."""
 
     def __init__(self):
         super().__init__()

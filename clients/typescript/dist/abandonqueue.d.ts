@@ -6,8 +6,6 @@ export interface UnusedClaim {
     /** The body of its abandon. */
     body: Record<string, unknown>;
     tries: Unanswered;
-    /** Releases the claim on a cluster below feature level 6. */
-    formerly(): Promise<void>;
 }
 /** What an AbandonQueue needs of a cluster. */
 export interface AbandonSender {
@@ -19,8 +17,6 @@ export interface AbandonSender {
         outcome: string;
         time: number;
     }>;
-    /** Sends a reserve without a key, which every node refuses. */
-    pingWithEmptyReserve(attemptId: unknown, deadline: number, oneRound: boolean): Promise<unknown>;
     /** Waits for the requests that the calls have left behind. */
     idle(): Promise<void>;
 }
@@ -33,7 +29,6 @@ export declare class AbandonQueue implements RetryQueue {
     private currentRound?;
     private awaitsNextRound;
     private lastProgressAt;
-    private unsupportedUntil;
     constructor(cluster: AbandonSender, maxClaims?: number);
     get size(): number;
     private get requestTimeout();
@@ -49,11 +44,8 @@ export declare class AbandonQueue implements RetryQueue {
     private abandonDueClaims;
     /** Reports whether the cluster has decided. */
     private tryAbandon;
-    /** Distinguishes a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
-    private abandonRulingOutProxyOutage;
     /** "No such claim" is final only once no try of the reserve can arrive any more. */
     private scheduleRecheckIfUnclaimed;
-    private releaseOnOlderCluster;
     private logDroppedClaim;
     report(): void;
     private get manualResolveHint();

@@ -1,6 +1,4 @@
 import { isTemporary } from "./backlog.js";
-import { refused } from "./errors.js";
-import { Stranger } from "./nodes.js";
 import { now } from "./platform.js";
 import { retryScheduler } from "./retries.js";
 import { logError, logErrorListingKeys, messageOf } from "./warnings.js";
@@ -9,14 +7,6 @@ const MAX_CONCURRENT_ABANDONS = 128;
 const ROUND_DURATION = 1000; // ms after which a round leaves the rest to the next one
 const REQUEST_TIMEOUT = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
 const MAX_RESERVE_DELAY = 30_000; // ms for which a reserve without a deadline may be under way
-const UNSUPPORTED_RECHECK_INTERVAL = 60_000; // ms for which a cluster that lacks abandon is not asked again
-function isProxyRouteRefusal(error) {
-    const { cause } = error;
-    return cause instanceof Stranger && [403, 404, 405].includes(cause.status);
-}
-function isAbandonUnsupported({ code, detail }) {
-    return code === "upgrade_needed" || code === "route_not_found" || (code === "invalid_request" && detail.includes("op must be"));
-}
 export class AbandonQueue {
     constructor(cluster, maxClaims = MAX_CLAIMS) {
         this.cluster = cluster;
@@ -26,7 +16,6 @@ export class AbandonQueue {
         this.scheduled = new Map(); // from when each is due
         this.awaitsNextRound = false; // the last round has left claims for the next one
         this.lastProgressAt = -Infinity; // when a claim was last added or decided
-        this.unsupportedUntil = -Infinity;
     }
     get size() {
         return this.due.size + this.scheduled.size;
@@ -35,8 +24,6 @@ export class AbandonQueue {
         return Math.min(REQUEST_TIMEOUT, this.cluster.settleTimeout);
     }
     add(claim) {
-        if (now() < this.unsupportedUntil)
-            return this.releaseOnOlderCluster(claim);
         if (this.size >= this.maxClaims)
             return this.logDroppedClaim(claim, `${this.size} claims already wait to be given back`);
         this.scheduled.set(claim, Infinity);
@@ -100,43 +87,19 @@ export class AbandonQueue {
     /** Reports whether the cluster has decided. */
     async tryAbandon(claim, deadline, oneRound) {
         try {
-            if (now() < this.unsupportedUntil)
-                this.releaseOnOlderCluster(claim);
-            else
-                this.scheduleRecheckIfUnclaimed(claim, await this.abandonRulingOutProxyOutage(claim, deadline, oneRound));
+            this.scheduleRecheckIfUnclaimed(claim, await this.cluster.abandon(claim.body, deadline, oneRound));
         }
         catch (e) {
-            if (isTemporary(e) && !isProxyRouteRefusal(e)) {
+            if (isTemporary(e)) {
                 this.due.delete(claim);
                 this.due.add(claim); // to the end, so that it cannot block the others
                 return false;
             }
-            if (isProxyRouteRefusal(e) || isAbandonUnsupported(e)) {
-                this.unsupportedUntil = now() + UNSUPPORTED_RECHECK_INTERVAL;
-                this.releaseOnOlderCluster(claim);
-            }
-            else {
-                this.logDroppedClaim(claim, messageOf(e));
-            }
+            this.logDroppedClaim(claim, messageOf(e));
         }
         this.due.delete(claim);
         this.lastProgressAt = now();
         return true;
-    }
-    /** Distinguishes a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
-    async abandonRulingOutProxyOutage({ body }, deadline, oneRound) {
-        try {
-            return await this.cluster.abandon(body, deadline, oneRound);
-        }
-        catch (e) {
-            if (!isProxyRouteRefusal(e))
-                throw e;
-        }
-        await this.cluster.pingWithEmptyReserve(body.attemptId, deadline, oneRound).catch((e) => {
-            if (isTemporary(e) || isProxyRouteRefusal(e))
-                throw refused("idempotency_unavailable", "the proxy reaches no node");
-        });
-        return this.cluster.abandon(body, deadline, oneRound); // the nodes may have returned just now
     }
     /** "No such claim" is final only once no try of the reserve can arrive any more. */
     scheduleRecheckIfUnclaimed(claim, { outcome, time }) {
@@ -148,12 +111,6 @@ export class AbandonQueue {
         tries.undated = false;
         if (time <= tries.deadline)
             this.scheduled.set(claim, now() + tries.deadline - time + 1);
-    }
-    releaseOnOlderCluster(claim) {
-        this.cluster.background.start(claim.formerly().catch((e) => {
-            if (isTemporary(e))
-                this.logDroppedClaim(claim, messageOf(e)); // any other refusal says that the attempt holds no claim
-        }));
     }
     logDroppedClaim({ body }, why) {
         logError(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.manualResolveHint}`);

@@ -9,4 +9,4 @@ export declare function parseBatchResults(response: NodeResponse, count: number)
 /** Reports whether one of the tries, the size or the route may be why a batch has no results. */
 export declare function shouldRetryUnbatched({ status }: NodeResponse): boolean;
 /** Returns for how many milliseconds no batch is sent to a node after this response. A cluster that is slow or busy goes on getting batches. */
-export declare function noBatchingMsAfterFailure({ status, body }: NodeResponse): number;
+export declare function noBatchingMsAfterFailure({ status }: NodeResponse): number;

@@ -10,8 +10,6 @@ import type { Warn } from "./warnings.js";
 export interface ClaimRequest extends Call {
     /** Returns the request as earlier versions digested it. It is tried after a conflict. */
     formerRequest?: () => Promise<unknown>;
-    /** The work can do without an `effectId` if the cluster gives none. */
-    idOptional?: boolean;
 }
 /** The right to do the work, or the record of who did, with a function that returns its response as JSON text. */
 export type ClaimResult = {
@@ -45,7 +43,6 @@ export declare class Cluster {
     readonly background: Background;
     readonly backlog: OutcomeRetryQueue;
     readonly giveBacks: AbandonQueue;
-    private readonly sentKeys;
     private readonly abortableClaims;
     constructor(nodes: Nodes, budget: number, settleTimeout: number, warn: Warn, shared?: Cluster);
     /** Returns the cluster with another time limit. Both share warnings and background work. */
@@ -99,9 +96,4 @@ export declare class Cluster {
     /** Abandons the claim that an attempt may hold. Its work must never begin. */
     private queueAbandonOfPossibleClaim;
     private sendAbandon;
-    /**
-     * Returns a function that releases a claim below feature level 6. Its time is limited, counted from now,
-     * because a late reserve could take over the claim of another holder.
-     */
-    private makeReserveThenReleaseFallback;
 }

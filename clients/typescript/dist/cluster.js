@@ -2,7 +2,6 @@ import { Background } from "./background.js";
 import { OutcomeRetryQueue, isTemporary } from "./backlog.js";
 import { digest } from "./canonical.js";
 import { ms, written } from "./duration.js";
-import { attemptEffectIdWithoutWarning } from "./effectid.js";
 import { Conflict, Expired, NotStarted, Refused, Unavailable, Uncertain, refused } from "./errors.js";
 import { digestMatcherWithoutAddedFields } from "./addedfields.js";
 import { AbandonQueue } from "./abandonqueue.js";
@@ -10,7 +9,7 @@ import { Hold, replay, warnRedacted } from "./hold.js";
 import { Verbatim, rawJsonMember } from "./jsontext.js";
 import { VALID_KEY, INVALID_KEY_HINT, checkKeyParts } from "./keys.js";
 import { RequestClassMismatchWarner } from "./requestclasses.js";
-import { CallersOriginalKeyField, isValidCorrelationId } from "./naming.js";
+import { sanitizeSentKey, isValidCorrelationId } from "./naming.js";
 import { Unanswered, Unreadable } from "./nodes.js";
 import { holder, now, randomId, sleep } from "./platform.js";
 import { settler, untilKnown } from "./probe.js";
@@ -31,7 +30,6 @@ export class Cluster {
         this.doubtFirstSeenAt = new Map(); // when attempts were first known to be in doubt
         this.requestClasses = new RequestClassMismatchWarner();
         this.background = shared?.background ?? new Background();
-        this.sentKeys = shared?.sentKeys ?? new CallersOriginalKeyField();
         this.abortableClaims = shared?.abortableClaims ?? new Map();
         this.backlog = shared?.backlog ?? new OutcomeRetryQueue({
             namespace: nodes.namespace,
@@ -42,9 +40,6 @@ export class Cluster {
         this.giveBacks = shared?.giveBacks ?? new AbandonQueue({
             namespace: nodes.namespace, background: this.background, settleTimeout,
             abandon: (body, deadline, oneRound) => this.sendAbandon(body, deadline, oneRound),
-            pingWithEmptyReserve: (attemptId, deadline, oneRound) => this.nodes.call({ op: "reserve", body: { key: "", attemptId }, deadline, oneRound }, () => {
-                throw new Unreadable("the response accepts a reserve without a key");
-            }),
             idle: () => nodes.idle(),
         });
     }
@@ -68,7 +63,6 @@ export class Cluster {
         await this.backlog.flush(LAST_TRY_TIMEOUT);
         this.backlog.report();
         await this.giveBacks.flush(LAST_TRY_TIMEOUT);
-        await this.background.idle(); // with an older cluster, claims are released in the background
         this.giveBacks.report();
         await this.nodes.idle();
     }
@@ -158,7 +152,7 @@ export class Cluster {
             throw refused("invalid_request", e.message, { cause: e });
         }
         if (call.sentKey !== undefined)
-            reserve.sentKey = this.sentKeys.sanitizeOrOmit(call.sentKey, call.key);
+            reserve.sentKey = sanitizeSentKey(call.sentKey, call.key);
         if (isValidCorrelationId(call.correlationId))
             reserve.correlationId = call.correlationId;
         else if (call.correlationId)
@@ -179,12 +173,8 @@ export class Cluster {
             if (granted.body.outcome === "replayed")
                 return { record: granted.body.record, response: () => rawJsonMember(rawJsonMember(granted.text(), "record"), "response") };
             const hold = new Hold(this, granted, call);
-            if (call.redriveFor !== undefined && !attemptEffectIdWithoutWarning(hold.attempt) && !call.idOptional) {
-                hold.attempt.effectId = randomId();
-                this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
-            }
             if (!hold.beginAtOnce())
-                await hold.begin((why) => this.queueAbandonOfPossibleClaim(reserve, generation, tries, makeRejectingCallback(why)));
+                await hold.begin(() => this.queueAbandonOfPossibleClaim(reserve, generation, tries));
             return { hold };
         }
         catch (e) {
@@ -193,13 +183,11 @@ export class Cluster {
             e.key ??= call.key;
             if (e.code === "idempotency_key_invalid")
                 e.message += `; ${INVALID_KEY_HINT}`;
-            if (tries.any && e instanceof Unavailable) {
+            if (tries.any && e instanceof Unavailable)
                 e.applied = "unknown";
-                this.queueAbandonOfPossibleClaim(reserve, generation, tries, this.makeReserveThenReleaseFallback(reserve));
-            }
-            else if (tries.any && !(e instanceof Conflict || e instanceof Expired)) {
-                this.queueAbandonOfPossibleClaim(reserve, generation, tries, doNothing); // an earlier try may yet get the key that this one was refused
-            }
+            // An earlier try may yet get the key that this one was refused.
+            if (tries.any && !(e instanceof Conflict || e instanceof Expired))
+                this.queueAbandonOfPossibleClaim(reserve, generation, tries);
             if (e.code === "idempotency_uncertain") {
                 const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
                 throw new Uncertain(`${e.key}: an earlier attempt may have done it: check its outcome, then run onced resolve${why}`, e.key, undefined, { cause: e });
@@ -225,8 +213,6 @@ export class Cluster {
                 return await this.reserveWaitingIfInFlight(reserve, deadline, waitUntil, call.signal, tries);
             }
             catch (e) {
-                if (e instanceof Refused && this.sentKeys.dropIfUnsupported(e, reserve))
-                    continue;
                 if (!(e instanceof Refused) || seen.has(e.code))
                     throw e;
                 seen.add(e.code);
@@ -245,13 +231,6 @@ export class Cluster {
                     if (former === reserve.requestHash)
                         throw e;
                     reserve.requestHash = former;
-                }
-                else if (reserve.redriveFor && (e.code === "upgrade_needed" || (e.code === "invalid_request" && e.detail.includes("redriveFor is not a member")))) {
-                    if (!call.idOptional && (await this.namespace()).policy.onLeaseExpiry === "rerun") {
-                        throw refused("upgrade_needed", "redriveFor needs feature level 3: with onLeaseExpiry rerun this cluster would repeat the work with another effectId");
-                    }
-                    this.warn("redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys need an operator");
-                    delete reserve.redriveFor;
                 }
                 else {
                     throw e;
@@ -381,8 +360,8 @@ export class Cluster {
         });
     }
     /** Abandons the claim that an attempt may hold. Its work must never begin. */
-    queueAbandonOfPossibleClaim({ key, formerKeys, attemptId }, generation, tries, formerly) {
-        this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries, formerly });
+    queueAbandonOfPossibleClaim({ key, formerKeys, attemptId }, generation, tries) {
+        this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries });
     }
     sendAbandon(body, deadline, oneRound) {
         return this.nodes.call({ op: "abandon", body, deadline, oneRound }, ({ body: { outcome }, head }) => {
@@ -392,25 +371,7 @@ export class Cluster {
             throw new Unreadable("the response does not match this call");
         });
     }
-    /**
-     * Returns a function that releases a claim below feature level 6. Its time is limited, counted from now,
-     * because a late reserve could take over the claim of another holder.
-     */
-    makeReserveThenReleaseFallback(reserve) {
-        const deadline = now() + this.settleTimeout;
-        return async () => {
-            if (now() >= deadline)
-                throw refused("idempotency_unavailable", "it is too late for a cluster below feature level 6");
-            const { body } = await this.reserveWaitingIfInFlight({ ...reserve, sentKey: undefined }, deadline, 0);
-            if (body.outcome !== "reserved")
-                return;
-            const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release
-            await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the response to the claim was lost; nothing ran" });
-        };
-    }
 }
-const doNothing = async () => undefined;
-const makeRejectingCallback = (why) => () => Promise.reject(why);
 /** Checks a 2xx response: the work may start only if this attempt was granted this key. */
 function checkReserveResponse(reserve, response) {
     const { outcome, record, attemptId, token, leaseRemainingMs } = response.body;

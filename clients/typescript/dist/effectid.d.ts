@@ -1,7 +1,5 @@
 import type { Attempt } from "./types.js";
 import type { Warn } from "./warnings.js";
-/** Returns the effect id of an attempt, without a warning if it has none. */
-export declare const attemptEffectIdWithoutWarning: (attempt: Pick<Attempt, "effectId">) => string | undefined;
 /**
  * Returns the effect id and the suffix, with nothing between them. Send it as the receiver's
  * idempotency key, with another suffix for each effect. Throws an ordinary error if there is no id.

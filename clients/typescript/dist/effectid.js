@@ -1,6 +1,6 @@
 const MISSING_ID_HINT = "only a call with redriveFor has one, and it does not pass to the guarded calls inside";
 /** Returns the effect id of an attempt, without a warning if it has none. */
-export const attemptEffectIdWithoutWarning = (attempt) => ("effectId" in attempt ? attempt.effectId : undefined);
+const attemptEffectIdWithoutWarning = (attempt) => ("effectId" in attempt ? attempt.effectId : undefined);
 /**
  * Returns the effect id and the suffix, with nothing between them. Send it as the receiver's
  * idempotency key, with another suffix for each effect. Throws an ordinary error if there is no id.

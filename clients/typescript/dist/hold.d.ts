@@ -53,7 +53,7 @@ export declare class Hold {
     /** Starts renewing if the work may start now, and reports whether it may. */
     beginAtOnce(): boolean;
     /** Makes sure that the work starts in the first 80 % of the lease. Otherwise it releases the key, or calls `giveBack` if it cannot for now. */
-    begin(giveBack?: (why: unknown) => void): Promise<void>;
+    begin(giveBack?: () => void): Promise<void>;
     private extend;
     private renewAt;
     /**

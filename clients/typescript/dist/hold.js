@@ -137,7 +137,7 @@ export class Hold {
             if (this.takenOver(e))
                 throw await this.doubt(why);
             if (isTemporary(e))
-                giveBack?.(e);
+                giveBack?.();
         }
         throw this.told(new NotStarted("nothing was started, and the key was given back", { cause: why }));
     }
@@ -220,7 +220,7 @@ export class Hold {
         if (this.attempt.redrives && !error.allAttempts)
             return this.doubt(error); // an earlier attempt may have succeeded
         this.end();
-        // Nodes that give no effectId do not know allAttempts.
+        // Without an effectId the cluster may be below feature level 3, and refuse allAttempts.
         const body = this.outcome({ errorCode: error.code, allAttempts: (error.allAttempts && Boolean(this.attempt.redriveUntil)) || undefined });
         try {
             await this.conclude("fail", body, error.response === undefined && !prepared ? undefined : responseOf((prepared ?? resultOf(error.response, this.warn)).json));
@@ -259,9 +259,7 @@ export class Hold {
      */
     async doubt(cause) {
         this.end();
-        const say = (unbound) => this.cluster.settle("doubt", "doubted", this.body({ reason: reasonOf(cause), unbound }));
-        // A node of 0.9.0 refuses the member.
-        const said = this.unbindsIfNotApplied ? say(true).catch((e) => (e.code === "invalid_request" ? say() : Promise.reject(e))) : say();
+        const said = this.cluster.settle("doubt", "doubted", this.body({ reason: reasonOf(cause), unbound: this.unbindsIfNotApplied || undefined }));
         this.cluster.background.start(said);
         await sleep(DOUBT_PATIENCE, undefined, said);
         const { key, token, redriveUntil } = this.attempt;

@@ -1,27 +1,12 @@
-import { now } from "./platform.js";
+// What lets an operator find the request of an unsettled key. None of it decides anything, or fails a call.
 const MAX_SENT_KEY_LENGTH = 255; // characters
-const OMIT_SENT_KEY_FOR = 60_000; // ms
 const MAX_CAUSE_DEPTH = 4; // errors that are looked at, each the cause of the one before
 export const isValidCorrelationId = (id) => typeof id === "string" && /^[ -~]{1,128}$/.test(id);
-/** Sends keys as their callers sent them, unless a node of 0.3.0 or older has just refused one. */
-export class CallersOriginalKeyField {
-    constructor() {
-        this.omitUntil = -Infinity;
-    }
-    /** Returns the field `sentKey` of a reserve. */
-    sanitizeOrOmit(sent, stored) {
-        if (typeof sent !== "string" || !sent || sent === stored || now() < this.omitUntil)
-            return undefined;
-        return [...sent.slice(0, 2 * MAX_SENT_KEY_LENGTH)].slice(0, MAX_SENT_KEY_LENGTH).join("").replace(/[\p{Surrogate}\p{Cc}]/gu, "\ufffd");
-    }
-    /** Takes the field out of a reserve if it was refused for it, and reports whether it was. */
-    dropIfUnsupported({ code, detail }, reserve) {
-        if (reserve.sentKey === undefined || code !== "invalid_request" || !detail.includes("sentKey is not a member"))
-            return false;
-        reserve.sentKey = undefined;
-        this.omitUntil = now() + OMIT_SENT_KEY_FOR;
-        return true;
-    }
+/** Returns the field `sentKey` of a reserve. */
+export function sanitizeSentKey(sent, stored) {
+    if (typeof sent !== "string" || !sent || sent === stored)
+        return undefined;
+    return [...sent.slice(0, 2 * MAX_SENT_KEY_LENGTH)].slice(0, MAX_SENT_KEY_LENGTH).join("").replace(/[\p{Surrogate}\p{Cc}]/gu, "\ufffd");
 }
 const doubtReasons = new WeakMap();
 /** Gives an error that this package has made the reason to record if it leaves a key uncertain. */

@@ -21,11 +21,6 @@ export declare class Unanswered {
 /** The answer did not come from a node. */
 export declare class Unreadable extends Error {
 }
-/** A refusal that did not come from a node. */
-export declare class Stranger extends Unreadable {
-    readonly status: number;
-    constructor(message: string, status: number);
-}
 /** A call, as it is sent in every try. */
 export interface Request {
     op: string;

@@ -42,13 +42,6 @@ export class Unanswered {
 /** The answer did not come from a node. */
 export class Unreadable extends Error {
 }
-/** A refusal that did not come from a node. */
-export class Stranger extends Unreadable {
-    constructor(message, status) {
-        super(message);
-        this.status = status;
-    }
-}
 /** What the failed tries of a call have shown. */
 class Failures {
     constructor() {
@@ -258,8 +251,8 @@ function problemOf(node, { status, head, body, text }) {
     const strange = `${node} answered ${status} (${head.header("Content-Type")}), and the response is not from an onced node`;
     const code = { 413: "request_too_large", 401: "unauthorized", 403: "forbidden" }[status];
     if (code)
-        return refused(code, strange, { cause: new Stranger(strange, status) });
+        return refused(code, strange, { cause: new Unreadable(strange) });
     if (status < 500 && status !== 429)
-        throw new Stranger(strange, status);
+        throw new Unreadable(strange);
     return refused("idempotency_unavailable", strange, { applied: "unknown", retryAfter });
 }

@@ -48,7 +48,7 @@ export declare class Protocol {
     send(base: string, message: Message, timeout: number): InFlightRequest<NodeResponse>;
     private buildRequestHeaders;
     private checkAndParseResponse;
-    /** A response without the header comes from a proxy, from version 0.1.0, or from a node that is starting. */
+    /** A response without the header comes from a proxy, or from a node that is starting. */
     private throwIfOtherClusterLineage;
     private adoptGenerationOrThrowIfStale;
 }

@@ -4,7 +4,7 @@ import type { Warn } from "./warnings.js";
 const MISSING_ID_HINT = "only a call with redriveFor has one, and it does not pass to the guarded calls inside";
 
 /** Returns the effect id of an attempt, without a warning if it has none. */
-export const attemptEffectIdWithoutWarning = (attempt: Pick<Attempt, "effectId">): string | undefined =>
+const attemptEffectIdWithoutWarning = (attempt: Pick<Attempt, "effectId">): string | undefined =>
   ("effectId" in attempt ? attempt.effectId : undefined);
 
 /**

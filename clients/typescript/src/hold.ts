@@ -142,7 +142,7 @@ export class Hold {
   }
 
   /** Makes sure that the work starts in the first 80 % of the lease. Otherwise it releases the key, or calls `giveBack` if it cannot for now. */
-  async begin(giveBack?: (why: unknown) => void): Promise<void> {
+  async begin(giveBack?: () => void): Promise<void> {
     let why: unknown;
     try {
       for (let tries = 0; tries < 3 && !this.call.signal?.aborted; tries++) {
@@ -159,7 +159,7 @@ export class Hold {
       await this.cluster.settle("release", "released", this.body({ reason: "nothing ran" }));
     } catch (e) {
       if (this.takenOver(e)) throw await this.doubt(why);
-      if (isTemporary(e)) giveBack?.(e);
+      if (isTemporary(e)) giveBack?.();
     }
     throw this.told(new NotStarted("nothing was started, and the key was given back", { cause: why }));
   }
@@ -237,7 +237,7 @@ export class Hold {
   async fail(error: Failed, prepared?: Pick<Result, "json">): Promise<OncedError> {
     if (this.attempt.redrives && !error.allAttempts) return this.doubt(error); // an earlier attempt may have succeeded
     this.end();
-    // Nodes that give no effectId do not know allAttempts.
+    // Without an effectId the cluster may be below feature level 3, and refuse allAttempts.
     const body = this.outcome({ errorCode: error.code, allAttempts: (error.allAttempts && Boolean(this.attempt.redriveUntil)) || undefined });
     try {
       await this.conclude("fail", body, error.response === undefined && !prepared ? undefined : responseOf((prepared ?? resultOf(error.response, this.warn)).json));
@@ -275,9 +275,7 @@ export class Hold {
    */
   private async doubt(cause: unknown): Promise<OncedError> {
     this.end();
-    const say = (unbound?: true): Promise<Answer> => this.cluster.settle("doubt", "doubted", this.body({ reason: reasonOf(cause), unbound }));
-    // A node of 0.9.0 refuses the member.
-    const said = this.unbindsIfNotApplied ? say(true).catch((e: Refused) => (e.code === "invalid_request" ? say() : Promise.reject(e))) : say();
+    const said = this.cluster.settle("doubt", "doubted", this.body({ reason: reasonOf(cause), unbound: this.unbindsIfNotApplied || undefined }));
     this.cluster.background.start(said);
     await sleep(DOUBT_PATIENCE, undefined, said);
     const { key, token, redriveUntil } = this.attempt;

@@ -53,13 +53,6 @@ export class Unanswered {
 /** The answer did not come from a node. */
 export class Unreadable extends Error {}
 
-/** A refusal that did not come from a node. */
-export class Stranger extends Unreadable {
-  constructor(message: string, readonly status: number) {
-    super(message);
-  }
-}
-
 /** A call, as it is sent in every try. */
 export interface Request {
   op: string;
@@ -297,7 +290,7 @@ function problemOf(node: string, { status, head, body, text }: NodeResponse): Re
   if (status === 400 && text().includes("speaks HTTPS")) throw new Unreadable(`${node} expects TLS: use https://`);
   const strange = `${node} answered ${status} (${head.header("Content-Type")}), and the response is not from an onced node`;
   const code = ({ 413: "request_too_large", 401: "unauthorized", 403: "forbidden" } as Record<number, string>)[status];
-  if (code) return refused(code, strange, { cause: new Stranger(strange, status) });
-  if (status < 500 && status !== 429) throw new Stranger(strange, status);
+  if (code) return refused(code, strange, { cause: new Unreadable(strange) });
+  if (status < 500 && status !== 429) throw new Unreadable(strange);
   return refused("idempotency_unavailable", strange, { applied: "unknown", retryAfter });
 }

@@ -100,7 +100,7 @@ export class Protocol {
     return { status, head, body: tryParseJson(text), text: () => text, sent };
   }
 
-  /** A response without the header comes from a proxy, from version 0.1.0, or from a node that is starting. */
+  /** A response without the header comes from a proxy, or from a node that is starting. */
   private throwIfOtherClusterLineage(base: string, reported?: string | null): void {
     if (!reported || this.configuredLineage === "any" || (this.lineage ??= reported) === reported) return;
     const remedy = this.configuredLineage ? "correct the option lineage or ONCED_LINEAGE" : "restart this program";

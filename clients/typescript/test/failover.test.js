@@ -41,7 +41,7 @@ test("a client keeps the first lineage, and learns nothing from another cluster"
   const error = await client.once({ key: newKey() }, mustNotRun).catch((e) => e);
   assert.deepEqual([error instanceof Unavailable, error.code, error.applied], [true, "wrong_cluster", "no"]);
   assert.match(error.message, /http:\/\/a .*theirs.*ours.*restart/);
-  hosts.b = {}; // version 0.1.0
+  hosts.b = {}; // a node that is starting names no lineage
   assert.equal(await client.once({ key: newKey() }, () => 7), 7);
 });
 

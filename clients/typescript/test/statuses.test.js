@@ -166,14 +166,6 @@ test("a refusal of a redrive does not unbind", async (t) => {
   assert.deepEqual([status, unbound, doubtReason], ["uncertain", undefined, "the response was 403"]);
 });
 
-test("a node that refuses unbound still gets the doubt", async (t) => {
-  captureWarnings(t);
-  const refusal = { status: 400, headers: { "Content-Type": "application/problem+json" }, text: '{"status": 400, "code": "invalid_request"}' };
-  const { url } = await startProxy(t, ({ op, body }, forward) => (op === "doubt" && body.unbound ? refusal : forward()));
-  const client = onced(url, { namespace: (await newClient()).cluster.nodes.namespace, discovery: false, batch: false });
-  assert.match((await outcomeOf(client, 403)).join(), /^uncertain,false,.*403 without/);
-});
-
 test("the probe asks when the lease has ended, and lets the real customer pay", async (t) => {
   captureWarnings(t);
   for (const [status, body, atFirst, atLast] of [[403, "", 409, 201], [429, "", 409, 201], [403, "other", 422, 201], [429, "other", 422, 422]]) {

@@ -120,24 +120,3 @@ test("a sent key or an id that the API would refuse fails no call", async (t) =>
   for (const text of ["a\nb", "\ud800", "x".repeat(2 << 20), 7]) assert.equal(await client.once({ key: newKey(), sentKey: text, correlationId: text }, () => 1), 1);
   assert.match(logged.join("\n"), /^onced: a correlationId is left out[^\n]*$/);
 });
-
-for (const unknown of [["sentKey"], ["sentKey", "redriveFor"], ["redriveFor", "sentKey"]]) {
-  test(`a node that does not know ${unknown.join(" and ")} costs no other field, and is asked again after a minute`, async (t) => {
-    captureWarnings(t);
-    const cluster = new Cluster(), answer = cluster.answer.bind(cluster), client = cluster.client(), real = performance.now.bind(performance), sent = [];
-    cluster.answer = (method, path, body) => {
-      if (path.endsWith("/reserve")) sent.push(body);
-      const name = unknown.find((field) => field in body);
-      return name ? [400, { status: 400, code: "invalid_request", detail: `${name} is not a member of this request` }] : answer(method, path, body);
-    };
-    async function triesWithSentKey() {
-      const sentKey = `pay:${newKey()}@example.com`;
-      assert.equal(await client.once({ key: await keyOf(sentKey), sentKey, redriveFor: "1h" }, () => 7), 7);
-      assert.equal(sent.at(-1).redriveFor !== undefined, !unknown.includes("redriveFor"));
-      return sent.splice(0).some((body) => "sentKey" in body);
-    }
-    assert.deepEqual([await triesWithSentKey(), await triesWithSentKey()], [true, false]);
-    t.mock.method(performance, "now", () => real() + 61_000);
-    assert.equal(await triesWithSentKey(), true);
-  });
-}

@@ -2,8 +2,6 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.AbandonQueue = void 0;
 const backlog_js_1 = require("./backlog.js");
-const errors_js_1 = require("./errors.js");
-const nodes_js_1 = require("./nodes.js");
 const platform_js_1 = require("./platform.js");
 const retries_js_1 = require("./retries.js");
 const warnings_js_1 = require("./warnings.js");
@@ -12,14 +10,6 @@ const MAX_CONCURRENT_ABANDONS = 128;
 const ROUND_DURATION = 1000; // ms after which a round leaves the rest to the next one
 const REQUEST_TIMEOUT = 5000; // ms that a request may take, and that `flush` waits for a silent cluster
 const MAX_RESERVE_DELAY = 30_000; // ms for which a reserve without a deadline may be under way
-const UNSUPPORTED_RECHECK_INTERVAL = 60_000; // ms for which a cluster that lacks abandon is not asked again
-function isProxyRouteRefusal(error) {
-    const { cause } = error;
-    return cause instanceof nodes_js_1.Stranger && [403, 404, 405].includes(cause.status);
-}
-function isAbandonUnsupported({ code, detail }) {
-    return code === "upgrade_needed" || code === "route_not_found" || (code === "invalid_request" && detail.includes("op must be"));
-}
 class AbandonQueue {
     constructor(cluster, maxClaims = MAX_CLAIMS) {
         this.cluster = cluster;
@@ -29,7 +19,6 @@ class AbandonQueue {
         this.scheduled = new Map(); // from when each is due
         this.awaitsNextRound = false; // the last round has left claims for the next one
         this.lastProgressAt = -Infinity; // when a claim was last added or decided
-        this.unsupportedUntil = -Infinity;
     }
     get size() {
         return this.due.size + this.scheduled.size;
@@ -38,8 +27,6 @@ class AbandonQueue {
         return Math.min(REQUEST_TIMEOUT, this.cluster.settleTimeout);
     }
     add(claim) {
-        if ((0, platform_js_1.now)() < this.unsupportedUntil)
-            return this.releaseOnOlderCluster(claim);
         if (this.size >= this.maxClaims)
             return this.logDroppedClaim(claim, `${this.size} claims already wait to be given back`);
         this.scheduled.set(claim, Infinity);
@@ -103,43 +90,19 @@ class AbandonQueue {
     /** Reports whether the cluster has decided. */
     async tryAbandon(claim, deadline, oneRound) {
         try {
-            if ((0, platform_js_1.now)() < this.unsupportedUntil)
-                this.releaseOnOlderCluster(claim);
-            else
-                this.scheduleRecheckIfUnclaimed(claim, await this.abandonRulingOutProxyOutage(claim, deadline, oneRound));
+            this.scheduleRecheckIfUnclaimed(claim, await this.cluster.abandon(claim.body, deadline, oneRound));
         }
         catch (e) {
-            if ((0, backlog_js_1.isTemporary)(e) && !isProxyRouteRefusal(e)) {
+            if ((0, backlog_js_1.isTemporary)(e)) {
                 this.due.delete(claim);
                 this.due.add(claim); // to the end, so that it cannot block the others
                 return false;
             }
-            if (isProxyRouteRefusal(e) || isAbandonUnsupported(e)) {
-                this.unsupportedUntil = (0, platform_js_1.now)() + UNSUPPORTED_RECHECK_INTERVAL;
-                this.releaseOnOlderCluster(claim);
-            }
-            else {
-                this.logDroppedClaim(claim, (0, warnings_js_1.messageOf)(e));
-            }
+            this.logDroppedClaim(claim, (0, warnings_js_1.messageOf)(e));
         }
         this.due.delete(claim);
         this.lastProgressAt = (0, platform_js_1.now)();
         return true;
-    }
-    /** Distinguishes a proxy that lacks the route from one that has no node to send to, which may answer 404 as well. */
-    async abandonRulingOutProxyOutage({ body }, deadline, oneRound) {
-        try {
-            return await this.cluster.abandon(body, deadline, oneRound);
-        }
-        catch (e) {
-            if (!isProxyRouteRefusal(e))
-                throw e;
-        }
-        await this.cluster.pingWithEmptyReserve(body.attemptId, deadline, oneRound).catch((e) => {
-            if ((0, backlog_js_1.isTemporary)(e) || isProxyRouteRefusal(e))
-                throw (0, errors_js_1.refused)("idempotency_unavailable", "the proxy reaches no node");
-        });
-        return this.cluster.abandon(body, deadline, oneRound); // the nodes may have returned just now
     }
     /** "No such claim" is final only once no try of the reserve can arrive any more. */
     scheduleRecheckIfUnclaimed(claim, { outcome, time }) {
@@ -151,12 +114,6 @@ class AbandonQueue {
         tries.undated = false;
         if (time <= tries.deadline)
             this.scheduled.set(claim, (0, platform_js_1.now)() + tries.deadline - time + 1);
-    }
-    releaseOnOlderCluster(claim) {
-        this.cluster.background.start(claim.formerly().catch((e) => {
-            if ((0, backlog_js_1.isTemporary)(e))
-                this.logDroppedClaim(claim, (0, warnings_js_1.messageOf)(e)); // any other refusal says that the attempt holds no claim
-        }));
     }
     logDroppedClaim({ body }, why) {
         (0, warnings_js_1.logError)(`${body.key} ran nothing, but may have been claimed and could not be given back (${why}): ${this.manualResolveHint}`);

@@ -33,8 +33,6 @@ function shouldRetryUnbatched({ status }) {
     return status >= 400 && status < 500 && status !== 429;
 }
 /** Returns for how many milliseconds no batch is sent to a node after this response. A cluster that is slow or busy goes on getting batches. */
-function noBatchingMsAfterFailure({ status, body }) {
-    if ([429, 502, 503, 504].includes(status))
-        return 0;
-    return body?.detail === 'query: unknown parameter "joined"' ? 30_000 : 1000;
+function noBatchingMsAfterFailure({ status }) {
+    return [429, 502, 503, 504].includes(status) ? 0 : 1000;
 }

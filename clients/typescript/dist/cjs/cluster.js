@@ -5,7 +5,6 @@ const background_js_1 = require("./background.js");
 const backlog_js_1 = require("./backlog.js");
 const canonical_js_1 = require("./canonical.js");
 const duration_js_1 = require("./duration.js");
-const effectid_js_1 = require("./effectid.js");
 const errors_js_1 = require("./errors.js");
 const addedfields_js_1 = require("./addedfields.js");
 const abandonqueue_js_1 = require("./abandonqueue.js");
@@ -34,7 +33,6 @@ class Cluster {
         this.doubtFirstSeenAt = new Map(); // when attempts were first known to be in doubt
         this.requestClasses = new requestclasses_js_1.RequestClassMismatchWarner();
         this.background = shared?.background ?? new background_js_1.Background();
-        this.sentKeys = shared?.sentKeys ?? new naming_js_1.CallersOriginalKeyField();
         this.abortableClaims = shared?.abortableClaims ?? new Map();
         this.backlog = shared?.backlog ?? new backlog_js_1.OutcomeRetryQueue({
             namespace: nodes.namespace,
@@ -45,9 +43,6 @@ class Cluster {
         this.giveBacks = shared?.giveBacks ?? new abandonqueue_js_1.AbandonQueue({
             namespace: nodes.namespace, background: this.background, settleTimeout,
             abandon: (body, deadline, oneRound) => this.sendAbandon(body, deadline, oneRound),
-            pingWithEmptyReserve: (attemptId, deadline, oneRound) => this.nodes.call({ op: "reserve", body: { key: "", attemptId }, deadline, oneRound }, () => {
-                throw new nodes_js_1.Unreadable("the response accepts a reserve without a key");
-            }),
             idle: () => nodes.idle(),
         });
     }
@@ -71,7 +66,6 @@ class Cluster {
         await this.backlog.flush(LAST_TRY_TIMEOUT);
         this.backlog.report();
         await this.giveBacks.flush(LAST_TRY_TIMEOUT);
-        await this.background.idle(); // with an older cluster, claims are released in the background
         this.giveBacks.report();
         await this.nodes.idle();
     }
@@ -161,7 +155,7 @@ class Cluster {
             throw (0, errors_js_1.refused)("invalid_request", e.message, { cause: e });
         }
         if (call.sentKey !== undefined)
-            reserve.sentKey = this.sentKeys.sanitizeOrOmit(call.sentKey, call.key);
+            reserve.sentKey = (0, naming_js_1.sanitizeSentKey)(call.sentKey, call.key);
         if ((0, naming_js_1.isValidCorrelationId)(call.correlationId))
             reserve.correlationId = call.correlationId;
         else if (call.correlationId)
@@ -182,12 +176,8 @@ class Cluster {
             if (granted.body.outcome === "replayed")
                 return { record: granted.body.record, response: () => (0, jsontext_js_1.rawJsonMember)((0, jsontext_js_1.rawJsonMember)(granted.text(), "record"), "response") };
             const hold = new hold_js_1.Hold(this, granted, call);
-            if (call.redriveFor !== undefined && !(0, effectid_js_1.attemptEffectIdWithoutWarning)(hold.attempt) && !call.idOptional) {
-                hold.attempt.effectId = (0, platform_js_1.randomId)();
-                this.warn(`${hold.attempt.key} runs with the random effectId ${hold.attempt.effectId}, which its record does not keep`, hold.attempt.effectId);
-            }
             if (!hold.beginAtOnce())
-                await hold.begin((why) => this.queueAbandonOfPossibleClaim(reserve, generation, tries, makeRejectingCallback(why)));
+                await hold.begin(() => this.queueAbandonOfPossibleClaim(reserve, generation, tries));
             return { hold };
         }
         catch (e) {
@@ -196,13 +186,11 @@ class Cluster {
             e.key ??= call.key;
             if (e.code === "idempotency_key_invalid")
                 e.message += `; ${keys_js_1.INVALID_KEY_HINT}`;
-            if (tries.any && e instanceof errors_js_1.Unavailable) {
+            if (tries.any && e instanceof errors_js_1.Unavailable)
                 e.applied = "unknown";
-                this.queueAbandonOfPossibleClaim(reserve, generation, tries, this.makeReserveThenReleaseFallback(reserve));
-            }
-            else if (tries.any && !(e instanceof errors_js_1.Conflict || e instanceof errors_js_1.Expired)) {
-                this.queueAbandonOfPossibleClaim(reserve, generation, tries, doNothing); // an earlier try may yet get the key that this one was refused
-            }
+            // An earlier try may yet get the key that this one was refused.
+            if (tries.any && !(e instanceof errors_js_1.Conflict || e instanceof errors_js_1.Expired))
+                this.queueAbandonOfPossibleClaim(reserve, generation, tries);
             if (e.code === "idempotency_uncertain") {
                 const why = reserve.redriveFor && e.detail ? ` (${e.detail})` : "";
                 throw new errors_js_1.Uncertain(`${e.key}: an earlier attempt may have done it: check its outcome, then run onced resolve${why}`, e.key, undefined, { cause: e });
@@ -228,8 +216,6 @@ class Cluster {
                 return await this.reserveWaitingIfInFlight(reserve, deadline, waitUntil, call.signal, tries);
             }
             catch (e) {
-                if (e instanceof errors_js_1.Refused && this.sentKeys.dropIfUnsupported(e, reserve))
-                    continue;
                 if (!(e instanceof errors_js_1.Refused) || seen.has(e.code))
                     throw e;
                 seen.add(e.code);
@@ -248,13 +234,6 @@ class Cluster {
                     if (former === reserve.requestHash)
                         throw e;
                     reserve.requestHash = former;
-                }
-                else if (reserve.redriveFor && (e.code === "upgrade_needed" || (e.code === "invalid_request" && e.detail.includes("redriveFor is not a member")))) {
-                    if (!call.idOptional && (await this.namespace()).policy.onLeaseExpiry === "rerun") {
-                        throw (0, errors_js_1.refused)("upgrade_needed", "redriveFor needs feature level 3: with onLeaseExpiry rerun this cluster would repeat the work with another effectId");
-                    }
-                    this.warn("redriveFor needs feature level 3: until the cluster is upgraded, uncertain keys need an operator");
-                    delete reserve.redriveFor;
                 }
                 else {
                     throw e;
@@ -384,8 +363,8 @@ class Cluster {
         });
     }
     /** Abandons the claim that an attempt may hold. Its work must never begin. */
-    queueAbandonOfPossibleClaim({ key, formerKeys, attemptId }, generation, tries, formerly) {
-        this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries, formerly });
+    queueAbandonOfPossibleClaim({ key, formerKeys, attemptId }, generation, tries) {
+        this.giveBacks.add({ body: { key, formerKeys, attemptId, generation }, tries });
     }
     sendAbandon(body, deadline, oneRound) {
         return this.nodes.call({ op: "abandon", body, deadline, oneRound }, ({ body: { outcome }, head }) => {
@@ -395,26 +374,8 @@ class Cluster {
             throw new nodes_js_1.Unreadable("the response does not match this call");
         });
     }
-    /**
-     * Returns a function that releases a claim below feature level 6. Its time is limited, counted from now,
-     * because a late reserve could take over the claim of another holder.
-     */
-    makeReserveThenReleaseFallback(reserve) {
-        const deadline = (0, platform_js_1.now)() + this.settleTimeout;
-        return async () => {
-            if ((0, platform_js_1.now)() >= deadline)
-                throw (0, errors_js_1.refused)("idempotency_unavailable", "it is too late for a cluster below feature level 6");
-            const { body } = await this.reserveWaitingIfInFlight({ ...reserve, sentKey: undefined }, deadline, 0);
-            if (body.outcome !== "reserved")
-                return;
-            const [op, outcome] = body.redrives ? ["doubt", "doubted"] : ["release", "released"]; // a redrive cannot release
-            await this.settle(op, outcome, { key: body.record.key, token: body.token, reason: "the response to the claim was lost; nothing ran" });
-        };
-    }
 }
 exports.Cluster = Cluster;
-const doNothing = async () => undefined;
-const makeRejectingCallback = (why) => () => Promise.reject(why);
 /** Checks a 2xx response: the work may start only if this attempt was granted this key. */
 function checkReserveResponse(reserve, response) {
     const { outcome, record, attemptId, token, leaseRemainingMs } = response.body;

@@ -1,11 +1,10 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.warningOfMissingId = exports.attemptEffectIdWithoutWarning = void 0;
+exports.warningOfMissingId = void 0;
 exports.effectIdWith = effectIdWith;
 const MISSING_ID_HINT = "only a call with redriveFor has one, and it does not pass to the guarded calls inside";
 /** Returns the effect id of an attempt, without a warning if it has none. */
 const attemptEffectIdWithoutWarning = (attempt) => ("effectId" in attempt ? attempt.effectId : undefined);
-exports.attemptEffectIdWithoutWarning = attemptEffectIdWithoutWarning;
 /**
  * Returns the effect id and the suffix, with nothing between them. Send it as the receiver's
  * idempotency key, with another suffix for each effect. Throws an ordinary error if there is no id.
@@ -15,7 +14,7 @@ function effectIdWith(attempt, suffix = "") {
         throw new TypeError(`the suffix of an effect id is a string, not ${String(suffix)}`);
     if (typeof attempt !== "object" || attempt === null)
         throw new Error(`there is no attempt, and so no effect id: ${MISSING_ID_HINT}`);
-    const id = (0, exports.attemptEffectIdWithoutWarning)(attempt);
+    const id = attemptEffectIdWithoutWarning(attempt);
     // Not NotStarted: the work may have had other effects by now.
     if (!id)
         throw new Error(`${attempt.key} has no effect id: ${MISSING_ID_HINT}`);

@@ -1,35 +1,20 @@
 "use strict";
+// What lets an operator find the request of an unsettled key. None of it decides anything, or fails a call.
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.reasonOf = exports.CallersOriginalKeyField = exports.isValidCorrelationId = void 0;
+exports.reasonOf = exports.isValidCorrelationId = void 0;
+exports.sanitizeSentKey = sanitizeSentKey;
 exports.withDoubtReason = withDoubtReason;
 exports.describeCauseChainTypes = describeCauseChainTypes;
-const platform_js_1 = require("./platform.js");
 const MAX_SENT_KEY_LENGTH = 255; // characters
-const OMIT_SENT_KEY_FOR = 60_000; // ms
 const MAX_CAUSE_DEPTH = 4; // errors that are looked at, each the cause of the one before
 const isValidCorrelationId = (id) => typeof id === "string" && /^[ -~]{1,128}$/.test(id);
 exports.isValidCorrelationId = isValidCorrelationId;
-/** Sends keys as their callers sent them, unless a node of 0.3.0 or older has just refused one. */
-class CallersOriginalKeyField {
-    constructor() {
-        this.omitUntil = -Infinity;
-    }
-    /** Returns the field `sentKey` of a reserve. */
-    sanitizeOrOmit(sent, stored) {
-        if (typeof sent !== "string" || !sent || sent === stored || (0, platform_js_1.now)() < this.omitUntil)
-            return undefined;
-        return [...sent.slice(0, 2 * MAX_SENT_KEY_LENGTH)].slice(0, MAX_SENT_KEY_LENGTH).join("").replace(/[\p{Surrogate}\p{Cc}]/gu, "\ufffd");
-    }
-    /** Takes the field out of a reserve if it was refused for it, and reports whether it was. */
-    dropIfUnsupported({ code, detail }, reserve) {
-        if (reserve.sentKey === undefined || code !== "invalid_request" || !detail.includes("sentKey is not a member"))
-            return false;
-        reserve.sentKey = undefined;
-        this.omitUntil = (0, platform_js_1.now)() + OMIT_SENT_KEY_FOR;
-        return true;
-    }
+/** Returns the field `sentKey` of a reserve. */
+function sanitizeSentKey(sent, stored) {
+    if (typeof sent !== "string" || !sent || sent === stored)
+        return undefined;
+    return [...sent.slice(0, 2 * MAX_SENT_KEY_LENGTH)].slice(0, MAX_SENT_KEY_LENGTH).join("").replace(/[\p{Surrogate}\p{Cc}]/gu, "\ufffd");
 }
-exports.CallersOriginalKeyField = CallersOriginalKeyField;
 const doubtReasons = new WeakMap();
 /** Gives an error that this package has made the reason to record if it leaves a key uncertain. */
 function withDoubtReason(error, reason) {

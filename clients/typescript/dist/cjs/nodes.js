@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Nodes = exports.Stranger = exports.Unreadable = exports.Unanswered = void 0;
+exports.Nodes = exports.Unreadable = exports.Unanswered = void 0;
 const connections_js_1 = require("./connections.js");
 const discovery_js_1 = require("./discovery.js");
 const endpoints_js_1 = require("./endpoints.js");
@@ -47,14 +47,6 @@ exports.Unanswered = Unanswered;
 class Unreadable extends Error {
 }
 exports.Unreadable = Unreadable;
-/** A refusal that did not come from a node. */
-class Stranger extends Unreadable {
-    constructor(message, status) {
-        super(message);
-        this.status = status;
-    }
-}
-exports.Stranger = Stranger;
 /** What the failed tries of a call have shown. */
 class Failures {
     constructor() {
@@ -265,8 +257,8 @@ function problemOf(node, { status, head, body, text }) {
     const strange = `${node} answered ${status} (${head.header("Content-Type")}), and the response is not from an onced node`;
     const code = { 413: "request_too_large", 401: "unauthorized", 403: "forbidden" }[status];
     if (code)
-        return (0, errors_js_1.refused)(code, strange, { cause: new Stranger(strange, status) });
+        return (0, errors_js_1.refused)(code, strange, { cause: new Unreadable(strange) });
     if (status < 500 && status !== 429)
-        throw new Stranger(strange, status);
+        throw new Unreadable(strange);
     return (0, errors_js_1.refused)("idempotency_unavailable", strange, { applied: "unknown", retryAfter });
 }

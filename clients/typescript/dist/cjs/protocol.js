@@ -77,7 +77,7 @@ class Protocol {
             this.clusterTimeSample = { clusterMs, sent };
         return { status, head, body: tryParseJson(text), text: () => text, sent };
     }
-    /** A response without the header comes from a proxy, from version 0.1.0, or from a node that is starting. */
+    /** A response without the header comes from a proxy, or from a node that is starting. */
     throwIfOtherClusterLineage(base, reported) {
         if (!reported || this.configuredLineage === "any" || (this.lineage ??= reported) === reported)
             return;

@@ -1,5 +1,4 @@
 import { ms } from "../duration.js";
-import { attemptEffectIdWithoutWarning } from "../effectid.js";
 import { Conflict, InFlight, OncedError, Refused, Uncertain } from "../errors.js";
 import { sha256 } from "../platform.js";
 import { untilKnown } from "../probe.js";
@@ -15,7 +14,7 @@ import { httpOperationName, operationsForPathSpellings, redirectTargetPath, isEq
 import { PolicyCache } from "./policy.js";
 import { problemResponse, tooLarge } from "./problem.js";
 import { OMITTED_HEADER, buildReplayResponse, describeLoss } from "./record.js";
-import { validateGuardOptions, effectIdHeaderName, keyHeaderName, guardedMethods, effectIdReplacesKeyHeader } from "./rules.js";
+import { validateGuardOptions, effectIdHeaderName, keyHeaderName, guardedMethods } from "./rules.js";
 import { Run, runOfRequest } from "./run.js";
 import { deriveKeysAndCredentialHashes, requireCallerIdentity, keyHeaderAsLatin1AndUtf8 } from "./sender.js";
 import { CookieAndCredentialWarner } from "./sessions.js";
@@ -166,9 +165,7 @@ export class Guard {
         if (this.rules.redriveFor === undefined)
             return;
         changes.set(RECORD_HEADER, hold.attempt.key);
-        const effectId = attemptEffectIdWithoutWarning(hold.attempt);
-        if (effectId || !effectIdReplacesKeyHeader(this.rules))
-            changes.set(effectIdHeaderName(this.rules), effectId);
+        changes.set(effectIdHeaderName(this.rules), hold.attempt.effectId);
     }
     /** Reports whether a gateway that forwarded the request says that it holds this record. */
     async isKeyHeldByGateway({ headers }, key) {
@@ -203,7 +200,6 @@ export class Guard {
             operation: await httpOperationName(request.method, request.path),
             request: await requestDigestInput(request, this.cluster.warn), formerRequest: () => legacyRequestDigestInput(request),
             ttl: rules.ttl, lease: rules.lease ?? DEFAULT_LEASE, redriveFor: rules.redriveFor,
-            idOptional: effectIdHeaderName(rules) === this.keyHeader, // without an id the handler still gets the caller's key
         };
         let respelled, probed = false;
         for (let policyChanges = 0;;) {

@@ -40,7 +40,7 @@ const DEFAULT_KEY_HEADER = "Idempotency-Key";
 export const keyHeaderName = (rules) => headerName(rules.keyHeader ?? DEFAULT_KEY_HEADER);
 export const effectIdHeaderName = (rules) => headerName(rules.effectHeader ?? DEFAULT_KEY_HEADER);
 /** Reports whether the effect id goes into a header in which callers send a key. */
-export const effectIdReplacesKeyHeader = (rules) => [DEFAULT_KEY_HEADER, keyHeaderName(rules)].includes(effectIdHeaderName(rules));
+const effectIdReplacesKeyHeader = (rules) => [DEFAULT_KEY_HEADER, keyHeaderName(rules)].includes(effectIdHeaderName(rules));
 /** Throws if the rules cannot work. */
 export function validateGuardOptions(rules) {
     if (rules?.caller !== "none" && typeof rules?.caller !== "function") {

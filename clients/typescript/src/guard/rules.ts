@@ -110,7 +110,7 @@ export const keyHeaderName = <R>(rules: Rules<R>): string => headerName(rules.ke
 export const effectIdHeaderName = <R>(rules: Rules<R>): string => headerName(rules.effectHeader ?? DEFAULT_KEY_HEADER);
 
 /** Reports whether the effect id goes into a header in which callers send a key. */
-export const effectIdReplacesKeyHeader = <R>(rules: Rules<R>): boolean => [DEFAULT_KEY_HEADER, keyHeaderName(rules)].includes(effectIdHeaderName(rules));
+const effectIdReplacesKeyHeader = <R>(rules: Rules<R>): boolean => [DEFAULT_KEY_HEADER, keyHeaderName(rules)].includes(effectIdHeaderName(rules));
 
 /** Throws if the rules cannot work. */
 export function validateGuardOptions<R>(rules: Rules<R>): void {

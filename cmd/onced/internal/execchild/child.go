@@ -47,10 +47,6 @@ func (c *Child) Run(ctx context.Context, a client.Attempt) (Result, error) {
 	cmd := exec.Command(c.Args[0], c.Args[1:]...)
 	if a.EffectID != "" {
 		cmd.Env = append(cmd.Environ(), "ONCED_EFFECT_ID="+a.EffectID)
-		if a.RedriveUntil.IsZero() {
-			fmt.Fprintf(c.Warnings, "onced: --redrive-for has no effect below feature level 3 (onced upgrade finish); "+
-				"this run has the random effect id %s\n", a.EffectID)
-		}
 	}
 
 	stdout, err := newRecordingOutputPipe("standard output", c.Stdout, c.RecordLimit)

@@ -2,7 +2,6 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Guard = void 0;
 const duration_js_1 = require("../duration.js");
-const effectid_js_1 = require("../effectid.js");
 const errors_js_1 = require("../errors.js");
 const platform_js_1 = require("../platform.js");
 const probe_js_1 = require("../probe.js");
@@ -169,9 +168,7 @@ class Guard {
         if (this.rules.redriveFor === undefined)
             return;
         changes.set(RECORD_HEADER, hold.attempt.key);
-        const effectId = (0, effectid_js_1.attemptEffectIdWithoutWarning)(hold.attempt);
-        if (effectId || !(0, rules_js_1.effectIdReplacesKeyHeader)(this.rules))
-            changes.set((0, rules_js_1.effectIdHeaderName)(this.rules), effectId);
+        changes.set((0, rules_js_1.effectIdHeaderName)(this.rules), hold.attempt.effectId);
     }
     /** Reports whether a gateway that forwarded the request says that it holds this record. */
     async isKeyHeldByGateway({ headers }, key) {
@@ -206,7 +203,6 @@ class Guard {
             operation: await (0, operation_js_1.httpOperationName)(request.method, request.path),
             request: await (0, digest_js_1.requestDigestInput)(request, this.cluster.warn), formerRequest: () => (0, digest_js_1.legacyRequestDigestInput)(request),
             ttl: rules.ttl, lease: rules.lease ?? DEFAULT_LEASE, redriveFor: rules.redriveFor,
-            idOptional: (0, rules_js_1.effectIdHeaderName)(rules) === this.keyHeader, // without an id the handler still gets the caller's key
         };
         let respelled, probed = false;
         for (let policyChanges = 0;;) {

@@ -67,7 +67,5 @@ export declare const MUTATING_METHODS: string[];
 export declare function guardedMethods<R>({ methods }: Rules<R>): string[];
 export declare const keyHeaderName: <R>(rules: Rules<R>) => string;
 export declare const effectIdHeaderName: <R>(rules: Rules<R>) => string;
-/** Reports whether the effect id goes into a header in which callers send a key. */
-export declare const effectIdReplacesKeyHeader: <R>(rules: Rules<R>) => boolean;
 /** Throws if the rules cannot work. */
 export declare function validateGuardOptions<R>(rules: Rules<R>): void;

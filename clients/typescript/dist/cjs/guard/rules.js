@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.effectIdReplacesKeyHeader = exports.effectIdHeaderName = exports.keyHeaderName = exports.MUTATING_METHODS = void 0;
+exports.effectIdHeaderName = exports.keyHeaderName = exports.MUTATING_METHODS = void 0;
 exports.guardedMethods = guardedMethods;
 exports.validateGuardOptions = validateGuardOptions;
 const duration_js_1 = require("../duration.js");
@@ -48,7 +48,6 @@ const effectIdHeaderName = (rules) => (0, message_js_1.headerName)(rules.effectH
 exports.effectIdHeaderName = effectIdHeaderName;
 /** Reports whether the effect id goes into a header in which callers send a key. */
 const effectIdReplacesKeyHeader = (rules) => [DEFAULT_KEY_HEADER, (0, exports.keyHeaderName)(rules)].includes((0, exports.effectIdHeaderName)(rules));
-exports.effectIdReplacesKeyHeader = effectIdReplacesKeyHeader;
 /** Throws if the rules cannot work. */
 function validateGuardOptions(rules) {
     if (rules?.caller !== "none" && typeof rules?.caller !== "function") {
@@ -83,7 +82,7 @@ function validateGuardOptions(rules) {
         throw new TypeError('redriveFor: use "1s" to "720h"');
     if (!message_js_1.HEADER_NAME.test((0, exports.effectIdHeaderName)(rules)))
         throw new TypeError(`effectHeader: ${JSON.stringify(rules.effectHeader)} is not a header name`);
-    if (rules.probe && (0, exports.effectIdReplacesKeyHeader)(rules)) {
+    if (rules.probe && effectIdReplacesKeyHeader(rules)) {
         throw new TypeError("probe: it asks about the caller's key, which redriveFor replaces: name another header in effectHeader");
     }
 }

@@ -110,7 +110,7 @@ final class NodeProtocol {
 
     private Response checkClusterAndSyncClock(String endpoint, Response response, boolean slow) throws IOException {
         Response.Headers headers = response.headers();
-        // A response without a lineage comes from a proxy, from version 0.1.0, or from a node that is starting.
+        // A response without a lineage comes from a proxy, or from a node that is starting.
         if (!headers.lineage().isEmpty() && !"any".equals(configuredLineage)) {
             if (lineage != null && !lineage.equals(headers.lineage())) {
                 throw new WrongCluster(endpoint + " belongs to another cluster (its lineage is " + headers.lineage()

@@ -65,11 +65,8 @@ final class Nodes {
     static final class Stranger extends IllegalStateException {
         private static final long serialVersionUID = 1L;
 
-        final int status;
-
         Stranger(int status, String hint) {
             super("its response (" + status + ") is not a node's to this call" + hint);
-            this.status = status;
         }
     }
 

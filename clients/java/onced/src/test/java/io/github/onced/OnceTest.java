@@ -337,6 +337,18 @@ class OnceTest {
     }
 
     @Test
+    void redriveForFailsOnUpgradeNeededAndNeverClaimsWithoutIt() {
+        fixture.network = request -> request.body().contains("redriveFor")
+                ? ClientFixture.newReply(409, "{\"status\":409,\"code\":\"upgrade_needed\",\"applied\":\"no\"}")
+                : request.forwardToNode();
+        Call redriven = call.redriveFor(Duration.ofHours(1));
+        Refused refusal = assertThrows(Refused.class, () -> onced.once(redriven, Integer.class, count));
+        assertEquals("upgrade_needed", refusal.code());
+        assertEquals(1, fixture.countRequests("reserve"));
+        assertEquals(0, runs.get());
+    }
+
+    @Test
     void aRedriveHasTheSameEffectIdAndCannotRelease() throws Exception {
         Call redriven = call.redriveFor(Duration.ofHours(1)).waitFor(ClientFixture.LONG_TIMEOUT);
         List<String> seen = new ArrayList<>();
