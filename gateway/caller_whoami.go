@@ -68,7 +68,11 @@ func (g *Guard) identifyCallerByWhoami(q *http.Request, rule *Rule, c Caller) (s
 	}
 
 	switch {
-	case refused == nil, refused.Code != CodeCallerUnknown:
+	case refused == nil:
+	case refused.Code == CodeCallerRateLimited:
+		g.warnOnce(rule, "the service has responded to whoami with 429, so the request is refused", "url", whoamiReq.URL.Redacted(),
+			"next", "if the service limits requests by address, all callers share the gateway's limit: exempt this URL, or limit by user")
+	case refused.Code != CodeCallerUnknown:
 	case strings.HasPrefix(refused.Detail, noIdentityInResponse):
 		g.warnOnce(rule, "the service's response to whoami has no identity at the JSON pointer, so the request is refused",
 			"url", whoamiReq.URL.Redacted(), "pointer", string(pointer), "notSent", headersNotSentToWhoami(whoamiReq, q),
@@ -156,9 +160,13 @@ func (g *Guard) sendWhoamiRequest(
 
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxWhoamiBody+1))
 	switch {
-	case res.StatusCode == http.StatusUnauthorized, res.StatusCode == http.StatusForbidden, res.StatusCode/100 == 3:
+	case res.StatusCode == http.StatusUnauthorized, res.StatusCode == http.StatusForbidden,
+		res.StatusCode == http.StatusTooManyRequests, res.StatusCode/100 == 3:
 		if refusal := whoamiRefusalFromContext(question.Context()); refusal != nil {
 			refusal.saveResponse(res, body, err == nil && len(body) <= maxWhoamiBody)
+		}
+		if res.StatusCode == http.StatusTooManyRequests {
+			return "", &idem.Error{Code: CodeCallerRateLimited, Detail: "the service limits the rate of this caller; nothing was run"}
 		}
 		return "", newUnknownCallerError("the service does not know who sent the request")
 	case err != nil:

@@ -9,15 +9,15 @@ import (
 )
 
 // whoamiRefusal is what a caller gets of the response with which the service has refused to identify
-// it. The service's own clients act on that: WordPress's renews its nonce after a certain 403.
+// it. The service's own clients act on that: they refresh a token after a certain 401, WordPress's renews
+// its nonce after a certain 403, and they pause after a 429. A refusal is never cached.
 //
 // It travels in the request's context, from identifyCallerByWhoami to the code that refuses the request.
 type whoamiRefusal struct {
-	challenges []string // the lines of WWW-Authenticate
+	header http.Header // nil: the service has not refused
 
-	forbidden bool // the response was a complete 403, and the fields below are set
-	header    http.Header
-	body      []byte
+	status int // 0 after a redirect or an incomplete body: the caller then gets the guard's own error
+	body   []byte
 }
 
 type whoamiRefusalContextKey struct{}
@@ -34,15 +34,24 @@ func whoamiRefusalFromContext(ctx context.Context) *whoamiRefusal {
 }
 
 func (r *whoamiRefusal) saveResponse(res *http.Response, body []byte, complete bool) {
-	r.challenges = res.Header["Www-Authenticate"]
-	if res.StatusCode == http.StatusForbidden && complete {
-		r.forbidden, r.header, r.body = true, res.Header, body
+	*r = whoamiRefusal{header: res.Header}
+	if res.StatusCode/100 == 4 && complete {
+		r.status, r.body = res.StatusCode, body
 	}
 }
 
-// writeForbidden sends the service's 403 with only the headers that describe its body. Its cookies
+// copyRetryHeaders copies the headers that tell a caller how and when to try again.
+func (r *whoamiRefusal) copyRetryHeaders(to http.Header) {
+	for _, name := range []string{"Www-Authenticate", "Retry-After"} {
+		if lines := r.header[name]; lines != nil {
+			to[name] = lines
+		}
+	}
+}
+
+// writeResponse sends the service's status and body, with only the headers that describe the body. Its cookies
 // and CORS headers were meant for another request.
-func (r *whoamiRefusal) writeForbidden(w http.ResponseWriter) {
+func (r *whoamiRefusal) writeResponse(w http.ResponseWriter) {
 	h := w.Header()
 	if !hasContentEncoding(h) {
 		h.Set("Content-Length", strconv.Itoa(len(r.body)))
@@ -52,7 +61,7 @@ func (r *whoamiRefusal) writeForbidden(w http.ResponseWriter) {
 	}
 	h["Content-Type"] = r.header["Content-Type"] // nil keeps net/http from guessing one
 	h.Set("Cache-Control", "no-store")
-	w.WriteHeader(http.StatusForbidden)
+	w.WriteHeader(r.status)
 	_, _ = w.Write(r.body) // a caller that has disconnected will repeat its request
 }
 

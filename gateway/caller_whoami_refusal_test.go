@@ -3,7 +3,9 @@ package gateway_test
 import (
 	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/onced/onced/gateway"
@@ -28,20 +30,21 @@ func whoamiRequiringCookieAndNonce(shop *countingService) http.HandlerFunc {
 		w.Header().Set("Set-Cookie", "login=gone")
 		w.Header().Set("X-Internal", "7")
 		w.Header()["Www-Authenticate"] = []string{`Bearer realm="shop"`, "Basic"}
+		w.Header().Set("Retry-After", "60")
 
-		switch r.Header.Get("X-Wp-Nonce") {
+		nonce, number, _ := strings.Cut(r.Header.Get("X-Wp-Nonce"), " ")
+		status, _ := strconv.Atoi(number)
+		switch nonce {
 		case "fresh":
 			fmt.Fprint(w, `{"id":1}`)
 		case "stale":
-			w.WriteHeader(http.StatusForbidden)
+			w.WriteHeader(status)
 			fmt.Fprint(w, staleNonceBody)
 		case "endless":
-			w.WriteHeader(http.StatusForbidden)
+			w.WriteHeader(status)
 			fmt.Fprint(w, strings.Repeat("x", 70_000))
-		case "redirect":
-			http.Redirect(w, r, "/login", http.StatusFound)
 		default:
-			w.WriteHeader(http.StatusUnauthorized)
+			http.Redirect(w, r, "/login", http.StatusFound)
 		}
 	}
 }
@@ -88,7 +91,7 @@ func TestWhoami_WarnsIfTheJSONPointerFindsNoIdentity(t *testing.T) {
 func TestWhoami_RefusalReachesTheCaller(t *testing.T) {
 	t.Parallel()
 	var shop countingService
-	gw, _ := proxyStarter(t)(startCluster(t), whoamiRequiringCookieAndNonce(&shop), gateway.Rule{
+	gw, log := proxyStarter(t)(startCluster(t), whoamiRequiringCookieAndNonce(&shop), gateway.Rule{
 		Caller: parseCallerRule(t, "whoami:/me#/id"), Credentials: []gateway.Credential{{Kind: "header", Name: "X-WP-Nonce"}},
 	})
 	post := func(nonce string) testResponse {
@@ -101,26 +104,58 @@ func TestWhoami_RefusalReachesTheCaller(t *testing.T) {
 		return resp
 	}
 
-	resp := gw.assertStatusAndCode(post("stale"), 403, "")
-	if string(resp.body) != staleNonceBody || resp.header.Get("Content-Type") != "application/json; charset=UTF-8" {
-		t.Errorf("whoami's 403 reached the caller as %v %s, want its Content-Type and the body %s",
-			resp.header, resp.body, staleNonceBody)
-	}
-	if ev := nodetest.Receive(t, gw.events); ev.Outcome != "refused" || ev.Code != "caller_unknown" || ev.Status != 403 {
-		t.Errorf("event after whoami's 403 = %+v, want refused, caller_unknown and 403", ev)
-	}
-
-	for _, nonce := range []string{"unknown", "redirect", "endless"} {
-		resp := gw.assertStatusAndCode(post(nonce), 401, "caller_unknown")
-		if fmt.Sprint(resp.header["Www-Authenticate"]) != `[Bearer realm="shop" Basic]` {
-			t.Errorf("nonce %s: the refusal has the headers %v, want both of whoami's Www-Authenticate lines",
-				nonce, resp.header)
+	for _, c := range []struct {
+		nonce          string
+		status         int
+		code           string // of the event
+		isServicesBody bool
+	}{
+		{"stale 401", 401, "caller_unknown", true},
+		{"stale 403", 403, "caller_unknown", true},
+		{"stale 429", 429, "caller_rate_limited", true},
+		{"endless 401", 401, "caller_unknown", false},
+		{"endless 403", 401, "caller_unknown", false},
+		{"endless 429", 429, "caller_rate_limited", false},
+		{"redirect", 401, "caller_unknown", false},
+	} {
+		resp := post(c.nonce)
+		if !c.isServicesBody {
+			gw.assertStatusAndCode(resp, c.status, c.code)
+		} else if resp.status != c.status || string(resp.body) != staleNonceBody ||
+			resp.header.Get("Content-Type") != "application/json; charset=UTF-8" {
+			t.Errorf("nonce %s: the caller got %d %v %s, want whoami's status, Content-Type and body", c.nonce, resp.status, resp.header, resp.body)
+		}
+		if got := fmt.Sprint(resp.header["Www-Authenticate"], resp.header["Retry-After"]); got != `[Bearer realm="shop" Basic] [60]` {
+			t.Errorf("nonce %s: Www-Authenticate and Retry-After = %s, want those of whoami", c.nonce, got)
+		}
+		if ev := nodetest.Receive(t, gw.events); ev.Outcome != "refused" || ev.Code != c.code || ev.Status != c.status {
+			t.Errorf("nonce %s: event = %+v, want refused, %s and %d", c.nonce, ev, c.code, c.status)
 		}
 	}
 	shop.assertRuns(t, 0)
+	log.assertTimesLogged(t, 1, "whoami with 429")
 
 	first := gw.assertStatusAndCode(post("fresh"), 200, "")
-	gw.assertStatusAndCode(post("stale"), 403, "")
+	gw.assertStatusAndCode(post("stale 403"), 403, "")
 	gw.assertReplayed(first, post("fresh"))
 	shop.assertRuns(t, 1)
+}
+
+func TestWhoami_RateLimitEndsWhenTheServiceLiftsIt(t *testing.T) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		var shop countingService
+		var asked atomic.Int32
+		accounts := startQuietServer(t, func(w http.ResponseWriter, _ *http.Request) {
+			if asked.Add(1) == 1 {
+				w.WriteHeader(http.StatusTooManyRequests)
+			}
+			fmt.Fprint(w, `{"id":1}`)
+		})
+		gw, _ := guard(startCluster(t), shop.serveReceipt, gateway.Rule{Caller: parseCallerRule(t, fmt.Sprint("whoami:", accounts, "/me#/id"))})
+
+		gw.assertStatusAndCode(gw.postPayment("order-0001", "Authorization: Bearer alice"), 429, "")
+		shop.assertRuns(t, 0)
+		gw.assertStatusAndCode(gw.postPayment("order-0001", "Authorization: Bearer alice"), 200, "")
+		shop.assertRuns(t, 1)
+	})
 }

@@ -25,6 +25,10 @@ const CodeUpstreamFailed idem.Code = "upstream_failed"
 // namespace that identifies its callers. Nothing was executed.
 const CodeCallerUnknown idem.Code = "caller_unknown"
 
+// CodeCallerRateLimited is the code of a 429 for a request whose sender is unknown, because the
+// service has responded to whoami with 429. Nothing was executed, and it may be sent again.
+const CodeCallerRateLimited idem.Code = "caller_rate_limited"
+
 // CodeSignatureInvalid is the code of a 401 for a webhook whose signature is missing, wrong
 // or too old. Nothing was claimed or executed.
 const CodeSignatureInvalid idem.Code = "webhook_signature_invalid"
@@ -105,7 +109,7 @@ func errorForCaller(err error) *idem.Error {
 // refused the claim, so nothing ran.
 func isRetryable(e *idem.Error) bool {
 	switch e.Code {
-	case CodeUpstreamUnreachable, CodeNotAcknowledged, CodeRequestTimeout, idem.CodeUpgradeNeeded:
+	case CodeUpstreamUnreachable, CodeNotAcknowledged, CodeRequestTimeout, CodeCallerRateLimited, idem.CodeUpgradeNeeded:
 		return true
 	case CodeUpstreamFailed:
 		return e.Applied == idem.AppliedNo

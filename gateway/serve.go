@@ -64,13 +64,11 @@ func (g *Guard) serve(w http.ResponseWriter, r *http.Request, next, unmatched ht
 		if !middleware {
 			g.addCORSHeaders(w.Header(), r, rule)
 		}
-		if e.Code == CodeCallerUnknown && refusal.forbidden {
-			ev.Status = http.StatusForbidden
-			refusal.writeForbidden(w)
+		refusal.copyRetryHeaders(w.Header())
+		if refusal.status != 0 {
+			ev.Status = refusal.status
+			refusal.writeResponse(w)
 			return
-		}
-		if e.Code == CodeCallerUnknown && refusal.challenges != nil {
-			w.Header()["Www-Authenticate"] = refusal.challenges
 		}
 		set.writeProblem(w, r, rule, status, e, w.Header().Get(correlationHeader))
 	}

@@ -326,6 +326,13 @@ var All = []*Entry{
 		Remedy: "Send the credentials or the header that the caller rule uses. onced ns get NAME shows the rule.",
 	},
 	{
+		Code: "caller_rate_limited", Exit: ExitUnavailable,
+		Guard: &GuardResponse{429, "Caller rate limited"},
+		Causes: "The service returned 429 when the guard asked it who sent the request (whoami). Nothing was started. " +
+			"The caller gets the service's own body in place of this error, unless that body is cut off or larger than 64 KiB.",
+		Remedy: "Retry with the same key after Retry-After.",
+	},
+	{
 		Code: "webhook_signature_invalid", Exit: ExitDenied,
 		Guard:  &GuardResponse{401, "Webhook signature invalid"},
 		Causes: "The webhook's signature is missing, wrong or too old. Nothing was started.",
