@@ -232,20 +232,23 @@ func (tc *testCluster) upgradeAndNewGatewayWithLog(t testing.TB, rules ...gatewa
 }
 
 // guardStarter puts one kind of guard before a handler.
-type guardStarter func(*testCluster, http.HandlerFunc, gateway.Rule) (*testGateway, *capturedLog)
+type guardStarter func(*testCluster, http.HandlerFunc, ...gateway.Rule) (*testGateway, *capturedLog)
 
 func middlewareStarter(t *testing.T) guardStarter {
-	return func(tc *testCluster, h http.HandlerFunc, rule gateway.Rule) (*testGateway, *capturedLog) {
-		gw, log := tc.upgradeAndNewGatewayWithLog(t, rule)
+	return func(tc *testCluster, h http.HandlerFunc, rules ...gateway.Rule) (*testGateway, *capturedLog) {
+		gw, log := tc.upgradeAndNewGatewayWithLog(t, rules...)
 		gw.startServerAndClient(gw.guard.Middleware(h))
 		return gw, log
 	}
 }
 
 func proxyStarter(t *testing.T) guardStarter {
-	return func(tc *testCluster, h http.HandlerFunc, rule gateway.Rule) (*testGateway, *capturedLog) {
-		rule.Upstream = parseURLOrFail(t, startQuietServer(t, h))
-		gw, log := tc.upgradeAndNewGatewayWithLog(t, rule)
+	return func(tc *testCluster, h http.HandlerFunc, rules ...gateway.Rule) (*testGateway, *capturedLog) {
+		upstream := parseURLOrFail(t, startQuietServer(t, h))
+		for i := range rules {
+			rules[i].Upstream = upstream
+		}
+		gw, log := tc.upgradeAndNewGatewayWithLog(t, rules...)
 		gw.startServerAndClient(gw.guard.Proxy())
 		return gw, log
 	}

@@ -53,7 +53,8 @@ type Event struct {
 	Upstream time.Duration // part of Duration that the handler or the upstream took
 	// Unguarded means that a request with a changing method has passed unguarded, although it
 	// has Idempotency-Key or a similar header, such as X-Idempotency-Key. Where keys are optional,
-	// such a field in the query or body counts too.
+	// such a field in the query or body counts too. A request does not count if a rule names its exact
+	// path, without a placeholder, and has empty Methods.
 	Unguarded bool
 	// Omitted means that the response was too large, and is recorded without its body.
 	Omitted bool

@@ -34,8 +34,11 @@ type Rule struct {
 	// Query is a parameter, such as "version=new", that requests must have. Such a rule
 	// comes before the rule with the same Path and no Query. "": any query.
 	Query   string
-	Methods []string    // methods that are guarded; others pass. nil, "*" or "ALL": POST, PUT, PATCH, DELETE
-	Keys    []KeySource // where the key is found; nil: the Idempotency-Key header
+	Methods []string // methods that are guarded; others pass. nil, "*" or "ALL": POST, PUT, PATCH, DELETE
+	// MethodsInherited says that Methods is a default of several rules. If it is empty, the rule's requests
+	// may then be unguarded by mistake, and count for Event.Unguarded even if Path is exact.
+	MethodsInherited bool
+	Keys             []KeySource // where the key is found; nil: the Idempotency-Key header
 	// KeyOptional lets requests without a key pass, unguarded. Otherwise they are
 	// refused. A malformed key is always refused.
 	KeyOptional bool

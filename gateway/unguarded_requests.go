@@ -44,10 +44,27 @@ func (r *Rule) readsKeyFromHeader(header string) bool {
 // rule is that of its path, or nil.
 func (g *Guard) warnIfUnguardedHasKey(q *http.Request, rule *Rule) bool {
 	header := findIdempotencyKeyLikeHeader(q, rule)
-	if header != "" {
-		g.warnOfIgnoredIdempotencyKey(q, "header "+header, "but no rule guards its method and path")
+	if header == "" || g.rules.Load().isUnguardedOnPurpose(q) {
+		return false
 	}
-	return header != ""
+	g.warnOfIgnoredIdempotencyKey(q, "header "+header, "but no rule guards its method and path")
+	return true
+}
+
+// isUnguardedOnPurpose reports whether a rule names the exact path of q, and says that it guards no method.
+// Many clients send a key with every POST, also to a login. All rules are searched, because among
+// those that do not guard a request, a wider one that is listed first gets it.
+func (rs *ruleset) isUnguardedOnPurpose(q *http.Request) bool {
+	for i := range rs.rules {
+		r, path := &rs.rules[i], rs.rules[i].patterns[extendedSyntax]
+		if len(r.Methods) > 0 || r.MethodsInherited || path.matchesSubpaths || path.containsAnyChar(wildcard) || !r.matchesQuery(q) {
+			continue
+		}
+		if path.matches(strings.Split(q.URL.Path, "/")) || path.matches(strings.Split(originalRequestURL(q).Path, "/")) {
+			return true
+		}
+	}
+	return false
 }
 
 // warnIfKeyInUnreadHeader reports whether a request that passes for lack of a key seems to have one in

@@ -61,3 +61,29 @@ func TestUnguarded_WriteWithAKeyIsCountedAndLogged(t *testing.T) {
 		log.assertTimesLogged(t, 2, "Idempotency-Key")
 	})
 }
+
+func TestUnguarded_ExactPathWithoutMethodsIsNeitherCountedNorLogged(t *testing.T) {
+	runAsMiddlewareAndProxy(t, func(t *testing.T, guard guardStarter) {
+		none := []string{}
+		gw, log := guard(startCluster(t), new(countingService).serveReceipt,
+			gateway.Rule{Path: "/login", Methods: none},
+			gateway.Rule{Path: "/api", Query: "action=login", Methods: none},
+			gateway.Rule{Path: "/v2/{name}", Methods: none},
+			gateway.Rule{Path: "/carts", Methods: []string{"PUT"}},
+			gateway.Rule{Path: "/*", Methods: none},
+			gateway.Rule{Path: "/listed-last", Methods: none})
+		warnings := 0
+		for path, counted := range map[string]bool{
+			"/login": false, "/Login/": false, "/api?action=login": false, "/listed-last": false,
+			"/payments": true, "/login/pay": true, "/api?action=pay": true, "/v2/payments": true, "/carts": true,
+		} {
+			if gw.assertStatusAndCode(gw.post(path, "order-0001", ""), 200, ""); nodetest.Receive(t, gw.events).Unguarded != counted {
+				t.Errorf("POST %s: the event has Unguarded = %t, want %t", path, !counted, counted)
+			}
+			if counted {
+				warnings++
+			}
+			log.assertTimesLogged(t, warnings, "unguarded request")
+		}
+	})
+}

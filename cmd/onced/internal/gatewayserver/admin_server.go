@@ -65,7 +65,7 @@ func newAdminServer() *adminServer {
 		unguarded: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_unguarded_total",
 			Help: "Mutating requests that passed unguarded although they have Idempotency-Key, " +
-				"or a similar header or field.",
+				"or a similar header or field. A route with an exact path and methods = [] does not count.",
 		}, []string{"route"}),
 		proxied: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "onced_gateway_proxied_total",

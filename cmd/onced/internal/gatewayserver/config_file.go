@@ -167,6 +167,7 @@ func (f *gatewayFile) buildRules(text []byte) (rules []gateway.Rule, lines []int
 		rule.Probe = &gateway.Probe{}
 		f.top.applyToRule(&rule)
 		routes[i].applyToRule(&rule)
+		rule.MethodsInherited = routes[i]["methods"] == nil
 		rules = append(rules, rule)
 		line := 1
 		if i < len(headers) {

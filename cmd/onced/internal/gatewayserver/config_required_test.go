@@ -177,3 +177,18 @@ func TestWhoamiGetsTheCallersHostOnlyIfPreserveHostIsSet(t *testing.T) {
 		g.stop()
 	}
 }
+
+func TestRouteIsUnguardedOnPurposeOnlyByItsOwnMethods(t *testing.T) {
+	t.Parallel()
+	g := startGateway(t, startBackendsAndLoadConfig(t, oncedtest.New(t), func(http.ResponseWriter, *http.Request) {},
+		"methods = []\n[[routes]]\npath = '/login'\nmethods = []\n[[routes]]\npath = '/pay'\n"))
+	defer g.stop()
+	if g.postAndGetStatus("/login") != 200 || g.postAndGetStatus("/pay") != 200 {
+		t.Fatal("an unguarded request did not get 200")
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if log := g.log.String(); strings.Count(log, "unguarded request") != 1 || !strings.Contains(log, "path=/pay") {
+		t.Errorf("got this log, want a warning of /pay alone:\n%s", log)
+	}
+}
