@@ -42,7 +42,7 @@ func (a *app) tokenAddCommand() *cobra.Command {
 	var (
 		client     apiClient
 		role       string
-		namespaces string
+		namespaces []string
 	)
 	cmd := &cobra.Command{
 		Use:     "add NAME --role read|write|operator|admin -n NAMESPACE,...",
@@ -54,12 +54,13 @@ func (a *app) tokenAddCommand() *cobra.Command {
 		Args: requireOneTokenNameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, ok := fsm.RoleOf(role)
+			namespaces = cmdline.List(strings.Join(namespaces, ","))
 			switch {
 			case role == "":
 				return &exitError{exitUsage, "--role is required for " + args[0], "use --role read, write, operator or admin"}
 			case !ok:
 				return usageErrorf("--role %s: use read, write, operator or admin", quote(role))
-			case len(cmdline.List(namespaces)) == 0:
+			case len(namespaces) == 0:
 				return &exitError{
 					exitUsage,
 					"-n is required for " + args[0],
@@ -69,7 +70,7 @@ func (a *app) tokenAddCommand() *cobra.Command {
 
 			secret := httpapi.NewSecret(r)
 			return a.registerAndPrintTokenSecret(cmd, &client, "add", args[0], "/v1/tokens", secret, map[string]any{
-				"name": args[0], "role": role, "namespaces": cmdline.List(namespaces), "secretHash": hashSecretHex(secret),
+				"name": args[0], "role": role, "namespaces": namespaces, "secretHash": hashSecretHex(secret),
 			})
 		},
 	}
@@ -78,7 +79,7 @@ func (a *app) tokenAddCommand() *cobra.Command {
 	cmd.Flags().StringVar(&role, "role", "", "read, write, operator or admin")
 	_ = cmd.RegisterFlagCompletionFunc("role",
 		cobra.FixedCompletions([]string{"read", "write", "operator", "admin"}, cobra.ShellCompDirectiveNoFileComp))
-	cmd.Flags().StringVarP(&namespaces, "namespaces", "n", "", "namespaces, comma-separated, or '*' for all")
+	cmd.Flags().StringSliceVarP(&namespaces, "namespaces", "n", nil, "namespaces, comma-separated or in repeated flags, or '*' for all")
 	client.addFlags(cmd)
 	return cmd
 }
